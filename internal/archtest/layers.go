@@ -50,7 +50,7 @@ var neighbours = map[string][]string{
 	"router/dispatch":   {"router/backend", "router/guard", "router/load", "router/parts", "router/routes", "router/transact"},
 	"router/load":       {"router/guard", "router/routes"},
 	"router/parts":      {"router/routes"},
-	"router/resp":       {"router/optimistic", "router/pubsub", "router/guard", "router/load", "router/script", "router/tracking", "router/transact"},
+	"router/resp":       {"router/resp/commands", "router/resp/wire", "router/optimistic", "router/pubsub", "router/guard", "router/load", "router/script", "router/tracking", "router/transact"},
 	"router/optimistic": {"router/transact"},
 	"router/rest":       {"router/guard", "router/load", "router/watch"},
 	"router/transact":   {"router/parts", "router/routes"},

@@ -12,30 +12,32 @@ import (
 
 	"github.com/miruvor/miruvor/internal/access"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/router/resp/commands"
+	"github.com/miruvor/miruvor/router/resp/wire"
 )
 
 // aclCommand shows and changes the cluster's users in the terms of Redis.
 func aclCommand() command {
 	const plain, admin = "noscript loading stale", "admin noscript loading stale"
-	sub := func(name string, arity int, flags, summary string, run func(*conn, *writer, [][]byte)) command {
-		c := command{name: "acl|" + name, arity: arity, flags: flags, group: "server", since: "6.0.0", complexity: "O(1)", summary: summary, alone: run}
+	sub := func(name string, arity int, flags, summary string, run func(*conn, *wire.Writer, [][]byte)) command {
+		c := command{Row: commands.Row{Name: "acl|" + name, Arity: arity, Flags: flags, Group: "server", Since: "6.0.0", Complexity: "O(1)", Summary: summary}, alone: run}
 		if flags == admin {
-			c.categories = "admin dangerous"
-			c.complexity = "O(N) where N is the number of users"
+			c.Categories = "admin dangerous"
+			c.Complexity = "O(N) where N is the number of users"
 		}
 		return c
 	}
 	return command{
-		name: "acl", arity: -2, group: "server", since: "6.0.0", complexity: "Depends on subcommand.", summary: "Commands about users",
+		Row: commands.Row{Name: "acl", Arity: -2, Group: "server", Since: "6.0.0", Complexity: "Depends on subcommand.", Summary: "Commands about users"},
 		subs: []command{
-			sub("whoami", 2, plain, "Get the user of this connection", func(c *conn, w *writer, _ [][]byte) { w.text(c.caller.Name()) }),
+			sub("whoami", 2, plain, "Get the user of this connection", func(c *conn, w *wire.Writer, _ [][]byte) { w.Text(c.caller.Name()) }),
 			sub("genpass", -2, plain, "Generate a password", runACLGenPass),
 			sub("users", 2, admin, "List the names of all users", listUsers((*access.User).Name)),
 			sub("list", 2, admin, "List all users with their rules", listUsers(aclLine)),
 			sub("getuser", 3, admin, "Get the rules of a user", runACLGetUser),
 			sub("setuser", -3, admin, "Create or change a user", runACLSetUser),
 			sub("deluser", -3, admin, "Remove users", runACLDelUser),
-			sub("save", 2, admin, "Do nothing: changes are stored at once", func(_ *conn, w *writer, _ [][]byte) { w.ok() }),
+			sub("save", 2, admin, "Do nothing: changes are stored at once", func(_ *conn, w *wire.Writer, _ [][]byte) { w.OK() }),
 			sub("help", 2, "loading stale", "List the subcommands", help("ACL",
 				"DELUSER <user> [<user> ...]", "Remove users.", "GENPASS [<bits>]", "Generate a password.",
 				"GETUSER <user>", "Get the rules of a user.", "LIST", "List all users with their rules.",
@@ -45,18 +47,18 @@ func aclCommand() command {
 	}
 }
 
-func runACLGenPass(_ *conn, w *writer, args [][]byte) {
+func runACLGenPass(_ *conn, w *wire.Writer, args [][]byte) {
 	bits := int64(256)
 	if len(args) > 2 {
-		bits, _ = parseInt(args[2])
+		bits, _ = wire.ParseInt(args[2])
 	}
 	if len(args) > 3 || bits < 1 || bits > 4096 {
-		w.fail("ERR ACL GENPASS takes a number of bits from 1 to 4096")
+		w.Fail("ERR ACL GENPASS takes a number of bits from 1 to 4096")
 		return
 	}
 	random := make([]byte, (bits+7)/8)
 	_, _ = rand.Read(random) // never fails
-	w.text(hex.EncodeToString(random)[:(bits+3)/4])
+	w.Text(hex.EncodeToString(random)[:(bits+3)/4])
 }
 
 // usersInForce returns the policy. An open cluster appears as a Redis without a password.
@@ -67,15 +69,15 @@ func (s *Server) usersInForce() *access.Policy {
 	return access.Compile(&pdpb.AccessPolicy{Users: []*pdpb.User{{Name: access.DefaultUser, Anonymous: true, Roles: []string{access.RoleAdmin}}}})
 }
 
-func listUsers(describe func(*access.User) string) func(*conn, *writer, [][]byte) {
-	return func(c *conn, w *writer, _ [][]byte) {
+func listUsers(describe func(*access.User) string) func(*conn, *wire.Writer, [][]byte) {
+	return func(c *conn, w *wire.Writer, _ [][]byte) {
 		p := c.server.usersInForce()
 		var lines []string
 		for _, u := range p.Record().Users {
 			lines = append(lines, describe(p.User(u.Name)))
 		}
 		slices.Sort(lines)
-		w.texts(lines)
+		w.Texts(lines)
 	}
 }
 
@@ -88,27 +90,27 @@ func aclLine(u *access.User) string {
 	return strings.Join(slices.Concat([]string{"user", u.Name()}, aclFlags(u), aclPatterns(patterns, false), channels, []string{aclCommands(u)}), " ")
 }
 
-func runACLGetUser(c *conn, w *writer, args [][]byte) {
+func runACLGetUser(c *conn, w *wire.Writer, args [][]byte) {
 	u := c.server.usersInForce().User(string(args[2]))
 	if u == nil {
-		w.null()
+		w.Null()
 		return
 	}
 	patterns := shownPatterns(u)
-	w.dict(6)
-	w.text("flags")
-	w.texts(aclFlags(u))
-	w.text("passwords")
-	w.array(len(u.Record().Passwords))
+	w.Dict(6)
+	w.Text("flags")
+	w.Texts(aclFlags(u))
+	w.Text("passwords")
+	w.Array(len(u.Record().Passwords))
 	for _, s := range u.Record().Passwords {
-		w.text(s.Id) // never the hash
+		w.Text(s.Id) // never the hash
 	}
 	for _, text := range []string{
 		"commands", aclCommands(u), "keys", strings.Join(aclPatterns(patterns, false), " "), "channels", strings.Join(aclPatterns(patterns, true), " "), "selectors",
 	} {
-		w.text(text)
+		w.Text(text)
 	}
-	w.array(0)
+	w.Array(0)
 }
 
 func aclFlags(u *access.User) []string {
@@ -183,7 +185,7 @@ func aclPattern(g *pdpb.Grant) string {
 	return string(pattern)
 }
 
-func runACLSetUser(c *conn, w *writer, args [][]byte) {
+func runACLSetUser(c *conn, w *wire.Writer, args [][]byte) {
 	name := string(args[2])
 	secrets := map[string]*pdpb.Secret{} // by password, because a conflict repeats the edit
 	secretOf := func(password string) (_ *pdpb.Secret, err error) {
@@ -201,7 +203,7 @@ func runACLSetUser(c *conn, w *writer, args [][]byte) {
 		return applyRules(u, args[3:], secretOf)
 	})
 	if ok {
-		w.ok()
+		w.OK()
 	}
 }
 
@@ -215,7 +217,7 @@ func (c *conn) secretOf(user, password string) (*pdpb.Secret, error) {
 	return g.Authenticator().Hash(c.ctx, password)
 }
 
-func runACLDelUser(c *conn, w *writer, args [][]byte) {
+func runACLDelUser(c *conn, w *wire.Writer, args [][]byte) {
 	removed := 0
 	ok := c.editUsers(w, func(p *pdpb.AccessPolicy) error {
 		before := len(p.Users)
@@ -226,23 +228,23 @@ func runACLDelUser(c *conn, w *writer, args [][]byte) {
 		return nil
 	})
 	if ok {
-		w.int(int64(removed))
+		w.Int(int64(removed))
 	}
 }
 
 // editUsers changes the policy at the placement driver, which checks and audits the change. If
 // that fails, it writes the reply. In an open cluster any client could make itself the future
 // administrator, and would believe in rules that are not enforced.
-func (c *conn) editUsers(w *writer, edit func(*pdpb.AccessPolicy) error) (ok bool) {
+func (c *conn) editUsers(w *wire.Writer, edit func(*pdpb.AccessPolicy) error) (ok bool) {
 	err := errors.New("authentication is off, so users would have no effect: turn it on with miructl auth enable")
 	if c.server.config.Guard.Enabled() {
 		err = c.server.config.EditAccess(c.ctx, c.caller.Name(), c.net.RemoteAddr().String(), edit)
 	}
 	switch {
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
-		w.fail("UNKNOWN the users may have been changed: " + err.Error())
+		w.Fail("UNKNOWN the users may have been changed: " + err.Error())
 	case err != nil:
-		w.fail("ERR " + status.Convert(err).Message())
+		w.Fail("ERR " + status.Convert(err).Message())
 	}
 	return err == nil
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/access"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/router/resp/commands"
 )
 
 // maxPatterns is the number of grants that a user can have.
@@ -35,7 +36,7 @@ func applyRules(u *pdpb.User, rules [][]byte, secretOf func(string) (*pdpb.Secre
 			if bytes.IndexAny(rule, "><#!") == 0 {
 				rule = []byte{rule[0], '.', '.', '.'} // clients log errors
 			}
-			return fmt.Errorf("Error in ACL SETUSER modifier '%s': %w", shown(rule, 128), err)
+			return fmt.Errorf("Error in ACL SETUSER modifier '%s': %w", commands.Shown(rule, 128), err)
 		}
 	}
 	return e.finish()

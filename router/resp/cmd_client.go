@@ -10,6 +10,8 @@ import (
 
 	"github.com/miruvor/miruvor/internal/access"
 	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/router/resp/commands"
+	"github.com/miruvor/miruvor/router/resp/wire"
 )
 
 // connectionCommands concern the connection alone.
@@ -17,33 +19,54 @@ func connectionCommands() []command {
 	const handshake = "noscript loading stale fast no_auth allow_busy"
 	return []command{
 		{
-			name: "ping", arity: -1, flags: "fast", categories: "connection", tips: "request_policy:all_shards response_policy:all_succeeded",
-			group: "connection", since: "1.0.0", complexity: "O(1)", summary: "See whether the router answers", local: runPing, whileSubscribed: true,
+			Row: commands.Row{
+				Name: "ping", Arity: -1, Flags: "fast", Categories: "connection", Tips: "request_policy:all_shards response_policy:all_succeeded",
+				Group: "connection", Since: "1.0.0", Complexity: "O(1)", Summary: "See whether the router answers",
+			},
+			local: runPing, whileSubscribed: true,
 		},
 		{
-			name: "echo", arity: 2, flags: "loading stale fast", categories: "connection",
-			group: "connection", since: "1.0.0", complexity: "O(1)", summary: "Get the argument back", local: runEcho,
+			Row: commands.Row{
+				Name: "echo", Arity: 2, Flags: "loading stale fast", Categories: "connection",
+				Group: "connection", Since: "1.0.0", Complexity: "O(1)", Summary: "Get the argument back",
+			},
+			local: runEcho,
 		},
 		{
-			name: "hello", arity: -1, flags: handshake, categories: "connection",
-			group: "connection", since: "6.0.0", complexity: "O(1)", summary: "Choose the version of the protocol", alone: runHello,
+			Row: commands.Row{
+				Name: "hello", Arity: -1, Flags: handshake, Categories: "connection",
+				Group: "connection", Since: "6.0.0", Complexity: "O(1)", Summary: "Choose the version of the protocol",
+			},
+			alone: runHello,
 		},
 		{
-			name: "auth", arity: -2, flags: handshake, categories: "connection",
-			group: "connection", since: "1.0.0", complexity: "O(1)", summary: "Authenticate with a password or a token", alone: runAuth,
+			Row: commands.Row{
+				Name: "auth", Arity: -2, Flags: handshake, Categories: "connection",
+				Group: "connection", Since: "1.0.0", Complexity: "O(1)", Summary: "Authenticate with a password or a token",
+			},
+			alone: runAuth,
 		},
 		{
-			name: "select", arity: 2, flags: "loading stale fast", categories: "connection",
-			group: "connection", since: "1.0.0", complexity: "O(1)", summary: "Choose the database; there is one, 0", local: runSelect,
+			Row: commands.Row{
+				Name: "select", Arity: 2, Flags: "loading stale fast", Categories: "connection",
+				Group: "connection", Since: "1.0.0", Complexity: "O(1)", Summary: "Choose the database; there is one, 0",
+			},
+			local: runSelect,
 		},
 		{
-			name: "quit", arity: -1, flags: handshake, categories: "connection",
-			group: "connection", since: "1.0.0", complexity: "O(1)", summary: "Close the connection", local: runQuit,
-			ends: true, immediate: true, whileSubscribed: true,
+			Row: commands.Row{
+				Name: "quit", Arity: -1, Flags: handshake, Categories: "connection",
+				Group: "connection", Since: "1.0.0", Complexity: "O(1)", Summary: "Close the connection",
+			},
+			local: runQuit,
+			ends:  true, immediate: true, whileSubscribed: true,
 		},
 		{
-			name: "reset", arity: 1, flags: handshake, categories: "connection",
-			group: "connection", since: "6.2.0", complexity: "O(1)", summary: "Reset the connection", alone: runReset,
+			Row: commands.Row{
+				Name: "reset", Arity: 1, Flags: handshake, Categories: "connection",
+				Group: "connection", Since: "6.2.0", Complexity: "O(1)", Summary: "Reset the connection",
+			},
+			alone:     runReset,
 			immediate: true, whileSubscribed: true,
 		},
 		clientCommand(),
@@ -52,34 +75,39 @@ func connectionCommands() []command {
 
 func clientCommand() command {
 	const plain, admin = "noscript loading stale", "admin noscript loading stale"
-	sub := func(name string, arity int, flags, since, summary string, run func(*conn, *writer, [][]byte)) command {
+	sub := func(name string, arity int, flags, since, summary string, run func(*conn, *wire.Writer, [][]byte)) command {
 		c := command{
-			name: "client|" + name, arity: arity, flags: flags, categories: "connection",
-			group: "connection", since: since, complexity: "O(1)", summary: summary, local: run,
+			Row: commands.Row{
+				Name: "client|" + name, Arity: arity, Flags: flags, Categories: "connection",
+				Group: "connection", Since: since, Complexity: "O(1)", Summary: summary,
+			},
+			local: run,
 		}
 		if flags == admin {
-			c.categories = "admin dangerous connection"
+			c.Categories = "admin dangerous connection"
 		}
 		return c
 	}
 	noEvict := sub("no-evict", 3, admin, "7.0.0", "Accepted; clients are never evicted", runOnOff)
 	noEvict.anyUser = true // it has no effect
 	list := sub("list", -2, admin, "2.4.0", "List all connections to this router", runClientList)
-	list.tips = "nondeterministic_output"
-	list.complexity = "O(N) where N is the number of connections"
+	list.Tips = "nondeterministic_output"
+	list.Complexity = "O(N) where N is the number of connections"
 	kill := sub("kill", -3, admin, "2.4.0", "Close connections to this router", nil)
 	kill.alone = runClientKill
-	kill.complexity = list.complexity
+	kill.Complexity = list.Complexity
 	unblock := sub("unblock", -3, admin, "5.0.0", "End the blocking command of a connection to this router", nil)
 	unblock.alone = runClientUnblock
 	info := sub("info", 2, plain, "6.2.0", "Describe this connection", runClientInfo)
-	info.tips = "nondeterministic_output"
+	info.Tips = "nondeterministic_output"
 	replies := sub("reply", 3, plain, "3.2.0", "Turn replies on or off", nil)
 	replies.alone = runClientReply
 	replies.notInMulti = true
 	return command{
-		name: "client", arity: -2, categories: "", group: "connection", since: "2.4.0",
-		complexity: "Depends on subcommand.", summary: "Commands about connections",
+		Row: commands.Row{
+			Name: "client", Arity: -2, Categories: "", Group: "connection", Since: "2.4.0",
+			Complexity: "Depends on subcommand.", Summary: "Commands about connections",
+		},
 		subs: append(trackingCommands(),
 			sub("id", 2, plain, "5.0.0", "Get the number of this connection", runClientID),
 			sub("getname", 2, plain, "2.6.9", "Get the name of this connection", runClientGetName),
@@ -104,63 +132,63 @@ func clientCommand() command {
 }
 
 // help lists subcommands in the form of Redis.
-func help(name string, lines ...string) func(*conn, *writer, [][]byte) {
-	return func(_ *conn, w *writer, _ [][]byte) {
-		w.array(len(lines) + 3)
-		w.simple(name + " <subcommand> [<arg> [value] [opt] ...]. Subcommands are:")
+func help(name string, lines ...string) func(*conn, *wire.Writer, [][]byte) {
+	return func(_ *conn, w *wire.Writer, _ [][]byte) {
+		w.Array(len(lines) + 3)
+		w.Simple(name + " <subcommand> [<arg> [value] [opt] ...]. Subcommands are:")
 		for i, line := range lines {
 			if i%2 == 1 {
 				line = "    " + line
 			}
-			w.simple(line)
+			w.Simple(line)
 		}
-		w.simple("HELP")
-		w.simple("    Print this help.")
+		w.Simple("HELP")
+		w.Simple("    Print this help.")
 	}
 }
 
-func runPing(c *conn, w *writer, args [][]byte) {
+func runPing(c *conn, w *wire.Writer, args [][]byte) {
 	if len(args) <= 2 && w == &c.writer && c.subscribeOnly() { // a script has its own writer
-		w.push(2, "pong")
-		w.bulk(bytes.Join(args[1:], nil))
+		w.Push(2, "pong")
+		w.Bulk(bytes.Join(args[1:], nil))
 		return
 	}
 	switch len(args) {
 	case 1:
-		w.simple("PONG")
+		w.Simple("PONG")
 	case 2:
-		w.bulk(args[1])
+		w.Bulk(args[1])
 	default:
-		w.fail(errArity("ping"))
+		w.Fail(commands.ErrArity("ping"))
 	}
 }
 
-func runEcho(_ *conn, w *writer, args [][]byte) { w.bulk(args[1]) }
+func runEcho(_ *conn, w *wire.Writer, args [][]byte) { w.Bulk(args[1]) }
 
-func runQuit(_ *conn, w *writer, _ [][]byte) { w.ok() }
+func runQuit(_ *conn, w *wire.Writer, _ [][]byte) { w.OK() }
 
-func runReset(c *conn, w *writer, _ [][]byte) {
+func runReset(c *conn, w *wire.Writer, _ [][]byte) {
 	c.flush() // earlier replies keep their mode
 	c.endTransaction()
 	c.endSubscriptions()
 	c.endTracking()
-	w.proto = 2
+	w.Proto = 2
 	c.replies = repliesOn
 	c.updateInfo(func(a *clientInfo) { a.proto, a.name = 2, "" })
 	c.caller.Logout()
-	w.simple("RESET")
+	w.Simple("RESET")
 }
 
-func runHello(c *conn, w *writer, args [][]byte) {
-	proto := w.proto
+func runHello(c *conn, w *wire.Writer, args [][]byte) {
+	proto := w.Proto
 	if len(args) > 1 {
-		n, ok := parseInt(args[1])
+		n, ok := wire.ParseInt(args[1])
 		switch {
 		case !ok:
-			w.fail("ERR Protocol version is not an integer or out of range")
+			w.Fail("ERR Protocol version is not an integer or out of range")
 			return
 		case n < 2 || n > 3:
-			w.fail("NOPROTO unsupported protocol version")
+			w.Fail("NOPROTO unsupported protocol version")
 			return
 		}
 		proto = int(n)
@@ -170,38 +198,38 @@ func runHello(c *conn, w *writer, args [][]byte) {
 		errText = c.greet(credentials)
 	}
 	if errText != "" {
-		w.fail(errText)
+		w.Fail(errText)
 		return
 	}
-	w.proto = proto
+	w.Proto = proto
 	c.updateInfo(func(a *clientInfo) {
 		a.proto = proto
 		if name != nil {
 			a.name = string(name)
 		}
 	})
-	w.dict(7)
+	w.Dict(7)
 	for _, pair := range [][2]string{{"server", "redis"}, {"version", redisVersion}} {
-		w.text(pair[0])
-		w.text(pair[1])
+		w.Text(pair[0])
+		w.Text(pair[1])
 	}
-	w.text("proto")
-	w.int(int64(proto))
-	w.text("id")
-	w.int(c.id)
+	w.Text("proto")
+	w.Int(int64(proto))
+	w.Text("id")
+	w.Int(c.id)
 	for _, pair := range [][2]string{{"mode", "standalone"}, {"role", "master"}} {
-		w.text(pair[0])
-		w.text(pair[1])
+		w.Text(pair[0])
+		w.Text(pair[1])
 	}
-	w.text("modules")
-	w.array(0)
+	w.Text("modules")
+	w.Array(0)
 }
 
 // parseHello reads AUTH and SETNAME.
 func parseHello(args [][]byte) (name []byte, credentials *access.Credentials, errText string) {
 	for i := 2; i < len(args); i++ {
 		left := len(args) - 1 - i
-		switch option := lower(args[i]); {
+		switch option := wire.Lower(args[i]); {
 		case option == "auth" && left >= 2:
 			credentials = &access.Credentials{User: string(args[i+1]), Secret: string(args[i+2])}
 			i += 2
@@ -212,42 +240,42 @@ func parseHello(args [][]byte) (name []byte, credentials *access.Credentials, er
 			name = args[i+1]
 			i++
 		default:
-			return nil, nil, "ERR Syntax error in HELLO option '" + shown(args[i], 128) + "'"
+			return nil, nil, "ERR Syntax error in HELLO option '" + commands.Shown(args[i], 128) + "'"
 		}
 	}
 	return name, credentials, ""
 }
 
-func runSelect(_ *conn, w *writer, args [][]byte) {
-	n, ok := parseInt(args[1])
+func runSelect(_ *conn, w *wire.Writer, args [][]byte) {
+	n, ok := wire.ParseInt(args[1])
 	switch {
 	case !ok:
-		w.fail(errNotInteger)
+		w.Fail(commands.ErrNotInteger)
 	case n != int64(int32(n)):
-		w.fail("ERR value is out of range, value must between -2147483648 and 2147483647")
+		w.Fail("ERR value is out of range, value must between -2147483648 and 2147483647")
 	case n != 0:
-		w.fail(errDBIndex)
+		w.Fail(commands.ErrDBIndex)
 	default:
-		w.ok()
+		w.OK()
 	}
 }
 
-func runOnOff(_ *conn, w *writer, args [][]byte) {
-	if mode := lower(args[2]); mode != "on" && mode != "off" {
-		w.fail(errSyntax)
+func runOnOff(_ *conn, w *wire.Writer, args [][]byte) {
+	if mode := wire.Lower(args[2]); mode != "on" && mode != "off" {
+		w.Fail(commands.ErrSyntax)
 		return
 	}
-	w.ok()
+	w.OK()
 }
 
-func runClientID(c *conn, w *writer, _ [][]byte) { w.int(c.id) }
+func runClientID(c *conn, w *wire.Writer, _ [][]byte) { w.Int(c.id) }
 
-func runClientGetName(c *conn, w *writer, _ [][]byte) {
+func runClientGetName(c *conn, w *wire.Writer, _ [][]byte) {
 	if name := c.getInfo().name; name != "" {
-		w.text(name)
+		w.Text(name)
 		return
 	}
-	w.null()
+	w.Null()
 }
 
 const (
@@ -266,22 +294,22 @@ func checkName(what string, name []byte) (errText string) {
 	return ""
 }
 
-func runClientSetName(c *conn, w *writer, args [][]byte) {
+func runClientSetName(c *conn, w *wire.Writer, args [][]byte) {
 	if errText := checkName(clientNames, args[2]); errText != "" {
-		w.fail(errText)
+		w.Fail(errText)
 		return
 	}
 	c.updateInfo(func(a *clientInfo) { a.name = string(args[2]) })
-	w.ok()
+	w.OK()
 }
 
-func runClientSetInfo(c *conn, w *writer, args [][]byte) {
-	attribute, value := lower(args[2]), args[3]
+func runClientSetInfo(c *conn, w *wire.Writer, args [][]byte) {
+	attribute, value := wire.Lower(args[2]), args[3]
 	switch errText := checkName(attribute, value); {
 	case attribute != "lib-name" && attribute != "lib-ver":
-		w.fail("ERR Unrecognized option '" + shown(args[2], 128) + "'")
+		w.Fail("ERR Unrecognized option '" + commands.Shown(args[2], 128) + "'")
 	case errText != "":
-		w.fail(errText)
+		w.Fail(errText)
 	default:
 		c.updateInfo(func(a *clientInfo) {
 			if attribute == "lib-name" {
@@ -290,16 +318,16 @@ func runClientSetInfo(c *conn, w *writer, args [][]byte) {
 			}
 			a.libVersion = string(value)
 		})
-		w.ok()
+		w.OK()
 	}
 }
 
-func runClientInfo(c *conn, w *writer, _ [][]byte) { w.verbatim(c.describe() + "\n") }
+func runClientInfo(c *conn, w *wire.Writer, _ [][]byte) { w.Verbatim(c.describe() + "\n") }
 
-func runClientList(c *conn, w *writer, args [][]byte) {
+func runClientList(c *conn, w *wire.Writer, args [][]byte) {
 	keep, errText := parseClientList(args[2:])
 	if errText != "" {
-		w.fail(errText)
+		w.Fail(errText)
 		return
 	}
 	var b strings.Builder
@@ -310,24 +338,24 @@ func runClientList(c *conn, w *writer, args [][]byte) {
 		}
 		line := other.describe() + "\n"
 		if !c.server.budget.TryGrow(b.Len(), b.Len()+len(line)) {
-			w.fail(errTooMuchHeld)
+			w.Fail(wire.ErrTooMuchHeld)
 			return
 		}
 		b.WriteString(line)
 	}
-	w.verbatim(b.String())
+	w.Verbatim(b.String())
 }
 
 func parseClientList(args [][]byte) (keep func(*conn) bool, errText string) {
 	switch {
 	case len(args) == 0:
 		return func(*conn) bool { return true }, ""
-	case len(args) == 2 && lower(args[0]) == "type":
+	case len(args) == 2 && wire.Lower(args[0]) == "type":
 		return parseClientType(args[1])
-	case len(args) > 1 && lower(args[0]) == "id":
+	case len(args) > 1 && wire.Lower(args[0]) == "id":
 		wanted := map[int64]bool{}
 		for _, a := range args[1:] {
-			id, ok := parseInt(a)
+			id, ok := wire.ParseInt(a)
 			if !ok {
 				return nil, "ERR Invalid client ID"
 			}
@@ -335,11 +363,11 @@ func parseClientList(args [][]byte) (keep func(*conn) bool, errText string) {
 		}
 		return func(c *conn) bool { return wanted[c.id] }, ""
 	}
-	return nil, errSyntax
+	return nil, commands.ErrSyntax
 }
 
 func parseClientType(name []byte) (matches func(*conn) bool, errText string) {
-	switch lower(name) {
+	switch wire.Lower(name) {
 	case "normal":
 		return func(c *conn) bool { return !c.getInfo().subscribed() }, ""
 	case "pubsub":
@@ -347,7 +375,7 @@ func parseClientType(name []byte) (matches func(*conn) bool, errText string) {
 	case "master", "replica", "slave":
 		return func(*conn) bool { return false }, ""
 	}
-	return nil, "ERR Unknown client type '" + shown(name, 128) + "'"
+	return nil, "ERR Unknown client type '" + commands.Shown(name, 128) + "'"
 }
 
 // describe writes a line of CLIENT LIST. Libraries expect every field of Redis 7.0, so those
@@ -366,7 +394,7 @@ func (c *conn) describe() string {
 	}
 	flags += a.tracking.letters
 	if last := c.last.Load(); last != nil {
-		cmd = last.name
+		cmd = last.Name
 	}
 	return fmt.Sprintf("id=%d addr=%s laddr=%s fd=-1 name=%s age=%d idle=%d flags=%s db=0 sub=%d psub=%d ssub=%d multi=%d "+
 		"qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem=0 tot-mem=0 events=r cmd=%s user=%s redir=%d lib-name=%s lib-ver=%s resp=%d",

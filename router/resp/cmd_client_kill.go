@@ -10,6 +10,8 @@ import (
 	"github.com/miruvor/miruvor/internal/plural"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/loadpb"
+	"github.com/miruvor/miruvor/router/resp/commands"
+	"github.com/miruvor/miruvor/router/resp/wire"
 )
 
 // killFilter holds the options of CLIENT KILL. As in Redis, an option that is repeated replaces
@@ -22,26 +24,26 @@ type killFilter struct {
 	skipSelf              bool
 }
 
-func runClientKill(c *conn, w *writer, args [][]byte) {
+func runClientKill(c *conn, w *wire.Writer, args [][]byte) {
 	oldForm := len(args) == 3
 	f, errText := killFilter{addr: filterArg(args[2])}, ""
 	if !oldForm {
 		f, errText = c.server.parseKillFilter(args[2:])
 	}
 	if errText != "" {
-		w.fail(errText)
+		w.Fail(errText)
 		return
 	}
 	killed, refusal := c.killClients(&f)
 	switch {
 	case refusal != nil:
-		w.fail("NOPERM " + refusal.Message)
+		w.Fail("NOPERM " + refusal.Message)
 	case !oldForm:
-		w.int(int64(killed))
+		w.Int(int64(killed))
 	case killed == 0:
-		w.fail("ERR No such client")
+		w.Fail("ERR No such client")
 	default:
-		w.ok()
+		w.OK()
 	}
 }
 
@@ -78,9 +80,9 @@ func (s *Server) parseKillFilter(args [][]byte) (f killFilter, errText string) {
 	f.skipSelf = true
 	for pair := range slices.Chunk(args, 2) {
 		if len(pair) < 2 {
-			return f, errSyntax
+			return f, commands.ErrSyntax
 		}
-		if errText := f.set(s, lower(pair[0]), pair[1]); errText != "" {
+		if errText := f.set(s, wire.Lower(pair[0]), pair[1]); errText != "" {
 			return f, errText
 		}
 	}
@@ -90,13 +92,13 @@ func (s *Server) parseKillFilter(args [][]byte) (f killFilter, errText string) {
 func (f *killFilter) set(s *Server, option string, value []byte) (errText string) {
 	switch option {
 	case "id":
-		id, ok := parseInt(value)
+		id, ok := wire.ParseInt(value)
 		if !ok || id < 1 {
 			return "ERR client-id should be greater than 0"
 		}
 		f.id = id
 	case "type":
-		f.typeName = lower(value)
+		f.typeName = wire.Lower(value)
 		f.ofType, errText = parseClientType(value)
 	case "addr":
 		f.addr = filterArg(value)
@@ -105,16 +107,16 @@ func (f *killFilter) set(s *Server, option string, value []byte) (errText string
 	case "user":
 		f.user = filterArg(value)
 		if !s.knowsUser(*f.user) {
-			return "ERR No such user '" + shown(value, 128) + "'"
+			return "ERR No such user '" + commands.Shown(value, 128) + "'"
 		}
 	case "skipme":
-		answer := lower(value)
+		answer := wire.Lower(value)
 		if answer != "yes" && answer != "no" {
-			return errSyntax
+			return commands.ErrSyntax
 		}
 		f.skipSelf = answer == "yes"
 	default:
-		return errSyntax
+		return commands.ErrSyntax
 	}
 	return errText
 }
@@ -174,6 +176,6 @@ func (c *conn) Describe(d *loadpb.Client) {
 	d.User, _ = c.caller.User()
 	d.Library = strings.TrimSpace(info.libName + " " + info.libVersion)
 	if last := c.last.Load(); last != nil {
-		d.LastCommand = last.name
+		d.LastCommand = last.Name
 	}
 }

@@ -1,5 +1,10 @@
 package resp
 
+import (
+	"github.com/miruvor/miruvor/router/resp/commands"
+	"github.com/miruvor/miruvor/router/resp/wire"
+)
+
 // replyMode is the state of CLIENT REPLY. Unless it is repliesOn, flush discards the replies.
 type replyMode uint8
 
@@ -10,12 +15,12 @@ const (
 	skipCurrent // the one after it
 )
 
-func runClientReply(c *conn, w *writer, args [][]byte) {
+func runClientReply(c *conn, w *wire.Writer, args [][]byte) {
 	c.flush() // earlier replies keep the earlier mode
-	switch lower(args[2]) {
+	switch wire.Lower(args[2]) {
 	case "on":
 		c.replies = repliesOn
-		w.ok()
+		w.OK()
 	case "off":
 		c.replies = repliesOff
 	case "skip":
@@ -23,7 +28,7 @@ func runClientReply(c *conn, w *writer, args [][]byte) {
 			c.replies = skipNext
 		}
 	default:
-		w.fail(errSyntax)
+		w.Fail(commands.ErrSyntax)
 	}
 }
 

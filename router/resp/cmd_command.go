@@ -3,6 +3,9 @@ package resp
 import (
 	"slices"
 	"strings"
+
+	"github.com/miruvor/miruvor/router/resp/commands"
+	"github.com/miruvor/miruvor/router/resp/wire"
 )
 
 // The version of Redis whose commands and replies are served. Clients choose their
@@ -11,10 +14,13 @@ const redisVersion = "7.0.15"
 
 // commandCommand is COMMAND, which describes the table to clients.
 func commandCommand() command {
-	sub := func(name string, arity int, since, complexity, summary string, run func(*conn, *writer, [][]byte)) command {
+	sub := func(name string, arity int, since, complexity, summary string, run func(*conn, *wire.Writer, [][]byte)) command {
 		return command{
-			name: "command|" + name, arity: arity, flags: "loading stale", categories: "connection",
-			group: "server", since: since, complexity: complexity, summary: summary, local: run,
+			Row: commands.Row{
+				Name: "command|" + name, Arity: arity, Flags: "loading stale", Categories: "connection",
+				Group: "server", Since: since, Complexity: complexity, Summary: summary,
+			},
+			local: run,
 		}
 	}
 	const all = "O(N) where N is the number of commands"
@@ -33,28 +39,30 @@ func commandCommand() command {
 			"GETKEYS <full-command>", "Return the keys of a command.")),
 	}
 	for i := range subs {
-		if name := subs[i].name; name != "command|count" && name != "command|getkeys" && name != "command|help" {
-			subs[i].tips = "nondeterministic_output_order"
+		if name := subs[i].Name; name != "command|count" && name != "command|getkeys" && name != "command|help" {
+			subs[i].Tips = "nondeterministic_output_order"
 		}
 	}
 	return command{
-		name: "command", arity: -1, flags: "loading stale", categories: "connection", tips: "nondeterministic_output_order",
-		group: "server", since: "2.8.13", complexity: all, summary: "Get what clients need to know of all commands",
+		Row: commands.Row{
+			Name: "command", Arity: -1, Flags: "loading stale", Categories: "connection", Tips: "nondeterministic_output_order",
+			Group: "server", Since: "2.8.13", Complexity: all, Summary: "Get what clients need to know of all commands",
+		},
 		subs: subs, local: runCommand,
 	}
 }
 
-func runCommand(c *conn, w *writer, _ [][]byte) {
+func runCommand(c *conn, w *wire.Writer, _ [][]byte) {
 	t := c.server.table
-	w.array(len(t.names))
+	w.Array(len(t.names))
 	for _, name := range t.names {
-		w.info(t.byName[name])
+		writeInfo(w, t.byName[name])
 	}
 }
 
-func runCommandCount(c *conn, w *writer, _ [][]byte) { w.int(int64(len(c.server.table.names))) }
+func runCommandCount(c *conn, w *wire.Writer, _ [][]byte) { w.Int(int64(len(c.server.table.names))) }
 
-func runCommandInfo(c *conn, w *writer, args [][]byte) {
+func runCommandInfo(c *conn, w *wire.Writer, args [][]byte) {
 	if len(args) == 2 {
 		runCommand(c, w, args)
 		return
@@ -62,49 +70,42 @@ func runCommandInfo(c *conn, w *writer, args [][]byte) {
 	if refusesNames(c, w, args[2:]) {
 		return
 	}
-	w.array(len(args) - 2)
+	w.Array(len(args) - 2)
 	for _, name := range args[2:] {
 		cmd := c.server.table.named(name)
 		if cmd == nil {
-			w.null()
+			w.Null()
 			continue
 		}
-		w.info(cmd)
+		writeInfo(w, cmd)
 	}
 }
 
 // refusesNames bounds the commands that a script asks about, because its reply is held whole.
-func refusesNames(c *conn, w *writer, names [][]byte) bool {
+func refusesNames(c *conn, w *wire.Writer, names [][]byte) bool {
 	const most = 256
 	if w == &c.writer || len(names) <= most {
 		return false
 	}
-	w.fail("ERR a script can ask about at most " + itoa(most) + " commands at once: name fewer")
+	w.Fail("ERR a script can ask about at most " + itoa(most) + " commands at once: name fewer")
 	return true
 }
 
-// info writes what COMMAND INFO reports about a command.
-func (w *writer) info(c *command) {
-	w.array(10)
-	w.text(c.name)
-	w.int(int64(c.arity))
-	w.words(strings.Fields(c.flags))
-	w.int(int64(c.keys.first))
-	w.int(int64(c.keys.last))
-	w.int(int64(c.keys.step))
-	w.words(c.aclCategories())
-	w.texts(strings.Fields(c.tips))
-	w.keySpecs(c)
-	w.array(len(c.subs))
+// writeInfo writes what COMMAND INFO reports about a command.
+func writeInfo(w *wire.Writer, c *command) {
+	w.Array(10)
+	w.Text(c.Name)
+	w.Int(int64(c.Arity))
+	w.Words(strings.Fields(c.Flags))
+	w.Int(int64(c.Keys.First))
+	w.Int(int64(c.Keys.Last))
+	w.Int(int64(c.Keys.Step))
+	w.Words(c.aclCategories())
+	w.Texts(strings.Fields(c.Tips))
+	writeKeySpecs(w, c)
+	w.Array(len(c.subs))
 	for i := range c.subs {
-		w.info(&c.subs[i])
-	}
-}
-
-func (w *writer) words(words []string) {
-	w.set(len(words))
-	for _, s := range words {
-		w.simple(s)
+		writeInfo(w, &c.subs[i])
 	}
 }
 
@@ -113,13 +114,13 @@ const categoryOrder = `keyspace read write set sortedset list hash string bitmap
 
 // aclCategories lists them in Redis's order.
 func (c *command) aclCategories() []string {
-	has := strings.Fields(c.categories)
+	has := strings.Fields(c.Categories)
 	for flag, category := range map[string]string{"readonly": "read", "write": "write", "blocking": "blocking"} {
-		if c.hasFlag(flag) && c.group != "scripting" {
+		if c.HasFlag(flag) && c.Group != "scripting" {
 			has = append(has, category)
 		}
 	}
-	if c.hasFlag("fast") {
+	if c.HasFlag("fast") {
 		has = append(has, "fast")
 	} else {
 		has = append(has, "slow")
@@ -133,7 +134,7 @@ func (c *command) aclCategories() []string {
 	return sorted
 }
 
-func runCommandDocs(c *conn, w *writer, args [][]byte) {
+func runCommandDocs(c *conn, w *wire.Writer, args [][]byte) {
 	if refusesNames(c, w, args[2:]) {
 		return
 	}
@@ -149,52 +150,52 @@ func runCommandDocs(c *conn, w *writer, args [][]byte) {
 			found = append(found, t.byName[name])
 		}
 	}
-	w.dict(len(found))
+	w.Dict(len(found))
 	for _, cmd := range found {
-		w.docs(cmd)
+		writeDocs(w, cmd)
 	}
 }
 
-func (w *writer) docs(c *command) {
-	w.text(c.name)
-	pairs := []string{"summary", c.summary, "since", c.since, "group", c.group, "complexity", c.complexity}
+func writeDocs(w *wire.Writer, c *command) {
+	w.Text(c.Name)
+	pairs := []string{"summary", c.Summary, "since", c.Since, "group", c.Group, "complexity", c.Complexity}
 	n := len(pairs) / 2
 	if len(c.subs) > 0 {
 		n++
 	}
-	w.dict(n)
+	w.Dict(n)
 	for _, s := range pairs {
-		w.text(s)
+		w.Text(s)
 	}
 	if len(c.subs) == 0 {
 		return
 	}
-	w.text("subcommands")
-	w.dict(len(c.subs))
+	w.Text("subcommands")
+	w.Dict(len(c.subs))
 	for i := range c.subs {
-		w.docs(&c.subs[i])
+		writeDocs(w, &c.subs[i])
 	}
 }
 
-func runCommandList(c *conn, w *writer, args [][]byte) {
+func runCommandList(c *conn, w *wire.Writer, args [][]byte) {
 	keep := func(*command) bool { return true }
 	switch {
 	case len(args) == 2:
-	case len(args) == 5 && lower(args[2]) == "filterby":
-		arg := lower(args[4])
-		switch lower(args[3]) {
+	case len(args) == 5 && wire.Lower(args[2]) == "filterby":
+		arg := wire.Lower(args[4])
+		switch wire.Lower(args[3]) {
 		case "aclcat":
 			keep = func(cmd *command) bool { return slices.Contains(cmd.aclCategories(), "@"+arg) }
 		case "pattern":
-			keep = func(cmd *command) bool { return glob(arg).matches([]byte(cmd.name)) }
+			keep = func(cmd *command) bool { return commands.Glob(arg).Matches([]byte(cmd.Name)) }
 		case "module":
 			keep = func(*command) bool { return false }
 		default:
-			w.fail(errSyntax)
+			w.Fail(commands.ErrSyntax)
 			return
 		}
 	default:
-		w.fail(errSyntax)
+		w.Fail(commands.ErrSyntax)
 		return
 	}
 	var names []string
@@ -202,27 +203,27 @@ func runCommandList(c *conn, w *writer, args [][]byte) {
 		cmd := c.server.table.byName[name]
 		for _, each := range append([]command{*cmd}, cmd.subs...) {
 			if keep(&each) {
-				names = append(names, each.name)
+				names = append(names, each.Name)
 			}
 		}
 	}
-	w.texts(names)
+	w.Texts(names)
 }
 
-func runCommandGetKeys(c *conn, w *writer, args [][]byte) {
+func runCommandGetKeys(c *conn, w *wire.Writer, args [][]byte) {
 	cmd, errText := c.server.table.find(args[2:])
 	switch {
 	case cmd == nil && c.server.table.lookup(args[2]) == nil:
-		w.fail("ERR Invalid command specified")
+		w.Fail("ERR Invalid command specified")
 	case errText != "":
-		w.fail("ERR Invalid number of arguments specified for command")
-	case cmd.keys == noKeys || cmd.group == "pubsub":
-		w.fail("ERR The command has no key arguments")
+		w.Fail("ERR Invalid number of arguments specified for command")
+	case cmd.Keys == commands.NoKeys || cmd.Group == "pubsub":
+		w.Fail("ERR The command has no key arguments")
 	default:
 		keys := cmd.keysOf(args[2:])
-		w.array(len(keys))
+		w.Array(len(keys))
 		for _, key := range keys {
-			w.bulk(key)
+			w.Bulk(key)
 		}
 	}
 }

@@ -3,6 +3,9 @@ package resp
 import (
 	"fmt"
 	"slices"
+
+	"github.com/miruvor/miruvor/router/resp/commands"
+	"github.com/miruvor/miruvor/router/resp/wire"
 )
 
 // eventsSetting is the one setting that clients can change.
@@ -10,20 +13,23 @@ const eventsSetting = "notify-keyspace-events"
 
 // configCommand reports the settings that Redis has too.
 func configCommand() command {
-	sub := func(name string, arity int, flags, categories, since, summary string, run func(*conn, *writer, [][]byte)) command {
+	sub := func(name string, arity int, flags, categories, since, summary string, run func(*conn, *wire.Writer, [][]byte)) command {
 		return command{
-			name: "config|" + name, arity: arity, flags: flags, categories: categories,
-			group: "server", since: since, complexity: "O(N) where N is the number of settings", summary: summary, local: run,
+			Row: commands.Row{
+				Name: "config|" + name, Arity: arity, Flags: flags, Categories: categories,
+				Group: "server", Since: since, Complexity: "O(N) where N is the number of settings", Summary: summary,
+			},
+			local: run,
 		}
 	}
 	get := sub("get", -3, "admin noscript loading stale", "admin dangerous", "2.0.0", "Get settings by pattern", runConfigGet)
 	get.anyUser = true // libraries read it at the start, and it holds no secret
 	set := sub("set", -4, "admin noscript loading stale", "admin dangerous", "2.0.0", "Set "+eventsSetting+" on all routers", nil)
-	set.tips = "request_policy:all_nodes response_policy:all_succeeded"
+	set.Tips = "request_policy:all_nodes response_policy:all_succeeded"
 	set.alone = runConfigSet
 	set.anyUser = true // it checks for itself
 	return command{
-		name: "config", arity: -2, group: "server", since: "2.0.0", complexity: "Depends on subcommand.", summary: "Commands about settings",
+		Row: commands.Row{Name: "config", Arity: -2, Group: "server", Since: "2.0.0", Complexity: "Depends on subcommand.", Summary: "Commands about settings"},
 		subs: []command{
 			get, set,
 			sub("help", 2, "loading stale", "", "5.0.0", "List the subcommands",
@@ -42,49 +48,49 @@ func (s *Server) settings() [][2]string {
 		{"maxmemory", "0"},
 		{"maxmemory-policy", "noeviction"},
 		{eventsSetting, s.events.classes().String()},
-		{"proto-max-bulk-len", itoa(maxValueBytes)},
+		{"proto-max-bulk-len", itoa(commands.MaxValueBytes)},
 		{"save", ""},
 		{"timeout", "0"},
 	}
 }
 
-func runConfigGet(c *conn, w *writer, args [][]byte) {
-	if slices.ContainsFunc(args[2:], func(pattern []byte) bool { return glob(lower(pattern)).matches([]byte(eventsSetting)) }) {
+func runConfigGet(c *conn, w *wire.Writer, args [][]byte) {
+	if slices.ContainsFunc(args[2:], func(pattern []byte) bool { return commands.Glob(wire.Lower(pattern)).Matches([]byte(eventsSetting)) }) {
 		c.server.syncEvents()
 	}
 	var found [][2]string
 	for _, row := range c.server.settings() {
 		for _, pattern := range args[2:] {
-			if glob(lower(pattern)).matches([]byte(row[0])) {
+			if commands.Glob(wire.Lower(pattern)).Matches([]byte(row[0])) {
 				found = append(found, row)
 				break
 			}
 		}
 	}
-	w.dict(len(found))
+	w.Dict(len(found))
 	for _, row := range found {
-		w.text(row[0])
-		w.text(row[1])
+		w.Text(row[0])
+		w.Text(row[1])
 	}
 }
 
-func runConfigSet(c *conn, w *writer, args [][]byte) {
+func runConfigSet(c *conn, w *wire.Writer, args [][]byte) {
 	classes, errText := c.server.parseConfigSet(args[2:])
 	if errText == "" {
 		errText = c.setEvents(classes)
 	}
-	okUnless(errText)(w, nil)
+	commands.OKUnless(errText)(w, nil)
 }
 
 func (s *Server) parseConfigSet(pairs [][]byte) (classes eventClasses, errText string) {
 	if len(pairs)%2 != 0 {
-		return 0, errSyntax
+		return 0, commands.ErrSyntax
 	}
 	for i := 0; i < len(pairs); i += 2 {
-		name := lower(pairs[i])
+		name := wire.Lower(pairs[i])
 		switch known := slices.ContainsFunc(s.settings(), func(row [2]string) bool { return row[0] == name }); {
 		case !known:
-			return 0, "ERR Unknown option or number of arguments for CONFIG SET - '" + shown(pairs[i], 128) + "'"
+			return 0, "ERR Unknown option or number of arguments for CONFIG SET - '" + commands.Shown(pairs[i], 128) + "'"
 		case name != eventsSetting:
 			return 0, errConfigSet(pairs[i], "can't set immutable config")
 		case i > 0:
@@ -99,7 +105,7 @@ func (s *Server) parseConfigSet(pairs [][]byte) (classes eventClasses, errText s
 }
 
 func errConfigSet(name []byte, why string) string {
-	return "ERR CONFIG SET failed (possibly related to argument '" + shown(name, 128) + "') - " + why
+	return "ERR CONFIG SET failed (possibly related to argument '" + commands.Shown(name, 128) + "') - " + why
 }
 
 // setEvents needs an administrator, because the setting is that of all users. Libraries ask for
@@ -111,7 +117,7 @@ func (c *conn) setEvents(classes eventClasses) (errText string) {
 		return ""
 	}
 	if d := c.caller.AuthorizeAdmin("config|set"); d != nil {
-		return refusalText(d)
+		return commands.RefusalText(d)
 	}
 	if classes.enabled() {
 		s.follower.acquire()

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/router/pubsub"
+	"github.com/miruvor/miruvor/router/resp/commands"
+	"github.com/miruvor/miruvor/router/resp/wire"
 )
 
 // serverCommands report on this router.
@@ -21,42 +23,51 @@ func serverCommands() []command {
 	return []command{
 		commandCommand(), configCommand(), aclCommand(),
 		{
-			name: "info", arity: -1, flags: "loading stale", categories: "dangerous",
-			tips:  "nondeterministic_output request_policy:all_shards response_policy:special",
-			group: "server", since: "1.0.0", complexity: "O(1)", summary: "Get the state of this router", local: runInfo,
+			Row: commands.Row{
+				Name: "info", Arity: -1, Flags: "loading stale", Categories: "dangerous",
+				Tips:  "nondeterministic_output request_policy:all_shards response_policy:special",
+				Group: "server", Since: "1.0.0", Complexity: "O(1)", Summary: "Get the state of this router",
+			},
+			local: runInfo,
 		},
 		{
-			name: "time", arity: 1, flags: "loading stale fast", tips: "nondeterministic_output",
-			group: "server", since: "2.6.0", complexity: "O(1)", summary: "Get the router's time", local: runTime,
+			Row: commands.Row{
+				Name: "time", Arity: 1, Flags: "loading stale fast", Tips: "nondeterministic_output",
+				Group: "server", Since: "2.6.0", Complexity: "O(1)", Summary: "Get the router's time",
+			},
+			local: runTime,
 		},
 		{
-			name: "wait", arity: 3, categories: "connection", tips: "request_policy:all_shards response_policy:agg_min",
-			group: "generic", since: "3.0.0", complexity: "O(1)", summary: "Get the number of replicas guaranteed to hold acknowledged writes", local: runWait,
+			Row: commands.Row{
+				Name: "wait", Arity: 3, Categories: "connection", Tips: "request_policy:all_shards response_policy:agg_min",
+				Group: "generic", Since: "3.0.0", Complexity: "O(1)", Summary: "Get the number of replicas guaranteed to hold acknowledged writes",
+			},
+			local: runWait,
 		},
 	}
 }
 
-func runTime(_ *conn, w *writer, _ [][]byte) {
+func runTime(_ *conn, w *wire.Writer, _ [][]byte) {
 	now := time.Now().UnixMicro()
-	w.array(2)
-	w.text(itoa(now / 1e6))
-	w.text(itoa(now % 1e6))
+	w.Array(2)
+	w.Text(itoa(now / 1e6))
+	w.Text(itoa(now % 1e6))
 }
 
 // runWait returns at once, because acknowledged writes are already on a majority. It replies
 // with the size of that majority without the leader.
-func runWait(c *conn, w *writer, args [][]byte) {
-	if _, ok := parseInt(args[1]); !ok {
-		w.fail(errNotInteger)
+func runWait(c *conn, w *wire.Writer, args [][]byte) {
+	if _, ok := wire.ParseInt(args[1]); !ok {
+		w.Fail(commands.ErrNotInteger)
 		return
 	}
-	switch ms, ok := parseInt(args[2]); {
+	switch ms, ok := wire.ParseInt(args[2]); {
 	case !ok:
-		w.fail("ERR timeout is not an integer or out of range")
+		w.Fail("ERR timeout is not an integer or out of range")
 	case ms < 0:
-		w.fail("ERR timeout is negative")
+		w.Fail("ERR timeout is negative")
 	default:
-		w.int(int64(c.server.config.Store.Status().Copies / 2))
+		w.Int(int64(c.server.config.Store.Status().Copies / 2))
 	}
 }
 
@@ -79,7 +90,7 @@ var sections = []section{
 	{"Keyspace", func(*Server) []string { return nil }},
 }
 
-func runInfo(c *conn, w *writer, args [][]byte) {
+func runInfo(c *conn, w *wire.Writer, args [][]byte) {
 	wanted := func(name string) bool {
 		return slices.ContainsFunc(args[1:], func(a []byte) bool { return bytes.EqualFold(a, []byte(name)) })
 	}
@@ -98,7 +109,7 @@ func runInfo(c *conn, w *writer, args [][]byte) {
 			b.WriteString(rows[i] + ":" + rows[i+1] + "\r\n")
 		}
 	}
-	w.verbatim(b.String())
+	w.Verbatim(b.String())
 }
 
 func (s *Server) infoServer() []string {

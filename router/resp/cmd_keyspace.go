@@ -6,39 +6,59 @@ import (
 	"math/rand/v2"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/resp/commands"
+	"github.com/miruvor/miruvor/router/resp/wire"
 )
 
 // keyspaceCommands operate on the whole keyspace.
 func keyspaceCommands() []command {
 	rows := []command{
 		{
-			name: "scan", arity: -2, flags: "readonly", categories: "keyspace", tips: "nondeterministic_output request_policy:special",
-			group: "generic", since: "2.8.0", complexity: "O(COUNT) for each call", summary: "Walk over the keys, some at a time", alone: runScan,
+			Row: commands.Row{
+				Name: "scan", Arity: -2, Flags: "readonly", Categories: "keyspace", Tips: "nondeterministic_output request_policy:special",
+				Group: "generic", Since: "2.8.0", Complexity: "O(COUNT) for each call", Summary: "Walk over the keys, some at a time",
+			},
+			alone: runScan,
 		},
 		{
-			name: "keys", arity: 2, flags: "readonly", categories: "keyspace dangerous",
-			tips: "request_policy:all_shards nondeterministic_output_order", group: "generic", since: "1.0.0",
-			complexity: "O(N) where N is the number of keys", summary: "Find all keys that match a pattern", alone: runKeys,
+			Row: commands.Row{
+				Name: "keys", Arity: 2, Flags: "readonly", Categories: "keyspace dangerous",
+				Tips: "request_policy:all_shards nondeterministic_output_order", Group: "generic", Since: "1.0.0",
+				Complexity: "O(N) where N is the number of keys", Summary: "Find all keys that match a pattern",
+			},
+			alone: runKeys,
 		},
 		{
-			name: "dbsize", arity: 1, flags: "readonly fast", categories: "keyspace",
-			tips: "request_policy:all_shards response_policy:agg_sum", group: "server", since: "1.0.0",
-			complexity: "O(N) where N is the number of keys", summary: "Count the keys, by walking over them", alone: runDBSize,
+			Row: commands.Row{
+				Name: "dbsize", Arity: 1, Flags: "readonly fast", Categories: "keyspace",
+				Tips: "request_policy:all_shards response_policy:agg_sum", Group: "server", Since: "1.0.0",
+				Complexity: "O(N) where N is the number of keys", Summary: "Count the keys, by walking over them",
+			},
+			alone: runDBSize,
 		},
 		{
-			name: "randomkey", arity: 1, flags: "readonly", categories: "keyspace",
-			tips: "request_policy:all_shards nondeterministic_output", group: "generic", since: "1.0.0",
-			complexity: "O(1)", summary: "Get some key", alone: runRandomKey,
+			Row: commands.Row{
+				Name: "randomkey", Arity: 1, Flags: "readonly", Categories: "keyspace",
+				Tips: "request_policy:all_shards nondeterministic_output", Group: "generic", Since: "1.0.0",
+				Complexity: "O(1)", Summary: "Get some key",
+			},
+			alone: runRandomKey,
 		},
 		{
-			name: "flushall", arity: -1, flags: "write", categories: "keyspace dangerous",
-			tips: "request_policy:all_shards response_policy:all_succeeded", group: "server", since: "1.0.0",
-			complexity: "O(N) where N is the number of keys", summary: "Delete all keys, where the router allows it", alone: runFlush,
+			Row: commands.Row{
+				Name: "flushall", Arity: -1, Flags: "write", Categories: "keyspace dangerous",
+				Tips: "request_policy:all_shards response_policy:all_succeeded", Group: "server", Since: "1.0.0",
+				Complexity: "O(N) where N is the number of keys", Summary: "Delete all keys, where the router allows it",
+			},
+			alone: runFlush,
 		},
 		{
-			name: "flushdb", arity: -1, flags: "write", categories: "keyspace dangerous",
-			tips: "request_policy:all_shards response_policy:all_succeeded", group: "server", since: "1.0.0",
-			complexity: "O(N) where N is the number of keys", summary: "Delete all keys, where the router allows it", alone: runFlush,
+			Row: commands.Row{
+				Name: "flushdb", Arity: -1, Flags: "write", Categories: "keyspace dangerous",
+				Tips: "request_policy:all_shards response_policy:all_succeeded", Group: "server", Since: "1.0.0",
+				Complexity: "O(N) where N is the number of keys", Summary: "Delete all keys, where the router allows it",
+			},
+			alone: runFlush,
 		},
 	}
 	for i := range rows {
@@ -48,13 +68,13 @@ func keyspaceCommands() []command {
 }
 
 // runFlush deletes all keys in steps. It is not atomic: concurrent writes may survive.
-func runFlush(c *conn, w *writer, args [][]byte) {
-	if len(args) > 2 || len(args) == 2 && lower(args[1]) != "async" && lower(args[1]) != "sync" {
-		w.fail(errSyntax)
+func runFlush(c *conn, w *wire.Writer, args [][]byte) {
+	if len(args) > 2 || len(args) == 2 && wire.Lower(args[1]) != "async" && wire.Lower(args[1]) != "sync" {
+		w.Fail(commands.ErrSyntax)
 		return
 	}
 	if !c.server.config.AllowFlush {
-		w.fail("ERR flushing is disabled: start the router with --redis-allow-flush to allow FLUSHALL and FLUSHDB")
+		w.Fail("ERR flushing is disabled: start the router with --redis-allow-flush to allow FLUSHALL and FLUSHDB")
 		return
 	}
 	c.server.config.Log.Warn("deleting all keys for FLUSHALL or FLUSHDB", "client", c.net.RemoteAddr())
@@ -64,11 +84,11 @@ func runFlush(c *conn, w *writer, args [][]byte) {
 	err := c.server.config.Store.DeleteRange(c.ctx, &kvpb.DeleteRangeRequest{})
 	switch reason := kvpb.DetailOf(err).GetReason(); {
 	case err == nil:
-		w.ok()
+		w.OK()
 	case reason == kvpb.Reason_REASON_PERMISSION_DENIED, reason == kvpb.Reason_REASON_UNAUTHENTICATED: // before the first step
-		w.fail(textOfError(err))
+		w.Fail(commands.TextOfError(err))
 	default:
-		w.fail("UNKNOWN some keys may have been deleted, for the others: " + textOfError(err))
+		w.Fail("UNKNOWN some keys may have been deleted, for the others: " + commands.TextOfError(err))
 	}
 }
 
@@ -81,22 +101,22 @@ const (
 
 // runRandomKey picks a random point between the first and last key and a direction, and
 // returns a nearby key. It is not uniform: keys next to a wide gap are more likely.
-func runRandomKey(c *conn, w *writer, _ [][]byte) {
+func runRandomKey(c *conn, w *wire.Writer, _ [][]byte) {
 	first, err := c.oneKey(&kvpb.ScanRequest{})
 	if err != nil || first == nil {
-		w.keyOr(nil, err)
+		writeKeyOr(w, nil, err)
 		return
 	}
 	last, err := c.oneKey(&kvpb.ScanRequest{Reverse: true})
 	if err != nil || last == nil {
-		w.keyOr(nil, err)
+		writeKeyOr(w, nil, err)
 		return
 	}
 	picked, err := c.beside(between(first, last), rand.N(2) == 0)
 	if picked == nil {
 		picked = first // those keys were deleted meanwhile
 	}
-	w.keyOr(picked, err)
+	writeKeyOr(w, picked, err)
 }
 
 // beside picks one of the keys that follow a point in a direction.
@@ -125,14 +145,14 @@ func (c *conn) beside(point []byte, reverse bool) ([]byte, error) {
 	return picked, nil
 }
 
-func (w *writer) keyOr(key []byte, err error) {
+func writeKeyOr(w *wire.Writer, key []byte, err error) {
 	switch {
 	case err != nil:
-		w.fail(textOfError(err))
+		w.Fail(commands.TextOfError(err))
 	case key == nil:
-		w.null()
+		w.Null()
 	default:
-		w.bulk(key)
+		w.Bulk(key)
 	}
 }
 
@@ -167,7 +187,7 @@ func between(first, last []byte) []byte {
 		return first
 	}
 	drawn := binary.BigEndian.AppendUint64(bytes.Clone(first[:n]), low+rand.Uint64N(high-low))
-	drawn = drawn[:min(len(drawn), maxKeyBytes)]
+	drawn = drawn[:min(len(drawn), commands.MaxKeyBytes)]
 	if bytes.Compare(drawn, last) > 0 {
 		return last
 	}

@@ -10,6 +10,8 @@ import (
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/optimistic"
+	"github.com/miruvor/miruvor/router/resp/commands"
+	"github.com/miruvor/miruvor/router/resp/wire"
 	"github.com/miruvor/miruvor/shard/write"
 )
 
@@ -49,72 +51,79 @@ const (
 	errNotInMulti  = "ERR Command not allowed inside a transaction"
 )
 
-var errMultiTooLarge = fmt.Sprintf("ERR the transaction has more than %d bytes, the maximum: split it", maxCommandBytes)
+var errMultiTooLarge = fmt.Sprintf("ERR the transaction has more than %d bytes, the maximum: split it", wire.MaxCommandBytes)
 
 func transactionCommands() []command {
 	const flags = "noscript loading stale fast allow_busy"
 	rows := []command{
-		{name: "multi", arity: 1, flags: flags, since: "1.2.0", summary: "Start a transaction", control: runMulti, immediate: true},
+		{Row: commands.Row{Name: "multi", Arity: 1, Flags: flags, Since: "1.2.0", Summary: "Start a transaction"}, control: runMulti, immediate: true},
 		{
-			name: "exec", arity: 1, flags: "noscript loading stale skip_slowlog", since: "1.2.0", complexity: "Depends on the queued commands.",
-			summary: "Run a transaction", control: runExec, immediate: true, runsQueue: true,
+			Row: commands.Row{
+				Name: "exec", Arity: 1, Flags: "noscript loading stale skip_slowlog", Since: "1.2.0", Complexity: "Depends on the queued commands.",
+				Summary: "Run a transaction",
+			},
+			control: runExec, immediate: true, runsQueue: true,
 		},
-		{name: "discard", arity: 1, flags: flags, since: "2.0.0", summary: "Discard a transaction", control: runDiscard, immediate: true},
+		{Row: commands.Row{Name: "discard", Arity: 1, Flags: flags, Since: "2.0.0", Summary: "Discard a transaction"}, control: runDiscard, immediate: true},
 		{
-			name: "watch", arity: -2, flags: flags, keys: allKeys, since: "2.2.0",
-			summary: "Make the next transaction depend on keys", control: runWatch, immediate: true, metered: true,
+			Row: commands.Row{
+				Name: "watch", Arity: -2, Flags: flags, Keys: commands.AllKeys, Since: "2.2.0",
+				Summary: "Make the next transaction depend on keys",
+			},
+			control: runWatch, immediate: true, metered: true,
 		},
-		{name: "unwatch", arity: 1, flags: flags, since: "2.2.0", summary: "Forget the watched keys", alone: runUnwatch},
+		{Row: commands.Row{Name: "unwatch", Arity: 1, Flags: flags, Since: "2.2.0", Summary: "Forget the watched keys"}, alone: runUnwatch},
 	}
 	for i := range rows {
 		row := &rows[i]
-		row.group = "transactions"
-		row.categories = "transaction"
-		row.complexity = cmp.Or(row.complexity, "O(1)")
+		row.Group = "transactions"
+		row.Categories = "transaction"
+		row.Complexity = cmp.Or(row.Complexity, "O(1)")
 	}
 	return rows
 }
 
-func runMulti(c *conn, q request) {
+func runMulti(c *conn, q wire.Command) {
 	if c.tx.open {
-		c.add(nil, fails("ERR MULTI calls can not be nested"), q.bytes)
+		c.addReply(commands.Fails("ERR MULTI calls can not be nested"), q.Bytes)
 		return
 	}
 	if c.batch.observe != nil {
 		c.executeBatch()
 	}
 	c.tx.open = true
-	c.add(nil, replyOK, q.bytes)
+	c.addReply(commands.ReplyOK, q.Bytes)
 }
 
-func runDiscard(c *conn, q request) {
+func runDiscard(c *conn, q wire.Command) {
 	if !c.tx.open {
-		c.add(nil, fails("ERR DISCARD without MULTI"), q.bytes)
+		c.addReply(commands.Fails("ERR DISCARD without MULTI"), q.Bytes)
 		return
 	}
 	c.endTransaction()
-	c.add(nil, replyOK, q.bytes)
+	c.addReply(commands.ReplyOK, q.Bytes)
 }
 
 // runWatch reads the versions of keys. No later command starts before it has them.
-func runWatch(c *conn, q request) {
+func runWatch(c *conn, q wire.Command) {
 	if c.tx.open {
-		c.add(nil, fails("ERR WATCH inside MULTI is not allowed"), q.bytes)
+		c.addReply(commands.Fails("ERR WATCH inside MULTI is not allowed"), q.Bytes)
 		return
 	}
-	keys := q.args[1:]
+	keys := q.Args[1:]
 	for _, key := range keys {
-		c.planner.head(key)
+		c.planner.Head(key)
 	}
-	c.add(c.planner.requests, func(w *writer, responses []*kvpb.Response) {
+	r := func(w *wire.Writer, responses []*kvpb.Response) {
 		if errText := c.watch(keys, responses); errText != "" {
 			c.tx.watchLost = true
-			w.fail(errText)
+			w.Fail(errText)
 			return
 		}
-		w.ok()
-	}, q.bytes)
-	c.planner.reset()
+		w.OK()
+	}
+	c.addPlan(commandPlan{requests: c.planner.Requests, reply: r}, q.Bytes)
+	c.planner.Reset()
 	c.executeBatch()
 }
 
@@ -122,14 +131,14 @@ func runWatch(c *conn, q request) {
 const entryOverhead = 256
 
 func (c *conn) watch(keys [][]byte, responses []*kvpb.Response) (errText string) {
-	if d := failure(responses); d != nil {
-		return textOf(d)
+	if d := commands.Failure(responses); d != nil {
+		return commands.TextOf(d)
 	}
 	if c.tx.watched == nil {
 		c.tx.watched = map[string]*kvpb.Compare{}
 	}
 	for i, key := range keys {
-		if invalidKey(key) || c.tx.watched[string(key)] != nil {
+		if commands.InvalidKey(key) || c.tx.watched[string(key)] != nil {
 			continue
 		}
 		if errText := c.growTransaction(2*len(key) + entryOverhead); errText != "" {
@@ -152,20 +161,20 @@ func (c *conn) noticeKey(key []byte) {
 	}
 }
 
-func (c *conn) noticeResponse(req *keyRequest, response *kvpb.Response) {
+func (c *conn) noticeResponse(req *batchRequest, response *kvpb.Response) {
 	switch batch := response.GetBatchWrite(); {
 	case req.job != nil:
 		for key := range req.job.found {
 			c.noticeKey([]byte(key))
 		}
 	case batch != nil: // MSETNX
-		for i, w := range req.request.GetBatchWrite().GetWrites() {
-			if batch.Applied || showsKey(nthResponse(batch, i)) {
+		for i, w := range req.Request.GetBatchWrite().GetWrites() {
+			if batch.Applied || showsKey(commands.NthResponse(batch, i)) {
 				c.noticeKey(write.Of(w).Key)
 			}
 		}
 	case showsKey(response), req.group != nil && response.GetPut().GetApplied(): // MSET may return no versions
-		c.noticeKey(req.key)
+		c.noticeKey(req.Key)
 	}
 }
 
@@ -178,39 +187,39 @@ func showsKey(response *kvpb.Response) bool {
 	return response.GetError() != nil || response.GetGet().GetFound() || r.Existed || r.Previous != nil || r.Version != 0
 }
 
-func runUnwatch(c *conn, w *writer, _ [][]byte) {
+func runUnwatch(c *conn, w *wire.Writer, _ [][]byte) {
 	c.endTransaction()
-	w.ok()
+	w.OK()
 }
 
 // enqueue keeps a command for EXEC.
-func (c *conn) enqueue(cmd *command, q request) {
-	c.server.budget.Release(budget.Cost(q.bytes)) // the transaction is charged instead
-	q.bytes = 0
+func (c *conn) enqueue(cmd *command, q wire.Command) {
+	c.server.budget.Release(budget.Cost(q.Bytes)) // the transaction is charged instead
+	q.Bytes = 0
 	if cmd.notInMulti {
 		c.reject(q, errNotInMulti)
 		return
 	}
 	if !c.tx.aborted {
-		if errText := c.growTransaction(sizeOf(q.args)); errText != "" {
+		if errText := c.growTransaction(sizeOf(q.Args)); errText != "" {
 			c.reject(q, errText)
 			return
 		}
-		c.tx.queue = append(c.tx.queue, invocation{cmd, q.args})
+		c.tx.queue = append(c.tx.queue, invocation{cmd, q.Args})
 	}
-	c.add(nil, replyQueued, 0)
+	c.addReply(replyQueued, 0)
 }
 
 func sizeOf(args [][]byte) int {
 	size := entryOverhead
 	for _, arg := range args {
-		size += len(arg) + argOverhead
+		size += len(arg) + wire.ArgOverhead
 	}
 	return size
 }
 
 func (c *conn) growTransaction(n int) (errText string) {
-	if c.tx.bytes+n > maxCommandBytes {
+	if c.tx.bytes+n > wire.MaxCommandBytes {
 		return errMultiTooLarge
 	}
 	if c.tx.lasting == 0 {
@@ -221,7 +230,7 @@ func (c *conn) growTransaction(n int) (errText string) {
 		return "ERR " + neverFits(c.server.table.byName["multi"], "commands and replies", c.server.lasting.Max)
 	}
 	if !c.server.acquireLasting(c.tx.owner, cost) {
-		return withShare(errTooMuchHeld, &c.server.lasting, c.tx.owner)
+		return withShare(wire.ErrTooMuchHeld, &c.server.lasting, c.tx.owner)
 	}
 	c.tx.bytes += n
 	c.tx.lasting += cost
@@ -243,14 +252,12 @@ func (c *conn) expireTransaction() {
 	c.tx = transaction{open: open, aborted: open, expired: open, watchLost: true}
 }
 
-func replyOK(w *writer, _ []*kvpb.Response) { w.ok() }
-
-func replyQueued(w *writer, _ []*kvpb.Response) { w.simple("QUEUED") }
+func replyQueued(w *wire.Writer, _ []*kvpb.Response) { w.Simple("QUEUED") }
 
 // reject answers a command that can be neither run nor queued. As in Redis, a
 // rejected EXEC ends the transaction, and any other command aborts it.
-func (c *conn) reject(q request, why string) {
-	is := func(name string) bool { return len(q.args) > 0 && bytes.EqualFold(q.args[0], []byte(name)) }
+func (c *conn) reject(q wire.Command, why string) {
+	is := func(name string) bool { return len(q.Args) > 0 && bytes.EqualFold(q.Args[0], []byte(name)) }
 	switch {
 	case is("exec"):
 		c.endTransaction()
@@ -258,8 +265,8 @@ func (c *conn) reject(q request, why string) {
 	case c.tx.open:
 		c.endTransaction()
 		c.tx.open, c.tx.aborted = true, true
-	case is("watch") && why != errArity("watch"):
+	case is("watch") && why != commands.ErrArity("watch"):
 		c.tx.watchLost = true
 	}
-	c.add(nil, fails(why), q.bytes)
+	c.addReply(commands.Fails(why), q.Bytes)
 }

@@ -7,6 +7,8 @@ import (
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/optimistic"
+	"github.com/miruvor/miruvor/router/resp/commands"
+	"github.com/miruvor/miruvor/router/resp/wire"
 	shardcmd "github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/partition"
 	"github.com/miruvor/miruvor/shard/write"
@@ -25,28 +27,27 @@ type execution struct {
 // step is one command of an execution. One without requests runs when its reply is written:
 // after the commit, and once.
 type step struct {
-	requests  []keyRequest
+	requests  []commands.KeyRequest
 	script    *scriptCall
 	responses []*kvpb.Response
-	reply     reply
+	reply     commands.Reply
 }
 
-func runExec(c *conn, q request) {
+func runExec(c *conn, q wire.Command) {
 	switch {
 	case !c.tx.open:
-		c.add(nil, fails("ERR EXEC without MULTI"), q.bytes)
+		c.addReply(commands.Fails("ERR EXEC without MULTI"), q.Bytes)
 		return
 	case c.tx.aborted:
-		c.add(nil, fails(errAborted), q.bytes)
+		c.addReply(commands.Fails(errAborted), q.Bytes)
 	case c.tx.watchLost:
-		c.add(nil, func(w *writer, _ []*kvpb.Response) { w.nullArray() }, q.bytes)
+		c.addReply(func(w *wire.Writer, _ []*kvpb.Response) { w.NullArray() }, q.Bytes)
 	default:
 		tx := c.tx
 		c.server.lasting.Release(tx.owner, tx.lasting)
 		c.tx = transaction{} // the batch releases its bytes
 		x := &execution{watched: slices.Collect(maps.Values(tx.watched))}
-		requests, r := x.plan(c, tx.queue)
-		c.add(requests, r, tx.bytes)
+		c.addPlan(x.plan(c, tx.queue), tx.bytes)
 		if x.local {
 			c.executeBatch()
 		}
@@ -54,13 +55,13 @@ func runExec(c *conn, q request) {
 	c.endTransaction()
 }
 
-func (x *execution) plan(c *conn, queue []invocation) ([]keyRequest, reply) {
+func (x *execution) plan(c *conn, queue []invocation) commandPlan {
 	for _, compare := range x.watched {
 		x.keys = append(x.keys, compare.Key)
 	}
 	for _, in := range queue {
 		if errText := c.permit(in.cmd, in.args); errText != "" { // rights may have changed
-			return nil, fails(abortedBecause + errText)
+			return commandPlan{reply: commands.Fails(abortedBecause + errText)}
 		}
 		x.steps = append(x.steps, x.planStep(c, in))
 	}
@@ -74,21 +75,21 @@ func (x *execution) plan(c *conn, queue []invocation) ([]keyRequest, reply) {
 
 func (x *execution) planStep(c *conn, in invocation) (s step) {
 	switch {
-	case in.cmd.plan != nil:
-		s = (&planner{caller: c.caller}).planStep(in)
+	case in.cmd.Plan != nil:
+		s = in.plan(&commands.Planner{Caller: c.caller})
 		for _, req := range s.requests {
-			x.keys = req.appendKeys(x.keys)
-			x.needJob = x.needJob || req.derive != nil || req.request.GetBatchWrite() != nil || req.request.GetTxn() != nil
+			x.keys = req.AppendKeys(x.keys)
+			x.needJob = x.needJob || req.Derive != nil || req.Request.GetBatchWrite() != nil || req.Request.GetTxn() != nil
 		}
 		if c.tracker != nil {
 			s.reply = c.track(in.cmd, s.requests, s.reply)
 		}
 	case in.cmd.configure != nil:
-		s.reply = okUnless(in.cmd.configure(c, in.args))
+		s.reply = commands.OKUnless(in.cmd.configure(c, in.args))
 	case in.cmd.runsScript:
 		call, errText := c.parseEval(in)
 		if errText != "" {
-			return step{reply: fails(errText)}
+			return step{reply: commands.Fails(errText)}
 		}
 		s.script = call
 		s.reply = call.reply
@@ -97,38 +98,24 @@ func (x *execution) planStep(c *conn, in invocation) (s step) {
 		if in.cmd.loadsScript { // for an EVALSHA that follows
 			_, _ = c.server.scripts.add(c.caller.Owner(), in.args[2], false) // the command itself reports an error
 		}
-		s.reply = func(w *writer, _ []*kvpb.Response) { in.run(c, w) }
+		s.reply = func(w *wire.Writer, _ []*kvpb.Response) { in.run(c, w) }
 		x.local = true
 	}
 	return s
 }
 
-// planStep plans a command with a planner that has no requests.
-func (p *planner) planStep(in invocation) step {
-	p.name, p.refusal = in.cmd.name, ""
-	r := in.cmd.plan(p, in.args)
-	if p.refusal != "" {
-		return step{reply: fails(p.refusal)}
+// plan plans the command with a planner that has no requests.
+func (in invocation) plan(p *commands.Planner) step {
+	p.Name, p.Refusal = in.cmd.Name, ""
+	r := in.cmd.Plan(p, in.args)
+	if p.Refusal != "" {
+		return step{reply: commands.Fails(p.Refusal)}
 	}
-	return step{requests: p.requests, reply: r}
-}
-
-// appendKeys appends the keys of a planned request that reach a store.
-func (req *keyRequest) appendKeys(keys [][]byte) [][]byte {
-	if batch := req.request.GetBatchWrite(); batch != nil { // MSETNX
-		for _, w := range batch.Writes {
-			keys = append(keys, write.Of(w).Key)
-		}
-		return keys
-	}
-	if req.known != nil {
-		return keys
-	}
-	return append(keys, req.key)
+	return step{requests: p.Requests, reply: r}
 }
 
 // run runs a command that has no plan.
-func (in invocation) run(c *conn, w *writer) {
+func (in invocation) run(c *conn, w *wire.Writer) {
 	if in.cmd.local != nil {
 		in.cmd.local(c, w, in.args)
 		return
@@ -148,8 +135,8 @@ func errCrossSlot(keys [][]byte, maySplit bool) string {
 
 // asTxns makes one Txn over any keys, or else one for each hash. There are several only with
 // Config.SplitMulti.
-func (x *execution) asTxns(anyKeys bool) ([]keyRequest, reply) {
-	var txns []keyRequest
+func (x *execution) asTxns(anyKeys bool) commandPlan {
+	var txns []commands.KeyRequest
 	index := map[partition.Hash]int{}
 	txnOf := func(key []byte) int {
 		var hash partition.Hash
@@ -158,8 +145,8 @@ func (x *execution) asTxns(anyKeys bool) ([]keyRequest, reply) {
 		}
 		if _, ok := index[hash]; !ok {
 			index[hash] = len(txns)
-			txns = append(txns, txnRequest(key, &kvpb.TxnRequest{Compare: x.watched, NonAtomic: true}))
-			txns[index[hash]].anyKeys = anyKeys
+			txns = append(txns, commands.TxnRequest(key, &kvpb.TxnRequest{Compare: x.watched, NonAtomic: true}))
+			txns[index[hash]].AnyKeys = anyKeys
 		}
 		return index[hash]
 	}
@@ -175,25 +162,25 @@ func (x *execution) asTxns(anyKeys bool) ([]keyRequest, reply) {
 		s := &x.steps[i]
 		s.responses = make([]*kvpb.Response, len(s.requests))
 		for j, req := range s.requests {
-			s.responses[j] = req.known
-			if req.known == nil {
-				n := txnOf(req.key)
-				txn := txns[n].request.GetTxn()
+			s.responses[j] = req.Known
+			if req.Known == nil {
+				n := txnOf(req.Key)
+				txn := txns[n].Request.GetTxn()
 				positions = append(positions, position{n, len(txn.ThenOps), &s.responses[j]})
-				txn.ThenOps = append(txn.ThenOps, write.ToTxn(req.request))
-				txns[n].write = txns[n].write || req.write
-				txns[n].ops = txns[n].ops || req.ops
+				txn.ThenOps = append(txn.ThenOps, write.ToTxn(req.Request))
+				txns[n].Write = txns[n].Write || req.Write
+				txns[n].Ops = txns[n].Ops || req.Ops
 			}
 		}
 	}
-	return txns, func(w *writer, results []*kvpb.Response) {
-		d := failure(results)
-		if reason := d.GetReason(); anyKeys && (reason == kvpb.Reason_REASON_CROSS_SHARD || reason == kvpb.Reason_REASON_UNIMPLEMENTED && !txns[0].ops) {
-			w.fail(errCrossSlot(x.keys, len(x.watched) == 0))
+	r := func(w *wire.Writer, results []*kvpb.Response) {
+		d := commands.Failure(results)
+		if reason := d.GetReason(); anyKeys && (reason == kvpb.Reason_REASON_CROSS_SHARD || reason == kvpb.Reason_REASON_UNIMPLEMENTED && !txns[0].Ops) {
+			w.Fail(errCrossSlot(x.keys, len(x.watched) == 0))
 			return
 		}
 		if d != nil && len(results) == 1 {
-			w.fail(textOf(d))
+			w.Fail(commands.TextOf(d))
 			return
 		}
 		unchanged := len(x.watched) == 0 || results[0].GetTxn().GetSucceeded()
@@ -205,13 +192,10 @@ func (x *execution) asTxns(anyKeys bool) ([]keyRequest, reply) {
 		}
 		x.reply(w, unchanged)
 	}
+	return commandPlan{requests: txns, reply: r}
 }
 
-func txnRequest(key []byte, txn *kvpb.TxnRequest) keyRequest {
-	return keyRequest{request: &kvpb.Request{Call: &kvpb.Request_Txn{Txn: txn}}, key: key, wholeTag: true}
-}
-
-func (x *execution) asJob(c *conn) ([]keyRequest, reply) {
+func (x *execution) asJob(c *conn) commandPlan {
 	keys, unchanged := x.keys, false
 	for _, s := range x.steps {
 		if s.script != nil {
@@ -229,16 +213,16 @@ func (x *execution) asJob(c *conn) ([]keyRequest, reply) {
 			}
 		}
 		return nil
-	}, func(w *writer, _ []*kvpb.Response) { x.reply(w, unchanged) })
+	}, func(w *wire.Writer, _ []*kvpb.Response) { x.reply(w, unchanged) })
 }
 
 // reply writes the replies of all steps, or nil if a watched key has changed.
-func (x *execution) reply(w *writer, unchanged bool) {
+func (x *execution) reply(w *wire.Writer, unchanged bool) {
 	if !unchanged {
-		w.nullArray()
+		w.NullArray()
 		return
 	}
-	w.array(len(x.steps))
+	w.Array(len(x.steps))
 	for _, s := range x.steps {
 		s.reply(w, s.responses)
 	}

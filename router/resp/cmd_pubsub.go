@@ -6,6 +6,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/access"
 	"github.com/miruvor/miruvor/router/pubsub"
+	"github.com/miruvor/miruvor/router/resp/commands"
 )
 
 var (
@@ -20,7 +21,7 @@ func NewHub(maxHeldBytes int64) *pubsub.Hub {
 		if len(channel) == 0 { // in Redis not even * matches it
 			return len(pattern) == 0
 		}
-		return glob(pattern).matches(channel)
+		return commands.Glob(pattern).Matches(channel)
 	})
 }
 
@@ -44,31 +45,33 @@ func channelCommands() []command {
 	rows := []command{pubsubCommand()}
 	for _, f := range families {
 		add := func(c command) {
-			c.name = f.prefix + c.name
-			c.since = f.since
-			c.group = "pubsub"
-			c.categories = "pubsub"
+			c.Name = f.prefix + c.Name
+			c.Since = f.since
+			c.Group = "pubsub"
+			c.Categories = "pubsub"
 			if f.kind == pubsub.ShardChannel { // cluster clients route by these positions
-				c.keys = allKeys
-				if c.arity > 0 {
-					c.keys = oneKey
+				c.Keys = commands.AllKeys
+				if c.Arity > 0 {
+					c.Keys = commands.OneKey
 				}
 			}
 			rows = append(rows, c)
 		}
 		add(command{
-			name: "subscribe", arity: -2, flags: flags, complexity: perName, summary: "Subscribe to " + f.noun + "s",
+			Row:   commands.Row{Name: "subscribe", Arity: -2, Flags: flags, Complexity: perName, Summary: "Subscribe to " + f.noun + "s"},
 			alone: f.subscribe, permitChannels: f.permitSubscribe, whileSubscribed: true,
 		})
 		add(command{
-			name: "unsubscribe", arity: -1, flags: flags, complexity: perName, summary: "Unsubscribe from " + f.noun + "s",
+			Row:   commands.Row{Name: "unsubscribe", Arity: -1, Flags: flags, Complexity: perName, Summary: "Unsubscribe from " + f.noun + "s"},
 			alone: f.unsubscribe, whileSubscribed: true,
 		})
 		if f.kind != pubsub.Pattern {
 			add(command{
-				name: "publish", arity: 3, flags: "pubsub loading stale fast", summary: "Send a message to a " + f.noun + " on all routers",
-				complexity: "O(N) where N is the number of routers, patterns and receivers",
-				local:      f.publish, preview: f.previewPublish, permitChannels: f.permitPublish, metered: true,
+				Row: commands.Row{
+					Name: "publish", Arity: 3, Flags: "pubsub loading stale fast", Summary: "Send a message to a " + f.noun + " on all routers",
+					Complexity: "O(N) where N is the number of routers, patterns and receivers",
+				},
+				local: f.publish, preview: f.previewPublish, permitChannels: f.permitPublish, metered: true,
 			})
 		}
 	}
@@ -82,10 +85,10 @@ func (f family) permitSubscribe(c *conn, names [][]byte) string {
 		}
 		literal := name
 		if f.kind == pubsub.Pattern {
-			literal = glob(name).prefix()
+			literal = commands.Glob(name).Prefix()
 		}
 		if d := c.caller.AuthorizeChannel(f.prefix+"subscribe", access.Read, literal, len(literal) < len(name)); d != nil {
-			return refusalText(d)
+			return commands.RefusalText(d)
 		}
 	}
 	return ""
@@ -99,5 +102,5 @@ func (f family) permitPublish(c *conn, operands [][]byte) string {
 	case len(payload) > pubsub.MaxPayloadBytes:
 		return errMessageTooLarge
 	}
-	return refusalText(c.caller.AuthorizeChannel(f.prefix+"publish", access.Write, channel, false))
+	return commands.RefusalText(c.caller.AuthorizeChannel(f.prefix+"publish", access.Write, channel, false))
 }

@@ -7,6 +7,8 @@ import (
 
 	"github.com/miruvor/miruvor/proto/relaypb"
 	"github.com/miruvor/miruvor/router/pubsub"
+	"github.com/miruvor/miruvor/router/resp/commands"
+	"github.com/miruvor/miruvor/router/resp/wire"
 )
 
 var errTooManyNames = fmt.Sprintf("ERR a router has more than %d bytes of such names: give a narrower pattern, or see INFO stats", pubsub.MaxListBytes)
@@ -14,23 +16,26 @@ var errTooManyNames = fmt.Sprintf("ERR a router has more than %d bytes of such n
 // pubsubCommand reports on the subscriptions of all routers. It hides the channels that the user
 // may not subscribe to.
 func pubsubCommand() command {
-	sub := func(name string, arity int, since, summary string, run func(*conn, *writer, [][]byte)) command {
+	sub := func(name string, arity int, since, summary string, run func(*conn, *wire.Writer, [][]byte)) command {
 		return command{
-			name: "pubsub|" + name, arity: arity, flags: "pubsub loading stale", categories: "pubsub",
-			group: "pubsub", since: since, complexity: "O(N) where N is the number of names", summary: summary, local: run,
+			Row: commands.Row{
+				Name: "pubsub|" + name, Arity: arity, Flags: "pubsub loading stale", Categories: "pubsub",
+				Group: "pubsub", Since: since, Complexity: "O(N) where N is the number of names", Summary: summary,
+			},
+			local: run,
 		}
 	}
 	usage := sub("help", 2, "6.2.0", "List the subcommands", help("PUBSUB",
 		"CHANNELS [<pattern>]", "List the channels with subscribers.", "NUMPAT", "Count the subscribed patterns.",
 		"NUMSUB [<channel> ...]", "Count the subscribers of channels.", "SHARDCHANNELS [<pattern>]", "List the shard channels with subscribers.",
 		"SHARDNUMSUB [<channel> ...]", "Count the subscribers of shard channels."))
-	usage.flags = "loading stale"
-	usage.categories = ""
-	usage.complexity = "O(1)"
+	usage.Flags = "loading stale"
+	usage.Categories = ""
+	usage.Complexity = "O(1)"
 	plain := familyOf(pubsub.Channel)
 	sharded := familyOf(pubsub.ShardChannel)
 	return command{
-		name: "pubsub", arity: -2, group: "pubsub", since: "2.8.0", complexity: "Depends on subcommand.", summary: "Commands about subscriptions",
+		Row: commands.Row{Name: "pubsub", Arity: -2, Group: "pubsub", Since: "2.8.0", Complexity: "Depends on subcommand.", Summary: "Commands about subscriptions"},
 		subs: []command{
 			sub("channels", -2, "2.8.0", "List the channels with subscribers", plain.listChannels),
 			sub("numsub", -2, "2.8.0", "Count the subscribers of channels", plain.countSubscribers),
@@ -42,10 +47,10 @@ func pubsubCommand() command {
 	}
 }
 
-func (f family) listChannels(c *conn, w *writer, args [][]byte) {
+func (f family) listChannels(c *conn, w *wire.Writer, args [][]byte) {
 	op := &relaypb.Op{Verb: relaypb.Verb_VERB_LIST, Kind: f.kind}
 	if len(args) > 3 {
-		w.fail("ERR unknown subcommand or wrong number of arguments for '" + shown(args[1], 128) + "'. Try PUBSUB HELP.")
+		w.Fail("ERR unknown subcommand or wrong number of arguments for '" + commands.Shown(args[1], 128) + "'. Try PUBSUB HELP.")
 		return
 	}
 	if len(args) == 3 {
@@ -54,22 +59,22 @@ func (f family) listChannels(c *conn, w *writer, args [][]byte) {
 	}
 	names, errText := c.listNames(op)
 	if errText != "" {
-		w.fail(errText)
+		w.Fail(errText)
 		return
 	}
-	w.array(len(names))
+	w.Array(len(names))
 	for _, name := range names {
-		w.bulk(name)
+		w.Bulk(name)
 	}
 }
 
-func runNumPat(c *conn, w *writer, _ [][]byte) {
+func runNumPat(c *conn, w *wire.Writer, _ [][]byte) {
 	names, errText := c.listNames(&relaypb.Op{Verb: relaypb.Verb_VERB_LIST, Kind: pubsub.Pattern})
 	if errText != "" {
-		w.fail(errText)
+		w.Fail(errText)
 		return
 	}
-	w.int(int64(len(names)))
+	w.Int(int64(len(names)))
 }
 
 func (c *conn) listNames(op *relaypb.Op) (names [][]byte, errText string) {
@@ -85,8 +90,8 @@ func (c *conn) listNames(op *relaypb.Op) (names [][]byte, errText string) {
 	return slices.CompactFunc(names, bytes.Equal), ""
 }
 
-func (f family) countSubscribers(c *conn, w *writer, args [][]byte) {
-	w.array(2 * len(args[2:]))
+func (f family) countSubscribers(c *conn, w *wire.Writer, args [][]byte) {
+	w.Array(2 * len(args[2:]))
 	for names := range slices.Chunk(args[2:], window) {
 		calls := make([]*pubsub.Call, len(names))
 		for i, name := range names {
@@ -99,8 +104,8 @@ func (f family) countSubscribers(c *conn, w *writer, args [][]byte) {
 			if call != nil {
 				count = call.Wait().Count
 			}
-			w.bulk(names[i])
-			w.int(count)
+			w.Bulk(names[i])
+			w.Int(count)
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/miruvor/miruvor/proto/relaypb"
 	"github.com/miruvor/miruvor/router/pubsub"
+	"github.com/miruvor/miruvor/router/resp/wire"
 )
 
 // maxPublishingBytes is how much a connection publishes before it waits for the other routers.
@@ -23,13 +24,13 @@ type publication struct {
 }
 
 // publish runs in the order of replies, and so after the earlier writes of its pipeline.
-func (f family) publish(c *conn, w *writer, args [][]byte) {
+func (f family) publish(c *conn, w *wire.Writer, args [][]byte) {
 	// Without copies a small queued message would keep a whole arena of the reader.
 	op := &relaypb.Op{Verb: relaypb.Verb_VERB_PUBLISH, Kind: f.kind, Name: bytes.Clone(args[1]), Payload: bytes.Clone(args[2])}
 	p := publication{call: c.server.config.Mesh.Start(op), at: -1}
 	c.sampleMessage(args)
 	if w == &c.writer {
-		p.at = len(w.buf)
+		p.at = len(w.Buf)
 	}
 	c.publishing.calls = append(c.publishing.calls, p)
 	c.publishing.bytes += sizeOf(args)
@@ -38,23 +39,23 @@ func (f family) publish(c *conn, w *writer, args [][]byte) {
 	}
 }
 
-func (f family) previewPublish(c *conn, w *writer, args [][]byte) {
+func (f family) previewPublish(c *conn, w *wire.Writer, args [][]byte) {
 	op := &relaypb.Op{Verb: relaypb.Verb_VERB_COUNT_RECEIVERS, Kind: f.kind, Name: bytes.Clone(args[1])}
-	w.int(c.server.config.Mesh.Start(op).Wait().Count)
+	w.Int(c.server.config.Mesh.Start(op).Wait().Count)
 }
 
 // completePublishing waits for the counts, and inserts them between the other replies.
 func (c *conn) completePublishing() {
-	others, copied := bytes.Clone(c.writer.buf), 0
-	w := writer{buf: c.writer.buf[:0]} // must not flush, which leads here
+	others, copied := bytes.Clone(c.writer.Buf), 0
+	w := wire.Writer{Buf: c.writer.Buf[:0]} // must not flush, which leads here
 	for _, p := range c.publishing.calls {
 		if receivers := p.call.Wait().Count; p.at >= 0 {
-			put(&w, others[copied:p.at])
+			wire.Put(&w, others[copied:p.at])
 			copied = p.at
-			w.int(receivers)
+			w.Int(receivers)
 		}
 	}
-	put(&w, others[copied:])
-	c.writer.buf = w.buf
+	wire.Put(&w, others[copied:])
+	c.writer.Buf = w.Buf
 	c.publishing = publishing{}
 }

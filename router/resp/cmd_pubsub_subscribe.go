@@ -5,6 +5,7 @@ import (
 
 	"github.com/miruvor/miruvor/router/guard"
 	"github.com/miruvor/miruvor/router/pubsub"
+	"github.com/miruvor/miruvor/router/resp/wire"
 )
 
 const errTooManySubscriptions = "ERR no memory for more subscriptions: unsubscribe, use a pattern, or raise --redis-max-held-bytes"
@@ -19,7 +20,7 @@ type subscriber struct {
 	readable   guard.Spans // the keys that it could read at the last check, while listening
 }
 
-func (f family) subscribe(c *conn, w *writer, args [][]byte) {
+func (f family) subscribe(c *conn, w *wire.Writer, args [][]byte) {
 	if c.subscriber == nil {
 		mesh := c.server.config.Mesh
 		mesh.AwaitJoined()
@@ -28,14 +29,14 @@ func (f family) subscribe(c *conn, w *writer, args [][]byte) {
 	defer c.endListeningIfUnused()
 	if slices.ContainsFunc(args[1:], f.getsEvents) {
 		if errText := c.beginListening(); errText != "" {
-			w.fail(errText)
+			w.Fail(errText)
 			return
 		}
 	}
 	count := f.count(c)
 	added, ok := c.subscriber.Subscribe(f.kind, args[1:])
 	if !ok {
-		w.fail(withShare(errTooManySubscriptions, c.server.config.Mesh.Hub().SubscriptionRoom(), c.subscriber.Owner()))
+		w.Fail(withShare(errTooManySubscriptions, c.server.config.Mesh.Hub().SubscriptionRoom(), c.subscriber.Owner()))
 		return
 	}
 	c.recordSubscriptions()
@@ -48,13 +49,13 @@ func (f family) subscribe(c *conn, w *writer, args [][]byte) {
 		if added[i] && f.getsEvents(name) {
 			c.subscriber.eventNames++
 		}
-		w.push(3, f.prefix+"subscribe")
-		w.bulk(name)
-		w.int(count)
+		w.Push(3, f.prefix+"subscribe")
+		w.Bulk(name)
+		w.Int(count)
 	}
 }
 
-func (f family) unsubscribe(c *conn, w *writer, args [][]byte) {
+func (f family) unsubscribe(c *conn, w *wire.Writer, args [][]byte) {
 	mode := c.setReplyMode(repliesOn)
 	defer c.setReplyMode(mode)
 	names := args[1:]
@@ -62,9 +63,9 @@ func (f family) unsubscribe(c *conn, w *writer, args [][]byte) {
 		names = c.subscriber.Names(f.kind)
 	}
 	if len(names) == 0 {
-		w.push(3, f.prefix+"unsubscribe")
-		w.null()
-		w.int(f.count(c))
+		w.Push(3, f.prefix+"unsubscribe")
+		w.Null()
+		w.Int(f.count(c))
 	}
 	for _, name := range names {
 		if c.subscribed() {
@@ -76,9 +77,9 @@ func (f family) unsubscribe(c *conn, w *writer, args [][]byte) {
 				c.writeMessages()
 			}
 		}
-		w.push(3, f.prefix+"unsubscribe")
-		w.bulk(name)
-		w.int(f.count(c))
+		w.Push(3, f.prefix+"unsubscribe")
+		w.Bulk(name)
+		w.Int(f.count(c))
 	}
 	c.recordSubscriptions()
 	c.endListeningIfUnused()
@@ -98,10 +99,10 @@ func (f family) count(c *conn) int64 {
 func (c *conn) subscribed() bool { return c.subscriber != nil && c.subscriber.Subscribed() }
 
 // subscribeOnly reports whether most commands are refused: in RESP2 a reply could pass for a message.
-func (c *conn) subscribeOnly() bool { return c.subscribed() && c.writer.proto == 2 }
+func (c *conn) subscribeOnly() bool { return c.subscribed() && c.writer.Proto == 2 }
 
 func errSubscribeOnly(cmd *command) string {
-	return "ERR Can't execute '" + cmd.name + "': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context"
+	return "ERR Can't execute '" + cmd.Name + "': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context"
 }
 
 // endSubscriptions drops all subscriptions and their unsent messages.

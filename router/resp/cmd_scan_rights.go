@@ -11,7 +11,7 @@ import (
 // scan yields records in key order until yield has enough. It skips the keys that the user may
 // not read, because Redis clients expect SCAN to work without a prefix.
 func (c *conn) scan(r *kvpb.ScanRequest, yield func(*kvpb.Record) bool) error {
-	spans, d := c.caller.Readable(c.last.Load().name)
+	spans, d := c.caller.Readable(c.last.Load().Name)
 	if d != nil {
 		return kvpb.Error(d)
 	}

@@ -6,6 +6,9 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/miruvor/miruvor/router/resp/commands"
+	"github.com/miruvor/miruvor/router/resp/wire"
 )
 
 // Redis's defaults.
@@ -35,7 +38,7 @@ type slowEntry struct {
 }
 
 func (e *slowEntry) words() []string {
-	words := []string{strings.ToUpper(e.cmd.name)}
+	words := []string{strings.ToUpper(e.cmd.Name)}
 	if e.keyBytes > 0 {
 		words = append(words, string(e.key[:e.keyBytes]))
 	}
@@ -43,19 +46,22 @@ func (e *slowEntry) words() []string {
 }
 
 func slowLogCommand() command {
-	sub := func(name string, arity int, tips, summary string, run func(*conn, *writer, [][]byte)) command {
+	sub := func(name string, arity int, tips, summary string, run func(*conn, *wire.Writer, [][]byte)) command {
 		return command{
-			name: "slowlog|" + name, arity: arity, flags: "admin loading stale", categories: "admin dangerous",
-			tips: "request_policy:all_nodes " + tips, group: "server", since: "2.2.12", complexity: "O(1)", summary: summary, local: run,
+			Row: commands.Row{
+				Name: "slowlog|" + name, Arity: arity, Flags: "admin loading stale", Categories: "admin dangerous",
+				Tips: "request_policy:all_nodes " + tips, Group: "server", Since: "2.2.12", Complexity: "O(1)", Summary: summary,
+			},
+			local: run,
 		}
 	}
 	usage := sub("help", 2, "", "List the subcommands", help("SLOWLOG",
 		"GET [<count>]", "Get the newest entries: 10 by default, all with -1.", "LEN", "Count the entries.", "RESET", "Remove all entries."))
-	usage.flags = "loading stale"
-	usage.categories = ""
-	usage.tips = ""
+	usage.Flags = "loading stale"
+	usage.Categories = ""
+	usage.Tips = ""
 	return command{
-		name: "slowlog", arity: -2, group: "server", since: "2.2.12", complexity: "Depends on subcommand.", summary: "Commands about slow commands",
+		Row: commands.Row{Name: "slowlog", Arity: -2, Group: "server", Since: "2.2.12", Complexity: "Depends on subcommand.", Summary: "Commands about slow commands"},
 		subs: []command{
 			sub("get", -2, "nondeterministic_output", "Get this router's slow commands", runSlowLogGet),
 			sub("len", 2, "response_policy:agg_sum nondeterministic_output", "Count the entries", runSlowLogLen),
@@ -87,43 +93,43 @@ func (l *slowLog) list() []slowEntry {
 	return entries
 }
 
-func runSlowLogGet(c *conn, w *writer, args [][]byte) {
+func runSlowLogGet(c *conn, w *wire.Writer, args [][]byte) {
 	count, ok := int64(10), true
 	if len(args) > 3 {
-		w.fail("ERR unknown subcommand or wrong number of arguments for '" + string(args[1]) + "'. Try SLOWLOG HELP.")
+		w.Fail("ERR unknown subcommand or wrong number of arguments for '" + string(args[1]) + "'. Try SLOWLOG HELP.")
 		return
 	}
 	if len(args) == 3 {
-		count, ok = parseInt(args[2])
+		count, ok = wire.ParseInt(args[2])
 	}
 	if !ok || count < -1 {
-		w.fail("ERR count should be greater than or equal to -1")
+		w.Fail("ERR count should be greater than or equal to -1")
 		return
 	}
 	entries := c.server.slow.list()
 	if count >= 0 {
 		entries = entries[max(0, int64(len(entries))-count):]
 	}
-	w.array(len(entries))
+	w.Array(len(entries))
 	for i := range slices.Backward(entries) {
 		e := &entries[i]
-		w.array(6)
-		w.int(e.id)
-		w.int(e.unixSeconds)
-		w.int(e.took.Microseconds())
-		w.texts(e.words())
-		w.text(e.addr.String())
-		w.text(e.name)
+		w.Array(6)
+		w.Int(e.id)
+		w.Int(e.unixSeconds)
+		w.Int(e.took.Microseconds())
+		w.Texts(e.words())
+		w.Text(e.addr.String())
+		w.Text(e.name)
 	}
 }
 
-func runSlowLogLen(c *conn, w *writer, _ [][]byte) { w.int(int64(len(c.server.slow.list()))) }
+func runSlowLogLen(c *conn, w *wire.Writer, _ [][]byte) { w.Int(int64(len(c.server.slow.list()))) }
 
-func runSlowLogReset(c *conn, w *writer, _ [][]byte) {
+func runSlowLogReset(c *conn, w *wire.Writer, _ [][]byte) {
 	c.caller.Audit("slowlog|reset", "", nil)
 	l := &c.server.slow
 	l.mu.Lock()
 	l.firstID = l.nextID
 	l.mu.Unlock()
-	w.ok()
+	w.OK()
 }

@@ -5,6 +5,8 @@ import (
 	"net"
 	"strconv"
 	"testing"
+
+	"github.com/miruvor/miruvor/router/resp/commands"
 )
 
 func slowConn(t *testing.T) *conn {
@@ -18,7 +20,7 @@ func TestSlowLogKeepsTheNewestEntriesInOrder(t *testing.T) {
 	c := slowConn(t)
 	const surplus = 5
 	for i := range maxSlowEntries + surplus {
-		c.recordSlow(&command{name: "get"}, []byte(strconv.Itoa(i)), slowAfter)
+		c.recordSlow(&command{Row: commands.Row{Name: "get"}}, []byte(strconv.Itoa(i)), slowAfter)
 	}
 	entries := c.server.slow.list()
 	if len(entries) != maxSlowEntries {
@@ -32,7 +34,7 @@ func TestSlowLogKeepsTheNewestEntriesInOrder(t *testing.T) {
 }
 
 func TestSlowLogCutsLongKeysWithoutAllocating(t *testing.T) {
-	c, cmd, key := slowConn(t), &command{name: "get"}, bytes.Repeat([]byte("k"), 2*maxSlowKey)
+	c, cmd, key := slowConn(t), &command{Row: commands.Row{Name: "get"}}, bytes.Repeat([]byte("k"), 2*maxSlowKey)
 	if n := testing.AllocsPerRun(10000, func() { c.recordSlow(cmd, key, slowAfter) }); n > 0 {
 		t.Errorf("%v allocations per entry", n)
 	}

@@ -3,6 +3,9 @@ package resp
 import (
 	"fmt"
 	"strings"
+
+	"github.com/miruvor/miruvor/router/resp/commands"
+	"github.com/miruvor/miruvor/router/resp/wire"
 )
 
 // maxPrefixes bounds the prefixes of one connection, each pair of which is compared.
@@ -17,24 +20,24 @@ const (
 
 var (
 	errTooManyPrefixes = fmt.Sprintf("ERR a connection can track at most %d prefixes: use shorter ones", maxPrefixes)
-	errPrefixTooLong   = fmt.Sprintf("ERR the prefix has more than %d bytes, the maximum of a key", maxKeyBytes)
+	errPrefixTooLong   = fmt.Sprintf("ERR the prefix has more than %d bytes, the maximum of a key", commands.MaxKeyBytes)
 )
 
 // trackingCommands are subcommands of CLIENT.
 func trackingCommands() []command {
 	rows := []command{
-		{name: "tracking", arity: -3, since: "6.0.0", summary: "Turn invalidations for a client-side cache on or off", alone: runClientTracking},
-		{name: "caching", arity: 3, since: "6.0.0", summary: "Choose whether the keys of the next command are tracked", configure: configureCaching},
-		{name: "getredir", arity: 2, since: "6.0.0", summary: "Get the connection that receives the invalidations", local: runClientGetRedir},
-		{name: "trackinginfo", arity: 2, since: "6.2.0", summary: "Describe the tracking of this connection", alone: runClientTrackingInfo},
+		{Row: commands.Row{Name: "tracking", Arity: -3, Since: "6.0.0", Summary: "Turn invalidations for a client-side cache on or off"}, alone: runClientTracking},
+		{Row: commands.Row{Name: "caching", Arity: 3, Since: "6.0.0", Summary: "Choose whether the keys of the next command are tracked"}, configure: configureCaching},
+		{Row: commands.Row{Name: "getredir", Arity: 2, Since: "6.0.0", Summary: "Get the connection that receives the invalidations"}, local: runClientGetRedir},
+		{Row: commands.Row{Name: "trackinginfo", Arity: 2, Since: "6.2.0", Summary: "Describe the tracking of this connection"}, alone: runClientTrackingInfo},
 	}
 	for i := range rows {
 		row := &rows[i]
-		row.name = "client|" + row.name
-		row.flags = "noscript loading stale"
-		row.group = "connection"
-		row.categories = "connection"
-		row.complexity = "O(1)"
+		row.Name = "client|" + row.Name
+		row.Flags = "noscript loading stale"
+		row.Group = "connection"
+		row.Categories = "connection"
+		row.Complexity = "O(1)"
 	}
 	return rows
 }
@@ -45,27 +48,27 @@ type trackingMode struct {
 	broadcast, optIn, optOut, noLoop bool
 }
 
-func runClientTracking(c *conn, w *writer, args [][]byte) {
+func runClientTracking(c *conn, w *wire.Writer, args [][]byte) {
 	mode, prefixes, errText := c.parseTracking(args[3:])
-	switch state := lower(args[2]); {
+	switch state := wire.Lower(args[2]); {
 	case errText != "":
 	case state == "on":
 		errText = c.enableTracking(mode, prefixes)
 	case state == "off":
 		c.endTracking()
 	default:
-		errText = errSyntax
+		errText = commands.ErrSyntax
 	}
 	if errText != "" {
-		w.fail(errText)
+		w.Fail(errText)
 		return
 	}
-	w.ok()
+	w.OK()
 }
 
 func (c *conn) parseTracking(args [][]byte) (mode trackingMode, prefixes []string, errText string) {
 	for i := 0; i < len(args) && errText == ""; i++ {
-		switch option, hasValue := lower(args[i]), i+1 < len(args); {
+		switch option, hasValue := wire.Lower(args[i]), i+1 < len(args); {
 		case option == "bcast":
 			mode.broadcast = true
 		case option == "optin":
@@ -80,10 +83,10 @@ func (c *conn) parseTracking(args [][]byte) (mode trackingMode, prefixes []strin
 			i++
 			mode.redirect, errText = c.parseRedirect(args[i])
 		case option != "prefix" || !hasValue:
-			errText = errSyntax
+			errText = commands.ErrSyntax
 		case len(prefixes) == maxPrefixes:
 			errText = errTooManyPrefixes
-		case len(args[i+1]) > maxKeyBytes:
+		case len(args[i+1]) > commands.MaxKeyBytes:
 			errText = errPrefixTooLong
 		default:
 			i++
@@ -96,9 +99,9 @@ func (c *conn) parseTracking(args [][]byte) (mode trackingMode, prefixes []strin
 // parseRedirect hides the connections of other users, whose replies the pushes would disturb. It
 // also hides one that has sent no command, and so cannot have learned its ID.
 func (c *conn) parseRedirect(arg []byte) (id int64, errText string) {
-	id, ok := parseInt(arg)
+	id, ok := wire.ParseInt(arg)
 	if !ok {
-		return 0, errNotInteger
+		return 0, commands.ErrNotInteger
 	}
 	if target := c.server.find(id); target == nil || target.last.Load() == nil || target.caller.Name() != c.caller.Name() {
 		return 0, errNoRedirectTarget
@@ -170,18 +173,18 @@ func checkOverlap(prefix string, others []string, which string) (errText string)
 	for _, other := range others {
 		if strings.HasPrefix(prefix, other) || strings.HasPrefix(other, prefix) {
 			return fmt.Sprintf("ERR Prefix '%s' overlaps with %s prefix '%s'. Prefixes for a single client must not overlap.",
-				shown([]byte(prefix), maxKeyBytes), which, shown([]byte(other), maxKeyBytes))
+				commands.Shown([]byte(prefix), commands.MaxKeyBytes), which, commands.Shown([]byte(other), commands.MaxKeyBytes))
 		}
 	}
 	return ""
 }
 
 func configureCaching(c *conn, args [][]byte) (errText string) {
-	switch t, answer := c.tracker, lower(args[2]); {
+	switch t, answer := c.tracker, wire.Lower(args[2]); {
 	case t == nil:
 		return "ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT mode enabled"
 	case answer != "yes" && answer != "no":
-		return errSyntax
+		return commands.ErrSyntax
 	case answer == "yes" && !t.optIn:
 		return "ERR CLIENT CACHING YES is only valid when tracking is enabled in OPTIN mode."
 	case answer == "no" && !t.optOut:
@@ -191,23 +194,23 @@ func configureCaching(c *conn, args [][]byte) (errText string) {
 	return ""
 }
 
-func runClientGetRedir(c *conn, w *writer, _ [][]byte) { w.int(c.getInfo().tracking.redirectID()) }
+func runClientGetRedir(c *conn, w *wire.Writer, _ [][]byte) { w.Int(c.getInfo().tracking.redirectID()) }
 
-func runClientTrackingInfo(c *conn, w *writer, _ [][]byte) {
+func runClientTrackingInfo(c *conn, w *wire.Writer, _ [][]byte) {
 	flags, prefixes := []string{"off"}, []string(nil)
 	if t := c.tracker; t != nil {
 		flags, prefixes = t.flags(), t.Prefixes()
 	}
-	w.dict(3)
-	w.text("flags")
-	w.set(len(flags))
+	w.Dict(3)
+	w.Text("flags")
+	w.Set(len(flags))
 	for _, flag := range flags {
-		w.text(flag)
+		w.Text(flag)
 	}
-	w.text("redirect")
-	w.int(c.getInfo().tracking.redirectID())
-	w.text("prefixes")
-	w.texts(prefixes)
+	w.Text("redirect")
+	w.Int(c.getInfo().tracking.redirectID())
+	w.Text("prefixes")
+	w.Texts(prefixes)
 }
 
 func (t *tracker) flags() []string {

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"net"
 	"os"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,6 +14,8 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/guard"
 	"github.com/miruvor/miruvor/router/load"
+	"github.com/miruvor/miruvor/router/resp/commands"
+	"github.com/miruvor/miruvor/router/resp/wire"
 )
 
 // conn is one client connection, served by one goroutine.
@@ -64,13 +65,13 @@ type conn struct {
 	// Owned by the goroutine.
 	ctx          context.Context
 	clientCtx    context.Context // ends when the client disconnects
-	reader       *reader
+	reader       *wire.Reader
 	readAhead    readAhead
-	writer       writer
-	socket       *socketWriter // belongs to the owner of writer
+	writer       wire.Writer
+	socket       *wire.SocketWriter // belongs to the owner of writer
 	batch        *batch
 	gather       gather
-	planner      planner
+	planner      commands.Planner
 	quit         bool // close after the pending replies
 	tx           transaction
 	replies      replyMode
@@ -111,10 +112,10 @@ func newConn(ctx context.Context, s *Server, nc net.Conn, id int64) *conn {
 	caller := s.config.Guard.NewCaller("redis", nc.RemoteAddr())
 	ctx = guard.With(ctx, caller)
 	c := &conn{id: id, server: s, net: nc, caller: caller, created: time.Now(), ctx: ctx}
-	socket, from := inputOf(nc)
+	socket, from := wire.InputOf(nc)
 	c.readAhead = readAhead{from: countingReader{from, &s.stats.bytesIn}, budget: &s.budget}
-	c.reader = newReader(&c.readAhead, &s.budget)
-	c.reader.socket = socket
+	c.reader = wire.NewReader(&c.readAhead, &s.budget)
+	c.reader.Socket = socket
 	c.stalled = make(chan struct{}, 1)
 	c.clientCtx, c.onClose = context.WithCancel(ctx)
 	c.stall = time.AfterFunc(time.Hour, func() {
@@ -122,8 +123,8 @@ func newConn(ctx context.Context, s *Server, nc net.Conn, id int64) *conn {
 		c.stalled <- struct{}{}
 	})
 	c.stall.Stop()
-	c.writer = writer{proto: 2, flush: c.flush, buffers: &s.buffers}
-	c.socket = newSocketWriter(nc)
+	c.writer = wire.Writer{Proto: 2, Flush: c.flush, Buffers: &s.buffers}
+	c.socket = wire.NewSocketWriter(nc)
 	c.clientInfo.proto = 2
 	c.batch = newBatch(ctx, s.config.Store, &s.budget, &s.buffers, c.flush, c.recordSlow)
 	c.batch.startTxn, c.batch.startOps = c.startTxn, c.startOps
@@ -138,9 +139,9 @@ func newConn(ctx context.Context, s *Server, nc net.Conn, id int64) *conn {
 // the server stops.
 func (c *conn) serve() {
 	defer c.onClose()
-	defer c.writer.reset()
+	defer c.writer.Reset()
 	defer c.readAhead.drop()
-	defer c.reader.abandon()
+	defer c.reader.Abandon()
 	defer c.endTransaction()
 	defer c.endSubscriptions()
 	defer c.closeTracking()
@@ -157,7 +158,7 @@ func (c *conn) runOnce() bool {
 	c.recordTransaction()
 	c.executeBatch()
 	if protocolErr != nil {
-		c.writer.fail(protocolErr.Error())
+		c.writer.Fail(protocolErr.Error())
 	}
 	if c.tracker != nil {
 		c.writeInvalidations() // those of its own writes leave together with the replies
@@ -174,13 +175,13 @@ func (c *conn) runOnce() bool {
 // awaitRoom delays reading a large argument while the budget is scarce. A connection that holds
 // part of the budget goes on, or it would wait for itself.
 func (c *conn) awaitRoom() {
-	if c.reader.announced == 0 || c.tx.open || len(c.readAhead.parts) > 0 {
+	if c.reader.Announced == 0 || c.tx.open || len(c.readAhead.parts) > 0 {
 		return
 	}
-	if !c.server.budget.AwaitRoom(c.ctx, c.reader.announced) {
-		c.reader.skipCommand(errTooMuchHeld)
+	if !c.server.budget.AwaitRoom(c.ctx, c.reader.Announced) {
+		c.reader.SkipCommand(wire.ErrTooMuchHeld)
 	}
-	c.reader.milestones++ // the wait does not count against the client
+	c.reader.Milestones++ // the wait does not count against the client
 }
 
 // readDeadline bounds the wait for the rest of a command. A partial command holds shared
@@ -192,10 +193,10 @@ type readDeadline struct {
 
 // read reads more input, with a deadline if a command is incomplete or the connection holds memory.
 func (c *conn) read() bool {
-	begun := c.reader.begun()
+	begun := c.reader.Begun()
 	switch {
-	case begun && c.readDeadline != readDeadline{true, c.reader.milestones}:
-		c.readDeadline = readDeadline{true, c.reader.milestones}
+	case begun && c.readDeadline != readDeadline{true, c.reader.Milestones}:
+		c.readDeadline = readDeadline{true, c.reader.Milestones}
 		_ = c.net.SetReadDeadline(time.Now().Add(c.server.config.CommandTimeout))
 	case !begun && c.holdsMemory():
 		c.readDeadline = readDeadline{true, -1}
@@ -217,7 +218,7 @@ func (c *conn) read() bool {
 		return true
 	}
 	if begun && errors.Is(err, os.ErrDeadlineExceeded) && !c.server.stopping.Load() {
-		c.writer.fail("ERR the rest of the command did not come within " + c.server.config.CommandTimeout.String())
+		c.writer.Fail("ERR the rest of the command did not come within " + c.server.config.CommandTimeout.String())
 		c.flush()
 	}
 	return err == nil
@@ -227,12 +228,12 @@ func (c *conn) read() bool {
 func (c *conn) drain() error {
 	for !c.quit && c.err == nil && !c.killed.Load() {
 		c.limitCommands()
-		q, ok, err := c.reader.next()
+		q, ok, err := c.reader.Next()
 		if err != nil || !ok {
 			return err
 		}
 		if c.tracker != nil {
-			c.tracker.beginCommand(q.args, c.tx.open)
+			c.tracker.beginCommand(q.Args, c.tx.open)
 		}
 		c.dispatch(q)
 		c.advanceReplyMode()
@@ -241,17 +242,17 @@ func (c *conn) drain() error {
 }
 
 // dispatch plans a command and puts it into the batch.
-func (c *conn) dispatch(q request) {
-	if q.refusal != "" {
-		c.reject(q, q.refusal)
+func (c *conn) dispatch(q wire.Command) {
+	if q.Refusal != "" {
+		c.reject(q, q.Refusal)
 		return
 	}
-	cmd, errText := c.server.table.find(q.args)
+	cmd, errText := c.server.table.find(q.Args)
 	switch {
 	case errText == "":
-	case isHTTP(q.args[0]):
+	case isHTTP(q.Args[0]):
 		c.server.warnHTTP(c.net.RemoteAddr())
-		c.reader.budget.Release(budget.Cost(q.bytes))
+		c.server.budget.Release(budget.Cost(q.Bytes))
 		c.quit = true
 		return
 	default:
@@ -259,38 +260,38 @@ func (c *conn) dispatch(q request) {
 		return
 	}
 	c.recordCommand(cmd)
-	c.planner.name, c.planner.caller = cmd.name, c.caller
-	c.planner.refusal = ""
+	c.planner.Name, c.planner.Caller = cmd.Name, c.caller
+	c.planner.Refusal = ""
 	if errText := c.chargePlan(cmd, &q); errText != "" { // first, because a check of rights may plan
 		c.reject(q, errText)
 		return
 	}
-	switch denied := c.admit(cmd, q.args); {
+	switch denied := c.admit(cmd, q.Args); {
 	case denied != "":
 		c.reject(q, denied)
-	case !c.server.config.Store.Ready() && !cmd.hasFlag("loading"):
+	case !c.server.config.Store.Ready() && !cmd.HasFlag("loading"):
 		c.reject(q, errLoading)
 	case c.subscribeOnly() && !cmd.whileSubscribed:
 		c.reject(q, errSubscribeOnly(cmd))
 	case c.tx.open && !cmd.immediate:
 		c.enqueue(cmd, q)
-	case cmd.blocks != nil:
+	case cmd.Blocks != nil:
 		c.block(cmd, q)
-	case cmd.summarize != nil:
+	case cmd.Summarize != nil:
 		c.planMultiKey(cmd, q)
-	case cmd.plan != nil:
+	case cmd.Plan != nil:
 		c.plan(cmd, q, nil)
 	case cmd.control != nil:
 		cmd.control(c, q)
 	case cmd.local != nil:
-		c.add(nil, c.local(cmd, q.args), q.bytes)
+		c.addReply(c.local(cmd, q.Args), q.Bytes)
 		c.quit = cmd.ends
 	case cmd.configure != nil:
-		c.add(nil, okUnless(cmd.configure(c, q.args)), q.bytes)
+		c.addReply(commands.OKUnless(cmd.configure(c, q.Args)), q.Bytes)
 	default:
 		c.executeBatch()
-		cmd.alone(c, &c.writer, q.args)
-		c.reader.budget.Release(budget.Cost(q.bytes))
+		cmd.alone(c, &c.writer, q.Args)
+		c.server.budget.Release(budget.Cost(q.Bytes))
 	}
 }
 
@@ -302,49 +303,49 @@ func isHTTP(name []byte) bool {
 }
 
 // plan adds a command to the batch. group is nil unless its requests must take effect together.
-func (c *conn) plan(cmd *command, q request, group *keyGroup) {
-	if cmd.solo {
+func (c *conn) plan(cmd *command, q wire.Command, group *keyGroup) {
+	if cmd.Solo {
 		c.executeBatch()
 	}
-	r := cmd.plan(&c.planner, q.args)
-	if c.planner.refusal == "" {
-		c.planner.refusal = c.permitRequests(cmd.name, c.planner.requests)
+	r := cmd.Plan(&c.planner, q.Args)
+	if c.planner.Refusal == "" {
+		c.planner.Refusal = c.permitRequests(cmd.Name, c.planner.Requests)
 	}
-	if c.planner.refusal != "" {
-		r = fails(c.planner.refusal)
-		c.planner.requests = nil
+	if c.planner.Refusal != "" {
+		r = commands.Fails(c.planner.Refusal)
+		c.planner.Requests = nil
 	} else if c.tracker != nil {
-		r = c.track(cmd, c.planner.requests, r)
+		r = c.track(cmd, c.planner.Requests, r)
 	}
-	if c.planner.needsJob && c.planner.refusal == "" {
-		c.planner.requests, r = c.stepAsJob(cmd.keysOf(q.args), step{requests: c.planner.requests, reply: r})
+	p := commandPlan{requests: c.planner.Requests, group: group, reply: r}
+	if c.planner.NeedsJob && c.planner.Refusal == "" {
+		p = c.stepAsJob(cmd.keysOf(q.Args), step{requests: c.planner.Requests, reply: r})
+		c.planner.Requests = nil // the step keeps them
 	}
-	if group != nil {
-		for i := range c.planner.requests {
-			c.planner.requests[i].group = group
-		}
-	}
-	c.add(c.planner.requests, r, q.bytes)
-	c.planner.reset()
-	if cmd.solo {
+	c.addPlan(p, q.Bytes)
+	c.planner.Reset()
+	if cmd.Solo {
 		c.executeBatch()
 	}
 }
 
 // local makes a reply of a command that needs no store.
-func (c *conn) local(cmd *command, args [][]byte) reply {
-	return func(w *writer, _ []*kvpb.Response) { cmd.local(c, w, args) }
+func (c *conn) local(cmd *command, args [][]byte) commands.Reply {
+	return func(w *wire.Writer, _ []*kvpb.Response) { cmd.local(c, w, args) }
 }
 
-// add puts a command into the batch, after what it must not overtake.
-func (c *conn) add(requests []keyRequest, r reply, held int) {
-	next := call{cmd: c.last.Load(), reply: r, refs: len(requests), held: held}
-	if c.server.config.Pipelines == PipelinesOrdered && !c.batch.keepsTotalOrder(requests) {
+// addReply puts a command without requests into the batch.
+func (c *conn) addReply(r commands.Reply, held int) { c.addPlan(commandPlan{reply: r}, held) }
+
+// addPlan puts a command into the batch, after what it must not overtake.
+func (c *conn) addPlan(p commandPlan, held int) {
+	next := call{cmd: c.last.Load(), reply: p.reply, refs: len(p.requests), held: held}
+	if c.server.config.Pipelines == PipelinesOrdered && !c.batch.keepsTotalOrder(p.requests) {
 		c.executeBatch()
 	}
-	if !c.batch.add(requests, next) {
+	if !c.batch.add(p, next) {
 		c.executeBatch()
-		c.batch.add(requests, next)
+		c.batch.add(p, next)
 	}
 }
 
@@ -380,19 +381,19 @@ func (c *conn) flush() {
 	if len(c.publishing.calls) > 0 {
 		c.completePublishing()
 	}
-	c.server.stats.failed.Add(c.writer.failed)
-	c.writer.failed = 0
-	if len(c.writer.buf) > 0 && c.err == nil && c.replies == repliesOn {
+	c.server.stats.failed.Add(c.writer.Failed)
+	c.writer.Failed = 0
+	if len(c.writer.Buf) > 0 && c.err == nil && c.replies == repliesOn {
 		var n int
-		n, c.err = c.send(c.writer.buf)
+		n, c.err = c.send(c.writer.Buf)
 		c.server.stats.bytesOut.Add(int64(n))
 	}
-	c.writer.reset()
+	c.writer.Reset()
 }
 
 // send writes part of the replies, and reads ahead if the write blocks.
 func (c *conn) send(part []byte) (int, error) {
-	written := c.socket.tryWrite(part)
+	written := c.socket.TryWrite(part)
 	if written == len(part) {
 		return written, nil
 	}
@@ -417,7 +418,3 @@ func (c *conn) updateInfo(change func(*clientInfo)) {
 	defer c.mu.Unlock()
 	change(&c.clientInfo)
 }
-
-// lower is an argument as an option or the name of a command. It cuts what is too long for
-// either, because lowering can triple the size.
-func lower(b []byte) string { return strings.ToLower(string(b[:min(len(b), maxLineBytes)])) }

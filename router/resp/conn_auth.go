@@ -9,11 +9,12 @@ import (
 	"github.com/miruvor/miruvor/internal/access"
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/resp/commands"
+	"github.com/miruvor/miruvor/router/resp/wire"
 )
 
 // The texts of Redis. Clients compare them.
 const (
-	errNoAuth     = "NOAUTH Authentication required."
 	errWrongPass  = "WRONGPASS invalid username-password pair or user is disabled."
 	errNoPassword = "ERR AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?"
 )
@@ -28,10 +29,10 @@ type needs struct {
 
 // classify derives the needs of a command and its subcommands from their rows.
 func (c *command) classify() {
-	usesData := c.hasFlag("write") || c.hasFlag("readonly") || c.group == "scripting"
+	usesData := c.HasFlag("write") || c.HasFlag("readonly") || c.Group == "scripting"
 	c.needs = needs{
-		public:  c.hasFlag("no_auth"),
-		admin:   c.adminOnly || c.hasFlag("admin") && !c.anyUser,
+		public:  c.HasFlag("no_auth"),
+		admin:   c.adminOnly || c.HasFlag("admin") && !c.anyUser,
 		metered: c.metered || usesData && !c.adminOnly,
 	}
 	for i := range c.subs {
@@ -57,16 +58,16 @@ func (c *conn) handshake() error {
 
 // limitCommands keeps a client without credentials from using the memory that all clients share.
 func (c *conn) limitCommands() {
-	c.reader.limit = maxCommandBytes
-	c.reader.overLimit = errCommandTooLarge
+	c.reader.Limit = wire.MaxCommandBytes
+	c.reader.OverLimit = wire.ErrCommandTooLarge
 	switch err := c.caller.Err(); {
 	case err == nil:
 	case c.server.config.Guard.Policy() == nil, c.server.config.Guard.Outdated():
-		c.reader.limit = budget.FreeBytes
-		c.reader.overLimit = errLoading
+		c.reader.Limit = budget.FreeBytes
+		c.reader.OverLimit = errLoading
 	case errors.Is(err, access.ErrNoCredentials):
-		c.reader.limit = budget.FreeBytes
-		c.reader.overLimit = errNoAuth
+		c.reader.Limit = budget.FreeBytes
+		c.reader.OverLimit = commands.ErrNoAuth
 	}
 }
 
@@ -78,8 +79,8 @@ func (c *conn) admit(cmd *command, args [][]byte) string {
 		return errText
 	}
 	if cmd.runsScript { // before the script writes its other keys, or delays the scripts of this one
-		if d := c.caller.AuthorizeDeclared(cmd.name, cmd.keysOf(args)); d != nil {
-			return refusalText(d)
+		if d := c.caller.AuthorizeDeclared(cmd.Name, cmd.keysOf(args)); d != nil {
+			return commands.RefusalText(d)
 		}
 	}
 	if c.tx.open || cmd.permitChannels != nil { // inside MULTI a refusal must fail the whole transaction
@@ -104,12 +105,12 @@ func (c *conn) mustReconnect() bool {
 // charge admits a transaction with its first metered command. Otherwise a long one could never pass.
 func (c *conn) charge(cmd *command, args [][]byte) string {
 	keys := max(1, len(cmd.keysOf(args)))
-	bytes := argBytes(args)
+	bytes := commands.ArgBytes(args)
 	if c.tx.admitted() {
 		c.caller.ChargeMore(keys, bytes)
 		return ""
 	}
-	return refusalText(c.caller.Charge(func() (string, int, int) { return cmd.name, keys, bytes }))
+	return commands.RefusalText(c.caller.Charge(func() (string, int, int) { return cmd.Name, keys, bytes }))
 }
 
 // admitted searches from the end, so that a long transaction is scanned once in all.
@@ -122,13 +123,6 @@ func (t *transaction) admitted() bool {
 	return false
 }
 
-func argBytes(args [][]byte) (n int) {
-	for _, a := range args {
-		n += len(a)
-	}
-	return n
-}
-
 // permit checks a command that has not been planned. Any goroutine may call the permit methods.
 func (c *conn) permit(cmd *command, args [][]byte) string {
 	if errText := c.permitCommand(cmd); errText != "" {
@@ -137,12 +131,12 @@ func (c *conn) permit(cmd *command, args [][]byte) string {
 	if cmd.permitChannels != nil {
 		return cmd.permitChannels(c, args[1:])
 	}
-	if cmd.plan == nil {
+	if cmd.Plan == nil {
 		return ""
 	}
-	p := planner{name: cmd.name}
-	cmd.plan(&p, args)
-	return c.permitRequests(cmd.name, p.requests)
+	p := commands.Planner{Name: cmd.Name}
+	cmd.Plan(&p, args)
+	return c.permitRequests(cmd.Name, p.Requests)
 }
 
 // permitCommand checks all but the keys and channels.
@@ -151,37 +145,27 @@ func (c *conn) permitCommand(cmd *command) string {
 	case cmd.needs.public:
 		return ""
 	case cmd.needs.admin:
-		return refusalText(c.caller.AuthorizeAdmin(cmd.name))
+		return commands.RefusalText(c.caller.AuthorizeAdmin(cmd.Name))
 	}
-	d := c.caller.Authenticate(cmd.name, "")
-	if d.GetReason() == kvpb.Reason_REASON_NOT_READY && cmd.hasFlag("loading") && !c.server.config.Guard.Enabled() {
+	d := c.caller.Authenticate(cmd.Name, "")
+	if d.GetReason() == kvpb.Reason_REASON_NOT_READY && cmd.HasFlag("loading") && !c.server.config.Guard.Enabled() {
 		return "" // clients poll INFO until the router is ready
 	}
-	return refusalText(d)
+	return commands.RefusalText(d)
 }
 
 // permitRequests checks all requests of a command before one starts, so a refusal has no effect.
-func (c *conn) permitRequests(name string, requests []keyRequest) string {
+func (c *conn) permitRequests(name string, requests []commands.KeyRequest) string {
 	for i := range requests {
-		if d := c.caller.AuthorizeMove(name, requests[i].request, requests[i].move); d != nil {
-			return refusalText(d)
+		if d := c.caller.AuthorizeMove(name, requests[i].Request, requests[i].Move); d != nil {
+			return commands.RefusalText(d)
 		}
 	}
 	return ""
 }
 
-func refusalText(d *kvpb.ErrorDetail) string {
-	switch {
-	case d == nil:
-		return ""
-	case d.Reason == kvpb.Reason_REASON_UNAUTHENTICATED:
-		return errNoAuth
-	}
-	return textOf(d)
-}
-
-func runAuth(c *conn, w *writer, args [][]byte) {
-	errText := errSyntax
+func runAuth(c *conn, w *wire.Writer, args [][]byte) {
+	errText := commands.ErrSyntax
 	switch len(args) {
 	case 2:
 		errText = c.login("auth", access.Credentials{Secret: string(args[1])})
@@ -192,10 +176,10 @@ func runAuth(c *conn, w *writer, args [][]byte) {
 		errText = c.login("auth", access.Credentials{User: string(args[1]), Secret: string(args[2])})
 	}
 	if errText != "" {
-		w.fail(errText)
+		w.Fail(errText)
 		return
 	}
-	w.ok()
+	w.OK()
 }
 
 // login changes the connection's user. After a failure it keeps the one it had.
@@ -209,7 +193,7 @@ func (c *conn) login(action string, credentials access.Credentials) string {
 	}
 	if p == nil || len(p.Record().Users) > 0 {
 		if d := c.caller.Login(action, credentials); d.GetReason() != kvpb.Reason_REASON_UNAUTHENTICATED {
-			return refusalText(d)
+			return commands.RefusalText(d)
 		}
 	}
 	if credentials.User != access.DefaultUser || !c.server.needsNoPassword() {

@@ -9,6 +9,8 @@ import (
 
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/resp/commands"
+	"github.com/miruvor/miruvor/router/resp/wire"
 	"github.com/miruvor/miruvor/router/transact"
 	"github.com/miruvor/miruvor/shard/write"
 )
@@ -58,13 +60,13 @@ type batch struct {
 	flush   func() // sends the buffered replies
 	slow    func(cmd *command, key []byte, took time.Duration)
 	seed    maphash.Seed
-	// startTxn starts a request with anyKeys.
+	// startTxn starts a request with AnyKeys.
 	startTxn func(*kvpb.Request, transact.Options, func(transact.Result))
 	// startOps starts any other request with ops that writes.
 	startOps       func(*kvpb.Request, func(*kvpb.Response))
 	hasCollections *atomic.Bool // see Server
 	// observe, if set, sees each response before its reply is written.
-	observe func(req *keyRequest, response *kvpb.Response)
+	observe func(req *batchRequest, response *kvpb.Response)
 
 	calls    []call
 	refs     []ref
@@ -93,13 +95,10 @@ type batch struct {
 // call is a command that awaits its reply.
 type call struct {
 	cmd   *command // nil for a part of one
-	reply reply
+	reply commands.Reply
 	refs  int // number of its entries in batch.refs
 	held  int // bytes of the command
 }
-
-// reply writes the reply to a command, given one response for each of its requests.
-type reply func(w *writer, responses []*kvpb.Response)
 
 // ref is the response to one request: that of a slot, or the nth of a slot that
 // carries several writes.
@@ -110,7 +109,7 @@ type ref struct {
 
 // slot is one request on its way.
 type slot struct {
-	keyRequest
+	batchRequest
 	at       int                     // its place in the batch
 	merged   *kvpb.BatchWriteRequest // set if it carries several writes
 	reads    *kvpb.TxnRequest        // set if it carries several reading ops
@@ -134,35 +133,36 @@ func (b *batch) empty() bool { return len(b.calls) == 0 }
 
 // add appends a command. It returns false, changing nothing, if the batch must be executed
 // first.
-func (b *batch) add(requests []keyRequest, c call) bool {
-	if !b.empty() && !b.admits(requests) {
+func (b *batch) add(p commandPlan, c call) bool {
+	if !b.empty() && !b.admits(&p) {
 		return false
 	}
-	b.reserve(min(len(requests), maxBatchRequests)) // a first command runs even without room
-	for _, req := range requests {
-		if req.job != nil {
-			req.job.describe(&c)
-		}
-		b.refs = append(b.refs, b.place(req))
+	b.reserve(min(len(p.requests), maxBatchRequests)) // a first command runs even without room
+	if p.job != nil {
+		p.job.describe(&c)
+	}
+	for i := range p.requests {
+		b.refs = append(b.refs, b.place(p.request(i)))
 	}
 	b.calls = append(b.calls, c)
 	return true
 }
 
 // admits reports whether no request would overtake another of its key.
-func (b *batch) admits(requests []keyRequest) bool {
-	if b.used+len(requests) > maxBatchRequests || len(b.calls) == maxBatchCalls || !b.reserve(len(requests)) {
+func (b *batch) admits(p *commandPlan) bool {
+	if b.used+len(p.requests) > maxBatchRequests || len(b.calls) == maxBatchCalls || !b.reserve(len(p.requests)) {
 		return false
 	}
-	for i := range requests {
-		if !b.tags.admits(b.slots[:b.used], &requests[i]) {
+	for i := range p.requests {
+		req := p.request(i)
+		if !b.tags.admits(b.slots[:b.used], &req) {
 			return false
 		}
-		s := b.find(requests[i].key)
-		if s != nil && !requests[i].wholeTag && !b.canShare(s, &requests[i]) {
+		s := b.find(req.Key)
+		if s != nil && !req.WholeTag && !b.canShare(s, &req) {
 			return false
 		}
-		if requests[i].returnsValues() && (s == nil || !s.returnsValues()) && b.returning.full() {
+		if req.returnsValues() && (s == nil || !s.returnsValues()) && b.returning.full() {
 			return false
 		}
 	}
@@ -170,53 +170,53 @@ func (b *batch) admits(requests []keyRequest) bool {
 }
 
 // canShare reports whether a request of the same key may share the slot.
-func (b *batch) canShare(s *slot, req *keyRequest) bool {
+func (b *batch) canShare(s *slot, req *batchRequest) bool {
 	switch {
-	case !bytes.Equal(s.key, req.key): // hash collision
+	case !bytes.Equal(s.Key, req.Key): // hash collision
 		return false
-	case s.known != nil, s.wholeTag:
+	case s.Known != nil, s.WholeTag:
 		return false
 	case s.group != req.group:
 		return false // a group fails as a whole, and may return no versions
-	case s.level != req.level && !b.hasCollections.Load():
+	case s.Level != req.Level && !b.hasCollections.Load():
 		return false // a shard below the higher level would refuse both
-	case s.write && req.write && req.showsPrevious && s.hasPrevious:
+	case s.Write && req.Write && req.ShowsPrevious && s.HasPrevious:
 		return false // one response cannot hold several large values
-	case s.write && req.write:
-		return s.bytes+req.bytes <= maxMergedBytes && len(s.merged.GetWrites()) < window
-	case !s.write && !req.write && (s.ops || req.ops):
-		return s.ops && req.ops && s.bytes+req.bytes <= maxMergedBytes && len(s.reads.GetThenOps()) < window
-	case !s.write && !req.write:
-		return s.request.GetGet().OmitValue == req.request.GetGet().OmitValue
+	case s.Write && req.Write:
+		return s.Bytes+req.Bytes <= maxMergedBytes && len(s.merged.GetWrites()) < window
+	case !s.Write && !req.Write && (s.Ops || req.Ops):
+		return s.Ops && req.Ops && s.Bytes+req.Bytes <= maxMergedBytes && len(s.reads.GetThenOps()) < window
+	case !s.Write && !req.Write:
+		return s.Request.GetGet().OmitValue == req.Request.GetGet().OmitValue
 	}
 	return false
 }
 
 // place gives a request a slot, that of its key if it may share it.
-func (b *batch) place(req keyRequest) ref {
-	if req.wholeTag {
+func (b *batch) place(req batchRequest) ref {
+	if req.WholeTag {
 		b.tags.add(&req)
 		return b.push(req)
 	}
-	s := b.find(req.key)
+	s := b.find(req.Key)
 	if s == nil || !b.canShare(s, &req) {
 		return b.push(req)
 	}
-	if !req.write && req.ops {
-		return s.addRead(&req)
+	if !req.Write && req.Ops {
+		return s.addRead(&req.KeyRequest)
 	}
-	if !req.write {
+	if !req.Write {
 		return ref{s, 0}
 	}
 	if s.merged == nil {
-		s.merged = &kvpb.BatchWriteRequest{Writes: []*kvpb.Write{write.ToBatch(s.request)}}
-		s.request = &kvpb.Request{Call: &kvpb.Request_BatchWrite{BatchWrite: s.merged}}
+		s.merged = &kvpb.BatchWriteRequest{Writes: []*kvpb.Write{write.ToBatch(s.Request)}}
+		s.Request = &kvpb.Request{Call: &kvpb.Request_BatchWrite{BatchWrite: s.merged}}
 	}
-	s.merged.Writes = append(s.merged.Writes, write.ToBatch(req.request))
-	s.bytes += req.bytes
-	s.ops = s.ops || req.ops
-	if req.hasPrevious && !s.hasPrevious {
-		s.hasPrevious = true
+	s.merged.Writes = append(s.merged.Writes, write.ToBatch(req.Request))
+	s.Bytes += req.Bytes
+	s.Ops = s.Ops || req.Ops
+	if req.HasPrevious && !s.HasPrevious {
+		s.HasPrevious = true
 		b.returning.count++
 	}
 	return ref{s, len(s.merged.Writes) - 1}
@@ -229,20 +229,20 @@ func (b *batch) find(key []byte) *slot {
 	}
 	for ; b.indexed < b.used; b.indexed++ {
 		s := b.slots[b.indexed]
-		b.byKey[maphash.Bytes(b.seed, s.key)] = s
+		b.byKey[maphash.Bytes(b.seed, s.Key)] = s
 	}
 	return b.byKey[maphash.Bytes(b.seed, key)]
 }
 
 // push takes another slot for a request.
-func (b *batch) push(req keyRequest) ref {
+func (b *batch) push(req batchRequest) ref {
 	if b.used == len(b.slots) {
 		s := &slot{}
 		s.respond = func(r *kvpb.Response) { b.fill(s, r) }
 		b.slots = append(b.slots, s)
 	}
 	s := b.slots[b.used]
-	s.keyRequest, s.at = req, b.used
+	s.batchRequest, s.at = req, b.used
 	b.used++
 	if req.group != nil {
 		req.group.slots = append(req.group.slots, s)
@@ -268,13 +268,13 @@ func (b *batch) fill(s *slot, r *kvpb.Response) {
 
 // valueBytes is what the values of a response take.
 func (s *slot) valueBytes(r *kvpb.Response) int {
-	if s.wholeTag || s.ops {
+	if s.WholeTag || s.Ops {
 		return r.SizeVT()
 	}
-	if !s.write {
+	if !s.Write {
 		return len(r.GetGet().GetValue())
 	}
-	if !s.hasPrevious {
+	if !s.HasPrevious {
 		return 0
 	}
 	n := previousBytes(r)
@@ -295,7 +295,7 @@ func (b *batch) wake() {
 }
 
 // execute runs the batch and writes all replies in order.
-func (b *batch) execute(w *writer) {
+func (b *batch) execute(w *wire.Writer) {
 	began := time.Now()
 	b.waited = true
 	b.start(window)
@@ -309,7 +309,7 @@ func (b *batch) execute(w *writer) {
 		for range c.refs {
 			response := b.await(b.refs[at])
 			if b.observe != nil {
-				b.observe(&b.refs[at].slot.keyRequest, response)
+				b.observe(&b.refs[at].slot.batchRequest, response)
 			}
 			responses = append(responses, response)
 			at++
@@ -317,7 +317,7 @@ func (b *batch) execute(w *writer) {
 		if b.waited && c.refs > 0 { // commands that only waited for their turn to reply are not slow
 			b.waited = false
 			if took := time.Since(began); took >= slowAfter && c.cmd != nil {
-				b.slow(c.cmd, b.refs[at-c.refs].slot.key, took)
+				b.slow(c.cmd, b.refs[at-c.refs].slot.Key, took)
 			}
 		}
 		b.explainRefusals(c, b.refs[at-c.refs:at], responses)
@@ -346,18 +346,18 @@ func (b *batch) start(upTo int) {
 			if s == s.group.slots[0] {
 				s.group.start()
 			}
-		case s.known != nil:
-			b.fill(s, s.known)
+		case s.Known != nil:
+			b.fill(s, s.Known)
 		case s.job != nil:
 			s.job.start(s.respond)
-		case s.anyKeys:
-			b.startTxn(s.request, transact.Options{}, func(result transact.Result) { s.respond(result.Response) })
+		case s.AnyKeys:
+			b.startTxn(s.Request, transact.Options{}, func(result transact.Result) { s.respond(result.Response) })
 		case s.reads != nil: // Start would send a Txn of one hash through the log
-			b.store.StartTxn(b.ctx, s.request, transact.Options{}, func(result transact.Result) { s.respond(result.Response) })
-		case s.ops && s.write:
-			b.startOps(s.request, s.respond)
+			b.store.StartTxn(b.ctx, s.Request, transact.Options{}, func(result transact.Result) { s.respond(result.Response) })
+		case s.Ops && s.Write:
+			b.startOps(s.Request, s.respond)
 		default:
-			b.store.Start(b.ctx, s.request, s.respond)
+			b.store.Start(b.ctx, s.Request, s.respond)
 		}
 	}
 }
@@ -405,7 +405,7 @@ func (b *batch) await(r ref) *kvpb.Response {
 	if s.merged == nil || response.GetError() != nil {
 		return response
 	}
-	return nthResponse(response.GetBatchWrite(), r.nth)
+	return commands.NthResponse(response.GetBatchWrite(), r.nth)
 }
 
 // clear resets the batch. All slots must be complete.
@@ -414,7 +414,7 @@ func (b *batch) clear() {
 	for _, s := range b.slots[:b.used] {
 		s.heldIn.Release(s.held)
 		s.response.Store(nil)
-		s.keyRequest = keyRequest{}
+		s.batchRequest = batchRequest{}
 		s.merged, s.reads = nil, nil
 		s.held = 0
 	}

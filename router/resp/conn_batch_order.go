@@ -21,7 +21,7 @@ import (
 //
 // A batch of plain commands computes no hashes.
 type tagOrder struct {
-	active   bool            // the batch has a wholeTag request
+	active   bool            // the batch has a WholeTag request
 	unknown  bool            // and the tag of one is unknown
 	user     string          // of the jobs; a new policy can change it between two commands
 	lastWide *job            // if set, the batch has only wide jobs
@@ -38,28 +38,28 @@ const (
 	byJobs
 )
 
-func (req *keyRequest) tagUse() tagUse {
+func (req *batchRequest) tagUse() tagUse {
 	switch {
 	case req.job != nil:
 		return byJobs
-	case req.wholeTag:
+	case req.WholeTag:
 		return byTxn
 	}
 	return byKeys
 }
 
-func (req *keyRequest) tagUnknown() bool { return req.wholeTag && len(req.key) == 0 }
+func (req *batchRequest) tagUnknown() bool { return req.WholeTag && len(req.Key) == 0 }
 
-func (req *keyRequest) wide() bool { return req.job != nil && req.job.wide }
+func (req *batchRequest) wide() bool { return req.job != nil && req.job.wide }
 
 // keys yields a key for each hash that a request other than a wide job declares.
-func (req *keyRequest) keys() iter.Seq[[]byte] {
+func (req *batchRequest) keys() iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
-		if !req.anyKeys || !req.wholeTag {
-			yield(req.key)
+		if !req.AnyKeys || !req.WholeTag {
+			yield(req.Key)
 			return
 		}
-		for key := range write.TxnKeys(req.request.GetTxn()) {
+		for key := range write.TxnKeys(req.Request.GetTxn()) {
 			if !yield(key) {
 				return
 			}
@@ -68,9 +68,9 @@ func (req *keyRequest) keys() iter.Seq[[]byte] {
 }
 
 // admits reports whether a request may run concurrently with the slots.
-func (o *tagOrder) admits(slots []*slot, req *keyRequest) bool {
+func (o *tagOrder) admits(slots []*slot, req *batchRequest) bool {
 	switch {
-	case !o.active && !req.wholeTag, len(slots) == 0:
+	case !o.active && !req.WholeTag, len(slots) == 0:
 		return true
 	case o.unknown, req.tagUnknown(), req.job != nil && o.user != "" && req.job.user != o.user:
 		return false
@@ -93,8 +93,8 @@ func (o *tagOrder) admits(slots []*slot, req *keyRequest) bool {
 	return true
 }
 
-// add records a wholeTag request.
-func (o *tagOrder) add(req *keyRequest) {
+// add records a WholeTag request.
+func (o *tagOrder) add(req *batchRequest) {
 	o.active = true
 	o.unknown = o.unknown || req.tagUnknown()
 	j := req.job

@@ -1,6 +1,10 @@
 package resp
 
-import "bytes"
+import (
+	"bytes"
+
+	"github.com/miruvor/miruvor/router/resp/commands"
+)
 
 // The values of Config.Pipelines.
 const (
@@ -12,7 +16,7 @@ const (
 
 // keepsTotalOrder reports whether a command can join the batch without passing any other. That holds for
 // commands on one key, which share a request that the shard applies in order.
-func (b *batch) keepsTotalOrder(requests []keyRequest) bool {
+func (b *batch) keepsTotalOrder(requests []commands.KeyRequest) bool {
 	if b.empty() || len(requests) == 0 {
 		return true
 	}
@@ -20,5 +24,5 @@ func (b *batch) keepsTotalOrder(requests []keyRequest) bool {
 		return false
 	}
 	first, next := b.slots[0], &requests[0]
-	return b.used == 1 && len(requests) == 1 && !first.wholeTag && !next.wholeTag && bytes.Equal(first.key, next.key)
+	return b.used == 1 && len(requests) == 1 && !first.WholeTag && !next.WholeTag && bytes.Equal(first.Key, next.Key)
 }

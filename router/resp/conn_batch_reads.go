@@ -2,6 +2,7 @@ package resp
 
 import (
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/resp/commands"
 	"github.com/miruvor/miruvor/shard/write"
 )
 
@@ -9,13 +10,13 @@ import (
 // might see the older state. So their slot carries them as one Txn, which reads one moment (X12).
 
 // addRead adds a reading op to the slot of another.
-func (s *slot) addRead(req *keyRequest) ref {
+func (s *slot) addRead(req *commands.KeyRequest) ref {
 	if s.reads == nil {
-		s.reads = &kvpb.TxnRequest{NonAtomic: true, ThenOps: []*kvpb.TxnOp{write.ToTxn(s.request)}}
-		s.request = &kvpb.Request{Call: &kvpb.Request_Txn{Txn: s.reads}}
+		s.reads = &kvpb.TxnRequest{NonAtomic: true, ThenOps: []*kvpb.TxnOp{write.ToTxn(s.Request)}}
+		s.Request = &kvpb.Request{Call: &kvpb.Request_Txn{Txn: s.reads}}
 	}
-	s.reads.ThenOps = append(s.reads.ThenOps, write.ToTxn(req.request))
-	s.bytes += req.bytes
+	s.reads.ThenOps = append(s.reads.ThenOps, write.ToTxn(req.Request))
+	s.Bytes += req.Bytes
 	return ref{s, len(s.reads.ThenOps) - 1}
 }
 

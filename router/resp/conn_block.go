@@ -7,6 +7,8 @@ import (
 
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/resp/commands"
+	"github.com/miruvor/miruvor/router/resp/wire"
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
@@ -31,14 +33,14 @@ const errTooManyBlocked = "TRYAGAIN this router's memory limit for blocked clien
 // A try writes to memory, and the waiter leaves its queues before the reply is sent. So a client that
 // does not read holds up no other.
 type blockedCall struct {
-	*blocking
+	*commands.Blocking
 	conn   *conn
 	cmd    *command
 	args   [][]byte
 	waiter waiter
 
-	output   *writer  // the reply
-	versions []uint64 // of the keys, as the last try saw them; nil if unknown
+	output   *wire.Writer // the reply
+	versions []uint64     // of the keys, as the last try saw them; nil if unknown
 	expired  <-chan time.Time
 	policy   <-chan struct{} // closed when the rights must be checked again
 
@@ -49,29 +51,29 @@ type blockedCall struct {
 }
 
 // block runs a command whose row can block.
-func (c *conn) block(cmd *command, q request) {
-	how := cmd.blocks(q.args)
+func (c *conn) block(cmd *command, q wire.Command) {
+	how := cmd.Blocks(q.Args)
 	if how == nil {
 		c.plan(cmd, q, nil)
 		return
 	}
-	defer c.server.budget.Release(budget.Cost(q.bytes))
+	defer c.server.budget.Release(budget.Cost(q.Bytes))
 	c.recordTransaction()
 	c.executeBatch()
 	c.flush()
 	if c.err != nil {
 		return
 	}
-	b := &blockedCall{blocking: how, conn: c, cmd: cmd, args: q.args, output: &writer{proto: c.writer.proto}}
+	b := &blockedCall{Blocking: how, conn: c, cmd: cmd, args: q.Args, output: &wire.Writer{Proto: c.writer.Proto}}
 	b.waiter.caller = c.caller
 	b.waiter.woken = make(chan struct{}, 1)
-	if b.queue.alone {
-		b.queue.client = c.id
+	if b.Queue.Alone {
+		b.Queue.Client = c.id
 	}
-	b.runWhileConnected(q.bytes)
-	if reply := b.output.buf; len(reply) > 0 {
+	b.runWhileConnected(q.Bytes)
+	if reply := b.output.Buf; len(reply) > 0 {
 		c.server.budget.ForceAcquire(budget.Cost(len(reply))) // what was popped exists nowhere else
-		c.writer.raw(reply)
+		c.writer.Raw(reply)
 		c.server.budget.Release(budget.Cost(len(reply)))
 	}
 }
@@ -93,16 +95,16 @@ func (b *blockedCall) runWhileConnected(commandBytes int) {
 
 func (b *blockedCall) run(commandBytes int) {
 	c, queues := b.conn, &b.conn.server.waits
-	if b.timeout > 0 {
-		timer := time.NewTimer(b.timeout)
+	if b.Timeout > 0 {
+		timer := time.NewTimer(b.Timeout)
 		defer timer.Stop()
 		b.expired = timer.C
 	}
 	b.policy = c.server.config.Guard.Changed()
-	if b.firstAlone != nil && b.refuse(c.permit(b.cmd, b.args)) { // the other keys need rights too
+	if b.FirstAlone != nil && b.refuse(c.permit(b.cmd, b.args)) { // the other keys need rights too
 		return
 	}
-	release, errText := c.server.reserveWaiter(b.cmd, c.caller.Owner(), b.keys, commandBytes)
+	release, errText := c.server.reserveWaiter(b.cmd, c.caller.Owner(), b.Keys, commandBytes)
 	if errText != "" {
 		if !b.try(true) {
 			b.refuse(errText)
@@ -110,7 +112,7 @@ func (b *blockedCall) run(commandBytes int) {
 		return
 	}
 	defer release()
-	queues.join(&b.waiter, b.keys, b.queue)
+	queues.join(&b.waiter, b.Keys, b.Queue)
 	defer queues.leave(&b.waiter)
 	if b.try(true) {
 		return
@@ -129,7 +131,7 @@ func (b *blockedCall) run(commandBytes int) {
 // reserveWaiter charges a blocked command. These may last for ever, so together they get only a part of
 // the budget, which already pays for commandBytes.
 func (s *Server) reserveWaiter(cmd *command, owner string, keys [][]byte, commandBytes int) (release func(), errText string) {
-	places := len(keys)*placeBytes + 2*argBytes(keys)
+	places := len(keys)*placeBytes + 2*commands.ArgBytes(keys)
 	if s.waits.bytes.Exceeds(owner, places+commandBytes) {
 		return nil, "ERR " + neverFits(cmd, "blocked clients", s.waits.bytes.Max)
 	}
@@ -150,51 +152,51 @@ func (s *Server) reserveWaiter(cmd *command, owner string, keys [][]byte, comman
 // refuse makes an error the reply, unless it is "".
 func (b *blockedCall) refuse(errText string) (refused bool) {
 	if errText != "" {
-		b.output.reset()
-		b.output.fail(errText)
+		b.output.Reset()
+		b.output.Fail(errText)
 	}
 	return errText != ""
 }
 
 // try runs the command without blocking, and reports whether it has a reply.
 func (b *blockedCall) try(firstKeyIsLikely bool) (done bool) {
-	if b.firstAlone != nil && firstKeyIsLikely && b.tryWith(b.firstAlone) {
+	if b.FirstAlone != nil && firstKeyIsLikely && b.tryWith(b.FirstAlone) {
 		return true
 	}
 	return b.tryWith(b.args)
 }
 
 func (b *blockedCall) tryWith(args [][]byte) (done bool) {
-	plan := b.cmd.plan
-	if b.plan != nil {
-		plan = b.plan
+	plan := b.cmd.Plan
+	if b.Plan != nil {
+		plan = b.Plan
 	}
-	b.execute(args, func(p *planner, args [][]byte) reply {
+	b.execute(args, func(p *commands.Planner, args [][]byte) commands.Reply {
 		r := plan(p, args)
-		return func(w *writer, responses []*kvpb.Response) {
-			b.versions = versionsSeen(responses, len(b.keys))
+		return func(w *wire.Writer, responses []*kvpb.Response) {
+			b.versions = versionsSeen(responses, len(b.Keys))
 			r(w, responses)
 		}
 	})
-	switch string(b.output.buf[:min(len(b.output.buf), len("*-1"))]) {
+	switch string(b.output.Buf[:min(len(b.output.Buf), len("*-1"))]) {
 	case "*-1", "$-1", "_\r\n":
-		b.output.reset()
+		b.output.Reset()
 		return false
 	}
-	if b.conn.clientCtx.Err() != nil && b.cmd.hasFlag("write") && b.output.buf[0] != '-' {
+	if b.conn.clientCtx.Err() != nil && b.cmd.HasFlag("write") && b.output.Buf[0] != '-' {
 		b.conn.server.waits.abandoned.Add(1)
 	}
 	return true
 }
 
 // execute runs a plan like a command that is alone in its batch, and keeps the reply.
-func (b *blockedCall) execute(args [][]byte, plan func(*planner, [][]byte) reply) {
+func (b *blockedCall) execute(args [][]byte, plan func(*commands.Planner, [][]byte) commands.Reply) {
 	c, row := b.conn, *b.cmd
-	row.plan = plan
-	b.output.reset()
+	row.Plan = plan
+	b.output.Reset()
 	b.versions = nil
-	c.planner.refusal = ""
-	c.plan(&row, request{args: args}, nil)
+	c.planner.Refusal = ""
+	c.plan(&row, wire.Command{Args: args}, nil)
 	c.yieldToScripts()
 	c.batch.execute(b.output)
 }
@@ -202,7 +204,7 @@ func (b *blockedCall) execute(args [][]byte, plan func(*planner, [][]byte) reply
 // tryAgain is try for the keys whose turn has come.
 func (b *blockedCall) tryAgain(turns []int) (done bool) {
 	done = b.try(turns[0] == 0)
-	if !done || b.needsKey || !bytes.HasPrefix(b.output.buf, []byte("-WRONGTYPE")) {
+	if !done || b.NeedsKey || !bytes.HasPrefix(b.output.Buf, []byte("-WRONGTYPE")) {
 		return done
 	}
 	// As in Redis, only a key of the right type ends the wait, even if another key then fails the command.
@@ -211,24 +213,24 @@ func (b *blockedCall) tryAgain(turns []int) (done bool) {
 
 // anyHasType reports whether one of these keys has, or may have, the type that the command waits for.
 func (b *blockedCall) anyHasType(turns []int) (found bool) {
-	b.execute(b.args, func(p *planner, _ [][]byte) reply {
+	b.execute(b.args, func(p *commands.Planner, _ [][]byte) commands.Reply {
 		for _, nth := range turns {
-			p.head(b.keys[nth])
+			p.Head(b.Keys[nth])
 		}
-		return func(_ *writer, responses []*kvpb.Response) {
+		return func(_ *wire.Writer, responses []*kvpb.Response) {
 			found = slices.ContainsFunc(responses, func(r *kvpb.Response) bool {
-				return r.GetError() != nil || collection.Type(r.GetGet().GetType()).String() == b.queue.typeName
+				return r.GetError() != nil || collection.Type(r.GetGet().GetType()).String() == b.Queue.TypeName
 			})
 		}
 	})
-	return found || len(b.output.buf) > 0 // a refusal
+	return found || len(b.output.Buf) > 0 // a refusal
 }
 
 // versionsSeen returns the versions of a try's keys, or nil. One key may have had an op, and the
 // responses of a composed command begin with the keys that it reads.
 func versionsSeen(responses []*kvpb.Response, keys int) (versions []uint64) {
 	switch {
-	case failure(responses) != nil:
+	case commands.Failure(responses) != nil:
 	case len(responses) == 1 && keys == 1:
 		return []uint64{max(responses[0].GetGet().GetVersion(), responses[0].GetGeneric().GetVersion())}
 	case len(responses) > keys:

@@ -12,6 +12,7 @@ import (
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/guard"
+	"github.com/miruvor/miruvor/router/resp/commands"
 )
 
 // waitPause is the least time between a Wait that failed and the tries that replace it.
@@ -49,14 +50,14 @@ type waitQueues struct {
 
 type waitKey struct {
 	name    []byte
-	queues  map[queueID]*waitQueue
+	queues  map[commands.QueueID]*waitQueue
 	version uint64
 	cancel  context.CancelFunc // of its Wait; nil without one
 }
 
 type waitQueue struct {
 	key    *waitKey
-	id     queueID
+	id     commands.QueueID
 	places list.List
 	due    bool   // the key may have changed since the last turn began
 	turn   *place // nil unless a waiter has it
@@ -91,11 +92,11 @@ func (w *waiter) wake() {
 }
 
 // join puts a waiter at the end of a queue of each key. It must try afterwards.
-func (t *waitQueues) join(w *waiter, keys [][]byte, id queueID) {
+func (t *waitQueues) join(w *waiter, keys [][]byte, id commands.QueueID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for nth, name := range keys {
-		if invalidKey(name) { // it will never exist
+		if commands.InvalidKey(name) { // it will never exist
 			continue
 		}
 		q := t.queue(name, id)
@@ -108,10 +109,10 @@ func (t *waitQueues) join(w *waiter, keys [][]byte, id queueID) {
 	}
 }
 
-func (t *waitQueues) queue(name []byte, id queueID) *waitQueue {
+func (t *waitQueues) queue(name []byte, id commands.QueueID) *waitQueue {
 	k := t.keys[string(name)]
 	if k == nil {
-		k = &waitKey{name: []byte(string(name)), queues: map[queueID]*waitQueue{}}
+		k = &waitKey{name: []byte(string(name)), queues: map[commands.QueueID]*waitQueue{}}
 		t.keys[string(name)] = k
 	}
 	if k.queues[id] == nil {

@@ -1,6 +1,11 @@
 package resp
 
-import "time"
+import (
+	"time"
+
+	"github.com/miruvor/miruvor/router/resp/commands"
+	"github.com/miruvor/miruvor/router/resp/wire"
+)
 
 const errUnblocked = "UNBLOCKED client unblocked via CLIENT UNBLOCK"
 
@@ -29,7 +34,7 @@ func (b *blockedCall) awaitTurn() (turns []int) {
 			return nil
 		}
 		if stalled {
-			queues.join(&b.waiter, b.keys, b.queue)
+			queues.join(&b.waiter, b.Keys, b.Queue)
 			return b.allKeys()
 		}
 		turns = queues.begin(&b.waiter)
@@ -38,7 +43,7 @@ func (b *blockedCall) awaitTurn() (turns []int) {
 }
 
 func (b *blockedCall) allKeys() []int {
-	positions := make([]int, len(b.keys))
+	positions := make([]int, len(b.Keys))
 	for i := range positions {
 		positions[i] = i
 	}
@@ -55,11 +60,11 @@ func (b *blockedCall) await() (goesOn bool) {
 		b.policy = c.server.config.Guard.Changed()
 		return true
 	case <-b.expired:
-		b.output.nullArray()
+		b.output.NullArray()
 	case errText := <-b.unblock:
 		b.unblocked = true
 		if !b.refuse(errText) {
-			b.output.nullArray()
+			b.output.NullArray()
 		}
 	case <-c.clientCtx.Done():
 	case <-c.server.stopped:
@@ -112,19 +117,19 @@ func (c *conn) pushWhileBlocked() (stop func(onStall func()) (stalled bool)) {
 	}
 }
 
-func runClientUnblock(c *conn, w *writer, args [][]byte) {
+func runClientUnblock(c *conn, w *wire.Writer, args [][]byte) {
 	errText := ""
-	switch reason := lower(args[len(args)-1]); {
+	switch reason := wire.Lower(args[len(args)-1]); {
 	case len(args) != 4, reason == "timeout":
 	case reason == "error":
 		errText = errUnblocked
 	default:
-		w.fail("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR")
+		w.Fail("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR")
 		return
 	}
-	id, ok := parseInt(args[2])
+	id, ok := wire.ParseInt(args[2])
 	if !ok {
-		w.fail(errNotInteger)
+		w.Fail(commands.ErrNotInteger)
 		return
 	}
 	other := c.server.find(id)
@@ -132,7 +137,7 @@ func runClientUnblock(c *conn, w *writer, args [][]byte) {
 	if unblocked {
 		c.caller.Audit("client|unblock", "id "+itoa(id), nil)
 	}
-	w.truth(unblocked)
+	w.Truth(unblocked)
 }
 
 // unblock ends a blocking command. It waits for a try in flight, and reports false if that has ended

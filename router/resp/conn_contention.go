@@ -7,6 +7,7 @@ import (
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/optimistic"
+	"github.com/miruvor/miruvor/router/resp/commands"
 	"github.com/miruvor/miruvor/router/transact"
 	"github.com/miruvor/miruvor/shard/write"
 )
@@ -183,7 +184,7 @@ func (t *contender) runAsJob() {
 				t.fail(err)
 				return
 			}
-			c.sampleInJob(&keyRequest{request: t.request, key: keys[0]}, response)
+			c.sampleInJob(&commands.KeyRequest{Request: t.request, Key: keys[0]}, response)
 			if c.caller.Metered() {
 				c.caller.ChargeResponse(response.SizeVT())
 			}
@@ -196,7 +197,7 @@ func (t *contender) runAsJob() {
 func (t *contender) fail(err error) {
 	switch d := kvpb.DetailOf(err); {
 	case d == nil:
-		t.respond(transact.Result{Response: refused(kvpb.Reason_REASON_FAULT, err.Error())})
+		t.respond(transact.Result{Response: commands.Refused(kvpb.Reason_REASON_FAULT, err.Error())})
 	case d.Reason == kvpb.Reason_REASON_CROSS_SHARD, d.Reason == kvpb.Reason_REASON_TOO_LARGE:
 		go t.send(t.options, t.respond)
 	case d.Reason == kvpb.Reason_REASON_BUSY && d.Kind == kvpb.Kind_KIND_REFUSED && time.Until(t.deadline) > t.conn.server.config.Store.Timeout()/lastTryShare:

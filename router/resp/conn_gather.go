@@ -1,6 +1,10 @@
 package resp
 
-import "time"
+import (
+	"time"
+
+	"github.com/miruvor/miruvor/router/resp/wire"
+)
 
 const (
 	// minGatheredJobs in one batch show a client that multiplexes many callers.
@@ -20,7 +24,7 @@ type gather struct {
 }
 
 // execute runs a batch, and notes the pause that it earns.
-func (g *gather) execute(b *batch, w *writer) {
+func (g *gather) execute(b *batch, w *wire.Writer) {
 	wide := 0
 	for _, s := range b.slots[:b.used] {
 		if s.job != nil && s.job.wide {

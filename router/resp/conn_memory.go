@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/router/resp/wire"
 )
 
 // The reader charges the bytes of a command, and the writer needs no more than its buffer. This
@@ -28,8 +29,8 @@ const (
 
 // chargePlan charges the requests that a command will become, by the key positions of its row.
 // It returns the error reply or "".
-func (c *conn) chargePlan(cmd *command, q *request) string {
-	held, keys := &q.bytes, cmd.countKeys(q.args)
+func (c *conn) chargePlan(cmd *command, q *wire.Command) string {
+	held, keys := &q.Bytes, cmd.countKeys(q.Args)
 	switch {
 	case cmd.runsQueue && c.tx.expired:
 		return fmt.Sprintf(errIdleTransaction, c.server.config.CommandTimeout)
@@ -38,7 +39,7 @@ func (c *conn) chargePlan(cmd *command, q *request) string {
 		for _, in := range c.tx.queue {
 			keys += max(1, in.cmd.countKeys(in.args))
 		}
-	case cmd.summarize != nil && !c.tx.open:
+	case cmd.Summarize != nil && !c.tx.open:
 		return "" // planMultiKey decides
 	}
 	if keys <= ownRequests || c.caller.Err() != nil { // an unknown caller's command is not planned
@@ -54,7 +55,7 @@ func (c *conn) chargeKeys(held *int, keys int) string {
 	case int64(total) > c.server.budget.Max:
 		return errTooManyKeys
 	case !c.server.budget.TryGrow(*held, total):
-		return errTooMuchHeld
+		return wire.ErrTooMuchHeld
 	}
 	*held = total
 	return ""
@@ -94,7 +95,7 @@ func (b *batch) hold(s *slot, n int) bool {
 			return true
 		}
 	}
-	if s.write { // the value that a write replaced exists nowhere else
+	if s.Write { // the value that a write replaced exists nowhere else
 		b.budget.ForceAcquire(n)
 	} else if !b.budget.TryAcquire(n) {
 		return false
@@ -113,7 +114,7 @@ type returningWrites struct {
 
 const minReturningWrites = 4
 
-func (req *keyRequest) returnsValues() bool { return req.write && (req.hasPrevious || req.wholeTag) }
+func (req *batchRequest) returnsValues() bool { return req.Write && (req.HasPrevious || req.WholeTag) }
 
 func (r *returningWrites) full() bool { return r.count >= minReturningWrites+r.extra }
 
@@ -135,15 +136,15 @@ func (r *returningWrites) adapt(answered []*slot) {
 
 // holdsMemory reports whether releaseIdleMemory may have something to free.
 func (c *conn) holdsMemory() bool {
-	return len(c.reader.buf) > 2*minReadBytes || max(cap(c.batch.calls), cap(c.batch.refs), len(c.batch.slots)) > 2*ownRequests ||
+	return c.reader.Grown() || max(cap(c.batch.calls), cap(c.batch.refs), len(c.batch.slots)) > 2*ownRequests ||
 		budget.Cost(c.tx.bytes) > 0
 }
 
 // releaseIdleMemory runs between commands. A transaction loses its memory only if others need it.
 func (c *conn) releaseIdleMemory() {
-	c.reader.trim()
+	c.reader.Trim()
 	c.batch.trim()
-	c.planner.requests = nil
+	c.planner.Requests = nil
 	idle := time.Since(time.UnixMilli(c.active.Load()))
 	if budget.Cost(c.tx.bytes) > 0 && idle >= c.server.config.CommandTimeout && c.server.budget.Scarce() {
 		c.expireTransaction()

@@ -6,18 +6,20 @@ import (
 
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/resp/commands"
+	"github.com/miruvor/miruvor/router/resp/wire"
 )
 
 // A command that finds no memory gets TRYAGAIN only if it could fit once others have ended.
 
 // noMemory replaces a response for which there is no room.
-var noMemory = refused(kvpb.Reason_REASON_BUSY, tooMuchHeld)
+var noMemory = commands.Refused(kvpb.Reason_REASON_BUSY, wire.TooMuchHeld)
 
 // neverFits says that a command needs more than all of a budget.
 func neverFits(cmd *command, what string, limit int64) string {
 	subject := "the command"
 	if cmd != nil {
-		subject = "'" + cmd.name + "'"
+		subject = "'" + cmd.Name + "'"
 	}
 	return fmt.Sprintf("%s needs more memory than this router has for %s (%d bytes): use less at once, or raise --redis-max-held-bytes", subject, what, limit)
 }
@@ -27,7 +29,7 @@ func (s *Server) errNoRoom(cmd *command, bytes int) string {
 	if s.budget.Exceeds(bytes) {
 		return "ERR " + neverFits(cmd, "commands and replies", s.budget.Max)
 	}
-	return errTooMuchHeld
+	return wire.ErrTooMuchHeld
 }
 
 // explainRefusals replaces noMemory among the responses of a call, if they can never fit together.
@@ -45,6 +47,6 @@ func (b *batch) explainRefusals(c *call, refs []ref, responses []*kvpb.Response)
 	}
 	b.lastWanted = bytes
 	if b.budget.Exceeds(bytes) {
-		responses[first] = refused(kvpb.Reason_REASON_TOO_LARGE, neverFits(c.cmd, "commands and replies", b.budget.Max))
+		responses[first] = commands.Refused(kvpb.Reason_REASON_TOO_LARGE, neverFits(c.cmd, "commands and replies", b.budget.Max))
 	}
 }

@@ -3,6 +3,7 @@ package resp
 import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/optimistic"
+	"github.com/miruvor/miruvor/router/resp/wire"
 	"github.com/miruvor/miruvor/router/transact"
 	shardcmd "github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/write"
@@ -28,12 +29,12 @@ type keyGroup struct {
 }
 
 // planMultiKey plans a command whose keys are independent.
-func (c *conn) planMultiKey(cmd *command, q request) {
-	server, keys := c.server, cmd.countKeys(q.args)
+func (c *conn) planMultiKey(cmd *command, q wire.Command) {
+	server, keys := c.server, cmd.countKeys(q.Args)
 	var group *keyGroup
 	switch {
 	case keys < 2, server.config.MultiKey == MultiKeyPerKey, server.runner.Confined():
-	case keys > optimistic.MaxKeys, int64(q.bytes+keys*requestBytes) > server.budget.Max:
+	case keys > optimistic.MaxKeys, int64(q.Bytes+keys*requestBytes) > server.budget.Max:
 		server.stats.oversized.Add(1)
 	default:
 		group = &keyGroup{conn: c}
@@ -46,7 +47,7 @@ func (c *conn) planMultiKey(cmd *command, q request) {
 		c.runInParts(cmd, q)
 		return
 	}
-	if errText := c.chargeKeys(&q.bytes, keys); errText != "" {
+	if errText := c.chargeKeys(&q.Bytes, keys); errText != "" {
 		c.reject(q, errText)
 		return
 	}
@@ -56,8 +57,8 @@ func (c *conn) planMultiKey(cmd *command, q request) {
 func (g *keyGroup) start() {
 	txn := &kvpb.TxnRequest{NonAtomic: true, ThenOps: make([]*kvpb.TxnOp, 0, len(g.slots))}
 	for _, s := range g.slots {
-		if s.known == nil {
-			txn.ThenOps = append(txn.ThenOps, write.ToTxn(s.request))
+		if s.Known == nil {
+			txn.ThenOps = append(txn.ThenOps, write.ToTxn(s.Request))
 		}
 	}
 	if len(txn.ThenOps) < 2 { // the keys are equal or invalid
@@ -65,7 +66,7 @@ func (g *keyGroup) start() {
 		return
 	}
 	// A shard keeps only a small outcome for retries (T4), and the results of puts are known.
-	quiet := len(txn.ThenOps) > shardcmd.MaxBatch && g.slots[0].request.GetPut() != nil
+	quiet := len(txn.ThenOps) > shardcmd.MaxBatch && g.slots[0].Request.GetPut() != nil
 	request := &kvpb.Request{Call: &kvpb.Request_Txn{Txn: txn}}
 	g.conn.startTxn(request, transact.Options{Quiet: quiet}, func(result transact.Result) {
 		switch reason := result.Response.GetError().GetReason(); {
@@ -91,8 +92,8 @@ func (g *keyGroup) respond(response *kvpb.Response, quiet bool) {
 		switch {
 		case quiet, response.GetError() != nil:
 			s.respond(response)
-		case s.known != nil:
-			s.respond(s.known)
+		case s.Known != nil:
+			s.respond(s.Known)
 		default:
 			s.respond(write.FromTxn(answers[0]))
 			answers = answers[1:]
@@ -104,12 +105,12 @@ func (g *keyGroup) respond(response *kvpb.Response, quiet bool) {
 func (g *keyGroup) startEach() {
 	inFlight := make(chan struct{}, window)
 	for _, s := range g.slots {
-		if s.known != nil {
-			s.respond(s.known)
+		if s.Known != nil {
+			s.respond(s.Known)
 			continue
 		}
 		inFlight <- struct{}{}
-		g.conn.server.config.Store.Start(g.conn.ctx, s.request, func(response *kvpb.Response) {
+		g.conn.server.config.Store.Start(g.conn.ctx, s.Request, func(response *kvpb.Response) {
 			<-inFlight
 			s.respond(response)
 		})

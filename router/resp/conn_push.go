@@ -14,7 +14,7 @@ var errRevoked = errors.New("the user has lost the right to a subscription")
 // writer and sends them. So no push lands inside a reply, and other connections need no lock.
 func (c *conn) fill() error {
 	if c.subscriber != nil && !c.subscriber.Subscribed() {
-		if c.writer.proto == 3 { // an UNSUBSCRIBE inside EXEC may have left messages
+		if c.writer.Proto == 3 { // an UNSUBSCRIBE inside EXEC may have left messages
 			c.writeMessages()
 			c.flush()
 		}
@@ -22,7 +22,7 @@ func (c *conn) fill() error {
 		return c.err // the caller reads again
 	}
 	if c.subscriber == nil && c.tracker == nil && c.inbox.Load() == nil {
-		return c.reader.fill()
+		return c.reader.Fill()
 	}
 	stop := make(chan struct{})
 	stopped := make(chan struct{})
@@ -31,7 +31,7 @@ func (c *conn) fill() error {
 		defer close(stopped)
 		c.pushUntil(stop)
 	}()
-	err := c.reader.fill()
+	err := c.reader.Fill()
 	close(stop)
 	select {
 	case <-stopped:
@@ -138,12 +138,12 @@ func (c *conn) writeMessages() {
 			continue
 		}
 		if d.Kind == pubsub.Pattern {
-			w.push(4, "pmessage")
-			w.bulk(d.Subscription())
+			w.Push(4, "pmessage")
+			w.Bulk(d.Subscription())
 		} else {
-			w.push(3, familyOf(d.Kind).prefix+"message")
+			w.Push(3, familyOf(d.Kind).prefix+"message")
 		}
-		w.bulk(d.Channel())
-		w.bulk(d.Payload())
+		w.Bulk(d.Channel())
+		w.Bulk(d.Payload())
 	}
 }

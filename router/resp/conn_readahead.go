@@ -4,11 +4,12 @@ import (
 	"io"
 
 	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/router/resp/wire"
 )
 
 const (
-	// maxReadAhead bounds one connection's read-ahead, in parts of maxReadBytes.
-	maxReadAhead = 64 << 20 / maxReadBytes
+	// maxReadAhead bounds one connection's read-ahead, in parts of MaxReadBytes.
+	maxReadAhead = 64 << 20 / wire.MaxReadBytes
 )
 
 // readAhead buffers input while replies are being written. Many clients send a whole pipeline
@@ -24,10 +25,10 @@ func (e *readAhead) fill() error {
 	for {
 		last := len(e.parts) - 1
 		if last < 0 || len(e.parts[last]) == cap(e.parts[last]) {
-			if len(e.parts) == maxReadAhead || !e.budget.TryAcquire(maxReadBytes) {
+			if len(e.parts) == maxReadAhead || !e.budget.TryAcquire(wire.MaxReadBytes) {
 				return nil
 			}
-			e.parts = append(e.parts, make([]byte, 0, maxReadBytes))
+			e.parts = append(e.parts, make([]byte, 0, wire.MaxReadBytes))
 			last++
 		}
 		part := e.parts[last]
@@ -48,7 +49,7 @@ func (e *readAhead) Read(b []byte) (int, error) {
 			return n, nil
 		}
 		e.parts = e.parts[1:]
-		e.budget.Release(maxReadBytes)
+		e.budget.Release(wire.MaxReadBytes)
 		if n > 0 {
 			return n, nil
 		}
@@ -58,6 +59,6 @@ func (e *readAhead) Read(b []byte) (int, error) {
 
 // drop frees the unread input.
 func (e *readAhead) drop() {
-	e.budget.Release(len(e.parts) * maxReadBytes)
+	e.budget.Release(len(e.parts) * wire.MaxReadBytes)
 	e.parts = nil
 }

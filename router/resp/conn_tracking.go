@@ -7,6 +7,8 @@ import (
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/guard"
+	"github.com/miruvor/miruvor/router/resp/commands"
+	"github.com/miruvor/miruvor/router/resp/wire"
 	"github.com/miruvor/miruvor/router/tracking"
 	shardcmd "github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/write"
@@ -71,13 +73,13 @@ func (t *tracker) beginCommand(args [][]byte, inMulti bool) {
 func (t *tracker) tracksReads() bool { return (!t.optIn || t.caching) && (!t.optOut || !t.caching) }
 
 // track tracks the keys of a planned command. It returns the reply to use in place of r.
-func (c *conn) track(cmd *command, requests []keyRequest, r reply) reply {
+func (c *conn) track(cmd *command, requests []commands.KeyRequest, r commands.Reply) commands.Reply {
 	t := c.tracker
 	c.checkTrackingPolicy()
 	switch {
-	case cmd.hasFlag("write"):
+	case cmd.HasFlag("write"):
 		requests = slices.Clone(requests)
-		return func(w *writer, responses []*kvpb.Response) {
+		return func(w *wire.Writer, responses []*kvpb.Response) {
 			for i := range requests {
 				t.recordWrite(&requests[i], responses[i])
 			}
@@ -88,11 +90,11 @@ func (c *conn) track(cmd *command, requests []keyRequest, r reply) reply {
 	}
 	entries := make([]*tracking.Entry, len(requests))
 	for i := range requests {
-		if requests[i].known == nil {
-			entries[i] = t.WillRead(requests[i].key)
+		if requests[i].Known == nil {
+			entries[i] = t.WillRead(requests[i].Key)
 		}
 	}
-	return func(w *writer, responses []*kvpb.Response) {
+	return func(w *wire.Writer, responses []*kvpb.Response) {
 		for i, e := range entries {
 			if got := responses[i].GetGet(); e != nil && got.GetFound() {
 				e.Show(got.Version)
@@ -103,23 +105,23 @@ func (c *conn) track(cmd *command, requests []keyRequest, r reply) reply {
 }
 
 // recordWrite handles the response to a request of a command that writes.
-func (t *tracker) recordWrite(req *keyRequest, response *kvpb.Response) {
+func (t *tracker) recordWrite(req *commands.KeyRequest, response *kvpb.Response) {
 	failure := response.GetError()
 	switch result := write.ResultOf(response); {
-	case !req.write, req.known != nil, failure != nil && failure.Kind == kvpb.Kind_KIND_REFUSED:
-	case req.request.GetBatchWrite() != nil: // MSETNX
+	case !req.Write, req.Known != nil, failure != nil && failure.Kind == kvpb.Kind_KIND_REFUSED:
+	case req.Request.GetBatchWrite() != nil: // MSETNX
 		if failure != nil || response.GetBatchWrite().GetApplied() {
-			for _, w := range req.request.GetBatchWrite().Writes {
+			for _, w := range req.Request.GetBatchWrite().Writes {
 				t.wrote(write.Of(w).Key, 0)
 			}
 		}
-	case failure != nil, req.wholeTag && !response.GetTxn().GetSucceeded(): // IFNE writes in its else branch
-		t.wrote(req.key, 0)
+	case failure != nil, req.WholeTag && !response.GetTxn().GetSucceeded(): // IFNE writes in its else branch
+		t.wrote(req.Key, 0)
 	case !result.Applied, result.Op == shardcmd.Delete && !result.Existed:
 	case t.noLoop && (result.Op == shardcmd.SetBit || result.Op == shardcmd.SetRange || result.Op == shardcmd.Collection):
 		// If these change nothing, they return the version of another client's write.
 	default:
-		t.wrote(req.key, result.Version)
+		t.wrote(req.Key, result.Version)
 	}
 }
 
@@ -158,13 +160,13 @@ func (s *scriptTracking) beginRun() { s.read, s.written = map[string]bool{}, map
 // record notes the keys of a command, and charges them to the job.
 func (s *scriptTracking) record(j *job, cmd *command, args [][]byte) error {
 	keys := s.read
-	if cmd.hasFlag("write") {
+	if cmd.HasFlag("write") {
 		keys = s.written
 	} else if !s.tracksReads {
 		return nil
 	}
 	for _, key := range cmd.keysOf(args) {
-		if invalidKey(key) || keys[string(key)] {
+		if commands.InvalidKey(key) || keys[string(key)] {
 			continue
 		}
 		if err := j.hold(len(key) + entryOverhead); err != nil {
@@ -256,11 +258,11 @@ func (c *conn) sendInvalidation(keys []string) {
 	}
 	t.redirectBroken = true
 	c.recordTracking()
-	if c.writer.proto == 3 {
+	if c.writer.Proto == 3 {
 		mode := c.setReplyMode(repliesOn)
 		defer c.setReplyMode(mode)
-		c.writer.push(2, "tracking-redir-broken")
-		c.writer.int(t.redirect)
+		c.writer.Push(2, "tracking-redir-broken")
+		c.writer.Int(t.redirect)
 	}
 }
 
@@ -269,17 +271,17 @@ func (c *conn) writeInvalidation(keys []string, redirected bool) {
 	mode := c.setReplyMode(repliesOn)
 	defer c.setReplyMode(mode)
 	switch w := &c.writer; {
-	case w.proto == 3:
-		w.push(2, "invalidate")
+	case w.Proto == 3:
+		w.Push(2, "invalidate")
 	case redirected && c.subscribed():
-		w.push(3, "message")
-		w.text("__redis__:invalidate")
+		w.Push(3, "message")
+		w.Text("__redis__:invalidate")
 	default:
 		return
 	}
 	if keys == nil {
-		c.writer.null()
+		c.writer.Null()
 		return
 	}
-	c.writer.texts(keys)
+	c.writer.Texts(keys)
 }

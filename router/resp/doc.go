@@ -1,24 +1,21 @@
 // Package resp serves the Redis protocol, RESP2 and RESP3, on top of the router. It reaches the
 // router only through Store. Error texts match Redis's where Redis has the same error.
 //
-// A command is a row of a table (table.go). Its plan turns the arguments into requests and
-// returns the function that writes the reply. The same plan serves a pipeline, MULTI and a
-// script. The comment of conn describes the way of a command from the socket to its reply.
+// Package wire parses commands and encodes replies. Package commands plans the commands on data. This
+// package has the connections, and the commands that need one. The comment of conn describes the way of
+// a command from the socket to its reply.
 //
 //	files        hold                                          state belongs to
 //	server.go    listener, connection list, memory budgets     the Server
-//	conn*.go     parsing, rights, pipelines, replies           the connection's goroutine
+//	conn*.go     rights, pipelines, blocking, pushes           the connection's goroutine
 //	table*.go    the command table, key positions
-//	cmd_*.go     rows and plans, one group of commands each
-//	collection*  plans and replies of ops; composed commands
+//	cmd_*.go     commands on the connection or the server
 //	feed.go      the changes of keys, for tracking and events  the follower
 //	events*.go   keyspace events, and their setting            the Server
 //	script_*.go  EVAL, the script cache, optimistic jobs       a job: see job
 //
-// To add a command, add a row and a plan to the file of its group, a row to docs/reference/redis.md,
-// and, unless it has keys, its largest form to conn_memory_commands_test.go. A new group is listed
-// in newTable. A command on one collection plans an op (planner.op), and one on several keys is a
-// function over ops (planner.compose).
+// To add a command, add a row to the file of its group, a row to docs/reference/redis.md, and, unless
+// it has keys, its largest form to conn_memory_commands_test.go. A new group is listed in newTable.
 //
 //	to change                                   edit
 //	a setting, timeouts of clients; a metric    server.go (Config); metrics.go
@@ -26,17 +23,15 @@
 //	how many SCAN cursors are kept              router/config.go
 //	the largest key or value                    shard/command/command.go
 //	the rights that a command needs             its row (see command); conn_auth.go checks them
-//	an error text                               errors.go; proto/kvpb for those of a store
-//	what the parser accepts, and its limits     conn_reader.go, conn_reader_inline.go
-//	how a reply is encoded                      conn_writer.go
-//	what INCR, APPEND or EXPIRE do to a record  shard/effect
+//	an error text                               errors.go, commands/errors.go
+//	what the parser accepts, and its limits     wire/reader.go
+//	how a reply is encoded                      wire/writer.go
 //	which commands of a pipeline run together   conn_batch.go, conn_batch_order.go
-//	how a reply is sent without a timer         conn_socket.go
+//	how a reply is sent without a timer         wire/socket.go
 //	the pause after a batch of scripts          conn_gather.go
 //	how pipelined reads of a collection run     conn_batch_reads.go
 //	what counts towards the memory limit        conn_memory.go
 //	when a stalled client is disconnected       conn_disconnect.go; the timeouts: server.go
-//	which commands block, and on what           conn_block_rows.go
 //	how a blocked command tries; how it ends    conn_block.go; conn_block_wait.go
 //	how a blocked client is seen to leave       conn_hangup.go
 //	which blocked client is served next         conn_block_queues.go
@@ -47,12 +42,9 @@
 //	what a script may call; how it commits      script_eval.go; script_job.go
 //	which scripts of a pipeline run together    script_reach.go, conn_batch_order.go
 //	what a script may do on trial               script_scout.go
-//	how LMOVE, ZUNION or SORT run; their time   collection_compose.go; server.go (RunTime)
-//	how the reply of an op is written           collection_reply.go, collection_pop.go
-//	which arguments of a command are keys       table_keys.go
 //	a script's retries; for how long            package optimistic; server.go (RetryTime)
 //	a script's limit on keys; on reply bytes    router/optimistic/tx.go; script_job.go
-//	Lua itself; a script's time limit           package script; server.go (RunTime)
+//	Lua itself; the time limit of a job         package script; server.go (RunTime)
 //	how messages reach a subscriber; its queue  conn_push.go; router/pubsub/subscriber.go
 //	CLIENT TRACKING: options; what is tracked   cmd_tracking.go; conn_tracking.go, package tracking
 //	the names of keyspace events; their rights  events.go

@@ -6,6 +6,7 @@ import (
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/pubsub"
+	"github.com/miruvor/miruvor/router/resp/commands"
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
@@ -128,7 +129,7 @@ func (s *Server) publishEvents(changes []*kvpb.Change) {
 func (f family) getsEvents(name []byte) bool {
 	literal := name
 	if f.kind == pubsub.Pattern {
-		literal = glob(name).prefix()
+		literal = commands.Glob(name).Prefix()
 	}
 	if f.kind == pubsub.ShardChannel || !bytes.HasPrefix(literal, []byte(eventPatternPrefix)) {
 		return false
@@ -145,7 +146,7 @@ func (c *conn) beginListening() string {
 	}
 	c.server.syncEvents()
 	if err := c.server.follower.addListener(c); err != nil {
-		return textOfError(err)
+		return commands.TextOfError(err)
 	}
 	c.subscriber.listening = true
 	c.subscriber.readable, _ = c.caller.ReadableSpans() // without any it can lose none

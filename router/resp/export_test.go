@@ -3,6 +3,8 @@ package resp
 import (
 	"strings"
 
+	"github.com/miruvor/miruvor/router/resp/commands"
+	"github.com/miruvor/miruvor/router/resp/wire"
 	"github.com/miruvor/miruvor/router/tracking"
 )
 
@@ -29,8 +31,8 @@ func (s *Server) Oversized() int { return int(s.stats.oversized.Load()) }
 func (s *Server) Commits() int64 { return s.runner.Commits.Load() }
 
 const (
-	MaxCommandBytes = maxCommandBytes
-	ArgOverhead     = argOverhead
+	MaxCommandBytes = wire.MaxCommandBytes
+	ArgOverhead     = wire.ArgOverhead
 )
 
 // Charged is the use of both budgets.
@@ -46,10 +48,10 @@ func (s *Server) TakeBuffers() (release func()) {
 func CommandNames() (names []string) {
 	for _, cmd := range newTable().byName {
 		if len(cmd.subs) == 0 || cmd.local != nil {
-			names = append(names, cmd.name)
+			names = append(names, cmd.Name)
 		}
 		for _, sub := range cmd.subs {
-			names = append(names, sub.name)
+			names = append(names, sub.Name)
 		}
 	}
 	return names
@@ -72,8 +74,8 @@ func RowsWithKeys() (rows []Row) {
 	t := newTable()
 	for _, name := range t.names {
 		for _, cmd := range append([]command{*t.byName[name]}, t.byName[name].subs...) {
-			if cmd.plan != nil && cmd.keys != noKeys && cmd.group != "pubsub" {
-				rows = append(rows, Row{cmd.name, cmd.hasFlag("write"), shortestForm(&cmd), cmd.arity < 0})
+			if cmd.Plan != nil && cmd.Keys != commands.NoKeys && cmd.Group != "pubsub" {
+				rows = append(rows, Row{cmd.Name, cmd.HasFlag("write"), shortestForm(&cmd), cmd.Arity < 0})
 			}
 		}
 	}
@@ -81,11 +83,11 @@ func RowsWithKeys() (rows []Row) {
 }
 
 func shortestForm(cmd *command) (form []string) {
-	args := make([][]byte, max(cmd.arity, -cmd.arity))
+	args := make([][]byte, max(cmd.Arity, -cmd.Arity))
 	for i := range args {
 		args[i] = []byte("1")
 	}
-	if cmd.keys.afterStreams {
+	if cmd.Keys.AfterStreams {
 		args[len(args)-3] = []byte("streams")
 		if len(args) > 4 {
 			args[1] = []byte("group")
@@ -94,7 +96,7 @@ func shortestForm(cmd *command) (form []string) {
 	for _, key := range cmd.keysOf(args) {
 		key[0] = 0
 	}
-	for _, arg := range args[1+strings.Count(cmd.name, "|"):] {
+	for _, arg := range args[1+strings.Count(cmd.Name, "|"):] {
 		form = append(form, strings.ReplaceAll(string(arg), "\x00", "KEY"))
 	}
 	return form

@@ -3,16 +3,17 @@ package resp
 import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/load"
+	"github.com/miruvor/miruvor/router/resp/commands"
 )
 
 // The dispatcher samples the requests of all other commands. It cannot do so for a job, whose reads
 // and commit are shared with other jobs, or for a message, which reaches no store.
 
 // sampleInJob counts a request of a script or another job. Each run counts, also after a conflict.
-func (c *conn) sampleInJob(req *keyRequest, response *kvpb.Response) {
+func (c *conn) sampleInJob(req *commands.KeyRequest, response *kvpb.Response) {
 	config := &c.server.config
-	if pick, ok := config.Recorder.Pick(load.CountKeys(req.request)); ok {
-		config.Recorder.Add(pick, c.caller, load.Request{Request: req.request, Response: response, Shard: config.ShardOf(req.key)})
+	if pick, ok := config.Recorder.Pick(load.CountKeys(req.Request)); ok {
+		config.Recorder.Add(pick, c.caller, load.Request{Request: req.Request, Response: response, Shard: config.ShardOf(req.Key)})
 	}
 }
 
@@ -20,6 +21,6 @@ func (c *conn) sampleInJob(req *keyRequest, response *kvpb.Response) {
 func (c *conn) sampleMessage(args [][]byte) {
 	recorder := c.server.config.Recorder
 	if pick, ok := recorder.Pick(1); ok {
-		recorder.Add(pick, c.caller, load.Request{MessageBytes: argBytes(args)})
+		recorder.Add(pick, c.caller, load.Request{MessageBytes: commands.ArgBytes(args)})
 	}
 }

@@ -7,6 +7,8 @@ import (
 
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/resp/commands"
+	"github.com/miruvor/miruvor/router/resp/wire"
 	"github.com/miruvor/miruvor/router/script"
 	"github.com/miruvor/miruvor/shard/write"
 )
@@ -15,36 +17,35 @@ const errNoScript = "NOSCRIPT No matching script. Please use EVAL."
 
 func evalCommands() []command {
 	rows := []command{
-		{name: "eval", since: "2.6.0", summary: "Run a Lua script"},
-		{name: "evalsha", since: "2.6.0", summary: "Run a stored script", bySHA: true},
-		{name: "eval_ro", since: "7.0.0", flags: "readonly ", summary: "Run a Lua script that only reads"},
-		{name: "evalsha_ro", since: "7.0.0", flags: "readonly ", summary: "Run a stored script that only reads", bySHA: true},
+		{Row: commands.Row{Name: "eval", Since: "2.6.0", Summary: "Run a Lua script"}},
+		{Row: commands.Row{Name: "evalsha", Since: "2.6.0", Summary: "Run a stored script"}, bySHA: true},
+		{Row: commands.Row{Name: "eval_ro", Since: "7.0.0", Flags: "readonly ", Summary: "Run a Lua script that only reads"}},
+		{Row: commands.Row{Name: "evalsha_ro", Since: "7.0.0", Flags: "readonly ", Summary: "Run a stored script that only reads"}, bySHA: true},
 	}
 	for i := range rows {
 		row := &rows[i]
-		row.arity = -3
-		row.keys = numKeysAt(2)
+		row.Arity = -3
+		row.Keys = commands.NumKeysAt(2)
 		row.runsScript = true
-		row.flags += "noscript stale skip_monitor no_mandatory_keys movablekeys"
-		row.group = "scripting"
-		row.categories = "scripting"
-		row.complexity = "Depends on the script."
-		row.control = func(c *conn, q request) { runEval(c, row, q) }
+		row.Flags += "noscript stale skip_monitor no_mandatory_keys movablekeys"
+		row.Group = "scripting"
+		row.Categories = "scripting"
+		row.Complexity = "Depends on the script."
+		row.control = func(c *conn, q wire.Command) { runEval(c, row, q) }
 	}
 	return rows
 }
 
-func runEval(c *conn, cmd *command, q request) {
-	call, errText := c.parseEval(invocation{cmd, q.args})
+func runEval(c *conn, cmd *command, q wire.Command) {
+	call, errText := c.parseEval(invocation{cmd, q.Args})
 	if errText != "" {
-		c.add(nil, fails(errText), q.bytes)
+		c.addReply(commands.Fails(errText), q.Bytes)
 		return
 	}
 	if c.batch.tags.trying == call.script {
 		c.executeBatch() // its first call shows whether the others may run concurrently
 	}
-	requests, r := c.planJob(call.keys, []step{{script: call}}, call.run, call.reply)
-	c.add(requests, r, q.bytes)
+	c.addPlan(c.planJob(call.keys, []step{{script: call}}, call.run, call.reply), q.Bytes)
 }
 
 // scriptCall is one call of a script, as a job or as a step of one.
@@ -67,18 +68,18 @@ type scriptCall struct {
 }
 
 func (c *conn) parseEval(in invocation) (call *scriptCall, errText string) {
-	readOnly := in.cmd.hasFlag("readonly")
+	readOnly := in.cmd.HasFlag("readonly")
 	if in.cmd.bySHA && len(in.args[1]) != shaLength {
 		return nil, errNoScript
 	}
-	keys, errText := parseCountedKeys(in.args)
+	keys, errText := commands.ParseCountedKeys(in.args)
 	if errText != "" {
 		return nil, errText
 	}
 	var s *compiledScript
 	var err error
 	if in.cmd.bySHA {
-		s, err = c.server.scripts.find(c.caller.Owner(), lower(in.args[1]))
+		s, err = c.server.scripts.find(c.caller.Owner(), wire.Lower(in.args[1]))
 	} else {
 		s, err = c.server.scripts.add(c.caller.Owner(), in.args[1], false)
 	}
@@ -91,22 +92,9 @@ func (c *conn) parseEval(in invocation) (call *scriptCall, errText string) {
 		return nil, "ERR Can not execute a script with write flag using *_ro command."
 	}
 	return &scriptCall{
-		conn: c, script: s, keys: keys, args: in.args[3+len(keys):], proto: c.writer.proto, readOnly: readOnly || s.NoWrites,
+		conn: c, script: s, keys: keys, args: in.args[3+len(keys):], proto: c.writer.Proto, readOnly: readOnly || s.NoWrites,
 		tracking: c.trackScript(),
 	}, ""
-}
-
-func parseCountedKeys(args [][]byte) (keys [][]byte, errText string) {
-	switch n, ok := parseInt(args[2]); {
-	case !ok:
-		return nil, errNotInteger
-	case n > int64(len(args)-3):
-		return nil, "ERR Number of keys can't be greater than number of args"
-	case n < 0:
-		return nil, "ERR Number of keys can't be negative"
-	default:
-		return args[3 : 3+n], ""
-	}
 }
 
 func (s *scriptCall) run(j *job) (err error) {
@@ -133,9 +121,9 @@ func (s *scriptCall) run(j *job) (err error) {
 		Pacer: j.tx, Owner: s.conn.caller.Owner(),
 		Call: func(args [][]byte, proto int) ([]byte, error) {
 			w := &scratch.writer
-			w.buf, w.proto = w.buf[:0], proto
+			w.Buf, w.Proto = w.Buf[:0], proto
 			err := s.call(j, scratch, args)
-			return w.buf, err
+			return w.Buf, err
 		},
 	}, nil)
 	server.budget.Release(budget.Cost(s.buffered))
@@ -164,20 +152,20 @@ func (s *scriptCall) call(j *job, scratch *callScratch, args [][]byte) error {
 	}
 	switch in := (invocation{cmd, args}); {
 	case errText != "":
-		w.fail(errText)
-	case j.scouting && cmd.plan == nil:
+		w.Fail(errText)
+	case j.scouting && cmd.Plan == nil:
 		return s.scoutCall(w, cmd, args)
 	case cmd.preview != nil:
 		cmd.preview(s.conn, w, args)
 		s.afterCommit = append(s.afterCommit, in)
-		j.moved += argBytes(args)
+		j.moved += commands.ArgBytes(args)
 		return j.hold(sizeOf(args))
-	case cmd.plan == nil:
+	case cmd.Plan == nil:
 		cmd.local(s.conn, w, args)
 	default:
 		step := scratch.plan(s.conn.caller, in)
-		if errText := j.permit(cmd.name, step.requests...); errText != "" {
-			w.fail(errText)
+		if errText := j.permit(cmd.Name, step.requests...); errText != "" {
+			w.Fail(errText)
 			return nil
 		}
 		size, err := j.execute(step)
@@ -199,18 +187,18 @@ func (s *scriptCall) call(j *job, scratch *callScratch, args [][]byte) error {
 }
 
 // recordUse notes the keys of a command that has run.
-func (s *scriptCall) recordUse(j *job, cmd *command, requests []keyRequest) {
-	if cmd.readsTTL {
-		j.tx.SawTTL(requests[0].key)
+func (s *scriptCall) recordUse(j *job, cmd *command, requests []commands.KeyRequest) {
+	if cmd.ReadsTTL {
+		j.tx.SawTTL(requests[0].Key)
 	}
 	if s.used == nil {
 		return
 	}
 	for _, req := range requests {
-		if req.known == nil {
-			s.used[string(req.key)] = true
+		if req.Known == nil {
+			s.used[string(req.Key)] = true
 		}
-		for _, w := range req.request.GetBatchWrite().GetWrites() {
+		for _, w := range req.Request.GetBatchWrite().GetWrites() {
 			s.used[string(write.Of(w).Key)] = true
 		}
 	}
@@ -221,21 +209,21 @@ func (s *scriptCall) find(args [][]byte) (cmd *command, errText string) {
 	cmd, errText = s.conn.server.table.find(args)
 	switch {
 	case strings.HasPrefix(errText, "ERR unknown subcommand"):
-		return nil, errUnknownInScript(shown(args[0], 64) + " " + shown(args[1], 64))
+		return nil, errUnknownInScript(commands.Shown(args[0], 64) + " " + commands.Shown(args[1], 64))
 	case strings.HasPrefix(errText, "ERR unknown"):
-		return nil, errUnknownInScript(shown(args[0], 64))
+		return nil, errUnknownInScript(commands.Shown(args[0], 64))
 	case errText != "":
 		return nil, "ERR Wrong number of args calling Redis command from script"
-	case cmd.plan == nil && cmd.preview == nil && (cmd.local == nil || cmd.hasFlag("noscript")):
+	case cmd.Plan == nil && cmd.preview == nil && (cmd.local == nil || cmd.HasFlag("noscript")):
 		return nil, "ERR This Redis command is not allowed from script"
-	case s.readOnly && (cmd.hasFlag("write") || cmd.preview != nil):
+	case s.readOnly && (cmd.HasFlag("write") || cmd.preview != nil):
 		return nil, "ERR Write commands are not allowed from read-only scripts."
 	}
 	return cmd, ""
 }
 
 func (s *scriptCall) permit(cmd *command, args [][]byte) string {
-	if cmd.plan != nil {
+	if cmd.Plan != nil {
 		return s.conn.permitCommand(cmd) // call checks the keys
 	}
 	return s.conn.permit(cmd, args)
@@ -252,15 +240,15 @@ func (s *scriptCall) allowed(args [][]byte) (allowed, known bool) {
 }
 
 // reply runs after the commit, on the connection's goroutine.
-func (s *scriptCall) reply(w *writer, _ []*kvpb.Response) {
+func (s *scriptCall) reply(w *wire.Writer, _ []*kvpb.Response) {
 	if s.wrote {
 		s.script.hasWritten.Store(true)
 	}
 	for _, in := range s.afterCommit {
-		in.run(s.conn, memoryWriter())
+		in.run(s.conn, wire.MemoryWriter())
 	}
 	if s.tracking != nil {
 		s.tracking.commit()
 	}
-	w.raw(s.output)
+	w.Raw(s.output)
 }

@@ -10,6 +10,8 @@ import (
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/optimistic"
+	"github.com/miruvor/miruvor/router/resp/commands"
+	"github.com/miruvor/miruvor/router/resp/wire"
 	"github.com/miruvor/miruvor/router/script"
 )
 
@@ -58,13 +60,13 @@ type job struct {
 	moved    int             // bytes that it read and wrote, for quotas
 	unpaid   int             // requests beyond those charged at admission, for quotas
 	found    map[string]bool // see Tx.Found; nil unless a missing key is watched
-	unpaced  int             // see pace
+	unpaced  int             // see composingJob.Pace
 	storage  jobStorage
 	err      error
 }
 
 // planJob plans a job whose body runs these steps. It may run several times; committed runs once, after the commit.
-func (c *conn) planJob(keys [][]byte, steps []step, body func(*job) error, committed reply) ([]keyRequest, reply) {
+func (c *conn) planJob(keys [][]byte, steps []step, body func(*job) error, committed commands.Reply) commandPlan {
 	j := &job{conn: c, user: c.caller.Name(), keys: keys, body: body}
 	if c.batch.observe != nil {
 		j.found = map[string]bool{}
@@ -80,11 +82,11 @@ func (c *conn) planJob(keys [][]byte, steps []step, body func(*job) error, commi
 	if len(steps) == 1 && steps[0].script != nil {
 		j.submission.Call = steps[0].script
 	}
-	req := keyRequest{job: j, wholeTag: true}
+	req := commands.KeyRequest{WholeTag: true}
 	if len(keys) > 0 {
-		req.key = keys[0]
+		req.Key = keys[0]
 	}
-	return []keyRequest{req}, func(w *writer, _ []*kvpb.Response) {
+	r := func(w *wire.Writer, _ []*kvpb.Response) {
 		defer j.release()
 		if c.caller.Metered() {
 			c.caller.ChargeMore(j.unpaid, j.moved)
@@ -93,16 +95,17 @@ func (c *conn) planJob(keys [][]byte, steps []step, body func(*job) error, commi
 		case j.err == nil:
 			committed(w, nil)
 		case errors.As(j.err, new(script.Error)):
-			w.fail(j.err.Error())
+			w.Fail(j.err.Error())
 		default:
-			w.fail(textOfError(j.err))
+			w.Fail(commands.TextOfError(j.err))
 		}
 	}
+	return commandPlan{requests: []commands.KeyRequest{req}, job: j, reply: r}
 }
 
 // stepAsJob plans a single command as a job.
-func (c *conn) stepAsJob(keys [][]byte, s step) ([]keyRequest, reply) {
-	return c.planJob(keys, []step{s}, func(j *job) error { return j.runStep(&s) }, func(w *writer, _ []*kvpb.Response) { s.reply(w, s.responses) })
+func (c *conn) stepAsJob(keys [][]byte, s step) commandPlan {
+	return c.planJob(keys, []step{s}, func(j *job) error { return j.runStep(&s) }, func(w *wire.Writer, _ []*kvpb.Response) { s.reply(w, s.responses) })
 }
 
 func (j *job) start(respond func(*kvpb.Response)) {
@@ -160,11 +163,11 @@ func (j *job) execute(s *step) (size int, err error) {
 	}
 	s.responses = s.responses[:0]
 	for _, req := range s.requests {
-		response := req.known
+		response := req.Known
 		switch {
 		case response != nil:
-		case req.derive != nil:
-			response, err = req.derive(j)
+		case req.Derive != nil:
+			response, err = req.Derive(composingJob{j})
 		default:
 			response, err = j.do(&req)
 		}
@@ -182,43 +185,33 @@ func (j *job) execute(s *step) (size int, err error) {
 }
 
 // do runs one request whose rights have been checked.
-func (j *job) do(req *keyRequest) (*kvpb.Response, error) {
-	response, err := j.tx.Do(req.request)
+func (j *job) do(req *commands.KeyRequest) (*kvpb.Response, error) {
+	response, err := j.tx.Do(req.Request)
 	if err != nil {
 		return nil, err
 	}
 	if !j.scouting {
 		j.conn.sampleInJob(req, response)
 	}
-	if req.write {
-		j.moved += req.request.SizeVT()
+	if req.Write {
+		j.moved += req.Request.SizeVT()
 		j.storage.add(j.conn.caller, req, response)
 	}
 	return response, nil
 }
 
 // prefetch reads the keys of a command that has several in one step. MSET needs none of them.
-func (j *job) prefetch(requests []keyRequest) error {
-	if len(requests) == 0 || len(requests) == 1 && requests[0].request.GetBatchWrite() == nil {
+func (j *job) prefetch(requests []commands.KeyRequest) error {
+	if len(requests) == 0 || len(requests) == 1 && requests[0].Request.GetBatchWrite() == nil {
 		return nil
 	}
 	var keys [][]byte
 	for i := range requests {
-		if req := &requests[i]; req.request.GetPut() == nil || req.hasPrevious {
-			keys = req.appendKeys(keys)
+		if req := &requests[i]; req.Request.GetPut() == nil || req.HasPrevious {
+			keys = req.AppendKeys(keys)
 		}
 	}
 	return j.tx.Prefetch(keys)
-}
-
-// pace follows an op of a composed command, which has returned so many bytes.
-func (j *job) pace(bytes int) error {
-	j.unpaced += opBytes + bytes
-	if j.unpaced < paceBytes {
-		return nil
-	}
-	j.unpaced = 0
-	return j.tx.Pace(nil)
 }
 
 // hold charges n bytes until the job's reply is written.
@@ -244,7 +237,7 @@ func (j *job) charged() int { return budget.Cost(j.commandBytes) + jobCost(j.hel
 func (j *job) describe(c *call) {
 	j.commandBytes = c.held
 	if c.cmd != nil {
-		j.submission.Name = c.cmd.name
+		j.submission.Name = c.cmd.Name
 	}
 }
 
@@ -264,7 +257,7 @@ func (c *conn) yieldToScripts() {
 	}
 	for _, s := range c.batch.slots[:c.batch.used] {
 		for key := range s.keys() {
-			if s.write && c.server.runner.Yield(key) {
+			if s.Write && c.server.runner.Yield(key) {
 				return
 			}
 		}

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"github.com/miruvor/miruvor/router/resp/commands"
 	"github.com/miruvor/miruvor/router/script"
 	"github.com/miruvor/miruvor/shard/partition"
 )
@@ -41,7 +42,7 @@ const (
 // classify decides whether a step makes a job wide that declares one hash.
 func (j *job) classify(s *step) {
 	if s.script == nil {
-		j.wide = j.wide || slices.ContainsFunc(s.requests, func(req keyRequest) bool { return req.derivesKeys })
+		j.wide = j.wide || slices.ContainsFunc(s.requests, func(req commands.KeyRequest) bool { return req.DerivesKeys })
 		return
 	}
 	j.submission.Enter = j.enter

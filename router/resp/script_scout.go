@@ -5,6 +5,8 @@ import (
 	"errors"
 
 	"github.com/miruvor/miruvor/router/optimistic"
+	"github.com/miruvor/miruvor/router/resp/commands"
+	"github.com/miruvor/miruvor/router/resp/wire"
 )
 
 // A scouting run shows the runner which keys a job is going to read (C18). It sees a state that may
@@ -33,12 +35,12 @@ func (s *scriptCall) MayRead(key []byte) bool { return s.conn.caller.MayRead(key
 
 // permit checks the rights for the requests of a command, and returns the error reply or "". On trial
 // it needs only the right to read, whose check is not audited.
-func (j *job) permit(name string, requests ...keyRequest) string {
+func (j *job) permit(name string, requests ...commands.KeyRequest) string {
 	if !j.scouting {
 		return j.conn.permitRequests(name, requests)
 	}
 	for i := range requests {
-		for _, key := range requests[i].appendKeys(nil) {
+		for _, key := range requests[i].AppendKeys(nil) {
 			if !j.conn.caller.MayRead(key) {
 				return "NOPERM " + errStopScouting.Error()
 			}
@@ -48,12 +50,12 @@ func (j *job) permit(name string, requests ...keyRequest) string {
 }
 
 // scoutCall is redis.call on trial, for a command without a plan.
-func (s *scriptCall) scoutCall(w *writer, cmd *command, args [][]byte) error {
+func (s *scriptCall) scoutCall(w *wire.Writer, cmd *command, args [][]byte) error {
 	switch {
 	case cmd.needs.admin:
 		return errStopScouting
 	case cmd.preview != nil:
-		w.int(0)
+		w.Int(0)
 	default:
 		cmd.local(s.conn, w, args)
 	}

@@ -4,6 +4,8 @@ import (
 	"sync"
 
 	"github.com/miruvor/miruvor/router/guard"
+	"github.com/miruvor/miruvor/router/resp/commands"
+	"github.com/miruvor/miruvor/router/resp/wire"
 )
 
 // maxScratchBytes bounds the reply buffer of a callScratch that is reused.
@@ -11,25 +13,25 @@ const maxScratchBytes = 4 << 10
 
 // callScratch is the memory that each redis.call of a run needs until it has written its reply.
 type callScratch struct {
-	writer  writer
-	planner planner
+	writer  wire.Writer
+	planner commands.Planner
 	step    step
 }
 
 var callScratches = sync.Pool{New: func() any { return &callScratch{} }}
 
-// plan is planStep. The step is valid until the next call.
+// plan is invocation.plan. The step is valid until the next call.
 func (s *callScratch) plan(caller *guard.Caller, in invocation) *step {
 	s.reset()
-	s.planner.caller = caller
-	planned := s.planner.planStep(in)
+	s.planner.Caller = caller
+	planned := in.plan(&s.planner)
 	s.step.requests, s.step.reply = planned.requests, planned.reply
 	return &s.step
 }
 
 func (s *callScratch) reset() {
-	s.planner.reset()
-	s.planner.caller = nil
+	s.planner.Reset()
+	s.planner.Caller = nil
 	responses := s.step.responses
 	if cap(responses) > window {
 		responses = nil
@@ -40,7 +42,7 @@ func (s *callScratch) reset() {
 
 func (s *callScratch) release() {
 	s.reset()
-	if cap(s.writer.buf) <= maxScratchBytes {
+	if cap(s.writer.Buf) <= maxScratchBytes {
 		callScratches.Put(s)
 	}
 }

@@ -3,6 +3,7 @@ package resp
 import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/guard"
+	"github.com/miruvor/miruvor/router/resp/commands"
 	"github.com/miruvor/miruvor/router/script"
 )
 
@@ -13,10 +14,10 @@ type jobStorage struct {
 	reservation *guard.Reservation
 }
 
-func (s *jobStorage) add(caller *guard.Caller, req *keyRequest, response *kvpb.Response) {
+func (s *jobStorage) add(caller *guard.Caller, req *commands.KeyRequest, response *kvpb.Response) {
 	if caller.LimitsStorage() {
-		s.growth.Add(req.request, req.move)
-		s.growth.AddDeliveries(req.request, response)
+		s.growth.Add(req.Request, req.Move)
+		s.growth.AddDeliveries(req.Request, response)
 	}
 }
 
@@ -24,7 +25,7 @@ func (s *jobStorage) reserve(caller *guard.Caller) error {
 	var d *kvpb.ErrorDetail
 	s.reservation, d = caller.Reserve("commit", &s.growth)
 	if d != nil {
-		return script.Error(textOf(d))
+		return script.Error(commands.TextOf(d))
 	}
 	return nil
 }

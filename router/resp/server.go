@@ -21,6 +21,7 @@ import (
 	"github.com/miruvor/miruvor/router/load"
 	"github.com/miruvor/miruvor/router/optimistic"
 	"github.com/miruvor/miruvor/router/pubsub"
+	"github.com/miruvor/miruvor/router/resp/wire"
 	"github.com/miruvor/miruvor/router/script"
 	"github.com/miruvor/miruvor/router/tracking"
 )
@@ -134,8 +135,8 @@ func (c Config) CheckLimits() error {
 		return fmt.Errorf("--redis-pipelines is %q: give %s or %s", c.Pipelines, PipelinesConcurrent, PipelinesOrdered)
 	case c.MaxClients < 1:
 		return fmt.Errorf("--redis-max-clients is %d: give a positive number", c.MaxClients)
-	case c.MaxHeldBytes < maxCommandBytes:
-		return fmt.Errorf("--redis-max-held-bytes is %d: give at least %d, the size of one command", c.MaxHeldBytes, maxCommandBytes)
+	case c.MaxHeldBytes < wire.MaxCommandBytes:
+		return fmt.Errorf("--redis-max-held-bytes is %d: give at least %d, the size of one command", c.MaxHeldBytes, wire.MaxCommandBytes)
 	case c.MaxCursors < 1:
 		return fmt.Errorf("--redis-max-cursors is %d: give a positive number", c.MaxCursors)
 	}
@@ -221,7 +222,7 @@ func New(c Config) (*Server, error) {
 // Requests live as long as ctx.
 func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 	if s.config.TLS != nil {
-		l = tls.NewListener(inputListener{l}, s.config.TLS)
+		l = tls.NewListener(wire.InputListener{Listener: l}, s.config.TLS)
 	}
 	for {
 		nc, err := l.Accept()

@@ -3,28 +3,20 @@ package resp
 import (
 	"slices"
 	"strings"
+
+	"github.com/miruvor/miruvor/router/resp/commands"
+	"github.com/miruvor/miruvor/router/resp/wire"
 )
 
 // command is one row of the command table. COMMAND reads the same rows, so its output matches
 // what is served.
 //
-// Prefer a plan for a new command. It sees only its arguments and has no effect but on the planner,
-// so the same function serves pipelines, MULTI, scripts and the check of rights. It may be called
-// more than once for one command. If a command needs an exception elsewhere, add a field here
-// instead of comparing its name there.
+// Prefer a plan in package commands for a new command. The other fields serve commands that need the
+// connection or the server. If a command needs an exception elsewhere, add a field here instead of
+// comparing its name there.
 type command struct {
-	name  string // lower case; "client|id" for a subcommand
-	arity int    // with the name; negative means at least so many
-	flags string // as in COMMAND INFO, separated by spaces
-	keys  keySpec
-	// categories lists the ACL categories that do not follow from the flags.
-	categories string
-	tips       string
-	group      string
-	since      string
-	complexity string
-	summary    string
-	subs       []command // if it has subcommands
+	commands.Row
+	subs []command // if it has subcommands
 
 	// Rights and quotas follow from the flags. Those must equal the flags of Redis, so a row that
 	// needs something else sets one of these.
@@ -33,15 +25,13 @@ type command struct {
 	metered   bool  // counts towards quotas, without the write or readonly flag
 	needs     needs // the result, set by classify
 
-	// One of these is set. plan produces requests, local replies in pipeline order, and alone runs
+	// A row without a plan has one of these. local replies in pipeline order, and alone runs
 	// after all earlier commands were answered. control runs at once and adds its own reply.
 	// configure changes how later commands are planned, also inside EXEC, and returns the error reply or "".
-	plan      func(p *planner, args [][]byte) reply
-	local     func(c *conn, w *writer, args [][]byte)
-	alone     func(c *conn, w *writer, args [][]byte)
-	control   func(c *conn, q request)
+	local     func(c *conn, w *wire.Writer, args [][]byte)
+	alone     func(c *conn, w *wire.Writer, args [][]byte)
+	control   func(c *conn, q wire.Command)
 	configure func(c *conn, args [][]byte) string
-	solo      bool // a plan that shares its batch with no other command
 	ends      bool // the connection closes after the reply
 
 	runsScript      bool // its keys are only declared: the script decides which it uses
@@ -49,19 +39,12 @@ type command struct {
 	notInMulti      bool // cannot be queued
 	runsQueue       bool // plans all queued commands
 	whileSubscribed bool // runs on a RESP2 connection with subscriptions too
-	readsTTL        bool // its reply depends on the clock, which a script's transaction must know
 	loadsScript     bool // its last argument is a script that later commands of its transaction may call
 	bySHA           bool // names its script by the SHA-1 instead of the source
 
-	// blocks makes a plan wait until it finds something; see blocking.
-	blocks func(args [][]byte) *blocking
-
-	// summarize lets a plan whose keys are independent run in parts (conn_multikey.go), and writes its reply.
-	summarize func(w *writer, s summary)
-
 	// preview lets a script call a command whose effect cannot be undone. It writes the reply
 	// for the script, from any goroutine and without effect; local or alone runs after the commit.
-	preview func(c *conn, w *writer, args [][]byte)
+	preview func(c *conn, w *wire.Writer, args [][]byte)
 	// permitChannels checks the arguments after the name, and returns the error reply or "".
 	permitChannels func(c *conn, operands [][]byte) string
 }
@@ -75,20 +58,32 @@ type table struct {
 func newTable() table {
 	t := table{byName: map[string]*command{}}
 	for _, group := range [][]command{
-		stringCommands(), numberCommands(), bitCommands(), expiryCommands(), keyCommands(), renameCommands(),
+		dataCommands(commands.Rows()),
 		keyspaceCommands(), connectionCommands(), serverCommands(), transactionCommands(), standaloneCommands(),
-		conditionalCommands(), evalCommands(), channelCommands(),
-		hashCommands(), setCommands(), listCommands(), sortedSetCommands(), streamCommands(), sortCommands(), hyperLogLogCommands(),
-		{scriptCommand(), functionCommand(), slowLogCommand(), memoryCommand()},
+		evalCommands(), channelCommands(),
+		{scriptCommand(), functionCommand(), slowLogCommand()},
 	} {
 		for i := range group {
 			group[i].classify()
-			t.byName[group[i].name] = &group[i]
-			t.names = append(t.names, group[i].name)
+			t.byName[group[i].Name] = &group[i]
+			t.names = append(t.names, group[i].Name)
 		}
 	}
 	slices.Sort(t.names)
 	return t
+}
+
+// dataCommands makes rows of the table from those of package commands.
+func dataCommands(rows []commands.Row) (cmds []command) {
+	for _, row := range rows {
+		cmd := command{Row: row, subs: dataCommands(row.Subcommands)}
+		if row.Help != nil {
+			parent, _, _ := strings.Cut(row.Name, "|")
+			cmd.local = help(strings.ToUpper(parent), row.Help...)
+		}
+		cmds = append(cmds, cmd)
+	}
+	return cmds
 }
 
 // find looks up a command and checks its arity. errText is the error reply, if any.
@@ -100,27 +95,18 @@ func (t table) find(args [][]byte) (cmd *command, errText string) {
 	if len(cmd.subs) > 0 && len(args) > 1 {
 		sub := cmd.sub(args[1])
 		if sub == nil {
-			return nil, "ERR unknown subcommand '" + shown(args[1], 128) + "'. Try " + strings.ToUpper(cmd.name) + " HELP."
+			return nil, "ERR unknown subcommand '" + commands.Shown(args[1], 128) + "'. Try " + strings.ToUpper(cmd.Name) + " HELP."
 		}
 		cmd = sub
 	}
 	if !cmd.accepts(len(args)) {
-		return nil, errArity(cmd.name)
+		return nil, commands.ErrArity(cmd.Name)
 	}
 	return cmd, ""
 }
 
 func (c *command) accepts(args int) bool {
-	return c.arity > 0 && args == c.arity || c.arity < 0 && args >= -c.arity
-}
-
-func (c *command) hasFlag(flag string) bool {
-	for f := range strings.FieldsSeq(c.flags) {
-		if f == flag {
-			return true
-		}
-	}
-	return false
+	return c.Arity > 0 && args == c.Arity || c.Arity < 0 && args >= -c.Arity
 }
 
 // lookup finds a command whatever the case of its name, without allocating.
@@ -149,9 +135,9 @@ func (t table) named(name []byte) *command {
 }
 
 func (c *command) sub(name []byte) *command {
-	want := c.name + "|" + lower(name)
+	want := c.Name + "|" + wire.Lower(name)
 	for i := range c.subs {
-		if c.subs[i].name == want {
+		if c.subs[i].Name == want {
 			return &c.subs[i]
 		}
 	}
@@ -164,15 +150,7 @@ func unknownCommand(args [][]byte) string {
 		if b.Len() >= 128 {
 			break
 		}
-		b.WriteString("'" + shown(a, 128-b.Len()) + "' ")
+		b.WriteString("'" + commands.Shown(a, 128-b.Len()) + "' ")
 	}
-	return "ERR unknown command '" + shown(args[0], 128) + "', with args beginning with: " + b.String()
-}
-
-// shown is an argument in an error, as printf's %.*s writes it: cut, and ended
-// by a zero byte.
-func shown(arg []byte, most int) string {
-	s := string(arg[:min(len(arg), most)])
-	s, _, _ = strings.Cut(s, "\x00")
-	return s
+	return "ERR unknown command '" + commands.Shown(args[0], 128) + "', with args beginning with: " + b.String()
 }

@@ -1,0 +1,83 @@
+package commands
+
+import (
+	"fmt"
+	"iter"
+
+	"github.com/miruvor/miruvor/shard/collection"
+)
+
+// members returns the members of a set or sorted set, or the values of a list, from a rank on. It
+// reads them in parts, so no limit of one op applies. The caller checks the type, and owns each part.
+func (k *composer) members(key []byte, from uint64) iter.Seq2[[][]byte, error] {
+	return func(yield func([][]byte, error) bool) {
+		for {
+			dump, err := k.run(key, collection.DumpOp(from))
+			if err == nil && dump.Kind == collection.KindNull {
+				return
+			}
+			var piece collection.Piece
+			if err == nil {
+				piece, err = collection.ParsePiece(dump.Bytes)
+			}
+			part := make([][]byte, len(piece.Elements))
+			for i, element := range piece.Elements {
+				part[i] = notNil(element[0])
+			}
+			if !yield(part, err) || err != nil || piece.Last {
+				return
+			}
+			from += uint64(len(part))
+		}
+	}
+}
+
+// replace runs an op that replaces a key with its arguments, and replies with their number.
+// Without any it deletes the key.
+func (k *composer) replace(key []byte, store collection.Op) (collection.Value, error) {
+	if len(store.Args) == 0 {
+		return intValue(0), k.del(key)
+	}
+	return k.run(key, store)
+}
+
+// resultList holds the strings that a command computes, up to the size of a reply.
+type resultList struct {
+	composer *composer
+	items    [][]byte
+	bytes    int
+	err      error
+}
+
+// resultOverhead is about what a string takes beside its bytes, until it is in a reply or an op.
+const resultOverhead = 160
+
+// add returns false, and sets err, if the list has outgrown a limit.
+func (l *resultList) add(items [][]byte) bool {
+	l.items = append(l.items, items...)
+	l.bytes += ArgBytes(items)
+	l.err = l.composer.hold(len(items) * resultOverhead)
+	if l.bytes > collection.MaxReply {
+		l.err = commandError(fmt.Sprintf("ERR the command needs more than %d bytes of elements; nothing was written: read them in steps", collection.MaxReply))
+	}
+	return l.err == nil
+}
+
+// bulkList returns an aggregate of strings, in which nil is null.
+func bulkList(kind collection.Kind, items [][]byte) collection.Value {
+	values := make([]collection.Value, len(items))
+	for i, item := range items {
+		values[i] = bulkValue(item)
+		if item == nil {
+			values[i] = nullValue
+		}
+	}
+	return listValue(kind, values...)
+}
+
+func notNil(b []byte) []byte {
+	if b == nil {
+		return []byte{}
+	}
+	return b
+}

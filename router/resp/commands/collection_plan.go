@@ -1,0 +1,70 @@
+package commands
+
+import (
+	"math/rand/v2"
+
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/collection"
+	shardcmd "github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/write"
+)
+
+// planOp plans a command whose arguments after the key are those of its op.
+func planOp(code collection.Code) planFunc {
+	return func(p *Planner, args [][]byte) Reply {
+		return p.op(args[1], collection.Op{Code: code, Args: args[2:]})
+	}
+}
+
+// op plans one op on a key. It returns the usual reply, for which a plan may substitute one of onOp.
+func (p *Planner) op(key []byte, op collection.Op) Reply {
+	req, errText := opRequest(key, &op)
+	if errText != "" {
+		p.Refusal = errText
+		return Fails(errText)
+	}
+	if checksConsumer(p.Caller, &op) {
+		return p.composeOp(key, op)
+	}
+	p.Requests = append(p.Requests, req)
+	return replyOp
+}
+
+// opRequest validates and encodes an op. It leaves the time to the shard, so that the clocks of
+// different routers do not meet in one stream.
+func opRequest(key []byte, op *collection.Op) (req KeyRequest, errText string) {
+	if err := op.Validate(); err != nil {
+		return req, err.Error()
+	}
+	op.Seed = uint64(rand.Uint32())
+	encoded := collection.AppendOp(nil, op)
+	req = KeyRequest{Key: key, Ops: true, Write: op.Code.Writes(), Level: level.Collections, Bytes: len(key) + len(encoded)}
+	if req.Write {
+		req.Request = write.OpWrite(key, encoded, 0)
+		req.HasPrevious = op.Code.Reads()
+	} else {
+		req.Request = write.OpRead(key, encoded)
+	}
+	if !InvalidKey(key) {
+		return req, ""
+	}
+	result, err := collection.Run(op, collection.Stored{})
+	if err != nil || result.Effect != collection.Unchanged {
+		return req, errInvalidKey(key)
+	}
+	req.Known = replyResponse(result.Reply)
+	return req, ""
+}
+
+func errInvalidKey(key []byte) string {
+	if len(key) == 0 {
+		return errEmptyKey
+	}
+	return errKeyTooLong
+}
+
+// replyResponse is the response to an op that has changed nothing.
+func replyResponse(r collection.Reply) *kvpb.Response {
+	return &kvpb.Response{Answer: &kvpb.Response_Generic{Generic: &kvpb.GenericResult{Op: uint32(shardcmd.Collection), Text: r}}}
+}

@@ -1,0 +1,20 @@
+// Package commands holds the Redis commands on data: strings, keys, hashes, sets, lists, sorted sets
+// and streams. It has no state, and must not import resp or know a connection.
+//
+// A command is a Row. Its plan turns the arguments into requests on a Planner, and returns the function
+// that writes the reply. The same plan serves a pipeline, MULTI and a script. A command on one collection
+// plans an op (Planner.op), and one on several keys is a function over ops (Planner.compose).
+//
+// To add a command, add a row and a plan to the file of its group, and a row to docs/reference/redis.md.
+// A new group is listed in Rows.
+//
+//	to change                                   edit
+//	a limit or default                          limits.go
+//	an error text                               errors.go; proto/kvpb for those of a store
+//	which arguments of a command are keys       keyspec.go
+//	which commands block, and on what           blocking.go
+//	how LMOVE, ZUNION or SORT run               collection_compose.go
+//	how the reply of an op is written           collection_reply.go, collection_pop.go
+//	what INCR, APPEND or EXPIRE do to a record  shard/effect
+//	what an op does to a collection             shard/collection
+package commands

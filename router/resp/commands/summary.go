@@ -1,0 +1,74 @@
+package commands
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/write"
+)
+
+// Summary is what the reply to a command with many keys needs of their responses.
+type Summary struct {
+	keys, existed, Failed int
+	First, unknown        *kvpb.ErrorDetail // the first failure, and the first that is no refusal
+	mixed                 bool              // not all failures are the same one, as those of an atomic command are
+
+	Values     [][]byte // of reads, nil for a missing key; collected unless the slice is nil
+	ValueBytes int
+}
+
+func summaryOf(responses []*kvpb.Response) (s Summary) {
+	s.Add(responses)
+	return s
+}
+
+func (s *Summary) Add(responses []*kvpb.Response) {
+	s.keys += len(responses)
+	for _, a := range responses {
+		got := a.GetGet()
+		if d := a.GetError(); d.GetWrongType() {
+			got = &kvpb.GetResponse{} // MGET of a collection
+		} else if d != nil {
+			s.addFailure(d)
+		} else if got.GetFound() || write.ResultOf(a).Existed {
+			s.existed++
+		}
+		if got != nil && s.Values != nil {
+			s.addValue(got)
+		}
+	}
+}
+
+func (s *Summary) addFailure(d *kvpb.ErrorDetail) {
+	s.Failed++
+	if s.First == nil {
+		s.First = d
+	}
+	s.mixed = s.mixed || d != s.First
+	if s.unknown == nil && d.Kind != kvpb.Kind_KIND_REFUSED {
+		s.unknown = d
+	}
+}
+
+func (s *Summary) addValue(got *kvpb.GetResponse) {
+	var value []byte
+	switch {
+	case len(got.Value) > 0:
+		value = got.Value
+	case got.Found:
+		value = []byte{}
+	}
+	s.Values = append(s.Values, value)
+	s.ValueBytes += len(value)
+}
+
+// writeFailure returns the error for a write in which some keys failed. A refusal promises no
+// effect, so a partly applied command must not return one.
+func (s *Summary) writeFailure() string {
+	together := s.keys > 1 && !s.mixed
+	if s.Failed == s.keys && (s.unknown == nil || together) {
+		return TextOf(s.First)
+	}
+	return fmt.Sprintf("UNKNOWN %d of %d keys were written, for the others: %s", s.keys-s.Failed, s.keys, TextOf(cmp.Or(s.unknown, s.First)))
+}

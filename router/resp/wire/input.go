@@ -1,0 +1,88 @@
+package wire
+
+import (
+	"crypto/tls"
+	"errors"
+	"io"
+	"net"
+	"os"
+	"syscall"
+)
+
+// input is a socket that can be read without waiting, also from above TLS.
+//
+// Only commands that are read together run concurrently. But one read of TLS returns one record, and
+// many clients write a record for each command. Their commands would run one after the other, each
+// with a round trip to the stores. So a reader takes all that has arrived before it executes anything.
+type input struct {
+	net.Conn
+	raw      syscall.RawConn       // nil if it is no socket
+	readOnce func(fd uintptr) bool // bound once
+
+	noWait  bool
+	drained bool // the last read has left the socket empty, which saves asking it
+	into    []byte
+	got     int
+}
+
+func newInput(nc net.Conn) *input {
+	in := &input{Conn: nc}
+	if socket, ok := nc.(syscall.Conn); ok {
+		in.raw, _ = socket.SyscallConn() // nil after an error
+	}
+	in.readOnce = func(fd uintptr) bool {
+		in.got, _ = syscall.Read(int(fd), in.into) // the next read that waits finds a broken connection too
+		return true
+	}
+	return in
+}
+
+// InputOf returns the input of a connection, and what to read from. It is nil if TLS is not the server's own.
+func InputOf(nc net.Conn) (*input, io.Reader) {
+	if secure, ok := nc.(*tls.Conn); ok {
+		in, _ := secure.NetConn().(*input)
+		return in, secure
+	}
+	in := newInput(nc)
+	return in, in
+}
+
+// Read fails as after a deadline if it must not wait, because TLS survives only that error.
+func (in *input) Read(b []byte) (n int, err error) {
+	if !in.noWait {
+		n, err = in.Conn.Read(b)
+	} else if n = in.tryRead(b); n == 0 {
+		err = os.ErrDeadlineExceeded
+	}
+	in.drained = n < len(b)
+	return n, err
+}
+
+func (in *input) tryRead(b []byte) int {
+	if in.drained || in.raw == nil {
+		return 0
+	}
+	in.into, in.got = b, 0
+	_ = in.raw.Read(in.readOnce)
+	in.into = nil
+	return max(0, in.got)
+}
+
+// SyscallConn implements syscall.Conn.
+func (in *input) SyscallConn() (syscall.RawConn, error) {
+	if in.raw == nil {
+		return nil, errors.ErrUnsupported
+	}
+	return in.raw, nil
+}
+
+// InputListener goes below TLS.
+type InputListener struct{ net.Listener }
+
+func (l InputListener) Accept() (net.Conn, error) {
+	nc, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	return newInput(nc), nil
+}

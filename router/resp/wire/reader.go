@@ -1,0 +1,394 @@
+package wire
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"math"
+	"strconv"
+	"strings"
+
+	"github.com/miruvor/miruvor/internal/budget"
+)
+
+const (
+	// A line, be it a header or an inline command, ends within so many bytes.
+	maxLineBytes = 64 << 10
+	// Redis's default limits. Exceeding them is a protocol error; a command that exceeds only our
+	// limits is skipped and refused.
+	maxProtocolBulk = 512 << 20
+	maxProtocolArgs = math.MaxInt32
+	// The arguments of one command together, each counted with ArgOverhead.
+	MaxCommandBytes = 16 << 20
+	ArgOverhead     = 24
+
+	minReadBytes = 2 << 10
+	MaxReadBytes = 64 << 10
+	arenaBytes   = 4 << 10
+)
+
+// The replies to commands that the reader skips.
+const (
+	TooMuchHeld    = "this router's memory limit for commands and replies is reached: send or ask for less at once"
+	ErrTooMuchHeld = "TRYAGAIN " + TooMuchHeld
+)
+
+// ErrCommandTooLarge is the reply to a command beyond MaxCommandBytes.
+var ErrCommandTooLarge = fmt.Sprintf("ERR the command has more than %d bytes, the maximum: send less at once", MaxCommandBytes)
+
+// protocolError is malformed input. Parsing cannot continue, so the connection is closed.
+type protocolError string
+
+func (b protocolError) Error() string { return "ERR Protocol error: " + string(b) }
+
+// Reader parses commands incrementally, without rescanning. It allocates only as bytes arrive,
+// so a header that announces a gigabyte costs nothing.
+type Reader struct {
+	from      io.Reader
+	Socket    *input // below from; may be nil
+	budget    *budget.Budget
+	Limit     int    // bytes of one command
+	OverLimit string // the reply to a larger one
+
+	buf        []byte
+	start, end int // what has been read and not looked at: buf[start:end]
+	last       int // how much the last fill brought
+	taken      int // how much reads have brought since the last milestone
+	Milestones int // complete commands, and parts of MaxReadBytes of one
+
+	// The command that is not complete yet.
+	left    int      // arguments that are missing; zero between commands
+	bulk    int      // bytes missing of the present argument with its CRLF; -1 before its header
+	args    [][]byte // complete arguments
+	arg     []byte   // the beginning of the present argument
+	size    int      // bytes held for the command
+	refusal string   // why the command is being skipped
+	// Announced is the length of the command's first large argument, while none of it is charged.
+	Announced int
+
+	// arena holds small arguments. It is never reused, because an outgoing message may still refer
+	// to an argument after its command was answered.
+	arena []byte
+}
+
+// Command is one command as it came.
+type Command struct {
+	Args [][]byte
+	// Refusal is set if the command was skipped as too large; args is then incomplete.
+	Refusal string
+	Bytes   int // what it holds
+}
+
+func NewReader(from io.Reader, b *budget.Budget) *Reader {
+	return &Reader{from: from, budget: b, Limit: MaxCommandBytes, OverLimit: ErrCommandTooLarge, buf: make([]byte, minReadBytes), bulk: -1}
+}
+
+// Next returns the next command if all of it has been read; ok is false if more
+// must be read first. Empty commands are skipped, as Redis does.
+func (r *Reader) Next() (q Command, ok bool, err error) {
+	for {
+		if r.left == 0 {
+			begun, err := r.begin()
+			if err != nil || !begun {
+				return Command{}, false, err
+			}
+		}
+		complete, err := r.gather()
+		if err != nil || !complete {
+			return Command{}, false, err
+		}
+		q := Command{r.args, r.refusal, r.size}
+		r.args = nil
+		r.refusal = ""
+		r.size = 0
+		r.taken = 0
+		r.Milestones++
+		if len(q.Args) > 0 || q.Refusal != "" {
+			return q, true, nil
+		}
+	}
+}
+
+// Fill waits for input, and reads as much as has arrived and fits.
+func (r *Reader) Fill() error {
+	switch {
+	case r.start == r.end:
+		r.start, r.end = 0, 0
+		r.shrink()
+	case r.start > 0:
+		r.end = copy(r.buf, r.buf[r.start:r.end])
+		r.start = 0
+	}
+	if r.end == len(r.buf) {
+		grown := make([]byte, 2*len(r.buf)) // lines end within maxLineBytes, so this ends
+		copy(grown, r.buf)
+		r.buf = grown
+	}
+	r.last = 0
+	err := r.read()
+	if r.last == 0 {
+		return err
+	}
+	if r.Socket != nil {
+		r.Socket.noWait = true
+		for err == nil && r.end < len(r.buf) {
+			err = r.read()
+		}
+		r.Socket.noWait = false
+	}
+	return nil // the next read meets the error again
+}
+
+// read reads once, and makes room for the next time.
+func (r *Reader) read() error {
+	n, err := r.from.Read(r.buf[r.end:])
+	r.end += n
+	r.last += n
+	r.taken += n
+	if r.taken >= MaxReadBytes {
+		r.taken = 0
+		r.Milestones++
+	}
+	if r.end == len(r.buf) && len(r.buf) < MaxReadBytes {
+		grown := make([]byte, 2*len(r.buf))
+		copy(grown, r.buf)
+		r.buf = grown
+	}
+	return err
+}
+
+// Begun reports whether a command has begun that is not complete.
+func (r *Reader) Begun() bool { return r.left > 0 || r.start < r.end }
+
+// shrink frees buffer memory after a small read: most connections are idle.
+func (r *Reader) shrink() {
+	if r.last < len(r.buf)/4 && len(r.buf) > minReadBytes {
+		r.buf = make([]byte, len(r.buf)/2)
+	}
+}
+
+// Grown reports whether the buffer is large enough to be worth trimming.
+func (r *Reader) Grown() bool { return len(r.buf) > 2*minReadBytes }
+
+// Trim returns to the smallest buffer. No command may have begun.
+func (r *Reader) Trim() {
+	r.buf = make([]byte, minReadBytes)
+	r.start, r.end = 0, 0
+}
+
+// begin reads the head of a command: how many arguments follow, or a whole
+// inline command.
+func (r *Reader) begin() (bool, error) {
+	if r.start == r.end {
+		return false, nil
+	}
+	if r.buf[r.start] != '*' {
+		return r.inline()
+	}
+	line, ok, err := r.line("too big mbulk count string")
+	if err != nil || !ok {
+		return false, err
+	}
+	n, ok := parseLength(line[1:])
+	if !ok || n > maxProtocolArgs {
+		return false, protocolError("invalid multibulk length")
+	}
+	if n > 0 {
+		r.left = n
+		r.args = make([][]byte, 0, min(n, 64))
+	}
+	return true, nil
+}
+
+func (r *Reader) inline() (bool, error) {
+	i := r.lineEnd('\n')
+	if i < 0 {
+		if r.end-r.start > maxLineBytes {
+			return false, protocolError("too big inline request")
+		}
+		return false, nil
+	}
+	line := r.buf[r.start : r.start+i]
+	r.start += i + 1
+	words, ok := splitWords(bytes.TrimSuffix(line, []byte("\r")))
+	if !ok {
+		return false, protocolError("unbalanced quotes in request")
+	}
+	r.args = words
+	r.admit(len(line) + len(words)*ArgOverhead)
+	return true, nil
+}
+
+// gather reads arguments until the command is complete.
+func (r *Reader) gather() (bool, error) {
+	for r.left > 0 {
+		if r.bulk < 0 {
+			ok, err := r.header()
+			if err != nil || !ok {
+				return false, err
+			}
+			if r.bulk > max(budget.FreeBytes, r.end-r.start) && r.refusal == "" && budget.Cost(r.size) == 0 {
+				r.Announced = r.bulk
+				return false, nil
+			}
+		}
+		r.Announced = 0
+		if !r.body() {
+			return false, nil
+		}
+		r.bulk = -1
+		r.left--
+	}
+	return true, nil
+}
+
+// header reads the length of the next argument.
+func (r *Reader) header() (bool, error) {
+	line, ok, err := r.line("too big bulk count string")
+	if err != nil || !ok {
+		return false, err
+	}
+	if len(line) == 0 || line[0] != '$' {
+		shown := append(line, '\r')[:1] // of an empty line Redis shows its end
+		return false, protocolError("expected '$', got '" + string(shown) + "'")
+	}
+	n, ok := parseLength(line[1:])
+	if !ok || n < 0 || n > maxProtocolBulk {
+		return false, protocolError("invalid bulk length")
+	}
+	r.bulk = n + len("\r\n")
+	r.admit(ArgOverhead)
+	if r.size+n > r.Limit {
+		r.SkipCommand(r.OverLimit)
+	}
+	return true, nil
+}
+
+// admit charges received bytes, or starts to skip the command.
+func (r *Reader) admit(n int) {
+	switch {
+	case r.refusal != "":
+		return
+	case r.size+n > r.Limit:
+		r.SkipCommand(r.OverLimit)
+	case !r.budget.TryGrow(r.size, r.size+n):
+		r.SkipCommand(ErrTooMuchHeld)
+	default:
+		r.size += n
+	}
+}
+
+func (r *Reader) SkipCommand(why string) {
+	r.refusal, r.arg = why, nil
+	if len(r.args) > 1 {
+		r.args = [][]byte{r.args[0]} // the name, for the statistics
+	}
+	r.Abandon()
+}
+
+// Abandon gives back what an incomplete command holds.
+func (r *Reader) Abandon() {
+	r.budget.Release(budget.Cost(r.size))
+	r.size = 0
+}
+
+// body consumes the buffered part of the current argument. Like Redis, it does not check the
+// trailing CRLF.
+func (r *Reader) body() bool {
+	have := r.end - r.start
+	if r.bulk <= have && r.arg == nil && r.refusal == "" { // the common case: all of it is here
+		r.admit(r.bulk)
+		r.copyArg(r.buf[r.start : r.start+r.bulk-2])
+		r.start += r.bulk
+		return true
+	}
+	take := min(have, r.bulk)
+	r.admit(take)
+	if r.refusal == "" {
+		if len(r.arg)+take > cap(r.arg) { // append grows by a quarter, and so copies a value five times
+			r.arg = append(make([]byte, 0, len(r.arg)+min(r.bulk, len(r.arg)+2*take)), r.arg...)
+		}
+		r.arg = append(r.arg, r.buf[r.start:r.start+take]...)
+	}
+	r.start += take
+	r.bulk -= take
+	if r.bulk > 0 {
+		return false
+	}
+	if r.refusal == "" {
+		r.args = append(r.args, r.arg[:len(r.arg)-2:len(r.arg)-2])
+	}
+	r.arg = nil
+	return true
+}
+
+// copyArg copies an argument out of the buffer.
+func (r *Reader) copyArg(b []byte) {
+	if r.refusal != "" {
+		return
+	}
+	if len(b) > arenaBytes/4 {
+		r.args = append(r.args, bytes.Clone(b))
+		return
+	}
+	if cap(r.arena)-len(r.arena) < len(b) {
+		r.arena = make([]byte, 0, arenaBytes)
+	}
+	at := len(r.arena)
+	r.arena = append(r.arena, b...)
+	r.args = append(r.args, r.arena[at:len(r.arena):len(r.arena)])
+}
+
+// line takes a line that ends with CRLF. As in Redis, the CR ends it and the
+// next byte is taken for the LF.
+func (r *Reader) line(tooLong protocolError) ([]byte, bool, error) {
+	rest := r.buf[r.start:r.end]
+	i := r.lineEnd('\r')
+	if i < 0 {
+		if len(rest) > maxLineBytes {
+			return nil, false, tooLong
+		}
+		return nil, false, nil
+	}
+	if i+1 == len(rest) {
+		return nil, false, nil
+	}
+	r.start += i + 2
+	return rest[:i], true, nil
+}
+
+// lineEnd returns the offset of the byte that ends the next line, or -1. It looks
+// no further than the limit, so a long line is refused however it arrives.
+func (r *Reader) lineEnd(end byte) int {
+	return bytes.IndexByte(r.buf[r.start:min(r.end, r.start+maxLineBytes+1)], end)
+}
+
+// parseLength reads a length as Redis does: a decimal integer without a plus
+// sign, blanks or leading zeros.
+func parseLength(b []byte) (int, bool) {
+	n, ok := ParseInt(b)
+	if !ok || n > math.MaxInt {
+		return 0, false
+	}
+	return int(n), true
+}
+
+// ParseInt reads a decimal integer of 64 bits in the one form that Redis takes.
+func ParseInt(b []byte) (int64, bool) {
+	digits := b
+	if len(b) > 0 && b[0] == '-' {
+		digits = b[1:]
+	}
+	switch {
+	case len(b) == 1 && b[0] == '0':
+		return 0, true
+	case len(digits) == 0 || digits[0] < '1' || digits[0] > '9' || len(b) > 20:
+		return 0, false
+	}
+	n, err := strconv.ParseInt(string(b), 10, 64)
+	return n, err == nil
+}
+
+// Lower is an argument as an option or the name of a command. It cuts what is too long for
+// either, because lowering can triple the size.
+func Lower(b []byte) string { return strings.ToLower(string(b[:min(len(b), maxLineBytes)])) }

@@ -1,0 +1,89 @@
+package wire
+
+import "strconv"
+
+// splitWords splits an inline command as Redis does (sdssplitargs): words separated
+// by blanks, with "double quotes" that know \n \r \t \b \a \xhh, and 'single
+// quotes' that know \'. A quote must be closed, and a blank must follow it.
+func splitWords(line []byte) (words [][]byte, ok bool) {
+	for {
+		for len(line) > 0 && blank(line[0]) {
+			line = line[1:]
+		}
+		if len(line) == 0 {
+			return words, true
+		}
+		var word []byte
+		word, line, ok = firstWord(line)
+		if !ok {
+			return nil, false
+		}
+		words = append(words, word)
+	}
+}
+
+func blank(c byte) bool { return c == ' ' || c >= '\t' && c <= '\r' }
+
+// firstWord takes one word, which may have quoted parts.
+func firstWord(line []byte) (word, rest []byte, ok bool) {
+	word = []byte{}
+	for len(line) > 0 && !blank(line[0]) {
+		switch line[0] {
+		case 0:
+			return word, nil, true // to Redis it ends the line
+		case '"', '\'':
+			word, rest, ok = quoted(word, line[1:], line[0])
+			if !ok || len(rest) > 0 && !blank(rest[0]) {
+				return nil, nil, false
+			}
+			return word, rest, true
+		}
+		word = append(word, line[0])
+		line = line[1:]
+	}
+	return word, line, true
+}
+
+// quoted appends what stands before the closing quote.
+func quoted(word, line []byte, quote byte) (_, rest []byte, ok bool) {
+	for len(line) > 0 && line[0] != 0 {
+		if line[0] == quote {
+			return word, line[1:], true
+		}
+		c, used := line[0], 1
+		if c == '\\' && len(line) > 1 {
+			c, used = escaped(line, quote)
+		}
+		word = append(word, c)
+		line = line[used:]
+	}
+	return nil, nil, false
+}
+
+// escaped reads what a backslash begins, and how many bytes that takes.
+func escaped(line []byte, quote byte) (c byte, used int) {
+	if quote == '\'' {
+		if line[1] == '\'' {
+			return '\'', 2
+		}
+		return '\\', 1
+	}
+	if line[1] == 'x' && len(line) >= 4 {
+		if n, err := strconv.ParseUint(string(line[2:4]), 16, 8); err == nil {
+			return byte(n), 4
+		}
+	}
+	switch line[1] {
+	case 'n':
+		return '\n', 2
+	case 'r':
+		return '\r', 2
+	case 't':
+		return '\t', 2
+	case 'b':
+		return '\b', 2
+	case 'a':
+		return '\a', 2
+	}
+	return line[1], 2
+}

@@ -1,0 +1,39 @@
+package wire
+
+import (
+	"net"
+	"syscall"
+)
+
+// SocketWriter writes as much as a socket takes without waiting. Nearly every reply fits, and so needs
+// neither a write deadline nor the timer of read-ahead.
+type SocketWriter struct {
+	raw       syscall.RawConn       // nil with TLS, whose records cannot be written in parts
+	writeOnce func(fd uintptr) bool // bound once
+
+	part    []byte
+	written int
+}
+
+func NewSocketWriter(nc net.Conn) *SocketWriter {
+	w := &SocketWriter{}
+	if socket, ok := nc.(syscall.Conn); ok {
+		w.raw, _ = socket.SyscallConn() // nil after an error
+	}
+	w.writeOnce = func(fd uintptr) bool {
+		w.written, _ = syscall.Write(int(fd), w.part)
+		return true
+	}
+	return w
+}
+
+// TryWrite returns how many bytes it has written. It ignores errors, which the write of the rest meets again.
+func (w *SocketWriter) TryWrite(part []byte) int {
+	if w.raw == nil {
+		return 0
+	}
+	w.part, w.written = part, 0
+	_ = w.raw.Write(w.writeOnce)
+	w.part = nil
+	return max(0, w.written)
+}

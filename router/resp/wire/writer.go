@@ -1,0 +1,224 @@
+package wire
+
+import (
+	"strconv"
+	"strings"
+	"sync"
+
+	"github.com/miruvor/miruvor/internal/budget"
+)
+
+const (
+	// Replies are sent at ownReplyBytes, or at maxReplyBytes if a larger buffer can be borrowed.
+	ownReplyBytes = 4 << 10
+	maxReplyBytes = 64 << 10
+	// headBytes is room for a type and a number, which are appended unchecked.
+	headBytes = 32
+)
+
+var replyBuffers = sync.Pool{New: func() any { return new([maxReplyBytes]byte) }}
+
+// Writer buffers replies in the form that the client asked for: RESP2, or RESP3
+// after HELLO 3. It sends them whenever its buffer is full, so a reply of any size takes no more
+// memory. Every method may therefore block on the client: hold no lock.
+type Writer struct {
+	Buf   []byte
+	Proto int // 2 or 3
+	// Failed counts the errors since the count was last taken.
+	Failed int64
+	Flush  func() // sends what has been gathered, and calls reset
+
+	Buffers  *budget.Budget // pays for borrowed; nil if the writer sends nothing
+	borrowed *[maxReplyBytes]byte
+	own      []byte // what buf was before
+}
+
+// MemoryWriter returns a writer that sends nothing.
+func MemoryWriter() *Writer { return &Writer{Proto: 2} }
+
+// Put appends bytes of a reply.
+func Put[T string | []byte](w *Writer, b T) {
+	for len(b) > w.room() && w.Buffers != nil {
+		if w.borrow() {
+			continue
+		}
+		n := w.room()
+		w.Buf = append(w.Buf, b[:n]...)
+		b = b[n:]
+		w.Flush()
+	}
+	w.Buf = append(w.Buf, b...)
+}
+
+func (w *Writer) room() int {
+	size := ownReplyBytes
+	if w.borrowed != nil {
+		size = maxReplyBytes
+	}
+	return max(0, size-headBytes-len(w.Buf))
+}
+
+func (w *Writer) borrow() bool {
+	if w.borrowed != nil || !w.Buffers.TryAcquire(maxReplyBytes) {
+		return false
+	}
+	w.borrowed = replyBuffers.Get().(*[maxReplyBytes]byte)
+	w.own = w.Buf
+	w.Buf = append(w.borrowed[:0], w.own...)
+	return true
+}
+
+// Reset empties the buffer, and returns a borrowed one.
+func (w *Writer) Reset() {
+	if w.borrowed != nil {
+		replyBuffers.Put(w.borrowed)
+		w.Buffers.Release(maxReplyBytes)
+		w.Buf, w.borrowed = w.own, nil
+	}
+	w.Buf = w.Buf[:0]
+}
+
+// Simple writes a short text without a line break.
+func (w *Writer) Simple(s string) { w.line('+', s) }
+
+func (w *Writer) OK() { w.Simple("OK") }
+
+// Fail writes an error: a word in capitals, and what it means. Line breaks in
+// it would break the protocol.
+func (w *Writer) Fail(text string) {
+	if strings.ContainsAny(text, "\r\n") {
+		text = strings.NewReplacer("\r", " ", "\n", " ").Replace(text)
+	}
+	w.Failed++
+	w.line('-', text)
+}
+
+func (w *Writer) Int(n int64) {
+	w.Buf = append(w.Buf, ':')
+	w.Buf = strconv.AppendInt(w.Buf, n, 10)
+	w.end()
+}
+
+func (w *Writer) Bulk(b []byte) {
+	w.head('$', len(b))
+	Put(w, b)
+	w.end()
+}
+
+func (w *Writer) Text(s string) {
+	w.head('$', len(s))
+	Put(w, s)
+	w.end()
+}
+
+// Verbatim writes text that is meant to be shown as it is.
+func (w *Writer) Verbatim(s string) {
+	if w.Proto < 3 {
+		w.Text(s)
+		return
+	}
+	w.head('=', len(s)+len("txt:"))
+	Put(w, "txt:")
+	Put(w, s)
+	w.end()
+}
+
+func (w *Writer) Null() {
+	if w.Proto < 3 {
+		w.line('$', "-1")
+		return
+	}
+	w.line('_', "")
+}
+
+func (w *Writer) NullArray() {
+	if w.Proto < 3 {
+		w.line('*', "-1")
+		return
+	}
+	w.Null()
+}
+
+// Raw writes a reply that is already encoded.
+func (w *Writer) Raw(reply []byte) {
+	if reply[0] == '-' {
+		w.Failed++
+	}
+	Put(w, reply)
+}
+
+// Array says that n replies follow.
+func (w *Writer) Array(n int) { w.head('*', n) }
+
+// Push begins a message or confirmation of n elements, of which kind is the first.
+func (w *Writer) Push(n int, kind string) {
+	if w.Proto < 3 {
+		w.Array(n)
+	} else {
+		w.head('>', n)
+	}
+	w.Text(kind)
+}
+
+// Set says that n replies follow whose order means nothing.
+func (w *Writer) Set(n int) {
+	if w.Proto < 3 {
+		w.Array(n)
+		return
+	}
+	w.head('~', n)
+}
+
+// Dict says that n pairs of replies follow.
+func (w *Writer) Dict(n int) {
+	if w.Proto < 3 {
+		w.Array(2 * n)
+		return
+	}
+	w.head('%', n)
+}
+
+func (w *Writer) Texts(words []string) {
+	w.Array(len(words))
+	for _, s := range words {
+		w.Text(s)
+	}
+}
+
+func (w *Writer) line(kind byte, s string) {
+	w.Buf = append(w.Buf, kind)
+	Put(w, s)
+	w.end()
+}
+
+func (w *Writer) head(kind byte, n int) {
+	w.Buf = append(w.Buf, kind)
+	w.Buf = strconv.AppendInt(w.Buf, int64(n), 10)
+	w.end()
+}
+
+func (w *Writer) end() { Put(w, "\r\n") }
+
+func (w *Writer) Truth(yes bool) {
+	if yes {
+		w.Int(1)
+		return
+	}
+	w.Int(0)
+}
+
+func (w *Writer) Words(words []string) {
+	w.Set(len(words))
+	for _, s := range words {
+		w.Simple(s)
+	}
+}
+
+// Double writes a floating-point number that the caller has formatted.
+func (w *Writer) Double(text []byte) {
+	if w.Proto < 3 {
+		w.Bulk(text)
+		return
+	}
+	w.line(',', string(text))
+}
