@@ -213,9 +213,12 @@ func TestScanOfATagReadsOneShard(t *testing.T) {
 		asked.Add(1)
 		return nil, false
 	})
-	got, err := h.scan(t, &kvpb.ScanRequest{Prefix: []byte("{u1}")})
-	if err != nil || len(got) != 2 || asked.Load() != 1 {
-		t.Fatalf("%d records, %d pages, %v", len(got), asked.Load(), err)
+	for _, r := range []*kvpb.ScanRequest{{Prefix: []byte("{u1}")}, {Start: []byte("{u1}a"), End: []byte("{u1}c")}} {
+		asked.Store(0)
+		got, err := h.scan(t, r)
+		if err != nil || len(got) != 2 || asked.Load() != 1 {
+			t.Fatalf("%v: %d records, %d pages, %v", r, len(got), asked.Load(), err)
+		}
 	}
 }
 

@@ -27,3 +27,15 @@ func bounds(prefix, start, end []byte) (from, to []byte) {
 	}
 	return start, end
 }
+
+// sharedPrefix returns what every key of a scan begins with. If that has a tag, one shard has them all.
+func sharedPrefix(r *kvpb.ScanRequest) []byte {
+	if len(r.Prefix) > 0 {
+		return r.Prefix
+	}
+	n := 0
+	for n < min(len(r.Start), len(r.End)) && r.Start[n] == r.End[n] {
+		n++
+	}
+	return r.Start[:n]
+}

@@ -89,7 +89,7 @@ func (s *Scanner) mergeFrom(ctx context.Context, from source, r *kvpb.ScanReques
 	held := s.gathered.Begin()
 	defer held.End()
 	m := newMerge(ctx, from, r, keys, held)
-	if err := m.begin(parts.HashesOf(r.Prefix), s.windowBytes); err != nil {
+	if err := m.begin(parts.HashesOf(sharedPrefix(r)), s.windowBytes); err != nil {
 		return err
 	}
 	return consume(m)
