@@ -37,14 +37,22 @@ func (h *replicaHandle) mayHaveGarbage() bool {
 	return !h.garbage.none && h.level.load() >= level.Collections && h.raft.Leads() && h.end.Load() == nil
 }
 
+// workerGarbage reclaims and measures the garbage of the shards that one worker leads.
+type workerGarbage struct {
+	feature
+	// Any goroutine may read these figures.
+	ageMs atomic.Uint64 // of the oldest record
+	stuck atomic.Uint64 // a shard that is stuck, or zero
+}
+
 // reclaim starts a search. It runs at each tick, so that one entry takes much new garbage, and at
 // once after a Reclaim that has left some.
-func (w *worker) reclaim(h *replicaHandle) {
-	if h.garbage.busy || !h.mayHaveGarbage() || w.departing || w.store.stalledTicks.Load() > 0 {
+func (wg *workerGarbage) reclaim(h *replicaHandle) {
+	if h.garbage.busy || !h.mayHaveGarbage() || wg.worker.departing || wg.store.stalledTicks.Load() > 0 {
 		return
 	}
 	h.garbage.busy = true
-	w.queueJob(job{replica: h, task: findGarbage{h, h.garbage.from}})
+	wg.worker.queueJob(job{replica: h, task: findGarbage{h, h.garbage.from}})
 }
 
 // findGarbage lists the oldest garbage records. It runs on the applier, so its result reaches the
@@ -125,14 +133,8 @@ type reclaimed struct {
 func (e reclaimed) handle(w *worker) {
 	e.replica.garbage.busy = false
 	if e.more && w.replicas[e.replica.shard] == e.replica {
-		w.reclaim(e.replica)
+		w.garbage.reclaim(e.replica)
 	}
-}
-
-// garbageFigures describe the garbage of the shards that one worker leads. Any goroutine reads them.
-type garbageFigures struct {
-	ageMs atomic.Uint64 // of the oldest record
-	stuck atomic.Uint64 // a shard that is stuck, or zero
 }
 
 const (
@@ -143,14 +145,14 @@ const (
 	garbageStuckAfter = 10 * time.Minute
 )
 
-// measureGarbage runs at each tick.
-func (w *worker) measureGarbage() {
-	if w.ticks%garbageTicks != 0 {
+// measure runs at each tick.
+func (wg *workerGarbage) measure() {
+	if wg.worker.ticks%garbageTicks != 0 {
 		return
 	}
 	var oldest, stuck uint64
-	elapsed, limit := w.store.config.Raft.Elapsed(), uint64(garbageStuckAfter.Milliseconds())
-	for _, h := range w.byShard {
+	elapsed, limit := wg.store.config.Raft.Elapsed(), uint64(garbageStuckAfter.Milliseconds())
+	for _, h := range wg.worker.byShard {
 		g := &h.garbage
 		if g.behindMs == 0 || !h.mayHaveGarbage() {
 			g.oldestMs, g.behindMs = 0, 0
@@ -163,8 +165,8 @@ func (w *worker) measureGarbage() {
 			stuck = uint64(h.shard)
 		}
 	}
-	w.garbage.ageMs.Store(oldest)
-	w.garbage.stuck.Store(stuck)
+	wg.ageMs.Store(oldest)
+	wg.stuck.Store(stuck)
 }
 
 func (s *Store) garbageAge() time.Duration {

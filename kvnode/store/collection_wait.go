@@ -31,8 +31,9 @@ type replicaWaits struct {
 	count atomic.Int32
 }
 
-// workerWaits is a worker's part.
+// workerWaits registers and answers the Waits of one worker's shards.
 type workerWaits struct {
+	feature
 	replicas []*replicaHandle // those with Waits, and some that had them
 	begun    uint64
 }
@@ -60,14 +61,14 @@ const (
 	waitTicks = 10
 )
 
-// beginWaitForKey takes an admitted Wait.
-func (w *worker) beginWaitForKey(h *replicaHandle, r *Request, now uint64) {
+// begin takes an admitted Wait.
+func (ww *workerWaits) begin(h *replicaHandle, r *Request, now uint64) {
 	ask := r.Call.GetWait()
 	if ask.Cancel {
-		w.cancelWait(h, r)
+		ww.cancel(h, r)
 		return
 	}
-	if d := cmp.Or(w.checkServesPages(h), w.store.checkRoomForWait(r)); d != nil {
+	if d := cmp.Or(ww.worker.checkServesPages(h), ww.store.checkRoomForWait(r)); d != nil {
 		r.refuse(d)
 		return
 	}
@@ -75,13 +76,13 @@ func (w *worker) beginWaitForKey(h *replicaHandle, r *Request, now uint64) {
 	if r.deadline > 0 {
 		duration = min(duration, (r.deadline-now)/2)
 	}
-	w.waits.begun++
-	wait := &keyWait{request: r, key: sumOf(ask.Key), number: w.waits.begun, untilMs: now + duration, bytes: r.bytes}
+	ww.begun++
+	wait := &keyWait{request: r, key: sumOf(ask.Key), number: ww.begun, untilMs: now + duration, bytes: r.bytes}
 	// It has its own bound, and must not keep other requests out.
-	w.store.inFlight.Add(-r.bytes)
+	ww.store.inFlight.Add(-r.bytes)
 	r.bytes = 0
-	w.registerWait(h, wait)
-	w.compareVersion(h, wait)
+	ww.register(h, wait)
+	ww.compareVersion(h, wait)
 }
 
 // checkRoomForWait gives Waits a quarter of the memory that other requests have.
@@ -93,34 +94,34 @@ func (s *Store) checkRoomForWait(r *Request) *kvpb.ErrorDetail {
 	return nil
 }
 
-func (w *worker) registerWait(h *replicaHandle, wait *keyWait) {
+func (ww *workerWaits) register(h *replicaHandle, wait *keyWait) {
 	t := &h.waits
 	if t.byKey == nil {
 		t.byKey = map[keySum][]*keyWait{}
 	}
 	t.byKey[wait.key] = append(t.byKey[wait.key], wait)
 	t.count.Add(1)
-	w.store.waitingKeys.Add(1)
-	w.store.waitBytes.Add(wait.bytes)
+	ww.store.waitingKeys.Add(1)
+	ww.store.waitBytes.Add(wait.bytes)
 	if !t.listed {
 		t.listed = true
-		w.waits.replicas = append(w.waits.replicas, h)
+		ww.replicas = append(ww.replicas, h)
 	}
 }
 
 // compareVersion has a reader look at the key. That is a get of its own, because a write may answer
 // the Wait meanwhile.
-func (w *worker) compareVersion(h *replicaHandle, wait *keyWait) {
+func (ww *workerWaits) compareVersion(h *replicaHandle, wait *keyWait) {
 	call := wait.request.Call
 	get := &kvpb.GetRequest{Key: call.GetWait().Key, OmitValue: true}
 	check := &Request{
 		Call:    &kvpb.Request{Target: call.Target, Call: &kvpb.Request_Get{Get: get}},
-		Respond: func(_ *Request, got *kvpb.Response) { w.inbox.post(versionRead{h, wait, got}) },
-		store:   w.store, replica: h,
+		Respond: func(_ *Request, got *kvpb.Response) { ww.worker.inbox.post(versionRead{h, wait, got}) },
+		store:   ww.store, replica: h,
 	}
 	now := h.time.Load()
 	check.at = readTime{shard: now, leader: now}
-	w.pinView(check)
+	ww.worker.pinView(check)
 }
 
 // versionRead is the result of compareVersion.
@@ -134,9 +135,9 @@ func (e versionRead) handle(w *worker) {
 	switch version := e.got.GetGet().GetVersion(); {
 	case e.wait.request == nil:
 	case e.got.GetError() != nil:
-		w.answerWait(e.replica, e.wait, e.got)
+		w.waits.answer(e.replica, e.wait, e.got)
 	case version != e.wait.request.Call.GetWait().Version:
-		w.answerWait(e.replica, e.wait, waitResponse(true, version))
+		w.waits.answer(e.replica, e.wait, waitResponse(true, version))
 	}
 }
 
@@ -169,31 +170,31 @@ type keyWrite struct {
 func (e keysWritten) handle(w *worker) {
 	for _, write := range slices.Backward(e.writes) {
 		for _, wait := range slices.Clone(e.replica.waits.byKey[write.key]) {
-			w.answerWait(e.replica, wait, waitResponse(true, write.version))
+			w.waits.answer(e.replica, wait, waitResponse(true, write.version))
 		}
 	}
 }
 
-// cancelWait ends the Wait that r names, if it is here, and answers r.
-func (w *worker) cancelWait(h *replicaHandle, r *Request) {
+// cancel ends the Wait that r names, if it is here, and answers r.
+func (ww *workerWaits) cancel(h *replicaHandle, r *Request) {
 	ask := r.Call.GetWait()
 	waits := h.waits.byKey[sumOf(ask.Key)]
 	if i := slices.IndexFunc(waits, func(wait *keyWait) bool { return wait.request.Call.GetWait().Id == ask.Id }); i >= 0 {
-		w.answerWait(h, waits[i], waitResponse(false, 0))
+		ww.answer(h, waits[i], waitResponse(false, 0))
 	}
 	r.respond(waitResponse(false, 0))
 }
 
-// tickWaits runs at each tick.
-func (w *worker) tickWaits() {
-	for _, h := range w.waits.replicas {
-		if d := w.checkServesPages(h); d != nil {
-			w.refuseWaits(h, d)
-		} else if w.ticks%waitTicks == 0 {
-			w.expireWaits(h)
+// tick runs at each tick.
+func (ww *workerWaits) tick() {
+	for _, h := range ww.replicas {
+		if d := ww.worker.checkServesPages(h); d != nil {
+			ww.refuseAll(h, d)
+		} else if ww.worker.ticks%waitTicks == 0 {
+			ww.expire(h)
 		}
 	}
-	w.waits.replicas = slices.DeleteFunc(w.waits.replicas, func(h *replicaHandle) bool {
+	ww.replicas = slices.DeleteFunc(ww.replicas, func(h *replicaHandle) bool {
 		h.waits.listed = len(h.waits.byKey) > 0
 		if !h.waits.listed {
 			h.waits.byKey = nil // a map does not shrink
@@ -202,21 +203,21 @@ func (w *worker) tickWaits() {
 	})
 }
 
-func (w *worker) refuseWaits(h *replicaHandle, why *kvpb.ErrorDetail) {
+func (ww *workerWaits) refuseAll(h *replicaHandle, why *kvpb.ErrorDetail) {
 	for _, wait := range h.waits.matching(func(*keyWait) bool { return true }) {
-		w.answerWait(h, wait, kvpb.ErrorResponse(why))
+		ww.answer(h, wait, kvpb.ErrorResponse(why))
 	}
 }
 
-// expireWaits ends the Waits whose time is over or whose router has disconnected.
-func (w *worker) expireWaits(h *replicaHandle) {
-	now := w.store.config.Raft.Elapsed()
+// expire ends the Waits whose time is over or whose router has disconnected.
+func (ww *workerWaits) expire(h *replicaHandle) {
+	now := ww.store.config.Raft.Elapsed()
 	over := func(wait *keyWait) bool {
 		origin, known := wait.request.Context.(Origin)
 		return wait.untilMs <= now || known && origin.Gone()
 	}
 	for _, wait := range h.waits.matching(over) {
-		w.answerWait(h, wait, waitResponse(false, 0))
+		ww.answer(h, wait, waitResponse(false, 0))
 	}
 }
 
@@ -233,23 +234,23 @@ func (t *replicaWaits) matching(match func(*keyWait) bool) (found []*keyWait) {
 	return found
 }
 
-// abandonWaits answers the Waits when the store is closed.
-func (w *worker) abandonWaits() {
-	for _, h := range w.waits.replicas {
-		w.refuseWaits(h, w.store.shuttingDown(h.shard))
+// close answers the Waits when the store is closed.
+func (ww *workerWaits) close() {
+	for _, h := range ww.replicas {
+		ww.refuseAll(h, ww.store.shuttingDown(h.shard))
 	}
 }
 
-// answerWait removes and answers a registered Wait.
-func (w *worker) answerWait(h *replicaHandle, wait *keyWait, response *kvpb.Response) {
+// answer removes and answers a registered Wait.
+func (ww *workerWaits) answer(h *replicaHandle, wait *keyWait, response *kvpb.Response) {
 	t := &h.waits
 	t.byKey[wait.key] = slices.DeleteFunc(t.byKey[wait.key], func(other *keyWait) bool { return other == wait })
 	if len(t.byKey[wait.key]) == 0 {
 		delete(t.byKey, wait.key)
 	}
 	t.count.Add(-1)
-	w.store.waitingKeys.Add(-1)
-	w.store.waitBytes.Add(-wait.bytes)
+	ww.store.waitingKeys.Add(-1)
+	ww.store.waitBytes.Add(-wait.bytes)
 	r := wait.request
 	wait.request = nil
 	r.respond(response)

@@ -19,6 +19,9 @@
 // syncer. In a turn the worker drains its inbox, collects its replicas' output, publishes
 // their log frames with one write, and only then sends messages (R29).
 //
+// A feature that runs on a worker has a type of its own, such as workerCuts, workerFeed or
+// workerTxns. The worker holds it, and calls it from handleRequests, tick and close.
+//
 // The lifecycle of replicas reaches the loops as events and tasks. lifecycle.go has its
 // phases, and each lifecycle_*.go one procedure. The catalogue is the stored list of
 // replicas; a space holds the keys of one.

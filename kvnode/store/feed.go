@@ -37,8 +37,9 @@ type replicaFeed struct {
 	switching, trimming bool // a FeedSet is proposed; a FeedTrim is planned or proposed
 }
 
-// workerFeed is a worker's part.
+// workerFeed serves and trims the histories of one worker's shards.
 type workerFeed struct {
+	feature
 	waiting []*replicaHandle // those with waiting pages, and some that had them
 	// shardBytes is the size that the history of each shard that it leads may have.
 	shardBytes uint64
@@ -63,7 +64,7 @@ const (
 func (r *Request) isFeedPage() bool { return r.Call.GetFeedPage() != nil }
 
 // beginPage takes an admitted request for a page.
-func (w *worker) beginPage(h *replicaHandle, r *Request, now uint64) {
+func (wf *workerFeed) beginPage(h *replicaHandle, r *Request, now uint64) {
 	wait := uint64(min(r.Call.GetFeedPage().WaitMs, maxPageWaitMs))
 	if r.deadline > 0 {
 		wait = min(wait, (r.deadline-now)/2)
@@ -71,29 +72,29 @@ func (w *worker) beginPage(h *replicaHandle, r *Request, now uint64) {
 	r.replica = h
 	r.page = &pageState{untilMs: now + wait}
 	// A page takes memory only once it is read, and must not keep other requests out while it waits.
-	w.store.inFlight.Add(-r.bytes)
+	wf.store.inFlight.Add(-r.bytes)
 	r.bytes = 0
 	h.feed.askedMs = now
-	w.servePage(r)
+	wf.servePage(r)
 }
 
 // servePage answers a page, passes it to a reader, or makes it wait.
-func (w *worker) servePage(r *Request) {
+func (wf *workerFeed) servePage(r *Request) {
 	h, after := r.replica, r.Call.GetFeedPage().After
-	if d := w.checkPage(r); d != nil {
+	if d := wf.checkPage(r); d != nil {
 		r.refuse(d)
 		return
 	}
 	switch history := h.feed.history; {
 	case history == nil, h.feed.switching:
-		w.holdPage(r)
+		wf.holdPage(r)
 	case !history.Recording:
-		w.holdPage(r)
-		w.setRecording(h, true)
+		wf.holdPage(r)
+		wf.setRecording(h, true)
 	case !r.page.confirmed && (after == nil || after.Version > history.Version || after.Generation > h.row.Generation):
 		r.read.Lapsed = true // without a lease, which would have to be checked again
 		h.raft.Read(&r.read)
-		w.touch(h)
+		wf.worker.touch(h)
 	case after == nil:
 		r.respondAt(history.Version)
 	case after.Generation > h.row.Generation: // the read round has shown that no later one serves
@@ -108,18 +109,18 @@ func (w *worker) servePage(r *Request) {
 		r.page.history = history
 		h.view.Retain()
 		r.read.View = h.view
-		w.confirmed = append(w.confirmed, r)
-	case w.store.config.Raft.Elapsed() < r.page.untilMs:
-		w.holdPage(r)
+		wf.worker.confirmed = append(wf.worker.confirmed, r)
+	case wf.store.config.Raft.Elapsed() < r.page.untilMs:
+		wf.holdPage(r)
 	default:
 		r.respondAt(history.Version)
 	}
 }
 
 // checkPage refuses a page that this replica must not serve.
-func (w *worker) checkPage(r *Request) *kvpb.ErrorDetail {
+func (wf *workerFeed) checkPage(r *Request) *kvpb.ErrorDetail {
 	h, after := r.replica, r.Call.GetFeedPage().After
-	if d := w.checkServesPages(h); d != nil {
+	if d := wf.worker.checkServesPages(h); d != nil {
 		return d
 	}
 	switch lossy := h.row.GetFormation().NewestLoss(); {
@@ -166,65 +167,65 @@ func (w *worker) hearsMajority(h *replicaHandle) bool {
 }
 
 // holdPage keeps a page until servePages.
-func (w *worker) holdPage(r *Request) {
+func (wf *workerFeed) holdPage(r *Request) {
 	h := r.replica
-	if w.store.waitingPages.Add(1) > maxWaitingPages {
-		w.store.waitingPages.Add(-1)
-		r.refuse(busy(h.shard, 100, "%d pages of watches wait on store %v already", maxWaitingPages, w.store.config.Store))
+	if wf.store.waitingPages.Add(1) > maxWaitingPages {
+		wf.store.waitingPages.Add(-1)
+		r.refuse(busy(h.shard, 100, "%d pages of watches wait on store %v already", maxWaitingPages, wf.store.config.Store))
 		return
 	}
 	h.feed.waiting = append(h.feed.waiting, r)
 	if !h.feed.listed {
 		h.feed.listed = true
-		w.feed.waiting = append(w.feed.waiting, h)
+		wf.waiting = append(wf.waiting, h)
 	}
 }
 
 // takePages ends the wait of a replica's pages.
-func (w *worker) takePages(h *replicaHandle) []*Request {
+func (wf *workerFeed) takePages(h *replicaHandle) []*Request {
 	pages := h.feed.waiting
 	h.feed.waiting = nil
-	w.store.waitingPages.Add(-int64(len(pages)))
+	wf.store.waitingPages.Add(-int64(len(pages)))
 	return pages
 }
 
 // servePages decides again on the waiting pages of a replica.
-func (w *worker) servePages(h *replicaHandle) {
-	for _, r := range w.takePages(h) {
-		w.servePage(r)
+func (wf *workerFeed) servePages(h *replicaHandle) {
+	for _, r := range wf.takePages(h) {
+		wf.servePage(r)
 	}
 }
 
 // noteHistory takes the history after a batch that has changed it.
-func (w *worker) noteHistory(h *replicaHandle, history *fsm.History) {
+func (wf *workerFeed) noteHistory(h *replicaHandle, history *fsm.History) {
 	h.feed.history = history
-	w.servePages(h)
+	wf.servePages(h)
 }
 
 // checkWaitingPages runs at each tick. It ends the waits that are over, and those at replicas
 // that no longer lead.
-func (w *worker) checkWaitingPages() {
-	now := w.store.config.Raft.Elapsed()
-	for _, h := range w.feed.waiting {
+func (wf *workerFeed) checkWaitingPages() {
+	now := wf.store.config.Raft.Elapsed()
+	for _, h := range wf.waiting {
 		over := slices.ContainsFunc(h.feed.waiting, func(r *Request) bool { return r.page.untilMs <= now })
-		if over || w.checkServesPages(h) != nil {
-			w.servePages(h)
+		if over || wf.worker.checkServesPages(h) != nil {
+			wf.servePages(h)
 		}
 		if len(h.feed.waiting) > 0 {
 			h.feed.askedMs = now
 		}
 	}
-	w.feed.waiting = slices.DeleteFunc(w.feed.waiting, func(h *replicaHandle) bool {
+	wf.waiting = slices.DeleteFunc(wf.waiting, func(h *replicaHandle) bool {
 		h.feed.listed = len(h.feed.waiting) > 0
 		return !h.feed.listed
 	})
 }
 
-// abandonPages answers the waiting pages when the store is closed.
-func (w *worker) abandonPages() {
-	for _, h := range w.feed.waiting {
-		for _, r := range w.takePages(h) {
-			r.refuse(w.store.shuttingDown(h.shard))
+// close answers the waiting pages when the store is closed.
+func (wf *workerFeed) close() {
+	for _, h := range wf.waiting {
+		for _, r := range wf.takePages(h) {
+			r.refuse(wf.store.shuttingDown(h.shard))
 		}
 	}
 }

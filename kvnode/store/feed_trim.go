@@ -21,34 +21,34 @@ const (
 	trimSlack = 16
 )
 
-// tickFeeds runs at each tick.
-func (w *worker) tickFeeds() {
-	w.checkWaitingPages()
-	if w.ticks%feedTicks != 0 {
+// tick runs at each tick.
+func (wf *workerFeed) tick() {
+	wf.checkWaitingPages()
+	if wf.worker.ticks%feedTicks != 0 {
 		return
 	}
-	w.measureFeeds()
-	c := &w.store.config
+	wf.measure()
+	c := &wf.store.config
 	now := c.Raft.Elapsed()
-	for _, h := range w.byShard {
+	for _, h := range wf.worker.byShard {
 		f := &h.feed
 		if !h.raft.Leads() || f.askedMs == 0 {
 			f.askedMs = now
 		}
-		if !h.raft.Leads() || f.history == nil || w.departing {
+		if !h.raft.Leads() || f.history == nil || wf.worker.departing {
 			continue
 		}
 		if f.history.Recording && now-f.askedMs >= uint64(c.FeedRetain.Milliseconds()) {
-			w.setRecording(h, false)
+			wf.setRecording(h, false)
 		}
-		w.trimFeed(h)
+		wf.trim(h)
 	}
 }
 
-// measureFeeds divides the worker's part of maxStoreFeedBytes, and updates the metrics.
-func (w *worker) measureFeeds() {
+// measure divides the worker's part of maxStoreFeedBytes, and updates the metrics.
+func (wf *workerFeed) measure() {
 	var led, recording, bytes uint64
-	for _, h := range w.byShard {
+	for _, h := range wf.worker.byShard {
 		history := h.feed.history
 		if history == nil {
 			continue
@@ -61,15 +61,15 @@ func (w *worker) measureFeeds() {
 			led++
 		}
 	}
-	f, m := &w.feed, &w.store.metrics.feed
-	f.shardBytes = min(uint64(w.store.config.FeedShardBytes), maxStoreFeedBytes/uint64(len(w.store.workers))/cmp.Or(led, 1))
-	m.recording.Add(float64(recording) - f.recording)
-	m.bytes.Add(float64(bytes) - f.bytes)
-	f.recording, f.bytes = float64(recording), float64(bytes)
+	m := &wf.store.metrics.feed
+	wf.shardBytes = min(uint64(wf.store.config.FeedShardBytes), maxStoreFeedBytes/uint64(len(wf.store.workers))/cmp.Or(led, 1))
+	m.recording.Add(float64(recording) - wf.recording)
+	m.bytes.Add(float64(bytes) - wf.bytes)
+	wf.recording, wf.bytes = float64(recording), float64(bytes)
 }
 
 // setRecording proposes FeedSet. Pages wait until it has ended.
-func (w *worker) setRecording(h *replicaHandle, on bool) {
+func (wf *workerFeed) setRecording(h *replicaHandle, on bool) {
 	if h.feed.switching {
 		return
 	}
@@ -78,8 +78,8 @@ func (w *worker) setRecording(h *replicaHandle, on bool) {
 		c.Number = 1
 	}
 	h.feed.switching = true
-	h.raft.Propose(&fsm.Proposal{Command: c, Done: func(p *fsm.Proposal) { w.inbox.post(recordingSet{h, p.Failure != nil}) }})
-	w.touch(h)
+	h.raft.Propose(&fsm.Proposal{Command: c, Done: func(p *fsm.Proposal) { wf.worker.inbox.post(recordingSet{h, p.Failure != nil}) }})
+	wf.worker.touch(h)
 }
 
 // recordingSet reports that a FeedSet was applied or has failed.
@@ -92,31 +92,31 @@ func (e recordingSet) handle(w *worker) {
 	h := e.replica
 	h.feed.switching = false
 	if !e.failed {
-		w.servePages(h)
+		w.feed.servePages(h)
 		return
 	}
 	// A leader refuses proposals during a transfer, so trying again at once could spin.
-	for _, r := range w.takePages(h) {
+	for _, r := range w.feed.takePages(h) {
 		r.refuse(cmp.Or(w.checkServesPages(h), busy(h.shard, 10, "shard %v is changing its leader", h.shard)))
 	}
 }
 
-// trimFeed has the applier plan a trim, if one may be due.
-func (w *worker) trimFeed(h *replicaHandle) {
+// trim has the applier plan a trim, if one may be due.
+func (wf *workerFeed) trim(h *replicaHandle) {
 	f, now := &h.feed, h.raft.Now()
 	history := f.history
-	if f.trimming || history == nil || history.TrimLimit() == history.First || w.store.stalledTicks.Load() > 0 {
+	if f.trimming || history == nil || history.TrimLimit() == history.First || wf.store.stalledTicks.Load() > 0 {
 		return
 	}
 	if h.end.Load() != nil { // it would refuse the trim, and be asked again at once
 		return
 	}
-	if history.Recording && now < f.trimDueMs && history.Bytes() <= w.feed.shardBytes {
+	if history.Recording && now < f.trimDueMs && history.Bytes() <= wf.shardBytes {
 		return
 	}
-	retainMs := uint64(w.store.config.FeedRetain.Milliseconds())
+	retainMs := uint64(wf.store.config.FeedRetain.Milliseconds())
 	f.trimming = true
-	w.queueJob(job{replica: h, task: planTrim{h, now - min(now, retainMs), w.feed.shardBytes - w.feed.shardBytes/trimSlack}})
+	wf.worker.queueJob(job{replica: h, task: planTrim{h, now - min(now, retainMs), wf.shardBytes - wf.shardBytes/trimSlack}})
 }
 
 // planTrim searches the history.
@@ -172,6 +172,6 @@ func (e trimEnded) handle(w *worker) {
 	}
 	trimPlanned{h, fsm.Trim{OldestMs: e.plan.OldestMs}}.handle(w)
 	if e.plan.OldestMs == 0 && h.raft.Leads() {
-		w.trimFeed(h)
+		w.feed.trim(h)
 	}
 }

@@ -84,9 +84,9 @@ func (w *worker) execute(h *replicaHandle, instr *pdpb.Order) error {
 	case *pdpb.Order_RaiseFence:
 		h.raft.RaiseFence(fence(step.RaiseFence.GetFence()))
 	case *pdpb.Order_Mark:
-		return w.proposeSplit(h, command.Mark, instr.Shard, step.Mark.GetConfIndex())
+		return w.splits.propose(h, command.Mark, instr.Shard, step.Mark.GetConfIndex())
 	case *pdpb.Order_EndShard:
-		return w.proposeSplit(h, command.EndShard, instr.Shard, step.EndShard.GetConfIndex())
+		return w.splits.propose(h, command.EndShard, instr.Shard, step.EndShard.GetConfIndex())
 	case *pdpb.Order_Admit:
 		h.raft.Join(ident.PeerID(step.Admit.Peer))
 	case *pdpb.Order_Transfer:

@@ -270,7 +270,7 @@ func (e *created) handle(w *worker) {
 		e.incoming.done(true)
 	}
 	if e.origin != nil {
-		w.childBegun(h)
+		w.splits.childBegun(h)
 		return
 	}
 	// The first member campaigns at once, which saves a new group an election timeout.

@@ -101,7 +101,7 @@ func (e discard) handle(w *worker) {
 	delete(w.replicas, e.id)
 	w.byShard = without(w.byShard, h)
 	abandon(w.drainQueue(h))
-	w.closeTxns(h, w.store.noReplica(e.id))
+	w.txns.closeReplica(h, w.store.noReplica(e.id))
 	w.applier.jobs.post(job{task: dropRunning{h}})
 }
 

@@ -119,7 +119,7 @@ func (w *worker) retire(h *replicaHandle, why *kvpb.ErrorDetail) {
 		}
 	}
 	h.raft.Retire(why)
-	w.closeTxns(h, why)
+	w.txns.closeReplica(h, why)
 	w.touch(h) // to release a staged snapshot
 }
 

@@ -28,8 +28,9 @@ type pin struct {
 	untilMs uint64
 }
 
-// workerCuts is a worker's part in cuts.
+// workerCuts holds the attempts and pins of one worker's shards.
 type workerCuts struct {
+	feature
 	attempts []*cutAttempt
 	pins     []*pin // confirmed
 }
@@ -38,7 +39,7 @@ type workerCuts struct {
 // beside the pins of two that were killed.
 const maxPinsPerShard = 4
 
-// isOfCut reports whether the request is for handleCutRequest.
+// isOfCut reports whether the request is for workerCuts.
 func (r *Request) isOfCut() bool {
 	switch r.Call.Call.(type) {
 	case *kvpb.Request_CutStep, *kvpb.Request_PinPage, *kvpb.Request_PinGet:
@@ -47,27 +48,27 @@ func (r *Request) isOfCut() bool {
 	return false
 }
 
-// handleCutRequest takes a step of a cut or a page of a pin. h is nil if the shard has no replica here.
-func (w *worker) handleCutRequest(h *replicaHandle, r *Request, now uint64) {
+// handleRequest takes a step of a cut or a page of a pin. h is nil if the shard has no replica here.
+func (wc *workerCuts) handleRequest(h *replicaHandle, r *Request, now uint64) {
 	if ask := r.Call.GetPinPage(); ask != nil {
-		w.readPin(r, ask, now)
+		wc.readPin(r, ask, now)
 		return
 	}
 	if ask := r.Call.GetPinGet(); ask != nil {
-		w.readPin(r, ask, now)
+		wc.readPin(r, ask, now)
 		return
 	}
 	switch step := r.Call.GetCutStep().GetStep(); step {
 	case kvpb.CutStep_CUT_STEP_DRAIN:
-		w.beginCut(h, r, now)
+		wc.begin(h, r, now)
 	case kvpb.CutStep_CUT_STEP_PIN:
-		w.beginPause(h, r, now)
+		wc.beginPause(h, r, now)
 	case kvpb.CutStep_CUT_STEP_CONFIRM:
-		w.confirmCut(h, r, now)
+		wc.confirm(h, r, now)
 	case kvpb.CutStep_CUT_STEP_RENEW:
-		w.renewPin(r, now)
+		wc.renewPin(r, now)
 	case kvpb.CutStep_CUT_STEP_RELEASE:
-		w.releaseCut(h, r)
+		wc.release(h, r)
 	default:
 		r.refuse(refused(kvpb.Reason_REASON_UNIMPLEMENTED, r.shard(), "this store does not know step %d of a cut; upgrade it to the router's version", step))
 	}
@@ -80,25 +81,25 @@ type pinRead interface {
 }
 
 // readPin passes a read to a reader. The snapshot holds no prepared part, so no lock concerns it.
-func (w *worker) readPin(r *Request, ask pinRead, now uint64) {
-	p := w.usePin(ask.GetCut(), r.shard(), now)
+func (wc *workerCuts) readPin(r *Request, ask pinRead, now uint64) {
+	p := wc.usePin(ask.GetCut(), r.shard(), now)
 	switch code := collection.CodeOf(r.Call.GetPinGet().GetGet().GetOp()); {
 	case p == nil || p.index != ask.GetIndex():
-		r.refuse(w.store.noPin(r.shard()))
+		r.refuse(wc.store.noPin(r.shard()))
 	case r.Call.GetPinPage().GetPage() == nil && (!code.Known() || code.Writes()):
 		r.refuse(refused(kvpb.Reason_REASON_INVALID_ARGUMENT, r.shard(), "the read of a cut names no range, and no op that only reads"))
 	default:
 		p.snapshot.Retain()
 		r.pin = p
-		w.confirmed = append(w.confirmed, r)
+		wc.worker.confirmed = append(wc.worker.confirmed, r)
 	}
 }
 
 // usePin renews and returns a pin, or returns nil.
-func (w *worker) usePin(cut uint64, shard ident.ShardID, now uint64) *pin {
-	for _, p := range w.cuts.pins {
+func (wc *workerCuts) usePin(cut uint64, shard ident.ShardID, now uint64) *pin {
+	for _, p := range wc.pins {
 		if p.cut == cut && p.shard == shard {
-			p.untilMs = now + uint64(w.store.config.PinLifetime.Milliseconds())
+			p.untilMs = now + uint64(wc.store.config.PinLifetime.Milliseconds())
 			return p
 		}
 	}
@@ -120,38 +121,38 @@ func (r *Request) readPinPage() {
 	r.respond(&kvpb.Response{Answer: &kvpb.Response_PinPage{PinPage: page}})
 }
 
-func (w *worker) renewPin(r *Request, now uint64) {
-	if w.usePin(r.Call.GetCutStep().Cut, r.shard(), now) == nil {
-		r.refuse(w.store.noPin(r.shard()))
+func (wc *workerCuts) renewPin(r *Request, now uint64) {
+	if wc.usePin(r.Call.GetCutStep().Cut, r.shard(), now) == nil {
+		r.refuse(wc.store.noPin(r.shard()))
 		return
 	}
 	r.respondToStep(&kvpb.CutStepResponse{})
 }
 
-// releaseCut undoes whatever a cut has done at the shard.
-func (w *worker) releaseCut(h *replicaHandle, r *Request) {
+// release undoes whatever a cut has done at the shard.
+func (wc *workerCuts) release(h *replicaHandle, r *Request) {
 	cut := r.Call.GetCutStep().Cut
 	if h != nil && h.cut != nil && h.cut.id == cut {
-		w.endAttempt(h.cut, w.store.cutLost(h.shard, "the cut was released"))
+		wc.endAttempt(h.cut, wc.store.cutLost(h.shard, "the cut was released"))
 	}
-	w.dropPins(func(p *pin) bool { return p.cut == cut && p.shard == r.shard() })
+	wc.dropPins(func(p *pin) bool { return p.cut == cut && p.shard == r.shard() })
 	r.respondToStep(&kvpb.CutStepResponse{})
 }
 
-// tickCuts enforces the bounds on pauses and pins (B5).
-func (w *worker) tickCuts() {
-	if len(w.cuts.attempts)+len(w.cuts.pins) == 0 {
+// tick enforces the bounds on pauses and pins (B5).
+func (wc *workerCuts) tick() {
+	if len(wc.attempts)+len(wc.pins) == 0 {
 		return
 	}
-	s, now := w.store, w.store.config.Raft.Elapsed()
-	for _, a := range slices.Clone(w.cuts.attempts) {
-		if d := w.checkAttempt(a, now); d != nil {
-			w.endAttempt(a, d)
+	s, now := wc.store, wc.store.config.Raft.Elapsed()
+	for _, a := range slices.Clone(wc.attempts) {
+		if d := wc.checkAttempt(a, now); d != nil {
+			wc.endAttempt(a, d)
 		}
 	}
-	cause, lost := "expired", w.dropPins(func(p *pin) bool { return p.untilMs <= now })
+	cause, lost := "expired", wc.dropPins(func(p *pin) bool { return p.untilMs <= now })
 	if lost == 0 && s.diskLow.Load() {
-		cause, lost = "disk_low", w.dropPins(func(*pin) bool { return true })
+		cause, lost = "disk_low", wc.dropPins(func(*pin) bool { return true })
 	}
 	if lost > 0 {
 		s.metrics.pins.lost.WithLabelValues(cause).Add(float64(lost))
@@ -160,16 +161,16 @@ func (w *worker) tickCuts() {
 }
 
 // dropPins ends the confirmed pins that match, and counts them. Pages that are being read complete.
-func (w *worker) dropPins(match func(*pin) bool) (dropped int) {
-	w.cuts.pins = slices.DeleteFunc(w.cuts.pins, func(p *pin) bool {
+func (wc *workerCuts) dropPins(match func(*pin) bool) (dropped int) {
+	wc.pins = slices.DeleteFunc(wc.pins, func(p *pin) bool {
 		if !match(p) {
 			return false
 		}
 		dropped++
-		w.applier.jobs.post(job{task: dropPin{p}})
+		wc.worker.applier.jobs.post(job{task: dropPin{p}})
 		return true
 	})
-	w.store.metrics.pins.held.Sub(float64(dropped))
+	wc.store.metrics.pins.held.Sub(float64(dropped))
 	return dropped
 }
 
@@ -183,12 +184,12 @@ func (t dropPin) execute(*applier) bool {
 
 func (t dropPin) abandon() { t.pin.snapshot.Release() }
 
-// closeCuts ends all attempts and pins. The applier must be closed after it.
-func (w *worker) closeCuts() {
-	for _, a := range slices.Clone(w.cuts.attempts) {
-		w.endAttempt(a, w.store.shuttingDown(a.replica.shard))
+// close ends all attempts and pins. The applier must be closed after it.
+func (wc *workerCuts) close() {
+	for _, a := range slices.Clone(wc.attempts) {
+		wc.endAttempt(a, wc.store.shuttingDown(a.replica.shard))
 	}
-	w.dropPins(func(*pin) bool { return true })
+	wc.dropPins(func(*pin) bool { return true })
 }
 
 func (r *Request) respondToStep(response *kvpb.CutStepResponse) {

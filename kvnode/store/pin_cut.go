@@ -12,9 +12,9 @@ import (
 // router/cut explains the protocol. A replica has at most one, and its worker owns it.
 //
 //	request  function    the replica
-//	drain    beginCut    refuses new parts, and answers when none is prepared (B1)
+//	drain    begin       refuses new parts, and answers when none is prepared (B1)
 //	pin      beginPause  stops proposing; when its log is applied, the applier takes the snapshot (B2)
-//	confirm  confirmCut  checks that its log has not grown, resumes, and answers after a read round (B3)
+//	confirm  confirm     checks that its log has not grown, resumes, and answers after a read round (B3)
 //
 // Two checks make a pin right: it holds no prepared part, and the leader's log still ends with it when
 // the confirmation arrives. Drain and pause may end at any time, and then the attempt merely fails.
@@ -43,28 +43,28 @@ const (
 // pause, 250 ms, the next may begin 5 s later (B5).
 const pauseRestFactor = 19
 
-// beginCut starts an attempt.
-func (w *worker) beginCut(h *replicaHandle, r *Request, now uint64) {
-	if d := w.admitCut(h, r, now); d != nil {
+// begin starts an attempt.
+func (wc *workerCuts) begin(h *replicaHandle, r *Request, now uint64) {
+	if d := wc.admit(h, r, now); d != nil {
 		r.refuse(d)
 		return
 	}
-	a := &cutAttempt{id: r.Call.GetCutStep().Cut, replica: h, waiting: r, untilMs: now + uint64(w.store.config.CutWait.Milliseconds())}
+	a := &cutAttempt{id: r.Call.GetCutStep().Cut, replica: h, waiting: r, untilMs: now + uint64(wc.store.config.CutWait.Milliseconds())}
 	h.cut = a
-	w.cuts.attempts = append(w.cuts.attempts, a)
-	a.drain = w.beginDrain(h, func(refusal *kvpb.ErrorDetail) { w.completeDrain(a, refusal) })
+	wc.attempts = append(wc.attempts, a)
+	a.drain = wc.worker.drains.begin(h, func(refusal *kvpb.ErrorDetail) { wc.completeDrain(a, refusal) })
 }
 
-// admitCut refuses now what would fail later, so that no shard pauses in vain.
-func (w *worker) admitCut(h *replicaHandle, r *Request, now uint64) *kvpb.ErrorDetail {
-	if d := w.admit(h, r, now); d != nil {
+// admit refuses now what would fail later, so that no shard pauses in vain.
+func (wc *workerCuts) admit(h *replicaHandle, r *Request, now uint64) *kvpb.ErrorDetail {
+	if d := wc.worker.admit(h, r, now); d != nil {
 		return d
 	}
 	if d := h.raft.CheckLeading(); d != nil {
 		return d
 	}
-	s, held := w.store, 0
-	for _, p := range w.cuts.pins {
+	s, held := wc.store, 0
+	for _, p := range wc.pins {
 		if p.shard == h.shard {
 			held++
 		}
@@ -84,18 +84,18 @@ func (w *worker) admitCut(h *replicaHandle, r *Request, now uint64) *kvpb.ErrorD
 	return nil
 }
 
-func (w *worker) completeDrain(a *cutAttempt, refusal *kvpb.ErrorDetail) {
+func (wc *workerCuts) completeDrain(a *cutAttempt, refusal *kvpb.ErrorDetail) {
 	switch {
 	case refusal == nil:
 		a.stage = cutDrained
 		a.takeWaiting().respondToStep(&kvpb.CutStepResponse{})
 	case refusal.Reason == kvpb.Reason_REASON_BUSY && refusal.Lock == nil:
 		// A router would repeat the step, and meanwhile all other shards would refuse transactions.
-		d := w.store.cutLost(a.replica.shard, "%s", refusal.Message)
+		d := wc.store.cutLost(a.replica.shard, "%s", refusal.Message)
 		d.RetryAfterMs = refusal.RetryAfterMs
-		w.endAttempt(a, d)
+		wc.endAttempt(a, d)
 	default:
-		w.endAttempt(a, refusal)
+		wc.endAttempt(a, refusal)
 	}
 }
 
@@ -106,49 +106,49 @@ func (a *cutAttempt) takeWaiting() *Request {
 }
 
 // beginPause keeps new entries out of the log.
-func (w *worker) beginPause(h *replicaHandle, r *Request, now uint64) {
-	a, d := w.attemptAt(cutDrained, h, r, now)
+func (wc *workerCuts) beginPause(h *replicaHandle, r *Request, now uint64) {
+	a, d := wc.attemptAt(cutDrained, h, r, now)
 	if d != nil {
 		r.refuse(d)
 		return
 	}
-	c := &w.store.config
+	c := &wc.store.config
 	a.stage, a.waiting = cutPaused, r
 	a.pausedMs = now
 	a.untilMs = now + uint64(max(c.CutPause-c.TickEvery, c.TickEvery).Milliseconds()) // the next tick ends it
 	h.raft.PauseWrites()
-	w.pinIfApplied(a)
+	wc.pinIfApplied(a)
 }
 
 // attemptAt returns the attempt that a step continues, which must have reached the stage.
-func (w *worker) attemptAt(stage cutStage, h *replicaHandle, r *Request, now uint64) (*cutAttempt, *kvpb.ErrorDetail) {
+func (wc *workerCuts) attemptAt(stage cutStage, h *replicaHandle, r *Request, now uint64) (*cutAttempt, *kvpb.ErrorDetail) {
 	if h == nil || h.cut == nil || h.cut.id != r.Call.GetCutStep().Cut || h.cut.stage != stage {
-		return nil, w.store.cutLost(r.shard(), "shard %v has stopped waiting for the cut, or has another leader", r.shard())
+		return nil, wc.store.cutLost(r.shard(), "shard %v has stopped waiting for the cut, or has another leader", r.shard())
 	}
 	a := h.cut
-	if d := w.checkAttempt(a, now); d != nil {
-		w.endAttempt(a, d)
+	if d := wc.checkAttempt(a, now); d != nil {
+		wc.endAttempt(a, d)
 		return nil, d
 	}
 	return a, nil
 }
 
 // checkAttempt returns why an attempt cannot go on.
-func (w *worker) checkAttempt(a *cutAttempt, now uint64) *kvpb.ErrorDetail {
+func (wc *workerCuts) checkAttempt(a *cutAttempt, now uint64) *kvpb.ErrorDetail {
 	switch h := a.replica; {
-	case w.replicas[h.shard] != h || !h.raft.Leads():
-		return w.store.cutLost(h.shard, "store %v has stopped leading shard %v", w.store.config.Store, h.shard)
+	case wc.worker.replicas[h.shard] != h || !h.raft.Leads():
+		return wc.store.cutLost(h.shard, "store %v has stopped leading shard %v", wc.store.config.Store, h.shard)
 	case a.untilMs <= now:
-		return w.store.cutLost(h.shard, "the cut took longer than shard %v may hold its writes back", h.shard)
+		return wc.store.cutLost(h.shard, "the cut took longer than shard %v may hold its writes back", h.shard)
 	}
 	return nil
 }
 
 // pinIfApplied asks the applier for the snapshot once a paused replica has applied its whole log.
-func (w *worker) pinIfApplied(a *cutAttempt) {
+func (wc *workerCuts) pinIfApplied(a *cutAttempt) {
 	if _, all := a.replica.raft.AppliedAll(); a.stage == cutPaused && all {
 		a.stage = cutPinning
-		w.queueJob(job{replica: a.replica, task: takePin{a}})
+		wc.worker.queueJob(job{replica: a.replica, task: takePin{a}})
 	}
 }
 
@@ -181,7 +181,7 @@ type pinTaken struct {
 func (e *pinTaken) handle(w *worker) {
 	switch a, h := e.attempt, e.attempt.replica; {
 	case e.err != nil:
-		w.endAttempt(a, w.store.cutLost(h.shard, "shard %v could not be pinned: %v", h.shard, e.err))
+		w.cuts.endAttempt(a, w.store.cutLost(h.shard, "shard %v could not be pinned: %v", h.shard, e.err))
 	case h.cut != a:
 		w.applier.jobs.post(job{task: dropPin{e.pin}})
 	default:
@@ -196,64 +196,64 @@ func (e *pinTaken) abandon() {
 	}
 }
 
-// confirmCut succeeds if the pin is the shard's state at this moment. The log shows that this replica
+// confirm succeeds if the pin is the shard's state at this moment. The log shows that this replica
 // has added nothing. The read round then shows that no other had become the leader by now, so writes
 // need not wait for it.
-func (w *worker) confirmCut(h *replicaHandle, r *Request, now uint64) {
-	a, d := w.attemptAt(cutPinned, h, r, now)
+func (wc *workerCuts) confirm(h *replicaHandle, r *Request, now uint64) {
+	a, d := wc.attemptAt(cutPinned, h, r, now)
 	if d != nil {
 		r.refuse(d)
 		return
 	}
 	if index, all := h.raft.AppliedAll(); !all || index != a.pin.index {
-		w.endAttempt(a, nil)
-		r.refuse(w.store.cutLost(h.shard, "shard %v has changed during the cut", h.shard))
+		wc.endAttempt(a, nil)
+		r.refuse(wc.store.cutLost(h.shard, "shard %v has changed during the cut", h.shard))
 		return
 	}
-	w.keepPin(a, now)
-	w.endAttempt(a, nil)
+	wc.keepPin(a, now)
+	wc.endAttempt(a, nil)
 	r.found = &kvpb.Response{Answer: &kvpb.Response_CutStep{CutStep: &kvpb.CutStepResponse{
-		Store: uint64(w.store.config.Store), PauseMs: uint32(now - a.pausedMs),
+		Store: uint64(wc.store.config.Store), PauseMs: uint32(now - a.pausedMs),
 	}}}
 	r.read = shard.Read{Done: readFailed, Owner: r, Lapsed: true} // a lease would have to be checked again
 	h.raft.Read(&r.read)
 }
 
 // keepPin makes the pin of an attempt readable.
-func (w *worker) keepPin(a *cutAttempt, now uint64) {
-	a.pin.untilMs = now + uint64(w.store.config.PinLifetime.Milliseconds())
-	w.cuts.pins = append(w.cuts.pins, a.pin)
-	w.store.metrics.pins.held.Inc()
+func (wc *workerCuts) keepPin(a *cutAttempt, now uint64) {
+	a.pin.untilMs = now + uint64(wc.store.config.PinLifetime.Milliseconds())
+	wc.pins = append(wc.pins, a.pin)
+	wc.store.metrics.pins.held.Inc()
 	a.pin = nil
 }
 
 // endAttempt resumes writes and transactions. why answers the step that waits, if there is one.
-func (w *worker) endAttempt(a *cutAttempt, why *kvpb.ErrorDetail) {
+func (wc *workerCuts) endAttempt(a *cutAttempt, why *kvpb.ErrorDetail) {
 	h := a.replica
 	if h.cut != a {
 		return
 	}
 	h.cut = nil
-	w.cuts.attempts = slices.DeleteFunc(w.cuts.attempts, func(each *cutAttempt) bool { return each == a })
-	w.endDrain(a.drain)
+	wc.attempts = slices.DeleteFunc(wc.attempts, func(each *cutAttempt) bool { return each == a })
+	wc.worker.drains.end(a.drain)
 	if a.stage >= cutPaused {
-		w.endPause(a)
+		wc.endPause(a)
 	}
 	if a.pin != nil {
-		w.applier.jobs.post(job{task: dropPin{a.pin}})
+		wc.worker.applier.jobs.post(job{task: dropPin{a.pin}})
 	}
 	if a.waiting != nil {
 		a.takeWaiting().refuse(why)
 	}
 }
 
-func (w *worker) endPause(a *cutAttempt) {
-	h, now := a.replica, w.store.config.Raft.Elapsed()
-	w.store.metrics.pins.pauses.Observe(float64(now-a.pausedMs) / 1000)
+func (wc *workerCuts) endPause(a *cutAttempt) {
+	h, now := a.replica, wc.store.config.Raft.Elapsed()
+	wc.store.metrics.pins.pauses.Observe(float64(now-a.pausedMs) / 1000)
 	// A stalled process must not earn a long rest.
-	h.cutRestMs = now + pauseRestFactor*min(now-a.pausedMs, uint64(w.store.config.CutPause.Milliseconds()))
+	h.cutRestMs = now + pauseRestFactor*min(now-a.pausedMs, uint64(wc.store.config.CutPause.Milliseconds()))
 	h.raft.ResumeWrites()
-	if w.replicas[h.shard] == h {
-		w.touch(h)
+	if wc.worker.replicas[h.shard] == h {
+		wc.worker.touch(h)
 	}
 }

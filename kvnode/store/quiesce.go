@@ -157,7 +157,7 @@ func (w *worker) tickOne(h *replicaHandle) bool {
 		h.raft.Tick()
 		w.requestJoin(h)
 		w.reap(h)
-		w.reclaim(h)
+		w.garbage.reclaim(h)
 		if h.raft.HasWork() || h.txns.waiting() {
 			w.touch(h)
 		}

@@ -47,17 +47,20 @@ const (
 	partOverhead = 80
 )
 
+// workerScans admits and confirms one worker's shards of merged pages.
+type workerScans struct{ feature }
+
 // beginMergedPage takes an admitted request if it names other shards and can be served with them.
 // Otherwise the request is a page of its target, whose refusal tells the router where to go.
-func (w *worker) beginMergedPage(h *replicaHandle, r *Request) bool {
+func (ws *workerScans) beginMergedPage(h *replicaHandle, r *Request) bool {
 	ask := r.Call.GetScanPage()
-	if !validOthers(ask.GetOthers(), h.shard) || !h.raft.Leads() && !w.isFresh(h, ask.Stale) {
+	if !validOthers(ask.GetOthers(), h.shard) || !h.raft.Leads() && !ws.isFresh(h, ask.Stale) {
 		return false
 	}
-	s, others := w.store, ask.Others
+	s, others := ws.store, ask.Others
 	m := &mergedPage{parts: make([]pagePart, 1, 1+len(others.Shards))}
-	m.parts[0] = pagePart{shard: h.shard, generation: h.row.Generation, version: h.row.Version, worker: w}
-	workers := []*worker{w}
+	m.parts[0] = pagePart{shard: h.shard, generation: h.row.Generation, version: h.row.Version, worker: ws.worker}
+	workers := []*worker{ws.worker}
 	for i, id := range others.Shards {
 		owner := s.workerOf(ident.ShardID(id))
 		m.parts = append(m.parts, pagePart{shard: ident.ShardID(id), generation: others.Generations[i], version: others.Versions[i], worker: owner})
@@ -74,7 +77,7 @@ func (w *worker) beginMergedPage(h *replicaHandle, r *Request) bool {
 	for _, other := range workers[1:] {
 		other.inbox.post(pageShared{r})
 	}
-	w.admitParts(r)
+	ws.admitShards(r)
 	return true
 }
 
@@ -95,7 +98,7 @@ func validOthers(others *kvpb.Targets, target ident.ShardID) bool {
 // pageShared is a merged page with parts for this worker.
 type pageShared struct{ request *Request }
 
-func (e pageShared) handle(w *worker) { w.admitParts(e.request) }
+func (e pageShared) handle(w *worker) { w.scans.admitShards(e.request) }
 func (e pageShared) abandon()         { e.request.workerDone() }
 
 // partsOf yields the parts that belong to a worker.
@@ -109,15 +112,15 @@ func (m *mergedPage) partsOf(w *worker) iter.Seq[*pagePart] {
 	}
 }
 
-// admitParts pins the parts that may be stale, and queues the page if others need a round.
-func (w *worker) admitParts(r *Request) {
+// admitShards pins the parts that may be stale, and queues the page if others need a round.
+func (ws *workerScans) admitShards(r *Request) {
 	ask, needsRound := r.Call.GetScanPage(), false
-	for part := range r.merged.partsOf(w) {
-		h := w.replicas[part.shard]
+	for part := range r.merged.partsOf(ws.worker) {
+		h := ws.worker.replicas[part.shard]
 		part.replica = h
 		switch {
-		case h == nil, w.logs.stuck, h.row.Generation != part.generation, h.row.Version != part.version:
-		case w.isFresh(h, ask.Stale):
+		case h == nil, ws.worker.logs.stuck, h.row.Generation != part.generation, h.row.Version != part.version:
+		case ws.isFresh(h, ask.Stale):
 			at := h.time.Load()
 			part.pin(ask, readTime{shard: at, leader: at})
 		case h.raft.Leads():
@@ -129,18 +132,18 @@ func (w *worker) admitParts(r *Request) {
 		r.workerDone()
 		return
 	}
-	w.termChecks.queued = append(w.termChecks.queued, r)
+	ws.worker.termChecks.queued = append(ws.worker.termChecks.queued, r)
 }
 
 // isFresh reports whether a replica can serve a stale read at once.
-func (w *worker) isFresh(h *replicaHandle, stale *kvpb.Stale) bool {
-	return stale != nil && h.locks.Loaded() && w.age(h.time.Load()) <= uint64(stale.MaxAgeMs)
+func (ws *workerScans) isFresh(h *replicaHandle, stale *kvpb.Stale) bool {
+	return stale != nil && h.locks.Loaded() && ws.worker.age(h.time.Load()) <= uint64(stale.MaxAgeMs)
 }
 
-// confirmParts pins the parts whose claims hold, at the end of the page's round.
-func (w *worker) confirmParts(r *Request) {
+// confirmShards pins the parts whose claims hold, at the end of the page's round.
+func (ws *workerScans) confirmShards(r *Request) {
 	ask := r.Call.GetScanPage()
-	for part := range r.merged.partsOf(w) {
+	for part := range r.merged.partsOf(ws.worker) {
 		if h := part.replica; part.needsRound && h.claim.holds && h.raft.Upholds(&h.claim.Claim) {
 			part.term = h.claim.Term
 			part.pin(ask, h.claim.at)

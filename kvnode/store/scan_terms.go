@@ -27,6 +27,7 @@ import (
 //
 // Owned by the worker.
 type termChecks struct {
+	feature
 	queued   []*Request
 	inFlight []*Request
 	round    uint64           // the number of the newest
@@ -44,37 +45,35 @@ type claim struct {
 	at      readTime // when it began to hold
 }
 
-// checkTerms ends the round if it is decided, and starts the next. It runs once in a turn.
-func (w *worker) checkTerms() {
-	c := &w.termChecks
+// advance ends the round if it is decided, and starts the next. It runs once in a turn.
+func (tc *termChecks) advance() {
 	for {
-		if len(c.inFlight) > 0 && !w.endTermRound() {
+		if len(tc.inFlight) > 0 && !tc.endRound() {
 			return
 		}
-		if len(c.queued) == 0 {
+		if len(tc.queued) == 0 {
 			return
 		}
-		w.startTermRound()
+		tc.startRound()
 	}
 }
 
-func (w *worker) startTermRound() {
-	c := &w.termChecks
-	c.inFlight, c.queued = c.queued, c.inFlight
-	c.round = max(c.round, w.store.firstNumber()) + 1
-	c.endTick = w.ticks + uint64(w.store.config.Raft.ElectionTicks)/2
+func (tc *termChecks) startRound() {
+	tc.inFlight, tc.queued = tc.queued, tc.inFlight
+	tc.round = max(tc.round, tc.store.firstNumber()) + 1
+	tc.endTick = tc.worker.ticks + uint64(tc.store.config.Raft.ElectionTicks)/2
 	var questions []termQuestion
-	for _, r := range c.inFlight {
-		for part := range r.merged.partsOf(w) {
-			if h := part.replica; part.needsRound && h.claim.round != c.round {
-				questions = w.makeClaim(h, questions)
+	for _, r := range tc.inFlight {
+		for part := range r.merged.partsOf(tc.worker) {
+			if h := part.replica; part.needsRound && h.claim.round != tc.round {
+				questions = tc.addReplica(h, questions)
 			}
 		}
 	}
 	for _, q := range questions {
-		w.sendTermCheck(q.store, ident.ShardID(q.check.Shards[0]), q.check)
+		tc.send(q.store, ident.ShardID(q.check.Shards[0]), q.check)
 	}
-	w.flushMessages()
+	tc.worker.flushMessages()
 }
 
 // termQuestion is what a round asks of one store.
@@ -83,18 +82,18 @@ type termQuestion struct {
 	check *peerpb.TermCheck
 }
 
-// makeClaim adds a replica to the round, and its other voters to the questions.
-func (w *worker) makeClaim(h *replicaHandle, questions []termQuestion) []termQuestion {
-	round := w.termChecks.round
+// addReplica adds a replica to the round, and its other voters to the questions.
+func (tc *termChecks) addReplica(h *replicaHandle, questions []termQuestion) []termQuestion {
+	round := tc.round
 	made, ok := h.raft.Claim()
 	h.claim = claim{Claim: made, round: round, awaited: h.claim.awaited[:0], missing: len(made.Voters) / 2}
 	if !ok {
 		return questions
 	}
-	w.termChecks.open = append(w.termChecks.open, h)
+	tc.open = append(tc.open, h)
 	for _, voter := range made.Voters {
 		store := ident.PeerID(voter).Store()
-		if store == w.store.config.Store || !w.checksTerms(store) {
+		if store == tc.store.config.Store || !tc.answers(store) {
 			continue
 		}
 		i := slices.IndexFunc(questions, func(q termQuestion) bool { return q.store == store })
@@ -112,15 +111,15 @@ func (w *worker) makeClaim(h *replicaHandle, questions []termQuestion) []termQue
 	return questions
 }
 
-// checksTerms reports whether a store is likely to answer. Releases 0.1 and 0.2 drop the question.
-func (w *worker) checksTerms(store ident.StoreID) bool {
-	return w.isLive(store) && w.liveness.of(store).checksTerms
+// answers reports whether a store is likely to answer. Releases 0.1 and 0.2 drop the question.
+func (tc *termChecks) answers(store ident.StoreID) bool {
+	return tc.worker.isLive(store) && tc.worker.liveness.of(store).checksTerms
 }
 
-// sendTermCheck queues a question or an answer. The shard selects the worker that gets an answer.
-func (w *worker) sendTermCheck(store ident.StoreID, id ident.ShardID, check *peerpb.TermCheck) {
-	from, to := ident.NewPeerID(w.store.config.Store, w.store.config.Boot, 1), ident.NewPeerID(store, 1, 1)
-	o := w.outgoing(store)
+// send queues a question or an answer. The shard selects the worker that gets an answer.
+func (tc *termChecks) send(store ident.StoreID, id ident.ShardID, check *peerpb.TermCheck) {
+	from, to := ident.NewPeerID(tc.store.config.Store, tc.store.config.Boot, 1), ident.NewPeerID(store, 1, 1)
+	o := tc.worker.outgoing(store)
 	o.envelopes = append(o.envelopes, transport.Envelope{
 		Shard: id, From: from, To: to, TermCheck: check, Message: raftpb.Message{From: uint64(from), To: uint64(to)},
 	})
@@ -129,40 +128,40 @@ func (w *worker) sendTermCheck(store ident.StoreID, id ident.ShardID, check *pee
 // isTermQuestion reports whether all workers must get the envelope.
 func isTermQuestion(m *transport.Envelope) bool { return len(m.TermCheck.GetShards()) > 0 }
 
-func (w *worker) handleTermCheck(m *transport.Envelope) {
+func (tc *termChecks) receive(m *transport.Envelope) {
 	if isTermQuestion(m) {
-		w.answerTerms(m)
+		tc.answer(m)
 		return
 	}
-	if m.TermCheck.Round != w.termChecks.round {
+	if m.TermCheck.Round != tc.round {
 		return // the round has ended
 	}
-	w.countAnswers(m.From.Store(), m.TermCheck.Confirmed, 1)
-	w.countAnswers(m.From.Store(), m.TermCheck.Denied, 0)
+	tc.countAnswers(m.From.Store(), m.TermCheck.Confirmed, 1)
+	tc.countAnswers(m.From.Store(), m.TermCheck.Denied, 0)
 }
 
-// answerTerms answers for the shards that belong to this worker.
-func (w *worker) answerTerms(m *transport.Envelope) {
+// answer answers for the shards that belong to this worker.
+func (tc *termChecks) answer(m *transport.Envelope) {
 	question := m.TermCheck
 	answer := &peerpb.TermCheck{Round: question.Round}
 	for i, id := range question.Shards {
-		switch h := w.replicas[ident.ShardID(id)]; {
+		switch h := tc.worker.replicas[ident.ShardID(id)]; {
 		case h != nil && h.permitted && h.raft.Supports(question.Generations[i], ident.PeerID(question.Replicas[i]), question.Terms[i]):
 			answer.Confirmed = append(answer.Confirmed, id)
-		case w.store.workerOf(ident.ShardID(id)) == w:
+		case tc.store.workerOf(ident.ShardID(id)) == tc.worker:
 			answer.Denied = append(answer.Denied, id)
 		}
 	}
 	if len(answer.Confirmed)+len(answer.Denied) > 0 {
-		w.sendTermCheck(m.From.Store(), m.Shard, answer)
+		tc.send(m.From.Store(), m.Shard, answer)
 	}
 }
 
 // countAnswers counts a store's answer once for each shard, however often it arrives.
-func (w *worker) countAnswers(from ident.StoreID, shards []uint64, confirmations int) {
+func (tc *termChecks) countAnswers(from ident.StoreID, shards []uint64, confirmations int) {
 	for _, id := range shards {
-		h := w.replicas[ident.ShardID(id)]
-		if h == nil || h.claim.round != w.termChecks.round {
+		h := tc.worker.replicas[ident.ShardID(id)]
+		if h == nil || h.claim.round != tc.round {
 			continue
 		}
 		if i := slices.Index(h.claim.awaited, from); i >= 0 {
@@ -172,18 +171,17 @@ func (w *worker) countAnswers(from ident.StoreID, shards []uint64, confirmations
 	}
 }
 
-// endTermRound passes on the pages of the round, unless it must wait longer.
-func (w *worker) endTermRound() (ended bool) {
-	c := &w.termChecks
-	c.open = slices.DeleteFunc(c.open, (*replicaHandle).decideClaim)
-	if len(c.open) > 0 && w.ticks < c.endTick {
+// endRound passes on the pages of the round, unless it must wait longer.
+func (tc *termChecks) endRound() (ended bool) {
+	tc.open = slices.DeleteFunc(tc.open, (*replicaHandle).decideClaim)
+	if len(tc.open) > 0 && tc.worker.ticks < tc.endTick {
 		return false
 	}
-	for _, r := range c.inFlight {
-		w.confirmParts(r)
+	for _, r := range tc.inFlight {
+		tc.worker.scans.confirmShards(r)
 	}
-	c.open = slices.Delete(c.open, 0, len(c.open))
-	c.inFlight = slices.Delete(c.inFlight, 0, len(c.inFlight))
+	tc.open = slices.Delete(tc.open, 0, len(tc.open))
+	tc.inFlight = slices.Delete(tc.inFlight, 0, len(tc.inFlight))
 	return true
 }
 
@@ -197,9 +195,9 @@ func (h *replicaHandle) decideClaim() (decided bool) {
 	return c.holds || c.missing > len(c.awaited) || !h.raft.Upholds(&c.Claim)
 }
 
-// abandonTermChecks passes on the pages of a store that stops. Store.release refuses them.
-func (w *worker) abandonTermChecks() {
-	for _, r := range slices.Concat(w.termChecks.inFlight, w.termChecks.queued) {
+// close passes on the pages of a store that stops. Store.release refuses them.
+func (tc *termChecks) close() {
+	for _, r := range slices.Concat(tc.inFlight, tc.queued) {
 		r.workerDone()
 	}
 }

@@ -349,7 +349,7 @@ func (e *snapshotInstalled) handle(w *worker) {
 		"from", e.incoming.header.From, "at", e.state.Applied.Index, "bytes", e.incoming.bytes.Load())
 	w.store.metrics.snapshotReceived(e.incoming.bytes.Load())
 	e.incoming.releaseSlot()
-	w.countParts(h)
+	w.txns.countParts(h)
 	w.submitBacklog()
 	w.touch(h)
 	e.incoming.done(true)

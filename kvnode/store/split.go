@@ -118,16 +118,19 @@ func (s *Store) setStage(x *split, stage pdpb.SplitStage, change func()) {
 	s.changed()
 }
 
-// reviewSplits has the applier review its splits. It runs at each tick.
-func (w *worker) reviewSplits() {
-	if w.applier.splitCount.Load() == 0 {
+// workerSplits takes the steps of splits that need Raft. The applier takes all others.
+type workerSplits struct{ feature }
+
+// review has the applier review its splits. It runs at each tick.
+func (ws *workerSplits) review() {
+	if ws.worker.applier.splitCount.Load() == 0 {
 		return
 	}
-	w.store.mu.Lock()
-	defer w.store.mu.Unlock()
-	for _, x := range w.store.sortedSplits() {
-		if w.store.workerOf(x.id()) == w {
-			w.applier.queueReview(x)
+	ws.store.mu.Lock()
+	defer ws.store.mu.Unlock()
+	for _, x := range ws.store.sortedSplits() {
+		if ws.store.workerOf(x.id()) == ws.worker {
+			ws.worker.applier.queueReview(x)
 		}
 	}
 }

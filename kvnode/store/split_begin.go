@@ -73,12 +73,12 @@ func votersOf(record *metapb.Shard) (voters []ident.PeerID) {
 }
 
 // childBegun starts the election of a child that has begun on its copy.
-func (w *worker) childBegun(h *replicaHandle) {
-	w.store.metrics.splits.begun.Inc()
-	w.store.log.Info("began the child of a split", "shard", h.shard, "parent", h.row.Parent, "replica", h.raft.Identity().Peer)
-	if w.checkPermit(h) {
+func (ws *workerSplits) childBegun(h *replicaHandle) {
+	ws.store.metrics.splits.begun.Inc()
+	ws.store.log.Info("began the child of a split", "shard", h.shard, "parent", h.row.Parent, "replica", h.raft.Identity().Peer)
+	if ws.worker.checkPermit(h) {
 		h.raft.ElectEarly()
-		w.touch(h)
+		ws.worker.touch(h)
 	}
 }
 

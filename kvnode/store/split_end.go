@@ -16,12 +16,12 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// proposeSplit has a leader propose the Mark or the EndShard of the split in its record.
-func (w *worker) proposeSplit(h *replicaHandle, kind command.Kind, record *metapb.Shard, confIndex uint64) error {
+// propose has a leader propose the Mark or the EndShard of the split in its record.
+func (ws *workerSplits) propose(h *replicaHandle, kind command.Kind, record *metapb.Shard, confIndex uint64) error {
 	if err := checkSplit(record); err != nil {
 		return err
 	}
-	if kind == command.EndShard && !w.store.hasCopy(h, record) {
+	if kind == command.EndShard && !ws.store.hasCopy(h, record) {
 		return errors.New("this store has no copy of the shard")
 	}
 	// The entry holds only what the children derive from.
@@ -38,7 +38,7 @@ func (w *worker) proposeSplit(h *replicaHandle, kind command.Kind, record *metap
 	}
 	plan := fsm.Plan{ConfIndex: confIndex, Fence: fence(record.Split.Fence)}
 	if kind == command.EndShard && !h.drained() {
-		w.endWhenDrained(h, plan, value)
+		ws.endWhenDrained(h, plan, value)
 		return nil
 	}
 	return h.raft.ProposeSplit(kind, plan, value)
@@ -46,19 +46,19 @@ func (w *worker) proposeSplit(h *replicaHandle, kind command.Kind, record *metap
 
 // endWhenDrained proposes EndShard once the shard has no prepared part, at which the machine would
 // reject it (X11). If that fails, the placement driver repeats the instruction.
-func (w *worker) endWhenDrained(h *replicaHandle, plan fsm.Plan, value []byte) {
+func (ws *workerSplits) endWhenDrained(h *replicaHandle, plan fsm.Plan, value []byte) {
 	if h.txns.ending {
 		return
 	}
 	h.txns.ending = true
-	w.beginDrain(h, func(refusal *kvpb.ErrorDetail) {
+	ws.worker.drains.begin(h, func(refusal *kvpb.ErrorDetail) {
 		h.txns.ending = false
 		if refusal != nil {
-			w.store.log.Debug("the shard cannot end yet", "shard", h.shard, "cause", refusal.Message)
+			ws.store.log.Debug("the shard cannot end yet", "shard", h.shard, "cause", refusal.Message)
 			return
 		}
 		if err := h.raft.ProposeSplit(command.EndShard, plan, value); err != nil {
-			w.store.log.Debug("the shard cannot end yet", "shard", h.shard, "cause", err)
+			ws.store.log.Debug("the shard cannot end yet", "shard", h.shard, "cause", err)
 		}
 	})
 }

@@ -316,14 +316,14 @@ func (w *worker) close() {
 	for _, h := range w.byShard {
 		abandon(w.drainQueue(h))
 		h.raft.Close(w.store.shuttingDown(h.shard))
-		w.closeTxns(h, w.store.shuttingDown(h.shard))
+		w.txns.closeReplica(h, w.store.shuttingDown(h.shard))
 		h.machine.Close()
 		h.view.Release()
 	}
-	w.abandonPages()
-	w.abandonWaits()
-	w.abandonTermChecks()
-	w.closeCuts()
+	w.feed.close()
+	w.waits.close()
+	w.termChecks.close()
+	w.cuts.close()
 	w.submitReads() // release refuses them
 	w.logs.close()
 }

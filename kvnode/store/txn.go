@@ -42,39 +42,42 @@ type replicaTxns struct {
 	conflicts, lockWaits atomic.Uint64
 }
 
-// waiting reports whether reviewTxns may have work.
+// waiting reports whether workerTxns.review may have work.
 func (t *replicaTxns) waiting() bool { return len(t.queues) > 0 || len(t.drains.open) > 0 }
 
-// reviewTxns ends the waits and drains that are over.
-func (w *worker) reviewTxns(h *replicaHandle) {
+// workerTxns admits the steps of transactions. Its state is in the replicaTxns of each replica.
+type workerTxns struct{ feature }
+
+// review ends the waits and drains that are over.
+func (wt *workerTxns) review(h *replicaHandle) {
 	if d := h.raft.CheckLeading(); d != nil {
-		w.refuseWaiting(h, d)
+		wt.refuseWaiting(h, d)
 		return
 	}
-	w.reviewQueues(h)
-	w.reviewDrains(h)
+	wt.worker.locks.reviewQueues(h)
+	wt.worker.drains.review(h)
 }
 
-func (w *worker) refuseWaiting(h *replicaHandle, why *kvpb.ErrorDetail) {
-	w.refuseQueues(h, why)
-	w.failDrains(h, why)
+func (wt *workerTxns) refuseWaiting(h *replicaHandle, why *kvpb.ErrorDetail) {
+	wt.worker.locks.refuseQueues(h, why)
+	wt.worker.drains.fail(h, why)
 }
 
-// closeTxns is for a replica that leaves its worker.
-func (w *worker) closeTxns(h *replicaHandle, why *kvpb.ErrorDetail) {
-	w.refuseWaiting(h, why)
-	w.setPartBytes(h, 0)
+// closeReplica is for a replica that leaves its worker.
+func (wt *workerTxns) closeReplica(h *replicaHandle, why *kvpb.ErrorDetail) {
+	wt.refuseWaiting(h, why)
+	wt.setPartBytes(h, 0)
 }
 
 // countParts updates the store's total of the memory of parts.
-func (w *worker) countParts(h *replicaHandle) {
+func (wt *workerTxns) countParts(h *replicaHandle) {
 	if h.txns.partBytes != 0 || h.locks.Locked() {
-		w.setPartBytes(h, int64(h.locks.Counts().PartBytes))
+		wt.setPartBytes(h, int64(h.locks.Counts().PartBytes))
 	}
 }
 
-func (w *worker) setPartBytes(h *replicaHandle, bytes int64) {
-	w.store.partBytes.Add(bytes - h.txns.partBytes)
+func (wt *workerTxns) setPartBytes(h *replicaHandle, bytes int64) {
+	wt.store.partBytes.Add(bytes - h.txns.partBytes)
 	h.txns.partBytes = bytes
 }
 
@@ -82,7 +85,7 @@ func (w *worker) setPartBytes(h *replicaHandle, bytes int64) {
 func (r *Request) isStep() bool { return r.proposal.Command.Step != nil }
 
 // admitStep is the last check of a step. The caller must propose a step that passes.
-func (w *worker) admitStep(h *replicaHandle, r *Request) *kvpb.ErrorDetail {
+func (wt *workerTxns) admitStep(h *replicaHandle, r *Request) *kvpb.ErrorDetail {
 	c := &r.proposal.Command
 	if d := h.checkStepHashes(c); d != nil {
 		return d
@@ -91,42 +94,42 @@ func (w *worker) admitStep(h *replicaHandle, r *Request) *kvpb.ErrorDetail {
 		return d
 	}
 	if c.Kind == command.TxnPrepare || c.Kind == command.TxnDecide {
-		if d := w.checkTimeLimit(h, c.Step.Limit); d != nil {
+		if d := wt.checkTimeLimit(h, c.Step.Limit); d != nil {
 			return d
 		}
 	}
 	if c.Kind == command.TxnPrepare {
-		if d := w.checkNewPart(h, c); d != nil {
+		if d := wt.checkNewPart(h, c); d != nil {
 			return d
 		}
 		h.txns.preparing.Add(1)
 	}
-	w.store.txnSyncer.expect()
+	wt.store.txnSyncer.expect()
 	r.proposal.Done = stepDone
 	return nil
 }
 
 // checkTimeLimit refuses an attempt whose limit has passed, or is so far ahead that the home would
 // keep its abort for long (X1).
-func (w *worker) checkTimeLimit(h *replicaHandle, limitMs uint64) *kvpb.ErrorDetail {
+func (wt *workerTxns) checkTimeLimit(h *replicaHandle, limitMs uint64) *kvpb.ErrorDetail {
 	now := h.raft.Now()
 	if now < limitMs && limitMs <= now+command.MaxTxnAhead {
 		return nil
 	}
 	d := refused(kvpb.Reason_REASON_CLOCK_SKEW, h.shard,
-		"the time limit of the transaction is %d, and it is %d now on store %v: compare the clocks", limitMs, now, w.store.config.Store)
+		"the time limit of the transaction is %d, and it is %d now on store %v: compare the clocks", limitMs, now, wt.store.config.Store)
 	d.NowMs = now
 	return d
 }
 
 // checkNewPart refuses a TxnPrepare that must give way.
-func (w *worker) checkNewPart(h *replicaHandle, c *command.Command) *kvpb.ErrorDetail {
-	s := w.store
+func (wt *workerTxns) checkNewPart(h *replicaHandle, c *command.Command) *kvpb.ErrorDetail {
+	s := wt.store
 	switch limit := s.config.MaxInFlightBytes / 4; {
 	case s.partBytes.Load() > limit: // X3
 		s.metrics.txns.refusedForMemory.Inc()
 		return busy(h.shard, 50, "open transactions take more than %d MiB on store %v, its maximum", limit>>20, s.config.Store)
-	case w.draining(h): // X11
+	case wt.worker.drains.draining(h): // X11
 		s.metrics.txns.refusedForDrain.Inc()
 		return busy(h.shard, 10, "shard %v takes no new transactions for a moment, because of a split or a backup", h.shard)
 	case h.txns.holdsKeyOf(c): // X6

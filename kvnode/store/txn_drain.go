@@ -31,44 +31,47 @@ type drains struct {
 // restFactor is how much longer a shard takes parts than it has refused them: 1 s in 5 at most.
 const restFactor = 4
 
-// beginDrain refuses TxnPrepare until endDrain, and for at most MaxDrain. It calls done once,
+// workerDrains begins and ends the drains of one worker's replicas.
+type workerDrains struct{ feature }
+
+// begin refuses TxnPrepare until end, and for at most MaxDrain. It calls done once,
 // perhaps before it returns: with nil when the shard is drained, or with the reason why the drain has
 // ended before that. If that is a part, the refusal has its lock, which a router can resolve (X7).
-func (w *worker) beginDrain(h *replicaHandle, done func(*kvpb.ErrorDetail)) *drain {
+func (wd *workerDrains) begin(h *replicaHandle, done func(*kvpb.ErrorDetail)) *drain {
 	d, all := &drain{replica: h, done: done}, &h.txns.drains
-	w.reviewDrains(h)
-	if refusal := w.checkDrain(h); refusal != nil {
+	wd.review(h)
+	if refusal := wd.check(h); refusal != nil {
 		d.complete(refusal)
 		return d
 	}
 	if len(all.open) == 0 {
-		all.beganMs = w.store.config.Raft.Elapsed()
+		all.beganMs = wd.store.config.Raft.Elapsed()
 		all.active.Store(true)
 	}
 	all.open = append(all.open, d)
-	w.reviewDrains(h)
-	w.touch(h)
+	wd.review(h)
+	wd.worker.touch(h)
 	return d
 }
 
-// checkDrain refuses a drain that would only hold transactions up.
-func (w *worker) checkDrain(h *replicaHandle) *kvpb.ErrorDetail {
+// check refuses a drain that would only hold transactions up.
+func (wd *workerDrains) check(h *replicaHandle) *kvpb.ErrorDetail {
 	if d := h.raft.CheckLeading(); d != nil {
 		return d
 	}
 	// The home of an old part is probably down.
-	if oldest := h.oldestPart(); oldest != nil && oldest.PreparedMs+uint64(w.store.config.AbandonedAfter.Milliseconds()) <= h.raft.Now() {
+	if oldest := h.oldestPart(); oldest != nil && oldest.PreparedMs+uint64(wd.store.config.AbandonedAfter.Milliseconds()) <= h.raft.Now() {
 		return h.lockedBy(oldest)
 	}
-	all, now := &h.txns.drains, w.store.config.Raft.Elapsed()
+	all, now := &h.txns.drains, wd.store.config.Raft.Elapsed()
 	if len(all.open) == 0 && now < all.restMs {
 		return busy(h.shard, uint32(all.restMs-now), "shard %v has just held back transactions for a split or a backup", h.shard)
 	}
 	return nil
 }
 
-// endDrain lets the shard take parts again, unless it has another drain. It does not call done.
-func (w *worker) endDrain(d *drain) {
+// end lets the shard take parts again, unless it has another drain. It does not call done.
+func (wd *workerDrains) end(d *drain) {
 	if d == nil {
 		return
 	}
@@ -79,31 +82,31 @@ func (w *worker) endDrain(d *drain) {
 	}
 	all.open = slices.Delete(all.open, at, at+1)
 	if len(all.open) == 0 {
-		endedMs := min(w.store.config.Raft.Elapsed(), w.drainDeadline(d.replica))
+		endedMs := min(wd.store.config.Raft.Elapsed(), wd.deadline(d.replica))
 		all.restMs = endedMs + restFactor*(endedMs-all.beganMs)
 		all.active.Store(false)
 	}
 }
 
-func (w *worker) drainDeadline(h *replicaHandle) uint64 {
-	return h.txns.drains.beganMs + uint64(w.store.config.MaxDrain.Milliseconds())
+func (wd *workerDrains) deadline(h *replicaHandle) uint64 {
+	return h.txns.drains.beganMs + uint64(wd.store.config.MaxDrain.Milliseconds())
 }
 
 // draining reports whether the replica refuses new parts.
-func (w *worker) draining(h *replicaHandle) bool {
-	return len(h.txns.drains.open) > 0 && w.store.config.Raft.Elapsed() < w.drainDeadline(h)
+func (wd *workerDrains) draining(h *replicaHandle) bool {
+	return len(h.txns.drains.open) > 0 && wd.store.config.Raft.Elapsed() < wd.deadline(h)
 }
 
 // drained reports whether the shard has no part, and this leader none on its way. The order matters:
 // a part is published before it stops counting as preparing.
 func (h *replicaHandle) drained() bool { return h.txns.preparing.Load() == 0 && !h.locks.Locked() }
 
-// reviewDrains completes the open drains, or ends them at their deadline.
-func (w *worker) reviewDrains(h *replicaHandle) {
+// review completes the open drains, or ends them at their deadline.
+func (wd *workerDrains) review(h *replicaHandle) {
 	switch all := &h.txns.drains; {
 	case len(all.open) == 0:
-	case !w.draining(h):
-		w.failDrains(h, h.notDrained())
+	case !wd.draining(h):
+		wd.fail(h, h.notDrained())
 	case h.drained():
 		for _, d := range slices.Clone(all.open) { // done may end a drain
 			d.complete(nil)
@@ -111,9 +114,9 @@ func (w *worker) reviewDrains(h *replicaHandle) {
 	}
 }
 
-func (w *worker) failDrains(h *replicaHandle, why *kvpb.ErrorDetail) {
+func (wd *workerDrains) fail(h *replicaHandle, why *kvpb.ErrorDetail) {
 	for _, d := range slices.Clone(h.txns.drains.open) {
-		w.endDrain(d)
+		wd.end(d)
 		d.complete(why)
 	}
 }

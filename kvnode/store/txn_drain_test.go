@@ -15,7 +15,7 @@ type testDrain struct {
 
 func (x *txnRig) drain() *testDrain {
 	d := &testDrain{}
-	d.drain = x.workers[0].beginDrain(x.handle(), func(refusal *kvpb.ErrorDetail) { d.results = append(d.results, refusal) })
+	d.drain = x.workers[0].drains.begin(x.handle(), func(refusal *kvpb.ErrorDetail) { d.results = append(d.results, refusal) })
 	return d
 }
 
@@ -38,9 +38,9 @@ func TestADrainRefusesOnlyNewPartsAndWaitsForThoseInTheLog(t *testing.T) {
 	}
 
 	overlapping := x.drain()
-	x.workers[0].endDrain(d.drain)
+	x.workers[0].drains.end(d.drain)
 	x.wantRefusal(x.send(prepareCall(x.attempt(4), puts("k"))), reasonBusy, "split or a backup")
-	x.workers[0].endDrain(overlapping.drain)
+	x.workers[0].drains.end(overlapping.drain)
 	x.prepare(5, "k")
 	if !d.succeeded() || !overlapping.succeeded() {
 		t.Errorf("got %v and %v", d.results, overlapping.results)

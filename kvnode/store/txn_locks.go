@@ -39,8 +39,11 @@ type lockWait struct {
 	held     []string // the keys of a write
 }
 
+// workerLocks runs the lock queues of one worker's replicas.
+type workerLocks struct{ feature }
+
 // holdRead reports whether a confirmed read has met a lock, and so is refused or queued.
-func (w *worker) holdRead(r *Request) bool {
+func (wl *workerLocks) holdRead(r *Request) bool {
 	h, blockers := r.replica, r.blockers()
 	if len(blockers) == 0 {
 		return false
@@ -50,7 +53,7 @@ func (w *worker) holdRead(r *Request) bool {
 		return true
 	}
 	r.wait = &lockWait{}
-	w.beginWait(r, blockers)
+	wl.beginWait(r, blockers)
 	return true
 }
 
@@ -121,7 +124,7 @@ func (e writeLocked) handle(w *worker) {
 	if part := h.locks.Part(lock.ID); part != nil {
 		blockers = append(blockers, fsm.Blocker{Part: part, Hash: lock.Hash})
 	}
-	w.beginWait(r, blockers)
+	w.locks.beginWait(r, blockers)
 }
 
 func (e writeLocked) abandon() { e.request.refuse(e.request.store.shuttingDown(e.request.shard())) }
@@ -189,54 +192,54 @@ func (t *replicaTxns) holdsKeyOf(c *command.Command) bool {
 }
 
 // beginWait takes a request that has met locks, which may be released already.
-func (w *worker) beginWait(r *Request, blockers []fsm.Blocker) {
+func (wl *workerLocks) beginWait(r *Request, blockers []fsm.Blocker) {
 	h := r.replica
-	r.wait.blockers, r.wait.sinceMs = blockers, w.store.config.Raft.Elapsed()
+	r.wait.blockers, r.wait.sinceMs = blockers, wl.store.config.Raft.Elapsed()
 	h.txns.waiters.Add(1)
 	h.txns.lockWaits.Add(1)
-	w.store.metrics.txns.lockWaits.Inc()
+	wl.store.metrics.txns.lockWaits.Inc()
 	if d := h.raft.CheckLeading(); d != nil {
-		w.refuseWaiter(r, d)
+		wl.refuseWaiter(r, d)
 		return
 	}
-	w.advanceWaiter(r)
+	wl.advanceWaiter(r)
 }
 
 // advanceWaiter queues a request for the first of its parts that is not released. If there is none,
 // the request goes on. A read keeps the time and the version of its confirmation.
-func (w *worker) advanceWaiter(r *Request) {
+func (wl *workerLocks) advanceWaiter(r *Request) {
 	h, wait := r.replica, r.wait
 	for len(wait.blockers) > 0 && wait.blockers[0].Part.Released() {
 		wait.blockers = wait.blockers[1:]
 	}
 	if len(wait.blockers) > 0 {
-		q := w.queueOf(h, wait.blockers[0].Part)
+		q := wl.queueOf(h, wait.blockers[0].Part)
 		q.requests = append(q.requests, r)
 		return
 	}
-	w.endWait(r)
+	wl.endWait(r)
 	if r.isRead() {
-		w.pinView(r)
+		wl.worker.pinView(r)
 		return
 	}
 	h.raft.Propose(r.proposal)
-	w.touch(h)
+	wl.worker.touch(h)
 }
 
-func (w *worker) queueOf(h *replicaHandle, part *fsm.Part) *lockQueue {
+func (wl *workerLocks) queueOf(h *replicaHandle, part *fsm.Part) *lockQueue {
 	for _, q := range h.txns.queues {
 		if q.part == part {
 			return q
 		}
 	}
-	q := &lockQueue{part: part, sinceMs: w.store.config.Raft.Elapsed()}
+	q := &lockQueue{part: part, sinceMs: wl.store.config.Raft.Elapsed()}
 	h.txns.queues = append(h.txns.queues, q)
 	return q
 }
 
 // reviewQueues ends the queues whose part is released or has blocked them for too long.
-func (w *worker) reviewQueues(h *replicaHandle) {
-	now, limit := w.store.config.Raft.Elapsed(), uint64(w.store.config.LockWait.Milliseconds())
+func (wl *workerLocks) reviewQueues(h *replicaHandle) {
+	now, limit := wl.store.config.Raft.Elapsed(), uint64(wl.store.config.LockWait.Milliseconds())
 	var ended []*lockQueue
 	h.txns.queues = slices.DeleteFunc(h.txns.queues, func(q *lockQueue) bool {
 		over := q.part.Released() || now-q.sinceMs >= limit
@@ -248,32 +251,32 @@ func (w *worker) reviewQueues(h *replicaHandle) {
 	for _, q := range ended {
 		for _, r := range q.requests {
 			if q.part.Released() {
-				w.advanceWaiter(r)
+				wl.advanceWaiter(r)
 				continue
 			}
-			w.store.metrics.txns.lockTimeouts.Inc()
-			w.refuseWaiter(r, write.LockedError(r.wait.blockers[0].Lock(), h.raft.Now(), h.shard))
+			wl.store.metrics.txns.lockTimeouts.Inc()
+			wl.refuseWaiter(r, write.LockedError(r.wait.blockers[0].Lock(), h.raft.Now(), h.shard))
 		}
 	}
 }
 
-func (w *worker) refuseQueues(h *replicaHandle, why *kvpb.ErrorDetail) {
+func (wl *workerLocks) refuseQueues(h *replicaHandle, why *kvpb.ErrorDetail) {
 	for _, q := range h.txns.queues {
 		for _, r := range q.requests {
-			w.refuseWaiter(r, why)
+			wl.refuseWaiter(r, why)
 		}
 	}
 	h.txns.queues = nil
 }
 
-func (w *worker) refuseWaiter(r *Request, why *kvpb.ErrorDetail) {
-	w.endWait(r)
+func (wl *workerLocks) refuseWaiter(r *Request, why *kvpb.ErrorDetail) {
+	wl.endWait(r)
 	r.replica.txns.unhold(r.wait.held)
 	r.refuse(why)
 }
 
-func (w *worker) endWait(r *Request) {
+func (wl *workerLocks) endWait(r *Request) {
 	r.wait.blockers = nil
 	r.replica.txns.waiters.Add(-1)
-	w.store.metrics.txns.lockWaitSeconds.Observe(float64(w.store.config.Raft.Elapsed()-r.wait.sinceMs) / 1000)
+	wl.store.metrics.txns.lockWaitSeconds.Observe(float64(wl.store.config.Raft.Elapsed()-r.wait.sinceMs) / 1000)
 }

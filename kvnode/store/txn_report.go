@@ -12,12 +12,12 @@ import (
 // announceAbandoned lists the old transactions of each shard that the worker leads, so that a router
 // completes them although no request meets their locks (X9). Each list continues the last, because
 // the oldest may be those whose home is down.
-func (w *worker) announceAbandoned() {
-	if c := &w.store.config; w.ticks%uint64(max(1, c.AnnounceEvery/c.TickEvery)) != 0 {
+func (wt *workerTxns) announceAbandoned() {
+	if c := &wt.store.config; wt.worker.ticks%uint64(max(1, c.AnnounceEvery/c.TickEvery)) != 0 {
 		return
 	}
-	minAgeMs := uint64(w.store.config.AbandonedAfter.Milliseconds())
-	for _, h := range w.liveness.ticking {
+	minAgeMs := uint64(wt.store.config.AbandonedAfter.Milliseconds())
+	for _, h := range wt.worker.liveness.ticking {
 		if !h.hasOpenTxns() {
 			continue
 		}
@@ -26,8 +26,8 @@ func (w *worker) announceAbandoned() {
 			continue
 		}
 		h.txns.announced += uint32(len(list.Txns))
-		w.store.metrics.txns.announced.Add(float64(len(list.Txns)))
-		w.store.config.Announce(listResponse(list))
+		wt.store.metrics.txns.announced.Add(float64(len(list.Txns)))
+		wt.store.config.Announce(listResponse(list))
 	}
 }
 

@@ -31,25 +31,38 @@ type worker struct {
 	sends      map[ident.StoreID]*outgoing
 	bySend     []*outgoing // the same, in the order of first use
 	// confirmed are the reads of this turn that may be served.
-	confirmed  []*Request
-	logs       logs
-	ticks      uint64
-	liveness   liveness
-	feed       workerFeed
-	cuts       workerCuts
-	waits      workerWaits
-	termChecks termChecks
-	applier    *applier
-	logSyncer  *logSyncer
+	confirmed []*Request
+	logs      logs
+	ticks     uint64
+	liveness  liveness
+	applier   *applier
+	logSyncer *logSyncer
 	// departing says that the store is about to stop.
 	departing bool
 
+	// Features, which the loop calls at fixed points of its turn.
+	feed       workerFeed
+	cuts       workerCuts
+	waits      workerWaits
+	scans      workerScans
+	termChecks termChecks
+	txns       workerTxns
+	drains     workerDrains
+	locks      workerLocks
+	splits     workerSplits
+	garbage    workerGarbage
+
 	// leaderships counts those that remain to be transferred.
 	leaderships atomic.Int64
-	// garbage describes that of the shards which it leads.
-	garbage garbageFigures
 	// peerStores are the stores that its replicas share groups with.
 	peerStores atomic.Pointer[[]ident.StoreID]
+}
+
+// feature is embedded by the types that add a feature to a worker. Each owns its state and methods,
+// and runs only on the worker's goroutine.
+type feature struct {
+	worker *worker
+	store  *Store
 }
 
 // outgoing are the messages of one pass for one store.
@@ -65,11 +78,17 @@ type outgoing struct {
 const maxPasses = 4
 
 func newWorker(s *Store, index int) *worker {
-	return &worker{
+	w := &worker{
 		store: s, index: index, inbox: newInbox(s.config.TurnBytes),
 		replicas: map[ident.ShardID]*replicaHandle{},
 		sends:    map[ident.StoreID]*outgoing{},
 	}
+	f := feature{worker: w, store: s}
+	w.feed, w.cuts, w.waits = workerFeed{feature: f}, workerCuts{feature: f}, workerWaits{feature: f}
+	w.scans, w.termChecks = workerScans{f}, termChecks{feature: f}
+	w.txns, w.drains, w.locks = workerTxns{f}, workerDrains{f}, workerLocks{f}
+	w.splits, w.garbage = workerSplits{f}, workerGarbage{feature: f}
+	return w
 }
 
 func (w *worker) run(ctx context.Context) {
@@ -104,7 +123,7 @@ func (w *worker) runOnce() {
 	}
 	w.flushMessages()
 	w.submitReads()
-	w.checkTerms()
+	w.termChecks.advance()
 	w.maintainLogs()
 	w.startLogSync()
 	w.countLeaderships()
@@ -122,12 +141,12 @@ func (w *worker) tick() {
 	w.flushDeferred(w.staysDeferred)
 	w.requestSnapshots()
 	w.raiseLevels()
-	w.reviewSplits()
-	w.tickFeeds()
-	w.tickCuts()
-	w.tickWaits()
-	w.measureGarbage()
-	w.announceAbandoned()
+	w.splits.review()
+	w.feed.tick()
+	w.cuts.tick()
+	w.waits.tick()
+	w.garbage.measure()
+	w.txns.announceAbandoned()
 }
 
 // checkTicks is the interval at which a worker checks its files.
@@ -148,7 +167,7 @@ func (w *worker) step(messages []transport.Envelope) {
 			continue
 		}
 		if m.TermCheck != nil {
-			w.handleTermCheck(m)
+			w.termChecks.receive(m)
 			continue
 		}
 		h := w.replicas[m.Shard]
@@ -207,7 +226,7 @@ func (w *worker) collect() bool {
 		h.touched = false
 		h.raft.Ready(&w.out)
 		if h.txns.waiting() {
-			w.reviewTxns(h)
+			w.txns.review(h)
 		}
 		if h.raft.HasWork() {
 			w.touch(h)
@@ -304,7 +323,7 @@ func (w *worker) outgoing(store ident.StoreID) *outgoing {
 // must wait for (X6).
 func (w *worker) confirm(q *shard.Read) {
 	r := q.Owner.(*Request)
-	if r.isOfCut() { // the round was all that confirmCut needed
+	if r.isOfCut() { // the round was all that workerCuts.confirm needed
 		r.respond(r.found)
 		return
 	}
@@ -315,14 +334,14 @@ func (w *worker) confirm(q *shard.Read) {
 	}
 	if r.page != nil {
 		r.page.confirmed = true
-		w.servePage(r)
+		w.feed.servePage(r)
 		return
 	}
 	r.at = h.readTime(r.at)
 	if r.txnRead != nil {
 		*r.txnRead = txnRead{version: h.version.Load(), locks: h.locks}
 	}
-	if !h.locks.Locked() || !w.holdRead(r) {
+	if !h.locks.Locked() || !w.locks.holdRead(r) {
 		w.pinView(r)
 	}
 }
@@ -367,15 +386,15 @@ func (e *applied) handle(w *worker) {
 		w.store.syncNow.notify()
 	}
 	if e.history != nil {
-		w.noteHistory(e.replica, e.history)
+		w.feed.noteHistory(e.replica, e.history)
 	}
 	if e.garbage {
 		e.replica.garbage.none = false
 	}
 	if e.replica.cut != nil {
-		w.pinIfApplied(e.replica.cut)
+		w.cuts.pinIfApplied(e.replica.cut)
 	}
-	w.countParts(e.replica)
+	w.txns.countParts(e.replica)
 	w.submitBacklog()
 	w.touch(e.replica)
 }

@@ -11,7 +11,7 @@ func (w *worker) handleRequests(requests []*Request) {
 	for _, r := range requests {
 		h := w.replicas[r.shard()]
 		if r.isOfCut() {
-			w.handleCutRequest(h, r, now)
+			w.cuts.handleRequest(h, r, now)
 			continue
 		}
 		if d := w.admit(h, r, now); d != nil {
@@ -22,20 +22,20 @@ func (w *worker) handleRequests(requests []*Request) {
 			continue
 		}
 		if !r.isRead() && r.isStep() {
-			if d := w.admitStep(h, r); d != nil {
+			if d := w.txns.admitStep(h, r); d != nil {
 				r.refuse(d)
 				continue
 			}
 		}
 		if r.isFeedPage() {
-			w.beginPage(h, r, now)
+			w.feed.beginPage(h, r, now)
 			continue
 		}
 		if r.Call.GetWait() != nil {
-			w.beginWaitForKey(h, r, now)
+			w.waits.begin(h, r, now)
 			continue
 		}
-		if w.beginMergedPage(h, r) {
+		if w.scans.beginMergedPage(h, r) {
 			continue
 		}
 		r.replica = h
