@@ -10,13 +10,14 @@ import (
 
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/backend"
 	"github.com/miruvor/miruvor/router/routes"
 )
 
 // A leader transfer causes several redirects. They must not count as failures.
 func TestLeaderHintsDoNotIncreaseBackoff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := New(Config{MaxInflight: 8, Metrics: prometheus.NewRegistry(), QueueOf: func(context.Context) *budget.Budget { return nil }})
+		d := New(Config{Stores: &backend.Pool{}, MaxInflight: 8, Metrics: prometheus.NewRegistry(), QueueOf: func(context.Context) *budget.Budget { return nil }})
 		d.Close() // so that the attempt after the backoff is the last
 		landed := make(chan time.Time, 1)
 		f := &flight{

@@ -11,9 +11,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/internal/callstream"
+	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/session"
 	"github.com/miruvor/miruvor/proto/kvpb"
-	"github.com/miruvor/miruvor/router/backend"
 	"github.com/miruvor/miruvor/router/guard"
 	"github.com/miruvor/miruvor/router/load"
 	"github.com/miruvor/miruvor/router/routes"
@@ -24,7 +25,7 @@ import (
 // Config configures a Dispatcher. It has no defaults: router.Config holds and validates them.
 type Config struct {
 	Routes *routes.Cache
-	Stores *backend.Pool
+	Stores Stores
 	// MaxInflight and MaxInflightBytes bound the admitted requests.
 	MaxInflight      int
 	MaxInflightBytes int64
@@ -46,6 +47,16 @@ type Config struct {
 	Metrics  prometheus.Registerer
 }
 
+// Stores carries calls to the stores. It is a backend.Pool, or the simulated network of router/simtest.
+type Stores interface {
+	// Send queues a call without blocking. After an error the call had no effect.
+	Send(id ident.StoreID, addr string, c *callstream.Call) error
+	// Flush sends the calls that have a Delay.
+	Flush()
+	// Err returns why a store is unavailable, or nil.
+	Err(id ident.StoreID) error
+}
+
 // Dispatcher starts flights and holds what they share: routes, connections, the router's session
 // and the limits on work in flight. It never retries; each flight does that for itself.
 //
@@ -53,7 +64,7 @@ type Config struct {
 // connections, and keeps them up to date.
 type Dispatcher struct {
 	cache   *routes.Cache
-	pool    *backend.Pool
+	pool    Stores
 	session *session.Session // of writes whose clients have none
 
 	coordinator *transact.Coordinator

@@ -62,12 +62,21 @@ type shard struct {
 // store s modulo their number. The placement driver tells so at once.
 func New(t testing.TB, stores, shards int) *Cluster {
 	t.Helper()
+	return newCluster(stores, shards, func(c *Cluster, id ident.StoreID) *Store { return newStore(t, c, id) })
+}
+
+// NewOffline is New with stores that do not listen. The test is their network, and calls Answer.
+func NewOffline(stores, shards int) *Cluster {
+	return newCluster(stores, shards, func(c *Cluster, id ident.StoreID) *Store { return &Store{ID: id, cluster: c} })
+}
+
+func newCluster(stores, shards int, newStore func(*Cluster, ident.StoreID) *Store) *Cluster {
 	c := &Cluster{
 		shards: map[ident.ShardID]*shard{}, lastID: ident.ShardID(shards), hints: true,
 		requests: map[ident.StoreID]int{}, waits: map[uint64]context.CancelFunc{}, changed: make(chan struct{}),
 	}
 	for n := range stores {
-		c.Stores = append(c.Stores, newStore(t, c, ident.StoreID(n+1)))
+		c.Stores = append(c.Stores, newStore(c, ident.StoreID(n+1)))
 	}
 	for n, r := range partition.Even(shards) {
 		s := &shard{id: ident.ShardID(n + 1), of: r, term: 1}

@@ -35,10 +35,10 @@ func (c *Cluster) endWait(id uint64) {
 // serveWait answers a Wait once its key has changed, its shard refuses it, or it is over.
 func (s *Store) serveWait(ctx context.Context, r *kvpb.Request, send func(*kvpb.Responses) error) {
 	until := time.Now().Add(time.Duration(min(r.GetWait().WaitMs, r.TimeoutMs/2)) * time.Millisecond)
-	answer := s.cluster.answer(s.ID, r)
+	answer := s.cluster.Answer(s.ID, r)
 	for answer.GetWait() != nil && !answer.GetWait().Changed && ctx.Err() == nil && time.Now().Before(until) {
 		time.Sleep(2 * time.Millisecond)
-		answer = s.cluster.answer(s.ID, r)
+		answer = s.cluster.Answer(s.ID, r)
 	}
 	s.cluster.endWait(r.GetWait().Id)
 	if answer != nil {

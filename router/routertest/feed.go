@@ -20,7 +20,7 @@ func (c *Cluster) awaitPage(ctx context.Context, s *Store, r *kvpb.Request) *kvp
 	ask := r.GetFeedPage()
 	until := time.Now().Add(time.Duration(min(ask.WaitMs, r.TimeoutMs/2)) * time.Millisecond)
 	for ctx.Err() == nil {
-		answer := c.answer(s.ID, r)
+		answer := c.Answer(s.ID, r)
 		if page := answer.GetFeedPage(); page == nil || ask.After == nil || page.Reached.Version > ask.After.Version || time.Now().After(until) {
 			return answer
 		}

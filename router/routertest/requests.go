@@ -6,8 +6,15 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// answer is what a store says to a request; nil is silence.
-func (c *Cluster) answer(store ident.StoreID, r *kvpb.Request) *kvpb.Response {
+// Inspect executes a request on the data of a shard, even if that has no leader or has split.
+func (c *Cluster) Inspect(id ident.ShardID, r *kvpb.Request) *kvpb.Response {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.shards[id].data.Do(r)
+}
+
+// Answer is what a store says to a request; nil is silence.
+func (c *Cluster) Answer(store ident.StoreID, r *kvpb.Request) *kvpb.Response {
 	c.mu.Lock()
 	script := c.script
 	c.requests[store]++

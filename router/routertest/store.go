@@ -100,7 +100,7 @@ func (s *Store) Serve(stream grpc.BidiStreamingServer[kvpb.Requests, kvpb.Respon
 			} else if wait != nil {
 				s.cluster.endWait(wait.Id)
 			}
-			if answer := s.cluster.answer(s.ID, r); answer != nil {
+			if answer := s.cluster.Answer(s.ID, r); answer != nil {
 				answer.Id = r.Id
 				answers.Responses = append(answers.Responses, answer)
 			}
