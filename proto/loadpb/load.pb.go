@@ -1497,6 +1497,182 @@ func (x *KillClientsResponse) GetKilled() uint32 {
 	return 0
 }
 
+type CountNamespaceRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CountNamespaceRequest) Reset() {
+	*x = CountNamespaceRequest{}
+	mi := &file_loadpb_load_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CountNamespaceRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CountNamespaceRequest) ProtoMessage() {}
+
+func (x *CountNamespaceRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_loadpb_load_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CountNamespaceRequest.ProtoReflect.Descriptor instead.
+func (*CountNamespaceRequest) Descriptor() ([]byte, []int) {
+	return file_loadpb_load_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *CountNamespaceRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+type CountNamespaceResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Unset if no count has ended yet.
+	Counted      bool   `protobuf:"varint,1,opt,name=counted,proto3" json:"counted,omitempty"`
+	CountedMsAgo uint64 `protobuf:"varint,2,opt,name=counted_ms_ago,json=countedMsAgo,proto3" json:"counted_ms_ago,omitempty"`
+	// Those that have keys, in order.
+	Databases     []*DatabaseSize `protobuf:"bytes,3,rep,name=databases,proto3" json:"databases,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CountNamespaceResponse) Reset() {
+	*x = CountNamespaceResponse{}
+	mi := &file_loadpb_load_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CountNamespaceResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CountNamespaceResponse) ProtoMessage() {}
+
+func (x *CountNamespaceResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_loadpb_load_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CountNamespaceResponse.ProtoReflect.Descriptor instead.
+func (*CountNamespaceResponse) Descriptor() ([]byte, []int) {
+	return file_loadpb_load_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *CountNamespaceResponse) GetCounted() bool {
+	if x != nil {
+		return x.Counted
+	}
+	return false
+}
+
+func (x *CountNamespaceResponse) GetCountedMsAgo() uint64 {
+	if x != nil {
+		return x.CountedMsAgo
+	}
+	return 0
+}
+
+func (x *CountNamespaceResponse) GetDatabases() []*DatabaseSize {
+	if x != nil {
+		return x.Databases
+	}
+	return nil
+}
+
+type DatabaseSize struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Database uint32                 `protobuf:"varint,1,opt,name=database,proto3" json:"database,omitempty"`
+	Keys     uint64                 `protobuf:"varint,2,opt,name=keys,proto3" json:"keys,omitempty"`
+	// The keys that have an expiry.
+	ExpiringKeys uint64 `protobuf:"varint,3,opt,name=expiring_keys,json=expiringKeys,proto3" json:"expiring_keys,omitempty"`
+	// Of one copy of the keys, values and elements, before compression.
+	StorageBytes  uint64 `protobuf:"varint,4,opt,name=storage_bytes,json=storageBytes,proto3" json:"storage_bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DatabaseSize) Reset() {
+	*x = DatabaseSize{}
+	mi := &file_loadpb_load_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DatabaseSize) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DatabaseSize) ProtoMessage() {}
+
+func (x *DatabaseSize) ProtoReflect() protoreflect.Message {
+	mi := &file_loadpb_load_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DatabaseSize.ProtoReflect.Descriptor instead.
+func (*DatabaseSize) Descriptor() ([]byte, []int) {
+	return file_loadpb_load_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *DatabaseSize) GetDatabase() uint32 {
+	if x != nil {
+		return x.Database
+	}
+	return 0
+}
+
+func (x *DatabaseSize) GetKeys() uint64 {
+	if x != nil {
+		return x.Keys
+	}
+	return 0
+}
+
+func (x *DatabaseSize) GetExpiringKeys() uint64 {
+	if x != nil {
+		return x.ExpiringKeys
+	}
+	return 0
+}
+
+func (x *DatabaseSize) GetStorageBytes() uint64 {
+	if x != nil {
+		return x.StorageBytes
+	}
+	return 0
+}
+
 var File_loadpb_load_proto protoreflect.FileDescriptor
 
 const file_loadpb_load_proto_rawDesc = "" +
@@ -1615,11 +1791,23 @@ const file_loadpb_load_proto_rawDesc = "" +
 	"\x05local\x18\x02 \x01(\bR\x05local\"d\n" +
 	"\x13KillClientsResponse\x125\n" +
 	"\bcoverage\x18\x01 \x01(\v2\x19.miruvor.load.v1.CoverageR\bcoverage\x12\x16\n" +
-	"\x06killed\x18\x02 \x01(\rR\x06killed2\x88\x02\n" +
+	"\x06killed\x18\x02 \x01(\rR\x06killed\"+\n" +
+	"\x15CountNamespaceRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"\x95\x01\n" +
+	"\x16CountNamespaceResponse\x12\x18\n" +
+	"\acounted\x18\x01 \x01(\bR\acounted\x12$\n" +
+	"\x0ecounted_ms_ago\x18\x02 \x01(\x04R\fcountedMsAgo\x12;\n" +
+	"\tdatabases\x18\x03 \x03(\v2\x1d.miruvor.load.v1.DatabaseSizeR\tdatabases\"\x88\x01\n" +
+	"\fDatabaseSize\x12\x1a\n" +
+	"\bdatabase\x18\x01 \x01(\rR\bdatabase\x12\x12\n" +
+	"\x04keys\x18\x02 \x01(\x04R\x04keys\x12#\n" +
+	"\rexpiring_keys\x18\x03 \x01(\x04R\fexpiringKeys\x12#\n" +
+	"\rstorage_bytes\x18\x04 \x01(\x04R\fstorageBytes2\xeb\x02\n" +
 	"\x04Load\x12L\n" +
 	"\aGetLoad\x12\x1f.miruvor.load.v1.GetLoadRequest\x1a .miruvor.load.v1.GetLoadResponse\x12X\n" +
 	"\vListClients\x12#.miruvor.load.v1.ListClientsRequest\x1a$.miruvor.load.v1.ListClientsResponse\x12X\n" +
-	"\vKillClients\x12#.miruvor.load.v1.KillClientsRequest\x1a$.miruvor.load.v1.KillClientsResponseB)Z'github.com/miruvor/miruvor/proto/loadpbb\x06proto3"
+	"\vKillClients\x12#.miruvor.load.v1.KillClientsRequest\x1a$.miruvor.load.v1.KillClientsResponse\x12a\n" +
+	"\x0eCountNamespace\x12&.miruvor.load.v1.CountNamespaceRequest\x1a'.miruvor.load.v1.CountNamespaceResponseB)Z'github.com/miruvor/miruvor/proto/loadpbb\x06proto3"
 
 var (
 	file_loadpb_load_proto_rawDescOnce sync.Once
@@ -1633,28 +1821,31 @@ func file_loadpb_load_proto_rawDescGZIP() []byte {
 	return file_loadpb_load_proto_rawDescData
 }
 
-var file_loadpb_load_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
+var file_loadpb_load_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_loadpb_load_proto_goTypes = []any{
-	(*GetLoadRequest)(nil),      // 0: miruvor.load.v1.GetLoadRequest
-	(*GetLoadResponse)(nil),     // 1: miruvor.load.v1.GetLoadResponse
-	(*Coverage)(nil),            // 2: miruvor.load.v1.Coverage
-	(*Responder)(nil),           // 3: miruvor.load.v1.Responder
-	(*MissingRouter)(nil),       // 4: miruvor.load.v1.MissingRouter
-	(*Scope)(nil),               // 5: miruvor.load.v1.Scope
-	(*Traffic)(nil),             // 6: miruvor.load.v1.Traffic
-	(*RouterLoad)(nil),          // 7: miruvor.load.v1.RouterLoad
-	(*ShardLoad)(nil),           // 8: miruvor.load.v1.ShardLoad
-	(*Key)(nil),                 // 9: miruvor.load.v1.Key
-	(*KeyLoad)(nil),             // 10: miruvor.load.v1.KeyLoad
-	(*KeyUser)(nil),             // 11: miruvor.load.v1.KeyUser
-	(*Usage)(nil),               // 12: miruvor.load.v1.Usage
-	(*SlowRequest)(nil),         // 13: miruvor.load.v1.SlowRequest
-	(*ClientFilter)(nil),        // 14: miruvor.load.v1.ClientFilter
-	(*ListClientsRequest)(nil),  // 15: miruvor.load.v1.ListClientsRequest
-	(*ListClientsResponse)(nil), // 16: miruvor.load.v1.ListClientsResponse
-	(*Client)(nil),              // 17: miruvor.load.v1.Client
-	(*KillClientsRequest)(nil),  // 18: miruvor.load.v1.KillClientsRequest
-	(*KillClientsResponse)(nil), // 19: miruvor.load.v1.KillClientsResponse
+	(*GetLoadRequest)(nil),         // 0: miruvor.load.v1.GetLoadRequest
+	(*GetLoadResponse)(nil),        // 1: miruvor.load.v1.GetLoadResponse
+	(*Coverage)(nil),               // 2: miruvor.load.v1.Coverage
+	(*Responder)(nil),              // 3: miruvor.load.v1.Responder
+	(*MissingRouter)(nil),          // 4: miruvor.load.v1.MissingRouter
+	(*Scope)(nil),                  // 5: miruvor.load.v1.Scope
+	(*Traffic)(nil),                // 6: miruvor.load.v1.Traffic
+	(*RouterLoad)(nil),             // 7: miruvor.load.v1.RouterLoad
+	(*ShardLoad)(nil),              // 8: miruvor.load.v1.ShardLoad
+	(*Key)(nil),                    // 9: miruvor.load.v1.Key
+	(*KeyLoad)(nil),                // 10: miruvor.load.v1.KeyLoad
+	(*KeyUser)(nil),                // 11: miruvor.load.v1.KeyUser
+	(*Usage)(nil),                  // 12: miruvor.load.v1.Usage
+	(*SlowRequest)(nil),            // 13: miruvor.load.v1.SlowRequest
+	(*ClientFilter)(nil),           // 14: miruvor.load.v1.ClientFilter
+	(*ListClientsRequest)(nil),     // 15: miruvor.load.v1.ListClientsRequest
+	(*ListClientsResponse)(nil),    // 16: miruvor.load.v1.ListClientsResponse
+	(*Client)(nil),                 // 17: miruvor.load.v1.Client
+	(*KillClientsRequest)(nil),     // 18: miruvor.load.v1.KillClientsRequest
+	(*KillClientsResponse)(nil),    // 19: miruvor.load.v1.KillClientsResponse
+	(*CountNamespaceRequest)(nil),  // 20: miruvor.load.v1.CountNamespaceRequest
+	(*CountNamespaceResponse)(nil), // 21: miruvor.load.v1.CountNamespaceResponse
+	(*DatabaseSize)(nil),           // 22: miruvor.load.v1.DatabaseSize
 }
 var file_loadpb_load_proto_depIdxs = []int32{
 	2,  // 0: miruvor.load.v1.GetLoadResponse.coverage:type_name -> miruvor.load.v1.Coverage
@@ -1679,17 +1870,20 @@ var file_loadpb_load_proto_depIdxs = []int32{
 	17, // 19: miruvor.load.v1.ListClientsResponse.clients:type_name -> miruvor.load.v1.Client
 	14, // 20: miruvor.load.v1.KillClientsRequest.filter:type_name -> miruvor.load.v1.ClientFilter
 	2,  // 21: miruvor.load.v1.KillClientsResponse.coverage:type_name -> miruvor.load.v1.Coverage
-	0,  // 22: miruvor.load.v1.Load.GetLoad:input_type -> miruvor.load.v1.GetLoadRequest
-	15, // 23: miruvor.load.v1.Load.ListClients:input_type -> miruvor.load.v1.ListClientsRequest
-	18, // 24: miruvor.load.v1.Load.KillClients:input_type -> miruvor.load.v1.KillClientsRequest
-	1,  // 25: miruvor.load.v1.Load.GetLoad:output_type -> miruvor.load.v1.GetLoadResponse
-	16, // 26: miruvor.load.v1.Load.ListClients:output_type -> miruvor.load.v1.ListClientsResponse
-	19, // 27: miruvor.load.v1.Load.KillClients:output_type -> miruvor.load.v1.KillClientsResponse
-	25, // [25:28] is the sub-list for method output_type
-	22, // [22:25] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	22, // 22: miruvor.load.v1.CountNamespaceResponse.databases:type_name -> miruvor.load.v1.DatabaseSize
+	0,  // 23: miruvor.load.v1.Load.GetLoad:input_type -> miruvor.load.v1.GetLoadRequest
+	15, // 24: miruvor.load.v1.Load.ListClients:input_type -> miruvor.load.v1.ListClientsRequest
+	18, // 25: miruvor.load.v1.Load.KillClients:input_type -> miruvor.load.v1.KillClientsRequest
+	20, // 26: miruvor.load.v1.Load.CountNamespace:input_type -> miruvor.load.v1.CountNamespaceRequest
+	1,  // 27: miruvor.load.v1.Load.GetLoad:output_type -> miruvor.load.v1.GetLoadResponse
+	16, // 28: miruvor.load.v1.Load.ListClients:output_type -> miruvor.load.v1.ListClientsResponse
+	19, // 29: miruvor.load.v1.Load.KillClients:output_type -> miruvor.load.v1.KillClientsResponse
+	21, // 30: miruvor.load.v1.Load.CountNamespace:output_type -> miruvor.load.v1.CountNamespaceResponse
+	27, // [27:31] is the sub-list for method output_type
+	23, // [23:27] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_loadpb_load_proto_init() }
@@ -1703,7 +1897,7 @@ func file_loadpb_load_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_loadpb_load_proto_rawDesc), len(file_loadpb_load_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   20,
+			NumMessages:   23,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

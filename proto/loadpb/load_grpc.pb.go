@@ -21,9 +21,10 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Load_GetLoad_FullMethodName     = "/miruvor.load.v1.Load/GetLoad"
-	Load_ListClients_FullMethodName = "/miruvor.load.v1.Load/ListClients"
-	Load_KillClients_FullMethodName = "/miruvor.load.v1.Load/KillClients"
+	Load_GetLoad_FullMethodName        = "/miruvor.load.v1.Load/GetLoad"
+	Load_ListClients_FullMethodName    = "/miruvor.load.v1.Load/ListClients"
+	Load_KillClients_FullMethodName    = "/miruvor.load.v1.Load/KillClients"
+	Load_CountNamespace_FullMethodName = "/miruvor.load.v1.Load/CountNamespace"
 )
 
 // LoadClient is the client API for Load service.
@@ -39,6 +40,9 @@ type LoadClient interface {
 	ListClients(ctx context.Context, in *ListClientsRequest, opts ...grpc.CallOption) (*ListClientsResponse, error)
 	// Closes client connections, except the caller's own. Only for administrators.
 	KillClients(ctx context.Context, in *KillClientsRequest, opts ...grpc.CallOption) (*KillClientsResponse, error)
+	// Counts the keys of a namespace. The caller must be allowed to read them all. If the count takes
+	// more than a few seconds, it goes on, and the response has the previous one.
+	CountNamespace(ctx context.Context, in *CountNamespaceRequest, opts ...grpc.CallOption) (*CountNamespaceResponse, error)
 }
 
 type loadClient struct {
@@ -79,6 +83,16 @@ func (c *loadClient) KillClients(ctx context.Context, in *KillClientsRequest, op
 	return out, nil
 }
 
+func (c *loadClient) CountNamespace(ctx context.Context, in *CountNamespaceRequest, opts ...grpc.CallOption) (*CountNamespaceResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CountNamespaceResponse)
+	err := c.cc.Invoke(ctx, Load_CountNamespace_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // LoadServer is the server API for Load service.
 // All implementations must embed UnimplementedLoadServer
 // for forward compatibility.
@@ -92,6 +106,9 @@ type LoadServer interface {
 	ListClients(context.Context, *ListClientsRequest) (*ListClientsResponse, error)
 	// Closes client connections, except the caller's own. Only for administrators.
 	KillClients(context.Context, *KillClientsRequest) (*KillClientsResponse, error)
+	// Counts the keys of a namespace. The caller must be allowed to read them all. If the count takes
+	// more than a few seconds, it goes on, and the response has the previous one.
+	CountNamespace(context.Context, *CountNamespaceRequest) (*CountNamespaceResponse, error)
 	mustEmbedUnimplementedLoadServer()
 }
 
@@ -110,6 +127,9 @@ func (UnimplementedLoadServer) ListClients(context.Context, *ListClientsRequest)
 }
 func (UnimplementedLoadServer) KillClients(context.Context, *KillClientsRequest) (*KillClientsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method KillClients not implemented")
+}
+func (UnimplementedLoadServer) CountNamespace(context.Context, *CountNamespaceRequest) (*CountNamespaceResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CountNamespace not implemented")
 }
 func (UnimplementedLoadServer) mustEmbedUnimplementedLoadServer() {}
 func (UnimplementedLoadServer) testEmbeddedByValue()              {}
@@ -186,6 +206,24 @@ func _Load_KillClients_Handler(srv interface{}, ctx context.Context, dec func(in
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Load_CountNamespace_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CountNamespaceRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LoadServer).CountNamespace(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Load_CountNamespace_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LoadServer).CountNamespace(ctx, req.(*CountNamespaceRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Load_ServiceDesc is the grpc.ServiceDesc for Load service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -204,6 +242,10 @@ var Load_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "KillClients",
 			Handler:    _Load_KillClients_Handler,
+		},
+		{
+			MethodName: "CountNamespace",
+			Handler:    _Load_CountNamespace_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

@@ -4,7 +4,7 @@
 // 	protoc        (unknown)
 // source: pdpb/access.proto
 
-// Users, roles and quotas.
+// Users, roles, quotas and namespaces.
 
 package pdpb
 
@@ -23,6 +23,59 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// KeyspaceState says whether the prefixes of databases and namespaces are in use as such.
+type KeyspaceState int32
+
+const (
+	// The cluster's feature level is too low.
+	KeyspaceState_KEYSPACE_STATE_UNSPECIFIED KeyspaceState = 0
+	// No router has yet found these prefixes free of older keys.
+	KeyspaceState_KEYSPACE_STATE_CHECKING KeyspaceState = 1
+	// Databases and namespaces work. This state is final.
+	KeyspaceState_KEYSPACE_STATE_RESERVED KeyspaceState = 2
+)
+
+// Enum value maps for KeyspaceState.
+var (
+	KeyspaceState_name = map[int32]string{
+		0: "KEYSPACE_STATE_UNSPECIFIED",
+		1: "KEYSPACE_STATE_CHECKING",
+		2: "KEYSPACE_STATE_RESERVED",
+	}
+	KeyspaceState_value = map[string]int32{
+		"KEYSPACE_STATE_UNSPECIFIED": 0,
+		"KEYSPACE_STATE_CHECKING":    1,
+		"KEYSPACE_STATE_RESERVED":    2,
+	}
+)
+
+func (x KeyspaceState) Enum() *KeyspaceState {
+	p := new(KeyspaceState)
+	*p = x
+	return p
+}
+
+func (x KeyspaceState) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (KeyspaceState) Descriptor() protoreflect.EnumDescriptor {
+	return file_pdpb_access_proto_enumTypes[0].Descriptor()
+}
+
+func (KeyspaceState) Type() protoreflect.EnumType {
+	return &file_pdpb_access_proto_enumTypes[0]
+}
+
+func (x KeyspaceState) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use KeyspaceState.Descriptor instead.
+func (KeyspaceState) EnumDescriptor() ([]byte, []int) {
+	return file_pdpb_access_proto_rawDescGZIP(), []int{0}
+}
+
 type AccessPolicy struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Counts the changes.
@@ -35,7 +88,10 @@ type AccessPolicy struct {
 	// For the whole cluster; it also applies while enabled is false.
 	Quota *Quota `protobuf:"bytes,5,opt,name=quota,proto3" json:"quota,omitempty"`
 	// Identifies the last changes, so that their retries succeed.
-	Nonces        []uint64 `protobuf:"varint,6,rep,packed,name=nonces,proto3" json:"nonces,omitempty"`
+	Nonces     []uint64     `protobuf:"varint,6,rep,packed,name=nonces,proto3" json:"nonces,omitempty"`
+	Namespaces []*Namespace `protobuf:"bytes,7,rep,name=namespaces,proto3" json:"namespaces,omitempty"`
+	// Only the placement driver changes it, and without a new revision.
+	Keyspaces     KeyspaceState `protobuf:"varint,8,opt,name=keyspaces,proto3,enum=miruvor.pd.v1.KeyspaceState" json:"keyspaces,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -112,6 +168,110 @@ func (x *AccessPolicy) GetNonces() []uint64 {
 	return nil
 }
 
+func (x *AccessPolicy) GetNamespaces() []*Namespace {
+	if x != nil {
+		return x.Namespaces
+	}
+	return nil
+}
+
+func (x *AccessPolicy) GetKeyspaces() KeyspaceState {
+	if x != nil {
+		return x.Keyspaces
+	}
+	return KeyspaceState_KEYSPACE_STATE_UNSPECIFIED
+}
+
+// Namespace is a set of 16 databases and of channels, under one prefix.
+type Namespace struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The keys' own tags decide their shards. Otherwise all keys are in one. It never changes.
+	Spread bool `protobuf:"varint,2,opt,name=spread,proto3" json:"spread,omitempty"`
+	// Pipelined Redis commands take effect in the order sent, also if the namespace is spread.
+	OrderedPipelines bool `protobuf:"varint,3,opt,name=ordered_pipelines,json=orderedPipelines,proto3" json:"ordered_pipelines,omitempty"`
+	// For all its clients together; it also applies while authentication is off.
+	Quota *Quota `protobuf:"bytes,4,opt,name=quota,proto3" json:"quota,omitempty"`
+	// Its keys are being deleted, and it serves no client. This cannot be undone.
+	Removing bool `protobuf:"varint,5,opt,name=removing,proto3" json:"removing,omitempty"`
+	// Random. It tells a namespace from an earlier one with its name.
+	Id            uint64 `protobuf:"fixed64,6,opt,name=id,proto3" json:"id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Namespace) Reset() {
+	*x = Namespace{}
+	mi := &file_pdpb_access_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Namespace) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Namespace) ProtoMessage() {}
+
+func (x *Namespace) ProtoReflect() protoreflect.Message {
+	mi := &file_pdpb_access_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Namespace.ProtoReflect.Descriptor instead.
+func (*Namespace) Descriptor() ([]byte, []int) {
+	return file_pdpb_access_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Namespace) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Namespace) GetSpread() bool {
+	if x != nil {
+		return x.Spread
+	}
+	return false
+}
+
+func (x *Namespace) GetOrderedPipelines() bool {
+	if x != nil {
+		return x.OrderedPipelines
+	}
+	return false
+}
+
+func (x *Namespace) GetQuota() *Quota {
+	if x != nil {
+		return x.Quota
+	}
+	return nil
+}
+
+func (x *Namespace) GetRemoving() bool {
+	if x != nil {
+		return x.Removing
+	}
+	return false
+}
+
+func (x *Namespace) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
 type User struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Name      string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -125,14 +285,16 @@ type User struct {
 	Grants []*Grant `protobuf:"bytes,7,rep,name=grants,proto3" json:"grants,omitempty"`
 	Quota  *Quota   `protobuf:"bytes,8,opt,name=quota,proto3" json:"quota,omitempty"`
 	// Callers without credentials act as this user. Only for the user "default".
-	Anonymous     bool `protobuf:"varint,9,opt,name=anonymous,proto3" json:"anonymous,omitempty"`
+	Anonymous bool `protobuf:"varint,9,opt,name=anonymous,proto3" json:"anonymous,omitempty"`
+	// The user has rights only in this namespace. Its grants apply to the keys of each database.
+	Namespace     string `protobuf:"bytes,10,opt,name=namespace,proto3" json:"namespace,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *User) Reset() {
 	*x = User{}
-	mi := &file_pdpb_access_proto_msgTypes[1]
+	mi := &file_pdpb_access_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -144,7 +306,7 @@ func (x *User) String() string {
 func (*User) ProtoMessage() {}
 
 func (x *User) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[1]
+	mi := &file_pdpb_access_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -157,7 +319,7 @@ func (x *User) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use User.ProtoReflect.Descriptor instead.
 func (*User) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{1}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *User) GetName() string {
@@ -223,6 +385,13 @@ func (x *User) GetAnonymous() bool {
 	return false
 }
 
+func (x *User) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
 // Secret is a hashed password (PBKDF2-HMAC-SHA256) or token (SHA-256).
 type Secret struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -233,14 +402,16 @@ type Secret struct {
 	Salt       []byte `protobuf:"bytes,3,opt,name=salt,proto3" json:"salt,omitempty"`
 	Iterations uint32 `protobuf:"varint,4,opt,name=iterations,proto3" json:"iterations,omitempty"`
 	// Unix time; zero means never.
-	ExpiresAtMs   int64 `protobuf:"varint,5,opt,name=expires_at_ms,json=expiresAtMs,proto3" json:"expires_at_ms,omitempty"`
+	ExpiresAtMs int64 `protobuf:"varint,5,opt,name=expires_at_ms,json=expiresAtMs,proto3" json:"expires_at_ms,omitempty"`
+	// Only for a token of a user without a namespace: it acts as if the user were in this one.
+	Namespace     string `protobuf:"bytes,6,opt,name=namespace,proto3" json:"namespace,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Secret) Reset() {
 	*x = Secret{}
-	mi := &file_pdpb_access_proto_msgTypes[2]
+	mi := &file_pdpb_access_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -252,7 +423,7 @@ func (x *Secret) String() string {
 func (*Secret) ProtoMessage() {}
 
 func (x *Secret) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[2]
+	mi := &file_pdpb_access_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -265,7 +436,7 @@ func (x *Secret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Secret.ProtoReflect.Descriptor instead.
 func (*Secret) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{2}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Secret) GetId() string {
@@ -303,6 +474,13 @@ func (x *Secret) GetExpiresAtMs() int64 {
 	return 0
 }
 
+func (x *Secret) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
 type AccessRole struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -313,7 +491,7 @@ type AccessRole struct {
 
 func (x *AccessRole) Reset() {
 	*x = AccessRole{}
-	mi := &file_pdpb_access_proto_msgTypes[3]
+	mi := &file_pdpb_access_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -325,7 +503,7 @@ func (x *AccessRole) String() string {
 func (*AccessRole) ProtoMessage() {}
 
 func (x *AccessRole) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[3]
+	mi := &file_pdpb_access_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -338,7 +516,7 @@ func (x *AccessRole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessRole.ProtoReflect.Descriptor instead.
 func (*AccessRole) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{3}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *AccessRole) GetName() string {
@@ -373,7 +551,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_pdpb_access_proto_msgTypes[4]
+	mi := &file_pdpb_access_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -385,7 +563,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[4]
+	mi := &file_pdpb_access_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -398,7 +576,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{4}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Grant) GetPrefix() []byte {
@@ -459,7 +637,7 @@ type Quota struct {
 
 func (x *Quota) Reset() {
 	*x = Quota{}
-	mi := &file_pdpb_access_proto_msgTypes[5]
+	mi := &file_pdpb_access_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -471,7 +649,7 @@ func (x *Quota) String() string {
 func (*Quota) ProtoMessage() {}
 
 func (x *Quota) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[5]
+	mi := &file_pdpb_access_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -484,7 +662,7 @@ func (x *Quota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quota.ProtoReflect.Descriptor instead.
 func (*Quota) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{5}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Quota) GetRequestsPerSecond() uint64 {
@@ -530,7 +708,7 @@ type GetAccessRequest struct {
 
 func (x *GetAccessRequest) Reset() {
 	*x = GetAccessRequest{}
-	mi := &file_pdpb_access_proto_msgTypes[6]
+	mi := &file_pdpb_access_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -542,7 +720,7 @@ func (x *GetAccessRequest) String() string {
 func (*GetAccessRequest) ProtoMessage() {}
 
 func (x *GetAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[6]
+	mi := &file_pdpb_access_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -555,7 +733,7 @@ func (x *GetAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAccessRequest.ProtoReflect.Descriptor instead.
 func (*GetAccessRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{6}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{7}
 }
 
 type GetAccessResponse struct {
@@ -569,7 +747,7 @@ type GetAccessResponse struct {
 
 func (x *GetAccessResponse) Reset() {
 	*x = GetAccessResponse{}
-	mi := &file_pdpb_access_proto_msgTypes[7]
+	mi := &file_pdpb_access_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -581,7 +759,7 @@ func (x *GetAccessResponse) String() string {
 func (*GetAccessResponse) ProtoMessage() {}
 
 func (x *GetAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[7]
+	mi := &file_pdpb_access_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -594,7 +772,7 @@ func (x *GetAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAccessResponse.ProtoReflect.Descriptor instead.
 func (*GetAccessResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{7}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *GetAccessResponse) GetPolicy() *AccessPolicy {
@@ -612,14 +790,16 @@ func (x *GetAccessResponse) GetKnowsStorageQuotas() bool {
 }
 
 type ExportAccessRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Without this, the call fails if there are namespaces: the copy would free their users.
+	KnowsNamespaces bool `protobuf:"varint,1,opt,name=knows_namespaces,json=knowsNamespaces,proto3" json:"knows_namespaces,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ExportAccessRequest) Reset() {
 	*x = ExportAccessRequest{}
-	mi := &file_pdpb_access_proto_msgTypes[8]
+	mi := &file_pdpb_access_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -631,7 +811,7 @@ func (x *ExportAccessRequest) String() string {
 func (*ExportAccessRequest) ProtoMessage() {}
 
 func (x *ExportAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[8]
+	mi := &file_pdpb_access_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -644,7 +824,14 @@ func (x *ExportAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportAccessRequest.ProtoReflect.Descriptor instead.
 func (*ExportAccessRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{8}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *ExportAccessRequest) GetKnowsNamespaces() bool {
+	if x != nil {
+		return x.KnowsNamespaces
+	}
+	return false
 }
 
 type ExportAccessResponse struct {
@@ -657,7 +844,7 @@ type ExportAccessResponse struct {
 
 func (x *ExportAccessResponse) Reset() {
 	*x = ExportAccessResponse{}
-	mi := &file_pdpb_access_proto_msgTypes[9]
+	mi := &file_pdpb_access_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -669,7 +856,7 @@ func (x *ExportAccessResponse) String() string {
 func (*ExportAccessResponse) ProtoMessage() {}
 
 func (x *ExportAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[9]
+	mi := &file_pdpb_access_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -682,7 +869,7 @@ func (x *ExportAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportAccessResponse.ProtoReflect.Descriptor instead.
 func (*ExportAccessResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{9}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ExportAccessResponse) GetPolicy() *AccessPolicy {
@@ -700,13 +887,15 @@ type SetAccessRequest struct {
 	Nonce uint64 `protobuf:"varint,2,opt,name=nonce,proto3" json:"nonce,omitempty"`
 	// Without this, a Quota.storage_bytes of zero keeps the stored limit.
 	KnowsStorageQuotas bool `protobuf:"varint,3,opt,name=knows_storage_quotas,json=knowsStorageQuotas,proto3" json:"knows_storage_quotas,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// Without this, the namespaces stay as they are, and so do those of users and tokens.
+	KnowsNamespaces bool `protobuf:"varint,4,opt,name=knows_namespaces,json=knowsNamespaces,proto3" json:"knows_namespaces,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *SetAccessRequest) Reset() {
 	*x = SetAccessRequest{}
-	mi := &file_pdpb_access_proto_msgTypes[10]
+	mi := &file_pdpb_access_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -718,7 +907,7 @@ func (x *SetAccessRequest) String() string {
 func (*SetAccessRequest) ProtoMessage() {}
 
 func (x *SetAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[10]
+	mi := &file_pdpb_access_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -731,7 +920,7 @@ func (x *SetAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAccessRequest.ProtoReflect.Descriptor instead.
 func (*SetAccessRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{10}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *SetAccessRequest) GetPolicy() *AccessPolicy {
@@ -755,6 +944,13 @@ func (x *SetAccessRequest) GetKnowsStorageQuotas() bool {
 	return false
 }
 
+func (x *SetAccessRequest) GetKnowsNamespaces() bool {
+	if x != nil {
+		return x.KnowsNamespaces
+	}
+	return false
+}
+
 type SetAccessResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The revision was outdated, and nothing has changed.
@@ -769,7 +965,7 @@ type SetAccessResponse struct {
 
 func (x *SetAccessResponse) Reset() {
 	*x = SetAccessResponse{}
-	mi := &file_pdpb_access_proto_msgTypes[11]
+	mi := &file_pdpb_access_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -781,7 +977,7 @@ func (x *SetAccessResponse) String() string {
 func (*SetAccessResponse) ProtoMessage() {}
 
 func (x *SetAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[11]
+	mi := &file_pdpb_access_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -794,7 +990,7 @@ func (x *SetAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAccessResponse.ProtoReflect.Descriptor instead.
 func (*SetAccessResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{11}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *SetAccessResponse) GetConflict() bool {
@@ -836,7 +1032,7 @@ type UnconfirmedRouter struct {
 
 func (x *UnconfirmedRouter) Reset() {
 	*x = UnconfirmedRouter{}
-	mi := &file_pdpb_access_proto_msgTypes[12]
+	mi := &file_pdpb_access_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -848,7 +1044,7 @@ func (x *UnconfirmedRouter) String() string {
 func (*UnconfirmedRouter) ProtoMessage() {}
 
 func (x *UnconfirmedRouter) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[12]
+	mi := &file_pdpb_access_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -861,7 +1057,7 @@ func (x *UnconfirmedRouter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnconfirmedRouter.ProtoReflect.Descriptor instead.
 func (*UnconfirmedRouter) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{12}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *UnconfirmedRouter) GetAddr() string {
@@ -886,7 +1082,7 @@ type WhoAmIRequest struct {
 
 func (x *WhoAmIRequest) Reset() {
 	*x = WhoAmIRequest{}
-	mi := &file_pdpb_access_proto_msgTypes[13]
+	mi := &file_pdpb_access_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -898,7 +1094,7 @@ func (x *WhoAmIRequest) String() string {
 func (*WhoAmIRequest) ProtoMessage() {}
 
 func (x *WhoAmIRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[13]
+	mi := &file_pdpb_access_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -911,7 +1107,7 @@ func (x *WhoAmIRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoAmIRequest.ProtoReflect.Descriptor instead.
 func (*WhoAmIRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{13}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{14}
 }
 
 type WhoAmIResponse struct {
@@ -925,7 +1121,7 @@ type WhoAmIResponse struct {
 
 func (x *WhoAmIResponse) Reset() {
 	*x = WhoAmIResponse{}
-	mi := &file_pdpb_access_proto_msgTypes[14]
+	mi := &file_pdpb_access_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -937,7 +1133,7 @@ func (x *WhoAmIResponse) String() string {
 func (*WhoAmIResponse) ProtoMessage() {}
 
 func (x *WhoAmIResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[14]
+	mi := &file_pdpb_access_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -950,7 +1146,7 @@ func (x *WhoAmIResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoAmIResponse.ProtoReflect.Descriptor instead.
 func (*WhoAmIResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{14}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *WhoAmIResponse) GetEnabled() bool {
@@ -976,7 +1172,7 @@ type SetPasswordRequest struct {
 
 func (x *SetPasswordRequest) Reset() {
 	*x = SetPasswordRequest{}
-	mi := &file_pdpb_access_proto_msgTypes[15]
+	mi := &file_pdpb_access_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -988,7 +1184,7 @@ func (x *SetPasswordRequest) String() string {
 func (*SetPasswordRequest) ProtoMessage() {}
 
 func (x *SetPasswordRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[15]
+	mi := &file_pdpb_access_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1001,7 +1197,7 @@ func (x *SetPasswordRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPasswordRequest.ProtoReflect.Descriptor instead.
 func (*SetPasswordRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{15}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *SetPasswordRequest) GetPassword() *Secret {
@@ -1020,7 +1216,7 @@ type SetPasswordResponse struct {
 
 func (x *SetPasswordResponse) Reset() {
 	*x = SetPasswordResponse{}
-	mi := &file_pdpb_access_proto_msgTypes[16]
+	mi := &file_pdpb_access_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1032,7 +1228,7 @@ func (x *SetPasswordResponse) String() string {
 func (*SetPasswordResponse) ProtoMessage() {}
 
 func (x *SetPasswordResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[16]
+	mi := &file_pdpb_access_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1045,7 +1241,7 @@ func (x *SetPasswordResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPasswordResponse.ProtoReflect.Descriptor instead.
 func (*SetPasswordResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{16}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *SetPasswordResponse) GetUnconfirmed() []*UnconfirmedRouter {
@@ -1055,18 +1251,310 @@ func (x *SetPasswordResponse) GetUnconfirmed() []*UnconfirmedRouter {
 	return nil
 }
 
+type ListNamespacesRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListNamespacesRequest) Reset() {
+	*x = ListNamespacesRequest{}
+	mi := &file_pdpb_access_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListNamespacesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListNamespacesRequest) ProtoMessage() {}
+
+func (x *ListNamespacesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_pdpb_access_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListNamespacesRequest.ProtoReflect.Descriptor instead.
+func (*ListNamespacesRequest) Descriptor() ([]byte, []int) {
+	return file_pdpb_access_proto_rawDescGZIP(), []int{18}
+}
+
+type ListNamespacesResponse struct {
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Namespaces []*NamespaceStatus     `protobuf:"bytes,1,rep,name=namespaces,proto3" json:"namespaces,omitempty"`
+	// Why the cluster can have no databases and namespaces, with the remedy; empty if it can.
+	Obstacle      string `protobuf:"bytes,2,opt,name=obstacle,proto3" json:"obstacle,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListNamespacesResponse) Reset() {
+	*x = ListNamespacesResponse{}
+	mi := &file_pdpb_access_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListNamespacesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListNamespacesResponse) ProtoMessage() {}
+
+func (x *ListNamespacesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_pdpb_access_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListNamespacesResponse.ProtoReflect.Descriptor instead.
+func (*ListNamespacesResponse) Descriptor() ([]byte, []int) {
+	return file_pdpb_access_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *ListNamespacesResponse) GetNamespaces() []*NamespaceStatus {
+	if x != nil {
+		return x.Namespaces
+	}
+	return nil
+}
+
+func (x *ListNamespacesResponse) GetObstacle() string {
+	if x != nil {
+		return x.Obstacle
+	}
+	return ""
+}
+
+type NamespaceStatus struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Namespace *Namespace             `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	Usage     *NamespaceUsage        `protobuf:"bytes,2,opt,name=usage,proto3" json:"usage,omitempty"`
+	// Zero if the namespace is spread.
+	Shard uint64 `protobuf:"varint,3,opt,name=shard,proto3" json:"shard,omitempty"`
+	// How many users and tokens are limited to it.
+	Users         uint32 `protobuf:"varint,4,opt,name=users,proto3" json:"users,omitempty"`
+	Tokens        uint32 `protobuf:"varint,5,opt,name=tokens,proto3" json:"tokens,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NamespaceStatus) Reset() {
+	*x = NamespaceStatus{}
+	mi := &file_pdpb_access_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NamespaceStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NamespaceStatus) ProtoMessage() {}
+
+func (x *NamespaceStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_pdpb_access_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NamespaceStatus.ProtoReflect.Descriptor instead.
+func (*NamespaceStatus) Descriptor() ([]byte, []int) {
+	return file_pdpb_access_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *NamespaceStatus) GetNamespace() *Namespace {
+	if x != nil {
+		return x.Namespace
+	}
+	return nil
+}
+
+func (x *NamespaceStatus) GetUsage() *NamespaceUsage {
+	if x != nil {
+		return x.Usage
+	}
+	return nil
+}
+
+func (x *NamespaceStatus) GetShard() uint64 {
+	if x != nil {
+		return x.Shard
+	}
+	return 0
+}
+
+func (x *NamespaceStatus) GetUsers() uint32 {
+	if x != nil {
+		return x.Users
+	}
+	return 0
+}
+
+func (x *NamespaceStatus) GetTokens() uint32 {
+	if x != nil {
+		return x.Tokens
+	}
+	return 0
+}
+
+// NamespaceUsage is what one router, or all together, know of a namespace.
+type NamespaceUsage struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Namespace.id.
+	Id uint64 `protobuf:"fixed64,1,opt,name=id,proto3" json:"id,omitempty"`
+	// The next three fields describe the latest count.
+	Counted      bool   `protobuf:"varint,2,opt,name=counted,proto3" json:"counted,omitempty"`
+	CountedMsAgo uint64 `protobuf:"varint,3,opt,name=counted_ms_ago,json=countedMsAgo,proto3" json:"counted_ms_ago,omitempty"`
+	Keys         uint64 `protobuf:"varint,4,opt,name=keys,proto3" json:"keys,omitempty"`
+	// As in Quota.
+	StorageBytes uint64 `protobuf:"varint,5,opt,name=storage_bytes,json=storageBytes,proto3" json:"storage_bytes,omitempty"`
+	// Estimates for the last 10 to 20 seconds.
+	ReadsPerSecond  float64 `protobuf:"fixed64,6,opt,name=reads_per_second,json=readsPerSecond,proto3" json:"reads_per_second,omitempty"`
+	WritesPerSecond float64 `protobuf:"fixed64,7,opt,name=writes_per_second,json=writesPerSecond,proto3" json:"writes_per_second,omitempty"`
+	BytesPerSecond  float64 `protobuf:"fixed64,8,opt,name=bytes_per_second,json=bytesPerSecond,proto3" json:"bytes_per_second,omitempty"`
+	// A router has refused a request for the namespace's quota in the last 10 seconds.
+	Throttled     bool `protobuf:"varint,9,opt,name=throttled,proto3" json:"throttled,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NamespaceUsage) Reset() {
+	*x = NamespaceUsage{}
+	mi := &file_pdpb_access_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NamespaceUsage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NamespaceUsage) ProtoMessage() {}
+
+func (x *NamespaceUsage) ProtoReflect() protoreflect.Message {
+	mi := &file_pdpb_access_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NamespaceUsage.ProtoReflect.Descriptor instead.
+func (*NamespaceUsage) Descriptor() ([]byte, []int) {
+	return file_pdpb_access_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *NamespaceUsage) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *NamespaceUsage) GetCounted() bool {
+	if x != nil {
+		return x.Counted
+	}
+	return false
+}
+
+func (x *NamespaceUsage) GetCountedMsAgo() uint64 {
+	if x != nil {
+		return x.CountedMsAgo
+	}
+	return 0
+}
+
+func (x *NamespaceUsage) GetKeys() uint64 {
+	if x != nil {
+		return x.Keys
+	}
+	return 0
+}
+
+func (x *NamespaceUsage) GetStorageBytes() uint64 {
+	if x != nil {
+		return x.StorageBytes
+	}
+	return 0
+}
+
+func (x *NamespaceUsage) GetReadsPerSecond() float64 {
+	if x != nil {
+		return x.ReadsPerSecond
+	}
+	return 0
+}
+
+func (x *NamespaceUsage) GetWritesPerSecond() float64 {
+	if x != nil {
+		return x.WritesPerSecond
+	}
+	return 0
+}
+
+func (x *NamespaceUsage) GetBytesPerSecond() float64 {
+	if x != nil {
+		return x.BytesPerSecond
+	}
+	return 0
+}
+
+func (x *NamespaceUsage) GetThrottled() bool {
+	if x != nil {
+		return x.Throttled
+	}
+	return false
+}
+
 var File_pdpb_access_proto protoreflect.FileDescriptor
 
 const file_pdpb_access_proto_rawDesc = "" +
 	"\n" +
-	"\x11pdpb/access.proto\x12\rmiruvor.pd.v1\"\xe4\x01\n" +
+	"\x11pdpb/access.proto\x12\rmiruvor.pd.v1\"\xda\x02\n" +
 	"\fAccessPolicy\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x18\n" +
 	"\aenabled\x18\x02 \x01(\bR\aenabled\x12)\n" +
 	"\x05users\x18\x03 \x03(\v2\x13.miruvor.pd.v1.UserR\x05users\x12/\n" +
 	"\x05roles\x18\x04 \x03(\v2\x19.miruvor.pd.v1.AccessRoleR\x05roles\x12*\n" +
 	"\x05quota\x18\x05 \x01(\v2\x14.miruvor.pd.v1.QuotaR\x05quota\x12\x16\n" +
-	"\x06nonces\x18\x06 \x03(\x04R\x06nonces\"\xcc\x02\n" +
+	"\x06nonces\x18\x06 \x03(\x04R\x06nonces\x128\n" +
+	"\n" +
+	"namespaces\x18\a \x03(\v2\x18.miruvor.pd.v1.NamespaceR\n" +
+	"namespaces\x12:\n" +
+	"\tkeyspaces\x18\b \x01(\x0e2\x1c.miruvor.pd.v1.KeyspaceStateR\tkeyspaces\"\xbc\x01\n" +
+	"\tNamespace\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
+	"\x06spread\x18\x02 \x01(\bR\x06spread\x12+\n" +
+	"\x11ordered_pipelines\x18\x03 \x01(\bR\x10orderedPipelines\x12*\n" +
+	"\x05quota\x18\x04 \x01(\v2\x14.miruvor.pd.v1.QuotaR\x05quota\x12\x1a\n" +
+	"\bremoving\x18\x05 \x01(\bR\bremoving\x12\x0e\n" +
+	"\x02id\x18\x06 \x01(\x06R\x02id\"\xea\x02\n" +
 	"\x04User\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\bdisabled\x18\x02 \x01(\bR\bdisabled\x123\n" +
@@ -1076,7 +1564,9 @@ const file_pdpb_access_proto_rawDesc = "" +
 	"\x05roles\x18\x06 \x03(\tR\x05roles\x12,\n" +
 	"\x06grants\x18\a \x03(\v2\x14.miruvor.pd.v1.GrantR\x06grants\x12*\n" +
 	"\x05quota\x18\b \x01(\v2\x14.miruvor.pd.v1.QuotaR\x05quota\x12\x1c\n" +
-	"\tanonymous\x18\t \x01(\bR\tanonymous\"\x84\x01\n" +
+	"\tanonymous\x18\t \x01(\bR\tanonymous\x12\x1c\n" +
+	"\tnamespace\x18\n" +
+	" \x01(\tR\tnamespace\"\xa2\x01\n" +
 	"\x06Secret\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\fR\x04hash\x12\x12\n" +
@@ -1084,7 +1574,8 @@ const file_pdpb_access_proto_rawDesc = "" +
 	"\n" +
 	"iterations\x18\x04 \x01(\rR\n" +
 	"iterations\x12\"\n" +
-	"\rexpires_at_ms\x18\x05 \x01(\x03R\vexpiresAtMs\"N\n" +
+	"\rexpires_at_ms\x18\x05 \x01(\x03R\vexpiresAtMs\x12\x1c\n" +
+	"\tnamespace\x18\x06 \x01(\tR\tnamespace\"N\n" +
 	"\n" +
 	"AccessRole\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12,\n" +
@@ -1105,14 +1596,16 @@ const file_pdpb_access_proto_rawDesc = "" +
 	"\x10GetAccessRequest\"z\n" +
 	"\x11GetAccessResponse\x123\n" +
 	"\x06policy\x18\x01 \x01(\v2\x1b.miruvor.pd.v1.AccessPolicyR\x06policy\x120\n" +
-	"\x14knows_storage_quotas\x18\x02 \x01(\bR\x12knowsStorageQuotas\"\x15\n" +
-	"\x13ExportAccessRequest\"K\n" +
+	"\x14knows_storage_quotas\x18\x02 \x01(\bR\x12knowsStorageQuotas\"@\n" +
+	"\x13ExportAccessRequest\x12)\n" +
+	"\x10knows_namespaces\x18\x01 \x01(\bR\x0fknowsNamespaces\"K\n" +
 	"\x14ExportAccessResponse\x123\n" +
-	"\x06policy\x18\x01 \x01(\v2\x1b.miruvor.pd.v1.AccessPolicyR\x06policy\"\x8f\x01\n" +
+	"\x06policy\x18\x01 \x01(\v2\x1b.miruvor.pd.v1.AccessPolicyR\x06policy\"\xba\x01\n" +
 	"\x10SetAccessRequest\x123\n" +
 	"\x06policy\x18\x01 \x01(\v2\x1b.miruvor.pd.v1.AccessPolicyR\x06policy\x12\x14\n" +
 	"\x05nonce\x18\x02 \x01(\x04R\x05nonce\x120\n" +
-	"\x14knows_storage_quotas\x18\x03 \x01(\bR\x12knowsStorageQuotas\"\xc1\x01\n" +
+	"\x14knows_storage_quotas\x18\x03 \x01(\bR\x12knowsStorageQuotas\x12)\n" +
+	"\x10knows_namespaces\x18\x04 \x01(\bR\x0fknowsNamespaces\"\xc1\x01\n" +
 	"\x11SetAccessResponse\x12\x1a\n" +
 	"\bconflict\x18\x01 \x01(\bR\bconflict\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12B\n" +
@@ -1128,13 +1621,40 @@ const file_pdpb_access_proto_rawDesc = "" +
 	"\x12SetPasswordRequest\x121\n" +
 	"\bpassword\x18\x01 \x01(\v2\x15.miruvor.pd.v1.SecretR\bpassword\"Y\n" +
 	"\x13SetPasswordResponse\x12B\n" +
-	"\vunconfirmed\x18\x01 \x03(\v2 .miruvor.pd.v1.UnconfirmedRouterR\vunconfirmed2\x9e\x03\n" +
+	"\vunconfirmed\x18\x01 \x03(\v2 .miruvor.pd.v1.UnconfirmedRouterR\vunconfirmed\"\x17\n" +
+	"\x15ListNamespacesRequest\"t\n" +
+	"\x16ListNamespacesResponse\x12>\n" +
+	"\n" +
+	"namespaces\x18\x01 \x03(\v2\x1e.miruvor.pd.v1.NamespaceStatusR\n" +
+	"namespaces\x12\x1a\n" +
+	"\bobstacle\x18\x02 \x01(\tR\bobstacle\"\xc2\x01\n" +
+	"\x0fNamespaceStatus\x126\n" +
+	"\tnamespace\x18\x01 \x01(\v2\x18.miruvor.pd.v1.NamespaceR\tnamespace\x123\n" +
+	"\x05usage\x18\x02 \x01(\v2\x1d.miruvor.pd.v1.NamespaceUsageR\x05usage\x12\x14\n" +
+	"\x05shard\x18\x03 \x01(\x04R\x05shard\x12\x14\n" +
+	"\x05users\x18\x04 \x01(\rR\x05users\x12\x16\n" +
+	"\x06tokens\x18\x05 \x01(\rR\x06tokens\"\xb7\x02\n" +
+	"\x0eNamespaceUsage\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x06R\x02id\x12\x18\n" +
+	"\acounted\x18\x02 \x01(\bR\acounted\x12$\n" +
+	"\x0ecounted_ms_ago\x18\x03 \x01(\x04R\fcountedMsAgo\x12\x12\n" +
+	"\x04keys\x18\x04 \x01(\x04R\x04keys\x12#\n" +
+	"\rstorage_bytes\x18\x05 \x01(\x04R\fstorageBytes\x12(\n" +
+	"\x10reads_per_second\x18\x06 \x01(\x01R\x0ereadsPerSecond\x12*\n" +
+	"\x11writes_per_second\x18\a \x01(\x01R\x0fwritesPerSecond\x12(\n" +
+	"\x10bytes_per_second\x18\b \x01(\x01R\x0ebytesPerSecond\x12\x1c\n" +
+	"\tthrottled\x18\t \x01(\bR\tthrottled*i\n" +
+	"\rKeyspaceState\x12\x1e\n" +
+	"\x1aKEYSPACE_STATE_UNSPECIFIED\x10\x00\x12\x1b\n" +
+	"\x17KEYSPACE_STATE_CHECKING\x10\x01\x12\x1b\n" +
+	"\x17KEYSPACE_STATE_RESERVED\x10\x022\xfd\x03\n" +
 	"\x06Access\x12N\n" +
 	"\tGetAccess\x12\x1f.miruvor.pd.v1.GetAccessRequest\x1a .miruvor.pd.v1.GetAccessResponse\x12W\n" +
 	"\fExportAccess\x12\".miruvor.pd.v1.ExportAccessRequest\x1a#.miruvor.pd.v1.ExportAccessResponse\x12N\n" +
 	"\tSetAccess\x12\x1f.miruvor.pd.v1.SetAccessRequest\x1a .miruvor.pd.v1.SetAccessResponse\x12E\n" +
 	"\x06WhoAmI\x12\x1c.miruvor.pd.v1.WhoAmIRequest\x1a\x1d.miruvor.pd.v1.WhoAmIResponse\x12T\n" +
-	"\vSetPassword\x12!.miruvor.pd.v1.SetPasswordRequest\x1a\".miruvor.pd.v1.SetPasswordResponseB'Z%github.com/miruvor/miruvor/proto/pdpbb\x06proto3"
+	"\vSetPassword\x12!.miruvor.pd.v1.SetPasswordRequest\x1a\".miruvor.pd.v1.SetPasswordResponse\x12]\n" +
+	"\x0eListNamespaces\x12$.miruvor.pd.v1.ListNamespacesRequest\x1a%.miruvor.pd.v1.ListNamespacesResponseB'Z%github.com/miruvor/miruvor/proto/pdpbb\x06proto3"
 
 var (
 	file_pdpb_access_proto_rawDescOnce sync.Once
@@ -1148,57 +1668,72 @@ func file_pdpb_access_proto_rawDescGZIP() []byte {
 	return file_pdpb_access_proto_rawDescData
 }
 
-var file_pdpb_access_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
+var file_pdpb_access_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_pdpb_access_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_pdpb_access_proto_goTypes = []any{
-	(*AccessPolicy)(nil),         // 0: miruvor.pd.v1.AccessPolicy
-	(*User)(nil),                 // 1: miruvor.pd.v1.User
-	(*Secret)(nil),               // 2: miruvor.pd.v1.Secret
-	(*AccessRole)(nil),           // 3: miruvor.pd.v1.AccessRole
-	(*Grant)(nil),                // 4: miruvor.pd.v1.Grant
-	(*Quota)(nil),                // 5: miruvor.pd.v1.Quota
-	(*GetAccessRequest)(nil),     // 6: miruvor.pd.v1.GetAccessRequest
-	(*GetAccessResponse)(nil),    // 7: miruvor.pd.v1.GetAccessResponse
-	(*ExportAccessRequest)(nil),  // 8: miruvor.pd.v1.ExportAccessRequest
-	(*ExportAccessResponse)(nil), // 9: miruvor.pd.v1.ExportAccessResponse
-	(*SetAccessRequest)(nil),     // 10: miruvor.pd.v1.SetAccessRequest
-	(*SetAccessResponse)(nil),    // 11: miruvor.pd.v1.SetAccessResponse
-	(*UnconfirmedRouter)(nil),    // 12: miruvor.pd.v1.UnconfirmedRouter
-	(*WhoAmIRequest)(nil),        // 13: miruvor.pd.v1.WhoAmIRequest
-	(*WhoAmIResponse)(nil),       // 14: miruvor.pd.v1.WhoAmIResponse
-	(*SetPasswordRequest)(nil),   // 15: miruvor.pd.v1.SetPasswordRequest
-	(*SetPasswordResponse)(nil),  // 16: miruvor.pd.v1.SetPasswordResponse
+	(KeyspaceState)(0),             // 0: miruvor.pd.v1.KeyspaceState
+	(*AccessPolicy)(nil),           // 1: miruvor.pd.v1.AccessPolicy
+	(*Namespace)(nil),              // 2: miruvor.pd.v1.Namespace
+	(*User)(nil),                   // 3: miruvor.pd.v1.User
+	(*Secret)(nil),                 // 4: miruvor.pd.v1.Secret
+	(*AccessRole)(nil),             // 5: miruvor.pd.v1.AccessRole
+	(*Grant)(nil),                  // 6: miruvor.pd.v1.Grant
+	(*Quota)(nil),                  // 7: miruvor.pd.v1.Quota
+	(*GetAccessRequest)(nil),       // 8: miruvor.pd.v1.GetAccessRequest
+	(*GetAccessResponse)(nil),      // 9: miruvor.pd.v1.GetAccessResponse
+	(*ExportAccessRequest)(nil),    // 10: miruvor.pd.v1.ExportAccessRequest
+	(*ExportAccessResponse)(nil),   // 11: miruvor.pd.v1.ExportAccessResponse
+	(*SetAccessRequest)(nil),       // 12: miruvor.pd.v1.SetAccessRequest
+	(*SetAccessResponse)(nil),      // 13: miruvor.pd.v1.SetAccessResponse
+	(*UnconfirmedRouter)(nil),      // 14: miruvor.pd.v1.UnconfirmedRouter
+	(*WhoAmIRequest)(nil),          // 15: miruvor.pd.v1.WhoAmIRequest
+	(*WhoAmIResponse)(nil),         // 16: miruvor.pd.v1.WhoAmIResponse
+	(*SetPasswordRequest)(nil),     // 17: miruvor.pd.v1.SetPasswordRequest
+	(*SetPasswordResponse)(nil),    // 18: miruvor.pd.v1.SetPasswordResponse
+	(*ListNamespacesRequest)(nil),  // 19: miruvor.pd.v1.ListNamespacesRequest
+	(*ListNamespacesResponse)(nil), // 20: miruvor.pd.v1.ListNamespacesResponse
+	(*NamespaceStatus)(nil),        // 21: miruvor.pd.v1.NamespaceStatus
+	(*NamespaceUsage)(nil),         // 22: miruvor.pd.v1.NamespaceUsage
 }
 var file_pdpb_access_proto_depIdxs = []int32{
-	1,  // 0: miruvor.pd.v1.AccessPolicy.users:type_name -> miruvor.pd.v1.User
-	3,  // 1: miruvor.pd.v1.AccessPolicy.roles:type_name -> miruvor.pd.v1.AccessRole
-	5,  // 2: miruvor.pd.v1.AccessPolicy.quota:type_name -> miruvor.pd.v1.Quota
-	2,  // 3: miruvor.pd.v1.User.passwords:type_name -> miruvor.pd.v1.Secret
-	2,  // 4: miruvor.pd.v1.User.tokens:type_name -> miruvor.pd.v1.Secret
-	4,  // 5: miruvor.pd.v1.User.grants:type_name -> miruvor.pd.v1.Grant
-	5,  // 6: miruvor.pd.v1.User.quota:type_name -> miruvor.pd.v1.Quota
-	4,  // 7: miruvor.pd.v1.AccessRole.grants:type_name -> miruvor.pd.v1.Grant
-	0,  // 8: miruvor.pd.v1.GetAccessResponse.policy:type_name -> miruvor.pd.v1.AccessPolicy
-	0,  // 9: miruvor.pd.v1.ExportAccessResponse.policy:type_name -> miruvor.pd.v1.AccessPolicy
-	0,  // 10: miruvor.pd.v1.SetAccessRequest.policy:type_name -> miruvor.pd.v1.AccessPolicy
-	12, // 11: miruvor.pd.v1.SetAccessResponse.unconfirmed:type_name -> miruvor.pd.v1.UnconfirmedRouter
-	1,  // 12: miruvor.pd.v1.WhoAmIResponse.user:type_name -> miruvor.pd.v1.User
-	2,  // 13: miruvor.pd.v1.SetPasswordRequest.password:type_name -> miruvor.pd.v1.Secret
-	12, // 14: miruvor.pd.v1.SetPasswordResponse.unconfirmed:type_name -> miruvor.pd.v1.UnconfirmedRouter
-	6,  // 15: miruvor.pd.v1.Access.GetAccess:input_type -> miruvor.pd.v1.GetAccessRequest
-	8,  // 16: miruvor.pd.v1.Access.ExportAccess:input_type -> miruvor.pd.v1.ExportAccessRequest
-	10, // 17: miruvor.pd.v1.Access.SetAccess:input_type -> miruvor.pd.v1.SetAccessRequest
-	13, // 18: miruvor.pd.v1.Access.WhoAmI:input_type -> miruvor.pd.v1.WhoAmIRequest
-	15, // 19: miruvor.pd.v1.Access.SetPassword:input_type -> miruvor.pd.v1.SetPasswordRequest
-	7,  // 20: miruvor.pd.v1.Access.GetAccess:output_type -> miruvor.pd.v1.GetAccessResponse
-	9,  // 21: miruvor.pd.v1.Access.ExportAccess:output_type -> miruvor.pd.v1.ExportAccessResponse
-	11, // 22: miruvor.pd.v1.Access.SetAccess:output_type -> miruvor.pd.v1.SetAccessResponse
-	14, // 23: miruvor.pd.v1.Access.WhoAmI:output_type -> miruvor.pd.v1.WhoAmIResponse
-	16, // 24: miruvor.pd.v1.Access.SetPassword:output_type -> miruvor.pd.v1.SetPasswordResponse
-	20, // [20:25] is the sub-list for method output_type
-	15, // [15:20] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	3,  // 0: miruvor.pd.v1.AccessPolicy.users:type_name -> miruvor.pd.v1.User
+	5,  // 1: miruvor.pd.v1.AccessPolicy.roles:type_name -> miruvor.pd.v1.AccessRole
+	7,  // 2: miruvor.pd.v1.AccessPolicy.quota:type_name -> miruvor.pd.v1.Quota
+	2,  // 3: miruvor.pd.v1.AccessPolicy.namespaces:type_name -> miruvor.pd.v1.Namespace
+	0,  // 4: miruvor.pd.v1.AccessPolicy.keyspaces:type_name -> miruvor.pd.v1.KeyspaceState
+	7,  // 5: miruvor.pd.v1.Namespace.quota:type_name -> miruvor.pd.v1.Quota
+	4,  // 6: miruvor.pd.v1.User.passwords:type_name -> miruvor.pd.v1.Secret
+	4,  // 7: miruvor.pd.v1.User.tokens:type_name -> miruvor.pd.v1.Secret
+	6,  // 8: miruvor.pd.v1.User.grants:type_name -> miruvor.pd.v1.Grant
+	7,  // 9: miruvor.pd.v1.User.quota:type_name -> miruvor.pd.v1.Quota
+	6,  // 10: miruvor.pd.v1.AccessRole.grants:type_name -> miruvor.pd.v1.Grant
+	1,  // 11: miruvor.pd.v1.GetAccessResponse.policy:type_name -> miruvor.pd.v1.AccessPolicy
+	1,  // 12: miruvor.pd.v1.ExportAccessResponse.policy:type_name -> miruvor.pd.v1.AccessPolicy
+	1,  // 13: miruvor.pd.v1.SetAccessRequest.policy:type_name -> miruvor.pd.v1.AccessPolicy
+	14, // 14: miruvor.pd.v1.SetAccessResponse.unconfirmed:type_name -> miruvor.pd.v1.UnconfirmedRouter
+	3,  // 15: miruvor.pd.v1.WhoAmIResponse.user:type_name -> miruvor.pd.v1.User
+	4,  // 16: miruvor.pd.v1.SetPasswordRequest.password:type_name -> miruvor.pd.v1.Secret
+	14, // 17: miruvor.pd.v1.SetPasswordResponse.unconfirmed:type_name -> miruvor.pd.v1.UnconfirmedRouter
+	21, // 18: miruvor.pd.v1.ListNamespacesResponse.namespaces:type_name -> miruvor.pd.v1.NamespaceStatus
+	2,  // 19: miruvor.pd.v1.NamespaceStatus.namespace:type_name -> miruvor.pd.v1.Namespace
+	22, // 20: miruvor.pd.v1.NamespaceStatus.usage:type_name -> miruvor.pd.v1.NamespaceUsage
+	8,  // 21: miruvor.pd.v1.Access.GetAccess:input_type -> miruvor.pd.v1.GetAccessRequest
+	10, // 22: miruvor.pd.v1.Access.ExportAccess:input_type -> miruvor.pd.v1.ExportAccessRequest
+	12, // 23: miruvor.pd.v1.Access.SetAccess:input_type -> miruvor.pd.v1.SetAccessRequest
+	15, // 24: miruvor.pd.v1.Access.WhoAmI:input_type -> miruvor.pd.v1.WhoAmIRequest
+	17, // 25: miruvor.pd.v1.Access.SetPassword:input_type -> miruvor.pd.v1.SetPasswordRequest
+	19, // 26: miruvor.pd.v1.Access.ListNamespaces:input_type -> miruvor.pd.v1.ListNamespacesRequest
+	9,  // 27: miruvor.pd.v1.Access.GetAccess:output_type -> miruvor.pd.v1.GetAccessResponse
+	11, // 28: miruvor.pd.v1.Access.ExportAccess:output_type -> miruvor.pd.v1.ExportAccessResponse
+	13, // 29: miruvor.pd.v1.Access.SetAccess:output_type -> miruvor.pd.v1.SetAccessResponse
+	16, // 30: miruvor.pd.v1.Access.WhoAmI:output_type -> miruvor.pd.v1.WhoAmIResponse
+	18, // 31: miruvor.pd.v1.Access.SetPassword:output_type -> miruvor.pd.v1.SetPasswordResponse
+	20, // 32: miruvor.pd.v1.Access.ListNamespaces:output_type -> miruvor.pd.v1.ListNamespacesResponse
+	27, // [27:33] is the sub-list for method output_type
+	21, // [21:27] is the sub-list for method input_type
+	21, // [21:21] is the sub-list for extension type_name
+	21, // [21:21] is the sub-list for extension extendee
+	0,  // [0:21] is the sub-list for field type_name
 }
 
 func init() { file_pdpb_access_proto_init() }
@@ -1211,13 +1746,14 @@ func file_pdpb_access_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pdpb_access_proto_rawDesc), len(file_pdpb_access_proto_rawDesc)),
-			NumEnums:      0,
-			NumMessages:   17,
+			NumEnums:      1,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
 		GoTypes:           file_pdpb_access_proto_goTypes,
 		DependencyIndexes: file_pdpb_access_proto_depIdxs,
+		EnumInfos:         file_pdpb_access_proto_enumTypes,
 		MessageInfos:      file_pdpb_access_proto_msgTypes,
 	}.Build()
 	File_pdpb_access_proto = out.File

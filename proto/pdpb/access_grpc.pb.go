@@ -4,7 +4,7 @@
 // - protoc             (unknown)
 // source: pdpb/access.proto
 
-// Users, roles and quotas.
+// Users, roles, quotas and namespaces.
 
 package pdpb
 
@@ -21,11 +21,12 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Access_GetAccess_FullMethodName    = "/miruvor.pd.v1.Access/GetAccess"
-	Access_ExportAccess_FullMethodName = "/miruvor.pd.v1.Access/ExportAccess"
-	Access_SetAccess_FullMethodName    = "/miruvor.pd.v1.Access/SetAccess"
-	Access_WhoAmI_FullMethodName       = "/miruvor.pd.v1.Access/WhoAmI"
-	Access_SetPassword_FullMethodName  = "/miruvor.pd.v1.Access/SetPassword"
+	Access_GetAccess_FullMethodName      = "/miruvor.pd.v1.Access/GetAccess"
+	Access_ExportAccess_FullMethodName   = "/miruvor.pd.v1.Access/ExportAccess"
+	Access_SetAccess_FullMethodName      = "/miruvor.pd.v1.Access/SetAccess"
+	Access_WhoAmI_FullMethodName         = "/miruvor.pd.v1.Access/WhoAmI"
+	Access_SetPassword_FullMethodName    = "/miruvor.pd.v1.Access/SetPassword"
+	Access_ListNamespaces_FullMethodName = "/miruvor.pd.v1.Access/ListNamespaces"
 )
 
 // AccessClient is the client API for Access service.
@@ -45,6 +46,9 @@ type AccessClient interface {
 	WhoAmI(ctx context.Context, in *WhoAmIRequest, opts ...grpc.CallOption) (*WhoAmIResponse, error)
 	// Replaces the passwords of a caller that authenticated with one.
 	SetPassword(ctx context.Context, in *SetPasswordRequest, opts ...grpc.CallOption) (*SetPasswordResponse, error)
+	// Lists the namespaces with their size and load. A caller that may not view the cluster gets
+	// only its own.
+	ListNamespaces(ctx context.Context, in *ListNamespacesRequest, opts ...grpc.CallOption) (*ListNamespacesResponse, error)
 }
 
 type accessClient struct {
@@ -105,6 +109,16 @@ func (c *accessClient) SetPassword(ctx context.Context, in *SetPasswordRequest, 
 	return out, nil
 }
 
+func (c *accessClient) ListNamespaces(ctx context.Context, in *ListNamespacesRequest, opts ...grpc.CallOption) (*ListNamespacesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListNamespacesResponse)
+	err := c.cc.Invoke(ctx, Access_ListNamespaces_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // AccessServer is the server API for Access service.
 // All implementations must embed UnimplementedAccessServer
 // for forward compatibility.
@@ -122,6 +136,9 @@ type AccessServer interface {
 	WhoAmI(context.Context, *WhoAmIRequest) (*WhoAmIResponse, error)
 	// Replaces the passwords of a caller that authenticated with one.
 	SetPassword(context.Context, *SetPasswordRequest) (*SetPasswordResponse, error)
+	// Lists the namespaces with their size and load. A caller that may not view the cluster gets
+	// only its own.
+	ListNamespaces(context.Context, *ListNamespacesRequest) (*ListNamespacesResponse, error)
 	mustEmbedUnimplementedAccessServer()
 }
 
@@ -146,6 +163,9 @@ func (UnimplementedAccessServer) WhoAmI(context.Context, *WhoAmIRequest) (*WhoAm
 }
 func (UnimplementedAccessServer) SetPassword(context.Context, *SetPasswordRequest) (*SetPasswordResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetPassword not implemented")
+}
+func (UnimplementedAccessServer) ListNamespaces(context.Context, *ListNamespacesRequest) (*ListNamespacesResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListNamespaces not implemented")
 }
 func (UnimplementedAccessServer) mustEmbedUnimplementedAccessServer() {}
 func (UnimplementedAccessServer) testEmbeddedByValue()                {}
@@ -258,6 +278,24 @@ func _Access_SetPassword_Handler(srv interface{}, ctx context.Context, dec func(
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Access_ListNamespaces_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListNamespacesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AccessServer).ListNamespaces(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Access_ListNamespaces_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AccessServer).ListNamespaces(ctx, req.(*ListNamespacesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Access_ServiceDesc is the grpc.ServiceDesc for Access service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -284,6 +322,10 @@ var Access_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SetPassword",
 			Handler:    _Access_SetPassword_Handler,
+		},
+		{
+			MethodName: "ListNamespaces",
+			Handler:    _Access_ListNamespaces_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

@@ -3154,9 +3154,11 @@ type WatchRoutesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	From  *RouteVersion          `protobuf:"bytes,1,opt,name=from,proto3" json:"from,omitempty"`
 	// The caller is a router that enforces the access policy. It gets an update at least each second.
-	WithAccess    bool `protobuf:"varint,75,opt,name=with_access,json=withAccess,proto3" json:"with_access,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	WithAccess bool `protobuf:"varint,75,opt,name=with_access,json=withAccess,proto3" json:"with_access,omitempty"`
+	// Unset by a router that would treat all databases and namespaces as one.
+	KnowsNamespaces bool `protobuf:"varint,76,opt,name=knows_namespaces,json=knowsNamespaces,proto3" json:"knows_namespaces,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *WatchRoutesRequest) Reset() {
@@ -3199,6 +3201,13 @@ func (x *WatchRoutesRequest) GetFrom() *RouteVersion {
 func (x *WatchRoutesRequest) GetWithAccess() bool {
 	if x != nil {
 		return x.WithAccess
+	}
+	return false
+}
+
+func (x *WatchRoutesRequest) GetKnowsNamespaces() bool {
+	if x != nil {
+		return x.KnowsNamespaces
 	}
 	return false
 }
@@ -3438,9 +3447,14 @@ type RouterState struct {
 	// The revision of the access policy in force.
 	AccessRevision uint64 `protobuf:"varint,3,opt,name=access_revision,json=accessRevision,proto3" json:"access_revision,omitempty"`
 	// The last report of a router that was told to stop. The driver ends the stream.
-	Stopping      bool `protobuf:"varint,4,opt,name=stopping,proto3" json:"stopping,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Stopping bool `protobuf:"varint,4,opt,name=stopping,proto3" json:"stopping,omitempty"`
+	// With KEYSPACE_STATE_CHECKING: the router has found no key under the prefixes of databases and
+	// namespaces, or it has found this one.
+	KeyspacesFree      bool              `protobuf:"varint,20,opt,name=keyspaces_free,json=keyspacesFree,proto3" json:"keyspaces_free,omitempty"`
+	KeyspacesBlockedBy []byte            `protobuf:"bytes,21,opt,name=keyspaces_blocked_by,json=keyspacesBlockedBy,proto3" json:"keyspaces_blocked_by,omitempty"`
+	Namespaces         []*NamespaceUsage `protobuf:"bytes,22,rep,name=namespaces,proto3" json:"namespaces,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *RouterState) Reset() {
@@ -3499,6 +3513,27 @@ func (x *RouterState) GetStopping() bool {
 		return x.Stopping
 	}
 	return false
+}
+
+func (x *RouterState) GetKeyspacesFree() bool {
+	if x != nil {
+		return x.KeyspacesFree
+	}
+	return false
+}
+
+func (x *RouterState) GetKeyspacesBlockedBy() []byte {
+	if x != nil {
+		return x.KeyspacesBlockedBy
+	}
+	return nil
+}
+
+func (x *RouterState) GetNamespaces() []*NamespaceUsage {
+	if x != nil {
+		return x.Namespaces
+	}
+	return nil
 }
 
 type RouterAck struct {
@@ -4860,11 +4895,12 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\x05epoch\x18\x03 \x01(\v2\x16.miruvor.meta.v1.EpochR\x05epoch\x12+\n" +
 	"\x05peers\x18\x04 \x03(\v2\x15.miruvor.meta.v1.PeerR\x05peers\x12\x16\n" +
 	"\x06leader\x18\x05 \x01(\x04R\x06leader\x12\x12\n" +
-	"\x04term\x18\x06 \x01(\x04R\x04term\"f\n" +
+	"\x04term\x18\x06 \x01(\x04R\x04term\"\x91\x01\n" +
 	"\x12WatchRoutesRequest\x12/\n" +
 	"\x04from\x18\x01 \x01(\v2\x1b.miruvor.pd.v1.RouteVersionR\x04from\x12\x1f\n" +
 	"\vwith_access\x18K \x01(\bR\n" +
-	"withAccess\"\xef\x02\n" +
+	"withAccess\x12)\n" +
+	"\x10knows_namespaces\x18L \x01(\bR\x0fknowsNamespaces\"\xef\x02\n" +
 	"\vRouteUpdate\x125\n" +
 	"\aversion\x18\x01 \x01(\v2\x1b.miruvor.pd.v1.RouteVersionR\aversion\x12\x12\n" +
 	"\x04full\x18\x02 \x01(\bR\x04full\x12,\n" +
@@ -4886,12 +4922,17 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\tpeer_addr\x18_ \x01(\tR\bpeerAddr\x12\x17\n" +
 	"\apeer_id\x18` \x01(\tR\x06peerId\x120\n" +
 	"\x05state\x18a \x01(\v2\x1a.miruvor.pd.v1.RouterStateR\x05state\x120\n" +
-	"\x14knows_storage_quotas\x18b \x01(\bR\x12knowsStorageQuotas\"\xac\x01\n" +
+	"\x14knows_storage_quotas\x18b \x01(\bR\x12knowsStorageQuotas\"\xc4\x02\n" +
 	"\vRouterState\x12\x1a\n" +
 	"\binstance\x18\x01 \x01(\tR\binstance\x12<\n" +
 	"\fbroken_links\x18\x02 \x03(\v2\x19.miruvor.pd.v1.BrokenLinkR\vbrokenLinks\x12'\n" +
 	"\x0faccess_revision\x18\x03 \x01(\x04R\x0eaccessRevision\x12\x1a\n" +
-	"\bstopping\x18\x04 \x01(\bR\bstopping\",\n" +
+	"\bstopping\x18\x04 \x01(\bR\bstopping\x12%\n" +
+	"\x0ekeyspaces_free\x18\x14 \x01(\bR\rkeyspacesFree\x120\n" +
+	"\x14keyspaces_blocked_by\x18\x15 \x01(\fR\x12keyspacesBlockedBy\x12=\n" +
+	"\n" +
+	"namespaces\x18\x16 \x03(\v2\x1d.miruvor.pd.v1.NamespaceUsageR\n" +
+	"namespaces\",\n" +
 	"\tRouterAck\x12\x1f\n" +
 	"\vwants_state\x18\x01 \x01(\bR\n" +
 	"wantsState\"\x16\n" +
@@ -5108,6 +5149,7 @@ var file_pdpb_pd_proto_goTypes = []any{
 	(*metapb.Shard)(nil),          // 67: miruvor.meta.v1.Shard
 	(*metapb.HashRange)(nil),      // 68: miruvor.meta.v1.HashRange
 	(*AccessPolicy)(nil),          // 69: miruvor.pd.v1.AccessPolicy
+	(*NamespaceUsage)(nil),        // 70: miruvor.pd.v1.NamespaceUsage
 }
 var file_pdpb_pd_proto_depIdxs = []int32{
 	4,  // 0: miruvor.pd.v1.DiscoverRequest.foreign_drivers:type_name -> miruvor.pd.v1.ForeignDriver
@@ -5168,47 +5210,48 @@ var file_pdpb_pd_proto_depIdxs = []int32{
 	69, // 55: miruvor.pd.v1.RouteUpdate.access:type_name -> miruvor.pd.v1.AccessPolicy
 	44, // 56: miruvor.pd.v1.RouterReport.state:type_name -> miruvor.pd.v1.RouterState
 	19, // 57: miruvor.pd.v1.RouterState.broken_links:type_name -> miruvor.pd.v1.BrokenLink
-	7,  // 58: miruvor.pd.v1.ClusterStatusResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
-	43, // 59: miruvor.pd.v1.ClusterStatusResponse.routers:type_name -> miruvor.pd.v1.RouterReport
-	48, // 60: miruvor.pd.v1.ClusterStatusResponse.details:type_name -> miruvor.pd.v1.Finding
-	59, // 61: miruvor.pd.v1.ClusterStatusResponse.level:type_name -> miruvor.pd.v1.LevelStatus
-	48, // 62: miruvor.pd.v1.ClusterStatusResponse.warnings:type_name -> miruvor.pd.v1.Finding
-	48, // 63: miruvor.pd.v1.ClusterStatusResponse.notices:type_name -> miruvor.pd.v1.Finding
-	51, // 64: miruvor.pd.v1.ListStoresResponse.stores:type_name -> miruvor.pd.v1.StoreStatus
-	63, // 65: miruvor.pd.v1.StoreStatus.store:type_name -> miruvor.meta.v1.Store
-	18, // 66: miruvor.pd.v1.StoreStatus.stats:type_name -> miruvor.pd.v1.StoreStats
-	54, // 67: miruvor.pd.v1.ListShardsResponse.shards:type_name -> miruvor.pd.v1.ShardStatus
-	67, // 68: miruvor.pd.v1.ShardStatus.shard:type_name -> miruvor.meta.v1.Shard
-	40, // 69: miruvor.pd.v1.ShardStatus.route:type_name -> miruvor.pd.v1.Route
-	56, // 70: miruvor.pd.v1.ShardStatus.replicas:type_name -> miruvor.pd.v1.ReplicaStatus
-	55, // 71: miruvor.pd.v1.ShardStatus.split:type_name -> miruvor.pd.v1.SplitProgress
-	10, // 72: miruvor.pd.v1.ReplicaStatus.report:type_name -> miruvor.pd.v1.ReplicaReport
-	48, // 73: miruvor.pd.v1.LevelStatus.blockers:type_name -> miruvor.pd.v1.Finding
-	3,  // 74: miruvor.pd.v1.PD.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
-	8,  // 75: miruvor.pd.v1.PD.Register:input_type -> miruvor.pd.v1.RegisterRequest
-	21, // 76: miruvor.pd.v1.PD.Heartbeat:input_type -> miruvor.pd.v1.StoreReport
-	41, // 77: miruvor.pd.v1.PD.WatchRoutes:input_type -> miruvor.pd.v1.WatchRoutesRequest
-	43, // 78: miruvor.pd.v1.PD.AttachRouter:input_type -> miruvor.pd.v1.RouterReport
-	46, // 79: miruvor.pd.v1.PD.ClusterStatus:input_type -> miruvor.pd.v1.ClusterStatusRequest
-	49, // 80: miruvor.pd.v1.PD.ListStores:input_type -> miruvor.pd.v1.ListStoresRequest
-	52, // 81: miruvor.pd.v1.PD.ListShards:input_type -> miruvor.pd.v1.ListShardsRequest
-	57, // 82: miruvor.pd.v1.PD.RecoverShard:input_type -> miruvor.pd.v1.RecoverShardRequest
-	3,  // 83: miruvor.pd.v1.Discovery.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
-	5,  // 84: miruvor.pd.v1.PD.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
-	9,  // 85: miruvor.pd.v1.PD.Register:output_type -> miruvor.pd.v1.RegisterResponse
-	22, // 86: miruvor.pd.v1.PD.Heartbeat:output_type -> miruvor.pd.v1.Orders
-	42, // 87: miruvor.pd.v1.PD.WatchRoutes:output_type -> miruvor.pd.v1.RouteUpdate
-	45, // 88: miruvor.pd.v1.PD.AttachRouter:output_type -> miruvor.pd.v1.RouterAck
-	47, // 89: miruvor.pd.v1.PD.ClusterStatus:output_type -> miruvor.pd.v1.ClusterStatusResponse
-	50, // 90: miruvor.pd.v1.PD.ListStores:output_type -> miruvor.pd.v1.ListStoresResponse
-	53, // 91: miruvor.pd.v1.PD.ListShards:output_type -> miruvor.pd.v1.ListShardsResponse
-	58, // 92: miruvor.pd.v1.PD.RecoverShard:output_type -> miruvor.pd.v1.RecoverShardResponse
-	5,  // 93: miruvor.pd.v1.Discovery.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
-	84, // [84:94] is the sub-list for method output_type
-	74, // [74:84] is the sub-list for method input_type
-	74, // [74:74] is the sub-list for extension type_name
-	74, // [74:74] is the sub-list for extension extendee
-	0,  // [0:74] is the sub-list for field type_name
+	70, // 58: miruvor.pd.v1.RouterState.namespaces:type_name -> miruvor.pd.v1.NamespaceUsage
+	7,  // 59: miruvor.pd.v1.ClusterStatusResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
+	43, // 60: miruvor.pd.v1.ClusterStatusResponse.routers:type_name -> miruvor.pd.v1.RouterReport
+	48, // 61: miruvor.pd.v1.ClusterStatusResponse.details:type_name -> miruvor.pd.v1.Finding
+	59, // 62: miruvor.pd.v1.ClusterStatusResponse.level:type_name -> miruvor.pd.v1.LevelStatus
+	48, // 63: miruvor.pd.v1.ClusterStatusResponse.warnings:type_name -> miruvor.pd.v1.Finding
+	48, // 64: miruvor.pd.v1.ClusterStatusResponse.notices:type_name -> miruvor.pd.v1.Finding
+	51, // 65: miruvor.pd.v1.ListStoresResponse.stores:type_name -> miruvor.pd.v1.StoreStatus
+	63, // 66: miruvor.pd.v1.StoreStatus.store:type_name -> miruvor.meta.v1.Store
+	18, // 67: miruvor.pd.v1.StoreStatus.stats:type_name -> miruvor.pd.v1.StoreStats
+	54, // 68: miruvor.pd.v1.ListShardsResponse.shards:type_name -> miruvor.pd.v1.ShardStatus
+	67, // 69: miruvor.pd.v1.ShardStatus.shard:type_name -> miruvor.meta.v1.Shard
+	40, // 70: miruvor.pd.v1.ShardStatus.route:type_name -> miruvor.pd.v1.Route
+	56, // 71: miruvor.pd.v1.ShardStatus.replicas:type_name -> miruvor.pd.v1.ReplicaStatus
+	55, // 72: miruvor.pd.v1.ShardStatus.split:type_name -> miruvor.pd.v1.SplitProgress
+	10, // 73: miruvor.pd.v1.ReplicaStatus.report:type_name -> miruvor.pd.v1.ReplicaReport
+	48, // 74: miruvor.pd.v1.LevelStatus.blockers:type_name -> miruvor.pd.v1.Finding
+	3,  // 75: miruvor.pd.v1.PD.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
+	8,  // 76: miruvor.pd.v1.PD.Register:input_type -> miruvor.pd.v1.RegisterRequest
+	21, // 77: miruvor.pd.v1.PD.Heartbeat:input_type -> miruvor.pd.v1.StoreReport
+	41, // 78: miruvor.pd.v1.PD.WatchRoutes:input_type -> miruvor.pd.v1.WatchRoutesRequest
+	43, // 79: miruvor.pd.v1.PD.AttachRouter:input_type -> miruvor.pd.v1.RouterReport
+	46, // 80: miruvor.pd.v1.PD.ClusterStatus:input_type -> miruvor.pd.v1.ClusterStatusRequest
+	49, // 81: miruvor.pd.v1.PD.ListStores:input_type -> miruvor.pd.v1.ListStoresRequest
+	52, // 82: miruvor.pd.v1.PD.ListShards:input_type -> miruvor.pd.v1.ListShardsRequest
+	57, // 83: miruvor.pd.v1.PD.RecoverShard:input_type -> miruvor.pd.v1.RecoverShardRequest
+	3,  // 84: miruvor.pd.v1.Discovery.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
+	5,  // 85: miruvor.pd.v1.PD.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
+	9,  // 86: miruvor.pd.v1.PD.Register:output_type -> miruvor.pd.v1.RegisterResponse
+	22, // 87: miruvor.pd.v1.PD.Heartbeat:output_type -> miruvor.pd.v1.Orders
+	42, // 88: miruvor.pd.v1.PD.WatchRoutes:output_type -> miruvor.pd.v1.RouteUpdate
+	45, // 89: miruvor.pd.v1.PD.AttachRouter:output_type -> miruvor.pd.v1.RouterAck
+	47, // 90: miruvor.pd.v1.PD.ClusterStatus:output_type -> miruvor.pd.v1.ClusterStatusResponse
+	50, // 91: miruvor.pd.v1.PD.ListStores:output_type -> miruvor.pd.v1.ListStoresResponse
+	53, // 92: miruvor.pd.v1.PD.ListShards:output_type -> miruvor.pd.v1.ListShardsResponse
+	58, // 93: miruvor.pd.v1.PD.RecoverShard:output_type -> miruvor.pd.v1.RecoverShardResponse
+	5,  // 94: miruvor.pd.v1.Discovery.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
+	85, // [85:95] is the sub-list for method output_type
+	75, // [75:85] is the sub-list for method input_type
+	75, // [75:75] is the sub-list for extension type_name
+	75, // [75:75] is the sub-list for extension extendee
+	0,  // [0:75] is the sub-list for field type_name
 }
 
 func init() { file_pdpb_pd_proto_init() }
