@@ -38,13 +38,17 @@ func (a *accessService) GetAccess(context.Context, *pdpb.GetAccessRequest) (*pdp
 }
 
 // ExportAccess implements pdpb.AccessServer.
-func (a *accessService) ExportAccess(ctx context.Context, _ *pdpb.ExportAccessRequest) (*pdpb.ExportAccessResponse, error) {
+func (a *accessService) ExportAccess(ctx context.Context, req *pdpb.ExportAccessRequest) (*pdpb.ExportAccessResponse, error) {
 	t, err := a.service.leading()
 	if err != nil {
 		return nil, err
 	}
 	policy := proto.CloneOf(t.policy.Load().Record())
+	if len(policy.Namespaces) > 0 && !req.KnowsNamespaces {
+		return nil, a.service.statusOf(t, meta.Refuse("this cluster has namespaces, and a copy of its users without them would widen their rights: upgrade miructl"))
+	}
 	policy.Revision, policy.Nonces = 0, nil
+	policy.Keyspaces = pdpb.KeyspaceState_KEYSPACE_STATE_UNSPECIFIED // it describes this cluster's keys
 	a.service.server.record(principalOf(ctx), "the hashes of "+plural.Of(len(policy.Users), "user"), nil)
 	return &pdpb.ExportAccessResponse{Policy: policy}, nil
 }
@@ -61,6 +65,7 @@ func (a *accessService) WhoAmI(ctx context.Context, _ *pdpb.WhoAmIRequest) (*pdp
 	} else if p.user != nil {
 		resp.User = access.Redact(&pdpb.AccessPolicy{Users: []*pdpb.User{p.user.Record()}}).Users[0]
 		resp.User.Grants = p.user.Grants()
+		resp.User.Namespace = p.user.Namespace().GetName()
 	}
 	return resp, nil
 }
@@ -86,6 +91,10 @@ func (a *accessService) SetAccess(ctx context.Context, req *pdpb.SetAccessReques
 		if !req.KnowsStorageQuotas {
 			access.KeepStorageQuotas(next, stored)
 		}
+		if !req.KnowsNamespaces {
+			access.KeepNamespaces(next, stored)
+		}
+		next.Keyspaces = stored.Keyspaces
 		next.Nonces = append([]uint64{req.Nonce}, stored.Nonces[:min(len(stored.Nonces), maxNonces-1)]...)
 		resp.Revision++
 		return next, nil
@@ -156,6 +165,11 @@ func (s *Server) storeAccess(t *term, next *pdpb.AccessPolicy) error {
 	if err := s.checkAccess(t, next); err != nil {
 		return meta.Refuse("%v", err)
 	}
+	return t.writeAccess(next)
+}
+
+// writeAccess needs the registry.
+func (t *term) writeAccess(next *pdpb.AccessPolicy) error {
 	if err := t.metaTerm.WriteAccess(t.ctx, next); err != nil {
 		if !errors.As(err, new(meta.Refusal)) {
 			t.end(err) // only the next term can know which policy is stored
@@ -169,7 +183,10 @@ func (s *Server) storeAccess(t *term, next *pdpb.AccessPolicy) error {
 
 func (t *term) setPolicy(record *pdpb.AccessPolicy) {
 	t.policy.Store(access.Compile(record))
-	t.withView(func(v *cluster.View) { v.SetStorageQuotas(len(access.StorageQuotas(record)) > 0) })
+	t.withView(func(v *cluster.View) {
+		v.SetStorageQuotas(len(access.StorageQuotas(record)) > 0)
+		v.SetNamespaces(record)
+	})
 }
 
 func (s *Server) checkAccess(t *term, next *pdpb.AccessPolicy) error {
@@ -190,6 +207,9 @@ func (s *Server) checkAccess(t *term, next *pdpb.AccessPolicy) error {
 	}
 	if len(tooOld) > 0 && access.AddsStorageQuota(next, t.policy.Load().Record()) {
 		return fmt.Errorf("%s is too old for a quota of storage: upgrade or stop it", tooOld[0])
+	}
+	if err := t.checkNamespaces(next); err != nil {
+		return err
 	}
 	return access.Validate(next)
 }

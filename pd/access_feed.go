@@ -19,16 +19,20 @@ var errOldRouter = status.Error(codes.FailedPrecondition, "this cluster has user
 type accessFeed struct {
 	wanted  bool // the watcher enforces the policy
 	trusted bool // it may read hashes
-	sent    *access.Policy
+	// knowsNamespaces: the watcher keeps databases and namespaces apart.
+	knowsNamespaces bool
+	sent            *access.Policy
 }
 
 // complete returns the update to send, or nil. It fails for a watcher that would serve a
-// protected cluster openly.
+// protected cluster openly, or the users of a namespace in the root.
 func (f *accessFeed) complete(t *term, update *pdpb.RouteUpdate) (*pdpb.RouteUpdate, error) {
 	policy := t.policy.Load()
 	switch {
 	case policy.Enabled() && !f.wanted:
 		return nil, errOldRouter
+	case policy.HasKeyspaces() && !f.knowsNamespaces:
+		return nil, errRouterWithoutNamespaces
 	case !f.wanted:
 		return update, nil
 	case update == nil:
@@ -39,7 +43,10 @@ func (f *accessFeed) complete(t *term, update *pdpb.RouteUpdate) (*pdpb.RouteUpd
 		update.Access = policy.Record()
 		if !f.trusted {
 			// Without users, such a router refuses all requests once authentication is enabled.
-			update.Access = &pdpb.AccessPolicy{Revision: update.Access.Revision, Enabled: policy.Enabled(), Quota: update.Access.Quota}
+			update.Access = &pdpb.AccessPolicy{
+				Revision: update.Access.Revision, Enabled: policy.Enabled(), Quota: update.Access.Quota,
+				Namespaces: update.Access.Namespaces, Keyspaces: update.Access.Keyspaces,
+			}
 		}
 	}
 	return update, nil

@@ -93,7 +93,7 @@ func TestEveryCallIsAuthorizedAtTheLeaderAndThroughAFollower(t *testing.T) {
 
 	const (
 		internal = " Register Heartbeat WatchRoutes AttachRouter"
-		view     = " WhoAmI ClusterStatus ListStores ListShards PlanBalance ListOperators ListSchedulers Why GetConfig"
+		view     = " WhoAmI ListNamespaces ClusterStatus ListStores ListShards PlanBalance ListOperators ListSchedulers Why GetConfig"
 	)
 	basic := func(user, password string) []string {
 		return []string{client.AuthorizationKey, dial.Header(user, password, "")}
@@ -107,11 +107,11 @@ func TestEveryCallIsAuthorizedAtTheLeaderAndThroughAFollower(t *testing.T) {
 		"no credentials":            {files: none},
 		"wrong password":            {files: node, headers: basic("admin", "ann-secret"), only: internal},
 		"unknown certificate":       {files: ca.Client(t, "bob")},
-		"user":                      {files: none, headers: basic("ann", "ann-secret"), only: "WhoAmI SetPassword"},
+		"user":                      {files: none, headers: basic("ann", "ann-secret"), only: "WhoAmI ListNamespaces SetPassword"},
 		"monitor's certificate":     {files: ca.Client(t, "ops"), only: view},
 		"administrator":             {files: none, headers: basic("admin", "admin-secret"), allBut: internal},
 		"node":                      {files: node, allBut: "SetPassword"},
-		"router for a user":         {files: node, headers: []string{client.UserKey, "ann"}, only: "WhoAmI" + internal},
+		"router for a user":         {files: node, headers: []string{client.UserKey, "ann"}, only: "WhoAmI ListNamespaces" + internal},
 		"router for no user":        {files: node, headers: []string{client.UserKey, ""}, only: internal},
 		"client that names a user":  {files: none, headers: []string{client.UserKey, tlsconfig.NodeName}},
 		"client that has an origin": {files: none, headers: []string{client.ForwardedByKey, "c", client.OriginKey, `{"node":true,"trusted":true}`}},

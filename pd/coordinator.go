@@ -29,7 +29,7 @@ const coordinatorInterval = time.Second
 //     cached revisions.
 //  2. bootstrap writes the initial shards, and form starts their first generations.
 //  3. advanceSplits advances the splits, and resolve the recovery of shards that cannot elect.
-//  4. raiseLevel raises the feature level.
+//  4. raiseLevel raises the feature level, and reserveDueKeyspaces follows it.
 //  5. place advances the running operations, then lets the schedulers start new ones.
 //  6. storeRoster saves the list of routers.
 //
@@ -126,6 +126,9 @@ func (c *coordinator) runOnce(ctx context.Context) error {
 	if err := c.raiseLevel(ctx, (*cluster.View).DueLevel); err != nil {
 		return err
 	}
+	if err := c.reserveDueKeyspaces(ctx); err != nil {
+		return err
+	}
 	if err := c.place(ctx, time.Now()); err != nil {
 		return err
 	}
@@ -197,6 +200,9 @@ func (c *coordinator) bootstrap(ctx context.Context) error {
 		return nil
 	}
 	if err := c.raiseLevel(ctx, func(v *cluster.View, _ time.Time) level.Level { return v.BootstrapLevel(stores) }); err != nil {
+		return err
+	}
+	if err := c.reserveNewKeyspaces(ctx); err != nil {
 		return err
 	}
 	for done := false; !done; {

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/pd/meta"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -25,6 +26,9 @@ func (s *service) AttachRouter(stream pdpb.PD_AttachRouterServer) error {
 	}
 	if t.policy.Load().Enabled() && ignoresUsers(first) {
 		return errOldRouter
+	}
+	if t.policy.Load().HasKeyspaces() && level.Of(first.NewestLevel) < level.Namespaces {
+		return errRouterWithoutNamespaces
 	}
 	var attached cluster.Attachment
 	t.withView(func(v *cluster.View) { attached = v.AttachRouter(first) })
@@ -78,7 +82,7 @@ func (t *term) handleRouter(attached cluster.Attachment, report *pdpb.RouterRepo
 	if routesChanged {
 		t.routes.notify()
 	}
-	if joined {
+	if joined || state.GetKeyspacesFree() {
 		t.wakeCoordinator()
 	}
 }

@@ -27,7 +27,7 @@ func (s *service) WatchRoutes(req *pdpb.WatchRoutesRequest, stream pdpb.PD_Watch
 	}
 	t.metrics.watchers.Inc()
 	defer t.metrics.watchers.Dec()
-	feed := accessFeed{wanted: req.WithAccess, trusted: s.server.originOf(stream.Context()).Trusted}
+	feed := accessFeed{wanted: req.WithAccess, trusted: s.server.originOf(stream.Context()).Trusted, knowsNamespaces: req.KnowsNamespaces}
 	confirm := time.NewTicker(confirmInterval)
 	defer confirm.Stop()
 

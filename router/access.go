@@ -34,7 +34,7 @@ func (r *Router) openGuard(registry *prometheus.Registry) error {
 	r.guard = guard.New(audit, time.Now)
 	r.guard.Register(registry)
 	if _, ok := r.placement.(AccessPlacement); !ok {
-		r.guard.Enforce(&pdpb.AccessPolicy{})
+		r.guard.Enforce(&pdpb.AccessPolicy{Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED})
 	}
 	return nil
 }

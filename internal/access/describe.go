@@ -10,7 +10,7 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Changes describes how two records differ, one line per user or role, without secrets.
+// Changes describes how two records differ, one line per namespace, role or user, without secrets.
 func Changes(from, to *pdpb.AccessPolicy) (lines []string) {
 	if from.Enabled != to.Enabled {
 		lines = append(lines, fmt.Sprintf("set authentication: enabled=%t", to.Enabled))
@@ -18,6 +18,9 @@ func Changes(from, to *pdpb.AccessPolicy) (lines []string) {
 	if !proto.Equal(from.Quota, to.Quota) {
 		lines = append(lines, "set cluster quota: "+describeQuota(to.Quota))
 	}
+	lines = append(lines, changes("namespace", from.Namespaces, to.Namespaces, func(n *pdpb.Namespace) string {
+		return fmt.Sprintf("spread=%t ordered_pipelines=%t removing=%t quota=[%s]", n.Spread, n.OrderedPipelines, n.Removing, describeQuota(n.Quota))
+	})...)
 	lines = append(lines, changes("role", from.Roles, to.Roles, func(r *pdpb.AccessRole) string {
 		return fmt.Sprintf("grants=%v", DescribeGrants(r.Grants))
 	})...)
@@ -48,13 +51,21 @@ func changes[T namedMessage](kind string, from, to []T, describe func(T) string)
 }
 
 func describeUser(u *pdpb.User) string {
-	return fmt.Sprintf("disabled=%t anonymous=%t roles=%v grants=%v password_ids=%v token_ids=%v certificates=%q quota=[%s]",
+	line := fmt.Sprintf("disabled=%t anonymous=%t roles=%v grants=%v password_ids=%v token_ids=%v certificates=%q quota=[%s]",
 		u.Disabled, u.Anonymous, u.Roles, DescribeGrants(u.Grants), ids(u.Passwords), ids(u.Tokens), u.Certificates, describeQuota(u.Quota))
+	if u.Namespace != "" {
+		line += " namespace=" + u.Namespace
+	}
+	return line
 }
 
 func ids(secrets []*pdpb.Secret) (all []string) {
 	for _, s := range secrets {
-		all = append(all, s.Id)
+		id := s.Id
+		if s.Namespace != "" {
+			id += "(namespace=" + s.Namespace + ")"
+		}
+		all = append(all, id)
 	}
 	return all
 }

@@ -7,6 +7,8 @@
 //
 //	to change                                       edit
 //	a right; a built-in role; how grants match      rights.go
+//	how grants apply in databases and namespaces    rights_keyspace.go
+//	valid namespaces, and valid changes of them     namespace.go
 //	what makes a policy valid; its size limits      validate.go
 //	password hashes, tokens, Authorization header   secret.go
 //	the bound on hashes; the cache of passwords     authenticator.go

@@ -53,6 +53,7 @@ type Policy struct {
 	identities   map[Identity]*User // of users that are not disabled
 	tokens       map[string]Identity
 	certificates map[string]Identity
+	namespaces   map[string]*pdpb.Namespace // without those that are being removed
 }
 
 // Compile indexes a record, which must not change afterwards. Nil is the policy of an open cluster.
@@ -62,16 +63,24 @@ func Compile(record *pdpb.AccessPolicy) *Policy {
 	}
 	p := &Policy{
 		record: record, users: map[string]*User{}, identities: map[Identity]*User{},
-		tokens: map[string]Identity{}, certificates: map[string]Identity{},
+		tokens: map[string]Identity{}, certificates: map[string]Identity{}, namespaces: map[string]*pdpb.Namespace{},
+	}
+	for _, n := range record.Namespaces {
+		if !n.Removing {
+			p.namespaces[n.Name] = n
+		}
 	}
 	roles := map[string][]*pdpb.Grant{}
 	for _, r := range slices.Concat(record.Roles, BuiltinRoles()) {
 		roles[r.Name] = r.Grants
 	}
 	for _, r := range record.Users {
-		u := &User{record: r, grants: [][]*pdpb.Grant{r.Grants}}
+		u := &User{record: r, grants: [][]*pdpb.Grant{r.Grants}, hasKeyspaces: p.HasKeyspaces()}
 		for _, name := range r.Roles {
 			u.grants = append(u.grants, roles[name])
+		}
+		if r.Namespace != "" {
+			u = u.confinedTo(p.namespaces[r.Namespace])
 		}
 		p.users[r.Name] = u
 		if !r.Disabled {
@@ -92,6 +101,9 @@ func (p *Policy) addIdentities(u *User) {
 	for _, s := range u.record.Tokens {
 		id := identityOf(u.Name(), ByToken, s)
 		p.identities[id], p.tokens[id.proof] = u, id
+		if s.Namespace != "" && !u.confined {
+			p.identities[id] = u.confinedTo(p.namespaces[s.Namespace])
+		}
 	}
 	for _, name := range u.record.Certificates {
 		id := Identity{User: u.Name(), Method: ByCertificate, proof: name}

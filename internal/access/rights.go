@@ -64,6 +64,10 @@ func BuiltinRoles() []*pdpb.AccessRole {
 type User struct {
 	record *pdpb.User
 	grants [][]*pdpb.Grant // its own, and those of each role
+
+	namespace    *pdpb.Namespace // in which the grants apply; nil is the root
+	confined     bool            // it has no rights outside, and none on the cluster
+	hasKeyspaces bool            // see Policy.HasKeyspaces
 }
 
 // Name returns the user's name.
@@ -75,32 +79,32 @@ func (u *User) Record() *pdpb.User { return u.record }
 // Grants returns the user's own grants and those of its roles.
 func (u *User) Grants() []*pdpb.Grant { return slices.Concat(u.grants...) }
 
-// Key reports whether the user has all the rights on a key.
-func (u *User) Key(need Right, key []byte) bool {
-	return u.has(need, func(g *pdpb.Grant) bool { return !g.Channel && coversName(g, key) })
-}
+// Key reports whether the user has all the rights on a full key.
+func (u *User) Key(need Right, key []byte) bool { return u.onKeys(need, key, coversName) }
 
 // Prefix reports whether the user has all the rights on every key with a prefix.
-func (u *User) Prefix(need Right, prefix []byte) bool {
-	return u.has(need, func(g *pdpb.Grant) bool { return !g.Channel && coversPrefix(g, prefix) })
-}
+func (u *User) Prefix(need Right, prefix []byte) bool { return u.onKeys(need, prefix, coversPrefix) }
 
 // Channel reports whether the user may subscribe (Read) or publish (Write) to a channel.
 func (u *User) Channel(need Right, channel []byte) bool {
-	return u.has(need, func(g *pdpb.Grant) bool { return g.Channel && coversName(g, channel) })
+	return u.onChannels(need, channel, coversName)
 }
 
 // ChannelPrefix is Channel for every channel with a prefix.
 func (u *User) ChannelPrefix(need Right, prefix []byte) bool {
-	return u.has(need, func(g *pdpb.Grant) bool { return g.Channel && coversPrefix(g, prefix) })
+	return u.onChannels(need, prefix, coversPrefix)
 }
 
 // Administers reports whether the user may change the cluster and its users.
-func (u *User) Administers() bool { return u.Prefix(Admin, nil) }
+func (u *User) Administers() bool { return u.onCluster(Admin) }
 
 // Monitors reports whether the user may see the state of the cluster.
 func (u *User) Monitors() bool {
-	return u.Prefix(Read, nil) || slices.Contains(u.record.Roles, RoleMonitor)
+	return u.onCluster(Read) || !u.confined && slices.Contains(u.record.Roles, RoleMonitor)
+}
+
+func (u *User) onCluster(need Right) bool {
+	return !u.confined && u.has(need, func(g *pdpb.Grant) bool { return !g.Channel && coversAll(g) })
 }
 
 func (u *User) has(need Right, covers func(*pdpb.Grant) bool) bool {

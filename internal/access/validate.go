@@ -44,6 +44,9 @@ func Validate(record *pdpb.AccessPolicy) error {
 			return fmt.Errorf("user %.64q: %w", u.Name, err)
 		}
 	}
+	if err := validateNamespaces(record); err != nil {
+		return err
+	}
 	if record.Enabled && !Compile(record).hasAdministrator() {
 		return ErrNoAdministrator
 	}

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"slices"
 
@@ -11,6 +12,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
@@ -37,7 +39,7 @@ func (c *Client) GetAccess(ctx context.Context) (*pdpb.AccessPolicy, error) {
 
 // ExportAccess returns the access policy with salts and hashes.
 func (c *Client) ExportAccess(ctx context.Context) (*pdpb.AccessPolicy, error) {
-	resp, err := callAccess(ctx, c, "export users", pdpb.AccessClient.ExportAccess, &pdpb.ExportAccessRequest{})
+	resp, err := callAccess(ctx, c, "export users", pdpb.AccessClient.ExportAccess, &pdpb.ExportAccessRequest{KnowsNamespaces: true})
 	if status.Code(err) == codes.Unimplemented {
 		err = refusal{status.Error(codes.Unimplemented, "the placement driver runs a release that cannot export the hashes of users: upgrade it")}
 	}
@@ -62,14 +64,19 @@ func (c *Client) ChangeAccess(ctx context.Context, edit func(*pdpb.AccessPolicy)
 			return nil, err
 		}
 		policy := read.GetPolicy()
+		// From that level on, no driver that would drop namespaces can lead.
+		atLevel := policy.GetKeyspaces() != pdpb.KeyspaceState_KEYSPACE_STATE_UNSPECIFIED
 		if err := edit(policy); err != nil {
 			return nil, err
+		}
+		if !atLevel && namesNamespace(policy) {
+			return nil, refusal{status.Error(codes.FailedPrecondition, noNamespaces)}
 		}
 		limitsStorage := hasStorageQuota(policy)
 		if limitsStorage && !read.KnowsStorageQuotas {
 			return nil, refusal{status.Error(codes.Unimplemented, noStorageQuotas)}
 		}
-		req := &pdpb.SetAccessRequest{Policy: policy, Nonce: rand.Uint64(), KnowsStorageQuotas: true}
+		req := &pdpb.SetAccessRequest{Policy: policy, Nonce: rand.Uint64(), KnowsStorageQuotas: true, KnowsNamespaces: true}
 		resp, err := callAccess(ctx, c, "change users", pdpb.AccessClient.SetAccess, req)
 		switch {
 		case resp.GetConflict():
@@ -87,6 +94,23 @@ const noStorageQuotas = "the placement driver runs a release without quotas of s
 func hasStorageQuota(p *pdpb.AccessPolicy) bool {
 	limits := func(u *pdpb.User) bool { return u.GetQuota().GetStorageBytes() > 0 }
 	return p.GetQuota().GetStorageBytes() > 0 || slices.ContainsFunc(p.GetUsers(), limits)
+}
+
+var noNamespaces = fmt.Sprintf("namespaces need feature level %d: upgrade all processes, then see miructl cluster level", level.Namespaces)
+
+func namesNamespace(p *pdpb.AccessPolicy) bool {
+	return len(p.GetNamespaces()) > 0 || slices.ContainsFunc(p.GetUsers(), func(u *pdpb.User) bool {
+		return u.Namespace != "" || slices.ContainsFunc(u.Tokens, func(s *pdpb.Secret) bool { return s.Namespace != "" })
+	})
+}
+
+// ListNamespaces returns the namespaces that the caller may see. A driver of an older release has none.
+func (c *Client) ListNamespaces(ctx context.Context) (*pdpb.ListNamespacesResponse, error) {
+	resp, err := callAccess(ctx, c, "list namespaces", pdpb.AccessClient.ListNamespaces, &pdpb.ListNamespacesRequest{})
+	if status.Code(err) == codes.Unimplemented {
+		return &pdpb.ListNamespacesResponse{Obstacle: noNamespaces}, nil
+	}
+	return resp, err
 }
 
 // WhoAmI describes the caller.

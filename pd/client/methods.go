@@ -49,6 +49,8 @@ var audiences = map[string]Audience{
 	pdpb.Access_WhoAmI_FullMethodName:      ForUsers,
 	pdpb.Access_SetPassword_FullMethodName: ForUsers,
 
+	pdpb.Access_ListNamespaces_FullMethodName: ForUsers,
+
 	pdpb.PD_ClusterStatus_FullMethodName:         ForMonitors,
 	pdpb.PD_ListStores_FullMethodName:            ForMonitors,
 	pdpb.PD_ListShards_FullMethodName:            ForMonitors,

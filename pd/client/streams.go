@@ -133,7 +133,7 @@ func (c *Client) WatchRoutesAndAccess(ctx context.Context, apply func(*pdpb.Rout
 	var seen *pdpb.RouteVersion
 	var protected bool
 	return c.runStream(ctx, "watch routes", func(ctx context.Context, at endpoint, alive func()) error {
-		stream, err := pdpb.NewPDClient(at.conn).WatchRoutes(ctx, &pdpb.WatchRoutesRequest{From: seen, WithAccess: enforce != nil})
+		stream, err := pdpb.NewPDClient(at.conn).WatchRoutes(ctx, &pdpb.WatchRoutesRequest{From: seen, WithAccess: enforce != nil, KnowsNamespaces: true})
 		if err != nil {
 			return err
 		}

@@ -95,6 +95,7 @@ type View struct {
 	roster      map[RouterID]rosterEntry
 	// hasStorageQuotas is set if the access policy has one.
 	hasStorageQuotas bool
+	namespaces       namespaces
 	// contacts holds the time of the latest contact of each kind with other clusters.
 	contacts map[contact]time.Time
 

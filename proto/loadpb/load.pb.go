@@ -1547,7 +1547,11 @@ type CountNamespaceResponse struct {
 	Counted      bool   `protobuf:"varint,1,opt,name=counted,proto3" json:"counted,omitempty"`
 	CountedMsAgo uint64 `protobuf:"varint,2,opt,name=counted_ms_ago,json=countedMsAgo,proto3" json:"counted_ms_ago,omitempty"`
 	// Those that have keys, in order.
-	Databases     []*DatabaseSize `protobuf:"bytes,3,rep,name=databases,proto3" json:"databases,omitempty"`
+	Databases []*DatabaseSize `protobuf:"bytes,3,rep,name=databases,proto3" json:"databases,omitempty"`
+	// Of all keys under the namespace's prefix, also those of no database. A spread namespace with
+	// more than a million keys is estimated from one shard.
+	Keys          uint64 `protobuf:"varint,4,opt,name=keys,proto3" json:"keys,omitempty"`
+	StorageBytes  uint64 `protobuf:"varint,5,opt,name=storage_bytes,json=storageBytes,proto3" json:"storage_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1601,6 +1605,20 @@ func (x *CountNamespaceResponse) GetDatabases() []*DatabaseSize {
 		return x.Databases
 	}
 	return nil
+}
+
+func (x *CountNamespaceResponse) GetKeys() uint64 {
+	if x != nil {
+		return x.Keys
+	}
+	return 0
+}
+
+func (x *CountNamespaceResponse) GetStorageBytes() uint64 {
+	if x != nil {
+		return x.StorageBytes
+	}
+	return 0
 }
 
 type DatabaseSize struct {
@@ -1793,11 +1811,13 @@ const file_loadpb_load_proto_rawDesc = "" +
 	"\bcoverage\x18\x01 \x01(\v2\x19.miruvor.load.v1.CoverageR\bcoverage\x12\x16\n" +
 	"\x06killed\x18\x02 \x01(\rR\x06killed\"+\n" +
 	"\x15CountNamespaceRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"\x95\x01\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"\xce\x01\n" +
 	"\x16CountNamespaceResponse\x12\x18\n" +
 	"\acounted\x18\x01 \x01(\bR\acounted\x12$\n" +
 	"\x0ecounted_ms_ago\x18\x02 \x01(\x04R\fcountedMsAgo\x12;\n" +
-	"\tdatabases\x18\x03 \x03(\v2\x1d.miruvor.load.v1.DatabaseSizeR\tdatabases\"\x88\x01\n" +
+	"\tdatabases\x18\x03 \x03(\v2\x1d.miruvor.load.v1.DatabaseSizeR\tdatabases\x12\x12\n" +
+	"\x04keys\x18\x04 \x01(\x04R\x04keys\x12#\n" +
+	"\rstorage_bytes\x18\x05 \x01(\x04R\fstorageBytes\"\x88\x01\n" +
 	"\fDatabaseSize\x12\x1a\n" +
 	"\bdatabase\x18\x01 \x01(\rR\bdatabase\x12\x12\n" +
 	"\x04keys\x18\x02 \x01(\x04R\x04keys\x12#\n" +

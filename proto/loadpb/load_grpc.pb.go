@@ -40,8 +40,8 @@ type LoadClient interface {
 	ListClients(ctx context.Context, in *ListClientsRequest, opts ...grpc.CallOption) (*ListClientsResponse, error)
 	// Closes client connections, except the caller's own. Only for administrators.
 	KillClients(ctx context.Context, in *KillClientsRequest, opts ...grpc.CallOption) (*KillClientsResponse, error)
-	// Counts the keys of a namespace. The caller must be allowed to read them all. If the count takes
-	// more than a few seconds, it goes on, and the response has the previous one.
+	// Counts the keys of a namespace. The caller must be allowed to read them all, or to view the
+	// cluster. If the count takes more than a few seconds, it goes on, and the response has the previous one.
 	CountNamespace(ctx context.Context, in *CountNamespaceRequest, opts ...grpc.CallOption) (*CountNamespaceResponse, error)
 }
 
@@ -106,8 +106,8 @@ type LoadServer interface {
 	ListClients(context.Context, *ListClientsRequest) (*ListClientsResponse, error)
 	// Closes client connections, except the caller's own. Only for administrators.
 	KillClients(context.Context, *KillClientsRequest) (*KillClientsResponse, error)
-	// Counts the keys of a namespace. The caller must be allowed to read them all. If the count takes
-	// more than a few seconds, it goes on, and the response has the previous one.
+	// Counts the keys of a namespace. The caller must be allowed to read them all, or to view the
+	// cluster. If the count takes more than a few seconds, it goes on, and the response has the previous one.
 	CountNamespace(context.Context, *CountNamespaceRequest) (*CountNamespaceResponse, error)
 	mustEmbedUnimplementedLoadServer()
 }

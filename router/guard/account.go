@@ -12,7 +12,12 @@ import (
 // clusterAccount is the key of the cluster's account. No user has this name.
 const clusterAccount = ""
 
-// account is the usage of a user's or the cluster's quotas. A limit that is not set is nil.
+// namespacePrefix begins the key of a namespace's account. No user's name has a colon.
+const namespacePrefix = "namespace:"
+
+func namespaceAccount(name string) string { return namespacePrefix + name }
+
+// account is the usage of a user's, a namespace's or the cluster's quotas. A limit that is not set is nil.
 type account struct {
 	owner           string // for messages
 	requests, bytes *bucket
@@ -48,7 +53,24 @@ func accountsOf(p *access.Policy, previous map[string]*account) map[string]*acco
 			add(u.Name, "user "+u.Name, u.Quota, spansOf(p.User(u.Name), access.Write))
 		}
 	}
+	for _, n := range p.Record().Namespaces {
+		if !n.Removing && n.Quota.SizeVT() > 0 {
+			add(namespaceAccount(n.Name), "namespace "+n.Name, n.Quota, spansOfRanges(access.NamespaceOf(n).Ranges()))
+		}
+	}
 	return accounts
+}
+
+// accountNames returns the keys of the accounts that the caller may have, the narrowest first.
+func (v *view) accountNames() []string {
+	names := make([]string, 0, 3)
+	if v.user != nil {
+		names = append(names, v.user.Name())
+	}
+	if v.namespace != nil {
+		names = append(names, namespaceAccount(v.namespace.Name))
+	}
+	return append(names, clusterAccount)
 }
 
 // accountsFor returns the accounts that requests are charged to.

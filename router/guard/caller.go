@@ -13,6 +13,7 @@ import (
 	"github.com/miruvor/miruvor/internal/access"
 	"github.com/miruvor/miruvor/internal/tlsconfig"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
 // Caller is the client of a connection or call. It is safe for concurrent use.
@@ -29,6 +30,8 @@ type Caller struct {
 	view     atomic.Pointer[view]
 	reportTo *atomic.Pointer[string] // see ReportUserTo; may be nil
 
+	defaultNamespace string // see SetDefaultNamespace
+
 	mu          sync.Mutex // held while the view is replaced
 	credentials *access.Credentials
 	unchecked   bool // the credentials are from LoginLater
@@ -43,6 +46,8 @@ type view struct {
 	name     string
 	user     *access.User // nil without err: the caller may do everything
 	accounts []*account   // that it is charged to
+
+	namespace *pdpb.Namespace // nil is the root
 }
 
 var errNoPolicy = errors.New("this router has no routes yet: is a placement driver running?")
@@ -146,7 +151,7 @@ func (c *Caller) resolve() *view {
 		case s.policy == nil:
 			return &view{state: s, err: errNoPolicy}
 		case !s.policy.Enabled():
-			return s.open
+			return c.openView(s).withDefault(c.defaultNamespace)
 		}
 		v := c.guard.identify(s, c.credentials, c.certificate)
 		if c.unchecked && !errors.Is(v.err, access.ErrBusy) {
@@ -159,7 +164,7 @@ func (c *Caller) resolve() *view {
 		}
 		// Rights may have been revoked during the wait for a hash.
 		if v.err != nil || s == c.guard.state.Load() {
-			return v
+			return v.withDefault(c.defaultNamespace)
 		}
 	}
 }
@@ -185,7 +190,8 @@ func (g *Guard) identify(s *state, credentials *access.Credentials, certificate 
 	case v.err == nil:
 		v.name = v.user.Name()
 		v.untilMs = id.ExpiresAtMs
-		v.accounts = s.accountsFor(v.user.Name(), clusterAccount)
+		v.namespace = v.user.Namespace()
+		v.accounts = s.accountsFor(v.accountNames()...)
 	case errors.Is(v.err, access.ErrBusy):
 		v.untilMs = g.now().Add(busyPause).UnixMilli()
 	}
@@ -197,6 +203,8 @@ func (c *Caller) refuseCaller(v *view, action, target string) *kvpb.ErrorDetail 
 	switch {
 	case errors.Is(v.err, errNoPolicy), errors.Is(v.err, ErrOutdated):
 		return kvpb.Detail(kvpb.Reason_REASON_NOT_READY, "%v", v.err)
+	case errors.Is(v.err, ErrNoNamespace):
+		return kvpb.Detail(kvpb.Reason_REASON_PERMISSION_DENIED, "%v", v.err)
 	case errors.Is(v.err, access.ErrBusy):
 		d := kvpb.Detail(kvpb.Reason_REASON_BUSY, "%v", v.err)
 		d.RetryAfterMs = uint32(busyPause.Milliseconds())

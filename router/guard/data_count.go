@@ -3,9 +3,11 @@ package guard
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
@@ -116,7 +118,11 @@ func (q *dataQuota) recount(ctx context.Context, count Counter) error {
 		mark.see(key, bytes)
 		return goesOn()
 	}
-	for _, s := range q.spans {
+	spans, err := worthCounting(ctx, count, q.spans)
+	if err != nil {
+		return err
+	}
+	for _, s := range spans {
 		if !goesOn() {
 			break
 		}
@@ -128,4 +134,19 @@ func (q *dataQuota) recount(ctx context.Context, count Counter) error {
 	q.bytes.Store(min(found.bytes, ceiling.bytes))
 	mark.room = q.limit.bytes - min(found.bytes, q.limit.bytes)
 	return nil
+}
+
+// worthCounting leaves out the spans in the root's databases 1 to 15 if these have no keys at all.
+// That saves most clusters 14 scans for each grant.
+func worthCounting(ctx context.Context, count Counter, spans []Span) ([]Span, error) {
+	databases := Span(keyspace.ReservedRanges()[0])
+	others := slices.DeleteFunc(slices.Clone(spans), func(s Span) bool { return s.coveredBy([]Span{databases}) })
+	if len(spans)-len(others) < 2 {
+		return spans, nil
+	}
+	err := count(ctx, databases, false, func([]byte, uint64) bool {
+		others = spans
+		return false
+	})
+	return others, err
 }

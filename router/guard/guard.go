@@ -35,12 +35,14 @@ type Guard struct {
 	confirmed atomic.Pointer[time.Time] // when a driver last sent or confirmed the policy
 	routers   atomic.Int64              // that share the rates and the watches
 	watches   openWatches
+
+	blockingKey atomic.Pointer[[]byte] // see SetBlockingKey
 }
 
 // state is a policy and what follows from it.
 type state struct {
 	policy   *access.Policy      // nil until a driver has sent one
-	accounts map[string]*account // of the users, and the cluster, that have a quota
+	accounts map[string]*account // of the users, the namespaces and the cluster that have a quota
 	counted  []*account          // those with a quota of keys or storage
 	open     *view               // of all callers while authentication is off
 	logins   logins
@@ -81,7 +83,7 @@ func New(audit *access.Audit, now func() time.Time) *Guard {
 func Open() *Guard {
 	audit, _ := access.OpenAudit("", slog.New(slog.DiscardHandler)) // only a file can fail
 	g := New(audit, time.Now)
-	g.Enforce(&pdpb.AccessPolicy{})
+	g.Enforce(&pdpb.AccessPolicy{Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED})
 	return g
 }
 

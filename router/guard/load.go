@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/x509"
 	"crypto/x509/pkix"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -32,7 +33,9 @@ func (v Viewer) SeesCluster() bool { return v.user == nil || v.user.Monitors() }
 func (v Viewer) SeesAllUsers() bool { return v.user == nil || v.user.Administers() }
 
 // SeesUser reports whether the viewer may see a user's name, addresses and quota.
-func (v Viewer) SeesUser(name string) bool { return v.SeesAllUsers() || v.user.Name() == name }
+func (v Viewer) SeesUser(name string) bool {
+	return v.SeesAllUsers() || v.user.Name() == name && !v.user.ConfinedByToken()
+}
 
 // SeesRequestsOf reports whether the viewer may see a user's requests, perhaps without the name.
 func (v Viewer) SeesRequestsOf(name string) bool { return v.SeesCluster() || v.SeesUser(name) }
@@ -147,7 +150,10 @@ type QuotaUsage struct {
 func (g *Guard) QuotaUsage() map[string]QuotaUsage {
 	usage := map[string]QuotaUsage{}
 	for name, a := range g.state.Load().accounts {
-		u := QuotaUsage{Throttled: g.now().Sub(time.Unix(a.auditedAt.Load(), 0)) < throttledFor}
+		if strings.HasPrefix(name, namespacePrefix) {
+			continue
+		}
+		u := QuotaUsage{Throttled: g.throttles(a)}
 		if a.requests != nil {
 			u.MaxRequestsPerSecond = a.requests.perSecond
 		}
@@ -161,4 +167,8 @@ func (g *Guard) QuotaUsage() map[string]QuotaUsage {
 		usage[name] = u
 	}
 	return usage
+}
+
+func (g *Guard) throttles(a *account) bool {
+	return g.now().Sub(time.Unix(a.auditedAt.Load(), 0)) < throttledFor
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/command"
 )
@@ -61,13 +62,19 @@ func (s Span) Within(spans []Span) (parts []Span) {
 // spansOf returns the keys on which a user has one right, sorted, with adjacent spans joined.
 func spansOf(u *access.User, right access.Right) []Span {
 	var spans []Span
-	for _, g := range u.Grants() {
-		switch {
-		case g.Channel || access.RightsOf(g)&right == 0 || len(g.Prefix) > command.MaxKey:
-		case g.Exact && len(g.Prefix) < command.MaxKey:
-			spans = append(spans, Span{g.Prefix, append(bytes.Clone(g.Prefix), 0)})
-		default:
-			spans = append(spans, Span{g.Prefix, kvpb.PrefixEnd(g.Prefix)})
+	for db := range u.Databases() {
+		for _, g := range u.KeyGrants(db) {
+			switch all := (Span{g.Prefix, kvpb.PrefixEnd(g.Prefix)}); {
+			case access.RightsOf(g)&right == 0 || len(g.Prefix) > command.MaxKey:
+			case g.Exact && len(g.Prefix) < command.MaxKey:
+				spans = append(spans, Span{g.Prefix, append(bytes.Clone(g.Prefix), 0)})
+			case all.All():
+				return []Span{{}}
+			case u.Databases() > 1 && !keyspace.Reserved(g.Prefix): // a prefix such as "_" leaves out the other keyspaces
+				spans = append(spans, all.Within(spansOfRanges(keyspace.Keyspace{}.Ranges()))...)
+			default:
+				spans = append(spans, all)
+			}
 		}
 	}
 	slices.SortFunc(spans, func(a, b Span) int { return bytes.Compare(a.Start, b.Start) })
@@ -81,4 +88,12 @@ func spansOf(u *access.User, right access.Right) []Span {
 		}
 	}
 	return joined
+}
+
+func spansOfRanges(ranges []keyspace.Range) []Span {
+	spans := make([]Span, len(ranges))
+	for i, r := range ranges {
+		spans[i] = Span(r)
+	}
+	return spans
 }

@@ -46,7 +46,7 @@ func (c *Caller) AuditAction(action, target string, err error) {
 	c.record(c.current(), actionEvent(action, target, err))
 }
 
-// ReadGrants returns the grants with which the caller may read keys, unless it may read all. It records nothing.
+// ReadGrants returns the grants with which the caller may read keys of database 0, unless it may read all. It records nothing.
 func (c *Caller) ReadGrants() (grants []*pdpb.Grant, all bool) {
 	v := c.current()
 	if v.err != nil {
@@ -55,8 +55,8 @@ func (c *Caller) ReadGrants() (grants []*pdpb.Grant, all bool) {
 	if v.allows(func(u *access.User) bool { return u.Prefix(access.Read, nil) }) {
 		return nil, true
 	}
-	for _, g := range v.user.Grants() {
-		if !g.Channel && access.RightsOf(g)&access.Read != 0 {
+	for _, g := range v.user.KeyGrants(0) {
+		if access.RightsOf(g)&access.Read != 0 {
 			grants = append(grants, g)
 		}
 	}

@@ -24,10 +24,7 @@ func (c *Caller) OpenWatch(action string) (release func(), d *kvpb.ErrorDetail) 
 		return func() {}, nil
 	}
 	v := c.current()
-	names := []string{clusterAccount}
-	if v.user != nil {
-		names = []string{v.user.Name(), clusterAccount}
-	}
+	names := v.accountNames()
 	routers := uint64(g.routers.Load())
 	full := g.watches.add(names, v.state.accounts, routers)
 	if full == nil {

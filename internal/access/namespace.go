@@ -1,0 +1,120 @@
+package access
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// maxNamespaces bounds the reports of routers, which describe every namespace each second.
+const maxNamespaces = 1000
+
+// NamespaceOf returns what decides the prefixes of a record. Nil is the root.
+func NamespaceOf(record *pdpb.Namespace) keyspace.Namespace {
+	return keyspace.Namespace{Name: record.GetName(), Spread: record.GetSpread()}
+}
+
+// Namespace returns a namespace that serves clients, or nil. It must not be changed.
+func (p *Policy) Namespace(name string) *pdpb.Namespace { return p.namespaces[name] }
+
+// HasKeyspaces reports whether the prefixes of databases and namespaces are in use as such.
+func (p *Policy) HasKeyspaces() bool {
+	return p.record.Keyspaces == pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED
+}
+
+// Members returns the users that are limited to a namespace, and the tokens of other users that
+// are, as "user/token".
+func Members(record *pdpb.AccessPolicy, namespace string) (users, tokens []string) {
+	for _, u := range record.Users {
+		if u.Namespace == namespace {
+			users = append(users, u.Name)
+		}
+		for _, s := range u.Tokens {
+			if s.Namespace == namespace {
+				tokens = append(tokens, u.Name+"/"+s.Id)
+			}
+		}
+	}
+	return users, tokens
+}
+
+// KeepNamespaces undoes what a release without namespaces may have dropped from next.
+func KeepNamespaces(next, stored *pdpb.AccessPolicy) {
+	next.Namespaces = stored.Namespaces
+	for _, u := range next.Users {
+		old := Find(stored.Users, u.Name)
+		if old == nil {
+			continue
+		}
+		u.Namespace = old.Namespace
+		for _, s := range u.Tokens {
+			if i := slices.IndexFunc(old.Tokens, func(o *pdpb.Secret) bool { return o.Id == s.Id }); i >= 0 {
+				s.Namespace = old.Tokens[i].Namespace
+			}
+		}
+	}
+}
+
+// ValidateChange returns why the namespaces of next cannot follow the stored ones, or nil. A record
+// ends only by way of Removing, so that none disappears while its keys stay.
+func ValidateChange(next, stored *pdpb.AccessPolicy) error {
+	for _, old := range stored.Namespaces {
+		switch n := Find(next.Namespaces, old.Name); {
+		case n == nil && old.Removing:
+		case n == nil, n.Id != old.Id:
+			return fmt.Errorf("namespace %q would be lost, and its keys would stay: remove it with miructl namespace rm", old.Name)
+		case n.Spread != old.Spread:
+			return fmt.Errorf("the layout of namespace %q cannot change: restore a backup of it into a new namespace", old.Name)
+		case old.Removing && !n.Removing:
+			return fmt.Errorf("namespace %q has lost keys already: finish with miructl namespace rm %[1]s", old.Name)
+		}
+	}
+	return nil
+}
+
+func validateNamespaces(record *pdpb.AccessPolicy) error {
+	if len(record.Namespaces) > maxNamespaces {
+		return fmt.Errorf("a cluster has at most %d namespaces", maxNamespaces)
+	}
+	taken, ids := names{}, map[uint64]bool{0: true}
+	for _, n := range record.Namespaces {
+		if err := keyspace.CheckName(n.Name); err != nil {
+			return err
+		}
+		if taken[n.Name] || ids[n.Id] {
+			return fmt.Errorf("namespace %q needs a unique name, and a unique id that is not zero", n.Name)
+		}
+		taken[n.Name], ids[n.Id] = true, true
+	}
+	for _, u := range record.Users {
+		if err := validateMembership(u, record.Namespaces); err != nil {
+			return fmt.Errorf("user %.64q: %w", u.Name, err)
+		}
+	}
+	return nil
+}
+
+func validateMembership(u *pdpb.User, namespaces []*pdpb.Namespace) error {
+	used := []string{u.Namespace}
+	for _, s := range u.Tokens {
+		if s.Namespace != "" && u.Namespace != "" {
+			return fmt.Errorf("token %.64q cannot have a namespace, because its user has one", s.Id)
+		}
+		used = append(used, s.Namespace)
+	}
+	if slices.ContainsFunc(u.Passwords, func(s *pdpb.Secret) bool { return s.Namespace != "" }) {
+		return errors.New("a password cannot have a namespace")
+	}
+	for _, name := range used {
+		if name == "" {
+			continue
+		}
+		if n := Find(namespaces, name); n == nil || n.Removing {
+			return fmt.Errorf("namespace %.64q does not exist: see miructl namespace ls", name)
+		}
+	}
+	return nil
+}

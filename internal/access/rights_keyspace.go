@@ -1,0 +1,95 @@
+package access
+
+import (
+	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// Checks get full keys, and grants name the keys that a Redis client sends (internal/keyspace). A
+// grant therefore applies in each database of the user's namespace, and nowhere else. Two kinds of
+// grants reach further, unless the user is confined: one on all keys, and one that spells out a
+// reserved prefix. A prefix such as "_" does neither.
+
+// Namespace returns where the user's grants apply. Nil is the root.
+func (u *User) Namespace() *pdpb.Namespace { return u.namespace }
+
+// ConfinedByToken reports whether the user has more rights under other credentials.
+func (u *User) ConfinedByToken() bool { return u.confined && u.record.Namespace == "" }
+
+// In returns a user of the root as the client of a namespace. It may still view or administer the
+// cluster if it could before.
+func (u *User) In(namespace *pdpb.Namespace) *User {
+	moved := *u
+	moved.namespace = namespace
+	return &moved
+}
+
+// confinedTo is In for a user that has no rights outside. Without a namespace it has none at all.
+func (u *User) confinedTo(namespace *pdpb.Namespace) *User {
+	moved := u.In(namespace)
+	moved.confined = true
+	if namespace == nil {
+		moved.grants = nil
+	}
+	return moved
+}
+
+// Databases returns in how many databases the grants apply.
+func (u *User) Databases() int {
+	if u.hasKeyspaces {
+		return keyspace.Databases
+	}
+	return 1
+}
+
+// KeyGrants returns the grants that apply in a database, with full keys. Those that reach beyond
+// one database are among the grants of database 0.
+func (u *User) KeyGrants(db int) (grants []*pdpb.Grant) {
+	namespace := NamespaceOf(u.namespace)
+	add := func(g *pdpb.Grant, prefix []byte) {
+		grants = append(grants, &pdpb.Grant{Prefix: prefix, Exact: g.Exact, Read: g.Read, Write: g.Write, Admin: g.Admin})
+	}
+	for _, g := range u.Grants() {
+		switch {
+		case g.Channel, coversAll(g) && db > 0:
+		case coversAll(g):
+			add(g, namespace.Prefix())
+		default:
+			add(g, namespace.Database(db).Key(g.Prefix))
+			if db == 0 && u.namespace != nil && u.reaches(g.Prefix) && u.spellsOut(g) {
+				add(g, g.Prefix)
+			}
+		}
+	}
+	return grants
+}
+
+// onKeys is has for a full key, or a prefix of full keys.
+func (u *User) onKeys(need Right, full []byte, covers func(*pdpb.Grant, []byte) bool) bool {
+	if u.namespace == nil && !(u.hasKeyspaces && keyspace.Reserved(full)) {
+		return u.has(need, func(g *pdpb.Grant) bool { return !g.Channel && covers(g, full) })
+	}
+	_, key, inDatabase := NamespaceOf(u.namespace).Split(full)
+	return u.reaches(full) && u.has(need, func(g *pdpb.Grant) bool {
+		return !g.Channel && (coversAll(g) || inDatabase && covers(g, key) || u.spellsOut(g) && covers(g, full))
+	})
+}
+
+// onChannels is onKeys for channels, which all databases of a namespace share.
+func (u *User) onChannels(need Right, full []byte, covers func(*pdpb.Grant, []byte) bool) bool {
+	channel := full
+	if u.namespace != nil {
+		channel, _ = NamespaceOf(u.namespace).Cut(full)
+	}
+	return u.reaches(full) && u.has(need, func(g *pdpb.Grant) bool { return g.Channel && covers(g, channel) })
+}
+
+// reaches reports whether a full key or channel is within the user's namespace. The root has no border.
+func (u *User) reaches(full []byte) bool {
+	_, inside := NamespaceOf(u.namespace).Cut(full)
+	return inside || u.namespace == nil
+}
+
+func (u *User) spellsOut(g *pdpb.Grant) bool { return !u.confined && keyspace.Reserved(g.Prefix) }
+
+func coversAll(g *pdpb.Grant) bool { return len(g.Prefix) == 0 && !g.Exact }

@@ -1,0 +1,126 @@
+package cluster
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/shard/partition"
+)
+
+// Databases and namespaces are prefixes of keys, which an older cluster may use for its own. The
+// placement driver reads no keys. So it asks the routers to look (CHECKING), and reserves the prefixes
+// for good when one has found them free. A new cluster has no keys and needs no check.
+
+// namespaces is the part of the access policy that placement needs.
+type namespaces struct {
+	state   pdpb.KeyspaceState
+	records []*pdpb.Namespace
+}
+
+// SetNamespaces records the namespaces of an access policy, which must not change afterwards.
+func (v *View) SetNamespaces(policy *pdpb.AccessPolicy) {
+	v.namespaces = namespaces{policy.Keyspaces, policy.Namespaces}
+}
+
+// DueKeyspaceState is the state that the access policy should have now.
+func (v *View) DueKeyspaceState() pdpb.KeyspaceState {
+	switch free, _ := v.checkedKeyspaces(); {
+	case v.Level() < level.Namespaces, v.namespaces.state == pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED:
+		return v.namespaces.state
+	case free:
+		return pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED
+	}
+	return pdpb.KeyspaceState_KEYSPACE_STATE_CHECKING
+}
+
+// checkedKeyspaces returns what the attached routers have found.
+func (v *View) checkedKeyspaces() (free bool, blockedBy []byte) {
+	for _, id := range v.Roster() {
+		r := v.roster[id]
+		if v.routers[r.attachment] == nil {
+			continue
+		}
+		if key := r.state.GetKeyspacesBlockedBy(); len(key) > 0 {
+			return false, key
+		}
+		free = free || r.state.GetKeyspacesFree()
+	}
+	return free, nil
+}
+
+// KeyspaceObstacle says why the cluster can have no databases and namespaces; empty if it can. It
+// names a key only if the reader may see it.
+func (v *View) KeyspaceObstacle(sees func(key []byte) bool) string {
+	_, key := v.checkedKeyspaces()
+	switch {
+	case v.namespaces.state == pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED:
+		return ""
+	case v.Level() < level.Namespaces:
+		return fmt.Sprintf("databases and namespaces need feature level %d, and the cluster is at level %d: see miructl cluster level", level.Namespaces, v.Level())
+	case key == nil:
+		return "no router has checked yet that the prefixes of databases and namespaces are unused: start a router, or try again in a few seconds"
+	}
+	name := "a key"
+	if sees(key) {
+		name = fmt.Sprintf("the key %.64q", key)
+	}
+	return name + " has a prefix that databases and namespaces need: rename or delete all keys that begin with __db:, __ns: or {__ns:"
+}
+
+// Namespaces describes the namespaces, without their users.
+func (v *View) Namespaces(now time.Time) []*pdpb.NamespaceStatus {
+	usage := v.namespaceUsage(now)
+	var all []*pdpb.NamespaceStatus
+	for _, n := range v.namespaces.records {
+		status := &pdpb.NamespaceStatus{Namespace: n, Usage: usage[n.Id]}
+		if !n.Spread {
+			status.Shard = v.shardWith(hashOf(n))
+		}
+		all = append(all, status)
+	}
+	return all
+}
+
+// namespaceUsage adds up the routers' traffic and takes their latest count, by the ID of each namespace.
+func (v *View) namespaceUsage(now time.Time) map[uint64]*pdpb.NamespaceUsage {
+	all := map[uint64]*pdpb.NamespaceUsage{}
+	for _, n := range v.namespaces.records {
+		all[n.Id] = &pdpb.NamespaceUsage{Id: n.Id}
+	}
+	for _, r := range v.roster {
+		for _, u := range r.state.GetNamespaces() {
+			sum := all[u.Id]
+			if sum == nil {
+				continue
+			}
+			ago := u.CountedMsAgo + uint64(max(0, now.Sub(r.lastReport).Milliseconds()))
+			if u.Counted && (!sum.Counted || ago < sum.CountedMsAgo) {
+				sum.Counted, sum.CountedMsAgo = true, ago
+				sum.Keys, sum.StorageBytes = u.Keys, u.StorageBytes
+			}
+			if v.routerPresent(r, now) {
+				sum.ReadsPerSecond += u.ReadsPerSecond
+				sum.WritesPerSecond += u.WritesPerSecond
+				sum.BytesPerSecond += u.BytesPerSecond
+				sum.Throttled = sum.Throttled || u.Throttled
+			}
+		}
+	}
+	return all
+}
+
+// hashOf returns the hash of all keys of a namespace that is not spread.
+func hashOf(n *pdpb.Namespace) uint32 { return uint32(partition.Of(access.NamespaceOf(n).Prefix())) }
+
+// shardWith returns the shard that serves a hash, or zero.
+func (v *View) shardWith(hash uint32) uint64 {
+	for _, sh := range v.shards {
+		if r := sh.record.GetRange(); r.GetFirst() <= hash && hash <= r.GetLast() {
+			return sh.record.Id
+		}
+	}
+	return 0
+}

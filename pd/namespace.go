@@ -1,0 +1,86 @@
+package pd
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+var errRouterWithoutNamespaces = status.Errorf(codes.FailedPrecondition,
+	"this router is too old to keep databases and namespaces apart: install a release whose --version shows feature level %d or higher", level.Namespaces)
+
+// ListNamespaces implements pdpb.AccessServer.
+func (a *accessService) ListNamespaces(ctx context.Context, _ *pdpb.ListNamespacesRequest) (*pdpb.ListNamespacesResponse, error) {
+	t, err := a.service.leading()
+	if err != nil {
+		return nil, err
+	}
+	policy, p := t.policy.Load(), principalOf(ctx)
+	unlimited := !policy.Enabled() || p.user == nil
+	resp := &pdpb.ListNamespacesResponse{}
+	var all []*pdpb.NamespaceStatus
+	t.withView(func(v *cluster.View) {
+		all = v.Namespaces(time.Now())
+		resp.Obstacle = v.KeyspaceObstacle(func(key []byte) bool { return unlimited || p.user.Key(access.Read, key) })
+	})
+	for _, n := range all {
+		if unlimited || p.user.Monitors() || p.user.Namespace().GetId() == n.Namespace.Id {
+			users, tokens := access.Members(policy.Record(), n.Namespace.Name)
+			n.Users, n.Tokens = uint32(len(users)), uint32(len(tokens))
+			resp.Namespaces = append(resp.Namespaces, n)
+		}
+	}
+	return resp, nil
+}
+
+// checkNamespaces returns why the namespaces of next cannot replace the stored ones.
+func (t *term) checkNamespaces(next *pdpb.AccessPolicy) error {
+	var obstacle string
+	t.withView(func(v *cluster.View) { obstacle = v.KeyspaceObstacle(func([]byte) bool { return true }) })
+	if obstacle != "" && len(next.Namespaces) > 0 {
+		return errors.New(obstacle)
+	}
+	return access.ValidateChange(next, t.policy.Load().Record())
+}
+
+// reserveNewKeyspaces reserves the prefixes of databases and namespaces in a cluster that has no
+// shards yet, if its level allows it. Routers therefore never serve a new cluster without them.
+func (c *coordinator) reserveNewKeyspaces(ctx context.Context) error {
+	var at level.Level
+	c.withView(func(v *cluster.View) { at = v.Level() })
+	if at < level.Namespaces {
+		return nil
+	}
+	return c.storeKeyspaceState(ctx, pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED)
+}
+
+// reserveDueKeyspaces takes the next step towards the same in a cluster that may have keys.
+func (c *coordinator) reserveDueKeyspaces(ctx context.Context) error {
+	var due pdpb.KeyspaceState
+	c.withView(func(v *cluster.View) { due = v.DueKeyspaceState() })
+	return c.storeKeyspaceState(ctx, due)
+}
+
+// storeKeyspaceState keeps the policy's revision, because no administrator's edit can conflict with it.
+func (c *coordinator) storeKeyspaceState(ctx context.Context, state pdpb.KeyspaceState) error {
+	if state == c.policy.Load().Record().Keyspaces {
+		return nil
+	}
+	release, err := c.holdRegistry(ctx)
+	if err != nil {
+		return err
+	}
+	defer release()
+	next := proto.CloneOf(c.policy.Load().Record())
+	next.Keyspaces = state
+	return c.writeAccess(next)
+}

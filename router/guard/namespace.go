@@ -1,0 +1,120 @@
+package guard
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// ErrNoNamespace refuses a caller whose default namespace does not exist. It must not get the root.
+var ErrNoNamespace = errors.New("the namespace of this router's --redis-namespace does not exist")
+
+// Namespace is where a caller works. The zero value is the root.
+type Namespace struct {
+	keyspace.Namespace
+	// ID tells it from an earlier namespace with its name.
+	ID uint64
+	// OrderedPipelines is the namespace's option.
+	OrderedPipelines bool
+}
+
+// NamespaceOf describes a record. Nil is the root.
+func NamespaceOf(record *pdpb.Namespace) Namespace {
+	return Namespace{access.NamespaceOf(record), record.GetId(), record.GetOrderedPipelines()}
+}
+
+// SetDefaultNamespace names the namespace of the caller while its user and token have none. It must
+// precede the first check.
+func (c *Caller) SetDefaultNamespace(name string) { c.defaultNamespace = name }
+
+// Namespace returns the caller's namespace, and false while the caller may do nothing. A login or a
+// new policy can change it. Like every check it compares one pointer, and does not allocate.
+func (c *Caller) Namespace() (Namespace, bool) {
+	v := c.current()
+	return NamespaceOf(v.namespace), v.err == nil
+}
+
+// HasKeyspaces reports whether the prefixes of databases and namespaces are in use as such. Until
+// then, keys with these prefixes are ordinary keys of the root's database 0.
+func (g *Guard) HasKeyspaces() bool {
+	p := g.Policy()
+	return p != nil && p.HasKeyspaces()
+}
+
+// SetBlockingKey records an older key under a reserved prefix, or nil if there is none.
+func (g *Guard) SetBlockingKey(key []byte) { g.blockingKey.Store(&key) }
+
+// AuthorizeDatabases refuses unless the cluster has databases other than 0. The refusal names the
+// key that is in the way, if the caller may read it.
+func (c *Caller) AuthorizeDatabases(action string) *kvpb.ErrorDetail {
+	v := c.current()
+	switch {
+	case v.err != nil:
+		return c.refuseCaller(v, action, "")
+	case c.guard == nil || v.state.policy.HasKeyspaces():
+		return nil
+	case v.state.policy.Record().Keyspaces == pdpb.KeyspaceState_KEYSPACE_STATE_UNSPECIFIED:
+		return kvpb.Detail(kvpb.Reason_REASON_UNIMPLEMENTED, "databases other than 0 need feature level %d: see miructl cluster level", level.Namespaces)
+	}
+	key := c.guard.blockingKey.Load()
+	if key == nil || *key == nil {
+		return kvpb.Detail(kvpb.Reason_REASON_NOT_READY, "the cluster is checking that no key has the prefix of a database: try again")
+	}
+	name := "a key"
+	if c.MayRead(*key) {
+		name = describeKey(*key)
+	}
+	return kvpb.Detail(kvpb.Reason_REASON_UNIMPLEMENTED, "this cluster has only database 0, because %s has a prefix that databases and namespaces need: "+
+		"rename or delete such keys; miructl namespace ls names one", name)
+}
+
+// Throttles reports whether this router has lately refused a request for a namespace's quota.
+func (g *Guard) Throttles(namespace string) bool {
+	a := g.state.Load().accounts[namespaceAccount(namespace)]
+	return a != nil && g.throttles(a)
+}
+
+// openView returns the view of a caller while authentication is off. Users then have no rights, but
+// their namespaces hold: applications must not fall together into the root. It needs c.mu.
+func (c *Caller) openView(s *state) *view {
+	if len(s.policy.Record().Namespaces) == 0 {
+		return s.open
+	}
+	known := c.guard.identify(s, c.credentials, c.certificate)
+	switch {
+	case errors.Is(known.err, access.ErrBusy):
+		return known
+	case known.err != nil || known.namespace == nil:
+		return s.open
+	}
+	v := s.open.in(known.namespace)
+	v.untilMs = known.untilMs
+	return v
+}
+
+// withDefault moves a view of the root into the namespace with a name, unless that is empty.
+func (v *view) withDefault(name string) *view {
+	if name == "" || v.err != nil || v.namespace != nil {
+		return v
+	}
+	namespace := v.state.policy.Namespace(name)
+	if namespace == nil {
+		return &view{state: v.state, name: v.name, err: fmt.Errorf("%w: run miructl namespace create %s", ErrNoNamespace, name)}
+	}
+	return v.in(namespace)
+}
+
+func (v *view) in(namespace *pdpb.Namespace) *view {
+	moved := *v
+	moved.namespace = namespace
+	if v.user != nil {
+		moved.user = v.user.In(namespace)
+	}
+	moved.accounts = v.state.accountsFor(moved.accountNames()...)
+	return &moved
+}
