@@ -32,6 +32,7 @@ var (
 // leader are replaced.
 func TestEndToEndTutorial(t *testing.T) {
 	tool(t, "curl")
+	tool(t, "redis-cli")
 	r := newTutorialReader(t)
 	for _, step := range examples(t, "start/tutorial.md", "$ ") {
 		r.follow(step)
