@@ -140,13 +140,13 @@ func (r *Runner) sendOverAnyKeys(request *kvpb.Request, o transact.Options, hash
 	if result.Conflict != nil {
 		hash = *result.Conflict
 	}
-	switch d := result.Response.GetError(); {
+	switch d, refusal := result.Response.GetError(), result.Refusal(); {
 	case hasOps && refusesOps(d):
 		return opsRefused{kvpb.Error(d)}
-	case result.Unavailable:
+	case refusal == transact.Unavailable:
 		r.Confine()
 		return &conflict{confine: true}
-	case LockedOut(result):
+	case refusal == transact.LockedOut:
 		return &conflict{hash: hash}
 	case d != nil:
 		return kvpb.Error(d)
@@ -158,7 +158,3 @@ func (r *Runner) sendOverAnyKeys(request *kvpb.Request, o transact.Options, hash
 	return nil
 }
 
-// LockedOut reports whether a transaction gave up, without an effect, because of the locks of others.
-func LockedOut(result transact.Result) bool {
-	return result.Conflict != nil && result.Response.GetError().GetReason() == kvpb.Reason_REASON_BUSY
-}

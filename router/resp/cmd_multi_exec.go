@@ -6,10 +6,9 @@ import (
 	"slices"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
-	"github.com/miruvor/miruvor/router/optimistic"
+	"github.com/miruvor/miruvor/router/execute"
 	"github.com/miruvor/miruvor/router/resp/commands"
 	"github.com/miruvor/miruvor/router/resp/wire"
-	shardcmd "github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/partition"
 	"github.com/miruvor/miruvor/shard/write"
 )
@@ -65,12 +64,11 @@ func (x *execution) plan(c *conn, queue []invocation) commandPlan {
 		}
 		x.steps = append(x.steps, x.planStep(c, in))
 	}
-	_, oneHash := optimistic.HashOf(x.keys)
-	if x.needJob || oneHash && len(x.keys) > shardcmd.MaxBatch { // a job writes each key once
+	form := c.server.executor.FormOfExec(x.keys, len(x.watched) > 0, x.needJob)
+	if form == execute.Function {
 		return x.asJob(c)
 	}
-	split := c.server.config.SplitMulti && len(x.watched) == 0
-	return x.asTxns(!oneHash && !split)
+	return x.asTxns(form == execute.TxnOverAnyKeys)
 }
 
 func (x *execution) planStep(c *conn, in invocation) (s step) {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/execute"
 	"github.com/miruvor/miruvor/router/guard"
 	"github.com/miruvor/miruvor/router/load"
 	"github.com/miruvor/miruvor/router/resp/commands"
@@ -126,9 +127,7 @@ func newConn(ctx context.Context, s *Server, nc net.Conn, id int64) *conn {
 	c.writer = wire.Writer{Proto: 2, Flush: c.flush, Buffers: &s.buffers}
 	c.socket = wire.NewSocketWriter(nc)
 	c.clientInfo.proto = 2
-	c.batch = newBatch(ctx, s.config.Store, &s.budget, &s.buffers, c.flush, c.recordSlow)
-	c.batch.startTxn, c.batch.startOps = c.startTxn, c.startOps
-	c.batch.hasCollections = &s.hasCollections
+	c.batch = newBatch(s, &execute.Client{Context: ctx, Caller: caller, Abandoned: c.hungUp}, c.flush, c.recordSlow)
 	c.active.Store(c.created.UnixMilli())
 	c.queued.Store(-1)
 	load.AttachSession(nc.LocalAddr(), c)

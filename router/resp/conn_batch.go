@@ -2,16 +2,15 @@ package resp
 
 import (
 	"bytes"
-	"context"
 	"hash/maphash"
 	"sync/atomic"
 	"time"
 
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/execute"
 	"github.com/miruvor/miruvor/router/resp/commands"
 	"github.com/miruvor/miruvor/router/resp/wire"
-	"github.com/miruvor/miruvor/router/transact"
 	"github.com/miruvor/miruvor/shard/write"
 )
 
@@ -53,18 +52,13 @@ const (
 // The connection's goroutine owns the batch. A response callback, on any goroutine, writes only
 // its own slot and the atomic fields, and never blocks.
 type batch struct {
-	ctx     context.Context
-	store   Store
-	budget  *budget.Budget
-	buffers *budget.Budget
-	flush   func() // sends the buffered replies
-	slow    func(cmd *command, key []byte, took time.Duration)
-	seed    maphash.Seed
-	// startTxn starts a request with AnyKeys.
-	startTxn func(*kvpb.Request, transact.Options, func(transact.Result))
-	// startOps starts any other request with ops that writes.
-	startOps       func(*kvpb.Request, func(*kvpb.Response))
-	hasCollections *atomic.Bool // see Server
+	executor *execute.Executor
+	client   *execute.Client
+	budget   *budget.Budget
+	buffers  *budget.Budget
+	flush    func() // sends the buffered replies
+	slow     func(cmd *command, key []byte, took time.Duration)
+	seed     maphash.Seed
 	// observe, if set, sees each response before its reply is written.
 	observe func(req *batchRequest, response *kvpb.Response)
 
@@ -120,11 +114,11 @@ type slot struct {
 	respond  func(*kvpb.Response)
 }
 
-func newBatch(ctx context.Context, s Store, b, buffers *budget.Budget, flush func(), slow func(*command, []byte, time.Duration)) *batch {
+func newBatch(s *Server, client *execute.Client, flush func(), slow func(*command, []byte, time.Duration)) *batch {
 	timer := time.NewTimer(coalesceDelay)
 	timer.Stop()
 	return &batch{
-		ctx: ctx, store: s, budget: b, buffers: buffers, flush: flush, slow: slow, seed: maphash.MakeSeed(),
+		executor: s.executor, client: client, budget: &s.budget, buffers: &s.buffers, flush: flush, slow: slow, seed: maphash.MakeSeed(),
 		byKey: map[uint64]*slot{}, completed: make(chan struct{}, 1), timer: timer,
 	}
 }
@@ -178,7 +172,7 @@ func (b *batch) canShare(s *slot, req *batchRequest) bool {
 		return false
 	case s.group != req.group:
 		return false // a group fails as a whole, and may return no versions
-	case s.Level != req.Level && !b.hasCollections.Load():
+	case s.Level != req.Level && !b.executor.HasCollections():
 		return false // a shard below the higher level would refuse both
 	case s.Write && req.Write && req.ShowsPrevious && s.HasPrevious:
 		return false // one response cannot hold several large values
@@ -340,24 +334,8 @@ func (b *batch) start(upTo int) {
 	}
 	b.missing.Add(int64(upTo - b.begun))
 	for ; b.begun < upTo; b.begun++ {
-		s := b.slots[b.begun]
-		switch {
-		case s.group != nil:
-			if s == s.group.slots[0] {
-				s.group.start()
-			}
-		case s.Known != nil:
-			b.fill(s, s.Known)
-		case s.job != nil:
-			s.job.start(s.respond)
-		case s.AnyKeys:
-			b.startTxn(s.Request, transact.Options{}, func(result transact.Result) { s.respond(result.Response) })
-		case s.reads != nil: // Start would send a Txn of one hash through the log
-			b.store.StartTxn(b.ctx, s.Request, transact.Options{}, func(result transact.Result) { s.respond(result.Response) })
-		case s.Ops && s.Write:
-			b.startOps(s.Request, s.respond)
-		default:
-			b.store.Start(b.ctx, s.Request, s.respond)
+		if s := b.slots[b.begun]; s.group == nil || s == s.group.slots[0] {
+			b.executor.Start(b.client, s.command(b.observe != nil))
 		}
 	}
 }

@@ -20,19 +20,12 @@ func (s *slot) addRead(req *commands.KeyRequest) ref {
 	return ref{s, len(s.reads.ThenOps) - 1}
 }
 
-// nthRead returns one op's part of the response. If the replies did not fit into one, or the shard's
-// level is too low, each op runs alone when its reply is due.
-func (b *batch) nthRead(s *slot, response *kvpb.Response, n int) *kvpb.Response {
-	switch d := response.GetError(); {
-	case d == nil:
-		return write.FromTxn(response.GetTxn().Answers[n])
-	case d.Reason != kvpb.Reason_REASON_TOO_LARGE && d.Reason != kvpb.Reason_REASON_UNIMPLEMENTED:
+// nthRead returns the response to one op, and charges its memory if the op has run alone.
+func (b *batch) nthRead(s *slot, all *kvpb.Response, n int) *kvpb.Response {
+	response, ranAlone := b.executor.NthRead(b.client, s.reads, all, n)
+	if !ranAlone {
 		return response
 	}
-	responses := make(chan *kvpb.Response, 1)
-	alone := &kvpb.Request{Call: &kvpb.Request_Get{Get: s.reads.ThenOps[n].GetGet()}}
-	b.store.Start(b.ctx, alone, func(r *kvpb.Response) { responses <- r })
-	response = <-responses
 	s.heldIn.Release(s.held) // the previous op's reply is written
 	s.held = 0
 	s.wanted = response.SizeVT()

@@ -83,11 +83,11 @@ func (c *conn) block(cmd *command, q wire.Command) {
 func (b *blockedCall) runWhileConnected(commandBytes int) {
 	c := b.conn
 	ctx := c.ctx
-	c.ctx, c.batch.ctx = c.clientCtx, c.clientCtx
+	c.ctx, c.batch.client.Context = c.clientCtx, c.clientCtx
 	stop := c.watchHangUp(b.waiter.wake)
 	b.run(commandBytes)
 	stop()
-	c.ctx, c.batch.ctx = ctx, ctx
+	c.ctx, c.batch.client.Context = ctx, ctx
 	if c.clientCtx.Err() != nil {
 		c.quit = true // skip the rest of the pipeline too
 	}

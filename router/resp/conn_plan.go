@@ -1,6 +1,7 @@
 package resp
 
 import (
+	"github.com/miruvor/miruvor/router/execute"
 	"github.com/miruvor/miruvor/router/resp/commands"
 )
 
@@ -20,3 +21,24 @@ type batchRequest struct {
 }
 
 func (p *commandPlan) request(i int) batchRequest { return batchRequest{p.requests[i], p.job, p.group} }
+
+// command describes the slot to the executor, together with the others of its group.
+func (s *slot) command(needsVersions bool) execute.Command {
+	switch {
+	case s.job != nil:
+		return execute.Command{Function: s.job.prepare(s.respond)}
+	case s.group != nil:
+		requests := make([]execute.Request, len(s.group.slots))
+		for i, member := range s.group.slots {
+			requests[i] = member.request()
+		}
+		return execute.Command{Atomic: requests}
+	}
+	return execute.Command{
+		Request: s.request(), AnyKeys: s.AnyKeys, SharedRead: s.reads != nil, WritesOps: s.Ops && s.Write, NeedsVersions: needsVersions,
+	}
+}
+
+func (s *slot) request() execute.Request {
+	return execute.Request{Request: s.Request, Known: s.Known, Respond: s.respond}
+}

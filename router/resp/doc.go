@@ -1,9 +1,9 @@
 // Package resp serves the Redis protocol, RESP2 and RESP3, on top of the router. It reaches the
 // router only through Store. Error texts match Redis's where Redis has the same error.
 //
-// Package wire parses commands and encodes replies. Package commands plans the commands on data. This
-// package has the connections, and the commands that need one. The comment of conn describes the way of
-// a command from the socket to its reply.
+// Package wire parses commands and encodes replies. Package commands plans the commands on data. Package
+// execute chooses how they commit. This package has the connections, and the commands that need one. The
+// comment of conn describes the path of a command from the socket to its reply.
 //
 //	files        hold                                          state belongs to
 //	server.go    listener, connection list, memory budgets     the Server
@@ -35,8 +35,7 @@
 //	how a blocked command tries; how it ends    conn_block.go; conn_block_wait.go
 //	how a blocked client is seen to leave       conn_hangup.go
 //	which blocked client is served next         conn_block_queues.go
-//	how MGET, MSET and DEL are atomic           conn_multikey_atomic.go
-//	when they, EXEC and ops run as jobs         conn_contention.go
+//	how a command commits                       package execute
 //	MGET, MSET and DEL per key, in parts        conn_multikey.go
 //	MULTI and WATCH; what EXEC sends            cmd_multi.go; cmd_multi_exec.go
 //	what a script may call; how it commits      script_eval.go; script_job.go

@@ -25,7 +25,7 @@ func (s *Server) Held() int64 { return s.budget.Used() }
 func (s *Server) Jobs() int { return int(s.runner.Jobs()) }
 
 // Oversized counts the commands that were too large to be atomic.
-func (s *Server) Oversized() int { return int(s.stats.oversized.Load()) }
+func (s *Server) Oversized() int { return int(s.executor.Oversized.Load()) }
 
 // Commits counts the commits of scripts.
 func (s *Server) Commits() int64 { return s.runner.Commits.Load() }

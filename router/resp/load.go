@@ -2,6 +2,7 @@ package resp
 
 import (
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/guard"
 	"github.com/miruvor/miruvor/router/load"
 	"github.com/miruvor/miruvor/router/resp/commands"
 )
@@ -10,10 +11,9 @@ import (
 // and commit are shared with other jobs, or for a message, which reaches no store.
 
 // sampleInJob counts a request of a script or another job. Each run counts, also after a conflict.
-func (c *conn) sampleInJob(req *commands.KeyRequest, response *kvpb.Response) {
-	config := &c.server.config
-	if pick, ok := config.Recorder.Pick(load.CountKeys(req.Request)); ok {
-		config.Recorder.Add(pick, c.caller, load.Request{Request: req.Request, Response: response, Shard: config.ShardOf(req.Key)})
+func (s *Server) sampleInJob(caller *guard.Caller, key []byte, r *kvpb.Request, response *kvpb.Response) {
+	if pick, ok := s.config.Recorder.Pick(load.CountKeys(r)); ok {
+		s.config.Recorder.Add(pick, caller, load.Request{Request: r, Response: response, Shard: s.config.ShardOf(key)})
 	}
 }
 

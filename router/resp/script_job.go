@@ -108,10 +108,10 @@ func (c *conn) stepAsJob(keys [][]byte, s step) commandPlan {
 	return c.planJob(keys, []step{s}, func(j *job) error { return j.runStep(&s) }, func(w *wire.Writer, _ []*kvpb.Response) { s.reply(w, s.responses) })
 }
 
-func (j *job) start(respond func(*kvpb.Response)) {
+// prepare completes the submission when the job is about to start.
+func (j *job) prepare(respond func(*kvpb.Response)) *optimistic.Job {
 	s := &j.submission
-	s.Context, s.User, s.Keys = j.conn.ctx, j.user, j.keys
-	s.Client, s.Abandoned = j.conn, j.conn.hungUp
+	s.User, s.Keys = j.user, j.keys
 	config := &j.conn.server.config
 	s.Deadline = time.Now().Add(max(config.Store.Timeout(), config.RunTime+config.RetryTime))
 	if j.conn.caller.Metered() {
@@ -127,7 +127,7 @@ func (j *job) start(respond func(*kvpb.Response)) {
 		j.err = err
 		respond(jobDone)
 	}
-	j.conn.server.runner.Submit(s)
+	return s
 }
 
 func (j *job) run(ctx context.Context, tx *optimistic.Tx) error {
@@ -191,7 +191,7 @@ func (j *job) do(req *commands.KeyRequest) (*kvpb.Response, error) {
 		return nil, err
 	}
 	if !j.scouting {
-		j.conn.sampleInJob(req, response)
+		j.conn.server.sampleInJob(j.conn.caller, req.Key, req.Request, response)
 	}
 	if req.Write {
 		j.moved += req.Request.SizeVT()

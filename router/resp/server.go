@@ -17,6 +17,7 @@ import (
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/router/execute"
 	"github.com/miruvor/miruvor/router/guard"
 	"github.com/miruvor/miruvor/router/load"
 	"github.com/miruvor/miruvor/router/optimistic"
@@ -155,6 +156,7 @@ type Server struct {
 	keyCounter keyCounter
 	stats      stats
 	slow       slowLog
+	executor   *execute.Executor
 	runner     *optimistic.Runner
 	engine     *script.Engine
 	scripts    *sharedScripts
@@ -163,8 +165,6 @@ type Server struct {
 	follower   follower
 	waits      waitQueues
 	started    time.Time
-
-	hasCollections atomic.Bool // a store has run an op
 
 	stopping  atomic.Bool
 	stopped   chan struct{} // closed when stopping is set
@@ -183,8 +183,6 @@ type stats struct {
 	commands, failed   atomic.Int64
 	bytesIn, bytesOut  atomic.Int64
 	cursorsLost        atomic.Int64
-	contended          atomic.Int64 // transactions that became jobs
-	oversized          atomic.Int64 // commands that were too large to be atomic
 	events             atomic.Int64 // once for each subscription
 }
 
@@ -208,6 +206,10 @@ func New(c Config) (*Server, error) {
 	s.runner = optimistic.New(optimistic.Config{
 		Start: c.Store.StartInternal, StartTxn: c.Store.StartTxnInternal, ShardOf: c.ShardOf,
 		Announce: s.announce, Budget: &s.budget, RetryTime: c.RetryTime,
+	})
+	s.executor = execute.New(execute.Config{
+		Store: c.Store, Runner: s.runner, Sample: s.sampleInJob, RetryTime: c.RetryTime,
+		PerKey: c.MultiKey == MultiKeyPerKey, SplitMulti: c.SplitMulti,
 	})
 	s.engine = script.NewEngine(script.Config{Log: c.Log, Timeout: c.RunTime, MaxBytes: script.MaxBytesWithin(c.MaxHeldBytes)})
 	s.scripts = newSharedScripts(c.Mesh)

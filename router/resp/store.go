@@ -5,27 +5,20 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/execute"
 	"github.com/miruvor/miruvor/router/transact"
 )
 
 // Store is this package's interface to the router.
 type Store interface {
-	// Start executes r and calls respond exactly once, possibly before returning. respond must not
-	// block, and r must not be modified afterwards.
-	Start(ctx context.Context, r *kvpb.Request, respond func(*kvpb.Response))
+	execute.Store
 	// Scan yields records in key order until yield says that it has enough.
 	Scan(ctx context.Context, r *kvpb.ScanRequest, yield func(*kvpb.Record) bool) error
 	// DeleteRange removes keys in bounded steps.
 	DeleteRange(ctx context.Context, r *kvpb.DeleteRangeRequest) error
-	// Timeout is how long Start tries. A command that takes several requests has no more time.
-	Timeout() time.Duration
-	// StartUntil is Start with an earlier deadline.
-	StartUntil(ctx context.Context, r *kvpb.Request, deadline time.Time, respond func(*kvpb.Response))
 	// StartInternal is Start for requests of one hash that scripts of several users share. It checks no
 	// rights. Of the options it takes Until and FailFast.
 	StartInternal(r *kvpb.Request, o transact.Options, respond func(*kvpb.Response))
-	// StartTxn is Start for a Txn or an atomic batch over any keys, within the limits of X16.
-	StartTxn(ctx context.Context, r *kvpb.Request, o transact.Options, respond func(transact.Result))
 	// StartTxnInternal is StartTxn without a check of rights, like StartInternal.
 	StartTxnInternal(r *kvpb.Request, o transact.Options, respond func(transact.Result))
 	// StartWait calls respond once, which must not block: when the key's version may differ from seen

@@ -1,0 +1,45 @@
+package execute
+
+import (
+	"github.com/miruvor/miruvor/router/optimistic"
+	"github.com/miruvor/miruvor/shard/command"
+)
+
+// The choices in this file come before a command is planned, because they decide the form of its Command.
+
+// CanBeAtomic reports whether a command such as MSET goes into Command.Atomic. Otherwise each of its
+// keys is a Command of its own. fits says whether the router's memory could hold all its requests.
+func (e *Executor) CanBeAtomic(keys int, fits bool) bool {
+	switch {
+	case keys < 2, e.config.PerKey, e.config.Runner.Confined():
+		return false
+	case keys > optimistic.MaxKeys, !fits:
+		e.Oversized.Add(1)
+		return false
+	}
+	return true
+}
+
+// ExecForm is what the queued commands of an EXEC become.
+type ExecForm uint8
+
+const (
+	// TxnPerHash is one Txn for each hash. There are several only with Config.SplitMulti.
+	TxnPerHash ExecForm = iota
+	// TxnOverAnyKeys is one Txn with Command.AnyKeys.
+	TxnOverAnyKeys
+	// Function is a Command.Function. Unlike a Txn it can conflict, and then runs again.
+	Function
+)
+
+// FormOfExec chooses by the keys of an EXEC, which include the watched ones. needsFunction says that a
+// Txn cannot hold one of its commands, such as a script.
+func (e *Executor) FormOfExec(keys [][]byte, watches, needsFunction bool) ExecForm {
+	switch _, oneHash := optimistic.HashOf(keys); {
+	case needsFunction, oneHash && len(keys) > command.MaxBatch: // a function writes each key once
+		return Function
+	case oneHash, e.config.SplitMulti && !watches:
+		return TxnPerHash
+	}
+	return TxnOverAnyKeys
+}

@@ -1,0 +1,48 @@
+package transact
+
+import "github.com/miruvor/miruvor/proto/kvpb"
+
+// Refusal says why a request has had no effect, so that its caller may try another way.
+type Refusal uint8
+
+const (
+	// NotRefused means that the request has succeeded, or may have.
+	NotRefused Refusal = iota
+	// LockedOut means that it gave up at the locks of others (X18).
+	LockedOut
+	// ResultNotKept means that a shard could not keep its result for a retry (C12).
+	ResultNotKept
+	// Unavailable means that a shard takes no transactions over any keys (X13).
+	Unavailable
+	// Unimplemented, CrossShard, TooLarge and Busy stand for the reasons of the same names.
+	Unimplemented
+	CrossShard
+	TooLarge
+	Busy
+	// OtherRefusal stands for all other reasons.
+	OtherRefusal
+)
+
+// Refusal classifies the result. An error of any other kind may hide a commit, whatever its reason
+// says, so nothing of the request may run again (X10).
+func (r Result) Refusal() Refusal {
+	switch d := r.Response.GetError(); {
+	case d.GetKind() != kvpb.Kind_KIND_REFUSED:
+		return NotRefused
+	case r.Unavailable:
+		return Unavailable
+	case d.ResultNotKept:
+		return ResultNotKept
+	case d.Reason == kvpb.Reason_REASON_BUSY && r.Conflict != nil:
+		return LockedOut
+	case d.Reason == kvpb.Reason_REASON_BUSY:
+		return Busy
+	case d.Reason == kvpb.Reason_REASON_UNIMPLEMENTED:
+		return Unimplemented
+	case d.Reason == kvpb.Reason_REASON_CROSS_SHARD:
+		return CrossShard
+	case d.Reason == kvpb.Reason_REASON_TOO_LARGE:
+		return TooLarge
+	}
+	return OtherRefusal
+}
