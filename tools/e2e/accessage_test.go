@@ -10,6 +10,7 @@ import (
 )
 
 func TestEndToEndARouterWithOutdatedUsersRefusesClientsIfAskedTo(t *testing.T) {
+	t.Parallel()
 	c := console{planCluster(t, 1, 1), t.TempDir()}
 	c.pd.spec.Args = append(c.pd.spec.Args, "--insecure")
 	c.router.spec.Args = append(c.router.spec.Args, "--max-access-age=5s")

@@ -25,6 +25,7 @@ func runBriefly(t *testing.T, env []string, args ...string) (said string, code i
 }
 
 func TestEndToEndAddressesThatCanNeverWorkAreUsageErrors(t *testing.T) {
+	t.Parallel()
 	refused := func(want string, env []string, args ...string) {
 		t.Helper()
 		if said, code := runBriefly(t, env, args...); code != 2 || !strings.Contains(said, want) {

@@ -20,6 +20,7 @@ import (
 // A backup taken under load is restored into a cluster with another shard count. Unchanged
 // keys must match; the others must hold a value that was written to them.
 func TestEndToEndABackupIsRestoredIntoAnotherCluster(t *testing.T) {
+	t.Parallel()
 	from, to := startCluster(t, 1, 4), startCluster(t, 1, 7)
 	still := from.writeStableKeys(3_000)
 	from.writeCollections("first")

@@ -19,6 +19,7 @@ type badRequest struct {
 
 // Invalid requests change nothing, and the error names the limit or the remedy.
 func TestEndToEndBadRequestsAreExplained(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3, 4)
 	c.ctl("kv", "put", "kept", "as it is")
 	conn := redistest.Dial(t, c.router.redis)

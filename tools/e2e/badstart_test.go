@@ -25,6 +25,7 @@ func itoa(n int) string { return strconv.Itoa(n) }
 // A daemon that cannot start prints cause and remedy and exits with code 1. The running
 // cluster is not affected.
 func TestEndToEndFailedStartsAreExplained(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3, 4)
 	input := smallInput(t, 500)
 	c.beginLoad(input).wait()
@@ -107,6 +108,7 @@ func (c *cluster) id() string {
 
 // A daemon stops with an error that names the full disk. The cluster's data is intact.
 func TestEndToEndAFullDiskIsNamed(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 1, 1)
 	for _, p := range []*process{c.anotherStore(t, smallDisk(t, 0)), c.anotherPD(t, smallDisk(t, 0))} {
 		expectText(t, p.refuses(startTimeout), "full", p.dataDir, "make room")
@@ -116,6 +118,7 @@ func TestEndToEndAFullDiskIsNamed(t *testing.T) {
 // A store refuses to start on a disk that filled up while it was down. With free space it
 // starts with all its data.
 func TestEndToEndAStoreStartsAgainWhenItsDiskHasRoom(t *testing.T) {
+	t.Parallel()
 	c := planCluster(t, 1, 1)
 	s, disk := c.stores[0], smallDisk(t, 256<<20)
 	s.replaceFlag("--data-dir", disk)
@@ -140,6 +143,7 @@ func TestEndToEndAStoreStartsAgainWhenItsDiskHasRoom(t *testing.T) {
 
 // If the Raft log directory is too small or in use, the error names the flag to change.
 func TestEndToEndABadRaftLogDirectoryIsReported(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 1, 1)
 	s := c.anotherStore(t, t.TempDir())
 	s.replaceFlag("--raft-log-dir", c.stores[0].logDir)
@@ -151,6 +155,7 @@ func TestEndToEndABadRaftLogDirectoryIsReported(t *testing.T) {
 // With raft.log=disk a tmpfs is refused. Without the flag, the store keeps its log beside its
 // data.
 func TestEndToEndADiskLogRefusesTmpfs(t *testing.T) {
+	t.Parallel()
 	c := planCluster(t, 1, 1)
 	c.pd.spec.Args = append(c.pd.spec.Args, "--raft-log=disk")
 	s := c.stores[0]
@@ -184,6 +189,7 @@ func smallDisk(t *testing.T, free int) string {
 // Without a placement driver a new store and a router wait and say so. When
 // one appears they go on by themselves.
 func TestEndToEndWithoutAPlacementDriverDaemonsWaitAndSaySo(t *testing.T) {
+	t.Parallel()
 	c := planCluster(t, 1, 1)
 	c.stores[0].start()
 	c.router.start()
@@ -210,6 +216,7 @@ func TestEndToEndWithoutAPlacementDriverDaemonsWaitAndSaySo(t *testing.T) {
 
 // Data of a newer format is left untouched, and the error names the format.
 func TestEndToEndANewerFormatIsRefusedByName(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 1, 2)
 	c.ctl("kv", "put", "k", "v")
 	s := c.stores[0]

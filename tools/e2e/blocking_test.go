@@ -9,6 +9,7 @@ import (
 )
 
 func TestEndToEndBlockedClientsOutlastANewLeaderAndASplit(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3, 1)
 	producer, observer := redistest.Dial(t, c.startSecondRedisRouter().redis), redistest.Dial(t, c.router.redis)
 	observer.Do("xgroup", "create", "events", "g", "$", "mkstream")

@@ -12,6 +12,7 @@ import (
 // A store with 64 shards loses its log and misses a load. It must catch up from its peers'
 // logs, without snapshots, and receive about as many bytes as it missed.
 func TestEndToEndALostLogCatchesUpWithoutSnapshots(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3, 64)
 	before, missed := smallInput(t, 20_000), smallInput(t, 4_000)
 	c.beginLoad(before).wait()

@@ -34,6 +34,7 @@ except u.HTTPError as e:
 
 // Typical curl commands work against real processes.
 func TestEndToEndCurl(t *testing.T) {
+	t.Parallel()
 	if _, err := exec.LookPath("curl"); err != nil {
 		t.Skip("curl is not installed")
 	}
@@ -98,6 +99,7 @@ func TestEndToEndCurl(t *testing.T) {
 
 // grpcurl discovers the services by reflection and calls them.
 func TestEndToEndGrpcurl(t *testing.T) {
+	t.Parallel()
 	program := os.Getenv("GRPCURL")
 	if program == "" {
 		t.Skip("GRPCURL names no grpcurl: make e2e builds one")

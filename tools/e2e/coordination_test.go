@@ -18,6 +18,7 @@ import (
 
 // One lock passes through the failures of a store, of its holder's router, and of all logs.
 func TestEndToEndALockPassesOnOnlyAfterItsHolderIsTold(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3, 1)
 	other := c.secondRouter()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)

@@ -16,6 +16,7 @@ import (
 // All processes are killed during a load and restart, the placement driver last. No data is
 // lost and the load completes.
 func TestEndToEndEveryProcessDiesAndThePlacementDriverComesBackLast(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3, 16)
 	input := smallInput(t, 5_000)
 	c.beginLoad(input).wait()
@@ -47,6 +48,7 @@ func TestEndToEndEveryProcessDiesAndThePlacementDriverComesBackLast(t *testing.T
 // The same with logs on disk and lease reads. Unchanged replica IDs show that every replica
 // kept its log.
 func TestEndToEndEveryProcessDiesWithItsLogOnADisk(t *testing.T) {
+	t.Parallel()
 	c := planCluster(t, 3, 4)
 	c.pd.spec.Args = append(c.pd.spec.Args, "--raft-log=disk", "--reads-lease")
 	for _, s := range c.stores {
@@ -103,6 +105,7 @@ func (p *process) ready() error {
 // Each store in turn loses its Raft log, as in a machine crash, and rejoins with new replica
 // IDs. No data is lost.
 func TestEndToEndEachStoreInTurnLosesItsLog(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3, 16)
 	input := smallInput(t, 5_000)
 	c.beginLoad(input).wait()
@@ -152,6 +155,7 @@ func (c *cluster) hasNewReplicaIDs(store uint64, before map[uint64]string) error
 
 // Reads and writes continue without a placement driver, even while a store restarts.
 func TestEndToEndReadsAndWritesGoOnWithoutAPlacementDriver(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3, 16)
 	input := smallInput(t, 3_000)
 
@@ -183,6 +187,7 @@ func TestEndToEndReadsAndWritesGoOnWithoutAPlacementDriver(t *testing.T) {
 // Calls in flight at a killed router end as unknown. The router is stateless, so after a
 // restart it serves at once, existing clients included.
 func TestEndToEndARouterDiesAndServesAgain(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3, 16)
 	input := smallInput(t, 3_000)
 	kv := c.open()

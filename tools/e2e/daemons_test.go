@@ -14,6 +14,7 @@ import (
 // Each daemon serves its status pages, stops under load with exit code 0 within 5 s, and
 // restarts.
 func TestEndToEndDaemonsServeStatusAndStopGracefully(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3, 16)
 	input := smallInput(t, 3_000)
 	for _, p := range c.all() {
@@ -90,6 +91,7 @@ func (c *cluster) checkDocumentedMetrics() {
 
 // Every binary says which release, commit and formats it is.
 func TestEndToEndEveryBinaryPrintsItsVersion(t *testing.T) {
+	t.Parallel()
 	line := regexp.MustCompile(`^[a-z-]+ \S+ \(commit \S+, go1\.\d+\S*, linux/\w+\)`)
 	for name, formats := range map[string][]string{
 		"miructl": nil, "miruvor-router": nil, "miruload": nil, "miruchaos": nil, "simulator": nil,
@@ -113,6 +115,7 @@ func TestEndToEndEveryBinaryPrintsItsVersion(t *testing.T) {
 
 // A store has about as many goroutines with 16 shards as with 64 or 256.
 func TestEndToEndGoroutinesDoNotGrowWithShards(t *testing.T) {
+	t.Parallel()
 	few, shards := goroutinesOfAStore(t, 16), 64
 	if os.Getenv("E2E_FULL") != "" {
 		shards = 256

@@ -57,6 +57,7 @@ func TestDashboardPanelsAreDescribedAndDoNotOverlap(t *testing.T) {
 }
 
 func TestEndToEndEveryQueryOfTheDashboardReturnsData(t *testing.T) {
+	t.Parallel()
 	c := planCluster(t, 3, 2)
 	c.router.spec.Args = append(c.router.spec.Args, "--admin-actions") // for miructl client kill
 	prometheus := startPrometheus(t, c.all())                          // first, because it finds its targets only after 5 s

@@ -20,6 +20,7 @@ var (
 
 // The deployment files use only flags that exist.
 func TestEndToEndDeployedFlagsExist(t *testing.T) {
+	t.Parallel()
 	known := map[string]string{}
 	for _, part := range []string{"pd", "kvnode", "router"} {
 		help, err := exec.Command(built(t, "miruvor-"+part), "--help").CombinedOutput()
@@ -57,6 +58,7 @@ func deployed(t *testing.T, file string) string {
 
 // systemd verifies the units in a temporary root that has the files they name.
 func TestEndToEndSystemdAcceptsTheUnits(t *testing.T) {
+	t.Parallel()
 	analyze, err := exec.LookPath("systemd-analyze")
 	if err != nil {
 		t.Skip("needs systemd-analyze (apt-get install systemd)")
@@ -90,6 +92,7 @@ func TestEndToEndSystemdAcceptsTheUnits(t *testing.T) {
 
 // docker-compose reads the file as it was meant.
 func TestEndToEndComposeAcceptsTheFile(t *testing.T) {
+	t.Parallel()
 	compose, err := exec.LookPath("docker-compose")
 	if err != nil {
 		t.Skip("needs docker-compose (apt-get install docker-compose)")

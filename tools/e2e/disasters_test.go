@@ -14,6 +14,7 @@ import (
 
 // The steps are those of "A table file is damaged" in docs/operations/disasters.md.
 func TestEndToEndTheDataAroundADamagedBlockIsSaved(t *testing.T) {
+	t.Parallel()
 	const keys, keysPerBlock, damagedKey = 5000, 256, "k04000"
 	c := startCluster(t, 1, 1, fewReplicas)
 	s := c.stores[0]
@@ -57,6 +58,7 @@ func TestEndToEndTheDataAroundADamagedBlockIsSaved(t *testing.T) {
 
 // The steps are those of "Rescue a store by copying its files" in docs/operations/disasters.md.
 func TestEndToEndACopiedLogRestoresAcknowledgedWrites(t *testing.T) {
+	t.Parallel()
 	const keys = 25
 	c := planCluster(t, 1, 1, fewReplicas)
 	c.pd.spec.Args = append(c.pd.spec.Args, "--raft-log=disk", "--wal-sync=never")

@@ -21,6 +21,7 @@ const failoverTimeout = 10 * time.Second
 // Each store, the router and miructl know one of three placement drivers. The leader is killed
 // repeatedly. All must find the new one within seconds, and writes must not wait.
 func TestEndToEndPlacementDriversFailOver(t *testing.T) {
+	t.Parallel()
 	c, drivers := planDrivers(t)
 	for _, d := range drivers {
 		d.start()

@@ -83,6 +83,7 @@ func (e example) firstLines(t *testing.T) string {
 
 // The commands run as printed, on an empty cluster. Only the address is replaced.
 func TestEndToEndProtocolExamples(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3, 8)
 	t.Run("http.md", func(t *testing.T) {
 		tool(t, "curl")

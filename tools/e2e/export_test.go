@@ -7,6 +7,7 @@ import (
 )
 
 func TestEndToEndMiructlCarriesExpiriesAndDeletesRanges(t *testing.T) {
+	t.Parallel()
 	c := console{startCluster(t, 1, 2), t.TempDir()}
 	c.run(`kv put a/1 x,"y";\n`, "kv put a/2 old --ttl 1h", "kv cas a/2 old new --keep-ttl")
 	if got := miructl(t, "two\r\nlines", c.pd.addr, c.words("kv txn put b - --stdin --ttl 2h")...); got.code != 0 {

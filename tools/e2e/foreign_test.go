@@ -11,6 +11,7 @@ import (
 // The only placement driver starts with an empty directory. The cluster serves
 // throughout, and is whole again once the directory is restored.
 func TestEndToEndAPlacementDriverLosesItsDirectory(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 1, 2)
 	store, id := c.stores[0], c.id()
 	c.ctl("kv", "put", "before", "all")
@@ -56,6 +57,7 @@ func TestEndToEndAPlacementDriverLosesItsDirectory(t *testing.T) {
 // The first address of --pd belongs to another cluster. A restarted store and a
 // new router go on to the second one.
 func TestEndToEndAForeignPlacementDriverIsSkippedAndNamed(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 1, 2)
 	c.ctl("kv", "put", "before", "all")
 	foreign := c.anotherPD(t, t.TempDir())

@@ -12,6 +12,7 @@ import (
 )
 
 func TestEndToEndMiructlImportsFromRedis(t *testing.T) {
+	t.Parallel()
 	addr := redistest.Redis(t)
 	source := redis.NewClient(&redis.Options{Addr: addr})
 	defer source.Close()

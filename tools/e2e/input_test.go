@@ -23,6 +23,7 @@ var (
 )
 
 func TestEndToEndAllProgramsReadTheirFlagsAlike(t *testing.T) {
+	t.Parallel()
 	for _, program := range append([]string{"miructl", "miruload", "miruchaos"}, daemonNames...) {
 		if tried := tryFlags(t, built(t, program), nil); tried < 4 {
 			t.Errorf("the help of %s shows only %d numbers, sizes and paths", program, tried)
@@ -64,6 +65,7 @@ func tryFlags(t *testing.T, program string, verbs []string) (tried int) {
 }
 
 func TestEndToEndADryRunRefusesWhatAStartRefuses(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	file := filepath.Join(dir, "c.yaml")
 	for section, mistakes := range map[string][]string{

@@ -16,6 +16,7 @@ var daemonNames = []string{"miruvor-pd", "miruvor-kvnode", "miruvor-router"}
 
 // Each daemon accepts the installed and the documented files, and what it prints of them.
 func TestEndToEndShippedConfigurationsLoad(t *testing.T) {
+	t.Parallel()
 	texts := []string{deployed(t, "package/miruvor.yaml")}
 	for page, pattern := range map[string]string{
 		"operations/deploy.md":       "(?s)miruvor.yaml <<END\n(.*?)END",
@@ -50,6 +51,7 @@ func TestEndToEndShippedConfigurationsLoad(t *testing.T) {
 }
 
 func TestEndToEndInstallFollowsThePrefix(t *testing.T) {
+	t.Parallel()
 	const prefix = "/opt/two words"
 	dest := t.TempDir()
 	install := exec.Command("scripts/install", filepath.Dir(built(t, "miructl")), prefix, dest)

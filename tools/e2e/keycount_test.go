@@ -10,6 +10,7 @@ import (
 
 // Overwrites, the expiry index and shard metadata do not count as keys.
 func TestEndToEndEveryViewCountsKeys(t *testing.T) {
+	t.Parallel()
 	const want = 3
 	c := startCluster(t, 1, 2)
 	kv := c.open()

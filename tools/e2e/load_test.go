@@ -24,6 +24,7 @@ const maxStall = 2 * time.Second
 
 // During a load of real input, the store with the most leaders is killed and restarted.
 func TestEndToEndALoadSurvivesALeaderCrash(t *testing.T) {
+	t.Parallel()
 	built(t, "miructl") // skips before the input is made
 	whole := os.Getenv("E2E_FULL") != ""
 	input := realInput(t, whole)

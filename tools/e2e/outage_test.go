@@ -12,6 +12,7 @@ import (
 // automatically into a new generation, with all acknowledged writes, and the load must
 // complete.
 func TestEndToEndAllStoresLoseTheirLogsAtOnce(t *testing.T) {
+	t.Parallel()
 	c := planCluster(t, 3, 8)
 	c.pd.spec.Args = append(c.pd.spec.Args, "--wal-sync=always")
 	c.begin()
@@ -58,6 +59,7 @@ func TestEndToEndAllStoresLoseTheirLogsAtOnce(t *testing.T) {
 // For the rest it may have acknowledged more than the others have, so they stay down and
 // report why, until an operator accepts the loss.
 func TestEndToEndShardsOfALostStoreWaitForAnOperator(t *testing.T) {
+	t.Parallel()
 	c := planCluster(t, 3, 8)
 	c.begin()
 	input := smallInput(t, 1_000)

@@ -16,6 +16,7 @@ const placedShards = 32
 // first one is drained at full replication and removed, a fifth joins, and one
 // dies for good and is rebuilt elsewhere.
 func TestEndToEndStoresComeAndGoUnderLoad(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3, placedShards)
 	c.ctl("config", "set", "store.down-after", "8s")
 	quiet := c.writeFor(3 * time.Second)
@@ -65,6 +66,7 @@ func TestEndToEndStoresComeAndGoUnderLoad(t *testing.T) {
 // The placement driver dies in the middle of moves, again and again. The next
 // one finishes them or undoes them, and nothing is left behind.
 func TestEndToEndMovesOutliveThePlacementDriver(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3, placedShards)
 	input := smallInput(t, 5_000)
 	load := c.beginLoad(input)

@@ -16,6 +16,7 @@ import (
 )
 
 func TestEndToEndARemovedRaftLogIsReported(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 1, 1)
 	s := c.stores[0]
 	c.ctl("kv", "put", "k", "v")
@@ -31,6 +32,7 @@ func TestEndToEndARemovedRaftLogIsReported(t *testing.T) {
 }
 
 func TestEndToEndAFullRaftLogIsReported(t *testing.T) {
+	t.Parallel()
 	c := planCluster(t, 1, 1, "--log-retain-bytes=8388608")
 	s, disk := c.stores[0], smallDisk(t, 170<<20)
 	s.replaceFlag("--raft-log-dir", disk)
@@ -50,6 +52,7 @@ func TestEndToEndAFullRaftLogIsReported(t *testing.T) {
 }
 
 func TestEndToEndAFillingDiskRefusesWritesAndThenStopsTheStore(t *testing.T) {
+	t.Parallel()
 	c := planCluster(t, 1, 1)
 	s, disk := c.stores[0], smallDisk(t, 256<<20)
 	s.replaceFlag("--data-dir", disk)
@@ -75,6 +78,7 @@ func TestEndToEndAFillingDiskRefusesWritesAndThenStopsTheStore(t *testing.T) {
 }
 
 func TestEndToEndAFillingDiskStopsAPlacementDriver(t *testing.T) {
+	t.Parallel()
 	c := planCluster(t, 1, 1)
 	disk := smallDisk(t, 200<<20)
 	c.pd.replaceFlag("--data-dir", disk)
@@ -85,6 +89,7 @@ func TestEndToEndAFillingDiskStopsAPlacementDriver(t *testing.T) {
 }
 
 func TestEndToEndAStoreChecksItsFlagsAgainstTheCluster(t *testing.T) {
+	t.Parallel()
 	c := planCluster(t, 1, 1, "--label=Zone=a")
 	c.pd.spec.Args = append(c.pd.spec.Args, "--raft-log=disk")
 	c.pd.start()

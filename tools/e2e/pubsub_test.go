@@ -10,6 +10,7 @@ import (
 )
 
 func TestEndToEndMessagesCrossRouters(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 1, 4)
 	second, publisher := c.secondRouter(), redistest.Dial(t, c.router.redis)
 	var subscriber *redistest.Conn

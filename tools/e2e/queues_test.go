@@ -25,6 +25,7 @@ import (
 // and workers on two. The programs run on Redis too, so that a mistake in one is not taken for a
 // fault of the cluster. Then stores die and shards split under a BullMQ queue.
 func TestEndToEndJobQueues(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3, 4)
 	routers := []string{c.router.redis, c.startSecondRedisRouter().redis}
 	dir := t.TempDir()

@@ -13,6 +13,7 @@ import (
 
 // A failover costs neither an event nor a cache. The loss of a majority ends both, and says so.
 func TestEndToEndKeyspaceEventsAndTrackingThroughFailures(t *testing.T) {
+	t.Parallel()
 	const channel, keys, flush = "__keyevent@0__:set", 16, ">2\r\n$10\r\ninvalidate\r\n_\r\n"
 	c := startCluster(t, 3, 4)
 	second := c.startSecondRedisRouter()

@@ -14,6 +14,7 @@ import (
 // Scripts and watched transactions increment one key through two routers, while the placement
 // driver is down and a store dies. Only one router was given the script.
 func TestEndToEndScriptsOnOneKeyLoseNoUpdate(t *testing.T) {
+	t.Parallel()
 	const callers, calls = 64, 20
 	c := startCluster(t, 3, 2)
 	var clients []*redis.Client

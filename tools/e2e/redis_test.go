@@ -18,6 +18,7 @@ import (
 // TestEndToEndRepliesMatchRedis runs random sequences of commands on a
 // redis-server and on a cluster, and compares the answers.
 func TestEndToEndRepliesMatchRedis(t *testing.T) {
+	t.Parallel()
 	theirs := redistest.Redis(t)
 	c := startCluster(t, 3, 8)
 	for seed := range uint64(8) {
@@ -96,6 +97,7 @@ print("fine")
 // TestEndToEndRedisClientsWorkUnchanged drives the programs and libraries that
 // people use.
 func TestEndToEndRedisClientsWorkUnchanged(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3, 8)
 	_, port, err := net.SplitHostPort(c.router.redis)
 	if err != nil {
@@ -163,6 +165,7 @@ func goRedis(t *testing.T, c *cluster) {
 
 // TestEndToEndRedisReportsAShardWithoutQuorum kills two of three stores.
 func TestEndToEndRedisReportsAShardWithoutQuorum(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3, 2)
 	r := redistest.Dial(t, c.router.redis)
 	r.Do("set", "a", "1")

@@ -36,6 +36,7 @@ func runbookCommands(t *testing.T, pattern string) (commands []string) {
 }
 
 func TestEndToEndRunbookFlagsParse(t *testing.T) {
+	t.Parallel()
 	for _, command := range runbookCommands(t, "*.md") {
 		command, _, _ = strings.Cut(command, " -- ") // --help must stay a flag
 		words := append(strings.Fields(command), "--help")
@@ -47,6 +48,7 @@ func TestEndToEndRunbookFlagsParse(t *testing.T) {
 
 // The commands run as printed, with the directories and addresses of the test.
 func TestEndToEndRunbookCommandsStartAStoreBesideAnother(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 1, 1)
 	stores := 1
 	for _, command := range runbookCommands(t, "stores.md") {

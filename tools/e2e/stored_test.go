@@ -18,6 +18,7 @@ const fewReplicas = "--max-replicas=12"
 // Data that earlier builds stored opens whole on every replica, takes writes,
 // and survives a restart, the raise of the feature level, a split and a crash.
 func TestEndToEndStoredDataOpens(t *testing.T) {
+	t.Parallel()
 	for _, dir := range storedBuilds(t) {
 		t.Run(filepath.Base(dir), func(t *testing.T) {
 			t.Parallel()
@@ -49,6 +50,7 @@ func TestEndToEndStoredDataOpens(t *testing.T) {
 }
 
 func TestEndToEndStoredBackupsRestore(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 1, 2, fewReplicas)
 	for _, dir := range storedBuilds(t) {
 		c.ctl("backup", "ls", filepath.Join(dir, "backup"), "--verify")
@@ -73,6 +75,7 @@ func (c *cluster) expectRestored(original contents) {
 }
 
 func TestEndToEndStoredDataCoversEveryFormatAndLevel(t *testing.T) {
+	t.Parallel()
 	c, backup := startCluster(t, 1, 1, fewReplicas), filepath.Join(t.TempDir(), "backup")
 	c.ctl("backup", "create", backup)
 	needed := c.formats(backup)

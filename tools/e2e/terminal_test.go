@@ -58,6 +58,7 @@ func awaitText(t *testing.T, screen io.Reader, text string) string {
 }
 
 func TestEndToEndOnlyWatchTouchesTheTerminal(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 1, 2)
 	const value = "\x1b[2J"
 	c.ctl("kv", "put", "k", value)

@@ -34,6 +34,7 @@ type teller interface {
 // Transfers without tags run by gRPC and HTTP over two routers. One router is killed until its
 // death has left a transaction open, which the other must complete.
 func TestEndToEndTransfersOverShardsSurviveTheLossOfARouter(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3, 4, fewReplicas)
 	doomed := c.secondRouter()
 	var tellers []teller

@@ -89,6 +89,7 @@ func TestEndToEndOneRoutersAddressIsEnoughAndGrantsNothing(t *testing.T) {
 
 // A firewall around the placement driver may be all that protects an open cluster.
 func TestEndToEndAnOpenClusterIsAdministeredThroughARouterOnlyWithAdminActions(t *testing.T) {
+	t.Parallel()
 	c := console{planCluster(t, 1, 2, fewReplicas), t.TempDir()}
 	c.beginBehindTunnel()
 	forwardingCase{only: viewingCalls}.check(t, c.router.addr)
@@ -160,6 +161,7 @@ func (c console) expectAudit(of int, parts ...string) {
 }
 
 func TestEndToEndWithoutAMajorityOfDriversMiructlPointsToTheRouters(t *testing.T) {
+	t.Parallel()
 	c, drivers := planDrivers(t)
 	var profile []string
 	for _, d := range drivers {

@@ -31,6 +31,7 @@ var (
 // The commands run as printed. Only the ports, a directory in /dev/shm and the number of the
 // leader are replaced.
 func TestEndToEndTutorial(t *testing.T) {
+	t.Parallel()
 	tool(t, "curl")
 	tool(t, "redis-cli")
 	r := newTutorialReader(t)

@@ -17,6 +17,7 @@ import (
 // Each transfer moves 1 between two accounts. They must cancel out at every moment, and count every
 // acknowledged transfer once.
 func TestEndToEndTransfersSurviveTheLossOfEachStore(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3, 1, fewReplicas)
 	kv := c.open()
 	defer kv.Close()

@@ -11,6 +11,7 @@ import (
 // A process is paused while its kernel still accepts connections and data. Requests in flight
 // and new ones must succeed elsewhere before it resumes.
 func TestEndToEndRequestsAvoidAnUnresponsiveProcess(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3, 16)
 	second := c.secondRouter()
 	kv, err := client.Open(t.Context(), c.router.addr+","+second.addr, client.Options{})

@@ -133,6 +133,7 @@ func TestEndToEndAProtectedClusterIsAdministeredWithMiructl(t *testing.T) {
 }
 
 func TestEndToEndAnOpenClusterWarnsAndIsProtectedWhileItRuns(t *testing.T) {
+	t.Parallel()
 	c := console{startCluster(t, 1, 2), t.TempDir()}
 	c.expect("cluster health", 0, "healthy\nnothing to do\nwarning: the cluster is open")
 	c.save("admin", "user add admin --role admin --generate-password")

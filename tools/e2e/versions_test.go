@@ -8,6 +8,7 @@ import (
 )
 
 func TestEndToEndARestoredClusterRefusesVersionsOfTheOriginal(t *testing.T) {
+	t.Parallel()
 	original := startCluster(t, 1, 1)
 	original.ctl("kv", "put", "k", "monday")
 	dir := filepath.Join(t.TempDir(), "b")

@@ -81,6 +81,7 @@ func followTallies(ctx context.Context, kv *client.Client, token []byte) (increm
 }
 
 func TestEndToEndAWatchFollowsTwoSplitsUnderWrites(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3, 1, fewReplicas)
 	kv := c.open()
 	defer kv.Close()

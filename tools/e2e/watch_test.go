@@ -73,6 +73,7 @@ func followCounters(ctx context.Context, kv *client.Client, want map[string]stri
 }
 
 func TestEndToEndAWatchOutlastsItsLeaderAndItsRouter(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3, 4, fewReplicas)
 	killLeader := func() { killAll(c.stores[c.leadsMost().ID-1]) }
 	killRouter := func() {
@@ -88,6 +89,7 @@ func TestEndToEndAWatchOutlastsItsLeaderAndItsRouter(t *testing.T) {
 }
 
 func TestEndToEndAWatchSendsTheStateOnceAcrossASplit(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3, 1, fewReplicas)
 	split := func() { c.ctl("shard", "split", "1", "--yes", "--wait") }
 	if resets := watchedCounters(t, c, func() {}, split, func() {}); resets != 1 {
