@@ -14,7 +14,7 @@ func TestAReadThatOutlastsItsTermOrItsReplicaShowsNothing(t *testing.T) {
 	}
 	reads := map[string]func() *kvpb.Request{
 		"a value":      func() *kvpb.Request { return opCall("h", collection.HLen) },
-		"a wrong type": func() *kvpb.Request { return opCall("h", collection.LLen) },
+		"a wrong type": func() *kvpb.Request { return getCall("h") },
 	}
 	for endName, end := range ends {
 		for readName, read := range reads {
