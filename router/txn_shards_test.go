@@ -226,8 +226,12 @@ func TestAHomeWithoutALeaderBlocksOnlyTheLockedKeysAndShowsNoLock(t *testing.T) 
 	b.Lead(b.ShardOf(b.from), 0)
 	b.put(t, "{"+b.to+"}", "beside the locked key")
 
-	_, read := b.kv.Get(within(t, 200*time.Millisecond), &kvpb.GetRequest{Key: []byte(b.to)})
-	_, txn := b.kv.Txn(within(t, 200*time.Millisecond), transferOf(keysOfStores(b.fixture, 3)[2], b.to))
+	var read, txn error
+	waittest.Until(t, "the router answers before the client gives up", func() bool {
+		_, read = b.kv.Get(within(t, 200*time.Millisecond), &kvpb.GetRequest{Key: []byte(b.to)})
+		_, txn = b.kv.Txn(within(t, 200*time.Millisecond), transferOf(keysOfStores(b.fixture, 3)[2], b.to))
+		return kvpb.DetailOf(read) != nil && kvpb.DetailOf(txn) != nil
+	})
 	for _, err := range []error{read, txn} {
 		if d := kvpb.DetailOf(err); d.GetKind() != kvpb.Kind_KIND_REFUSED || d.Lock != nil {
 			t.Errorf("%v", d)

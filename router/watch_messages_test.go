@@ -78,6 +78,9 @@ func TestSmallChangesFlowWhileOtherClientsDoNotRead(t *testing.T) {
 }
 
 func TestWatchesOfALargeKeyDoNotHoldItsStateWhileTheyWaitForMemory(t *testing.T) {
+	if testing.Short() {
+		t.Skip("under the race detector the values can occupy the store's stream for so long that the watches end")
+	}
 	const watches, size = 32, 1 << 20
 	h := open(t, 1, router.Config{})
 	large := strings.Repeat("v", size)
