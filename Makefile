@@ -15,7 +15,7 @@ MAINS := $(patsubst %/main.go,./%,$(wildcard */cmd/*/main.go tools/*/main.go))
 # What must build without cgo: all but RocksDB and the one binary that uses it.
 CGO_PACKAGES := /kvnode/rocks|/kvnode/cmd/
 # Packages tested with the race detector: all but some slow ones that run no goroutines.
-NO_RACE := /internal/archtest|/internal/hyperloglog|/shard/collection|/tools/simulator/sim
+NO_RACE := /internal/archtest|/router/hyperloglog|/shard/collection|/tools/simulator/sim
 RACE = $(shell $(GO) list ./internal/... ./shard/... ./kvnode/... ./router/... ./pd/... ./tools/... | grep -vE '$(NO_RACE)')
 
 # The RocksDB to build with: the system's if empty, else a directory with include/ and lib/,

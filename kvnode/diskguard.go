@@ -7,11 +7,6 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// fullBytes is the free space below which a store stops. It must not wait for a
-// write to fail: RocksDB, as Debian builds it, then aborts in an assertion. The
-// limit is below what a successful open leaves, so a store that opens also runs.
-const fullBytes = 16 << 20
-
 // lowBytes is the free space below which a store refuses writes that add data.
 // It leaves room to flush all memtables and to restart.
 func lowBytes(capacity uint64) uint64 { return min(max(capacity/100, 128<<20), 1<<30) }

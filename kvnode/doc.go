@@ -16,6 +16,7 @@
 // The engine comes in through Config, so that only main imports RocksDB.
 //
 //	to change                                      edit
+//	a fixed limit, timeout or interval             limits.go
 //	a flag; its default and validation             cmd/miruvor-kvnode/options.go; config.go
 //	how a setting reaches the store; registration  join.go
 //	default sizes: caches, retained log, requests  internal/memory/plans.go
@@ -28,7 +29,7 @@
 //	the disk threshold for new replicas            pd/placement/rules.go
 //	readiness; when a link counts as broken        monitor.go; links.go
 //	heartbeats to the driver, and their interval   report.go; the replicas' part: store/report.go
-//	when the driver counts a store as down         pd/cluster/view.go
+//	when the driver counts a store as down         pd/cluster/limits.go
 //	a metric of the node; of replicas              monitor.go; store/metrics.go
 //	a metric of peers; of RocksDB                  transport/metrics.go; rocks/collector.go
 package kvnode

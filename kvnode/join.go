@@ -9,7 +9,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/level"
-	"github.com/miruvor/miruvor/internal/quarantine"
+	"github.com/miruvor/miruvor/kvnode/quarantine"
 	"github.com/miruvor/miruvor/kvnode/segment"
 	"github.com/miruvor/miruvor/kvnode/snapshot"
 	"github.com/miruvor/miruvor/kvnode/store"
@@ -109,9 +109,6 @@ func (n *Node) openSegments() error {
 	})
 	return err
 }
-
-// WorkerLogBytes is the share of RetainBytes that a worker needs for the largest entries.
-const WorkerLogBytes = 8 << 20
 
 func (n *Node) workers() int {
 	if n.config.Workers > 0 {

@@ -13,13 +13,6 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-const (
-	linkCheckInterval = 250 * time.Millisecond
-	// maxSilentChecks spans 20 store heartbeats. The watcher counts checks, not time, so that a
-	// process that was paused itself does not blame its peers.
-	maxSilentChecks = 8
-)
-
 var (
 	errConnecting = errors.New("the first attempt to connect has not ended")
 	errNoMessages = errors.New("its messages do not arrive")

@@ -17,10 +17,6 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// monitorInterval is short enough that a store at full speed cannot write its way
-// from lowBytes to a full disk between two checks.
-const monitorInterval = 250 * time.Millisecond
-
 // monitored is what the monitor needs of the store.
 type monitored interface {
 	Problems() []*pdpb.StoreProblem

@@ -5,15 +5,11 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/kvnode/segment"
 	"github.com/miruvor/miruvor/proto/metapb"
 )
-
-// preflightTimeout bounds the questions that a start can do without.
-const preflightTimeout = 2 * time.Second
 
 // checkLogPlace refuses an unfit place for the Raft log before a new store
 // registers, so that the cluster keeps no record of a store that cannot start.

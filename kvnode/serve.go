@@ -15,9 +15,6 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// maxInflightPerStream bounds what one router may have unanswered here.
-const maxInflightPerStream = 32 << 10
-
 // shardsServer serves routers.
 type shardsServer struct {
 	kvpb.UnimplementedShardsServer

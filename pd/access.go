@@ -19,9 +19,6 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// maxNonces is how many changes may pass between a change and its retry. A later retry is a conflict.
-const maxNonces = 64
-
 // accessService serves the Access API.
 type accessService struct {
 	pdpb.UnimplementedAccessServer

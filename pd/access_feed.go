@@ -1,17 +1,12 @@
 package pd
 
 import (
-	"time"
-
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/miruvor/miruvor/internal/access"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
-
-// confirmInterval is how often a router hears that its policy is current.
-const confirmInterval = time.Second
 
 var errOldRouter = status.Error(codes.FailedPrecondition, "this cluster has users, and this router is too old to check them: upgrade it")
 

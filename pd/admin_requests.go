@@ -18,17 +18,6 @@ import (
 // An admin request stays in etcd until it is done, so it survives a change of leader. The
 // admin scheduler plans requests that have no operation.
 
-const (
-	// maxRequests bounds the pending requests.
-	maxRequests = 1000
-	// Requests expire because the cluster changes meanwhile. Leaders change faster than replicas,
-	// so leader transfers expire sooner.
-	requestLife  = 24 * time.Hour
-	transferLife = 2 * time.Minute
-	// requestStuckAfter is how long a request may lack an operation before it is reported.
-	requestStuckAfter = time.Minute
-)
-
 // startRequest persists a request and starts its operation.
 func (c *coordinator) startRequest(ctx context.Context, op *operation.Operation, request *pdpb.Wish) error {
 	err := c.updateConfig(ctx, func(s *pdpb.Steering) error {

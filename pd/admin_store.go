@@ -141,8 +141,6 @@ func (c *coordinator) remove(info *cluster.StoreInfo) ([]string, func(*metapb.St
 	}, nil
 }
 
-const maxLabels = 32
-
 func relabel(info *cluster.StoreInfo, rules placement.Rules, labels map[string]string) ([]string, func(*metapb.Store) error) {
 	var notes []string
 	for _, name := range slices.Sorted(maps.Keys(labels)) {

@@ -19,14 +19,6 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-const (
-	// certificateReportShown covers three reports of a store or router.
-	certificateReportShown    = 30 * time.Second
-	certificateReportInterval = 5 * time.Second // of a follower
-	maxCertificateReports     = 50
-	maxIssuesPerReport        = 4
-)
-
 // certificateReports holds the issues that other processes have sent with Discover.
 type certificateReports struct {
 	mu sync.Mutex

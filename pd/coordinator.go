@@ -12,9 +12,6 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// coordinatorInterval is how often the coordinator looks for work if nothing wakes it.
-const coordinatorInterval = time.Second
-
 // coordinator does the leader's background work: it creates, forms, recovers and schedules
 // shards.
 //

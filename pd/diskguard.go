@@ -10,14 +10,6 @@ import (
 	"github.com/miruvor/miruvor/pd/meta/etcd"
 )
 
-const (
-	// diskFullBytes is the free space below which a placement driver stops, because
-	// etcd panics when a write fails.
-	diskFullBytes = 8 << 20
-	// diskLowBytes is room for two files of etcd's log.
-	diskLowBytes = 128 << 20
-)
-
 // watchDisk returns an error when the disk of the embedded etcd is about to be full.
 func (s *Server) watchDisk(ctx context.Context) error {
 	if s.member.Load() == nil {

@@ -15,12 +15,13 @@
 // for it. It must not import kvnode, router or shard beyond shard/partition.
 //
 //	to change                                          edit
+//	a fixed limit, timeout or interval                 limits.go
 //	a flag; its default and validation                 cmd/miruvor-pd/flags.go; config.go
 //	a setting of `miructl config`; its default         placement/settings.go; placement/rules.go
 //	how settings are stored and take effect            settings.go
 //	a store's registration; its heartbeats             service.go, meta/stores.go; heartbeat.go
-//	heartbeat interval; when a store is down           kvnode/report.go; cluster/view.go
-//	gRPC message size and keepalive                    service.go, forward.go, client/client.go
+//	heartbeat interval; when a store is down           kvnode/report.go; cluster/limits.go
+//	gRPC message size and keepalive                    limits.go, service.go, forward.go, client/client.go
 //	what routers receive; what they report             watch.go, access_feed.go; routers.go
 //	`miructl store`; `shard`; `op`; `scheduler`        admin_store.go; admin_shard.go; admin_operation.go; admin.go
 //	what those commands print                          tools/miructl/cli
@@ -31,7 +32,7 @@
 //	when and how a shard is split                      cluster/split*.go (split.go writes it, split_admin.go)
 //	which replicas move; where to; the steps           schedule/; placement/filters.go; operation/plan.go
 //	disk threshold, replicas per store, moves at once  placement/rules.go
-//	how often schedulers run; a step's timeout         placing.go; operation/step.go
+//	how often schedulers run; a step's timeout         limits.go; operation/limits.go
 //	an issue of cluster health                         cluster/issues.go, schedule/issues.go; health.go collects all
 //	when the driver's own disk is low                  diskguard.go
 //	a metric                                           metrics.go

@@ -2,18 +2,12 @@ package pd
 
 import (
 	"fmt"
-	"time"
 
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
 // Durability is fixed at cluster creation. Stores persist the settings, so they can honour
 // them without a placement driver.
-
-const (
-	minSyncInterval = 10 * time.Millisecond
-	maxSyncInterval = 10 * time.Second
-)
 
 // raftLog returns the setting of a name, unspecified if there is no such name.
 func raftLog(name string) metapb.RaftLog {

@@ -11,10 +11,6 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// reviewTimeout bounds the wait for a coordinator that is blocked on etcd. The status
-// then holds the issues of the last review.
-const reviewTimeout = 250 * time.Millisecond
-
 // clusterStatus is the one source of issues for cluster health, metrics and alerts.
 func (s *Server) clusterStatus(ctx context.Context, t *term) *pdpb.ClusterStatusResponse {
 	ctx, cancel := context.WithTimeout(ctx, reviewTimeout)

@@ -12,9 +12,6 @@ import (
 	"github.com/miruvor/miruvor/pd/meta/etcd"
 )
 
-// memberRestartTimeout bounds the stop of the embedded etcd, and the attempts to start it again.
-const memberRestartTimeout = time.Minute
-
 var errNewAuthorities = errors.New("--tls-ca has changed")
 
 func (s *Server) openEtcd(ctx context.Context) (err error) {

@@ -16,13 +16,6 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-const (
-	// passInterval is the time between scheduling passes, stride between checks of running
-	// operations.
-	passInterval = time.Second
-	stride       = 200 * time.Millisecond
-)
-
 // placing is the coordinator's scheduling state.
 type placing struct {
 	controller *operation.Controller

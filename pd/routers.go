@@ -11,9 +11,6 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// confirmTimeout is how long a change of the access policy waits for the routers.
-const confirmTimeout = time.Second
-
 // AttachRouter implements pdpb.PDServer.
 func (s *service) AttachRouter(stream pdpb.PD_AttachRouterServer) error {
 	t, err := s.leading()

@@ -24,9 +24,6 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// maxMessageBytes is the bound of every message in the system.
-const maxMessageBytes = 16 << 20
-
 // service answers calls. Its streams are in heartbeat.go and watch.go.
 type service struct {
 	pdpb.UnimplementedPDServer

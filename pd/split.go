@@ -11,9 +11,6 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// maxReplacedSplits bounds the void attempts that are remembered after their records have gone.
-const maxReplacedSplits = 100
-
 // maySplit returns why a shard cannot be split now, as a refusal, or nil.
 func (c *coordinator) maySplit(id ident.ShardID, now time.Time) (err error) {
 	if op := c.placing.controller.On(id); op != nil {

@@ -7,10 +7,6 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// minUpdateGap lets the changes of a moment, such as a failed store's many new
-// leaders, travel together.
-const minUpdateGap = 20 * time.Millisecond
-
 // WatchRoutes implements pdpb.PDServer. It keeps no queue: a watcher that is
 // slow hears the latest state of each shard when it is ready to.
 func (s *service) WatchRoutes(req *pdpb.WatchRoutesRequest, stream pdpb.PD_WatchRoutesServer) error {

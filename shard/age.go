@@ -1,8 +1,5 @@
 package shard
 
-// MaxAgeTicks is the highest age that AgeTicks tells.
-const MaxAgeTicks = 2
-
 // logEnds holds the last index of the log at each of the recent ticks, newest first.
 type logEnds [MaxAgeTicks]uint64
 

@@ -12,12 +12,14 @@
 // time. Comments that name a rule (R1, P-4, L3, T1, ...) refer to the pages in docs/internals.
 //
 //	to change                                       edit
+//	a fixed limit, timeout or interval              limits.go
+//	the keys and operations of a transaction        command/limits.go
 //	the effect of a command; of a Txn               package effect; package write has the steps for a new one
-//	size limits; the format of an entry             command/command.go; command/codec.go
-//	commands and bytes per log entry                command/command.go
+//	size limits; the format of an entry             command/limits.go; command/codec.go
+//	commands and bytes per log entry                command/limits.go
 //	the keys of a space; sessions and expiry        package keys; package fsm
 //	election and heartbeat ticks; a tick's length   config.go; kvnode/store/config.go
-//	Raft's options, message size and window         replica.go
+//	Raft's options, message size and window         replica.go, limits.go
 //	the work of a turn; batching of proposals       ready.go, outbox.go; writes.go
 //	rounds in flight; the bytes of a turn           config.go; kvnode/store/config.go
 //	confirming a read; serving it, its batches      reads.go; kvnode/store/reader.go

@@ -29,10 +29,6 @@ type suspicion struct {
 	waitTicks, leftTicks int
 }
 
-// staggerTicks separates the campaigns of two ranks. One would be too few, because the stores
-// do not tick in phase.
-const staggerTicks = 2
-
 // Suspect reports that a store refuses connections. It returns whether the replica must act
 // now, even if it is quiesced.
 func (r *Replica) Suspect(store ident.StoreID) bool {

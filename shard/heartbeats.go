@@ -20,10 +20,6 @@ type heartbeats struct {
 	ticks   int
 }
 
-// One of keptHeartbeatEvery heartbeats is sent in any case, because followers of earlier releases
-// learn the replicated index from nothing else.
-const keptHeartbeatEvery = 5
-
 func (h *heartbeats) omits(m *raftpb.Message) bool {
 	return m.Type == raftpb.MsgHeartbeat && len(m.Context) == 0 && slices.Contains(h.current, m.To)
 }

@@ -11,10 +11,6 @@ type ineligibility struct {
 	leaderless int // ticks
 }
 
-// leaderlessTimeouts is how many election timeouts an ineligible replica waits. It must exceed
-// 2, the longest randomized timeout, so that the others campaign first.
-const leaderlessTimeouts = 3
-
 func (s *ineligibility) tick(led bool) {
 	s.leaderless++
 	if led || !s.on {

@@ -27,9 +27,6 @@ type LeaseConfig struct {
 	Tick time.Duration
 }
 
-// Clocks may differ in their rates by one part in driftParts.
-const driftParts = 10
-
 func (c *LeaseConfig) length(electionTicks int) Instant {
 	return Instant(electionTicks-1) * Instant(c.Tick) / driftParts * (driftParts - 1)
 }

@@ -92,16 +92,6 @@ type Replica struct {
 	durable uint64
 }
 
-// Bounds of one replica. A catch-up message occupies the follower's store for only
-// milliseconds. At most maxReadyBytes of entries are queued for the applier, so that one shard
-// cannot starve the others.
-const (
-	maxMessageBytes  = 256 << 10
-	maxInflight      = 256
-	maxInflightBytes = 4 << 20
-	maxReadyBytes    = 4 << 20
-)
-
 // NewReplica starts a replica over a log and an applied position. first is its first number
 // for proposals and read rounds, and must exceed every number used under this ID before.
 //

@@ -54,10 +54,6 @@ type outgoingSnapshot struct {
 
 const inProgress = -1
 
-// pinGraceTicks is how long the log stays pinned after a snapshot has arrived. It should cover
-// the follower's response; too low a value only costs another snapshot.
-const pinGraceTicks = 40
-
 func (t *outgoingSnapshots) begin(to ident.PeerID, index uint64) {
 	for i := range *t {
 		if was := &(*t)[i]; was.to == to {

@@ -25,10 +25,6 @@ type departure struct {
 	transferee ident.PeerID // the voter last asked to lead
 }
 
-// transferPauseTimeouts is the pause after a failed attempt, in election timeouts. Raft may refuse
-// writes during the first, because its own limit began when the pending writes had finished.
-const transferPauseTimeouts = 4
-
 // transferring reports whether the replica should transfer its leadership.
 func (d *departure) transferring() bool { return d.begun || d.ticks > 0 }
 
@@ -71,10 +67,6 @@ func (r *Replica) beginTransfer(to ident.PeerID, confIndex uint64) error {
 	r.maybeTransfer()
 	return nil
 }
-
-// maxLag is how many entries a transfer target may lack. Writes are refused until it catches
-// up, so this stays below maxInflight. Safety does not depend on the value.
-const maxLag = 128
 
 // caughtUp reports whether a follower is active and within maxLag. A heartbeat from its store
 // is not enough: messages to it may still be lost.

@@ -32,14 +32,6 @@ type Event struct {
 	Cause        string
 }
 
-// Any client can cause refusals, so their rate and size are bounded.
-const (
-	refusalsPerSecond = 100
-	refusalBurst      = 2000
-	maxRefusalField   = 256
-	maxField          = 16 << 10
-)
-
 // Audit writes the audit log. It is safe for concurrent use.
 type Audit struct {
 	file     slog.Handler // nil without a file

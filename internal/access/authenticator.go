@@ -14,15 +14,6 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-const (
-	// maxWaiting and maxWait bound the queue for hashes. The queue holds a large connection pool
-	// that starts at once, which needs only one hash.
-	maxWaiting = 4096
-	maxWait    = 10 * time.Second
-	// maxCached holds all passwords of the largest policy.
-	maxCached = maxUsers * maxPasswords
-)
-
 // Authenticator checks credentials. It hashes a correct password once, and uses at most a
 // quarter of the cores, or one, for hashes. It outlives policies and is safe for concurrent use.
 type Authenticator struct {

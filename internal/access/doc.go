@@ -6,12 +6,13 @@
 // change also applies to open connections.
 //
 //	to change                                       edit
+//	a fixed limit, timeout or interval              limits.go
 //	a right; a built-in role; how grants match      rights.go
 //	how grants apply in databases and namespaces    rights_keyspace.go
 //	valid namespaces, and valid changes of them     namespace.go
-//	what makes a policy valid; its size limits      validate.go
+//	what makes a policy valid; its size limits      validate.go; limits.go
 //	password hashes, tokens, Authorization header   secret.go
-//	the bound on hashes; the cache of passwords     authenticator.go
+//	the bound on hashes; the cache of passwords     limits.go; authenticator.go
 //	certificates; when an identity stops working    policy.go
 //	the fields, file or rate of the audit log       audit.go
 //	the wording of grants and of policy changes     describe.go

@@ -9,9 +9,6 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// maxNamespaces bounds the reports of routers, which describe every namespace each second.
-const maxNamespaces = 1000
-
 // NamespaceOf returns what decides the prefixes of a record. Nil is the root.
 func NamespaceOf(record *pdpb.Namespace) keyspace.Namespace {
 	return keyspace.Namespace{Name: record.GetName(), Spread: record.GetSpread()}

@@ -11,16 +11,6 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-const (
-	maxUsers = 2000
-	maxRoles = 2000
-	// A wrong password costs one hash for each of the user's passwords.
-	maxPasswords  = 4
-	maxIterations = 4 * Iterations
-	// maxItems bounds each list of a user or role. A check reads a user's grants one by one.
-	maxItems = 256
-)
-
 // validName excludes the colon, which ends the name in a Basic header.
 var validName = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.@-]{0,63}$`)
 

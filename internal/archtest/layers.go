@@ -12,7 +12,7 @@ const module = "github.com/miruvor/miruvor/"
 // own layer only as neighbours says.
 var layers = [][]string{
 	{"proto", "internal"},
-	{"shard/partition", "shard/number", "shard/collection", "shard/command", "shard/keys", "shard/effect", "shard/engine", "shard/raftlog", "shard/fsm"},
+	{"router/hyperloglog", "kvnode/quarantine", "shard/partition", "shard/number", "shard/collection", "shard/command", "shard/keys", "shard/effect", "shard/engine", "shard/raftlog", "shard/fsm"},
 	{"shard"},
 	{
 		"kvnode/store", "kvnode/segment", "kvnode/transport", "kvnode/snapshot", "kvnode/rocks",

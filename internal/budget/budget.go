@@ -21,10 +21,6 @@ package budget
 
 import "sync/atomic"
 
-// FreeBytes of each message are not charged. Limits on connections and calls bound
-// small messages, which so keep flowing and never touch the shared counter.
-const FreeBytes = 32 << 10
-
 // Cost is what a message of size bytes is charged.
 func Cost(size int) int { return max(0, size-FreeBytes) }
 

@@ -6,18 +6,6 @@ import (
 	"time"
 )
 
-const (
-	// maxWait leaves half of the usual 10 s for the request itself.
-	maxWait = 5 * time.Second
-	// halfLife is how fast announced bytes stop counting. They are charged as they arrive, so a
-	// client that sends none delays the others only briefly.
-	halfLife = 20 * time.Millisecond
-	// After stallTime without room, the bytes in use are ignored for stallMemory: they belong to
-	// clients that neither finish their requests nor read their responses.
-	stallTime   = 2 * time.Second
-	stallMemory = 10 * time.Second
-)
-
 // queue orders the callers of AwaitRoom.
 type queue struct {
 	once sync.Once

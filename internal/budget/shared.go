@@ -5,9 +5,6 @@ import (
 	"sync"
 )
 
-// sparedPart of the room that the other owners leave is out of one owner's reach.
-const sparedPart = 8
-
 // Shared is a budget for what clients can hold for long, and of which no user may take all. It is
 // safe for concurrent use.
 //

@@ -8,10 +8,6 @@ import (
 	"golang.org/x/sync/semaphore"
 )
 
-// maxHold frees the room of a transfer that gets no response: its shard may be unavailable, and
-// its deadline minutes away.
-const maxHold = 2 * time.Second
-
 // Window bounds the bytes of large transfers in flight. The others wait for room in FIFO order,
 // while small calls pass them.
 //

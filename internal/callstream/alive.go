@@ -8,13 +8,6 @@ import (
 	"time"
 )
 
-const (
-	// probeAfter is how long calls wait in silence before a health check.
-	probeAfter = time.Second
-	// aliveTimeout bounds the check, which may queue behind a large response on a slow link.
-	aliveTimeout = 3 * time.Second
-)
-
 // ErrStill means that the server failed a health check.
 var ErrStill = errors.New("the server is unresponsive")
 

@@ -10,16 +10,6 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// maxStreamBytes bounds the calls under way and the answers waiting to be sent
-// on one stream.
-const maxStreamBytes = 64 << 20
-
-// Limits of one message. A larger response is sent alone.
-const (
-	maxAnswerBytes = 4 << 20
-	maxAnswers     = 1024
-)
-
 // Answers queues the responses of one stream and limits its calls in flight.
 //
 // Invariant: used counts the calls read whose answers were not sent, bytes

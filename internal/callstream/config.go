@@ -132,3 +132,41 @@ func ServerOptions() []grpc.ServerOption {
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),
 	}
 }
+
+// For alive.go.
+const (
+	// probeAfter is how long calls wait in silence before a health check.
+	probeAfter = time.Second
+	// aliveTimeout bounds the check, which may queue behind a large response on a slow link.
+	aliveTimeout = 3 * time.Second
+)
+
+// For answers.go.
+const (
+	// maxStreamBytes bounds the calls under way and the answers waiting to be sent
+	// on one stream.
+	maxStreamBytes = 64 << 20
+	// Limits of one message. A larger response is sent alone.
+	maxAnswerBytes = 4 << 20
+	maxAnswers     = 1024
+)
+
+// For gather.go.
+const (
+	// maxYields bounds the delay of a message. Go's scheduler runs about 60 goroutines before it returns
+	// to one that has yielded, and one poll of the network wakes up to 128.
+	maxYields = 4
+)
+
+// For serve.go.
+const (
+	// linger is how long a stopping server still refuses calls that crossed its GoAway.
+	linger = 100 * time.Millisecond
+)
+
+// For stream.go.
+const (
+	// minSweepGap bounds the work that many different deadlines can cause; a call
+	// may overstay its deadline by as much.
+	minSweepGap = 5 * time.Millisecond
+)

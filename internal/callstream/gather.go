@@ -2,10 +2,6 @@ package callstream
 
 import "runtime"
 
-// maxYields bounds the delay of a message. Go's scheduler runs about 60 goroutines before it returns
-// to one that has yielded, and one poll of the network wakes up to 128.
-const maxYields = 4
-
 // gather lets the runnable goroutines add to the next message, for as long as they do. waiting
 // counts what it holds so far.
 //

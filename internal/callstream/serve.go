@@ -10,9 +10,6 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// linger is how long a stopping server still refuses calls that crossed its GoAway.
-const linger = 100 * time.Millisecond
-
 // Serving is the other end of a Stream: it reads calls and writes answers, in
 // any order, as many per message as are ready.
 type Serving struct {

@@ -243,10 +243,6 @@ func notifyOwners(calls []*Call) {
 	}
 }
 
-// minSweepGap bounds the work that many different deadlines can cause; a call
-// may overstay its deadline by as much.
-const minSweepGap = 5 * time.Millisecond
-
 // sweepBy makes sure of a sweep soon after the deadline. One timer serves all
 // calls: almost every call is answered long before. The lock is held.
 func (s *Stream) sweepBy(deadline time.Time) {

@@ -8,7 +8,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"time"
 
 	"github.com/spf13/pflag"
 
@@ -36,8 +35,8 @@ func (o *options) load(flags *pflag.FlagSet, d Daemon) (err error) {
 
 func (o *options) checkTuning() error {
 	switch {
-	case o.timerSlack < 0 || o.timerSlack > 10*time.Millisecond:
-		return fmt.Errorf("--timer-slack is %v: give 0 to 10ms, well below a Raft tick", o.timerSlack)
+	case o.timerSlack < 0 || o.timerSlack > maxTimerSlack:
+		return fmt.Errorf("--timer-slack is %v: give 0 to %v, well below a Raft tick", o.timerSlack, maxTimerSlack)
 	case o.gcHeadroomBytes > 1<<30:
 		return fmt.Errorf("--gc-headroom-bytes is %d: give at most 1 GiB, or set GOGC", o.gcHeadroomBytes)
 	case o.cores > maxCores:
@@ -45,9 +44,6 @@ func (o *options) checkTuning() error {
 	}
 	return nil
 }
-
-// maxCores is the most that Linux supports. Go allocates memory for each.
-const maxCores = 8192
 
 // check divides the memory, and then checks the daemon's own flags.
 func (o *options) check(d Daemon) error {

@@ -132,7 +132,7 @@ func (o *options) flags(f *pflag.FlagSet) {
 	f.StringVar(&o.pidFile, "pid-file", "", "write the process id to this `file`, and remove it at the end")
 	f.UintVar(&o.cores, "cores", 0, "`cores` that this process uses at once (default $GOMAXPROCS, else the container's CPU limit, else all)")
 	f.Var(&o.memory, "memory", "`size` that this process may use, such as 2GiB, or 50% of the container's limit or else the machine's memory; caches and buffers follow from it (default 100%)")
-	f.DurationVar(&o.timerSlack, "timer-slack", 5*time.Millisecond, "re-execute at startup so that timers may fire this `time` late, which saves CPU; 0 turns it off")
+	f.DurationVar(&o.timerSlack, "timer-slack", defaultTimerSlack, "re-execute at startup so that timers may fire this `time` late, which saves CPU; 0 turns it off")
 	f.Uint64Var(&o.gcHeadroomBytes, "gc-headroom-bytes", 16<<20, "`bytes` that a small heap may grow by between garbage collections; 0 or $GOGC turns it off")
 	f.BoolVar(&o.printConfig, "print-config", false, "print the configuration as YAML, with the source of each value, and exit")
 	f.BoolVar(&o.common.MetricsReach.RemoteProfiles, "remote-profiles", false, "serve /debug/pprof to all clients of --metrics-addr, not only on loopback")

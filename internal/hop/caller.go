@@ -7,7 +7,6 @@ import (
 	"io"
 	"net"
 	"syscall"
-	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -37,12 +36,6 @@ type Caller struct {
 const clusterKey = "cluster"
 
 var _ grpc.ClientConnInterface = Caller{}
-
-// connectTimeout bounds the TCP handshake alone, which is one round trip and does
-// not wait for a busy process. On a slower link a store counts as gone anyway
-// (maxMissed), and a new attempt finds the end of a partition sooner than TCP's
-// retransmissions do.
-const connectTimeout = time.Second
 
 // NewStream connects, begins a stream and returns once the other side serves it.
 // Connection and stream end with ctx, and when an error has been received.

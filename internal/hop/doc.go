@@ -16,9 +16,10 @@
 //	handler (per stream in)    the serving of it        the stream
 //
 //	to change                                         edit
-//	heartbeats, and how many may be missed            heartbeat.go
-//	the timeout of TCP's connect; of a whole dial     caller.go; internal/dial
-//	how long an idle connection stays                 server.go
+//	a fixed limit, timeout or interval                limits.go
+//	heartbeats, and how many may be missed            heartbeat.go, limits.go
+//	the timeout of TCP's connect; of a whole dial     limits.go; internal/dial
+//	how long an idle connection stays                 limits.go
 //	how many connections a store relays               relay.go
 //	the largest message; the size of a batch          internal/callstream/config.go
 package hop

@@ -19,10 +19,6 @@ import (
 	"github.com/miruvor/miruvor/internal/vtcodec"
 )
 
-// maxReusedBytes is the largest buffer that a stream keeps for its next message. It holds a full
-// batch of 4 MiB, or the largest value: a new buffer for each costs more than filling it.
-const maxReusedBytes = 4<<20 + 64<<10
-
 // options of both ends.
 func options() drpcmanager.Options {
 	return drpcmanager.Options{

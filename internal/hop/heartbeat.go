@@ -12,14 +12,6 @@ import (
 	"storj.io/drpc"
 )
 
-// A server sends a heartbeat when a stream opens and then periodically. After maxMissed
-// intervals of silence it counts as down, and has lost its leaderships. TCP cannot tell: the
-// kernel of a stopped process still accepts data.
-const (
-	heartbeatEvery = 250 * time.Millisecond
-	maxMissed      = 4
-)
-
 // errSilent ends a connection without heartbeats.
 var errSilent = errors.New(fmt.Sprint("no heartbeat for ", maxMissed*heartbeatEvery))
 
@@ -101,10 +93,6 @@ func (h *watchedConn) watch(until <-chan struct{}) {
 		}
 	}
 }
-
-// userTimeout is how long data sent to a caller may stay unacknowledged. With the heartbeats
-// it detects callers that have vanished.
-const userTimeout = 3 * time.Second
 
 // setUserTimeout makes the kernel close the connection of such a caller.
 func setUserTimeout(c net.Conn) error {

@@ -6,7 +6,6 @@ import (
 	"io"
 	"net"
 	"sync"
-	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -40,9 +39,6 @@ type Server struct {
 	closed bool
 	served sync.WaitGroup // connections and their heartbeats
 }
-
-// idleTimeout is how long a connection may go without a stream.
-const idleTimeout = 10 * time.Second
 
 type method struct {
 	service any

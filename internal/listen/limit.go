@@ -18,13 +18,6 @@ type Limited struct {
 	rejected          atomic.Int64
 }
 
-const (
-	// maxSurplus bounds the connections above the limit.
-	maxSurplus = 64
-	// surplusTimeout is how long each stays open.
-	surplusTimeout = 2 * time.Second
-)
-
 // Limit bounds the connections of a listener.
 func Limit(l net.Listener, connections int) *Limited {
 	return &Limited{Listener: l, max: int64(connections)}

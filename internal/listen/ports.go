@@ -10,12 +10,6 @@ import (
 	"sync"
 )
 
-const (
-	firstPort = 12_000
-	// A few tries per port are plenty: most ports are free.
-	triesPerPort = 50
-)
-
 // candidates is the queue of ports that FreePorts tries. A tried port goes to the back,
 // because the caller that got it may not be listening yet.
 var candidates struct {

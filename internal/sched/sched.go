@@ -1,6 +1,7 @@
 // Package sched changes how this process is scheduled: its GOMAXPROCS and the timer
 // slack of its threads. The daemons size their work by runtime.GOMAXPROCS(0), never by
-// runtime.NumCPU, which ignores the CPU limit of a container.
+// runtime.NumCPU, which ignores the CPU limit of a container. The default timer slack is in
+// internal/daemon/config.go.
 package sched
 
 import (

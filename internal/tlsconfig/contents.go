@@ -12,9 +12,6 @@ import (
 	"strings"
 )
 
-// maxFileBytes is many times a bundle of all public authorities.
-const maxFileBytes = 4 << 20
-
 // texts are the files as they were read; empty for one that is not named.
 type texts struct{ cert, key, ca string }
 

@@ -9,8 +9,6 @@ import (
 	"time"
 )
 
-const watchInterval = time.Second
-
 // Open checks the files of a daemon that peers reach at the given hosts. All credentials of the
 // result share one copy of the files, which Watch and Report describe.
 func (f Files) Open(hosts ...string) (Files, error) {

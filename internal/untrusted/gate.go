@@ -21,19 +21,6 @@ import (
 	"github.com/miruvor/miruvor/internal/budget"
 )
 
-// MaxHeaderBytes bounds the metadata of a call. gRPC's default is 16 MiB, which compression lets
-// a client send in a few KiB.
-const MaxHeaderBytes = 128 << 10
-
-// CallBytes is about what an open call takes: its goroutines, contexts and headers.
-const CallBytes = 16 << 10
-
-// The budgets of all unknown callers together. One message with the largest value fits.
-const (
-	unknownCallBytes    = 512 * CallBytes
-	unknownMessageBytes = 16 << 20
-)
-
 // Trust is what a server knows of a caller.
 type Trust uint8
 

@@ -8,17 +8,6 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-const (
-	// maxOverhead is what decoding may add to the size of a request. The largest access policy fits.
-	maxOverhead = 12 << 20
-	// partOverhead ends a part of a message that is decoded in parts.
-	partOverhead = 1 << 20
-	// Estimates, in bytes.
-	messageOverhead = 128
-	elementOverhead = 24
-	numberOverhead  = 8
-)
-
 // measure returns how many bytes of wire to decode next, and what that adds to their size. The
 // overhead of malformed bytes exceeds maxOverhead.
 //

@@ -18,19 +18,6 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-const (
-	// partBytes of a message are charged at a time, and must arrive within Config.Timeout.
-	partBytes = 64 << 10
-	// A part in more frames is copied, because each frame has a buffer of its own.
-	maxPartFrames = 8
-	// A user's message up to this size is decoded without measuring, which would slow down small
-	// requests.
-	unmeasuredBytes = 256 << 10
-	// With more than quietBytes a caller can make a handler stop reading, by not reading the
-	// responses. gRPC then buffers a whole window.
-	quietBytes = 4 << 10
-)
-
 const noRoom = "the gRPC requests that are being received leave no room for this one"
 
 // receive decodes the next message, or the next part of one. Like gRPC's RecvMsg, it ends the

@@ -128,9 +128,6 @@ func (b *batch) check() error {
 func (b *batch) Len() int  { return b.writes }
 func (b *batch) Size() int { return b.bytes }
 
-// maxReusedBytes is the largest batch whose memory serves the next one. Clear frees none.
-const maxReusedBytes = 8 << 20
-
 func (b *batch) Reset() {
 	if b.bytes > maxReusedBytes {
 		b.image.Destroy()

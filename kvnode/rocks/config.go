@@ -9,7 +9,7 @@ import (
 
 	"github.com/linxGnu/grocksdb"
 
-	"github.com/miruvor/miruvor/internal/quarantine"
+	"github.com/miruvor/miruvor/kvnode/quarantine"
 )
 
 // Config says where the store lives and what it may use. Zero fields take the

@@ -29,6 +29,7 @@
 // This package and its memtable use cgo. Of the daemons, only the storage node's main imports it.
 //
 //	to change                                    edit
+//	a fixed limit, timeout or interval           limits.go
 //	compression, filters, other RocksDB options  options.go, partitions.go
 //	sizes of the caches and of all memtables     internal/memory/plans.go
 //	one memtable, WAL size, open files, jobs     config.go

@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/miruvor/miruvor/internal/quarantine"
+	"github.com/miruvor/miruvor/kvnode/quarantine"
 	"github.com/miruvor/miruvor/kvnode/rocks/wal"
 )
 

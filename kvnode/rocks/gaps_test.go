@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/miruvor/miruvor/internal/quarantine"
+	"github.com/miruvor/miruvor/kvnode/quarantine"
 	"github.com/miruvor/miruvor/kvnode/rocks"
 	"github.com/miruvor/miruvor/shard/engine"
 )

@@ -5,13 +5,6 @@ import (
 	"sync"
 )
 
-const (
-	// usualBytes is room for most keys and values.
-	usualBytes = 256
-	// largeBytes is the size from which the cache of hot values takes none.
-	largeBytes = 64 << 10
-)
-
 // scratches matter to calls with few keys, such as those of a read over many shards.
 var scratches = sync.Pool{New: func() any { return new([2 * usualBytes]byte) }}
 

@@ -18,9 +18,6 @@ import (
 // file system, so ingestion moves them without copying.
 const stagedName = "staged"
 
-// importedTableBytes is where an import begins a new table file.
-const importedTableBytes = 32 << 20
-
 // importer writes sorted table files, which a family ingests atomically.
 type importer struct {
 	engine *Engine

@@ -37,9 +37,6 @@ func newIterator(f *family, lower, upper []byte) *iterator {
 	return it.open()
 }
 
-// exportReadahead is what one read of an export fetches.
-const exportReadahead = 2 << 20
-
 // newExport walks all of a family, past the block cache.
 func newExport(f *family) *iterator {
 	it := unopened(f)

@@ -6,13 +6,6 @@ import (
 	"github.com/linxGnu/grocksdb"
 )
 
-const (
-	// windowKeys is how many live keys a countingIterator reads between two looks at the tombstones.
-	windowKeys = 32
-	// deletesSkipped is rocksdb_internal_delete_skipped_count, which grocksdb does not name.
-	deletesSkipped = 11
-)
-
 // countingIterator iterates over a range of a family's keys, past the block cache, and counts the
 // tombstones that it steps over. RocksDB counts them per thread, so the goroutine
 // stays on its thread until Close.

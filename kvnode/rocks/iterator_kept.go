@@ -3,7 +3,6 @@ package rocks
 import (
 	"sync"
 	"sync/atomic"
-	"time"
 )
 
 // keptIterators are a family's closed iterators over data keys, for the next scans. A short scan
@@ -22,17 +21,6 @@ type keptIterators struct {
 	mu   sync.Mutex
 	idle []*iterator
 }
-
-const (
-	keepFor = time.Second
-	// An iterator takes about 5 KiB beside its blocks.
-	maxKeptOfFamily = 8
-	maxKept         = 1024
-	// maxKeptReadBytes spares the iterators of long reads, whose buffers for reading ahead have grown.
-	maxKeptReadBytes = 32 << 10
-	// checkCacheEvery spreads the cost of a check, which locks each shard of the cache.
-	checkCacheEvery = 64
-)
 
 // lentIterator is one use of an iterator that may be kept. A second Close must not reach the next user.
 type lentIterator struct{ *iterator }

@@ -7,9 +7,6 @@ import (
 	"github.com/twmb/murmur3"
 )
 
-// The standard error of a count is 1/sqrt(sample): 1.6 % to 3.1 %.
-const maxSample, minSample = 4096, 1024
-
 // keyCount counts the live data keys of a family. An exact count would cost each
 // put a read, and RocksDB's own estimate counts writes. This one keeps the hashes
 // of those live keys whose hash begins with shift zero bits, so each stands for

@@ -9,15 +9,6 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-const (
-	// A step of a key scan ends after so many keys or so much time.
-	keyScanStepKeys, keyScanStepTime = 4096, 10 * time.Millisecond
-	// keyScanBurst lets a store count its first million keys at once.
-	keyScanBurst = time.Second
-	// keyScanRetry is the pause after a read error.
-	keyScanRetry = 10 * time.Minute
-)
-
 // keyScan reads all data keys of a family into its sample, in short steps beside
 // the writes. On its way it finds the runs of tombstones from before the start.
 type keyScan struct {

@@ -12,18 +12,6 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-const (
-	// memtableCheckBytes are written between two checks, each of which asks every family. A
-	// small budget is checked checksPerBudget times while it fills, or it would be overshot.
-	memtableCheckBytes, checksPerBudget = 1 << 20, 32
-	// entryOverheadBytes is about what a memtable and its index need beside key and value.
-	entryOverheadBytes = 48
-	// maxFlushWait lets a write proceed, and report the error, if the flush has failed.
-	maxFlushWait = time.Second
-	// crowdedLevel0 is a few files short of the 20 at which RocksDB slows writes down.
-	crowdedLevel0 = 16
-)
-
 // boundMemtables starts a flush when the memtables exceed their budget by a quarter, and delays
 // a write while they exceed it by half. Both limits count entries and index.
 //

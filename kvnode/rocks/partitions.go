@@ -5,13 +5,6 @@ import (
 	"strings"
 )
 
-const (
-	// roomyCacheBytes holds the indexes and filters of 100 million keys of 16 + 100 B.
-	roomyCacheBytes = 256 << 20
-	// tableBytesPerCacheByte is where those of such keys fill over half of the cache.
-	tableBytesPerCacheByte = 32
-)
-
 // wantsPartitions reports whether new tables get their index and filter in partitions of 4 KiB.
 // Whole ones save 2 to 6 us per get while they fit the block cache. Once they outgrow it, each
 // get reads hundreds of KiB.

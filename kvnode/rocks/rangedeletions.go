@@ -8,10 +8,6 @@ import (
 	"github.com/linxGnu/grocksdb"
 )
 
-// purgeAttempts is the number of levels. An automatic compaction can move a file
-// down unchanged, out of the reach of a manual one that has begun.
-const purgeAttempts = 7
-
 // purgeRangeDeletions compacts the family if it holds a range deletion.
 // Iterators ignore range deletions and would show the keys that one covers.
 //

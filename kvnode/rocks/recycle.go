@@ -11,22 +11,6 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// Creating or removing a family blocks all writes, longer with more families, so CreateSpace
-// and DropSpace avoid both. The family of a dropped space waits in pendingDrop until gcLoop
-// empties it and makes it a spare. This happens even with enough spares, to free the disk
-// space. Families that are too large, too many or damaged are removed instead, rarely enough
-// to delay few writes.
-const (
-	// recycleEvery is how often the loop empties a family, and blockEvery how often
-	// it makes spares or removes a family.
-	recycleEvery = time.Second
-	blockEvery   = time.Minute
-	// maxRecycledBytes bounds the bytes that are worth reading to empty a family.
-	maxRecycledBytes = 16 << 20
-	// maxPendingDrops bounds pendingDrop. Beyond it, DropSpace removes a family at once.
-	maxPendingDrops = 64
-)
-
 // droppedMark is the mark of a family whose space was dropped.
 const droppedMark = "dropped"
 

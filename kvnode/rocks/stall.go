@@ -1,13 +1,8 @@
 package rocks
 
 import (
-	"time"
-
 	"github.com/linxGnu/grocksdb"
 )
-
-// stallCheckEvery bounds how long writes stay stopped while RocksDB is idle.
-const stallCheckEvery = 5 * time.Second
 
 // endIdleStall makes RocksDB look for compactions if it has stopped writes and
 // runs nothing that would end the stop. Before version 8.7 it can miss a

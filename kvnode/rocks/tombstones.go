@@ -11,33 +11,6 @@ import (
 	"github.com/linxGnu/grocksdb"
 )
 
-// A deleted key leaves a tombstone that each scan steps over until a compaction
-// removes it, and RocksDB compacts only when enough is written. So commits note
-// some of the keys that they delete, and a loop looks around each of these
-// suspects and compacts the runs of tombstones that it finds. Deletions that are
-// scattered among live keys cause no compaction.
-//
-// No scan reads the nodes of collections, but deleted ones keep their disk space for
-// as long. Their runs are compacted only after a pause in the sampled deletions,
-// because a busy queue writes enough for RocksDB's own compactions.
-const (
-	// longRun is how many tombstones in one window are worth a compaction. They
-	// cost a scan about a millisecond.
-	longRun = 1000
-	// One of suspectEvery deleted keys is noted, which misses 1 in 2,500 of the
-	// shortest runs.
-	suspectEvery = 128
-	maxSuspects  = 256
-
-	// A compaction amid deletions helps for a moment, and one after them for good.
-	// So most of the budget is reserved for spaces whose deletions have ended.
-	busyBurst, quietBurst = 50 * time.Millisecond, 10 * time.Second
-
-	// maxCompactionBytes is about the most that one step of a compaction writes
-	// before it frees its input: 25 table files and what they overlap.
-	maxCompactionBytes = 2 << 30
-)
-
 // tombstones is what a family knows of the deleted keys in one range.
 type tombstones struct {
 	within   grocksdb.Range

@@ -64,9 +64,6 @@ func (e *Engine) ifOpen(call func()) {
 	}
 }
 
-// budgetShare limits a loop to a twentieth of the time, waits for the disk included.
-const budgetShare = 20
-
 // budget paces one loop. Work runs up a debt that time pays off.
 type budget struct{ paidAt time.Time }
 

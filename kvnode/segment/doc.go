@@ -49,7 +49,7 @@
 //
 //	to change                                    edit
 //	the file format; recovery                    header.go, record.go, decode.go; recover.go, replay.go
-//	the budget of the files; the size of one     internal/memory/plans.go (LogFiles); options.go
+//	the budget of the files; the size of one     internal/memory/plans.go (LogFiles); config.go
 //	the default directory; checks of it          place.go
 //	when a new file begins                       rotate.go
 //	which replicas pin the oldest file           pinning.go

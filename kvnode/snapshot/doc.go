@@ -13,10 +13,10 @@
 // Package store decides whether to accept a snapshot, installs it and resets the log.
 //
 //	to change                                 edit
-//	the default rate                          sender.go
-//	the size of a chunk                       source.go
-//	the sender's timeout; the receiver's      sender.go; kvnode/transport/snapshot.go
-//	how many are sent at once; received       sender.go; kvnode/store/snapshots.go
+//	the default rate                          config.go
+//	the size of a chunk                       config.go
+//	the sender's timeout; the receiver's      config.go; kvnode/transport/config.go
+//	how many are sent at once; received       config.go; kvnode/store/limits.go
 //	how many the driver starts per store      pd/placement/rules.go
-//	how long the log stays pinned afterwards  shard/snapshot.go
+//	how long the log stays pinned afterwards  shard/limits.go
 package snapshot

@@ -5,16 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"sync"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/peerpb"
 )
-
-// DefaultBytesPerSecond is the default rate of all outgoing snapshots of a store.
-const DefaultBytesPerSecond = 64 << 20
 
 // Stream is the sending end of one snapshot. Finish waits for the response;
 // Close follows in any case.
@@ -22,35 +17,6 @@ type Stream interface {
 	Send(*peerpb.SnapshotChunk) error
 	Finish() (*peerpb.SnapshotReceived, error)
 	Close()
-}
-
-// Config configures a Sender. Open is required.
-type Config struct {
-	// Open begins a stream to a store, with the header as its first chunk.
-	Open func(ctx context.Context, to ident.StoreID, header *peerpb.SnapshotHeader) (Stream, error)
-	// Senders limits concurrent snapshots: 2. Further ones are refused, and Raft retries.
-	Senders int
-	// BytesPerSecond bounds what all of them send together: 64 MiB.
-	BytesPerSecond int64
-	// IdleTimeout bounds the wait to send one chunk, and for the installation: 30 s.
-	IdleTimeout time.Duration
-	Log         *slog.Logger
-}
-
-func (c Config) withDefaults() Config {
-	if c.Senders == 0 {
-		c.Senders = 2
-	}
-	if c.BytesPerSecond == 0 {
-		c.BytesPerSecond = DefaultBytesPerSecond
-	}
-	if c.IdleTimeout == 0 {
-		c.IdleTimeout = 30 * time.Second
-	}
-	if c.Log == nil {
-		c.Log = slog.New(slog.DiscardHandler)
-	}
-	return c
 }
 
 func (c Config) validate() error {
@@ -194,9 +160,6 @@ type rateLimiter struct {
 	mu   sync.Mutex
 	next time.Time // when the next bytes may leave
 }
-
-// maxBurst is how far sending may run ahead after a pause.
-const maxBurst = 50 * time.Millisecond
 
 func (p *rateLimiter) wait(ctx context.Context, bytes int) error {
 	pause := p.reserve(time.Now(), bytes)

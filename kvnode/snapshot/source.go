@@ -14,10 +14,6 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// ChunkBytes is the target size of a chunk. A pair is at most a little over 4 MiB, so chunks
-// stay well below the message limit.
-const ChunkBytes = 256 << 10
-
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // Source reads a replica's state at one moment. Not safe for concurrent use.

@@ -51,10 +51,6 @@ type task interface{ execute(a *applier) bool }
 
 func (j job) isTask() bool { return j.task != nil }
 
-// maxQueuedBatches bounds the applier's queue. A few batches keep it busy; the rest waits in
-// the worker's applyQueue, where urgent jobs can go first.
-const maxQueuedBatches = 4
-
 func newApplier(s *Store, w *worker) *applier {
 	return &applier{
 		store: s, worker: w, jobs: newMailbox[job](),

@@ -35,14 +35,6 @@ type pauses struct {
 	inRealTime bool
 }
 
-const (
-	// pauseBatches times the bytes of a batch are the nodes that a run reads between two pauses. That
-	// takes about 5 ms, beside which a further commit costs little.
-	pauseBatches = 2
-	// maxPaused bounds the memory of unfinished ops. A further long run does not pause.
-	maxPaused = 2
-)
-
 var errFaultInPause = errors.New("the store has failed during a pause")
 
 // Pause implements fsm.Pauser.

@@ -4,8 +4,6 @@ import (
 	"slices"
 
 	"go.etcd.io/raft/v3/raftpb"
-
-	"github.com/miruvor/miruvor/shard"
 )
 
 // applyQueue holds a worker's jobs until its applier has room, so the worker never blocks.
@@ -20,18 +18,6 @@ type applyQueue struct {
 	bytes         int              // at least those of the deferred runs
 	leaderWasLast bool             // the last job came from a leader
 }
-
-const (
-	maxDeferredEntries = 64      // per replica
-	maxDeferredBytes   = 1 << 20 // per worker
-	// maxDeferredTicks bounds the age of stale reads, and what only the leader has applied. A commit
-	// index may take as long to arrive, and its entries are then applied at once.
-	maxDeferredTicks = shard.MaxAgeTicks
-	// A larger run gains little by waiting, and would then delay the leaders' runs.
-	smallRunEntries, smallRunBytes = 16, 8 << 10
-
-	maxUrgentBytes = 256 << 10 // of a run that may pass others
-)
 
 // queueState is the list of the applyQueue that a replica is in.
 type queueState int

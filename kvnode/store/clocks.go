@@ -23,9 +23,6 @@ type clockStatus struct {
 	inSync []ident.StoreID
 }
 
-// minClocks are needed to identify a wrong one. With fewer, the last result stays.
-const minClocks = 3
-
 // clockSamples holds the latest offsets of another store's clock, one per tick.
 type clockSamples struct {
 	last   [8]int64
@@ -119,9 +116,6 @@ func (s *Store) skew() float64 {
 	}
 	return float64(t.own-t.median) / 1000
 }
-
-// transferEvery spaces transfer attempts, in election timeouts: each one blocks writes.
-const transferEvery = 4
 
 // avoidLeadingIfSkewed stops campaigns and transfers leadership while the clock is skewed.
 func (w *worker) avoidLeadingIfSkewed(h *replicaHandle) {

@@ -7,9 +7,6 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// maxFetchBytes bounds the nodes of a FetchNodes beside the one that it names.
-const maxFetchBytes = 4 << 20
-
 // fetchNodes returns the head of a key, the node that a router lacks, and those that its op reads
 // next (C14). A miss thus costs the router one round trip at any depth.
 func (r *Request) fetchNodes(ask *kvpb.FetchNodesRequest) (*kvpb.Response, error) {

@@ -41,11 +41,6 @@ var (
 	errLong = errors.New("the read takes many nodes")
 )
 
-// shortReadNodes are a few paths of a large collection. Only running an op shows what it needs, so
-// each read begins among gets. Beyond these it starts over as a long one, which is served like a page
-// of a scan, after the gets of its batch.
-const shortReadNodes = 32
-
 // readKey calls read, several times if writes overtake it. Only the last call counts.
 func (r *Request) readKey(key []byte, read func(*keyReader) error) error {
 	k := keyReader{get: lookupInView(r.read.View), key: key, long: r.long, meter: opMeter{request: r}}

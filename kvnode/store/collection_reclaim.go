@@ -137,14 +137,6 @@ func (e reclaimed) handle(w *worker) {
 	}
 }
 
-const (
-	// garbageTicks is the interval at which a worker updates its figures: a second.
-	garbageTicks = 20
-	// garbageStuckAfter is the age from which garbage is a problem. The leader must also have been
-	// behind for so long, or the start after an outage would raise it.
-	garbageStuckAfter = 10 * time.Minute
-)
-
 // measure runs at each tick.
 func (wg *workerGarbage) measure() {
 	if wg.worker.ticks%garbageTicks != 0 {

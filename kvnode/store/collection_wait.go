@@ -55,12 +55,6 @@ func sumOf(key []byte) keySum { return keySum(crc32.ChecksumIEEE(key)) }
 // Origin is a Request.Context that knows whether its submitter still wants a response.
 type Origin interface{ Gone() bool }
 
-const (
-	maxWaitMs = 30_000
-	// waitTicks is the interval at which a worker looks at each Wait: half a second.
-	waitTicks = 10
-)
-
 // begin takes an admitted Wait.
 func (ww *workerWaits) begin(h *replicaHandle, r *Request, now uint64) {
 	ask := r.Call.GetWait()

@@ -6,9 +6,6 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// leastReportedWork keeps the responses of small ops as short as they can be. Routers charge nothing for less.
-const leastReportedWork = 64 << 10
-
 // reportCost tells the router what a request has taken beyond its own size, for quotas and turns.
 func (r *Request) reportCost(response *kvpb.Response) {
 	work := r.work

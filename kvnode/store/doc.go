@@ -27,18 +27,21 @@
 // replicas; a space holds the keys of one.
 //
 //	to change                                       edit
+//	a fixed limit, timeout or interval              limits.go
+//	how long changes are kept; lock waits           config.go
+//	the size of the collection cache                internal/memory/plans.go
 //	the tick, a turn's bytes; the election timeout  config.go; shard/config.go
 //	bytes of retained log, of requests in flight    internal/memory/plans.go; a shard's share: kvnode/join.go
-//	defaults of clock skew and snapshot rate        config.go; kvnode/snapshot/sender.go
+//	defaults of clock skew and snapshot rate        config.go; kvnode/snapshot/config.go
 //	a metric; a health problem                      metrics.go; problems.go
 //	how a request is validated                      worker_admit.go, request.go, sessions.go, hashes.go
-//	size limits; how long retries are known         shard/command/command.go; shard/fsm/sessions.go
+//	size limits; how long retries are known         shard/command/limits.go; shard/fsm/limits.go
 //	when a store answers BUSY                       overload.go, store.go (Submit), inbox.go
-//	gets and their batches; scans and page limits   reader.go; pages.go
+//	gets and their batches; scans and page limits   reader.go; pages.go, limits.go
 //	a page of many shards; confirming them all      scan_parts.go, scan_merge.go; scan_terms.go
-//	the number of readers                           config.go, iowait.go (diskReads)
+//	the number of readers                           config.go, limits.go (diskReads)
 //	confirming a read; a lease's length; its clock  shard/reads.go; shard/lease.go; lease.go
-//	when keys are reaped; how many per entry        expiry.go; shard/fsm/expiry.go (MaxReap)
+//	when keys are reaped; how many per entry        expiry.go; shard/fsm/limits.go (MaxReap)
 //	ops that read; waiting for a key                collection_read.go; collection_wait.go
 //	the memory of replies; who waits for it         replies.go
 //	when the nodes of deleted collections go        collection_reclaim.go
@@ -46,7 +49,7 @@
 //	when writes are applied; what they do           applyqueue.go; shard/effect
 //	an instruction of the driver; the report        instructions.go; report.go
 //	when the Raft log is truncated, and how far     logs.go; shard/retention.go only says what is safe
-//	accepting snapshots, and how many at once       snapshots.go
+//	accepting snapshots, and how many at once       snapshots.go, limits.go
 //	a snapshot's chunks and timeouts                see package kvnode/snapshot
 //	idle time before quiescing; whether it is safe  quiesce.go; shard/quiesce.go
 //	how clock skew is detected                      clocks.go

@@ -54,13 +54,6 @@ type pageState struct {
 	history   *fsm.History // for the reader: what the replica had applied while it led
 }
 
-const (
-	maxPageWaitMs  = 30_000
-	shortPageBytes = 64 << 10
-	// maxWaitingPages bounds those of a store. A router has one for each shard that it watches.
-	maxWaitingPages = 16 << 10
-)
-
 func (r *Request) isFeedPage() bool { return r.Call.GetFeedPage() != nil }
 
 // beginPage takes an admitted request for a page.

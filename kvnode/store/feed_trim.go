@@ -11,16 +11,6 @@ import (
 // FeedRetain (F3, F4). Both are commands of its own: they wake a quiesced group, and are proposed
 // although the disk is almost full.
 
-const (
-	// feedTicks is the interval at which a worker checks the histories: a second.
-	feedTicks = 20
-	// maxStoreFeedBytes bounds the histories of all shards that a store leads.
-	maxStoreFeedBytes = 1 << 30
-	// trimSlack makes trims rare: a history exceeds its age by this fraction before one, and is
-	// below its size by as much after one.
-	trimSlack = 16
-)
-
 // tick runs at each tick.
 func (wf *workerFeed) tick() {
 	wf.checkWaitingPages()

@@ -53,13 +53,6 @@ type inbox struct {
 	closed       bool
 }
 
-// Bounds of an inbox.
-const (
-	maxMessages     = 16 << 10
-	maxMessageBytes = 64 << 20
-	maxRequests     = 64 << 10
-)
-
 func newInbox(turnBytes int) inbox { return inbox{signal: newSignal(), turnBytes: turnBytes} }
 
 func (b *inbox) post(events ...event) {

@@ -30,19 +30,6 @@ type ioWaitDetector struct {
 	changed time.Time // last change of slow, under mu
 }
 
-const (
-	// diskReads is the target number of concurrent disk reads.
-	diskReads = 16
-	// sampleEvery is the number of calls per sample, which costs about 20 us.
-	sampleEvery = 128
-	// slow is set above manyWaits per mille and cleared below fewWaits.
-	manyWaits, fewWaits = 200, 20
-	// longWait is the shortest wait that counts; a fast disk needs less.
-	longWait = 200 * time.Microsecond
-	// minSwitchInterval spaces changes of GOMAXPROCS, which stop the world.
-	minSwitchInterval = time.Second
-)
-
 func newIOWaitDetector(r prometheus.Registerer, boost bool) *ioWaitDetector {
 	d := &ioWaitDetector{boost: boost}
 	promauto.With(r).NewGaugeFunc(prometheus.GaugeOpts{

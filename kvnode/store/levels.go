@@ -10,13 +10,6 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// A store raises at most maxRaises shards every raiseTicks, which is a second,
-// so that quiesced groups do not all wake at once (L9).
-const (
-	raiseTicks = 20
-	maxRaises  = 64
-)
-
 // risingLevel is a feature level that never falls. It is safe for concurrent use.
 type risingLevel struct{ value atomic.Uint32 }
 

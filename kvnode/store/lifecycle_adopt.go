@@ -31,9 +31,6 @@ type snapshotRequest struct {
 	ticks    int // since the first request; selects when and which member to ask
 }
 
-// requestEveryTicks is the interval between two requests for a snapshot.
-const requestEveryTicks = 4
-
 // adopt starts a generation from a sealed replica's state, or requests a snapshot.
 func (s *Store) adopt(l *lifecycle, promised *metapb.Shard) {
 	f, d := promised.Formation, l.sealed

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/miruvor/miruvor/internal/ident"
-	"github.com/miruvor/miruvor/internal/quarantine"
+	"github.com/miruvor/miruvor/kvnode/quarantine"
 	"github.com/miruvor/miruvor/kvnode/segment"
 	"github.com/miruvor/miruvor/shard/engine/mem"
 )

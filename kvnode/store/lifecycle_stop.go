@@ -21,12 +21,6 @@ import (
 // own segments, before it sends any message, so a tail is never used twice. A start that fails
 // earlier has acknowledged nothing and leaves the tails in place.
 
-// Bounds of the saved tails. A replica with a longer one gets a new ID after a reboot.
-const (
-	maxTailBytes  = 16 << 20
-	maxTailsBytes = 64 << 20
-)
-
 // saveTails runs after the loops have ended. If it fails, only the segments remain.
 func (s *Store) saveTails() error {
 	if s.faulted.Load() {

@@ -33,9 +33,6 @@ type logs struct {
 	errors       logErrors
 }
 
-// minRoomBytes is the room below which a worker refuses new entries: twice one turn's input.
-const minRoomBytes = 4 << 20
-
 func (l *logs) write(frames []raftlog.Frame) error {
 	if len(frames) == 0 {
 		return nil

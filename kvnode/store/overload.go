@@ -46,12 +46,6 @@ func (w *worker) checkOverload(h *replicaHandle, r *Request) *kvpb.ErrorDetail {
 	return nil
 }
 
-// maxQueuedWrites bounds the writes that wait for an entry of one shard.
-const maxQueuedWrites = 16 << 10
-
-// maxReservedBytes bounds the unanswered requests that have passed a bound: thousands of steps.
-const maxReservedBytes = 2 << 20
-
 // useReserve reports whether a request may pass a bound that refuses others. The steps that end a
 // transaction may (X8): the requests that wait for its locks can fill every queue, and only these
 // steps free them.

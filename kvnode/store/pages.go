@@ -10,16 +10,6 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// Bounds of a page. maxPageRows also counts the expired records that were skipped.
-const (
-	maxPageBytes   = 4 << 20
-	maxPageRecords = 64 << 10
-	maxPageRows    = 128 << 10
-)
-
-// sizedPerPageByte bounds the values that a page of sizes reads without returning them.
-const sizedPerPageByte = 16
-
 // errUndecided says that the shard's time has yet to pass a record's expiry.
 var errUndecided = errors.New("a record may have expired")
 

@@ -35,10 +35,6 @@ type workerCuts struct {
 	pins     []*pin // confirmed
 }
 
-// maxPinsPerShard bounds the old versions that a store keeps (B5). It allows two backups at once,
-// beside the pins of two that were killed.
-const maxPinsPerShard = 4
-
 // isOfCut reports whether the request is for workerCuts.
 func (r *Request) isOfCut() bool {
 	switch r.Call.Call.(type) {

@@ -39,10 +39,6 @@ const (
 	cutPinned
 )
 
-// pauseRestFactor is how much longer a shard takes writes than it has paused them: after the longest
-// pause, 250 ms, the next may begin 5 s later (B5).
-const pauseRestFactor = 19
-
 // begin starts an attempt.
 func (wc *workerCuts) begin(h *replicaHandle, r *Request, now uint64) {
 	if d := wc.admit(h, r, now); d != nil {

@@ -35,10 +35,6 @@ func (l *logErrors) set(step logStep, err error) {
 	}
 }
 
-// backpressureTicks is how long the log or the engine may hold writes back before
-// that is a problem and no longer a burst of load: 10 s at the default tick.
-const backpressureTicks = 200
-
 // checkLogs runs at each tick. It notices a log that stays at its size limit, and
 // files that were removed under the running store.
 func (w *worker) checkLogs() {

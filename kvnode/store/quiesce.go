@@ -16,16 +16,6 @@ import (
 // records expire, when its leader's store times out or restarts, and when a store returns that
 // was down when the group quiesced. It then gets ticks again.
 
-// Units are ticks.
-const (
-	// quiesceAfter is how long a leader is idle before its group quiesces.
-	quiesceAfter   = 20
-	heartbeatEvery = 2
-	// statusTicks is the interval at which a replica publishes its progress, for reports that are
-	// a second apart. A new leader or configuration is published at the next tick.
-	statusTicks = 4
-)
-
 // quiescence holds whether a replica is quiesced and what wakes it.
 type quiescence struct {
 	quiesced bool

@@ -16,16 +16,6 @@ type readers struct {
 	disk *ioWaitDetector
 }
 
-// maxReadBatch bounds one reader's batch, so that the other readers get work.
-const maxReadBatch = 128
-
-// Gets of one space share an engine call. The first call is small, so that large values are sent
-// while the next ones are read.
-const (
-	firstMultiGet   = 16
-	largeValueBytes = 64 << 10
-)
-
 func (p *readers) run(ctx context.Context) {
 	var batch []*Request
 	for p.jobs.signal.wait(ctx) {

@@ -48,18 +48,6 @@ type replyBudget struct {
 	closed      bool
 }
 
-const (
-	// freeReplyBytes need no room. The limit on a router's calls bounds such replies.
-	freeReplyBytes = 1 << 10
-	// modestReplyBytes is the most that one request takes of the modest part.
-	modestReplyBytes = 256 << 10
-	// maxRoomWaitMs lets a burst of some dozens of the largest replies pass. It also paces clients that
-	// repeat a refused request at once, whose refusals would otherwise take the CPU.
-	maxRoomWaitMs = 2000
-	// roomRetryMs is the pause before a router repeats a request that found no room.
-	roomRetryMs = 50
-)
-
 func newReplyBudget(c *Config) *replyBudget {
 	b := &replyBudget{
 		modest: budget.Budget{Max: c.ReplyBytes / 4}, maxLarge: int(c.ReplyBytes - c.ReplyBytes/4),

@@ -30,14 +30,6 @@ var (
 	roomPending = &kvpb.Response{}
 )
 
-const (
-	// recordOverhead is the memory of a record in a page or a Fetch, beside its key and value.
-	recordOverhead = 160
-	// roomGrowth is by how much a read that ran out of room asks for more. All its earlier tries then
-	// cost a third of the last.
-	roomGrowth = 4
-)
-
 // use takes room for bytes that a reader is about to add to the reply. After false, the read must
 // wait, or end its page.
 func (r *Request) use(bytes int) bool {
@@ -152,9 +144,6 @@ type opSize struct {
 	bytes   int
 	untilMs uint64
 }
-
-// opSizeLifetimeMs bounds how long an op on a collection that has shrunk can wait among large ones.
-const opSizeLifetimeMs = 10_000
 
 func (s *opSizes) get(id uint32, nowMs uint64) int {
 	s.mu.Lock()

@@ -40,13 +40,6 @@ type pagePart struct {
 	term    uint64 // in which it was confirmed; 0 if it may be stale
 }
 
-const (
-	// maxOthers bounds the iterators of a reader. Routers name fewer shards.
-	maxOthers = 512
-	// partOverhead is the memory of a part.
-	partOverhead = 80
-)
-
 // workerScans admits and confirms one worker's shards of merged pages.
 type workerScans struct{ feature }
 

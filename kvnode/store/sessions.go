@@ -6,10 +6,6 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// maxAhead bounds how far first_sent may be ahead of the leader's time, in ms. An early
-// eviction from the session table affects writes up to that far in the future.
-const maxAhead = 1000
-
 func sessionOf(s *kvpb.Session) command.Session {
 	if s.GetClient() == 0 {
 		return command.Session{}

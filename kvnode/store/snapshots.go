@@ -30,9 +30,6 @@ type Carrier interface {
 	Carry(j *snapshot.Job) bool
 }
 
-// maxIncomingSnapshots bounds the snapshots that are received at once.
-const maxIncomingSnapshots = 4
-
 var errSendLimit = errors.New("too many snapshots are being sent")
 
 // sendSnapshot sends a snapshot that Raft requested. Raft always learns the outcome (P-9).

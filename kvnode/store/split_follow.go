@@ -12,9 +12,6 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// maxReplayBytes bounds the writes that one batch replays, but for its last record.
-const maxReplayBytes = 1 << 20
-
 // flush adds a machine's writes to the batch, and to the track if its shard is being split (S7).
 func (a *applier) flush(m *fsm.Machine) error {
 	for _, x := range a.splits {

@@ -28,9 +28,6 @@ type drains struct {
 	active atomic.Bool
 }
 
-// restFactor is how much longer a shard takes parts than it has refused them: 1 s in 5 at most.
-const restFactor = 4
-
 // workerDrains begins and ends the drains of one worker's replicas.
 type workerDrains struct{ feature }
 

@@ -36,9 +36,6 @@ type txnSyncer struct {
 	spare []heldResponse // owned by the loop
 }
 
-// maxGather bounds that wait. It is about two syncs of a fast disk.
-const maxGather = 2 * time.Millisecond
-
 // heldResponse is a response that waits for a sync.
 type heldResponse struct {
 	request  *Request

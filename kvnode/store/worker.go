@@ -71,12 +71,6 @@ type outgoing struct {
 	envelopes []transport.Envelope
 }
 
-// maxPasses bounds the passes of one turn. A turn needs several because Raft sends messages to
-// itself. A pass collects entries and the replies that acknowledge them (Outbox.Replies). Once
-// the entries are persisted, releaseReplies steps those into the replica, which may commit and
-// so has output for the next pass. A third pass is rare.
-const maxPasses = 4
-
 func newWorker(s *Store, index int) *worker {
 	w := &worker{
 		store: s, index: index, inbox: newInbox(s.config.TurnBytes),
@@ -148,9 +142,6 @@ func (w *worker) tick() {
 	w.garbage.measure()
 	w.txns.announceAbandoned()
 }
-
-// checkTicks is the interval at which a worker checks its files.
-const checkTicks = 100
 
 // checkPermit lets a replica act once no other process can be using its ID (R1).
 func (w *worker) checkPermit(h *replicaHandle) bool {

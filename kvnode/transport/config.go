@@ -116,3 +116,16 @@ func (c Config) validate() error {
 	}
 	return nil
 }
+
+// For receiver.go.
+const (
+	// maxNoted bounds the refusals remembered to suppress repeated log lines.
+	maxNoted = 1024
+)
+
+// For snapshot.go.
+const (
+	// snapshotIdleTimeout is how long a receiver waits for the next chunk, or for the
+	// state to be installed.
+	snapshotIdleTimeout = 30 * time.Second
+)

@@ -20,11 +20,11 @@
 //
 //	to change                                    edit
 //	queue and frame sizes, timeouts, backoff     config.go
-//	the largest frame; Raft's message size       internal/callstream/config.go; shard/replica.go
+//	the largest frame; Raft's message size       internal/callstream/config.go; shard/limits.go
 //	which messages a full queue drops            queue.go
 //	keepalive; the timeout of a dial             internal/hop; internal/dial
 //	a field of Envelope                          transport.go, frame.go, decode.go, proto/peerpb/peer.proto
-//	a snapshot's stream, the receiver's timeout  snapshot.go
+//	a snapshot's stream, the receiver's timeout  snapshot.go, config.go
 //	its rate, chunks and the sender's timeout    see package kvnode/snapshot
 //	a metric                                     metrics.go
 package transport

@@ -115,9 +115,6 @@ func (t *Transport) admit(stream serverStream, h *peerpb.Hello, in *incoming) er
 	return err
 }
 
-// maxNoted bounds the refusals remembered to suppress repeated log lines.
-const maxNoted = 1024
-
 // noteRefusal logs a refusal once, until the store is refused for another
 // reason or welcomed.
 func (t *Transport) noteRefusal(from ident.StoreID, err error) {

@@ -19,10 +19,6 @@ import (
 // Each snapshot has its own connection, so that it does not delay heartbeats. The handshake
 // has no welcome: the chunks follow the hello at once.
 
-// snapshotIdleTimeout is how long a receiver waits for the next chunk, or for the
-// state to be installed.
-const snapshotIdleTimeout = 30 * time.Second
-
 // SnapshotStream is the sending end of a snapshot.
 type SnapshotStream struct {
 	ctx    context.Context

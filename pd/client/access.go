@@ -46,9 +46,6 @@ func (c *Client) ExportAccess(ctx context.Context) (*pdpb.AccessPolicy, error) {
 	return resp.GetPolicy(), err
 }
 
-// maxEdits bounds the attempts of EditAccess. Each conflict means that another edit succeeded.
-const maxEdits = 64
-
 // EditAccess changes the access policy atomically and returns its new revision. It calls edit
 // with the result of GetAccess, and again after a concurrent change.
 func (c *Client) EditAccess(ctx context.Context, edit func(*pdpb.AccessPolicy) error) (revision uint64, err error) {

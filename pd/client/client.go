@@ -86,10 +86,6 @@ type Client struct {
 	reached chan struct{}
 }
 
-// maxConns bounds the connections that hints may open beside the endpoints: a
-// cluster has at most a handful of placement drivers.
-const maxConns = 16
-
 // Open prepares a client. It does not connect: that happens when needed.
 func Open(endpoints []string, o Options) (*Client, error) {
 	var unique []string
@@ -182,8 +178,5 @@ func (c *Client) dialOptions() []grpc.DialOption {
 		),
 	}
 }
-
-// maxMessageBytes is the bound of every message in the system.
-const maxMessageBytes = 16 << 20
 
 var errClosed = errors.New("the client of the placement driver is closed")

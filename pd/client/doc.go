@@ -13,12 +13,13 @@
 // particular no etcd.
 //
 //	to change                                      edit
+//	a fixed limit, timeout or interval             limits.go
 //	a call                                         calls.go, placement.go, access.go
 //	who may make a call; how one is forwarded      methods.go; forward.go
 //	which addresses a tool uses                    find.go
-//	default timeouts, message size, keepalive      client.go
+//	default timeouts, message size, keepalive      client.go, limits.go
 //	which driver is tried; retries and backoff     leader.go
 //	learning of other drivers; the log of outages  learn.go; outage.go
 //	the heartbeat and route streams                streams.go
-//	how often a router reports; a store            router.go; kvnode/report.go
+//	how often a router reports; a store            limits.go; kvnode/report.go
 package client

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -88,10 +87,6 @@ func (c contact) routers(given []string) (addrs []string) {
 	}
 	return addrs
 }
-
-// explorePause bounds the wait for one connection and the pause between two rounds. A tool has a few
-// seconds for all endpoints, of which several may be on dead machines.
-const explorePause = 300 * time.Millisecond
 
 // explore asks the endpoints in turn until accept returns nil for one.
 func explore(ctx context.Context, endpoints []string, o Options, accept func(contact) error) error {

@@ -27,10 +27,6 @@ type endpoint struct {
 	conn *grpc.ClientConn
 }
 
-// maxHints bounds how often one round follows a hint, so that two drivers which
-// name each other cannot send it in circles.
-const maxHints = 3
-
 // FollowsLeader is the metadata key by which a caller asks for a leader hint instead of having
 // its call forwarded.
 const FollowsLeader = "miruvor-follows-leader"
@@ -234,9 +230,6 @@ func (c *Client) runStream(ctx context.Context, what string, stream func(ctx con
 		backOff(ctx, pause.NextBackOff(), reached)
 	}
 }
-
-// firstPause is the least pause between two rounds, whatever ends it.
-const firstPause = 50 * time.Millisecond
 
 func (c *Client) pauses() *backoff.ExponentialBackOff {
 	return &backoff.ExponentialBackOff{

@@ -4,21 +4,10 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
-
-// Drivers may join or start after a stream has begun, so discovery repeats at growing
-// intervals.
-const (
-	firstLearnPause = time.Second
-	maxLearnPause   = 10 * time.Second
-)
-
-// maxRemembered bounds the drivers that are remembered although no longer listed.
-const maxRemembered = 3
 
 // discoverLoop discovers the other drivers while a stream is open, and reports foreign ones.
 // It returns early if the stream itself leads to a foreign driver, which can happen to a

@@ -16,9 +16,6 @@ type outage struct {
 	causes []string
 }
 
-// maxCauses bounds what an outage remembers; further causes stay unlogged.
-const maxCauses = 8
-
 func (c *Client) outage(what string) *outage { return &outage{client: c, what: what} }
 
 // recordFailure records why the last round failed.

@@ -9,12 +9,6 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-const (
-	routerReportInterval = time.Second
-	// announceTimeout bounds how long a router that stops waits for the placement driver.
-	announceTimeout = time.Second
-)
-
 // RouterState returns a new message with a router's state, and a channel that is closed if the
 // next report is due early.
 type RouterState func() (*pdpb.RouterState, <-chan struct{})

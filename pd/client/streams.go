@@ -26,9 +26,6 @@ type Heartbeat struct {
 	Obey func(*pdpb.Orders)
 }
 
-// minReportGap keeps a store whose leaders change all the time from flooding.
-const minReportGap = 20 * time.Millisecond
-
 // Heartbeat reports to the leader until ctx ends, over one stream after
 // another. It returns ctx's error, or a refusal: the identity is not as
 // registered, and the store must register again or stop.

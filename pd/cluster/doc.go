@@ -11,12 +11,13 @@
 // stored it.
 //
 //	to change                                       edit
-//	when a store is disconnected or down; defaults  view.go
+//	a fixed limit, timeout or interval              limits.go
+//	when a store is disconnected or down; defaults  view.go; limits.go
 //	replacing lost replicas; a dead one's delay     pd/schedule/repair.go; pd/placement/rules.go
 //	when a store is slow or flapping                storehealth.go
 //	what a report changes; which leader is trusted  reports.go; leaderview.go
 //	what routers are sent; lost routers             routes.go; routers.go
-//	how often routes are sent at most               pd/watch.go
+//	how often routes are sent at most               pd/limits.go
 //	a store's instructions; joining and leaving     forming.go; moving.go
 //	when a recovery starts, and its timeouts        outage.go
 //	the state it starts from; a forced recovery     reforming.go; recovery.go

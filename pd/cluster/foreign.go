@@ -11,17 +11,6 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-const (
-	// contactShown is how long a contact with another cluster is reported. Stores
-	// and routers repeat theirs about every 10 s.
-	contactShown = 30 * time.Second
-	// maxContacts and maxContactText bound what callers can make the view hold.
-	maxContacts    = 256
-	maxContactText = 300
-	// maxMembersNamed bounds the stores and routers that one issue lists.
-	maxMembersNamed = 5
-)
-
 // contact is a call between a store or router and a placement driver of
 // different clusters.
 type contact struct {

@@ -10,9 +10,6 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// maxInstructions bounds one response to a store; the next response carries on.
-const maxInstructions = 256
-
 // Instructions lists the store's pending instructions, derived from the records and its reports in
 // this term; none before its full report. An instruction is repeated until a report shows it
 // as done.

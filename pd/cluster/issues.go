@@ -13,14 +13,6 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-const (
-	// reportAfter is how long a condition must last to be reported: longer than an election and a
-	// heartbeat take.
-	reportAfter = 5 * time.Second
-	// maxIssues bounds the length of the list.
-	maxIssues = 50
-)
-
 // Issues returns the cluster's current issues.
 func (v *View) Issues(now time.Time) []Issue {
 	var all []Issue
@@ -170,9 +162,6 @@ func (v *View) withoutLog(sh *shard) []ident.StoreID {
 	slices.Sort(stores)
 	return stores
 }
-
-// lossShown is how long a formation that may have lost writes is an issue.
-const lossShown = 24 * time.Hour
 
 func (v *View) findLosses(now time.Time) []Issue {
 	var all []Issue

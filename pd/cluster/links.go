@@ -15,10 +15,6 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// linkGrace is how long a link may be down between running processes before it requires action.
-// It exceeds the longest pause between two attempts to connect, 3 s. Decisions do not wait for it.
-const linkGrace = 4 * time.Second
-
 // Link is the path of messages from one store to another.
 type Link struct{ From, To ident.StoreID }
 

@@ -20,13 +20,6 @@ import (
 // only other one at its address, unless that reports again. Routers that have shared an address, as
 // behind a load balancer, succeed none: a silent one among them may still be serving.
 
-const (
-	// lostRouterShown is how long a silent router stays on the roster.
-	lostRouterShown = 24 * time.Hour
-	// maxRoster keeps the record far below etcd's limit.
-	maxRoster = 1024
-)
-
 // RouterID identifies a router across its restarts.
 type RouterID struct{ Addr, Instance string }
 

@@ -10,15 +10,6 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-const (
-	// settleTime is how long a new term waits for stores that do not report
-	// before it plans without them.
-	settleTime = 15 * time.Second
-	// caughtUpEntries is how far a follower may lag the commit index and count as caught up. It
-	// allows for entries in flight under load.
-	caughtUpEntries = 4096
-)
-
 // Snapshot returns an immutable copy of the state that placement needs.
 func (v *View) Snapshot(now time.Time) *Snapshot {
 	v.updateMedianWrite()

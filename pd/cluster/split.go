@@ -29,13 +29,6 @@ import (
 // View.shards holds the shards that serve. A parent that has ended, and a child that has not begun,
 // are in View.dormant, where routes, health and the schedulers do not see them.
 
-const (
-	// readyBacklogBytes is how much a store may have left to follow when the parent ends.
-	readyBacklogBytes = 1 << 20
-	// splitStallTime is how long a split may make no progress before it is given up.
-	splitStallTime = 10 * time.Minute
-)
-
 // SplitStep is the next record of a parent, and those of its children if they change too. One
 // transaction writes them all.
 type SplitStep struct {

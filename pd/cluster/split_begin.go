@@ -18,13 +18,6 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-const (
-	// minChildHashes is the narrowest range of a shard. Page tokens rely on it.
-	minChildHashes = 1 << 20
-	// splitReplicas is what a split adds to a store's replicas: two children and the track.
-	splitReplicas = 3
-)
-
 // SplitLimits are the placement settings that bound a split. Zero means no bound.
 type SplitLimits struct {
 	DiskStop      float64

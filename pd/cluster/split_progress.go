@@ -139,9 +139,6 @@ func (v *View) SplitRecords() (all []*metapb.Shard) {
 	return all
 }
 
-// keptParentShown is how long an ended parent may be kept before that is an issue.
-const keptParentShown = 10 * time.Minute
-
 // findSplits reports replicas that differ, parents that cannot be discarded, and shards that an old
 // copy of etcd lacks.
 func (v *View) findSplits(now time.Time) (all []Issue) {

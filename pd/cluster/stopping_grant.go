@@ -9,10 +9,6 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// StopGrantTime is how long a caller may take to stop a store. Once the store has stopped, the
-// count of voters protects its shards, so the grant need not cover a long maintenance.
-const StopGrantTime = 5 * time.Minute
-
 // StopGrant allows one boot of one store to stop. Without it, two callers could each be told that
 // their store is dispensable, and together take a majority.
 type StopGrant struct {

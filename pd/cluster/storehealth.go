@@ -8,22 +8,6 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-const (
-	// A store that connected flapArrivals times within flapTime is unsteady until it has been
-	// stable for that long.
-	flapArrivals = 3
-	flapTime     = time.Minute
-	// A silence of unresponsiveAfter, twice the report interval, counts as a reconnect: the store
-	// has lost its leaderships although its stream is open.
-	unresponsiveAfter = 2 * time.Second
-	// A store whose writes take longer than slowest, and slowTimes as long as
-	// the median of all stores, is slow once that has lasted slowAfter, and until
-	// it has not been so for as long.
-	slowest   = 20 * time.Millisecond
-	slowTimes = 5
-	slowAfter = 10 * time.Second
-)
-
 // storeHealth tracks whether a store is flapping or slow.
 type storeHealth struct {
 	// arrivals are the last flapArrivals times at which a stream began or resumed, the latest

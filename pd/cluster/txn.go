@@ -19,9 +19,6 @@ import (
 // Routers end the transactions of a dead router after a few seconds, and need the home for that.
 // The placement driver takes no part in this. It only explains why a transaction stays open.
 
-// stuckAfter is longer than a transaction's time limit, an election and a heartbeat together.
-const stuckAfter = 10 * time.Second
-
 // halfTransactions continues the description of a loss that ignores the borders of transactions.
 const halfTransactions = "; transactions over several shards may be applied only in part"
 

@@ -12,13 +12,6 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Defaults of the settings that both the view and placement.Rules use. Rules explains them.
-const (
-	DefaultDisconnectedAfter = 5 * time.Second
-	DefaultDownAfter         = 5 * time.Minute
-	DefaultReplicas          = 3
-)
-
 // View is what the leading placement driver knows about the cluster.
 //
 // Two sources describe a shard, and neither is enough. Its record in etcd is durable, but only

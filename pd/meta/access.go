@@ -14,9 +14,6 @@ import (
 // ignore the policy do not campaign at this level (L8).
 const AccessLevel = level.Txn
 
-// maxAccessBytes keeps the record below etcd's limit of 1.5 MiB.
-const maxAccessBytes = 1 << 20
-
 // ReadAccess returns the access policy, which is empty until it is first written.
 func (t *Term) ReadAccess(ctx context.Context) (*pdpb.AccessPolicy, error) {
 	resp, err := t.etcd.Get(ctx, accessKey)

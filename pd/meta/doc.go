@@ -15,6 +15,7 @@
 // of proto/metapb.
 //
 //	to change                                      edit
+//	a fixed limit, timeout or interval             limits.go
 //	a key or an encoding; reading all records      keys.go; records.go
 //	which store may register                       stores.go
 //	a new cluster and its first shards             bootstrap.go
@@ -23,7 +24,7 @@
 //	the steps of a split; new shard IDs            split.go
 //	stored settings; users and roles               config.go; access.go
 //	the stop grant, the list of routers            processes.go
-//	how long a stop grant lasts                    pd/cluster/stopping_grant.go
+//	how long a stop grant lasts                    pd/cluster/limits.go
 //	the election; its lease time                   election.go; pd/config.go
-//	the timeout and size of a write                term.go
+//	the timeout and size of a write                limits.go
 package meta

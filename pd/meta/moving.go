@@ -12,10 +12,6 @@ import (
 	"github.com/miruvor/miruvor/internal/invariant"
 )
 
-// maxShardStores bounds a shard's allowed stores, above any real need. It stops a planner that
-// adds stores and never drops one.
-const maxShardStores = 32
-
 // AddStore allows a store to host a voter of a shard. It must precede any instruction that
 // adds the replica (R23). It is idempotent.
 func (t *Term) AddStore(ctx context.Context, s Shard, store ident.StoreID) (Shard, error) {

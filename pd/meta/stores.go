@@ -23,10 +23,6 @@ func (r Refusal) Error() string { return string(r) }
 
 func refuse(format string, args ...any) error { return Refusal(fmt.Sprintf(format, args...)) }
 
-// maxAttempts bounds how often Admit reads again after a conflict. Only stores
-// that register at the same moment conflict.
-const maxAttempts = 20
-
 // Admit registers a store, or checks a registered one, and returns its record.
 // The same directory gets the same store id however often it asks.
 func (t *Term) Admit(ctx context.Context, cluster ident.ClusterID, req *pdpb.RegisterRequest) (Store, error) {

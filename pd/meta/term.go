@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
@@ -19,18 +18,6 @@ var (
 	// ErrConflict means that a key changed since it was read. The write did not
 	// happen; read again.
 	ErrConflict = errors.New("the record changed since it was read")
-)
-
-const (
-	// maxOps is etcd's bound on the operations of a transaction (--max-txn-ops),
-	// which counts comparisons and writes apart.
-	maxOps = 128
-	// chunk is how many records one transaction writes at most: with the guard
-	// and a record of state it stays well below maxOps, and below 1.5 MiB.
-	chunk = 64
-	// writeTimeout bounds one transaction. A term whose writes take longer is
-	// better ended than continued.
-	writeTimeout = 5 * time.Second
 )
 
 // Term is one leadership. All its writes fail once it is over.

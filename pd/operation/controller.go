@@ -11,9 +11,6 @@ import (
 	"github.com/miruvor/miruvor/pd/placement"
 )
 
-// historySize bounds what is remembered of operations that ended.
-const historySize = 1000
-
 // Controller keeps the operations of one term, at most one per shard.
 type Controller struct {
 	last    uint64 // the highest number given

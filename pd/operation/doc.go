@@ -12,8 +12,9 @@
 // serialises all calls. It must not import pd/meta or pd/schedule.
 //
 //	to change                                  edit
+//	a fixed limit, timeout or interval         limits.go
 //	which steps a move takes, and their order  plan.go
-//	when a step is done; its timeout           step.go
+//	when a step is done; its timeout           step.go; limits.go
 //	the lag at which a follower is caught up   pd/cluster/snapshot_build.go
 //	avoiding a store whose transfers time out  misses.go
 //	the history; a cancellation                controller.go

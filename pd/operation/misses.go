@@ -9,13 +9,6 @@ import (
 	"github.com/miruvor/miruvor/pd/placement"
 )
 
-const (
-	// firstPause is how long a store is avoided after a miss. Each further miss doubles it, up to
-	// longestPause.
-	firstPause   = time.Minute
-	longestPause = 16 * time.Minute
-)
-
 // misses counts consecutive replica or leader transfers to a store that timed out. A store may
 // send heartbeats and yet be unreachable for its peers. It stays empty, and would always look
 // like the best target.

@@ -50,14 +50,6 @@ type TransferLeader struct {
 	Away []ident.StoreID
 }
 
-const (
-	// slowestBytes is the lowest expected snapshot rate, per second.
-	slowestBytes    = 1 << 20
-	addTimeout      = 2 * time.Minute
-	changeTimeout   = time.Minute
-	transferTimeout = 15 * time.Second
-)
-
 // Done reports whether the replica is a voter, or a live learner that has caught up.
 func (s AddLearner) Done(sh *cluster.ShardInfo) bool {
 	p := sh.Peer(s.Store)

@@ -9,7 +9,7 @@
 //	to change                                        edit
 //	the name, help or syntax of a setting            settings.go
 //	its default or valid range                       rules.go
-//	default replicas, disconnected and down times    pd/cluster/view.go
+//	default replicas, disconnected and down times    pd/cluster/limits.go
 //	which stores may take a replica or lead          filters.go
 //	thresholds of the filters (disk, replica count)  rules.go
 //	when a store is slow; a follower caught up       pd/cluster/storehealth.go; pd/cluster/snapshot_build.go

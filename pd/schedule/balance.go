@@ -95,12 +95,6 @@ func (ps *pass) moveReplicaOff(from int, targets []int, heaviest float64) bool {
 	return false
 }
 
-// gapShare is the part of a move's effect on both ends that the gap between them
-// must have. At 1 the receiver would never carry more than the source, and stores
-// with 25 and 23 replicas could stay so for a few bytes; at 0.5 moves could be
-// undone.
-const gapShare = 0.75
-
 // mostToMove is the largest burden that may move from one store to another.
 func (ps *pass) mostToMove(from, to int) float64 {
 	if ps.Stores[from].Weight <= 0 {

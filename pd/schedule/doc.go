@@ -7,6 +7,7 @@
 // It is pure: no goroutine, clock, lock or I/O. It must not import pd/meta.
 //
 //	to change                                      edit
+//	a fixed limit, timeout or interval             limits.go
 //	the list and order of schedulers               pass.go (All)
 //	when a lost replica is replaced; isolation     repair.go; spread.go
 //	balancing of replicas; leaders; traffic        balance.go; leaders.go; hot.go
@@ -14,8 +15,8 @@
 //	when a shard splits; on which stores           split.go; pd/placement/split.go
 //	the forecast of a rebalance; a health issue    forecast.go; issues.go
 //	thresholds (disk, hot), moves at once          pd/placement/rules.go
-//	the delay for a dead replica; a down store     pd/placement/rules.go; pd/cluster/view.go
-//	how long an administrator's request lasts      pd/admin_requests.go
+//	the delay for a dead replica; a down store     pd/placement/rules.go; pd/cluster/limits.go
+//	how long an administrator's request lasts      pd/limits.go
 //	which store is chosen                          pd/placement/filters.go, pd/placement/context.go
-//	how often a pass runs                          pd/placing.go
+//	how often a pass runs                          pd/limits.go
 package schedule

@@ -10,9 +10,6 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// maxForecast bounds how many operations a forecast lists.
-const maxForecast = 10_000
-
 // Forecast simulates the schedulers as if each operation, running ones first, finished at
 // once. It returns the operations, the resulting loads, and whether it was cut off. It needs
 // no controller.

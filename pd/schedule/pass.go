@@ -94,12 +94,6 @@ type pass struct {
 	held, led [][]int32
 }
 
-const (
-	maxProbes = 100_000
-	// hostProbes is how many stores a search for a host looks at for one probe.
-	hostProbes = 3
-)
-
 func open(in Input) *pass {
 	ps := &pass{
 		PlanContext: placement.NewPlanContext(in.Snapshot, in.Rules),

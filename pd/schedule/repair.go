@@ -9,10 +9,6 @@ import (
 	"github.com/miruvor/miruvor/pd/placement"
 )
 
-// maxSpare bounds the count of voters that a shard can lose, for the buckets of
-// planRepair.
-const maxSpare = 8
-
 // planRepair repairs shards, those closest to losing their majority first.
 func planRepair(ps *pass) {
 	var bySpare [maxSpare][]int32

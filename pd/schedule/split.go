@@ -16,20 +16,6 @@ import (
 // SplitScheduler is the name of the scheduler that splits shards.
 const SplitScheduler = "split"
 
-const (
-	// shardsPerStore is enough to balance stores within a few percent. More only cost CPU.
-	shardsPerStore = 4
-	// lopsidedShare of its parent's range in one child shows a single large key or tag.
-	lopsidedShare = 0.9
-	// Scans stop splits if their first pages are more than maxScanShare of all requests. Below
-	// minScanRate pages per second they cost too little to matter: in an otherwise idle cluster,
-	// a key quota or a backup would reach any share.
-	maxScanShare = 0.05
-	minScanRate  = 100
-	// maxBackoffDoublings bounds the pause after failed attempts to 64 windows.
-	maxBackoffDoublings = 6
-)
-
 // Split is the decision to split a shard.
 type Split struct {
 	Shard ident.ShardID

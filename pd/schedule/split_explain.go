@@ -11,9 +11,6 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// failuresShown is the number of void attempts from which health mentions a shard.
-const failuresShown = 3
-
 func explainSplit(ps *pass, sh *cluster.ShardInfo) {
 	if sh.Split.Running {
 		ps.say("it is being split; `miructl op ls` shows the progress")

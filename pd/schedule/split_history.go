@@ -9,10 +9,6 @@ import (
 	"github.com/miruvor/miruvor/pd/placement"
 )
 
-// scanWindows is for how many windows (split.window) scans are remembered: a day by default, so
-// that a nightly job counts.
-const scanWindows = 144
-
 // History is what the split scheduler remembers of earlier cluster snapshots: a split cannot be
 // undone, so one moment does not justify it. It lasts for a term. A new leading driver therefore
 // observes for one window before it splits anything.

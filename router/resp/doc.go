@@ -21,7 +21,7 @@
 //	a setting, timeouts of clients; a metric    server.go (Config); metrics.go
 //	default connections and memory limit        internal/memory/plans.go
 //	how many SCAN cursors are kept              router/config.go
-//	the largest key or value                    shard/command/command.go
+//	the largest key or value                    shard/command/limits.go
 //	the rights that a command needs             its row (see command); conn_auth.go checks them
 //	an error text                               errors.go, commands/errors.go
 //	what the parser accepts, and its limits     wire/reader.go

@@ -17,10 +17,10 @@
 //	a route of the original Miruvor              original.go
 //	a setting or its default                     config.go; those with a flag: router/config.go
 //	default connections, memory of all bodies    internal/memory/plans.go
-//	the longest timeout; the largest value       query.go; shard/command/command.go
+//	the longest timeout; the largest value       query.go; shard/command/limits.go
 //	a URL parameter; If-Match, If-None-Match     query.go; conditions.go
 //	an operation of a batch or transaction       operation.go, operation_body.go
-//	a batch's body size; its operations          config.go; operation_body.go, shard/command/command.go
+//	a batch's body size; its operations          config.go; operation_body.go, shard/command/limits.go
 //	how a body is read; its encoding and digest  body.go; content.go
 //	how JSON is parsed; written                  decode.go; text.go, encode.go
 //	the form of an error; its status             errors.go; proto/kvpb

@@ -38,14 +38,6 @@ type cursor struct {
 	pace        pace
 }
 
-const (
-	// lingerTime is how long a cursor outlives its last watch. Watches that reconnect find its ring.
-	lingerTime = 30 * time.Second
-	// pageWait is how long a page waits at its store. Asking again this often notices new routes and
-	// unresponsive stores, and costs an idle shard one message.
-	pageWait = 2 * time.Second
-)
-
 func newCursor(h *Hub, hashes partition.Range) *cursor {
 	c := &cursor{hub: h, hashes: hashes, waiters: map[*watch]struct{}{}}
 	c.ctx, c.cancel = context.WithCancel(h.running)

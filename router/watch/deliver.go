@@ -9,15 +9,6 @@ import (
 	"github.com/miruvor/miruvor/router/dispatch"
 )
 
-const (
-	// maxMessageBytes bounds a message that has more than one change.
-	maxMessageBytes = 64 << 10
-	// freeMessageBytes are not charged. The limit on watches bounds such messages.
-	freeMessageBytes = 2 << 10
-	// maxRoomWait bounds the wait for the memory of a message.
-	maxRoomWait = 30 * time.Second
-)
-
 // sendEvents sends the events in as few messages as they fit, the last one with the token. Clients
 // that do not read can fill the budget for good, so it prefers free messages while that is scarce.
 func (w *watch) sendEvents(events []*event, token []byte, reachesTarget bool) error {

@@ -12,13 +12,14 @@
 // cursor.mu, index.mu, watch.mu, shared.mu.
 //
 //	to change                                     edit
+//	a limit, timeout or interval                  config.go
 //	which keys a request selects                  selection.go
 //	how a watch begins; its state                 start.go
 //	how it resumes; when it has caught up         resume.go
 //	queues; catching up; when a token is sent     watch.go, parts.go
 //	messages, their memory; reading values        deliver.go; values.go
 //	following a shard; the pages that are kept    cursor.go; ring.go
-//	how often a cursor asks for a page            pace.go
+//	how often a cursor asks for a page            pace.go, config.go
 //	many watches on one stream                    shared.go, shared_member.go, shared_batch.go
 //	finding the watches of a key                  index.go
 //	tokens for idle watches; requests to stores   hub.go

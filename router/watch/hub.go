@@ -8,29 +8,12 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/metapb"
-	"github.com/miruvor/miruvor/router/dispatch"
 	"github.com/miruvor/miruvor/router/guard"
 	"github.com/miruvor/miruvor/shard/partition"
 )
-
-// Config configures a Hub. It has no defaults: router.Config holds and validates them.
-type Config struct {
-	Dispatcher *dispatch.Dispatcher
-	Guard      *guard.Guard
-	// Scan passes the records of a range to send, for the caller in ctx.
-	Scan       func(ctx context.Context, r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error) error
-	MaxWatches int
-	// RingBytes bounds the pages that all cursors keep, and the values that were read for them.
-	RingBytes int
-	// Timeout is how long a shard may be unavailable before its watches end with an error.
-	Timeout time.Duration
-	Metrics prometheus.Registerer
-}
 
 // Hub serves the watches of one router. It is safe for concurrent use.
 //
@@ -57,19 +40,6 @@ type Hub struct {
 	mu      sync.Mutex
 	cursors map[partition.Range]*cursor
 }
-
-// The history of a busy shard lasts less than a minute. So an idle watch needs a new token now and
-// then, or it could not resume although it has missed nothing. Ten thousand tokens cost about as
-// much as ten thousand changes, so they are sent as rarely as the history allows.
-const (
-	// idleTokenBytes is a small part of the least history that a shard is given.
-	idleTokenBytes = 1 << 20
-	// idleTokenEvery also keeps proxies from closing the connection.
-	idleTokenEvery = 20 * time.Second
-	// A round of tokens pauses after each group, so that changes pass it.
-	tokenGroup      = 100
-	tokenGroupPause = 5 * time.Millisecond
-)
 
 // NewHub returns a hub and registers its metrics. Run must follow.
 func NewHub(c Config) *Hub {
@@ -185,9 +155,6 @@ func intersection(a, b partition.Range) partition.Range {
 	return partition.Range{First: max(a.First, b.First), Last: min(a.Last, b.Last)}
 }
 
-// valuesShare divides Config.RingBytes for Hub.values.
-const valuesShare = 4
-
 // ringShare is the memory of the live pages of one cursor, and again of its older ones.
 func (h *Hub) ringShare() int {
 	table, d := h.config.Dispatcher.Routes()
@@ -209,14 +176,6 @@ func (h *Hub) ringBytes() float64 {
 	}
 	return float64(total)
 }
-
-// The bounds of a page, which takes a quarter of a share of the ring.
-const (
-	minPageBytes = 4 << 10
-	maxPageBytes = 256 << 10
-	// busyPause precedes another request after the router itself was too busy for one.
-	busyPause = 50 * time.Millisecond
-)
 
 // pageBytes is the size at which a page is full.
 func (h *Hub) pageBytes() int { return min(max(h.ringShare()/4, minPageBytes), maxPageBytes) }

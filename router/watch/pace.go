@@ -2,13 +2,6 @@ package watch
 
 import "time"
 
-const (
-	// promptTime is how long a cursor follows every batch after a change that a watch has wanted.
-	promptTime = 100 * time.Millisecond
-	// unwantedEvery is the interval of its pages after that.
-	unwantedEvery = 20 * time.Millisecond
-)
-
 // pace spaces out the pages of a shard whose changes no watch wants (F14). A page for each batch
 // of a busy shard costs about a tenth as much as its writes.
 type pace struct {

@@ -28,13 +28,6 @@ type part struct {
 	until uint64
 }
 
-const (
-	// maxQueueBytes bounds the events that cursors queue for one watch.
-	maxQueueBytes = 32 << 10
-	// maxReplayBytes bounds those that it takes from rings in one turn.
-	maxReplayBytes = 64 << 10
-)
-
 // reached is the position of the part, or that of its cursor if it is live.
 func (p *part) reached() position {
 	if p.live {

@@ -8,9 +8,6 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// maxVerifyTime is how long an unavailable shard holds up the first message of a resumed watch.
-const maxVerifyTime = time.Second
-
 // resume takes the positions of a token, and sends it back as the first message. The changes after
 // it may fill several messages, of which only the last has a token.
 func (w *watch) resume(token []byte) error {

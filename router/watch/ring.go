@@ -30,12 +30,6 @@ type ring struct {
 	older pages
 }
 
-// maxOlderPages bounds the search in ring.older, and maxPagesAtOnce what a watch takes in one turn.
-const (
-	maxOlderPages  = 256
-	maxPagesAtOnce = 64
-)
-
 // after returns pages that continue a position one after another, or none.
 func (r *ring) after(at position) []page {
 	live := r.live.list

@@ -41,13 +41,6 @@ func partsAt(marks []mark, verified bool) []part {
 	return parts
 }
 
-const (
-	// maxPositionReads bounds the shards that one watch asks at once.
-	maxPositionReads = 32
-	// maxSplitRetries bounds how often it starts over because a shard has split meanwhile.
-	maxSplitRetries = 4
-)
-
 // now returns the present position of each shard.
 func (w *watch) now(ctx context.Context) ([]mark, error) {
 	for retries := 0; ; retries++ {

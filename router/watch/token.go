@@ -102,6 +102,3 @@ func parseToken(token []byte, cluster ident.ClusterID, s *selection) ([]mark, *k
 	}
 	return marks, nil
 }
-
-// maxParts bounds the ranges of a token: a cluster has no more shards.
-const maxParts = 4096

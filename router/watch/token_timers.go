@@ -22,9 +22,6 @@ type sharedTimer struct {
 	watches [64]tokenTimer
 }
 
-// timerSpread is how early a token may be asked for. That leaves it after tokenEvery.
-const timerSpread = 100 * time.Millisecond
-
 // tokenTimer is the place of one watch.
 type tokenTimer struct{ watch atomic.Pointer[watch] }
 

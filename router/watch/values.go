@@ -46,12 +46,6 @@ type valueRead struct {
 	failure *kvpb.ErrorDetail
 }
 
-const (
-	maxValueReads = 512
-	// valueOverhead is the memory of a known read beside its key and value.
-	valueOverhead = 512
-)
-
 func newValues(maxBytes int) *values {
 	return &values{slots: make(chan struct{}, maxValueReads), maxBytes: maxBytes / 2, newer: map[valueID]knownRead{}}
 }

@@ -74,15 +74,6 @@ type watch struct {
 	tokenTimer *tokenTimer // nil unless changes were sent after the last token
 }
 
-const (
-	// tokenWithin bounds how long after a change the next token comes.
-	tokenWithin = time.Second
-	// tokenEvery bounds how often a watch of many shards sends a token with its changes. A token has
-	// 16 bytes for each shard. It is below tokenWithin, so that steady changes carry all tokens, and
-	// none needs a message of its own.
-	tokenEvery = 750 * time.Millisecond
-)
-
 // Watch sends the changes that r selects to the sink, until ctx ends or there is an error. ctx must
 // carry a guard.Caller. After a message with a token, no later write is missed.
 func (h *Hub) Watch(ctx context.Context, r *kvpb.WatchRequest, sink Sink) error {

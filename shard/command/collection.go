@@ -7,12 +7,6 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// MaxReclaim bounds both the garbage records that one Reclaim names and the nodes that it deletes (C8).
-const MaxReclaim = 256
-
-// maxReclaimBytes bounds the keys in a Reclaim, whose layout belongs to package keys.
-const maxReclaimBytes = 32 * MaxReclaim
-
 // Heads says how a Read reports a key that holds a collection.
 type Heads uint8
 

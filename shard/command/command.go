@@ -14,35 +14,6 @@ import (
 	"github.com/miruvor/miruvor/internal/level"
 )
 
-// Limits of one command, checked before it is proposed. They are part of the entry format:
-// changing one needs a new format, or replicas of two versions would diverge.
-const (
-	MaxKey   = 4 << 10
-	MaxValue = 4 << 20
-	// MaxNumber bounds the text that IncrementFloat adds.
-	MaxNumber = 1 << 10
-	// MaxBatch and MaxBatchBytes bound the writes of a Batch, and the parts of a Txn.
-	MaxBatch      = 1024
-	MaxBatchBytes = 8 << 20
-	// MaxTxnReturned bounds the value bytes that a Txn returns.
-	MaxTxnReturned = 8 << 20
-	// MaxOutput bounds the value bytes that a Batch or Txn writes, together with the work of its
-	// ops (C11). Once an entry reaches it, its remaining MayAmplify commands are refused and
-	// must be retried.
-	MaxOutput = 128 << 20
-	// MaxDeletes bounds what one DeleteRange removes.
-	MaxDeletes = 1024
-	// MaxTime bounds times and durations, in ms, so that sums do not overflow.
-	MaxTime = 1 << 62
-)
-
-// Limits of one entry: it closes at whichever is reached first. A larger
-// single command stands alone.
-const (
-	MaxCommands   = 1024
-	MaxEntryBytes = 1 << 20
-)
-
 // Fence orders the instructions of placement drivers: by the driver's term, then by number.
 type Fence struct{ Term, Number uint64 }
 

@@ -2,9 +2,6 @@ package command
 
 import "errors"
 
-// maxSplitBytes bounds the description of a split in a Mark or an EndShard.
-const maxSplitBytes = 64 << 10
-
 // checkSplit checks a Mark or an EndShard.
 func (c *Command) checkSplit() error {
 	if len(c.Key) > 0 || c.ReturnPrevious || c.Condition.Guard != Unguarded || c.Session != (Session{}) {

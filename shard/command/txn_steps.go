@@ -10,23 +10,6 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// Limits of transactions over shards. They belong to the entry format.
-const (
-	// MaxTxnOps bounds the comparisons and operations of a LargeTxn or a part (X16).
-	MaxTxnOps = 65536
-	// MaxTxnKeys bounds the different keys of a transaction, and so its parts. Routers check it.
-	MaxTxnKeys = 16384
-	// MaxTxnRead bounds the value bytes that one branch reads, and so how long it occupies an applier.
-	// A Txn cannot exceed it.
-	MaxTxnRead uint64 = MaxBatch * MaxValue
-	// MaxForget bounds the decisions that one TxnForget deletes.
-	MaxForget = 4096
-	// MaxOthersBytes bounds Others.Results.
-	MaxOthersBytes = 64 << 10
-	// MaxTxnAhead bounds how far the limit of an attempt may be ahead of a leader's clock, in ms (X1).
-	MaxTxnAhead = 30_000
-)
-
 // TxnID is drawn at random for each attempt at a transaction over shards. It is never zero.
 type TxnID [16]byte
 

@@ -17,5 +17,5 @@
 //	a Txn's branches and rollback; a batch    txn.go; batch.go
 //	a part of a transaction over shards       txn_part.go
 //	what a command returns; a refusal's text  outcome.go; shard/write/response.go
-//	size limits; which Txn is valid           shard/command/command.go; shard/command/txn.go
+//	size limits; which Txn is valid           shard/command/limits.go; shard/command/txn.go
 package effect

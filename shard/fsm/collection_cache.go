@@ -38,13 +38,6 @@ type cached struct {
 	next   *cached
 }
 
-const (
-	// cachedOverhead is the memory of a record beside its key and value.
-	cachedOverhead = 160
-	// A value above 1/maxShare of the limit is not kept, because it would displace too many.
-	maxShare = 8
-)
-
 func (c *cached) size() int { return cachedOverhead + len(c.key) + cap(c.record.Value) }
 
 // NewCache returns a cache of up to so many bytes of heads and nodes.

@@ -16,10 +16,6 @@ import (
 //
 // No head leads to garbage, so Reclaim needs no lock, takes no version and is no change for watches.
 
-// fewValues is the most large values that a write deletes at once instead of listing them. A queue whose
-// jobs are taken as they come then needs no Reclaim. It belongs to the feature level.
-const fewValues = 8
-
 // discard makes garbage of subtrees of a collection, for the write that has the newest version.
 func (m *Machine) discard(key []byte, id uint64, numbers []uint64) {
 	if len(numbers) == 0 {

@@ -70,10 +70,6 @@ func (t *trees) rollback(to int) {
 	t.changes = t.changes[:to]
 }
 
-// usualTreeChanges bounds the memory that stays allocated between batches, because a store has
-// hundreds of machines.
-const usualTreeChanges = 1024
-
 func (t *trees) clear() {
 	if len(t.changes) > usualTreeChanges {
 		t.changes, t.newest = nil, nil

@@ -9,9 +9,6 @@ type Cost struct {
 	CreatedBytes uint32
 }
 
-// copyDiscount is about how much faster a byte is copied than an op reads and decodes it.
-const copyDiscount = 16
-
 // beginCost precedes a command. It returns the argument of cost.
 func (m *Machine) beginCost() (workBefore int) {
 	m.evaluator.Copied, m.evaluator.Created = 0, 0
@@ -33,9 +30,6 @@ type pauses struct {
 	pauser                Pauser
 	everyBytes, readBytes int
 }
-
-// minNodeBytes is what a short node counts, because it takes a read too.
-const minNodeBytes = 1 << 10
 
 // count notes a node that an op has read, and pauses if that is due.
 func (p *pauses) count(node []byte) error {

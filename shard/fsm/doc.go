@@ -6,14 +6,15 @@
 // Raft replica. A Machine belongs to one applier; only its Txns are shared.
 //
 //	to change                                     edit
+//	a fixed limit, timeout or interval            limits.go
 //	what a command does; a range deletion         package effect; deleterange.go
-//	keys per step of a range deletion; the most   router/scan/config.go; shard/command/command.go
+//	keys per step of a range deletion; the most   router/scan/config.go; shard/command/limits.go
 //	how an entry is applied                       machine.go
-//	the bytes applied in one commit               run.go (MaxEffects)
+//	the bytes applied in one commit               limits.go (MaxEffects)
 //	what a command costs; when a run pauses       cost.go
 //	keys and the record format                    package keys
 //	other stored formats                          state.go, sessionlog.go
-//	retries of a write; how long they are known   sessions.go
+//	retries of a write; how long they are known   sessions.go; limits.go
 //	how far a session's clock may be off          kvnode/store/sessions.go
 //	the index of expiries; keys reaped per entry  expiry.go (MaxReap)
 //	the records that are reaped without a read    expiry_recent.go

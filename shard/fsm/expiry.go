@@ -104,9 +104,6 @@ func (m *Machine) NextDue() uint64 {
 	return m.expiry.due
 }
 
-// MaxReap bounds the records that one command reaps.
-const MaxReap = 256
-
 // Due returns a command that reaps the records expired by now, or nil if there are none. It
 // must not be called while a batch is open.
 func (m *Machine) Due(now uint64) (*command.Command, error) {

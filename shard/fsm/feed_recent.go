@@ -5,9 +5,6 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// recentBytes is the size of each of the two buffers of recent.
-const recentBytes = 8 << 10
-
 // recent is a leader's copy of its newest changes. Routers that keep up ask for no others, so
 // their pages need neither the engine nor a reader. It holds larger values than the history does.
 //

@@ -16,8 +16,6 @@ type removals struct {
 	groups atomic.Pointer[[removalGroups]atomic.Uint64] // nil before the first removal
 }
 
-const removalGroups = 1024
-
 func groupOf(key []byte) uint32 { return crc32.ChecksumIEEE(key) % removalGroups }
 
 // note must precede the commit of the removal.

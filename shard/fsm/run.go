@@ -41,11 +41,6 @@ type Bound struct {
 // and calls Committed.
 type Flusher interface{ FlushEarly(m *Machine) error }
 
-// MaxEffects bounds the estimated output of an entry, and is the overlay size that forces a
-// commit. A command of a few bytes can write megabytes, on every replica and again after each
-// restart.
-const MaxEffects = 16 << 20
-
 // Bytes is the size of the entries' data.
 func (r *Run) Bytes() int {
 	bytes := 0

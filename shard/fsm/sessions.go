@@ -57,17 +57,7 @@ type sessionLimits struct {
 	retention uint64
 }
 
-// SessionRetention is how long the outcome of a write is stored at most, in ms.
-const SessionRetention = 10 * 60 * 1000
-
 var defaultSessionLimits = sessionLimits{outcomes: 32 << 10, bytes: 8 << 20, clients: 8 << 10, retention: SessionRetention}
-
-// MaxOutcomeBytes bounds one outcome. Of a larger one only the sequence is stored.
-const MaxOutcomeBytes = 64 << 10
-
-// maxSlotBytes bounds the outcomes of one entry in the same way: its record has to
-// fit a message, like any other pair of a snapshot.
-const maxSlotBytes = 4 << 20
 
 // sessionClient is the latest state of a client.
 type sessionClient struct {

@@ -209,9 +209,6 @@ func (t *Txns) Counts() TxnCounts {
 	return TxnCounts{Parts: len(t.parts), Commits: len(t.commits), Aborts: len(t.aborts), PartBytes: t.partBytes}
 }
 
-// maxListed bounds the transactions in one list (X9).
-const maxListed = 256
-
 // List answers a request for the open transactions, with their ages at nowMs.
 func (t *Txns) List(shard ident.ShardID, nowMs uint64, r *kvpb.OpenTxnsRequest) *kvpb.OpenTxnsResponse {
 	counts := t.Counts()

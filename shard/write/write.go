@@ -20,7 +20,7 @@
 //
 //	to change                                 edit
 //	which write or batch is valid; which Txn  check.go; txn.go
-//	size limits of keys, values and batches   shard/command/command.go
+//	size limits of keys, values and batches   shard/command/limits.go
 //	a response; the text of a refusal         response.go
 //	ops on collections; a get of a head       collection.go
 //	transactions over shards                  txn_steps.go, txn_divide.go, txn_merge.go

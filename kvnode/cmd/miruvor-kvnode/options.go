@@ -6,8 +6,8 @@ import (
 
 	"github.com/miruvor/miruvor/internal/daemon"
 	"github.com/miruvor/miruvor/internal/memory"
-	"github.com/miruvor/miruvor/internal/quarantine"
 	"github.com/miruvor/miruvor/kvnode"
+	"github.com/miruvor/miruvor/kvnode/quarantine"
 	"github.com/miruvor/miruvor/kvnode/rocks"
 	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/keys"

@@ -7,7 +7,6 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-	"time"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 )
@@ -38,13 +37,6 @@ func wildcardURL(m *etcdserverpb.Member) string {
 	}
 	return m.PeerURLs[i]
 }
-
-const (
-	// peerURLTimeout bounds one attempt to change the peer URL. etcd drops the change during an
-	// election or another change of members.
-	peerURLTimeout  = 5 * time.Second
-	peerURLAttempts = 12
-)
 
 // fixPeerURL brings the URL that etcd has stored for this member in line with the configuration.
 //

@@ -6,6 +6,7 @@
 // and how, is pd/meta's business. It imports nothing of the placement driver.
 //
 //	to change                                  edit
+//	a fixed limit, timeout or interval         limits.go
 //	the options of the embedded member         etcd.go
 //	joining; the advertised addresses          join.go; advertise.go
 //	checks before a start; the data directory  check.go; datadir.go

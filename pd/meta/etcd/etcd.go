@@ -117,10 +117,6 @@ func Start(ctx context.Context, c Config) (*Server, error) {
 	return s, nil
 }
 
-// quorumExpectedAfter is when a member should have found the others, if they run. etcd repeats a
-// member's first request after 6 s.
-const quorumExpectedAfter = 10 * time.Second
-
 // finishStart does what has to wait until the member serves.
 func (s *Server) finishStart(c Config) {
 	late := time.AfterFunc(quorumExpectedAfter, func() { s.explainSchemes(c) })

@@ -8,15 +8,6 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-const (
-	inspectEvery = 10 * time.Minute
-	// longHistory is the number of revisions at which an etcd should have been
-	// compacted at least once.
-	longHistory = 10_000
-	// defaultQuotaBytes applies if etcd does not report its quota, as before 3.6.
-	defaultQuotaBytes = 2 << 30
-)
-
 // Monitor warns, at once and then periodically until ctx ends, if an external etcd
 // is on its way to becoming read-only. It does not compact: that would also remove
 // the history of other users of the etcd.

@@ -17,12 +17,6 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-const (
-	// joinTimeout bounds the join, aliveTimeout the probe of a member.
-	joinTimeout  = 25 * time.Second
-	aliveTimeout = 5 * time.Second
-)
-
 // ErrTaken means that the member to be replaced is running.
 var ErrTaken = errors.New("the name is in use")
 

@@ -3,8 +3,8 @@ package commands
 import (
 	"errors"
 
-	"github.com/miruvor/miruvor/internal/hyperloglog"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/hyperloglog"
 	"github.com/miruvor/miruvor/router/resp/wire"
 	"github.com/miruvor/miruvor/shard/collection"
 )

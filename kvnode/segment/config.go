@@ -7,7 +7,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"github.com/miruvor/miruvor/internal/ident"
-	"github.com/miruvor/miruvor/internal/quarantine"
+	"github.com/miruvor/miruvor/kvnode/quarantine"
 )
 
 // Owner says whose files they are. Files of another owner are never read.

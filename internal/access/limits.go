@@ -1,0 +1,39 @@
+package access
+
+import "time"
+
+// For audit.go.
+const (
+	// Any client can cause refusals, so their rate and size are bounded.
+	refusalsPerSecond = 100
+	refusalBurst      = 2000
+	maxRefusalField   = 256
+	maxField          = 16 << 10
+)
+
+// For authenticator.go.
+const (
+	// maxWaiting and maxWait bound the queue for hashes. The queue holds a large connection pool
+	// that starts at once, which needs only one hash.
+	maxWaiting = 4096
+	maxWait    = 10 * time.Second
+	// maxCached holds all passwords of the largest policy.
+	maxCached = maxUsers * maxPasswords
+)
+
+// For namespace.go.
+const (
+	// maxNamespaces bounds the reports of routers, which describe every namespace each second.
+	maxNamespaces = 1000
+)
+
+// For validate.go.
+const (
+	maxUsers = 2000
+	maxRoles = 2000
+	// A wrong password costs one hash for each of the user's passwords.
+	maxPasswords  = 4
+	maxIterations = 4 * Iterations
+	// maxItems bounds each list of a user or role. A check reads a user's grants one by one.
+	maxItems = 256
+)

@@ -1,0 +1,13 @@
+package daemon
+
+import "time"
+
+const (
+	// defaultTimerSlack is the default of --timer-slack. With it a cluster takes 0.82 times the CPU per
+	// operation (scripts/bench-runtime timer-slack).
+	defaultTimerSlack = 5 * time.Millisecond
+	// maxTimerSlack is well below a Raft tick.
+	maxTimerSlack = 10 * time.Millisecond
+	// maxCores is the most that Linux supports. Go allocates memory for each.
+	maxCores = 8192
+)

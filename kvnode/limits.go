@@ -1,0 +1,44 @@
+package kvnode
+
+import "time"
+
+// For diskguard.go.
+const (
+	// fullBytes is the free space below which a store stops. It must not wait for a
+	// write to fail: RocksDB, as Debian builds it, then aborts in an assertion. The
+	// limit is below what a successful open leaves, so a store that opens also runs.
+	fullBytes = 16 << 20
+)
+
+// For join.go.
+const (
+	// WorkerLogBytes is the share of RetainBytes that a worker needs for the largest entries.
+	WorkerLogBytes = 8 << 20
+)
+
+// For links.go.
+const (
+	linkCheckInterval = 250 * time.Millisecond
+	// maxSilentChecks spans 20 store heartbeats. The watcher counts checks, not time, so that a
+	// process that was paused itself does not blame its peers.
+	maxSilentChecks = 8
+)
+
+// For monitor.go.
+const (
+	// monitorInterval is short enough that a store at full speed cannot write its way
+	// from lowBytes to a full disk between two checks.
+	monitorInterval = 250 * time.Millisecond
+)
+
+// For preflight.go.
+const (
+	// preflightTimeout bounds the questions that a start can do without.
+	preflightTimeout = 2 * time.Second
+)
+
+// For serve.go.
+const (
+	// maxInflightPerStream bounds what one router may have unanswered here.
+	maxInflightPerStream = 32 << 10
+)

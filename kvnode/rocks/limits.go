@@ -1,0 +1,150 @@
+package rocks
+
+import "time"
+
+// For batch.go.
+const (
+	// maxReusedBytes is the largest batch whose memory serves the next one. Clear frees none.
+	maxReusedBytes = 8 << 20
+)
+
+// For getmany.go.
+const (
+	// usualBytes is room for most keys and values.
+	usualBytes = 256
+	// largeBytes is the size from which the cache of hot values takes none.
+	largeBytes = 64 << 10
+)
+
+// For import.go.
+const (
+	// importedTableBytes is where an import begins a new table file.
+	importedTableBytes = 32 << 20
+)
+
+// For iterator.go.
+const (
+	// exportReadahead is what one read of an export fetches.
+	exportReadahead = 2 << 20
+)
+
+// For iterator_counting.go.
+const (
+	// windowKeys is how many live keys a countingIterator reads between two looks at the tombstones.
+	windowKeys = 32
+	// deletesSkipped is rocksdb_internal_delete_skipped_count, which grocksdb does not name.
+	deletesSkipped = 11
+)
+
+// For iterator_kept.go.
+const (
+	keepFor = time.Second
+	// An iterator takes about 5 KiB beside its blocks.
+	maxKeptOfFamily = 8
+	maxKept         = 1024
+	// maxKeptReadBytes spares the iterators of long reads, whose buffers for reading ahead have grown.
+	maxKeptReadBytes = 32 << 10
+	// checkCacheEvery spreads the cost of a check, which locks each shard of the cache.
+	checkCacheEvery = 64
+)
+
+// For keycount.go.
+const (
+	// The standard error of a count is 1/sqrt(sample): 1.6 % to 3.1 %.
+	maxSample, minSample = 4096, 1024
+)
+
+// For keycount_scan.go.
+const (
+	// A step of a key scan ends after so many keys or so much time.
+	keyScanStepKeys, keyScanStepTime = 4096, 10 * time.Millisecond
+	// keyScanBurst lets a store count its first million keys at once.
+	keyScanBurst = time.Second
+	// keyScanRetry is the pause after a read error.
+	keyScanRetry = 10 * time.Minute
+)
+
+// For memtables.go.
+const (
+	// memtableCheckBytes are written between two checks, each of which asks every family. A
+	// small budget is checked checksPerBudget times while it fills, or it would be overshot.
+	memtableCheckBytes, checksPerBudget = 1 << 20, 32
+	// entryOverheadBytes is about what a memtable and its index need beside key and value.
+	entryOverheadBytes = 48
+	// maxFlushWait lets a write proceed, and report the error, if the flush has failed.
+	maxFlushWait = time.Second
+	// crowdedLevel0 is a few files short of the 20 at which RocksDB slows writes down.
+	crowdedLevel0 = 16
+)
+
+// For partitions.go.
+const (
+	// roomyCacheBytes holds the indexes and filters of 100 million keys of 16 + 100 B.
+	roomyCacheBytes = 256 << 20
+	// tableBytesPerCacheByte is where those of such keys fill over half of the cache.
+	tableBytesPerCacheByte = 32
+)
+
+// For rangedeletions.go.
+const (
+	// purgeAttempts is the number of levels. An automatic compaction can move a file
+	// down unchanged, out of the reach of a manual one that has begun.
+	purgeAttempts = 7
+)
+
+// For recycle.go.
+const (
+	// Creating or removing a family blocks all writes, longer with more families, so CreateSpace
+	// and DropSpace avoid both. The family of a dropped space waits in pendingDrop until gcLoop
+	// empties it and makes it a spare. This happens even with enough spares, to free the disk
+	// space. Families that are too large, too many or damaged are removed instead, rarely enough
+	// to delay few writes.
+	// recycleEvery is how often the loop empties a family, and blockEvery how often
+	// it makes spares or removes a family.
+	recycleEvery = time.Second
+	blockEvery   = time.Minute
+	// maxRecycledBytes bounds the bytes that are worth reading to empty a family.
+	maxRecycledBytes = 16 << 20
+	// maxPendingDrops bounds pendingDrop. Beyond it, DropSpace removes a family at once.
+	maxPendingDrops = 64
+)
+
+// For stall.go.
+const (
+	// stallCheckEvery bounds how long writes stay stopped while RocksDB is idle.
+	stallCheckEvery = 5 * time.Second
+)
+
+// For tombstones.go.
+const (
+	// A deleted key leaves a tombstone that each scan steps over until a compaction
+	// removes it, and RocksDB compacts only when enough is written. So commits note
+	// some of the keys that they delete, and a loop looks around each of these
+	// suspects and compacts the runs of tombstones that it finds. Deletions that are
+	// scattered among live keys cause no compaction.
+	//
+	// No scan reads the nodes of collections, but deleted ones keep their disk space for
+	// as long. Their runs are compacted only after a pause in the sampled deletions,
+	// because a busy queue writes enough for RocksDB's own compactions.
+	// longRun is how many tombstones in one window are worth a compaction. They
+	// cost a scan about a millisecond.
+	longRun = 1000
+	// One of suspectEvery deleted keys is noted, which misses 1 in 2,500 of the
+	// shortest runs.
+	suspectEvery = 128
+	maxSuspects  = 256
+
+	// A compaction amid deletions helps for a moment, and one after them for good.
+	// So most of the budget is reserved for spaces whose deletions have ended.
+	busyBurst, quietBurst = 50 * time.Millisecond, 10 * time.Second
+
+	// maxCompactionBytes is about the most that one step of a compaction writes
+	// before it frees its input: 25 table files and what they overlap.
+	maxCompactionBytes = 2 << 30
+)
+
+// For upkeep.go.
+const (
+	// budgetShare limits a loop to a twentieth of the time, waits for the disk included.
+	budgetShare = 20
+)

@@ -1,0 +1,54 @@
+package snapshot
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/peerpb"
+)
+
+// Config configures a Sender. Open is required.
+type Config struct {
+	// Open begins a stream to a store, with the header as its first chunk.
+	Open func(ctx context.Context, to ident.StoreID, header *peerpb.SnapshotHeader) (Stream, error)
+	// Senders limits concurrent snapshots: 2. Further ones are refused, and Raft retries.
+	Senders int
+	// BytesPerSecond bounds what all of them send together: 64 MiB.
+	BytesPerSecond int64
+	// IdleTimeout bounds the wait to send one chunk, and for the installation: 30 s.
+	IdleTimeout time.Duration
+	Log         *slog.Logger
+}
+
+func (c Config) withDefaults() Config {
+	if c.Senders == 0 {
+		c.Senders = 2
+	}
+	if c.BytesPerSecond == 0 {
+		c.BytesPerSecond = DefaultBytesPerSecond
+	}
+	if c.IdleTimeout == 0 {
+		c.IdleTimeout = 30 * time.Second
+	}
+	if c.Log == nil {
+		c.Log = slog.New(slog.DiscardHandler)
+	}
+	return c
+}
+
+// For sender.go.
+const (
+	// DefaultBytesPerSecond is the default rate of all outgoing snapshots of a store.
+	DefaultBytesPerSecond = 64 << 20
+	// maxBurst is how far sending may run ahead after a pause.
+	maxBurst = 50 * time.Millisecond
+)
+
+// For source.go.
+const (
+	// ChunkBytes is the target size of a chunk. A pair is at most a little over 4 MiB, so chunks
+	// stay well below the message limit.
+	ChunkBytes = 256 << 10
+)

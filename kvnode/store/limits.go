@@ -1,0 +1,282 @@
+package store
+
+import (
+	"time"
+
+	"github.com/miruvor/miruvor/shard"
+)
+
+// For applier.go.
+const (
+	// maxQueuedBatches bounds the applier's queue. A few batches keep it busy; the rest waits in
+	// the worker's applyQueue, where urgent jobs can go first.
+	maxQueuedBatches = 4
+)
+
+// For applier_pause.go.
+const (
+	// pauseBatches times the bytes of a batch are the nodes that a run reads between two pauses. That
+	// takes about 5 ms, beside which a further commit costs little.
+	pauseBatches = 2
+	// maxPaused bounds the memory of unfinished ops. A further long run does not pause.
+	maxPaused = 2
+)
+
+// For applyqueue.go.
+const (
+	maxDeferredEntries = 64      // per replica
+	maxDeferredBytes   = 1 << 20 // per worker
+	// maxDeferredTicks bounds the age of stale reads, and what only the leader has applied. A commit
+	// index may take as long to arrive, and its entries are then applied at once.
+	maxDeferredTicks = shard.MaxAgeTicks
+	// A larger run gains little by waiting, and would then delay the leaders' runs.
+	smallRunEntries, smallRunBytes = 16, 8 << 10
+
+	maxUrgentBytes = 256 << 10 // of a run that may pass others
+)
+
+// For clocks.go.
+const (
+	// minClocks are needed to identify a wrong one. With fewer, the last result stays.
+	minClocks = 3
+	// transferEvery spaces transfer attempts, in election timeouts: each one blocks writes.
+	transferEvery = 4
+)
+
+// For collection_fetch.go.
+const (
+	// maxFetchBytes bounds the nodes of a FetchNodes beside the one that it names.
+	maxFetchBytes = 4 << 20
+)
+
+// For collection_nodes.go.
+const (
+	// shortReadNodes are a few paths of a large collection. Only running an op shows what it needs, so
+	// each read begins among gets. Beyond these it starts over as a long one, which is served like a page
+	// of a scan, after the gets of its batch.
+	shortReadNodes = 32
+)
+
+// For collection_reclaim.go.
+const (
+	// garbageTicks is the interval at which a worker updates its figures: a second.
+	garbageTicks = 20
+	// garbageStuckAfter is the age from which garbage is a problem. The leader must also have been
+	// behind for so long, or the start after an outage would raise it.
+	garbageStuckAfter = 10 * time.Minute
+)
+
+// For collection_wait.go.
+const (
+	maxWaitMs = 30_000
+	// waitTicks is the interval at which a worker looks at each Wait: half a second.
+	waitTicks = 10
+)
+
+// For cost.go.
+const (
+	// leastReportedWork keeps the responses of small ops as short as they can be. Routers charge nothing for less.
+	leastReportedWork = 64 << 10
+)
+
+// For feed.go.
+const (
+	maxPageWaitMs  = 30_000
+	shortPageBytes = 64 << 10
+	// maxWaitingPages bounds those of a store. A router has one for each shard that it watches.
+	maxWaitingPages = 16 << 10
+)
+
+// For feed_trim.go.
+const (
+	// feedTicks is the interval at which a worker checks the histories: a second.
+	feedTicks = 20
+	// maxStoreFeedBytes bounds the histories of all shards that a store leads.
+	maxStoreFeedBytes = 1 << 30
+	// trimSlack makes trims rare: a history exceeds its age by this fraction before one, and is
+	// below its size by as much after one.
+	trimSlack = 16
+)
+
+// For inbox.go.
+const (
+	// Bounds of an inbox.
+	maxMessages     = 16 << 10
+	maxMessageBytes = 64 << 20
+	maxRequests     = 64 << 10
+)
+
+// For iowait.go.
+const (
+	// diskReads is the target number of concurrent disk reads.
+	diskReads = 16
+	// sampleEvery is the number of calls per sample, which costs about 20 us.
+	sampleEvery = 128
+	// slow is set above manyWaits per mille and cleared below fewWaits.
+	manyWaits, fewWaits = 200, 20
+	// longWait is the shortest wait that counts; a fast disk needs less.
+	longWait = 200 * time.Microsecond
+	// minSwitchInterval spaces changes of GOMAXPROCS, which stop the world.
+	minSwitchInterval = time.Second
+)
+
+// For levels.go.
+const (
+	// A store raises at most maxRaises shards every raiseTicks, which is a second,
+	// so that quiesced groups do not all wake at once (L9).
+	raiseTicks = 20
+	maxRaises  = 64
+)
+
+// For lifecycle_adopt.go.
+const (
+	// requestEveryTicks is the interval between two requests for a snapshot.
+	requestEveryTicks = 4
+)
+
+// For lifecycle_stop.go.
+const (
+	// Bounds of the saved tails. A replica with a longer one gets a new ID after a reboot.
+	maxTailBytes  = 16 << 20
+	maxTailsBytes = 64 << 20
+)
+
+// For logs.go.
+const (
+	// minRoomBytes is the room below which a worker refuses new entries: twice one turn's input.
+	minRoomBytes = 4 << 20
+)
+
+// For overload.go.
+const (
+	// maxQueuedWrites bounds the writes that wait for an entry of one shard.
+	maxQueuedWrites = 16 << 10
+	// maxReservedBytes bounds the unanswered requests that have passed a bound: thousands of steps.
+	maxReservedBytes = 2 << 20
+)
+
+// For pages.go.
+const (
+	// Bounds of a page. maxPageRows also counts the expired records that were skipped.
+	maxPageBytes   = 4 << 20
+	maxPageRecords = 64 << 10
+	maxPageRows    = 128 << 10
+	// sizedPerPageByte bounds the values that a page of sizes reads without returning them.
+	sizedPerPageByte = 16
+)
+
+// For pin.go.
+const (
+	// maxPinsPerShard bounds the old versions that a store keeps (B5). It allows two backups at once,
+	// beside the pins of two that were killed.
+	maxPinsPerShard = 4
+)
+
+// For pin_cut.go.
+const (
+	// pauseRestFactor is how much longer a shard takes writes than it has paused them: after the longest
+	// pause, 250 ms, the next may begin 5 s later (B5).
+	pauseRestFactor = 19
+)
+
+// For problems.go.
+const (
+	// backpressureTicks is how long the log or the engine may hold writes back before
+	// that is a problem and no longer a burst of load: 10 s at the default tick.
+	backpressureTicks = 200
+)
+
+// For quiesce.go.
+const (
+	// Units are ticks.
+	// quiesceAfter is how long a leader is idle before its group quiesces.
+	quiesceAfter   = 20
+	heartbeatEvery = 2
+	// statusTicks is the interval at which a replica publishes its progress, for reports that are
+	// a second apart. A new leader or configuration is published at the next tick.
+	statusTicks = 4
+)
+
+// For reader.go.
+const (
+	// maxReadBatch bounds one reader's batch, so that the other readers get work.
+	maxReadBatch = 128
+	// Gets of one space share an engine call. The first call is small, so that large values are sent
+	// while the next ones are read.
+	firstMultiGet   = 16
+	largeValueBytes = 64 << 10
+)
+
+// For replies.go.
+const (
+	// freeReplyBytes need no room. The limit on a router's calls bounds such replies.
+	freeReplyBytes = 1 << 10
+	// modestReplyBytes is the most that one request takes of the modest part.
+	modestReplyBytes = 256 << 10
+	// maxRoomWaitMs lets a burst of some dozens of the largest replies pass. It also paces clients that
+	// repeat a refused request at once, whose refusals would otherwise take the CPU.
+	maxRoomWaitMs = 2000
+	// roomRetryMs is the pause before a router repeats a request that found no room.
+	roomRetryMs = 50
+)
+
+// For replies_room.go.
+const (
+	// recordOverhead is the memory of a record in a page or a Fetch, beside its key and value.
+	recordOverhead = 160
+	// roomGrowth is by how much a read that ran out of room asks for more. All its earlier tries then
+	// cost a third of the last.
+	roomGrowth = 4
+	// opSizeLifetimeMs bounds how long an op on a collection that has shrunk can wait among large ones.
+	opSizeLifetimeMs = 10_000
+)
+
+// For scan_parts.go.
+const (
+	// maxOthers bounds the iterators of a reader. Routers name fewer shards.
+	maxOthers = 512
+	// partOverhead is the memory of a part.
+	partOverhead = 80
+)
+
+// For sessions.go.
+const (
+	// maxAhead bounds how far first_sent may be ahead of the leader's time, in ms. An early
+	// eviction from the session table affects writes up to that far in the future.
+	maxAhead = 1000
+)
+
+// For snapshots.go.
+const (
+	// maxIncomingSnapshots bounds the snapshots that are received at once.
+	maxIncomingSnapshots = 4
+)
+
+// For split_follow.go.
+const (
+	// maxReplayBytes bounds the writes that one batch replays, but for its last record.
+	maxReplayBytes = 1 << 20
+)
+
+// For txn_drain.go.
+const (
+	// restFactor is how much longer a shard takes parts than it has refused them: 1 s in 5 at most.
+	restFactor = 4
+)
+
+// For txn_sync.go.
+const (
+	// maxGather bounds the wait of a sync for further steps. It is about two syncs of a fast disk.
+	maxGather = 2 * time.Millisecond
+)
+
+// For worker.go.
+const (
+	// maxPasses bounds the passes of one turn. A turn needs several because Raft sends messages to
+	// itself. A pass collects entries and the replies that acknowledge them (Outbox.Replies). Once
+	// the entries are persisted, releaseReplies steps those into the replica, which may commit and
+	// so has output for the next pass. A third pass is rare.
+	maxPasses = 4
+	// checkTicks is the interval at which a worker checks its files.
+	checkTicks = 100
+)

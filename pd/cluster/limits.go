@@ -1,0 +1,117 @@
+package cluster
+
+import "time"
+
+// For foreign.go.
+const (
+	// contactShown is how long a contact with another cluster is reported. Stores
+	// and routers repeat theirs about every 10 s.
+	contactShown = 30 * time.Second
+	// maxContacts and maxContactText bound what callers can make the view hold.
+	maxContacts    = 256
+	maxContactText = 300
+	// maxMembersNamed bounds the stores and routers that one issue lists.
+	maxMembersNamed = 5
+)
+
+// For forming.go.
+const (
+	// maxInstructions bounds one response to a store; the next response carries on.
+	maxInstructions = 256
+)
+
+// For issues.go.
+const (
+	// reportAfter is how long a condition must last to be reported: longer than an election and a
+	// heartbeat take.
+	reportAfter = 5 * time.Second
+	// maxIssues bounds the length of the list.
+	maxIssues = 50
+	// lossShown is how long a formation that may have lost writes is an issue.
+	lossShown = 24 * time.Hour
+)
+
+// For links.go.
+const (
+	// linkGrace is how long a link may be down between running processes before it requires action.
+	// It exceeds the longest pause between two attempts to connect, 3 s. Decisions do not wait for it.
+	linkGrace = 4 * time.Second
+)
+
+// For routers.go.
+const (
+	// lostRouterShown is how long a silent router stays on the roster.
+	lostRouterShown = 24 * time.Hour
+	// maxRoster keeps the record far below etcd's limit.
+	maxRoster = 1024
+)
+
+// For snapshot_build.go.
+const (
+	// settleTime is how long a new term waits for stores that do not report
+	// before it plans without them.
+	settleTime = 15 * time.Second
+	// caughtUpEntries is how far a follower may lag the commit index and count as caught up. It
+	// allows for entries in flight under load.
+	caughtUpEntries = 4096
+)
+
+// For split.go.
+const (
+	// readyBacklogBytes is how much a store may have left to follow when the parent ends.
+	readyBacklogBytes = 1 << 20
+	// splitStallTime is how long a split may make no progress before it is given up.
+	splitStallTime = 10 * time.Minute
+)
+
+// For split_begin.go.
+const (
+	// minChildHashes is the narrowest range of a shard. Page tokens rely on it.
+	minChildHashes = 1 << 20
+	// splitReplicas is what a split adds to a store's replicas: two children and the track.
+	splitReplicas = 3
+)
+
+// For split_progress.go.
+const (
+	// keptParentShown is how long an ended parent may be kept before that is an issue.
+	keptParentShown = 10 * time.Minute
+)
+
+// For stopping_grant.go.
+const (
+	// StopGrantTime is how long a caller may take to stop a store. Once the store has stopped, the
+	// count of voters protects its shards, so the grant need not cover a long maintenance.
+	StopGrantTime = 5 * time.Minute
+)
+
+// For storehealth.go.
+const (
+	// A store that connected flapArrivals times within flapTime is unsteady until it has been
+	// stable for that long.
+	flapArrivals = 3
+	flapTime     = time.Minute
+	// A silence of unresponsiveAfter, twice the report interval, counts as a reconnect: the store
+	// has lost its leaderships although its stream is open.
+	unresponsiveAfter = 2 * time.Second
+	// A store whose writes take longer than slowest, and slowTimes as long as
+	// the median of all stores, is slow once that has lasted slowAfter, and until
+	// it has not been so for as long.
+	slowest   = 20 * time.Millisecond
+	slowTimes = 5
+	slowAfter = 10 * time.Second
+)
+
+// For txn.go.
+const (
+	// stuckAfter is longer than a transaction's time limit, an election and a heartbeat together.
+	stuckAfter = 10 * time.Second
+)
+
+// For view.go.
+const (
+	// Defaults of the settings that both the view and placement.Rules use. Rules explains them.
+	DefaultDisconnectedAfter = 5 * time.Second
+	DefaultDownAfter         = 5 * time.Minute
+	DefaultReplicas          = 3
+)

@@ -1,0 +1,108 @@
+package pd
+
+import "time"
+
+// For access.go.
+const (
+	// maxNonces is how many changes may pass between a change and its retry. A later retry is a conflict.
+	maxNonces = 64
+)
+
+// For access_feed.go.
+const (
+	// confirmInterval is how often a router hears that its policy is current.
+	confirmInterval = time.Second
+)
+
+// For admin_requests.go.
+const (
+	// maxRequests bounds the pending requests.
+	maxRequests = 1000
+	// Requests expire because the cluster changes meanwhile. Leaders change faster than replicas,
+	// so leader transfers expire sooner.
+	requestLife  = 24 * time.Hour
+	transferLife = 2 * time.Minute
+	// requestStuckAfter is how long a request may lack an operation before it is reported.
+	requestStuckAfter = time.Minute
+)
+
+// For admin_store.go.
+const (
+	maxLabels = 32
+)
+
+// For certificates.go.
+const (
+	// certificateReportShown covers three reports of a store or router.
+	certificateReportShown    = 30 * time.Second
+	certificateReportInterval = 5 * time.Second // of a follower
+	maxCertificateReports     = 50
+	maxIssuesPerReport        = 4
+)
+
+// For coordinator.go.
+const (
+	// coordinatorInterval is how often the coordinator looks for work if nothing wakes it.
+	coordinatorInterval = time.Second
+)
+
+// For diskguard.go.
+const (
+	// diskFullBytes is the free space below which a placement driver stops, because
+	// etcd panics when a write fails.
+	diskFullBytes = 8 << 20
+	// diskLowBytes is room for two files of etcd's log.
+	diskLowBytes = 128 << 20
+)
+
+// For durability.go.
+const (
+	minSyncInterval = 10 * time.Millisecond
+	maxSyncInterval = 10 * time.Second
+)
+
+// For health.go.
+const (
+	// reviewTimeout bounds the wait for a coordinator that is blocked on etcd. The status
+	// then holds the issues of the last review.
+	reviewTimeout = 250 * time.Millisecond
+)
+
+// For member.go.
+const (
+	// memberRestartTimeout bounds the stop of the embedded etcd, and the attempts to start it again.
+	memberRestartTimeout = time.Minute
+)
+
+// For placing.go.
+const (
+	// passInterval is the time between scheduling passes, stride between checks of running
+	// operations.
+	passInterval = time.Second
+	stride       = 200 * time.Millisecond
+)
+
+// For routers.go.
+const (
+	// confirmTimeout is how long a change of the access policy waits for the routers.
+	confirmTimeout = time.Second
+)
+
+// For service.go.
+const (
+	// maxMessageBytes is the bound of every message in the system.
+	maxMessageBytes = 16 << 20
+)
+
+// For split.go.
+const (
+	// maxReplacedSplits bounds the void attempts that are remembered after their records have gone.
+	maxReplacedSplits = 100
+)
+
+// For watch.go.
+const (
+	// minUpdateGap lets the changes of a moment, such as a failed store's many new
+	// leaders, travel together.
+	minUpdateGap = 20 * time.Millisecond
+)

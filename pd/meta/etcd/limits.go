@@ -1,0 +1,35 @@
+package etcd
+
+import "time"
+
+// For advertise.go.
+const (
+	// peerURLTimeout bounds one attempt to change the peer URL. etcd drops the change during an
+	// election or another change of members.
+	peerURLTimeout  = 5 * time.Second
+	peerURLAttempts = 12
+)
+
+// For etcd.go.
+const (
+	// quorumExpectedAfter is when a member should have found the others, if they run. etcd repeats a
+	// member's first request after 6 s.
+	quorumExpectedAfter = 10 * time.Second
+)
+
+// For external.go.
+const (
+	inspectEvery = 10 * time.Minute
+	// longHistory is the number of revisions at which an etcd should have been
+	// compacted at least once.
+	longHistory = 10_000
+	// defaultQuotaBytes applies if etcd does not report its quota, as before 3.6.
+	defaultQuotaBytes = 2 << 30
+)
+
+// For join.go.
+const (
+	// joinTimeout bounds the join, aliveTimeout the probe of a member.
+	joinTimeout  = 25 * time.Second
+	aliveTimeout = 5 * time.Second
+)

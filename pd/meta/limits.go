@@ -1,0 +1,36 @@
+package meta
+
+import "time"
+
+// For access.go.
+const (
+	// maxAccessBytes keeps the record below etcd's limit of 1.5 MiB.
+	maxAccessBytes = 1 << 20
+)
+
+// For moving.go.
+const (
+	// maxShardStores bounds a shard's allowed stores, above any real need. It stops a planner that
+	// adds stores and never drops one.
+	maxShardStores = 32
+)
+
+// For stores.go.
+const (
+	// maxAttempts bounds how often Admit reads again after a conflict. Only stores
+	// that register at the same moment conflict.
+	maxAttempts = 20
+)
+
+// For term.go.
+const (
+	// maxOps is etcd's bound on the operations of a transaction (--max-txn-ops),
+	// which counts comparisons and writes apart.
+	maxOps = 128
+	// chunk is how many records one transaction writes at most: with the guard
+	// and a record of state it stays well below maxOps, and below 1.5 MiB.
+	chunk = 64
+	// writeTimeout bounds one transaction. A term whose writes take longer is
+	// better ended than continued.
+	writeTimeout = 5 * time.Second
+)

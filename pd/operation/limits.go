@@ -1,0 +1,26 @@
+package operation
+
+import "time"
+
+// For controller.go.
+const (
+	// historySize bounds what is remembered of operations that ended.
+	historySize = 1000
+)
+
+// For misses.go.
+const (
+	// firstPause is how long a store is avoided after a miss. Each further miss doubles it, up to
+	// longestPause.
+	firstPause   = time.Minute
+	longestPause = 16 * time.Minute
+)
+
+// For step.go.
+const (
+	// slowestBytes is the lowest expected snapshot rate, per second.
+	slowestBytes    = 1 << 20
+	addTimeout      = 2 * time.Minute
+	changeTimeout   = time.Minute
+	transferTimeout = 15 * time.Second
+)

@@ -1,0 +1,60 @@
+package command
+
+// For collection.go.
+const (
+	// MaxReclaim bounds both the garbage records that one Reclaim names and the nodes that it deletes (C8).
+	MaxReclaim = 256
+	// maxReclaimBytes bounds the keys in a Reclaim, whose layout belongs to package keys.
+	maxReclaimBytes = 32 * MaxReclaim
+)
+
+// For command.go.
+const (
+	// Limits of one command, checked before it is proposed. They are part of the entry format:
+	// changing one needs a new format, or replicas of two versions would diverge.
+	MaxKey   = 4 << 10
+	MaxValue = 4 << 20
+	// MaxNumber bounds the text that IncrementFloat adds.
+	MaxNumber = 1 << 10
+	// MaxBatch and MaxBatchBytes bound the writes of a Batch, and the parts of a Txn.
+	MaxBatch      = 1024
+	MaxBatchBytes = 8 << 20
+	// MaxTxnReturned bounds the value bytes that a Txn returns.
+	MaxTxnReturned = 8 << 20
+	// MaxOutput bounds the value bytes that a Batch or Txn writes, together with the work of its
+	// ops (C11). Once an entry reaches it, its remaining MayAmplify commands are refused and
+	// must be retried.
+	MaxOutput = 128 << 20
+	// MaxDeletes bounds what one DeleteRange removes.
+	MaxDeletes = 1024
+	// MaxTime bounds times and durations, in ms, so that sums do not overflow.
+	MaxTime = 1 << 62
+	// Limits of one entry: it closes at whichever is reached first. A larger
+	// single command stands alone.
+	MaxCommands   = 1024
+	MaxEntryBytes = 1 << 20
+)
+
+// For split.go.
+const (
+	// maxSplitBytes bounds the description of a split in a Mark or an EndShard.
+	maxSplitBytes = 64 << 10
+)
+
+// For txn_steps.go.
+const (
+	// Limits of transactions over shards. They belong to the entry format.
+	// MaxTxnOps bounds the comparisons and operations of a LargeTxn or a part (X16).
+	MaxTxnOps = 65536
+	// MaxTxnKeys bounds the different keys of a transaction, and so its parts. Routers check it.
+	MaxTxnKeys = 16384
+	// MaxTxnRead bounds the value bytes that one branch reads, and so how long it occupies an applier.
+	// A Txn cannot exceed it.
+	MaxTxnRead uint64 = MaxBatch * MaxValue
+	// MaxForget bounds the decisions that one TxnForget deletes.
+	MaxForget = 4096
+	// MaxOthersBytes bounds Others.Results.
+	MaxOthersBytes = 64 << 10
+	// MaxTxnAhead bounds how far the limit of an attempt may be ahead of a leader's clock, in ms (X1).
+	MaxTxnAhead = 30_000
+)

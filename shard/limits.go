@@ -1,0 +1,62 @@
+package shard
+
+// For age.go.
+const (
+	// MaxAgeTicks is the highest age that AgeTicks tells.
+	MaxAgeTicks = 2
+)
+
+// For failover.go.
+const (
+	// staggerTicks separates the campaigns of two ranks. One would be too few, because the stores
+	// do not tick in phase.
+	staggerTicks = 2
+)
+
+// For heartbeats.go.
+const (
+	// One of keptHeartbeatEvery heartbeats is sent in any case, because followers of earlier releases
+	// learn the replicated index from nothing else.
+	keptHeartbeatEvery = 5
+)
+
+// For ineligible.go.
+const (
+	// leaderlessTimeouts is how many election timeouts an ineligible replica waits. It must exceed
+	// 2, the longest randomized timeout, so that the others campaign first.
+	leaderlessTimeouts = 3
+)
+
+// For lease.go.
+const (
+	// Clocks may differ in their rates by one part in driftParts.
+	driftParts = 10
+)
+
+// For replica.go.
+const (
+	// Bounds of one replica. A catch-up message occupies the follower's store for only
+	// milliseconds. At most maxReadyBytes of entries are queued for the applier, so that one shard
+	// cannot starve the others.
+	maxMessageBytes  = 256 << 10
+	maxInflight      = 256
+	maxInflightBytes = 4 << 20
+	maxReadyBytes    = 4 << 20
+)
+
+// For snapshot.go.
+const (
+	// pinGraceTicks is how long the log stays pinned after a snapshot has arrived. It should cover
+	// the follower's response; too low a value only costs another snapshot.
+	pinGraceTicks = 40
+)
+
+// For transfer.go.
+const (
+	// transferPauseTimeouts is the pause after a failed attempt, in election timeouts. Raft may refuse
+	// writes during the first, because its own limit began when the pending writes had finished.
+	transferPauseTimeouts = 4
+	// maxLag is how many entries a transfer target may lack. Writes are refused until it catches
+	// up, so this stays below maxInflight. Safety does not depend on the value.
+	maxLag = 128
+)
