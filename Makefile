@@ -64,6 +64,7 @@ STORAGE_ROUNDS ?= 20
 CHAOS_MUTANTS ?= same-name-after-log-loss,log-tail-not-kept,refused-though-in-log,applied-not-in-batch,router-,exec-,links-,scan-skips,storage-
 # E2E_FULL=1 loads all words, E2E_ROUNDS=200 injects 200 faults instead of 10.
 E2E_TIMEOUT ?= 30m
+E2E_PACKAGES = $(shell grep -rl --include='*_test.go' '^func TestEndToEnd' ./tools | xargs dirname | sort -u)
 # The miruload command that `make bench` runs (docs/internals/benchmarks.md), and further flags for it.
 STUDY       ?= bench
 BENCH_FLAGS ?=
@@ -89,10 +90,13 @@ help: ## Show what each target does.
 	@awk -F ':.*## ' '/^##@ / { printf "\n%s\n", substr($$0, 5) } /^[a-z0-9-]+:.*## / { printf "  %-20s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 ##@ Build and run
-.PHONY: deps build install dist rocksdb playground clean
+.PHONY: deps deps-newest-rocksdb build install dist rocksdb playground clean
 
 deps: ## Install g++ and RocksDB if they are missing.
 	@scripts/deps
+
+deps-newest-rocksdb:
+	@ROCKSDB='$(NEWEST_IF_AVAILABLE)' scripts/deps
 
 build: deps ## Build every binary into bin/.
 	@mkdir -p bin
@@ -115,7 +119,7 @@ clean: ## Remove what was built; data/ stays.
 	rm -rf bin dist .cache
 
 ##@ Check the source
-.PHONY: fmt proto lint lint-go lint-cpp lint-proto lint-compat lint-examples lint-console lint-reference console interfaces reference build-nocgo ci retest-tools
+.PHONY: fmt proto lint lint-sources lint-binaries lint-interfaces lint-go lint-cpp lint-proto lint-compat lint-examples lint-console lint-reference console interfaces reference build-nocgo ci retest-tools
 
 fmt: $(GOLANGCI) ## Format the Go code as lint wants it.
 	$(GOLANGCI) fmt
@@ -123,7 +127,12 @@ fmt: $(GOLANGCI) ## Format the Go code as lint wants it.
 proto: $(BUF) ## Generate the Go code of the .proto files.
 	cd proto && PATH="$(TOOLS):$$PATH" buf generate
 
-lint: lint-go lint-cpp lint-proto lint-compat lint-examples lint-console lint-reference ## Check style, correctness, generated files and compatibility with the releases.
+lint: lint-sources lint-binaries ## Check style, correctness, generated files and compatibility with the releases.
+
+lint-sources: lint-go lint-cpp lint-proto lint-compat lint-examples
+
+# These start a cluster, or share files with a test.
+lint-binaries: lint-interfaces lint-reference lint-console
 
 lint-go: deps $(GOLANGCI)
 	$(WITH_ROCKSDB) $(GOLANGCI) run
@@ -137,8 +146,10 @@ lint-cpp: deps
 lint-proto: $(BUF)
 	@PATH="$(TOOLS):$$PATH" scripts/proto-check
 
-lint-compat: build $(BUF) $(APIDIFF)
+lint-compat: $(BUF) $(APIDIFF)
 	@PATH="$(TOOLS):$$PATH" scripts/compat-check $(RELEASED)
+
+lint-interfaces: build
 	MIRUVOR_BIN="$(CURDIR)/bin" $(GO) test -count=1 -v -run ListedInterfaces ./tools/e2e
 
 lint-examples:
@@ -194,7 +205,7 @@ fuzz: deps ## Run each fuzz target of PKG (./...) for FUZZTIME (100000x) inputs.
 	@$(WITH_ROCKSDB) scripts/fuzz "$(FUZZTIME)" $(PKG)
 
 e2e: build $(GRPCURL) ## Run the end-to-end tests against the built binaries.
-	MIRUVOR_BIN="$(CURDIR)/bin" GRPCURL="$(GRPCURL)" $(GOTEST) -count=1 -p 1 -timeout $(E2E_TIMEOUT) -run 'EndToEnd' ./tools/...
+	MIRUVOR_BIN="$(CURDIR)/bin" GRPCURL="$(GRPCURL)" $(GOTEST) -count=1 -p 2 -parallel 4 -timeout $(E2E_TIMEOUT) -run 'EndToEnd' $(E2E_PACKAGES)
 
 console-test: build ## Test the console and GET /v1/watch in headless Chromium; skipped without it.
 	MIRUVOR_BIN="$(CURDIR)/bin" scripts/console test
@@ -225,10 +236,10 @@ two-releases: build ## Upgrade clusters of each commit in BEFORE (the releases) 
 			$(GOTEST) -count=1 -v -parallel 4 -timeout 1h -run '$(UPGRADES)' ./tools/e2e; \
 	done
 
-# The commits take turns: stores first, stores last, stores in between.
+# The commits take turns: stores first, stores last, stores in between. Each adds one of the other tests.
 two-releases-short: ## The same in one order for each; skips a commit that the checkout lacks.
-	@set -e -- 123pr rp123 r123p; for commit in $(BEFORE); do \
-		if git cat-file -e "$$commit^{commit}" 2>/dev/null; then $(MAKE) two-releases BEFORE=$$commit UPGRADES=TwoReleases/$$1; \
+	@set -e -- 'AndACut)/123pr' 'OfPlacementDrivers)/rp123' 'UpToTheRaise)/r123p'; for commit in $(BEFORE); do \
+		if git cat-file -e "$$commit^{commit}" 2>/dev/null; then $(MAKE) two-releases BEFORE=$$commit "UPGRADES=TwoReleases(InEveryOrder|$$1"; \
 		else echo "two-releases: SKIPPED: this checkout lacks $$commit, so upgrades from it are NOT tested. Run git fetch --unshallow." >&2; fi; \
 		set -- $$2 $$3 $$1; \
 	done
@@ -237,7 +248,7 @@ package-test: dist ## Follow docs/operations/deploy.md on three fresh Debian 12 
 	scripts/package-test $(DEBIAN_ROOT)
 
 chart-test: build $(HELM) ## Check the Helm chart; as root, also run its pods and the compose file's services in namespaces.
-	cd tools/chart && HELM="$(HELM)" MIRUVOR_BIN="$(CURDIR)/bin" $(GOTEST) -count=1 -v -parallel 2 -timeout 20m ./...
+	cd tools/chart && HELM="$(HELM)" MIRUVOR_BIN="$(CURDIR)/bin" $(GOTEST) -count=1 -v -parallel 4 -timeout 20m ./...
 
 ##@ Inject faults
 .PHONY: release-check model model-large sim soak mutants chaos chaos-mutants bank queues split-faults link-faults power-cuts disk-faults
@@ -247,7 +258,7 @@ sim: ## Run the deterministic simulator over SEEDS seeds (200).
 
 soak: SEEDS = 2000
 soak: ## Run the simulator over SEEDS (2000) fresh seeds, or those from FROM on, on all cores.
-	$(GO) build -o bin/ ./tools/simulator
+	$(GO) build -ldflags '$(LDFLAGS)' -o bin/ ./tools/simulator
 	@scripts/soak $(SEEDS) $(FROM)
 
 model: MODEL ?= small
@@ -258,7 +269,7 @@ model: ## Check the models of recovery, splits and transactions with Spin, and r
 model-large: ## The same with larger bounds and more runs; needs 8 GiB.
 	$(MAKE) model MODEL=large
 
-release-check: model-large mutants chaos chaos-mutants power-cuts disk-faults two-releases ## Run the checks that are too slow for CI; needs FUSE and some hours.
+release-check: soak model-large mutants scenarios chaos chaos-mutants split-faults link-faults bank queues power-cuts disk-faults two-releases ## Run the checks that are too slow for CI; needs FUSE and some hours.
 
 mutants: deps ## Prove the simulator: it must find every planted bug within MUTANT_SEEDS (600).
 	$(WITH_ROCKSDB) $(GO) run ./tools/simulator/mutate -seeds $(MUTANT_SEEDS)
