@@ -75,7 +75,7 @@ func (a *admin) SteerScheduler(ctx context.Context, req *pdpb.SteerSchedulerRequ
 		} else if !schedule.Known(name) {
 			return meta.Refuse("there is no scheduler %q", name)
 		}
-		return c.updateConfig(ctx, func(s *pdpb.Steering) error {
+		return c.updateConfig(ctx, func(s *pdpb.SchedulerRecord) error {
 			if !req.Pause {
 				delete(s.Paused, name)
 				return nil

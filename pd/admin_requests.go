@@ -19,9 +19,9 @@ import (
 // admin scheduler plans requests that have no operation.
 
 // startRequest persists a request and starts its operation.
-func (c *coordinator) startRequest(ctx context.Context, op *operation.Operation, request *pdpb.Wish) error {
-	err := c.updateConfig(ctx, func(s *pdpb.Steering) error {
-		s.Wishes = slices.DeleteFunc(s.Wishes, func(r *pdpb.Wish) bool { return r.Shard == request.Shard })
+func (c *coordinator) startRequest(ctx context.Context, op *operation.Operation, request *pdpb.AdminRequest) error {
+	err := c.updateConfig(ctx, func(s *pdpb.SchedulerRecord) error {
+		s.Wishes = slices.DeleteFunc(s.Wishes, func(r *pdpb.AdminRequest) bool { return r.Shard == request.Shard })
 		if len(s.Wishes) >= maxRequests {
 			return meta.Refuse("%d changes are pending, and the limit is %d", len(s.Wishes), maxRequests)
 		}
@@ -42,13 +42,13 @@ func (c *coordinator) adminRequests() []schedule.AdminRequest {
 	return all
 }
 
-func requestOf(r *pdpb.Wish) schedule.AdminRequest {
+func requestOf(r *pdpb.AdminRequest) schedule.AdminRequest {
 	return schedule.AdminRequest{Shard: ident.ShardID(r.Shard), Action: r.Action, From: ident.StoreID(r.From), To: ident.StoreID(r.To)}
 }
 
 // dropFinishedRequests removes fulfilled and expired requests.
 func (c *coordinator) dropFinishedRequests(ctx context.Context, now time.Time) error {
-	settled := func(r *pdpb.Wish) bool {
+	settled := func(r *pdpb.AdminRequest) bool {
 		sh := c.placing.snapshot.Shard(ident.ShardID(r.Shard))
 		return sh == nil || requestOf(r).Granted(sh) || expired(r, now)
 	}
@@ -60,13 +60,13 @@ func (c *coordinator) dropFinishedRequests(ctx context.Context, now time.Time) e
 			c.log.Warn("a requested shard change expired before it could be completed", "shard", r.Shard, "asked", requestOf(r), "since", time.UnixMilli(r.SinceMs))
 		}
 	}
-	return c.updateConfig(ctx, func(s *pdpb.Steering) error {
+	return c.updateConfig(ctx, func(s *pdpb.SchedulerRecord) error {
 		s.Wishes = slices.DeleteFunc(s.Wishes, settled)
 		return nil
 	})
 }
 
-func expired(r *pdpb.Wish, now time.Time) bool {
+func expired(r *pdpb.AdminRequest, now time.Time) bool {
 	life := requestLife
 	if r.Action == pdpb.ShardAction_SHARD_ACTION_TRANSFER_LEADER {
 		life = transferLife
@@ -76,11 +76,11 @@ func expired(r *pdpb.Wish, now time.Time) bool {
 
 // dropRequests removes the requests for a shard.
 func (c *coordinator) dropRequests(ctx context.Context, shard uint64) error {
-	of := func(r *pdpb.Wish) bool { return r.Shard == shard }
+	of := func(r *pdpb.AdminRequest) bool { return r.Shard == shard }
 	if !slices.ContainsFunc(c.placing.config.GetWishes(), of) {
 		return nil
 	}
-	return c.updateConfig(ctx, func(s *pdpb.Steering) error {
+	return c.updateConfig(ctx, func(s *pdpb.SchedulerRecord) error {
 		s.Wishes = slices.DeleteFunc(s.Wishes, of)
 		return nil
 	})
@@ -88,7 +88,7 @@ func (c *coordinator) dropRequests(ctx context.Context, shard uint64) error {
 
 // requestIssues reports requests that have no operation.
 func (c *coordinator) requestIssues(now time.Time) []cluster.Issue {
-	var idle []*pdpb.Wish
+	var idle []*pdpb.AdminRequest
 	for _, r := range c.placing.config.GetWishes() {
 		if now.Sub(time.UnixMilli(r.SinceMs)) > requestStuckAfter && c.placing.controller.On(ident.ShardID(r.Shard)) == nil {
 			idle = append(idle, r)

@@ -262,11 +262,11 @@ func (m *moving) leaderOf(shard uint64) uint64 {
 
 func TestAnAdminRequestExpires(t *testing.T) {
 	now := time.Now()
-	request := func(action pdpb.ShardAction, age time.Duration) *pdpb.Wish {
-		return &pdpb.Wish{Action: action, SinceMs: now.Add(-age).UnixMilli()}
+	request := func(action pdpb.ShardAction, age time.Duration) *pdpb.AdminRequest {
+		return &pdpb.AdminRequest{Action: action, SinceMs: now.Add(-age).UnixMilli()}
 	}
 	for _, c := range []struct {
-		request *pdpb.Wish
+		request *pdpb.AdminRequest
 		want    bool
 	}{
 		{request(pdpb.ShardAction_SHARD_ACTION_TRANSFER_LEADER, time.Minute), false},

@@ -36,7 +36,7 @@ func (a *admin) ChangeShard(ctx context.Context, req *pdpb.ChangeShardRequest) (
 		if sh.Split.Running {
 			return meta.Refuse("shard %v is being split; wait for that, or `miructl op cancel --shard %v`", sh.ID, sh.ID)
 		}
-		request := &pdpb.Wish{Shard: req.Shard, Action: req.Action, From: req.From, SinceMs: time.Now().UnixMilli(), Nonce: req.Nonce}
+		request := &pdpb.AdminRequest{Shard: req.Shard, Action: req.Action, From: req.From, SinceMs: time.Now().UnixMilli(), Nonce: req.Nonce}
 		to, notes, err := c.targetLayout(sh, req, request)
 		if err != nil {
 			return err
@@ -83,7 +83,7 @@ func (c *coordinator) findByNonce(req *pdpb.ChangeShardRequest) *operation.Opera
 
 // targetLayout returns the requested layout and warnings about it. If the request names no
 // target store, it records the chosen one.
-func (c *coordinator) targetLayout(sh *cluster.ShardInfo, req *pdpb.ChangeShardRequest, request *pdpb.Wish) (operation.Layout, []string, error) {
+func (c *coordinator) targetLayout(sh *cluster.ShardInfo, req *pdpb.ChangeShardRequest, request *pdpb.AdminRequest) (operation.Layout, []string, error) {
 	pc := placement.NewPlanContext(c.placing.snapshot, c.placing.rules)
 	c.placing.controller.Book(pc)
 	layout := operation.Of(sh)

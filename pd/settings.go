@@ -42,7 +42,7 @@ func (a *admin) SetConfig(ctx context.Context, req *pdpb.SetConfigRequest) (*pdp
 			return err
 		}
 		before := c.rules()
-		err := c.updateConfig(ctx, func(s *pdpb.Steering) (err error) {
+		err := c.updateConfig(ctx, func(s *pdpb.SchedulerRecord) (err error) {
 			s.Settings, err = placement.Change(s.Settings, req.Name, req.Value)
 			if err != nil {
 				return meta.Refuse("%v", err)
@@ -128,8 +128,8 @@ func (c *coordinator) inputWithSetting(req *pdpb.SetConfigRequest) (schedule.Inp
 }
 
 // updateConfig changes the scheduler config, in etcd and in memory.
-func (c *coordinator) updateConfig(ctx context.Context, change func(*pdpb.Steering) error) error {
-	next := proto.CloneOf(c.placing.config.Steering)
+func (c *coordinator) updateConfig(ctx context.Context, change func(*pdpb.SchedulerRecord) error) error {
+	next := proto.CloneOf(c.placing.config.SchedulerRecord)
 	if err := change(next); err != nil {
 		return err
 	}

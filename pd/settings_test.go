@@ -16,7 +16,7 @@ func TestSettingsStoredByAnotherReleaseAreReported(t *testing.T) {
 	waittest.UntilNil(t, "the settings are stored", func() error {
 		a := &admin{service: &service{server: p.Server}}
 		return a.do(t.Context(), func(c *coordinator) error {
-			return c.updateConfig(t.Context(), func(s *pdpb.Steering) error {
+			return c.updateConfig(t.Context(), func(s *pdpb.SchedulerRecord) error {
 				s.Settings = map[string]string{"placement.replicas": "4", "future.setting": "on"}
 				return nil
 			})

@@ -34,7 +34,7 @@
 //	when the log is truncated, and how far          kvnode/store/logs.go
 //	how many bytes of log are retained              internal/memory/plans.go
 //	which entries are safe to drop                  retention.go, replicated.go
-//	Raft's side of a snapshot, how long it pins     snapshot.go
+//	Raft's side of a snapshot, how long it reserves snapshot.go
 //	its transfer, rate, chunks and timeouts         see package kvnode/snapshot
 //	a metric                                        kvnode/store/metrics.go
 package shard

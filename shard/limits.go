@@ -46,9 +46,9 @@ const (
 
 // For snapshot.go.
 const (
-	// pinGraceTicks is how long the log stays pinned after a snapshot has arrived. It should cover
+	// reserveGraceTicks is how long the log stays reserved after a snapshot has arrived. It should cover
 	// the follower's response; too low a value only costs another snapshot.
-	pinGraceTicks = 40
+	reserveGraceTicks = 40
 )
 
 // For transfer.go.

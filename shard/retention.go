@@ -7,8 +7,8 @@ func (r *Replica) Durable(index uint64) { r.durable = max(r.durable, index) }
 // are not durably applied (R28) or that follow a snapshot being sent (R26).
 func (r *Replica) Compact(keep int) { r.log.CompactTo(keep, r.expendable()) }
 
-// CompactUnpinned is Compact without regard for snapshots.
-func (r *Replica) CompactUnpinned(keep int) { r.log.CompactTo(keep, r.durable) }
+// CompactUnreserved is Compact without regard for snapshots.
+func (r *Replica) CompactUnreserved(keep int) { r.log.CompactTo(keep, r.durable) }
 
 // Shed is Compact up to index at most. It reports whether the log still exceeds keep and
 // syncing the state would free more.
@@ -18,4 +18,4 @@ func (r *Replica) Shed(keep int, index uint64) (perishable bool) {
 }
 
 // expendable is the index up to which only a lagging follower could need entries.
-func (r *Replica) expendable() uint64 { return min(r.durable, r.sending.pinned()) }
+func (r *Replica) expendable() uint64 { return min(r.durable, r.sending.reserved()) }

@@ -124,7 +124,7 @@ func TestLogIsNotCompactedAboveTheDurableState(t *testing.T) {
 	for _, durable := range []uint64{0, 7, 12} {
 		r.Durable(durable)
 		r.Compact(0)
-		r.CompactUnpinned(0)
+		r.CompactUnreserved(0)
 		if base := r.LogBase(); base > max(durable, 1) {
 			t.Errorf("the log starts after %d, and %d is durable", base, durable)
 		}

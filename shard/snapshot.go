@@ -15,7 +15,7 @@ import (
 // A follower that needs compacted entries gets a snapshot. Raft decides when to send and
 // install one; the stores transfer the data outside Raft:
 //
-//	leader    Ready        Outbox.Snapshots, and the log is pinned (R26)
+//	leader    Ready        Outbox.Snapshots, and the log is reserved (R26)
 //	          SnapshotSent tells raft how it went (P-9)
 //	follower  Restore      the snapshot is fully staged, and raft may decide
 //	          Ready        Outbox.Installs, and the replica pauses
@@ -49,7 +49,7 @@ type outgoingSnapshots []outgoingSnapshot
 type outgoingSnapshot struct {
 	to    ident.PeerID
 	index uint64 // of the snapshot, when raft requested it
-	grace int    // ticks for which the log stays pinned, or inProgress
+	grace int    // ticks for which the log stays reserved, or inProgress
 }
 
 const inProgress = -1
@@ -75,7 +75,7 @@ func (t *outgoingSnapshots) end(to ident.PeerID, arrived bool) {
 		if (*t)[i].to == to {
 			(*t)[i].grace = 0
 			if arrived {
-				(*t)[i].grace = pinGraceTicks
+				(*t)[i].grace = reserveGraceTicks
 			}
 		}
 	}
@@ -104,8 +104,8 @@ func (t *outgoingSnapshots) sweep() {
 	*t = kept
 }
 
-// pinned is the index after which the log must not be compacted.
-func (t *outgoingSnapshots) pinned() uint64 {
+// reserved is the index after which the log must not be compacted.
+func (t *outgoingSnapshots) reserved() uint64 {
 	least := uint64(math.MaxUint64)
 	for _, each := range *t {
 		least = min(least, each.index)
@@ -134,7 +134,7 @@ type incomingSnapshot struct {
 func (c *incomingSnapshot) switching() bool { return c.held != nil }
 
 // Offer returns the MsgSnap that initializes a replica which has not run yet. Raft is not
-// involved, but the log is pinned so that the newcomer can catch up.
+// involved, but the log is reserved so that the newcomer can catch up.
 func (r *Replica) Offer(to ident.PeerID) raftpb.Message {
 	r.sending.begin(to, r.applied)
 	return raftpb.Message{
@@ -169,8 +169,8 @@ func (r *Replica) decide() {
 // Switching reports whether a snapshot is being installed.
 func (r *Replica) Switching() bool { return r.receiving.switching() }
 
-// Pinned reports whether an outgoing snapshot pins the log.
-func (r *Replica) Pinned() bool { return len(r.sending) > 0 }
+// ReservesLog reports whether an outgoing snapshot reserves the log.
+func (r *Replica) ReservesLog() bool { return len(r.sending) > 0 }
 
 // Reached makes raft respond to a snapshot that this replica has already caught up with.
 // Nothing is installed, but a leader that missed an earlier response would otherwise offer it

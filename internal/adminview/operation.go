@@ -8,10 +8,10 @@ import (
 
 // Operations lists the changes of shards and stores that run, wait or have ended.
 type Operations struct {
-	Running []Operation    `json:"running"`
-	History []Operation    `json:"history,omitempty"`
-	Wishes  []AdminRequest `json:"wishes"`
-	Drains  []Drain        `json:"drains"`
+	Running  []Operation    `json:"running"`
+	History  []Operation    `json:"history,omitempty"`
+	Requests []AdminRequest `json:"wishes"`
+	Drains   []Drain        `json:"drains"`
 }
 
 // Operation is a change of one shard.
@@ -60,7 +60,7 @@ type Drain struct {
 
 // OperationsOf returns the view of a list of operations.
 func OperationsOf(a *pdpb.ListOperatorsResponse) Operations {
-	v := Operations{Running: []Operation{}, Wishes: []AdminRequest{}, Drains: []Drain{}}
+	v := Operations{Running: []Operation{}, Requests: []AdminRequest{}, Drains: []Drain{}}
 	for _, op := range a.Running {
 		v.Running = append(v.Running, OperationOf(op))
 	}
@@ -68,7 +68,7 @@ func OperationsOf(a *pdpb.ListOperatorsResponse) Operations {
 		v.History = append(v.History, OperationOf(op))
 	}
 	for _, w := range a.Wishes {
-		v.Wishes = append(v.Wishes, adminRequestOf(w))
+		v.Requests = append(v.Requests, adminRequestOf(w))
 	}
 	for _, d := range a.Drains {
 		v.Drains = append(v.Drains, DrainOf(d))
@@ -89,7 +89,7 @@ func OperationOf(op *pdpb.Operator) Operation {
 	return v
 }
 
-func adminRequestOf(w *pdpb.Wish) AdminRequest {
+func adminRequestOf(w *pdpb.AdminRequest) AdminRequest {
 	action := pdpb.ShardAction_SHARD_ACTION_MOVE
 	if w.Action != 0 {
 		action = w.Action

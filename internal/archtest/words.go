@@ -57,7 +57,7 @@ var (
 	// releasedName matches names that scripts rely on.
 	releasedName = regexp.MustCompile(`--doors|"doors"|"needs a person"|NobodyRetries|nobody: change the request|writes: nobody blindly`)
 	// storedName matches the names in pd's protos and etcd keys.
-	storedName = regexp.MustCompile(`pdpb\.\w+|\.Steering|Steering:|root \+ "\w+"`)
+	storedName = regexp.MustCompile(`pdpb\.\w+|root \+ "\w+"`)
 	textFiles  = []string{".go", ".proto", ".md", ".yml", ".yaml", ".service", ".env"}
 )
 

@@ -35,7 +35,7 @@
 //	                                  the messages of the turn leave
 //	writer.Compacted(peer, index)     for each log that forgot entries
 //	writer.PrepareRotation()          if the span changed, update the manifest
-//	writer.Pinning()                  replicas that pin the oldest file
+//	writer.Holders()                  replicas that hold the oldest file
 //
 // Once the manifest has the span that PrepareRotation returned, call writer.ConfirmSpan(span).
 //
@@ -52,6 +52,6 @@
 //	the budget of the files; the size of one     internal/memory/plans.go (LogFiles); config.go
 //	the default directory; checks of it          place.go
 //	when a new file begins                       rotate.go
-//	which replicas pin the oldest file           pinning.go
+//	which replicas hold the oldest file          holders.go
 //	when a log is truncated; the bytes retained  kvnode/store/logs.go; internal/memory/plans.go
 package segment

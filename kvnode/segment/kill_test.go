@@ -176,8 +176,8 @@ func writeUntilKilled(args string) {
 		s.compact(w)
 		s.trim()
 		var frames []raftlog.Frame
-		for _, pin := range w.Pinning() {
-			i := slices.IndexFunc(s.logs, func(l *modelLog) bool { return l.Peer == pin.Peer })
+		for _, hold := range w.Holders() {
+			i := slices.IndexFunc(s.logs, func(l *modelLog) bool { return l.Peer == hold.Peer })
 			frames = append(frames, imageFrom(s.logs[i], s.logs[i].needed))
 		}
 		frames = append(frames, s.turn()...)

@@ -149,9 +149,9 @@ func (m *machine) turn() {
 		c := *log
 		draft[p] = &c
 	}
-	for _, pin := range w.Pinning() {
-		shed, log := m.shed(w, logs[pin.Peer], pin), draft[pin.Peer]
-		log.needed = logs[pin.Peer].needed
+	for _, hold := range w.Holders() {
+		shed, log := m.shed(w, logs[hold.Peer], hold), draft[hold.Peer]
+		log.needed = logs[hold.Peer].needed
 		if shed {
 			m.sheds++
 			continue
@@ -177,15 +177,15 @@ func (m *machine) turn() {
 	m.tend(worker)
 }
 
-// shed lets a log forget what pins a file, if all of that is committed. It reports
-// whether the log pins the file no more.
-func (m *machine) shed(w *Writer, log *modelLog, pin Pin) bool {
-	if pin.Last > log.HardState.Commit || rapid.Bool().Draw(m.t, "copy") {
+// shed lets a log forget what holds a file, if all of that is committed. It reports
+// whether the log holds the file no more.
+func (m *machine) shed(w *Writer, log *modelLog, hold Holder) bool {
+	if hold.Last > log.HardState.Commit || rapid.Bool().Draw(m.t, "copy") {
 		return false
 	}
-	log.needed = max(log.needed, pin.Last)
-	w.Compacted(pin.Peer, log.needed)
-	return !w.Pins(pin.Peer)
+	log.needed = max(log.needed, hold.Last)
+	w.Compacted(hold.Peer, log.needed)
+	return !w.Holds(hold.Peer)
 }
 
 // imageFrom is an image of the log from a base on.

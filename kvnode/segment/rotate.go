@@ -21,7 +21,7 @@ func (w *Writer) PrepareRotation() (Span, bool, error) {
 			return Span{}, false, err
 		}
 	}
-	for w.oldestNeeded < w.current.name.number && w.fileInfo(w.oldestNeeded).pins == 0 {
+	for w.oldestNeeded < w.current.name.number && w.fileInfo(w.oldestNeeded).holders == 0 {
 		w.oldestNeeded++
 	}
 	span := w.Span()

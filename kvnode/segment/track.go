@@ -17,7 +17,7 @@ type track struct {
 	// may begin at or before the base.
 	extents  []extent
 	hardFile uint64 // where the newest hard state lies
-	pin      uint64 // the oldest file that is needed; 0: none yet
+	heldFile uint64 // the oldest file that is needed; 0: none yet
 
 	// A replay that starts at file knownIn knows this log from index known on. A record that
 	// reaches further back must state its position.

@@ -34,14 +34,14 @@ type Writer struct {
 	tracks  map[ident.PeerID]*track
 	turn    uint64 // counts writes, also those that fail
 	records encoder
-	pinning []Pin // scratch
+	holders []Holder // scratch
 }
 
 // fileInfo is a file in the directory.
 type fileInfo struct {
-	number uint64
-	bytes  int64
-	pins   int // replicas whose oldest needed record it holds
+	number  uint64
+	bytes   int64
+	holders int // replicas whose oldest needed record it holds
 }
 
 // Begin starts a sequence with the images of the recovered replicas. It is valid once a synced
@@ -189,7 +189,7 @@ func (w *Writer) encodeAppend(f *raftlog.Frame) {
 }
 
 // trackOf returns the track of a replica that a frame may begin. Until that frame
-// is published it is not live and pins nothing.
+// is published it is not live and holds nothing.
 func (w *Writer) trackOf(p ident.PeerID) *track {
 	t := w.tracks[p]
 	if t == nil {
@@ -199,7 +199,7 @@ func (w *Writer) trackOf(p ident.PeerID) *track {
 	return t
 }
 
-// published updates tracks and pins for a written frame.
+// published updates tracks and holders for a written frame.
 func (w *Writer) published(f *raftlog.Frame) {
 	t := w.tracks[f.Peer]
 	switch {
@@ -226,17 +226,17 @@ func (w *Writer) Compacted(p ident.PeerID, index uint64) {
 }
 
 func (w *Writer) repin(t *track) {
-	if oldest := t.oldest(); oldest != t.pin {
+	if oldest := t.oldest(); oldest != t.heldFile {
 		w.unpin(t)
-		t.pin = oldest
-		w.fileInfo(oldest).pins++
+		t.heldFile = oldest
+		w.fileInfo(oldest).holders++
 	}
 }
 
 func (w *Writer) unpin(t *track) {
-	if t.pin != 0 {
-		w.fileInfo(t.pin).pins--
-		t.pin = 0
+	if t.heldFile != 0 {
+		w.fileInfo(t.heldFile).holders--
+		t.heldFile = 0
 	}
 }
 

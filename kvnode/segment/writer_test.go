@@ -94,8 +94,8 @@ func TestFileIsWrittenOnlyAfterTheManifestListsIt(t *testing.T) {
 	}
 }
 
-func peersOf(pins []Pin) (peers []ident.PeerID) {
-	for _, p := range pins {
+func peersOf(holds []Holder) (peers []ident.PeerID) {
+	for _, p := range holds {
 		peers = append(peers, p.Peer)
 	}
 	return peers
@@ -113,11 +113,11 @@ func TestAnIdleReplicaIsMovedOutOfTheOldestFile(t *testing.T) {
 		s.writer.Compacted(peer(2), next)
 		next++
 	}
-	for len(s.writer.Pinning()) == 0 {
+	for len(s.writer.Holders()) == 0 {
 		turn()
 	}
-	if pins := s.writer.Pinning(); !slices.Equal(peersOf(pins), []ident.PeerID{peer(1)}) {
-		t.Fatalf("the idle replica pins the oldest file, and these are named: %v", pins)
+	if holds := s.writer.Holders(); !slices.Equal(peersOf(holds), []ident.PeerID{peer(1)}) {
+		t.Fatalf("the idle replica holds the oldest file, and these are named: %v", holds)
 	}
 	before := s.manifest.Sequences[0].Oldest
 	turn(idle.Image())
@@ -127,9 +127,9 @@ func TestAnIdleReplicaIsMovedOutOfTheOldestFile(t *testing.T) {
 	}
 	for range 1000 {
 		turn()
-		for _, p := range s.writer.Pinning() {
+		for _, p := range s.writer.Holders() {
 			if p.Peer != peer(1) {
-				t.Fatalf("%v is compacted as it goes and pins a file", p.Peer)
+				t.Fatalf("%v is compacted as it goes and holds a file", p.Peer)
 			}
 			turn(idle.Image())
 		}
@@ -167,8 +167,8 @@ func TestBudgetRefusesWritesAndReservesSpaceForImages(t *testing.T) {
 	log.Applied(raftlog.Position{Index: next - 1, Term: term1}, nil)
 	log.Compact(next - 1)
 	s.writer.Compacted(peer(1), next-1)
-	if pins := s.writer.Pinning(); !slices.Equal(peersOf(pins), []ident.PeerID{peer(1)}) {
-		t.Fatalf("the hard state pins the oldest file, and these are named: %v", pins)
+	if holds := s.writer.Holders(); !slices.Equal(peersOf(holds), []ident.PeerID{peer(1)}) {
+		t.Fatalf("the hard state holds the oldest file, and these are named: %v", holds)
 	}
 	s.write(log.Image())
 	s.tend()
@@ -196,8 +196,8 @@ func TestRemovedReplicaIsGoneAndPinsNothing(t *testing.T) {
 	s := newStore(t, 8<<10, 64<<10)
 	s.write(newLog(1).Image(), newLog(2).Image())
 	s.write(raftlog.Frame{Kind: raftlog.Forget, Shard: 1, Generation: 1, Peer: peer(1)})
-	if n := s.writer.files[0].pins; n != 1 {
-		t.Fatalf("%d replicas pin the file", n)
+	if n := s.writer.files[0].holders; n != 1 {
+		t.Fatalf("%d replicas hold the file", n)
 	}
 	s.kill()
 	found := s.recover()
@@ -270,8 +270,8 @@ func TestImagesAreRequestedOnlyIfTheyFreeSpace(t *testing.T) {
 		}
 		next++
 	}
-	if pins := s.writer.Pinning(); len(pins) > 0 {
-		t.Fatalf("all is needed, and images are asked for of %v", pins)
+	if holds := s.writer.Holders(); len(holds) > 0 {
+		t.Fatalf("all is needed, and images are asked for of %v", holds)
 	}
 	// Half of one log is compacted: the oldest file is still pinned, and now
 	// there is something to gain.
@@ -280,7 +280,7 @@ func TestImagesAreRequestedOnlyIfTheyFreeSpace(t *testing.T) {
 	}
 	logs[0].Compact(next - 20)
 	s.writer.Compacted(peer(1), next-20)
-	if pins := s.writer.Pinning(); !slices.Equal(peersOf(pins), []ident.PeerID{peer(2)}) {
-		t.Fatalf("one log pins the oldest file, and images are asked for of %v", pins)
+	if holds := s.writer.Holders(); !slices.Equal(peersOf(holds), []ident.PeerID{peer(2)}) {
+		t.Fatalf("one log holds the oldest file, and images are asked for of %v", holds)
 	}
 }

@@ -18,5 +18,5 @@
 //	the sender's timeout; the receiver's      config.go; kvnode/transport/config.go
 //	how many are sent at once; received       config.go; kvnode/store/limits.go
 //	how many the driver starts per store      pd/placement/rules.go
-//	how long the log stays pinned afterwards  shard/limits.go
+//	how long the log stays reserved after    shard/limits.go
 package snapshot

@@ -115,7 +115,7 @@ func (ww *workerWaits) compareVersion(h *replicaHandle, wait *keyWait) {
 	}
 	now := h.time.Load()
 	check.at = readTime{shard: now, leader: now}
-	ww.worker.pinView(check)
+	ww.worker.retainView(check)
 }
 
 // versionRead is the result of compareVersion.

@@ -38,7 +38,7 @@
 //	size limits; how long retries are known         shard/command/limits.go; shard/fsm/limits.go
 //	when a store answers BUSY                       overload.go, store.go (Submit), inbox.go
 //	gets and their batches; scans and page limits   reader.go; pages.go, limits.go
-//	a page of many shards; confirming them all      scan_parts.go, scan_merge.go; scan_terms.go
+//	a page of many shards; confirming them all      scan_shards.go, scan_merge.go; scan_terms.go
 //	the number of readers                           config.go, limits.go (diskReads)
 //	confirming a read; a lease's length; its clock  shard/reads.go; shard/lease.go; lease.go
 //	when keys are reaped; how many per entry        expiry.go; shard/fsm/limits.go (MaxReap)

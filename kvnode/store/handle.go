@@ -40,7 +40,7 @@ type replicaHandle struct {
 	txns         replicaTxns
 	waits        replicaWaits
 	garbage      replicaGarbage
-	claim        claim
+	confirmation confirmation
 	reaping      bool // a removal of expired records is in progress
 	raising      bool // a RaiseLevel command is proposed
 	// peersConf is the index of the configuration that worker.peerStores covers.

@@ -249,7 +249,7 @@ type created struct {
 func (e *created) handle(w *worker) {
 	id := e.identity()
 	if e.failed != nil {
-		// Without a tombstone the log would pin its file, and all later files, forever.
+		// Without a tombstone the log would hold its file, and all later files, forever.
 		w.logs.tombstones = append(w.logs.tombstones, tombstone(id))
 		e.fail(w)
 		return

@@ -127,7 +127,7 @@ func (a *applier) dropSpace(h *replicaHandle) error {
 	}
 	space := h.machine.Space()
 	h.machine.Close()
-	// Reads that pinned the state finish on it.
+	// Reads that retained the state finish on it.
 	return a.store.config.Engine.DropSpace(space)
 }
 

@@ -231,12 +231,12 @@ const (
 	opSizeLifetimeMs = 10_000
 )
 
-// For scan_parts.go.
+// For scan_shards.go.
 const (
 	// maxOthers bounds the iterators of a reader. Routers name fewer shards.
 	maxOthers = 512
-	// partOverhead is the memory of a part.
-	partOverhead = 80
+	// shardOverhead is the memory of one shard in a merged page.
+	shardOverhead = 80
 )
 
 // For sessions.go.

@@ -110,13 +110,13 @@ func (w *worker) compact() {
 		return
 	}
 	share := w.logBudget()
-	pinned := int(w.store.config.PinnedBytes) / len(w.store.workers)
+	reserved := int(w.store.config.PinnedBytes) / len(w.store.workers)
 	total := w.compactLargest(w.logBytes(), share, w.compactMatched)
 	total = w.compactLargest(total, share, (*shard.Replica).Compact)
 	limit := share
-	if w.hasPinnedLog() {
-		limit += pinned
-		total = w.compactLargest(total, limit, (*shard.Replica).CompactUnpinned)
+	if w.hasReservedLog() {
+		limit += reserved
+		total = w.compactLargest(total, limit, (*shard.Replica).CompactUnreserved)
 	}
 	// Only durably applied entries can be compacted (R28), so new entries are refused until a
 	// sync. Uncommitted entries alone must not cause appends to be dropped, or they would never
@@ -147,9 +147,9 @@ func (w *worker) compactReplicated() {
 	}
 }
 
-// hasPinnedLog reports whether a follower will need the entries after a snapshot.
-func (w *worker) hasPinnedLog() bool {
-	return slices.ContainsFunc(w.byShard, func(h *replicaHandle) bool { return h.raft.Pinned() })
+// hasReservedLog reports whether a follower will need the entries after a snapshot.
+func (w *worker) hasReservedLog() bool {
+	return slices.ContainsFunc(w.byShard, func(h *replicaHandle) bool { return h.raft.ReservesLog() })
 }
 
 // compactLargest compacts the largest logs down to limit, if it can. It returns the new total.
@@ -198,12 +198,12 @@ func tombstone(id shard.Identity) raftlog.Frame {
 	return raftlog.Frame{Kind: raftlog.Forget, Shard: id.Shard, Generation: id.Generation, Peer: id.Peer}
 }
 
-// freeOldest moves a few of the replicas that pin the oldest file out of it.
+// freeOldest moves a few of the replicas that hold the oldest file out of it.
 func (w *worker) freeOldest() {
 	moved := 0
-	for _, pin := range w.logs.writer.Pinning() {
-		h := w.replicaByID(pin.Peer)
-		if h == nil || !w.trimPinning(h, pin) {
+	for _, holder := range w.logs.writer.Holders() {
+		h := w.replicaByID(holder.Peer)
+		if h == nil || !w.trimHolder(h, holder) {
 			continue
 		}
 		image := h.raft.Image()
@@ -217,18 +217,18 @@ func (w *worker) freeOldest() {
 	}
 }
 
-// trimPinning compacts the part of a large log that is in the oldest file: only followers far
+// trimHolder compacts the part of a large log that is in the oldest file: only followers far
 // behind need it, and copying it would stall the worker. It reports whether the log must still
 // be copied now. Entries that cannot be compacted are copied whatever their size, unless a
 // sync would free them.
-func (w *worker) trimPinning(h *replicaHandle, pin segment.Pin) bool {
-	perishable := h.raft.Shed(w.store.config.TurnBytes, pin.Last)
-	w.logs.writer.Compacted(pin.Peer, h.raft.LogBase())
+func (w *worker) trimHolder(h *replicaHandle, holder segment.Holder) bool {
+	perishable := h.raft.Shed(w.store.config.TurnBytes, holder.Last)
+	w.logs.writer.Compacted(holder.Peer, h.raft.LogBase())
 	if perishable {
 		w.store.syncNow.notify()
 		return false
 	}
-	return w.logs.writer.Pins(pin.Peer)
+	return w.logs.writer.Holds(holder.Peer)
 }
 
 // replicaByID returns the replica with that ID, or nil.

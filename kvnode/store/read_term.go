@@ -25,7 +25,7 @@ func showsState(response *kvpb.Response) bool {
 // outlastedItsTerm reports whether a linearizable read may have seen an entry of a later term.
 func (r *Request) outlastedItsTerm() bool {
 	if r.merged != nil {
-		return slices.ContainsFunc(r.merged.parts, func(p pagePart) bool { return p.term != 0 && p.replica.term.Load() > p.term })
+		return slices.ContainsFunc(r.merged.shards, func(p pageShard) bool { return p.term != 0 && p.replica.term.Load() > p.term })
 	}
 	if r.replica == nil { // a cut, whose snapshot precedes its round
 		return false

@@ -10,7 +10,7 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// readers serve confirmed reads from the views that were pinned for them.
+// readers serve confirmed reads from the views that were retained for them.
 type readers struct {
 	jobs mailbox[*Request]
 	disk *ioWaitDetector

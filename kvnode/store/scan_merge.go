@@ -18,49 +18,49 @@ func (r *Request) serveMergedPage() {
 		return
 	}
 	page.Merged = true
-	for i := range r.merged.parts {
-		if part := &r.merged.parts[i]; part.view == nil {
-			page.LeftOut = append(page.LeftOut, uint64(part.shard))
+	for i := range r.merged.shards {
+		if one := &r.merged.shards[i]; one.view == nil {
+			page.LeftOut = append(page.LeftOut, uint64(one.shard))
 		}
 	}
 	r.merged.releaseViews()
 	if ask.FirstOfAll {
-		r.store.load.firstPages.Add(uint64(len(r.merged.parts) - len(page.LeftOut)))
+		r.store.load.firstPages.Add(uint64(len(r.merged.shards) - len(page.LeftOut)))
 	}
-	r.store.metrics.mergedPage(len(r.merged.parts), len(page.LeftOut))
+	r.store.metrics.mergedPage(len(r.merged.shards), len(page.LeftOut))
 	r.respond(&kvpb.Response{Answer: &kvpb.Response_ScanPage{ScanPage: page}})
 }
 
-// read merges the parts, each at the time of its iterator. It leaves out a part at its first error,
+// read merges the shards, each at the time of its iterator. It leaves out a shard at its first error,
 // with the records that it has added: a page of that shard alone will handle the error. It returns nil
 // if there is no room for a first record.
 //
 // All iterators are open at once, and each holds a block, which may have a large value. So the
-// remaining parts are left out too when the engine's cache is full of such blocks.
+// remaining shards are left out too when the engine's cache is full of such blocks.
 //
-// A part may have waited long for the others. Its iterator shows the writes of that time, so the locks
+// A shard may have waited long for the others. Its iterator shows the writes of that time, so the locks
 // and expiries of that time count too: a write may have followed a transaction or an expiry.
 func (m *mergedPage) read(b pageBuilder, cacheFull func() bool) *kvpb.ScanPageResponse {
 	ask := b.ask
-	h := &partHeap{reverse: ask.Reverse, cursors: make([]partCursor, 0, len(m.parts))}
+	h := &shardHeap{reverse: ask.Reverse, cursors: make([]partCursor, 0, len(m.shards))}
 	defer h.close()
 	lower, upper := keys.DataBounds(ask.Start, ask.End)
-	for i := range m.parts {
-		part := &m.parts[i]
-		if part.view != nil && (i > 0 && cacheFull() || part.isLocked(ask) || h.open(part, lower, upper) != nil) {
-			part.leaveOut()
+	for i := range m.shards {
+		one := &m.shards[i]
+		if one.view != nil && (i > 0 && cacheFull() || one.isLocked(ask) || h.open(one, lower, upper) != nil) {
+			one.leaveOut()
 		}
 	}
 	heap.Init(h)
-	var owners []*pagePart // of the records
+	var owners []*pageShard // of the records
 	for len(h.cursors) > 0 && !b.full() {
 		c := h.cursors[0]
 		if !b.makeRoom(c.key, c.it.Value()) {
 			break
 		}
-		err := b.add(c.key, c.it.Value(), c.part.at)
+		err := b.add(c.key, c.it.Value(), c.one.at)
 		if len(owners) < len(b.page.Records) {
-			owners = append(owners, c.part)
+			owners = append(owners, c.one)
 		}
 		if err != nil {
 			h.closeFirst()
@@ -68,7 +68,7 @@ func (m *mergedPage) read(b pageBuilder, cacheFull func() bool) *kvpb.ScanPageRe
 			err = h.advance()
 		}
 		if err != nil {
-			c.part.leaveOut()
+			c.one.leaveOut()
 		}
 	}
 	if len(h.cursors) > 0 && b.rows == 0 {
@@ -79,7 +79,7 @@ func (m *mergedPage) read(b pageBuilder, cacheFull func() bool) *kvpb.ScanPageRe
 	return b.page
 }
 
-func withoutLeftOut(records []*kvpb.Record, owners []*pagePart) []*kvpb.Record {
+func withoutLeftOut(records []*kvpb.Record, owners []*pageShard) []*kvpb.Record {
 	kept := records[:0]
 	for i, record := range records {
 		if owners[i].view != nil {
@@ -89,35 +89,35 @@ func withoutLeftOut(records []*kvpb.Record, owners []*pagePart) []*kvpb.Record {
 	return kept
 }
 
-// partHeap orders the parts that have records left by their next key.
-type partHeap struct {
+// shardHeap orders the shards that have records left by their next key.
+type shardHeap struct {
 	reverse bool
 	cursors []partCursor
 }
 
 type partCursor struct {
-	key  []byte // the iterator's
-	it   engine.Iterator
-	part *pagePart
+	key []byte // the iterator's
+	it  engine.Iterator
+	one *pageShard
 }
 
-// open adds a part, unless it has no key within the bounds. It does not restore the order.
-func (h *partHeap) open(part *pagePart, lower, upper []byte) error {
-	it, err := part.view.Iterate(lower, upper)
+// open adds a shard, unless it has no key within the bounds. It does not restore the order.
+func (h *shardHeap) open(one *pageShard, lower, upper []byte) error {
+	it, err := one.view.Iterate(lower, upper)
 	if err != nil {
 		return err
 	}
-	part.at.leader = max(part.at.leader, part.replica.time.Load())
+	one.at.leader = max(one.at.leader, one.replica.time.Load())
 	if !seekStart(it, h.reverse) {
 		defer it.Close()
 		return it.Err()
 	}
-	h.cursors = append(h.cursors, partCursor{it.Key(), it, part})
+	h.cursors = append(h.cursors, partCursor{it.Key(), it, one})
 	return nil
 }
 
 // advance moves the first cursor to its next key, or removes it.
-func (h *partHeap) advance() error {
+func (h *shardHeap) advance() error {
 	c := &h.cursors[0]
 	if !stepOn(c.it, h.reverse) {
 		defer h.closeFirst()
@@ -128,30 +128,30 @@ func (h *partHeap) advance() error {
 	return nil
 }
 
-func (h *partHeap) closeFirst() {
+func (h *shardHeap) closeFirst() {
 	it := h.cursors[0].it
 	heap.Pop(h)
 	it.Close()
 }
 
-func (h *partHeap) close() {
+func (h *shardHeap) close() {
 	for _, c := range h.cursors {
 		c.it.Close()
 	}
 }
 
 // Len, Less, Swap, Push and Pop are for container/heap.
-func (h *partHeap) Len() int { return len(h.cursors) }
+func (h *shardHeap) Len() int { return len(h.cursors) }
 
-func (h *partHeap) Less(i, j int) bool {
+func (h *shardHeap) Less(i, j int) bool {
 	return (bytes.Compare(h.cursors[i].key, h.cursors[j].key) < 0) != h.reverse
 }
 
-func (h *partHeap) Swap(i, j int) { h.cursors[i], h.cursors[j] = h.cursors[j], h.cursors[i] }
+func (h *shardHeap) Swap(i, j int) { h.cursors[i], h.cursors[j] = h.cursors[j], h.cursors[i] }
 
-func (h *partHeap) Push(any) { panic("only open adds cursors") }
+func (h *shardHeap) Push(any) { panic("only open adds cursors") }
 
-func (h *partHeap) Pop() any {
+func (h *shardHeap) Pop() any {
 	h.cursors = h.cursors[:len(h.cursors)-1]
 	return nil
 }

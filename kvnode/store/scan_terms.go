@@ -16,13 +16,13 @@ import (
 //
 // A round has these steps:
 //
-//  1. The worker takes all queued pages, and notes a shard.Claim for each of their shards.
-//  2. It asks each store whether its voters are still in the terms of these claims.
-//  3. A claim holds once a majority has confirmed it, and its index is applied.
-//  4. When all claims are decided, or the round times out, the pages go on. They leave out the
-//     shards whose claims do not hold, and a router asks these singly. So nothing is retried here.
+//  1. The worker takes all queued pages, and notes a shard.ReadPoint for each of their shards.
+//  2. It asks each store whether its voters are still in the terms of these read points.
+//  3. A read point holds once a majority has confirmed it, and its index is applied.
+//  4. When all read points are decided, or the round times out, the pages go on. They leave out the
+//     shards whose read points do not hold, and a router asks these singly. So nothing is retried here.
 //
-// One round is in flight at a time. A page that arrives meanwhile never joins it, because the claims
+// One round is in flight at a time. A page that arrives meanwhile never joins it, because the read points
 // and answers may be older than the page.
 //
 // Owned by the worker.
@@ -31,13 +31,13 @@ type termChecks struct {
 	queued   []*Request
 	inFlight []*Request
 	round    uint64           // the number of the newest
-	open     []*replicaHandle // their claims are undecided
+	open     []*replicaHandle // their read points are undecided
 	endTick  uint64           // at which the round times out
 }
 
-// claim is a replica's part in the newest round that has needed it.
-type claim struct {
-	shard.Claim
+// confirmation is a replica's read point in the newest round that has needed it.
+type confirmation struct {
+	shard.ReadPoint
 	round   uint64
 	awaited []ident.StoreID // were asked, and have not answered
 	missing int             // confirmations, for a majority
@@ -64,8 +64,8 @@ func (tc *termChecks) startRound() {
 	tc.endTick = tc.worker.ticks + uint64(tc.store.config.Raft.ElectionTicks)/2
 	var questions []termQuestion
 	for _, r := range tc.inFlight {
-		for part := range r.merged.partsOf(tc.worker) {
-			if h := part.replica; part.needsRound && h.claim.round != tc.round {
+		for one := range r.merged.shardsOf(tc.worker) {
+			if h := one.replica; one.needsRound && h.confirmation.round != tc.round {
 				questions = tc.addReplica(h, questions)
 			}
 		}
@@ -85,8 +85,8 @@ type termQuestion struct {
 // addReplica adds a replica to the round, and its other voters to the questions.
 func (tc *termChecks) addReplica(h *replicaHandle, questions []termQuestion) []termQuestion {
 	round := tc.round
-	made, ok := h.raft.Claim()
-	h.claim = claim{Claim: made, round: round, awaited: h.claim.awaited[:0], missing: len(made.Voters) / 2}
+	made, ok := h.raft.ReadPoint()
+	h.confirmation = confirmation{ReadPoint: made, round: round, awaited: h.confirmation.awaited[:0], missing: len(made.Voters) / 2}
 	if !ok {
 		return questions
 	}
@@ -106,7 +106,7 @@ func (tc *termChecks) addReplica(h *replicaHandle, questions []termQuestion) []t
 		check.Generations = append(check.Generations, h.row.Generation)
 		check.Replicas = append(check.Replicas, voter)
 		check.Terms = append(check.Terms, made.Term)
-		h.claim.awaited = append(h.claim.awaited, store)
+		h.confirmation.awaited = append(h.confirmation.awaited, store)
 	}
 	return questions
 }
@@ -161,19 +161,19 @@ func (tc *termChecks) answer(m *transport.Envelope) {
 func (tc *termChecks) countAnswers(from ident.StoreID, shards []uint64, confirmations int) {
 	for _, id := range shards {
 		h := tc.worker.replicas[ident.ShardID(id)]
-		if h == nil || h.claim.round != tc.round {
+		if h == nil || h.confirmation.round != tc.round {
 			continue
 		}
-		if i := slices.Index(h.claim.awaited, from); i >= 0 {
-			h.claim.awaited = slices.Delete(h.claim.awaited, i, i+1)
-			h.claim.missing -= confirmations
+		if i := slices.Index(h.confirmation.awaited, from); i >= 0 {
+			h.confirmation.awaited = slices.Delete(h.confirmation.awaited, i, i+1)
+			h.confirmation.missing -= confirmations
 		}
 	}
 }
 
 // endRound passes on the pages of the round, unless it must wait longer.
 func (tc *termChecks) endRound() (ended bool) {
-	tc.open = slices.DeleteFunc(tc.open, (*replicaHandle).decideClaim)
+	tc.open = slices.DeleteFunc(tc.open, (*replicaHandle).decideReadPoint)
 	if len(tc.open) > 0 && tc.worker.ticks < tc.endTick {
 		return false
 	}
@@ -185,14 +185,14 @@ func (tc *termChecks) endRound() (ended bool) {
 	return true
 }
 
-// decideClaim reports whether the claim holds, or no longer can.
-func (h *replicaHandle) decideClaim() (decided bool) {
-	c := &h.claim
-	c.holds = c.missing <= 0 && h.raft.HasApplied(&c.Claim)
+// decideReadPoint reports whether the read point holds, or no longer can.
+func (h *replicaHandle) decideReadPoint() (decided bool) {
+	c := &h.confirmation
+	c.holds = c.missing <= 0 && h.raft.HasApplied(&c.ReadPoint)
 	if c.holds {
 		c.at = h.readTime(readTime{})
 	}
-	return c.holds || c.missing > len(c.awaited) || !h.raft.Upholds(&c.Claim)
+	return c.holds || c.missing > len(c.awaited) || !h.raft.Upholds(&c.ReadPoint)
 }
 
 // close passes on the pages of a store that stops. Store.release refuses them.

@@ -263,7 +263,7 @@ func (a *applier) switchTo(h *replicaHandle, r *incomingSnapshot, staged *shard.
 	h.machine = fsm.NewMachine(h.shard, r.header.To, view, state, conf)
 	space := former.Space()
 	former.Close()
-	// Reads that pinned the former state finish on it.
+	// Reads that retained the former state finish on it.
 	return &snapshotInstalled{
 		replica: h, incoming: r, view: view, conf: conf, state: state, nextDue: h.machine.NextDue(), locks: h.machine.Txns(),
 	}, e.DropSpace(space)

@@ -110,7 +110,7 @@ func (j *copyJob) step(limit int) (bytes int, done bool) {
 // finish turns the imports into spaces. A crash leaves them to the next start, which drops them. An
 // error, such as a full disk, costs only the copy.
 func (c *copier) finish(j *copyJob) {
-	j.copy.Export.Close() // it pins memtables and tables of the parent
+	j.copy.Export.Close() // it holds memtables and tables of the parent
 	for i, importer := range j.copy.To {
 		if importer != nil && j.err == nil {
 			j.spaces[i], j.err = importer.Finish()

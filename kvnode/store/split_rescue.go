@@ -131,7 +131,7 @@ func (t *rescue) record(a *applier, j *copyJob, child int, exported uint64) erro
 		s.log.Warn("cannot copy a child from its parent", "shard", t.id(), "parent", t.child.Parent, "cause", err)
 		return nil
 	}
-	if basisOf(parent) != exported || !t.claim(s) {
+	if basisOf(parent) != exported || !t.reserve(s) {
 		return nil
 	}
 	space := j.spaces[child]
@@ -150,13 +150,13 @@ func (t *rescue) record(a *applier, j *copyJob, child int, exported uint64) erro
 	return err
 }
 
-// claim makes the child busy, if it is still the sealed replica that the rescue began with.
-func (t *rescue) claim(s *Store) (claimed bool) {
+// reserve makes the child busy, if it is still the sealed replica that the rescue began with.
+func (t *rescue) reserve(s *Store) (reserved bool) {
 	s.update(t.id(), func(l *lifecycle) {
-		claimed = l.phase == phaseSealed && l.sealed == t.sealed && !s.stopping
-		if claimed {
+		reserved = l.phase == phaseSealed && l.sealed == t.sealed && !s.stopping
+		if reserved {
 			s.become(l, phaseSealing)
 		}
 	})
-	return claimed
+	return reserved
 }

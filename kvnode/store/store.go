@@ -31,7 +31,7 @@ import (
 //  6. The state syncer makes the batch durable, and then lets the worker compact the log.
 //
 // A read leaves this path after step 2. Once the replica has confirmed that it leads and has
-// applied far enough, the worker pins its view of the engine, and a reader serves the read.
+// applied far enough, the worker retains its view of the engine, and a reader serves the read.
 //
 // Each "then" above is needed for safety:
 //

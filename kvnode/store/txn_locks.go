@@ -219,7 +219,7 @@ func (wl *workerLocks) advanceWaiter(r *Request) {
 	}
 	wl.endWait(r)
 	if r.isRead() {
-		wl.worker.pinView(r)
+		wl.worker.retainView(r)
 		return
 	}
 	h.raft.Propose(r.proposal)

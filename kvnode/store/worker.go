@@ -333,12 +333,12 @@ func (w *worker) confirm(q *shard.Read) {
 		*r.txnRead = txnRead{version: h.version.Load(), locks: h.locks}
 	}
 	if !h.locks.Locked() || !w.locks.holdRead(r) {
-		w.pinView(r)
+		w.retainView(r)
 	}
 }
 
-// pinView pins the view for a read (R33) and queues the read for submitReads.
-func (w *worker) pinView(r *Request) {
+// retainView retains the view for a read (R33) and queues the read for submitReads.
+func (w *worker) retainView(r *Request) {
 	r.replica.view.Retain()
 	r.read.View = r.replica.view
 	w.confirmed = append(w.confirmed, r)

@@ -15,7 +15,7 @@ import (
 
 // SchedulerConfig is the record of placement settings, pauses and admin requests, with its revision.
 type SchedulerConfig struct {
-	*pdpb.Steering
+	*pdpb.SchedulerRecord
 	Revision int64
 }
 
@@ -25,10 +25,10 @@ func (t *Term) ReadSchedulerConfig(ctx context.Context) (SchedulerConfig, error)
 	if err != nil {
 		return SchedulerConfig{}, fmt.Errorf("read the placement settings from etcd: %w", err)
 	}
-	s := SchedulerConfig{Steering: &pdpb.Steering{}}
+	s := SchedulerConfig{SchedulerRecord: &pdpb.SchedulerRecord{}}
 	if len(resp.Kvs) > 0 {
 		s.Revision = resp.Kvs[0].ModRevision
-		if err := decode(resp.Kvs[0].Key, resp.Kvs[0].Value, s.Steering); err != nil {
+		if err := decode(resp.Kvs[0].Key, resp.Kvs[0].Value, s.SchedulerRecord); err != nil {
 			return s, err
 		}
 	}
@@ -43,7 +43,7 @@ func (t *Term) ReadSchedulerConfig(ctx context.Context) (SchedulerConfig, error)
 }
 
 // WriteSchedulerConfig replaces the record if it is unchanged since it was read.
-func (t *Term) WriteSchedulerConfig(ctx context.Context, read SchedulerConfig, next *pdpb.Steering) (SchedulerConfig, error) {
+func (t *Term) WriteSchedulerConfig(ctx context.Context, read SchedulerConfig, next *pdpb.SchedulerRecord) (SchedulerConfig, error) {
 	writes, err := configWrites(next)
 	if err != nil {
 		return read, err
@@ -58,7 +58,7 @@ func (t *Term) WriteSchedulerConfig(ctx context.Context, read SchedulerConfig, n
 // configWrites stores newer settings under a key of their own. A driver of
 // level 1 that found one in the scheduler config would reset all settings, and
 // might remove replicas after a rollback (L13).
-func configWrites(s *pdpb.Steering) ([]clientv3.Op, error) {
+func configWrites(s *pdpb.SchedulerRecord) ([]clientv3.Op, error) {
 	first, later := proto.CloneOf(s), map[string]string{}
 	for name, value := range s.GetSettings() {
 		if !knownAtFirstLevel(name) {

@@ -55,7 +55,7 @@ func TestNewerSettingsAreHiddenFromDriversOfTheFirstLevel(t *testing.T) {
 	term := newTerm(t, etcd, "a")
 	var read SchedulerConfig
 	for _, want := range []map[string]string{{"placement.replicas": "5", "level.raise-after": "2h"}, {"level.raise-after": "3h"}, {}} {
-		_, err := term.WriteSchedulerConfig(t.Context(), read, &pdpb.Steering{Settings: want})
+		_, err := term.WriteSchedulerConfig(t.Context(), read, &pdpb.SchedulerRecord{Settings: want})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -11,7 +11,7 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// AdminRequest is a shard change that an administrator requested (pdpb.Wish).
+// AdminRequest is a shard change that an administrator requested (pdpb.AdminRequest).
 type AdminRequest struct {
 	Shard ident.ShardID
 	// Action of zero is a move.

@@ -62,7 +62,7 @@ func (f *fakePlacement) ListOperators(_ context.Context, r *pdpb.ListOperatorsRe
 	ended.EndedMs, ended.Outcome = ended.BeganMs+2500, "timed out: it got no further"
 	answer := &pdpb.ListOperatorsResponse{
 		Running: []*pdpb.Operator{moving()},
-		Wishes:  []*pdpb.Wish{{Shard: 9, From: 1, To: 4, SinceMs: 1}},
+		Wishes:  []*pdpb.AdminRequest{{Shard: 9, From: 1, To: 4, SinceMs: 1}},
 		Drains:  []*pdpb.Drain{{Store: 2, ReplicasLeft: 5, BytesLeft: 3 << 20, LeftMs: 61_000}, {Store: 3, Empty: true}},
 	}
 	if r.History > 0 {
@@ -261,7 +261,7 @@ func TestWaitingForAMoveIgnoresOtherShards(t *testing.T) {
 	other.Shard, other.Outcome = 9, "done"
 	taken.Number, taken.Outcome = 3, "store 4 is gone"
 	pd.placement.operators = []*pdpb.ListOperatorsResponse{
-		{History: []*pdpb.Operator{other}, Wishes: []*pdpb.Wish{{Shard: 7}}},
+		{History: []*pdpb.Operator{other}, Wishes: []*pdpb.AdminRequest{{Shard: 7}}},
 		{History: []*pdpb.Operator{other, taken}},
 	}
 	if got := pd.run("shard", "move", "7", "--from", "3", "--wait"); got.code != 1 || !strings.Contains(got.err, "shard 7 is waiting") || !strings.Contains(got.err, "operation 3: store 4 is gone") {

@@ -131,10 +131,10 @@ func draining(all []*pdpb.Drain) bool {
 }
 
 type (
-	operatorsView adminview.Operations
-	operatorView  adminview.Operation
-	wishView      adminview.AdminRequest
-	drainView     adminview.Drain
+	operatorsView    adminview.Operations
+	operatorView     adminview.Operation
+	adminRequestView adminview.AdminRequest
+	drainView        adminview.Drain
 )
 
 func viewOperators(a *pdpb.ListOperatorsResponse) operatorsView {
@@ -143,7 +143,7 @@ func viewOperators(a *pdpb.ListOperatorsResponse) operatorsView {
 
 func viewOperator(op *pdpb.Operator) operatorView { return operatorView(adminview.OperationOf(op)) }
 
-func (w wishView) text() string {
+func (w adminRequestView) text() string {
 	text := fmt.Sprintf("requested at %s: shard %d: %s", w.Since, w.Shard, w.Action)
 	if w.From != 0 {
 		text += fmt.Sprintf(" from store %d", w.From)
@@ -155,7 +155,7 @@ func (w wishView) text() string {
 }
 
 func (v operatorsView) show(out io.Writer) {
-	if len(v.Running)+len(v.Wishes)+len(v.Drains) == 0 {
+	if len(v.Running)+len(v.Requests)+len(v.Drains) == 0 {
 		fmt.Fprintln(out, "Nothing is under way.")
 		return
 	}
@@ -166,8 +166,8 @@ func (v operatorsView) show(out io.Writer) {
 	if len(rows) > 0 {
 		grid(out, table.Row{"op", "shard", "by", "from", "to", "step", "copied", "why"}, rows, "op", "shard")
 	}
-	for _, w := range v.Wishes {
-		fmt.Fprintln(out, wishView(w).text())
+	for _, w := range v.Requests {
+		fmt.Fprintln(out, adminRequestView(w).text())
 	}
 	for _, d := range v.Drains {
 		fmt.Fprintln(out, drainView(d).text())

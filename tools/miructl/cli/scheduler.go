@@ -110,13 +110,13 @@ func steerScheduler(e *env, use, short string, request func(name string) *pdpb.S
 			if err := pd.Placement().SteerScheduler(ctx, req); err != nil {
 				return e.explain(err)
 			}
-			return e.showStatement(cmd, confirmSteering(req))
+			return e.showStatement(cmd, confirmSchedulerChange(req))
 		})
 	}
 	return c
 }
 
-func confirmSteering(req *pdpb.SteerSchedulerRequest) string {
+func confirmSchedulerChange(req *pdpb.SteerSchedulerRequest) string {
 	paused, resumed, undo := "all schedulers are halted", "the schedulers are no longer halted", "unhalt"
 	if req.Name != "" {
 		subject := "the scheduler " + req.Name

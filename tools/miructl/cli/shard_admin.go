@@ -163,7 +163,7 @@ func (e *env) awaitOperator(cmd *cobra.Command, begun operatorView) error {
 		if i := slices.IndexFunc(answer.History, ours); i >= 0 {
 			return true, ended(cmd, answer.History[i])
 		}
-		if slices.ContainsFunc(answer.Wishes, func(w *pdpb.Wish) bool { return w.Shard == begun.Shard }) {
+		if slices.ContainsFunc(answer.Wishes, func(w *pdpb.AdminRequest) bool { return w.Shard == begun.Shard }) {
 			say(fmt.Sprintf("shard %d is waiting to be scheduled; miructl scheduler why shard %d shows the reason", begun.Shard, begun.Shard))
 			return false, nil
 		}

@@ -92,8 +92,8 @@ func renderOperators(v operatorsView, width int) string {
 	for _, op := range v.Running {
 		fmt.Fprintln(&out, operatorView(op).progress())
 	}
-	if len(v.Wishes)+len(v.Drains) > 0 {
-		operatorsView{Wishes: v.Wishes, Drains: v.Drains}.show(&out)
+	if len(v.Requests)+len(v.Drains) > 0 {
+		operatorsView{Requests: v.Requests, Drains: v.Drains}.show(&out)
 	}
 	return out.String()
 }

@@ -14,19 +14,19 @@ import (
 // mergedPage is a page of a scan over many shards of this store (docs/internals/storage.md).
 //
 // The worker of the target shares it with the workers of the other shards. Each admits and confirms
-// its own parts, and pins their views. The last one to finish passes the page to a reader.
+// its own shards, and retains their views. The last one to finish passes the page to a reader.
 //
 // Only the common case is served here. A shard is left out if its read would be refused, or would
 // wait for a lock or an expiry. The router then asks it singly, so each of these rules has one
 // implementation.
 type mergedPage struct {
-	// Until workers is zero, each part belongs to the worker of its shard.
-	parts   []pagePart
+	// Until workers is zero, each shard belongs to its worker.
+	shards  []pageShard
 	workers atomic.Int32
 }
 
-// pagePart is one shard's part of a merged page.
-type pagePart struct {
+// pageShard is one shard of a merged page.
+type pageShard struct {
 	shard      ident.ShardID
 	version    uint64
 	generation uint32
@@ -51,18 +51,18 @@ func (ws *workerScans) beginMergedPage(h *replicaHandle, r *Request) bool {
 		return false
 	}
 	s, others := ws.store, ask.Others
-	m := &mergedPage{parts: make([]pagePart, 1, 1+len(others.Shards))}
-	m.parts[0] = pagePart{shard: h.shard, generation: h.row.Generation, version: h.row.Version, worker: ws.worker}
+	m := &mergedPage{shards: make([]pageShard, 1, 1+len(others.Shards))}
+	m.shards[0] = pageShard{shard: h.shard, generation: h.row.Generation, version: h.row.Version, worker: ws.worker}
 	workers := []*worker{ws.worker}
 	for i, id := range others.Shards {
 		owner := s.workerOf(ident.ShardID(id))
-		m.parts = append(m.parts, pagePart{shard: ident.ShardID(id), generation: others.Generations[i], version: others.Versions[i], worker: owner})
+		m.shards = append(m.shards, pageShard{shard: ident.ShardID(id), generation: others.Generations[i], version: others.Versions[i], worker: owner})
 		if !slices.Contains(workers, owner) {
 			workers = append(workers, owner)
 		}
 	}
 	m.workers.Store(int32(len(workers)))
-	overhead := int64(len(m.parts)) * partOverhead
+	overhead := int64(len(m.shards)) * shardOverhead
 	r.merged, r.replica = m, h
 	r.bytes += overhead
 	s.inFlight.Add(overhead)
@@ -88,36 +88,36 @@ func validOthers(others *kvpb.Targets, target ident.ShardID) bool {
 	return true
 }
 
-// pageShared is a merged page with parts for this worker.
+// pageShared is a merged page with shards for this worker.
 type pageShared struct{ request *Request }
 
 func (e pageShared) handle(w *worker) { w.scans.admitShards(e.request) }
 func (e pageShared) abandon()         { e.request.workerDone() }
 
-// partsOf yields the parts that belong to a worker.
-func (m *mergedPage) partsOf(w *worker) iter.Seq[*pagePart] {
-	return func(yield func(*pagePart) bool) {
-		for i := range m.parts {
-			if m.parts[i].worker == w && !yield(&m.parts[i]) {
+// shardsOf yields the shards that belong to a worker.
+func (m *mergedPage) shardsOf(w *worker) iter.Seq[*pageShard] {
+	return func(yield func(*pageShard) bool) {
+		for i := range m.shards {
+			if m.shards[i].worker == w && !yield(&m.shards[i]) {
 				return
 			}
 		}
 	}
 }
 
-// admitShards pins the parts that may be stale, and queues the page if others need a round.
+// admitShards retains the views of the shards that may be stale, and queues the page if others need a round.
 func (ws *workerScans) admitShards(r *Request) {
 	ask, needsRound := r.Call.GetScanPage(), false
-	for part := range r.merged.partsOf(ws.worker) {
-		h := ws.worker.replicas[part.shard]
-		part.replica = h
+	for one := range r.merged.shardsOf(ws.worker) {
+		h := ws.worker.replicas[one.shard]
+		one.replica = h
 		switch {
-		case h == nil, ws.worker.logs.stuck, h.row.Generation != part.generation, h.row.Version != part.version:
+		case h == nil, ws.worker.logs.stuck, h.row.Generation != one.generation, h.row.Version != one.version:
 		case ws.isFresh(h, ask.Stale):
 			at := h.time.Load()
-			part.pin(ask, readTime{shard: at, leader: at})
+			one.retainView(ask, readTime{shard: at, leader: at})
 		case h.raft.Leads():
-			part.needsRound = true
+			one.needsRound = true
 			needsRound = true
 		}
 	}
@@ -133,21 +133,21 @@ func (ws *workerScans) isFresh(h *replicaHandle, stale *kvpb.Stale) bool {
 	return stale != nil && h.locks.Loaded() && ws.worker.age(h.time.Load()) <= uint64(stale.MaxAgeMs)
 }
 
-// confirmShards pins the parts whose claims hold, at the end of the page's round.
+// confirmShards retains the views of the shards whose read points hold, at the end of the page's round.
 func (ws *workerScans) confirmShards(r *Request) {
 	ask := r.Call.GetScanPage()
-	for part := range r.merged.partsOf(ws.worker) {
-		if h := part.replica; part.needsRound && h.claim.holds && h.raft.Upholds(&h.claim.Claim) {
-			part.term = h.claim.Term
-			part.pin(ask, h.claim.at)
+	for one := range r.merged.shardsOf(ws.worker) {
+		if h := one.replica; one.needsRound && h.confirmation.holds && h.raft.Upholds(&h.confirmation.ReadPoint) {
+			one.term = h.confirmation.Term
+			one.retainView(ask, h.confirmation.at)
 		}
 	}
 	r.workerDone()
 }
 
-// pin is worker.confirm for a part: the shard must not have ended (S13), and must have no lock in
+// retainView is worker.confirm for a shard: the shard must not have ended (S13), and must have no lock in
 // the range (X6). The caller has read the time before.
-func (p *pagePart) pin(ask *kvpb.ScanPageRequest, at readTime) {
+func (p *pageShard) retainView(ask *kvpb.ScanPageRequest, at readTime) {
 	h := p.replica
 	p.locks, p.at = h.locks, at
 	if h.end.Load() != nil || p.isLocked(ask) {
@@ -158,7 +158,7 @@ func (p *pagePart) pin(ask *kvpb.ScanPageRequest, at readTime) {
 	p.view = h.view
 }
 
-func (p *pagePart) isLocked(ask *kvpb.ScanPageRequest) bool {
+func (p *pageShard) isLocked(ask *kvpb.ScanPageRequest) bool {
 	return p.locks.Locked() && len(p.locks.BlockingRange(ask.Start, ask.End, p.at.shard, nil)) > 0
 }
 
@@ -169,8 +169,8 @@ func (r *Request) workerDone() {
 	}
 }
 
-// leaveOut gives up the view of a part, if it has one.
-func (p *pagePart) leaveOut() {
+// leaveOut gives up the view of a shard, if it has one.
+func (p *pageShard) leaveOut() {
 	if p.view != nil {
 		p.view.Release()
 		p.view = nil
@@ -178,7 +178,7 @@ func (p *pagePart) leaveOut() {
 }
 
 func (m *mergedPage) releaseViews() {
-	for i := range m.parts {
-		m.parts[i].leaveOut()
+	for i := range m.shards {
+		m.shards[i].leaveOut()
 	}
 }

@@ -7,22 +7,22 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-// Pin is a replica that prevents the removal of the oldest file.
-type Pin struct {
+// Holder is a replica that prevents the removal of the oldest file.
+type Holder struct {
 	Peer ident.PeerID
 	// Last is the last entry that it has there; 0 if only its hard state lies there.
 	Last uint64
 }
 
-// maxPinning is how many replicas one turn is asked to move.
-const maxPinning = 8
+// maxHolders is how many replicas one turn is asked to move.
+const maxHolders = 8
 
-// Pinning returns up to maxPinning replicas that pin the oldest file, if the files exceed
-// CrowdedBytes. To release a pin, compact the log up to Last or write its image. Pinning
+// Holders returns up to maxHolders replicas that hold the oldest file, if the files exceed
+// CrowdedBytes. To release the file, compact the log up to Last or write its image. Holders
 // returns none while most of the data is live, because copying would free nothing. The result
 // is valid until the next call.
-func (w *Writer) Pinning() []Pin {
-	w.pinning = w.pinning[:0]
+func (w *Writer) Holders() []Holder {
+	w.holders = w.holders[:0]
 	total := w.total - w.obsoleteBytes()
 	if w.oldestNeeded == w.current.name.number || total <= w.dir.options.CrowdedBytes {
 		return nil
@@ -30,22 +30,22 @@ func (w *Writer) Pinning() []Pin {
 	needed := int64(0)
 	for p, t := range w.tracks {
 		needed += t.bytes()
-		if t.pin == w.oldestNeeded {
-			w.pinning = append(w.pinning, Pin{p, t.lastIn(w.oldestNeeded)})
+		if t.heldFile == w.oldestNeeded {
+			w.holders = append(w.holders, Holder{p, t.lastIn(w.oldestNeeded)})
 		}
 	}
 	// Up to one file's worth of obsolete data is in the current file, where images cannot free it.
 	if total-needed < 2*w.dir.options.FileBytes {
 		return nil
 	}
-	slices.SortFunc(w.pinning, func(a, b Pin) int { return cmp.Compare(a.Peer, b.Peer) })
-	return w.pinning[:min(len(w.pinning), maxPinning)]
+	slices.SortFunc(w.holders, func(a, b Holder) int { return cmp.Compare(a.Peer, b.Peer) })
+	return w.holders[:min(len(w.holders), maxHolders)]
 }
 
-// Pins reports whether a replica still pins the oldest file.
-func (w *Writer) Pins(p ident.PeerID) bool {
+// Holds reports whether a replica still holds the oldest file.
+func (w *Writer) Holds(p ident.PeerID) bool {
 	t := w.tracks[p]
-	return t != nil && t.pin == w.oldestNeeded
+	return t != nil && t.heldFile == w.oldestNeeded
 }
 
 // obsoleteBytes is the size of the files that await removal from the manifest.
