@@ -54,9 +54,14 @@ var borders = []border{
 	},
 	{
 		imported: "router",
-		except:   []string{"router/client", "router/coord", "router/cut", "router/parts", "router/routes", "router/transact"},
+		except:   []string{"router/client", "router/coord", "router/cut", "router/parts", "router/retry", "router/routes", "router/transact"},
 		only:     []string{"router", "tools/miructl/clustertest"}, // the last runs one for tests
 		why:      "services meet in proto, shard/{partition,command,keys,effect,write,request} and pd/client, nowhere else",
+	},
+	{
+		imported: "router/retry",
+		only:     []string{"router", "tools/simulator"},
+		why:      "only routers retry at stores, and the simulator stands in for them",
 	},
 	{
 		imported: "router/parts",
@@ -105,7 +110,7 @@ var borders = []border{
 // closed lists packages that may import nothing of ours but what is named.
 var closed = map[string][]string{
 	// Other programs import it, so it must stay small.
-	"router/client": {"proto", "internal/address", "internal/budget", "internal/callstream", "internal/dial", "internal/session", "internal/tlsconfig"},
+	"router/client": {"proto", "internal/address", "internal/backoff", "internal/budget", "internal/callstream", "internal/dial", "internal/session", "internal/tlsconfig"},
 	"router/coord":  {"router/client"},
 	"pd/client":     {"pd/client", "proto", "shard/partition", "internal"},
 }

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/backoff"
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/callstream"
 	"github.com/miruvor/miruvor/internal/session"
@@ -103,8 +104,7 @@ func backOff(ctx context.Context, attempt int, deadline time.Time) bool {
 }
 
 func pauseAfter(attempt int) time.Duration {
-	pause := min(maxPause, firstPause<<min(attempt, 10))
-	return pause/2 + rand.N(pause)
+	return backoff.Delay(firstPause, maxPause, attempt, rand.Uint64())
 }
 
 func sleep(ctx context.Context, pause time.Duration, deadline time.Time) bool {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/backoff"
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/parts"
@@ -190,8 +191,7 @@ func (m *Maker) abort(now time.Time) (work Work) {
 
 // backoff has jitter, so that the cuts of two routers do not collide again.
 func (m *Maker) backoff(why *kvpb.ErrorDetail) time.Duration {
-	wait := min(m.config.MaxBackoff, m.config.FirstBackoff<<min(m.attempts-1, 16))
-	wait = wait/2 + time.Duration(m.config.Random()%uint64(wait))
+	wait := backoff.Delay(m.config.FirstBackoff, m.config.MaxBackoff, m.attempts-1, m.config.Random())
 	return max(wait, time.Duration(why.RetryAfterMs)*time.Millisecond)
 }
 

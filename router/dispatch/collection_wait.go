@@ -7,6 +7,7 @@ import (
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/guard"
+	"github.com/miruvor/miruvor/router/retry"
 	"github.com/miruvor/miruvor/shard/request"
 )
 
@@ -16,8 +17,6 @@ const (
 	waitTimeout = 2*waitTime + 5*time.Second
 	// cancelTimeout is short, because a Wait that is not canceled only lasts its time.
 	cancelTimeout = time.Second
-	// waitBackoff is the least backoff of a Wait. A store that fails may have held thousands.
-	waitBackoff = 100 * time.Millisecond
 
 	// Each Wait counts as waitBytes and its key. maxWaitBytes keeps those of a router well below the
 	// calls and the bytes that a store accepts on one stream.
@@ -58,7 +57,8 @@ func (d *Dispatcher) launchWait(ctx context.Context, wait *kvpb.WaitRequest, tim
 	req := &kvpb.Request{Call: &kvpb.Request_Wait{Wait: wait}}
 	f := &flight{
 		dispatcher: d, ctx: ctx, req: req, deadline: now.Add(timeout), respond: respond,
-		name: request.Name(req), caller: guard.From(ctx), began: now, parked: true,
+		name: request.Name(req), caller: guard.From(ctx), began: now, attempts: retry.Attempts{Kind: retry.KeyWait},
 	}
+	f.begin()
 	f.attempt()
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/metapb"
+	"github.com/miruvor/miruvor/router/retry"
 	"github.com/miruvor/miruvor/router/routes"
 )
 
@@ -17,5 +18,5 @@ func (d *Dispatcher) StartAtStore(ctx context.Context, store ident.StoreID, shar
 		Shard: shard, Epoch: &metapb.Epoch{}, Target: &kvpb.Target{Shard: uint64(shard)},
 		Stores: []ident.StoreID{store}, Leader: store,
 	}
-	d.launch(&flight{dispatcher: d, ctx: ctx, req: req, deadline: deadline, respond: respond, route: route, atStore: true})
+	d.launch(&flight{dispatcher: d, ctx: ctx, req: req, deadline: deadline, respond: respond, attempts: retry.Attempts{Kind: retry.AtStore, Route: route}})
 }

@@ -9,25 +9,26 @@ import (
 	"github.com/miruvor/miruvor/internal/callstream"
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/retry"
 )
 
 // deadlineError describes why a flight ran out of time, based on its last failure.
 func (f *flight) deadlineError() *kvpb.ErrorDetail {
 	waited := time.Since(f.began).Round(time.Millisecond)
-	if f.lastErr == nil {
+	if f.attempts.LastErr == nil {
 		return kvpb.Detail(kvpb.Reason_REASON_DEADLINE, "the deadline passed before the request could be sent")
 	}
 	switch {
-	case classify(f.lastErr, f.write) == retrySame:
-		d := f.detail(f.lastErr.Reason, "for %v, the whole time allowed: %s", waited, f.lastErr.Message)
-		d.RetryAfterMs = f.lastErr.RetryAfterMs
+	case f.attempts.WaitsAtStore():
+		d := f.detail(f.attempts.LastErr.Reason, "for %v, the whole time allowed: %s", waited, f.attempts.LastErr.Message)
+		d.RetryAfterMs = f.attempts.LastErr.RetryAfterMs
 		return d
-	case f.atStore:
+	case f.attempts.Kind == retry.AtStore:
 		return f.detail(kvpb.Reason_REASON_NO_QUORUM, "only store %d has shard %d of the cut, and it did not answer within %v: %s",
-			f.store, f.route.Shard, waited, f.lastErr.Message)
+			f.attempts.Store, f.attempts.Route.Shard, waited, f.attempts.LastErr.Message)
 	default:
 		d := f.detail(kvpb.Reason_REASON_NO_QUORUM, "shard %d has no leader that could be reached within %v: %s",
-			f.route.Shard, waited, f.describeOutage())
+			f.attempts.Route.Shard, waited, f.describeOutage())
 		d.Store = 0
 		return d
 	}
@@ -38,7 +39,7 @@ func (f *flight) deadlineError() *kvpb.ErrorDetail {
 func (f *flight) describeOutage() string {
 	var unreachable []ident.StoreID
 	var shortest time.Duration
-	for _, store := range f.route.Stores {
+	for _, store := range f.attempts.Route.Stores {
 		down := (*callstream.DownError)(nil)
 		if !errors.As(f.dispatcher.pool.Err(store), &down) {
 			continue
@@ -48,7 +49,7 @@ func (f *flight) describeOutage() string {
 		}
 		unreachable = append(unreachable, store)
 	}
-	last := "the last answer was: " + f.lastErr.Message
+	last := "the last answer was: " + f.attempts.LastErr.Message
 	if len(unreachable) == 0 {
 		return last
 	}

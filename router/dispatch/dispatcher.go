@@ -17,6 +17,7 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/guard"
 	"github.com/miruvor/miruvor/router/load"
+	"github.com/miruvor/miruvor/router/retry"
 	"github.com/miruvor/miruvor/router/routes"
 	"github.com/miruvor/miruvor/router/transact"
 	"github.com/miruvor/miruvor/shard/request"
@@ -67,6 +68,7 @@ type Dispatcher struct {
 	pool    Stores
 	session *session.Session // of writes whose clients have none
 
+	retries     *retry.Config
 	coordinator *transact.Coordinator
 	groups      *txnGroups
 	background  background
@@ -89,10 +91,12 @@ func New(c Config) *Dispatcher {
 	if c.NoTxnGroups {
 		groupDelay = 0
 	}
+	reachable := func(id ident.StoreID) bool { return c.Stores.Err(id) == nil }
 	d := &Dispatcher{
 		cache:       c.Routes,
 		pool:        c.Stores,
 		session:     session.New(rand.Uint64()),
+		retries:     retry.Config{Routes: c.Routes, Reachable: reachable, Random: rand.Uint64}.WithDefaults(),
 		coordinator: transact.NewCoordinator(transact.Config{Random: rand.Uint64}),
 		groups:      newTxnGroups(groupDelay, c.Stores.Flush),
 		admission: admission{
@@ -125,6 +129,12 @@ func (d *Dispatcher) Start(ctx context.Context, req *kvpb.Request, deadline time
 	default:
 		d.launch(&flight{dispatcher: d, ctx: ctx, req: req, deadline: deadline, respond: respond})
 	}
+}
+
+// StartFailFast is Start for a request of one hash, for which others wait. If its shard has no leader it
+// fails early with NO_QUORUM, unless it may have taken effect.
+func (d *Dispatcher) StartFailFast(ctx context.Context, req *kvpb.Request, deadline time.Time, respond func(*kvpb.Response)) {
+	d.launch(&flight{dispatcher: d, ctx: ctx, req: req, deadline: deadline, respond: respond, attempts: retry.Attempts{FailFast: true}})
 }
 
 // Routes returns the current route table, or NOT_READY before the first.
@@ -169,11 +179,7 @@ func (d *Dispatcher) launch(f *flight) {
 	if latest := f.began.Add(maxRetryTime); f.deadline.After(latest) {
 		f.deadline = latest
 	}
-	f.write = request.Writes(f.req)
-	f.stale = request.Stale(f.req) != nil
-	if f.write && f.req.Session.GetClient() == 0 && f.routerWrite == nil {
-		f.routerWrite = d.session.Begin()
-	}
+	f.begin()
 	f.bytes = int64(f.req.SizeVT())
 	parts, keys := request.Parts(f.req)
 	f.keys = int32(max(1, keys))
@@ -192,11 +198,11 @@ func (d *Dispatcher) launch(f *flight) {
 // admit takes an admission slot. A part that inherits an unknown outcome always gets one, because
 // only its response can settle the write.
 func (d *Dispatcher) admit(f *flight) *kvpb.ErrorDetail {
-	if f.ambiguousErr != nil {
+	if f.attempts.Doubt != nil {
 		d.admission.force(f.memory)
 		return nil
 	}
-	if f.write {
+	if f.attempts.Writes() {
 		var denied *kvpb.ErrorDetail
 		if f.reservation, denied = f.caller.ReserveFor(f.name, f.req); denied != nil {
 			return denied
@@ -211,7 +217,7 @@ func (d *Dispatcher) release(f *flight) {
 	if f.admitted {
 		d.admission.release(f.memory)
 	}
-	if f.backoffs > 0 && !f.parked {
+	if f.waiting {
 		d.admission.endWait(f.ctx)
 	}
 }
@@ -223,7 +229,7 @@ func (d *Dispatcher) record(f *flight, r *kvpb.Response) {
 	if f.step != nil {
 		return // its transaction is recorded as a whole
 	}
-	if f.feed || f.parked {
+	if f.attempts.Kind.Held() {
 		d.metrics.recordHeld(f, r)
 		return
 	}

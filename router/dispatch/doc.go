@@ -10,8 +10,8 @@
 //     one for room in a window.
 //  3. The flight looks up the key's shard and leader (routes), and queues an attempt on that store's
 //     stream (backend). Start returns.
-//  4. The stream hands the result to the flight. After an error, classify decides whether to fail,
-//     retry at the same store or try another replica; step 3 repeats until the deadline.
+//  4. The stream hands the result to the flight. After an error, package retry decides whether to
+//     fail, retry at the same store or try another replica; step 3 repeats until the deadline.
 //  5. The flight frees its slot, records its metrics and calls the callback.
 //
 // A get is the same without a session, but is repeated with reserved memory if its value is large.
@@ -28,16 +28,16 @@
 // only while it waits for memory or its turn.
 //
 //	to change                                      edit
-//	which errors are retried; the backoff          retry.go
-//	which replica is tried; leader hints           flight.go (chooseStore, noteHint)
-//	when a write's outcome is unknown              flight.go (handleLost, fail)
+//	which errors are retried; the backoff          router/retry/decide.go; router/retry/config.go
+//	which replica is tried                         router/retry/attempts.go
+//	what a broken connection means                 flight.go (handleUnsent, handleLost)
 //	the longest deadline; its error message        dispatcher.go; deadline.go
 //	when the router answers BUSY                   admission.go
 //	memory for large reads; for large writes       largevalues.go; largewrites.go
 //	costly writes: their pace; which may be one    turns.go; turns_subjects.go, shard/collection/cost.go
 //	the Go client's own backoff; its write window  router/client/do.go; router/client/largewrites.go
 //	how a batch is divided and answered            batchwrite.go; router/parts/batch.go
-//	retries after a split; parts that move         split.go; pinned.go
+//	parts that move after a split                  pinned.go
 //	transactions; their steps; their metrics       txn.go; txn_run.go; txn_metrics.go
 //	which steps, or writes, leave together         txn_groups.go; writeinterval.go
 //	resolving locks; forgetting commits            txn_background.go

@@ -2,11 +2,11 @@ package dispatch
 
 import (
 	"context"
-	"sort"
 	"time"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/guard"
+	"github.com/miruvor/miruvor/router/retry"
 	"github.com/miruvor/miruvor/router/routes"
 	"github.com/miruvor/miruvor/shard/partition"
 	"github.com/miruvor/miruvor/shard/request"
@@ -21,8 +21,9 @@ func (d *Dispatcher) StartFeedPage(ctx context.Context, page *kvpb.FeedPageReque
 	req := &kvpb.Request{Call: &kvpb.Request_FeedPage{FeedPage: page}}
 	f := &flight{
 		dispatcher: d, ctx: ctx, req: req, deadline: deadline, respond: respond,
-		name: request.Name(req), caller: guard.From(ctx), began: time.Now(), feed: true,
+		name: request.Name(req), caller: guard.From(ctx), began: time.Now(), attempts: retry.Attempts{Kind: retry.FeedPage},
 	}
+	f.begin()
 	if denied := f.caller.Authorize(f.name, req); denied != nil {
 		f.fail(denied)
 		return
@@ -30,20 +31,13 @@ func (d *Dispatcher) StartFeedPage(ctx context.Context, page *kvpb.FeedPageReque
 	f.attempt()
 }
 
-// attemptFeed is attempt for a page of changes.
-func (f *flight) attemptFeed(table *routes.Table) {
-	hashes, all := f.req.GetFeedPage().GetRange(), table.Routes()
-	route := all[sort.Search(len(all), func(i int) bool { return all[i].Range.Last >= partition.Hash(hashes.GetFirst()) })]
-	if !route.Range.Contains(partition.Hash(hashes.GetLast())) {
-		f.fail(kvpb.Detail(kvpb.Reason_REASON_EPOCH_STALE, "the hashes of a watch now lie in several shards"))
-		return
+// routeOfFeed returns nil if the hashes of a page lie in several shards.
+func routeOfFeed(page *kvpb.FeedPageRequest, table *routes.Table) *routes.Route {
+	route := table.FindHash(partition.Hash(page.GetRange().GetFirst()))
+	if !route.Range.Contains(partition.Hash(page.GetRange().GetLast())) {
+		return nil
 	}
-	f.chooseStore(route)
-	if f.store == 0 {
-		f.retryLater(kvpb.Detail(kvpb.Reason_REASON_NO_SHARD, "shard %d has not been formed yet", route.Shard), retryOther, 0)
-		return
-	}
-	f.send(table)
+	return route
 }
 
 // recordHeld counts a request that a store may have held for long: a page of changes, or a Wait.

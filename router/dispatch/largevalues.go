@@ -48,11 +48,11 @@ func (f *flight) valueOmitted(r *kvpb.Response) bool {
 
 // reserve waits for memory for a value and then repeats the get.
 func (f *flight) reserve(length uint64) {
-	f.lastErr = f.detail(kvpb.Reason_REASON_BUSY, "the value has %d KiB, and is queued behind other large values: read fewer at once", length>>10)
+	f.attempts.LastErr = f.detail(kvpb.Reason_REASON_BUSY, "the value has %d KiB, and is queued behind other large values: read fewer at once", length>>10)
 	large := f.dispatcher.largeValues
 	f.releaseMemory = large.window.Enter(f.ctx, int64(length), 1, f.deadline)
 	if f.releaseMemory == nil && f.ctx.Err() == nil {
-		f.fail(f.lastErr)
+		f.fail(f.attempts.LastErr)
 		return
 	}
 	if large.unread.Scarce() {
@@ -60,9 +60,7 @@ func (f *flight) reserve(length uint64) {
 		large.unread.AwaitRoom(ctx, int(length)) // without room, the response may still fit
 		cancel()
 	}
-	if f.stale {
-		f.hintedStore = f.store // another replica may be too old
-	}
+	f.attempts.Repeat()
 	f.attempt()
 }
 

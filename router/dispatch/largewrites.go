@@ -9,12 +9,12 @@ import (
 // throughput: they overflow the stores' queues and logs, and delay small requests.
 const writeWindowBytes = 3 << 20
 
-func (f *flight) isLargeWrite() bool { return f.write && f.bytes > budget.FreeBytes }
+func (f *flight) isLargeWrite() bool { return f.attempts.Writes() && f.bytes > budget.FreeBytes }
 
 // attemptWithRoom makes the first attempt, of a large write once the window has room.
 func (f *flight) attemptWithRoom() {
 	bytes := f.bytes + f.turn.createdBytes()
-	if f.write && bytes > budget.FreeBytes {
+	if f.attempts.Writes() && bytes > budget.FreeBytes {
 		f.attemptInWindow(bytes)
 		return
 	}
@@ -56,7 +56,7 @@ func (f *flight) holdRoom(leave func()) {
 		respond(r)
 	}
 	f.releaseMemory = func() {
-		if f.lastErr.GetReason() != kvpb.Reason_REASON_BUSY {
+		if f.attempts.LastErr.GetReason() != kvpb.Reason_REASON_BUSY {
 			leave()
 		}
 	}

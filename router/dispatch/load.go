@@ -12,8 +12,8 @@ import (
 // sample counts a finished flight that the recorder has picked.
 func (f *flight) sample(pick load.Pick, r *kvpb.Response) {
 	q := load.Request{Request: f.req, Response: r}
-	if f.route != nil {
-		q.Shard = f.route.Shard
+	if f.attempts.Route != nil {
+		q.Shard = f.attempts.Route.Shard
 	}
 	if f.txn != nil && f.txn.result.Shards > 1 {
 		q.Routes = f.dispatcher.cache.Table()
@@ -25,11 +25,11 @@ func (f *flight) sample(pick load.Pick, r *kvpb.Response) {
 // may quote keys.
 func (f *flight) keepSlow(outcome string, s stages) {
 	slow := &loadpb.SlowRequest{
-		AtMs: time.Now().UnixMilli(), Call: request.CallOf(f.name).Shown, Outcome: outcome, Attempts: uint32(f.attempts), Store: uint64(f.store),
+		AtMs: time.Now().UnixMilli(), Call: request.CallOf(f.name).Shown, Outcome: outcome, Attempts: uint32(f.attempts.Count), Store: uint64(f.attempts.Store),
 		TookUs: s.total.Microseconds(), RouterUs: s.router.Microseconds(), WireUs: s.wire.Microseconds(), StoreUs: s.store.Microseconds(),
 	}
-	if f.route != nil {
-		slow.Shard = uint64(f.route.Shard)
+	if f.attempts.Route != nil {
+		slow.Shard = uint64(f.attempts.Route.Shard)
 	}
 	f.dispatcher.recorder.AddSlow(f.caller, request.Key(f.req), slow)
 }

@@ -102,7 +102,7 @@ func (m *metrics) record(f *flight, r *kvpb.Response, s stages) {
 		return
 	}
 	call.ok.Inc()
-	if !f.write && f.req.GetTxn() != nil {
+	if !f.attempts.Writes() && f.req.GetTxn() != nil {
 		m.readOnlyTxns.Inc()
 	}
 	m.stages[0].Observe(s.router.Seconds())

@@ -40,7 +40,7 @@ func (d *Dispatcher) StartPinned(ctx context.Context, p Pinned) {
 	switch {
 	case p.Doubt != nil:
 		f.req = &kvpb.Request{Call: p.Request.Call, Session: p.Doubt.Session}
-		f.ambiguousErr = proto.CloneOf(p.Doubt.Err) // other parts have it too
+		f.attempts.Doubt = proto.CloneOf(p.Doubt.Err) // other parts have it too
 	case p.RouterWrite != nil:
 		f.routerWrite = p.RouterWrite.Fork()
 	}
@@ -67,8 +67,8 @@ func (f *flight) move() {
 }
 
 func (f *flight) doubt() *parts.Doubt {
-	if f.ambiguousErr == nil {
+	if f.attempts.Doubt == nil {
 		return nil
 	}
-	return &parts.Doubt{Err: f.ambiguousErr, Session: f.session()}
+	return &parts.Doubt{Err: f.attempts.Doubt, Session: f.session()}
 }

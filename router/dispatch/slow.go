@@ -67,10 +67,10 @@ func (l *slowLog) record(f *flight, r *kvpb.Response, s stages) {
 	attrs := []slog.Attr{
 		slog.String("call", request.CallOf(f.name).Shown), slog.String("key", excerpt(request.Key(f.req))), slog.String("outcome", outcome),
 		slog.Duration("took", s.total), slog.Duration("router", s.router), slog.Duration("wire", s.wire), slog.Duration("store_took", s.store),
-		slog.Int("attempts", f.attempts),
+		slog.Int("attempts", f.attempts.Count),
 	}
-	if f.route != nil {
-		attrs = append(attrs, slog.Any("shard", f.route.Shard), slog.Any("store", f.store))
+	if f.attempts.Route != nil {
+		attrs = append(attrs, slog.Any("shard", f.attempts.Route.Shard), slog.Any("store", f.attempts.Store))
 	}
 	if cause != "" {
 		attrs = append(attrs, slog.String("cause", cause))

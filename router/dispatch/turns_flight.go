@@ -36,7 +36,7 @@ func (f *flight) attemptInTurn() {
 // newTurn returns nil if the flight needs none. The router's own writes do not: they commit jobs, whose
 // ops have taken their turn on the router's CPU. Nor does a part whose outcome is unknown.
 func (f *flight) newTurn() *turn {
-	if !f.write || f.ambiguousErr != nil {
+	if !f.attempts.Writes() || f.attempts.Doubt != nil {
 		return nil
 	}
 	targets := appendTargets(nil, f.req)

@@ -78,8 +78,8 @@ func (x *transaction) noteStep(step *flight, r *kvpb.Response) {
 	}
 	f.cost.work += step.cost.work
 	f.cost.createdBytes += step.cost.createdBytes
-	f.attempts = max(f.attempts, step.attempts)
-	f.route, f.store = step.route, step.store
+	f.attempts.Count = max(f.attempts.Count, step.attempts.Count)
+	f.attempts.Route, f.attempts.Store = step.attempts.Route, step.attempts.Store
 	f.roundTrip, f.took = step.roundTrip, step.took
 	if r.GetFetch() == nil && r.GetTxnPrepare() == nil {
 		return
@@ -99,14 +99,14 @@ func (x *transaction) releaseValues() {
 // other flight. It reports false if the transaction has to give up. The run's lock is held.
 func (x *transaction) beginPause() bool {
 	f := x.flight
-	if f.backoffs > 0 {
+	if f.waiting {
 		return true
 	}
 	if d := f.dispatcher.admission.beginWait(f.ctx, x.machine.InDoubt()); d != nil {
 		x.machine.GiveUp(d)
 		return false
 	}
-	f.backoffs++
+	f.waiting = true
 	return true
 }
 
@@ -117,7 +117,7 @@ func (x *transaction) shareWindow(step *flight) {
 		return
 	}
 	step.releaseMemory = func() {
-		if step.lastErr != nil && step.lastErr.Reason != kvpb.Reason_REASON_BUSY {
+		if step.attempts.LastErr != nil && step.attempts.LastErr.Reason != kvpb.Reason_REASON_BUSY {
 			x.leaveWindow()
 		}
 	}
@@ -127,8 +127,8 @@ func (x *transaction) shareWindow(step *flight) {
 func (x *transaction) finish(result *transact.Result) {
 	f := x.flight
 	x.result = *result
-	f.attempts = max(f.attempts, result.Attempts)
+	f.attempts.Count = max(f.attempts.Count, result.Attempts)
 	x.releaseValues()
-	f.dispatcher.metrics.txns.record(result, f.write)
+	f.dispatcher.metrics.txns.record(result, f.attempts.Writes())
 	f.finish(result.Response)
 }

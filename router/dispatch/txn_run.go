@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/retry"
 	"github.com/miruvor/miruvor/router/transact"
 	"github.com/miruvor/miruvor/shard/request"
 )
@@ -164,9 +165,9 @@ func (r *run) endStep(f *flight, response *kvpb.Response) {
 	r.mu.Lock()
 	r.inFlight--
 	if response == nil {
-		r.machine.Moved(f.step, f.ambiguousErr)
+		r.machine.Moved(f.step, f.attempts.Doubt)
 	} else {
-		f.step.FirstTry = f.ambiguousErr == nil
+		f.step.FirstTry = f.attempts.Doubt == nil
 		r.machine.Answered(f.step, response)
 	}
 	if r.txn != nil {
@@ -178,7 +179,7 @@ func (r *run) endStep(f *flight, response *kvpb.Response) {
 // syncClock gives the router's session the time of a store that has refused a step for its stamp.
 // A flight does that only for the writes that it has numbered itself.
 func (d *Dispatcher) syncClock(r *kvpb.Response) {
-	if failure := r.GetError(); failure != nil && mistimed(failure) && failure.NowMs > 0 {
+	if failure := r.GetError(); failure != nil && retry.Mistimed(failure) && failure.NowMs > 0 {
 		d.session.SyncClock(failure.NowMs)
 	}
 	if decision := r.GetTxnDecide(); decision.GetSessionExpired() && decision.NowMs > 0 {
@@ -198,26 +199,7 @@ func (d *Dispatcher) newStep(ctx context.Context, s *transact.Step, end func(*fl
 	if s.Pin.Shard != 0 {
 		f.pin = &s.Pin
 	}
-	f.write = request.Writes(s.Request)
-	if f.write && s.Request.Session.GetClient() == 0 {
-		f.routerWrite = d.session.Begin()
-	}
+	f.attempts.HoldsLocks, f.attempts.FailFast = s.NoWait, s.FailFast
+	f.begin()
 	return f
-}
-
-// handleBusy reports whether a BUSY ends the flight, as it does for a step that holds locks (X3),
-// and if the store sheds the request. Any other flight has the lock that it met resolved, and retries.
-// Its client never sees the lock (X21).
-func (f *flight) handleBusy(d *kvpb.ErrorDetail) (ends bool) {
-	if f.step != nil && f.step.NoWait {
-		return true
-	}
-	if d.IsShed() && f.ambiguousErr == nil && f.req.GetCutStep() == nil { // a cut waits out the rest between two
-		return true
-	}
-	if f.dispatcher.coordinator.IsAbandoned(d.Lock) {
-		f.dispatcher.resolve(d.Lock)
-	}
-	d.Lock = nil
-	return false
 }

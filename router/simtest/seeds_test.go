@@ -73,7 +73,7 @@ func runSeed(t *testing.T, seed uint64, f faults, total counts) {
 		t.Log("\n", h)
 	}
 	if err != nil {
-		t.Fatalf("%v\nrepeat: go test ./router/simtest -from %d -seeds 1 -count 20", err, seed)
+		t.Fatalf("safety violation: %v\nrepeat: go test ./router/simtest -from %d -seeds 1 -count 20", err, seed)
 	}
 	for event, n := range w.counts {
 		total[event] += n

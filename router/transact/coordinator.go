@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/backoff"
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/command"
@@ -85,8 +86,7 @@ func (c *Coordinator) syncClock(a *kvpb.TxnAttempt, storeMs uint64, now time.Tim
 // pause returns how long to wait after a number of earlier pauses. It is random, so that two
 // transactions that have aborted each other do not meet again.
 func (c *Coordinator) pause(before int) time.Duration {
-	p := min(c.config.MaxPause, c.config.FirstPause<<min(before, 16))
-	return p/2 + time.Duration(c.config.Random()%uint64(p))
+	return backoff.Delay(c.config.FirstPause, c.config.MaxPause, before, c.config.Random())
 }
 
 func (c *Coordinator) markUnavailable(shard ident.ShardID, now time.Time) {

@@ -1,6 +1,8 @@
 package sim
 
 import (
+	"time"
+
 	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/ident"
@@ -9,13 +11,14 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/router/parts"
+	"github.com/miruvor/miruvor/router/retry"
 	"github.com/miruvor/miruvor/router/routes"
 	"github.com/miruvor/miruvor/router/transact"
 	"github.com/miruvor/miruvor/shard/request"
 )
 
-// flight is a request of a router with all its tries, by the rules of router/dispatch. It reports a
-// refusal only if no try can take effect (R36).
+// flight carries the attempts of a router's request to the stores. The real router/retry decides where
+// each goes, and what follows its failure.
 type flight struct {
 	step    *transact.Step
 	store   ident.StoreID // if not zero, the only one to ask
@@ -26,11 +29,10 @@ type flight struct {
 	router   *router
 	write    *session.Write // if the router numbers it
 	session  *kvpb.Session
-	doubt    *kvpb.ErrorDetail // set once a try may have taken effect
-	route    *routes.Route     // of the latest try
-	tries    int               // responses to earlier tries are ignored
-	failed   int               // since the known leader changed
-	backoffs int
+	attempts retry.Attempts
+	began    Time
+	// awaited is the number of the attempt that has no response yet, or zero.
+	awaited int
 }
 
 // tryTimeout is how long a router takes to notice a broken connection. It exceeds lockWait.
@@ -38,7 +40,14 @@ const tryTimeout = 150 * millisecond
 
 func (r *router) launch(f *flight) {
 	f.router, f.session = r, f.step.Request.Session
-	if f.session == nil && request.Writes(f.step.Request) {
+	f.began = r.bank.now
+	f.attempts.HoldsLocks, f.attempts.FailFast = f.step.NoWait, f.step.FailFast
+	if f.store != 0 {
+		f.attempts.Kind = retry.AtStore
+	}
+	f.attempts.Begin(f.step.Request)
+	if f.session == nil && f.attempts.Writes() {
+		f.attempts.OwnSession = true
 		f.write = r.session.Begin()
 		f.session = r.stamp(f.write)
 	}
@@ -61,25 +70,17 @@ func (f *flight) try() {
 	route := f.find(r.cache.Table())
 	if route == nil {
 		f.end()
-		f.moved(f.doubt)
+		f.moved(f.attempts.Doubt)
 		return
 	}
-	if !route.SameLeader(f.route) {
-		f.failed = 0
-	}
-	f.route = route
-	if f.tries == 0 && request.Stale(f.step.Request) != nil {
-		f.failed = b.rng.IntN(b.shape.replicas)
-	}
-	f.tries++
-	id := route.Candidate(f.failed)
-	if id == 0 || !b.nodes[id-1].up() {
-		f.retry(true)
+	if !f.attempts.Choose(r.retries, route) || !r.retries.Reachable(f.attempts.Store) {
+		f.follow(f.attempts.AfterUnsent(r.retries, kvpb.Detail(kvpb.Reason_REASON_NO_QUORUM, "no store is reachable"), f.age()))
 		return
 	}
+	f.awaited = f.attempts.Count
 	sent := proto.CloneOf(f.step.Request)
 	sent.Id, sent.Target, sent.Session, sent.TimeoutMs = 1, route.Target, f.session, uint32(1+left/millisecond)
-	n, try, delay := b.nodes[id-1], f.tries, b.hop()
+	n, try, delay := b.nodes[f.attempts.Store-1], f.awaited, b.hop()
 	if b.odds(b.faults.late) {
 		delay = b.between(20*millisecond, 600*millisecond)
 	}
@@ -91,7 +92,7 @@ func (f *flight) try() {
 func (f *flight) find(table *routes.Table) *routes.Route {
 	switch pin := f.step.Pin; {
 	case f.store != 0:
-		return &routes.Route{Shard: pin.Shard, Leader: f.store, Epoch: &metapb.Epoch{}, Target: &kvpb.Target{Shard: uint64(pin.Shard)}}
+		return &routes.Route{Shard: pin.Shard, Stores: []ident.StoreID{f.store}, Leader: f.store, Epoch: &metapb.Epoch{}, Target: &kvpb.Target{Shard: uint64(pin.Shard)}}
 	case pin != parts.Pin{}:
 		return pin.Route(table)
 	}
@@ -123,104 +124,50 @@ func (f *flight) arrive(try int, n *node, sent *kvpb.Request) {
 
 // receive handles the response to a try, or nil if its connection broke.
 func (f *flight) receive(try int, from *node, response *kvpb.Response) {
-	if try != f.tries {
+	if try != f.awaited {
 		return
 	}
-	f.tries++
-	switch d := response.GetError(); {
+	f.awaited = 0
+	switch retries, d := f.router.retries, response.GetError(); {
 	case response == nil:
-		f.lost(kvpb.Detail(kvpb.Reason_REASON_CONNECTION_LOST, "the connection to store %v broke", from.id))
-	case f.store != 0:
-		f.respond(response)
+		f.follow(f.attempts.AfterLoss(retries, kvpb.Detail(kvpb.Reason_REASON_CONNECTION_LOST, "the connection to store %v broke", from.id), f.age()))
 	case d != nil:
-		f.handleError(d)
+		f.follow(f.attempts.AfterError(retries, d, f.age()))
 	default:
-		if request.Stale(f.step.Request) == nil {
-			f.router.cache.Confirm(f.route, from.id)
-		}
+		f.attempts.Succeeded(retries, response)
 		f.end()
 		f.respond(response)
 	}
 }
 
-func (f *flight) lost(why *kvpb.ErrorDetail) {
-	if !request.IsRead(f.step.Request) {
-		f.doubt = why
-	}
-	f.retry(true)
-}
+func (f *flight) age() time.Duration { return (f.router.bank.now - f.began).duration() }
 
-func (f *flight) handleError(d *kvpb.ErrorDetail) {
-	r := f.router
-	r.cache.Hint(f.route.Shard, d.Leader)
-	if d.IsOutcome() {
-		f.doubt = nil
+func (f *flight) follow(next retry.Decision) {
+	r, why := f.router, f.attempts.LastErr
+	if r.coordinator.IsAbandoned(next.Lock) {
+		r.resolve(next.Lock)
 	}
-	switch d.Reason {
-	case kvpb.Reason_REASON_LEADERSHIP_LOST:
-		f.lost(d)
-	case kvpb.Reason_REASON_EPOCH_STALE:
-		if len(d.Successors) > 0 {
-			if err := r.cache.Split(f.route.Shard, d.Successors); err != nil {
-				r.bank.fail("a refusal: %v", err)
-			}
-		}
-		f.retry(true)
-	case kvpb.Reason_REASON_NOT_LEADER, kvpb.Reason_REASON_NO_SHARD, kvpb.Reason_REASON_TOO_STALE,
-		kvpb.Reason_REASON_SHUTTING_DOWN, kvpb.Reason_REASON_NO_QUORUM, kvpb.Reason_REASON_NOT_READY:
-		f.retry(true)
-	case kvpb.Reason_REASON_BUSY:
-		f.handleBusy(d)
-	case kvpb.Reason_REASON_CLOCK_SKEW:
-		f.handleSkew(d)
-	default:
-		f.fail(d)
+	switch next.Action {
+	case retry.Fail:
+		f.fail(why)
+	case retry.GiveUp:
+		f.fail(kvpb.Detail(kvpb.Reason_REASON_NO_QUORUM, "the shard has no leader"))
+	case retry.Restamp:
+		r.correction = int64(why.NowMs) - r.now().UnixMilli()
+		f.session = r.stamp(f.write)
+		fallthrough
+	case retry.Now, retry.Later:
+		r.after(min(Time(next.Wait/time.Microsecond), max(0, r.until(f.step.Deadline))), f.try)
 	}
-}
-
-func (f *flight) handleBusy(d *kvpb.ErrorDetail) {
-	if f.step.NoWait {
-		f.fail(d)
-		return
-	}
-	if f.router.coordinator.IsAbandoned(d.Lock) {
-		f.router.resolve(d.Lock)
-	}
-	f.retry(false)
-}
-
-// handleSkew adopts the store's time for the router's session, unless that would change nothing.
-func (f *flight) handleSkew(d *kvpb.ErrorDetail) {
-	r := f.router
-	if f.write == nil || f.doubt != nil || f.backoffs > 2 {
-		f.fail(d)
-		return
-	}
-	r.correction = int64(d.NowMs) - r.now().UnixMilli()
-	f.session = r.stamp(f.write)
-	f.retry(false)
-}
-
-// retry tries again after a backoff, at the same store or the next.
-func (f *flight) retry(elsewhere bool) {
-	if elsewhere {
-		f.failed++
-	}
-	longest := min(40*millisecond, millisecond<<min(f.backoffs, 6))
-	f.backoffs++
-	f.router.after(f.router.bank.between(longest/2, longest), f.try)
 }
 
 func (f *flight) fail(d *kvpb.ErrorDetail) {
-	if f.doubt != nil && d.Kind == kvpb.Kind_KIND_REFUSED {
-		d = f.doubt
-	}
 	f.end()
-	f.respond(kvpb.ErrorResponse(d))
+	f.respond(kvpb.ErrorResponse(f.attempts.Failure(d)))
 }
 
 func (f *flight) end() {
-	f.step.FirstTry = f.doubt == nil
+	f.step.FirstTry = f.attempts.Doubt == nil
 	if f.write != nil {
 		f.write.End()
 	}

@@ -5,18 +5,21 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/session"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/retry"
 	"github.com/miruvor/miruvor/router/routes"
 	"github.com/miruvor/miruvor/router/transact"
 )
 
 // router stands in for one process of a router. The real router/transact decides every step of a
-// transaction, and the real router/routes where it goes. Flights are simulated (txn_flight.go).
+// transaction, and the real router/routes and router/retry where it goes and when it is repeated.
 type router struct {
 	bank        *bank
 	number      int
 	cache       routes.Cache
+	retries     *retry.Config
 	coordinator *transact.Coordinator
 	forgetter   transact.Forgetter
 	session     *session.Session
@@ -38,6 +41,10 @@ func (b *bank) startRouter(number int) {
 		Limit: b.limit.duration(), MaxPause: (20 * millisecond).duration(), ResolveAfter: lockWait.duration(), Unavailable: lockWait.duration(),
 		Random: b.rng.Uint64,
 	})
+	r.retries = retry.Config{
+		Routes: &r.cache, Reachable: func(id ident.StoreID) bool { return b.nodes[id-1].up() }, Random: b.rng.Uint64,
+		FirstBackoff: time.Millisecond, MaxBackoff: 30 * time.Millisecond, LeaderlessAfter: tryTimeout.duration(),
+	}.WithDefaults()
 	b.routers[number] = r
 	r.watchRoutes()
 }

@@ -227,7 +227,7 @@ func forgottenCommit(s bankScene) {
 	s.begin(c)
 	s.awaitHeld(decides)
 	s.release(decides)
-	repeats := s.holdIf(func(f *flight) bool { return f.call == c && f.tries > 0 && f.kind() == request.TxnDecide })
+	repeats := s.holdIf(func(f *flight) bool { return f.call == c && f.attempts.Count > 0 && f.kind() == request.TxnDecide })
 	s.hold(request.TxnPrepare)
 	s.faults.loss = 1
 	s.awaitAnswered(request.TxnDecide)

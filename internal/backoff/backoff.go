@@ -1,0 +1,12 @@
+// Package backoff has the formula for the wait before a retry. It holds no state, and takes its random
+// numbers from the caller, so that the simulator can repeat them.
+package backoff
+
+import "time"
+
+// Delay returns the wait that follows so many earlier ones. Its mean starts at first, and doubles up to
+// longest. It lies within a half of that mean, so that callers that have failed together spread out.
+func Delay(first, longest time.Duration, earlier int, random uint64) time.Duration {
+	mean := min(longest, first<<min(earlier, 16))
+	return mean/2 + time.Duration(random%uint64(mean))
+}
