@@ -37,8 +37,6 @@ func (o *options) checkTuning() error {
 	switch {
 	case o.timerSlack < 0 || o.timerSlack > maxTimerSlack:
 		return fmt.Errorf("--timer-slack is %v: give 0 to %v, well below a Raft tick", o.timerSlack, maxTimerSlack)
-	case o.gcHeadroomBytes > 1<<30:
-		return fmt.Errorf("--gc-headroom-bytes is %d: give at most 1 GiB, or set GOGC", o.gcHeadroomBytes)
 	case o.cores > maxCores:
 		return fmt.Errorf("--cores is %d: give at most %d", o.cores, maxCores)
 	}

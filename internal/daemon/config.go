@@ -4,7 +4,7 @@ import "time"
 
 const (
 	// defaultTimerSlack is the default of --timer-slack. With it a cluster takes 0.82 times the CPU per
-	// operation (scripts/bench-runtime timer-slack).
+	// operation, as measured on release 0.2 (scripts/bench-runtime timer-slack).
 	defaultTimerSlack = 5 * time.Millisecond
 	// maxTimerSlack is well below a Raft tick.
 	maxTimerSlack = 10 * time.Millisecond

@@ -23,7 +23,7 @@ func execute(t *testing.T, run runner, args ...string) error {
 		Name: "testd", Short: "A daemon", Flags: func(*pflag.FlagSet) {},
 		Start: func(Common) (Runner, error) { return run, nil },
 	})
-	cmd.SetArgs(append([]string{"--timer-slack=0", "--gc-headroom-bytes=0"}, args...)) // leave the test process alone
+	cmd.SetArgs(append([]string{"--timer-slack=0"}, args...)) // leave the test process alone
 	return cmd.ExecuteContext(t.Context())
 }
 

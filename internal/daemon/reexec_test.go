@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"runtime/debug"
 	"strings"
 	"testing"
 
@@ -24,8 +23,7 @@ func TestMain(m *testing.M) {
 	slack, _ := unix.PrctlRetInt(unix.PR_GET_TIMERSLACK, 0, 0, 0, 0)
 	again := os.Getenv(reexecuted) != ""
 	report := runner(func(context.Context) error {
-		fmt.Printf("%d again=%t slack=%d pacer=%t",
-			os.Getpid(), again, slack, debug.SetGCPercent(defaultPercent) != defaultPercent)
+		fmt.Printf("%d again=%t slack=%d", os.Getpid(), again, slack)
 		return nil
 	})
 	Main(Daemon{
@@ -40,13 +38,13 @@ func TestEachRuntimeSettingHasAFlag(t *testing.T) {
 		t.Skipf("this kernel has no timer slack: %v", err)
 	}
 	for flags, want := range map[string]string{
-		"":                      "again=true slack=5000000 pacer=true",
-		"--gc-headroom-bytes=0": "again=true slack=5000000 pacer=false",
-		"--timer-slack=1ms":     "again=true slack=1000000 pacer=true",
-		"--timer-slack=0":       fmt.Sprintf("again=false slack=%d pacer=true", inherited),
+		"":                      "again=true slack=5000000",
+		"--gc-headroom-bytes=1": "again=true slack=5000000", // it is still accepted
+		"--timer-slack=1ms":     "again=true slack=1000000",
+		"--timer-slack=0":       fmt.Sprintf("again=false slack=%d", inherited),
 	} {
 		cmd := exec.Command(os.Args[0], strings.Fields(flags)...)
-		cmd.Env = append(os.Environ(), asDaemon+"=1", "GOGC=")
+		cmd.Env = append(os.Environ(), asDaemon+"=1")
 		out, err := cmd.Output()
 		if err != nil {
 			t.Fatalf("%q: %v", flags, err)
@@ -58,7 +56,7 @@ func TestEachRuntimeSettingHasAFlag(t *testing.T) {
 }
 
 func TestRuntimeFlagsOutOfRangeAreRefused(t *testing.T) {
-	for _, arg := range [][]string{{"--timer-slack", "-1ms"}, {"--timer-slack", "5s"}, {"--gc-headroom-bytes", "2000000000"}} {
+	for _, arg := range [][]string{{"--timer-slack", "-1ms"}, {"--timer-slack", "5s"}} {
 		if err := execute(t, nil, arg...); err == nil || !strings.Contains(err.Error(), arg[0]) {
 			t.Errorf("%v: %v", arg, err)
 		}

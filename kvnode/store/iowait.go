@@ -17,7 +17,8 @@ import (
 // ioWaitDetector raises read concurrency while reads wait for the disk. An engine call holds a
 // Go processor, which allows one disk read per core, but disks need deep queues. So while
 // reads wait, GOMAXPROCS is raised and each reader takes a small batch. Without waits that
-// would cost a quarter more CPU (scripts/bench-runtime measures the gain).
+// would cost a quarter more CPU. On a slow disk it doubles the gets per second
+// (scripts/bench-runtime read-boost).
 //
 // It is nil under a StepDriver.
 type ioWaitDetector struct {

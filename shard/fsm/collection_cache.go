@@ -11,7 +11,8 @@ import (
 
 // Cache keeps the heads that the machines of one applier have written, and the nodes that their ops have
 // used (C26). Every op reads what it rewrites, and a read from the engine costs about as much as the op.
-// A machine without a cache, or whose records have left it, has the same results.
+// A machine without a cache, or whose records have left it, has the same results. With the cache and some
+// smaller changes, an HSET takes 92 us of CPU instead of 123 (miruload collections).
 //
 // The oldest record leaves first. Those of a closed machine are never found again, and leave likewise.
 //

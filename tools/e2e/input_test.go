@@ -71,7 +71,7 @@ func TestEndToEndADryRunRefusesWhatAStartRefuses(t *testing.T) {
 	for section, mistakes := range map[string][]string{
 		"pd": {
 			"wal-sync: true", "raft-log: Disk", "shards: 5000", "initial-stores: -1", "initial-cluster: other=127.0.0.1:1", "advertise-addr: 0.0.0.0:1",
-			"log-level: loud", "log-format: xml", "memory: 512", "timer-slack: 1s", "gc-headroom-bytes: 2GiB", "tls-client-auth: none",
+			"log-level: loud", "log-format: xml", "memory: 512", "timer-slack: 1s", "tls-client-auth: none",
 			"tls-require-role: true", "tls-key: a.key", "etcd-peer-addr: pd.invalid:1",
 		},
 		"kvnode": {
