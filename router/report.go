@@ -32,6 +32,7 @@ func (r *Router) report(ctx context.Context, self *pdpb.RouterReport) error {
 		state := &pdpb.RouterState{Instance: instance}
 		if policy := r.guard.Policy(); policy != nil {
 			state.AccessRevision = policy.Record().Revision
+			r.reportNamespaces(state, policy)
 		}
 		for _, l := range r.pool.BrokenLinks() {
 			link := pdpb.NewBrokenLink(uint64(l.Store), time.Since(l.Since), l.Cause)

@@ -21,6 +21,7 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/backend"
 	"github.com/miruvor/miruvor/router/calls"
+	"github.com/miruvor/miruvor/router/census"
 	"github.com/miruvor/miruvor/router/console"
 	"github.com/miruvor/miruvor/router/dispatch"
 	"github.com/miruvor/miruvor/router/guard"
@@ -63,6 +64,7 @@ type Router struct {
 	recorder    *load.Recorder
 	connections load.Connections
 	load        *load.Service
+	census      *census.Census
 
 	grpc      *rpc.Server
 	redis     *redis           // nil if disabled
@@ -94,7 +96,7 @@ func New(c Config) (*Router, error) {
 	}
 	r := &Router{config: c, placement: c.Placement, cache: &routes.Cache{}, leaving: make(chan struct{}), stopping: make(chan struct{})}
 	registry := prometheus.NewRegistry()
-	for _, step := range []func(*prometheus.Registry) error{r.connectPD, r.openGuard, r.openLoad, r.connectStores, r.registerRoutes, r.registerLinks, r.openCalls, r.listen} {
+	for _, step := range []func(*prometheus.Registry) error{r.connectPD, r.openGuard, r.openCensus, r.openLoad, r.connectStores, r.registerRoutes, r.registerLinks, r.openCalls, r.listen} {
 		if err := step(registry); err != nil {
 			r.release()
 			return nil, err
@@ -137,6 +139,10 @@ func (r *Router) Run(ctx context.Context) error {
 	})
 	g.Go(func() error {
 		r.guard.CountData(ctx, r.scanner.Count, r.config.Log)
+		return nil
+	})
+	g.Go(func() error {
+		r.census.Run(ctx)
 		return nil
 	})
 	g.Go(func() error {

@@ -16,7 +16,7 @@ var layers = [][]string{
 	{"shard"},
 	{
 		"kvnode/store", "kvnode/segment", "kvnode/transport", "kvnode/snapshot", "kvnode/rocks",
-		"router/execute", "router/optimistic", "router/pubsub", "router/dispatch", "router/retry", "router/parts", "router/transact", "router/cut", "router/routes", "router/backend", "router/guard", "router/load", "router/resp", "router/rest", "router/watch", "router/console", "router/script", "router/tracking", "router/client",
+		"router/execute", "router/optimistic", "router/pubsub", "router/dispatch", "router/retry", "router/parts", "router/transact", "router/cut", "router/routes", "router/backend", "router/guard", "router/census", "router/load", "router/resp", "router/rest", "router/watch", "router/console", "router/script", "router/tracking", "router/client",
 		"router/rpc", "router/calls", "router/scan",
 		"pd/client", "pd/cluster", "pd/placement", "pd/operation", "pd/schedule", "pd/meta",
 	},
@@ -49,7 +49,8 @@ var neighbours = map[string][]string{
 	"router/cut":        {"router/parts", "router/routes"},
 	"router/dispatch":   {"router/backend", "router/guard", "router/load", "router/parts", "router/retry", "router/routes", "router/transact"},
 	"router/execute":    {"router/guard", "router/optimistic", "router/transact"},
-	"router/load":       {"router/guard", "router/routes"},
+	"router/census":     {"router/guard", "router/routes"},
+	"router/load":       {"router/census", "router/guard", "router/routes"},
 	"router/parts":      {"router/routes"},
 	"router/resp":       {"router/resp/commands", "router/resp/wire", "router/execute", "router/optimistic", "router/pubsub", "router/guard", "router/load", "router/script", "router/tracking", "router/transact"},
 	"router/optimistic": {"router/transact"},

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/router/guard"
 )
 
@@ -51,6 +52,8 @@ type window struct {
 	keys   keyTable
 	shards map[ident.ShardID]counts
 	users  map[string]counts
+
+	namespaces map[keyspace.Namespace]counts // by the prefixes of keys
 }
 
 // counts are estimates.
@@ -68,7 +71,9 @@ func NewRecorder(now time.Time) *Recorder {
 }
 
 func newWindow(now time.Time) window {
-	return window{began: now, keys: newKeyTable(), shards: map[ident.ShardID]counts{}, users: map[string]counts{}}
+	return window{
+		began: now, keys: newKeyTable(), shards: map[ident.ShardID]counts{}, users: map[string]counts{}, namespaces: map[keyspace.Namespace]counts{},
+	}
 }
 
 // Pick is the keys of a request that are sampled: first, and every interval-th after it.
@@ -112,6 +117,7 @@ func (w *window) add(user string, shard ident.ShardID, key []byte, c counts) {
 	w.shards[shard] = w.shards[shard].plus(c)
 	if len(key) > 0 {
 		w.keys.add(key, user, shard, c)
+		w.addToNamespace(key, c)
 	}
 }
 
@@ -158,6 +164,7 @@ func (w *window) reset(now time.Time) {
 	w.keys.reset()
 	clear(w.shards)
 	clear(w.users)
+	clear(w.namespaces)
 }
 
 // snapshot is a copy of both windows. A key may be in it twice.
@@ -173,7 +180,7 @@ func (r *Recorder) snapshot(now time.Time) snapshot {
 	s := snapshot{shards: map[ident.ShardID]counts{}, users: map[string]counts{}}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	s.seconds = max(1, now.Sub(r.previous.began).Seconds())
+	s.seconds = r.seconds(now)
 	s.interval = r.mask.Load() + 1
 	for _, w := range []*window{&r.previous, &r.current} {
 		s.keys = append(s.keys, w.keys.entries...)
@@ -186,3 +193,6 @@ func (r *Recorder) snapshot(now time.Time) snapshot {
 	}
 	return s
 }
+
+// seconds is the time that both windows cover. It needs r.mu.
+func (r *Recorder) seconds(now time.Time) float64 { return max(1, now.Sub(r.previous.began).Seconds()) }

@@ -9,19 +9,29 @@ import (
 	"github.com/miruvor/miruvor/router/guard"
 	"github.com/miruvor/miruvor/router/parts"
 	"github.com/miruvor/miruvor/shard/collection"
+	"github.com/miruvor/miruvor/shard/partition"
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// Count implements guard.Counter. It takes none of the clients' scan slots.
+// Count implements guard.Counter.
+func (s *Scanner) Count(ctx context.Context, of guard.Span, sized bool, visit func(key []byte, bytes uint64) bool) error {
+	return s.Measure(ctx, of, partition.Whole, sized, func(record *kvpb.Record) bool { return visit(record.Key, record.Size) })
+}
+
+// Measure implements census.Scan. It takes none of the clients' scan slots. The span must be able to
+// hold keys with the hashes.
 //
 // A page has the sizes of strings and of small collections. The other keys are measured singly (C27).
-func (s *Scanner) Count(ctx context.Context, of guard.Span, sized bool, visit func(key []byte, bytes uint64) bool) error {
+func (s *Scanner) Measure(ctx context.Context, of guard.Span, hashes partition.Range, sized bool, visit func(*kvpb.Record) bool) error {
 	fetch := func(ctx context.Context, from parts.Pin, r *kvpb.ScanPageRequest, respond func(*kvpb.Response)) {
 		r.WithSizes = sized
 		s.fetchPage(ctx, from, r, respond)
 	}
 	r := &kvpb.ScanRequest{Start: of.Start, End: of.End, KeysOnly: true}
-	return s.mergeFrom(ctx, leadersOf(s.calls.Routes, fetch), r, func(m *merge) error {
+	divide := func(wanted partition.Range) []parts.Piece {
+		return parts.Divide(s.calls.Routes.Table(), partition.Range{First: max(wanted.First, hashes.First), Last: min(wanted.Last, hashes.Last)})
+	}
+	return s.mergeFrom(ctx, source{divide: divide, fetch: fetch}, r, func(m *merge) error {
 		for {
 			records, err := popUpToUnsized(m, sized)
 			if err == nil && sized {
@@ -31,7 +41,7 @@ func (s *Scanner) Count(ctx context.Context, of guard.Span, sized bool, visit fu
 				return err
 			}
 			for _, record := range records {
-				if !visit(record.Key, record.Size) {
+				if !visit(record) {
 					return nil
 				}
 			}
