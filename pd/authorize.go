@@ -16,6 +16,7 @@ import (
 	"github.com/miruvor/miruvor/internal/access"
 	"github.com/miruvor/miruvor/internal/tlsconfig"
 	"github.com/miruvor/miruvor/pd/client"
+	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
 // principal is the authenticated sender of a call.
@@ -68,10 +69,11 @@ func (s *Server) authorize(ctx context.Context, method string) (principal, error
 	policy, p := t.policy.Load(), principal{Origin: s.originOf(ctx), method: method}
 	// A starting store checks its flags against the cluster's settings.
 	isProcess := p.Trusted && p.User == "" && client.CallerOf(ctx).Member != ""
+	views := wanted == client.ForMonitors || method == pdpb.Access_ListNamespaces_FullMethodName
 	switch {
 	case wanted == client.ForProcesses && policy.Enabled() && !p.Trusted:
 		return p, s.refuse(p, errUntrusted)
-	case wanted == client.ForProcesses, wanted == client.ForMonitors && isProcess:
+	case wanted == client.ForProcesses, views && isProcess:
 		return p, nil
 	}
 	switch err := s.authenticate(ctx, policy, &p); {

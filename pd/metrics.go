@@ -22,6 +22,7 @@ type metrics struct {
 	watchers                                prometheus.Gauge
 	splits                                  *splitMetrics
 	txns                                    txnMetrics
+	namespaces                              namespaceMetrics
 
 	leader, stores, shards, routers, issues, actions, warnings, links, lost *prometheus.Desc
 }
@@ -72,6 +73,7 @@ func newMetrics(s *Server) *metrics {
 		warnings: desc("security_warnings", "Ways in which the cluster is open, as cluster health lists them; 0 with --insecure."),
 		actions:  desc("findings_action_required", "Issues that require action or report an outage."),
 	}
+	m.namespaces = newNamespaceMetrics()
 	// A counter that does not start at 0 shows no increase for its first event.
 	m.reformed.WithLabelValues("none")
 	m.reformed.WithLabelValues("possible")
@@ -90,6 +92,7 @@ func (m *metrics) Describe(ch chan<- *prometheus.Desc) {
 	ch <- m.splits.remaining
 	ch <- m.splits.notices
 	m.txns.describe(ch)
+	m.namespaces.describe(ch)
 }
 
 // Collect implements prometheus.Collector.
@@ -123,6 +126,7 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 	ch <- gauge(m.warnings, len(status.Warnings))
 	m.splits.collectGauges(ch, t, status)
 	m.txns.collect(ch, t)
+	m.namespaces.collect(ch, t)
 	for state, n := range byState(stores) {
 		ch <- gauge(m.stores, n, strings.ToLower(strings.TrimPrefix(state.String(), "STORE_STATE_")))
 	}

@@ -17,5 +17,6 @@ func ResetAdministrator(p *pdpb.AccessPolicy, password *pdpb.Secret) {
 	if !slices.Contains(u.Roles, RoleAdmin) {
 		u.Roles = append(u.Roles, RoleAdmin)
 	}
+	u.Namespace = ""
 	u.Disabled, u.Passwords = false, []*pdpb.Secret{password}
 }

@@ -20,8 +20,11 @@ func (v *View) Snapshot(now time.Time) *Snapshot {
 		snap.Stores = append(snap.Stores, v.storeInfo(s, now))
 	}
 	snap.Shards = make([]ShardInfo, 0, len(v.shards))
+	namespaces := v.namespacesByHash(now)
 	for _, sh := range v.sortedShards() {
-		snap.Shards = append(snap.Shards, v.shardInfo(sh, snap.BrokenLinks, now))
+		info := v.shardInfo(sh, snap.BrokenLinks, now)
+		info.Split.Namespaces = namespacesIn(namespaces, sh.record.GetRange())
+		snap.Shards = append(snap.Shards, info)
 	}
 	return NewSnapshot(snap)
 }

@@ -26,6 +26,8 @@ type SplitInfo struct {
 	// ParentBytes is the size of its parent when that was split, zero for an initial shard.
 	// SiblingBytes is the present size of the other half of the parent's range.
 	ParentBytes, SiblingBytes uint64
+	// Namespaces are those that lie wholly in it, the largest first.
+	Namespaces []NamespaceInfo
 }
 
 func (v *View) splitInfo(sh *shard) SplitInfo {

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"reflect"
 	"strings"
 	"testing"
 
@@ -32,7 +33,7 @@ func TestAChildIsComparedWithTheRestOfItsParentsRange(t *testing.T) {
 	w.splitAtOnce(1, 3, 950, 50)
 	w.splitAtOnce(4, 5, 30, 40)
 	want := SplitInfo{LacksTransactions: true, Hashes: 1 << 30, ParentBytes: 1000, SiblingBytes: 70}
-	if got := w.Snapshot(w.now).Shard(3).Split; got != want {
+	if got := w.Snapshot(w.now).Shard(3).Split; !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 	if why := w.WhyNoShard(4); !strings.Contains(why, "has split into shards 5 and 6") {

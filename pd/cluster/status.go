@@ -32,7 +32,7 @@ func (v *View) Status(now time.Time) *pdpb.ClusterStatusResponse {
 		ReplicasWanted: uint32(v.targetVoters()),
 		Level:          v.levelStatus(now),
 	}
-	AddIssues(status, slices.Concat(v.Issues(now), v.noticeAvoided(now), v.noticeGrant(now)))
+	AddIssues(status, slices.Concat(v.Issues(now), v.noticeAvoided(now), v.noticeGrant(now), v.noticeNamespaces(now)))
 	reported, stores := v.reported()
 	status.StoresReported, status.StoresTotal = uint32(reported), uint32(stores)
 	for _, s := range v.stores {

@@ -3,6 +3,7 @@ package schedule
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -90,16 +91,19 @@ type splitter struct {
 	shards, target int
 	// widest is the number of hashes of the widest shard.
 	widest uint64
+	// leastDensity is the bytes per hash of the sparsest shard.
+	leastDensity float64
 }
 
 func newSplitter(ps *pass) *splitter {
-	sp := &splitter{pass: ps, shards: len(ps.Shards), target: shardsPerStore * ps.Hosts()}
+	sp := &splitter{pass: ps, shards: len(ps.Shards), target: shardsPerStore * ps.Hosts(), leastDensity: math.Inf(1)}
 	for i := range ps.Shards {
 		split := &ps.Shards[i].Split
 		if split.Running {
 			sp.shards++
 		}
 		sp.widest = max(sp.widest, split.Hashes)
+		sp.leastDensity = min(sp.leastDensity, float64(ps.Shards[i].Bytes)/float64(max(1, split.Hashes)))
 	}
 	return sp
 }
@@ -108,7 +112,7 @@ func newSplitter(ps *pass) *splitter {
 func (sp *splitter) candidates() []*cluster.ShardInfo {
 	var all []*cluster.ShardInfo
 	for i := range sp.Shards {
-		if sh := &sp.Shards[i]; !sh.Split.Running && (sp.spreads(sh) || sp.oversized(sh) && !lopsided(sh)) {
+		if sh := &sp.Shards[i]; !sh.Split.Running && (sp.spreads(sh) || sp.oversized(sh) && sp.splitHelps(sh)) {
 			all = append(all, sh)
 		}
 	}
@@ -130,7 +134,7 @@ func (sp *splitter) reason(sh *cluster.ShardInfo) (_ splitReason, due bool) {
 			load = fmt.Sprintf("serves %.0f requests/s", sh.Heat())
 		}
 		return splitReason{text: fmt.Sprintf("to spread: %s, and it %s", sp.counts(), load)}, true
-	case sp.oversized(sh) && !lopsided(sh):
+	case sp.oversized(sh) && sp.splitHelps(sh):
 		text := fmt.Sprintf("by size: it has %s, and split.bytes is %s", humanize.IBytes(sh.Bytes), humanize.IBytes(sp.Rules.SplitBytes))
 		return splitReason{text: text, bySize: true}, true
 	}

@@ -65,6 +65,9 @@ func (sp *splitter) whyNotBySize(sh *cluster.ShardInfo) string {
 	if !sp.oversized(sh) {
 		return fmt.Sprintf("it has %s, and split.bytes is %s", humanize.IBytes(sh.Bytes), humanize.IBytes(sp.Rules.SplitBytes))
 	}
+	if sp.heldByNamespace(sh) {
+		return fmt.Sprintf("it has %s, but namespace %s holds most of it, and has one hash", humanize.IBytes(sh.Bytes), sh.Split.Namespaces[0].Name)
+	}
 	return fmt.Sprintf("it has %s and the other half of its parent %s, so one key or tag holds most of it; the next attempt is at %s",
 		humanize.IBytes(sh.Bytes), humanize.IBytes(sh.Split.SiblingBytes), humanize.IBytes(2*sh.Split.ParentBytes))
 }
@@ -134,7 +137,10 @@ func (sp *splitter) unsplit(sh *cluster.ShardInfo) (_ cluster.Issue, found bool)
 	}
 	byHand := fmt.Sprintf("`miructl shard split %v`", sh.ID)
 	switch room, full := sp.SplitRoomVerdict(sh); {
-	case lopsided(sh) && !sp.spreads(sh):
+	case sp.heldByNamespace(sh) && !sp.spreads(sh):
+		name := sh.Split.Namespaces[0].Name
+		return notice(pdpb.NoticeSplitOneNamespace, "namespace "+name+" holds most of it", "large shards are slow to move and repair: "+respread(name)+", or raise split.bytes")
+	case !sp.splitHelps(sh) && !sp.spreads(sh):
 		return notice(pdpb.NoticeSplitOneTag, "one key or tag holds most of it", "spread that data over more tags, or a collection over more keys")
 	case !sp.Rules.SplitAuto:
 		return notice(pdpb.NoticeSplitOff, sp.whyOff(), "large shards are slow to move and repair: "+byHand+", or raise split.bytes")

@@ -13,14 +13,20 @@ const (
 	NoticeStoreAvoided = "store_avoided"
 	NoticeStopGranted  = "stop_granted"
 
-	NoticeSplitOff         = "split_off"
-	NoticeSplitOneTag      = "split_one_tag"
-	NoticeSplitNeedsStores = "split_needs_stores"
-	NoticeSplitUnderScans  = "split_under_scans"
-	NoticeSplitFailing     = "split_failing"
+	NoticeKeyspacesBlocked  = "keyspaces_blocked"
+	NoticeNamespaceRemoving = "namespace_removing"
+	NoticeNamespaceFull     = "namespace_full"
+	NoticeNamespaceHot      = "namespace_hot"
+
+	NoticeSplitOneNamespace = "split_one_namespace"
+	NoticeSplitOff          = "split_off"
+	NoticeSplitOneTag       = "split_one_tag"
+	NoticeSplitNeedsStores  = "split_needs_stores"
+	NoticeSplitUnderScans   = "split_under_scans"
+	NoticeSplitFailing      = "split_failing"
 )
 
 // SplitNotices lists the kinds of notices about shards that should split and do not.
 func SplitNotices() []string {
-	return []string{NoticeSplitOff, NoticeSplitOneTag, NoticeSplitNeedsStores, NoticeSplitUnderScans, NoticeSplitFailing}
+	return []string{NoticeSplitOff, NoticeSplitOneTag, NoticeSplitOneNamespace, NoticeSplitNeedsStores, NoticeSplitUnderScans, NoticeSplitFailing}
 }

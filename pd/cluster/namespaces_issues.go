@@ -1,0 +1,60 @@
+package cluster
+
+import (
+	"time"
+
+	"github.com/dustin/go-humanize"
+
+	"github.com/miruvor/miruvor/internal/plural"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// noticeNamespaces returns only notices, because the cluster serves all other keys as usual.
+func (v *View) noticeNamespaces(now time.Time) []Issue {
+	var all []Issue
+	notice := func(kind string, issue Issue) {
+		issue.Kind, issue.Notice = kind, true
+		all = append(all, issue)
+	}
+	if _, key := v.checkedKeyspaces(); key != nil && v.namespaces.state == pdpb.KeyspaceState_KEYSPACE_STATE_CHECKING {
+		notice(pdpb.NoticeKeyspacesBlocked, issuef("the cluster has only database 0 and no namespaces, because some keys have their prefixes").
+			do("rename or delete these keys; `miructl namespace ls` names one"))
+	}
+	var removing, full []*pdpb.Namespace
+	usage := v.namespaceUsage(now)
+	for _, n := range v.namespaces.records {
+		if n.Removing {
+			removing = append(removing, n)
+		} else if reachedLimit(n.Quota, usage[n.Id]) != "" {
+			full = append(full, n)
+		}
+	}
+	if len(removing) > 0 {
+		notice(pdpb.NoticeNamespaceRemoving, issuef("namespace %s is being removed%s", removing[0].Name, andMore(removing)).
+			do("if that command has ended, run `miructl namespace rm %s` again", removing[0].Name))
+	}
+	if len(full) > 0 {
+		n := full[0]
+		notice(pdpb.NoticeNamespaceFull, issuef("namespace %s has reached its quota of %s%s", n.Name, reachedLimit(n.Quota, usage[n.Id]), andMore(full)).
+			do("delete data, or raise it with `miructl quota set --namespace %s`", n.Name))
+	}
+	return all
+}
+
+// reachedLimit describes the limit of keys or storage that is used up; empty if there is none.
+func reachedLimit(q *pdpb.Quota, u *pdpb.NamespaceUsage) string {
+	switch {
+	case q.GetStorageBytes() > 0 && u.StorageBytes >= q.StorageBytes:
+		return humanize.IBytes(q.StorageBytes)
+	case q.GetKeys() > 0 && u.Keys >= q.Keys:
+		return plural.Of(q.Keys, "key")
+	}
+	return ""
+}
+
+func andMore(namespaces []*pdpb.Namespace) string {
+	if len(namespaces) < 2 {
+		return ""
+	}
+	return " (and " + plural.Of(len(namespaces)-1, "more namespace") + ")"
+}

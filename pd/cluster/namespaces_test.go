@@ -1,0 +1,35 @@
+package cluster
+
+import (
+	"math"
+	"testing"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+func TestTheUsageOfANamespaceIsTheTrafficOfAllRoutersAndTheLatestCount(t *testing.T) {
+	w := formed(t)
+	w.SetNamespaces(&pdpb.AccessPolicy{Namespaces: []*pdpb.Namespace{{Name: "shop", Id: 7, Quota: &pdpb.Quota{StorageBytes: 100}}}})
+	w.attach(&pdpb.RouterState{Instance: "a", Namespaces: []*pdpb.NamespaceUsage{{Id: 7, Counted: true, CountedMsAgo: 900, StorageBytes: 1, ReadsPerSecond: 2}}})
+	w.attach(&pdpb.RouterState{Instance: "b", Namespaces: []*pdpb.NamespaceUsage{
+		{Id: 7, Counted: true, CountedMsAgo: 100, StorageBytes: 100, ReadsPerSecond: 3},
+		{Id: 6, Counted: true, StorageBytes: 5}, // an earlier namespace
+	}})
+	n := w.Namespaces(w.now)[0]
+	if n.Usage.StorageBytes != 100 || n.Usage.ReadsPerSecond != 5 {
+		t.Errorf("the usage is %v", n.Usage)
+	}
+	if in := w.Snapshot(w.now).Shard(ident.ShardID(n.Shard)).Split.Namespaces; len(in) != 1 || in[0].Bytes != 100 {
+		t.Errorf("its shard has %+v", in)
+	}
+	if notices := w.noticeNamespaces(w.now); len(notices) != 1 || notices[0].Kind != pdpb.NoticeNamespaceFull {
+		t.Errorf("the notices are %v", notices)
+	}
+}
+
+func TestHashesAreSeparableDownToTheNarrowestShard(t *testing.T) {
+	if !separable(0, math.MaxUint32, minChildHashes-1, minChildHashes) || separable(0, math.MaxUint32, 0, minChildHashes-1) {
+		t.Error("the border is not that of the narrowest shard")
+	}
+}

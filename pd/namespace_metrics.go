@@ -1,0 +1,56 @@
+package pd
+
+import (
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// namespaceMetrics describes the gauges of namespaces. Their label is not "namespace", which
+// Kubernetes sets on every target.
+type namespaceMetrics struct {
+	count, keys, bytes, reads, writes, maxBytes *prometheus.Desc
+}
+
+func newNamespaceMetrics() namespaceMetrics {
+	desc := func(name, help string) *prometheus.Desc {
+		return prometheus.NewDesc("miruvor_pd_namespace_"+name, help, []string{"name"}, nil)
+	}
+	return namespaceMetrics{
+		count:    prometheus.NewDesc("miruvor_pd_namespaces", "Namespaces, with those that are being removed.", nil, nil),
+		keys:     desc("keys", "Keys of a namespace at its last count."),
+		bytes:    desc("storage_bytes", "Size of one copy of a namespace's keys and values at its last count, before compression."),
+		reads:    desc("reads_per_second", "Estimated reads of a namespace's keys in the last 10 to 20 seconds."),
+		writes:   desc("writes_per_second", "Estimated writes of a namespace's keys in the last 10 to 20 seconds."),
+		maxBytes: desc("storage_quota_bytes", "Quota of storage of a namespace that has one."),
+	}
+}
+
+func (m namespaceMetrics) describe(ch chan<- *prometheus.Desc) {
+	for _, d := range []*prometheus.Desc{m.count, m.keys, m.bytes, m.reads, m.writes, m.maxBytes} {
+		ch <- d
+	}
+}
+
+func (m namespaceMetrics) collect(ch chan<- prometheus.Metric, t *term) {
+	var all []*pdpb.NamespaceStatus
+	t.withView(func(v *cluster.View) { all = v.Namespaces(time.Now()) })
+	ch <- gauge(m.count, len(all))
+	for _, n := range all {
+		export := func(d *prometheus.Desc, value float64) {
+			ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, value, n.Namespace.Name)
+		}
+		export(m.reads, n.Usage.ReadsPerSecond)
+		export(m.writes, n.Usage.WritesPerSecond)
+		if n.Usage.Counted {
+			export(m.keys, float64(n.Usage.Keys))
+			export(m.bytes, float64(n.Usage.StorageBytes))
+		}
+		if limit := n.Namespace.Quota.GetStorageBytes(); limit > 0 {
+			export(m.maxBytes, float64(limit))
+		}
+	}
+}

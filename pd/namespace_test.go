@@ -1,0 +1,150 @@
+package pd
+
+import (
+	"path"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/metadata"
+
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/internal/dial"
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/internal/tlsconfig"
+	"github.com/miruvor/miruvor/internal/waittest"
+	"github.com/miruvor/miruvor/pd/client"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// startAt starts a protected cluster whose one store supports a level.
+func startAt(t *testing.T, l level.Level) (p *process, admin *client.Client, store *fakeStore, stopStore func()) {
+	config := protected(t)
+	config.Shards, config.InitialStores = 1, 1
+	p = startOn(t, member.Client(t), config)
+	store = newFakeStore(t, []string{p.Addr()}, "dir")
+	store.identity.NewestLevel = uint32(l)
+	stopStore = store.run()
+	admin = openAs(t, p.Addr(), tlsconfig.Files{}, "admin", "admin-secret")
+	waitRunning(t, admin, 1)
+	return p, admin, store, stopStore
+}
+
+// addTenant adds the namespaces shop and wiki, and the user ann, who has every role in shop.
+func addTenant(p *pdpb.AccessPolicy) error {
+	p.Namespaces = []*pdpb.Namespace{{Name: "shop", Id: 1}, {Name: "wiki", Id: 2}}
+	err := addUser("ann", access.RoleAdmin, access.RoleMonitor)(p)
+	access.Find(p.Users, "ann").Namespace = "shop"
+	return err
+}
+
+func TestAUserOfANamespaceLearnsNothingOfTheCluster(t *testing.T) {
+	t.Parallel()
+	p, admin, _, _ := startAt(t, level.Newest)
+	editAccess(t, admin, addTenant)
+	conn, _ := grpc.NewClient(p.Addr(), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	defer conn.Close()
+	ctx := metadata.AppendToOutgoingContext(t.Context(), client.AuthorizationKey, dial.Header("ann", "ann-secret", ""))
+	for _, method := range ownMethods(p) {
+		if client.AudienceOf(method) == client.ForProcesses {
+			continue // without TLS, every caller on this machine counts as a process
+		}
+		if want := strings.Contains(" Discover WhoAmI SetPassword ListNamespaces ", " "+path.Base(method)+" "); admitted(ctx, conn, method) != want {
+			t.Errorf("%s is admitted: %v", method, !want)
+		}
+	}
+	listed, err := openAs(t, p.Addr(), tlsconfig.Files{}, "ann", "ann-secret").ListNamespaces(slowCall(t))
+	if err != nil || len(listed.Namespaces) != 1 || listed.Namespaces[0].Namespace.Name != "shop" || listed.Namespaces[0].Shard != 1 {
+		t.Errorf("ann sees %v, %v", listed, err)
+	}
+}
+
+func TestOlderReleasesCannotFreeAUserOfANamespace(t *testing.T) {
+	t.Parallel()
+	p, admin, _, _ := startAt(t, level.Newest)
+	editAccess(t, admin, addTenant)
+
+	routes, _ := stub(t, p.Addr()).WatchRoutes(slowCall(t), &pdpb.WatchRoutesRequest{WithAccess: true})
+	_, err := routes.Recv()
+	wantError(t, err, "too old to keep databases")
+	wantError(t, open(t, p.Addr()).AttachRouter(slowCall(t), &pdpb.RouterReport{NewestLevel: uint32(level.Collections)}), "too old to keep databases")
+
+	conn, _ := grpc.NewClient(p.Addr(), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	defer conn.Close()
+	old := pdpb.NewAccessClient(conn)
+	ctx := metadata.AppendToOutgoingContext(slowCall(t), client.AuthorizationKey, dial.Header("admin", "admin-secret", ""))
+	_, err = old.ExportAccess(ctx, &pdpb.ExportAccessRequest{})
+	wantError(t, err, "upgrade miructl")
+	policy, _ := admin.GetAccess(slowCall(t))
+	policy.Namespaces, policy.Keyspaces, access.Find(policy.Users, "ann").Namespace = nil, 0, ""
+	if _, err := old.SetAccess(ctx, &pdpb.SetAccessRequest{Policy: policy}); err != nil {
+		t.Fatal(err)
+	}
+	if stored := p.leading().policy.Load(); stored.User("ann").Namespace() == nil || !stored.HasKeyspaces() {
+		t.Errorf("an older tool has left %v", stored.Record())
+	}
+}
+
+func TestANamespaceEndsOnlyByItsRemoval(t *testing.T) {
+	t.Parallel()
+	_, admin, _, _ := startAt(t, level.Newest)
+	editAccess(t, admin, addTenant)
+	editAccess(t, admin, func(p *pdpb.AccessPolicy) error {
+		p.Namespaces[1].Removing = true
+		return nil
+	})
+	for want, edit := range map[string]func(*pdpb.AccessPolicy){
+		"its keys would stay":   func(p *pdpb.AccessPolicy) { p.Namespaces = p.Namespaces[1:] },
+		"layout":                func(p *pdpb.AccessPolicy) { p.Namespaces[0].Spread = true },
+		"has lost keys":         func(p *pdpb.AccessPolicy) { p.Namespaces[1].Removing = false },
+		`"shop" does not exist`: func(p *pdpb.AccessPolicy) { p.Namespaces[0].Removing = true },
+		"not a valid name":      func(p *pdpb.AccessPolicy) { p.Namespaces = append(p.Namespaces, &pdpb.Namespace{Name: "a}", Id: 3}) },
+		"unique id":             func(p *pdpb.AccessPolicy) { p.Namespaces = append(p.Namespaces, &pdpb.Namespace{Name: "a", Id: 1}) },
+		"have no administrator": func(p *pdpb.AccessPolicy) { p.Users[0].Namespace = "shop" },
+	} {
+		_, err := admin.EditAccess(slowCall(t), func(p *pdpb.AccessPolicy) error {
+			edit(p)
+			return nil
+		})
+		wantError(t, err, want)
+	}
+}
+
+func TestAnUpgradedClusterGetsNamespacesWhenTheirPrefixesAreFree(t *testing.T) {
+	t.Parallel()
+	p, admin, store, stopStore := startAt(t, level.Collections)
+	refusedWith := func(text string) func() bool {
+		return func() bool {
+			_, err := admin.EditAccess(slowCall(t), addTenant)
+			if err == nil {
+				t.Fatalf("the namespaces were created, want %q", text)
+			}
+			return strings.Contains(err.Error(), text)
+		}
+	}
+	waittest.Until(t, "the level is named", refusedWith("feature level 8"))
+	stopStore()
+	store.identity.NewestLevel = uint32(level.Newest)
+	store.restart()
+	waittest.UntilNil(t, "the level is raised", func() error { return admin.Placement().RaiseLevel(slowCall(t)) })
+	waittest.Until(t, "a router is asked for", refusedWith("no router has checked"))
+
+	var free atomic.Bool
+	go open(t, p.Addr()).ReportRouter(t.Context(), &pdpb.RouterReport{NewestLevel: uint32(level.Newest)}, func() (*pdpb.RouterState, <-chan struct{}) {
+		if free.Load() {
+			return &pdpb.RouterState{KeyspacesFree: true}, nil
+		}
+		return &pdpb.RouterState{KeyspacesBlockedBy: []byte("__db:old")}, nil
+	})
+	waittest.Until(t, "the key is named", refusedWith(`"__db:old"`))
+	if status, err := admin.ClusterStatus(slowCall(t)); err != nil || len(status.Notices) != 1 || status.Notices[0].Kind != pdpb.NoticeKeyspacesBlocked {
+		t.Errorf("the notices are %v, %v", status.GetNotices(), err)
+	}
+	free.Store(true)
+	waittest.UntilNil(t, "the namespaces are created", func() error {
+		_, err := admin.EditAccess(slowCall(t), addTenant)
+		return err
+	})
+}
