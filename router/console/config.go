@@ -20,6 +20,7 @@ type Driver interface {
 	ListStores(ctx context.Context) (*pdpb.ListStoresResponse, error)
 	ListShards(ctx context.Context, shards ...ident.ShardID) (*pdpb.ListShardsResponse, error)
 	ListOperators(ctx context.Context, history uint32) (*pdpb.ListOperatorsResponse, error)
+	ListNamespaces(ctx context.Context) (*pdpb.ListNamespacesResponse, error)
 	Why(ctx context.Context, req *pdpb.WhyRequest) (*pdpb.WhyResponse, error)
 	ChangeShard(ctx context.Context, req *pdpb.ChangeShardRequest) (*pdpb.ChangeShardResponse, error)
 	SplitShard(ctx context.Context, req *pdpb.SplitShardRequest) (*pdpb.SplitShardResponse, error)

@@ -31,10 +31,11 @@ import (
 //
 // The files of the page hold nothing about the cluster, and need no check.
 type Console struct {
-	config    Config
-	sessions  *sessions
-	snapshots *snapshots
-	traffic   *traffic
+	config        Config
+	sessions      *sessions
+	snapshots     *snapshots
+	namespaceList namespaceList
+	traffic       *traffic
 	// These calls run on the placement driver's coordinator. Each kind has its own limit, so that
 	// viewers cannot keep an administrator from acting.
 	explanations, actions *rate.Limiter

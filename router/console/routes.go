@@ -46,6 +46,7 @@ func (c *Console) routes() []route {
 		{"POST", "actions/undrain", forAdministrators, c.act(c.undrain)},
 
 		{"GET", "load", forUsers, c.load},
+		{"GET", "namespaces", forUsers, c.namespaces},
 		{"GET", "clients", forUsers, c.clients},
 		{"POST", "clients/kill", forAdministrators, c.killClient},
 

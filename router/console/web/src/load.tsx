@@ -1,6 +1,8 @@
 import { show, toUrl } from "./bytes";
 import { clock, count, duration, most, plural, rate, size } from "./format";
 import { Connections } from "./load_clients";
+import { Namespaces } from "./load_namespaces";
+import { Quota } from "./load_quota";
 import type { Key, Load, Traffic, Usage } from "./load_types";
 import { Badge, Card, Empty, Meter, Notice, ShardLink, Table } from "./parts";
 import { usePoll } from "./poll";
@@ -21,6 +23,7 @@ export function LoadPage({ session }: { session: Session }) {
             <HotKeys load={load} />
             {load.scope?.cluster && <HotShards load={load} />}
           </div>
+          <Namespaces session={session} />
           <Users load={load} />
           <SlowRequests load={load} />
           {load.scope?.all_users && <Connections session={session} />}
@@ -145,20 +148,6 @@ function Users({ load }: { load: Load }) {
         ))}
       </Table>
     </Card>
-  );
-}
-
-function Quota({ used, quota, format }: { used: number; quota: number; format(n: number): string }) {
-  if (quota === 0) return <td>{format(used)}</td>;
-  return (
-    <td>
-      <span class="gauge">
-        <span>
-          {format(used)} <span class="muted">of {format(quota)}</span>
-        </span>
-        <Meter fraction={used / quota} tone={used >= quota * 0.9 ? "bad" : "info"} />
-      </span>
-    </td>
   );
 }
 

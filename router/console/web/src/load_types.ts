@@ -68,3 +68,18 @@ export interface Clients {
   clients: Client[];
   total: number;
 }
+
+/** From pdpb/access.proto. */
+export interface NamespaceStatus {
+  namespace: Namespace;
+  usage: Traffic & { counted: boolean; keys: string; storage_bytes: string; throttled: boolean };
+  shard: string;
+}
+
+export interface Namespace {
+  id: string;
+  name: string;
+  spread: boolean;
+  removing: boolean;
+  quota?: { requests_per_second: string; bytes_per_second: string; keys: string; storage_bytes: string };
+}

@@ -1,0 +1,68 @@
+package console
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/singleflight"
+
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// namespaceList fetches the namespaces for all pages together, like snapshots.
+type namespaceList struct {
+	fetching singleflight.Group
+	latest   atomic.Pointer[listedNamespaces]
+}
+
+// listedNamespaces is immutable.
+type listedNamespaces struct {
+	at  time.Time
+	all []*pdpb.NamespaceStatus
+	err error
+}
+
+// namespaces lists those that the caller may see: all if it may view the cluster, else those that it may read.
+func (c *Console) namespaces(call *call) *kvpb.ErrorDetail {
+	viewer, d := call.caller.View(call.action)
+	if d != nil {
+		return d
+	}
+	visible := &pdpb.ListNamespacesResponse{}
+	if len(c.config.Guard.Policy().Record().Namespaces) == 0 {
+		return call.replyMessage(visible, nil)
+	}
+	listed := c.fetchNamespaces()
+	if listed.err != nil {
+		return kvpb.Detail(kvpb.Reason_REASON_NOT_READY, "the size of namespaces is unknown while no leading placement driver responds")
+	}
+	for _, n := range listed.all {
+		if viewer.SeesCluster() || viewer.SeesKey(access.NamespaceOf(n.Namespace).Prefix(), true) {
+			visible.Namespaces = append(visible.Namespaces, n)
+		}
+	}
+	return call.replyMessage(visible, nil)
+}
+
+func (c *Console) fetchNamespaces() *listedNamespaces {
+	list := &c.namespaceList
+	fetched, _, _ := list.fetching.Do("", func() (any, error) {
+		if last := list.latest.Load(); last != nil && c.config.Now().Sub(last.at) < snapshotLife {
+			return last, nil
+		}
+		ctx, cancel := context.WithTimeout(context.Background(), fetchTimeout)
+		defer cancel()
+		next := &listedNamespaces{err: c.config.Driver.Trouble()}
+		if next.err == nil {
+			response, err := c.config.Driver.ListNamespaces(ctx)
+			next.all, next.err = response.GetNamespaces(), err
+		}
+		next.at = c.config.Now()
+		list.latest.Store(next)
+		return next, nil
+	})
+	return fetched.(*listedNamespaces)
+}

@@ -1,0 +1,57 @@
+import { toUrl } from "./bytes";
+import { count, rate, size } from "./format";
+import { Quota } from "./load_quota";
+import type { Namespace, NamespaceStatus } from "./load_types";
+import { Badge, Card, Notice, ShardLink, Table } from "./parts";
+import { usePoll } from "./poll";
+import type { Session } from "./types";
+
+/** Shows nothing in a cluster without namespaces. */
+export function Namespaces({ session }: { session: Session }) {
+  const { data, error } = usePoll<{ namespaces: NamespaceStatus[] }>("namespaces", 3000);
+  const all = [...(data?.namespaces ?? [])].sort((a, b) => a.namespace.name.localeCompare(b.namespace.name));
+  if (all.length === 0) return error ? <Notice tone="warn" text={error.message} /> : null;
+  return (
+    <Card title="Namespaces" aside="sizes are from the last count">
+      {error && <Notice tone="warn" text={error.message} />}
+      <Table wraps label="Namespaces" columns={["Namespace", "Shard", "Requests/s", "Bytes/s", "Keys", "Storage"]}>
+        {all.map((status) => (
+          <Row key={status.namespace.id} status={status} linksShard={session.may_view} />
+        ))}
+      </Table>
+    </Card>
+  );
+}
+
+function Row({ status: { namespace, usage, shard }, linksShard }: { status: NamespaceStatus; linksShard: boolean }) {
+  const { quota } = namespace;
+  const requests = usage.reads_per_second + usage.writes_per_second;
+  return (
+    <tr>
+      <td>
+        <a href={`#/keys/${toUrl(prefixOf(namespace))}`}>{namespace.name}</a>{" "}
+        {namespace.removing && <Badge tone="warn">removing</Badge>}
+        {usage.throttled && <Badge tone="bad">throttled</Badge>}
+      </td>
+      <td>{namespace.spread ? "spread" : linksShard ? <ShardLink id={shard} /> : `shard ${shard}`}</td>
+      <Quota used={requests} quota={Number(quota?.requests_per_second ?? 0)} format={rate} />
+      <Quota used={usage.bytes_per_second} quota={Number(quota?.bytes_per_second ?? 0)} format={size} />
+      {usage.counted ? (
+        <>
+          <Quota used={Number(usage.keys)} quota={Number(quota?.keys ?? 0)} format={count} />
+          <Quota used={Number(usage.storage_bytes)} quota={Number(quota?.storage_bytes ?? 0)} format={size} />
+        </>
+      ) : (
+        <>
+          <td class="muted">not counted</td>
+          <td class="muted">not counted</td>
+        </>
+      )}
+    </tr>
+  );
+}
+
+/** As in internal/keyspace. These prefixes are stored, so they never change. */
+function prefixOf({ name, spread }: Namespace): string {
+  return spread ? `__ns:${name}__:` : `{__ns:${name}__}`;
+}
