@@ -40,26 +40,41 @@ func (e *env) editAccess(cmd *cobra.Command, result string, edit func(*pdpb.Acce
 // editWithSecret is editAccess for a change that may have generated a secret.
 func (e *env) editWithSecret(cmd *cobra.Command, view changedView, edit func(*pdpb.AccessPolicy) error) error {
 	return e.askPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
-		var invalid error
-		var sent, staysOpen bool
-		changed, err := pd.ChangeAccess(ctx, func(p *pdpb.AccessPolicy) error {
+		var staysOpen bool
+		changed, err := e.changeAccess(ctx, pd, func(p *pdpb.AccessPolicy) error {
 			before := proto.CloneOf(p)
-			invalid = edit(p)
-			sent, staysOpen = true, awaitsEnabling(before, p)
-			return invalid
+			err := edit(p)
+			staysOpen = awaitsEnabling(before, p)
+			return err
 		})
-		switch {
-		case invalid != nil:
-			return invalid
-		case err != nil && sent && !pdclient.Refused(err):
-			return uncertain{fmt.Errorf("the change may or may not have been made: %w", err)}
-		case err != nil:
-			return e.explain(err)
-		case staysOpen:
+		if err != nil {
+			return err
+		}
+		if staysOpen {
 			defer cmd.PrintErrln("Users and roles have no effect until `miructl auth enable`.")
 		}
 		return e.showChanged(cmd, view, changed.Unconfirmed)
 	})
+}
+
+// changeAccess changes the access policy, and gives a failure its exit code.
+func (e *env) changeAccess(ctx context.Context, pd *pdclient.Client, edit func(*pdpb.AccessPolicy) error) (*pdpb.SetAccessResponse, error) {
+	var invalid error
+	var sent bool
+	changed, err := pd.ChangeAccess(ctx, func(p *pdpb.AccessPolicy) error {
+		invalid = edit(p)
+		sent = true
+		return invalid
+	})
+	switch {
+	case invalid != nil:
+		return nil, invalid
+	case err != nil && sent && !pdclient.Refused(err):
+		return nil, uncertain{fmt.Errorf("the change may or may not have been made: %w", err)}
+	case err != nil:
+		return nil, e.explain(err)
+	}
+	return changed, nil
 }
 
 // awaitsEnabling reports whether a change has no effect while the cluster is open. The quota of

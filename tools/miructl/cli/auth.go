@@ -64,6 +64,9 @@ func (v authView) show(out io.Writer) {
 		return
 	}
 	fmt.Fprintln(out, "user: "+v.User.Name)
+	if v.User.Namespace != "" {
+		fmt.Fprintln(out, "namespace: "+v.User.Namespace)
+	}
 	if len(v.User.Roles) > 0 {
 		fmt.Fprintln(out, "roles: "+strings.Join(v.User.Roles, ", "))
 	}

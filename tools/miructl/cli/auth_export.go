@@ -49,6 +49,10 @@ A grant names its keys with "prefixText": "shop/", or with "all": true.`,
 				before := proto.CloneOf(p)
 				for _, u := range from.Users {
 					old := access.Find(p.Users, u.Name)
+					if u.Namespace == "" && old.GetNamespace() != "" { // an export of an older release leaves it out
+						return negative{fmt.Errorf("nothing was imported: user %s is in namespace %s, and the file has it in the root: "+
+							`add "namespace": %[2]q, or first run miructl user set %[1]s --no-namespace`, u.Name, old.Namespace)}
+					}
 					u.Passwords, u.Tokens = old.GetPasswords(), old.GetTokens()
 				}
 				remove(&p.Users, func(u *pdpb.User) bool { return access.Find(from.Users, u.Name) != nil })

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"io"
+	"slices"
 
 	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/spf13/cobra"
@@ -12,17 +13,18 @@ import (
 )
 
 func newQuota(e *env) *cobra.Command {
-	return group("quota", "Limit the requests, bytes, keys, storage and watches of users or the cluster", e.readAccess("ls", "List the quotas", e.showQuotas), newQuotaSet(e))
+	return group("quota", "Limit the requests, bytes, keys, storage and watches of users, namespaces or the cluster", e.readAccess("ls", "List the quotas", e.showQuotas), newQuotaSet(e))
 }
 
 func newQuotaSet(e *env) *cobra.Command {
 	var cluster bool
+	var namespace string
 	var requests, bytes, keys, storage, watches uint64
 	cmd := &cobra.Command{
 		Use: "set [USER]", Short: "Change a quota; 0 removes a limit", Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if cluster == (len(args) == 1) {
-				return misuse{errors.New("give either a user or --cluster")}
+			if (cluster || namespace != "") == (len(args) == 1) {
+				return misuse{errors.New("give either a user, --namespace or --cluster")}
 			}
 			choose := func(flag string, given, old uint64) uint64 {
 				if cmd.Flags().Changed(flag) {
@@ -45,6 +47,12 @@ func newQuotaSet(e *env) *cobra.Command {
 					return nil
 				})
 			}
+			if namespace != "" {
+				return e.editAccess(cmd, "changed the quota of namespace "+namespace, onNamespace(namespace, func(n *pdpb.Namespace) error {
+					n.Quota = changed(n.Quota)
+					return nil
+				}))
+			}
 			return e.editAccess(cmd, "changed the quota of user "+args[0], onUser(args[0], func(u *pdpb.User) error {
 				u.Quota = changed(u.Quota)
 				return nil
@@ -52,6 +60,8 @@ func newQuotaSet(e *env) *cobra.Command {
 		},
 	}
 	cmd.Flags().BoolVar(&cluster, "cluster", false, "the quota of all clients together")
+	addNamespaceFlag(cmd, &namespace, "the quota of all clients of the namespace with this `name`")
+	cmd.MarkFlagsMutuallyExclusive("cluster", "namespace")
 	cmd.Flags().Uint64Var(&requests, "requests", 0, "`requests` per second")
 	cmd.Flags().Uint64Var(&bytes, "bytes", 0, "`bytes` per second, such as 20MiB")
 	cmd.Flags().Uint64Var(&keys, "keys", 0, "`number` of keys")
@@ -62,7 +72,12 @@ func newQuotaSet(e *env) *cobra.Command {
 }
 
 type quotaView struct {
-	User     string `json:"user"` // empty for the cluster
+	User      string `json:"user"` // empty for the cluster
+	Namespace string `json:"namespace,omitempty"`
+	quotaLimitsView
+}
+
+type quotaLimitsView struct {
 	Requests uint64 `json:"requests_per_second"`
 	Bytes    uint64 `json:"bytes_per_second"`
 	Keys     uint64 `json:"keys"`
@@ -70,24 +85,38 @@ type quotaView struct {
 	Storage  uint64 `json:"storage_bytes"`
 }
 
+func viewQuotaLimits(q *pdpb.Quota) quotaLimitsView {
+	return quotaLimitsView{q.GetRequestsPerSecond(), q.GetBytesPerSecond(), q.GetKeys(), q.GetWatches(), q.GetStorageBytes()}
+}
+
 func (e *env) showQuotas(cmd *cobra.Command, p *pdpb.AccessPolicy) error {
-	var quotas []quotaView
-	var rows []table.Row
+	quotas := []quotaView{{quotaLimitsView: viewQuotaLimits(p.Quota)}}
+	for _, u := range p.Users {
+		quotas = append(quotas, quotaView{User: u.Name, quotaLimitsView: viewQuotaLimits(u.Quota)})
+	}
+	// They have a list of their own, because scripts take an entry without a user for the cluster's.
+	ofNamespaces := viewEach(p.Namespaces, func(n *pdpb.Namespace) quotaView {
+		return quotaView{Namespace: n.Name, quotaLimitsView: viewQuotaLimits(n.Quota)}
+	})
+	return e.show(cmd, map[string]any{"quotas": quotas, "namespaces": ofNamespaces}, func(out io.Writer) {
+		rows := viewEach(slices.Concat(quotas, ofNamespaces), quotaView.row)
+		grid(out, table.Row{"user", "requests/s", "bytes/s", "keys", "watches", "storage"}, rows, "requests/s", "bytes/s", "keys", "watches", "storage")
+	})
+}
+
+func (v quotaView) row() table.Row {
 	limit := func(n uint64, shown any) any {
 		if n == 0 {
 			return "unlimited"
 		}
 		return shown
 	}
-	for _, u := range append([]*pdpb.User{{Quota: p.Quota}}, p.Users...) {
-		v := quotaView{u.Name, u.Quota.GetRequestsPerSecond(), u.Quota.GetBytesPerSecond(), u.Quota.GetKeys(), u.Quota.GetWatches(), u.Quota.GetStorageBytes()}
-		quotas = append(quotas, v)
-		rows = append(rows, table.Row{
-			cmp.Or(v.User, "(cluster)"), limit(v.Requests, v.Requests), limit(v.Bytes, bytesText(v.Bytes)), limit(v.Keys, v.Keys), limit(v.Watches, v.Watches),
-			limit(v.Storage, bytesText(v.Storage)),
-		})
+	owner := cmp.Or(v.User, "(cluster)")
+	if v.Namespace != "" {
+		owner = "(namespace " + v.Namespace + ")"
 	}
-	return e.show(cmd, map[string]any{"quotas": quotas}, func(out io.Writer) {
-		grid(out, table.Row{"user", "requests/s", "bytes/s", "keys", "watches", "storage"}, rows, "requests/s", "bytes/s", "keys", "watches", "storage")
-	})
+	return table.Row{
+		owner, limit(v.Requests, v.Requests), limit(v.Bytes, bytesText(v.Bytes)), limit(v.Keys, v.Keys), limit(v.Watches, v.Watches),
+		limit(v.Storage, bytesText(v.Storage)),
+	}
 }

@@ -20,6 +20,7 @@ func newToken(e *env) *cobra.Command {
 
 func newTokenCreate(e *env) *cobra.Command {
 	var ttl time.Duration
+	var namespace string
 	cmd := &cobra.Command{
 		Use: "create USER NAME", Short: "Create a token and print it", Args: cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -30,12 +31,16 @@ func newTokenCreate(e *env) *cobra.Command {
 				return misuse{errors.New("--ttl must be positive, such as 720h")}
 			}
 			return e.editWithSecret(cmd, changedView{"created token " + args[1], token}, onUser(args[0], func(u *pdpb.User) error {
+				if namespace != u.Namespace {
+					secret.Namespace = namespace
+				}
 				u.Tokens = append(u.Tokens, secret)
 				return nil
 			}))
 		},
 	}
 	cmd.Flags().DurationVar(&ttl, "ttl", 0, "the token expires after this `time` (default never)")
+	addNamespaceFlag(cmd, &namespace, "limit the token to the namespace with this `name` (default that of its user)")
 	return cmd
 }
 
@@ -54,21 +59,22 @@ func newTokenRevoke(e *env) *cobra.Command {
 }
 
 type tokenView struct {
-	User    string `json:"user"`
-	Name    string `json:"name"`
-	Expires string `json:"expires,omitempty"`
+	User      string `json:"user"`
+	Name      string `json:"name"`
+	Expires   string `json:"expires,omitempty"`
+	Namespace string `json:"namespace,omitempty"`
 }
 
 func (e *env) showTokens(cmd *cobra.Command, p *pdpb.AccessPolicy) error {
 	tokens, rows := []tokenView{}, []table.Row{}
 	for _, u := range p.Users {
 		for _, s := range u.Tokens {
-			v := tokenView{User: u.Name, Name: s.Id}
+			v := tokenView{User: u.Name, Name: s.Id, Namespace: cmp.Or(s.Namespace, u.Namespace)}
 			if s.ExpiresAtMs != 0 {
 				v.Expires = time.UnixMilli(s.ExpiresAtMs).UTC().Format(time.RFC3339)
 			}
-			tokens, rows = append(tokens, v), append(rows, table.Row{v.User, v.Name, cmp.Or(v.Expires, "never")})
+			tokens, rows = append(tokens, v), append(rows, table.Row{v.User, v.Name, cmp.Or(v.Expires, "never"), v.Namespace})
 		}
 	}
-	return e.show(cmd, map[string]any{"tokens": tokens}, func(out io.Writer) { grid(out, table.Row{"user", "token", "expires"}, rows) })
+	return e.show(cmd, map[string]any{"tokens": tokens}, func(out io.Writer) { grid(out, table.Row{"user", "token", "expires", "namespace"}, rows) })
 }

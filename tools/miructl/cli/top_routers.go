@@ -18,7 +18,7 @@ import (
 
 // askRouter makes a call at the first router that can answer it, which asks the others. It warns of
 // each router that is missing from the response.
-func askRouter[Resp interface{ GetCoverage() *loadpb.Coverage }](cmd *cobra.Command, e *env,
+func askRouter[Resp any](cmd *cobra.Command, e *env,
 	call func(context.Context, loadpb.LoadClient) (Resp, error),
 ) (response Resp, err error) {
 	user, err := e.credentials()
@@ -49,9 +49,7 @@ func askRouter[Resp interface{ GetCoverage() *loadpb.Coverage }](cmd *cobra.Comm
 	for _, addr := range routers {
 		err := try(addr)
 		if err == nil {
-			for _, m := range response.GetCoverage().GetMissing() {
-				warnf(cmd, "router %s is not included: %s", m.Addr, m.Why)
-			}
+			warnOfMissing(cmd, response)
 			return response, nil
 		}
 		if final := finalRouterError(err); final != nil {
@@ -60,6 +58,14 @@ func askRouter[Resp interface{ GetCoverage() *loadpb.Coverage }](cmd *cobra.Comm
 		causes = append(causes, fmt.Sprintf("router %s: %s", addr, routerCause(err)))
 	}
 	return response, unreachable{fmt.Errorf("no router answered:\n%s", strings.Join(causes, "\n"))}
+}
+
+func warnOfMissing(cmd *cobra.Command, response any) {
+	if merged, ok := response.(interface{ GetCoverage() *loadpb.Coverage }); ok {
+		for _, m := range merged.GetCoverage().GetMissing() {
+			warnf(cmd, "router %s is not included: %s", m.Addr, m.Why)
+		}
+	}
 }
 
 // finalRouterError returns nil if another router may answer differently.

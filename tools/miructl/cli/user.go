@@ -22,10 +22,11 @@ func newUserAdd(e *env) *cobra.Command {
 	var password newPassword
 	var roles []string
 	var noPassword bool
+	var namespace string
 	cmd := &cobra.Command{
 		Use: "add USER", Short: "Add a user", Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			u, view := &pdpb.User{Name: args[0], Roles: union(roles)}, changedView{Result: "added user " + args[0]}
+			u, view := &pdpb.User{Name: args[0], Roles: union(roles), Namespace: namespace}, changedView{Result: "added user " + args[0]}
 			if !noPassword {
 				secret, err := password.hash(cmd, &view)
 				if err != nil {
@@ -44,6 +45,7 @@ func newUserAdd(e *env) *cobra.Command {
 	}
 	password.addFlags(cmd)
 	cmd.Flags().StringSliceVar(&roles, "role", nil, "`roles` of the user: admin, readwrite, readonly, monitor or your own")
+	addNamespaceFlag(cmd, &namespace, "limit the user to the namespace with this `name`; its Redis connections work there")
 	cmd.Flags().BoolVar(&noPassword, "no-password", false, "the user authenticates only with tokens or certificates")
 	cmd.MarkFlagsMutuallyExclusive("no-password", "new-password-file", "generate-password")
 	return cmd
@@ -51,9 +53,9 @@ func newUserAdd(e *env) *cobra.Command {
 
 func newUserSet(e *env) *cobra.Command {
 	var to pdpb.User
-	var dropOld bool
+	var dropOld, toRoot bool
 	cmd := &cobra.Command{
-		Use: "set USER", Short: "Disable or enable a user, or change how it authenticates", Args: cobra.ExactArgs(1),
+		Use: "set USER", Short: "Disable or enable a user, or change its namespace or how it authenticates", Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return e.editAccess(cmd, "changed user "+args[0], onUser(args[0], func(u *pdpb.User) error {
 				if cmd.Flags().Changed("disabled") {
@@ -64,6 +66,9 @@ func newUserSet(e *env) *cobra.Command {
 				}
 				if cmd.Flags().Changed("certificate-names") {
 					u.Certificates = to.Certificates
+				}
+				if to.Namespace != "" || toRoot {
+					u.Namespace = to.Namespace
 				}
 				if dropOld {
 					u.Passwords = u.Passwords[max(0, len(u.Passwords)-1):]
@@ -76,7 +81,10 @@ func newUserSet(e *env) *cobra.Command {
 	cmd.Flags().BoolVar(&to.Anonymous, "anonymous", false, "clients without credentials act as this user, which must be named default")
 	cmd.Flags().StringSliceVar(&to.Certificates, "certificate-names", nil, "further common, DNS, URI or email `names` of the user's certificates")
 	cmd.Flags().BoolVar(&dropOld, "drop-old-passwords", false, "keep only the newest password")
-	cmd.MarkFlagsOneRequired("disabled", "anonymous", "certificate-names", "drop-old-passwords")
+	addNamespaceFlag(cmd, &to.Namespace, "move the user into the namespace with this `name`; keys do not move")
+	cmd.Flags().BoolVar(&toRoot, "no-namespace", false, "move the user into the root, where its roles apply to the whole cluster")
+	cmd.MarkFlagsMutuallyExclusive("namespace", "no-namespace")
+	cmd.MarkFlagsOneRequired("disabled", "anonymous", "certificate-names", "drop-old-passwords", "namespace", "no-namespace")
 	return cmd
 }
 
@@ -167,6 +175,7 @@ func newUserRemove(e *env) *cobra.Command {
 type userView struct {
 	Name         string   `json:"name"`
 	State        string   `json:"state"`
+	Namespace    string   `json:"namespace,omitempty"`
 	Roles        []string `json:"roles"`
 	Grants       []string `json:"grants"`
 	Passwords    int      `json:"passwords"`
@@ -176,7 +185,7 @@ type userView struct {
 
 func viewUser(u *pdpb.User) userView {
 	v := userView{
-		Name: u.Name, State: "enabled", Roles: append([]string{}, u.Roles...), Grants: access.DescribeGrants(u.Grants),
+		Name: u.Name, State: "enabled", Namespace: u.Namespace, Roles: append([]string{}, u.Roles...), Grants: access.DescribeGrants(u.Grants),
 		Passwords: len(u.Passwords), Tokens: len(u.Tokens), Certificates: append([]string{}, u.Certificates...),
 	}
 	if u.Disabled {
@@ -194,9 +203,10 @@ func (e *env) showUsers(cmd *cobra.Command, p *pdpb.AccessPolicy) error {
 		users = append(users, v)
 		rows = append(rows, table.Row{
 			v.Name, v.State, strings.Join(v.Roles, ","), v.Passwords, v.Tokens, strings.Join(v.Certificates, "\n"), strings.Join(v.Grants, "\n"),
+			v.Namespace,
 		})
 	}
 	return e.show(cmd, map[string]any{"users": users}, func(out io.Writer) {
-		grid(out, table.Row{"user", "state", "roles", "passwords", "tokens", "certificate names", "own grants"}, rows, "passwords", "tokens")
+		grid(out, table.Row{"user", "state", "roles", "passwords", "tokens", "certificate names", "own grants", "namespace"}, rows, "passwords", "tokens")
 	})
 }

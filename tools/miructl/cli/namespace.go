@@ -1,0 +1,182 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+
+	"github.com/spf13/cobra"
+
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/internal/keyspace"
+	pdclient "github.com/miruvor/miruvor/pd/client"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/router/client"
+)
+
+// The values of --pipelines, as in the router's --redis-pipelines.
+const (
+	pipelinesOrdered    = "ordered"
+	pipelinesConcurrent = "concurrent"
+)
+
+func newNamespace(e *env) *cobra.Command {
+	return group("namespace", "Manage namespaces, each of which replaces one Redis server",
+		newNamespaceCreate(e), newNamespaceLs(e), newNamespaceShow(e), newNamespaceSet(e), newNamespaceRemove(e))
+}
+
+func newNamespaceCreate(e *env) *cobra.Command {
+	var spread bool
+	var pipelines string
+	cmd := &cobra.Command{
+		Use: "create NAME", Short: "Create a namespace with 16 databases and its own channels", Args: cobra.ExactArgs(1),
+		Long: `Create a namespace with 16 databases and its own channels. By default it lives in
+one shard, where commands keep Redis's order and cost least. With --spread it can
+outgrow a shard. The layout cannot be changed later.`,
+		Example: "  miructl namespace create shop\n  miructl user add shop --namespace shop --role readwrite",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := keyspace.CheckName(args[0]); err != nil {
+				return misuse{err}
+			}
+			n := &pdpb.Namespace{Name: args[0], Spread: spread}
+			if err := setPipelines(n, pipelines); err != nil {
+				return err
+			}
+			if err := e.checkNamespaceUnused(cmd.Context(), n); err != nil {
+				return err
+			}
+			return e.editAccess(cmd, "created namespace "+n.Name, addNamespace(n))
+		},
+	}
+	cmd.Flags().BoolVar(&spread, "spread", false, "spread the keys over all shards")
+	addPipelinesFlag(cmd, &pipelines)
+	return cmd
+}
+
+func newNamespaceSet(e *env) *cobra.Command {
+	var pipelines string
+	cmd := &cobra.Command{
+		Use: "set NAME", Short: "Change how a spread namespace runs pipelines", Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return e.editAccess(cmd, "changed namespace "+args[0], onNamespace(args[0], func(n *pdpb.Namespace) error {
+				return setPipelines(n, pipelines)
+			}))
+		},
+	}
+	addPipelinesFlag(cmd, &pipelines)
+	cmd.MarkFlagsOneRequired("pipelines")
+	return cmd
+}
+
+func addPipelinesFlag(cmd *cobra.Command, mode *string) {
+	cmd.Flags().StringVar(mode, "pipelines", "", "`mode` of pipelined commands on different keys of a spread namespace: concurrent, or the slower ordered, as in Redis")
+}
+
+func setPipelines(n *pdpb.Namespace, mode string) error {
+	switch {
+	case mode != "" && mode != pipelinesOrdered && mode != pipelinesConcurrent:
+		return misuse{fmt.Errorf("--pipelines is %q: give %s or %s", mode, pipelinesOrdered, pipelinesConcurrent)}
+	case mode == pipelinesConcurrent && !n.Spread:
+		return misuse{fmt.Errorf("--pipelines=%s needs a spread namespace: one shard always keeps the order", mode)}
+	}
+	n.OrderedPipelines = mode == pipelinesOrdered
+	return nil
+}
+
+// checkNamespaceUnused refuses a new namespace that would inherit keys.
+func (e *env) checkNamespaceUnused(ctx context.Context, n *pdpb.Namespace) error {
+	listed, err := e.listNamespaces(ctx)
+	if err != nil {
+		return err
+	}
+	if listed.Obstacle != "" {
+		return refusal{fmt.Errorf("%s", listed.Obstacle)}
+	}
+	if old := findNamespace(listed, n.Name); old != nil {
+		return namespaceExists(old.Namespace)
+	}
+	prefix := access.NamespaceOf(n).Prefix()
+	return e.withKV(ctx, func(ctx context.Context, kv *client.Client) error {
+		for record, err := range kv.Scan(ctx, client.Range{Prefix: prefix, KeysOnly: true, Limit: 1}) {
+			if err != nil {
+				return err
+			}
+			return negative{fmt.Errorf("namespace %s would inherit keys such as %.64q: remove them with miructl kv del-range --prefix '%s'", n.Name, record.Key, prefix)}
+		}
+		return nil
+	})
+}
+
+// addNamespace returns the edit that adds a namespace under a new ID.
+func addNamespace(n *pdpb.Namespace) func(*pdpb.AccessPolicy) error {
+	n.Id = max(1, rand.Uint64())
+	return func(p *pdpb.AccessPolicy) error {
+		if old := access.Find(p.Namespaces, n.Name); old != nil {
+			return namespaceExists(old)
+		}
+		p.Namespaces = append(p.Namespaces, n)
+		return nil
+	}
+}
+
+func namespaceExists(n *pdpb.Namespace) error {
+	if n.Removing {
+		return negative{beingRemoved(n)}
+	}
+	return negative{fmt.Errorf("namespace %q exists already", n.Name)}
+}
+
+func beingRemoved(n *pdpb.Namespace) error {
+	return fmt.Errorf("namespace %q is being removed: finish with miructl namespace rm %[1]s", n.Name)
+}
+
+// onNamespace turns an edit of an existing namespace into an edit of the policy.
+func onNamespace(name string, edit func(*pdpb.Namespace) error) func(*pdpb.AccessPolicy) error {
+	return func(p *pdpb.AccessPolicy) error {
+		n := access.Find(p.Namespaces, name)
+		if n == nil {
+			return noSuch("namespace", name)
+		}
+		return edit(n)
+	}
+}
+
+// addNamespaceFlag adds --namespace. It refuses an empty name, which may be an unset shell variable
+// and would mean the root.
+func addNamespaceFlag(cmd *cobra.Command, name *string, usage string) {
+	cmd.Flags().Func("namespace", usage, func(given string) error {
+		*name = given
+		return keyspace.CheckName(given)
+	})
+}
+
+func (e *env) listNamespaces(ctx context.Context) (listed *pdpb.ListNamespacesResponse, err error) {
+	err = e.askPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
+		if listed, err = pd.ListNamespaces(ctx); err != nil {
+			return e.explain(err)
+		}
+		return nil
+	})
+	return listed, err
+}
+
+// namespaceStatus returns a namespace that the caller may see.
+func (e *env) namespaceStatus(ctx context.Context, name string) (*pdpb.NamespaceStatus, error) {
+	listed, err := e.listNamespaces(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if found := findNamespace(listed, name); found != nil {
+		return found, nil
+	}
+	return nil, noSuch("namespace", name)
+}
+
+func findNamespace(listed *pdpb.ListNamespacesResponse, name string) *pdpb.NamespaceStatus {
+	for _, n := range listed.Namespaces {
+		if n.Namespace.GetName() == name {
+			return n
+		}
+	}
+	return nil
+}

@@ -1,0 +1,155 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"sync/atomic"
+
+	"github.com/spf13/cobra"
+
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/internal/plural"
+	pdclient "github.com/miruvor/miruvor/pd/client"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/router/client"
+)
+
+const (
+	// maxConfirmations is how often a removal asks whether all routers know of it. The placement
+	// driver waits up to a second each time.
+	maxConfirmations = 5
+	// maxSweeps bounds the deletions of one removal. Only a client outside the namespace can go on writing.
+	maxSweeps = 5
+)
+
+// namespaceRemoval is one run of namespace rm. It may end after any step, and a later run repeats them:
+//
+//  1. The record is marked, and its users and tokens are removed. Routers then serve it no more.
+//  2. The keys are deleted, until a pass finds none.
+//  3. The record is removed, if every router has confirmed step 1.
+//
+// The name is taken until step 3, so no new namespace inherits keys.
+type namespaceRemoval struct {
+	env       *env
+	cmd       *cobra.Command
+	namespace *pdpb.Namespace
+	keys      atomic.Int64 // deleted so far
+}
+
+type removedNamespaceView struct {
+	Namespace string `json:"namespace"`
+	Keys      int64  `json:"keys"`
+}
+
+func newNamespaceRemove(e *env) *cobra.Command {
+	var yes bool
+	cmd := &cobra.Command{
+		Use: "rm NAME", Aliases: []string{"remove"}, Short: "Remove a namespace with its keys, users and tokens", Args: cobra.ExactArgs(1),
+		Long: `Remove a namespace with its keys, users and tokens, after a confirmation. If the
+command ends early, the namespace stays closed to clients: run it again.`,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			status, err := e.namespaceStatus(cmd.Context(), args[0])
+			if err != nil {
+				return err
+			}
+			if !yes && !status.Namespace.Removing {
+				if err := confirmRisk(cmd, describeRemoval(e.recount(cmd, status)), args[0]); err != nil {
+					return err
+				}
+			}
+			return (&namespaceRemoval{env: e, cmd: cmd, namespace: status.Namespace}).run(cmd.Context())
+		},
+	}
+	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
+	return cmd
+}
+
+func describeRemoval(v namespaceView) string {
+	keys := "all its keys"
+	if v.Size != nil {
+		keys = v.Size.String()
+	}
+	text := fmt.Sprintf("This removes namespace %s with %s, %s and %s, and cannot be undone.",
+		v.Name, keys, plural.Of(v.Users, "user"), plural.Of(v.Tokens, "token"))
+	if rate := v.Reads + v.Writes; rate > 0 {
+		text += fmt.Sprintf(" IT IS IN USE: %s requests/s.", fineRate(rate))
+	}
+	return text
+}
+
+func (r *namespaceRemoval) run(ctx context.Context) error {
+	name := r.namespace.Name
+	unconfirmed, err := r.mark(ctx)
+	if err != nil {
+		return err
+	}
+	if err := r.deleteKeys(ctx); err != nil {
+		return fmt.Errorf("namespace %s is closed and may still have keys; run the command again: %w", name, err)
+	}
+	if len(unconfirmed) > 0 {
+		return refusal{fmt.Errorf("the keys of namespace %s are deleted, but %s: run the command again when miructl cluster health names no such router",
+			name, strings.Join(viewEach(unconfirmed, func(u *pdpb.UnconfirmedRouter) string {
+				return fmt.Sprintf("router %s may still serve it (%s)", u.Addr, u.Why)
+			}), ", and "))}
+	}
+	_, err = r.change(ctx, func(p *pdpb.AccessPolicy) error {
+		remove(&p.Namespaces, func(n *pdpb.Namespace) bool { return n.Id == r.namespace.Id })
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	return r.env.show(r.cmd, removedNamespaceView{name, r.keys.Load()}, func(out io.Writer) {
+		fmt.Fprintf(out, "removed namespace %s and %s\n", name, plural.Of(r.keys.Load(), "key"))
+	})
+}
+
+// mark returns the routers that may not know of it.
+func (r *namespaceRemoval) mark(ctx context.Context) (unconfirmed []*pdpb.UnconfirmedRouter, err error) {
+	name := r.namespace.Name
+	for range maxConfirmations {
+		unconfirmed, err = r.change(ctx, func(p *pdpb.AccessPolicy) error {
+			n := access.Find(p.Namespaces, name)
+			if n.GetId() != r.namespace.Id {
+				return negative{fmt.Errorf("another administrator has removed namespace %s meanwhile", name)}
+			}
+			n.Removing = true
+			remove(&p.Users, func(u *pdpb.User) bool { return u.Namespace == name })
+			for _, u := range p.Users {
+				remove(&u.Tokens, func(s *pdpb.Secret) bool { return s.Namespace == name })
+			}
+			return nil
+		})
+		if err != nil || len(unconfirmed) == 0 {
+			break
+		}
+	}
+	return unconfirmed, err
+}
+
+func (r *namespaceRemoval) deleteKeys(ctx context.Context) error {
+	prefix := access.NamespaceOf(r.namespace).Prefix()
+	return r.env.withKV(ctx, func(ctx context.Context, kv *client.Client) error {
+		defer draw(r.cmd.ErrOrStderr(), -1, r.keys.Load, inKeys...)()
+		for range maxSweeps {
+			before := r.keys.Load()
+			deleted, err := kv.DeletePrefix(ctx, prefix, func(n uint64) { r.keys.Store(before + int64(n)) })
+			if err != nil || deleted == 0 {
+				return err
+			}
+		}
+		return errors.New("a client keeps writing them: find it with miructl top")
+	})
+}
+
+func (r *namespaceRemoval) change(ctx context.Context, edit func(*pdpb.AccessPolicy) error) (unconfirmed []*pdpb.UnconfirmedRouter, err error) {
+	err = r.env.askPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
+		changed, err := r.env.changeAccess(ctx, pd, edit)
+		unconfirmed = changed.GetUnconfirmed()
+		return err
+	})
+	return unconfirmed, err
+}

@@ -1,0 +1,191 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/jedib0t/go-pretty/v6/table"
+	"github.com/spf13/cobra"
+
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/internal/plural"
+	"github.com/miruvor/miruvor/proto/loadpb"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+type namespaceView struct {
+	Name      string `json:"name"`
+	State     string `json:"state"`
+	Spread    bool   `json:"spread"`
+	Shard     uint64 `json:"shard,omitempty"`
+	Pipelines string `json:"pipelines"`
+	Prefix    string `json:"prefix"`
+	Users     uint32 `json:"users"`
+	Tokens    uint32 `json:"tokens"`
+
+	// Size is missing until a router has counted the keys.
+	Size      *namespaceSizeView `json:"size,omitempty"`
+	Reads     float64            `json:"reads_per_second"`
+	Writes    float64            `json:"writes_per_second"`
+	Bytes     float64            `json:"bytes_per_second"`
+	Quota     quotaLimitsView    `json:"quota"`
+	Throttled bool               `json:"throttled"`
+}
+
+type namespaceSizeView struct {
+	CountedMsAgo uint64         `json:"counted_ms_ago"`
+	Keys         uint64         `json:"keys"`
+	Bytes        uint64         `json:"storage_bytes"`
+	Databases    []databaseView `json:"databases,omitempty"`
+}
+
+type databaseView struct {
+	Database uint32 `json:"database"`
+	Keys     uint64 `json:"keys"`
+	Expiring uint64 `json:"expiring_keys"`
+	Bytes    uint64 `json:"storage_bytes"`
+}
+
+func newNamespaceLs(e *env) *cobra.Command {
+	return &cobra.Command{
+		Use: "ls", Aliases: []string{"list"}, Short: "List the namespaces with their size and load", Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			listed, err := e.listNamespaces(cmd.Context())
+			if err != nil {
+				return err
+			}
+			if listed.Obstacle != "" {
+				warnf(cmd, "%s", listed.Obstacle)
+			}
+			views := viewEach(listed.Namespaces, viewNamespace)
+			slices.SortFunc(views, func(a, b namespaceView) int { return cmp.Compare(a.Name, b.Name) })
+			return e.show(cmd, map[string]any{"namespaces": views}, func(out io.Writer) {
+				header := table.Row{"namespace", "state", "shard", "users", "keys", "size", "reads/s", "writes/s"}
+				grid(out, header, viewEach(views, namespaceView.row), "users", "keys", "size", "reads/s", "writes/s")
+			})
+		},
+	}
+}
+
+func newNamespaceShow(e *env) *cobra.Command {
+	return &cobra.Command{
+		Use: "show NAME", Short: "Count the keys of a namespace, and show its load and quota", Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			status, err := e.namespaceStatus(cmd.Context(), args[0])
+			if err != nil {
+				return err
+			}
+			view := e.recount(cmd, status)
+			return e.show(cmd, view, view.show)
+		},
+	}
+}
+
+// recount describes a namespace with a new count, or else with the last one that a router has reported.
+func (e *env) recount(cmd *cobra.Command, status *pdpb.NamespaceStatus) namespaceView {
+	view := viewNamespace(status)
+	if status.Namespace.Removing {
+		return view
+	}
+	count, err := askRouter(cmd, e, func(ctx context.Context, router loadpb.LoadClient) (*loadpb.CountNamespaceResponse, error) {
+		return router.CountNamespace(ctx, &loadpb.CountNamespaceRequest{Name: view.Name})
+	})
+	if err != nil {
+		warnf(cmd, "cannot count the keys now: %v", err)
+	}
+	if count.GetCounted() {
+		view.Size = &namespaceSizeView{count.CountedMsAgo, count.Keys, count.StorageBytes, viewEach(count.Databases, func(d *loadpb.DatabaseSize) databaseView {
+			return databaseView{d.Database, d.Keys, d.ExpiringKeys, d.StorageBytes}
+		})}
+	}
+	return view
+}
+
+func viewNamespace(s *pdpb.NamespaceStatus) namespaceView {
+	n, u := s.Namespace, s.Usage
+	v := namespaceView{
+		Name: n.Name, State: "serving", Spread: n.Spread, Shard: s.Shard, Pipelines: pipelinesOrdered, Prefix: string(access.NamespaceOf(n).Prefix()),
+		Users: s.Users, Tokens: s.Tokens, Quota: viewQuotaLimits(n.Quota), Throttled: u.GetThrottled(),
+		Reads: u.GetReadsPerSecond(), Writes: u.GetWritesPerSecond(), Bytes: u.GetBytesPerSecond(),
+	}
+	if n.Removing {
+		v.State = "removing"
+	}
+	if n.Spread && !n.OrderedPipelines {
+		v.Pipelines = pipelinesConcurrent
+	}
+	if u.GetCounted() {
+		v.Size = &namespaceSizeView{CountedMsAgo: u.CountedMsAgo, Keys: u.Keys, Bytes: u.StorageBytes}
+	}
+	return v
+}
+
+func (v namespaceView) row() table.Row {
+	var shard, keys, size any = v.Shard, "?", "?"
+	if v.Spread {
+		shard = "spread"
+	}
+	if v.Size != nil {
+		keys, size = v.Size.Keys, bytesText(v.Size.Bytes)
+	}
+	return table.Row{v.Name, v.stateText(), shard, v.Users, keys, size, fineRate(v.Reads), fineRate(v.Writes)}
+}
+
+func (v namespaceView) stateText() string {
+	if v.Throttled {
+		return v.State + ", throttled"
+	}
+	return v.State
+}
+
+func (v namespaceView) show(out io.Writer) {
+	layout := fmt.Sprintf("one shard (%d)", v.Shard)
+	if v.Spread {
+		layout = "spread over all shards"
+	}
+	size := "not counted yet"
+	if v.Size != nil {
+		size = fmt.Sprintf("%s, counted %s", v.Size, agoText(v.Size.CountedMsAgo))
+	}
+	for _, line := range [][2]string{
+		{"namespace", v.Name},
+		{"state", v.stateText()},
+		{"layout", layout},
+		{"pipelines", v.Pipelines},
+		{"prefix", v.Prefix},
+		{"clients", plural.Of(v.Users, "user") + ", " + plural.Of(v.Tokens, "token") + " of other users"},
+		{"size", size},
+		{"load", fmt.Sprintf("%s reads/s, %s writes/s, %s/s", fineRate(v.Reads), fineRate(v.Writes), bytesText(uint64(v.Bytes)))},
+		{"quota", v.Quota.text()},
+	} {
+		fmt.Fprintf(out, "%-11s %s\n", line[0], line[1])
+	}
+	if v.Size != nil && len(v.Size.Databases) > 0 {
+		fmt.Fprintln(out)
+		rows := viewEach(v.Size.Databases, func(d databaseView) table.Row { return table.Row{d.Database, d.Keys, d.Expiring, bytesText(d.Bytes)} })
+		grid(out, table.Row{"database", "keys", "expiring", "size"}, rows, "database", "keys", "expiring", "size")
+	}
+}
+
+func (s *namespaceSizeView) String() string {
+	return fmt.Sprintf("%s (%s)", plural.Of(s.Keys, "key"), bytesText(s.Bytes))
+}
+
+func (q quotaLimitsView) text() string {
+	var limits []string
+	add := func(limit uint64, text string) {
+		if limit > 0 {
+			limits = append(limits, text)
+		}
+	}
+	add(q.Requests, fmt.Sprintf("%d requests/s", q.Requests))
+	add(q.Bytes, bytesText(q.Bytes)+"/s")
+	add(q.Keys, plural.Of(q.Keys, "key"))
+	add(q.Storage, bytesText(q.Storage)+" stored")
+	add(q.Watches, fmt.Sprintf("%d watches", q.Watches))
+	return cmp.Or(strings.Join(limits, ", "), "none")
+}
