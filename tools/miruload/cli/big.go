@@ -6,8 +6,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/miruvor/miruvor/tools/miruload/big"
 	"github.com/miruvor/miruvor/tools/miruload/result"
+	"github.com/miruvor/miruvor/tools/miruload/studies/big"
 )
 
 func newBig() *cobra.Command {
@@ -21,7 +21,7 @@ stores, reads at random and scans. The report shows memory and disk over time.`,
 		Args: cobra.NoArgs,
 	}
 	studyCommand(cmd, func(ctx context.Context, env studyEnv) (*result.Study, error) {
-		c.BinDir, c.Out = env.binDir, env.progress
+		c.Runner = env.Runner
 		return big.Run(ctx, c)
 	})
 	s := cmd.Flags()

@@ -9,8 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/miruvor/miruvor/tools/miruload/collections"
 	"github.com/miruvor/miruvor/tools/miruload/result"
+	"github.com/miruvor/miruvor/tools/miruload/studies/collections"
 )
 
 func newCollections() *cobra.Command {
@@ -25,11 +25,11 @@ element or a job is lost. BullMQ needs Node.js, and is fetched with npm.`,
 		Args: cobra.NoArgs,
 	}
 	studyCommand(cmd, func(ctx context.Context, env studyEnv) (*result.Study, error) {
-		c.BinDir, c.Out = env.binDir, env.progress
+		c.Runner = env.Runner
 		if _, err := exec.LookPath(c.Redis); err != nil {
 			return nil, fmt.Errorf("install redis-server or give --redis: %w", err)
 		}
-		if _, err := exec.LookPath("npm"); err != nil && c.Measures("bullmq") {
+		if _, err := exec.LookPath("npm"); err != nil && c.Only.Has("bullmq") {
 			return nil, fmt.Errorf("install npm, or leave BullMQ out with --only: %w", err)
 		}
 		return collections.Run(ctx, c)
@@ -42,6 +42,6 @@ element or a job is lost. BullMQ needs Node.js, and is fetched with npm.`,
 	s.IntVar(&c.Jobs, "jobs", 4000, "jobs in each measurement of BullMQ")
 	s.DurationVar(&c.Window, "window", 1500*time.Millisecond, "time of each other measurement")
 	s.IntVar(&c.Rounds, "rounds", 3, "measurements of each load")
-	s.StringSliceVar(&c.Only, "only", nil, "measure only these `tables`: "+strings.Join(collections.Tables, ", "))
+	s.StringSliceVar((*[]string)(&c.Only), "only", nil, "measure only these `tables`: "+strings.Join(collections.Tables, ", "))
 	return cmd
 }

@@ -5,8 +5,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/miruvor/miruvor/tools/miruload/failover"
 	"github.com/miruvor/miruvor/tools/miruload/result"
+	"github.com/miruvor/miruvor/tools/miruload/studies/failover"
 )
 
 func newFailover() *cobra.Command {
@@ -20,7 +20,7 @@ report shows how long each of its shards was unavailable.`,
 		Args: cobra.NoArgs,
 	}
 	studyCommand(cmd, func(ctx context.Context, env studyEnv) (*result.Study, error) {
-		c.BinDir, c.Out = env.binDir, env.progress
+		c.Runner = env.Runner
 		return failover.Run(ctx, c)
 	})
 	s := cmd.Flags()

@@ -6,8 +6,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/miruvor/miruvor/tools/miruload/fairness"
 	"github.com/miruvor/miruvor/tools/miruload/result"
+	"github.com/miruvor/miruvor/tools/miruload/studies/fairness"
 )
 
 func newFairness() *cobra.Command {
@@ -21,7 +21,7 @@ runs endless scripts, with and without a quota.`,
 		Args: cobra.NoArgs,
 	}
 	studyCommand(cmd, func(ctx context.Context, env studyEnv) (*result.Study, error) {
-		c.BinDir, c.Out = env.binDir, env.progress
+		c.Runner = env.Runner
 		return fairness.Run(ctx, c)
 	})
 	s := cmd.Flags()

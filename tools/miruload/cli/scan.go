@@ -6,7 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/miruvor/miruvor/tools/miruload/result"
-	"github.com/miruvor/miruvor/tools/miruload/scan"
+	"github.com/miruvor/miruvor/tools/miruload/studies/scan"
 )
 
 func newScan() *cobra.Command {
@@ -21,7 +21,7 @@ that grows by more than --most-growth.`,
 		Args: cobra.NoArgs,
 	}
 	studyCommand(cmd, func(ctx context.Context, env studyEnv) (*result.Study, error) {
-		c.BinDir, c.Out = env.binDir, env.progress
+		c.Runner = env.Runner
 		r, err := scan.Run(ctx, c)
 		if err != nil {
 			return nil, err

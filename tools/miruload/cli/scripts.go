@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/miruvor/miruvor/tools/miruload/result"
-	"github.com/miruvor/miruvor/tools/miruload/scripts"
+	"github.com/miruvor/miruvor/tools/miruload/studies/scripts"
 )
 
 func newScripts() *cobra.Command {
@@ -23,7 +23,7 @@ a call fails or an increment is lost.`,
 		Args: cobra.NoArgs,
 	}
 	studyCommand(cmd, func(ctx context.Context, env studyEnv) (*result.Study, error) {
-		c.BinDir, c.Out = env.binDir, env.progress
+		c.Runner = env.Runner
 		redis, err := exec.LookPath(c.Redis)
 		if err != nil {
 			return nil, fmt.Errorf("install redis-server or give --redis: %w", err)

@@ -11,13 +11,13 @@ import (
 
 	"github.com/miruvor/miruvor/tools/miruload/report"
 	"github.com/miruvor/miruvor/tools/miruload/result"
+	"github.com/miruvor/miruvor/tools/miruload/runner"
 )
 
 // studyEnv is what every study gets from its command.
 type studyEnv struct {
-	binDir   string    // of miructl and the daemons
-	progress io.Writer // for messages while it runs
-	files    string    // the path of its reports, without an extension
+	*runner.Runner
+	files string // the path of its reports, without an extension
 }
 
 // studyCommand makes cmd run a study, print it, and write it in each format. It adds the flags
@@ -31,12 +31,12 @@ func studyCommand(cmd *cobra.Command, run func(context.Context, studyEnv) (*resu
 		if err != nil {
 			return err
 		}
-		env := studyEnv{binDir: binDir, progress: cmd.ErrOrStderr(), files: filepath.Join(dir, cmd.Name())}
-		s, err := run(cmd.Context(), env)
+		files := filepath.Join(dir, cmd.Name())
+		s, err := runner.Run(binDir, cmd.ErrOrStderr(), func(r *runner.Runner) (*result.Study, error) { return run(cmd.Context(), studyEnv{r, files}) })
 		if s == nil {
 			return err
 		}
-		return errors.Join(err, reportStudy(cmd.OutOrStdout(), env.files, s))
+		return errors.Join(err, reportStudy(cmd.OutOrStdout(), files, s))
 	}
 }
 

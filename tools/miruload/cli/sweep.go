@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/miruvor/miruvor/tools/miruload/result"
-	"github.com/miruvor/miruvor/tools/miruload/sweep"
+	"github.com/miruvor/miruvor/tools/miruload/studies/sweep"
 )
 
 func newSweep() *cobra.Command {
@@ -22,7 +22,7 @@ keys, one of these at a time.`,
 		Args: cobra.NoArgs,
 	}
 	studyCommand(cmd, func(ctx context.Context, env studyEnv) (*result.Study, error) {
-		c.BinDir, c.Out = env.binDir, env.progress
+		c.Runner = env.Runner
 		return sweep.Run(ctx, c)
 	})
 	s := cmd.Flags()

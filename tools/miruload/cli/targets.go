@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/miruvor/miruvor/tools/miruload/result"
-	"github.com/miruvor/miruvor/tools/miruload/scorecard"
+	"github.com/miruvor/miruvor/tools/miruload/studies/scorecard"
 )
 
 func newTargets() *cobra.Command {
@@ -23,7 +23,7 @@ and the row "disk" needs 22 GiB in it.`,
 		Args: cobra.MatchAll(cobra.NoArgs, func(*cobra.Command, []string) error { return c.Validate() }),
 	}
 	studyCommand(cmd, func(ctx context.Context, env studyEnv) (*result.Study, error) {
-		c.BinDir, c.Out = env.binDir, env.progress
+		c.Runner = env.Runner
 		c.Save = func(s *result.Study) error { return writeStudy(env.files, s) }
 		return scorecard.Run(ctx, c)
 	})
@@ -31,7 +31,7 @@ and the row "disk" needs 22 GiB in it.`,
 	s.StringVar(&c.Etcd, "etcd", c.Etcd, "etcd's server `binary`")
 	s.StringVar(&c.Redis, "redis", c.Redis, "Redis's server `binary`")
 	s.StringVar(&c.Oxia, "oxia", c.Oxia, "Oxia's `binary`")
-	s.StringSliceVar(&c.Only, "only", nil, "measure only these rows: "+strings.Join(scorecard.Names(), ", "))
+	s.StringSliceVar((*[]string)(&c.Only), "only", nil, "measure only these rows: "+strings.Join(scorecard.Names(), ", "))
 	s.IntVar(&c.Rounds, "rounds", c.Rounds, "how often each load is measured")
 	s.DurationVar(&c.Window, "window", c.Window, "how long each load is measured")
 	s.Uint64Var(&c.Keys, "keys", c.Keys, "keys for the comparisons with peers")

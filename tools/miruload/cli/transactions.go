@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/miruvor/miruvor/tools/miruload/result"
-	"github.com/miruvor/miruvor/tools/miruload/transactions"
+	"github.com/miruvor/miruvor/tools/miruload/studies/transactions"
 )
 
 func newTransactions() *cobra.Command {
@@ -24,7 +24,7 @@ MGET and MSET beside those per key. Fails if a transfer is lost or half applied.
 		Args: cobra.NoArgs,
 	}
 	studyCommand(cmd, func(ctx context.Context, env studyEnv) (*result.Study, error) {
-		c.BinDir, c.Out = env.binDir, env.progress
+		c.Runner = env.Runner
 		if _, err := exec.LookPath(c.Etcd); err != nil && c.Etcd != "" {
 			return nil, fmt.Errorf("install etcd, name it with --etcd, or leave it out with --etcd='': %w", err)
 		}
@@ -36,6 +36,6 @@ MGET and MSET beside those per key. Fails if a transfer is lost or half applied.
 	s.IntVar(&c.HotCallers, "hot-callers", 256, "concurrent clients on hot keys")
 	s.DurationVar(&c.Window, "window", 2500*time.Millisecond, "time of each measurement")
 	s.IntVar(&c.Rounds, "rounds", 3, "measurements of each load")
-	s.StringSliceVar(&c.Only, "only", nil, "measure only these `tables`: "+strings.Join(transactions.Tables, ", "))
+	s.StringSliceVar((*[]string)(&c.Only), "only", nil, "measure only these `tables`: "+strings.Join(transactions.Tables, ", "))
 	return cmd
 }

@@ -9,9 +9,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/miruvor/miruvor/tools/miruload/recording"
 	"github.com/miruvor/miruvor/tools/miruload/result"
-	"github.com/miruvor/miruvor/tools/miruload/watch"
+	"github.com/miruvor/miruvor/tools/miruload/studies/recording"
+	"github.com/miruvor/miruvor/tools/miruload/studies/watch"
 )
 
 func newWatch() *cobra.Command {
@@ -26,7 +26,7 @@ repeated or out of order.`,
 		Args: cobra.NoArgs,
 	}
 	studyCommand(cmd, func(ctx context.Context, env studyEnv) (*result.Study, error) {
-		c.BinDir, c.Out = env.binDir, env.progress
+		c.Runner = env.Runner
 		if _, err := exec.LookPath(c.Etcd); err != nil && c.Etcd != "" {
 			return nil, fmt.Errorf("install etcd, name it with --etcd, or leave it out with --etcd='': %w", err)
 		}
@@ -59,7 +59,7 @@ and the difference of the two clusters that do not record as the noise.`,
 		Args: cobra.NoArgs,
 	}
 	studyCommand(cmd, func(ctx context.Context, env studyEnv) (*result.Study, error) {
-		c.BinDir, c.Out = env.binDir, env.progress
+		c.Runner = env.Runner
 		return recording.Run(ctx, c)
 	})
 	s := cmd.Flags()

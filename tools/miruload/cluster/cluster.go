@@ -91,7 +91,7 @@ func (c *Cluster) await(ctx context.Context, ready func(context.Context) error) 
 	}
 }
 
-// Stop ends all processes and removes their data.
+// Stop ends all processes and removes their data. It may be called again.
 func (c *Cluster) Stop() {
 	var running []proc.Running
 	for _, child := range c.children {
@@ -100,5 +100,6 @@ func (c *Cluster) Stop() {
 		}
 	}
 	proc.Stop(context.Background(), c.grace, running...)
+	c.children = nil
 	_ = os.RemoveAll(c.dir) // what is left is in the temporary directory
 }

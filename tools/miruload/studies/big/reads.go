@@ -1,0 +1,154 @@
+package big
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/miruvor/miruvor/tools/internal/usage"
+	"github.com/miruvor/miruvor/tools/miruload/cluster"
+	"github.com/miruvor/miruvor/tools/miruload/report"
+	"github.com/miruvor/miruvor/tools/miruload/result"
+)
+
+// Reads are random reads with the stores' files in the page cache, and without.
+type Reads struct {
+	Warm, Cold result.Cell
+	// Evicted means that the warm reads went to disk after all.
+	Evicted bool
+	// Notes say how long the load took, and how much the reads took from disk.
+	Notes []string
+}
+
+// RunReads loads the keys in key order, waits for the compactions, and measures only reads.
+// The stores keep running, so their own caches are warm in every round.
+func RunReads(ctx context.Context, c Config, rounds int) (*Reads, error) {
+	c = c.withDefaults()
+	if err := c.validate(); err != nil {
+		return nil, err
+	}
+	if err := c.checkSpace(); err != nil {
+		return nil, err
+	}
+	running, err := c.StartMiruvor(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer running.Stop()
+	r := &run{Config: c, cluster: running}
+	if err := r.loadBy(ctx, r.loadSorted); err != nil {
+		return nil, err
+	}
+	reads := &Reads{}
+	if idle, err := r.awaitIdle(ctx); err != nil {
+		return nil, err
+	} else if !idle {
+		reads.Notes = append(reads.Notes, "The stores were still busy with the load when the reads began.")
+	}
+	r.Say("warm-up:")
+	for range warmupWindows {
+		if err := r.read(ctx); err != nil {
+			return nil, err
+		}
+	}
+	r.Say("page cache warm:")
+	warming, cancel := context.WithTimeout(ctx, warmingTimeout)
+	defer cancel()
+	warm, err := r.readRounds(ctx, &reads.Warm, rounds, func(dir string) error { return warmPageCache(warming, dir) })
+	if err != nil {
+		return nil, err
+	}
+	reads.Evicted = warm > mostWarmBytes
+	r.Say("page cache dropped:")
+	cold, err := r.readRounds(ctx, &reads.Cold, rounds, dropPageCache)
+	reads.Notes = append(reads.Notes, fmt.Sprintf("%s keys were loaded in %v. A get read %s from disk with the page cache warm, and %s with it dropped.",
+		report.Count(float64(c.Keys)), r.loading.Round(time.Second), report.Bytes(warm), report.Bytes(cold)))
+	return reads, err
+}
+
+const (
+	warmupWindows = 2
+	idleTimeout   = time.Minute
+	// warmingTimeout ends the attempts to cache more files than fit.
+	warmingTimeout = 45 * time.Second
+	// mostWarmBytes from disk per get let about one get in twenty miss the page cache.
+	mostWarmBytes = 400
+	// idleCPU per second is what all servers stay below when none compacts.
+	idleCPU = 200 * time.Millisecond
+)
+
+// checkSpace refuses a load that would fill the disk minutes later.
+func (c Config) checkSpace() error {
+	var disk unix.Statfs_t
+	if err := unix.Statfs(os.TempDir(), &disk); err != nil {
+		return fmt.Errorf("%s: %w", os.TempDir(), err)
+	}
+	const copies = 4 // three replicas, and room to compact
+	need, free := copies*int64(c.Keys)*int64(c.KeyBytes+c.ValueBytes), int64(disk.Bavail)*disk.Bsize
+	if need > free {
+		return fmt.Errorf("the keys need %s, and %s has %s: set TMPDIR or load fewer", report.Bytes(need), os.TempDir(), report.Bytes(free))
+	}
+	return nil
+}
+
+func (r *run) awaitIdle(ctx context.Context) (idle bool, err error) {
+	var before time.Duration
+	for begin := time.Now(); time.Since(begin) < idleTimeout; {
+		samples, err := usage.Take(r.cluster.Processes)
+		if err != nil {
+			return false, err
+		}
+		var used time.Duration
+		for _, s := range samples {
+			used += s.CPU
+		}
+		if used-before < idleCPU {
+			return true, nil
+		}
+		before = used
+		select {
+		case <-time.After(time.Second):
+		case <-ctx.Done():
+			return false, ctx.Err()
+		}
+	}
+	return false, nil
+}
+
+// readRounds prepares each store's directory before each round.
+func (r *run) readRounds(ctx context.Context, into *result.Cell, rounds int, prepare func(dir string) error) (diskBytesPerGet int64, err error) {
+	ready, err := r.cluster.Ready()
+	if err != nil {
+		return 0, err
+	}
+	before, gets := diskReads(ready), int64(0)
+	for range rounds {
+		for _, s := range ready.Stores {
+			if err := prepare(s.DataDir); err != nil {
+				return 0, err
+			}
+		}
+		if err := r.read(ctx); err != nil {
+			return 0, err
+		}
+		into.Rounds, gets = append(into.Rounds, r.reads), gets+r.reads.Operations
+	}
+	return (diskReads(ready) - before) / max(gets, 1), nil
+}
+
+// diskReads is what the stores have read from disk, or 0 if the kernel does not count it.
+func diskReads(ready cluster.Ready) (sum int64) {
+	for _, s := range ready.Stores {
+		text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/io", s.PID))
+		_, rest, _ := strings.Cut(string(text), "read_bytes:")
+		var bytes int64
+		if _, err := fmt.Sscan(rest, &bytes); err == nil {
+			sum += bytes
+		}
+	}
+	return sum
+}

@@ -1,0 +1,226 @@
+package big
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/plural"
+	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/tools/miruload/cluster"
+	"github.com/miruvor/miruvor/tools/miruload/load"
+	"github.com/miruvor/miruvor/tools/miruload/report"
+	"github.com/miruvor/miruvor/tools/miruload/result"
+	"github.com/miruvor/miruvor/tools/miruload/runner"
+	"github.com/miruvor/miruvor/tools/miruload/target"
+)
+
+// Run does all phases on a cluster of three stores, and stops it.
+func Run(ctx context.Context, c Config) (*result.Study, error) {
+	c = c.withDefaults()
+	if err := c.validate(); err != nil {
+		return nil, err
+	}
+	running, err := c.StartMiruvor(ctx)
+	if err != nil {
+		return nil, err
+	}
+	r := &run{Config: c, cluster: running, watcher: &watcher{cluster: running, began: time.Now()}}
+	watched, stop := context.WithCancel(ctx)
+	var watching sync.WaitGroup
+	watching.Go(func() { r.watcher.run(watched) })
+	defer watching.Wait()
+	defer stop()
+	for _, phase := range []struct {
+		name string
+		do   func(context.Context) error
+	}{
+		{"load", r.load}, {"restart", r.restart}, {"read", r.read}, {"scan", r.scan},
+	} {
+		begin := r.since()
+		if err := phase.do(ctx); err != nil {
+			return nil, fmt.Errorf("%s: %w", phase.name, err)
+		}
+		r.phases = append(r.phases, span{phase.name, begin, r.since()})
+	}
+	return r.study(), nil
+}
+
+// run holds the state and results of Run.
+type run struct {
+	Config
+	cluster *cluster.Cluster
+	watcher *watcher
+	phases  []span
+	seed    uint64 // of the last reads
+
+	loading  time.Duration
+	loadCost float64       // server CPU us per key
+	serving  time.Duration // from the restart of all stores until every read is answered
+	reads    *result.Run
+	scanned  uint64
+	scanning time.Duration
+}
+
+// span is when a phase was.
+type span struct {
+	name       string
+	begin, end time.Duration
+}
+
+func (r *run) since() time.Duration { return time.Since(r.watcher.began) }
+
+// open makes a new connection, so that calls to a killed store do not delay the next phase.
+func (r *run) open(ctx context.Context) (target.KV, error) {
+	return target.Open(ctx, "miruvor", target.Options{Endpoints: r.cluster.Endpoints("miruvor"), Callers: r.Callers})
+}
+
+// config is the load of a phase.
+func (r *run) config(kv target.KV, ready cluster.Ready) load.Config {
+	return load.Config{
+		Target: "miruvor", Connections: []target.KV{kv}, Servers: ready.Processes(),
+		Mix: "get", Keys: r.Keys, KeyBytes: r.KeyBytes, ValueBytes: r.ValueBytes, Callers: r.Callers,
+		Warmup: -1, Duration: r.Window, Seed: r.seed,
+		Filled: func(n int) { r.watcher.loaded.Add(uint64(n)) },
+	}
+}
+
+// with does something with a load on a connection of its own.
+func (r *run) with(ctx context.Context, do func(*load.Load, cluster.Ready) error) error {
+	ready, err := r.cluster.Ready()
+	if err != nil {
+		return err
+	}
+	kv, err := r.open(ctx)
+	if err != nil {
+		return err
+	}
+	defer kv.Close()
+	l, err := load.New(r.config(kv, ready))
+	if err != nil {
+		return err
+	}
+	return do(l, ready)
+}
+
+func (r *run) load(ctx context.Context) error {
+	return r.loadBy(ctx, func(ctx context.Context, l *load.Load) error { return l.Fill(ctx) })
+}
+
+func (r *run) loadBy(ctx context.Context, fill func(context.Context, *load.Load) error) error {
+	return r.with(ctx, func(l *load.Load, ready cluster.Ready) error {
+		begin := time.Now()
+		cost, err := runner.Charge(ready.Processes(), func() error { return fill(ctx, l) })
+		if err != nil {
+			return err
+		}
+		r.loading, r.loadCost = time.Since(begin), float64(cost.CPU.Microseconds())/float64(r.Keys)
+		r.Say("loaded %s keys in %v: %s per second, %s us of server CPU each", report.Count(float64(r.Keys)),
+			r.loading.Round(time.Second), report.Count(float64(r.Keys)/r.loading.Seconds()), report.Figure(r.loadCost))
+		return nil
+	})
+}
+
+// restart kills all stores at once, right behind the load, and starts them
+// again: all that was not flushed has to be read back.
+func (r *run) restart(ctx context.Context) error {
+	ready, err := r.cluster.Ready()
+	if err != nil {
+		return err
+	}
+	for _, s := range ready.Stores {
+		if err := r.cluster.Kill(ctx, s.ID); err != nil {
+			return err
+		}
+		if err := dropPageCache(s.DataDir); err != nil {
+			return err
+		}
+	}
+	begin := time.Now()
+	var starting sync.WaitGroup
+	errs := make([]error, len(ready.Stores))
+	for i, s := range ready.Stores {
+		starting.Go(func() { errs[i] = r.cluster.Restart(ctx, s.ID) })
+	}
+	err = r.answered(ctx)
+	r.serving = time.Since(begin)
+	starting.Wait()
+	r.Say("all stores killed: they serve again after %v", r.serving.Round(time.Millisecond))
+	return errors.Join(err, errors.Join(errs...))
+}
+
+// everyShard is enough keys to reach all shards.
+const everyShard = 512
+
+// answered waits until reads all over the key space are answered: the router
+// tries each again until its shard is led.
+func (r *run) answered(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
+	defer cancel()
+	kv, err := r.open(ctx)
+	if err != nil {
+		return err
+	}
+	defer kv.Close()
+	errs := make([]error, everyShard)
+	var asking sync.WaitGroup
+	for i := range errs {
+		asking.Go(func() {
+			for {
+				_, _, err := kv.Get(ctx, fmt.Appendf(nil, "anybody-%d", i))
+				if err == nil || ctx.Err() != nil {
+					errs[i] = err
+					return
+				}
+			}
+		})
+	}
+	asking.Wait()
+	return errors.Join(errs...)
+}
+
+// read reads keys at random. Each call draws other keys, or it would find them cached.
+func (r *run) read(ctx context.Context) error {
+	r.seed++
+	return r.with(ctx, func(l *load.Load, _ cluster.Ready) (err error) {
+		if r.reads, err = l.Run(ctx); err != nil {
+			return err
+		}
+		r.Say("read %s keys per second, p99 %s, %s us of server CPU each", report.Count(r.reads.OpsPerSecond),
+			report.Micros(r.reads.Latency[result.All].P99), report.Figure(r.reads.CPUPerOp[result.Total]))
+		if r.reads.Missing > 0 {
+			return fmt.Errorf("%d of the keys that were loaded are not there", r.reads.Missing)
+		}
+		return nil
+	})
+}
+
+// scan goes through the whole store in key order, as far as it gets within the
+// window.
+func (r *run) scan(ctx context.Context) error {
+	c, err := client.Open(ctx, r.cluster.Endpoints("miruvor")[0], client.Options{})
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	begin := time.Now()
+	for _, err := range c.Scan(ctx, client.Range{}) {
+		if err != nil {
+			return err
+		}
+		r.scanned++
+		if r.scanned%4096 == 0 && time.Since(begin) > r.Window {
+			break
+		}
+	}
+	r.scanning = time.Since(begin)
+	r.Say("scanned %s records: %s per second", report.Count(float64(r.scanned)), report.Count(r.scanRate()))
+	if r.scanning < r.Window && r.scanned < r.Keys {
+		return fmt.Errorf("a scan of everything found %d of %s", r.scanned, plural.Of(r.Keys, "key"))
+	}
+	return nil
+}
+
+func (r *run) scanRate() float64 { return float64(r.scanned) / r.scanning.Seconds() }

@@ -1,0 +1,82 @@
+package big
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/shard/partition"
+	"github.com/miruvor/miruvor/tools/internal/workload"
+	"github.com/miruvor/miruvor/tools/miruload/load"
+	"github.com/miruvor/miruvor/tools/miruload/report"
+)
+
+const (
+	shards          = 16   // of a playground, which divides the hashes evenly
+	sortedBatch     = 1024 // the most that a batch may hold
+	batchesInFlight = 4
+	// batchTimeout outlasts a write stall.
+	batchTimeout = 2 * time.Minute
+	sayEvery     = 2_000_000 // keys
+)
+
+// loadSorted writes the same keys as load, but in batches, shard after shard and in key order.
+// One memtable then has the whole budget and grows at its end, and compactions have little to merge.
+func (r *run) loadSorted(ctx context.Context, l *load.Load) error {
+	keys, err := workload.NewKeys(r.KeyBytes, r.Keys)
+	if err != nil {
+		return err
+	}
+	kv, err := client.Open(ctx, r.cluster.Endpoints("miruvor")[0], client.Options{NoSession: true})
+	if err != nil {
+		return err
+	}
+	defer kv.Close()
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(batchesInFlight)
+	var batch []client.Op
+	begin, count := time.Now(), uint64(0)
+	for key := range keys.Sorted(r.Keys, shards, shardOf) {
+		// Consecutive indexes would make neighbouring values compress better than after load.
+		batch = append(batch, client.PutOp(key, l.FirstValue(rand.Uint64N(r.Keys))))
+		if count++; count%sayEvery == 0 {
+			r.Say("  %s keys after %v", report.Count(float64(count)), time.Since(begin).Round(time.Second))
+		}
+		if len(batch) < sortedBatch && count < r.Keys {
+			continue
+		}
+		if err := ctx.Err(); err != nil {
+			return cmp.Or(group.Wait(), err)
+		}
+		full := batch
+		group.Go(func() error { return writeBatch(ctx, kv, full) })
+		batch = make([]client.Op, 0, sortedBatch)
+	}
+	return group.Wait()
+}
+
+func shardOf(key []byte) int { return int(uint64(partition.Of(key)) * shards >> 32) }
+
+// writeBatch retries after an unknown outcome. The client retries refusals itself.
+func writeBatch(ctx context.Context, kv *client.Client, batch []client.Op) error {
+	ctx, cancel := context.WithTimeout(ctx, batchTimeout)
+	defer cancel()
+	for {
+		outcomes, err := kv.BatchWrite(ctx, batch...)
+		for i := 0; err == nil && i < len(outcomes); i++ {
+			err = outcomes[i].Err
+		}
+		if err == nil {
+			return nil
+		}
+		if !errors.Is(err, client.ErrUnknown) || ctx.Err() != nil {
+			return fmt.Errorf("write a batch: %w", err)
+		}
+	}
+}

@@ -1,0 +1,87 @@
+package collections
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/miruvor/miruvor/tools/miruload/report"
+	"github.com/miruvor/miruvor/tools/miruload/result"
+)
+
+// backlog is the length of a queue. It needs several nodes, so that pops delete records.
+const backlog = 1000
+
+// aged compares a queue through which many elements have passed with a new one in the same shard.
+func (s *study) aged(ctx context.Context) (result.Table, error) {
+	table := result.Table{
+		Title: "Queues after many pops", Numbers: 1, Header: header("new"),
+		Intro: fmt.Sprintf("All connections add to one queue of %s elements and pop from it. %s elements have passed through it before, in order. "+
+			"The new queue is created for each turn.", report.Count(backlog), report.Count(float64(s.Elements))),
+	}
+	for _, c := range []call{pushAndPop, addAndPopMin} {
+		agedKey, newKey := "{"+c.kind.name+"}/aged", "{"+c.kind.name+"}/new"
+		s.Say("ageing a %s", c.kind.name)
+		if err := s.age(ctx, c.kind, agedKey); err != nil {
+			return table, fmt.Errorf("age a %s: %w", c.kind.name, err)
+		}
+		aged, checkAged := s.load(c.name+", aged", s.ours, c, backlog, agedKey)
+		fresh, checkFresh := s.load(c.name+", new", s.ours, c, backlog, newKey)
+		fresh.Prepare = func(ctx context.Context) error {
+			if err := s.ours.client.Del(ctx, newKey).Err(); err != nil {
+				return err
+			}
+			return s.ours.fill(ctx, c.kind, backlog, newKey)
+		}
+		row, err := s.compare(ctx, c.name, aged, fresh)
+		if err != nil {
+			return table, err
+		}
+		if err := errors.Join(checkAged(ctx), checkFresh(ctx)); err != nil {
+			return table, err
+		}
+		table.Rows = append(table.Rows, row)
+	}
+	return table, nil
+}
+
+// age passes the elements through a queue, one backlog at a time, and checks their order.
+func (s *study) age(ctx context.Context, k *kind, key string) error {
+	if err := s.ours.fill(ctx, k, backlog, key); err != nil {
+		return err
+	}
+	for oldest := 0; oldest < s.Elements; oldest += backlog {
+		if err := s.ours.addRange(ctx, k, key, oldest+backlog, oldest+2*backlog); err != nil {
+			return err
+		}
+		if err := s.ours.popBacklog(ctx, k, key, oldest); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// popBacklog pops the elements from oldest on.
+func (s *server) popBacklog(ctx context.Context, k *kind, key string, oldest int) error {
+	var popped []string
+	var err error
+	name := value
+	if k == list {
+		popped, err = s.client.RPopCount(ctx, key, backlog).Result()
+	} else {
+		pop := s.client.ZPopMin(ctx, key, backlog)
+		for _, z := range pop.Val() {
+			popped = append(popped, fmt.Sprint(z.Member))
+		}
+		name, err = member, pop.Err()
+	}
+	if err != nil {
+		return err
+	}
+	for i := range backlog {
+		if i >= len(popped) || popped[i] != name(oldest+i) {
+			return fmt.Errorf("safety violation: element %d did not leave the queue in its turn", oldest+i)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,72 @@
+package collections
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/miruvor/miruvor/tools/miruload/report"
+	"github.com/miruvor/miruvor/tools/miruload/result"
+)
+
+// These calls keep the size of a collection, so that a small one stays small.
+var (
+	addAndDeleteField = call{"HSET of a new field, HDEL", hash, 0, func(ctx context.Context, s *server, key string, _ int) error {
+		n := s.next()
+		if err := s.expect(ctx, 1, "HSET", key, member(n), value(n)); err != nil {
+			return err
+		}
+		return s.expect(ctx, 1, "HDEL", key, member(n))
+	}}
+	pushAndPop = call{"LPUSH, RPOP", list, 0, func(ctx context.Context, s *server, key string, size int) error {
+		if err := push.run(ctx, s, key, size); err != nil {
+			return err
+		}
+		return s.write(ctx, "RPOP", key).Err() // nil is an error
+	}}
+	addAndPopMin = call{"ZADD of a new member, ZPOPMIN", zset, 0, func(ctx context.Context, s *server, key string, _ int) error {
+		n := s.next()
+		if err := s.expect(ctx, 1, "ZADD", key, n, member(n)); err != nil {
+			return err
+		}
+		return s.write(ctx, "ZPOPMIN", key).Err()
+	}}
+	addAndTrim = call{"XADD with MAXLEN", stream, 0, func(ctx context.Context, s *server, key string, size int) error {
+		return s.write(ctx, "XADD", key, "MAXLEN", size, "*", "v", value(s.next())).Err()
+	}}
+)
+
+// large compares writes to one large collection with those to one small collection in the same shard.
+func (s *study) large(ctx context.Context) (result.Table, error) {
+	table := result.Table{
+		Title: "Large collections", Numbers: 1, Header: header("small"),
+		Intro: fmt.Sprintf("All connections write one collection of %s elements, or one of %d. Each call keeps that size; some have two commands.",
+			report.Count(float64(s.Elements)), smallSize),
+	}
+	var filled *kind
+	// changeScore needs the members that addAndPopMin removes.
+	for _, c := range []call{pushAndPop, addAndTrim, changeField, addAndDeleteField, changeScore, addAndPopMin} {
+		largeKey, smallKey := "{"+c.kind.name+"}/large", "{"+c.kind.name+"}/small"
+		if c.kind != filled {
+			s.Say("filling a %s", c.kind.name)
+			began := time.Now()
+			if err := errors.Join(s.ours.fill(ctx, c.kind, s.Elements, largeKey), s.ours.fill(ctx, c.kind, smallSize, smallKey)); err != nil {
+				return table, fmt.Errorf("fill a %s: %w", c.kind.name, err)
+			}
+			s.Say("filled in %v", time.Since(began).Round(time.Millisecond))
+			filled = c.kind
+		}
+		large, checkLarge := s.load(c.name+", large", s.ours, c, s.Elements, largeKey)
+		small, checkSmall := s.load(c.name+", small", s.ours, c, smallSize, smallKey)
+		row, err := s.compare(ctx, c.name, large, small)
+		if err != nil {
+			return table, err
+		}
+		if err := errors.Join(checkLarge(ctx), checkSmall(ctx)); err != nil {
+			return table, err
+		}
+		table.Rows = append(table.Rows, row)
+	}
+	return table, nil
+}

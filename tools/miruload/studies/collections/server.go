@@ -1,0 +1,135 @@
+package collections
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync/atomic"
+
+	"github.com/redis/go-redis/v9"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/miruvor/miruvor/tools/miruload/cluster"
+	"github.com/miruvor/miruvor/tools/miruload/runner"
+)
+
+const (
+	valueSize = 32
+	// smallSize is the number of elements with which a small collection starts.
+	smallSize = 10
+	// fillers is the number of concurrent calls that fill collections.
+	fillers = 16
+)
+
+// server is a cluster and a pool of connections to it, without retries.
+type server struct {
+	cluster *cluster.Cluster
+	client  *redis.Client
+	wait    bool // each write is followed by WAIT 1
+	serial  atomic.Int64
+}
+
+func connect(c *cluster.Cluster, target string, callers int) *server {
+	return &server{cluster: c, client: redis.NewClient(runner.RedisOptions(c.Endpoints(target)[0], max(callers, fillers)))}
+}
+
+// write sends one command, and WAIT in the same round trip.
+func (s *server) write(ctx context.Context, args ...any) *redis.Cmd {
+	if !s.wait {
+		return s.client.Do(ctx, args...)
+	}
+	pipe := s.client.Pipeline()
+	cmd := pipe.Do(ctx, args...)
+	pipe.Do(ctx, "WAIT", 1, 0)
+	if _, err := pipe.Exec(ctx); err != nil {
+		cmd.SetErr(err)
+	}
+	return cmd
+}
+
+// expect sends one command, which must reply with a given number.
+func (s *server) expect(ctx context.Context, want int, args ...any) error {
+	got, err := s.write(ctx, args...).Int()
+	if err == nil && got != want {
+		err = fmt.Errorf("safety violation: %v replied %d, want %d", args, got, want)
+	}
+	return err
+}
+
+// next returns a number that no filled element has, and that is above all earlier ones.
+func (s *server) next() int { return 1<<30 + int(s.serial.Add(1)) }
+
+func member(n int) string { return fmt.Sprintf("m%010d", n) }
+func value(n int) string  { return fmt.Sprintf("%0*d", valueSize, n) }
+
+// kind is a type of collection.
+type kind struct {
+	name         string
+	add, length  string // commands
+	element      func(n int) []any
+	perCall      int  // elements with which one call fills
+	oneByOneOnly bool // add takes one element, so a call is a MULTI
+}
+
+var (
+	hash   = &kind{"hash", "HSET", "HLEN", func(n int) []any { return []any{member(n), value(n)} }, 10_000, false}
+	list   = &kind{"list", "LPUSH", "LLEN", func(n int) []any { return []any{value(n)} }, 10_000, false}
+	zset   = &kind{"sorted set", "ZADD", "ZCARD", func(n int) []any { return []any{n, member(n)} }, 10_000, false}
+	stream = &kind{"stream", "XADD", "XLEN", func(n int) []any { return []any{"*", "v", value(n)} }, 500, true}
+)
+
+// fill gives each key the elements from 0 to size-1.
+func (s *server) fill(ctx context.Context, k *kind, size int, keys ...string) error {
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(fillers)
+	if len(keys) == 1 {
+		group.SetLimit(2) // calls on one key wait for each other, and more could time out
+	}
+	for _, key := range keys {
+		for from := 0; from < size && ctx.Err() == nil; from += k.perCall {
+			group.Go(func() error { return s.addRange(ctx, k, key, from, min(size, from+k.perCall)) })
+		}
+	}
+	return group.Wait()
+}
+
+// addRange adds the elements from first to end-1 in one call.
+func (s *server) addRange(ctx context.Context, k *kind, key string, first, end int) error {
+	args := []any{k.add, key}
+	if k.oneByOneOnly {
+		pipe := s.client.TxPipeline()
+		for n := first; n < end; n++ {
+			pipe.Do(ctx, slices.Concat(args, k.element(n))...)
+		}
+		_, err := pipe.Exec(ctx)
+		return err
+	}
+	for n := first; n < end; n++ {
+		args = append(args, k.element(n)...)
+	}
+	return s.client.Do(ctx, args...).Err()
+}
+
+// checkElements compares the number of elements in all keys.
+func (s *server) checkElements(ctx context.Context, k *kind, want int, keys ...string) error {
+	pipe := s.client.Pipeline()
+	lengths := make([]*redis.Cmd, len(keys))
+	for i, key := range keys {
+		lengths[i] = pipe.Do(ctx, k.length, key)
+	}
+	if _, err := pipe.Exec(ctx); err != nil {
+		return err
+	}
+	got := 0
+	for _, length := range lengths {
+		n, err := length.Int()
+		if err != nil {
+			return err
+		}
+		got += n
+	}
+	if got != want {
+		return fmt.Errorf("safety violation: %s gives %d elements in all, want %d", k.length, got, want)
+	}
+	return nil
+}

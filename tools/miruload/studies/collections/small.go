@@ -1,0 +1,81 @@
+package collections
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"sync/atomic"
+
+	"github.com/miruvor/miruvor/tools/miruload/report"
+	"github.com/miruvor/miruvor/tools/miruload/result"
+	"github.com/miruvor/miruvor/tools/miruload/runner"
+)
+
+// call is what a caller repeats, on a collection that was filled with size elements.
+type call struct {
+	name  string
+	kind  *kind
+	grows int // elements that it adds
+	run   func(ctx context.Context, s *server, key string, size int) error
+}
+
+var (
+	changeField = call{"HSET", hash, 0, func(ctx context.Context, s *server, key string, size int) error {
+		return s.expect(ctx, 0, "HSET", key, member(rand.N(size)), value(s.next()))
+	}}
+	changeScore = call{"ZADD", zset, 0, func(ctx context.Context, s *server, key string, size int) error {
+		score := rand.Float64() * float64(size)
+		return s.expect(ctx, 1, "ZADD", key, "XX", "CH", score, member(rand.N(size)))
+	}}
+	push = call{"LPUSH", list, 1, func(ctx context.Context, s *server, key string, _ int) error {
+		return s.write(ctx, "LPUSH", key, value(s.next())).Err()
+	}}
+	addEntry = call{"XADD", stream, 1, func(ctx context.Context, s *server, key string, _ int) error {
+		return s.write(ctx, "XADD", key, "*", "v", value(s.next())).Err()
+	}}
+)
+
+// small compares writes to many small collections with those of Redis.
+func (s *study) small(ctx context.Context) (result.Table, error) {
+	table := result.Table{
+		Title: "Small collections", Numbers: 1, Header: header("Redis"),
+		Intro: fmt.Sprintf("Each call writes one of %s collections that start with %d elements. HSET and ZADD change an element, and the others add one. "+
+			"Redis gets WAIT 1 in the same round trip.", report.Count(float64(s.Keys)), smallSize),
+	}
+	for _, c := range []call{changeField, push, changeScore, addEntry} {
+		keys := make([]string, s.Keys)
+		for i := range keys {
+			keys[i] = fmt.Sprintf("small/%s/%07d", c.name, i)
+		}
+		if err := errors.Join(s.ours.fill(ctx, c.kind, smallSize, keys...), s.theirs.fill(ctx, c.kind, smallSize, keys...)); err != nil {
+			return table, fmt.Errorf("fill the collections for %s: %w", c.name, err)
+		}
+		ours, checkOurs := s.load(c.name, s.ours, c, smallSize, keys...)
+		theirs, checkTheirs := s.load(c.name+" on Redis", s.theirs, c, smallSize, keys...)
+		row, err := s.compare(ctx, c.name, ours, theirs)
+		if err != nil {
+			return table, err
+		}
+		if err := errors.Join(checkOurs(ctx), checkTheirs(ctx)); err != nil {
+			return table, err
+		}
+		table.Rows = append(table.Rows, row)
+	}
+	return table, nil
+}
+
+// load repeats a call on random keys. The returned function checks the number of elements afterwards.
+func (s *study) load(name string, on *server, c call, size int, keys ...string) (*runner.Load, func(context.Context) error) {
+	var calls atomic.Int64
+	l := &runner.Load{Name: name, Cluster: on.cluster, Callers: s.Callers, Call: func(ctx context.Context, _ int) error {
+		calls.Add(1)
+		return c.run(ctx, on, keys[rand.N(len(keys))], size)
+	}}
+	return l, func(ctx context.Context) error {
+		if err := on.checkElements(ctx, c.kind, size*len(keys)+c.grows*int(calls.Load()), keys...); err != nil {
+			return fmt.Errorf("%s: %w", name, err)
+		}
+		return nil
+	}
+}

@@ -1,0 +1,322 @@
+// Package recording measures what a put costs more while its shard records changes for watches.
+//
+// Shards stop recording only after --feed-retain, so one cluster cannot alternate quickly. Four
+// equal clusters run side by side instead, and take short turns under load: one that does not record,
+// another such as the control, one that only records, and one with a watch on keys that are never
+// written. A cluster is charged for the whole round, so that trims and compactions count even
+// outside its turn.
+package recording
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/miruvor/miruvor/internal/dial"
+	"github.com/miruvor/miruvor/internal/plural"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/tools/internal/usage"
+	"github.com/miruvor/miruvor/tools/internal/workload"
+	"github.com/miruvor/miruvor/tools/miruload/cluster"
+	"github.com/miruvor/miruvor/tools/miruload/report"
+	"github.com/miruvor/miruvor/tools/miruload/result"
+	"github.com/miruvor/miruvor/tools/miruload/runner"
+	"github.com/miruvor/miruvor/tools/miruload/target"
+)
+
+// Config describes a run.
+type Config struct {
+	*runner.Runner
+	ValueBytes []int // in this order
+	Callers    []int
+	Keys       int
+	Turn       time.Duration // of one cluster in one round
+	Rounds     int           // for each size and number of callers, after one as warm-up
+}
+
+const maxCallers = 1 << 16
+
+func (c Config) validate() error {
+	switch {
+	case len(c.ValueBytes) == 0 || slices.Min(c.ValueBytes) < 1 || slices.Max(c.ValueBytes) > command.MaxValue:
+		return fmt.Errorf("--value-sizes is %v: give sizes of 1 to %d bytes", c.ValueBytes, command.MaxValue)
+	case len(c.Callers) == 0 || slices.Min(c.Callers) < 1 || slices.Max(c.Callers) > maxCallers:
+		return fmt.Errorf("--callers is %v: give numbers of 1 to %d", c.Callers, maxCallers)
+	case c.Keys < 1 || c.Rounds < 1 || c.Turn <= 0:
+		return fmt.Errorf("--keys is %d, --rounds is %d and --turn is %v: give positive values", c.Keys, c.Rounds, c.Turn)
+	}
+	return nil
+}
+
+// The roles of the clusters.
+const (
+	plain = iota
+	recording
+	watched
+	control
+	roles
+)
+
+// orders lets each cluster follow each other one equally often.
+var orders = [][roles]int{{0, 1, 3, 2}, {1, 2, 0, 3}, {2, 3, 1, 0}, {3, 0, 2, 1}}
+
+// cost is the CPU time per put in microseconds, by the kind of server and as result.Total.
+type cost map[string]float64
+
+// cell is one size with one number of callers.
+type cell struct {
+	valueBytes, callers int
+	rounds              [][roles]cost
+}
+
+// Run starts the clusters, measures each cell, and stops them.
+func Run(ctx context.Context, c Config) (*result.Study, error) {
+	if err := c.validate(); err != nil {
+		return nil, err
+	}
+	var sides [roles]*side
+	for role := range sides {
+		s, err := startSide(ctx, c.Runner)
+		if err != nil {
+			return nil, err
+		}
+		defer s.stop()
+		sides[role] = s
+	}
+	if err := sides[watched].watch(); err != nil {
+		return nil, err
+	}
+	recorder := unwatched{cluster: sides[recording].cluster, binDir: c.BinDir}
+	var cells []cell
+	for _, size := range c.ValueBytes {
+		for _, callers := range c.Callers {
+			c.Say("%d B, %d callers", size, callers)
+			one := cell{valueBytes: size, callers: callers}
+			for n := range 1 + c.Rounds {
+				if time.Since(recorder.renewed) > renewEvery {
+					if err := recorder.renew(ctx); err != nil {
+						return nil, err
+					}
+				}
+				costs, err := runRound(ctx, c, sides, one, orders[n%len(orders)])
+				if err != nil {
+					return nil, err
+				}
+				one.rounds = append(one.rounds, costs)
+			}
+			one.rounds = one.rounds[1:]
+			cells = append(cells, one)
+		}
+	}
+	if err := errors.Join(sides[watched].checkWatch(ctx), recorder.renew(ctx)); err != nil {
+		return nil, err
+	}
+	return study(c, cells), nil
+}
+
+func runRound(ctx context.Context, c Config, sides [roles]*side, one cell, order [roles]int) (costs [roles]cost, err error) {
+	var before [roles][]usage.Sample
+	for role, s := range sides {
+		if before[role], err = usage.Take(s.cluster.Processes); err != nil {
+			return costs, err
+		}
+	}
+	var runs [roles]result.Run
+	for _, role := range order {
+		if runs[role].Operations, err = sides[role].load(ctx, c, one); err != nil {
+			return costs, err
+		}
+	}
+	for role, s := range sides {
+		after, err := usage.Take(s.cluster.Processes)
+		spent, differs := usage.Between(before[role], after)
+		if err := errors.Join(err, differs); err != nil {
+			return costs, err
+		}
+		runs[role].Charge(spent)
+		costs[role] = runs[role].CPUPerOp
+	}
+	return costs, nil
+}
+
+const (
+	// feedRetain is the shortest that stores allow, so that trimming begins within the run.
+	feedRetain = "1m"
+	// watchedPrefix has no tag, so its watch makes every shard record.
+	watchedPrefix = "watched/"
+	watchTimeout  = 30 * time.Second
+)
+
+// side is one cluster and its client.
+type side struct {
+	cluster *cluster.Cluster
+	kv      target.Watcher
+
+	watching context.Context // ends with the watch
+	endWatch context.CancelCauseFunc
+	seen     chan struct{} // the watch has begun, or has got an event
+	running  sync.WaitGroup
+}
+
+func startSide(ctx context.Context, r *runner.Runner) (*side, error) {
+	running, err := r.StartMiruvor(ctx, "--store-flag=--feed-retain="+feedRetain)
+	if err != nil {
+		return nil, err
+	}
+	kv, err := target.Open(ctx, "miruvor", target.Options{Endpoints: running.Endpoints("miruvor")})
+	if err != nil {
+		return nil, err
+	}
+	s := &side{cluster: running, kv: kv.(target.Watcher), seen: make(chan struct{}, 1)}
+	s.watching, s.endWatch = context.WithCancelCause(ctx)
+	return s, nil
+}
+
+func (s *side) stop() {
+	s.endWatch(nil)
+	s.running.Wait()
+	_ = s.kv.Close()
+}
+
+// watch makes the shards record until stop.
+func (s *side) watch() error {
+	signal := func() {
+		select {
+		case s.seen <- struct{}{}:
+		default:
+		}
+	}
+	s.running.Go(func() {
+		s.endWatch(s.kv.Watch(s.watching, []byte(watchedPrefix), true, signal, func([]byte) { signal() }))
+	})
+	return s.awaitWatch()
+}
+
+// checkWatch proves that the watch has followed all puts: it still gets a change.
+func (s *side) checkWatch(ctx context.Context) error {
+	if err := s.kv.Put(ctx, []byte(watchedPrefix+"end"), nil); err != nil {
+		return err
+	}
+	return s.awaitWatch()
+}
+
+func (s *side) awaitWatch() error {
+	select {
+	case <-s.seen:
+		return nil
+	case <-s.watching.Done():
+		return fmt.Errorf("the watch has ended: %w", context.Cause(s.watching))
+	case <-time.After(watchTimeout):
+		return fmt.Errorf("the watch has been silent for %v", watchTimeout)
+	}
+}
+
+// load puts random keys in a closed loop for one turn, and returns the number of puts.
+func (s *side) load(ctx context.Context, c Config, one cell) (int64, error) {
+	values := make([][]byte, one.callers)
+	for i := range values {
+		values[i] = make([]byte, one.valueBytes)
+	}
+	l := runner.Load{Callers: one.callers, Call: func(ctx context.Context, caller int) error {
+		workload.Filler(values[caller], rand.Uint64())
+		return s.kv.Put(ctx, fmt.Appendf(nil, "key/%012d", rand.N(c.Keys)), values[caller])
+	}}
+	sample, err := l.Run(ctx, c.Turn)
+	return int64(sample.Calls), err
+}
+
+// renewEvery is well within feedRetain.
+const renewEvery = 25 * time.Second
+
+// unwatched keeps the shards of a cluster recording while no router fetches their changes. A router
+// goes on fetching after its last watch, so each watch has a router that ends with it.
+type unwatched struct {
+	cluster *cluster.Cluster
+	binDir  string
+	renewed time.Time
+	token   []byte // of that moment
+}
+
+// renew makes the shards record for another feedRetain. It fails if they have not recorded all
+// changes since the last call.
+func (u *unwatched) renew(ctx context.Context) error {
+	u.renewed = time.Now()
+	return u.cluster.WithRouter(ctx, u.binDir, func(r cluster.Router) error {
+		conn, err := dial.GRPC(r.GRPC, grpc.WithTransportCredentials(insecure.NewCredentials()))
+		if err != nil {
+			return err
+		}
+		defer conn.Close()
+		kv := kvpb.NewKVClient(conn)
+		if _, err := firstToken(ctx, kv, u.token); err != nil {
+			return fmt.Errorf("the shards have not recorded all changes; give a shorter --turn: %w", err)
+		}
+		u.token, err = firstToken(ctx, kv, nil)
+		return err
+	})
+}
+
+// firstToken starts a watch, and ends it at its first message.
+func firstToken(ctx context.Context, kv kvpb.KVClient, resume []byte) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, watchTimeout)
+	defer cancel()
+	stream, err := kv.Watch(ctx, &kvpb.WatchRequest{Prefix: []byte(watchedPrefix), ResumeToken: resume})
+	if err != nil {
+		return nil, err
+	}
+	first, err := stream.Recv()
+	return first.GetResumeToken(), err
+}
+
+// parts are the servers whose cost is shown.
+var parts = []struct{ title, kind string }{{"All servers", result.Total}, {"Stores", "kvnode"}, {"Router", "router"}}
+
+func study(c Config, cells []cell) *result.Study {
+	s := &result.Study{Title: "CPU per put while shards record their changes", Intro: []string{
+		fmt.Sprintf("Four equal clusters take turns of %v under puts of %s random keys, for %s in each row. The shards of two record every change. "+
+			"One of these has a watch on other keys, so its router also fetches the changes. The control does not record, so its ratio shows the noise.",
+			c.Turn, report.Count(float64(c.Keys)), plural.Of(c.Rounds, "round")),
+		"Ratios are to the first cluster, which does not record: the median of the rounds, with the lowest and the highest. " +
+			"The stores keep changes for " + feedRetain + ", so rows that are measured before that time has passed include no trimming.",
+	}}
+	for _, part := range parts {
+		table := result.Table{Title: part.title, Header: []string{"value", "callers", "not recording", "recording", "ratio", "ratio with a watch", "ratio of the control"}}
+		for _, one := range cells {
+			table.Rows = append(table.Rows, []string{
+				report.Bytes(int64(one.valueBytes)), strconv.Itoa(one.callers),
+				one.mean(plain, part.kind), one.mean(recording, part.kind), one.ratio(recording, part.kind), one.ratio(watched, part.kind), one.ratio(control, part.kind),
+			})
+		}
+		s.Tables = append(s.Tables, table)
+	}
+	return s
+}
+
+// mean includes the rare rounds with a compaction, which a median leaves out.
+func (c cell) mean(role int, kind string) string {
+	sum := 0.0
+	for _, round := range c.rounds {
+		sum += round[role][kind]
+	}
+	return report.Figure(sum/float64(len(c.rounds))) + " us"
+}
+
+func (c cell) ratio(role int, kind string) string {
+	var ratios []float64
+	for _, round := range c.rounds {
+		if base := round[plain][kind]; base > 0 {
+			ratios = append(ratios, round[role][kind]/base)
+		}
+	}
+	s := result.SpreadOf(ratios)
+	return fmt.Sprintf("%.3f (%.2f to %.2f)", s.Median, s.Min, s.Max)
+}

@@ -1,0 +1,68 @@
+package scorecard
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/miruvor/miruvor/tools/internal/workload"
+	"github.com/miruvor/miruvor/tools/miruload/result"
+	"github.com/miruvor/miruvor/tools/miruload/runner"
+)
+
+const (
+	expiryTTL = 2 * time.Second
+	// expiryWarmup outlasts the TTL, so that keys expire throughout the window.
+	expiryWarmup = expiryTTL + time.Second
+
+	pipelines, pipelineSets = 16, 32
+)
+
+// expiry gives each load a new cluster, so that none pays for the removals of another.
+func (r *run) expiry(ctx context.Context) error {
+	cells := map[time.Duration]*result.Cell{0: {}, expiryTTL: {}}
+	for round := range r.Rounds {
+		r.Say("round %d of %d: SET without and with a TTL", round+1, r.Rounds)
+		for _, ttl := range []time.Duration{0, expiryTTL} {
+			micros, err := r.costOfSet(ctx, ttl)
+			if err != nil {
+				return err
+			}
+			cells[ttl].AddCost(micros)
+		}
+	}
+	one := row{name: "expiry", work: "pipelined SET with a TTL of 2 s, while keys expire", against: "without a TTL", target: 2}
+	r.rows = append(r.rows, one.compare(cpu, cells[expiryTTL], cells[0]))
+	return nil
+}
+
+// costOfSet writes only new keys: a key that is overwritten in time would never expire.
+func (r *run) costOfSet(ctx context.Context, ttl time.Duration) (micros float64, _ error) {
+	running, err := r.StartMiruvor(ctx)
+	if err != nil {
+		return 0, err
+	}
+	defer running.Stop()
+	client := redis.NewClient(runner.RedisOptions(running.Endpoints("miruvor-redis")[0], pipelines))
+	defer client.Close()
+	l := runner.Load{Cluster: running, Callers: pipelines, Call: func(ctx context.Context, _ int) error {
+		pipe := client.Pipeline()
+		for range pipelineSets {
+			n, value := rand.Uint64(), make([]byte, 100)
+			workload.Filler(value, n)
+			pipe.Set(ctx, fmt.Sprintf("%016x", n), value, ttl)
+		}
+		_, err := pipe.Exec(ctx)
+		return err
+	}}
+	if _, err := l.Run(ctx, expiryWarmup); err != nil {
+		return 0, err
+	}
+	if err := l.Record(func() (runner.Sample, error) { return l.Run(ctx, r.Window) }); err != nil {
+		return 0, err
+	}
+	return l.Samples[0].CPUMicros() / pipelineSets, nil
+}

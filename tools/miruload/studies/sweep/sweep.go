@@ -1,0 +1,385 @@
+// Package sweep shows how cost grows: server CPU per operation as one thing is
+// varied (callers, shards, the size of a value, the number of keys) and all
+// others stay.
+//
+// It starts the clusters that it measures. Whole passes are repeated, and the
+// median of a point counts, because a machine's noise comes and goes.
+package sweep
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/plural"
+	"github.com/miruvor/miruvor/tools/internal/workload"
+	"github.com/miruvor/miruvor/tools/miruload/cluster"
+	"github.com/miruvor/miruvor/tools/miruload/load"
+	"github.com/miruvor/miruvor/tools/miruload/report"
+	"github.com/miruvor/miruvor/tools/miruload/result"
+	"github.com/miruvor/miruvor/tools/miruload/runner"
+	"github.com/miruvor/miruvor/tools/miruload/target"
+)
+
+// Config says what to vary and how long to look.
+type Config struct {
+	*runner.Runner
+	// Only names what is varied. Empty means everything.
+	Only []string
+	// Points replaces the usual points of the one thing that is varied.
+	Points []int
+	// Mixes are the workloads at each point, in this order. Default put and get.
+	Mixes []string
+	// Callers, if set, replaces the usual number of callers, unless that is what is varied.
+	Callers int
+	// Most leaves out the points beyond it; 0 leaves out none.
+	Most int
+	// Rounds is how often each point is measured. Default 1.
+	Rounds int
+	// Window is how long a point is measured. Default 4 s.
+	Window time.Duration
+}
+
+const maxRounds = 20
+
+func (c Config) withDefaults() Config {
+	if len(c.Only) == 0 {
+		c.Only = Names()
+	}
+	if len(c.Mixes) == 0 {
+		c.Mixes = []string{"put", "get"}
+	}
+	c.Mixes = distinct(c.Mixes)
+	c.Points = distinct(c.Points)
+	c.Rounds = cmp.Or(c.Rounds, 1)
+	c.Window = cmp.Or(c.Window, 4*time.Second)
+	return c
+}
+
+// distinct keeps the first of equal values.
+func distinct[T comparable](all []T) (kept []T) {
+	for _, one := range all {
+		if !slices.Contains(kept, one) {
+			kept = append(kept, one)
+		}
+	}
+	return kept
+}
+
+func (c Config) validate() error {
+	for _, mix := range c.Mixes {
+		if _, err := workload.ParseMix(mix); err != nil {
+			return err
+		}
+	}
+	for _, name := range c.Only {
+		if !slices.Contains(Names(), name) {
+			return fmt.Errorf("%q: choose of %s", name, strings.Join(Names(), ", "))
+		}
+	}
+	switch {
+	case len(c.Points) > 0 && len(c.Only) != 1:
+		return errors.New("--points needs one thing to vary: name it with --only")
+	case len(c.Points) > 0 && slices.Min(c.Points) < 1:
+		return fmt.Errorf("points %v: choose positive numbers", c.Points)
+	case c.Callers < 0:
+		return fmt.Errorf("%d callers: choose a positive number", c.Callers)
+	case c.Rounds < 1 || c.Rounds > maxRounds:
+		return fmt.Errorf("%d rounds: choose 1 to %d", c.Rounds, maxRounds)
+	case c.Window < 100*time.Millisecond:
+		return fmt.Errorf("a window of %v: choose 100ms at least", c.Window)
+	case c.Most < 0:
+		return fmt.Errorf("at most %d: choose a positive number", c.Most)
+	}
+	return nil
+}
+
+// Run varies one thing after the other.
+func Run(ctx context.Context, c Config) (*result.Study, error) {
+	all, err := measureAxes(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	c = c.withDefaults()
+	s := &result.Study{
+		Title: "How cost grows",
+		Intro: []string{
+			fmt.Sprintf("One thing is varied at a time; else there are %s keys with values of %d B, the Go client, 16 shards, three stores and a router. ",
+				report.Count(keys), valueBytes) + "Cost is user and system CPU time of all server processes per operation.",
+			fmt.Sprintf("Each point was measured for %v, %s; medians count. Ratios are taken round by round. The client runs on the same cores.",
+				c.Window, plural.Of(c.Rounds, "time")),
+		},
+	}
+	for _, m := range all {
+		s.Tables = append(s.Tables, m.table())
+		s.Charts = append(s.Charts, m.charts()...)
+	}
+	return s, nil
+}
+
+// Cells holds the rounds of each workload at each point.
+type Cells map[At]*result.Cell
+
+// At is one workload at one point.
+type At struct {
+	Mix   string
+	Point int
+}
+
+// Measure varies one thing, and returns the figures instead of a report.
+func Measure(ctx context.Context, c Config, varied string) (Cells, error) {
+	c.Only = []string{varied}
+	all, err := measureAxes(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	return all[0].cells, nil
+}
+
+func measureAxes(ctx context.Context, c Config) (all []*measurement, _ error) {
+	c = c.withDefaults()
+	if err := c.validate(); err != nil {
+		return nil, err
+	}
+	for _, a := range axes() {
+		if !slices.Contains(c.Only, a.name) {
+			continue
+		}
+		m := newMeasurement(c, a)
+		if err := m.measure(ctx); err != nil {
+			return nil, err
+		}
+		all = append(all, m)
+	}
+	return all, nil
+}
+
+// measurement is one axis under way.
+type measurement struct {
+	Config
+	axis  axis
+	cells Cells
+}
+
+func newMeasurement(c Config, a axis) *measurement {
+	if len(c.Points) > 0 {
+		a.points = slices.Sorted(slices.Values(c.Points))
+	}
+	if c.Most > 0 {
+		a.points = slices.DeleteFunc(a.points, func(n int) bool { return n > c.Most })
+	}
+	if a.callers > 0 {
+		a.callers = cmp.Or(c.Callers, a.callers)
+	}
+	return &measurement{Config: c, axis: a, cells: Cells{}}
+}
+
+// measure rotates the order of the clusters between rounds.
+func (m *measurement) measure(ctx context.Context) error {
+	points := m.axis.points
+	for round := range m.Rounds {
+		m.Say("round %d of %d: %s", round+1, m.Rounds, m.axis.unit)
+		if m.axis.flags == nil {
+			if err := m.on(ctx, nil, points); err != nil {
+				return err
+			}
+			continue
+		}
+		for i := range points {
+			point := points[(round+i)%len(points)]
+			if err := m.on(ctx, m.axis.flags(point), []int{point}); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// on measures points on one cluster.
+func (m *measurement) on(ctx context.Context, flags []string, points []int) error {
+	running, err := m.StartMiruvor(ctx, flags...)
+	if err != nil {
+		return err
+	}
+	defer running.Stop()
+	for _, point := range points {
+		for i, work := range m.Mixes {
+			if err := m.point(ctx, running, point, work, i == 0); err != nil {
+				return fmt.Errorf("%d %s, %s: %w", point, m.axis.unit, work, err)
+			}
+		}
+	}
+	return nil
+}
+
+func (m *measurement) point(ctx context.Context, on *cluster.Cluster, point int, work string, fill bool) error {
+	kv, err := target.Open(ctx, "miruvor", target.Options{Endpoints: on.Endpoints("miruvor")})
+	if err != nil {
+		return err
+	}
+	defer kv.Close()
+	c := load.Config{
+		Target: "miruvor", Connections: []target.KV{kv}, Servers: on.Processes,
+		Mix: work, Keys: keys, ValueBytes: valueBytes, Callers: m.axis.callers,
+		Warmup: m.Window / 4, Duration: m.Window,
+	}
+	if m.axis.load != nil {
+		m.axis.load(&c, point)
+	}
+	if fill {
+		if err := load.Preload(ctx, c); err != nil {
+			return err
+		}
+	}
+	l, err := load.New(c)
+	if err != nil {
+		return err
+	}
+	r, err := l.Run(ctx)
+	if err != nil {
+		return err
+	}
+	at := At{work, point}
+	if m.cells[at] == nil {
+		m.cells[at] = &result.Cell{System: fmt.Sprintf("%d %s", point, m.axis.unit), Work: work, Callers: c.Callers}
+	}
+	m.cells[at].Rounds = append(m.cells[at].Rounds, r)
+	m.Say("%-32s %-6s %8.0f ops/s  %7.1f us/op  p99 %7.2f ms",
+		fmt.Sprintf("%s %s", report.Count(float64(point)), m.axis.unit), work,
+		r.OpsPerSecond, result.CPUPerOp(r), result.P99(r)/1e3)
+	return nil
+}
+
+func (m *measurement) table() result.Table {
+	t := result.Table{
+		Title: "Cost by " + m.axis.unit, Intro: m.verdict(), Numbers: 0,
+		Header: []string{
+			m.axis.unit, "work", "server CPU us/op", "ratio to the first", "client CPU us/op", "ops/s", "p50 ms", "p99 ms", "memory MiB", "others' CPU %", "errors",
+		},
+	}
+	if m.axis.callers > 0 {
+		t.Title += ", " + plural.Of(m.axis.callers, "caller")
+	}
+	others := func(r *result.Run) float64 { return r.OtherCPUPercent }
+	for _, work := range m.Mixes {
+		for _, point := range m.axis.points {
+			c := m.cells[At{work, point}]
+			of := func(metric result.Metric) float64 { return c.Of(metric).Median }
+			growth := c.Ratio(result.CPUPerOp, m.cells[At{work, m.axis.points[0]}], result.CPUPerOp)
+			t.Rows = append(t.Rows, []string{
+				report.Count(float64(point)), work,
+				report.Figure(of(result.CPUPerOp)), report.Ratio(growth), report.Figure(of(result.ClientCPU)), report.Count(of(result.OpsPerSecond)),
+				report.Figure(of(result.P50) / 1e3), report.Figure(of(result.P99) / 1e3),
+				report.Count(of(result.Memory) / (1 << 20)), report.Count(of(others)), report.Count(float64(c.Failures())),
+			})
+		}
+	}
+	return t
+}
+
+// verdict compares the cost at the two points that are asked about.
+func (m *measurement) verdict() string {
+	asked := m.axis.asked
+	if asked == nil {
+		return ""
+	}
+	var text string
+	for _, work := range m.Mixes {
+		from, to := m.cells[At{work, asked.from}], m.cells[At{work, asked.to}]
+		if from == nil || to == nil {
+			continue
+		}
+		ratio := to.Ratio(result.CPUPerOp, from, result.CPUPerOp)
+		met := "met"
+		if ratio.Median > asked.most {
+			met = "missed"
+		}
+		text += fmt.Sprintf("A %s costs %s times as much with %s %s as with %s (wanted: at most %s, %s). ", work,
+			report.Figure(ratio.Median), report.Count(float64(asked.to)), m.axis.unit, report.Count(float64(asked.from)), report.Figure(asked.most), met)
+	}
+	return text
+}
+
+func (m *measurement) charts() []result.Chart {
+	cost := result.Chart{Title: "Server CPU by " + m.axis.unit, X: m.axis.unit, Y: "us per operation", LogX: true, LogY: true}
+	speed := result.Chart{Title: "Throughput by " + m.axis.unit, X: m.axis.unit, Y: "operations per second", LogX: true}
+	tail := result.Chart{Title: "Latency by " + m.axis.unit, X: m.axis.unit, Y: "milliseconds", LogX: true, LogY: true}
+	for _, work := range m.Mixes {
+		for _, point := range m.axis.points {
+			c, x := m.cells[At{work, point}], float64(point)
+			cost.Add(work, x, c.Of(result.CPUPerOp).Median)
+			speed.Add(work, x, c.Of(result.OpsPerSecond).Median)
+			tail.Add(work+" p50", x, c.Of(result.P50).Median/1e3)
+			tail.Add(work+" p99", x, c.Of(result.P99).Median/1e3)
+		}
+	}
+	return []result.Chart{cost, speed, tail}
+}
+
+// axis is what is varied. A point sets it in the load, or in the flags of the
+// playground; then each point has a cluster of its own.
+type axis struct {
+	name, unit string
+	points     []int
+	callers    int                     // 0 if they are varied
+	load       func(*load.Config, int) // nil: the load stays
+	flags      func(int) []string      // nil: one cluster serves all points
+	// asked compares the cost at two points; nil if nothing is asked of it.
+	asked *growth
+}
+
+// growth bounds the ratio of the costs at two points.
+type growth struct {
+	from, to int
+	most     float64
+}
+
+// Values of the parameters that are not varied.
+const (
+	keys       = 100_000
+	valueBytes = 100
+	callers    = 256
+	many       = 1024 // where shards are varied: enough to keep all busy
+)
+
+func axes() []axis {
+	return []axis{
+		{
+			name: "callers", unit: "callers", points: []int{1, 4, 16, 64, 256, 1024, 4096},
+			load: func(c *load.Config, n int) { c.Callers = n },
+		},
+		{
+			name: "shards", unit: "shards", points: []int{1, 4, 8, 16, 64, 256}, callers: many,
+			flags: func(n int) []string { return []string{fmt.Sprintf("--shards=%d", n)} },
+			asked: &growth{8, 64, 1.3},
+		},
+		{
+			name: "value", unit: "bytes of a value", points: []int{16, 128, 1 << 10, 8 << 10, 64 << 10}, callers: callers,
+			load: func(c *load.Config, n int) {
+				c.ValueBytes = n
+				// The same bytes for every size: a fifth of a gigabyte.
+				c.Keys = uint64(min(keys, 200<<20/n))
+			},
+		},
+		{
+			name: "keys", unit: "keys", points: []int{10_000, 100_000, 1_000_000}, callers: callers,
+			load: func(c *load.Config, n int) { c.Keys = uint64(n) },
+			// Each point has its own cluster, so that it inherits no data from smaller ones.
+			flags: func(int) []string { return nil },
+			asked: &growth{10_000, 1_000_000, 2},
+		},
+	}
+}
+
+// Names lists what can be varied.
+func Names() []string {
+	var names []string
+	for _, a := range axes() {
+		names = append(names, a.name)
+	}
+	return names
+}

@@ -1,0 +1,154 @@
+package transactions
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/miruvor/miruvor/tools/internal/scrape"
+	"github.com/miruvor/miruvor/tools/miruload/report"
+	"github.com/miruvor/miruvor/tools/miruload/result"
+	"github.com/miruvor/miruvor/tools/miruload/runner"
+)
+
+// Half of the read keys exist. Each caller of MSET has keys of its own, so that it meets no locks.
+const (
+	readKeys         = 20_000
+	writtenPerCaller = 500
+)
+
+var (
+	keyCounts = []int{2, 10, 100}
+	value     = strings.Repeat("v", 100)
+	// toRead lists each key twice, so that any run of keys can wrap around.
+	toRead = slices.Repeat(numbered("read/", readKeys), 2)
+)
+
+// multiKey compares atomic MGET and MSET with those that run per key.
+func (s *study) multiKey(ctx context.Context) (result.Table, error) {
+	if err := s.startRouters(ctx); err != nil {
+		return result.Table{}, err
+	}
+	table := result.Table{
+		Title: "MGET and MSET", Numbers: 1,
+		Intro: fmt.Sprintf("%d Redis connections, values of %d bytes, no conflicts. Half of the keys of an MGET are absent. "+
+			"The last columns compare with a router with --redis-multi-key=per-key.", s.Callers, len(value)),
+		Header: []string{"command", "per second", "p99", "CPU", "CPU with per-key", "CPU / per-key"},
+	}
+	atomically, perKey := s.openRedis(s.routers[0]), s.openRedis(s.perKey)
+	defer atomically.Close()
+	defer perKey.Close()
+	for i := 0; i < readKeys; i += 1000 {
+		if err := perKey.MSet(ctx, withValues(everySecond(toRead[i:i+1000]))...).Err(); err != nil {
+			return table, err
+		}
+	}
+	for _, newLoad := range []func(*redis.Client, int) *runner.Load{s.mgetLoad, s.msetLoad} {
+		for _, n := range keyCounts {
+			whole, parts := newLoad(atomically, n), newLoad(perKey, n)
+			parts.Name += ", per key"
+			if err := s.Compare(ctx, s.Rounds, s.Window, whole, parts); err != nil {
+				return table, err
+			}
+			table.Rows = append(table.Rows, slices.Concat([]string{whole.Name}, whole.Cells(), []string{parts.CPUCell(), whole.Ratio(parts, runner.Sample.CPUMicros)}))
+		}
+	}
+	return table, nil
+}
+
+func (s *study) mgetLoad(c *redis.Client, n int) *runner.Load {
+	return &runner.Load{Name: fmt.Sprintf("MGET of %d keys", n), Cluster: s.ours, Callers: s.Callers, Call: func(ctx context.Context, _ int) error {
+		return c.MGet(ctx, toRead[rand.N(readKeys):][:n]...).Err()
+	}}
+}
+
+func (s *study) msetLoad(c *redis.Client, n int) *runner.Load {
+	keys := numbered("written/", s.Callers*writtenPerCaller)
+	return &runner.Load{Name: fmt.Sprintf("MSET of %d keys", n), Cluster: s.ours, Callers: s.Callers, Call: func(ctx context.Context, caller int) error {
+		return c.MSet(ctx, withValues(keys[caller*writtenPerCaller+rand.N(writtenPerCaller-n):][:n])...).Err()
+	}}
+}
+
+func everySecond(keys []string) (some []string) {
+	for i := 0; i < len(keys); i += 2 {
+		some = append(some, keys[i])
+	}
+	return some
+}
+
+func withValues(keys []string) (pairs []any) {
+	for _, key := range keys {
+		pairs = append(pairs, key, value)
+	}
+	return pairs
+}
+
+// lockedReads counts the MGETs that take locks because writes have defeated their plain reads.
+func (s *study) lockedReads(ctx context.Context) (result.Table, error) {
+	if err := s.startRouters(ctx); err != nil {
+		return result.Table{}, err
+	}
+	table := result.Table{
+		Title: "MGET beside writes", Numbers: 1,
+		Intro: "Half of the connections send the same MGETs. The others write single keys of the same set, with a zipfian distribution: " +
+			"of ten writes, one is a DEL, and one a SET that expires after 100 ms. Each row is one turn.",
+		Header: []string{"command", "per second", "writes per second", "took locks"},
+	}
+	c := s.openRedis(s.routers[0])
+	defer c.Close()
+	draw := zipfian(s.Callers, readKeys)
+	for _, n := range keyCounts {
+		var reads atomic.Int64
+		l := s.mgetLoad(c, n)
+		mget := l.Call
+		l.Call = func(ctx context.Context, caller int) error {
+			if caller%2 == 0 {
+				return writeOne(ctx, c, toRead[draw(caller)])
+			}
+			reads.Add(1)
+			return mget(ctx, caller)
+		}
+		s.Say("%s beside writes", l.Name)
+		before, err := s.countLockedReads(ctx)
+		if err != nil {
+			return table, err
+		}
+		t, err := l.Run(ctx, s.Window)
+		if err != nil {
+			return table, fmt.Errorf("%s beside writes: %w", l.Name, err)
+		}
+		after, err := s.countLockedReads(ctx)
+		if err != nil {
+			return table, err
+		}
+		mgets, seconds := float64(reads.Load()), t.Took.Seconds()
+		table.Rows = append(table.Rows, []string{
+			l.Name, report.Count(mgets / seconds), report.Count((float64(t.Calls) - mgets) / seconds), fmt.Sprintf("%.1f %%", 100*(after-before)/mgets),
+		})
+	}
+	return table, nil
+}
+
+func writeOne(ctx context.Context, c *redis.Client, key string) error {
+	switch rand.N(10) {
+	case 0:
+		return c.Del(ctx, key).Err()
+	case 1:
+		return c.Set(ctx, key, value, 100*time.Millisecond).Err()
+	}
+	return c.Set(ctx, key, value, 0).Err()
+}
+
+func (s *study) countLockedReads(ctx context.Context) (float64, error) {
+	page, err := scrape.Read(ctx, s.routers[0].Metrics)
+	if err != nil {
+		return 0, err
+	}
+	return page.Count("miruvor_router_transaction_locked_reads_total")
+}

@@ -1,0 +1,155 @@
+package transactions
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/miruvor/miruvor/shard/partition"
+	"github.com/miruvor/miruvor/tools/miruload/cluster"
+	"github.com/miruvor/miruvor/tools/miruload/result"
+	"github.com/miruvor/miruvor/tools/miruload/runner"
+	"github.com/miruvor/miruvor/tools/miruload/target"
+)
+
+const pairsPerCaller = 16
+
+// pair is two accounts that belong to one caller, who therefore knows their balances.
+type pair struct {
+	from, to []byte
+	moved    int64
+}
+
+// transfers compares a Txn within a tag, over two shards, and on etcd.
+func (s *study) transfers(ctx context.Context) (table result.Table, _ error) {
+	kv, err := target.Open(ctx, "miruvor", target.Options{Endpoints: s.ours.Endpoints("miruvor")})
+	if err != nil {
+		return table, err
+	}
+	defer kv.Close()
+	tagged := s.transferLoad("within a tag", s.ours, kv, withinTag)
+	synced := s.transferLoad("over two shards", s.ours, kv, overShards)
+	unsynced := s.transferLoad("over two shards, txn.sync off", s.ours, kv, overShards)
+	synced.Prepare = inOrder(synced.Prepare, s.setTxnSync("on"))
+	unsynced.Prepare = inOrder(unsynced.Prepare, s.setTxnSync("off"))
+	loads := []*runner.Load{tagged, synced, unsynced}
+
+	var etcd *runner.Load
+	if s.Etcd != "" {
+		theirs, err := s.StartEtcd(ctx, s.Etcd)
+		if err != nil {
+			return table, err
+		}
+		defer theirs.Stop()
+		kv, err := target.Open(ctx, "etcd", target.Options{Endpoints: theirs.Endpoints("etcd")[:1]})
+		if err != nil {
+			return table, err
+		}
+		defer kv.Close()
+		etcd = s.transferLoad("etcd", theirs, kv, overShards)
+		loads = append(loads, etcd)
+	}
+	if err := s.Compare(ctx, s.Rounds, s.Window, loads...); err != nil {
+		return table, err
+	}
+	table = result.Table{
+		Title: "Transfers without conflicts", Numbers: 1,
+		Intro: fmt.Sprintf("%d callers of a Go client. A transfer is one Txn that compares the values of two keys and replaces both. "+
+			"etcd's client talks to its leader.", s.Callers),
+		Header: []string{"transfer", "per second", "p99", "CPU", "CPU / within a tag", "CPU / etcd"},
+	}
+	for _, l := range loads {
+		table.Rows = append(table.Rows, slices.Concat([]string{l.Name}, l.Cells(), []string{l.Ratio(tagged, runner.Sample.CPUMicros), l.Ratio(etcd, runner.Sample.CPUMicros)}))
+	}
+	return table, s.setTxnSync("on")(ctx)
+}
+
+func withinTag(name string) pair {
+	return pair{from: []byte("{" + name + "}/0"), to: []byte("{" + name + "}/1")}
+}
+
+// overShards returns keys from both halves of the hashes.
+func overShards(name string) pair {
+	p := pair{from: []byte(name + "/0")}
+	for n := 1; p.to == nil || partition.Of(p.from)>>31 == partition.Of(p.to)>>31; n++ {
+		p.to = fmt.Appendf(nil, "%s/%d", name, n)
+	}
+	return p
+}
+
+func (s *study) transferLoad(name string, on *cluster.Cluster, kv target.KV, newPair func(string) pair) *runner.Load {
+	pairs, prefix := make([][pairsPerCaller]pair, s.Callers), rand.Uint32()
+	for caller := range pairs {
+		for i := range pairsPerCaller {
+			pairs[caller][i] = newPair(fmt.Sprintf("%08x/%d/%d", prefix, caller, i))
+		}
+	}
+	l := &runner.Load{Name: name, Cluster: on, Callers: s.Callers}
+	l.Prepare = func(ctx context.Context) error {
+		if len(l.Samples) > 0 {
+			return nil
+		}
+		return openAccounts(ctx, kv, pairs)
+	}
+	l.Call = func(ctx context.Context, caller int) error {
+		return pairs[caller][rand.N(pairsPerCaller)].transfer(ctx, kv.(target.Transactor))
+	}
+	return l
+}
+
+func openAccounts(ctx context.Context, kv target.KV, pairs [][pairsPerCaller]pair) error {
+	var group errgroup.Group
+	for _, ofCaller := range pairs {
+		group.Go(func() error {
+			for _, p := range ofCaller {
+				for _, key := range [][]byte{p.from, p.to} {
+					if err := kv.Put(ctx, key, number(0)); err != nil {
+						return err
+					}
+				}
+			}
+			return nil
+		})
+	}
+	return group.Wait()
+}
+
+func (p *pair) transfer(ctx context.Context, kv target.Transactor) error {
+	swapped, err := kv.Swap(ctx,
+		target.Change{Key: p.from, Old: number(-p.moved), New: number(-p.moved - 1)},
+		target.Change{Key: p.to, Old: number(p.moved), New: number(p.moved + 1)})
+	if err == nil && !swapped {
+		return fmt.Errorf("safety violation: %s and %s do not show the %d transfers that were acknowledged", p.from, p.to, p.moved)
+	}
+	p.moved++
+	return err
+}
+
+func number(n int64) []byte { return strconv.AppendInt(nil, n, 10) }
+
+// settingTakes is longer than the interval of the stores' reports, whose responses carry a setting.
+const settingTakes = 1200 * time.Millisecond
+
+func (s *study) setTxnSync(value string) func(context.Context) error {
+	return func(ctx context.Context) error {
+		if err := s.ours.Set(ctx, "txn.sync", value); err != nil {
+			return err
+		}
+		time.Sleep(settingTakes) // stores do not report the settings that they follow
+		return nil
+	}
+}
+
+func inOrder(first, second func(context.Context) error) func(context.Context) error {
+	return func(ctx context.Context) error {
+		if err := first(ctx); err != nil {
+			return err
+		}
+		return second(ctx)
+	}
+}

@@ -1,0 +1,87 @@
+package watch
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/miruvor/miruvor/tools/internal/usage"
+	"github.com/miruvor/miruvor/tools/miruload/result"
+	"github.com/miruvor/miruvor/tools/miruload/runner"
+	"github.com/miruvor/miruvor/tools/miruload/target"
+)
+
+// measurement is one round of a cell.
+type measurement struct {
+	alone, watched phase
+	events         int64
+	delay          result.Latency
+}
+
+// phase is what the servers spent on some puts.
+type phase struct {
+	puts int
+	runner.Cost
+}
+
+// A phase without watchers and each warm-up last this fraction of the window.
+const (
+	aloneDivisor  = 2
+	warmupDivisor = 5
+)
+
+func measure(ctx context.Context, c Config, s system, sc scenario) (m measurement, err error) {
+	running, err := s.start(ctx)
+	if err != nil {
+		return m, err
+	}
+	defer running.Stop()
+	var connections []target.Watcher
+	for range 1 + min(c.Connections, c.Watchers) {
+		kv, err := target.Open(ctx, s.target, target.Options{Endpoints: running.Endpoints(s.target)[:1]})
+		if err != nil {
+			return m, err
+		}
+		defer kv.Close()
+		connections = append(connections, kv.(target.Watcher))
+	}
+	w := newWriter(connections[0], sc)
+	if _, err := w.write(ctx, c.Window/warmupDivisor); err != nil {
+		return m, err
+	}
+	if m.alone, err = charge(running.Processes, func() (int, error) { return w.write(ctx, c.Window/aloneDivisor) }); err != nil {
+		return m, err
+	}
+
+	a := newAudience(sc, c.Watchers, w)
+	defer a.stop()
+	if err := a.start(ctx, connections[1:]); err != nil {
+		return m, err
+	}
+	deliver := func(window time.Duration) (int, error) {
+		puts, err := w.write(ctx, window)
+		if err != nil {
+			return 0, errors.Join(err, a.failure())
+		}
+		return puts, a.await(ctx, puts)
+	}
+	if _, err := deliver(c.Window / warmupDivisor); err != nil {
+		return m, err
+	}
+	a.takeDelays()
+	if m.watched, err = charge(running.Processes, func() (int, error) { return deliver(c.Window) }); err != nil {
+		return m, err
+	}
+	m.delay = result.LatencyOf(a.takeDelays())
+	m.events = m.delay.Count
+	return m, nil
+}
+
+// charge measures the servers while work runs.
+func charge(servers []usage.Process, work func() (puts int, err error)) (p phase, err error) {
+	p.Cost, err = runner.Charge(servers, func() (err error) {
+		p.puts, err = work()
+		return err
+	})
+	return p, err
+}
