@@ -7,6 +7,8 @@
 //	only reads                  two fetches; with locks if they fail (X12)  read.go
 //	has lost its router         a question to its home, finish (X7, X9)     resolver.go
 //
+// config.go has the pauses, the limits, and the age from which a lock counts as abandoned.
+//
 // Txn and Resolver are state machines. Each takes the time, a route table and responses, and
 // returns the requests to send. The package has no goroutine, timer or socket, so the simulator runs
 // every decision on which safety rests. router/dispatch drives it in a router.

@@ -11,14 +11,6 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-const (
-	// maxReads is how often a transaction reads without locks. Writers can defeat any number of
-	// such reads, but not one under locks.
-	maxReads = 2
-	// minFetchBytes is the least share of the values that a shard may return in a first fetch.
-	minFetchBytes = 64 << 10
-)
-
 // read runs a transaction that cannot write, without a log entry or a lock (X12).
 //
 // It fetches the keys from all shards. Once all have answered, it fetches them again without their
