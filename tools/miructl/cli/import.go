@@ -13,6 +13,7 @@ import (
 	"github.com/schollz/progressbar/v3"
 	"github.com/spf13/cobra"
 
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/plural"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
@@ -26,7 +27,7 @@ Stop the source's writers first. The source is only read, into temporary files i
 $TMPDIR. Then the keys are written, and the cluster is compared with what was read.
 
 Nothing is written if something cannot be carried, unless --accept-omissions is
-given, or if the cluster holds keys under --prefix, unless --merge is given.
+given, or if the target holds keys under --prefix, unless --merge is given.
 Use --merge also to resume an interrupted import.
 
 Exit code 6: there are omissions, the cluster is not empty, or keys differ.`
@@ -44,6 +45,8 @@ type importRun struct {
 	dryRun, accept, merge, overwrite, yes bool
 	show                                  int
 	options                               bulk.Options
+	// into is the keyspace of the first database that is read. Further ones go into its namespace.
+	into keyspace.Keyspace
 
 	view importView
 }
@@ -77,7 +80,7 @@ func (r *importRun) run(source importer.Source) error {
 	r.options.Timeout = r.env.timeout
 	return r.env.withKV(r.cmd.Context(), func(ctx context.Context, kv *client.Client) error {
 		target := importer.Target{Cluster: kv, Options: r.options, KeepExisting: r.merge}
-		if err := r.checkEmpty(ctx, target); err != nil {
+		if err := r.checkEmpty(ctx, target, r.into); err != nil {
 			return err
 		}
 		snapshot, err := r.read(ctx, source)
@@ -85,9 +88,10 @@ func (r *importRun) run(source importer.Source) error {
 			return err
 		}
 		defer snapshot.Close()
-		if err := target.Check(ctx, snapshot); err != nil {
+		if err := r.checkTarget(ctx, target, snapshot); err != nil {
 			return err
 		}
+		r.warnIfEmpty(snapshot)
 		r.view = importView{Summary: snapshot.Summary, DryRun: r.dryRun}
 		refused := len(snapshot.Omitted) > 0 && !r.accept
 		if !refused && !r.dryRun {
@@ -101,11 +105,31 @@ func (r *importRun) run(source importer.Source) error {
 	})
 }
 
-func (r *importRun) checkEmpty(ctx context.Context, target importer.Target) error {
+// checkTarget makes the checks that depend on what was read.
+func (r *importRun) checkTarget(ctx context.Context, target importer.Target, snapshot *importer.Snapshot) error {
+	for _, d := range snapshot.Databases {
+		if err := r.checkEmpty(ctx, target, r.into.Namespace.Database(d.Database)); err != nil {
+			return err
+		}
+	}
+	return target.Check(ctx, snapshot)
+}
+
+func (r *importRun) warnIfEmpty(snapshot *importer.Snapshot) {
+	switch {
+	case snapshot.Keys > 0 || len(snapshot.Omitted) > 0:
+	case len(snapshot.Ignored) > 0:
+		warnf(r.cmd, "there is nothing to copy, but the databases %v have keys: leave out --db to copy all", snapshot.Ignored)
+	default:
+		warnf(r.cmd, "there is nothing to copy: the source is empty, or no key has --prefix")
+	}
+}
+
+func (r *importRun) checkEmpty(ctx context.Context, target importer.Target, in keyspace.Keyspace) error {
 	if r.merge || r.overwrite {
 		return nil
 	}
-	key, err := target.FirstKey(ctx, r.prefix)
+	key, err := target.FirstKey(ctx, in, r.prefix)
 	if err != nil || key == nil {
 		return err
 	}

@@ -6,12 +6,14 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/redis/go-redis/v9/logging"
 	"github.com/spf13/cobra"
 
 	"github.com/miruvor/miruvor/internal/access"
 	"github.com/miruvor/miruvor/internal/address"
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/tlsconfig"
 	"github.com/miruvor/miruvor/tools/internal/login"
 	"github.com/miruvor/miruvor/tools/miructl/importer"
@@ -24,8 +26,8 @@ func newImportRedis(e *env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "redis {HOST:PORT | --rdb FILE}",
 		Short: "Copy the keys of a Redis server or an RDB file",
-		Long: `Copy one database of Redis: strings, hashes, sets, sorted sets, lists, and streams
-with their consumer groups, all with their expiries. Of a Redis Cluster
+		Long: `Copy all databases of Redis into the root or a namespace: strings, hashes, sets, sorted
+sets, lists, and streams with their consumer groups, all with their expiries. Of a Redis Cluster
 only the named master is read. An RDB file is read through a private redis-server,
 which must be installed, and needs memory for all of the file's data.` + importHelp,
 		Args: cobra.MaximumNArgs(1),
@@ -35,7 +37,9 @@ which must be installed, and needs memory for all of the file's data.` + importH
 	var database importer.Database
 	cmd.Flags().StringVar(&file.Path, "rdb", "", "read this RDB `file` instead of a server")
 	cmd.Flags().StringVar(&file.Program, "redis-server", "redis-server", "the `program` that loads --rdb")
-	cmd.Flags().IntVar(&database.Number, "db", 0, "copy the database of this `number`, and ignore the others (default: copy 0, and report the others)")
+	cmd.Flags().IntVar(&database.Number, "db", 0, "copy only the database of this `number` (default all, each under its own number)")
+	cmd.Flags().IntVar(&run.into.DB, "to-db", 0, "copy --db into the database of this `number`")
+	addNamespaceFlag(cmd, &run.into.Namespace.Name, "copy into the namespace with this `name` (default the root)")
 	for _, name := range sourceFlagNames {
 		cmd.MarkFlagsMutuallyExclusive("rdb", name)
 	}
@@ -45,13 +49,21 @@ which must be installed, and needs memory for all of the file's data.` + importH
 		switch {
 		case database.Number < 0:
 			return misuse{errors.New("--db is negative: databases count from 0")}
+		case run.into.DB < 0 || run.into.DB >= keyspace.Databases:
+			return misuse{fmt.Errorf("--to-db is %d: give 0 to %d", run.into.DB, keyspace.Databases-1)}
+		case cmd.Flags().Changed("to-db") && !database.Chosen:
+			return misuse{errors.New("--to-db needs --db")}
 		case (len(args) == 0) == (file.Path == ""):
 			return misuse{errors.New("name one source: a server as HOST:PORT, or --rdb FILE")}
-		case file.Path != "":
+		case file.Path == "" && !isSourceAddress(args[0]):
+			return misuse{errors.New("give the server as HOST:PORT, or a file with --rdb" + sourceAddressHint)}
+		}
+		if err := run.findKeyspace(&database); err != nil {
+			return err
+		}
+		if file.Path != "" {
 			file.Database, file.Timeout = database, e.timeout
 			return run.run(file)
-		case !isSourceAddress(args[0]):
-			return misuse{errors.New("give the server as HOST:PORT, or a file with --rdb" + sourceAddressHint)}
 		}
 		connection, err := source.connection(e, cmd, args)
 		if err != nil {
@@ -60,6 +72,42 @@ which must be installed, and needs memory for all of the file's data.` + importH
 		return run.run(importer.NewRedis(connection, database))
 	}
 	return cmd
+}
+
+// findKeyspace completes the target. An import of database 0 into the root needs no placement driver.
+func (r *importRun) findKeyspace(database *importer.Database) error {
+	ctx := r.cmd.Context()
+	checkDatabases := sync.OnceValue(func() error {
+		listed, err := r.env.listNamespaces(ctx)
+		if err == nil && listed.Obstacle != "" {
+			return refusal{errors.New(listed.Obstacle)}
+		}
+		return err
+	})
+	database.HasDatabases = sync.OnceValue(func() bool {
+		err := checkDatabases()
+		if err != nil {
+			warnf(r.cmd, "only database 0 can be copied: %v", err)
+		}
+		return err == nil
+	})
+	if r.into != (keyspace.Keyspace{}) {
+		if err := checkDatabases(); err != nil {
+			return err
+		}
+	}
+	if !r.into.Namespace.IsRoot() {
+		status, err := r.env.namespaceStatus(ctx, r.into.Namespace.Name)
+		if err != nil {
+			return err
+		}
+		if status.Namespace.Removing {
+			return negative{beingRemoved(status.Namespace)}
+		}
+		r.into.Namespace = access.NamespaceOf(status.Namespace)
+	}
+	database.Into = r.into
+	return nil
 }
 
 func newImportEtcd(e *env) *cobra.Command {

@@ -68,6 +68,11 @@ func (v importView) showSource(out io.Writer) {
 		fmt.Fprintf(out, "; %d more had expired", v.Expired)
 	}
 	fmt.Fprintln(out)
+	if len(v.Databases) > 1 {
+		fmt.Fprintln(out, strings.Join(viewEach(v.Databases, func(d importer.DatabaseKeys) string {
+			return fmt.Sprintf("%d in database %d", d.Keys, d.Database)
+		}), ", "))
+	}
 	if v.Revision > 0 && v.Expiring > 0 {
 		fmt.Fprintf(out, "! %s a lease: each expires after the lease's remaining time, and nothing renews it\n",
 			plural.Choose(v.Expiring, "key has", "keys have"))

@@ -4,9 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/redis/go-redis/v9"
@@ -21,13 +18,6 @@ const (
 	// fetchBytes bounds the values that one request asks for.
 	fetchBytes = 16 << 20
 )
-
-// Database says which database of Redis is read.
-type Database struct {
-	Number int
-	// Chosen is set if the user named it. Otherwise the keys of other databases are omissions.
-	Chosen bool
-}
 
 // Redis reads one running server with SCAN, which is not a consistent snapshot.
 type Redis struct {
@@ -81,10 +71,7 @@ func (r *Redis) Read(ctx context.Context, prefix string, to *Snapshot) (err erro
 	if err := r.omitFunctions(ctx, to); err != nil {
 		return err
 	}
-	if err := r.omitOtherDatabases(ctx, prefix, to); err != nil {
-		return err
-	}
-	return scan(ctx, r.client, prefix, func(keys []string) error { return r.readPage(ctx, keys, to) })
+	return r.readDatabases(ctx, prefix, to)
 }
 
 // Changed implements Source. Redis counts changes only since its last save, so a save can hide some.
@@ -151,31 +138,6 @@ func (r *Redis) omitFunctions(ctx context.Context, to *Snapshot) error {
 		to.omit("library of functions", library.Name)
 	}
 	return err
-}
-
-func (r *Redis) omitOtherDatabases(ctx context.Context, prefix string, to *Snapshot) error {
-	if r.database.Chosen {
-		return nil
-	}
-	for _, field := range slices.Sorted(maps.Keys(r.info)) {
-		digits, isDatabase := strings.CutPrefix(field, "db")
-		number, err := strconv.Atoi(digits)
-		if !isDatabase || err != nil || number == r.database.Number {
-			continue
-		}
-		other := r.open(number)
-		err = scan(ctx, other, prefix, func(keys []string) error {
-			for _, key := range keys {
-				to.omit("key of database "+digits, key)
-			}
-			return nil
-		})
-		other.Close()
-		if err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // globEscaper makes a pattern of SCAN that matches only the text itself.

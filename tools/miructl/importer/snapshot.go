@@ -30,6 +30,15 @@ type Summary struct {
 	// Revision is set for etcd.
 	Revision int64      `json:"revision,omitempty"`
 	Omitted  []Omission `json:"omitted"`
+	// Databases says where the keys of Redis go. Ignored are its databases with keys that were not asked for.
+	Databases []DatabaseKeys `json:"databases,omitempty"`
+	Ignored   []int          `json:"ignored_databases,omitempty"`
+}
+
+// DatabaseKeys counts the keys for a database of the cluster.
+type DatabaseKeys struct {
+	Database int   `json:"database"`
+	Keys     int64 `json:"keys"`
 }
 
 // Snapshot holds the keys of a source in temporary files. One goroutine fills it.
@@ -42,6 +51,10 @@ type Snapshot struct {
 	probes                 bulk.Probes
 	omitted                omissions
 	seen                   *atomic.Int64
+
+	// keyPrefix goes before each key that is added, and kindSuffix after the kind of each omission.
+	keyPrefix  []byte
+	kindSuffix string
 }
 
 // entry is a string.
@@ -101,7 +114,7 @@ func (s *Snapshot) admit(key string, valueBytes int64) bool {
 	switch {
 	case key == "":
 		s.omit("empty key", key)
-	case len(key) > command.MaxKey:
+	case len(s.keyPrefix)+len(key) > command.MaxKey:
 		s.omit(fmt.Sprintf("key over %d KiB", command.MaxKey>>10), key)
 	case valueBytes > command.MaxValue:
 		s.omit(fmt.Sprintf("value over %d MiB", command.MaxValue>>20), key)
@@ -113,7 +126,7 @@ func (s *Snapshot) admit(key string, valueBytes int64) bool {
 
 func (s *Snapshot) omit(kind, name string) {
 	s.seen.Add(1)
-	s.omitted.add(kind, name)
+	s.omitted.add(kind+s.kindSuffix, name)
 }
 
 func (s *Snapshot) add(e entry) error {
@@ -121,6 +134,7 @@ func (s *Snapshot) add(e entry) error {
 		return nil
 	}
 	s.count(int64(len(e.Key)+len(e.Value)), e.ExpiryMs)
+	e.Key = slices.Concat(s.keyPrefix, e.Key)
 	return temporaryFileError(s.encoder.Encode(e))
 }
 

@@ -5,6 +5,7 @@ import (
 	"iter"
 	"sync/atomic"
 
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
@@ -33,10 +34,20 @@ type Progress struct {
 // Done counts up to the keys and elements of the snapshot.
 func (p *Progress) Done() int64 { return p.Records.Load() + p.Elements.Load() }
 
-// FirstKey returns a key of the cluster that begins with prefix, or nil.
-func (t Target) FirstKey(ctx context.Context, prefix string) ([]byte, error) {
-	for record, err := range t.Cluster.Scan(ctx, client.Range{Prefix: []byte(prefix), Limit: 1, KeysOnly: true}) {
-		return record.Key, err
+// FirstKey returns the full name of a key of a keyspace that begins with prefix, or nil.
+func (t Target) FirstKey(ctx context.Context, in keyspace.Keyspace, prefix string) ([]byte, error) {
+	ranges := []client.Range{{Prefix: in.Key([]byte(prefix))}}
+	if len(ranges[0].Prefix) == 0 {
+		ranges = nil
+		for _, r := range in.Ranges() {
+			ranges = append(ranges, client.Range{Start: r.Start, End: r.End})
+		}
+	}
+	for _, r := range ranges {
+		r.Limit, r.KeysOnly = 1, true
+		for record, err := range t.Cluster.Scan(ctx, r) {
+			return record.Key, err
+		}
 	}
 	return nil, nil
 }
