@@ -73,7 +73,7 @@ func TestEveryKVCallIsChargedForItsLargestRequest(t *testing.T) {
 		if !isKV || strings.HasPrefix(name, "Watch") { // the request of a watch is small, and takes a slot of its own
 			continue
 		}
-		if strings.HasSuffix(name, "Cut") { // they hold a token of bounded size, which must be valid
+		if strings.Contains(name, "Cut") { // they hold a token of bounded size, which must be valid
 			continue
 		}
 		t.Run(name, func(t *testing.T) {

@@ -101,9 +101,9 @@ var borders = []border{
 	},
 	{
 		imported: "shard",
-		except:   []string{"shard/partition", "shard/collection", "shard/command", "shard/keys", "shard/effect", "shard/write", "shard/request", "shard/fsmtest"},
+		except:   []string{"shard/partition", "shard/collection", "shard/command", "shard/keys", "shard/effect", "shard/write", "shard/request", "shard/delta", "shard/fsmtest"},
 		only:     []string{"shard", "kvnode", "tools/simulator"},
-		why:      "other services know shard/partition, shard/collection, shard/command, shard/keys, shard/effect, shard/write and shard/request, and nothing else of shard",
+		why:      "other services know shard/partition, shard/collection, shard/command, shard/keys, shard/effect, shard/write, shard/request and shard/delta, and nothing else of shard",
 	},
 }
 

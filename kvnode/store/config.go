@@ -117,6 +117,8 @@ type Config struct {
 	// after the last: 10 min. FeedShardBytes bounds the changes of one shard: 64 MiB.
 	FeedRetain     time.Duration
 	FeedShardBytes int64
+	// FeedHold is how long a shard records, and keeps changes, after a cut of a continuous backup: 6 h.
+	FeedHold time.Duration
 	// LockWait is how long requests wait for one lock before they are answered with its details
 	// (X7): 500 ms.
 	LockWait time.Duration
@@ -173,6 +175,7 @@ func (c Config) withDefaults() Config {
 	c.MaxShardBytes = cmp.Or(c.MaxShardBytes, 64<<20)
 	c.ReplyBytes = cmp.Or(c.ReplyBytes, 256<<20)
 	c.FeedRetain = cmp.Or(c.FeedRetain, DefaultFeedRetain)
+	c.FeedHold = cmp.Or(c.FeedHold, 6*time.Hour)
 	c.FeedShardBytes = cmp.Or(c.FeedShardBytes, 64<<20)
 	c.LockWait = cmp.Or(c.LockWait, 500*time.Millisecond)
 	c.AbandonedAfter = cmp.Or(c.AbandonedAfter, 3*time.Second)

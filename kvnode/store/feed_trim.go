@@ -28,7 +28,7 @@ func (wf *workerFeed) tick() {
 		if !h.raft.Leads() || f.history == nil || wf.worker.departing {
 			continue
 		}
-		if f.history.Recording && now-f.askedMs >= uint64(c.FeedRetain.Milliseconds()) {
+		if f.history.Recording && !f.history.IsHeld(h.raft.Now()) && now-f.askedMs >= uint64(c.FeedRetain.Milliseconds()) {
 			wf.setRecording(h, false)
 		}
 		wf.trim(h)
@@ -60,12 +60,25 @@ func (wf *workerFeed) measure() {
 
 // setRecording proposes FeedSet. Pages wait until it has ended.
 func (wf *workerFeed) setRecording(h *replicaHandle, on bool) {
-	if h.feed.switching {
-		return
-	}
 	c := command.Command{Kind: command.FeedSet}
 	if on {
 		c.Number = 1
+	}
+	wf.proposeSet(h, c)
+}
+
+// hold keeps the history for FeedHold from now on (B8). Most cuts find it held for long enough.
+func (wf *workerFeed) hold(h *replicaHandle) {
+	holdMs := uint64(wf.store.config.FeedHold.Milliseconds())
+	until := h.raft.Now() + holdMs
+	if history := h.feed.history; history == nil || !history.IsHeld(until-holdMs/trimSlack) {
+		wf.proposeSet(h, command.Command{Kind: command.FeedSet, Number: int64(until)})
+	}
+}
+
+func (wf *workerFeed) proposeSet(h *replicaHandle, c command.Command) {
+	if h.feed.switching {
+		return
 	}
 	h.feed.switching = true
 	h.raft.Propose(&fsm.Proposal{Command: c, Done: func(p *fsm.Proposal) { wf.worker.inbox.post(recordingSet{h, p.Failure != nil}) }})
@@ -104,9 +117,18 @@ func (wf *workerFeed) trim(h *replicaHandle) {
 	if history.Recording && now < f.trimDueMs && history.Bytes() <= wf.shardBytes {
 		return
 	}
-	retainMs := uint64(wf.store.config.FeedRetain.Milliseconds())
+	retainMs := wf.retainMs(h)
 	f.trimming = true
 	wf.worker.queueJob(job{replica: h, task: planTrim{h, now - min(now, retainMs), wf.shardBytes - wf.shardBytes/trimSlack}})
+}
+
+// retainMs is the age above which changes are trimmed.
+func (wf *workerFeed) retainMs(h *replicaHandle) uint64 {
+	c := &wf.store.config
+	if h.feed.history.IsHeld(h.raft.Now()) {
+		return uint64(max(c.FeedHold, c.FeedRetain).Milliseconds())
+	}
+	return uint64(c.FeedRetain.Milliseconds())
 }
 
 // planTrim searches the history.
@@ -133,7 +155,7 @@ type trimPlanned struct {
 func (e trimPlanned) handle(w *worker) {
 	h := e.replica
 	if e.plan.Below == 0 || w.replicas[h.shard] != h {
-		retainMs := uint64(w.store.config.FeedRetain.Milliseconds())
+		retainMs := w.feed.retainMs(h)
 		h.feed.trimming = false
 		h.feed.trimDueMs = e.plan.OldestMs + retainMs + retainMs/trimSlack
 		return

@@ -9,8 +9,10 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/engine"
+	"github.com/miruvor/miruvor/shard/fsm"
 )
 
 // pin is the snapshot of one shard for one cut. pin_cut.go takes it; this file serves and ends it.
@@ -24,6 +26,8 @@ type pin struct {
 	snapshot engine.Snapshot
 	// The shard's applied index and time in the snapshot.
 	index, timeMs uint64
+	history       fsm.History   // in the snapshot
+	row           *metapb.Shard // of the replica that took it
 	// untilMs is when it expires, in the store's Elapsed.
 	untilMs uint64
 }
@@ -82,7 +86,7 @@ func (wc *workerCuts) readPin(r *Request, ask pinRead, now uint64) {
 	switch code := collection.CodeOf(r.Call.GetPinGet().GetGet().GetOp()); {
 	case p == nil || p.index != ask.GetIndex():
 		r.refuse(wc.store.noPin(r.shard()))
-	case r.Call.GetPinPage().GetPage() == nil && (!code.Known() || code.Writes()):
+	case r.Call.GetPinPage().GetPage() == nil && r.Call.GetPinPage().GetChangedAfter() == nil && (!code.Known() || code.Writes()):
 		r.refuse(refused(kvpb.Reason_REASON_INVALID_ARGUMENT, r.shard(), "the read of a cut names no range, and no op that only reads"))
 	default:
 		p.snapshot.Retain()
@@ -104,7 +108,13 @@ func (wc *workerCuts) usePin(cut uint64, shard ident.ShardID, now uint64) *pin {
 
 // readPinPage runs on a reader. Records expire by the time of the pin, so all its pages agree.
 func (r *Request) readPinPage() {
-	page, err := r.readPage(r.pin.snapshot, r.Call.GetPinPage().Page, readTime{shard: r.pin.timeMs, leader: r.pin.timeMs})
+	var page *kvpb.ScanPageResponse
+	var err error
+	if ask := r.Call.GetPinPage(); ask.Page != nil {
+		page, err = r.readPage(r.pin.snapshot, ask.Page, readTime{shard: r.pin.timeMs, leader: r.pin.timeMs})
+	} else {
+		page, err = r.readChanged(ask.ChangedAfter)
+	}
 	if errors.Is(err, errNoRoom) {
 		r.awaitRoom()
 		return

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard"
 )
@@ -22,6 +23,7 @@ type cutAttempt struct {
 	id      uint64
 	replica *replicaHandle
 	stage   cutStage
+	holds   bool // the history (B8)
 	drain   *drain
 	waiting *Request // the step that is not answered yet
 	pin     *pin     // at stage pinned
@@ -46,6 +48,9 @@ func (wc *workerCuts) begin(h *replicaHandle, r *Request, now uint64) {
 		return
 	}
 	a := &cutAttempt{id: r.Call.GetCutStep().Cut, replica: h, waiting: r, untilMs: now + uint64(wc.store.config.CutWait.Milliseconds())}
+	if a.holds = r.Call.GetCutStep().HoldHistory; a.holds {
+		wc.worker.feed.hold(h)
+	}
 	h.cut = a
 	wc.attempts = append(wc.attempts, a)
 	a.drain = wc.worker.drains.begin(h, func(refusal *kvpb.ErrorDetail) { wc.completeDrain(a, refusal) })
@@ -66,6 +71,8 @@ func (wc *workerCuts) admit(h *replicaHandle, r *Request, now uint64) *kvpb.Erro
 		}
 	}
 	switch {
+	case r.Call.GetCutStep().HoldHistory && h.level.load() < level.Deltas:
+		return aboveLevel(h, level.Deltas)
 	case h.cut != nil:
 		return s.cutLost(h.shard, "shard %v is taking part in another cut", h.shard)
 	case held >= maxPinsPerShard:
@@ -154,14 +161,16 @@ type takePin struct{ attempt *cutAttempt }
 func (t takePin) execute(a *applier) bool {
 	h, taken := t.attempt.replica, &pinTaken{attempt: t.attempt}
 	defer a.worker.inbox.post(taken)
+	state, history := h.machine.State(), h.machine.History()
 	switch {
 	case h.machine.Configuration().End != nil: // its children may have newer values
 		taken.err = errEnded
 	case h.machine.Txns().Locked(): // another shard may have committed its transaction
 		taken.err = errors.New("a transaction is open")
+	case t.attempt.holds && !history.IsHeld(state.Time):
+		taken.err = errors.New("it does not hold its history yet")
 	default:
-		state := h.machine.State()
-		taken.pin = &pin{cut: t.attempt.id, shard: h.shard, index: state.Applied.Index, timeMs: state.Time}
+		taken.pin = &pin{cut: t.attempt.id, shard: h.shard, index: state.Applied.Index, timeMs: state.Time, history: history}
 		taken.pin.snapshot, taken.err = a.store.config.Engine.Snapshot(h.machine.Space())
 	}
 	return true
@@ -182,7 +191,12 @@ func (e *pinTaken) handle(w *worker) {
 		w.applier.jobs.post(job{task: dropPin{e.pin}})
 	default:
 		a.stage, a.pin = cutPinned, e.pin
-		a.takeWaiting().respondToStep(&kvpb.CutStepResponse{Index: e.pin.index})
+		e.pin.row = h.row
+		response := &kvpb.CutStepResponse{Index: e.pin.index}
+		if a.holds {
+			response.Position = &kvpb.FeedPosition{Generation: h.row.Generation, Version: e.pin.history.Version}
+		}
+		a.takeWaiting().respondToStep(response)
 	}
 }
 

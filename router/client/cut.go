@@ -25,6 +25,8 @@ type Cut struct {
 	Time time.Time
 	// Pause is the longest for which a shard held writes back.
 	Pause time.Duration
+	// Positions are those of [Client.CreateHeldCut].
+	Positions []*kvpb.CutPosition
 }
 
 // CreateCut fixes the present state for scans. It pauses all writes briefly, and so needs admin on all
@@ -32,15 +34,20 @@ type Cut struct {
 //
 // The cut takes disk space until [Client.ReleaseCut], or until it was not scanned for 2 minutes.
 func (c *Client) CreateCut(ctx context.Context) (Cut, error) {
+	return c.createCut(ctx, &kvpb.CreateCutRequest{})
+}
+
+func (c *Client) createCut(ctx context.Context, request *kvpb.CreateCutRequest) (Cut, error) {
 	var made *kvpb.CreateCutResponse
 	err := c.callUnary(ctx, resumable, func(ctx context.Context, router kvpb.KVClient) (err error) {
-		made, err = router.CreateCut(ctx, &kvpb.CreateCutRequest{})
+		made, err = router.CreateCut(ctx, request)
 		return err
 	})
 	if err != nil {
 		return Cut{}, err
 	}
-	return Cut{Token: made.Token, Time: time.UnixMilli(int64(made.TimeMs)), Pause: time.Duration(made.PauseMs) * time.Millisecond}, nil
+	pause := time.Duration(made.PauseMs) * time.Millisecond
+	return Cut{Token: made.Token, Time: time.UnixMilli(int64(made.TimeMs)), Pause: pause, Positions: made.Positions}, nil
 }
 
 // ReleaseCut ends a cut. It needs admin on all keys, and succeeds also if the cut has ended already.

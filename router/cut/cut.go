@@ -29,6 +29,8 @@ type Pin struct {
 	Store  ident.StoreID
 	// Index is that of the last log entry in the snapshot.
 	Index uint64
+	// Position is that of a held history (B8). A token lacks it.
+	Position *kvpb.FeedPosition
 }
 
 // Pieces divides a scan among the pins that have some of the hashes.
@@ -47,14 +49,36 @@ func (c *Cut) Page(p Pin, page *kvpb.ScanPageRequest) *kvpb.Request {
 }
 
 // PinOf returns the pin that has a key.
-func (c *Cut) PinOf(key []byte) Pin {
-	hash := partition.Of(key)
+func (c *Cut) PinOf(key []byte) Pin { return c.PinAt(partition.Of(key)) }
+
+// PinAt returns the pin that has a hash.
+func (c *Cut) PinAt(hash partition.Hash) Pin {
 	return c.Pins[sort.Search(len(c.Pins), func(i int) bool { return c.Pins[i].Hashes.Last >= hash })]
 }
 
 // Get returns the request for an op that reads a key of a pin. It renews that pin.
 func (c *Cut) Get(p Pin, get *kvpb.GetRequest) *kvpb.Request {
 	return &kvpb.Request{Call: &kvpb.Request_PinGet{PinGet: &kvpb.PinGetRequest{Cut: c.ID, Index: p.Index, Get: get}}}
+}
+
+// Positions returns those of a cut that holds the history, and nil for any other.
+func (c *Cut) Positions() (all []*kvpb.CutPosition) {
+	for _, p := range c.Pins {
+		if p.Position != nil {
+			all = append(all, &kvpb.CutPosition{Range: &metapb.HashRange{First: uint32(p.Hashes.First), Last: uint32(p.Hashes.Last)}, Position: p.Position})
+		}
+	}
+	return all
+}
+
+// Changes returns the request for a page of the records that a pin has after a position (B9). It renews that pin.
+func (c *Cut) Changes(p Pin, after *kvpb.CutPosition) *kvpb.Request {
+	return &kvpb.Request{Call: &kvpb.Request_PinPage{PinPage: &kvpb.PinPageRequest{Cut: c.ID, Index: p.Index, ChangedAfter: after}}}
+}
+
+// ChangesOf converts the answer to Changes.
+func ChangesOf(page *kvpb.ScanPageResponse) *kvpb.CutChangesResponse {
+	return &kvpb.CutChangesResponse{Records: page.GetRecords(), Edits: page.GetEdits(), Reached: page.GetReached()}
 }
 
 // Renewals keep all pins for another lifetime (B5).

@@ -18,6 +18,8 @@ type Config struct {
 	DrainTimeout, StepTimeout time.Duration
 	// FirstBackoff follows the first failed attempt, and doubles up to MaxBackoff: 100 ms and 5 s.
 	FirstBackoff, MaxBackoff time.Duration
+	// HoldHistory makes the cut one of a continuous backup (B8).
+	HoldHistory bool
 	// Random draws IDs and jitter.
 	Random func() uint64
 }
@@ -132,6 +134,7 @@ func (m *Maker) begin(now time.Time, table *routes.Table) (work Work) {
 		a.cut.Pins = append(a.cut.Pins, Pin{Shard: route.Shard, Hashes: route.Range})
 		step := a.ask(i, now.Add(m.config.DrainTimeout))
 		step.Pin = parts.PinOf(route)
+		step.Request.GetCutStep().HoldHistory = m.config.HoldHistory
 		work.Steps = append(work.Steps, step)
 	}
 	return work
@@ -208,6 +211,9 @@ func (m *Maker) explain(last *kvpb.ErrorDetail) *kvpb.ErrorDetail {
 		return last
 	case kvpb.Reason_REASON_UNIMPLEMENTED:
 		d = kvpb.Detail(last.Reason, "store %d is too old for a cut: upgrade all stores", last.Store)
+		if m.config.HoldHistory {
+			d.Message = "a continuous backup cannot begin: " + last.Message
+		}
 	case kvpb.Reason_REASON_NO_QUORUM:
 		d = kvpb.Detail(last.Reason, "a cut needs every shard: %s", last.Message)
 	default:
@@ -234,7 +240,10 @@ func (m *Maker) Answered(s *Step, r *kvpb.Response) {
 	case kvpb.CutStep_CUT_STEP_DRAIN:
 		pin.Store = ident.StoreID(got.GetStore())
 	case kvpb.CutStep_CUT_STEP_PIN:
-		pin.Index = got.GetIndex()
+		pin.Index, pin.Position = got.GetIndex(), got.GetPosition()
+		if m.config.HoldHistory && pin.Position == nil {
+			a.failure = kvpb.Detail(kvpb.Reason_REASON_UNIMPLEMENTED, "store %v is too old: upgrade all stores", pin.Store)
+		}
 	default:
 		a.pause = max(a.pause, time.Duration(got.GetPauseMs())*time.Millisecond)
 	}

@@ -35,6 +35,9 @@ func (c *Cluster) Answer(store ident.StoreID, r *kvpb.Request) *kvpb.Response {
 	if refusal := c.unavailable(store, s, r); refusal != nil {
 		return Refuse(refusal)
 	}
+	if answer := s.data.Cut(store, r); answer != nil { // a pin outlasts its shard's leader and epoch
+		return answer
+	}
 	if refusal := c.refusal(store, s, r); refusal != nil {
 		return Refuse(refusal)
 	}

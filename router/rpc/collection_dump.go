@@ -19,7 +19,10 @@ import (
 
 // Dump returns one piece of a collection, as it is now or as it was at a cut.
 func (s *service) Dump(ctx context.Context, r *kvpb.DumpRequest) (*kvpb.DumpResponse, error) {
-	op := collection.DumpOp(r.Offset)
+	if len(r.Stretches) > 0 && len(r.CutToken) == 0 || len(r.Stretches) > collection.MaxStretches {
+		return nil, kvpb.Errorf(kvpb.Reason_REASON_INVALID_ARGUMENT, "a dump takes stretches only with a cut, and at most %d", collection.MaxStretches)
+	}
+	op := collection.DumpOp(r.Offset, r.Stretches...)
 	read := write.OpRead(r.Key, collection.AppendOp(nil, &op))
 	read.GetGet().Stale = r.Stale
 	if d := s.admitOwn(ctx, read); d != nil {
@@ -54,13 +57,8 @@ func (s *service) getAtCut(ctx context.Context, token []byte, get *kvpb.GetReque
 	if d != nil {
 		return nil, kvpb.Error(d)
 	}
-	pin, responses := c.PinOf(get.Key), make(chan *kvpb.Response, 1)
-	s.calls.Dispatcher.StartAtStore(ctx, pin.Store, pin.Shard, c.Get(pin, get), s.calls.Deadline(ctx), func(r *kvpb.Response) { responses <- r })
-	response, err := calls.AwaitResponse(ctx, responses)
-	if err == nil { // so the caller has a right to read, and the cut exists
-		s.renewIfDue(c)
-	}
-	return response, err
+	pin := c.PinOf(get.Key)
+	return s.readPin(ctx, c, pin, c.Get(pin, get))
 }
 
 func dumpResponse(r *kvpb.Response) (*kvpb.DumpResponse, error) {

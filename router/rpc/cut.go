@@ -71,7 +71,7 @@ func (s *service) CreateCut(ctx context.Context, r *kvpb.CreateCutRequest) (_ *k
 	default:
 		return nil, kvpb.Errorf(kvpb.Reason_REASON_BUSY, "this router is making another cut: try again later")
 	}
-	made := s.makeCut(ctx)
+	made := s.makeCut(ctx, r.HoldHistory)
 	if made.Err != nil {
 		s.cuts.failed.Inc()
 		return nil, kvpb.Error(made.Err)
@@ -81,8 +81,12 @@ func (s *service) CreateCut(ctx context.Context, r *kvpb.CreateCutRequest) (_ *k
 		s.awaitSteps(made.Cut.Releases(time.Now().Add(s.calls.DefaultTimeout)))
 		return nil, status.FromContextError(ctx.Err()).Err()
 	}
-	s.config.Log.Info("made a cut", "shards", len(made.Cut.Pins), "attempts", made.Attempts, "pause", made.Pause)
-	return &kvpb.CreateCutResponse{Token: made.Cut.Token(), TimeMs: uint64(made.Time.UnixMilli()), PauseMs: uint32(made.Pause.Milliseconds())}, nil
+	if !r.HoldHistory { // a continuous backup would fill the log
+		s.config.Log.Info("made a cut", "shards", len(made.Cut.Pins), "attempts", made.Attempts, "pause", made.Pause)
+	}
+	return &kvpb.CreateCutResponse{
+		Token: made.Cut.Token(), TimeMs: uint64(made.Time.UnixMilli()), PauseMs: uint32(made.Pause.Milliseconds()), Positions: made.Cut.Positions(),
+	}, nil
 }
 
 func (s *service) admitCutCall(ctx context.Context, action string, bytes int) *kvpb.ErrorDetail {
@@ -96,12 +100,12 @@ func (s *service) admitCutCall(ctx context.Context, action string, bytes int) *k
 }
 
 // makeCut drives a Maker. It gives up only between attempts, so that it leaves no shard paused.
-func (s *service) makeCut(ctx context.Context) *cut.Result {
+func (s *service) makeCut(ctx context.Context, holdHistory bool) *cut.Result {
 	deadline := time.Now().Add(maxCutTime)
 	if _, ok := ctx.Deadline(); ok && s.calls.Deadline(ctx).Before(deadline) {
 		deadline = s.calls.Deadline(ctx)
 	}
-	maker := cut.NewMaker(cut.Config{Random: rand.Uint64}, deadline)
+	maker := cut.NewMaker(cut.Config{HoldHistory: holdHistory, Random: rand.Uint64}, deadline)
 	var mu sync.Mutex // of maker
 	answered := make(chan struct{}, 1)
 	for {

@@ -24,6 +24,8 @@ func (l *responseLimiter) intercept(ctx context.Context, req any, _ *grpc.UnaryS
 		return l.charge(m, m.SizeVT())
 	case *kvpb.DumpResponse:
 		return l.charge(m, m.SizeVT())
+	case *kvpb.CutChangesResponse:
+		return l.charge(m, m.SizeVT())
 	case *loadpb.GetLoadResponse:
 		return l.charge(m, m.SizeVT())
 	case *loadpb.ListClientsResponse:

@@ -15,5 +15,6 @@
 //	how an op or a reply is encoded    op.go; reply.go and reply_builder.go
 //	the bytes of a head; of a node     head.go; package tree
 //	Dump and Load; their pieces        dump.go; piece.go
+//	which elements an op has changed   edits.go; package edit
 //	how a command becomes an op        router/resp
 package collection

@@ -3,6 +3,8 @@ package collection
 import (
 	"errors"
 	"fmt"
+	"math"
+	"slices"
 )
 
 // The ops that work on a collection of any type.
@@ -12,15 +14,30 @@ const (
 	// Load adds the piece Args[0]. The piece at offset 0 replaces the key, whatever it holds. Until the
 	// last piece, the key refuses all other ops.
 	Load Code = 2
+	// DumpStretches is Dump with further Ints: how many elements to take, how many to leave out, and so on.
+	DumpStretches Code = 5
 )
 
 var dumpOps = []spec{
 	{code: Dump, name: "dump", does: reads, ints: 1, valid: validDump, run: dumpPiece},
 	{code: Load, name: "load", event: "restore", does: writes | grows, args: 1, run: loadPiece},
+	{code: DumpStretches, name: "dump|stretches", does: reads, ints: 2, valid: validStretches, run: dumpPiece},
 }
 
 // DumpOp returns the op that reads the piece at an offset.
-func DumpOp(offset uint64) Op { return Op{Code: Dump, Ints: []int64{int64(offset)}} }
+func DumpOp(offset uint64, stretches ...uint64) Op {
+	op := Op{Code: Dump, Ints: []int64{int64(offset)}}
+	for _, n := range stretches {
+		op.Code, op.Ints = DumpStretches, append(op.Ints, int64(n))
+	}
+	return op
+}
+
+// MaxStretches bounds the stretches of one Dump. That many fill a piece.
+const MaxStretches = 2 * maxPieceElements
+
+// maxStretch keeps their sum from overflowing.
+const maxStretch = 1 << 40
 
 // LoadOp returns the op that adds an encoded piece.
 func LoadOp(piece []byte) Op { return Op{Code: Load, Args: [][]byte{piece}} }
@@ -32,18 +49,41 @@ func validDump(op *Op) error {
 	return nil
 }
 
+func validStretches(op *Op) error {
+	if len(op.Ints) > 1+MaxStretches || slices.ContainsFunc(op.Ints, func(n int64) bool { return n < 0 || n > maxStretch }) {
+		return invalid("a dump takes at most %d stretches, of up to %d elements", MaxStretches, maxStretch)
+	}
+	return nil
+}
+
 func dumpPiece(c *call, op *Op) error {
 	if !c.exists {
 		c.reply.Null()
 		return nil
 	}
 	p := Piece{Type: c.typ, Offset: uint64(op.Int(0)), Last: true}
-	layouts[c.typ].dump(c, p.Offset, func(e Element) bool {
-		p.Last = p.Last && p.Add(e)
-		return p.Last
-	})
+	if op.Code == Dump {
+		c.dumpStretch(&p, p.Offset, math.MaxInt64)
+	} else {
+		for i, from := 1, p.Offset; i < len(op.Ints) && p.Last; i += 2 {
+			c.dumpStretch(&p, from, op.Int(i))
+			from += uint64(op.Int(i) + op.Int(i+1))
+		}
+	}
 	c.reply.Bulk(AppendPiece(nil, &p))
 	return nil
+}
+
+// dumpStretch adds up to count elements to a piece, and clears its Last if one has no room.
+func (c *call) dumpStretch(p *Piece, from uint64, count int64) {
+	if count == 0 {
+		return
+	}
+	layouts[c.typ].dump(c, from, func(e Element) bool {
+		p.Last = p.Last && p.Add(e)
+		count--
+		return p.Last && count > 0
+	})
 }
 
 // PieceInHead returns all elements of a collection that has no nodes (C2). It reports false for any

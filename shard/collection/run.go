@@ -22,6 +22,8 @@ type Stored struct {
 	Now uint64
 	// Meter may be nil.
 	Meter Meter
+	// WantsEdit asks for Result.Edit.
+	WantsEdit bool
 }
 
 // Effect is what an op does to its key.
@@ -48,6 +50,8 @@ type Result struct {
 	Type Type
 	Body []byte
 	tree.Changes
+	// Edit, unless nil, is the encoded edit.Edit of an op that has updated a large collection.
+	Edit []byte
 	// Work is that of the tree, and the bytes of the reply that the op has built, even if it was refused.
 	Work int
 }
@@ -92,7 +96,12 @@ func run(op *Op, s Stored, limits *tree.Limits) (Result, error) {
 		return refused(err, 0)
 	}
 	defer c.tree.Close()
-	before := c.header
+	before, entriesBefore := c.header, uint64(0)
+	tracks := s.WantsEdit && c.exists && c.hasEdits()
+	if tracks {
+		entriesBefore = c.tree.Len()
+		c.tree.Track()
+	}
 	err = tree.Guard(func() error { return spec.run(c, op) })
 	if errors.Is(err, tree.ErrTooMuch) {
 		err = tooMuchWork(cmp.Or(spec.remedy, smallerReply))
@@ -103,6 +112,9 @@ func run(op *Op, s Stored, limits *tree.Limits) (Result, error) {
 	result := Result{Reply: c.reply.Reply(), Work: c.work()}
 	if c.tree.Changed() || c.header != before || op.Code == Load {
 		c.commit(&result, s.Exists)
+	}
+	if tracks && result.Effect == Updated {
+		result.Edit = c.encodeEdit(entriesBefore)
 	}
 	return result, nil
 }

@@ -119,6 +119,7 @@ var streamLayout = layout{
 	keepsEmpty: true,
 	dump:       streamDump,
 	load:       streamLoad,
+	splices:    streamSplices,
 	check:      streamCheck,
 }
 

@@ -3,6 +3,8 @@ package collection
 import (
 	"fmt"
 	"slices"
+
+	"github.com/miruvor/miruvor/shard/collection/tree"
 )
 
 // Type is what a key holds. The numbers are stored.
@@ -48,6 +50,8 @@ type layout struct {
 	dump func(c *call, from uint64, add func(Element) bool)
 	// load adds an element that any client may have sent.
 	load func(c *call, e Element) error
+	// splices, if set, translates the changes of an op from the ranks of the tree to those of dump.
+	splices func(ofTree []tree.Splice, entriesBefore uint64) []tree.Splice
 	// check, if set, tests the invariants of the type.
 	check func(c *call) error
 }

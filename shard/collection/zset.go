@@ -95,10 +95,11 @@ var sortedSetLayout = layout{
 		{code: ZInputScores, name: "zinputscores", does: reads, also: []Type{Set}, args: 1, run: zsetInputScores},
 		{code: ZInputPage, name: "zinputpage", does: reads, also: []Type{Set}, ints: 1, run: zsetInputPage},
 	},
-	size:  func(c *call) uint64 { return c.zset().len() },
-	dump:  dumpSortedSet,
-	load:  loadSortedSet,
-	check: func(c *call) error { return c.zset().check() },
+	size:    func(c *call) uint64 { return c.zset().len() },
+	dump:    dumpSortedSet,
+	load:    loadSortedSet,
+	splices: sortedSetSplices,
+	check:   func(c *call) error { return c.zset().check() },
 }
 
 func removeRangeSpec(code Code, name string) spec {

@@ -5,9 +5,18 @@ import "fmt"
 // MaxTrim bounds the records that one FeedTrim deletes.
 const MaxTrim = 4096
 
+// HeldUntil returns the shard's time up to which a FeedSet holds the history for a backup (B8), or zero.
+// Its numbers 0 and 1 only switch the recording.
+func (c *Command) HeldUntil() uint64 {
+	if c.Kind != FeedSet || c.Number <= 1 {
+		return 0
+	}
+	return uint64(c.Number)
+}
+
 // checkFeed checks a FeedSet or FeedTrim.
 func (c *Command) checkFeed() error {
-	if c.Number < 0 || c.Kind == FeedSet && c.Number > 1 {
+	if c.Number < 0 {
 		return fmt.Errorf("a command of kind %d cannot have the number %d", c.Kind, c.Number)
 	}
 	if len(c.Key) > 0 || c.ReturnPrevious || c.Condition.Guard != Unguarded || c.Session != (Session{}) {

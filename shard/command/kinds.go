@@ -56,7 +56,8 @@ const (
 	Mark
 	// EndShard ends a shard, whose children begin with its state (S12). It is rejected like Mark.
 	EndShard
-	// FeedSet starts to record changes if Number is 1, and stops if it is 0 (F3). It has no key.
+	// FeedSet starts to record changes if Number is 1, and stops if it is 0 (F3). Any other Number is a
+	// hold; see HeldUntil. It has no key.
 	FeedSet
 	// FeedTrim deletes the oldest records of the history, those below Number (F4).
 	FeedTrim

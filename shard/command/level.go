@@ -13,6 +13,9 @@ func (c *Command) Level() level.Level {
 		// A replica that does not support the target must stop at this entry.
 		return level.Of(uint64(c.Number))
 	}
+	if c.HeldUntil() != 0 {
+		return level.Deltas
+	}
 	needed := c.Kind.Level()
 	if s := c.Step; s != nil && (s.ThenOthers.HasOps || s.ElseOthers.HasOps) {
 		needed = level.Collections

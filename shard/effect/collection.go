@@ -19,6 +19,8 @@ type OpChange struct {
 	Reply   collection.Reply
 	// Changes are empty if the op deletes the collection.
 	tree.Changes
+	// Edit is that of collection.Result.
+	Edit []byte
 }
 
 // writeOp executes a Collection whose condition holds, and completes its outcome (C6). stored is the
@@ -66,7 +68,7 @@ func changeOf(c *command.Command, result *collection.Result, before *keys.Record
 	change := Change{Key: c.Key, Kind: c.Kind, Deleted: result.Effect == collection.Deleted}
 	change.Op = &OpChange{
 		Encoded: c.Value, Code: collection.CodeOf(c.Value), Created: result.Effect == collection.Created,
-		Reply: result.Reply, Changes: result.Changes,
+		Reply: result.Reply, Changes: result.Changes, Edit: result.Edit,
 	}
 	if !change.Deleted {
 		change.Record = keys.Record{Value: result.Body, Type: result.Type}
@@ -102,7 +104,7 @@ func (e *Evaluator) readOp(c *command.Command) (Outcome, error) {
 // runOp runs an op on a live record, or on nil. The store's time has decided which, never the op's:
 // an op with an older time would otherwise revive an expired key (C5).
 func (e *Evaluator) runOp(c *command.Command, op *collection.Op, r *keys.Record) (collection.Result, error) {
-	s := collection.Stored{Now: e.Store.Now()}
+	s := collection.Stored{Now: e.Store.Now(), WantsEdit: e.WantsEdits}
 	if r != nil {
 		s.Exists, s.Type = true, r.Type
 	}

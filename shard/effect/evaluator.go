@@ -55,6 +55,8 @@ type Evaluator struct {
 	// Known, if set, spares a Reap its Get. It returns the newest record of a key without the value,
 	// or nil unless it knows that this is a string with the given version.
 	Known func(key []byte, version uint64) *keys.Record
+	// WantsEdits asks for OpChange.Edit.
+	WantsEdits bool
 	// Work counts the bytes of the values and nodes written, and the work of ops (C11), even if they
 	// were rolled back.
 	Work int

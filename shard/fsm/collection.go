@@ -34,7 +34,21 @@ func (m *Machine) writeCollection(c *effect.Change) error {
 	if c.Op != nil && c.Deleted {
 		w.record.Type = c.Replaced.Type // for the history
 	}
+	if m.evaluator.WantsEdits {
+		w.cause.edit = editOf(c)
+	}
 	m.stage(w, c.Replaced)
+	return nil
+}
+
+// editOf returns what the history records of a change to a large collection, or nil (B10).
+func editOf(c *effect.Change) *headEdit {
+	switch {
+	case c.Op != nil && c.Op.Edit != nil:
+		return &headEdit{from: c.Replaced.Version, runs: c.Op.Edit}
+	case c.Kind == command.Expire && !c.Deleted && collection.HasEdits(c.Record.Type, c.Record.Value):
+		return &headEdit{from: c.Replaced.Version}
+	}
 	return nil
 }
 

@@ -45,6 +45,8 @@ type History struct {
 	// Floor is the version after which no change is missing, and Version that of the shard. Both
 	// are current only while it records.
 	Floor, Version uint64
+	// HeldUntilMs is the shard's time before which it goes on recording for a backup (B8).
+	HeldUntilMs uint64
 	// The sums of the changes that were ever recorded, and of those that were trimmed.
 	recordedBytes, trimmedBytes uint64
 
@@ -53,6 +55,9 @@ type History struct {
 
 // Bytes is the size of the stored changes.
 func (h *History) Bytes() uint64 { return h.recordedBytes - h.trimmedBytes }
+
+// IsHeld reports whether a backup needs the history at a time of the shard.
+func (h *History) IsHeld(nowMs uint64) bool { return nowMs < h.HeldUntilMs }
 
 // hasRecorded reports whether recording was ever switched on.
 func (h *History) hasRecorded() bool { return h.Recording || h.Floor != 0 }
@@ -93,6 +98,7 @@ func (m *Machine) record(writes []write) {
 		change := writes[i].change()
 		f.add(&change, version, m.state.Time)
 		if leads {
+			change.Edit, change.EditAge = nil, 0 // watches need none
 			f.recent.add(&change, version)
 		}
 	}
@@ -108,11 +114,15 @@ func (f *feed) beginRecord(first uint64) {
 }
 
 func (w *write) change() keys.Change {
-	return keys.Change{
+	c := keys.Change{
 		Type: w.record.Type, Op: w.cause.op,
 		Key: w.key, Value: w.record.Value, Length: len(w.record.Value) + int(w.droppedBytes), Expiry: w.record.Expiry,
 		Cause: uint8(w.cause.kind), Deleted: w.deleted, ExpiryGiven: w.cause.expiryGiven,
 	}
+	if e := w.cause.edit; e != nil {
+		c.Edit, c.EditAge = e.runs, w.record.Version-e.from
+	}
+	return c
 }
 
 func (f *feed) add(c *keys.Change, version, time uint64) {
@@ -133,7 +143,16 @@ func reuse(b []byte, usualBytes int) []byte {
 	return b[:0]
 }
 
-// setRecording applies FeedSet.
+// setFeed applies FeedSet. A hold only ever grows, and keeps the recording on.
+func (m *Machine) setFeed(c *command.Command) {
+	f := &m.feed
+	if until := c.HeldUntil(); until > f.HeldUntilMs {
+		f.HeldUntilMs = until
+		f.boundsChanged = true
+	}
+	m.setRecording(c.Number != 0 || f.IsHeld(m.state.Time))
+}
+
 func (m *Machine) setRecording(on bool) {
 	f := &m.feed
 	if f.Recording == on {
@@ -257,6 +276,13 @@ func (m *Machine) TakeHistory() *History {
 	m.feed.unpublished = false
 	h := m.feed.History
 	return &h
+}
+
+// History returns the history as the engine has it. It must not be called while a batch is open.
+func (m *Machine) History() History {
+	h := m.feed.History
+	h.recent = recent{}
+	return h
 }
 
 // Trim says what to trim from a history.

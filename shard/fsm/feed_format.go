@@ -12,9 +12,10 @@ import (
 // The stored formats of the history. Numbers are u64, little endian.
 //
 //	a record    format u8, first and last version, time, recorded bytes, the changes (keys.Change)
-//	its bounds  format u8, recording u8, first number, floor, trimmed bytes
+//	its bounds  format u8, recording u8, first number, floor, trimmed bytes; in format 2 the end of the hold
 const (
 	historyFormat     = 1
+	heldBoundsFormat  = 2
 	historyHeadBytes  = 1 + 4*8
 	historyBoundBytes = 2 + 3*8
 )
@@ -52,7 +53,7 @@ func parseHistoryRecord(b []byte) (historyRecord, error) {
 	return r, nil
 }
 
-func readHistoryRecord(view engine.View, number uint64) (historyRecord, error) {
+func readHistoryRecord(view getter, number uint64) (historyRecord, error) {
 	value, ok, err := view.Get(keys.AppendHistory(nil, number))
 	switch {
 	case err != nil:
@@ -71,6 +72,10 @@ func (h *History) encodeBounds() []byte {
 	for _, v := range [...]uint64{h.First, h.Floor, h.trimmedBytes} {
 		b = binary.LittleEndian.AppendUint64(b, v)
 	}
+	if h.HeldUntilMs != 0 {
+		b[0] = heldBoundsFormat
+		b = binary.LittleEndian.AppendUint64(b, h.HeldUntilMs)
+	}
 	return b
 }
 
@@ -80,14 +85,21 @@ func readBounds(view engine.View) (History, error) {
 	if err != nil || !ok {
 		return History{}, err
 	}
-	if err := keys.CheckFormat(b, historyFormat); err != nil {
+	if err := keys.CheckFormat(b, heldBoundsFormat); err != nil {
 		return History{}, fmt.Errorf("the bounds of the history: %w", err)
 	}
-	if len(b) != historyBoundBytes {
+	held, size := b[0] == heldBoundsFormat, historyBoundBytes
+	if held {
+		size += 8
+	}
+	if len(b) != size {
 		return History{}, fmt.Errorf("the bounds of the history have %d bytes", len(b))
 	}
 	p := parser{rest: b[2:]}
 	h := History{Recording: b[1] == 1, First: p.uint64(), Floor: p.uint64(), trimmedBytes: p.uint64()}
+	if held {
+		h.HeldUntilMs = p.uint64()
+	}
 	h.Next, h.recordedBytes = h.First, h.trimmedBytes
 	return h, nil
 }

@@ -54,7 +54,7 @@ func ReadPage(view engine.View, h History, q PageQuery) (*kvpb.FeedPageResponse,
 	return nil, ErrHistoryGone
 }
 
-func readPage(view engine.View, h *History, q *PageQuery) (*kvpb.FeedPageResponse, error) {
+func readPage(view getter, h *History, q *PageQuery) (*kvpb.FeedPageResponse, error) {
 	out := &kvpb.FeedPageResponse{Reached: &kvpb.FeedPosition{Generation: q.Generation, Version: max(q.After, h.Version)}, Hint: q.Hint}
 	if q.After >= h.Version {
 		return out, nil
@@ -81,7 +81,7 @@ func readPage(view engine.View, h *History, q *PageQuery) (*kvpb.FeedPageRespons
 
 // findRecord returns a record before which no change is above q.After, as late as it cheaply can.
 // The number is h.Next if there is no such change at all.
-func findRecord(view engine.View, h *History, q *PageQuery) (uint64, historyRecord, error) {
+func findRecord(view getter, h *History, q *PageQuery) (uint64, historyRecord, error) {
 	if h.First <= q.Hint && q.Hint < h.Next {
 		r, err := readHistoryRecord(view, q.Hint)
 		if err != nil || r.first <= q.After+1 && q.After <= r.last {

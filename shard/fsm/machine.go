@@ -254,6 +254,7 @@ func (m *Machine) applyEntry(e *raftpb.Entry, run *Run, proposals []*Proposal) e
 		m.state.Time = max(m.state.Time, h.Time)
 		m.state.LastLeader = LastLeader{Term: e.Term, Leader: h.Proposer}
 	}
+	m.evaluator.WantsEdits = m.feed.IsHeld(m.state.Time)
 	d.Buffers = command.BorrowBuffers()
 	defer d.Buffers.Release()
 	var c command.Command
@@ -309,7 +310,7 @@ func (m *Machine) apply(c *command.Command) (out effect.Outcome, err error) {
 		m.state.Level = max(m.state.Level, c.Level())
 		out.Applied = true
 	case command.FeedSet:
-		m.setRecording(c.Number == 1)
+		m.setFeed(c)
 		out.Applied = true
 	case command.FeedTrim:
 		out.Applied, err = true, m.trim(uint64(c.Number))

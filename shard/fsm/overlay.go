@@ -39,6 +39,13 @@ type cause struct {
 	kind        command.Kind
 	expiryGiven bool
 	op          collection.Code
+	edit        *headEdit
+}
+
+// headEdit says which elements of a large collection a write has changed, since the version from.
+type headEdit struct {
+	from uint64
+	runs []byte
 }
 
 // add appends a write.

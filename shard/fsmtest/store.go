@@ -47,6 +47,7 @@ type Store struct {
 	batches  map[attempt]storedBatch
 	replayed int
 	history  fsm.History
+	pins     map[uint64]pin // by cut
 }
 
 // attempt is the same for all attempts at one write.

@@ -32,6 +32,10 @@ type Change struct {
 	// value here. Op is the code of the op that made the change, if one did (C21).
 	Type collection.Type
 	Op   collection.Code
+	// Edit says which elements of a large collection have changed (B10), since the version that is
+	// EditAge below that of the change. A change without an edit has the age zero.
+	Edit    []byte
+	EditAge uint64
 }
 
 // LacksValue reports whether the change has put a string that it does not hold.
@@ -43,6 +47,7 @@ func (c *Change) LacksValue() bool { return len(c.Value) < c.Length }
 //	type u8 and op u8, if flagged
 //	length, key
 //	expiry, if flagged
+//	if flagged: the edit's age, its length, and the edit
 //	for a string that is not deleted: the value's length, and the value unless that is
 //	above MaxChangeValue or flagged as left out
 const (
@@ -51,6 +56,7 @@ const (
 	changeExpiryGiven
 	changeOfCollection
 	changeLeavesOutValue
+	changeHasEdit
 )
 
 var errShortChange = errors.New("a change ends early")
@@ -70,6 +76,9 @@ func AppendChange(b []byte, c *Change, maxValue int) []byte {
 	if c.ExpiryGiven {
 		flags |= changeExpiryGiven
 	}
+	if c.EditAge != 0 {
+		flags |= changeHasEdit
+	}
 	if c.Type == collection.String && c.Op == 0 {
 		b = append(b, c.Cause, flags)
 	} else {
@@ -79,6 +88,11 @@ func AppendChange(b []byte, c *Change, maxValue int) []byte {
 	b = append(b, c.Key...)
 	if c.Expiry != 0 {
 		b = binary.AppendUvarint(b, c.Expiry)
+	}
+	if c.EditAge != 0 {
+		b = binary.AppendUvarint(b, c.EditAge)
+		b = binary.AppendUvarint(b, uint64(len(c.Edit)))
+		b = append(b, c.Edit...)
 	}
 	if c.Deleted || c.Type != collection.String {
 		return b
@@ -105,20 +119,27 @@ func ParseChange(b []byte, c *Change) (rest []byte, err error) {
 		c.Type, c.Op = collection.Type(b[0]), collection.Code(b[1])
 		b = b[2:]
 	}
-	length, b, ok := cutUvarint(b)
-	if !ok || length > uint64(len(b)) {
+	var ok bool
+	if c.Key, b, ok = cutBytes(b); !ok {
 		return nil, errShortChange
 	}
-	c.Key, b = b[:length:length], b[length:]
 	if flags&changeExpires != 0 {
 		if c.Expiry, b, ok = cutUvarint(b); !ok {
+			return nil, errShortChange
+		}
+	}
+	if flags&changeHasEdit != 0 {
+		if c.EditAge, b, ok = cutUvarint(b); ok {
+			c.Edit, b, ok = cutBytes(b)
+		}
+		if !ok {
 			return nil, errShortChange
 		}
 	}
 	if c.Deleted || c.Type != collection.String {
 		return b, nil
 	}
-	length, b, ok = cutUvarint(b)
+	length, b, ok := cutUvarint(b)
 	c.Length = int(uint32(length))
 	switch {
 	case ok && (c.Length > MaxChangeValue || flags&changeLeavesOutValue != 0):
@@ -128,6 +149,15 @@ func ParseChange(b []byte, c *Change) (rest []byte, err error) {
 	}
 	c.Value = b[:c.Length:c.Length]
 	return b[c.Length:], nil
+}
+
+// cutBytes takes bytes that follow their length.
+func cutBytes(b []byte) (taken, rest []byte, ok bool) {
+	length, b, ok := cutUvarint(b)
+	if !ok || length > uint64(len(b)) {
+		return nil, nil, false
+	}
+	return b[:length:length], b[length:], true
 }
 
 func cutUvarint(b []byte) (v uint64, rest []byte, ok bool) {

@@ -62,6 +62,10 @@ func (t *Tree) Get(key []byte) (Entry, bool) {
 // Rank returns how many entries are below a key, and whether the key itself has one.
 func (t *Tree) Rank(key []byte) (rank uint64, found bool) {
 	t.charge(lookupWork + len(key))
+	return t.rank(key)
+}
+
+func (t *Tree) rank(key []byte) (rank uint64, found bool) {
 	n := t.root
 	for n.inner {
 		i := n.childOfKey(key)

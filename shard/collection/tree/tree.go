@@ -7,12 +7,16 @@
 //	to change                               edit
 //	lookups and walks                       read.go
 //	insertions and removals                 write.go
+//	the list of an operation's changes      splice.go
 //	when nodes split and join               balance.go
 //	the bytes of a node                     format.go
 //	what a caller stores after an operation commit.go
 package tree
 
-import "errors"
+import (
+	"errors"
+	"slices"
+)
 
 // Nodes reads the stored nodes of one tree. The bytes that it returns must never change.
 type Nodes interface {
@@ -60,6 +64,9 @@ type Tree struct {
 
 	reads, work    int
 	freed, garbage []uint64
+
+	tracks  bool
+	splices []Splice
 }
 
 // node is a leaf, an inner node or a large value, decoded.
@@ -156,6 +163,11 @@ func Abort(err error) { panic(aborted{err}) }
 
 // Len is the number of entries.
 func (t *Tree) Len() uint64 { return t.root.count() }
+
+// HasNodes reports whether the tree has outgrown its root.
+func (t *Tree) HasNodes() bool {
+	return slices.ContainsFunc(t.root.entries, func(e entry) bool { return e.number != 0 })
+}
 
 // Work measures the operation so far: the bytes that it has read and decoded, and a weight for each
 // lookup and change. It does not depend on what Nodes has cached.

@@ -27,6 +27,9 @@ type place struct {
 
 func (t *Tree) store(at place, value []byte) (inserted bool) {
 	t.charge(changeWork + len(at.key))
+	if t.tracks {
+		t.noteStore(at)
+	}
 	inserted = t.write(t.root, at, value)
 	t.balanceRoot()
 	return inserted
@@ -94,6 +97,9 @@ func (t *Tree) Delete(key []byte) bool {
 	if found {
 		t.Remove(rank, rank+1)
 	}
+	if found && t.tracks {
+		t.splices[len(t.splices)-1].Key = key
+	}
 	return found
 }
 
@@ -105,6 +111,9 @@ func (t *Tree) Remove(from, to uint64) {
 		return
 	}
 	t.charge(changeWork)
+	if t.tracks {
+		t.splices = append(t.splices, Splice{At: from, Removed: to - from})
+	}
 	t.remove(t.root, from, to)
 	t.balanceRoot()
 }

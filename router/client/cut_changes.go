@@ -1,0 +1,45 @@
+package client
+
+import (
+	"context"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+)
+
+// CreateHeldCut is [Client.CreateCut] for a continuous backup. The shards record their changes from then on,
+// and keep them for some hours, so that [Client.CutChanges] can compare a later cut with this one.
+func (c *Client) CreateHeldCut(ctx context.Context) (Cut, error) {
+	cut, err := c.createCut(ctx, &kvpb.CreateCutRequest{HoldHistory: true})
+	if err == nil && len(cut.Positions) == 0 {
+		_ = c.ReleaseCut(ctx, cut.Token) // or it expires
+		return Cut{}, failure(nil, kvpb.Reason_REASON_UNIMPLEMENTED, "the router is too old for a continuous backup: upgrade all routers")
+	}
+	return cut, err
+}
+
+// CutChanges returns a page of the records of a held cut that were written after a position of an earlier
+// one. It needs read on all keys. It fails with the reason HISTORY_GONE if the changes are no longer known.
+func (c *Client) CutChanges(ctx context.Context, token []byte, after *kvpb.CutPosition) (page *kvpb.CutChangesResponse, err error) {
+	err = c.callUnary(ctx, resumable, func(ctx context.Context, router kvpb.KVClient) (err error) {
+		page, err = router.CutChanges(ctx, &kvpb.CutChangesRequest{Token: token, After: after})
+		return err
+	})
+	return page, err
+}
+
+// DumpAtCut returns the piece at an offset of a collection that a cut has. Stretches, which need a held cut,
+// say how many elements to take, how many to leave out, and so on in turns.
+func (c *Client) DumpAtCut(ctx context.Context, token, key []byte, offset uint64, stretches ...uint64) (Piece, error) {
+	var got *kvpb.DumpResponse
+	err := c.callUnary(ctx, resumable, func(ctx context.Context, router kvpb.KVClient) (err error) {
+		got, err = router.Dump(ctx, &kvpb.DumpRequest{Key: key, CutToken: token, Offset: offset, Stretches: stretches})
+		return err
+	})
+	if err != nil {
+		return Piece{}, err
+	}
+	if got.Piece == nil {
+		return Piece{}, failure(nil, kvpb.Reason_REASON_INVALID_ARGUMENT, "the cut has no collection %.64q", key)
+	}
+	return pieceOf(got), nil
+}
