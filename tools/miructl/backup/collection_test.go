@@ -180,7 +180,7 @@ func (c *troubled) backUp(o Options) savedBackup {
 }
 
 func (c *troubled) restore(b savedBackup, o RestoreOptions) (Restored, error) {
-	return Restore(c.t.Context(), c, b.at, b.Manifest, o, new(bulk.Progress))
+	return Restore(c.t.Context(), c, b.In(b.at), o, new(bulk.Progress))
 }
 
 func (c *troubled) expectRestored(b savedBackup, o RestoreOptions, want Restored) {
@@ -363,7 +363,7 @@ func (oldCluster) Dump(context.Context, []byte, client.Source) iter.Seq2[client.
 func TestAnOldClusterRefusesCollectionsBeforeAnyEffect(t *testing.T) {
 	b, to := filled(t).backUp(Options{}), oldCluster{holding()}
 	o := RestoreOptions{Checked: func(context.Context) error { return errors.New("the settings were applied") }}
-	if _, err := Restore(t.Context(), to, b.at, b.Manifest, o, new(bulk.Progress)); !strings.Contains(fmt.Sprint(err), "feature level 7") || to.puts > 0 {
+	if _, err := Restore(t.Context(), to, b.In(b.at), o, new(bulk.Progress)); !strings.Contains(fmt.Sprint(err), "feature level 7") || to.puts > 0 {
 		t.Errorf("%d puts, %v", to.puts, err)
 	}
 }
@@ -383,7 +383,7 @@ func TestStringsOnlyBringsABackupIntoAnOldCluster(t *testing.T) {
 		leftOut int64
 	}{{only, RestoreOptions{}, 0}, {whole, RestoreOptions{StringsOnly: true, Existing: Fail}, collections}} {
 		to := oldCluster{holding()}
-		got, err := Restore(t.Context(), to, c.from.at, c.from.Manifest, c.options, new(bulk.Progress))
+		got, err := Restore(t.Context(), to, c.from.In(c.from.at), c.options, new(bulk.Progress))
 		if err != nil || got != (Restored{Written: texts, LeftOut: c.leftOut}) || len(to.held) != texts {
 			t.Errorf("%+v: %+v, %v", c.options, got, err)
 		}

@@ -38,6 +38,8 @@ type Options struct {
 	Cut         CutOptions
 	// StringsOnly leaves out the collections, so that releases without them can restore the backup.
 	StringsOnly bool
+	// Recipients, if there are any, encrypt the backup.
+	Recipients Recipients
 	// Warn is told of keys that are left out, and when the backup waits for the cluster.
 	Warn func(message string)
 
@@ -59,7 +61,7 @@ func (o Options) withDefaults(to Location) Options {
 		o.Warn = func(string) {}
 	}
 	o.warnAfter = cmp.Or(o.warnAfter, 5*time.Second)
-	o.Cut.renewEvery = cmp.Or(o.Cut.renewEvery, 30*time.Second)
+	o.Cut.renewEvery = cmp.Or(o.Cut.renewEvery, renewCutEvery)
 	return o
 }
 
@@ -148,7 +150,7 @@ func (c *creation) run(ctx context.Context, from Source) error {
 func (c *creation) writeParts(ctx context.Context, from Source) error {
 	began := time.Now()
 	c.attempt = attempt{advanced: began, manifest: Manifest{
-		Format: formatOfStrings, Cluster: c.options.Cluster, Shards: c.options.Shards, Started: began.UTC(), Files: []File{},
+		Cluster: c.options.Cluster, Shards: c.options.Shards, Started: began.UTC(), Files: []File{}, EncryptedFor: c.options.Recipients.fingerprint(),
 	}}
 	if err := c.scanCut(ctx, from); err != nil {
 		return err
@@ -181,7 +183,6 @@ func (c *creation) take(ctx context.Context, r *kvpb.Record) error {
 		c.manifest.Expiring += keys
 	}
 	if isPiece(r) {
-		c.manifest.Format = formatWithCollections
 		c.manifest.Collections += keys
 	}
 	if err := c.rateLimiter.wait(ctx, sizeOf(r)); err != nil {
@@ -196,7 +197,7 @@ func (c *creation) take(ctx context.Context, r *kvpb.Record) error {
 		if !slices.Contains(c.written, name) {
 			c.written = append(c.written, name)
 		}
-		if c.part, err = newPart(file, name); err != nil {
+		if c.part, err = newPart(file, name, c.options.Recipients); err != nil {
 			return err
 		}
 	}
@@ -234,18 +235,23 @@ func (c *creation) complete(ctx context.Context) error {
 		c.options.Attachments[StringsAttachment] = fmt.Appendf(nil, `{"collections_left_out":%d}`, c.leftOut)
 		c.options.Warn("the backup holds only strings, and lacks " + plural.Of(c.leftOut, "collection"))
 	}
+	attached, err := c.options.Attachments.mapSecrets(c.options.Recipients.encrypt)
+	if err != nil {
+		return err
+	}
+	c.manifest.Format = c.manifest.lowestFormat()
 	manifest, err := json.MarshalIndent(c.manifest, "", "  ")
 	if err != nil {
 		return err
 	}
 	manifest = append(manifest, '\n')
 	c.manifest.sum = sumOf(manifest)
-	for _, name := range c.options.Attachments.Names() {
-		if err := c.writeFile(ctx, attachmentName(name), c.options.Attachments[name]); err != nil {
+	for _, name := range attached.Names() {
+		if err := c.writeFile(ctx, attachmentName(name), attached[name]); err != nil {
 			return err
 		}
 	}
-	if err := c.writeFile(ctx, sumsName, c.manifest.sums(c.options.Attachments)); err != nil {
+	if err := c.writeFile(ctx, sumsName, c.manifest.sums(attached)); err != nil {
 		return err
 	}
 	return c.writeFile(ctx, manifestName, manifest)

@@ -29,7 +29,7 @@ type CutOptions struct {
 	// Warn is told when the backup starts over, or goes on without a cut.
 	Warn func(message string)
 
-	// renewEvery is 30 s, except in tests.
+	// renewEvery is renewCutEvery, except in tests.
 	renewEvery time.Duration
 }
 
@@ -85,7 +85,8 @@ func (c *creation) scanCut(ctx context.Context, from Source) error {
 		o.warnOfScan(err)
 		return c.scan(ctx, from, client.Range{})
 	}
-	defer o.hold(ctx, from, cut.Token)()
+	defer releaseCut(ctx, o.From, cut.Token)
+	defer holdCut(ctx, from, cut.Token, o.renewEvery)()
 	c.options.Attachments[CutAttachment], err = json.Marshal(Cut{Time: cut.Time.UTC(), PauseMs: cut.Pause.Milliseconds()})
 	if err != nil {
 		return err
@@ -101,13 +102,16 @@ func hasReason(err error, reason kvpb.Reason) bool {
 // releaseTimeout bounds the release of a cut, which also runs after Ctrl-C. Without it the cut expires.
 const releaseTimeout = 2 * time.Second
 
-// hold keeps a cut until release is called. A router does so only while it scans, and it ends a scan
+// renewCutEvery is a quarter of the time for which stores keep an unused pin.
+const renewCutEvery = 30 * time.Second
+
+// holdCut keeps a cut until stop is called. A router does so only while it scans, and it ends a scan
 // that waits for a slow upload or a low rate. Any scan of all shards renews the cut (B5).
-func (o CutOptions) hold(ctx context.Context, from Source, token []byte) (release func()) {
-	holding, stop := context.WithCancel(ctx)
+func holdCut(ctx context.Context, from Source, token []byte, renewEvery time.Duration) (stop func()) {
+	holding, cancel := context.WithCancel(ctx)
 	var renewing sync.WaitGroup
 	renewing.Go(func() {
-		due := time.NewTicker(o.renewEvery)
+		due := time.NewTicker(renewEvery)
 		defer due.Stop()
 		for {
 			select {
@@ -123,10 +127,13 @@ func (o CutOptions) hold(ctx context.Context, from Source, token []byte) (releas
 		}
 	})
 	return func() {
-		stop()
+		cancel()
 		renewing.Wait()
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
-		defer cancel()
-		_ = o.From.ReleaseCut(ctx, token)
 	}
+}
+
+func releaseCut(ctx context.Context, from Cutter, token []byte) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
+	defer cancel()
+	_ = from.ReleaseCut(ctx, token)
 }

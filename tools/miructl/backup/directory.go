@@ -64,18 +64,26 @@ func (d *directory) Open(_ context.Context, name string) (io.ReadCloser, error) 
 }
 
 func (d *directory) WriteFile(_ context.Context, name string, data []byte) error {
-	if err := os.Mkdir(d.path, 0o700); err == nil {
-		d.made = true
-	} else if !errors.Is(err, fs.ErrExist) {
-		return d.explainFull(err)
-	}
-	if err := durable.SyncParents(d.path); err != nil {
+	if err := d.make(); err != nil {
 		return err
 	}
 	return d.explainFull(durable.WriteFile(filepath.Join(d.path, name), data, 0o600))
 }
 
+// make creates the directory, unless it exists.
+func (d *directory) make() error {
+	if err := os.Mkdir(d.path, 0o700); err == nil {
+		d.made = true
+	} else if !errors.Is(err, fs.ErrExist) {
+		return d.explainFull(err)
+	}
+	return durable.SyncParents(d.path)
+}
+
 func (d *directory) Create(name string) (Writer, error) {
+	if err := d.make(); err != nil {
+		return nil, err
+	}
 	file, err := os.OpenFile(filepath.Join(d.path, name), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return nil, d.explainFull(err)
@@ -94,6 +102,10 @@ func (d *directory) Remove(_ context.Context, name string) error {
 		_ = os.Remove(d.path) // fails unless it is empty
 	}
 	return nil
+}
+
+func (d *directory) Sub(name string) Location {
+	return &directory{path: filepath.Join(d.path, name), space: d.space}
 }
 
 // explainFull adds directory and remedy to the error of a full disk.

@@ -8,6 +8,10 @@
 //	miruvor.sha256     the checksums of parts, attachments and manifest
 //	manifest.json      written last; marks the backup as complete (manifest.go)
 //
+// A continuous backup (follow.go) is a location with chains of deltas, and such backups as their bases.
+// chain_term.go shows its files. A Point of a chain is restored like a backup, and a Tail and an Applier
+// keep another cluster up to date.
+//
 // Releases 0.1 and 0.2 write and read only the parts and the manifest.
 //
 // A part is the magic number and blocks. A block is its packed and its raw
@@ -28,5 +32,9 @@
 //	the batches of a restore                   restore.go
 //	its retries, and keys that exist already   write.go
 //	which settings and users it applies        settings.go, users.go
+//	what is encrypted                          encryption.go
+//	a follower's defaults; its bases           follow_config.go; follow_upkeep.go
+//	how a delta is stored; read from a cut     delta.go; delta_create.go
+//	how deltas are merged; with edits          point_merge.go; collection_edit.go
 //	flags, their defaults, and output          tools/miructl/cli/backup*.go
 package backup

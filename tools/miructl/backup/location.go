@@ -29,6 +29,8 @@ type Location interface {
 	Create(name string) (Writer, error)
 	// Remove removes a file, if it exists.
 	Remove(ctx context.Context, name string) error
+	// Sub returns the location of a subdirectory. List names one, in S3 with a slash at the end.
+	Sub(name string) Location
 }
 
 // Writer is a file that is being written. Either Commit or Abandon ends it.
@@ -84,5 +86,8 @@ func readFile(ctx context.Context, at Location, name string, limit int64) ([]byt
 
 // pathOf names a file in a message.
 func pathOf(at Location, name string) string {
+	if p, ok := at.(prefixed); ok {
+		name = p.prefix + name
+	}
 	return strings.TrimSuffix(at.String(), "/") + "/" + name
 }

@@ -18,6 +18,7 @@ import (
 const (
 	formatOfStrings       = 1
 	formatWithCollections = 2
+	formatEncrypted       = 3
 )
 
 const (
@@ -52,6 +53,11 @@ type Manifest struct {
 	Bytes    int64  `json:"bytes"`  // of keys and values
 	Stored   int64  `json:"stored"` // of the files
 	Files    []File `json:"files"`
+	// EncryptedFor is the fingerprint of the recipients, if there are any.
+	EncryptedFor string `json:"encrypted_for,omitempty"`
+
+	// Identities decrypt the files. The caller sets them.
+	Identities Identities `json:"-"`
 
 	sum string // the SHA-256 of the manifest's file
 }
@@ -95,9 +101,9 @@ func parseManifest(text []byte) (m Manifest, err error) {
 	if err := json.Unmarshal(text, &of); err != nil {
 		return m, fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
-	if of.Format != formatOfStrings && of.Format != formatWithCollections {
+	if of.Format < formatOfStrings || of.Format > formatEncrypted {
 		return m, fmt.Errorf("the backup has format %d, this miructl knows those up to %d: use the release that wrote it, or a newer one",
-			of.Format, formatWithCollections)
+			of.Format, formatEncrypted)
 	}
 	decoder := json.NewDecoder(bytes.NewReader(text))
 	decoder.DisallowUnknownFields()
@@ -107,10 +113,20 @@ func parseManifest(text []byte) (m Manifest, err error) {
 	return m, m.check()
 }
 
+func (m Manifest) lowestFormat() uint32 {
+	switch {
+	case m.EncryptedFor != "":
+		return formatEncrypted
+	case m.Collections > 0:
+		return formatWithCollections
+	}
+	return formatOfStrings
+}
+
 // check compares the sums, so that a lost line of the list is noticed, and
 // keeps names from leading out of the directory.
 func (m Manifest) check() error {
-	if m.Collections < 0 || m.Collections > m.Keys || (m.Collections > 0) != (m.Format == formatWithCollections) {
+	if m.Collections < 0 || m.Collections > m.Keys || m.Format != m.lowestFormat() {
 		return fmt.Errorf("%w: the manifest of format %d claims %s", ErrDamaged, m.Format, plural.Of(m.Collections, "collection"))
 	}
 	var keys, size, stored int64

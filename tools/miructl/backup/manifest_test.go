@@ -52,8 +52,8 @@ func TestABackupSurvivesAClockStep(t *testing.T) {
 }
 
 func TestANewerFormatIsRefused(t *testing.T) {
-	_, err := parseManifest([]byte(`{"format": 3, "novelty": true}`))
-	if err == nil || errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), "format 3") {
+	_, err := parseManifest([]byte(`{"format": 4, "novelty": true}`))
+	if err == nil || errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), "format 4") {
 		t.Error(err)
 	}
 }
@@ -123,7 +123,7 @@ func FuzzReader(f *testing.F) {
 	if err != nil {
 		f.Fatal(err)
 	}
-	p, err := newPart(file, partName(0))
+	p, err := newPart(file, partName(0), nil)
 	if err != nil {
 		f.Fatal(err)
 	}

@@ -37,6 +37,7 @@ func checksum(head, packed []byte) uint32 {
 // part is a file that is being written. One goroutine owns it.
 type part struct {
 	file    Writer
+	blocks  io.WriteCloser // encrypts, and passes on to Write
 	sum     hash.Hash
 	about   File
 	raw     []byte
@@ -44,10 +45,13 @@ type part struct {
 	deflate *flate.Writer
 }
 
-func newPart(file Writer, name string) (p *part, err error) {
+func newPart(file Writer, name string, to Recipients) (p *part, err error) {
 	p = &part{file: file, sum: sha256.New(), about: File{Name: name}}
 	if p.deflate, err = flate.NewWriter(nil, flate.BestSpeed); err == nil {
-		err = p.write([]byte(magic))
+		p.blocks, err = to.writer(p)
+	}
+	if err == nil {
+		_, err = p.blocks.Write([]byte(magic))
 	}
 	if err != nil {
 		file.Abandon()
@@ -56,11 +60,11 @@ func newPart(file Writer, name string) (p *part, err error) {
 	return p, nil
 }
 
-func (p *part) write(b []byte) error {
+// Write takes the bytes as they are stored.
+func (p *part) Write(b []byte) (int, error) {
 	p.sum.Write(b)
 	p.about.Stored += int64(len(b))
-	_, err := p.file.Write(b)
-	return err
+	return p.file.Write(b)
 }
 
 func (p *part) add(r *kvpb.Record) error {
@@ -98,12 +102,17 @@ func (p *part) flush() error {
 	binary.BigEndian.PutUint32(head[4:], uint32(len(p.raw)))
 	binary.BigEndian.PutUint32(head[8:], checksum(head[:8], packed))
 	p.raw = p.raw[:0]
-	return p.write(block)
+	_, err := p.blocks.Write(block)
+	return err
 }
 
 // finish makes the part durable and returns its manifest entry.
 func (p *part) finish(ctx context.Context) (File, error) {
-	if err := p.flush(); err != nil {
+	err := p.flush()
+	if err == nil {
+		err = p.blocks.Close()
+	}
+	if err != nil {
 		p.abandon()
 		return File{}, err
 	}

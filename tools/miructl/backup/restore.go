@@ -97,10 +97,10 @@ type Restored struct {
 // Restore writes a backup to a cluster with any number of shards. It verifies the whole backup
 // before the first write. A later failure is not rolled back; run it again with Merge to
 // resume.
-func Restore(ctx context.Context, to Sink, from Location, m Manifest, o RestoreOptions, done *bulk.Progress) (Restored, error) {
+func Restore(ctx context.Context, to Sink, from Contents, o RestoreOptions, done *bulk.Progress) (Restored, error) {
 	o = o.withDefaults()
 	var probes bulk.Probes
-	if err := m.verify(ctx, from, done, &probes); err != nil {
+	if err := from.verify(ctx, done, &probes); err != nil {
 		return Restored{}, err
 	}
 	r := &restoration{to: to, options: o, done: done}
@@ -113,7 +113,7 @@ func Restore(ctx context.Context, to Sink, from Location, m Manifest, o RestoreO
 		}
 	}
 	if o.surveys() {
-		if err := r.batches(ctx, from, m, r.survey, r.surveyLarge); err != nil {
+		if err := r.batches(ctx, from, r.survey, r.surveyLarge); err != nil {
 			return Restored{}, err
 		}
 		found := r.counted()
@@ -131,7 +131,7 @@ func Restore(ctx context.Context, to Sink, from Location, m Manifest, o RestoreO
 	if err := o.Checked(ctx); err != nil {
 		return Restored{}, err
 	}
-	err := r.batches(ctx, from, m, r.writeBatch, r.writeLarge)
+	err := r.batches(ctx, from, r.writeBatch, r.writeLarge)
 	r.countUnfinished(r.large)
 	return r.counted(), err
 }
@@ -195,7 +195,7 @@ const (
 // batches hands records to do, many at a time. What expired is left out, and counted. The records of
 // a collection with several pieces go to doLarge instead, one by one. An error ends only the reading:
 // to cancel the calls under way would leave their outcomes unknown.
-func (r *restoration) batches(ctx context.Context, from Location, m Manifest,
+func (r *restoration) batches(ctx context.Context, from recordSource,
 	do func(context.Context, []*kvpb.Record) error, doLarge func(context.Context, *kvpb.Record) error,
 ) error {
 	group, reading := errgroup.WithContext(ctx)
@@ -209,7 +209,7 @@ func (r *restoration) batches(ctx context.Context, from Location, m Manifest,
 		batch, size = nil, 0
 	}
 	var stopped error
-	for record, err := range m.records(reading, from) {
+	for record, err := range from.records(reading) {
 		if stopped = err; stopped != nil {
 			break
 		}

@@ -126,7 +126,7 @@ func TestRestoreWritesAllUnexpiredRecords(t *testing.T) {
 	dir, m := kept(t, append(all, gone))
 	to := holding()
 	var p bulk.Progress
-	got, err := Restore(t.Context(), to, Directory(dir), m, RestoreOptions{}, &p)
+	got, err := Restore(t.Context(), to, m.In(Directory(dir)), RestoreOptions{}, &p)
 	if want := (Restored{Written: 1_000, Expired: 1}); err != nil || got != want {
 		t.Fatalf("%+v, %v", got, err)
 	}
@@ -158,7 +158,7 @@ func TestExistingKeysFollowThePolicy(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			to := holding(other, stranger)
-			got, err := Restore(t.Context(), to, Directory(dir), m, c.o, new(bulk.Progress))
+			got, err := Restore(t.Context(), to, m.In(Directory(dir)), c.o, new(bulk.Progress))
 			if !errors.Is(err, c.err) || got != c.want || (to.puts > 0) != c.puts {
 				t.Errorf("%+v, %d puts, %v", got, to.puts, err)
 			}
@@ -179,7 +179,7 @@ func TestARetriedBatchRecognizesItsOwnWrites(t *testing.T) {
 		to := holding()
 		to.fates = []fate{unknown, refused}
 		var p bulk.Progress
-		got, err := Restore(t.Context(), to, Directory(dir), m, RestoreOptions{Existing: existing}, &p)
+		got, err := Restore(t.Context(), to, m.In(Directory(dir)), RestoreOptions{Existing: existing}, &p)
 		if err != nil || got != (Restored{Written: 20}) || p.Retries.Load() != 2 {
 			t.Errorf("%s: %+v after %d retries, %v", existing, got, p.Retries.Load(), err)
 		}
@@ -203,11 +203,11 @@ func TestARetriedBatchDoesNotCountOtherClientsWrites(t *testing.T) {
 			to.fates = []fate{{done: true, says: lost, then: func(held map[string]client.Record) { held[string(few[3].Key)] = c.theirs }}}
 			return to
 		}
-		got, err := Restore(t.Context(), between(), Directory(dir), m, RestoreOptions{}, new(bulk.Progress))
+		got, err := Restore(t.Context(), between(), m.In(Directory(dir)), RestoreOptions{}, new(bulk.Progress))
 		if err != nil || got != (Restored{Written: 19, Existing: 1}) {
 			t.Errorf("%s, skip: %+v, %v", c.name, got, err)
 		}
-		_, err = Restore(t.Context(), between(), Directory(dir), m, RestoreOptions{Existing: Fail}, new(bulk.Progress))
+		_, err = Restore(t.Context(), between(), m.In(Directory(dir)), RestoreOptions{Existing: Fail}, new(bulk.Progress))
 		if !errors.Is(err, ErrConflict) {
 			t.Errorf("%s, fail: %v", c.name, err)
 		}
@@ -224,7 +224,7 @@ func TestDamageIsFoundBeforeTheFirstWrite(t *testing.T) {
 	refused := func(what string) {
 		t.Helper()
 		to := holding()
-		if _, err := Restore(t.Context(), to, Directory(dir), m, RestoreOptions{}, new(bulk.Progress)); !errors.Is(err, ErrDamaged) || to.puts > 0 {
+		if _, err := Restore(t.Context(), to, m.In(Directory(dir)), RestoreOptions{}, new(bulk.Progress)); !errors.Is(err, ErrDamaged) || to.puts > 0 {
 			t.Errorf("%s: %d puts, %v", what, to.puts, err)
 		}
 	}
@@ -244,7 +244,7 @@ func TestAPermanentErrorEndsARestore(t *testing.T) {
 	to := holding()
 	refusal := &client.Error{Kind: kvpb.Kind_KIND_REFUSED, Reason: kvpb.Reason_REASON_INVALID_ARGUMENT}
 	to.fates = []fate{{says: refusal}}
-	got, err := Restore(t.Context(), to, Directory(dir), m, RestoreOptions{}, new(bulk.Progress))
+	got, err := Restore(t.Context(), to, m.In(Directory(dir)), RestoreOptions{}, new(bulk.Progress))
 	if !errors.Is(err, client.ErrRefused) || got.Written != 0 || to.puts != 1 {
 		t.Errorf("%+v after %d puts, %v", got, to.puts, err)
 	}
@@ -256,13 +256,13 @@ func TestAStoppedRestoreCanBeResumed(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	to := holding()
 	to.fates = []fate{{done: true, then: func(map[string]client.Record) { stop() }}, {says: context.Canceled}}
-	got, err := Restore(ctx, to, Directory(dir), m, RestoreOptions{}, new(bulk.Progress))
+	got, err := Restore(ctx, to, m.In(Directory(dir)), RestoreOptions{}, new(bulk.Progress))
 	if !errors.Is(err, context.Canceled) || len(to.held) == 0 || len(to.held) == len(all) {
 		t.Fatalf("%+v, %d keys, %v", got, len(to.held), err)
 	}
 	before := int64(len(to.held))
 	to.fates = nil
-	got, err = Restore(t.Context(), to, Directory(dir), m, RestoreOptions{Merge: true}, new(bulk.Progress))
+	got, err = Restore(t.Context(), to, m.In(Directory(dir)), RestoreOptions{Merge: true}, new(bulk.Progress))
 	if err != nil || got != (Restored{Written: 1_000 - before, Existing: before}) {
 		t.Errorf("%+v after %d keys, %v", got, before, err)
 	}

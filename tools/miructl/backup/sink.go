@@ -19,7 +19,7 @@ type Sink interface {
 }
 
 // To returns the Sink of a client, whose options must bound calls without a deadline.
-func To(kv *client.Client) Sink { return cluster{kv} }
+func To(kv *client.Client) DeltaSink { return cluster{kv} }
 
 type cluster struct{ *client.Client }
 

@@ -34,13 +34,74 @@ func (m Manifest) Check(ctx context.Context, at Location) (Attachments, error) {
 	return m.attachments(ctx, at, sizes)
 }
 
+// Unlock is Check with the attachments decrypted.
+func (m Manifest) Unlock(ctx context.Context, at Location) (Attachments, error) {
+	attached, err := m.Check(ctx, at)
+	switch {
+	case err != nil || m.EncryptedFor == "":
+		return attached, err
+	case len(m.Identities) == 0:
+		return nil, fmt.Errorf("%s: %w", at, errNoIdentity)
+	}
+	if attached, err = attached.mapSecrets(m.Identities.decrypt); err != nil {
+		return nil, fmt.Errorf("%s: %w", at, err)
+	}
+	return attached, nil
+}
+
 func damage(at Location, name, how string) error {
 	return fmt.Errorf("%s: %w: %s", pathOf(at, name), ErrDamaged, how)
 }
 
-// Verify reads everything and compares it with the manifest.
+// Verify reads everything and compares it with the manifest. Without an identity, it compares only the
+// checksums of an encrypted backup.
 func (m Manifest) Verify(ctx context.Context, at Location, done *bulk.Progress) error {
-	return m.verify(ctx, at, done, new(bulk.Probes))
+	if !m.isLocked() {
+		return m.verify(ctx, at, done, new(bulk.Probes))
+	}
+	if _, err := m.Check(ctx, at); err != nil {
+		return err
+	}
+	return m.readParts(ctx, at)
+}
+
+func (m Manifest) isLocked() bool { return m.EncryptedFor != "" && len(m.Identities) == 0 }
+
+// readParts compares each part with its entry, as far as it can be decrypted.
+func (m Manifest) readParts(ctx context.Context, at Location) error {
+	if m.isLocked() {
+		for _, f := range m.Files {
+			if err := f.compareSum(ctx, at); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	for _, err := range m.records(ctx, at) {
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (f File) compareSum(ctx context.Context, at Location) error {
+	file, err := at.Open(ctx, f.Name)
+	if errors.Is(err, fs.ErrNotExist) {
+		return damage(at, f.Name, "the file is missing")
+	}
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	sum := sha256.New()
+	if _, err := io.Copy(sum, file); err != nil {
+		return err
+	}
+	if hex.EncodeToString(sum.Sum(nil)) != f.SHA256 {
+		return damage(at, f.Name, "its checksum is not that in the manifest")
+	}
+	return nil
 }
 
 func (m Manifest) verify(ctx context.Context, at Location, done *bulk.Progress, probes *bulk.Probes) error {
@@ -81,7 +142,7 @@ func (m Manifest) records(ctx context.Context, at Location) iter.Seq2[*kvpb.Reco
 		var order sequence
 		for _, about := range m.Files {
 			stopped := false
-			err := about.read(ctx, at, func(r *kvpb.Record) error {
+			err := m.readPart(ctx, at, about, func(r *kvpb.Record) error {
 				if err := ctx.Err(); err != nil {
 					return err
 				}
@@ -98,7 +159,7 @@ func (m Manifest) records(ctx context.Context, at Location) iter.Seq2[*kvpb.Reco
 				return
 			}
 			if err != nil {
-				yield(nil, fmt.Errorf("%s: %w", pathOf(at, about.Name), err))
+				yield(nil, m.explain(ctx, at, about, err))
 				return
 			}
 		}
@@ -110,9 +171,19 @@ func (m Manifest) records(ctx context.Context, at Location) iter.Seq2[*kvpb.Reco
 
 var errStopped = errors.New("the caller stopped reading")
 
-// read hands the records of a part to take, and then compares it with what the
+// explain names the part that could not be read. Decryption cannot tell damage from a wrong key.
+func (m Manifest) explain(ctx context.Context, at Location, f File, err error) error {
+	if m.EncryptedFor != "" {
+		if damaged := f.compareSum(ctx, at); errors.Is(damaged, ErrDamaged) {
+			return damaged
+		}
+	}
+	return fmt.Errorf("%s: %w", pathOf(at, f.Name), err)
+}
+
+// readPart hands the records of a part to take, and then compares it with what the
 // manifest says.
-func (f File) read(ctx context.Context, at Location, take func(*kvpb.Record) error) error {
+func (m Manifest) readPart(ctx context.Context, at Location, f File, take func(*kvpb.Record) error) error {
 	file, err := at.Open(ctx, f.Name)
 	if errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("%w: the file is missing", ErrDamaged)
@@ -123,7 +194,13 @@ func (f File) read(ctx context.Context, at Location, take func(*kvpb.Record) err
 	defer file.Close()
 	sum := sha256.New()
 	read := &counted{from: io.TeeReader(file, sum)}
-	records := NewReader(bufio.NewReaderSize(read, 1<<20))
+	var blocks io.Reader = bufio.NewReaderSize(read, int(min(f.Stored, 1<<20)))
+	if m.EncryptedFor != "" {
+		if blocks, err = m.Identities.reader(blocks); err != nil {
+			return err
+		}
+	}
+	records := NewReader(blocks)
 	var keys, size int64
 	for {
 		r, err := records.Next()

@@ -155,7 +155,7 @@ func (r *restoreRun) restore(ctx context.Context) (err error) {
 func (r *restoreRun) restoreKeys(ctx context.Context, kv *client.Client) error {
 	var p bulk.Progress
 	finish := draw(r.cmd.ErrOrStderr(), r.manifest.Bytes*r.options.Passes(), p.Bytes.Load)
-	restored, err := backup.Restore(ctx, backup.To(kv), r.from, r.manifest, r.options, &p)
+	restored, err := backup.Restore(ctx, backup.To(kv), r.manifest.In(r.from), r.options, &p)
 	finish()
 	r.view.Restored, r.view.Retries = restored, p.Retries.Load()
 	err = causeOfStop(ctx, err)

@@ -17,7 +17,8 @@ import (
 // Cluster has a Go client and a Redis client of one router. It ends with the test.
 type Cluster struct {
 	*client.Client
-	Redis *redis.Client
+	Redis  *redis.Client
+	Stores *routertest.Cluster
 }
 
 // New starts an empty cluster of two shards.
@@ -45,7 +46,7 @@ func New(t *testing.T) Cluster {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := Cluster{kv, redis.NewClient(&redis.Options{Addr: r.RedisAddr(), Protocol: 2, ReadTimeout: time.Minute})}
+	c := Cluster{kv, redis.NewClient(&redis.Options{Addr: r.RedisAddr(), Protocol: 2, ReadTimeout: time.Minute}), stores}
 	t.Cleanup(func() {
 		kv.Close()
 		c.Redis.Close()

@@ -26,6 +26,12 @@ const partBytes = 32 << 20
 
 // Prefix is a backup.Location in a bucket.
 type Prefix struct {
+	*connection
+	prefix string
+}
+
+// connection is what the locations in one bucket share.
+type connection struct {
 	// client is replaced at most once, by followRegion.
 	client    atomic.Pointer[minio.Core]
 	options   minio.Options
@@ -33,9 +39,9 @@ type Prefix struct {
 	// guessesRegion is set while neither the user nor a refusal has named the region.
 	guessesRegion atomic.Bool
 
-	endpoint       *url.URL
-	bucket, prefix string
-	patience       time.Duration
+	endpoint *url.URL
+	bucket   string
+	patience time.Duration
 	// answered is set once a request has succeeded. Before that, a failure is more likely a wrong
 	// endpoint than an outage.
 	answered atomic.Bool
@@ -67,7 +73,7 @@ func Open(location string, o Options) (*Prefix, error) {
 	if o.transport == nil {
 		o.transport = newTransport(trust, o.Timeout)
 	}
-	p := &Prefix{endpoint: endpoint, dualStack: wantsDualStack(endpoint, profile), bucket: bucket, prefix: prefix, patience: o.Patience}
+	p := &Prefix{&connection{endpoint: endpoint, dualStack: wantsDualStack(endpoint, profile), bucket: bucket, patience: o.Patience}, prefix}
 	p.options = minio.Options{Creds: secrets, Secure: endpoint.Scheme == "https", Transport: o.transport, MaxRetries: 1} // see retry
 	p.guessesRegion.Store(o.Region == "" && s3utils.GetRegionFromURL(*endpoint) == "")
 	if err := p.useRegion(o.Region); err != nil {
@@ -143,6 +149,11 @@ func (p *Prefix) Remove(ctx context.Context, name string) error {
 		return nil
 	}
 	return err
+}
+
+// Sub implements backup.Location.
+func (p *Prefix) Sub(name string) backup.Location {
+	return &Prefix{p.connection, p.prefix + name + "/"}
 }
 
 // upload collects a file in memory.

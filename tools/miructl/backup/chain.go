@@ -1,0 +1,198 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+)
+
+// Chain is a sequence of deltas without a gap, with the bases among them. Each moment from its first
+// base to its last delta can be restored. It ends when the changes since its last delta are lost.
+type Chain struct {
+	First, Last *Delta
+	// Bases are those that are complete and have all their files, the oldest first.
+	Bases []Base
+	// Damage names the manifests and bases that are missing or damaged. It says nothing of a delta's parts.
+	Damage []error
+
+	terms      []termFiles // the oldest first
+	damagedAt  uint64      // the last number with damage
+	at         Location
+	identities Identities
+}
+
+// Base is a full backup from the cut of a delta.
+type Base struct {
+	Number   uint64
+	Time     time.Time
+	Manifest Manifest
+	At       Location
+
+	term string
+}
+
+// IsFollowed reports whether a location holds chains, and not one backup.
+func IsFollowed(ctx context.Context, at Location) (bool, error) {
+	terms, err := listTerms(ctx, at)
+	return len(terms) > 0, err
+}
+
+// ReadChains returns the chains of a location, the oldest first. It reads a few manifests of each.
+func ReadChains(ctx context.Context, at Location, ids Identities) (chains []*Chain, err error) {
+	names, err := listTerms(ctx, at)
+	if err != nil {
+		return nil, err
+	}
+	var terms []termFiles
+	for _, name := range names {
+		t, err := listTerm(ctx, at, name)
+		if err != nil {
+			return nil, err
+		}
+		terms = append(terms, t)
+	}
+	var unplaced []error // of terms without a readable delta
+	for len(terms) > 0 {
+		c := &Chain{at: at, identities: ids, Damage: unplaced}
+		if terms, err = c.read(ctx, terms); err != nil {
+			return nil, err
+		}
+		if unplaced = c.Damage; c.Last != nil {
+			chains, unplaced = append(chains, c), nil
+		}
+	}
+	if len(chains) == 0 {
+		return nil, errors.Join(unplaced...)
+	}
+	slices.Reverse(chains)
+	return chains, nil
+}
+
+// read follows the links back from the newest of the terms, and returns those before the chain. It leaves
+// Last nil if that term has no delta.
+func (c *Chain) read(ctx context.Context, terms []termFiles) (earlier []termFiles, err error) {
+	t, earlier := terms[len(terms)-1], terms[:len(terms)-1]
+	newestFirst := slices.Clone(t.deltas)
+	slices.Reverse(newestFirst)
+	if c.Last, err = c.firstReadable(ctx, t.name, newestFirst); c.Last == nil {
+		return earlier, err
+	}
+	c.First, t = c.Last, t.upTo(c.Last.Number)
+	for {
+		first, err := c.firstReadable(ctx, t.name, t.deltas)
+		if err != nil {
+			return nil, err
+		}
+		if first == nil {
+			break
+		}
+		t.deltas = t.deltas[slices.Index(t.deltas, first.Number):]
+		c.First, c.terms = first, slices.Insert(c.terms, 0, t)
+		i := slices.IndexFunc(earlier, func(e termFiles) bool { return e.name == first.Previous.Term })
+		if i < 0 {
+			break
+		}
+		t, earlier = earlier[i].upTo(first.Previous.Number), earlier[:i]
+	}
+	c.findGaps()
+	return earlier, c.readBases(ctx)
+}
+
+// firstReadable returns the first of some deltas that is not damaged, or nil.
+func (c *Chain) firstReadable(ctx context.Context, term string, numbers []uint64) (*Delta, error) {
+	for _, n := range numbers {
+		d, err := readDelta(ctx, c.at, term, n, c.identities)
+		switch {
+		case errors.Is(err, errMissing): // it was pruned just now
+		case errors.Is(err, ErrDamaged):
+			c.noteDamage(n, err)
+		default:
+			return d, err
+		}
+	}
+	return nil, nil
+}
+
+func (c *Chain) noteDamage(number uint64, err error) {
+	c.Damage = append(c.Damage, err)
+	c.damagedAt = max(c.damagedAt, number)
+}
+
+func (c *Chain) findGaps() {
+	next := c.First.Number
+	for _, t := range c.terms {
+		for _, n := range t.deltas {
+			if n > next {
+				c.noteDamage(n-1, damage(c.at.Sub(c.termOf(next)), deltaName(next), "the file is missing"))
+			}
+			next = n + 1
+		}
+	}
+}
+
+func (c *Chain) readBases(ctx context.Context) error {
+	for _, t := range c.terms {
+		for _, n := range t.bases {
+			b := Base{Number: n, At: c.at.Sub(t.name).Sub(baseName(n)), term: t.name}
+			switch err := b.read(ctx); {
+			case errors.Is(err, ErrNoBackup): // it is being written, or was cut off
+			case errors.Is(err, ErrDamaged):
+				c.noteDamage(n, err)
+			case err != nil:
+				return err
+			case n >= c.First.Number:
+				b.Manifest.Identities = c.identities
+				c.Bases = append(c.Bases, b)
+			}
+		}
+	}
+	return nil
+}
+
+func (b *Base) read(ctx context.Context) (err error) {
+	if b.Manifest, err = ReadManifest(ctx, b.At); err != nil {
+		return err
+	}
+	attached, err := b.Manifest.Check(ctx, b.At)
+	if err != nil {
+		return err
+	}
+	if attached.Cut() == nil {
+		return damage(b.At, attachmentName(CutAttachment), "the file is missing")
+	}
+	b.Time = attached.Cut().Time
+	return nil
+}
+
+// termOf returns the term of a delta of the chain.
+func (c *Chain) termOf(number uint64) string {
+	for _, t := range slices.Backward(c.terms) {
+		if t.deltas[0] <= number {
+			return t.name
+		}
+	}
+	return c.terms[0].name
+}
+
+// Delta reads the manifest with a number from First to Last.
+func (c *Chain) Delta(ctx context.Context, number uint64) (*Delta, error) {
+	return readDelta(ctx, c.at, c.termOf(number), number, c.identities)
+}
+
+// has reports whether a delta is one of the chain's.
+func (c *Chain) has(l Link) bool {
+	return l == c.First.Previous || c.First.Number <= l.Number && l.Number <= c.Last.Number && c.termOf(l.Number) == l.Term
+}
+
+// errNoBase is the error for a chain of which nothing can be restored up to some delta.
+func (c *Chain) errNoBase() error {
+	if len(c.Damage) > 0 {
+		return errors.Join(c.Damage...)
+	}
+	if p := c.First.Previous; p != (Link{}) {
+		return damage(c.at.Sub(p.Term), deltaName(p.Number), "the file is missing")
+	}
+	return fmt.Errorf("%w in %s: the first base of its chain is not complete", ErrNoBackup, c.at)
+}

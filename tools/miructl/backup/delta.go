@@ -1,0 +1,252 @@
+package backup
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"iter"
+	"regexp"
+	"time"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/metapb"
+	"github.com/miruvor/miruvor/shard/delta"
+)
+
+// deltaFormat is the version of a delta's manifest and parts.
+const deltaFormat = 1
+
+// Delta describes what differs between two cuts: the state of each key that was written, or its deletion.
+// The first delta of a chain has only the positions of its cut. A base belongs to the delta of its cut.
+type Delta struct {
+	Format  uint32 `json:"format"`
+	Cluster string `json:"cluster"`
+	// Number rises by one from each delta to the next, and so does Time by at least a millisecond.
+	Number uint64    `json:"number"`
+	Time   time.Time `json:"time"`
+	// IntervalMs is when its follower meant to write the next.
+	IntervalMs int64 `json:"interval_ms"`
+	// Previous is zero at the beginning of a chain. BrokenBy then says why the chain before it has ended.
+	Previous Link   `json:"previous,omitzero"`
+	BrokenBy string `json:"broken_by,omitempty"`
+	// EncryptedFor is the fingerprint of the recipients, if there are any.
+	EncryptedFor string `json:"encrypted_for,omitempty"`
+	// Positions has the first and last hash, the generation and the version of each shard.
+	Positions [][4]uint64 `json:"positions"`
+	// Batches each ascend by key. A key may be in several, with the same record.
+	Batches []Batch `json:"batches,omitempty"`
+	// Attached are the settings and users, if they have changed. The key is the attachment's name.
+	Attached map[string]File `json:"attached,omitempty"`
+
+	link       Link
+	at         Location // of its term
+	identities Identities
+}
+
+// Link names one delta.
+type Link struct {
+	Term   string `json:"term"`
+	Number uint64 `json:"number"`
+	SHA256 string `json:"sha256"`
+}
+
+// Batch is a sequence of parts as in a full backup, whose names have a prefix.
+type Batch struct {
+	Prefix string `json:"prefix"`
+	Files  []File `json:"files"`
+}
+
+// deltaFile is the stored form of a manifest. Its checksum covers the bytes of Delta, and is that of its Link.
+type deltaFile struct {
+	SHA256 string          `json:"sha256"`
+	Delta  json.RawMessage `json:"delta"`
+}
+
+func deltaName(number uint64) string { return fmt.Sprintf("delta-%09d.json", number) }
+
+// deltaPrefix matches how the other files of a delta begin. The letters are drawn for each attempt, so
+// that a write which S3 completes late replaces nothing.
+var deltaPrefix = regexp.MustCompile(`^delta-\d{9,18}-[a-z2-7]+-[a-z0-9]+\.(json)?$`)
+
+// Link returns the name of the delta.
+func (d *Delta) Link() Link { return d.link }
+
+func (d *Delta) encode(term string) ([]byte, error) {
+	body, err := json.Marshal(d)
+	if err != nil {
+		return nil, err
+	}
+	d.link = Link{Term: term, Number: d.Number, SHA256: sumOf(body)}
+	text, err := json.Marshal(deltaFile{SHA256: d.link.SHA256, Delta: body})
+	return append(text, '\n'), err
+}
+
+// errMissing is wrapped by the error for a delta without a manifest.
+var errMissing = fmt.Errorf("%w: the file is missing", ErrDamaged)
+
+func readDelta(ctx context.Context, root Location, term string, number uint64, ids Identities) (*Delta, error) {
+	at, name := root.Sub(term), deltaName(number)
+	text, err := readFile(ctx, at, name, maxManifestBytes)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("%s: %w", pathOf(at, name), errMissing)
+	}
+	if err != nil {
+		return nil, err
+	}
+	d := &Delta{link: Link{Term: term, Number: number}, at: at, identities: ids}
+	if err := d.parse(text); err != nil {
+		return nil, fmt.Errorf("%s: %w", pathOf(at, name), err)
+	}
+	return d, nil
+}
+
+func (d *Delta) parse(text []byte) error {
+	var file deltaFile
+	if err := json.Unmarshal(text, &file); err != nil {
+		return fmt.Errorf("%w: %w", ErrDamaged, err)
+	}
+	if sumOf(file.Delta) != file.SHA256 {
+		return fmt.Errorf("%w: its checksum is wrong", ErrDamaged)
+	}
+	d.link.SHA256 = file.SHA256
+	err := json.Unmarshal(file.Delta, d)
+	if d.Format != deltaFormat {
+		return fmt.Errorf("the delta has format %d, this miructl knows %d: use the release that wrote it, or a newer one", d.Format, deltaFormat)
+	}
+	if err := errors.Join(err, d.check()); err != nil {
+		return fmt.Errorf("%w: %w", ErrDamaged, err)
+	}
+	return nil
+}
+
+// check also keeps names from leading out of the directory.
+func (d *Delta) check() error {
+	if d.Number != d.link.Number || d.Previous != (Link{}) && (d.Previous.Number != d.Number-1 || !termName.MatchString(d.Previous.Term)) {
+		return fmt.Errorf("it calls itself delta %d, after %d of %q", d.Number, d.Previous.Number, d.Previous.Term)
+	}
+	for _, b := range d.Batches {
+		for i, f := range b.Files {
+			if !deltaPrefix.MatchString(b.Prefix) || f.Name != partName(i) {
+				return fmt.Errorf("it names the file %q", b.Prefix+f.Name)
+			}
+		}
+	}
+	for _, f := range d.Attached {
+		if !deltaPrefix.MatchString(f.Name) {
+			return fmt.Errorf("it names the file %q", f.Name)
+		}
+	}
+	return delta.Check(d.positions())
+}
+
+// mustFollow fails unless the delta was made on top of another.
+func (d *Delta) mustFollow(previous Link) error {
+	if d.Previous != previous {
+		return damage(d.at, deltaName(d.Number), "it does not follow "+previous.Term+"/"+deltaName(previous.Number))
+	}
+	return nil
+}
+
+func (d *Delta) positions() []*kvpb.CutPosition {
+	all := make([]*kvpb.CutPosition, len(d.Positions))
+	for i, p := range d.Positions {
+		all[i] = &kvpb.CutPosition{
+			Range:    &metapb.HashRange{First: uint32(p[0]), Last: uint32(p[1])},
+			Position: &kvpb.FeedPosition{Generation: uint32(p[2]), Version: p[3]},
+		}
+	}
+	return all
+}
+
+func (d *Delta) setPositions(all []*kvpb.CutPosition) {
+	for _, p := range all {
+		r, at := p.GetRange(), p.GetPosition()
+		d.Positions = append(d.Positions, [4]uint64{uint64(r.GetFirst()), uint64(r.GetLast()), uint64(at.GetGeneration()), at.GetVersion()})
+	}
+}
+
+// Size sums up the parts. Its Keys include the deleted ones.
+func (d *Delta) Size() (sum File) {
+	for _, b := range d.Batches {
+		for _, f := range b.Files {
+			sum.Keys += f.Keys
+			sum.Bytes += f.Bytes
+			sum.Stored += f.Stored
+		}
+	}
+	return sum
+}
+
+// records yields the records of all batches, and stops at the first error.
+func (d *Delta) records(ctx context.Context) iter.Seq2[*kvpb.Record, error] {
+	return func(yield func(*kvpb.Record, error) bool) {
+		for _, b := range d.Batches {
+			m, at := d.partsOf(b)
+			for r, err := range m.records(ctx, at) {
+				if !yield(r, err) || err != nil {
+					return
+				}
+			}
+		}
+	}
+}
+
+func (d *Delta) partsOf(b Batch) (Manifest, Location) {
+	return Manifest{Files: b.Files, EncryptedFor: d.EncryptedFor, Identities: d.identities}, prefixed{d.at, b.Prefix}
+}
+
+// Verify reads all files of the delta. Without an identity it compares the checksums of encrypted ones.
+func (d *Delta) Verify(ctx context.Context) error {
+	for _, f := range d.Attached {
+		if err := f.compareSum(ctx, d.at); err != nil {
+			return err
+		}
+	}
+	for _, b := range d.Batches {
+		m, at := d.partsOf(b)
+		if err := m.readParts(ctx, at); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Attachments returns the settings and users that have changed with this delta.
+func (d *Delta) Attachments(ctx context.Context) (Attachments, error) {
+	attached := Attachments{}
+	for name, f := range d.Attached {
+		text, err := readFile(ctx, d.at, f.Name, maxAttachmentBytes)
+		switch {
+		case errors.Is(err, fs.ErrNotExist):
+			return nil, damage(d.at, f.Name, "the file is missing")
+		case err != nil:
+			return nil, err
+		case sumOf(text) != f.SHA256:
+			return nil, damage(d.at, f.Name, "its checksum is not that in "+deltaName(d.Number))
+		}
+		attached[name] = text
+	}
+	if d.EncryptedFor == "" {
+		return attached, nil
+	}
+	return attached.mapSecrets(d.identities.decrypt)
+}
+
+// prefixed lets the parts of a batch be written and read like those of a full backup.
+type prefixed struct {
+	Location
+	prefix string
+}
+
+func (p prefixed) Create(name string) (Writer, error) { return p.Location.Create(p.prefix + name) }
+
+func (p prefixed) Open(ctx context.Context, name string) (io.ReadCloser, error) {
+	return p.Location.Open(ctx, p.prefix+name)
+}
+
+func (p prefixed) Remove(ctx context.Context, name string) error {
+	return p.Location.Remove(ctx, p.prefix+name)
+}

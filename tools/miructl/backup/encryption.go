@@ -1,0 +1,103 @@
+package backup
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"filippo.io/age"
+)
+
+// Parts, settings and users are encrypted with age, each as a file of its own. Manifests are not: they hold
+// only names, counts, times and the checksums of the encrypted files. So a writer that has no secret can
+// still resume, verify and prune.
+
+// ErrEncrypted says that a backup is encrypted, and that no identity fits.
+var ErrEncrypted = errors.New("the backup is encrypted")
+
+// Recipients are the public keys for which a backup is encrypted. Without any, it is not.
+type Recipients []age.Recipient
+
+// Identities are secret keys, one of which decrypts a backup.
+type Identities []age.Identity
+
+// fingerprint tells sets of recipients apart. It is empty for none.
+func (r Recipients) fingerprint() string {
+	if len(r) == 0 {
+		return ""
+	}
+	names := make([]string, len(r))
+	for i, recipient := range r {
+		names[i] = fmt.Sprint(recipient)
+	}
+	slices.Sort(names)
+	return sumOf([]byte(strings.Join(slices.Compact(names), " ")))[:16]
+}
+
+// writer encrypts what is written to it. Close completes that, and leaves to open.
+func (r Recipients) writer(to io.Writer) (io.WriteCloser, error) {
+	if len(r) == 0 {
+		return plainWriter{to}, nil
+	}
+	return age.Encrypt(to, r...)
+}
+
+type plainWriter struct{ io.Writer }
+
+func (plainWriter) Close() error { return nil }
+
+func (r Recipients) encrypt(text []byte) ([]byte, error) {
+	var encrypted bytes.Buffer
+	w, err := r.writer(&encrypted)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := w.Write(text); err != nil {
+		return nil, err
+	}
+	err = w.Close()
+	return encrypted.Bytes(), err
+}
+
+var errNoIdentity = fmt.Errorf("%w: name the file with its secret key in --identity", ErrEncrypted)
+
+func (ids Identities) reader(encrypted io.Reader) (io.Reader, error) {
+	if len(ids) == 0 {
+		return nil, errNoIdentity
+	}
+	r, err := age.Decrypt(encrypted, ids...)
+	if _, wrong := errors.AsType[*age.NoIdentityMatchError](err); wrong {
+		return nil, fmt.Errorf("%w for other keys than those in --identity", ErrEncrypted)
+	}
+	return r, err
+}
+
+func (ids Identities) decrypt(encrypted []byte) ([]byte, error) {
+	r, err := ids.reader(bytes.NewReader(encrypted))
+	if err != nil {
+		return nil, err
+	}
+	return io.ReadAll(r)
+}
+
+// isSecret reports whether an attachment is encrypted with its backup. The others describe the backup.
+func isSecret(attachment string) bool {
+	return attachment != CutAttachment && attachment != StringsAttachment
+}
+
+// mapSecrets returns the attachments with each secret one encrypted or decrypted.
+func (a Attachments) mapSecrets(convert func([]byte) ([]byte, error)) (converted Attachments, err error) {
+	converted = Attachments{}
+	for name, text := range a {
+		if isSecret(name) {
+			if text, err = convert(text); err != nil {
+				return nil, fmt.Errorf("the %s: %w", name, err)
+			}
+		}
+		converted[name] = text
+	}
+	return converted, nil
+}

@@ -1,0 +1,87 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+)
+
+// Defaults and limits of a follower.
+const (
+	DefaultEvery     = 10 * time.Second
+	DefaultKeep      = 7 * 24 * time.Hour
+	DefaultBaseEvery = 24 * time.Hour
+	// After a pause of 5 ms a shard refuses cuts for 95 ms (B5).
+	minEvery = 100 * time.Millisecond
+	// maxEvery is well within the time for which shards hold their history (B8).
+	maxEvery = time.Hour
+
+	// maxRetryPause bounds the time between a failed delta and the next attempt.
+	maxRetryPause = 10 * time.Second
+	// maxBasePause bounds that for a base. It doubles from the interval of the deltas.
+	maxBasePause = 30 * time.Minute
+	// maxYield bounds how much longer a follower waits for its turn after others have taken over from it.
+	maxYield = 10 * time.Minute
+)
+
+// FollowOptions say what Follow writes and keeps.
+type FollowOptions struct {
+	// Options are those of the bases. Cluster and Recipients also apply to the deltas.
+	Options
+	// Every is the interval of the deltas, and BaseEvery that of the bases: by default a day, or Keep if less.
+	Every, BaseEvery time.Duration
+	// Keep is how far back a restore can go.
+	Keep time.Duration
+
+	// Attach, if set, reads the settings and users before each delta. What it leaves out counts as unchanged.
+	Attach func(context.Context) Attachments
+	// Report, if set, is called after each delta and each failure.
+	Report func(context.Context, Status)
+	// Log, if set, is told of bases, pruning and takeovers. Like Warn, it is called from two goroutines.
+	Log func(message string)
+}
+
+// Status says how far a follower has got.
+type Status struct {
+	// Newest is its last delta, or that from which it goes on; nil if there is none.
+	Newest *Delta
+	// HasBase says that Newest can be restored.
+	HasBase bool
+	// Err is why the last attempt at a delta or at a base has failed.
+	Err error
+	// First is the oldest delta of the chain, which says why the one before has ended.
+	First *Delta
+}
+
+func (o FollowOptions) withDefaults() FollowOptions {
+	o.Every = cmp.Or(o.Every, DefaultEvery)
+	o.Keep = cmp.Or(o.Keep, DefaultKeep)
+	o.BaseEvery = cmp.Or(o.BaseEvery, min(DefaultBaseEvery, o.Keep))
+	if o.Attach == nil {
+		o.Attach = func(context.Context) Attachments { return nil }
+	}
+	if o.Report == nil {
+		o.Report = func(context.Context, Status) {}
+	}
+	if o.Log == nil {
+		o.Log = func(string) {}
+	}
+	if o.Warn == nil {
+		o.Warn = func(string) {}
+	}
+	return o
+}
+
+// Validate names the flag whose value cannot work.
+func (o FollowOptions) Validate() error {
+	switch o = o.withDefaults(); {
+	case o.Every < minEvery || o.Every > maxEvery:
+		return fmt.Errorf("--every %v: choose from %v to %v", o.Every, minEvery, maxEvery)
+	case o.Keep < o.Every:
+		return fmt.Errorf("--keep %v: choose at least --every, which is %v", o.Keep, o.Every)
+	case o.BaseEvery < o.Every:
+		return fmt.Errorf("--base-every %v: choose at least --every, which is %v", o.BaseEvery, o.Every)
+	}
+	return nil
+}
