@@ -69,6 +69,11 @@ type Config struct {
 	RedisPipelines string
 	// RedisKeyspaceEvents is the value of notify-keyspace-events until a client sets it. Default: none.
 	RedisKeyspaceEvents string
+	// SentinelAddr serves the discovery commands of Redis Sentinel. Default Off. It needs RedisAddr, and
+	// has RedisMaxClients connections of its own.
+	SentinelAddr string
+	// SentinelNoPassword serves SentinelAddr to clients without credentials too.
+	SentinelNoPassword bool
 	// HTTPAddr serves HTTP/JSON. Default 127.0.0.1:7402; Off does not.
 	HTTPAddr string
 	// HTTPMaxClients bounds the connections of HTTP clients. By memory, or 10,000.
@@ -168,6 +173,7 @@ func (c Config) withDefaults() Config {
 	c.RedisMaxCursors = cmp.Or(c.RedisMaxCursors, 65_536)
 	c.RedisMultiKey = cmp.Or(c.RedisMultiKey, resp.MultiKeyAtomic)
 	c.RedisPipelines = cmp.Or(c.RedisPipelines, resp.PipelinesConcurrent)
+	c.SentinelAddr = cmp.Or(c.SentinelAddr, Off)
 	c.HTTPAddr = cmp.Or(c.HTTPAddr, "127.0.0.1:7402")
 	c.HTTPMaxClients = cmp.Or(c.HTTPMaxClients, 10_000)
 	c.MetricsAddr = cmp.Or(c.MetricsAddr, "127.0.0.1:7403")
@@ -231,6 +237,9 @@ func (c Config) validate() error {
 	}
 	if err := c.checkHosts(); err != nil {
 		return err
+	}
+	if c.RedisAddr == Off && c.SentinelAddr != Off {
+		return errors.New("--sentinel-addr names the Redis port, but --redis-addr is off: set both or neither")
 	}
 	if c.RedisAddr == Off {
 		return nil

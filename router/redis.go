@@ -50,7 +50,7 @@ func (r *Router) openRedis(registry *prometheus.Registry) error {
 	protocol.Register(registry)
 	r.redis = &redis{protocol, l}
 	r.frontends = append(r.frontends, r.redis)
-	return nil
+	return r.openSentinel(registry)
 }
 
 // RedisAddr is where Redis clients reach the router, "" if they do not.

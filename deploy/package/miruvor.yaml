@@ -31,5 +31,6 @@ router:
   addr: 127.0.0.1:7400
   redis-addr: 127.0.0.1:7401
   http-addr: 127.0.0.1:7402
+  sentinel-addr: 127.0.0.1:7404
   memory: 25%
   pd: [127.0.0.1:7510]

@@ -251,7 +251,9 @@ func (x *ForwardRequest) GetOps() []*Op {
 type ForwardResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// One for each operation, or none if the request did not run.
-	Results       []*Result `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
+	Results []*Result `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
+	// Set while the receiver has a Sentinel port and can serve clients.
+	Sentinel      *Sentinel `protobuf:"bytes,2,opt,name=sentinel,proto3" json:"sentinel,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -293,6 +295,75 @@ func (x *ForwardResponse) GetResults() []*Result {
 	return nil
 }
 
+func (x *ForwardResponse) GetSentinel() *Sentinel {
+	if x != nil {
+		return x.Sentinel
+	}
+	return nil
+}
+
+// Sentinel is how Redis clients reach a router.
+type Sentinel struct {
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	RedisAddr    string                 `protobuf:"bytes,1,opt,name=redis_addr,json=redisAddr,proto3" json:"redis_addr,omitempty"`
+	SentinelAddr string                 `protobuf:"bytes,2,opt,name=sentinel_addr,json=sentinelAddr,proto3" json:"sentinel_addr,omitempty"`
+	// The namespace of its clients whose users have none; empty for the root.
+	Namespace     string `protobuf:"bytes,3,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Sentinel) Reset() {
+	*x = Sentinel{}
+	mi := &file_relaypb_relay_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Sentinel) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Sentinel) ProtoMessage() {}
+
+func (x *Sentinel) ProtoReflect() protoreflect.Message {
+	mi := &file_relaypb_relay_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Sentinel.ProtoReflect.Descriptor instead.
+func (*Sentinel) Descriptor() ([]byte, []int) {
+	return file_relaypb_relay_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *Sentinel) GetRedisAddr() string {
+	if x != nil {
+		return x.RedisAddr
+	}
+	return ""
+}
+
+func (x *Sentinel) GetSentinelAddr() string {
+	if x != nil {
+		return x.SentinelAddr
+	}
+	return ""
+}
+
+func (x *Sentinel) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
 type Op struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Verb       Verb                   `protobuf:"varint,1,opt,name=verb,proto3,enum=miruvor.relay.v1.Verb" json:"verb,omitempty"`
@@ -309,7 +380,7 @@ type Op struct {
 
 func (x *Op) Reset() {
 	*x = Op{}
-	mi := &file_relaypb_relay_proto_msgTypes[2]
+	mi := &file_relaypb_relay_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -321,7 +392,7 @@ func (x *Op) String() string {
 func (*Op) ProtoMessage() {}
 
 func (x *Op) ProtoReflect() protoreflect.Message {
-	mi := &file_relaypb_relay_proto_msgTypes[2]
+	mi := &file_relaypb_relay_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -334,7 +405,7 @@ func (x *Op) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Op.ProtoReflect.Descriptor instead.
 func (*Op) Descriptor() ([]byte, []int) {
-	return file_relaypb_relay_proto_rawDescGZIP(), []int{2}
+	return file_relaypb_relay_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Op) GetVerb() Verb {
@@ -398,7 +469,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_relaypb_relay_proto_msgTypes[3]
+	mi := &file_relaypb_relay_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -410,7 +481,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_relaypb_relay_proto_msgTypes[3]
+	mi := &file_relaypb_relay_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -423,7 +494,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_relaypb_relay_proto_rawDescGZIP(), []int{3}
+	return file_relaypb_relay_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Result) GetCount() int64 {
@@ -457,9 +528,15 @@ const file_relaypb_relay_proto_rawDesc = "" +
 	"\x05token\x18\x02 \x01(\tR\x05token\x12\x1a\n" +
 	"\breceiver\x18\x03 \x01(\tR\breceiver\x12\x1a\n" +
 	"\bsequence\x18\x04 \x01(\x04R\bsequence\x12&\n" +
-	"\x03ops\x18\x05 \x03(\v2\x14.miruvor.relay.v1.OpR\x03ops\"E\n" +
+	"\x03ops\x18\x05 \x03(\v2\x14.miruvor.relay.v1.OpR\x03ops\"}\n" +
 	"\x0fForwardResponse\x122\n" +
-	"\aresults\x18\x01 \x03(\v2\x18.miruvor.relay.v1.ResultR\aresults\"\xd5\x01\n" +
+	"\aresults\x18\x01 \x03(\v2\x18.miruvor.relay.v1.ResultR\aresults\x126\n" +
+	"\bsentinel\x18\x02 \x01(\v2\x1a.miruvor.relay.v1.SentinelR\bsentinel\"l\n" +
+	"\bSentinel\x12\x1d\n" +
+	"\n" +
+	"redis_addr\x18\x01 \x01(\tR\tredisAddr\x12#\n" +
+	"\rsentinel_addr\x18\x02 \x01(\tR\fsentinelAddr\x12\x1c\n" +
+	"\tnamespace\x18\x03 \x01(\tR\tnamespace\"\xd5\x01\n" +
 	"\x02Op\x12*\n" +
 	"\x04verb\x18\x01 \x01(\x0e2\x16.miruvor.relay.v1.VerbR\x04verb\x12*\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x16.miruvor.relay.v1.KindR\x04kind\x12\x12\n" +
@@ -509,27 +586,29 @@ func file_relaypb_relay_proto_rawDescGZIP() []byte {
 }
 
 var file_relaypb_relay_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_relaypb_relay_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
+var file_relaypb_relay_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
 var file_relaypb_relay_proto_goTypes = []any{
 	(Kind)(0),               // 0: miruvor.relay.v1.Kind
 	(Verb)(0),               // 1: miruvor.relay.v1.Verb
 	(*ForwardRequest)(nil),  // 2: miruvor.relay.v1.ForwardRequest
 	(*ForwardResponse)(nil), // 3: miruvor.relay.v1.ForwardResponse
-	(*Op)(nil),              // 4: miruvor.relay.v1.Op
-	(*Result)(nil),          // 5: miruvor.relay.v1.Result
+	(*Sentinel)(nil),        // 4: miruvor.relay.v1.Sentinel
+	(*Op)(nil),              // 5: miruvor.relay.v1.Op
+	(*Result)(nil),          // 6: miruvor.relay.v1.Result
 }
 var file_relaypb_relay_proto_depIdxs = []int32{
-	4, // 0: miruvor.relay.v1.ForwardRequest.ops:type_name -> miruvor.relay.v1.Op
-	5, // 1: miruvor.relay.v1.ForwardResponse.results:type_name -> miruvor.relay.v1.Result
-	1, // 2: miruvor.relay.v1.Op.verb:type_name -> miruvor.relay.v1.Verb
-	0, // 3: miruvor.relay.v1.Op.kind:type_name -> miruvor.relay.v1.Kind
-	2, // 4: miruvor.relay.v1.Relay.Forward:input_type -> miruvor.relay.v1.ForwardRequest
-	3, // 5: miruvor.relay.v1.Relay.Forward:output_type -> miruvor.relay.v1.ForwardResponse
-	5, // [5:6] is the sub-list for method output_type
-	4, // [4:5] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	5, // 0: miruvor.relay.v1.ForwardRequest.ops:type_name -> miruvor.relay.v1.Op
+	6, // 1: miruvor.relay.v1.ForwardResponse.results:type_name -> miruvor.relay.v1.Result
+	4, // 2: miruvor.relay.v1.ForwardResponse.sentinel:type_name -> miruvor.relay.v1.Sentinel
+	1, // 3: miruvor.relay.v1.Op.verb:type_name -> miruvor.relay.v1.Verb
+	0, // 4: miruvor.relay.v1.Op.kind:type_name -> miruvor.relay.v1.Kind
+	2, // 5: miruvor.relay.v1.Relay.Forward:input_type -> miruvor.relay.v1.ForwardRequest
+	3, // 6: miruvor.relay.v1.Relay.Forward:output_type -> miruvor.relay.v1.ForwardResponse
+	6, // [6:7] is the sub-list for method output_type
+	5, // [5:6] is the sub-list for method input_type
+	5, // [5:5] is the sub-list for extension type_name
+	5, // [5:5] is the sub-list for extension extendee
+	0, // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_relaypb_relay_proto_init() }
@@ -543,7 +622,7 @@ func file_relaypb_relay_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_relaypb_relay_proto_rawDesc), len(file_relaypb_relay_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   4,
+			NumMessages:   5,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

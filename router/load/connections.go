@@ -24,6 +24,8 @@ const (
 	GRPC  = "grpc"
 	Redis = "redis"
 	HTTP  = "http"
+
+	Sentinel = "sentinel"
 )
 
 // Connections holds the open client connections of all listeners of a router. The zero value is

@@ -13,6 +13,7 @@
 //	how long a call waits for other routers         mesh.go (Config)
 //	batches and retries to another router           peer.go
 //	which routers may forward; how they are dialed  receive.go; router/peers.go
+//	when Sentinel takes a router for down           sentinels.go
 //	the commands and their replies                  router/resp/cmd_pubsub*.go
 //	a metric                                        metrics.go
 package pubsub

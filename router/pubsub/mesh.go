@@ -44,6 +44,7 @@ type Mesh struct {
 	config    Config
 	token, id string
 	handler   atomic.Pointer[Handler]
+	sentinel  func() *relaypb.Sentinel // nil without a Sentinel port
 
 	ctx        context.Context // ends with Close
 	cancel     func()

@@ -31,6 +31,9 @@ type peer struct {
 	bytes   int
 	lagging bool // it has failed or was late: messages are queued, but clients do not wait
 
+	askedAt  time.Time         // when the request in flight was sent
+	sentinel *relaypb.Sentinel // from its last response
+
 	receiving  sync.Mutex
 	received   uint64 // the sequence of its last request
 	receivedAt time.Time
@@ -108,7 +111,7 @@ func (p *peer) batchFor(size int) *batch {
 // run sends until the mesh closes, or the router is gone.
 func (p *peer) run() {
 	m, warned := p.mesh, false
-	probe := time.NewTicker(m.config.RetryTime)
+	probe := time.NewTicker(m.probeInterval())
 	defer probe.Stop()
 	for m.ctx.Err() == nil {
 		results, err := p.send(p.next())
@@ -161,7 +164,9 @@ func (p *peer) send(ops []*relaypb.Op) ([]*relaypb.Result, error) {
 	request := &relaypb.ForwardRequest{Cluster: m.cluster.Load(), Token: m.token, Receiver: p.id, Sequence: m.sequence.Add(1), Ops: ops}
 	var cause error
 	for {
+		p.recordRequest()
 		response, err := p.client.Forward(ctx, request)
+		p.recordResponse(response)
 		if err == nil {
 			return response.Results, nil
 		}

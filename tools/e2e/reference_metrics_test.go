@@ -24,7 +24,9 @@ const metricsIntroduction = "Each daemon serves these metrics at `/metrics` on i
 var metricHelpInSource = regexp.MustCompile(`\bHelp: +"([^"\\]+)"`)
 
 func TestReferenceOfMetricsIsCurrent(t *testing.T) {
-	c := startCluster(t, 3, 3, fewReplicas)
+	c := planCluster(t, 3, 3, fewReplicas)
+	c.router.spec.Args = append(c.router.spec.Args, "--sentinel-addr=127.0.0.1:0")
+	c.begin()
 	// Some metrics appear with the first operation or HTTP request.
 	c.rotateLeaders(0)
 	c.rotateLeaders(1)

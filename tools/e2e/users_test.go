@@ -60,7 +60,11 @@ func protectedConsole(t *testing.T) (_ console, ca, asNode string) {
 
 // planProtected is protectedConsole without the start.
 func planProtected(t *testing.T, authority tlstest.Authority) (_ console, asNode string) {
-	c, node := console{planCluster(t, 1, 2, fewReplicas), t.TempDir()}, authority.Node(t)
+	return planProtectedStores(t, authority, 1)
+}
+
+func planProtectedStores(t *testing.T, authority tlstest.Authority, stores int) (_ console, asNode string) {
+	c, node := console{planCluster(t, stores, 2, fewReplicas), t.TempDir()}, authority.Node(t)
 	asNode = fmt.Sprintf(" --tls-ca=%s --tls-cert=%s --tls-key=%s", node.CA, node.Cert, node.Key)
 	for _, p := range c.all() {
 		p.spec.Args = append(p.spec.Args, c.words("--tls-require-role --tls-client-auth=optional --log-level=debug"+asNode)...)

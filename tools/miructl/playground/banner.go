@@ -28,6 +28,7 @@ func (p *Playground) banner(took time.Duration) {
 	p.say("  gRPC               %s", p.plan.router.addr)
 	p.say("  Redis protocol     %s", p.plan.redis())
 	p.say("  HTTP               http://%s/v1/kv/{key} (see /v1/openapi.json)", p.plan.http())
+	p.say("  Redis Sentinel     %s (master mymaster)", p.plan.sentinel())
 	p.say("  placement driver   %s", p.plan.pd.addr)
 	for _, s := range p.ready.Stores {
 		p.say("  store %-12d %s (pid %d)", s.ID, s.Addr, s.PID)
@@ -37,7 +38,7 @@ func (p *Playground) banner(took time.Duration) {
 	p.say("  Raft logs          %s", filepath.Dir(p.plan.stores[0].raftLogDir))
 	p.say("  logs               %s\n", p.plan.logDir())
 	if p.config.Listen.IsUnspecified() {
-		p.say("Other machines reach the ports for gRPC, Redis and HTTP too, without encryption.")
+		p.say("Other machines reach the ports for gRPC, Redis, Sentinel and HTTP too, without encryption.")
 	}
 	if p.config.AdminPassword != "" {
 		p.say("Log in as admin: add --user admin to miructl and curl, and --user admin --askpass to redis-cli.")

@@ -35,7 +35,7 @@ type ports struct {
 	free []int // dealt in order if there is no base
 }
 
-const routerPorts, pdPorts, storePorts = 4, 4, 2
+const routerPorts, pdPorts, storePorts = 5, 4, 2
 
 func newPorts(c Config) (*ports, error) {
 	if !c.Ephemeral {
@@ -84,15 +84,15 @@ func newPlan(c Config, dir, raftLogs string) (plan, error) {
 		made.stores = append(made.stores, store)
 	}
 
-	made.router = made.routerNode(c, []string{p.allocate(0), p.allocate(1), p.allocate(2), p.allocate(3)})
+	made.router = made.routerNode(c, []string{p.allocate(0), p.allocate(1), p.allocate(2), p.allocate(4), p.allocate(3)})
 	return made, nil
 }
 
-// routerNode moves the three ports for clients to Config.Listen. For a wildcard, the node keeps the
+// routerNode moves the four ports for clients to Config.Listen. For a wildcard, the node keeps the
 // loopback addresses, under which this machine reaches it.
 func (p plan) routerNode(c Config, addrs []string) node {
 	var bound []string
-	for i, addr := range addrs[:3] {
+	for i, addr := range addrs[:4] {
 		bound = append(bound, net.JoinHostPort(c.Listen.String(), port(addr)))
 		if !c.Listen.IsUnspecified() {
 			addrs[i] = bound[i]
@@ -100,7 +100,7 @@ func (p plan) routerNode(c Config, addrs []string) node {
 	}
 	n := p.node(c, "router", "router", "miruvor-router", addrs,
 		"--addr="+bound[0], "--advertise-addr="+addrs[0], "--redis-addr="+bound[1], "--redis-allow-flush", "--http-addr="+bound[2], "--admin-actions",
-		"--metrics-addr="+addrs[3], "--pd="+p.pd.addr, c.memoryFlag(memory.MinRouter))
+		"--sentinel-addr="+bound[3], "--metrics-addr="+addrs[4], "--pd="+p.pd.addr, c.memoryFlag(memory.MinRouter))
 	if c.AdminPassword == "" {
 		n.spec.Args = append(n.spec.Args, "--http-hosts=localhost") // stops DNS rebinding
 	}
@@ -139,6 +139,9 @@ func (p plan) http() string { return p.router.ports[2] }
 
 // redis is where the router serves the Redis protocol.
 func (p plan) redis() string { return p.router.ports[1] }
+
+// sentinel is where the router serves Redis Sentinel's discovery.
+func (p plan) sentinel() string { return p.router.ports[3] }
 
 func (p plan) logDir() string { return filepath.Join(p.dir, "logs") }
 

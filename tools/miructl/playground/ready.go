@@ -38,7 +38,8 @@ type ReadyRouter struct {
 	HTTP  string `json:"http,omitempty"`
 	PID   int    `json:"pid"`
 
-	Command string `json:"command"`
+	Sentinel string `json:"sentinel,omitempty"`
+	Command  string `json:"command"`
 }
 
 // write puts the whole file in place at once: a reader sees all of it or none.

@@ -152,7 +152,7 @@ func (p *Playground) readiness(known []*pdpb.StoreStatus) Ready {
 	r := Ready{
 		PD: []ReadyPD{{Addr: p.plan.pd.addr, PID: p.pid(p.plan.pd), Command: p.plan.pd.spec.Command()}},
 		Routers: []ReadyRouter{{
-			GRPC: p.plan.router.addr, Redis: p.plan.redis(), HTTP: p.plan.http(),
+			GRPC: p.plan.router.addr, Redis: p.plan.redis(), HTTP: p.plan.http(), Sentinel: p.plan.sentinel(),
 			PID: p.pid(p.plan.router), Command: p.plan.router.spec.Command(),
 		}},
 	}

@@ -47,6 +47,7 @@ miruvor.yaml: |
     redis-addr: 0.0.0.0:7401
     http-addr: 0.0.0.0:7402
     metrics-addr: 0.0.0.0:7403
+    sentinel-addr: 0.0.0.0:7404
     pd: {{ toJson $drivers }}
     {{- if not (hasKey $values.config "leave-delay") }}
     leave-delay: 5s

@@ -10,6 +10,7 @@ spec:
     - {name: tls-grpc, port: 7400, targetPort: rpc}
     - {name: tls-redis, port: 7401, targetPort: redis}
     - {name: https, port: 7402, targetPort: https}
+    - {name: tls-sentinel, port: 7404, targetPort: sentinel}
 ---
 apiVersion: v1
 kind: Service

@@ -1,0 +1,114 @@
+package sentinel
+
+import (
+	"cmp"
+	"fmt"
+	"net"
+	"slices"
+	"strconv"
+)
+
+// name is a master's name, and the namespace for which it stands.
+type name struct{ name, namespace string }
+
+// names returns those that the client may ask for: a user of a namespace learns of no other.
+func (c *conn) names() []name {
+	own, known := c.caller.Namespace()
+	if !known && !c.isGuest() {
+		return nil
+	}
+	var names []name
+	for _, n := range c.server.config.Guard.Policy().Record().Namespaces {
+		if own.IsRoot() || n.Name == own.Name {
+			names = append(names, name{n.Name, n.Name})
+		}
+	}
+	if !slices.Contains(names, name{DefaultName, DefaultName}) {
+		names = append(names, name{DefaultName, cmp.Or(own.Name, c.server.config.Self.Namespace)})
+	}
+	return names
+}
+
+// master is what Sentinel says of a name.
+type master struct {
+	name, addr string
+	others     []Router // the other Sentinels
+}
+
+// masters returns those of the client's names that are wanted, or all. There are none while no router serves.
+func (c *conn) masters(wanted ...string) (masters []master) {
+	names := c.names()
+	if len(names) == 0 {
+		return nil
+	}
+	c.server.config.AwaitRouters()
+	g := c.server.currentGroup()
+	others := g.others(c.server.config.Self)
+	for _, n := range names {
+		if len(g.routers) > 0 && (len(wanted) == 0 || slices.Contains(wanted, n.name)) {
+			masters = append(masters, master{n.name, g.master(n.namespace), others})
+		}
+	}
+	return masters
+}
+
+func runMasterAddr(c *conn, args [][]byte) {
+	found := c.masters(string(args[2]))
+	if len(found) == 0 {
+		c.writer.NullArray()
+		return
+	}
+	host, port, _ := net.SplitHostPort(found[0].addr)
+	c.writer.Texts([]string{host, port})
+}
+
+func runMasters(c *conn, _ [][]byte) {
+	masters := c.masters()
+	c.writer.Array(len(masters))
+	for _, m := range masters {
+		writeMaster(c, m)
+	}
+}
+
+// ofMaster returns a subcommand whose argument is the name of a master.
+func ofMaster(write func(*conn, master)) func(*conn, [][]byte) {
+	return func(c *conn, args [][]byte) {
+		found := c.masters(string(args[2]))
+		if len(found) == 0 {
+			c.writer.Fail("ERR No such master with that name")
+			return
+		}
+		write(c, found[0])
+	}
+}
+
+func writeMaster(c *conn, m master) {
+	c.writeInstance(m.name, m.addr, "master",
+		"role-reported", "master", "config-epoch", "0", "num-slaves", "0", "num-other-sentinels", strconv.Itoa(len(m.others)), "quorum", "1")
+}
+
+// writeReplicas lists none, because libraries expect a replica to say so in ROLE.
+func writeReplicas(c *conn, _ master) { c.writer.Array(0) }
+
+func writeSentinels(c *conn, m master) {
+	c.writer.Array(len(m.others))
+	for _, r := range m.others {
+		c.writeInstance(runID(r.SentinelAddr), r.SentinelAddr, "sentinel")
+	}
+}
+
+// writeInstance begins with the fields of Redis in their order, because Predis reads them by position.
+func (c *conn) writeInstance(name, addr, flags string, more ...string) {
+	host, port, _ := net.SplitHostPort(addr)
+	fields := append([]string{"name", name, "ip", host, "port", port, "runid", runID(addr), "flags", flags}, more...)
+	c.writer.Dict(len(fields) / 2)
+	for _, field := range fields {
+		c.writer.Text(field)
+	}
+}
+
+func writeQuorum(c *conn, m master) {
+	c.writer.Simple(fmt.Sprintf("OK %d usable Sentinels. Quorum and failover authorization can be reached", len(m.others)+1))
+}
+
+func runMyID(c *conn, _ [][]byte) { c.writer.Text(runID(c.server.config.Self.SentinelAddr)) }
