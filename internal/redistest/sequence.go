@@ -85,7 +85,9 @@ var makers = []maker{
 	{2, scan},
 	{1, func(r *rand.Rand) []string { return append([]string{"ping"}, some(r, 2, readKey)[1:]...) }},
 	{1, func(r *rand.Rand) []string { return []string{"echo", one(r, values)} }},
-	{1, func(r *rand.Rand) []string { return []string{"select", one(r, integers)} }},
+	{1, func(r *rand.Rand) []string {
+		return []string{"select", one(r, []string{"0", "16", "-1", "x", "", "2147483648"})}
+	}},
 	{1, func(r *rand.Rand) []string {
 		return []string{"client", "setname", one(r, []string{"me", "a b", "", "x\n"})}
 	}},

@@ -26,7 +26,7 @@ func Redis(t testing.TB) string {
 	}
 	port := ports[0]
 	var out bytes.Buffer
-	cmd := exec.Command(path, "--port", strconv.Itoa(port), "--bind", "127.0.0.1", "--save", "", "--databases", "1",
+	cmd := exec.Command(path, "--port", strconv.Itoa(port), "--bind", "127.0.0.1", "--save", "",
 		"--dir", t.TempDir(), "--enable-debug-command", "no", "--loglevel", "warning")
 	cmd.Stdout, cmd.Stderr = &out, &out
 	if err := cmd.Start(); err != nil {

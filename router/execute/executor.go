@@ -73,7 +73,7 @@ type Command struct {
 	WritesOps bool
 	// NeedsVersions is set if the response to those ops should have versions, as WATCH needs.
 	NeedsVersions bool
-	// SharedRead is set if Request is a Txn of reading ops on one key, each of another command. Take
+	// SharedRead is set if Request is a Txn of the reads of several commands. For ops on one key, take
 	// their responses with NthRead.
 	SharedRead bool
 }

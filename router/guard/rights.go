@@ -48,7 +48,7 @@ func (c *Caller) AuthorizeDeclared(action string, keys [][]byte) *kvpb.ErrorDeta
 	k := c.begin(action)
 	for _, key := range keys {
 		if !k.allows(func(u *access.User) bool { return u.Key(access.Read, key) || u.Key(access.Write, key) }) {
-			return k.deny(access.Read, describeKey(key))
+			return k.denyKey(access.Read, key)
 		}
 	}
 	return nil
@@ -73,9 +73,9 @@ func (c *Caller) AuthorizeAdmin(action string) *kvpb.ErrorDetail {
 func (c *Caller) AuthorizeChannel(action string, need access.Right, name []byte, isPrefix bool) *kvpb.ErrorDetail {
 	switch k := c.begin(action); {
 	case isPrefix && !k.allows(func(u *access.User) bool { return u.ChannelPrefix(need, name) }):
-		return k.deny(need, fmt.Sprintf("all channels with prefix %.64q", name))
+		return k.denyChannel(need, "all channels with prefix", name)
 	case !k.allows(func(u *access.User) bool { return u.Channel(need, name) }):
-		return k.deny(need, fmt.Sprintf("channel %.64q", name))
+		return k.denyChannel(need, "channel", name)
 	}
 	return nil
 }
@@ -228,7 +228,7 @@ func (k check) key(need access.Right, key []byte) *kvpb.ErrorDetail {
 	if k.allows(func(u *access.User) bool { return u.Key(need, key) }) {
 		return nil
 	}
-	return k.deny(need, describeKey(key))
+	return k.denyKey(need, key)
 }
 
 func (k check) span(need access.Right, s Span) *kvpb.ErrorDetail {
@@ -248,12 +248,33 @@ func (k check) session(s *kvpb.Session) *kvpb.ErrorDetail {
 	return kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "other users could guess the session's client ID: draw all its 64 bits at random")
 }
 
+// denyKey tells a Redis client the key that it has sent. The audit log has the full key.
+func (k check) denyKey(need access.Right, full []byte) *kvpb.ErrorDetail {
+	_, sent, ok := access.NamespaceOf(k.namespace).Split(full)
+	if !ok || k.caller.listener != "redis" {
+		sent = full
+	}
+	return k.denyShowing(need, describeKey(full), describeKey(sent))
+}
+
+func (k check) denyChannel(need access.Right, kind string, full []byte) *kvpb.ErrorDetail {
+	sent, ok := access.NamespaceOf(k.namespace).Cut(full)
+	if !ok {
+		sent = full
+	}
+	return k.denyShowing(need, fmt.Sprintf("%s %.64q", kind, full), fmt.Sprintf("%s %.64q", kind, sent))
+}
+
 func (k check) deny(need access.Right, target string) *kvpb.ErrorDetail {
+	return k.denyShowing(need, target, target)
+}
+
+func (k check) denyShowing(need access.Right, target, shown string) *kvpb.ErrorDetail {
 	if k.err != nil {
 		return k.caller.refuseCaller(k.view, k.action, target)
 	}
 	// The action is left to the audit log: it often names a step, and not what the user has asked for.
-	d := kvpb.Detail(kvpb.Reason_REASON_PERMISSION_DENIED, "user %s has no permissions for this request: it needs %v on %s", k.name, need, target)
+	d := kvpb.Detail(kvpb.Reason_REASON_PERMISSION_DENIED, "user %s has no permissions for this request: it needs %v on %s", k.name, need, shown)
 	return k.caller.refuse(k.view, causeRights, k.action, target, d)
 }
 

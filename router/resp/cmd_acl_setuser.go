@@ -50,7 +50,7 @@ func (e *ruleEdit) apply(rule string) error {
 		u.Passwords = nil
 		u.Anonymous = word == "nopass"
 	case word == "reset":
-		*u = pdpb.User{Name: u.Name, Disabled: true, Quota: u.Quota}
+		*u = pdpb.User{Name: u.Name, Disabled: true, Quota: u.Quota, Namespace: u.Namespace}
 		*e = ruleEdit{user: u, secretOf: e.secretOf, before: e.before}
 	case word == "", word == "sanitize-payload", word == "skip-sanitize-payload", word == "clearselectors":
 	case rule[0] == '>', rule[0] == '<':

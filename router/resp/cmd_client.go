@@ -48,13 +48,6 @@ func connectionCommands() []command {
 		},
 		{
 			Row: commands.Row{
-				Name: "select", Arity: 2, Flags: "loading stale fast", Categories: "connection",
-				Group: "connection", Since: "1.0.0", Complexity: "O(1)", Summary: "Choose the database; there is one, 0",
-			},
-			local: runSelect,
-		},
-		{
-			Row: commands.Row{
 				Name: "quit", Arity: -1, Flags: handshake, Categories: "connection",
 				Group: "connection", Since: "1.0.0", Complexity: "O(1)", Summary: "Close the connection",
 			},
@@ -91,6 +84,7 @@ func clientCommand() command {
 	noEvict := sub("no-evict", 3, admin, "7.0.0", "Accepted; clients are never evicted", runOnOff)
 	noEvict.anyUser = true // it has no effect
 	list := sub("list", -2, admin, "2.4.0", "List all connections to this router", runClientList)
+	list.ownOnly = true
 	list.Tips = "nondeterministic_output"
 	list.Complexity = "O(N) where N is the number of connections"
 	kill := sub("kill", -3, admin, "2.4.0", "Close connections to this router", nil)
@@ -176,6 +170,8 @@ func runReset(c *conn, w *wire.Writer, _ [][]byte) {
 	c.replies = repliesOn
 	c.updateInfo(func(a *clientInfo) { a.proto, a.name = 2, "" })
 	c.caller.Logout()
+	c.use(commands.NewDatabase(c.namespace.Database(0), c.database.HasOthers()))
+	c.recordNamespace()
 	w.Simple("RESET")
 }
 
@@ -244,20 +240,6 @@ func parseHello(args [][]byte) (name []byte, credentials *access.Credentials, er
 		}
 	}
 	return name, credentials, ""
-}
-
-func runSelect(_ *conn, w *wire.Writer, args [][]byte) {
-	n, ok := wire.ParseInt(args[1])
-	switch {
-	case !ok:
-		w.Fail(commands.ErrNotInteger)
-	case n != int64(int32(n)):
-		w.Fail("ERR value is out of range, value must between -2147483648 and 2147483647")
-	case n != 0:
-		w.Fail(commands.ErrDBIndex)
-	default:
-		w.OK()
-	}
 }
 
 func runOnOff(_ *conn, w *wire.Writer, args [][]byte) {
@@ -333,7 +315,7 @@ func runClientList(c *conn, w *wire.Writer, args [][]byte) {
 	var b strings.Builder
 	defer func() { c.server.budget.Release(budget.Cost(b.Len())) }()
 	for _, other := range c.server.list() {
-		if !keep(other) {
+		if !keep(other) || !c.sees(other.getInfo().namespace) {
 			continue
 		}
 		line := other.describe() + "\n"
@@ -396,10 +378,10 @@ func (c *conn) describe() string {
 	if last := c.last.Load(); last != nil {
 		cmd = last.Name
 	}
-	return fmt.Sprintf("id=%d addr=%s laddr=%s fd=-1 name=%s age=%d idle=%d flags=%s db=0 sub=%d psub=%d ssub=%d multi=%d "+
+	return fmt.Sprintf("id=%d addr=%s laddr=%s fd=-1 name=%s age=%d idle=%d flags=%s db=%d sub=%d psub=%d ssub=%d multi=%d "+
 		"qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem=0 tot-mem=0 events=r cmd=%s user=%s redir=%d lib-name=%s lib-ver=%s resp=%d",
 		c.id, c.net.RemoteAddr(), c.net.LocalAddr(), a.name, int(now.Sub(c.created).Seconds()), (now.UnixMilli()-c.active.Load())/1000,
-		cmp.Or(flags, "N"), a.channels, a.patterns, a.shardChannels, queued, cmd, c.caller.Name(), a.tracking.redirectID(), a.libName, a.libVersion, a.proto)
+		cmp.Or(flags, "N"), a.db, a.channels, a.patterns, a.shardChannels, queued, cmd, c.caller.Name(), a.tracking.redirectID(), a.libName, a.libVersion, a.proto)
 }
 
 func itoa(n int64) string { return strconv.FormatInt(n, 10) }

@@ -165,7 +165,7 @@ func TestGoRedisConnectsAndWorks(t *testing.T) {
 			if v, err := c.MGet(ctx, "a", "none").Result(); err != nil || v[0] != "1" || v[1] != nil {
 				t.Fatal(v, err)
 			}
-			if got, err := c.ConfigGet(ctx, "databases").Result(); err != nil || got["databases"] != "1" {
+			if got, err := c.ConfigGet(ctx, "databases").Result(); err != nil || got["databases"] != "16" {
 				t.Fatal(got, err)
 			}
 		})

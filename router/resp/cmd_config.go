@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/router/resp/commands"
 	"github.com/miruvor/miruvor/router/resp/wire"
 )
@@ -41,9 +42,13 @@ func configCommand() command {
 
 // settings returns the names and values, sorted.
 func (s *Server) settings() [][2]string {
+	databases := int64(1)
+	if s.config.Guard.HasKeyspaces() {
+		databases = keyspace.Databases
+	}
 	return [][2]string{
 		{"appendonly", "no"}, // acknowledged writes are in Raft logs instead
-		{"databases", "1"},
+		{"databases", itoa(databases)},
 		{"maxclients", itoa(int64(s.config.MaxClients))},
 		{"maxmemory", "0"},
 		{"maxmemory-policy", "noeviction"},

@@ -27,6 +27,7 @@ func TestRepliesMatchRedis(t *testing.T) {
 			redistest.Run(t, theirs, ours, redistest.Sequence(seed, steps))
 			redistest.Run(t, theirs, ours, redistest.Transactions(seed, steps/2))
 			redistest.Run(t, theirs, ours, redistest.TransactionsOverAnyKeys(seed, steps/2))
+			redistest.Run(t, theirs, ours, redistest.Databases(seed, steps/4))
 		})
 	}
 }

@@ -75,19 +75,21 @@ func runWait(c *conn, w *wire.Writer, args [][]byte) {
 type section struct {
 	name string
 	rows func(*Server) []string // name, value, name, value, ...
+	// ownRows, if set, replaces rows in a namespace, which must not learn what other clients do.
+	ownRows func(*conn) []string
 }
 
 var sections = []section{
-	{"Server", (*Server).infoServer},
-	{"Clients", (*Server).infoClients},
-	{"Memory", (*Server).infoMemory},
-	{"Persistence", (*Server).infoPersistence},
-	{"Stats", (*Server).infoStats},
-	{"Replication", (*Server).infoReplication},
-	{"CPU", (*Server).infoCPU},
-	{"Cluster", (*Server).infoCluster},
-	{"Miruvor", (*Server).infoMiruvor},
-	{"Keyspace", func(*Server) []string { return nil }},
+	{name: "Server", rows: (*Server).infoServer},
+	{name: "Clients", rows: (*Server).infoClients, ownRows: (*conn).infoOwnClients},
+	{name: "Memory", rows: (*Server).infoMemory},
+	{name: "Persistence", rows: (*Server).infoPersistence},
+	{name: "Stats", rows: (*Server).infoStats, ownRows: (*conn).infoOwnStats},
+	{name: "Replication", rows: (*Server).infoReplication},
+	{name: "CPU", rows: (*Server).infoCPU},
+	{name: "Cluster", rows: (*Server).infoCluster},
+	{name: "Miruvor", rows: (*Server).infoMiruvor},
+	{name: "Keyspace", rows: func(*Server) []string { return nil }},
 }
 
 func runInfo(c *conn, w *wire.Writer, args [][]byte) {
@@ -104,13 +106,43 @@ func runInfo(c *conn, w *wire.Writer, args [][]byte) {
 			b.WriteString("\r\n")
 		}
 		b.WriteString("# " + s.name + "\r\n")
-		rows := s.rows(c.server)
+		rows := s.rowsFor(c)
 		for i := 0; i < len(rows); i += 2 {
 			b.WriteString(rows[i] + ":" + rows[i+1] + "\r\n")
 		}
 	}
 	w.Verbatim(b.String())
 }
+
+func (s section) rowsFor(c *conn) []string {
+	if s.ownRows != nil && !c.namespace.IsRoot() {
+		return s.ownRows(c)
+	}
+	return s.rows(c.server)
+}
+
+func (c *conn) infoOwnClients() []string {
+	var connected, blocked, tracking int64
+	for _, other := range c.server.list() {
+		info := other.getInfo()
+		if !c.sees(info.namespace) {
+			continue
+		}
+		connected++
+		if other.blocked.Load() != nil {
+			blocked++
+		}
+		if info.tracking.letters != "" {
+			tracking++
+		}
+	}
+	return []string{
+		"connected_clients", itoa(connected), "maxclients", itoa(int64(c.server.config.MaxClients)),
+		"blocked_clients", itoa(blocked), "tracking_clients", itoa(tracking),
+	}
+}
+
+func (*conn) infoOwnStats() []string { return []string{"evicted_keys", "0"} }
 
 func (s *Server) infoServer() []string {
 	up := int64(time.Since(s.started).Seconds())

@@ -5,20 +5,20 @@ import (
 	"encoding/binary"
 	"math/rand/v2"
 
-	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/resp/commands"
 	"github.com/miruvor/miruvor/router/resp/wire"
+	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// keyspaceCommands operate on the whole keyspace.
+// keyspaceCommands work on a whole database.
 func keyspaceCommands() []command {
-	rows := []command{
+	return []command{
 		{
 			Row: commands.Row{
 				Name: "scan", Arity: -2, Flags: "readonly", Categories: "keyspace", Tips: "nondeterministic_output request_policy:special",
 				Group: "generic", Since: "2.8.0", Complexity: "O(COUNT) for each call", Summary: "Walk over the keys, some at a time",
 			},
-			alone: runScan,
+			lists: runScan,
 		},
 		{
 			Row: commands.Row{
@@ -26,7 +26,7 @@ func keyspaceCommands() []command {
 				Tips: "request_policy:all_shards nondeterministic_output_order", Group: "generic", Since: "1.0.0",
 				Complexity: "O(N) where N is the number of keys", Summary: "Find all keys that match a pattern",
 			},
-			alone: runKeys,
+			lists: runKeys,
 		},
 		{
 			Row: commands.Row{
@@ -34,7 +34,7 @@ func keyspaceCommands() []command {
 				Tips: "request_policy:all_shards response_policy:agg_sum", Group: "server", Since: "1.0.0",
 				Complexity: "O(N) where N is the number of keys", Summary: "Count the keys, by walking over them",
 			},
-			alone: runDBSize,
+			lists: runDBSize,
 		},
 		{
 			Row: commands.Row{
@@ -42,53 +42,24 @@ func keyspaceCommands() []command {
 				Tips: "request_policy:all_shards nondeterministic_output", Group: "generic", Since: "1.0.0",
 				Complexity: "O(1)", Summary: "Get some key",
 			},
-			alone: runRandomKey,
+			lists: runRandomKey,
 		},
 		{
 			Row: commands.Row{
 				Name: "flushall", Arity: -1, Flags: "write", Categories: "keyspace dangerous",
 				Tips: "request_policy:all_shards response_policy:all_succeeded", Group: "server", Since: "1.0.0",
-				Complexity: "O(N) where N is the number of keys", Summary: "Delete all keys, where the router allows it",
+				Complexity: "O(N) where N is the number of keys", Summary: "Delete the keys of all databases",
 			},
-			alone: runFlush,
+			lists: runFlushAll,
 		},
 		{
 			Row: commands.Row{
 				Name: "flushdb", Arity: -1, Flags: "write", Categories: "keyspace dangerous",
 				Tips: "request_policy:all_shards response_policy:all_succeeded", Group: "server", Since: "1.0.0",
-				Complexity: "O(N) where N is the number of keys", Summary: "Delete all keys, where the router allows it",
+				Complexity: "O(N) where N is the number of keys", Summary: "Delete the keys of this database",
 			},
-			alone: runFlush,
+			lists: runFlushDB,
 		},
-	}
-	for i := range rows {
-		rows[i].notInMulti = true
-	}
-	return rows
-}
-
-// runFlush deletes all keys in steps. It is not atomic: concurrent writes may survive.
-func runFlush(c *conn, w *wire.Writer, args [][]byte) {
-	if len(args) > 2 || len(args) == 2 && wire.Lower(args[1]) != "async" && wire.Lower(args[1]) != "sync" {
-		w.Fail(commands.ErrSyntax)
-		return
-	}
-	if !c.server.config.AllowFlush {
-		w.Fail("ERR flushing is disabled: start the router with --redis-allow-flush to allow FLUSHALL and FLUSHDB")
-		return
-	}
-	c.server.config.Log.Warn("deleting all keys for FLUSHALL or FLUSHDB", "client", c.net.RemoteAddr())
-	if c.tracker != nil {
-		c.tracker.Flush()
-	}
-	err := c.server.config.Store.DeleteRange(c.ctx, &kvpb.DeleteRangeRequest{})
-	switch reason := kvpb.DetailOf(err).GetReason(); {
-	case err == nil:
-		w.OK()
-	case reason == kvpb.Reason_REASON_PERMISSION_DENIED, reason == kvpb.Reason_REASON_UNAUTHENTICATED: // before the first step
-		w.Fail(commands.TextOfError(err))
-	default:
-		w.Fail("UNKNOWN some keys may have been deleted, for the others: " + commands.TextOfError(err))
 	}
 }
 
@@ -101,35 +72,43 @@ const (
 
 // runRandomKey picks a random point between the first and last key and a direction, and
 // returns a nearby key. It is not uniform: keys next to a wide gap are more likely.
-func runRandomKey(c *conn, w *wire.Writer, _ [][]byte) {
-	first, err := c.oneKey(&kvpb.ScanRequest{})
-	if err != nil || first == nil {
-		writeKeyOr(w, nil, err)
-		return
+func runRandomKey(l *listing, w *wire.Writer, _ [][]byte) {
+	key, err := l.randomKey()
+	switch {
+	case err != nil:
+		w.Fail(commands.TextOfError(err))
+	case key == nil:
+		w.Null()
+	default:
+		w.Bulk(key)
 	}
-	last, err := c.oneKey(&kvpb.ScanRequest{Reverse: true})
-	if err != nil || last == nil {
-		writeKeyOr(w, nil, err)
-		return
+}
+
+func (l *listing) randomKey() ([]byte, error) {
+	first, err := l.keysOf(keyRange{limit: 1})
+	if err != nil || len(first) == 0 {
+		return nil, err
 	}
-	picked, err := c.beside(between(first, last), rand.N(2) == 0)
+	last, err := l.keysOf(keyRange{limit: 1, reverse: true})
+	if err != nil || len(last) == 0 {
+		return nil, err
+	}
+	picked, err := l.beside(between(first[0], last[0]), rand.N(2) == 0)
 	if picked == nil {
-		picked = first // those keys were deleted meanwhile
+		picked = first[0] // those keys were deleted meanwhile
 	}
-	writeKeyOr(w, picked, err)
+	return picked, err
 }
 
 // beside picks one of the keys that follow a point in a direction.
-func (c *conn) beside(point []byte, reverse bool) ([]byte, error) {
+func (l *listing) beside(point []byte, reverse bool) ([]byte, error) {
 	var picked []byte
 	for range randomPages {
-		r := &kvpb.ScanRequest{Start: point, Limit: randomPage, KeysOnly: true}
+		r := keyRange{start: point, limit: randomPage}
 		if reverse {
-			r.Start = nil
-			r.End = point
-			r.Reverse = true
+			r = keyRange{end: point, limit: randomPage, reverse: true}
 		}
-		page, err := c.keysOf(r)
+		page, err := l.keysOf(r)
 		if err != nil || len(page) == 0 {
 			return picked, err
 		}
@@ -145,31 +124,11 @@ func (c *conn) beside(point []byte, reverse bool) ([]byte, error) {
 	return picked, nil
 }
 
-func writeKeyOr(w *wire.Writer, key []byte, err error) {
-	switch {
-	case err != nil:
-		w.Fail(commands.TextOfError(err))
-	case key == nil:
-		w.Null()
-	default:
-		w.Bulk(key)
-	}
-}
-
-func (c *conn) oneKey(r *kvpb.ScanRequest) ([]byte, error) {
-	r.Limit, r.KeysOnly = 1, true
-	keys, err := c.keysOf(r)
-	if err != nil || len(keys) == 0 {
-		return nil, err
-	}
-	return keys[0], nil
-}
-
-func (c *conn) keysOf(r *kvpb.ScanRequest) ([][]byte, error) {
+func (l *listing) keysOf(r keyRange) ([][]byte, error) {
 	var keys [][]byte
-	err := c.scan(r, func(record *kvpb.Record) bool {
-		keys = append(keys, bytes.Clone(record.Key)) // the caller may append to it
-		return uint64(len(keys)) < r.Limit
+	err := l.scan(r, func(key []byte, _ collection.Type) bool {
+		keys = append(keys, bytes.Clone(key)) // the caller may append to it
+		return len(keys) < r.limit
 	})
 	return keys, err
 }

@@ -110,6 +110,9 @@ func runWatch(c *conn, q wire.Command) {
 		c.addReply(commands.Fails("ERR WATCH inside MULTI is not allowed"), q.Bytes)
 		return
 	}
+	if c.batch.order.on { // a shared request may return no versions
+		c.executeBatch()
+	}
 	keys := q.Args[1:]
 	for _, key := range keys {
 		c.planner.Head(key)
@@ -138,7 +141,8 @@ func (c *conn) watch(keys [][]byte, responses []*kvpb.Response) (errText string)
 		c.tx.watched = map[string]*kvpb.Compare{}
 	}
 	for i, key := range keys {
-		if commands.InvalidKey(key) || c.tx.watched[string(key)] != nil {
+		invalid, key := c.database.Invalid(key), c.database.Key(key)
+		if invalid || c.tx.watched[string(key)] != nil {
 			continue
 		}
 		if errText := c.growTransaction(2*len(key) + entryOverhead); errText != "" {
@@ -152,7 +156,7 @@ func (c *conn) watch(keys [][]byte, responses []*kvpb.Response) (errText string)
 	return ""
 }
 
-// noticeKey gets the keys that the client sees, and fails the next EXEC if WATCH found one
+// noticeKey gets the full keys that the client sees, and fails the next EXEC if WATCH found one
 // missing. Absence has no version: if the key were deleted again, EXEC would commit what the client
 // derived from it.
 func (c *conn) noticeKey(key []byte) {

@@ -16,11 +16,12 @@ import (
 // execution is the plan of one EXEC. Usually its commands become one Txn, which cannot conflict.
 // With a command that a Txn cannot hold, such as a script, it becomes a job (script_job.go).
 type execution struct {
-	watched []*kvpb.Compare
-	steps   []step
-	keys    [][]byte // watched, or of requests
-	needJob bool
-	local   bool // a step may change the connection
+	watched  []*kvpb.Compare
+	database *commands.Database // of the next step
+	steps    []step
+	keys     [][]byte // watched, or of requests
+	needJob  bool
+	local    bool // a step may change the connection
 }
 
 // step is one command of an execution. One without requests runs when its reply is written:
@@ -28,6 +29,7 @@ type execution struct {
 type step struct {
 	requests  []commands.KeyRequest
 	script    *scriptCall
+	listing   *queuedListing
 	responses []*kvpb.Response
 	reply     commands.Reply
 }
@@ -45,7 +47,7 @@ func runExec(c *conn, q wire.Command) {
 		tx := c.tx
 		c.server.lasting.Release(tx.owner, tx.lasting)
 		c.tx = transaction{} // the batch releases its bytes
-		x := &execution{watched: slices.Collect(maps.Values(tx.watched))}
+		x := &execution{watched: slices.Collect(maps.Values(tx.watched)), database: c.database}
 		c.addPlan(x.plan(c, tx.queue), tx.bytes)
 		if x.local {
 			c.executeBatch()
@@ -74,7 +76,7 @@ func (x *execution) plan(c *conn, queue []invocation) commandPlan {
 func (x *execution) planStep(c *conn, in invocation) (s step) {
 	switch {
 	case in.cmd.Plan != nil:
-		s = in.plan(&commands.Planner{Caller: c.caller})
+		s = in.plan(&commands.Planner{Caller: c.caller, Database: x.database})
 		for _, req := range s.requests {
 			x.keys = req.AppendKeys(x.keys)
 			x.needJob = x.needJob || req.Derive != nil || req.Request.GetBatchWrite() != nil || req.Request.GetTxn() != nil
@@ -82,10 +84,16 @@ func (x *execution) planStep(c *conn, in invocation) (s step) {
 		if c.tracker != nil {
 			s.reply = c.track(in.cmd, s.requests, s.reply)
 		}
+	case in.cmd.selects:
+		s.reply = x.planSelect(c, in)
+	case in.cmd.lists != nil:
+		s.listing = &queuedListing{invocation: in, database: x.database, proto: c.writer.Proto}
+		s.reply = s.listing.reply
+		x.needJob = true
 	case in.cmd.configure != nil:
 		s.reply = commands.OKUnless(in.cmd.configure(c, in.args))
 	case in.cmd.runsScript:
-		call, errText := c.parseEval(in)
+		call, errText := c.parseEval(in, x.database)
 		if errText != "" {
 			return step{reply: commands.Fails(errText)}
 		}
@@ -114,11 +122,14 @@ func (in invocation) plan(p *commands.Planner) step {
 
 // run runs a command that has no plan.
 func (in invocation) run(c *conn, w *wire.Writer) {
-	if in.cmd.local != nil {
+	switch {
+	case in.cmd.local != nil:
 		in.cmd.local(c, w, in.args)
-		return
+	case in.cmd.lists != nil:
+		in.cmd.lists(&listing{conn: c, database: c.database, name: in.cmd.Name}, w, in.args)
+	default:
+		in.cmd.alone(c, w, in.args)
 	}
-	in.cmd.alone(c, w, in.args)
 }
 
 // errCrossSlot refuses a transaction over several hashes below level.Transactions.
@@ -197,7 +208,7 @@ func (x *execution) asJob(c *conn) commandPlan {
 	keys, unchanged := x.keys, false
 	for _, s := range x.steps {
 		if s.script != nil {
-			keys = append(keys, s.script.keys...)
+			keys = append(keys, s.script.fullKeys...)
 		}
 	}
 	return c.planJob(keys, x.steps, func(j *job) (err error) {

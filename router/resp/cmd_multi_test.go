@@ -73,7 +73,7 @@ func TestBelowItsLevelATransactionOverSeveralTagsHasNoEffect(t *testing.T) {
 	exchange(t, c, "multi; set a 1; set b 1; exec", "+OK +QUEUED +QUEUED -CROSSSLOT")
 	exchange(t, c, "watch b; multi; set a 1; exec", "+OK +OK +QUEUED -CROSSSLOT")
 	exchange(t, c, "multi; set a 1; eval "+increment+" 1 b; exec", "+OK +QUEUED +QUEUED -CROSSSLOT")
-	exchange(t, c, "multi; set a 1; dbsize; exec; dbsize", "+OK +QUEUED -ERR -EXECABORT :0")
+	exchange(t, c, "multi; set a 1; client reply on; exec; dbsize", "+OK +QUEUED -ERR -EXECABORT :0")
 }
 
 func TestSplitMultiRunsOneTransactionForEachTag(t *testing.T) {

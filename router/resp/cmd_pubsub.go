@@ -1,10 +1,12 @@
 package resp
 
 import (
+	"bytes"
 	"cmp"
 	"fmt"
 
 	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/router/pubsub"
 	"github.com/miruvor/miruvor/router/resp/commands"
 )
@@ -17,12 +19,27 @@ var (
 // NewHub returns the hub for a server with this Config.MaxHeldBytes.
 func NewHub(maxHeldBytes int64) *pubsub.Hub {
 	maxHeldBytes = cmp.Or(maxHeldBytes, defaultMaxHeldBytes)
-	return pubsub.NewHub(maxHeldBytes/2, func(pattern, channel []byte) bool {
-		if len(channel) == 0 { // in Redis not even * matches it
-			return len(pattern) == 0
-		}
-		return commands.Glob(pattern).Matches(channel)
-	})
+	return pubsub.NewHub(maxHeldBytes/2, matchesChannel)
+}
+
+// matchesChannel takes full names. A pattern matches only the channels of its own namespace.
+func matchesChannel(pattern, channel []byte) bool {
+	patternSpace, pattern := cutNamespace(pattern)
+	channelSpace, channel := cutNamespace(channel)
+	switch {
+	case !bytes.Equal(patternSpace, channelSpace):
+		return false
+	case len(channel) == 0: // in Redis not even * matches it
+		return len(pattern) == 0
+	}
+	return commands.Glob(pattern).Matches(channel)
+}
+
+func cutNamespace(full []byte) (prefix, name []byte) {
+	if prefix, name, ok := keyspace.CutNamespace(full); ok {
+		return prefix, name
+	}
+	return nil, full
 }
 
 // family is the commands of one kind of subscription, such as PSUBSCRIBE and PUNSUBSCRIBE.
@@ -80,27 +97,43 @@ func channelCommands() []command {
 
 func (f family) permitSubscribe(c *conn, names [][]byte) string {
 	for _, name := range names {
-		if tooLongName(name) {
-			return errChannelTooLong
+		if errText := c.checkChannel(name); errText != "" {
+			return errText
 		}
-		literal := name
-		if f.kind == pubsub.Pattern {
-			literal = commands.Glob(name).Prefix()
-		}
-		if d := c.caller.AuthorizeChannel(f.prefix+"subscribe", access.Read, literal, len(literal) < len(name)); d != nil {
-			return commands.RefusalText(d)
+		if errText := f.permitSubscription(c, c.namespace.fullChannel(name)); errText != "" {
+			return errText
 		}
 	}
 	return ""
 }
 
+// permitSubscription checks the rights for a full name.
+func (f family) permitSubscription(c *conn, full []byte) string {
+	literal := full
+	if f.kind == pubsub.Pattern {
+		literal = commands.Glob(full).Prefix()
+	}
+	return commands.RefusalText(c.caller.AuthorizeChannel(f.prefix+"subscribe", access.Read, literal, len(literal) < len(full)))
+}
+
 func (f family) permitPublish(c *conn, operands [][]byte) string {
 	channel, payload := operands[0], operands[1]
-	switch {
-	case tooLongName(channel):
-		return errChannelTooLong
-	case len(payload) > pubsub.MaxPayloadBytes:
+	if errText := c.checkChannel(channel); errText != "" {
+		return errText
+	}
+	if len(payload) > pubsub.MaxPayloadBytes {
 		return errMessageTooLarge
 	}
-	return commands.RefusalText(c.caller.AuthorizeChannel(f.prefix+"publish", access.Write, channel, false))
+	return commands.RefusalText(c.caller.AuthorizeChannel(f.prefix+"publish", access.Write, c.namespace.fullChannel(channel), false))
+}
+
+// checkChannel returns the error reply for a channel or pattern that no client can use, or "".
+func (c *conn) checkChannel(name []byte) string {
+	switch {
+	case len(name) > pubsub.MaxNameBytes:
+		return errChannelTooLong
+	case !c.namespace.owns(c.namespace.fullChannel(name)):
+		return errReservedName
+	}
+	return ""
 }

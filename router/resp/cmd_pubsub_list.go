@@ -48,16 +48,11 @@ func pubsubCommand() command {
 }
 
 func (f family) listChannels(c *conn, w *wire.Writer, args [][]byte) {
-	op := &relaypb.Op{Verb: relaypb.Verb_VERB_LIST, Kind: f.kind}
 	if len(args) > 3 {
 		w.Fail("ERR unknown subcommand or wrong number of arguments for '" + commands.Shown(args[1], 128) + "'. Try PUBSUB HELP.")
 		return
 	}
-	if len(args) == 3 {
-		op.Verb = relaypb.Verb_VERB_LIST_MATCHING
-		op.Name = args[2]
-	}
-	names, errText := c.listNames(op)
+	names, errText := c.listNames(f.kind, args[2:])
 	if errText != "" {
 		w.Fail(errText)
 		return
@@ -69,7 +64,7 @@ func (f family) listChannels(c *conn, w *wire.Writer, args [][]byte) {
 }
 
 func runNumPat(c *conn, w *wire.Writer, _ [][]byte) {
-	names, errText := c.listNames(&relaypb.Op{Verb: relaypb.Verb_VERB_LIST, Kind: pubsub.Pattern})
+	names, errText := c.listNames(pubsub.Pattern, nil)
 	if errText != "" {
 		w.Fail(errText)
 		return
@@ -77,15 +72,28 @@ func runNumPat(c *conn, w *wire.Writer, _ [][]byte) {
 	w.Int(int64(len(names)))
 }
 
-func (c *conn) listNames(op *relaypb.Op) (names [][]byte, errText string) {
-	if tooLongName(op.Name) {
+// listNames returns the subscribed names of the connection's namespace. It takes at most one pattern.
+func (c *conn) listNames(kind pubsub.Kind, patterns [][]byte) (names [][]byte, errText string) {
+	op := &relaypb.Op{Verb: relaypb.Verb_VERB_LIST_MATCHING, Kind: kind}
+	switch {
+	case len(patterns) > 0 && len(patterns[0]) > pubsub.MaxNameBytes:
 		return nil, errChannelTooLong
+	case len(patterns) > 0:
+		op.Name = c.namespace.fullChannel(patterns[0])
+	case c.namespace.IsRoot():
+		op.Verb = relaypb.Verb_VERB_LIST
+	default:
+		op.Name = c.namespace.fullChannel([]byte("*"))
 	}
 	result := c.server.config.Mesh.Start(op).Wait()
 	if result.Truncated {
 		return nil, errTooManyNames
 	}
-	names = slices.DeleteFunc(result.Names, func(name []byte) bool { return !c.caller.MayReceive(name) })
+	for _, full := range result.Names {
+		if c.namespace.owns(full) && c.caller.MayReceive(full) {
+			names = append(names, c.namespace.channelName(full))
+		}
+	}
 	slices.SortFunc(names, bytes.Compare)
 	return slices.CompactFunc(names, bytes.Equal), ""
 }
@@ -95,8 +103,8 @@ func (f family) countSubscribers(c *conn, w *wire.Writer, args [][]byte) {
 	for names := range slices.Chunk(args[2:], window) {
 		calls := make([]*pubsub.Call, len(names))
 		for i, name := range names {
-			if !tooLongName(name) && c.caller.MayReceive(name) {
-				calls[i] = c.server.config.Mesh.Start(&relaypb.Op{Verb: relaypb.Verb_VERB_COUNT_SUBSCRIBERS, Kind: f.kind, Name: name})
+			if full := c.namespace.fullChannel(name); c.checkChannel(name) == "" && c.caller.MayReceive(full) {
+				calls[i] = c.server.config.Mesh.Start(&relaypb.Op{Verb: relaypb.Verb_VERB_COUNT_SUBSCRIBERS, Kind: f.kind, Name: full})
 			}
 		}
 		for i, call := range calls {
@@ -109,5 +117,3 @@ func (f family) countSubscribers(c *conn, w *wire.Writer, args [][]byte) {
 		}
 	}
 }
-
-func tooLongName(name []byte) bool { return len(name) > pubsub.MaxNameBytes }

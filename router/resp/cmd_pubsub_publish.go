@@ -26,7 +26,7 @@ type publication struct {
 // publish runs in the order of replies, and so after the earlier writes of its pipeline.
 func (f family) publish(c *conn, w *wire.Writer, args [][]byte) {
 	// Without copies a small queued message would keep a whole arena of the reader.
-	op := &relaypb.Op{Verb: relaypb.Verb_VERB_PUBLISH, Kind: f.kind, Name: bytes.Clone(args[1]), Payload: bytes.Clone(args[2])}
+	op := &relaypb.Op{Verb: relaypb.Verb_VERB_PUBLISH, Kind: f.kind, Name: bytes.Clone(c.namespace.fullChannel(args[1])), Payload: bytes.Clone(args[2])}
 	p := publication{call: c.server.config.Mesh.Start(op), at: -1}
 	c.sampleMessage(args)
 	if w == &c.writer {
@@ -40,7 +40,7 @@ func (f family) publish(c *conn, w *wire.Writer, args [][]byte) {
 }
 
 func (f family) previewPublish(c *conn, w *wire.Writer, args [][]byte) {
-	op := &relaypb.Op{Verb: relaypb.Verb_VERB_COUNT_RECEIVERS, Kind: f.kind, Name: bytes.Clone(args[1])}
+	op := &relaypb.Op{Verb: relaypb.Verb_VERB_COUNT_RECEIVERS, Kind: f.kind, Name: bytes.Clone(c.namespace.fullChannel(args[1]))}
 	w.Int(c.server.config.Mesh.Start(op).Wait().Count)
 }
 

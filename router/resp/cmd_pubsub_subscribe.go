@@ -34,7 +34,7 @@ func (f family) subscribe(c *conn, w *wire.Writer, args [][]byte) {
 		}
 	}
 	count := f.count(c)
-	added, ok := c.subscriber.Subscribe(f.kind, args[1:])
+	added, ok := c.subscriber.Subscribe(f.kind, c.namespace.fullChannels(args[1:]))
 	if !ok {
 		w.Fail(withShare(errTooManySubscriptions, c.server.config.Mesh.Hub().SubscriptionRoom(), c.subscriber.Owner()))
 		return
@@ -58,9 +58,11 @@ func (f family) subscribe(c *conn, w *wire.Writer, args [][]byte) {
 func (f family) unsubscribe(c *conn, w *wire.Writer, args [][]byte) {
 	mode := c.setReplyMode(repliesOn)
 	defer c.setReplyMode(mode)
-	names := args[1:]
+	names := slices.Clip(args[1:])
 	if len(names) == 0 && c.subscriber != nil {
-		names = c.subscriber.Names(f.kind)
+		for _, full := range c.subscriber.Names(f.kind) {
+			names = append(names, c.namespace.channelName(full))
+		}
 	}
 	if len(names) == 0 {
 		w.Push(3, f.prefix+"unsubscribe")
@@ -69,7 +71,7 @@ func (f family) unsubscribe(c *conn, w *wire.Writer, args [][]byte) {
 	}
 	for _, name := range names {
 		if c.subscribed() {
-			removed := c.subscriber.Unsubscribe(f.kind, name)
+			removed := c.subscriber.Unsubscribe(f.kind, c.namespace.fullChannel(name))
 			if removed && f.getsEvents(name) {
 				c.subscriber.eventNames--
 			}

@@ -2,9 +2,7 @@ package resp
 
 import (
 	"bytes"
-	"context"
 	"fmt"
-	"math"
 	"strconv"
 
 	"github.com/dustin/go-humanize"
@@ -25,15 +23,15 @@ const (
 
 // runScan serves SCAN: the keys after the cursor's position, in key order. A
 // key that is there from the first call to the last is returned exactly once.
-func runScan(c *conn, w *wire.Writer, args [][]byte) {
+func runScan(l *listing, w *wire.Writer, args [][]byte) {
+	c := l.conn
 	o, errText := commands.ParseScan(args[1:])
 	if errText != "" {
 		w.Fail(errText)
 		return
 	}
 	r := rangeOf(o.Match)
-	r.KeysOnly = true
-	r.Limit = uint64(o.Count)
+	r.limit = o.Count
 	if o.Cursor != 0 {
 		after, ok := c.server.cursors.find(o.Cursor)
 		if !ok {
@@ -41,9 +39,9 @@ func runScan(c *conn, w *wire.Writer, args [][]byte) {
 			w.Fail(fmt.Sprintf("ERR unknown cursor %d: it belongs to another router or was evicted; restart with SCAN 0", o.Cursor))
 			return
 		}
-		r.Start = resumeKey(after, r.Start)
+		r.start = resumeKey(after, r.start)
 	}
-	page, err := c.walk(r, o)
+	page, err := l.walk(r, o)
 	if err != nil {
 		w.Fail(commands.TextOfError(err))
 		return
@@ -54,8 +52,12 @@ func runScan(c *conn, w *wire.Writer, args [][]byte) {
 	}
 	w.Array(2)
 	w.Text(strconv.FormatUint(next, 10))
-	w.Array(len(page.keys))
-	for _, key := range page.keys {
+	writeKeys(w, l.confirm(page.keys))
+}
+
+func writeKeys(w *wire.Writer, keys [][]byte) {
+	w.Array(len(keys))
+	for _, key := range keys {
 		w.Bulk(key)
 	}
 }
@@ -70,15 +72,10 @@ func resumeKey(after, start []byte) []byte {
 }
 
 // rangeOf returns the key range that holds all matches of a pattern.
-func rangeOf(g commands.Glob) *kvpb.ScanRequest {
+func rangeOf(g commands.Glob) keyRange {
 	prefix := g.Prefix()
-	if len(prefix) == 0 {
-		return &kvpb.ScanRequest{}
-	}
-	if len(prefix) > commands.MaxKeyBytes {
-		prefix = prefix[:commands.MaxKeyBytes] // no key is so long, and none will match
-	}
-	return &kvpb.ScanRequest{Start: prefix, End: kvpb.PrefixEnd(prefix)}
+	prefix = prefix[:min(len(prefix), commands.MaxKeyBytes)] // no key is longer, and none will match
+	return keyRange{start: prefix, end: kvpb.PrefixEnd(prefix)}
 }
 
 // scanPage is what one call of SCAN found.
@@ -88,19 +85,16 @@ type scanPage struct {
 	more bool
 }
 
-func (c *conn) walk(r *kvpb.ScanRequest, o commands.ScanOptions) (scanPage, error) {
+func (l *listing) walk(r keyRange, o commands.ScanOptions) (scanPage, error) {
 	var page scanPage
-	if len(r.End) > 0 && bytes.Compare(r.Start, r.End) >= 0 {
-		return page, nil // the cursor is past all matches
-	}
 	seen, size := 0, 0
-	err := c.scan(r, func(record *kvpb.Record) bool {
+	err := l.scan(r, func(key []byte, t collection.Type) bool {
 		seen++
-		page.last = record.Key
-		ofType := o.TypeName == nil || *o.TypeName == collection.Type(record.Type).String()
-		if ofType && (o.Match.All() || o.Match.Matches(record.Key)) {
-			page.keys = append(page.keys, record.Key)
-			size += len(record.Key)
+		page.last = key
+		ofType := o.TypeName == nil || *o.TypeName == t.String()
+		if ofType && (o.Match.All() || o.Match.Matches(key)) {
+			page.keys = append(page.keys, key)
+			size += len(key)
 		}
 		page.more = seen == o.Count || size >= maxScanBytes
 		return !page.more
@@ -109,24 +103,23 @@ func (c *conn) walk(r *kvpb.ScanRequest, o commands.ScanOptions) (scanPage, erro
 }
 
 // runKeys serves KEYS. The reply is buffered, so its size is limited.
-func runKeys(c *conn, w *wire.Writer, args [][]byte) {
+func runKeys(l *listing, w *wire.Writer, args [][]byte) {
+	c := l.conn
 	pattern := commands.Glob(args[1])
-	r := rangeOf(pattern)
-	r.KeysOnly = true
 	var keys [][]byte
 	size, tooMuch := 0, false
 	defer func() { c.server.budget.Release(budget.Cost(size)) }()
-	err := c.scan(r, func(record *kvpb.Record) bool {
-		if !pattern.All() && !pattern.Matches(record.Key) {
+	err := l.scan(rangeOf(pattern), func(key []byte, _ collection.Type) bool {
+		if !pattern.All() && !pattern.Matches(key) {
 			return true
 		}
-		more := len(record.Key) + wire.ArgOverhead
+		more := len(key) + wire.ArgOverhead
 		if size+more > maxKeysBytes || !c.server.budget.TryGrow(size, size+more) {
 			tooMuch = true
 			return false
 		}
 		size += more
-		keys = append(keys, record.Key)
+		keys = append(keys, key)
 		return true
 	})
 	switch {
@@ -135,27 +128,16 @@ func runKeys(c *conn, w *wire.Writer, args [][]byte) {
 	case tooMuch:
 		w.Fail(fmt.Sprintf("ERR KEYS exceeds the reply size limit (%s): use SCAN", humanize.IBytes(maxKeysBytes)))
 	default:
-		w.Array(len(keys))
-		for _, key := range keys {
-			w.Bulk(key)
-		}
+		writeKeys(w, l.confirm(keys))
 	}
 }
 
 // runDBSize counts the keys by walking over all of them.
-func runDBSize(c *conn, w *wire.Writer, _ [][]byte) {
-	n, err := c.countKeys()
+func runDBSize(l *listing, w *wire.Writer, _ [][]byte) {
+	n, err := l.count()
 	if err != nil {
 		w.Fail(commands.TextOfError(err))
 		return
 	}
 	w.Int(n)
-}
-
-func (s *Server) count(ctx context.Context) (n int64, err error) {
-	err = s.config.Store.Scan(ctx, &kvpb.ScanRequest{KeysOnly: true}, func(*kvpb.Record) bool {
-		n++
-		return n < math.MaxInt64
-	})
-	return n, err
 }

@@ -35,6 +35,7 @@ type slowEntry struct {
 	keyBytes        int
 	addr            net.Addr
 	name            string
+	namespace       uint64 // its ID
 }
 
 func (e *slowEntry) words() []string {
@@ -52,7 +53,7 @@ func slowLogCommand() command {
 				Name: "slowlog|" + name, Arity: arity, Flags: "admin loading stale", Categories: "admin dangerous",
 				Tips: "request_policy:all_nodes " + tips, Group: "server", Since: "2.2.12", Complexity: "O(1)", Summary: summary,
 			},
-			local: run,
+			local: run, ownOnly: name != "reset",
 		}
 	}
 	usage := sub("help", 2, "", "List the subcommands", help("SLOWLOG",
@@ -72,8 +73,8 @@ func slowLogCommand() command {
 }
 
 func (c *conn) recordSlow(cmd *command, key []byte, took time.Duration) {
-	e := slowEntry{unixSeconds: time.Now().Unix(), took: took, cmd: cmd, addr: c.net.RemoteAddr(), name: c.getInfo().name}
-	e.keyBytes = copy(e.key[:], key)
+	e := slowEntry{unixSeconds: time.Now().Unix(), took: took, cmd: cmd, addr: c.net.RemoteAddr(), name: c.getInfo().name, namespace: c.namespace.ID}
+	e.keyBytes = copy(e.key[:], c.namespace.nameOf(key))
 	l := &c.server.slow
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -93,6 +94,11 @@ func (l *slowLog) list() []slowEntry {
 	return entries
 }
 
+// slowEntries returns the entries that the connection may see.
+func (c *conn) slowEntries() []slowEntry {
+	return slices.DeleteFunc(c.server.slow.list(), func(e slowEntry) bool { return !c.sees(e.namespace) })
+}
+
 func runSlowLogGet(c *conn, w *wire.Writer, args [][]byte) {
 	count, ok := int64(10), true
 	if len(args) > 3 {
@@ -106,7 +112,7 @@ func runSlowLogGet(c *conn, w *wire.Writer, args [][]byte) {
 		w.Fail("ERR count should be greater than or equal to -1")
 		return
 	}
-	entries := c.server.slow.list()
+	entries := c.slowEntries()
 	if count >= 0 {
 		entries = entries[max(0, int64(len(entries))-count):]
 	}
@@ -123,7 +129,7 @@ func runSlowLogGet(c *conn, w *wire.Writer, args [][]byte) {
 	}
 }
 
-func runSlowLogLen(c *conn, w *wire.Writer, _ [][]byte) { w.Int(int64(len(c.server.slow.list()))) }
+func runSlowLogLen(c *conn, w *wire.Writer, _ [][]byte) { w.Int(int64(len(c.slowEntries()))) }
 
 func runSlowLogReset(c *conn, w *wire.Writer, _ [][]byte) {
 	c.caller.Audit("slowlog|reset", "", nil)

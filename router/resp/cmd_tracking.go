@@ -88,6 +88,8 @@ func (c *conn) parseTracking(args [][]byte) (mode trackingMode, prefixes []strin
 			errText = errTooManyPrefixes
 		case len(args[i+1]) > commands.MaxKeyBytes:
 			errText = errPrefixTooLong
+		case c.namespace.reservesName(args[i+1]):
+			errText = errReservedName
 		default:
 			i++
 			prefixes = append(prefixes, string(args[i]))
@@ -103,7 +105,7 @@ func (c *conn) parseRedirect(arg []byte) (id int64, errText string) {
 	if !ok {
 		return 0, commands.ErrNotInteger
 	}
-	if target := c.server.find(id); target == nil || target.last.Load() == nil || target.caller.Name() != c.caller.Name() {
+	if target := c.server.find(id); target == nil || target.last.Load() == nil || target.caller.Name() != c.caller.Name() || !c.sees(target.getInfo().namespace) {
 		return 0, errNoRedirectTarget
 	}
 	return id, ""
@@ -122,7 +124,7 @@ func (c *conn) enableTracking(mode trackingMode, prefixes []string) (errText str
 	if mode.broadcast && len(prefixes) == 0 {
 		prefixes = []string{""}
 	}
-	if !c.tracker.AddPrefixes(prefixes) {
+	if !c.tracker.AddPrefixes(c.namespace.fullPrefixes(prefixes)) {
 		owner := c.tracker.Owner()
 		if isNew {
 			c.endTracking()
@@ -142,7 +144,7 @@ func (c *conn) checkTrackingMode(mode trackingMode, prefixes []string) (errText 
 	var existing []string
 	t := c.tracker
 	if t != nil {
-		existing = t.Prefixes()
+		existing = c.trackedPrefixes()
 	}
 	switch {
 	case !mode.broadcast && len(prefixes) > 0:
@@ -167,6 +169,15 @@ func (c *conn) checkTrackingMode(mode trackingMode, prefixes []string) (errText 
 		}
 	}
 	return ""
+}
+
+// trackedPrefixes returns the prefixes as the client has sent them.
+func (c *conn) trackedPrefixes() (prefixes []string) {
+	skip := len(c.namespace.Database(0).Prefix())
+	for _, full := range c.tracker.Prefixes() {
+		prefixes = append(prefixes, full[skip:])
+	}
+	return prefixes
 }
 
 func checkOverlap(prefix string, others []string, which string) (errText string) {
@@ -199,7 +210,7 @@ func runClientGetRedir(c *conn, w *wire.Writer, _ [][]byte) { w.Int(c.getInfo().
 func runClientTrackingInfo(c *conn, w *wire.Writer, _ [][]byte) {
 	flags, prefixes := []string{"off"}, []string(nil)
 	if t := c.tracker; t != nil {
-		flags, prefixes = t.flags(), t.Prefixes()
+		flags, prefixes = t.flags(), c.trackedPrefixes()
 	}
 	w.Dict(3)
 	w.Text("flags")

@@ -36,7 +36,7 @@ func newQuotaScene(t *testing.T) *quotaScene {
 }
 
 func (s *quotaScene) limit(q *pdpb.Quota) {
-	s.guard.Enforce(&pdpb.AccessPolicy{Quota: q})
+	s.guard.Enforce(&pdpb.AccessPolicy{Quota: q, Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED})
 	waittest.Until(s.t, "the data is counted", func() bool {
 		return q == nil || s.guard.QuotaUsage()[""].Keys+s.guard.QuotaUsage()[""].StorageBytes > 0
 	})
@@ -62,7 +62,7 @@ const (
 		"xgroup create x n 0; xgroup createconsumer x g n"
 
 	allowedAtQuota = "del s; delex s; delifeq s 1; unlink s; getdel s; getex s ex 9; expire s 9; expireat s 9; pexpire s 9; pexpireat s 9; persist s; " +
-		"rename l n; renamenx s n; hdel h f; lpop l; rpop l; blpop l 0; brpop l 0; lmpop 1 l left; blmpop 0 1 l left; lrem l 0 a; ltrim l 0 0; " +
+		"rename l n; move l 1; renamenx s n; hdel h f; lpop l; rpop l; blpop l 0; brpop l 0; lmpop 1 l left; blmpop 0 1 l left; lrem l 0 a; ltrim l 0 0; " +
 		"lmove l l2 left left; blmove l n left left 0; rpoplpush l n; brpoplpush l l2 0; smove e e2 a; spop e2; srem e a; zpopmin z; zpopmax z; " +
 		"bzpopmin z 0; bzpopmax z 0; zmpop 1 z min; bzmpop 0 1 z min; zrem z a; zremrangebylex z - +; zremrangebyrank z 0 0; " +
 		"zremrangebyscore z 0 1; xack x g 1; xdel x 1; xtrim x maxlen 0; xsetid x 9; xreadgroup group g n streams x >; xclaim x g n 0 1; " +

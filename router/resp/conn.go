@@ -41,7 +41,7 @@ import (
 //   - A reply is written either by the batch or while the batch is empty. That includes errors,
 //     and so replies keep their order.
 //   - Commands on one key take effect in the order of the pipeline; see batch. Commands on
-//     different keys may take effect in any order.
+//     different keys may take effect in any order, unless the pipelines are ordered; see totalOrder.
 //   - The keys and rights of all requests of a command are checked before the first one starts, so
 //     a command that fails these checks has no effect.
 //   - The reader charges a command's bytes to the server's budget, and every branch of dispatch
@@ -73,7 +73,9 @@ type conn struct {
 	batch        *batch
 	gather       gather
 	planner      commands.Planner
-	quit         bool // close after the pending replies
+	namespace    namespace          // see conn_namespace.go
+	database     *commands.Database // changes only while the batch is empty, or by the reply of its last command
+	quit         bool               // close after the pending replies
 	tx           transaction
 	replies      replyMode
 	subscriber   *subscriber // nil without subscriptions
@@ -104,6 +106,8 @@ type conn struct {
 type clientInfo struct {
 	name, libName, libVersion string
 	proto                     int
+	namespace                 uint64 // its ID
+	db                        int
 
 	channels, patterns, shardChannels int // subscriptions
 	tracking                          trackingInfo
@@ -111,6 +115,7 @@ type clientInfo struct {
 
 func newConn(ctx context.Context, s *Server, nc net.Conn, id int64) *conn {
 	caller := s.config.Guard.NewCaller("redis", nc.RemoteAddr())
+	caller.SetDefaultNamespace(s.config.Namespace)
 	ctx = guard.With(ctx, caller)
 	c := &conn{id: id, server: s, net: nc, caller: caller, created: time.Now(), ctx: ctx}
 	socket, from := wire.InputOf(nc)
@@ -128,6 +133,8 @@ func newConn(ctx context.Context, s *Server, nc net.Conn, id int64) *conn {
 	c.socket = wire.NewSocketWriter(nc)
 	c.clientInfo.proto = 2
 	c.batch = newBatch(s, &execute.Client{Context: ctx, Caller: caller, Abandoned: c.hungUp}, c.flush, c.recordSlow)
+	c.batch.order = totalOrder{shardOf: s.config.ShardOf, confined: s.runner.Confined}
+	c.enter(guard.Namespace{})
 	c.active.Store(c.created.UnixMilli())
 	c.queued.Store(-1)
 	load.AttachSession(nc.LocalAddr(), c)
@@ -163,13 +170,16 @@ func (c *conn) runOnce() bool {
 		c.writeInvalidations() // those of its own writes leave together with the replies
 	}
 	c.flush()
-	if protocolErr != nil || c.quit || c.err != nil || c.server.stopping.Load() {
+	if protocolErr != nil || c.ending() || c.server.stopping.Load() {
 		return false
 	}
 	c.gather.wait()
 	c.awaitRoom()
 	return c.read()
 }
+
+// ending reports whether the connection closes after the pending replies.
+func (c *conn) ending() bool { return c.quit || c.err != nil || c.batch.order.inDoubt }
 
 // awaitRoom delays reading a large argument while the budget is scarce. A connection that holds
 // part of the budget goes on, or it would wait for itself.
@@ -225,7 +235,7 @@ func (c *conn) read() bool {
 
 // drain dispatches every complete command.
 func (c *conn) drain() error {
-	for !c.quit && c.err == nil && !c.killed.Load() {
+	for !c.ending() && !c.killed.Load() {
 		c.limitCommands()
 		q, ok, err := c.reader.Next()
 		if err != nil || !ok {
@@ -288,10 +298,19 @@ func (c *conn) dispatch(q wire.Command) {
 	case cmd.configure != nil:
 		c.addReply(commands.OKUnless(cmd.configure(c, q.Args)), q.Bytes)
 	default:
-		c.executeBatch()
-		cmd.alone(c, &c.writer, q.Args)
+		c.runAlone(invocation{cmd, q.Args})
 		c.server.budget.Release(budget.Cost(q.Bytes))
 	}
+}
+
+// runAlone runs a command after all earlier ones were answered.
+func (c *conn) runAlone(in invocation) {
+	c.executeBatch()
+	if c.batch.order.inDoubt {
+		c.writer.Fail(commands.TextOf(notRun.GetError()))
+		return
+	}
+	in.run(c, &c.writer)
 }
 
 // isHTTP reports whether a command is an HTTP POST or Host line. Any web page can make a
@@ -318,7 +337,7 @@ func (c *conn) plan(cmd *command, q wire.Command, group *keyGroup) {
 	}
 	p := commandPlan{requests: c.planner.Requests, group: group, reply: r}
 	if c.planner.NeedsJob && c.planner.Refusal == "" {
-		p = c.stepAsJob(cmd.keysOf(q.Args), step{requests: c.planner.Requests, reply: r})
+		p = c.stepAsJob(c.database.Keys(cmd.keysOf(q.Args)), step{requests: c.planner.Requests, reply: r})
 		c.planner.Requests = nil // the step keeps them
 	}
 	c.addPlan(p, q.Bytes)
@@ -339,9 +358,6 @@ func (c *conn) addReply(r commands.Reply, held int) { c.addPlan(commandPlan{repl
 // addPlan puts a command into the batch, after what it must not overtake.
 func (c *conn) addPlan(p commandPlan, held int) {
 	next := call{cmd: c.last.Load(), reply: p.reply, refs: len(p.requests), held: held}
-	if c.server.config.Pipelines == PipelinesOrdered && !c.batch.keepsTotalOrder(p.requests) {
-		c.executeBatch()
-	}
 	if !c.batch.add(p, next) {
 		c.executeBatch()
 		c.batch.add(p, next)

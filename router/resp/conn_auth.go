@@ -78,8 +78,11 @@ func (c *conn) admit(cmd *command, args [][]byte) string {
 		c.quit = c.mustReconnect()
 		return errText
 	}
+	if errText := c.followNamespace(cmd); errText != "" {
+		return errText
+	}
 	if cmd.runsScript { // before the script writes its other keys, or delays the scripts of this one
-		if d := c.caller.AuthorizeDeclared(cmd.Name, cmd.keysOf(args)); d != nil {
+		if d := c.caller.AuthorizeDeclared(cmd.Name, c.database.Keys(cmd.keysOf(args))); d != nil {
 			return commands.RefusalText(d)
 		}
 	}
@@ -134,7 +137,7 @@ func (c *conn) permit(cmd *command, args [][]byte) string {
 	if cmd.Plan == nil {
 		return ""
 	}
-	p := commands.Planner{Name: cmd.Name}
+	p := commands.Planner{Name: cmd.Name, Database: c.database}
 	cmd.Plan(&p, args)
 	return c.permitRequests(cmd.Name, p.Requests)
 }
@@ -144,7 +147,7 @@ func (c *conn) permitCommand(cmd *command) string {
 	switch {
 	case cmd.needs.public:
 		return ""
-	case cmd.needs.admin:
+	case cmd.needs.admin && !(cmd.ownOnly && c.inNamespace()):
 		return commands.RefusalText(c.caller.AuthorizeAdmin(cmd.Name))
 	}
 	d := c.caller.Authenticate(cmd.Name, "")
@@ -185,6 +188,7 @@ func runAuth(c *conn, w *wire.Writer, args [][]byte) {
 // login changes the connection's user. After a failure it keeps the one it had.
 func (c *conn) login(action string, credentials access.Credentials) string {
 	defer c.checkTrackingRights()
+	defer c.recordNamespace()
 	p := c.server.config.Guard.Policy()
 	if p == nil && (credentials.User == "" || credentials.User == access.DefaultUser) {
 		// Clients of an open cluster send these too, and treat an error as final.

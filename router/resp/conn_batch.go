@@ -72,6 +72,7 @@ type batch struct {
 	// indexed on: most batches have one command and never look.
 	byKey      map[uint64]*slot
 	indexed    int
+	order      totalOrder
 	tags       tagOrder
 	owners     hashOwners
 	returning  returningWrites
@@ -128,6 +129,9 @@ func (b *batch) empty() bool { return len(b.calls) == 0 }
 // add appends a command. It returns false, changing nothing, if the batch must be executed
 // first.
 func (b *batch) add(p commandPlan, c call) bool {
+	if b.order.on {
+		return b.addInOrder(p, c)
+	}
 	if !b.empty() && !b.admits(&p) {
 		return false
 	}
@@ -144,7 +148,7 @@ func (b *batch) add(p commandPlan, c call) bool {
 
 // admits reports whether no request would overtake another of its key.
 func (b *batch) admits(p *commandPlan) bool {
-	if b.used+len(p.requests) > maxBatchRequests || len(b.calls) == maxBatchCalls || !b.reserve(len(p.requests)) {
+	if !b.hasRoom(p) {
 		return false
 	}
 	for i := range p.requests {
@@ -161,6 +165,10 @@ func (b *batch) admits(p *commandPlan) bool {
 		}
 	}
 	return true
+}
+
+func (b *batch) hasRoom(p *commandPlan) bool {
+	return b.used+len(p.requests) <= maxBatchRequests && len(b.calls) < maxBatchCalls && b.reserve(len(p.requests))
 }
 
 // canShare reports whether a request of the same key may share the slot.
@@ -292,6 +300,10 @@ func (b *batch) wake() {
 func (b *batch) execute(w *wire.Writer) {
 	began := time.Now()
 	b.waited = true
+	if b.order.run.commands > 1 && !b.sendRun() {
+		b.executeOneByOne(w)
+		return
+	}
 	b.start(window)
 	if b.begun == b.used {
 		b.awaitAll()
@@ -389,6 +401,7 @@ func (b *batch) await(r ref) *kvpb.Response {
 // clear resets the batch. All slots must be complete.
 func (b *batch) clear() {
 	b.returning.adapt(b.slots[:b.used])
+	b.order.end(b.slots[:b.used])
 	for _, s := range b.slots[:b.used] {
 		s.heldIn.Release(s.held)
 		s.response.Store(nil)

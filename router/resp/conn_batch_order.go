@@ -143,3 +143,15 @@ func (h *hashOwners) enter(slots []*slot, home, hash partition.Hash) error {
 	h.owners[hash] = home
 	return nil
 }
+
+// hasOtherHash reports whether a command has declared a hash other than home.
+func hasOtherHash(slots []*slot, home partition.Hash) bool {
+	for _, s := range slots {
+		for key := range s.keys() {
+			if partition.Of(key) != home {
+				return true
+			}
+		}
+	}
+	return false
+}

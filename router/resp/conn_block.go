@@ -34,10 +34,12 @@ const errTooManyBlocked = "TRYAGAIN this router's memory limit for blocked clien
 // does not read holds up no other.
 type blockedCall struct {
 	*commands.Blocking
-	conn   *conn
-	cmd    *command
-	args   [][]byte
-	waiter waiter
+	conn *conn
+	cmd  *command
+	args [][]byte
+	// awaited has the full key for each of Keys, or nil for one that the database cannot have.
+	awaited [][]byte
+	waiter  waiter
 
 	output   *wire.Writer // the reply
 	versions []uint64     // of the keys, as the last try saw them; nil if unknown
@@ -65,6 +67,7 @@ func (c *conn) block(cmd *command, q wire.Command) {
 		return
 	}
 	b := &blockedCall{Blocking: how, conn: c, cmd: cmd, args: q.Args, output: &wire.Writer{Proto: c.writer.Proto}}
+	b.awaited = storableKeys(c.database, how.Keys)
 	b.waiter.caller = c.caller
 	b.waiter.woken = make(chan struct{}, 1)
 	if b.Queue.Alone {
@@ -76,6 +79,19 @@ func (c *conn) block(cmd *command, q wire.Command) {
 		c.writer.Raw(reply)
 		c.server.budget.Release(budget.Cost(len(reply)))
 	}
+}
+
+func storableKeys(db *commands.Database, keys [][]byte) [][]byte {
+	if !slices.ContainsFunc(keys, db.Invalid) {
+		return db.Keys(keys)
+	}
+	full := make([][]byte, len(keys))
+	for i, key := range keys {
+		if !db.Invalid(key) {
+			full[i] = db.Key(key)
+		}
+	}
+	return full
 }
 
 // runWhileConnected makes the requests of the tries end with the client. One that waits in the router
@@ -104,7 +120,7 @@ func (b *blockedCall) run(commandBytes int) {
 	if b.FirstAlone != nil && b.refuse(c.permit(b.cmd, b.args)) { // the other keys need rights too
 		return
 	}
-	release, errText := c.server.reserveWaiter(b.cmd, c.caller.Owner(), b.Keys, commandBytes)
+	release, errText := c.server.reserveWaiter(b.cmd, c.caller.Owner(), b.awaited, commandBytes)
 	if errText != "" {
 		if !b.try(true) {
 			b.refuse(errText)
@@ -112,7 +128,7 @@ func (b *blockedCall) run(commandBytes int) {
 		return
 	}
 	defer release()
-	queues.join(&b.waiter, b.Keys, b.Queue)
+	queues.join(&b.waiter, b.awaited, b.Queue)
 	defer queues.leave(&b.waiter)
 	if b.try(true) {
 		return

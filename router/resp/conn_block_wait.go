@@ -34,7 +34,7 @@ func (b *blockedCall) awaitTurn() (turns []int) {
 			return nil
 		}
 		if stalled {
-			queues.join(&b.waiter, b.Keys, b.Queue)
+			queues.join(&b.waiter, b.awaited, b.Queue)
 			return b.allKeys()
 		}
 		turns = queues.begin(&b.waiter)

@@ -36,7 +36,7 @@ var largestForms = map[string]string{
 		acl|whoami acl|users acl|list acl|save acl|help script|flush script|kill script|help function|flush function|help
 		slowlog|len slowlog|reset slowlog|help pubsub|numpat pubsub|help`,
 	"1":                           "select acl|genpass slowlog|get",
-	"1 1":                         "wait",
+	"1 1":                         "wait swapdb",
 	"1 error":                     "client|unblock",
 	"on":                          "client|no-evict client|no-touch client|reply",
 	"KEY":                         "get getdel strlen type incr decr persist ttl pttl expiretime pexpiretime pubsub|channels pubsub|shardchannels",

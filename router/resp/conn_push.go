@@ -2,6 +2,7 @@ package resp
 
 import (
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/miruvor/miruvor/internal/access"
@@ -105,10 +106,11 @@ func (c *conn) checkSubscriptions() {
 	c.checkEventRights()
 }
 
-// requireSubscribe fails the connection, with an audit line, unless it may subscribe to all names.
+// requireSubscribe fails the connection, with an audit line, unless it may subscribe to all full names.
 func (c *conn) requireSubscribe(f family, names [][]byte) {
 	c.awaitIdentity()
-	if c.err == nil && f.permitSubscribe(c, names) != "" {
+	forbidden := func(full []byte) bool { return !c.namespace.owns(full) || f.permitSubscription(c, full) != "" }
+	if c.err == nil && slices.ContainsFunc(names, forbidden) {
 		c.err = errRevoked
 	}
 }
@@ -127,7 +129,7 @@ func (c *conn) writeMessages() {
 	defer c.setReplyMode(mode)
 	w := &c.writer
 	for d := range c.subscriber.Drain {
-		if !c.caller.MayReceive(d.Channel()) {
+		if !c.namespace.owns(d.Channel()) || !c.caller.MayReceive(d.Channel()) {
 			c.requireSubscribe(familyOf(pubsub.Channel), [][]byte{d.Channel()})
 		}
 		hidden := d.Key() != nil && !c.mayReceiveEvent(d.Key())
@@ -139,11 +141,11 @@ func (c *conn) writeMessages() {
 		}
 		if d.Kind == pubsub.Pattern {
 			w.Push(4, "pmessage")
-			w.Bulk(d.Subscription())
+			w.Bulk(c.namespace.channelName(d.Subscription()))
 		} else {
 			w.Push(3, familyOf(d.Kind).prefix+"message")
 		}
-		w.Bulk(d.Channel())
+		w.Bulk(c.namespace.channelName(d.Channel()))
 		w.Bulk(d.Payload())
 	}
 }

@@ -158,7 +158,7 @@ func (c *conn) trackScript() *scriptTracking {
 func (s *scriptTracking) beginRun() { s.read, s.written = map[string]bool{}, map[string]bool{} }
 
 // record notes the keys of a command, and charges them to the job.
-func (s *scriptTracking) record(j *job, cmd *command, args [][]byte) error {
+func (s *scriptTracking) record(j *job, db *commands.Database, cmd *command, args [][]byte) error {
 	keys := s.read
 	if cmd.HasFlag("write") {
 		keys = s.written
@@ -166,7 +166,8 @@ func (s *scriptTracking) record(j *job, cmd *command, args [][]byte) error {
 		return nil
 	}
 	for _, key := range cmd.keysOf(args) {
-		if commands.InvalidKey(key) || keys[string(key)] {
+		invalid, key := db.Invalid(key), db.Key(key)
+		if invalid || keys[string(key)] {
 			continue
 		}
 		if err := j.hold(len(key) + entryOverhead); err != nil {
@@ -229,7 +230,7 @@ func (c *conn) writeInvalidations() {
 		due -= looked
 		if !c.mayReadAll(stale) {
 			c.checkTrackingRights()
-			stale = slices.DeleteFunc(stale, func(key string) bool { return !t.readable.Contains([]byte(key)) })
+			stale = slices.DeleteFunc(stale, func(key string) bool { return !t.readable.Contains([]byte(key)) || !c.namespace.owns([]byte(key)) })
 		}
 		perMessage := 1
 		if t.broadcast {
@@ -242,10 +243,12 @@ func (c *conn) writeInvalidations() {
 }
 
 func (c *conn) mayReadAll(keys []string) bool {
-	return !slices.ContainsFunc(keys, func(key string) bool { return !c.caller.MayRead([]byte(key)) })
+	return !slices.ContainsFunc(keys, func(key string) bool { return !c.mayHearOf([]byte(key)) })
 }
 
-// sendInvalidation invalidates some keys, or all if keys is nil.
+func (c *conn) mayHearOf(key []byte) bool { return c.namespace.owns(key) && c.caller.MayRead(key) }
+
+// sendInvalidation invalidates some full keys, or all if keys is nil.
 func (c *conn) sendInvalidation(keys []string) {
 	t := c.tracker
 	if t.redirect == 0 {
@@ -283,5 +286,8 @@ func (c *conn) writeInvalidation(keys []string, redirected bool) {
 		c.writer.Null()
 		return
 	}
-	c.writer.Texts(keys)
+	c.writer.Array(len(keys))
+	for _, key := range keys {
+		c.writer.Bulk(c.namespace.nameOf([]byte(key)))
+	}
 }

@@ -10,6 +10,7 @@
 //	conn*.go     rights, pipelines, blocking, pushes           the connection's goroutine
 //	table*.go    the command table, key positions
 //	cmd_*.go     commands on the connection or the server
+//	listing*.go  SCAN, KEYS and flushes over a database        one call
 //	feed.go      the changes of keys, for tracking and events  the follower
 //	events*.go   keyspace events, and their setting            the Server
 //	script_*.go  EVAL, the script cache, optimistic jobs       a job: see job
@@ -27,6 +28,8 @@
 //	what the parser accepts, and its limits     wire/reader.go
 //	how a reply is encoded                      wire/writer.go
 //	which commands of a pipeline run together   conn_batch.go, conn_batch_order.go
+//	the order of all commands of a pipeline     conn_batch_ordered.go
+//	a connection's namespace; its channels      conn_namespace.go; namespace.go
 //	how a reply is sent without a timer         wire/socket.go
 //	the pause after a batch of scripts          conn_gather.go
 //	how pipelined reads of a collection run     conn_batch_reads.go

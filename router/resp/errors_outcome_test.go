@@ -57,7 +57,5 @@ func TestAWriteGetsUNKNOWNExactlyIfItMayHaveTakenEffect(t *testing.T) {
 }
 
 func TestAFlushThatEndsEarlyIsUNKNOWN(t *testing.T) {
-	for reason, want := range map[kvpb.Reason]string{kvpb.Reason_REASON_NO_QUORUM: "-UNKNOWN", kvpb.Reason_REASON_PERMISSION_DENIED: "-NOPERM"} {
-		exchange(t, dialNew(t, newFailingWrites(reason), nil), "flushall", want)
-	}
+	exchange(t, dialNew(t, newFailingWrites(kvpb.Reason_REASON_NO_QUORUM), nil), "flushall; select 1; flushdb", "-UNKNOWN +OK -UNKNOWN")
 }

@@ -3,7 +3,9 @@ package resp
 import (
 	"bytes"
 	"slices"
+	"strconv"
 
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/pubsub"
 	"github.com/miruvor/miruvor/router/resp/commands"
@@ -11,8 +13,10 @@ import (
 )
 
 const (
-	keyspacePrefix = "__keyspace@0__:"
-	keyeventPrefix = "__keyevent@0__:"
+	// The number of the database and eventInfix follow these.
+	keyspacePrefix = "__keyspace@"
+	keyeventPrefix = "__keyevent@"
+	eventInfix     = "__:"
 	// eventPatternPrefix begins every pattern that gets events. A program that subscribes to * wants
 	// what clients publish, and must neither get every write of the cluster nor be disconnected at a gap.
 	eventPatternPrefix = "__key"
@@ -106,23 +110,39 @@ func (s *Server) publishEvents(changes []*kvpb.Change) {
 	if !classes.enabled() || s.follower.countListeners() == 0 {
 		return
 	}
-	hub, delivered := s.config.Mesh.Hub(), int64(0)
+	hasKeyspaces, delivered := s.config.Guard.HasKeyspaces(), int64(0)
 	for _, change := range changes {
-		for _, e := range eventsOf(change) {
-			if classes&e.class == 0 {
-				continue
-			}
-			if classes&classKeyspace != 0 {
-				channel := slices.Concat([]byte(keyspacePrefix), change.Key)
-				delivered += hub.PublishEvent(eventPatternPrefix, channel, []byte(e.name), channel[len(keyspacePrefix):])
-			}
-			if classes&classKeyevent != 0 {
-				key := bytes.Clone(change.Key)
-				delivered += hub.PublishEvent(eventPatternPrefix, []byte(keyeventPrefix+e.name), key, key)
-			}
+		k, key, ok := keyspace.Keyspace{}, change.Key, true
+		if hasKeyspaces {
+			k, key, ok = keyspace.Parse(change.Key)
+		}
+		if ok {
+			delivered += s.publishEventsOf(change, k, len(change.Key)-len(key), classes)
 		}
 	}
 	s.stats.events.Add(delivered)
+}
+
+// publishEventsOf publishes in the namespace of a changed key, whose prefix has so many bytes.
+func (s *Server) publishEventsOf(change *kvpb.Change, k keyspace.Keyspace, prefixBytes int, classes eventClasses) (delivered int64) {
+	hub, namespace := s.config.Mesh.Hub(), string(k.Namespace.Prefix())
+	channel := func(prefix string, name []byte) []byte {
+		return slices.Concat([]byte(namespace), []byte(prefix), []byte(strconv.Itoa(k.DB)), []byte(eventInfix), name)
+	}
+	for _, e := range eventsOf(change) {
+		if classes&e.class == 0 {
+			continue
+		}
+		full := bytes.Clone(change.Key)
+		key := full[prefixBytes:]
+		if classes&classKeyspace != 0 {
+			delivered += hub.PublishEvent(namespace+eventPatternPrefix, channel(keyspacePrefix, key), []byte(e.name), full)
+		}
+		if classes&classKeyevent != 0 {
+			delivered += hub.PublishEvent(namespace+eventPatternPrefix, channel(keyeventPrefix, []byte(e.name)), key, full)
+		}
+	}
+	return delivered
 }
 
 // getsEvents reports whether a subscription can match the channel of an event.

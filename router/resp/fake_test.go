@@ -149,8 +149,10 @@ func (s *fakeStore) Scan(_ context.Context, r *kvpb.ScanRequest, yield func(*kvp
 	return nil
 }
 
-func (s *fakeStore) DeleteRange(context.Context, *kvpb.DeleteRangeRequest) error {
-	s.data.Clear()
+func (s *fakeStore) DeleteRange(_ context.Context, r *kvpb.DeleteRangeRequest) error {
+	for _, record := range s.data.Scan(&kvpb.ScanRequest{Prefix: r.Prefix, Start: r.Start, End: r.End, KeysOnly: true}) {
+		s.data.Do(&kvpb.Request{Call: &kvpb.Request_Delete{Delete: &kvpb.DeleteRequest{Key: record.Key}}})
+	}
 	return nil
 }
 

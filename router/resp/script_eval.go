@@ -37,7 +37,7 @@ func evalCommands() []command {
 }
 
 func runEval(c *conn, cmd *command, q wire.Command) {
-	call, errText := c.parseEval(invocation{cmd, q.Args})
+	call, errText := c.parseEval(invocation{cmd, q.Args}, c.database)
 	if errText != "" {
 		c.addReply(commands.Fails(errText), q.Bytes)
 		return
@@ -45,7 +45,7 @@ func runEval(c *conn, cmd *command, q wire.Command) {
 	if c.batch.tags.trying == call.script {
 		c.executeBatch() // its first call shows whether the others may run concurrently
 	}
-	c.addPlan(c.planJob(call.keys, []step{{script: call}}, call.run, call.reply), q.Bytes)
+	c.addPlan(c.planJob(call.fullKeys, []step{{script: call}}, call.run, call.reply), q.Bytes)
 }
 
 // scriptCall is one call of a script, as a job or as a step of one.
@@ -53,13 +53,16 @@ type scriptCall struct {
 	conn       *conn
 	script     *compiledScript
 	keys, args [][]byte
+	fullKeys   [][]byte
+	database   *commands.Database // in which each run begins
 	proto      int
 	readOnly   bool
 	tracking   *scriptTracking // nil without CLIENT TRACKING
 
-	buffered int             // bytes of the run's largest reply to redis.call, charged to the budget
-	used     map[string]bool // keys of the run; nil unless a quota applies
-	killed   bool            // by SCRIPT KILL, so a conflict must not start it again
+	selected *commands.Database // by the run
+	buffered int                // bytes of the run's largest reply to redis.call, charged to the budget
+	used     map[string]bool    // keys of the run; nil unless a quota applies
+	killed   bool               // by SCRIPT KILL, so a conflict must not start it again
 
 	// Results of the last run.
 	output      []byte
@@ -67,7 +70,7 @@ type scriptCall struct {
 	wrote       bool
 }
 
-func (c *conn) parseEval(in invocation) (call *scriptCall, errText string) {
+func (c *conn) parseEval(in invocation, db *commands.Database) (call *scriptCall, errText string) {
 	readOnly := in.cmd.HasFlag("readonly")
 	if in.cmd.bySHA && len(in.args[1]) != shaLength {
 		return nil, errNoScript
@@ -93,7 +96,7 @@ func (c *conn) parseEval(in invocation) (call *scriptCall, errText string) {
 	}
 	return &scriptCall{
 		conn: c, script: s, keys: keys, args: in.args[3+len(keys):], proto: c.writer.Proto, readOnly: readOnly || s.NoWrites,
-		tracking: c.trackScript(),
+		fullKeys: db.Keys(keys), database: db, tracking: c.trackScript(),
 	}, ""
 }
 
@@ -110,7 +113,7 @@ func (s *scriptCall) run(j *job) (err error) {
 	server := s.conn.server
 	scratch := callScratches.Get().(*callScratch)
 	defer scratch.release()
-	s.afterCommit = nil
+	s.afterCommit, s.selected = nil, s.database
 	j.script = s.script
 	allowed := s.allowed
 	if j.scouting {
@@ -153,8 +156,12 @@ func (s *scriptCall) call(j *job, scratch *callScratch, args [][]byte) error {
 	switch in := (invocation{cmd, args}); {
 	case errText != "":
 		w.Fail(errText)
+	case cmd.selects:
+		s.selectDatabase(w, args)
 	case j.scouting && cmd.Plan == nil:
 		return s.scoutCall(w, cmd, args)
+	case cmd.lists != nil:
+		return s.list(j, w, in)
 	case cmd.preview != nil:
 		cmd.preview(s.conn, w, args)
 		s.afterCommit = append(s.afterCommit, in)
@@ -163,26 +170,34 @@ func (s *scriptCall) call(j *job, scratch *callScratch, args [][]byte) error {
 	case cmd.Plan == nil:
 		cmd.local(s.conn, w, args)
 	default:
-		step := scratch.plan(s.conn.caller, in)
+		step := scratch.plan(s.conn.caller, s.selected, in)
 		if errText := j.permit(cmd.Name, step.requests...); errText != "" {
 			w.Fail(errText)
 			return nil
 		}
 		size, err := j.execute(step)
 		if err == nil && s.tracking != nil {
-			err = s.tracking.record(j, cmd, args)
+			err = s.tracking.record(j, s.selected, cmd, args)
 		}
 		if err != nil {
 			return err
 		}
 		s.recordUse(j, cmd, step.requests)
-		size = max(size, s.buffered)
-		if !s.conn.server.budget.TryGrow(s.buffered, size) {
-			return j.tx.NoMemory(budget.Cost(size))
+		if err := s.buffer(j, size); err != nil {
+			return err
 		}
-		s.buffered = size
 		step.reply(w, step.responses)
 	}
+	return nil
+}
+
+// buffer charges a reply to redis.call.
+func (s *scriptCall) buffer(j *job, size int) error {
+	size = max(size, s.buffered)
+	if !s.conn.server.budget.TryGrow(s.buffered, size) {
+		return j.tx.NoMemory(budget.Cost(size))
+	}
+	s.buffered = size
 	return nil
 }
 
@@ -214,7 +229,7 @@ func (s *scriptCall) find(args [][]byte) (cmd *command, errText string) {
 		return nil, errUnknownInScript(commands.Shown(args[0], 64))
 	case errText != "":
 		return nil, "ERR Wrong number of args calling Redis command from script"
-	case cmd.Plan == nil && cmd.preview == nil && (cmd.local == nil || cmd.HasFlag("noscript")):
+	case cmd.Plan == nil && cmd.preview == nil && cmd.lists == nil && !cmd.selects && (cmd.local == nil || cmd.HasFlag("noscript")):
 		return nil, "ERR This Redis command is not allowed from script"
 	case s.readOnly && (cmd.HasFlag("write") || cmd.preview != nil):
 		return nil, "ERR Write commands are not allowed from read-only scripts."

@@ -149,6 +149,9 @@ func (j *job) runStep(s *step) error {
 	if s.script != nil {
 		return s.script.run(j)
 	}
+	if s.listing != nil {
+		return s.listing.run(j)
+	}
 	size, err := j.execute(s)
 	if err != nil {
 		return err

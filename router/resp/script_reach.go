@@ -42,7 +42,7 @@ const (
 // classify decides whether a step makes a job wide that declares one hash.
 func (j *job) classify(s *step) {
 	if s.script == nil {
-		j.wide = j.wide || slices.ContainsFunc(s.requests, func(req commands.KeyRequest) bool { return req.DerivesKeys })
+		j.wide = j.wide || s.listing != nil || slices.ContainsFunc(s.requests, func(req commands.KeyRequest) bool { return req.DerivesKeys })
 		return
 	}
 	j.submission.Enter = j.enter
@@ -77,4 +77,14 @@ func (j *job) enter(hash partition.Hash) error {
 	}
 	b := j.conn.batch
 	return b.owners.enter(b.slots[:b.used], partition.Of(j.keys[0]), hash)
+}
+
+// enterAll is enter for every hash, before the running script lists keys.
+func (j *job) enterAll() error {
+	j.script.reach.Store(leavesHash)
+	b := j.conn.batch
+	if !j.wide && hasOtherHash(b.slots[:b.used], partition.Of(j.keys[0])) {
+		return errOutOfOrder
+	}
+	return nil
 }

@@ -31,7 +31,9 @@ func (s *scriptCall) Function() any { return s.script }
 
 func (s *scriptCall) Args() [][]byte { return s.args }
 
-func (s *scriptCall) MayRead(key []byte) bool { return s.conn.caller.MayRead(key) }
+func (s *scriptCall) MayRead(key []byte) bool {
+	return s.database.Has(key) && s.conn.caller.MayRead(key) // a guess may change any part of a full key
+}
 
 // permit checks the rights for the requests of a command, and returns the error reply or "". On trial
 // it needs only the right to read, whose check is not audited.
@@ -52,7 +54,7 @@ func (j *job) permit(name string, requests ...commands.KeyRequest) string {
 // scoutCall is redis.call on trial, for a command without a plan.
 func (s *scriptCall) scoutCall(w *wire.Writer, cmd *command, args [][]byte) error {
 	switch {
-	case cmd.needs.admin:
+	case cmd.needs.admin, cmd.lists != nil:
 		return errStopScouting
 	case cmd.preview != nil:
 		w.Int(0)

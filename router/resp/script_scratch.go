@@ -21,9 +21,9 @@ type callScratch struct {
 var callScratches = sync.Pool{New: func() any { return &callScratch{} }}
 
 // plan is invocation.plan. The step is valid until the next call.
-func (s *callScratch) plan(caller *guard.Caller, in invocation) *step {
+func (s *callScratch) plan(caller *guard.Caller, db *commands.Database, in invocation) *step {
 	s.reset()
-	s.planner.Caller = caller
+	s.planner.Caller, s.planner.Database = caller, db
 	planned := in.plan(&s.planner)
 	s.step.requests, s.step.reply = planned.requests, planned.reply
 	return &s.step

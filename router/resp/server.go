@@ -65,7 +65,7 @@ type Config struct {
 	// MaxCursors bounds the cursors of SCAN that are remembered. Default 65,536;
 	// the one that has not been used for longest is forgotten.
 	MaxCursors int
-	// AllowFlush lets FLUSHALL and FLUSHDB remove every key of the store.
+	// AllowFlush allows FLUSHALL in the root, and FLUSHDB in its database 0.
 	AllowFlush bool
 	// OpenKill lets every client of a cluster without users close the connections of others.
 	OpenKill bool
@@ -75,6 +75,8 @@ type Config struct {
 	MultiKey string
 	// Pipelines is whether commands on different keys keep their order. Default PipelinesConcurrent.
 	Pipelines string
+	// Namespace is that of the connections whose user and token have none. Default: the root.
+	Namespace string
 	// RunTime bounds one run of a script, or of a command with several keys. Default 5 s.
 	RunTime time.Duration
 	// RetryTime bounds the retries of a script after conflicts. Default 5 s.

@@ -22,6 +22,7 @@ type command struct {
 	// needs something else sets one of these.
 	anyUser   bool  // allowed to every user, despite the admin flag
 	adminOnly bool  // allowed only to administrators, and free of quotas
+	ownOnly   bool  // allowed to every user in a namespace, because it shows only that namespace
 	metered   bool  // counts towards quotas, without the write or readonly flag
 	needs     needs // the result, set by classify
 
@@ -32,9 +33,12 @@ type command struct {
 	alone     func(c *conn, w *wire.Writer, args [][]byte)
 	control   func(c *conn, q wire.Command)
 	configure func(c *conn, args [][]byte) string
-	ends      bool // the connection closes after the reply
+	// lists works on a whole database, also in MULTI and scripts.
+	lists func(l *listing, w *wire.Writer, args [][]byte)
+	ends  bool // the connection closes after the reply
 
 	runsScript      bool // its keys are only declared: the script decides which it uses
+	selects         bool // it changes the database of the later commands of its transaction or script
 	immediate       bool // runs between MULTI and EXEC too
 	notInMulti      bool // cannot be queued
 	runsQueue       bool // plans all queued commands
@@ -59,7 +63,7 @@ func newTable() table {
 	t := table{byName: map[string]*command{}}
 	for _, group := range [][]command{
 		dataCommands(commands.Rows()),
-		keyspaceCommands(), connectionCommands(), serverCommands(), transactionCommands(), standaloneCommands(),
+		keyspaceCommands(), databaseCommands(), connectionCommands(), serverCommands(), transactionCommands(), standaloneCommands(),
 		evalCommands(), channelCommands(),
 		{scriptCommand(), functionCommand(), slowLogCommand()},
 	} {

@@ -22,9 +22,10 @@ import (
 // becomes its reply. Any other error ends the run of the job.
 type composer struct {
 	job   Job
+	db    *Database // of the keys that its methods take
 	name  string    // of the command
 	began time.Time // of the run
-	// used has the keys of the run that count towards quotas, and whether they were written.
+	// used has the full keys of the run that count towards quotas, and whether they were written.
 	used map[string]bool
 	move guard.Move // see moveTo
 }
@@ -66,31 +67,62 @@ const decodedValueBytes = 96
 //
 // The first response has the reply. One for each of reads follows, with the version that the job saw.
 func (p *Planner) compose(reads, writes [][]byte, f func(*composer) (collection.Value, error)) Reply {
-	k := &composer{name: p.Name}
+	return p.composeOver(f, namedKeys{p.Database, reads, writes})
+}
+
+// namedKeys are the keys of one database that a composed command names.
+type namedKeys struct {
+	db            *Database
+	reads, writes [][]byte
+}
+
+// composeOver is compose for a command that may name keys of several databases.
+func (p *Planner) composeOver(f func(*composer) (collection.Value, error), named ...namedKeys) Reply {
+	k := &composer{db: p.Database, name: p.Name}
 	first := len(p.Requests)
 	p.Requests = append(p.Requests, KeyRequest{})
+	for _, keys := range named {
+		p.Database = keys.db
+		k.addStandIns(p, keys.reads, keys.writes)
+	}
+	p.Database = k.db
+	standIn, standIns := p.Requests[first+1], len(p.Requests)-first-1
+	p.Requests[first] = KeyRequest{Request: standIn.Request, Key: standIn.Key, DerivesKeys: len(named) > 1}
+	p.Requests[first].Derive = func(j Job) (*kvpb.Response, error) {
+		k.job, k.began = j, time.Now()
+		k.used, k.move = map[string]bool{}, guard.NoMove
+		response, err := k.execute(f)
+		j.ChargeRequests(max(0, len(k.used)-standIns))
+		return response, err
+	}
+	p.NeedsJob = true
+	return replyOp
+}
+
+func (k *composer) addStandIns(p *Planner, reads, writes [][]byte) {
 	for _, key := range reads {
 		p.Head(key)
-		p.Requests[len(p.Requests)-1].Derive = func(j Job) (*kvpb.Response, error) {
-			return &kvpb.Response{Answer: &kvpb.Response_Get{Get: j.Tx().Seen(key)}}, nil
+		req := &p.Requests[len(p.Requests)-1]
+		full := req.Key
+		req.Derive = func(j Job) (*kvpb.Response, error) {
+			return &kvpb.Response{Answer: &kvpb.Response_Get{Get: j.Tx().Seen(full)}}, nil
 		}
 	}
 	for _, key := range writes {
 		p.write(&write.Write{Op: shardcmd.Delete, Key: key})
-		p.Requests[len(p.Requests)-1].Derive = func(Job) (*kvpb.Response, error) {
-			return (&write.Result{Op: shardcmd.Put, Applied: k.used[string(key)]}).Response(), nil
+		req := &p.Requests[len(p.Requests)-1]
+		full := req.Key
+		req.Derive = func(Job) (*kvpb.Response, error) {
+			return (&write.Result{Op: shardcmd.Put, Applied: k.used[string(full)]}).Response(), nil
 		}
 	}
-	standIn := p.Requests[first+1]
-	p.Requests[first] = KeyRequest{Request: standIn.Request, Key: standIn.Key, Derive: func(j Job) (*kvpb.Response, error) {
-		k.job, k.began = j, time.Now()
-		k.used, k.move = map[string]bool{}, guard.NoMove
-		response, err := k.execute(f)
-		j.ChargeRequests(max(0, len(k.used)-len(reads)-len(writes)))
-		return response, err
-	}}
-	p.NeedsJob = true
-	return replyOp
+}
+
+// in returns the composer of the same run for the keys of another database.
+func (k *composer) in(db *Database) *composer {
+	other := *k
+	other.db = db
+	return &other
 }
 
 func (k *composer) execute(f func(*composer) (collection.Value, error)) (*kvpb.Response, error) {
@@ -111,7 +143,7 @@ func (k *composer) execute(f func(*composer) (collection.Value, error)) (*kvpb.R
 
 // run runs an op. Its error reply becomes a commandError.
 func (k *composer) run(key []byte, op collection.Op) (collection.Value, error) {
-	req, errText := opRequest(key, &op)
+	req, errText := opRequest(k.db, key, &op)
 	if errText != "" {
 		return nullValue, commandError(errText)
 	}
@@ -177,6 +209,7 @@ func (k *composer) prefetch(keys [][]byte) error {
 	if k.job.Scouting() {
 		return nil
 	}
+	keys = k.db.Keys(keys)
 	if d := k.job.Caller().AuthorizeReads(k.name, keys); d != nil {
 		return commandError(RefusalText(d))
 	}
@@ -188,7 +221,7 @@ func (k *composer) hold(bytes int) error { return k.job.Hold(bytes) }
 
 // plan runs the one request that add plans.
 func (k *composer) plan(add func(*Planner)) (*kvpb.Response, error) {
-	p := Planner{Name: k.name}
+	p := Planner{Name: k.name, Database: k.db}
 	add(&p)
 	if p.Refusal != "" {
 		return nil, commandError(p.Refusal)

@@ -19,7 +19,7 @@ func planOp(code collection.Code) planFunc {
 
 // op plans one op on a key. It returns the usual reply, for which a plan may substitute one of onOp.
 func (p *Planner) op(key []byte, op collection.Op) Reply {
-	req, errText := opRequest(key, &op)
+	req, errText := opRequest(p.Database, key, &op)
 	if errText != "" {
 		p.Refusal = errText
 		return Fails(errText)
@@ -33,35 +33,28 @@ func (p *Planner) op(key []byte, op collection.Op) Reply {
 
 // opRequest validates and encodes an op. It leaves the time to the shard, so that the clocks of
 // different routers do not meet in one stream.
-func opRequest(key []byte, op *collection.Op) (req KeyRequest, errText string) {
+func opRequest(db *Database, key []byte, op *collection.Op) (req KeyRequest, errText string) {
 	if err := op.Validate(); err != nil {
 		return req, err.Error()
 	}
 	op.Seed = uint64(rand.Uint32())
-	encoded := collection.AppendOp(nil, op)
-	req = KeyRequest{Key: key, Ops: true, Write: op.Code.Writes(), Level: level.Collections, Bytes: len(key) + len(encoded)}
+	full, encoded := db.Key(key), collection.AppendOp(nil, op)
+	req = KeyRequest{Key: full, Ops: true, Write: op.Code.Writes(), Level: level.Collections, Bytes: len(full) + len(encoded)}
 	if req.Write {
-		req.Request = write.OpWrite(key, encoded, 0)
+		req.Request = write.OpWrite(full, encoded, 0)
 		req.HasPrevious = op.Code.Reads()
 	} else {
-		req.Request = write.OpRead(key, encoded)
+		req.Request = write.OpRead(full, encoded)
 	}
-	if !InvalidKey(key) {
+	if !db.Invalid(key) {
 		return req, ""
 	}
 	result, err := collection.Run(op, collection.Stored{})
 	if err != nil || result.Effect != collection.Unchanged {
-		return req, errInvalidKey(key)
+		return req, db.errInvalid(key)
 	}
 	req.Known = replyResponse(result.Reply)
 	return req, ""
-}
-
-func errInvalidKey(key []byte) string {
-	if len(key) == 0 {
-		return errEmptyKey
-	}
-	return errKeyTooLong
 }
 
 // replyResponse is the response to an op that has changed nothing.

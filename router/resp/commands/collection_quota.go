@@ -34,7 +34,7 @@ func (k *composer) permitConsumer(key []byte, delivery *collection.Op) error {
 	if err != nil || len(consumers.Items) < maxConsumersAtQuota || slices.ContainsFunc(consumers.Items, isIt) {
 		return err
 	}
-	create, _ := opRequest(key, &collection.Op{Code: collection.XCreateConsumer, Args: names}) // as valid as the delivery
+	create, _ := opRequest(k.db, key, &collection.Op{Code: collection.XCreateConsumer, Args: names}) // as valid as the delivery
 	if errText := k.job.Permit(k.name, create); errText != "" {
 		return commandError(fmt.Sprintf("%s; until then, a group of %d consumers gets no new one", errText, maxConsumersAtQuota))
 	}
@@ -44,10 +44,10 @@ func (k *composer) permitConsumer(key []byte, delivery *collection.Op) error {
 // moveTo declares that the function stores in a key only what it removes from another.
 func (k *composer) moveTo(destination []byte) error {
 	k.move = guard.MoveToNewKey
-	if k.job.Scouting() || InvalidKey(destination) || !k.job.Caller().AtQuota() {
+	if k.job.Scouting() || k.db.Invalid(destination) || !k.job.Caller().AtQuota() {
 		return nil
 	}
-	head, err := k.job.Tx().Do(noWrite(destination)) // the user needs no right to read it
+	head, err := k.job.Tx().Do(noWrite(k.db.Key(destination))) // the user needs no right to read it
 	if head.GetGet().GetFound() {
 		k.move = guard.MoveToExistingKey
 	}

@@ -12,6 +12,7 @@
 //	a limit or default                          limits.go
 //	an error text                               errors.go; proto/kvpb for those of a store
 //	which arguments of a command are keys       keyspec.go
+//	how a key gets the prefix of its database   database.go
 //	which commands block, and on what           blocking.go
 //	how LMOVE, ZUNION or SORT run               collection_compose.go
 //	how the reply of an op is written           collection_reply.go, collection_pop.go

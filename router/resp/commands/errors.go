@@ -13,7 +13,7 @@ import (
 const (
 	errWrongType    = collection.WrongTypeText
 	ErrNoAuth       = "NOAUTH Authentication required."
-	ErrDBIndex      = "ERR DB index is out of range"
+	errDBIndex      = "ERR DB index is out of range"
 	ErrSyntax       = "ERR syntax error"
 	ErrNotInteger   = "ERR value is not an integer or out of range"
 	errNotFloat     = "ERR value is not a valid float"
@@ -23,12 +23,8 @@ const (
 	errNaN          = "ERR increment would produce NaN or Infinity"
 )
 
-// The texts of bounds that Redis does not have.
-var (
-	errEmptyKey    = fmt.Sprintf("ERR the key is empty: a key has 1 to %d bytes", MaxKeyBytes)
-	errKeyTooLong  = fmt.Sprintf("ERR the key has more than %d bytes, the maximum", MaxKeyBytes)
-	errValueTooBig = fmt.Sprintf("ERR the value has more than %d bytes, the maximum", MaxValueBytes)
-)
+// errValueTooBig names a bound that Redis does not have.
+var errValueTooBig = fmt.Sprintf("ERR the value has more than %d bytes, the maximum", MaxValueBytes)
 
 func ErrArity(name string) string {
 	return "ERR wrong number of arguments for '" + name + "' command"

@@ -13,6 +13,7 @@ import (
 type Planner struct {
 	Name     string        // of the command, for its errors
 	Caller   *guard.Caller // nil if the plan only serves to check rights
+	Database *Database     // of its keys
 	Requests []KeyRequest
 	// Refusal is set if a write is invalid.
 	Refusal string
@@ -30,7 +31,7 @@ func (p *Planner) Reset() {
 	}
 }
 
-// KeyRequest is one request for one key.
+// KeyRequest is one request for one full key.
 type KeyRequest struct {
 	Request       *kvpb.Request
 	Key           []byte
@@ -69,28 +70,28 @@ func (p *Planner) get(key []byte) { p.read(&kvpb.GetRequest{Key: key}) }
 func (p *Planner) Head(key []byte) { p.read(&kvpb.GetRequest{Key: key, OmitValue: true}) }
 
 func (p *Planner) read(r *kvpb.GetRequest) {
+	invalid := p.Database.Invalid(r.Key)
+	r.Key = p.Database.Key(r.Key)
 	req := KeyRequest{Request: &kvpb.Request{Call: &kvpb.Request_Get{Get: r}}, Key: r.Key}
-	if InvalidKey(r.Key) {
+	if invalid {
 		req.Known = &kvpb.Response{Answer: &kvpb.Response_Get{Get: &kvpb.GetResponse{}}}
 	}
 	p.Requests = append(p.Requests, req)
 }
 
-// InvalidKey reports whether the key cannot be stored. Redis accepts such keys, so a read
-// finds nothing instead of failing.
-func InvalidKey(key []byte) bool { return len(key) == 0 || len(key) > MaxKeyBytes }
-
 func (p *Planner) write(w *write.Write) {
+	invalid, full := p.Database.Invalid(w.Key), *w
+	full.Key = p.Database.Key(w.Key)
 	req := KeyRequest{
-		Request: w.Request(), Key: w.Key, Write: true, Level: w.Op.Level(), Bytes: len(w.Key) + len(w.Value),
+		Request: full.Request(), Key: full.Key, Write: true, Level: w.Op.Level(), Bytes: len(full.Key) + len(w.Value),
 		HasPrevious: w.ReturnPrevious || w.Condition != nil, ShowsPrevious: w.ReturnPrevious,
 	}
 	switch {
-	case InvalidKey(w.Key) && (w.Op == shardcmd.Delete || w.Op == shardcmd.Expire):
+	case invalid && (w.Op == shardcmd.Delete || w.Op == shardcmd.Expire):
 		req.Known = (&write.Result{Op: w.Op}).Response()
 	case p.Refusal != "":
-	case InvalidKey(w.Key):
-		p.Refusal = errInvalidKey(w.Key)
+	case invalid:
+		p.Refusal = p.Database.errInvalid(w.Key)
 	case len(w.Value) > MaxValueBytes:
 		p.Refusal = errValueTooBig
 	}

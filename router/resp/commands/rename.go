@@ -16,6 +16,7 @@ func renameCommands() []Row {
 		row("rename", 3, "write", "1.0.0", complexity, "Rename a key", planRename(true)).on(twoKeys),
 		row("renamenx", 3, "write fast", "1.0.0", complexity, "Rename a key unless the new name exists", planRename(false)).on(twoKeys),
 		row("copy", -3, "write denyoom", "6.2.0", complexity, "Copy a key", planCopy).on(twoKeys),
+		row("move", 3, "write fast", "1.0.0", complexity, "Move a key to another database", planMove),
 	}
 }
 
@@ -26,7 +27,7 @@ func planRename(replace bool) planFunc {
 			if err := k.moveTo(to); err != nil {
 				return nullValue, err
 			}
-			found, copied, err := k.copyKey(from, to, replace)
+			found, copied, err := k.copyKey(from, k, to, replace)
 			if copied && err == nil {
 				err = k.del(from)
 			}
@@ -43,30 +44,57 @@ func planRename(replace bool) planFunc {
 	}
 }
 
+const errSameObjects = "ERR source and destination objects are the same"
+
 func planCopy(p *Planner, args [][]byte) Reply {
-	replace := false
+	replace, target := false, p.Database
 	for i := 3; i < len(args); i++ {
 		switch option := wire.Lower(args[i]); {
 		case option == "replace":
 			replace = true
 		case option == "db" && i+1 < len(args):
 			i++
-			if db, ok := wire.ParseInt(args[i]); !ok {
-				return Fails(ErrNotInteger)
-			} else if db != 0 {
-				return Fails(ErrDBIndex)
+			var errText string
+			if target, errText = p.Database.Select(p.Caller, p.Name, args[i]); errText != "" {
+				return Fails(errText)
 			}
 		default:
 			return Fails(ErrSyntax)
 		}
 	}
-	if bytes.Equal(args[1], args[2]) {
-		return Fails("ERR source and destination objects are the same")
+	if target == p.Database && bytes.Equal(args[1], args[2]) {
+		return Fails(errSameObjects)
 	}
-	return p.compose(keysReadByCopy(args, replace), args[2:3], func(k *composer) (collection.Value, error) {
-		_, copied, err := k.copyKey(args[1], args[2], replace)
+	run := func(k *composer) (collection.Value, error) {
+		_, copied, err := k.copyKey(args[1], k.in(target), args[2], replace)
 		return truthValue(copied), err
-	})
+	}
+	if target == p.Database {
+		return p.compose(keysReadByCopy(args, replace), args[2:3], run)
+	}
+	return p.composeOver(run, namedKeys{db: p.Database, reads: args[1:2]}, namedKeys{target, keysReadByCopy(args, replace)[1:], args[2:3]})
+}
+
+func planMove(p *Planner, args [][]byte) Reply {
+	target, errText := p.Database.Select(p.Caller, p.Name, args[2])
+	switch {
+	case errText != "":
+		return Fails(errText)
+	case target == p.Database:
+		return Fails(errSameObjects)
+	}
+	key, keys := args[1], args[1:2]
+	return p.composeOver(func(k *composer) (collection.Value, error) {
+		into := k.in(target)
+		if err := into.moveTo(key); err != nil {
+			return nullValue, err
+		}
+		_, copied, err := k.copyKey(key, into, key, false)
+		if copied && err == nil {
+			err = k.del(key)
+		}
+		return truthValue(copied), err
+	}, namedKeys{p.Database, keys, keys}, namedKeys{target, keys, keys})
 }
 
 func keysReadByCopy(args [][]byte, replace bool) [][]byte {
@@ -83,45 +111,46 @@ func truthValue(yes bool) collection.Value {
 	return intValue(0)
 }
 
-// copyKey gives a key the value and the expiry of another.
-func (k *composer) copyKey(from, to []byte, replace bool) (found, copied bool, err error) {
-	if InvalidKey(to) {
-		return false, false, commandError(errInvalidKey(to))
+// copyKey gives a key the value and the expiry of another. into is the composer for the destination's database.
+func (k *composer) copyKey(from []byte, into *composer, to []byte, replace bool) (found, copied bool, err error) {
+	if into.db.Invalid(to) {
+		return false, false, commandError(into.db.errInvalid(to))
 	}
 	t, found, err := k.typeOf(from)
 	if err != nil {
 		return false, false, err
 	}
-	if !found || bytes.Equal(from, to) {
-		_, err = k.job.Tx().Do(noWrite(to))
+	fullFrom, fullTo := k.db.Key(from), into.db.Key(to)
+	if !found || bytes.Equal(fullFrom, fullTo) {
+		_, err = k.job.Tx().Do(noWrite(fullTo))
 		return found, false, err
 	}
 	if !replace {
-		if _, taken, err := k.typeOf(to); taken || err != nil {
+		if _, taken, err := into.typeOf(to); taken || err != nil {
 			return true, false, err
 		}
 	}
 	if t == collection.String {
-		err = k.copyString(from, to)
+		err = k.copyString(from, into, to)
 	} else {
-		err = k.copyCollection(from, to)
+		err = k.copyCollection(from, into, to)
 	}
 	if err != nil {
 		return true, false, err
 	}
-	return true, true, k.job.Tx().CopyExpiry(from, to)
+	return true, true, k.job.Tx().CopyExpiry(fullFrom, fullTo)
 }
 
-func (k *composer) copyString(from, to []byte) error {
+func (k *composer) copyString(from []byte, into *composer, to []byte) error {
 	value, _, err := k.get(from)
 	if err != nil {
 		return err
 	}
-	return k.put(to, value, false)
+	return into.put(to, value, false)
 }
 
 // copyCollection ends at the latest when the job may write no more.
-func (k *composer) copyCollection(from, to []byte) error {
+func (k *composer) copyCollection(from []byte, into *composer, to []byte) error {
 	for offset := uint64(0); ; {
 		dumped, err := k.run(from, collection.DumpOp(offset))
 		if err != nil {
@@ -131,14 +160,14 @@ func (k *composer) copyCollection(from, to []byte) error {
 		if err != nil {
 			return err
 		}
-		if _, err := k.run(to, collection.LoadOp(dumped.Bytes)); err != nil || piece.Last {
+		if _, err := into.run(to, collection.LoadOp(dumped.Bytes)); err != nil || piece.Last {
 			return err
 		}
 		offset += uint64(len(piece.Elements))
 	}
 }
 
-// noWrite still uses the key, so that below level.Transactions keys with different tags are refused
+// noWrite still uses a full key, so that below level.Transactions keys with different tags are refused
 // whatever they hold.
 func noWrite(key []byte) *kvpb.Request {
 	return &kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: key, OmitValue: true}}}

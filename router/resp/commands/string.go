@@ -297,7 +297,8 @@ func (p *Planner) putAllIfNone(pairs [][2][]byte) {
 	for _, pair := range pairs {
 		p.write(&write.Write{Op: shardcmd.Put, Key: pair[0], Value: pair[1], Condition: absent()})
 	}
-	anyKeys, hash := false, partition.Of(pairs[0][0])
+	first := p.Requests[0].Key
+	anyKeys, hash := false, partition.Of(first)
 	for _, req := range p.Requests {
 		b.Writes = append(b.Writes, write.ToBatch(req.Request))
 		anyKeys = anyKeys || partition.Of(req.Key) != hash
@@ -305,6 +306,6 @@ func (p *Planner) putAllIfNone(pairs [][2][]byte) {
 	p.Reset()
 	p.NeedsJob = len(pairs) > shardcmd.MaxBatch
 	p.Requests = append(p.Requests, KeyRequest{
-		Request: &kvpb.Request{Call: &kvpb.Request_BatchWrite{BatchWrite: b}}, Key: pairs[0][0], Write: true, HasPrevious: true, AnyKeys: anyKeys,
+		Request: &kvpb.Request{Call: &kvpb.Request_BatchWrite{BatchWrite: b}}, Key: first, Write: true, HasPrevious: true, AnyKeys: anyKeys,
 	})
 }
