@@ -23,6 +23,10 @@ const (
 	sharedRead
 	// perKey sends each request of the command by itself, which is not atomic (atomic.go, reads.go).
 	perKey
+	// joined is one Txn for several commands of an ordered pipeline (X28). It has taken the ways above.
+	joined
+	// perCommand starts each of those commands by itself, after the previous one has ended.
+	perCommand
 )
 
 // nextWays has every change of way (X15). It has no column for transact.NotRefused: after a success or
@@ -43,10 +47,21 @@ var nextWays = map[way]map[transact.Refusal]way{
 	},
 	persistent: {transact.Unavailable: perKey, transact.Unimplemented: perKey, transact.TooLarge: perKey},
 	sharedRead: {transact.Unimplemented: perKey, transact.TooLarge: perKey},
+	// The refusal may be due to the size of the whole, to the cluster's level, or to only one command.
+	joined: {
+		transact.TooLarge: perCommand, transact.ResultNotKept: perCommand,
+		transact.Unimplemented: perCommand, transact.CrossShard: perCommand, transact.NotAllowed: perCommand,
+	},
 }
 
 // after returns the way that follows a result.
 func (w way) after(result transact.Result) way { return nextWays[w][result.Refusal()] }
+
+// RunsPerCommand reports whether the commands that a connection has joined into one Txn must start again,
+// one after the other. They have then had no effect.
+func RunsPerCommand(response *kvpb.Response) bool {
+	return joined.after(transact.Result{Response: response}) == perCommand
+}
 
 // execution is a command that may change its way: a transaction over any keys, or a write with ops.
 //

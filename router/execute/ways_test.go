@@ -145,3 +145,14 @@ func TestNoWayFollowsAnUnknownOutcomeWhateverItsReason(t *testing.T) {
 		}
 	}
 }
+
+func TestJoinedCommandsRunSinglyOnlyAfterARefusal(t *testing.T) {
+	response := failed(kvpb.Reason_REASON_PERMISSION_DENIED).Response
+	if !execute.RunsPerCommand(response) {
+		t.Error("all commands fail with one that is not allowed")
+	}
+	response.GetError().Kind = kvpb.Kind_KIND_UNKNOWN
+	if execute.RunsPerCommand(response) {
+		t.Error("safety violation: they run again after an unknown outcome")
+	}
+}

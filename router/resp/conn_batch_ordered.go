@@ -175,7 +175,7 @@ func (b *batch) sendRun() bool {
 	if len(txn.ThenOps) > 0 {
 		b.flush() // the replies of the previous batch
 		response = b.awaitTxn(txn, writes, ops)
-		if refusesTheWhole(response.GetError()) {
+		if execute.RunsPerCommand(response) {
 			return false
 		}
 	}
@@ -223,16 +223,6 @@ func (b *batch) awaitTxn(txn *kvpb.TxnRequest, writes, ops bool) *kvpb.Response 
 		Request: request, SharedRead: !writes, AnyKeys: writes && b.order.run.manyHashes, WritesOps: writes && ops, NeedsVersions: b.observe != nil,
 	})
 	return <-responses
-}
-
-// wholeRefusals may be due to the size of a run, to the cluster's level, or to only one of its commands.
-var wholeRefusals = []kvpb.Reason{
-	kvpb.Reason_REASON_TOO_LARGE, kvpb.Reason_REASON_UNIMPLEMENTED, kvpb.Reason_REASON_CROSS_SHARD,
-	kvpb.Reason_REASON_INVALID_ARGUMENT, kvpb.Reason_REASON_PERMISSION_DENIED, kvpb.Reason_REASON_QUOTA_EXCEEDED,
-}
-
-func refusesTheWhole(d *kvpb.ErrorDetail) bool {
-	return d.GetKind() == kvpb.Kind_KIND_REFUSED && slices.Contains(wholeRefusals, d.Reason)
 }
 
 // executeOneByOne gives each command of a run a batch of its own.

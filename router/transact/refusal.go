@@ -19,6 +19,8 @@ const (
 	CrossShard
 	TooLarge
 	Busy
+	// NotAllowed means that an argument is invalid, or that permissions or quotas forbid the request.
+	NotAllowed
 	// OtherRefusal stands for all other reasons.
 	OtherRefusal
 )
@@ -43,6 +45,8 @@ func (r Result) Refusal() Refusal {
 		return CrossShard
 	case d.Reason == kvpb.Reason_REASON_TOO_LARGE:
 		return TooLarge
+	case d.Reason == kvpb.Reason_REASON_INVALID_ARGUMENT, d.Reason == kvpb.Reason_REASON_PERMISSION_DENIED, d.Reason == kvpb.Reason_REASON_QUOTA_EXCEEDED:
+		return NotAllowed
 	}
 	return OtherRefusal
 }
