@@ -43,6 +43,9 @@ func (s *Server) authorizeUnary(ctx context.Context, req any, info *grpc.UnarySe
 		return nil, err
 	}
 	resp, err := handle(context.WithValue(ctx, principalKey{}, p), req)
+	if info.FullMethod == pdpb.Placement_ReportBackup_FullMethodName { // it comes with each delta, and is no action
+		return resp, err
+	}
 	// Requests of the Access service hold hashes. It records its changes itself.
 	if _, secret := info.Server.(*accessService); !secret && client.AudienceOf(info.FullMethod) == client.ForAdministrators {
 		s.record(p, prototext.MarshalOptions{}.Format(req.(proto.Message)), err)

@@ -22,6 +22,7 @@ type metrics struct {
 	watchers                                prometheus.Gauge
 	splits                                  *splitMetrics
 	txns                                    txnMetrics
+	backups                                 backupMetrics
 	namespaces                              namespaceMetrics
 
 	leader, stores, shards, routers, issues, actions, warnings, links, lost *prometheus.Desc
@@ -42,6 +43,7 @@ func newMetrics(s *Server) *metrics {
 		sealed:  counter("sealed_shards_total", "Attempts to end a generation of a shard that could elect no leader."),
 		splits:  newSplitMetrics(),
 		txns:    newTxnMetrics(),
+		backups: newBackupMetrics(),
 		refused: counter("access_refusals_total", "Calls refused for lack of credentials or rights."),
 		reformed: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "miruvor_pd_reformed_shards_total",
@@ -92,6 +94,7 @@ func (m *metrics) Describe(ch chan<- *prometheus.Desc) {
 	ch <- m.splits.remaining
 	ch <- m.splits.notices
 	m.txns.describe(ch)
+	m.backups.describe(ch)
 	m.namespaces.describe(ch)
 }
 
@@ -126,6 +129,7 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 	ch <- gauge(m.warnings, len(status.Warnings))
 	m.splits.collectGauges(ch, t, status)
 	m.txns.collect(ch, t)
+	m.backups.collect(ch, status.Backups)
 	m.namespaces.collect(ch, t)
 	for state, n := range byState(stores) {
 		ch <- gauge(m.stores, n, strings.ToLower(strings.TrimPrefix(state.String(), "STORE_STATE_")))

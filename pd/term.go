@@ -39,6 +39,7 @@ type term struct {
 	// placementIssues are what placement cannot repair by itself, as of the last
 	// pass.
 	placementIssues atomic.Pointer[[]cluster.Issue]
+	backups         backupReports
 
 	mu   sync.Mutex
 	view *cluster.View // under mu, which is never held during I/O
@@ -71,6 +72,9 @@ func openTerm(ctx context.Context, end context.CancelCauseFunc, s *Server, metaT
 		work:     make(chan struct{}, 1),
 		calls:    make(chan func(*coordinator)),
 		view:     cluster.New(c.ID, c.Settings, metaTerm.Revision(), time.Now()),
+	}
+	if err := t.backups.load(ctx, metaTerm); err != nil {
+		return nil, err
 	}
 	t.timing = s.config.timing
 	t.view.SetTiming(t.timing)

@@ -50,6 +50,16 @@ groups:
         for: 30s
         annotations:
           summary: "the database of {{ $labels.instance }} has stopped writes, or its disk fails"
+      - alert: MiruvorBackupLate
+        expr: miruvor_pd_backups{state="late"} > 0
+        for: 1m
+        annotations:
+          summary: "a continuous backup has stopped writing deltas: run miructl cluster health"
+      - alert: MiruvorBackupWithoutBase
+        expr: miruvor_pd_backups{state="no_base"} > 0
+        for: 6h
+        annotations:
+          summary: "a continuous backup has not completed its first base, so its deltas cannot be restored: run miructl cluster health"
       - alert: MiruvorCertificateExpiring
         # The second condition spares short-lived certificates that are renewed in time.
         expr: (miruvor_tls_expiry_timestamp_seconds > 0) - time() < 30 * 86400 and ignoring (of) miruvor_tls_issues > 0

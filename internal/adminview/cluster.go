@@ -23,6 +23,7 @@ type Cluster struct {
 	ShardsFullyReplicated uint32   `json:"shards_fully_replicated"`
 	Level                 Level    `json:"feature_level"`
 	Settled
+	Backups  []Backup `json:"backups,omitempty"`
 	Findings []string `json:"findings"`
 }
 
@@ -32,6 +33,15 @@ type Router struct {
 	Redis   string `json:"redis,omitempty"`
 	HTTP    string `json:"http,omitempty"`
 	Metrics string `json:"metrics,omitempty"`
+}
+
+// Backup says how far a continuous backup has got.
+type Backup struct {
+	Location string `json:"location"`
+	// AgeSeconds is that of the newest delta.
+	AgeSeconds float64 `json:"age_seconds"`
+	Late       bool    `json:"late"`
+	LacksBase  bool    `json:"lacks_base"`
 }
 
 // ClusterOf returns the view of a status.
@@ -54,6 +64,9 @@ func ClusterOf(a *pdpb.ClusterStatusResponse) Cluster {
 		Level:                 LevelOf(a),
 		Settled:               settledOf(a.Settings),
 		Findings:              list(a.Findings),
+	}
+	for _, b := range a.Backups {
+		v.Backups = append(v.Backups, Backup{b.Location, float64(b.AgeMs) / 1000, b.Late, b.LacksBase})
 	}
 	for _, r := range a.Routers {
 		v.Routers = append(v.Routers, Router{r.GrpcAddr, r.RedisAddr, r.HttpAddr, r.MetricsAddr})

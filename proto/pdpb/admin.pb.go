@@ -2790,7 +2790,7 @@ var File_pdpb_admin_proto protoreflect.FileDescriptor
 
 const file_pdpb_admin_proto_rawDesc = "" +
 	"\n" +
-	"\x10pdpb/admin.proto\x12\rmiruvor.pd.v1\"\x8f\x02\n" +
+	"\x10pdpb/admin.proto\x12\rmiruvor.pd.v1\x1a\x11pdpb/backup.proto\"\x8f\x02\n" +
 	"\x11SteerStoreRequest\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\x04R\x05store\x122\n" +
 	"\x06action\x18\x02 \x01(\x0e2\x1a.miruvor.pd.v1.StoreActionR\x06action\x12D\n" +
@@ -2992,7 +2992,7 @@ const file_pdpb_admin_proto_rawDesc = "" +
 	"\x11SHARD_ACTION_MOVE\x10\x01\x12 \n" +
 	"\x1cSHARD_ACTION_TRANSFER_LEADER\x10\x02\x12\x1c\n" +
 	"\x18SHARD_ACTION_ADD_REPLICA\x10\x03\x12\x1f\n" +
-	"\x1bSHARD_ACTION_REMOVE_REPLICA\x10\x042\xc7\v\n" +
+	"\x1bSHARD_ACTION_REMOVE_REPLICA\x10\x042\xf9\f\n" +
 	"\tPlacement\x12Q\n" +
 	"\n" +
 	"SteerStore\x12 .miruvor.pd.v1.SteerStoreRequest\x1a!.miruvor.pd.v1.SteerStoreResponse\x12T\n" +
@@ -3012,7 +3012,9 @@ const file_pdpb_admin_proto_rawDesc = "" +
 	"\tGrantStop\x12\x1f.miruvor.pd.v1.GrantStopRequest\x1a .miruvor.pd.v1.GrantStopResponse\x12T\n" +
 	"\vReleaseStop\x12!.miruvor.pd.v1.ReleaseStopRequest\x1a\".miruvor.pd.v1.ReleaseStopResponse\x12W\n" +
 	"\fForgetRouter\x12\".miruvor.pd.v1.ForgetRouterRequest\x1a#.miruvor.pd.v1.ForgetRouterResponse\x12Z\n" +
-	"\rAcceptDrivers\x12#.miruvor.pd.v1.AcceptDriversRequest\x1a$.miruvor.pd.v1.AcceptDriversResponse\x12c\n" +
+	"\rAcceptDrivers\x12#.miruvor.pd.v1.AcceptDriversRequest\x1a$.miruvor.pd.v1.AcceptDriversResponse\x12W\n" +
+	"\fReportBackup\x12\".miruvor.pd.v1.ReportBackupRequest\x1a#.miruvor.pd.v1.ReportBackupResponse\x12W\n" +
+	"\fForgetBackup\x12\".miruvor.pd.v1.ForgetBackupRequest\x1a#.miruvor.pd.v1.ForgetBackupResponse\x12c\n" +
 	"\x10ListTransactions\x12&.miruvor.pd.v1.ListTransactionsRequest\x1a'.miruvor.pd.v1.ListTransactionsResponseB'Z%github.com/miruvor/miruvor/proto/pdpbb\x06proto3"
 
 var (
@@ -3080,6 +3082,10 @@ var file_pdpb_admin_proto_goTypes = []any{
 	nil,                              // 47: miruvor.pd.v1.SteerStoreRequest.LabelsEntry
 	nil,                              // 48: miruvor.pd.v1.Steering.SettingsEntry
 	nil,                              // 49: miruvor.pd.v1.Steering.PausedEntry
+	(*ReportBackupRequest)(nil),      // 50: miruvor.pd.v1.ReportBackupRequest
+	(*ForgetBackupRequest)(nil),      // 51: miruvor.pd.v1.ForgetBackupRequest
+	(*ReportBackupResponse)(nil),     // 52: miruvor.pd.v1.ReportBackupResponse
+	(*ForgetBackupResponse)(nil),     // 53: miruvor.pd.v1.ForgetBackupResponse
 }
 var file_pdpb_admin_proto_depIdxs = []int32{
 	0,  // 0: miruvor.pd.v1.SteerStoreRequest.action:type_name -> miruvor.pd.v1.StoreAction
@@ -3120,26 +3126,30 @@ var file_pdpb_admin_proto_depIdxs = []int32{
 	38, // 35: miruvor.pd.v1.Placement.ReleaseStop:input_type -> miruvor.pd.v1.ReleaseStopRequest
 	40, // 36: miruvor.pd.v1.Placement.ForgetRouter:input_type -> miruvor.pd.v1.ForgetRouterRequest
 	42, // 37: miruvor.pd.v1.Placement.AcceptDrivers:input_type -> miruvor.pd.v1.AcceptDriversRequest
-	44, // 38: miruvor.pd.v1.Placement.ListTransactions:input_type -> miruvor.pd.v1.ListTransactionsRequest
-	3,  // 39: miruvor.pd.v1.Placement.SteerStore:output_type -> miruvor.pd.v1.SteerStoreResponse
-	5,  // 40: miruvor.pd.v1.Placement.ChangeShard:output_type -> miruvor.pd.v1.ChangeShardResponse
-	7,  // 41: miruvor.pd.v1.Placement.SplitShard:output_type -> miruvor.pd.v1.SplitShardResponse
-	9,  // 42: miruvor.pd.v1.Placement.PlanBalance:output_type -> miruvor.pd.v1.PlanBalanceResponse
-	14, // 43: miruvor.pd.v1.Placement.ListOperators:output_type -> miruvor.pd.v1.ListOperatorsResponse
-	18, // 44: miruvor.pd.v1.Placement.CancelOperator:output_type -> miruvor.pd.v1.CancelOperatorResponse
-	20, // 45: miruvor.pd.v1.Placement.ListSchedulers:output_type -> miruvor.pd.v1.ListSchedulersResponse
-	23, // 46: miruvor.pd.v1.Placement.SteerScheduler:output_type -> miruvor.pd.v1.SteerSchedulerResponse
-	25, // 47: miruvor.pd.v1.Placement.Why:output_type -> miruvor.pd.v1.WhyResponse
-	29, // 48: miruvor.pd.v1.Placement.GetConfig:output_type -> miruvor.pd.v1.GetConfigResponse
-	32, // 49: miruvor.pd.v1.Placement.SetConfig:output_type -> miruvor.pd.v1.SetConfigResponse
-	35, // 50: miruvor.pd.v1.Placement.RaiseLevel:output_type -> miruvor.pd.v1.RaiseLevelResponse
-	37, // 51: miruvor.pd.v1.Placement.GrantStop:output_type -> miruvor.pd.v1.GrantStopResponse
-	39, // 52: miruvor.pd.v1.Placement.ReleaseStop:output_type -> miruvor.pd.v1.ReleaseStopResponse
-	41, // 53: miruvor.pd.v1.Placement.ForgetRouter:output_type -> miruvor.pd.v1.ForgetRouterResponse
-	43, // 54: miruvor.pd.v1.Placement.AcceptDrivers:output_type -> miruvor.pd.v1.AcceptDriversResponse
-	45, // 55: miruvor.pd.v1.Placement.ListTransactions:output_type -> miruvor.pd.v1.ListTransactionsResponse
-	39, // [39:56] is the sub-list for method output_type
-	22, // [22:39] is the sub-list for method input_type
+	50, // 38: miruvor.pd.v1.Placement.ReportBackup:input_type -> miruvor.pd.v1.ReportBackupRequest
+	51, // 39: miruvor.pd.v1.Placement.ForgetBackup:input_type -> miruvor.pd.v1.ForgetBackupRequest
+	44, // 40: miruvor.pd.v1.Placement.ListTransactions:input_type -> miruvor.pd.v1.ListTransactionsRequest
+	3,  // 41: miruvor.pd.v1.Placement.SteerStore:output_type -> miruvor.pd.v1.SteerStoreResponse
+	5,  // 42: miruvor.pd.v1.Placement.ChangeShard:output_type -> miruvor.pd.v1.ChangeShardResponse
+	7,  // 43: miruvor.pd.v1.Placement.SplitShard:output_type -> miruvor.pd.v1.SplitShardResponse
+	9,  // 44: miruvor.pd.v1.Placement.PlanBalance:output_type -> miruvor.pd.v1.PlanBalanceResponse
+	14, // 45: miruvor.pd.v1.Placement.ListOperators:output_type -> miruvor.pd.v1.ListOperatorsResponse
+	18, // 46: miruvor.pd.v1.Placement.CancelOperator:output_type -> miruvor.pd.v1.CancelOperatorResponse
+	20, // 47: miruvor.pd.v1.Placement.ListSchedulers:output_type -> miruvor.pd.v1.ListSchedulersResponse
+	23, // 48: miruvor.pd.v1.Placement.SteerScheduler:output_type -> miruvor.pd.v1.SteerSchedulerResponse
+	25, // 49: miruvor.pd.v1.Placement.Why:output_type -> miruvor.pd.v1.WhyResponse
+	29, // 50: miruvor.pd.v1.Placement.GetConfig:output_type -> miruvor.pd.v1.GetConfigResponse
+	32, // 51: miruvor.pd.v1.Placement.SetConfig:output_type -> miruvor.pd.v1.SetConfigResponse
+	35, // 52: miruvor.pd.v1.Placement.RaiseLevel:output_type -> miruvor.pd.v1.RaiseLevelResponse
+	37, // 53: miruvor.pd.v1.Placement.GrantStop:output_type -> miruvor.pd.v1.GrantStopResponse
+	39, // 54: miruvor.pd.v1.Placement.ReleaseStop:output_type -> miruvor.pd.v1.ReleaseStopResponse
+	41, // 55: miruvor.pd.v1.Placement.ForgetRouter:output_type -> miruvor.pd.v1.ForgetRouterResponse
+	43, // 56: miruvor.pd.v1.Placement.AcceptDrivers:output_type -> miruvor.pd.v1.AcceptDriversResponse
+	52, // 57: miruvor.pd.v1.Placement.ReportBackup:output_type -> miruvor.pd.v1.ReportBackupResponse
+	53, // 58: miruvor.pd.v1.Placement.ForgetBackup:output_type -> miruvor.pd.v1.ForgetBackupResponse
+	45, // 59: miruvor.pd.v1.Placement.ListTransactions:output_type -> miruvor.pd.v1.ListTransactionsResponse
+	41, // [41:60] is the sub-list for method output_type
+	22, // [22:41] is the sub-list for method input_type
 	22, // [22:22] is the sub-list for extension type_name
 	22, // [22:22] is the sub-list for extension extendee
 	0,  // [0:22] is the sub-list for field type_name
@@ -3150,6 +3160,7 @@ func file_pdpb_admin_proto_init() {
 	if File_pdpb_admin_proto != nil {
 		return
 	}
+	file_pdpb_backup_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

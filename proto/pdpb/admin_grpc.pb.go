@@ -37,6 +37,8 @@ const (
 	Placement_ReleaseStop_FullMethodName      = "/miruvor.pd.v1.Placement/ReleaseStop"
 	Placement_ForgetRouter_FullMethodName     = "/miruvor.pd.v1.Placement/ForgetRouter"
 	Placement_AcceptDrivers_FullMethodName    = "/miruvor.pd.v1.Placement/AcceptDrivers"
+	Placement_ReportBackup_FullMethodName     = "/miruvor.pd.v1.Placement/ReportBackup"
+	Placement_ForgetBackup_FullMethodName     = "/miruvor.pd.v1.Placement/ForgetBackup"
 	Placement_ListTransactions_FullMethodName = "/miruvor.pd.v1.Placement/ListTransactions"
 )
 
@@ -78,6 +80,10 @@ type PlacementClient interface {
 	ForgetRouter(ctx context.Context, in *ForgetRouterRequest, opts ...grpc.CallOption) (*ForgetRouterResponse, error)
 	// Stop reporting that the number of placement drivers is even, or lower than it was.
 	AcceptDrivers(ctx context.Context, in *AcceptDriversRequest, opts ...grpc.CallOption) (*AcceptDriversResponse, error)
+	// Tells how far a continuous backup has got, for health and metrics.
+	ReportBackup(ctx context.Context, in *ReportBackupRequest, opts ...grpc.CallOption) (*ReportBackupResponse, error)
+	// Ends the issue of a continuous backup that was stopped for good.
+	ForgetBackup(ctx context.Context, in *ForgetBackupRequest, opts ...grpc.CallOption) (*ForgetBackupResponse, error)
 	// The open transactions of each shard, and how often requests meet their locks.
 	ListTransactions(ctx context.Context, in *ListTransactionsRequest, opts ...grpc.CallOption) (*ListTransactionsResponse, error)
 }
@@ -250,6 +256,26 @@ func (c *placementClient) AcceptDrivers(ctx context.Context, in *AcceptDriversRe
 	return out, nil
 }
 
+func (c *placementClient) ReportBackup(ctx context.Context, in *ReportBackupRequest, opts ...grpc.CallOption) (*ReportBackupResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReportBackupResponse)
+	err := c.cc.Invoke(ctx, Placement_ReportBackup_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *placementClient) ForgetBackup(ctx context.Context, in *ForgetBackupRequest, opts ...grpc.CallOption) (*ForgetBackupResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ForgetBackupResponse)
+	err := c.cc.Invoke(ctx, Placement_ForgetBackup_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *placementClient) ListTransactions(ctx context.Context, in *ListTransactionsRequest, opts ...grpc.CallOption) (*ListTransactionsResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListTransactionsResponse)
@@ -298,6 +324,10 @@ type PlacementServer interface {
 	ForgetRouter(context.Context, *ForgetRouterRequest) (*ForgetRouterResponse, error)
 	// Stop reporting that the number of placement drivers is even, or lower than it was.
 	AcceptDrivers(context.Context, *AcceptDriversRequest) (*AcceptDriversResponse, error)
+	// Tells how far a continuous backup has got, for health and metrics.
+	ReportBackup(context.Context, *ReportBackupRequest) (*ReportBackupResponse, error)
+	// Ends the issue of a continuous backup that was stopped for good.
+	ForgetBackup(context.Context, *ForgetBackupRequest) (*ForgetBackupResponse, error)
 	// The open transactions of each shard, and how often requests meet their locks.
 	ListTransactions(context.Context, *ListTransactionsRequest) (*ListTransactionsResponse, error)
 	mustEmbedUnimplementedPlacementServer()
@@ -357,6 +387,12 @@ func (UnimplementedPlacementServer) ForgetRouter(context.Context, *ForgetRouterR
 }
 func (UnimplementedPlacementServer) AcceptDrivers(context.Context, *AcceptDriversRequest) (*AcceptDriversResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method AcceptDrivers not implemented")
+}
+func (UnimplementedPlacementServer) ReportBackup(context.Context, *ReportBackupRequest) (*ReportBackupResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReportBackup not implemented")
+}
+func (UnimplementedPlacementServer) ForgetBackup(context.Context, *ForgetBackupRequest) (*ForgetBackupResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ForgetBackup not implemented")
 }
 func (UnimplementedPlacementServer) ListTransactions(context.Context, *ListTransactionsRequest) (*ListTransactionsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListTransactions not implemented")
@@ -670,6 +706,42 @@ func _Placement_AcceptDrivers_Handler(srv interface{}, ctx context.Context, dec 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Placement_ReportBackup_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReportBackupRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PlacementServer).ReportBackup(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Placement_ReportBackup_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PlacementServer).ReportBackup(ctx, req.(*ReportBackupRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Placement_ForgetBackup_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ForgetBackupRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PlacementServer).ForgetBackup(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Placement_ForgetBackup_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PlacementServer).ForgetBackup(ctx, req.(*ForgetBackupRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Placement_ListTransactions_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ListTransactionsRequest)
 	if err := dec(in); err != nil {
@@ -758,6 +830,14 @@ var Placement_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "AcceptDrivers",
 			Handler:    _Placement_AcceptDrivers_Handler,
+		},
+		{
+			MethodName: "ReportBackup",
+			Handler:    _Placement_ReportBackup_Handler,
+		},
+		{
+			MethodName: "ForgetBackup",
+			Handler:    _Placement_ForgetBackup_Handler,
 		},
 		{
 			MethodName: "ListTransactions",

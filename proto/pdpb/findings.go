@@ -13,6 +13,11 @@ const (
 	NoticeStoreAvoided = "store_avoided"
 	NoticeStopGranted  = "stop_granted"
 
+	FindingBackupLate      = "backup_late"
+	FindingBackupLacksBase = "backup_lacks_base" // a notice while the base is being written
+	NoticeBackupFailed     = "backup_failed"
+	NoticeBackupBroken     = "backup_chain_ended"
+
 	NoticeKeyspacesBlocked  = "keyspaces_blocked"
 	NoticeNamespaceRemoving = "namespace_removing"
 	NoticeNamespaceFull     = "namespace_full"

@@ -3646,7 +3646,8 @@ type ClusterStatusResponse struct {
 	// Issues of security. They do not make the cluster unhealthy.
 	Warnings []*Finding `protobuf:"bytes,75,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	// Temporary restrictions, such as a store that gets no leaders. The cluster stays healthy.
-	Notices       []*Finding `protobuf:"bytes,16,rep,name=notices,proto3" json:"notices,omitempty"`
+	Notices       []*Finding      `protobuf:"bytes,16,rep,name=notices,proto3" json:"notices,omitempty"`
+	Backups       []*BackupStatus `protobuf:"bytes,80,rep,name=backups,proto3" json:"backups,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3803,6 +3804,13 @@ func (x *ClusterStatusResponse) GetWarnings() []*Finding {
 func (x *ClusterStatusResponse) GetNotices() []*Finding {
 	if x != nil {
 		return x.Notices
+	}
+	return nil
+}
+
+func (x *ClusterStatusResponse) GetBackups() []*BackupStatus {
+	if x != nil {
+		return x.Backups
 	}
 	return nil
 }
@@ -4654,7 +4662,7 @@ var File_pdpb_pd_proto protoreflect.FileDescriptor
 
 const file_pdpb_pd_proto_rawDesc = "" +
 	"\n" +
-	"\rpdpb/pd.proto\x12\rmiruvor.pd.v1\x1a\x11metapb/meta.proto\x1a\x11pdpb/access.proto\"\x9f\x01\n" +
+	"\rpdpb/pd.proto\x12\rmiruvor.pd.v1\x1a\x11metapb/meta.proto\x1a\x11pdpb/access.proto\x1a\x11pdpb/backup.proto\"\x9f\x01\n" +
 	"\x0fDiscoverRequest\x12E\n" +
 	"\x0fforeign_drivers\x18( \x03(\v2\x1c.miruvor.pd.v1.ForeignDriverR\x0eforeignDrivers\x12E\n" +
 	"\x12certificate_issues\x18F \x03(\v2\x16.miruvor.pd.v1.FindingR\x11certificateIssues\"=\n" +
@@ -4936,7 +4944,7 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\tRouterAck\x12\x1f\n" +
 	"\vwants_state\x18\x01 \x01(\bR\n" +
 	"wantsState\"\x16\n" +
-	"\x14ClusterStatusRequest\"\xea\x05\n" +
+	"\x14ClusterStatusRequest\"\xa1\x06\n" +
 	"\x15ClusterStatusResponse\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\x04R\acluster\x12:\n" +
 	"\bsettings\x18\x02 \x01(\v2\x1e.miruvor.pd.v1.ClusterSettingsR\bsettings\x12\x14\n" +
@@ -4956,7 +4964,8 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\x0freplicas_wanted\x18\x0f \x01(\rR\x0ereplicasWanted\x120\n" +
 	"\x05level\x18\x1e \x01(\v2\x1a.miruvor.pd.v1.LevelStatusR\x05level\x122\n" +
 	"\bwarnings\x18K \x03(\v2\x16.miruvor.pd.v1.FindingR\bwarnings\x120\n" +
-	"\anotices\x18\x10 \x03(\v2\x16.miruvor.pd.v1.FindingR\anotices\"\xc0\x01\n" +
+	"\anotices\x18\x10 \x03(\v2\x16.miruvor.pd.v1.FindingR\anotices\x125\n" +
+	"\abackups\x18P \x03(\v2\x1b.miruvor.pd.v1.BackupStatusR\abackups\"\xc0\x01\n" +
 	"\aFinding\x12\x12\n" +
 	"\x04what\x18\x01 \x01(\tR\x04what\x12\x12\n" +
 	"\x04todo\x18\x02 \x01(\tR\x04todo\x12\x16\n" +
@@ -5150,6 +5159,7 @@ var file_pdpb_pd_proto_goTypes = []any{
 	(*metapb.HashRange)(nil),      // 68: miruvor.meta.v1.HashRange
 	(*AccessPolicy)(nil),          // 69: miruvor.pd.v1.AccessPolicy
 	(*NamespaceUsage)(nil),        // 70: miruvor.pd.v1.NamespaceUsage
+	(*BackupStatus)(nil),          // 71: miruvor.pd.v1.BackupStatus
 }
 var file_pdpb_pd_proto_depIdxs = []int32{
 	4,  // 0: miruvor.pd.v1.DiscoverRequest.foreign_drivers:type_name -> miruvor.pd.v1.ForeignDriver
@@ -5217,41 +5227,42 @@ var file_pdpb_pd_proto_depIdxs = []int32{
 	59, // 62: miruvor.pd.v1.ClusterStatusResponse.level:type_name -> miruvor.pd.v1.LevelStatus
 	48, // 63: miruvor.pd.v1.ClusterStatusResponse.warnings:type_name -> miruvor.pd.v1.Finding
 	48, // 64: miruvor.pd.v1.ClusterStatusResponse.notices:type_name -> miruvor.pd.v1.Finding
-	51, // 65: miruvor.pd.v1.ListStoresResponse.stores:type_name -> miruvor.pd.v1.StoreStatus
-	63, // 66: miruvor.pd.v1.StoreStatus.store:type_name -> miruvor.meta.v1.Store
-	18, // 67: miruvor.pd.v1.StoreStatus.stats:type_name -> miruvor.pd.v1.StoreStats
-	54, // 68: miruvor.pd.v1.ListShardsResponse.shards:type_name -> miruvor.pd.v1.ShardStatus
-	67, // 69: miruvor.pd.v1.ShardStatus.shard:type_name -> miruvor.meta.v1.Shard
-	40, // 70: miruvor.pd.v1.ShardStatus.route:type_name -> miruvor.pd.v1.Route
-	56, // 71: miruvor.pd.v1.ShardStatus.replicas:type_name -> miruvor.pd.v1.ReplicaStatus
-	55, // 72: miruvor.pd.v1.ShardStatus.split:type_name -> miruvor.pd.v1.SplitProgress
-	10, // 73: miruvor.pd.v1.ReplicaStatus.report:type_name -> miruvor.pd.v1.ReplicaReport
-	48, // 74: miruvor.pd.v1.LevelStatus.blockers:type_name -> miruvor.pd.v1.Finding
-	3,  // 75: miruvor.pd.v1.PD.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
-	8,  // 76: miruvor.pd.v1.PD.Register:input_type -> miruvor.pd.v1.RegisterRequest
-	21, // 77: miruvor.pd.v1.PD.Heartbeat:input_type -> miruvor.pd.v1.StoreReport
-	41, // 78: miruvor.pd.v1.PD.WatchRoutes:input_type -> miruvor.pd.v1.WatchRoutesRequest
-	43, // 79: miruvor.pd.v1.PD.AttachRouter:input_type -> miruvor.pd.v1.RouterReport
-	46, // 80: miruvor.pd.v1.PD.ClusterStatus:input_type -> miruvor.pd.v1.ClusterStatusRequest
-	49, // 81: miruvor.pd.v1.PD.ListStores:input_type -> miruvor.pd.v1.ListStoresRequest
-	52, // 82: miruvor.pd.v1.PD.ListShards:input_type -> miruvor.pd.v1.ListShardsRequest
-	57, // 83: miruvor.pd.v1.PD.RecoverShard:input_type -> miruvor.pd.v1.RecoverShardRequest
-	3,  // 84: miruvor.pd.v1.Discovery.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
-	5,  // 85: miruvor.pd.v1.PD.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
-	9,  // 86: miruvor.pd.v1.PD.Register:output_type -> miruvor.pd.v1.RegisterResponse
-	22, // 87: miruvor.pd.v1.PD.Heartbeat:output_type -> miruvor.pd.v1.Orders
-	42, // 88: miruvor.pd.v1.PD.WatchRoutes:output_type -> miruvor.pd.v1.RouteUpdate
-	45, // 89: miruvor.pd.v1.PD.AttachRouter:output_type -> miruvor.pd.v1.RouterAck
-	47, // 90: miruvor.pd.v1.PD.ClusterStatus:output_type -> miruvor.pd.v1.ClusterStatusResponse
-	50, // 91: miruvor.pd.v1.PD.ListStores:output_type -> miruvor.pd.v1.ListStoresResponse
-	53, // 92: miruvor.pd.v1.PD.ListShards:output_type -> miruvor.pd.v1.ListShardsResponse
-	58, // 93: miruvor.pd.v1.PD.RecoverShard:output_type -> miruvor.pd.v1.RecoverShardResponse
-	5,  // 94: miruvor.pd.v1.Discovery.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
-	85, // [85:95] is the sub-list for method output_type
-	75, // [75:85] is the sub-list for method input_type
-	75, // [75:75] is the sub-list for extension type_name
-	75, // [75:75] is the sub-list for extension extendee
-	0,  // [0:75] is the sub-list for field type_name
+	71, // 65: miruvor.pd.v1.ClusterStatusResponse.backups:type_name -> miruvor.pd.v1.BackupStatus
+	51, // 66: miruvor.pd.v1.ListStoresResponse.stores:type_name -> miruvor.pd.v1.StoreStatus
+	63, // 67: miruvor.pd.v1.StoreStatus.store:type_name -> miruvor.meta.v1.Store
+	18, // 68: miruvor.pd.v1.StoreStatus.stats:type_name -> miruvor.pd.v1.StoreStats
+	54, // 69: miruvor.pd.v1.ListShardsResponse.shards:type_name -> miruvor.pd.v1.ShardStatus
+	67, // 70: miruvor.pd.v1.ShardStatus.shard:type_name -> miruvor.meta.v1.Shard
+	40, // 71: miruvor.pd.v1.ShardStatus.route:type_name -> miruvor.pd.v1.Route
+	56, // 72: miruvor.pd.v1.ShardStatus.replicas:type_name -> miruvor.pd.v1.ReplicaStatus
+	55, // 73: miruvor.pd.v1.ShardStatus.split:type_name -> miruvor.pd.v1.SplitProgress
+	10, // 74: miruvor.pd.v1.ReplicaStatus.report:type_name -> miruvor.pd.v1.ReplicaReport
+	48, // 75: miruvor.pd.v1.LevelStatus.blockers:type_name -> miruvor.pd.v1.Finding
+	3,  // 76: miruvor.pd.v1.PD.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
+	8,  // 77: miruvor.pd.v1.PD.Register:input_type -> miruvor.pd.v1.RegisterRequest
+	21, // 78: miruvor.pd.v1.PD.Heartbeat:input_type -> miruvor.pd.v1.StoreReport
+	41, // 79: miruvor.pd.v1.PD.WatchRoutes:input_type -> miruvor.pd.v1.WatchRoutesRequest
+	43, // 80: miruvor.pd.v1.PD.AttachRouter:input_type -> miruvor.pd.v1.RouterReport
+	46, // 81: miruvor.pd.v1.PD.ClusterStatus:input_type -> miruvor.pd.v1.ClusterStatusRequest
+	49, // 82: miruvor.pd.v1.PD.ListStores:input_type -> miruvor.pd.v1.ListStoresRequest
+	52, // 83: miruvor.pd.v1.PD.ListShards:input_type -> miruvor.pd.v1.ListShardsRequest
+	57, // 84: miruvor.pd.v1.PD.RecoverShard:input_type -> miruvor.pd.v1.RecoverShardRequest
+	3,  // 85: miruvor.pd.v1.Discovery.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
+	5,  // 86: miruvor.pd.v1.PD.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
+	9,  // 87: miruvor.pd.v1.PD.Register:output_type -> miruvor.pd.v1.RegisterResponse
+	22, // 88: miruvor.pd.v1.PD.Heartbeat:output_type -> miruvor.pd.v1.Orders
+	42, // 89: miruvor.pd.v1.PD.WatchRoutes:output_type -> miruvor.pd.v1.RouteUpdate
+	45, // 90: miruvor.pd.v1.PD.AttachRouter:output_type -> miruvor.pd.v1.RouterAck
+	47, // 91: miruvor.pd.v1.PD.ClusterStatus:output_type -> miruvor.pd.v1.ClusterStatusResponse
+	50, // 92: miruvor.pd.v1.PD.ListStores:output_type -> miruvor.pd.v1.ListStoresResponse
+	53, // 93: miruvor.pd.v1.PD.ListShards:output_type -> miruvor.pd.v1.ListShardsResponse
+	58, // 94: miruvor.pd.v1.PD.RecoverShard:output_type -> miruvor.pd.v1.RecoverShardResponse
+	5,  // 95: miruvor.pd.v1.Discovery.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
+	86, // [86:96] is the sub-list for method output_type
+	76, // [76:86] is the sub-list for method input_type
+	76, // [76:76] is the sub-list for extension type_name
+	76, // [76:76] is the sub-list for extension extendee
+	0,  // [0:76] is the sub-list for field type_name
 }
 
 func init() { file_pdpb_pd_proto_init() }
@@ -5260,6 +5271,7 @@ func file_pdpb_pd_proto_init() {
 		return
 	}
 	file_pdpb_access_proto_init()
+	file_pdpb_backup_proto_init()
 	file_pdpb_pd_proto_msgTypes[20].OneofWrappers = []any{
 		(*Order_Reserve)(nil),
 		(*Order_Form)(nil),

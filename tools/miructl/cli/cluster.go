@@ -94,6 +94,9 @@ func (v clusterView) show(out io.Writer) {
 	if len(v.Routers) == 0 {
 		rows = append(rows, table.Row{"routers", "none", ""})
 	}
+	for _, b := range v.Backups {
+		rows = append(rows, table.Row{"backup", b.Location, fmt.Sprintf("newest delta %.0f s ago", b.AgeSeconds)})
+	}
 	if hint := levelView(v.Level).hint(); hint != "" {
 		rows = append(rows, table.Row{"feature level", fmt.Sprint(v.Level.Level), hint})
 	}

@@ -1,0 +1,195 @@
+package pd
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/pd/meta"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// A continuous backup reports each delta. The leader stores the reports, so that a backup which has fallen
+// silent stays an issue after a change of the leader.
+
+const (
+	maxBackups         = 16
+	maxBackupTextBytes = 1024
+	maxBackupInterval  = 24 * time.Hour
+	// A backup is late after three intervals and backupGrace, which outlasts an election or a takeover.
+	backupGrace = 30 * time.Second
+	// brokenChainNotice is how long health says that a chain has ended.
+	brokenChainNotice = 24 * time.Hour
+)
+
+// backupReports are those in etcd. The coordinator changes them.
+type backupReports struct{ all atomic.Pointer[[]meta.Backup] }
+
+func (b *backupReports) load(ctx context.Context, from *meta.Term) error {
+	all, err := from.ReadBackups(ctx)
+	b.all.Store(&all)
+	return err
+}
+
+func (b *backupReports) store(t *term, all []meta.Backup) error {
+	if err := t.metaTerm.WriteBackups(t.ctx, all); err != nil {
+		return err
+	}
+	b.all.Store(&all)
+	return nil
+}
+
+// ReportBackup implements pdpb.PlacementServer.
+func (a *admin) ReportBackup(ctx context.Context, req *pdpb.ReportBackupRequest) (*pdpb.ReportBackupResponse, error) {
+	return &pdpb.ReportBackupResponse{}, a.do(ctx, func(c *coordinator) error {
+		all, err := withReport(*c.backups.all.Load(), req.Backup, time.Now())
+		if err != nil {
+			return err
+		}
+		return c.backups.store(c.term, all)
+	})
+}
+
+func withReport(all []meta.Backup, r *pdpb.BackupStatus, now time.Time) ([]meta.Backup, error) {
+	if l := r.GetLocation(); l == "" || l != plainText(l) || r.IntervalMs == 0 || r.IntervalMs > uint64(maxBackupInterval.Milliseconds()) {
+		return nil, meta.Refuse("a backup needs a location of up to %d bytes without control characters, and an interval of up to %v", maxBackupTextBytes, maxBackupInterval)
+	}
+	b := meta.Backup{
+		Location: r.Location, Interval: time.Duration(r.IntervalMs) * time.Millisecond, Since: now,
+		Newest: reportedTime(r.NewestMs, now), LacksBase: r.LacksBase, Error: plainText(r.Error),
+		Broken: reportedTime(r.BrokenMs, now), BrokenBy: plainText(r.BrokenBy),
+	}
+	all = slices.Clone(all)
+	switch i := slices.IndexFunc(all, func(known meta.Backup) bool { return known.Location == b.Location }); {
+	case i < 0 && len(all) == maxBackups:
+		return nil, meta.Refuse("%d backups have reported: end those that have stopped with miructl backup forget", maxBackups)
+	case i < 0:
+		all = append(all, b)
+	case b.Newest.Before(all[i].Newest): // a follower that has not found its chain yet
+		all[i].Error = b.Error
+	default:
+		b.Since = all[i].Since
+		all[i] = b
+	}
+	return all, nil
+}
+
+// reportedTime is never in the future, where a wrong clock would hide a backup that has stopped.
+func reportedTime(ms uint64, now time.Time) time.Time {
+	if ms == 0 {
+		return time.Time{}
+	}
+	return time.UnixMilli(int64(min(ms, uint64(now.UnixMilli()))))
+}
+
+// plainText makes a reported text fit for a terminal.
+func plainText(text string) string {
+	return strings.Map(func(r rune) rune {
+		if unicode.IsControl(r) || r == utf8.RuneError {
+			return ' '
+		}
+		return r
+	}, text[:min(len(text), maxBackupTextBytes)])
+}
+
+// ForgetBackup implements pdpb.PlacementServer.
+func (a *admin) ForgetBackup(ctx context.Context, req *pdpb.ForgetBackupRequest) (*pdpb.ForgetBackupResponse, error) {
+	return &pdpb.ForgetBackupResponse{}, a.do(ctx, func(c *coordinator) error {
+		all := *c.backups.all.Load()
+		rest := slices.DeleteFunc(slices.Clone(all), func(b meta.Backup) bool { return b.Location == req.Location })
+		if len(rest) == len(all) {
+			return meta.Refuse("no backup to %.300q has reported: miructl cluster status names those that have", req.Location)
+		}
+		return c.backups.store(c.term, rest)
+	})
+}
+
+// addBackups adds the backups and their issues to a status.
+func addBackups(status *pdpb.ClusterStatusResponse, all []meta.Backup, now time.Time) {
+	for _, b := range all {
+		s := &pdpb.BackupStatus{
+			Location: b.Location, IntervalMs: uint64(b.Interval.Milliseconds()), LacksBase: b.LacksBase, Error: b.Error, BrokenBy: b.BrokenBy,
+			NewestMs: uint64(max(0, b.Newest.UnixMilli())), BrokenMs: uint64(max(0, b.Broken.UnixMilli())),
+		}
+		age := now.Sub(b.Newest)
+		if b.Newest.IsZero() {
+			age = now.Sub(b.Since)
+		}
+		s.AgeMs = uint64(max(0, age.Milliseconds()))
+		s.Late = isLate(b, age)
+		status.Backups = append(status.Backups, s)
+		cluster.AddIssues(status, backupIssues(b, age, now))
+	}
+}
+
+func isLate(b meta.Backup, age time.Duration) bool { return age > 3*b.Interval+backupGrace }
+
+func backupIssues(b meta.Backup, age time.Duration, now time.Time) (issues []cluster.Issue) {
+	name := "the backup to " + b.Location
+	switch {
+	case isLate(b, age):
+		what := fmt.Sprintf("%s has had no delta for %v", name, age.Round(time.Second))
+		if b.Error != "" {
+			what += " (" + b.Error + ")"
+		}
+		todo := "start miructl backup follow or read its log; if it was stopped for good, run miructl backup forget with this location"
+		issues = append(issues, cluster.Issue{Kind: pdpb.FindingBackupLate, What: what, Todo: todo})
+	case b.LacksBase && b.Error != "":
+		issues = append(issues, cluster.Issue{
+			Kind: pdpb.FindingBackupLacksBase, What: fmt.Sprintf("%s cannot be restored to the present (%s)", name, b.Error),
+			Todo: "read the log of miructl backup follow",
+		})
+	case b.LacksBase:
+		issues = append(issues, cluster.Issue{Kind: pdpb.FindingBackupLacksBase, Notice: true, What: name + " is writing the first base of its chain"})
+	case b.Error != "":
+		issues = append(issues, cluster.Issue{Kind: pdpb.NoticeBackupFailed, Notice: true, What: name + " will try again: " + b.Error})
+	}
+	if now.Sub(b.Broken) < brokenChainNotice {
+		what := fmt.Sprintf("%s began a new chain at %s: %s", name, b.Broken.UTC().Format(time.RFC3339), b.BrokenBy)
+		issues = append(issues, cluster.Issue{Kind: pdpb.NoticeBackupBroken, Notice: true, What: what})
+	}
+	return issues
+}
+
+// backupMetrics exist also without a backup, so that rules can be tested on any cluster.
+type backupMetrics struct{ age, count *prometheus.Desc }
+
+func newBackupMetrics() backupMetrics {
+	return backupMetrics{
+		age: prometheus.NewDesc("miruvor_pd_backup_age_seconds",
+			"Age of the newest delta of the continuous backup that is furthest behind; 0 without one.", nil, nil),
+		count: prometheus.NewDesc("miruvor_pd_backups", "Continuous backups by state: current, late or no_base.", []string{"state"}, nil),
+	}
+}
+
+func (m backupMetrics) describe(ch chan<- *prometheus.Desc) {
+	ch <- m.age
+	ch <- m.count
+}
+
+func (m backupMetrics) collect(ch chan<- prometheus.Metric, all []*pdpb.BackupStatus) {
+	ageMs, states := uint64(0), map[string]int{"current": 0, "late": 0, "no_base": 0}
+	for _, b := range all {
+		ageMs = max(ageMs, b.AgeMs)
+		switch {
+		case b.Late:
+			states["late"]++
+		case b.LacksBase:
+			states["no_base"]++
+		default:
+			states["current"]++
+		}
+	}
+	ch <- prometheus.MustNewConstMetric(m.age, prometheus.GaugeValue, float64(ageMs)/1000)
+	for state, n := range states {
+		ch <- gauge(m.count, n, state)
+	}
+}

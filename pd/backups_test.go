@@ -1,0 +1,60 @@
+package pd
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/miruvor/miruvor/pd/meta"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+func TestHealthSaysHowFarABackupHasGot(t *testing.T) {
+	now := time.UnixMilli(1_900_000_000_000)
+	ago := func(d time.Duration) uint64 { return uint64(now.Add(-d).UnixMilli()) }
+	for name, c := range map[string]struct {
+		reports         []*pdpb.BackupStatus
+		later           time.Duration
+		issues, notices string
+	}{
+		"current":             {reports: []*pdpb.BackupStatus{{NewestMs: ago(59 * time.Second)}}},
+		"silent":              {reports: []*pdpb.BackupStatus{{NewestMs: ago(0)}}, later: 61 * time.Second, issues: "no delta for 1m1s"},
+		"from a fast clock":   {reports: []*pdpb.BackupStatus{{NewestMs: ago(-time.Hour)}}, later: 61 * time.Second, issues: "no delta for 1m1s"},
+		"never begun":         {reports: []*pdpb.BackupStatus{{Error: "no\x1b cut"}}, later: time.Hour, issues: "no delta for 1h0m0s (no  cut)"},
+		"a spare that fails":  {reports: []*pdpb.BackupStatus{{NewestMs: ago(0)}, {LacksBase: true, Error: "no cut"}}, notices: "will try again: no cut"},
+		"a failed first base": {reports: []*pdpb.BackupStatus{{NewestMs: ago(0), LacksBase: true, Error: "full"}}, issues: "cannot be restored"},
+		"a new chain":         {reports: []*pdpb.BackupStatus{{NewestMs: ago(0), BrokenMs: ago(time.Hour), BrokenBy: "a loss"}}, notices: "began a new chain"},
+	} {
+		var all []meta.Backup
+		for _, r := range c.reports {
+			var err error
+			r.Location, r.IntervalMs = "s3://b/p", 10_000
+			if all, err = withReport(all, r, now); err != nil {
+				t.Fatal(err)
+			}
+		}
+		status := &pdpb.ClusterStatusResponse{}
+		addBackups(status, all, now.Add(c.later))
+		for want, got := range map[*string][]*pdpb.Finding{&c.issues: status.Details, &c.notices: status.Notices} {
+			if len(got) != min(1, len(*want)) || len(got) == 1 && !strings.Contains(got[0].What, *want) {
+				t.Errorf("%s: got %v, want %q", name, got, *want)
+			}
+		}
+	}
+}
+
+func TestReportsOfBackupsAreBounded(t *testing.T) {
+	var all []meta.Backup
+	for i := range maxBackups + 1 {
+		var err error
+		all, err = withReport(all, &pdpb.BackupStatus{Location: strings.Repeat("d", i+1), IntervalMs: 1}, time.Now())
+		if (err != nil) != (i == maxBackups) {
+			t.Errorf("backup %d: %v", i+1, err)
+		}
+	}
+	for _, bad := range []*pdpb.BackupStatus{nil, {Location: "d"}, {Location: "d\n", IntervalMs: 1}, {Location: strings.Repeat("d", 2000), IntervalMs: 1}} {
+		if _, err := withReport(nil, bad, time.Now()); err == nil {
+			t.Errorf("%.80v is accepted", bad)
+		}
+	}
+}

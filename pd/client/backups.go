@@ -1,0 +1,19 @@
+package client
+
+import (
+	"context"
+
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// ReportBackup tells how far a continuous backup has got.
+func (p Placement) ReportBackup(ctx context.Context, status *pdpb.BackupStatus) error {
+	_, err := placement(ctx, p, "report backup", pdpb.PlacementClient.ReportBackup, &pdpb.ReportBackupRequest{Backup: status})
+	return err
+}
+
+// ForgetBackup ends the issue of a continuous backup that was stopped for good.
+func (p Placement) ForgetBackup(ctx context.Context, location string) error {
+	_, err := placement(ctx, p, "forget backup", pdpb.PlacementClient.ForgetBackup, &pdpb.ForgetBackupRequest{Location: location})
+	return err
+}
