@@ -12,9 +12,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/prototext"
 	"google.golang.org/protobuf/proto"
 
@@ -50,8 +48,8 @@ func withToken(t *testing.T, token string) context.Context {
 	return metadata.AppendToOutgoingContext(within(t, time.Minute), "authorization", "Bearer "+token)
 }
 
-// borderCalls has a request for each call of the router's services. KEY stands for a key. A request
-// without one concerns the whole cluster, and must always be refused.
+// borderCalls has a request for each call of the router's services. KEY stands for a key, and CUT for
+// the token of an administrator's cut. A request without a key concerns the whole cluster, and must always be refused.
 var borderCalls = map[string]string{
 	"Get":            `key: "KEY"`,
 	"Put":            `key: "KEY" value: "1"`,
@@ -73,9 +71,9 @@ var borderCalls = map[string]string{
 	"BatchLoad":      `loads { key: "KEY" piece { type: VALUE_TYPE_SET last: true elements { words: "m" } } }`,
 	"Stream":         `requests { id: 1 get { key: "KEY" } }`,
 	"CreateCut":      ``,
-	"ScanCut":        `scan {}`,
-	"CutChanges":     ``,
-	"ReleaseCut":     ``,
+	"ScanCut":        `token: CUT scan { prefix: "KEY" }`,
+	"CutChanges":     `token: CUT after { range {} position {} }`,
+	"ReleaseCut":     `token: CUT`,
 	"ListClients":    ``,
 	"KillClients":    `filter { user: "admin" }`,
 	"CountNamespace": `name: "wiki"`,
@@ -100,16 +98,18 @@ func isDenied(ctx context.Context, t *testing.T, h *fixture, method, text string
 		stream.CloseSend()
 	}
 	outcome := response
-	if err := stream.RecvMsg(response); status.Code(err) == codes.Unimplemented {
-		return true
-	} else if err != nil {
+	if err := stream.RecvMsg(response); err != nil {
 		outcome = kvpb.DetailOf(err)
 	}
 	return strings.Contains(prototext.Format(outcome), kvpb.Reason_REASON_PERMISSION_DENIED.String())
 }
 
 func TestNoCallCrossesTheBorderOfANamespace(t *testing.T) {
-	h, tenant, _ := openTenants(t)
+	h, tenant, admin := openTenants(t)
+	cut, err := h.kv.CreateCut(withToken(t, admin), &kvpb.CreateCutRequest{HoldHistory: true})
+	if err != nil {
+		t.Fatal(err)
+	}
 	for _, service := range []grpc.ServiceDesc{kvpb.KV_ServiceDesc, loadpb.Load_ServiceDesc} {
 		var names []string
 		for _, m := range service.Methods {
@@ -128,7 +128,8 @@ func TestNoCallCrossesTheBorderOfANamespace(t *testing.T) {
 			}
 			for _, key := range append([]string{ownKey}, foreignKeys...) {
 				want := key != ownKey || !strings.Contains(text, "KEY")
-				if isDenied(withToken(t, tenant), t, h, "/"+service.ServiceName+"/"+name, strings.ReplaceAll(text, "KEY", key)) != want {
+				request := strings.NewReplacer("KEY", key, "CUT", fmt.Sprintf("%+q", cut.Token)).Replace(text)
+				if isDenied(withToken(t, tenant), t, h, "/"+service.ServiceName+"/"+name, request) != want {
 					t.Errorf("%s with %s: denied is %v", name, key, !want)
 				}
 			}
