@@ -19,6 +19,8 @@ type Attachments map[string][]byte
 const (
 	SettingsAttachment = "settings"
 	UsersAttachment    = "users"
+	// NamespacesAttachment is missing if the cluster had none.
+	NamespacesAttachment = "namespaces"
 	// StringsAttachment marks a backup from which collections were left out.
 	StringsAttachment = "strings"
 )

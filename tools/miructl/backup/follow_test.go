@@ -280,7 +280,9 @@ func TestEveryMissingOrDamagedFileIsNamedBeforeTheFirstWrite(t *testing.T) {
 	for name, encrypts := range map[string]bool{"plain": false, "encrypted": true} {
 		t.Run(name, func(t *testing.T) {
 			x := newFollowed(t)
-			o := FollowOptions{Attach: func(context.Context) Attachments { return Attachments{UsersAttachment: fmt.Append(nil, "users ", len(x.states))} }}
+			o := FollowOptions{Attach: func(context.Context) Attachments {
+				return Attachments{UsersAttachment: fmt.Append(nil, "users ", len(x.states))}
+			}}
 			if encrypts {
 				o.Recipients = x.newKey()
 			}

@@ -39,6 +39,8 @@ type RestoreOptions struct {
 	Existing Existing
 	// StringsOnly leaves out the collections, which a cluster below their feature level cannot hold.
 	StringsOnly bool
+	// Selection is what is restored. Without Merge, only its targets must be empty.
+	Selection Selection
 	// DryRun looks at everything and writes nothing.
 	DryRun bool
 	// Patience is how long to try again with one batch. Default 1 min.
@@ -90,6 +92,8 @@ type Restored struct {
 	Expired int64 `json:"expired"`
 	// LeftOut is how many collections StringsOnly has left out.
 	LeftOut int64 `json:"collections_left_out,omitempty"`
+	// NotSelected is how many are outside the Selection.
+	NotSelected int64 `json:"not_selected,omitempty"`
 	// Unknown is how many may or may not be written, or are half loaded. It is 0 unless Restore fails.
 	Unknown int64 `json:"-"`
 }
@@ -144,12 +148,15 @@ type restoration struct {
 	// large is the latest collection of several pieces. The reader of the backup owns it.
 	large *bulk.CollectionLoad
 
-	written, existing, expired, leftOut, unknown atomic.Int64
-	conflict                                     atomic.Pointer[[]byte] // a key that the cluster holds
+	written, existing, expired, leftOut, notSelected, unknown atomic.Int64
+	conflict                                                  atomic.Pointer[[]byte] // a key that the cluster holds
 }
 
 func (r *restoration) counted() Restored {
-	return Restored{Written: r.written.Load(), Existing: r.existing.Load(), Expired: r.expired.Load(), LeftOut: r.leftOut.Load(), Unknown: r.unknown.Load()}
+	return Restored{
+		Written: r.written.Load(), Existing: r.existing.Load(), Expired: r.expired.Load(), LeftOut: r.leftOut.Load(),
+		NotSelected: r.notSelected.Load(), Unknown: r.unknown.Load(),
+	}
 }
 
 // reset forgets what the survey counted.
@@ -158,6 +165,7 @@ func (r *restoration) reset() {
 	r.existing.Store(0)
 	r.expired.Store(0)
 	r.leftOut.Store(0)
+	r.notSelected.Store(0)
 }
 
 // checkLevel fails if the cluster cannot hold the collections that are to be written.
@@ -165,7 +173,7 @@ func (r *restoration) checkLevel(ctx context.Context, probes bulk.Probes) error 
 	if r.options.StringsOnly {
 		return nil
 	}
-	err := probes.Check(ctx, r.to, r.retries(), r.done)
+	err := bulk.Probes(r.options.Selection.probes(probes)).Check(ctx, r.to, r.retries(), r.done)
 	if hasReason(err, kvpb.Reason_REASON_UNIMPLEMENTED) {
 		return fmt.Errorf("%w\n--strings-only restores the other keys.", err)
 	}
@@ -174,11 +182,17 @@ func (r *restoration) checkLevel(ctx context.Context, probes bulk.Probes) error 
 
 func (r *restoration) mustBeEmpty(ctx context.Context) error {
 	return r.retry(ctx, func(ctx context.Context) error {
-		for record, err := range r.to.Scan(ctx, client.Range{Limit: 1, KeysOnly: true}) {
-			if err != nil {
-				return err
+		for _, prefix := range r.options.Selection.targets() {
+			for record, err := range r.to.Scan(ctx, client.Range{Prefix: prefix, Limit: 1, KeysOnly: true}) {
+				if err != nil {
+					return err
+				}
+				remedy := "restore into a new cluster, or merge the backup into this one"
+				if len(prefix) > 0 {
+					remedy = "restore under another name, or add the missing keys with --merge"
+				}
+				return fmt.Errorf("%w, such as %q: %s", ErrNotEmpty, record.Key, remedy)
 			}
-			return fmt.Errorf("%w, such as %q: restore into a new cluster, or merge the backup into this one", ErrNotEmpty, record.Key)
 		}
 		return nil
 	})
@@ -213,6 +227,12 @@ func (r *restoration) batches(ctx context.Context, from recordSource,
 		if stopped = err; stopped != nil {
 			break
 		}
+		if record, stopped = r.selected(record); stopped != nil {
+			break
+		}
+		if record == nil {
+			continue
+		}
 		if r.options.StringsOnly && isPiece(record) {
 			r.leftOut.Add(keysIn(record))
 			r.progress(record)
@@ -243,6 +263,18 @@ func (r *restoration) batches(ctx context.Context, from recordSource,
 		return err
 	}
 	return stopped
+}
+
+// selected returns a record under its new name, or counts it and returns nil.
+func (r *restoration) selected(record *kvpb.Record) (*kvpb.Record, error) {
+	renamed, err := r.options.Selection.apply(record)
+	if renamed == nil {
+		r.notSelected.Add(keysIn(record))
+		r.progress(record)
+		return nil, err
+	}
+	r.done.Bytes.Add(sizeOf(record) - sizeOf(renamed)) // progress counts the backup's bytes
+	return renamed, nil
 }
 
 func (r *restoration) progress(record *kvpb.Record) {

@@ -52,6 +52,8 @@ func MergeUsers(into, saved *pdpb.AccessPolicy, existing Existing, caller Caller
 		switch {
 		case user.Name == own.GetName():
 			m.leave(what, "you are this user, so it keeps its present secrets and rights")
+		case !namespacesExist(user, into):
+			m.leave(what, "the cluster lacks the namespace of this user, or of one of its tokens")
 		case byCertificate && identifies(caller.Certificate, user):
 			m.leave(what, "your certificate would identify this user instead of yours")
 		case taken >= 0:
@@ -108,6 +110,11 @@ func keptCertificates(into, saved *pdpb.AccessPolicy, existing Existing, caller 
 		}
 	}
 	return holders
+}
+
+func namespacesExist(user *pdpb.User, in *pdpb.AccessPolicy) bool {
+	exists := func(name string) bool { return name == "" || access.Find(in.Namespaces, name) != nil }
+	return exists(user.Namespace) && !slices.ContainsFunc(user.Tokens, func(s *pdpb.Secret) bool { return !exists(s.Namespace) })
 }
 
 func identifies(certificate *x509.Certificate, user *pdpb.User) bool {

@@ -35,7 +35,7 @@ func newBackupCreate(e *env) *cobra.Command {
 		Use:   "create LOCATION",
 		Short: "Write all keys and the settings to a directory or to S3",
 		Long: `Write all keys, with their values or elements and expiries, and the cluster's settings
-to a location that holds no backup. The cluster keeps serving.
+and namespaces to a location that holds no backup. The cluster keeps serving.
 
 The keys are read from a cut: the state of all shards at one moment, with each
 transaction whole or absent. Making it pauses writes for some milliseconds, and
@@ -110,13 +110,14 @@ func (e *env) createBackup(ctx context.Context, cmd *cobra.Command, kv *client.C
 func (e *env) attachments(ctx context.Context, cmd *cobra.Command, flags createFlags) backup.Attachments {
 	attached := backup.Attachments{}
 	attach := func(name string, save func(context.Context) ([]byte, error)) {
-		if text, err := save(ctx); err == nil {
+		if text, err := save(ctx); text != nil && err == nil {
 			attached[name] = text
-		} else if ctx.Err() == nil {
+		} else if err != nil && ctx.Err() == nil {
 			warnf(cmd, "the backup will hold no %s: %v", name, err)
 		}
 	}
 	attach(backup.SettingsAttachment, e.saveSettings)
+	attach(backup.NamespacesAttachment, e.saveNamespaces)
 	if flags.users {
 		attach(backup.UsersAttachment, e.saveUsers)
 	}

@@ -23,6 +23,7 @@ type restoreRun struct {
 
 	options                      backup.RestoreOptions
 	settings, users, noKeys, yes bool
+	scope                        restoreScope
 
 	from     backup.Location
 	manifest backup.Manifest
@@ -41,6 +42,9 @@ A setting is applied if the cluster has left it at its default and can satisfy i
 --users adds users, roles and quotas, and never changes your own user or its roles.
 The output lists what was applied and what was not.
 
+--prefix and --namespace restore a part, and --to-prefix and --to-namespace rename it.
+Only the place that it goes to must then be empty.
+
 Use --merge if the cluster is not empty, or to resume an interrupted restore.
 --existing overwrite replaces values and users, so it asks for confirmation.
 
@@ -51,7 +55,7 @@ fail, it holds a key or user of the backup.` + locationHelp,
 	r, s3 := &restoreRun{env: e, cmd: cmd}, addS3Flags(cmd)
 	cmd.Flags().BoolVar(&r.options.Merge, "merge", false, "allow a cluster that holds keys")
 	cmd.Flags().StringVar((*string)(&r.options.Existing), "existing", string(backup.Skip), "how to handle existing keys, users, roles and quotas: skip, overwrite or fail")
-	cmd.Flags().BoolVar(&r.settings, "settings", false, "apply the backup's settings (default true, except with --merge or --no-keys)")
+	cmd.Flags().BoolVar(&r.settings, "settings", false, "apply the backup's settings (default true, except with --merge, --no-keys or a part of the backup)")
 	cmd.Flags().BoolVar(&r.users, "users", false, "restore users, roles and quotas, with their passwords and tokens; needs the role admin")
 	cmd.Flags().BoolVar(&r.noKeys, "no-keys", false, "restore only what --settings and --users ask for")
 	cmd.Flags().BoolVar(&r.options.StringsOnly, "strings-only", false, "leave out the collections, which a cluster below feature level 7 cannot hold")
@@ -59,6 +63,7 @@ fail, it holds a key or user of the backup.` + locationHelp,
 	cmd.Flags().BoolVar(&r.yes, "yes", false, "do not ask before existing keys or users are overwritten")
 	cmd.Flags().BoolVar(&r.options.DryRun, "dry-run", false, "check everything, and write nothing")
 	cmd.Flags().DurationVar(&r.options.Patience, "patience", time.Minute, "how long to retry one batch")
+	r.scope.addFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		if err := r.completeFlags(); err != nil {
 			return misuse{err}
@@ -77,8 +82,11 @@ func (r *restoreRun) completeFlags() error {
 	default:
 		return fmt.Errorf("--existing %q: choose skip, overwrite or fail", r.options.Existing)
 	}
+	if err := r.scope.check(r.cmd); err != nil {
+		return err
+	}
 	if !r.cmd.Flags().Changed("settings") {
-		r.settings = !r.options.Merge && !r.noKeys // a cluster in use keeps its settings
+		r.settings = !r.options.Merge && !r.noKeys && !r.scope.partial() // a cluster in use keeps its settings
 	}
 	if r.noKeys && !r.settings && !r.users {
 		return errors.New("--no-keys leaves nothing to restore: add --settings or --users")
@@ -111,6 +119,9 @@ func (r *restoreRun) prepare(ctx context.Context) (err error) {
 	if r.attached, err = r.manifest.Check(ctx, r.from); err != nil {
 		return err
 	}
+	if err := r.planNamespaces(ctx); err != nil {
+		return err
+	}
 	if r.users {
 		if _, err := r.restoreUsers(ctx, false); err != nil {
 			return fmt.Errorf("nothing was restored: %w", err)
@@ -140,6 +151,9 @@ func (r *restoreRun) restore(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	if err := r.restoreNamespaces(ctx); err != nil {
+		return err
+	}
 	if !r.users {
 		r.reportUsersLeftOut()
 		return nil
@@ -159,6 +173,9 @@ func (r *restoreRun) restoreKeys(ctx context.Context, kv *client.Client) error {
 	finish()
 	r.view.Restored, r.view.Retries = restored, p.Retries.Load()
 	err = causeOfStop(ctx, err)
+	if selected := restored.Written + restored.Existing + restored.Expired + restored.LeftOut; err == nil && selected == 0 {
+		err = r.checkNothingSelected()
+	}
 	if err == nil || restored.Written+restored.Unknown == 0 {
 		return backupError(err)
 	}
@@ -203,6 +220,9 @@ func (v restoredView) show(out io.Writer) {
 	fmt.Fprintln(out, retriesText(v.Retries))
 	if v.LeftOut > 0 {
 		fmt.Fprintf(out, "left out: %s\n", plural.Of(v.LeftOut, "collection"))
+	}
+	if v.NotSelected > 0 {
+		fmt.Fprintf(out, "not selected: %s\n", plural.Of(v.NotSelected, "key"))
 	}
 	v.showChanges(out)
 }

@@ -38,6 +38,7 @@ func (r *restoreRun) savedUsers() (*pdpb.AccessPolicy, error) {
 	if err != nil {
 		return nil, fmt.Errorf("cannot read the users of the backup; use the miructl that wrote it: %w", err)
 	}
+	r.scope.narrowUsers(saved)
 	return saved, nil
 }
 
@@ -56,6 +57,9 @@ func (r *restoreRun) restoreUsers(ctx context.Context, write bool) (changes []ba
 		var stop error
 		var sent bool
 		changed, err := pd.ChangeAccess(ctx, func(p *pdpb.AccessPolicy) error {
+			if stop = r.scope.addMissing(p); stop != nil { // a check runs before they are created
+				return stop
+			}
 			changes, stop = backup.MergeUsers(p, saved, r.options.Existing, caller)
 			if stop == nil && (!write || !anyApplied(changes)) {
 				stop = errNoChange

@@ -1,0 +1,89 @@
+package backup
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/command"
+)
+
+// Selection says which keys of a backup are restored, and under which names. The zero value restores
+// all as they are.
+type Selection struct {
+	// Prefix selects the keys that begin with it, and ToPrefix replaces it. With To, both apply to
+	// the keys within each database.
+	Prefix, ToPrefix []byte
+	// To, unless it is the root, gets the databases of the namespace From, whatever its layout was.
+	// An empty From is the root.
+	From string
+	To   keyspace.Namespace
+	// Except are namespaces whose keys are left out.
+	Except []keyspace.Namespace
+}
+
+// apply returns a record under its new name, or nil if it is not selected. It does not change r.
+func (s Selection) apply(r *kvpb.Record) (*kvpb.Record, error) {
+	key, selected := s.rename(r.Key)
+	switch {
+	case !selected:
+		return nil, nil
+	case bytes.Equal(key, r.Key):
+		return r, nil
+	case len(key) == 0 || len(key) > command.MaxKey:
+		return nil, fmt.Errorf("the new name of key %.80q would have %d bytes, and a key has 1 to %d: choose another prefix or name", r.Key, len(key), command.MaxKey)
+	}
+	renamed := proto.CloneOf(r)
+	renamed.Key = key
+	return renamed, nil
+}
+
+func (s Selection) rename(full []byte) (renamed []byte, selected bool) {
+	n, key, valid := keyspace.NamespaceOf(full)
+	var before []byte
+	switch db, inDatabase, hasDatabase := n.Split(full); {
+	case slices.Contains(s.Except, n):
+		return nil, false
+	case s.To.IsRoot():
+		key = full
+	case !valid || n.Name != s.From:
+		return nil, false
+	case hasDatabase:
+		before, key = s.To.Database(db).Prefix(), inDatabase
+	case n.IsRoot(): // a key of a cluster from before it had databases
+		before = s.To.Database(0).Prefix()
+	default: // gRPC and HTTP can write a key of no database
+		before = s.To.Prefix()
+	}
+	rest, selected := bytes.CutPrefix(key, s.Prefix)
+	if !selected || before == nil && bytes.Equal(s.Prefix, s.ToPrefix) {
+		return full, selected
+	}
+	return slices.Concat(before, s.ToPrefix, rest), true
+}
+
+// targets returns prefixes under which all selected keys are written.
+func (s Selection) targets() [][]byte {
+	if s.To.IsRoot() || len(s.ToPrefix) == 0 {
+		return [][]byte{slices.Concat(s.To.Prefix(), s.ToPrefix)}
+	}
+	all := [][]byte{slices.Concat(s.To.Prefix(), s.ToPrefix)}
+	for db := range keyspace.Databases {
+		all = append(all, s.To.Database(db).Key(s.ToPrefix))
+	}
+	return all
+}
+
+// probes moves the keys with which a cluster is tested to where the caller has rights.
+func (s Selection) probes(keys [][]byte) (moved [][]byte) {
+	targets := s.targets()
+	for _, key := range keys {
+		key = slices.Concat(targets[len(targets)-1], key)
+		moved = append(moved, key[:min(len(key), command.MaxKey)])
+	}
+	return moved
+}

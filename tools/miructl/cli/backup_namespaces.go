@@ -1,0 +1,217 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/internal/keyspace"
+	pdclient "github.com/miruvor/miruvor/pd/client"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/miructl/backup"
+)
+
+// saveNamespaces returns the attachment with the records of the namespaces, or nil if there are none.
+func (e *env) saveNamespaces(ctx context.Context) ([]byte, error) {
+	listed, err := e.listNamespaces(ctx)
+	if len(listed.GetNamespaces()) == 0 {
+		return nil, err
+	}
+	return encodeExport(&pdpb.AccessPolicy{Namespaces: viewEach(listed.Namespaces, (*pdpb.NamespaceStatus).GetNamespace)})
+}
+
+// restoreScope is the part of a backup that is restored, and the namespaces that the cluster needs
+// for it. Those are created after their keys, so that no client works in half a namespace.
+type restoreScope struct {
+	prefix, toPrefix       string
+	namespace, toNamespace string
+	spread                 bool
+
+	missing []*pdpb.Namespace
+	// obstacle says why the cluster cannot have them.
+	obstacle string
+}
+
+func (s *restoreScope) addFlags(cmd *cobra.Command) {
+	flags := cmd.Flags()
+	flags.StringVar(&s.prefix, "prefix", "", "restore only the keys that begin with this `text`; with a namespace, in each of its databases")
+	flags.StringVar(&s.toPrefix, "to-prefix", "", "replace --prefix in each key by this `text`")
+	addNamespaceFlag(cmd, &s.namespace, "restore only the namespace with this `name`")
+	flags.Func("to-namespace", "restore --namespace, or else the root, into the namespace with this `name`, and create it if needed", func(name string) error {
+		s.toNamespace = name
+		return keyspace.CheckName(name)
+	})
+	flags.BoolVar(&s.spread, "spread", false, "the layout of a namespace that is created (default as in the backup)")
+}
+
+func (s *restoreScope) check(cmd *cobra.Command) error {
+	changed := cmd.Flags().Changed
+	if !changed("to-prefix") {
+		s.toPrefix = s.prefix
+	}
+	s.toNamespace = cmp.Or(s.toNamespace, s.namespace)
+	switch {
+	case changed("prefix") && s.prefix == "":
+		return errors.New("--prefix is empty: give a value, or leave it out to restore all keys")
+	case changed("spread") && s.toNamespace == "":
+		return errors.New("--spread needs --namespace or --to-namespace")
+	}
+	return nil
+}
+
+// partial reports whether the restore is meant for a cluster in use.
+func (s *restoreScope) partial() bool {
+	return s.prefix != "" || s.toPrefix != "" || s.toNamespace != ""
+}
+
+// planNamespaces compares the backup's namespaces with the cluster's, and completes the selection.
+func (r *restoreRun) planNamespaces(ctx context.Context) error {
+	s, selection := &r.scope, &r.options.Selection
+	*selection = backup.Selection{Prefix: []byte(s.prefix), ToPrefix: []byte(s.toPrefix), From: s.namespace}
+	saved, err := r.savedNamespaces()
+	if err != nil {
+		return err
+	}
+	var wanted []*pdpb.Namespace
+	for _, n := range saved {
+		switch {
+		case n.Removing:
+			selection.Except = append(selection.Except, access.NamespaceOf(n))
+		case !s.partial() && (r.users || !r.noKeys):
+			wanted = append(wanted, n)
+		}
+	}
+	if len(wanted) == 0 && s.toNamespace == "" {
+		return nil
+	}
+	listed, err := r.env.listNamespaces(ctx)
+	if err != nil {
+		return fmt.Errorf("nothing was restored, because the cluster's namespaces are unknown: %w", err)
+	}
+	s.obstacle = listed.Obstacle
+	if s.toNamespace != "" {
+		target, err := r.targetNamespace(saved, listed)
+		if err != nil {
+			return err
+		}
+		wanted, selection.To = []*pdpb.Namespace{target}, access.NamespaceOf(target)
+	}
+	return s.findMissing(wanted, listed)
+}
+
+func (r *restoreRun) savedNamespaces() ([]*pdpb.Namespace, error) {
+	text, held := r.attached[backup.NamespacesAttachment]
+	if !held {
+		return nil, nil
+	}
+	saved, err := decodeExport(text, func(string) {})
+	if err == nil {
+		err = access.Validate(saved)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("cannot read the namespaces of the backup; use the miructl that wrote it: %w", err)
+	}
+	return saved.Namespaces, nil
+}
+
+// targetNamespace returns the record that --to-namespace should have. A backup that was made without
+// a placement driver has keys of namespaces and no records.
+func (r *restoreRun) targetNamespace(saved []*pdpb.Namespace, listed *pdpb.ListNamespacesResponse) (*pdpb.Namespace, error) {
+	s, source := &r.scope, access.Find(saved, r.scope.namespace)
+	switch {
+	case s.obstacle != "":
+		return nil, refusal{errors.New(s.obstacle)}
+	case s.namespace != "" && len(saved) > 0 && (source == nil || source.Removing):
+		return nil, negative{fmt.Errorf("the backup has no namespace %q: it has %q", s.namespace, viewEach(saved, (*pdpb.Namespace).GetName))}
+	}
+	target := &pdpb.Namespace{Name: s.toNamespace, Spread: source.GetSpread(), OrderedPipelines: source.GetOrderedPipelines(), Quota: source.GetQuota()}
+	if existing := findNamespace(listed, target.Name); existing != nil {
+		target.Spread = existing.Namespace.Spread
+	}
+	if r.cmd.Flags().Changed("spread") {
+		target.Spread = s.spread
+	}
+	return target, nil
+}
+
+func (s *restoreScope) findMissing(wanted []*pdpb.Namespace, listed *pdpb.ListNamespacesResponse) error {
+	for _, n := range wanted {
+		switch existing := findNamespace(listed, n.Name).GetNamespace(); {
+		case existing == nil:
+			s.missing = append(s.missing, n)
+		case existing.Removing:
+			return negative{beingRemoved(existing)}
+		case existing.Spread != n.Spread:
+			return negative{fmt.Errorf("nothing was restored: the cluster has a namespace %s with the other layout; "+
+				"restore into it with --namespace and without --spread, or choose another name with --to-namespace", n.Name)}
+		}
+	}
+	return nil
+}
+
+// checkNothingSelected fails if a prefix or a name was probably mistyped. A namespace that the backup
+// records may be empty.
+func (r *restoreRun) checkNothingSelected() error {
+	_, recorded := r.attached[backup.NamespacesAttachment]
+	if r.scope.prefix != "" || r.scope.namespace != "" && !recorded {
+		return negative{errors.New("nothing was restored: the backup has no key with this --prefix or --namespace")}
+	}
+	return nil
+}
+
+// restoreNamespaces creates the missing namespaces.
+func (r *restoreRun) restoreNamespaces(ctx context.Context) error {
+	s := &r.scope
+	if len(s.missing) > 0 && s.obstacle == "" && !r.options.DryRun {
+		err := r.env.askPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
+			_, err := r.env.changeAccess(ctx, pd, s.addMissing)
+			return err
+		})
+		if err != nil {
+			return fmt.Errorf("the keys are restored, but not their namespaces: %w\nRun the command again with --merge, as an administrator.", err)
+		}
+	}
+	for _, n := range s.missing {
+		change := backup.Change{What: "namespace " + n.Name, Outcome: backup.Applied}
+		if s.obstacle != "" {
+			change.Outcome, change.Note = backup.NotApplied, s.obstacle
+		}
+		r.report(change)
+	}
+	return nil
+}
+
+// addMissing is an edit of the policy that may be repeated.
+func (s *restoreScope) addMissing(p *pdpb.AccessPolicy) error {
+	for _, n := range s.missing {
+		existing := access.Find(p.Namespaces, n.Name)
+		if s.obstacle != "" || existing != nil && existing.Spread == n.Spread && !existing.Removing {
+			continue
+		}
+		if err := addNamespace(proto.CloneOf(n))(p); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// narrowUsers leaves only the users of --namespace and their roles in a backup's policy.
+func (s *restoreScope) narrowUsers(saved *pdpb.AccessPolicy) {
+	if s.namespace == "" {
+		return
+	}
+	remove(&saved.Users, func(u *pdpb.User) bool { return u.Namespace != s.namespace })
+	var roles []string
+	for _, u := range saved.Users {
+		u.Namespace = s.toNamespace
+		roles = append(roles, u.Roles...)
+	}
+	remove(&saved.Roles, func(r *pdpb.AccessRole) bool { return !slices.Contains(roles, r.Name) })
+	saved.Quota = nil
+}
