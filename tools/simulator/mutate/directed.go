@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"fmt"
 	"os/exec"
 	"regexp"
@@ -37,6 +38,18 @@ func (m *mutant) runTest(overlay string) error {
 		return fmt.Errorf("it does not build: %s", out)
 	}
 	fmt.Fprintf(m.out, "%-32s    a test  %4.1f s  %s\n", m.name(), time.Since(began).Seconds(), m.test.name)
+	return nil
+}
+
+// byRouterSeeds marks a mutant that the seeded tests of the router must find besides its directed test.
+var byRouterSeeds = regexp.MustCompile(`(?m)^Found by the router's seeds too\.$`)
+
+// runRouterSeeds takes more seeds than go test does. They end at the first violation.
+func (m *mutant) runRouterSeeds(overlay string) error {
+	out, _ := exec.Command("go", "test", "-vet=off", "-count=1", "-overlay", overlay, "./router/simtest", "-seeds=140").CombinedOutput()
+	if !bytes.Contains(out, []byte("safety violation")) {
+		return fmt.Errorf("the router's seeds find no violation: %.2000s", out)
+	}
 	return nil
 }
 

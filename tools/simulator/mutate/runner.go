@@ -54,6 +54,8 @@ type mutant struct {
 	rounds int
 	// test, if set, must find the bug instead of the simulator.
 	test *directed
+	// routerSeeds is set if router/simtest must find it too.
+	routerSeeds bool
 	// seedFlag, if set, limits the simulator to one kind of seeds.
 	seedFlag string
 	// real: only a real cluster shows it.
@@ -87,6 +89,8 @@ func (m *mutant) check() error {
 		return m.runChaos(overlay, files)
 	case m.real:
 		return m.compile(overlay, files)
+	case m.routerSeeds:
+		return errors.Join(m.runTest(overlay), m.runRouterSeeds(overlay))
 	case m.test != nil:
 		return m.runTest(overlay)
 	}
@@ -108,6 +112,7 @@ func (m *mutant) apply() ([]string, error) {
 		return nil, err
 	}
 	m.test = directedBy(patch)
+	m.routerSeeds = m.test != nil && byRouterSeeds.Match(patch)
 	if match := bySomeSeeds.FindSubmatch(patch); match != nil {
 		m.seedFlag = "-" + string(match[1])
 	}
