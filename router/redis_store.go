@@ -54,11 +54,7 @@ func (s redisStore) StartInternal(r *kvpb.Request, o transact.Options, respond f
 			return
 		}
 	}
-	if o.FailFast {
-		s.calls.Dispatcher.StartFailFast(internalCtx, r, s.until(o), respond)
-		return
-	}
-	s.calls.Dispatcher.Start(internalCtx, r, s.until(o), respond)
+	s.calls.Dispatcher.StartInternal(internalCtx, r, o, s.until(o), respond)
 }
 
 // StartWait waits at the key's leader, for a blocking command.

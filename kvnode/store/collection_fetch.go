@@ -27,6 +27,7 @@ func (r *Request) fetchNodes(ask *kvpb.FetchNodesRequest) (*kvpb.Response, error
 		c := nodeCollector{from: k, wanted: ask.Number, limit: bound(ask.MaxBytes, maxFetchBytes)}
 		err := c.collect(ask.Op, r.at)
 		fetched.Nodes = c.nodes
+		r.work += int64(c.readBytes)
 		return err
 	})
 	if err == nil && !r.use(nodeBytes(fetched.Nodes)) {
@@ -53,6 +54,8 @@ type nodeCollector struct {
 	nodes   []*kvpb.CollectionNode
 	bytes   int
 	reached bool // nodes begins with the wanted one
+	// readBytes includes the nodes before the wanted one, which each fetch of a long op reads again.
+	readBytes int
 }
 
 // errCollected ends an op whose further nodes would not fit.
@@ -81,6 +84,7 @@ func (c *nodeCollector) Node(number uint64) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+	c.readBytes += len(data)
 	node := &kvpb.CollectionNode{Number: number, Data: data}
 	switch {
 	case number == c.wanted && !c.reached:

@@ -23,6 +23,7 @@ func TestAResponseReportsTheWorkAndTheBytesBeyondItsRequest(t *testing.T) {
 	setRange := func() *kvpb.Request {
 		return &kvpb.Request{Call: &kvpb.Request_SetRange{SetRange: &kvpb.SetRangeRequest{Key: []byte("s"), Offset: 4_000_000, Value: []byte("x")}}}
 	}
+	fetch := &kvpb.FetchNodesRequest{Key: []byte("l"), Op: search().GetGeneric().Value}
 	txn := &kvpb.TxnRequest{ThenOps: []*kvpb.TxnOp{write.ToTxn(search()), write.ToTxn(search())}}
 	for _, c := range []struct {
 		name             string
@@ -33,6 +34,7 @@ func TestAResponseReportsTheWorkAndTheBytesBeyondItsRequest(t *testing.T) {
 		{"a large put", putCall("p", string(make([]byte, 4<<20))), 0, 0},
 		{"a search", search(), 600, 0},
 		{"two searches in a transaction", &kvpb.Request{Call: &kvpb.Request_Txn{Txn: txn}}, 1200, 0},
+		{"a search in a script", &kvpb.Request{Call: &kvpb.Request_FetchNodes{FetchNodes: fetch}}, 300, 0},
 		{"a long read", opCall("h", collection.HKeys), 350, 0},
 		{"a string that is padded", setRange(), 200, 4_000_000},
 		{"a string that is rewritten", setRange(), 200, 0},

@@ -43,17 +43,6 @@ const (
 	causeKeyWaits    Cause = "key_waits"
 )
 
-// How long a rejected client should wait.
-const (
-	retryMS = 10
-	// SlowRetryMS is for a limit that frees up only as fast as a slow store or client.
-	SlowRetryMS  = 50
-	largeRetryMS = 1000
-)
-
-// partBytes is about what each part of a batch or transaction takes beside its encoded size.
-const partBytes = 256
-
 // acquire admits or rejects a request. The caller must release an admitted one.
 func (a *admission) acquire(bytes int, largeWrite bool) *kvpb.ErrorDetail {
 	if !a.requests.TryAcquire(1) {

@@ -12,10 +12,6 @@ import (
 	"github.com/miruvor/miruvor/shard/request"
 )
 
-// MaxResponseBytes bounds the values in the response to a batch. It leaves room in a message of
-// 16 MiB for one more record.
-const MaxResponseBytes = 11 << 20
-
 // batchWrite starts a flight for each part of a batch. parts.Batch decides what the parts are.
 type batchWrite struct {
 	dispatcher  *Dispatcher

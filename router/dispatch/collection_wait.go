@@ -11,19 +11,6 @@ import (
 	"github.com/miruvor/miruvor/shard/request"
 )
 
-const (
-	// waitTime is how long a store holds a Wait. It holds none beyond half of its timeout.
-	waitTime    = 20 * time.Second
-	waitTimeout = 2*waitTime + 5*time.Second
-	// cancelTimeout is short, because a Wait that is not canceled only lasts its time.
-	cancelTimeout = time.Second
-
-	// Each Wait counts as waitBytes and its key. maxWaitBytes keeps those of a router well below the
-	// calls and the bytes that a store accepts on one stream.
-	waitBytes    = 1 << 10
-	maxWaitBytes = 16 << 20
-)
-
 // StartWait asks the leader of a key to answer once the key's version is no longer seen, which is zero
 // for an absent key (C19). respond is called exactly once and must not block. The response says "not
 // changed" after waitTime, and at once when ctx ends.

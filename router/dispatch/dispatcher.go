@@ -76,7 +76,7 @@ type Dispatcher struct {
 	admission     admission
 	largeValues   largeValueLimiter
 	largeWrites   *budget.Window
-	turns         *turns
+	throttle      *throttle
 	writeInterval *writeInterval
 
 	metrics  *metrics
@@ -108,7 +108,7 @@ func New(c Config) *Dispatcher {
 		},
 		largeValues:   largeValueLimiter{window: budget.NewWindow(maxLargeBytes), unread: c.UnreadResponses},
 		largeWrites:   budget.NewWindow(writeWindowBytes),
-		turns:         newTurns(),
+		throttle:      newThrottle(),
 		writeInterval: newWriteInterval(c.WriteInterval, c.Stores.Flush),
 		metrics:       newMetrics(c.Metrics),
 		recorder:      cmp.Or(c.Recorder, load.NewRecorder(time.Now())),
@@ -131,10 +131,13 @@ func (d *Dispatcher) Start(ctx context.Context, req *kvpb.Request, deadline time
 	}
 }
 
-// StartFailFast is Start for a request of one hash, for which others wait. If its shard has no leader it
-// fails early with NO_QUORUM, unless it may have taken effect.
-func (d *Dispatcher) StartFailFast(ctx context.Context, req *kvpb.Request, deadline time.Time, respond func(*kvpb.Response)) {
-	d.launch(&flight{dispatcher: d, ctx: ctx, req: req, deadline: deadline, respond: respond, attempts: retry.Attempts{FailFast: true}})
+// StartInternal is Start for a request of one hash that the router makes for jobs. Of the options it takes
+// FailFast and CostlyFor. The response keeps the work that stores have reported, for the caller to charge.
+func (d *Dispatcher) StartInternal(ctx context.Context, req *kvpb.Request, o transact.Options, deadline time.Time, respond func(*kvpb.Response)) {
+	d.launch(&flight{
+		dispatcher: d, ctx: ctx, req: req, deadline: deadline, respond: respond,
+		attempts: retry.Attempts{FailFast: o.FailFast}, costlyFor: o.CostlyFor, reportsWork: true,
+	})
 }
 
 // Routes returns the current route table, or NOT_READY before the first.
@@ -161,10 +164,6 @@ func (d *Dispatcher) CountRejection(cause Cause) { d.admission.count(cause) }
 // Close makes every flight fail at its next attempt. Closing the pool ends the attempts under way.
 func (d *Dispatcher) Close() { d.closed.Store(true) }
 
-// maxRetryTime caps every deadline, because shards remember the result of a session's write
-// only this long.
-const maxRetryTime = 10 * time.Minute
-
 // launch admits a flight and starts its first attempt. It is the only way for a client's request to a
 // store, so it checks the rights.
 func (d *Dispatcher) launch(f *flight) {
@@ -181,9 +180,9 @@ func (d *Dispatcher) launch(f *flight) {
 	}
 	f.begin()
 	f.bytes = int64(f.req.SizeVT())
-	parts, keys := request.Parts(f.req)
+	ops, keys := request.Parts(f.req)
 	f.keys = int32(max(1, keys))
-	f.memory = int(f.bytes) + parts*partBytes
+	f.memory = int(f.bytes) + ops*opBytes
 	if denied == nil {
 		denied = d.admit(f)
 	}
@@ -192,7 +191,7 @@ func (d *Dispatcher) launch(f *flight) {
 		return
 	}
 	f.admitted = true
-	f.attemptInTurn()
+	f.attemptWithPermit()
 }
 
 // admit takes an admission slot. A part that inherits an unknown outcome always gets one, because

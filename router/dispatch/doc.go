@@ -6,7 +6,7 @@
 //  1. The listener validates it (shard/request) and calls Dispatcher.Start with a callback.
 //  2. launch creates a flight: the request with all its attempts. It checks the caller's rights
 //     (guard), numbers the write in the router's session if the client has none, and takes an
-//     admission slot or answers BUSY. A write that may be costly then waits for its turn, and a large
+//     admission slot or answers BUSY. A write that may be costly then waits in the throttle, and a large
 //     one for room in a window.
 //  3. The flight looks up the key's shard and leader (routes), and queues an attempt on that store's
 //     stream (backend). Start returns.
@@ -25,16 +25,17 @@
 // its caller divides the part again (package parts).
 //
 // A flight runs on its caller's goroutine, the store's stream or a timer. It has its own goroutine
-// only while it waits for memory or its turn.
+// only while it waits for memory or in the throttle.
 //
 //	to change                                      edit
 //	which errors are retried; the backoff          router/retry/decide.go; router/retry/config.go
 //	which replica is tried                         router/retry/attempts.go
 //	what a broken connection means                 flight.go (handleUnsent, handleLost)
-//	the longest deadline; its error message        dispatcher.go; deadline.go
+//	any limit or time that has no flag             limits.go
+//	the error message at the deadline              deadline.go
 //	when the router answers BUSY                   admission.go
 //	memory for large reads; for large writes       largevalues.go; largewrites.go
-//	costly writes: their pace; which may be one    turns.go; turns_subjects.go, shard/collection/cost.go
+//	costly writes: their pace; which may be one    throttle.go; throttle_subjects.go, shard/collection/cost.go
 //	the Go client's own backoff; its write window  router/client/do.go; router/client/largewrites.go
 //	how a batch is divided and answered            batchwrite.go; router/parts/batch.go
 //	parts that move after a split                  pinned.go

@@ -3,6 +3,7 @@ package dispatch
 import (
 	"context"
 	"errors"
+	"math"
 	"time"
 
 	"github.com/miruvor/miruvor/internal/callstream"
@@ -69,8 +70,12 @@ type flight struct {
 	// releaseMemory frees the reservation for a large value; nil if there is none.
 	releaseMemory func()
 
-	turn *turn // nil unless the write may be costly
-	cost cost
+	permit *permit // nil unless the write may be costly
+	// costlyFor is the user in whose name a write of the router passes the throttle.
+	costlyFor string
+	// reportsWork is set if the response keeps the work of the stores.
+	reportsWork bool
+	cost        cost
 
 	// Timing of the last attempt that was sent. The store reports took.
 	roundTrip, took time.Duration
@@ -307,7 +312,10 @@ func (f *flight) finish(r *kvpb.Response) {
 	if f.step == nil { // a step's transaction is charged
 		f.cost.charge(f.caller)
 	}
-	f.leaveTurn(r)
+	if f.reportsWork {
+		r.Work = uint32(min(f.cost.work, math.MaxUint32))
+	}
+	f.returnPermit(r)
 	f.dispatcher.record(f, r)
 	f.unreserve()
 	f.respond(r)

@@ -19,16 +19,6 @@ type largeValueLimiter struct {
 	unread *budget.Budget // Config.UnreadResponses
 }
 
-const (
-	// LargeValueBytes is the largest value that needs no reservation.
-	LargeValueBytes = 256 << 10
-	// maxLargeBytes bounds the reservations. It is enough to fill the network and small enough to
-	// stay in caches.
-	maxLargeBytes = 16 << 20
-	// With up to fewRequests in flight, no get needs a reservation.
-	fewRequests = 32
-)
-
 // valueLimit returns the largest value that an attempt may fetch, or 0 for no limit.
 func (f *flight) valueLimit() uint32 {
 	if f.releaseMemory != nil || !f.getsString() || f.dispatcher.Inflight() <= fewRequests {

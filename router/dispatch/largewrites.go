@@ -5,15 +5,11 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// writeWindowBytes of large writes may be in flight for each store of the cluster. More add no
-// throughput: they overflow the stores' queues and logs, and delay small requests.
-const writeWindowBytes = 3 << 20
-
 func (f *flight) isLargeWrite() bool { return f.attempts.Writes() && f.bytes > budget.FreeBytes }
 
 // attemptWithRoom makes the first attempt, of a large write once the window has room.
 func (f *flight) attemptWithRoom() {
-	bytes := f.bytes + f.turn.createdBytes()
+	bytes := f.bytes + f.permit.createdBytes()
 	if f.attempts.Writes() && bytes > budget.FreeBytes {
 		f.attemptInWindow(bytes)
 		return

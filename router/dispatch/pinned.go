@@ -60,7 +60,7 @@ func (f *flight) move() {
 	if f.routerWrite != nil {
 		f.routerWrite.End()
 	}
-	f.leaveTurn(nil)
+	f.returnPermit(nil)
 	f.dispatcher.release(f)
 	f.unreserve()
 	f.respond(nil)

@@ -40,12 +40,6 @@ type slowLog struct {
 	suppressed atomic.Int64
 }
 
-// Rate and burst of the slow log, in lines.
-const (
-	slowPerSecond = 5
-	slowBurst     = 20
-)
-
 func newSlowLog(log *slog.Logger, threshold time.Duration) *slowLog {
 	return &slowLog{log: log, threshold: threshold, limit: rate.NewLimiter(slowPerSecond, slowBurst)}
 }

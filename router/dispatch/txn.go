@@ -34,7 +34,7 @@ func (d *Dispatcher) StartTxn(ctx context.Context, req *kvpb.Request, o transact
 		d.metrics.multiHashBatches.Inc()
 	}
 	x := &transaction{options: o}
-	x.flight = &flight{dispatcher: d, ctx: ctx, req: req, deadline: deadline, txn: x, respond: func(r *kvpb.Response) {
+	x.flight = &flight{dispatcher: d, ctx: ctx, req: req, deadline: deadline, txn: x, costlyFor: o.CostlyFor, respond: func(r *kvpb.Response) {
 		x.result.Response = r
 		respond(x.result)
 	}}

@@ -12,17 +12,6 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-const (
-	// maxResolvers bounds those for locks, and separately those for lists: transactions whose home is
-	// down must not keep a lock from being resolved. Each takes about 2 KiB.
-	maxResolvers = 512
-	// Commits are forgotten after forgetAfter, well before their homes list them as abandoned (3 s),
-	// or once maxUnforgotten are waiting.
-	forgetAfter    = 500 * time.Millisecond
-	maxUnforgotten = 4096
-	forgetTimeout  = 5 * time.Second
-)
-
 // background is the work on transactions that no client waits for. All of it may be dropped, because
 // stores list what is left as abandoned (X9).
 type background struct {

@@ -11,6 +11,8 @@ import (
 // each has its own, and costs many times as much. An interval trades latency for that CPU time. A
 // write that follows a quiet interval leaves at once, and any other request takes the waiting writes
 // for its store along. Retries of writes and requests for the pages of watches wait in the same way.
+//
+// At 2,000 watched puts per second, 5 ms cut the CPU per event from 492 us to 239 us (miruload watch).
 type writeInterval struct {
 	length time.Duration // zero if writes never wait
 	// flush sends the queued writes. It must not block.

@@ -111,6 +111,9 @@ func (e *Executor) Start(c *Client, cmd Command) {
 
 func (e *Executor) submit(c *Client, j *optimistic.Job) {
 	j.Context, j.Client, j.Abandoned = c.Context, c, c.Abandoned
+	if c.Caller.Metered() {
+		j.Payer = c.Caller
+	}
 	e.config.Runner.Submit(j)
 }
 

@@ -55,7 +55,7 @@ func keysOf(r *kvpb.Request) (all, read [][]byte) {
 	return all, read
 }
 
-// enqueue runs the request as a job. The runner commits as the router, so the caller's quotas are charged here.
+// enqueue runs the request as a job. The runner commits as the router, so the caller's storage and response are charged here.
 func (x *execution) enqueue() {
 	e, caller := x.executor, x.client.Caller
 	if x.queuedAt.IsZero() {
@@ -71,7 +71,7 @@ func (x *execution) enqueue() {
 	runs := 0
 	var response *kvpb.Response
 	e.submit(x.client, &optimistic.Job{
-		User: x.user, Keys: keys, Overwrites: len(read) == 0, Guest: x.ops, Deadline: x.deadline,
+		User: x.user, Keys: keys, Overwrites: len(read) == 0, JoinsOnly: x.ops, Deadline: x.deadline,
 		Run: func(_ context.Context, tx *optimistic.Tx) (err error) {
 			runs++
 			if runs > maxQueuedRuns && len(read) > 0 {

@@ -190,7 +190,7 @@ func TestRoundsAreConfinedOnlyWhileTheLevelIsTooLow(t *testing.T) {
 		c, low := newCluster(t), true
 		c.instead = func(r *kvpb.Request) *transact.Result {
 			if low && r.GetTxn() != nil && write.CheckOneHash(r.GetTxn()) != nil {
-				return &transact.Result{Unavailable: true}
+				return &transact.Result{Unavailable: true, Response: failure(kvpb.Reason_REASON_CROSS_SHARD, 0).Response}
 			}
 			return nil
 		}

@@ -16,9 +16,6 @@ import (
 //
 // The later jobs of its client in that queue wait with it, so that a pipeline keeps its order.
 
-// maxAsides bounds how often a job is set aside, in case a shard serves reads and no commits.
-const maxAsides = 8
-
 // line names the jobs of one client in one queue.
 type line struct {
 	queue  queueID

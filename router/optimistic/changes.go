@@ -41,12 +41,14 @@ func (tx *Tx) accept() {
 		if e.change.empty() {
 			continue
 		}
+		tx.commitCost.work += e.size().commitBytes
 		tx.accepted.add(&e, conditionAfter(&before, &e.change))
 		e.change = change{}
 		tx.entries[key] = e
 		tx.acceptedKeys++
 		tx.commitBytes += len(key)
 	}
+	tx.job.commitCost = tx.commitCost
 }
 
 // conditionAfter returns the condition for a change that builds on the key's state. If an earlier job

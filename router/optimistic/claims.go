@@ -14,11 +14,6 @@ import (
 )
 
 const (
-	// maxClaimHashes is enough for a full round of jobs with a few keys each.
-	maxClaimHashes = 4 * maxRoundJobs
-	// maxClaimed bounds the hashes of all claims together.
-	maxClaimed = 1 << 18
-
 	// An ID begins with ticketMark and a ticket of ticketDigits. The mark puts it after the IDs of
 	// release 0.2, which are only random.
 	ticketMark   = "~"

@@ -10,9 +10,6 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// nodeOverhead is what a node takes in memory beside its data.
-const nodeOverhead = 128
-
 // nodes holds what a round knows of the trees of its collections (C14).
 //
 // The head of a collection is read like a string, and is all there is to a small one. Further nodes
@@ -107,8 +104,8 @@ func (r *nodeReader) Node(number uint64) ([]byte, error) {
 	if data := tx.nodes.find(id); data != nil {
 		return data, nil
 	}
-	missing := lookup{key: r.key, node: number, op: r.op}
-	if tx.scout.defers(missing) {
+	missing := lookup{key: r.key, node: number, op: r.op, job: tx.job}
+	if tx.trial.defers(missing) {
 		return nil, errDeferred
 	}
 	if err := tx.fetchOne(missing, partition.Of(r.key)); err != nil {
@@ -120,7 +117,7 @@ func (r *nodeReader) Node(number uint64) ([]byte, error) {
 	return nil, kvpb.Errorf(kvpb.Reason_REASON_FAULT, "the collection %.64q lacks its node %d", r.key, number)
 }
 
-var errDeferred = errors.New("the node is fetched after the scouting pass")
+var errDeferred = errors.New("the node is fetched after the trial")
 
 // rememberNodes keeps fetched nodes. If they belong to another version of the key, it returns a conflict.
 func (tx *Tx) rememberNodes(key []byte, got *kvpb.FetchNodesResponse) error {

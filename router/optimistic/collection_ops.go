@@ -14,9 +14,6 @@ import (
 // that the round has read, runs the same code, and so gets the same replies. A checksum of each
 // confirms that.
 
-// opOverhead is what an op takes in memory beside its data, including its part of the commit.
-const opOverhead = 256
-
 // sentOp is an op as the commit sends it.
 type sentOp struct {
 	encoded  []byte

@@ -8,13 +8,6 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// A comparison of few and small reads repeats them if it fails, which saves a round trip.
-// Larger outcomes would not be kept for retries (T4).
-const (
-	maxRereadKeys  = 16
-	maxRereadBytes = 16 << 10
-)
-
 // commit is a Txn that compares what a round has read, with or without its writes.
 type commit struct {
 	txn  *kvpb.TxnRequest
@@ -43,6 +36,9 @@ func (tx *Tx) commitRequest() commit {
 
 // commitAsPut returns a conditional put, if the attempt has only read and replaced one small string. That
 // costs the stores less than a Txn. But its failure lacks the shard's time, so another read must follow.
+//
+// Without it, a rate limiter on 100,000 keys with 50 clients cost the cluster 12 % more CPU time per call
+// (median of 20 pairs, which ranged from -3 % to 51 %).
 func (tx *Tx) commitAsPut() (c commit, ok bool) {
 	if len(tx.entries) != 1 || tx.compared != 1 || tx.readBytes > maxRereadBytes || len(tx.accepted.writes) != 1 {
 		return c, false
@@ -157,4 +153,3 @@ func (r *Runner) sendOverAnyKeys(request *kvpb.Request, o transact.Options, hash
 	}
 	return nil
 }
-

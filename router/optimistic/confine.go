@@ -12,9 +12,6 @@ import (
 // of one hash (X13). A router learns that from a refusal, which has no effect. Its rounds are then
 // confined: each takes jobs of one hash, and a job that leaves it fails with CROSS_SHARD.
 
-// confineTime is how soon a router notices that the level was raised.
-const confineTime = time.Second
-
 // Confine records that a shard takes no transactions over any keys.
 func (r *Runner) Confine() { r.confinedUntil.Store(new(time.Now().Add(confineTime))) }
 

@@ -8,29 +8,21 @@ import (
 	"time"
 )
 
-const (
-	// slice is the length of a turn. A plain command on a router with one core waits that long at each
-	// of its steps.
-	slice = 3 * time.Millisecond
-	// maxRest bounds the pause after a turn that was not ended in time.
-	maxRest = 10 * time.Millisecond
-)
-
-// cpu gives turns to the runs that compute for long (X27).
+// cpu gives slices to the runs that compute for long (X27).
 //
 // Go's scheduler treats all goroutines alike and lets each run for 10 ms, so a few endless scripts would
-// delay every step of every other command. Here they share three quarters of the cores. Users take
-// turns. Of a user's runs the one that has computed least goes first, so an endless one holds up none.
+// delay every step of every other command. Here they share three quarters of the cores. Users
+// alternate. Of a user's runs the one that has computed least goes first, so an endless one holds up none.
 type cpu struct {
 	slots int
-	// rests is set if there is only one core. Each turn is then followed by a pause of a third of its
+	// rests is set if there is only one core. Each slice is then followed by a pause of a third of its
 	// length, in which Go polls the network.
 	rests bool
 
 	mu       sync.Mutex
 	taken    int
 	users    []*user       // that have waiting runs, the next one first
-	unrested time.Duration // of turns since the last pause
+	unrested time.Duration // of slices since the last pause
 }
 
 func (c *cpu) setCores(cores int) {
@@ -41,7 +33,7 @@ func (c *cpu) setCores(cores int) {
 // longRunsPerUser keeps the slots busy while some runs wait for reads.
 func (c *cpu) longRunsPerUser() int { return max(8, 2*c.slots) }
 
-// take waits for a turn. It returns false without one if either channel is closed.
+// take waits for a slice. It returns false without one if either channel is closed.
 func (c *cpu) take(p *pacer, stop <-chan struct{}) bool {
 	if !c.takeOrQueue(p) {
 		select {
@@ -70,7 +62,7 @@ func (c *cpu) takeOrQueue(p *pacer) (taken bool) {
 	return false
 }
 
-// withdraw takes a run out of the queue. It returns false if the run has got its turn meanwhile.
+// withdraw takes a run out of the queue. It returns false if the run has got its slice meanwhile.
 func (c *cpu) withdraw(p *pacer) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -89,7 +81,7 @@ func (c *cpu) remove(p *pacer) {
 	}
 }
 
-// leave ends a user's turn.
+// leave ends a user's slice.
 func (c *cpu) leave(u *user, took time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -97,7 +89,7 @@ func (c *cpu) leave(u *user, took time.Duration) {
 		c.users = append(slices.Delete(c.users, i, i+1), u)
 	}
 	c.unrested += took
-	if !c.rests || c.unrested < slice {
+	if !c.rests || c.unrested < sliceTime {
 		c.passOn()
 		return
 	}

@@ -13,14 +13,6 @@ import (
 // its jobs, and the jobs in the queue behind it came later. A round that runs out of time without an
 // effect fails only the jobs whose own time is over.
 
-const (
-	// A commit starts only while 1/marginShare of a job's time is left. A later one would often end as unknown.
-	marginShare = 20
-	// abandonAfter is how long a job waits for a caller that has left. Some clients send a script and
-	// close at once, or close only their sending side.
-	abandonAfter = time.Second
-)
-
 // errLate ends an attempt whose time is over.
 var errLate = errors.New("a job of the round has no time left")
 

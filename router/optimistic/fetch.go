@@ -8,9 +8,6 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// fetchWindow bounds the reads of a round that are in flight. Their values are charged only on arrival.
-const fetchWindow = 64
-
 // fetch is a group of concurrent reads.
 type fetch struct {
 	unsent   []lookup
@@ -26,10 +23,13 @@ type lookup struct {
 	key  []byte
 	node uint64
 	op   []byte // nil for the record
+	// job pays for the read.
+	job *Job
 }
 
 type fetched struct {
 	key      []byte
+	job      *Job
 	response *kvpb.Response
 }
 
@@ -41,7 +41,7 @@ func (tx *Tx) prefetch(jobs []*Job) {
 			break
 		}
 		if !j.Overwrites {
-			tx.addMissing(&f, j.leadingKeys())
+			tx.addMissing(&f, j, j.leadingKeys())
 		}
 		if j.alone {
 			break
@@ -52,11 +52,11 @@ func (tx *Tx) prefetch(jobs []*Job) {
 
 // Prefetch reads in one step the keys that the job's next command is going to use.
 func (tx *Tx) Prefetch(keys [][]byte) error {
-	if tx.runner == nil || tx.scout.active {
+	if tx.runner == nil || tx.trial.active {
 		return nil
 	}
 	f := &fetch{}
-	tx.addMissing(f, keys[:min(len(keys), tx.limit.keys)])
+	tx.addMissing(f, tx.job, keys[:min(len(keys), tx.limit.keys)])
 	for _, l := range f.unsent {
 		tx.example.noteMiss(l)
 	}
@@ -64,7 +64,7 @@ func (tx *Tx) Prefetch(keys [][]byte) error {
 }
 
 // addMissing adds the keys that are neither known nor asked for, unless their hash has failed.
-func (tx *Tx) addMissing(f *fetch, keys [][]byte) {
+func (tx *Tx) addMissing(f *fetch, j *Job, keys [][]byte) {
 	tx.mu.Lock()
 	defer tx.mu.Unlock()
 	for _, key := range keys {
@@ -72,7 +72,7 @@ func (tx *Tx) addMissing(f *fetch, keys [][]byte) {
 		_, used := tx.entries[string(key)]
 		if !asked && !used && command.CheckKey(key) == nil && (tx.failed == nil || tx.failed[partition.Of(key)] == nil) {
 			tx.reads[string(key)] = read{}
-			f.unsent = append(f.unsent, lookup{key: key})
+			f.unsent = append(f.unsent, lookup{key: key, job: j})
 		}
 	}
 }
@@ -102,7 +102,7 @@ func (tx *Tx) await(f *fetch, inRun bool) error {
 	}
 	for tx.sendReads(f); f.inFlight > 0; tx.sendReads(f) {
 		var slow <-chan time.Time
-		if inRun && !tx.rerun && !tx.scout.active {
+		if inRun && !tx.rerun && !tx.trial.active {
 			slow = time.After(slowRead)
 		}
 		select {
@@ -120,7 +120,7 @@ func (tx *Tx) await(f *fetch, inRun bool) error {
 }
 
 func (tx *Tx) countWait(began time.Time) {
-	if !tx.scout.active {
+	if !tx.trial.active {
 		tx.waits++
 		tx.waited += time.Since(began)
 	}
@@ -140,13 +140,14 @@ func (tx *Tx) sendReads(f *fetch) {
 	for results := f.results; len(f.unsent) > 0 && f.inFlight < fetchWindow; f.inFlight++ {
 		l := f.unsent[0]
 		f.unsent = f.unsent[1:]
-		tx.runner.config.Start(l.request(tx.unconfirmed), tx.options(), func(r *kvpb.Response) { results <- fetched{l.key, r} })
+		tx.runner.config.Start(l.request(tx.unconfirmed), tx.options(), func(r *kvpb.Response) { results <- fetched{l.key, l.job, r} })
 	}
 }
 
 // completeRead keeps a record or a failure. A failed read fails only the jobs that use its hash (X20).
 func (tx *Tx) completeRead(f *fetch, result fetched) error {
 	f.inFlight--
+	result.job.chargeRead(result.response)
 	if d := result.response.GetError(); d != nil {
 		if tx.failed == nil {
 			tx.failed = map[partition.Hash]*kvpb.ErrorDetail{}

@@ -12,9 +12,6 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// maxLeadingKeys is how many of a job's declared keys choose its queue and are read in advance.
-const maxLeadingKeys = 64
-
 // Job is one transaction.
 type Job struct {
 	// Context is the parent of the contexts of Run. Once it has ended, Run is not called again.
@@ -33,17 +30,17 @@ type Job struct {
 	Overwrites bool
 	// Writes is set if Run will probably write. It changes only the cost of the job (X23).
 	Writes bool
-	// Guest is set if the job only joins the queue that holds its hashes, without holding them itself.
+	// JoinsOnly is set if the job only joins the queue that holds its hashes, without holding them itself.
 	// A stream of such jobs then does not keep a queue alive (C17). They keep no order.
-	Guest bool
+	JoinsOnly bool
 	// After, if set, is a job that was submitted earlier and must take effect first. Both need Keys.
 	After *Job
 	// Run may be called several times, and only the last call counts. An error discards its
 	// writes. Run must return the errors of Tx, and the cause of its context, unchanged.
 	Run func(context.Context, *Tx) error
-	// Scout, if set, is Run on a state that is partly guessed (C18). It must have no effect outside
+	// Trial, if set, is Run on a state that is partly guessed (C18). It must have no effect outside
 	// the Tx, must use only keys that the user may read, and may be cancelled early. Run follows.
-	Scout func(context.Context, *Tx) error
+	Trial func(context.Context, *Tx) error
 	// Call, if set, lets the round predict the job's undeclared keys from those of another (C25).
 	Call Call
 	// Enter, if set, is called within Run before it uses a hash other than that of its Keys, which
@@ -52,8 +49,8 @@ type Job struct {
 	// Held, if set, returns the bytes of the budget that the job holds outside its Tx. Run is not active
 	// on another goroutine meanwhile.
 	Held func() int
-	// Charge, if set, gets the time for which Run has computed, as it passes. It must not block.
-	Charge func(time.Duration)
+	// Payer, if set, is charged for what the job takes in the router and in the stores.
+	Payer Payer
 	// Abandoned reports whether the caller has left. It must not block.
 	Abandoned func() bool
 	// Done is called once, with nil after the commit. It must not block.
@@ -71,6 +68,10 @@ type Job struct {
 	oneHash   bool              // all Keys have hashes[0]
 	// entered has a key of each further hash that a run has used.
 	entered map[partition.Hash][]byte
+
+	// These two are explained in charge.go.
+	commitCost    commitCost
+	unchargedWork int
 }
 
 var errCanceled = kvpb.Errorf(kvpb.Reason_REASON_DEADLINE, "the command was canceled; nothing was written")

@@ -1,29 +1,42 @@
 package optimistic
 
 import (
-	"errors"
-	"fmt"
+	"time"
 
-	"github.com/miruvor/miruvor/internal/budget"
-	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/command"
 )
+
+// Jobs and their goroutines (runner.go).
+const (
+	maxJobs      = 1 << 16 // waiting or running
+	maxRunning   = 256     // functions at once; each may hold an interpreter
+	maxRoundJobs = 256
+	// idleTime is how long a goroutine waits for another queue. Growing the stack of a new one
+	// took a sixth of the router's CPU time per script.
+	idleTime = 50 * time.Millisecond
+)
+
+// The share of one user (users.go).
+const (
+	// One user leaves an eighth of the jobs and of the run slots to the others.
+	maxUserJobs    = maxJobs - maxJobs/8
+	maxUserRunning = maxRunning - maxRunning/8
+	// maxIdleUsers are kept, so that a user with one job at a time allocates nothing.
+	maxIdleUsers = 256
+)
+
+// maxLeadingKeys is how many of a job's declared keys choose its queue and are read in advance.
+const maxLeadingKeys = 64
 
 // MaxKeys bounds the keys of a job, or of any other Redis transaction (X16).
 const MaxKeys = command.MaxTxnKeys
 
+// The size of a commit (size.go).
 const (
 	maxCommitBytes = command.MaxBatchBytes - 256<<10
 	// framingBytes is the most that a key's comparison and write take in a message beside their data.
 	framingBytes = 64
 )
-
-// limit bounds the size of a Tx.
-type limit struct {
-	keys int
-	// parts bounds two for each key and one for each key that an earlier job has changed.
-	parts int
-}
 
 var (
 	// smallTx fits into an ordinary Txn (T1), with a comparison and a write for each key.
@@ -33,69 +46,122 @@ var (
 	largeTx  = limit{MaxKeys, command.MaxTxnOps}
 )
 
-// limitAfter returns the limit for the job that follows so many others in a round.
-func (tx *Tx) limitAfter(jobs int) limit {
-	switch {
-	case tx.confined:
-		return smallTx
-	case jobs > 0:
-		return sharedTx
-	}
-	return largeTx
-}
+// A comparison of few and small reads repeats them if it fails, which saves a round trip.
+// Larger outcomes would not be kept for retries (T4).
+const (
+	maxRereadKeys  = 16
+	maxRereadBytes = 16 << 10
+)
 
-// check returns an error that names the limit which a Tx of this size exceeds, or nil.
-func (tx *Tx) check(keys int, s size) error {
-	writes := s.writes + s.acceptedKeys
-	switch maxBytes := min(maxCommitBytes, command.MaxBatchBytes-(keys+writes)*framingBytes); {
-	case keys > tx.limit.keys, 2*keys+s.acceptedKeys > tx.limit.parts:
-		return tooLarge{tx.exceeds("uses more than %d keys; nothing was written: use fewer at once", tx.limit.keys)}
-	case 2*keys+writes > command.MaxTxnOps:
-		return tooLarge{tx.exceeds("changes collections more than %d times; nothing was written: split it", command.MaxTxnOps-2*keys)}
-	case s.commitBytes > maxBytes:
-		return tooLarge{tx.exceeds("writes more than %d bytes; nothing was written: write less at once", maxBytes)}
-	}
-	return nil
-}
+// The time of a round (round.go).
+const (
+	// maxRunTime ends a round early, so that slow jobs do not delay the commit of those before.
+	// After a read has timed out, the remaining jobs fail together in the next round's prefetch.
+	maxRunTime = 20 * time.Millisecond
+	// runTimePerJob extends that for each job that has run. A commit over shards costs more than
+	// that, so many quick jobs are better off in one round.
+	runTimePerJob = 2 * time.Millisecond
+	// maxUncountedWait for reads does not count. The first jobs of a round read what all need, and the
+	// next round would have to read it again.
+	maxUncountedWait = 100 * time.Millisecond
+)
 
-var errNoMemory = busy("this router's memory limit for commands and replies is reached; nothing was written: try again")
+// Deadlines (deadline.go).
+const (
+	// A commit starts only while 1/marginShare of a job's time is left. A later one would often end as unknown.
+	marginShare = 20
+	// abandonAfter is how long a job waits for a caller that has left. Some clients send a script and
+	// close at once, or close only their sending side.
+	abandonAfter = time.Second
+)
 
-// NoMemory returns the error for a job that has not got more bytes of the budget. It says whether trying
-// again can help.
-func (tx *Tx) NoMemory(more int) error {
-	if tx.runner == nil {
-		return errNoMemory
-	}
-	own, all := budget.Cost(tx.held)+more, tx.runner.config.Budget
-	if tx.job != nil && tx.job.Held != nil {
-		own += tx.job.Held()
-	}
-	if !all.Exceeds(own) {
-		return errNoMemory
-	}
-	return neverFits{tx.exceeds("needs more than the %d bytes of memory that this router has for commands; nothing was written: "+
-		"use less data at once, or raise --redis-max-held-bytes", all.Max)}
-}
+// fetchWindow bounds the reads of a round that are in flight. Their values are charged only on arrival.
+const fetchWindow = 64
 
-func (tx *Tx) exceeds(format string, limit any) error {
-	subject := "the transaction"
-	if tx.job != nil && tx.job.Name != "" {
-		subject = "'" + tx.job.Name + "'"
-	}
-	return kvpb.Errorf(kvpb.Reason_REASON_TOO_LARGE, "%s %s", subject, fmt.Sprintf(format, limit))
-}
+// slowRead is how long a job may wait for a read while most run slots are taken. It is far above a
+// healthy read, and far below the timeout of a read from an unavailable shard.
+const slowRead = 100 * time.Millisecond
 
-// tooLarge is the error of a job that exceeds a limit together with the earlier jobs of its round.
-type tooLarge struct{ error }
+// validateEvery is far above the time of an ordinary run, which thus sends no further request.
+const validateEvery = 50 * time.Millisecond
 
-func (e tooLarge) Unwrap() error { return e.error }
+// maxAsides bounds how often a job is set aside, in case a shard serves reads and no commits.
+const maxAsides = 8
 
-// neverFits is the error of a job that needs the whole budget, together with what was read for any job of its round.
-type neverFits struct{ error }
+// confineTime is how soon a router notices that the level was raised.
+const confineTime = time.Second
 
-func (e neverFits) Unwrap() error { return e.error }
+// Claims (claim.go, claims.go).
+const (
+	// claimAfter is how many conflicts a round has before it makes a claim.
+	claimAfter = 2
+	// After an attempt of more than Config.RetryTime / slowAttemptShare it claims at once, for it has time for few.
+	slowAttemptShare = 5
+	// A claim lasts for two attempts and Config.RetryTime / claimShare. That is the delay that a
+	// dead router causes.
+	claimShare = 20
+	// A plain write waits at most Config.RetryTime / yieldShare, because the writes that win may
+	// come through another protocol.
+	yieldShare = 100
+	// maxClaimHashes is enough for a full round of jobs with a few keys each.
+	maxClaimHashes = 4 * maxRoundJobs
+	// maxClaimed bounds the hashes of all claims together.
+	maxClaimed = 1 << 18
+)
 
-// lacksRoom reports whether a job may succeed with fewer others.
-func lacksRoom(err error) bool {
-	return errors.As(err, new(tooLarge)) || errors.As(err, new(neverFits)) || errors.Is(err, errNoMemory)
-}
+// Predictions (predict.go).
+const (
+	maxPredictions = 8 // of one attempt, each for another function
+	// The misses and the sources of IDs that are noted of one run.
+	maxExampleMisses, maxExampleSources = 16, 4
+)
+
+// The search for IDs (predict_ids.go).
+const (
+	// IDs are looked for in the first bytes of the first arguments.
+	maxSearchedArgs, maxSearchedBytes = 64, 512
+	maxIDsInText                      = 4
+)
+
+// Trials (trial.go).
+const (
+	maxTrials = 3 // of one attempt
+	// minTrialJobs must be left in the round. A trial also ends after so many in a row that missed nothing.
+	minTrialJobs    = 4
+	maxGuessedReads = 1024
+)
+
+// Long runs, and what jobs are charged (pace.go, charge.go).
+const (
+	// A run is long once it has computed for longAfter. Most scripts take a tenth of that.
+	longAfter = time.Millisecond
+	// maxStall is how long a further long run of a user waits while none of the others comes to its end.
+	maxStall = time.Second
+	// A run is charged once its work is that of about a millisecond. If less took long, its goroutine did
+	// not run, which is not the user's doing.
+	chargedWork = 64 << 10
+	// readWork is what any read takes in a store, about 20 us.
+	readWork = 1 << 10
+	paceWork = chargedWork / 10
+)
+
+// Slices of the CPU (cpu.go).
+const (
+	// sliceTime is the length of a slice. A plain command on a router with one core waits that long at each
+	// of its steps.
+	sliceTime = 3 * time.Millisecond
+	// maxRest bounds the pause after a slice that was not ended in time.
+	maxRest = 10 * time.Millisecond
+)
+
+// What a read and an entry take in memory beside their data. That of an entry includes its commit.
+const readOverhead, entryOverhead = 256, 512
+
+// nodeOverhead is what a node takes in memory beside its data.
+const nodeOverhead = 128
+
+// opOverhead is what an op takes in memory beside its data, including its part of the commit.
+const opOverhead = 256
+
+// maxReusedKeys fit the smallest size of a map.
+const maxReusedKeys = 8

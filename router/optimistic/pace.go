@@ -2,38 +2,27 @@ package optimistic
 
 import "time"
 
-const (
-	// A run is long once it has computed for longAfter. Most scripts take a tenth of that.
-	longAfter = time.Millisecond
-	// maxStall is how long a further long run of a user waits while none of the others comes to its end.
-	maxStall = time.Second
-	// A run is charged once its work is that of about a millisecond. If less took long, its goroutine did
-	// not run, which is not the user's doing.
-	chargedWork = 64 << 10
-	paceWork    = chargedWork / 10
-)
-
 // pacer is the account of the time for which one run computes (X27). The goroutine of the run owns it.
 //
 // A short run needs nothing. A long one needs a place among its user's long runs, which it keeps, and
-// then turns of the CPU. It holds no turn while it waits for anything else. While all of a user's places
-// are taken, its short runs take turns too: they may be the beginnings of further endless ones.
+// then slices of the CPU. It holds no slice while it waits for anything else. While all of a user's places
+// are taken, its short runs need slices too: they may be the beginnings of further endless ones.
 type pacer struct {
-	cpu    *cpu
-	user   *user
-	charge func(time.Duration) // may be nil
-	done   <-chan struct{}     // of the run's context
+	cpu   *cpu
+	user  *user
+	payer Payer           // may be nil
+	done  <-chan struct{} // of the run's context
 
-	since         time.Time     // when it last began to compute
-	used          time.Duration // before that
-	charged       time.Duration
-	work          int // of its ops (C11), and paceWork for each Pace
-	long, hasTurn bool
-	granted       chan struct{}
+	since          time.Time     // when it last began to compute
+	used           time.Duration // before that
+	charged        time.Duration
+	work           int // of its ops (C11), and paceWork for each Pace
+	long, hasSlice bool
+	granted        chan struct{}
 }
 
 // Pace is called by a function after about every tenth of a millisecond of its work. It may wait for a
-// turn, but not after stop or the run's context has ended. An error ends the run.
+// slice, but not after stop or the run's context has ended. An error ends the run.
 func (tx *Tx) Pace(stop <-chan struct{}) error {
 	p := &tx.pacer
 	p.work += paceWork
@@ -47,7 +36,7 @@ func (tx *Tx) Pace(stop <-chan struct{}) error {
 			return err
 		}
 	}
-	p.hasTurn = p.cpu.take(p, stop)
+	p.hasSlice = p.cpu.take(p, stop)
 	return nil
 }
 
@@ -60,22 +49,22 @@ func (tx *Tx) Blocked(wait func()) {
 
 func (p *pacer) mayGoOn() bool {
 	computed := time.Since(p.since)
-	if p.hasTurn {
-		return computed < slice
+	if p.hasSlice {
+		return computed < sliceTime
 	}
 	return p.used+computed < longAfter && len(p.user.long) < cap(p.user.long)
 }
 
-// pause gives up the turn, and charges the whole milliseconds so far.
+// pause gives up the slice, and charges the whole milliseconds so far.
 func (p *pacer) pause() {
 	computed := time.Since(p.since)
 	p.used += computed
-	if p.hasTurn {
-		p.hasTurn = false
+	if p.hasSlice {
+		p.hasSlice = false
 		p.cpu.leave(p.user, computed)
 	}
-	if due := (p.used - p.charged).Truncate(time.Millisecond); due > 0 && p.work >= chargedWork && p.charge != nil {
-		p.charge(due)
+	if due := (p.used - p.charged).Truncate(time.Millisecond); due > 0 && p.work >= chargedWork && p.payer != nil {
+		p.payer.ChargeTime(due)
 		p.charged += due
 	}
 }
@@ -112,7 +101,7 @@ func (p *pacer) takePlace(stop <-chan struct{}) error {
 
 // end follows the run, which has returned err.
 func (p *pacer) end(err error) {
-	if p.work < paceWork { // it has neither a turn nor a debt
+	if p.work < paceWork { // it has neither a slice nor a debt
 		return
 	}
 	p.pause()

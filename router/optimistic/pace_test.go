@@ -26,6 +26,10 @@ func newComputer(t *testing.T, cores int) *computer {
 	return c
 }
 
+func (c *computer) ChargeTime(d time.Duration) { c.charged.Add(int64(d)) }
+
+func (*computer) ChargeWork(int) {}
+
 type computation struct {
 	err  error
 	took time.Duration
@@ -38,8 +42,8 @@ func (c *computer) compute(user string, needs time.Duration) <-chan computation 
 	c.jobs++
 	c.Submit(&Job{
 		Context: c.t.Context(), User: user, Keys: [][]byte{fmt.Append(nil, "key", c.jobs)}, Abandoned: func() bool { return false },
-		Charge: func(d time.Duration) { c.charged.Add(int64(d)) },
-		Done:   func(err error) { done <- computation{err, time.Since(began)} },
+		Payer: c,
+		Done:  func(err error) { done <- computation{err, time.Since(began)} },
 		Run: func(ctx context.Context, tx *Tx) error {
 			ctx, cancel := context.WithTimeoutCause(ctx, 5*time.Second, errTimeLimit)
 			defer cancel()
@@ -89,10 +93,10 @@ func TestUsersTakeTurnsAndTheExcessOfOneIsRefusedEarly(t *testing.T) {
 			t.Errorf("the long run of another user: %v", got)
 		}
 		time.Sleep(2 * maxStall) // on the fake clock
-		if got := <-c.compute("ann", longAfter/2); got.err != nil || got.took > 4*slice {
+		if got := <-c.compute("ann", longAfter/2); got.err != nil || got.took > 4*sliceTime {
 			t.Errorf("a short run of the same user: %v", got)
 		}
-		if got := <-c.compute("ann", time.Hour); got.err == nil || !strings.Contains(got.err.Error(), `user "ann" has 8 long scripts`) || got.took > 4*slice {
+		if got := <-c.compute("ann", time.Hour); got.err == nil || !strings.Contains(got.err.Error(), `user "ann" has 8 long scripts`) || got.took > 4*sliceTime {
 			t.Errorf("a further endless run: %v", got)
 		}
 		admitted := 0

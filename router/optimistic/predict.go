@@ -16,12 +16,9 @@ import (
 // once (C25). That costs far less than to run the calls on trial, which remains for all other cases.
 //
 // A wrong prediction wastes a read and its memory: no job sees a key that it does not ask for.
-
-const (
-	maxPredictions = 8 // of one attempt, each for another function
-	// The misses and the sources of IDs that are noted of one run.
-	maxExampleMisses, maxExampleSources = 16, 4
-)
+//
+// With trials alone, a plain BullMQ job cost the cluster 31 % more CPU time. With neither, it cost twice
+// as much, and took 7.2 round trips for reads instead of 1.0 (medians of three pairs, 64 jobs at once).
 
 // Call is a job that is one call of a function.
 type Call interface {
@@ -96,8 +93,8 @@ func (tx *Tx) predict(first *Job, later []*Job) bool {
 			continue
 		}
 		for i, key := range ids.variants(l.key, len(calls)) {
-			if len(records.unsent) < maxScoutReads && key != nil && calls[i].Call.MayRead(key) {
-				tx.addMissing(&records, [][]byte{key})
+			if len(records.unsent) < maxGuessedReads && key != nil && calls[i].Call.MayRead(key) {
+				tx.addMissing(&records, calls[i], [][]byte{key})
 			}
 		}
 	}
@@ -193,7 +190,7 @@ func (g *guessedNodes) Node(number uint64) ([]byte, error) {
 	id := nodeID{string(g.key), number}
 	if !g.fetched && g.tx.nodes.find(id) == nil {
 		g.fetched = true
-		g.tx.fetchGuessed(&fetch{unsent: []lookup{{key: g.key, node: number, op: collection.AppendOp(nil, g.op)}}})
+		g.tx.fetchGuessed(&fetch{unsent: []lookup{{key: g.key, node: number, op: collection.AppendOp(nil, g.op), job: g.tx.job}}})
 	}
 	if data := g.tx.nodes.find(id); data != nil {
 		return data, nil

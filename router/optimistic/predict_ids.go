@@ -5,12 +5,6 @@ import (
 	"iter"
 )
 
-const (
-	// IDs are looked for in the first bytes of the first arguments.
-	maxSearchedArgs, maxSearchedBytes = 64, 512
-	maxIDsInText                      = 4
-)
-
 // ids maps a word that one call has used to the word that each later call has in its place, or to nil.
 type ids map[string]func(call int) []byte
 

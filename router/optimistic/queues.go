@@ -93,7 +93,7 @@ func (all *assignments) remove(j *Job) {
 }
 
 func (j *Job) heldHashes() []partition.Hash {
-	if j.Guest {
+	if j.JoinsOnly {
 		return nil
 	}
 	return j.hashes

@@ -12,9 +12,10 @@ import (
 
 // records is a Tx as the Store of an evaluator, for one command.
 type records struct {
-	tx     *Tx
-	hash   partition.Hash // of the last Get
-	reader nodeReader
+	tx        *Tx
+	hash      partition.Hash // of the last Get
+	reader    nodeReader
+	changedBy changedBy
 }
 
 // Get never reports an expired record: the shard has returned it, and no key expires during a job.
@@ -51,6 +52,7 @@ func (s *records) Write(c effect.Change) (version uint64, err error) {
 	if c.Op == nil {
 		return 0, s.tx.store(s.changed(e, &c))
 	}
+	s.changedBy = s.changedBy.with(c.Op.Encoded)
 	if e, err = s.afterOp(e, &c); err != nil {
 		return 0, err
 	}

@@ -91,6 +91,7 @@ func (tx *Tx) evaluate(c *command.Command) (effect.Outcome, error) {
 	evaluator := effect.Evaluator{Store: &tx.records}
 	out, err := evaluator.Apply(c)
 	tx.pacer.work += evaluator.Work
+	tx.commitCost.add(evaluator.Work, tx.records.changedBy)
 	return out, err
 }
 

@@ -10,18 +10,6 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-const (
-	// maxRunTime ends a round early, so that slow jobs do not delay the commit of those before.
-	// After a read has timed out, the remaining jobs fail together in the next round's prefetch.
-	maxRunTime = 20 * time.Millisecond
-	// runTimePerJob extends that for each job that has run. A commit over shards costs more than
-	// that, so many quick jobs are better off in one round.
-	runTimePerJob = 2 * time.Millisecond
-	// maxExcusedWait for reads does not count. The first jobs of a round read what all need, and the
-	// next round would have to read it again.
-	maxExcusedWait = 100 * time.Millisecond
-)
-
 // runTime is how long so many jobs may take.
 func runTime(jobs int) time.Duration { return maxRunTime + time.Duration(jobs)*runTimePerJob }
 
@@ -36,8 +24,8 @@ type round struct {
 	asides    []aside
 	followers []*Job
 
-	turn        turn
-	attemptTime time.Duration // of the longest attempt, without its wait for the turn
+	claim       ownClaim
+	attemptTime time.Duration // of the longest attempt, without its wait for claims
 }
 
 // run finishes, postpones or sets aside every job.
@@ -85,7 +73,7 @@ func (r *round) commit() (err error) {
 			return busy("other writes changed the command's keys in each of %d attempts; nothing was written: try again", conflicts)
 		}
 		if conflicts >= claimAfter || r.attemptTime > r.runner.config.RetryTime/slowAttemptShare {
-			r.turn.claim(c.hash, r.jobs, r.attemptTime)
+			r.claim.renew(c.hash, r.jobs, r.attemptTime)
 		}
 	}
 }
@@ -107,7 +95,7 @@ func (r *round) attempt(tx *Tx) error {
 		return nil
 	}
 	ready := time.Now()
-	claimed, ok := r.awaitTurn(tx)
+	claimed, ok := r.awaitClaims(tx)
 	if tx.late() {
 		return errLate
 	}
@@ -116,7 +104,11 @@ func (r *round) attempt(tx *Tx) error {
 		return busy("other routers or users kept the command's keys busy; nothing was written: try again")
 	}
 	waited = time.Since(ready)
-	if err := r.runner.send(c, tx.options()); err != nil {
+	err := r.runner.send(c, r.commitOptions(tx))
+	if err == nil || !hadNoEffect(err) {
+		r.chargeCommit()
+	}
+	if err != nil {
 		if len(tx.accepted.writes) == 0 {
 			return withoutEffect(err)
 		}
@@ -181,7 +173,7 @@ func (r *round) runJobs(tx *Tx) error {
 	began, rest := time.Now(), r.jobs
 	var last *Job // nil unless it has succeeded: a failed job is finished, and its caller's again
 	waits := tx.waits
-	inTime := func() bool { return time.Since(began)-min(tx.waited, maxExcusedWait) < runTime(len(r.jobs)) }
+	inTime := func() bool { return time.Since(began)-min(tx.waited, maxUncountedWait) < runTime(len(r.jobs)) }
 	r.jobs = r.jobs[:0]
 	for all := len(rest); len(rest) > 0 && (len(rest) == all || inTime()); rest = rest[1:] {
 		j := rest[0]
@@ -197,6 +189,11 @@ func (r *round) runJobs(tx *Tx) error {
 		waits, last = tx.waits, nil
 		tx.limit = tx.limitAfter(len(r.jobs))
 		err := tx.run(j)
+		j.alone = j.alone || tx.commitCost.costly()
+		if err == nil && j.alone && len(r.jobs) > 0 {
+			tx.rollBack()
+			break
+		}
 		if err == nil {
 			tx.accept()
 			last = j

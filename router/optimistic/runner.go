@@ -10,19 +10,21 @@
 //
 // A user's functions that declare a common hash wait in one queue (queues.go), so they do not
 // conflict. All that wait run in order and share one read and one commit (round.go): the hotter a
-// key, the less a call costs. Rounds that conflict take turns, and plain writes yield (turn.go, claims.go).
+// key, the less a call costs. Rounds that conflict alternate, and plain writes yield (claim.go, claims.go).
 //
 // The Runner owns the queues. Each non-empty queue has a goroutine, which owns its round and Tx.
 // The package knows no rights: a function checks those of its caller itself.
 //
 //	to change                                  edit
-//	how many jobs wait, run, or share a round  runner.go, users.go
+//	any limit or time                          limits.go
+//	how jobs are admitted and queued           runner.go, users.go, queues.go
+//	what a job is charged; costly jobs         charge.go
 //	how long runs share the CPU                pace.go, cpu.go
 //	how long conflicts are retried             Config.RetryTime, set in router/resp/server.go
-//	the keys and bytes of one transaction      limits.go
+//	the errors for too many keys or bytes      size.go
 //	deadlines; shards without a leader         deadline.go, aside.go
 //	when a slow function gives way             round.go, suspend.go
-//	when undeclared keys are read in advance   predict.go, scout.go
+//	when undeclared keys are read in advance   predict.go, trial.go
 //	what happens below level.Transactions      confine.go
 package optimistic
 
@@ -40,15 +42,6 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/transact"
 	"github.com/miruvor/miruvor/shard/partition"
-)
-
-const (
-	maxJobs      = 1 << 16 // waiting or running
-	maxRunning   = 256     // functions at once; each may hold an interpreter
-	maxRoundJobs = 256
-	// idleTime is how long a goroutine waits for another queue. Growing the stack of a new one
-	// took a sixth of the router's CPU time per script.
-	idleTime = 50 * time.Millisecond
 )
 
 // Config connects a Runner to the cluster. All fields are required.
@@ -70,8 +63,8 @@ type Config struct {
 // Runner runs jobs. It is safe for concurrent use.
 type Runner struct {
 	Commits, Conflicts atomic.Int64
-	// Predictions counts those that found IDs, and Scouts the passes that found something to read.
-	Predictions, Scouts atomic.Int64
+	// Predictions counts the predictions that found IDs, and Trials the trials that found something to read.
+	Predictions, Trials atomic.Int64
 
 	config  Config
 	jobs    atomic.Int64
@@ -207,10 +200,10 @@ func (r *Runner) work(id queueID) {
 // serve runs rounds until the queue is empty.
 func (r *Runner) serve(id queueID) {
 	for jobs := r.dequeue(id, nil); len(jobs) > 0; {
-		round := round{runner: r, turn: turn{runner: r}}
-		round.jobs = round.turn.queueUp(jobs, func(jobs []*Job) []*Job { return r.dequeue(id, jobs) })
+		round := round{runner: r, claim: ownClaim{runner: r}}
+		round.jobs = round.claim.queueUp(jobs, func(jobs []*Job) []*Job { return r.dequeue(id, jobs) })
 		round.run()
-		round.turn.end()
+		round.claim.end()
 		round.startAsides(id)
 		jobs = r.dequeue(id, round.postponed)
 	}

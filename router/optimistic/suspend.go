@@ -6,10 +6,6 @@ import (
 	"time"
 )
 
-// slowRead is how long a job may wait for a read while most run slots are taken. It is far above a
-// healthy read, and far below the timeout of a read from an unavailable shard.
-const slowRead = 100 * time.Millisecond
-
 // suspended ends a run, so that the job waits for reads without a slot or an interpreter.
 type suspended struct{ fetch *fetch }
 

@@ -11,9 +11,6 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// What a read and an entry take in memory beside their data. That of an entry includes its commit.
-const readOverhead, entryOverhead = 256, 512
-
 var errLocated = errors.New("the job has shown its first key")
 
 // size is what entries take beyond what any entry does.
@@ -52,7 +49,7 @@ type Tx struct {
 
 	accepted  changes
 	nodes     nodes
-	scout     scout
+	trial     trial
 	predicted []any         // functions; see predict.go
 	waits     int           // for reads during runs
 	waited    time.Duration // in those
@@ -69,6 +66,7 @@ type Tx struct {
 	pacer       pacer
 	savepoint   savepoint
 	example     example
+	commitCost  commitCost
 
 	// During a run, validateDuring uses the fields below from another goroutine. So the job holds mu
 	// to change reads, readBytes, entries or compared.
@@ -90,9 +88,6 @@ type tables struct {
 	undo    map[string]entry // what the current job replaced
 	grown   bool             // beyond maxReusedKeys
 }
-
-// maxReusedKeys fit the smallest size of a map.
-const maxReusedKeys = 8
 
 var spareTables = sync.Pool{New: func() any {
 	return &tables{reads: map[string]read{}, entries: map[string]entry{}, undo: map[string]entry{}}
@@ -180,7 +175,7 @@ func (tx *Tx) lookUp(key []byte) (e entry, used bool, err error) {
 	if !used {
 		e = entry{key: key, hash: partition.Of(key)}
 	}
-	if tx.scout.active {
+	if tx.trial.active {
 		return e, used, nil
 	}
 	if tx.confined {
@@ -200,10 +195,10 @@ func (tx *Tx) load(key []byte) (entry, error) {
 		return e, nil
 	}
 	if tx.reads[string(key)].GetResponse == nil {
-		if tx.scout.defers(lookup{key: key}) {
+		if tx.trial.defers(lookup{key: key, job: tx.job}) {
 			return e, tx.store(e)
 		}
-		if err := tx.fetchOne(lookup{key: key}, e.hash); err != nil {
+		if err := tx.fetchOne(lookup{key: key, job: tx.job}, e.hash); err != nil {
 			return entry{}, err
 		}
 	}
@@ -265,6 +260,7 @@ func (tx *Tx) begin(j *Job) {
 		tx.first = j.Keys[0]
 	}
 	tx.wrote = false
+	tx.commitCost = commitCost{}
 	tx.readFailed = false
 	tx.ttlFromRead = false
 	tx.validated = 0
@@ -312,7 +308,7 @@ func (tx *Tx) reset() {
 	tx.size = size{}
 	tx.accepted = changes{}
 	tx.nodes = nodes{}
-	tx.scout = scout{}
+	tx.trial = trial{}
 	tx.predicted = nil
 	tx.waited = 0
 	tx.held = 0

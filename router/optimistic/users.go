@@ -6,14 +6,6 @@ import (
 	"time"
 )
 
-const (
-	// One user leaves an eighth of the jobs and of the run slots to the others.
-	maxUserJobs    = maxJobs - maxJobs/8
-	maxUserRunning = maxRunning - maxRunning/8
-	// maxIdleUsers are kept, so that a user with one job at a time allocates nothing.
-	maxIdleUsers = 256
-)
-
 // user is what the jobs of one user share.
 type user struct {
 	name    string
@@ -24,7 +16,7 @@ type user struct {
 	long    chan struct{} // semaphore of the long runs
 	ended   atomic.Int64  // counts those that came to their end
 	stalled atomic.Bool   // a run has waited in vain for one to do so
-	waiting []*pacer      // for a turn; guarded by cpu.mu
+	waiting []*pacer      // for a slice; guarded by cpu.mu
 }
 
 // admit counts a job, and returns an error if it is one too many. finish must follow either way. It needs r.mu.
@@ -93,8 +85,8 @@ func (r *Runner) runPaced(ctx context.Context, tx *Tx, j *Job, run func(context.
 	}
 	defer r.freeSlot(j.user)
 	tx.pacer = pacer{cpu: &r.cpu, user: j.user, done: ctx.Done(), since: time.Now()}
-	if !tx.scout.active {
-		tx.pacer.charge = j.Charge
+	if !tx.trial.active {
+		tx.pacer.payer = j.Payer
 	}
 	defer func() { tx.pacer.end(err) }()
 	return run(ctx, tx)

@@ -14,9 +14,6 @@ import (
 // therefore also validated before a job's error counts, and while a job runs for long. That also
 // covers unconfirmed reads, of which even a single one may be outdated (X23).
 
-// validateEvery is far above the time of an ordinary run, which thus sends no further request.
-const validateEvery = 50 * time.Millisecond
-
 // conflict ends an attempt that had no effect and must be repeated, usually because its reads are
 // outdated. It may hold the keys' new records.
 type conflict struct {

@@ -175,7 +175,7 @@ func TestAPushJoinsTheQueueOfTheScriptsOnItsKey(t *testing.T) {
 }
 
 // On trial the derived key counts as absent, so the script takes a way that it never really takes.
-func TestAScoutingRunLeavesNoTrace(t *testing.T) {
+func TestATrialLeavesNoTrace(t *testing.T) {
 	const jobs = 20
 	const source = `local v = redis.call('get', 'job' .. redis.call('incr', KEYS[1]))
 		if v then return v end
@@ -197,8 +197,8 @@ func TestAScoutingRunLeavesNoTrace(t *testing.T) {
 	}
 	exchange(t, c, "exists lost; get next", fmt.Sprint(":0 ", jobs+1))
 	expectNoPush(t, subscriber)
-	if s.Scouts() == 0 || strings.Contains(log.String(), "lost") {
-		t.Errorf("%d passes, and the log has %q", s.Scouts(), log.String())
+	if s.Trials() == 0 || strings.Contains(log.String(), "lost") {
+		t.Errorf("%d passes, and the log has %q", s.Trials(), log.String())
 	}
 }
 

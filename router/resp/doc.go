@@ -43,7 +43,7 @@
 //	MULTI and WATCH; what EXEC sends            cmd_multi.go; cmd_multi_exec.go
 //	what a script may call; how it commits      script_eval.go; script_job.go
 //	which scripts of a pipeline run together    script_reach.go, conn_batch_order.go
-//	what a script may do on trial               script_scout.go
+//	what a script may do on trial               script_trial.go
 //	a script's retries; for how long            package optimistic; server.go (RetryTime)
 //	a script's limit on keys; on reply bytes    router/optimistic/tx.go; script_job.go
 //	Lua itself; the time limit of a job         package script; server.go (RunTime)

@@ -108,5 +108,5 @@ func (s *Server) Conflicts() int64 { return s.runner.Conflicts.Load() }
 // Predictions counts those that found IDs.
 func (s *Server) Predictions() int64 { return s.runner.Predictions.Load() }
 
-// Scouts counts the scouting passes that found something to read.
-func (s *Server) Scouts() int64 { return s.runner.Scouts.Load() }
+// Trials counts the trials that found something to read.
+func (s *Server) Trials() int64 { return s.runner.Trials.Load() }

@@ -116,11 +116,11 @@ func (s *scriptCall) run(j *job) (err error) {
 	s.afterCommit, s.selected = nil, s.database
 	j.script = s.script
 	allowed := s.allowed
-	if j.scouting {
+	if j.onTrial {
 		allowed = nil
 	}
 	s.output, err = server.engine.Run(j.ctx, s.script.Script, script.Request{
-		Keys: s.keys, Args: s.args, Proto: s.proto, Allowed: allowed, Quiet: j.scouting,
+		Keys: s.keys, Args: s.args, Proto: s.proto, Allowed: allowed, Quiet: j.onTrial,
 		Pacer: j.tx, Owner: s.conn.caller.Owner(),
 		Call: func(args [][]byte, proto int) ([]byte, error) {
 			w := &scratch.writer
@@ -135,7 +135,7 @@ func (s *scriptCall) run(j *job) (err error) {
 	s.buffered = 0
 	s.used = nil
 	s.killed = errors.Is(err, script.ErrKilled)
-	if err == nil && !j.scouting {
+	if err == nil && !j.onTrial {
 		s.script.noteRun(j)
 		s.wrote = j.tx.Wrote()
 		err = j.hold(len(s.output))
@@ -150,7 +150,7 @@ func (s *scriptCall) run(j *job) (err error) {
 func (s *scriptCall) call(j *job, scratch *callScratch, args [][]byte) error {
 	w := &scratch.writer
 	cmd, errText := s.find(args)
-	if errText == "" && !j.scouting {
+	if errText == "" && !j.onTrial {
 		errText = s.permit(cmd, args)
 	}
 	switch in := (invocation{cmd, args}); {
@@ -158,8 +158,8 @@ func (s *scriptCall) call(j *job, scratch *callScratch, args [][]byte) error {
 		w.Fail(errText)
 	case cmd.selects:
 		s.selectDatabase(w, args)
-	case j.scouting && cmd.Plan == nil:
-		return s.scoutCall(w, cmd, args)
+	case j.onTrial && cmd.Plan == nil:
+		return s.callOnTrial(w, cmd, args)
 	case cmd.lists != nil:
 		return s.list(j, w, in)
 	case cmd.preview != nil:

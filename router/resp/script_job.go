@@ -52,17 +52,17 @@ type job struct {
 	untried    *compiledScript // a script of the job that has never run here
 
 	// Of the current run.
-	scouting bool // see script_scout.go
-	ctx      context.Context
-	tx       *optimistic.Tx
-	script   *compiledScript // that runs, or ran last
-	held     int             // bytes of its replies
-	moved    int             // bytes that it read and wrote, for quotas
-	unpaid   int             // requests beyond those charged at admission, for quotas
-	found    map[string]bool // see Tx.Found; nil unless a missing key is watched
-	unpaced  int             // see composingJob.Pace
-	storage  jobStorage
-	err      error
+	onTrial bool // see script_trial.go
+	ctx     context.Context
+	tx      *optimistic.Tx
+	script  *compiledScript // that runs, or ran last
+	held    int             // bytes of its replies
+	moved   int             // bytes that it read and wrote, for quotas
+	unpaid  int             // requests beyond those charged at admission, for quotas
+	found   map[string]bool // see Tx.Found; nil unless a missing key is watched
+	unpaced int             // see composingJob.Pace
+	storage jobStorage
+	err     error
 }
 
 // planJob plans a job whose body runs these steps. It may run several times; committed runs once, after the commit.
@@ -114,10 +114,7 @@ func (j *job) prepare(respond func(*kvpb.Response)) *optimistic.Job {
 	s.User, s.Keys = j.user, j.keys
 	config := &j.conn.server.config
 	s.Deadline = time.Now().Add(max(config.Store.Timeout(), config.RunTime+config.RetryTime))
-	if j.conn.caller.Metered() {
-		s.Charge = j.conn.caller.ChargeTime
-	}
-	s.Run, s.Scout = j.run, j.scout
+	s.Run, s.Trial = j.run, j.runOnTrial
 	s.Held = j.charged
 	s.Done = func(err error) {
 		j.ctx = nil
@@ -138,7 +135,7 @@ func (j *job) run(ctx context.Context, tx *optimistic.Tx) error {
 	tx.Found = j.found
 	j.moved, j.unpaid = 0, 0
 	j.storage.settle()
-	if err := j.body(j); err != nil || j.scouting {
+	if err := j.body(j); err != nil || j.onTrial {
 		return err
 	}
 	return j.storage.reserve(j.conn.caller)
@@ -193,7 +190,7 @@ func (j *job) do(req *commands.KeyRequest) (*kvpb.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	if !j.scouting {
+	if !j.onTrial {
 		j.conn.server.sampleInJob(j.conn.caller, req.Key, req.Request, response)
 	}
 	if req.Write {

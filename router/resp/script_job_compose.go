@@ -17,7 +17,7 @@ type composingJob struct{ job *job }
 
 func (k composingJob) Tx() *optimistic.Tx    { return k.job.tx }
 func (k composingJob) Caller() *guard.Caller { return k.job.conn.caller }
-func (k composingJob) Scouting() bool        { return k.job.scouting }
+func (k composingJob) OnTrial() bool         { return k.job.onTrial }
 func (k composingJob) ChargeRequests(n int)  { k.job.unpaid += n }
 func (k composingJob) Hold(bytes int) error  { return k.job.hold(bytes) }
 func (k composingJob) Held() int             { return k.job.held }

@@ -177,11 +177,7 @@ func (s store) StartUntil(ctx context.Context, r *kvpb.Request, deadline time.Ti
 }
 
 func (s store) StartInternal(r *kvpb.Request, o transact.Options, respond func(*kvpb.Response)) {
-	if o.FailFast {
-		s.dispatcher.StartFailFast(internalCtx, r, s.until(o), respond)
-		return
-	}
-	s.dispatcher.Start(internalCtx, r, s.until(o), respond)
+	s.dispatcher.StartInternal(internalCtx, r, o, s.until(o), respond)
 }
 
 func (s store) StartTxn(ctx context.Context, r *kvpb.Request, o transact.Options, respond func(transact.Result)) {

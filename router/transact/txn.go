@@ -41,7 +41,13 @@ type Options struct {
 	FailFast bool
 	// Until, if set, is the deadline that the caller asks of the router in place of the default one.
 	Until time.Time
+	// CostlyFor, if set, is the user for whom the router makes this write, which it expects to take
+	// CostlyWork. The write then waits among that user's costly ones.
+	CostlyFor string
 }
+
+// CostlyWork is the least work (C11) of a costly write: about 15 ms.
+const CostlyWork = 1 << 20
 
 // Result is how a transaction has ended.
 type Result struct {

@@ -35,8 +35,8 @@ type Job interface {
 	// Tx is the transaction. Its methods check no rights.
 	Tx() *optimistic.Tx
 	Caller() *guard.Caller
-	// Scouting reports whether the run only serves to find keys, and so must leave no trace.
-	Scouting() bool
+	// OnTrial reports whether the run only serves to find keys, and so must leave no trace.
+	OnTrial() bool
 	// Permit checks the rights for a request of the named command, and returns the error reply or "".
 	Permit(name string, req KeyRequest) string
 	// Do runs a request whose rights have been checked.
@@ -206,7 +206,7 @@ func (k *composer) del(key []byte) error {
 
 // prefetch reads in one step keys that the function has derived.
 func (k *composer) prefetch(keys [][]byte) error {
-	if k.job.Scouting() {
+	if k.job.OnTrial() {
 		return nil
 	}
 	keys = k.db.Keys(keys)

@@ -194,6 +194,9 @@ type heavyUser struct {
 
 func heavyUsers(clients int) []heavyUser {
 	search := func() []any { return []any{"LREM", longList, 0, "absent"} }
+	searchInScript := func() []any {
+		return []any{"EVAL", "redis.call('RPUSH', KEYS[1], 'last') return redis.call('LREM', KEYS[1], 0, 'last')", 1, longList}
+	}
 	read := func() []any { return []any{"LRANGE", largeList, 0, -1} }
 	spin := func() []any { return []any{"EVAL", "while true do end", 1, key("heavy/k")} }
 	return []heavyUser{
@@ -201,6 +204,7 @@ func heavyUsers(clients int) []heavyUser {
 		{name: "LREM, 10 a second, quota", user: limitedSearcher, command: search, perSecond: 10},
 		{name: "LREM, 10 a second", user: unlimited, command: search, perSecond: 10},
 		{name: fmt.Sprintf("LREM, %d clients", clients), user: unlimited, command: search, clients: clients},
+		{name: "LREM in a script, 10 a second", user: unlimited, command: searchInScript, perSecond: 10},
 		{name: fmt.Sprintf("LRANGE, %d clients", clients), user: unlimited, command: read, clients: clients},
 		{name: "endless scripts, 8 a second, quota", user: limitedScripter, command: spin, perSecond: 8},
 		{name: "endless scripts, 8 a second", user: unlimited, command: spin, perSecond: 8},

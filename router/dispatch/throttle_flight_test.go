@@ -13,6 +13,7 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/guard"
+	"github.com/miruvor/miruvor/router/transact"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/write"
 )
@@ -105,5 +106,36 @@ func TestOfABurstOfCostlyWritesFewReachTheStoreAndTheRestLearnWhy(t *testing.T) 
 	waittest.Until(t, "all writes have ended", func() bool { return h.kv.dispatcher.Inflight() == 0 })
 	if n := searches.Load(); n > 10 {
 		t.Errorf("the store got %d of %d searches", n, burst)
+	}
+}
+
+func TestTheCostlyCommitOfAJobWaitsLikeAWriteOfItsUser(t *testing.T) {
+	const work = 64 << 20
+	h := open(t, 1)
+	h.Play(func(_ ident.StoreID, _ *kvpb.Request, apply func() *kvpb.Response) (*kvpb.Response, bool) {
+		time.Sleep(200 * time.Millisecond) // the duration of a search, which takes the shard's lane for 1.6 s
+		response := apply()
+		response.Work = work
+		return response, true
+	})
+	ctx, leave := context.WithCancel(guard.Trusted(context.Background()))
+	defer leave()
+	request := &kvpb.Request{Call: &kvpb.Request_Txn{Txn: &kvpb.TxnRequest{ThenOps: []*kvpb.TxnOp{write.ToTxn(search("list"))}}}}
+	responses := make(chan *kvpb.Response, 3)
+	commit := func(costlyFor string) {
+		h.kv.dispatcher.StartTxn(ctx, request, transact.Options{CostlyFor: costlyFor}, time.Now().Add(20*time.Second), func(r transact.Result) { responses <- r.Response })
+	}
+	commit("ann")
+	if r := <-responses; r.GetError() != nil {
+		t.Fatal(r)
+	}
+	commit("ann")
+	commit("ann")
+	if r := <-responses; !strings.Contains(r.GetError().GetMessage(), "user ann") {
+		t.Fatalf("the first response to two further commits is %v", r)
+	}
+	h.kv.dispatcher.StartInternal(ctx, request, transact.Options{}, time.Now().Add(20*time.Second), func(r *kvpb.Response) { responses <- r })
+	if r := <-responses; r.Work != work {
+		t.Errorf("a commit of cheap jobs gets %v", r)
 	}
 }

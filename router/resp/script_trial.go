@@ -9,19 +9,19 @@ import (
 	"github.com/miruvor/miruvor/router/resp/wire"
 )
 
-// A scouting run shows the runner which keys a job is going to read (C18). It sees a state that may
+// A trial shows the runner which keys a job is going to read (C18). It sees a state that may
 // never have existed, so it must leave no trace: no log line, no audit record, no sample of the load,
 // and nothing that the router learns about a script. The next run drops its results like any others.
 
-var errStopScouting = errors.New("the command cannot run on trial")
+var errStopTrial = errors.New("the command cannot run on trial")
 
-func (j *job) scout(ctx context.Context, tx *optimistic.Tx) error {
+func (j *job) runOnTrial(ctx context.Context, tx *optimistic.Tx) error {
 	if j.conn.caller.Err() != nil {
-		return errStopScouting
+		return errStopTrial
 	}
-	j.scouting = true
+	j.onTrial = true
 	err := j.run(ctx, tx)
-	j.scouting = false
+	j.onTrial = false
 	j.moved, j.unpaid = 0, 0 // the job may end without another run
 	return err
 }
@@ -38,24 +38,24 @@ func (s *scriptCall) MayRead(key []byte) bool {
 // permit checks the rights for the requests of a command, and returns the error reply or "". On trial
 // it needs only the right to read, whose check is not audited.
 func (j *job) permit(name string, requests ...commands.KeyRequest) string {
-	if !j.scouting {
+	if !j.onTrial {
 		return j.conn.permitRequests(name, requests)
 	}
 	for i := range requests {
 		for _, key := range requests[i].AppendKeys(nil) {
 			if !j.conn.caller.MayRead(key) {
-				return "NOPERM " + errStopScouting.Error()
+				return "NOPERM " + errStopTrial.Error()
 			}
 		}
 	}
 	return ""
 }
 
-// scoutCall is redis.call on trial, for a command without a plan.
-func (s *scriptCall) scoutCall(w *wire.Writer, cmd *command, args [][]byte) error {
+// callOnTrial is redis.call on trial, for a command without a plan.
+func (s *scriptCall) callOnTrial(w *wire.Writer, cmd *command, args [][]byte) error {
 	switch {
 	case cmd.needs.admin, cmd.lists != nil:
-		return errStopScouting
+		return errStopTrial
 	case cmd.preview != nil:
 		w.Int(0)
 	default:

@@ -6,48 +6,29 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/router/transact"
 )
 
-// turns keeps costly writes from crowding out others (docs/operations/security.md).
+// throttle keeps costly writes from crowding out others (docs/operations/security.md).
 //
 // A write of a few bytes can occupy every replica of its shard for a second. Once it is in the log, all
 // later writes of that shard wait for it, so it must be held back before. But only running it shows its
-// work. So turns remembers what each subject, a user's op on a key, has taken last:
+// work. So the throttle remembers what each subject, a user's op on a key, has taken last:
 //
 //   - A subject that is not known to be costly has a window of writes in flight. The window starts
 //     small and grows with each cheap result, so a burst puts few costly writes into the log.
 //   - A write with a costly subject reserves time in two lanes, its shard's and its user's, and waits
 //     until both are free. Each reserves a multiple of the write's time, which leaves the rest to others.
-//   - A user who already waits gets only a short part of the future, so users take turns.
+//   - A user who already waits gets only a short part of the future, so users alternate.
 //
 // Writes whose work follows from their size have no subject, and never come here.
-type turns struct {
+type throttle struct {
 	mu      sync.Mutex
 	windows map[subject]*window       // of the subjects with writes in flight
 	costs   map[subject]time.Duration // of those whose last write was costly
 	freeAt  map[lane]time.Time
 	waiting map[string]int // by user, the writes that wait for their reserved time
 }
-
-const (
-	// costlyWork is the least work (C11) of a costly write: about 15 ms.
-	costlyWork = 1 << 20
-	// A window has room for windowWork of writes like its last one.
-	firstWindow, windowWork = 2, 4 << 20
-	// maxTimePerWork bounds the time that a write counts, which an election may have lengthened.
-	maxTimePerWork = 60 * time.Nanosecond
-
-	// A lane stays taken for a multiple of a write's duration, but for at most maxTaken. That of a shard
-	// rises by one for each factorStep, because a longer write delays the shard's other requests more.
-	minFactor, maxShardFactor = 2, 8
-	factorStep                = 20 * time.Millisecond
-	maxTaken                  = 4 * time.Second
-	// maxFurtherWait bounds the wait of a write whose user has another one waiting.
-	maxFurtherWait = time.Second
-
-	// maxRemembered bounds costs, and the lanes that are free.
-	maxRemembered = 4096
-)
 
 // lane is a shard, or else a user's share of three stores.
 type lane struct {
@@ -68,17 +49,17 @@ func (l lane) takenBy(write time.Duration) time.Duration {
 // window bounds the writes of a subject that are in flight.
 type window struct {
 	size, running int
-	queue         []*turn
+	queue         []*permit
 }
 
-// turn is one write's passage through turns.
-type turn struct {
+// permit is one write's passage through the throttle.
+type permit struct {
 	user    string
 	targets []target // at least one; the first has the window
 	// groups is how many costly writes the cluster can run on different stores.
 	groups uint64
 
-	// Guarded by turns.mu.
+	// Guarded by throttle.mu.
 	window   *window       // in which it runs, if any
 	wake     chan struct{} // closed when it leaves the queue of a window
 	shard    ident.ShardID // whose lane pays for it
@@ -89,7 +70,7 @@ type turn struct {
 
 // createdBytes is at most what the write adds to strings beyond its own size. Nothing counts for one
 // that has joined others, with which it shares the rewrite of the value. x may be nil.
-func (x *turn) createdBytes() (bytes int64) {
+func (x *permit) createdBytes() (bytes int64) {
 	if x == nil || x.joined && len(x.targets) == 1 {
 		return 0
 	}
@@ -99,12 +80,12 @@ func (x *turn) createdBytes() (bytes int64) {
 	return bytes
 }
 
-func (x *turn) lanes() [2]lane {
+func (x *permit) lanes() [2]lane {
 	return [2]lane{{shard: x.shard}, {user: x.user, group: uint64(x.shard) % x.groups}}
 }
 
-func newTurns() *turns {
-	return &turns{
+func newThrottle() *throttle {
+	return &throttle{
 		windows: map[subject]*window{}, costs: map[subject]time.Duration{},
 		freeAt: map[lane]time.Time{}, waiting: map[string]int{},
 	}
@@ -123,7 +104,7 @@ const (
 )
 
 // enter finds a place for a write. One that has a place must call leave in the end.
-func (t *turns) enter(x *turn, now, deadline time.Time) place {
+func (t *throttle) enter(x *permit, now, deadline time.Time) place {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	x.startAt, x.shard = now, x.targets[0].shard
@@ -155,7 +136,7 @@ func (t *turns) enter(x *turn, now, deadline time.Time) place {
 }
 
 // reserve gives a costly write the first time at which its lanes are free.
-func (t *turns) reserve(x *turn, now, deadline time.Time) place {
+func (t *throttle) reserve(x *permit, now, deadline time.Time) place {
 	for _, l := range x.lanes() {
 		x.startAt = later(x.startAt, t.freeAt[l])
 	}
@@ -174,7 +155,7 @@ func (t *turns) reserve(x *turn, now, deadline time.Time) place {
 }
 
 // endWait returns the reserved time if the write has given up before it.
-func (t *turns) endWait(x *turn, now time.Time) {
+func (t *throttle) endWait(x *permit, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if now.Before(x.startAt) {
@@ -186,20 +167,20 @@ func (t *turns) endWait(x *turn, now time.Time) {
 	}
 }
 
-func (t *turns) leaveQueue(x *turn) {
+func (t *throttle) leaveQueue(x *permit) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if w := t.windows[x.targets[0].subject]; w != nil {
-		w.queue = slices.DeleteFunc(w.queue, func(queued *turn) bool { return queued == x })
+		w.queue = slices.DeleteFunc(w.queue, func(queued *permit) bool { return queued == x })
 	}
 }
 
-// leave ends a turn. Unless the write has succeeded, a small work says nothing about its subjects.
-func (t *turns) leave(x *turn, now time.Time, work int, succeeded bool) {
+// leave ends a permit. Unless the write has succeeded, a small work says nothing about its subjects.
+func (t *throttle) leave(x *permit, now time.Time, work int, succeeded bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	switch {
-	case work >= costlyWork:
+	case work >= transact.CostlyWork:
 		took := max(1, min(now.Sub(x.startAt), time.Duration(work)*maxTimePerWork))
 		t.remember(x, took)
 		t.correctLanes(x, now, took)
@@ -222,7 +203,7 @@ func (t *turns) leave(x *turn, now time.Time, work int, succeeded bool) {
 	t.wakeQueue(x.targets[0].subject, w)
 }
 
-func (t *turns) remember(x *turn, took time.Duration) {
+func (t *throttle) remember(x *permit, took time.Duration) {
 	for _, target := range x.targets {
 		t.costs[target.subject] = took
 	}
@@ -243,7 +224,7 @@ func (t *turns) remember(x *turn, took time.Duration) {
 }
 
 // correctLanes replaces the time that a write has reserved by what it took.
-func (t *turns) correctLanes(x *turn, now time.Time, took time.Duration) {
+func (t *throttle) correctLanes(x *permit, now time.Time, took time.Duration) {
 	for _, l := range x.lanes() {
 		before := later(t.freeAt[l], x.startAt)
 		after := before.Add(l.takenBy(took) - l.takenBy(x.reserved))
@@ -256,7 +237,7 @@ func (t *turns) correctLanes(x *turn, now time.Time, took time.Duration) {
 
 // wakeQueue hands the room of a window to its oldest writes. If the subject has turned out costly, it
 // wakes them all without any.
-func (t *turns) wakeQueue(s subject, w *window) {
+func (t *throttle) wakeQueue(s subject, w *window) {
 	costly := t.costs[s] > 0
 	for len(w.queue) > 0 && (costly || w.running < w.size) {
 		next := w.queue[0]

@@ -9,23 +9,20 @@ import (
 
 const causeCostlyWrites Cause = "costly_writes"
 
-// replicasPerShard is the usual number of stores that a write occupies.
-const replicasPerShard = 3
-
-// attemptInTurn makes the first attempt of an admitted flight, once its turn has come.
-func (f *flight) attemptInTurn() {
-	f.turn = f.newTurn()
-	if f.turn == nil {
+// attemptWithPermit makes the first attempt of an admitted flight, once the throttle lets it pass.
+func (f *flight) attemptWithPermit() {
+	f.permit = f.newPermit()
+	if f.permit == nil {
 		f.attemptWithRoom()
 		return
 	}
-	at := f.dispatcher.turns.enter(f.turn, f.began, f.deadline)
+	at := f.dispatcher.throttle.enter(f.permit, f.began, f.deadline)
 	if at == mayStart {
 		f.attemptWithRoom()
 		return
 	}
 	go func() { // transfers ownership
-		if d := f.awaitTurn(at); d != nil {
+		if d := f.awaitPermit(at); d != nil {
 			f.fail(d)
 			return
 		}
@@ -33,9 +30,10 @@ func (f *flight) attemptInTurn() {
 	}()
 }
 
-// newTurn returns nil if the flight needs none. The router's own writes do not: they commit jobs, whose
-// ops have taken their turn on the router's CPU. Nor does a part whose outcome is unknown.
-func (f *flight) newTurn() *turn {
+// newPermit returns nil if the flight needs none. A write of the router needs one only if its job has
+// found it costly: the ops of hundreds of cheap jobs in one commit would look costly too. A part whose
+// outcome is unknown needs none.
+func (f *flight) newPermit() *permit {
 	if !f.attempts.Writes() || f.attempts.Doubt != nil {
 		return nil
 	}
@@ -45,24 +43,27 @@ func (f *flight) newTurn() *turn {
 	}
 	table := f.dispatcher.cache.Table()
 	user, isClient := f.caller.User()
-	if table == nil || !isClient {
+	if !isClient {
+		user = f.costlyFor
+	}
+	if table == nil || user == "" {
 		return nil
 	}
 	for i := range targets {
 		targets[i].resolve(user, table)
 	}
-	return &turn{user: user, targets: targets, groups: uint64(max(1, len(table.Addrs())/replicasPerShard))}
+	return &permit{user: user, targets: targets, groups: uint64(max(1, len(table.Addrs())/replicasPerShard))}
 }
 
-// awaitTurn returns nil when the flight may make an attempt, which fails if the client has gone.
-func (f *flight) awaitTurn(at place) *kvpb.ErrorDetail {
-	t, a, x := f.dispatcher.turns, &f.dispatcher.admission, f.turn
+// awaitPermit returns nil when the flight may make an attempt, which fails if the client has gone.
+func (f *flight) awaitPermit(at place) *kvpb.ErrorDetail {
+	t, a, x := f.dispatcher.throttle, &f.dispatcher.admission, f.permit
 	if at == inQueue {
 		if d := f.awaitWindow(); d != nil {
 			return d
 		}
 		at = t.enter(x, time.Now(), f.deadline)
-		return f.awaitTurn(at)
+		return f.awaitPermit(at)
 	}
 	if at == turnedAway {
 		wait := time.Until(x.startAt)
@@ -85,7 +86,7 @@ func (f *flight) awaitTurn(at place) *kvpb.ErrorDetail {
 // awaitWindow waits in the queue of a window. It counts among the requests that wait, because the writes
 // before it may be waiting for a shard that is down.
 func (f *flight) awaitWindow() *kvpb.ErrorDetail {
-	t, a, x := f.dispatcher.turns, &f.dispatcher.admission, f.turn
+	t, a, x := f.dispatcher.throttle, &f.dispatcher.admission, f.permit
 	if d := a.beginWait(f.ctx, false); d != nil {
 		t.leaveQueue(x)
 		return d
@@ -104,10 +105,10 @@ func (f *flight) awaitWindow() *kvpb.ErrorDetail {
 	}
 }
 
-// leaveTurn ends the turn of a flight, if it has one. r is nil if the flight has moved.
-func (f *flight) leaveTurn(r *kvpb.Response) {
-	if f.turn != nil {
-		f.dispatcher.turns.leave(f.turn, time.Now(), f.cost.work, r != nil && r.GetError() == nil)
+// returnPermit ends the permit of a flight, if it has one. r is nil if the flight has moved.
+func (f *flight) returnPermit(r *kvpb.Response) {
+	if f.permit != nil {
+		f.dispatcher.throttle.leave(f.permit, time.Now(), f.cost.work, r != nil && r.GetError() == nil)
 	}
 }
 

@@ -14,14 +14,14 @@ import (
 	"github.com/miruvor/miruvor/shard/request"
 )
 
-// subject is what turns remembers a cost for: one user's op on one key.
+// subject is what the throttle remembers a cost for: one user's op on one key.
 type subject struct {
 	user   string
 	keySum uint64
 	op     collection.Code // zero for a string
 }
 
-// target is a part of a request whose work does not follow from its size.
+// target is an operation of a request whose work does not follow from its size.
 type target struct {
 	subject
 	key   []byte

@@ -5,15 +5,16 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/router/transact"
 )
 
-// turnsRig has a clock that only the test moves.
-type turnsRig struct {
-	*turns
+// throttleRig has a clock that only the test moves.
+type throttleRig struct {
+	*throttle
 	now time.Time
 }
 
-func newTurnsRig() *turnsRig { return &turnsRig{newTurns(), time.Unix(1000, 0)} }
+func newThrottleRig() *throttleRig { return &throttleRig{newThrottle(), time.Unix(1000, 0)} }
 
 const (
 	longWork = 16 << 20
@@ -21,19 +22,19 @@ const (
 )
 
 // send enters a write to a key that has the number of its shard.
-func (r *turnsRig) send(user string, shard ident.ShardID) (*turn, place) {
-	x := &turn{user: user, groups: 1, targets: []target{{subject: subject{user: user, keySum: uint64(shard)}, shard: shard}}}
+func (r *throttleRig) send(user string, shard ident.ShardID) (*permit, place) {
+	x := &permit{user: user, groups: 1, targets: []target{{subject: subject{user: user, keySum: uint64(shard)}, shard: shard}}}
 	return x, r.enter(x, r.now, r.now.Add(10*time.Second))
 }
 
 // teach runs one costly write, and lets the lanes become free.
-func (r *turnsRig) teach(user string, shard ident.ShardID) {
+func (r *throttleRig) teach(user string, shard ident.ShardID) {
 	x, _ := r.send(user, shard)
 	r.leave(x, r.now.Add(longTime), longWork, true)
 	r.now = r.now.Add(time.Minute)
 }
 
-func (r *turnsRig) wantWait(t *testing.T, user string, shard ident.ShardID, want time.Duration) *turn {
+func (r *throttleRig) wantWait(t *testing.T, user string, shard ident.ShardID, want time.Duration) *permit {
 	t.Helper()
 	x, at := r.send(user, shard)
 	if wait := x.startAt.Sub(r.now); wait != want || at == turnedAway || at == inQueue {
@@ -43,7 +44,7 @@ func (r *turnsRig) wantWait(t *testing.T, user string, shard ident.ShardID, want
 }
 
 func TestCostlyWritesLeaveTimeToTheirShardAndToOtherUsers(t *testing.T) {
-	r := newTurnsRig()
+	r := newThrottleRig()
 	r.teach("ann", 1)
 	r.teach("ann", 2)
 	r.teach("bob", 3)
@@ -56,7 +57,7 @@ func TestCostlyWritesLeaveTimeToTheirShardAndToOtherUsers(t *testing.T) {
 }
 
 func TestAUserWhoWaitsAlreadyIsTurnedAwayAndAnotherIsNot(t *testing.T) {
-	r := newTurnsRig()
+	r := newThrottleRig()
 	r.teach("ann", 1)
 	r.teach("bob", 1)
 	r.wantWait(t, "ann", 1, 0)
@@ -70,7 +71,7 @@ func TestAUserWhoWaitsAlreadyIsTurnedAwayAndAnotherIsNot(t *testing.T) {
 }
 
 func TestAWriteThatGivesUpReturnsItsTime(t *testing.T) {
-	r := newTurnsRig()
+	r := newThrottleRig()
 	r.teach("ann", 1)
 	r.wantWait(t, "ann", 1, 0)
 	for range 3 {
@@ -79,14 +80,14 @@ func TestAWriteThatGivesUpReturnsItsTime(t *testing.T) {
 }
 
 func TestAShortCostlyWriteGetsHalfOfItsShard(t *testing.T) {
-	r := newTurnsRig()
+	r := newThrottleRig()
 	x, _ := r.send("ann", 1)
-	r.leave(x, r.now.Add(factorStep), costlyWork, true)
+	r.leave(x, r.now.Add(factorStep), transact.CostlyWork, true)
 	r.wantWait(t, "ann", 1, 2*factorStep)
 }
 
 func TestOneClientAtATimeIsNeverTurnedAway(t *testing.T) {
-	r := newTurnsRig()
+	r := newThrottleRig()
 	for range 5 {
 		x, at := r.send("ann", 1)
 		if at == turnedAway {
@@ -101,7 +102,7 @@ func TestOneClientAtATimeIsNeverTurnedAway(t *testing.T) {
 }
 
 func TestAKeyThatHasBecomeCheapWaitsNoMore(t *testing.T) {
-	r := newTurnsRig()
+	r := newThrottleRig()
 	r.teach("ann", 1)
 	r.teach("ann", 2)
 	r.leave(r.wantWait(t, "ann", 1, 0), r.now, 0, true)
@@ -112,8 +113,8 @@ func TestAKeyThatHasBecomeCheapWaitsNoMore(t *testing.T) {
 }
 
 func TestAWindowGrowsWithCheapWritesAndLeavesNothingBehind(t *testing.T) {
-	r := newTurnsRig()
-	var pending []*turn
+	r := newThrottleRig()
+	var pending []*permit
 	for range 100 {
 		x, _ := r.send("ann", 1)
 		pending = append(pending, x)
@@ -139,7 +140,7 @@ func TestAWindowGrowsWithCheapWritesAndLeavesNothingBehind(t *testing.T) {
 }
 
 func TestTheMemoryOfCostsIsBounded(t *testing.T) {
-	r := newTurnsRig()
+	r := newThrottleRig()
 	for shard := range ident.ShardID(maxRemembered + 100) {
 		r.teach("ann", shard+1)
 	}
