@@ -46,8 +46,7 @@ type Store struct {
 	MinLog Size
 	// Requests bounds unanswered requests, and separately replies until they are sent.
 	Requests Size
-	// Collections bounds the heads and nodes that the appliers keep. They keep half as much again of
-	// expiries.
+	// Collections bounds the heads and nodes that the appliers keep.
 	Collections Size
 }
 
@@ -73,7 +72,6 @@ func (s *Store) Divide(total Size) Plan {
 			{"requests", s.Requests},
 			{"replies", s.Requests},
 			{"collections", s.Collections},
-			{"expiries", s.Collections / 2},
 		},
 	}
 	pageCache := total / 16

@@ -85,15 +85,14 @@ type Config struct {
 	// RetainBytes bounds the entries kept in memory for followers to catch up
 	// from, for the whole store. The daemon derives it from --memory; zero means 256 MiB.
 	RetainBytes int64
-	// PinnedBytes is extra room for the entries that follow a snapshot in transit: half of
+	// ReservedLogBytes is extra room for the entries that follow a snapshot in transit: half of
 	// RetainBytes.
-	PinnedBytes int64
+	ReservedLogBytes int64
 	// TurnBytes bounds how much one shard delays the others of its worker: 256 KiB. It limits the
 	// catch-up messages of a turn, the bytes copied to free a log file, and an apply batch. A
 	// single entry may be larger.
 	TurnBytes int
 	// CollectionCacheBytes bounds the heads and nodes of collections that the appliers keep: 64 MiB.
-	// Their lists of short-lived records take up to half as much again.
 	CollectionCacheBytes int
 	// MaxReplicas is the engine's limit of spaces, which a split must respect. Zero: none.
 	MaxReplicas int
@@ -160,7 +159,7 @@ func (c Config) withDefaults() Config {
 	c.TickEvery = cmp.Or(c.TickEvery, 50*time.Millisecond)
 	c.MaxClockSkew = cmp.Or(c.MaxClockSkew, DefaultMaxClockSkew)
 	c.RetainBytes = cmp.Or(c.RetainBytes, 256<<20)
-	c.PinnedBytes = cmp.Or(c.PinnedBytes, c.RetainBytes/2)
+	c.ReservedLogBytes = cmp.Or(c.ReservedLogBytes, c.RetainBytes/2)
 	c.CollectionCacheBytes = cmp.Or(c.CollectionCacheBytes, 64<<20)
 	c.TurnBytes = cmp.Or(c.TurnBytes, 256<<10)
 	c.Raft.RunBytes = cmp.Or(c.Raft.RunBytes, c.TurnBytes/2)

@@ -103,14 +103,14 @@ func (w *worker) logBytes() int {
 }
 
 // compact frees memory once the logs exceed their budget. Entries that follow a snapshot in
-// transit may use PinnedBytes more. Beyond that they are compacted too, and the follower needs
+// transit may use ReservedLogBytes more. Beyond that they are compacted too, and the follower needs
 // another snapshot (R26).
 func (w *worker) compact() {
 	if w.logs.slackBytes > 0 {
 		return
 	}
 	share := w.logBudget()
-	reserved := int(w.store.config.PinnedBytes) / len(w.store.workers)
+	reserved := int(w.store.config.ReservedLogBytes) / len(w.store.workers)
 	total := w.compactLargest(w.logBytes(), share, w.compactMatched)
 	total = w.compactLargest(total, share, (*shard.Replica).Compact)
 	limit := share

@@ -2,9 +2,6 @@ package command
 
 import "fmt"
 
-// MaxTrim bounds the records that one FeedTrim deletes.
-const MaxTrim = 4096
-
 // HeldUntil returns the shard's time up to which a FeedSet holds the history for a backup (B8), or zero.
 // Its numbers 0 and 1 only switch the recording.
 func (c *Command) HeldUntil() uint64 {

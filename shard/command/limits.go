@@ -58,3 +58,9 @@ const (
 	// MaxTxnAhead bounds how far the limit of an attempt may be ahead of a leader's clock, in ms (X1).
 	MaxTxnAhead = 30_000
 )
+
+// For feed.go.
+const (
+	// MaxTrim bounds the records that one FeedTrim deletes.
+	MaxTrim = 4096
+)

@@ -52,9 +52,6 @@ type Change struct {
 // Evaluator runs commands on a Store. It is not safe for concurrent use.
 type Evaluator struct {
 	Store Store
-	// Known, if set, spares a Reap its Get. It returns the newest record of a key without the value,
-	// or nil unless it knows that this is a string with the given version.
-	Known func(key []byte, version uint64) *keys.Record
 	// WantsEdits asks for OpChange.Edit.
 	WantsEdits bool
 	// Work counts the bytes of the values and nodes written, and the work of ops (C11), even if they
@@ -245,20 +242,10 @@ func (e *Evaluator) get(key []byte) (r *keys.Record, expired bool, err error) {
 // reap removes a record that has expired, if it is still the one that the leader found in the
 // expiry index.
 func (e *Evaluator) reap(c *command.Command) (Outcome, error) {
-	stored, expired, err := e.getToReap(c)
+	stored, expired, err := e.Store.Get(c.Key)
 	if err != nil || !expired || stored.Version != c.Condition.Version {
 		return Outcome{}, err
 	}
 	_, err = e.Store.Write(Change{Key: c.Key, Deleted: true, Replaced: stored, Kind: c.Kind})
 	return Outcome{Applied: true}, err
-}
-
-func (e *Evaluator) getToReap(c *command.Command) (r *keys.Record, expired bool, err error) {
-	if e.Known != nil {
-		r = e.Known(c.Key, c.Condition.Version)
-	}
-	if r == nil {
-		return e.Store.Get(c.Key)
-	}
-	return r, r.Expired(e.Store.Now()), nil
 }

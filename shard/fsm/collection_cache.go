@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"bytes"
-	"sync/atomic"
 
 	"github.com/twmb/murmur3"
 
@@ -22,11 +21,7 @@ type Cache struct {
 	byHash         map[uint64]*cached
 	oldest, newest *cached
 	users          uint64
-
-	// shortLivedBytes is the memory of the machines' lists of short-lived records, which may have half
-	// as much again as the limit. Any goroutine may close a machine.
-	shortLivedBytes atomic.Int64
-	scratch         []byte // see scratchFor
+	scratch        []byte // see scratchFor
 }
 
 // cached is a head, or a node as the value of a record. Its bytes are shared and never change.
@@ -46,18 +41,6 @@ func NewCache(limit int) *Cache { return &Cache{limit: limit, byHash: map[uint64
 
 // Bytes is the memory in use.
 func (c *Cache) Bytes() int { return c.bytes }
-
-// takeForShortLived counts bytes of a list if they fit; negative ones always do. A nil cache has no limit.
-func (c *Cache) takeForShortLived(bytes int) bool {
-	if c == nil {
-		return true
-	}
-	if bytes > 0 && c.shortLivedBytes.Load()+int64(bytes) > int64(c.limit/2) {
-		return false
-	}
-	c.shortLivedBytes.Add(int64(bytes))
-	return true
-}
 
 func (c *Cache) add(e *cached) {
 	c.byHash[e.hash] = e

@@ -27,8 +27,6 @@ type expiries struct {
 	stored  uint64 // the number that the space holds
 	// due is no later than the first entry; no replica's state depends on it.
 	due uint64
-
-	shortLived shortLived
 }
 
 func (e *expiries) count(w *write) {

@@ -70,15 +70,6 @@ func (h *History) TrimLimit() uint64 {
 	return h.Next
 }
 
-// Both sizes belong to the feature level.
-const (
-	// fullTailBytes is the size from which the next entry begins a new record. A leader writes
-	// the tail for almost every entry, so a larger one would cost it more than followers save.
-	fullTailBytes = 256
-	// maxRecordBytes is the size at which a record ends within an entry.
-	maxRecordBytes = 64 << 10
-)
-
 // record adds the writes of the entry that was just applied. Those that were rolled back are no
 // longer among them.
 func (m *Machine) record(writes []write) {

@@ -12,13 +12,6 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-const (
-	// changedHistoryBytes of changes are read for a page of changed records: some 10,000 changes.
-	changedHistoryBytes = 256 << 10
-	// changedRecordBytes closes such a page.
-	changedRecordBytes = 2 << 20
-)
-
 // ErrNoRoom says that not even one record of a page had room.
 var ErrNoRoom = errors.New("there is no room for the page")
 

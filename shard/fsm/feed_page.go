@@ -9,9 +9,6 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// maxPageBytes bounds the changes that a page reads, whether or not they are in its range.
-const maxPageBytes = 1 << 20
-
 // ErrHistoryGone says that a change after a position is no longer stored.
 var ErrHistoryGone = errors.New("the history is gone")
 

@@ -71,3 +71,36 @@ const (
 	// maxListed bounds the transactions in one list (X9).
 	maxListed = 256
 )
+
+// For feed.go.
+const (
+	// Both sizes belong to the feature level.
+	// fullTailBytes is the size from which the next entry begins a new record. A leader writes
+	// the tail for almost every entry, so a larger one would cost it more than followers save.
+	fullTailBytes = 256
+	// maxRecordBytes is the size at which a record ends within an entry.
+	maxRecordBytes = 64 << 10
+)
+
+// For feed_changed.go.
+const (
+	// changedHistoryBytes of changes are read for a page of changed records: some 10,000 changes.
+	changedHistoryBytes = 256 << 10
+	// changedRecordBytes closes such a page.
+	changedRecordBytes = 2 << 20
+)
+
+// For feed_page.go.
+const (
+	// maxPageBytes bounds the changes that a page reads, whether or not they are in its range.
+	maxPageBytes = 1 << 20
+)
+
+// For overlay.go.
+const (
+	// largeValueBytes is the size from which an overwritten value is dropped. A thousand smaller
+	// ones, as one entry may produce, are harmless.
+	largeValueBytes = 64 << 10
+	// usualWrites bounds the memory that stays allocated between batches, like usualTreeChanges.
+	usualWrites = 4096
+)

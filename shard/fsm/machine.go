@@ -78,7 +78,6 @@ func NewMachine(shard ident.ShardID, peer ident.PeerID, view engine.View, s Stat
 	m := &Machine{shard: shard, peer: peer, view: view, state: s, conf: c, sessions: newSessions(defaultSessionLimits)}
 	m.observer, _ = view.(Observer)
 	m.evaluator.Store = records{m}
-	m.evaluator.Known = m.expiry.shortLived.get
 	m.txns = txns{table: newTxns(s.Version()), limits: defaultTxnLimits}
 	return m
 }
@@ -95,10 +94,9 @@ func (m *Machine) Space() engine.Space { return m.view.Space() }
 // View is the machine's view of its space. It does not show the open batch.
 func (m *Machine) View() engine.View { return m.view }
 
-// Close releases the view, and the machine's share of the Cache's budget.
+// Close releases the view.
 func (m *Machine) Close() {
 	m.view.Release()
-	m.expiry.shortLived.release()
 }
 
 // Apply executes the commands of a run and sets the outcomes of its proposals. Call Flush

@@ -72,10 +72,6 @@ func (o *overlay) accept() {
 	o.mark = len(o.written)
 }
 
-// largeValueBytes is the size from which an overwritten value is dropped. A thousand smaller
-// ones, as one entry may produce, are harmless.
-const largeValueBytes = 64 << 10
-
 // replace drops the value that the write at this position overwrites, if it is large or a head.
 func (o *overlay) replace(at int) {
 	w := &o.written[at]
@@ -119,9 +115,6 @@ func (o *overlay) rollback(to int) {
 		clear(o.index)
 	}
 }
-
-// usualWrites bounds the memory that stays allocated between batches, like usualTreeChanges.
-const usualWrites = 4096
 
 func (o *overlay) clear() {
 	if cap(o.written) > usualWrites {

@@ -68,7 +68,6 @@ func (s records) Rollback() error {
 	m.expiry.indexed = m.savepoint.indexed
 	m.trees.rollback(m.savepoint.treeChanges)
 	m.trees.hadNodes = m.savepoint.hadNodes
-	m.expiry.shortLived.rollback(m.state.Version())
 	return nil
 }
 
@@ -87,10 +86,6 @@ func (m *Machine) stage(w write, stored *keys.Record) {
 	if stored != nil {
 		w.former = stored.Expiry
 	}
-	if w.former != 0 {
-		m.expiry.shortLived.remove(stored.Version)
-	}
-	m.expiry.shortLived.add(&w, m.state.Time, m.cached.cache)
 	m.expiry.count(&w)
 	m.overlay.add(w)
 }

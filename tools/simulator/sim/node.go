@@ -147,7 +147,7 @@ func (n *node) open() error {
 	feedRetain, feedBytes := w.feedLimits()
 	config := store.Config{
 		Cluster: clusterID, Store: n.id, Boot: boot, Local: local, Engine: e, Network: sender{n},
-		Segments: files, LogDir: n.dir, Workers: w.shape.workers, Readers: 1, RetainBytes: w.shape.retain, PinnedBytes: 1 << 20,
+		Segments: files, LogDir: n.dir, Workers: w.shape.workers, Readers: 1, RetainBytes: w.shape.retain, ReservedLogBytes: 1 << 20,
 		TurnBytes: int(w.shape.fileBytes / 16), CollectionCacheBytes: cacheBytes[int(n.id)%len(cacheBytes)],
 		Permit: func([]ident.StoreID) bool { return true }, Snapshots: carrier{n},
 		CopyStepBytes: w.shape.copyStepBytes, CopyHold: copyHold.duration(),
