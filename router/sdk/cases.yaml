@@ -1,0 +1,319 @@
+# What the clients for Go, Python and Node.js must all do. make sdk-test runs each case against a real cluster
+# with TLS and users, behind two proxies that the client takes for two routers.
+#
+# A step is one of:
+#   call   goes to the client's driver; the result must contain want. "by: go" uses a Go client without a proxy.
+#          "until" repeats it until want holds, and "start" lets it run until the step "do: join".
+#   fault  arms the proxies; tools/e2e/sdk_proxy_test.go describes each
+#   ctl    runs miructl
+#   do     fill writes count keys, seen expects them from the calls of next, split splits a shard
+#
+# @ stands for a prefix of the case's own. $version, $token and $out are the last version, resume token and
+# output of miructl. Each case begins connected, as a user who may read and write.
+
+- name: put, get and delete
+  steps:
+    - {call: get, key: "@k", want: {found: false}}
+    - {call: put, key: "@kü", value: "größe ✓", want: {applied: true}}
+    - {call: get, key: "@kü", want: {found: true, value: "größe ✓", version: $version, expires: false}}
+    - {call: get, key: "@kü", by: go, want: {value: "größe ✓", version: $version}}
+    - {call: put, key: "@kü", value: "", previous: true, want: {previous: "größe ✓"}}
+    - {call: get, key: "@kü", want: {found: true, value: ""}}
+    - {call: delete, key: "@kü", want: {existed: true}}
+    - {call: delete, key: "@kü", want: {existed: false}}
+    - {call: put, key: "", value: v, want: {error: refused .*}}
+
+- name: conditions
+  steps:
+    - {call: put, key: "@k", value: a, when: present, want: {applied: false}}
+    - {call: put, key: "@k", value: a, when: absent, want: {applied: true}}
+    - {call: put, key: "@k", value: b, when: version $version, want: {applied: true}}
+    - {call: put, key: "@k", value: c, when: absent, want: {applied: false, previous: b}}
+    - {call: put, key: "@k", value: c, when: version 0, want: {applied: false}}
+    - {call: delete, key: "@k", when: "value ", want: {applied: false}}
+    - {call: delete, key: "@k", when: value b, want: {applied: true}}
+
+- name: TTLs
+  steps:
+    - {call: put, key: "@k", value: a, ttl_ms: 600000}
+    - {call: put, key: "@k", value: b, keep_ttl: true}
+    - {call: get, key: "@k", want: {value: b, expires: true}}
+    - {call: expire, key: "@k", want: {applied: true}}
+    - {call: get, key: "@k", want: {expires: false}}
+    - {call: expire, key: "@k", ttl_ms: 1}
+    - {call: get, key: "@k", until: true, want: {found: false}}
+
+- name: increments have 64 bits
+  steps:
+    - {call: increment, key: "@n", delta: "-3", want: {sum: "-3"}}
+    - {call: increment, key: "@n", delta: "9223372036854775807", want: {sum: "9223372036854775804"}}
+    - {call: increment, key: "@n", delta: "4", want: {error: refused OVERFLOW}}
+
+- name: batches
+  steps:
+    - call: batch_write
+      ops: [{call: put, key: "@a", value: x}, {call: increment, key: "@a", delta: "1"}, {call: increment, key: "@b", delta: "2"}]
+      want: {outcomes: [{applied: true}, {error: refused NOT_AN_INTEGER}, {sum: "2"}]}
+    - {call: batch_get, keys: ["@b", "@none", "@a"], want: {values: ["2", null, x]}}
+    - {call: batch_get, keys: ["@b", "@none", "@a"], one_moment: true, want: {values: ["2", null, x]}}
+
+- name: a transaction takes one branch, or rolls back
+  steps:
+    - call: txn
+      compare: {"@a": absent, "@b": absent}
+      success: [{call: put, key: "@a", value: x}, {call: increment, key: "@b", delta: "5"}, {call: get, key: "@a"}]
+      want: {succeeded: true, applied: true, outcomes: [{applied: true}, {sum: "5"}, {value: x}]}
+    - call: txn
+      compare: {"@a": value y}
+      success: [{call: delete, key: "@a"}]
+      failure: [{call: get, key: "@b"}]
+      want: {succeeded: false, outcomes: [{value: "5"}]}
+    - call: txn
+      success: [{call: delete, key: "@b"}, {call: put, key: "@a", value: y, when: absent}]
+      want: {succeeded: true, applied: false}
+    - call: txn
+      success: [{call: delete, key: "@b"}, {call: increment, key: "@a", delta: "1"}]
+      want: {error: refused NOT_AN_INTEGER}
+    - {call: batch_get, keys: ["@a", "@b"], want: {values: [x, "5"]}}
+
+# Each transfer moves 1 from the first key to the second, and raises an error if that is 0.
+- name: transaction functions that conflict all commit
+  steps:
+    - {call: put, key: "@a", value: "30"}
+    - {call: transfers, keys: ["@a", "@b"], count: 10, by: go, start: true, want: {done: 10}}
+    - {call: transfers, keys: ["@a", "@b"], count: 20, want: {done: 20}}
+    - {do: join}
+    - {call: transfers, keys: ["@a", "@b"], count: 1, want: {done: 0}}
+    - {call: batch_get, keys: ["@a", "@b"], want: {values: ["0", "30"]}}
+
+- name: concurrent calls share messages
+  steps:
+    - {call: batch_get, keys: ["@a", "@b", "@c", "@d", "@e", "@f", "@g", "@h", "@i", "@j", "@k", "@l"], until: true, shared: true}
+
+- name: the largest value
+  steps:
+    - {call: put, key: "@k", size: 4194304}
+    - {call: get, key: "@k", want: {length: 4194304}}
+    - {call: scan, prefix: "@"}
+    - {call: next, count: 2, want: {items: ["@k"]}}
+    - {call: put, key: "@k", size: 4194305, want: {error: refused TOO_LARGE}}
+    - {call: put, key: "@k", size: 16777216, want: {error: refused TOO_LARGE}}
+    - {call: delete, key: "@k", want: {existed: true}}
+
+- name: a write whose reply is lost takes effect once
+  steps:
+    - {fault: lose-reply}
+    - {call: increment, key: "@n", delta: "1", want: {sum: "1"}}
+    - {fault: lose-reply}
+    - {call: put, key: "@k", value: a, when: absent, want: {applied: true}}
+    - {fault: lose-reply}
+    - {call: batch_write, ops: [{call: increment, key: "@n", delta: "1"}], want: {outcomes: [{sum: "2"}]}}
+    - {fault: lose-reply}
+    - call: txn
+      success: [{call: increment, key: "@n", delta: "1"}, {call: delete, key: "@k"}]
+      want: {outcomes: [{sum: "3"}, {existed: true}]}
+    - {call: get, key: "@n", by: go, want: {value: "3"}}
+
+- name: a router dies
+  steps:
+    - {fault: die}
+    - {call: increment, key: "@n", delta: "1", want: {sum: "1"}}
+    - {call: increment, key: "@n", delta: "1", want: {sum: "2"}}
+    - {call: increment, key: "@n", delta: "1", want: {sum: "3"}}
+    - {call: connect}
+    - {fault: die}
+    - {call: increment, key: "@n", delta: "1", timeout_ms: 1000, want: {error: unknown .*}}
+    - {call: increment, key: "@n", delta: "1", timeout_ms: 100, want: {error: refused .*}}
+    - {fault: heal}
+    - {call: increment, key: "@n", delta: "1", want: {sum: "5"}}
+
+- name: a router falls silent
+  steps:
+    - {fault: hang}
+    - {call: increment, key: "@n", delta: "1", want: {sum: "1"}}
+    - {call: increment, key: "@n", delta: "1", want: {sum: "2"}}
+    - {fault: hang}
+    - {call: increment, key: "@n", delta: "1", timeout_ms: 500, want: {error: unknown DEADLINE_PASSED}}
+
+- name: a router stops
+  steps:
+    - {fault: stop}
+    - {call: increment, key: "@n", delta: "1", want: {sum: "1"}}
+    - {call: increment, key: "@n", delta: "1", want: {sum: "2"}}
+    - {call: increment, key: "@n", delta: "1", want: {sum: "3"}}
+
+- name: BUSY is retried until the deadline
+  steps:
+    - {fault: busy, count: 3}
+    - {call: increment, key: "@n", delta: "1", want: {sum: "1"}}
+    - {fault: busy-last-write}
+    - call: batch_write
+      ops: [{call: increment, key: "@n", delta: "1"}, {call: increment, key: "@m", delta: "7"}]
+      want: {outcomes: [{sum: "2"}, {sum: "7"}]}
+    - {fault: busy, count: 1000000}
+    - {call: increment, key: "@n", delta: "1", timeout_ms: 300, want: {error: refused .*}}
+    - {call: get, key: "@n", by: go, want: {value: "2"}}
+
+- name: a refusal does not hide an unknown outcome
+  steps:
+    - {fault: lose-reply}
+    - {fault: busy-last-write}
+    - call: batch_write
+      ops: [{call: increment, key: "@n", delta: "1"}, {call: increment, key: "@m", delta: "1"}]
+      want: {outcomes: [{sum: "1"}, {error: unknown CONNECTION_LOST}]}
+    - {call: put, key: "@text", value: x}
+    - {fault: lose-reply}
+    - {call: increment, key: "@text", delta: "1", want: {error: refused NOT_AN_INTEGER}}
+    - {fault: lose-reply}
+    - {fault: busy, count: 1000000}
+    - {call: increment, key: "@n", delta: "1", timeout_ms: 1000, want: {error: unknown .*}}
+    - {call: batch_get, keys: ["@n", "@m"], by: go, want: {values: ["2", "1"]}}
+
+# A store does not keep a result of over 64 KiB.
+- name: a retry whose result has expired is unknown
+  steps:
+    - {call: put, key: "@k", size: 100000}
+    - {fault: lose-reply}
+    - {call: put, key: "@k", value: a, previous: true, want: {error: unknown SESSION_EXPIRED}}
+    - {call: put, key: "@k", value: b, previous: true, want: {previous: a}}
+
+- name: a wrong clock is corrected
+  steps:
+    - {fault: skew, count: 3600000}
+    - {call: increment, key: "@n", delta: "1", want: {sum: "1"}}
+    - {fault: skew, count: -3600000}
+    - {call: batch_write, ops: [{call: increment, key: "@n", delta: "1"}], want: {outcomes: [{sum: "2"}]}}
+
+- name: scans
+  steps:
+    - {do: fill, count: 5}
+    - {call: scan, prefix: "@", reverse: true, limit: 2}
+    - {call: next, count: 3, want: {items: ["@004", "@003"]}}
+    - {call: scan, from: "@001", to: "@003"}
+    - {call: next, count: 3, want: {items: ["@001", "@002"]}}
+
+- name: a scan outlasts a split and a broken connection
+  steps:
+    - {do: fill, count: 200, size: 40000}
+    - {fault: pause-streams}
+    - {call: scan, prefix: "@", limit: 190}
+    - {call: next, count: 1}
+    - {do: split}
+    - {fault: cut}
+    - {call: next, count: 200}
+    - {do: seen, count: 190}
+
+- name: a watch yields the state, and resumes from a token
+  steps:
+    - {call: put, key: "@k", value: a}
+    - {call: watch, key: "@k", with_state: true}
+    - {call: next, count: 3, want: {items: [reset, put @k a, ready]}}
+    - {call: delete, key: "@k"}
+    - {call: put, key: "@k", value: b}
+    - {call: watch, key: "@k", token: $token}
+    - {call: next, count: 2, changes: true, want: {items: [delete @k, put @k b]}}
+    - {call: expire, key: "@k", ttl_ms: 200}
+    - {call: next, count: 2, changes: true, want: {items: [put @k b, expire @k]}}
+
+- name: a watch outlasts a split, and repeats nothing after a broken connection
+  steps:
+    - {call: watch, prefix: "@"}
+    - {call: next, count: 1, want: {items: [ready]}}
+    - {fault: drop-tokens}
+    - {do: fill, count: 20}
+    - {call: next, count: 20, changes: true}
+    - {do: split}
+    - {fault: cut}
+    - {do: fill, first: 20, count: 20}
+    - {call: next, count: 20, changes: true}
+    - {do: seen, count: 40}
+
+- name: a watch reports a silent router
+  steps:
+    - {call: watch, key: "@k", outages: true}
+    - {call: next, count: 1, want: {items: [ready]}}
+    - {fault: hang-streams}
+    - {call: put, key: "@k", value: a, by: go}
+    - {call: next, count: 3, want: {items: [interrupted, put @k a, caught_up]}}
+
+- name: a watch whose history is gone starts again only with the state
+  steps:
+    - {call: put, key: "@k", value: a}
+    - {call: watch, key: "@k", with_state: true}
+    - {call: next, count: 3}
+    - {fault: lose-history}
+    - {call: next, count: 3, want: {items: [reset, put @k a, ready]}}
+    - {call: watch, key: "@k"}
+    - {call: next, count: 1}
+    - {fault: lose-history}
+    - {call: next, count: 1, want: {error: refused HISTORY_GONE}}
+
+- name: wrong credentials and addresses fail at once
+  steps:
+    - {call: connect, password: wrong, want: {error: refused UNAUTHENTICATED}}
+    - {call: connect, ca: $foreign_ca, timeout_ms: 600000, want: {error: .+}}
+    - {call: connect, routers: $pd, timeout_ms: 600000, want: {error: .+}}
+    - {call: connect, routers: $router, user: "", password: "", cert: $cert, cert_key: $cert_key}
+    - {call: put, key: "@k", value: a}
+
+- name: a revoked user is refused on open connections
+  steps:
+    - {ctl: user add $user --role readwrite --generate-password}
+    - {ctl: token create $user test}
+    - {call: connect, user: "", password: "", bearer: $out, until: true}
+    - {call: watch, key: "@k"}
+    - {call: next, count: 1, want: {items: [ready]}}
+    - {ctl: user revoke $user readwrite}
+    - {call: next, count: 1, want: {error: refused PERMISSION_DENIED}}
+    - {call: put, key: "@k", value: a, want: {error: refused PERMISSION_DENIED}}
+    - {ctl: token revoke $user test}
+    - {call: put, key: "@k", value: a, until: true, want: {error: refused UNAUTHENTICATED}}
+    - {call: scan, prefix: "@"}
+    - {call: next, count: 1, want: {error: refused UNAUTHENTICATED}}
+
+# The version of a claim is its fencing number, which must rise.
+- name: a lock excludes that of Go
+  steps:
+    - {call: lock, key: "@lock", ttl_ms: 600000, by: go}
+    - {call: try_lock, key: "@lock", want: {held: false}}
+    - {call: lock, key: "@lock", start: true, rises: true}
+    - {do: await-stream}
+    - {call: release, by: go}
+    - {do: join}
+    - {call: try_lock, key: "@lock", by: go, want: {held: false}}
+    - {call: txn, held: true, success: [{call: put, key: "@k", value: a}], want: {succeeded: true}}
+    - {call: release}
+    - {call: try_lock, key: "@lock", by: go, rises: true, want: {held: true}}
+    - {call: txn, held: true, success: [{call: put, key: "@k", value: b}], want: {succeeded: false}}
+    - {call: release}
+    - {call: get, key: "@lock", want: {found: true}}
+
+- name: a lock is renewed, and lost before a successor gets it
+  steps:
+    - {fault: lose-reply}
+    - {call: lock, key: "@lock", ttl_ms: 4000}
+    - {call: get, key: "@lock", until: true, rises: true}
+    - {call: check, want: {held: true}}
+    - {fault: busy, count: 1000000}
+    - {call: lock, key: "@lock", by: go, rises: true}
+    - {call: check, want: {held: false}}
+
+- name: a lock whose key is removed is lost
+  steps:
+    - {call: put, key: "@lock", value: dead, ttl_ms: 300}
+    - {call: lock, key: "@lock", ttl_ms: 4000, rises: true}
+    - {call: delete, key: "@lock"}
+    - {call: check, until: true, want: {held: false}}
+    - {call: get, key: "@lock", want: {found: false}}
+
+- name: an election is shared with Go
+  steps:
+    - {call: observe, key: "@leader"}
+    - {call: next, count: 1, want: {items: [""]}}
+    - {call: campaign, key: "@leader", value: go 1, by: go}
+    - {call: next, count: 1, want: {items: [go 1]}}
+    - {call: release, by: go}
+    - {call: next, count: 1, want: {items: [""]}}
+    - {call: campaign, key: "@leader", value: ann 2, rises: true}
+    - {call: leader, key: "@leader", by: go, want: {value: ann 2}}
+    - {call: leader, key: "@leader", want: {value: ann 2}}

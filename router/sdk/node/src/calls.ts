@@ -1,0 +1,92 @@
+// The calls that travel on the stream, each with a deadline.
+
+import { type Cluster, pause } from "./cluster.js";
+import { fromDetail, isRetried, own, RefusedError } from "./errors.js";
+import type * as pb from "./kv_pb.js";
+import { encodeStale, encodeTxn, encodeWrite, type Get, type Txn, toBytes, type Write } from "./ops.js";
+import {
+  BatchError,
+  decodeValue,
+  decodeWrite,
+  failed,
+  type KeyValue,
+  mismatch,
+  type Outcome,
+  type TxnResult,
+} from "./results.js";
+
+export async function get(
+  cluster: Cluster,
+  key: Buffer,
+  deadline: number,
+  staleMs?: number,
+): Promise<KeyValue | undefined> {
+  const answer = await cluster.call(
+    "get",
+    { case: "get", value: { key, stale: encodeStale(staleMs) } },
+    false,
+    deadline,
+  );
+  if (answer.case !== "get") throw mismatch();
+  return answer.value.found ? decodeValue(key, answer.value) : undefined;
+}
+
+export async function write(cluster: Cluster, op: Write, deadline: number): Promise<Outcome> {
+  return decodeWrite(await cluster.call(op.op, encodeWrite(op), true, deadline));
+}
+
+/** Sends temporarily refused writes again, but not the others, which their shards may have applied. */
+export async function batch(cluster: Cluster, ops: readonly Write[], deadline: number): Promise<Outcome[]> {
+  if (ops.length === 0) return [];
+  const writes = ops.map((op) => ({ is: encodeWrite(op) }));
+  const send = async (some: typeof writes): Promise<Outcome[]> => {
+    const answer = await cluster.call("batch_write", { case: "batchWrite", value: { writes: some } }, true, deadline);
+    if (answer.case !== "batchWrite" || answer.value.answers.length !== some.length) throw mismatch();
+    return answer.value.answers.map(({ is }) => {
+      if (is.case !== "error") return decodeWrite(is);
+      cluster.session.syncClock(is.value);
+      return failed(fromDetail(is.value));
+    });
+  };
+  let outcomes = await send(writes);
+  for (let attempt = 0; ; attempt++) {
+    const again = outcomes.map(({ error }) => error instanceof RefusedError && isRetried(error));
+    const left = writes.filter((_, i) => again[i]);
+    if (left.length === 0 || !(await pause(attempt, deadline))) break;
+    const later = await send(left).catch((error) => left.map(() => failed(own(error))));
+    outcomes = outcomes.map((outcome, i) => (again[i] && later.shift()) || outcome);
+  }
+  const error = outcomes.find((outcome) => outcome.error)?.error;
+  if (error) throw new BatchError(error, outcomes);
+  return outcomes;
+}
+
+export async function txn(cluster: Cluster, t: Txn, deadline: number): Promise<TxnResult> {
+  const success = [...(t.success ?? [])];
+  const failure = [...(t.failure ?? [])];
+  const writes = [...success, ...failure].some(({ op }) => op !== "get");
+  const answer = await cluster.call("txn", { case: "txn", value: encodeTxn(t) }, writes, deadline);
+  if (answer.case !== "txn") throw mismatch();
+  const { succeeded, applied, answers, failedOp } = answer.value;
+  const outcomes = (succeeded ? success : failure).map((op, i) => decodeTxnAnswer(op, answers[i]?.is));
+  const refusal = !applied && outcomes[failedOp]?.error;
+  if (refusal) throw refusal;
+  return { succeeded, applied, outcomes };
+}
+
+function decodeTxnAnswer(op: Get | Write, answer: pb.TxnAnswer["is"] | undefined): Outcome {
+  switch (answer?.case) {
+    case "error":
+      return failed(fromDetail(answer.value));
+    case "write":
+      return decodeWrite(answer.value.is);
+    case "get":
+      return {
+        applied: false,
+        version: 0n,
+        record: answer.value.found ? decodeValue(toBytes(op.key), answer.value) : undefined,
+      };
+    default:
+      throw mismatch();
+  }
+}

@@ -1,0 +1,270 @@
+// Locks and elections: a key with a TTL that its holder renews. They exclude those of Go and Python.
+
+import { randomBytes } from "node:crypto";
+import { setTimeout as sleep } from "node:timers/promises";
+import * as calls from "./calls.js";
+import type { Cluster } from "./cluster.js";
+import { ClaimLostError, type MiruvorError, mayPass, own, RefusedError } from "./errors.js";
+import * as limits from "./limits.js";
+import { type Comparison, type Condition, positive } from "./ops.js";
+import type { KeyValue, Outcome } from "./results.js";
+import { Watch, type WatchEvent } from "./watch.js";
+
+export interface ClaimOptions {
+  /** The longest wait after a holder dies. Default 10,000. */
+  ttlMs?: number;
+  /** How long before the key's expiry a claim that cannot be renewed ends. Default 1,000 plus a tenth of ttlMs. */
+  marginMs?: number;
+  /** Ends the wait, which then throws the signal's reason. It has no effect on a claim. */
+  signal?: AbortSignal;
+}
+
+/** The winner of an election. */
+export interface Leader {
+  /** Differs for each term, even if the same process wins again. */
+  id: string;
+  /** What the leader gave to campaign, such as its address. */
+  value: string;
+}
+
+/** The monotonic clock stops while a machine is suspended, and the wall clock can be set back. */
+function startStopwatch(): () => number {
+  const monotonic = performance.now();
+  const wall = Date.now();
+  return () => Math.max(performance.now() - monotonic, Date.now() - wall);
+}
+
+/** Is random, so that the processes which an outage has hit do not return together. */
+function retryPauseMs(): number {
+  return 50 + 100 * Math.random();
+}
+
+/** Tries to create a key with a value that no other claim has. It makes one claim at most. */
+export class Contender {
+  readonly owner: Buffer;
+  readonly ttlMs: number;
+  readonly validityMs: number;
+  #uncertain = false; // the key may have the owner's value, although no claim has begun
+  #holder?: KeyValue; // at the last attempt
+
+  constructor(
+    private readonly cluster: Cluster,
+    readonly key: Buffer,
+    suffix: string,
+    { ttlMs = limits.claimTtlMs, marginMs = 1000 + ttlMs / 10 }: ClaimOptions,
+  ) {
+    this.owner = Buffer.from(randomBytes(13).toString("hex") + suffix);
+    this.ttlMs = positive("ttlMs", ttlMs, limits.maxTimerMs);
+    this.validityMs = this.ttlMs - positive("marginMs", marginMs);
+    if (this.validityMs < limits.minValidityMs) {
+      throw new RangeError("ttlMs must exceed marginMs by 100; by default that is 1,000 and a tenth of ttlMs");
+    }
+  }
+
+  async acquire(signal?: AbortSignal): Promise<Claim> {
+    try {
+      for (;;) {
+        signal?.throwIfAborted();
+        try {
+          const claim = await this.#attempt();
+          if (claim) return claim;
+          await this.#awaitRemoval(signal);
+        } catch (error) {
+          if (!mayPass(own(error))) throw error;
+          await sleep(retryPauseMs());
+        }
+      }
+    } finally {
+      await this.#withdraw();
+    }
+  }
+
+  async tryAcquire(): Promise<Claim | undefined> {
+    try {
+      return await this.#attempt();
+    } finally {
+      await this.#withdraw();
+    }
+  }
+
+  renew(timeoutMs: number): Promise<Outcome> {
+    const { key, ttlMs, owner } = this;
+    return calls.write(
+      this.cluster,
+      { op: "expire", key, ttlMs, when: { value: owner } },
+      this.cluster.deadline(timeoutMs),
+    );
+  }
+
+  async removeKey(timeoutMs?: number): Promise<void> {
+    await calls.write(
+      this.cluster,
+      { op: "delete", key: this.key, when: { value: this.owner } },
+      this.cluster.deadline(timeoutMs),
+    );
+  }
+
+  async #attempt(): Promise<Claim | undefined> {
+    let sent = startStopwatch();
+    let put = await this.#put("absent");
+    if (!put.applied && put.previous?.value.equals(this.owner)) {
+      // An earlier attempt has created the key, at a time that is not known.
+      this.#uncertain = true;
+      sent = startStopwatch();
+      put = await this.#put({ value: this.owner });
+    }
+    this.#uncertain = false;
+    this.#holder = put.previous;
+    return put.applied ? new Claim(this, sent, put.version) : undefined;
+  }
+
+  async #put(when: Condition): Promise<Outcome> {
+    // Half of the validity remains for the first renewal.
+    const deadline = this.cluster.deadline(this.validityMs / 2);
+    try {
+      return await calls.write(
+        this.cluster,
+        { op: "put", key: this.key, value: this.owner, ttlMs: this.ttlMs, when },
+        deadline,
+      );
+    } catch (error) {
+      if (!(error instanceof RefusedError)) this.#uncertain = true;
+      throw error;
+    }
+  }
+
+  /** Also returns when the holder's record is due, because the event of an expiry can be late. */
+  async #awaitRemoval(signal?: AbortSignal): Promise<void> {
+    if (signal?.aborted) return;
+    const dueMs = Math.abs((this.#holder?.expiry?.getTime() || Infinity) - Date.now());
+    const stop = new AbortController();
+    const abort = () => stop.abort();
+    const timer = setTimeout(abort, Math.max(20, Math.min(dueMs, this.ttlMs)));
+    signal?.addEventListener("abort", abort);
+    try {
+      let present = false;
+      const watch = new Watch(this.cluster, { key: this.key, withState: true, keysOnly: true, signal: stop.signal });
+      for await (const { kind } of watch.events()) {
+        if (kind === "put" || kind === "reset") present = kind === "put";
+        if (kind === "delete" || kind === "expire" || (kind === "ready" && !present)) return;
+      }
+    } catch (error) {
+      if (!stop.signal.aborted) throw error;
+    } finally {
+      clearTimeout(timer);
+      signal?.removeEventListener("abort", abort);
+    }
+  }
+
+  /** Removes the key that an attempt may have created. If that fails, the key expires. */
+  async #withdraw(): Promise<void> {
+    if (this.#uncertain) await this.removeKey(limits.cleanupTimeoutMs).catch(own);
+  }
+}
+
+/**
+ * A hold on a lock or a leadership. Once it has ended, it never becomes valid again.
+ *
+ * A store counts the TTL from when it receives a write, and the claim counts from before it sent that write.
+ * So the claim ends before the key expires, whatever the clocks of the machines say.
+ */
+export class Claim {
+  /** A comparison for txn that holds only while the key is this claim's. */
+  readonly held: Comparison;
+  readonly #contender: Contender;
+  readonly #end = new AbortController();
+  #sinceRenewal: () => number;
+  #failure?: MiruvorError; // of the last renewal
+
+  constructor(
+    contender: Contender,
+    sinceSent: () => number,
+    /** Higher than that of every earlier claim on the key. */
+    readonly fence: bigint,
+  ) {
+    this.held = { key: contender.key, when: { value: contender.owner } };
+    this.#contender = contender;
+    this.#sinceRenewal = sinceSent;
+    void this.#keepRenewing();
+  }
+
+  /** Aborts with a ClaimLostError when the claim ends. Pass it to the work that the claim protects. */
+  get signal(): AbortSignal {
+    return this.#end.signal;
+  }
+
+  /** Throws ClaimLostError if the claim has ended. It reads the clock, so it is right after a pause too. */
+  check(): void {
+    this.#isValid();
+    this.signal.throwIfAborted();
+  }
+
+  /** Ends the claim, and removes its key unless a successor has it. After an error the key expires. */
+  async release(): Promise<void> {
+    this.#end.abort(new ClaimLostError("RELEASED", "the claim was released"));
+    await this.#contender.removeKey();
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.release();
+  }
+
+  async #keepRenewing(): Promise<void> {
+    const { signal } = this;
+    while (this.#isValid()) {
+      const waitMs = this.#failure ? retryPauseMs() : this.#contender.validityMs / 4 - this.#sinceRenewal();
+      await sleep(Math.max(0, Math.min(waitMs, this.#remainingMs())), undefined, { signal, ref: false }).catch(
+        () => {},
+      );
+      if (!this.#isValid()) return;
+      const sinceSent = startStopwatch();
+      try {
+        const { applied, previous } = await this.#contender.renew(Math.max(1, this.#remainingMs()));
+        if (!applied) this.#lose(previous ? "another process has written its key" : "its key was removed");
+        if (!this.#isValid()) return;
+        this.#sinceRenewal = sinceSent;
+        this.#failure = undefined;
+      } catch (error) {
+        this.#failure = own(error);
+      }
+    }
+  }
+
+  #remainingMs(): number {
+    return this.#contender.validityMs - this.#sinceRenewal();
+  }
+
+  /** Ends a claim whose time is up. */
+  #isValid(): boolean {
+    if (this.#remainingMs() <= 0) {
+      const cause = this.#failure ? `: ${this.#failure.message}` : "";
+      this.#lose(`the claim was not renewed for ${this.#contender.validityMs} ms${cause}`);
+    }
+    return !this.signal.aborted;
+  }
+
+  #lose(message: string): void {
+    this.#end.abort(new ClaimLostError("LOST", message));
+  }
+}
+
+export function leaderOf(record: KeyValue | undefined): Leader | undefined {
+  if (!record) return undefined;
+  const [id = "", ...rest] = record.text.split(" ");
+  return { id, value: rest.join(" ") };
+}
+
+/** Yields the leader once the state of its key is complete, and then each other one. */
+export async function* leaders(events: AsyncIterable<WatchEvent>): AsyncGenerator<Leader | undefined, void> {
+  let record: KeyValue | undefined;
+  let yielded: string | undefined | null = null; // the last value; null before the first
+  let ready = false;
+  for await (const event of events) {
+    if (event.kind === "reset" || event.kind === "ready") ready = event.kind === "ready";
+    if (event.kind === "reset" || event.kind === "delete" || event.kind === "expire") record = undefined;
+    if (event.kind === "put" && !event.record.valueOmitted) record = event.record;
+    if (!ready || yielded === record?.text) continue;
+    yielded = record?.text;
+    yield leaderOf(record);
+  }
+}

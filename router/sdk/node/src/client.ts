@@ -1,0 +1,159 @@
+import * as calls from "./calls.js";
+import { type Claim, type ClaimOptions, Contender, type Leader, leaderOf, leaders } from "./claim.js";
+import { Cluster, type Options } from "./cluster.js";
+import * as limits from "./limits.js";
+import { type Bytes, type Condition, type PutOptions, type Txn, toBytes, type Write } from "./ops.js";
+import type { KeyValue, Outcome, TxnResult } from "./results.js";
+import { type ScanOptions, scan } from "./scan.js";
+import { type Transaction, Transactions } from "./transact.js";
+import { Watch, type WatchEvent, type WatchOptions } from "./watch.js";
+
+export interface CallOptions {
+  /** Bounds the call with its retries. The default is that of the client. */
+  timeoutMs?: number;
+}
+
+/**
+ * Connects to routers, given as host:port, and returns once one answers. A string separates them with commas.
+ * It fails at once for a wrong password, for a certificate that does not match, and for an address that is no router's.
+ */
+export async function connect(routers: string | readonly string[], options: Options = {}): Promise<Client> {
+  const cluster = new Cluster(routers, options);
+  try {
+    await cluster.connect();
+  } catch (error) {
+    cluster.close();
+    throw error;
+  }
+  return new Client(cluster);
+}
+
+/** A connection to a cluster. One for a process is enough. It keeps the process alive until it is closed. */
+export class Client {
+  readonly #cluster: Cluster;
+  readonly #transactions: Transactions;
+
+  constructor(cluster: Cluster) {
+    this.#cluster = cluster;
+    this.#transactions = new Transactions(cluster);
+  }
+
+  /** Closes all connections. Calls in flight fail, and claims expire. */
+  close(): void {
+    this.#cluster.close();
+  }
+
+  [Symbol.dispose](): void {
+    this.close();
+  }
+
+  /** Reads a key. It sees every acknowledged write, unless staleMs lets a replica of that age answer. */
+  async get(key: Bytes, options: CallOptions & { staleMs?: number } = {}): Promise<KeyValue | undefined> {
+    return calls.get(this.#cluster, toBytes(key), this.#deadline(options), options.staleMs);
+  }
+
+  /** Writes a key. */
+  async put(key: Bytes, value: Bytes, options: CallOptions & PutOptions = {}): Promise<Outcome> {
+    return calls.write(this.#cluster, { ...options, op: "put", key, value }, this.#deadline(options));
+  }
+
+  /** Removes a key. */
+  async delete(
+    key: Bytes,
+    options: CallOptions & { when?: Condition; returnPrevious?: boolean } = {},
+  ): Promise<Outcome> {
+    return calls.write(this.#cluster, { ...options, op: "delete", key }, this.#deadline(options));
+  }
+
+  /** Adds to a decimal integer of 64 bits, and returns the sum. An absent key counts as 0. */
+  async increment(key: Bytes, delta: bigint | number = 1, options: CallOptions = {}): Promise<bigint> {
+    return (await calls.write(this.#cluster, { op: "increment", key, delta }, this.#deadline(options))).sum ?? 0n;
+  }
+
+  /** Sets the TTL of a key, or with null removes it. */
+  async expire(key: Bytes, ttlMs: number | null, options: CallOptions & { when?: Condition } = {}): Promise<Outcome> {
+    return calls.write(this.#cluster, { ...options, op: "expire", key, ttlMs }, this.#deadline(options));
+  }
+
+  /** Reads keys. They are a snapshot only with oneMoment, which allows at most 1,024. */
+  async batchGet(
+    keys: readonly Bytes[],
+    options: CallOptions & { oneMoment?: boolean } = {},
+  ): Promise<(KeyValue | undefined)[]> {
+    const encoded = keys.map(toBytes);
+    const deadline = this.#deadline(options);
+    if (options.oneMoment && keys.length > 0) {
+      const { outcomes } = await calls.txn(
+        this.#cluster,
+        { success: encoded.map((key) => ({ op: "get", key })) },
+        deadline,
+      );
+      const error = outcomes.find((outcome) => outcome.error)?.error;
+      if (error) throw error;
+      return outcomes.map((outcome) => outcome.record);
+    }
+    const records = [];
+    for (let first = 0; first < encoded.length; first += limits.batchGetWidth) {
+      const some = encoded.slice(first, first + limits.batchGetWidth);
+      records.push(...(await Promise.all(some.map((key) => calls.get(this.#cluster, key, deadline)))));
+    }
+    return records;
+  }
+
+  /** Applies up to 1,024 writes, not atomically. If only some fail, it throws BatchError. */
+  async batchWrite(ops: readonly Write[], options: CallOptions = {}): Promise<Outcome[]> {
+    return calls.batch(this.#cluster, ops, this.#deadline(options));
+  }
+
+  /** Compares, reads and writes any keys in one atomic step. */
+  async txn(txn: Txn, options: CallOptions = {}): Promise<TxnResult> {
+    return calls.txn(this.#cluster, txn, this.#deadline(options));
+  }
+
+  /**
+   * Runs fn, and commits its writes if no key that it read has changed. Otherwise it runs fn again, so fn
+   * should have no other effects. If it throws, nothing is written.
+   */
+  async transact<T>(fn: (tx: Transaction) => T | Promise<T>, options: CallOptions = {}): Promise<T> {
+    return this.#transactions.run(fn, this.#deadline(options));
+  }
+
+  /** Yields records in key order. It is no snapshot, but a key that exists throughout comes exactly once. */
+  scan(options: ScanOptions = {}): AsyncGenerator<KeyValue, void> {
+    return scan(this.#cluster, options);
+  }
+
+  /** Yields each change of the keys once, and reconnects for as long as it takes. */
+  watch(options: WatchOptions): AsyncGenerator<WatchEvent, void> {
+    return new Watch(this.#cluster, options).events();
+  }
+
+  /** Waits for a lock, also through outages. */
+  async lock(key: Bytes, options: ClaimOptions = {}): Promise<Claim> {
+    return new Contender(this.#cluster, toBytes(key), "", options).acquire(options.signal);
+  }
+
+  /** Takes a lock, or returns undefined if it has a holder. */
+  async tryLock(key: Bytes, options: Omit<ClaimOptions, "signal"> = {}): Promise<Claim | undefined> {
+    return new Contender(this.#cluster, toBytes(key), "", options).tryAcquire();
+  }
+
+  /** Waits until this process leads. Others see the value, such as its address. */
+  async campaign(key: Bytes, value: string, options: ClaimOptions = {}): Promise<Claim> {
+    return new Contender(this.#cluster, toBytes(key), ` ${toBytes(value)}`, options).acquire(options.signal);
+  }
+
+  /** Reads the leader of an election. One that has died is named until its key expires. */
+  async leader(key: Bytes): Promise<Leader | undefined> {
+    return leaderOf(await this.get(key));
+  }
+
+  /** Yields the leader of an election, and then each change. */
+  observe(key: Bytes, { signal }: { signal?: AbortSignal } = {}): AsyncGenerator<Leader | undefined, void> {
+    return leaders(this.watch({ key, withState: true, signal }));
+  }
+
+  #deadline({ timeoutMs }: CallOptions): number {
+    return this.#cluster.deadline(timeoutMs);
+  }
+}

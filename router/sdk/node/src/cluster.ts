@@ -1,0 +1,214 @@
+// The routers of a client: connecting, choosing one, and retrying calls.
+
+import { setTimeout as sleep } from "node:timers/promises";
+import { create, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
+import { type Credentials, checkCredentials } from "./connection.js";
+import { closedError, fromDetail, isOutcome, isRetried, MiruvorError, RefusedError } from "./errors.js";
+import * as pb from "./kv_pb.js";
+import * as limits from "./limits.js";
+import { positive } from "./ops.js";
+import { type Request, Router } from "./router.js";
+import { Session } from "./session.js";
+import { Span } from "./tracing.js";
+import { Window } from "./window.js";
+
+const addressPattern = /^(\[[\w:.%]+\]|[\w.-]+):\d{1,5}$/;
+// Matches the errors of a handshake that would fail again.
+const tlsRefusal = /certificate|wrong.version.number/i;
+
+export interface Options extends Credentials {
+  /** Bounds a call with its retries. Default 10,000. */
+  timeoutMs?: number;
+  /** Calls beyond 2,048 in flight wait, and beyond this they are refused with BUSY. Default 256 MiB. */
+  maxQueuedBytes?: number;
+}
+
+type Operation = NonNullable<MessageInitShape<typeof pb.RequestSchema>["call"]>;
+type Answer = pb.Response["answer"];
+
+/** Sends each call to the next reachable router. */
+export class Cluster {
+  readonly session = new Session();
+  readonly #timeoutMs: number;
+  readonly #routers: Router[];
+  readonly #small = new Window(limits.maxSmallCalls);
+  readonly #large = new Window(limits.maxLargeBytes);
+  #queueRoomBytes: number;
+  #turn = 0;
+  #closed = false;
+  #onChange = () => {};
+
+  constructor(routers: string | readonly string[], options: Options) {
+    checkCredentials(options);
+    this.#timeoutMs = positive("timeoutMs", options.timeoutMs ?? limits.timeoutMs, limits.maxTimerMs);
+    this.#queueRoomBytes = positive("maxQueuedBytes", options.maxQueuedBytes ?? limits.maxQueuedBytes);
+    this.#routers = parseAddresses(routers).map(
+      (address) => new Router(address, { ...options }, () => this.#onChange()),
+    );
+  }
+
+  /** Returns once a router answers, and fails early if waiting cannot help. */
+  async connect(): Promise<void> {
+    const routers = this.#routers;
+    await new Promise<void>((resolve) => {
+      const timer = setTimeout(resolve, this.#timeoutMs);
+      this.#onChange = () => {
+        if (!routers.some((r) => r.isUp) && !routers.every(isHopeless)) return;
+        clearTimeout(timer);
+        resolve();
+      };
+    });
+    const reached = routers.find((r) => r.isUp);
+    if (reached?.failure?.reason === "UNAUTHENTICATED") throw reached.failure;
+    if (reached) return;
+    const causes = routers.map((r) => r.failure?.detail ?? `${r.address} is silent`).join("; ");
+    if (routers.every(isHopeless)) {
+      throw new RefusedError("INVALID_ARGUMENT", `check the addresses and the TLS settings: ${causes}`);
+    }
+    throw new RefusedError("DEADLINE", `no router answers; check that one runs, and whether it needs TLS: ${causes}`);
+  }
+
+  close(): void {
+    this.#closed = true;
+    for (const router of this.#routers) router.close();
+  }
+
+  /** Returns the deadline of a call that begins now, in the time of performance.now. */
+  deadline(timeoutMs?: number): number {
+    return (
+      performance.now() +
+      (timeoutMs === undefined ? this.#timeoutMs : positive("timeoutMs", timeoutMs, limits.maxTimerMs))
+    );
+  }
+
+  /** Returns the next router that is up, or any if none is. */
+  pick(): Router {
+    const at = (step: number) => this.#routers[(this.#turn + step) % this.#routers.length] as Router;
+    for (let step = 1; step <= this.#routers.length; step++) {
+      if (!at(step).isUp) continue;
+      this.#turn += step;
+      break;
+    }
+    return at(0);
+  }
+
+  /** Yields the messages of a scan or a watch on the next router. An aborted signal throws its reason. */
+  async *stream(
+    method: string,
+    request: Uint8Array,
+    traceparent: string,
+    signal?: AbortSignal,
+  ): AsyncGenerator<Buffer> {
+    signal?.throwIfAborted();
+    if (this.#closed) throw closedError();
+    const call = this.pick().start(method, request, traceparent);
+    const cancel = () => call.cancel("the call was aborted");
+    signal?.addEventListener("abort", cancel);
+    try {
+      for await (const message of call.messages) {
+        signal?.throwIfAborted();
+        yield message;
+      }
+    } catch (error) {
+      throw signal?.aborted ? signal.reason : error;
+    } finally {
+      signal?.removeEventListener("abort", cancel);
+    }
+  }
+
+  /** Returns the answer to a request, which takes effect once if it writes. */
+  async call(name: string, call: Operation, writes: boolean, deadline: number): Promise<Answer> {
+    const body = toBinary(pb.RequestSchema, create(pb.RequestSchema, { call }));
+    const span = new Span(name);
+    try {
+      if (body.length > limits.maxCallBytes) {
+        throw new RefusedError("TOO_LARGE", "the call has more than 16 MiB, the limit of a message");
+      }
+      const isSmall = body.length <= limits.smallCallBytes;
+      const window = isSmall ? this.#small : this.#large;
+      const cost = isSmall ? 1 : body.length;
+      if (!window.tryEnter(cost)) await this.#queue(window, cost, body.length, deadline);
+      const session = writes ? this.session.begin() : undefined;
+      try {
+        return await this.#retry({ body, session, traceparent: span.traceparent, deadline });
+      } finally {
+        window.leave(cost);
+        if (session) this.session.end(session);
+      }
+    } catch (error) {
+      span.fail(error);
+      throw error;
+    } finally {
+      span.end();
+    }
+  }
+
+  async #queue(window: Window, cost: number, size: number, deadline: number): Promise<void> {
+    const memory = size + limits.queuedCallBytes;
+    if (memory > this.#queueRoomBytes) {
+      throw new RefusedError("BUSY", "the calls that wait in this client have reached maxQueuedBytes: await some");
+    }
+    this.#queueRoomBytes -= memory;
+    const admitted = await window.waitToEnter(cost, deadline - performance.now());
+    this.#queueRoomBytes += memory;
+    if (!admitted) throw new RefusedError("BUSY", "the call waited too long behind others: send fewer at once");
+  }
+
+  async #retry(request: Request): Promise<Answer> {
+    let unknown: MiruvorError | undefined; // of an attempt that may have taken effect
+    for (let attempt = 0; ; attempt++) {
+      const result = this.#closed ? closedError() : await this.pick().attempt(request);
+      let error: MiruvorError;
+      if (result instanceof MiruvorError) {
+        error = result;
+      } else if (result.case === "error") {
+        this.session.syncClock(result.value);
+        error = fromDetail(result.value);
+      } else {
+        if (unknown && result.case === "batchWrite") overrideRefusals(result.value, unknown);
+        return result;
+      }
+      if (!(error instanceof RefusedError)) {
+        if (request.session) unknown = error;
+      } else if (isOutcome(error)) {
+        unknown = undefined;
+      } else if (error.reason === "CLOCK_SKEW" && request.session && !unknown) {
+        request.session.firstSentMs = this.session.nowMs();
+      }
+      if (!isRetried(error) || !(await pause(attempt, request.deadline, error.retryAfterMs))) throw unknown ?? error;
+    }
+  }
+}
+
+/** Waits before a retry, or returns false if no time would be left for it. */
+export async function pause(attempt: number, deadline: number, atLeastMs = 0): Promise<boolean> {
+  const ms = Math.max(atLeastMs, limits.backoffMs(attempt));
+  if (performance.now() + ms >= deadline) return false;
+  await sleep(ms);
+  return true;
+}
+
+function parseAddresses(routers: string | readonly string[]): string[] {
+  const listed = typeof routers === "string" ? routers.split(",") : (routers ?? []);
+  const addresses = [...new Set(listed.map((address) => address.trim()).filter(Boolean))];
+  if (addresses.length < 1 || addresses.length > limits.maxRouters || !addresses.every((a) => addressPattern.test(a))) {
+    throw new TypeError(`name 1 to ${limits.maxRouters} routers as host:port, such as localhost:7400`);
+  }
+  return addresses;
+}
+
+function isHopeless({ failure }: Router): boolean {
+  return (
+    !!failure && (["UNIMPLEMENTED", "INVALID_ARGUMENT"].includes(failure.reason) || tlsRefusal.test(failure.detail))
+  );
+}
+
+/** Replaces the refusals in a retried batch with the unknown outcome of an earlier attempt. */
+function overrideRefusals(batch: pb.BatchWriteResponse, unknown: MiruvorError): void {
+  for (const { is } of batch.answers) {
+    if (is.case !== "error" || is.value.kind !== pb.Kind.REFUSED || isOutcome(fromDetail(is.value))) continue;
+    is.value.kind = pb.Kind.UNKNOWN;
+    is.value.reason = pb.Reason[unknown.reason as keyof typeof pb.Reason];
+    is.value.message = unknown.detail;
+  }
+}

@@ -1,0 +1,225 @@
+// One gRPC connection and its health. No other module imports grpc-js.
+
+import { readFileSync } from "node:fs";
+import { isIP } from "node:net";
+import { checkServerIdentity } from "node:tls";
+import { fromBinary } from "@bufbuild/protobuf";
+import * as grpc from "@grpc/grpc-js";
+import { fromDetail, type MiruvorError, RefusedError, UnknownOutcomeError } from "./errors.js";
+import { ErrorTrailerSchema } from "./kv_pb.js";
+import * as limits from "./limits.js";
+
+const kv = "/miruvor.kv.v1.KV/";
+const channelOptions = {
+  "grpc.max_receive_message_length": limits.maxMessageBytes,
+  "grpc.enable_retries": 0,
+  "grpc.service_config_disable_resolution": 1,
+  // Otherwise a new channel would share the connection that has just failed.
+  "grpc.use_local_subchannel_pool": 1,
+  "grpc-node.flow_control_window": 1 << 20,
+};
+const encoded = (message: Buffer) => message;
+
+/** Names PEM files, which are read for each new connection. Without ca, Node's default CAs count. */
+export interface TLS {
+  ca?: string;
+  cert?: string;
+  key?: string;
+}
+
+/** What secures a connection and names its user. Without a password or a token, the certificate names the user. */
+export interface Credentials {
+  tls?: TLS;
+  user?: string;
+  password?: string;
+  token?: string;
+}
+
+export function checkCredentials({ tls, password, token }: Credentials): void {
+  if (token && password) throw new TypeError("give a password or a token, not both");
+  if (token && /[^ -~]/.test(token)) {
+    throw new TypeError("the token has a line break or another character that no token has: trim it");
+  }
+  if (tls && !tls.cert !== !tls.key) throw new TypeError("TLS needs both cert and key, or neither");
+}
+
+/** A streaming call, whose messages are encoded. */
+export interface Call {
+  /** Ends with the call. Leaving the loop cancels it. */
+  messages: AsyncGenerator<Buffer>;
+  cancel(cause: string): void;
+  /** Whether a response is due. */
+  waits(): boolean;
+}
+
+/**
+ * A channel to one router. It ends its calls when the router is unresponsive.
+ *
+ * A connection is not used again after a failure. A new one reads the TLS files and resolves the name
+ * again, and does not wait for gRPC's backoff.
+ */
+export class Connection {
+  readonly calls = new Set<Call>();
+  /** It takes no new calls, and closes after the last one. */
+  retired = false;
+  readonly #client: grpc.Client;
+  readonly #metadata = new grpc.Metadata();
+  readonly #watchdog: NodeJS.Timeout;
+  #heard = false; // a message since the last health check
+  #unary?: grpc.ClientUnaryCall; // the running probe or health check
+
+  constructor(
+    readonly address: string,
+    { tls, user, password, token }: Credentials,
+    private readonly onClose: () => void,
+  ) {
+    if (token) {
+      this.#metadata.set("authorization", `Bearer ${token}`);
+    } else if (user || password) {
+      this.#metadata.set("authorization", `Basic ${Buffer.from(`${user ?? ""}:${password ?? ""}`).toString("base64")}`);
+    }
+    const host = address.slice(0, address.lastIndexOf(":")).replace(/[[\]]/g, "");
+    const security = tls ? loadTLS(tls, host) : grpc.credentials.createInsecure();
+    // grpc-js would send an IP address as the server name, which Node deprecates. loadTLS checks the real one.
+    const serverName = tls && isIP(host) ? { "grpc.ssl_target_name_override": "miruvor.invalid" } : {};
+    this.#client = new grpc.Client(`dns:///${address}`, security, { ...channelOptions, ...serverName });
+    this.#watchdog = setInterval(() => this.#checkHealth(), limits.probeAfterMs).unref();
+  }
+
+  /** Returns an error unless a router answers and accepts the credentials. */
+  async probe(): Promise<MiruvorError | undefined> {
+    const status = await this.#ask(`${kv}BatchGet`, this.#metadata);
+    return status ? explain(this.address, status) : undefined;
+  }
+
+  /** Opens KV.Stream. Its write calls back when the router can take more. */
+  openStream(waits: () => boolean): Call & { write(message: Buffer, done: () => void): void } {
+    const stream = this.#client.makeBidiStreamRequest(`${kv}Stream`, encoded, encoded, this.#metadata);
+    return { ...this.#track(stream, waits), write: (message, done) => stream.write(message, done) };
+  }
+
+  /** Starts a call with one request and a stream of responses. */
+  start(method: string, request: Uint8Array, traceparent: string): Call {
+    const metadata = this.#metadata.clone();
+    if (traceparent) metadata.set("traceparent", traceparent);
+    const stream = this.#client.makeServerStreamRequest(kv + method, encoded, encoded, Buffer.from(request), metadata);
+    return this.#track(stream, () => true);
+  }
+
+  close(cause = "the connection was closed"): void {
+    this.retired = true;
+    clearInterval(this.#watchdog);
+    this.#unary?.cancel();
+    for (const call of this.calls) {
+      this.calls.delete(call);
+      call.cancel(cause);
+    }
+    this.#client.close();
+    this.onClose();
+  }
+
+  #track(stream: grpc.ClientReadableStream<Buffer>, waits: () => boolean): Call {
+    let failure: MiruvorError | undefined;
+    stream.on("error", (status: grpc.ServiceError) => {
+      if (failure) return;
+      failure = explain(this.address, status);
+      if (failure.reason === "CONNECTION_LOST") this.retired = true;
+    });
+    const cancel = (cause: string) => {
+      failure ??= new UnknownOutcomeError("CONNECTION_LOST", `router ${this.address}: ${cause}`);
+      end();
+    };
+    const end = () => {
+      stream.cancel();
+      if (this.calls.delete(call) && this.retired && this.calls.size === 0) this.close();
+    };
+    const call: Call = { messages: this.#read(stream, () => failure, end), cancel, waits };
+    this.calls.add(call);
+    return call;
+  }
+
+  async *#read(stream: AsyncIterable<Buffer>, failure: () => MiruvorError | undefined, end: () => void) {
+    try {
+      for await (const message of stream) {
+        this.#heard = true;
+        yield message;
+      }
+    } catch (error) {
+      throw failure() ?? error;
+    } finally {
+      end();
+    }
+    const late = failure();
+    if (late) throw late;
+  }
+
+  async #checkHealth(): Promise<void> {
+    if (this.#unary) return;
+    const heard = this.#heard;
+    this.#heard = false;
+    if (heard || ![...this.calls].some((call) => call.waits())) return;
+    const status = await this.#ask("/grpc.health.v1.Health/Check", new grpc.Metadata());
+    if (status?.code === grpc.status.DEADLINE_EXCEEDED && !this.#heard) this.close("it is unresponsive");
+  }
+
+  /** Makes a unary call with an empty request, and returns its error. */
+  #ask(method: string, metadata: grpc.Metadata): Promise<grpc.ServiceError | null> {
+    const options = { deadline: Date.now() + limits.probeTimeoutMs };
+    return new Promise((resolve) => {
+      this.#unary = this.#client.makeUnaryRequest(
+        method,
+        encoded,
+        encoded,
+        Buffer.alloc(0),
+        metadata,
+        options,
+        (status) => {
+          this.#unary = undefined;
+          resolve(status);
+        },
+      );
+    });
+  }
+}
+
+function loadTLS({ ca, key, cert }: TLS, host: string): grpc.ChannelCredentials {
+  try {
+    return grpc.credentials.createSsl(readPEM(ca), readPEM(key), readPEM(cert), {
+      checkServerIdentity: (_, certificate) => checkServerIdentity(host, certificate),
+    });
+  } catch (error) {
+    throw new RefusedError("INVALID_ARGUMENT", `cannot load the TLS files: ${(error as Error).message}`);
+  }
+}
+
+function readPEM(path: string | undefined): Buffer | null {
+  if (!path) return null;
+  // The message of a failed read would quote a private key.
+  if (path.includes("-----BEGIN ")) throw new Error("give their paths, not their contents");
+  const data = readFileSync(path);
+  if (!data.includes("-----BEGIN ")) throw new Error(`${path} is not a PEM file in ASCII or UTF-8`);
+  return data;
+}
+
+function explain(address: string, status: grpc.ServiceError): MiruvorError {
+  const [trailer] = status.metadata?.get("grpc-status-details-bin") ?? [];
+  try {
+    const details = trailer instanceof Buffer ? fromBinary(ErrorTrailerSchema, trailer).details : [];
+    const detail = details.find((d) => d.typeUrl.endsWith("/miruvor.kv.v1.ErrorDetail"))?.value;
+    if (detail) return fromDetail(detail);
+  } catch {
+    // A proxy's own details need not decode.
+  }
+  switch (status.code) {
+    case grpc.status.UNIMPLEMENTED:
+      return new RefusedError(
+        "UNIMPLEMENTED",
+        `${address} is not a router, or too old for this call: see miructl cluster status`,
+      );
+    case grpc.status.UNAUTHENTICATED:
+    case grpc.status.PERMISSION_DENIED:
+      return new RefusedError(grpc.status[status.code], `router ${address}: ${status.details}`);
+    default:
+      return new UnknownOutcomeError("CONNECTION_LOST", `router ${address}: ${status.details}`);
+  }
+}

@@ -1,0 +1,14 @@
+// The client of Miruvor. Concurrent calls share messages. A write is retried in a session, so it takes
+// effect once even if a router dies. RefusedError means that a call had no effect, and
+// UnknownOutcomeError that it may have had one.
+
+export type { Claim, ClaimOptions, Leader } from "./claim.js";
+export { type CallOptions, type Client, connect } from "./client.js";
+export type { Options } from "./cluster.js";
+export type { TLS } from "./connection.js";
+export { ClaimLostError, FaultError, MiruvorError, RefusedError, UnknownOutcomeError } from "./errors.js";
+export type { Bytes, Comparison, Condition, Get, PutOptions, Txn, Write } from "./ops.js";
+export { BatchError, KeyValue, type Outcome, type TxnResult } from "./results.js";
+export type { ScanOptions } from "./scan.js";
+export type { Transaction } from "./transact.js";
+export type { WatchEvent, WatchOptions } from "./watch.js";

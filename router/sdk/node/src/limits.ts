@@ -1,0 +1,40 @@
+// Defaults and limits. docs/reference/client-protocol.md gives the reasons.
+
+// Outlasts a leader election.
+export const timeoutMs = 10_000;
+// setTimeout fires at once for a longer time.
+export const maxTimerMs = 2 ** 31 - 1;
+export const maxRouters = 32;
+
+export const maxMessageBytes = 16 << 20;
+// Leaves room for a call's ID, session and trace.
+export const maxCallBytes = maxMessageBytes - 256;
+export const maxBatchCalls = 1024;
+export const maxBatchBytes = 4 << 20;
+
+// Small and large calls wait apart, so that an upload does not delay a lock's renewal. Together they
+// stay below the 4,096 calls and 64 MiB at which a router stops reading.
+export const smallCallBytes = 8 << 10;
+export const maxSmallCalls = 2048;
+export const maxLargeBytes = 16 << 20;
+// Bounds the calls that wait for those. Each counts with its size and its bookkeeping.
+export const maxQueuedBytes = 256 << 20;
+export const queuedCallBytes = 2 << 10;
+export const batchGetWidth = 256;
+
+// Scans and watches on one connection. A router allows 1,024 calls, health checks included.
+export const maxStreams = 1000;
+export const probeAfterMs = 1000;
+export const probeTimeoutMs = 3000;
+// A stream that ends sooner does not reset the pause between reconnects.
+export const stableAfterMs = 1000;
+
+export const claimTtlMs = 10_000;
+export const minValidityMs = 100;
+// Bounds the removal of a key when the caller has given up.
+export const cleanupTimeoutMs = 1000;
+
+/** Returns a random pause that doubles from 2 ms to 100 ms. */
+export function backoffMs(attempt: number): number {
+  return Math.min(100, 2 << Math.min(attempt, 10)) * (0.5 + Math.random());
+}

@@ -1,0 +1,112 @@
+// Conditions and operations, and their messages.
+
+import type { MessageInitShape } from "@bufbuild/protobuf";
+import type * as pb from "./kv_pb.js";
+
+/** Text is stored as UTF-8. */
+export type Bytes = string | Uint8Array;
+
+export type Condition = "absent" | "present" | { version: bigint } | { value: Bytes };
+
+export interface PutOptions {
+  /** Without this or keepTtl the record never expires. */
+  ttlMs?: number;
+  keepTtl?: boolean;
+  when?: Condition;
+  returnPrevious?: boolean;
+}
+
+export type Write =
+  | ({ op: "put"; key: Bytes; value: Bytes } & PutOptions)
+  | { op: "delete"; key: Bytes; when?: Condition; returnPrevious?: boolean }
+  | { op: "increment"; key: Bytes; delta?: bigint | number; when?: Condition }
+  | { op: "expire"; key: Bytes; ttlMs: number | null; when?: Condition };
+
+export interface Get {
+  op: "get";
+  key: Bytes;
+}
+
+export interface Comparison {
+  key: Bytes;
+  when: Condition;
+}
+
+/** Runs success if all comparisons hold, and failure otherwise. */
+export interface Txn {
+  compare?: readonly Comparison[];
+  success?: readonly (Get | Write)[];
+  failure?: readonly (Get | Write)[];
+}
+
+/** Copies, so that the caller may reuse its buffer at once. */
+export function toBytes(data: Bytes): Buffer {
+  if (typeof data === "string" || data instanceof Uint8Array) return Buffer.from(data);
+  throw new TypeError(`keys and values are strings or Uint8Arrays, not ${data === null ? null : typeof data}`);
+}
+
+export function positive(name: string, value: number, max = Number.MAX_SAFE_INTEGER): number {
+  if (typeof value === "number" && value > 0 && value <= max) return Math.ceil(value);
+  throw new RangeError(`${name} is ${value}: give a number above 0, and at most ${max}`);
+}
+
+export function encodeStale(staleMs: number | undefined) {
+  return staleMs === undefined ? undefined : { maxAgeMs: positive("staleMs", staleMs, 2 ** 32 - 1) };
+}
+
+function encodeCondition(when: Condition): MessageInitShape<typeof pb.ConditionSchema> {
+  if (when === "absent") return { is: { case: "absent", value: true } };
+  if (when === "present") return { is: { case: "present", value: true } };
+  if (typeof when === "object" && when !== null) {
+    // A record has both, and its version is the stricter one.
+    if ("version" in when && typeof when.version === "bigint") return { is: { case: "version", value: when.version } };
+    if ("value" in when) return { is: { case: "value", value: toBytes(when.value) } };
+  }
+  throw new TypeError('a condition is "absent", "present", { version } with a bigint, or { value }');
+}
+
+function encodeExpiry(ttlMs: number | undefined, keep = false): MessageInitShape<typeof pb.ExpirySchema> | undefined {
+  if (ttlMs === undefined) return keep ? { is: { case: "keep", value: true } } : undefined;
+  if (keep) throw new TypeError("give ttlMs or keepTtl, not both");
+  return { is: { case: "ttlMs", value: BigInt(positive("ttlMs", ttlMs)) } };
+}
+
+/** Returns the field of the operation, which is the same in a request and in a batch. */
+export function encodeWrite(write: Write) {
+  const key = toBytes(write.key);
+  const condition = write.when === undefined ? undefined : encodeCondition(write.when);
+  switch (write.op) {
+    case "put": {
+      const expiry = encodeExpiry(write.ttlMs, write.keepTtl);
+      const { returnPrevious } = write;
+      return { case: "put", value: { key, condition, value: toBytes(write.value), expiry, returnPrevious } } as const;
+    }
+    case "delete":
+      return { case: "delete", value: { key, condition, returnPrevious: write.returnPrevious } } as const;
+    case "increment": {
+      const delta = BigInt(write.delta ?? 1);
+      if (delta !== BigInt.asIntN(64, delta)) throw new RangeError(`delta is ${delta}: it must fit 64 bits`);
+      return { case: "increment", value: { key, condition, delta } } as const;
+    }
+    case "expire": {
+      const expiry =
+        write.ttlMs === null ? ({ is: { case: "never", value: true } } as const) : encodeExpiry(write.ttlMs);
+      return { case: "expire", value: { key, condition, expiry } } as const;
+    }
+    default:
+      throw new TypeError('the op of a write is "put", "delete", "increment" or "expire"');
+  }
+}
+
+export function encodeTxn(txn: Txn): MessageInitShape<typeof pb.TxnRequestSchema> {
+  return {
+    compare: txn.compare?.map(({ key, when }) => ({ key: toBytes(key), condition: encodeCondition(when) })),
+    thenOps: txn.success?.map(encodeTxnOp),
+    elseOps: txn.failure?.map(encodeTxnOp),
+  };
+}
+
+function encodeTxnOp(op: Get | Write): MessageInitShape<typeof pb.TxnOpSchema> {
+  if (op.op === "get") return { is: { case: "get", value: { key: toBytes(op.key) } } };
+  return { is: { case: "write", value: { is: encodeWrite(op) } } };
+}

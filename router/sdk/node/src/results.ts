@@ -1,0 +1,106 @@
+// What calls return.
+
+import { FaultError, MiruvorError } from "./errors.js";
+import * as pb from "./kv_pb.js";
+
+/** A key's value at one version. */
+export class KeyValue {
+  /** "string", or the type of a Redis collection, which has no value here. */
+  type = "string";
+  /** The value was left out: a previous one for its size, that of an event because a later one follows. */
+  valueOmitted = false;
+
+  constructor(
+    readonly key: Buffer,
+    readonly value: Buffer,
+    /** Grows with every change of the key. */
+    readonly version: bigint,
+    readonly expiry?: Date,
+  ) {}
+
+  /** The value, decoded as UTF-8. */
+  get text(): string {
+    return this.value.toString();
+  }
+}
+
+/** The result of a write, or of a get in a transaction. */
+export interface Outcome {
+  /** False if the condition did not hold; then nothing changed. */
+  applied: boolean;
+  /** The version written. It can be 0 in a transaction over shards. */
+  version: bigint;
+  /** Whether a delete or an expire found the key. */
+  existed?: boolean;
+  /** The result of an increment. */
+  sum?: bigint;
+  /** The record before the write, if it was asked for or the condition did not hold. */
+  previous?: KeyValue;
+  /** The result of a get. */
+  record?: KeyValue;
+  /** Why a write of a batch or a get of a transaction failed. */
+  error?: MiruvorError;
+}
+
+export interface TxnResult {
+  /** All comparisons held, so the outcomes are those of the branch success. */
+  succeeded: boolean;
+  /** False if the condition of a write did not hold, which has rolled the branch back. */
+  applied: boolean;
+  outcomes: Outcome[];
+}
+
+/** Some writes of a batch have failed. Their outcomes have an error, and the others took effect. */
+export class BatchError extends MiruvorError {
+  constructor(
+    first: MiruvorError,
+    readonly outcomes: Outcome[],
+  ) {
+    super(
+      first.reason,
+      `${outcomes.filter((o) => o.error).length} of ${outcomes.length} writes failed: ${first.detail}`,
+    );
+  }
+}
+
+export function mismatch(): MiruvorError {
+  return new FaultError("FAULT", "the router's response does not match the request");
+}
+
+export function failed(error: MiruvorError): Outcome {
+  return { applied: false, version: 0n, error };
+}
+
+/** Copies the value, which would otherwise keep its whole message in memory. */
+export function decodeValue(key: Buffer, r: pb.GetResponse | pb.Record | pb.Change): KeyValue {
+  return new KeyValue(key, Buffer.from(r.value), r.version, r.expiryMs ? new Date(Number(r.expiryMs)) : undefined);
+}
+
+export function decodeRecord(r: pb.Record | pb.Change): KeyValue {
+  const record = decodeValue(Buffer.from(r.key), r);
+  record.type = pb.ValueType[r.type]?.toLowerCase() ?? "unknown";
+  record.valueOmitted = r.valueOmitted;
+  return record;
+}
+
+export function decodeWrite(answer: pb.Response["answer"] | pb.WriteAnswer["is"]): Outcome {
+  let outcome: Outcome;
+  switch (answer.case) {
+    case "put":
+      outcome = { applied: answer.value.applied, version: answer.value.version };
+      break;
+    case "increment":
+      outcome = { applied: answer.value.applied, version: answer.value.version, sum: answer.value.value };
+      break;
+    case "delete":
+      outcome = { applied: answer.value.applied, version: 0n, existed: answer.value.existed };
+      break;
+    case "expire":
+      outcome = { applied: answer.value.applied, version: answer.value.version, existed: answer.value.existed };
+      break;
+    default:
+      throw mismatch();
+  }
+  if (answer.value.previous) outcome.previous = decodeRecord(answer.value.previous);
+  return outcome;
+}

@@ -1,0 +1,180 @@
+// Tests what only the Node.js client has. make sdk-test runs it, and names a cluster in the environment.
+
+import assert from "node:assert/strict";
+import { randomUUID } from "node:crypto";
+import { once } from "node:events";
+import { type TestContext, test } from "node:test";
+import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
+import * as grpc from "@grpc/grpc-js";
+import { context, trace } from "@opentelemetry/api";
+import { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-node";
+import { type Client, connect, type MiruvorError, type Options, type Transaction } from "../src/index.js";
+import * as pb from "../src/kv_pb.js";
+
+const {
+  MIRUVOR_ENDPOINTS: routers = "",
+  MIRUVOR_TLS_CA: ca,
+  MIRUVOR_USER: user,
+  MIRUVOR_PASSWORD: password,
+} = process.env;
+
+function onACluster(name: string, run: (kv: Client, key: string) => Promise<void>): void {
+  test(name, async (t) => {
+    const kv = await connect(routers, { tls: { ca }, user, password, timeoutMs: 30_000 });
+    t.after(() => kv.close());
+    await run(kv, randomUUID());
+  });
+}
+
+const upTo = (count: number) => Array.from({ length: count }, (_, i) => i + 1);
+const sorted = (numbers: (number | bigint)[]) => numbers.map(Number).sort((a, b) => a - b);
+
+onACluster("any bytes are kept, and the caller may reuse its buffer", async (kv, prefix) => {
+  const key = Buffer.concat([Buffer.from(prefix), Buffer.of(255, 0)]);
+  const value = Uint8Array.of(0, 128, 255);
+  const put = kv.put(key, value);
+  value.fill(1);
+  await put;
+  const record = (await kv.scan({ prefix }).next()).value;
+  assert.deepEqual([record?.key, record?.value], [key, Buffer.of(0, 128, 255)]);
+});
+
+onACluster("mistakes are refused before anything is sent", async (kv, key) => {
+  await assert.rejects(kv.put(key, 5 as never), /not number/);
+  await assert.rejects(kv.put(key, "v", { when: { version: 5 as never } }), /a condition is/);
+  await assert.rejects(kv.put(key, "v", { ttlMs: 0 }), /ttlMs is 0/);
+  await assert.rejects(kv.increment(key, 2n ** 63n), /64 bits/);
+  await assert.rejects(kv.scan(key as never).next(), /give scan options/);
+  assert.throws(() => kv.watch({ key: undefined }), /key is empty/);
+  await assert.rejects(connect("https://localhost:7400"), /host:port/);
+  await assert.rejects(connect(routers, { tls: { ca: "missing.pem" } }), /missing.pem/);
+  assert.equal(await kv.get(key), undefined);
+});
+
+test("the certificate must have the router's address", async () => {
+  // Linux takes 0.0.0.0 for this machine.
+  await assert.rejects(
+    connect(routers.replace("127.0.0.1", "0.0.0.0"), { tls: { ca }, user, password }),
+    /does not match/,
+  );
+});
+
+onACluster("more calls than fit in flight count once", async (kv, key) => {
+  assert.deepEqual(sorted(await Promise.all(upTo(5000).map(() => kv.increment(key)))), upTo(5000));
+});
+
+onACluster("conflicting transaction functions take turns", async (kv, key) => {
+  let runs = 0;
+  const count = async (tx: Transaction) => {
+    runs++;
+    const total = Number((await tx.get(key))?.text ?? 0) + 1;
+    tx.put(key, String(total));
+    return total;
+  };
+  assert.deepEqual(sorted(await Promise.all(upTo(50).map(() => kv.transact(count)))), upTo(50));
+  assert.ok(runs <= 150, `${runs} runs`);
+});
+
+onACluster("an error from outdated reads is not thrown", async (kv, key) => {
+  await kv.transact(async (tx) => {
+    const first = await tx.get(`${key}a`);
+    await kv.txn({ success: ["a", "b"].map((k) => ({ op: "put", key: key + k, value: "v", when: "absent" })) });
+    assert.equal(!first, !(await tx.get(`${key}b`)), "saw half of a transaction");
+  });
+});
+
+onACluster("a signal ends the wait for a lock, and a lost claim aborts its own", async (kv, key) => {
+  const claim = await kv.lock(key, { ttlMs: 4000 });
+  await assert.rejects(kv.lock(key, { signal: AbortSignal.timeout(200) }), { name: "TimeoutError" });
+  await Promise.all([once(claim.signal, "abort"), kv.put(key, "successor")]);
+  assert.throws(() => claim.check(), { name: "ClaimLostError", message: /another process/ });
+  await claim[Symbol.asyncDispose]();
+  assert.equal((await kv.get(key))?.text, "successor");
+});
+
+onACluster("a signal and close end a watch", async (kv, key) => {
+  const stop = new AbortController();
+  const watches = [kv.watch({ key, signal: stop.signal }), kv.watch({ key })];
+  await Promise.all(watches.map((events) => events.next()));
+  const [aborted, closed] = watches.map((events) => events.next());
+  stop.abort();
+  await assert.rejects(async () => aborted, { name: "AbortError" });
+  kv.close();
+  await assert.rejects(async () => closed, { reason: "CLOSED" });
+  await assert.rejects(kv.get(key), { reason: "CLOSED" });
+});
+
+type Stream = grpc.ServerDuplexStream<Buffer, Buffer>;
+
+async function connectToFake(t: TestContext, serve: (stream: Stream) => void, options: Options = {}) {
+  const server = new grpc.Server();
+  const scans: grpc.Metadata[] = [];
+  const same = (message: Buffer) => message;
+  const add = (method: string, type: string, handler: grpc.UntypedHandleCall) =>
+    server.register(`/miruvor.kv.v1.KV/${method}`, handler, same, same, type);
+  add("BatchGet", "unary", (_: unknown, reply: grpc.sendUnaryData<Buffer>) => reply(null, Buffer.alloc(0)));
+  add("Stream", "bidi", serve);
+  add("Scan", "serverStream", (call: grpc.ServerWritableStream<Buffer, Buffer>) => {
+    scans.push(call.metadata);
+    call.end();
+  });
+  const port = await new Promise((resolve) => {
+    server.bindAsync("127.0.0.1:0", grpc.ServerCredentials.createInsecure(), (_, bound) => resolve(bound));
+  });
+  const kv = await connect(`127.0.0.1:${port}`, options);
+  t.after(() => {
+    kv.close();
+    server.forceShutdown();
+  });
+  return { kv, scans };
+}
+
+test("memory is bounded if the router does not read", async (t) => {
+  const { kv } = await connectToFake(t, () => {}, { maxQueuedBytes: 4 << 20 });
+  const value = Buffer.alloc(1 << 20);
+  const errors: MiruvorError[] = [];
+  for (let round = 0; round < 5; round++) {
+    await Promise.all(upTo(100).map(() => kv.put("k", value, { timeoutMs: 500 }).catch((error) => errors.push(error))));
+  }
+  // 16 MiB were in flight and 4 MiB waited in each round. What gRPC had not taken was dropped.
+  assert.ok(errors.filter((error) => error.message.includes("maxQueuedBytes")).length >= 5 * 80);
+  assert.ok(errors.filter((error) => error.name === "UnknownOutcomeError").length <= 16);
+});
+
+test("a sampled call sends its span", async (t) => {
+  const sent: string[] = [];
+  const { kv, scans } = await connectToFake(t, (stream) => {
+    stream.on("data", (message) => {
+      for (const { id, traceparent } of fromBinary(pb.RequestsSchema, message).requests) {
+        sent.push(traceparent);
+        const answer = { case: "error", value: { kind: pb.Kind.REFUSED, reason: pb.Reason.OVERFLOW } } as const;
+        stream.write(
+          Buffer.from(toBinary(pb.ResponsesSchema, create(pb.ResponsesSchema, { responses: [{ id, answer }] }))),
+        );
+      }
+    });
+  });
+  const increment = () => assert.rejects(kv.increment("k"), { reason: "OVERFLOW" });
+
+  await increment(); // without a provider
+  const exporter = new InMemorySpanExporter();
+  new NodeTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] }).register();
+  const unsampled = { traceId: "1".repeat(32), spanId: "1".repeat(16), traceFlags: 0 };
+  await context.with(trace.setSpanContext(context.active(), unsampled), increment);
+  const parent = await trace.getTracer("test").startActiveSpan("parent", async (span) => {
+    await increment();
+    await kv.scan().next();
+    return span.spanContext();
+  });
+
+  const spans = exporter.getFinishedSpans();
+  assert.deepEqual(
+    spans.map((span) => [span.name, span.attributes["error.type"], span.parentSpanContext?.spanId]),
+    [
+      ["increment", "OVERFLOW", parent.spanId],
+      ["scan", undefined, parent.spanId],
+    ],
+  );
+  const headers = spans.map((span) => `00-${parent.traceId}-${span.spanContext().spanId}-01`);
+  assert.deepEqual([...sent, scans[0]?.get("traceparent")[0]], ["", "", ...headers]);
+});

@@ -1,0 +1,64 @@
+"""The client of Miruvor: AsyncClient for asyncio, and Client for threads.
+
+Concurrent calls share messages. A write is retried in a session, so it takes effect once even if
+a router dies. RefusedError means that a call had no effect, and UnknownOutcomeError that it may
+have had one.
+"""
+
+from ._async import AsyncClient
+from ._claim import AsyncClaim, Leader
+from ._connection import TLS
+from ._errors import ClaimLostError, Error, FaultError, RefusedError, UnknownOutcomeError
+from ._ops import (
+    Absent,
+    Bytes,
+    Condition,
+    Delete,
+    Duration,
+    Expire,
+    Get,
+    Increment,
+    Present,
+    Put,
+    Value,
+    Version,
+    Write,
+)
+from ._results import BatchError, Outcome, Record, TxnResult
+from ._sync import Claim, Client, Transaction
+from ._transact import AsyncTransaction
+from ._watch import Event
+
+__all__ = [
+    "TLS",
+    "Absent",
+    "AsyncClaim",
+    "AsyncClient",
+    "AsyncTransaction",
+    "BatchError",
+    "Bytes",
+    "Claim",
+    "ClaimLostError",
+    "Client",
+    "Condition",
+    "Delete",
+    "Duration",
+    "Error",
+    "Event",
+    "Expire",
+    "FaultError",
+    "Get",
+    "Increment",
+    "Leader",
+    "Outcome",
+    "Present",
+    "Put",
+    "Record",
+    "RefusedError",
+    "Transaction",
+    "TxnResult",
+    "UnknownOutcomeError",
+    "Value",
+    "Version",
+    "Write",
+]

@@ -1,0 +1,249 @@
+"""The client for asyncio."""
+
+import asyncio
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Sequence
+from contextlib import aclosing, closing
+from typing import Self, TypeVar
+
+from . import _calls, _limits, _scan, kv_pb2 as pb
+from ._claim import AsyncClaim, Contender, Leader, leader_of, leaders
+from ._cluster import Cluster
+from ._connection import TLS, Credentials
+from ._ops import Bytes, Comparisons, Condition, Delete, Duration, Expire, Get, Increment, Put, Write, to_bytes
+from ._results import Outcome, Record, TxnResult
+from ._transact import AsyncTransaction, HotKeys, Runs
+from ._watch import Event, Watch
+
+T = TypeVar("T")
+
+
+class AsyncClient:
+    """A connection to a cluster, for the tasks of one event loop. One for a process is enough.
+
+    routers lists addresses as host:port; a string separates them with commas. Without a password or
+    a token, the certificate of tls names the user. timeout bounds a call with its retries. Calls beyond
+    2,048 in flight wait, and beyond max_queued_bytes they are refused with BUSY.
+
+    A write that is cancelled may take effect nevertheless.
+    """
+
+    def __init__(
+        self,
+        routers: str | Sequence[str],
+        *,
+        tls: TLS | None = None,
+        user: str | None = None,
+        password: str | None = None,
+        token: str | None = None,
+        timeout: Duration = _limits.TIMEOUT,
+        max_queued_bytes: int = _limits.MAX_QUEUED_BYTES,
+    ) -> None:
+        self._cluster = Cluster(routers, Credentials(tls, user, password, token), timeout, max_queued_bytes)
+        self._hot_keys = HotKeys()
+
+    async def connect(self) -> None:
+        """Waits for a router, and tests the credentials. Otherwise the first call connects."""
+        await self._cluster.connect()
+
+    async def close(self) -> None:
+        """Closes all connections. Calls in flight fail, and claims expire."""
+        await self._cluster.close()
+
+    async def __aenter__(self) -> Self:
+        try:
+            await self.connect()
+        except BaseException:
+            await self.close()
+            raise
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
+    async def get(self, key: Bytes, *, stale: Duration | None = None, timeout: Duration | None = None) -> Record | None:
+        """Reads a key. It sees every acknowledged write, unless stale lets a replica of that age answer."""
+        return await _calls.get(self._cluster, to_bytes(key), stale, self._cluster.deadline(timeout))
+
+    async def put(
+        self,
+        key: Bytes,
+        value: Bytes,
+        *,
+        ttl: Duration | None = None,
+        keep_ttl: bool = False,
+        when: Condition | None = None,
+        return_previous: bool = False,
+        timeout: Duration | None = None,
+    ) -> Outcome:
+        """Writes a key. Without ttl or keep_ttl the record never expires."""
+        op = Put(key, value, ttl=ttl, keep_ttl=keep_ttl, when=when, return_previous=return_previous)
+        return await _calls.write(self._cluster, op, self._cluster.deadline(timeout))
+
+    async def delete(
+        self,
+        key: Bytes,
+        *,
+        when: Condition | None = None,
+        return_previous: bool = False,
+        timeout: Duration | None = None,
+    ) -> Outcome:
+        """Removes a key."""
+        op = Delete(key, when=when, return_previous=return_previous)
+        return await _calls.write(self._cluster, op, self._cluster.deadline(timeout))
+
+    async def increment(self, key: Bytes, delta: int = 1, *, timeout: Duration | None = None) -> int:
+        """Adds to a decimal integer of 64 bits, and returns the sum. An absent key counts as 0."""
+        return (await _calls.write(self._cluster, Increment(key, delta), self._cluster.deadline(timeout))).sum
+
+    async def expire(
+        self, key: Bytes, ttl: Duration | None, *, when: Condition | None = None, timeout: Duration | None = None
+    ) -> Outcome:
+        """Sets the TTL of a key, or with None removes it."""
+        return await _calls.write(self._cluster, Expire(key, ttl, when=when), self._cluster.deadline(timeout))
+
+    async def batch_get(
+        self, keys: Iterable[Bytes], *, one_moment: bool = False, timeout: Duration | None = None
+    ) -> list[Record | None]:
+        """Reads keys. They are a snapshot only with one_moment, which allows at most 1,024."""
+        if isinstance(keys, (str, bytes)):
+            raise TypeError("batch_get takes a list of keys, not one key")
+        encoded = [to_bytes(key) for key in keys]
+        deadline = self._cluster.deadline(timeout)
+        records: list[Record | None] = []
+        if one_moment and encoded:
+            result = await _calls.txn(self._cluster, _calls.encode_txn({}, map(Get, encoded), ()), deadline)
+            for outcome in result.outcomes:
+                if outcome.error:
+                    raise outcome.error
+                records.append(outcome.record)
+            return records
+        for first in range(0, len(encoded), _limits.BATCH_GET_WIDTH):
+            some = encoded[first : first + _limits.BATCH_GET_WIDTH]
+            records += await asyncio.gather(*(_calls.get(self._cluster, key, None, deadline) for key in some))
+        return records
+
+    async def batch_write(self, ops: Iterable[Write], *, timeout: Duration | None = None) -> list[Outcome]:
+        """Applies up to 1,024 writes, not atomically. If only some fail, it raises BatchError."""
+        return await _calls.batch(self._cluster, ops, self._cluster.deadline(timeout))
+
+    async def txn(
+        self,
+        *,
+        compare: Comparisons | None = None,
+        success: Iterable[Get | Write] = (),
+        failure: Iterable[Get | Write] = (),
+        timeout: Duration | None = None,
+    ) -> TxnResult:
+        """Runs success if all comparisons hold, and failure otherwise, in one atomic step on any keys."""
+        message = _calls.encode_txn(compare or {}, success, failure)
+        return await _calls.txn(self._cluster, message, self._cluster.deadline(timeout))
+
+    async def transact(self, fn: Callable[[AsyncTransaction], Awaitable[T]], *, timeout: Duration | None = None) -> T:
+        """Runs fn, and commits its writes if no key that it read has changed. Otherwise it runs fn again.
+
+        So fn should have no other effects. If it raises, nothing is written.
+        """
+        with closing(await self._runs(timeout)) as runs:
+            while True:
+                run = runs.begin()
+                try:
+                    result = await fn(run)
+                except Exception:
+                    if await runs.finish(run, raised=True):
+                        raise
+                else:
+                    if await runs.finish(run, raised=False):
+                        return result
+
+    async def _runs(self, timeout: Duration | None) -> Runs:
+        return Runs(self._cluster, self._hot_keys, self._cluster.deadline(timeout))
+
+    async def scan(
+        self,
+        prefix: Bytes = b"",
+        *,
+        start: Bytes = b"",
+        end: Bytes = b"",
+        limit: int | None = None,
+        reverse: bool = False,
+        keys_only: bool = False,
+        stale: Duration | None = None,
+    ) -> AsyncGenerator[Record, None]:
+        """Yields the records with a prefix, or from start to before end, in key order.
+
+        It is no snapshot, but a key that exists throughout comes exactly once, also if a router fails.
+        """
+        request = _scan.encode_scan(prefix, start, end, limit, reverse, keys_only, stale)
+        async with aclosing(_scan.pages(self._cluster, request)) as pages:
+            async for page in pages:
+                for record in page:
+                    yield record
+
+    def watch(
+        self,
+        key: Bytes | None = None,
+        *,
+        prefix: Bytes = b"",
+        start: Bytes = b"",
+        end: Bytes = b"",
+        with_state: bool = False,
+        resume_token: bytes | None = None,
+        keys_only: bool = False,
+        report_outages: bool = False,
+    ) -> AsyncGenerator[Event, None]:
+        """Yields each change of a key, a prefix or a range once, and reconnects for as long as it takes.
+
+        with_state yields the present records first, and again instead of failing with HISTORY_GONE.
+        """
+        if key is not None and len(key) == 0:
+            raise ValueError("the key is empty: to watch all keys, give none")
+        request = pb.WatchRequest(
+            key=to_bytes(key or b""),
+            prefix=to_bytes(prefix),
+            start=to_bytes(start),
+            end=to_bytes(end),
+            with_state=with_state,
+            resume_token=resume_token or b"",
+            keys_only=keys_only,
+        )
+        return Watch(self._cluster, request, report_outages).events()
+
+    async def lock(
+        self,
+        key: Bytes,
+        *,
+        ttl: Duration = _limits.CLAIM_TTL,
+        margin: Duration | None = None,
+        timeout: Duration | None = None,
+    ) -> AsyncClaim:
+        """Waits for a lock, also through outages, or raises TimeoutError after the timeout.
+
+        ttl is the longest wait after a holder dies. A claim that cannot be renewed ends a margin before that.
+        """
+        return await Contender(self._cluster, to_bytes(key), b"", ttl, margin).acquire(timeout)
+
+    async def try_lock(
+        self, key: Bytes, *, ttl: Duration = _limits.CLAIM_TTL, margin: Duration | None = None
+    ) -> AsyncClaim | None:
+        """Takes a lock, or returns None if it has a holder."""
+        return await Contender(self._cluster, to_bytes(key), b"", ttl, margin).try_acquire()
+
+    async def campaign(
+        self,
+        key: Bytes,
+        value: str,
+        *,
+        ttl: Duration = _limits.CLAIM_TTL,
+        margin: Duration | None = None,
+        timeout: Duration | None = None,
+    ) -> AsyncClaim:
+        """Waits until this process leads. Others see the value, such as its address."""
+        return await Contender(self._cluster, to_bytes(key), b" " + to_bytes(value), ttl, margin).acquire(timeout)
+
+    async def leader(self, key: Bytes) -> Leader | None:
+        """Reads the leader of an election. One that has died is named until its key expires."""
+        return leader_of(await self.get(key))
+
+    def observe(self, key: Bytes) -> AsyncGenerator[Leader | None, None]:
+        """Yields the leader of an election, and then each change."""
+        return leaders(self.watch(key, with_state=True))

@@ -1,0 +1,103 @@
+"""The calls that travel on the stream, each with a deadline."""
+
+from collections.abc import Iterable
+
+from . import kv_pb2 as pb
+from ._cluster import Cluster, pause
+from ._errors import Error, FaultError, RefusedError, from_detail, is_retried
+from ._ops import (
+    Comparisons,
+    Duration,
+    Get,
+    Write,
+    encode_condition,
+    encode_stale,
+    encode_txn_op,
+    encode_write,
+    to_bytes,
+)
+from ._results import BatchError, Outcome, Record, TxnResult, decode_get, decode_write
+
+
+async def get(cluster: Cluster, key: bytes, stale: Duration | None, deadline: float) -> Record | None:
+    request = pb.Request()
+    request.get.key = key
+    if (max_age := encode_stale(stale)) is not None:
+        request.get.stale.CopyFrom(max_age)
+    return decode_get(key, (await cluster.call("get", request, False, deadline)).get)
+
+
+async def write(cluster: Cluster, op: Write, deadline: float) -> Outcome:
+    request = pb.Request()
+    encode_write(op, request)
+    return decode_write(await cluster.call(request.WhichOneof("call") or "", request, True, deadline))
+
+
+async def batch(cluster: Cluster, ops: Iterable[Write], deadline: float) -> list[Outcome]:
+    """Sends temporarily refused writes again, but not the others, which their shards may have applied."""
+    writes: list[pb.Write] = []
+    for op in ops:
+        writes.append(pb.Write())
+        encode_write(op, writes[-1])
+    if not writes:
+        return []
+    outcomes = await _send_batch(cluster, writes, deadline)
+    attempt = 0
+    while places := [i for i, o in enumerate(outcomes) if isinstance(o.error, RefusedError) and is_retried(o.error)]:
+        if not await pause(attempt, deadline):
+            break
+        attempt += 1
+        try:
+            later = await _send_batch(cluster, [writes[i] for i in places], deadline)
+        except Error as error:
+            later = [Outcome(error=error) for _ in places]
+        for place, outcome in zip(places, later):
+            outcomes[place] = outcome
+    if errors := [outcome.error for outcome in outcomes if outcome.error]:
+        failure = BatchError(errors[0].reason, f"{len(errors)} of {len(outcomes)} writes failed: {errors[0].message}")
+        failure.outcomes = outcomes
+        raise failure
+    return outcomes
+
+
+async def _send_batch(cluster: Cluster, writes: list[pb.Write], deadline: float) -> list[Outcome]:
+    request = pb.Request(batch_write=pb.BatchWriteRequest(writes=writes))
+    outcomes = []
+    for answer in (await cluster.call("batch_write", request, True, deadline)).batch_write.answers:
+        cluster.session.sync_clock(answer.error)
+        outcomes.append(Outcome(error=from_detail(answer.error)) if answer.HasField("error") else decode_write(answer))
+    if len(outcomes) != len(writes):
+        raise FaultError("FAULT", "the router's response does not match the batch")
+    return outcomes
+
+
+def encode_txn(
+    compare: Comparisons,
+    success: Iterable[Get | Write],
+    failure: Iterable[Get | Write],
+) -> pb.TxnRequest:
+    return pb.TxnRequest(
+        compare=[pb.Compare(key=to_bytes(key), condition=encode_condition(when)) for key, when in compare.items()],
+        then_ops=map(encode_txn_op, success),
+        else_ops=map(encode_txn_op, failure),
+    )
+
+
+async def txn(cluster: Cluster, message: pb.TxnRequest, deadline: float) -> TxnResult:
+    writes = any(op.HasField("write") for op in (*message.then_ops, *message.else_ops))
+    got = (await cluster.call("txn", pb.Request(txn=message), writes, deadline)).txn
+    branch = message.then_ops if got.succeeded else message.else_ops
+    if len(got.answers) != len(branch):
+        raise FaultError("FAULT", "the router's response does not match the transaction")
+    outcomes = [_decode_txn_answer(op, answer) for op, answer in zip(branch, got.answers)]
+    if outcomes and not got.applied and (refusal := outcomes[got.failed_op].error):
+        raise refusal
+    return TxnResult(got.succeeded, got.applied, outcomes)
+
+
+def _decode_txn_answer(op: pb.TxnOp, answer: pb.TxnAnswer) -> Outcome:
+    if answer.HasField("error"):
+        return Outcome(error=from_detail(answer.error))
+    if answer.HasField("write"):
+        return decode_write(answer.write)
+    return Outcome(record=decode_get(op.get.key, answer.get))

@@ -1,0 +1,194 @@
+"""One gRPC connection and its health. No other module imports grpc."""
+
+import asyncio
+import base64
+import os
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import grpc
+from google.protobuf.message import DecodeError
+
+from . import _limits, kv_pb2 as pb
+from ._errors import Error, RefusedError, UnknownOutcomeError, from_detail
+
+_KV = "/miruvor.kv.v1.KV/"
+_CHANNEL_OPTIONS = [
+    ("grpc.max_receive_message_length", _limits.MAX_MESSAGE_BYTES),
+    ("grpc.enable_retries", 0),
+    ("grpc.service_config_disable_resolution", 1),
+    # Otherwise a new channel would share the connection that has just failed.
+    ("grpc.use_local_subchannel_pool", 1),
+]
+
+
+@dataclass(frozen=True, slots=True)
+class TLS:
+    """Names PEM files, which are read for each new connection. Without ca, gRPC's default CAs count."""
+
+    ca: str | os.PathLike[str] | None = None
+    cert: str | os.PathLike[str] | None = None
+    key: str | os.PathLike[str] | None = None
+
+
+class Credentials:
+    """What secures a connection and names its user."""
+
+    def __init__(self, tls: TLS | None, user: str | None, password: str | None, token: str | None) -> None:
+        if token and password:
+            raise ValueError("give a password or a token, not both")
+        if token and not (token.isascii() and token.isprintable()):
+            raise ValueError("the token has a line break or another character that no token has: strip it")
+        if tls and (tls.cert is None) != (tls.key is None):
+            raise ValueError("TLS needs both cert and key, or neither")
+        self.tls = tls
+        self.metadata: tuple[tuple[str, str], ...] = ()
+        if token:
+            self.metadata = (("authorization", f"Bearer {token}"),)
+        elif user or password:
+            login = base64.b64encode(f"{user or ''}:{password or ''}".encode())
+            self.metadata = (("authorization", f"Basic {login.decode()}"),)
+
+    def open_channel(self, address: str) -> Any:
+        target = f"dns:///{address}"
+        if self.tls is None:
+            return grpc.aio.insecure_channel(target, _CHANNEL_OPTIONS)
+        files = [_read_pem(path) if path else None for path in (self.tls.ca, self.tls.key, self.tls.cert)]
+        return grpc.aio.secure_channel(target, grpc.ssl_channel_credentials(*files), _CHANNEL_OPTIONS)
+
+
+def _read_pem(path: str | os.PathLike[str]) -> bytes:
+    try:
+        data = Path(path).read_bytes()
+    except OSError as error:
+        raise RefusedError("INVALID_ARGUMENT", f"cannot read a TLS file: {error}") from error
+    if b"-----BEGIN " not in data:
+        raise RefusedError("INVALID_ARGUMENT", f"{path} is not a PEM file in ASCII or UTF-8")
+    return data
+
+
+class Connection:
+    """A channel to one router. It ends its calls when the router is unresponsive.
+
+    A connection is not used again after a failure. A new one reads the TLS files and resolves the
+    name again, and does not wait for gRPC's backoff.
+    """
+
+    def __init__(self, address: str, credentials: Credentials) -> None:
+        self.address = address
+        self.calls: set[Call] = set()
+        self.heard = False  # a message since the last health check
+        self.retired = False  # it takes no new calls, and closes after the last one
+        self._metadata = credentials.metadata
+        self._channel = credentials.open_channel(address)
+        self._check: Any = None  # the last health check
+        self._closing = asyncio.Event()
+        self.task = asyncio.create_task(self._watch_health())
+
+    async def probe(self) -> None:
+        """Raises an error unless a router answers and accepts the credentials."""
+        batch_get = self._channel.unary_unary(_KV + "BatchGet")
+        try:
+            await batch_get(b"", metadata=self._metadata, timeout=_limits.PROBE_TIMEOUT)
+        except grpc.aio.AioRpcError as status:
+            raise _explain(self.address, status) from None
+
+    def open_stream(self, waits: Callable[[], bool]) -> "Call":
+        return Call(self, self._channel.stream_stream(_KV + "Stream")(metadata=self._metadata), waits)
+
+    def start(self, method: str, request: bytes, traceparent: str) -> "Call":
+        """Starts a call with one request and a stream of responses."""
+        metadata = self._metadata + ((("traceparent", traceparent),) if traceparent else ())
+        return Call(self, self._channel.unary_stream(_KV + method)(request, metadata=metadata), lambda: True)
+
+    def close(self, cause: str = "the connection was closed") -> None:
+        """Ends all calls. The task then closes the channel."""
+        self.retired = True
+        self._closing.set()
+        if self._check is not None:
+            self._check.cancel()
+        while self.calls:
+            self.calls.pop().close(cause)
+
+    async def _watch_health(self) -> None:
+        check = self._channel.unary_unary("/grpc.health.v1.Health/Check")
+        try:
+            while not await self._is_closed_within(_limits.PROBE_AFTER):
+                heard, self.heard = self.heard, False
+                if heard or not any(call.waits() for call in self.calls):
+                    continue
+                self._check = check(b"", timeout=_limits.PROBE_TIMEOUT)
+                code = await self._check.code()
+                if code == grpc.StatusCode.DEADLINE_EXCEEDED and not self.heard:
+                    self.close("it is unresponsive")
+        finally:
+            self.close()
+            await self._channel.close()
+            # gRPC reports the end of the calls from another thread, and logs errors if the loop is closed by then.
+            await asyncio.sleep(0.01)
+
+    async def _is_closed_within(self, seconds: float) -> bool:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                await self._closing.wait()
+        return self._closing.is_set()
+
+
+class Call:
+    """A streaming call, whose messages are encoded. Its owner must close it."""
+
+    def __init__(self, connection: Connection, call: Any, waits: Callable[[], bool]) -> None:
+        self.waits = waits  # whether a response is due
+        self._connection = connection
+        self._call = call
+        self._cause = ""
+        connection.calls.add(self)
+
+    async def read(self) -> bytes | None:
+        """Returns the next message, or None at the end."""
+        try:
+            message = await self._call.read()
+        except grpc.aio.AioRpcError as status:
+            error = _explain(self._connection.address, status)
+            if error.reason == "CONNECTION_LOST":
+                self._connection.retired = True
+            raise error from None
+        except asyncio.CancelledError:
+            # gRPC raises this after close too.
+            task = asyncio.current_task()
+            if not self._cause or task is None or task.cancelling():
+                raise
+            raise UnknownOutcomeError("CONNECTION_LOST", f"router {self._connection.address}: {self._cause}") from None
+        self._connection.heard = True
+        return message if isinstance(message, bytes) else None
+
+    async def write(self, message: bytes) -> None:
+        """Waits while the router does not read. After a failure, read reports the cause."""
+        with suppress(grpc.RpcError, grpc.aio.BaseError, asyncio.InvalidStateError):
+            await self._call.write(message)
+
+    def close(self, cause: str = "the call was closed") -> None:
+        self._cause = self._cause or cause
+        self._call.cancel()
+        self._connection.calls.discard(self)
+        if self._connection.retired and not self._connection.calls:
+            self._connection.close()
+
+
+def _explain(address: str, status: Any) -> Error:
+    for name, value in status.trailing_metadata() or ():
+        if name != "grpc-status-details-bin":
+            continue
+        with suppress(DecodeError):  # a proxy's own details
+            for detail in pb.ErrorTrailer.FromString(value).details:
+                if detail.type_url.endswith("/miruvor.kv.v1.ErrorDetail"):
+                    return from_detail(detail.value)
+    code = status.code().name
+    if code == "UNIMPLEMENTED":
+        return RefusedError(code, f"{address} is not a router, or too old for this call: see miructl cluster status")
+    if code in ("UNAUTHENTICATED", "PERMISSION_DENIED"):
+        return RefusedError(code, f"router {address}: {status.details()}")
+    return UnknownOutcomeError("CONNECTION_LOST", f"router {address}: {status.details()}")

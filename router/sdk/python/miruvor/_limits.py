@@ -1,0 +1,40 @@
+"""Defaults and limits. Times are in seconds. docs/reference/client-protocol.md gives the reasons."""
+
+import random
+
+# Outlasts a leader election.
+TIMEOUT = 10.0
+MAX_ROUTERS = 32
+
+MAX_MESSAGE_BYTES = 16 << 20
+# Leaves room for a call's ID, session and trace.
+MAX_CALL_BYTES = MAX_MESSAGE_BYTES - 256
+MAX_BATCH_CALLS = 1024
+MAX_BATCH_BYTES = 4 << 20
+
+# Small and large calls wait apart, so that an upload does not delay a lock's renewal. Together
+# they stay below the 4,096 calls and 64 MiB at which a router stops reading.
+SMALL_CALL_BYTES = 8 << 10
+MAX_SMALL_CALLS = 2048
+MAX_LARGE_BYTES = 16 << 20
+# Bounds the calls that wait for those. Each counts with its size and its bookkeeping.
+MAX_QUEUED_BYTES = 256 << 20
+QUEUED_CALL_BYTES = 2 << 10
+BATCH_GET_WIDTH = 256
+
+# Scans and watches on one connection. A router allows 1,024 calls, health checks included.
+MAX_STREAMS = 1000
+PROBE_AFTER = 1.0
+PROBE_TIMEOUT = 3.0
+# A stream that ends sooner does not reset the pause between reconnects.
+STABLE_AFTER = 1.0
+
+CLAIM_TTL = 10.0
+MIN_VALIDITY = 0.1
+# Bounds the removal of a key when the caller has given up.
+CLEANUP_TIMEOUT = 1.0
+
+
+def backoff(attempt: int) -> float:
+    """Returns a random pause that doubles from 2 ms to 100 ms."""
+    return min(0.1, 0.002 * (1 << min(attempt, 10))) * random.uniform(0.5, 1.5)

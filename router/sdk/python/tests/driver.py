@@ -1,0 +1,246 @@
+"""Makes the calls of router/sdk/cases.yaml: a line of JSON for each step, and one for its result.
+
+It uses Client, and so AsyncClient below it.
+"""
+
+import json
+import logging
+import sys
+from collections.abc import Generator
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
+
+import miruvor
+
+Json = dict[str, Any]
+
+
+class EmptyAccount(Exception):
+    pass
+
+
+def seconds(step: Json, name: str) -> float | None:
+    return step[name] / 1000 if name in step else None
+
+
+def condition(when: str) -> miruvor.Condition:
+    kind, _, argument = when.partition(" ")
+    if kind == "version":
+        return miruvor.Version(int(argument))
+    if kind == "value":
+        return miruvor.Value(argument)
+    return miruvor.Absent() if kind == "absent" else miruvor.Present()
+
+
+def when(step: Json) -> miruvor.Condition | None:
+    return condition(step["when"]) if "when" in step else None
+
+
+def write(step: Json) -> miruvor.Write:
+    if step["call"] == "put":
+        return miruvor.Put(step["key"], step["value"], when=when(step))
+    if step["call"] == "increment":
+        return miruvor.Increment(step["key"], int(step["delta"]))
+    return miruvor.Delete(step["key"])
+
+
+def branch(steps: list[Json]) -> list[miruvor.Get | miruvor.Write]:
+    return [miruvor.Get(step["key"]) if step["call"] == "get" else write(step) for step in steps]
+
+
+def error_result(error: miruvor.Error) -> Json:
+    kind = {miruvor.RefusedError: "refused", miruvor.UnknownOutcomeError: "unknown"}.get(type(error), "other")
+    return {"error": f"{kind} {error.reason}", "message": error.message}
+
+
+def record_result(record: miruvor.Record | None) -> Json:
+    if record is None:
+        return {"found": False}
+    return {
+        "found": True,
+        "value": record.text[:100],
+        "length": len(record.value),
+        "version": str(record.version),
+        "expires": record.expiry is not None,
+    }
+
+
+def outcome_result(outcome: miruvor.Outcome) -> Json:
+    if outcome.error:
+        return error_result(outcome.error)
+    if outcome.record:
+        return record_result(outcome.record)
+    return {
+        "applied": outcome.applied,
+        "version": str(outcome.version),
+        "existed": outcome.existed,
+        "sum": str(outcome.sum),
+        "previous": outcome.previous and outcome.previous.text,
+    }
+
+
+class Driver:
+    """Has a method for each call."""
+
+    kv: miruvor.Client
+    claim: miruvor.Claim
+    items: Generator[str, None, None]
+    token = b""
+
+    def connect(self, step: Json) -> None:
+        if hasattr(self, "kv"):
+            self.kv.close()
+        self.kv = miruvor.Client(
+            step["routers"],
+            tls=miruvor.TLS(step["ca"], step.get("cert"), step.get("cert_key")),
+            user=step["user"],
+            password=step["password"],
+            token=step.get("bearer"),
+            timeout=seconds(step, "timeout_ms") or 30,
+        )
+
+    def get(self, step: Json) -> Json:
+        return record_result(self.kv.get(step["key"]))
+
+    def put(self, step: Json) -> Json:
+        return outcome_result(
+            self.kv.put(
+                step["key"],
+                step["value"] or bytes(step.get("size", 0)),
+                ttl=seconds(step, "ttl_ms"),
+                keep_ttl="keep_ttl" in step,
+                when=when(step),
+                return_previous="previous" in step,
+            )
+        )
+
+    def delete(self, step: Json) -> Json:
+        return outcome_result(self.kv.delete(step["key"], when=when(step)))
+
+    def expire(self, step: Json) -> Json:
+        return outcome_result(self.kv.expire(step["key"], seconds(step, "ttl_ms")))
+
+    def increment(self, step: Json) -> Json:
+        return {"sum": str(self.kv.increment(step["key"], int(step["delta"]), timeout=seconds(step, "timeout_ms")))}
+
+    def batch_get(self, step: Json) -> Json:
+        records = self.kv.batch_get(step["keys"], one_moment="one_moment" in step)
+        return {"values": [record and record.text for record in records]}
+
+    def batch_write(self, step: Json) -> Json:
+        try:
+            outcomes = self.kv.batch_write(map(write, step["ops"]))
+        except miruvor.BatchError as error:
+            outcomes = error.outcomes
+        return {"outcomes": [outcome_result(outcome) for outcome in outcomes]}
+
+    def txn(self, step: Json) -> Json:
+        compare = {key: condition(text) for key, text in step.get("compare", {}).items()}
+        result = self.kv.txn(
+            compare=self.claim.held if "held" in step else compare,
+            success=branch(step.get("success", [])),
+            failure=branch(step.get("failure", [])),
+        )
+        outcomes = [outcome_result(outcome) for outcome in result.outcomes]
+        return {"succeeded": result.succeeded, "applied": result.applied, "outcomes": outcomes}
+
+    def transfers(self, step: Json) -> Json:
+        def move(tx: miruvor.Transaction) -> int:
+            for key, delta in zip(reversed(step["keys"]), (1, -1)):
+                record = tx.get(key)
+                balance = (int(record.value) if record else 0) + delta
+                if balance < 0:
+                    raise EmptyAccount
+                tx.put(key, str(balance))
+            return 1
+
+        def transfer(_: int) -> int:
+            try:
+                return self.kv.transact(move)
+            except EmptyAccount:
+                return 0
+
+        with ThreadPoolExecutor(step["count"]) as threads:
+            return {"done": sum(threads.map(transfer, range(step["count"])))}
+
+    def scan(self, step: Json) -> None:
+        records = self.kv.scan(
+            step.get("prefix", ""),
+            start=step.get("from", ""),
+            end=step.get("to", ""),
+            limit=step.get("limit"),
+            reverse="reverse" in step,
+        )
+        self.items = (record.key.decode() for record in records)
+
+    def watch(self, step: Json) -> None:
+        def describe(event: miruvor.Event) -> str:
+            self.token = event.resume_token or self.token
+            record = event.record
+            return f"{event.kind} {record.key.decode()} {record.text}".strip() if record else event.kind
+
+        events = self.kv.watch(
+            step["key"] or None,
+            prefix=step.get("prefix", ""),
+            with_state="with_state" in step,
+            resume_token=bytes.fromhex(step.get("token", "")),
+            report_outages="outages" in step,
+        )
+        self.items = (describe(event) for event in events)
+
+    def observe(self, step: Json) -> None:
+        self.items = (leader.value if leader else "" for leader in self.kv.observe(step["key"]))
+
+    def next(self, step: Json) -> Json:
+        items = []
+        for item in self.items:
+            if item != "progress" and (item != "ready" or "changes" not in step):
+                items.append(item)
+            if len(items) == step["count"]:
+                break
+        return {"items": items, "token": self.token.hex()}
+
+    def lock(self, step: Json) -> Json:
+        return self._hold(self.kv.lock(step["key"], ttl=seconds(step, "ttl_ms") or 10))
+
+    def try_lock(self, step: Json) -> Json:
+        return self._hold(self.kv.try_lock(step["key"]))
+
+    def campaign(self, step: Json) -> Json:
+        return self._hold(self.kv.campaign(step["key"], step["value"]))
+
+    def _hold(self, claim: miruvor.Claim | None) -> Json:
+        if claim is None:
+            return {"held": False}
+        self.claim = claim
+        return {"held": True, "version": str(claim.fence)}
+
+    def leader(self, step: Json) -> Json:
+        leader = self.kv.leader(step["key"])
+        return {"value": leader and leader.value}
+
+    def check(self, _: Json) -> Json:
+        try:
+            self.claim.check()
+        except miruvor.ClaimLostError:
+            return {"held": False}
+        return {"held": True}
+
+    def release(self, _: Json) -> None:
+        self.claim.release()
+
+
+def main() -> None:
+    logging.disable(logging.WARNING)  # of the injected faults
+    driver = Driver()
+    for line in sys.stdin.buffer:
+        step = json.loads(line)
+        try:
+            result = getattr(driver, step["call"])(step) or {}
+        except miruvor.Error as error:
+            result = error_result(error)
+        print(json.dumps(result), flush=True)
+
+
+if __name__ == "__main__":
+    main()

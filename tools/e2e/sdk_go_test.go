@@ -1,0 +1,333 @@
+package e2e
+
+import (
+	"cmp"
+	"context"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"iter"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/router/coord"
+)
+
+// goDriver runs the calls of the cases with the Go client, as driver.py and driver.ts do with theirs.
+type goDriver struct {
+	ctx       context.Context
+	kv        *client.Client
+	claim     *coord.Claim
+	next      func() (string, error, bool)
+	stopItems func()
+	token     []byte
+}
+
+func (d *goDriver) call(s sdkStep) sdkResult {
+	ctx, cancel := context.WithTimeout(d.ctx, cmp.Or(time.Duration(s.TimeoutMs)*time.Millisecond, stepTimeout))
+	defer cancel()
+	result, err := d.run(ctx, s)
+	if err != nil {
+		return failureResult(err)
+	}
+	return result
+}
+
+func failureResult(err error) sdkResult {
+	var failed *client.Error
+	if !errors.As(err, &failed) {
+		return sdkResult{"error": "other", "message": err.Error()}
+	}
+	return sdkResult{"error": failed.Kind.Word() + " " + kvpb.RowOf(failed.Reason).Name(), "message": failed.Message}
+}
+
+func (d *goDriver) run(ctx context.Context, s sdkStep) (sdkResult, error) {
+	switch s.Call {
+	case "connect":
+		return nil, d.connect(ctx, s)
+	case "get":
+		record, found, err := d.kv.Get(ctx, []byte(s.Key))
+		return recordResult(record, found), err
+	case "put":
+		w, err := d.kv.Put(ctx, []byte(s.Key), s.value(), s.options()...)
+		return writeResult(w), err
+	case "delete":
+		w, err := d.kv.Delete(ctx, []byte(s.Key), s.options()...)
+		return writeResult(w), err
+	case "expire":
+		w, err := d.kv.Expire(ctx, []byte(s.Key), s.options()...)
+		return writeResult(w), err
+	case "increment":
+		sum, err := d.kv.Increment(ctx, []byte(s.Key), s.delta())
+		return sdkResult{"sum": fmt.Sprint(sum)}, err
+	case "batch_get":
+		return d.batchGet(ctx, s)
+	case "batch_write":
+		outcomes, err := d.kv.BatchWrite(ctx, goOps(s.Ops)...)
+		var results []sdkResult
+		for _, o := range outcomes {
+			results = append(results, outcomeResult(o.Write, o.Err))
+		}
+		return sdkResult{"outcomes": results}, err
+	case "txn":
+		return d.txn(ctx, s)
+	case "transfers":
+		return d.transfers(ctx, s)
+	case "scan", "watch", "observe":
+		d.open(s)
+		return nil, nil
+	case "next":
+		return d.take(s)
+	}
+	return d.coordinate(ctx, s)
+}
+
+func (d *goDriver) connect(ctx context.Context, s sdkStep) error {
+	d.close()
+	creds, err := client.TLSFiles(s.CA, s.Cert, s.CertKey)
+	if err != nil {
+		return err
+	}
+	d.kv, err = client.Open(ctx, s.Routers, client.Options{Credentials: creds, User: *s.User, Password: *s.Password, Token: s.Bearer, Timeout: stepTimeout})
+	return err
+}
+
+func (d *goDriver) close() {
+	if d.stopItems != nil {
+		d.stopItems()
+	}
+	if d.kv != nil {
+		d.kv.Close()
+	}
+	if d.claim != nil {
+		_ = d.claim.Release(d.ctx) // it only ends the renewals
+	}
+	*d = goDriver{ctx: d.ctx}
+}
+
+func (s sdkStep) value() []byte { return append([]byte(s.Value), make([]byte, s.Size)...) }
+
+func (s sdkStep) delta() int64 {
+	delta, _ := strconv.ParseInt(s.Delta, 10, 64)
+	return delta
+}
+
+func (s sdkStep) options() (options []client.WriteOption) {
+	if s.When != "" {
+		options = append(options, goCondition(s.When))
+	}
+	if s.TTLMs != 0 {
+		options = append(options, client.TTL(time.Duration(s.TTLMs)*time.Millisecond))
+	}
+	if s.KeepTTL {
+		options = append(options, client.KeepTTL())
+	}
+	if s.Previous {
+		options = append(options, client.ReturnPrevious())
+	}
+	return options
+}
+
+func goCondition(when string) client.WriteOption {
+	kind, argument, _ := strings.Cut(when, " ")
+	version, _ := strconv.ParseUint(argument, 10, 64)
+	return map[string]client.WriteOption{
+		"absent": client.IfAbsent(), "present": client.IfPresent(), "version": client.IfVersion(version), "value": client.IfValue([]byte(argument)),
+	}[kind]
+}
+
+func goOps(steps []sdkStep) (ops []client.Op) {
+	for _, s := range steps {
+		key := []byte(s.Key)
+		ops = append(ops, map[string]client.Op{
+			"get": client.GetOp(key), "put": client.PutOp(key, s.value(), s.options()...),
+			"delete": client.DeleteOp(key, s.options()...), "increment": client.IncrementOp(key, s.delta()),
+		}[s.Call])
+	}
+	return ops
+}
+
+func recordResult(r client.Record, found bool) sdkResult {
+	return sdkResult{"found": found, "value": string(r.Value[:min(len(r.Value), 100)]), "length": len(r.Value), "version": fmt.Sprint(r.Version), "expires": !r.Expiry.IsZero()}
+}
+
+func writeResult(w client.Write) sdkResult {
+	result := sdkResult{"applied": w.Applied, "version": fmt.Sprint(w.Version), "existed": w.Existed, "sum": fmt.Sprint(w.Sum)}
+	if w.Previous != nil {
+		result["previous"] = string(w.Previous.Value)
+	}
+	return result
+}
+
+func outcomeResult(w client.Write, err error) sdkResult {
+	if err != nil {
+		return failureResult(err)
+	}
+	return writeResult(w)
+}
+
+func (d *goDriver) batchGet(ctx context.Context, s sdkStep) (sdkResult, error) {
+	var keys [][]byte
+	for _, key := range s.Keys {
+		keys = append(keys, []byte(key))
+	}
+	var options []client.ReadOption
+	if s.OneMoment {
+		options = append(options, client.OneMoment())
+	}
+	values := make([]any, len(keys))
+	for i, answer := range d.kv.BatchGet(ctx, keys, options...) {
+		if answer.Err != nil {
+			return nil, answer.Err
+		}
+		if answer.Found {
+			values[i] = string(answer.Record.Value)
+		}
+	}
+	return sdkResult{"values": values}, nil
+}
+
+func (d *goDriver) txn(ctx context.Context, s sdkStep) (sdkResult, error) {
+	t := client.Txn{Then: goOps(s.Success), Else: goOps(s.Failure)}
+	for key, when := range s.Compare {
+		t.If = append(t.If, client.Compare([]byte(key), goCondition(when)))
+	}
+	if s.Held {
+		t.If = append(t.If, d.claim.Held())
+	}
+	got, err := d.kv.Txn(ctx, t)
+	var results []sdkResult
+	for _, o := range got.Outcomes {
+		err = cmp.Or(err, o.Err)
+		result := writeResult(o.Write)
+		if o.Found {
+			result = recordResult(o.Record, true)
+		}
+		results = append(results, result)
+	}
+	return sdkResult{"succeeded": got.Succeeded, "applied": got.Applied, "outcomes": results}, err
+}
+
+func (d *goDriver) transfers(ctx context.Context, s sdkStep) (sdkResult, error) {
+	errEmpty := errors.New("the account is empty")
+	transfer := func(tx *client.Tx) error {
+		for i, delta := range []int{1, -1} {
+			key := []byte(s.Keys[1-i])
+			record, _, _ := tx.Get(key) // Transact reports the error
+			balance, _ := strconv.Atoi(string(record.Value))
+			if balance+delta < 0 {
+				return errEmpty
+			}
+			tx.Put(key, fmt.Append(nil, balance+delta))
+		}
+		return nil
+	}
+	var done atomic.Int64
+	var group sync.WaitGroup
+	errs := make([]error, s.Count)
+	for i := range errs {
+		group.Go(func() {
+			if err := d.kv.Transact(ctx, transfer); err == nil {
+				done.Add(1)
+			} else if !errors.Is(err, errEmpty) {
+				errs[i] = err
+			}
+		})
+	}
+	group.Wait()
+	return sdkResult{"done": done.Load()}, errors.Join(errs...)
+}
+
+// open begins a scan or a watch, whose items next takes.
+func (d *goDriver) open(s sdkStep) {
+	if d.stopItems != nil {
+		d.stopItems()
+	}
+	ctx, cancel := context.WithTimeout(d.ctx, 3*stepTimeout)
+	var items iter.Seq2[string, error]
+	switch s.Call {
+	case "scan":
+		keys := client.Range{Prefix: []byte(s.Prefix), Start: []byte(s.From), End: []byte(s.To), Limit: s.Limit, Reverse: s.Reverse}
+		items = describeAll(d.kv.Scan(ctx, keys), func(r client.Record) string { return string(r.Key) })
+	case "observe":
+		items = describeAll(coord.NewElection(d.kv, s.Key, coord.Options{}).Observe(ctx), func(l coord.Leader) string { return l.Value })
+	default:
+		token, _ := hex.DecodeString(s.Token)
+		watch := client.Watch{Key: []byte(s.Key), Prefix: []byte(s.Prefix), WithState: s.WithState, ResumeToken: token, ReportOutages: s.Outages}
+		items = describeAll(d.kv.Watch(ctx, watch), func(e client.Event) string {
+			if e.ResumeToken != nil {
+				d.token = e.ResumeToken
+			}
+			return strings.TrimSpace(fmt.Sprintf("%v %s %s", e.Kind, e.Key, e.Value))
+		})
+	}
+	next, stop := iter.Pull2(items)
+	d.next = next
+	d.stopItems = func() {
+		cancel()
+		stop()
+	}
+}
+
+func describeAll[T any](items iter.Seq2[T, error], describe func(T) string) iter.Seq2[string, error] {
+	return func(yield func(string, error) bool) {
+		for item, err := range items {
+			if !yield(describe(item), err) {
+				return
+			}
+		}
+	}
+}
+
+func (d *goDriver) take(s sdkStep) (sdkResult, error) {
+	items := []string{}
+	for len(items) < s.Count {
+		item, err, more := d.next()
+		if err != nil {
+			return nil, err
+		}
+		if !more {
+			break
+		}
+		if item != "progress" && (!s.Changes || item != "ready") {
+			items = append(items, item)
+		}
+	}
+	return sdkResult{"items": items, "token": hex.EncodeToString(d.token)}, nil
+}
+
+func (d *goDriver) coordinate(ctx context.Context, s sdkStep) (_ sdkResult, err error) {
+	options := coord.Options{TTL: time.Duration(s.TTLMs) * time.Millisecond}
+	mutex, election := coord.NewMutex(d.kv, s.Key, options), coord.NewElection(d.kv, s.Key, options)
+	var claim *coord.Claim
+	switch s.Call {
+	case "lock":
+		claim, err = mutex.Lock(ctx)
+	case "try_lock":
+		claim, err = mutex.TryLock(ctx)
+	case "campaign":
+		claim, err = election.Campaign(ctx, s.Value)
+	case "leader":
+		leader, err := election.Leader(ctx)
+		return sdkResult{"value": leader.Value}, err
+	case "check":
+		return sdkResult{"held": d.claim.Err() == nil}, nil
+	case "release":
+		return nil, d.claim.Release(ctx)
+	default:
+		return nil, fmt.Errorf("no call is named %q", s.Call)
+	}
+	if errors.Is(err, coord.ErrHeld) {
+		return sdkResult{"held": false}, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	d.claim = claim
+	return sdkResult{"held": true, "version": fmt.Sprint(claim.Fence())}, nil
+}
