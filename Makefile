@@ -106,7 +106,7 @@ build: deps ## Build every binary into bin/.
 install: $(if $(shell command -v $(GO)),build) ## Install programs, units, man pages and completion below PREFIX (/usr/local).
 	scripts/install bin "$(PREFIX)" "$(DESTDIR)"
 
-dist: $(NFPM) ## Build a Debian package and a tarball with static binaries into dist/.
+dist: $(NFPM) ## Build a Debian package, a tarball with static binaries, a wheel and an npm tarball into dist/.
 	export ROCKSDB='$(DIST_ROCKSDB)' && scripts/deps && $(WITH_ROCKSDB) scripts/dist $(NFPM) $(COMMIT)
 
 rocksdb: deps ## Build Debian 12's RocksDB without its assertions into .cache/rocksdb (optional; 40 minutes of one core).
@@ -119,7 +119,7 @@ clean: ## Remove what was built; data/ stays.
 	rm -rf bin dist .cache
 
 ##@ Check the source
-.PHONY: fmt proto lint lint-sources lint-binaries lint-interfaces lint-go lint-cpp lint-proto lint-compat lint-examples lint-console lint-reference console interfaces reference build-nocgo ci retest-tools
+.PHONY: fmt proto lint lint-sources lint-binaries lint-interfaces lint-go lint-cpp lint-proto lint-compat lint-examples lint-console lint-reference console sdk sdk-lint interfaces reference build-nocgo ci retest-tools
 
 fmt: $(GOLANGCI) ## Format the Go code as lint wants it.
 	$(GOLANGCI) fmt
@@ -161,6 +161,12 @@ lint-console:
 console: ## Format the console's page, and build it into router/console/static; needs Node.js.
 	scripts/console build
 
+sdk: $(BUF) ## Generate the messages of the Python and Node.js clients, and format their sources and examples.
+	PATH="$(TOOLS):$$PATH" scripts/sdk generate
+
+sdk-lint: $(BUF) ## Lint and type-check the Python and Node.js clients, their tests and examples.
+	PATH="$(TOOLS):$$PATH" scripts/sdk lint
+
 lint-reference: build $(BUF)
 	MIRUVOR_BIN="$(CURDIR)/bin" BUF="$(BUF)" $(GO) test -count=1 -run '^TestReference' ./tools/e2e
 
@@ -180,7 +186,7 @@ retest-tools: $(GOTESTSUM) ## Build what scripts/retest needs to run failed test
 	$(GO) build -o $(TOOLS)/ ./tools/ci/testgate
 
 ##@ Test
-.PHONY: test test-rocksdb test-newest-rocksdb race sanitize fuzz e2e console-test scenarios memory-limit grow queue-faults two-releases two-releases-short package-test chart-test
+.PHONY: test test-rocksdb test-newest-rocksdb race sanitize fuzz e2e console-test sdk-test sdk-faults sdk-bench scenarios memory-limit grow queue-faults two-releases two-releases-short package-test chart-test
 
 test: deps ## Run all tests of the module.
 	$(WITH_ROCKSDB) $(GOTEST) ./...
@@ -209,6 +215,20 @@ e2e: build $(GRPCURL) ## Run the end-to-end tests against the built binaries.
 
 console-test: build ## Test the console and GET /v1/watch in headless Chromium; skipped without it.
 	MIRUVOR_BIN="$(CURDIR)/bin" scripts/console test
+
+sdk-test: build ## Run the Go, Python and Node.js clients through one set of faults, and install the packages from git.
+	scripts/sdk tools
+	MIRUVOR_BIN="$(CURDIR)/bin" $(GOTEST) -count=1 -run 'TestSDK(Clients|Packages)' ./tools/e2e
+
+sdk-faults: INCREMENTS ?= 100000
+sdk-faults: build ## Make INCREMENTS (100000) from Python and Node.js while routers and stores are killed.
+	scripts/sdk tools
+	MIRUVOR_BIN="$(CURDIR)/bin" SDK_INCREMENTS=$(INCREMENTS) $(GO) test -count=1 -v -timeout $(E2E_TIMEOUT) -run TestSDKIncrements ./tools/e2e
+
+sdk-bench: SDK_BENCH_TIME ?= 5s
+sdk-bench: build ## Measure the Python and Node.js clients beside unary calls and the Go client, for SDK_BENCH_TIME (5s) each.
+	scripts/sdk tools
+	MIRUVOR_BIN="$(CURDIR)/bin" SDK_BENCH_TIME=$(SDK_BENCH_TIME) $(GO) test -count=1 -v -timeout $(E2E_TIMEOUT) -run TestSDKBenchmark ./tools/e2e
 
 scenarios: build ## Run the end-to-end tests that take longest: a zone is lost, a store flaps or is slow, shards split by themselves.
 	MIRUVOR_BIN="$(CURDIR)/bin" E2E_SCENARIOS=1 $(GO) test -count=1 -v -timeout $(E2E_TIMEOUT) -run 'EndToEndScenario' ./tools/e2e
@@ -269,7 +289,7 @@ model: ## Check the models of recovery, splits and transactions with Spin, and r
 model-large: ## The same with larger bounds and more runs; needs 8 GiB.
 	$(MAKE) model MODEL=large
 
-release-check: soak model-large mutants scenarios chaos chaos-mutants split-faults link-faults bank queues power-cuts disk-faults two-releases ## Run the checks that are too slow for CI; needs FUSE and some hours.
+release-check: soak model-large mutants scenarios chaos chaos-mutants split-faults link-faults bank queues power-cuts disk-faults sdk-faults two-releases ## Run the checks that are too slow for CI; needs FUSE and some hours.
 
 mutants: deps ## Prove the simulator: it must find every planted bug within MUTANT_SEEDS (600).
 	$(WITH_ROCKSDB) $(GO) run ./tools/simulator/mutate -seeds $(MUTANT_SEEDS)

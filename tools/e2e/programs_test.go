@@ -1,17 +1,14 @@
 package e2e
 
 import (
+	"bytes"
 	"crypto/rand"
-	"crypto/tls"
 	"errors"
 	"fmt"
-	"net/http"
-	"net/http/httptest"
-	"net/http/httputil"
-	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -19,8 +16,6 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
-
-	"github.com/miruvor/miruvor/internal/tlsconfig"
 )
 
 // exampleLanguages maps a language to the command of its programs, with %s for a program's name.
@@ -30,52 +25,67 @@ var exampleLanguages = map[string]string{"go": "bin/%s", "python": "python3 pyth
 func TestEndToEndExamplePrograms(t *testing.T) {
 	built(t, "miructl")
 	dir := buildExamples(t)
-	c, ca, asNode := protectedConsole(t)
+	c, ca, _ := protectedConsole(t)
 	p := programs{admin: c, shell: shell{dir: dir, env: []string{
 		"PATH=/usr/bin:" + os.Getenv("PATH"), // Debian's Python
 		"MIRUVOR_TLS_CA=" + ca,
-		"NODE_EXTRA_CA_CERTS=" + ca,
 		"MIRUVOR_ENDPOINTS=" + c.router.addr,
-		"MIRUVOR_URLS=https://" + c.router.http,
 	}}}
 	p.followReadme(t)
 
 	for language, command := range exampleLanguages {
 		one := p.in(command)
-		t.Run(language+"/an expired holder leaves the next one's lock", one.expiredHolder)
 		t.Run(language+"/a failed command releases the lock", one.commandFails)
 		t.Run(language+"/a window ends", one.windowEnds)
 		t.Run(language+"/refusals change nothing", one.refusals)
 		t.Run(language+"/a router is down", one.routerIsDown)
 	}
+	t.Run("go/an expired holder leaves the next one's lock", p.in(exampleLanguages["go"]).expiredHolder)
 	t.Run("go/discovery", p.in(exampleLanguages["go"]).discovery)
 	t.Run("go/election", p.in(exampleLanguages["go"]).election)
 	t.Run("concurrent locks", p.concurrentLocks)
 	t.Run("concurrent requests", p.concurrentRequests)
 	t.Run("concurrent transfers", p.concurrentTransfers)
-	// For the Go client, exactlyonce_test.go covers lost responses.
+}
+
+// Both packages install from a git URL too.
+func TestSDKPackagesInstallFromGit(t *testing.T) {
+	sdkRuntimes(t)
+	dir := t.TempDir()
+	installLibraries(t, "../..", "scripts/sdk", "install", dir, "git")
+	c := startCluster(t, 1, 2, fewReplicas)
+	p := programs{admin: console{cluster: c}, shell: shell{dir: dir, env: []string{"PATH=/usr/bin:" + os.Getenv("PATH"), "MIRUVOR_ENDPOINTS=" + c.router.addr}}}
+	p.ctl(t, "kv txn put bank/account/ann 100 put bank/account/bob 0")
 	for _, language := range []string{"python", "node"} {
-		lossy := p.in(exampleLanguages[language]).with("MIRUVOR_URLS=" + lossyProxy(t, c.router.http, asNode))
-		t.Run(language+"/lost responses", lossy.lostResponses)
+		one := p.in(exampleLanguages[language])
+		one.expect(t, "lock report 600 echo held", 0, "held")
+		one.expect(t, "ratelimit ann 2 600", 0, "allowed")
+		one.expect(t, "transfer "+language+" ann bob 30", 0, "done")
+	}
+	p.expectKeys(t, "bank/account/", "ann 40 bob 60")
+	p.expectKeys(t, "rate/", "ann 2")
+
+	// The first program of each language in the guides runs as printed.
+	for page, outputs := range map[string][2]string{"clients.md": {"1\n", "2n\n"}, "sdks.md": {"b'stock/apple' 3\n", "stock/pear 3\n"}} {
+		text, _ := os.ReadFile("../../docs/guides/" + page)
+		for i, run := range []struct{ fence, program, file string }{{"python", "python3", "python/guide.py"}, {"js", "node", "node/guide.js"}} {
+			source := regexp.MustCompile("(?s)```" + run.fence + "\n(.*?)```").FindSubmatch(text)[1]
+			os.WriteFile(filepath.Join(dir, run.file), bytes.ReplaceAll(source, []byte("localhost:7400"), []byte(c.router.addr)), 0o600)
+			if out, code := p.run(t, run.program+" "+run.file); code != 0 || out != outputs[i] {
+				t.Errorf("%s in %s: exit code %d\n%s", run.fence, page, code, out)
+			}
+		}
 	}
 }
 
-// buildExamples compiles a copy of docs/examples, and returns its directory.
+// buildExamples compiles a copy of docs/examples beside the SDKs, which it installs from their built files.
 func buildExamples(t *testing.T) string {
-	for _, program := range []string{"python3", "npm"} {
-		if _, err := exec.LookPath(program); err != nil {
-			t.Skip(program + " is not installed: scripts/e2e-tools installs it")
-		}
+	if _, err := exec.LookPath("npm"); err != nil {
+		t.Skip("npm is not installed: scripts/e2e-tools installs it")
 	}
-	const source = "../../docs/examples/"
 	dir := t.TempDir()
-	for language, patterns := range map[string]string{"python": "*.py", "node": "*.ts *.json"} {
-		output(t, "sh", "-ec", fmt.Sprintf(`mkdir "$0"; cd %s; cp %s "$0"`, source+language, patterns), filepath.Join(dir, language))
-	}
-	node := filepath.Join(dir, "node")
-	installLibraries(t, node, "npm", "ci", "--omit=optional", "--prefer-offline", "--ignore-scripts", "--no-audit", "--no-fund", "--fetch-retries=0")
-	output(t, "npm", "--prefix", node, "run", "build")
-	output(t, "go", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", dir+"/bin/", source+"go/...")
+	installLibraries(t, "../..", "scripts/sdk", "install", dir)
+	output(t, "go", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", dir+"/bin/", "../../docs/examples/go/...")
 	return dir
 }
 
@@ -218,7 +228,7 @@ func (p programs) refusals(t *testing.T) {
 
 func (p programs) routerIsDown(t *testing.T) {
 	down, up := fmt.Sprint("127.0.0.1:", freePorts(t, 1)[0]), p.admin.router
-	p = p.with("MIRUVOR_ENDPOINTS="+down+","+up.addr, "MIRUVOR_URLS=https://"+down+",https://"+up.http)
+	p = p.with("MIRUVOR_ENDPOINTS="+down+","+up.addr)
 	p.expect(t, "ratelimit "+fresh()+" 1 1", 0, "allowed")
 }
 
@@ -269,51 +279,4 @@ func (p programs) concurrentTransfers(t *testing.T) {
 		p.expect(t, "transfer "+fresh()+" shared-b shared-a 1", 0, "done")
 	})
 	p.expectKeys(t, "bank/account/shared-", "a 709 b 1291")
-}
-
-// lostResponses runs behind a lossyProxy.
-func (p programs) lostResponses(t *testing.T) {
-	name := fresh()
-	p.expect(t, "lock "+name+" 600 echo held", 0, "held")
-	p.expectKeys(t, "lock/"+name, "")
-
-	// Each request counts twice, which also shows that the proxy drops responses.
-	p.expect(t, "ratelimit "+name+" 3 600", 0, "allowed")
-	p.expect(t, "ratelimit "+name+" 3 600", 3, "denied")
-	p.expectKeys(t, "rate/"+name, "4")
-
-	p.ctl(t, fmt.Sprintf("kv txn put bank/account/%[1]sa 100 put bank/account/%[1]sb 0", name))
-	p.expect(t, fmt.Sprintf("transfer %[1]s %[1]sa %[1]sb 30", name), 0, "done")
-	p.expectKeys(t, "bank/account/"+name, "a 70 b 30")
-}
-
-// lossyProxy forwards each HTTPS request to a router, and breaks the connection in place of every
-// other response, starting with the first. It returns its URL.
-func lossyProxy(t *testing.T, router, tlsFlags string) string {
-	var files tlsconfig.Files
-	if _, err := fmt.Sscanf(tlsFlags, " --tls-ca=%s --tls-cert=%s --tls-key=%s", &files.CA, &files.Cert, &files.Key); err != nil {
-		t.Fatal(err)
-	}
-	certificate, err := tls.LoadX509KeyPair(files.Cert, files.Key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	toRouter, err := tlsconfig.Files{CA: files.CA}.ClientConfig()
-	if err != nil {
-		t.Fatal(err)
-	}
-	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "https", Host: router})
-	proxy.Transport = &http.Transport{TLSClientConfig: toRouter, DisableKeepAlives: true}
-	var requests atomic.Int32
-	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if requests.Add(1)%2 == 1 {
-			proxy.ServeHTTP(httptest.NewRecorder(), r)
-			panic(http.ErrAbortHandler)
-		}
-		proxy.ServeHTTP(w, r)
-	}))
-	server.TLS = &tls.Config{Certificates: []tls.Certificate{certificate}}
-	server.StartTLS()
-	t.Cleanup(server.Close)
-	return server.URL
 }

@@ -1,55 +1,38 @@
 // Moves an amount between two accounts, once for each ID.
 
-import { setTimeout as sleep } from "node:timers/promises";
-import { type Answer, txn } from "./miruvor.js";
+import type { Client, Transaction } from "miruvor";
+import { withClient } from "./connect.js";
 
 /**
- * Writes both balances and a receipt in one transaction.
- *
- * A second call with the same ID finds the receipt and changes nothing, so it is safe to call
- * again after any error. A commit whose response was lost finds its receipt in the same way.
+ * Writes both balances and a receipt in one transaction. A second call with the same ID finds the
+ * receipt and changes nothing, so it is safe to call again after any error.
  */
-async function transfer(id: string, from: string, to: string, amount: bigint): Promise<void> {
-  if (amount < 1n || from === to) throw new Error("a transfer needs a positive amount and two different accounts");
-  const receipt = `${amount} from ${from} to ${to}`;
+async function transfer(kv: Client, id: string, from: string, to: string, amount: bigint): Promise<void> {
+  if (amount < 1 || from === to) throw new Error("a transfer needs a positive amount and two different accounts");
   const receiptKey = `bank/transfer/${id}`;
-  const fromKey = `bank/account/${from}`;
-  const toKey = `bank/account/${to}`;
-  const reads = [receiptKey, fromKey, toKey].map((key) => ({ op: "get" as const, key }));
+  const receipt = `${amount} from ${from} to ${to}`;
 
-  for (let attempt = 0; attempt < 100; attempt++) {
-    const [earlier, payer, payee] = (await txn([], reads)).answers;
-    if (earlier.found) {
-      if (earlier.value !== receipt) throw new Error(`${id} is another transfer: ${earlier.value}`);
-      return;
-    }
-    const commit = await txn(
-      [
-        { key: receiptKey, if_absent: true },
-        { key: fromKey, if_version: payer.version },
-        { key: toKey, if_version: payee.version },
-      ],
-      [
-        { op: "put", key: fromKey, value: add(from, payer, -amount) },
-        { op: "put", key: toKey, value: add(to, payee, amount) },
-        { op: "put", key: receiptKey, value: receipt },
-      ],
-    );
-    if (commit.succeeded) return;
-    await sleep(Math.random() * 50); // a key has changed: read again
-  }
-  throw new Error("the accounts keep changing; run it again with the same ID");
+  // The function runs again if another client changes a key that it has read.
+  await kv.transact(async (tx) => {
+    const earlier = await tx.get(receiptKey);
+    if (earlier?.text === receipt) return;
+    if (earlier) throw new Error(`${id} is another transfer: ${earlier.text}`);
+    await add(tx, from, -amount);
+    await add(tx, to, amount); // an exception discards the write to the first account
+    tx.put(receiptKey, receipt);
+  });
 }
 
-/** Returns the new balance. */
-function add(account: string, record: Answer, amount: bigint): string {
-  if (!record.found) throw new Error(`${account} has no account`);
-  const balance = BigInt(record.value);
-  if (balance + amount < 0n) throw new Error(`${account} has only ${balance}`);
-  return String(balance + amount);
+async function add(tx: Transaction, account: string, amount: bigint): Promise<void> {
+  const key = `bank/account/${account}`;
+  const record = await tx.get(key);
+  if (!record) throw new Error(`${account} has no account`);
+  const balance = BigInt(record.text);
+  if (balance + amount < 0) throw new Error(`${account} has only ${balance}`);
+  tx.put(key, String(balance + amount));
 }
 
 const [id, from, to, amount] = process.argv.slice(2);
 if (!amount) throw new Error("usage: transfer ID FROM TO AMOUNT");
-await transfer(id, from, to, BigInt(amount));
+await withClient((kv) => transfer(kv, id, from, to, BigInt(amount)));
 console.log("done");

@@ -4,44 +4,20 @@ import argparse
 import os
 import subprocess
 import sys
-import time
-import uuid
-from collections.abc import Iterator
-from contextlib import contextmanager
 
-from miruvor import Error, txn
+import connect
+import miruvor
 
 
-@contextmanager
-def lock(name: str, seconds: int) -> Iterator[str]:
-    """Yields the lock's version. Each holder gets a higher one than those before it."""
-    key = f"lock/{name}"
-    version = acquire(key, seconds)
-    try:
-        yield version
-    finally:
-        # If the lock has expired, the comparison protects the next holder.
-        txn({
-            "compare": [{"key": key, "if_version": version}],
-            "then": [{"op": "delete", "key": key}],
-        })
-
-
-def acquire(key: str, seconds: int) -> str:
-    owner = str(uuid.uuid4())
-    deadline = time.monotonic() + 60
-    while time.monotonic() < deadline:
-        result = txn({
-            "compare": [{"key": key, "if_absent": True}],
-            "then": [{"op": "put", "key": key, "value": owner, "ttl": seconds}],
-            "else": [{"op": "get", "key": key}],
-        })
-        record = result["answers"][0]
-        # The owner matches if an earlier attempt took the lock and its response was lost.
-        if result["succeeded"] or record["value"] == owner:
-            return record["version"]
-        time.sleep(0.1)
-    raise Error(f"{key} is still held after a minute")
+def run_locked(kv: miruvor.Client, name: str, seconds: int, command: list[str]) -> int:
+    """The client renews the lock. If it is lost nevertheless, the block ends with ClaimLostError."""
+    with kv.lock(f"lock/{name}", ttl=seconds, timeout=60) as claim:
+        child = subprocess.Popen(command, env=os.environ | {"FENCING_VERSION": str(claim.fence)})
+        while child.poll() is None:
+            if claim.wait(timeout=0.1):
+                child.terminate()
+                break
+        return child.wait()
 
 
 def main() -> None:
@@ -52,10 +28,9 @@ def main() -> None:
     parser.add_argument("arguments", nargs=argparse.REMAINDER)
     args = parser.parse_args()
     try:
-        with lock(args.name, args.seconds) as version:
-            env = os.environ | {"FENCING_VERSION": version}
-            subprocess.run([args.command, *args.arguments], env=env, check=True)
-    except (Error, OSError, subprocess.CalledProcessError) as error:
+        with connect.client() as kv:
+            sys.exit(run_locked(kv, args.name, args.seconds, [args.command, *args.arguments]))
+    except (miruvor.Error, OSError, ValueError) as error:
         sys.exit(str(error))
 
 

@@ -3,23 +3,23 @@
 import argparse
 import sys
 
-from miruvor import Error, txn
+import connect
+import miruvor
 
 
-def allow(user: str, limit: int, seconds: int) -> bool:
+def allow(kv: miruvor.Client, user: str, limit: int, seconds: int) -> bool:
     """Counts a request, and returns whether it is within the limit.
 
     The first request creates the counter and its expiry in one step, so no crash leaves a counter
-    that never expires. A request whose response is lost counts again: the limiter may then allow
-    too few requests, but never too many.
+    that never expires. The client retries the transaction in its session, so a request counts once.
     """
     key = f"rate/{user}"
-    result = txn({
-        "compare": [{"key": key, "if_absent": True}],
-        "then": [{"op": "put", "key": key, "value": "1", "ttl": seconds}],
-        "else": [{"op": "increment", "key": key}],
-    })
-    count = 1 if result["succeeded"] else int(result["answers"][0]["value"])
+    result = kv.txn(
+        compare={key: miruvor.Absent()},
+        success=[miruvor.Put(key, "1", ttl=seconds)],
+        failure=[miruvor.Increment(key)],
+    )
+    count = 1 if result.succeeded else result.outcomes[0].sum
     return count <= limit
 
 
@@ -30,8 +30,9 @@ def main() -> None:
     parser.add_argument("seconds", type=int)
     args = parser.parse_args()
     try:
-        allowed = allow(args.user, args.limit, args.seconds)
-    except Error as error:
+        with connect.client() as kv:
+            allowed = allow(kv, args.user, args.limit, args.seconds)
+    except (miruvor.Error, ValueError) as error:
         sys.exit(str(error))
     print("allowed" if allowed else "denied")
     sys.exit(0 if allowed else 3)
