@@ -1,8 +1,10 @@
 package commands
 
 import (
+	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/resp/wire"
 	"github.com/miruvor/miruvor/shard/collection"
+	"github.com/miruvor/miruvor/shard/write"
 )
 
 // memoryCommand has only USAGE, with which asynq and some browsers show the size of keys.
@@ -27,17 +29,26 @@ func planMemoryUsage(p *Planner, args [][]byte) Reply {
 			return Fails(ErrSyntax)
 		}
 	}
+	// A job could ask for the type first, but two reads at once are several times faster in a pipeline.
 	key := args[2]
-	return p.compose(args[2:3], nil, func(k *composer) (collection.Value, error) {
-		response, err := k.plan(func(p *Planner) { p.Head(key) })
-		head := response.GetGet()
-		if err != nil || !head.GetFound() {
-			return nullValue, err
+	p.Head(key)
+	p.op(key, collection.Op{Code: collection.Usage})
+	return func(w *wire.Writer, responses []*kvpb.Response) {
+		head := responses[0].GetGet()
+		elements, d := write.ReplyOf(responses[1])
+		switch {
+		case responses[0].GetError() != nil:
+			w.Fail(TextOf(responses[0].GetError()))
+		case !head.GetFound():
+			w.Null()
+		case collection.Type(head.Type) == collection.String:
+			w.Int(int64(len(key)) + int64(head.Length))
+		case d == nil:
+			w.Int(int64(len(key)) + elements.Decode().Int)
+		case d.WrongType: // it has become a string between the reads
+			w.Int(int64(len(key)))
+		default:
+			w.Fail(TextOf(d))
 		}
-		if collection.Type(head.Type) == collection.String {
-			return intValue(int64(len(key)) + int64(head.Length)), nil
-		}
-		elements, err := k.run(key, collection.Op{Code: collection.Usage})
-		return intValue(int64(len(key)) + elements.Int), err
-	})
+	}
 }
