@@ -52,7 +52,7 @@ var neighbours = map[string][]string{
 	"router/census":     {"router/guard", "router/routes"},
 	"router/load":       {"router/census", "router/guard", "router/routes"},
 	"router/parts":      {"router/routes"},
-	"router/resp":       {"router/resp/commands", "router/resp/wire", "router/execute", "router/optimistic", "router/pubsub", "router/guard", "router/load", "router/script", "router/tracking", "router/transact"},
+	"router/resp":       {"router/resp/commands", "router/resp/wire", "router/census", "router/execute", "router/optimistic", "router/pubsub", "router/guard", "router/load", "router/script", "router/tracking", "router/transact"},
 	"router/optimistic": {"router/transact"},
 	"router/rest":       {"router/guard", "router/load", "router/watch"},
 	"router/retry":      {"router/parts", "router/routes"},

@@ -17,6 +17,9 @@ func (c *Caller) MayRead(key []byte) bool {
 // Administers reports whether AuthorizeAdmin would accept the caller.
 func (c *Caller) Administers() bool { return c.current().allows((*access.User).Administers) }
 
+// Monitors reports whether AuthorizeMonitor would accept the caller.
+func (c *Caller) Monitors() bool { return c.current().allows((*access.User).Monitors) }
+
 // Spans is a set of keys. Its spans are sorted and do not touch.
 type Spans []Span
 

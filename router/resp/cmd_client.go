@@ -166,6 +166,7 @@ func runReset(c *conn, w *wire.Writer, _ [][]byte) {
 	c.endTransaction()
 	c.endSubscriptions()
 	c.endTracking()
+	endMonitor(c)
 	w.Proto = 2
 	c.replies = repliesOn
 	c.updateInfo(func(a *clientInfo) { a.proto, a.name = 2, "" })

@@ -77,6 +77,9 @@ type section struct {
 	rows func(*Server) []string // name, value, name, value, ...
 	// ownRows, if set, replaces rows in a namespace, which must not learn what other clients do.
 	ownRows func(*conn) []string
+	// visibleRows, if set, replaces both. named says that the client has sent more than a plain INFO.
+	visibleRows func(c *conn, named bool) []string
+	notDefault  bool
 }
 
 var sections = []section{
@@ -84,29 +87,32 @@ var sections = []section{
 	{name: "Clients", rows: (*Server).infoClients, ownRows: (*conn).infoOwnClients},
 	{name: "Memory", rows: (*Server).infoMemory},
 	{name: "Persistence", rows: (*Server).infoPersistence},
-	{name: "Stats", rows: (*Server).infoStats, ownRows: (*conn).infoOwnStats},
+	{name: "Stats", rows: (*Server).infoStats, ownRows: infoOwnStats},
 	{name: "Replication", rows: (*Server).infoReplication},
 	{name: "CPU", rows: (*Server).infoCPU},
+	{name: "Commandstats", visibleRows: infoCommandStats, notDefault: true},
+	{name: "Errorstats", visibleRows: infoErrorStats},
 	{name: "Cluster", rows: (*Server).infoCluster},
 	{name: "Miruvor", rows: (*Server).infoMiruvor},
-	{name: "Keyspace", rows: func(*Server) []string { return nil }},
+	{name: "Keyspace", visibleRows: infoKeyspace},
 }
 
 func runInfo(c *conn, w *wire.Writer, args [][]byte) {
 	wanted := func(name string) bool {
 		return slices.ContainsFunc(args[1:], func(a []byte) bool { return bytes.EqualFold(a, []byte(name)) })
 	}
-	everything := len(args) == 1 || wanted("all") || wanted("default") || wanted("everything")
+	everything := wanted("all") || wanted("everything")
+	byDefault := len(args) == 1 || wanted("default")
 	var b strings.Builder
 	for _, s := range sections {
-		if !everything && !wanted(s.name) {
+		if !everything && !wanted(s.name) && (!byDefault || s.notDefault) {
 			continue
 		}
 		if b.Len() > 0 {
 			b.WriteString("\r\n")
 		}
 		b.WriteString("# " + s.name + "\r\n")
-		rows := s.rowsFor(c)
+		rows := s.rowsFor(c, len(args) > 1)
 		for i := 0; i < len(rows); i += 2 {
 			b.WriteString(rows[i] + ":" + rows[i+1] + "\r\n")
 		}
@@ -114,7 +120,10 @@ func runInfo(c *conn, w *wire.Writer, args [][]byte) {
 	w.Verbatim(b.String())
 }
 
-func (s section) rowsFor(c *conn) []string {
+func (s section) rowsFor(c *conn, named bool) []string {
+	if s.visibleRows != nil {
+		return s.visibleRows(c, named)
+	}
 	if s.ownRows != nil && !c.namespace.IsRoot() {
 		return s.ownRows(c)
 	}
@@ -141,8 +150,6 @@ func (c *conn) infoOwnClients() []string {
 		"blocked_clients", itoa(blocked), "tracking_clients", itoa(tracking),
 	}
 }
-
-func (*conn) infoOwnStats() []string { return []string{"evicted_keys", "0"} }
 
 func (s *Server) infoServer() []string {
 	up := int64(time.Since(s.started).Seconds())

@@ -272,5 +272,5 @@ func (c *conn) reject(q wire.Command, why string) {
 	case is("watch") && why != commands.ErrArity("watch"):
 		c.tx.watchLost = true
 	}
-	c.addReply(commands.Fails(why), q.Bytes)
+	c.addReply(c.meter.rejection(why), q.Bytes)
 }

@@ -75,6 +75,7 @@ func slowLogCommand() command {
 func (c *conn) recordSlow(cmd *command, key []byte, took time.Duration) {
 	e := slowEntry{unixSeconds: time.Now().Unix(), took: took, cmd: cmd, addr: c.net.RemoteAddr(), name: c.getInfo().name, namespace: c.namespace.ID}
 	e.keyBytes = copy(e.key[:], c.namespace.nameOf(key))
+	c.meter.recordSlow(took)
 	l := &c.server.slow
 	l.mu.Lock()
 	defer l.mu.Unlock()

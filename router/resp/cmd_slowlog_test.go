@@ -13,7 +13,7 @@ func slowConn(t *testing.T) *conn {
 	t.Helper()
 	near, far := net.Pipe()
 	t.Cleanup(func() { _, _ = near.Close(), far.Close() })
-	return &conn{server: &Server{}, net: near}
+	return &conn{meter: meter{activity: &activity{}}, server: &Server{}, net: near}
 }
 
 func TestSlowLogKeepsTheNewestEntriesInOrder(t *testing.T) {

@@ -72,6 +72,7 @@ type conn struct {
 	socket       *wire.SocketWriter // belongs to the owner of writer
 	batch        *batch
 	gather       gather
+	meter        meter
 	planner      commands.Planner
 	namespace    namespace          // see conn_namespace.go
 	database     *commands.Database // changes only while the batch is empty, or by the reply of its last command
@@ -80,6 +81,7 @@ type conn struct {
 	replies      replyMode
 	subscriber   *subscriber // nil without subscriptions
 	tracker      *tracker    // nil without CLIENT TRACKING
+	monitor      *monitor    // nil without MONITOR
 	pushing      bool        // the goroutine reads, and the pusher owns the writer
 	publishing   publishing
 	err          error // of writing
@@ -129,10 +131,11 @@ func newConn(ctx context.Context, s *Server, nc net.Conn, id int64) *conn {
 		c.stalled <- struct{}{}
 	})
 	c.stall.Stop()
-	c.writer = wire.Writer{Proto: 2, Flush: c.flush, Buffers: &s.buffers}
+	c.writer = wire.Writer{Proto: 2, Flush: c.flush, Buffers: &s.buffers, OnFail: c.meter.fail}
 	c.socket = wire.NewSocketWriter(nc)
 	c.clientInfo.proto = 2
 	c.batch = newBatch(s, &execute.Client{Context: ctx, Caller: caller, Abandoned: c.hungUp}, c.flush, c.recordSlow)
+	c.batch.meter = &c.meter
 	c.batch.order = totalOrder{shardOf: s.config.ShardOf, confined: s.runner.Confined}
 	c.enter(guard.Namespace{})
 	c.active.Store(c.created.UnixMilli())
@@ -151,6 +154,7 @@ func (c *conn) serve() {
 	defer c.endTransaction()
 	defer c.endSubscriptions()
 	defer c.closeTracking()
+	defer endMonitor(c)
 	if err := c.handshake(); err != nil {
 		return
 	}
@@ -245,6 +249,7 @@ func (c *conn) drain() error {
 			c.tracker.beginCommand(q.Args, c.tx.open)
 		}
 		c.dispatch(q)
+		c.meter.replying = nil
 		c.advanceReplyMode()
 	}
 	return nil
@@ -282,6 +287,15 @@ func (c *conn) dispatch(q wire.Command) {
 		c.reject(q, errLoading)
 	case c.subscribeOnly() && !cmd.whileSubscribed:
 		c.reject(q, errSubscribeOnly(cmd))
+	default:
+		c.meter.accept(c, cmd, q.Args)
+		c.start(cmd, q)
+	}
+}
+
+// start takes a command that has passed the checks.
+func (c *conn) start(cmd *command, q wire.Command) {
+	switch {
 	case c.tx.open && !cmd.immediate:
 		c.enqueue(cmd, q)
 	case cmd.Blocks != nil:
@@ -310,7 +324,9 @@ func (c *conn) runAlone(in invocation) {
 		c.writer.Fail(commands.TextOf(notRun.GetError()))
 		return
 	}
+	began := time.Now()
 	in.run(c, &c.writer)
+	c.meter.addTime(in.cmd, time.Since(began))
 }
 
 // isHTTP reports whether a command is an HTTP POST or Host line. Any web page can make a
@@ -369,24 +385,6 @@ func (c *conn) executeBatch() {
 	if !c.batch.empty() {
 		c.yieldToScripts()
 		c.gather.execute(c.batch, &c.writer)
-	}
-}
-
-// recordCommand updates the statistics for CLIENT LIST and INFO.
-func (c *conn) recordCommand(cmd *command) {
-	c.last.Store(cmd)
-	c.active.Store(time.Now().UnixMilli())
-	c.server.stats.commands.Add(1)
-}
-
-// recordTransaction updates the length of the transaction for CLIENT LIST.
-func (c *conn) recordTransaction() {
-	queued := int64(-1)
-	if c.tx.open {
-		queued = int64(len(c.tx.queue))
-	}
-	if c.queued.Load() != queued {
-		c.queued.Store(queued)
 	}
 }
 

@@ -58,6 +58,7 @@ type batch struct {
 	buffers  *budget.Budget
 	flush    func() // sends the buffered replies
 	slow     func(cmd *command, key []byte, took time.Duration)
+	meter    *meter
 	seed     maphash.Seed
 	// observe, if set, sees each response before its reply is written.
 	observe func(req *batchRequest, response *kvpb.Response)
@@ -308,7 +309,8 @@ func (b *batch) execute(w *wire.Writer) {
 	if b.begun == b.used {
 		b.awaitAll()
 	}
-	at := 0
+	at, dispatched := 0, b.meter.replying
+	var took time.Duration
 	for i := range b.calls {
 		c := &b.calls[i]
 		responses := b.responses[:0]
@@ -322,16 +324,19 @@ func (b *batch) execute(w *wire.Writer) {
 		}
 		if b.waited && c.refs > 0 { // commands that only waited for their turn to reply are not slow
 			b.waited = false
-			if took := time.Since(began); took >= slowAfter && c.cmd != nil {
+			took = time.Since(began)
+			if took >= slowAfter && c.cmd != nil {
 				b.slow(c.cmd, b.refs[at-c.refs].slot.Key, took)
 			}
 		}
 		b.explainRefusals(c, b.refs[at-c.refs:at], responses)
+		b.meter.beginReply(c, took)
 		c.reply(w, responses)
 		b.budget.Release(budget.Cost(c.held))
 		clear(responses)
 		b.responses = responses
 	}
+	b.meter.replying = dispatched
 	b.clear()
 }
 

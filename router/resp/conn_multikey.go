@@ -49,7 +49,9 @@ func (c *conn) runInParts(cmd *command, q wire.Command) {
 			break
 		}
 	}
-	if took := time.Since(began); took >= slowAfter {
+	took := time.Since(began)
+	c.meter.addTime(cmd, took)
+	if took >= slowAfter {
 		c.recordSlow(cmd, firstKey, took)
 	}
 	cmd.Summarize(&c.writer, *s)

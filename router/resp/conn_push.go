@@ -22,7 +22,7 @@ func (c *conn) fill() error {
 		c.endSubscriptions()
 		return c.err // the caller reads again
 	}
-	if c.subscriber == nil && c.tracker == nil && c.inbox.Load() == nil {
+	if c.subscriber == nil && c.tracker == nil && c.monitor == nil && c.inbox.Load() == nil {
 		return c.reader.Fill()
 	}
 	stop := make(chan struct{})
@@ -51,9 +51,12 @@ func (c *conn) fill() error {
 
 func (c *conn) pushUntil(stop <-chan struct{}) {
 	for {
-		var messages, invalidations, redirected, subscriberPolicy, trackerPolicy <-chan struct{}
+		var messages, invalidations, redirected, monitored, subscriberPolicy, trackerPolicy <-chan struct{}
 		if b := c.inbox.Load(); b != nil {
 			redirected = b.ready
+		}
+		if c.monitor != nil {
+			monitored = c.monitor.ready
 		}
 		if c.subscriber != nil {
 			c.checkSubscriptions()
@@ -72,6 +75,7 @@ func (c *conn) pushUntil(stop <-chan struct{}) {
 		case <-messages:
 		case <-invalidations:
 		case <-redirected:
+		case <-monitored:
 		case <-subscriberPolicy:
 		case <-trackerPolicy:
 		case <-stop:
@@ -90,6 +94,9 @@ func (c *conn) writePushes() {
 	}
 	if b := c.inbox.Load(); b != nil {
 		c.writeRedirected(b)
+	}
+	if c.monitor != nil {
+		c.monitor.write(c)
 	}
 }
 

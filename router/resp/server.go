@@ -17,6 +17,7 @@ import (
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/router/census"
 	"github.com/miruvor/miruvor/router/execute"
 	"github.com/miruvor/miruvor/router/guard"
 	"github.com/miruvor/miruvor/router/load"
@@ -50,6 +51,8 @@ type Config struct {
 	// Without them these are not reported, and a shard that refuses a commit fails all its scripts.
 	Recorder *load.Recorder
 	ShardOf  func(key []byte) ident.ShardID
+	// Size estimates the keys of a namespace, and waits for a count until ctx ends. Nil: INFO shows none.
+	Size func(ctx context.Context, n guard.Namespace) census.Size
 	// MaxClients bounds the connections. Default 10,000, as in Redis. Further ones get an error
 	// and are closed.
 	MaxClients int
@@ -158,6 +161,7 @@ type Server struct {
 	keyCounter keyCounter
 	stats      stats
 	slow       slowLog
+	activities activities
 	executor   *execute.Executor
 	runner     *optimistic.Runner
 	engine     *script.Engine

@@ -16,7 +16,8 @@ import (
 // comparing its name there.
 type command struct {
 	commands.Row
-	subs []command // if it has subcommands
+	subs  []command // if it has subcommands
+	index int       // in table.rows
 
 	// Rights and quotas follow from the flags. Those must equal the flags of Redis, so a row that
 	// needs something else sets one of these.
@@ -56,7 +57,8 @@ type command struct {
 // table finds commands by name. It is immutable.
 type table struct {
 	byName map[string]*command
-	names  []string // sorted
+	names  []string   // sorted
+	rows   []*command // with the subcommands
 }
 
 func newTable() table {
@@ -65,16 +67,25 @@ func newTable() table {
 		dataCommands(commands.Rows()),
 		keyspaceCommands(), databaseCommands(), connectionCommands(), serverCommands(), transactionCommands(), standaloneCommands(),
 		evalCommands(), channelCommands(),
-		{scriptCommand(), functionCommand(), slowLogCommand()},
+		{scriptCommand(), functionCommand(), slowLogCommand(), latencyCommand(), monitorCommand()},
 	} {
 		for i := range group {
 			group[i].classify()
+			t.addRows(&group[i])
 			t.byName[group[i].Name] = &group[i]
 			t.names = append(t.names, group[i].Name)
 		}
 	}
 	slices.Sort(t.names)
 	return t
+}
+
+func (t *table) addRows(cmd *command) {
+	cmd.index = len(t.rows)
+	t.rows = append(t.rows, cmd)
+	for i := range cmd.subs {
+		t.addRows(&cmd.subs[i])
+	}
 }
 
 // dataCommands makes rows of the table from those of package commands.

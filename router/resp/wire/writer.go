@@ -26,7 +26,8 @@ type Writer struct {
 	Proto int // 2 or 3
 	// Failed counts the errors since the count was last taken.
 	Failed int64
-	Flush  func() // sends what has been gathered, and calls reset
+	OnFail func(text string) // if set, it sees the beginning of each
+	Flush  func()            // sends what has been gathered, and calls reset
 
 	Buffers  *budget.Budget // pays for borrowed; nil if the writer sends nothing
 	borrowed *[maxReplyBytes]byte
@@ -89,8 +90,15 @@ func (w *Writer) Fail(text string) {
 	if strings.ContainsAny(text, "\r\n") {
 		text = strings.NewReplacer("\r", " ", "\n", " ").Replace(text)
 	}
-	w.Failed++
+	w.countFailure(text)
 	w.line('-', text)
+}
+
+func (w *Writer) countFailure(text string) {
+	w.Failed++
+	if w.OnFail != nil {
+		w.OnFail(text)
+	}
 }
 
 func (w *Writer) Int(n int64) {
@@ -142,7 +150,7 @@ func (w *Writer) NullArray() {
 // Raw writes a reply that is already encoded.
 func (w *Writer) Raw(reply []byte) {
 	if reply[0] == '-' {
-		w.Failed++
+		w.countFailure(strings.TrimSpace(string(reply[1:min(len(reply), 2*headBytes)])))
 	}
 	Put(w, reply)
 }

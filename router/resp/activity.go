@@ -1,0 +1,159 @@
+package resp
+
+import (
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/resp/commands"
+	"github.com/miruvor/miruvor/router/resp/wire"
+)
+
+const (
+	// maxErrorCodes is Redis's limit. Scripts can make up any number; further ones count as ERR.
+	maxErrorCodes     = 128
+	maxErrorCodeBytes = 32
+)
+
+// activity is what the clients of one namespace do on this router, for INFO, LATENCY and MONITOR.
+type activity struct {
+	commands []commandCounts            // by command.index
+	monitors atomic.Pointer[[]*monitor] // nil without any; replaced under mu
+
+	mu     sync.Mutex
+	errors map[string]int64 // by code
+	slow   slowest
+}
+
+type commandCounts struct{ calls, micros, rejected, failed atomic.Int64 }
+
+// slowest describes the commands that SLOWLOG has recorded. It is zero without any.
+type slowest struct {
+	at              time.Time
+	latest, longest time.Duration
+}
+
+// activities holds the activity of each namespace that has had a client.
+type activities struct {
+	mu   sync.Mutex
+	byID map[uint64]*activity
+}
+
+// activityOf returns that of the namespace with an ID. With each new one it drops those of removed namespaces.
+func (s *Server) activityOf(id uint64) *activity {
+	all := &s.activities
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	if all.byID[id] == nil {
+		all.byID = existing(all.byID, s.config.Guard.Policy())
+		all.byID[id] = &activity{commands: make([]commandCounts, len(s.table.rows)), errors: map[string]int64{}}
+	}
+	return all.byID[id]
+}
+
+func existing(byID map[uint64]*activity, policy *access.Policy) map[uint64]*activity {
+	kept := map[uint64]*activity{0: byID[0]}
+	if policy != nil {
+		for _, n := range policy.Record().Namespaces {
+			kept[n.Id] = byID[n.Id]
+		}
+	}
+	maps.DeleteFunc(kept, func(_ uint64, a *activity) bool { return a == nil })
+	return kept
+}
+
+// visibleActivities returns those that a connection may see.
+func visibleActivities(c *conn) []*activity {
+	all := &c.server.activities
+	all.mu.Lock()
+	byID := maps.Clone(all.byID)
+	all.mu.Unlock()
+	if !c.namespace.IsRoot() || !c.caller.Monitors() {
+		maps.DeleteFunc(byID, func(id uint64, _ *activity) bool { return id != c.namespace.ID })
+	}
+	return slices.Collect(maps.Values(byID))
+}
+
+// meter counts the commands of one connection. It belongs to the owner of the connection's writer.
+type meter struct {
+	*activity
+	// replying is the command that an error counts for: the one whose reply the batch writes, or else the
+	// one being dispatched. It is nil for an unknown command, and for the reply to a rejected one.
+	replying *command
+}
+
+// recordCommand updates the statistics for CLIENT LIST and INFO.
+func (c *conn) recordCommand(cmd *command) {
+	c.meter.replying = cmd
+	c.last.Store(cmd)
+	c.active.Store(time.Now().UnixMilli())
+	c.server.stats.commands.Add(1)
+}
+
+// recordTransaction updates the length of the transaction for CLIENT LIST.
+func (c *conn) recordTransaction() {
+	queued := int64(-1)
+	if c.tx.open {
+		queued = int64(len(c.tx.queue))
+	}
+	if c.queued.Load() != queued {
+		c.queued.Store(queued)
+	}
+}
+
+// accept counts a command that has passed the checks. One in a transaction counts when it is queued.
+func (m *meter) accept(c *conn, cmd *command, args [][]byte) {
+	m.commands[cmd.index].calls.Add(1)
+	if monitors := m.monitors.Load(); monitors != nil {
+		feedMonitors(*monitors, c, cmd, args)
+	}
+}
+
+// beginReply precedes the reply of a call. took is how long its batch has waited for the shards.
+func (m *meter) beginReply(c *call, took time.Duration) {
+	m.replying = c.cmd
+	if c.cmd != nil && c.refs > 0 {
+		m.addTime(c.cmd, took)
+	}
+}
+
+func (m *meter) addTime(cmd *command, took time.Duration) {
+	m.commands[cmd.index].micros.Add(took.Microseconds())
+}
+
+// rejection counts that the command being dispatched does not run, and returns its reply.
+func (m *meter) rejection(errText string) commands.Reply {
+	if m.replying != nil {
+		m.commands[m.replying.index].rejected.Add(1)
+	}
+	return func(w *wire.Writer, _ []*kvpb.Response) {
+		m.replying = nil
+		w.Fail(errText)
+	}
+}
+
+// fail counts an error reply.
+func (m *meter) fail(text string) {
+	if m.replying != nil {
+		m.commands[m.replying.index].failed.Add(1)
+	}
+	code, _, _ := strings.Cut(text, " ")
+	plain := !strings.ContainsFunc(code, func(r rune) bool { return r <= ' ' || r > '~' || r == ':' || r == '#' })
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if !plain || code == "" || len(code) > maxErrorCodeBytes || m.errors[code] == 0 && len(m.errors) >= maxErrorCodes {
+		code = "ERR"
+	}
+	m.errors[strings.Clone(code)]++ // the key must not keep the whole text
+}
+
+func (a *activity) recordSlow(took time.Duration) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.slow = slowest{time.Now(), took, max(took, a.slow.longest)}
+}
