@@ -19,7 +19,7 @@ func (r *Router) openLoad(*prometheus.Registry) error {
 	}
 	r.recorder = load.NewRecorder(time.Now())
 	r.load = load.NewService(load.Config{
-		Recorder: r.recorder, Connections: &r.connections, Guard: r.guard, Census: r.census, Routes: r.cache, Now: time.Now, OpenKill: r.config.AdminActions,
+		Recorder: r.recorder, Connections: &r.connections, Guard: r.guard, KeyCounts: r.keyCounts, Routes: r.cache, Now: time.Now, OpenKill: r.config.AdminActions,
 		Dial: func(addr string) (*grpc.ClientConn, error) {
 			return dial.GRPC("passthrough:///"+addr, callstream.DialOptions(creds)...)
 		},

@@ -21,10 +21,10 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/backend"
 	"github.com/miruvor/miruvor/router/calls"
-	"github.com/miruvor/miruvor/router/census"
 	"github.com/miruvor/miruvor/router/console"
 	"github.com/miruvor/miruvor/router/dispatch"
 	"github.com/miruvor/miruvor/router/guard"
+	"github.com/miruvor/miruvor/router/keycount"
 	"github.com/miruvor/miruvor/router/load"
 	"github.com/miruvor/miruvor/router/pubsub"
 	"github.com/miruvor/miruvor/router/rest"
@@ -64,7 +64,7 @@ type Router struct {
 	recorder    *load.Recorder
 	connections load.Connections
 	load        *load.Service
-	census      *census.Census
+	keyCounts   *keycount.Counter
 
 	grpc      *rpc.Server
 	redis     *redis           // nil if disabled
@@ -96,7 +96,7 @@ func New(c Config) (*Router, error) {
 	}
 	r := &Router{config: c, placement: c.Placement, cache: &routes.Cache{}, leaving: make(chan struct{}), stopping: make(chan struct{})}
 	registry := prometheus.NewRegistry()
-	for _, step := range []func(*prometheus.Registry) error{r.connectPD, r.openGuard, r.openCensus, r.openLoad, r.connectStores, r.registerRoutes, r.registerLinks, r.openCalls, r.listen} {
+	for _, step := range []func(*prometheus.Registry) error{r.connectPD, r.openGuard, r.openKeyCounts, r.openLoad, r.connectStores, r.registerRoutes, r.registerLinks, r.openCalls, r.listen} {
 		if err := step(registry); err != nil {
 			r.release()
 			return nil, err
@@ -142,7 +142,7 @@ func (r *Router) Run(ctx context.Context) error {
 		return nil
 	})
 	g.Go(func() error {
-		r.census.Run(ctx)
+		r.keyCounts.Run(ctx)
 		return nil
 	})
 	g.Go(func() error {

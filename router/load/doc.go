@@ -10,7 +10,7 @@
 //	which keys a request counts for             request.go
 //	how many keys are tracked; their eviction   keys.go
 //	who may see what                            report.go, slow.go; router/guard/load.go
-//	the size and traffic of a namespace         namespace.go; router/census
+//	the size and traffic of a namespace         namespace.go; router/keycount
 //	how responses of routers are added up       merge.go
 //	how other routers are asked; the timeout    peers.go
 //	the limits on lists; filters                service.go; filter.go

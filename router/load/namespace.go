@@ -36,7 +36,7 @@ func (s *Service) CountNamespace(ctx context.Context, r *loadpb.CountNamespaceRe
 	}
 	ctx, cancel := context.WithTimeout(ctx, countWait)
 	defer cancel()
-	size := s.config.Census.Size(ctx, n)
+	size := s.config.KeyCounts.Size(ctx, n)
 	if size.CountedAt.IsZero() {
 		return &loadpb.CountNamespaceResponse{}, nil
 	}
@@ -51,7 +51,7 @@ func (s *Service) CountNamespace(ctx context.Context, r *loadpb.CountNamespaceRe
 	return response, nil
 }
 
-// NamespaceTraffic returns this router's traffic on the keys of each namespace, whoever causes it.
+// NamespaceTraffic returns this router's traffic on the keys of each namespace, by any client.
 func (r *Recorder) NamespaceTraffic(now time.Time) map[keyspace.Namespace]*loadpb.Traffic {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -13,8 +13,8 @@ import (
 	"github.com/miruvor/miruvor/internal/plural"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/loadpb"
-	"github.com/miruvor/miruvor/router/census"
 	"github.com/miruvor/miruvor/router/guard"
+	"github.com/miruvor/miruvor/router/keycount"
 	"github.com/miruvor/miruvor/router/routes"
 )
 
@@ -33,7 +33,7 @@ type Config struct {
 	Recorder    *Recorder
 	Connections *Connections
 	Guard       *guard.Guard
-	Census      *census.Census
+	KeyCounts   *keycount.Counter
 	// Routes names the leaders of shards, and the other routers.
 	Routes *routes.Cache
 	// Dial returns a connection to a router, without blocking.

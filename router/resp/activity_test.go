@@ -10,8 +10,8 @@ import (
 
 	"github.com/miruvor/miruvor/internal/redistest"
 	"github.com/miruvor/miruvor/internal/waittest"
-	"github.com/miruvor/miruvor/router/census"
 	"github.com/miruvor/miruvor/router/guard"
+	"github.com/miruvor/miruvor/router/keycount"
 	"github.com/miruvor/miruvor/router/resp"
 )
 
@@ -69,8 +69,8 @@ func TestInfoKeyspaceShowsWhatTheUserMayRead(t *testing.T) {
 	s.guard.Enforce(namespacePolicy(true))
 	s.server, s.addr = s.serve(t, func(c *resp.Config) {
 		c.Guard = s.guard
-		c.Size = func(_ context.Context, n guard.Namespace) (size census.Size) {
-			size.Databases[n.ID] = census.Amount{Keys: 5, Expiring: 2, AverageTTL: time.Second}
+		c.Size = func(_ context.Context, n guard.Namespace) (size keycount.Size) {
+			size.Databases[n.ID] = keycount.Amount{Keys: 5, Expiring: 2, AverageTTL: time.Second}
 			return size
 		}
 	})

@@ -17,9 +17,9 @@ import (
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/pdpb"
-	"github.com/miruvor/miruvor/router/census"
 	"github.com/miruvor/miruvor/router/execute"
 	"github.com/miruvor/miruvor/router/guard"
+	"github.com/miruvor/miruvor/router/keycount"
 	"github.com/miruvor/miruvor/router/load"
 	"github.com/miruvor/miruvor/router/optimistic"
 	"github.com/miruvor/miruvor/router/pubsub"
@@ -52,7 +52,7 @@ type Config struct {
 	Recorder *load.Recorder
 	ShardOf  func(key []byte) ident.ShardID
 	// Size estimates the keys of a namespace, and waits for a count until ctx ends. Nil: INFO shows none.
-	Size func(ctx context.Context, n guard.Namespace) census.Size
+	Size func(ctx context.Context, n guard.Namespace) keycount.Size
 	// MaxClients bounds the connections. Default 10,000, as in Redis. Further ones get an error
 	// and are closed.
 	MaxClients int

@@ -18,7 +18,7 @@ func (s *Scanner) Count(ctx context.Context, of guard.Span, sized bool, visit fu
 	return s.Measure(ctx, of, partition.Whole, sized, func(record *kvpb.Record) bool { return visit(record.Key, record.Size) })
 }
 
-// Measure implements census.Scan. It takes none of the clients' scan slots. The span must be able to
+// Measure implements keycount.Scan. It takes none of the clients' scan slots. The span must be able to
 // hold keys with the hashes.
 //
 // A page has the sizes of strings and of small collections. The other keys are measured singly (C27).

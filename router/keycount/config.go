@@ -1,4 +1,4 @@
-package census
+package keycount
 
 import (
 	"context"
@@ -11,7 +11,7 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// Config connects a Census to its router. All fields are required.
+// Config connects a Counter to its router. All fields are required.
 type Config struct {
 	Guard  *guard.Guard
 	Routes *routes.Cache
@@ -42,6 +42,6 @@ const (
 
 	// maxFailedCount is the most that a failed count adds to a pause: it was mostly waiting.
 	maxFailedCount = 100 * time.Millisecond
-	// tick is how often the Census looks for work.
+	// tick is how often the Counter looks for work.
 	tick = time.Second
 )

@@ -1,4 +1,4 @@
-package census
+package keycount
 
 import (
 	"bytes"
@@ -20,14 +20,14 @@ type ReservedKeys struct {
 }
 
 // Reserved returns the answer for the placement driver.
-func (c *Census) Reserved() ReservedKeys {
+func (c *Counter) Reserved() ReservedKeys {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.reserved
 }
 
 // checkReserved looks again each time, so the cluster gets its databases once such keys are gone.
-func (c *Census) checkReserved(policy *access.Policy) {
+func (c *Counter) checkReserved(policy *access.Policy) {
 	var found ReservedKeys
 	if policy.Record().Keyspaces == pdpb.KeyspaceState_KEYSPACE_STATE_CHECKING {
 		found = c.findReserved()
@@ -39,7 +39,7 @@ func (c *Census) checkReserved(policy *access.Policy) {
 }
 
 // findReserved returns no answer if a shard is unavailable.
-func (c *Census) findReserved() (found ReservedKeys) {
+func (c *Counter) findReserved() (found ReservedKeys) {
 	for _, r := range keyspace.ReservedRanges() {
 		err := c.config.Scan(c.ctx, guard.Span(r), partition.Whole, false, func(record *kvpb.Record) bool {
 			found.First = bytes.Clone(record.Key)

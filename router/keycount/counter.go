@@ -1,4 +1,4 @@
-package census
+package keycount
 
 import (
 	"context"
@@ -11,8 +11,8 @@ import (
 	"github.com/miruvor/miruvor/router/guard"
 )
 
-// Census holds the last count of each namespace. It is safe for concurrent use.
-type Census struct {
+// Counter holds the last count of each namespace. It is safe for concurrent use.
+type Counter struct {
 	config Config
 	slots  chan struct{} // semaphore of maxCounts
 	// ctx belongs to the counts, which outlast the calls that ask for them. It ends with Run.
@@ -24,7 +24,7 @@ type Census struct {
 	reserved ReservedKeys
 }
 
-// entry is the state of one namespace. It is under Census.mu.
+// entry is the state of one namespace. It is under Counter.mu.
 type entry struct {
 	size Size
 	// running is closed when the count under way ends. It is nil if there is none.
@@ -33,14 +33,14 @@ type entry struct {
 	askedAt, routineAt time.Time
 }
 
-// New returns a Census without counts.
-func New(config Config) *Census {
+// New returns a Counter without counts.
+func New(config Config) *Counter {
 	ctx, stop := context.WithCancel(guard.Trusted(context.Background()))
-	return &Census{config: config, slots: make(chan struct{}, maxCounts), ctx: ctx, stop: stop, entries: map[uint64]*entry{}}
+	return &Counter{config: config, slots: make(chan struct{}, maxCounts), ctx: ctx, stop: stop, entries: map[uint64]*entry{}}
 }
 
 // Run counts the namespaces regularly until ctx ends.
-func (c *Census) Run(ctx context.Context) {
+func (c *Counter) Run(ctx context.Context) {
 	defer context.AfterFunc(ctx, c.stop)()
 	for ticks := time.Tick(tick); ctx.Err() == nil; {
 		changed := c.config.Guard.Changed()
@@ -60,7 +60,7 @@ func (c *Census) Run(ctx context.Context) {
 // Size returns the size of a namespace or of the root. It starts a count unless the last ones took too
 // much time, and waits for a running one until ctx ends. After that it returns the previous size,
 // so the caller decides how long fresh numbers are worth waiting for. It checks no rights.
-func (c *Census) Size(ctx context.Context, n guard.Namespace) Size {
+func (c *Counter) Size(ctx context.Context, n guard.Namespace) Size {
 	c.mu.Lock()
 	e := c.entryOf(n.ID)
 	if e.running == nil && !time.Now().Before(e.askedAt) {
@@ -78,7 +78,7 @@ func (c *Census) Size(ctx context.Context, n guard.Namespace) Size {
 }
 
 // Last returns the last count of the namespace with an ID, and starts none.
-func (c *Census) Last(id uint64) Size {
+func (c *Counter) Last(id uint64) Size {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if e := c.entries[id]; e != nil {
@@ -88,7 +88,7 @@ func (c *Census) Last(id uint64) Size {
 }
 
 // startDue starts the routine counts, and forgets the namespaces that are gone.
-func (c *Census) startDue(policy *access.Policy) {
+func (c *Counter) startDue(policy *access.Policy) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	exists := map[uint64]bool{0: true}
@@ -102,7 +102,7 @@ func (c *Census) startDue(policy *access.Policy) {
 }
 
 // entryOf needs c.mu.
-func (c *Census) entryOf(id uint64) *entry {
+func (c *Counter) entryOf(id uint64) *entry {
 	if c.entries[id] == nil {
 		c.entries[id] = &entry{}
 	}
@@ -110,7 +110,7 @@ func (c *Census) entryOf(id uint64) *entry {
 }
 
 // start needs c.mu.
-func (c *Census) start(n guard.Namespace, e *entry) {
+func (c *Counter) start(n guard.Namespace, e *entry) {
 	e.running = make(chan struct{})
 	large := e.size.Total().Keys > maxExactKeys
 	go func() {
@@ -125,7 +125,7 @@ func (c *Census) start(n guard.Namespace, e *entry) {
 	}()
 }
 
-func (c *Census) finish(e *entry, size Size, took time.Duration, err error) {
+func (c *Counter) finish(e *entry, size Size, took time.Duration, err error) {
 	routers := 1
 	if table := c.config.Routes.Table(); table != nil {
 		routers = max(1, len(table.Routers))

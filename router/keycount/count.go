@@ -1,4 +1,4 @@
-package census
+package keycount
 
 import (
 	"math/rand/v2"
@@ -40,7 +40,7 @@ func (s *Size) Total() Amount {
 }
 
 // count scans a namespace. Large says that the last count was an estimate.
-func (c *Census) count(n keyspace.Namespace, large bool) (Size, error) {
+func (c *Counter) count(n keyspace.Namespace, large bool) (Size, error) {
 	if n.OneShard() {
 		return c.scan(n, partition.Whole, 0)
 	}
@@ -61,7 +61,7 @@ func (c *Census) count(n keyspace.Namespace, large bool) (Size, error) {
 }
 
 // scan counts the keys with some hashes, up to a limit unless that is zero.
-func (c *Census) scan(n keyspace.Namespace, hashes partition.Range, limit uint64) (size Size, err error) {
+func (c *Counter) scan(n keyspace.Namespace, hashes partition.Range, limit uint64) (size Size, err error) {
 	ranges, split := n.Ranges(), n.Split
 	if !c.config.Guard.HasKeyspaces() {
 		ranges = []keyspace.Range{{}}

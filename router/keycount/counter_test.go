@@ -1,4 +1,4 @@
-package census
+package keycount
 
 import (
 	"context"
@@ -18,8 +18,8 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// start runs a Census over four shards.
-func start(t *testing.T, policy *pdpb.AccessPolicy, scan Scan) *Census {
+// start runs a Counter over four shards.
+func start(t *testing.T, policy *pdpb.AccessPolicy, scan Scan) *Counter {
 	log := slog.New(slog.DiscardHandler)
 	config := Config{Guard: guard.Open(), Routes: &routes.Cache{}, Scan: scan, Log: log}
 	config.Guard.Enforce(policy)
@@ -63,7 +63,7 @@ func TestEachDatabaseIsCountedApart(t *testing.T) {
 	})
 }
 
-func TestClientsCannotKeepACensusCounting(t *testing.T) {
+func TestClientsCannotKeepACounterCounting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var seconds atomic.Int64
 		shop := &pdpb.Namespace{Name: "shop", Id: 9}
