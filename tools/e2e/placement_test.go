@@ -94,6 +94,7 @@ func TestEndToEndMovesOutliveThePlacementDriver(t *testing.T) {
 		}
 	}
 	load.wait()
+	eventually(t, time.Minute, "the last placement driver to lead", func() error { return c.registered(4) })
 	c.balanced(3*time.Minute, 1, 3, 4)
 	c.verify(input)
 	c.nothingLeftBehind()
