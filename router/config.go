@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/callstream"
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/telemetry"
 	"github.com/miruvor/miruvor/internal/tlsconfig"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -67,6 +68,8 @@ type Config struct {
 	RedisMultiKey string
 	// RedisPipelines is how pipelined commands on different keys run: "concurrent", the default, or "ordered".
 	RedisPipelines string
+	// RedisNamespace is that of the Redis clients whose user and token have none. Default: the root.
+	RedisNamespace string
 	// RedisKeyspaceEvents is the value of notify-keyspace-events until a client sets it. Default: none.
 	RedisKeyspaceEvents string
 	// SentinelAddr serves the discovery commands of Redis Sentinel. Default Off. It needs RedisAddr, and
@@ -216,6 +219,9 @@ func (c Config) validate() error {
 	}
 	if c.MaxHeldBytes < callstream.MaxMessageBytes {
 		return fmt.Errorf("--max-held-bytes is %d: give at least %d, the size of one answer", c.MaxHeldBytes, callstream.MaxMessageBytes)
+	}
+	if err := keyspace.CheckName(c.RedisNamespace); err != nil && c.RedisNamespace != "" {
+		return fmt.Errorf("--redis-namespace: %w", err)
 	}
 	if c.DefaultTimeout < time.Millisecond {
 		return fmt.Errorf("--default-timeout is %v: give at least 1ms", c.DefaultTimeout)

@@ -25,7 +25,7 @@ func (r *Router) openSentinel(registry *prometheus.Registry) error {
 	if err != nil {
 		return err
 	}
-	self := &relaypb.Sentinel{RedisAddr: r.dialable(r.RedisAddr()), SentinelAddr: r.dialable(l.Addr().String())}
+	self := &relaypb.Sentinel{RedisAddr: r.dialable(r.RedisAddr()), SentinelAddr: r.dialable(l.Addr().String()), Namespace: r.config.RedisNamespace}
 	r.mesh.OfferSentinel(func() *relaypb.Sentinel {
 		if r.Ready() != nil || r.isCutOff() {
 			return nil

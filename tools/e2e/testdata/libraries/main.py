@@ -56,6 +56,8 @@ def limiter():
     moving = [limits.strategies.MovingWindowRateLimiter(storage) for storage in storages]
     allowed = concurrently(30, lambda i: moving[i].hit(limits.parse("10/hour"), "other"))
     assert sum(allowed) == 10, "safety violation: the moving window did not hold"
+    storages[0].reset()  # its script calls KEYS
+    assert windows[1].hit(limits.parse("10/hour"), "user"), "reset() left the limit"
 
 
 def sessions():
