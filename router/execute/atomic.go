@@ -23,7 +23,7 @@ func (e *Executor) startAtomic(c *Client, requests []Request) {
 	x.atomic = requests
 	// A shard keeps only a small outcome for retries (T4), and the results of puts are known.
 	x.quiet = len(txn.ThenOps) > command.MaxBatch && requests[0].Request.GetPut() != nil
-	x.start()
+	x.start(false)
 }
 
 // respondToEach gives each request its answer from the response to the Txn, or all of them its error.

@@ -73,6 +73,9 @@ type Command struct {
 	WritesOps bool
 	// NeedsVersions is set if the response to those ops should have versions, as WATCH needs.
 	NeedsVersions bool
+	// KeepsEachWrite is set if Request must not become a job, which would commit only the last of several
+	// writes to one key. Those of different commands must each reach watches and events (X25).
+	KeepsEachWrite bool
 	// SharedRead is set if Request is a Txn of the reads of several commands. For ops on one key, take
 	// their responses with NthRead.
 	SharedRead bool
@@ -97,13 +100,13 @@ func (e *Executor) Start(c *Client, cmd Command) {
 	case cmd.Known != nil:
 		cmd.Respond(cmd.Known)
 	case cmd.AnyKeys:
-		e.newExecution(c, cmd.Request).start()
+		e.newExecution(c, cmd.Request).start(cmd.KeepsEachWrite)
 	case cmd.SharedRead:
 		e.startSharedRead(c, cmd.Request)
 	case cmd.WritesOps:
 		x := e.newExecution(c, cmd.Request)
 		x.ops, x.needsVersions = true, cmd.NeedsVersions
-		x.start()
+		x.start(cmd.KeepsEachWrite)
 	default: // It has no second way, and so needs no state. GET and SET rely on that.
 		e.config.Store.Start(c.Context, cmd.Request.Request, cmd.Respond)
 	}

@@ -93,10 +93,14 @@ func (e *Executor) newExecution(c *Client, r Request) *execution {
 	}
 }
 
-func (x *execution) start() {
-	x.way = direct
-	if !x.needsVersions && x.writesQueuedKeys() { // the results of a job have no versions
+func (x *execution) start(withoutJob bool) {
+	switch {
+	case withoutJob:
+		x.way = persistent
+	case !x.needsVersions && x.writesQueuedKeys(): // the results of a job have no versions
 		x.way = queued
+	default:
+		x.way = direct
 	}
 	x.run()
 }

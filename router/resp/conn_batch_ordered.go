@@ -219,10 +219,29 @@ func joinSlots(slots []*slot, operations int) (txn *kvpb.TxnRequest, writes, ops
 func (b *batch) awaitTxn(txn *kvpb.TxnRequest, writes, ops bool) *kvpb.Response {
 	responses := make(chan *kvpb.Response, 1)
 	request := execute.Request{Request: &kvpb.Request{Call: &kvpb.Request_Txn{Txn: txn}}, Respond: func(r *kvpb.Response) { responses <- r }}
-	b.executor.Start(b.client, execute.Command{
+	cmd := execute.Command{
 		Request: request, SharedRead: !writes, AnyKeys: writes && b.order.run.manyHashes, WritesOps: writes && ops, NeedsVersions: b.observe != nil,
-	})
+	}
+	cmd.KeepsEachWrite = (cmd.AnyKeys || cmd.WritesOps) && overwrites(txn)
+	b.executor.Start(b.client, cmd)
 	return <-responses
+}
+
+// overwrites reports whether a Txn writes a key twice, unless both are ops on a collection.
+func overwrites(txn *kvpb.TxnRequest) bool {
+	onlyOps := map[string]bool{}
+	for _, op := range txn.ThenOps {
+		if op.GetWrite() == nil {
+			continue
+		}
+		w := write.Of(op.GetWrite())
+		isOp := w.Op == shardcmd.Collection
+		if wereOps, written := onlyOps[string(w.Key)]; written && (!wereOps || !isOp) {
+			return true
+		}
+		onlyOps[string(w.Key)] = isOp
+	}
+	return false
 }
 
 // executeOneByOne gives each command of a run a batch of its own.

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/router/resp/commands"
 	"github.com/miruvor/miruvor/router/resp/wire"
 )
 
@@ -27,6 +29,9 @@ const (
 	errIdleTransaction = "ERR it was idle for %v while other clients needed its memory: send it without pauses"
 )
 
+// fullKeyBytes is the most that the copy of a declared key with its prefix takes beside the key.
+const fullKeyBytes = 128
+
 // chargePlan charges the requests that a command will become, by the key positions of its row.
 // It returns the error reply or "".
 func (c *conn) chargePlan(cmd *command, q *wire.Command) string {
@@ -39,6 +44,8 @@ func (c *conn) chargePlan(cmd *command, q *wire.Command) string {
 		for _, in := range c.tx.queue {
 			keys += max(1, in.cmd.countKeys(in.args))
 		}
+	case cmd.runsScript && c.database.Keyspace != (keyspace.Keyspace{}):
+		keys = (len(cmd.keysOf(q.Args))*fullKeyBytes + commands.ArgBytes(cmd.keysOf(q.Args))) / requestBytes
 	case cmd.Summarize != nil && !c.tx.open:
 		return "" // planMultiKey decides
 	}

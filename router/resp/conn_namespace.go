@@ -10,27 +10,27 @@ import (
 
 const (
 	errReservedName     = "ERR names that begin with __ns: or {__ns: belong to namespaces: use another, or log in as a user of that namespace"
-	errNamespaceChanged = "ERR the connection's namespace has changed during a subscription, tracking or a transaction: connect again"
+	errNamespaceChanged = "ERR the connection's namespace has changed while it was in use: connect again"
 )
 
 // followNamespace precedes each command, because a login or a new policy can change the namespace. It
 // returns the error reply or "".
 func (c *conn) followNamespace(cmd *command) string {
 	n, known := c.caller.Namespace()
+	mustNotMove := n.ID != c.namespace.ID && (c.namespace.settled || c.holdsNames())
 	switch {
 	case !known && (cmd.needs.metered || cmd.Group == "pubsub"):
 		return errLoading // it must not run in the root instead
-	case !known:
+	case !known, mustNotMove && cmd.needs.public: // a login or RESET may follow
 		return ""
-	case n.ID != c.namespace.ID && c.holdsNames() && !cmd.needs.public:
+	case mustNotMove:
 		c.quit = true
 		return errNamespaceChanged
-	case n.ID != c.namespace.ID && c.holdsNames(): // RESET or QUIT may end that
-		return ""
 	case n != c.namespace.Namespace, !c.database.HasOthers() && c.server.config.Guard.HasKeyspaces():
 		c.executeBatch()
 		c.enter(n)
 	}
+	c.namespace.settled = true
 	if c.database.DB > 0 && !c.database.HasOthers() && cmd.needs.metered { // it was selected before the first policy
 		return commands.RefusalText(c.caller.AuthorizeDatabases(cmd.Name))
 	}
@@ -48,7 +48,7 @@ func (c *conn) enter(n guard.Namespace) {
 	if c.database != nil {
 		db = c.database.DB
 	}
-	c.namespace = namespace{n, c.server.config.Guard}
+	c.namespace = namespace{Namespace: n, guard: c.server.config.Guard}
 	c.meter.activity = c.server.activityOf(n.ID)
 	c.use(commands.NewDatabase(n.Database(db), c.server.config.Guard.HasKeyspaces()))
 	c.batch.order.on = n.OneShard() || n.OrderedPipelines || c.server.config.Pipelines == PipelinesOrdered
@@ -60,8 +60,9 @@ func (c *conn) use(db *commands.Database) {
 	c.updateInfo(func(a *clientInfo) { a.db = db.DB })
 }
 
-// recordNamespace follows a login, so that the former namespace does not list the connection while it is idle.
+// recordNamespace follows a login. The former namespace must not list the connection while it is idle.
 func (c *conn) recordNamespace() {
+	c.namespace.settled = false
 	n, _ := c.caller.Namespace()
 	c.updateInfo(func(a *clientInfo) { a.namespace = n.ID })
 }

@@ -285,11 +285,19 @@ func TestABlockedClientWaitsInItsOwnDatabase(t *testing.T) {
 	}
 }
 
-func TestAConnectionEndsIfItsNamespaceChangesUnderAWatch(t *testing.T) {
+func TestOnlyALoginOfAnUnusedConnectionChangesItsNamespace(t *testing.T) {
 	s := serveTenants(t, true)
 	c := s.dial("shop")
 	exchange(t, c, "select 1; set a shop; auth wiki pw; get a; watch a; auth shop pw; multi", "+OK +OK +OK $-1 +OK +OK -ERR")
 	expectClosed(t, c)
+
+	moved, policy := s.dial("shop"), namespacePolicy(true)
+	exchange(t, moved, "get a", "$-1")
+	policy.Users[1].Namespace = wiki.Name
+	policy.Users[1].Passwords = s.guard.Policy().User("shop").Record().Passwords
+	s.guard.Enforce(policy)
+	exchange(t, moved, "set a 1", "-ERR")
+	expectClosed(t, moved)
 }
 
 func TestAMissingDefaultNamespaceIsNotTheRoot(t *testing.T) {

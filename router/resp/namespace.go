@@ -12,6 +12,8 @@ import (
 type namespace struct {
 	guard.Namespace
 	guard *guard.Guard
+	// settled is set from the first command after a login. Only another login may then change the namespace.
+	settled bool
 }
 
 // owns reports whether a full key or channel belongs to the namespace.

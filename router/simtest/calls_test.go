@@ -70,7 +70,7 @@ type call struct {
 	commands [][]string
 	// results turns the replies into one result for each access, or returns the error reply.
 	results func(replies []reply) (results []reply, failure string)
-	// after holds the earlier calls of its pipeline that use one of its keys.
+	// after holds the earlier calls of its pipeline that must take effect first.
 	after []*call
 
 	called, returned int64 // see world.order

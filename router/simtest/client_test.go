@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/redistest"
+	"github.com/miruvor/miruvor/router/resp"
 )
 
 // client is a Redis client that never repeats a command.
@@ -38,7 +39,7 @@ func (c *client) run() (calls []*call) {
 		for range length {
 			next := draw(c.random, fmt.Sprintf("%c%d%s", 'A'+c.number, len(calls), tokenEnd))
 			for _, earlier := range calls[first:] {
-				if slices.ContainsFunc(earlier.accesses, next.usesKeyOf) {
+				if c.world.pipelines() == resp.PipelinesOrdered || slices.ContainsFunc(earlier.accesses, next.usesKeyOf) {
 					next.after = append(next.after, earlier)
 				}
 			}

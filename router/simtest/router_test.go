@@ -57,7 +57,8 @@ func startRouter(w *world) *router {
 	var err error
 	r.redis, err = resp.New(resp.Config{
 		Store: store{dispatcher: r.dispatcher, timeout: w.timeout}, Mesh: r.mesh, RunTime: w.timeout / 2, RetryTime: w.timeout / 2,
-		ShardOf: func(key []byte) ident.ShardID { return cache.Table().Find(key).Shard },
+		Pipelines: w.pipelines(),
+		ShardOf:   func(key []byte) ident.ShardID { return cache.Table().Find(key).Shard },
 	})
 	if err != nil {
 		w.t.Fatal(err)

@@ -12,6 +12,7 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/router/resp"
 	"github.com/miruvor/miruvor/router/routertest"
 	"github.com/miruvor/miruvor/shard/keys"
 )
@@ -64,6 +65,14 @@ func newWorld(t *testing.T, seed uint64, f faults) *world {
 		w.replaceRouter(i)
 	}
 	return w
+}
+
+// pipelines lets every fifth seed keep the order of all commands (X28).
+func (w *world) pipelines() string {
+	if w.seed%5 == 4 {
+		return resp.PipelinesOrdered
+	}
+	return resp.PipelinesConcurrent
 }
 
 // run lets the clients make their calls during the faults, and returns what they and the stores saw.
