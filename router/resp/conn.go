@@ -71,7 +71,6 @@ type conn struct {
 	writer       wire.Writer
 	socket       *wire.SocketWriter // belongs to the owner of writer
 	batch        *batch
-	gather       gather
 	meter        meter
 	planner      commands.Planner
 	namespace    namespace          // see conn_namespace.go
@@ -177,7 +176,6 @@ func (c *conn) runOnce() bool {
 	if protocolErr != nil || c.ending() || c.server.stopping.Load() {
 		return false
 	}
-	c.gather.wait()
 	c.awaitRoom()
 	return c.read()
 }
@@ -384,7 +382,7 @@ func (c *conn) addPlan(p commandPlan, held int) {
 func (c *conn) executeBatch() {
 	if !c.batch.empty() {
 		c.yieldToScripts()
-		c.gather.execute(c.batch, &c.writer)
+		c.batch.execute(&c.writer)
 	}
 }
 

@@ -31,7 +31,6 @@
 //	the order of all commands of a pipeline     conn_batch_ordered.go
 //	a connection's namespace; its channels      conn_namespace.go; namespace.go
 //	how a reply is sent without a timer         wire/socket.go
-//	the pause after a batch of scripts          conn_gather.go
 //	how pipelined reads of a collection run     conn_batch_reads.go
 //	what counts towards the memory limit        conn_memory.go
 //	when a stalled client is disconnected       conn_disconnect.go; the timeouts: server.go
