@@ -14,12 +14,6 @@ import (
 	"github.com/miruvor/miruvor/router/resp/wire"
 )
 
-const (
-	// maxErrorCodes is Redis's limit. Scripts can make up any number; further ones count as ERR.
-	maxErrorCodes     = 128
-	maxErrorCodeBytes = 32
-)
-
 // activity is what the clients of one namespace do on this router, for INFO, LATENCY and MONITOR.
 type activity struct {
 	commands []commandCounts            // by command.index

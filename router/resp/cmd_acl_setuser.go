@@ -12,9 +12,6 @@ import (
 	"github.com/miruvor/miruvor/router/resp/commands"
 )
 
-// maxPatterns is the number of grants that a user can have.
-const maxPatterns = 256
-
 // ruleEdit applies the rules of one ACL SETUSER. A user never gets more rights on a key or channel
 // than Redis would give.
 type ruleEdit struct {

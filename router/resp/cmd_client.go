@@ -262,9 +262,7 @@ func runClientGetName(c *conn, w *wire.Writer, _ [][]byte) {
 }
 
 const (
-	// maxNameBytes bounds each text that a connection keeps about its client.
-	maxNameBytes = 1 << 10
-	clientNames  = "Client names"
+	clientNames = "Client names"
 )
 
 func checkName(what string, name []byte) (errText string) {

@@ -5,19 +5,11 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/router/guard"
 	"github.com/miruvor/miruvor/router/resp/commands"
 	"github.com/miruvor/miruvor/router/resp/wire"
-)
-
-// INFO waits this long for a count of the keys, and then shows the previous one. Libraries send a plain
-// INFO whenever they connect, so that waits less than one which names its sections.
-const (
-	plainCountWait = 20 * time.Millisecond
-	namedCountWait = time.Second
 )
 
 // commandTotals is a sum of commandCounts.

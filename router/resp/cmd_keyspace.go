@@ -63,13 +63,6 @@ func keyspaceCommands() []command {
 	}
 }
 
-const (
-	// RANDOMKEY reads a page of keys at a random point, then moves to the next page with
-	// probability 1/2, a bounded number of times.
-	randomPage  = 64
-	randomPages = 16
-)
-
 // runRandomKey picks a random point between the first and last key and a direction, and
 // returns a nearby key. It is not uniform: keys next to a wide gap are more likely.
 func runRandomKey(l *listing, w *wire.Writer, _ [][]byte) {

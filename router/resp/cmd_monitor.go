@@ -12,17 +12,6 @@ import (
 	"github.com/miruvor/miruvor/router/resp/wire"
 )
 
-const (
-	// maxMonitors bounds those of one namespace, because each command visits them all.
-	maxMonitors = 16
-	// maxMonitorBytes bounds the lines that wait for one monitor. Further ones are skipped.
-	maxMonitorBytes = 1 << 20
-	// A line shows at most so many arguments, and so many bytes of each.
-	maxMonitoredArgs, maxMonitoredArgBytes = 32, 256
-	// monitorLineBytes is what a line takes beside its text and names.
-	monitorLineBytes = 128
-)
-
 // monitor is a connection that sees the commands of its namespace on this router.
 //
 // Other connections queue lines and never wait. The monitor's own connection checks the rights for

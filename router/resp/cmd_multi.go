@@ -130,9 +130,6 @@ func runWatch(c *conn, q wire.Command) {
 	c.executeBatch()
 }
 
-// entryOverhead is roughly what a watched key or a queued command takes beside its arguments.
-const entryOverhead = 256
-
 func (c *conn) watch(keys [][]byte, responses []*kvpb.Response) (errText string) {
 	if d := commands.Failure(responses); d != nil {
 		return commands.TextOf(d)

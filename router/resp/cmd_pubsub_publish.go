@@ -8,9 +8,6 @@ import (
 	"github.com/miruvor/miruvor/router/resp/wire"
 )
 
-// maxPublishingBytes is how much a connection publishes before it waits for the other routers.
-const maxPublishingBytes = 64 << 10
-
 // publishing holds the messages whose receivers are not counted yet. Their replies are inserted
 // before the next flush, so a pipeline shares its round trips to the other routers.
 type publishing struct {

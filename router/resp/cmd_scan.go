@@ -14,13 +14,6 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-const (
-	// Size limit of one SCAN call, regardless of COUNT.
-	maxScanBytes = 1 << 20
-	// Size limit of a KEYS reply.
-	maxKeysBytes = 64 << 20
-)
-
 // runScan serves SCAN: the keys after the cursor's position, in key order. A
 // key that is there from the first call to the last is returned exactly once.
 func runScan(l *listing, w *wire.Writer, args [][]byte) {

@@ -1,8 +1,6 @@
 package resp
 
 import (
-	"time"
-
 	"github.com/miruvor/miruvor/router/resp/commands"
 	"github.com/miruvor/miruvor/router/resp/wire"
 )
@@ -129,6 +127,3 @@ func runScriptKill(c *conn, w *wire.Writer, _ [][]byte) {
 	c.caller.Audit("script|kill", "", nil)
 	w.OK()
 }
-
-// killAfter spares the ordinary scripts that run beside a stuck one.
-const killAfter = 100 * time.Millisecond

@@ -11,13 +11,6 @@ import (
 	"github.com/miruvor/miruvor/router/resp/wire"
 )
 
-// Redis's defaults.
-const (
-	slowAfter      = 10 * time.Millisecond
-	maxSlowEntries = 128
-	maxSlowKey     = 128
-)
-
 // slowLog holds the last commands that waited long for their shards. It keeps no values.
 // Under overload every command is slow, so recording one neither allocates nor formats.
 type slowLog struct {

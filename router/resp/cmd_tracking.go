@@ -8,9 +8,6 @@ import (
 	"github.com/miruvor/miruvor/router/resp/wire"
 )
 
-// maxPrefixes bounds the prefixes of one connection, each pair of which is compared.
-const maxPrefixes = 1024
-
 const (
 	errNoRedirectTarget = "ERR The client ID you want redirect to does not exist"
 	errNeedsWatchLevel  = "ERR %s needs feature level 5: `miructl cluster level` shows what blocks the raise"

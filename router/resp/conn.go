@@ -54,7 +54,7 @@ import (
 //	response callbacks  one slot each      the batch (conn_batch.go)
 //	the job runner      the job, caller    the batch (script_job.go)
 //	the stall timer     readAhead          a write or a scan (conn_disconnect.go)
-//	the pusher          writer, tracker    the next command or a turn, if it gets pushes (conn_push.go)
+//	the pusher          writer, tracker    a command or a wakeup, if it gets pushes (conn_push.go)
 //	the hang-up watcher the read deadline  the end of a blocking command (conn_hangup.go)
 type conn struct {
 	id      int64
@@ -186,7 +186,7 @@ func (c *conn) ending() bool { return c.quit || c.err != nil || c.batch.order.in
 // awaitRoom delays reading a large argument while the budget is scarce. A connection that holds
 // part of the budget goes on, or it would wait for itself.
 func (c *conn) awaitRoom() {
-	if c.reader.Announced == 0 || c.tx.open || len(c.readAhead.parts) > 0 {
+	if c.reader.Announced == 0 || c.tx.open || len(c.readAhead.chunks) > 0 {
 		return
 	}
 	if !c.server.budget.AwaitRoom(c.ctx, c.reader.Announced) {
@@ -402,10 +402,10 @@ func (c *conn) flush() {
 	c.writer.Reset()
 }
 
-// send writes part of the replies, and reads ahead if the write blocks.
-func (c *conn) send(part []byte) (int, error) {
-	written := c.socket.TryWrite(part)
-	if written == len(part) {
+// send writes a chunk of the replies, and reads ahead if the write blocks.
+func (c *conn) send(chunk []byte) (int, error) {
+	written := c.socket.TryWrite(chunk)
+	if written == len(chunk) {
 		return written, nil
 	}
 	_ = c.net.SetWriteDeadline(time.Now().Add(c.server.config.WriteTimeout))
@@ -413,7 +413,7 @@ func (c *conn) send(part []byte) (int, error) {
 		c.startReadAhead()
 		defer c.stopReadAhead()
 	}
-	n, err := c.net.Write(part[written:])
+	n, err := c.net.Write(chunk[written:])
 	return written + n, err
 }
 

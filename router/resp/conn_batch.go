@@ -14,20 +14,6 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-const (
-	// window is how many requests of one connection are in flight at once.
-	window = 256
-	// Requests per batch. A command with more keys runs in parts, or gets its own batch.
-	maxBatchRequests = 1024
-	// Commands without requests count too.
-	maxBatchCalls = 1024
-	// Size limit for merging consecutive writes to one key.
-	maxMergedBytes = 256 << 10
-	// coalesceDelay is how long replies wait to be sent with the rest of their batch. After that,
-	// a slow shard delays only the replies that follow its own.
-	coalesceDelay = 5 * time.Millisecond
-)
-
 // batch executes pipelined commands concurrently, preserving order only per key.
 //
 // The router does not order requests that are in flight together: a retry can overtake a later
@@ -90,7 +76,7 @@ type batch struct {
 
 // call is a command that awaits its reply.
 type call struct {
-	cmd   *command // nil for a part of one
+	cmd   *command // nil for a chunk of one
 	reply commands.Reply
 	refs  int // number of its entries in batch.refs
 	held  int // bytes of the command

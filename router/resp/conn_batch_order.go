@@ -11,23 +11,23 @@ import (
 
 // tagOrder keeps a pipeline's transactions and scripts in order with its other commands (X19).
 //
-// A transaction shares a batch only with commands of other hashes. So does a narrow job, which is
-// expected to stay within one hash. Narrow jobs of one hash and user do share it, because the runner
+// A transaction shares a batch only with commands of other hashes. So does a concurrent job, which is
+// expected to stay within one hash. Concurrent jobs of one hash and user do share it, because the runner
 // keeps their order. If one leaves its hash after all, hashOwners decides.
 //
-// Any other job is wide, and may use every key. It shares a batch only with the wide jobs next to
+// Any other job is exclusive, and may use every key. It shares a batch only with the exclusive jobs next to
 // it, and each follows the one before through one queue of the runner. A job that declares no key
 // has no queue until it has run, so it runs alone.
 //
 // A batch of plain commands computes no hashes.
 type tagOrder struct {
-	active   bool            // the batch has a WholeTag request
-	unknown  bool            // and the tag of one is unknown
-	user     string          // of the jobs; a new policy can change it between two commands
-	lastWide *job            // if set, the batch has only wide jobs
-	trying   *compiledScript // the first script that is wide only because it has never run
-	uses     map[partition.Hash]tagUse
-	indexed  int // slots in uses
+	active        bool            // the batch has a WholeTag request
+	unknown       bool            // and the tag of one is unknown
+	user          string          // of the jobs; a new policy can change it between two commands
+	lastExclusive *job            // if set, the batch has only exclusive jobs
+	trying        *compiledScript // the first script that is exclusive only because it has never run
+	uses          map[partition.Hash]tagUse
+	indexed       int // slots in uses
 }
 
 type tagUse uint8
@@ -50,9 +50,9 @@ func (req *batchRequest) tagUse() tagUse {
 
 func (req *batchRequest) tagUnknown() bool { return req.WholeTag && len(req.Key) == 0 }
 
-func (req *batchRequest) wide() bool { return req.job != nil && req.job.wide }
+func (req *batchRequest) exclusive() bool { return req.job != nil && req.job.exclusive }
 
-// keys yields a key for each hash that a request other than a wide job declares.
+// keys yields a key for each hash that a request other than an exclusive job declares.
 func (req *batchRequest) keys() iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
 		if !req.AnyKeys || !req.WholeTag {
@@ -74,8 +74,8 @@ func (o *tagOrder) admits(slots []*slot, req *batchRequest) bool {
 		return true
 	case o.unknown, req.tagUnknown(), req.job != nil && o.user != "" && req.job.user != o.user:
 		return false
-	case o.lastWide != nil, req.wide():
-		return o.lastWide != nil && req.wide()
+	case o.lastExclusive != nil, req.exclusive():
+		return o.lastExclusive != nil && req.exclusive()
 	case o.uses == nil:
 		o.uses = map[partition.Hash]tagUse{}
 	}
@@ -102,19 +102,19 @@ func (o *tagOrder) add(req *batchRequest) {
 		return
 	}
 	o.user = j.user
-	if !j.wide {
+	if !j.exclusive {
 		return
 	}
-	if o.lastWide != nil {
-		j.submission.After = &o.lastWide.submission
+	if o.lastExclusive != nil {
+		j.submission.After = &o.lastExclusive.submission
 	}
-	o.lastWide = j
+	o.lastExclusive = j
 	if o.trying == nil {
 		o.trying = j.untried
 	}
 }
 
-// hashOwners settles which narrow jobs of a running batch may leave their hash. The other commands
+// hashOwners settles which concurrent jobs of a running batch may leave their hash. The other commands
 // may have taken effect already, so a job cannot be put in order with them any more. It may use
 // only a hash that none of them has declared or entered. The jobs' goroutines share the table.
 type hashOwners struct {

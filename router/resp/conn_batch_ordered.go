@@ -110,7 +110,7 @@ func withoutRunning(p commandPlan, c call) (commandPlan, call) {
 // followsJobs reports whether a job joins the queue of those in the batch, behind them.
 func (b *batch) followsJobs(p *commandPlan) bool {
 	first, req := b.slots[0], p.request(0)
-	return first.job != nil && b.tags.admits(b.slots[:b.used], &req) && (req.wide() || partition.Of(req.Key) == partition.Of(first.Key))
+	return first.job != nil && b.tags.admits(b.slots[:b.used], &req) && (req.exclusive() || partition.Of(req.Key) == partition.Of(first.Key))
 }
 
 // extend returns the run with a further command, and whether one Txn can hold it. needsVersions keeps

@@ -12,16 +12,13 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// placeBytes is about what a blocked command takes for each key, with the key's Wait.
-const placeBytes = 1 << 10
-
 const errTooManyBlocked = "TRYAGAIN this router's memory limit for blocked clients is reached: " +
 	"block on fewer keys, use more routers, or raise --redis-max-held-bytes"
 
 // blockedCall is a blocking command outside MULTI and scripts, from its first try to its reply (C19, C20).
 //
 // Stores only say that a key has changed. The connection's goroutine pops, by trying the command's
-// ordinary plan, whenever waitQueues gives it a turn. It does nothing else meanwhile, which gives these
+// ordinary plan, whenever waitQueues gives it a wakeup. It does nothing else meanwhile, which gives these
 // guarantees:
 //
 //   - One try is in flight, however many keys wake, so the command takes at most one result.
@@ -136,8 +133,8 @@ func (b *blockedCall) run(commandBytes int) {
 	defer b.announce()()
 	for {
 		queues.foundNothing(&b.waiter, b.versions)
-		turns := b.awaitTurn()
-		if turns == nil || b.tryAgain(turns) {
+		wakeups := b.awaitWakeup()
+		if wakeups == nil || b.tryAgain(wakeups) {
 			return
 		}
 		queues.emptyTries.Add(1)
@@ -217,20 +214,20 @@ func (b *blockedCall) execute(args [][]byte, plan func(*commands.Planner, [][]by
 	c.batch.execute(b.output)
 }
 
-// tryAgain is try for the keys whose turn has come.
-func (b *blockedCall) tryAgain(turns []int) (done bool) {
-	done = b.try(turns[0] == 0)
+// tryAgain is try for the keys whose wakeup has come.
+func (b *blockedCall) tryAgain(wakeups []int) (done bool) {
+	done = b.try(wakeups[0] == 0)
 	if !done || b.NeedsKey || !bytes.HasPrefix(b.output.Buf, []byte("-WRONGTYPE")) {
 		return done
 	}
 	// As in Redis, only a key of the right type ends the wait, even if another key then fails the command.
-	return b.anyHasType(turns) && b.try(false)
+	return b.anyHasType(wakeups) && b.try(false)
 }
 
 // anyHasType reports whether one of these keys has, or may have, the type that the command waits for.
-func (b *blockedCall) anyHasType(turns []int) (found bool) {
+func (b *blockedCall) anyHasType(wakeups []int) (found bool) {
 	b.execute(b.args, func(p *commands.Planner, _ [][]byte) commands.Reply {
-		for _, nth := range turns {
+		for _, nth := range wakeups {
 			p.Head(b.Keys[nth])
 		}
 		return func(_ *wire.Writer, responses []*kvpb.Response) {

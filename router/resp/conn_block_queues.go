@@ -15,23 +15,20 @@ import (
 	"github.com/miruvor/miruvor/router/resp/commands"
 )
 
-// waitPause is the least time between a Wait that failed and the tries that replace it.
-const waitPause = 200 * time.Millisecond
-
 // waitQueues decides which blocked client tries its command again, and when (C19).
 //
 // Each key has one Wait at the leader of its shard, however many clients block on it. When the Wait
-// ends, every queue of the key is due. A queue that is due gives the turn to its first waiter:
+// ends, every queue of the key is due. A queue that is due gives the wakeup to its first waiter:
 //
 //   - If that waiter finds nothing, the others would not either, so the queue waits again.
-//   - If it leaves, served or not, the queue is due again and the next waiter gets the turn.
+//   - If it leaves, served or not, the queue is due again and the next waiter gets the wakeup.
 //
-// A try pops from the first key that has an element, which may not be the key whose turn has come.
+// A try pops from the first key that has an element, which may not be the key whose wakeup has come.
 // So the waiter first yields to those ahead of it in the queues of its earlier keys, until one of
 // them finds nothing. It only yields to waiters that joined before it, so there is no cycle.
 //
 // No write is missed, because of two orders. A waiter joins before its first try, so a Wait that
-// ends during the try gives it a turn. And a key's version is always one that the key had before the
+// ends during the try gives it a wakeup. And a key's version is always one that the key had before the
 // last try of each queue that is not due, so the next Wait ends at once if the key has changed since.
 //
 // The mutex guards all keys, queues and places. No request starts under it.
@@ -59,15 +56,15 @@ type waitQueue struct {
 	key    *waitKey
 	id     commands.QueueID
 	places list.List
-	due    bool   // the key may have changed since the last turn began
-	turn   *place // nil unless a waiter has it
+	due    bool   // the key may have changed since the last wakeup began
+	wakeup *place // nil unless a waiter has it
 
-	begun     int64           // how many turns have begun a try
+	begun     int64           // how many wakeups have begun a try
 	lastEmpty int64           // the number of the last of those tries that found nothing
 	yielding  map[*place]bool // woken when that changes
 }
 
-// waiter is a blocked command. It has one try in flight, for all the turns that it had when the try began.
+// waiter is a blocked command. It has one try in flight, for all the wakeups that it had when the try began.
 type waiter struct {
 	caller *guard.Caller // its share pays for the Waits that the waiter starts
 	places []*place
@@ -80,7 +77,7 @@ type place struct {
 	nth     int // of the command's keys
 	queue   *waitQueue
 	element *list.Element
-	trying  bool  // the try in flight uses the queue's turn
+	trying  bool  // the try in flight uses the queue's wakeup
 	awaits  int64 // the number of the queue's try to which it yields, or 0
 }
 
@@ -121,9 +118,9 @@ func (t *waitQueues) queue(name []byte, id commands.QueueID) *waitQueue {
 	return k.queues[id]
 }
 
-// begin starts a try, and returns the positions of the keys whose turn the waiter has. It
+// begin starts a try, and returns the positions of the keys whose wakeup the waiter has. It
 // returns nil if the waiter has none or must yield; it is then woken again.
-func (t *waitQueues) begin(w *waiter) (turns []int) {
+func (t *waitQueues) begin(w *waiter) (wakeups []int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if w.yield() {
@@ -131,28 +128,28 @@ func (t *waitQueues) begin(w *waiter) (turns []int) {
 	}
 	for _, p := range w.places {
 		p.awaits = 0
-		if q := p.queue; q.turn == p {
+		if q := p.queue; q.wakeup == p {
 			p.trying, q.due = true, false
 			q.begun++
-			turns = append(turns, p.nth)
+			wakeups = append(wakeups, p.nth)
 		}
 	}
-	return turns
+	return wakeups
 }
 
-// yield makes the queues of the keys before the waiter's last turn due, if others are ahead in them.
+// yield makes the queues of the keys before the waiter's last wakeup due, if others are ahead in them.
 // It reports whether one of those may still find an element.
 func (w *waiter) yield() (waits bool) {
-	beforeTurn := false
+	beforeWakeup := false
 	for _, p := range slices.Backward(w.places) {
 		q := p.queue
-		beforeTurn = beforeTurn || q.turn == p
-		if !beforeTurn || q.places.Front() == p.element {
+		beforeWakeup = beforeWakeup || q.wakeup == p
+		if !beforeWakeup || q.places.Front() == p.element {
 			continue
 		}
 		if p.awaits == 0 {
 			p.awaits, q.due = q.begun+1, true
-			q.offerTurn()
+			q.offerWakeup()
 		}
 		if q.lastEmpty < p.awaits {
 			q.yielding[p] = true
@@ -169,11 +166,11 @@ func (t *waitQueues) foundNothing(w *waiter, versions []uint64) {
 	for _, p := range w.places {
 		q, k := p.queue, p.queue.key
 		if p.trying {
-			p.trying, q.turn = false, nil
+			p.trying, q.wakeup = false, nil
 			q.releaseYielding()
-			q.offerTurn()
+			q.offerWakeup()
 		}
-		if q.turn != nil || k.cancel != nil {
+		if q.wakeup != nil || k.cancel != nil {
 			continue
 		}
 		if versions != nil && len(k.queues) == 1 { // it saves a Wait that would end at once
@@ -199,10 +196,10 @@ func (q *waitQueue) releaseYielding() {
 	clear(q.yielding)
 }
 
-func (q *waitQueue) offerTurn() {
-	if q.due && q.turn == nil {
-		q.turn = q.places.Front().Value.(*place)
-		q.turn.waiter.wake()
+func (q *waitQueue) offerWakeup() {
+	if q.due && q.wakeup == nil {
+		q.wakeup = q.places.Front().Value.(*place)
+		q.wakeup.waiter.wake()
 	}
 }
 
@@ -230,13 +227,13 @@ func (t *waitQueues) wake(k *waitKey, version uint64) {
 	k.cancel, k.version = nil, version
 	for _, q := range k.queues {
 		q.due = true
-		q.offerTurn()
+		q.offerWakeup()
 	}
 	t.mu.Unlock()
 	cancel()
 }
 
-// leave removes a waiter from its queues, and passes its turns on.
+// leave removes a waiter from its queues, and passes its wakeups on.
 func (t *waitQueues) leave(w *waiter) {
 	var cancels []context.CancelFunc
 	t.mu.Lock()
@@ -244,11 +241,11 @@ func (t *waitQueues) leave(w *waiter) {
 		q, k := p.queue, p.queue.key
 		q.places.Remove(p.element)
 		delete(q.yielding, p)
-		if q.turn == p {
-			q.turn, q.due = nil, true
+		if q.wakeup == p {
+			q.wakeup, q.due = nil, true
 		}
 		if q.places.Len() > 0 {
-			q.offerTurn()
+			q.offerWakeup()
 			continue
 		}
 		delete(k.queues, q.id)

@@ -23,10 +23,10 @@ func (b *blockedCall) announce() (end func()) {
 	}
 }
 
-// awaitTurn returns the positions of the keys to try, or nil if the command has ended.
-func (b *blockedCall) awaitTurn() (turns []int) {
+// awaitWakeup returns the positions of the keys to try, or nil if the command has ended.
+func (b *blockedCall) awaitWakeup() (wakeups []int) {
 	c, queues := b.conn, &b.conn.server.waits
-	for turns == nil {
+	for wakeups == nil {
 		stopPushing := c.pushWhileBlocked()
 		goesOn := b.await()
 		stalled := stopPushing(func() { queues.leave(&b.waiter) })
@@ -37,9 +37,9 @@ func (b *blockedCall) awaitTurn() (turns []int) {
 			queues.join(&b.waiter, b.awaited, b.Queue)
 			return b.allKeys()
 		}
-		turns = queues.begin(&b.waiter)
+		wakeups = queues.begin(&b.waiter)
 	}
-	return turns
+	return wakeups
 }
 
 func (b *blockedCall) allKeys() []int {

@@ -9,14 +9,6 @@ import (
 	"time"
 )
 
-const (
-	// stallTime is how long an operation may block before read-ahead starts.
-	stallTime = 20 * time.Millisecond
-	// halfCloseGrace is how long a scan continues after EOF. Most such clients are gone, but some
-	// half-close after the last command and wait for the reply.
-	halfCloseGrace = time.Second
-)
-
 var errHalfClosed = fmt.Errorf("the client ended its side of the connection, and the answer did not come within %v: keep it open", halfCloseGrace)
 
 // startReadAhead reads in the background from stallTime on, until stopReadAhead.

@@ -14,17 +14,6 @@ import (
 // file charges what lies between them: requests and their responses.
 
 const (
-	// requestBytes is about what a planned request takes with its slot and a response without a value.
-	requestBytes = 768
-	// ownRequests of a batch are not charged.
-	ownRequests = 32
-	// maxFreeBytes of a batch's small values need no room in the budget for commands.
-	maxFreeBytes = 1 << 20
-	// After idleTime without input a connection frees what its last pipeline needed.
-	idleTime = time.Second
-)
-
-const (
 	errTooManyKeys     = "ERR so many keys need more memory than this router has for commands: send fewer at once, or raise --redis-max-held-bytes"
 	errIdleTransaction = "ERR it was idle for %v while other clients needed its memory: send it without pauses"
 )
@@ -118,8 +107,6 @@ type returningWrites struct {
 	count int
 	extra int // allowed beyond minReturningWrites
 }
-
-const minReturningWrites = 4
 
 func (req *batchRequest) returnsValues() bool { return req.Write && (req.HasPrevious || req.WholeTag) }
 

@@ -11,11 +11,11 @@ import (
 	"github.com/miruvor/miruvor/router/resp/wire"
 )
 
-// runInParts runs a command such as MGET for some of its keys at a time, and keeps only a summary
+// runInChunks runs a command such as MGET for some of its keys at a time, and keeps only a summary
 // of the responses. A request takes twenty times the memory of a short key.
-func (c *conn) runInParts(cmd *command, q wire.Command) {
+func (c *conn) runInChunks(cmd *command, q wire.Command) {
 	c.executeBatch()
-	if errText := c.checkParts(cmd, q.Args); errText != "" {
+	if errText := c.checkChunks(cmd, q.Args); errText != "" {
 		c.addReply(commands.Fails(errText), q.Bytes)
 		return
 	}
@@ -23,18 +23,18 @@ func (c *conn) runInParts(cmd *command, q wire.Command) {
 	held, writes := q.Bytes, cmd.HasFlag("write")
 	s := &commands.Summary{Values: q.Args[1:1]} // each value takes the place of a key that is done
 	collect := func(_ *wire.Writer, responses []*kvpb.Response) { s.Add(responses) }
-	partKeys := func() int {
+	chunkKeys := func() int {
 		if c.batch.takesWhole(maxBatchRequests) {
 			return maxBatchRequests
 		}
 		return ownRequests
 	}
-	for requests := range c.planParts(cmd, q.Args, partKeys) {
-		part := call{reply: collect, refs: len(requests)}
+	for requests := range c.planChunks(cmd, q.Args, chunkKeys) {
+		chunk := call{reply: collect, refs: len(requests)}
 		if c.tracker != nil {
-			part.reply = c.track(cmd, requests, collect)
+			chunk.reply = c.track(cmd, requests, collect)
 		}
-		c.batch.add(commandPlan{requests: requests}, part)
+		c.batch.add(commandPlan{requests: requests}, chunk)
 		c.executeBatch()
 		if !c.server.budget.TryGrow(held, q.Bytes+s.ValueBytes) {
 			c.addReply(commands.Fails(c.server.errNoRoom(cmd, q.Bytes+s.ValueBytes)), held) // only reads have values
@@ -58,12 +58,12 @@ func (c *conn) runInParts(cmd *command, q wire.Command) {
 	c.server.budget.Release(budget.Cost(held))
 }
 
-// checkParts checks all keys before the first part runs, so that a refusal has no effect.
-func (c *conn) checkParts(cmd *command, args [][]byte) (errText string) {
+// checkChunks checks all keys before the first chunk runs, so that a refusal has no effect.
+func (c *conn) checkChunks(cmd *command, args [][]byte) (errText string) {
 	if len(args[1:])%cmd.Keys.Step != 0 {
 		return commands.ErrArity(cmd.Name)
 	}
-	for requests := range c.planParts(cmd, args, func() int { return ownRequests }) {
+	for requests := range c.planChunks(cmd, args, func() int { return ownRequests }) {
 		if c.planner.Refusal != "" {
 			return c.planner.Refusal
 		}
@@ -74,12 +74,12 @@ func (c *conn) checkParts(cmd *command, args [][]byte) (errText string) {
 	return ""
 }
 
-// planParts yields the requests of each part. They are valid until the next.
-func (c *conn) planParts(cmd *command, args [][]byte, partKeys func() int) iter.Seq[[]commands.KeyRequest] {
+// planChunks yields the requests of each chunk. They are valid until the next.
+func (c *conn) planChunks(cmd *command, args [][]byte, chunkKeys func() int) iter.Seq[[]commands.KeyRequest] {
 	return func(yield func([]commands.KeyRequest) bool) {
 		defer c.planner.Reset()
 		for rest := args[1:]; len(rest) > 0; {
-			n := min(len(rest), partKeys()*cmd.Keys.Step)
+			n := min(len(rest), chunkKeys()*cmd.Keys.Step)
 			c.planner.Requests = c.planner.Requests[:0]
 			cmd.Plan(&c.planner, slices.Concat(args[:1], rest[:n]))
 			if !yield(c.planner.Requests) {

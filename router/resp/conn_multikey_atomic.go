@@ -31,7 +31,7 @@ func (c *conn) planMultiKey(cmd *command, q wire.Command) {
 		return
 	}
 	if group == nil {
-		c.runInParts(cmd, q)
+		c.runInChunks(cmd, q)
 		return
 	}
 	if errText := c.chargeKeys(&q.Bytes, keys); errText != "" {

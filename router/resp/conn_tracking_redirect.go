@@ -7,13 +7,6 @@ import (
 	"github.com/miruvor/miruvor/internal/budget"
 )
 
-const (
-	// maxInboxBytes bounds the invalidations that wait for one connection. Beyond it they become a flush.
-	maxInboxBytes = 1 << 20
-	// inboxKeyBytes is what a key takes there beside its name, if it has a message of its own.
-	inboxKeyBytes = 64
-)
-
 // inbox holds the invalidations that other connections have redirected to one.
 type inbox struct {
 	ready   chan struct{}

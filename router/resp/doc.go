@@ -19,13 +19,14 @@
 // it has keys, its largest form to conn_memory_commands_test.go. A new group is listed in newTable.
 //
 //	to change                                   edit
-//	a setting, timeouts of clients; a metric    server.go (Config); metrics.go
+//	a default, limit or timeout                 limits.go, here or in wire, commands or execute
+//	a setting; a metric                         server.go (Config); metrics.go
 //	default connections and memory limit        internal/memory/plans.go
 //	how many SCAN cursors are kept              router/config.go
 //	the largest key or value                    shard/command/limits.go
 //	the rights that a command needs             its row (see command); conn_auth.go checks them
 //	an error text                               errors.go, commands/errors.go
-//	what the parser accepts, and its limits     wire/reader.go
+//	what the parser accepts                     wire/reader.go
 //	how a reply is encoded                      wire/writer.go
 //	which commands of a pipeline run together   conn_batch.go, conn_batch_order.go
 //	the order of all commands of a pipeline     conn_batch_ordered.go
@@ -33,23 +34,23 @@
 //	how a reply is sent without a timer         wire/socket.go
 //	how pipelined reads of a collection run     conn_batch_reads.go
 //	what counts towards the memory limit        conn_memory.go
-//	when a stalled client is disconnected       conn_disconnect.go; the timeouts: server.go
+//	when a stalled client is disconnected       conn_disconnect.go
 //	how a blocked command tries; how it ends    conn_block.go; conn_block_wait.go
 //	how a blocked client is seen to leave       conn_hangup.go
 //	which blocked client is served next         conn_block_queues.go
 //	how a command commits                       package execute
-//	MGET, MSET and DEL per key, in parts        conn_multikey.go
+//	MGET, MSET and DEL per key, in chunks       conn_multikey.go
 //	MULTI and WATCH; what EXEC sends            cmd_multi.go; cmd_multi_exec.go
 //	what a script may call; how it commits      script_eval.go; script_job.go
 //	which scripts of a pipeline run together    script_reach.go, conn_batch_order.go
 //	what a script may do on trial               script_trial.go
-//	a script's retries; for how long            package optimistic; server.go (RetryTime)
-//	a script's limit on keys; on reply bytes    router/optimistic/tx.go; script_job.go
-//	Lua itself; the time limit of a job         package script; server.go (RunTime)
+//	a script's retries; for how long            package optimistic; limits.go
+//	a script's limit on keys; on reply bytes    limits.go of optimistic, and of this package
+//	Lua itself; the time limit of a job         package script; limits.go
 //	how messages reach a subscriber; its queue  conn_push.go; router/pubsub/subscriber.go
 //	CLIENT TRACKING: options; what is tracked   cmd_tracking.go; conn_tracking.go, package tracking
 //	the names of keyspace events; their rights  events.go
 //	a field of INFO; a setting of CONFIG GET    cmd_info.go; cmd_config.go
 //	CLIENT KILL; what miructl top samples here  cmd_client_kill.go; load.go
-//	the threshold and length of SLOWLOG         cmd_slowlog.go (the router's own log: router/dispatch)
+//	what SLOWLOG records                        cmd_slowlog.go (the router's own log: router/dispatch)
 package resp

@@ -92,8 +92,6 @@ func (s *eventSetting) set(value eventClasses) {
 
 const (
 	encodedSettingBytes = 8 + 2
-	// maxSettingDelay is how long CONFIG SET waits for another router before it replies.
-	maxSettingDelay = time.Second
 )
 
 func (s *eventSetting) encode() []byte {

@@ -23,7 +23,7 @@ func (s *Server) Turns() (n int) {
 	defer s.waits.mu.Unlock()
 	for _, k := range s.waits.keys {
 		for _, q := range k.queues {
-			if q.turn != nil {
+			if q.wakeup != nil {
 				n++
 			}
 		}

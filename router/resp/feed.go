@@ -18,18 +18,6 @@ func noFeed(context.Context, func([]*kvpb.Change)) error {
 	return kvpb.Errorf(kvpb.Reason_REASON_UNIMPLEMENTED, "this server has no change feed")
 }
 
-const (
-	// feedStartTime is how long connections that can do without the feed wait for its start.
-	feedStartTime = 2 * time.Second
-	// feedWaitTime is how long a subscriber waits for a feed that it needs. An election fits into it.
-	feedWaitTime = 5 * time.Second
-	// The pause after a failure doubles between these.
-	minFeedPause = 50 * time.Millisecond
-	maxFeedPause = 2 * time.Second
-	// feedTick is the period of flushes without the feed, and of comparing settings with other routers.
-	feedTick = 5 * time.Second
-)
-
 // follower runs the Feed while a connection needs it, and passes the changes to the tracking table
 // and to the subscribers of keyspace events. Each router follows for its own connections only.
 //

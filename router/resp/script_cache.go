@@ -5,9 +5,6 @@ import (
 	"time"
 )
 
-// maxScriptBytes bounds each of the two lists of a scriptCache.
-const maxScriptBytes = 32 << 20
-
 // scriptCache holds the scripts of one router. It is safe for concurrent use.
 type scriptCache struct {
 	mu    sync.Mutex

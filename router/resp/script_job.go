@@ -15,14 +15,6 @@ import (
 	"github.com/miruvor/miruvor/router/script"
 )
 
-const (
-	maxJobReplyBytes = 64 << 20
-	// freeJobBytes are not charged to the budget. A batch has at most maxBatchCalls jobs.
-	freeJobBytes = maxFreeBytes / maxBatchCalls
-	// A composed command offers to give way after paceBytes, of which each op counts opBytes.
-	paceBytes, opBytes = 64 << 10, 4 << 10
-)
-
 // jobDone is the response of every job, which keeps its own results.
 var jobDone = &kvpb.Response{}
 
@@ -48,7 +40,7 @@ type job struct {
 
 	submission optimistic.Job
 	oneHash    bool            // of keys
-	wide       bool            // see tagOrder
+	exclusive  bool            // see tagOrder
 	untried    *compiledScript // a script of the job that has never run here
 
 	// Of the current run.
@@ -72,7 +64,7 @@ func (c *conn) planJob(keys [][]byte, steps []step, body func(*job) error, commi
 		j.found = map[string]bool{}
 	}
 	_, j.oneHash = optimistic.HashOf(keys)
-	j.wide = !j.oneHash
+	j.exclusive = !j.oneHash
 	if j.oneHash {
 		for i := range steps {
 			j.classify(&steps[i])

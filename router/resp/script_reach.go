@@ -24,10 +24,6 @@ type compiledScript struct {
 	hasWritten atomic.Bool
 }
 
-// trustedRuns must have written in a row before a script is expected to write (X23). A wrong guess
-// costs a log entry, and a right one saves a read round.
-const trustedRuns = 8
-
 func (s *compiledScript) usuallyWrites() bool {
 	return s.hasWritten.Load() && s.writingRuns.Load() >= trustedRuns
 }
@@ -39,18 +35,18 @@ const (
 	leavesHash
 )
 
-// classify decides whether a step makes a job wide that declares one hash.
+// classify decides whether a step makes a job exclusive that declares one hash.
 func (j *job) classify(s *step) {
 	if s.script == nil {
-		j.wide = j.wide || s.listing != nil || slices.ContainsFunc(s.requests, func(req commands.KeyRequest) bool { return req.DerivesKeys })
+		j.exclusive = j.exclusive || s.listing != nil || slices.ContainsFunc(s.requests, func(req commands.KeyRequest) bool { return req.DerivesKeys })
 		return
 	}
 	j.submission.Enter = j.enter
 	switch called := s.script.script; called.reach.Load() {
 	case untried:
-		j.wide, j.untried = true, called
+		j.exclusive, j.untried = true, called
 	case leavesHash:
-		j.wide = true
+		j.exclusive = true
 	}
 }
 
@@ -72,7 +68,7 @@ func (j *job) enter(hash partition.Hash) error {
 	if j.script != nil {
 		j.script.reach.Store(leavesHash)
 	}
-	if j.wide {
+	if j.exclusive {
 		return nil
 	}
 	b := j.conn.batch
@@ -83,7 +79,7 @@ func (j *job) enter(hash partition.Hash) error {
 func (j *job) enterAll() error {
 	j.script.reach.Store(leavesHash)
 	b := j.conn.batch
-	if !j.wide && hasOtherHash(b.slots[:b.used], partition.Of(j.keys[0])) {
+	if !j.exclusive && hasOtherHash(b.slots[:b.used], partition.Of(j.keys[0])) {
 		return errOutOfOrder
 	}
 	return nil

@@ -8,9 +8,6 @@ import (
 	"github.com/miruvor/miruvor/router/resp/wire"
 )
 
-// maxScratchBytes bounds the reply buffer of a callScratch that is reused.
-const maxScratchBytes = 4 << 10
-
 // callScratch is the memory that each redis.call of a run needs until it has written its reply.
 type callScratch struct {
 	writer  wire.Writer

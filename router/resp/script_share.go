@@ -14,8 +14,6 @@ import (
 
 const (
 	shaLength = 40
-	// maxFlushTime ends a flush whose router has died.
-	maxFlushTime = 5 * time.Second
 )
 
 // sharedScripts joins the script caches of all routers. SCRIPT LOAD sends the source to all, and

@@ -90,18 +90,16 @@ type Config struct {
 	Log *slog.Logger
 }
 
-const defaultMaxHeldBytes = 256 << 20
-
 func (c Config) withDefaults() Config {
-	c.MaxClients = cmp.Or(c.MaxClients, 10_000)
+	c.MaxClients = cmp.Or(c.MaxClients, defaultMaxClients)
 	c.MaxHeldBytes = cmp.Or(c.MaxHeldBytes, defaultMaxHeldBytes)
-	c.WriteTimeout = cmp.Or(c.WriteTimeout, 30*time.Second)
-	c.CommandTimeout = cmp.Or(c.CommandTimeout, 30*time.Second)
-	c.RunTime = cmp.Or(c.RunTime, script.DefaultTimeout)
-	c.RetryTime = cmp.Or(c.RetryTime, 5*time.Second)
+	c.WriteTimeout = cmp.Or(c.WriteTimeout, defaultWriteTimeout)
+	c.CommandTimeout = cmp.Or(c.CommandTimeout, defaultCommandTimeout)
+	c.RunTime = cmp.Or(c.RunTime, defaultRunTime)
+	c.RetryTime = cmp.Or(c.RetryTime, defaultRetryTime)
 	c.MultiKey = cmp.Or(c.MultiKey, MultiKeyAtomic)
 	c.Pipelines = cmp.Or(c.Pipelines, PipelinesConcurrent)
-	c.MaxCursors = cmp.Or(c.MaxCursors, 65_536)
+	c.MaxCursors = cmp.Or(c.MaxCursors, defaultMaxCursors)
 	if c.Guard == nil {
 		c.Guard = guard.Open()
 	}
@@ -292,13 +290,6 @@ func (s *Server) admit(ctx context.Context, nc net.Conn) {
 		c.serve()
 	}()
 }
-
-const (
-	// maxRejecting bounds concurrent rejections. Beyond it, connections close without a reply.
-	maxRejecting = 64
-	// rejectTimeout bounds one rejection.
-	rejectTimeout = time.Second
-)
 
 // reject sends the max-clients error in the background. With TLS the write waits for the
 // handshake, so a silent client would block the accept loop.

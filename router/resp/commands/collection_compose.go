@@ -58,9 +58,6 @@ type commandError string
 
 func (e commandError) Error() string { return string(e) }
 
-// decodedValueBytes is about what a collection.Value takes.
-const decodedValueBytes = 96
-
 // compose plans a function. reads and writes are the keys that the command's arguments name, of which
 // there must be one. Each becomes a request that no store gets. It stands for its key in the checks
 // of rights, in the order of a pipeline and in tracking.

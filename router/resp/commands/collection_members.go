@@ -8,7 +8,7 @@ import (
 )
 
 // members returns the members of a set or sorted set, or the values of a list, from a rank on. It
-// reads them in parts, so no limit of one op applies. The caller checks the type, and owns each part.
+// reads them in chunks, so no limit of one op applies. The caller checks the type, and owns each chunk.
 func (k *composer) members(key []byte, from uint64) iter.Seq2[[][]byte, error] {
 	return func(yield func([][]byte, error) bool) {
 		for {
@@ -20,14 +20,14 @@ func (k *composer) members(key []byte, from uint64) iter.Seq2[[][]byte, error] {
 			if err == nil {
 				piece, err = collection.ParsePiece(dump.Bytes)
 			}
-			part := make([][]byte, len(piece.Elements))
+			chunk := make([][]byte, len(piece.Elements))
 			for i, element := range piece.Elements {
-				part[i] = notNil(element[0])
+				chunk[i] = notNil(element[0])
 			}
-			if !yield(part, err) || err != nil || piece.Last {
+			if !yield(chunk, err) || err != nil || piece.Last {
 				return
 			}
-			from += uint64(len(part))
+			from += uint64(len(chunk))
 		}
 	}
 }
@@ -48,9 +48,6 @@ type resultList struct {
 	bytes    int
 	err      error
 }
-
-// resultOverhead is about what a string takes beside its bytes, until it is in a reply or an op.
-const resultOverhead = 160
 
 // add returns false, and sets err, if the list has outgrown a limit.
 func (l *resultList) add(items [][]byte) bool {

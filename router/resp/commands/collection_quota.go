@@ -11,10 +11,6 @@ import (
 
 // This file lets workers empty their queues at a quota of keys or storage (C24).
 
-// maxConsumersAtQuota bounds the consumers of a group at a quota. A worker that restarts often has a
-// new name, so some must be allowed.
-const maxConsumersAtQuota = 128
-
 // checksConsumer reports whether an op must first pass permitConsumer, and so needs a job.
 func checksConsumer(caller *guard.Caller, op *collection.Op) bool {
 	return op.Code.Delivers() && caller != nil && caller.AtQuota()

@@ -14,3 +14,27 @@ const (
 	// maxKeptRequests is the most requests for which a planner keeps room between commands.
 	maxKeptRequests = 256
 )
+
+// Single commands.
+const (
+	// sortKeysPerRead bounds the derived keys that are built at once.
+	sortKeysPerRead = 1024
+	// defaultTrimLimit bounds trimming with "~", as in Redis.
+	defaultTrimLimit = 10_000
+	// Redis's defaults for the COUNT of XAUTOCLAIM and XINFO STREAM.
+	defaultAutoClaims = 100
+	defaultInfoCount  = 10
+	// maxConsumersAtQuota bounds the consumers of a group at a quota. A worker that restarts often has a
+	// new name, so some must be allowed.
+	maxConsumersAtQuota = 128
+)
+
+// The memory that composed commands are charged.
+const (
+	// decodedValueBytes is about what a collection.Value takes.
+	decodedValueBytes = 96
+	// resultOverhead is about what a string takes beside its bytes, until it is in a reply or an op.
+	resultOverhead = 160
+	// scoredMemberBytes is about what a member takes in a growing slice or map, beside its own bytes.
+	scoredMemberBytes = 72
+)

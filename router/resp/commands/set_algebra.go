@@ -9,7 +9,7 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// setAlgebra computes a set from others. It passes the members of the result to emit in parts,
+// setAlgebra computes a set from others. It passes the members of the result to emit in chunks,
 // until emit returns false.
 type setAlgebra func(k *composer, keys [][]byte, emit func(members [][]byte) bool) error
 

@@ -148,12 +148,12 @@ func (s sorting) read(k *composer, from, to int64) ([][]byte, error) {
 		return nil, nil
 	}
 	result := resultList{composer: k}
-	for part, err := range k.members(s.key, uint64(from)) {
+	for chunk, err := range k.members(s.key, uint64(from)) {
 		if err != nil {
 			return nil, err
 		}
 		missing := int(to-from) - len(result.items)
-		if !result.add(part[:min(len(part), missing)]) || len(part) >= missing {
+		if !result.add(chunk[:min(len(chunk), missing)]) || len(chunk) >= missing {
 			break
 		}
 	}
@@ -244,9 +244,9 @@ func (p sortPattern) lookUp(k *composer, elements [][]byte) ([][]byte, error) {
 		return make([][]byte, len(elements)), nil
 	}
 	values := make([][]byte, 0, len(elements))
-	for part := range slices.Chunk(elements, sortKeysPerRead) {
-		keys := make([][]byte, len(part))
-		for i, element := range part {
+	for chunk := range slices.Chunk(elements, sortKeysPerRead) {
+		keys := make([][]byte, len(chunk))
+		for i, element := range chunk {
 			keys[i] = slices.Concat(p.prefix, element, p.suffix)
 		}
 		if err := k.prefetch(keys); err != nil {
@@ -262,9 +262,6 @@ func (p sortPattern) lookUp(k *composer, elements [][]byte) ([][]byte, error) {
 	}
 	return values, nil
 }
-
-// sortKeysPerRead bounds the derived keys that are built at once.
-const sortKeysPerRead = 1024
 
 func (p sortPattern) valueOf(k *composer, key []byte) ([]byte, error) {
 	if p.field == nil {

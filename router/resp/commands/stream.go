@@ -28,9 +28,6 @@ func streamCommands() []Row {
 	}, streamGroupCommands()...)
 }
 
-// defaultTrimLimit bounds trimming with "~", as in Redis.
-const defaultTrimLimit = 10_000
-
 // trimming holds the options that XADD and XTRIM share.
 type trimming struct {
 	flags     uint32

@@ -14,10 +14,6 @@ const (
 	errGroupNeedsKey = "ERR The XGROUP subcommand requires the key to exist. " +
 		"Note that for CREATE you may want to use the MKSTREAM option to create an empty stream automatically."
 	errNoStream = "ERR no such key"
-
-	// Redis's defaults for COUNT.
-	defaultAutoClaims = 100
-	defaultInfoCount  = 10
 )
 
 func streamGroupCommands() []Row {

@@ -59,12 +59,12 @@ func planGetRange(p *Planner, args [][]byte) Reply {
 	}
 	p.get(args[1])
 	return onSuccess(func(w *wire.Writer, responses []*kvpb.Response) {
-		w.Bulk(part(responses[0].GetGet().GetValue(), start, end))
+		w.Bulk(substring(responses[0].GetGet().GetValue(), start, end))
 	})
 }
 
-// part returns the bytes between two offsets, both inclusive. Negative offsets count from the end.
-func part(value []byte, start, end int64) []byte {
+// substring returns the bytes between two offsets, both inclusive. Negative offsets count from the end.
+func substring(value []byte, start, end int64) []byte {
 	n := int64(len(value))
 	if start < 0 && end < 0 && start > end {
 		return nil

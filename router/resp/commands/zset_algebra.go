@@ -16,7 +16,7 @@ import (
 // It reads its inputs in pages, so no limit of one op applies to them. An intersection reads only its
 // smallest input whole and a difference only its first; both look those members up in the others.
 type scoredAlgebra struct {
-	// compute passes the members of the result to emit in parts, until emit returns false.
+	// compute passes the members of the result to emit in chunks, until emit returns false.
 	compute func(q *scoredQuery, k *composer, emit func([]scoredMember) bool) error
 	store   collection.Code
 	// options are those that it takes beside WITHSCORES.
@@ -93,9 +93,6 @@ func (a scoredAlgebra) collect(q *scoredQuery, k *composer) (result []scoredMemb
 	})
 	return result, cmp.Or(err, holdErr)
 }
-
-// scoredMemberBytes is about what a member takes in a growing slice or map, beside its own bytes.
-const scoredMemberBytes = 72
 
 func scoredList(members []scoredMember, withScores bool) collection.Value {
 	kind, width := collection.KindArray, 1

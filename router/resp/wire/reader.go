@@ -11,22 +11,6 @@ import (
 	"github.com/miruvor/miruvor/internal/budget"
 )
 
-const (
-	// A line, be it a header or an inline command, ends within so many bytes.
-	maxLineBytes = 64 << 10
-	// Redis's default limits. Exceeding them is a protocol error; a command that exceeds only our
-	// limits is skipped and refused.
-	maxProtocolBulk = 512 << 20
-	maxProtocolArgs = math.MaxInt32
-	// The arguments of one command together, each counted with ArgOverhead.
-	MaxCommandBytes = 16 << 20
-	ArgOverhead     = 24
-
-	minReadBytes = 2 << 10
-	MaxReadBytes = 64 << 10
-	arenaBytes   = 4 << 10
-)
-
 // The replies to commands that the reader skips.
 const (
 	TooMuchHeld    = "this router's memory limit for commands and replies is reached: send or ask for less at once"
@@ -54,7 +38,7 @@ type Reader struct {
 	start, end int // what has been read and not looked at: buf[start:end]
 	last       int // how much the last fill brought
 	taken      int // how much reads have brought since the last milestone
-	Milestones int // complete commands, and parts of MaxReadBytes of one
+	Milestones int // complete commands, and chunks of MaxReadBytes of one
 
 	// The command that is not complete yet.
 	left    int      // arguments that are missing; zero between commands

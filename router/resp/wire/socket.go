@@ -8,10 +8,10 @@ import (
 // SocketWriter writes as much as a socket takes without waiting. Nearly every reply fits, and so needs
 // neither a write deadline nor the timer of read-ahead.
 type SocketWriter struct {
-	raw       syscall.RawConn       // nil with TLS, whose records cannot be written in parts
+	raw       syscall.RawConn       // nil with TLS, whose records cannot be written in chunks
 	writeOnce func(fd uintptr) bool // bound once
 
-	part    []byte
+	chunk   []byte
 	written int
 }
 
@@ -21,19 +21,19 @@ func NewSocketWriter(nc net.Conn) *SocketWriter {
 		w.raw, _ = socket.SyscallConn() // nil after an error
 	}
 	w.writeOnce = func(fd uintptr) bool {
-		w.written, _ = syscall.Write(int(fd), w.part)
+		w.written, _ = syscall.Write(int(fd), w.chunk)
 		return true
 	}
 	return w
 }
 
 // TryWrite returns how many bytes it has written. It ignores errors, which the write of the rest meets again.
-func (w *SocketWriter) TryWrite(part []byte) int {
+func (w *SocketWriter) TryWrite(chunk []byte) int {
 	if w.raw == nil {
 		return 0
 	}
-	w.part, w.written = part, 0
+	w.chunk, w.written = chunk, 0
 	_ = w.raw.Write(w.writeOnce)
-	w.part = nil
+	w.chunk = nil
 	return max(0, w.written)
 }

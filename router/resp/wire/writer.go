@@ -8,14 +8,6 @@ import (
 	"github.com/miruvor/miruvor/internal/budget"
 )
 
-const (
-	// Replies are sent at ownReplyBytes, or at maxReplyBytes if a larger buffer can be borrowed.
-	ownReplyBytes = 4 << 10
-	maxReplyBytes = 64 << 10
-	// headBytes is room for a type and a number, which are appended unchecked.
-	headBytes = 32
-)
-
 var replyBuffers = sync.Pool{New: func() any { return new([maxReplyBytes]byte) }}
 
 // Writer buffers replies in the form that the client asked for: RESP2, or RESP3
