@@ -3,7 +3,7 @@
 import asyncio
 import base64
 import os
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -149,26 +149,42 @@ class Call:
 
     async def read(self) -> bytes | None:
         """Returns the next message, or None at the end."""
-        try:
-            message = await self._call.read()
-        except grpc.aio.AioRpcError as status:
-            error = _explain(self._connection.address, status)
-            if error.reason == "CONNECTION_LOST":
-                self._connection.retired = True
-            raise error from None
-        except asyncio.CancelledError:
-            # gRPC raises this after close too.
-            task = asyncio.current_task()
-            if not self._cause or task is None or task.cancelling():
-                raise
-            raise UnknownOutcomeError("CONNECTION_LOST", f"router {self._connection.address}: {self._cause}") from None
+        message = await self._await(self._call.read())
         self._connection.heard = True
         return message if isinstance(message, bytes) else None
 
     async def write(self, message: bytes) -> None:
-        """Waits while the router does not read. After a failure, read reports the cause."""
-        with suppress(grpc.RpcError, grpc.aio.BaseError, asyncio.InvalidStateError):
-            await self._call.write(message)
+        """Waits while the router does not read. After a failure the call has ended, and read reports the cause."""
+        with suppress(Error):
+            await self._await(self._call.write(message))
+
+    async def _await(self, operation: Awaitable[object]) -> object:
+        """Raises CancelledError exactly if the task was cancelled meanwhile.
+
+        gRPC raises it after close too, and replaces it with the status of a call that has failed. A
+        writer that missed its cancellation would send the next stream's requests into this one.
+        """
+        task = asyncio.current_task()
+        assert task is not None
+        cancellations = task.cancelling()
+        try:
+            return await operation
+        except (asyncio.CancelledError, Exception) as error:
+            if task.cancelling() > cancellations:
+                raise asyncio.CancelledError from None
+            raise self._fail(error) from None
+
+    def _fail(self, cause: BaseException) -> Error:
+        address = self._connection.address
+        if isinstance(cause, grpc.aio.AioRpcError):
+            error = _explain(address, cause)
+        else:
+            self._cause = self._cause or repr(cause)
+            self._call.cancel()
+            error = UnknownOutcomeError("CONNECTION_LOST", f"router {address}: {self._cause}")
+        if error.reason == "CONNECTION_LOST":
+            self._connection.retired = True
+        return error
 
     def close(self, cause: str = "the call was closed") -> None:
         self._cause = self._cause or cause

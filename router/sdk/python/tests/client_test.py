@@ -9,12 +9,15 @@ import sys
 import unittest
 from collections import Counter
 from collections.abc import AsyncIterator
+from contextlib import suppress
 from typing import Any
+from unittest.mock import Mock
 
 import grpc
 
 import miruvor
 from miruvor import kv_pb2 as pb
+from miruvor._connection import Call
 
 
 def open_client(**changes: Any) -> miruvor.AsyncClient:
@@ -134,6 +137,21 @@ class InAProcess(unittest.TestCase):
         )
         self.assertEqual((ended.returncode, ended.stderr), (0, ""))
         self.assertIn("fork", ended.stdout)
+
+
+class OnAFailedCall(unittest.IsolatedAsyncioTestCase):
+    async def test_a_cancellation_that_grpc_swallows_is_raised(self) -> None:
+        async def fail(*_: object) -> None:
+            with suppress(asyncio.CancelledError):
+                await asyncio.Event().wait()
+            raise grpc.aio.AioRpcError(grpc.StatusCode.UNAVAILABLE, (), ())
+
+        call = Call(Mock(), Mock(read=fail, write=fail), lambda: True)
+        for task in asyncio.create_task(call.read()), asyncio.create_task(call.write(b"")):
+            await asyncio.sleep(0)  # the task begins
+            task.cancel()
+            await asyncio.wait([task])
+            self.assertTrue(task.cancelled())
 
 
 class OnAFakeRouter(unittest.IsolatedAsyncioTestCase):
