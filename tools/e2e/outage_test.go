@@ -64,6 +64,9 @@ func TestEndToEndShardsOfALostStoreWaitForAnOperator(t *testing.T) {
 	c.begin()
 	input := smallInput(t, 1_000)
 	c.beginLoad(input).wait()
+	followed := console{c, t.TempDir()}
+	followed.newFollower("@backup").start()
+	followed.expect("backup ls @backup", 0, "complete")
 	c.awaitCaughtUp() // so that the lost store had nothing of its own
 
 	killAll(c.stores...)
@@ -105,6 +108,10 @@ func TestEndToEndShardsOfALostStoreWaitForAnOperator(t *testing.T) {
 		return err
 	})
 	c.verify(input)
+	if len(down) > 0 { // a continuous backup must not go on as if nothing was lost
+		followed.expect("backup ls @backup", 0, "may have lost writes")
+		followed.expect("cluster health", 6, "began a new chain")
+	}
 
 	// The returning store takes the state of the others.
 	c.stores[2].start()

@@ -228,7 +228,7 @@ func (p programs) refusals(t *testing.T) {
 
 func (p programs) routerIsDown(t *testing.T) {
 	down, up := fmt.Sprint("127.0.0.1:", freePorts(t, 1)[0]), p.admin.router
-	p = p.with("MIRUVOR_ENDPOINTS="+down+","+up.addr)
+	p = p.with("MIRUVOR_ENDPOINTS=" + down + "," + up.addr)
 	p.expect(t, "ratelimit "+fresh()+" 1 1", 0, "allowed")
 }
 

@@ -42,6 +42,16 @@ admin:
 preflight:
   enabled: true
 
+# With a location, a pod runs miructl backup follow --users. It is placed like a router.
+backup:
+  location: "" # s3://BUCKET/PREFIX
+  existingSecret: "" # with AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, and AWS_ENDPOINT_URL or AWS_REGION
+  recipients: [] # public keys from miructl backup keygen; without one the files are not encrypted
+  every: 10s
+  keep: 7d
+  flags: [] # further ones, such as --rate=50MiB
+  memory: 512Mi
+
 service:
   type: ClusterIP
   annotations: {}

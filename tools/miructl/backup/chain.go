@@ -59,7 +59,8 @@ func ReadChains(ctx context.Context, at Location, ids Identities) (chains []*Cha
 		if terms, err = c.read(ctx, terms); err != nil {
 			return nil, err
 		}
-		if unplaced = c.Damage; c.Last != nil {
+		unplaced = c.Damage
+		if c.Last != nil {
 			chains, unplaced = append(chains, c), nil
 		}
 	}
@@ -184,6 +185,14 @@ func (c *Chain) Delta(ctx context.Context, number uint64) (*Delta, error) {
 // has reports whether a delta is one of the chain's.
 func (c *Chain) has(l Link) bool {
 	return l == c.First.Previous || c.First.Number <= l.Number && l.Number <= c.Last.Number && c.termOf(l.Number) == l.Term
+}
+
+// Check fails if a manifest or a base is missing or damaged. A first base may still be incomplete.
+func (c *Chain) Check() error {
+	if err := c.errNoBase(); len(c.Bases) == 0 && errors.Is(err, ErrDamaged) {
+		return err
+	}
+	return errors.Join(c.Damage...)
 }
 
 // errNoBase is the error for a chain of which nothing can be restored up to some delta.

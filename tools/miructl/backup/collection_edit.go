@@ -66,11 +66,14 @@ func (s *keyState) begin(r *kvpb.Record) error {
 func (s *keyState) addPiece(r *kvpb.Record) error {
 	p, _ := collection.ParsePiece(r.Value) // the reader has checked it
 	count := uint64(len(p.Elements))
-	if s.last.GetEdit() == nil {
+	if s.last.Edit != nil {
+		s.missing -= count
+	} else {
 		appended := edit.Splice(p.Offset, 0, count)
 		appended.Place(s.elements.next())
 		s.edits.Add(appended)
-	} else if s.missing -= count; p.Last && s.missing != 0 {
+	}
+	if p.Last && s.missing != 0 {
 		return fmt.Errorf("%w: key %q has not the elements that its edit inserts", ErrDamaged, r.Key)
 	}
 	return tempError(s.elements.add(p.Elements))
@@ -166,7 +169,8 @@ func (s *elementSpool) next() uint64 { return uint64(len(s.starts)*groupElements
 
 func (s *elementSpool) add(elements []collection.Element) (err error) {
 	for _, e := range elements {
-		if s.open = append(s.open, e); len(s.open) < groupElements {
+		s.open = append(s.open, e)
+		if len(s.open) < groupElements {
 			continue
 		}
 		if s.spool == nil {

@@ -65,7 +65,8 @@ func (a *Applier) deleteAbsent(ctx context.Context, r *restoration, d *Delta) er
 		if !record.Deleted && !hasExpired(record) || keysIn(record) == 0 {
 			continue
 		}
-		if ops = append(ops, client.DeleteOp(record.Key)); len(ops) < batchRecords {
+		ops = append(ops, client.DeleteOp(record.Key))
+		if len(ops) < batchRecords {
 			continue
 		}
 		if err := a.delete(ctx, r, ops); err != nil {

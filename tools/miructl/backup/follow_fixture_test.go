@@ -160,6 +160,7 @@ func (x *followed) churn(n int) {
 		name, key, id := fmt.Sprint("element-", i), fmt.Sprint("key-", i%40), fmt.Sprint(i%300, "-0")
 		choices := [][]any{
 			{"SET", key, i}, {"SET", key, strings.Repeat("v", i), "EX", 3600 + i}, {"DEL", key}, {"RPUSH", key, i}, {"PERSIST", key},
+			{"GETEX", key, "EX", 3600 + i}, {"MSET", key, i, name, i}, {"PFADD", "counted", i}, {"PFCOUNT", "counted"}, {"SMOVE", "set", "small", name},
 			{"RPUSH", "list", name, strings.Repeat("v", i%400)}, {"LPUSH", "list", name}, {"LPOP", "list", 3}, {"RPOP", "list"}, {"LSET", "list", i / 2, i},
 			{"LINSERT", "list", "AFTER", name, i}, {"LREM", "list", 0, name}, {"LTRIM", "list", 2, -2}, {"EXPIRE", "list", 3600 + i},
 			{"SADD", "set", name, i}, {"SREM", "set", name}, {"SPOP", "set", 2},
@@ -168,7 +169,7 @@ func (x *followed) churn(n int) {
 			{"XADD", "stream", "*", "field", i}, {"XDEL", "stream", id}, {"XTRIM", "stream", "MINID", i % 20}, {"XACK", "stream", "group", id},
 			{"XREADGROUP", "GROUP", "group", i % 3, "COUNT", 5, "STREAMS", "stream", ">"}, {"XCLAIM", "stream", "group", i % 3, 0, id},
 			{"XGROUP", "CREATE", "stream", "other", "0"}, {"XREADGROUP", "GROUP", "other", "c", "COUNT", 5, "STREAMS", "stream", ">"},
-			{"XGROUP", "DESTROY", "stream", "other"}, {"XGROUP", "DELCONSUMER", "stream", "group", i % 9},
+			{"XGROUP", "DESTROY", "stream", "other"}, {"XGROUP", "DELCONSUMER", "stream", "group", i % 9}, {"XSETID", "stream", fmt.Sprint(time.Now().UnixMilli(), "-", i)},
 		}
 		commands = append(commands, choices[x.random.IntN(len(choices))])
 	}

@@ -55,7 +55,8 @@ func (u *upkeep) hasBase() bool { return !u.baseTime.IsZero() }
 
 // offer follows each delta. It reports whether it has taken the delta's cut, for a base.
 func (u *upkeep) offer(ctx context.Context, d *Delta, cut client.Cut, attached Attachments) (taken bool) {
-	if u.collect(); u.job != nil {
+	u.collect()
+	if u.job != nil {
 		return false
 	}
 	o := u.options
@@ -103,7 +104,8 @@ func (u *upkeep) collect() {
 }
 
 func (u *upkeep) noteBase(d *Delta, err error) {
-	if u.err = err; err != nil {
+	u.err = err
+	if err != nil {
 		u.pause = min(maxBasePause, 2*u.pause+u.options.Every)
 		u.baseAfter = time.Now().Add(u.pause)
 		u.options.Warn(fmt.Sprintf("%v; the next attempt is in %v", err, u.pause))
@@ -150,7 +152,8 @@ type givenCut struct {
 
 func (g *givenCut) CreateCut(context.Context) (client.Cut, error) {
 	cut := g.cut
-	if g.cut = nil; cut == nil {
+	g.cut = nil
+	if cut == nil {
 		return client.Cut{}, errors.New("that of the base was lost, as happens when a store restarts")
 	}
 	return *cut, nil

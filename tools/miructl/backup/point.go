@@ -86,7 +86,8 @@ func (c *Chain) point(ctx context.Context, last uint64, at time.Time) (*Point, e
 			p.Last.Positions = nil // they would take most of the memory
 			p.deltas = append(p.deltas, d)
 		}
-		if p.Last = d; d.Time.Equal(at) {
+		p.Last = d
+		if d.Time.Equal(at) {
 			break
 		}
 	}

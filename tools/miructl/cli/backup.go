@@ -18,7 +18,8 @@ import (
 )
 
 func newBackup(e *env) *cobra.Command {
-	return group("backup", "Create, inspect and restore backups", newBackupCreate(e), newBackupLs(e), newBackupRestore(e))
+	return group("backup", "Create, inspect and restore backups",
+		newBackupCreate(e), newBackupFollow(e), newBackupLs(e), newBackupRestore(e), newBackupKeygen(), newBackupForget(e))
 }
 
 // createFlags are the choices of backup create.
@@ -28,6 +29,7 @@ type createFlags struct {
 	cut   string
 
 	stringsOnly bool
+	recipients  backup.Recipients
 }
 
 func newBackupCreate(e *env) *cobra.Command {
@@ -47,7 +49,7 @@ be read, the backup is made without them, with a warning.` + locationHelp,
 		Args: cobra.MatchAll(cobra.ExactArgs(1), noPipe),
 	}
 	var flags createFlags
-	s3 := addS3Flags(cmd)
+	s3, recipients := addS3Flags(cmd), addRecipientFlags(cmd)
 	rate := cmd.Flags().String("rate", "", "maximum `bytes` of keys and values to read per second, such as 20MiB (default unlimited)")
 	cmd.Flags().BoolVar(&flags.users, "users", false, "also save users, roles and quotas, with the hashes of passwords and tokens; needs the role admin")
 	cmd.Flags().BoolVar(&flags.stringsOnly, "strings-only", false, "leave out the collections, so that releases 0.1 and 0.2 can restore the backup")
@@ -58,6 +60,9 @@ be read, the backup is made without them, with a warning.` + locationHelp,
 		}
 		if flags.rate, err = parseRate(*rate); err != nil {
 			return misuse{err}
+		}
+		if flags.recipients, err = recipients.read(); err != nil {
+			return err
 		}
 		to, err := e.locate(args[0], *s3)
 		if err != nil {
@@ -88,8 +93,13 @@ func (e *env) createBackup(ctx context.Context, cmd *cobra.Command, kv *client.C
 	}
 	o.Rate = flags.rate
 	o.StringsOnly = flags.stringsOnly
+	o.Recipients = flags.recipients
 	o.Warn = func(message string) { warnf(cmd, "%s", message) }
-	o.Attachments = e.attachments(ctx, cmd, flags)
+	o.Attachments = e.readAttachments(ctx, flags.users, func(name string, err error) {
+		if err != nil && ctx.Err() == nil {
+			warnf(cmd, "the backup will hold no %s: %v", name, err)
+		}
+	})
 	if flags.cut != "off" {
 		o.Cut = backup.CutOptions{From: kv, Required: flags.cut == "require", Warn: o.Warn}
 	}
@@ -105,20 +115,20 @@ func (e *env) createBackup(ctx context.Context, cmd *cobra.Command, kv *client.C
 	return e.show(cmd, view, view.show)
 }
 
-// attachments reads what a backup holds beside the keys. A backup of the keys alone is better than
-// none, so a failure is a warning.
-func (e *env) attachments(ctx context.Context, cmd *cobra.Command, flags createFlags) backup.Attachments {
+// readAttachments reads what a backup holds beside the keys. A backup of the keys alone is better than
+// none, so it only reports each outcome.
+func (e *env) readAttachments(ctx context.Context, users bool, report func(name string, err error)) backup.Attachments {
 	attached := backup.Attachments{}
 	attach := func(name string, save func(context.Context) ([]byte, error)) {
-		if text, err := save(ctx); text != nil && err == nil {
+		text, err := save(ctx)
+		if text != nil && err == nil {
 			attached[name] = text
-		} else if err != nil && ctx.Err() == nil {
-			warnf(cmd, "the backup will hold no %s: %v", name, err)
 		}
+		report(name, err)
 	}
 	attach(backup.SettingsAttachment, e.saveSettings)
 	attach(backup.NamespacesAttachment, e.saveNamespaces)
-	if flags.users {
+	if users {
 		attach(backup.UsersAttachment, e.saveUsers)
 	}
 	return attached

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"regexp"
@@ -46,6 +47,15 @@ func (e *env) locate(name string, o s3.Options) (backup.Location, error) {
 		return nil, misuse{fmt.Errorf("a backup cannot be at %s: name a directory, or s3://BUCKET/PREFIX with --s3-endpoint", scheme)}
 	}
 	return backup.Directory(name), nil
+}
+
+// isFollowed reports whether a location is that of backup follow, given the error of reading its manifest.
+func isFollowed(ctx context.Context, at backup.Location, manifestErr error) bool {
+	if !errors.Is(manifestErr, backup.ErrNoBackup) {
+		return false
+	}
+	followed, _ := backup.IsFollowed(ctx, at) // without the right to list, manifestErr says enough
+	return followed
 }
 
 // noPipe refuses "-", which elsewhere means standard input or output, unless it holds a backup.

@@ -22,27 +22,30 @@ func newBackupLs(e *env) *cobra.Command {
 		Long: `Describe backups without contacting a cluster, and check that each file is there and
 has its size. --verify reads all data and compares it with the manifest.
 The kind is cut for a backup of one moment, and scan for any other.
+For backup follow, it shows the times that each chain restores; only --verify looks at
+the data of its deltas. Without --identity, it verifies encrypted files by their checksums.
 Exit code 6: a backup is damaged or missing.` + locationHelp,
 		Args: cobra.MatchAll(cobra.MinimumNArgs(1), noPipe),
 	}
-	s3 := addS3Flags(cmd)
+	s3, identities := addS3Flags(cmd), addIdentityFlag(cmd)
 	verify := cmd.Flags().Bool("verify", false, "read everything")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		view := backupsView{Backups: []backupView{}}
+		ids, err := identities.read()
+		if err != nil {
+			return err
+		}
 		var failures []error
 		for _, name := range args {
 			at, err := e.locate(name, *s3)
 			if err != nil {
 				return err
 			}
-			v, err := describeBackup(cmd.Context(), cmd.ErrOrStderr(), at, *verify)
+			err = view.add(cmd.Context(), cmd.ErrOrStderr(), at, ids, *verify)
 			if interrupted := cmd.Context().Err(); interrupted != nil {
 				return interrupted
 			}
-			if err != nil {
-				failures = append(failures, err)
-			}
-			view.Backups = append(view.Backups, v)
+			failures = append(failures, err)
 		}
 		if err := e.show(cmd, view, view.show); err != nil {
 			return err
@@ -52,12 +55,25 @@ Exit code 6: a backup is damaged or missing.` + locationHelp,
 	return cmd
 }
 
-// describeBackup describes a backup, also one that cannot be read.
-func describeBackup(ctx context.Context, progress io.Writer, at backup.Location, verify bool) (backupView, error) {
+// add describes a location, also one that cannot be read.
+func (v *backupsView) add(ctx context.Context, progress io.Writer, at backup.Location, ids backup.Identities, verify bool) error {
 	m, err := backup.ReadManifest(ctx, at)
-	if err != nil {
-		return backupView{Dir: at.String(), State: "unreadable", Error: err.Error()}, err
+	switch {
+	case isFollowed(ctx, at, err):
+		chains, err := describeChains(ctx, progress, at, ids, verify)
+		v.Chains = append(v.Chains, chains...)
+		return err
+	case err != nil:
+		v.Backups = append(v.Backups, backupView{Dir: at.String(), State: "unreadable", Error: err.Error()})
+		return err
 	}
+	m.Identities = ids
+	single, err := describeBackup(ctx, progress, at, m, verify)
+	v.Backups = append(v.Backups, single)
+	return err
+}
+
+func describeBackup(ctx context.Context, progress io.Writer, at backup.Location, m backup.Manifest, verify bool) (backupView, error) {
 	attached, err := m.Check(ctx, at)
 	v := viewBackup(at, m, attached)
 	if err != nil { // only the attachments tell these
@@ -69,19 +85,29 @@ func describeBackup(ctx context.Context, progress io.Writer, at backup.Location,
 		err = m.Verify(ctx, at, &p)
 		finish()
 	}
-	switch {
-	case errors.Is(err, backup.ErrDamaged):
-		v.State, v.Error = "damaged", err.Error()
-	case err != nil: // such as that of a disk or a network
-		v.State, v.Error = "unreadable", err.Error()
-	case verify:
-		v.State = "verified"
+	v.State = stateAfter(err, verify)
+	if err != nil {
+		v.Error = err.Error()
 	}
 	return v, err
 }
 
+// stateAfter names the result of a check.
+func stateAfter(err error, verified bool) string {
+	switch {
+	case errors.Is(err, backup.ErrDamaged):
+		return "damaged"
+	case err != nil: // such as that of a disk or a network
+		return "unreadable"
+	case verified:
+		return "verified"
+	}
+	return "complete"
+}
+
 type backupsView struct {
 	Backups []backupView `json:"backups"`
+	Chains  []chainView  `json:"chains,omitempty"`
 }
 
 type backupView struct {
@@ -101,6 +127,8 @@ type backupView struct {
 	Collections int64    `json:"collections,omitempty"`
 	Holds       []string `json:"holds,omitempty"` // keys or strings, settings, users
 
+	Encrypted bool `json:"encrypted,omitempty"`
+
 	Kind string      `json:"kind,omitempty"` // cut, scan
 	Cut  *backup.Cut `json:"cut,omitempty"`
 }
@@ -109,7 +137,7 @@ func viewBackup(at backup.Location, m backup.Manifest, attached backup.Attachmen
 	v := backupView{
 		Dir: at.String(), State: "complete", Cluster: m.Cluster, Shards: m.Shards, Started: m.Started, Ended: m.Ended,
 		Keys: m.Keys, Expiring: m.Expiring, Bytes: m.Bytes, Stored: m.Stored, Files: len(m.Files), Collections: m.Collections,
-		Holds: []string{"keys"}, Kind: "scan", Cut: attached.Cut(),
+		Holds: []string{"keys"}, Kind: "scan", Cut: attached.Cut(), Encrypted: m.EncryptedFor != "",
 	}
 	for _, name := range attached.Names() {
 		switch name {
@@ -127,6 +155,12 @@ func viewBackup(at backup.Location, m backup.Manifest, attached backup.Attachmen
 }
 
 func (v backupsView) show(out io.Writer) {
+	if len(v.Chains) > 0 {
+		showChains(out, v.Chains)
+	}
+	if len(v.Backups) == 0 {
+		return
+	}
 	var rows []table.Row
 	for _, b := range v.Backups {
 		if b.Started.IsZero() {

@@ -26,7 +26,7 @@ type restoreRun struct {
 	scope                        restoreScope
 
 	from     backup.Location
-	manifest backup.Manifest
+	source   restoreSource
 	attached backup.Attachments
 	view     restoredView
 }
@@ -37,6 +37,9 @@ func newBackupRestore(e *env) *cobra.Command {
 		Short: "Restore a backup into a cluster",
 		Long: `Restore a backup into a cluster with any number of shards. The whole backup is
 verified before the first write. Keys keep their expiry time; expired keys are skipped.
+
+From the location of backup follow, it restores the last delta that is not after --at,
+and prints its time. It needs room in $TMPDIR for the deltas since their base.
 
 A setting is applied if the cluster has left it at its default and can satisfy it.
 --users adds users, roles and quotas, and never changes your own user or its roles.
@@ -53,6 +56,9 @@ fail, it holds a key or user of the backup.` + locationHelp,
 		Args: cobra.MatchAll(cobra.ExactArgs(1), noPipe),
 	}
 	r, s3 := &restoreRun{env: e, cmd: cmd}, addS3Flags(cmd)
+	r.source.identities = addIdentityFlag(cmd)
+	cmd.Flags().StringVar(&r.source.at, "at", "latest", "`time` to restore, "+momentExamples)
+	cmd.Flags().BoolVar(&r.source.shiftExpiries, "shift-expiries", false, "give keys the time to live that they had at --at")
 	cmd.Flags().BoolVar(&r.options.Merge, "merge", false, "allow a cluster that holds keys")
 	cmd.Flags().StringVar((*string)(&r.options.Existing), "existing", string(backup.Skip), "how to handle existing keys, users, roles and quotas: skip, overwrite or fail")
 	cmd.Flags().BoolVar(&r.settings, "settings", false, "apply the backup's settings (default true, except with --merge, --no-keys or a part of the backup)")
@@ -95,11 +101,12 @@ func (r *restoreRun) completeFlags() error {
 }
 
 func (r *restoreRun) run(ctx context.Context) error {
+	defer r.source.close()
 	if err := r.prepare(ctx); err != nil {
 		return backupError(err)
 	}
 	begin := time.Now()
-	r.view = restoredView{Dir: r.from.String(), DryRun: r.options.DryRun, Changes: []backup.Change{}, noKeys: r.noKeys}
+	r.view = restoredView{Dir: r.from.String(), At: r.source.moment(), DryRun: r.options.DryRun, Changes: []backup.Change{}, noKeys: r.noKeys}
 	err := r.restore(ctx)
 	r.view.Seconds = time.Since(begin).Seconds()
 	if err != nil {
@@ -113,10 +120,7 @@ func (r *restoreRun) run(ctx context.Context) error {
 
 // prepare reads what describes the backup, and asks for confirmation.
 func (r *restoreRun) prepare(ctx context.Context) (err error) {
-	if r.manifest, err = backup.ReadManifest(ctx, r.from); err != nil {
-		return err
-	}
-	if r.attached, err = r.manifest.Check(ctx, r.from); err != nil {
+	if r.attached, err = r.source.open(ctx, r); err != nil {
 		return err
 	}
 	if err := r.planNamespaces(ctx); err != nil {
@@ -168,8 +172,8 @@ func (r *restoreRun) restore(ctx context.Context) (err error) {
 
 func (r *restoreRun) restoreKeys(ctx context.Context, kv *client.Client) error {
 	var p bulk.Progress
-	finish := draw(r.cmd.ErrOrStderr(), r.manifest.Bytes*r.options.Passes(), p.Bytes.Load)
-	restored, err := backup.Restore(ctx, backup.To(kv), r.manifest.In(r.from), r.options, &p)
+	finish := draw(r.cmd.ErrOrStderr(), r.source.bytes*r.options.Passes(), p.Bytes.Load)
+	restored, err := backup.Restore(ctx, backup.To(kv), r.source.contents, r.options, &p)
 	finish()
 	r.view.Restored, r.view.Retries = restored, p.Retries.Load()
 	err = causeOfStop(ctx, err)
@@ -187,6 +191,9 @@ func (r *restoreRun) restoreKeys(ctx context.Context, kv *client.Client) error {
 	if r.options.StringsOnly {
 		flags += " --strings-only"
 	}
+	if at := r.source.moment(); !at.IsZero() { // a relative time would move
+		flags += " --at " + at.Format(backup.TimeFormat)
+	}
 	err = fmt.Errorf("stopped after %s written: %w\n%s", plural.Of(restored.Written, "key"), err, resumeText(err, flags))
 	return withUnknown(backupError(err), restored.Unknown)
 }
@@ -198,6 +205,8 @@ func (r *restoreRun) report(changes ...backup.Change) {
 type restoredView struct {
 	Dir    string `json:"dir"`
 	DryRun bool   `json:"dry_run"`
+	// At is the moment that a continuous backup has reached.
+	At time.Time `json:"at,omitzero"`
 	backup.Restored
 	Retries int64   `json:"retries"`
 	Seconds float64 `json:"seconds"`
@@ -208,6 +217,9 @@ type restoredView struct {
 }
 
 func (v restoredView) show(out io.Writer) {
+	if !v.At.IsZero() {
+		v.Dir += " at " + v.At.Format(backup.TimeFormat)
+	}
 	if v.noKeys {
 		fmt.Fprintf(out, "%s: keys left out", v.Dir)
 	} else {

@@ -1,0 +1,92 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/jedib0t/go-pretty/v6/table"
+
+	"github.com/miruvor/miruvor/tools/miructl/backup"
+	"github.com/miruvor/miruvor/tools/miructl/bulk"
+)
+
+// chainView describes one chain of a continuous backup.
+type chainView struct {
+	Dir     string `json:"dir"`
+	State   string `json:"state"` // complete, verified, no base, damaged, unreadable
+	Error   string `json:"error,omitempty"`
+	Cluster string `json:"cluster,omitempty"`
+	// Every delta from From to To can be restored.
+	From      time.Time `json:"from,omitzero"`
+	To        time.Time `json:"to,omitzero"`
+	Bases     int       `json:"bases"`
+	Deltas    uint64    `json:"deltas"`
+	Keys      int64     `json:"keys"` // in the newest base
+	Encrypted bool      `json:"encrypted"`
+	// EndedBy says why the next chain does not continue this one.
+	EndedBy string `json:"ended_by,omitempty"`
+}
+
+// describeChains describes the chains of a location, also those that cannot be restored.
+func describeChains(ctx context.Context, progress io.Writer, at backup.Location, ids backup.Identities, verify bool) (views []chainView, failed error) {
+	chains, err := backup.ReadChains(ctx, at, ids)
+	if err == nil && len(chains) == 0 {
+		err = fmt.Errorf("%w in %s: its follower has written no delta yet", backup.ErrNoBackup, at)
+	}
+	if err != nil {
+		return []chainView{{Dir: at.String(), State: "unreadable", Error: err.Error()}}, err
+	}
+	for i, c := range chains {
+		v := viewChain(at, c)
+		if i+1 < len(chains) {
+			v.EndedBy = chains[i+1].First.BrokenBy
+		}
+		err := c.Check()
+		if err == nil && verify {
+			var p bulk.Progress
+			finish := draw(progress, int64(v.Deltas), p.Records.Load, inKeys...)
+			err = c.Verify(ctx, &p)
+			finish()
+		}
+		if err != nil {
+			v.Error = err.Error()
+		}
+		if err != nil || len(c.Bases) > 0 {
+			v.State = stateAfter(err, verify)
+		}
+		views, failed = append(views, v), errors.Join(failed, err)
+	}
+	return views, failed
+}
+
+func viewChain(at backup.Location, c *backup.Chain) chainView {
+	v := chainView{
+		Dir: at.String(), State: "no base", Cluster: c.Last.Cluster,
+		Bases: len(c.Bases), Deltas: c.Last.Number - c.First.Number + 1, Encrypted: c.Last.EncryptedFor != "",
+	}
+	if len(c.Bases) > 0 {
+		v.From, v.To, v.Keys = c.Bases[0].Time, c.Last.Time, c.Bases[len(c.Bases)-1].Manifest.Keys
+	}
+	return v
+}
+
+func showChains(out io.Writer, chains []chainView) {
+	var rows []table.Row
+	for _, c := range chains {
+		row := table.Row{c.Dir, c.State}
+		if !c.From.IsZero() {
+			row = append(row, c.Cluster, c.From.Format(backup.TimeFormat), c.To.Format(backup.TimeFormat), time.Since(c.To).Round(time.Second),
+				fmt.Sprint(c.Bases), fmt.Sprint(c.Deltas), fmt.Sprint(c.Keys))
+		}
+		rows = append(rows, row)
+	}
+	grid(out, table.Row{"dir", "state", "cluster", "restores from", "to", "age", "bases", "deltas", "keys"}, rows, "age", "bases", "deltas", "keys")
+	for _, c := range chains {
+		if c.EndedBy != "" && !c.To.IsZero() {
+			fmt.Fprintln(out, escapeControls(fmt.Sprintf("The chain to %s has ended: %s", c.To.Format(backup.TimeFormat), c.EndedBy)))
+		}
+	}
+}

@@ -1,0 +1,142 @@
+package cli
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"unicode/utf8"
+
+	"filippo.io/age"
+	"github.com/spf13/cobra"
+
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/tools/miructl/backup"
+)
+
+// Keys have the formats of age. No error quotes one, because a user may have confused the two kinds.
+
+const (
+	secretKeyPrefix = "AGE-SECRET-KEY-"
+	maxKeyFileBytes = 1 << 20
+)
+
+// recipientFlags name the public keys for which a backup is encrypted.
+type recipientFlags struct {
+	cmd  *cobra.Command
+	keys []string
+	file string
+}
+
+func addRecipientFlags(cmd *cobra.Command) *recipientFlags {
+	f := &recipientFlags{cmd: cmd}
+	cmd.Flags().StringArrayVar(&f.keys, "recipient", nil, "encrypt for this public `key` of age, as backup keygen prints it; may be repeated")
+	cmd.Flags().StringVar(&f.file, "recipients-file", "", "encrypt for the public keys in this `file`, one on each line")
+	return f
+}
+
+// read fails if a flag is empty, as from an unset variable: the backup would not be encrypted.
+func (f *recipientFlags) read() (all backup.Recipients, err error) {
+	for _, key := range f.keys {
+		some, err := parseRecipients("--recipient", key)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, some...)
+	}
+	if !f.cmd.Flags().Changed("recipients-file") {
+		return all, nil
+	}
+	text, err := readKeyFile("--recipients-file", f.file)
+	if err != nil {
+		return nil, err
+	}
+	some, err := parseRecipients(f.file, text)
+	return append(all, some...), err
+}
+
+func parseRecipients(source, text string) (backup.Recipients, error) {
+	if strings.Contains(text, secretKeyPrefix) {
+		return nil, misuse{fmt.Errorf("%s has a secret key, which the writer of a backup should not know: give the public key, which begins with age1", source)}
+	}
+	all, err := age.ParseRecipients(strings.NewReader(strings.TrimSpace(text)))
+	if err != nil {
+		return nil, misuse{fmt.Errorf("%s must have only public keys of age, which begin with age1: miructl backup keygen makes one", source)}
+	}
+	return all, nil
+}
+
+// identityFlag names the file with the secret keys that decrypt a backup.
+type identityFlag struct{ file string }
+
+func addIdentityFlag(cmd *cobra.Command) *identityFlag {
+	f := &identityFlag{}
+	cmd.Flags().StringVar(&f.file, "identity", "", "`file` with the secret key of an encrypted backup")
+	return f
+}
+
+func (f *identityFlag) read() (backup.Identities, error) {
+	if f.file == "" {
+		return nil, nil
+	}
+	text, err := readKeyFile("--identity", f.file)
+	if err != nil {
+		return nil, err
+	}
+	all, err := age.ParseIdentities(strings.NewReader(text))
+	if err != nil {
+		return nil, misuse{fmt.Errorf("%s must have only secret keys of age, which begin with %s, and no passphrase", f.file, secretKeyPrefix)}
+	}
+	return all, nil
+}
+
+// readKeyFile returns the lines of a file without a byte order mark, and without spaces around each.
+func readKeyFile(flag, path string) (string, error) {
+	if path == "" || strings.HasPrefix(path, secretKeyPrefix) {
+		return "", misuse{fmt.Errorf("%s takes the name of a file", flag)}
+	}
+	file, err := os.Open(path)
+	if err != nil {
+		return "", fmt.Errorf("%s: %w", flag, err)
+	}
+	defer file.Close()
+	text, err := io.ReadAll(io.LimitReader(file, maxKeyFileBytes))
+	if err != nil {
+		return "", fmt.Errorf("%s: %w", flag, err)
+	}
+	if bytes.IndexByte(text, 0) >= 0 || !utf8.Valid(text) {
+		return "", misuse{fmt.Errorf("%s is UTF-16, binary or in a legacy encoding: save it as UTF-8", path)}
+	}
+	var lines []string
+	for line := range strings.Lines(strings.TrimPrefix(string(text), "\ufeff")) {
+		lines = append(lines, strings.TrimSpace(line))
+	}
+	return strings.Join(lines, "\n"), nil
+}
+
+func newBackupKeygen() *cobra.Command {
+	return &cobra.Command{
+		Use:   "keygen FILE",
+		Short: "Make a key for encrypted backups",
+		Long: `Write a new secret key of age to a file, and print its public key for --recipient.
+Only a restore needs the file. Keep copies of it apart from the cluster and its
+backups: without it they cannot be read.`,
+		Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if args[0] == "" || args[0] == "-" {
+				return misuse{errors.New("name a file for the secret key")}
+			}
+			key, err := age.GenerateX25519Identity()
+			if err != nil {
+				return err
+			}
+			if err := access.CreateSecretFile(args[0], fmt.Sprintf("# public key: %s\n%s", key.Recipient(), key)); err != nil {
+				return err
+			}
+			_, err = fmt.Fprintln(cmd.OutOrStdout(), key.Recipient())
+			return err
+		},
+	}
+}
