@@ -107,13 +107,14 @@ func (b *bank) runRound(ctx context.Context, fault namedFault, r *rand.Rand) (sa
 		return said, err
 	}
 	mayLose := fault.class == ofLoss && !c.config.survivesAnyPowerCut()
-	if err := cmp.Or(tellers.checkLedgers(ctx, mayLose), b.checkBackups(ctx, backups.dirs), c.expectNoLocks(ctx)); err != nil {
+	restores, err := backups.restores(ctx)
+	if err := cmp.Or(err, tellers.checkLedgers(ctx, mayLose), b.checkBackups(ctx, restores), c.expectNoLocks(ctx)); err != nil {
 		return said, err
 	}
 
 	writes := tellers.addTo(b.reads)
 	b.writes.add(writes)
-	said = fmt.Sprintf("%s; %v; %s; recovered after %v", said, writes.all(), plural.Of(len(backups.dirs), "backup"), mended)
+	said = fmt.Sprintf("%s; %v; %s; recovered after %v", said, writes.all(), plural.Of(len(restores), "backup"), mended)
 	after, err := c.countAtRouters(ctx)
 	if err == nil && slices.Equal(before.pids, after.pids) {
 		b.routed.transactions += after.transactions - before.transactions
@@ -124,19 +125,21 @@ func (b *bank) runRound(ctx context.Context, fault namedFault, r *rand.Rand) (sa
 }
 
 // checkBackups restores each backup into the vault, and adds up its accounts.
-func (b *bank) checkBackups(ctx context.Context, dirs []string) error {
-	for _, dir := range dirs {
-		balances, err := b.vault.restore(ctx, dir)
+func (b *bank) checkBackups(ctx context.Context, restores []restore) error {
+	for _, from := range restores {
+		balances, err := b.vault.restore(ctx, from)
 		if err != nil {
 			return err
 		}
 		if err := verdict.CheckSum(capital, allAccounts, balances); err != nil {
 			return Found{"in a restored backup, " + err.Error()}
 		}
-		if err := os.RemoveAll(dir); err != nil {
+		b.backups++
+	}
+	for _, from := range restores {
+		if err := os.RemoveAll(from.dir); err != nil {
 			return err
 		}
-		b.backups++
 	}
 	return nil
 }

@@ -31,6 +31,19 @@ func (c *cluster) padAccounts(ctx context.Context) error {
 	return nil
 }
 
+// backups are those of one round.
+type backups interface {
+	// succeeded returns a check that a backup has succeeded since this call.
+	succeeded() func(context.Context) error
+	// stop kills a running backup, which the cluster must survive. It may be called again.
+	stop()
+	// restores lists what is to be checked after stop.
+	restores(ctx context.Context) ([]restore, error)
+}
+
+// restore is a backup, or one time of a continuous one.
+type restore struct{ dir, at string }
+
 // backupGroup takes one backup of one moment after another, through the routers in turn. During a
 // fault they may fail.
 type backupGroup struct {
@@ -38,11 +51,14 @@ type backupGroup struct {
 	done   chan struct{}
 
 	mu      sync.Mutex
-	dirs    []string // of those that succeeded
-	failure error    // the latest
+	made    []restore
+	failure error // the latest
 }
 
-func startBackups(ctx context.Context, c *cluster) *backupGroup {
+func startBackups(ctx context.Context, c *cluster) backups {
+	if c.round%followEvery == 0 {
+		return startFollower(ctx, c)
+	}
 	g := &backupGroup{done: make(chan struct{}), failure: errors.New("none has ended")}
 	ctx, g.cancel = context.WithCancel(ctx)
 	round := c.round
@@ -50,7 +66,8 @@ func startBackups(ctx context.Context, c *cluster) *backupGroup {
 		defer close(g.done)
 		for n := 0; ctx.Err() == nil; n++ {
 			dir := filepath.Join(c.dir, fmt.Sprintf("backup-%d-%d", round, n))
-			g.note(dir, c.miructl(ctx, c.routers[n%len(c.routers)], "backup", "create", "--cut=require", backupRate, dir))
+			_, err := c.miructl(ctx, c.routers[n%len(c.routers)], "backup", "create", "--cut=require", backupRate, dir)
+			g.note(dir, err)
 			select {
 			case <-time.After(backupEvery):
 			case <-ctx.Done():
@@ -67,36 +84,36 @@ func (g *backupGroup) note(dir string, err error) {
 		g.failure = err
 		return
 	}
-	g.dirs = append(g.dirs, dir)
+	g.made = append(g.made, restore{dir, "latest"})
 }
 
-// succeeded returns a check that a backup has succeeded since this call.
 func (g *backupGroup) succeeded() func(context.Context) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	before := len(g.dirs)
+	before := len(g.made)
 	return func(context.Context) error {
 		g.mu.Lock()
 		defer g.mu.Unlock()
-		if len(g.dirs) == before {
+		if len(g.made) == before {
 			return g.failure
 		}
 		return nil
 	}
 }
 
-// stop kills a running backup, which the cluster must survive. It may be called again.
+func (g *backupGroup) restores(context.Context) ([]restore, error) { return g.made, nil }
+
 func (g *backupGroup) stop() {
 	g.cancel()
 	<-g.done
 }
 
 // restore replaces all keys by those of a backup, and returns the balances.
-func (c *cluster) restore(ctx context.Context, dir string) ([]int64, error) {
+func (c *cluster) restore(ctx context.Context, from restore) ([]int64, error) {
 	if _, err := c.kv.DeleteFrom(ctx, []byte{0}, nil); err != nil {
 		return nil, err
 	}
-	if err := c.miructl(ctx, c.router, "backup", "restore", "--settings=false", dir); err != nil {
+	if _, err := c.miructl(ctx, c.router, "backup", "restore", "--settings=false", "--at="+from.at, from.dir); err != nil {
 		return nil, err
 	}
 	balances := make([]int64, len(allAccounts))
@@ -109,11 +126,12 @@ func (c *cluster) restore(ctx context.Context, dir string) ([]int64, error) {
 	return balances, nil
 }
 
-func (c *cluster) miructl(ctx context.Context, router *process, args ...string) error {
+func (c *cluster) miructl(ctx context.Context, router *process, args ...string) ([]byte, error) {
 	cmd := exec.CommandContext(ctx, filepath.Join(c.config.BinDir, "miructl"), append(args, "--endpoints="+router.addr)...)
 	cmd.Env = []string{"HOME=" + c.dir} // the user's profile and variables are for other clusters
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("miructl %s: %w: %s", strings.Join(args, " "), err, out)
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		return nil, fmt.Errorf("miructl %s: %w: %s", strings.Join(args, " "), err, out)
 	}
-	return nil
+	return out, nil
 }

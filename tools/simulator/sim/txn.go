@@ -66,6 +66,9 @@ type TransactionCounts struct {
 	Resolved int // old locks that a request met
 	Adopted  int // abandoned transactions that a store listed
 	Cuts     int // backups that held
+	Deltas   int // that were compared with their cut
+	Edits    int // of collections in these
+	Chains   int // that have ended
 }
 
 // The stores' timing of transactions, which fits elections of 100 to 200 ms.
@@ -183,6 +186,8 @@ func (b *bank) open(tellers int) {
 		t := b.newTeller()
 		b.tellers = append(b.tellers, t)
 		b.after(b.between(0, 100*millisecond), t.backUp)
+	} else if tellers > 0 && b.followed() {
+		b.after(0, (&follower{bank: b}).next)
 	}
 }
 

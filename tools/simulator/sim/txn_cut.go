@@ -38,14 +38,23 @@ type backup struct {
 	maker   *cut.Maker // nil once it has a result
 	cut     *cut.Cut
 	records []*kvpb.Record
+	readAll func() // begins to read the cut
 }
 
 func (r *router) serveCut(c *bankCall, respond func(*kvpb.Response)) {
+	k := &backup{router: r, call: c, respond: respond}
+	k.readAll = func() { k.read(k.cut.Pins, nil) }
+	k.begin(false)
+}
+
+func (k *backup) begin(holdHistory bool) {
+	r := k.router
 	config := cut.Config{
+		HoldHistory:  holdHistory,
 		DrainTimeout: (2 * drainLimit).duration(), StepTimeout: r.bank.limit.duration(),
 		FirstBackoff: (20 * millisecond).duration(), MaxBackoff: (100 * millisecond).duration(), Random: r.bank.rng.Uint64,
 	}
-	k := &backup{router: r, call: c, respond: respond, maker: cut.NewMaker(config, r.now().Add((100 * millisecond).duration()))}
+	k.maker = cut.NewMaker(config, r.now().Add((100 * millisecond).duration()))
 	k.advance()
 }
 
@@ -78,7 +87,7 @@ func (k *backup) advance() {
 		k.respond(kvpb.ErrorResponse(work.Result.Err))
 		return
 	}
-	r.after(r.bank.between(0, 40*millisecond), func() { k.read(k.cut.Pins, nil) })
+	r.after(r.bank.between(0, 40*millisecond), k.readAll)
 }
 
 func (k *backup) flightOf(s *cut.Step) *flight {

@@ -34,7 +34,7 @@ func TestEveryScenarioWithTransactionsUsesTheProtocol(t *testing.T) {
 			t.Errorf("%q decides no transaction", p.name)
 		}
 	}
-	if sum.Resolved == 0 || sum.Adopted == 0 || sum.Cuts == 0 || sum.Splits == 0 || sum.Recovered == 0 {
+	if sum.Resolved == 0 || sum.Adopted == 0 || sum.Cuts == 0 || sum.Deltas == 0 || sum.Splits == 0 || sum.Recovered == 0 {
 		t.Errorf("the seeds miss a part of the protocol: %+v", sum)
 	}
 }

@@ -1,0 +1,236 @@
+package sim
+
+import (
+	"bytes"
+	"maps"
+	"slices"
+
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/cut"
+	"github.com/miruvor/miruvor/router/parts"
+	"github.com/miruvor/miruvor/shard/collection"
+	"github.com/miruvor/miruvor/shard/collection/edit"
+	"github.com/miruvor/miruvor/shard/delta"
+	"github.com/miruvor/miruvor/shard/partition"
+	"github.com/miruvor/miruvor/shard/write"
+)
+
+// follower is a continuous backup, on the real router/cut and shard/delta. It reads both the changes and the
+// whole of each cut: the first cut plus all deltas must equal it (B9, B10). It dies with its router, and
+// goes on from its last delta.
+type follower struct {
+	bank      *bank
+	positions []*kvpb.CutPosition // nil: the next cut begins a chain
+	keys      map[string]*savedKey
+	round     *followerRound
+	done      bool // a delta has followed the last call
+}
+
+// savedKey is a string, or a collection with its elements.
+type savedKey struct {
+	*kvpb.Record
+	elements []collection.Element
+}
+
+// followerRound reads one cut.
+type followerRound struct {
+	backup
+	follower *follower
+	open     int // reads
+	failure  *kvpb.ErrorDetail
+	changed  []*kvpb.Record
+	whole    map[string]*savedKey
+}
+
+// followerTimeout is after how long a round is taken to have died with its router.
+const followerTimeout = 600 * millisecond
+
+// followed says whether a run of a bank has a follower.
+func (b *bank) followed() bool { return b.seed%5 < 2 && b.releases.level >= level.Deltas }
+
+func (f *follower) next() {
+	b := f.bank
+	if f.done {
+		return
+	}
+	r := &followerRound{follower: f, whole: map[string]*savedKey{}}
+	f.round = r
+	r.backup = backup{router: pick(b.World, b.routers...), respond: func(*kvpb.Response) { r.pause() }, readAll: r.readAll}
+	r.begin(true)
+	b.after(followerTimeout, r.pause)
+}
+
+// pause ends the round, unless another has replaced it.
+func (r *followerRound) pause() {
+	if f := r.follower; f.round == r {
+		f.round = nil
+		f.bank.after(f.bank.between(5*millisecond, 80*millisecond), f.next)
+	}
+}
+
+func (r *followerRound) readAll() {
+	f := r.follower
+	for _, pin := range r.cut.Pins {
+		r.scan(pin)
+	}
+	if f.positions == nil {
+		return
+	}
+	spans, err := delta.Spans(f.positions, r.cut.Positions())
+	if err != nil {
+		f.bank.fail("the positions of two cuts do not fit: %v", err)
+	}
+	for _, span := range spans {
+		r.readSpan(span)
+	}
+}
+
+// ask passes a successful response on. The last one completes the round.
+func (r *followerRound) ask(pin cut.Pin, request *kvpb.Request, then func(*kvpb.Response)) {
+	r.open++
+	deadline := r.router.now().Add(r.router.bank.limit.duration())
+	f := r.flightOf(&cut.Step{Request: request, Pin: parts.Pin{Shard: pin.Shard}, Store: pin.Store, Deadline: deadline})
+	f.respond = func(response *kvpb.Response) {
+		if d := response.GetError(); d == nil {
+			then(response)
+		} else if r.failure == nil {
+			r.failure = d
+		}
+		r.open--
+		if r.open == 0 {
+			r.complete()
+		}
+	}
+	r.router.launch(f)
+}
+
+func (r *followerRound) scan(pin cut.Pin) {
+	r.ask(pin, r.cut.Page(pin, &kvpb.ScanPageRequest{WithTypes: true}), func(response *kvpb.Response) {
+		for _, record := range response.GetPinPage().Records {
+			key := &savedKey{Record: record}
+			r.whole[string(record.Key)] = key
+			if record.Type != kvpb.ValueType_VALUE_TYPE_STRING {
+				r.dump(pin, key)
+			}
+		}
+	})
+}
+
+func (r *followerRound) dump(pin cut.Pin, key *savedKey) {
+	op := collection.DumpOp(uint64(len(key.elements)))
+	r.ask(pin, r.cut.Get(pin, write.OpRead(key.Key, collection.AppendOp(nil, &op)).GetGet()), func(response *kvpb.Response) {
+		piece, err := collection.ParsePiece(collection.Reply(response.GetPinGet().Value).Decode().Bytes)
+		if err != nil {
+			r.follower.bank.fail("the dump of %q at a cut: %v", key.Key, err)
+			return
+		}
+		key.elements = append(key.elements, piece.Elements...)
+		if !piece.Last {
+			r.dump(pin, key)
+		}
+	})
+}
+
+func (r *followerRound) readSpan(span *delta.Span) {
+	b, from := r.follower.bank, span.Next
+	pin := r.cut.PinAt(partition.Hash(from.Range.First))
+	r.ask(pin, r.cut.Changes(pin, from), func(response *kvpb.Response) {
+		if lossy := b.pd.records[pin.Shard-1].GetFormation().NewestLoss(); from.Position.Generation < lossy && lossy <= pin.Position.Generation {
+			b.fail("shard %v continues a chain from generation %d, although generation %d began with a loss", pin.Shard, from.Position.Generation, lossy)
+		}
+		page := cut.ChangesOf(response.GetPinPage())
+		if err := span.Accept(page); err != nil {
+			b.fail("shard %v: %v", pin.Shard, err)
+			return
+		}
+		r.changed = append(r.changed, page.Records...)
+		if span.Next != nil {
+			r.readSpan(span)
+		}
+	})
+}
+
+func (r *followerRound) complete() {
+	f, b := r.follower, r.follower.bank
+	switch {
+	case f.round != r:
+	case r.failure.GetReason() == kvpb.Reason_REASON_HISTORY_GONE:
+		if !b.trims() && !slices.ContainsFunc(b.pd.records, func(s shardRecord) bool { return s.GetFormation().NewestLoss() > 0 }) {
+			b.fail("a chain ends, although nothing was trimmed or lost: %s", r.failure.Message)
+		}
+		b.counts.Chains++
+		f.positions = nil
+	case r.failure.GetReason() == kvpb.Reason_REASON_INVALID_ARGUMENT:
+		b.fail("a store refuses the read of a cut: %s", r.failure.Message)
+	case r.failure != nil:
+	case f.positions == nil:
+		f.positions, f.keys = r.cut.Positions(), r.whole
+	default:
+		f.positions = r.cut.Positions()
+		f.apply(r.changed, r.whole)
+		f.compare(r.whole)
+		f.done = b.closed
+	}
+	r.end(nil)
+}
+
+// apply takes the elements that a delta would read from the whole cut.
+func (f *follower) apply(changed []*kvpb.Record, whole map[string]*savedKey) {
+	f.bank.counts.Deltas++
+	for _, record := range changed {
+		name := string(record.Key)
+		old, now, saved := f.keys[name], whole[name], &savedKey{Record: record}
+		switch {
+		case record.Deleted:
+			delete(f.keys, name)
+			continue
+		case record.Type == kvpb.ValueType_VALUE_TYPE_STRING, now == nil:
+		case len(record.Value) > 0:
+			piece, _ := collection.ParsePiece(record.Value)
+			saved.Value, saved.elements = nil, piece.Elements
+		case record.Edit == nil:
+			saved.elements = now.elements
+		case old == nil || old.Version != record.Edit.FromVersion:
+			f.bank.fail("a delta edits version %d of %q, and the backup has %v", record.Edit.FromVersion, name, old)
+		default:
+			f.bank.counts.Edits++
+			saved.elements = edited(old.elements, record.Edit.Runs, now.elements)
+		}
+		f.keys[name] = saved
+	}
+}
+
+func edited(old []collection.Element, runs []byte, now []collection.Element) (elements []collection.Element) {
+	part := func(of []collection.Element, from, count uint64) []collection.Element {
+		return of[min(from, uint64(len(of))):min(from+count, uint64(len(of)))]
+	}
+	e, _ := edit.Parse(runs)
+	for _, run := range e.Runs {
+		if run.Inserted {
+			elements = append(elements, part(now, uint64(len(elements)), run.Count)...)
+		} else {
+			elements = append(elements, part(old, run.From, run.Count)...)
+		}
+	}
+	return append(elements, part(old, e.Rest, uint64(len(old)))...)
+}
+
+// compare allows only a key that has expired and is not reaped yet to be missing from the cut.
+func (f *follower) compare(whole map[string]*savedKey) {
+	b := f.bank
+	latestMs := uint64(b.wallTime().UnixMilli() + b.mostSkew)
+	for _, name := range slices.Concat(slices.Sorted(maps.Keys(whole)), slices.Sorted(maps.Keys(f.keys))) {
+		switch saved, now := f.keys[name], whole[name]; {
+		case now == nil && saved.ExpiryMs != 0 && saved.ExpiryMs <= latestMs:
+		case now == nil || saved == nil || !saved.equals(now):
+			b.fail("base and deltas give %q as %.300v, and the cut has %.300v", name, saved, now)
+		}
+	}
+}
+
+func (k *savedKey) equals(other *savedKey) bool {
+	sameWords := func(a, b collection.Element) bool { return slices.EqualFunc(a, b, bytes.Equal) }
+	return k.Version == other.Version && k.ExpiryMs == other.ExpiryMs && k.Type == other.Type &&
+		bytes.Equal(k.Value, other.Value) && slices.EqualFunc(k.elements, other.elements, sameWords)
+}
