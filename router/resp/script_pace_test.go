@@ -1,6 +1,7 @@
 package resp_test
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -14,5 +15,13 @@ func TestTheTimeOfAScriptIsChargedToTheQuota(t *testing.T) {
 		c.RunTime = 500 * time.Millisecond
 	})
 	exchange(t, c, "eval return(1) 1 a; eval while(true)do(type)(1)end 1 a", ":1 -ERR")
+	exchange(t, c, "get a", "-TRYAGAIN")
+}
+
+func TestWhatStoresReadForAScriptIsChargedToTheQuota(t *testing.T) {
+	store := newFakeStore()
+	store.data.Put("large", strings.Repeat("x", 4<<20))
+	c := dialNew(t, store, func(c *resp.Config) { c.Guard = guardWithQuota(&pdpb.Quota{RequestsPerSecond: 5}) })
+	exchange(t, c, "eval return(redis.call('strlen',KEYS[1])) 1 large", ":4194304")
 	exchange(t, c, "get a", "-TRYAGAIN")
 }

@@ -233,7 +233,9 @@ func TestTheCheckerFindsEachAnomaly(t *testing.T) {
 		"fractured": {[]*call{at(1, 4, "A", unknown, both...), at(2, 3, "B", succeeded, read("r", "A"), read("2r", ""))}, []string{"A"}, []string{"A"}, "no serial order"},
 		"write skew": {
 			[]*call{at(1, 4, "A", succeeded, read("2r", ""), write("r", "A")), at(2, 3, "B", succeeded, read("r", ""), write("2r", "B"))},
-			[]string{"A"}, []string{"B"}, "no serial order",
+			[]string{"A"},
+			[]string{"B"},
+			"no serial order",
 		},
 	} {
 		h := &history{calls: c.calls, writers: map[string][]string{"r": c.r, "2r": c.r2}}

@@ -73,7 +73,7 @@ func (c *client) send(pipeline ...*call) {
 	_ = c.conn.SetReadDeadline(time.Now().Add(time.Duration(3*len(pipeline)+1) * w.timeout))
 	for _, next := range pipeline {
 		if err := c.receive(next); err != nil {
-			if err != io.EOF && err != io.ErrUnexpectedEOF { //nolint:errorlint // a reader returns these as they are
+			if err != io.EOF && err != io.ErrUnexpectedEOF {
 				w.t.Errorf("%v: %v", next, err)
 			}
 			c.disconnect()
