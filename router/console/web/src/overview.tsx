@@ -156,6 +156,7 @@ function Figures({ state }: { state: State }) {
       unit: "per second",
       note: state.has_rates ? `${rate(reads)} reads, ${rate(writes)} writes` : "measuring",
     },
+    ...backupFigures(cluster),
   ];
   return (
     <dl class="figures">
@@ -170,6 +171,18 @@ function Figures({ state }: { state: State }) {
       ))}
     </dl>
   );
+}
+
+// Of several continuous backups it shows the one that is furthest behind.
+function backupFigures({ backups = [] }: State["cluster"]) {
+  const oldest = backups.toSorted((a, b) => b.age_seconds - a.age_seconds).slice(0, 1);
+  return oldest.map(({ age_seconds, late, lacks_base }) => ({
+    name: "Newest backup",
+    value: duration(1000 * Math.ceil(age_seconds)),
+    unit: "ago",
+    note: lacks_base ? "has no base yet" : plural(backups.length, "continuous backup"),
+    alarm: late,
+  }));
 }
 
 const shownStores = 8;

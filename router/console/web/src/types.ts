@@ -53,6 +53,7 @@ export interface Cluster {
   pd_leader: string;
   pds: string[];
   routers: { grpc: string }[];
+  backups?: { location: string; age_seconds: number; late: boolean; lacks_base: boolean }[];
   replicas_wanted: number;
   feature_level: { level: number };
   raft_log: string;
