@@ -167,7 +167,7 @@ func TestNoRouteCrossesTheBorderOfANamespace(t *testing.T) {
 		request, _ := http.NewRequestWithContext(within(t, time.Minute), method, "http://"+h.router.HTTPAddr()+target, strings.NewReader(body))
 		request.Header.Set("Authorization", "Bearer "+tenant)
 		request.Close = true
-		response, err := http.DefaultClient.Do(request)
+		response, err := (&http.Client{Transport: &http.Transport{}}).Do(request)
 		if err != nil {
 			t.Fatal(err)
 		}

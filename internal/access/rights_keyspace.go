@@ -66,7 +66,7 @@ func (u *User) KeyGrants(db int) (grants []*pdpb.Grant) {
 
 // onKeys is has for a full key, or a prefix of full keys.
 func (u *User) onKeys(need Right, full []byte, covers func(*pdpb.Grant, []byte) bool) bool {
-	if u.namespace == nil && !(u.hasKeyspaces && keyspace.Reserved(full)) {
+	if u.namespace == nil && (!u.hasKeyspaces || !keyspace.Reserved(full)) {
 		return u.has(need, func(g *pdpb.Grant) bool { return !g.Channel && covers(g, full) })
 	}
 	_, key, inDatabase := NamespaceOf(u.namespace).Split(full)

@@ -32,9 +32,13 @@ func withGrants(p *pdpb.AccessPolicy, roles []string, prefixes ...string) *pdpb.
 }
 
 var everyKeyspace = []keyspace.Keyspace{
-	{}, {DB: 1}, {DB: 15},
-	{Namespace: keyspace.Namespace{Name: "shop"}}, {Namespace: keyspace.Namespace{Name: "shop"}, DB: 11},
-	{Namespace: keyspace.Namespace{Name: "shop", Spread: true}}, {Namespace: keyspace.Namespace{Name: "shop2"}},
+	{},
+	{DB: 1},
+	{DB: 15},
+	{Namespace: keyspace.Namespace{Name: "shop"}},
+	{Namespace: keyspace.Namespace{Name: "shop"}, DB: 11},
+	{Namespace: keyspace.Namespace{Name: "shop", Spread: true}},
+	{Namespace: keyspace.Namespace{Name: "shop2"}},
 	{Namespace: keyspace.Namespace{Name: "wiki", Spread: true}, DB: 3},
 }
 

@@ -50,8 +50,11 @@ func TestEachDatabaseIsCountedApart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		in := func(d time.Duration) uint64 { return uint64(time.Now().Add(d).UnixMilli()) }
 		c := start(t, reserved(&pdpb.Namespace{Name: "shop", Id: 9}), scanOf([]*kvpb.Record{
-			{Key: []byte("__db:2__:a")}, {Key: []byte("a"), ExpiryMs: in(time.Minute)}, {Key: []byte("b"), ExpiryMs: in(3 * time.Minute)},
-			{Key: []byte("{__ns:shop__}1:a"), Size: 7}, {Key: []byte("{__ns:shop__}x"), Size: 5},
+			{Key: []byte("__db:2__:a")},
+			{Key: []byte("a"), ExpiryMs: in(time.Minute)},
+			{Key: []byte("b"), ExpiryMs: in(3 * time.Minute)},
+			{Key: []byte("{__ns:shop__}1:a"), Size: 7},
+			{Key: []byte("{__ns:shop__}x"), Size: 5},
 		}))
 		root := c.Size(t.Context(), guard.Namespace{})
 		if root.Total().Keys != 3 || root.Databases[2].Keys != 1 || root.Databases[0] != (Amount{Keys: 2, Expiring: 2, AverageTTL: 2 * time.Minute}) {

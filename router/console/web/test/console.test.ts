@@ -427,6 +427,29 @@ describe("the console", () => {
     assert.deepEqual(refused, []);
   });
 
+  it("shows a user its own namespace, and an administrator all", async (t) => {
+    const file = join(cluster.dir, "password");
+    const admin = (...args: string[]) => cluster.ctl(...args, "--user", "admin", "--password-file", file);
+    await admin("namespace", "create", "wiki");
+    await admin("namespace", "create", "mail", "--spread");
+    await admin("quota", "set", "--namespace", "wiki", "--storage", "1KiB", "--requests", "100");
+    await admin("user", "add", "wiki", "--namespace", "wiki", "--role", "readwrite", "--new-password-file", file);
+    await admin("kv", "put", "{__ns:wiki__}0:page", "text");
+    await admin("namespace", "show", "wiki");
+    for (const user of ["admin", "wiki"]) {
+      const page = await open(t, "load");
+      await page.getByLabel("User").fill(user);
+      await page.getByLabel("Password or token").fill(readFileSync(file, "utf8"));
+      await page.keyboard.press("Enter");
+      const table = page.getByRole("table", { name: "Namespaces" });
+      await table.getByText("23 B of 1 KiB").waitFor();
+      assert.equal(await table.getByText("mail").count(), user === "admin" ? 1 : 0);
+      await inspect(page, `namespaces-${user}`);
+      await table.getByRole("link", { name: "wiki" }).click();
+      await button(page, "{__ns:wiki__}0:page").waitFor();
+    }
+  });
+
   it("is gone with --no-console", async () => {
     cluster.kill(cluster.router);
     await routerGone();
