@@ -164,9 +164,9 @@ func (x *execution) mayTake(next way) bool {
 		return true
 	case perKey:
 		return x.atomic != nil
-	default:
-		return false
+	case noWay, sharedRead, joined, perCommand:
 	}
+	return false
 }
 
 func (x *execution) finish(response *kvpb.Response) {
