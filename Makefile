@@ -271,7 +271,7 @@ chart-test: build $(HELM) ## Check the Helm chart; as root, also run its pods an
 	cd tools/chart && HELM="$(HELM)" MIRUVOR_BIN="$(CURDIR)/bin" $(GOTEST) -count=1 -v -parallel 4 -timeout 20m ./...
 
 ##@ Inject faults
-.PHONY: release-check model model-large sim soak mutants chaos chaos-mutants bank queues split-faults link-faults power-cuts disk-faults
+.PHONY: release-check model model-large sim soak mutants chaos chaos-mutants bank queues pipelines split-faults link-faults power-cuts disk-faults
 
 sim: ## Run the deterministic simulator over SEEDS seeds (200).
 	$(GO) run ./tools/simulator -seeds $(SEEDS)
@@ -289,7 +289,7 @@ model: ## Check the models of recovery, splits and transactions with Spin, and r
 model-large: ## The same with larger bounds and more runs; needs 8 GiB.
 	$(MAKE) model MODEL=large
 
-release-check: soak model-large mutants scenarios chaos chaos-mutants split-faults link-faults bank queues power-cuts disk-faults sdk-faults two-releases ## Run the checks that are too slow for CI; needs FUSE and some hours.
+release-check: soak model-large mutants scenarios chaos chaos-mutants split-faults link-faults bank queues pipelines power-cuts disk-faults sdk-faults two-releases ## Run the checks that are too slow for CI; needs FUSE and some hours.
 
 mutants: deps ## Prove the simulator: it must find every planted bug within MUTANT_SEEDS (600).
 	$(WITH_ROCKSDB) $(GO) run ./tools/simulator/mutate -seeds $(MUTANT_SEEDS)
@@ -306,6 +306,11 @@ bank: build ## Run transfers between shards under ROUNDS (30) faults of each gro
 	bin/miruchaos --bank --rounds $(ROUNDS) --splits --shards 2
 	bin/miruchaos --bank --rounds $(ROUNDS) --in-order --faults cut-store,cut-router,hang,skew,skew
 	bin/miruchaos --bank --rounds $(ROUNDS) --stores 5 --in-order --faults power-failure,power-cut,power-failure,torn-writes
+
+pipelines: ROUNDS = 30
+pipelines: build ## Run ordered Redis pipelines under ROUNDS (30) faults of each group; no command may overtake another.
+	bin/miruchaos --pipelines --rounds $(ROUNDS) --splits --shards 2
+	bin/miruchaos --pipelines --rounds $(ROUNDS) --shards 4 --in-order --faults cut-store,cut-router,hang
 
 queues: ROUNDS = 30
 queues: build ## Run job queues under ROUNDS (30) faults of each group; each element must come out once.

@@ -31,6 +31,9 @@ func Run(ctx context.Context, c Config) error {
 	if c.Queues {
 		return runQueues(ctx, cluster, r)
 	}
+	if c.Pipelines {
+		return runPipelines(ctx, cluster, r)
+	}
 	sum := counts{}
 	for n := range c.Rounds {
 		next := c.nextFault(n, r)

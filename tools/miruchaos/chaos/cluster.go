@@ -20,7 +20,7 @@ type cluster struct {
 	dir    string // of all data and logs
 	pd     *process
 	stores []*process // in the order of their IDs, from 1
-	// router is the first of the routers. Only the bank and the queues have a second.
+	// router is the first of the routers. The default workload has no second.
 	router  *process
 	routers []*process
 

@@ -22,6 +22,7 @@ type Config struct {
 	Splits         bool          // shards split beside every fault
 	Bank           bool          // the workload is the bank
 	Queues         bool          // the workload is the queues
+	Pipelines      bool          // the workload is the ordered pipelines
 	TxnSyncOff     bool          // the setting txn.sync is off
 	RaftLog        string        // as for miruvor-pd
 	WALSync        string        // as for miruvor-pd
@@ -50,11 +51,11 @@ func (c *Config) Validate() error {
 		return err
 	case c.has(ofPower) && c.Stores < 3 && !c.survivesAnyPowerCut():
 		return errors.New("a power cut may lose writes in this cluster: use at least 3 stores, --raft-log=disk or --wal-sync=always")
-	case c.Bank && c.Queues:
-		return errors.New("--bank and --queues are two workloads: choose one")
-	case c.Queues && c.has(ofLoss):
-		return errors.New("--faults power-failure may lose acknowledged elements, which --queues does not allow")
-	case (c.has(ofLoss) || c.has(ofClocks)) && !c.Bank && !c.Queues:
+	case c.Bank && c.Queues, c.Pipelines && (c.Bank || c.Queues):
+		return errors.New("--bank, --queues and --pipelines are different workloads: choose one")
+	case (c.Queues || c.Pipelines) && c.has(ofLoss):
+		return errors.New("--faults power-failure may lose acknowledged writes, which --queues and --pipelines do not allow")
+	case (c.has(ofLoss) || c.has(ofClocks)) && !c.Bank && !c.Queues && !c.Pipelines:
 		return errors.New("--faults power-failure and skew break what the default workload checks: add --bank")
 	case c.has(ofLoss) && c.WALSync == "never" && c.RaftLog != "disk":
 		return errors.New("--faults power-failure would lose the bank's capital: use --wal-sync=interval or always")
@@ -77,7 +78,7 @@ func (c *Config) has(class class) bool {
 func (c *Config) needsFUSE() bool { return c.has(ofSpace) || c.has(ofPower) || c.has(ofLoss) }
 
 func (c *Config) routers() int {
-	if c.Bank || c.Queues {
+	if c.Bank || c.Queues || c.Pipelines {
 		return 2
 	}
 	return 1

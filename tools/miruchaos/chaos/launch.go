@@ -74,6 +74,9 @@ func (c *cluster) plan() error {
 		p := c.process(fmt.Sprint("router ", n+1), "miruvor-router", addr(), addr())
 		p.entry = protocols.Addrs{GRPC: p.addr, Redis: addr(), HTTP: addr()}
 		p.flags("--redis-addr="+p.entry.Redis, "--http-addr="+p.entry.HTTP, "--pd="+c.pd.addr)
+		if c.config.Pipelines {
+			p.flags(pipelineRouterFlags[n])
+		}
 		c.routers = append(c.routers, p)
 	}
 	c.router = c.routers[0]

@@ -34,7 +34,7 @@ func TestBadCommandLinesStartNothing(t *testing.T) {
 		{"--faults=power-failure", "add --bank"},
 		{"--faults=skew", "add --bank"},
 		{"--bank --queues", "choose one"},
-		{"--queues --faults=power-failure", "may lose acknowledged elements"},
+		{"--queues --faults=power-failure", "may lose acknowledged writes"},
 		{"--bogus", "--bogus"},
 		{"more", "more"},
 	} {
@@ -134,10 +134,21 @@ func TestEndToEndEachElementOfAQueueComesOutOnce(t *testing.T) {
 	expectSuccess(t, code, said)
 }
 
+// The short form of make pipelines.
+func TestEndToEndPipelinesKeepTheirOrder(t *testing.T) {
+	bin := os.Getenv("MIRUVOR_BIN")
+	if bin == "" {
+		t.Skip("runs with make e2e")
+	}
+	code, out, said := miruchaos(t.Context(), "--bin", bin, "--pipelines", "--shards=4", "--faults=kill", "--rounds=1")
+	t.Log(out)
+	expectSuccess(t, code, said)
+}
+
 func expectSuccess(t *testing.T, code int, said string) {
 	t.Helper()
 	switch {
-	case regexp.MustCompile("not linearizable|lacks acknowledged keys|balances add up|transfers took effect").MatchString(said):
+	case regexp.MustCompile("not linearizable|lacks acknowledged keys|balances add up|transfers took effect|a pipeline (is out|has lost)").MatchString(said):
 		t.Errorf("safety violation: %s", said)
 	case code != 0:
 		t.Errorf("exit code %d: %s", code, said)

@@ -1,0 +1,199 @@
+package chaos
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/plural"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/miruchaos/protocols"
+	"github.com/miruvor/miruvor/tools/miruchaos/verdict"
+)
+
+const (
+	// pipelineNamespace has one shard.
+	pipelineNamespace = "pipelines"
+	pipelineCommands  = 8
+	sendersPerRouter  = 2
+	readersPerSender  = 2
+)
+
+// pipelineRouterFlags give each router one of the two ways to keep the order of a pipeline.
+var pipelineRouterFlags = []string{"--redis-pipelines=ordered", "--redis-namespace=" + pipelineNamespace}
+
+// pipelines is the workload for the order of Redis pipelines. Senders create keys in pipelines, while
+// other connections wait for a later key and then read the earlier ones.
+type pipelines struct {
+	cluster      *cluster
+	acknowledged []int // commands, by router
+}
+
+// runPipelines is Run with the pipelines as the workload.
+func runPipelines(ctx context.Context, c *cluster, r *rand.Rand) error {
+	if err := c.createNamespace(ctx, pipelineNamespace); err != nil {
+		return fmt.Errorf("create a namespace: %w", err)
+	}
+	p := &pipelines{cluster: c, acknowledged: make([]int, len(c.routers))}
+	if err := c.runRounds(ctx, r, p.runRound); err != nil {
+		return err
+	}
+	if err := c.reportSplits(ctx); err != nil {
+		return err
+	}
+	fmt.Fprintf(c.config.Out, "%s: %s over all shards and %d in a namespace of one shard; each took effect in its order\n",
+		plural.Of(c.config.Rounds, "round"), plural.Of(p.acknowledged[0], "command"), p.acknowledged[1])
+	return nil
+}
+
+func (c *cluster) createNamespace(ctx context.Context, name string) error {
+	pd, err := c.placement()
+	if err != nil {
+		return err
+	}
+	defer pd.Close()
+	return await(ctx, startTakes, func(ctx context.Context) error {
+		_, err := pd.EditAccess(ctx, func(policy *pdpb.AccessPolicy) error {
+			policy.Namespaces = []*pdpb.Namespace{{Name: name, Id: 1}}
+			return nil
+		})
+		return err
+	})
+}
+
+func (p *pipelines) runRound(ctx context.Context, fault namedFault, r *rand.Rand) (said string, _ error) {
+	c := p.cluster
+	sending, stop := context.WithCancel(ctx)
+	var running sync.WaitGroup
+	var repaired atomic.Bool
+	senders := make([]*sender, sendersPerRouter*len(c.routers))
+	for i := range senders {
+		s := &sender{redis: protocols.OpenRedis(c.routers[i/sendersPerRouter].entry.Redis), prefix: fmt.Sprintf("pipelines/%d/%d/", c.round, i)}
+		defer s.redis.Close()
+		senders[i] = s
+		own := rand.New(rand.NewPCG(r.Uint64(), 0))
+		running.Go(func() { s.run(sending, own, &repaired) })
+	}
+	defer running.Wait()
+	defer stop()
+
+	sleepRandom(r, 300, 400)
+	said, err := fault.do(ctx, c, r)
+	if err == nil {
+		err = c.awaitRecovery(ctx)
+	}
+	if err != nil {
+		return said, err
+	}
+	repaired.Store(true)
+	if err := c.expect(ctx, "the pipelines do not resume", func(context.Context) error {
+		if slices.ContainsFunc(senders, func(s *sender) bool { return !s.finished.Load() }) {
+			return errors.New("a sender has had no pipeline acknowledged since the repair")
+		}
+		return nil
+	}); err != nil {
+		return said, err
+	}
+	total := 0
+	for i, s := range senders {
+		acknowledged, err := s.check(ctx, c)
+		if err != nil {
+			return said, err
+		}
+		p.acknowledged[i/sendersPerRouter] += acknowledged
+		total += acknowledged
+	}
+	return fmt.Sprintf("%s; %s acknowledged", said, plural.Of(total, "command")), nil
+}
+
+// sender sends one pipeline after the other. Its goroutine owns sent until finished is set.
+type sender struct {
+	redis    protocols.Redis
+	prefix   string
+	sent     []*verdict.Pipeline
+	finished atomic.Bool
+}
+
+// run ends when a whole pipeline is acknowledged that began after the repair.
+func (s *sender) run(ctx context.Context, r *rand.Rand, repaired *atomic.Bool) {
+	for ctx.Err() == nil {
+		last := repaired.Load()
+		p := s.send(ctx, r)
+		s.sent = append(s.sent, p)
+		if last && !slices.Contains(p.Acknowledged, false) {
+			s.finished.Store(true)
+			return
+		}
+		sleepRandom(r, 0, 20)
+	}
+}
+
+// send sends one pipeline, and reads its keys until it is answered.
+func (s *sender) send(ctx context.Context, r *rand.Rand) *verdict.Pipeline {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	p := &verdict.Pipeline{}
+	for nth := range pipelineCommands {
+		p.Keys = append(p.Keys, fmt.Sprintf("%s%d/%d", s.prefix, len(s.sent), nth))
+	}
+	var answered atomic.Bool
+	var reading sync.WaitGroup
+	for range readersPerSender {
+		later := 1 + r.IntN(pipelineCommands-1)
+		reading.Go(func() { s.readBefore(ctx, p, later, &answered) })
+	}
+	acknowledged := s.redis.CreateInOrder(ctx, p.Keys, func(int) int { return r.Int() })
+	answered.Store(true)
+	reading.Wait()
+	p.Acknowledged = acknowledged
+	return p
+}
+
+// readBefore waits for the key of one command, and then reads those of all earlier ones at once.
+func (s *sender) readBefore(ctx context.Context, p *verdict.Pipeline, later int, answered *atomic.Bool) {
+	for pause := time.Duration(0); ; pause = min(2*pause+100*time.Microsecond, lookEvery) {
+		if exists, _ := s.redis.Exists(ctx, p.Keys[later]); exists { // a failed read shows nothing
+			break
+		}
+		if answered.Load() {
+			return
+		}
+		time.Sleep(pause) // the reads must not flood a cluster that has a fault
+	}
+	var reading sync.WaitGroup
+	for nth, key := range p.Keys[:later] {
+		reading.Go(func() {
+			if exists, err := s.redis.Exists(ctx, key); err == nil && !exists {
+				p.Absent(nth, later)
+			}
+		})
+	}
+	reading.Wait()
+}
+
+// check reads every key once more, and counts the commands that were acknowledged.
+func (s *sender) check(ctx context.Context, c *cluster) (acknowledged int, _ error) {
+	for _, p := range s.sent {
+		for nth, key := range p.Keys {
+			var exists bool
+			if err := c.expect(ctx, "a key cannot be read", func(ctx context.Context) (err error) {
+				exists, err = s.redis.Exists(ctx, key)
+				return err
+			}); err != nil {
+				return 0, err
+			}
+			if err := p.Check(nth, exists); err != nil {
+				return 0, Found{err.Error()}
+			}
+			if p.Acknowledged[nth] {
+				acknowledged++
+			}
+		}
+	}
+	return acknowledged, nil
+}

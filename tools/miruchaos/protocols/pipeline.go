@@ -1,0 +1,47 @@
+package protocols
+
+import (
+	"context"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// CreateInOrder sends one pipeline that creates each key, by commands of several kinds. kind chooses
+// that of the nth key. The result says which were acknowledged.
+func (r Redis) CreateInOrder(ctx context.Context, keys []string, kind func(nth int) int) (acknowledged []bool) {
+	p := r.client.Pipeline()
+	last := make([]redis.Cmder, len(keys))
+	for nth, key := range keys {
+		last[nth] = creations[kind(nth)%len(creations)](ctx, p, key)
+	}
+	_, _ = p.Exec(ctx) // each command has its own error
+	for _, command := range last {
+		acknowledged = append(acknowledged, command.Err() == nil)
+	}
+	return acknowledged
+}
+
+// creations are the ways to create a key. Each returns the command whose reply acknowledges it.
+var creations = []func(ctx context.Context, p redis.Pipeliner, key string) redis.Cmder{
+	func(ctx context.Context, p redis.Pipeliner, key string) redis.Cmder { return p.Set(ctx, key, 1, 0) },
+	func(ctx context.Context, p redis.Pipeliner, key string) redis.Cmder { return p.HSet(ctx, key, "f", 1) },
+	func(ctx context.Context, p redis.Pipeliner, key string) redis.Cmder { return p.LPush(ctx, key, 1) },
+	func(ctx context.Context, p redis.Pipeliner, key string) redis.Cmder {
+		p.Get(ctx, key)
+		return p.Incr(ctx, key)
+	},
+	func(ctx context.Context, p redis.Pipeliner, key string) redis.Cmder {
+		p.Do(ctx, "multi")
+		p.Do(ctx, "sadd", key, 1)
+		return p.Do(ctx, "exec")
+	},
+	func(ctx context.Context, p redis.Pipeliner, key string) redis.Cmder {
+		return p.Eval(ctx, "return redis.call('incr', KEYS[1])", []string{key})
+	},
+}
+
+// Exists reads whether a key exists.
+func (r Redis) Exists(ctx context.Context, key string) (bool, error) {
+	n, err := r.client.Exists(ctx, key).Result()
+	return n == 1, classify(err)
+}

@@ -1,0 +1,43 @@
+package verdict
+
+import (
+	"fmt"
+	"sync"
+)
+
+// Pipeline checks that the commands of one pipeline took effect in their order. Each creates a key
+// that nothing deletes.
+//
+// A command may fail, and its reply may be lost, so an absent key proves nothing yet. But if it was
+// absent after the key of a later command was seen, it must stay absent for ever.
+type Pipeline struct {
+	Keys []string
+	// Acknowledged has the commands that have succeeded.
+	Acknowledged []bool
+
+	mu       sync.Mutex
+	passedBy map[int]int // for a command whose key was absent, a later one whose key had been seen
+}
+
+// Absent records that the nth key was absent in a read that began after a later key was seen. It is safe
+// for concurrent use.
+func (p *Pipeline) Absent(nth, later int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.passedBy == nil {
+		p.passedBy = map[int]int{}
+	}
+	p.passedBy[nth] = later
+}
+
+// Check takes whether the nth key exists in the end, and returns the violation, if any.
+func (p *Pipeline) Check(nth int, exists bool) error {
+	later, passed := p.passedBy[nth]
+	switch {
+	case exists && passed:
+		return fmt.Errorf("a pipeline is out of order: %s was created before %s", p.Keys[later], p.Keys[nth])
+	case !exists && p.Acknowledged[nth]:
+		return fmt.Errorf("a pipeline has lost %s, which was acknowledged", p.Keys[nth])
+	}
+	return nil
+}
