@@ -147,7 +147,7 @@ func (c *conn) permitCommand(cmd *command) string {
 	switch {
 	case cmd.needs.public:
 		return ""
-	case cmd.needs.admin && !(cmd.ownOnly && c.inNamespace()):
+	case cmd.needs.admin && (!cmd.ownOnly || !c.inNamespace()):
 		return commands.RefusalText(c.caller.AuthorizeAdmin(cmd.Name))
 	}
 	d := c.caller.Authenticate(cmd.Name, "")
