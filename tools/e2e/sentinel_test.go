@@ -25,9 +25,10 @@ type sentinelCluster struct {
 	password  string   // of admin
 }
 
-func startSentinelCluster(t *testing.T, stores, routers int) *sentinelCluster {
+func startSentinelCluster(t *testing.T, stores, routers int, routerFlags ...string) *sentinelCluster {
 	c := &sentinelCluster{authority: tlstest.NewAuthority(t)}
 	c.console, _ = planProtectedStores(t, c.authority, stores)
+	c.router.spec.Args = append(c.router.spec.Args, routerFlags...)
 	for i := range routers {
 		var addrs []string
 		for _, port := range freePorts(t, 5) {
@@ -36,7 +37,7 @@ func startSentinelCluster(t *testing.T, stores, routers int) *sentinelCluster {
 		r := c.router
 		if i > 0 {
 			r = newRouter(t, filepath.Join(t.TempDir(), "router"), c.pd.addr, addrs[0], addrs[1], addrs[2], addrs[3])
-			r.spec.Args = append(r.spec.Args, c.router.spec.Args[len(r.spec.Args):]...) // those of TLS
+			r.spec.Args = append(r.spec.Args, c.router.spec.Args[len(r.spec.Args):]...) // TLS and routerFlags
 		}
 		r.spec.Args = append(r.spec.Args, "--sentinel-addr="+addrs[4]) // the last one counts
 		c.routers, c.sentinels = append(c.routers, r), append(c.sentinels, addrs[4])

@@ -1,6 +1,6 @@
-// Package bullmq runs the job queue BullMQ for tests and benchmarks. It holds two programs in
-// TypeScript: features.ts uses each part of the library once, and load.ts adds and works off many
-// jobs. A Ledger records what load.ts reports, and finds lost jobs.
+// Package bullmq runs the job queue BullMQ for tests and benchmarks. It holds programs in
+// TypeScript: features.ts uses each part of the library once, load.ts adds and works off many jobs,
+// and sentinel.ts follows Sentinel. A Ledger records what load.ts reports, and finds lost jobs.
 package bullmq
 
 import (
@@ -43,3 +43,6 @@ func Install(ctx context.Context, dir string) (Programs, error) {
 
 // Features returns the path of the compiled features.ts.
 func (p Programs) Features() string { return filepath.Join(string(p), "features.js") }
+
+// Sentinel returns the path of the compiled sentinel.ts.
+func (p Programs) Sentinel() string { return filepath.Join(string(p), "sentinel.js") }

@@ -1,0 +1,7 @@
+<?php
+
+return [
+    'default' => 'redis',
+    'connections' => ['redis' => ['driver' => 'redis', 'queue' => 'default', 'retry_after' => 5, 'block_for' => 1]],
+    'failed' => ['driver' => 'null'],
+];
