@@ -52,5 +52,6 @@
 //	the names of keyspace events; their rights  events.go
 //	a field of INFO; a setting of CONFIG GET    cmd_info.go; cmd_config.go
 //	CLIENT KILL; what miructl top samples here  cmd_client_kill.go; load.go
+//	counts of commands and errors; MONITOR      activity.go, cmd_info_activity.go; cmd_monitor.go
 //	what SLOWLOG records                        cmd_slowlog.go (the router's own log: router/dispatch)
 package resp

@@ -8,7 +8,8 @@ const (
 	MaxValueBytes = shardcmd.MaxValue
 
 	// defaultScanCount and maxScanCount bound one call of SCAN, HSCAN, SSCAN or ZSCAN. COUNT is only a hint in Redis too.
-	defaultScanCount = 10
+	// Redis's default is 10, but here each call is a round to all shards, and redis-cli --bigkeys sets no COUNT.
+	defaultScanCount = 100
 	maxScanCount     = 10_000
 
 	// maxKeptRequests is the most requests for which a planner keeps room between commands.
