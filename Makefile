@@ -186,7 +186,7 @@ retest-tools: $(GOTESTSUM) ## Build what scripts/retest needs to run failed test
 	$(GO) build -o $(TOOLS)/ ./tools/ci/testgate
 
 ##@ Test
-.PHONY: test test-rocksdb test-newest-rocksdb race sanitize fuzz e2e console-test sdk-test sdk-faults sdk-bench scenarios memory-limit grow queue-faults two-releases two-releases-short package-test chart-test
+.PHONY: test test-rocksdb test-newest-rocksdb race sanitize fuzz e2e console-test sdk-test sdk-faults sdk-bench scenarios memory-limit grow queue-faults applications two-releases two-releases-short package-test chart-test
 
 test: deps ## Run all tests of the module.
 	$(WITH_ROCKSDB) $(GOTEST) ./...
@@ -248,6 +248,11 @@ queue-faults: JOBS ?= 20000
 queue-faults: build ## Run JOBS (20000) jobs of BullMQ while stores are killed and a shard splits; none may be lost.
 	MIRUVOR_BIN="$(CURDIR)/bin" E2E_JOBS=$(JOBS) $(GO) test -count=1 -v -timeout $(E2E_TIMEOUT) -run 'EndToEndJobQueues/planted' ./tools/e2e
 
+applications: build ## Run rspamd, Laravel, Sidekiq, Celery and BullMQ on one cluster while routers and stores are killed; installs them.
+	scripts/system-packages --no-start rspamd php-cli php-laravel-framework php-nrk-predis ruby-sidekiq python3-celery python3-redis
+	@command -v npm >/dev/null || scripts/system-packages npm
+	MIRUVOR_BIN="$(CURDIR)/bin" E2E_APPLICATIONS=1 $(GO) test -count=1 -v -timeout $(E2E_TIMEOUT) -run ApplicationsShare ./tools/e2e
+
 two-releases: build ## Upgrade clusters of each commit in BEFORE (the releases) under load, in every order, and back.
 	set -e; for commit in $(BEFORE); do \
 		before=$$(scripts/build-commit $$commit); \
@@ -289,7 +294,7 @@ model: ## Check the models of recovery, splits and transactions with Spin, and r
 model-large: ## The same with larger bounds and more runs; needs 8 GiB.
 	$(MAKE) model MODEL=large
 
-release-check: soak model-large mutants scenarios chaos chaos-mutants split-faults link-faults bank queues pipelines power-cuts disk-faults sdk-faults two-releases ## Run the checks that are too slow for CI; needs FUSE and some hours.
+release-check: soak model-large mutants scenarios chaos chaos-mutants split-faults link-faults bank queues pipelines power-cuts disk-faults sdk-faults applications two-releases ## Run the checks that are too slow for CI; needs FUSE and some hours.
 
 mutants: deps ## Prove the simulator: it must find every planted bug within MUTANT_SEEDS (600).
 	$(WITH_ROCKSDB) $(GO) run ./tools/simulator/mutate -seeds $(MUTANT_SEEDS)
