@@ -112,7 +112,16 @@ func (r *followRun) run(ctx context.Context) error {
 func (r *followRun) attachments(ctx context.Context) backup.Attachments {
 	ctx, cancel := context.WithTimeout(ctx, followPDTimeout)
 	defer cancel()
-	return r.env.readAttachments(ctx, r.users, func(name string, err error) { r.warnOnce("the deltas lack changes to the "+name, err) })
+	var namespacesKnown bool
+	attached := r.env.readAttachments(ctx, r.users, func(name string, err error) {
+		namespacesKnown = namespacesKnown || name == backup.NamespacesAttachment && err == nil
+		r.warnOnce("the deltas lack changes to the "+name, err)
+	})
+	// A missing attachment means no change, so the removal of the last namespace needs an empty one.
+	if namespacesKnown && attached[backup.NamespacesAttachment] == nil {
+		attached[backup.NamespacesAttachment] = []byte("{}")
+	}
+	return attached
 }
 
 // warnOnce logs only the first of a series of failures. A nil error ends the series.
