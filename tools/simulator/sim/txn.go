@@ -36,6 +36,7 @@ type bank struct {
 	accounts, notes []string
 	tellers         []*teller
 	routers         []*router // nil before it opens
+	follower        *follower // nil in most runs
 	calls           []*bankCall
 	closed          bool // no further call begins
 
@@ -177,17 +178,18 @@ func (b *bank) open(tellers int) {
 	for i := range b.routers {
 		b.startRouter(i)
 	}
+	if tellers > 0 && b.followed() {
+		b.startFollower()
+	}
 	for range tellers {
 		t := b.newTeller()
 		b.tellers = append(b.tellers, t)
 		b.after(b.between(0, b.pause), t.next)
 	}
-	if tellers > 0 && b.collections == nil && b.odds(0.4) {
+	if tellers > 0 && b.collections == nil && b.follower == nil && b.odds(0.6) {
 		t := b.newTeller()
 		b.tellers = append(b.tellers, t)
 		b.after(b.between(0, 100*millisecond), t.backUp)
-	} else if tellers > 0 && b.followed() {
-		b.after(0, (&follower{bank: b}).next)
 	}
 }
 
@@ -225,6 +227,9 @@ func (b *bank) settle() {
 func (b *bank) unsettled() string {
 	if slices.ContainsFunc(b.tellers, func(t *teller) bool { return !t.idle }) {
 		return "a call has not ended"
+	}
+	if b.follower != nil && !b.follower.done {
+		return "no delta succeeds"
 	}
 	for _, key := range b.notes {
 		if b.newest(key).expiry != 0 {

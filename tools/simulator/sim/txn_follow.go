@@ -49,6 +49,14 @@ const followerTimeout = 600 * millisecond
 // followed says whether a run of a bank has a follower.
 func (b *bank) followed() bool { return b.seed%5 < 2 && b.releases.level >= level.Deltas }
 
+// startFollower waits for the first cut, so that the deltas cover the whole run.
+func (b *bank) startFollower() {
+	f := &follower{bank: b}
+	b.follower = f
+	f.next()
+	b.poll(followerTimeout, func() bool { return f.positions != nil })
+}
+
 func (f *follower) next() {
 	b := f.bank
 	if f.done {
