@@ -54,6 +54,7 @@ func TestSDKIncrementsCountOnce(t *testing.T) {
 	}
 	runtimes, c := sdkRuntimes(t), startCluster(t, 3, 1)
 	second, kv := c.secondRouter(), c.open()
+	defer kv.Close()
 	counter := func() int64 {
 		record, _, err := kv.Get(t.Context(), []byte("counter"))
 		if err != nil {
@@ -97,6 +98,7 @@ func TestSDKBenchmark(t *testing.T) {
 	}
 	runtimes, c := sdkRuntimes(t), startCluster(t, 3, 16)
 	kv := c.open()
+	defer kv.Close()
 	var servers []usage.Process
 	for _, p := range c.all() {
 		servers = append(servers, usage.Process{PID: p.child.Pid()})

@@ -11,6 +11,12 @@ MAX_MESSAGE_BYTES = 16 << 20
 MAX_CALL_BYTES = MAX_MESSAGE_BYTES - 256
 MAX_BATCH_CALLS = 1024
 MAX_BATCH_BYTES = 4 << 20
+# While at least so many calls are sent and unanswered, new ones may wait some steps for others.
+GATHER_MIN_SENT = 32
+GATHER_STEP = 0.001
+GATHER_STEPS = 8
+# The least time between two searches for calls whose deadline has passed.
+SWEEP_PAUSE = 0.01
 
 # Small and large calls wait apart, so that an upload does not delay a lock's renewal. Together
 # they stay below the 4,096 calls and 64 MiB at which a router stops reading.

@@ -29,10 +29,11 @@ class Router:
         self._connections: list[Connection] = []
         self._stream_connection: Connection | None = None
         self._last_id = 0
-        self._unanswered: dict[int, asyncio.Future[pb.Response]] = {}
+        self._unanswered: dict[int, tuple[asyncio.Future[pb.Response], float, bool]] = {}  # with deadline and writes
         self._outbox: dict[int, tuple[pb.Request, int]] = {}
         self._outbox_filled = asyncio.Event()
         self._loop = asyncio.get_running_loop()
+        self._sweep: asyncio.TimerHandle | None = None  # at the earliest deadline or sooner
         self._task = asyncio.create_task(self._run())
 
     async def attempt(self, request: pb.Request, size: int, writes: bool, deadline: float) -> pb.Response:
@@ -46,14 +47,14 @@ class Router:
         request.id = call_id = self._last_id
         request.timeout_ms = min(max(1, int((left - min(left / 10, 0.05)) * 1000)), 0xFFFFFFFF)
         response: asyncio.Future[pb.Response] = self._loop.create_future()
-        self._unanswered[call_id] = response
+        self._unanswered[call_id] = response, deadline, writes
         self._outbox[call_id] = request, size
         self._outbox_filled.set()
-        timer = self._loop.call_at(deadline, self._expire, call_id, writes)
+        if self._sweep is None or deadline < self._sweep.when():
+            self._sweep_at(deadline)
         try:
             return await response
         finally:
-            timer.cancel()
             self._unanswered.pop(call_id, None)
             self._outbox.pop(call_id, None)
 
@@ -126,9 +127,9 @@ class Router:
     async def _read(self, stream: Call) -> NoReturn:
         while (message := await stream.read()) is not None:
             for response in pb.Responses.FromString(message).responses:
-                waiter = self._unanswered.pop(response.id, None)
-                if waiter is not None and not waiter.done():
-                    waiter.set_result(response)
+                call = self._unanswered.pop(response.id, None)
+                if call is not None and not call[0].done():
+                    call[0].set_result(response)
                 elif response.id == 0 and response.error.reason == pb.REASON_SHUTTING_DOWN:
                     self._go_down(from_detail(response.error), sent_too=False)
         raise UnknownOutcomeError("CONNECTION_LOST", f"router {self.address} has ended the stream")
@@ -136,9 +137,27 @@ class Router:
     async def _write(self, stream: Call) -> None:
         while True:
             await self._outbox_filled.wait()
+            await self._gather()
             self._outbox_filled.clear()
-            while self._outbox:
-                await stream.write(self._next_message())
+            if self._outbox:
+                message = self._next_message()
+                if self._outbox:
+                    self._outbox_filled.set()
+                await stream.write(message)
+
+    async def _gather(self) -> None:
+        """Waits while calls keep coming and most of the unanswered ones are sent already.
+
+        grpcio delivers one message in a turn of the loop, and a message costs as much as ten calls.
+        Without this, 256 callers end up with 4 to 20 calls in a message, at twice the CPU time.
+        """
+        for _ in range(_limits.GATHER_STEPS):
+            waiting = len(self._outbox)
+            if len(self._unanswered) - waiting < max(waiting, _limits.GATHER_MIN_SENT):
+                return
+            await asyncio.sleep(_limits.GATHER_STEP)
+            if len(self._outbox) == waiting:
+                return
 
     def _next_message(self) -> bytes:
         requests: list[pb.Request] = []
@@ -152,12 +171,26 @@ class Router:
             del self._outbox[request.id]
         return pb.Requests(requests=requests).SerializeToString()
 
-    def _expire(self, call_id: int, writes: bool) -> None:
+    def _sweep_at(self, when: float) -> None:
+        """One timer serves all calls, because a timer for each would cost a tenth of a call."""
+        if self._sweep is not None:
+            self._sweep.cancel()
+        self._sweep = self._loop.call_at(when, self._expire)
+
+    def _expire(self) -> None:
+        self._sweep = None
+        now = self._loop.time()
         message = f"router {self.address} has not answered in time"
-        if writes and call_id not in self._outbox:
-            self._fail(call_id, UnknownOutcomeError("DEADLINE_PASSED", message))
-        else:
-            self._fail(call_id, RefusedError("DEADLINE", message))
+        for call_id, (_, deadline, writes) in list(self._unanswered.items()):
+            if deadline > now:
+                continue
+            if writes and call_id not in self._outbox:
+                self._fail(call_id, UnknownOutcomeError("DEADLINE_PASSED", message))
+            else:
+                self._fail(call_id, RefusedError("DEADLINE", message))
+        if self._unanswered:
+            earliest = min(deadline for _, deadline, _ in self._unanswered.values())
+            self._sweep_at(max(earliest, now + _limits.SWEEP_PAUSE))
 
     def _go_down(self, cause: Error, sent_too: bool) -> None:
         self.is_up = False
@@ -171,8 +204,8 @@ class Router:
 
     def _fail(self, call_id: int, error: Error) -> None:
         self._outbox.pop(call_id, None)
-        waiter = self._unanswered.pop(call_id, None)
-        if waiter is not None and not waiter.done():
+        waiter, _, _ = self._unanswered.pop(call_id)
+        if not waiter.done():
             waiter.set_exception(error)
 
     def _unavailable(self) -> Error:
