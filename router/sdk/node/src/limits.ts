@@ -19,7 +19,7 @@ export const maxSmallCalls = 2048;
 export const maxLargeBytes = 16 << 20;
 // Bounds the calls that wait for those. Each counts with its size and its bookkeeping.
 export const maxQueuedBytes = 256 << 20;
-export const queuedCallBytes = 2 << 10;
+export const queuedCallBytes = 4 << 10;
 export const batchGetWidth = 256;
 
 // Scans and watches on one connection. A router allows 1,024 calls, health checks included.

@@ -25,7 +25,7 @@ MAX_SMALL_CALLS = 2048
 MAX_LARGE_BYTES = 16 << 20
 # Bounds the calls that wait for those. Each counts with its size and its bookkeeping.
 MAX_QUEUED_BYTES = 256 << 20
-QUEUED_CALL_BYTES = 2 << 10
+QUEUED_CALL_BYTES = 4 << 10
 BATCH_GET_WIDTH = 256
 
 # Scans and watches on one connection. A router allows 1,024 calls, health checks included.
