@@ -57,6 +57,7 @@
 //	a split; what its children inherit              split.go; shard/fsm/split_inherit.go
 //	transactions over shards; waiting for a lock    txn.go; txn_locks.go
 //	pauses and snapshots for backups                pin_cut.go; pin.go
+//	how long a cut pauses writes, or stays unused   config.go (CutPause, PinLifetime)
 //	a long op's pauses; the cost that is reported   applier_pause.go; cost.go
 //	the store's own records                         local.go
 package store

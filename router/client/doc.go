@@ -34,6 +34,7 @@ package client
 //
 //	to change                                       edit
 //	an option or its default; the choice of router  client.go
+//	how many routers a client may have              client.go (maxRouters)
 //	which errors are retried; the backoff           do.go
 //	the kinds of error and their texts              errors.go
 //	connecting to a router; its health check        endpoint.go

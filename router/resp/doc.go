@@ -41,6 +41,7 @@
 //	how a command commits                       package execute
 //	MGET, MSET and DEL per key, in chunks       conn_multikey.go
 //	MULTI and WATCH; what EXEC sends            cmd_multi.go; cmd_multi_exec.go
+//	how much a MULTI may queue: bytes only      wire/limits.go (MaxCommandBytes)
 //	what a script may call; how it commits      script_eval.go; script_job.go
 //	which scripts of a pipeline run together    script_reach.go, conn_batch_order.go
 //	what a script may do on trial               script_trial.go
