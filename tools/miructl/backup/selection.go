@@ -43,19 +43,19 @@ func (s Selection) apply(r *kvpb.Record) (*kvpb.Record, error) {
 }
 
 func (s Selection) rename(full []byte) (renamed []byte, selected bool) {
-	n, key, valid := keyspace.NamespaceOf(full)
+	n, key, _ := keyspace.NamespaceOf(full) // the root, if the prefix names no namespace
 	var before []byte
 	switch db, inDatabase, hasDatabase := n.Split(full); {
 	case slices.Contains(s.Except, n):
 		return nil, false
 	case s.To.IsRoot():
 		key = full
-	case !valid || n.Name != s.From:
+	case n.Name != s.From:
 		return nil, false
 	case hasDatabase:
 		before, key = s.To.Database(db).Prefix(), inDatabase
 	case n.IsRoot(): // a key of a cluster from before it had databases
-		before = s.To.Database(0).Prefix()
+		before, key = s.To.Database(0).Prefix(), full
 	default: // gRPC and HTTP can write a key of no database
 		before = s.To.Prefix()
 	}

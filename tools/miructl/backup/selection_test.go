@@ -20,8 +20,8 @@ func TestASelectionRenamesKeys(t *testing.T) {
 		"b/1":                   {Prefix: a, ToPrefix: b},
 		"__ns:wiki__:0:a/1 __ns:wiki__:3:b __ns:wiki__:x": {From: "shop", To: wiki},
 		"__ns:wiki__:0:b/1": {From: "shop", To: wiki, Prefix: a, ToPrefix: b},
-		"__ns:wiki__:0:a/1 __ns:wiki__:0:b __ns:wiki__:3:a/1 __ns:wiki__:0:__db:x": {To: wiki},
-		"a/1 b __db:3__:a/1 __db:x __ns:shop2__:0:a/1 {__ns:":                      {Except: []keyspace.Namespace{{Name: "shop"}}},
+		"__ns:wiki__:0:a/1 __ns:wiki__:0:b __ns:wiki__:3:a/1 __ns:wiki__:0:__db:x __ns:wiki__:0:{__ns:": {To: wiki},
+		"a/1 b __db:3__:a/1 __db:x __ns:shop2__:0:a/1 {__ns:":                                           {Except: []keyspace.Namespace{{Name: "shop"}}},
 	} {
 		var got []string
 		for _, key := range keys {
