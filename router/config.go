@@ -60,7 +60,7 @@ type Config struct {
 	// RedisMaxCursors bounds the stored SCAN cursors. Default 65,536. Evicting a cursor ends its
 	// scan.
 	RedisMaxCursors int
-	// RedisAllowFlush lets FLUSHALL and FLUSHDB remove every key of the cluster.
+	// RedisAllowFlush allows FLUSHALL in the root, and FLUSHDB in its database 0.
 	RedisAllowFlush bool
 	// RedisSplitMulti lets EXEC run one transaction for each tag instead of one over all its keys.
 	RedisSplitMulti bool

@@ -34,6 +34,7 @@ func (l *listing) flush(w *wire.Writer, args [][]byte, what flushed) {
 	}
 	spans, errText := l.permitFlush(what)
 	if errText != "" {
+		l.refusal = errText
 		w.Fail(errText)
 		return
 	}
@@ -46,6 +47,7 @@ func (l *listing) flush(w *wire.Writer, args [][]byte, what flushed) {
 		return
 	}
 	if err := l.deleteSpans(what.Prefix(), spans); err != nil {
+		l.conn.batch.order.inDoubt = l.conn.batch.order.on // a late step could delete what later commands write
 		w.Fail("UNKNOWN some keys may have been deleted, for the others: " + commands.TextOfError(err))
 		return
 	}
@@ -65,7 +67,7 @@ func (l *listing) permitFlush(what flushed) (spans []guard.Span, errText string)
 	if d := l.conn.caller.AuthorizeSpan(l.name, need, prefixSpan(prefix)); d != nil {
 		return nil, commands.RefusalText(d)
 	}
-	if !l.database.HasOthers() {
+	if len(prefix) == 0 && !l.database.HasOthers() {
 		return []guard.Span{{}}, ""
 	}
 	for _, r := range what.Ranges() {

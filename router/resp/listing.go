@@ -18,8 +18,9 @@ type listing struct {
 	database *commands.Database
 	name     string // of the command
 	// job is nil outside MULTI and scripts; see listing_job.go.
-	job *job
-	err error // of the job's transaction, which ends its run
+	job     *job
+	err     error  // of the job's transaction or of its scan, which ends the run
+	refusal string // the reply to a flush that is not allowed
 }
 
 // keyRange is a part of a database, in the client's keys.

@@ -22,8 +22,8 @@ import (
 // has used. The keys in its reply become reads of the transaction, so they exist for the later commands.
 // A commit compares no ranges, so the listing may miss a key that another client creates meanwhile.
 
-// list runs a listing command. An error ends the run of the job.
-func (j *job) list(db *commands.Database, w *wire.Writer, in invocation) error {
+// list runs a listing command, and returns listing.refusal. An error ends the run of the job.
+func (j *job) list(db *commands.Database, w *wire.Writer, in invocation) (refusal string, err error) {
 	l := &listing{conn: j.conn, database: db, name: in.cmd.Name, job: j}
 	if len(j.keys) == 0 { // such a job is queued by the first key that it uses
 		l.exists(db.Key([]byte{0}))
@@ -32,7 +32,7 @@ func (j *job) list(db *commands.Database, w *wire.Writer, in invocation) error {
 		in.cmd.lists(l, w, in.args)
 	}
 	j.moved += len(w.Buf)
-	return l.err
+	return l.refusal, l.err
 }
 
 // list is a listing command in a script.
@@ -42,7 +42,7 @@ func (s *scriptCall) list(j *job, w *wire.Writer, in invocation) error {
 			return err
 		}
 	}
-	if err := j.list(s.selected, w, in); err != nil {
+	if _, err := j.list(s.selected, w, in); err != nil {
 		return err
 	}
 	return s.buffer(j, len(w.Buf))
@@ -58,8 +58,12 @@ type queuedListing struct {
 
 func (q *queuedListing) run(j *job) error {
 	w := wire.Writer{Proto: q.proto}
-	if err := j.list(q.database, &w, q.invocation); err != nil {
+	refusal, err := j.list(q.database, &w, q.invocation)
+	if err != nil {
 		return err
+	}
+	if refusal != "" { // it depends on the database, so it could not be refused when it was queued
+		return script.Error(abortedBecause + refusal)
 	}
 	q.output = w.Buf
 	return j.hold(len(q.output))
@@ -101,7 +105,8 @@ func (l *listing) scanInJob(spans guard.Spans, reverse bool, visit visitFunc) er
 	return err
 }
 
-// scanStores bounds the scan, because the other jobs of the round wait for it.
+// scanStores bounds the scan, because the other jobs of the round wait for it. A failure ends the job:
+// its other commands must not commit without this one.
 func (l *listing) scanStores(spans []guard.Span, reverse bool, visit visitFunc) (err error) {
 	j, limit := l.job, l.conn.server.config.RunTime
 	ctx, cancel := context.WithTimeout(j.ctx, limit)
@@ -113,6 +118,8 @@ func (l *listing) scanStores(spans []guard.Span, reverse bool, visit visitFunc) 
 		l.err = context.Cause(j.ctx)
 	case errors.Is(ctx.Err(), context.DeadlineExceeded):
 		l.err = script.Error(fmt.Sprintf("ERR '%s' exceeded the time limit of %v; nothing was written: send it outside MULTI and scripts", l.name, limit))
+	default:
+		l.err = err
 	}
 	return err
 }
