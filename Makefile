@@ -276,7 +276,7 @@ chart-test: build $(HELM) ## Check the Helm chart; as root, also run its pods an
 	cd tools/chart && HELM="$(HELM)" MIRUVOR_BIN="$(CURDIR)/bin" $(GOTEST) -count=1 -v -parallel 4 -timeout 20m ./...
 
 ##@ Inject faults
-.PHONY: release-check model model-large sim soak mutants chaos chaos-mutants bank queues pipelines split-faults link-faults power-cuts disk-faults
+.PHONY: release-check router-seeds model model-large sim soak mutants chaos chaos-mutants bank queues pipelines split-faults link-faults power-cuts disk-faults
 
 sim: ## Run the deterministic simulator over SEEDS seeds (200).
 	$(GO) run ./tools/simulator -seeds $(SEEDS)
@@ -286,6 +286,10 @@ soak: ## Run the simulator over SEEDS (2000) fresh seeds, or those from FROM on,
 	$(GO) build -ldflags '$(LDFLAGS)' -o bin/ ./tools/simulator
 	@scripts/soak $(SEEDS) $(FROM)
 
+router-seeds: SEEDS = 2000
+router-seeds: ## Run the router's Redis commands under virtual time and faults, for SEEDS (2000) seeds.
+	$(GO) test -count=1 -timeout 1h ./router/simtest -seeds $(SEEDS)
+
 model: MODEL ?= small
 model: ## Check the models of recovery, splits and transactions with Spin, and replay simulator runs against the first.
 	@command -v spin >/dev/null || scripts/system-packages spin
@@ -294,7 +298,7 @@ model: ## Check the models of recovery, splits and transactions with Spin, and r
 model-large: ## The same with larger bounds and more runs; needs 8 GiB.
 	$(MAKE) model MODEL=large
 
-release-check: soak model-large mutants scenarios chaos chaos-mutants split-faults link-faults bank queues pipelines power-cuts disk-faults sdk-faults applications two-releases ## Run the checks that are too slow for CI; needs FUSE and some hours.
+release-check: soak router-seeds model-large mutants scenarios chaos chaos-mutants split-faults link-faults bank queues pipelines power-cuts disk-faults sdk-faults applications two-releases ## Run the checks that are too slow for CI; needs FUSE and some hours.
 
 mutants: deps ## Prove the simulator: it must find every planted bug within MUTANT_SEEDS (600).
 	$(WITH_ROCKSDB) $(GO) run ./tools/simulator/mutate -seeds $(MUTANT_SEEDS)
