@@ -19,6 +19,7 @@ type Chain struct {
 
 	terms      []termFiles // the oldest first
 	damagedAt  uint64      // the last number with damage
+	damagedEnd error       // of the manifests after Last
 	at         Location
 	identities Identities
 }
@@ -80,6 +81,7 @@ func (c *Chain) read(ctx context.Context, terms []termFiles) (earlier []termFile
 	if c.Last, err = c.firstReadable(ctx, t.name, newestFirst); c.Last == nil {
 		return earlier, err
 	}
+	c.damagedEnd = errors.Join(c.Damage...)
 	c.First, t = c.Last, t.upTo(c.Last.Number)
 	for {
 		first, err := c.firstReadable(ctx, t.name, t.deltas)

@@ -38,7 +38,7 @@ const manifestsAtOnce = 32
 func PointAt(ctx context.Context, chains []*Chain, at time.Time) (*Point, error) {
 	for _, c := range slices.Backward(chains) {
 		if len(c.Bases) > 0 && !c.Bases[0].Time.After(at) {
-			return c.point(ctx, c.Last.Number, at)
+			return c.pointAt(ctx, at)
 		}
 		// An older chain must not stand in for a damaged one.
 		if err := c.errNoBase(); !c.First.Time.After(at) && errors.Is(err, ErrDamaged) {
@@ -51,6 +51,20 @@ func PointAt(ctx context.Context, chains []*Chain, at time.Time) (*Point, error)
 		}
 	}
 	return nil, fmt.Errorf("%w yet: the first base is not complete", ErrNoBackup)
+}
+
+// pointAt does not let the last readable delta stand in for a damaged one after it.
+func (c *Chain) pointAt(ctx context.Context, at time.Time) (*Point, error) {
+	p, err := c.point(ctx, c.Last.Number, at)
+	if err == nil && c.damagedEnd != nil && at.After(c.Last.Time) {
+		return nil, withLastTime(c.damagedEnd, c.Last)
+	}
+	return p, err
+}
+
+// withLastTime adds the time that can still be restored to the error of a delta.
+func withLastTime(err error, last *Delta) error {
+	return fmt.Errorf("%w; the last time before it is %s", err, last.Time.Format(TimeFormat))
 }
 
 // TimeFormat shows the time of a delta so that a restore to it reaches that delta.
@@ -75,13 +89,13 @@ func (c *Chain) point(ctx context.Context, last uint64, at time.Time) (*Point, e
 	for d, err := range c.deltas(ctx, p.Base.Number, last) {
 		switch {
 		case err != nil && p.Last != nil:
-			return nil, fmt.Errorf("%w; the last time before it is %s", err, p.Last.Time.Format(TimeFormat))
+			return nil, withLastTime(err, p.Last)
 		case err != nil:
 			return nil, err
-		case d.Time.After(at):
-			return p, nil
 		case p.Last == nil && (!d.Time.Equal(p.Base.Time) || d.Cluster != p.Base.Manifest.Cluster):
 			return nil, damage(p.Base.At, manifestName, "it is not of the cut of "+deltaName(d.Number))
+		case d.Time.After(at):
+			return p, nil
 		case p.Last != nil:
 			p.Last.Positions = nil // they would take most of the memory
 			p.deltas = append(p.deltas, d)

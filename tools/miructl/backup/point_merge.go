@@ -62,19 +62,20 @@ func mergeKey(base, changes *cursor, elements *elementSpool, emit func(*kvpb.Rec
 	if base.isAt(key) {
 		state.version = base.record.Version
 	}
-	var unfit error // an edit that fits nothing is harmless if a whole record follows it
+	// The sorter may have dropped the record before an edit, but only if a later record replaces both.
+	var mismatch error
 	for changes.isAt(key) {
 		r := changes.take()
 		if keysIn(r) > 0 && r.Edit == nil {
-			unfit = nil
+			mismatch = nil
 		} else if r.Edit != nil && r.Edit.FromVersion != state.version {
-			unfit = fmt.Errorf("%w: a delta edits version %d of key %q, which has version %d", ErrDamaged, r.Edit.FromVersion, key, state.version)
+			mismatch = fmt.Errorf("%w: a delta edits version %d of key %q, which has version %d", ErrDamaged, r.Edit.FromVersion, key, state.version)
 		}
 		if err := state.accept(r); err != nil {
 			return err
 		}
 	}
-	if err := cmp.Or(changes.err, unfit); err != nil {
+	if err := cmp.Or(changes.err, mismatch); err != nil {
 		return err
 	}
 	err := state.emit(func() (*kvpb.Record, error) {

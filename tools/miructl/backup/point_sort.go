@@ -98,7 +98,8 @@ func (s *sorter) merge(yield func(*kvpb.Record, error) bool) error {
 		if err := run.advance(); err != nil {
 			return err
 		}
-		runs, start = append(runs, run), end
+		runs = append(runs, run)
+		start = end
 	}
 	heap.Init(&runs)
 	for len(runs) > 0 && yield(runs[0].record, nil) {
