@@ -67,7 +67,7 @@ class Cluster:
     def deadline(self, timeout: Duration | None) -> float:
         """Begins a call: starts the routers for the first one, and returns its deadline in the loop's time."""
         loop = asyncio.get_running_loop()
-        if loop is not self._loop:
+        if loop is not self._loop or os.getpid() != self._pid:
             self._start(loop)
         return loop.time() + (self.timeout if timeout is None else to_seconds("timeout", timeout))
 

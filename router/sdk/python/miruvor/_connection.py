@@ -44,6 +44,9 @@ class Credentials:
             raise ValueError("the token has a line break or another character that no token has: strip it")
         if tls and (tls.cert is None) != (tls.key is None):
             raise ValueError("TLS needs both cert and key, or neither")
+        # The error of a failed read would quote a private key.
+        if tls and "-----BEGIN " in repr(tls):
+            raise ValueError("TLS takes the paths of PEM files, not their contents")
         self.tls = tls
         self.metadata: tuple[tuple[str, str], ...] = ()
         if token:

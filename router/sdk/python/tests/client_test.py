@@ -11,7 +11,7 @@ from collections import Counter
 from collections.abc import AsyncIterator
 from contextlib import suppress
 from typing import Any
-from unittest.mock import Mock
+from unittest.mock import Mock, patch
 
 import grpc
 
@@ -139,6 +139,12 @@ class InAProcess(unittest.TestCase):
         self.assertIn("fork", ended.stdout)
 
 
+class WithoutARouter(unittest.TestCase):
+    def test_a_key_in_place_of_its_path_is_not_quoted(self) -> None:
+        with self.assertRaisesRegex(ValueError, "not their contents$"):
+            miruvor.AsyncClient("127.0.0.1:7400", tls=miruvor.TLS(cert="app.pem", key="-----BEGIN PRIVATE KEY-----"))
+
+
 class OnAFailedCall(unittest.IsolatedAsyncioTestCase):
     async def test_a_cancellation_that_grpc_swallows_is_raised(self) -> None:
         async def fail(*_: object) -> None:
@@ -152,6 +158,10 @@ class OnAFailedCall(unittest.IsolatedAsyncioTestCase):
             task.cancel()
             await asyncio.wait([task])
             self.assertTrue(task.cancelled())
+
+
+async def stall(*_: object) -> None:
+    await asyncio.Event().wait()
 
 
 class OnAFakeRouter(unittest.IsolatedAsyncioTestCase):
@@ -176,10 +186,12 @@ class OnAFakeRouter(unittest.IsolatedAsyncioTestCase):
         self.addAsyncCleanup(server.stop, 0)
         return await self.enterAsyncContext(miruvor.AsyncClient(f"127.0.0.1:{port}", **options))
 
-    async def test_memory_is_bounded_if_the_router_does_not_read(self) -> None:
-        async def stall(*_: object) -> None:
-            await asyncio.Event().wait()
+    async def test_a_forked_child_does_not_use_the_session_on_the_same_loop(self) -> None:
+        kv = await self.connect(stall)
+        with patch("os.getpid", return_value=os.getpid() + 1), self.assertRaisesRegex(RuntimeError, "process"):
+            await kv.increment("k", timeout=0.2)
 
+    async def test_memory_is_bounded_if_the_router_does_not_read(self) -> None:
         kv = await self.connect(stall, max_queued_bytes=4 << 20)
         value = bytes(1 << 20)
         errors: Counter[str] = Counter()
