@@ -195,7 +195,7 @@ export class Claim {
 
   /** Throws ClaimLostError if the claim has ended. It reads the clock, so it is right after a pause too. */
   check(): void {
-    this.#isValid();
+    this.#lapseIfDue();
     this.signal.throwIfAborted();
   }
 
@@ -211,21 +211,24 @@ export class Claim {
 
   async #keepRenewing(): Promise<void> {
     const { signal } = this;
-    while (this.#isValid()) {
+    this.#lapseIfDue();
+    while (!signal.aborted) {
       const waitMs = this.#failure ? retryPauseMs() : this.#contender.validityMs / 4 - this.#sinceRenewal();
       await sleep(Math.max(0, Math.min(waitMs, this.#remainingMs())), undefined, { signal, ref: false }).catch(
         () => {},
       );
-      if (!this.#isValid()) return;
+      this.#lapseIfDue();
+      if (signal.aborted) return;
       const sinceSent = startStopwatch();
       try {
         const { applied, previous } = await this.#contender.renew(Math.max(1, this.#remainingMs()));
         if (!applied) this.#lose(previous ? "another process has written its key" : "its key was removed");
-        if (!this.#isValid()) return;
+        this.#lapseIfDue();
         this.#sinceRenewal = sinceSent;
         this.#failure = undefined;
       } catch (error) {
         this.#failure = own(error);
+        this.#lapseIfDue();
       }
     }
   }
@@ -234,13 +237,10 @@ export class Claim {
     return this.#contender.validityMs - this.#sinceRenewal();
   }
 
-  /** Ends a claim whose time is up. */
-  #isValid(): boolean {
-    if (this.#remainingMs() <= 0) {
-      const cause = this.#failure ? `: ${this.#failure.message}` : "";
-      this.#lose(`the claim was not renewed for ${this.#contender.validityMs} ms${cause}`);
-    }
-    return !this.signal.aborted;
+  #lapseIfDue(): void {
+    if (this.#remainingMs() > 0) return;
+    const cause = this.#failure ? `: ${this.#failure.message}` : "";
+    this.#lose(`the claim was not renewed for ${this.#contender.validityMs} ms${cause}`);
   }
 
   #lose(message: string): void {

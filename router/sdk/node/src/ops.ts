@@ -6,6 +6,7 @@ import type * as pb from "./kv_pb.js";
 /** Text is stored as UTF-8. */
 export type Bytes = string | Uint8Array;
 
+/** A write with undefined has no condition. So to replace what get has returned, give `record ?? "absent"`. */
 export type Condition = "absent" | "present" | { version: bigint } | { value: Bytes };
 
 export interface PutOptions {
@@ -71,6 +72,13 @@ function encodeExpiry(ttlMs: number | undefined, keep = false): MessageInitShape
   return { is: { case: "ttlMs", value: BigInt(positive("ttlMs", ttlMs)) } };
 }
 
+/** A number from 2^53 on may have been rounded already. */
+function encodeDelta(delta: bigint | number): bigint {
+  const isExact = typeof delta === "bigint" ? delta === BigInt.asIntN(64, delta) : Number.isSafeInteger(delta);
+  if (isExact) return BigInt(delta);
+  throw new RangeError(`delta is ${delta}: give an integer below 2^53, or a bigint that fits 64 bits`);
+}
+
 /** Returns the field of the operation, which is the same in a request and in a batch. */
 export function encodeWrite(write: Write) {
   const key = toBytes(write.key);
@@ -83,11 +91,8 @@ export function encodeWrite(write: Write) {
     }
     case "delete":
       return { case: "delete", value: { key, condition, returnPrevious: write.returnPrevious } } as const;
-    case "increment": {
-      const delta = BigInt(write.delta ?? 1);
-      if (delta !== BigInt.asIntN(64, delta)) throw new RangeError(`delta is ${delta}: it must fit 64 bits`);
-      return { case: "increment", value: { key, condition, delta } } as const;
-    }
+    case "increment":
+      return { case: "increment", value: { key, condition, delta: encodeDelta(write.delta ?? 1) } } as const;
     case "expire": {
       const expiry =
         write.ttlMs === null ? ({ is: { case: "never", value: true } } as const) : encodeExpiry(write.ttlMs);

@@ -97,7 +97,8 @@ export class Watch {
         if (!this.#mayRetry(cause, deadline)) throw cause;
       }
       yield* this.#interrupt(cause);
-      await sleep(10 * limits.backoffMs(this.#failures++), undefined, { signal }).catch(() => {});
+      await sleep(10 * limits.backoffMs(this.#failures), undefined, { signal }).catch(() => {});
+      this.#failures++;
     }
   }
 

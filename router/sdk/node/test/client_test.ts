@@ -43,7 +43,6 @@ onACluster("mistakes are refused before anything is sent", async (kv, key) => {
   await assert.rejects(kv.put(key, 5 as never), /not number/);
   await assert.rejects(kv.put(key, "v", { when: { version: 5 as never } }), /a condition is/);
   await assert.rejects(kv.put(key, "v", { ttlMs: 0 }), /ttlMs is 0/);
-  await assert.rejects(kv.increment(key, 2n ** 63n), /64 bits/);
   await assert.rejects(kv.scan(key as never).next(), /give scan options/);
   assert.throws(() => kv.watch({ key: undefined }), /key is empty/);
   await assert.rejects(connect("https://localhost:7400"), /host:port/);
@@ -128,6 +127,32 @@ async function connectToFake(t: TestContext, serve: (stream: Stream) => void, op
   });
   return { kv, scans };
 }
+
+test("a delta that is no exact integer of 64 bits is refused", async (t) => {
+  const { kv } = await connectToFake(t, () => {});
+  for (const delta of [2n ** 63n, 2 ** 53, 0.5, "" as never]) {
+    await assert.rejects(kv.increment("k", delta, { timeoutMs: 200 }), /64 bits/);
+  }
+});
+
+test("a claim is renewed, and ends when its renewals get no answer", async (t) => {
+  let answered = 0;
+  const { kv } = await connectToFake(t, (stream) => {
+    stream.on("data", (message) => {
+      for (const { id, call } of fromBinary(pb.RequestsSchema, message).requests) {
+        if (answered === 3) return;
+        answered++;
+        const answer = { case: call.case as "put", value: { applied: true } };
+        const responses = create(pb.ResponsesSchema, { responses: [{ id, answer }] });
+        stream.write(Buffer.from(toBinary(pb.ResponsesSchema, responses)));
+      }
+    });
+  });
+  const claim = await kv.lock("k", { ttlMs: 3000 });
+  await once(claim.signal, "abort");
+  assert.throws(() => claim.check(), { name: "ClaimLostError", message: /not renewed/ });
+  assert.equal(answered, 3);
+});
 
 test("memory is bounded if the router does not read", async (t) => {
   const { kv } = await connectToFake(t, () => {}, { maxQueuedBytes: 4 << 20 });
