@@ -75,8 +75,8 @@ func (f *follower) stop() {
 func (f *follower) restores(ctx context.Context) (all []restore, _ error) {
 	chains, err := f.chains(ctx)
 	for _, c := range chains {
-		for i := time.Duration(0); i < restoredTimes && !c.From.IsZero(); i++ {
-			at := c.To.Add(-c.To.Sub(c.From) / (restoredTimes - 1) * i)
+		step := c.To.Sub(c.From) / (restoredTimes - 1)
+		for i, at := 0, c.To; i < restoredTimes && !c.From.IsZero(); i, at = i+1, at.Add(-step) {
 			all = append(all, restore{f.dir, at.Format(time.RFC3339Nano)})
 		}
 	}

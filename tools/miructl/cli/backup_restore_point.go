@@ -22,11 +22,9 @@ type restoreSource struct {
 
 // open checks the files, and returns the attachments.
 func (s *restoreSource) open(ctx context.Context, r *restoreRun) (backup.Attachments, error) {
-	at, err := latestMoment, error(nil)
-	if r.cmd.Flags().Changed("at") {
-		if at, err = parseMoment(s.at, time.Now()); err != nil {
-			return nil, misuse{fmt.Errorf("--at %.80q: %w", s.at, err)}
-		}
+	at, err := parseMoment(s.at, time.Now())
+	if err != nil {
+		return nil, misuse{fmt.Errorf("--at %.80q: %w", s.at, err)}
 	}
 	ids, err := s.identities.read()
 	if err != nil {
