@@ -73,6 +73,8 @@ var borderCalls = map[string]string{
 	"CreateCut":      ``,
 	"ScanCut":        `token: CUT scan { prefix: "KEY" }`,
 	"CutChanges":     `token: CUT after { range {} position {} }`,
+	"SetMode":        `mode { kind: MODE_KIND_READ_ONLY epoch: 1 }`,
+	"StandbyWrite":   `epoch: 1 batch_write { writes { put { key: "{__ns:shop__}3:k" } } }`,
 	"ReleaseCut":     `token: CUT`,
 	"ListClients":    ``,
 	"KillClients":    `filter { user: "admin" }`,

@@ -32,6 +32,8 @@ const (
 	Namespaces Level = 8
 	// Deltas adds the hold on the history, and the edits of large collections in it, for continuous backups.
 	Deltas Level = 8
+	// Modes adds shards that are read-only, or part of a standby.
+	Modes Level = 8
 
 	// Newest is the highest level that this build reads and writes.
 	Newest = Namespaces

@@ -79,6 +79,10 @@ var largestRequests = map[request.Kind][]form{
 	request.TxnForget: {onPrepared(forgetCall)},
 	request.OpenTxns:  {onPrepared(func(*kvpb.TxnAttempt) *kvpb.Request { return openTxnsCall() })},
 	request.Fetch:     {sameOnValue(fetchCall("a", "b")), onList(fetchOpCall("c", wholeList))},
+	request.SetMode: {func(x *replyRig) func(int) *kvpb.Request {
+		x.raiseToModes()
+		return func(i int) *kvpb.Request { return modeCall(kvpb.ModeKind_MODE_KIND_READ_WRITE, uint64(i+1)) }
+	}},
 	request.CutStep: {func(x *replyRig) func(int) *kvpb.Request {
 		x.cut(7)
 		return func(int) *kvpb.Request { return cutCall(7, kvpb.CutStep_CUT_STEP_RENEW) }

@@ -283,6 +283,56 @@ func (ChangeCause) EnumDescriptor() ([]byte, []int) {
 	return file_kvpb_kv_proto_rawDescGZIP(), []int{3}
 }
 
+type ModeKind int32
+
+const (
+	ModeKind_MODE_KIND_READ_WRITE ModeKind = 0
+	ModeKind_MODE_KIND_READ_ONLY  ModeKind = 1
+	// Only a StandbyWrite with the mode's epoch may write.
+	ModeKind_MODE_KIND_STANDBY ModeKind = 2
+)
+
+// Enum value maps for ModeKind.
+var (
+	ModeKind_name = map[int32]string{
+		0: "MODE_KIND_READ_WRITE",
+		1: "MODE_KIND_READ_ONLY",
+		2: "MODE_KIND_STANDBY",
+	}
+	ModeKind_value = map[string]int32{
+		"MODE_KIND_READ_WRITE": 0,
+		"MODE_KIND_READ_ONLY":  1,
+		"MODE_KIND_STANDBY":    2,
+	}
+)
+
+func (x ModeKind) Enum() *ModeKind {
+	p := new(ModeKind)
+	*p = x
+	return p
+}
+
+func (x ModeKind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ModeKind) Descriptor() protoreflect.EnumDescriptor {
+	return file_kvpb_kv_proto_enumTypes[4].Descriptor()
+}
+
+func (ModeKind) Type() protoreflect.EnumType {
+	return &file_kvpb_kv_proto_enumTypes[4]
+}
+
+func (x ModeKind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ModeKind.Descriptor instead.
+func (ModeKind) EnumDescriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{4}
+}
+
 // CutStep is what a router asks of one shard for a cut. The drain goes to the leader, and all
 // later steps to the store that answered it.
 type CutStep int32
@@ -332,11 +382,11 @@ func (x CutStep) String() string {
 }
 
 func (CutStep) Descriptor() protoreflect.EnumDescriptor {
-	return file_kvpb_kv_proto_enumTypes[4].Descriptor()
+	return file_kvpb_kv_proto_enumTypes[5].Descriptor()
 }
 
 func (CutStep) Type() protoreflect.EnumType {
-	return &file_kvpb_kv_proto_enumTypes[4]
+	return &file_kvpb_kv_proto_enumTypes[5]
 }
 
 func (x CutStep) Number() protoreflect.EnumNumber {
@@ -345,7 +395,7 @@ func (x CutStep) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use CutStep.Descriptor instead.
 func (CutStep) EnumDescriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{4}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{5}
 }
 
 // Kind says what a failed request may have done.
@@ -388,11 +438,11 @@ func (x Kind) String() string {
 }
 
 func (Kind) Descriptor() protoreflect.EnumDescriptor {
-	return file_kvpb_kv_proto_enumTypes[5].Descriptor()
+	return file_kvpb_kv_proto_enumTypes[6].Descriptor()
 }
 
 func (Kind) Type() protoreflect.EnumType {
-	return &file_kvpb_kv_proto_enumTypes[5]
+	return &file_kvpb_kv_proto_enumTypes[6]
 }
 
 func (x Kind) Number() protoreflect.EnumNumber {
@@ -401,7 +451,7 @@ func (x Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Kind.Descriptor instead.
 func (Kind) EnumDescriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{5}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{6}
 }
 
 type Reason int32
@@ -438,6 +488,8 @@ const (
 	Reason_REASON_HISTORY_GONE Reason = 19
 	// A store no longer has its part of a cut, or could not take it.
 	Reason_REASON_CUT_LOST Reason = 24
+	// The cluster is a standby, or was made read-only.
+	Reason_REASON_READ_ONLY Reason = 25
 	// Leadership moved while the write was in the log.
 	Reason_REASON_LEADERSHIP_LOST Reason = 32
 	// The deadline passed while the write was in flight.
@@ -481,6 +533,7 @@ var (
 		18: "REASON_TOO_STALE",
 		19: "REASON_HISTORY_GONE",
 		24: "REASON_CUT_LOST",
+		25: "REASON_READ_ONLY",
 		32: "REASON_LEADERSHIP_LOST",
 		33: "REASON_DEADLINE_PASSED",
 		34: "REASON_CONNECTION_LOST",
@@ -512,6 +565,7 @@ var (
 		"REASON_TOO_STALE":         18,
 		"REASON_HISTORY_GONE":      19,
 		"REASON_CUT_LOST":          24,
+		"REASON_READ_ONLY":         25,
 		"REASON_LEADERSHIP_LOST":   32,
 		"REASON_DEADLINE_PASSED":   33,
 		"REASON_CONNECTION_LOST":   34,
@@ -534,11 +588,11 @@ func (x Reason) String() string {
 }
 
 func (Reason) Descriptor() protoreflect.EnumDescriptor {
-	return file_kvpb_kv_proto_enumTypes[6].Descriptor()
+	return file_kvpb_kv_proto_enumTypes[7].Descriptor()
 }
 
 func (Reason) Type() protoreflect.EnumType {
-	return &file_kvpb_kv_proto_enumTypes[6]
+	return &file_kvpb_kv_proto_enumTypes[7]
 }
 
 func (x Reason) Number() protoreflect.EnumNumber {
@@ -547,7 +601,7 @@ func (x Reason) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Reason.Descriptor instead.
 func (Reason) EnumDescriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{6}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{7}
 }
 
 // Condition guards a write. One that does not hold is an answer, not an error.
@@ -7916,6 +7970,373 @@ func (*ReleaseCutResponse) Descriptor() ([]byte, []int) {
 	return file_kvpb_kv_proto_rawDescGZIP(), []int{98}
 }
 
+// Mode says who may write a shard.
+type Mode struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Kind  ModeKind               `protobuf:"varint,1,opt,name=kind,proto3,enum=miruvor.kv.v1.ModeKind" json:"kind,omitempty"`
+	// A shard accepts only a mode with a higher epoch than it has. It begins with 0.
+	Epoch uint64 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	// Up to 512 bytes, in which a standby keeps its progress.
+	Note          []byte `protobuf:"bytes,3,opt,name=note,proto3" json:"note,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Mode) Reset() {
+	*x = Mode{}
+	mi := &file_kvpb_kv_proto_msgTypes[99]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Mode) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Mode) ProtoMessage() {}
+
+func (x *Mode) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[99]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Mode.ProtoReflect.Descriptor instead.
+func (*Mode) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{99}
+}
+
+func (x *Mode) GetKind() ModeKind {
+	if x != nil {
+		return x.Kind
+	}
+	return ModeKind_MODE_KIND_READ_WRITE
+}
+
+func (x *Mode) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *Mode) GetNote() []byte {
+	if x != nil {
+		return x.Note
+	}
+	return nil
+}
+
+type SetModeRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Without one, the call only reads.
+	Mode *Mode `protobuf:"bytes,1,opt,name=mode,proto3" json:"mode,omitempty"`
+	// A shard that accepts the mode gives later writes higher versions than this.
+	VersionFloor  uint64 `protobuf:"varint,2,opt,name=version_floor,json=versionFloor,proto3" json:"version_floor,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetModeRequest) Reset() {
+	*x = SetModeRequest{}
+	mi := &file_kvpb_kv_proto_msgTypes[100]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetModeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetModeRequest) ProtoMessage() {}
+
+func (x *SetModeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[100]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetModeRequest.ProtoReflect.Descriptor instead.
+func (*SetModeRequest) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{100}
+}
+
+func (x *SetModeRequest) GetMode() *Mode {
+	if x != nil {
+		return x.Mode
+	}
+	return nil
+}
+
+func (x *SetModeRequest) GetVersionFloor() uint64 {
+	if x != nil {
+		return x.VersionFloor
+	}
+	return 0
+}
+
+type SetModeResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The distinct modes that the shards have afterwards.
+	Modes         []*Mode `protobuf:"bytes,1,rep,name=modes,proto3" json:"modes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetModeResponse) Reset() {
+	*x = SetModeResponse{}
+	mi := &file_kvpb_kv_proto_msgTypes[101]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetModeResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetModeResponse) ProtoMessage() {}
+
+func (x *SetModeResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[101]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetModeResponse.ProtoReflect.Descriptor instead.
+func (*SetModeResponse) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{101}
+}
+
+func (x *SetModeResponse) GetModes() []*Mode {
+	if x != nil {
+		return x.Modes
+	}
+	return nil
+}
+
+type StandbyWriteRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Epoch uint64                 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	// Types that are valid to be assigned to Call:
+	//
+	//	*StandbyWriteRequest_BatchWrite
+	//	*StandbyWriteRequest_Load
+	//	*StandbyWriteRequest_BatchLoad
+	Call          isStandbyWriteRequest_Call `protobuf_oneof:"call"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StandbyWriteRequest) Reset() {
+	*x = StandbyWriteRequest{}
+	mi := &file_kvpb_kv_proto_msgTypes[102]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StandbyWriteRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StandbyWriteRequest) ProtoMessage() {}
+
+func (x *StandbyWriteRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[102]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StandbyWriteRequest.ProtoReflect.Descriptor instead.
+func (*StandbyWriteRequest) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{102}
+}
+
+func (x *StandbyWriteRequest) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *StandbyWriteRequest) GetCall() isStandbyWriteRequest_Call {
+	if x != nil {
+		return x.Call
+	}
+	return nil
+}
+
+func (x *StandbyWriteRequest) GetBatchWrite() *BatchWriteRequest {
+	if x != nil {
+		if x, ok := x.Call.(*StandbyWriteRequest_BatchWrite); ok {
+			return x.BatchWrite
+		}
+	}
+	return nil
+}
+
+func (x *StandbyWriteRequest) GetLoad() *LoadRequest {
+	if x != nil {
+		if x, ok := x.Call.(*StandbyWriteRequest_Load); ok {
+			return x.Load
+		}
+	}
+	return nil
+}
+
+func (x *StandbyWriteRequest) GetBatchLoad() *BatchLoadRequest {
+	if x != nil {
+		if x, ok := x.Call.(*StandbyWriteRequest_BatchLoad); ok {
+			return x.BatchLoad
+		}
+	}
+	return nil
+}
+
+type isStandbyWriteRequest_Call interface {
+	isStandbyWriteRequest_Call()
+}
+
+type StandbyWriteRequest_BatchWrite struct {
+	// It must not be atomic.
+	BatchWrite *BatchWriteRequest `protobuf:"bytes,2,opt,name=batch_write,json=batchWrite,proto3,oneof"`
+}
+
+type StandbyWriteRequest_Load struct {
+	Load *LoadRequest `protobuf:"bytes,3,opt,name=load,proto3,oneof"`
+}
+
+type StandbyWriteRequest_BatchLoad struct {
+	BatchLoad *BatchLoadRequest `protobuf:"bytes,4,opt,name=batch_load,json=batchLoad,proto3,oneof"`
+}
+
+func (*StandbyWriteRequest_BatchWrite) isStandbyWriteRequest_Call() {}
+
+func (*StandbyWriteRequest_Load) isStandbyWriteRequest_Call() {}
+
+func (*StandbyWriteRequest_BatchLoad) isStandbyWriteRequest_Call() {}
+
+type StandbyWriteResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Types that are valid to be assigned to Answer:
+	//
+	//	*StandbyWriteResponse_BatchWrite
+	//	*StandbyWriteResponse_Load
+	//	*StandbyWriteResponse_BatchLoad
+	Answer        isStandbyWriteResponse_Answer `protobuf_oneof:"answer"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StandbyWriteResponse) Reset() {
+	*x = StandbyWriteResponse{}
+	mi := &file_kvpb_kv_proto_msgTypes[103]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StandbyWriteResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StandbyWriteResponse) ProtoMessage() {}
+
+func (x *StandbyWriteResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[103]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StandbyWriteResponse.ProtoReflect.Descriptor instead.
+func (*StandbyWriteResponse) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{103}
+}
+
+func (x *StandbyWriteResponse) GetAnswer() isStandbyWriteResponse_Answer {
+	if x != nil {
+		return x.Answer
+	}
+	return nil
+}
+
+func (x *StandbyWriteResponse) GetBatchWrite() *BatchWriteResponse {
+	if x != nil {
+		if x, ok := x.Answer.(*StandbyWriteResponse_BatchWrite); ok {
+			return x.BatchWrite
+		}
+	}
+	return nil
+}
+
+func (x *StandbyWriteResponse) GetLoad() *LoadResponse {
+	if x != nil {
+		if x, ok := x.Answer.(*StandbyWriteResponse_Load); ok {
+			return x.Load
+		}
+	}
+	return nil
+}
+
+func (x *StandbyWriteResponse) GetBatchLoad() *BatchLoadResponse {
+	if x != nil {
+		if x, ok := x.Answer.(*StandbyWriteResponse_BatchLoad); ok {
+			return x.BatchLoad
+		}
+	}
+	return nil
+}
+
+type isStandbyWriteResponse_Answer interface {
+	isStandbyWriteResponse_Answer()
+}
+
+type StandbyWriteResponse_BatchWrite struct {
+	BatchWrite *BatchWriteResponse `protobuf:"bytes,2,opt,name=batch_write,json=batchWrite,proto3,oneof"`
+}
+
+type StandbyWriteResponse_Load struct {
+	Load *LoadResponse `protobuf:"bytes,3,opt,name=load,proto3,oneof"`
+}
+
+type StandbyWriteResponse_BatchLoad struct {
+	BatchLoad *BatchLoadResponse `protobuf:"bytes,4,opt,name=batch_load,json=batchLoad,proto3,oneof"`
+}
+
+func (*StandbyWriteResponse_BatchWrite) isStandbyWriteResponse_Answer() {}
+
+func (*StandbyWriteResponse_Load) isStandbyWriteResponse_Answer() {}
+
+func (*StandbyWriteResponse_BatchLoad) isStandbyWriteResponse_Answer() {}
+
 // CutToken is the content of a cut's token, which is opaque to clients.
 type CutToken struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -7929,7 +8350,7 @@ type CutToken struct {
 
 func (x *CutToken) Reset() {
 	*x = CutToken{}
-	mi := &file_kvpb_kv_proto_msgTypes[99]
+	mi := &file_kvpb_kv_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7941,7 +8362,7 @@ func (x *CutToken) String() string {
 func (*CutToken) ProtoMessage() {}
 
 func (x *CutToken) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[99]
+	mi := &file_kvpb_kv_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7954,7 +8375,7 @@ func (x *CutToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutToken.ProtoReflect.Descriptor instead.
 func (*CutToken) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{99}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *CutToken) GetCluster() uint64 {
@@ -7992,7 +8413,7 @@ type CutPin struct {
 
 func (x *CutPin) Reset() {
 	*x = CutPin{}
-	mi := &file_kvpb_kv_proto_msgTypes[100]
+	mi := &file_kvpb_kv_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8004,7 +8425,7 @@ func (x *CutPin) String() string {
 func (*CutPin) ProtoMessage() {}
 
 func (x *CutPin) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[100]
+	mi := &file_kvpb_kv_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8017,7 +8438,7 @@ func (x *CutPin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutPin.ProtoReflect.Descriptor instead.
 func (*CutPin) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{100}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *CutPin) GetShard() uint64 {
@@ -8061,7 +8482,7 @@ type CutStepRequest struct {
 
 func (x *CutStepRequest) Reset() {
 	*x = CutStepRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[101]
+	mi := &file_kvpb_kv_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8073,7 +8494,7 @@ func (x *CutStepRequest) String() string {
 func (*CutStepRequest) ProtoMessage() {}
 
 func (x *CutStepRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[101]
+	mi := &file_kvpb_kv_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8086,7 +8507,7 @@ func (x *CutStepRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutStepRequest.ProtoReflect.Descriptor instead.
 func (*CutStepRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{101}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *CutStepRequest) GetCut() uint64 {
@@ -8126,7 +8547,7 @@ type CutStepResponse struct {
 
 func (x *CutStepResponse) Reset() {
 	*x = CutStepResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[102]
+	mi := &file_kvpb_kv_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8138,7 +8559,7 @@ func (x *CutStepResponse) String() string {
 func (*CutStepResponse) ProtoMessage() {}
 
 func (x *CutStepResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[102]
+	mi := &file_kvpb_kv_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8151,7 +8572,7 @@ func (x *CutStepResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutStepResponse.ProtoReflect.Descriptor instead.
 func (*CutStepResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{102}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *CutStepResponse) GetStore() uint64 {
@@ -8197,7 +8618,7 @@ type PinPageRequest struct {
 
 func (x *PinPageRequest) Reset() {
 	*x = PinPageRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[103]
+	mi := &file_kvpb_kv_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8209,7 +8630,7 @@ func (x *PinPageRequest) String() string {
 func (*PinPageRequest) ProtoMessage() {}
 
 func (x *PinPageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[103]
+	mi := &file_kvpb_kv_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8222,7 +8643,7 @@ func (x *PinPageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinPageRequest.ProtoReflect.Descriptor instead.
 func (*PinPageRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{103}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *PinPageRequest) GetCut() uint64 {
@@ -8267,7 +8688,7 @@ type PinGetRequest struct {
 
 func (x *PinGetRequest) Reset() {
 	*x = PinGetRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[104]
+	mi := &file_kvpb_kv_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8279,7 +8700,7 @@ func (x *PinGetRequest) String() string {
 func (*PinGetRequest) ProtoMessage() {}
 
 func (x *PinGetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[104]
+	mi := &file_kvpb_kv_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8292,7 +8713,7 @@ func (x *PinGetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinGetRequest.ProtoReflect.Descriptor instead.
 func (*PinGetRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{104}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *PinGetRequest) GetCut() uint64 {
@@ -8335,7 +8756,7 @@ type Session struct {
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_kvpb_kv_proto_msgTypes[105]
+	mi := &file_kvpb_kv_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8347,7 +8768,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[105]
+	mi := &file_kvpb_kv_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8360,7 +8781,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{105}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *Session) GetClient() uint64 {
@@ -8402,7 +8823,7 @@ type Target struct {
 
 func (x *Target) Reset() {
 	*x = Target{}
-	mi := &file_kvpb_kv_proto_msgTypes[106]
+	mi := &file_kvpb_kv_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8414,7 +8835,7 @@ func (x *Target) String() string {
 func (*Target) ProtoMessage() {}
 
 func (x *Target) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[106]
+	mi := &file_kvpb_kv_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8427,7 +8848,7 @@ func (x *Target) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Target.ProtoReflect.Descriptor instead.
 func (*Target) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{106}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *Target) GetShard() uint64 {
@@ -8484,6 +8905,7 @@ type Request struct {
 	//	*Request_CutStep
 	//	*Request_PinPage
 	//	*Request_PinGet
+	//	*Request_SetMode
 	Call isRequest_Call `protobuf_oneof:"call"`
 	// For writes. A router adds its own session if there is none.
 	Session *Session `protobuf:"bytes,9,opt,name=session,proto3" json:"session,omitempty"`
@@ -8492,14 +8914,16 @@ type Request struct {
 	LongestValue uint32 `protobuf:"varint,16,opt,name=longest_value,json=longestValue,proto3" json:"longest_value,omitempty"`
 	// The W3C traceparent of the client's span, only if that is sampled. Calls other than Stream send
 	// it as the metadata "traceparent". An invalid one is ignored.
-	Traceparent   string `protobuf:"bytes,60,opt,name=traceparent,proto3" json:"traceparent,omitempty"`
+	Traceparent string `protobuf:"bytes,60,opt,name=traceparent,proto3" json:"traceparent,omitempty"`
+	// From a router to a store: the epoch of a StandbyWrite. Routers ignore that of a client.
+	StandbyEpoch  uint64 `protobuf:"varint,61,opt,name=standby_epoch,json=standbyEpoch,proto3" json:"standby_epoch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Request) Reset() {
 	*x = Request{}
-	mi := &file_kvpb_kv_proto_msgTypes[107]
+	mi := &file_kvpb_kv_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8511,7 +8935,7 @@ func (x *Request) String() string {
 func (*Request) ProtoMessage() {}
 
 func (x *Request) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[107]
+	mi := &file_kvpb_kv_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8524,7 +8948,7 @@ func (x *Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Request.ProtoReflect.Descriptor instead.
 func (*Request) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{107}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *Request) GetId() uint64 {
@@ -8798,6 +9222,15 @@ func (x *Request) GetPinGet() *PinGetRequest {
 	return nil
 }
 
+func (x *Request) GetSetMode() *SetModeRequest {
+	if x != nil {
+		if x, ok := x.Call.(*Request_SetMode); ok {
+			return x.SetMode
+		}
+	}
+	return nil
+}
+
 func (x *Request) GetSession() *Session {
 	if x != nil {
 		return x.Session
@@ -8817,6 +9250,13 @@ func (x *Request) GetTraceparent() string {
 		return x.Traceparent
 	}
 	return ""
+}
+
+func (x *Request) GetStandbyEpoch() uint64 {
+	if x != nil {
+		return x.StandbyEpoch
+	}
+	return 0
 }
 
 type isRequest_Call interface {
@@ -8931,6 +9371,10 @@ type Request_PinGet struct {
 	PinGet *PinGetRequest `protobuf:"bytes,42,opt,name=pin_get,json=pinGet,proto3,oneof"`
 }
 
+type Request_SetMode struct {
+	SetMode *SetModeRequest `protobuf:"bytes,43,opt,name=set_mode,json=setMode,proto3,oneof"`
+}
+
 func (*Request_Get) isRequest_Call() {}
 
 func (*Request_Put) isRequest_Call() {}
@@ -8985,6 +9429,8 @@ func (*Request_PinPage) isRequest_Call() {}
 
 func (*Request_PinGet) isRequest_Call() {}
 
+func (*Request_SetMode) isRequest_Call() {}
+
 type Response struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Zero answers no request: with SHUTTING_DOWN it announces that the process is stopping.
@@ -9028,6 +9474,7 @@ type Response struct {
 	//	*Response_CutStep
 	//	*Response_PinPage
 	//	*Response_PinGet
+	//	*Response_SetMode
 	Answer        isResponse_Answer `protobuf_oneof:"answer"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -9035,7 +9482,7 @@ type Response struct {
 
 func (x *Response) Reset() {
 	*x = Response{}
-	mi := &file_kvpb_kv_proto_msgTypes[108]
+	mi := &file_kvpb_kv_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9047,7 +9494,7 @@ func (x *Response) String() string {
 func (*Response) ProtoMessage() {}
 
 func (x *Response) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[108]
+	mi := &file_kvpb_kv_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9060,7 +9507,7 @@ func (x *Response) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Response.ProtoReflect.Descriptor instead.
 func (*Response) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{108}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *Response) GetId() uint64 {
@@ -9350,6 +9797,15 @@ func (x *Response) GetPinGet() *GetResponse {
 	return nil
 }
 
+func (x *Response) GetSetMode() *Mode {
+	if x != nil {
+		if x, ok := x.Answer.(*Response_SetMode); ok {
+			return x.SetMode
+		}
+	}
+	return nil
+}
+
 type isResponse_Answer interface {
 	isResponse_Answer()
 }
@@ -9466,6 +9922,10 @@ type Response_PinGet struct {
 	PinGet *GetResponse `protobuf:"bytes,42,opt,name=pin_get,json=pinGet,proto3,oneof"`
 }
 
+type Response_SetMode struct {
+	SetMode *Mode `protobuf:"bytes,43,opt,name=set_mode,json=setMode,proto3,oneof"`
+}
+
 func (*Response_Error) isResponse_Answer() {}
 
 func (*Response_Get) isResponse_Answer() {}
@@ -9522,6 +9982,8 @@ func (*Response_PinPage) isResponse_Answer() {}
 
 func (*Response_PinGet) isResponse_Answer() {}
 
+func (*Response_SetMode) isResponse_Answer() {}
+
 type Requests struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Requests      []*Request             `protobuf:"bytes,1,rep,name=requests,proto3" json:"requests,omitempty"`
@@ -9531,7 +9993,7 @@ type Requests struct {
 
 func (x *Requests) Reset() {
 	*x = Requests{}
-	mi := &file_kvpb_kv_proto_msgTypes[109]
+	mi := &file_kvpb_kv_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9543,7 +10005,7 @@ func (x *Requests) String() string {
 func (*Requests) ProtoMessage() {}
 
 func (x *Requests) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[109]
+	mi := &file_kvpb_kv_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9556,7 +10018,7 @@ func (x *Requests) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Requests.ProtoReflect.Descriptor instead.
 func (*Requests) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{109}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *Requests) GetRequests() []*Request {
@@ -9575,7 +10037,7 @@ type Responses struct {
 
 func (x *Responses) Reset() {
 	*x = Responses{}
-	mi := &file_kvpb_kv_proto_msgTypes[110]
+	mi := &file_kvpb_kv_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9587,7 +10049,7 @@ func (x *Responses) String() string {
 func (*Responses) ProtoMessage() {}
 
 func (x *Responses) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[110]
+	mi := &file_kvpb_kv_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9600,7 +10062,7 @@ func (x *Responses) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Responses.ProtoReflect.Descriptor instead.
 func (*Responses) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{110}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *Responses) GetResponses() []*Response {
@@ -9624,7 +10086,7 @@ type LeaderHint struct {
 
 func (x *LeaderHint) Reset() {
 	*x = LeaderHint{}
-	mi := &file_kvpb_kv_proto_msgTypes[111]
+	mi := &file_kvpb_kv_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9636,7 +10098,7 @@ func (x *LeaderHint) String() string {
 func (*LeaderHint) ProtoMessage() {}
 
 func (x *LeaderHint) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[111]
+	mi := &file_kvpb_kv_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9649,7 +10111,7 @@ func (x *LeaderHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderHint.ProtoReflect.Descriptor instead.
 func (*LeaderHint) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{111}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *LeaderHint) GetStore() uint64 {
@@ -9711,7 +10173,7 @@ type ErrorDetail struct {
 
 func (x *ErrorDetail) Reset() {
 	*x = ErrorDetail{}
-	mi := &file_kvpb_kv_proto_msgTypes[112]
+	mi := &file_kvpb_kv_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9723,7 +10185,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[112]
+	mi := &file_kvpb_kv_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9736,7 +10198,7 @@ func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
 func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{112}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *ErrorDetail) GetKind() Kind {
@@ -9847,7 +10309,7 @@ type ErrorTrailer struct {
 
 func (x *ErrorTrailer) Reset() {
 	*x = ErrorTrailer{}
-	mi := &file_kvpb_kv_proto_msgTypes[113]
+	mi := &file_kvpb_kv_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9859,7 +10321,7 @@ func (x *ErrorTrailer) String() string {
 func (*ErrorTrailer) ProtoMessage() {}
 
 func (x *ErrorTrailer) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[113]
+	mi := &file_kvpb_kv_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9872,7 +10334,7 @@ func (x *ErrorTrailer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorTrailer.ProtoReflect.Descriptor instead.
 func (*ErrorTrailer) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{113}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *ErrorTrailer) GetDetails() []*PackedError {
@@ -9893,7 +10355,7 @@ type PackedError struct {
 
 func (x *PackedError) Reset() {
 	*x = PackedError{}
-	mi := &file_kvpb_kv_proto_msgTypes[114]
+	mi := &file_kvpb_kv_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9905,7 +10367,7 @@ func (x *PackedError) String() string {
 func (*PackedError) ProtoMessage() {}
 
 func (x *PackedError) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[114]
+	mi := &file_kvpb_kv_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9918,7 +10380,7 @@ func (x *PackedError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PackedError.ProtoReflect.Descriptor instead.
 func (*PackedError) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{114}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *PackedError) GetTypeUrl() string {
@@ -9948,7 +10410,7 @@ type Successor struct {
 
 func (x *Successor) Reset() {
 	*x = Successor{}
-	mi := &file_kvpb_kv_proto_msgTypes[115]
+	mi := &file_kvpb_kv_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9960,7 +10422,7 @@ func (x *Successor) String() string {
 func (*Successor) ProtoMessage() {}
 
 func (x *Successor) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[115]
+	mi := &file_kvpb_kv_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9973,7 +10435,7 @@ func (x *Successor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Successor.ProtoReflect.Descriptor instead.
 func (*Successor) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{115}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *Successor) GetShard() uint64 {
@@ -10549,7 +11011,31 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x04scan\x18\x02 \x01(\v2\x1a.miruvor.kv.v1.ScanRequestR\x04scan\")\n" +
 	"\x11ReleaseCutRequest\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\fR\x05token\"\x14\n" +
-	"\x12ReleaseCutResponse\"a\n" +
+	"\x12ReleaseCutResponse\"]\n" +
+	"\x04Mode\x12+\n" +
+	"\x04kind\x18\x01 \x01(\x0e2\x17.miruvor.kv.v1.ModeKindR\x04kind\x12\x14\n" +
+	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x12\n" +
+	"\x04note\x18\x03 \x01(\fR\x04note\"^\n" +
+	"\x0eSetModeRequest\x12'\n" +
+	"\x04mode\x18\x01 \x01(\v2\x13.miruvor.kv.v1.ModeR\x04mode\x12#\n" +
+	"\rversion_floor\x18\x02 \x01(\x04R\fversionFloor\"<\n" +
+	"\x0fSetModeResponse\x12)\n" +
+	"\x05modes\x18\x01 \x03(\v2\x13.miruvor.kv.v1.ModeR\x05modes\"\xec\x01\n" +
+	"\x13StandbyWriteRequest\x12\x14\n" +
+	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12C\n" +
+	"\vbatch_write\x18\x02 \x01(\v2 .miruvor.kv.v1.BatchWriteRequestH\x00R\n" +
+	"batchWrite\x120\n" +
+	"\x04load\x18\x03 \x01(\v2\x1a.miruvor.kv.v1.LoadRequestH\x00R\x04load\x12@\n" +
+	"\n" +
+	"batch_load\x18\x04 \x01(\v2\x1f.miruvor.kv.v1.BatchLoadRequestH\x00R\tbatchLoadB\x06\n" +
+	"\x04call\"\xdc\x01\n" +
+	"\x14StandbyWriteResponse\x12D\n" +
+	"\vbatch_write\x18\x02 \x01(\v2!.miruvor.kv.v1.BatchWriteResponseH\x00R\n" +
+	"batchWrite\x121\n" +
+	"\x04load\x18\x03 \x01(\v2\x1b.miruvor.kv.v1.LoadResponseH\x00R\x04load\x12A\n" +
+	"\n" +
+	"batch_load\x18\x04 \x01(\v2 .miruvor.kv.v1.BatchLoadResponseH\x00R\tbatchLoadB\b\n" +
+	"\x06answer\"a\n" +
 	"\bCutToken\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\x06R\acluster\x12\x10\n" +
 	"\x03cut\x18\x02 \x01(\x06R\x03cut\x12)\n" +
@@ -10584,7 +11070,7 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\rfirst_sent_ms\x18\x04 \x01(\x04R\vfirstSentMs\"L\n" +
 	"\x06Target\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12,\n" +
-	"\x05epoch\x18\x02 \x01(\v2\x16.miruvor.meta.v1.EpochR\x05epoch\"\xd4\x0e\n" +
+	"\x05epoch\x18\x02 \x01(\v2\x16.miruvor.meta.v1.EpochR\x05epoch\"\xb5\x0f\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12-\n" +
 	"\x06target\x18\x02 \x01(\v2\x15.miruvor.kv.v1.TargetR\x06target\x12\x1d\n" +
@@ -10624,11 +11110,13 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x04wait\x18\x1d \x01(\v2\x1a.miruvor.kv.v1.WaitRequestH\x00R\x04wait\x12:\n" +
 	"\bcut_step\x18( \x01(\v2\x1d.miruvor.kv.v1.CutStepRequestH\x00R\acutStep\x12:\n" +
 	"\bpin_page\x18) \x01(\v2\x1d.miruvor.kv.v1.PinPageRequestH\x00R\apinPage\x127\n" +
-	"\apin_get\x18* \x01(\v2\x1c.miruvor.kv.v1.PinGetRequestH\x00R\x06pinGet\x120\n" +
+	"\apin_get\x18* \x01(\v2\x1c.miruvor.kv.v1.PinGetRequestH\x00R\x06pinGet\x12:\n" +
+	"\bset_mode\x18+ \x01(\v2\x1d.miruvor.kv.v1.SetModeRequestH\x00R\asetMode\x120\n" +
 	"\asession\x18\t \x01(\v2\x16.miruvor.kv.v1.SessionR\asession\x12#\n" +
 	"\rlongest_value\x18\x10 \x01(\rR\flongestValue\x12 \n" +
-	"\vtraceparent\x18< \x01(\tR\vtraceparentB\x06\n" +
-	"\x04call\"\xa4\x0e\n" +
+	"\vtraceparent\x18< \x01(\tR\vtraceparent\x12#\n" +
+	"\rstandby_epoch\x18= \x01(\x04R\fstandbyEpochB\x06\n" +
+	"\x04call\"\xd6\x0e\n" +
 	"\bResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x17\n" +
 	"\atook_us\x18\x03 \x01(\rR\x06tookUs\x12\x12\n" +
@@ -10669,7 +11157,8 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x04wait\x18\x1d \x01(\v2\x1b.miruvor.kv.v1.WaitResponseH\x00R\x04wait\x12;\n" +
 	"\bcut_step\x18( \x01(\v2\x1e.miruvor.kv.v1.CutStepResponseH\x00R\acutStep\x12<\n" +
 	"\bpin_page\x18) \x01(\v2\x1f.miruvor.kv.v1.ScanPageResponseH\x00R\apinPage\x125\n" +
-	"\apin_get\x18* \x01(\v2\x1a.miruvor.kv.v1.GetResponseH\x00R\x06pinGetB\b\n" +
+	"\apin_get\x18* \x01(\v2\x1a.miruvor.kv.v1.GetResponseH\x00R\x06pinGet\x120\n" +
+	"\bset_mode\x18+ \x01(\v2\x13.miruvor.kv.v1.ModeH\x00R\asetModeB\b\n" +
 	"\x06answer\">\n" +
 	"\bRequests\x122\n" +
 	"\brequests\x18\x01 \x03(\v2\x16.miruvor.kv.v1.RequestR\brequests\"B\n" +
@@ -10747,7 +11236,11 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x19CHANGE_CAUSE_DELETE_RANGE\x10\n" +
 	"\x12\x18\n" +
 	"\x14CHANGE_CAUSE_EXPIRED\x10\v\x12\x1b\n" +
-	"\x17CHANGE_CAUSE_COLLECTION\x10\f*\x89\x01\n" +
+	"\x17CHANGE_CAUSE_COLLECTION\x10\f*T\n" +
+	"\bModeKind\x12\x18\n" +
+	"\x14MODE_KIND_READ_WRITE\x10\x00\x12\x17\n" +
+	"\x13MODE_KIND_READ_ONLY\x10\x01\x12\x15\n" +
+	"\x11MODE_KIND_STANDBY\x10\x02*\x89\x01\n" +
 	"\aCutStep\x12\x18\n" +
 	"\x14CUT_STEP_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eCUT_STEP_DRAIN\x10\x01\x12\x10\n" +
@@ -10760,7 +11253,7 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\fKIND_REFUSED\x10\x01\x12\x10\n" +
 	"\fKIND_UNKNOWN\x10\x02\x12\x0e\n" +
 	"\n" +
-	"KIND_FAULT\x10\x03*\xca\x05\n" +
+	"KIND_FAULT\x10\x03*\xe0\x05\n" +
 	"\x06Reason\x12\x16\n" +
 	"\x12REASON_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11REASON_NOT_LEADER\x10\x01\x12\x16\n" +
@@ -10783,7 +11276,8 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x11REASON_CLOCK_SKEW\x10\x11\x12\x14\n" +
 	"\x10REASON_TOO_STALE\x10\x12\x12\x17\n" +
 	"\x13REASON_HISTORY_GONE\x10\x13\x12\x13\n" +
-	"\x0fREASON_CUT_LOST\x10\x18\x12\x1a\n" +
+	"\x0fREASON_CUT_LOST\x10\x18\x12\x14\n" +
+	"\x10REASON_READ_ONLY\x10\x19\x12\x1a\n" +
 	"\x16REASON_LEADERSHIP_LOST\x10 \x12\x1a\n" +
 	"\x16REASON_DEADLINE_PASSED\x10!\x12\x1a\n" +
 	"\x16REASON_CONNECTION_LOST\x10\"\x12\x1a\n" +
@@ -10791,7 +11285,7 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\fREASON_FAULT\x10@\x12\x1a\n" +
 	"\x16REASON_UNAUTHENTICATED\x10U\x12\x1c\n" +
 	"\x18REASON_PERMISSION_DENIED\x10V\x12\x19\n" +
-	"\x15REASON_QUOTA_EXCEEDED\x10W2\xb0\r\n" +
+	"\x15REASON_QUOTA_EXCEEDED\x10W2\xd3\x0e\n" +
 	"\x02KV\x12<\n" +
 	"\x03Get\x12\x19.miruvor.kv.v1.GetRequest\x1a\x1a.miruvor.kv.v1.GetResponse\x12<\n" +
 	"\x03Put\x12\x19.miruvor.kv.v1.PutRequest\x1a\x1a.miruvor.kv.v1.PutResponse\x12E\n" +
@@ -10817,7 +11311,9 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"ReleaseCut\x12 .miruvor.kv.v1.ReleaseCutRequest\x1a!.miruvor.kv.v1.ReleaseCutResponse\x12?\n" +
 	"\x04Dump\x12\x1a.miruvor.kv.v1.DumpRequest\x1a\x1b.miruvor.kv.v1.DumpResponse\x12?\n" +
 	"\x04Load\x12\x1a.miruvor.kv.v1.LoadRequest\x1a\x1b.miruvor.kv.v1.LoadResponse\x12N\n" +
-	"\tBatchLoad\x12\x1f.miruvor.kv.v1.BatchLoadRequest\x1a .miruvor.kv.v1.BatchLoadResponse\x12?\n" +
+	"\tBatchLoad\x12\x1f.miruvor.kv.v1.BatchLoadRequest\x1a .miruvor.kv.v1.BatchLoadResponse\x12H\n" +
+	"\aSetMode\x12\x1d.miruvor.kv.v1.SetModeRequest\x1a\x1e.miruvor.kv.v1.SetModeResponse\x12W\n" +
+	"\fStandbyWrite\x12\".miruvor.kv.v1.StandbyWriteRequest\x1a#.miruvor.kv.v1.StandbyWriteResponse\x12?\n" +
 	"\x06Stream\x12\x17.miruvor.kv.v1.Requests\x1a\x18.miruvor.kv.v1.Responses(\x010\x012H\n" +
 	"\x06Shards\x12>\n" +
 	"\x05Serve\x12\x17.miruvor.kv.v1.Requests\x1a\x18.miruvor.kv.v1.Responses(\x010\x01B'Z%github.com/miruvor/miruvor/proto/kvpbb\x06proto3"
@@ -10834,391 +11330,412 @@ func file_kvpb_kv_proto_rawDescGZIP() []byte {
 	return file_kvpb_kv_proto_rawDescData
 }
 
-var file_kvpb_kv_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_kvpb_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 116)
+var file_kvpb_kv_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
+var file_kvpb_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 121)
 var file_kvpb_kv_proto_goTypes = []any{
 	(ValueType)(0),                 // 0: miruvor.kv.v1.ValueType
 	(ExpireWhen)(0),                // 1: miruvor.kv.v1.ExpireWhen
 	(ChangeKind)(0),                // 2: miruvor.kv.v1.ChangeKind
 	(ChangeCause)(0),               // 3: miruvor.kv.v1.ChangeCause
-	(CutStep)(0),                   // 4: miruvor.kv.v1.CutStep
-	(Kind)(0),                      // 5: miruvor.kv.v1.Kind
-	(Reason)(0),                    // 6: miruvor.kv.v1.Reason
-	(*Condition)(nil),              // 7: miruvor.kv.v1.Condition
-	(*Expiry)(nil),                 // 8: miruvor.kv.v1.Expiry
-	(*Stale)(nil),                  // 9: miruvor.kv.v1.Stale
-	(*Record)(nil),                 // 10: miruvor.kv.v1.Record
-	(*GetRequest)(nil),             // 11: miruvor.kv.v1.GetRequest
-	(*GetResponse)(nil),            // 12: miruvor.kv.v1.GetResponse
-	(*PutRequest)(nil),             // 13: miruvor.kv.v1.PutRequest
-	(*PutResponse)(nil),            // 14: miruvor.kv.v1.PutResponse
-	(*DeleteRequest)(nil),          // 15: miruvor.kv.v1.DeleteRequest
-	(*DeleteResponse)(nil),         // 16: miruvor.kv.v1.DeleteResponse
-	(*IncrementRequest)(nil),       // 17: miruvor.kv.v1.IncrementRequest
-	(*IncrementResponse)(nil),      // 18: miruvor.kv.v1.IncrementResponse
-	(*IncrementFloatRequest)(nil),  // 19: miruvor.kv.v1.IncrementFloatRequest
-	(*IncrementFloatResponse)(nil), // 20: miruvor.kv.v1.IncrementFloatResponse
-	(*AppendRequest)(nil),          // 21: miruvor.kv.v1.AppendRequest
-	(*AppendResponse)(nil),         // 22: miruvor.kv.v1.AppendResponse
-	(*SetRangeRequest)(nil),        // 23: miruvor.kv.v1.SetRangeRequest
-	(*SetRangeResponse)(nil),       // 24: miruvor.kv.v1.SetRangeResponse
-	(*ExpireRequest)(nil),          // 25: miruvor.kv.v1.ExpireRequest
-	(*ExpireResponse)(nil),         // 26: miruvor.kv.v1.ExpireResponse
-	(*BatchGetRequest)(nil),        // 27: miruvor.kv.v1.BatchGetRequest
-	(*BatchGetResponse)(nil),       // 28: miruvor.kv.v1.BatchGetResponse
-	(*BatchGetAnswer)(nil),         // 29: miruvor.kv.v1.BatchGetAnswer
-	(*GenericWrite)(nil),           // 30: miruvor.kv.v1.GenericWrite
-	(*GenericResult)(nil),          // 31: miruvor.kv.v1.GenericResult
-	(*Write)(nil),                  // 32: miruvor.kv.v1.Write
-	(*WriteAnswer)(nil),            // 33: miruvor.kv.v1.WriteAnswer
-	(*BatchWriteRequest)(nil),      // 34: miruvor.kv.v1.BatchWriteRequest
-	(*BatchWriteResponse)(nil),     // 35: miruvor.kv.v1.BatchWriteResponse
-	(*Compare)(nil),                // 36: miruvor.kv.v1.Compare
-	(*TxnOp)(nil),                  // 37: miruvor.kv.v1.TxnOp
-	(*TxnRequest)(nil),             // 38: miruvor.kv.v1.TxnRequest
-	(*TxnAnswer)(nil),              // 39: miruvor.kv.v1.TxnAnswer
-	(*TxnResponse)(nil),            // 40: miruvor.kv.v1.TxnResponse
-	(*LargeTxnRequest)(nil),        // 41: miruvor.kv.v1.LargeTxnRequest
-	(*LargeTxnResponse)(nil),       // 42: miruvor.kv.v1.LargeTxnResponse
-	(*TxnAttempt)(nil),             // 43: miruvor.kv.v1.TxnAttempt
-	(*TxnPart)(nil),                // 44: miruvor.kv.v1.TxnPart
-	(*TxnResult)(nil),              // 45: miruvor.kv.v1.TxnResult
-	(*TxnBranch)(nil),              // 46: miruvor.kv.v1.TxnBranch
-	(*TxnPrepareRequest)(nil),      // 47: miruvor.kv.v1.TxnPrepareRequest
-	(*TxnPrepareResponse)(nil),     // 48: miruvor.kv.v1.TxnPrepareResponse
-	(*TxnOthers)(nil),              // 49: miruvor.kv.v1.TxnOthers
-	(*TxnDecideRequest)(nil),       // 50: miruvor.kv.v1.TxnDecideRequest
-	(*TxnAbortRequest)(nil),        // 51: miruvor.kv.v1.TxnAbortRequest
-	(*TxnDecision)(nil),            // 52: miruvor.kv.v1.TxnDecision
-	(*TxnOutcome)(nil),             // 53: miruvor.kv.v1.TxnOutcome
-	(*TxnFinishRequest)(nil),       // 54: miruvor.kv.v1.TxnFinishRequest
-	(*TxnFinishResponse)(nil),      // 55: miruvor.kv.v1.TxnFinishResponse
-	(*TxnForgetRequest)(nil),       // 56: miruvor.kv.v1.TxnForgetRequest
-	(*TxnForgetResponse)(nil),      // 57: miruvor.kv.v1.TxnForgetResponse
-	(*TxnLock)(nil),                // 58: miruvor.kv.v1.TxnLock
-	(*FetchRequest)(nil),           // 59: miruvor.kv.v1.FetchRequest
-	(*FetchResponse)(nil),          // 60: miruvor.kv.v1.FetchResponse
-	(*OpenTxnsRequest)(nil),        // 61: miruvor.kv.v1.OpenTxnsRequest
-	(*OpenTxnsResponse)(nil),       // 62: miruvor.kv.v1.OpenTxnsResponse
-	(*OpenTxn)(nil),                // 63: miruvor.kv.v1.OpenTxn
-	(*Piece)(nil),                  // 64: miruvor.kv.v1.Piece
-	(*Element)(nil),                // 65: miruvor.kv.v1.Element
-	(*DumpRequest)(nil),            // 66: miruvor.kv.v1.DumpRequest
-	(*DumpResponse)(nil),           // 67: miruvor.kv.v1.DumpResponse
-	(*LoadRequest)(nil),            // 68: miruvor.kv.v1.LoadRequest
-	(*LoadResponse)(nil),           // 69: miruvor.kv.v1.LoadResponse
-	(*BatchLoadRequest)(nil),       // 70: miruvor.kv.v1.BatchLoadRequest
-	(*BatchLoadResponse)(nil),      // 71: miruvor.kv.v1.BatchLoadResponse
-	(*BatchLoadAnswer)(nil),        // 72: miruvor.kv.v1.BatchLoadAnswer
-	(*FetchNodesRequest)(nil),      // 73: miruvor.kv.v1.FetchNodesRequest
-	(*FetchNodesResponse)(nil),     // 74: miruvor.kv.v1.FetchNodesResponse
-	(*CollectionNode)(nil),         // 75: miruvor.kv.v1.CollectionNode
-	(*WaitRequest)(nil),            // 76: miruvor.kv.v1.WaitRequest
-	(*WaitResponse)(nil),           // 77: miruvor.kv.v1.WaitResponse
-	(*ScanRequest)(nil),            // 78: miruvor.kv.v1.ScanRequest
-	(*ScanResponse)(nil),           // 79: miruvor.kv.v1.ScanResponse
-	(*DeleteRangeRequest)(nil),     // 80: miruvor.kv.v1.DeleteRangeRequest
-	(*DeleteRangeResponse)(nil),    // 81: miruvor.kv.v1.DeleteRangeResponse
-	(*ScanPageRequest)(nil),        // 82: miruvor.kv.v1.ScanPageRequest
-	(*Targets)(nil),                // 83: miruvor.kv.v1.Targets
-	(*ScanPageResponse)(nil),       // 84: miruvor.kv.v1.ScanPageResponse
-	(*DeletePageRequest)(nil),      // 85: miruvor.kv.v1.DeletePageRequest
-	(*DeletePageResponse)(nil),     // 86: miruvor.kv.v1.DeletePageResponse
-	(*WatchRequest)(nil),           // 87: miruvor.kv.v1.WatchRequest
-	(*WatchResponse)(nil),          // 88: miruvor.kv.v1.WatchResponse
-	(*WatchesRequest)(nil),         // 89: miruvor.kv.v1.WatchesRequest
-	(*WatchControl)(nil),           // 90: miruvor.kv.v1.WatchControl
-	(*WatchesResponse)(nil),        // 91: miruvor.kv.v1.WatchesResponse
-	(*WatchMessage)(nil),           // 92: miruvor.kv.v1.WatchMessage
-	(*Change)(nil),                 // 93: miruvor.kv.v1.Change
-	(*FeedPosition)(nil),           // 94: miruvor.kv.v1.FeedPosition
-	(*FeedPageRequest)(nil),        // 95: miruvor.kv.v1.FeedPageRequest
-	(*FeedPageResponse)(nil),       // 96: miruvor.kv.v1.FeedPageResponse
-	(*CreateCutRequest)(nil),       // 97: miruvor.kv.v1.CreateCutRequest
-	(*CreateCutResponse)(nil),      // 98: miruvor.kv.v1.CreateCutResponse
-	(*CutPosition)(nil),            // 99: miruvor.kv.v1.CutPosition
-	(*CutChangesRequest)(nil),      // 100: miruvor.kv.v1.CutChangesRequest
-	(*CutChangesResponse)(nil),     // 101: miruvor.kv.v1.CutChangesResponse
-	(*CollectionEdit)(nil),         // 102: miruvor.kv.v1.CollectionEdit
-	(*ScanCutRequest)(nil),         // 103: miruvor.kv.v1.ScanCutRequest
-	(*ReleaseCutRequest)(nil),      // 104: miruvor.kv.v1.ReleaseCutRequest
-	(*ReleaseCutResponse)(nil),     // 105: miruvor.kv.v1.ReleaseCutResponse
-	(*CutToken)(nil),               // 106: miruvor.kv.v1.CutToken
-	(*CutPin)(nil),                 // 107: miruvor.kv.v1.CutPin
-	(*CutStepRequest)(nil),         // 108: miruvor.kv.v1.CutStepRequest
-	(*CutStepResponse)(nil),        // 109: miruvor.kv.v1.CutStepResponse
-	(*PinPageRequest)(nil),         // 110: miruvor.kv.v1.PinPageRequest
-	(*PinGetRequest)(nil),          // 111: miruvor.kv.v1.PinGetRequest
-	(*Session)(nil),                // 112: miruvor.kv.v1.Session
-	(*Target)(nil),                 // 113: miruvor.kv.v1.Target
-	(*Request)(nil),                // 114: miruvor.kv.v1.Request
-	(*Response)(nil),               // 115: miruvor.kv.v1.Response
-	(*Requests)(nil),               // 116: miruvor.kv.v1.Requests
-	(*Responses)(nil),              // 117: miruvor.kv.v1.Responses
-	(*LeaderHint)(nil),             // 118: miruvor.kv.v1.LeaderHint
-	(*ErrorDetail)(nil),            // 119: miruvor.kv.v1.ErrorDetail
-	(*ErrorTrailer)(nil),           // 120: miruvor.kv.v1.ErrorTrailer
-	(*PackedError)(nil),            // 121: miruvor.kv.v1.PackedError
-	(*Successor)(nil),              // 122: miruvor.kv.v1.Successor
-	(*metapb.HashRange)(nil),       // 123: miruvor.meta.v1.HashRange
-	(*metapb.Epoch)(nil),           // 124: miruvor.meta.v1.Epoch
-	(*metapb.Peer)(nil),            // 125: miruvor.meta.v1.Peer
+	(ModeKind)(0),                  // 4: miruvor.kv.v1.ModeKind
+	(CutStep)(0),                   // 5: miruvor.kv.v1.CutStep
+	(Kind)(0),                      // 6: miruvor.kv.v1.Kind
+	(Reason)(0),                    // 7: miruvor.kv.v1.Reason
+	(*Condition)(nil),              // 8: miruvor.kv.v1.Condition
+	(*Expiry)(nil),                 // 9: miruvor.kv.v1.Expiry
+	(*Stale)(nil),                  // 10: miruvor.kv.v1.Stale
+	(*Record)(nil),                 // 11: miruvor.kv.v1.Record
+	(*GetRequest)(nil),             // 12: miruvor.kv.v1.GetRequest
+	(*GetResponse)(nil),            // 13: miruvor.kv.v1.GetResponse
+	(*PutRequest)(nil),             // 14: miruvor.kv.v1.PutRequest
+	(*PutResponse)(nil),            // 15: miruvor.kv.v1.PutResponse
+	(*DeleteRequest)(nil),          // 16: miruvor.kv.v1.DeleteRequest
+	(*DeleteResponse)(nil),         // 17: miruvor.kv.v1.DeleteResponse
+	(*IncrementRequest)(nil),       // 18: miruvor.kv.v1.IncrementRequest
+	(*IncrementResponse)(nil),      // 19: miruvor.kv.v1.IncrementResponse
+	(*IncrementFloatRequest)(nil),  // 20: miruvor.kv.v1.IncrementFloatRequest
+	(*IncrementFloatResponse)(nil), // 21: miruvor.kv.v1.IncrementFloatResponse
+	(*AppendRequest)(nil),          // 22: miruvor.kv.v1.AppendRequest
+	(*AppendResponse)(nil),         // 23: miruvor.kv.v1.AppendResponse
+	(*SetRangeRequest)(nil),        // 24: miruvor.kv.v1.SetRangeRequest
+	(*SetRangeResponse)(nil),       // 25: miruvor.kv.v1.SetRangeResponse
+	(*ExpireRequest)(nil),          // 26: miruvor.kv.v1.ExpireRequest
+	(*ExpireResponse)(nil),         // 27: miruvor.kv.v1.ExpireResponse
+	(*BatchGetRequest)(nil),        // 28: miruvor.kv.v1.BatchGetRequest
+	(*BatchGetResponse)(nil),       // 29: miruvor.kv.v1.BatchGetResponse
+	(*BatchGetAnswer)(nil),         // 30: miruvor.kv.v1.BatchGetAnswer
+	(*GenericWrite)(nil),           // 31: miruvor.kv.v1.GenericWrite
+	(*GenericResult)(nil),          // 32: miruvor.kv.v1.GenericResult
+	(*Write)(nil),                  // 33: miruvor.kv.v1.Write
+	(*WriteAnswer)(nil),            // 34: miruvor.kv.v1.WriteAnswer
+	(*BatchWriteRequest)(nil),      // 35: miruvor.kv.v1.BatchWriteRequest
+	(*BatchWriteResponse)(nil),     // 36: miruvor.kv.v1.BatchWriteResponse
+	(*Compare)(nil),                // 37: miruvor.kv.v1.Compare
+	(*TxnOp)(nil),                  // 38: miruvor.kv.v1.TxnOp
+	(*TxnRequest)(nil),             // 39: miruvor.kv.v1.TxnRequest
+	(*TxnAnswer)(nil),              // 40: miruvor.kv.v1.TxnAnswer
+	(*TxnResponse)(nil),            // 41: miruvor.kv.v1.TxnResponse
+	(*LargeTxnRequest)(nil),        // 42: miruvor.kv.v1.LargeTxnRequest
+	(*LargeTxnResponse)(nil),       // 43: miruvor.kv.v1.LargeTxnResponse
+	(*TxnAttempt)(nil),             // 44: miruvor.kv.v1.TxnAttempt
+	(*TxnPart)(nil),                // 45: miruvor.kv.v1.TxnPart
+	(*TxnResult)(nil),              // 46: miruvor.kv.v1.TxnResult
+	(*TxnBranch)(nil),              // 47: miruvor.kv.v1.TxnBranch
+	(*TxnPrepareRequest)(nil),      // 48: miruvor.kv.v1.TxnPrepareRequest
+	(*TxnPrepareResponse)(nil),     // 49: miruvor.kv.v1.TxnPrepareResponse
+	(*TxnOthers)(nil),              // 50: miruvor.kv.v1.TxnOthers
+	(*TxnDecideRequest)(nil),       // 51: miruvor.kv.v1.TxnDecideRequest
+	(*TxnAbortRequest)(nil),        // 52: miruvor.kv.v1.TxnAbortRequest
+	(*TxnDecision)(nil),            // 53: miruvor.kv.v1.TxnDecision
+	(*TxnOutcome)(nil),             // 54: miruvor.kv.v1.TxnOutcome
+	(*TxnFinishRequest)(nil),       // 55: miruvor.kv.v1.TxnFinishRequest
+	(*TxnFinishResponse)(nil),      // 56: miruvor.kv.v1.TxnFinishResponse
+	(*TxnForgetRequest)(nil),       // 57: miruvor.kv.v1.TxnForgetRequest
+	(*TxnForgetResponse)(nil),      // 58: miruvor.kv.v1.TxnForgetResponse
+	(*TxnLock)(nil),                // 59: miruvor.kv.v1.TxnLock
+	(*FetchRequest)(nil),           // 60: miruvor.kv.v1.FetchRequest
+	(*FetchResponse)(nil),          // 61: miruvor.kv.v1.FetchResponse
+	(*OpenTxnsRequest)(nil),        // 62: miruvor.kv.v1.OpenTxnsRequest
+	(*OpenTxnsResponse)(nil),       // 63: miruvor.kv.v1.OpenTxnsResponse
+	(*OpenTxn)(nil),                // 64: miruvor.kv.v1.OpenTxn
+	(*Piece)(nil),                  // 65: miruvor.kv.v1.Piece
+	(*Element)(nil),                // 66: miruvor.kv.v1.Element
+	(*DumpRequest)(nil),            // 67: miruvor.kv.v1.DumpRequest
+	(*DumpResponse)(nil),           // 68: miruvor.kv.v1.DumpResponse
+	(*LoadRequest)(nil),            // 69: miruvor.kv.v1.LoadRequest
+	(*LoadResponse)(nil),           // 70: miruvor.kv.v1.LoadResponse
+	(*BatchLoadRequest)(nil),       // 71: miruvor.kv.v1.BatchLoadRequest
+	(*BatchLoadResponse)(nil),      // 72: miruvor.kv.v1.BatchLoadResponse
+	(*BatchLoadAnswer)(nil),        // 73: miruvor.kv.v1.BatchLoadAnswer
+	(*FetchNodesRequest)(nil),      // 74: miruvor.kv.v1.FetchNodesRequest
+	(*FetchNodesResponse)(nil),     // 75: miruvor.kv.v1.FetchNodesResponse
+	(*CollectionNode)(nil),         // 76: miruvor.kv.v1.CollectionNode
+	(*WaitRequest)(nil),            // 77: miruvor.kv.v1.WaitRequest
+	(*WaitResponse)(nil),           // 78: miruvor.kv.v1.WaitResponse
+	(*ScanRequest)(nil),            // 79: miruvor.kv.v1.ScanRequest
+	(*ScanResponse)(nil),           // 80: miruvor.kv.v1.ScanResponse
+	(*DeleteRangeRequest)(nil),     // 81: miruvor.kv.v1.DeleteRangeRequest
+	(*DeleteRangeResponse)(nil),    // 82: miruvor.kv.v1.DeleteRangeResponse
+	(*ScanPageRequest)(nil),        // 83: miruvor.kv.v1.ScanPageRequest
+	(*Targets)(nil),                // 84: miruvor.kv.v1.Targets
+	(*ScanPageResponse)(nil),       // 85: miruvor.kv.v1.ScanPageResponse
+	(*DeletePageRequest)(nil),      // 86: miruvor.kv.v1.DeletePageRequest
+	(*DeletePageResponse)(nil),     // 87: miruvor.kv.v1.DeletePageResponse
+	(*WatchRequest)(nil),           // 88: miruvor.kv.v1.WatchRequest
+	(*WatchResponse)(nil),          // 89: miruvor.kv.v1.WatchResponse
+	(*WatchesRequest)(nil),         // 90: miruvor.kv.v1.WatchesRequest
+	(*WatchControl)(nil),           // 91: miruvor.kv.v1.WatchControl
+	(*WatchesResponse)(nil),        // 92: miruvor.kv.v1.WatchesResponse
+	(*WatchMessage)(nil),           // 93: miruvor.kv.v1.WatchMessage
+	(*Change)(nil),                 // 94: miruvor.kv.v1.Change
+	(*FeedPosition)(nil),           // 95: miruvor.kv.v1.FeedPosition
+	(*FeedPageRequest)(nil),        // 96: miruvor.kv.v1.FeedPageRequest
+	(*FeedPageResponse)(nil),       // 97: miruvor.kv.v1.FeedPageResponse
+	(*CreateCutRequest)(nil),       // 98: miruvor.kv.v1.CreateCutRequest
+	(*CreateCutResponse)(nil),      // 99: miruvor.kv.v1.CreateCutResponse
+	(*CutPosition)(nil),            // 100: miruvor.kv.v1.CutPosition
+	(*CutChangesRequest)(nil),      // 101: miruvor.kv.v1.CutChangesRequest
+	(*CutChangesResponse)(nil),     // 102: miruvor.kv.v1.CutChangesResponse
+	(*CollectionEdit)(nil),         // 103: miruvor.kv.v1.CollectionEdit
+	(*ScanCutRequest)(nil),         // 104: miruvor.kv.v1.ScanCutRequest
+	(*ReleaseCutRequest)(nil),      // 105: miruvor.kv.v1.ReleaseCutRequest
+	(*ReleaseCutResponse)(nil),     // 106: miruvor.kv.v1.ReleaseCutResponse
+	(*Mode)(nil),                   // 107: miruvor.kv.v1.Mode
+	(*SetModeRequest)(nil),         // 108: miruvor.kv.v1.SetModeRequest
+	(*SetModeResponse)(nil),        // 109: miruvor.kv.v1.SetModeResponse
+	(*StandbyWriteRequest)(nil),    // 110: miruvor.kv.v1.StandbyWriteRequest
+	(*StandbyWriteResponse)(nil),   // 111: miruvor.kv.v1.StandbyWriteResponse
+	(*CutToken)(nil),               // 112: miruvor.kv.v1.CutToken
+	(*CutPin)(nil),                 // 113: miruvor.kv.v1.CutPin
+	(*CutStepRequest)(nil),         // 114: miruvor.kv.v1.CutStepRequest
+	(*CutStepResponse)(nil),        // 115: miruvor.kv.v1.CutStepResponse
+	(*PinPageRequest)(nil),         // 116: miruvor.kv.v1.PinPageRequest
+	(*PinGetRequest)(nil),          // 117: miruvor.kv.v1.PinGetRequest
+	(*Session)(nil),                // 118: miruvor.kv.v1.Session
+	(*Target)(nil),                 // 119: miruvor.kv.v1.Target
+	(*Request)(nil),                // 120: miruvor.kv.v1.Request
+	(*Response)(nil),               // 121: miruvor.kv.v1.Response
+	(*Requests)(nil),               // 122: miruvor.kv.v1.Requests
+	(*Responses)(nil),              // 123: miruvor.kv.v1.Responses
+	(*LeaderHint)(nil),             // 124: miruvor.kv.v1.LeaderHint
+	(*ErrorDetail)(nil),            // 125: miruvor.kv.v1.ErrorDetail
+	(*ErrorTrailer)(nil),           // 126: miruvor.kv.v1.ErrorTrailer
+	(*PackedError)(nil),            // 127: miruvor.kv.v1.PackedError
+	(*Successor)(nil),              // 128: miruvor.kv.v1.Successor
+	(*metapb.HashRange)(nil),       // 129: miruvor.meta.v1.HashRange
+	(*metapb.Epoch)(nil),           // 130: miruvor.meta.v1.Epoch
+	(*metapb.Peer)(nil),            // 131: miruvor.meta.v1.Peer
 }
 var file_kvpb_kv_proto_depIdxs = []int32{
 	0,   // 0: miruvor.kv.v1.Record.type:type_name -> miruvor.kv.v1.ValueType
-	102, // 1: miruvor.kv.v1.Record.edit:type_name -> miruvor.kv.v1.CollectionEdit
-	9,   // 2: miruvor.kv.v1.GetRequest.stale:type_name -> miruvor.kv.v1.Stale
+	103, // 1: miruvor.kv.v1.Record.edit:type_name -> miruvor.kv.v1.CollectionEdit
+	10,  // 2: miruvor.kv.v1.GetRequest.stale:type_name -> miruvor.kv.v1.Stale
 	0,   // 3: miruvor.kv.v1.GetResponse.type:type_name -> miruvor.kv.v1.ValueType
-	7,   // 4: miruvor.kv.v1.PutRequest.condition:type_name -> miruvor.kv.v1.Condition
-	8,   // 5: miruvor.kv.v1.PutRequest.expiry:type_name -> miruvor.kv.v1.Expiry
-	10,  // 6: miruvor.kv.v1.PutResponse.previous:type_name -> miruvor.kv.v1.Record
-	7,   // 7: miruvor.kv.v1.DeleteRequest.condition:type_name -> miruvor.kv.v1.Condition
-	10,  // 8: miruvor.kv.v1.DeleteResponse.previous:type_name -> miruvor.kv.v1.Record
-	7,   // 9: miruvor.kv.v1.IncrementRequest.condition:type_name -> miruvor.kv.v1.Condition
-	10,  // 10: miruvor.kv.v1.IncrementResponse.previous:type_name -> miruvor.kv.v1.Record
-	7,   // 11: miruvor.kv.v1.IncrementFloatRequest.condition:type_name -> miruvor.kv.v1.Condition
-	10,  // 12: miruvor.kv.v1.IncrementFloatResponse.previous:type_name -> miruvor.kv.v1.Record
-	7,   // 13: miruvor.kv.v1.AppendRequest.condition:type_name -> miruvor.kv.v1.Condition
-	10,  // 14: miruvor.kv.v1.AppendResponse.previous:type_name -> miruvor.kv.v1.Record
-	7,   // 15: miruvor.kv.v1.SetRangeRequest.condition:type_name -> miruvor.kv.v1.Condition
-	10,  // 16: miruvor.kv.v1.SetRangeResponse.previous:type_name -> miruvor.kv.v1.Record
-	8,   // 17: miruvor.kv.v1.ExpireRequest.expiry:type_name -> miruvor.kv.v1.Expiry
+	8,   // 4: miruvor.kv.v1.PutRequest.condition:type_name -> miruvor.kv.v1.Condition
+	9,   // 5: miruvor.kv.v1.PutRequest.expiry:type_name -> miruvor.kv.v1.Expiry
+	11,  // 6: miruvor.kv.v1.PutResponse.previous:type_name -> miruvor.kv.v1.Record
+	8,   // 7: miruvor.kv.v1.DeleteRequest.condition:type_name -> miruvor.kv.v1.Condition
+	11,  // 8: miruvor.kv.v1.DeleteResponse.previous:type_name -> miruvor.kv.v1.Record
+	8,   // 9: miruvor.kv.v1.IncrementRequest.condition:type_name -> miruvor.kv.v1.Condition
+	11,  // 10: miruvor.kv.v1.IncrementResponse.previous:type_name -> miruvor.kv.v1.Record
+	8,   // 11: miruvor.kv.v1.IncrementFloatRequest.condition:type_name -> miruvor.kv.v1.Condition
+	11,  // 12: miruvor.kv.v1.IncrementFloatResponse.previous:type_name -> miruvor.kv.v1.Record
+	8,   // 13: miruvor.kv.v1.AppendRequest.condition:type_name -> miruvor.kv.v1.Condition
+	11,  // 14: miruvor.kv.v1.AppendResponse.previous:type_name -> miruvor.kv.v1.Record
+	8,   // 15: miruvor.kv.v1.SetRangeRequest.condition:type_name -> miruvor.kv.v1.Condition
+	11,  // 16: miruvor.kv.v1.SetRangeResponse.previous:type_name -> miruvor.kv.v1.Record
+	9,   // 17: miruvor.kv.v1.ExpireRequest.expiry:type_name -> miruvor.kv.v1.Expiry
 	1,   // 18: miruvor.kv.v1.ExpireRequest.when:type_name -> miruvor.kv.v1.ExpireWhen
-	7,   // 19: miruvor.kv.v1.ExpireRequest.condition:type_name -> miruvor.kv.v1.Condition
-	10,  // 20: miruvor.kv.v1.ExpireResponse.previous:type_name -> miruvor.kv.v1.Record
-	9,   // 21: miruvor.kv.v1.BatchGetRequest.stale:type_name -> miruvor.kv.v1.Stale
-	29,  // 22: miruvor.kv.v1.BatchGetResponse.answers:type_name -> miruvor.kv.v1.BatchGetAnswer
-	12,  // 23: miruvor.kv.v1.BatchGetAnswer.value:type_name -> miruvor.kv.v1.GetResponse
-	119, // 24: miruvor.kv.v1.BatchGetAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
-	7,   // 25: miruvor.kv.v1.GenericWrite.condition:type_name -> miruvor.kv.v1.Condition
-	8,   // 26: miruvor.kv.v1.GenericWrite.expiry:type_name -> miruvor.kv.v1.Expiry
-	10,  // 27: miruvor.kv.v1.GenericResult.previous:type_name -> miruvor.kv.v1.Record
-	13,  // 28: miruvor.kv.v1.Write.put:type_name -> miruvor.kv.v1.PutRequest
-	15,  // 29: miruvor.kv.v1.Write.delete:type_name -> miruvor.kv.v1.DeleteRequest
-	17,  // 30: miruvor.kv.v1.Write.increment:type_name -> miruvor.kv.v1.IncrementRequest
-	19,  // 31: miruvor.kv.v1.Write.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
-	21,  // 32: miruvor.kv.v1.Write.append:type_name -> miruvor.kv.v1.AppendRequest
-	23,  // 33: miruvor.kv.v1.Write.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
-	25,  // 34: miruvor.kv.v1.Write.expire:type_name -> miruvor.kv.v1.ExpireRequest
-	30,  // 35: miruvor.kv.v1.Write.generic:type_name -> miruvor.kv.v1.GenericWrite
-	119, // 36: miruvor.kv.v1.WriteAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
-	14,  // 37: miruvor.kv.v1.WriteAnswer.put:type_name -> miruvor.kv.v1.PutResponse
-	16,  // 38: miruvor.kv.v1.WriteAnswer.delete:type_name -> miruvor.kv.v1.DeleteResponse
-	18,  // 39: miruvor.kv.v1.WriteAnswer.increment:type_name -> miruvor.kv.v1.IncrementResponse
-	20,  // 40: miruvor.kv.v1.WriteAnswer.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
-	22,  // 41: miruvor.kv.v1.WriteAnswer.append:type_name -> miruvor.kv.v1.AppendResponse
-	24,  // 42: miruvor.kv.v1.WriteAnswer.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
-	26,  // 43: miruvor.kv.v1.WriteAnswer.expire:type_name -> miruvor.kv.v1.ExpireResponse
-	31,  // 44: miruvor.kv.v1.WriteAnswer.generic:type_name -> miruvor.kv.v1.GenericResult
-	32,  // 45: miruvor.kv.v1.BatchWriteRequest.writes:type_name -> miruvor.kv.v1.Write
-	33,  // 46: miruvor.kv.v1.BatchWriteResponse.answers:type_name -> miruvor.kv.v1.WriteAnswer
-	7,   // 47: miruvor.kv.v1.Compare.condition:type_name -> miruvor.kv.v1.Condition
-	11,  // 48: miruvor.kv.v1.TxnOp.get:type_name -> miruvor.kv.v1.GetRequest
-	32,  // 49: miruvor.kv.v1.TxnOp.write:type_name -> miruvor.kv.v1.Write
-	36,  // 50: miruvor.kv.v1.TxnRequest.compare:type_name -> miruvor.kv.v1.Compare
-	37,  // 51: miruvor.kv.v1.TxnRequest.then_ops:type_name -> miruvor.kv.v1.TxnOp
-	37,  // 52: miruvor.kv.v1.TxnRequest.else_ops:type_name -> miruvor.kv.v1.TxnOp
-	119, // 53: miruvor.kv.v1.TxnAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
-	12,  // 54: miruvor.kv.v1.TxnAnswer.get:type_name -> miruvor.kv.v1.GetResponse
-	33,  // 55: miruvor.kv.v1.TxnAnswer.write:type_name -> miruvor.kv.v1.WriteAnswer
-	39,  // 56: miruvor.kv.v1.TxnResponse.answers:type_name -> miruvor.kv.v1.TxnAnswer
-	38,  // 57: miruvor.kv.v1.LargeTxnRequest.txn:type_name -> miruvor.kv.v1.TxnRequest
-	40,  // 58: miruvor.kv.v1.LargeTxnResponse.txn:type_name -> miruvor.kv.v1.TxnResponse
-	38,  // 59: miruvor.kv.v1.TxnPart.txn:type_name -> miruvor.kv.v1.TxnRequest
-	10,  // 60: miruvor.kv.v1.TxnResult.previous:type_name -> miruvor.kv.v1.Record
-	45,  // 61: miruvor.kv.v1.TxnResult.unchanged:type_name -> miruvor.kv.v1.TxnResult
-	45,  // 62: miruvor.kv.v1.TxnBranch.results:type_name -> miruvor.kv.v1.TxnResult
-	43,  // 63: miruvor.kv.v1.TxnPrepareRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	44,  // 64: miruvor.kv.v1.TxnPrepareRequest.part:type_name -> miruvor.kv.v1.TxnPart
-	46,  // 65: miruvor.kv.v1.TxnPrepareResponse.then_branch:type_name -> miruvor.kv.v1.TxnBranch
-	46,  // 66: miruvor.kv.v1.TxnPrepareResponse.else_branch:type_name -> miruvor.kv.v1.TxnBranch
-	43,  // 67: miruvor.kv.v1.TxnDecideRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	44,  // 68: miruvor.kv.v1.TxnDecideRequest.part:type_name -> miruvor.kv.v1.TxnPart
-	49,  // 69: miruvor.kv.v1.TxnDecideRequest.then_others:type_name -> miruvor.kv.v1.TxnOthers
-	49,  // 70: miruvor.kv.v1.TxnDecideRequest.else_others:type_name -> miruvor.kv.v1.TxnOthers
-	43,  // 71: miruvor.kv.v1.TxnAbortRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	112, // 72: miruvor.kv.v1.TxnAbortRequest.session:type_name -> miruvor.kv.v1.Session
-	53,  // 73: miruvor.kv.v1.TxnDecision.outcome:type_name -> miruvor.kv.v1.TxnOutcome
-	58,  // 74: miruvor.kv.v1.TxnDecision.lock:type_name -> miruvor.kv.v1.TxnLock
-	46,  // 75: miruvor.kv.v1.TxnOutcome.home:type_name -> miruvor.kv.v1.TxnBranch
-	43,  // 76: miruvor.kv.v1.TxnFinishRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	43,  // 77: miruvor.kv.v1.TxnForgetRequest.attempts:type_name -> miruvor.kv.v1.TxnAttempt
-	43,  // 78: miruvor.kv.v1.TxnLock.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	12,  // 79: miruvor.kv.v1.FetchResponse.records:type_name -> miruvor.kv.v1.GetResponse
-	63,  // 80: miruvor.kv.v1.OpenTxnsResponse.txns:type_name -> miruvor.kv.v1.OpenTxn
-	43,  // 81: miruvor.kv.v1.OpenTxn.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	8,   // 19: miruvor.kv.v1.ExpireRequest.condition:type_name -> miruvor.kv.v1.Condition
+	11,  // 20: miruvor.kv.v1.ExpireResponse.previous:type_name -> miruvor.kv.v1.Record
+	10,  // 21: miruvor.kv.v1.BatchGetRequest.stale:type_name -> miruvor.kv.v1.Stale
+	30,  // 22: miruvor.kv.v1.BatchGetResponse.answers:type_name -> miruvor.kv.v1.BatchGetAnswer
+	13,  // 23: miruvor.kv.v1.BatchGetAnswer.value:type_name -> miruvor.kv.v1.GetResponse
+	125, // 24: miruvor.kv.v1.BatchGetAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	8,   // 25: miruvor.kv.v1.GenericWrite.condition:type_name -> miruvor.kv.v1.Condition
+	9,   // 26: miruvor.kv.v1.GenericWrite.expiry:type_name -> miruvor.kv.v1.Expiry
+	11,  // 27: miruvor.kv.v1.GenericResult.previous:type_name -> miruvor.kv.v1.Record
+	14,  // 28: miruvor.kv.v1.Write.put:type_name -> miruvor.kv.v1.PutRequest
+	16,  // 29: miruvor.kv.v1.Write.delete:type_name -> miruvor.kv.v1.DeleteRequest
+	18,  // 30: miruvor.kv.v1.Write.increment:type_name -> miruvor.kv.v1.IncrementRequest
+	20,  // 31: miruvor.kv.v1.Write.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
+	22,  // 32: miruvor.kv.v1.Write.append:type_name -> miruvor.kv.v1.AppendRequest
+	24,  // 33: miruvor.kv.v1.Write.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
+	26,  // 34: miruvor.kv.v1.Write.expire:type_name -> miruvor.kv.v1.ExpireRequest
+	31,  // 35: miruvor.kv.v1.Write.generic:type_name -> miruvor.kv.v1.GenericWrite
+	125, // 36: miruvor.kv.v1.WriteAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	15,  // 37: miruvor.kv.v1.WriteAnswer.put:type_name -> miruvor.kv.v1.PutResponse
+	17,  // 38: miruvor.kv.v1.WriteAnswer.delete:type_name -> miruvor.kv.v1.DeleteResponse
+	19,  // 39: miruvor.kv.v1.WriteAnswer.increment:type_name -> miruvor.kv.v1.IncrementResponse
+	21,  // 40: miruvor.kv.v1.WriteAnswer.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
+	23,  // 41: miruvor.kv.v1.WriteAnswer.append:type_name -> miruvor.kv.v1.AppendResponse
+	25,  // 42: miruvor.kv.v1.WriteAnswer.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
+	27,  // 43: miruvor.kv.v1.WriteAnswer.expire:type_name -> miruvor.kv.v1.ExpireResponse
+	32,  // 44: miruvor.kv.v1.WriteAnswer.generic:type_name -> miruvor.kv.v1.GenericResult
+	33,  // 45: miruvor.kv.v1.BatchWriteRequest.writes:type_name -> miruvor.kv.v1.Write
+	34,  // 46: miruvor.kv.v1.BatchWriteResponse.answers:type_name -> miruvor.kv.v1.WriteAnswer
+	8,   // 47: miruvor.kv.v1.Compare.condition:type_name -> miruvor.kv.v1.Condition
+	12,  // 48: miruvor.kv.v1.TxnOp.get:type_name -> miruvor.kv.v1.GetRequest
+	33,  // 49: miruvor.kv.v1.TxnOp.write:type_name -> miruvor.kv.v1.Write
+	37,  // 50: miruvor.kv.v1.TxnRequest.compare:type_name -> miruvor.kv.v1.Compare
+	38,  // 51: miruvor.kv.v1.TxnRequest.then_ops:type_name -> miruvor.kv.v1.TxnOp
+	38,  // 52: miruvor.kv.v1.TxnRequest.else_ops:type_name -> miruvor.kv.v1.TxnOp
+	125, // 53: miruvor.kv.v1.TxnAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	13,  // 54: miruvor.kv.v1.TxnAnswer.get:type_name -> miruvor.kv.v1.GetResponse
+	34,  // 55: miruvor.kv.v1.TxnAnswer.write:type_name -> miruvor.kv.v1.WriteAnswer
+	40,  // 56: miruvor.kv.v1.TxnResponse.answers:type_name -> miruvor.kv.v1.TxnAnswer
+	39,  // 57: miruvor.kv.v1.LargeTxnRequest.txn:type_name -> miruvor.kv.v1.TxnRequest
+	41,  // 58: miruvor.kv.v1.LargeTxnResponse.txn:type_name -> miruvor.kv.v1.TxnResponse
+	39,  // 59: miruvor.kv.v1.TxnPart.txn:type_name -> miruvor.kv.v1.TxnRequest
+	11,  // 60: miruvor.kv.v1.TxnResult.previous:type_name -> miruvor.kv.v1.Record
+	46,  // 61: miruvor.kv.v1.TxnResult.unchanged:type_name -> miruvor.kv.v1.TxnResult
+	46,  // 62: miruvor.kv.v1.TxnBranch.results:type_name -> miruvor.kv.v1.TxnResult
+	44,  // 63: miruvor.kv.v1.TxnPrepareRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	45,  // 64: miruvor.kv.v1.TxnPrepareRequest.part:type_name -> miruvor.kv.v1.TxnPart
+	47,  // 65: miruvor.kv.v1.TxnPrepareResponse.then_branch:type_name -> miruvor.kv.v1.TxnBranch
+	47,  // 66: miruvor.kv.v1.TxnPrepareResponse.else_branch:type_name -> miruvor.kv.v1.TxnBranch
+	44,  // 67: miruvor.kv.v1.TxnDecideRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	45,  // 68: miruvor.kv.v1.TxnDecideRequest.part:type_name -> miruvor.kv.v1.TxnPart
+	50,  // 69: miruvor.kv.v1.TxnDecideRequest.then_others:type_name -> miruvor.kv.v1.TxnOthers
+	50,  // 70: miruvor.kv.v1.TxnDecideRequest.else_others:type_name -> miruvor.kv.v1.TxnOthers
+	44,  // 71: miruvor.kv.v1.TxnAbortRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	118, // 72: miruvor.kv.v1.TxnAbortRequest.session:type_name -> miruvor.kv.v1.Session
+	54,  // 73: miruvor.kv.v1.TxnDecision.outcome:type_name -> miruvor.kv.v1.TxnOutcome
+	59,  // 74: miruvor.kv.v1.TxnDecision.lock:type_name -> miruvor.kv.v1.TxnLock
+	47,  // 75: miruvor.kv.v1.TxnOutcome.home:type_name -> miruvor.kv.v1.TxnBranch
+	44,  // 76: miruvor.kv.v1.TxnFinishRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	44,  // 77: miruvor.kv.v1.TxnForgetRequest.attempts:type_name -> miruvor.kv.v1.TxnAttempt
+	44,  // 78: miruvor.kv.v1.TxnLock.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	13,  // 79: miruvor.kv.v1.FetchResponse.records:type_name -> miruvor.kv.v1.GetResponse
+	64,  // 80: miruvor.kv.v1.OpenTxnsResponse.txns:type_name -> miruvor.kv.v1.OpenTxn
+	44,  // 81: miruvor.kv.v1.OpenTxn.attempt:type_name -> miruvor.kv.v1.TxnAttempt
 	0,   // 82: miruvor.kv.v1.Piece.type:type_name -> miruvor.kv.v1.ValueType
-	65,  // 83: miruvor.kv.v1.Piece.elements:type_name -> miruvor.kv.v1.Element
-	9,   // 84: miruvor.kv.v1.DumpRequest.stale:type_name -> miruvor.kv.v1.Stale
-	64,  // 85: miruvor.kv.v1.DumpResponse.piece:type_name -> miruvor.kv.v1.Piece
-	64,  // 86: miruvor.kv.v1.LoadRequest.piece:type_name -> miruvor.kv.v1.Piece
-	8,   // 87: miruvor.kv.v1.LoadRequest.expiry:type_name -> miruvor.kv.v1.Expiry
-	7,   // 88: miruvor.kv.v1.LoadRequest.condition:type_name -> miruvor.kv.v1.Condition
-	68,  // 89: miruvor.kv.v1.BatchLoadRequest.loads:type_name -> miruvor.kv.v1.LoadRequest
-	72,  // 90: miruvor.kv.v1.BatchLoadResponse.answers:type_name -> miruvor.kv.v1.BatchLoadAnswer
-	69,  // 91: miruvor.kv.v1.BatchLoadAnswer.load:type_name -> miruvor.kv.v1.LoadResponse
-	119, // 92: miruvor.kv.v1.BatchLoadAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
-	12,  // 93: miruvor.kv.v1.FetchNodesResponse.head:type_name -> miruvor.kv.v1.GetResponse
-	75,  // 94: miruvor.kv.v1.FetchNodesResponse.nodes:type_name -> miruvor.kv.v1.CollectionNode
-	9,   // 95: miruvor.kv.v1.ScanRequest.stale:type_name -> miruvor.kv.v1.Stale
-	10,  // 96: miruvor.kv.v1.ScanResponse.records:type_name -> miruvor.kv.v1.Record
-	112, // 97: miruvor.kv.v1.DeleteRangeRequest.session:type_name -> miruvor.kv.v1.Session
-	9,   // 98: miruvor.kv.v1.ScanPageRequest.stale:type_name -> miruvor.kv.v1.Stale
-	83,  // 99: miruvor.kv.v1.ScanPageRequest.others:type_name -> miruvor.kv.v1.Targets
-	10,  // 100: miruvor.kv.v1.ScanPageResponse.records:type_name -> miruvor.kv.v1.Record
-	102, // 101: miruvor.kv.v1.ScanPageResponse.edits:type_name -> miruvor.kv.v1.CollectionEdit
-	94,  // 102: miruvor.kv.v1.ScanPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
-	93,  // 103: miruvor.kv.v1.WatchResponse.changes:type_name -> miruvor.kv.v1.Change
-	90,  // 104: miruvor.kv.v1.WatchesRequest.controls:type_name -> miruvor.kv.v1.WatchControl
-	87,  // 105: miruvor.kv.v1.WatchControl.start:type_name -> miruvor.kv.v1.WatchRequest
-	92,  // 106: miruvor.kv.v1.WatchesResponse.messages:type_name -> miruvor.kv.v1.WatchMessage
-	88,  // 107: miruvor.kv.v1.WatchMessage.response:type_name -> miruvor.kv.v1.WatchResponse
-	119, // 108: miruvor.kv.v1.WatchMessage.end:type_name -> miruvor.kv.v1.ErrorDetail
+	66,  // 83: miruvor.kv.v1.Piece.elements:type_name -> miruvor.kv.v1.Element
+	10,  // 84: miruvor.kv.v1.DumpRequest.stale:type_name -> miruvor.kv.v1.Stale
+	65,  // 85: miruvor.kv.v1.DumpResponse.piece:type_name -> miruvor.kv.v1.Piece
+	65,  // 86: miruvor.kv.v1.LoadRequest.piece:type_name -> miruvor.kv.v1.Piece
+	9,   // 87: miruvor.kv.v1.LoadRequest.expiry:type_name -> miruvor.kv.v1.Expiry
+	8,   // 88: miruvor.kv.v1.LoadRequest.condition:type_name -> miruvor.kv.v1.Condition
+	69,  // 89: miruvor.kv.v1.BatchLoadRequest.loads:type_name -> miruvor.kv.v1.LoadRequest
+	73,  // 90: miruvor.kv.v1.BatchLoadResponse.answers:type_name -> miruvor.kv.v1.BatchLoadAnswer
+	70,  // 91: miruvor.kv.v1.BatchLoadAnswer.load:type_name -> miruvor.kv.v1.LoadResponse
+	125, // 92: miruvor.kv.v1.BatchLoadAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	13,  // 93: miruvor.kv.v1.FetchNodesResponse.head:type_name -> miruvor.kv.v1.GetResponse
+	76,  // 94: miruvor.kv.v1.FetchNodesResponse.nodes:type_name -> miruvor.kv.v1.CollectionNode
+	10,  // 95: miruvor.kv.v1.ScanRequest.stale:type_name -> miruvor.kv.v1.Stale
+	11,  // 96: miruvor.kv.v1.ScanResponse.records:type_name -> miruvor.kv.v1.Record
+	118, // 97: miruvor.kv.v1.DeleteRangeRequest.session:type_name -> miruvor.kv.v1.Session
+	10,  // 98: miruvor.kv.v1.ScanPageRequest.stale:type_name -> miruvor.kv.v1.Stale
+	84,  // 99: miruvor.kv.v1.ScanPageRequest.others:type_name -> miruvor.kv.v1.Targets
+	11,  // 100: miruvor.kv.v1.ScanPageResponse.records:type_name -> miruvor.kv.v1.Record
+	103, // 101: miruvor.kv.v1.ScanPageResponse.edits:type_name -> miruvor.kv.v1.CollectionEdit
+	95,  // 102: miruvor.kv.v1.ScanPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
+	94,  // 103: miruvor.kv.v1.WatchResponse.changes:type_name -> miruvor.kv.v1.Change
+	91,  // 104: miruvor.kv.v1.WatchesRequest.controls:type_name -> miruvor.kv.v1.WatchControl
+	88,  // 105: miruvor.kv.v1.WatchControl.start:type_name -> miruvor.kv.v1.WatchRequest
+	93,  // 106: miruvor.kv.v1.WatchesResponse.messages:type_name -> miruvor.kv.v1.WatchMessage
+	89,  // 107: miruvor.kv.v1.WatchMessage.response:type_name -> miruvor.kv.v1.WatchResponse
+	125, // 108: miruvor.kv.v1.WatchMessage.end:type_name -> miruvor.kv.v1.ErrorDetail
 	2,   // 109: miruvor.kv.v1.Change.kind:type_name -> miruvor.kv.v1.ChangeKind
 	3,   // 110: miruvor.kv.v1.Change.cause:type_name -> miruvor.kv.v1.ChangeCause
 	0,   // 111: miruvor.kv.v1.Change.type:type_name -> miruvor.kv.v1.ValueType
-	94,  // 112: miruvor.kv.v1.FeedPageRequest.after:type_name -> miruvor.kv.v1.FeedPosition
-	123, // 113: miruvor.kv.v1.FeedPageRequest.range:type_name -> miruvor.meta.v1.HashRange
-	94,  // 114: miruvor.kv.v1.FeedPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
-	99,  // 115: miruvor.kv.v1.CreateCutResponse.positions:type_name -> miruvor.kv.v1.CutPosition
-	123, // 116: miruvor.kv.v1.CutPosition.range:type_name -> miruvor.meta.v1.HashRange
-	94,  // 117: miruvor.kv.v1.CutPosition.position:type_name -> miruvor.kv.v1.FeedPosition
-	99,  // 118: miruvor.kv.v1.CutChangesRequest.after:type_name -> miruvor.kv.v1.CutPosition
-	10,  // 119: miruvor.kv.v1.CutChangesResponse.records:type_name -> miruvor.kv.v1.Record
-	102, // 120: miruvor.kv.v1.CutChangesResponse.edits:type_name -> miruvor.kv.v1.CollectionEdit
-	94,  // 121: miruvor.kv.v1.CutChangesResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
-	78,  // 122: miruvor.kv.v1.ScanCutRequest.scan:type_name -> miruvor.kv.v1.ScanRequest
-	107, // 123: miruvor.kv.v1.CutToken.pins:type_name -> miruvor.kv.v1.CutPin
-	123, // 124: miruvor.kv.v1.CutPin.range:type_name -> miruvor.meta.v1.HashRange
-	4,   // 125: miruvor.kv.v1.CutStepRequest.step:type_name -> miruvor.kv.v1.CutStep
-	94,  // 126: miruvor.kv.v1.CutStepResponse.position:type_name -> miruvor.kv.v1.FeedPosition
-	82,  // 127: miruvor.kv.v1.PinPageRequest.page:type_name -> miruvor.kv.v1.ScanPageRequest
-	99,  // 128: miruvor.kv.v1.PinPageRequest.changed_after:type_name -> miruvor.kv.v1.CutPosition
-	11,  // 129: miruvor.kv.v1.PinGetRequest.get:type_name -> miruvor.kv.v1.GetRequest
-	124, // 130: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
-	113, // 131: miruvor.kv.v1.Request.target:type_name -> miruvor.kv.v1.Target
-	11,  // 132: miruvor.kv.v1.Request.get:type_name -> miruvor.kv.v1.GetRequest
-	13,  // 133: miruvor.kv.v1.Request.put:type_name -> miruvor.kv.v1.PutRequest
-	15,  // 134: miruvor.kv.v1.Request.delete:type_name -> miruvor.kv.v1.DeleteRequest
-	17,  // 135: miruvor.kv.v1.Request.increment:type_name -> miruvor.kv.v1.IncrementRequest
-	82,  // 136: miruvor.kv.v1.Request.scan_page:type_name -> miruvor.kv.v1.ScanPageRequest
-	19,  // 137: miruvor.kv.v1.Request.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
-	21,  // 138: miruvor.kv.v1.Request.append:type_name -> miruvor.kv.v1.AppendRequest
-	23,  // 139: miruvor.kv.v1.Request.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
-	25,  // 140: miruvor.kv.v1.Request.expire:type_name -> miruvor.kv.v1.ExpireRequest
-	34,  // 141: miruvor.kv.v1.Request.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
-	85,  // 142: miruvor.kv.v1.Request.delete_page:type_name -> miruvor.kv.v1.DeletePageRequest
-	30,  // 143: miruvor.kv.v1.Request.generic:type_name -> miruvor.kv.v1.GenericWrite
-	38,  // 144: miruvor.kv.v1.Request.txn:type_name -> miruvor.kv.v1.TxnRequest
-	95,  // 145: miruvor.kv.v1.Request.feed_page:type_name -> miruvor.kv.v1.FeedPageRequest
-	41,  // 146: miruvor.kv.v1.Request.large_txn:type_name -> miruvor.kv.v1.LargeTxnRequest
-	47,  // 147: miruvor.kv.v1.Request.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareRequest
-	50,  // 148: miruvor.kv.v1.Request.txn_decide:type_name -> miruvor.kv.v1.TxnDecideRequest
-	54,  // 149: miruvor.kv.v1.Request.txn_finish:type_name -> miruvor.kv.v1.TxnFinishRequest
-	51,  // 150: miruvor.kv.v1.Request.txn_abort:type_name -> miruvor.kv.v1.TxnAbortRequest
-	56,  // 151: miruvor.kv.v1.Request.txn_forget:type_name -> miruvor.kv.v1.TxnForgetRequest
-	59,  // 152: miruvor.kv.v1.Request.fetch:type_name -> miruvor.kv.v1.FetchRequest
-	61,  // 153: miruvor.kv.v1.Request.open_txns:type_name -> miruvor.kv.v1.OpenTxnsRequest
-	73,  // 154: miruvor.kv.v1.Request.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesRequest
-	76,  // 155: miruvor.kv.v1.Request.wait:type_name -> miruvor.kv.v1.WaitRequest
-	108, // 156: miruvor.kv.v1.Request.cut_step:type_name -> miruvor.kv.v1.CutStepRequest
-	110, // 157: miruvor.kv.v1.Request.pin_page:type_name -> miruvor.kv.v1.PinPageRequest
-	111, // 158: miruvor.kv.v1.Request.pin_get:type_name -> miruvor.kv.v1.PinGetRequest
-	112, // 159: miruvor.kv.v1.Request.session:type_name -> miruvor.kv.v1.Session
-	119, // 160: miruvor.kv.v1.Response.error:type_name -> miruvor.kv.v1.ErrorDetail
-	12,  // 161: miruvor.kv.v1.Response.get:type_name -> miruvor.kv.v1.GetResponse
-	14,  // 162: miruvor.kv.v1.Response.put:type_name -> miruvor.kv.v1.PutResponse
-	16,  // 163: miruvor.kv.v1.Response.delete:type_name -> miruvor.kv.v1.DeleteResponse
-	18,  // 164: miruvor.kv.v1.Response.increment:type_name -> miruvor.kv.v1.IncrementResponse
-	84,  // 165: miruvor.kv.v1.Response.scan_page:type_name -> miruvor.kv.v1.ScanPageResponse
-	20,  // 166: miruvor.kv.v1.Response.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
-	22,  // 167: miruvor.kv.v1.Response.append:type_name -> miruvor.kv.v1.AppendResponse
-	24,  // 168: miruvor.kv.v1.Response.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
-	26,  // 169: miruvor.kv.v1.Response.expire:type_name -> miruvor.kv.v1.ExpireResponse
-	35,  // 170: miruvor.kv.v1.Response.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
-	86,  // 171: miruvor.kv.v1.Response.delete_page:type_name -> miruvor.kv.v1.DeletePageResponse
-	31,  // 172: miruvor.kv.v1.Response.generic:type_name -> miruvor.kv.v1.GenericResult
-	40,  // 173: miruvor.kv.v1.Response.txn:type_name -> miruvor.kv.v1.TxnResponse
-	96,  // 174: miruvor.kv.v1.Response.feed_page:type_name -> miruvor.kv.v1.FeedPageResponse
-	42,  // 175: miruvor.kv.v1.Response.large_txn:type_name -> miruvor.kv.v1.LargeTxnResponse
-	48,  // 176: miruvor.kv.v1.Response.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareResponse
-	52,  // 177: miruvor.kv.v1.Response.txn_decide:type_name -> miruvor.kv.v1.TxnDecision
-	55,  // 178: miruvor.kv.v1.Response.txn_finish:type_name -> miruvor.kv.v1.TxnFinishResponse
-	52,  // 179: miruvor.kv.v1.Response.txn_abort:type_name -> miruvor.kv.v1.TxnDecision
-	57,  // 180: miruvor.kv.v1.Response.txn_forget:type_name -> miruvor.kv.v1.TxnForgetResponse
-	60,  // 181: miruvor.kv.v1.Response.fetch:type_name -> miruvor.kv.v1.FetchResponse
-	62,  // 182: miruvor.kv.v1.Response.open_txns:type_name -> miruvor.kv.v1.OpenTxnsResponse
-	74,  // 183: miruvor.kv.v1.Response.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesResponse
-	77,  // 184: miruvor.kv.v1.Response.wait:type_name -> miruvor.kv.v1.WaitResponse
-	109, // 185: miruvor.kv.v1.Response.cut_step:type_name -> miruvor.kv.v1.CutStepResponse
-	84,  // 186: miruvor.kv.v1.Response.pin_page:type_name -> miruvor.kv.v1.ScanPageResponse
-	12,  // 187: miruvor.kv.v1.Response.pin_get:type_name -> miruvor.kv.v1.GetResponse
-	114, // 188: miruvor.kv.v1.Requests.requests:type_name -> miruvor.kv.v1.Request
-	115, // 189: miruvor.kv.v1.Responses.responses:type_name -> miruvor.kv.v1.Response
-	5,   // 190: miruvor.kv.v1.ErrorDetail.kind:type_name -> miruvor.kv.v1.Kind
-	6,   // 191: miruvor.kv.v1.ErrorDetail.reason:type_name -> miruvor.kv.v1.Reason
-	118, // 192: miruvor.kv.v1.ErrorDetail.leader:type_name -> miruvor.kv.v1.LeaderHint
-	124, // 193: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
-	122, // 194: miruvor.kv.v1.ErrorDetail.successors:type_name -> miruvor.kv.v1.Successor
-	58,  // 195: miruvor.kv.v1.ErrorDetail.lock:type_name -> miruvor.kv.v1.TxnLock
-	121, // 196: miruvor.kv.v1.ErrorTrailer.details:type_name -> miruvor.kv.v1.PackedError
-	119, // 197: miruvor.kv.v1.PackedError.value:type_name -> miruvor.kv.v1.ErrorDetail
-	123, // 198: miruvor.kv.v1.Successor.range:type_name -> miruvor.meta.v1.HashRange
-	124, // 199: miruvor.kv.v1.Successor.epoch:type_name -> miruvor.meta.v1.Epoch
-	125, // 200: miruvor.kv.v1.Successor.peers:type_name -> miruvor.meta.v1.Peer
-	11,  // 201: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
-	13,  // 202: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
-	15,  // 203: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
-	17,  // 204: miruvor.kv.v1.KV.Increment:input_type -> miruvor.kv.v1.IncrementRequest
-	19,  // 205: miruvor.kv.v1.KV.IncrementFloat:input_type -> miruvor.kv.v1.IncrementFloatRequest
-	21,  // 206: miruvor.kv.v1.KV.Append:input_type -> miruvor.kv.v1.AppendRequest
-	23,  // 207: miruvor.kv.v1.KV.SetRange:input_type -> miruvor.kv.v1.SetRangeRequest
-	25,  // 208: miruvor.kv.v1.KV.Expire:input_type -> miruvor.kv.v1.ExpireRequest
-	27,  // 209: miruvor.kv.v1.KV.BatchGet:input_type -> miruvor.kv.v1.BatchGetRequest
-	34,  // 210: miruvor.kv.v1.KV.BatchWrite:input_type -> miruvor.kv.v1.BatchWriteRequest
-	38,  // 211: miruvor.kv.v1.KV.Txn:input_type -> miruvor.kv.v1.TxnRequest
-	78,  // 212: miruvor.kv.v1.KV.Scan:input_type -> miruvor.kv.v1.ScanRequest
-	80,  // 213: miruvor.kv.v1.KV.DeleteRange:input_type -> miruvor.kv.v1.DeleteRangeRequest
-	87,  // 214: miruvor.kv.v1.KV.Watch:input_type -> miruvor.kv.v1.WatchRequest
-	89,  // 215: miruvor.kv.v1.KV.Watches:input_type -> miruvor.kv.v1.WatchesRequest
-	97,  // 216: miruvor.kv.v1.KV.CreateCut:input_type -> miruvor.kv.v1.CreateCutRequest
-	103, // 217: miruvor.kv.v1.KV.ScanCut:input_type -> miruvor.kv.v1.ScanCutRequest
-	100, // 218: miruvor.kv.v1.KV.CutChanges:input_type -> miruvor.kv.v1.CutChangesRequest
-	104, // 219: miruvor.kv.v1.KV.ReleaseCut:input_type -> miruvor.kv.v1.ReleaseCutRequest
-	66,  // 220: miruvor.kv.v1.KV.Dump:input_type -> miruvor.kv.v1.DumpRequest
-	68,  // 221: miruvor.kv.v1.KV.Load:input_type -> miruvor.kv.v1.LoadRequest
-	70,  // 222: miruvor.kv.v1.KV.BatchLoad:input_type -> miruvor.kv.v1.BatchLoadRequest
-	116, // 223: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
-	116, // 224: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
-	12,  // 225: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
-	14,  // 226: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
-	16,  // 227: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
-	18,  // 228: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
-	20,  // 229: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
-	22,  // 230: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
-	24,  // 231: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
-	26,  // 232: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
-	28,  // 233: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
-	35,  // 234: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
-	40,  // 235: miruvor.kv.v1.KV.Txn:output_type -> miruvor.kv.v1.TxnResponse
-	79,  // 236: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
-	81,  // 237: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
-	88,  // 238: miruvor.kv.v1.KV.Watch:output_type -> miruvor.kv.v1.WatchResponse
-	91,  // 239: miruvor.kv.v1.KV.Watches:output_type -> miruvor.kv.v1.WatchesResponse
-	98,  // 240: miruvor.kv.v1.KV.CreateCut:output_type -> miruvor.kv.v1.CreateCutResponse
-	79,  // 241: miruvor.kv.v1.KV.ScanCut:output_type -> miruvor.kv.v1.ScanResponse
-	101, // 242: miruvor.kv.v1.KV.CutChanges:output_type -> miruvor.kv.v1.CutChangesResponse
-	105, // 243: miruvor.kv.v1.KV.ReleaseCut:output_type -> miruvor.kv.v1.ReleaseCutResponse
-	67,  // 244: miruvor.kv.v1.KV.Dump:output_type -> miruvor.kv.v1.DumpResponse
-	69,  // 245: miruvor.kv.v1.KV.Load:output_type -> miruvor.kv.v1.LoadResponse
-	71,  // 246: miruvor.kv.v1.KV.BatchLoad:output_type -> miruvor.kv.v1.BatchLoadResponse
-	117, // 247: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
-	117, // 248: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
-	225, // [225:249] is the sub-list for method output_type
-	201, // [201:225] is the sub-list for method input_type
-	201, // [201:201] is the sub-list for extension type_name
-	201, // [201:201] is the sub-list for extension extendee
-	0,   // [0:201] is the sub-list for field type_name
+	95,  // 112: miruvor.kv.v1.FeedPageRequest.after:type_name -> miruvor.kv.v1.FeedPosition
+	129, // 113: miruvor.kv.v1.FeedPageRequest.range:type_name -> miruvor.meta.v1.HashRange
+	95,  // 114: miruvor.kv.v1.FeedPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
+	100, // 115: miruvor.kv.v1.CreateCutResponse.positions:type_name -> miruvor.kv.v1.CutPosition
+	129, // 116: miruvor.kv.v1.CutPosition.range:type_name -> miruvor.meta.v1.HashRange
+	95,  // 117: miruvor.kv.v1.CutPosition.position:type_name -> miruvor.kv.v1.FeedPosition
+	100, // 118: miruvor.kv.v1.CutChangesRequest.after:type_name -> miruvor.kv.v1.CutPosition
+	11,  // 119: miruvor.kv.v1.CutChangesResponse.records:type_name -> miruvor.kv.v1.Record
+	103, // 120: miruvor.kv.v1.CutChangesResponse.edits:type_name -> miruvor.kv.v1.CollectionEdit
+	95,  // 121: miruvor.kv.v1.CutChangesResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
+	79,  // 122: miruvor.kv.v1.ScanCutRequest.scan:type_name -> miruvor.kv.v1.ScanRequest
+	4,   // 123: miruvor.kv.v1.Mode.kind:type_name -> miruvor.kv.v1.ModeKind
+	107, // 124: miruvor.kv.v1.SetModeRequest.mode:type_name -> miruvor.kv.v1.Mode
+	107, // 125: miruvor.kv.v1.SetModeResponse.modes:type_name -> miruvor.kv.v1.Mode
+	35,  // 126: miruvor.kv.v1.StandbyWriteRequest.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
+	69,  // 127: miruvor.kv.v1.StandbyWriteRequest.load:type_name -> miruvor.kv.v1.LoadRequest
+	71,  // 128: miruvor.kv.v1.StandbyWriteRequest.batch_load:type_name -> miruvor.kv.v1.BatchLoadRequest
+	36,  // 129: miruvor.kv.v1.StandbyWriteResponse.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
+	70,  // 130: miruvor.kv.v1.StandbyWriteResponse.load:type_name -> miruvor.kv.v1.LoadResponse
+	72,  // 131: miruvor.kv.v1.StandbyWriteResponse.batch_load:type_name -> miruvor.kv.v1.BatchLoadResponse
+	113, // 132: miruvor.kv.v1.CutToken.pins:type_name -> miruvor.kv.v1.CutPin
+	129, // 133: miruvor.kv.v1.CutPin.range:type_name -> miruvor.meta.v1.HashRange
+	5,   // 134: miruvor.kv.v1.CutStepRequest.step:type_name -> miruvor.kv.v1.CutStep
+	95,  // 135: miruvor.kv.v1.CutStepResponse.position:type_name -> miruvor.kv.v1.FeedPosition
+	83,  // 136: miruvor.kv.v1.PinPageRequest.page:type_name -> miruvor.kv.v1.ScanPageRequest
+	100, // 137: miruvor.kv.v1.PinPageRequest.changed_after:type_name -> miruvor.kv.v1.CutPosition
+	12,  // 138: miruvor.kv.v1.PinGetRequest.get:type_name -> miruvor.kv.v1.GetRequest
+	130, // 139: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
+	119, // 140: miruvor.kv.v1.Request.target:type_name -> miruvor.kv.v1.Target
+	12,  // 141: miruvor.kv.v1.Request.get:type_name -> miruvor.kv.v1.GetRequest
+	14,  // 142: miruvor.kv.v1.Request.put:type_name -> miruvor.kv.v1.PutRequest
+	16,  // 143: miruvor.kv.v1.Request.delete:type_name -> miruvor.kv.v1.DeleteRequest
+	18,  // 144: miruvor.kv.v1.Request.increment:type_name -> miruvor.kv.v1.IncrementRequest
+	83,  // 145: miruvor.kv.v1.Request.scan_page:type_name -> miruvor.kv.v1.ScanPageRequest
+	20,  // 146: miruvor.kv.v1.Request.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
+	22,  // 147: miruvor.kv.v1.Request.append:type_name -> miruvor.kv.v1.AppendRequest
+	24,  // 148: miruvor.kv.v1.Request.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
+	26,  // 149: miruvor.kv.v1.Request.expire:type_name -> miruvor.kv.v1.ExpireRequest
+	35,  // 150: miruvor.kv.v1.Request.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
+	86,  // 151: miruvor.kv.v1.Request.delete_page:type_name -> miruvor.kv.v1.DeletePageRequest
+	31,  // 152: miruvor.kv.v1.Request.generic:type_name -> miruvor.kv.v1.GenericWrite
+	39,  // 153: miruvor.kv.v1.Request.txn:type_name -> miruvor.kv.v1.TxnRequest
+	96,  // 154: miruvor.kv.v1.Request.feed_page:type_name -> miruvor.kv.v1.FeedPageRequest
+	42,  // 155: miruvor.kv.v1.Request.large_txn:type_name -> miruvor.kv.v1.LargeTxnRequest
+	48,  // 156: miruvor.kv.v1.Request.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareRequest
+	51,  // 157: miruvor.kv.v1.Request.txn_decide:type_name -> miruvor.kv.v1.TxnDecideRequest
+	55,  // 158: miruvor.kv.v1.Request.txn_finish:type_name -> miruvor.kv.v1.TxnFinishRequest
+	52,  // 159: miruvor.kv.v1.Request.txn_abort:type_name -> miruvor.kv.v1.TxnAbortRequest
+	57,  // 160: miruvor.kv.v1.Request.txn_forget:type_name -> miruvor.kv.v1.TxnForgetRequest
+	60,  // 161: miruvor.kv.v1.Request.fetch:type_name -> miruvor.kv.v1.FetchRequest
+	62,  // 162: miruvor.kv.v1.Request.open_txns:type_name -> miruvor.kv.v1.OpenTxnsRequest
+	74,  // 163: miruvor.kv.v1.Request.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesRequest
+	77,  // 164: miruvor.kv.v1.Request.wait:type_name -> miruvor.kv.v1.WaitRequest
+	114, // 165: miruvor.kv.v1.Request.cut_step:type_name -> miruvor.kv.v1.CutStepRequest
+	116, // 166: miruvor.kv.v1.Request.pin_page:type_name -> miruvor.kv.v1.PinPageRequest
+	117, // 167: miruvor.kv.v1.Request.pin_get:type_name -> miruvor.kv.v1.PinGetRequest
+	108, // 168: miruvor.kv.v1.Request.set_mode:type_name -> miruvor.kv.v1.SetModeRequest
+	118, // 169: miruvor.kv.v1.Request.session:type_name -> miruvor.kv.v1.Session
+	125, // 170: miruvor.kv.v1.Response.error:type_name -> miruvor.kv.v1.ErrorDetail
+	13,  // 171: miruvor.kv.v1.Response.get:type_name -> miruvor.kv.v1.GetResponse
+	15,  // 172: miruvor.kv.v1.Response.put:type_name -> miruvor.kv.v1.PutResponse
+	17,  // 173: miruvor.kv.v1.Response.delete:type_name -> miruvor.kv.v1.DeleteResponse
+	19,  // 174: miruvor.kv.v1.Response.increment:type_name -> miruvor.kv.v1.IncrementResponse
+	85,  // 175: miruvor.kv.v1.Response.scan_page:type_name -> miruvor.kv.v1.ScanPageResponse
+	21,  // 176: miruvor.kv.v1.Response.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
+	23,  // 177: miruvor.kv.v1.Response.append:type_name -> miruvor.kv.v1.AppendResponse
+	25,  // 178: miruvor.kv.v1.Response.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
+	27,  // 179: miruvor.kv.v1.Response.expire:type_name -> miruvor.kv.v1.ExpireResponse
+	36,  // 180: miruvor.kv.v1.Response.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
+	87,  // 181: miruvor.kv.v1.Response.delete_page:type_name -> miruvor.kv.v1.DeletePageResponse
+	32,  // 182: miruvor.kv.v1.Response.generic:type_name -> miruvor.kv.v1.GenericResult
+	41,  // 183: miruvor.kv.v1.Response.txn:type_name -> miruvor.kv.v1.TxnResponse
+	97,  // 184: miruvor.kv.v1.Response.feed_page:type_name -> miruvor.kv.v1.FeedPageResponse
+	43,  // 185: miruvor.kv.v1.Response.large_txn:type_name -> miruvor.kv.v1.LargeTxnResponse
+	49,  // 186: miruvor.kv.v1.Response.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareResponse
+	53,  // 187: miruvor.kv.v1.Response.txn_decide:type_name -> miruvor.kv.v1.TxnDecision
+	56,  // 188: miruvor.kv.v1.Response.txn_finish:type_name -> miruvor.kv.v1.TxnFinishResponse
+	53,  // 189: miruvor.kv.v1.Response.txn_abort:type_name -> miruvor.kv.v1.TxnDecision
+	58,  // 190: miruvor.kv.v1.Response.txn_forget:type_name -> miruvor.kv.v1.TxnForgetResponse
+	61,  // 191: miruvor.kv.v1.Response.fetch:type_name -> miruvor.kv.v1.FetchResponse
+	63,  // 192: miruvor.kv.v1.Response.open_txns:type_name -> miruvor.kv.v1.OpenTxnsResponse
+	75,  // 193: miruvor.kv.v1.Response.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesResponse
+	78,  // 194: miruvor.kv.v1.Response.wait:type_name -> miruvor.kv.v1.WaitResponse
+	115, // 195: miruvor.kv.v1.Response.cut_step:type_name -> miruvor.kv.v1.CutStepResponse
+	85,  // 196: miruvor.kv.v1.Response.pin_page:type_name -> miruvor.kv.v1.ScanPageResponse
+	13,  // 197: miruvor.kv.v1.Response.pin_get:type_name -> miruvor.kv.v1.GetResponse
+	107, // 198: miruvor.kv.v1.Response.set_mode:type_name -> miruvor.kv.v1.Mode
+	120, // 199: miruvor.kv.v1.Requests.requests:type_name -> miruvor.kv.v1.Request
+	121, // 200: miruvor.kv.v1.Responses.responses:type_name -> miruvor.kv.v1.Response
+	6,   // 201: miruvor.kv.v1.ErrorDetail.kind:type_name -> miruvor.kv.v1.Kind
+	7,   // 202: miruvor.kv.v1.ErrorDetail.reason:type_name -> miruvor.kv.v1.Reason
+	124, // 203: miruvor.kv.v1.ErrorDetail.leader:type_name -> miruvor.kv.v1.LeaderHint
+	130, // 204: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
+	128, // 205: miruvor.kv.v1.ErrorDetail.successors:type_name -> miruvor.kv.v1.Successor
+	59,  // 206: miruvor.kv.v1.ErrorDetail.lock:type_name -> miruvor.kv.v1.TxnLock
+	127, // 207: miruvor.kv.v1.ErrorTrailer.details:type_name -> miruvor.kv.v1.PackedError
+	125, // 208: miruvor.kv.v1.PackedError.value:type_name -> miruvor.kv.v1.ErrorDetail
+	129, // 209: miruvor.kv.v1.Successor.range:type_name -> miruvor.meta.v1.HashRange
+	130, // 210: miruvor.kv.v1.Successor.epoch:type_name -> miruvor.meta.v1.Epoch
+	131, // 211: miruvor.kv.v1.Successor.peers:type_name -> miruvor.meta.v1.Peer
+	12,  // 212: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
+	14,  // 213: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
+	16,  // 214: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
+	18,  // 215: miruvor.kv.v1.KV.Increment:input_type -> miruvor.kv.v1.IncrementRequest
+	20,  // 216: miruvor.kv.v1.KV.IncrementFloat:input_type -> miruvor.kv.v1.IncrementFloatRequest
+	22,  // 217: miruvor.kv.v1.KV.Append:input_type -> miruvor.kv.v1.AppendRequest
+	24,  // 218: miruvor.kv.v1.KV.SetRange:input_type -> miruvor.kv.v1.SetRangeRequest
+	26,  // 219: miruvor.kv.v1.KV.Expire:input_type -> miruvor.kv.v1.ExpireRequest
+	28,  // 220: miruvor.kv.v1.KV.BatchGet:input_type -> miruvor.kv.v1.BatchGetRequest
+	35,  // 221: miruvor.kv.v1.KV.BatchWrite:input_type -> miruvor.kv.v1.BatchWriteRequest
+	39,  // 222: miruvor.kv.v1.KV.Txn:input_type -> miruvor.kv.v1.TxnRequest
+	79,  // 223: miruvor.kv.v1.KV.Scan:input_type -> miruvor.kv.v1.ScanRequest
+	81,  // 224: miruvor.kv.v1.KV.DeleteRange:input_type -> miruvor.kv.v1.DeleteRangeRequest
+	88,  // 225: miruvor.kv.v1.KV.Watch:input_type -> miruvor.kv.v1.WatchRequest
+	90,  // 226: miruvor.kv.v1.KV.Watches:input_type -> miruvor.kv.v1.WatchesRequest
+	98,  // 227: miruvor.kv.v1.KV.CreateCut:input_type -> miruvor.kv.v1.CreateCutRequest
+	104, // 228: miruvor.kv.v1.KV.ScanCut:input_type -> miruvor.kv.v1.ScanCutRequest
+	101, // 229: miruvor.kv.v1.KV.CutChanges:input_type -> miruvor.kv.v1.CutChangesRequest
+	105, // 230: miruvor.kv.v1.KV.ReleaseCut:input_type -> miruvor.kv.v1.ReleaseCutRequest
+	67,  // 231: miruvor.kv.v1.KV.Dump:input_type -> miruvor.kv.v1.DumpRequest
+	69,  // 232: miruvor.kv.v1.KV.Load:input_type -> miruvor.kv.v1.LoadRequest
+	71,  // 233: miruvor.kv.v1.KV.BatchLoad:input_type -> miruvor.kv.v1.BatchLoadRequest
+	108, // 234: miruvor.kv.v1.KV.SetMode:input_type -> miruvor.kv.v1.SetModeRequest
+	110, // 235: miruvor.kv.v1.KV.StandbyWrite:input_type -> miruvor.kv.v1.StandbyWriteRequest
+	122, // 236: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
+	122, // 237: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
+	13,  // 238: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
+	15,  // 239: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
+	17,  // 240: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
+	19,  // 241: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
+	21,  // 242: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
+	23,  // 243: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
+	25,  // 244: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
+	27,  // 245: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
+	29,  // 246: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
+	36,  // 247: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
+	41,  // 248: miruvor.kv.v1.KV.Txn:output_type -> miruvor.kv.v1.TxnResponse
+	80,  // 249: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
+	82,  // 250: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
+	89,  // 251: miruvor.kv.v1.KV.Watch:output_type -> miruvor.kv.v1.WatchResponse
+	92,  // 252: miruvor.kv.v1.KV.Watches:output_type -> miruvor.kv.v1.WatchesResponse
+	99,  // 253: miruvor.kv.v1.KV.CreateCut:output_type -> miruvor.kv.v1.CreateCutResponse
+	80,  // 254: miruvor.kv.v1.KV.ScanCut:output_type -> miruvor.kv.v1.ScanResponse
+	102, // 255: miruvor.kv.v1.KV.CutChanges:output_type -> miruvor.kv.v1.CutChangesResponse
+	106, // 256: miruvor.kv.v1.KV.ReleaseCut:output_type -> miruvor.kv.v1.ReleaseCutResponse
+	68,  // 257: miruvor.kv.v1.KV.Dump:output_type -> miruvor.kv.v1.DumpResponse
+	70,  // 258: miruvor.kv.v1.KV.Load:output_type -> miruvor.kv.v1.LoadResponse
+	72,  // 259: miruvor.kv.v1.KV.BatchLoad:output_type -> miruvor.kv.v1.BatchLoadResponse
+	109, // 260: miruvor.kv.v1.KV.SetMode:output_type -> miruvor.kv.v1.SetModeResponse
+	111, // 261: miruvor.kv.v1.KV.StandbyWrite:output_type -> miruvor.kv.v1.StandbyWriteResponse
+	123, // 262: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
+	123, // 263: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
+	238, // [238:264] is the sub-list for method output_type
+	212, // [212:238] is the sub-list for method input_type
+	212, // [212:212] is the sub-list for extension type_name
+	212, // [212:212] is the sub-list for extension extendee
+	0,   // [0:212] is the sub-list for field type_name
 }
 
 func init() { file_kvpb_kv_proto_init() }
@@ -11276,7 +11793,17 @@ func file_kvpb_kv_proto_init() {
 		(*BatchLoadAnswer_Load)(nil),
 		(*BatchLoadAnswer_Error)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[107].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[102].OneofWrappers = []any{
+		(*StandbyWriteRequest_BatchWrite)(nil),
+		(*StandbyWriteRequest_Load)(nil),
+		(*StandbyWriteRequest_BatchLoad)(nil),
+	}
+	file_kvpb_kv_proto_msgTypes[103].OneofWrappers = []any{
+		(*StandbyWriteResponse_BatchWrite)(nil),
+		(*StandbyWriteResponse_Load)(nil),
+		(*StandbyWriteResponse_BatchLoad)(nil),
+	}
+	file_kvpb_kv_proto_msgTypes[112].OneofWrappers = []any{
 		(*Request_Get)(nil),
 		(*Request_Put)(nil),
 		(*Request_Delete)(nil),
@@ -11304,8 +11831,9 @@ func file_kvpb_kv_proto_init() {
 		(*Request_CutStep)(nil),
 		(*Request_PinPage)(nil),
 		(*Request_PinGet)(nil),
+		(*Request_SetMode)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[108].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[113].OneofWrappers = []any{
 		(*Response_Error)(nil),
 		(*Response_Get)(nil),
 		(*Response_Put)(nil),
@@ -11334,14 +11862,15 @@ func file_kvpb_kv_proto_init() {
 		(*Response_CutStep)(nil),
 		(*Response_PinPage)(nil),
 		(*Response_PinGet)(nil),
+		(*Response_SetMode)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kvpb_kv_proto_rawDesc), len(file_kvpb_kv_proto_rawDesc)),
-			NumEnums:      7,
-			NumMessages:   116,
+			NumEnums:      8,
+			NumMessages:   121,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

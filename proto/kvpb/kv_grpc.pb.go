@@ -43,6 +43,8 @@ const (
 	KV_Dump_FullMethodName           = "/miruvor.kv.v1.KV/Dump"
 	KV_Load_FullMethodName           = "/miruvor.kv.v1.KV/Load"
 	KV_BatchLoad_FullMethodName      = "/miruvor.kv.v1.KV/BatchLoad"
+	KV_SetMode_FullMethodName        = "/miruvor.kv.v1.KV/SetMode"
+	KV_StandbyWrite_FullMethodName   = "/miruvor.kv.v1.KV/StandbyWrite"
 	KV_Stream_FullMethodName         = "/miruvor.kv.v1.KV/Stream"
 )
 
@@ -98,6 +100,10 @@ type KVClient interface {
 	Load(ctx context.Context, in *LoadRequest, opts ...grpc.CallOption) (*LoadResponse, error)
 	// Load for many keys, with one answer each, in the order of the request. It is not atomic.
 	BatchLoad(ctx context.Context, in *BatchLoadRequest, opts ...grpc.CallOption) (*BatchLoadResponse, error)
+	// Sets or reads the mode of all shards, for miructl. Needs the role admin and feature level 8.
+	SetMode(ctx context.Context, in *SetModeRequest, opts ...grpc.CallOption) (*SetModeResponse, error)
+	// Writes to a standby, for miructl. Needs the role admin, and is charged to no quota.
+	StandbyWrite(ctx context.Context, in *StandbyWriteRequest, opts ...grpc.CallOption) (*StandbyWriteResponse, error)
 	// Carries many requests per message, answered by ID in any order. It serves Get, the writes of
 	// one key, BatchWrite and Txn.
 	Stream(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[Requests, Responses], error)
@@ -370,6 +376,26 @@ func (c *kVClient) BatchLoad(ctx context.Context, in *BatchLoadRequest, opts ...
 	return out, nil
 }
 
+func (c *kVClient) SetMode(ctx context.Context, in *SetModeRequest, opts ...grpc.CallOption) (*SetModeResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SetModeResponse)
+	err := c.cc.Invoke(ctx, KV_SetMode_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *kVClient) StandbyWrite(ctx context.Context, in *StandbyWriteRequest, opts ...grpc.CallOption) (*StandbyWriteResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(StandbyWriteResponse)
+	err := c.cc.Invoke(ctx, KV_StandbyWrite_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *kVClient) Stream(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[Requests, Responses], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	stream, err := c.cc.NewStream(ctx, &KV_ServiceDesc.Streams[5], KV_Stream_FullMethodName, cOpts...)
@@ -435,6 +461,10 @@ type KVServer interface {
 	Load(context.Context, *LoadRequest) (*LoadResponse, error)
 	// Load for many keys, with one answer each, in the order of the request. It is not atomic.
 	BatchLoad(context.Context, *BatchLoadRequest) (*BatchLoadResponse, error)
+	// Sets or reads the mode of all shards, for miructl. Needs the role admin and feature level 8.
+	SetMode(context.Context, *SetModeRequest) (*SetModeResponse, error)
+	// Writes to a standby, for miructl. Needs the role admin, and is charged to no quota.
+	StandbyWrite(context.Context, *StandbyWriteRequest) (*StandbyWriteResponse, error)
 	// Carries many requests per message, answered by ID in any order. It serves Get, the writes of
 	// one key, BatchWrite and Txn.
 	Stream(grpc.BidiStreamingServer[Requests, Responses]) error
@@ -513,6 +543,12 @@ func (UnimplementedKVServer) Load(context.Context, *LoadRequest) (*LoadResponse,
 }
 func (UnimplementedKVServer) BatchLoad(context.Context, *BatchLoadRequest) (*BatchLoadResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method BatchLoad not implemented")
+}
+func (UnimplementedKVServer) SetMode(context.Context, *SetModeRequest) (*SetModeResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetMode not implemented")
+}
+func (UnimplementedKVServer) StandbyWrite(context.Context, *StandbyWriteRequest) (*StandbyWriteResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method StandbyWrite not implemented")
 }
 func (UnimplementedKVServer) Stream(grpc.BidiStreamingServer[Requests, Responses]) error {
 	return status.Error(codes.Unimplemented, "method Stream not implemented")
@@ -895,6 +931,42 @@ func _KV_BatchLoad_Handler(srv interface{}, ctx context.Context, dec func(interf
 	return interceptor(ctx, in, info, handler)
 }
 
+func _KV_SetMode_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetModeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KVServer).SetMode(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: KV_SetMode_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KVServer).SetMode(ctx, req.(*SetModeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _KV_StandbyWrite_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(StandbyWriteRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KVServer).StandbyWrite(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: KV_StandbyWrite_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KVServer).StandbyWrite(ctx, req.(*StandbyWriteRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _KV_Stream_Handler(srv interface{}, stream grpc.ServerStream) error {
 	return srv.(KVServer).Stream(&grpc.GenericServerStream[Requests, Responses]{ServerStream: stream})
 }
@@ -976,6 +1048,14 @@ var KV_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "BatchLoad",
 			Handler:    _KV_BatchLoad_Handler,
+		},
+		{
+			MethodName: "SetMode",
+			Handler:    _KV_SetMode_Handler,
+		},
+		{
+			MethodName: "StandbyWrite",
+			Handler:    _KV_StandbyWrite_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -174,6 +174,11 @@ var table = []Row{
 		"Create another cut and read it from the start. `miructl backup create` does so twice.",
 	},
 	{
+		Reason_REASON_READ_ONLY, Kind_KIND_REFUSED, codes.FailedPrecondition, http.StatusForbidden, "READONLY", NoRetry,
+		"The cluster is a standby, or was made read-only.",
+		"Write to the primary cluster. `miructl standby promote` makes a standby writable, and `miructl cluster mode read-write` any other cluster.",
+	},
+	{
 		Reason_REASON_LEADERSHIP_LOST, Kind_KIND_UNKNOWN, codes.Unknown, http.StatusGatewayTimeout, "UNKNOWN", InSession,
 		"Leadership moved while the write was in the log.",
 		"Read the key to see whether it was applied, or repeat it if applying it twice does no harm.",

@@ -40,7 +40,10 @@ type BackupStatus struct {
 	// Set by the placement driver: the time since newest_ms, or since the first report.
 	AgeMs uint64 `protobuf:"varint,8,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`
 	// Likewise: that is more than three intervals and 30 s.
-	Late          bool `protobuf:"varint,9,opt,name=late,proto3" json:"late,omitempty"`
+	Late bool `protobuf:"varint,9,opt,name=late,proto3" json:"late,omitempty"`
+	// The cluster is a standby that reads the location. Then newest_ms is of the delta that it has applied,
+	// lacks_base says that it is loading its first state, and broken_by why it has stopped.
+	Standby       bool `protobuf:"varint,10,opt,name=standby,proto3" json:"standby,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -134,6 +137,13 @@ func (x *BackupStatus) GetAgeMs() uint64 {
 func (x *BackupStatus) GetLate() bool {
 	if x != nil {
 		return x.Late
+	}
+	return false
+}
+
+func (x *BackupStatus) GetStandby() bool {
+	if x != nil {
+		return x.Standby
 	}
 	return false
 }
@@ -302,7 +312,7 @@ var File_pdpb_backup_proto protoreflect.FileDescriptor
 
 const file_pdpb_backup_proto_rawDesc = "" +
 	"\n" +
-	"\x11pdpb/backup.proto\x12\rmiruvor.pd.v1\"\x82\x02\n" +
+	"\x11pdpb/backup.proto\x12\rmiruvor.pd.v1\"\x9c\x02\n" +
 	"\fBackupStatus\x12\x1a\n" +
 	"\blocation\x18\x01 \x01(\tR\blocation\x12\x1f\n" +
 	"\vinterval_ms\x18\x02 \x01(\x04R\n" +
@@ -314,7 +324,9 @@ const file_pdpb_backup_proto_rawDesc = "" +
 	"\tbroken_ms\x18\x06 \x01(\x04R\bbrokenMs\x12\x1b\n" +
 	"\tbroken_by\x18\a \x01(\tR\bbrokenBy\x12\x15\n" +
 	"\x06age_ms\x18\b \x01(\x04R\x05ageMs\x12\x12\n" +
-	"\x04late\x18\t \x01(\bR\x04late\"J\n" +
+	"\x04late\x18\t \x01(\bR\x04late\x12\x18\n" +
+	"\astandby\x18\n" +
+	" \x01(\bR\astandby\"J\n" +
 	"\x13ReportBackupRequest\x123\n" +
 	"\x06backup\x18\x01 \x01(\v2\x1b.miruvor.pd.v1.BackupStatusR\x06backup\"\x16\n" +
 	"\x14ReportBackupResponse\"1\n" +

@@ -18,6 +18,10 @@ const (
 	NoticeBackupFailed     = "backup_failed"
 	NoticeBackupBroken     = "backup_chain_ended"
 
+	NoticeStandby         = "standby"
+	FindingStandbyLate    = "standby_late"
+	FindingStandbyStopped = "standby_stopped"
+
 	NoticeKeyspacesBlocked  = "keyspaces_blocked"
 	NoticeNamespaceRemoving = "namespace_removing"
 	NoticeNamespaceFull     = "namespace_full"

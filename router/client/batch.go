@@ -148,28 +148,40 @@ func (c *Client) refusedForNow(ops []Op, outcomes []Outcome) (left []Op, places 
 }
 
 func (c *Client) sendBatch(ctx context.Context, ops []Op, atomic bool) ([]Outcome, bool, error) {
-	r := &kvpb.BatchWriteRequest{Atomic: atomic, Writes: make([]*kvpb.Write, len(ops))}
-	for i, op := range ops {
-		if !op.isWrite() {
-			return nil, false, failure(nil, kvpb.Reason_REASON_INVALID_ARGUMENT, "operation %d is a GetOp, and a batch only writes: use Txn", i)
-		}
-		c.warn(op.warning)
-		r.Writes[i] = op.write
+	r, err := c.batchRequest(ops)
+	if err != nil {
+		return nil, false, err
 	}
+	r.Atomic = atomic
 	answer, err := c.do(ctx, &kvpb.Request{Call: &kvpb.Request_BatchWrite{BatchWrite: r}}, true)
 	if err != nil {
 		return nil, false, err
 	}
-	answers := answer.GetBatchWrite().GetAnswers()
-	outcomes := make([]Outcome, len(answers))
-	for i, a := range answers {
+	return outcomesOf(answer.GetBatchWrite()), answer.GetBatchWrite().GetApplied(), nil
+}
+
+func (c *Client) batchRequest(ops []Op) (*kvpb.BatchWriteRequest, error) {
+	r := &kvpb.BatchWriteRequest{Writes: make([]*kvpb.Write, len(ops))}
+	for i, op := range ops {
+		if !op.isWrite() {
+			return nil, failure(nil, kvpb.Reason_REASON_INVALID_ARGUMENT, "operation %d is a GetOp, and a batch only writes: use Txn", i)
+		}
+		c.warn(op.warning)
+		r.Writes[i] = op.write
+	}
+	return r, nil
+}
+
+func outcomesOf(got *kvpb.BatchWriteResponse) []Outcome {
+	outcomes := make([]Outcome, len(got.GetAnswers()))
+	for i, a := range got.GetAnswers() {
 		if d := a.GetError(); d != nil {
 			outcomes[i].Err = fromDetail(d)
 			continue
 		}
 		outcomes[i].Write = writeOf(a)
 	}
-	return outcomes, answer.GetBatchWrite().GetApplied(), nil
+	return outcomes
 }
 
 // overrideRefusals replaces the refusals in a retried batch with e, the unknown outcome of an

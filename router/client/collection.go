@@ -182,10 +182,7 @@ type LoadOp struct {
 // not atomic, applies the loads in any order, and does not repeat one that has failed. A router of
 // release 0.3 refuses it as UNIMPLEMENTED.
 func (c *Client) BatchLoad(ctx context.Context, loads ...LoadOp) ([]Outcome, error) {
-	request := &kvpb.BatchLoadRequest{Loads: make([]*kvpb.LoadRequest, len(loads))}
-	for i, load := range loads {
-		request.Loads[i] = c.loadRequest(load)
-	}
+	request := c.batchLoadRequest(loads)
 	var got *kvpb.BatchLoadResponse
 	err := c.callLoad(ctx, func(ctx context.Context, router kvpb.KVClient) (err error) {
 		got, err = router.BatchLoad(ctx, request)
@@ -194,11 +191,23 @@ func (c *Client) BatchLoad(ctx context.Context, loads ...LoadOp) ([]Outcome, err
 	if err != nil {
 		return nil, err
 	}
-	if len(got.Answers) != len(loads) {
-		return nil, miscounted(len(got.Answers), len(loads))
+	return outcomesOfLoads(got, len(loads))
+}
+
+func (c *Client) batchLoadRequest(loads []LoadOp) *kvpb.BatchLoadRequest {
+	request := &kvpb.BatchLoadRequest{Loads: make([]*kvpb.LoadRequest, len(loads))}
+	for i, load := range loads {
+		request.Loads[i] = c.loadRequest(load)
 	}
-	outcomes := make([]Outcome, len(loads))
-	for i, a := range got.Answers {
+	return request
+}
+
+func outcomesOfLoads(got *kvpb.BatchLoadResponse, loads int) ([]Outcome, error) {
+	if len(got.GetAnswers()) != loads {
+		return nil, miscounted(len(got.GetAnswers()), loads)
+	}
+	outcomes := make([]Outcome, loads)
+	for i, a := range got.GetAnswers() {
 		outcomes[i].Write = Write{Applied: a.GetLoad().GetApplied(), Version: a.GetLoad().GetVersion()}
 		if d := a.GetError(); d != nil {
 			outcomes[i].Err = fromDetail(d)

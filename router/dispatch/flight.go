@@ -151,6 +151,9 @@ func (f *flight) send(table *routes.Table) {
 	c.Request.Target = a.Route.Target
 	c.Request.Call = f.req.Call
 	c.Request.Session = f.session()
+	if f.caller != nil { // only launch sets one
+		c.Request.StandbyEpoch = f.caller.StandbyEpoch()
+	}
 	c.Request.LongestValue = f.valueLimit()
 	c.Deadline, c.Owner = f.deadline, f
 	c.Urgent, c.Parked = f.urgent, a.Kind == retry.KeyWait

@@ -31,6 +31,7 @@ type Caller struct {
 	reportTo *atomic.Pointer[string] // see ReportUserTo; may be nil
 
 	defaultNamespace string // see SetDefaultNamespace
+	standbyEpoch     uint64 // see ForStandby
 
 	mu          sync.Mutex // held while the view is replaced
 	credentials *access.Credentials
@@ -257,6 +258,16 @@ func With(ctx context.Context, c *Caller) context.Context {
 
 // Trusted returns a context for the router's own requests, which need no rights and use no quota.
 func Trusted(ctx context.Context) context.Context { return With(ctx, fixed(nil)) }
+
+// ForStandby is Trusted for the writes that a standby copies from its primary, which has checked them.
+func ForStandby(ctx context.Context, epoch uint64) context.Context {
+	c := fixed(nil)
+	c.standbyEpoch = epoch
+	return With(ctx, c)
+}
+
+// StandbyEpoch is that of ForStandby, and zero for any other caller.
+func (c *Caller) StandbyEpoch() uint64 { return c.standbyEpoch }
 
 // From returns the caller of a context. Without one it returns a caller that may do nothing.
 func From(ctx context.Context) *Caller {

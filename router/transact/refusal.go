@@ -19,7 +19,7 @@ const (
 	CrossShard
 	TooLarge
 	Busy
-	// NotAllowed means that an argument is invalid, or that permissions or quotas forbid the request.
+	// NotAllowed means that an argument is invalid, or that permissions, quotas or the cluster's mode forbid the request.
 	NotAllowed
 	// OtherRefusal stands for all other reasons.
 	OtherRefusal
@@ -45,7 +45,8 @@ func (r Result) Refusal() Refusal {
 		return CrossShard
 	case d.Reason == kvpb.Reason_REASON_TOO_LARGE:
 		return TooLarge
-	case d.Reason == kvpb.Reason_REASON_INVALID_ARGUMENT, d.Reason == kvpb.Reason_REASON_PERMISSION_DENIED, d.Reason == kvpb.Reason_REASON_QUOTA_EXCEEDED:
+	case d.Reason == kvpb.Reason_REASON_INVALID_ARGUMENT, d.Reason == kvpb.Reason_REASON_PERMISSION_DENIED, d.Reason == kvpb.Reason_REASON_QUOTA_EXCEEDED,
+		d.Reason == kvpb.Reason_REASON_READ_ONLY:
 		return NotAllowed
 	}
 	return OtherRefusal

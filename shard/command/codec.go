@@ -19,7 +19,7 @@ import (
 //
 // A command:
 //
-//	kind   u8
+//	kind   u8; from format 9 on, bit 7 says that it has a standby's epoch
 //	flags  u8: bits 0-2 guard, bit 3 return previous,
 //	           from format 2 on: bits 4-5 lifetime, bit 6 session, bit 7 atomic
 //	length, key
@@ -33,6 +33,7 @@ import (
 //	IfVersion: version                 IfValue: length, value
 //	For, Until: ms
 //	session: client (u64), sequence, answered below, first sent
+//	the standby's epoch
 //
 // Format 1 had Put, Delete, Increment and RaiseFence.
 const (
@@ -41,6 +42,8 @@ const (
 
 	firstFlagsFormat = 3
 	boundaryBit      = 0b0000_0001
+
+	standbyBit = 0b1000_0000 // in the kind
 
 	guardBits     = 0b0000_0111
 	previousBit   = 0b0000_1000
@@ -80,7 +83,11 @@ func AppendHeader(b []byte, h Header) []byte {
 
 // AppendTo adds the command to an entry.
 func (c *Command) AppendTo(b []byte) []byte {
-	b = append(b, byte(c.Kind), c.flags())
+	kind := byte(c.Kind)
+	if c.StandbyEpoch != 0 {
+		kind |= standbyBit
+	}
+	b = append(b, kind, c.flags())
 	b = appendBytes(b, c.Key)
 	switch kinds[c.Kind].operands {
 	case valueOnly:
@@ -128,6 +135,9 @@ func (c *Command) AppendTo(b []byte) []byte {
 		b = binary.AppendUvarint(b, s.AnsweredBelow)
 		b = binary.AppendUvarint(b, s.FirstSent)
 	}
+	if c.StandbyEpoch != 0 {
+		b = binary.AppendUvarint(b, c.StandbyEpoch)
+	}
 	return b
 }
 
@@ -148,6 +158,9 @@ func (c *Command) flags() byte {
 // Size bounds the bytes that AppendTo adds for the command.
 func (c *Command) Size() int {
 	size := commandHeadMax + len(c.Key) + len(c.Value) + len(c.Condition.Value)
+	if c.StandbyEpoch != 0 {
+		size += binary.MaxVarintLen64
+	}
 	if c.Step != nil {
 		size += c.Step.size()
 	}
@@ -240,6 +253,8 @@ func (d *Decoder) command(c *Command) {
 		d.fail("kind %d with flags %#x in format 1", kind, flags)
 		return
 	}
+	hasEpoch := kind&standbyBit != 0
+	kind &^= standbyBit
 	*c = Command{Kind: kind, ReturnPrevious: flags&previousBit != 0, Atomic: flags&atomicBit != 0, Key: d.bytes()}
 	switch kinds[kind].operands {
 	case valueOnly:
@@ -281,6 +296,11 @@ func (d *Decoder) command(c *Command) {
 	if flags&sessionBit != 0 {
 		c.Session = Session{d.uint64(), d.uvarint(), d.uvarint(), d.uvarint()}
 	}
+	if hasEpoch {
+		if c.StandbyEpoch = d.uvarint(); c.StandbyEpoch == 0 {
+			d.fail("a standby's epoch of 0")
+		}
+	}
 }
 
 // writes decodes the commands of a Batch or Txn. It rejects nesting without recursing.
@@ -292,7 +312,7 @@ func (d *Decoder) writes(c *Command) {
 	}
 	c.Writes = d.Buffers.newWrites(int(n))
 	for i := range c.Writes {
-		if len(d.rest) > 0 && (Kind(d.rest[0]) == Batch || Kind(d.rest[0]).HasBranches()) {
+		if len(d.rest) > 0 && (Kind(d.rest[0]) == Batch || Kind(d.rest[0]).HasBranches() || d.rest[0]&standbyBit != 0) {
 			d.fail("a batch in a batch")
 		}
 		if d.err != nil {

@@ -109,6 +109,7 @@ type Command struct {
 	Condition      Condition
 	Expiry         Expiry
 	Session        Session
+	StandbyEpoch   uint64 // of a write that a standby copies from its primary; see Mode
 	Writes         []Command
 	Step           *Step // of the steps of a transaction over shards; nil for all other kinds
 }

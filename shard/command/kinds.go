@@ -81,6 +81,9 @@ const (
 	CollectionRead
 	// Reclaim deletes unreachable nodes. Value holds the keys of garbage records (C8). It has no key.
 	Reclaim
+	// SetMode gives the shard the Mode in Value, and raises its version to at least Number (B12). Without a
+	// Value it only reports the mode. It has no key.
+	SetMode
 )
 
 // kinds defines each Kind for the codec, validation, feature levels and routers.
@@ -122,6 +125,7 @@ var kinds = [math.MaxUint8 + 1]struct {
 	Collection:     {level: level.Collections, name: "collection", operands: numberAndValue, rewrites: true},
 	CollectionRead: {level: level.Collections, operands: valueOnly},
 	Reclaim:        {level: level.Collections, operands: valueOnly},
+	SetMode:        {level: level.Modes, operands: numberAndValue},
 }
 
 // operands selects the fields that follow the key in an entry; zero means none.

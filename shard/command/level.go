@@ -17,8 +17,11 @@ func (c *Command) Level() level.Level {
 		return level.Deltas
 	}
 	needed := c.Kind.Level()
+	if c.StandbyEpoch != 0 {
+		needed = level.Modes
+	}
 	if s := c.Step; s != nil && (s.ThenOthers.HasOps || s.ElseOthers.HasOps) {
-		needed = level.Collections
+		needed = max(needed, level.Collections)
 	}
 	for i := range c.Writes {
 		needed = max(needed, c.Writes[i].Level())
@@ -28,7 +31,7 @@ func (c *Command) Level() level.Level {
 
 // Boundary reports whether the command must be alone in its entry (L5).
 func (c *Command) Boundary() bool {
-	return c.Kind == RaiseLevel || c.Kind == Mark || c.Kind == EndShard
+	return c.Kind == RaiseLevel || c.Kind == Mark || c.Kind == EndShard || c.Kind == SetMode
 }
 
 // IsBoundary reports whether an encoded entry has Header.Boundary set, without

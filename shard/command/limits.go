@@ -64,3 +64,10 @@ const (
 	// MaxTrim bounds the records that one FeedTrim deletes.
 	MaxTrim = 4096
 )
+
+const (
+	// MaxModeNote bounds Mode.Note, which each batch of the applier stores again.
+	MaxModeNote = 512
+	// maxVersionFloor leaves room for all later versions.
+	maxVersionFloor = 1 << 62
+)

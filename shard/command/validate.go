@@ -53,6 +53,8 @@ func (c *Command) checkKey() error {
 		return fmt.Errorf("a command of kind %d is valid only in a transaction", c.Kind)
 	case RaiseLevel:
 		return c.checkRaiseLevel()
+	case SetMode:
+		return c.checkSetMode()
 	case Mark, EndShard:
 		return c.checkSplit()
 	case RaiseFence:

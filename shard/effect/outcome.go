@@ -28,7 +28,7 @@ type Outcome struct {
 	FailedHash partition.Hash    // LargeTxn and parts: of the key of a comparison that failed (X18)
 	Sum        int64             // Increment
 	FloatSum   string            // IncrementFloat
-	Reply      string            // Collection, unless it has a checksum: a collection.Reply
+	Reply      string            // Collection, unless it has a checksum: a collection.Reply; SetMode: the encoded mode
 	ResumeKey  string            // DeleteRange: where the rest begins; empty at the end
 	Time       uint64            // Txn: the time from which the TTLs of its reads count
 
@@ -172,4 +172,9 @@ const (
 	// ResultNotKept: the command writes a collection, and its outcome is too large for a session. It
 	// was rolled back (C12).
 	ResultNotKept
+	// ReadOnly and Standby: the shard's mode allows no client to write (B12).
+	ReadOnly
+	Standby
+	// StaleStandby: the write is a standby's, and the shard has another mode or epoch (B13).
+	StaleStandby
 )

@@ -298,6 +298,9 @@ func (m *Machine) apply(c *command.Command) (out effect.Outcome, err error) {
 	if m.exceedsEntryBudget(c) {
 		return effect.Outcome{Refusal: effect.EntryBudgetExceeded}, nil
 	}
+	if why := m.refusalByMode(c); why != 0 {
+		return effect.Outcome{Refusal: why}, nil
+	}
 	if l := m.conflict(c); l != nil {
 		return m.refuseLocked(l), nil
 	}
@@ -307,6 +310,8 @@ func (m *Machine) apply(c *command.Command) (out effect.Outcome, err error) {
 	case command.RaiseLevel:
 		m.state.Level = max(m.state.Level, c.Level())
 		out.Applied = true
+	case command.SetMode:
+		out, err = m.setMode(c)
 	case command.FeedSet:
 		m.setFeed(c)
 		out.Applied = true

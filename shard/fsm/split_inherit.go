@@ -25,6 +25,7 @@ func (m *Machine) Inherit(b engine.Batch, child engine.Space, voters []ident.Pee
 		Sequence: m.state.Sequence, Time: m.state.Time, Level: m.state.Level,
 		// Versions continue without a jump, also those of a shard that has no base (S5).
 		VersionBase: m.state.Version() - m.state.Sequence,
+		Mode:        m.state.Mode,
 	}
 	if end := m.conf.End; end != nil {
 		state.Applied = end.At

@@ -18,9 +18,10 @@ import (
 const (
 	// StateFormat is that of the applied state: u8 format, u32 generation, u64
 	// index, term, sequence, time, last leader's term and ID, version base, u16
-	// level. Format 2, which a shard at the first level writes, ends before the
-	// version base, format 1 before the last leader.
-	StateFormat = 3
+	// level, the mode. Format 3, which a shard writes until it gets a mode, ends
+	// before that. Format 2, of the first level, ends before the version base, and
+	// format 1 before the last leader.
+	StateFormat = 4
 	confFormat  = 1 // u8 format, uvarints: index, fence, count and IDs of departed; raftpb.ConfState
 	stateBytes  = stateBytes2 + 8 + 2
 	stateBytes2 = 1 + 4 + 6*8
@@ -39,6 +40,8 @@ type State struct {
 	Level level.Level
 	// VersionBase is zero in a shard that was created at the first level.
 	VersionBase uint64
+	// Mode says who may write (B12).
+	Mode command.Mode
 }
 
 // LastLeader is the newest term whose leader the state knows. Recovery without some store needs
@@ -61,15 +64,20 @@ func (s State) encode() []byte {
 		return b
 	}
 	b = binary.LittleEndian.AppendUint64(b, s.VersionBase)
-	return binary.LittleEndian.AppendUint16(b, uint16(s.Level))
+	b = binary.LittleEndian.AppendUint16(b, uint16(s.Level))
+	if s.Mode == (command.Mode{}) {
+		b[0] = 3
+		return b
+	}
+	return s.Mode.AppendTo(b)
 }
 
 func parseState(b []byte) (State, error) {
 	if err := keys.CheckFormat(b, StateFormat); err != nil {
 		return State{}, fmt.Errorf("state: %w", err)
 	}
-	want := [...]int{1: stateBytes1, 2: stateBytes2, 3: stateBytes}[b[0]]
-	if len(b) != want {
+	want := [...]int{1: stateBytes1, 2: stateBytes2, 3: stateBytes, 4: stateBytes}[b[0]]
+	if len(b) < want || len(b) > want && b[0] < 4 {
 		return State{}, fmt.Errorf("state: %d bytes instead of %d", len(b), want)
 	}
 	field := func(i int) uint64 { return binary.LittleEndian.Uint64(b[5+8*i:]) }
@@ -87,6 +95,12 @@ func parseState(b []byte) (State, error) {
 		s.VersionBase, s.Level = field(6), level.Level(binary.LittleEndian.Uint16(b[stateBytes-2:]))
 		if s.Level <= level.First {
 			return State{}, fmt.Errorf("state: level %d in format %d", s.Level, b[0])
+		}
+	}
+	if b[0] > 3 {
+		var err error
+		if s.Mode, err = command.ParseMode(b[stateBytes:]); err != nil {
+			return State{}, fmt.Errorf("state: %w", err)
 		}
 	}
 	return s, level.Check("this store", level.Newest, s.Level)

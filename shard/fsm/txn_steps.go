@@ -91,6 +91,9 @@ func (m *Machine) prepare(c *command.Command, index uint64) (effect.Outcome, err
 	if stored, known := m.lookupStep(c); known {
 		return effect.Outcome{Refusal: cmp.Or(stored.Refusal, effect.PartGone)}, nil
 	}
+	if why := m.refusalByMode(c); why != 0 {
+		return effect.Outcome{Refusal: why}, nil
+	}
 	if l := m.conflict(c); l != nil {
 		return m.refuseLocked(l), nil
 	}
@@ -129,6 +132,9 @@ func (m *Machine) decide(c *command.Command, index uint64) (effect.Outcome, erro
 	decided, known := m.recall(c)
 	if known || c.Step.Limit <= m.state.Time {
 		return m.abortUnlessCommitted(c, decided), nil
+	}
+	if why := m.refusalByMode(c); why != 0 {
+		return effect.Outcome{Refusal: why}, nil
 	}
 	if len(m.txns.table.commits) >= m.txns.limits.commits {
 		return effect.Outcome{Refusal: effect.TxnsFull}, nil

@@ -63,6 +63,8 @@ const (
 	FetchNodes
 	// Wait is answered when a key has changed (C19).
 	Wait
+	// SetMode sets or reads the mode of one shard (B12).
+	SetMode
 
 	// NumKinds is the length of a table with one row for each Kind.
 	NumKinds
@@ -100,6 +102,8 @@ func KindOf(r *kvpb.Request) Kind {
 		return FetchNodes
 	case *kvpb.Request_Wait:
 		return Wait
+	case *kvpb.Request_SetMode:
+		return SetMode
 	case *kvpb.Request_LargeTxn:
 		return LargeTxn
 	case *kvpb.Request_TxnPrepare:
@@ -148,6 +152,8 @@ func kindOfResponse(r *kvpb.Response) Kind {
 		return FetchNodes
 	case *kvpb.Response_Wait:
 		return Wait
+	case *kvpb.Response_SetMode:
+		return SetMode
 	case *kvpb.Response_LargeTxn:
 		return LargeTxn
 	case *kvpb.Response_TxnPrepare:
@@ -283,6 +289,11 @@ var kinds = [NumKinds]row{
 	},
 	TxnForget: {
 		name: "txn_forget", resolves: true,
+		check: noCheck, key: noKey, writes: never, onlyDeletes: always, stale: neverStale, parts: noParts,
+		matches: alwaysMatches, valueBytes: noValues, omitValues: omitNothing,
+	},
+	SetMode: { // a repetition changes nothing
+		name:  "set_mode",
 		check: noCheck, key: noKey, writes: never, onlyDeletes: always, stale: neverStale, parts: noParts,
 		matches: alwaysMatches, valueBytes: noValues, omitValues: omitNothing,
 	},

@@ -17,6 +17,8 @@ func Response(c *command.Command, out *effect.Outcome, shard ident.ShardID) *kvp
 		return kvpb.ErrorResponse(LockedError(out.Step.Lock, out.Time, shard))
 	case out.Refusal != 0:
 		return kvpb.ErrorResponse(refused(out.Refusal, shard))
+	case c.Kind == command.SetMode:
+		return modeResponse(out)
 	case c.Step != nil:
 		return stepResponse(c, out)
 	case len(out.Writes) != len(out.Operations(c)):
@@ -145,6 +147,12 @@ func explain(why effect.Refusal, shard ident.ShardID) *kvpb.ErrorDetail {
 		return invalid("the store's result of an operation on a collection differs from the router's, so nothing was written: run one release on both")
 	case effect.ResultNotKept:
 		return resultNotKept()
+	case effect.ReadOnly:
+		return kvpb.Detail(kvpb.Reason_REASON_READ_ONLY, "this cluster is read-only: write to the one that has taken over, or run miructl cluster mode read-write")
+	case effect.Standby:
+		return kvpb.Detail(kvpb.Reason_REASON_READ_ONLY, "this cluster is a read-only standby: write to its primary, or run miructl standby promote")
+	case effect.StaleStandby:
+		return kvpb.Detail(kvpb.Reason_REASON_READ_ONLY, "shard %v accepts no writes of this epoch: the standby was promoted, or another process has taken it over", shard)
 	case effect.Unsupported:
 		return kvpb.Detail(kvpb.Reason_REASON_UNIMPLEMENTED, "the operation or its condition is not supported here, and had no effect")
 	}

@@ -67,7 +67,15 @@ type Result struct {
 // CommandOf returns the log command of a request, without its session. It
 // reports false for a read, and for an operation, condition or expiry that this build does not know.
 func CommandOf(r *kvpb.Request) (c command.Command, ok bool) {
+	c, ok = commandOfCall(r)
+	c.StandbyEpoch = r.StandbyEpoch
+	return c, ok
+}
+
+func commandOfCall(r *kvpb.Request) (c command.Command, ok bool) {
 	switch call := r.Call.(type) {
+	case *kvpb.Request_SetMode:
+		return modeCommand(call.SetMode), true
 	case *kvpb.Request_DeletePage:
 		page := call.DeletePage
 		return command.Command{Kind: command.DeleteRange, Key: page.Start, Value: page.End, Number: int64(page.Limit)}, true

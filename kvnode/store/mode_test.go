@@ -1,0 +1,41 @@
+package store
+
+import (
+	"testing"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/proto/kvpb"
+)
+
+func modeCall(kind kvpb.ModeKind, epoch uint64) *kvpb.Request {
+	return &kvpb.Request{Call: &kvpb.Request_SetMode{SetMode: &kvpb.SetModeRequest{Mode: &kvpb.Mode{Kind: kind, Epoch: epoch}}}}
+}
+
+func (x *txnRig) raiseToModes() {
+	x.NoteClusterLevel(level.Modes)
+	x.pass(time.Second)
+}
+
+func TestAStoreServesReadsAndOnlyTheWritesOfTheStandbysEpoch(t *testing.T) {
+	const readOnly = kvpb.Reason_REASON_READ_ONLY
+	x := newTxnRig(t)
+	x.raiseToModes()
+	copyAt := func(epoch uint64, value string) *kvpb.Request {
+		r := putCall("a", value)
+		r.StandbyEpoch = epoch
+		return r
+	}
+	x.must(modeCall(kvpb.ModeKind_MODE_KIND_STANDBY, 2))
+	x.must(copyAt(2, "copied"))
+	x.wantRefusal(x.send(putCall("a", "client")), readOnly, "read-only standby")
+	x.wantRefusal(x.send(copyAt(1, "late")), readOnly, "no writes of this epoch")
+	if got := x.must(modeCall(kvpb.ModeKind_MODE_KIND_READ_WRITE, 2)).GetSetMode(); got.Kind != kvpb.ModeKind_MODE_KIND_STANDBY {
+		t.Errorf("a mode of the same epoch has led to %v", got)
+	}
+	x.must(modeCall(kvpb.ModeKind_MODE_KIND_READ_ONLY, 3))
+	x.wantRefusal(x.send(putCall("a", "client")), readOnly, "cluster mode read-write")
+	if got := x.must(getCall("a")).GetGet().Value; string(got) != "copied" {
+		t.Errorf("read %q", got)
+	}
+}

@@ -1,0 +1,67 @@
+package client
+
+import (
+	"context"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+)
+
+// SetMode gives a mode to each shard whose epoch is lower, and returns the distinct modes of all shards. With
+// nil it only reads them. It is for miructl's standby and needs the role admin. After an error some shards
+// may have the mode; the call can be repeated.
+func (c *Client) SetMode(ctx context.Context, mode *kvpb.Mode, versionFloor uint64) ([]*kvpb.Mode, error) {
+	var got *kvpb.SetModeResponse
+	err := c.callUnary(ctx, resumable, func(ctx context.Context, router kvpb.KVClient) (err error) {
+		got, err = router.SetMode(ctx, &kvpb.SetModeRequest{Mode: mode, VersionFloor: versionFloor})
+		return err
+	})
+	return got.GetModes(), err
+}
+
+// StandbyWriter writes to a standby whose mode has its epoch. Its writes have no session, so it repeats none
+// whose outcome is unknown.
+type StandbyWriter struct {
+	client *Client
+	epoch  uint64
+}
+
+// StandbyWriter returns the writer of an epoch that [Client.SetMode] has set.
+func (c *Client) StandbyWriter(epoch uint64) StandbyWriter { return StandbyWriter{c, epoch} }
+
+// BatchWrite is like [Client.BatchWrite].
+func (w StandbyWriter) BatchWrite(ctx context.Context, ops ...Op) ([]Outcome, error) {
+	batch, err := w.client.batchRequest(ops)
+	if err != nil {
+		return nil, err
+	}
+	got, err := w.send(ctx, &kvpb.StandbyWriteRequest{Call: &kvpb.StandbyWriteRequest_BatchWrite{BatchWrite: batch}})
+	if err != nil {
+		return nil, err
+	}
+	return outcomesOf(got.GetBatchWrite()), nil
+}
+
+// Load is like [Client.Load].
+func (w StandbyWriter) Load(ctx context.Context, key []byte, p Piece, options ...WriteOption) (Write, error) {
+	load := w.client.loadRequest(LoadOp{Key: key, Piece: p, Options: options})
+	got, err := w.send(ctx, &kvpb.StandbyWriteRequest{Call: &kvpb.StandbyWriteRequest_Load{Load: load}})
+	return Write{Applied: got.GetLoad().GetApplied(), Version: got.GetLoad().GetVersion()}, err
+}
+
+// BatchLoad is like [Client.BatchLoad].
+func (w StandbyWriter) BatchLoad(ctx context.Context, loads ...LoadOp) ([]Outcome, error) {
+	got, err := w.send(ctx, &kvpb.StandbyWriteRequest{Call: &kvpb.StandbyWriteRequest_BatchLoad{BatchLoad: w.client.batchLoadRequest(loads)}})
+	if err != nil {
+		return nil, err
+	}
+	return outcomesOfLoads(got.GetBatchLoad(), len(loads))
+}
+
+func (w StandbyWriter) send(ctx context.Context, r *kvpb.StandbyWriteRequest) (got *kvpb.StandbyWriteResponse, err error) {
+	r.Epoch = w.epoch
+	err = w.client.callLoad(ctx, func(ctx context.Context, router kvpb.KVClient) (err error) {
+		got, err = router.StandbyWrite(ctx, r)
+		return err
+	})
+	return got, err
+}

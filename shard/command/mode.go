@@ -1,0 +1,78 @@
+package command
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+)
+
+// ModeKind says who may write a shard. Its numbers are stored, and are those of kvpb.ModeKind.
+type ModeKind uint8
+
+const (
+	// ReadWrite accepts the writes of clients.
+	ReadWrite ModeKind = iota
+	// ReadOnly accepts none.
+	ReadOnly
+	// Standby accepts only those whose StandbyEpoch is the mode's epoch.
+	Standby
+)
+
+// Mode is the part of a shard's state that a standby needs (B12, B13).
+type Mode struct {
+	Kind ModeKind
+	// Epoch orders the modes of a shard, which accepts only a higher one.
+	Epoch uint64
+	// Note is where a standby keeps its progress, beside the data that it describes.
+	Note string
+}
+
+// MayFollow reports whether a shard accepts the mode in place of its own. One that was promoted still has a
+// note, and never becomes a standby again: clients may have written to it.
+func (m Mode) MayFollow(old Mode) bool {
+	promoted := old.Kind != Standby && old.Note != ""
+	return m.Epoch > old.Epoch && (m.Kind != Standby || !promoted)
+}
+
+// AppendTo encodes the mode: u8 kind, uvarint epoch, the note.
+func (m Mode) AppendTo(b []byte) []byte {
+	b = binary.AppendUvarint(append(b, byte(m.Kind)), m.Epoch)
+	return append(b, m.Note...)
+}
+
+// ParseMode is the inverse of AppendTo.
+func ParseMode(b []byte) (Mode, error) {
+	if len(b) == 0 || ModeKind(b[0]) > Standby {
+		return Mode{}, errors.New("the mode is of an unknown kind")
+	}
+	epoch, n := binary.Uvarint(b[1:])
+	if n <= 0 || len(b)-1-n > MaxModeNote {
+		return Mode{}, fmt.Errorf("a mode needs an epoch, and a note of at most %d bytes", MaxModeNote)
+	}
+	return Mode{Kind: ModeKind(b[0]), Epoch: epoch, Note: string(b[1+n:])}, nil
+}
+
+// ChangesKeys reports whether a client's command may change a key, in either of its branches. Those of
+// the shard itself, such as Reap, do not count. Nor does TxnFinish, whose part was accepted before.
+func (c *Command) ChangesKeys() bool {
+	for i := range c.Writes {
+		if c.Writes[i].Kind.IsWrite() {
+			return true
+		}
+	}
+	return c.Kind.IsWrite() || c.Kind == DeleteRange
+}
+
+func (c *Command) checkSetMode() error {
+	if len(c.Key) > 0 || c.ReturnPrevious || c.Condition.Guard != Unguarded || c.Session != (Session{}) {
+		return errors.New("setting the mode takes no key, condition or session")
+	}
+	if c.Number < 0 || c.Number > maxVersionFloor {
+		return fmt.Errorf("versions cannot be raised to %d", uint64(c.Number))
+	}
+	if len(c.Value) == 0 {
+		return nil
+	}
+	_, err := ParseMode(c.Value)
+	return err
+}

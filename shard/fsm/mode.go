@@ -1,0 +1,55 @@
+package fsm
+
+import (
+	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/effect"
+)
+
+// refusalByMode says why the shard's mode forbids a command, or returns zero (B12, B13). It is decided when
+// the command is applied, so it holds for every router and for a request of any age. The caller has looked
+// into the session before, and so the retry of a write that had its effect still gets its outcome.
+func (m *Machine) refusalByMode(c *command.Command) effect.Refusal {
+	switch mode := &m.state.Mode; {
+	case c.StandbyEpoch != 0 && (mode.Kind != command.Standby || mode.Epoch != c.StandbyEpoch):
+		return effect.StaleStandby
+	case c.StandbyEpoch != 0, mode.Kind == command.ReadWrite, !c.ChangesKeys():
+		return 0
+	case mode.Kind == command.Standby:
+		return effect.Standby
+	}
+	return effect.ReadOnly
+}
+
+// setMode applies SetMode. The outcome has the mode that the shard has afterwards.
+func (m *Machine) setMode(c *command.Command) (out effect.Outcome, err error) {
+	var next command.Mode
+	if len(c.Value) > 0 {
+		if next, err = command.ParseMode(c.Value); err != nil {
+			return effect.Outcome{}, err
+		}
+	}
+	if out.Applied = next.MayFollow(m.state.Mode); out.Applied {
+		floor := uint64(c.Number)
+		if m.state.Mode.Kind == command.Standby && next.Kind != command.Standby {
+			// As after a recovery, writes may be lost whose versions clients know (B14).
+			floor = max(floor+minGenerationGap, versionAt(m.state.Time))
+		}
+		m.state.Mode = next
+		m.raiseVersion(floor)
+	}
+	out.Reply = string(m.state.Mode.AppendTo(nil))
+	return out, nil
+}
+
+// raiseVersion moves the base. The history numbers the writes of an entry consecutively, so the command must
+// be alone in its entry.
+func (m *Machine) raiseVersion(floor uint64) {
+	if floor <= m.state.Version() {
+		return
+	}
+	m.state.VersionBase = floor - m.state.Sequence
+	if f := &m.feed; f.Recording {
+		f.Version = floor
+		f.boundsChanged = true
+	}
+}
