@@ -191,7 +191,8 @@ func (r *Request) isOfLongCall() bool {
 	case request.ScanPage, request.FeedPage, request.PinPage, request.PinGet:
 		return true
 	default:
-		return collection.CodeOf(r.Call.GetGet().GetOp()) == collection.Dump
+		code := collection.CodeOf(r.Call.GetGet().GetOp())
+		return code == collection.Dump || code == collection.DumpStretches
 	}
 }
 
