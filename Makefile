@@ -51,6 +51,8 @@ RELEASED := 4484d2747aefb019251a51a7baf4eaebfa1bde80 d355b607e271333f1efdb9ba70a
 BEFORE   ?= $(RELEASED)
 UPGRADES ?= TwoReleases
 
+# Many tests wait for timers and disks, so more packages run at once than there are cores.
+TEST_PACKAGES_AT_ONCE ?= $(shell echo $$(($$(nproc) + 2)))
 PKG      ?= ./...
 SEEDS    ?= 200
 # Seeds within which a planted bug must be found.
@@ -189,7 +191,7 @@ retest-tools: $(GOTESTSUM) ## Build what scripts/retest needs to run failed test
 .PHONY: test test-rocksdb test-newest-rocksdb race sanitize fuzz e2e console-test sdk-test sdk-faults sdk-bench scenarios memory-limit grow queue-faults applications two-releases two-releases-short package-test chart-test
 
 test: deps ## Run all tests of the module.
-	$(WITH_ROCKSDB) $(GOTEST) ./...
+	$(WITH_ROCKSDB) $(GOTEST) -p $(TEST_PACKAGES_AT_ONCE) ./...
 
 test-rocksdb: deps ## Run only the tests that use RocksDB; ROCKSDB selects another than the system's.
 	$(WITH_ROCKSDB) $(GOTEST) ./kvnode/rocks/... ./kvnode/cmd/...
@@ -201,7 +203,7 @@ test-newest-rocksdb: deps ## The same with the newest supported RocksDB, and mov
 	else echo "test-newest-rocksdb: SKIPPED: RocksDB $(NEWEST_ROCKSDB) is NOT tested. Install micromamba." >&2; fi
 
 race: deps ## Run all but the longest tests under the race detector.
-	$(WITH_ROCKSDB) $(GOTEST) -race -short -timeout 25m $(RACE)
+	$(WITH_ROCKSDB) $(GOTEST) -p $(TEST_PACKAGES_AT_ONCE) -race -short -timeout 25m $(RACE)
 
 sanitize: PKG = ./kvnode/rocks/...
 sanitize: deps ## Run the C++ under ASan, UBSan and TSan, alone and in the tests of PKG (./kvnode/rocks/...).
