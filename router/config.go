@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/address"
 	"github.com/miruvor/miruvor/internal/callstream"
 	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/telemetry"
@@ -96,6 +97,8 @@ type Config struct {
 	MetricsAddr string
 	// MetricsReach says from where metrics and profiles can be read.
 	MetricsReach telemetry.Reach
+	// OTLPEndpoint is the OpenTelemetry collector that gets the spans of sampled calls. Default: no tracing.
+	OTLPEndpoint string
 	// Advertise is the address that Discover gives to clients. Default: Addr, as
 	// it was bound.
 	Advertise string
@@ -240,6 +243,9 @@ func (c Config) validate() error {
 	}
 	if c.StreamsPerStore < 1 || c.StreamsPerStore > 4 {
 		return fmt.Errorf("--streams-per-store is %d: give 1 to 4", c.StreamsPerStore)
+	}
+	if err := address.Form(address.Collector).Check("--otlp-endpoint", c.OTLPEndpoint); err != nil && c.OTLPEndpoint != "" {
+		return err
 	}
 	if err := c.checkHosts(); err != nil {
 		return err

@@ -31,6 +31,7 @@ import (
 	"github.com/miruvor/miruvor/router/routes"
 	"github.com/miruvor/miruvor/router/rpc"
 	"github.com/miruvor/miruvor/router/scan"
+	"github.com/miruvor/miruvor/router/tracing"
 	"github.com/miruvor/miruvor/router/watch"
 )
 
@@ -61,6 +62,7 @@ type Router struct {
 	unread     *budget.Budget // the large responses that gRPC clients have not read
 	gathered   *calls.GatherLimiter
 
+	tracer      *tracing.Tracer // nil if disabled
 	recorder    *load.Recorder
 	connections load.Connections
 	load        *load.Service
@@ -96,7 +98,7 @@ func New(c Config) (*Router, error) {
 	}
 	r := &Router{config: c, placement: c.Placement, cache: &routes.Cache{}, leaving: make(chan struct{}), stopping: make(chan struct{})}
 	registry := prometheus.NewRegistry()
-	for _, step := range []func(*prometheus.Registry) error{r.connectPD, r.openGuard, r.openKeyCounts, r.openLoad, r.connectStores, r.registerRoutes, r.registerLinks, r.openCalls, r.listen} {
+	for _, step := range []func(*prometheus.Registry) error{r.connectPD, r.openGuard, r.openKeyCounts, r.openLoad, r.connectStores, r.registerRoutes, r.registerLinks, r.openTracer, r.openCalls, r.listen} {
 		if err := step(registry); err != nil {
 			r.release()
 			return nil, err
@@ -166,7 +168,14 @@ func (r *Router) Run(ctx context.Context) error {
 		})
 	}
 	g.Go(func() error { return r.attach(ctx) })
+	// The tracer outlasts the requests that finish during the stop.
+	traces, endTraces := context.WithCancel(context.WithoutCancel(ctx))
 	g.Go(func() error {
+		r.tracer.Run(traces, cmp.Or(r.config.Advertise, r.Addr()))
+		return nil
+	})
+	g.Go(func() error {
+		defer endTraces()
 		<-ctx.Done()
 		r.stop()
 		return nil
@@ -208,6 +217,12 @@ func (r *Router) connectStores(registry *prometheus.Registry) error {
 	return err
 }
 
+func (r *Router) openTracer(registry *prometheus.Registry) error {
+	var err error
+	r.tracer, err = tracing.New(tracing.Config{Endpoint: r.config.OTLPEndpoint, Log: r.config.Log, Metrics: registry})
+	return err
+}
+
 // openCalls creates what all listeners share to run the calls of their clients.
 func (r *Router) openCalls(registry *prometheus.Registry) error {
 	r.unread = &budget.Budget{Max: r.config.MaxHeldBytes}
@@ -222,6 +237,7 @@ func (r *Router) openCalls(registry *prometheus.Registry) error {
 		WriteInterval:    r.config.WriteInterval,
 		NoTxnGroups:      r.config.NoTxnGroups,
 		Recorder:         r.recorder,
+		Tracer:           r.tracer,
 		Log:              r.config.Log,
 		Metrics:          registry,
 	})
@@ -315,6 +331,7 @@ func (r *Router) stop() {
 
 // release frees the resources of New. It may be called after stop.
 func (r *Router) release() {
+	r.tracer.Close()
 	if r.mesh != nil {
 		r.mesh.Close()
 	}

@@ -80,7 +80,7 @@ func (c *Client) Dump(ctx context.Context, key []byte, from Source) iter.Seq2[Pi
 		}
 		for version := uint64(0); ; {
 			var got *kvpb.DumpResponse
-			err := c.callUnary(ctx, resumable, func(ctx context.Context, router kvpb.KVClient) (err error) {
+			err := c.callUnary(ctx, "dump", resumable, func(ctx context.Context, router kvpb.KVClient) (err error) {
 				got, err = router.Dump(ctx, request)
 				return err
 			})
@@ -129,7 +129,7 @@ func withPiece(r Record) Record {
 // value there. A small collection has its [Record.Piece], as in a scan with [Range.WithPieces].
 func (c *Client) BatchDump(ctx context.Context, keys [][]byte) ([]Answer, error) {
 	var got *kvpb.BatchGetResponse
-	err := c.callUnary(ctx, resumable, func(ctx context.Context, router kvpb.KVClient) (err error) {
+	err := c.callUnary(ctx, "batch_get", resumable, func(ctx context.Context, router kvpb.KVClient) (err error) {
 		got, err = router.BatchGet(ctx, &kvpb.BatchGetRequest{Keys: keys, OmitValues: true, WithPieces: true})
 		return err
 	})
@@ -164,7 +164,7 @@ func miscounted(answers, keys int) *Error {
 func (c *Client) Load(ctx context.Context, key []byte, p Piece, options ...WriteOption) (Write, error) {
 	request := c.loadRequest(LoadOp{Key: key, Piece: p, Options: options})
 	var got *kvpb.LoadResponse
-	err := c.callLoad(ctx, func(ctx context.Context, router kvpb.KVClient) (err error) {
+	err := c.callLoad(ctx, "load", func(ctx context.Context, router kvpb.KVClient) (err error) {
 		got, err = router.Load(ctx, request)
 		return err
 	})
@@ -184,7 +184,7 @@ type LoadOp struct {
 func (c *Client) BatchLoad(ctx context.Context, loads ...LoadOp) ([]Outcome, error) {
 	request := c.batchLoadRequest(loads)
 	var got *kvpb.BatchLoadResponse
-	err := c.callLoad(ctx, func(ctx context.Context, router kvpb.KVClient) (err error) {
+	err := c.callLoad(ctx, "batch_load", func(ctx context.Context, router kvpb.KVClient) (err error) {
 		got, err = router.BatchLoad(ctx, request)
 		return err
 	})
@@ -227,9 +227,9 @@ func (c *Client) loadRequest(load LoadOp) *kvpb.LoadRequest {
 }
 
 // callLoad repeats a call only if it had no effect, because loads have no session.
-func (c *Client) callLoad(ctx context.Context, call func(context.Context, kvpb.KVClient) error) error {
+func (c *Client) callLoad(ctx context.Context, operation string, call func(context.Context, kvpb.KVClient) error) error {
 	hadNoEffect := func(e *Error) bool { return e.Kind == kvpb.Kind_KIND_REFUSED && resumable(e) }
-	return c.callUnary(ctx, hadNoEffect, func(ctx context.Context, router kvpb.KVClient) error {
+	return c.callUnary(ctx, operation, hadNoEffect, func(ctx context.Context, router kvpb.KVClient) error {
 		err := call(ctx, router)
 		if err != nil && ctx.Err() != nil && kvpb.DetailOf(err) == nil {
 			return kvpb.Errorf(kvpb.Reason_REASON_DEADLINE_PASSED, "the router had not answered in time: %v", context.Cause(ctx))

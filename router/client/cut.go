@@ -39,7 +39,7 @@ func (c *Client) CreateCut(ctx context.Context) (Cut, error) {
 
 func (c *Client) createCut(ctx context.Context, request *kvpb.CreateCutRequest) (Cut, error) {
 	var made *kvpb.CreateCutResponse
-	err := c.callUnary(ctx, resumable, func(ctx context.Context, router kvpb.KVClient) (err error) {
+	err := c.callUnary(ctx, "create_cut", resumable, func(ctx context.Context, router kvpb.KVClient) (err error) {
 		made, err = router.CreateCut(ctx, request)
 		return err
 	})
@@ -52,17 +52,21 @@ func (c *Client) createCut(ctx context.Context, request *kvpb.CreateCutRequest) 
 
 // ReleaseCut ends a cut. It needs admin on all keys, and succeeds also if the cut has ended already.
 func (c *Client) ReleaseCut(ctx context.Context, token []byte) error {
-	return c.callUnary(ctx, resumable, func(ctx context.Context, router kvpb.KVClient) error {
+	return c.callUnary(ctx, "release_cut", resumable, func(ctx context.Context, router kvpb.KVClient) error {
 		_, err := router.ReleaseCut(ctx, &kvpb.ReleaseCutRequest{Token: token})
 		return err
 	})
 }
 
 // callUnary repeats a call on other routers as a scan would, after the errors that mayRepeat accepts.
-func (c *Client) callUnary(ctx context.Context, mayRepeat func(*Error) bool, call func(context.Context, kvpb.KVClient) error) error {
+func (c *Client) callUnary(ctx context.Context, operation string, mayRepeat func(*Error) bool, call func(context.Context, kvpb.KVClient) error) error {
+	span := startSpan(ctx, operation)
+	defer span.end()
+	ctx = span.outgoing(ctx)
 	p := c.watchdog()
 	for attempt := 0; ; attempt++ {
 		if c.closed.Load() {
+			span.fail(closedClient())
 			return closedClient()
 		}
 		watched, router, end := p.begin(ctx)
@@ -76,6 +80,7 @@ func (c *Client) callUnary(ctx context.Context, mayRepeat func(*Error) bool, cal
 		}
 		failed := explain(ctx, err)
 		if !mayRepeat(failed) && !isOldRouter(failed.cause) || !p.mayResume(ctx, failed, attempt) {
+			span.fail(failed)
 			return failed
 		}
 	}

@@ -20,7 +20,7 @@ func (c *Client) CreateHeldCut(ctx context.Context) (Cut, error) {
 // CutChanges returns a page of the records of a held cut that were written after a position of an earlier
 // one. It needs read on all keys. It fails with the reason HISTORY_GONE if the changes are no longer known.
 func (c *Client) CutChanges(ctx context.Context, token []byte, after *kvpb.CutPosition) (page *kvpb.CutChangesResponse, err error) {
-	err = c.callUnary(ctx, resumable, func(ctx context.Context, router kvpb.KVClient) (err error) {
+	err = c.callUnary(ctx, "cut_changes", resumable, func(ctx context.Context, router kvpb.KVClient) (err error) {
 		page, err = router.CutChanges(ctx, &kvpb.CutChangesRequest{Token: token, After: after})
 		return err
 	})
@@ -31,7 +31,7 @@ func (c *Client) CutChanges(ctx context.Context, token []byte, after *kvpb.CutPo
 // say how many elements to take, how many to leave out, and so on in turns.
 func (c *Client) DumpAtCut(ctx context.Context, token, key []byte, offset uint64, stretches ...uint64) (Piece, error) {
 	var got *kvpb.DumpResponse
-	err := c.callUnary(ctx, resumable, func(ctx context.Context, router kvpb.KVClient) (err error) {
+	err := c.callUnary(ctx, "dump", resumable, func(ctx context.Context, router kvpb.KVClient) (err error) {
 		got, err = router.Dump(ctx, &kvpb.DumpRequest{Key: key, CutToken: token, Offset: offset, Stretches: stretches})
 		return err
 	})

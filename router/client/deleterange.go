@@ -55,6 +55,14 @@ func emptyBound() error {
 }
 
 func (c *Client) deleteRange(ctx context.Context, request *kvpb.DeleteRangeRequest, progress func(uint64)) (uint64, error) {
+	span := startSpan(ctx, "delete_range")
+	defer span.end()
+	deleted, err := c.deleteInSteps(span.outgoing(ctx), request, progress)
+	span.fail(err)
+	return deleted, err
+}
+
+func (c *Client) deleteInSteps(ctx context.Context, request *kvpb.DeleteRangeRequest, progress func(uint64)) (uint64, error) {
 	if err := ctx.Err(); err != nil {
 		return 0, explain(ctx, err) // nothing was sent
 	}

@@ -18,10 +18,20 @@ const (
 	maxPause   = 100 * time.Millisecond
 )
 
-// do tries one router after another until it gets a response, a permanent error or the
+// do makes a call on the stream, within its span.
+func (c *Client) do(ctx context.Context, r *kvpb.Request, write bool) (*kvpb.Response, error) {
+	span := startRequestSpan(ctx, r)
+	defer span.end()
+	r.Traceparent = span.traceparent
+	response, err := c.tryRouters(ctx, r, write)
+	span.fail(err)
+	return response, err
+}
+
+// tryRouters tries one router after another until it gets a response, a permanent error or the
 // deadline. A write is retried in its session, so it takes effect once. Once an attempt's
 // outcome is unknown, so is the call's, unless a later attempt returns it.
-func (c *Client) do(ctx context.Context, r *kvpb.Request, write bool) (*kvpb.Response, error) {
+func (c *Client) tryRouters(ctx context.Context, r *kvpb.Request, write bool) (*kvpb.Response, error) {
 	deadline, ok := ctx.Deadline()
 	if !ok {
 		deadline = time.Now().Add(c.options.Timeout)
@@ -132,6 +142,7 @@ func (e *endpoint) attempt(ctx context.Context, r *kvpb.Request, write bool, dea
 	settled := make(waiter, 1)
 	call := &callstream.Call{Deadline: deadline, Owner: settled}
 	call.Request.Call, call.Request.Session = r.Call, r.Session
+	call.Request.Traceparent = r.Traceparent
 	if err := ctx.Err(); err != nil {
 		return nil, failure(err, kvpb.Reason_REASON_DEADLINE, "the context ended before the call was sent: %v", err)
 	}

@@ -26,6 +26,9 @@
 // Reads and temporarily refused writes are also retried until the deadline, on another router
 // if there is one.
 //
+// If the application has called otel.SetTracerProvider, each call except a watch has an OpenTelemetry
+// span, which routers with --otlp-endpoint continue. Spans have no keys or values.
+//
 // The package needs no cgo. It runs three goroutines per router until Close, and one per scan
 // or range deletion. Watches share further connections, a thousand each.
 package client
@@ -44,4 +47,5 @@ package client
 //	Scan; DeleteRange; when either has stalled      scan.go; deleterange.go; watchdog.go
 //	Watch; its connections                          watch.go; watch_connections.go
 //	how many large writes are in flight             largewrites.go
+//	spans                                           tracing.go
 //	warnings about options                          warnings.go

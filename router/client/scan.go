@@ -43,6 +43,9 @@ type Range struct {
 // ctx bounds the whole scan. Without a deadline, it runs as long as it makes progress.
 func (c *Client) Scan(ctx context.Context, r Range) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
+		span := startSpan(ctx, "scan")
+		defer span.end()
+		ctx := span.outgoing(ctx)
 		s := &scan{watchdog: c.watchdog(), cut: r.Cut, request: &kvpb.ScanRequest{
 			Start: r.Start, End: r.End, Prefix: r.Prefix, Limit: r.Limit, Reverse: r.Reverse, KeysOnly: r.KeysOnly,
 			WithTypes: r.WithTypes || r.WithPieces, WithPieces: r.WithPieces,
@@ -52,6 +55,7 @@ func (c *Client) Scan(ctx context.Context, r Range) iter.Seq2[Record, error] {
 		}
 		for attempt := 0; ; attempt++ {
 			if c.closed.Load() {
+				span.fail(closedClient())
 				yield(Record{}, closedClient())
 				return
 			}
@@ -65,6 +69,7 @@ func (c *Client) Scan(ctx context.Context, r Range) iter.Seq2[Record, error] {
 			}
 			failed := explain(ctx, err)
 			if !s.mayResume(ctx, failed, attempt) {
+				span.fail(failed)
 				yield(Record{}, failed)
 				return
 			}

@@ -11,7 +11,7 @@ import (
 // may have the mode; the call can be repeated.
 func (c *Client) SetMode(ctx context.Context, mode *kvpb.Mode, versionFloor uint64) ([]*kvpb.Mode, error) {
 	var got *kvpb.SetModeResponse
-	err := c.callUnary(ctx, resumable, func(ctx context.Context, router kvpb.KVClient) (err error) {
+	err := c.callUnary(ctx, "set_mode", resumable, func(ctx context.Context, router kvpb.KVClient) (err error) {
 		got, err = router.SetMode(ctx, &kvpb.SetModeRequest{Mode: mode, VersionFloor: versionFloor})
 		return err
 	})
@@ -59,7 +59,7 @@ func (w StandbyWriter) BatchLoad(ctx context.Context, loads ...LoadOp) ([]Outcom
 
 func (w StandbyWriter) send(ctx context.Context, r *kvpb.StandbyWriteRequest) (got *kvpb.StandbyWriteResponse, err error) {
 	r.Epoch = w.epoch
-	err = w.client.callLoad(ctx, func(ctx context.Context, router kvpb.KVClient) (err error) {
+	err = w.client.callLoad(ctx, "standby_write", func(ctx context.Context, router kvpb.KVClient) (err error) {
 		got, err = router.StandbyWrite(ctx, r)
 		return err
 	})

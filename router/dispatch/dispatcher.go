@@ -19,6 +19,7 @@ import (
 	"github.com/miruvor/miruvor/router/load"
 	"github.com/miruvor/miruvor/router/retry"
 	"github.com/miruvor/miruvor/router/routes"
+	"github.com/miruvor/miruvor/router/tracing"
 	"github.com/miruvor/miruvor/router/transact"
 	"github.com/miruvor/miruvor/shard/request"
 )
@@ -44,8 +45,10 @@ type Config struct {
 	NoTxnGroups bool
 	// Recorder gets samples and slow requests. With nil they are not reported.
 	Recorder *load.Recorder
-	Log      *slog.Logger
-	Metrics  prometheus.Registerer
+	// Tracer gets the attempts of traced calls. It may be nil.
+	Tracer  *tracing.Tracer
+	Log     *slog.Logger
+	Metrics prometheus.Registerer
 }
 
 // Stores carries calls to the stores. It is a backend.Pool, or the simulated network of router/simtest.
@@ -82,6 +85,7 @@ type Dispatcher struct {
 	metrics  *metrics
 	recorder *load.Recorder
 	slow     *slowLog
+	tracer   *tracing.Tracer
 	closed   atomic.Bool
 }
 
@@ -113,6 +117,7 @@ func New(c Config) *Dispatcher {
 		metrics:       newMetrics(c.Metrics),
 		recorder:      cmp.Or(c.Recorder, load.NewRecorder(time.Now())),
 		slow:          newSlowLog(c.Log, max(0, c.SlowRequest)),
+		tracer:        c.Tracer,
 	}
 	d.admission.register(c.Metrics)
 	return d
@@ -173,6 +178,7 @@ func (d *Dispatcher) launch(f *flight) {
 		return
 	}
 	f.began = time.Now()
+	f.beginTrace()
 	f.caller = guard.From(f.ctx)
 	denied := f.caller.Authorize(f.name, f.req) // may wait for a hash, so it holds no slot
 	if latest := f.began.Add(maxRetryTime); f.deadline.After(latest) {

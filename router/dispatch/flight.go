@@ -77,6 +77,8 @@ type flight struct {
 	reportsWork bool
 	cost        cost
 
+	trace *flightTrace // nil unless the call is traced
+
 	// Timing of the last attempt that was sent. The store reports took.
 	roundTrip, took time.Duration
 
@@ -190,11 +192,13 @@ func (f *flight) Settled(c *callstream.Call) {
 		f.took = time.Duration(c.Response.TookUs) * time.Microsecond
 		c.Response.TookUs = 0 // internal; clients measure the total themselves
 		f.cost.take(c.Response)
+		f.traceSent(c)
 		f.handleResponse(c.Response)
 	case callstream.Unsent:
 		f.handleUnsent(c.Cause)
 	case callstream.Lost:
 		f.roundTrip, f.took = time.Since(c.SentAt), 0
+		f.traceSent(c)
 		f.handleLost(c.Cause)
 	}
 }
@@ -222,6 +226,7 @@ func (f *flight) handleError(d *kvpb.ErrorDetail) {
 
 // handleUnsent handles an attempt that certainly had no effect.
 func (f *flight) handleUnsent(cause error) {
+	f.traceUnsent()
 	switch {
 	case errors.Is(cause, callstream.ErrDeadline):
 		f.expire()

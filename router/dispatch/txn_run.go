@@ -192,6 +192,7 @@ func (d *Dispatcher) syncClock(r *kvpb.Response) {
 func (d *Dispatcher) newStep(ctx context.Context, s *transact.Step, end func(*flight, *kvpb.Response)) *flight {
 	f := &flight{dispatcher: d, ctx: ctx, req: s.Request, deadline: s.Deadline, step: s, began: time.Now()}
 	f.respond = func(r *kvpb.Response) { end(f, r) }
+	f.beginTrace()
 	f.urgent = request.Resolves(s.Request)
 	if f.urgent {
 		f.ctx = context.Background()

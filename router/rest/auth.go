@@ -10,7 +10,7 @@ import (
 // authenticated adds the caller to the context of a route's requests. It refuses an unknown
 // caller before the body is read. The two routes that describe the API need no credentials.
 func (h *handler) authenticated(route route) route {
-	if route.pattern == "/{$}" || route.pattern == "/v1/openapi.json" {
+	if isPublic(route) {
 		return route
 	}
 	serve := route.serve
@@ -25,6 +25,8 @@ func (h *handler) authenticated(route route) route {
 	}
 	return route
 }
+
+func isPublic(r route) bool { return r.pattern == "/{$}" || r.pattern == "/v1/openapi.json" }
 
 func (h *handler) newCaller(listener string, r *http.Request, authorization string) *guard.Caller {
 	caller := h.config.Guard.NewCaller(listener, remoteAddr{r})

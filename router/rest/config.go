@@ -15,6 +15,7 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/guard"
 	"github.com/miruvor/miruvor/router/load"
+	"github.com/miruvor/miruvor/router/tracing"
 	"github.com/miruvor/miruvor/router/watch"
 )
 
@@ -41,6 +42,8 @@ type Config struct {
 	Guard *guard.Guard
 	// Connections lists the connections for operators. It may be nil.
 	Connections *load.Connections
+	// Tracer continues the traces of clients. It may be nil.
+	Tracer *tracing.Tracer
 	// Console returns the handler of ConsolePath. Nil: there is no console.
 	Console func(Host) http.Handler
 	// Hosts are the names that requests may have in their Host header. Empty: any.

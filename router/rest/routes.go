@@ -56,7 +56,7 @@ func newHandler(c Config) (*handler, error) {
 		origin:      http.NewCrossOriginProtection(),
 	}
 	for _, r := range append(h.routes(), h.originalRoutes()...) {
-		h.mux.Handle(r.method+" "+r.pattern, h.meter.count(h.authenticated(r), c.WriteTimeout))
+		h.mux.Handle(r.method+" "+r.pattern, h.meter.count(h.authenticated(h.traced(r)), c.WriteTimeout))
 	}
 	h.mountConsole()
 	return h, nil

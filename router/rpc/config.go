@@ -15,6 +15,7 @@ import (
 	"github.com/miruvor/miruvor/router/guard"
 	"github.com/miruvor/miruvor/router/load"
 	"github.com/miruvor/miruvor/router/scan"
+	"github.com/miruvor/miruvor/router/tracing"
 	"github.com/miruvor/miruvor/router/watch"
 )
 
@@ -33,6 +34,8 @@ type Config struct {
 	UnreadResponses *budget.Budget
 	// Gathered is charged for the values of a BatchGet until all have arrived.
 	Gathered *calls.GatherLimiter
+	// Tracer continues the traces of clients. It may be nil.
+	Tracer *tracing.Tracer
 
 	MaxClients           int
 	MaxWatches           int

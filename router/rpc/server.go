@@ -57,6 +57,7 @@ func Listen(addr string, c Config) (*Server, error) {
 		grpc.StreamInterceptor(gate.InterceptStream),
 		grpc.KeepaliveParams(keepalive.ServerParameters{MaxConnectionIdle: maxConnectionIdle, Time: pingInterval, Timeout: pingTimeout}),
 	)
+	options = append(options, s.tracingOptions()...)
 	f := &Server{server: grpc.NewServer(options...), health: health.NewServer(), kv: s}
 	f.services = gate.Registrar(f.server)
 	kvpb.RegisterKVServer(f.services, s)

@@ -12,6 +12,7 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/calls"
 	"github.com/miruvor/miruvor/router/guard"
+	"github.com/miruvor/miruvor/router/tracing"
 	"github.com/miruvor/miruvor/shard/request"
 )
 
@@ -40,8 +41,12 @@ func (s *service) startAll(ctx context.Context, requests []*kvpb.Request, answer
 
 func (s *service) start(ctx context.Context, req *kvpb.Request, received time.Time, answers *callstream.Answers) {
 	id, size := req.Id, req.SizeVT()
+	span := s.startRequestSpan(ctx, req)
 	respond := func(response *kvpb.Response) {
 		response.Id = id
+		if span != nil {
+			span.End(tracing.FailureOf(response.GetError()))
+		}
 		answers.Respond(size, s.responses.admit(response))
 	}
 	if d := cmp.Or(request.Check(req), checkID(id), s.calls.CheckServing(), calls.Charge(ctx, req)); d != nil {
@@ -52,7 +57,7 @@ func (s *service) start(ctx context.Context, req *kvpb.Request, received time.Ti
 	if req.TimeoutMs > 0 {
 		timeout = time.Duration(req.TimeoutMs) * time.Millisecond
 	}
-	s.calls.Dispatcher.Start(ctx, req, received.Add(timeout), respond)
+	s.calls.Dispatcher.Start(tracing.With(ctx, span), req, received.Add(timeout), respond)
 }
 
 func checkID(id uint64) *kvpb.ErrorDetail {

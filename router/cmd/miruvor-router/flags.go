@@ -32,6 +32,7 @@ func flags(f *pflag.FlagSet, c *router.Config) {
 	f.StringVar(&c.SentinelAddr, "sentinel-addr", defaults.SentinelAddr, "serve Redis Sentinel's discovery on this `address`, such as 127.0.0.1:7404, or \"off\"")
 	f.BoolVar(&c.SentinelNoPassword, "sentinel-no-password", false, "answer Sentinel clients without credentials too; they learn the names of namespaces and the addresses of routers")
 	f.StringVar(&c.MetricsAddr, "metrics-addr", defaults.MetricsAddr, "serve /metrics, /healthz, /readyz and /debug/pprof on this `address`; if not set, also on the host of --addr")
+	f.StringVar(&c.OTLPEndpoint, "otlp-endpoint", "", "send the spans of sampled calls to the OpenTelemetry collector at this gRPC `address`; https://host:port uses TLS (default: no tracing)")
 	f.StringVar(&c.Advertise, "advertise-addr", "", "`address` advertised to clients, if different from --addr")
 	f.StringVar(&c.AdvertisePeer, "advertise-peer-addr", "", "`address` at which other routers reach --addr, if --advertise-addr is a load balancer")
 	f.StringSliceVar(&c.PD, "pd", defaults.PD, "comma-separated `addresses` of the placement drivers")

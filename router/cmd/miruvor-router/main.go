@@ -17,7 +17,9 @@ func main() {
 		Flags: func(f *pflag.FlagSet) { flags(f, &c) },
 		Addresses: daemon.Addresses{
 			Listen: []string{"addr", "metrics-addr"}, Optional: []string{"redis-addr", "sentinel-addr", "http-addr"},
-			Dial: map[string]address.Form{"advertise-addr": address.Router, "advertise-peer-addr": address.GRPC, "pd": address.GRPC},
+			Dial: map[string]address.Form{
+				"advertise-addr": address.Router, "advertise-peer-addr": address.GRPC, "pd": address.GRPC, "otlp-endpoint": address.Collector,
+			},
 		},
 		Memory: memoryOf(&c),
 		Check:  func(daemon.Common) error { return c.Check() },

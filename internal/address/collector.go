@@ -1,0 +1,33 @@
+package address
+
+import (
+	"cmp"
+	"errors"
+	"net"
+	"net/url"
+	"strings"
+)
+
+// Collector is the gRPC port of an OpenTelemetry collector: Dial, http://host:port or https://host[:port].
+func Collector(addr string) error {
+	_, _, err := SplitCollector(addr)
+	return err
+}
+
+// SplitCollector returns host:port of a Collector, and whether it has TLS.
+func SplitCollector(addr string) (hostPort string, secure bool, err error) {
+	if !strings.Contains(addr, "://") {
+		return addr, false, Dial(addr)
+	}
+	u, err := url.Parse(addr)
+	switch {
+	case err != nil || u.Hostname() == "" || u.Scheme != "http" && u.Scheme != "https":
+		return "", false, errors.New("write host:port, or https://host:port for TLS")
+	case u.User != nil || u.RawQuery != "" || u.Fragment != "" || strings.Trim(u.Path, "/") != "":
+		return "", false, errors.New("give the collector's gRPC port, usually 4317, without a path or a user")
+	case u.Scheme == "http":
+		return u.Host, false, Dial(u.Host)
+	}
+	hostPort = net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "443"))
+	return hostPort, true, Dial(hostPort)
+}

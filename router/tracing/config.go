@@ -1,0 +1,31 @@
+package tracing
+
+import (
+	"log/slog"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+)
+
+// Config configures a Tracer.
+type Config struct {
+	// Endpoint has the form address.Collector. Empty turns tracing off.
+	Endpoint string
+	Log      *slog.Logger
+	Metrics  prometheus.Registerer
+}
+
+const (
+	// maxQueuedSpans takes less than 3 MiB, because all spans have one size.
+	maxQueuedSpans = 16384
+	// maxBatchSpans keeps a message far below the 4 MiB that collectors accept.
+	maxBatchSpans = 1024
+	// batchDelay is how long a span waits for others to share its message.
+	batchDelay    = 200 * time.Millisecond
+	exportTimeout = 5 * time.Second
+	// flushTimeout is what a connected collector gets for the last spans of a stopping router.
+	flushTimeout = 200 * time.Millisecond
+
+	firstReconnectPause = 100 * time.Millisecond
+	maxReconnectPause   = 5 * time.Second
+)

@@ -1,0 +1,113 @@
+package tracing
+
+import (
+	"context"
+	"encoding/binary"
+	"math/rand/v2"
+	"time"
+
+	"go.opentelemetry.io/otel/propagation"
+	"go.opentelemetry.io/otel/trace"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/kvpb"
+)
+
+// Header is the name of the HTTP header and of the gRPC metadata that continue a trace.
+const Header = "traceparent"
+
+// Span is the router's span of one call. It never changes and keeps none of its children. So any
+// goroutine may add them, even after End, and a long call takes no more memory than a short one.
+type Span struct {
+	tracer     *Tracer
+	trace      trace.TraceID
+	id, parent trace.SpanID
+	name       string
+	began      time.Time
+}
+
+// Attempt is one request to a store.
+type Attempt struct {
+	Request string // the name of its kind
+	Number  int    // from 1
+	Shard   ident.ShardID
+	Store   ident.StoreID
+	// Queued is when the request began, or its previous attempt ended.
+	Queued, Sent, Ended time.Time
+	// InStore is the time that the store has reported.
+	InStore time.Duration
+	// Failure is the name of a reason, or empty.
+	Failure string
+}
+
+// Start continues a client's trace. It returns nil unless traceparent is valid and sampled. The
+// name must not come from the client.
+func (t *Tracer) Start(traceparent, name string) *Span {
+	if t == nil || traceparent == "" {
+		return nil
+	}
+	extracted := propagation.TraceContext{}.Extract(context.Background(), propagation.MapCarrier{Header: traceparent})
+	parent := trace.SpanContextFromContext(extracted)
+	if !parent.IsSampled() {
+		return nil
+	}
+	return &Span{tracer: t, trace: parent.TraceID(), id: newID(), parent: parent.SpanID(), name: name, began: time.Now()}
+}
+
+type spanKey struct{}
+
+// With returns a context that carries the span.
+func With(ctx context.Context, s *Span) context.Context {
+	if s == nil {
+		return ctx
+	}
+	return context.WithValue(ctx, spanKey{}, s)
+}
+
+// From returns the span of a context, or nil.
+func (t *Tracer) From(ctx context.Context) *Span {
+	if t == nil {
+		return nil
+	}
+	s, _ := ctx.Value(spanKey{}).(*Span)
+	return s
+}
+
+// AddAttempt adds two children: the wait before the attempt, and the attempt.
+func (s *Span) AddAttempt(a Attempt) {
+	if s == nil {
+		return
+	}
+	s.tracer.enqueue(record{
+		kind: queueSpan, trace: s.trace, id: newID(), parent: s.id, operation: a.Request, began: a.Queued, ended: a.Sent,
+	})
+	s.tracer.enqueue(record{
+		kind: attemptSpan, trace: s.trace, id: newID(), parent: s.id, operation: a.Request, began: a.Sent, ended: a.Ended,
+		failure: a.Failure, number: a.Number, shard: a.Shard, store: a.Store, inStore: a.InStore,
+	})
+}
+
+// End ends the span. failure is the name of a reason or a status, or empty.
+func (s *Span) End(failure string) {
+	if s == nil {
+		return
+	}
+	s.tracer.enqueue(record{
+		kind: callSpan, trace: s.trace, id: s.id, parent: s.parent, operation: s.name, began: s.began, ended: time.Now(), failure: failure,
+	})
+}
+
+// newID never returns 0, which is invalid.
+func newID() trace.SpanID {
+	var id trace.SpanID
+	binary.BigEndian.PutUint64(id[:], max(1, rand.Uint64()))
+	return id
+}
+
+// FailureOf names the reason of an error, which may be nil. It leaves out the message, which may quote a key.
+func FailureOf(d *kvpb.ErrorDetail) string {
+	if d == nil {
+		return ""
+	}
+	return kvpb.RowOf(d.Reason).Name()
+}

@@ -1,0 +1,160 @@
+package tracing
+
+import (
+	"context"
+	"crypto/tls"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"go.opentelemetry.io/otel/exporters/otlp/otlptrace"
+	"go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracegrpc"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/connectivity"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/miruvor/miruvor/internal/address"
+	"github.com/miruvor/miruvor/internal/dial"
+)
+
+// Tracer starts spans and exports them. It is safe for concurrent use.
+type Tracer struct {
+	conn     *grpc.ClientConn
+	exporter otlptrace.Client
+	queue    chan record
+	log      *slog.Logger
+
+	exported, overflowed, failed prometheus.Counter
+
+	failing bool // the last export failed; owned by Run
+}
+
+// New registers the metrics, and returns nil if there is no endpoint. It dials nothing.
+func New(c Config) (*Tracer, error) {
+	exported := prometheus.NewCounter(prometheus.CounterOpts{
+		Name: "miruvor_router_spans_exported_total", Help: "Spans that the collector at --otlp-endpoint has accepted.",
+	})
+	dropped := prometheus.NewCounterVec(prometheus.CounterOpts{
+		Name: "miruvor_router_spans_dropped_total", Help: "Spans that were dropped, by cause: queue_full or export_failed.",
+	}, []string{"cause"})
+	c.Metrics.MustRegister(exported, dropped)
+	t := &Tracer{exported: exported, overflowed: dropped.WithLabelValues("queue_full"), failed: dropped.WithLabelValues("export_failed")}
+	if c.Endpoint == "" {
+		return nil, nil //nolint:nilnil // a nil Tracer is valid
+	}
+	if err := t.openExporter(c.Endpoint); err != nil {
+		return nil, fmt.Errorf("--otlp-endpoint: %w", err)
+	}
+	t.queue = make(chan record, maxQueuedSpans)
+	t.log = c.Log.With("collector", c.Endpoint)
+	return t, nil
+}
+
+// openExporter gives the exporter a connection, so that no OTEL_* variable changes its address or TLS.
+func (t *Tracer) openExporter(endpoint string) error {
+	addr, secure, err := address.SplitCollector(endpoint)
+	if err != nil {
+		return err
+	}
+	creds := insecure.NewCredentials()
+	if secure {
+		creds = credentials.NewTLS(&tls.Config{MinVersion: tls.VersionTLS12})
+	}
+	t.conn, err = dial.GRPC("dns:///"+addr, grpc.WithTransportCredentials(creds), dial.Reconnect(firstReconnectPause, maxReconnectPause))
+	if err != nil {
+		return err
+	}
+	t.exporter = otlptracegrpc.NewClient(
+		otlptracegrpc.WithGRPCConn(t.conn),
+		otlptracegrpc.WithTimeout(exportTimeout),
+		otlptracegrpc.WithRetry(otlptracegrpc.RetryConfig{Enabled: false}),
+	)
+	if err := t.exporter.Start(context.Background()); err != nil {
+		t.Close()
+		return err
+	}
+	return nil
+}
+
+// Run exports spans in the name of the router at instance. When ctx ends it sends the remaining
+// ones, but only to a collector that is connected.
+func (t *Tracer) Run(ctx context.Context, instance string) {
+	if t == nil {
+		return
+	}
+	t.conn.Connect()
+	exports, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancel()
+	context.AfterFunc(ctx, func() {
+		if t.conn.GetState() == connectivity.Ready {
+			time.AfterFunc(flushTimeout, cancel)
+		} else {
+			cancel()
+		}
+	})
+	for exports.Err() == nil {
+		batch := t.nextBatch(ctx)
+		if len(batch) == 0 {
+			return
+		}
+		t.export(exports, instance, batch)
+	}
+}
+
+// nextBatch waits for spans. Once ctx has ended it returns only those that are queued.
+func (t *Tracer) nextBatch(ctx context.Context) []record {
+	var batch []record
+	var due <-chan time.Time
+	for len(batch) < maxBatchSpans {
+		select {
+		case r := <-t.queue:
+			batch = append(batch, r)
+			if due == nil {
+				due = time.After(batchDelay)
+			}
+		case <-due:
+			return batch
+		case <-ctx.Done():
+			for len(batch) < maxBatchSpans && len(t.queue) > 0 {
+				batch = append(batch, <-t.queue)
+			}
+			return batch
+		}
+	}
+	return batch
+}
+
+// export makes one attempt, and logs the beginning and the end of an outage.
+func (t *Tracer) export(ctx context.Context, instance string, batch []record) {
+	err := t.exporter.UploadTraces(ctx, encode(instance, batch))
+	if err != nil {
+		t.failed.Add(float64(len(batch)))
+	} else {
+		t.exported.Add(float64(len(batch)))
+	}
+	switch {
+	case err != nil && !t.failing:
+		t.log.Warn("dropping spans: check that --otlp-endpoint is the collector's gRPC port, with https:// if it has TLS", "cause", err)
+	case err == nil && t.failing:
+		t.log.Info("the collector accepts spans again")
+	}
+	t.failing = err != nil
+}
+
+// enqueue never blocks.
+func (t *Tracer) enqueue(r record) {
+	select {
+	case t.queue <- r:
+	default:
+		t.overflowed.Inc()
+	}
+}
+
+// Close closes the connection to the collector.
+func (t *Tracer) Close() {
+	if t != nil {
+		_ = t.conn.Close() // it fails only if closed already
+	}
+}
