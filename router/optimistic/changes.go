@@ -23,8 +23,9 @@ func (c *change) empty() bool { return !c.newValue && c.expiry == nil && len(c.o
 
 // changes are the writes of the jobs that have succeeded.
 type changes struct {
-	writes []*kvpb.TxnOp
-	ops    bool // some change collections
+	writes  []*kvpb.TxnOp
+	ops     bool // some change collections
+	renames bool // some rename them
 	// conditional is set if one fails when its key has expired earlier in the commit.
 	conditional bool
 }
@@ -36,6 +37,7 @@ var (
 
 // accept adds the changes of a job that has succeeded to the commit. They stay part of tx.size.
 func (tx *Tx) accept() {
+	tx.acceptRenames()
 	for key, before := range tx.undo {
 		e := tx.entries[key]
 		if e.change.empty() {

@@ -16,18 +16,35 @@ import (
 // are fetched when an op misses one. They must belong to the version of the head that the round
 // has, so an op never sees a mixture of two trees.
 //
-// Changed nodes are kept apart and go first, so a later fetch cannot replace one. Nothing tells the
-// nodes of a deleted collection from those of its successor: a tree reads only nodes to which it
-// points, and one that the round has created has written all of those.
+// Changed nodes are kept apart and go first, so a later fetch cannot replace one.
 type nodes struct {
 	fetched map[nodeID][]byte
 	changed map[nodeID][]byte
 	undo    nodeUndo // of the current job
 	bytes   int      // of fetched and changed
+	created int      // collections
+}
+
+// treeID names a collection for the whole attempt, whichever key holds it. One of its fields is set.
+type treeID struct {
+	storedAt string // the key in the shard
+	created  int    // its number, if the round has created it and so has all its nodes
+}
+
+func (e *entry) treeID() treeID {
+	if e.tree == (treeID{}) {
+		return treeID{storedAt: string(e.key)}
+	}
+	return e.tree
+}
+
+func (n *nodes) newTree() treeID {
+	n.created++
+	return treeID{created: n.created}
 }
 
 type nodeID struct {
-	key    string
+	treeID
 	number uint64
 }
 
@@ -42,14 +59,14 @@ func (n *nodes) find(id nodeID) []byte {
 }
 
 // apply stores the changes of an op. savepoint may be nil.
-func (n *nodes) apply(key []byte, c *tree.Changes, savepoint nodeUndo) {
+func (n *nodes) apply(of treeID, c *tree.Changes, savepoint nodeUndo) {
 	if len(c.Written)+len(c.Freed) == 0 {
 		return
 	}
 	if n.changed == nil {
 		n.changed, n.undo = map[nodeID][]byte{}, nodeUndo{}
 	}
-	id := nodeID{key: string(key)}
+	id := nodeID{treeID: of}
 	change := func(number uint64, data []byte) {
 		id.number = number
 		n.undo.save(id, n.changed[id])
@@ -100,11 +117,12 @@ func (s *records) Nodes(key []byte, _ *keys.Record, op []byte) collection.Nodes 
 }
 
 func (r *nodeReader) Node(number uint64) ([]byte, error) {
-	tx, id := r.tx, nodeID{string(r.key), number}
+	tx, e := r.tx, r.tx.entries[string(r.key)]
+	id := nodeID{e.treeID(), number}
 	if data := tx.nodes.find(id); data != nil {
 		return data, nil
 	}
-	missing := lookup{key: r.key, node: number, op: r.op, job: tx.job}
+	missing := lookup{key: []byte(id.storedAt), node: number, op: r.op, job: tx.job}
 	if tx.trial.defers(missing) {
 		return nil, errDeferred
 	}
@@ -131,7 +149,7 @@ func (tx *Tx) rememberNodes(key []byte, got *kvpb.FetchNodesResponse) error {
 	if n.fetched == nil {
 		n.fetched = map[nodeID][]byte{}
 	}
-	id := nodeID{key: string(key)}
+	id := nodeID{treeID: treeID{storedAt: string(key)}}
 	for _, node := range got.Nodes {
 		id.number = node.Number
 		if n.fetched[id] == nil {

@@ -22,6 +22,9 @@ type sentOp struct {
 
 // afterOp returns an entry after an op has changed it.
 func (s *records) afterOp(e entry, c *effect.Change) (entry, error) {
+	if c.Op.From != nil {
+		return s.afterRename(e, c)
+	}
 	op, err := collection.ParseOp(c.Op.Encoded)
 	if err != nil {
 		return e, err
@@ -39,7 +42,10 @@ func (s *records) afterOp(e entry, c *effect.Change) (entry, error) {
 		e.expiryMs = 0
 		e.newExpiry, e.expiry = nil, nil
 	}
-	s.tx.nodes.apply(e.key, &c.Op.Changes, s.tx.savepoint.nodes)
+	if c.Op.Created {
+		e.tree = s.tx.nodes.newTree()
+	}
+	s.tx.nodes.apply(e.treeID(), &c.Op.Changes, s.tx.savepoint.nodes)
 	return e, nil
 }
 

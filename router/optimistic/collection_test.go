@@ -66,8 +66,8 @@ func sends(requests ...*kvpb.Request) func(*Tx) error {
 
 var errPlanned = errors.New("planned")
 
-func randomRequest(r *rand.Rand) *kvpb.Request {
-	key, text := string(rune('a'+r.IntN(3))), strings.Repeat(fmt.Sprint(r.IntN(10)), 1+r.IntN(400))
+func randomRequest(r *rand.Rand, keys []string) *kvpb.Request {
+	key, text := keys[r.IntN(len(keys))], strings.Repeat(fmt.Sprint(r.IntN(10)), 1+r.IntN(400))
 	requests := []*kvpb.Request{
 		pushMany(key, 1+r.IntN(150)), pushMany(key, 60), opOn(key, collection.LPush, text), opOn(key, collection.LPop, r.IntN(80)), opOn(key, collection.RPop),
 		opOn(key, collection.LSet, r.IntN(200)-100, text), opOn(key, collection.LSet, -1, text), opOn(key, collection.LTrim, r.IntN(30), -1-r.IntN(30)),
@@ -88,21 +88,25 @@ func resultText(response *kvpb.Response) string {
 	return fmt.Sprintf("%q %v %v", r, write.ResultOf(response).Applied, response.GetError().GetReason())
 }
 
-func describe(s *fsmtest.Store) (text string) {
-	for _, key := range []string{"a", "b", "c"} {
+func describe(s *fsmtest.Store, keys []string) (text string) {
+	for _, key := range keys {
 		head := s.Do(&kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: []byte(key), OmitValue: true}}}).GetGet()
 		text += fmt.Sprintln(key, head.Found, head.Type, head.Length, head.ExpiryMs, resultText(s.Do(opOn(key, collection.Dump, 0))))
 	}
 	return text
 }
 
-// Some jobs fail, and others begin with a command that fails. Neither may leave a trace.
 func TestRoundsDoToCollectionsWhatTheShardWould(t *testing.T) {
+	compareRoundsWithShard(t, []string{"a", "b", "c"}, 4, randomRequest)
+}
+
+// Some jobs fail, and others begin with a command that fails. Neither may leave a trace.
+func compareRoundsWithShard(t *testing.T, keys []string, perJob int, drawOne func(*rand.Rand, []string) *kvpb.Request) {
 	synctest.Test(t, func(t *testing.T) {
 		c, direct, r := newCluster(t), fsmtest.NewStore(fsmtest.Options{}), rand.New(rand.NewPCG(1, 1))
 		draw := func() (requests []*kvpb.Request) {
-			for range r.IntN(4) {
-				requests = append(requests, randomRequest(r))
+			for range r.IntN(perJob) {
+				requests = append(requests, drawOne(r, keys))
 			}
 			return requests
 		}
@@ -135,7 +139,7 @@ func TestRoundsDoToCollectionsWhatTheShardWould(t *testing.T) {
 					t.Fatalf("round %d: %v", round, err)
 				}
 			}
-			if got, want := describe(c.data), describe(direct); got != want || t.Failed() {
+			if got, want := describe(c.data, keys), describe(direct, keys); got != want || t.Failed() {
 				t.Fatalf("round %d leaves\n%.900s\nwant\n%.900s", round, got, want)
 			}
 		}

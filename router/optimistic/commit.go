@@ -14,8 +14,9 @@ type commit struct {
 	put  *kvpb.Request  // instead of txn; see commitAsPut
 	hash partition.Hash // of one of its keys
 	// small is set if it has one hash and few keys. It is then one ordinary request (T1).
-	small bool
-	ops   bool // it changes collections
+	small   bool
+	ops     bool // it changes collections
+	renames bool
 }
 
 // commitRequest returns a commit without a Txn if nothing was written and all reads show one moment.
@@ -26,7 +27,7 @@ func (tx *Tx) commitRequest() commit {
 	}
 	c := tx.comparison()
 	c.txn.ThenOps = writes
-	c.ops = tx.accepted.ops
+	c.ops, c.renames = tx.accepted.ops, tx.accepted.renames
 	c.txn.NonAtomic = !c.ops && !tx.accepted.conditional
 	if c.ops || len(c.txn.Compare)+len(writes)+len(c.txn.ElseOps) > command.MaxBatch {
 		c.small, c.txn.ElseOps = false, nil
@@ -92,7 +93,7 @@ func (r *Runner) send(c commit, o transact.Options) error {
 	}
 	request := &kvpb.Request{Call: &kvpb.Request_Txn{Txn: c.txn}}
 	if !c.small {
-		return r.sendOverAnyKeys(request, o, c.hash, c.ops)
+		return r.copyInstead(c, r.sendOverAnyKeys(request, o, c.hash, c.ops))
 	}
 	reads := c.txn.ElseOps
 	response := r.call(request, o)

@@ -159,7 +159,7 @@ func (tx *Tx) completeRead(f *fetch, result fetched) error {
 	if f.needed {
 		return tx.keep(result)
 	}
-	if tx.readBytes+tx.nodes.bytes >= maxCommitBytes || tx.keep(result) != nil {
+	if tx.readBytes+tx.nodes.bytes >= MaxCommitBytes || tx.keep(result) != nil {
 		f.unsent = nil
 	}
 	return nil

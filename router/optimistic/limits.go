@@ -33,7 +33,8 @@ const MaxKeys = command.MaxTxnKeys
 
 // The size of a commit (size.go).
 const (
-	maxCommitBytes = command.MaxBatchBytes - 256<<10
+	// MaxCommitBytes bounds the keys, values and ops of a commit.
+	MaxCommitBytes = command.MaxBatchBytes - 256<<10
 	// framingBytes is the most that a key's comparison and write take in a message beside their data.
 	framingBytes = 64
 )

@@ -173,7 +173,7 @@ func (tx *Tx) predictNames(l lookup, ids ids, calls int) (found bool) {
 // there is no reply.
 func (tx *Tx) readAhead(key []byte, op *collection.Op) collection.Reply {
 	e := tx.entries[string(key)]
-	nodes := &guessedNodes{tx: tx, key: key, op: op}
+	nodes := &guessedNodes{tx: tx, tree: e.treeID(), op: op}
 	result, _ := collection.Run(op, collection.Stored{Exists: e.exists, Type: e.typ, Body: e.value, Nodes: nodes})
 	return result.Reply
 }
@@ -181,16 +181,16 @@ func (tx *Tx) readAhead(key []byte, op *collection.Op) collection.Reply {
 // guessedNodes fetches only once. Unlike a job's read, one that fails leaves no trace in the round.
 type guessedNodes struct {
 	tx      *Tx
-	key     []byte
+	tree    treeID
 	op      *collection.Op
 	fetched bool
 }
 
 func (g *guessedNodes) Node(number uint64) ([]byte, error) {
-	id := nodeID{string(g.key), number}
+	id := nodeID{g.tree, number}
 	if !g.fetched && g.tx.nodes.find(id) == nil {
 		g.fetched = true
-		g.tx.fetchGuessed(&fetch{unsent: []lookup{{key: g.key, node: number, op: collection.AppendOp(nil, g.op), job: g.tx.job}}})
+		g.tx.fetchGuessed(&fetch{unsent: []lookup{{key: []byte(id.storedAt), node: number, op: collection.AppendOp(nil, g.op), job: g.tx.job}}})
 	}
 	if data := g.tx.nodes.find(id); data != nil {
 		return data, nil

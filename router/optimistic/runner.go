@@ -74,6 +74,7 @@ type Runner struct {
 	cpu     cpu
 
 	confinedUntil atomic.Pointer[time.Time] // see confine.go
+	copiesUntil   atomic.Pointer[time.Time] // see copyInstead
 
 	mu       sync.Mutex
 	users    map[string]*user

@@ -7,6 +7,7 @@ type savepoint struct {
 	open    bool
 	entries []entry // oldest first
 	nodes   nodeUndo
+	renames int
 }
 
 // Atomically undoes the writes of f if it fails. f must not run a batch or a Txn.
@@ -23,7 +24,9 @@ func (tx *Tx) Atomically(f func() error) error {
 	return failure
 }
 
-func (tx *Tx) openSavepoint() { tx.savepoint = savepoint{open: true, nodes: nodeUndo{}} }
+func (tx *Tx) openSavepoint() {
+	tx.savepoint = savepoint{open: true, nodes: nodeUndo{}, renames: len(tx.renames)}
+}
 
 func (tx *Tx) closeSavepoint() { tx.savepoint = savepoint{} }
 
@@ -31,6 +34,7 @@ func (tx *Tx) closeSavepoint() { tx.savepoint = savepoint{} }
 // decided the failure.
 func (tx *Tx) returnToSavepoint() error {
 	tx.nodes.restore(tx.savepoint.nodes)
+	tx.dropRenames(tx.savepoint.renames)
 	for _, e := range slices.Backward(tx.savepoint.entries) {
 		if e.blind && !e.written { // it was not used before
 			tx.forget(e.key)

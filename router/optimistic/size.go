@@ -30,7 +30,7 @@ func (tx *Tx) limitAfter(jobs int) limit {
 // check returns an error that names the limit which a Tx of this size exceeds, or nil.
 func (tx *Tx) check(keys int, s size) error {
 	writes := s.writes + s.acceptedKeys
-	switch maxBytes := min(maxCommitBytes, command.MaxBatchBytes-(keys+writes)*framingBytes); {
+	switch maxBytes := min(MaxCommitBytes, command.MaxBatchBytes-(keys+writes)*framingBytes); {
 	case keys > tx.limit.keys, 2*keys+s.acceptedKeys > tx.limit.ops:
 		return tooLarge{tx.exceeds("uses more than %d keys; nothing was written: use fewer at once", tx.limit.keys)}
 	case 2*keys+writes > command.MaxTxnOps:

@@ -65,6 +65,7 @@ type Tx struct {
 	records     records // of its current command
 	pacer       pacer
 	savepoint   savepoint
+	renames     []rename
 	example     example
 	commitCost  commitCost
 
@@ -107,6 +108,7 @@ type entry struct {
 	exists   bool
 	typ      collection.Type
 	value    []byte // of a collection: its head
+	tree     treeID // of a collection: read it through treeID()
 	expiryMs uint64 // read it through clock.expiryOf
 
 	written   bool         // by any job of the round
@@ -289,6 +291,7 @@ func (tx *Tx) rollBack() {
 			tx.compared--
 		}
 	}
+	tx.dropRenames(0)
 }
 
 // restart begins a new attempt from what a failed comparison has read.
@@ -307,6 +310,7 @@ func (tx *Tx) reset() {
 	tx.readBytes = 0
 	tx.size = size{}
 	tx.accepted = changes{}
+	tx.renames = nil
 	tx.nodes = nodes{}
 	tx.trial = trial{}
 	tx.predicted = nil

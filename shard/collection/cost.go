@@ -8,7 +8,7 @@ func IsOpenEnded(encoded []byte) bool {
 		SAdd, SRem, SIsMember, SMIsMember, SCard,
 		LPush, RPush, SortStore, LLen, LIndex, LSet, LTrim,
 		ZAdd, ZIncr, ZRem, ZCard, ZScore, ZMScore, ZRank, ZCount,
-		XAdd, XDel, XAck, XLen, Load:
+		XAdd, XDel, XAck, XLen, Load, Rename:
 		return false
 	case LPop, RPop, SPop, ZPopMin, ZPopMax:
 		return firstInt(encoded) > fewElements

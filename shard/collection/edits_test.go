@@ -51,7 +51,7 @@ func TestTheEditOfEveryOpLeadsFromOneDumpToTheNext(t *testing.T) {
 		full.run(LoadOp(AppendPiece(nil, piece)))
 		random, edits := rand.New(rand.NewPCG(3, uint64(typ))), 0
 		for _, code := range codesOf(typ) {
-			if !code.Writes() || code == Load {
+			if !code.Writes() || code == Load || code == Rename {
 				continue
 			}
 			k := &editedKey{t, full.stored, maps.Clone(full.nodes)}

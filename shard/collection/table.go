@@ -107,6 +107,7 @@ func newTable() (t [256]spec) {
 	add(String, dumpOps)
 	add(String, usageOps)
 	add(String, sizeOps)
+	add(String, renameOps)
 	for typ := Hash; typ.IsCollection(); typ++ {
 		add(typ, layouts[typ].ops)
 	}

@@ -31,6 +31,15 @@ func (c *Command) checkOp() error {
 	return CheckKey(c.Key)
 }
 
+// yieldSource adds the key from which a rename takes its collection to Accesses.
+func (c *Command) yieldSource(yield func(key []byte, changes bool) bool) bool {
+	if c.Kind != Collection {
+		return true
+	}
+	source := collection.SourceOf(c.Value)
+	return len(source) == 0 || yield(source, true)
+}
+
 func (c *Command) checkReclaim() error {
 	if len(c.Key) > 0 || c.ReturnPrevious || c.Condition.Guard != Unguarded || c.Session != (Session{}) {
 		return errors.New("reclaiming takes no key, condition or session, and returns nothing")

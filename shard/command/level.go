@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/shard/collection"
 )
 
 // Level is the lowest feature level that has the command. An entry is written
@@ -22,6 +23,9 @@ func (c *Command) Level() level.Level {
 	}
 	if s := c.Step; s != nil && (s.ThenOthers.HasOps || s.ElseOthers.HasOps) {
 		needed = max(needed, level.Collections)
+	}
+	if c.Kind == Collection {
+		needed = max(needed, collection.LevelOf(c.Value))
 	}
 	for i := range c.Writes {
 		needed = max(needed, c.Writes[i].Level())

@@ -84,11 +84,11 @@ func (c *Command) Hashes() (hashes []partition.Hash) {
 // names none.
 func (c *Command) Accesses() iter.Seq2[[]byte, bool] {
 	return func(yield func([]byte, bool) bool) {
-		if (c.Kind.IsWrite() || c.Kind == Reap) && !yield(c.Key, true) {
+		if (c.Kind.IsWrite() || c.Kind == Reap) && (!yield(c.Key, true) || !c.yieldSource(yield)) {
 			return
 		}
 		for i := range c.Writes {
-			if op := &c.Writes[i]; !yield(op.Key, op.Kind != Compare && !op.Kind.IsRead()) {
+			if op := &c.Writes[i]; !yield(op.Key, op.Kind != Compare && !op.Kind.IsRead()) || !op.yieldSource(yield) {
 				return
 			}
 		}

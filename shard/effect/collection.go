@@ -21,6 +21,8 @@ type OpChange struct {
 	tree.Changes
 	// Edit is that of collection.Result.
 	Edit []byte
+	// From is the key whose head a rename has taken, and nil for any other op.
+	From []byte
 }
 
 // writeOp executes a Collection whose condition holds, and completes its outcome (C6). stored is the
@@ -34,18 +36,13 @@ func (e *Evaluator) writeOp(c *command.Command, before, stored *keys.Record, out
 		out.Refusal = InvalidOp
 		return nil
 	}
+	if op.Code == collection.Rename {
+		return e.rename(c, &op, stored, out)
+	}
 	result, err := e.runOp(c, &op, before)
-	if err != nil {
+	if err != nil || !out.takeReply(c, &result) {
 		return err
 	}
-	switch expected := uint64(c.Number); {
-	case expected == 0:
-		out.Reply = string(result.Reply)
-	case expected != result.Reply.Checksum(): // C15
-		out.Refusal = ReplyDiffers
-		return nil
-	}
-	out.Applied, out.OpRefused = result.Refused == 0, result.Refused
 	if before != nil {
 		out.Version, out.Expiry = before.Version, before.Expiry
 	}
@@ -61,6 +58,19 @@ func (e *Evaluator) writeOp(c *command.Command, before, stored *keys.Record, out
 	out.Expiry = change.Record.Expiry
 	out.Version, err = e.Store.Write(change)
 	return err
+}
+
+// takeReply adds the result of an op to its outcome. It reports false if the command expected another reply.
+func (o *Outcome) takeReply(c *command.Command, result *collection.Result) bool {
+	switch expected := uint64(c.Number); {
+	case expected == 0:
+		o.Reply = string(result.Reply)
+	case expected != result.Reply.Checksum(): // C15
+		o.Refusal = ReplyDiffers
+		return false
+	}
+	o.Applied, o.OpRefused = result.Refused == 0, result.Refused
+	return true
 }
 
 // changeOf turns the result of an op that has changed something into the change of its key.

@@ -47,6 +47,8 @@ type Change struct {
 	Expiry command.Expiry
 	// Op is nil unless Kind is Collection.
 	Op *OpChange
+	// Renamed marks the deletion of a head that another key has taken, together with its nodes.
+	Renamed bool
 }
 
 // Evaluator runs commands on a Store. It is not safe for concurrent use.

@@ -211,6 +211,9 @@ func (t *trial) Write(c Change) (version uint64, err error) {
 	if c.Op != nil {
 		t.writeNodes(c.Key, c.Op.Written)
 	}
+	if c.Op != nil && c.Op.From != nil {
+		t.renameNodes(c.Op.From, c.Key)
+	}
 	return 0, nil
 }
 

@@ -12,6 +12,7 @@ import (
 
 // writeCollection applies a change that stores a head, replaces one, or both (C6, C8). Every such change
 // passes here: ops, Put, Delete, Expire, Reap and range deletions, whether or not the head has expired.
+// Only the source of a rename does not, because its nodes live on.
 func (m *Machine) writeCollection(c *effect.Change) error {
 	m.state.Sequence++
 	version := m.state.Version()

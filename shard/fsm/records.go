@@ -34,7 +34,7 @@ func (s records) Write(c effect.Change) (uint64, error) {
 	if s.m.observer != nil {
 		s.m.observer.Observe(s.m.state.Sequence+1, s.Version()+1, c)
 	}
-	if c.Record.IsHead() || c.Replaced.IsHead() {
+	if c.Record.IsHead() || c.Replaced.IsHead() && !c.Renamed {
 		err := s.m.writeCollection(&c)
 		return s.Version(), err
 	}

@@ -93,6 +93,11 @@ func (c *followedCluster) write(from, to int) {
 			p.Del(ctx, fmt.Sprint("key/", i/20+5))
 			p.RPush(ctx, "queue", slices.Repeat([]any{fmt.Sprint("job ", i)}, 10)...)
 			p.LPop(ctx, "queue")
+			if i%1000 == 100 {
+				p.Rename(ctx, "queue", "{queue}paused")
+				p.LPop(ctx, "{queue}paused")
+				p.Rename(ctx, "{queue}paused", "queue")
+			}
 			p.XAdd(ctx, &redis.XAddArgs{Stream: "stream", MaxLen: 250, Values: []any{"number", i}})
 		}
 		return nil

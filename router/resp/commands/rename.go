@@ -2,10 +2,16 @@ package commands
 
 import (
 	"bytes"
+	"fmt"
 
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/guard"
+	"github.com/miruvor/miruvor/router/optimistic"
 	"github.com/miruvor/miruvor/router/resp/wire"
 	"github.com/miruvor/miruvor/shard/collection"
+	shardcmd "github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/partition"
 )
 
 // renameCommands write what they have read, so they are composed.
@@ -112,6 +118,7 @@ func truthValue(yes bool) collection.Value {
 }
 
 // copyKey gives a key the value and the expiry of another. into is the composer for the destination's database.
+// After into.moveTo, the source may be gone already.
 func (k *composer) copyKey(from []byte, into *composer, to []byte, replace bool) (found, copied bool, err error) {
 	if into.db.Invalid(to) {
 		return false, false, commandError(into.db.errInvalid(to))
@@ -130,9 +137,13 @@ func (k *composer) copyKey(from []byte, into *composer, to []byte, replace bool)
 			return true, false, err
 		}
 	}
-	if t == collection.String {
+	switch {
+	case t == collection.String:
 		err = k.copyString(from, into, to)
-	} else {
+	case into.movesHead(fullFrom, fullTo):
+		_, err = into.run(to, collection.Op{Code: collection.Rename, Args: [][]byte{fullFrom}})
+		return true, err == nil, err
+	default:
 		err = k.copyCollection(from, into, to)
 	}
 	if err != nil {
@@ -149,8 +160,16 @@ func (k *composer) copyString(from []byte, into *composer, to []byte) error {
 	return into.put(to, value, false)
 }
 
+// movesHead reports whether a collection can change its full key without being copied (C28). A cluster
+// with other databases has the feature level for that, and so no older store.
+func (k *composer) movesHead(from, to []byte) bool {
+	return k.move != guard.NoMove && k.db.hasOthers && partition.Of(from) == partition.Of(to) && k.job.Tx().CanRename()
+}
+
 // copyCollection ends at the latest when the job may write no more.
 func (k *composer) copyCollection(from []byte, into *composer, to []byte) error {
+	tx := k.job.Tx()
+	workBefore, copiedBytes := tx.OpWork(), 0
 	for offset := uint64(0); ; {
 		dumped, err := k.run(from, collection.DumpOp(offset))
 		if err != nil {
@@ -160,11 +179,33 @@ func (k *composer) copyCollection(from []byte, into *composer, to []byte) error 
 		if err != nil {
 			return err
 		}
-		if _, err := into.run(to, collection.LoadOp(dumped.Bytes)); err != nil || piece.Last {
+		copiedBytes += len(dumped.Bytes)
+		if copiedBytes > optimistic.MaxCommitBytes {
+			return into.errTooLargeToCopy(k.db.Key(from), into.db.Key(to))
+		}
+		if _, err := into.run(to, collection.LoadOp(dumped.Bytes)); err != nil {
 			return err
+		}
+		if tx.OpWork()-workBefore > shardcmd.MaxOutput {
+			return into.errTooLargeToCopy(k.db.Key(from), into.db.Key(to))
+		}
+		if piece.Last {
+			return nil
 		}
 		offset += uint64(len(piece.Elements))
 	}
+}
+
+// errTooLargeToCopy ends the whole job, as its other limits do.
+func (k *composer) errTooLargeToCopy(from, to []byte) error {
+	remedy := "give both keys one {tag}, or use a namespace of one shard, where a collection of any size can move"
+	switch {
+	case k.move == guard.NoMove:
+		remedy = "copy its elements in several commands"
+	case partition.Of(from) == partition.Of(to):
+		remedy = fmt.Sprintf("it can move without a copy once the cluster has feature level %d and SELECT works: see miructl cluster level", level.Renames)
+	}
+	return kvpb.Errorf(kvpb.Reason_REASON_TOO_LARGE, "the collection is too large for '%s' to copy; nothing was written: %s", k.name, remedy)
 }
 
 // noWrite still uses a full key, so that below level.Transactions keys with different tags are refused

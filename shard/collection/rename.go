@@ -1,0 +1,34 @@
+package collection
+
+import "github.com/miruvor/miruvor/internal/level"
+
+// Rename gives its key the collection under the key Args[0], with its expiry, and deletes that key. Both
+// must have one hash (C28). Run takes the source as the stored key, and only decides whether it may move.
+const Rename Code = 6
+
+var renameOps = []spec{{code: Rename, name: "rename", event: "restore", does: writes | grows, args: 1, run: permitRename}}
+
+func permitRename(c *call, _ *Op) error {
+	if !c.exists {
+		return failed("ERR no such key")
+	}
+	c.reply.OK()
+	return nil
+}
+
+// SourceOf returns the second key that an encoded op changes, or nil if it has none.
+func SourceOf(encoded []byte) []byte {
+	if CodeOf(encoded) != Rename {
+		return nil
+	}
+	op, _ := ParseOp(encoded) // a malformed op changes nothing
+	return op.Arg(0)
+}
+
+// LevelOf returns the feature level that an encoded op needs.
+func LevelOf(encoded []byte) level.Level {
+	if CodeOf(encoded) == Rename {
+		return level.Renames
+	}
+	return level.Collections
+}

@@ -1,0 +1,46 @@
+package effect
+
+import (
+	"bytes"
+
+	"github.com/miruvor/miruvor/shard/collection"
+	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/keys"
+	"github.com/miruvor/miruvor/shard/partition"
+)
+
+// rename is writeOp for collection.Rename. Nodes are found by the hash of their key and the ID in their
+// head, so within one hash they follow the head without being touched (C28).
+func (e *Evaluator) rename(c *command.Command, op *collection.Op, stored *keys.Record, out *Outcome) error {
+	from := op.Arg(0)
+	if command.CheckKey(from) != nil || bytes.Equal(from, c.Key) || partition.Of(from) != partition.Of(c.Key) {
+		out.Refusal = InvalidOp
+		return nil
+	}
+	source, err := e.live(from)
+	if err != nil {
+		return err
+	}
+	result, err := e.runOp(&command.Command{Key: from, Value: c.Value}, op, source)
+	if err != nil || !out.takeReply(c, &result) || !out.Applied {
+		return err
+	}
+	head := *source
+	head.Version = 0
+	e.Work += len(head.Value)
+	moved := &OpChange{Encoded: c.Value, Code: op.Code, NowMs: e.Store.Now(), Reply: result.Reply, From: from}
+	out.Expiry = head.Expiry
+	if out.Version, err = e.Store.Write(Change{Key: c.Key, Record: head, Replaced: stored, Kind: c.Kind, Op: moved}); err != nil {
+		return err
+	}
+	_, err = e.Store.Write(Change{Key: from, Deleted: true, Replaced: source, Kind: command.Delete, Renamed: true})
+	return err
+}
+
+// renameNodes lets the nodes that a trial has written follow their head.
+func (t *trial) renameNodes(from, to []byte) {
+	if t.nodes != nil {
+		t.nodes[string(to)] = t.nodes[string(from)]
+		delete(t.nodes, string(from))
+	}
+}
