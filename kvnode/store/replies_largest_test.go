@@ -228,6 +228,7 @@ func largestOps() []opForm {
 	return []opForm{
 		{"usage hlen hkeys hvals hgetall scard smembers llen zcard zinputlen xlen xinfo|stream xinfo|groups", op{}},
 		{"dump zinputpage xinfo|full", op{Ints: []int64{0}}},
+		{"dump|stretches", op{Ints: []int64{0, all}}},
 		{"load", op{Args: [][]byte{collection.AppendPiece(nil, &piece)}}},
 		{"hset hsetnx", op{Args: [][]byte{field, field}}},
 		{"hdel hget hexists hstrlen", op{Args: [][]byte{field}}},
