@@ -32,6 +32,10 @@ func TestEndToEndStoredDataOpens(t *testing.T) {
 			if c.featureLevel().Level >= 3 {
 				expectText(t, c.ctl("user", "ls"), "stored-user", "stored-role")
 			}
+			if c.featureLevel().Level >= 8 {
+				expectText(t, c.ctl("namespace", "ls"), "stored-namespace")
+				c.inDatabase3("$5\r\nvalue\r\n", "get", "stored")
+			}
 
 			want = c.addSamples(want, "opened")
 			c.terminate()

@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -11,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/redistest"
 	"github.com/miruvor/miruvor/router/client"
 )
 
@@ -103,6 +105,10 @@ func (c *cluster) ageData() {
 		c.ctl("role", "grant", "stored-role", "read,write", samplePrefix)
 		c.ctl("user", "add", "stored-user", "--role", "stored-role", "--no-password")
 	}
+	if c.featureLevel().Level >= 8 {
+		c.ctl("namespace", "create", "stored-namespace")
+		c.inDatabase3("+OK\r\n", "set", "stored", "value")
+	}
 	c.writeSamples("first")
 	c.writeLaterSamples("first")
 	c.writeSamples("doomed")
@@ -126,6 +132,22 @@ func (c *cluster) ageData() {
 		if _, err := kv.Put(c.t.Context(), fmt.Append(nil, samplePrefix, "short-lived/", i), nil, client.TTL(30*time.Second)); err != nil {
 			c.t.Fatal(err)
 		}
+	}
+}
+
+// inDatabase3 expects a reply to a Redis command. A new router needs a moment to learn of databases.
+func (c *cluster) inDatabase3(want string, command ...string) {
+	c.t.Helper()
+	conn := redistest.Dial(c.t, c.router.redis)
+	defer conn.Close()
+	eventually(c.t, time.Minute, "database 3", func() error {
+		if reply := conn.Do("select", "3"); reply != "+OK\r\n" {
+			return errors.New(reply)
+		}
+		return nil
+	})
+	if got := conn.Do(command...); got != want {
+		c.t.Fatalf("%q: got %q, want %q", command, got, want)
 	}
 }
 
