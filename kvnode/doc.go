@@ -23,7 +23,7 @@
 //	start and stop; the timeout of a stop          node.go; config.go
 //	the sync policy; leader transfers at a stop    durability.go
 //	the default sync interval                      pd/config.go
-//	a router's stream; its unsent responses        serve.go; unsent.go
+//	a router's stream; its unsent responses        serve.go
 //	keepalive and timeouts of those streams        internal/hop
 //	when the disk counts as low or full            diskguard.go
 //	the disk threshold for new replicas            pd/placement/rules.go

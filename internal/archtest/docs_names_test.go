@@ -56,3 +56,38 @@ func TestPlantedMissingNamesAreFound(t *testing.T) {
 		t.Errorf("found %q, want %q", got, want)
 	}
 }
+
+var goFileName = regexp.MustCompile(`[\s(]([a-z][\w/]*\.go)\b`)
+
+// missingFiles lists the Go files that a package comment names and that no directory has.
+func (r repository) missingFiles() (missing []string) {
+	endings := map[string]bool{}
+	for name := range r {
+		for rest, more := name, true; more; _, rest, more = strings.Cut(rest, "/") {
+			endings[rest] = true
+		}
+	}
+	for name, text := range r {
+		comment, _, _ := strings.Cut(text, "\npackage ")
+		if path.Ext(name) != ".go" || !strings.HasPrefix(comment, "// Package ") {
+			continue
+		}
+		for _, m := range goFileName.FindAllStringSubmatch(comment, -1) {
+			if !endings[m[1]] {
+				missing = append(missing, name+": "+m[1])
+			}
+		}
+	}
+	slices.Sort(missing)
+	return missing
+}
+
+func TestFilesNamedInPackageCommentsExist(t *testing.T) {
+	for _, name := range readRepository(t, os.DirFS("../..")).missingFiles() {
+		t.Errorf("%s does not exist: update the comment", name)
+	}
+	planted := repository{"a/doc.go": "// Package a has b/here.go and gone.go.\npackage a\n", "x/b/here.go": ""}
+	if got := planted.missingFiles(); !slices.Equal(got, []string{"a/doc.go: gone.go"}) {
+		t.Errorf("found %q in a planted comment", got)
+	}
+}

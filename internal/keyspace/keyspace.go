@@ -10,7 +10,7 @@
 //	shop, spread     3         __ns:shop__:3:cart
 //
 // The first tag of a key decides its shard, so the braces keep a namespace in one. The prefixes
-// are part of the stored data and must never change.
+// are part of the stored data and must never change. Their constants are in reserved.go.
 //
 // The package is pure: it has no state, and imports only the protocols.
 package keyspace

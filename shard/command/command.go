@@ -2,8 +2,8 @@
 // with the id of the proposal that waits for its outcome.
 //
 // Applying a command depends on the state and the entry alone (R38), so the envelope carries
-// every input that decides an outcome. This file defines the size limits of keys, values and
-// batches for all stores and routers; validate.go and txn.go check them. The encoding is in
+// every input that decides an outcome. The size limits of keys, values and batches, for all
+// stores and routers, are in limits.go; validate.go and txn.go check them. The encoding is in
 // codec.go, the list of kinds in kinds.go. What a command does is in package effect.
 package command
 

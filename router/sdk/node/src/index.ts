@@ -1,6 +1,8 @@
 // The client of Miruvor. Concurrent calls share messages. A write is retried in a session, so it takes
 // effect once even if a router dies. RefusedError means that a call had no effect, and
 // UnknownOutcomeError that it may have had one.
+//
+// errors.ts decides which errors are retried, cluster.ts retries, and limits.ts has the limits.
 
 export type { Claim, ClaimOptions, Leader } from "./claim.js";
 export { type CallOptions, type Client, connect } from "./client.js";

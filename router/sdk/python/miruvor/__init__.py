@@ -3,6 +3,8 @@
 Concurrent calls share messages. A write is retried in a session, so it takes effect once even if
 a router dies. RefusedError means that a call had no effect, and UnknownOutcomeError that it may
 have had one.
+
+_errors.py decides which errors are retried, _cluster.py retries, and _limits.py has the limits.
 """
 
 from ._async import AsyncClient
