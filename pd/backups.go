@@ -65,15 +65,18 @@ func withReport(all []meta.Backup, r *pdpb.BackupStatus, now time.Time) ([]meta.
 	b := meta.Backup{
 		Location: r.Location, Interval: time.Duration(r.IntervalMs) * time.Millisecond, Since: now,
 		Newest: reportedTime(r.NewestMs, now), LacksBase: r.LacksBase, Error: plainText(r.Error),
-		Broken: reportedTime(r.BrokenMs, now), BrokenBy: plainText(r.BrokenBy),
+		Broken: reportedTime(r.BrokenMs, now), BrokenBy: plainText(r.BrokenBy), Standby: r.Standby,
 	}
-	all = slices.Clone(all)
+	// A cluster is the standby of one location at most.
+	all = slices.DeleteFunc(slices.Clone(all), func(known meta.Backup) bool {
+		return b.Standby && known.Standby && known.Location != b.Location
+	})
 	switch i := slices.IndexFunc(all, func(known meta.Backup) bool { return known.Location == b.Location }); {
 	case i < 0 && len(all) == maxBackups:
 		return nil, meta.Refuse("%d backups have reported: end those that have stopped with miructl backup forget", maxBackups)
 	case i < 0:
 		all = append(all, b)
-	case b.Newest.Before(all[i].Newest): // a follower that has not found its chain yet
+	case b.Newest.Before(all[i].Newest) && !b.Standby: // a follower that has not found its chain yet
 		all[i].Error = b.Error
 	default:
 		b.Since = all[i].Since
@@ -117,7 +120,7 @@ func addBackups(status *pdpb.ClusterStatusResponse, all []meta.Backup, now time.
 	for _, b := range all {
 		s := &pdpb.BackupStatus{
 			Location: b.Location, IntervalMs: uint64(b.Interval.Milliseconds()), LacksBase: b.LacksBase, Error: b.Error, BrokenBy: b.BrokenBy,
-			NewestMs: uint64(max(0, b.Newest.UnixMilli())), BrokenMs: uint64(max(0, b.Broken.UnixMilli())),
+			NewestMs: uint64(max(0, b.Newest.UnixMilli())), BrokenMs: uint64(max(0, b.Broken.UnixMilli())), Standby: b.Standby,
 		}
 		age := now.Sub(b.Newest)
 		if b.Newest.IsZero() {
@@ -126,6 +129,10 @@ func addBackups(status *pdpb.ClusterStatusResponse, all []meta.Backup, now time.
 		s.AgeMs = uint64(max(0, age.Milliseconds()))
 		s.Late = isLate(b, age)
 		status.Backups = append(status.Backups, s)
+		if b.Standby {
+			cluster.AddIssues(status, []cluster.Issue{standbyIssue(b, age)})
+			continue
+		}
 		cluster.AddIssues(status, backupIssues(b, age, now))
 	}
 }
@@ -160,24 +167,33 @@ func backupIssues(b meta.Backup, age time.Duration, now time.Time) (issues []clu
 }
 
 // backupMetrics exist also without a backup, so that rules can be tested on any cluster.
-type backupMetrics struct{ age, count *prometheus.Desc }
+type backupMetrics struct {
+	age, count *prometheus.Desc
+	standby    standbyMetrics
+}
 
 func newBackupMetrics() backupMetrics {
 	return backupMetrics{
 		age: prometheus.NewDesc("miruvor_pd_backup_age_seconds",
 			"Age of the newest delta of the continuous backup that is furthest behind; 0 without one.", nil, nil),
-		count: prometheus.NewDesc("miruvor_pd_backups", "Continuous backups by state: current, late or no_base.", []string{"state"}, nil),
+		count:   prometheus.NewDesc("miruvor_pd_backups", "Continuous backups by state: current, late or no_base.", []string{"state"}, nil),
+		standby: newStandbyMetrics(),
 	}
 }
 
 func (m backupMetrics) describe(ch chan<- *prometheus.Desc) {
 	ch <- m.age
 	ch <- m.count
+	m.standby.describe(ch)
 }
 
 func (m backupMetrics) collect(ch chan<- prometheus.Metric, all []*pdpb.BackupStatus) {
 	ageMs, states := uint64(0), map[string]int{"current": 0, "late": 0, "no_base": 0}
+	m.standby.collect(ch, all)
 	for _, b := range all {
+		if b.Standby {
+			continue
+		}
 		ageMs = max(ageMs, b.AgeMs)
 		switch {
 		case b.Late:

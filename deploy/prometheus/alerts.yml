@@ -60,6 +60,16 @@ groups:
         for: 6h
         annotations:
           summary: "a continuous backup has not completed its first base, so its deltas cannot be restored: run miructl cluster health"
+      - alert: MiruvorStandbyBehind
+        expr: miruvor_pd_standby{state=~"late|stopped"} > 0
+        for: 1m
+        annotations:
+          summary: "the standby has stopped applying deltas: run miructl cluster health"
+      - alert: MiruvorStandbyNotSeeded
+        expr: miruvor_pd_standby{state="seeding"} > 0
+        for: 6h
+        annotations:
+          summary: "the standby has not loaded its first state: read the log of miructl standby follow"
       - alert: MiruvorCertificateExpiring
         # The second condition spares short-lived certificates that are renewed in time.
         expr: (miruvor_tls_expiry_timestamp_seconds > 0) - time() < 30 * 86400 and ignoring (of) miruvor_tls_issues > 0

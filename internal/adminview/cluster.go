@@ -24,6 +24,7 @@ type Cluster struct {
 	Level                 Level    `json:"feature_level"`
 	Settled
 	Backups  []Backup `json:"backups,omitempty"`
+	Standby  *Standby `json:"standby,omitempty"`
 	Findings []string `json:"findings"`
 }
 
@@ -42,6 +43,28 @@ type Backup struct {
 	AgeSeconds float64 `json:"age_seconds"`
 	Late       bool    `json:"late"`
 	LacksBase  bool    `json:"lacks_base"`
+}
+
+// Standby says how far a standby is behind its primary.
+type Standby struct {
+	Location string `json:"location"`
+	// State is current, late, seeding or stopped.
+	State      string  `json:"state"`
+	LagSeconds float64 `json:"lag_seconds"`
+}
+
+// StandbyOf returns the view of a status whose Standby is set.
+func StandbyOf(b *pdpb.BackupStatus) *Standby {
+	v := &Standby{Location: b.Location, State: "current", LagSeconds: float64(b.AgeMs) / 1000}
+	switch {
+	case b.BrokenBy != "":
+		v.State = "stopped"
+	case b.LacksBase:
+		v.State = "seeding"
+	case b.Late:
+		v.State = "late"
+	}
+	return v
 }
 
 // ClusterOf returns the view of a status.
@@ -66,6 +89,10 @@ func ClusterOf(a *pdpb.ClusterStatusResponse) Cluster {
 		Findings:              list(a.Findings),
 	}
 	for _, b := range a.Backups {
+		if b.Standby {
+			v.Standby = StandbyOf(b)
+			continue
+		}
 		v.Backups = append(v.Backups, Backup{b.Location, float64(b.AgeMs) / 1000, b.Late, b.LacksBase})
 	}
 	for _, r := range a.Routers {

@@ -18,6 +18,7 @@ type Backup struct {
 	Error     string        `json:"error,omitempty"`
 	Broken    time.Time     `json:"broken,omitzero"`
 	BrokenBy  string        `json:"broken_by,omitempty"`
+	Standby   bool          `json:"standby,omitempty"`
 	// Since is the time of the first report.
 	Since time.Time `json:"since"`
 }

@@ -1,0 +1,69 @@
+package pd
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/miruvor/miruvor/internal/adminview"
+	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/pd/meta"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// A standby reports each delta that it has applied as a continuous backup does. The reports only inform:
+// the shards know by themselves that they are a standby.
+
+// standbyIssue always returns one, so that health and the console say what the cluster is.
+func standbyIssue(b meta.Backup, lag time.Duration) cluster.Issue {
+	name, cause := "this cluster is a read-only standby of "+b.Location, ""
+	if b.Error != "" {
+		cause = " (" + b.Error + ")"
+	}
+	behind := fmt.Sprintf("%s, %v behind%s", name, lag.Round(time.Second), cause)
+	switch {
+	case b.BrokenBy != "":
+		return cluster.Issue{
+			Kind: pdpb.FindingStandbyStopped, What: name + ", and has stopped: " + b.BrokenBy,
+			Todo: "it may hold writes that the primary has lost: keep them with miructl standby promote --force, or start a new standby",
+		}
+	case b.LacksBase:
+		return cluster.Issue{Kind: pdpb.NoticeStandby, Notice: true, What: name + ", and is loading its first state" + cause}
+	case isLate(b, lag):
+		return cluster.Issue{
+			Kind: pdpb.FindingStandbyLate, What: behind,
+			Todo: "check miructl standby follow here and miructl backup follow at the primary; if that is lost, run miructl standby promote",
+		}
+	}
+	return cluster.Issue{Kind: pdpb.NoticeStandby, Notice: true, What: behind}
+}
+
+type standbyMetrics struct{ lag, state *prometheus.Desc }
+
+func newStandbyMetrics() standbyMetrics {
+	return standbyMetrics{
+		lag: prometheus.NewDesc("miruvor_pd_standby_lag_seconds",
+			"Age of the newest delta that this standby has applied; 0 in any other cluster.", nil, nil),
+		state: prometheus.NewDesc("miruvor_pd_standby", "1 for the state of this standby: current, late, seeding or stopped.", []string{"state"}, nil),
+	}
+}
+
+func (m standbyMetrics) describe(ch chan<- *prometheus.Desc) {
+	ch <- m.lag
+	ch <- m.state
+}
+
+func (m standbyMetrics) collect(ch chan<- prometheus.Metric, all []*pdpb.BackupStatus) {
+	lag, states := 0.0, map[string]int{"current": 0, "late": 0, "seeding": 0, "stopped": 0}
+	for _, b := range all {
+		if b.Standby {
+			view := adminview.StandbyOf(b)
+			lag, states[view.State] = view.LagSeconds, 1
+		}
+	}
+	ch <- prometheus.MustNewConstMetric(m.lag, prometheus.GaugeValue, lag)
+	for state, n := range states {
+		ch <- gauge(m.state, n, state)
+	}
+}
