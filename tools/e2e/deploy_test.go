@@ -75,7 +75,7 @@ func TestEndToEndSystemdAcceptsTheUnits(t *testing.T) {
 		}
 		names = append(names, filepath.Base(unit))
 		copyInto(t, unit, filepath.Join(root, "etc/systemd/system", filepath.Base(unit)), 0o600)
-		binary := strings.Replace(strings.TrimSuffix(filepath.Base(unit), ".service"), "miruvor-backup", "miructl", 1)
+		binary := strings.NewReplacer(".service", "", "miruvor-backup", "miructl", "miruvor-standby", "miructl").Replace(filepath.Base(unit))
 		copyInto(t, built(t, binary), filepath.Join(root, "usr/local/bin", binary), 0o700)
 	}
 	for _, target := range []string{"network-online", "multi-user", "sysinit", "basic", "shutdown"} {

@@ -52,6 +52,14 @@ backup:
   flags: [] # further ones, such as --rate=50MiB
   memory: 512Mi
 
+# With a location, a pod runs miructl standby follow. The cluster must be new, and raft.log must be disk.
+standby:
+  location: "" # s3://BUCKET/PREFIX of the primary's continuous backup
+  existingSecret: "" # as for backup
+  identitySecret: "" # with the secret key of an encrypted backup, under the name identity
+  flags: []
+  memory: 512Mi
+
 service:
   type: ClusterIP
   annotations: {}

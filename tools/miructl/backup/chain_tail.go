@@ -75,6 +75,8 @@ func (t *Tail) search(ctx context.Context, number uint64) (*Delta, error) {
 	t.chain = chains[i]
 	last, ended := t.chain.Last, i < len(chains)-1
 	switch {
+	case number > last.Number && t.chain.damagedEnd != nil:
+		return nil, t.chain.damagedEnd
 	case number > last.Number && ended:
 		return nil, chains[i+1].errBroken(last)
 	case number > last.Number:

@@ -24,6 +24,10 @@ func To(kv *client.Client) DeltaSink { return cluster{kv} }
 type cluster struct{ *client.Client }
 
 func (c cluster) Put(ctx context.Context, records []*kvpb.Record, ifAbsent bool) ([]client.Outcome, error) {
+	return c.BatchWrite(ctx, putOps(records, ifAbsent)...)
+}
+
+func putOps(records []*kvpb.Record, ifAbsent bool) []client.Op {
 	ops := make([]client.Op, len(records))
 	for i, r := range records {
 		var options []client.WriteOption
@@ -35,7 +39,7 @@ func (c cluster) Put(ctx context.Context, records []*kvpb.Record, ifAbsent bool)
 		}
 		ops[i] = client.PutOp(r.Key, r.Value, options...)
 	}
-	return c.BatchWrite(ctx, ops...)
+	return ops
 }
 
 func hasExpired(r *kvpb.Record) bool { return r.ExpiryMs != 0 && !expiryOf(r).After(time.Now()) }

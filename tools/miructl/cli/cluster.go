@@ -32,7 +32,7 @@ func newCluster(e *env) *cobra.Command {
 			})
 		},
 	}
-	return group("cluster", "Inspect the cluster", status, newHealth(e), newLevel(e), newForgetRouter(e), newAcceptDrivers(e))
+	return group("cluster", "Inspect the cluster", status, newHealth(e), newLevel(e), newMode(e), newForgetRouter(e), newAcceptDrivers(e))
 }
 
 func newForgetRouter(e *env) *cobra.Command {
@@ -96,6 +96,9 @@ func (v clusterView) show(out io.Writer) {
 	}
 	for _, b := range v.Backups {
 		rows = append(rows, table.Row{"backup", b.Location, fmt.Sprintf("newest delta %.0f s ago", b.AgeSeconds)})
+	}
+	if s := v.Standby; s != nil {
+		rows = append(rows, table.Row{"standby of", s.Location, fmt.Sprintf("%s, %.0f s behind", s.State, s.LagSeconds)})
 	}
 	if hint := levelView(v.Level).hint(); hint != "" {
 		rows = append(rows, table.Row{"feature level", fmt.Sprint(v.Level.Level), hint})

@@ -36,3 +36,6 @@
     {{- fail (printf "there are %v stores: drain the last one and lower store.replicas by one at a time" .spec.replicas) }}
   {{- end }}
 {{- end }}
+{{- if and (.Values.standby | default dict).location (ne .Values.raft.log "disk") }}
+{{- fail "standby.location needs raft.log=disk, or a power failure could lose changes unnoticed" }}
+{{- end }}

@@ -1,0 +1,92 @@
+{{- range $verb := list "backup" "standby" }}
+{{- /* helm upgrade --reuse-values leaves out values that the previous chart did not have. */}}
+{{- $follower := get $.Values $verb | default dict }}
+{{- if $follower.location }}
+---
+apiVersion: apps/v1
+kind: Deployment
+{{ include "miruvor.metadata" (list $ $verb) }}
+spec:
+  replicas: 1
+  {{- /* A second backup follower waits for the first, but two of a standby take it from each other. */}}
+  {{- if eq $verb "standby" }}
+  strategy: {type: Recreate}
+  {{- end }}
+  selector:
+    matchLabels:
+      {{- include "miruvor.selector" (list $ $verb) | nindent 6 }}
+  template:
+    metadata:
+      labels:
+        {{- merge (include "miruvor.selector" (list $ $verb) | fromYaml) ($.Values.router.podLabels | default dict) | toYaml | nindent 8 }}
+      annotations: {{ toJson ($.Values.router.podAnnotations | default dict) }}
+    spec:
+      {{- include "miruvor.podSettings" (list $ "router") | nindent 6 }}
+      {{- with $.Values.router.nodeAffinity }}
+      affinity:
+        nodeAffinity: {{ toJson . }}
+      {{- end }}
+      containers:
+        - name: {{ $verb }}
+          {{- include "miruvor.containerSettings" $ | nindent 10 }}
+          command:
+            - miructl
+            - {{ $verb }}
+            - follow
+            - {{ quote $follower.location }}
+            {{- if $follower.identitySecret }}
+            - --identity=/etc/miruvor/identity/identity
+            {{- end }}
+            {{- if eq $verb "backup" }}
+            - --users
+            - {{ print "--every=" ($follower.every | default "10s") | quote }}
+            - {{ print "--keep=" ($follower.keep | default "7d") | quote }}
+            {{- end }}
+            {{- range $follower.recipients }}
+            - {{ print "--recipient=" . | quote }}
+            {{- end }}
+            {{- range $follower.flags }}
+            - {{ quote . }}
+            {{- end }}
+          env:
+            - {name: MIRUVOR_PROFILE, value: /etc/miruvor/config/profile.yaml}
+          {{- with $follower.existingSecret }}
+          envFrom:
+            - secretRef: {name: {{ quote . }}}
+          {{- end }}
+          resources:
+            requests: {cpu: 100m, memory: {{ $follower.memory | default "512Mi" }}}
+            limits: {memory: {{ $follower.memory | default "512Mi" }}}
+          volumeMounts:
+            - {name: config, mountPath: /etc/miruvor/config, readOnly: true}
+            - {name: certs, mountPath: /etc/miruvor/certs, readOnly: true}
+            - {name: admin, mountPath: /etc/miruvor/admin, readOnly: true}
+            {{- if $follower.identitySecret }}
+            - {name: identity, mountPath: /etc/miruvor/identity, readOnly: true}
+            {{- end }}
+            {{- if eq $verb "standby" }}
+            - {name: tmp, mountPath: /tmp}
+            {{- end }}
+      volumes:
+        {{- with $follower.identitySecret }}
+        - name: identity
+          secret: {secretName: {{ quote . }}, defaultMode: 0600}
+        {{- end }}
+        {{- if eq $verb "standby" }}
+        # It sorts deltas in temporary files.
+        - {name: tmp, emptyDir: {}}
+        {{- end }}
+        # The profile of the placement drivers is the one that logs in as admin.
+        - name: config
+          configMap:
+            name: {{ include "miruvor.name" $ }}-pd
+            items: [{key: profile.yaml, path: profile.yaml}]
+        - name: certs
+          secret: {secretName: {{ include "miruvor.tlsSecret" $ | quote }}, defaultMode: 0600}
+        - name: admin
+          secret:
+            secretName: {{ include "miruvor.adminSecret" $ | quote }}
+            defaultMode: 0600
+            items: [{key: password, path: password}]
+{{- end }}
+{{- end }}

@@ -1,0 +1,182 @@
+package e2e
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/internal/tlsconfig"
+	"github.com/miruvor/miruvor/internal/tlstest"
+	"github.com/miruvor/miruvor/tools/internal/proc"
+)
+
+// region is a cluster with TLS and users, whose log is on disk.
+type region struct {
+	*followedCluster
+	standby *process
+}
+
+func startRegion(t *testing.T, authority tlstest.Authority) *region {
+	c, _ := planProtected(t, authority)
+	c.pd.spec.Args = append(c.pd.spec.Args, "--raft-log=disk")
+	c.stores[0].logBesideData()
+	c.begin()
+	password, err := access.ReadSecretFile(c.dir + "/admin")
+	if err != nil {
+		t.Fatal(err)
+	}
+	encryption, err := tlsconfig.Files{CA: authority.CA()}.ClientConfig()
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := &region{followedCluster: &followedCluster{console: c, location: " " + c.dir + "/deltas"}}
+	r.redis = redis.NewClient(&redis.Options{
+		Addr: c.router.redis, Username: "admin", Password: password, TLSConfig: encryption, ReadTimeout: time.Minute, MaxRetries: -1,
+	})
+	t.Cleanup(func() { r.redis.Close() })
+	return r
+}
+
+// use gives miructl the profile of the region's admin.
+func (r *region) use() *region {
+	r.t.Setenv("MIRUVOR_PROFILE", r.dir+"/profile")
+	return r
+}
+
+func (r *region) daemon(name, line string) *process {
+	args := r.words(line + " --endpoints " + r.router.addr + " --password-file @admin")
+	p := &process{t: r.t, spec: proc.Spec{Name: name, Path: built(r.t, "miructl"), Args: args, Log: r.dir + "/" + name + ".log"}}
+	r.use()
+	p.start()
+	return p
+}
+
+// source is how a standby names the region's continuous backup.
+func (r *region) source() string { return r.location + " --identity " + r.dir + "/key" }
+
+// protect starts the region's continuous backup, and makes another its standby.
+func (r *region) protect(standby *region) {
+	recipient := strings.TrimSpace(r.ctl(r.words("backup keygen @key")...))
+	r.follower = r.daemon("follower", "backup follow --users --every 300ms --recipient "+recipient+r.location)
+	r.awaitDelta()
+	standby.use().expect("standby follow"+r.location, 1, "--identity")
+	standby.standby = standby.daemon("standby", "standby follow"+r.source())
+	standby.expect("cluster health", 0, "s behind")
+}
+
+func (r *region) version(key string) uint64 {
+	var got struct{ Version uint64 }
+	if err := json.Unmarshal([]byte(r.use().ctl("kv", "get", "-o", "json", key)), &got); err != nil {
+		r.t.Fatal(err)
+	}
+	return got.Version
+}
+
+// The test follows the runbooks: the first region is lost, and the second hands over to a third.
+func TestEndToEndAStandbyTakesOver(t *testing.T) {
+	authority := tlstest.NewAuthority(t)
+	third, second, first := startRegion(t, authority), startRegion(t, authority), startRegion(t, authority)
+	first.write(0, 3000)
+	first.run("namespace create shop", "namespace create old")
+	first.save("bob", "user add bob --role readonly --generate-password")
+	first.protect(second)
+	second.checkStandby(first)
+
+	second.standby.kill()
+	first.write(3000, 3300)
+	first.use().run("user remove bob", "namespace rm old --yes")
+	second.use().standby.start()
+	second.expect("kv get key/299 --user bob --password-file "+first.dir+"/bob", 3, "UNAUTHENTICATED")
+	second.run("shard split 1 --wait --yes")
+	second.stores[0].kill()
+	first.write(3300, 3600)
+	second.stores[0].start()
+	want, fencing := first.digest(), first.version("key/359")
+	first.awaitDelta()
+	for _, p := range append(first.all(), first.follower) {
+		p.kill()
+	}
+
+	second.use().expect("standby promote"+first.source(), 0, "promoted")
+	if got := second.digest(); got != want {
+		t.Errorf("the promoted cluster has %s, want %s", got, want)
+	}
+	if copied := second.version("key/359"); copied < fencing {
+		t.Errorf("version %d has become %d", fencing, copied)
+	}
+	eventually(t, 30*time.Second, "the follower to end", func() error {
+		if log, _ := os.ReadFile(second.standby.spec.Log); !strings.Contains(string(log), "nothing to follow") {
+			return fmt.Errorf("its log: %s", log)
+		}
+		return nil
+	})
+	if got := second.ctl("namespace", "ls") + second.ctl("cluster", "status"); strings.Contains(got, "old") || strings.Contains(got, "standby") {
+		t.Errorf("the promoted cluster shows %s", got)
+	}
+	second.run("cluster mode read-only")
+	second.expect("kv put a 1", 3, "this cluster is read-only")
+	second.run("cluster mode read-write", "kv put a 1")
+
+	second.protect(third)
+	second.switchUnderWrites(third)
+}
+
+func (r *region) checkStandby(primary *region) {
+	r.expect("kv get key/299 --user bob --password-file "+primary.dir+"/bob", 0, "2990")
+	r.expect("kv put a 1", 3, "read-only standby")
+	r.expect("cluster mode", 0, "standby of cluster")
+	r.expect("cluster mode read-write", 6, "standby promote")
+	r.expect("namespace ls", 0, "shop")
+	if err := r.redis.LPop(r.t.Context(), "queue").Err(); !redis.IsReadOnlyError(err) {
+		r.t.Errorf("LPOP on the standby: %v", err)
+	}
+}
+
+// switchUnderWrites counts in transactions over shards until the region refuses that.
+func (r *region) switchUnderWrites(standby *region) {
+	ctx, counters := r.t.Context(), []string{"n1", "n2", "n3", "n4", "n5", "n6"}
+	var writing sync.WaitGroup
+	acknowledged := 0
+	writing.Go(func() {
+		for ; ; acknowledged++ {
+			_, err := r.redis.TxPipelined(ctx, func(p redis.Pipeliner) error {
+				for _, key := range counters {
+					p.Incr(ctx, key)
+				}
+				return nil
+			})
+			if err != nil {
+				if !strings.Contains(err.Error(), "read-only") {
+					r.t.Errorf("a transaction during the switch: %v", err)
+				}
+				return
+			}
+		}
+	})
+	standby.use().expect("kv get n1", 0, "")
+	var last struct{ Delta int }
+	if err := json.Unmarshal([]byte(r.use().ctl(r.words("cluster mode read-only -o json --backup"+r.location)...)), &last); err != nil {
+		r.t.Fatal(err)
+	}
+	standby.use().run(fmt.Sprint("standby promote --delta ", last.Delta, r.source()))
+	writing.Wait()
+	for _, key := range counters {
+		if got, err := standby.redis.Get(ctx, key).Int(); got != acknowledged {
+			r.t.Errorf("%s is %d after %d acknowledged increments: %v", key, got, acknowledged, err)
+		}
+	}
+	if got, want := standby.digest(), r.digest(); got != want {
+		r.t.Errorf("after the switch the cluster has %s, want %s", got, want)
+	}
+	standby.run("kv put n1 0")
+	if before, after := r.version("n1"), standby.version("n1"); after <= before {
+		r.t.Errorf("version %d was followed by %d", before, after)
+	}
+}

@@ -1,0 +1,58 @@
+package backup
+
+import (
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// MirrorPolicy takes a standby's policy one step towards that of its primary. Unlike MergeUsers it also removes,
+// or revoked secrets would work on the standby. The caller's user and roles stay as they are. With hasUsers false,
+// it copies only the namespaces.
+//
+// A cluster drops a namespace only after it was marked as being removed, and so a second step may be needed.
+func MirrorPolicy(into, saved *pdpb.AccessPolicy, hasUsers bool, caller Caller) (changes []Change, complete bool) {
+	complete = mirrorNamespaces(into, saved)
+	if !hasUsers {
+		return nil, complete
+	}
+	own := access.Find(into.Users, caller.User)
+	into.Users = slices.DeleteFunc(into.Users, func(u *pdpb.User) bool { return u != own })
+	into.Roles = slices.DeleteFunc(into.Roles, func(r *pdpb.AccessRole) bool { return !slices.Contains(own.GetRoles(), r.Name) })
+	into.Quota = saved.Quota
+	// The users of a namespace that is created again wait for the second step.
+	usable := &pdpb.AccessPolicy{Namespaces: slices.DeleteFunc(slices.Clone(into.Namespaces), (*pdpb.Namespace).GetRemoving)}
+	saved = proto.CloneOf(saved)
+	saved.Users = slices.DeleteFunc(saved.Users, func(u *pdpb.User) bool { return !namespacesExist(u, usable) })
+	changes, _ = MergeUsers(into, saved, Overwrite, caller) // only Fail has conflicts
+	sortByName(into.Users)
+	sortByName(into.Roles)
+	return changes, complete
+}
+
+func mirrorNamespaces(into, saved *pdpb.AccessPolicy) (complete bool) {
+	complete = true
+	next := slices.Clone(saved.Namespaces)
+	for _, old := range into.Namespaces {
+		if n := access.Find(saved.Namespaces, old.Name); n != nil && n.Id == old.Id {
+			continue
+		}
+		next = slices.DeleteFunc(next, func(n *pdpb.Namespace) bool { return n.Name == old.Name })
+		if !old.Removing {
+			old.Removing = true
+			next = append(next, old)
+		}
+		complete = false
+	}
+	sortByName(next)
+	into.Namespaces = next
+	return complete
+}
+
+func sortByName[T interface{ GetName() string }](list []T) {
+	slices.SortFunc(list, func(a, b T) int { return strings.Compare(a.GetName(), b.GetName()) })
+}
