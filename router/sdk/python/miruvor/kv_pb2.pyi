@@ -114,6 +114,23 @@ CHANGE_CAUSE_COLLECTION: ChangeCause.ValueType  # 12
 global___ChangeCause = ChangeCause
 
 
+class _ModeKind:
+    ValueType = typing.NewType('ValueType', builtins.int)
+    V: typing_extensions.TypeAlias = ValueType
+class _ModeKindEnumTypeWrapper(google.protobuf.internal.enum_type_wrapper._EnumTypeWrapper[_ModeKind.ValueType], builtins.type):
+    DESCRIPTOR: google.protobuf.descriptor.EnumDescriptor
+    MODE_KIND_READ_WRITE: _ModeKind.ValueType  # 0
+    MODE_KIND_READ_ONLY: _ModeKind.ValueType  # 1
+    MODE_KIND_STANDBY: _ModeKind.ValueType  # 2
+class ModeKind(_ModeKind, metaclass=_ModeKindEnumTypeWrapper):
+    pass
+
+MODE_KIND_READ_WRITE: ModeKind.ValueType  # 0
+MODE_KIND_READ_ONLY: ModeKind.ValueType  # 1
+MODE_KIND_STANDBY: ModeKind.ValueType  # 2
+global___ModeKind = ModeKind
+
+
 class _Kind:
     ValueType = typing.NewType('ValueType', builtins.int)
     V: typing_extensions.TypeAlias = ValueType
@@ -159,6 +176,7 @@ class _ReasonEnumTypeWrapper(google.protobuf.internal.enum_type_wrapper._EnumTyp
     REASON_TOO_STALE: _Reason.ValueType  # 18
     REASON_HISTORY_GONE: _Reason.ValueType  # 19
     REASON_CUT_LOST: _Reason.ValueType  # 24
+    REASON_READ_ONLY: _Reason.ValueType  # 25
     REASON_LEADERSHIP_LOST: _Reason.ValueType  # 32
     REASON_DEADLINE_PASSED: _Reason.ValueType  # 33
     REASON_CONNECTION_LOST: _Reason.ValueType  # 34
@@ -191,6 +209,7 @@ REASON_CLOCK_SKEW: Reason.ValueType  # 17
 REASON_TOO_STALE: Reason.ValueType  # 18
 REASON_HISTORY_GONE: Reason.ValueType  # 19
 REASON_CUT_LOST: Reason.ValueType  # 24
+REASON_READ_ONLY: Reason.ValueType  # 25
 REASON_LEADERSHIP_LOST: Reason.ValueType  # 32
 REASON_DEADLINE_PASSED: Reason.ValueType  # 33
 REASON_CONNECTION_LOST: Reason.ValueType  # 34
@@ -1055,6 +1074,39 @@ class CollectionEdit(google.protobuf.message.Message):
     def ClearField(self, field_name: typing_extensions.Literal["from_version",b"from_version","key",b"key","runs",b"runs","to_version",b"to_version"]) -> None: ...
 global___CollectionEdit = CollectionEdit
 
+class Mode(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+    KIND_FIELD_NUMBER: builtins.int
+    EPOCH_FIELD_NUMBER: builtins.int
+    NOTE_FIELD_NUMBER: builtins.int
+    kind: global___ModeKind.ValueType
+    epoch: builtins.int
+    note: builtins.bytes
+    def __init__(self,
+        *,
+        kind: global___ModeKind.ValueType = ...,
+        epoch: builtins.int = ...,
+        note: builtins.bytes = ...,
+        ) -> None: ...
+    def ClearField(self, field_name: typing_extensions.Literal["epoch",b"epoch","kind",b"kind","note",b"note"]) -> None: ...
+global___Mode = Mode
+
+class SetModeRequest(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+    MODE_FIELD_NUMBER: builtins.int
+    VERSION_FLOOR_FIELD_NUMBER: builtins.int
+    @property
+    def mode(self) -> global___Mode: ...
+    version_floor: builtins.int
+    def __init__(self,
+        *,
+        mode: typing.Optional[global___Mode] = ...,
+        version_floor: builtins.int = ...,
+        ) -> None: ...
+    def HasField(self, field_name: typing_extensions.Literal["mode",b"mode"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing_extensions.Literal["mode",b"mode","version_floor",b"version_floor"]) -> None: ...
+global___SetModeRequest = SetModeRequest
+
 class Session(google.protobuf.message.Message):
     DESCRIPTOR: google.protobuf.descriptor.Descriptor
     CLIENT_FIELD_NUMBER: builtins.int
@@ -1089,9 +1141,11 @@ class Request(google.protobuf.message.Message):
     EXPIRE_FIELD_NUMBER: builtins.int
     BATCH_WRITE_FIELD_NUMBER: builtins.int
     TXN_FIELD_NUMBER: builtins.int
+    SET_MODE_FIELD_NUMBER: builtins.int
     SESSION_FIELD_NUMBER: builtins.int
     LONGEST_VALUE_FIELD_NUMBER: builtins.int
     TRACEPARENT_FIELD_NUMBER: builtins.int
+    STANDBY_EPOCH_FIELD_NUMBER: builtins.int
     id: builtins.int
     timeout_ms: builtins.int
     @property
@@ -1115,9 +1169,12 @@ class Request(google.protobuf.message.Message):
     @property
     def txn(self) -> global___TxnRequest: ...
     @property
+    def set_mode(self) -> global___SetModeRequest: ...
+    @property
     def session(self) -> global___Session: ...
     longest_value: builtins.int
     traceparent: typing.Text
+    standby_epoch: builtins.int
     def __init__(self,
         *,
         id: builtins.int = ...,
@@ -1132,13 +1189,15 @@ class Request(google.protobuf.message.Message):
         expire: typing.Optional[global___ExpireRequest] = ...,
         batch_write: typing.Optional[global___BatchWriteRequest] = ...,
         txn: typing.Optional[global___TxnRequest] = ...,
+        set_mode: typing.Optional[global___SetModeRequest] = ...,
         session: typing.Optional[global___Session] = ...,
         longest_value: builtins.int = ...,
         traceparent: typing.Text = ...,
+        standby_epoch: builtins.int = ...,
         ) -> None: ...
-    def HasField(self, field_name: typing_extensions.Literal["append",b"append","batch_write",b"batch_write","call",b"call","delete",b"delete","expire",b"expire","get",b"get","increment",b"increment","increment_float",b"increment_float","put",b"put","session",b"session","set_range",b"set_range","txn",b"txn"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing_extensions.Literal["append",b"append","batch_write",b"batch_write","call",b"call","delete",b"delete","expire",b"expire","get",b"get","id",b"id","increment",b"increment","increment_float",b"increment_float","longest_value",b"longest_value","put",b"put","session",b"session","set_range",b"set_range","timeout_ms",b"timeout_ms","traceparent",b"traceparent","txn",b"txn"]) -> None: ...
-    def WhichOneof(self, oneof_group: typing_extensions.Literal["call",b"call"]) -> typing.Optional[typing_extensions.Literal["get","put","delete","increment","increment_float","append","set_range","expire","batch_write","txn"]]: ...
+    def HasField(self, field_name: typing_extensions.Literal["append",b"append","batch_write",b"batch_write","call",b"call","delete",b"delete","expire",b"expire","get",b"get","increment",b"increment","increment_float",b"increment_float","put",b"put","session",b"session","set_mode",b"set_mode","set_range",b"set_range","txn",b"txn"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing_extensions.Literal["append",b"append","batch_write",b"batch_write","call",b"call","delete",b"delete","expire",b"expire","get",b"get","id",b"id","increment",b"increment","increment_float",b"increment_float","longest_value",b"longest_value","put",b"put","session",b"session","set_mode",b"set_mode","set_range",b"set_range","standby_epoch",b"standby_epoch","timeout_ms",b"timeout_ms","traceparent",b"traceparent","txn",b"txn"]) -> None: ...
+    def WhichOneof(self, oneof_group: typing_extensions.Literal["call",b"call"]) -> typing.Optional[typing_extensions.Literal["get","put","delete","increment","increment_float","append","set_range","expire","batch_write","txn","set_mode"]]: ...
 global___Request = Request
 
 class Response(google.protobuf.message.Message):
@@ -1159,6 +1218,7 @@ class Response(google.protobuf.message.Message):
     BATCH_WRITE_FIELD_NUMBER: builtins.int
     TXN_FIELD_NUMBER: builtins.int
     PIN_GET_FIELD_NUMBER: builtins.int
+    SET_MODE_FIELD_NUMBER: builtins.int
     id: builtins.int
     took_us: builtins.int
     work: builtins.int
@@ -1187,6 +1247,8 @@ class Response(google.protobuf.message.Message):
     def txn(self) -> global___TxnResponse: ...
     @property
     def pin_get(self) -> global___GetResponse: ...
+    @property
+    def set_mode(self) -> global___Mode: ...
     def __init__(self,
         *,
         id: builtins.int = ...,
@@ -1205,10 +1267,11 @@ class Response(google.protobuf.message.Message):
         batch_write: typing.Optional[global___BatchWriteResponse] = ...,
         txn: typing.Optional[global___TxnResponse] = ...,
         pin_get: typing.Optional[global___GetResponse] = ...,
+        set_mode: typing.Optional[global___Mode] = ...,
         ) -> None: ...
-    def HasField(self, field_name: typing_extensions.Literal["answer",b"answer","append",b"append","batch_write",b"batch_write","delete",b"delete","error",b"error","expire",b"expire","get",b"get","increment",b"increment","increment_float",b"increment_float","pin_get",b"pin_get","put",b"put","set_range",b"set_range","txn",b"txn"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing_extensions.Literal["answer",b"answer","append",b"append","batch_write",b"batch_write","created_bytes",b"created_bytes","delete",b"delete","error",b"error","expire",b"expire","get",b"get","id",b"id","increment",b"increment","increment_float",b"increment_float","pin_get",b"pin_get","put",b"put","set_range",b"set_range","took_us",b"took_us","txn",b"txn","work",b"work"]) -> None: ...
-    def WhichOneof(self, oneof_group: typing_extensions.Literal["answer",b"answer"]) -> typing.Optional[typing_extensions.Literal["error","get","put","delete","increment","increment_float","append","set_range","expire","batch_write","txn","pin_get"]]: ...
+    def HasField(self, field_name: typing_extensions.Literal["answer",b"answer","append",b"append","batch_write",b"batch_write","delete",b"delete","error",b"error","expire",b"expire","get",b"get","increment",b"increment","increment_float",b"increment_float","pin_get",b"pin_get","put",b"put","set_mode",b"set_mode","set_range",b"set_range","txn",b"txn"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing_extensions.Literal["answer",b"answer","append",b"append","batch_write",b"batch_write","created_bytes",b"created_bytes","delete",b"delete","error",b"error","expire",b"expire","get",b"get","id",b"id","increment",b"increment","increment_float",b"increment_float","pin_get",b"pin_get","put",b"put","set_mode",b"set_mode","set_range",b"set_range","took_us",b"took_us","txn",b"txn","work",b"work"]) -> None: ...
+    def WhichOneof(self, oneof_group: typing_extensions.Literal["answer",b"answer"]) -> typing.Optional[typing_extensions.Literal["error","get","put","delete","increment","increment_float","append","set_range","expire","batch_write","txn","pin_get","set_mode"]]: ...
 global___Response = Response
 
 class Requests(google.protobuf.message.Message):
