@@ -3,6 +3,8 @@ package e2e
 import (
 	"encoding/json"
 	"fmt"
+	"io"
+	"net/http"
 	"os"
 	"strings"
 	"sync"
@@ -21,6 +23,8 @@ import (
 type region struct {
 	*followedCluster
 	standby *process
+	// http sends a request as admin, and returns the status and the body.
+	http func(method, path string) string
 }
 
 func startRegion(t *testing.T, authority tlstest.Authority) *region {
@@ -41,6 +45,19 @@ func startRegion(t *testing.T, authority tlstest.Authority) *region {
 		Addr: c.router.redis, Username: "admin", Password: password, TLSConfig: encryption, ReadTimeout: time.Minute, MaxRetries: -1,
 	})
 	t.Cleanup(func() { r.redis.Close() })
+	web := &http.Client{Transport: &http.Transport{TLSClientConfig: encryption.Clone()}}
+	t.Cleanup(web.CloseIdleConnections)
+	r.http = func(method, path string) string {
+		request, _ := http.NewRequestWithContext(t.Context(), method, "https://"+c.router.http+path, nil)
+		request.SetBasicAuth("admin", password)
+		response, err := web.Do(request)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer response.Body.Close()
+		body, _ := io.ReadAll(response.Body)
+		return response.Status + " " + string(body)
+	}
 	return r
 }
 
@@ -134,6 +151,10 @@ func (r *region) checkStandby(primary *region) {
 	r.expect("cluster mode", 0, "standby of cluster")
 	r.expect("cluster mode read-write", 6, "standby promote")
 	r.expect("namespace ls", 0, "shop")
+	expectText(r.t, r.http(http.MethodPut, "/v1/kv/a"), "403", "READ_ONLY")
+	if got := r.pd.metric(r.t, "miruvor_pd_standby_lag_seconds", ""); got <= 0 {
+		r.t.Errorf("the metric has a lag of %v", got)
+	}
 	if err := r.redis.LPop(r.t.Context(), "queue").Err(); !redis.IsReadOnlyError(err) {
 		r.t.Errorf("LPOP on the standby: %v", err)
 	}
