@@ -98,7 +98,7 @@ func TestEndToEndEveryBinaryPrintsItsVersion(t *testing.T) {
 		"miruvor-pd": {"etcd records format 8", "feature level 8"},
 		"miruvor-kvnode": {
 			"RocksDB ", "log entries format 9", "log files format 1", "store records format 1",
-			"applied state format 3", "database format 2",
+			"applied state format 4", "database format 2",
 		},
 	} {
 		out, err := exec.Command(built(t, name), "--version").CombinedOutput()
