@@ -106,8 +106,8 @@ func (c *cluster) ageData() {
 		c.ctl("user", "add", "stored-user", "--role", "stored-role", "--no-password")
 	}
 	if c.featureLevel().Level >= 8 {
-		c.ctl("cluster", "mode", "read-only", "--yes")
-		c.ctl("cluster", "mode", "read-write", "--yes")
+		c.ctl("cluster", "mode", "read-only")
+		c.ctl("cluster", "mode", "read-write")
 		c.ctl("namespace", "create", "stored-namespace")
 		c.inDatabase3("+OK\r\n", "set", "stored", "value")
 	}
