@@ -6,7 +6,7 @@ import type * as pb from "./kv_pb.js";
 /** Text is stored as UTF-8. */
 export type Bytes = string | Uint8Array;
 
-/** A write with undefined has no condition. So to replace what get has returned, give `record ?? "absent"`. */
+/** To replace what get has returned, give `record ?? "absent"`. For no condition, leave `when` out. */
 export type Condition = "absent" | "present" | { version: bigint } | { value: Bytes };
 
 export interface PutOptions {
@@ -55,7 +55,7 @@ export function encodeStale(staleMs: number | undefined) {
   return staleMs === undefined ? undefined : { maxAgeMs: positive("staleMs", staleMs, 2 ** 32 - 1) };
 }
 
-function encodeCondition(when: Condition): MessageInitShape<typeof pb.ConditionSchema> {
+function encodeCondition(when: Condition | undefined): MessageInitShape<typeof pb.ConditionSchema> {
   if (when === "absent") return { is: { case: "absent", value: true } };
   if (when === "present") return { is: { case: "present", value: true } };
   if (typeof when === "object" && when !== null) {
@@ -82,7 +82,8 @@ function encodeDelta(delta: bigint | number): bigint {
 /** Returns the field of the operation, which is the same in a request and in a batch. */
 export function encodeWrite(write: Write) {
   const key = toBytes(write.key);
-  const condition = write.when === undefined ? undefined : encodeCondition(write.when);
+  // Undefined is refused, because it is what get returns for an absent key.
+  const condition = "when" in write ? encodeCondition(write.when) : undefined;
   switch (write.op) {
     case "put": {
       const expiry = encodeExpiry(write.ttlMs, write.keepTtl);

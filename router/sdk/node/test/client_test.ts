@@ -42,6 +42,7 @@ onACluster("any bytes are kept, and the caller may reuse its buffer", async (kv,
 onACluster("mistakes are refused before anything is sent", async (kv, key) => {
   await assert.rejects(kv.put(key, 5 as never), /not number/);
   await assert.rejects(kv.put(key, "v", { when: { version: 5 as never } }), /a condition is/);
+  await assert.rejects(kv.put(key, "v", { when: await kv.get(`${key}-absent`) }), /a condition is/);
   await assert.rejects(kv.put(key, "v", { ttlMs: 0 }), /ttlMs is 0/);
   await assert.rejects(kv.scan(key as never).next(), /give scan options/);
   assert.throws(() => kv.watch({ key: undefined }), /key is empty/);

@@ -27,7 +27,7 @@ function options(step: Step) {
   return {
     ttlMs: step.ttl_ms,
     keepTtl: step.keep_ttl,
-    when: step.when ? condition(step.when) : undefined,
+    ...(step.when ? { when: condition(step.when) } : {}),
     returnPrevious: step.previous,
     timeoutMs: step.timeout_ms,
   };
