@@ -59,6 +59,7 @@ var shardExamples = map[command.Kind]command.Command{
 	command.EndShard:    {Value: []byte("a split")},
 	command.FeedSet:     {Number: 1},
 	command.FeedTrim:    {Number: 1},
+	command.SetMode:     {},
 	command.Reap:        {Key: testKey, Condition: command.Condition{Guard: command.IfVersion, Version: 1}},
 }
 

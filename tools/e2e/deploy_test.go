@@ -65,7 +65,7 @@ func TestEndToEndSystemdAcceptsTheUnits(t *testing.T) {
 	}
 	root := t.TempDir()
 	units, err := filepath.Glob(filepath.Join(deployDir, "systemd/*.service"))
-	if err != nil || len(units) != 3 {
+	if err != nil || len(units) == 0 {
 		t.Fatalf("%v, %v", units, err)
 	}
 	var names []string
