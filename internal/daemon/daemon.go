@@ -7,7 +7,7 @@
 //	the default metrics address; what it serves  metrics.go; internal/telemetry/server.go
 //	the format of the log                        internal/telemetry/log.go
 //	the memory limit; how it is divided          memory.go; internal/memory/plans.go
-//	timer slack                                  reexec.go
+//	timer slack; its default                     reexec.go; config.go
 package daemon
 
 import (

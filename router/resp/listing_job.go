@@ -151,7 +151,8 @@ func (l *listing) deleteInJob(spans []guard.Span) error {
 		keys = append(keys, full)
 		return len(keys) <= optimistic.MaxKeys // one more makes the transaction fail
 	})
-	if l.err = all.err; err != nil {
+	l.err = all.err
+	if err != nil {
 		return err
 	}
 	l.err = l.job.tx.Prefetch(keys)

@@ -28,7 +28,8 @@ func (m *Machine) setMode(c *command.Command) (out effect.Outcome, err error) {
 			return effect.Outcome{}, err
 		}
 	}
-	if out.Applied = next.MayFollow(m.state.Mode); out.Applied {
+	out.Applied = next.MayFollow(m.state.Mode)
+	if out.Applied {
 		floor := uint64(c.Number)
 		if m.state.Mode.Kind == command.Standby && next.Kind != command.Standby {
 			// As after a recovery, writes may be lost whose versions clients know (B14).

@@ -106,7 +106,7 @@ func (s *Standby) Follow(ctx context.Context) error {
 		if stopped {
 			return err
 		}
-		pause(ctx, standbyRetry)
+		sleep(ctx, standbyRetry)
 	}
 }
 
@@ -117,7 +117,7 @@ func (s *Standby) follow(ctx context.Context) error {
 	for ctx.Err() == nil {
 		err := s.advance(ctx)
 		if errors.Is(err, ErrNoDelta) {
-			pause(ctx, time.Duration(s.note.IntervalMs)*time.Millisecond/standbyPolls)
+			sleep(ctx, time.Duration(s.note.IntervalMs)*time.Millisecond/standbyPolls)
 			err = s.sink.checkIfIdle(ctx, time.Duration(s.note.IntervalMs)*time.Millisecond)
 		}
 		if err != nil {
@@ -125,13 +125,6 @@ func (s *Standby) follow(ctx context.Context) error {
 		}
 	}
 	return nil
-}
-
-func pause(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
 }
 
 // claim takes the cluster from any earlier process, and completes its first state.

@@ -63,7 +63,7 @@ func (s *Standby) rollForward(ctx context.Context, upTo uint64) error {
 	for ctx.Err() == nil {
 		switch err := s.advance(ctx); {
 		case errors.Is(err, ErrNoDelta) && s.note.At.Number < upTo:
-			pause(ctx, switchPoll)
+			sleep(ctx, switchPoll)
 		case errors.Is(err, ErrNoDelta) && s.note.Touched > s.note.At.Number:
 			return fmt.Errorf("delta %d is partly applied, and %s does not have it", s.note.Touched, s.from)
 		case errors.Is(err, ErrNoDelta):
@@ -183,7 +183,7 @@ func AwaitDelta(ctx context.Context, kv *client.Client, at Location, d *Delta) (
 		case ctx.Err() != nil:
 			return nil, ctx.Err()
 		case errors.Is(err, ErrNoDelta):
-			pause(ctx, switchPoll)
+			sleep(ctx, switchPoll)
 		case err != nil:
 			return nil, err
 		default:

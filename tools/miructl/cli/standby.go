@@ -220,7 +220,8 @@ func (r *standbyRun) report(ctx context.Context, s backup.StandbyStatus) {
 // logStatus logs each change between success and failure, and otherwise once a minute.
 func (r *standbyRun) logStatus(s backup.StandbyStatus) {
 	same := (s.Err == nil) == (r.last.Err == nil) && (s.Delta == 0) == (r.last.Delta == 0)
-	if r.last = s; s.Stopped || same && time.Since(r.logged) < time.Minute {
+	r.last = s
+	if s.Stopped || same && time.Since(r.logged) < time.Minute {
 		return
 	}
 	r.logged = time.Now()
@@ -239,7 +240,8 @@ func (r *standbyRun) checkRouters(ctx context.Context, failure error) {
 	if failure != nil && time.Since(r.advanced) < findRoutersAfter {
 		return
 	}
-	if r.advanced = time.Now(); failure == nil || r.reconnect == nil {
+	r.advanced = time.Now()
+	if failure == nil || r.reconnect == nil {
 		return
 	}
 	_, routers, err := r.env.findRouters(ctx)
