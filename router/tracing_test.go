@@ -211,9 +211,9 @@ func TestTraceContinuesOverHTTP(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	request.Close = true
 	request.Header.Set("Traceparent", sampledParent)
-	response, err := http.DefaultClient.Do(request)
+	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
+	response, err := client.Do(request)
 	if err != nil {
 		t.Fatal(err)
 	}

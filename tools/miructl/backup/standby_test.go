@@ -108,8 +108,14 @@ func TestAStandbyRefusesTheWritesOfClients(t *testing.T) {
 	x.must(x.catchUp(x.process()))
 	ctx, redis := t.Context(), x.target.Redis
 	for _, c := range [][]any{
-		{"SET", "a", 1}, {"MSET", "a", 1, "b", 2, "c", 3}, {"LPOP", "list"}, {"BLPOP", "list", 1}, {"RENAME", "list", "other"},
-		{"SUNIONSTORE", "a", "set"}, {"EVAL", "return redis.call('INCR', KEYS[1])", 1, "a"}, {"EXPIRE", "hash", 1},
+		{"SET", "a", 1},
+		{"MSET", "a", 1, "b", 2, "c", 3},
+		{"LPOP", "list"},
+		{"BLPOP", "list", 1},
+		{"RENAME", "list", "other"},
+		{"SUNIONSTORE", "a", "set"},
+		{"EVAL", "return redis.call('INCR', KEYS[1])", 1, "a"},
+		{"EXPIRE", "hash", 1},
 	} {
 		if err := redis.Do(ctx, c...).Err(); err == nil || !strings.HasPrefix(err.Error(), "READONLY ") {
 			t.Errorf("%v: %v", c, err)
