@@ -62,6 +62,9 @@ func TestEndToEndStoredBackupsRestore(t *testing.T) {
 		t.Log("restored", dir)
 		c.expectRestored(storedRecords(t, dir))
 		c.deleteSamples("")
+		if slices.Contains(readLines(t, filepath.Join(dir, "formats.txt")), "feature level 8") {
+			c.inDatabase3("$5\r\nvalue\r\n", "getdel", "stored")
+		}
 	}
 }
 

@@ -23,7 +23,7 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-const viewingCalls = " WhoAmI ClusterStatus ListStores ListShards PlanBalance ListOperators ListSchedulers Why GetConfig"
+const viewingCalls = " WhoAmI ListNamespaces ClusterStatus ListStores ListShards PlanBalance ListOperators ListSchedulers Why GetConfig"
 
 // beginBehindTunnel starts a cluster whose advertised addresses lead nowhere, as for a client outside
 // of its network.
@@ -65,13 +65,13 @@ func TestEndToEndOneRoutersAddressIsEnoughAndGrantsNothing(t *testing.T) {
 	for name, caller := range map[string]forwardingCase{
 		"no credentials":          {files: none},
 		"wrong password":          {files: none, headers: basic("admin", ann)},
-		"node with a password":    {files: node, headers: basic("ann", ann), only: "WhoAmI SetPassword"},
+		"node with a password":    {files: node, headers: basic("ann", ann), only: "WhoAmI SetPassword ListNamespaces"},
 		"unknown certificate":     {files: authority.Client(t, "bob")},
-		"user":                    {files: none, headers: basic("ann", ann), only: "WhoAmI SetPassword"},
+		"user":                    {files: none, headers: basic("ann", ann), only: "WhoAmI SetPassword ListNamespaces"},
 		"monitor's certificate":   {files: authority.Client(t, "ops"), only: viewingCalls},
 		"administrator":           {files: none, headers: basic("admin", admin), all: true},
 		"node":                    {files: node, all: true, except: "SetPassword"},
-		"user with an origin":     {files: none, headers: append(basic("ann", ann), forged...), only: "WhoAmI SetPassword"},
+		"user with an origin":     {files: none, headers: append(basic("ann", ann), forged...), only: "WhoAmI SetPassword ListNamespaces"},
 		"user that forwards":      {files: none, headers: slices.Concat(basic("ann", ann), forged, []string{pdclient.ForwardedByKey, "a"})},
 		"user that names another": {files: none, headers: append(basic("ann", ann), pdclient.UserKey, tlsconfig.NodeName)},
 		"node that names a user":  {files: node, headers: []string{pdclient.UserKey, "ann"}},
