@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -308,8 +309,11 @@ func (u *upgrade) useOldTools() {
 	} {
 		u.oldCtl(strings.Fields(command)...)
 	}
-	if scan := []string{"kv", "scan", "--prefix", samplePrefix}; u.oldCtl(scan...) != u.ctl(scan...) {
-		u.t.Error("the old and the new miructl scan different records")
+	scan := []string{"kv", "scan", "--prefix", samplePrefix}
+	old := exec.Command(filepath.Join(u.oldBin, "miructl"), append(scan, "--endpoints", u.router.addr, "--timeout", "1m")...)
+	records, err := old.Output() // without its warnings
+	if err != nil || string(records) != u.ctl(scan...) {
+		u.t.Errorf("the old and the new miructl scan different records: %v", err)
 	}
 	backup := filepath.Join(u.t.TempDir(), "backup")
 	u.oldCtl("backup", "create", backup)
