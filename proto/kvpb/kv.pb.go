@@ -286,6 +286,7 @@ func (ChangeCause) EnumDescriptor() ([]byte, []int) {
 type ModeKind int32
 
 const (
+	// buf:lint:ignore ENUM_ZERO_VALUE_SUFFIX
 	ModeKind_MODE_KIND_READ_WRITE ModeKind = 0
 	ModeKind_MODE_KIND_READ_ONLY  ModeKind = 1
 	// Only a StandbyWrite with the mode's epoch may write.

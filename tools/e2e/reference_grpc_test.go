@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -180,5 +181,7 @@ func protoLink(d protoreflect.Descriptor) string {
 
 func protoComment(d protoreflect.Descriptor) string {
 	at := d.ParentFile().SourceLocations().ByDescriptor(d)
-	return markdownText(at.LeadingComments + " " + at.TrailingComments)
+	return markdownText(lintDirective.ReplaceAllString(at.LeadingComments, "") + " " + at.TrailingComments)
 }
+
+var lintDirective = regexp.MustCompile(`buf:lint:ignore \w+`)
