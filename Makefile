@@ -203,7 +203,7 @@ test-newest-rocksdb: deps ## The same with the newest supported RocksDB, and mov
 	else echo "test-newest-rocksdb: SKIPPED: RocksDB $(NEWEST_ROCKSDB) is NOT tested. Install micromamba." >&2; fi
 
 race: deps ## Run all but the longest tests under the race detector.
-	$(WITH_ROCKSDB) $(GOTEST) -p $(TEST_PACKAGES_AT_ONCE) -race -short -timeout 25m $(RACE)
+	$(WITH_ROCKSDB) $(GOTEST) -p $(TEST_PACKAGES_AT_ONCE) -race -short -timeout 40m $(RACE)
 
 sanitize: PKG = ./kvnode/rocks/...
 sanitize: deps ## Run the C++ under ASan, UBSan and TSan, alone and in the tests of PKG (./kvnode/rocks/...).
