@@ -137,6 +137,9 @@ func TestMonitorShowsWhatTheUserMayReadAndNoPasswords(t *testing.T) {
 }
 
 func TestASlowMonitorSkipsCommandsAndDelaysNoClient(t *testing.T) {
+	if testing.Short() {
+		t.Skip("under the race detector its large commands can take so long that the monitor is disconnected")
+	}
 	s := serveTenants(t, true)
 	slow, c := s.dial("shop"), s.dial("shop")
 	exchange(t, slow, "monitor", "+OK")
