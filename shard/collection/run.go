@@ -15,7 +15,7 @@ type Stored struct {
 	// Exists is false if the key is absent or has expired.
 	Exists bool
 	Type   Type
-	// Body is the part of a head that belongs to this package.
+	// Body is the part of a head that belongs to this package, or the value of a string.
 	Body  []byte
 	Nodes Nodes
 	// Now is the shard's time in ms since 1970, for an op without one.
@@ -75,6 +75,9 @@ type call struct {
 func run(op *Op, s Stored, limits *tree.Limits) (Result, error) {
 	if err := op.Validate(); err != nil {
 		return refused(err, 0)
+	}
+	if op.Code == Footprint && s.Exists && s.Type == String {
+		return footprintOfString(s.Body), nil
 	}
 	spec := &table[op.Code]
 	replacing := spec.does&replaces != 0 || beginsLoad(op)

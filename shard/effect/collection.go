@@ -116,10 +116,10 @@ func (e *Evaluator) readOp(c *command.Command) (Outcome, error) {
 func (e *Evaluator) runOp(c *command.Command, op *collection.Op, r *keys.Record) (collection.Result, error) {
 	s := collection.Stored{Now: e.Store.Now(), WantsEdit: e.WantsEdits}
 	if r != nil {
-		s.Exists, s.Type = true, r.Type
+		s.Exists, s.Type, s.Body = true, r.Type, r.Value
 	}
 	if r.IsHead() {
-		s.Body, s.Nodes = r.Value, e.Store.Nodes(c.Key, r, c.Value)
+		s.Nodes = e.Store.Nodes(c.Key, r, c.Value)
 	}
 	result, err := collection.Run(op, s)
 	e.Work += result.Work // C11
