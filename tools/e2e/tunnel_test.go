@@ -173,7 +173,9 @@ func TestEndToEndWithoutAMajorityOfDriversMiructlPointsToTheRouters(t *testing.T
 	}
 	c.awaitHealthy()
 	c.ctl("kv", "put", "greeting", "hello")
-	killAll(drivers[1:]...)
+	// A follower survives, which still knows the address of the dead leader.
+	survivor := (slices.Index(drivers, leading(t, drivers, drivers[0].addr)) + 1) % len(drivers)
+	killAll(slices.Delete(slices.Clone(drivers), survivor, survivor+1)...)
 
 	onlyDrivers := strings.Join(profile, ",")
 	for endpoints, words := range map[string][]string{onlyDrivers: {"kv", "get", "greeting"}, c.router.addr: {"cluster", "status"}} {
