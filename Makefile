@@ -17,6 +17,8 @@ CGO_PACKAGES := /kvnode/rocks|/kvnode/cmd/
 # Packages tested with the race detector: all but some slow ones that run no goroutines.
 NO_RACE := /internal/archtest|/router/hyperloglog|/shard/collection|/tools/simulator/sim
 RACE = $(shell $(GO) list ./internal/... ./shard/... ./kvnode/... ./router/... ./pd/... ./tools/... | grep -vE '$(NO_RACE)')
+# What `make race-short` leaves out as well. router/simtest runs the Redis server under the race detector.
+SLOW_RACE := /miruvor/(pd|shard|tools)(/|$$)|/kvnode/(rocks|cmd)|/router(/resp|/script|/cmd/.*)?$$
 
 # The RocksDB to build with: the system's if empty, else a directory with include/ and lib/,
 # or a version that micromamba fetches from conda-forge.
@@ -188,7 +190,7 @@ retest-tools: $(GOTESTSUM) ## Build what scripts/retest needs to run failed test
 	$(GO) build -o $(TOOLS)/ ./tools/ci/testgate
 
 ##@ Test
-.PHONY: test test-rocksdb test-newest-rocksdb race sanitize fuzz e2e console-test sdk-test sdk-faults sdk-bench scenarios memory-limit grow queue-faults applications two-releases two-releases-short package-test chart-test
+.PHONY: test test-rocksdb test-newest-rocksdb race race-short sanitize fuzz e2e console-test sdk-test sdk-faults sdk-bench scenarios memory-limit grow queue-faults applications two-releases two-releases-short package-test chart-test
 
 test: deps ## Run all tests of the module.
 	$(WITH_ROCKSDB) $(GOTEST) -p $(TEST_PACKAGES_AT_ONCE) ./...
@@ -204,6 +206,9 @@ test-newest-rocksdb: deps ## The same with the newest supported RocksDB, and mov
 
 race: deps ## Run all but the longest tests under the race detector.
 	$(WITH_ROCKSDB) $(GOTEST) -p $(TEST_PACKAGES_AT_ONCE) -race -short -timeout 40m $(RACE)
+
+race-short: ## The same for the stores' and routers' data path alone.
+	$(MAKE) race RACE="$$(printf '%s\n' $(RACE) | grep -vE '$(SLOW_RACE)' | sed 's|github.com/miruvor/miruvor|.|' | xargs)"
 
 sanitize: PKG = ./kvnode/rocks/...
 sanitize: deps ## Run the C++ under ASan, UBSan and TSan, alone and in the tests of PKG (./kvnode/rocks/...).
@@ -263,13 +268,11 @@ two-releases: build ## Upgrade clusters of each commit in BEFORE (the releases) 
 			$(GOTEST) -count=1 -v -parallel 4 -timeout 1h -run '$(UPGRADES)' ./tools/e2e; \
 	done
 
-# The commits take turns: stores first, stores last, stores in between. Each adds one of the other tests.
-two-releases-short: ## The same in one order for each; skips a commit that the checkout lacks.
-	@set -e -- 'AndACut)/123pr' 'OfPlacementDrivers)/rp123' 'UpToTheRaise)/r123p'; for commit in $(BEFORE); do \
-		if git cat-file -e "$$commit^{commit}" 2>/dev/null; then $(MAKE) two-releases BEFORE=$$commit "UPGRADES=TwoReleases(InEveryOrder|$$1"; \
-		else echo "two-releases: SKIPPED: this checkout lacks $$commit, so upgrades from it are NOT tested. Run git fetch --unshallow." >&2; fi; \
-		set -- $$2 $$3 $$1; \
-	done
+two-releases-short: BEFORE = $(lastword $(RELEASED))
+two-releases-short: ## The same from the newest release, in one order; skipped if the checkout lacks that commit.
+	@if git cat-file -e '$(BEFORE)^{commit}' 2>/dev/null; then \
+		$(MAKE) two-releases BEFORE=$(BEFORE) 'UPGRADES=TwoReleases(InEveryOrder|UpToTheRaise)/r123p'; \
+	else echo "two-releases: SKIPPED: this checkout lacks $(BEFORE), so upgrades from it are NOT tested. Run git fetch --unshallow." >&2; fi
 
 package-test: dist ## Follow docs/operations/deploy.md on three fresh Debian 12 containers, then upgrade and purge; needs root.
 	scripts/package-test $(DEBIAN_ROOT)
@@ -300,7 +303,7 @@ model: ## Check the models of recovery, splits and transactions with Spin, and r
 model-large: ## The same with larger bounds and more runs; needs 8 GiB.
 	$(MAKE) model MODEL=large
 
-release-check: soak router-seeds model-large mutants scenarios chaos chaos-mutants split-faults link-faults bank queues pipelines power-cuts disk-faults sdk-faults applications two-releases ## Run the checks that are too slow for CI; needs FUSE and some hours.
+release-check: race soak router-seeds model-large mutants scenarios chaos chaos-mutants split-faults link-faults bank queues pipelines power-cuts disk-faults sdk-faults applications two-releases ## Run the checks that are too slow for CI; needs FUSE and some hours.
 
 mutants: deps ## Prove the simulator: it must find every planted bug within MUTANT_SEEDS (600).
 	$(WITH_ROCKSDB) $(GO) run ./tools/simulator/mutate -seeds $(MUTANT_SEEDS)
