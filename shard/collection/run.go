@@ -24,6 +24,8 @@ type Stored struct {
 	Meter Meter
 	// WantsEdit asks for Result.Edit.
 	WantsEdit bool
+	// NoFieldExpiry is set below level.FieldExpiry.
+	NoFieldExpiry bool
 }
 
 // Effect is what an op does to its key.
@@ -70,6 +72,8 @@ type call struct {
 	now   uint64
 	seed  uint64
 	reply Builder
+
+	noFieldExpiry bool
 }
 
 func run(op *Op, s Stored, limits *tree.Limits) (Result, error) {
@@ -81,7 +85,7 @@ func run(op *Op, s Stored, limits *tree.Limits) (Result, error) {
 	}
 	spec := &table[op.Code]
 	replacing := spec.does&replaces != 0 || beginsLoad(op)
-	c := &call{exists: s.Exists && !replacing, typ: spec.typ, now: cmp.Or(op.Time, s.Now), seed: op.Seed}
+	c := &call{exists: s.Exists && !replacing, typ: spec.typ, now: cmp.Or(op.Time, s.Now), seed: op.Seed, noFieldExpiry: s.NoFieldExpiry}
 	c.reply.bounded = true
 	var err error
 	switch {
