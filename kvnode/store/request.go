@@ -37,9 +37,8 @@ type Request struct {
 	page    *pageState
 	merged  *mergedPage
 	txnRead *txnRead
-	reaps   *command.Command // see noteExpiredFields
-	wait    *lockWait        // nil until it has met a lock
-	pin     *pin             // that a page is read from, instead of read.View
+	wait    *lockWait // nil until it has met a lock
+	pin     *pin      // that a page is read from, instead of read.View
 	// reserved is set if its bytes count against the store's reserve.
 	reserved bool
 	// long is set once a read has proved to take many nodes of a collection.

@@ -92,7 +92,6 @@ func (r *round) attempt(tx *Tx) error {
 	}
 	c := r.commitRequest(tx)
 	if c.txn == nil && c.put == nil {
-		tx.fillCache(nil)
 		return nil
 	}
 	ready := time.Now()
@@ -105,7 +104,7 @@ func (r *round) attempt(tx *Tx) error {
 		return busy("other routers or users kept the command's keys busy; nothing was written: try again")
 	}
 	waited = time.Since(ready)
-	response, err := r.runner.send(c, r.commitOptions(tx))
+	err := r.runner.send(c, r.commitOptions(tx))
 	if err == nil || !hadNoEffect(err) {
 		r.chargeCommit()
 	}
@@ -116,7 +115,6 @@ func (r *round) attempt(tx *Tx) error {
 		return err
 	}
 	r.runner.Commits.Add(1)
-	tx.fillCache(c.versionsIn(response))
 	return nil
 }
 

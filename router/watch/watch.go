@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/dispatch"
 	"github.com/miruvor/miruvor/router/guard"
@@ -55,7 +56,7 @@ type watch struct {
 	caller   *guard.Caller
 	reading  guard.Reading
 	sink     Sink
-	issuer   issuer
+	cluster  ident.ClusterID
 	checksum uint32
 	turn     int
 	spare    []*event
@@ -128,7 +129,7 @@ func (w *watch) admit(r *kvpb.WatchRequest) *kvpb.ErrorDetail {
 	if d != nil {
 		return d
 	}
-	w.issuer = issuer{cluster: table.Cluster, mac: w.reading.NamespaceMAC()}
+	w.cluster = table.Cluster
 	if w.releaseQuota, d = w.caller.OpenWatch("watch"); d != nil {
 		return d
 	}
@@ -269,9 +270,8 @@ var (
 // token needs mu.
 func (w *watch) token() *[]byte {
 	buffer := tokenBuffers.Get().(*[]byte)
-	b := w.appendMarks(beginToken(*buffer, w.issuer.cluster, w.checksum, len(w.parts)))
-	w.issuer.sign(b)
-	*buffer = endToken(b)
+	b := beginToken(*buffer, w.cluster, w.checksum, len(w.parts))
+	*buffer = endToken(w.appendMarks(b))
 	return buffer
 }
 

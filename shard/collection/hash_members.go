@@ -41,11 +41,8 @@ func (c *call) putMember(key []byte, insertion uint64, value []byte) {
 	c.tree.Put(key, slices.Concat(binary.AppendUvarint(digits[:0], insertion), value))
 }
 
-// members is the number of fields or members. They are the first entries of the tree.
-func (c *call) members() uint64 { return c.tree.Len() - c.expiryEntries() }
-
 func countMembers(c *call, _ *Op) error {
-	c.reply.Count(c.members())
+	c.reply.Count(c.tree.Len())
 	return nil
 }
 
@@ -58,9 +55,7 @@ func hasMember(c *call, op *Op) error {
 func removeMembers(c *call, op *Op) error {
 	removed := uint64(0)
 	for _, name := range op.Args {
-		key := memberKey(name)
-		c.clearExpiry(key)
-		if c.tree.Delete(key) {
+		if c.tree.Delete(memberKey(name)) {
 			removed++
 		}
 	}
@@ -69,7 +64,7 @@ func removeMembers(c *call, op *Op) error {
 }
 
 func (c *call) dumpMembers(from uint64, add func(tree.Entry) bool) {
-	size := c.members()
+	size := c.tree.Len()
 	entries := c.tree.Ascend(from, size)
 	if size <= maxOrderedDump {
 		all := slices.Collect(c.tree.Ascend(0, size))
@@ -102,7 +97,7 @@ func (c *call) loadMember(name, value []byte) error {
 
 func checkMembers(c *call) error {
 	seen := map[uint64]bool{}
-	for e := range c.tree.Ascend(0, c.members()) {
+	for e := range c.tree.Ascend(0, c.tree.Len()) {
 		name := memberName(e)
 		insertion, length := insertionOf(e)
 		switch {

@@ -27,7 +27,7 @@ func SourceOf(encoded []byte) []byte {
 
 // LevelOf returns the feature level that an encoded op needs.
 func LevelOf(encoded []byte) level.Level {
-	if code := CodeOf(encoded); code == Rename || code == Footprint {
+	if CodeOf(encoded) == Rename {
 		return level.Renames
 	}
 	return level.Collections

@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"cmp"
 	"iter"
 
 	"github.com/miruvor/miruvor/shard/collection"
@@ -75,7 +74,7 @@ func (m *Machine) evaluateOps(c *command.Command) (effect.Outcome, error) {
 	records{m}.Savepoint()
 	out, err := m.evaluator.Apply(c)
 	if err != nil {
-		return effect.Outcome{}, cmp.Or(records{m}.Rollback(), err) // see ErrExpiredFields
+		return effect.Outcome{}, err
 	}
 	if why := m.unkept(c, &out); why != 0 {
 		return effect.Outcome{Refusal: why}, records{m}.Rollback()

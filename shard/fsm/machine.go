@@ -321,8 +321,10 @@ func (m *Machine) apply(c *command.Command) (out effect.Outcome, err error) {
 		out, err = m.deleteRange(c)
 	case command.Reclaim:
 		out, err = m.reclaim(c)
+	case command.Collection, command.Batch, command.Txn, command.LargeTxn:
+		out, err = m.evaluateOps(c)
 	default:
-		out, err = m.evaluate(c)
+		out, err = m.evaluator.Apply(c)
 	}
 	if err != nil {
 		return effect.Outcome{}, err

@@ -84,7 +84,7 @@ func (m *Machine) remove(key []byte, stored *keys.Record, by cause) {
 
 func (m *Machine) stage(w write, stored *keys.Record) {
 	if stored != nil {
-		w.former = stored.Due()
+		w.former = stored.Expiry
 	}
 	m.expiry.count(&w)
 	m.overlay.add(w)

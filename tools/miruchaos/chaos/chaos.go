@@ -28,9 +28,6 @@ func Run(ctx context.Context, c Config) error {
 	if c.Bank {
 		return runBank(ctx, cluster, r)
 	}
-	if c.Backups {
-		return runChain(ctx, cluster, r)
-	}
 	if c.Queues {
 		return runQueues(ctx, cluster, r)
 	}
