@@ -138,8 +138,12 @@ lint-sources: lint-go lint-cpp lint-proto lint-compat lint-examples
 # These start a cluster, or share files with a test.
 lint-binaries: lint-interfaces lint-reference lint-console
 
+# With -trimpath, checkouts share cgo's output in the build cache. That output names its source files by
+# their absolute paths, and linters open them. The flag gives each checkout its own output.
+OWN_CGO_OUTPUT = -gcflags=./kvnode/rocks/...=-D=$(firstword $(shell pwd | cksum))
+
 lint-go: deps $(GOLANGCI)
-	$(WITH_ROCKSDB) $(GOLANGCI) run
+	GOFLAGS="$$($(GO) env GOFLAGS) $(OWN_CGO_OUTPUT)" $(WITH_ROCKSDB) $(GOLANGCI) run
 	cd tools/chart && $(GOLANGCI) run
 	$(GOLANGCI) fmt --diff
 	@for s in scripts/* deploy/package/setup deploy/package/p* deploy/helm/miruvor/files/* deploy/docker/miruvor-playground .ci/run; do $$(sed -n '1s/^#!//p' $$s) -n $$s || exit 1; done
