@@ -224,17 +224,20 @@ func TestTheStateAndTheChangesAddUpWhileKeysAreWritten(t *testing.T) {
 }
 
 func TestWritesAndWatchesWorkWithAWriteInterval(t *testing.T) {
-	const interval, puts = 10 * time.Millisecond, 5
+	const interval, puts = 10 * time.Millisecond, 20
 	h := open(t, 3, router.Config{WriteInterval: interval})
 	w := h.watch(t, &kvpb.WatchRequest{Key: []byte("k")})
 	began := time.Now()
+	var changes []string
 	for i := range puts {
 		h.put(t, "k", fmt.Sprint(i))
+		changes = append(changes, fmt.Sprint("k=", i))
 	}
-	if took := time.Since(began); took < (puts-2)*interval {
+	// Some puts do not wait, because a message that is leaving anyway takes them along.
+	if took := time.Since(began); took < puts/4*interval {
 		t.Errorf("%d puts, one after the other, took only %v", puts, took)
 	}
-	w.want("k=0", "k=1", "k=2", "k=3", "k=4")
+	w.want(changes...)
 }
 
 func TestBadWatchesAreRefusedWithTheRemedy(t *testing.T) {
