@@ -65,7 +65,7 @@ FUZZTIME ?= 100000x
 ROUNDS   ?= 200
 STORAGE_ROUNDS ?= 20
 # Planted bugs that show in a real cluster within some rounds.
-CHAOS_MUTANTS ?= same-name-after-log-loss,log-tail-not-kept,refused-though-in-log,applied-not-in-batch,router-,exec-,links-,scan-skips,storage-
+CHAOS_MUTANTS ?= same-name-after-log-loss,log-tail-not-kept,refused-though-in-log,applied-not-in-batch,router-,exec-,links-,scan-skips,storage-,chain-
 # E2E_FULL=1 loads all words, E2E_ROUNDS=200 injects 200 faults instead of 10.
 E2E_TIMEOUT ?= 30m
 E2E_PACKAGES = $(shell grep -rl --include='*_test.go' '^func TestEndToEnd' ./tools | xargs dirname | sort -u)
@@ -285,7 +285,7 @@ chart-test: build $(HELM) ## Check the Helm chart; as root, also run its pods an
 	cd tools/chart && HELM="$(HELM)" MIRUVOR_BIN="$(CURDIR)/bin" $(GOTEST) -count=1 -v -parallel 4 -timeout 20m ./...
 
 ##@ Inject faults
-.PHONY: release-check router-seeds model model-large sim soak mutants chaos chaos-mutants bank queues pipelines split-faults link-faults power-cuts disk-faults
+.PHONY: release-check router-seeds model model-large sim soak mutants chaos chaos-mutants bank backup-faults queues pipelines split-faults link-faults power-cuts disk-faults
 
 sim: ## Run the deterministic simulator over SEEDS seeds (200).
 	$(GO) run ./tools/simulator -seeds $(SEEDS)
@@ -307,7 +307,7 @@ model: ## Check the models of recovery, splits and transactions with Spin, and r
 model-large: ## The same with larger bounds and more runs; needs 8 GiB.
 	$(MAKE) model MODEL=large
 
-release-check: race soak router-seeds model-large mutants scenarios chaos chaos-mutants split-faults link-faults bank queues pipelines power-cuts disk-faults sdk-faults applications two-releases ## Run the checks that are too slow for CI; needs FUSE and some hours.
+release-check: race soak router-seeds model-large mutants scenarios chaos chaos-mutants split-faults link-faults bank backup-faults queues pipelines power-cuts disk-faults sdk-faults applications two-releases ## Run the checks that are too slow for CI; needs FUSE and some hours.
 
 mutants: deps ## Prove the simulator: it must find every planted bug within MUTANT_SEEDS (600).
 	$(WITH_ROCKSDB) $(GO) run ./tools/simulator/mutate -seeds $(MUTANT_SEEDS)
@@ -324,6 +324,12 @@ bank: build ## Run transfers between shards under ROUNDS (30) faults of each gro
 	bin/miruchaos --bank --rounds $(ROUNDS) --splits --shards 2
 	bin/miruchaos --bank --rounds $(ROUNDS) --in-order --faults cut-store,cut-router,hang,skew,skew
 	bin/miruchaos --bank --rounds $(ROUNDS) --stores 5 --in-order --faults power-failure,power-cut,power-failure,torn-writes
+
+backup-faults: ROUNDS = 20
+backup-faults: build ## Restore every delta of a continuous backup, and compare its standby, under ROUNDS (20) faults of each group; needs FUSE.
+	$(WITH_ROCKSDB) $(GO) build -tags skewclock -o bin/miruvor-kvnode-skewclock ./kvnode/cmd/miruvor-kvnode
+	bin/miruchaos --backups --rounds $(ROUNDS) --splits --shards 2
+	bin/miruchaos --backups --rounds $(ROUNDS) --shards 3 --in-order --faults split,forced-recovery,power-failure,kill,move
 
 pipelines: ROUNDS = 30
 pipelines: build ## Run ordered Redis pipelines under ROUNDS (30) faults of each group; no command may overtake another.
@@ -356,7 +362,7 @@ disk-faults: build ## Fill disks, remove logs and damage tables of a real cluste
 ##@ Measure
 .PHONY: bench bench-diff microbench
 
-bench: build $(if $(STUDY_FLAGS_$(STUDY)),$(ETCD)) ## Measure Miruvor beside its peers, or run STUDY: overview, targets, sweep, big, scan, scripts, transactions, collections, fairness, failover, watch or recording.
+bench: build $(if $(STUDY_FLAGS_$(STUDY)),$(ETCD)) ## Measure Miruvor beside its peers, or run STUDY: overview, targets, sweep, big, scan, scripts, transactions, collections, fairness, failover, watch, recording or backup.
 	PATH="$(TOOLS):$$PATH" bin/miruload $(STUDY) $(STUDY_FLAGS_$(STUDY)) $(BENCH_FLAGS)
 
 bench-diff: deps $(BENCHSTAT) ## Compare the Go benchmarks of PKG (./...) with the commit BASE (origin/main or main).

@@ -64,6 +64,8 @@ type Config struct {
 	MaxClockSkew time.Duration
 	// Now replaces the wall clock of the shards, for tests.
 	Now func() time.Time
+	// OSBoot replaces the boot ID of the operating system, for tests.
+	OSBoot string
 	// FeedRetain is how long changes are kept for watches: 10 min.
 	FeedRetain time.Duration
 	// Labels place the node, such as zone=a.

@@ -1,6 +1,7 @@
 package kvnode
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -168,7 +169,7 @@ func (n *Node) openEngine() error {
 	if err != nil {
 		return fmt.Errorf("learn the machine's boot id: %w", err)
 	}
-	n.local, err = store.OpenLocal(n.engine, osBoot, rand.Uint64)
+	n.local, err = store.OpenLocal(n.engine, cmp.Or(n.config.OSBoot, osBoot), rand.Uint64)
 	return err
 }
 

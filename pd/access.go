@@ -44,7 +44,7 @@ func (a *accessService) ExportAccess(ctx context.Context, req *pdpb.ExportAccess
 	if len(policy.Namespaces) > 0 && !req.KnowsNamespaces {
 		return nil, a.service.statusOf(t, meta.Refuse("this cluster has namespaces, and a copy of its users without them would widen their rights: upgrade miructl"))
 	}
-	policy.Revision, policy.Nonces = 0, nil
+	policy.Revision, policy.Nonces, policy.WatchKey = 0, nil, nil
 	policy.Keyspaces = pdpb.KeyspaceState_KEYSPACE_STATE_UNSPECIFIED // it describes this cluster's keys
 	a.service.server.record(principalOf(ctx), "the hashes of "+plural.Of(len(policy.Users), "user"), nil)
 	return &pdpb.ExportAccessResponse{Policy: policy}, nil
@@ -91,7 +91,7 @@ func (a *accessService) SetAccess(ctx context.Context, req *pdpb.SetAccessReques
 		if !req.KnowsNamespaces {
 			access.KeepNamespaces(next, stored)
 		}
-		next.Keyspaces = stored.Keyspaces
+		next.Keyspaces, next.WatchKey = stored.Keyspaces, watchKeyFor(next, stored)
 		next.Nonces = append([]uint64{req.Nonce}, stored.Nonces[:min(len(stored.Nonces), maxNonces-1)]...)
 		resp.Revision++
 		return next, nil

@@ -2,6 +2,7 @@ package pd
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"time"
 
@@ -50,6 +51,14 @@ func (t *term) checkNamespaces(next *pdpb.AccessPolicy) error {
 		return errors.New(obstacle)
 	}
 	return access.ValidateChange(next, t.policy.Load().Record())
+}
+
+// watchKeyFor returns the stored key, or a new one for the first policy with a namespace.
+func watchKeyFor(next, stored *pdpb.AccessPolicy) []byte {
+	if len(stored.WatchKey) > 0 || len(next.Namespaces) == 0 {
+		return stored.WatchKey
+	}
+	return []byte(rand.Text())
 }
 
 // reserveNewKeyspaces reserves the prefixes of databases and namespaces in a cluster that has no

@@ -87,6 +87,26 @@ func TestOlderReleasesCannotFreeAUserOfANamespace(t *testing.T) {
 	}
 }
 
+func TestTheKeyOfResumeTokensIsSecretAndNeverChanges(t *testing.T) {
+	t.Parallel()
+	p, admin, _, _ := startAt(t, level.Newest)
+	editAccess(t, admin, addTenant)
+	key := string(p.leading().policy.Load().Record().WatchKey)
+	editAccess(t, admin, func(next *pdpb.AccessPolicy) error {
+		if len(next.WatchKey) > 0 {
+			t.Error("GetAccess returns the key")
+		}
+		next.WatchKey = []byte("chosen")
+		return addUser("bob")(next)
+	})
+	if now := string(p.leading().policy.Load().Record().WatchKey); key == "" || now != key {
+		t.Errorf("the key was %q, and is %q", key, now)
+	}
+	if exported, err := admin.ExportAccess(slowCall(t)); err != nil || len(exported.WatchKey) > 0 {
+		t.Errorf("the export is %v, %v", exported, err)
+	}
+}
+
 func TestANamespaceEndsOnlyByItsRemoval(t *testing.T) {
 	t.Parallel()
 	_, admin, _, _ := startAt(t, level.Newest)

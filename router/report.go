@@ -31,7 +31,7 @@ func (r *Router) report(ctx context.Context, self *pdpb.RouterReport) error {
 		changed := r.guard.Changed() // before the policy is read, so that no change is missed
 		state := &pdpb.RouterState{Instance: instance}
 		if policy := r.guard.Policy(); policy != nil {
-			state.AccessRevision = policy.Record().Revision
+			state.AccessRevision = r.guard.SettledRevision()
 			r.reportNamespaces(state, policy)
 		}
 		for _, l := range r.pool.BrokenLinks() {

@@ -20,7 +20,7 @@ func Find[T interface{ GetName() string }](list []T, name string) (found T) {
 // Redact returns a copy of a record without salts and hashes.
 func Redact(record *pdpb.AccessPolicy) *pdpb.AccessPolicy {
 	record = proto.CloneOf(record)
-	record.Nonces = nil
+	record.Nonces, record.WatchKey = nil, nil
 	for _, u := range record.Users {
 		for _, s := range slices.Concat(u.Passwords, u.Tokens) {
 			s.Hash, s.Salt, s.Iterations = nil, nil, 0

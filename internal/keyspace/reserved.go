@@ -34,6 +34,9 @@ func InNamespace(full []byte) bool {
 	return hasPrefix(full, spreadStart) || hasPrefix(full, oneShardStart)
 }
 
+// InOneShard reports whether a full key has the prefix of a namespace of one shard.
+func InOneShard(full []byte) bool { return hasPrefix(full, oneShardStart) }
+
 func hasPrefix(b []byte, prefix string) bool {
 	return len(b) >= len(prefix) && string(b[:len(prefix)]) == prefix
 }

@@ -34,8 +34,10 @@ const (
 	Deltas Level = 8
 	// Modes adds shards that are read-only, or part of a standby.
 	Modes Level = 8
-	// Renames adds the op that moves a collection to another key of its hash.
+	// Renames adds the op that moves a collection to another key of its hash, and the op Footprint.
 	Renames Level = 8
+	// FieldExpiry adds the expiry of the fields of a hash.
+	FieldExpiry Level = 8
 
 	// Newest is the highest level that this build reads and writes.
 	Newest = Namespaces

@@ -40,13 +40,27 @@ func (h *replicaHandle) publishApplied(s fsm.State, nextDue uint64) {
 // expiryPending is the placeholder result of a read that met an undecided record.
 var expiryPending = &kvpb.Response{}
 
+// noteExpiredFields follows the read of a record. If that is a hash with expired fields, the read's result is
+// dropped, and it starts over once they are reaped (C29). A pin shows them with their times instead.
+func (r *Request) noteExpiredFields(key []byte, record *keys.Record, at readTime) {
+	if !record.HasExpiredFields(at.leader) || r.pin != nil {
+		return
+	}
+	if r.reaps == nil {
+		r.reaps = &command.Command{Kind: command.Batch}
+	}
+	if len(r.reaps.Writes) < fsm.MaxReap {
+		r.reaps.Writes = append(r.reaps.Writes, fsm.Reap(key, record.Version))
+	}
+}
+
 // awaitExpiry retries the read once the shard's time has reached the read's.
 func (r *Request) awaitExpiry() { r.store.workerOf(r.shard()).inbox.post(&expiryAwaited{r}) }
 
 // expiryAwaited is a read that met a record whose expiry is undecided.
 type expiryAwaited struct{ request *Request }
 
-// handle proposes an entry that only advances the shard's time.
+// handle proposes an entry that advances the shard's time, and reaps the fields that the read has met.
 func (e *expiryAwaited) handle(w *worker) {
 	r := e.request
 	h := w.replicas[r.shard()]
@@ -54,7 +68,14 @@ func (e *expiryAwaited) handle(w *worker) {
 		r.refuse(w.store.noReplica(r.shard()))
 		return
 	}
+	if !h.raft.Leads() && request.Stale(r.Call) != nil {
+		r.refuse(refused(kvpb.Reason_REASON_TOO_STALE, h.shard, "a hash has expired fields, so only the leader can serve the read"))
+		return
+	}
 	r.proposal = &fsm.Proposal{Command: command.Command{Kind: command.Tick}, Done: expiryProposalDone, Owner: r}
+	if r.reaps != nil {
+		r.proposal.Command, r.reaps = *r.reaps, nil
+	}
 	h.raft.Propose(r.proposal)
 	w.touch(h)
 }
@@ -167,7 +188,7 @@ func (e *expiredFound) handle(w *worker) {
 	}
 	many := len(e.command.Writes) == fsm.MaxReap
 	e.replica.raft.Propose(&fsm.Proposal{Command: *e.command, Done: func(p *fsm.Proposal) {
-		w.inbox.post(&reaped{e.replica, many && p.Failure == nil})
+		w.inbox.post(&reaped{e.replica, p.Failure == nil && (many || p.Outcome.LeftFields())})
 	}})
 	w.touch(e.replica)
 }

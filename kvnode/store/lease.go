@@ -33,7 +33,7 @@ func finishReads(batch []*Request) {
 	var late leaseExpired
 	leased := 0
 	for _, r := range batch {
-		if r.found == expiryPending {
+		if r.found == expiryPending || r.reaps != nil {
 			r.found = nil
 			r.releaseRoom()
 			r.awaitExpiry()

@@ -2,10 +2,12 @@ package store
 
 import (
 	"cmp"
+	"slices"
 	"sync/atomic"
 
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/fsm"
 )
@@ -78,7 +80,15 @@ func (h *replicaHandle) checkLevel(c *command.Command) *kvpb.ErrorDetail {
 	if needed := c.Level(); needed > h.level.load() {
 		return aboveLevel(h, needed)
 	}
+	if h.level.load() < level.FieldExpiry && (expiresFields(*c) || slices.ContainsFunc(c.Writes, expiresFields)) {
+		return aboveLevel(h, level.FieldExpiry)
+	}
 	return nil
+}
+
+// expiresFields is no part of Command.Level, because an older leader proposes such an op in its own format.
+func expiresFields(c command.Command) bool {
+	return (c.Kind == command.Collection || c.Kind == command.CollectionRead) && collection.ExpiresFields(c.Value)
 }
 
 // ifLeading returns a refusal that only the leader may give, and NOT_LEADER on other replicas. A

@@ -17,6 +17,15 @@ func (x *txnRig) raiseToModes() {
 	x.pass(time.Second)
 }
 
+func TestAShardBelowTheLevelOfModesBecomesNoStandby(t *testing.T) {
+	x := newTxnRig(t)
+	copied := putCall("a", "copied")
+	copied.StandbyEpoch = 1
+	for _, call := range []*kvpb.Request{modeCall(kvpb.ModeKind_MODE_KIND_STANDBY, 1), copied} {
+		x.wantRefusal(x.send(call), kvpb.Reason_REASON_UNIMPLEMENTED, "needs feature level 8")
+	}
+}
+
 func TestAStoreServesReadsAndOnlyTheWritesOfTheStandbysEpoch(t *testing.T) {
 	const readOnly = kvpb.Reason_REASON_READ_ONLY
 	x := newTxnRig(t)

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"fmt"
 	"math"
 	"testing"
 	"time"
@@ -17,7 +18,7 @@ func heldDrainCall(cut uint64) *kvpb.Request {
 }
 
 func newDeltaRig(t *testing.T) *txnRig {
-	x := newTxnRig(t, func(c *Config) { c.FeedRetain, c.FeedHold = 2*time.Second, 20*time.Second })
+	x := newTxnRig(t, func(c *Config) { c.FeedRetain, c.FeedHold, c.FeedShardBytes = 2*time.Second, 20*time.Second, 32<<10 })
 	x.wantRefusal(x.send(heldDrainCall(1)), kvpb.Reason_REASON_UNIMPLEMENTED, "needs feature level")
 	x.NoteClusterLevel(level.Deltas)
 	x.pass(time.Second)
@@ -52,6 +53,29 @@ func TestAHeldHistoryOutlastsThatOfWatchesAndThenEnds(t *testing.T) {
 	if x.handle().feed.history.Recording {
 		t.Error("the shard records after the end of its hold")
 	}
+	_, changes = x.heldCut(3, second)
+	x.wantRefusal(x.send(changes), kvpb.Reason_REASON_HISTORY_GONE, "no longer has all changes")
+}
+
+func TestARangeDeletionIsInADeltaKeyByKeyOrEndsTheChain(t *testing.T) {
+	x := newDeltaRig(t)
+	deleteFrom := func(start string) {
+		x.must(&kvpb.Request{Call: &kvpb.Request_DeletePage{DeletePage: &kvpb.DeletePageRequest{Start: []byte(start), Limit: 100}}})
+	}
+	for i := range 100 { // their names exceed the history
+		x.must(putCall(fmt.Sprintf("a%01000d", i), "1"))
+	}
+	x.must(putCall("b", "1"))
+	x.must(putCall("c", "1"))
+	first, _ := x.heldCut(1, nil)
+	deleteFrom("b")
+	second, changes := x.heldCut(2, first)
+	if got := x.must(changes); pinned(got) != "b= c=" || !got.GetPinPage().Records[0].Deleted {
+		t.Errorf("the changes are %v", got)
+	}
+	deleteFrom("a")
+	x.must(putCall("b", "2"))
+	x.pass(5 * time.Second)
 	_, changes = x.heldCut(3, second)
 	x.wantRefusal(x.send(changes), kvpb.Reason_REASON_HISTORY_GONE, "no longer has all changes")
 }

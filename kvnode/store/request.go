@@ -37,8 +37,9 @@ type Request struct {
 	page    *pageState
 	merged  *mergedPage
 	txnRead *txnRead
-	wait    *lockWait // nil until it has met a lock
-	pin     *pin      // that a page is read from, instead of read.View
+	reaps   *command.Command // see noteExpiredFields
+	wait    *lockWait        // nil until it has met a lock
+	pin     *pin             // that a page is read from, instead of read.View
 	// reserved is set if its bytes count against the store's reserve.
 	reserved bool
 	// long is set once a read has proved to take many nodes of a collection.

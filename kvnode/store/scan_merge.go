@@ -59,6 +59,9 @@ func (m *mergedPage) read(b pageBuilder, cacheFull func() bool) *kvpb.ScanPageRe
 			break
 		}
 		err := b.add(c.key, c.it.Value(), c.one.at)
+		if b.request.reaps != nil {
+			b.request.reaps, err = nil, errUndecided
+		}
 		if len(owners) < len(b.page.Records) {
 			owners = append(owners, c.one)
 		}

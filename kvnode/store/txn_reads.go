@@ -136,6 +136,7 @@ func (f *fetcher) runOp(i int, key, op []byte) {
 	got, work := &f.records[i], 0
 	f.err = f.request.readKey(key, func(k *keyReader) (err error) {
 		f.stamps[i] = k.record.Version
+		f.request.noteExpiredFields(key, &k.record, f.request.at)
 		work, err = f.request.reply(k, op, got)
 		return err
 	})
@@ -163,19 +164,20 @@ func (f *fetcher) read(first int, userKeys [][]byte) {
 	}
 	err := f.request.read.View.GetMany(engineKeys, func(i int, value []byte, ok bool) {
 		if ok && f.err == nil {
-			f.add(first+i, value)
+			f.add(first+i, userKeys[i], value)
 		}
 	})
 	f.err = cmp.Or(f.err, err)
 }
 
-func (f *fetcher) add(i int, value []byte) {
+func (f *fetcher) add(i int, key, value []byte) {
 	record, err := keys.ParseRecord(value)
 	if err != nil {
 		f.err = err
 		return
 	}
 	f.stamps[i] = record.Version
+	f.request.noteExpiredFields(key, &record, f.request.at)
 	switch at := f.request.at; {
 	case at.undecided(&record):
 		f.err = errUndecided

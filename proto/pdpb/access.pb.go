@@ -91,7 +91,10 @@ type AccessPolicy struct {
 	Nonces     []uint64     `protobuf:"varint,6,rep,packed,name=nonces,proto3" json:"nonces,omitempty"`
 	Namespaces []*Namespace `protobuf:"bytes,7,rep,name=namespaces,proto3" json:"namespaces,omitempty"`
 	// Only the placement driver changes it, and without a new revision.
-	Keyspaces     KeyspaceState `protobuf:"varint,8,opt,name=keyspaces,proto3,enum=miruvor.pd.v1.KeyspaceState" json:"keyspaces,omitempty"`
+	Keyspaces KeyspaceState `protobuf:"varint,8,opt,name=keyspaces,proto3,enum=miruvor.pd.v1.KeyspaceState" json:"keyspaces,omitempty"`
+	// Signs the resume tokens of users of namespaces. The placement driver draws it with the first
+	// namespace, and sends it only to routers.
+	WatchKey      []byte `protobuf:"bytes,9,opt,name=watch_key,json=watchKey,proto3" json:"watch_key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -180,6 +183,13 @@ func (x *AccessPolicy) GetKeyspaces() KeyspaceState {
 		return x.Keyspaces
 	}
 	return KeyspaceState_KEYSPACE_STATE_UNSPECIFIED
+}
+
+func (x *AccessPolicy) GetWatchKey() []byte {
+	if x != nil {
+		return x.WatchKey
+	}
+	return nil
 }
 
 // Namespace is a set of 16 databases and of channels, under one prefix.
@@ -1536,7 +1546,7 @@ var File_pdpb_access_proto protoreflect.FileDescriptor
 
 const file_pdpb_access_proto_rawDesc = "" +
 	"\n" +
-	"\x11pdpb/access.proto\x12\rmiruvor.pd.v1\"\xda\x02\n" +
+	"\x11pdpb/access.proto\x12\rmiruvor.pd.v1\"\xf7\x02\n" +
 	"\fAccessPolicy\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x18\n" +
 	"\aenabled\x18\x02 \x01(\bR\aenabled\x12)\n" +
@@ -1547,7 +1557,8 @@ const file_pdpb_access_proto_rawDesc = "" +
 	"\n" +
 	"namespaces\x18\a \x03(\v2\x18.miruvor.pd.v1.NamespaceR\n" +
 	"namespaces\x12:\n" +
-	"\tkeyspaces\x18\b \x01(\x0e2\x1c.miruvor.pd.v1.KeyspaceStateR\tkeyspaces\"\xbc\x01\n" +
+	"\tkeyspaces\x18\b \x01(\x0e2\x1c.miruvor.pd.v1.KeyspaceStateR\tkeyspaces\x12\x1b\n" +
+	"\twatch_key\x18\t \x01(\fR\bwatchKey\"\xbc\x01\n" +
 	"\tNamespace\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06spread\x18\x02 \x01(\bR\x06spread\x12+\n" +

@@ -50,6 +50,13 @@ func (m *AccessPolicy) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if len(m.WatchKey) > 0 {
+		i -= len(m.WatchKey)
+		copy(dAtA[i:], m.WatchKey)
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.WatchKey)))
+		i--
+		dAtA[i] = 0x4a
+	}
 	if m.Keyspaces != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Keyspaces))
 		i--
@@ -1447,6 +1454,10 @@ func (m *AccessPolicy) SizeVT() (n int) {
 	if m.Keyspaces != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.Keyspaces))
 	}
+	l = len(m.WatchKey)
+	if l > 0 {
+		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -2217,6 +2228,40 @@ func (m *AccessPolicy) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
+		case 9:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field WatchKey", wireType)
+			}
+			var byteLen int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				byteLen |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			if byteLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + byteLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.WatchKey = append(m.WatchKey[:0], dAtA[iNdEx:postIndex]...)
+			if m.WatchKey == nil {
+				m.WatchKey = []byte{}
+			}
+			iNdEx = postIndex
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

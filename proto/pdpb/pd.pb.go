@@ -3444,7 +3444,8 @@ type RouterState struct {
 	// Host name and port. It tells apart routers that advertise one address, and outlasts a restart.
 	Instance    string        `protobuf:"bytes,1,opt,name=instance,proto3" json:"instance,omitempty"`
 	BrokenLinks []*BrokenLink `protobuf:"bytes,2,rep,name=broken_links,json=brokenLinks,proto3" json:"broken_links,omitempty"`
-	// The revision of the access policy in force.
+	// The revision of the access policy in force, or an earlier one while requests of a namespace
+	// that has been removed since are in flight.
 	AccessRevision uint64 `protobuf:"varint,3,opt,name=access_revision,json=accessRevision,proto3" json:"access_revision,omitempty"`
 	// The last report of a router that was told to stop. The driver ends the stream.
 	Stopping bool `protobuf:"varint,4,opt,name=stopping,proto3" json:"stopping,omitempty"`

@@ -180,6 +180,7 @@ func (d *Dispatcher) launch(f *flight) {
 	f.began = time.Now()
 	f.beginTrace()
 	f.caller = guard.From(f.ctx)
+	f.hold = f.caller.HoldNamespace()
 	denied := f.caller.Authorize(f.name, f.req) // may wait for a hash, so it holds no slot
 	if latest := f.began.Add(maxRetryTime); f.deadline.After(latest) {
 		f.deadline = latest
@@ -219,6 +220,7 @@ func (d *Dispatcher) admit(f *flight) *kvpb.ErrorDetail {
 // release frees the admission slots of a flight that has ended.
 func (d *Dispatcher) release(f *flight) {
 	f.reservation.Settle()
+	f.hold.Release()
 	if f.admitted {
 		d.admission.release(f.memory)
 	}

@@ -56,6 +56,7 @@ type flight struct {
 	memory      int   // what admission charges
 	began       time.Time
 	reservation *guard.Reservation // for the quotas of storage
+	hold        guard.Hold         // on the caller's namespace
 	admitted    bool
 	keys        int32 // as load.CountKeys counts them
 

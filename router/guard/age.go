@@ -24,7 +24,9 @@ func (g *Guard) LimitAge(ctx context.Context, limit time.Duration, log *slog.Log
 		current := g.state.Load()
 		expired := g.Enabled() && !current.outdated && g.Age() > limit
 		if expired {
-			g.state.Store(&state{policy: current.policy, accounts: current.accounts, outdated: true, replaced: make(chan struct{})})
+			g.state.Store(&state{
+				policy: current.policy, accounts: current.accounts, occupancies: current.occupancies, outdated: true, replaced: make(chan struct{}),
+			})
 			close(current.replaced)
 		}
 		g.replacing.Unlock()

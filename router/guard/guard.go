@@ -30,7 +30,8 @@ type Guard struct {
 	refusals      *prometheus.CounterVec
 	failedCounts  prometheus.Counter
 
-	replacing sync.Mutex // held while state is replaced
+	replacing sync.Mutex   // held while state is replaced
+	draining  []*occupancy // of removed namespaces that may be held; guarded by replacing
 	state     atomic.Pointer[state]
 	confirmed atomic.Pointer[time.Time] // when a driver last sent or confirmed the policy
 	routers   atomic.Int64              // that share the rates and the watches
@@ -48,6 +49,8 @@ type state struct {
 	logins   logins
 	outdated bool          // see LimitAge
 	replaced chan struct{} // closed when there is a newer state
+
+	occupancies map[uint64]*occupancy // of the namespaces that serve clients, by ID
 }
 
 // Causes of refusals, used as metric labels.
@@ -101,6 +104,7 @@ func (g *Guard) Enforce(record *pdpb.AccessPolicy) {
 	}
 	old, policy := g.state.Load(), access.Compile(record)
 	s := &state{policy: policy, accounts: accountsOf(policy, old.accounts), replaced: make(chan struct{})}
+	s.occupancies = occupanciesOf(policy, old.occupancies)
 	s.open = &view{state: s, accounts: s.accountsFor(clusterAccount)}
 	for _, a := range s.accounts {
 		if a.data != nil {
@@ -108,6 +112,7 @@ func (g *Guard) Enforce(record *pdpb.AccessPolicy) {
 		}
 	}
 	g.state.Store(s)
+	g.closeRemoved(old, s)
 	close(old.replaced)
 }
 

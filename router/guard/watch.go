@@ -1,6 +1,12 @@
 package guard
 
 import (
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/binary"
+	"hash"
+	"slices"
+
 	"github.com/miruvor/miruvor/internal/access"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
@@ -30,4 +36,14 @@ func (r *Reading) Authorize() *kvpb.ErrorDetail {
 	}
 	r.allowed = k.view
 	return nil
+}
+
+// NamespaceMAC follows a successful Authorize. It returns a MAC that all routers share for the namespace
+// to which the caller is limited, and for no earlier one with its name. It is nil for other callers.
+func (r *Reading) NamespaceMAC() hash.Hash {
+	v := r.allowed
+	if v.user == nil || v.namespace == nil {
+		return nil
+	}
+	return hmac.New(sha256.New, binary.BigEndian.AppendUint64(slices.Clone(v.state.policy.Record().WatchKey), v.namespace.Id))
 }

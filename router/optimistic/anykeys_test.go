@@ -40,7 +40,7 @@ func newCluster(t *testing.T) *cluster {
 	t.Cleanup(func() { time.Sleep(2 * idleTime) }) // on the fake clock, until the idle goroutines end
 	c := &cluster{t: t, data: fsmtest.NewStore(fsmtest.Options{}), instead: func(*kvpb.Request) *transact.Result { return nil }}
 	c.Runner = New(Config{
-		Budget: &budget.Budget{Max: 1 << 30}, RetryTime: time.Hour,
+		Budget: &budget.Budget{Max: 1 << 30}, CacheBytes: 1 << 22, RetryTime: time.Hour,
 		Start:    func(r *kvpb.Request, _ transact.Options, respond func(*kvpb.Response)) { respond(c.do(r).Response) },
 		StartTxn: func(r *kvpb.Request, _ transact.Options, respond func(transact.Result)) { respond(c.do(r)) },
 		ShardOf:  func(key []byte) ident.ShardID { return ident.ShardID(key[0]) },

@@ -30,10 +30,13 @@ type clock struct {
 func newClock() clock { return clock{routerMs: uint64(time.Now().UnixMilli())} }
 
 func (c *clock) learn(hash partition.Hash, r *kvpb.GetResponse) {
-	if r.ExpiryMs == 0 || c.shardMs(hash) != 0 {
-		return
+	if r.ExpiryMs != 0 && c.shardMs(hash) == 0 {
+		c.set(hash, r.ExpiryMs-r.TtlMs)
 	}
-	switch ms := r.ExpiryMs - r.TtlMs; {
+}
+
+func (c *clock) set(hash partition.Hash, ms uint64) {
+	switch {
 	case c.firstMs == 0:
 		c.firstHash, c.firstMs = hash, ms
 	case c.othersMs == nil:

@@ -119,7 +119,7 @@ func (s *records) Nodes(key []byte, _ *keys.Record, op []byte) collection.Nodes 
 func (r *nodeReader) Node(number uint64) ([]byte, error) {
 	tx, e := r.tx, r.tx.entries[string(r.key)]
 	id := nodeID{e.treeID(), number}
-	if data := tx.nodes.find(id); data != nil {
+	if data := tx.findNode(id); data != nil {
 		return data, nil
 	}
 	missing := lookup{key: []byte(id.storedAt), node: number, op: r.op, job: tx.job}

@@ -10,13 +10,15 @@ import (
 
 // commit is a Txn that compares what a round has read, with or without its writes.
 type commit struct {
-	txn  *kvpb.TxnRequest
-	put  *kvpb.Request  // instead of txn; see commitAsPut
-	hash partition.Hash // of one of its keys
+	txn     *kvpb.TxnRequest
+	put     *kvpb.Request  // instead of txn; see commitAsPut
+	hash    partition.Hash // of one of its keys
+	oneHash bool
 	// small is set if it has one hash and few keys. It is then one ordinary request (T1).
 	small   bool
 	ops     bool // it changes collections
 	renames bool
+	asked   [][]byte // the keys whose versions it returns; see cache_fill.go
 }
 
 // commitRequest returns a commit without a Txn if nothing was written and all reads show one moment.
@@ -27,9 +29,11 @@ func (tx *Tx) commitRequest() commit {
 	}
 	c := tx.comparison()
 	c.txn.ThenOps = writes
+	tx.askForVersions(&c)
 	c.ops, c.renames = tx.accepted.ops, tx.accepted.renames
 	c.txn.NonAtomic = !c.ops && !tx.accepted.conditional
-	if c.ops || len(c.txn.Compare)+len(writes)+len(c.txn.ElseOps) > command.MaxBatch {
+	c.small = c.small || tx.guessed && len(writes) > 0 && c.oneHash
+	if c.ops || len(c.txn.Compare)+len(c.txn.ThenOps)+len(c.txn.ElseOps) > command.MaxBatch {
 		c.small, c.txn.ElseOps = false, nil
 	}
 	return c
@@ -49,7 +53,11 @@ func (tx *Tx) commitAsPut() (c commit, ok bool) {
 		return c, false
 	}
 	put.Condition = conditionOf(tx.reads[string(put.Key)].GetResponse)
-	return commit{put: &kvpb.Request{Call: &kvpb.Request_Put{Put: put}}, hash: partition.Of(put.Key)}, true
+	c = commit{put: &kvpb.Request{Call: &kvpb.Request_Put{Put: put}}, hash: partition.Of(put.Key)}
+	if len(put.Value) <= maxCachedValueBytes && tx.caches(put.Key) {
+		c.asked = [][]byte{put.Key}
+	}
+	return c, true
 }
 
 // comparison returns a commit without writes that succeeds if no key that was read has changed.
@@ -64,7 +72,9 @@ func (tx *Tx) comparison() commit {
 			heads = heads || tx.reads[key].GetType() != kvpb.ValueType_VALUE_TYPE_STRING
 		}
 	}
-	c.small = !several && len(tx.entries) <= smallTx.keys
+	c.oneHash = !several
+	// Guesses are compared without a log entry (X12), and without gets: the next attempt must read, to score them.
+	c.small = c.oneHash && len(tx.entries) <= smallTx.keys && !tx.guessed
 	if c.small && !heads && tx.compared <= maxRereadKeys && tx.readBytes <= maxRereadBytes {
 		for _, compare := range c.txn.Compare {
 			c.txn.ElseOps = append(c.txn.ElseOps, write.ToTxn(getRequest(compare.Key)))
@@ -87,16 +97,22 @@ func conditionOf(was *kvpb.GetResponse) *kvpb.Condition {
 
 // send executes a comparison or a commit. It returns a conflict only if that had no effect, so that
 // the jobs may run again. Any other error may hide a commit, unless it is a refusal (X20).
-func (r *Runner) send(c commit, o transact.Options) error {
+func (r *Runner) send(c commit, o transact.Options) (*kvpb.Response, error) {
 	if c.put != nil {
-		return r.sendPut(c, o)
+		response := r.call(c.put, o)
+		return response, c.errorOfPut(response)
 	}
 	request := &kvpb.Request{Call: &kvpb.Request_Txn{Txn: c.txn}}
 	if !c.small {
-		return r.copyInstead(c, r.sendOverAnyKeys(request, o, c.hash, c.ops))
+		result := r.callOverAnyKeys(request, o)
+		return result.Response, r.copyInstead(c, r.errorOverAnyKeys(request, result, c.hash, c.ops))
 	}
-	reads := c.txn.ElseOps
 	response := r.call(request, o)
+	return response, c.errorOfTxn(response)
+}
+
+func (c *commit) errorOfTxn(response *kvpb.Response) error {
+	reads := c.txn.ElseOps
 	switch d := response.GetError(); {
 	case len(reads) > 0 && d.GetReason() == kvpb.Reason_REASON_TOO_LARGE:
 		return &conflict{hash: c.hash} // the new values did not fit into the response
@@ -110,8 +126,7 @@ func (r *Runner) send(c commit, o transact.Options) error {
 	return nil
 }
 
-func (r *Runner) sendPut(c commit, o transact.Options) error {
-	response := r.call(c.put, o)
+func (c *commit) errorOfPut(response *kvpb.Response) error {
 	if d := response.GetError(); d != nil {
 		return kvpb.Error(d)
 	}
@@ -127,13 +142,16 @@ func (r *Runner) call(request *kvpb.Request, o transact.Options) *kvpb.Response 
 	return <-responses
 }
 
-// sendOverAnyKeys gives up soon at a locked key: its holder is probably going to change it.
-func (r *Runner) sendOverAnyKeys(request *kvpb.Request, o transact.Options, hash partition.Hash, hasOps bool) error {
+// callOverAnyKeys gives up soon at a locked key: its holder is probably going to change it.
+func (r *Runner) callOverAnyKeys(request *kvpb.Request, o transact.Options) transact.Result {
 	results := make(chan transact.Result, 1)
 	o.Quiet, o.NoVersions, o.Validate = true, true, true
 	o.MaxAborts = claimAfter
 	r.config.StartTxn(request, o, func(result transact.Result) { results <- result })
-	result := <-results
+	return <-results
+}
+
+func (r *Runner) errorOverAnyKeys(request *kvpb.Request, result transact.Result, hash partition.Hash, hasOps bool) error {
 	if result.Conflict != nil {
 		hash = *result.Conflict
 	}

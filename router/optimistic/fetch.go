@@ -63,17 +63,19 @@ func (tx *Tx) Prefetch(keys [][]byte) error {
 	return tx.await(f, true)
 }
 
-// addMissing adds the keys that are neither known nor asked for, unless their hash has failed.
+// addMissing adds the keys that are neither known nor asked for, unless their hash has failed or
+// they can be guessed.
 func (tx *Tx) addMissing(f *fetch, j *Job, keys [][]byte) {
-	tx.mu.Lock()
-	defer tx.mu.Unlock()
 	for _, key := range keys {
 		_, asked := tx.reads[string(key)]
 		_, used := tx.entries[string(key)]
-		if !asked && !used && command.CheckKey(key) == nil && (tx.failed == nil || tx.failed[partition.Of(key)] == nil) {
-			tx.reads[string(key)] = read{}
-			f.unsent = append(f.unsent, lookup{key: key, job: j})
+		if asked || used || command.CheckKey(key) != nil || tx.failed != nil && tx.failed[partition.Of(key)] != nil || tx.guess(j, key) {
+			continue
 		}
+		tx.mu.Lock()
+		tx.reads[string(key)] = read{}
+		tx.mu.Unlock()
+		f.unsent = append(f.unsent, lookup{key: key, job: j})
 	}
 }
 
@@ -168,6 +170,9 @@ func (tx *Tx) completeRead(f *fetch, result fetched) error {
 func (tx *Tx) keep(result fetched) error {
 	if got := result.response.GetFetchNodes(); got != nil {
 		return tx.rememberNodes(result.key, got)
+	}
+	if tx.caches(result.key) {
+		tx.runner.cache.score(result.job, result.key, tx.clock.routerMs, result.response.GetGet())
 	}
 	return tx.remember(result.key, read{GetResponse: result.response.GetGet()})
 }

@@ -132,6 +132,24 @@ const (
 	maxGuessedReads = 1024
 )
 
+// Guesses and the cache (guess_scores.go, cache.go, cache_fill.go).
+const (
+	scoreSlots = 1 << 14
+	// A key that the cache lacks is taken as absent after so many reads in a row have found that.
+	absentAfterReads = 8
+	// After a wrong guess so many reads in a row must agree with the cache. However often others write, at most
+	// one use of a key in 90 then meets a wrong guess.
+	readsAfterWrongGuess = 32
+
+	maxCachedValueBytes = 16 << 10
+	// maxCachedNodeBytes of one collection hold both ends of a queue, or a sorted set of a few thousand members.
+	maxCachedNodeBytes = 256 << 10
+	// maxAskedVersions of one commit fit the outcome that its session keeps (T4).
+	maxAskedVersions = 1024
+	// cachedOverhead is what a cached record takes in memory beside its key and data.
+	cachedOverhead = 320
+)
+
 // Long runs, and what jobs are charged (pace.go, charge.go).
 const (
 	// A run is long once it has computed for longAfter. Most scripts take a tenth of that.

@@ -188,11 +188,11 @@ type guessedNodes struct {
 
 func (g *guessedNodes) Node(number uint64) ([]byte, error) {
 	id := nodeID{g.tree, number}
-	if !g.fetched && g.tx.nodes.find(id) == nil {
+	if !g.fetched && g.tx.findNode(id) == nil {
 		g.fetched = true
 		g.tx.fetchGuessed(&fetch{unsent: []lookup{{key: []byte(id.storedAt), node: number, op: collection.AppendOp(nil, g.op), job: g.tx.job}}})
 	}
-	if data := g.tx.nodes.find(id); data != nil {
+	if data := g.tx.findNode(id); data != nil {
 		return data, nil
 	}
 	return nil, errDeferred

@@ -16,6 +16,7 @@ type records struct {
 	hash      partition.Hash // of the last Get
 	reader    nodeReader
 	changedBy changedBy
+	needsTime bool
 }
 
 // Get never reports an expired record: the shard has returned it, and no key expires during a job.
@@ -24,6 +25,11 @@ func (s *records) Get(key []byte) (r *keys.Record, expired bool, err error) {
 	s.hash = e.hash
 	if err != nil || !e.exists {
 		return nil, false, err
+	}
+	if s.needsTime {
+		if err := s.tx.readTime(&e); err != nil {
+			return nil, false, err
+		}
 	}
 	r = &keys.Record{Value: e.value, Expiry: s.tx.clock.expiryOf(e), Type: e.typ}
 	if !e.written {
@@ -41,6 +47,7 @@ func (s *records) Write(c effect.Change) (version uint64, err error) {
 		return 0, err
 	}
 	s.tx.wrote = true
+	s.tx.usedCache = s.tx.usedCache || s.tx.caches(c.Key)
 	if s.tx.job.Call != nil {
 		s.tx.example.noteWrite(&c)
 	}

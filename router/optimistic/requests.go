@@ -11,9 +11,10 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// Do responds to a valid get, write, batch or Txn as the shard would, with two differences.
+// Do responds to a valid get, write, batch or Txn as the shard would, with three differences.
 // Records that the round has written have no version yet. A write whose condition fails returns
-// the record only on request, because responses count against a job's limits.
+// the record only on request, because responses count against a job's limits. Only a get that omits
+// the value is sure to count its TTL by the shard's time.
 func (tx *Tx) Do(r *kvpb.Request) (*kvpb.Response, error) {
 	response, err := tx.do(r)
 	if errors.Is(err, errDeferred) {
@@ -84,7 +85,7 @@ func (tx *Tx) failsOnExistingKey(c *command.Command) (bool, error) {
 }
 
 func (tx *Tx) evaluate(c *command.Command) (effect.Outcome, error) {
-	tx.records = records{tx: tx}
+	tx.records = records{tx: tx, needsTime: needsTime(c)}
 	if !tx.savepoint.open {
 		defer tx.closeSavepoint()
 	}

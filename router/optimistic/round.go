@@ -92,6 +92,7 @@ func (r *round) attempt(tx *Tx) error {
 	}
 	c := r.commitRequest(tx)
 	if c.txn == nil && c.put == nil {
+		tx.fillCache(nil)
 		return nil
 	}
 	ready := time.Now()
@@ -104,7 +105,7 @@ func (r *round) attempt(tx *Tx) error {
 		return busy("other routers or users kept the command's keys busy; nothing was written: try again")
 	}
 	waited = time.Since(ready)
-	err := r.runner.send(c, r.commitOptions(tx))
+	response, err := r.runner.send(c, r.commitOptions(tx))
 	if err == nil || !hadNoEffect(err) {
 		r.chargeCommit()
 	}
@@ -115,6 +116,7 @@ func (r *round) attempt(tx *Tx) error {
 		return err
 	}
 	r.runner.Commits.Add(1)
+	tx.fillCache(c.versionsIn(response))
 	return nil
 }
 

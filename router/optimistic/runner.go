@@ -8,6 +8,8 @@
 // Of a collection it holds the head and the nodes that its ops have needed (collection_nodes.go), and
 // the commit repeats the ops that changed it (collection_ops.go).
 //
+// In a namespace of one shard it reads little: it starts from what earlier rounds have left (guess.go, cache.go).
+//
 // A user's functions that declare a common hash wait in one queue (queues.go), so they do not
 // conflict. All that wait run in order and share one read and one commit (round.go): the hotter a
 // key, the less a call costs. Rounds that conflict alternate, and plain writes yield (claim.go, claims.go).
@@ -25,6 +27,7 @@
 //	deadlines; shards without a leader         deadline.go, aside.go
 //	when a slow function gives way             round.go, suspend.go
 //	when undeclared keys are read in advance   predict.go, trial.go
+//	which records are guessed and cached       guess_scores.go, cache_fill.go
 //	what happens below level.Transactions      confine.go
 package optimistic
 
@@ -56,6 +59,8 @@ type Config struct {
 	Announce func(Claim)
 	// Budget is charged for the values that transactions hold.
 	Budget *budget.Budget
+	// CacheBytes bounds the records that are kept between rounds. Zero turns guesses off.
+	CacheBytes int
 	// RetryTime bounds the retries after conflicts.
 	RetryTime time.Duration
 }
@@ -72,6 +77,7 @@ type Runner struct {
 	idle    chan queueID  // hands a new queue to a waiting goroutine
 	claims  claims
 	cpu     cpu
+	cache   cache
 
 	confinedUntil atomic.Pointer[time.Time] // see confine.go
 	copiesUntil   atomic.Pointer[time.Time] // see copyInstead
@@ -90,6 +96,7 @@ func New(c Config) *Runner {
 		config: c, running: make(chan struct{}, maxRunning),
 		idle: make(chan queueID), queues: map[queueID][]*Job{}, aside: map[line][]*Job{}, users: map[string]*user{},
 		assigned: assignments{seed: maphash.MakeSeed(), byUser: map[userHash]assignment{}},
+		cache:    cache{maxBytes: c.CacheBytes, seed: maphash.MakeSeed()},
 		claims:   claims{byID: map[string]*heldClaim{}, byHash: map[partition.Hash][]*heldClaim{}},
 	}
 	r.cpu.setCores(runtime.GOMAXPROCS(0))

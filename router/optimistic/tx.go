@@ -42,6 +42,8 @@ type Tx struct {
 	confined bool    // see confine.go
 	// unconfirmed says that the reads of this attempt may be outdated when they arrive (X23).
 	unconfirmed bool
+	restarted   bool      // it guesses no more; see guess.go
+	usedCache   bool      // it has used a key that the cache is for
 	lastStart   time.Time // see deadline.go
 	deadline    time.Time
 	clock       clock
@@ -70,10 +72,11 @@ type Tx struct {
 	commitCost  commitCost
 
 	// During a run, validateDuring uses the fields below from another goroutine. So the job holds mu
-	// to change reads, readBytes, entries or compared.
+	// to change reads, readBytes, entries, compared or guessed.
 	mu        sync.Mutex
-	compared  int // entries that are not blind
-	validated int // compared when the run last found them unchanged; a run only adds entries
+	compared  int  // entries that are not blind
+	validated int  // compared when the run last found them unchanged; a run only adds entries
+	guessed   bool // a job of this attempt has used a guess
 
 	*tables
 
@@ -98,6 +101,7 @@ var spareTables = sync.Pool{New: func() any {
 type read struct {
 	*kvpb.GetResponse
 	snapshot bool // all reads with this flag show one moment
+	guessed  bool
 }
 
 // entry is a key that a job has used.
@@ -196,7 +200,7 @@ func (tx *Tx) load(key []byte) (entry, error) {
 		tx.recordFound(e)
 		return e, nil
 	}
-	if tx.reads[string(key)].GetResponse == nil {
+	if tx.reads[string(key)].GetResponse == nil && !tx.guess(tx.job, key) {
 		if tx.trial.defers(lookup{key: key, job: tx.job}) {
 			return e, tx.store(e)
 		}
@@ -205,7 +209,11 @@ func (tx *Tx) load(key []byte) (entry, error) {
 		}
 	}
 	r := tx.reads[string(key)]
-	tx.clock.learn(e.hash, r.GetResponse)
+	if r.guessed {
+		tx.useGuess()
+	} else {
+		tx.clock.learn(e.hash, r.GetResponse)
+	}
 	e.exists, e.value, e.expiryMs = r.Found, r.Value, r.ExpiryMs
 	e.typ = collection.Type(r.Type)
 	return e, tx.store(e)
@@ -300,8 +308,9 @@ func (tx *Tx) restart(c *conflict) {
 	tx.clock = newClock()
 	tx.confined = tx.confined || c.confine
 	tx.unconfirmed = false
+	tx.restarted = true
 	for i, op := range c.reads {
-		_ = tx.remember(op.GetGet().Key, read{c.answers[i].GetGet(), true}) // load tries again
+		_ = tx.remember(op.GetGet().Key, read{GetResponse: c.answers[i].GetGet(), snapshot: true}) // load tries again
 	}
 }
 
@@ -317,6 +326,7 @@ func (tx *Tx) reset() {
 	tx.waited = 0
 	tx.held = 0
 	tx.compared = 0
+	tx.guessed = false
 	tx.failed = nil
 	tx.job = nil
 	tx.grown = tx.grown || len(tx.reads) > maxReusedKeys

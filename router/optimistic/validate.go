@@ -12,7 +12,7 @@ import (
 // Keys are read at different moments, so a job can see a state that never existed. The commit
 // detects that, but a job may fail or loop on such a state and never get there. The reads are
 // therefore also validated before a job's error counts, and while a job runs for long. That also
-// covers unconfirmed reads, of which even a single one may be outdated (X23).
+// covers unconfirmed reads and guesses, of which even a single one may be outdated (X23, X29).
 
 // conflict ends an attempt that had no effect and must be repeated, usually because its reads are
 // outdated. It may hold the keys' new records.
@@ -35,7 +35,7 @@ func (tx *Tx) validateFailure(failure error) error {
 	if isConflict(failure) || errors.Is(failure, errLate) || tx.readFailed || tx.consistent() {
 		return failure
 	}
-	if err := tx.runner.send(tx.comparison(), tx.options()); err != nil {
+	if _, err := tx.runner.send(tx.comparison(), tx.options()); err != nil {
 		return withoutEffect(err)
 	}
 	return failure
@@ -70,7 +70,7 @@ func (tx *Tx) validateNewReads(ctx context.Context) error {
 	options := tx.options()
 	tx.mu.Unlock()
 
-	err := tx.runner.send(comparison, options)
+	_, err := tx.runner.send(comparison, options)
 
 	tx.mu.Lock()
 	defer tx.mu.Unlock()
@@ -83,7 +83,7 @@ func (tx *Tx) validateNewReads(ctx context.Context) error {
 // consistent reports whether the keys that were read are known to show one moment within the
 // calls of the jobs.
 func (tx *Tx) consistent() bool {
-	if tx.compared <= tx.validated || tx.compared == 1 && !tx.unconfirmed {
+	if tx.compared <= tx.validated || tx.compared == 1 && !tx.unconfirmed && !tx.guessed {
 		return true
 	}
 	for key, e := range tx.entries {

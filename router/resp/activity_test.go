@@ -4,7 +4,9 @@ import (
 	"context"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -160,4 +162,33 @@ func TestASlowMonitorSkipsCommandsAndDelaysNoClient(t *testing.T) {
 	exchange(t, c, "monitor", "-ERR")
 	slow.Close()
 	waittest.Until(t, "a monitor's place is free", func() bool { return c.Do("monitor") == "+OK\r\n" })
+}
+
+func TestMonitorAndStatisticsShowTheCallsOfTheLastRunOfAScript(t *testing.T) {
+	var defeated atomic.Bool
+	s := serveTenantsWithHold(t, func(s *fakeStore, _ func()) bool {
+		if !defeated.Swap(true) {
+			s.data.Put("{__ns:shop__}0:k", "text")
+		}
+		return false
+	})
+	shop, all, own := s.dial("shop"), s.dial("shop"), s.dial("clerk")
+	exchange(t, all, "monitor", "+OK")
+	exchange(t, own, "monitor", "+OK")
+	shop.Do("eval", "redis.call('get','k') redis.pcall('incr','k') redis.call('select',2) redis.call('lpush','own:l',1)", "1", "k")
+	run(shop, "set own:end 1")
+
+	calls := []string{`[0 lua] "get" "k"`, `[0 lua] "incr" "k"`, `[0 lua] "select" "2"`, `[2 lua] "lpush" "own:l" "1"`}
+	for got, want := range map[*[]string][]string{new(monitored(all)[1:]): calls, new(monitored(own)): calls[3:]} {
+		if !slices.EqualFunc(*got, want, strings.HasSuffix) || !defeated.Load() {
+			t.Errorf("got %q, want %q; the script has run again: %v", *got, want, defeated.Load())
+		}
+	}
+	s.dial("clerk").Do("eval", "redis.pcall('get','k')", "0")
+	rows := infoRows(shop, "commandstats")
+	for _, want := range []string{"cmdstat_get:calls=1,rejected_calls=1,failed_calls=0", "cmdstat_incr:calls=1,rejected_calls=0,failed_calls=1"} {
+		if !slices.Contains(rows, want) {
+			t.Errorf("no %s in %s", want, rows)
+		}
+	}
 }

@@ -1,11 +1,35 @@
 package resp_test
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/miruvor/miruvor/internal/redistest"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/router/guard"
+	"github.com/miruvor/miruvor/router/resp"
+)
 
 func TestMemoryUsageCountsTheKeyAndItsElements(t *testing.T) {
-	c := dialNew(t, newFakeStore(), nil)
+	store := newFakeStore()
+	c := dialNew(t, store, nil)
+	exchange(t, c, "memory usage none", "$-1")
+	if n := store.count(); n != 1 {
+		t.Errorf("it takes %d requests", n)
+	}
+	checkMemoryUsage(t, c)
+}
+
+func TestMemoryUsageWorksBeforeTheLevelOfNamespaces(t *testing.T) {
+	g := guard.Open()
+	g.Enforce(&pdpb.AccessPolicy{})
+	checkMemoryUsage(t, dialNew(t, newFakeStore(), func(c *resp.Config) { c.Guard = g }))
+}
+
+func checkMemoryUsage(t *testing.T, c *redistest.Conn) {
 	exchange(t, c, "memory usage none; set s abcd; memory usage s; hset h ab cde f g; memory usage h samples 0; "+
 		"sadd set ab; memory usage set; zadd z 10 abc; memory usage z", "$-1 +OK :5 :2 :8 :1 :5 :1 :6")
+	exchange(t, c, "multi; append s ef; memory usage s; memory usage none; exec", "+OK +QUEUED +QUEUED +QUEUED *3 :6 :7 $-1")
+	exchange(t, c, callArgs+"memory usage s", ":7")
 
 	push := []string{"rpush", "l"}
 	for range 1000 { // more than the sample

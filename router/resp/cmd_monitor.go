@@ -102,23 +102,28 @@ func feedMonitors(monitors []*monitor, c *conn, cmd *command, args [][]byte) {
 	if cmd.HasFlag("admin") {
 		return
 	}
-	line := &monitorLine{text: describeCommand(c, cmd, args), database: c.database.Keyspace}
+	line := newMonitorLine(c.namespace, c.database, c.net.RemoteAddr().String(), invocation{cmd, args})
+	for _, m := range monitors {
+		m.add(0, line)
+	}
+}
+
+func newMonitorLine(n namespace, db *commands.Database, client string, in invocation) *monitorLine {
+	cmd, args := in.cmd, in.args
+	line := &monitorLine{text: describeCommand(beginMonitorLine(db.DB, client), cmd, args), database: db.Keyspace}
 	switch {
 	case cmd.Group == "pubsub" && cmd.preview != nil:
-		line.channel = slices.Clone(c.namespace.fullChannel(args[1][:min(len(args[1]), commands.MaxKeyBytes)]))
-	case cmd.Plan != nil && len(args) <= maxMonitoredArgs && !slices.ContainsFunc(cmd.keysOf(args), c.database.Invalid):
-		for _, key := range c.database.Keys(cmd.keysOf(args)) {
+		line.channel = slices.Clone(n.fullChannel(args[1][:min(len(args[1]), commands.MaxKeyBytes)]))
+	case cmd.Plan != nil && len(args) <= maxMonitoredArgs && !slices.ContainsFunc(cmd.keysOf(args), db.Invalid):
+		for _, key := range db.Keys(cmd.keysOf(args)) {
 			line.keys = append(line.keys, slices.Clone(key))
 		}
 	}
 	line.bytes = monitorLineBytes + len(line.text) + len(line.channel) + sizeOf(line.keys)
-	for _, m := range monitors {
-		m.add(line)
-	}
+	return line
 }
 
-func describeCommand(c *conn, cmd *command, args [][]byte) string {
-	text := beginMonitorLine(c.database.DB, c.net.RemoteAddr().String())
+func describeCommand(text []byte, cmd *command, args [][]byte) string {
 	for i, arg := range args[:min(len(args), maxMonitoredArgs)] {
 		switch {
 		case i > 0 && cmd.needs.public: // AUTH and HELLO
@@ -156,17 +161,21 @@ func appendQuoted(text, arg []byte) []byte {
 	return append(text, '"')
 }
 
-func (m *monitor) add(line *monitorLine) {
+// add queues lines, which are followed by some commands that have none.
+func (m *monitor) add(skipped int, lines ...*monitorLine) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	switch {
-	case m.closed:
-	case m.skipped > 0 || m.bytes+line.bytes > maxMonitorBytes || !m.buffers.TryAcquire(line.bytes):
-		m.skipped++
-	default:
-		m.lines = append(m.lines, line)
-		m.bytes += line.bytes
+	for _, line := range lines {
+		switch {
+		case m.closed:
+		case m.skipped > 0 || m.bytes+line.bytes > maxMonitorBytes || !m.buffers.TryAcquire(line.bytes):
+			m.skipped++
+		default:
+			m.lines = append(m.lines, line)
+			m.bytes += line.bytes
+		}
 	}
+	m.skipped += skipped
 	select {
 	case m.ready <- struct{}{}:
 	default:

@@ -74,6 +74,7 @@ type conn struct {
 	meter        meter
 	planner      commands.Planner
 	namespace    namespace          // see conn_namespace.go
+	hold         guard.Hold         // on namespace, while commands are under way
 	database     *commands.Database // changes only while the batch is empty, or by the reply of its last command
 	quit         bool               // close after the pending replies
 	tx           transaction
@@ -166,6 +167,7 @@ func (c *conn) runOnce() bool {
 	protocolErr := c.drain()
 	c.recordTransaction()
 	c.executeBatch()
+	c.hold.Release()
 	if protocolErr != nil {
 		c.writer.Fail(protocolErr.Error())
 	}

@@ -87,6 +87,11 @@ func (b *blockedCall) mayTry() bool {
 		c.quit = c.mustReconnect()
 		return false
 	}
+	if n, known := c.caller.Namespace(); known && n.ID != c.namespace.ID { // no right is lost while authentication is off
+		b.refuse(errNamespaceChanged)
+		c.quit = true
+		return false
+	}
 	return true
 }
 

@@ -31,10 +31,24 @@ func (c *conn) followNamespace(cmd *command) string {
 		c.enter(n)
 	}
 	c.namespace.settled = true
+	if !c.holdNamespace() {
+		c.quit = true
+		return errNamespaceChanged
+	}
 	if c.database.DB > 0 && !c.database.HasOthers() && cmd.needs.metered { // it was selected before the first policy
 		return commands.RefusalText(c.caller.AuthorizeDatabases(cmd.Name))
 	}
 	return ""
+}
+
+// holdNamespace delays the namespace's removal until the connection waits for input. That covers what
+// the router does in its own name, such as the commit of a script. It fails if the namespace is gone.
+func (c *conn) holdNamespace() (held bool) {
+	if c.namespace.IsRoot() || c.hold.Held() {
+		return true
+	}
+	c.hold, held = c.server.config.Guard.Hold(c.namespace.ID)
+	return held
 }
 
 // holdsNames reports whether the connection has state that names keys or channels of its namespace.
@@ -44,6 +58,7 @@ func (c *conn) holdsNames() bool {
 
 // enter keeps the number of the database, as AUTH does in Redis. The batch must be empty.
 func (c *conn) enter(n guard.Namespace) {
+	c.hold.Release()
 	db := 0
 	if c.database != nil {
 		db = c.database.DB

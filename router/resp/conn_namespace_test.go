@@ -64,6 +64,18 @@ func serveTenants(t *testing.T, enabled bool) *tenants {
 	return s
 }
 
+// serveTenantsWithHold is serveTenants without a feed. hold is that of fakeStore, and sees only writes.
+func serveTenantsWithHold(t *testing.T, hold func(s *fakeStore, carryOut func()) bool) *tenants {
+	s := &tenants{fakeFeed: newFakeFeed(), t: t, guard: guard.Open()}
+	s.guard.Enforce(namespacePolicy(true))
+	s.hold = func(r *kvpb.Request, carryOut func()) bool {
+		writes := slices.ContainsFunc(txnOf(r).GetThenOps(), func(op *kvpb.TxnOp) bool { return op.GetWrite() != nil })
+		return (writes || r.GetPut() != nil) && hold(s.fakeStore, carryOut)
+	}
+	s.server, s.addr = serve(t, s.fakeStore, func(c *resp.Config) { c.Guard = s.guard })
+	return s
+}
+
 func (s *tenants) dial(user string) *redistest.Conn {
 	c := redistest.Dial(s.t, s.addr)
 	exchange(s.t, c, "auth "+user+" pw", "+OK")
@@ -303,4 +315,46 @@ func TestOnlyALoginOfAnUnusedConnectionChangesItsNamespace(t *testing.T) {
 func TestAMissingDefaultNamespaceIsNotTheRoot(t *testing.T) {
 	store := newFakeStore()
 	exchange(t, dialNew(t, store, func(c *resp.Config) { c.Namespace = "absent" }), "set a 1", "-NOPERM")
+}
+
+// withoutShop is the policy that follows namespacePolicy when shop is being removed.
+func withoutShop(enabled bool) *pdpb.AccessPolicy {
+	policy := namespacePolicy(enabled)
+	policy.Revision, policy.Namespaces[0].Removing = 1, true
+	policy.Users = slices.DeleteFunc(policy.Users, func(u *pdpb.User) bool { return u.Namespace == shop.Name })
+	return policy
+}
+
+func TestARemovalIsNotConfirmedWhileACommandIsUnderWay(t *testing.T) {
+	for _, command := range []string{"set k v", callArgs + "set k v"} {
+		held := make(chan func(), 1)
+		s := serveTenantsWithHold(t, func(_ *fakeStore, carryOut func()) bool {
+			held <- carryOut
+			return true
+		})
+		exchange(t, s.dial("shop"), "get idle", "$-1")
+		s.dial("shop").Send(script(command))
+		waittest.Until(t, "the write has reached the store", func() bool { return len(held) > 0 })
+		carryOut := <-held
+		s.guard.Enforce(withoutShop(true))
+		if s.guard.SettledRevision() != 0 {
+			t.Errorf("%s: the removal is confirmed before the write has ended", command)
+		}
+		carryOut()
+		waittest.Until(t, "the removal is confirmed", func() bool { return s.guard.SettledRevision() == 1 })
+	}
+}
+
+func TestARemovalEndsABlockedCommandWhileAuthenticationIsOff(t *testing.T) {
+	g := guardWithNamespaces()
+	s := newBlockScene(t, func(c *resp.Config) { c.Guard = g })
+	waiter, other := redistest.Dial(t, s.addr), redistest.Dial(t, s.addr)
+	waiter.Do("auth", "shop", "pw")
+	waiter.Send(script("blpop jobs 0"))
+	waittest.Until(t, "the client is blocked", func() bool { return strings.Contains(other.Do("client", "list"), "flags=b") })
+	g.Enforce(withoutShop(false))
+	if got := waiter.Answer(); !strings.Contains(got, "namespace has changed") {
+		t.Errorf("the waiter gets %q", got)
+	}
+	waittest.Until(t, "the removal is confirmed", func() bool { return g.SettledRevision() == 1 })
 }

@@ -153,42 +153,60 @@ func (s *scriptCall) call(j *job, scratch *callScratch, args [][]byte) error {
 	if errText == "" && !j.onTrial {
 		errText = s.permit(cmd, args)
 	}
-	switch in := (invocation{cmd, args}); {
-	case errText != "":
+	in, db := invocation{cmd, args}, s.selected
+	var err error
+	if errText == "" {
+		errText, err = s.execute(j, scratch, in)
+	}
+	if errText != "" {
 		w.Fail(errText)
+	}
+	switch {
+	case j.onTrial, cmd == nil:
+	case errText != "":
+		j.called.reject(cmd)
+	default:
+		j.called.record(s.conn, db, in, w.Buf)
+	}
+	return err
+}
+
+// execute runs a command that the script may call, unless it lacks the rights for its keys.
+func (s *scriptCall) execute(j *job, scratch *callScratch, in invocation) (refusal string, err error) {
+	w, cmd, args := &scratch.writer, in.cmd, in.args
+	switch {
 	case cmd.selects:
 		s.selectDatabase(w, args)
 	case j.onTrial && cmd.Plan == nil:
-		return s.callOnTrial(w, cmd, args)
+		return "", s.callOnTrial(w, cmd, args)
 	case cmd.lists != nil:
-		return s.list(j, w, in)
+		return "", s.list(j, w, in)
 	case cmd.preview != nil:
 		cmd.preview(s.conn, w, args)
 		s.afterCommit = append(s.afterCommit, in)
 		j.moved += commands.ArgBytes(args)
-		return j.hold(sizeOf(args))
+		return "", j.hold(sizeOf(args))
 	case cmd.Plan == nil:
 		cmd.local(s.conn, w, args)
 	default:
 		step := scratch.plan(s.conn.caller, s.selected, in)
 		if errText := j.permit(cmd.Name, step.requests...); errText != "" {
-			w.Fail(errText)
-			return nil
+			return errText, nil
 		}
 		size, err := j.execute(step)
 		if err == nil && s.tracking != nil {
 			err = s.tracking.record(j, s.selected, cmd, args)
 		}
 		if err != nil {
-			return err
+			return "", err
 		}
 		s.recordUse(j, cmd, step.requests)
 		if err := s.buffer(j, size); err != nil {
-			return err
+			return "", err
 		}
 		step.reply(w, step.responses)
 	}
-	return nil
+	return "", nil
 }
 
 // buffer charges a reply to redis.call.

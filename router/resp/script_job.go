@@ -54,6 +54,7 @@ type job struct {
 	found   map[string]bool // see Tx.Found; nil unless a missing key is watched
 	unpaced int             // see composingJob.Pace
 	storage jobStorage
+	called  scriptActivity
 	err     error
 }
 
@@ -80,6 +81,7 @@ func (c *conn) planJob(keys [][]byte, steps []step, body func(*job) error, commi
 	}
 	r := func(w *wire.Writer, _ []*kvpb.Response) {
 		defer j.release()
+		j.called.reportTo(c.meter.activity)
 		if c.caller.Metered() {
 			c.caller.ChargeMore(j.unpaid, j.moved)
 		}
@@ -233,7 +235,10 @@ func (j *job) describe(c *call) {
 	}
 }
 
-func (j *job) release() { j.releaseTo(0) }
+func (j *job) release() {
+	j.releaseTo(0)
+	j.called.reset(j.conn.server)
+}
 
 func (j *job) releaseTo(held int) {
 	j.conn.server.budget.Release(jobCost(j.held) - jobCost(held))

@@ -209,7 +209,7 @@ func New(c Config) (*Server, error) {
 	s.runID = newRunID()
 	s.runner = optimistic.New(optimistic.Config{
 		Start: c.Store.StartInternal, StartTxn: c.Store.StartTxnInternal, ShardOf: c.ShardOf,
-		Announce: s.announce, Budget: &s.budget, RetryTime: c.RetryTime,
+		Announce: s.announce, Budget: &s.budget, CacheBytes: int(c.MaxHeldBytes / 8), RetryTime: c.RetryTime,
 	})
 	s.executor = execute.New(execute.Config{
 		Store: c.Store, Runner: s.runner, Sample: s.sampleInJob, RetryTime: c.RetryTime,

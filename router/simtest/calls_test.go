@@ -26,9 +26,11 @@ const (
 func kindOf(key string) kind { return kind(key[len(key)-1]) }
 
 var (
-	oneTag    = []string{"{a}r", "{a}2r", "{a}t", "{a}l"}
-	registers = []string{"{a}r", "{a}2r", "{b}r", "cr", "dr"}
-	allKeys   = []string{"{a}r", "{a}2r", "{a}t", "{a}l", "{b}r", "{b}t", "cr", "dr", "et", "fl"}
+	oneTag     = []string{"{a}r", "{a}2r", "{a}t", "{a}l"}
+	registers  = []string{"{a}r", "{a}2r", "{b}r", "cr", "dr"}
+	spreadKeys = []string{"{a}r", "{a}2r", "{a}t", "{a}l", "{b}r", "{b}t", "cr", "dr", "et", "fl"}
+	// allKeys has at least those that are no registers.
+	allKeys = slices.Concat(spreadKeys, keysOfRouter[0], keysOfRouter[1])
 )
 
 // access is a read or write of one key.
@@ -92,7 +94,7 @@ func (c *call) String() string {
 func newCall(r *rand.Rand, token string) (c *call) {
 	switch r.IntN(13) {
 	case 0:
-		c = single(randomAccesses(r, allKeys, token)[0])
+		c = single(randomAccesses(r, spreadKeys, token)[0])
 	case 1:
 		c = mget(accessesOf(someKeys(r, registers), ""))
 	case 2, 3:
@@ -100,13 +102,13 @@ func newCall(r *rand.Rand, token string) (c *call) {
 	case 4:
 		c = multi(nil, randomAccesses(r, oneTag, token))
 	case 5, 6:
-		c = multi(nil, randomAccesses(r, allKeys, token))
+		c = multi(nil, randomAccesses(r, spreadKeys, token))
 	case 7:
-		c = multi(accessesOf(someKeys(r, registers)[:1], ""), accessesOf(someKeys(r, allKeys), token))
+		c = multi(accessesOf(someKeys(r, registers)[:1], ""), accessesOf(someKeys(r, spreadKeys), token))
 	case 8:
 		c = failingScript(accessesOf(someKeys(r, registers), ""))
 	case 9, 10:
-		accesses := randomAccesses(r, allKeys, token)
+		accesses := randomAccesses(r, spreadKeys, token)
 		c = eval("any keys", r.IntN(len(accesses)+1), accesses)
 	default:
 		c = usuallyWritingScript(r, token)
@@ -221,7 +223,7 @@ func eval(name string, declared int, accesses []access) *call {
 
 // scriptOfOneRound shares a round with its neighbours in a pipeline, even if they use other shards (X19).
 func scriptOfOneRound(r *rand.Rand, token string) *call {
-	c := eval("any keys", 1, accessesOf(someKeys(r, allKeys)[:1], token))
+	c := eval("any keys", 1, accessesOf(someKeys(r, spreadKeys)[:1], token))
 	c.token = token
 	return c
 }

@@ -28,13 +28,16 @@ func newClient(w *world, number int) *client {
 	return &client{world: w, number: number, random: rand.New(rand.NewPCG(w.seed, uint64(1+number)))}
 }
 
-// run makes its calls alone or in short pipelines.
+// run makes its calls alone or in short pipelines. In every third seed they are for a namespace of one shard.
 func (c *client) run() (calls []*call) {
 	defer c.disconnect()
 	for len(calls) < callsPerClient {
 		first, length, draw := len(calls), max(1, c.random.IntN(8)-3), newCall
 		if c.random.IntN(12) == 0 {
 			length, draw = 4, scriptOfOneRound
+		}
+		if c.world.seed%3 == 2 {
+			draw = func(r *rand.Rand, token string) *call { return callInNamespace(r, c.number%len(keysOfRouter), token) }
 		}
 		for range length {
 			next := draw(c.random, fmt.Sprintf("%c%d%s", 'A'+c.number, len(calls), tokenEnd))

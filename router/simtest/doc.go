@@ -16,6 +16,6 @@
 //	which faults a seed has         seeds_test.go
 //	lost and late messages          network_test.go
 //	leaders, splits, dying routers  world_test.go
-//	the commands                    calls_test.go
+//	the commands                    calls_test.go, calls_namespace_test.go
 //	what must hold                  check_test.go
 package simtest

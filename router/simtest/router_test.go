@@ -17,6 +17,7 @@ import (
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/proto/relaypb"
 	"github.com/miruvor/miruvor/router/dispatch"
 	"github.com/miruvor/miruvor/router/guard"
@@ -54,11 +55,13 @@ func startRouter(w *world) *router {
 	})
 	r.mesh = pubsub.NewMesh(resp.NewHub(1<<20), pubsub.Config{Dial: w.dialPeer, IsNode: func(context.Context) bool { return true }, Log: log})
 	relaypb.RegisterRelayServer(r.peers, relay{r.mesh, w})
+	users := guard.Open()
+	users.Enforce(&pdpb.AccessPolicy{}) // it reserves no prefixes, so one call can use keys in and outside a namespace
 	var err error
 	r.redis, err = resp.New(resp.Config{
 		Store: store{dispatcher: r.dispatcher, timeout: w.timeout}, Mesh: r.mesh, RunTime: w.timeout / 2, RetryTime: w.timeout / 2,
-		Pipelines: w.pipelines(),
-		ShardOf:   func(key []byte) ident.ShardID { return cache.Table().Find(key).Shard },
+		Pipelines: w.pipelines(), Guard: users,
+		ShardOf: func(key []byte) ident.ShardID { return cache.Table().Find(key).Shard },
 	})
 	if err != nil {
 		w.t.Fatal(err)

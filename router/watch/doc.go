@@ -24,6 +24,7 @@
 //	finding the watches of a key                  index.go
 //	tokens for idle watches; requests to stores   hub.go
 //	the format of a token; a metric               token.go, token_pack.go; metrics.go
+//	who may resume from a token                   token_issuer.go
 //
 // The package knows no listener and must not import one.
 package watch

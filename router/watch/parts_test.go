@@ -39,7 +39,7 @@ func TestATokenCoversAChangeThatItsCursorIsStillDistributing(t *testing.T) {
 	expect := func(when string, want ...uint64) {
 		t.Helper()
 		w.tokenDue = true
-		marks, d := parseToken(*w.take(time.Now()).token, w.cluster, &w.selection)
+		marks, d := parseToken(*w.take(time.Now()).token, &w.issuer, &w.selection)
 		if d != nil || marks[0].version != want[0] || marks[1].version != want[1] {
 			t.Errorf("%s: %v, %v, want the versions %v", when, marks, d, want)
 		}

@@ -11,7 +11,7 @@ import (
 // resume takes the positions of a token, and sends it back as the first message. The changes after
 // it may fill several messages, of which only the last has a token.
 func (w *watch) resume(token []byte) error {
-	marks, d := parseToken(token, w.cluster, &w.selection)
+	marks, d := parseToken(token, &w.issuer, &w.selection)
 	if d != nil {
 		return kvpb.Error(d)
 	}

@@ -13,7 +13,7 @@ import (
 // A resume token names no shard, store or router, so it outlives all of them (F8). Integers are
 // big-endian:
 //
-//	format u8, cluster u64, checksum of the selection u32
+//	format u8, cluster u64 or signature (see issuer), checksum of the selection u32
 //	for each range of hashes, ascending: last hash u32, generation u32, version u64
 //	checksum of all this u32
 const (
@@ -64,7 +64,7 @@ func appendMark(b []byte, m mark) []byte {
 func endToken(b []byte) []byte { return binary.BigEndian.AppendUint32(b, crc32.ChecksumIEEE(b)) }
 
 // parseToken returns marks that cover the hashes of the selection. The token may be packed.
-func parseToken(token []byte, cluster ident.ClusterID, s *selection) ([]mark, *kvpb.ErrorDetail) {
+func parseToken(token []byte, by *issuer, s *selection) ([]mark, *kvpb.ErrorDetail) {
 	malformed := kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "the resume token is malformed: pass one of an earlier watch unchanged")
 	body := token[:max(0, len(token)-checksumBytes)]
 	switch {
@@ -82,9 +82,8 @@ func parseToken(token []byte, cluster ident.ClusterID, s *selection) ([]mark, *k
 			return nil, malformed
 		}
 	}
-	if from != cluster {
-		return nil, kvpb.Detail(kvpb.Reason_REASON_HISTORY_GONE,
-			"the resume token is of cluster %v, and this is cluster %v: watch again without the token, with the state first", from, cluster)
+	if d := by.check(from, rest); d != nil {
+		return nil, d
 	}
 	var marks []mark
 	next := uint64(s.hashes.First)

@@ -58,7 +58,7 @@ func wantRoundTrip(t *testing.T, marks []mark) (packed []byte) {
 		t.Errorf("a token of %d bytes is packed into %d, and then into %d", len(plain), len(packed), len(PackToken(packed)))
 	}
 	for _, token := range [][]byte{plain, packed} {
-		if got, d := parseToken(token, testCluster, &allKeys); !slices.Equal(got, marks) {
+		if got, d := parseToken(token, &issuer{cluster: testCluster}, &allKeys); !slices.Equal(got, marks) {
 			t.Fatalf("%d marks come back as %d others: %v", len(marks), len(got), d)
 		}
 	}
@@ -116,7 +116,7 @@ func TestARouterWithoutPackingTakesAPackedTokenForThatOfAnotherCluster(t *testin
 	if !wellFormed || binary.BigEndian.Uint32(body[9:]) != allKeys.checksum() || binary.BigEndian.Uint64(body[1:]) == testCluster {
 		t.Errorf("the token begins with %x", token[:tokenHeadBytes])
 	}
-	if _, d := parseToken(token, testCluster+1, &allKeys); d.GetReason() != kvpb.Reason_REASON_HISTORY_GONE {
+	if _, d := parseToken(token, &issuer{cluster: testCluster + 1}, &allKeys); d.GetReason() != kvpb.Reason_REASON_HISTORY_GONE {
 		t.Errorf("in another cluster: %v", d)
 	}
 }
@@ -132,7 +132,7 @@ func FuzzAForgedPackedTokenIsRefusedOrCoversAllHashes(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, packed []byte) {
 		forged := endToken(append(beginToken(nil, packedMark, allKeys.checksum(), 0), packed...))
-		marks, d := parseToken(forged, testCluster, &allKeys)
+		marks, d := parseToken(forged, &issuer{cluster: testCluster}, &allKeys)
 		if d == nil && (len(marks) > maxParts || marks[0].hashes.First != 0 || marks[len(marks)-1].hashes.Last != partition.Whole.Last) {
 			t.Errorf("%d marks from %v to %v", len(marks), marks[0], marks[len(marks)-1])
 		}

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/budget"
-	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/dispatch"
 	"github.com/miruvor/miruvor/router/guard"
@@ -56,7 +55,7 @@ type watch struct {
 	caller   *guard.Caller
 	reading  guard.Reading
 	sink     Sink
-	cluster  ident.ClusterID
+	issuer   issuer
 	checksum uint32
 	turn     int
 	spare    []*event
@@ -129,7 +128,7 @@ func (w *watch) admit(r *kvpb.WatchRequest) *kvpb.ErrorDetail {
 	if d != nil {
 		return d
 	}
-	w.cluster = table.Cluster
+	w.issuer = issuer{cluster: table.Cluster, mac: w.reading.NamespaceMAC()}
 	if w.releaseQuota, d = w.caller.OpenWatch("watch"); d != nil {
 		return d
 	}
@@ -270,8 +269,9 @@ var (
 // token needs mu.
 func (w *watch) token() *[]byte {
 	buffer := tokenBuffers.Get().(*[]byte)
-	b := beginToken(*buffer, w.cluster, w.checksum, len(w.parts))
-	*buffer = endToken(w.appendMarks(b))
+	b := w.appendMarks(beginToken(*buffer, w.issuer.cluster, w.checksum, len(w.parts)))
+	w.issuer.sign(b)
+	*buffer = endToken(b)
 	return buffer
 }
 

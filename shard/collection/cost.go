@@ -5,6 +5,7 @@ package collection
 func IsOpenEnded(encoded []byte) bool {
 	switch CodeOf(encoded) {
 	case HSet, HSetNX, HDel, HIncrBy, HIncrByFloat, HGet, HMGet, HExists, HStrLen, HLen,
+		HExpire, HPersist, HPTTL, HPExpiresAt,
 		SAdd, SRem, SIsMember, SMIsMember, SCard,
 		LPush, RPush, SortStore, LLen, LIndex, LSet, LTrim,
 		ZAdd, ZIncr, ZRem, ZCard, ZScore, ZMScore, ZRank, ZCount,

@@ -22,6 +22,9 @@ func HasEdits(t Type, body []byte) bool {
 }
 
 func (c *call) hasEdits() bool {
+	if c.expiryEntries() > 0 {
+		return false // a standby reaps by its own time, so its ranks may differ
+	}
 	if c.typ == Hash || c.typ == Set {
 		return c.loadedSoFar == 0 && c.tree.Len() > maxOrderedDump // a smaller one is not dumped by rank
 	}

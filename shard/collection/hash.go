@@ -29,7 +29,7 @@ const (
 // HashWithValues makes HRandField with a count return pairs.
 const HashWithValues = 1
 
-// hashLayout is described in hash_members.go.
+// hashLayout is described in hash_members.go and hash_expiry.go.
 var hashLayout = layout{
 	ops: []spec{
 		{code: HSet, name: "hset", event: "hset", does: writes | grows, args: 2, valid: validFields, run: hashSet, remedy: fewerMembers},
@@ -47,10 +47,16 @@ var hashLayout = layout{
 		{code: HGetAll, name: "hgetall", does: reads, run: listMembers(KindMap, writeField)},
 		{code: HRandField, name: "hrandfield", does: reads, run: hashRandom},
 		{code: HScan, name: "hscan", does: reads, ints: 2, run: scanMembers(writeField)},
+		{code: HExpire, name: "hexpire", event: "hexpire", does: writes | grows, ints: 1, args: 1, run: hashExpire, remedy: fewerMembers},
+		{code: HPersist, name: "hpersist", event: "hpersist", does: writes, args: 1, run: hashPersist, remedy: fewerMembers},
+		{code: HPTTL, name: "hpttl", does: reads, args: 1, run: hashExpiries, remedy: fewerMembers},
+		{code: HPExpiresAt, name: "hpexpiretime", does: reads, args: 1, run: hashExpiries, remedy: fewerMembers},
+		{code: HReap, name: "hreap", event: "hexpired", does: writes, run: hashReap},
 	},
+	size:  (*call).members,
 	dump:  dumpHash,
 	load:  loadHash,
-	check: checkMembers,
+	check: checkHash,
 }
 
 func validField(op *Op) error { return checkNames(op.Args[0]) }
@@ -110,11 +116,13 @@ func writeField(b *Builder, e tree.Entry) {
 }
 
 func hashSet(c *call, op *Op) error {
-	before := c.tree.Len()
+	before := c.members()
 	for i := 0; i < len(op.Args); i += 2 {
-		c.setField(c.findField(op.Args[i]), op.Args[i+1])
+		f := c.findField(op.Args[i])
+		c.setField(f, op.Args[i+1])
+		c.clearExpiry(f.key)
 	}
-	c.reply.Count(c.tree.Len() - before)
+	c.reply.Count(c.members() - before)
 	return nil
 }
 
@@ -198,12 +206,16 @@ func hashRandom(c *call, op *Op) error {
 }
 
 func dumpHash(c *call, from uint64, add func(Element) bool) {
-	c.dumpMembers(from, func(e tree.Entry) bool { return add(Element{memberName(e), fieldValue(e)}) })
+	c.dumpMembers(from, func(e tree.Entry) bool { return add(c.withExpiry(Element{memberName(e), fieldValue(e)}, e.Key)) })
 }
 
 func loadHash(c *call, e Element) error {
-	if len(e) != 2 {
+	expires := len(e) == 3 && !c.noFieldExpiry
+	if len(e) != 2 && !expires {
 		return invalid("an element of a hash is a field and a value")
 	}
-	return c.loadMember(e[0], e[1])
+	if err := c.loadMember(e[0], e[1]); err != nil || !expires {
+		return err
+	}
+	return c.loadExpiry(e[0], e[2])
 }

@@ -18,7 +18,7 @@ func writeName(b *Builder, e tree.Entry) { b.Bulk(memberName(e)) }
 
 func listMembers(kind Kind, write memberWriter) func(*call, *Op) error {
 	return func(c *call, _ *Op) error {
-		c.replyMembers(kind, c.tree.Ascend(0, c.tree.Len()), write)
+		c.replyMembers(kind, c.tree.Ascend(0, c.members()), write)
 		return nil
 	}
 }
@@ -27,7 +27,7 @@ func listMembers(kind Kind, write memberWriter) func(*call, *Op) error {
 func scanMembers(write memberWriter) func(*call, *Op) error {
 	return func(c *call, op *Op) error {
 		var step []tree.Entry
-		next := c.scanNames("", c.tree.Len(), uint64(op.Int(0)), uint64(op.Int(1)), func(e tree.Entry) { step = append(step, e) })
+		next := c.scanNames("", c.members(), uint64(op.Int(0)), uint64(op.Int(1)), func(e tree.Entry) { step = append(step, e) })
 		c.reply.Begin(KindArray)
 		c.reply.Count(next)
 		c.replyMembers(KindArray, slices.Values(step), write)
@@ -89,7 +89,7 @@ func (c *call) listingOrder(entries iter.Seq[tree.Entry]) (order []listed) {
 
 // replyRandomMembers serves HRANDFIELD and SRANDMEMBER. A negative count allows repetitions.
 func (c *call) replyRandomMembers(op *Op, kind Kind, write memberWriter) error {
-	size, count := c.tree.Len(), op.Int(0)
+	size, count := c.members(), op.Int(0)
 	switch {
 	case len(op.Ints) == 0 && size == 0:
 		c.reply.Null()

@@ -41,8 +41,11 @@ func (c *call) putMember(key []byte, insertion uint64, value []byte) {
 	c.tree.Put(key, slices.Concat(binary.AppendUvarint(digits[:0], insertion), value))
 }
 
+// members is the number of fields or members. They are the first entries of the tree.
+func (c *call) members() uint64 { return c.tree.Len() - c.expiryEntries() }
+
 func countMembers(c *call, _ *Op) error {
-	c.reply.Count(c.tree.Len())
+	c.reply.Count(c.members())
 	return nil
 }
 
@@ -55,7 +58,9 @@ func hasMember(c *call, op *Op) error {
 func removeMembers(c *call, op *Op) error {
 	removed := uint64(0)
 	for _, name := range op.Args {
-		if c.tree.Delete(memberKey(name)) {
+		key := memberKey(name)
+		c.clearExpiry(key)
+		if c.tree.Delete(key) {
 			removed++
 		}
 	}
@@ -64,7 +69,7 @@ func removeMembers(c *call, op *Op) error {
 }
 
 func (c *call) dumpMembers(from uint64, add func(tree.Entry) bool) {
-	size := c.tree.Len()
+	size := c.members()
 	entries := c.tree.Ascend(from, size)
 	if size <= maxOrderedDump {
 		all := slices.Collect(c.tree.Ascend(0, size))
@@ -97,7 +102,7 @@ func (c *call) loadMember(name, value []byte) error {
 
 func checkMembers(c *call) error {
 	seen := map[uint64]bool{}
-	for e := range c.tree.Ascend(0, c.tree.Len()) {
+	for e := range c.tree.Ascend(0, c.members()) {
 		name := memberName(e)
 		insertion, length := insertionOf(e)
 		switch {

@@ -54,7 +54,7 @@ func (c *call) scanNames(prefix string, total, cursor, count uint64, visit func(
 	count = min(max(count, 1), maxStepEntries)
 	from, _ := c.tree.Rank(hashKey(prefix, cursor, 0))
 	visited, size, last := uint64(0), 0, uint64(0)
-	for e := range c.tree.Ascend(from, c.tree.Len()) {
+	for e := range c.tree.Ascend(from, c.tree.Len()-c.expiryEntries()) {
 		if !bytes.HasPrefix(e.Key, []byte(prefix)) {
 			break
 		}

@@ -14,8 +14,8 @@ type Piece struct {
 	bytes int // of the elements that Add has taken
 }
 
-// Element is a few words, with numbers in decimal: a hash's field and value, a set's member, a list's
-// value, or a sorted set's member and score. Those of a stream begin with a tag; see stream_dump.go.
+// Element is a few words, with numbers in decimal: a hash's field, value and expiry if it has one, a set's member,
+// a list's value, or a sorted set's member and score. Those of a stream begin with a tag; see stream_dump.go.
 type Element [][]byte
 
 const (

@@ -27,7 +27,7 @@ func SourceOf(encoded []byte) []byte {
 
 // LevelOf returns the feature level that an encoded op needs.
 func LevelOf(encoded []byte) level.Level {
-	if CodeOf(encoded) == Rename {
+	if code := CodeOf(encoded); code == Rename || code == Footprint {
 		return level.Renames
 	}
 	return level.Collections

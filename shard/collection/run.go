@@ -15,7 +15,7 @@ type Stored struct {
 	// Exists is false if the key is absent or has expired.
 	Exists bool
 	Type   Type
-	// Body is the part of a head that belongs to this package.
+	// Body is the part of a head that belongs to this package, or the value of a string.
 	Body  []byte
 	Nodes Nodes
 	// Now is the shard's time in ms since 1970, for an op without one.
@@ -24,6 +24,8 @@ type Stored struct {
 	Meter Meter
 	// WantsEdit asks for Result.Edit.
 	WantsEdit bool
+	// NoFieldExpiry is set below level.FieldExpiry.
+	NoFieldExpiry bool
 }
 
 // Effect is what an op does to its key.
@@ -70,15 +72,20 @@ type call struct {
 	now   uint64
 	seed  uint64
 	reply Builder
+
+	noFieldExpiry bool
 }
 
 func run(op *Op, s Stored, limits *tree.Limits) (Result, error) {
 	if err := op.Validate(); err != nil {
 		return refused(err, 0)
 	}
+	if op.Code == Footprint && s.Exists && s.Type == String {
+		return footprintOfString(s.Body), nil
+	}
 	spec := &table[op.Code]
 	replacing := spec.does&replaces != 0 || beginsLoad(op)
-	c := &call{exists: s.Exists && !replacing, typ: spec.typ, now: cmp.Or(op.Time, s.Now), seed: op.Seed}
+	c := &call{exists: s.Exists && !replacing, typ: spec.typ, now: cmp.Or(op.Time, s.Now), seed: op.Seed, noFieldExpiry: s.NoFieldExpiry}
 	c.reply.bounded = true
 	var err error
 	switch {

@@ -50,6 +50,8 @@ func MaxAdded(encoded []byte) int {
 	switch {
 	case err != nil:
 		return 0
+	case ExpiresFields(encoded): // a name is stored three times
+		return 3*len(encoded) + 2*wordBytes*max(len(op.Args), min(len(encoded)/4, maxPieceElements))
 	case op.Code == Load: // it may hold a sorted set or pending entries
 		return 2*len(encoded) + 2*wordBytes*min(len(encoded)/2, maxPieceElements)
 	case op.Code.Type() == SortedSet:

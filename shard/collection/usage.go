@@ -3,13 +3,34 @@ package collection
 // Usage estimates the bytes of all elements from the first few. It returns 0 if the key is absent.
 const Usage Code = 3
 
+// Footprint is Usage for a key of any type: of a string it returns the length, and null if the key is absent.
+const Footprint Code = 7
+
 // usageSample and usageSampleBytes bound what Usage reads.
 const (
 	usageSample      = 128
 	usageSampleBytes = 64 << 10
 )
 
-var usageOps = []spec{{code: Usage, name: "usage", does: reads, run: estimateUsage}}
+var usageOps = []spec{
+	{code: Usage, name: "usage", does: reads, run: estimateUsage},
+	{code: Footprint, name: "footprint", does: reads, run: estimateFootprint},
+}
+
+func estimateFootprint(c *call, op *Op) error {
+	if !c.exists {
+		c.reply.Null()
+		return nil
+	}
+	return estimateUsage(c, op)
+}
+
+// footprintOfString needs no call, because a string has no tree.
+func footprintOfString(value []byte) Result {
+	var reply Builder
+	reply.Count(uint64(len(value)))
+	return Result{Reply: reply.Reply()}
+}
 
 func estimateUsage(c *call, _ *Op) error {
 	var sampled, bytes uint64

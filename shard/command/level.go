@@ -24,7 +24,7 @@ func (c *Command) Level() level.Level {
 	if s := c.Step; s != nil && (s.ThenOthers.HasOps || s.ElseOthers.HasOps) {
 		needed = max(needed, level.Collections)
 	}
-	if c.Kind == Collection {
+	if c.Kind == Collection || c.Kind == CollectionRead {
 		needed = max(needed, collection.LevelOf(c.Value))
 	}
 	for i := range c.Writes {

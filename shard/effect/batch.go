@@ -18,6 +18,10 @@ func (e *Evaluator) batch(c *command.Command) (Outcome, error) {
 	out := Outcome{Applied: true, Writes: make([]Outcome, len(c.Writes))}
 	var previous previousValues
 	for i := range c.Writes {
+		if c.Writes[i].Kind == command.Reap && e.Work-workBefore >= maxReapWork {
+			out.Writes[i].Refusal = EntryBudgetExceeded
+			continue
+		}
 		var err error
 		if out.Writes[i], err = e.one(&c.Writes[i]); err != nil {
 			return Outcome{}, err

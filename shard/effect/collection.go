@@ -1,6 +1,7 @@
 package effect
 
 import (
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/collection/tree"
 	"github.com/miruvor/miruvor/shard/command"
@@ -32,7 +33,7 @@ type OpChange struct {
 // thus stands for the whole collection: in comparisons, for readers of nodes, and in the history.
 func (e *Evaluator) writeOp(c *command.Command, before, stored *keys.Record, out *Outcome) error {
 	op, invalid := collection.ParseOp(c.Value)
-	if invalid != nil {
+	if invalid != nil || e.lacksOp(c, &op) {
 		out.Refusal = InvalidOp
 		return nil
 	}
@@ -92,7 +93,7 @@ func changeOf(c *command.Command, result *collection.Result, before *keys.Record
 // readOp executes a CollectionRead. Its reply, which may be an error, takes the place of a value.
 func (e *Evaluator) readOp(c *command.Command) (Outcome, error) {
 	op, invalid := collection.ParseOp(c.Value)
-	if invalid != nil || op.Code.Writes() {
+	if invalid != nil || op.Code.Writes() || e.lacksOp(c, &op) {
 		return Outcome{Refusal: InvalidOp}, nil
 	}
 	r, err := e.live(c.Key)
@@ -114,12 +115,12 @@ func (e *Evaluator) readOp(c *command.Command) (Outcome, error) {
 // runOp runs an op on a live record, or on nil. The store's time has decided which, never the op's:
 // an op with an older time would otherwise revive an expired key (C5).
 func (e *Evaluator) runOp(c *command.Command, op *collection.Op, r *keys.Record) (collection.Result, error) {
-	s := collection.Stored{Now: e.Store.Now(), WantsEdit: e.WantsEdits}
+	s := collection.Stored{Now: e.Store.Now(), WantsEdit: e.WantsEdits, NoFieldExpiry: e.Store.Level() < level.FieldExpiry}
 	if r != nil {
-		s.Exists, s.Type = true, r.Type
+		s.Exists, s.Type, s.Body = true, r.Type, r.Value
 	}
 	if r.IsHead() {
-		s.Body, s.Nodes = r.Value, e.Store.Nodes(c.Key, r, c.Value)
+		s.Nodes = e.Store.Nodes(c.Key, r, c.Value)
 	}
 	result, err := collection.Run(op, s)
 	e.Work += result.Work // C11

@@ -56,6 +56,9 @@ type Evaluator struct {
 	Store Store
 	// WantsEdits asks for OpChange.Edit.
 	WantsEdits bool
+	// StopsAtExpiredFields makes the read of a hash with expired fields fail with ErrExpiredFields.
+	// Otherwise commands see the fields that are stored.
+	StopsAtExpiredFields bool
 	// Work counts the bytes of the values and nodes written, and the work of ops (C11), even if they
 	// were rolled back.
 	Work int
@@ -235,16 +238,23 @@ func (e *Evaluator) live(key []byte) (*keys.Record, error) {
 // get is Store.Get, and counts the value.
 func (e *Evaluator) get(key []byte) (r *keys.Record, expired bool, err error) {
 	r, expired, err = e.Store.Get(key)
-	if r != nil {
-		e.bytesRead += uint64(len(r.Value))
+	if r == nil {
+		return nil, expired, err
 	}
+	if e.StopsAtExpiredFields && r.HasExpiredFields(e.Store.Now()) {
+		return nil, false, ErrExpiredFields
+	}
+	e.bytesRead += uint64(len(r.Value))
 	return r, expired, err
 }
 
 // reap removes a record that has expired, if it is still the one that the leader found in the
-// expiry index.
+// expiry index. It removes expired fields whatever the version.
 func (e *Evaluator) reap(c *command.Command) (Outcome, error) {
 	stored, expired, err := e.Store.Get(c.Key)
+	if err == nil && stored != nil && stored.HasExpiredFields(e.Store.Now()) {
+		return e.reapFields(c.Key, stored)
+	}
 	if err != nil || !expired || stored.Version != c.Condition.Version {
 		return Outcome{}, err
 	}

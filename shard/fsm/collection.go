@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"iter"
 
 	"github.com/miruvor/miruvor/shard/collection"
@@ -74,7 +75,7 @@ func (m *Machine) evaluateOps(c *command.Command) (effect.Outcome, error) {
 	records{m}.Savepoint()
 	out, err := m.evaluator.Apply(c)
 	if err != nil {
-		return effect.Outcome{}, err
+		return effect.Outcome{}, cmp.Or(records{m}.Rollback(), err) // see ErrExpiredFields
 	}
 	if why := m.unkept(c, &out); why != 0 {
 		return effect.Outcome{Refusal: why}, records{m}.Rollback()

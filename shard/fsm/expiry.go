@@ -17,6 +17,7 @@ import (
 // proposed.
 //
 // The space keeps an index, in order of time, of all records that will expire (keys.Expiry).
+// A hash is listed at the time of its first field, if that is earlier.
 // The leader scans the index and proposes a Reap for each expired record.
 
 // expiries is the in-memory summary of the index.
@@ -34,7 +35,7 @@ func (e *expiries) count(w *write) {
 		invariant.True(e.indexed > 0, "a record expires, and the index of expiries is empty")
 		e.indexed--
 	}
-	if !w.deleted && w.record.Expiry != 0 {
+	if !w.deleted && w.record.Due() != 0 {
 		e.indexed++
 	}
 }
@@ -45,13 +46,14 @@ func (m *Machine) flushExpiry(b engine.Batch, w *write) {
 		m.key = keys.AppendExpiry(m.key[:0], w.former, w.key)
 		b.Delete(m.view.Space(), m.key)
 	}
-	if w.deleted || w.record.Expiry == 0 {
+	due := w.record.Due()
+	if w.deleted || due == 0 {
 		return
 	}
-	m.key = keys.AppendExpiry(m.key[:0], w.record.Expiry, w.key)
+	m.key = keys.AppendExpiry(m.key[:0], due, w.key)
 	m.value = binary.LittleEndian.AppendUint64(m.value[:0], w.record.Version)
 	b.Put(m.view.Space(), m.key, m.value)
-	m.expiry.due = min(m.expiry.due, w.record.Expiry)
+	m.expiry.due = min(m.expiry.due, due)
 }
 
 // flushExpiryCount writes the number of entries if it has changed.
@@ -102,6 +104,11 @@ func (m *Machine) NextDue() uint64 {
 	return m.expiry.due
 }
 
+// Reap returns the command that removes an expired record of a version, or expired fields. It copies the key.
+func Reap(key []byte, version uint64) command.Command {
+	return command.Command{Kind: command.Reap, Key: bytes.Clone(key), Condition: command.Condition{Guard: command.IfVersion, Version: version}}
+}
+
 // Due returns a command that reaps the records expired by now, or nil if there are none. It
 // must not be called while a batch is open.
 func (m *Machine) Due(now uint64) (*command.Command, error) {
@@ -131,10 +138,7 @@ func (m *Machine) Due(now uint64) (*command.Command, error) {
 		if len(c.Writes) == 0 {
 			first = expiry
 		}
-		c.Writes = append(c.Writes, command.Command{
-			Kind: command.Reap, Key: bytes.Clone(key),
-			Condition: command.Condition{Guard: command.IfVersion, Version: version},
-		})
+		c.Writes = append(c.Writes, Reap(key, version))
 	}
 	if len(c.Writes) == 0 {
 		return nil, it.Err()

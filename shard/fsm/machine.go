@@ -321,10 +321,8 @@ func (m *Machine) apply(c *command.Command) (out effect.Outcome, err error) {
 		out, err = m.deleteRange(c)
 	case command.Reclaim:
 		out, err = m.reclaim(c)
-	case command.Collection, command.Batch, command.Txn, command.LargeTxn:
-		out, err = m.evaluateOps(c)
 	default:
-		out, err = m.evaluator.Apply(c)
+		out, err = m.evaluate(c)
 	}
 	if err != nil {
 		return effect.Outcome{}, err

@@ -34,6 +34,8 @@ func (m *Machine) setMode(c *command.Command) (out effect.Outcome, err error) {
 		if m.state.Mode.Kind == command.Standby && next.Kind != command.Standby {
 			// As after a recovery, writes may be lost whose versions clients know (B14).
 			floor = max(floor+minGenerationGap, versionAt(m.state.Time))
+			// The sessions of the primary were not copied, so a retry could apply a write that a delta had.
+			m.sessions.forgetBefore(m.state.Time)
 		}
 		m.state.Mode = next
 		m.raiseVersion(floor)
@@ -52,5 +54,12 @@ func (m *Machine) raiseVersion(floor uint64) {
 	if f := &m.feed; f.Recording {
 		f.Version = floor
 		f.boundsChanged = true
+	}
+}
+
+// forgetBefore makes the outcome of a write unknown if it was first sent before a time, and has none stored.
+func (s *sessions) forgetBefore(ms uint64) {
+	if ms > s.floor+1 {
+		s.floor, s.floorChanged = ms-1, true
 	}
 }

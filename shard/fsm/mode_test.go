@@ -151,6 +151,19 @@ func TestVersionsRiseAboveThoseOfThePrimary(t *testing.T) {
 	}
 }
 
+func TestAWriteThatIsRetriedAcrossAPromotionHasAnUnknownOutcome(t *testing.T) {
+	x := newModeRig(t)
+	x.set(command.Standby, 1, 0)
+	x.set(command.ReadWrite, 2, 0)
+	for firstSent, want := range map[uint64]effect.Refusal{modeTimeMs - 1: effect.SessionExpired, modeTimeMs: 0} {
+		put := putAtEpoch(0)
+		put.Session = command.Session{Client: firstSent, Sequence: 1, FirstSent: firstSent}
+		if out := x.do(put); out.Refusal != want || out.Applied != (want == 0) {
+			t.Errorf("first sent %d ms before the promotion: %+v", modeTimeMs-firstSent, out)
+		}
+	}
+}
+
 // A snapshot and a restart read the stored state.
 func TestTheModeIsStoredAndOutlastsSplitsAndRecoveries(t *testing.T) {
 	x := newModeRig(t)

@@ -84,7 +84,7 @@ func (m *Machine) remove(key []byte, stored *keys.Record, by cause) {
 
 func (m *Machine) stage(w write, stored *keys.Record) {
 	if stored != nil {
-		w.former = stored.Expiry
+		w.former = stored.Due()
 	}
 	m.expiry.count(&w)
 	m.overlay.add(w)

@@ -77,8 +77,8 @@ func (m *Machine) findLocks(p *Part, c *command.Command) error {
 		if err != nil {
 			return err
 		}
-		if r != nil && r.Expiry > p.PreparedMs {
-			l.expiry = r.Expiry
+		if r != nil && !r.Expired(p.PreparedMs) {
+			l.expiry = r.Due() // a reader would have to reap the fields
 		}
 	}
 	return nil

@@ -97,6 +97,9 @@ func (m *Machine) prepare(c *command.Command, index uint64) (effect.Outcome, err
 	if l := m.conflict(c); l != nil {
 		return m.refuseLocked(l), nil
 	}
+	if done, err := m.reapFieldsOf(c); !done {
+		return effect.Outcome{Refusal: effect.EntryBudgetExceeded}, err
+	}
 	p, err := m.newPart(c, encodePart(c, m.state.Time, m.state.Level), m.state.Time, m.state.Level)
 	if err != nil {
 		return effect.Outcome{}, err
@@ -166,6 +169,9 @@ func (m *Machine) decide(c *command.Command, index uint64) (effect.Outcome, erro
 
 // runAtHome chooses the branch of the whole transaction, and runs the home's part of it.
 func (m *Machine) runAtHome(c *command.Command) (effect.Outcome, error) {
+	if done, err := m.reapFieldsOf(c); !done {
+		return effect.Outcome{Refusal: effect.EntryBudgetExceeded}, err
+	}
 	compared, err := m.evaluator.Compare(c)
 	if err != nil {
 		return effect.Outcome{}, err

@@ -1,6 +1,7 @@
 package fsmtest
 
 import (
+	"maps"
 	"slices"
 	"testing"
 
@@ -127,4 +128,52 @@ func TestADeltaHasNoEditAcrossARename(t *testing.T) {
 	if len(page.Records) != 2 || !page.Records[0].Deleted || page.Records[1].Deleted || len(page.Edits) != 1 || page.Edits[0].FromVersion != renamed {
 		t.Errorf("after a rename at version %d, the page is %v", renamed, page)
 	}
+}
+
+// The other properties compare shards with shards, which share the code of a rename.
+func TestRenamesKeepTheElementsThatAModelHas(t *testing.T) {
+	type list struct {
+		elements []string
+		expiry   uint64
+	}
+	all := []string{"a", twin("a"), twin("a") + "2"}
+	rapid.Check(t, func(t *rapid.T) {
+		s, model := newScene(t), map[string]list{}
+		for step := range 12 {
+			order := rapid.Permutation(all).Draw(t, "keys")
+			key, other := order[0], order[1]
+			l, exists := model[key]
+			switch action := rapid.SampledFrom([]string{"push", "push", "rename", "rename", "expire", "wait"}).Draw(t, "action"); {
+			case action == "push":
+				op := push(8, 250+step) // from 257 bytes each is a node
+				s.run(key, op)
+				for _, element := range op.Args {
+					l.elements = append(l.elements, string(element))
+				}
+				model[key] = l
+			case action == "rename":
+				s.run(other, renameFrom(key))
+				if exists {
+					model[other] = l
+					delete(model, key)
+				}
+			case action == "expire" && exists:
+				s.apply(expireIn(key, 15))
+				model[key] = list{l.elements, s.nowMs + 15}
+			default:
+				s.nowMs += 10
+				maps.DeleteFunc(model, func(_ string, l list) bool { return l.expiry != 0 && l.expiry < s.nowMs })
+				s.Reclaim()
+			}
+		}
+		for _, key := range all {
+			var got []string
+			for _, item := range s.run(key, everything).Items {
+				got = append(got, string(item.Bytes))
+			}
+			if want := model[key].elements; !slices.Equal(got, want) {
+				t.Fatalf("%s has %d elements, and %d in the model, or others", key, len(got), len(want))
+			}
+		}
+	})
 }

@@ -31,6 +31,22 @@ func (r *Record) IsHead() bool { return r != nil && r.Type != collection.String 
 // Expired reports whether the record has expired at shard time now.
 func (r *Record) Expired(now uint64) bool { return r.Expiry != 0 && r.Expiry <= now }
 
+// HasExpiredFields reports whether the record is a live hash with fields that must be reaped (C29).
+func (r *Record) HasExpiredFields(now uint64) bool {
+	return r.Type == collection.Hash && !r.Expired(now) && r.Due() != 0 && r.Due() <= now
+}
+
+// Due is when the record or the first of its fields expires, 0 for never.
+func (r *Record) Due() uint64 {
+	if r.Type != collection.Hash {
+		return r.Expiry
+	}
+	if first := collection.FirstFieldExpiry(r.Value); first != 0 && !r.Expired(first) {
+		return first
+	}
+	return r.Expiry
+}
+
 // AppendRecord encodes a record.
 func AppendRecord(b []byte, r Record) []byte {
 	start := len(b)

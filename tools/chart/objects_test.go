@@ -72,6 +72,33 @@ func TestDaemonsAcceptTheirConfiguration(t *testing.T) {
 	}
 }
 
+func TestALocationStartsAFollower(t *testing.T) {
+	if got := render(t).deployments; len(got) > 0 {
+		t.Errorf("without a location there are %d deployments", len(got))
+	}
+	r := render(t, "--set=raft.log=disk,backup.location=s3://b/copy,backup.recipients={age1x},standby.location=s3://b/prod,standby.identitySecret=key")
+	for name, want := range map[string]string{
+		"miruvor-backup":  "miructl backup follow s3://b/copy --users --every=10s --keep=7d --recipient=age1x",
+		"miruvor-standby": "miructl standby follow s3://b/prod --identity=/etc/miruvor/identity/identity",
+	} {
+		pod := r.deployments[name].Spec.Template
+		if len(pod.Spec.Containers) != 1 || strings.Join(pod.Spec.Containers[0].Command, " ") != want {
+			t.Fatalf("%s has %v, want the command %s", name, pod.Spec.Containers, want)
+		}
+		args := append(strings.Fields(want)[1:], "--help")
+		if out, err := exec.Command(filepath.Join(os.Getenv("MIRUVOR_BIN"), "miructl"), args...).CombinedOutput(); err != nil {
+			t.Errorf("%s: %v\n%s", name, err, out)
+		}
+		config := volumeNamed(pod.Spec, "config").ConfigMap
+		if r.configs[config.Name].Data[config.Items[0].Key] == "" {
+			t.Errorf("the profile of %s is not in %s", name, config.Name)
+		}
+		if selects(r.services["miruvor"].Spec.Selector, pod.Labels) {
+			t.Errorf("clients are sent to the pod of %s", name)
+		}
+	}
+}
+
 func TestSecretsAreRandomOrComeFromElsewhere(t *testing.T) {
 	password := func() string { return string(render(t).secrets["miruvor-admin"].Data["password"]) }
 	if a, b := password(), password(); a == b || len(a) < 32 {
@@ -105,6 +132,7 @@ func TestBadValuesAreRefusedByName(t *testing.T) {
 		"store.memory=256Mi":      "at least 512Mi",
 		"pd.config.raft-log=disk": "sets raft-log itself",
 
+		"standby.location=s3://b/prod":              "needs raft.log=disk",
 		"tls.existingSecret=a,tls.issuerRef.name=b": "exclude each other",
 	} {
 		if out, err := template("--set=" + values); err == nil || !strings.Contains(out, want) {

@@ -21,6 +21,7 @@ const chartDir = "../../deploy/helm/miruvor"
 // release holds the rendered objects by name.
 type release struct {
 	sets         map[string]apps.StatefulSet
+	deployments  map[string]apps.Deployment
 	jobs         map[string]batch.Job
 	services     map[string]core.Service
 	secrets      map[string]core.Secret
@@ -58,6 +59,8 @@ func render(t *testing.T, flags ...string) (r release) {
 		switch head.APIVersion + " " + head.Kind {
 		case "apps/v1 StatefulSet":
 			add(t, &r.sets, head.Name, text)
+		case "apps/v1 Deployment":
+			add(t, &r.deployments, head.Name, text)
 		case "batch/v1 Job":
 			add(t, &r.jobs, head.Name, text)
 		case "v1 Service":

@@ -25,6 +25,7 @@ const sequentialWriters = 2
 
 // Backups run under transfers without tags and under writers that count up through many keys. A
 // shard splits during the first, and a store is killed during the second. Each is of one moment.
+// Then cuts without a break must let a split and a move end.
 func TestEndToEndABackupUnderLoadIsOfOneMoment(t *testing.T) {
 	t.Parallel()
 	from, to := startCluster(t, 3, 4, "--max-replicas=16"), startCluster(t, 1, 3, fewReplicas)
@@ -52,6 +53,65 @@ func TestEndToEndABackupUnderLoadIsOfOneMoment(t *testing.T) {
 	if store := from.storeWithPins(); store >= 0 {
 		t.Errorf("store %d holds pins after the backups", store+1)
 	}
+	from.splitAndMoveBesideCuts(stop)
+}
+
+// splitAndMoveBesideCuts makes cuts as fast as the shards allow. They take the drains that a split needs under
+// transactions (X11), and each pauses the log that a move changes.
+func (c *cluster) splitAndMoveBesideCuts(stopTransactions func()) {
+	ctx, stop := context.WithCancel(c.t.Context())
+	kv := c.open()
+	defer kv.Close()
+	var cutting sync.WaitGroup
+	defer cutting.Wait()
+	defer stop()
+	var cuts atomic.Int64
+	cutting.Go(func() {
+		for ctx.Err() == nil {
+			if cut, err := kv.CreateHeldCut(ctx); err == nil {
+				cuts.Add(1)
+				_ = kv.ReleaseCut(ctx, cut.Token)
+			}
+		}
+	})
+	awaitCut := func() {
+		before := cuts.Load()
+		eventually(c.t, 2*time.Minute, "a cut", func() error {
+			if cuts.Load() == before {
+				return fmt.Errorf("none has followed the first %d", before)
+			}
+			return nil
+		})
+	}
+	awaitCut()
+	began := time.Now()
+	c.split(c.shardList()[0].ID, 2*time.Minute)
+	c.t.Logf("the split has ended after %v and %d cuts", time.Since(began), cuts.Load())
+	awaitCut()
+	stopTransactions()
+	c.rebuildLeader(c.shardList()[0].ID)
+	c.t.Logf("the move has ended after %v and %d cuts", time.Since(began), cuts.Load())
+	awaitCut()
+}
+
+// rebuildLeader has the steps of a move in a cluster without a spare store: a leader hands over and leaves, and a
+// learner gets a snapshot and becomes a voter.
+func (c *cluster) rebuildLeader(id uint64) {
+	var removed replica
+	eventually(c.t, 2*time.Minute, "a new replica in place of the leader", func() error {
+		shards := c.shardList()
+		s := shards[slices.IndexFunc(shards, func(s shard) bool { return s.ID == id })]
+		if i := slices.IndexFunc(s.Replicas, func(r replica) bool { return r.Leads }); i >= 0 && removed.Peer == "" {
+			removed = s.Replicas[i]
+		}
+		if slices.ContainsFunc(s.Replicas, func(r replica) bool { return r.Peer == removed.Peer }) {
+			return fmt.Errorf("%+v", miructl(c.t, "", c.pd.addr, "shard", "remove-replica", fmt.Sprint(id), "--from", fmt.Sprint(removed.Store), "--wait"))
+		}
+		if removed.Peer == "" || len(s.Replicas) < 3 || slices.ContainsFunc(s.Replicas, func(r replica) bool { return r.Role != "voter" }) {
+			return fmt.Errorf("%+v", s.Replicas)
+		}
+		return nil
+	})
 }
 
 // writeBallast writes keys that sort between the halves of the accounts. They exceed what a router

@@ -5,18 +5,16 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/miruvor/miruvor/internal/access"
-	"github.com/miruvor/miruvor/internal/tlsconfig"
+	"github.com/miruvor/miruvor/internal/tlstest"
 	"github.com/miruvor/miruvor/tools/internal/proc"
 )
 
-// followedCluster has TLS, users and an encrypted continuous backup.
+// followedCluster has a continuous backup.
 type followedCluster struct {
 	console
 	redis    *redis.Client
@@ -24,37 +22,20 @@ type followedCluster struct {
 	follower *process
 }
 
-func startFollowed(t *testing.T, location string) *followedCluster {
-	c, ca, _ := protectedConsole(t)
-	password, err := access.ReadSecretFile(c.dir + "/admin")
-	if err != nil {
-		t.Fatal(err)
-	}
-	encryption, err := tlsconfig.Files{CA: ca}.ClientConfig()
-	if err != nil {
-		t.Fatal(err)
-	}
-	f := &followedCluster{console: c, location: " " + location}
-	f.redis = redis.NewClient(&redis.Options{Addr: c.router.redis, Username: "admin", Password: password, TLSConfig: encryption, ReadTimeout: time.Minute})
-	t.Cleanup(func() { f.redis.Close() })
-	recipient := strings.TrimSpace(c.ctl(c.words("backup keygen @key")...))
-	f.follower = c.newFollower("--users --recipient " + recipient + f.location)
-	return f
-}
-
 func (c console) newFollower(flags string) *process {
 	args := c.words("backup follow --every 300ms --endpoints " + c.router.addr + " " + flags)
 	return &process{t: c.t, spec: proc.Spec{Name: "follower", Path: built(c.t, "miructl"), Args: args, Log: c.dir + "/follower.log"}}
 }
 
-// undoAMistake follows the runbook of that name. The follower is killed on the way.
-func (s s3Server) undoAMistake(t *testing.T) {
+// followRunbooks undoes a mistake, and then loses the region. The follower is killed on the way.
+func (s s3Server) followRunbooks(t *testing.T) {
 	const location = "s3://" + s3Bucket + "/continuous"
-	c := startFollowed(t, location+s.flags)
+	authority := tlstest.NewAuthority(t)
+	standby, c := startRegion(t, authority), startRegion(t, authority)
+	c.location = " " + location + s.flags
 	c.write(0, 3000)
-	c.follower.start()
-	c.awaitDelta()
-	c.expect("cluster status", 0, "newest delta")
+	c.protect(standby)
+	c.use().expect("cluster status", 0, "newest delta")
 	c.write(3000, 3300)
 	c.follower.kill()
 	c.run("user add ann --role readonly --generate-password")
@@ -78,10 +59,21 @@ func (s s3Server) undoAMistake(t *testing.T) {
 	c.expect("kv get old/1", 0, "")
 	c.expect(restore+" --identity @key --to-namespace before", 0, "applied: namespace before")
 
+	want = c.digest()
+	c.awaitDelta()
 	c.follower.stop()
 	c.expect("backup ls --verify"+c.location, 0, "verified")
 	c.expect(restore+" --identity @key --merge --dry-run", 0, before.Format("15:04:05.000"))
 	c.expect("backup forget "+location+"/", 0, "forgotten")
+
+	killAll(c.all()...)
+	standby.use().expect("standby promote"+c.source(), 0, "promoted")
+	if got := standby.digest(); got != want {
+		t.Errorf("the promoted cluster has %s, want %s", got, want)
+	}
+	standby.expect("user ls", 0, "ann")
+	standby.expect("namespace ls", 0, "before")
+	standby.run("kv put a 1")
 }
 
 // write changes strings, a queue and a stream.

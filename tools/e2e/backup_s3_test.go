@@ -43,7 +43,7 @@ func TestEndToEndABackupGoesThroughS3(t *testing.T) {
 	server.awaitBucket()
 	server.checkErrors(from)
 	server.awaitWrites()
-	t.Run("continuous", server.undoAMistake)
+	t.Run("continuous", server.followRunbooks)
 
 	at := " s3://" + s3Bucket + "/monday" + server.flags
 	from.expect("backup create --users"+at, 0, "holds keys, settings, users")

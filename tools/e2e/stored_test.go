@@ -3,6 +3,7 @@ package e2e
 import (
 	"fmt"
 	"maps"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -57,14 +58,27 @@ func TestEndToEndStoredBackupsRestore(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1, 2, fewReplicas)
 	for _, dir := range storedBuilds(t) {
-		c.ctl("backup", "ls", filepath.Join(dir, "backup"), "--verify")
-		c.ctl("backup", "restore", filepath.Join(dir, "backup"))
-		t.Log("restored", dir)
-		c.expectRestored(storedRecords(t, dir))
-		c.deleteSamples("")
-		if slices.Contains(readLines(t, filepath.Join(dir, "formats.txt")), "feature level 8") {
-			c.inDatabase3("$5\r\nvalue\r\n", "getdel", "stored")
+		c.restoreStored(dir, "backup")
+		if _, err := os.Stat(filepath.Join(dir, "chain")); err == nil {
+			c.restoreStored(dir, "chain")
 		}
+	}
+}
+
+// restoreStored checks a backup of a stored build, and leaves the cluster empty.
+func (c *cluster) restoreStored(dir, name string) {
+	c.t.Helper()
+	source := []string{filepath.Join(dir, name)}
+	if _, err := os.Stat(source[0] + ".key"); err == nil {
+		source = append(source, "--identity", source[0]+".key")
+	}
+	c.ctl(append([]string{"backup", "ls", "--verify"}, source...)...)
+	c.ctl(append([]string{"backup", "restore"}, source...)...)
+	c.t.Log("restored", source[0])
+	c.expectRestored(storedRecords(c.t, dir))
+	c.deleteSamples("")
+	if slices.Contains(readLines(c.t, filepath.Join(dir, "formats.txt")), "feature level 8") {
+		c.inDatabase3("$5\r\nvalue\r\n", "getdel", "stored")
 	}
 }
 

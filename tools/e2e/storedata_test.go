@@ -20,6 +20,7 @@ import (
 //
 //	data.tar.gz   the directories of a placement driver and four stores
 //	backup/       a backup of the same records
+//	chain/        from level 8, a base and deltas that end with them, encrypted if there is a chain.key
 //	records.json  the records
 //	formats.txt   the feature level and the formats of the build
 const storedDir = "testdata/stored"
@@ -49,6 +50,9 @@ func storeData(t *testing.T, target, raftLog string) {
 	}
 	c.begin()
 	c.ageData()
+	if c.featureLevel().Level >= 8 {
+		c.storeChain(dir, raftLog == "disk")
+	}
 	c.ctl("backup", "create", filepath.Join(dir, "backup"))
 	records, err := json.Marshal(c.samples())
 	if err != nil {
@@ -70,6 +74,32 @@ func storeData(t *testing.T, target, raftLog string) {
 	if err := os.CopyFS(target, os.DirFS(dir)); err != nil {
 		t.Fatal(err)
 	}
+}
+
+// storeChain follows further writes: new, changed and deleted keys, and an edit of a large collection.
+// A second follower goes on from the first.
+func (c *cluster) storeChain(dir string, encrypted bool) {
+	c.t.Helper()
+	f, flags := &followedCluster{console: console{c, c.t.TempDir()}, location: " " + dir + "/chain"}, "--users"
+	if encrypted {
+		flags += " --recipient " + strings.TrimSpace(c.ctl("backup", "keygen", dir+"/chain.key"))
+	}
+	follower := f.newFollower(flags + f.location)
+	follower.start()
+	f.awaitDelta()
+	c.writeSamples("followed")
+	c.writeLaterSamples("followed")
+	f.awaitDelta()
+	follower.stop()
+	follower.start()
+	c.deleteSamples("followed/binary")
+	conn := redistest.Dial(c.t, c.router.redis)
+	defer conn.Close()
+	expectText(c.t, conn.Do("lpop", samplePrefix+"first/long"), "$1\r\na")
+	f.awaitDelta()
+	follower.stop()
+	c.ctl("backup", "forget", dir+"/chain")
+	c.ctl("backup", "ls", dir+"/chain", "--verify")
 }
 
 // planWithLog plans a cluster of three shards with the given raft.log.

@@ -11,11 +11,17 @@ import (
 )
 
 // clockFlags lets miruchaos shift the store's wall clock. Go reads the time past the C library,
-// and time namespaces leave the wall clock alone, so this cannot be done from outside.
+// and time namespaces leave the wall clock alone, so this cannot be done from outside. It also lets a power
+// failure change the boot ID.
 func (o *options) clockFlags(f *pflag.FlagSet) {
 	var c shiftedClock
 	f.StringVar(&c.file, "clock-offset-file", "", "`file` with a duration that is added to the wall clock")
 	o.config.Now = c.now
+	f.Func("boot-id-file", "`file` with the machine's boot ID, if it exists", func(path string) error {
+		id, _ := os.ReadFile(path) // it is missing until the first reboot
+		o.config.OSBoot = string(id)
+		return nil
+	})
 }
 
 // shiftedClock follows the file with a short delay.

@@ -29,8 +29,26 @@ func planMemoryUsage(p *Planner, args [][]byte) Reply {
 			return Fails(ErrSyntax)
 		}
 	}
-	// A job could ask for the type first, but two reads at once are several times faster in a pipeline.
 	key := args[2]
+	if !p.Database.HasOthers() {
+		return planUsageOfOlderStores(p, key)
+	}
+	p.op(key, collection.Op{Code: collection.Footprint})
+	return func(w *wire.Writer, responses []*kvpb.Response) {
+		reply, d := write.ReplyOf(responses[0])
+		if d != nil {
+			w.Fail(TextOf(d))
+		} else if bytes := reply.Decode(); bytes.IsNull() {
+			w.Null()
+		} else {
+			w.Int(int64(len(key)) + bytes.Int)
+		}
+	}
+}
+
+// planUsageOfOlderStores is for a cluster without other databases, whose stores may lack collection.Footprint.
+// A job could ask for the type first, but two reads at once are several times faster in a pipeline.
+func planUsageOfOlderStores(p *Planner, key []byte) Reply {
 	p.Head(key)
 	p.op(key, collection.Op{Code: collection.Usage})
 	return func(w *wire.Writer, responses []*kvpb.Response) {

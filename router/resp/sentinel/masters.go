@@ -11,15 +11,17 @@ import (
 // name is a master's name, and the namespace for which it stands.
 type name struct{ name, namespace string }
 
-// names returns those that the client may ask for: a user of a namespace learns of no other.
+// names returns those that the client may ask for: only one that may view the cluster, or a guest,
+// learns of other namespaces.
 func (c *conn) names() []name {
 	own, known := c.caller.Namespace()
 	if !known && !c.isGuest() {
 		return nil
 	}
+	seesAll := c.isGuest() || own.IsRoot() && c.caller.Monitors()
 	var names []name
 	for _, n := range c.server.config.Guard.Policy().Record().Namespaces {
-		if own.IsRoot() || n.Name == own.Name {
+		if !n.Removing && (seesAll || n.Name == own.Name) {
 			names = append(names, name{n.Name, n.Name})
 		}
 	}

@@ -176,8 +176,10 @@ func TestSubscribersLearnOfEachMove(t *testing.T) {
 func TestAUserLearnsOnlyOfItsNamespace(t *testing.T) {
 	shop, shopSecret := access.NewToken("test")
 	root, rootSecret := access.NewToken("test")
+	watcher, watcherSecret := access.NewToken("test")
 	policy := &pdpb.AccessPolicy{Enabled: true, Users: []*pdpb.User{
 		{Name: "shop", Namespace: "shop", Tokens: []*pdpb.Secret{shopSecret}}, {Name: "root", Tokens: []*pdpb.Secret{rootSecret}},
+		{Name: "watcher", Roles: []string{access.RoleMonitor}, Tokens: []*pdpb.Secret{watcherSecret}},
 	}}
 	g := guardOf(policy, "blog", "shop")
 	f := start(t, g, three[0], three...)
@@ -186,7 +188,8 @@ func TestAUserLearnsOnlyOfItsNamespace(t *testing.T) {
 		c.expect(line, "-NOAUTH")
 	}
 	c.expect("auth wrong", "-WRONGPASS", "hello 3 auth shop wrong", "-WRONGPASS",
-		"auth "+root, "+OK", "role", "*2 sentinel *3 blog shop mymaster",
+		"auth "+root, "+OK", "sentinel masters", "*1 *20 name mymaster", "sentinel get-master-addr-by-name shop", "*-1",
+		"auth "+watcher, "+OK", "role", "*2 sentinel *3 blog shop mymaster",
 		"hello 2 auth shop "+shop, "*12", "role", "*2 sentinel *2 shop mymaster",
 		"sentinel get-master-addr-by-name blog", "*-1")
 	c.expect("sentinel get-master-addr-by-name mymaster", c.ask("sentinel get-master-addr-by-name shop"), "subscribe +switch-master", "*3")

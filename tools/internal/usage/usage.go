@@ -125,6 +125,20 @@ func parse(line string) (Sample, error) {
 	}, nil
 }
 
+// PeakRSSBytes returns the most memory that a running process has had.
+func PeakRSSBytes(p Process) (int64, error) {
+	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.PID))
+	if err != nil {
+		return 0, readError(p.PID, err)
+	}
+	_, line, _ := strings.Cut(string(text), "\nVmHWM:")
+	var kiB int64
+	if _, err := fmt.Sscan(line, &kiB); err != nil {
+		return 0, fmt.Errorf("/proc/%d/status has no VmHWM, so the process has ended: %w", p.PID, err)
+	}
+	return kiB << 10, nil
+}
+
 // Busy returns the machine's CPU time since boot, including steal time. The part not spent by
 // the measured processes is noise.
 func Busy() (time.Duration, error) {

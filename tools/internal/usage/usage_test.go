@@ -28,6 +28,20 @@ func TestOwnCPUTimeIsMeasured(t *testing.T) {
 	}
 }
 
+func TestPeakMemoryOutlastsItsRelease(t *testing.T) {
+	const size = 64 << 20
+	memory, err := syscall.Mmap(-1, 0, size, syscall.PROT_WRITE, syscall.MAP_PRIVATE|syscall.MAP_ANON|syscall.MAP_POPULATE)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := syscall.Munmap(memory); err != nil {
+		t.Fatal(err)
+	}
+	if peak, err := PeakRSSBytes(Self()); err != nil || peak < size/2 || peak > 16*size {
+		t.Errorf("the peak after %d bytes is %d: %v", size, peak, err)
+	}
+}
+
 func TestAnIdleProcessCostsNothing(t *testing.T) {
 	sleeper := exec.Command("sleep", "60")
 	if err := sleeper.Start(); err != nil {

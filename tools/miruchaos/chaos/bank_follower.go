@@ -17,34 +17,26 @@ const (
 	restoredTimes = 4
 )
 
-// follower runs backup follow, kills it once, and starts it again whenever it ends.
+// follower runs backup follow.
 type follower struct {
+	*service
 	cluster *cluster
 	dir     string
-	cancel  context.CancelFunc
-	done    chan struct{}
 }
 
+// startFollower starts the bank's, which is killed once.
 func startFollower(ctx context.Context, c *cluster) *follower {
-	f := &follower{cluster: c, dir: filepath.Join(c.dir, fmt.Sprint("continuous-", c.round)), done: make(chan struct{})}
-	ctx, f.cancel = context.WithCancel(ctx)
-	go func() {
-		defer close(f.done)
-		for n, limit := 0, firstFollowerTime; ctx.Err() == nil; n, limit = n+1, time.Hour {
-			running, kill := context.WithTimeout(ctx, limit)
-			_, _ = c.miructl(running, c.routers[n%len(c.routers)], "backup", "follow", "--every=150ms", f.dir) // succeeded shows a lasting failure
-			kill()
-			select {
-			case <-time.After(backupEvery):
-			case <-ctx.Done():
-			}
-		}
-	}()
+	dir := filepath.Join(c.dir, fmt.Sprint("continuous-", c.round))
+	f := &follower{c.startService(ctx, "backup", "follow", "--every=150ms", dir), c, dir}
+	time.AfterFunc(firstFollowerTime, f.kill)
 	return f
 }
 
 // chain is a part of the output of backup ls.
-type chain struct{ From, To time.Time }
+type chain struct {
+	From, To time.Time
+	EndedBy  string `json:"ended_by"`
+}
 
 func (f *follower) chains(ctx context.Context) ([]chain, error) {
 	out, err := f.cluster.miructl(ctx, f.cluster.router, "backup", "ls", "--verify", "--output=json", f.dir)
@@ -65,11 +57,6 @@ func (f *follower) succeeded() func(context.Context) error {
 		}
 		return err
 	}
-}
-
-func (f *follower) stop() {
-	f.cancel()
-	<-f.done
 }
 
 func (f *follower) restores(ctx context.Context) (all []restore, _ error) {

@@ -28,6 +28,9 @@ func Run(ctx context.Context, c Config) error {
 	if c.Bank {
 		return runBank(ctx, cluster, r)
 	}
+	if c.Backups {
+		return runChain(ctx, cluster, r)
+	}
 	if c.Queues {
 		return runQueues(ctx, cluster, r)
 	}

@@ -23,6 +23,7 @@ type Config struct {
 	Bank           bool          // the workload is the bank
 	Queues         bool          // the workload is the queues
 	Pipelines      bool          // the workload is the ordered pipelines
+	Backups        bool          // the workload is that of a continuous backup
 	TxnSyncOff     bool          // the setting txn.sync is off
 	RaftLog        string        // as for miruvor-pd
 	WALSync        string        // as for miruvor-pd
@@ -53,9 +54,15 @@ func (c *Config) Validate() error {
 		return errors.New("a power cut may lose writes in this cluster: use at least 3 stores, --raft-log=disk or --wal-sync=always")
 	case c.Bank && c.Queues, c.Pipelines && (c.Bank || c.Queues):
 		return errors.New("--bank, --queues and --pipelines are different workloads: choose one")
+	case c.Backups && (c.Bank || c.Queues || c.Pipelines):
+		return errors.New("--backups is a workload of its own: choose one")
+	case c.Backups && c.has(ofClocks):
+		return errors.New("--faults skew moves the expiries that --backups checks: use --bank")
+	case slices.Contains(c.Faults, "forced-recovery") && (!c.Backups || c.Splits || c.Stores != replicas || c.RaftLog != "memory"):
+		return errors.New("--faults forced-recovery needs --backups, 3 stores and --raft-log=memory, without --splits")
 	case (c.Queues || c.Pipelines) && c.has(ofLoss):
 		return errors.New("--faults power-failure may lose acknowledged writes, which --queues and --pipelines do not allow")
-	case (c.has(ofLoss) || c.has(ofClocks)) && !c.Bank && !c.Queues && !c.Pipelines:
+	case (c.has(ofLoss) || c.has(ofClocks)) && !c.Bank && !c.Queues && !c.Pipelines && !c.Backups:
 		return errors.New("--faults power-failure and skew break what the default workload checks: add --bank")
 	case c.has(ofLoss) && c.WALSync == "never" && c.RaftLog != "disk":
 		return errors.New("--faults power-failure would lose the bank's capital: use --wal-sync=interval or always")
@@ -78,7 +85,7 @@ func (c *Config) has(class class) bool {
 func (c *Config) needsFUSE() bool { return c.has(ofSpace) || c.has(ofPower) || c.has(ofLoss) }
 
 func (c *Config) routers() int {
-	if c.Bank || c.Queues || c.Pipelines {
+	if c.Bank || c.Queues || c.Pipelines || c.Backups {
 		return 2
 	}
 	return 1

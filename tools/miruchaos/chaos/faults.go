@@ -26,7 +26,7 @@ const (
 	ofLinks                  // a firewall before each store, which hides the refused connections of a dead one
 	ofSpace                  // FUSE
 	ofPower                  // FUSE, and settings or stores enough to survive it
-	ofLoss                   // FUSE and the bank, because it may lose acknowledged writes
+	ofLoss                   // FUSE, and the bank or the backups, because it may lose acknowledged writes
 	ofClocks                 // a special build of the store, and the bank or the queues, because the mutex relies on clocks
 )
 
@@ -59,10 +59,11 @@ var faults = []namedFault{
 	{"torn-writes", ofPower, audited(tornWrites)},
 	{"log-gap", ofPower, audited(logGap)},
 	{"power-failure", ofLoss, powerFailure},
+	{"forced-recovery", ofLoss, forcedRecovery},
 	{"skew", ofClocks, skew},
 }
 
-// AllFaults lists every fault. Only power-failure may lose an acknowledged write.
+// AllFaults lists every fault. Only power-failure and forced-recovery may lose an acknowledged write.
 func AllFaults() []string { return faultsUpTo(ofClocks) }
 
 // DefaultFaults names those that are quick and work on any machine.

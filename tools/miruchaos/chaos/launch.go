@@ -62,6 +62,10 @@ func (c *cluster) plan() error {
 			p.spec.Path = filepath.Join(c.config.BinDir, skewedStore)
 			p.flags("--clock-offset-file=" + p.clockFile())
 		}
+		if c.config.showsReboots() {
+			p.spec.Path = filepath.Join(c.config.BinDir, skewedStore)
+			p.flags("--boot-id-file=" + p.bootFile())
+		}
 		p.logDir = p.home + "-memory"
 		if c.config.RaftLog == "disk" {
 			p.logDir = filepath.Join(p.home, "log", "raft")

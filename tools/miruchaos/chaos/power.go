@@ -102,6 +102,9 @@ func (c *cluster) cutPower(r *rand.Rand, victims []*process, loss disk.Loss) (st
 		if err == nil && p != c.pd && c.config.RaftLog == "memory" {
 			err = p.loseLog()
 		}
+		if err == nil && c.config.showsReboots() {
+			err = p.reboot(r.Uint64())
+		}
 		if err != nil {
 			return said, err
 		}

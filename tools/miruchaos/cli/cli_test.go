@@ -35,6 +35,8 @@ func TestBadCommandLinesStartNothing(t *testing.T) {
 		{"--faults=skew", "add --bank"},
 		{"--bank --queues", "choose one"},
 		{"--queues --faults=power-failure", "may lose acknowledged writes"},
+		{"--bank --backups", "choose one"},
+		{"--bank --faults=forced-recovery", "needs --backups"},
 		{"--bogus", "--bogus"},
 		{"more", "more"},
 	} {

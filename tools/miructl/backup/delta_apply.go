@@ -2,7 +2,6 @@ package backup
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"iter"
 	"slices"
@@ -31,19 +30,27 @@ type Applier struct {
 	From Location
 	// Patience is how long to try again with one batch. Default 1 min.
 	Patience time.Duration
+	// Checked, if set, runs when all that a delta needs has been read, and before its first write.
+	Checked func(context.Context) error
 
 	applied Link // the last delta, unless another was begun after it
 }
 
-// Apply verifies a delta, and then writes it.
+// Apply writes a delta. A missing or damaged file fails it before the first write, also one of the base.
 func (a *Applier) Apply(ctx context.Context, d *Delta, done *bulk.Progress) error {
 	if err := d.Verify(ctx); err != nil {
 		return err
 	}
-	certain := a.applied == d.Previous
+	states := &deltaStates{delta: d, from: a.From, cluster: a.To, certain: a.applied == d.Previous}
+	defer states.edited.close()
+	if err := states.prepare(ctx); err != nil {
+		return err
+	}
+	r := &restoration{to: a.To, done: done, options: RestoreOptions{Existing: Overwrite, Patience: a.Patience, Checked: a.Checked}.withDefaults()}
+	if err := r.options.Checked(ctx); err != nil {
+		return err
+	}
 	a.applied = Link{}
-	r := &restoration{to: a.To, done: done, options: RestoreOptions{Existing: Overwrite, Patience: a.Patience}.withDefaults()}
-	states := &deltaStates{delta: d, from: a.From, cluster: a.To, certain: certain, rebuilt: map[string]bool{}}
 	if err := r.batches(ctx, states, r.writeBatch, r.writeLarge); err != nil {
 		return err
 	}
@@ -99,51 +106,31 @@ type deltaStates struct {
 	cluster Source
 	// certain says that the cluster has exactly the delta before.
 	certain bool
-	// rebuilt are the keys that are left to the chain.
-	rebuilt map[string]bool
+	// edited holds the collections that the delta has only an edit of, as they will be.
+	edited recordSpool
 }
 
-func (s *deltaStates) records(ctx context.Context) iter.Seq2[*kvpb.Record, error] {
-	return func(yield func(*kvpb.Record, error) bool) {
-		emit := func(r *kvpb.Record) error {
-			if !yield(r, nil) {
-				return errStopped
-			}
-			return nil
-		}
-		err := s.emitDelta(ctx, emit)
-		if err == nil && len(s.rebuilt) > 0 {
-			err = s.emitRebuilt(ctx, emit)
-		}
-		if err != nil && !errors.Is(err, errStopped) {
-			yield(nil, err)
-		}
-	}
-}
-
-func (s *deltaStates) emitDelta(ctx context.Context, emit func(*kvpb.Record) error) error {
+// prepare fills edited.
+func (s *deltaStates) prepare(ctx context.Context) error {
 	records := newCursor(s.delta.records(ctx))
 	defer records.stop()
+	unknown := map[string]bool{}
 	for records.record != nil {
-		var err error
-		switch r := records.record; {
-		case r.Deleted:
+		if records.record.Edit == nil {
 			records.take()
-		case r.Edit != nil:
-			err = s.emitEdited(ctx, records, emit)
-		default:
-			err = emit(records.take())
-		}
-		if err != nil {
+		} else if err := s.edit(ctx, records, unknown); err != nil {
 			return err
 		}
 	}
-	return records.err
+	if records.err != nil || len(unknown) == 0 {
+		return records.err
+	}
+	return s.rebuild(ctx, unknown)
 }
 
-// emitEdited takes the pieces of one edit. It copies the cluster's collection first, because the first
-// piece that it emits replaces that.
-func (s *deltaStates) emitEdited(ctx context.Context, records *cursor, emit func(*kvpb.Record) error) error {
+// edit takes the pieces of one edit, and applies it to a copy of the cluster's collection. It adds the key to
+// unknown if the cluster may not have the collection as it was.
+func (s *deltaStates) edit(ctx context.Context, records *cursor, unknown map[string]bool) error {
 	var elements elementSpool
 	defer elements.close()
 	key, state := records.record.Key, keyState{elements: &elements}
@@ -155,7 +142,7 @@ func (s *deltaStates) emitEdited(ctx context.Context, records *cursor, emit func
 	if records.err != nil || hasExpired(state.last) {
 		return records.err
 	}
-	former := &sorter{limit: blockBytes}
+	var former recordSpool
 	defer former.close()
 	whole := false
 	if s.certain {
@@ -170,7 +157,7 @@ func (s *deltaStates) emitEdited(ctx context.Context, records *cursor, emit func
 		}
 	}
 	if !whole { // it may also have expired here before the delta renewed it
-		s.rebuilt[string(key)] = true
+		unknown[string(key)] = true
 		return nil
 	}
 	pieces := newCursor(former.records())
@@ -180,10 +167,11 @@ func (s *deltaStates) emitEdited(ctx context.Context, records *cursor, emit func
 			return nil, pieces.err
 		}
 		return pieces.take(), nil
-	}, emit)
+	}, s.edited.add)
 }
 
-func (s *deltaStates) emitRebuilt(ctx context.Context, emit func(*kvpb.Record) error) error {
+// rebuild takes collections from the chain. It reads to the end, where the last checksum is compared.
+func (s *deltaStates) rebuild(ctx context.Context, keys map[string]bool) error {
 	chains, err := ReadChains(ctx, s.from, s.delta.identities)
 	if err != nil {
 		return err
@@ -198,12 +186,31 @@ func (s *deltaStates) emitRebuilt(ctx context.Context, emit func(*kvpb.Record) e
 	}
 	defer point.Close()
 	for r, err := range point.records(ctx) {
-		if err == nil && s.rebuilt[string(r.Key)] {
-			err = emit(r)
+		if err == nil && keys[string(r.Key)] {
+			err = s.edited.add(r)
 		}
 		if err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+func (s *deltaStates) records(ctx context.Context) iter.Seq2[*kvpb.Record, error] {
+	return func(yield func(*kvpb.Record, error) bool) {
+		isEdit := false // holds for all pieces of a key
+		for r, err := range s.delta.records(ctx) {
+			if err != nil {
+				yield(nil, err)
+				return
+			}
+			if keysIn(r) > 0 {
+				isEdit = r.Edit != nil
+			}
+			if !isEdit && !r.Deleted && !yield(r, nil) {
+				return
+			}
+		}
+		s.edited.records()(yield)
+	}
 }

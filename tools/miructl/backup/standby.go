@@ -215,10 +215,8 @@ func (s *Standby) seed(ctx context.Context) error {
 		return err
 	}
 	defer point.Close()
-	if err := s.attach(ctx, point.Attachments); err != nil {
-		return err
-	}
-	if _, err := Restore(ctx, s.sink, point, RestoreOptions{Merge: true, Existing: Overwrite}, s.options.Progress); err != nil {
+	o := RestoreOptions{Merge: true, Existing: Overwrite, Checked: func(ctx context.Context) error { return s.attach(ctx, point.Attachments) }}
+	if _, err := Restore(ctx, s.sink, point, o, s.options.Progress); err != nil {
 		return err
 	}
 	return s.complete(ctx, point.Last)
@@ -230,24 +228,24 @@ func (s *Standby) advance(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := s.attach(ctx, d.Attachments); err != nil {
-		return err
-	}
-	applier := &Applier{To: s.sink, From: s.from}
+	applier := &Applier{To: s.sink, From: s.from, Checked: func(ctx context.Context) error { return s.touch(ctx, d) }}
 	if d.Number > s.note.Touched { // otherwise a collection may have its edit already
 		applier.applied = d.Previous
-	}
-	if len(d.Batches) > 0 {
-		note := s.note
-		note.Touched, note.Version = max(note.Touched, d.Number), max(note.Version, d.highestVersion())
-		if err := s.setNote(ctx, note); err != nil {
-			return err
-		}
 	}
 	if err := applier.Apply(ctx, d, s.options.Progress); err != nil {
 		return err
 	}
 	return s.complete(ctx, d)
+}
+
+// touch precedes the first write of a delta's keys.
+func (s *Standby) touch(ctx context.Context, d *Delta) error {
+	if err := s.attach(ctx, d.Attachments); err != nil || len(d.Batches) == 0 {
+		return err
+	}
+	note := s.note
+	note.Touched, note.Version = max(note.Touched, d.Number), max(note.Version, d.highestVersion())
+	return s.setNote(ctx, note)
 }
 
 func (s *Standby) attach(ctx context.Context, read func(context.Context) (Attachments, error)) error {

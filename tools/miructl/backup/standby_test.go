@@ -1,8 +1,10 @@
 package backup
 
 import (
+	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -27,9 +29,15 @@ type pair struct {
 	target clustertest.Cluster
 }
 
-func newPair(t *testing.T) *pair {
+// newIdlePair has no key and no delta yet.
+func newIdlePair(t *testing.T) *pair {
 	x := &pair{followed: newFollowed(t), target: clustertest.New(t)}
 	x.source = x.follower(FollowOptions{})
+	return x
+}
+
+func newPair(t *testing.T) *pair {
+	x := newIdlePair(t)
 	x.fill(2100)
 	x.step(x.source)
 	return x
@@ -234,6 +242,90 @@ func TestAPromotionDoesNotPassOverADamagedDelta(t *testing.T) {
 	if err := x.process().Promote(t.Context(), PromoteOptions{}); !errors.Is(err, ErrDamaged) {
 		t.Errorf("got %v", err)
 	}
+}
+
+func TestAStandbyNamesADamagedFileBeforeItsFirstWrite(t *testing.T) {
+	x := newIdlePair(t)
+	x.source.options.Attach = func(context.Context) Attachments {
+		return Attachments{UsersAttachment: fmt.Append(nil, len(x.states))}
+	}
+	x.fill(1100)
+	first := x.step(x.source)
+	// failsWithout damages the last part that matches, and expects neither keys nor users to change.
+	failsWithout := func(pattern string, want state) {
+		t.Helper()
+		paths, _ := filepath.Glob(filepath.Join(x.at.String(), "*", pattern))
+		path := paths[len(paths)-1]
+		whole, _ := os.ReadFile(path)
+		x.must(os.WriteFile(path, append(bytes.Clone(whole[:len(whole)-1]), ^whole[len(whole)-1]), 0o600))
+		s := x.process()
+		s.options.Attached = func(context.Context, Attachments, func() error) error { return errors.New("it has copied the users") }
+		if err := x.catchUp(s); !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), path) {
+			t.Errorf("with a damaged %s: %v", path, err)
+		}
+		want.compare(t, "with a damaged "+path, x.target.Client)
+		x.must(os.WriteFile(path, whole, 0o600))
+	}
+	failsWithout("base-*/part-*", state{})
+	s := x.process()
+	x.must(x.catchUp(s))
+
+	many := words("MSET")
+	for i := range 2 * batchRecords { // they come before the edit, and fill a batch
+		many = append(many, fmt.Sprint("a", i), i)
+	}
+	x.do(many, words("LPOP", "list"))
+	d := x.step(x.source)
+	failsWithout("delta-*.part-*", x.states[first.Number])
+	x.must(s.claim(t.Context(), true))
+	if s.note.Touched >= d.Number {
+		t.Error("a damaged delta counts as partly applied")
+	}
+	x.must(s.touch(t.Context(), d)) // the next process cannot know whether the list has its edit
+	s.release(t.Context())
+	failsWithout("base-*/part-*", x.states[first.Number])
+	x.must(x.catchUp(x.process()))
+	x.mustHold(d)
+}
+
+func TestAStandbyGivesHigherVersionsThanAPrimaryThatHasOvertakenIt(t *testing.T) {
+	x := newIdlePair(t)
+	ctx, key := t.Context(), []byte("key")
+	x.step(x.source)
+	s := x.process()
+	x.must(x.catchUp(s))
+	const farAhead = 1<<53 - 1<<40
+	x.must(setMode(ctx, x.Client, &kvpb.Mode{Epoch: 1}, farAhead))
+	given, err := x.Put(ctx, key, nil)
+	x.must(err)
+	x.step(x.source)
+	x.must(s.advance(ctx))
+	copied, _, err := x.target.Get(ctx, key)
+	x.must(err)
+	lost, err := x.Put(ctx, key, nil)
+	x.must(err)
+	x.must(s.Promote(ctx, PromoteOptions{}))
+	next, err := x.target.Put(ctx, key, nil)
+	x.must(err)
+	if given.Version <= farAhead || copied.Version < given.Version || next.Version <= lost.Version {
+		t.Errorf("version %d was copied as %d, and the lost %d is followed by %d", given.Version, copied.Version, lost.Version, next.Version)
+	}
+}
+
+func TestAStandbyAppliesNoDeltaOfANewerRelease(t *testing.T) {
+	x := newIdlePair(t)
+	x.step(x.source)
+	x.must(x.catchUp(x.process()))
+	x.do(words("SET", "key", 1))
+	d := x.step(x.source)
+	d.Format++
+	text, err := d.encode(d.link.Term)
+	x.must(err)
+	x.must(os.WriteFile(filepath.Join(x.at.String(), d.link.Term, deltaName(d.Number)), text, 0o600))
+	if err := x.catchUp(x.process()); errors.Is(err, ErrDamaged) || !strings.Contains(fmt.Sprint(err), "or a newer one") {
+		t.Errorf("got %v", err)
+	}
+	state{}.compare(t, "the standby", x.target.Client)
 }
 
 func TestAClusterInUseIsNotMadeAStandby(t *testing.T) {

@@ -69,6 +69,9 @@ func TestEndToEndStudiesOfRealClusters(t *testing.T) {
 		"collections": {[]string{
 			"collections", "--only=small,aged,large", "--callers=4", "--keys=20", "--elements=2000", "--rounds=1", "--window=20ms",
 		}, "Large collections"},
+		"backup": {[]string{
+			"backup", "--shards=2", "--every=200ms", "--rounds=1", "--callers=4", "--rate=200", "--keys=200", "--many-keys=2000",
+		}, "Backup and restore of 2,000 keys"},
 		"targets": {[]string{
 			"targets", "--only=oxia,deletions,disk", "--oxia=/nowhere", "--rounds=1", "--window=200ms",
 			"--keys=1000", "--deletions=2000", "--few-keys=1000", "--many-keys=20000",

@@ -67,9 +67,13 @@ const (
 	peerGrace       = time.Second
 )
 
-// await polls until success, the exit of a process or the timeout.
 func (c *Cluster) await(ctx context.Context, ready func(context.Context) error) error {
-	ctx, cancel := context.WithTimeout(ctx, startTimeout)
+	return c.Await(ctx, startTimeout, ready)
+}
+
+// Await polls until success, the exit of a process or the timeout.
+func (c *Cluster) Await(ctx context.Context, timeout time.Duration, ready func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	look := time.NewTicker(lookEvery)
 	defer look.Stop()

@@ -11,6 +11,7 @@ import (
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/tools/internal/proc"
+	"github.com/miruvor/miruvor/tools/internal/usage"
 )
 
 // Miruvor starts a placement driver, three stores and a router with default
@@ -68,6 +69,16 @@ func (c *Cluster) OpenPD() (*pdclient.Client, error) {
 		return nil, err
 	}
 	return pdclient.Open(ready.PDs(), pdclient.Options{})
+}
+
+// StartMiructl runs a lasting command against a cluster of Miruvor. It counts as one of the cluster's
+// processes, and ends with them.
+func (c *Cluster) StartMiructl(kind, binDir string, args ...string) (usage.Process, error) {
+	args = append([]string{"--endpoints=" + c.Endpoints("miruvor")[0]}, args...)
+	if err := c.started(kind, kind, filepath.Join(binDir, "miructl"), args...); err != nil {
+		return usage.Process{}, err
+	}
+	return c.Processes[len(c.Processes)-1], nil
 }
 
 // Router holds the addresses of a router that was added.

@@ -157,6 +157,7 @@ function Figures({ state }: { state: State }) {
       note: state.has_rates ? `${rate(reads)} reads, ${rate(writes)} writes` : "measuring",
     },
     ...backupFigures(cluster),
+    ...standbyFigures(cluster),
   ];
   return (
     <dl class="figures">
@@ -183,6 +184,27 @@ function backupFigures({ backups = [] }: State["cluster"]) {
     note: lacks_base ? "has no base yet" : plural(backups.length, "continuous backup"),
     alarm: late,
   }));
+}
+
+const standbyNotes = {
+  current: "read-only",
+  late: "gets no deltas",
+  seeding: "loads its first state",
+  stopped: "has stopped",
+};
+
+function standbyFigures({ standby }: State["cluster"]) {
+  if (!standby) return [];
+  const { state, lag_seconds } = standby;
+  return [
+    {
+      name: "Standby",
+      value: state === "seeding" ? "…" : duration(1000 * Math.ceil(lag_seconds)),
+      unit: "behind",
+      note: standbyNotes[state],
+      alarm: state === "late" || state === "stopped",
+    },
+  ];
 }
 
 const shownStores = 8;

@@ -54,6 +54,7 @@ export interface Cluster {
   pds: string[];
   routers: { grpc: string }[];
   backups?: { location: string; age_seconds: number; late: boolean; lacks_base: boolean }[];
+  standby?: { location: string; state: "current" | "late" | "seeding" | "stopped"; lag_seconds: number };
   replicas_wanted: number;
   feature_level: { level: number };
   raft_log: string;

@@ -87,6 +87,8 @@ function snapshotAt(tick: number): Snapshot {
         pd_leader: "10.0.0.1:7510",
         pds: ["10.0.0.1:7510"],
         routers: [{ grpc: "10.0.0.2:7400" }],
+        backups: [{ location: "s3://backups/copy", age_seconds: 6.2, late: false, lacks_base: false }],
+        standby: { location: "s3://backups/prod", state: "current", lag_seconds: 11.4 },
         replicas_wanted: 3,
         feature_level: { level: 5 },
         raft_log: "memory",
@@ -173,4 +175,9 @@ it("redraws 50 stores and 2,000 shards within 100 ms", async (t) => {
 
   await page.getByRole("button", { name: "Health" }).click();
   await inspect(page, "large-map");
+
+  await page.goto(`${site}/#/`);
+  await page.getByText(/^7 ?s ago$/).waitFor();
+  await page.getByText(/^12 ?s behind$/).waitFor();
+  await inspect(page, "large-backups");
 });

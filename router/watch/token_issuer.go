@@ -1,0 +1,51 @@
+package watch
+
+import (
+	"encoding/binary"
+	"hash"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/kvpb"
+)
+
+// issuer marks the tokens of a watch, and refuses those that it would not have issued (F22).
+//
+// The history of a shard outlives a namespace, and a client can write any position into a token. So
+// for a user of a namespace, a token has a signature in place of the cluster's ID. Such a user can
+// only go back to a position that a watch of the same namespace has had.
+//
+// It is not safe for concurrent use.
+type issuer struct {
+	cluster ident.ClusterID
+	mac     hash.Hash // nil unless tokens are signed; see guard.Reading.NamespaceMAC
+	scratch []byte
+}
+
+// markFor returns what a token with these ranges has after its format.
+func (i *issuer) markFor(ranges []byte) uint64 {
+	if i.mac == nil {
+		return uint64(i.cluster)
+	}
+	i.scratch = binary.BigEndian.AppendUint64(i.scratch[:0], uint64(i.cluster))
+	i.mac.Reset()
+	i.mac.Write(i.scratch)
+	i.mac.Write(ranges)
+	i.scratch = i.mac.Sum(i.scratch[:0])
+	return binary.BigEndian.Uint64(i.scratch)
+}
+
+// sign marks a plain token that lacks only its checksum.
+func (i *issuer) sign(token []byte) {
+	binary.BigEndian.PutUint64(token[1:], i.markFor(token[tokenHeadBytes:]))
+}
+
+func (i *issuer) check(from ident.ClusterID, ranges []byte) *kvpb.ErrorDetail {
+	const remedy = "watch again without the token, with the state first"
+	switch {
+	case uint64(from) == i.markFor(ranges):
+		return nil
+	case i.mac != nil:
+		return kvpb.Detail(kvpb.Reason_REASON_HISTORY_GONE, "the resume token was not issued to a user of this namespace: %s", remedy)
+	}
+	return kvpb.Detail(kvpb.Reason_REASON_HISTORY_GONE, "the resume token is of cluster %v or of a namespace, and this is cluster %v: %s", from, i.cluster, remedy)
+}

@@ -1,0 +1,46 @@
+package effect
+
+import (
+	"errors"
+
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/shard/collection"
+	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/keys"
+)
+
+// ErrExpiredFields ends a command that has met a hash with expired fields; see Evaluator.StopsAtExpiredFields.
+var ErrExpiredFields = errors.New("a hash has expired fields")
+
+// maxReapWork is the work from which a batch leaves its further Reaps undone. It belongs to the feature level.
+const maxReapWork = 16 << 20
+
+// reapFields removes some expired fields, as an op that gives the hash a new version (C29). The outcome is
+// EntryBudgetExceeded if more remain.
+func (e *Evaluator) reapFields(key []byte, stored *keys.Record) (Outcome, error) {
+	c := command.Command{Kind: command.Collection, Key: key, Value: collection.AppendOp(nil, &collection.Op{Code: collection.HReap})}
+	var out Outcome
+	if err := e.writeOp(&c, stored, stored, &out); err != nil {
+		return Outcome{}, err
+	}
+	if !out.Applied || collection.Reply(out.Reply).Decode().Int != 0 {
+		return Outcome{Refusal: EntryBudgetExceeded}, nil
+	}
+	return Outcome{Applied: true}, nil
+}
+
+// LeftFields reports whether a batch of Reaps has left expired fields for another.
+func (o *Outcome) LeftFields() bool {
+	for i := range o.Writes {
+		if o.Writes[i].Refusal == EntryBudgetExceeded {
+			return true
+		}
+	}
+	return false
+}
+
+// lacksOp reports whether an op is unknown at the store's level. An older leader may have proposed it, and
+// all replicas must refuse it as that one does.
+func (e *Evaluator) lacksOp(c *command.Command, op *collection.Op) bool {
+	return e.Store.Level() < level.FieldExpiry && op.Code != collection.Load && collection.ExpiresFields(c.Value)
+}

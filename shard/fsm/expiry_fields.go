@@ -1,0 +1,75 @@
+package fsm
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/effect"
+)
+
+// A field of a hash expires by a write: a Reap removes it and gives the hash a new version (C29). So the
+// version still stands for all that any client has seen of the hash, and an expired field cannot return.
+// The leader proposes these Reaps as it does those of keys. A command that comes first runs them itself.
+
+// evaluate runs a command on hashes without expired fields. It looks for those only once it has met one.
+func (m *Machine) evaluate(c *command.Command) (effect.Outcome, error) {
+	m.evaluator.StopsAtExpiredFields = true
+	out, err := m.evaluateAsStored(c)
+	m.evaluator.StopsAtExpiredFields = false
+	if err == nil || !errors.Is(err, effect.ErrExpiredFields) {
+		return out, err
+	}
+	if done, err := m.reapFieldsOf(c); !done {
+		return effect.Outcome{Refusal: effect.EntryBudgetExceeded}, err
+	}
+	return m.evaluateAsStored(c)
+}
+
+func (m *Machine) evaluateAsStored(c *command.Command) (effect.Outcome, error) {
+	switch c.Kind {
+	case command.Collection, command.Batch, command.Txn, command.LargeTxn:
+		return m.evaluateOps(c)
+	default:
+		return m.evaluator.Apply(c)
+	}
+}
+
+// reapFieldsOf removes the expired fields of the hashes that a command uses, and reports false if some remain.
+// The command must have met no lock, and so none of these hashes has one (findLocks).
+//
+// A comparison of the version removes nothing, and neither does the commit of a job. It holds only if no
+// client has seen a field expire, and so counts as earlier than the expiry. A script would otherwise never
+// commit on a hash whose fields expire all the time.
+func (m *Machine) reapFieldsOf(c *command.Command) (done bool, err error) {
+	parts := c.Writes
+	if c.Kind.IsWrite() {
+		parts = []command.Command{*c}
+	}
+	if m.expiry.indexed == 0 || slices.ContainsFunc(parts, isOpOfJob) {
+		return true, nil
+	}
+	var reaps []command.Command
+	for i := range parts {
+		part := &parts[i]
+		if !part.Reads() || part.Kind == command.Compare && part.Condition.Guard == command.IfVersion {
+			continue
+		}
+		r, err := m.read(part.Key)
+		if err != nil {
+			return false, err
+		}
+		if r != nil && r.HasExpiredFields(m.state.Time) {
+			reaps = append(reaps, Reap(part.Key, r.Version))
+		}
+	}
+	if len(reaps) == 0 {
+		return true, nil
+	}
+	out, err := m.evaluator.Apply(&command.Command{Kind: command.Batch, Writes: reaps})
+	m.overlay.accept() // they stay if the command is rolled back
+	return err == nil && out.Applied && !out.LeftFields(), err
+}
+
+// isOpOfJob reports whether an op has the checksum of C15.
+func isOpOfJob(c command.Command) bool { return c.Kind == command.Collection && c.Number != 0 }

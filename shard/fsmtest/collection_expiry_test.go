@@ -1,0 +1,74 @@
+package fsmtest
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/shard/collection"
+	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/effect"
+	"github.com/miruvor/miruvor/shard/keys"
+)
+
+var countFields = collection.Op{Code: collection.HLen}
+
+// expiringHash returns the ops that create one lasting field, and n that expire after 10 ms.
+func expiringHash(n int) (set, expire collection.Op) {
+	set = collection.Op{Code: collection.HSet, Args: [][]byte{[]byte("lasting"), nil}}
+	expire = collection.Op{Code: collection.HExpire, Ints: []int64{10}}
+	for i := range n {
+		name := fmt.Appendf(nil, "%0100d", i)
+		set.Args, expire.Args = append(set.Args, name, name), append(expire.Args, name)
+	}
+	return set, expire
+}
+
+func sceneWithExpiredFields(t *testing.T, n int) *scene {
+	s := newScene(t)
+	set, expire := expiringHash(n)
+	s.run("h", set)
+	s.run("h", expire)
+	s.nowMs += 10
+	return s
+}
+
+// C29.
+func TestACommandIsBusyUntilAllExpiredFieldsAreReaped(t *testing.T) {
+	s, tries := sceneWithExpiredFields(t, 10_000), 1
+	increment := opCommand("h", collection.Op{Code: collection.HIncrBy, Ints: []int64{1}, Args: [][]byte{[]byte("n")}})
+	for ; s.Apply(increment, s.nowMs).Refusal == effect.EntryBudgetExceeded && tries < 100; tries++ {
+	}
+	if got := s.run("h", countFields).Int; got != 2 || tries < 2 || len(s.stored(keys.Expiry)) != 0 {
+		t.Errorf("%d fields after %d tries, and the index has %q", got, tries, s.stored(keys.Expiry))
+	}
+}
+
+func TestAVersionHoldsUntilAClientHasSeenAFieldExpire(t *testing.T) {
+	s := sceneWithExpiredFields(t, 1)
+	read := s.record([]byte("h")).Version
+	holds := func() bool {
+		out := s.apply(command.Command{Kind: command.Txn, Writes: []command.Command{
+			{Kind: command.Compare, Key: []byte("h"), Condition: command.Condition{Guard: command.IfVersion, Version: read}},
+		}})
+		return out.Applied && !out.Else
+	}
+	if !holds() {
+		t.Error("the version has changed before any read")
+	}
+	if got := s.run("h", countFields).Int; got != 1 || holds() {
+		t.Errorf("a read has seen %d fields, and the version holds: %v", got, holds())
+	}
+}
+
+func TestNoFieldExpiresBelowItsLevel(t *testing.T) {
+	s := NewStore(Options{Level: level.FieldExpiry - 1})
+	set, expire := expiringHash(1)
+	piece := collection.Piece{Type: collection.Hash, Last: true, Elements: []collection.Element{{[]byte("f"), nil, []byte("9000000000000")}}}
+	for _, op := range []collection.Op{set, expire, collection.LoadOp(collection.AppendPiece(nil, &piece))} {
+		s.Do(opRequest("h", op))
+	}
+	if writes := s.WritesOf("h"); writes != 1 {
+		t.Errorf("the hash was written %d times", writes)
+	}
+}

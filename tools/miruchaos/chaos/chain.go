@@ -1,0 +1,224 @@
+package chaos
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"path/filepath"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/plural"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/miruchaos/protocols"
+)
+
+// chainRun is the workload for a continuous backup and its standby.
+//
+// One backup lasts through all rounds. Writers move money, and create and remove keys and elements
+// (chain_writers.go). The processes of the backup and of the standby are killed in each round. Afterwards every
+// delta of the round is restored. It must have the capital and exactly the items of its moment, and the last one
+// and the standby must equal the cluster. The chain must end if a recovery may have lost writes, and only then.
+type chainRun struct {
+	cluster *cluster
+	// vault takes the restores.
+	vault    *cluster
+	follower *follower
+	standby  *standby
+	writers  []*itemWriter
+
+	// capital changes if a forced recovery takes a part of a transfer.
+	capital int64
+	chains  int
+	// newest is the time of the last delta that was checked.
+	newest time.Time
+
+	acknowledged atomic.Int64
+	restored     int
+}
+
+// runChain is Run with the continuous backup as the workload.
+func runChain(ctx context.Context, c *cluster, r *rand.Rand) (err error) {
+	b := &chainRun{cluster: c, writers: newItemWriters(), capital: capital, chains: 1}
+	if err := b.fill(ctx); err != nil {
+		return err
+	}
+	if b.vault, err = start(ctx, Config{BinDir: c.config.BinDir, Stores: 1, Shards: 1, RaftLog: "memory", WALSync: "interval", Out: c.config.Out}); err != nil {
+		return err
+	}
+	defer b.vault.stop()
+	dir := filepath.Join(c.dir, "continuous")
+	b.follower = &follower{c.startService(ctx, "backup", "follow", "--every=400ms", "--base-every=30s", dir), c, dir}
+	defer b.follower.stop()
+	if err := c.expect(ctx, "the backup does not begin", b.follower.succeeded()); err != nil {
+		return err
+	}
+	b.standby = &standby{config: c.config, location: dir}
+	defer b.standby.stop()
+	if err := b.standby.replace(ctx); err != nil {
+		return err
+	}
+	if err := c.runRounds(ctx, r, b.runRound); err != nil {
+		return err
+	}
+	last, err := c.state(ctx)
+	if err := cmp.Or(err, b.standby.promote(ctx, last), c.reportSplits(ctx)); err != nil {
+		return err
+	}
+	fmt.Fprintf(c.config.Out, "%s: %s acknowledged; %s of %s restored as they were\n", plural.Of(c.config.Rounds, "round"),
+		plural.Of(b.acknowledged.Load(), "write"), plural.Of(b.restored, "delta"), plural.Of(b.chains, "chain"))
+	return nil
+}
+
+func (b *chainRun) fill(ctx context.Context) error {
+	to := protocols.OpenItems(b.cluster.router.entry)
+	defer to.Close()
+	ctx, cancel := context.WithTimeout(ctx, startTakes)
+	defer cancel()
+	for _, w := range b.writers {
+		if err := w.pad(ctx, to); err != nil {
+			return fmt.Errorf("fill the %s: %w", w.key, err)
+		}
+	}
+	return b.cluster.put(ctx, transferAccounts[0], fmt.Append(nil, capital))
+}
+
+func (b *chainRun) runRound(ctx context.Context, fault namedFault, r *rand.Rand) (said string, _ error) {
+	c, restored := b.cluster, b.restored
+	before, err := c.shards(ctx)
+	if err != nil {
+		return "", err
+	}
+	b.newest = time.Now()
+	stopWriters := b.startWriters(ctx, r)
+	defer stopWriters()
+	sleepRandom(r, 1000, 500)
+	began := time.Now()
+	for _, s := range []*service{b.follower.service, b.standby.service} {
+		defer time.AfterFunc(time.Duration(r.IntN(2000))*time.Millisecond, s.kill).Stop()
+	}
+	if said, err = fault.do(ctx, c, r); err != nil {
+		return said, err
+	}
+	if err := cmp.Or(c.awaitRecovery(ctx), c.expect(ctx, "the deltas do not resume", b.follower.succeeded())); err != nil {
+		return said, errors.Join(err, b.follower.lastFailure())
+	}
+	sleepRandom(r, 500, 500)
+	stopWriters()
+	time.Sleep(itemTTL + cutMargin) // no check may find a key that is about to expire
+	if err := cmp.Or(c.expectNoLocks(ctx), c.expect(ctx, "the deltas have stopped", b.follower.succeeded())); err != nil {
+		return said, err
+	}
+	after, err := c.shards(ctx)
+	if err != nil {
+		return said, err
+	}
+	if err := b.check(ctx, began, hasNewLoss(before, after), fault.name == "forced-recovery"); err != nil {
+		return said, err
+	}
+	return fmt.Sprintf("%s; %s restored; chain %d", said, plural.Of(b.restored-restored, "delta"), b.chains), nil
+}
+
+// cutMargin lets the clocks of all shards pass an expiry.
+const cutMargin = 300 * time.Millisecond
+
+func (b *chainRun) check(ctx context.Context, faultBegan time.Time, mayHaveLost, forced bool) error {
+	live, err := b.cluster.state(ctx)
+	if err != nil {
+		return err
+	}
+	chains, err := b.follower.chains(ctx)
+	if err != nil {
+		return err
+	}
+	switch ended := len(chains) > b.chains; {
+	case mayHaveLost && !ended:
+		return Found{"the chain goes on, although a recovery may have lost writes"}
+	case ended && !mayHaveLost:
+		return Found{"the chain has ended without a loss: " + chains[b.chains-1].EndedBy}
+	case ended:
+		for _, w := range b.writers {
+			w.doubt(chains[b.chains-1].To.Add(cutMargin / 10))
+		}
+		if err := b.checkEnd(ctx, chains[b.chains-1]); err != nil {
+			return err
+		}
+	}
+	b.chains = len(chains)
+	liveSum, err := live.sum()
+	if err != nil {
+		return err
+	}
+	if err := b.checkDeltas(ctx, chains, live, func(at time.Time, sum int64) bool {
+		return sum == b.capital || forced && at.After(faultBegan) && sum == liveSum
+	}); err != nil {
+		return err
+	}
+	b.capital = liveSum
+	return b.standby.expect(ctx, live)
+}
+
+// checkEnd expects the end of a chain to be shown, and the standby to stop there.
+func (b *chainRun) checkEnd(ctx context.Context, ended chain) error {
+	if ended.EndedBy == "" {
+		return Found{"backup ls does not say why the chain has ended"}
+	}
+	if err := b.cluster.expectStatus(ctx, "cluster health does not show the end of the chain", func(s *pdpb.ClusterStatusResponse) error {
+		if !slices.ContainsFunc(s.Backups, func(backup *pdpb.BackupStatus) bool { return int64(backup.BrokenMs) > ended.To.UnixMilli() }) {
+			return fmt.Errorf("its backups are %v", s.Backups)
+		}
+		return nil
+	}); err != nil {
+		return err
+	}
+	last, _, err := b.vault.restoreState(ctx, b.follower.dir, ended.To)
+	if err != nil {
+		return err
+	}
+	if err := b.standby.expectStop(ctx); err != nil {
+		return err
+	}
+	if err := b.standby.promote(ctx, last, "--force"); err != nil {
+		return err
+	}
+	return b.standby.replace(ctx)
+}
+
+// checkDeltas restores those of the round, from the newest back.
+func (b *chainRun) checkDeltas(ctx context.Context, chains []chain, live state, sumHolds func(time.Time, int64) bool) error {
+	newest := chains[len(chains)-1].To
+	for at := newest; at.After(b.newest); at = at.Add(-time.Millisecond) {
+		got, reached, err := b.vault.restoreState(ctx, b.follower.dir, at)
+		if err != nil {
+			return err
+		}
+		at = reached
+		sum, err := got.sum()
+		if err == nil && !sumHolds(at, sum) {
+			err = fmt.Errorf("the balances add up to %d, not %d", sum, b.capital)
+		}
+		if err == nil && at.Equal(newest) {
+			err = live.compare(got)
+		}
+		if err := cmp.Or(err, b.checkItems(at, got)); err != nil {
+			return Found{fmt.Sprintf("restored to %s, %v", at.Format(time.RFC3339Nano), err)}
+		}
+		b.restored++
+	}
+	return nil
+}
+
+func (b *chainRun) checkItems(at time.Time, got state) error {
+	for _, w := range b.writers {
+		for i := range w.items {
+			_, present := got[w.items[i].Name]
+			if err := w.items[i].Check(at, present); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}

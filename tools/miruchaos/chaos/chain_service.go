@@ -1,0 +1,56 @@
+package chaos
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+)
+
+// service runs a command of miructl through the routers in turn, and starts it again whenever it ends.
+type service struct {
+	cancel  context.CancelFunc
+	done    chan struct{}
+	running atomic.Pointer[context.CancelFunc]
+	failure atomic.Pointer[error] // of the last run that has ended by itself
+}
+
+func (c *cluster) startService(ctx context.Context, args ...string) *service {
+	s := &service{done: make(chan struct{})}
+	ctx, s.cancel = context.WithCancel(ctx)
+	go func() {
+		defer close(s.done)
+		for n := 0; ctx.Err() == nil; n++ {
+			running, kill := context.WithCancel(ctx)
+			s.running.Store(&kill)
+			if _, err := c.miructl(running, c.routers[n%len(c.routers)], args...); running.Err() == nil {
+				s.failure.Store(&err)
+			}
+			kill()
+			select {
+			case <-time.After(backupEvery):
+			case <-ctx.Done():
+			}
+		}
+	}()
+	return s
+}
+
+// kill sends SIGKILL to the present run.
+func (s *service) kill() {
+	if kill := s.running.Load(); kill != nil {
+		(*kill)()
+	}
+}
+
+func (s *service) lastFailure() error {
+	if err := s.failure.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
+
+// stop may be called again.
+func (s *service) stop() {
+	s.cancel()
+	<-s.done
+}

@@ -1,0 +1,77 @@
+package chaos
+
+import (
+	"context"
+	"fmt"
+	"strings"
+)
+
+// standby is a cluster with another number of shards that follows a continuous backup.
+type standby struct {
+	config   Config // of the primary
+	location string
+
+	cluster *cluster // nil before replace
+	service *service
+}
+
+// replace starts a new cluster, and waits until it has its first state.
+func (s *standby) replace(ctx context.Context) error {
+	s.stop()
+	c, err := start(ctx, Config{BinDir: s.config.BinDir, Stores: 1, Shards: 3, RaftLog: "disk", WALSync: "interval", Out: s.config.Out})
+	if err != nil {
+		return err
+	}
+	_, err = c.kv.DeleteFrom(ctx, []byte{0}, nil)
+	s.cluster, s.service = c, c.startService(ctx, "standby", "follow", s.location)
+	if err != nil {
+		return err
+	}
+	return c.expect(ctx, "the standby does not begin", func(ctx context.Context) error {
+		out, err := c.miructl(ctx, c.router, "cluster", "mode")
+		if err == nil && !strings.Contains(string(out), "with its state of") {
+			return fmt.Errorf("%s; its last failure: %w", out, s.service.lastFailure())
+		}
+		return err
+	})
+}
+
+// expect waits until the standby has a state.
+func (s *standby) expect(ctx context.Context, want state) error {
+	return s.cluster.expect(ctx, "the standby differs", func(ctx context.Context) error {
+		got, err := s.cluster.state(ctx)
+		if err != nil {
+			return err
+		}
+		return want.compare(got)
+	})
+}
+
+func (s *standby) expectStop(ctx context.Context) error {
+	return s.cluster.expect(ctx, "the standby does not stop at the end of its chain", func(context.Context) error {
+		if err := s.service.lastFailure(); !strings.Contains(fmt.Sprint(err), "the chain has ended") {
+			return fmt.Errorf("its last failure: %w", err)
+		}
+		return nil
+	})
+}
+
+// promote expects a state afterwards, and a write to succeed.
+func (s *standby) promote(ctx context.Context, want state, flags ...string) error {
+	c := s.cluster
+	if _, err := c.miructl(ctx, c.router, append([]string{"standby", "promote", s.location}, flags...)...); err != nil {
+		return err
+	}
+	if err := s.expect(ctx, want); err != nil {
+		return err
+	}
+	return c.put(ctx, "promoted", nil)
+}
+
+func (s *standby) stop() {
+	if s.cluster != nil {
+		s.service.stop()
+		s.cluster.stop()
+		s.cluster = nil
+	}
+}

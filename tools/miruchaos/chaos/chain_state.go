@@ -1,0 +1,76 @@
+package chaos
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/tools/miruchaos/protocols"
+)
+
+// state has the value of each key, and of each element as "key/element".
+type state map[string]string
+
+func (c *cluster) state(ctx context.Context) (state, error) {
+	s, items := state{}, protocols.OpenItems(c.router.entry)
+	defer items.Close()
+	for record, err := range c.kv.Scan(ctx, client.Range{WithTypes: true}) {
+		if err == nil && record.Type != client.TypeString {
+			err = items.Elements(ctx, string(record.Key), s)
+		}
+		if err != nil {
+			return nil, err
+		}
+		if record.Expiry.IsZero() || record.Expiry.After(time.Now()) {
+			s[string(record.Key)] = string(record.Value)
+		}
+	}
+	return s, nil
+}
+
+// restoreState replaces all keys by those of the last delta that is not after a time, and returns its time.
+func (c *cluster) restoreState(ctx context.Context, dir string, at time.Time) (state, time.Time, error) {
+	var restored struct{ At time.Time }
+	if _, err := c.kv.DeleteFrom(ctx, []byte{0}, nil); err != nil {
+		return nil, at, err
+	}
+	out, err := c.miructl(ctx, c.router, "backup", "restore", "--settings=false", "--output=json", "--at="+at.Format(time.RFC3339Nano), dir)
+	if err != nil {
+		return nil, at, err
+	}
+	_, object, _ := strings.Cut(string(out), "{") // it follows the messages
+	if err := json.Unmarshal([]byte("{"+object), &restored); err != nil {
+		return nil, at, fmt.Errorf("%w in the output of a restore: %s", err, out)
+	}
+	s, err := c.state(ctx)
+	return s, restored.At, err
+}
+
+func (s state) compare(got state) error {
+	if maps.Equal(s, got) {
+		return nil
+	}
+	for _, name := range slices.Concat(slices.Sorted(maps.Keys(s)), slices.Sorted(maps.Keys(got))) {
+		want, wanted := s[name]
+		if has, found := got[name]; has != want || found != wanted {
+			return fmt.Errorf("%s is %q (present: %t), and should be %q (present: %t)", name, has, found, want, wanted)
+		}
+	}
+	return nil
+}
+
+func (s state) sum() (sum int64, _ error) {
+	for _, account := range transferAccounts {
+		balance, err := protocols.Balance(s[account])
+		if err != nil {
+			return 0, err
+		}
+		sum += balance
+	}
+	return sum, nil
+}

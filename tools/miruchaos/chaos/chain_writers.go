@@ -1,0 +1,149 @@
+package chaos
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/tools/miruchaos/protocols"
+	"github.com/miruvor/miruvor/tools/miruchaos/verdict"
+)
+
+const (
+	// itemTTL is what is left to a key that is removed by an expiry.
+	itemTTL = 700 * time.Millisecond
+	// paddingElements make a collection so large that deltas have edits of it (B10).
+	paddingElements = 1100
+	// itemsPerRange are removed by one range deletion.
+	itemsPerRange = 10
+)
+
+// itemWriter creates and removes the items "key/1", "key/2" and so on, of one kind. Its goroutine owns it while
+// a round runs.
+type itemWriter struct {
+	key string
+	// create and remove return commands. Without remove, a range deletion takes the oldest items.
+	create, remove func(key string, n int) []any
+	isCollection   bool
+
+	items []verdict.Lifetime // by their number, less one
+	live  []int              // the numbers of those that are created and not being removed
+}
+
+func newItemWriters() []*itemWriter {
+	set := func(key string, n int) []any { return []any{"SET", itemName(key, n), n} }
+	named := func(command string) func(string, int) []any {
+		return func(key string, n int) []any { return []any{command, key, itemNumber(n)} }
+	}
+	return []*itemWriter{
+		{key: "deleted", create: set, remove: func(key string, n int) []any { return []any{"DEL", itemName(key, n)} }},
+		{key: "expired", create: set, remove: func(key string, n int) []any { return []any{"PEXPIRE", itemName(key, n), itemTTL.Milliseconds()} }},
+		{key: "ranged", create: set},
+		{key: "list", isCollection: true, create: named("RPUSH"), remove: func(key string, n int) []any { return []any{"LREM", key, 1, itemNumber(n)} }},
+		{key: "set", isCollection: true, create: named("SADD"), remove: named("SREM")},
+		{key: "hash", isCollection: true, create: func(key string, n int) []any { return []any{"HSET", key, itemNumber(n), n} }, remove: named("HDEL")},
+		{key: "zset", isCollection: true, create: func(key string, n int) []any { return []any{"ZADD", key, n % 50, itemNumber(n)} }, remove: named("ZREM")},
+		{key: "stream", isCollection: true, create: func(key string, n int) []any { return []any{"XADD", key, itemNumber(n), "n", n} }, remove: named("XDEL")},
+	}
+}
+
+// itemNumber has a fixed length, so that keys ascend with their numbers.
+func itemNumber(n int) int { return 10_000_000 + n }
+
+func itemName(key string, n int) string { return fmt.Sprint(key, "/", itemNumber(n)) }
+
+// pad creates the first elements of a collection in one transaction.
+func (w *itemWriter) pad(ctx context.Context, to protocols.Items) error {
+	if !w.isCollection {
+		return nil
+	}
+	var commands [][]any
+	for n := range paddingElements {
+		commands = append(commands, w.create(w.key, n+1))
+		w.items = append(w.items, verdict.Lifetime{Name: itemName(w.key, n+1), Creating: time.Now(), Created: time.Now()})
+		w.live = append(w.live, n+1)
+	}
+	return to.Do(ctx, commands...)
+}
+
+// write makes one call. It repeats none, so an item whose call has failed stays undecided.
+func (w *itemWriter) write(ctx context.Context, to protocols.Items, kv *client.Client, r *rand.Rand) error {
+	if len(w.live) < 2*itemsPerRange || r.IntN(2) == 0 {
+		n := len(w.items) + 1
+		w.items = append(w.items, verdict.Lifetime{Name: itemName(w.key, n), Creating: time.Now()})
+		if err := to.Do(ctx, w.create(w.key, n)); err != nil {
+			return err
+		}
+		w.items[n-1].Created, w.live = time.Now(), append(w.live, n)
+		return nil
+	}
+	first, count := r.IntN(len(w.live)), 1
+	if w.remove == nil {
+		first, count = 0, itemsPerRange
+	}
+	numbers, began := slices.Clone(w.live[first:first+count]), time.Now()
+	w.live = slices.Delete(w.live, first, first+count)
+	var err error
+	if w.remove == nil {
+		_, err = kv.DeleteBetween(ctx, []byte(itemName(w.key, numbers[0])), []byte(itemName(w.key, numbers[count-1]+1)), nil)
+	} else {
+		err = to.Do(ctx, w.remove(w.key, numbers[0]))
+	}
+	for _, n := range numbers {
+		w.items[n-1].Removing = began
+		if err == nil {
+			w.items[n-1].Removed = time.Now()
+		}
+	}
+	return err
+}
+
+// doubt gives up what is known of the items from a time on.
+func (w *itemWriter) doubt(from time.Time) {
+	for i := range w.items {
+		if item := &w.items[i]; item.DoubtedFrom.IsZero() {
+			item.DoubtedFrom = from
+		}
+	}
+}
+
+// startWriters runs the writers of the items and two of transfers until stop, which may be called again.
+func (b *chainRun) startWriters(ctx context.Context, r *rand.Rand) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var writing sync.WaitGroup
+	keepCalling := func(call func(context.Context, protocols.Items, *rand.Rand) error) {
+		r := rand.New(rand.NewPCG(r.Uint64(), 0))
+		router, _ := oneOf(r, b.cluster.routers)
+		writing.Go(func() {
+			to := protocols.OpenItems(router.entry)
+			defer to.Close()
+			for ctx.Err() == nil {
+				calling, cancel := context.WithTimeout(context.WithoutCancel(ctx), callTimeout)
+				if call(calling, to, r) == nil {
+					b.acknowledged.Add(1)
+				}
+				cancel()
+				sleepRandom(r, 10, 30)
+			}
+		})
+	}
+	for _, w := range b.writers {
+		keepCalling(func(ctx context.Context, to protocols.Items, r *rand.Rand) error {
+			return w.write(ctx, to, b.cluster.kv, r)
+		})
+	}
+	for range 2 {
+		keepCalling(func(ctx context.Context, to protocols.Items, r *rand.Rand) error {
+			two, amount := r.Perm(len(transferAccounts)), drawAmount(r)
+			return to.Do(ctx, []any{"DECRBY", transferAccounts[two[0]], amount}, []any{"INCRBY", transferAccounts[two[1]], amount})
+		})
+	}
+	return func() {
+		cancel()
+		writing.Wait()
+	}
+}

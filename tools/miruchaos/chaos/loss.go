@@ -1,0 +1,99 @@
+package chaos
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"slices"
+
+	"github.com/miruvor/miruvor/internal/plural"
+	"github.com/miruvor/miruvor/proto/metapb"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// forcedRecovery deletes the logs of all stores, and keeps one store down. The shards that it led wait for it, until
+// their recovery is forced. That loses what only this store had applied.
+func forcedRecovery(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
+	before, err := c.shards(ctx)
+	if err != nil {
+		return "", err
+	}
+	late, others := oneOf(r, c.stores)
+	err = killAll(c.stores)
+	for _, p := range c.stores {
+		err = errors.Join(err, p.loseLog())
+	}
+	if err := errors.Join(err, startAll(others)); err != nil {
+		return "", err
+	}
+	pd, err := c.placement()
+	if err != nil {
+		return "", err
+	}
+	defer pd.Close()
+	forced := map[uint64]bool{}
+	err = await(ctx, mendTakes, func(ctx context.Context) error {
+		list, err := pd.ListShards(ctx)
+		for _, s := range list.GetShards() {
+			if s.Shard.Generation > shardAt(before, s.Shard.Range.GetFirst()).GetGeneration() {
+				continue
+			}
+			request := &pdpb.RecoverShardRequest{Shard: s.Shard.Id}
+			plan, refusal := pd.RecoverShard(ctx, request)
+			if refusal == nil && plan.Obstacle == "" {
+				request.Commit, request.Attempt, request.Generation = true, plan.Attempt, plan.Generation
+				plan, refusal = pd.RecoverShard(ctx, request)
+			}
+			if plan.GetCommitted() {
+				forced[s.Shard.Id] = true
+			}
+			err = errors.Join(fmt.Errorf("shard %d is not recovered: %s", s.Shard.Id, plan.GetObstacle()), refusal)
+		}
+		return err
+	})
+	return fmt.Sprintf("forced the recovery of %s without %s", plural.Of(len(forced), "shard"), late.name), errors.Join(err, late.start())
+}
+
+func (c *cluster) shards(ctx context.Context) (all []*metapb.Shard, _ error) {
+	pd, err := c.placement()
+	if err != nil {
+		return nil, err
+	}
+	defer pd.Close()
+	err = await(ctx, mendTakes, func(ctx context.Context) error {
+		list, err := pd.ListShards(ctx)
+		for _, s := range list.GetShards() {
+			all = append(all, s.Shard)
+		}
+		return err
+	})
+	return all, err
+}
+
+func shardAt(shards []*metapb.Shard, hash uint32) *metapb.Shard {
+	for _, s := range shards {
+		if s.Range.GetFirst() <= hash && hash <= s.Range.GetLast() {
+			return s
+		}
+	}
+	return nil
+}
+
+// hasNewLoss reports whether a recovery between two listings may have lost acknowledged writes.
+func hasNewLoss(before, after []*metapb.Shard) bool {
+	return slices.ContainsFunc(after, func(s *metapb.Shard) bool {
+		return s.Formation.NewestLoss() > shardAt(before, s.Range.GetFirst()).GetFormation().NewestLoss()
+	})
+}
+
+// showsReboots says that the stores learn of a power failure, as on real machines. It needs their special build.
+func (c *Config) showsReboots() bool { return c.Backups && slices.Contains(c.Faults, "power-failure") }
+
+// reboot gives the store's machine another boot ID.
+func (p *process) reboot(id uint64) error {
+	return os.WriteFile(p.bootFile(), fmt.Append(nil, id), 0o600)
+}
+
+func (p *process) bootFile() string { return p.home + "-boot" }

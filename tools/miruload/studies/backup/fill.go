@@ -1,0 +1,63 @@
+package backup
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/tools/miruload/cluster"
+	"github.com/miruvor/miruvor/tools/miruload/load"
+	"github.com/miruvor/miruvor/tools/miruload/target"
+)
+
+const (
+	fillBatch   = 1024 // the most that a batch may hold
+	fillCallers = 8
+	// fillTimeout outlasts a write stall.
+	fillTimeout = 2 * time.Minute
+)
+
+// start starts a cluster that holds only the first keys of a load. The caller stops it.
+func (r *run) start(ctx context.Context, shards int, keys uint64, flags ...string) (*cluster.Cluster, error) {
+	running, err := r.StartMiruvor(ctx, append(flags, fmt.Sprint("--shards=", shards))...)
+	if err != nil {
+		return nil, err
+	}
+	kv, err := client.Open(ctx, running.Endpoints("miruvor")[0], client.Options{NoSession: true})
+	if err != nil {
+		return nil, err
+	}
+	defer kv.Close()
+	if _, err := kv.DeleteFrom(ctx, []byte{0}, nil); err != nil {
+		return nil, fmt.Errorf("delete the playground's sample keys: %w", err)
+	}
+	if keys == 0 {
+		return running, nil
+	}
+	l, err := load.New(load.Config{Connections: []target.KV{batchFiller{client: kv}}, Keys: keys, Callers: fillCallers, Timeout: fillTimeout})
+	if err != nil {
+		return nil, err
+	}
+	return running, l.Fill(ctx)
+}
+
+// batchFiller is a target that only fills. Batches cost less than single puts.
+type batchFiller struct {
+	target.KV
+	client *client.Client
+}
+
+func (batchFiller) FillBatch() int { return fillBatch }
+
+func (f batchFiller) Fill(ctx context.Context, keys, values [][]byte) error {
+	batch := make([]client.Op, len(keys))
+	for i, key := range keys {
+		batch[i] = client.PutOp(key, values[i])
+	}
+	outcomes, err := f.client.BatchWrite(ctx, batch...)
+	for i := 0; err == nil && i < len(outcomes); i++ {
+		err = outcomes[i].Err
+	}
+	return err
+}

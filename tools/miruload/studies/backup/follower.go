@@ -1,0 +1,75 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/internal/usage"
+	"github.com/miruvor/miruvor/tools/miruload/cluster"
+)
+
+const (
+	// followerKind names miructl among the processes of a cluster.
+	followerKind = "follower"
+	// loadTimeout bounds a base, the first state of a standby, and the time that a standby takes to catch up.
+	loadTimeout = time.Hour
+)
+
+// follower is a process of miructl backup follow. It ends with its cluster.
+type follower struct {
+	usage.Process
+	location string
+}
+
+// follow starts a continuous backup, and waits for its first base.
+func (r *run) follow(ctx context.Context, c *cluster.Cluster) (f follower, err error) {
+	if f.location, err = os.MkdirTemp(r.dir, ""); err != nil {
+		return f, err
+	}
+	if f.Process, err = c.StartMiructl(followerKind, r.BinDir, "backup", "follow", f.location, "--every="+r.Every.String()); err != nil {
+		return f, err
+	}
+	// The placement driver learns of the base only with the next delta.
+	return f, c.Await(ctx, loadTimeout, func(context.Context) error {
+		bases, err := filepath.Glob(filepath.Join(f.location, "term-*", "base-*", "manifest.json"))
+		if err == nil && len(bases) == 0 {
+			return errors.New("the first base is not complete")
+		}
+		return err
+	})
+}
+
+// watchReports passes what a cluster's follower has reported last to done, until that returns true. A chain
+// that has ended is an error, because a base would be measured in place of deltas.
+func watchReports(ctx context.Context, c *cluster.Cluster, done func(*pdpb.BackupStatus) bool) error {
+	pd, err := c.OpenPD()
+	if err != nil {
+		return err
+	}
+	defer pd.Close()
+	var failure string
+	err = c.Await(ctx, loadTimeout, func(ctx context.Context) error {
+		status, err := pd.ClusterStatus(ctx)
+		if err != nil {
+			return err
+		}
+		if len(status.Backups) == 0 {
+			return errors.New("miructl has not reported")
+		}
+		b := status.Backups[0]
+		failure = b.BrokenBy
+		if failure == "" && !done(b) {
+			return fmt.Errorf("miructl has reported %v", b)
+		}
+		return nil
+	})
+	if failure != "" {
+		return fmt.Errorf("the chain has ended: %s", failure)
+	}
+	return err
+}
