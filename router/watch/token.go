@@ -82,7 +82,7 @@ func parseToken(token []byte, by *issuer, s *selection) ([]mark, *kvpb.ErrorDeta
 			return nil, malformed
 		}
 	}
-	if d := by.check(from, rest); d != nil {
+	if d := by.check(from, s.hashes.First, rest); d != nil {
 		return nil, d
 	}
 	var marks []mark

@@ -6,6 +6,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/partition"
 )
 
 // issuer marks the tokens of a watch, and refuses those that it would not have issued (F22).
@@ -21,12 +22,14 @@ type issuer struct {
 	scratch []byte
 }
 
-// markFor returns what a token with these ranges has after its format.
-func (i *issuer) markFor(ranges []byte) uint64 {
+// markFor returns what a token with these ranges has after its format. A token names only the last hash of
+// each range. Without the first in its signature, the position of one key could pass for that of all lower hashes.
+func (i *issuer) markFor(first partition.Hash, ranges []byte) uint64 {
 	if i.mac == nil {
 		return uint64(i.cluster)
 	}
 	i.scratch = binary.BigEndian.AppendUint64(i.scratch[:0], uint64(i.cluster))
+	i.scratch = binary.BigEndian.AppendUint32(i.scratch, uint32(first))
 	i.mac.Reset()
 	i.mac.Write(i.scratch)
 	i.mac.Write(ranges)
@@ -35,14 +38,14 @@ func (i *issuer) markFor(ranges []byte) uint64 {
 }
 
 // sign marks a plain token that lacks only its checksum.
-func (i *issuer) sign(token []byte) {
-	binary.BigEndian.PutUint64(token[1:], i.markFor(token[tokenHeadBytes:]))
+func (i *issuer) sign(first partition.Hash, token []byte) {
+	binary.BigEndian.PutUint64(token[1:], i.markFor(first, token[tokenHeadBytes:]))
 }
 
-func (i *issuer) check(from ident.ClusterID, ranges []byte) *kvpb.ErrorDetail {
+func (i *issuer) check(from ident.ClusterID, first partition.Hash, ranges []byte) *kvpb.ErrorDetail {
 	const remedy = "watch again without the token, with the state first"
 	switch {
-	case uint64(from) == i.markFor(ranges):
+	case uint64(from) == i.markFor(first, ranges):
 		return nil
 	case i.mac != nil:
 		return kvpb.Detail(kvpb.Reason_REASON_HISTORY_GONE, "the resume token was not issued to a user of this namespace: %s", remedy)

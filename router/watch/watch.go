@@ -270,7 +270,7 @@ var (
 func (w *watch) token() *[]byte {
 	buffer := tokenBuffers.Get().(*[]byte)
 	b := w.appendMarks(beginToken(*buffer, w.issuer.cluster, w.checksum, len(w.parts)))
-	w.issuer.sign(b)
+	w.issuer.sign(w.selection.hashes.First, b)
 	*buffer = endToken(b)
 	return buffer
 }
