@@ -54,6 +54,8 @@ func New(c Config) *Executor { return &Executor{config: c} }
 type Client struct {
 	Context context.Context
 	Caller  *guard.Caller
+	// Namespace is the ID of the one in which it works.
+	Namespace uint64
 	// Abandoned reports whether the client has left. It must not block.
 	Abandoned func() bool
 }
@@ -64,7 +66,7 @@ type Command struct {
 	// Atomic are requests of one key each, all reads or all of one kind of write, that should take
 	// effect together. They do so unless the cluster's level is too low or they are too large (X15).
 	Atomic []Request
-	// Function decides what it writes by what it reads (T8). Start sets its Context, Client and Abandoned.
+	// Function decides what it writes by what it reads (T8). Start sets its Context, Client, Namespace and Abandoned.
 	Function *optimistic.Job
 
 	// AnyKeys is set if Request is a Txn or an atomic batch with several hashes.
@@ -114,6 +116,7 @@ func (e *Executor) Start(c *Client, cmd Command) {
 
 func (e *Executor) submit(c *Client, j *optimistic.Job) {
 	j.Context, j.Client, j.Abandoned = c.Context, c, c.Abandoned
+	j.Namespace = c.Namespace
 	if c.Caller.Metered() {
 		j.Payer = c.Caller
 	}

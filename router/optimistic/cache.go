@@ -28,6 +28,9 @@ type cache struct {
 // cached is one version of a key that exists.
 type cached struct {
 	record *kvpb.GetResponse // never modified, so rounds share it
+	// namespace is the ID of the one that has used it. Its successor has the same keys, and must not see it even in
+	// an attempt that fails: MONITOR may show what a script has made of a guess.
+	namespace uint64
 	// nodes are some of its nodes. Those that an op has freed may remain, for a number is never used twice (C1).
 	nodes     map[uint64][]byte
 	nodeBytes int

@@ -57,7 +57,7 @@ func (tx *Tx) fillCache(versions map[string]*kvpb.GetResponse) {
 	}
 	cache, trees := &tx.runner.cache, tx.nodes.byTree()
 	store := func(key string, record *kvpb.GetResponse, of treeID) {
-		next, base := &cached{record: record}, uint64(0)
+		next, base := &cached{record: record, namespace: tx.namespace}, uint64(0)
 		if nodes := trees[of]; record.Type != kvpb.ValueType_VALUE_TYPE_STRING && nodes.copyTo(next) && of.storedAt == key {
 			base = tx.reads[key].GetVersion()
 		}

@@ -19,7 +19,7 @@ func (c *cache) guess(j *Job, key []byte, nowMs uint64) *kvpb.GetResponse {
 	shape := c.shapeOf(j, key)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	record, score := c.candidate(shape, key, nowMs)
+	record, score := c.candidate(j, shape, key, nowMs)
 	if *score < 0 || record == absent && *score < absentAfterReads {
 		return nil
 	}
@@ -31,7 +31,7 @@ func (c *cache) score(j *Job, key []byte, nowMs uint64, got *kvpb.GetResponse) {
 	shape := c.shapeOf(j, key)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	record, score := c.candidate(shape, key, nowMs)
+	record, score := c.candidate(j, shape, key, nowMs)
 	if record.Version == got.GetVersion() {
 		*score = min(*score+1, absentAfterReads)
 	} else {
@@ -40,9 +40,9 @@ func (c *cache) score(j *Job, key []byte, nowMs uint64, got *kvpb.GetResponse) {
 }
 
 // candidate needs c.mu.
-func (c *cache) candidate(shape uint64, key []byte, nowMs uint64) (record *kvpb.GetResponse, score *int8) {
+func (c *cache) candidate(j *Job, shape uint64, key []byte, nowMs uint64) (record *kvpb.GetResponse, score *int8) {
 	found := c.find(string(key))
-	if found == nil || found.record.ExpiryMs != 0 && found.record.ExpiryMs <= nowMs {
+	if found == nil || found.namespace != j.Namespace || found.record.ExpiryMs != 0 && found.record.ExpiryMs <= nowMs {
 		return absent, &c.scores[shape%scoreSlots|1]
 	}
 	return found.record, &c.scores[shape%scoreSlots&^1]

@@ -109,6 +109,28 @@ func TestNothingComesOfAWrongGuess(t *testing.T) {
 	}
 }
 
+func TestANamespaceNeverGuessesTheRecordsOfItsPredecessor(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, done := newCluster(t), make(chan error)
+		c.must(writes(command.Increment, shop+"k"))
+		c.data.Clear()
+		c.Submit(&Job{
+			Context: t.Context(), Namespace: 2, Keys: [][]byte{[]byte(shop + "k")}, Done: func(err error) { done <- err },
+			Run: func(_ context.Context, tx *Tx) error {
+				var got string
+				err := valueIn(shop+"k", &got)(tx)
+				if got != "" {
+					t.Errorf("a run has seen %q", got)
+				}
+				return err
+			},
+		})
+		if err := <-done; err != nil {
+			t.Fatal(err)
+		}
+	})
+}
+
 func TestCachedNodesServeOnlyTheirVersion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const key = shop + "list"

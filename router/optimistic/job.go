@@ -17,6 +17,8 @@ type Job struct {
 	// Context is the parent of the contexts of Run. Once it has ended, Run is not called again.
 	Context context.Context
 	User    string
+	// Namespace is the ID of the caller's. The job guesses nothing that another with its name has left (X29).
+	Namespace uint64
 	// Name is that of the command, for errors.
 	Name string
 	// Client is comparable, and equal for the jobs of one connection.

@@ -44,6 +44,7 @@ type Tx struct {
 	unconfirmed bool
 	restarted   bool      // it guesses no more; see guess.go
 	usedCache   bool      // it has used a key that the cache is for
+	namespace   uint64    // of the last job that has run
 	lastStart   time.Time // see deadline.go
 	deadline    time.Time
 	clock       clock
@@ -266,6 +267,7 @@ func (tx *Tx) recordFound(e entry) {
 // begin starts the next job.
 func (tx *Tx) begin(j *Job) {
 	tx.job, tx.first, tx.Found = j, nil, nil
+	tx.namespace = j.Namespace
 	if j.oneHash {
 		tx.first = j.Keys[0]
 	}

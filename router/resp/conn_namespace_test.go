@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/miruvor/miruvor/internal/access"
@@ -357,4 +358,23 @@ func TestARemovalEndsABlockedCommandWhileAuthenticationIsOff(t *testing.T) {
 		t.Errorf("the waiter gets %q", got)
 	}
 	waittest.Until(t, "the removal is confirmed", func() bool { return g.SettledRevision() == 1 })
+}
+
+// A guess of the predecessor's value would cost a second commit, and MONITOR could show it.
+func TestAScriptGuessesNothingFromAnEarlierNamespaceWithItsName(t *testing.T) {
+	var commits atomic.Int64
+	s := serveTenantsWithHold(t, func(*fakeStore, func()) bool {
+		commits.Add(1)
+		return false
+	})
+	exchange(t, s.dial("shop"), callArgs+"incr k", ":1")
+	exchange(t, s.dial("shop"), "del k", ":1")
+	policy := namespacePolicy(true)
+	policy.Revision, policy.Namespaces[0].Id = 1, 3
+	s.guard.Enforce(policy)
+	commits.Store(0)
+	exchange(t, s.dial("shop"), callArgs+"incr k", ":1")
+	if got := commits.Load(); got != 1 {
+		t.Errorf("%d commits", got)
+	}
 }
