@@ -51,22 +51,22 @@ groups:
         annotations:
           summary: "the database of {{ $labels.instance }} has stopped writes, or its disk fails"
       - alert: MiruvorBackupLate
-        expr: miruvor_pd_backups{state="late"} > 0
+        expr: max(miruvor_pd_backups{state="late"}) > 0
         for: 1m
         annotations:
           summary: "a continuous backup has stopped writing deltas: run miructl cluster health"
       - alert: MiruvorBackupWithoutBase
-        expr: miruvor_pd_backups{state="no_base"} > 0
+        expr: max(miruvor_pd_backups{state="no_base"}) > 0
         for: 6h
         annotations:
           summary: "a continuous backup has not completed its first base, so its deltas cannot be restored: run miructl cluster health"
       - alert: MiruvorStandbyBehind
-        expr: miruvor_pd_standby{state=~"late|stopped"} > 0
+        expr: max(miruvor_pd_standby{state=~"late|stopped"}) > 0
         for: 1m
         annotations:
           summary: "the standby has stopped applying deltas: run miructl cluster health"
       - alert: MiruvorStandbyNotSeeded
-        expr: miruvor_pd_standby{state="seeding"} > 0
+        expr: max(miruvor_pd_standby{state="seeding"}) > 0
         for: 6h
         annotations:
           summary: "the standby has not loaded its first state: read the log of miructl standby follow"

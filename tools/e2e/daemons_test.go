@@ -87,6 +87,11 @@ func (c *cluster) checkDocumentedMetrics() {
 			}
 		}
 	}
+	for _, series := range regexp.MustCompile(`miruvor_\w+\{state="\w+"`).FindAllString(strings.Join(readLines(c.t, alertCases), "\n"), -1) {
+		if !strings.Contains(all.String(), "\n"+series) {
+			c.t.Errorf("%s assumes %s}, which no process has", alertCases, series)
+		}
+	}
 }
 
 // Every binary says which release, commit and formats it is.
