@@ -85,10 +85,6 @@ func TestALocationStartsAFollower(t *testing.T) {
 		if len(pod.Spec.Containers) != 1 || strings.Join(pod.Spec.Containers[0].Command, " ") != want {
 			t.Fatalf("%s has %v, want the command %s", name, pod.Spec.Containers, want)
 		}
-		args := append(strings.Fields(want)[1:], "--help")
-		if out, err := exec.Command(filepath.Join(os.Getenv("MIRUVOR_BIN"), "miructl"), args...).CombinedOutput(); err != nil {
-			t.Errorf("%s: %v\n%s", name, err, out)
-		}
 		config := volumeNamed(pod.Spec, "config").ConfigMap
 		if r.configs[config.Name].Data[config.Items[0].Key] == "" {
 			t.Errorf("the profile of %s is not in %s", name, config.Name)

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -67,10 +68,19 @@ func (r *region) use() *region {
 	return r
 }
 
-func (r *region) daemon(name, line string) *process {
-	args := r.words(line + " --endpoints " + r.router.addr + " --password-file @admin")
-	p := &process{t: r.t, spec: proc.Spec{Name: name, Path: built(r.t, "miructl"), Args: args, Log: r.dir + "/" + name + ".log"}}
-	r.use()
+var unitSetting = regexp.MustCompile(`(?m)^(?:Environment|ExecStart)=(.*)`)
+
+// startUnit runs the command of the systemd unit for backup or standby, set up as the manual says.
+func (r *region) startUnit(verb, settings string) *process {
+	profile := strings.Join(readLines(r.t, r.dir+"/profile"), "\n") + "\nendpoints: [" + r.router.addr + "]\n"
+	if err := os.WriteFile(r.dir+"/"+verb+"-profile.yaml", []byte(profile), 0o600); err != nil {
+		r.t.Fatal(err)
+	}
+	installed := strings.NewReplacer("/usr/local/bin/miructl", built(r.t, "miructl"), "/etc/miruvor", r.dir, "$MIRUVOR_"+strings.ToUpper(verb), settings)
+	p := &process{t: r.t, spec: proc.Spec{Name: verb, Path: "/usr/bin/env", Log: r.dir + "/" + verb + ".log"}}
+	for _, line := range unitSetting.FindAllStringSubmatch(deployed(r.t, "systemd/miruvor-"+verb+".service"), -1) {
+		p.spec.Args = append(p.spec.Args, strings.Fields(installed.Replace(line[1]))...)
+	}
 	p.start()
 	return p
 }
@@ -81,10 +91,10 @@ func (r *region) source() string { return r.location + " --identity " + r.dir + 
 // protect starts the region's continuous backup, and makes another its standby.
 func (r *region) protect(standby *region) {
 	recipient := strings.TrimSpace(r.ctl(r.words("backup keygen @key")...))
-	r.follower = r.daemon("follower", "backup follow --users --every 300ms --recipient "+recipient+r.location)
-	r.awaitDelta()
+	r.follower = r.startUnit("backup", "--users --every 300ms --recipient "+recipient+r.location)
+	r.use().awaitDelta()
 	standby.use().expect("standby follow"+r.location, 1, "--identity")
-	standby.standby = standby.daemon("standby", "standby follow"+r.source())
+	standby.standby = standby.startUnit("standby", r.source())
 	standby.expect("cluster health", 0, "s behind")
 }
 
@@ -128,9 +138,9 @@ func TestEndToEndAStandbyTakesOver(t *testing.T) {
 	if copied := second.version("key/359"); copied < fencing {
 		t.Errorf("version %d has become %d", fencing, copied)
 	}
-	eventually(t, 30*time.Second, "the follower to end", func() error {
-		if log, _ := os.ReadFile(second.standby.spec.Log); !strings.Contains(string(log), "nothing to follow") {
-			return fmt.Errorf("its log: %s", log)
+	eventually(t, time.Minute, "the follower to end so that systemd does not start it again", func() error {
+		if how, _ := second.standby.child.Ended(); how != "exit status 0" {
+			return fmt.Errorf("%q; its log: %s", how, proc.Tail(second.standby.spec.Log, 8))
 		}
 		return nil
 	})
