@@ -54,6 +54,16 @@ func TestEndToEndStoredDataOpens(t *testing.T) {
 	}
 }
 
+func TestEveryReleaseHasAStoredBackup(t *testing.T) {
+	_, rest, _ := strings.Cut(deployed(t, "../Makefile"), "\nRELEASED := ")
+	line, _, _ := strings.Cut(rest, "\n")
+	for commit := range strings.SplitSeq(line, " ") {
+		if found, _ := filepath.Glob(fmt.Sprintf("%s/%.7s-*/backup", storedDir, commit)); len(found) == 0 {
+			t.Errorf("%s has no backup of the release %q: run scripts/store-data with it", storedDir, commit)
+		}
+	}
+}
+
 func TestEndToEndStoredBackupsRestore(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1, 2, fewReplicas)
