@@ -52,7 +52,7 @@ func (f *follower) succeeded() func(context.Context) error {
 	called := time.Now()
 	return func(ctx context.Context) error {
 		chains, err := f.chains(ctx)
-		if err == nil && !chains[len(chains)-1].To.After(called) {
+		if err == nil && (len(chains) == 0 || !chains[len(chains)-1].To.After(called)) {
 			return fmt.Errorf("the continuous backup restores only %v", chains)
 		}
 		return err

@@ -33,8 +33,8 @@ type chainRun struct {
 	// capital changes if a forced recovery takes a part of a transfer.
 	capital int64
 	chains  int
-	// newest is the time of the last delta that was checked.
-	newest time.Time
+	// roundBegan is the time of the oldest state that the round restores.
+	roundBegan time.Time
 
 	acknowledged atomic.Int64
 	restored     int
@@ -92,7 +92,7 @@ func (b *chainRun) runRound(ctx context.Context, fault namedFault, r *rand.Rand)
 	if err != nil {
 		return "", err
 	}
-	b.newest = time.Now()
+	b.roundBegan = time.Now()
 	stopWriters := b.startWriters(ctx, r)
 	defer stopWriters()
 	sleepRandom(r, 1000, 500)
@@ -190,7 +190,7 @@ func (b *chainRun) checkEnd(ctx context.Context, ended chain) error {
 // checkDeltas restores those of the round, from the newest back.
 func (b *chainRun) checkDeltas(ctx context.Context, chains []chain, live state, sumHolds func(time.Time, int64) bool) error {
 	newest := chains[len(chains)-1].To
-	for at := newest; at.After(b.newest); at = at.Add(-time.Millisecond) {
+	for at := newest; at.After(b.roundBegan); at = at.Add(-time.Millisecond) {
 		got, reached, err := b.vault.restoreState(ctx, b.follower.dir, at)
 		if err != nil {
 			return err

@@ -1,7 +1,9 @@
 package chaos
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 )
@@ -30,7 +32,7 @@ func (s *standby) replace(ctx context.Context) error {
 	return c.expect(ctx, "the standby does not begin", func(ctx context.Context) error {
 		out, err := c.miructl(ctx, c.router, "cluster", "mode")
 		if err == nil && !strings.Contains(string(out), "with its state of") {
-			return fmt.Errorf("%s; its last failure: %w", out, s.service.lastFailure())
+			return errors.Join(fmt.Errorf("its mode is %s", out), s.service.lastFailure())
 		}
 		return err
 	})
@@ -50,7 +52,7 @@ func (s *standby) expect(ctx context.Context, want state) error {
 func (s *standby) expectStop(ctx context.Context) error {
 	return s.cluster.expect(ctx, "the standby does not stop at the end of its chain", func(context.Context) error {
 		if err := s.service.lastFailure(); !strings.Contains(fmt.Sprint(err), "the chain has ended") {
-			return fmt.Errorf("its last failure: %w", err)
+			return cmp.Or(err, errors.New("it still runs"))
 		}
 		return nil
 	})
