@@ -54,6 +54,9 @@ func (f *forwarder) setLeader(addr string) {
 
 // leader is the connection to the leader, nil if there is none elsewhere.
 func (f *forwarder) leader() (*grpc.ClientConn, error) {
+	if f.server.withoutQuorum() {
+		return nil, nil // the known leader is gone, and a call to it would wait until its timeout
+	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.addr == "" || f.conn != nil {
@@ -77,7 +80,7 @@ func (f *forwarder) target(ctx context.Context, method string) (context.Context,
 		return ctx, nil, nil
 	}
 	incoming, _ := metadata.FromIncomingContext(ctx)
-	if f.server.withoutQuorum() || len(incoming.Get(client.FollowsLeader)) > 0 || len(incoming.Get(client.ForwardedByKey)) > 0 {
+	if len(incoming.Get(client.FollowsLeader)) > 0 || len(incoming.Get(client.ForwardedByKey)) > 0 {
 		return ctx, nil, nil
 	}
 	conn, err := f.leader()

@@ -171,8 +171,7 @@ func (s *service) askLeader(ctx context.Context) (*pdpb.DiscoverResponse, error)
 	if err != nil {
 		return nil, err
 	}
-	// Without a quorum the known leader is gone, and a caller's timeout would end while this waits for it.
-	if conn == nil || s.server.withoutQuorum() || header(ctx, client.ForwardedByKey) != "" {
+	if conn == nil || header(ctx, client.ForwardedByKey) != "" {
 		return nil, s.server.notLeader()
 	}
 	ctx, cancel := context.WithTimeout(metadata.AppendToOutgoingContext(ctx, client.ForwardedByKey, s.server.config.Name), time.Second)
