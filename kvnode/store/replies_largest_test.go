@@ -226,12 +226,13 @@ func largestOps() []opForm {
 	piece := collection.Piece{Type: collection.List, Last: true}
 	piece.Add(collection.Element{member})
 	return []opForm{
-		{"usage hlen hkeys hvals hgetall scard smembers llen zcard zinputlen xlen xinfo|stream xinfo|groups", op{}},
+		{"usage hlen hreap hkeys hvals hgetall scard smembers llen zcard zinputlen xlen xinfo|stream xinfo|groups", op{}},
 		{"dump zinputpage xinfo|full", op{Ints: []int64{0}}},
 		{"dump|stretches", op{Ints: []int64{0, all}}},
 		{"load", op{Args: [][]byte{collection.AppendPiece(nil, &piece)}}},
 		{"hset hsetnx", op{Args: [][]byte{field, field}}},
-		{"hdel hget hexists hstrlen", op{Args: [][]byte{field}}},
+		{"hdel hget hexists hstrlen hpersist hpttl hpexpiretime", op{Args: [][]byte{field}}},
+		{"hexpire", op{Ints: []int64{math.MaxInt32}, Args: [][]byte{field}}},
 		{"hincrby", op{Args: words("n"), Ints: []int64{1}}},
 		{"hincrbyfloat", op{Args: words("n", "1")}},
 		{"hmget", op{Args: slices.Repeat([][]byte{field}, 4)}},

@@ -66,6 +66,9 @@ func (m *Machine) reapFieldsOf(c *command.Command) (done bool, err error) {
 	if len(reaps) == 0 {
 		return true, nil
 	}
+	if m.evaluator.Work >= command.MaxOutput { // exceedsEntryBudget lets a plain Delete or Increment pass
+		return false, nil
+	}
 	out, err := m.evaluator.Apply(&command.Command{Kind: command.Batch, Writes: reaps})
 	m.overlay.accept() // they stay if the command is rolled back
 	return err == nil && out.Applied && !out.LeftFields(), err

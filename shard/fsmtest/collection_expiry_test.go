@@ -8,6 +8,7 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/effect"
+	"github.com/miruvor/miruvor/shard/fsm"
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
@@ -44,13 +45,17 @@ func TestACommandIsBusyUntilAllExpiredFieldsAreReaped(t *testing.T) {
 	}
 }
 
+func comparisonOf(key string, version uint64) command.Command {
+	return command.Command{Kind: command.Txn, Number: 1, Writes: []command.Command{
+		{Kind: command.Compare, Key: []byte(key), Condition: command.Condition{Guard: command.IfVersion, Version: version}},
+	}}
+}
+
 func TestAVersionHoldsUntilAClientHasSeenAFieldExpire(t *testing.T) {
 	s := sceneWithExpiredFields(t, 1)
 	read := s.record([]byte("h")).Version
 	holds := func() bool {
-		out := s.apply(command.Command{Kind: command.Txn, Writes: []command.Command{
-			{Kind: command.Compare, Key: []byte("h"), Condition: command.Condition{Guard: command.IfVersion, Version: read}},
-		}})
+		out := s.apply(comparisonOf("h", read))
 		return out.Applied && !out.Else
 	}
 	if !holds() {
@@ -58,6 +63,33 @@ func TestAVersionHoldsUntilAClientHasSeenAFieldExpire(t *testing.T) {
 	}
 	if got := s.run("h", countFields).Int; got != 1 || holds() {
 		t.Errorf("a read has seen %d fields, and the version holds: %v", got, holds())
+	}
+}
+
+// The holder of a shared lock relies on the version, which a reader would change by its Reap.
+func TestNoFieldIsReapedUnderASharedLock(t *testing.T) {
+	for _, restarts := range []bool{false, true} {
+		s := sceneWithExpiredFields(t, 1)
+		version, attempt := s.record([]byte("h")).Version, command.Attempt{ID: command.TxnID{1}}
+		prepare, read := comparisonOf("h", version), opCommand("h", countFields)
+		prepare.Kind, prepare.Step = command.TxnPrepare, &command.Step{Attempt: attempt}
+		read.Kind = command.CollectionRead
+		if out := s.Apply(prepare, s.nowMs-1); !out.Applied || out.Else {
+			t.Fatalf("the prepare has the outcome %+v", out)
+		}
+		s.commit(restarts)
+		for _, c := range []command.Command{
+			{Kind: command.Txn, Number: 1, Writes: []command.Command{read}},
+			{Kind: command.Batch, Writes: []command.Command{fsm.Reap([]byte("h"), version)}},
+		} {
+			if out := s.apply(c); out.Refusal != effect.Locked || s.record([]byte("h")).Version != version {
+				t.Errorf("a command of kind %d has the outcome %+v", c.Kind, out)
+			}
+		}
+		s.apply(command.Command{Kind: command.TxnFinish, Step: &command.Step{Attempt: attempt, Commit: true}})
+		if due, err := s.machine.Due(s.nowMs); due == nil {
+			t.Errorf("nothing is due after the lock: %v", err)
+		}
 	}
 }
 
