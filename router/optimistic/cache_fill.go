@@ -57,6 +57,10 @@ func (tx *Tx) fillCache(versions map[string]*kvpb.GetResponse) {
 	}
 	cache, trees := &tx.runner.cache, tx.nodes.byTree()
 	store := func(key string, record *kvpb.GetResponse, of treeID) {
+		if !mayBeGuessed(record) {
+			cache.remove(key)
+			return
+		}
 		next, base := &cached{record: record, namespace: tx.namespace}, uint64(0)
 		if nodes := trees[of]; record.Type != kvpb.ValueType_VALUE_TYPE_STRING && nodes.copyTo(next) && of.storedAt == key {
 			base = tx.reads[key].GetVersion()

@@ -67,6 +67,10 @@ func (tx *Tx) readTime(e *entry) error {
 	if !tx.guessed || tx.trial.active || e.expiryMs == 0 || e.newExpiry.GetTtlMs() != 0 || tx.clock.shardMs(e.hash) != 0 {
 		return nil
 	}
+	return tx.askForTime(e)
+}
+
+func (tx *Tx) askForTime(e *entry) error {
 	var response *kvpb.Response
 	tx.Blocked(func() { response = tx.runner.call(lookup{key: e.key}.request(tx.unconfirmed), tx.options()) })
 	tx.job.chargeRead(response)

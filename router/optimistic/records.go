@@ -16,7 +16,8 @@ type records struct {
 	hash      partition.Hash // of the last Get
 	reader    nodeReader
 	changedBy changedBy
-	needsTime bool
+
+	needsTime, timesFields bool
 }
 
 // Get never reports an expired record: the shard has returned it, and no key expires during a job.
@@ -28,6 +29,11 @@ func (s *records) Get(key []byte) (r *keys.Record, expired bool, err error) {
 	}
 	if s.needsTime {
 		if err := s.tx.readTime(&e); err != nil {
+			return nil, false, err
+		}
+	}
+	if s.timesFields {
+		if err := s.tx.readTimeOfFields(&e); err != nil {
 			return nil, false, err
 		}
 	}

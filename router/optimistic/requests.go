@@ -85,7 +85,7 @@ func (tx *Tx) failsOnExistingKey(c *command.Command) (bool, error) {
 }
 
 func (tx *Tx) evaluate(c *command.Command) (effect.Outcome, error) {
-	tx.records = records{tx: tx, needsTime: needsTime(c)}
+	tx.records = records{tx: tx, needsTime: needsTime(c), timesFields: timesFields(c)}
 	if !tx.savepoint.open {
 		defer tx.closeSavepoint()
 	}
