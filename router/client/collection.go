@@ -59,6 +59,7 @@ type Piece struct {
 
 // Element is a few words, with numbers in decimal: the field and value of a hash, the member of a set,
 // the value of a list, or the member and score of a sorted set. Those of a stream begin with a tag.
+// A field that expires has that time as a third word, in ms since 1970.
 type Element [][]byte
 
 // Source says which state [Client.Dump] reads. The zero value is the present one.

@@ -217,5 +217,5 @@ func loadHash(c *call, e Element) error {
 	if err := c.loadMember(e[0], e[1]); err != nil || !expires {
 		return err
 	}
-	return c.loadExpiry(e[0], e[2])
+	return c.loadExpiry(e)
 }

@@ -248,13 +248,25 @@ func (c *call) withExpiry(e Element, key []byte) Element {
 	return e
 }
 
-// loadExpiry also takes a time that has passed. The field is then reaped after the last piece.
-func (c *call) loadExpiry(name, word []byte) error {
-	at, ok := number.ParseInteger(word)
+// FieldExpiry returns the time in an element of a hash, or zero if it has none that is valid.
+func (e Element) FieldExpiry() uint64 {
+	if len(e) != 3 {
+		return 0
+	}
+	at, ok := number.ParseInteger(e[2])
 	if !ok || at < 1 || at > MaxFieldExpiry {
+		return 0
+	}
+	return uint64(at)
+}
+
+// loadExpiry also takes a time that has passed. The field is then reaped after the last piece.
+func (c *call) loadExpiry(e Element) error {
+	at := e.FieldExpiry()
+	if at == 0 {
 		return invalid("the expiry of a field is a time in ms from 1 to %d", MaxFieldExpiry)
 	}
-	c.addExpiry(memberKey(name), uint64(at))
+	c.addExpiry(memberKey(e[0]), at)
 	return nil
 }
 

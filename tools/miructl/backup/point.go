@@ -237,9 +237,7 @@ func (p *Point) records(ctx context.Context) iter.Seq2[*kvpb.Record, error] {
 				if err := ctx.Err(); err != nil {
 					return err
 				}
-				if r.ExpiryMs != 0 {
-					r.ExpiryMs += p.ShiftMs
-				}
+				shiftExpiries(r, p.ShiftMs)
 				if !yield(r, nil) {
 					return errStopped
 				}

@@ -25,6 +25,8 @@ type spooled struct {
 	Digest bulk.Digest
 	// Small is set if it has one piece of at most smallBytes, and so is written in a batch.
 	Small bool
+	// FieldsExpire is set for a hash with a field that has an expiry.
+	FieldsExpire bool
 }
 
 const smallBytes = 16 << 10
@@ -80,6 +82,9 @@ func (b *builder) add(words ...string) error {
 		e[i] = []byte(word)
 		b.bytes += int64(len(word))
 	}
+	if b.piece.Type == collection.Hash && e.FieldExpiry() != 0 {
+		b.about.FieldsExpire = true
+	}
 	if b.piece.Add(e) {
 		return nil
 	}
@@ -105,7 +110,7 @@ func excessOf(t collection.Type, words []string) string {
 		}
 	case t != collection.List && len(words[0]) > collection.MaxName:
 		return fmt.Sprintf("a field or member over %d KiB", collection.MaxName>>10)
-	case len(words[len(words)-1]) > collection.MaxValue:
+	case slices.ContainsFunc(words, func(word string) bool { return len(word) > collection.MaxValue }):
 		return fmt.Sprintf("a value over %d MiB", collection.MaxValue>>20)
 	}
 	return ""

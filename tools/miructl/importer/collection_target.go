@@ -149,6 +149,7 @@ func loadPieces(ctx context.Context, s *Snapshot, c spooled, load *bulk.Collecti
 // comparison compares the digests of collections with those of the source.
 type comparison struct {
 	Target
+	from *Snapshot
 	done *Progress
 
 	mu    sync.Mutex
@@ -156,7 +157,7 @@ type comparison struct {
 }
 
 func (t Target) compareCollections(ctx context.Context, s *Snapshot, done *Progress) ([]bulk.Difference, error) {
-	x := &comparison{Target: t, done: done}
+	x := &comparison{Target: t, from: s, done: done}
 	err := t.eachBatch(ctx, s, true, func(batch []spooled) error { return x.compareSmall(ctx, batch) })
 	if err == nil {
 		err = t.eachBatch(ctx, s, false, func(batch []spooled) error { return x.compareDump(ctx, batch[0]) })
@@ -177,9 +178,12 @@ func (x *comparison) compareSmall(ctx context.Context, batch []spooled) error {
 			open = append(open, batch[i])
 			continue
 		}
-		d, has := x.absent(batch[i]), new(bulk.Digest)
-		x.addPiece(&d, has, *a.Record.Piece)
-		if err := x.judge(d); err != nil {
+		k, err := x.begin(batch[i])
+		if err != nil {
+			return err
+		}
+		x.addPiece(k, *a.Record.Piece)
+		if err := x.judge(k.Difference); err != nil {
 			return err
 		}
 	}
@@ -196,30 +200,48 @@ func (x *comparison) compareDump(ctx context.Context, c spooled) error {
 
 // describe returns what the source and the cluster hold under a key.
 func (x *comparison) describe(ctx context.Context, c spooled) (bulk.Difference, error) {
-	d, has := x.absent(c), new(bulk.Digest)
+	k, err := x.begin(c)
+	if err != nil {
+		return bulk.Difference{}, err
+	}
 	for p, err := range x.Cluster.Dump(ctx, c.Key, client.Source{}) {
 		if errors.Is(err, client.ErrWrongType) {
-			d.Found, d.Has = true, []byte("a string")
-			return d, nil
+			k.Found, k.Has = true, []byte("a string")
+			break
 		}
 		if err != nil {
-			x.done.Elements.Add(-int64(has.Elements))
-			return d, err
+			x.done.Elements.Add(-k.read)
+			return k.Difference, err
 		}
-		x.addPiece(&d, has, p)
+		x.addPiece(k, p)
 	}
-	return d, nil
+	return k.Difference, nil
 }
 
-// absent describes a key that the cluster lacks.
-func (x *comparison) absent(c spooled) bulk.Difference {
-	return bulk.Difference{Key: c.Key, Want: []byte(c.Digest.String()), WantExpiry: expiryToMatch(c.ExpiryMs, x.KeepExisting)}
+// comparedKey is a key whose pieces are being read from the cluster.
+type comparedKey struct {
+	bulk.Difference
+	horizon time.Time // fields that expire by then count on neither side
+	has     bulk.Digest
+	read    int64 // elements
 }
 
-func (x *comparison) addPiece(d *bulk.Difference, has *bulk.Digest, p client.Piece) {
-	has.Add(p)
+// begin describes a key as if the cluster lacked it.
+func (x *comparison) begin(c spooled) (*comparedKey, error) {
+	k := &comparedKey{horizon: time.Now().Add(soonExpired)}
+	want, err := c.digestAfter(x.from, k.horizon)
+	k.Difference = bulk.Difference{Key: c.Key, Want: []byte(want.String()), WantExpiry: expiryToMatch(c.ExpiryMs, x.KeepExisting)}
+	if want.Elements == 0 { // it may have gone with its last field
+		k.Has, k.HasExpiry = k.Want, c.expiry()
+	}
+	return k, err
+}
+
+func (x *comparison) addPiece(k *comparedKey, p client.Piece) {
+	k.has.Add(outlasting(p, k.horizon))
+	k.read += int64(len(p.Elements))
 	x.done.Elements.Add(int64(len(p.Elements)))
-	d.Found, d.Has, d.HasExpiry = true, []byte(has.String()), p.Expiry
+	k.Found, k.Has, k.HasExpiry = true, []byte(k.has.String()), p.Expiry
 }
 
 // judge counts a key, and keeps its description if it differs.

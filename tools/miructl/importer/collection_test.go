@@ -135,9 +135,6 @@ func TestACollectionBeyondTheLimitsIsListedAndOneAtThemIsCarried(t *testing.T) {
 		"hash with a field or member over 64 KiB": 1, "hash with a value over 4 MiB": 1, "zset with a field or member over 64 KiB": 1,
 		"list with a value over 4 MiB": 1, "stream with an entry over 4 MiB": 1, "stream with a group or consumer name over 1 KiB": 1,
 	}
-	if s.admin.Do(t.Context(), "hexpire", "field0", 3600, "fields", 1, "short").Err() == nil { // since Redis 7.4
-		want["expiry of a hash field"] = 1
-	}
 	got := take(t, NewRedis(s.plain, Database{}), "")
 	got.expectOmitted(t, want)
 	if _, found := importInto(t, Target{Cluster: clustertest.New(t)}, got); len(found) > 0 || got.Collections != 6 {

@@ -26,6 +26,8 @@ type Redis struct {
 	database   Database
 	client     *redis.Client
 	info       map[string]string // as it was when Read began
+
+	lacksFieldExpiry bool // it has not known HPEXPIRETIME
 }
 
 // NewRedis returns a source for the one address of c. It connects when it is read.

@@ -138,20 +138,21 @@ func (r *Redis) readMembers(ctx context.Context, key typedKey, page *redis.Cmd, 
 		if err != nil {
 			return err
 		}
-		var names []string
+		if elements, err = r.addFieldExpiries(ctx, key, elements); err != nil {
+			return err
+		}
 		for _, words := range elements {
 			sum := sha256.Sum256([]byte(words[0]))
 			if _, repeated := seen[[16]byte(sum[:])]; repeated {
 				continue
 			}
 			seen[[16]byte(sum[:])] = struct{}{}
-			names = append(names, words[0])
 			if err := b.add(words...); err != nil {
 				return err
 			}
 		}
-		if err := r.omitFieldExpiries(ctx, key, names, b.to); err != nil || cursor == "0" {
-			return err
+		if cursor == "0" {
+			return nil
 		}
 		page = r.client.Do(ctx, key.request(cursor, b.pageElements())...)
 	}
@@ -200,28 +201,4 @@ func wordsOf(reply any) []string {
 		words[i] = fmt.Sprint(word)
 	}
 	return words
-}
-
-// omitFieldExpiries lists the fields that have an expiry of their own. They are carried without it.
-func (r *Redis) omitFieldExpiries(ctx context.Context, key typedKey, fields []string, to *Snapshot) error {
-	if key.typ != collection.Hash || len(fields) == 0 || !r.hasFieldExpiries() {
-		return nil
-	}
-	ttls, err := r.client.HPTTL(ctx, key.name, fields...).Result()
-	for i, ttl := range ttls[:min(len(ttls), len(fields))] {
-		if ttl >= 0 {
-			to.omit("expiry of a hash field", key.name+" "+fields[i])
-		}
-	}
-	return err
-}
-
-// hasFieldExpiries reads the count of such hashes that Redis has since 7.4, and Valkey since 9.
-func (r *Redis) hasFieldExpiries() bool {
-	for field := range strings.SplitSeq(r.info[fmt.Sprint("db", r.database.Number)], ",") {
-		if name, count, _ := strings.Cut(field, "="); name == "subexpiry" || name == "keys_with_volatile_items" {
-			return count != "0"
-		}
-	}
-	return false
 }
