@@ -16,8 +16,8 @@ const CollectionSeeds = TransactionSeeds + TransactionSeeds/2
 // collections is the workload on lists, sorted sets, hashes, sets and streams.
 //
 // Queues are only pushed to and popped from, and jobs move elements between them. Bags are also
-// trimmed, expire, and are deleted or overwritten by strings. The calls (collection_calls.go) come
-// from the tellers of a bank, or from the clients of an ordinary run, whose keys then share a tag.
+// trimmed, expire as a whole or by field, and are deleted or overwritten by strings. The calls (collection_calls.go)
+// come from the tellers of a bank, or from the clients of an ordinary run, whose keys then share a tag.
 //
 // Three checks cover them:
 //
@@ -38,6 +38,8 @@ type collections struct {
 	mix collectionMix
 	// expiries names the call that has asked for each time of expiry, which no other may use.
 	expiries map[uint64]*bankCall
+	// fieldsExpire is set if the first bag is a hash whose fields get TTLs.
+	fieldsExpire bool
 
 	counts CollectionCounts
 }
@@ -54,6 +56,7 @@ type CollectionCounts struct {
 	Popped    int // elements of queues
 	Overtaken int // reads during which the applier has committed
 	Woken     int // Waits that a write has ended
+	Reaps     int // of expired fields
 }
 
 func (c *CollectionCounts) add(o CollectionCounts) {
@@ -62,6 +65,7 @@ func (c *CollectionCounts) add(o CollectionCounts) {
 	c.Popped += o.Popped
 	c.Overtaken += o.Overtaken
 	c.Woken += o.Woken
+	c.Reaps += o.Reaps
 }
 
 // The prefixes of the keys.
@@ -73,14 +77,20 @@ const (
 func isQueue(key string) bool         { return strings.HasPrefix(key, queuePrefix) }
 func isCollectionKey(key string) bool { return isQueue(key) || strings.HasPrefix(key, bagPrefix) }
 
+// Fields expire in two of fieldsEvery runs. It is prime, so that these are of all kinds.
+const fieldsEvery = 7
+
 // newCollections makes keys that end in a suffix, which spreads them or is their tag.
 func newCollections(w *World, suffix string) *collections {
-	x := &collections{World: w, mix: everyCall, expiries: map[uint64]*bankCall{}}
+	x := &collections{World: w, mix: everyCall, expiries: map[uint64]*bankCall{}, fieldsExpire: w.seed%fieldsEvery < 2}
 	for _, t := range []collection.Type{collection.List, collection.SortedSet} {
 		x.queues = append(x.queues, collectionKey{queuePrefix + t.String() + suffix, t})
 	}
 	for i := range 2 {
 		t := pick(w, collection.Hash, collection.Set, collection.SortedSet, collection.List, collection.Stream)
+		if i == 0 && x.fieldsExpire {
+			t = collection.Hash
+		}
 		x.bags = append(x.bags, collectionKey{fmt.Sprint(bagPrefix, i, "-", t, suffix), t})
 	}
 	if w.odds(0.5) { // puts are blind only in a shard without expiries

@@ -150,6 +150,10 @@ func (x *collections) useBag(c *bankCall, k collectionKey) {
 		c.txn.ThenOps = append(c.txn.ThenOps, blindDelete(k.name))
 		return
 	}
+	if x.fieldsExpire && k.typ == collection.Hash && x.odds(0.4) {
+		x.addOp(c, k.name, x.expiringFields())
+		return
+	}
 	if length := x.length(k); length > x.rng.IntN(100) {
 		x.addOp(c, k.name, x.removing(k, length))
 		return
@@ -286,6 +290,16 @@ func (x *collections) removing(k collectionKey, length int) collection.Op {
 	default:
 		return collection.Op{Code: collection.XTrim, Flags: collection.XMaxLen, Ints: []int64{max(0, int64(length)-some), 0, 0}}
 	}
+}
+
+// expiringFields returns an op that gives some fields of a hash a TTL, or all.
+func (x *collections) expiringFields() collection.Op {
+	op := collection.Op{Code: collection.HExpire, Ints: []int64{1 + x.rng.Int64N(100)}}
+	first := pick(x.World, 0, x.rng.IntN(60))
+	for i := range pick(x.World, 5, 30, 30, 400) {
+		op.Args = append(op.Args, fmt.Append(nil, "field", first+i))
+	}
+	return op
 }
 
 func (x *collections) readAll(t collection.Type) collection.Op {

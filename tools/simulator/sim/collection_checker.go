@@ -26,6 +26,7 @@ type callCheck struct {
 	names     map[*effect]string
 	writes    map[*bankCall][]keyWrite
 	byVersion map[keyVersion]*effect
+	reaps     []*step // of expired fields, each of which is a write of its own (C29)
 }
 
 type operationID struct {
@@ -46,7 +47,7 @@ func (x *collections) checkCalls() {
 	for _, key := range x.keys() {
 		k.index(key.name)
 	}
-	var steps []*step
+	steps := k.reaps
 	for _, c := range x.calls {
 		steps = append(steps, k.stepsOf(c)...)
 	}
@@ -77,12 +78,22 @@ func (k *callCheck) index(key string) {
 			continue
 		}
 		state := &effect{key: key, deleted: e.deleted, expiry: e.expiry, version: e.version, at: e.at}
-		if !e.deleted {
+		switch {
+		case e.deleted:
+		case c == nil:
+			state.value = fmt.Sprint("the state of the Reap with version ", e.version)
+		default:
 			state.value = fmt.Sprint("the state of call ", c.number)
 		}
 		k.names[e], k.states[key] = state.value, append(k.states[key], state)
+		written := keyWrite{key: key, value: state.value}
 		if c != nil {
-			k.writes[c] = append(k.writes[c], keyWrite{key: key, value: state.value})
+			k.writes[c] = append(k.writes[c], written)
+		} else if e.contents.op != nil {
+			k.reaps = append(k.reaps, &step{
+				name: fmt.Sprintf("the Reap of %q at %v", key, e.at), ended: never,
+				reads: []keyRead{k.readOf(key, k.before[e])}, writes: []keyWrite{written},
+			})
 		}
 	}
 }
@@ -161,6 +172,7 @@ func (k *callCheck) follow(s *step, index int, hasAnswer bool, found map[string]
 		k.fail("operation %d of %v took effect on %q", index, c, e.key)
 	case e != nil:
 		if before := k.before[e]; !touched && e.contents.found {
+			k.checkNoExpiredField(s, before)
 			s.reads = append(s.reads, k.readOf(key, before))
 		} else if !touched && e.contents.op != nil {
 			s.reads = append(s.reads, k.readOf(key, nil))
@@ -217,6 +229,7 @@ func (k *callCheck) checkRead(s *step, index int, found map[string]*effect) {
 		return
 	case exists:
 		state = k.byVersion[keyVersion{key, version}]
+		k.checkNoExpiredField(s, state)
 		fallthrough
 	default:
 		s.reads = append(s.reads, k.readOf(key, state))
@@ -236,6 +249,14 @@ func (k *callCheck) checkRead(s *step, index int, found map[string]*effect) {
 		k.fail("operation %d of %v was acknowledged, and its change of %q is missing", index, c, key)
 	case !bytes.Equal(reply, want.Reply):
 		k.fail("operation %d of %v has the reply %.200q, and version %d of %q gives %.200q", index, c, reply, version, key, want.Reply)
+	}
+}
+
+// checkNoExpiredField checks the state that a call has found. A fetch of nodes need not reap: its job has read the head before.
+func (k *callCheck) checkNoExpiredField(s *step, found *effect) {
+	first := found.firstFieldExpiry()
+	if first != 0 && first <= k.slowestAt(s.began) && s.call.kind != nodeFetch && s.call.kind != staleRead {
+		k.fail("%v has found a field of %q that expired %d ms before it began", s, found.key, k.slowestAt(s.began)-first)
 	}
 }
 

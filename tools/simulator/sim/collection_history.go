@@ -17,7 +17,7 @@ import (
 type contents struct {
 	nodes nodeMap // also those that have become garbage
 
-	// call is nil for a deletion that no op has made. index is that of its operation.
+	// call is nil for a deletion that no op has made, and for a Reap of fields. index is that of its operation.
 	call  *bankCall
 	index int
 	// If an op has made the effect: the op, its reply, and whether it found the key.
@@ -43,6 +43,14 @@ func (e *effect) stored(nowMs uint64) collection.Stored {
 		return collection.Stored{Now: nowMs}
 	}
 	return collection.Stored{Exists: true, Type: e.typ, Body: []byte(e.value), Nodes: e.contents.nodes, Now: nowMs}
+}
+
+// firstFieldExpiry is zero unless the effect leaves a hash with a field that expires.
+func (e *effect) firstFieldExpiry() uint64 {
+	if e == nil || e.deleted || e.typ != collection.Hash {
+		return 0
+	}
+	return collection.FirstFieldExpiry([]byte(e.value))
 }
 
 // shownValue is the value in a scan or a change, where a collection has none.
@@ -170,7 +178,11 @@ func (x *collections) replayOp(before, e *effect) {
 		return
 	}
 	c, now := e.contents, e.source.nowMs
-	c.call, c.index = x.operationOf(op.Seed)
+	if op.Code == collection.HReap {
+		x.counts.Reaps++
+	} else {
+		c.call, c.index = x.operationOf(op.Seed)
+	}
 	c.op, c.found = &op, !before.deleted && (before.expiry == 0 || before.expiry > now)
 	if !c.found {
 		before = &effect{deleted: true}

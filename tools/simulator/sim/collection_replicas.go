@@ -85,7 +85,7 @@ func (x *collections) settle() {
 
 func (x *collections) unsettled() string {
 	for _, k := range x.bags {
-		if x.newest(k.name).expiry != 0 {
+		if e := x.newest(k.name); e.expiry != 0 || e.firstFieldExpiry() != 0 {
 			return fmt.Sprintf("%q is not reaped", k.name)
 		}
 	}
