@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/heaptest"
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
@@ -226,7 +227,7 @@ func largestOps() []opForm {
 	piece := collection.Piece{Type: collection.List, Last: true}
 	piece.Add(collection.Element{member})
 	return []opForm{
-		{"usage hlen hreap hkeys hvals hgetall scard smembers llen zcard zinputlen xlen xinfo|stream xinfo|groups", op{}},
+		{"usage footprint hlen hreap hkeys hvals hgetall scard smembers llen zcard zinputlen xlen xinfo|stream xinfo|groups", op{}},
 		{"dump zinputpage xinfo|full", op{Ints: []int64{0}}},
 		{"dump|stretches", op{Ints: []int64{0, all}}},
 		{"load", op{Args: [][]byte{collection.AppendPiece(nil, &piece)}}},
@@ -290,15 +291,13 @@ func TestEveryOpStaysWithinTheBudgetAtItsLargest(t *testing.T) {
 		encoded := collection.AppendOp(nil, &op)
 		if code.Writes() {
 			t.Run(code.String(), func(t *testing.T) {
-				x := newReplyRig(t)
-				x.fill(code.Type())
+				x := newRigForOps(t, code.Type())
 				x.mustReply(x.checkFlood(func(int) *kvpb.Request { return write.OpWrite([]byte("c"), encoded, 0) }))
 			})
 			continue
 		}
 		if readOnly[code.Type()] == nil {
-			readOnly[code.Type()] = newReplyRig(t)
-			readOnly[code.Type()].fill(code.Type())
+			readOnly[code.Type()] = newRigForOps(t, code.Type())
 		}
 		t.Run(code.String(), func(t *testing.T) {
 			x := readOnly[code.Type()]
@@ -307,6 +306,15 @@ func TestEveryOpStaysWithinTheBudgetAtItsLargest(t *testing.T) {
 			x.checkFlood(func(int) *kvpb.Request { return txnWithOp(encoded) })
 		})
 	}
+}
+
+// newRigForOps has a filled collection, and the level of all ops.
+func newRigForOps(t *testing.T, of collection.Type) *replyRig {
+	x := newReplyRig(t)
+	x.NoteClusterLevel(level.Newest)
+	x.pass(time.Second)
+	x.fill(of)
+	return x
 }
 
 func txnWithOp(op []byte) *kvpb.Request {

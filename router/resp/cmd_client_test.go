@@ -100,7 +100,8 @@ func TestCommandOutputMatchesRedis(t *testing.T) {
 		name := here[0].(string)
 		answer, err := theirs.Do(ctx, "command", "info", name).Slice()
 		if err != nil || answer[0] == nil {
-			if !slices.Contains([]string{"client|setinfo", "client|no-touch", "delex", "delifeq"}, name) { // newer than Redis 7.0
+			afterRedis70 := append([]string{"client|setinfo", "client|no-touch", "delex", "delifeq"}, fieldExpiryCommands...)
+			if !slices.Contains(afterRedis70, name) {
 				t.Errorf("redis knows no %s: %v", name, err)
 			}
 			return
