@@ -5228,8 +5228,9 @@ func (x *Piece) GetLast() bool {
 // Element is one element of a collection. Numbers are decimal text.
 type Element struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Of a hash: field and value. Of a set: the member. Of a sorted set: member and score. Of a list:
-	// the value. Of a stream: a tag, which says what the other words are.
+	// Of a hash: field, value and, if the field expires, that time in ms since 1970. Of a set: the
+	// member. Of a sorted set: member and score. Of a list: the value. Of a stream: a tag, which says
+	// what the other words are.
 	Words         [][]byte `protobuf:"bytes,1,rep,name=words,proto3" json:"words,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
