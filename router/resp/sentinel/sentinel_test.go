@@ -178,7 +178,8 @@ func TestAUserLearnsOnlyOfItsNamespace(t *testing.T) {
 	root, rootSecret := access.NewToken("test")
 	watcher, watcherSecret := access.NewToken("test")
 	policy := &pdpb.AccessPolicy{Enabled: true, Users: []*pdpb.User{
-		{Name: "shop", Namespace: "shop", Tokens: []*pdpb.Secret{shopSecret}}, {Name: "root", Tokens: []*pdpb.Secret{rootSecret}},
+		{Name: "shop", Namespace: "shop", Tokens: []*pdpb.Secret{shopSecret}},
+		{Name: "root", Tokens: []*pdpb.Secret{rootSecret}},
 		{Name: "watcher", Roles: []string{access.RoleMonitor}, Tokens: []*pdpb.Secret{watcherSecret}},
 	}}
 	g := guardOf(policy, "blog", "shop")
