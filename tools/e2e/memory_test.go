@@ -24,7 +24,7 @@ func TestMemoryLimitHoldsUnderLoad(t *testing.T) {
 		limits[s] = memory.MinStore
 	}
 	for p, limit := range limits {
-		if err := p.confine("memory", int64(limit), "memory.limit_in_bytes", "memory.max"); err != nil {
+		if err := p.limitMemory(int64(limit)); err != nil {
 			t.Logf("%s gets --memory and no cgroup: %v", p.spec.Name, err)
 			p.spec.Args = append(p.spec.Args, "--memory="+limit.String())
 		}
