@@ -18,6 +18,9 @@ type Spec struct {
 	Args []string // without the binary
 	Mark string   // the argument that tells this process from all others; see Find
 	Log  string   // the file that receives its output, appended
+
+	// Stdin and Stdout, if set, let the parent talk to the process. Log then gets only its errors.
+	Stdin, Stdout *os.File
 }
 
 // Command returns a shell command that starts the process.
@@ -61,6 +64,12 @@ func Start(spec Spec) (*Child, error) {
 
 	cmd := exec.Command(spec.Path, spec.Args...)
 	cmd.Stdout, cmd.Stderr = log, log
+	if spec.Stdin != nil {
+		cmd.Stdin = spec.Stdin
+	}
+	if spec.Stdout != nil {
+		cmd.Stdout = spec.Stdout
+	}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	if err := cmd.Start(); err != nil {
 		return nil, fmt.Errorf("start %s: %w", spec.Name, err)

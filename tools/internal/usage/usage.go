@@ -14,6 +14,20 @@ import (
 type Process struct {
 	Kind string // what the figures are summed over, such as "kvnode"
 	PID  int
+	Host Host // nil for this machine
+}
+
+// Host reads the files of the machine that runs a process.
+type Host interface {
+	ReadFile(path string) ([]byte, error)
+}
+
+func (p Process) readProc(file string) ([]byte, error) {
+	path := fmt.Sprintf("/proc/%d/%s", p.PID, file)
+	if p.Host != nil {
+		return p.Host.ReadFile(path)
+	}
+	return os.ReadFile(path)
 }
 
 // Self is this process.
@@ -73,7 +87,7 @@ func Between(before, after []Sample) ([]Spent, error) {
 }
 
 func take(p Process) (Sample, error) {
-	line, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.PID))
+	line, err := p.readProc("stat")
 	if err != nil {
 		return Sample{}, readError(p.PID, err)
 	}
@@ -127,7 +141,7 @@ func parse(line string) (Sample, error) {
 
 // PeakRSSBytes returns the most memory that a running process has had.
 func PeakRSSBytes(p Process) (int64, error) {
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.PID))
+	text, err := p.readProc("status")
 	if err != nil {
 		return 0, readError(p.PID, err)
 	}

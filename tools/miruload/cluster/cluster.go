@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"sync"
 	"time"
 
 	"github.com/miruvor/miruvor/tools/internal/proc"
@@ -14,11 +15,15 @@ import (
 // Cluster is a running cluster. The caller must Stop it.
 type Cluster struct {
 	Processes []usage.Process
+	// Machines describes each machine that is reached by ssh.
+	Machines []string
 
 	endpoints func(target string) []string
+	pds       []string // of Miruvor
 	dir       string
 	grace     time.Duration // to end before it is killed
 	children  []*proc.Child
+	hosts     []*host
 }
 
 // Endpoints lists the addresses for a target, or none if its protocol is not served.
@@ -82,10 +87,8 @@ func (c *Cluster) Await(ctx context.Context, timeout time.Duration, ready func(c
 		if err == nil {
 			return nil
 		}
-		for _, child := range c.children {
-			if how, ended := child.Ended(); ended {
-				return fmt.Errorf("%s ended (%s):\n%s", child.Spec.Name, how, proc.Tail(child.Spec.Log, 10))
-			}
+		if err := c.CheckRunning(); err != nil {
+			return err
 		}
 		select {
 		case <-look.C:
@@ -95,8 +98,30 @@ func (c *Cluster) Await(ctx context.Context, timeout time.Duration, ready func(c
 	}
 }
 
+// CheckRunning fails if a process has ended, and shows the end of its log.
+func (c *Cluster) CheckRunning() error {
+	for _, child := range c.children {
+		if how, ended := child.Ended(); ended {
+			return fmt.Errorf("%s ended (%s):\n%s", child.Spec.Name, how, proc.Tail(child.Spec.Log, 10))
+		}
+	}
+	for _, h := range c.hosts {
+		if err := h.checkRunning(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // Stop ends all processes and removes their data. It may be called again.
 func (c *Cluster) Stop() {
+	var closing sync.WaitGroup
+	for _, h := range c.hosts {
+		closing.Go(h.close)
+	}
+	closing.Wait()
+	c.hosts = nil
+
 	var running []proc.Running
 	for _, child := range c.children {
 		if _, ended := child.Ended(); !ended {

@@ -44,6 +44,7 @@ func (c *Cluster) playground(ctx context.Context, binDir string, flags []string)
 		}
 		c.Processes = ready.Processes()
 		c.endpoints = ready.Endpoints
+		c.pds = ready.PDs()
 		if err := c.Set(ctx, "split.auto", "off"); !pdclient.Refused(err) { // a release without splits lacks the setting
 			return err
 		}
@@ -64,11 +65,7 @@ func (c *Cluster) Set(ctx context.Context, name, value string) error {
 
 // OpenPD returns a client of the placement drivers, without credentials. The caller closes it.
 func (c *Cluster) OpenPD() (*pdclient.Client, error) {
-	ready, err := ReadReady(filepath.Join(c.dir, readyFile))
-	if err != nil {
-		return nil, err
-	}
-	return pdclient.Open(ready.PDs(), pdclient.Options{})
+	return pdclient.Open(c.pds, pdclient.Options{})
 }
 
 // StartMiructl runs a lasting command against a cluster of Miruvor. It counts as one of the cluster's
@@ -86,23 +83,23 @@ type Router struct{ GRPC, Redis, Metrics string }
 
 // AddRouter starts another router for a cluster of Miruvor.
 func (c *Cluster) AddRouter(ctx context.Context, binDir string, flags ...string) (Router, error) {
-	ready, err := ReadReady(filepath.Join(c.dir, readyFile))
-	if err != nil {
-		return Router{}, err
-	}
 	ports, err := listen.FreePorts(3)
 	if err != nil {
 		return Router{}, err
 	}
 	r := Router{Redis: fmt.Sprint("127.0.0.1:", ports[0]), Metrics: fmt.Sprint("127.0.0.1:", ports[1]), GRPC: fmt.Sprint("127.0.0.1:", ports[2])}
-	flags = append([]string{"--pd=" + ready.PD[0].Addr, "--redis-addr=" + r.Redis, "--addr=" + r.GRPC, "--http-addr=off", "--metrics-addr=" + r.Metrics}, flags...)
+	flags = append([]string{"--pd=" + c.pds[0], "--redis-addr=" + r.Redis, "--addr=" + r.GRPC, "--http-addr=off", "--metrics-addr=" + r.Metrics}, flags...)
 	if err := c.started("router", fmt.Sprint("router-", ports[0]), filepath.Join(binDir, "miruvor-router"), flags...); err != nil {
 		return Router{}, err
 	}
+	return r, c.awaitRouter(ctx, r)
+}
+
+func (c *Cluster) awaitRouter(ctx context.Context, r Router) error {
 	client := redis.NewClient(&redis.Options{Addr: r.Redis})
 	defer client.Close()
-	return r, c.await(ctx, func(ctx context.Context) error {
-		if err := listening(r.Redis); err != nil { // the client would log its failure
+	return c.await(ctx, func(ctx context.Context) error {
+		if err := listening(ctx, r.Redis); err != nil { // the client would log its failure
 			return err
 		}
 		return client.Ping(ctx).Err()

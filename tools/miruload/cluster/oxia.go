@@ -53,7 +53,7 @@ func (c *Cluster) oxia(ctx context.Context, binary string) error {
 		}
 	}
 	for n := range replicas { // the coordinator backs off from a server that does not listen yet
-		if err := c.await(ctx, func(context.Context) error { return listening(addr(n, public)) }); err != nil {
+		if err := c.await(ctx, func(ctx context.Context) error { return listening(ctx, addr(n, public)) }); err != nil {
 			return err
 		}
 	}
@@ -75,8 +75,8 @@ func (c *Cluster) oxia(ctx context.Context, binary string) error {
 	})
 }
 
-func listening(addr string) error {
-	conn, err := net.Dial("tcp", addr)
+func listening(ctx context.Context, addr string) error {
+	conn, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
 	if err != nil {
 		return err
 	}

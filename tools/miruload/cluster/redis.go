@@ -15,39 +15,47 @@ import (
 )
 
 // Redis starts a master and two replicas that append every write to a file and
-// flush it as fsync says: everysec or always. The endpoint is the master's.
+// flush it as fsync says: everysec or always. The endpoint is the master's. The binary may be Valkey's.
 func Redis(ctx context.Context, binary, fsync string) (*Cluster, error) {
-	c, err := start("redis", peerGrace)
+	return startReplicated(ctx, "redis", binary,
+		"--appendonly", "yes", "--appendfsync", fsync, "--save", "",
+		"--repl-diskless-sync-delay", "0") // only makes the start quicker
+}
+
+// Kvrocks starts a master and two replicas with default settings, so RocksDB's log is not synced.
+func Kvrocks(ctx context.Context, binary string) (*Cluster, error) {
+	return startReplicated(ctx, "kvrocks", binary)
+}
+
+// startReplicated starts servers that take Redis's flags.
+func startReplicated(ctx context.Context, kind, binary string, flags ...string) (*Cluster, error) {
+	c, err := start(kind, peerGrace)
 	if err != nil {
 		return nil, err
 	}
-	if err := c.redis(ctx, binary, fsync); err != nil {
+	if err := c.replicate(ctx, kind, binary, flags); err != nil {
 		c.Stop()
-		return nil, fmt.Errorf("start Redis: %w", err)
+		return nil, fmt.Errorf("start %s: %w", binary, err)
 	}
 	return c, nil
 }
 
-func (c *Cluster) redis(ctx context.Context, binary, fsync string) error {
+func (c *Cluster) replicate(ctx context.Context, kind, binary string, flags []string) error {
 	ports, err := listen.FreePorts(replicas)
 	if err != nil {
 		return err
 	}
 	for n, port := range ports {
-		name := fmt.Sprintf("redis-%d", n)
+		name := fmt.Sprintf("%s-%d", kind, n)
 		dir := filepath.Join(c.dir, name)
 		if err := os.Mkdir(dir, 0o755); err != nil {
 			return err
 		}
-		args := []string{
-			"--port", strconv.Itoa(port), "--bind", "127.0.0.1", "--dir", dir,
-			"--appendonly", "yes", "--appendfsync", fsync, "--save", "",
-			"--repl-diskless-sync-delay", "0", // only makes the start quicker
-		}
+		args := append([]string{"--port", strconv.Itoa(port), "--bind", "127.0.0.1", "--dir", dir}, flags...)
 		if n > 0 {
-			args = append(args, "--replicaof", "127.0.0.1", strconv.Itoa(ports[0]))
+			args = append(args, "--slaveof", fmt.Sprint("127.0.0.1 ", ports[0]))
 		}
-		if err := c.started("redis", name, binary, args...); err != nil {
+		if err := c.started(kind, name, binary, args...); err != nil {
 			return err
 		}
 	}
@@ -58,6 +66,9 @@ func (c *Cluster) redis(ctx context.Context, binary, fsync string) error {
 
 // replicated succeeds once a write to the master has reached all replicas.
 func replicated(ctx context.Context, addr string) error {
+	if err := listening(ctx, addr); err != nil { // the client would log its failure
+		return err
+	}
 	master := redis.NewClient(&redis.Options{
 		Addr: addr, PoolSize: 1, MaxRetries: -1, DisableIdentity: true,
 		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/miruvor/miruvor/tools/internal/usage"
 	"github.com/miruvor/miruvor/tools/miruload/cluster"
 	"github.com/miruvor/miruvor/tools/miruload/report"
 	"github.com/miruvor/miruvor/tools/miruload/result"
@@ -23,6 +24,8 @@ type Load struct {
 	Name    string
 	Cluster *cluster.Cluster // whose CPU time counts
 	Callers int
+	// Pipelined is how many calls one Call stands for. Default 1. Latency is that of all together.
+	Pipelined int
 	// Prepare, if set, runs before each measurement.
 	Prepare func(context.Context) error
 	Call    func(ctx context.Context, caller int) error
@@ -35,6 +38,7 @@ type Sample struct {
 	Calls, refused int
 	Took, CPU      time.Duration
 	p50, p99       time.Duration
+	ByProcess      []usage.Spent // the parts of CPU
 }
 
 func (t Sample) PerSecond() float64 { return float64(t.Calls) / t.Took.Seconds() }
@@ -45,12 +49,13 @@ func (t Sample) P99Micros() float64 { return float64(t.p99.Microseconds()) }
 // Compare measures each load in each round. Ratios are taken within a round, so that a machine whose
 // speed varies affects all loads alike.
 func (r *Runner) Compare(ctx context.Context, rounds int, window time.Duration, loads ...*Load) error {
-	return Rounds(r, rounds, loads, func(_ int, l *Load) error { return l.measure(ctx, window) })
+	return Rounds(r, rounds, loads, func(_ int, l *Load) error { return l.Measure(ctx, window) })
 }
 
 func (l *Load) String() string { return l.Name }
 
-func (l *Load) measure(ctx context.Context, window time.Duration) error {
+// Measure adds a sample, after a warm-up.
+func (l *Load) Measure(ctx context.Context, window time.Duration) error {
 	if l.Prepare != nil {
 		if err := l.Prepare(ctx); err != nil {
 			return err
@@ -72,7 +77,7 @@ func (l *Load) Record(measure func() (Sample, error)) error {
 	if err != nil {
 		return err
 	}
-	s.CPU = cost.CPU
+	s.CPU, s.ByProcess = cost.CPU, cost.ByProcess
 	l.Samples = append(l.Samples, s)
 	return nil
 }
@@ -100,7 +105,7 @@ func (l *Load) Run(ctx context.Context, window time.Duration) (Sample, error) {
 	}
 	err := group.Wait()
 	all := slices.Concat(latencies...)
-	t := Sample{Calls: len(all), refused: int(refused.Load()), Took: time.Since(began)}
+	t := Sample{Calls: len(all) * max(1, l.Pipelined), refused: int(refused.Load()), Took: time.Since(began)}
 	if len(all) > 0 {
 		slices.Sort(all)
 		t.p50, t.p99 = all[len(all)/2], all[len(all)*99/100]

@@ -47,12 +47,17 @@ func (r *Runner) stopClusters() {
 // StartMiruvor starts a playground. Like every cluster of a Runner it ends with the study, unless the
 // study stops it earlier.
 func (r *Runner) StartMiruvor(ctx context.Context, flags ...string) (*cluster.Cluster, error) {
-	return r.own(cluster.Miruvor(ctx, r.BinDir, flags...))
+	return r.Own(cluster.Miruvor(ctx, r.BinDir, flags...))
+}
+
+// StartDaemons starts Miruvor in a layout that the playground does not offer.
+func (r *Runner) StartDaemons(ctx context.Context, l cluster.Layout) (*cluster.Cluster, error) {
+	return r.Own(cluster.Daemons(ctx, r.BinDir, l, r.Out))
 }
 
 // StartBesideRedis starts a playground, and a Redis with two replicas and appendfsync everysec.
 func (r *Runner) StartBesideRedis(ctx context.Context, program string) (ours, theirs *cluster.Cluster, err error) {
-	if theirs, err = r.own(cluster.Redis(ctx, program, "everysec")); err != nil {
+	if theirs, err = r.Own(cluster.Redis(ctx, program, "everysec")); err != nil {
 		return nil, nil, err
 	}
 	ours, err = r.StartMiruvor(ctx)
@@ -61,10 +66,11 @@ func (r *Runner) StartBesideRedis(ctx context.Context, program string) (ours, th
 
 // StartEtcd starts three servers of etcd.
 func (r *Runner) StartEtcd(ctx context.Context, program string) (*cluster.Cluster, error) {
-	return r.own(cluster.Etcd(ctx, program))
+	return r.Own(cluster.Etcd(ctx, program))
 }
 
-func (r *Runner) own(c *cluster.Cluster, err error) (*cluster.Cluster, error) {
+// Own makes a cluster that has just started end with the study.
+func (r *Runner) Own(c *cluster.Cluster, err error) (*cluster.Cluster, error) {
 	if err == nil {
 		r.clusters = append(r.clusters, c)
 	}
@@ -92,6 +98,8 @@ func Rounds[T any](r *Runner, rounds int, items []T, measure func(round int, ite
 type Cost struct {
 	CPU      time.Duration
 	RSSBytes int64 // at its end
+	// ByProcess has the parts of both.
+	ByProcess []usage.Spent
 }
 
 // Charge measures the servers while work runs.
@@ -107,8 +115,8 @@ func Charge(servers []usage.Process, work func() error) (cost Cost, _ error) {
 	if err != nil {
 		return cost, fmt.Errorf("measure the servers: %w", err)
 	}
-	spent, err := usage.Between(before, after)
-	for _, s := range spent {
+	cost.ByProcess, err = usage.Between(before, after)
+	for _, s := range cost.ByProcess {
 		cost.CPU += s.CPU
 		cost.RSSBytes += s.RSSBytes
 	}

@@ -114,13 +114,14 @@ var workloads = []workload{
 
 const windowMs = 24 * 3600 * 1000
 
-var limiter = redis.NewScript(`
+// RateLimiter counts a call on its key. Its argument is the TTL of a new key in ms.
+var RateLimiter = redis.NewScript(`
 local count = redis.call('INCR', KEYS[1])
 if count == 1 then redis.call('PEXPIRE', KEYS[1], ARGV[1]) end
 return {count, redis.call('PTTL', KEYS[1])}`)
 
 func limit(ctx context.Context, p redis.Pipeliner, key string) {
-	limiter.EvalSha(ctx, p, []string{key}, windowMs)
+	RateLimiter.EvalSha(ctx, p, []string{key}, windowMs)
 }
 
 func multi(ctx context.Context, p redis.Pipeliner, key string) {
@@ -140,7 +141,7 @@ func measure(ctx context.Context, c Config, s system, w workload) (m runner.Samp
 	for i := range clients {
 		clients[i] = redis.NewClient(runner.RedisOptions(s.addrs[i%len(s.addrs)], 1))
 		defer clients[i].Close()
-		if err := limiter.Load(ctx, clients[i]).Err(); err != nil {
+		if err := RateLimiter.Load(ctx, clients[i]).Err(); err != nil {
 			return m, err
 		}
 	}

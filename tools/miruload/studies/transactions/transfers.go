@@ -32,9 +32,9 @@ func (s *study) transfers(ctx context.Context) (table result.Table, _ error) {
 		return table, err
 	}
 	defer kv.Close()
-	tagged := s.transferLoad("within a tag", s.ours, kv, withinTag)
-	synced := s.transferLoad("over two shards", s.ours, kv, overShards)
-	unsynced := s.transferLoad("over two shards, txn.sync off", s.ours, kv, overShards)
+	tagged := transferLoad("within a tag", s.ours, kv, s.Callers, withinTag)
+	synced := Transfers("over two shards", s.ours, kv, s.Callers)
+	unsynced := Transfers("over two shards, txn.sync off", s.ours, kv, s.Callers)
 	synced.Prepare = inOrder(synced.Prepare, s.setTxnSync("on"))
 	unsynced.Prepare = inOrder(unsynced.Prepare, s.setTxnSync("off"))
 	loads := []*runner.Load{tagged, synced, unsynced}
@@ -51,7 +51,7 @@ func (s *study) transfers(ctx context.Context) (table result.Table, _ error) {
 			return table, err
 		}
 		defer kv.Close()
-		etcd = s.transferLoad("etcd", theirs, kv, overShards)
+		etcd = Transfers("etcd", theirs, kv, s.Callers)
 		loads = append(loads, etcd)
 	}
 	if err := s.Compare(ctx, s.Rounds, s.Window, loads...); err != nil {
@@ -82,14 +82,19 @@ func overShards(name string) pair {
 	return p
 }
 
-func (s *study) transferLoad(name string, on *cluster.Cluster, kv target.KV, newPair func(string) pair) *runner.Load {
-	pairs, prefix := make([][pairsPerCaller]pair, s.Callers), rand.Uint32()
+// Transfers returns a load of transfers over two shards, without conflicts. It fails if one is lost.
+func Transfers(name string, on *cluster.Cluster, kv target.KV, callers int) *runner.Load {
+	return transferLoad(name, on, kv, callers, overShards)
+}
+
+func transferLoad(name string, on *cluster.Cluster, kv target.KV, callers int, newPair func(string) pair) *runner.Load {
+	pairs, prefix := make([][pairsPerCaller]pair, callers), rand.Uint32()
 	for caller := range pairs {
 		for i := range pairsPerCaller {
 			pairs[caller][i] = newPair(fmt.Sprintf("%08x/%d/%d", prefix, caller, i))
 		}
 	}
-	l := &runner.Load{Name: name, Cluster: on, Callers: s.Callers}
+	l := &runner.Load{Name: name, Cluster: on, Callers: callers}
 	l.Prepare = func(ctx context.Context) error {
 		if len(l.Samples) > 0 {
 			return nil

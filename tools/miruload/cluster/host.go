@@ -1,0 +1,186 @@
+package cluster
+
+import (
+	"bufio"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/miruvor/miruvor/tools/internal/proc"
+	"github.com/miruvor/miruvor/tools/internal/usage"
+)
+
+// host is a shell on a machine that runs daemons, here or behind ssh.
+//
+// The shell reads its commands from a pipe, so the remote user's login shell sees no word but "sh".
+// When the pipe closes, the shell kills its daemons and removes their directories. That also happens if
+// miruload is killed, or if sshd finds the connection broken.
+type host struct {
+	name     string
+	shell    *proc.Child
+	in, out  *os.File
+	lines    *bufio.Reader // of out
+	marker   string        // begins the line that ends a command's output
+	warnings io.Writer
+
+	// Known after prepare.
+	ip       string
+	raftLogs string // a directory on tmpfs
+	daemons  []daemon
+}
+
+type daemon struct {
+	usage.Process
+	name string // also of its log
+}
+
+const (
+	// commandTimeout also covers a login, and the removal of the data.
+	commandTimeout = time.Minute
+	// maxOutputLines bounds the output of a command, or of a login script.
+	maxOutputLines = 1000
+)
+
+// openHost starts a shell by the given command.
+func openHost(name string, shell proc.Spec, warnings io.Writer) (_ *host, err error) {
+	h := &host{name: name, marker: rand.Text(), warnings: warnings}
+	if shell.Stdin, h.in, err = os.Pipe(); err != nil {
+		return nil, err
+	}
+	defer shell.Stdin.Close() // the shell has its own descriptor
+	if h.out, shell.Stdout, err = os.Pipe(); err != nil {
+		return nil, errors.Join(err, h.in.Close())
+	}
+	defer shell.Stdout.Close()
+	if h.shell, err = proc.Start(shell); err != nil {
+		return nil, errors.Join(err, h.in.Close(), h.out.Close())
+	}
+	h.lines = bufio.NewReader(h.out)
+	return h, nil
+}
+
+// cleanUpAtExit checks the parent of each pid, because that of a daemon which has ended may be reused.
+const cleanUpAtExit = `
+pids='' data='' logs='' bin=''
+finish() {
+	trap '' HUP INT TERM PIPE
+	for pid in $pids; do
+		read -r _ _ _ parent _ <"/proc/$pid/stat" && [ "$parent" = $$ ] && kill -9 "$pid"
+	done 2>/dev/null
+	wait
+	cd / && rm -rf ${data:+"$data"} ${logs:+"$logs"}
+	exit $?
+}
+trap finish EXIT
+trap 'exit 1' HUP INT TERM PIPE
+unset CDPATH $(env | sed -n 's/^\(MIRUVOR_[A-Z0-9_]*\)=.*/\1/p')`
+
+// prepare makes the directories, and enters that of the data. An empty binDir stands for the PATH.
+func (h *host) prepare(ctx context.Context, binDir, dataParent string) (err error) {
+	defer context.AfterFunc(ctx, func() { _ = h.out.SetReadDeadline(time.Now()) })() // a pipe has deadlines
+	if _, err := h.do(cleanUpAtExit); err != nil {
+		return err
+	}
+	if binDir != "" {
+		if _, err := h.do("bin=$(cd -- " + proc.Quote(binDir) + " && pwd)/"); err != nil {
+			return fmt.Errorf("find the daemons: %w", err)
+		}
+	}
+	h.raftLogs, err = h.do("cd -- " + proc.Quote(dataParent) + ` && data=$(mktemp -d "$PWD/miruload-XXXXXXXX") && cd "$data" &&
+		logs=$(mktemp -d /dev/shm/miruload-XXXXXXXX) && echo "$logs"`)
+	if err != nil {
+		return fmt.Errorf("make the directories: %w", err)
+	}
+	return nil
+}
+
+// do runs a script in the shell, and returns its output without surrounding space.
+func (h *host) do(script string) (string, error) {
+	if err := h.out.SetReadDeadline(time.Now().Add(commandTimeout)); err != nil {
+		return "", err
+	}
+	if _, err := fmt.Fprintf(h.in, "{\n%s\n} </dev/null 2>&1; printf '\\n%s%%d\\n' $?\n", script, h.marker); err != nil {
+		return "", h.lost(err)
+	}
+	var lines []string
+	for range maxOutputLines {
+		line, _, err := h.lines.ReadLine()
+		if err != nil {
+			return "", h.lost(err)
+		}
+		status, last := strings.CutPrefix(string(line), h.marker)
+		if !last {
+			lines = append(lines, string(line))
+			continue
+		}
+		output := strings.TrimSpace(strings.Join(lines, "\n"))
+		if status != "0" {
+			return "", fmt.Errorf("%s: %s", h.name, output)
+		}
+		return output, nil
+	}
+	return "", fmt.Errorf("%s: the shell printed over %d lines: make its login scripts quiet", h.name, maxOutputLines)
+}
+
+func (h *host) lost(cause error) error {
+	return fmt.Errorf("%s: the shell does not answer (%w): %s", h.name, cause, proc.Tail(h.shell.Spec.Log, 10))
+}
+
+// start runs a daemon in the background.
+func (h *host) start(kind, name string, args []string) (usage.Process, error) {
+	command := proc.Spec{Path: "miruvor-" + kind, Args: args}.Command()
+	output, err := h.do(`"$bin"` + command + " >" + proc.Quote(name+".log") + ` 2>&1 & pids="$pids $!"; echo $!`)
+	if err != nil {
+		return usage.Process{}, err
+	}
+	pid, err := strconv.Atoi(output)
+	if err != nil {
+		return usage.Process{}, fmt.Errorf("%s: start %s: %w", h.name, name, err)
+	}
+	p := usage.Process{Kind: kind, PID: pid, Host: h}
+	h.daemons = append(h.daemons, daemon{p, name})
+	return p, nil
+}
+
+// ReadFile reads a small text file, without starting a process.
+func (h *host) ReadFile(path string) ([]byte, error) {
+	text, err := h.do(`while IFS= read -r line; do printf '%s\n' "$line"; done <` + proc.Quote(path))
+	return []byte(text), err
+}
+
+func (h *host) checkRunning() error {
+	for _, d := range h.daemons {
+		if _, err := usage.Take([]usage.Process{d.Process}); err == nil {
+			continue
+		}
+		tail, err := h.do("tail -n 10 " + proc.Quote(d.name+".log"))
+		if err != nil {
+			return err
+		}
+		return fmt.Errorf("%s on %s ended:\n%s", d.name, h.name, tail)
+	}
+	return nil
+}
+
+// close waits until the shell has cleaned up, and warns if it has not said so.
+func (h *host) close() {
+	defer h.out.Close()
+	h.in.Close()
+	if h.raftLogs != "" {
+		select {
+		case <-h.shell.Done():
+		case <-time.After(commandTimeout):
+		}
+		if how, _ := h.shell.Ended(); how != "exit status 0" {
+			fmt.Fprintf(h.warnings, "warning: %s has not confirmed its cleanup: look there for daemons, and for directories named miruload-*. %s\n",
+				h.name, proc.Tail(h.shell.Spec.Log, 3))
+		}
+	}
+	proc.Stop(context.Background(), peerGrace, h.shell.Running())
+}

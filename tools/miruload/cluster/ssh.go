@@ -1,0 +1,90 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// SSH says how daemons run on other machines.
+type SSH struct {
+	// Hosts get one store each, and the first also the placement driver. A name is [user@]host.
+	Hosts []string
+	// RouterHosts get the routers in turn. Default: Hosts.
+	RouterHosts []string
+	Config      string // a file for ssh -F; optional
+	BinDir      string // of the daemons there; empty stands for the PATH
+	Dir         string // in which each machine gets a temporary directory
+	PortBase    int    // the first port that the daemons listen on
+	// Insecure allows addresses that are not private. The daemons have neither TLS nor users.
+	Insecure bool
+}
+
+// hostName admits nothing that ssh takes for an option, or that means anything to the shell of a
+// ProxyCommand.
+var hostName = regexp.MustCompile(`^(\w[\w.-]*@)?[\w:][\w.:-]*$`)
+
+// Validate refuses what cannot run that many stores.
+func (s SSH) Validate(stores int) error {
+	for _, name := range slices.Concat(s.Hosts, s.RouterHosts) {
+		if !hostName.MatchString(name) {
+			return fmt.Errorf("%q is not a host: write host or user@host, and give ports and other options in --ssh-config", name)
+		}
+	}
+	const maxPortBase = 65000
+	switch {
+	case len(slices.Compact(slices.Sorted(slices.Values(s.Hosts)))) < len(s.Hosts):
+		return errors.New("--hosts names a machine twice: each store needs its own")
+	case len(s.Hosts) < stores:
+		return fmt.Errorf("%d stores need as many machines, and --hosts names %d: add some, or lower --stores", stores, len(s.Hosts))
+	case s.Dir == "":
+		return errors.New("--remote-dir is empty: give a directory on a disk")
+	case s.PortBase < 1024 || s.PortBase > maxPortBase:
+		return fmt.Errorf("--port-base is %d: choose 1024 to %d", s.PortBase, maxPortBase)
+	}
+	return nil
+}
+
+func (s SSH) routerHost(router int) string {
+	if len(s.RouterHosts) > 0 {
+		return s.RouterHosts[router%len(s.RouterHosts)]
+	}
+	return s.Hosts[router%len(s.Hosts)]
+}
+
+// args makes ssh run a shell. It asks nothing, and leaves keys and their checks to the user's configuration.
+func (s SSH) args(name string) []string {
+	args := []string{"-T", "-o", "BatchMode=yes", "-o", "ConnectTimeout=20", "-o", "ServerAliveInterval=10"}
+	if s.Config != "" {
+		args = append(args, "-F", s.Config)
+	}
+	return append(args, "--", name, "sh")
+}
+
+// prepare gives the daemons the address at which ssh has reached the machine, and describes that.
+func (s SSH) prepare(ctx context.Context, h *host) (description string, _ error) {
+	if err := h.prepare(ctx, s.BinDir, s.Dir); err != nil {
+		return "", err
+	}
+	text, err := h.do(`set -- $SSH_CONNECTION; echo "$3"`)
+	if err != nil {
+		return "", err
+	}
+	ip, err := netip.ParseAddr(text)
+	if err != nil {
+		return "", fmt.Errorf("%s: $SSH_CONNECTION lacks the machine's address: %w", h.name, err)
+	}
+	if !ip.IsPrivate() && !ip.IsLoopback() && !s.Insecure {
+		return "", fmt.Errorf("%s: the daemons would listen on %v without TLS and users: name the machine by a private address, or add --insecure", h.name, ip)
+	}
+	h.ip = ip.String()
+	text, err = h.do(`printf 'cores: '; nproc; "$bin"miruvor-kvnode --version`)
+	if err != nil {
+		return "", fmt.Errorf("%w: install Miruvor there, or give --remote-bin-dir", err)
+	}
+	return fmt.Sprintf("%s (%s)", h.name, strings.ReplaceAll(text, "\n", "; ")), nil
+}
