@@ -194,7 +194,7 @@ retest-tools: $(GOTESTSUM) ## Build what scripts/retest needs to run failed test
 	$(GO) build -o $(TOOLS)/ ./tools/ci/testgate
 
 ##@ Test
-.PHONY: test test-rocksdb test-newest-rocksdb race race-short sanitize fuzz e2e console-test sdk-test sdk-faults sdk-bench scenarios memory-limit grow queue-faults applications two-releases two-releases-short package-test chart-test
+.PHONY: test test-rocksdb test-newest-rocksdb race race-short sanitize fuzz e2e console-test sdk-test sdk-faults sdk-bench scenarios memory-limit grow queue-faults applications ssh-test two-releases two-releases-short package-test chart-test
 
 test: deps ## Run all tests of the module.
 	$(WITH_ROCKSDB) $(GOTEST) -p $(TEST_PACKAGES_AT_ONCE) ./...
@@ -264,6 +264,9 @@ applications: build ## Run rspamd, Laravel, Sidekiq, Celery and BullMQ on one cl
 	@command -v npm >/dev/null || scripts/system-packages npm
 	MIRUVOR_BIN="$(CURDIR)/bin" E2E_APPLICATIONS=1 $(GO) test -count=1 -v -timeout $(E2E_TIMEOUT) -run ApplicationsShare ./tools/e2e
 
+ssh-test: build ## Run miruload capacity over ssh on twelve network namespaces; skipped without root and sshd.
+	MIRUVOR_BIN="$(CURDIR)/bin" SSH_STORES=3,6,9,12 $(GO) test -count=1 -v -run CapacityOverSSH ./tools/miruload/cli
+
 two-releases: build ## Upgrade clusters of each commit in BEFORE (the releases) under load, in every order, and back.
 	set -e; for commit in $(BEFORE); do \
 		before=$$(scripts/build-commit $$commit); \
@@ -307,7 +310,7 @@ model: ## Check the models of recovery, splits and transactions with Spin, and r
 model-large: ## The same with larger bounds and more runs; needs 8 GiB.
 	$(MAKE) model MODEL=large
 
-release-check: race soak router-seeds model-large mutants scenarios chaos chaos-mutants split-faults link-faults bank backup-faults queues pipelines power-cuts disk-faults sdk-faults applications two-releases ## Run the checks that are too slow for CI; needs FUSE and some hours.
+release-check: race soak router-seeds model-large mutants scenarios chaos chaos-mutants split-faults link-faults bank backup-faults queues pipelines power-cuts disk-faults sdk-faults applications ssh-test two-releases ## Run the checks that are too slow for CI; needs FUSE and some hours.
 
 mutants: deps ## Prove the simulator: it must find every planted bug within MUTANT_SEEDS (600).
 	$(WITH_ROCKSDB) $(GO) run ./tools/simulator/mutate -seeds $(MUTANT_SEEDS)
@@ -362,7 +365,7 @@ disk-faults: build ## Fill disks, remove logs and damage tables of a real cluste
 ##@ Measure
 .PHONY: bench bench-diff microbench
 
-bench: build $(if $(STUDY_FLAGS_$(STUDY)),$(ETCD)) ## Measure Miruvor beside its peers, or run STUDY: overview, targets, sweep, big, scan, scripts, transactions, collections, fairness, failover, watch, recording or backup.
+bench: build $(if $(STUDY_FLAGS_$(STUDY)),$(ETCD)) ## Measure Miruvor beside its peers, or run STUDY: overview, targets, sweep, big, scan, scripts, redis, capacity, transactions, collections, fairness, failover, watch, recording or backup.
 	PATH="$(TOOLS):$$PATH" bin/miruload $(STUDY) $(STUDY_FLAGS_$(STUDY)) $(BENCH_FLAGS)
 
 bench-diff: deps $(BENCHSTAT) ## Compare the Go benchmarks of PKG (./...) with the commit BASE (origin/main or main).

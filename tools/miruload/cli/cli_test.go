@@ -107,6 +107,9 @@ func TestUsageErrorsAreExplained(t *testing.T) {
 		{[]string{"run", "--ready-file", "/nowhere/ready.json"}, 1, "/nowhere/ready.json"},
 		{[]string{"run", "--server-pids", "999999999"}, 1, "no process 999999999"},
 		{[]string{"bench", "--only", "mongo"}, 1, "redis-always"},
+		{[]string{"redis", "--only", "mongo"}, 2, "wal-sync"},
+		{[]string{"capacity", "--stores", "2"}, 2, "from 3 to"},
+		{[]string{"capacity", "--callers-per-store", "0"}, 2, "must be positive"},
 	} {
 		code, _, errOut := miruload(c.args...)
 		if code != c.code || !strings.Contains(errOut, c.says) {

@@ -72,6 +72,12 @@ func TestEndToEndStudiesOfRealClusters(t *testing.T) {
 		"backup": {[]string{
 			"backup", "--shards=2", "--every=200ms", "--rounds=1", "--callers=4", "--rate=200", "--keys=200", "--many-keys=2000",
 		}, "Backup and restore of 2,000 keys"},
+		"redis": {[]string{
+			"redis", "--only=peers", "--kvrocks=/nowhere", "--valkey=redis-server", "--callers=2", "--keys=20", "--rounds=1", "--window=1ms",
+		}, "one client: MSET of 10, in a namespace"},
+		"capacity": {[]string{
+			"capacity", "--stores=3", "--shards-per-store=1", "--callers-per-store=2", "--keys-per-store=20", "--rounds=1", "--window=20ms",
+		}, "Capacity for transfers"},
 		"targets": {[]string{
 			"targets", "--only=oxia,deletions,disk", "--oxia=/nowhere", "--rounds=1", "--window=200ms",
 			"--keys=1000", "--deletions=2000", "--few-keys=1000", "--many-keys=20000",

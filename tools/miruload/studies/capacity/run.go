@@ -1,0 +1,194 @@
+// Package capacity measures how the rates of puts, gets and transfers grow with the number of stores.
+//
+// On one machine, each process gets the same small share of a core, as if it had a slow machine of its
+// own. The CPU time per operation of the busiest process gives a bound that needs no such limit. Over
+// ssh the machines are real.
+package capacity
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"time"
+
+	"github.com/miruvor/miruvor/tools/internal/cgroup"
+	"github.com/miruvor/miruvor/tools/internal/usage"
+	"github.com/miruvor/miruvor/tools/internal/workload"
+	"github.com/miruvor/miruvor/tools/miruload/cluster"
+	"github.com/miruvor/miruvor/tools/miruload/load"
+	"github.com/miruvor/miruvor/tools/miruload/result"
+	"github.com/miruvor/miruvor/tools/miruload/runner"
+	"github.com/miruvor/miruvor/tools/miruload/studies/transactions"
+	"github.com/miruvor/miruvor/tools/miruload/target"
+)
+
+// study is one run.
+type study struct {
+	Config
+	sizes []*size
+	// unlimited says why the processes on this machine have no cgroups. It is nil if they have.
+	unlimited error
+	machines  []string
+}
+
+// size holds what was measured with one number of stores.
+type size struct {
+	stores  int
+	samples map[string]*runner.Load // by the name of the load
+	// clientCores is the most that the load generator used, by the name of the load.
+	clientCores map[string]float64
+}
+
+func (z *size) String() string { return fmt.Sprint(z.stores, " stores") }
+
+// Run measures a new cluster of each size in each round.
+func Run(ctx context.Context, c Config) (*result.Study, error) {
+	s := &study{Config: c}
+	for _, stores := range c.Stores {
+		z := &size{stores: stores, samples: map[string]*runner.Load{}, clientCores: map[string]float64{}}
+		for _, name := range Loads {
+			z.samples[name] = &runner.Load{Name: name}
+		}
+		s.sizes = append(s.sizes, z)
+	}
+	if !c.Layout.Remote() {
+		s.unlimited = c.checkCgroups()
+	}
+	c.Say("%s", s.method())
+	if err := runner.Rounds(c.Runner, c.Rounds, s.sizes, func(_ int, z *size) error { return s.measure(ctx, z) }); err != nil {
+		return nil, err
+	}
+	return s.report(), nil
+}
+
+func (c Config) checkCgroups() error {
+	if c.NoCgroups {
+		return errors.New("--no-cgroups")
+	}
+	group, err := cgroup.LimitCPU(c.coresPerProcess())
+	if err != nil {
+		return err
+	}
+	return group.Remove()
+}
+
+func (s *study) measure(ctx context.Context, z *size) (err error) {
+	running, err := s.StartDaemons(ctx, s.layout(z.stores))
+	if err != nil {
+		return err
+	}
+	var groups []cgroup.Group
+	defer func() {
+		if err != nil && ctx.Err() == nil {
+			err = errors.Join(err, running.CheckRunning())
+		}
+		running.Stop()
+		for _, g := range groups {
+			err = errors.Join(err, g.Remove())
+		}
+	}()
+	if len(running.Machines) > len(s.machines) {
+		s.machines = running.Machines
+	}
+	kv, err := target.Open(ctx, "miruvor", target.Options{Endpoints: running.Endpoints("miruvor")})
+	if err != nil {
+		return err
+	}
+	defer kv.Close()
+	loads, err := s.prepareLoads(ctx, running, kv, z.stores)
+	if err != nil {
+		return err
+	}
+	if !s.Layout.Remote() && s.unlimited == nil {
+		if groups, err = limitCPU(running.Processes, s.coresPerProcess()); err != nil {
+			return fmt.Errorf("limit the CPU, which --no-cgroups leaves out: %w", err)
+		}
+	}
+	for _, l := range loads {
+		if err := s.record(ctx, z, l); err != nil {
+			return fmt.Errorf("%s: %w", l.Name, err)
+		}
+	}
+	return nil
+}
+
+func (s *study) layout(stores int) cluster.Layout {
+	l := s.Layout
+	l.Stores, l.Routers, l.Shards = stores, s.routers(stores), stores*s.ShardsPerStore
+	if !l.Remote() {
+		l.Flags = []string{fmt.Sprint("--cores=", math.Ceil(s.coresPerProcess()))}
+	}
+	return l
+}
+
+// prepareLoads writes the keys of the selected loads, while the CPU has no limit.
+func (s *study) prepareLoads(ctx context.Context, on *cluster.Cluster, kv target.KV, stores int) (selected []*runner.Load, _ error) {
+	count, callers := s.KeysPerStore*uint64(stores), s.CallersPerStore*stores
+	keys, err := workload.NewKeys(keyBytes, count)
+	if err != nil {
+		return nil, err
+	}
+	if err := load.Preload(ctx, load.Config{Connections: []target.KV{kv}, Keys: count, KeyBytes: keyBytes, ValueBytes: valueBytes}); err != nil {
+		return nil, err
+	}
+	get := func(ctx context.Context, _ int) error {
+		key := keys.Key(rand.N(count))
+		_, found, err := kv.Get(ctx, key)
+		if err == nil && !found {
+			return fmt.Errorf("safety violation: the key %s is lost", key)
+		}
+		return err
+	}
+	put := func(ctx context.Context, _ int) error {
+		value := make([]byte, valueBytes)
+		workload.Filler(value, rand.Uint64())
+		return kv.Put(ctx, keys.Key(rand.N(count)), value)
+	}
+	for _, l := range []*runner.Load{
+		{Name: "gets", Cluster: on, Callers: callers, Call: get},
+		{Name: "puts", Cluster: on, Callers: callers, Call: put},
+		transactions.Transfers("transfers", on, kv, max(1, callers/callersPerTransfer)),
+	} {
+		if !s.Only.Has(l.Name) {
+			continue
+		}
+		if l.Prepare != nil {
+			if err := l.Prepare(ctx); err != nil {
+				return nil, err
+			}
+			l.Prepare = nil
+		}
+		selected = append(selected, l)
+	}
+	return selected, nil
+}
+
+// limitCPU gives each process a cgroup. It returns those that it has made, also after an error.
+func limitCPU(processes []usage.Process, cores float64) (groups []cgroup.Group, _ error) {
+	for _, p := range processes {
+		group, err := cgroup.LimitCPU(cores)
+		if err != nil {
+			return groups, err
+		}
+		groups = append(groups, group)
+		if err := group.Add(p.PID); err != nil {
+			return groups, err
+		}
+	}
+	return groups, nil
+}
+
+func (s *study) record(ctx context.Context, z *size, l *runner.Load) error {
+	began := time.Now()
+	client, err := runner.Charge([]usage.Process{usage.Self()}, func() error { return l.Measure(ctx, s.Window) })
+	if err != nil {
+		return err
+	}
+	z.clientCores[l.Name] = max(z.clientCores[l.Name], client.CPU.Seconds()/time.Since(began).Seconds())
+	all := z.samples[l.Name]
+	all.Samples = append(all.Samples, l.Samples...)
+	s.Say("  %s: %s per second", l.Name, l.Cells()[0])
+	return nil
+}

@@ -1,0 +1,125 @@
+package resp
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"runtime"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/internal/workload"
+	"github.com/miruvor/miruvor/tools/miruload/cluster"
+	"github.com/miruvor/miruvor/tools/miruload/runner"
+)
+
+const (
+	stores     = 3
+	shards     = 16
+	valueBytes = 100
+	fillBatch  = 500
+	// namespace also names its user.
+	namespace = "bench"
+)
+
+// server is a cluster and a pool of connections to it, without retries.
+type server struct {
+	name    string
+	cluster *cluster.Cluster
+	client  *redis.Client
+	keys    int // all exist
+	value   string
+}
+
+// startMiruvor shares the cores as a playground does.
+func (c Config) startMiruvor(ctx context.Context, name string, flags cluster.Layout) (*server, error) {
+	const daemons = stores + 2
+	flags.Stores, flags.Routers, flags.Shards = stores, 1, shards
+	flags.Flags = append(flags.Flags, fmt.Sprint("--cores=", (runtime.GOMAXPROCS(0)+daemons-1)/daemons))
+	running, err := c.StartDaemons(ctx, flags)
+	if err != nil {
+		return nil, err
+	}
+	return c.connect(ctx, name, running, access.Credentials{})
+}
+
+// connect also writes the keys.
+func (c Config) connect(ctx context.Context, name string, to *cluster.Cluster, login access.Credentials) (*server, error) {
+	options := runner.RedisOptions(to.Endpoints("miruvor-redis")[0], c.Callers)
+	options.Protocol = 2
+	options.Username, options.Password = login.User, login.Secret
+	value := make([]byte, valueBytes)
+	workload.Filler(value, 1)
+	s := &server{name: name, cluster: to, client: redis.NewClient(options), keys: c.Keys, value: string(value)}
+
+	c.Say("%s: writing the keys", name)
+	var err error
+	for first := 0; first < s.keys && err == nil; first += fillBatch {
+		pipe := s.client.Pipeline()
+		for n := first; n < min(s.keys, first+fillBatch); n++ {
+			pipe.Set(ctx, key(n), s.value, 0)
+		}
+		_, err = pipe.Exec(ctx)
+	}
+	if err != nil {
+		s.stop()
+		return nil, fmt.Errorf("%s: write the keys: %w", name, err)
+	}
+	return s, nil
+}
+
+// inNamespace connects to a new namespace of one shard, through the same router.
+func (c Config) inNamespace(ctx context.Context, root *server) (*server, error) {
+	pd, err := root.cluster.OpenPD()
+	if err != nil {
+		return nil, err
+	}
+	defer pd.Close()
+	token, secret := access.NewToken(namespace)
+	if _, err := pd.EditAccess(ctx, func(p *pdpb.AccessPolicy) error {
+		p.Namespaces = []*pdpb.Namespace{{Name: namespace, Id: 1}}
+		p.Users = []*pdpb.User{{Name: namespace, Namespace: namespace, Tokens: []*pdpb.Secret{secret}, Grants: []*pdpb.Grant{{Read: true, Write: true}}}}
+		return nil
+	}); err != nil {
+		return nil, fmt.Errorf("create a namespace: %w", err)
+	}
+	// Without authentication, a router that lacks the user would serve the root.
+	if err := root.cluster.Await(ctx, time.Minute, func(ctx context.Context) error { return checkApart(ctx, root, token) }); err != nil {
+		return nil, err
+	}
+	return c.connect(ctx, "in a namespace", root.cluster, access.Credentials{User: namespace, Secret: token})
+}
+
+// checkApart succeeds if a new connection with the token does not see the keys of the root.
+func checkApart(ctx context.Context, root *server, token string) error {
+	options := runner.RedisOptions(root.client.Options().Addr, 1)
+	options.Username, options.Password = namespace, token
+	client := redis.NewClient(options)
+	defer client.Close()
+	found, err := client.Exists(ctx, key(0)).Result()
+	if err == nil && found > 0 {
+		return errors.New("the user of the namespace sees the keys of the root")
+	}
+	return err
+}
+
+func key(n int) string { return fmt.Sprintf("key:%012d", n) }
+
+func (s *server) anyKey() string { return key(rand.N(s.keys)) }
+
+func (s *server) checkValue(reply *redis.StringCmd) error {
+	got, err := reply.Result()
+	if errors.Is(err, redis.Nil) || err == nil && got != s.value {
+		return fmt.Errorf("safety violation: %v returned %q, not what was written", reply.Args(), got)
+	}
+	return err
+}
+
+func (s *server) stop() {
+	_ = s.client.Close() // its connections end anyway
+	s.cluster.Stop()
+}
