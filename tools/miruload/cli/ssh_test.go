@@ -38,7 +38,7 @@ func TestEndToEndCapacityOverSSH(t *testing.T) {
 	}
 
 	// Ctrl-C signals the process group.
-	run = n.startAndAwaitStores()
+	run = n.startAndAwaitRouter()
 	if err := syscall.Kill(-run.Pid(), syscall.SIGINT); err != nil {
 		t.Fatal(err)
 	}
@@ -48,7 +48,7 @@ func TestEndToEndCapacityOverSSH(t *testing.T) {
 	}
 
 	if sizes != "" {
-		run = n.startAndAwaitStores()
+		run = n.startAndAwaitRouter()
 		if err := run.Signal(syscall.SIGKILL); err != nil {
 			t.Fatal(err)
 		}
@@ -152,12 +152,12 @@ func (n *network) start(args ...string) *proc.Child {
 	return child
 }
 
-// startAndAwaitStores returns a run that would last for an hour.
-func (n *network) startAndAwaitStores() *proc.Child {
+// startAndAwaitRouter returns a run that would last for an hour.
+func (n *network) startAndAwaitRouter() *proc.Child {
 	n.t.Helper()
 	run := n.start("--stores=3", "--window=1h")
-	waittest.Until(n.t, "a store has written its data", func() bool {
-		return slices.ContainsFunc(n.leftovers(), func(path string) bool { return strings.HasSuffix(path, "/store-3") })
+	waittest.Until(n.t, "the last daemon runs", func() bool {
+		return slices.ContainsFunc(n.leftovers(), func(path string) bool { return strings.HasSuffix(path, "/miruvor-router") })
 	})
 	return run
 }

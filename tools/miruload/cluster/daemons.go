@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/miruvor/miruvor/internal/listen"
 	"github.com/miruvor/miruvor/tools/internal/proc"
@@ -35,7 +36,7 @@ func (l Layout) memoryFlag(kind string) string {
 }
 
 // Daemons starts Miruvor without a playground, which has one machine, one router and no flags for the
-// placement driver. It returns once the leaders are spread evenly. Automatic splits are off.
+// placement driver. It waits for the leaders to be spread evenly. Automatic splits are off.
 func Daemons(ctx context.Context, binDir string, l Layout, warnings io.Writer) (*Cluster, error) {
 	c, err := start("daemons", peerGrace)
 	if err != nil {
@@ -161,25 +162,45 @@ func (s *starter) takePorts(n int) (ports []int, _ error) {
 	return ports, nil
 }
 
-// awaitLeaders waits until all shards have leaders, and no store has two more than another.
+// balanceTimeout bounds the wait for even leaders. A store that seems slow gets none.
+const balanceTimeout = 20 * time.Second
+
+// awaitLeaders waits until all shards have leaders, and then until no store has two more than another.
 func (s *starter) awaitLeaders(ctx context.Context) error {
-	if err := s.cluster.await(ctx, func(ctx context.Context) error { return listening(ctx, s.cluster.pds[0]) }); err != nil {
+	c := s.cluster
+	if err := c.await(ctx, func(ctx context.Context) error { return listening(ctx, c.pds[0]) }); err != nil {
 		return err
 	}
-	return s.cluster.await(ctx, func(ctx context.Context) error {
-		leaders, err := s.cluster.Leaders(ctx)
-		if err != nil {
-			return err
-		}
-		all := 0
-		for _, n := range leaders {
-			all += n
-		}
-		if all < s.Shards || slices.Max(leaders) > slices.Min(leaders)+1 {
-			return fmt.Errorf("the stores lead %v of %d shards", leaders, s.Shards)
-		}
-		return nil
-	})
+	if err := c.await(ctx, func(ctx context.Context) error { return s.checkLeaders(ctx, s.Shards) }); err != nil {
+		return err
+	}
+	if err := c.Await(ctx, balanceTimeout, func(ctx context.Context) error { return s.checkLeaders(ctx, 1) }); err != nil && ctx.Err() == nil {
+		fmt.Fprintf(s.warnings, "warning: the leaders are uneven, which lowers the rates: %v\n", err)
+	}
+	return ctx.Err()
+}
+
+// checkLeaders fails if a shard has no leader, or if two stores differ by more leaders than maxGap.
+func (s *starter) checkLeaders(ctx context.Context, maxGap int) error {
+	pd, err := s.cluster.OpenPD()
+	if err != nil {
+		return err
+	}
+	defer pd.Close()
+	list, err := pd.ListStores(ctx)
+	if err != nil {
+		return err
+	}
+	var leaders []int
+	all := 0
+	for _, store := range list.Stores {
+		leaders = append(leaders, int(store.Leaders))
+		all += int(store.Leaders)
+	}
+	if all < s.Shards || slices.Max(leaders)-slices.Min(leaders) > maxGap {
+		return fmt.Errorf("the stores lead %v of %d shards", leaders, s.Shards)
+	}
+	return nil
 }
 
 func (s *starter) startRouters(ctx context.Context) error {
@@ -205,18 +226,4 @@ func (s *starter) startRouters(ctx context.Context) error {
 		return map[string][]string{"miruvor": grpc, "miruvor-unary": grpc, "miruvor-redis": redis}[target]
 	}
 	return nil
-}
-
-// Leaders returns how many shards each store of Miruvor leads.
-func (c *Cluster) Leaders(ctx context.Context) (leaders []int, _ error) {
-	pd, err := c.OpenPD()
-	if err != nil {
-		return nil, err
-	}
-	defer pd.Close()
-	list, err := pd.ListStores(ctx)
-	for _, store := range list.GetStores() {
-		leaders = append(leaders, int(store.Leaders))
-	}
-	return leaders, err
 }

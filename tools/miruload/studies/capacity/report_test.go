@@ -13,11 +13,11 @@ import (
 
 // measured is a load so short that it uses up the shares of any machine. The first CPU time is a
 // router's, and the others are of stores.
-func measured(stores, calls int, millis ...time.Duration) *size {
+func measured(stores, calls int, cpuMs ...int) *size {
 	sample := runner.Sample{Calls: calls, Took: time.Microsecond}
 	kind := "router"
-	for _, ms := range millis {
-		sample.ByProcess = append(sample.ByProcess, usage.Spent{Process: usage.Process{Kind: kind}, CPU: ms * time.Millisecond})
+	for _, ms := range cpuMs {
+		sample.ByProcess = append(sample.ByProcess, usage.Spent{Process: usage.Process{Kind: kind}, CPU: time.Duration(ms) * time.Millisecond})
 		kind = "kvnode"
 	}
 	return &size{stores: stores, samples: map[string]*runner.Load{"puts": {Samples: []runner.Sample{sample}}}}
