@@ -37,7 +37,7 @@ func TestComposeClusterIsProtectedAndSurvivesDownAndUp(t *testing.T) {
 		outside.mount(h.volume("backups"), "/backups", "bind")
 		miructl := []string{"miructl", "--tls-ca=/ca.pem", "--password-file=/password", "--timeout=1m"}
 		check(t, outside.prints("1 key", append(miructl, "backup", "create", "/backups/first", "--users")...))
-		check(t, outside.prints("healthy", append(miructl, "cluster", "health")...))
+		h.until("the new cluster has settled", func() error { return outside.prints("healthy", append(miructl, "cluster", "health")...) })
 
 		// The router cannot announce its stop, and its next container has another host name.
 		for _, name := range []string{"pd", "store-1", "store-2", "store-3"} {
