@@ -49,8 +49,8 @@ connection closes. The load comes from this machine.`,
 	s.StringSliceVar(&ssh.Hosts, "hosts", nil, "`machines` for the stores, as host or user@host; the first also runs the placement driver")
 	s.StringSliceVar(&ssh.RouterHosts, "router-hosts", nil, "`machines` for the routers (default --hosts)")
 	s.StringVar(&ssh.Config, "ssh-config", "", "configuration `file` of ssh (default the user's)")
-	s.StringVar(&ssh.BinDir, "remote-bin-dir", "", "`path` of the daemons' directory on the machines (default their PATH)")
-	s.StringVar(&ssh.Dir, "remote-dir", "/var/tmp", "`path` on a disk of the machines, for a temporary directory")
+	s.StringVar(&ssh.BinDir, "remote-bin-dir", "", "`directory` of the daemons on the machines (default their PATH); ~ and variables are expanded here")
+	s.StringVar(&ssh.Dir, "remote-dir", "/var/tmp", "`directory` on a disk of the machines, for temporary data; ~ and variables are expanded here")
 	s.IntVar(&ssh.PortBase, "port-base", 17400, "first of the ports on the machines: 4, and 2 for each store and 3 for each router")
 	s.BoolVar(&ssh.Insecure, "insecure", false, "let the daemons listen on addresses that are not private")
 	return cmd
