@@ -132,6 +132,23 @@ func (m *model) apply(c *command.Command) effect.Outcome {
 	return m.write(c)
 }
 
+// omitExcessValues drops the previous values that a batch cannot return. A failed write competes only with
+// other failed ones.
+func omitExcessValues(writes []effect.Outcome) {
+	ofAll, ofFailed := 0, 0
+	for i := range writes {
+		w := &writes[i]
+		size := w.BytesReturned()
+		ofAll += size
+		if !w.Applied {
+			ofFailed += size
+		}
+		if w.Applied && ofAll > effect.MaxPreviousBytes || !w.Applied && ofFailed > effect.MaxPreviousBytes {
+			w.OmitValue()
+		}
+	}
+}
+
 func (m *model) batch(c *command.Command) effect.Outcome {
 	before := model{records: map[string]keys.Record{}, sequence: m.sequence}
 	for k, r := range m.records {
@@ -143,6 +160,7 @@ func (m *model) batch(c *command.Command) effect.Outcome {
 		out.Applied = out.Applied && (one.Applied || !c.Atomic)
 		out.Writes = append(out.Writes, one)
 	}
+	omitExcessValues(out.Writes)
 	if !out.Applied {
 		m.records, m.sequence = before.records, before.sequence
 		for i := range out.Writes {
