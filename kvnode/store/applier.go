@@ -43,6 +43,8 @@ type job struct {
 	replica *replicaHandle // required unless a task is posted directly to the applier
 	run     shard.Apply
 	task    task
+	// uncounted is set once its run no longer counts in applier.queued; see leaveQueue.
+	uncounted bool
 }
 
 // task is work that the applier does between two batches: it creates, switches
@@ -182,9 +184,13 @@ func (a *applier) commitRuns(runs []job, states []fsm.State) bool {
 	a.store.commits.observe(a.committing.end())
 	a.batch.Reset()
 	defer a.store.runs.Add(1) // when applied indices are published
-	events, bytes := make([]event, len(runs)), int64(0)
+	events, bytes, counted := make([]event, len(runs)), int64(0), int64(0)
 	for i := range runs {
-		bytes += int64(runs[i].run.Bytes())
+		size := int64(runs[i].run.Bytes())
+		bytes += size
+		if !runs[i].uncounted {
+			counted += size
+		}
 		a.committed(runs[i].replica)
 		runs[i].replica.publishApplied(states[i], runs[i].replica.machine.NextDue())
 		if runs[i].run.Reconfigured() {
@@ -193,7 +199,7 @@ func (a *applier) commitRuns(runs []job, states []fsm.State) bool {
 		machine := runs[i].replica.machine
 		events[i] = &applied{replica: runs[i].replica, run: runs[i].run, state: states[i], history: machine.TakeHistory(), garbage: machine.TakeGarbage()}
 	}
-	a.queued.Add(-bytes)
+	a.queued.Add(-counted)
 	a.cacheBytes.Store(int64(a.cache.Bytes()))
 	a.worker.inbox.post(events...)
 	for i := range runs {

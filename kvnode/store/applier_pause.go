@@ -48,6 +48,7 @@ func (a *applier) Pause() error {
 	if !a.isolate(p) {
 		return errFaultInPause
 	}
+	a.leaveQueue(&p.jobs[len(p.states)])
 	passing := a.takePassing()
 	a.pauses.depth++
 	a.execute(passing)
@@ -82,6 +83,21 @@ func (a *applier) isolate(p *progress) bool {
 	}
 	return first == 0 || a.complete(p, first)
 }
+
+// leaveQueue stops counting a paused run that is larger than a batch. It could fill the queue alone, and the
+// worker would then hold back the jobs that may pass it.
+func (a *applier) leaveQueue(j *job) {
+	if bytes := j.run.Bytes(); bytes > a.batchBytes && !j.uncounted {
+		j.uncounted = true
+		a.queued.Add(-int64(bytes))
+		a.worker.inbox.post(queueHasRoom{})
+	}
+}
+
+// queueHasRoom lets the worker submit its backlog before a run has ended.
+type queueHasRoom struct{}
+
+func (queueHasRoom) handle(w *worker) { w.submitBacklog() }
 
 // postpone puts jobs before all others in the mailbox.
 func (a *applier) postpone(jobs []job) {

@@ -115,6 +115,23 @@ func TestARunThatArrivesDuringALongOpPassesIt(t *testing.T) {
 	x.want(t, "short 3", "long 2", "short 2")
 }
 
+func TestALargeRunLeavesRoomInTheQueueWhileItPauses(t *testing.T) {
+	x := newPauseRig(t)
+	x.queued.Store(0) // the rig's own runs were not counted
+	deletion := command.Command{Kind: command.Delete, Key: []byte("a key that makes the entry large")}
+	const parts = command.MaxBatch + 1
+	x.enqueue(x.run(2, "wide 2", &command.Command{Kind: command.LargeTxn, Number: parts, Writes: slices.Repeat([]command.Command{deletion}, parts)}))
+	short := x.short(3)
+	if x.tryEnqueue(short) {
+		t.Fatal("the queue has room beside the large run")
+	}
+	x.post(job{replica: x.replicas[1], task: taskFunc(func() { x.tryEnqueue(short) })})
+	x.want(t, "short 3", "wide 2")
+	if left := x.queued.Load(); left != 0 {
+		t.Errorf("%d bytes still count", left)
+	}
+}
+
 func TestNothingPassesATaskThatMayConcernAnyShard(t *testing.T) {
 	x := newPauseRig(t)
 	x.post(x.long(2), x.short(1), job{task: taskFunc(func() { x.done = append(x.done, "task") })}, x.short(3))
