@@ -22,6 +22,7 @@ type Config struct {
 	Splits         bool          // shards split beside every fault
 	Bank           bool          // the workload is the bank
 	Queues         bool          // the workload is the queues
+	InNamespace    bool          // their keys are in a namespace of one shard
 	Pipelines      bool          // the workload is the ordered pipelines
 	Backups        bool          // the workload is that of a continuous backup
 	TxnSyncOff     bool          // the setting txn.sync is off
@@ -56,6 +57,8 @@ func (c *Config) Validate() error {
 		return errors.New("--bank, --queues and --pipelines are different workloads: choose one")
 	case c.Backups && (c.Bank || c.Queues || c.Pipelines):
 		return errors.New("--backups is a workload of its own: choose one")
+	case c.InNamespace && !c.Queues:
+		return errors.New("--in-namespace is only for the queues: add --queues")
 	case c.Backups && c.has(ofClocks):
 		return errors.New("--faults skew moves the expiries that --backups checks: use --bank")
 	case slices.Contains(c.Faults, "forced-recovery") && (!c.Backups || c.Splits || c.Stores != replicas || c.RaftLog != "memory"):

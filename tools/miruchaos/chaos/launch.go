@@ -81,6 +81,9 @@ func (c *cluster) plan() error {
 		if c.config.Pipelines {
 			p.flags(pipelineRouterFlags[n])
 		}
+		if c.config.InNamespace {
+			p.flags("--redis-namespace=" + queueNamespace)
+		}
 		c.routers = append(c.routers, p)
 	}
 	c.router = c.routers[0]

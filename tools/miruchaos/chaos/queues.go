@@ -13,6 +13,9 @@ import (
 	"github.com/miruvor/miruvor/tools/miruchaos/verdict"
 )
 
+// queueNamespace has one shard.
+const queueNamespace = "queues"
+
 // queues is the workload for collections.
 //
 // Each round has new queues of five kinds and a large hash, which workers use through both routers
@@ -26,6 +29,11 @@ type queues struct {
 
 // runQueues is Run with the queues as the workload.
 func runQueues(ctx context.Context, c *cluster, r *rand.Rand) error {
+	if c.config.InNamespace {
+		if err := c.createNamespace(ctx, queueNamespace); err != nil {
+			return fmt.Errorf("create a namespace: %w", err)
+		}
+	}
 	q := &queues{cluster: c, counts: map[string]verdict.QueueCounts{}}
 	if err := c.runRounds(ctx, r, q.runRound); err != nil {
 		return err

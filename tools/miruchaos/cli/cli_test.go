@@ -34,6 +34,7 @@ func TestBadCommandLinesStartNothing(t *testing.T) {
 		{"--faults=power-failure", "add --bank"},
 		{"--faults=skew", "add --bank"},
 		{"--bank --queues", "choose one"},
+		{"--in-namespace", "add --queues"},
 		{"--queues --faults=power-failure", "may lose acknowledged writes"},
 		{"--bank --backups", "choose one"},
 		{"--bank --faults=forced-recovery", "needs --backups"},

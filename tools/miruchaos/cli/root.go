@@ -63,6 +63,7 @@ func newRoot(began *bool) *cobra.Command {
 	f.BoolVar(&c.Splits, "splits", false, "split shards beside every fault")
 	f.BoolVar(&c.Bank, "bank", false, "run transfers between shards by two routers, and check the sum in reads and backups")
 	f.BoolVar(&c.Queues, "queues", false, "run job queues by two routers, and check that each element comes out once")
+	f.BoolVar(&c.InNamespace, "in-namespace", false, "keep the keys of --queues in a namespace of one shard, where scripts guess their reads")
 	f.BoolVar(&c.Pipelines, "pipelines", false, "run ordered Redis pipelines, also in a namespace, and check that no command overtakes another")
 	f.BoolVar(&c.Backups, "backups", false, "run a continuous backup and a standby, and check the state of every delta")
 	f.BoolVar(&c.TxnSyncOff, "no-txn-sync", false, "set txn.sync to off; --bank must then find half a transaction after a power-failure")
