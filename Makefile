@@ -194,7 +194,7 @@ retest-tools: $(GOTESTSUM) ## Build what scripts/retest needs to run failed test
 	$(GO) build -o $(TOOLS)/ ./tools/ci/testgate
 
 ##@ Test
-.PHONY: test test-rocksdb test-newest-rocksdb race race-short sanitize fuzz e2e console-test sdk-test sdk-faults sdk-bench scenarios memory-limit grow queue-faults applications ssh-test two-releases two-releases-short package-test chart-test
+.PHONY: test test-rocksdb test-newest-rocksdb race race-short sanitize fuzz e2e console-test sdk-test sdk-faults sdk-bench scenarios memory-limit grow queue-faults queue-backlog applications ssh-test two-releases two-releases-short package-test chart-test
 
 test: deps ## Run all tests of the module.
 	$(WITH_ROCKSDB) $(GOTEST) -p $(TEST_PACKAGES_AT_ONCE) ./...
@@ -259,6 +259,9 @@ queue-faults: JOBS ?= 20000
 queue-faults: build ## Run JOBS (20000) jobs of BullMQ while stores are killed and a shard splits; none may be lost.
 	MIRUVOR_BIN="$(CURDIR)/bin" E2E_JOBS=$(JOBS) $(GO) test -count=1 -v -timeout $(E2E_TIMEOUT) -run 'EndToEndJobQueues/planted' ./tools/e2e
 
+queue-backlog: build ## Clean 10,000 and drain 100,000 jobs of BullMQ in a namespace of one shard; a drain of 140,000 must be refused.
+	MIRUVOR_BIN="$(CURDIR)/bin" E2E_BACKLOG=1 $(GO) test -count=1 -v -timeout $(E2E_TIMEOUT) -run 'EndToEndJobQueues/planted' ./tools/e2e
+
 applications: build ## Run rspamd, Laravel, Sidekiq, Celery and BullMQ on one cluster while routers and stores are killed; installs them.
 	scripts/system-packages --no-start rspamd php-cli php-laravel-framework php-nrk-predis ruby-sidekiq python3-celery python3-redis
 	@command -v npm >/dev/null || scripts/system-packages npm
@@ -310,7 +313,7 @@ model: ## Check the models of recovery, splits and transactions with Spin, and r
 model-large: ## The same with larger bounds and more runs; needs 8 GiB.
 	$(MAKE) model MODEL=large
 
-release-check: race soak router-seeds model-large mutants scenarios chaos chaos-mutants split-faults link-faults bank backup-faults queues pipelines power-cuts disk-faults sdk-faults applications ssh-test two-releases ## Run the checks that are too slow for CI; needs FUSE and some hours.
+release-check: race soak router-seeds model-large mutants scenarios chaos chaos-mutants split-faults link-faults bank backup-faults queues queue-backlog pipelines power-cuts disk-faults sdk-faults applications ssh-test two-releases ## Run the checks that are too slow for CI; needs FUSE and some hours.
 
 mutants: deps ## Prove the simulator: it must find every planted bug within MUTANT_SEEDS (600).
 	$(WITH_ROCKSDB) $(GO) run ./tools/simulator/mutate -seeds $(MUTANT_SEEDS)
@@ -342,6 +345,7 @@ pipelines: build ## Run ordered Redis pipelines under ROUNDS (30) faults of each
 queues: ROUNDS = 30
 queues: build ## Run job queues under ROUNDS (30) faults of each group; each element must come out once.
 	bin/miruchaos --queues --rounds $(ROUNDS) --splits --shards 2
+	bin/miruchaos --queues --rounds $(ROUNDS) --splits --shards 2 --in-namespace
 	bin/miruchaos --queues --rounds $(ROUNDS) --shards 4 --in-order --faults cut-store,cut-router,hang
 
 split-faults: ROUNDS = 30

@@ -48,7 +48,8 @@ var internalCtx = guard.Trusted(context.Background())
 
 // StartInternal also serves while the router drains, so that running scripts can commit.
 func (s redisStore) StartInternal(r *kvpb.Request, o transact.Options, respond func(*kvpb.Response)) {
-	if r.GetFetchNodes() == nil { // a kind that the check refuses, because no client may send it
+	// The check refuses these kinds, because no client may send them.
+	if r.GetFetchNodes() == nil && r.GetScanPage() == nil && r.GetLargeTxn() == nil {
 		if d := request.CheckOwn(r); d != nil {
 			respond(kvpb.ErrorResponse(d))
 			return

@@ -38,6 +38,8 @@ const (
 	Renames Level = 8
 	// FieldExpiry adds the expiry of the fields of a hash.
 	FieldExpiry Level = 8
+	// WideTxns adds the comparison of a range, and room for more operations in a transaction of one shard.
+	WideTxns Level = 8
 
 	// Newest is the highest level that this build reads and writes.
 	Newest = Namespaces

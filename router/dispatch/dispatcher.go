@@ -177,6 +177,9 @@ func (d *Dispatcher) launch(f *flight) {
 		f.respond(kvpb.ErrorResponse(kvpb.Detail(kvpb.Reason_REASON_UNIMPLEMENTED, "this router does not know the kind of the request")))
 		return
 	}
+	if f.req.GetLargeTxn() != nil { // the commit of a wide job counts like any other (X30)
+		f.name = "txn"
+	}
 	f.began = time.Now()
 	f.beginTrace()
 	f.caller = guard.From(f.ctx)

@@ -142,6 +142,8 @@ func (f *flight) find(table *routes.Table) *routes.Route {
 		return f.pin.Route(table)
 	case f.step != nil:
 		return table.FindHash(f.step.Hash)
+	case f.req.GetScanPage() != nil: // of a job, whose range has one hash (X30)
+		return table.Find(f.req.GetScanPage().Start)
 	}
 	return table.Find(request.Key(f.req))
 }

@@ -101,9 +101,12 @@ func TestRoundsDoToCollectionsWhatTheShardWould(t *testing.T) {
 }
 
 // Some jobs fail, and others begin with a command that fails. Neither may leave a trace.
-func compareRoundsWithShard(t *testing.T, keys []string, perJob int, drawOne func(*rand.Rand, []string) *kvpb.Request) {
+func compareRoundsWithShard(t *testing.T, keys []string, perJob int, drawOne func(*rand.Rand, []string) *kvpb.Request, setUp ...func(*cluster)) {
 	synctest.Test(t, func(t *testing.T) {
 		c, direct, r := newCluster(t), fsmtest.NewStore(fsmtest.Options{}), rand.New(rand.NewPCG(1, 1))
+		for _, f := range setUp {
+			f(c)
+		}
 		draw := func() (requests []*kvpb.Request) {
 			for range r.IntN(perJob) {
 				requests = append(requests, drawOne(r, keys))

@@ -19,12 +19,15 @@ type commit struct {
 	ops     bool // it changes collections
 	renames bool
 	asked   [][]byte // the keys whose versions it returns; see cache_fill.go
+	// wide is set for a wide job, whose ranges are compared too; see wide.go.
+	wide   bool
+	ranges []*kvpb.RangeCompare
 }
 
 // commitRequest returns a commit without a Txn if nothing was written and all reads show one moment.
 func (tx *Tx) commitRequest() commit {
 	writes := tx.accepted.writes
-	if len(writes) == 0 && tx.consistent() {
+	if len(writes) == 0 && tx.needsNoComparison() {
 		return commit{}
 	}
 	c := tx.comparison()
@@ -62,6 +65,9 @@ func (tx *Tx) commitAsPut() (c commit, ok bool) {
 
 // comparison returns a commit without writes that succeeds if no key that was read has changed.
 func (tx *Tx) comparison() commit {
+	if tx.wide {
+		return tx.wideComparison()
+	}
 	c := commit{txn: &kvpb.TxnRequest{NonAtomic: true}}
 	seen, several, heads := false, false, false
 	for key, e := range tx.entries {
@@ -101,6 +107,9 @@ func (r *Runner) send(c commit, o transact.Options) (*kvpb.Response, error) {
 	if c.put != nil {
 		response := r.call(c.put, o)
 		return response, c.errorOfPut(response)
+	}
+	if c.wide {
+		return r.sendWide(c, o)
 	}
 	request := &kvpb.Request{Call: &kvpb.Request_Txn{Txn: c.txn}}
 	if !c.small {

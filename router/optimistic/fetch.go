@@ -55,6 +55,9 @@ func (tx *Tx) Prefetch(keys [][]byte) error {
 	if tx.runner == nil || tx.trial.active {
 		return nil
 	}
+	if tx.pages.replacePrefetch(tx, keys) {
+		return nil
+	}
 	f := &fetch{}
 	tx.addMissing(f, tx.job, keys[:min(len(keys), tx.limit.keys)])
 	for _, l := range f.unsent {

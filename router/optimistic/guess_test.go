@@ -229,7 +229,7 @@ func TestALonePutLeavesItsRecordInTheCache(t *testing.T) {
 
 func TestAJobPaysForItsGuesses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const keys = 1000
+		const keys = pagesAfterKeys
 		c := newCluster(t)
 		b, done := c.startBilled("", func(tx *Tx) (err error) {
 			for n := range keys {

@@ -43,8 +43,10 @@ var writeExamples = map[command.Kind]struct {
 // compositeKinds hold or accompany writes. wrappers uses each of them.
 var compositeKinds = []command.Kind{command.Batch, command.Txn, command.Compare, command.Read}
 
-// stepKinds make up transactions over shards. The tests of packages fsm and fsmtest cover them.
-var stepKinds = []command.Kind{command.LargeTxn, command.TxnPrepare, command.TxnDecide, command.TxnFinish, command.TxnAbort, command.TxnForget}
+// stepKinds make up transactions over any keys. The tests of packages fsm and fsmtest cover them.
+var stepKinds = []command.Kind{
+	command.LargeTxn, command.CompareRange, command.TxnPrepare, command.TxnDecide, command.TxnFinish, command.TxnAbort, command.TxnForget,
+}
 
 // collectionKinds have tests of their own, here and in package fsmtest.
 var collectionKinds = []command.Kind{command.Collection, command.CollectionRead, command.Reclaim}

@@ -47,6 +47,23 @@ var (
 	largeTx  = limit{MaxKeys, command.MaxTxnOps}
 )
 
+// Pages and wide jobs (pages.go, wide.go).
+const (
+	// MaxWideKeys bounds the keys of a wide job, apart from the absent ones that it only reads.
+	MaxWideKeys = 128 << 10
+	// pagesAfterKeys is far above the keys of an ordinary script, and far below the round trips that a run has time for.
+	pagesAfterKeys = 256
+	// Until a job is wide, it gets so many records for each key that it has used, in pages of at least as many.
+	// They cost about as much as a round trip, so pages that turn out useless at most double the cost of its reads.
+	recordsPerKey = 32
+	// It also gets at most 1/pagesShare of the budget for them.
+	pagesShare = 8
+	// A page takes a store about a millisecond.
+	maxPageRecords, maxPageBytes = 1024, 512 << 10
+	// What a page and each of its records take in memory beside their data.
+	pageOverhead, pagedOverhead = 256, 160
+)
+
 // A comparison of few and small reads repeats them if it fails, which saves a round trip.
 // Larger outcomes would not be kept for retries (T4).
 const (

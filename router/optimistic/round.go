@@ -123,7 +123,7 @@ func (r *round) attempt(tx *Tx) error {
 // commitRequest prefers a put where a conflict is unlikely: in the first attempt of a job that was
 // expected to write, and whose key is too cold for others to have joined its round.
 func (r *round) commitRequest(tx *Tx) commit {
-	if tx.unconfirmed && len(r.jobs) == 1 {
+	if tx.unconfirmed && len(r.jobs) == 1 && !tx.wide {
 		if c, ok := tx.commitAsPut(); ok {
 			return c
 		}
@@ -191,7 +191,7 @@ func (r *round) runJobs(tx *Tx) error {
 		waits, last = tx.waits, nil
 		tx.limit = tx.limitAfter(len(r.jobs))
 		err := tx.run(j)
-		j.alone = j.alone || tx.commitCost.costly()
+		j.alone = j.alone || tx.commitCost.costly() || tx.wide
 		if err == nil && j.alone && len(r.jobs) > 0 {
 			tx.rollBack()
 			break

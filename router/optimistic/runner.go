@@ -9,6 +9,7 @@
 // the commit repeats the ops that changed it (collection_ops.go).
 //
 // In a namespace of one shard it reads little: it starts from what earlier rounds have left (guess.go, cache.go).
+// A function that uses many keys there reads and compares them as ranges (pages.go, wide.go).
 //
 // A user's functions that declare a common hash wait in one queue (queues.go), so they do not
 // conflict. All that wait run in order and share one read and one commit (round.go): the hotter a
@@ -32,6 +33,7 @@
 package optimistic
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"hash/maphash"
@@ -47,7 +49,7 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// Config connects a Runner to the cluster. All fields are required.
+// Config connects a Runner to the cluster. All fields without a default are required.
 type Config struct {
 	// Start sends a request of one hash and calls respond exactly once.
 	Start func(r *kvpb.Request, o transact.Options, respond func(*kvpb.Response))
@@ -63,6 +65,8 @@ type Config struct {
 	CacheBytes int
 	// RetryTime bounds the retries after conflicts.
 	RetryTime time.Duration
+	// WideAfterKeys is for tests: a job with so many keys is wide. Default MaxKeys.
+	WideAfterKeys int
 }
 
 // Runner runs jobs. It is safe for concurrent use.
@@ -92,6 +96,7 @@ type Runner struct {
 
 // New returns a Runner. Its goroutines end soon after the last job.
 func New(c Config) *Runner {
+	c.WideAfterKeys = cmp.Or(c.WideAfterKeys, MaxKeys)
 	r := &Runner{
 		config: c, running: make(chan struct{}, maxRunning),
 		idle: make(chan queueID), queues: map[queueID][]*Job{}, aside: map[line][]*Job{}, users: map[string]*user{},

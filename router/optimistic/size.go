@@ -29,16 +29,28 @@ func (tx *Tx) limitAfter(jobs int) limit {
 
 // check returns an error that names the limit which a Tx of this size exceeds, or nil.
 func (tx *Tx) check(keys int, s size) error {
+	if tx.wide {
+		return tx.checkWide(keys, s)
+	}
 	writes := s.writes + s.acceptedKeys
 	switch maxBytes := min(MaxCommitBytes, command.MaxBatchBytes-(keys+writes)*framingBytes); {
 	case keys > tx.limit.keys, 2*keys+s.acceptedKeys > tx.limit.ops:
-		return tooLarge{tx.exceeds("uses more than %d keys; nothing was written: use fewer at once", tx.limit.keys)}
+		return tx.TooManyKeys(tx.limit.keys)
 	case 2*keys+writes > command.MaxTxnOps:
 		return tooLarge{tx.exceeds("changes collections more than %d times; nothing was written: split it", command.MaxTxnOps-2*keys)}
 	case s.commitBytes > maxBytes:
-		return tooLarge{tx.exceeds("writes more than %d bytes; nothing was written: write less at once", maxBytes)}
+		return tx.tooManyBytes(maxBytes)
 	}
 	return nil
+}
+
+// TooManyKeys returns the error for a job that would use more keys than a limit.
+func (tx *Tx) TooManyKeys(limit int) error {
+	return tooLarge{tx.exceeds("uses more than %d keys; nothing was written: use fewer at once", limit)}
+}
+
+func (tx *Tx) tooManyBytes(limit int) error {
+	return tooLarge{tx.exceeds("writes more than %d bytes; nothing was written: write less at once", limit)}
 }
 
 var errNoMemory = busy("this router's memory limit for commands and replies is reached; nothing was written: try again")

@@ -53,6 +53,7 @@ type Tx struct {
 	accepted  changes
 	nodes     nodes
 	trial     trial
+	pages     pages
 	predicted []any         // functions; see predict.go
 	waits     int           // for reads during runs
 	waited    time.Duration // in those
@@ -73,11 +74,12 @@ type Tx struct {
 	commitCost  commitCost
 
 	// During a run, validateDuring uses the fields below from another goroutine. So the job holds mu
-	// to change reads, readBytes, entries, compared or guessed.
+	// to change reads, readBytes, entries, compared, guessed or wide.
 	mu        sync.Mutex
 	compared  int  // entries that are not blind
 	validated int  // compared when the run last found them unchanged; a run only adds entries
 	guessed   bool // a job of this attempt has used a guess
+	wide      bool // see wide.go
 
 	*tables
 
@@ -103,6 +105,7 @@ type read struct {
 	*kvpb.GetResponse
 	snapshot bool // all reads with this flag show one moment
 	guessed  bool
+	paged    bool // a page has answered for it
 }
 
 // entry is a key that a job has used.
@@ -164,7 +167,7 @@ func (tx *Tx) remember(key []byte, r read) error {
 // reserve charges the budget for n more bytes.
 func (tx *Tx) reserve(n int) error {
 	overhead := len(tx.reads)*readOverhead + len(tx.entries)*entryOverhead
-	need := max(tx.held, overhead+tx.readBytes+tx.memory()+tx.nodes.bytes+n)
+	need := max(tx.held, overhead+tx.readBytes+tx.memory()+tx.nodes.bytes+tx.pages.bytes+n)
 	if !tx.runner.config.Budget.TryGrow(tx.held, need) {
 		return tx.NoMemory(budget.Cost(need) - budget.Cost(tx.held))
 	}
@@ -188,6 +191,11 @@ func (tx *Tx) lookUp(key []byte) (e entry, used bool, err error) {
 	if tx.confined {
 		return e, used, tx.checkConfined(key, e.hash)
 	}
+	if !used {
+		if err := tx.widen(&e); err != nil {
+			return e, used, err
+		}
+	}
 	return e, used, tx.job.enter(key, e.hash)
 }
 
@@ -200,6 +208,9 @@ func (tx *Tx) load(key []byte) (entry, error) {
 	if used {
 		tx.recordFound(e)
 		return e, nil
+	}
+	if noEntry, err := tx.pages.load(tx, key); noEntry || err != nil {
+		return e, err
 	}
 	if tx.reads[string(key)].GetResponse == nil && !tx.guess(tx.job, key) {
 		if tx.trial.defers(lookup{key: key, job: tx.job}) {
@@ -288,6 +299,7 @@ func (tx *Tx) clearUndo() {
 // rollBack discards what the current job did.
 func (tx *Tx) rollBack() {
 	tx.validated = 0
+	tx.wide = false
 	tx.nodes.restore(tx.nodes.undo)
 	for key, old := range tx.undo {
 		e := tx.entries[key]
@@ -324,6 +336,8 @@ func (tx *Tx) reset() {
 	tx.renames = nil
 	tx.nodes = nodes{}
 	tx.trial = trial{}
+	tx.pages = pages{}
+	tx.wide = false
 	tx.predicted = nil
 	tx.waited = 0
 	tx.held = 0

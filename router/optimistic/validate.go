@@ -32,7 +32,7 @@ func isConflict(err error) bool {
 
 // validateFailure returns a job's error, or a conflict if inconsistent reads may have caused it.
 func (tx *Tx) validateFailure(failure error) error {
-	if isConflict(failure) || errors.Is(failure, errLate) || tx.readFailed || tx.consistent() {
+	if isConflict(failure) || errors.Is(failure, errLate) || tx.readFailed || tx.needsNoComparison() {
 		return failure
 	}
 	if _, err := tx.runner.send(tx.comparison(), tx.options()); err != nil {
@@ -62,7 +62,7 @@ func (tx *Tx) validateDuring(ctx context.Context, cancel context.CancelCauseFunc
 // validateNewReads runs beside the job. After ctx has ended, tx belongs to another run.
 func (tx *Tx) validateNewReads(ctx context.Context) error {
 	tx.mu.Lock()
-	if ctx.Err() != nil || tx.consistent() {
+	if ctx.Err() != nil || tx.wide || tx.consistent() { // ranges would occupy the appliers each time
 		tx.mu.Unlock()
 		return nil
 	}
@@ -79,6 +79,9 @@ func (tx *Tx) validateNewReads(ctx context.Context) error {
 	}
 	return err
 }
+
+// needsNoComparison is consistent for a job that has ended, and may have read keys without an entry.
+func (tx *Tx) needsNoComparison() bool { return tx.consistent() && (!tx.wide || !tx.pages.used) }
 
 // consistent reports whether the keys that were read are known to show one moment within the
 // calls of the jobs.

@@ -3,9 +3,12 @@ package resp_test
 import (
 	"context"
 	"slices"
+	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/optimistic"
 	"github.com/miruvor/miruvor/router/resp"
 )
 
@@ -42,6 +45,18 @@ func TestARefusedFlushFailsItsTransaction(t *testing.T) {
 		t.Errorf("the keys are %q", got)
 	}
 	exchange(t, c, "multi; select 1; flushdb; exec", "+OK +QUEUED +QUEUED *2 +OK +OK")
+}
+
+func TestAFlushInAScriptDeletesAllKeysOrNone(t *testing.T) {
+	const keys = optimistic.MaxKeys + 2
+	m := newFakeStore()
+	c := dialNew(t, m, inShop)
+	if got := c.Do("eval", "for i = 1, ARGV[1] do redis.call('set', i, '') end return 1", "0", strconv.Itoa(keys)); !strings.HasPrefix(got, ":1") {
+		t.Fatal(got)
+	}
+	if got := c.Do("eval", "return redis.call('flushdb')", "0"); !strings.Contains(got, "more than 16384 keys") || len(m.keys()) != keys {
+		t.Errorf("%s, and %d keys are left", got, len(m.keys()))
+	}
 }
 
 // A step of the flush could still arrive, and delete an acknowledged write.

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/resp"
 	"github.com/miruvor/miruvor/router/transact"
@@ -119,7 +120,8 @@ func readEach(s resp.Store, r *kvpb.Request, respond respondFunc) {
 func (s *fakeStore) do(r *kvpb.Request) *kvpb.Response {
 	var d *kvpb.ErrorDetail
 	switch {
-	case r.GetFetchNodes() != nil: // only StartInternal lets it through
+	case r.GetFetchNodes() != nil, r.GetScanPage() != nil: // only StartInternal lets them through
+	case r.GetLargeTxn() != nil && keyspace.InOneShard(request.Key(r)): // and the commit of a wide job
 	case r.GetLargeTxn() != nil:
 		d = write.CheckLargeTxn(r.GetLargeTxn())
 	case r.GetTxn() != nil:

@@ -149,11 +149,15 @@ func (l *listing) deleteInJob(spans []guard.Span) error {
 	var keys [][]byte
 	err := all.scanInJob(spans, false, func(full []byte, _ collection.Type) bool {
 		keys = append(keys, full)
-		return len(keys) <= optimistic.MaxKeys // one more makes the transaction fail
+		return len(keys) <= optimistic.MaxKeys
 	})
 	l.err = all.err
 	if err != nil {
 		return err
+	}
+	if len(keys) > optimistic.MaxKeys { // a wide job could delete these, and would leave the rest
+		l.err = l.job.tx.TooManyKeys(optimistic.MaxKeys)
+		return l.err
 	}
 	l.err = l.job.tx.Prefetch(keys)
 	for ; l.err == nil && len(keys) > 0; keys = keys[1:] {

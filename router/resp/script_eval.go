@@ -7,6 +7,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/optimistic"
 	"github.com/miruvor/miruvor/router/resp/commands"
 	"github.com/miruvor/miruvor/router/resp/wire"
 	"github.com/miruvor/miruvor/router/script"
@@ -229,11 +230,22 @@ func (s *scriptCall) recordUse(j *job, cmd *command, requests []commands.KeyRequ
 	}
 	for _, req := range requests {
 		if req.Known == nil {
-			s.used[string(req.Key)] = true
+			s.noteUse(j, req.Key)
 		}
 		for _, w := range req.Request.GetBatchWrite().GetWrites() {
-			s.used[string(write.Of(w).Key)] = true
+			s.noteUse(j, write.Of(w).Key)
 		}
+	}
+}
+
+// noteUse remembers a bounded number of keys. Each use of a further key counts as a request.
+func (s *scriptCall) noteUse(j *job, key []byte) {
+	switch {
+	case s.used[string(key)]:
+	case len(s.used) < optimistic.MaxKeys:
+		s.used[string(key)] = true
+	default:
+		j.unpaid++
 	}
 }
 

@@ -84,6 +84,8 @@ type Config struct {
 	RunTime time.Duration
 	// RetryTime bounds the retries of a script after conflicts. Default 5 s.
 	RetryTime time.Duration
+	// WideAfterKeys is for tests; see optimistic.Config.
+	WideAfterKeys int
 	// Version appears in INFO and HELLO.
 	Version string
 	// Log may be nil, which disables logging.
@@ -210,6 +212,7 @@ func New(c Config) (*Server, error) {
 	s.runner = optimistic.New(optimistic.Config{
 		Start: c.Store.StartInternal, StartTxn: c.Store.StartTxnInternal, ShardOf: c.ShardOf,
 		Announce: s.announce, Budget: &s.budget, CacheBytes: int(c.MaxHeldBytes / 8), RetryTime: c.RetryTime,
+		WideAfterKeys: c.WideAfterKeys,
 	})
 	s.executor = execute.New(execute.Config{
 		Store: c.Store, Runner: s.runner, Sample: s.sampleInJob, RetryTime: c.RetryTime,

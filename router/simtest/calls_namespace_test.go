@@ -53,3 +53,27 @@ func scriptOfAbsentKeys(r *rand.Rand, token string) *call {
 	}
 	return eval("absent keys", 1, accesses)
 }
+
+// callOfManyKeys returns a script that reads neighbouring keys and may write one, or a transaction over
+// shards that locks one of them.
+func callOfManyKeys(r *rand.Rand, token string) (c *call) {
+	var accesses []access
+	for _, n := range r.Perm(24)[:3+r.IntN(6)] {
+		accesses = append(accesses, access{key: fmt.Sprint(inNamespace, "job:", n, ":r")})
+	}
+	written, outside := access{key: accesses[r.IntN(len(accesses))].key, token: token}, registers[r.IntN(len(registers))]
+	switch r.IntN(6) {
+	case 0:
+		c = mset([]access{written, {key: outside, token: token}})
+	case 1:
+		c = mget([]access{{key: written.key}, {key: outside}})
+	case 2:
+		c = failingScript(accesses)
+	case 3:
+		c = eval("many keys", 1, accesses)
+	default:
+		c = eval("many keys", 1, append(accesses, written))
+	}
+	c.token = token
+	return c
+}

@@ -39,6 +39,9 @@ func (c *client) run() (calls []*call) {
 		if c.world.seed%3 == 2 {
 			draw = func(r *rand.Rand, token string) *call { return callInNamespace(r, c.number%len(keysOfRouter), token) }
 		}
+		if c.world.wideAfterKeys() > 0 && c.random.IntN(3) > 0 {
+			draw = callOfManyKeys
+		}
 		for range length {
 			next := draw(c.random, fmt.Sprintf("%c%d%s", 'A'+c.number, len(calls), tokenEnd))
 			for _, earlier := range calls[first:] {

@@ -2,6 +2,7 @@ package simtest
 
 import (
 	"errors"
+	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -125,6 +126,9 @@ func (w *world) answer(store ident.StoreID, r *kvpb.Request) *kvpb.Response {
 		return failure(kvpb.Reason_REASON_LEADERSHIP_LOST)
 	}
 	response := proto.CloneOf(w.cluster.Answer(store, r))
+	if len(r.GetLargeTxn().GetRanges()) > 0 && response.GetError() == nil {
+		w.count(fmt.Sprint("ranges held: ", response.GetLargeTxn().Txn.Succeeded))
+	}
 	switch {
 	case response.GetError() != nil:
 	case w.isBroken(r):

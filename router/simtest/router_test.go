@@ -60,7 +60,7 @@ func startRouter(w *world) *router {
 	var err error
 	r.redis, err = resp.New(resp.Config{
 		Store: store{dispatcher: r.dispatcher, timeout: w.timeout}, Mesh: r.mesh, RunTime: w.timeout / 2, RetryTime: w.timeout / 2,
-		Pipelines: w.pipelines(), Guard: users,
+		Pipelines: w.pipelines(), Guard: users, WideAfterKeys: w.wideAfterKeys(),
 		ShardOf: func(key []byte) ident.ShardID { return cache.Table().Find(key).Shard },
 	})
 	if err != nil {

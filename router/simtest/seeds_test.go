@@ -55,7 +55,10 @@ func TestCommandsAreStrictlySerializableAndTakeEffectOnce(t *testing.T) {
 	if t.Failed() || *seeds < 4*uint64(len(scenarios)) {
 		return
 	}
-	for _, event := range []string{"succeeded", "refused", "unknown and applied", "unknown and absent", "split", "death", "adopted", "claim", "outdated"} {
+	for _, event := range []string{
+		"succeeded", "refused", "unknown and applied", "unknown and absent", "split", "death", "adopted", "claim", "outdated",
+		"ranges held: true", "ranges held: false",
+	} {
 		if total[event] == 0 {
 			t.Errorf("no seed had the event %q", event)
 		}

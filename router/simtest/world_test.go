@@ -75,6 +75,14 @@ func (w *world) pipelines() string {
 	return resp.PipelinesConcurrent
 }
 
+// wideAfterKeys lets every other seed with a namespace take a script of three keys as wide (X30).
+func (w *world) wideAfterKeys() int {
+	if w.seed%6 == 5 {
+		return 2
+	}
+	return 0
+}
+
 // run lets the clients make their calls during the faults, and returns what they and the stores saw.
 func (w *world) run() *history {
 	calls := make([][]*call, clients)

@@ -84,6 +84,9 @@ const (
 	// SetMode gives the shard the Mode in Value, and raises its version to at least Number (B12). Without a
 	// Value it only reports the mode. It has no key.
 	SetMode
+	// CompareRange tests the live records from Key to Value, both included, inside a LargeTxn. They must be
+	// Number, and their versions must add up to that of the Condition (X30).
+	CompareRange
 )
 
 // kinds defines each Kind for the codec, validation, feature levels and routers.
@@ -126,6 +129,7 @@ var kinds = [math.MaxUint8 + 1]struct {
 	CollectionRead: {level: level.Collections, operands: valueOnly},
 	Reclaim:        {level: level.Collections, operands: valueOnly},
 	SetMode:        {level: level.Modes, operands: numberAndValue},
+	CompareRange:   {level: level.WideTxns, operands: numberAndValue},
 }
 
 // operands selects the fields that follow the key in an entry; zero means none.
@@ -149,7 +153,10 @@ func (k Kind) HasBranches() bool { return k == Txn || kinds[k].operands == stepA
 
 // maxWrites bounds the Writes of the kind.
 func (k Kind) maxWrites() int {
-	if kinds[k].operands == stepAndWrites {
+	switch {
+	case k == LargeTxn:
+		return MaxWideOps
+	case kinds[k].operands == stepAndWrites:
 		return MaxTxnOps
 	}
 	return MaxBatch
@@ -166,6 +173,9 @@ func (k Kind) RewritesString() bool { return kinds[k].rewrites && k.IsWrite() &&
 
 // IsRead reports whether the kind is an operation of a Txn that only reads.
 func (k Kind) IsRead() bool { return k == Read || k == CollectionRead }
+
+// IsComparison reports whether the kind decides which branch a transaction runs.
+func (k Kind) IsComparison() bool { return k == Compare || k == CompareRange }
 
 // Kinds lists every kind, ascending.
 func Kinds() (all []Kind) {

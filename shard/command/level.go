@@ -24,6 +24,9 @@ func (c *Command) Level() level.Level {
 	if s := c.Step; s != nil && (s.ThenOthers.HasOps || s.ElseOthers.HasOps) {
 		needed = max(needed, level.Collections)
 	}
+	if len(c.Writes) > MaxTxnOps {
+		needed = max(needed, level.WideTxns)
+	}
 	if c.Kind == Collection || c.Kind == CollectionRead {
 		needed = max(needed, collection.LevelOf(c.Value))
 	}

@@ -48,6 +48,10 @@ const (
 	MaxTxnOps = 65536
 	// MaxTxnKeys bounds the different keys of a transaction, and so its parts. Routers check it.
 	MaxTxnKeys = 16384
+	// MaxWideOps replaces both for a LargeTxn, from level.WideTxns on (X30).
+	MaxWideOps = 160 << 10
+	// MaxRangeRecords bounds the records in all ranges that it compares.
+	MaxRangeRecords = 256 << 10
 	// MaxTxnRead bounds the value bytes that one branch reads, and so how long it occupies an applier.
 	// A Txn cannot exceed it.
 	MaxTxnRead uint64 = MaxBatch * MaxValue

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 )
@@ -9,7 +10,7 @@ import (
 // them hold, and from index Number on the other branch.
 func (c *Command) Parts() (compares, then, otherwise []Command) {
 	n := 0
-	for n < int(c.Number) && c.Writes[n].Kind == Compare {
+	for n < int(c.Number) && c.Writes[n].Kind.IsComparison() {
 		n++
 	}
 	return c.Writes[:n], c.Writes[n:c.Number], c.Writes[c.Number:]
@@ -25,14 +26,14 @@ func (c *Command) Branch(otherwise bool) []Command {
 }
 
 // CheckTxn checks the size of a transaction.
-func CheckTxn(parts, maxParts, bytes int) error {
+func CheckTxn(parts, maxParts, size int) error {
 	switch {
 	case parts == 0:
 		return errors.New("the transaction is empty: give a comparison or an operation")
 	case parts > maxParts:
 		return TooLargeError(fmt.Sprintf("the transaction has %d comparisons and operations, at most %d are allowed", parts, maxParts))
-	case bytes > MaxBatchBytes:
-		return tooLarge("transaction", bytes, MaxBatchBytes)
+	case size > MaxBatchBytes:
+		return tooLarge("transaction", size, MaxBatchBytes)
 	}
 	return nil
 }
@@ -42,18 +43,38 @@ func (c *Command) checkTxn() error {
 		return fmt.Errorf("the else branch starts at part %d of %d", c.Number, len(c.Writes))
 	}
 	compares, _, _ := c.Parts()
-	bytes := 0
+	if err := c.checkRanges(compares); err != nil {
+		return err
+	}
+	size := 0
 	for i := range c.Writes {
 		part := &c.Writes[i]
-		if part.Kind == Compare && i >= len(compares) {
+		if part.Kind.IsComparison() && i >= len(compares) {
 			return fmt.Errorf("part %d: a comparison inside a branch", i)
 		}
 		if err := part.ValidateInTxn(); err != nil {
 			return fmt.Errorf("part %d: %w", i, err)
 		}
-		bytes += len(part.Key) + len(part.Value) + len(part.Condition.Value)
+		size += len(part.Key) + len(part.Value) + len(part.Condition.Value)
 	}
-	return CheckTxn(len(c.Writes), c.Kind.maxWrites(), bytes)
+	return CheckTxn(len(c.Writes), c.Kind.maxWrites(), size)
+}
+
+// checkRanges allows ranges only as the last comparisons of a LargeTxn. A part could not lock them.
+func (c *Command) checkRanges(compares []Command) error {
+	records := int64(0)
+	for i := range compares {
+		switch part := &compares[i]; {
+		case part.Kind != CompareRange:
+		case c.Kind != LargeTxn, i+1 < len(compares) && compares[i+1].Kind != CompareRange:
+			return fmt.Errorf("part %d: ranges are the last comparisons of a transaction in one shard", i)
+		case part.Number < 0, part.Number > MaxRangeRecords-records:
+			return TooLargeError(fmt.Sprintf("the transaction compares ranges of more than %d records", MaxRangeRecords))
+		default:
+			records += part.Number
+		}
+	}
+	return nil
 }
 
 // ValidateInTxn is Validate for a comparison or an operation of a Txn.
@@ -66,6 +87,8 @@ func (c *Command) ValidateInTxn() error {
 		return c.Validate()
 	case c.Kind == CollectionRead && !guarded:
 		return errors.Join(c.checkOp(), c.checkExpiry())
+	case c.Kind == CompareRange && c.Condition.Guard == IfVersion && bytes.Compare(c.Key, c.Value) <= 0:
+		return errors.Join(CheckKey(c.Key), CheckKey(c.Value), c.checkExpiry())
 	case c.Kind == Compare && guarded, c.Kind == Read && !guarded:
 		return errors.Join(CheckKey(c.Key), c.checkCondition(), c.checkExpiry())
 	}

@@ -81,14 +81,14 @@ func (c *Command) Hashes() (hashes []partition.Hash) {
 }
 
 // Accesses yields each key that a command names, and whether it may change that key. A DeleteRange
-// names none.
+// names none, and a CompareRange only its first.
 func (c *Command) Accesses() iter.Seq2[[]byte, bool] {
 	return func(yield func([]byte, bool) bool) {
 		if (c.Kind.IsWrite() || c.Kind == Reap) && (!yield(c.Key, true) || !c.yieldSource(yield)) {
 			return
 		}
 		for i := range c.Writes {
-			if op := &c.Writes[i]; !yield(op.Key, op.Kind != Compare && !op.Kind.IsRead()) || !op.yieldSource(yield) {
+			if op := &c.Writes[i]; !yield(op.Key, !op.Kind.IsComparison() && !op.Kind.IsRead()) || !op.yieldSource(yield) {
 				return
 			}
 		}

@@ -75,7 +75,7 @@ func TestInvalidStepsAreRefused(t *testing.T) {
 		"too large results":     {decide, func(c *Command) { c.Step.ElseOthers.Results = make([]byte, MaxOthersBytes+1) }},
 		"nothing to forget":     {forget, func(c *Command) { c.Step.Forget = nil }},
 		"too much to forget":    {forget, func(c *Command) { c.Step.Forget = make([]Attempt, MaxForget+1) }},
-		"too many operations":   {large, func(c *Command) { c.Writes = slices.Repeat([]Command{read}, MaxTxnOps+1) }},
+		"too many operations":   {large, func(c *Command) { c.Writes = slices.Repeat([]Command{read}, MaxWideOps+1) }},
 		"a Txn that is too big": {large, func(c *Command) { c.Kind, c.Writes = Txn, slices.Repeat([]Command{read}, MaxBatch+1) }},
 	} {
 		invalid := stepExamples()[c.example]

@@ -54,6 +54,8 @@ type Change struct {
 // Evaluator runs commands on a Store. It is not safe for concurrent use.
 type Evaluator struct {
 	Store Store
+	// RangesHold tests comparisons of ranges. Only the state machine sets it.
+	RangesHold func(ranges []command.Command) (bool, error)
 	// WantsEdits asks for OpChange.Edit.
 	WantsEdits bool
 	// StopsAtExpiredFields makes the read of a hash with expired fields fail with ErrExpiredFields.

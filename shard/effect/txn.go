@@ -10,7 +10,7 @@ import (
 // txn compares and then runs one branch, all at one moment (T1).
 func (e *Evaluator) txn(c *command.Command) (Outcome, error) {
 	compares, branch, otherwise := c.Parts()
-	if slices.ContainsFunc(compares, isUnknownComparison) {
+	if slices.ContainsFunc(compares, e.isUnknownComparison) {
 		return Outcome{Refusal: Unsupported}, nil
 	}
 	compared, err := e.Compare(c)
@@ -33,15 +33,18 @@ func (e *Evaluator) txn(c *command.Command) (Outcome, error) {
 }
 
 // isUnknownComparison includes a comparison without a condition, which would always hold.
-func isUnknownComparison(c command.Command) bool {
+func (e *Evaluator) isUnknownComparison(c command.Command) bool {
 	_, known := holds(&c.Condition, nil)
-	return !known || c.Condition.Guard == command.Unguarded
+	return !known || c.Condition.Guard == command.Unguarded || c.Kind == command.CompareRange && e.RangesHold == nil
 }
 
 // Compare tests the comparisons of a transaction or a part. It sets only Else and FailedHash.
 func (e *Evaluator) Compare(c *command.Command) (Outcome, error) {
 	compares, _, _ := c.Parts()
 	for i := range compares {
+		if compares[i].Kind == command.CompareRange { // so are all that follow
+			return e.compareRanges(compares[i:])
+		}
 		r, err := e.live(compares[i].Key)
 		if err != nil {
 			return Outcome{}, err
@@ -55,6 +58,13 @@ func (e *Evaluator) Compare(c *command.Command) (Outcome, error) {
 		}
 	}
 	return Outcome{}, nil
+}
+
+func (e *Evaluator) compareRanges(ranges []command.Command) (Outcome, error) {
+	if held, err := e.RangesHold(ranges); held || err != nil {
+		return Outcome{}, err
+	}
+	return Outcome{Else: true, FailedHash: partition.Of(ranges[0].Key)}, nil
 }
 
 // runBranch applies operations in order. Unless the outcome is Applied, the caller must roll

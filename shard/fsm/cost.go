@@ -29,9 +29,11 @@ type Pauser interface{ Pause() error }
 type pauses struct {
 	pauser                Pauser
 	everyBytes, readBytes int
+	// atRecords is set while a command has so many keys that their records count like nodes.
+	atRecords bool
 }
 
-// count notes a node that an op has read, and pauses if that is due.
+// count notes a node or a record that has been read, and pauses if that is due.
 func (p *pauses) count(node []byte) error {
 	p.readBytes += max(len(node), minNodeBytes)
 	if p.readBytes < p.everyBytes || p.pauser == nil {

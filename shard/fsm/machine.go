@@ -78,6 +78,7 @@ func NewMachine(shard ident.ShardID, peer ident.PeerID, view engine.View, s Stat
 	m := &Machine{shard: shard, peer: peer, view: view, state: s, conf: c, sessions: newSessions(defaultSessionLimits)}
 	m.observer, _ = view.(Observer)
 	m.evaluator.Store = records{m}
+	m.evaluator.RangesHold = ranges{m}.hold
 	m.txns = txns{table: newTxns(s.Version()), limits: defaultTxnLimits}
 	return m
 }
@@ -304,6 +305,7 @@ func (m *Machine) apply(c *command.Command) (out effect.Outcome, err error) {
 	if l := m.conflict(c); l != nil {
 		return m.refuseLocked(l), nil
 	}
+	m.pauses.atRecords = c.Kind == command.LargeTxn && len(c.Writes) > command.MaxBatch
 	switch c.Kind {
 	case command.Tick:
 		out.Applied = true

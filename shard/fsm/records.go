@@ -19,6 +19,11 @@ type savepoint struct {
 }
 
 func (s records) Get(key []byte) (r *keys.Record, expired bool, err error) {
+	if s.m.pauses.atRecords {
+		if err := s.m.pauses.count(nil); err != nil {
+			return nil, false, err
+		}
+	}
 	r, err = s.m.read(key)
 	if err != nil || r == nil {
 		return nil, false, err

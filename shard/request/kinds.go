@@ -264,7 +264,7 @@ var kinds = [NumKinds]row{
 	},
 	LargeTxn: {
 		name:  "large_txn",
-		check: checkLargeTxn, key: txnKey, writes: txnWrites, onlyDeletes: txnOnlyDeletes, stale: neverStale, parts: txnParts,
+		check: checkLargeTxn, key: largeTxnKey, writes: txnWrites, onlyDeletes: txnOnlyDeletes, stale: neverStale, parts: txnParts,
 		matches: largeTxnMatches, valueBytes: txnValueBytes, omitValues: omitTxnValues,
 	},
 	TxnPrepare: { // without its values the router aborts

@@ -50,6 +50,13 @@ func TxnOf(r *kvpb.Request) *kvpb.TxnRequest {
 
 func checkLargeTxn(r *kvpb.Request) *kvpb.ErrorDetail { return write.CheckLargeTxn(r.GetLargeTxn()) }
 
+func largeTxnKey(r *kvpb.Request) []byte {
+	if ranges := r.GetLargeTxn().GetRanges(); len(ranges) > 0 { // they may be all that it has
+		return ranges[0].GetFirst()
+	}
+	return txnKey(r)
+}
+
 func largeTxnMatches(r *kvpb.Request, got *kvpb.Response) bool {
 	txn, answered := got.GetLargeTxn().GetTxn(), 0
 	for _, op := range write.Branch(TxnOf(r), txn) {

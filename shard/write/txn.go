@@ -167,13 +167,23 @@ func compareCommand(compare *kvpb.Compare) (c command.Command) {
 	return c
 }
 
-func txnCommand(r *kvpb.TxnRequest) (c command.Command, ok bool) {
+func rangeCommand(r *kvpb.RangeCompare) command.Command {
+	return command.Command{
+		Kind: command.CompareRange, Key: r.GetFirst(), Value: r.GetLast(), Number: int64(r.GetRecords()),
+		Condition: command.Condition{Guard: command.IfVersion, Version: r.GetVersionSum()},
+	}
+}
+
+func txnCommand(r *kvpb.TxnRequest, ranges ...*kvpb.RangeCompare) (c command.Command, ok bool) {
 	c = command.Command{
-		Kind: command.Txn, Atomic: !r.GetNonAtomic(), Number: int64(len(r.GetCompare()) + len(r.GetThenOps())),
-		Writes: make([]command.Command, 0, countParts(r)),
+		Kind: command.Txn, Atomic: !r.GetNonAtomic(), Number: int64(len(r.GetCompare()) + len(ranges) + len(r.GetThenOps())),
+		Writes: make([]command.Command, 0, countParts(r)+len(ranges)),
 	}
 	for _, compare := range r.GetCompare() {
 		c.Writes = append(c.Writes, compareCommand(compare))
+	}
+	for _, compare := range ranges {
+		c.Writes = append(c.Writes, rangeCommand(compare))
 	}
 	for _, branch := range [...][]*kvpb.TxnOp{r.GetThenOps(), r.GetElseOps()} {
 		for _, op := range branch {

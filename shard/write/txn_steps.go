@@ -31,7 +31,9 @@ func AttemptMessage(a command.Attempt) *kvpb.TxnAttempt {
 func stepCommand(r *kvpb.Request) (c command.Command, ok bool) {
 	switch call := r.Call.(type) {
 	case *kvpb.Request_LargeTxn:
-		return partCommand(command.LargeTxn, &kvpb.TxnPart{Txn: call.LargeTxn.GetTxn(), Quiet: call.LargeTxn.GetQuiet()}, nil)
+		c, ok = txnCommand(call.LargeTxn.GetTxn(), call.LargeTxn.GetRanges()...)
+		c.Kind, c.Quiet = command.LargeTxn, call.LargeTxn.GetQuiet()
+		return c, ok
 	case *kvpb.Request_TxnPrepare:
 		return partCommand(command.TxnPrepare, call.TxnPrepare.GetPart(), &command.Step{Attempt: AttemptOf(call.TxnPrepare.GetAttempt())})
 	case *kvpb.Request_TxnDecide:

@@ -62,6 +62,7 @@ func TestEndToEndJobQueues(t *testing.T) {
 	programs := installBullMQ(t)
 	t.Run("planted loss", func(t *testing.T) { findPlantedLoss(t, programs, routers) })
 	c.loseNoJob(programs, routers)
+	c.removeBacklog(programs)
 }
 
 // pythonWith returns Debian's Python, which finds Debian's packages.

@@ -1,6 +1,7 @@
 // Package bullmq runs the job queue BullMQ for tests and benchmarks. It holds programs in
 // TypeScript: features.ts uses each part of the library once, load.ts adds and works off many jobs,
-// and sentinel.ts follows Sentinel. A Ledger records what load.ts reports, and finds lost jobs.
+// backlog.ts removes many, and sentinel.ts follows Sentinel. A Ledger records what load.ts reports,
+// and finds lost jobs.
 package bullmq
 
 import (
@@ -43,6 +44,9 @@ func Install(ctx context.Context, dir string) (Programs, error) {
 
 // Features returns the path of the compiled features.ts.
 func (p Programs) Features() string { return filepath.Join(string(p), "features.js") }
+
+// Backlog returns the path of the compiled backlog.ts.
+func (p Programs) Backlog() string { return filepath.Join(string(p), "backlog.js") }
 
 // Sentinel returns the path of the compiled sentinel.ts.
 func (p Programs) Sentinel() string { return filepath.Join(string(p), "sentinel.js") }

@@ -1,0 +1,90 @@
+package fsm
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/keys"
+)
+
+// ranges compares ranges of keys for the commit of a wide job (X30).
+//
+// The number of a range's live records and the sum of their versions show any change. Each write has a
+// version above all earlier ones, so if as many records have come as have gone, the sum has grown. A key that
+// was created and deleted again leaves no trace, as with the comparison of one absent key.
+type ranges struct{ m *Machine }
+
+// rangeSum is what is compared of a range.
+type rangeSum struct {
+	records  int64
+	versions uint64 // modulo 2^64
+}
+
+func (s *rangeSum) add(r *keys.Record, nowMs uint64) {
+	if !r.Expired(nowMs) {
+		s.records++
+		s.versions += r.Version
+	}
+}
+
+// hold merges the engine with the overlay, so the result does not depend on where a replica ends its batches.
+func (r ranges) hold(compares []command.Command) (bool, error) {
+	overlaid := r.m.overlaid(nil, nil)
+	slices.SortFunc(overlaid, func(a, b foundRecord) int { return bytes.Compare(a.key, b.key) })
+	for i := range compares {
+		c := &compares[i]
+		sum, err := r.sumStored(c)
+		if err != nil {
+			return false, err
+		}
+		at, _ := slices.BinarySearchFunc(overlaid, c.Key, func(f foundRecord, key []byte) int { return bytes.Compare(f.key, key) })
+		for ; at < len(overlaid) && bytes.Compare(overlaid[at].key, c.Value) <= 0; at++ {
+			sum.add(&overlaid[at].record, r.m.state.Time)
+		}
+		if sum != (rangeSum{c.Number, c.Condition.Version}) {
+			return false, nil
+		}
+	}
+	return true, nil
+}
+
+// sumStored adds up the records that the open batch has not written. It stops at the first one too many.
+func (r ranges) sumStored(c *command.Command) (sum rangeSum, err error) {
+	m := r.m
+	it, err := m.view.Iterate(keys.DataBounds(c.Key, endOfRange(c)))
+	if err != nil {
+		return sum, err
+	}
+	defer it.Close()
+	for ok := it.First(); ok && sum.records <= c.Number; ok = it.Next() {
+		if _, decided := m.overlay.get(keys.UserKey(it.Key())); decided {
+			continue
+		}
+		record, err := keys.ParseRecord(it.Value())
+		if err != nil {
+			return sum, err
+		}
+		sum.add(&record, m.state.Time)
+		if err := m.pauses.count(record.Value); err != nil {
+			return sum, err
+		}
+	}
+	return sum, it.Err()
+}
+
+// firstLock returns a lock in a range that a command compares, or nil. Its key may be absent here, and yet
+// exist for all other shards (X6).
+func (r ranges) firstLock(c *command.Command) *lock {
+	for i := range c.Writes {
+		if part := &c.Writes[i]; part.Kind == command.CompareRange {
+			if l := r.m.firstLock(part.Key, endOfRange(part)); l != nil {
+				return l
+			}
+		}
+	}
+	return nil
+}
+
+// endOfRange is the first key after the range of a CompareRange.
+func endOfRange(c *command.Command) []byte { return append(slices.Clip(c.Value), 0) }
