@@ -71,8 +71,6 @@ type Config struct {
 	RedisPipelines string
 	// RedisNamespace is that of the Redis clients whose user and token have none. Default: the root.
 	RedisNamespace string
-	// RedisScriptTimeout bounds one run of a script. Default 5 s.
-	RedisScriptTimeout time.Duration
 	// RedisKeyspaceEvents is the value of notify-keyspace-events until a client sets it. Default: none.
 	RedisKeyspaceEvents string
 	// SentinelAddr serves the discovery commands of Redis Sentinel. Default Off. It needs RedisAddr, and
@@ -181,7 +179,6 @@ func (c Config) withDefaults() Config {
 	c.RedisMaxCursors = cmp.Or(c.RedisMaxCursors, 65_536)
 	c.RedisMultiKey = cmp.Or(c.RedisMultiKey, resp.MultiKeyAtomic)
 	c.RedisPipelines = cmp.Or(c.RedisPipelines, resp.PipelinesConcurrent)
-	c.RedisScriptTimeout = cmp.Or(c.RedisScriptTimeout, 5*time.Second)
 	c.SentinelAddr = cmp.Or(c.SentinelAddr, Off)
 	c.HTTPAddr = cmp.Or(c.HTTPAddr, "127.0.0.1:7402")
 	c.HTTPMaxClients = cmp.Or(c.HTTPMaxClients, 10_000)
@@ -234,9 +231,6 @@ func (c Config) validate() error {
 	}
 	if c.WriteInterval < 0 || c.WriteInterval > maxWriteInterval {
 		return fmt.Errorf("--write-interval is %v: give 0 to %v, such as 5ms", c.WriteInterval, maxWriteInterval)
-	}
-	if c.RedisScriptTimeout < time.Second || c.RedisScriptTimeout > time.Minute {
-		return fmt.Errorf("--redis-script-timeout is %v: give 1s to 1m", c.RedisScriptTimeout)
 	}
 	if c.MaxQueueDelay < time.Millisecond {
 		return fmt.Errorf("--max-queue-delay is %v: give at least 1ms", c.MaxQueueDelay)

@@ -11,7 +11,7 @@ import (
 
 // Every job is answered by its deadline (X26). All that a round does ends by the earliest deadline of
 // its jobs, and the jobs in the queue behind it came later. A round that runs out of time without an
-// effect fails only the jobs whose own time is over.
+// effect fails only the jobs whose own time is over. A wide job is the exception (wide.go).
 
 // errLate ends an attempt whose time is over.
 var errLate = errors.New("a job of the round has no time left")
@@ -22,6 +22,16 @@ func (j *Job) setDeadline(now time.Time, timeout time.Duration) {
 		j.Deadline = now.Add(timeout)
 	}
 	j.margin = max(0, j.Deadline.Sub(now)/marginShare)
+}
+
+// extendDeadline gives a wide job its longer time, once.
+func (j *Job) extendDeadline() {
+	if j.extended {
+		return
+	}
+	j.extended = true
+	j.Deadline = j.submitted.Add(wideTimes * j.Deadline.Sub(j.submitted))
+	j.margin *= wideTimes
 }
 
 // lastStart is the latest time at which the job runs, or its commit is sent.

@@ -24,6 +24,7 @@ type Job struct {
 	// Client is comparable, and equal for the jobs of one connection.
 	Client any
 	// Deadline is when Done is called at the latest. Default: after twice Config.RetryTime.
+	// It moves if the job becomes wide.
 	Deadline time.Time
 	// Keys are those that Run is expected to use; it may use any others. The jobs of a user and
 	// Client whose Keys all have the same hash take effect in the order of Submit.
@@ -61,6 +62,7 @@ type Job struct {
 	user      *user
 	submitted time.Time
 	margin    time.Duration // see lastStart
+	extended  bool          // see extendDeadline
 	queue     queueRef
 	serial    uint64            // in the order in which jobs are queued
 	asides    int               // how often it was set aside

@@ -90,6 +90,9 @@ func (r *round) attempt(tx *Tx) error {
 	if err := r.runJobs(tx); err != nil {
 		return err
 	}
+	if tx.wide {
+		r.deadline = tx.lastStart
+	}
 	c := r.commitRequest(tx)
 	if c.txn == nil && c.put == nil {
 		tx.fillCache(nil)

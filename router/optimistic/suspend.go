@@ -32,8 +32,7 @@ func (tx *Tx) runOnce(j *Job) error {
 		return errCanceled
 	}
 	ctx, cancel := context.WithCancelCause(j.Context)
-	lastStart := tx.lastStart
-	validation := time.AfterFunc(validateEvery, func() { tx.validateDuring(ctx, cancel, lastStart) })
+	validation := time.AfterFunc(validateEvery, func() { tx.validateDuring(ctx, cancel) })
 	err := tx.runner.runPaced(ctx, tx, j, j.run)
 	validation.Stop()
 	tx.mu.Lock()

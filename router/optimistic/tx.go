@@ -74,7 +74,7 @@ type Tx struct {
 	commitCost  commitCost
 
 	// During a run, validateDuring uses the fields below from another goroutine. So the job holds mu
-	// to change reads, readBytes, entries, compared, guessed or wide.
+	// to change reads, readBytes, entries, compared, guessed, wide or the deadline.
 	mu        sync.Mutex
 	compared  int  // entries that are not blind
 	validated int  // compared when the run last found them unchanged; a run only adds entries

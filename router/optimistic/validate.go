@@ -35,6 +35,9 @@ func (tx *Tx) validateFailure(failure error) error {
 	if isConflict(failure) || errors.Is(failure, errLate) || tx.readFailed || tx.needsNoComparison() {
 		return failure
 	}
+	if tx.wide && lacksRoom(failure) { // a refusal shows no data, and further attempts would take seconds
+		return failure
+	}
 	if _, err := tx.runner.send(tx.comparison(), tx.options()); err != nil {
 		return withoutEffect(err)
 	}
@@ -43,9 +46,9 @@ func (tx *Tx) validateFailure(failure error) error {
 
 // validateDuring cancels a run with a conflict if its reads turn out to be outdated, and with errLate when
 // its time is over. It ends with ctx.
-func (tx *Tx) validateDuring(ctx context.Context, cancel context.CancelCauseFunc, lastStart time.Time) {
+func (tx *Tx) validateDuring(ctx context.Context, cancel context.CancelCauseFunc) {
 	for {
-		if !time.Now().Before(lastStart) {
+		if tx.runIsLate(ctx) {
 			cancel(errLate)
 		}
 		if err := tx.validateNewReads(ctx); isConflict(err) {
@@ -59,7 +62,14 @@ func (tx *Tx) validateDuring(ctx context.Context, cancel context.CancelCauseFunc
 	}
 }
 
-// validateNewReads runs beside the job. After ctx has ended, tx belongs to another run.
+// runIsLate runs beside the job. After ctx has ended, tx belongs to another run.
+func (tx *Tx) runIsLate(ctx context.Context) bool {
+	tx.mu.Lock()
+	defer tx.mu.Unlock()
+	return ctx.Err() == nil && tx.late()
+}
+
+// validateNewReads runs beside the job too.
 func (tx *Tx) validateNewReads(ctx context.Context) error {
 	tx.mu.Lock()
 	if ctx.Err() != nil || tx.wide || tx.consistent() { // ranges would occupy the appliers each time

@@ -12,6 +12,10 @@ import (
 //   - It commits alone, as one request for that shard.
 //   - The commit compares ranges in place of the keys that pages have answered for.
 //   - An absent key that it only reads therefore needs no entry, and counts against no limit.
+//   - It gets more time. The jobs behind it in its queue wait, even beyond their own deadlines.
+
+// Wide reports whether the current job is wide.
+func (tx *Tx) Wide() bool { return tx.wide }
 
 // widen precedes the first use of a key. It makes the job wide if that is due and possible.
 func (tx *Tx) widen(e *entry) error {
@@ -26,9 +30,11 @@ func (tx *Tx) widen(e *entry) error {
 			return nil
 		}
 	}
+	tx.job.extendDeadline()
 	tx.mu.Lock()
 	defer tx.mu.Unlock()
 	tx.wide = true
+	tx.lastStart, tx.deadline = tx.job.lastStart(), tx.job.Deadline
 	return nil
 }
 

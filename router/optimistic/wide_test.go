@@ -1,11 +1,14 @@
 package optimistic
 
 import (
+	"cmp"
+	"context"
 	"fmt"
 	"math/rand/v2"
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -187,4 +190,46 @@ func TestWideJobsDoWhatTheShardWould(t *testing.T) {
 		}
 		return randomRequest(r, keys)
 	}, func(c *cluster) { c.config.WideAfterKeys = 1 })
+}
+
+func TestOnlyAWideJobGetsMoreTime(t *testing.T) {
+	const ok, late = kvpb.Reason_REASON_UNSPECIFIED, kvpb.Reason_REASON_BUSY
+	for _, scene := range []struct {
+		wideAfterKeys int
+		needs         time.Duration
+		want          outcome
+	}{
+		{MaxKeys, 30 * time.Second, outcome{late, 9500 * time.Millisecond}},
+		{2, 30 * time.Second, outcome{ok, 30 * time.Second}},
+		{2, time.Hour, outcome{late, 57 * time.Second}},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c, deleted := withJobs(t, 1, scene.wideAfterKeys), 0
+			got := <-c.startFor("", func(ctx context.Context, tx *Tx) error {
+				if err := drains([]int{0}, &deleted)(tx); err != nil {
+					return err
+				}
+				select {
+				case <-ctx.Done():
+					return context.Cause(ctx)
+				case <-time.After(scene.needs):
+					return nil
+				}
+			})
+			if got != scene.want || c.data.Get(jobKey(0)).Found == (got.reason == ok) {
+				t.Errorf("%+v: %+v", scene, got)
+			}
+		})
+	}
+}
+
+func TestAWideJobIsRefusedWithoutAnotherAttempt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, deleted, runs := withJobs(t, 10, 8), 0, 0
+		tooMany := func(tx *Tx) error { return cmp.Or(drains(shuffled(10), &deleted)(tx), tx.TooManyKeys(MaxWideKeys)) }
+		err := <-c.start(shop+"k", duringFirstRun(tooMany, &runs, func() { c.data.Put(jobKey(5), "new") }))
+		if kvpb.DetailOf(err).GetReason() != kvpb.Reason_REASON_TOO_LARGE || runs != 1 {
+			t.Errorf("%v after %d runs", err, runs)
+		}
+	})
 }

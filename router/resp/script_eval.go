@@ -122,7 +122,7 @@ func (s *scriptCall) run(j *job) (err error) {
 	}
 	s.output, err = server.engine.Run(j.ctx, s.script.Script, script.Request{
 		Keys: s.keys, Args: s.args, Proto: s.proto, Allowed: allowed, Quiet: j.onTrial,
-		Pacer: j.tx, Owner: s.conn.caller.Owner(),
+		Pacer: j.tx, Wide: j.tx.Wide, Owner: s.conn.caller.Owner(),
 		Call: func(args [][]byte, proto int) ([]byte, error) {
 			w := &scratch.writer
 			w.Buf, w.Proto = w.Buf[:0], proto

@@ -19,6 +19,9 @@ const (
 	DefaultMaxBytes = 64 << 20
 )
 
+// wideTimeouts is how many times Config.Timeout a run has from the moment at which it is wide.
+const wideTimeouts = 6
+
 // MaxBytesWithin returns the Config.MaxBytes at which all large runs together fit a budget. It
 // always leaves room for a few copies of the largest value.
 func MaxBytesWithin(budget int64) int64 {
@@ -50,6 +53,8 @@ type Request struct {
 	Call func(args [][]byte, proto int) (reply []byte, err error)
 	// Allowed answers redis.acl_check_cmd. Nil allows everything.
 	Allowed func(args [][]byte) (allowed, known bool)
+	// Wide, if set, is asked after each command. Once it says that the run uses very many keys, that gets more time.
+	Wide func() bool
 	// Quiet makes redis.log write nothing.
 	Quiet bool
 	// Pacer may be nil.
@@ -60,12 +65,12 @@ type Request struct {
 
 // Engine runs scripts. It is safe for concurrent use.
 type Engine struct {
-	cfg                   Config
-	errTimeout, errMemory error
-	globals, stringMeta   *lua.LTable
-	states                sync.Pool
-	largeRuns             largeRuns
-	logRate               *rate.Limiter
+	cfg                                   Config
+	errTimeout, errWideTimeout, errMemory error
+	globals, stringMeta                   *lua.LTable
+	states                                sync.Pool
+	largeRuns                             largeRuns
+	logRate                               *rate.Limiter
 
 	mu      sync.Mutex
 	running map[*state]time.Time // when each run began
@@ -78,12 +83,13 @@ func NewEngine(cfg Config) *Engine {
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	const exceeded = "ERR Script exceeded the %s limit of %s and had no effect: split the work into smaller scripts"
 	e := &Engine{
-		cfg:        cfg,
-		errTimeout: Error(fmt.Sprintf(exceeded, "time", cfg.Timeout)),
-		errMemory:  Error(fmt.Sprintf(exceeded, "memory", humanize.IBytes(uint64(cfg.MaxBytes)))),
-		globals:    baseLibrary(),
-		running:    map[*state]time.Time{},
-		logRate:    rate.NewLimiter(logLinesPerSecond, logLinesPerSecond),
+		cfg:            cfg,
+		errTimeout:     Error(fmt.Sprintf(exceeded, "time", cfg.Timeout)),
+		errWideTimeout: Error(fmt.Sprintf(exceeded, "time", wideTimeouts*cfg.Timeout)),
+		errMemory:      Error(fmt.Sprintf(exceeded, "memory", humanize.IBytes(uint64(cfg.MaxBytes)))),
+		globals:        baseLibrary(),
+		running:        map[*state]time.Time{},
+		logRate:        rate.NewLimiter(logLinesPerSecond, logLinesPerSecond),
 	}
 	e.stringMeta = stringMetatable(e.globals.RawGetString("string"))
 	e.states.New = func() any { return newState(e) }
@@ -118,11 +124,30 @@ func (e *Engine) Run(ctx context.Context, script *Script, req Request, dst []byt
 }
 
 func (e *Engine) begin(s *state) {
+	s.wide.Store(false)
 	s.timeLimit.Reset(e.cfg.Timeout)
 	now := time.Now()
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.running[s] = now
+}
+
+// extendIfWide follows each command.
+func (s *state) extendIfWide() {
+	if s.req.Wide == nil || s.wide.Load() || !s.req.Wide() || !s.timeLimit.Stop() {
+		return
+	}
+	s.wide.Store(true)
+	s.timeLimit.Reset(wideTimeouts * s.engine.cfg.Timeout)
+}
+
+// stopAtTimeLimit runs on the goroutine of the timer.
+func (s *state) stopAtTimeLimit() {
+	if s.wide.Load() {
+		s.stop(s.engine.errWideTimeout)
+		return
+	}
+	s.stop(s.engine.errTimeout)
 }
 
 // end reuses the state, unless its timer or Kill may have stopped it.

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/miruvor/miruvor/router/script"
@@ -253,5 +254,25 @@ func BenchmarkRateLimiter(b *testing.B) {
 		if reply, err = e.Run(b.Context(), compiled, req, reply[:0]); err != nil {
 			b.Fatal(err)
 		}
+	}
+}
+
+func TestOnlyAWideRunGetsMoreTime(t *testing.T) {
+	for wide, limit := range map[bool]time.Duration{true: 30 * time.Second, false: 5 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			endless, err := script.Compile([]byte(`while true do redis.call('ping') end`))
+			if err != nil {
+				t.Fatal(err)
+			}
+			slowCommand := func([][]byte, int) ([]byte, error) {
+				time.Sleep(300 * time.Millisecond) // on the fake clock
+				return []byte("+PONG\r\n"), nil
+			}
+			began := time.Now()
+			_, err = script.NewEngine(script.Config{}).Run(t.Context(), endless, script.Request{Call: slowCommand, Wide: func() bool { return wide }}, nil)
+			if took := time.Since(began); took.Truncate(time.Second) != limit || !strings.Contains(fmt.Sprint(err), fmt.Sprint("time limit of ", limit)) {
+				t.Errorf("wide %v: %v after %v", wide, err, took)
+			}
+		})
 	}
 }

@@ -68,6 +68,7 @@ func (c call) command() (reply lua.LValue, failed bool) {
 	if err != nil {
 		c.abort(err)
 	}
+	c.extendIfWide()
 	reader := replyReader{c, raw}
 	return reader.read(), raw[0] == '-'
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"regexp"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	lua "github.com/yuin/gopher-lua"
@@ -50,6 +51,7 @@ type state struct {
 	stopped   context.Context
 	stop      context.CancelCauseFunc
 	timeLimit *time.Timer
+	wide      atomic.Bool // the run has got more time
 	run
 }
 
@@ -112,7 +114,7 @@ func newState(e *Engine) *state {
 	s := &state{engine: e, globals: &lua.LTable{}, main: native("main", runMain)}
 	stopped, stop := context.WithCancelCause(context.Background())
 	s.stopped, s.stop = stopped, stop
-	s.timeLimit = time.AfterFunc(e.cfg.Timeout, func() { stop(e.errTimeout) })
+	s.timeLimit = time.AfterFunc(e.cfg.Timeout, s.stopAtTimeLimit)
 	for k, v := range entries(e.globals) {
 		s.globals.RawSet(k, v)
 	}

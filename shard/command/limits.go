@@ -50,6 +50,8 @@ const (
 	MaxTxnKeys = 16384
 	// MaxWideOps replaces both for a LargeTxn, from level.WideTxns on (X30).
 	MaxWideOps = 160 << 10
+	// MaxWideWork replaces MaxOutput for one that compares a range. It allows 10,000 changes of a long list.
+	MaxWideWork = 2 * MaxOutput
 	// MaxRangeRecords bounds the records in all ranges that it compares.
 	MaxRangeRecords = 256 << 10
 	// MaxTxnRead bounds the value bytes that one branch reads, and so how long it occupies an applier.

@@ -22,7 +22,7 @@ func (e *Evaluator) txn(c *command.Command) (Outcome, error) {
 	}
 	e.Store.Savepoint()
 	workBefore := e.Work
-	out, err := e.runBranch(branch, c.Atomic)
+	out, err := e.runBranch(branch, c.Atomic, maxWork(compares))
 	if err == nil && !out.Applied { // T3
 		out, err = e.rollBack(branch, out, workBefore)
 	}
@@ -30,6 +30,14 @@ func (e *Evaluator) txn(c *command.Command) (Outcome, error) {
 	out.Time = e.Store.Now()
 	out.silence(c)
 	return out, err
+}
+
+// maxWork bounds the work of a branch that follows these comparisons, of which ranges are the last.
+func maxWork(compares []command.Command) int {
+	if n := len(compares); n > 0 && compares[n-1].Kind == command.CompareRange {
+		return command.MaxWideWork
+	}
+	return command.MaxOutput
 }
 
 // isUnknownComparison includes a comparison without a condition, which would always hold.
@@ -69,7 +77,7 @@ func (e *Evaluator) compareRanges(ranges []command.Command) (Outcome, error) {
 
 // runBranch applies operations in order. Unless the outcome is Applied, the caller must roll
 // them back.
-func (e *Evaluator) runBranch(ops []command.Command, atomic bool) (Outcome, error) {
+func (e *Evaluator) runBranch(ops []command.Command, atomic bool, maxWork int) (Outcome, error) {
 	results := make([]Outcome, len(ops))
 	workBefore, readBefore, returned := e.Work, e.bytesRead, 0
 	for i := range ops {
@@ -79,7 +87,7 @@ func (e *Evaluator) runBranch(ops []command.Command, atomic bool) (Outcome, erro
 		switch {
 		case err != nil:
 			return Outcome{}, err
-		case returned > command.MaxTxnReturned, e.overworked(workBefore), e.bytesRead-readBefore > command.MaxTxnRead:
+		case returned > command.MaxTxnReturned, e.Work-workBefore > maxWork, e.bytesRead-readBefore > command.MaxTxnRead:
 			return Outcome{Refusal: TxnTooLarge}, nil
 		case atomic && !results[i].Applied:
 			return Outcome{FailedOp: uint32(i), Writes: results}, nil

@@ -145,7 +145,7 @@ func (e *Evaluator) batchPart(writes []command.Command, others *command.Others) 
 func (e *Evaluator) txnPart(ops []command.Command, atomic bool, others *command.Others) (Outcome, error) {
 	e.Store.Savepoint()
 	workBefore := e.Work
-	out, err := e.runBranch(ops, atomic)
+	out, err := e.runBranch(ops, atomic, command.MaxOutput)
 	switch {
 	case err != nil:
 		return Outcome{}, err

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 
 	"github.com/miruvor/miruvor/internal/level"
@@ -117,4 +118,13 @@ func TestAWideTransactionPausesForOtherShards(t *testing.T) {
 			t.Errorf("%d parts: %d pauses, %+v", len(c.Writes), pauses, out)
 		}
 	}
+}
+
+func TestATransactionThatComparesARangeMayDoTwiceTheWork(t *testing.T) {
+	grow := command.Command{Kind: command.SetRange, Key: []byte("k"), Number: command.MaxValue - 1, Value: []byte("x")}
+	most := slices.Repeat([]command.Command{grow}, command.MaxWideWork/command.MaxValue)
+	h, ranges := wideHarness(t), []command.Command{rangeOf("a", "b")}
+	h.expect(effect.TxnTooLarge, largeTxnOf(most...))
+	h.expect(effect.TxnTooLarge, largeTxnOf(slices.Concat(ranges, most, most[:1])...))
+	h.expect(0, largeTxnOf(slices.Concat(ranges, most)...))
 }

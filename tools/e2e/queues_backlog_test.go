@@ -40,7 +40,7 @@ func (c *cluster) removeBacklog(programs bullmq.Programs) {
 		t.Errorf("%d keys of jobs are left: %v", len(left), err)
 	}
 	if os.Getenv("E2E_BACKLOG") != "" {
-		expect("add:10000 10000", "clean:10000 0", "add:100000 100000", "drain 0")
+		expect("add:100000 100000", "clean:100000 0", "add:100000 100000", "drain 0")
 		expect("add:140000 140000", "drain 140000 ERR 'eval' uses more than 131072 keys; nothing was written: use fewer at once")
 	}
 }
@@ -53,7 +53,7 @@ func (c *cluster) startRouterInNamespace(name string) *process {
 		addrs = append(addrs, fmt.Sprintf("127.0.0.1:%d", port))
 	}
 	router := newRouter(c.t, filepath.Join(c.t.TempDir(), "router"), c.pd.addr, addrs[0], addrs[1], addrs[2], addrs[3])
-	router.spec.Args = append(router.spec.Args, "--redis-namespace="+name, "--memory=2GiB", "--redis-script-timeout=1m")
+	router.spec.Args = append(router.spec.Args, "--redis-namespace="+name, "--memory=2GiB")
 	router.start()
 	r := redis.NewClient(&redis.Options{Addr: router.redis})
 	defer r.Close()

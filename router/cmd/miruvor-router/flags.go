@@ -23,7 +23,6 @@ func flags(f *pflag.FlagSet, c *router.Config) {
 	f.IntVar(&c.RedisMaxClients, "redis-max-clients", 0, "maximum Redis client `connections`, and as many for Sentinel"+clientsDefault)
 	f.Int64Var(&c.RedisMaxHeldBytes, "redis-max-held-bytes", 0, "maximum `bytes` of large commands and replies, over all Redis clients (default 1/8 of --memory, at most 256 MiB)")
 	f.IntVar(&c.RedisMaxCursors, "redis-max-cursors", defaults.RedisMaxCursors, "maximum stored SCAN `cursors`")
-	f.DurationVar(&c.RedisScriptTimeout, "redis-script-timeout", defaults.RedisScriptTimeout, "maximum `duration` of one run of a script, from 1s to 1m; scripts on the same keys wait meanwhile")
 	f.BoolVar(&c.RedisSplitMulti, "redis-split-multi", false, "run a MULTI over several tags as one transaction per tag; it is then cheaper, but not atomic as a whole")
 	f.StringVar(&c.RedisMultiKey, "redis-multi-key", defaults.RedisMultiKey, "`mode` of MSET, MGET, DEL, UNLINK, EXISTS and TOUCH with several keys: atomic, or the cheaper per-key")
 	f.StringVar(&c.RedisNamespace, "redis-namespace", "", "`namespace` of the Redis clients whose user and token have none (default: the root)")
