@@ -30,8 +30,10 @@ type Config struct {
 	// Newest is the highest feature level that the replica supports. Default: that
 	// of this build. Tests set a lower one to act as an earlier release (L1).
 	Newest level.Level
-	Lease  LeaseConfig
-	Log    raft.Logger
+	// Quickest belongs to the replica's worker. Without it, each read round goes to all followers.
+	Quickest *QuickestStores
+	Lease    LeaseConfig
+	Log      raft.Logger
 }
 
 func (c Config) withDefaults() Config {

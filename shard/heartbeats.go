@@ -14,7 +14,7 @@ import (
 // nothing is lost, so a follower goes at most one tick longer without a message.
 //
 // It is not enough that an append was sent, which may be lost, or that a response has arrived,
-// which may have waited long for a disk. Heartbeats of read rounds are never omitted.
+// which may have waited long for a disk. This omits no heartbeat of a read round.
 type heartbeats struct {
 	current []uint64 // the followers that need none at this tick
 	ticks   int

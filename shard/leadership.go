@@ -48,6 +48,7 @@ func (r *Replica) stepDown() {
 	r.leaderTerm = 0
 	r.commitUpdates = commitUpdates{}
 	r.heartbeats = heartbeats{}
+	r.receivers = roundReceivers{}
 	r.splitting = splitting{}
 	r.lease.end()
 	r.departure.ticks, r.departure.pauseTicks, r.departure.target = 0, 0, 0

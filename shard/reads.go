@@ -85,6 +85,7 @@ func (r *Replica) startRound() {
 	q.inFlight = round{number: q.next, reads: q.queued, sent: r.lease.sending()}
 	q.queued = nil
 	q.next++
+	r.receivers.begin(r.twoFollowers(), r.config.Quickest)
 	r.node.ReadIndex(r.readContext(q.inFlight.number))
 }
 
@@ -110,9 +111,14 @@ func (r *Replica) readContext(number uint64) []byte {
 	return binary.LittleEndian.AppendUint64(context, number)
 }
 
+// isInFlight reports whether a context is that of the round in flight.
+func (q *reads) isInFlight(context []byte) bool {
+	return len(context) == 16 && binary.LittleEndian.Uint64(context[8:]) == q.inFlight.number
+}
+
 // confirm records that a quorum confirmed the leadership after the round began.
 func (q *reads) confirm(rs *raft.ReadState) {
-	if len(rs.RequestCtx) != 16 || binary.LittleEndian.Uint64(rs.RequestCtx[8:]) != q.inFlight.number {
+	if !q.isInFlight(rs.RequestCtx) {
 		return // the round timed out
 	}
 	q.inFlight.index = rs.Index

@@ -13,7 +13,7 @@ func (r *Replica) HasWork() bool {
 		return false
 	}
 	return r.logTruncated || r.receiving.staged != nil || r.node.HasReady() || r.writes.wantEntry(r.leaderTerm) || r.wantRound() ||
-		r.reads.releasable(r.applied) || len(r.replies) > 0 || r.commitUpdates.due || r.firstEntryPending()
+		r.reads.releasable(r.applied) || len(r.replies) > 0 || r.commitUpdates.due || r.receivers.due || r.firstEntryPending()
 }
 
 // Ready adds pending work to out. It adds none during a snapshot install, because all of
@@ -57,6 +57,7 @@ func (r *Replica) Ready(out *Outbox) {
 	if r.node.HasReady() {
 		r.handleRaftOutput(out)
 	}
+	r.askSecondFollower(out)
 	out.Sends = r.commitUpdates.release(out.Sends)
 	r.releaseReads(out)
 }
@@ -147,7 +148,7 @@ func (r *Replica) deliver(m raftpb.Message, out *Outbox) {
 }
 
 func (r *Replica) send(m raftpb.Message, out *Outbox) {
-	if r.heartbeats.omits(&m) {
+	if r.heartbeats.omits(&m) || r.receivers.holds(&m) {
 		return
 	}
 	message := Message{Shard: r.shard, Generation: r.generation, Message: m}

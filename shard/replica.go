@@ -74,6 +74,7 @@ type Replica struct {
 	replies       []raftpb.Message
 	commitUpdates commitUpdates
 	heartbeats    heartbeats
+	receivers     roundReceivers
 	ends          logEnds
 	replicated    replicated
 	departure     departure
@@ -167,6 +168,7 @@ func (r *Replica) Tick() {
 	r.idle++
 	r.votes.tick()
 	r.reads.tick()
+	r.receivers.tick(r.reads.inFlight.number != 0)
 	r.sending.tick()
 	r.maybeLeaveJoint()
 	r.departure.tick(r.config.ElectionTicks)
@@ -198,6 +200,7 @@ func (r *Replica) Step(generation uint32, m raftpb.Message) bool {
 	// RawNode refuses only stale messages. Raft resends what still matters.
 	_ = r.node.Step(m)
 	r.heard(&m)
+	r.noteResponder(&m)
 	r.wakeOn(m.Type)
 	r.replicated.receive(&m)
 	return true

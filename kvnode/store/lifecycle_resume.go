@@ -153,7 +153,7 @@ func (s *Store) resumeReplica(row *localpb.Replica, recovery *segment.Recovery, 
 			"shard", row.Shard.Id, "former", former, "replica", ident.PeerID(row.Peer), "applied", state.Applied.Index, "cause", lost)
 	}
 	id := shard.Identity{Shard: ident.ShardID(row.Shard.Id), Generation: state.Generation, Peer: ident.PeerID(row.Peer)}
-	replica, err := shard.NewReplica(id, log, state.Applied, conf, s.firstNumber(), lost == nil, s.config.Raft)
+	replica, err := shard.NewReplica(id, log, state.Applied, conf, s.firstNumber(), lost == nil, s.workerOf(id.Shard).raftConfig())
 	if err != nil {
 		return nil, err
 	}

@@ -28,6 +28,7 @@ type worker struct {
 	applyQueue applyQueue
 	lanes      lanes
 	out        shard.Outbox
+	quickest   shard.QuickestStores
 	sends      map[ident.StoreID]*outgoing
 	bySend     []*outgoing // the same, in the order of first use
 	// confirmed are the reads of this turn that may be served.
@@ -85,6 +86,13 @@ func newWorker(s *Store, index int) *worker {
 	return w
 }
 
+// raftConfig is that of the worker's replicas.
+func (w *worker) raftConfig() shard.Config {
+	c := w.store.config.Raft
+	c.Quickest = &w.quickest
+	return c
+}
+
 func (w *worker) run(ctx context.Context) {
 	for w.inbox.signal.wait(ctx) {
 		// Yield to goroutines that are about to post, so that one turn serves them all.
@@ -130,6 +138,7 @@ func (w *worker) runOnce() {
 func (w *worker) tick() {
 	w.retryPublish()
 	w.ticks++
+	w.quickest.Tick()
 	w.checkLogs()
 	w.tickReplicas()
 	w.flushDeferred(w.staysDeferred)

@@ -1,0 +1,128 @@
+package shard
+
+import (
+	"slices"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/miruvor/miruvor/internal/ident"
+)
+
+// In a group of three voters, one follower confirms a read round (R43). The first round of a tick goes to both
+// followers. The others go only to the one that has responded first, which halves the messages of reads.
+//
+// The heartbeat for the second follower is held, and sent at the next tick if the round is still open. Raft
+// tolerates late and lost messages, so none of this affects safety.
+
+// QuickestStores remembers which of two stores has responded first in this tick. The replicas of a worker share
+// it: if they agree, their rounds leave in one message. The zero value is ready for use.
+type QuickestStores struct{ ofPair map[storePair]ident.StoreID }
+
+// storePair has the lower ID first.
+type storePair [2]ident.StoreID
+
+func pairOf(followers [2]ident.PeerID) storePair {
+	a, b := followers[0].Store(), followers[1].Store()
+	return storePair{min(a, b), max(a, b)}
+}
+
+// Tick forgets all responses.
+func (q *QuickestStores) Tick() { clear(q.ofPair) }
+
+func (q *QuickestStores) note(followers [2]ident.PeerID, first ident.PeerID) {
+	if q.ofPair == nil {
+		q.ofPair = map[storePair]ident.StoreID{}
+	}
+	q.ofPair[pairOf(followers)] = first.Store()
+}
+
+// roundReceivers decides which followers get the read round in flight.
+type roundReceivers struct {
+	followers [2]ident.PeerID // zero unless the group has three voters
+	// silent marks those that have not responded since a round was last sent to them. A replica may be
+	// silent while its store is the quickest for other shards.
+	silent [2]bool
+	// racing is set until the first response to a round that went to both.
+	racing bool
+	// spared is the follower whose heartbeat is still to be held, or zero.
+	spared ident.PeerID
+	held   raftpb.Message // its Type is MsgHeartbeat while there is one
+	due    bool
+}
+
+// begin precedes a round.
+func (s *roundReceivers) begin(followers [2]ident.PeerID, quickest *QuickestStores) {
+	if followers != s.followers {
+		*s = roundReceivers{followers: followers}
+	}
+	s.end()
+	if followers[0] == 0 {
+		return
+	}
+	store := quickest.ofPair[pairOf(followers)]
+	for i, peer := range followers {
+		if peer.Store() == store && !s.silent[i] {
+			s.spared = followers[1-i]
+			return
+		}
+	}
+	s.racing = true
+}
+
+// end drops what belongs to the last round.
+func (s *roundReceivers) end() { *s = roundReceivers{followers: s.followers, silent: s.silent} }
+
+// holds reports whether a message waits for the next tick.
+func (s *roundReceivers) holds(m *raftpb.Message) bool {
+	if m.Type != raftpb.MsgHeartbeat || len(m.Context) == 0 {
+		return false
+	}
+	to := ident.PeerID(m.To)
+	if to == s.spared {
+		s.held, s.spared = *m, 0
+		return true
+	}
+	if i := slices.Index(s.followers[:], to); i >= 0 {
+		s.silent[i] = true
+	}
+	return false
+}
+
+func (s *roundReceivers) tick(roundIsOpen bool) {
+	s.due = roundIsOpen && s.held.Type == raftpb.MsgHeartbeat
+}
+
+// twoFollowers returns the other voters of a group of three, or else zeros.
+func (r *Replica) twoFollowers() (followers [2]ident.PeerID) {
+	own := slices.Index(r.conf.Voters, uint64(r.id))
+	if len(r.conf.Voters) != 3 || own < 0 || r.conf.Joint() || r.config.Quickest == nil {
+		return followers
+	}
+	return [2]ident.PeerID{ident.PeerID(r.conf.Voters[(own+1)%3]), ident.PeerID(r.conf.Voters[(own+2)%3])}
+}
+
+// noteResponder follows each message.
+func (r *Replica) noteResponder(m *raftpb.Message) {
+	if m.Type != raftpb.MsgHeartbeatResp {
+		return
+	}
+	s, from := &r.receivers, ident.PeerID(m.From)
+	i := slices.Index(s.followers[:], from)
+	if i < 0 {
+		return
+	}
+	s.silent[i] = false
+	if s.racing && r.reads.isInFlight(m.Context) {
+		s.racing = false
+		r.config.Quickest.note(s.followers, from)
+	}
+}
+
+// askSecondFollower sends the held heartbeat once it is due.
+func (r *Replica) askSecondFollower(out *Outbox) {
+	if s := &r.receivers; s.due {
+		held := s.held
+		s.end()
+		r.send(held, out)
+	}
+}
