@@ -3,6 +3,7 @@ package bullmq
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -27,7 +28,7 @@ const (
 	AddAndWork Mode = "both"
 )
 
-// InFlight is the number of concurrent additions in load.ts, and that of jobs in all its workers.
+// InFlight is the number of concurrent additions in load.ts.
 const InFlight = 64
 
 // Load is one run of load.ts. Its workers end when the queue is empty.
@@ -38,6 +39,8 @@ type Load struct {
 	// Jobs is the number to add. With 0, the producer goes on until Stop is closed.
 	Jobs int
 	Stop <-chan struct{}
+	// Concurrency is that of all workers together. Default InFlight.
+	Concurrency int
 	// Wait follows each script with WAIT 1.
 	Wait bool
 }
@@ -69,8 +72,9 @@ func (p Programs) Run(ctx context.Context, load Load, ledger *Ledger) (took time
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "node", args...)
+	cmd.Env = append(cmd.Environ(), "CONCURRENCY="+strconv.Itoa(cmp.Or(load.Concurrency, InFlight)))
 	if load.Wait {
-		cmd.Env = append(cmd.Environ(), "WAIT_FOR_REPLICA=1")
+		cmd.Env = append(cmd.Env, "WAIT_FOR_REPLICA=1")
 	}
 	var errOut bytes.Buffer
 	cmd.Stderr = &errOut

@@ -2,13 +2,15 @@
 //
 // Adds JOBS jobs through the first port, or with JOBS = 0 until its input ends. Works on each port
 // until the queue is empty. Prints an event per line: "added N", "ran N", "error TEXT", and last "took MS".
-// With WAIT_FOR_REPLICA=1 in the environment, a script returns only after a WAIT 1 that follows its reply.
+// CONCURRENCY in the environment is that of all workers together.
+// With WAIT_FOR_REPLICA=1, a script returns only after a WAIT 1 that follows its reply.
 
 import { setTimeout as sleep } from "node:timers/promises";
 import { Queue, Worker } from "bullmq";
 import { type Command, Redis } from "ioredis";
 
 const inFlight = 64;
+const concurrency = Number(process.env.CONCURRENCY ?? inFlight);
 // A producer without an end stays this close to the workers, so that they finish soon after it.
 const maxBacklog = 1000;
 
@@ -79,7 +81,7 @@ async function add(n: number): Promise<void> {
 function newWorker(port: string): Worker<number, number> {
   // By default, a job whose lock expires twice fails without running, as it can on an overloaded machine.
   const maxStalledCount = 100;
-  const options = { ...at(port), concurrency: Math.ceil(inFlight / ports.length), autorun: false, maxStalledCount };
+  const options = { ...at(port), concurrency: Math.ceil(concurrency / ports.length), autorun: false, maxStalledCount };
   const worker = new Worker<number, number>(
     name,
     async (job) => {

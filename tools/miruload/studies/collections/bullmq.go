@@ -4,45 +4,71 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"slices"
+	"strconv"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
+	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/tools/internal/bullmq"
 	"github.com/miruvor/miruvor/tools/miruload/report"
 	"github.com/miruvor/miruvor/tools/miruload/result"
 	"github.com/miruvor/miruvor/tools/miruload/runner"
 )
 
-// phases are the loads of BullMQ, in their order. Work empties the queue that Add has filled.
-var phases = []struct {
+// namespace has one shard.
+const namespace = "jobs"
+
+// fewerAlone divides the jobs of a worker with a concurrency of 1.
+const fewerAlone = 4
+
+type phase struct {
 	name string
 	mode bullmq.Mode
-}{{"add", bullmq.Add}, {"work off", bullmq.Work}, {"both at once", bullmq.AddAndWork}}
-
-// jobSystem is where BullMQ runs, with the measurements of each phase.
-type jobSystem struct {
-	name   string
-	server *server
-	addrs  []string
-	phases map[bullmq.Mode]*runner.Load
 }
 
-func newJobSystem(name string, on *server, moreAddrs ...string) *jobSystem {
-	j := &jobSystem{name, on, append([]string{on.client.Options().Addr}, moreAddrs...), map[bullmq.Mode]*runner.Load{}}
+// phases are the loads of BullMQ, in their order. Work empties the queue that Add has filled.
+var phases = []phase{{"add", bullmq.Add}, {"work off", bullmq.Work}, {"both at once", bullmq.AddAndWork}}
+
+// jobSystem is where and how BullMQ runs, with the measurements of each phase.
+type jobSystem struct {
+	name        string
+	server      *server
+	addrs       []string
+	concurrency int
+	loads       map[bullmq.Mode]*runner.Load
+}
+
+func newJobSystem(name string, concurrency int, on *server, moreAddrs ...string) *jobSystem {
+	j := &jobSystem{name, on, append([]string{on.client.Options().Addr}, moreAddrs...), concurrency, map[bullmq.Mode]*runner.Load{}}
 	for _, phase := range phases {
-		j.phases[phase.mode] = &runner.Load{Cluster: on.cluster}
+		j.loads[phase.mode] = &runner.Load{Cluster: on.cluster}
 	}
 	return j
 }
 
-func (j *jobSystem) String() string { return "BullMQ on " + j.name }
+func (j *jobSystem) String() string {
+	return fmt.Sprintf("BullMQ, %s, concurrency %d", j.name, j.concurrency)
+}
 
-// bullMQ compares the rate of one queue on one router, on two, and on Redis.
+// row compares a phase with that of a base.
+func (j *jobSystem) row(p phase, base *jobSystem) []string {
+	l := j.loads[p.mode]
+	return []string{
+		p.name, strconv.Itoa(j.concurrency), j.name, report.Count(l.Median(runner.Sample.PerSecond)), l.CPUCell(),
+		l.Ratio(base.loads[p.mode], runner.Sample.PerSecond),
+	}
+}
+
+// bullMQ compares the rate of one queue on Redis with that in a namespace, and with spread keys on one router and on two.
 func (s *study) bullMQ(ctx context.Context) (result.Table, error) {
 	table := result.Table{
-		Title: "BullMQ", Numbers: 2,
-		Intro: fmt.Sprintf("One queue with default key names and %s empty jobs, %d in flight. One process of Node.js adds them through one router, "+
-			"and has a worker on each. On Redis, WAIT 1 follows the reply of each script.", report.Count(float64(s.Jobs)), bullmq.InFlight),
-		Header: []string{"phase", "system", "jobs per second", "CPU per job", "rate / Redis", "rate / one router"},
+		Title: "BullMQ", Numbers: 3,
+		Intro: fmt.Sprintf("One queue with default key names and %s empty jobs, or 1/%d of them with a concurrency of 1. One process of Node.js adds them "+
+			"through one router, and has a worker on each. The namespace has one shard. On Redis, WAIT 1 follows the reply of each script.",
+			report.Count(float64(s.Jobs)), fewerAlone),
+		Header: []string{"phase", "concurrency", "system", "jobs per second", "CPU per job", "rate / Redis"},
 	}
 	dir, err := os.MkdirTemp("", "miruload-bullmq-")
 	if err != nil {
@@ -57,35 +83,64 @@ func (s *study) bullMQ(ctx context.Context) (result.Table, error) {
 	if err != nil {
 		return table, err
 	}
-	theirs, one, two := newJobSystem("Redis", s.theirs), newJobSystem("one router", s.ours), newJobSystem("two routers", s.ours, second.Redis)
-	systems := []*jobSystem{theirs, one, two}
+	namespaced, err := s.inNamespace(ctx)
+	if err != nil {
+		return table, err
+	}
+	defer namespaced.client.Close()
+	systems := func(concurrency int) []*jobSystem {
+		return []*jobSystem{
+			newJobSystem("Redis", concurrency, s.theirs), newJobSystem("in a namespace", concurrency, namespaced), newJobSystem("spread keys", concurrency, s.ours),
+		}
+	}
+	many, alone := append(systems(bullmq.InFlight), newJobSystem("spread keys, two routers", bullmq.InFlight, s.ours, second.Redis)), systems(1)
 	queues := 0
-	err = runner.Rounds(s.Runner, s.Rounds, systems, func(_ int, j *jobSystem) error {
+	err = runner.Rounds(s.Runner, s.Rounds, slices.Concat(many, alone), func(_ int, j *jobSystem) error {
 		queues++
-		return j.measure(ctx, programs, fmt.Sprint("queue-", queues), s.Jobs)
+		if j.concurrency == 1 {
+			return j.measure(ctx, programs, fmt.Sprint("queue-", queues), max(1, s.Jobs/fewerAlone), phases[:2])
+		}
+		return j.measure(ctx, programs, fmt.Sprint("queue-", queues), s.Jobs, phases)
 	})
 	if err != nil {
 		return table, err
 	}
 	for _, phase := range phases {
-		for _, j := range systems {
-			if j == two && phase.mode == bullmq.Add {
-				continue // the producer uses one router
+		for _, j := range many {
+			if phase.mode != bullmq.Add || len(j.addrs) == 1 { // the producer uses one router
+				table.Rows = append(table.Rows, j.row(phase, many[0]))
 			}
-			l, byOne := j.phases[phase.mode], "-"
-			if j == two {
-				byOne = l.Ratio(one.phases[phase.mode], runner.Sample.PerSecond)
-			}
-			table.Rows = append(table.Rows, []string{
-				phase.name, j.name, report.Count(l.Median(runner.Sample.PerSecond)), l.CPUCell(), l.Ratio(theirs.phases[phase.mode], runner.Sample.PerSecond), byOne,
-			})
 		}
+	}
+	for _, j := range alone {
+		table.Rows = append(table.Rows, j.row(phases[1], alone[0]))
 	}
 	return table, nil
 }
 
+// inNamespace creates the namespace, and starts a router whose clients use it.
+func (s *study) inNamespace(ctx context.Context) (*server, error) {
+	ours := s.ours.cluster
+	pd, err := ours.OpenPD()
+	if err != nil {
+		return nil, err
+	}
+	defer pd.Close()
+	if _, err := pd.EditAccess(ctx, func(p *pdpb.AccessPolicy) error {
+		p.Namespaces = []*pdpb.Namespace{{Name: namespace, Id: 1}}
+		return nil
+	}); err != nil {
+		return nil, fmt.Errorf("create a namespace: %w", err)
+	}
+	router, err := ours.AddRouter(ctx, s.BinDir, "--redis-namespace="+namespace)
+	if err != nil {
+		return nil, err
+	}
+	return &server{cluster: ours, client: redis.NewClient(runner.RedisOptions(router.Redis, fillers))}, nil
+}
+
 // measure runs each phase once. Without a failure, each job must run exactly once.
-func (j *jobSystem) measure(ctx context.Context, programs bullmq.Programs, queue string, jobs int) error {
+func (j *jobSystem) measure(ctx context.Context, programs bullmq.Programs, queue string, jobs int, phases []phase) error {
 	// The limit ends a run in which BullMQ retries an error for ever.
 	ctx, cancel := context.WithTimeout(ctx, time.Minute+time.Duration(jobs)*50*time.Millisecond)
 	defer cancel()
@@ -94,8 +149,8 @@ func (j *jobSystem) measure(ctx context.Context, programs bullmq.Programs, queue
 		if phase.mode != bullmq.Work {
 			ledger = bullmq.NewLedger(queue + "-" + string(phase.mode))
 		}
-		err := j.phases[phase.mode].Record(func() (runner.Sample, error) {
-			took, err := programs.Run(ctx, bullmq.Load{Mode: phase.mode, Addrs: j.addrs, Jobs: jobs, Wait: j.server.wait}, ledger)
+		err := j.loads[phase.mode].Record(func() (runner.Sample, error) {
+			took, err := programs.Run(ctx, bullmq.Load{Mode: phase.mode, Addrs: j.addrs, Jobs: jobs, Concurrency: j.concurrency, Wait: j.server.wait}, ledger)
 			return runner.Sample{Calls: jobs, Took: took}, err
 		})
 		switch {
