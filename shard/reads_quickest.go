@@ -8,7 +8,7 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-// In a group of three voters, one follower confirms a read round (R43). The first round of a tick goes to both
+// In a group of three voters, one follower confirms a read round (R12c). The first round of a tick goes to both
 // followers. The others go only to the one that has responded first, which halves the messages of reads.
 //
 // The heartbeat for the second follower is held, and sent at the next tick if the round is still open. Raft
