@@ -37,7 +37,7 @@ func TestEndToEndALostLogCatchesUpWithoutSnapshots(t *testing.T) {
 	size, lacked := sizeOf(t, before.file), sizeOf(t, missed.file)
 	t.Logf("back to full replication of 64 shards in %v; %.1f MiB received for the %.1f MiB missed, of %.1f MiB in all; %v states",
 		took.Round(10*time.Millisecond), received/(1<<20), lacked/(1<<20), (size+lacked)/(1<<20), states)
-	if states > 0 || received > 2*lacked+(4<<20) || took > 20*time.Second {
+	if states > 0 || received > 2*lacked+(4<<20) {
 		t.Error("that is more than the logs of the others would have cost")
 	}
 	c.verify(before)

@@ -2,10 +2,13 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { it } from "node:test";
+import type { Page } from "playwright-core";
 import type { Operation, Session, Shard, Snapshot, Store } from "../src/types";
 import { inspect, launch, newPage, serve } from "./browser";
 
 const range = (n: number) => Array.from({ length: n }, (_, i) => i);
+const replicas = 6000;
+const maxLayouts = 1.5;
 const missingStore = 17;
 const hostileLabel = "<img src=x>";
 
@@ -123,7 +126,32 @@ function snapshotAt(tick: number): Snapshot {
   };
 }
 
-it("redraws 50 stores and 2,000 shards within 100 ms", async (t) => {
+/** The CPU time in ms of a page's thread for a step: parsing, script, style, layout and paint. */
+async function medianCPU(page: Page, step: () => Promise<unknown>): Promise<number> {
+  const devtools = await page.context().newCDPSession(page);
+  await devtools.send("Performance.enable", { timeDomain: "threadTicks" });
+  const busyAfterStep = async () => {
+    await step();
+    const { metrics } = await devtools.send("Performance.getMetrics");
+    return 1000 * (metrics.find((metric) => metric.name === "TaskDuration")?.value ?? Number.NaN);
+  };
+  const times: number[] = [];
+  for (let before = await busyAfterStep(); times.length < 5; ) {
+    const after = await busyAfterStep();
+    times.push(Math.round(after - before));
+    before = after;
+  }
+  return times.sort((a, b) => a - b)[2] ?? 0;
+}
+
+/** Runs in a blank page. Its time shows how fast the machine is. */
+async function layOutTexts(count: number): Promise<void> {
+  await new Promise((resolve) => setTimeout(resolve)); // the metric counts only the page's own tasks
+  document.body.innerHTML = "<div>replica</div>".repeat(count);
+  document.body.getBoundingClientRect();
+}
+
+it("redraws 50 stores and 2,000 shards about as fast as a plain list of their replicas", async (t) => {
   const session: Session = {
     has_users: false,
     needs_login: false,
@@ -155,23 +183,11 @@ it("redraws 50 stores and 2,000 shards within 100 ms", async (t) => {
   assert.equal(await page.locator(".arrow.broken").count(), 1);
   await page.getByRole("button", { name: "Load" }).click();
 
-  // The CPU time of the page's thread: parsing, script, style, layout and paint. It excludes waiting for a core.
-  const devtools = await page.context().newCDPSession(page);
-  await devtools.send("Performance.enable", { timeDomain: "threadTicks" });
-  const busyAtNextPoll = async () => {
-    await page.waitForRequest("**/api/cluster");
-    const { metrics } = await devtools.send("Performance.getMetrics");
-    return 1000 * (metrics.find((metric) => metric.name === "TaskDuration")?.value ?? Number.NaN);
-  };
-  const updates: number[] = [];
-  for (let before = await busyAtNextPoll(); updates.length < 5; ) {
-    const after = await busyAtNextPoll();
-    updates.push(Math.round(after - before));
-    before = after;
-  }
-  t.diagnostic(`updates took ${updates.join(", ")} ms`);
-  const median = updates.sort((a, b) => a - b)[2] ?? 0;
-  assert.ok(median > 0 && median < 100);
+  const update = await medianCPU(page, () => page.waitForRequest("**/api/cluster"));
+  const blank = await browser.newPage();
+  const plain = await medianCPU(blank, () => blank.evaluate(layOutTexts, replicas));
+  t.diagnostic(`an update took ${update} ms, and the layout of ${replicas} texts ${plain} ms`);
+  assert.ok(update > 0 && update < maxLayouts * plain);
 
   await page.getByRole("button", { name: "Health" }).click();
   await inspect(page, "large-map");
