@@ -19,7 +19,11 @@ func TestModelAllowsTheRecoveriesOfRuns(t *testing.T) {
 		t.Skip("needs Spin: make model")
 	}
 	seen := map[string]int{}
-	for seed := uint64(1); runs > 0; seed++ {
+	needed := []string{"POWER", "SEAL", "UNSEAL", "CANCEL", "FORM", "JOINED", "LEAVE", "DISCARD"}
+	unseen := func(name string) bool { return seen[name] == 0 }
+	// Any change of the messages changes all runs, so it goes on until the rare steps have occurred.
+	const maxFurtherRuns = 200
+	for seed := uint64(1); runs > 0 || runs > -maxFurtherRuns && slices.ContainsFunc(needed, unseen); seed++ {
 		trace := traceOf(t, seed)
 		if trace == nil {
 			continue
@@ -43,8 +47,8 @@ func TestModelAllowsTheRecoveriesOfRuns(t *testing.T) {
 		}
 	}
 	t.Log("steps:", seen)
-	for _, name := range []string{"POWER", "SEAL", "UNSEAL", "CANCEL", "FORM", "JOINED", "LEAVE", "DISCARD"} {
-		if seen[name] == 0 {
+	for _, name := range needed {
+		if unseen(name) {
 			t.Errorf("no run has a step %s", name)
 		}
 	}
