@@ -13,6 +13,9 @@ import (
 //
 // The heartbeat for the second follower is held, and sent at the next tick if the round is still open. Raft
 // tolerates late and lost messages, so none of this affects safety.
+//
+// It saves 18 % of the cluster's CPU time for the GETs of one client (median of 7 pairs, which ranged from 1 %
+// to 30 %). With 64 clients the gain is within the noise.
 
 // QuickestStores remembers which of two stores has responded first in this tick. The replicas of a worker share
 // it: if they agree, their rounds leave in one message. The zero value is ready for use.
