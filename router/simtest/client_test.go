@@ -76,7 +76,7 @@ func (c *client) send(pipeline ...*call) {
 		}
 	}
 	go func(conn net.Conn) { _, _ = io.WriteString(conn, out.String()) }(c.conn) // a pipe has no buffer
-	_ = c.conn.SetReadDeadline(time.Now().Add(time.Duration(3*len(pipeline)+1) * w.timeout))
+	_ = c.conn.SetReadDeadline(time.Now().Add(w.patience(len(pipeline))))
 	for _, next := range pipeline {
 		if err := c.receive(next); err != nil {
 			if err != io.EOF && err != io.ErrUnexpectedEOF {

@@ -83,6 +83,15 @@ func (w *world) wideAfterKeys() int {
 	return 0
 }
 
+// patience is how long a client waits for the replies to a pipeline of so many calls.
+func (w *world) patience(calls int) time.Duration {
+	timeouts := 3
+	if w.wideAfterKeys() > 0 {
+		timeouts = 6 // a wide job has six times the time, and the jobs behind it wait (X30)
+	}
+	return time.Duration(timeouts*calls+1) * w.timeout
+}
+
 // run lets the clients make their calls during the faults, and returns what they and the stores saw.
 func (w *world) run() *history {
 	calls := make([][]*call, clients)
