@@ -21,6 +21,7 @@ type operation struct {
 	padding int    // bytes of padding in a put's value
 	ttl     uint64 // of a put, in ms; 0: none
 	merged  bool   // a scan names other shards too
+	patient bool   // it never gets a short timeout
 
 	transfer *transfer // if the operation is sent as a transaction
 	call     *bankCall // if it only carries a call on collections
@@ -96,7 +97,7 @@ func (o *operation) request(target *kvpb.Target) *kvpb.Request {
 	r := &kvpb.Request{
 		Id: uint64(o.number), Session: o.session, Target: target,
 	}
-	if o.number%4 == 0 { // short timeouts, so that some expire in a queue
+	if o.number%4 == 0 && !o.patient { // short timeouts, so that some expire in a queue
 		r.TimeoutMs = uint32(1 + o.number/4%8)
 	}
 	if o.call != nil {

@@ -41,7 +41,7 @@ func readOutlastsItsTerm(w *World) bool {
 	missing.stall(readerLoop, 150*millisecond)
 	reader := newClient(w, 1001)
 	reader.pinnedStore = missing.id
-	reader.do(&operation{shard: targetShard, kind: get, key: "1/0"}, func(*operation) {})
+	reader.do(&operation{shard: targetShard, kind: get, key: "1/0", patient: true}, func(*operation) {})
 	w.advance(20 * millisecond)
 	w.instruct(missing, &pdpb.Order{Step: &pdpb.Order_Transfer{Transfer: &pdpb.Transfer{
 		To: leader.reportOf(targetShard).Peer, ConfIndex: missing.reportOf(targetShard).ConfIndex,
