@@ -232,7 +232,8 @@ func checkOneMoment(t *testing.T, records map[string]client.Record, atLeast int6
 	}
 }
 
-// During an upgrade a backup says that it is of no moment, until routers and stores are all new.
+// During an upgrade from a release without cuts, a backup says that it is of no moment, until routers and
+// stores are all new. From a release with cuts, it is of one moment throughout.
 func TestTwoReleasesAndACut(t *testing.T) {
 	t.Run("backup", func(t *testing.T) {
 		oldBin := os.Getenv("MIRUVOR_BIN_BEFORE")
@@ -245,15 +246,16 @@ func TestTwoReleasesAndACut(t *testing.T) {
 		}
 		c.beginAsOldRelease()
 		c.ctl("kv", "put", "key", "value")
+		oldHasCuts := hasCuts(t, oldBin)
 		for _, stage := range []struct {
 			old     *process
 			warning string
 		}{{c.router, "the router is too old"}, {c.stores[0], "store 1 is too old"}} {
-			got := miructl(t, "", c.router.addr, "backup", "create", filepath.Join(t.TempDir(), "b"))
-			if got.code != 0 || !strings.Contains(got.out, "1 key") || !strings.Contains(got.out, "not one moment") || !strings.Contains(got.err, stage.warning) {
-				t.Errorf("with the old %s: %+v", stage.old.spec.Name, got)
+			if oldHasCuts {
+				c.ctl("backup", "create", "--cut=require", filepath.Join(t.TempDir(), "b"))
+			} else {
+				c.backsUpWithoutACut(stage.warning)
 			}
-			c.refuses(3, stage.warning, "backup", "create", "--cut=require", filepath.Join(t.TempDir(), "b"))
 			stage.old.stop()
 			stage.old.install(built(t, ""))
 			stage.old.start()
@@ -261,4 +263,24 @@ func TestTwoReleasesAndACut(t *testing.T) {
 		}
 		c.ctl("backup", "create", "--cut=require", filepath.Join(t.TempDir(), "b"))
 	})
+}
+
+// hasCuts reports whether the release in the directory bin can make a backup of one moment.
+func hasCuts(t *testing.T, bin string) bool {
+	t.Helper()
+	help, err := exec.CommandContext(t.Context(), filepath.Join(bin, "miructl"), "backup", "create", "--help").CombinedOutput()
+	if err != nil {
+		t.Fatalf("the help of the old miructl: %v: %s", err, help)
+	}
+	return strings.Contains(string(help), "--cut")
+}
+
+// backsUpWithoutACut checks that a backup of the cluster's one key warns, and fails if it requires a cut.
+func (c *cluster) backsUpWithoutACut(warning string) {
+	c.t.Helper()
+	got := miructl(c.t, "", c.router.addr, "backup", "create", filepath.Join(c.t.TempDir(), "b"))
+	if got.code != 0 || !strings.Contains(got.out, "1 key") || !strings.Contains(got.out, "not one moment") || !strings.Contains(got.err, warning) {
+		c.t.Errorf("want the warning %q: %+v", warning, got)
+	}
+	c.refuses(3, warning, "backup", "create", "--cut=require", filepath.Join(c.t.TempDir(), "b"))
 }
