@@ -16,3 +16,6 @@ const (
 	// A few tries per port are plenty: most ports are free.
 	triesPerPort = 50
 )
+
+// maxReservations bounds the sockets of reserve.go. It covers the ports of some dozens of test clusters.
+const maxReservations = 1024

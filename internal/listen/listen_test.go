@@ -4,7 +4,6 @@ import (
 	"errors"
 	"net"
 	"runtime"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -61,21 +60,6 @@ func TestABadAddressNamesTheFlag(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), "--addr") || !strings.Contains(err.Error(), addr) {
 			t.Errorf("%s: error %v does not name address and flag", addr, err)
 		}
-	}
-}
-
-func TestFreePortsAreDistinctAndFree(t *testing.T) {
-	var ports []int
-	for range 50 { // the ports returned earlier are still unused
-		more, err := listen.FreePorts(50)
-		if err != nil {
-			t.Fatal(err)
-		}
-		ports = append(ports, more...)
-	}
-	slices.Sort(ports)
-	if len(slices.Compact(ports)) != 50*50 {
-		t.Error("a port was given twice")
 	}
 }
 

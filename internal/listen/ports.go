@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"net"
 	"os"
 	"strings"
 	"sync"
@@ -18,9 +17,8 @@ var candidates struct {
 	ports []int // shuffled; nil before the first call
 }
 
-// FreePorts returns n unused loopback ports. They lie below the ephemeral range, so that a
-// restarted process finds its port still free. Another process may take one first; the
-// caller's listener then reports it.
+// FreePorts reserves n unused loopback ports. They lie below the ephemeral range, so that a
+// restarted process finds its port still free.
 func FreePorts(n int) ([]int, error) {
 	candidates.Lock()
 	defer candidates.Unlock()
@@ -37,12 +35,9 @@ func FreePorts(n int) ([]int, error) {
 		}
 		next := candidates.ports[0]
 		candidates.ports = append(candidates.ports[1:], next)
-		l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", firstPort+next))
-		if err != nil {
-			continue
+		if Reserve(firstPort + next) {
+			found = append(found, firstPort+next)
 		}
-		_ = l.Close() // nothing has connected
-		found = append(found, firstPort+next)
 	}
 	if len(found) < n {
 		return nil, fmt.Errorf("find free ports: only %d of %d from %d on", len(found), n, firstPort)

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"net"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -15,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/listen"
 	"github.com/miruvor/miruvor/tools/internal/proc"
 )
 
@@ -155,19 +155,15 @@ func (r *tutorialReader) awaitRestartCommand() string {
 	return printed[1]
 }
 
-// freePortBase finds 250 free ports in a row, below those that the kernel assigns.
+// freePortBase reserves 250 free ports in a row, below those that the kernel assigns.
 func freePortBase(t *testing.T) int {
-	const ports = 250
+	ports := make([]int, 250)
 	for range 100 {
-		base, free := 10000+rand.N(10000), 0
-		for ; free < ports; free++ {
-			l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", base+free))
-			if err != nil {
-				break
-			}
-			l.Close()
+		base := 10000 + rand.N(10000)
+		for i := range ports {
+			ports[i] = base + i
 		}
-		if free == ports {
+		if listen.Reserve(ports...) {
 			return base
 		}
 	}

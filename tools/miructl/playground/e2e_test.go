@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/listen"
 	"github.com/miruvor/miruvor/internal/waittest"
 	"github.com/miruvor/miruvor/tools/miructl/playground"
 )
@@ -361,28 +362,17 @@ func writeRecords(t *testing.T, file string, n int) {
 	}
 }
 
-// freeBase finds a --port-base whose ports are currently free.
+// freeBase finds a --port-base, and reserves its ports.
 func freeBase(t *testing.T) string {
 	t.Helper()
 	for range 100 {
 		base := 20_000 + 10*rand.IntN(900)
-		if free(base, base+3, base+110, base+111, base+112, base+113, base+210, base+211, base+220, base+221, base+230, base+231) {
+		if listen.Reserve(base, base+1, base+2, base+3, base+4, base+110, base+111, base+112, base+113, base+210, base+211, base+220, base+221, base+230, base+231) {
 			return strconv.Itoa(base)
 		}
 	}
 	t.Fatal("no free ports")
 	return ""
-}
-
-func free(ports ...int) bool {
-	for _, port := range ports {
-		l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port))
-		if err != nil {
-			return false
-		}
-		l.Close()
-	}
-	return true
 }
 
 // removeRaftLogs removes what the data directory of a test keeps in memory.

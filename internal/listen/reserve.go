@@ -1,0 +1,61 @@
+package listen
+
+import (
+	"fmt"
+	"net"
+	"sync"
+)
+
+// reservations are the sockets of Reserve, oldest first.
+var reservations struct {
+	sync.Mutex
+
+	sockets []net.PacketConn
+}
+
+// Reserve takes all of these loopback ports, or none if one is in use. It keeps other callers from them, also
+// those in other processes. So a server that starts late, or starts again, finds its port free. A program that
+// does not call Reserve may still take one; the server's listener then reports it.
+//
+// A reservation is a UDP socket with the port's number, which is never read and leaves the TCP port free. It
+// lasts until the process ends, or has made maxReservations newer ones.
+func Reserve(ports ...int) bool {
+	var sockets []net.PacketConn
+	for _, port := range ports {
+		socket, err := reserveOne(port)
+		if err != nil {
+			closeSockets(sockets)
+			return false
+		}
+		sockets = append(sockets, socket)
+	}
+	reservations.Lock()
+	defer reservations.Unlock()
+	reservations.sockets = append(reservations.sockets, sockets...)
+	surplus := max(0, len(reservations.sockets)-maxReservations)
+	closeSockets(reservations.sockets[:surplus])
+	reservations.sockets = reservations.sockets[surplus:]
+	return true
+}
+
+// reserveOne binds UDP first, so that it never probes a port on which another caller is about to listen.
+func reserveOne(port int) (net.PacketConn, error) {
+	addr := fmt.Sprintf("127.0.0.1:%d", port)
+	socket, err := net.ListenPacket("udp", addr)
+	if err != nil {
+		return nil, err
+	}
+	l, err := net.Listen("tcp", addr)
+	if err != nil {
+		_ = socket.Close()
+		return nil, err
+	}
+	_ = l.Close() // nothing has connected
+	return socket, nil
+}
+
+func closeSockets(sockets []net.PacketConn) {
+	for _, socket := range sockets {
+		_ = socket.Close() // nothing was sent
+	}
+}
