@@ -71,7 +71,9 @@ func TestEndToEndAnApplicationMovesFromRedisIntoANamespace(t *testing.T) {
 	c.expect("namespace rm shop --yes --timeout 1s", 5, "is closed and may still have keys")
 	c.expect("namespace create shop", 6, "is being removed")
 	c.router.start()
-	c.expect("namespace rm shop", 0, "removed namespace shop and 2 keys")
+	// A run that begins before the router reports deletes the keys, and leaves the rest to the next run.
+	c.expect("namespace rm shop", 0, "removed namespace shop")
+	c.expect("namespace rm copy --yes", 0, "removed namespace copy and 2 keys")
 	c.run("namespace create shop")
 	c.expect("namespace show shop", 0, "0 keys")
 	expectRedis(t, in(shop, 0), "get k", "WRONGPASS")
