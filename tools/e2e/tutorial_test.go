@@ -155,11 +155,12 @@ func (r *tutorialReader) awaitRestartCommand() string {
 	return printed[1]
 }
 
-// freePortBase reserves 250 free ports in a row, below those that the kernel assigns.
+// freePortBase reserves 250 free ports in a row. They lie below 12,000, because the ports of listen.FreePorts
+// leave no such gap.
 func freePortBase(t *testing.T) int {
 	ports := make([]int, 250)
 	for range 100 {
-		base := 10000 + rand.N(10000)
+		base := 10_000 + rand.N(2000-len(ports))
 		for i := range ports {
 			ports[i] = base + i
 		}
