@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"strings"
@@ -25,6 +26,7 @@ import (
 	"github.com/miruvor/miruvor/internal/callstream"
 	"github.com/miruvor/miruvor/internal/hop"
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/listen"
 	"github.com/miruvor/miruvor/internal/tlstest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
@@ -255,12 +257,11 @@ func TestAnUnknownMethodIsRefused(t *testing.T) {
 }
 
 func TestAClosedPortIsUnavailable(t *testing.T) {
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	ports, err := listen.FreePorts(1)
 	if err != nil {
 		t.Fatal(err)
 	}
-	address := listener.Addr().String()
-	listener.Close()
+	address := fmt.Sprint("127.0.0.1:", ports[0])
 	_, err = kvpb.NewShardsClient(hop.Caller{Address: address, Credentials: insecure.NewCredentials()}).Serve(t.Context())
 	if status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), address) {
 		t.Errorf("the call failed with %v", err)

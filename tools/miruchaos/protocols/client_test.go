@@ -2,6 +2,7 @@ package protocols
 
 import (
 	"errors"
+	"fmt"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -10,6 +11,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/miruvor/miruvor/internal/listen"
 	"github.com/miruvor/miruvor/tools/internal/history"
 )
 
@@ -18,10 +20,10 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // A failure to connect is a refusal, a connection lost during a call is an unknown outcome,
 // and an error reply states its own kind.
 func TestFailuresAreClassified(t *testing.T) {
-	silent := listen(t, func(c net.Conn) { _, _ = c.Read(make([]byte, 1)) }) // takes a byte and hangs up
-	closedPort := listen(t, nil)
+	silent := startServer(t, func(c net.Conn) { _, _ = c.Read(make([]byte, 1)) }) // takes a byte and hangs up
+	closedPort := startServer(t, nil)
 	redisSays := func(text string) string {
-		return listen(t, func(c net.Conn) {
+		return startServer(t, func(c net.Conn) {
 			answers := []string{"-ERR unknown command 'HELLO'\r\n", "-" + text + "\r\n"}
 			for _, answer := range answers {
 				_, _ = c.Read(make([]byte, 4096))
@@ -62,18 +64,21 @@ func TestFailuresAreClassified(t *testing.T) {
 	}
 }
 
-// listen serves each connection by serve, or is gone if that is nil.
-func listen(t *testing.T, serve func(net.Conn)) (addr string) {
+// startServer serves each connection by serve, or is gone if that is nil.
+func startServer(t *testing.T, serve func(net.Conn)) (addr string) {
 	t.Helper()
+	if serve == nil {
+		ports, err := listen.FreePorts(1)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return fmt.Sprint("127.0.0.1:", ports[0])
+	}
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	addr = l.Addr().String()
-	if serve == nil {
-		_ = l.Close()
-		return addr
-	}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)

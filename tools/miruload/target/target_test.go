@@ -4,11 +4,11 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"net"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/listen"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/tools/miruload/target"
 	"github.com/miruvor/miruvor/tools/miruload/target/targettest"
@@ -97,12 +97,11 @@ func explains(t *testing.T, kv target.KV, want target.Failure) {
 }
 
 func TestOpenFailsWithoutAServer(t *testing.T) {
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	ports, err := listen.FreePorts(1)
 	if err != nil {
 		t.Fatal(err)
 	}
-	addr := listener.Addr().String()
-	listener.Close()
+	addr := fmt.Sprint("127.0.0.1:", ports[0])
 	for _, name := range target.Names() {
 		ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
 		kv, err := target.Open(ctx, name, target.Options{Endpoints: []string{addr}, Callers: 1})
