@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 
 	"github.com/miruvor/miruvor/internal/dial"
+	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/tlsconfig"
 )
 
@@ -26,6 +27,8 @@ type Options struct {
 	Credentials credentials.TransportCredentials
 	// User and Secret, a password or a token, identify the user of a tool.
 	User, Secret string
+	// Cluster, unless it is zero, binds the client from the start; see Bind.
+	Cluster ident.ClusterID
 	// Member names the store or router that owns the client, such as "store at
 	// 10.0.0.1:7610", for cluster health. Tools leave it empty. A member keeps
 	// trying while it finds only drivers of another cluster; a tool gets an error.
@@ -101,7 +104,7 @@ func Open(endpoints []string, o Options) (*Client, error) {
 		return nil, fmt.Errorf("%d endpoints of the placement driver given: at most %d make sense", len(unique), maxConns)
 	}
 	o = o.withDefaults()
-	return &Client{
+	c := &Client{
 		options:     o,
 		endpoints:   unique,
 		connectWait: o.CallTimeout,
@@ -109,7 +112,9 @@ func Open(endpoints []string, o Options) (*Client, error) {
 		conns:       make(map[string]*grpc.ClientConn),
 		outages:     make(map[string]error),
 		reached:     make(chan struct{}),
-	}, nil
+	}
+	c.Bind(o.Cluster)
+	return c, nil
 }
 
 // Close ends all connections and with them every running call.

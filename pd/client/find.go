@@ -88,7 +88,8 @@ func (c contact) routers(given []string) (addrs []string) {
 	return addrs
 }
 
-// explore asks the endpoints in turn until accept returns nil for one.
+// explore asks the endpoints in turn until accept returns nil for one. It skips those of another cluster
+// than o.Cluster.
 func explore(ctx context.Context, endpoints []string, o Options, accept func(contact) error) error {
 	o.MaxBackoff = explorePause
 	c, err := Open(endpoints, o)
@@ -103,6 +104,9 @@ func explore(ctx context.Context, endpoints []string, o Options, accept func(con
 		resp, err := pdpb.NewDiscoveryClient(at.conn).Discover(ctx, &pdpb.DiscoverRequest{})
 		if err != nil {
 			return err
+		}
+		if o.Cluster.Conflicts(ident.ClusterID(resp.Cluster)) {
+			return fmt.Errorf("wrong cluster: it belongs to cluster %v, and this command works on cluster %v", ident.ClusterID(resp.Cluster), o.Cluster)
 		}
 		found := contact{DiscoverResponse: resp, addr: at.addr}
 		if !slices.Contains(resp.Pds, at.addr) {

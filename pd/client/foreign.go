@@ -59,8 +59,11 @@ func (c *Client) Bind(cluster ident.ClusterID) {
 	}
 }
 
+// Cluster returns the cluster to which the client is bound, or zero.
+func (c *Client) Cluster() ident.ClusterID { return ident.ClusterID(c.cluster.Load()) }
+
 func (c *Client) caller() Caller {
-	return Caller{Cluster: ident.ClusterID(c.cluster.Load()), Member: c.options.Member}
+	return Caller{Cluster: c.Cluster(), Member: c.options.Member}
 }
 
 // ForeignError means that a placement driver belongs to another cluster than the

@@ -42,13 +42,16 @@ func (e *env) findPD(ctx context.Context) (*pdclient.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	pd, err := pdclient.Find(ctx, e.endpoints, pdclient.Options{Credentials: credentials, User: user.User, Secret: user.Secret})
+	pd, err := pdclient.Find(ctx, e.endpoints, pdclient.Options{Cluster: e.clusterID(), Credentials: credentials, User: user.User, Secret: user.Secret})
 	if err != nil {
 		return nil, e.explain(err)
 	}
 	e.found = true
+	e.cluster.CompareAndSwap(0, uint64(pd.Cluster()))
 	return pd, nil
 }
+
+func (e *env) clusterID() ident.ClusterID { return ident.ClusterID(e.cluster.Load()) }
 
 // findRouters returns the cluster's ID and the routers to use. It needs no placement driver if a
 // router is among the endpoints.
@@ -59,9 +62,10 @@ func (e *env) findRouters(ctx context.Context) (ident.ClusterID, []string, error
 	if err != nil {
 		return 0, nil, err
 	}
-	cluster, routers, err := pdclient.FindRouters(ctx, e.endpoints, pdclient.Options{Credentials: credentials})
+	cluster, routers, err := pdclient.FindRouters(ctx, e.endpoints, pdclient.Options{Cluster: e.clusterID(), Credentials: credentials})
 	switch {
 	case err == nil:
+		e.cluster.CompareAndSwap(0, uint64(cluster))
 		return cluster, routers, nil
 	case errors.Is(err, pdclient.ErrNoRouter):
 		return 0, nil, unreachable{errors.New("the cluster knows no router: start one with miruvor-router --pd HOST:PORT")}

@@ -5,6 +5,7 @@ import (
 	"io"
 	"os"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/spf13/pflag"
@@ -29,6 +30,9 @@ type env struct {
 	credentials func() (access.Credentials, error)
 	// found is set once the placement drivers are discovered.
 	found bool
+	// cluster is the ID of the first cluster that answered. The command refuses servers of any other, such as
+	// a placement driver that has started again with an empty directory.
+	cluster atomic.Uint64
 	// warnings, if not nil, is told of the outages that a client of the routers outlasts.
 	warnings io.Writer
 }
