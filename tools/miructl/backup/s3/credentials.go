@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"strings"
+	"time"
 
 	"github.com/minio/minio-go/v7/pkg/credentials"
 	"gopkg.in/ini.v1"
@@ -51,6 +52,9 @@ func profileCredentials(config *ini.Section) (*credentials.Credentials, error) {
 	case process != "":
 		from.remedy = "run its credential_process by hand to see why"
 	}
+	if setting("credential_process") != "" {
+		from.Provider = &cachedProcess{credentials.FileAWSCredentials{Profile: name}}
+	}
 	found := credentials.New(from)
 	value, err := found.GetWithContext(nil)
 	if err != nil {
@@ -60,6 +64,23 @@ func profileCredentials(config *ini.Section) (*credentials.Credentials, error) {
 		return nil, errors.New("no credentials for S3: " + setKeys)
 	}
 	return found, nil
+}
+
+// processKeysLifetime is how long keys without an expiration are used. They are not kept for good, so that
+// a follower learns of their rotation.
+const processKeysLifetime = 5 * time.Minute
+
+// cachedProcess keeps the keys of a credential_process that names no expiration. The library takes them for
+// expired, and would run the process for each request.
+type cachedProcess struct{ credentials.FileAWSCredentials }
+
+// RetrieveWithCredContext implements credentials.Provider.
+func (p *cachedProcess) RetrieveWithCredContext(cc *credentials.CredContext) (credentials.Value, error) {
+	value, err := p.FileAWSCredentials.RetrieveWithCredContext(cc)
+	if err == nil && value.Expiration.IsZero() {
+		p.SetExpiration(time.Now().Add(processKeysLifetime), 0)
+	}
+	return value, err
 }
 
 // roleCredentials asks for the role of a pod, a container or the machine, as the environment says.

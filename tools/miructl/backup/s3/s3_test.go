@@ -265,3 +265,17 @@ func TestAFailedRenewalIsAnErrorOfTheCredentials(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestAProcessWhoseKeysDoNotExpireIsNotRunForEachRequest(t *testing.T) {
+	keys := filepath.Join(t.TempDir(), "keys")
+	os.WriteFile(keys, []byte(`{"Version": 1, "AccessKeyId": "id", "SecretAccessKey": "s"}`), 0o600)
+	withProfile(t, "credential_process = cat "+keys)
+	p, err := Open("s3://bucket/b", Options{Endpoint: serve(t, func(http.ResponseWriter, *http.Request) {}), Region: "here"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	os.Remove(keys) // a second run would fail
+	if err := p.WriteFile(t.Context(), "f", nil); err != nil {
+		t.Error(err)
+	}
+}
