@@ -1,13 +1,13 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"regexp"
 	"strconv"
 	"strings"
 	"time"
-	_ "time/tzdata" // for zones such as Europe/Berlin in a container without them
 
 	"github.com/miruvor/miruvor/tools/miructl/backup"
 )
@@ -15,10 +15,13 @@ import (
 const momentExamples = `such as "10m ago", "14:05", "2030-01-31 14:05:30", "2030-01-31 14:05 UTC", 2030-01-31T14:05:30+01:00 or latest`
 
 var (
-	// calendarTime has the day, the time of day, and the zone. Only the time of day is required.
-	calendarTime = regexp.MustCompile(`^(?i)(?:(\d{4}-\d\d-\d\d|today|yesterday)[ t]+)?(\d\d?:\d\d(?::\d\d(?:[.,]\d+)?)?) *(.*)$`)
-	zoneOffset   = regexp.MustCompile(`^(?:UTC|GMT)?([+-])([01]?\d)(?::?([0-5]\d))?(?: [A-Z]+)?$`)
-	spanTerm     = regexp.MustCompile(`^(\d+(?:\.\d+)?) *([a-z]+) *`)
+	// calendarTime has the day, the time of day, AM or PM, and the zone. Only the time of day is required.
+	calendarTime = regexp.MustCompile(`^(?i)(?:(\d{4}-\d\d-\d\d|today|yesterday)[ t]+)?(\d\d?:\d\d(?::\d\d(?:[.,]\d+)?)?) *([ap]m\b)? *(.*)$`)
+	// weekday and namedMonth match what date, journalctl and systemctl print. namedMonth has the day before or
+	// after the month, the year, the time of day with its zone, and the year if it comes last.
+	weekday    = regexp.MustCompile(`^(?i)(mon|tue|wed|thu|fri|sat|sun),? `)
+	namedMonth = regexp.MustCompile(`^(?i)(\d\d? [a-z]{3}|[a-z]{3} \d\d?)(?: (\d{4}))? (\d\d?:.*?)(?: (\d{4}))?$`)
+	spanTerm   = regexp.MustCompile(`^(\d+(?:\.\d+)?) *([a-z]+) *`)
 )
 
 // latestMoment is after every delta.
@@ -42,7 +45,7 @@ func parseMoment(text string, now time.Time) (at time.Time, err error) {
 		}
 		at = time.UnixMicro(int64(seconds*1e6 + 0.5))
 	default:
-		if at, err = parseCalendarTime(text, now); err != nil {
+		if at, err = parsePrintedTime(text, now); err != nil {
 			return at, err
 		}
 	}
@@ -50,6 +53,36 @@ func parseMoment(text string, now time.Time) (at time.Time, err error) {
 		return at, fmt.Errorf("%s is in the future, by %v: add the date or the zone, or write latest", at.Format(backup.TimeFormat), at.Sub(now).Round(time.Second))
 	}
 	return at, nil
+}
+
+// parsePrintedTime is parseCalendarTime for a text that may have the English names of a weekday and a month.
+func parsePrintedTime(text string, now time.Time) (time.Time, error) {
+	day := weekday.FindString(text)
+	at, err := parseCalendarTime(withNumericDate(text[len(day):], now), now)
+	if err == nil && day != "" && !strings.EqualFold(day[:3], at.Format("Mon")) {
+		return at, fmt.Errorf("%s is a %v: correct the date or the weekday", at.Format(time.DateOnly), at.Weekday())
+	}
+	return at, err
+}
+
+// withNumericDate rewrites a date that names its month. Without a year, a later month is of the last year.
+func withNumericDate(text string, now time.Time) string {
+	parts := namedMonth.FindStringSubmatch(text)
+	if parts == nil || parts[2] != "" && parts[4] != "" {
+		return text
+	}
+	date, err := time.Parse("Jan 2", parts[1])
+	if err != nil {
+		date, err = time.Parse("2 Jan", parts[1])
+	}
+	if err != nil {
+		return text
+	}
+	year := now.Year()
+	if date.Month() > now.Month() {
+		year--
+	}
+	return cmp.Or(parts[2], parts[4], strconv.Itoa(year)) + date.Format("-01-02 ") + parts[3]
 }
 
 func parseCalendarTime(text string, now time.Time) (time.Time, error) {
@@ -61,7 +94,7 @@ func parseCalendarTime(text string, now time.Time) (time.Time, error) {
 		return time.Time{}, errors.New("it is ambiguous or no time: write one " + momentExamples)
 	}
 	day, clock := strings.ToLower(parts[1]), strings.Replace(parts[2], ",", ".", 1)
-	zone, err := parseZone(parts[3], now.Location())
+	zone, err := parseZone(parts[4], now)
 	if err != nil {
 		return time.Time{}, err
 	}
@@ -74,50 +107,15 @@ func parseCalendarTime(text string, now time.Time) (time.Time, error) {
 	if strings.Count(clock, ":") == 1 {
 		clock += ":00"
 	}
-	wall, err := time.Parse(time.DateTime, day+" "+clock)
+	layout := time.DateTime
+	if half := strings.ToUpper(parts[3]); half != "" {
+		layout, clock = time.DateOnly+" 3:04:05 PM", clock+" "+half
+	}
+	wall, err := time.Parse(layout, day+" "+clock)
 	if err != nil {
 		return time.Time{}, fmt.Errorf("%s %s is no date and time: write the year, the month and the day", day, clock)
 	}
 	return inZone(wall, zone)
-}
-
-func parseZone(text string, local *time.Location) (*time.Location, error) {
-	upper := strings.ToUpper(text)
-	if offset := zoneOffset.FindStringSubmatch(upper); offset != nil {
-		d, err := time.ParseDuration(offset[1] + offset[2] + "h0" + offset[3] + "m")
-		return time.FixedZone("", int(d.Seconds())), err
-	}
-	switch upper {
-	case "":
-		return local, nil
-	case "Z", "UTC", "GMT":
-		return time.UTC, nil
-	case "AM", "PM":
-		return nil, errors.New("write the hour from 0 to 23")
-	}
-	if zone, err := time.LoadLocation(text); err == nil && strings.Contains(text, "/") {
-		return zone, nil
-	}
-	return nil, fmt.Errorf("the zone %.40q is unknown, or names several: write UTC, an offset such as +01:00, or a place such as Europe/Berlin", text)
-}
-
-// inZone returns the moment at which a zone's clocks show a time, which is given in UTC.
-func inZone(wall time.Time, zone *time.Location) (time.Time, error) {
-	var found []time.Time
-	for _, near := range []time.Duration{-24 * time.Hour, 24 * time.Hour} {
-		_, offset := wall.Add(near).In(zone).Zone()
-		at := wall.Add(-time.Duration(offset) * time.Second).In(zone)
-		if _, actual := at.Zone(); actual == offset && (len(found) == 0 || !found[0].Equal(at)) {
-			found = append(found, at)
-		}
-	}
-	switch len(found) {
-	case 0:
-		return time.Time{}, fmt.Errorf("the clocks in %v skipped that time: add an offset such as +01:00", zone)
-	case 1:
-		return found[0], nil
-	}
-	return time.Time{}, fmt.Errorf("the clocks showed that time twice: write %s or %s", found[0].Format(time.RFC3339), found[1].Format(time.RFC3339))
 }
 
 // maxSpan keeps sums of durations from overflowing.
