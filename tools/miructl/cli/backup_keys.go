@@ -23,17 +23,29 @@ const (
 	maxKeyFileBytes = 1 << 20
 )
 
+// fileList is a flag that names a file, and may be repeated.
+type fileList []string
+
+// Type is that of one value, so that package input treats each as a path.
+func (l *fileList) Type() string { return "string" }
+
+func (l *fileList) String() string { return strings.Join(*l, ",") }
+
+func (l *fileList) Set(path string) error {
+	*l = append(*l, path)
+	return nil
+}
+
 // recipientFlags name the public keys for which a backup is encrypted.
 type recipientFlags struct {
-	cmd  *cobra.Command
-	keys []string
-	file string
+	keys  []string
+	files fileList
 }
 
 func addRecipientFlags(cmd *cobra.Command) *recipientFlags {
-	f := &recipientFlags{cmd: cmd}
+	f := &recipientFlags{}
 	cmd.Flags().StringArrayVar(&f.keys, "recipient", nil, "encrypt for this public `key` of age, as backup keygen prints it; may be repeated")
-	cmd.Flags().StringVar(&f.file, "recipients-file", "", "encrypt for the public keys in this `file`, one on each line")
+	cmd.Flags().Var(&f.files, "recipients-file", "encrypt for the public keys in this `file`, one on each line; may be repeated")
 	return f
 }
 
@@ -46,15 +58,18 @@ func (f *recipientFlags) read() (all backup.Recipients, err error) {
 		}
 		all = append(all, some...)
 	}
-	if !f.cmd.Flags().Changed("recipients-file") {
-		return all, nil
+	for _, file := range f.files {
+		text, err := readKeyFile("--recipients-file", file)
+		if err != nil {
+			return nil, err
+		}
+		some, err := parseRecipients(file, text)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, some...)
 	}
-	text, err := readKeyFile("--recipients-file", f.file)
-	if err != nil {
-		return nil, err
-	}
-	some, err := parseRecipients(f.file, text)
-	return append(all, some...), err
+	return all, nil
 }
 
 func parseRecipients(source, text string) (backup.Recipients, error) {
@@ -68,26 +83,29 @@ func parseRecipients(source, text string) (backup.Recipients, error) {
 	return all, nil
 }
 
-// identityFlag names the file with the secret keys that decrypt a backup.
-type identityFlag struct{ file string }
+// identityFlag names the files with the secret keys that decrypt a backup.
+type identityFlag struct{ files fileList }
 
 func addIdentityFlag(cmd *cobra.Command) *identityFlag {
 	f := &identityFlag{}
-	cmd.Flags().StringVar(&f.file, "identity", "", "`file` with the secret key of an encrypted backup")
+	cmd.Flags().Var(&f.files, "identity", "`file` with secret keys of an encrypted backup; may be repeated")
 	return f
 }
 
-func (f *identityFlag) read() (backup.Identities, error) {
-	if f.file == "" {
-		return nil, nil
-	}
-	text, err := readKeyFile("--identity", f.file)
-	if err != nil {
-		return nil, err
-	}
-	all, err := age.ParseIdentities(strings.NewReader(text))
-	if err != nil {
-		return nil, misuse{fmt.Errorf("%s must have only secret keys of age, which begin with %s, and no passphrase", f.file, secretKeyPrefix)}
+func (f *identityFlag) read() (all backup.Identities, err error) {
+	for _, file := range f.files {
+		if file == "" {
+			continue
+		}
+		text, err := readKeyFile("--identity", file)
+		if err != nil {
+			return nil, err
+		}
+		some, err := age.ParseIdentities(strings.NewReader(text))
+		if err != nil {
+			return nil, misuse{fmt.Errorf("%s must have only secret keys of age, which begin with %s, and no passphrase", file, secretKeyPrefix)}
+		}
+		all = append(all, some...)
 	}
 	return all, nil
 }
