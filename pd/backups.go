@@ -26,7 +26,7 @@ const (
 	maxBackupInterval  = 24 * time.Hour
 	// A backup is late after three intervals and backupGrace, which outlasts an election or a takeover.
 	backupGrace = 30 * time.Second
-	// brokenChainNotice is how long health says that a chain has ended.
+	// brokenChainNotice is how long health says that a chain has ended, or was damaged.
 	brokenChainNotice = 24 * time.Hour
 )
 
@@ -160,7 +160,7 @@ func backupIssues(b meta.Backup, age time.Duration, now time.Time) (issues []clu
 		issues = append(issues, cluster.Issue{Kind: pdpb.NoticeBackupFailed, Notice: true, What: name + " will try again: " + b.Error})
 	}
 	if now.Sub(b.Broken) < brokenChainNotice {
-		what := fmt.Sprintf("%s began a new chain at %s: %s", name, b.Broken.UTC().Format(time.RFC3339), b.BrokenBy)
+		what := fmt.Sprintf("%s cannot restore some times before %s: %s", name, b.Broken.UTC().Format(time.RFC3339), b.BrokenBy)
 		issues = append(issues, cluster.Issue{Kind: pdpb.NoticeBackupBroken, Notice: true, What: what})
 	}
 	return issues
@@ -168,15 +168,17 @@ func backupIssues(b meta.Backup, age time.Duration, now time.Time) (issues []clu
 
 // backupMetrics exist also without a backup, so that rules can be tested on any cluster.
 type backupMetrics struct {
-	age, count *prometheus.Desc
-	standby    standbyMetrics
+	age, count, unrestorable *prometheus.Desc
+	standby                  standbyMetrics
 }
 
 func newBackupMetrics() backupMetrics {
 	return backupMetrics{
 		age: prometheus.NewDesc("miruvor_pd_backup_age_seconds",
 			"Age of the newest delta of the continuous backup that is furthest behind; 0 without one.", nil, nil),
-		count:   prometheus.NewDesc("miruvor_pd_backups", "Continuous backups by state: current, late or no_base.", []string{"state"}, nil),
+		count: prometheus.NewDesc("miruvor_pd_backups", "Continuous backups by state: current, late or no_base.", []string{"state"}, nil),
+		unrestorable: prometheus.NewDesc("miruvor_pd_backups_unrestorable",
+			"Continuous backups that cannot restore the present, because a file is missing or damaged, or their first base has failed.", nil, nil),
 		standby: newStandbyMetrics(),
 	}
 }
@@ -184,17 +186,22 @@ func newBackupMetrics() backupMetrics {
 func (m backupMetrics) describe(ch chan<- *prometheus.Desc) {
 	ch <- m.age
 	ch <- m.count
+	ch <- m.unrestorable
 	m.standby.describe(ch)
 }
 
 func (m backupMetrics) collect(ch chan<- prometheus.Metric, all []*pdpb.BackupStatus) {
 	ageMs, states := uint64(0), map[string]int{"current": 0, "late": 0, "no_base": 0}
+	unrestorable := 0
 	m.standby.collect(ch, all)
 	for _, b := range all {
 		if b.Standby {
 			continue
 		}
 		ageMs = max(ageMs, b.AgeMs)
+		if b.LacksBase && b.Error != "" {
+			unrestorable++
+		}
 		switch {
 		case b.Late:
 			states["late"]++
@@ -205,6 +212,7 @@ func (m backupMetrics) collect(ch chan<- prometheus.Metric, all []*pdpb.BackupSt
 		}
 	}
 	ch <- prometheus.MustNewConstMetric(m.age, prometheus.GaugeValue, float64(ageMs)/1000)
+	ch <- gauge(m.unrestorable, unrestorable)
 	for state, n := range states {
 		ch <- gauge(m.count, n, state)
 	}

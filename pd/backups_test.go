@@ -5,6 +5,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/testutil"
+	"github.com/prometheus/common/expfmt"
+
 	"github.com/miruvor/miruvor/pd/meta"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -23,7 +27,7 @@ func TestHealthSaysHowFarABackupHasGot(t *testing.T) {
 		"never begun":         {reports: []*pdpb.BackupStatus{{Error: "no\x1b cut"}}, later: time.Hour, issues: "no delta for 1h0m0s (no  cut)"},
 		"a spare that fails":  {reports: []*pdpb.BackupStatus{{NewestMs: ago(0)}, {LacksBase: true, Error: "no cut"}}, notices: "will try again: no cut"},
 		"a failed first base": {reports: []*pdpb.BackupStatus{{NewestMs: ago(0), LacksBase: true, Error: "full"}}, issues: "cannot be restored"},
-		"a new chain":         {reports: []*pdpb.BackupStatus{{NewestMs: ago(0), BrokenMs: ago(time.Hour), BrokenBy: "a loss"}}, notices: "began a new chain"},
+		"a new chain":         {reports: []*pdpb.BackupStatus{{NewestMs: ago(0), BrokenMs: ago(time.Hour), BrokenBy: "a loss"}}, notices: "some times before"},
 	} {
 		var all []meta.Backup
 		for _, r := range c.reports {
@@ -56,5 +60,17 @@ func TestReportsOfBackupsAreBounded(t *testing.T) {
 		if _, err := withReport(nil, bad, time.Now()); err == nil {
 			t.Errorf("%.80v is accepted", bad)
 		}
+	}
+}
+
+func TestABackupThatNeedsActionForItsBaseCountsAsUnrestorable(t *testing.T) {
+	metrics := prometheus.CollectorFunc(func(ch chan<- prometheus.Metric) {
+		newBackupMetrics().collect(ch, []*pdpb.BackupStatus{
+			{LacksBase: true, Error: "damaged"}, {LacksBase: true}, {Error: "no cut"}, {Standby: true, LacksBase: true, Error: "no route"},
+		})
+	})
+	text, err := testutil.CollectAndFormat(metrics, expfmt.TypeTextPlain, "miruvor_pd_backups_unrestorable")
+	if !strings.HasSuffix(string(text), "unrestorable 1\n") {
+		t.Errorf("%s, %v", text, err)
 	}
 }

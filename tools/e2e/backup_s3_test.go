@@ -38,7 +38,7 @@ func TestEndToEndABackupGoesThroughS3(t *testing.T) {
 	from.save("ann", "user add ann --role shop --generate-password")
 	from.save("token", "token create ann ci")
 	from.save("reader", "user add reader --role readonly --generate-password")
-	from.expect("backup create @partial --users --user reader --password-file @reader", 0, "warning: the backup will hold no users")
+	from.expect("backup create @partial --users --user reader --password-file @reader", 7, "lacks the users; the backup is not of one moment")
 	from.expect("backup ls @partial", 0, "keys,settings\n")
 	server.awaitBucket()
 	server.checkErrors(from)
@@ -54,11 +54,11 @@ func TestEndToEndABackupGoesThroughS3(t *testing.T) {
 
 	t.Setenv("MIRUVOR_PROFILE", to.dir+"/profile")
 	to.expect("backup restore --users "+from.dir+"/partial", 6, "holds no users")
-	to.expect("backup restore --users --dry-run"+at, 0, "would be applied: user ann")
-	to.expect("backup restore --no-keys --users --existing fail --dry-run"+at, 0, "not applied: setting store.down-after=30m0s: --settings applies it")
-	expectText(t, to.ctl(to.words("backup restore --users"+at)...),
+	to.expect("backup restore --users --dry-run"+at, 7, "would be applied: user ann")
+	to.expect("backup restore --no-keys --users --existing fail --dry-run"+at, 0, "skipped: setting store.down-after=30m0s: --settings applies it")
+	expectText(t, to.ctl(to.words("backup restore --users --allow-incomplete"+at)...),
 		"3 keys written", "\napplied: setting store.down-after=30m0s", "not applied: setting placement.isolation=zone: the stores have 0 values",
-		"\napplied: user ann", "\napplied: quota of the cluster", "not applied: user admin: you are this user")
+		"\napplied: user ann", "\napplied: quota of the cluster", "skipped: user admin: you are this user")
 	to.expect("config get store.down-after", 0, "30m0s  (default")
 	to.expect("kv get shop/1 --user ann --password-file "+from.dir+"/ann", 0, "apple")
 	to.expect("kv get queue", 0, "first\nsecond\n")

@@ -55,6 +55,7 @@ func TestEndToEndAnApplicationMovesFromRedisIntoANamespace(t *testing.T) {
 	c.expect("cluster status --token-file @shop", 3, "needs the role monitor")
 	c.expect("namespace show shop --token-file @shop", 0, "2 keys")
 
+	support := c.save("support", "token create admin support --namespace shop")
 	c.run("quota set --namespace shop --keys 2", "backup create @backup --users")
 	expectRedis(t, in(shop, 5), "set more 1", "OOM namespace shop has reached its quota")
 	c.expect("cluster health", 0, "namespace shop has reached its quota of 2 keys")
@@ -78,7 +79,8 @@ func TestEndToEndAnApplicationMovesFromRedisIntoANamespace(t *testing.T) {
 	c.expect("namespace show shop", 0, "0 keys")
 	expectRedis(t, in(shop, 0), "get k", "WRONGPASS")
 
-	c.expect("backup restore @backup --namespace shop --users", 0, "applied: user shop")
+	c.expect("backup restore @backup --namespace shop --users", 0, "applied: user shop\napplied: quota of namespace shop")
+	expectRedis(t, in(support, 0), "get k", "zero")
 	expectRedis(t, in(shop, 0), "get k", "zero")
 	c.expect("kv get k", 0, "root")
 }

@@ -110,7 +110,7 @@ func TestEndToEndShardsOfALostStoreWaitForAnOperator(t *testing.T) {
 	c.verify(input)
 	if len(down) > 0 { // a continuous backup must not go on as if nothing was lost
 		followed.expect("backup ls @backup", 0, "may have lost writes")
-		followed.expect("cluster health", 6, "began a new chain")
+		followed.expect("cluster health", 6, "cannot restore some times")
 	}
 
 	// The returning store takes the state of the others.

@@ -82,7 +82,7 @@ func (c *cluster) restoreStored(dir, name string) {
 	if _, err := os.Stat(source[0] + ".key"); err == nil {
 		source = append(source, "--identity", source[0]+".key")
 	}
-	c.ctl(append([]string{"backup", "ls", "--verify"}, source...)...)
+	c.ctl(append([]string{"backup", "ls", "--verify", "--allow-incomplete"}, source...)...)
 	c.ctl(append([]string{"backup", "restore"}, source...)...)
 	c.t.Log("restored", source[0])
 	c.expectRestored(storedRecords(c.t, dir))

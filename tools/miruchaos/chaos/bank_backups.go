@@ -108,12 +108,12 @@ func (g *backupGroup) stop() {
 	<-g.done
 }
 
-// restore replaces all keys by those of a backup, and returns the balances.
+// restore replaces all keys by those of a backup, and returns the balances. The time may lie in a gap.
 func (c *cluster) restore(ctx context.Context, from restore) ([]int64, error) {
 	if _, err := c.kv.DeleteFrom(ctx, []byte{0}, nil); err != nil {
 		return nil, err
 	}
-	if _, err := c.miructl(ctx, c.router, "backup", "restore", "--settings=false", "--at="+from.at, from.dir); err != nil {
+	if _, err := c.miructl(ctx, c.router, "backup", "restore", "--settings=false", "--allow-incomplete", "--at="+from.at, from.dir); err != nil {
 		return nil, err
 	}
 	balances := make([]int64, len(allAccounts))

@@ -39,7 +39,8 @@ func (c *cluster) restoreState(ctx context.Context, dir string, at time.Time) (s
 	if _, err := c.kv.DeleteFrom(ctx, []byte{0}, nil); err != nil {
 		return nil, at, err
 	}
-	out, err := c.miructl(ctx, c.router, "backup", "restore", "--settings=false", "--output=json", "--at="+at.Format(time.RFC3339Nano), dir)
+	out, err := c.miructl(ctx, c.router, "backup", "restore", "--settings=false", "--allow-incomplete", "--output=json",
+		"--at="+at.Format(time.RFC3339Nano), dir)
 	if err != nil {
 		return nil, at, err
 	}

@@ -18,7 +18,6 @@ type Chain struct {
 	Damage []error
 
 	terms      []termFiles // the oldest first
-	damagedAt  uint64      // the last number with damage
 	damagedEnd error       // of the manifests after Last
 	at         Location
 	identities Identities
@@ -31,7 +30,8 @@ type Base struct {
 	Manifest Manifest
 	At       Location
 
-	term string
+	term     string
+	hasUsers bool
 }
 
 // IsFollowed reports whether a location holds chains, and not one backup.
@@ -110,7 +110,7 @@ func (c *Chain) firstReadable(ctx context.Context, term string, numbers []uint64
 		switch {
 		case errors.Is(err, errMissing): // it was pruned just now
 		case errors.Is(err, ErrDamaged):
-			c.noteDamage(n, err)
+			c.Damage = append(c.Damage, err)
 		default:
 			return d, err
 		}
@@ -118,17 +118,12 @@ func (c *Chain) firstReadable(ctx context.Context, term string, numbers []uint64
 	return nil, nil
 }
 
-func (c *Chain) noteDamage(number uint64, err error) {
-	c.Damage = append(c.Damage, err)
-	c.damagedAt = max(c.damagedAt, number)
-}
-
 func (c *Chain) findGaps() {
 	next := c.First.Number
 	for _, t := range c.terms {
 		for _, n := range t.deltas {
 			if n > next {
-				c.noteDamage(n-1, damage(c.at.Sub(c.termOf(next)), deltaName(next), "the file is missing"))
+				c.Damage = append(c.Damage, damage(c.at.Sub(c.termOf(next)), deltaName(next), "the file is missing"))
 			}
 			next = n + 1
 		}
@@ -142,7 +137,7 @@ func (c *Chain) readBases(ctx context.Context) error {
 			switch err := b.read(ctx); {
 			case errors.Is(err, ErrNoBackup): // it is being written, or was cut off
 			case errors.Is(err, ErrDamaged):
-				c.noteDamage(n, err)
+				c.Damage = append(c.Damage, err)
 			case err != nil:
 				return err
 			case n >= c.First.Number:
@@ -166,6 +161,7 @@ func (b *Base) read(ctx context.Context) (err error) {
 		return damage(b.At, attachmentName(CutAttachment), "the file is missing")
 	}
 	b.Time = attached.Cut().Time
+	_, b.hasUsers = attached[UsersAttachment]
 	return nil
 }
 
@@ -187,6 +183,11 @@ func (c *Chain) Delta(ctx context.Context, number uint64) (*Delta, error) {
 // has reports whether a delta is one of the chain's.
 func (c *Chain) has(l Link) bool {
 	return l == c.First.Previous || c.First.Number <= l.Number && l.Number <= c.Last.Number && c.termOf(l.Number) == l.Term
+}
+
+// savesUsers reports whether a restore to the last delta offers users.
+func (c *Chain) savesUsers() bool {
+	return c.Last.SavesUsers || len(c.Bases) > 0 && c.Bases[len(c.Bases)-1].hasUsers
 }
 
 // Check fails if a manifest or a base is missing or damaged. A first base may still be incomplete.

@@ -2,6 +2,8 @@ package backup
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"maps"
 	"math"
 	"slices"
@@ -105,4 +107,25 @@ func (p *pruning) remove(ctx context.Context, from Location, name string) error 
 	}
 	p.removed++
 	return nil
+}
+
+// ErrPruned says that the follower has removed files while they were read.
+var ErrPruned = errors.New("the backup was pruned while it was read")
+
+// explainPruned replaces ErrDamaged by ErrPruned if the location's oldest base is by now newer than the one
+// that was read.
+func (c *Chain) explainPruned(ctx context.Context, read Base, err error) error {
+	if !errors.Is(err, ErrDamaged) {
+		return err
+	}
+	if _, gone := ReadManifest(ctx, read.At); !errors.Is(gone, ErrNoBackup) {
+		return err
+	}
+	chains, _ := ReadChains(ctx, c.at, nil) // without them, the first error stands
+	i := slices.IndexFunc(chains, func(c *Chain) bool { return len(c.Bases) > 0 })
+	if i < 0 || !chains[i].Bases[0].Time.After(read.Time) {
+		return err
+	}
+	return fmt.Errorf("%w: %s restores from %s on; choose a later time, and give backup follow a longer --keep",
+		ErrPruned, c.at, chains[i].Bases[0].Time.Format(TimeFormat))
 }

@@ -12,14 +12,7 @@ import (
 
 // writeBatch writes strings and collections of one piece.
 func (r *restoration) writeBatch(ctx context.Context, batch []*kvpb.Record) error {
-	var strings, collections []*kvpb.Record
-	for _, record := range batch {
-		if isPiece(record) {
-			collections = append(collections, record)
-		} else {
-			strings = append(strings, record)
-		}
-	}
+	strings, collections := splitByKind(batch)
 	if len(strings) > 0 {
 		if err := r.write(ctx, strings); err != nil {
 			return err
@@ -28,12 +21,24 @@ func (r *restoration) writeBatch(ctx context.Context, batch []*kvpb.Record) erro
 	return r.writeSmall(ctx, collections)
 }
 
+func splitByKind(records []*kvpb.Record) (strings, collections []*kvpb.Record) {
+	for _, record := range records {
+		if isPiece(record) {
+			collections = append(collections, record)
+		} else {
+			strings = append(strings, record)
+		}
+	}
+	return strings, collections
+}
+
 func (r *restoration) writeSmall(ctx context.Context, records []*kvpb.Record) error {
 	loads := make([]bulk.WholeLoad, len(records))
 	for i, record := range records {
 		loads[i] = bulk.WholeLoad{CollectionLoad: r.newLoad(record), Piece: pieceOf(record)}
 	}
 	err := bulk.LoadAll(ctx, loads)
+	var kept []*kvpb.Record
 	for i, load := range loads {
 		if load.Outcome == bulk.Unfinished {
 			r.countUnfinished(load.CollectionLoad)
@@ -41,8 +46,14 @@ func (r *restoration) writeSmall(ctx context.Context, records []*kvpb.Record) er
 		}
 		r.progress(records[i])
 		err = cmp.Or(err, r.countOutcome(load.CollectionLoad))
+		if load.Outcome == bulk.Kept {
+			kept = append(kept, records[i])
+		}
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	return r.compareKept(ctx, kept)
 }
 
 // writeLarge writes a piece of a collection that has several. The reader of the backup calls it, so
@@ -51,7 +62,10 @@ func (r *restoration) writeLarge(ctx context.Context, record *kvpb.Record) error
 	if keysIn(record) > 0 {
 		r.large = r.newLoad(record)
 	}
-	return r.addPiece(ctx, r.large, record)
+	if err := r.addPiece(ctx, r.large, record); err != nil || r.large.Outcome != bulk.Kept {
+		return err
+	}
+	return r.compareKeptPiece(ctx, record)
 }
 
 // surveyLarge looks for the key at its first piece.
@@ -60,11 +74,19 @@ func (r *restoration) surveyLarge(ctx context.Context, record *kvpb.Record) erro
 	case keysIn(record) == 0:
 	case hasExpired(record):
 		r.expired.Add(1)
+		r.largeExists = false
 	default:
-		return r.survey(ctx, []*kvpb.Record{record})
+		existing, err := r.countExisting(ctx, []*kvpb.Record{record})
+		if err != nil {
+			return err
+		}
+		r.largeExists = len(existing) > 0
 	}
 	r.progress(record)
-	return nil
+	if !r.largeExists {
+		return nil
+	}
+	return r.compareKeptPiece(ctx, record)
 }
 
 func (r *restoration) newLoad(record *kvpb.Record) *bulk.CollectionLoad {

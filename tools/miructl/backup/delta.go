@@ -8,7 +8,9 @@ import (
 	"io"
 	"io/fs"
 	"iter"
+	"maps"
 	"regexp"
+	"slices"
 	"time"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -34,6 +36,8 @@ type Delta struct {
 	BrokenBy string `json:"broken_by,omitempty"`
 	// EncryptedFor is the fingerprint of the recipients, if there are any.
 	EncryptedFor string `json:"encrypted_for,omitempty"`
+	// SavesUsers says that its follower stores the users whenever they change. Release 0.4 does not set it.
+	SavesUsers bool `json:"saves_users,omitempty"`
 	// Positions has the first and last hash, the generation and the version of each shard.
 	Positions [][4]uint64 `json:"positions"`
 	// Batches each ascend by key. A key may be in several, with the same record.
@@ -44,6 +48,7 @@ type Delta struct {
 	link       Link
 	at         Location // of its term
 	identities Identities
+	manifest   File // set if it was read from a location
 }
 
 // Link names one delta.
@@ -97,6 +102,7 @@ func readDelta(ctx context.Context, root Location, term string, number uint64, i
 		return nil, err
 	}
 	d := &Delta{link: Link{Term: term, Number: number}, at: at, identities: ids}
+	d.manifest = File{Name: name, Stored: int64(len(text)), SHA256: sumOf(text)}
 	if err := d.parse(text); err != nil {
 		return nil, fmt.Errorf("%s: %w", pathOf(at, name), err)
 	}
@@ -178,6 +184,23 @@ func (d *Delta) Size() (sum File) {
 		}
 	}
 	return sum
+}
+
+// files returns the parts and attachments, under the names that they have in their term.
+func (d *Delta) files() []File {
+	files := slices.Collect(maps.Values(d.Attached))
+	for _, b := range d.Batches {
+		for _, f := range b.Files {
+			f.Name = b.Prefix + f.Name
+			files = append(files, f)
+		}
+	}
+	return files
+}
+
+// Interval is the time after which its follower meant to write the next delta.
+func (d *Delta) Interval() time.Duration {
+	return min(time.Duration(d.IntervalMs)*time.Millisecond, maxEvery)
 }
 
 // records yields the records of all batches, and stops at the first error.

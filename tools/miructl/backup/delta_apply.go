@@ -185,6 +185,11 @@ func (s *deltaStates) rebuild(ctx context.Context, keys map[string]bool) error {
 		return err
 	}
 	defer point.Close()
+	if _, found := point.olderBase(); found { // it can replace a damaged base only before records are taken
+		if err := point.verify(ctx, new(bulk.Progress), new(bulk.Probes)); err != nil {
+			return err
+		}
+	}
 	for r, err := range point.records(ctx) {
 		if err == nil && keys[string(r.Key)] {
 			err = s.edited.add(r)

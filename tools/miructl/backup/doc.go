@@ -30,10 +30,11 @@
 //	how collections are read; written          collection_create.go; collection_restore.go
 //	the check of free space                    directory.go
 //	the batches of a restore                   restore.go
-//	its retries, and keys that exist already   write.go
+//	its retries, and keys that exist already   write.go, restore_compare.go
 //	which settings and users it applies        settings.go, users.go
 //	what is encrypted                          encryption.go
 //	a follower's defaults; its bases           follow_config.go; follow_upkeep.go
+//	how it notices lost files                  follow_inventory.go
 //	how a delta is stored; read from a cut     delta.go; delta_create.go
 //	how deltas are merged; with edits          point_merge.go; collection_edit.go
 //	a standby; its promotion                   standby.go; standby_switch.go

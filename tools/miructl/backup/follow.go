@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"time"
 
@@ -51,12 +52,12 @@ func Follow(ctx context.Context, from FollowSource, to Location, o FollowOptions
 			pause = min(f.options.Every, maxRetryPause)
 			f.options.Warn(fmt.Sprintf("no delta was written, and the next attempt is in %v: %v", pause, err))
 		}
-		f.options.Report(ctx, Status{Newest: f.head, First: f.first, HasBase: f.upkeep.hasBase(), Err: cmp.Or(err, f.upkeep.err)})
+		f.options.Report(ctx, f.status(err))
 		sleep(ctx, pause)
 	}
 }
 
-// follower is the state of Follow, whose goroutine owns it. Bases and pruning run beside it, in upkeep.
+// follower is the state of Follow, whose goroutine owns it. Bases, checks and pruning run beside it, in upkeep.
 type follower struct {
 	from    FollowSource
 	to      Location
@@ -65,16 +66,23 @@ type follower struct {
 
 	// term is empty while it must claim one. It has a delta if head is of it.
 	term string
-	// head is the delta that the next one follows, and first the oldest of its chain.
-	head, first *Delta
-	// attached is what the term has stored of the settings and users.
-	attached Attachments
+	// head is the delta that the next one follows.
+	head *Delta
+	// attached is what the term has stored of the settings and users. known is what was last read of them,
+	// so that a new term and its bases have them while no placement driver answers.
+	attached, known Attachments
 
 	began      time.Time // the last step
 	hasWritten bool
 	// mayWait says that another follower may be at work. yield is how much longer to wait for it.
 	mayWait bool
 	yield   time.Duration
+}
+
+// status takes the result of the last step.
+func (f *follower) status(err error) Status {
+	u := &f.upkeep
+	return Status{Newest: f.head, HasBase: u.hasBase(), Err: cmp.Or(err, u.err, u.damage, u.checkErr), Gap: u.gap}
 }
 
 // step writes one delta.
@@ -85,7 +93,7 @@ func (f *follower) step(ctx context.Context) error {
 		}
 	}
 	f.began = time.Now()
-	attached := f.options.Attach(ctx)
+	attached := f.readAttachments(ctx)
 	cut, err := f.from.CreateHeldCut(ctx)
 	if err != nil {
 		return fmt.Errorf("make a cut: %w", err)
@@ -99,15 +107,29 @@ func (f *follower) step(ctx context.Context) error {
 		err = f.beginChain(ctx, cut, attached, gone.Message)
 	}
 	stopHolding()
+	if errors.Is(err, fs.ErrNotExist) { // the directory was removed, and only a claim creates it
+		f.term = ""
+	}
 	if err != nil || !f.upkeep.offer(ctx, f.head, cut, f.attached) {
 		releaseCut(ctx, f.from, cut.Token)
 	}
 	return err
 }
 
+func (f *follower) readAttachments(ctx context.Context) Attachments {
+	if f.known == nil {
+		f.known = Attachments{}
+	}
+	maps.Copy(f.known, f.options.Attach(ctx))
+	return f.known
+}
+
 // beginChain ends the chain, whose files stay. A new chain has a term of its own, so that a reader finds
 // its beginning without reading every manifest.
 func (f *follower) beginChain(ctx context.Context, cut client.Cut, attached Attachments, brokenBy string) (err error) {
+	if err := f.options.ConfirmCluster(ctx); err != nil {
+		return err
+	}
 	f.options.Warn(fmt.Sprintf("the chain ends at %s, and a new one begins: %s", f.head.Time.Format(TimeFormat), brokenBy))
 	if f.head.link.Term == f.term {
 		if err := mustBeNewest(ctx, f.to, f.term); err != nil {
@@ -125,7 +147,7 @@ func (f *follower) beginChain(ctx context.Context, cut client.Cut, attached Atta
 func (f *follower) writeDelta(ctx context.Context, cut client.Cut, attached Attachments, brokenBy string) (err error) {
 	d := &Delta{
 		Format: deltaFormat, Cluster: f.options.Cluster, Number: 1, Time: cut.Time.UTC(), IntervalMs: f.options.Every.Milliseconds(),
-		BrokenBy: brokenBy, EncryptedFor: f.options.Recipients.fingerprint(), at: f.to.Sub(f.term),
+		BrokenBy: brokenBy, EncryptedFor: f.options.Recipients.fingerprint(), SavesUsers: f.options.Users, at: f.to.Sub(f.term),
 	}
 	d.setPositions(cut.Positions)
 	if f.head != nil {
@@ -151,7 +173,6 @@ func (f *follower) writeDelta(ctx context.Context, cut client.Cut, attached Atta
 	maps.Copy(f.attached, changed)
 	f.head, f.hasWritten = d, true
 	if d.Previous == (Link{}) {
-		f.first = d
 		f.upkeep.adopt(&Chain{First: d, Last: d})
 	}
 	return nil

@@ -23,6 +23,17 @@ const (
 	maxBasePause = 30 * time.Minute
 	// maxYield bounds how much longer a follower waits for its turn after others have taken over from it.
 	maxYield = 10 * time.Minute
+
+	// prunesPerBase is how often pruning is tried between two bases. It lists the whole location.
+	prunesPerBase = 24
+	// The pause after a check of the inventory is checkIntervals, each of at most DefaultEvery, and
+	// checkPausePerName for each name that it has listed. In S3 that is a request in 5 s, however large the location.
+	checkIntervals    = 3
+	checkPausePerName = 5 * time.Millisecond
+	// checksumBytesPerSecond bounds what the checks download, to 5.3 GiB a day. A file takes at least a second of it.
+	checksumBytesPerSecond = 64 << 10
+	// maxChecksumCredit bounds the unused time from which one check may read.
+	maxChecksumCredit = 15 * time.Minute
 )
 
 // FollowOptions say what Follow writes and keeps.
@@ -33,7 +44,12 @@ type FollowOptions struct {
 	Every, BaseEvery time.Duration
 	// Keep is how far back a restore can go.
 	Keep time.Duration
+	// Users says that Attach reads the users too. A location that holds users needs it.
+	Users bool
 
+	// ConfirmCluster, if set, fails unless the source is still Cluster. A router that has joined another cluster
+	// lacks the history, as after a loss, so this is called before a new chain begins.
+	ConfirmCluster func(context.Context) error
 	// Attach, if set, reads the settings and users before each delta. What it leaves out counts as unchanged.
 	Attach func(context.Context) Attachments
 	// Report, if set, is called after each delta and each failure.
@@ -48,16 +64,25 @@ type Status struct {
 	Newest *Delta
 	// HasBase says that Newest can be restored.
 	HasBase bool
-	// Err is why the last attempt at a delta or at a base has failed.
+	// Err is why the last delta, base or check has failed.
 	Err error
-	// First is the oldest delta of the chain, which says why the one before has ended.
-	First *Delta
+	// Gap is the newest that the follower knows of, or zero.
+	Gap Gap
+}
+
+// Gap says that some times cannot be restored, because a chain has ended or a file is damaged.
+type Gap struct {
+	End   time.Time
+	Cause string
 }
 
 func (o FollowOptions) withDefaults() FollowOptions {
 	o.Every = cmp.Or(o.Every, DefaultEvery)
 	o.Keep = cmp.Or(o.Keep, DefaultKeep)
 	o.BaseEvery = cmp.Or(o.BaseEvery, min(DefaultBaseEvery, o.Keep))
+	if o.ConfirmCluster == nil {
+		o.ConfirmCluster = func(context.Context) error { return nil }
+	}
 	if o.Attach == nil {
 		o.Attach = func(context.Context) Attachments { return nil }
 	}

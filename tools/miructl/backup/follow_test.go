@@ -280,7 +280,7 @@ func TestEveryMissingOrDamagedFileIsNamedBeforeTheFirstWrite(t *testing.T) {
 	for name, encrypts := range map[string]bool{"plain": false, "encrypted": true} {
 		t.Run(name, func(t *testing.T) {
 			x := newFollowed(t)
-			o := FollowOptions{Attach: func(context.Context) Attachments {
+			o := FollowOptions{Users: true, Attach: func(context.Context) Attachments {
 				return Attachments{UsersAttachment: fmt.Append(nil, "users ", len(x.states))}
 			}}
 			if encrypts {
@@ -346,7 +346,8 @@ func (x *followed) newKey() Recipients {
 func TestAnEncryptedChainIsWrittenAndVerifiedWithoutItsSecret(t *testing.T) {
 	x := newFollowed(t)
 	users := "base's users"
-	o := FollowOptions{Options: Options{Recipients: x.newKey()}, Attach: func(context.Context) Attachments { return Attachments{UsersAttachment: []byte(users)} }}
+	o := FollowOptions{Options: Options{Recipients: x.newKey()}, Users: true}
+	o.Attach = func(context.Context) Attachments { return Attachments{UsersAttachment: []byte(users)} }
 	x.do(words("SET", "a", 1))
 	x.step(x.follower(o))
 	x.do(words("SET", "b", 2))

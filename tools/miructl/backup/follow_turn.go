@@ -32,11 +32,17 @@ func (f *follower) takeOver(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if c == nil && f.head != nil {
+		f.upkeep.noteDamage(fmt.Errorf("%s: %w: all its files are missing", f.to, ErrDamaged))
+	}
+	if c != nil && f.head != nil && c.Last.link.Term != f.head.link.Term { // another follower may have stored newer ones
+		f.known = nil
+	}
 	f.term, f.attached, f.head = term, Attachments{}, nil
 	if c == nil {
 		return nil
 	}
-	f.head, f.first = c.Last, c.First
+	f.head = c.Last
 	f.upkeep.adopt(c)
 	f.options.Log(fmt.Sprintf("going on from delta %d of %s", c.Last.Number, c.Last.Time.Format(TimeFormat)))
 	for _, err := range c.Damage {
@@ -63,6 +69,8 @@ func (f *follower) newestChain(ctx context.Context) (*Chain, error) {
 		return nil, fmt.Errorf("%s holds the backup of cluster %.40q, and this is cluster %s: choose another location", f.to, c.Last.Cluster, f.options.Cluster)
 	case c.Last.EncryptedFor != "" && len(f.options.Recipients) == 0:
 		return nil, fmt.Errorf("%s holds an encrypted backup: add --recipient, or choose another location", f.to)
+	case c.savesUsers() && !f.options.Users:
+		return nil, fmt.Errorf("%s holds a backup with users, which would become outdated: add --users, or choose another location", f.to)
 	default:
 		return c, nil
 	}
@@ -74,7 +82,7 @@ func (f *follower) awaitTurn(ctx context.Context) error {
 	if c == nil {
 		return err
 	}
-	interval := min(time.Duration(c.Last.IntervalMs)*time.Millisecond, maxEvery)
+	interval := c.Last.Interval()
 	patience := interval + min(interval, time.Minute) + time.Second + f.yield
 	wait := min(patience, time.Until(c.Last.Time.Add(patience)))
 	if f.yield > 0 { // this machine's clock may be why it took over

@@ -13,45 +13,60 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
 
-// upkeep writes a follower's bases and prunes, one job at a time. A base may take hours, so the job has a
-// goroutine, and the deltas go on. The follower's goroutine owns the fields.
+// upkeep writes a follower's bases, checks its files and prunes, one job at a time. A base may take hours, so
+// the job has a goroutine, and the deltas go on. The follower's goroutine owns the fields.
 type upkeep struct {
 	from    FollowSource
 	to      Location
 	options FollowOptions
 
 	job *upkeepJob // nil between two
-	// chainBegin is the number of the chain's first delta, and baseTime that of its newest base, or zero.
-	chainBegin uint64
-	baseTime   time.Time
-	// stale says that the newest base does not do: something after it is damaged, or the keys have changed.
+	// chainBegin is the time of the chain's first delta.
+	chainBegin time.Time
+	// inventory and baseTime are those of the newest base. They are zero while the present cannot be restored.
+	inventory *inventory
+	baseTime  time.Time
+	// stale says that the newest base is encrypted for other recipients.
 	stale bool
 	// err is that of the last base. The next is not begun before baseAfter.
 	err       error
 	pause     time.Duration
 	baseAfter time.Time
 	pruned    time.Time
+
+	// damage is what a check has found, until a base mends it. checkErr is why the last check had no result.
+	damage, checkErr error
+	checkAfter       time.Time
+	gap              Gap
 }
 
 type upkeepJob struct {
-	base   *Delta // nil if it only prunes
 	cancel context.CancelFunc
-	// baseEnded has the result of the base, and ended is closed after the pruning.
-	baseEnded chan error
-	ended     chan struct{}
+	// result has a function that notes the result of the base or the check. ended is closed after the pruning.
+	result chan func()
+	ended  chan struct{}
 }
 
 // adopt takes the chain that the follower goes on with.
 func (u *upkeep) adopt(c *Chain) {
-	u.chainBegin, u.baseTime, u.baseAfter = c.First.Number, time.Time{}, time.Time{}
+	u.chainBegin, u.baseAfter = c.First.Time, time.Time{}
+	u.inventory, u.baseTime = nil, time.Time{}
+	if c.First.BrokenBy != "" && c.First.Time.After(u.gap.End) {
+		u.gap = Gap{c.First.Time, c.First.BrokenBy}
+	}
 	if n := len(c.Bases); n > 0 {
 		newest := c.Bases[n-1]
-		u.baseTime = newest.Time
-		u.stale = c.damagedAt >= newest.Number || newest.Manifest.EncryptedFor != u.options.Recipients.fingerprint()
+		u.useBase(newest)
+		u.stale = newest.Manifest.EncryptedFor != u.options.Recipients.fingerprint()
 	}
 }
 
-func (u *upkeep) hasBase() bool { return !u.baseTime.IsZero() }
+func (u *upkeep) useBase(b Base) {
+	u.inventory, u.baseTime = newInventory(u.to, b), b.Time
+	u.stale, u.damage = false, nil
+}
+
+func (u *upkeep) hasBase() bool { return u.inventory != nil }
 
 // offer follows each delta. It reports whether it has taken the delta's cut, for a base.
 func (u *upkeep) offer(ctx context.Context, d *Delta, cut client.Cut, attached Attachments) (taken bool) {
@@ -59,30 +74,36 @@ func (u *upkeep) offer(ctx context.Context, d *Delta, cut client.Cut, attached A
 	if u.job != nil {
 		return false
 	}
-	o := u.options
-	taken = (u.stale || d.Time.Sub(u.baseTime) >= o.BaseEvery) && time.Now().After(u.baseAfter)
-	if !taken && time.Since(u.pruned) < o.BaseEvery/prunesPerBase {
+	o, now, inventory := u.options, time.Now(), u.inventory
+	taken = (u.stale || d.Time.Sub(u.baseTime) >= o.BaseEvery) && now.After(u.baseAfter)
+	checks := u.hasBase() && now.After(u.checkAfter)
+	prunes := taken || now.Sub(u.pruned) >= o.BaseEvery/prunesPerBase
+	if !checks && !prunes {
 		return false
 	}
-	job := &upkeepJob{baseEnded: make(chan error, 1), ended: make(chan struct{})}
-	ctx, job.cancel = context.WithCancel(ctx)
-	if taken {
-		job.base = d
+	if prunes {
+		u.pruned = now
 	}
-	u.job, u.pruned = job, time.Now()
+	job := &upkeepJob{result: make(chan func(), 1), ended: make(chan struct{})}
+	ctx, job.cancel = context.WithCancel(ctx)
+	u.job = job
 	attached = maps.Clone(attached)
 	go func() {
 		defer close(job.ended)
-		if taken {
-			job.baseEnded <- u.writeBase(ctx, d, cut, attached)
+		switch {
+		case taken:
+			err := u.writeBase(ctx, d, cut, attached)
+			job.result <- func() { u.noteBase(d, err) }
+		case checks:
+			listed, err := inventory.check(ctx, d.link)
+			job.result <- func() { u.noteCheck(inventory, listed, err) }
 		}
-		u.prune(ctx, d)
+		if prunes {
+			u.prune(ctx, d)
+		}
 	}()
 	return taken
 }
-
-// prunesPerBase is how often pruning is tried between two bases. It lists the whole location.
-const prunesPerBase = 24
 
 // collect takes the results of the job, as far as it has any.
 func (u *upkeep) collect() {
@@ -97,8 +118,8 @@ func (u *upkeep) collect() {
 	default:
 	}
 	select {
-	case err := <-job.baseEnded:
-		u.noteBase(job.base, err)
+	case note := <-job.result:
+		note()
 	default:
 	}
 }
@@ -112,9 +133,33 @@ func (u *upkeep) noteBase(d *Delta, err error) {
 		return
 	}
 	u.pause = 0
-	if d.Number >= u.chainBegin { // else it is of a chain that has ended meanwhile
-		u.baseTime, u.stale = d.Time, false
+	if d.Time.Before(u.chainBegin) { // its chain has ended meanwhile
+		return
 	}
+	if u.damage != nil {
+		u.gap = Gap{d.Time, u.damage.Error()}
+	}
+	u.useBase(Base{Number: d.Number, Time: d.Time, At: d.at.Sub(baseName(d.Number))})
+}
+
+func (u *upkeep) noteCheck(checked *inventory, listed int, err error) {
+	u.checkAfter = time.Now().Add(checkIntervals*min(u.options.Every, DefaultEvery) + time.Duration(listed)*checkPausePerName)
+	u.checkErr = nil
+	switch {
+	case err == nil || checked != u.inventory:
+	case errors.Is(err, ErrDamaged):
+		u.noteDamage(err)
+	default:
+		u.checkErr = fmt.Errorf("its files could not be checked: %w", err)
+		u.options.Warn(u.checkErr.Error())
+	}
+}
+
+// noteDamage makes a base due.
+func (u *upkeep) noteDamage(err error) {
+	u.options.Warn("a new base is needed: " + err.Error())
+	u.damage = err
+	u.inventory, u.baseTime = nil, time.Time{}
 }
 
 // stop ends the job. An incomplete base removes its files.

@@ -101,7 +101,10 @@ func parseManifest(text []byte) (m Manifest, err error) {
 	if err := json.Unmarshal(text, &of); err != nil {
 		return m, fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
-	if of.Format < formatOfStrings || of.Format > formatEncrypted {
+	if of.Format == 0 {
+		return m, fmt.Errorf("%w: the manifest names no format", ErrDamaged)
+	}
+	if of.Format > formatEncrypted {
 		return m, fmt.Errorf("the backup has format %d, this miructl knows those up to %d: use the release that wrote it, or a newer one",
 			of.Format, formatEncrypted)
 	}

@@ -26,7 +26,10 @@ type Point struct {
 	Last *Delta
 	// ShiftMs is added to all expiries.
 	ShiftMs uint64
+	// Warn, if set, is told when an older base replaces a damaged one.
+	Warn func(message string)
 
+	chain  *Chain
 	deltas []*Delta // after the base
 	sorted *sorter  // nil before the first read
 }
@@ -77,23 +80,29 @@ func (c *Chain) Point(ctx context.Context, number uint64) (*Point, error) {
 
 // point goes from the newest base that fits up to a delta or a time.
 func (c *Chain) point(ctx context.Context, last uint64, at time.Time) (*Point, error) {
-	p := &Point{}
+	var base Base
 	for _, b := range c.Bases {
 		if b.Number <= last && !b.Time.After(at) {
-			p.Base = b
+			base = b
 		}
 	}
-	if p.Base.At == nil {
+	if base.At == nil {
 		return nil, c.errNoBase()
 	}
+	p, err := c.pointFrom(ctx, base, last, at)
+	return p, c.explainPruned(ctx, base, err)
+}
+
+func (c *Chain) pointFrom(ctx context.Context, base Base, last uint64, at time.Time) (*Point, error) {
+	p := &Point{Base: base, chain: c}
 	for d, err := range c.deltas(ctx, p.Base.Number, last) {
 		switch {
 		case err != nil && p.Last != nil:
 			return nil, withLastTime(err, p.Last)
 		case err != nil:
 			return nil, err
-		case p.Last == nil && (!d.Time.Equal(p.Base.Time) || d.Cluster != p.Base.Manifest.Cluster):
-			return nil, damage(p.Base.At, manifestName, "it is not of the cut of "+deltaName(d.Number))
+		case base.mustMatch(d) != nil:
+			return nil, base.mustMatch(d)
 		case d.Time.After(at):
 			return p, nil
 		case p.Last != nil:
@@ -106,6 +115,14 @@ func (c *Chain) point(ctx context.Context, last uint64, at time.Time) (*Point, e
 		}
 	}
 	return p, nil
+}
+
+// mustMatch fails if a delta has the number of the base, and another cut.
+func (b Base) mustMatch(d *Delta) error {
+	if d.Number == b.Number && (!d.Time.Equal(b.Time) || d.Cluster != b.Manifest.Cluster) {
+		return damage(b.At, manifestName, "it is not of the cut of "+deltaName(d.Number))
+	}
+	return nil
 }
 
 // deltas yields some manifests in order, each checked against the one before, and stops at the first error.
@@ -138,6 +155,14 @@ func (c *Chain) deltas(ctx context.Context, first, last uint64) iter.Seq2[*Delta
 
 // Verify reads all bases and deltas of the chain. It counts the deltas in done.Records.
 func (c *Chain) Verify(ctx context.Context, done *bulk.Progress) error {
+	err := c.verify(ctx, done)
+	if len(c.Bases) == 0 {
+		return err
+	}
+	return c.explainPruned(ctx, c.Bases[0], err)
+}
+
+func (c *Chain) verify(ctx context.Context, done *bulk.Progress) error {
 	for _, b := range c.Bases {
 		if err := b.Manifest.Verify(ctx, b.At, new(bulk.Progress)); err != nil {
 			return err
@@ -149,6 +174,11 @@ func (c *Chain) Verify(ctx context.Context, done *bulk.Progress) error {
 		}
 		if err != nil {
 			return err
+		}
+		for _, b := range c.Bases {
+			if err := b.mustMatch(d); err != nil {
+				return err
+			}
 		}
 		done.Records.Add(1)
 	}
@@ -169,6 +199,11 @@ func (p *Point) Bytes() int64 {
 
 // Attachments returns the settings and users as they were at the point.
 func (p *Point) Attachments(ctx context.Context) (Attachments, error) {
+	attached, err := p.readAttachments(ctx)
+	return attached, p.chain.explainPruned(ctx, p.Base, err)
+}
+
+func (p *Point) readAttachments(ctx context.Context) (Attachments, error) {
 	attached, err := p.Base.Manifest.Unlock(ctx, p.Base.At)
 	if err != nil {
 		return nil, err
@@ -191,10 +226,42 @@ func (p *Point) Close() {
 	}
 }
 
+// verify goes back to older bases while the point's own is damaged. They lead to the same state.
 func (p *Point) verify(ctx context.Context, done *bulk.Progress, probes *bulk.Probes) error {
 	if err := p.sortDeltas(ctx, done); err != nil {
-		return err
+		return p.chain.explainPruned(ctx, p.Base, err)
 	}
+	damaged := p.verifyMerged(ctx, done, probes)
+	base, found := p.olderBase()
+	if !found || !errors.Is(damaged, ErrDamaged) {
+		return damaged
+	}
+	older, err := p.chain.pointFrom(ctx, base, p.Last.Number, p.Last.Time)
+	if err != nil {
+		return errors.Join(damaged, err)
+	}
+	if p.Warn != nil {
+		p.Warn(fmt.Sprintf("%v; trying the base of %s and the deltas after it", damaged, base.Time.Format(TimeFormat)))
+	}
+	p.Close()
+	p.Base, p.deltas = base, older.deltas
+	if err := p.verify(ctx, done, probes); err != nil {
+		return errors.Join(damaged, err)
+	}
+	return nil
+}
+
+// olderBase returns the base before the point's own.
+func (p *Point) olderBase() (_ Base, found bool) {
+	for _, b := range slices.Backward(p.chain.Bases) {
+		if b.Number < p.Base.Number {
+			return b, true
+		}
+	}
+	return Base{}, false
+}
+
+func (p *Point) verifyMerged(ctx context.Context, done *bulk.Progress, probes *bulk.Probes) error {
 	for r, err := range p.records(ctx) {
 		if err != nil {
 			return err
@@ -245,7 +312,7 @@ func (p *Point) records(ctx context.Context) iter.Seq2[*kvpb.Record, error] {
 			})
 		}
 		if err != nil && !errors.Is(err, errStopped) {
-			yield(nil, err)
+			yield(nil, p.chain.explainPruned(ctx, p.Base, err))
 		}
 	}
 }

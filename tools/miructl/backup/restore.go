@@ -48,6 +48,9 @@ type RestoreOptions struct {
 	// Checked, if set, runs after all checks and before the first write, also in a dry run. Its
 	// error ends the restore.
 	Checked func(context.Context) error
+	// Differs, if set, gets each key that Skip keeps although the backup has other contents for it.
+	// It is called concurrently.
+	Differs func(key []byte)
 }
 
 func (o RestoreOptions) withDefaults() RestoreOptions {
@@ -68,6 +71,9 @@ func (o RestoreOptions) Replaces() bool { return o.Merge && o.Existing == Overwr
 
 // surveys reports whether keys are looked for before the first write.
 func (o RestoreOptions) surveys() bool { return o.DryRun || o.Existing == Fail }
+
+// compares reports whether existing keys are compared with the backup.
+func (o RestoreOptions) compares() bool { return o.Differs != nil && o.Existing == Skip }
 
 // Passes is how often Restore reads the whole backup.
 func (o RestoreOptions) Passes() int64 {
@@ -147,6 +153,9 @@ type restoration struct {
 	done    *bulk.Progress
 	// large is the latest collection of several pieces. The reader of the backup owns it.
 	large *bulk.CollectionLoad
+	// largeExists says that the survey has found its key, and largeDigest sums up its pieces if the key is kept.
+	largeExists bool
+	largeDigest bulk.Digest
 
 	written, existing, expired, leftOut, notSelected, unknown atomic.Int64
 	conflict                                                  atomic.Pointer[[]byte] // a key that the cluster holds
@@ -284,29 +293,38 @@ func (r *restoration) progress(record *kvpb.Record) {
 
 // survey counts which keys the cluster holds.
 func (r *restoration) survey(ctx context.Context, batch []*kvpb.Record) error {
-	exists, err := r.findExisting(ctx, batch)
+	existing, err := r.countExisting(ctx, batch)
 	if err != nil {
 		return err
+	}
+	for _, record := range batch {
+		r.progress(record)
+	}
+	return r.compareKept(ctx, existing)
+}
+
+// countExisting returns the records whose keys the cluster holds.
+func (r *restoration) countExisting(ctx context.Context, batch []*kvpb.Record) (existing []*kvpb.Record, err error) {
+	exists, err := r.findExisting(ctx, batch)
+	if err != nil {
+		return nil, err
 	}
 	for i, held := range exists {
 		if held {
 			r.existing.Add(1)
 			r.conflict.CompareAndSwap(nil, &batch[i].Key)
+			existing = append(existing, batch[i])
 		}
 		if !held || r.options.Existing == Overwrite {
 			r.written.Add(1)
 		}
-		r.progress(batch[i])
 	}
-	return nil
+	return existing, nil
 }
 
 // look reads the keys of records.
 func (r *restoration) look(ctx context.Context, batch []*kvpb.Record, options ...client.ReadOption) (answers []client.Answer, err error) {
-	keys := make([][]byte, len(batch))
-	for i, record := range batch {
-		keys[i] = record.Key
-	}
+	keys := keysOf(batch)
 	err = r.retry(ctx, func(ctx context.Context) error {
 		answers = r.to.BatchGet(ctx, keys, options...)
 		for i, a := range answers {
@@ -317,4 +335,12 @@ func (r *restoration) look(ctx context.Context, batch []*kvpb.Record, options ..
 		return nil
 	})
 	return answers, err
+}
+
+func keysOf(records []*kvpb.Record) [][]byte {
+	keys := make([][]byte, len(records))
+	for i, record := range records {
+		keys[i] = record.Key
+	}
+	return keys
 }

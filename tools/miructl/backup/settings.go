@@ -26,11 +26,13 @@ const (
 // Outcome is what a restore did with a setting, user, role or quota.
 type Outcome string
 
-// The outcomes. In a dry run, Applied means that the restore would try.
+// The outcomes. In a dry run, Applied means that the restore would try. NotApplied and Unknown make a
+// restore incomplete. Skipped is for what the caller did not ask for, and for what no restore changes.
 const (
 	Applied    Outcome = "applied"
 	NotApplied Outcome = "not applied"
 	Unknown    Outcome = "unknown"
+	Skipped    Outcome = "skipped"
 )
 
 // Change is a difference between a backup and a cluster, and what became of it.
@@ -179,7 +181,7 @@ func fixedChanges(saved, own adminview.Settled) (changes []Change) {
 	compare := func(flag string, saved, own any) {
 		if saved != own {
 			changes = append(changes, Change{
-				fmt.Sprintf("setting --%s=%v", flag, saved), NotApplied, fmt.Sprintf("the cluster was created with %v, which cannot change", own),
+				fmt.Sprintf("setting --%s=%v", flag, saved), Skipped, fmt.Sprintf("the cluster was created with %v, which cannot change", own),
 			})
 		}
 	}

@@ -51,7 +51,8 @@ func MergeUsers(into, saved *pdpb.AccessPolicy, existing Existing, caller Caller
 		}
 		switch {
 		case user.Name == own.GetName():
-			m.leave(what, "you are this user, so it keeps its present secrets and rights")
+			m.keepCaller(what, own, user)
+		case existing == Skip && proto.Equal(access.Find(into.Users, user.Name), user):
 		case !namespacesExist(user, into):
 			m.leave(what, "the cluster lacks the namespace of this user, or of one of its tokens")
 		case byCertificate && identifies(caller.Certificate, user):
@@ -66,10 +67,49 @@ func MergeUsers(into, saved *pdpb.AccessPolicy, existing Existing, caller Caller
 	if proto.Size(saved.Quota) > 0 && !proto.Equal(saved.Quota, into.Quota) && m.admit("quota of the cluster", proto.Size(into.Quota) > 0) {
 		into.Quota = saved.Quota
 	}
+	m.mergeNamespaces(into, saved)
 	if saved.Enabled && !into.Enabled {
 		m.leave("authentication", "THE CLUSTER IS OPEN to every client until you run miructl auth enable")
 	}
 	return m.changes, m.conflict
+}
+
+// MergeTokens adds the tokens of some users of a backup to the cluster's users with the same names, and
+// changes nothing else of them. It is for the tokens that were removed with a namespace.
+func MergeTokens(into *pdpb.AccessPolicy, holders []*pdpb.User, existing Existing) ([]Change, error) {
+	m := &merge{existing: existing}
+	for _, holder := range holders {
+		user := access.Find(into.Users, holder.Name)
+		for _, token := range holder.Tokens {
+			what, old := tokenName(holder, token), findToken(user, token.Id)
+			switch {
+			case user == nil:
+				m.leave(what, "the cluster lacks this user")
+			case user.Namespace != "":
+				m.leave(what, "the cluster's user with this name belongs to a namespace")
+			case proto.Equal(old, token):
+			case old != nil && old.Namespace != token.Namespace: // its applications would reach other keys
+				m.leave(what, "the user has a token with this ID for other keys")
+			case m.admit(what, old != nil):
+				user.Tokens = slices.DeleteFunc(user.Tokens, func(s *pdpb.Secret) bool { return s == old })
+				user.Tokens = append(user.Tokens, token)
+			}
+		}
+	}
+	return m.changes, m.conflict
+}
+
+func tokenName(of *pdpb.User, token *pdpb.Secret) string {
+	return fmt.Sprintf("token %s of user %s", token.Id, of.Name)
+}
+
+func findToken(of *pdpb.User, id string) *pdpb.Secret {
+	for _, token := range of.GetTokens() {
+		if token.Id == id {
+			return token
+		}
+	}
+	return nil
 }
 
 // merge collects the decisions of MergeUsers.
@@ -95,6 +135,32 @@ func (m *merge) admit(what string, exists bool) bool {
 	}
 	m.leave(what, "the cluster has its own; --existing overwrite replaces it")
 	return false
+}
+
+// keepCaller names each token that the caller's user does not get back, because an application may use it.
+func (m *merge) keepCaller(what string, own, saved *pdpb.User) {
+	m.changes = append(m.changes, Change{what, Skipped, "you are this user, so it keeps its present secrets and rights"})
+	for _, token := range saved.Tokens {
+		if !proto.Equal(findToken(own, token.Id), token) {
+			m.leave(tokenName(saved, token), "you are this user; create another token for its applications")
+		}
+	}
+}
+
+// mergeNamespaces gives the namespaces that exist in both policies the quotas and options of the backup.
+func (m *merge) mergeNamespaces(into, saved *pdpb.AccessPolicy) {
+	for _, n := range saved.Namespaces {
+		own := access.Find(into.Namespaces, n.Name)
+		if own == nil || own.Removing || n.Removing {
+			continue
+		}
+		if proto.Size(n.Quota) > 0 && !proto.Equal(n.Quota, own.Quota) && m.admit("quota of namespace "+n.Name, proto.Size(own.Quota) > 0) {
+			own.Quota = n.Quota
+		}
+		if n.OrderedPipelines && !own.OrderedPipelines && m.admit("ordered pipelines of namespace "+n.Name, false) {
+			own.OrderedPipelines = true
+		}
+	}
 }
 
 // keptCertificates maps certificate names to the cluster's users that the backup does not replace.

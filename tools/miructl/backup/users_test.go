@@ -87,3 +87,25 @@ func TestAUserWithTheCertificateOfAnotherIsLeftOut(t *testing.T) {
 		}
 	}
 }
+
+func TestATokenIsRestoredOrNamed(t *testing.T) {
+	with := func(name, namespace string) *pdpb.User {
+		return &pdpb.User{Name: name, Tokens: []*pdpb.Secret{{Id: "ci", Namespace: namespace}}}
+	}
+	cluster := &pdpb.AccessPolicy{Users: []*pdpb.User{{Name: "lost"}, with("same", "shop"), with("moved", "other"), {Name: "me"}}}
+	tokens, _ := MergeTokens(cluster, []*pdpb.User{with("lost", "shop"), with("same", "shop"), with("moved", "shop"), with("gone", "shop")}, Overwrite)
+	users, _ := MergeUsers(cluster, &pdpb.AccessPolicy{Users: []*pdpb.User{with("me", ""), with("lost", "shop"), with("moved", "other")}}, Skip, Caller{User: "me"})
+	got := ""
+	for _, c := range append(tokens, users...) {
+		got += fmt.Sprintf("%s: %s\n", c.Outcome, c.What)
+	}
+	const want = `applied: token ci of user lost
+not applied: token ci of user moved
+not applied: token ci of user gone
+skipped: user me
+not applied: token ci of user me
+`
+	if got != want {
+		t.Errorf("the changes are:\n%s", got)
+	}
+}

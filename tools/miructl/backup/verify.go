@@ -23,15 +23,23 @@ func (m Manifest) Check(ctx context.Context, at Location) (Attachments, error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, f := range m.Files {
-		switch size, found := sizes[f.Name]; {
-		case !found:
-			return nil, damage(at, f.Name, "the file is missing")
-		case size != f.Stored:
-			return nil, damage(at, f.Name, fmt.Sprintf("the file has %s, the manifest says %d", plural.Of(size, "byte"), f.Stored))
-		}
+	if err := compareSizes(at, m.Files, sizes); err != nil {
+		return nil, err
 	}
 	return m.attachments(ctx, at, sizes)
+}
+
+// compareSizes looks for files in a listing.
+func compareSizes(at Location, files []File, sizes map[string]int64) error {
+	for _, f := range files {
+		switch size, found := sizes[f.Name]; {
+		case !found:
+			return damage(at, f.Name, "the file is missing")
+		case size != f.Stored:
+			return damage(at, f.Name, fmt.Sprintf("the file has %s, the manifest says %d", plural.Of(size, "byte"), f.Stored))
+		}
+	}
+	return nil
 }
 
 // Unlock is Check with the attachments decrypted.

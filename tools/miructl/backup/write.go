@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -25,8 +24,11 @@ func (r *restoration) write(ctx context.Context, batch []*kvpb.Record) error {
 	for i, record := range batch {
 		left[i].Record = record
 	}
+	var allKept []*kvpb.Record
 	err := r.retry(ctx, func(ctx context.Context) (err error) {
-		left, err = r.attempt(ctx, left)
+		var kept []*kvpb.Record
+		left, kept, err = r.attempt(ctx, left)
+		allKept = append(allKept, kept...)
 		return err
 	})
 	for _, p := range left {
@@ -34,12 +36,15 @@ func (r *restoration) write(ctx context.Context, batch []*kvpb.Record) error {
 			r.unknown.Add(1)
 		}
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	return r.compareKept(ctx, allKept)
 }
 
-// attempt sends what is left once. It returns what is still left, and the first
-// error.
-func (r *restoration) attempt(ctx context.Context, batch []pending) (left []pending, first error) {
+// attempt sends what is left once. It returns what is still left, the records whose keys exist,
+// and the first error.
+func (r *restoration) attempt(ctx context.Context, batch []pending) (left []pending, kept []*kvpb.Record, first error) {
 	records := make([]*kvpb.Record, len(batch))
 	for i, p := range batch {
 		records[i] = p.Record
@@ -67,10 +72,11 @@ func (r *restoration) attempt(ctx context.Context, batch []pending) (left []pend
 			r.written.Add(1)
 		} else {
 			r.existing.Add(1)
+			kept = append(kept, p.Record)
 		}
 		r.progress(p.Record)
 	}
-	return left, first
+	return left, kept, first
 }
 
 // worse prefers the error that is not retryable.
@@ -104,7 +110,7 @@ func same(a client.Answer, r *kvpb.Record) bool {
 	if !a.Record.Expiry.IsZero() {
 		expiry = uint64(a.Record.Expiry.UnixMilli())
 	}
-	return a.Found && a.Record.Type == client.TypeString && bytes.Equal(a.Record.Value, r.Value) && expiry == r.ExpiryMs
+	return hasValue(a, r) && expiry == r.ExpiryMs
 }
 
 // retry calls do until it succeeds, fails permanently or has failed for too long.

@@ -30,6 +30,7 @@ type createFlags struct {
 
 	stringsOnly bool
 	recipients  backup.Recipients
+	shortfalls  *shortfalls
 }
 
 func newBackupCreate(e *env) *cobra.Command {
@@ -44,16 +45,17 @@ transaction whole or absent. Making it pauses writes for some milliseconds, and
 needs admin on all keys. Without a cut, each record was current at some time
 during the backup, and a large collection that is written all the time fails it.
 
-A failed or interrupted backup removes its files. If the settings or users cannot
-be read, the backup is made without them, with a warning.` + locationHelp,
+A failed or interrupted backup removes its files.
+Exit code 7: the backup was made, but without a cut, or without the settings,
+namespaces or users.` + locationHelp,
 		Args: cobra.MatchAll(cobra.ExactArgs(1), noPipe),
 	}
-	var flags createFlags
+	flags := createFlags{shortfalls: addShortfallFlag(cmd, "the backup lacks its cut, settings, namespaces or users")}
 	s3, recipients := addS3Flags(cmd), addRecipientFlags(cmd)
 	rate := cmd.Flags().String("rate", "", "maximum `bytes` of keys and values to read per second, such as 20MiB (default unlimited)")
 	cmd.Flags().BoolVar(&flags.users, "users", false, "also save users, roles and quotas, with the hashes of passwords and tokens; needs the role admin")
 	cmd.Flags().BoolVar(&flags.stringsOnly, "strings-only", false, "leave out the collections, so that releases 0.1 and 0.2 can restore the backup")
-	cmd.Flags().StringVar(&flags.cut, "cut", "auto", "whether the backup is of one moment: auto (warn if it cannot be), require or off")
+	cmd.Flags().StringVar(&flags.cut, "cut", "auto", "whether the backup is of one moment: auto (make an incomplete backup if it cannot be), require or off")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		if !slices.Contains([]string{"auto", "require", "off"}, flags.cut) {
 			return misuse{fmt.Errorf("--cut %q: choose auto, require or off", flags.cut)}
@@ -95,9 +97,11 @@ func (e *env) createBackup(ctx context.Context, cmd *cobra.Command, kv *client.C
 	o.StringsOnly = flags.stringsOnly
 	o.Recipients = flags.recipients
 	o.Warn = func(message string) { warnf(cmd, "%s", message) }
+	var lacking []string
 	o.Attachments = e.readAttachments(ctx, flags.users, func(name string, err error) {
 		if err != nil && ctx.Err() == nil {
 			warnf(cmd, "the backup will hold no %s: %v", name, err)
+			lacking = append(lacking, name)
 		}
 	})
 	if flags.cut != "off" {
@@ -112,7 +116,16 @@ func (e *env) createBackup(ctx context.Context, cmd *cobra.Command, kv *client.C
 		return backupError(fmt.Errorf("stopped after %s; no backup was made: %w", plural.Of(p.Records.Load(), "key"), err))
 	}
 	view := createdView{viewBackup(to, m, o.Attachments), p.Retries.Load(), p.Restarts.Load(), time.Since(begin).Seconds()}
-	return e.show(cmd, view, view.show)
+	if len(lacking) > 0 {
+		flags.shortfalls.addf("the backup lacks the %s", strings.Join(lacking, " and the "))
+	}
+	if view.Cut == nil && flags.cut != "off" {
+		flags.shortfalls.addf("the backup is not of one moment")
+	}
+	if err := e.show(cmd, view, view.show); err != nil {
+		return err
+	}
+	return flags.shortfalls.err("the keys are saved")
 }
 
 // readAttachments reads what a backup holds beside the keys. A backup of the keys alone is better than

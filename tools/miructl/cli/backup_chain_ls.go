@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/jedib0t/go-pretty/v6/table"
@@ -28,10 +29,13 @@ type chainView struct {
 	Encrypted bool      `json:"encrypted"`
 	// EndedBy says why the next chain does not continue this one.
 	EndedBy string `json:"ended_by,omitempty"`
+	// Behind says why the newest chain does not restore the present.
+	Behind string `json:"behind,omitempty"`
 }
 
 // describeChains describes the chains of a location, also those that cannot be restored.
 func describeChains(ctx context.Context, progress io.Writer, at backup.Location, ids backup.Identities, verify bool) (views []chainView, failed error) {
+	began := time.Now()
 	chains, err := backup.ReadChains(ctx, at, ids)
 	if err == nil && len(chains) == 0 {
 		err = fmt.Errorf("%w in %s: its follower has written no delta yet", backup.ErrNoBackup, at)
@@ -43,6 +47,8 @@ func describeChains(ctx context.Context, progress io.Writer, at backup.Location,
 		v := viewChain(at, c)
 		if i+1 < len(chains) {
 			v.EndedBy = chains[i+1].First.BrokenBy
+		} else {
+			v.Behind = whyBehind(c, began)
 		}
 		err := c.Check()
 		if err == nil && verify {
@@ -59,7 +65,23 @@ func describeChains(ctx context.Context, progress io.Writer, at backup.Location,
 		}
 		views, failed = append(views, v), errors.Join(failed, err)
 	}
+	if failed == nil && !slices.ContainsFunc(views, func(v chainView) bool { return v.Bases > 0 }) {
+		failed = fmt.Errorf("%w in %s: it has no complete base, so nothing can be restored until backup follow has written one", backup.ErrNoBackup, at)
+	}
 	return views, failed
+}
+
+// lateGrace is the time after three intervals at which cluster health calls a backup late.
+const lateGrace = 30 * time.Second
+
+func whyBehind(newest *backup.Chain, now time.Time) string {
+	if age := now.Sub(newest.Last.Time); age > 3*newest.Last.Interval()+lateGrace {
+		return fmt.Sprintf("has had no delta for %v", age.Round(time.Second))
+	}
+	if len(newest.Bases) == 0 {
+		return "has no base in its newest chain"
+	}
+	return ""
 }
 
 func viewChain(at backup.Location, c *backup.Chain) chainView {

@@ -32,7 +32,6 @@ type followRun struct {
 	log     *slog.Logger
 	to      backup.Location
 	options backup.FollowOptions
-	users   bool
 
 	routers []string
 	// reconnect ends the follower, so that it starts again with other routers.
@@ -41,6 +40,8 @@ type followRun struct {
 	newest    *backup.Delta
 	// failing are the calls to the placement driver that were warned of, and have not succeeded since.
 	failing map[string]bool
+	// unread is why the last delta lacks changes to the settings, namespaces or users.
+	unread error
 }
 
 func newBackupFollow(e *env) *cobra.Command {
@@ -49,7 +50,8 @@ func newBackupFollow(e *env) *cobra.Command {
 		Short: "Keep a continuous backup, which restores to any time",
 		Long: `Write a base, and then at each interval a delta with the keys that have changed, until
 it is stopped. Each delta is of one moment: backup restore --at goes to any of them.
-It writes new bases, and removes what no time within --keep needs.
+It writes new bases, and removes what no time within --keep needs. It also checks
+its files, and writes a base as soon as it finds that the present cannot be restored.
 
 Started again with the same location, it goes on where it stopped. A second follower
 of a location waits, and takes over when the first has stopped. If changes are lost,
@@ -65,7 +67,7 @@ until backup forget.` + locationHelp,
 	cmd.Flags().Var((*spanFlag)(&r.options.Keep), "keep", "how far back a restore can go")
 	cmd.Flags().Var((*spanFlag)(&r.options.BaseEvery), "base-every", "interval of the bases (default 1d, or --keep if that is less)")
 	rate := cmd.Flags().String("rate", "", "maximum `bytes` of keys and values that a base reads per second, such as 20MiB (default unlimited)")
-	cmd.Flags().BoolVar(&r.users, "users", false, "also save users, roles and quotas, with the hashes of passwords and tokens")
+	cmd.Flags().BoolVar(&r.options.Users, "users", false, "also save users, roles and quotas, with the hashes of passwords and tokens")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		if r.options.Rate, err = parseRate(*rate); err != nil {
 			return misuse{err}
@@ -88,6 +90,10 @@ until backup forget.` + locationHelp,
 func (r *followRun) run(ctx context.Context) error {
 	o := r.options
 	o.Attach, o.Report = r.attachments, r.report
+	o.ConfirmCluster = func(ctx context.Context) error {
+		_, _, err := r.env.findRouters(ctx) // it refuses those of another cluster
+		return err
+	}
 	o.Log = func(message string) { r.log.Info(message) }
 	o.Warn = func(message string) { r.log.Warn(message) }
 	for ctx.Err() == nil {
@@ -113,9 +119,13 @@ func (r *followRun) attachments(ctx context.Context) backup.Attachments {
 	ctx, cancel := context.WithTimeout(ctx, followPDTimeout)
 	defer cancel()
 	var namespacesKnown bool
-	attached := r.env.readAttachments(ctx, r.users, func(name string, err error) {
+	r.unread = nil
+	attached := r.env.readAttachments(ctx, r.options.Users, func(name string, err error) {
 		namespacesKnown = namespacesKnown || name == backup.NamespacesAttachment && err == nil
 		r.warnOnce("the deltas lack changes to the "+name, err)
+		if err != nil {
+			r.unread = fmt.Errorf("the deltas lack changes to the %s: %w", name, err)
+		}
 	})
 	// A missing attachment means no change, so the removal of the last namespace needs an empty one.
 	if namespacesKnown && attached[backup.NamespacesAttachment] == nil {
@@ -136,12 +146,14 @@ func (r *followRun) report(ctx context.Context, s backup.Status) {
 	status := &pdpb.BackupStatus{Location: reportedName(r.to.String()), IntervalMs: uint64(r.options.Every.Milliseconds()), LacksBase: !s.HasBase}
 	if s.Err != nil {
 		status.Error = fmt.Sprintf("%.1000s", s.Err.Error())
+	} else if r.unread != nil && s.HasBase { // without a base, health would take it for the cause of that
+		status.Error = fmt.Sprintf("%.1000s", r.unread.Error())
 	}
 	if s.Newest != nil {
 		status.NewestMs = uint64(s.Newest.Time.UnixMilli())
 	}
-	if s.First != nil && s.First.BrokenBy != "" {
-		status.BrokenMs, status.BrokenBy = uint64(s.First.Time.UnixMilli()), s.First.BrokenBy
+	if s.Gap.Cause != "" {
+		status.BrokenMs, status.BrokenBy = uint64(s.Gap.End.UnixMilli()), fmt.Sprintf("%.1000s", s.Gap.Cause)
 	}
 	asking, cancel := context.WithTimeout(ctx, followPDTimeout)
 	defer cancel()

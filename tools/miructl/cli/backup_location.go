@@ -71,7 +71,7 @@ func noPipe(cmd *cobra.Command, locations []string) error {
 
 // backupError gives the errors that scripts branch on their exit codes.
 func backupError(err error) error {
-	for _, no := range []error{backup.ErrDamaged, backup.ErrNoBackup, backup.ErrNotEmpty, backup.ErrConflict, backup.ErrUserConflict} {
+	for _, no := range []error{backup.ErrDamaged, backup.ErrPruned, backup.ErrNoBackup, backup.ErrNotEmpty, backup.ErrConflict, backup.ErrUserConflict} {
 		if errors.Is(err, no) {
 			return negative{err}
 		}

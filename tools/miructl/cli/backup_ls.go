@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,11 +25,13 @@ has its size. --verify reads all data and compares it with the manifest.
 The kind is cut for a backup of one moment, and scan for any other.
 For backup follow, it shows the times that each chain restores; only --verify looks at
 the data of its deltas. Without --identity, it verifies encrypted files by their checksums.
-Exit code 6: a backup is damaged or missing.` + locationHelp,
+Exit code 6: a backup is damaged or missing, or has no base.
+Exit code 7, with --verify: a continuous backup does not reach the present.` + locationHelp,
 		Args: cobra.MatchAll(cobra.MinimumNArgs(1), noPipe),
 	}
 	s3, identities := addS3Flags(cmd), addIdentityFlag(cmd)
 	verify := cmd.Flags().Bool("verify", false, "read everything")
+	shortfalls := addShortfallFlag(cmd, "--verify finds that a continuous backup does not reach the present")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		view := backupsView{Backups: []backupView{}}
 		ids, err := identities.read()
@@ -50,10 +53,18 @@ Exit code 6: a backup is damaged or missing.` + locationHelp,
 		if err := e.show(cmd, view, view.show); err != nil {
 			return err
 		}
-		return backupError(errors.Join(failures...))
+		for _, c := range view.Chains {
+			if *verify && c.Behind != "" {
+				shortfalls.addf("%s %s", c.Dir, c.Behind)
+			}
+		}
+		return cmp.Or(backupError(errors.Join(failures...)), shortfalls.err("the files are intact, but do not reach the present"))
 	}
 	return cmd
 }
+
+// maxVerifications bounds how often a verification begins, if pruning overtakes it.
+const maxVerifications = 3
 
 // add describes a location, also one that cannot be read.
 func (v *backupsView) add(ctx context.Context, progress io.Writer, at backup.Location, ids backup.Identities, verify bool) error {
@@ -61,6 +72,9 @@ func (v *backupsView) add(ctx context.Context, progress io.Writer, at backup.Loc
 	switch {
 	case isFollowed(ctx, at, err):
 		chains, err := describeChains(ctx, progress, at, ids, verify)
+		for attempt := 1; attempt < maxVerifications && errors.Is(err, backup.ErrPruned); attempt++ {
+			chains, err = describeChains(ctx, progress, at, ids, verify)
+		}
 		v.Chains = append(v.Chains, chains...)
 		return err
 	case err != nil:

@@ -201,7 +201,24 @@ func (s *restoreScope) addMissing(p *pdpb.AccessPolicy) error {
 	return nil
 }
 
-// narrowUsers leaves only the users of --namespace and their roles in a backup's policy.
+// tokenHolders returns the users outside --namespace that have tokens for it, with only those tokens.
+func (s *restoreScope) tokenHolders(saved *pdpb.AccessPolicy) (holders []*pdpb.User) {
+	if s.namespace == "" {
+		return nil
+	}
+	for _, u := range proto.CloneOf(saved).Users {
+		remove(&u.Tokens, func(token *pdpb.Secret) bool { return token.Namespace != s.namespace })
+		for _, token := range u.Tokens {
+			token.Namespace = s.toNamespace
+		}
+		if len(u.Tokens) > 0 {
+			holders = append(holders, u)
+		}
+	}
+	return holders
+}
+
+// narrowUsers leaves only --namespace, its users and their roles in a backup's policy.
 func (s *restoreScope) narrowUsers(saved *pdpb.AccessPolicy) {
 	if s.namespace == "" {
 		return
@@ -213,5 +230,9 @@ func (s *restoreScope) narrowUsers(saved *pdpb.AccessPolicy) {
 		roles = append(roles, u.Roles...)
 	}
 	remove(&saved.Roles, func(r *pdpb.AccessRole) bool { return !slices.Contains(roles, r.Name) })
+	remove(&saved.Namespaces, func(n *pdpb.Namespace) bool { return n.Name != s.namespace })
+	for _, n := range saved.Namespaces {
+		n.Name = s.toNamespace
+	}
 	saved.Quota = nil
 }

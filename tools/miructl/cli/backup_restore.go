@@ -24,6 +24,7 @@ type restoreRun struct {
 	options                      backup.RestoreOptions
 	settings, users, noKeys, yes bool
 	scope                        restoreScope
+	shortfalls                   *shortfalls
 
 	from     backup.Location
 	source   restoreSource
@@ -42,17 +43,19 @@ From the location of backup follow, it restores the last delta that is not after
 and prints its time. It needs room in $TMPDIR for the deltas since their base.
 
 A setting is applied if the cluster has left it at its default and can satisfy it.
---users adds users, roles and quotas, and never changes your own user or its roles.
+--users adds users, roles and quotas, and never changes your own passwords or rights.
 The output lists what was applied and what was not.
 
 --prefix and --namespace restore a part, and --to-prefix and --to-namespace rename it.
 Only the place that it goes to must then be empty.
 
-Use --merge if the cluster is not empty, or to resume an interrupted restore.
+Use --merge if the cluster is not empty, or to resume an interrupted restore. It keeps
+the keys that exist, and lists those that differ from the backup.
 --existing overwrite replaces values and users, so it asks for confirmation.
 
 Exit code 6: the backup is damaged, the cluster is not empty, or, with --existing
-fail, it holds a key or user of the backup.` + locationHelp,
+fail, it holds a key or user of the backup.
+Exit code 7: something was not applied, or the backup has a gap at --at.` + locationHelp,
 		Args: cobra.MatchAll(cobra.ExactArgs(1), noPipe),
 	}
 	r, s3 := &restoreRun{env: e, cmd: cmd}, addS3Flags(cmd)
@@ -70,6 +73,7 @@ fail, it holds a key or user of the backup.` + locationHelp,
 	cmd.Flags().BoolVar(&r.options.DryRun, "dry-run", false, "check everything, and write nothing")
 	cmd.Flags().DurationVar(&r.options.Patience, "patience", time.Minute, "how long to retry one batch")
 	r.scope.addFlags(cmd)
+	r.shortfalls = addShortfallFlag(cmd, "something is not applied, or only a state from before a gap can be restored")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		if err := r.completeFlags(); err != nil {
 			return misuse{err}
@@ -115,7 +119,28 @@ func (r *restoreRun) run(ctx context.Context) error {
 		}
 		return err
 	}
-	return r.env.show(r.cmd, r.view, r.view.show)
+	if err := r.env.show(r.cmd, r.view, r.view.show); err != nil {
+		return err
+	}
+	return r.checkComplete()
+}
+
+func (r *restoreRun) checkComplete() error {
+	var lacking []string
+	for _, c := range r.view.Changes {
+		if c.Outcome == backup.NotApplied || c.Outcome == backup.Unknown {
+			lacking = append(lacking, c.What)
+		}
+	}
+	if len(lacking) == 1 {
+		r.shortfalls.addf("the restore lacks the %s", lacking[0])
+	} else if len(lacking) > 1 {
+		r.shortfalls.addf("the restore lacks the %s and %d more", lacking[0], len(lacking)-1)
+	}
+	if r.options.DryRun {
+		return r.shortfalls.err("not everything would be applied")
+	}
+	return r.shortfalls.err("not everything was applied")
 }
 
 // prepare reads what describes the backup, and asks for confirmation.
@@ -172,16 +197,27 @@ func (r *restoreRun) restore(ctx context.Context) (err error) {
 
 func (r *restoreRun) restoreKeys(ctx context.Context, kv *client.Client) error {
 	var p bulk.Progress
+	var differing differingKeys
+	r.options.Differs = differing.add
 	finish := draw(r.cmd.ErrOrStderr(), r.source.bytes*r.options.Passes(), p.Bytes.Load)
 	restored, err := backup.Restore(ctx, backup.To(kv), r.source.contents, r.options, &p)
 	finish()
 	r.view.Restored, r.view.Retries = restored, p.Retries.Load()
+	r.view.differingView = differing.sorted()
 	err = causeOfStop(ctx, err)
 	if selected := restored.Written + restored.Existing + restored.Expired + restored.LeftOut; err == nil && selected == 0 {
 		err = r.checkNothingSelected()
 	}
 	if err == nil || restored.Written+restored.Unknown == 0 {
 		return backupError(err)
+	}
+	err = fmt.Errorf("stopped after %s written: %w\n%s", plural.Of(restored.Written, "key"), err, r.howToResume(err))
+	return withUnknown(backupError(err), restored.Unknown)
+}
+
+func (r *restoreRun) howToResume(cause error) string {
+	if errors.Is(cause, backup.ErrPruned) {
+		return "The written keys are of the pruned time: remove them, or add --merge --existing overwrite."
 	}
 	resume := backup.Skip // Fail would meet the keys of this run
 	if r.options.Existing == backup.Overwrite {
@@ -194,8 +230,7 @@ func (r *restoreRun) restoreKeys(ctx context.Context, kv *client.Client) error {
 	if at := r.source.moment(); !at.IsZero() { // a relative time would move
 		flags += " --at " + at.Format(backup.TimeFormat)
 	}
-	err = fmt.Errorf("stopped after %s written: %w\n%s", plural.Of(restored.Written, "key"), err, resumeText(err, flags))
-	return withUnknown(backupError(err), restored.Unknown)
+	return resumeText(cause, flags)
 }
 
 func (r *restoreRun) report(changes ...backup.Change) {
@@ -208,6 +243,7 @@ type restoredView struct {
 	// At is the moment that a continuous backup has reached.
 	At time.Time `json:"at,omitzero"`
 	backup.Restored
+	differingView
 	Retries int64   `json:"retries"`
 	Seconds float64 `json:"seconds"`
 	// Changes are the differences in settings, users, roles and quotas.
@@ -236,6 +272,7 @@ func (v restoredView) show(out io.Writer) {
 	if v.NotSelected > 0 {
 		fmt.Fprintf(out, "not selected: %s\n", plural.Of(v.NotSelected, "key"))
 	}
+	v.showDiffering(out)
 	v.showChanges(out)
 }
 

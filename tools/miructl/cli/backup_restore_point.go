@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/miruvor/miruvor/tools/miructl/backup"
@@ -22,7 +23,7 @@ type restoreSource struct {
 
 // open checks the files, and returns the attachments.
 func (s *restoreSource) open(ctx context.Context, r *restoreRun) (backup.Attachments, error) {
-	at, err := parseMoment(s.at, time.Now())
+	at, err := parseMoment(s.at, time.Now().In(localZone()))
 	if err != nil {
 		return nil, misuse{fmt.Errorf("--at %.80q: %w", s.at, err)}
 	}
@@ -54,15 +55,32 @@ func (s *restoreSource) openPoint(ctx context.Context, r *restoreRun, ids backup
 		return nil, err
 	}
 	last := s.point.Last
+	noteGap(r.shortfalls, chains, last, at)
+	if err := r.shortfalls.err("nothing was restored"); err != nil {
+		return nil, err
+	}
+	s.point.Warn = func(message string) { warnf(r.cmd, "%s", message) }
 	s.contents, s.bytes = s.point, s.point.Bytes()
 	if s.shiftExpiries {
 		s.point.ShiftMs = uint64(max(0, time.Since(last.Time).Milliseconds()))
 	}
-	r.cmd.PrintErrf("restoring the state of %s, %v ago\n", last.Time.Local().Format(backup.TimeFormat), time.Since(last.Time).Round(time.Second))
-	if gap := at.Sub(last.Time); at != latestMoment && gap > 2*time.Duration(last.IntervalMs)*time.Millisecond {
-		warnf(r.cmd, "that is %v before --at, because the backup has no delta in between: see backup ls", gap.Round(time.Second))
-	}
+	r.cmd.PrintErrf("restoring the state of %s, %v ago\n", last.Time.In(localZone()).Format(backup.TimeFormat), time.Since(last.Time).Round(time.Second))
 	return s.point.Attachments(ctx)
+}
+
+// minGap keeps a slow delta from counting as a gap if the interval is very short.
+const minGap = 2 * time.Second
+
+// noteGap adds a shortfall if the delta that a restore has found is too old to stand for the time at.
+func noteGap(to *shortfalls, chains []*backup.Chain, found *backup.Delta, at time.Time) {
+	isLast := func(c *backup.Chain) bool { return c.Last.Link() == found.Link() }
+	reached := found.Time.In(localZone()).Format(backup.TimeFormat)
+	switch gap := at.Sub(found.Time); {
+	case gap >= time.Millisecond && slices.ContainsFunc(chains[:len(chains)-1], isLast):
+		to.addf("the nearest state is of %s, where a chain ends, and no later chain has a base by the time asked for (see backup ls)", reached)
+	case at != latestMoment && gap > max(minGap, 2*found.Interval()):
+		to.addf("the nearest state is of %s, %v before --at, because the backup has no delta in between", reached, gap.Round(time.Second))
+	}
 }
 
 // moment is the time of a point, or zero.

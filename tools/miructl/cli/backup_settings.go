@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -36,11 +37,15 @@ func (e *env) readSettings(ctx context.Context, pd *pdclient.Client) (backup.Set
 }
 
 // restoreSettings applies the settings of a backup, as far as the flags and the cluster allow.
-// Only with --settings is it an error that the cluster cannot be asked.
+// Only with --settings does the restore stop if the cluster cannot be asked.
 func (r *restoreRun) restoreSettings(ctx context.Context) error {
 	text, held := r.attached[backup.SettingsAttachment]
 	if !held {
-		r.report(backup.Change{What: "settings", Outcome: backup.NotApplied, Note: "the backup holds none"})
+		change := backup.Change{What: "settings", Outcome: backup.Skipped, Note: "the backup holds none"}
+		if r.cmd.Flags().Changed("settings") {
+			change.Outcome = backup.NotApplied
+		}
+		r.reportSetting(change)
 		return nil
 	}
 	var saved backup.Settings
@@ -53,18 +58,23 @@ func (r *restoreRun) restoreSettings(ctx context.Context) error {
 			return err
 		}
 		for _, change := range saved.Restore(ctx, to) {
-			if !r.settings && change.Outcome == backup.Applied {
-				change.Outcome, change.Note = backup.NotApplied, "--settings applies it"
-			}
-			r.report(change)
+			r.reportSetting(change)
 		}
 		return nil
 	})
 	if err == nil || r.settings && r.cmd.Flags().Changed("settings") {
 		return err
 	}
-	r.report(backup.Change{What: "settings", Outcome: backup.NotApplied, Note: err.Error()})
+	r.reportSetting(backup.Change{What: "settings", Outcome: backup.NotApplied, Note: err.Error()})
 	return nil
+}
+
+// reportSetting calls a difference skipped if the caller has not asked for the settings.
+func (r *restoreRun) reportSetting(change backup.Change) {
+	if !r.settings {
+		change.Outcome, change.Note = backup.Skipped, cmp.Or(change.Note, "--settings applies it")
+	}
+	r.report(change)
 }
 
 func (r *restoreRun) settingsTarget(ctx context.Context, pd *pdclient.Client) (to backup.SettingsTarget, err error) {

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -38,7 +39,6 @@ func (r *restoreRun) savedUsers() (*pdpb.AccessPolicy, error) {
 	if err != nil {
 		return nil, fmt.Errorf("cannot read the users of the backup; use the miructl that wrote it: %w", err)
 	}
-	r.scope.narrowUsers(saved)
 	return saved, nil
 }
 
@@ -49,6 +49,8 @@ func (r *restoreRun) restoreUsers(ctx context.Context, write bool) (changes []ba
 	if err != nil {
 		return nil, err
 	}
+	holders := r.scope.tokenHolders(saved)
+	r.scope.narrowUsers(saved)
 	caller, err := r.env.caller(ctx)
 	if err != nil {
 		return nil, err
@@ -61,6 +63,8 @@ func (r *restoreRun) restoreUsers(ctx context.Context, write bool) (changes []ba
 				return stop
 			}
 			changes, stop = backup.MergeUsers(p, saved, r.options.Existing, caller)
+			tokens, conflict := backup.MergeTokens(p, holders, r.options.Existing)
+			changes, stop = append(changes, tokens...), cmp.Or(stop, conflict)
 			if stop == nil && (!write || !anyApplied(changes)) {
 				stop = errNoChange
 			}
@@ -113,5 +117,5 @@ func (r *restoreRun) reportUsersLeftOut() {
 	if _, held := r.attached[backup.UsersAttachment]; held {
 		note = "--users restores them"
 	}
-	r.report(backup.Change{What: "users, roles and quotas", Outcome: backup.NotApplied, Note: note})
+	r.report(backup.Change{What: "users, roles and quotas", Outcome: backup.Skipped, Note: note})
 }

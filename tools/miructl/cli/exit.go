@@ -19,6 +19,7 @@ const (
 	codeUnknown     = 4   // may or may not have had its effect
 	codeUnreachable = 5   // no server answered
 	codeNo          = 6   // a negative answer: no such key, condition does not hold, files differ
+	codeIncomplete  = 7   // less than was asked for; see shortfalls
 	codeInterrupted = 130 // SIGINT or SIGTERM
 )
 
@@ -27,6 +28,9 @@ type misuse struct{ error }
 
 // negative is an answer that a script may want to branch on.
 type negative struct{ error }
+
+// incomplete means that a command can deliver only less than it was asked for.
+type incomplete struct{ error }
 
 // refusal is a request that miructl does not send, because the cluster cannot accept it.
 type refusal struct{ error }
@@ -66,6 +70,8 @@ func codeOf(ctx context.Context, err error) int {
 		return codeUsage
 	case errors.As(err, &no):
 		return codeNo
+	case errors.As(err, new(incomplete)):
+		return codeIncomplete
 	case errors.As(err, &down):
 		return codeUnreachable
 	case errors.Is(err, client.ErrRefused), pdclient.Refused(err), errors.As(err, new(refusal)):
