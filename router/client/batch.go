@@ -10,9 +10,9 @@ import (
 
 // Op is one write of a batch, or one operation of a [Txn]. It has copies of its key and value.
 type Op struct {
-	write   *kvpb.Write
-	get     *kvpb.GetRequest
-	warning warning
+	write    *kvpb.Write
+	get      *kvpb.GetRequest
+	mistakes mistakes
 }
 
 // copies copies a key and a value with one allocation. A canceled call may still be in an
@@ -166,7 +166,9 @@ func (c *Client) batchRequest(ops []Op) (*kvpb.BatchWriteRequest, error) {
 		if !op.isWrite() {
 			return nil, failure(nil, kvpb.Reason_REASON_INVALID_ARGUMENT, "operation %d is a GetOp, and a batch only writes: use Txn", i)
 		}
-		c.warn(op.warning)
+		if err := c.checkMistakes(op.mistakes); err != nil {
+			return nil, err
+		}
 		r.Writes[i] = op.write
 	}
 	return r, nil

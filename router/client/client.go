@@ -38,6 +38,9 @@ type Options struct {
 	// User and Password, or Token, authenticate the client; without them its certificate does.
 	// They travel in plain text unless Credentials encrypt the connections.
 	User, Password, Token string
+	// TokenSource, such as a [TokenFile], takes the place of a Token that expires or is rotated. A new
+	// token reopens the streams, so with NoSession the writes in flight then return ErrUnknown.
+	TokenSource TokenSource
 	// Log receives the cause of each outage once, and one warning for each kind of call that is
 	// probably a mistake, such as TTL(0). Nil disables logging.
 	Log *slog.Logger
@@ -62,6 +65,9 @@ func (o Options) validate() error {
 	if o.Token != "" && o.Password != "" {
 		return errors.New("client: give a Password or a Token, not both")
 	}
+	if o.TokenSource != nil && (o.Token != "" || o.Password != "") {
+		return errors.New("client: give a TokenSource without a Password or a Token")
+	}
 	return nil
 }
 
@@ -76,6 +82,7 @@ func (o Options) authorization() string { return dial.Header(o.User, o.Password,
 type Client struct {
 	options Options
 	routers []*endpoint
+	tokens  *tokens
 	window  *budget.Window   // of large writes
 	session *session.Session // nil with NoSession
 	next    atomic.Uint64    // spreads calls over the routers
@@ -103,12 +110,16 @@ func Open(ctx context.Context, routers string, o Options) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &Client{options: o, window: budget.NewWindow(writeWindowBytes)}
+	tokens, err := openTokens(ctx, o)
+	if err != nil {
+		return nil, err
+	}
+	c := &Client{options: o, tokens: tokens, window: budget.NewWindow(writeWindowBytes)}
 	if !o.NoSession {
 		c.session = session.New(rand.Uint64())
 	}
 	for _, addr := range addrs {
-		e, err := newEndpoint(addr, o)
+		e, err := newEndpoint(addr, o, tokens)
 		if err != nil {
 			c.Close()
 			return nil, fmt.Errorf("client: router %s: %w", addr, err)
@@ -142,7 +153,7 @@ func (c *Client) connect(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, c.options.Timeout)
 	defer cancel()
 	e, err := c.reach(ctx)
-	if err != nil || c.options.authorization() == "" {
+	if err != nil || c.options.authorization() == "" && c.options.TokenSource == nil {
 		return err
 	}
 	_, err = kvpb.NewKVClient(e.conn).BatchGet(ctx, &kvpb.BatchGetRequest{})

@@ -163,9 +163,12 @@ func miscounted(answers, keys int) *Error {
 //
 // After [ErrUnknown], load the key again from its first piece.
 func (c *Client) Load(ctx context.Context, key []byte, p Piece, options ...WriteOption) (Write, error) {
-	request := c.loadRequest(LoadOp{Key: key, Piece: p, Options: options})
+	request, err := c.loadRequest(LoadOp{Key: key, Piece: p, Options: options})
+	if err != nil {
+		return Write{}, err
+	}
 	var got *kvpb.LoadResponse
-	err := c.callLoad(ctx, "load", func(ctx context.Context, router kvpb.KVClient) (err error) {
+	err = c.callLoad(ctx, "load", func(ctx context.Context, router kvpb.KVClient) (err error) {
 		got, err = router.Load(ctx, request)
 		return err
 	})
@@ -183,9 +186,12 @@ type LoadOp struct {
 // not atomic, applies the loads in any order, and does not repeat one that has failed. A router of
 // release 0.3 refuses it as UNIMPLEMENTED.
 func (c *Client) BatchLoad(ctx context.Context, loads ...LoadOp) ([]Outcome, error) {
-	request := c.batchLoadRequest(loads)
+	request, err := c.batchLoadRequest(loads)
+	if err != nil {
+		return nil, err
+	}
 	var got *kvpb.BatchLoadResponse
-	err := c.callLoad(ctx, "batch_load", func(ctx context.Context, router kvpb.KVClient) (err error) {
+	err = c.callLoad(ctx, "batch_load", func(ctx context.Context, router kvpb.KVClient) (err error) {
 		got, err = router.BatchLoad(ctx, request)
 		return err
 	})
@@ -195,12 +201,16 @@ func (c *Client) BatchLoad(ctx context.Context, loads ...LoadOp) ([]Outcome, err
 	return outcomesOfLoads(got, len(loads))
 }
 
-func (c *Client) batchLoadRequest(loads []LoadOp) *kvpb.BatchLoadRequest {
+func (c *Client) batchLoadRequest(loads []LoadOp) (*kvpb.BatchLoadRequest, error) {
 	request := &kvpb.BatchLoadRequest{Loads: make([]*kvpb.LoadRequest, len(loads))}
 	for i, load := range loads {
-		request.Loads[i] = c.loadRequest(load)
+		one, err := c.loadRequest(load)
+		if err != nil {
+			return nil, err
+		}
+		request.Loads[i] = one
 	}
-	return request
+	return request, nil
 }
 
 func outcomesOfLoads(got *kvpb.BatchLoadResponse, loads int) ([]Outcome, error) {
@@ -217,14 +227,19 @@ func outcomesOfLoads(got *kvpb.BatchLoadResponse, loads int) ([]Outcome, error) 
 	return outcomes, nil
 }
 
-func (c *Client) loadRequest(load LoadOp) *kvpb.LoadRequest {
+func (c *Client) loadRequest(load LoadOp) (*kvpb.LoadRequest, error) {
 	o, p := gather(load.Options), load.Piece
-	c.warn(o.warning)
+	if o.when != 0 {
+		o.refusal = refuseOnlyWhen
+	}
+	if err := c.checkMistakes(o.mistakes); err != nil {
+		return nil, err
+	}
 	piece := &kvpb.Piece{Type: kvpb.ValueType(p.Type), Offset: p.Offset, Last: p.Last, Elements: make([]*kvpb.Element, len(p.Elements))}
 	for i, words := range p.Elements {
 		piece.Elements[i] = &kvpb.Element{Words: words}
 	}
-	return &kvpb.LoadRequest{Key: bytes.Clone(load.Key), Piece: piece, Expiry: o.expiry, Condition: o.condition}
+	return &kvpb.LoadRequest{Key: bytes.Clone(load.Key), Piece: piece, Expiry: o.expiry, Condition: o.condition}, nil
 }
 
 // callLoad repeats a call only if it had no effect, because loads have no session.

@@ -78,7 +78,7 @@ func (c *Client) callUnary(ctx context.Context, operation string, mayRepeat func
 		if err == nil {
 			return nil
 		}
-		failed := explain(ctx, err)
+		failed := p.attemptFailed(ctx, err)
 		if !mayRepeat(failed) && !isOldRouter(failed.cause) || !p.mayResume(ctx, failed, attempt) {
 			span.fail(failed)
 			return failed

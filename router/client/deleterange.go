@@ -83,7 +83,7 @@ func (c *Client) deleteInSteps(ctx context.Context, request *kvpb.DeleteRangeReq
 		if d.since != before {
 			attempt = 0
 		}
-		failed := explain(ctx, err)
+		failed := d.attemptFailed(ctx, err)
 		d.ambiguous = d.ambiguous || failed.Kind != kvpb.Kind_KIND_REFUSED || ctx.Err() != nil
 		// If a shard rejects the call as too old, start a new one. Deleting a key twice is harmless.
 		old := failed.Reason == kvpb.Reason_REASON_SESSION_EXPIRED || failed.Reason == kvpb.Reason_REASON_CLOCK_SKEW

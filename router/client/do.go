@@ -54,7 +54,9 @@ func (c *Client) tryRouters(ctx context.Context, r *kvpb.Request, write bool) (*
 		if sending != nil {
 			r.Session = sending.Stamp()
 		}
-		answer, failed := c.pick(nil).attempt(ctx, r, write, deadline)
+		router := c.pick(nil)
+		token := router.streamToken.Load()
+		answer, failed := router.attempt(ctx, r, write, deadline)
 		if failed == nil {
 			if ambiguousErr != nil {
 				ambiguousErr.overrideRefusals(answer)
@@ -62,6 +64,7 @@ func (c *Client) tryRouters(ctx context.Context, r *kvpb.Request, write bool) (*
 			return answer, nil
 		}
 		c.syncClock(failed)
+		c.tokens.replaceRefused(ctx, failed, token, deadline)
 		switch {
 		case failed.Kind == kvpb.Kind_KIND_UNKNOWN:
 			ambiguousErr = failed
@@ -102,6 +105,8 @@ func retryable(e *Error, write, inSession bool) bool {
 		return e.Kind == kvpb.Kind_KIND_REFUSED
 	case kvpb.Reason_REASON_CLOCK_SKEW:
 		return inSession
+	case kvpb.Reason_REASON_UNAUTHENTICATED:
+		return e.tokenReplaced
 	case kvpb.Reason_REASON_CONNECTION_LOST, kvpb.Reason_REASON_LEADERSHIP_LOST:
 		return !write || inSession
 	}

@@ -45,7 +45,8 @@ package client
 //	Get, BatchGet; a write and its options          kv.go; write.go, wire.go
 //	BatchWrite; Txn; Transact and its retries       batch.go; txn.go; transact.go
 //	Scan; DeleteRange; when either has stalled      scan.go; deleterange.go; watchdog.go
-//	Watch; its connections                          watch.go; watch_connections.go
+//	Watch; its connections                          watch.go; watch_stream.go
 //	how many large writes are in flight             largewrites.go
 //	spans                                           tracing.go
-//	warnings about options                          warnings.go
+//	warnings and errors about options               mistakes.go
+//	replacing a token                               token.go

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -23,19 +24,27 @@ type endpoint struct {
 	plain  bool // without TLS
 	conn   *grpc.ClientConn
 	stream *callstream.Stream
+	// streamToken is the token with which the stream was last opened.
+	streamToken atomic.Pointer[token]
 
 	watches watchStreams
 }
 
-func newEndpoint(addr string, o Options) (*endpoint, error) {
-	options := append(callstream.DialOptions(o.Credentials), dial.Authorization(o.User, o.Password, o.Token))
+func newEndpoint(addr string, o Options, tokens *tokens) (*endpoint, error) {
+	authorization := dial.Authorization(o.User, o.Password, o.Token)
+	if o.TokenSource != nil {
+		authorization = grpc.WithPerRPCCredentials(tokens)
+	}
+	options := append(callstream.DialOptions(o.Credentials), authorization)
 	newConn := func() (*grpc.ClientConn, error) { return dial.GRPC("dns:///"+addr, options...) }
 	conn, err := newConn()
 	if err != nil {
 		return nil, err
 	}
-	stream, err := callstream.New(callstream.Config{
-		Open:        func(ctx context.Context) (callstream.Wire, error) { return kvpb.NewKVClient(conn).Stream(ctx) },
+	plain := o.Credentials.Info().SecurityProtocol == "insecure"
+	e := &endpoint{addr: addr, plain: plain, conn: conn, watches: watchStreams{dial: newConn, tokens: tokens}}
+	e.stream, err = callstream.New(callstream.Config{
+		Open:        func(ctx context.Context) (callstream.Wire, error) { return e.openStream(ctx, tokens.current.Load()) },
 		Alive:       func(ctx context.Context) error { return check(ctx, conn) },
 		Conn:        conn,
 		ConnectWait: time.Second,
@@ -46,8 +55,16 @@ func newEndpoint(addr string, o Options) (*endpoint, error) {
 		_ = conn.Close()
 		return nil, err
 	}
-	plain := o.Credentials.Info().SecurityProtocol == "insecure"
-	return &endpoint{addr: addr, plain: plain, conn: conn, stream: stream, watches: watchStreams{dial: newConn}}, nil
+	return e, nil
+}
+
+func (e *endpoint) openStream(ctx context.Context, t *token) (callstream.Wire, error) {
+	e.streamToken.Store(t)
+	stream, err := kvpb.NewKVClient(e.conn).Stream(t.bind(ctx))
+	if err != nil {
+		return nil, err
+	}
+	return tokenWire{stream, t}, nil
 }
 
 // ping waits for a response from the router, unless waiting cannot help. It does not check

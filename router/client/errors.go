@@ -38,6 +38,8 @@ type Error struct {
 
 	nowMs uint64 // the store's time, with CLOCK_SKEW and SESSION_EXPIRED
 	cause error  // such as context.Canceled
+
+	tokenReplaced bool // with UNAUTHENTICATED: a retry would send another token
 }
 
 // Error writes the kind, the reason and the message.

@@ -67,7 +67,7 @@ func (c *Client) Scan(ctx context.Context, r Range) iter.Seq2[Record, error] {
 			if s.yielded > before {
 				attempt = 0
 			}
-			failed := explain(ctx, err)
+			failed := s.attemptFailed(ctx, err)
 			if !s.mayResume(ctx, failed, attempt) {
 				span.fail(failed)
 				yield(Record{}, failed)

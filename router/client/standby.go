@@ -43,14 +43,21 @@ func (w StandbyWriter) BatchWrite(ctx context.Context, ops ...Op) ([]Outcome, er
 
 // Load is like [Client.Load].
 func (w StandbyWriter) Load(ctx context.Context, key []byte, p Piece, options ...WriteOption) (Write, error) {
-	load := w.client.loadRequest(LoadOp{Key: key, Piece: p, Options: options})
+	load, err := w.client.loadRequest(LoadOp{Key: key, Piece: p, Options: options})
+	if err != nil {
+		return Write{}, err
+	}
 	got, err := w.send(ctx, &kvpb.StandbyWriteRequest{Call: &kvpb.StandbyWriteRequest_Load{Load: load}})
 	return Write{Applied: got.GetLoad().GetApplied(), Version: got.GetLoad().GetVersion()}, err
 }
 
 // BatchLoad is like [Client.BatchLoad].
 func (w StandbyWriter) BatchLoad(ctx context.Context, loads ...LoadOp) ([]Outcome, error) {
-	got, err := w.send(ctx, &kvpb.StandbyWriteRequest{Call: &kvpb.StandbyWriteRequest_BatchLoad{BatchLoad: w.client.batchLoadRequest(loads)}})
+	batch, err := w.client.batchLoadRequest(loads)
+	if err != nil {
+		return nil, err
+	}
+	got, err := w.send(ctx, &kvpb.StandbyWriteRequest{Call: &kvpb.StandbyWriteRequest_BatchLoad{BatchLoad: batch}})
 	if err != nil {
 		return nil, err
 	}

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -49,7 +50,8 @@ func (c *Client) Transact(ctx context.Context, fn func(*Tx) error) error {
 }
 
 // Tx is one run of the function given to [Client.Transact]. It is not safe for concurrent use, and
-// is valid only until that function returns.
+// is valid only until that function returns. After that Get fails. Put and Delete panic once the commit
+// has begun, because their writes would be missing from the transaction.
 type Tx struct {
 	client *Client
 	ctx    context.Context
@@ -58,7 +60,13 @@ type Tx struct {
 	err    error // prevents the commit, even if the function ignores it
 
 	conflicts int // of the earlier runs
+
+	// These detect a goroutine that outlives the function.
+	pendingReads      atomic.Int32
+	ended, committing atomic.Bool
 }
+
+const lateUse = "the transaction function has returned: it must wait for all work that uses its Tx"
 
 type knownKey struct {
 	Answer
@@ -68,6 +76,12 @@ type knownKey struct {
 // run calls fn and commits (T7).
 func (tx *Tx) run(fn func(*Tx) error) (conflict bool, err error) {
 	err = fn(tx)
+	tx.ended.Store(true)
+	if tx.pendingReads.Load() > 0 {
+		return false, errors.Join(err, failure(nil, kvpb.Reason_REASON_INVALID_ARGUMENT,
+			"the transaction function returned during a read, so nothing was written: wait for it"))
+	}
+	tx.committing.Store(err == nil)
 	if tx.err != nil {
 		if !errors.Is(err, tx.err) {
 			err = tx.err
@@ -121,6 +135,11 @@ func (tx *Tx) rewritten() []string {
 // Get reads a key. It sees the run's own writes, which have no version and expiry yet, and returns
 // the same record when called again.
 func (tx *Tx) Get(key []byte) (record Record, found bool, err error) {
+	tx.pendingReads.Add(1)
+	defer tx.pendingReads.Add(-1)
+	if tx.ended.Load() {
+		return Record{}, false, failure(nil, kvpb.Reason_REASON_INVALID_ARGUMENT, lateUse)
+	}
 	a, known := tx.known[string(key)]
 	if !known {
 		a.Record, a.Found, err = tx.client.Get(tx.ctx, key)
@@ -142,6 +161,7 @@ func (tx *Tx) Get(key []byte) (record Record, found bool, err error) {
 
 // Put writes a key at the commit. The options may set an expiry, but no condition.
 func (tx *Tx) Put(key, value []byte, options ...WriteOption) {
+	tx.checkWritable()
 	op := PutOp(key, value, options...)
 	put := op.write.GetPut()
 	if put.Condition != nil {
@@ -153,6 +173,13 @@ func (tx *Tx) Put(key, value []byte, options ...WriteOption) {
 
 // Delete removes a key at the commit.
 func (tx *Tx) Delete(key []byte) {
+	tx.checkWritable()
 	tx.known[string(key)] = knownKey{written: true}
 	tx.commit.Then = append(tx.commit.Then, DeleteOp(key))
+}
+
+func (tx *Tx) checkWritable() {
+	if tx.committing.Load() {
+		panic("client: " + lateUse)
+	}
 }

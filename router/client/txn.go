@@ -60,7 +60,14 @@ type TxnOutcome struct {
 
 // Txn runs a transaction in one atomic step. The cluster must be at feature level 3 or higher.
 func (c *Client) Txn(ctx context.Context, t Txn) (TxnResult, error) {
-	r := &kvpb.TxnRequest{ThenOps: c.txnOps(t.Then), ElseOps: c.txnOps(t.Else)}
+	for _, branch := range [][]Op{t.Then, t.Else} {
+		for _, op := range branch {
+			if err := c.checkMistakes(op.mistakes); err != nil {
+				return TxnResult{}, err
+			}
+		}
+	}
+	r := &kvpb.TxnRequest{ThenOps: txnOps(t.Then), ElseOps: txnOps(t.Else)}
 	for _, comparison := range t.If {
 		r.Compare = append(r.Compare, comparison.compare)
 	}
@@ -85,10 +92,9 @@ func (c *Client) Txn(ctx context.Context, t Txn) (TxnResult, error) {
 
 func (o Op) isWrite() bool { return o.get == nil }
 
-func (c *Client) txnOps(ops []Op) []*kvpb.TxnOp {
+func txnOps(ops []Op) []*kvpb.TxnOp {
 	out := make([]*kvpb.TxnOp, len(ops))
 	for i, op := range ops {
-		c.warn(op.warning)
 		if op.isWrite() {
 			out[i] = &kvpb.TxnOp{Is: &kvpb.TxnOp_Write{Write: cmp.Or(op.write, &kvpb.Write{})}}
 		} else {

@@ -94,6 +94,7 @@ func (c *Client) Watch(ctx context.Context, w Watch) iter.Seq2[Event, error] {
 				return
 			}
 			failed := explainWatch(ctx, err)
+			c.tokens.replaceRefused(ctx, failed, s.token, time.Now().Add(c.options.Timeout))
 			if !s.mayRetry(ctx, failed) {
 				yield(Event{}, failed)
 				return
@@ -115,6 +116,7 @@ type watcher struct {
 	yield   func(Event, error) bool
 	request *kvpb.WatchRequest
 	router  *endpoint // of the last attempt
+	token   *token    // of the last attempt
 	since   time.Time // of the call
 
 	reportOutages bool
@@ -138,6 +140,7 @@ func (s *watcher) run(ctx context.Context) error {
 		return err
 	}
 	defer subscription.close()
+	s.token = subscription.stream.token
 	for {
 		m, err := subscription.receive(ctx)
 		if err != nil {

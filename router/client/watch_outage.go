@@ -35,7 +35,7 @@ func (s *watcher) mayRetry(ctx context.Context, failed *Error) bool {
 		return false
 	case errors.Is(failed, ErrHistoryGone):
 		return s.request.WithState
-	case !errors.Is(failed, ErrTemporary) && failed.Reason != kvpb.Reason_REASON_CONNECTION_LOST:
+	case !errors.Is(failed, ErrTemporary) && failed.Reason != kvpb.Reason_REASON_CONNECTION_LOST && !failed.tokenReplaced:
 		return false
 	}
 	return s.established || time.Since(s.since) <= s.client.options.Timeout

@@ -24,7 +24,8 @@ const (
 // watchStreams carries all watches to one router on one stream, which lasts while it has watches.
 // It has a connection of its own, so no number of changes can make other calls wait.
 type watchStreams struct {
-	dial func() (*grpc.ClientConn, error)
+	dial   func() (*grpc.ClientConn, error)
+	tokens *tokens
 
 	// mu also guards the streams and their subscriptions.
 	mu      sync.Mutex
@@ -38,6 +39,7 @@ type watchStreams struct {
 type watchStream struct {
 	owner  *watchStreams
 	conn   *grpc.ClientConn
+	token  *token // with which it was opened
 	cancel context.CancelFunc
 	heard  atomic.Bool   // a message since the last health check
 	due    chan struct{} // there are controls
@@ -91,8 +93,9 @@ func (p *watchStreams) open() (err error) {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	s := &watchStream{owner: p, conn: p.conn, cancel: cancel, due: make(chan struct{}, 1), subscriptions: map[uint64]*subscription{}}
+	s.token = p.tokens.current.Load()
 	p.current = s
-	go func() { s.fail(s.receive(ctx)) }()
+	go func() { s.fail(s.token.explainEnd(s.receive(ctx))) }()
 	go s.checkHealth(ctx)
 	return nil
 }
@@ -122,7 +125,7 @@ func notify(c chan struct{}) {
 type watchWire = grpc.BidiStreamingClient[kvpb.WatchesRequest, kvpb.WatchesResponse]
 
 func (s *watchStream) receive(ctx context.Context) error {
-	wire, err := kvpb.NewKVClient(s.conn).Watches(ctx)
+	wire, err := kvpb.NewKVClient(s.conn).Watches(s.token.bind(ctx))
 	if err != nil {
 		return err
 	}

@@ -19,6 +19,7 @@ type watchdog struct {
 	client *Client
 	since  time.Time   // of the last progress
 	router *endpoint   // of the last attempt
+	token  *token      // of the last attempt
 	heard  atomic.Bool // progress since the last liveness check
 }
 
@@ -43,10 +44,18 @@ func (p *watchdog) deadline(ctx context.Context) time.Time {
 func (p *watchdog) begin(ctx context.Context) (_ context.Context, router kvpb.KVClient, end context.CancelFunc) {
 	e := p.client.pick(p.router)
 	p.router = e
+	p.token = p.client.tokens.current.Load()
 	ctx, cancel := context.WithCancelCause(ctx)
 	alive := func(ctx context.Context) error { return check(ctx, e.conn) }
 	go func() { cancel(callstream.WatchHealth(ctx, alive, &p.heard, func() bool { return true })) }()
 	return ctx, kvpb.NewKVClient(e.conn), func() { cancel(nil) }
+}
+
+// attemptFailed returns the error of the last attempt, and replaces its token if that was refused.
+func (p *watchdog) attemptFailed(ctx context.Context, err error) *Error {
+	failed := explain(ctx, err)
+	p.client.tokens.replaceRefused(ctx, failed, p.token, p.deadline(ctx))
+	return failed
 }
 
 // mayResume pauses before another attempt, or reports that there must be none. If a router is too old

@@ -6,6 +6,8 @@ import (
 	"math"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
@@ -17,7 +19,7 @@ type writeOptions struct {
 	expiry    *kvpb.Expiry
 	when      kvpb.ExpireWhen // of an Expire
 	previous  bool
-	warning   warning
+	mistakes
 }
 
 // TTL makes the record expire d after the write is applied. The minimum is 1 ms, so 0 does not
@@ -65,7 +67,7 @@ const (
 	WhenCutShort ExpireWhen = kvpb.ExpireWhen_EXPIRE_WHEN_CUT_SHORT
 )
 
-// OnlyWhen makes an Expire conditional. Other calls ignore it.
+// OnlyWhen makes an Expire conditional. Other calls refuse it.
 func OnlyWhen(w ExpireWhen) WriteOption { return func(o *writeOptions) { o.when = w } }
 
 // IfAbsent applies the write only if the key does not exist.
@@ -95,11 +97,16 @@ func ReturnPrevious() WriteOption {
 
 func when(c *kvpb.Condition) WriteOption {
 	return func(o *writeOptions) {
-		if o.condition != nil {
-			o.warning = warnConditions
+		if o.condition != nil && !implies(c, o.condition) {
+			o.refusal = refuseConditions
 		}
 		o.condition = c
 	}
+}
+
+// implies reports whether b holds whenever a does.
+func implies(a, b *kvpb.Condition) bool {
+	return proto.Equal(a, b) || b.GetPresent() && !a.GetAbsent()
 }
 
 func gather(options []WriteOption) writeOptions {
@@ -153,7 +160,9 @@ func (c *Client) IncrementFloat(ctx context.Context, key []byte, delta string) (
 }
 
 func (c *Client) write(ctx context.Context, op Op) (Write, error) {
-	c.warn(op.warning)
+	if err := c.checkMistakes(op.mistakes); err != nil {
+		return Write{}, err
+	}
 	answer, err := c.do(ctx, op.request(), true)
 	if err != nil {
 		return Write{}, err

@@ -44,9 +44,8 @@ func TestProbableMistakesAreLoggedOnce(t *testing.T) {
 		{"a TTL of 0", func(c *client.Client) { c.Put(ctx, k, k, client.TTL(0)) }},
 		{"a TTL of 0", func(c *client.Client) { c.BatchWrite(ctx, client.ExpireOp(k, client.TTL(time.Until(time.Time{})))) }},
 		{"a TTL of 0", func(c *client.Client) { c.Txn(ctx, client.Txn{Else: []client.Op{client.PutOp(k, k, client.TTL(0))}}) }},
-		{"several conditions", func(c *client.Client) { c.Delete(ctx, k, client.IfVersion(1), client.IfPresent()) }},
-		{"OnlyWhen", func(c *client.Client) { c.Delete(ctx, k, client.OnlyWhen(client.WhenAny)) }},
-		{"set an expiry", func(c *client.Client) { c.Append(ctx, k, k, client.TTL(time.Second)) }},
+		{"change an expiry", func(c *client.Client) { c.Delete(ctx, k, client.TTL(time.Second)) }},
+		{"ReturnPrevious", func(c *client.Client) { c.Append(ctx, k, k, client.ReturnPrevious()) }},
 	} {
 		var log strings.Builder
 		f := start(t, newData())
@@ -59,6 +58,61 @@ func TestProbableMistakesAreLoggedOnce(t *testing.T) {
 			t.Errorf("call %d logs %q, want %q", i, &log, c.warning)
 		}
 	}
+}
+
+func TestAWriteThatWouldIgnoreAConditionOrTTLIsRefused(t *testing.T) {
+	ctx, k := t.Context(), []byte("k")
+	kv := open(t, client.Options{}, start(t, newData()))
+	refused := func(_ any, err error) {
+		t.Helper()
+		if e, ok := errors.AsType[*client.Error](err); !ok || e.Reason != kvpb.Reason_REASON_INVALID_ARGUMENT {
+			t.Errorf("got %v", err)
+		}
+	}
+	refused(kv.Put(ctx, k, k, client.IfVersion(1), client.IfAbsent()))
+	refused(kv.Put(ctx, k, k, client.OnlyWhen(client.WhenAny)))
+	refused(kv.Append(ctx, k, k, client.TTL(time.Second)))
+	refused(kv.BatchWrite(ctx, client.IncrementOp(k, 1, client.TTL(time.Second))))
+	refused(kv.Txn(ctx, client.Txn{Else: []client.Op{client.IncrementOp(k, 1, client.TTL(time.Second))}}))
+	refused(kv.Load(ctx, k, client.Piece{}, client.IfVersion(1), client.IfAbsent()))
+	if put, err := kv.Put(ctx, k, k, client.IfAbsent(), client.IfAbsent()); err != nil || !put.Applied {
+		t.Errorf("the same condition twice: %+v, %v", put, err)
+	}
+}
+
+func TestATransactionFunctionMustWaitForItsReads(t *testing.T) {
+	f, reading := start(t, newData()), make(chan struct{}, 100)
+	f.play(func(r *kvpb.Request) (*kvpb.Response, bool) {
+		reading <- struct{}{}
+		return nil, string(r.GetGet().GetKey()) == "unanswered"
+	})
+	kv := open(t, client.Options{}, f)
+	err := kv.Transact(t.Context(), func(tx *client.Tx) error {
+		tx.Put([]byte("debit"), nil)
+		go tx.Get([]byte("unanswered"))
+		<-reading
+		return nil
+	})
+	if _, found, _ := kv.Get(t.Context(), []byte("debit")); found || !errors.Is(err, client.ErrRefused) {
+		t.Errorf("written: %v; error: %v", found, err)
+	}
+}
+
+func TestATxCannotBeUsedAfterItsFunction(t *testing.T) {
+	var late *client.Tx
+	open(t, client.Options{}, start(t, newData())).Transact(t.Context(), func(tx *client.Tx) error {
+		late = tx
+		return nil
+	})
+	if _, _, err := late.Get([]byte("k")); err == nil || !strings.Contains(err.Error(), "has returned") {
+		t.Errorf("Get: %v", err)
+	}
+	defer func() {
+		if recover() == nil {
+			t.Error("Put has dropped its write in silence")
+		}
+	}()
+	late.Put([]byte("k"), nil)
 }
 
 func TestDeleteRangeWarnsOfALimit(t *testing.T) {

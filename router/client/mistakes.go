@@ -1,0 +1,65 @@
+package client
+
+import "github.com/miruvor/miruvor/proto/kvpb"
+
+// warning describes a call that is valid but probably loses data by mistake. Such calls cannot be
+// refused, because programs may rely on their documented effect.
+type warning string
+
+const (
+	warnUnsetTTL warning = "a TTL of 0, or until the zero time, deletes the key after 1 ms: for no expiry, use Never or ExpireAt with the zero time"
+	warnLimit    warning = "DeleteRange ignores Limit and deletes the whole range: use DeletePrefix, DeleteBetween or DeleteFrom"
+	warnExpiry   warning = "only Put and Expire change an expiry; other writes ignore it"
+	warnPrevious warning = "only Put, Delete and Expire obey ReturnPrevious; other writes ignore it"
+)
+
+// refusal describes a write that would give a wrong result, because it cannot obey a condition or a TTL.
+type refusal string
+
+const (
+	refuseConditions refusal = "a write takes one condition, and this one has several: use Txn"
+	refuseOnlyWhen   refusal = "only Expire takes OnlyWhen: use IfAbsent, IfPresent, IfVersion or IfValue"
+	refuseExpiry     refusal = "only Put and Expire set an expiry: add an ExpireOp, and apply both with Atomically"
+)
+
+// mistakes is what is wrong with the options of a write.
+type mistakes struct {
+	warning warning
+	refusal refusal
+}
+
+// checkMistakes precedes the sending of a write.
+func (c *Client) checkMistakes(m mistakes) error {
+	if m.refusal != "" {
+		return failure(nil, kvpb.Reason_REASON_INVALID_ARGUMENT, "%s", m.refusal)
+	}
+	c.warn(m.warning)
+	return nil
+}
+
+// warn logs each warning once per client.
+func (c *Client) warn(w warning) {
+	if w == "" {
+		return
+	}
+	if _, logged := c.warned.LoadOrStore(w, true); !logged {
+		c.options.Log.Warn(string(w))
+	}
+}
+
+// op makes the Op of a write that was built from these options.
+func (o writeOptions) op(w *kvpb.Write) Op {
+	setsExpiry := w.GetPut() != nil || w.GetExpire() != nil
+	dropsExpiry := !setsExpiry && o.expiry != nil && !o.expiry.GetKeep()
+	switch {
+	case o.when != 0 && w.GetExpire() == nil:
+		o.refusal = refuseOnlyWhen
+	case dropsExpiry && (w.GetDelete() != nil || o.expiry.GetNever()): // no key outlives its time
+		o.warning = warnExpiry
+	case dropsExpiry:
+		o.refusal = refuseExpiry
+	case o.previous && !setsExpiry && w.GetDelete() == nil:
+		o.warning = warnPrevious
+	}
+	return Op{write: w, mistakes: o.mistakes}
+}

@@ -1,0 +1,172 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/singleflight"
+
+	"github.com/miruvor/miruvor/internal/dial"
+	"github.com/miruvor/miruvor/proto/kvpb"
+)
+
+// TokenSource supplies a token that can change while a client runs. The client asks for it in [Open],
+// and again when a router refuses the token. If the new one differs, calls, scans and watches continue
+// with it. A client makes one request at a time, and at most ten in a second.
+type TokenSource interface {
+	// Token must return when ctx ends. White space around the token is ignored.
+	Token(ctx context.Context) (string, error)
+}
+
+// TokenFile is a [TokenSource] that reads the file at this path.
+type TokenFile string
+
+// Token reads the file.
+func (f TokenFile) Token(context.Context) (string, error) {
+	text, err := os.ReadFile(string(f))
+	return string(text), err
+}
+
+// TokenFunc is a [TokenSource] that calls a function.
+type TokenFunc func(ctx context.Context) (string, error)
+
+// Token calls the function.
+func (f TokenFunc) Token(ctx context.Context) (string, error) { return f(ctx) }
+
+// tokenReadPause protects the source from a client whose calls are all refused.
+const tokenReadPause = 100 * time.Millisecond
+
+// tokens holds the token of Options.TokenSource that new gRPC calls send. Without a source that token
+// is empty and never replaced.
+//
+// An attempt notes the token before it starts, so it sends that one or a later one. After a refusal it is
+// repeated only if the noted token has been replaced. A stream sends its token once, so it ends then too.
+type tokens struct {
+	source  TokenSource
+	timeout time.Duration // of one read
+	current atomic.Pointer[token]
+
+	reads    singleflight.Group
+	nextRead time.Time // belongs to the running read
+}
+
+// token is one result of a source.
+type token struct {
+	text   string
+	inUse  context.Context // ends when it is replaced
+	retire context.CancelFunc
+}
+
+func newToken(text string) *token {
+	inUse, retire := context.WithCancel(context.Background())
+	return &token{text: text, inUse: inUse, retire: retire}
+}
+
+// openTokens reads the first token.
+func openTokens(ctx context.Context, o Options) (*tokens, error) {
+	t := &tokens{source: o.TokenSource, timeout: o.Timeout}
+	t.current.Store(newToken(""))
+	if t.source == nil {
+		return t, nil
+	}
+	if err := t.read(ctx); err != nil {
+		return nil, failure(err, kvpb.Reason_REASON_UNAUTHENTICATED, "cannot get a token: %v", err)
+	}
+	return t, nil
+}
+
+// replaceRefused reads the source again if failed refuses the token that was sent. It records in failed
+// whether a retry would send another token, or why there is none.
+func (t *tokens) replaceRefused(ctx context.Context, failed *Error, sent *token, deadline time.Time) {
+	if t.source == nil || failed.Reason != kvpb.Reason_REASON_UNAUTHENTICATED {
+		return
+	}
+	ctx, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
+	if err := t.awaitRead(ctx, sent); err != nil {
+		failed.Message += fmt.Sprintf("; cannot get a token: %v", err)
+		return
+	}
+	failed.tokenReplaced = t.current.Load() != sent
+}
+
+// awaitRead shares one read among all callers, so that read outlasts the context of each.
+func (t *tokens) awaitRead(ctx context.Context, sent *token) error {
+	if t.current.Load() != sent {
+		return nil
+	}
+	read := t.reads.DoChan("", func() (any, error) {
+		if t.current.Load() != sent {
+			return nil, nil
+		}
+		return nil, t.read(context.Background())
+	})
+	select {
+	case result := <-read:
+		return result.Err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func (t *tokens) read(ctx context.Context) error {
+	time.Sleep(time.Until(t.nextRead)) // limits the rate of reads
+	t.nextRead = time.Now().Add(tokenReadPause)
+	ctx, cancel := context.WithTimeout(ctx, t.timeout)
+	defer cancel()
+	text, err := t.source.Token(ctx)
+	if err != nil {
+		return err
+	}
+	text = strings.TrimSpace(text)
+	if text == "" || strings.ContainsFunc(text, func(r rune) bool { return r < ' ' || r > '~' }) {
+		return errors.New("the file or function must give one line of ASCII text")
+	}
+	if old := t.current.Load(); text != old.text {
+		t.current.Store(newToken(text))
+		old.retire()
+	}
+	return nil
+}
+
+// GetRequestMetadata implements credentials.PerRPCCredentials.
+func (t *tokens) GetRequestMetadata(context.Context, ...string) (map[string]string, error) {
+	return map[string]string{"authorization": dial.Header("", "", t.current.Load().text)}, nil
+}
+
+// RequireTransportSecurity is false, because a service mesh or a tunnel may do the encrypting.
+func (*tokens) RequireTransportSecurity() bool { return false }
+
+// bind returns the context of a stream, which ends with ctx or when the token is replaced.
+func (t *token) bind(ctx context.Context) context.Context {
+	ctx, cancel := context.WithCancel(ctx)
+	stop := context.AfterFunc(t.inUse, cancel)
+	context.AfterFunc(ctx, func() { stop() })
+	return ctx
+}
+
+// explainEnd names the cause for which bind has ended a stream. gRPC reports only a cancellation.
+func (t *token) explainEnd(err error) error {
+	if err != nil && t.inUse.Err() != nil {
+		return errors.New("the token was replaced")
+	}
+	return err
+}
+
+// tokenWire is the stream of calls, with the token that has opened it.
+type tokenWire struct {
+	kvpb.KV_StreamClient
+
+	token *token
+}
+
+// Recv implements callstream.Wire.
+func (w tokenWire) Recv() (*kvpb.Responses, error) {
+	responses, err := w.KV_StreamClient.Recv()
+	return responses, w.token.explainEnd(err)
+}
