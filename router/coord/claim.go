@@ -7,6 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"go.opentelemetry.io/otel/trace"
+
 	"github.com/miruvor/miruvor/router/client"
 )
 
@@ -168,7 +170,8 @@ func (c *Claim) keep() {
 
 // renew extends the key's life. The client retries until the claim's time is up.
 func (c *Claim) renew() error {
-	ctx := c.ctx
+	// Renewals would otherwise join the trace that took the claim, for as long as the claim lasts.
+	ctx := trace.ContextWithSpanContext(c.ctx, trace.SpanContext{})
 	if c.owner == nil {
 		ctx = context.WithoutCancel(ctx) // Release needs the version that this write creates
 	}
