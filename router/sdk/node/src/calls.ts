@@ -13,6 +13,7 @@ import {
   mismatch,
   type Outcome,
   type TxnResult,
+  withJSON,
 } from "./results.js";
 
 export async function get(
@@ -81,11 +82,11 @@ function decodeTxnAnswer(op: Get | Write, answer: pb.TxnAnswer["is"] | undefined
     case "write":
       return decodeWrite(answer.value.is);
     case "get":
-      return {
+      return withJSON({
         applied: false,
         version: 0n,
         record: answer.value.found ? decodeValue(toBytes(op.key), answer.value) : undefined,
-      };
+      });
     default:
       throw mismatch();
   }

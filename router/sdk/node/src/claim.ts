@@ -1,6 +1,7 @@
 // Locks and elections: a key with a TTL that its holder renews. They exclude those of Go and Python.
 
 import { randomBytes } from "node:crypto";
+import { once } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 import * as calls from "./calls.js";
 import type { Cluster } from "./cluster.js";
@@ -8,6 +9,7 @@ import { ClaimLostError, type MiruvorError, mayPass, own, RefusedError } from ".
 import * as limits from "./limits.js";
 import { type Comparison, type Condition, positive } from "./ops.js";
 import type { KeyValue, Outcome } from "./results.js";
+import { detached } from "./tracing.js";
 import { Watch, type WatchEvent } from "./watch.js";
 
 export interface ClaimOptions {
@@ -15,6 +17,8 @@ export interface ClaimOptions {
   ttlMs?: number;
   /** How long before the key's expiry a claim that cannot be renewed ends. Default 1,000 plus a tenth of ttlMs. */
   marginMs?: number;
+  /** Bounds the wait, which then throws an error named TimeoutError. By default it has no bound. */
+  timeoutMs?: number;
   /** Ends the wait, which then throws the signal's reason. It has no effect on a claim. */
   signal?: AbortSignal;
 }
@@ -61,10 +65,33 @@ export class Contender {
     }
   }
 
-  async acquire(signal?: AbortSignal): Promise<Claim> {
+  async acquire({ signal, timeoutMs }: ClaimOptions): Promise<Claim> {
+    signal?.throwIfAborted();
+    const stop = new AbortController();
+    const abort = () => stop.abort(signal?.reason);
+    const timeOut = () =>
+      stop.abort(Object.assign(new Error(`the key was not acquired in ${timeoutMs} ms`), { name: "TimeoutError" }));
+    const timer =
+      timeoutMs === undefined ? undefined : setTimeout(timeOut, positive("timeoutMs", timeoutMs, limits.maxTimerMs));
+    signal?.addEventListener("abort", abort);
+    try {
+      const contest = this.#contend(stop.signal);
+      // During an outage, an attempt in flight can take half of the TTL. The caller waits only briefly for it.
+      const gaveUp = once(stop.signal, "abort").then(() => sleep(limits.cleanupTimeoutMs, undefined, { ref: false }));
+      const claim = await Promise.race([contest, gaveUp]);
+      if (claim) return claim;
+      contest.then((late) => late.release()).catch(() => {}); // after an error the key expires
+      throw stop.signal.reason;
+    } finally {
+      clearTimeout(timer);
+      signal?.removeEventListener("abort", abort);
+    }
+  }
+
+  async #contend(signal: AbortSignal): Promise<Claim> {
     try {
       for (;;) {
-        signal?.throwIfAborted();
+        signal.throwIfAborted();
         try {
           const claim = await this.#attempt();
           if (claim) return claim;
@@ -185,7 +212,7 @@ export class Claim {
     this.held = { key: contender.key, when: { value: contender.owner } };
     this.#contender = contender;
     this.#sinceRenewal = sinceSent;
-    void this.#keepRenewing();
+    void detached(() => this.#keepRenewing());
   }
 
   /** Aborts with a ClaimLostError when the claim ends. Pass it to the work that the claim protects. */
@@ -207,6 +234,11 @@ export class Claim {
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.release();
+  }
+
+  /** Gives the fence as a decimal string, because JSON has no bigint. */
+  toJSON(): object {
+    return { ...this, fence: String(this.fence) };
   }
 
   async #keepRenewing(): Promise<void> {

@@ -3,6 +3,7 @@ import { type Claim, type ClaimOptions, Contender, type Leader, leaderOf, leader
 import { Cluster, type Options } from "./cluster.js";
 import * as limits from "./limits.js";
 import { type Bytes, type Condition, type PutOptions, type Txn, toBytes, type Write } from "./ops.js";
+import { checkOps, checkOptions, checkTxn } from "./options.js";
 import type { KeyValue, Outcome, TxnResult } from "./results.js";
 import { type ScanOptions, scan } from "./scan.js";
 import { type Transaction, Transactions } from "./transact.js";
@@ -18,6 +19,7 @@ export interface CallOptions {
  * It fails at once for a wrong password, for a certificate that does not match, and for an address that is no router's.
  */
 export async function connect(routers: string | readonly string[], options: Options = {}): Promise<Client> {
+  checkOptions("connect", options);
   const cluster = new Cluster(routers, options);
   try {
     await cluster.connect();
@@ -49,11 +51,13 @@ export class Client {
 
   /** Reads a key. It sees every acknowledged write, unless staleMs lets a replica of that age answer. */
   async get(key: Bytes, options: CallOptions & { staleMs?: number } = {}): Promise<KeyValue | undefined> {
+    checkOptions("get", options);
     return calls.get(this.#cluster, toBytes(key), this.#deadline(options), options.staleMs);
   }
 
   /** Writes a key. */
   async put(key: Bytes, value: Bytes, options: CallOptions & PutOptions = {}): Promise<Outcome> {
+    checkOptions("put", options);
     return calls.write(this.#cluster, { ...options, op: "put", key, value }, this.#deadline(options));
   }
 
@@ -62,16 +66,19 @@ export class Client {
     key: Bytes,
     options: CallOptions & { when?: Condition; returnPrevious?: boolean } = {},
   ): Promise<Outcome> {
+    checkOptions("delete", options);
     return calls.write(this.#cluster, { ...options, op: "delete", key }, this.#deadline(options));
   }
 
   /** Adds to a decimal integer of 64 bits, and returns the sum. An absent key counts as 0. */
   async increment(key: Bytes, delta: bigint | number = 1, options: CallOptions = {}): Promise<bigint> {
+    checkOptions("increment", options);
     return (await calls.write(this.#cluster, { op: "increment", key, delta }, this.#deadline(options))).sum ?? 0n;
   }
 
   /** Sets the TTL of a key, or with null removes it. */
   async expire(key: Bytes, ttlMs: number | null, options: CallOptions & { when?: Condition } = {}): Promise<Outcome> {
+    checkOptions("expire", options);
     return calls.write(this.#cluster, { ...options, op: "expire", key, ttlMs }, this.#deadline(options));
   }
 
@@ -80,6 +87,7 @@ export class Client {
     keys: readonly Bytes[],
     options: CallOptions & { oneMoment?: boolean } = {},
   ): Promise<(KeyValue | undefined)[]> {
+    checkOptions("batchGet", options);
     const encoded = keys.map(toBytes);
     const deadline = this.#deadline(options);
     if (options.oneMoment && keys.length > 0) {
@@ -102,11 +110,15 @@ export class Client {
 
   /** Applies up to 1,024 writes, not atomically. If only some fail, it throws BatchError. */
   async batchWrite(ops: readonly Write[], options: CallOptions = {}): Promise<Outcome[]> {
+    checkOptions("batchWrite", options);
+    checkOps(ops);
     return calls.batch(this.#cluster, ops, this.#deadline(options));
   }
 
   /** Compares, reads and writes any keys in one atomic step. */
   async txn(txn: Txn, options: CallOptions = {}): Promise<TxnResult> {
+    checkOptions("txn", options);
+    checkTxn(txn);
     return calls.txn(this.#cluster, txn, this.#deadline(options));
   }
 
@@ -115,6 +127,7 @@ export class Client {
    * should have no other effects. If it throws, nothing is written.
    */
   async transact<T>(fn: (tx: Transaction) => T | Promise<T>, options: CallOptions = {}): Promise<T> {
+    checkOptions("transact", options);
     return this.#transactions.run(fn, this.#deadline(options));
   }
 
@@ -130,17 +143,20 @@ export class Client {
 
   /** Waits for a lock, also through outages. */
   async lock(key: Bytes, options: ClaimOptions = {}): Promise<Claim> {
-    return new Contender(this.#cluster, toBytes(key), "", options).acquire(options.signal);
+    checkOptions("lock", options);
+    return new Contender(this.#cluster, toBytes(key), "", options).acquire(options);
   }
 
   /** Takes a lock, or returns undefined if it has a holder. */
-  async tryLock(key: Bytes, options: Omit<ClaimOptions, "signal"> = {}): Promise<Claim | undefined> {
+  async tryLock(key: Bytes, options: Omit<ClaimOptions, "signal" | "timeoutMs"> = {}): Promise<Claim | undefined> {
+    checkOptions("tryLock", options);
     return new Contender(this.#cluster, toBytes(key), "", options).tryAcquire();
   }
 
   /** Waits until this process leads. Others see the value, such as its address. */
   async campaign(key: Bytes, value: string, options: ClaimOptions = {}): Promise<Claim> {
-    return new Contender(this.#cluster, toBytes(key), ` ${toBytes(value)}`, options).acquire(options.signal);
+    checkOptions("campaign", options);
+    return new Contender(this.#cluster, toBytes(key), ` ${toBytes(value)}`, options).acquire(options);
   }
 
   /** Reads the leader of an election. One that has died is named until its key expires. */
@@ -149,8 +165,9 @@ export class Client {
   }
 
   /** Yields the leader of an election, and then each change. */
-  observe(key: Bytes, { signal }: { signal?: AbortSignal } = {}): AsyncGenerator<Leader | undefined, void> {
-    return leaders(this.watch({ key, withState: true, signal }));
+  observe(key: Bytes, options: { signal?: AbortSignal } = {}): AsyncGenerator<Leader | undefined, void> {
+    checkOptions("observe", options);
+    return leaders(this.watch({ key, withState: true, signal: options.signal }));
   }
 
   #deadline({ timeoutMs }: CallOptions): number {

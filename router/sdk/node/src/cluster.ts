@@ -3,12 +3,13 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { create, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
 import { type Credentials, checkCredentials } from "./connection.js";
-import { closedError, fromDetail, isOutcome, isRetried, MiruvorError, RefusedError } from "./errors.js";
+import { closedError, fromDetail, isOutcome, isRetried, MiruvorError, own, RefusedError } from "./errors.js";
 import * as pb from "./kv_pb.js";
 import * as limits from "./limits.js";
 import { positive } from "./ops.js";
 import { type Request, Router } from "./router.js";
 import { Session } from "./session.js";
+import { Token } from "./token.js";
 import { Span } from "./tracing.js";
 import { Window } from "./window.js";
 
@@ -29,6 +30,7 @@ type Answer = pb.Response["answer"];
 /** Sends each call to the next reachable router. */
 export class Cluster {
   readonly session = new Session();
+  readonly token: Token;
   readonly #timeoutMs: number;
   readonly #routers: Router[];
   readonly #small = new Window(limits.maxSmallCalls);
@@ -40,10 +42,11 @@ export class Cluster {
 
   constructor(routers: string | readonly string[], options: Options) {
     checkCredentials(options);
+    this.token = new Token(options);
     this.#timeoutMs = positive("timeoutMs", options.timeoutMs ?? limits.timeoutMs, limits.maxTimerMs);
     this.#queueRoomBytes = positive("maxQueuedBytes", options.maxQueuedBytes ?? limits.maxQueuedBytes);
     this.#routers = parseAddresses(routers).map(
-      (address) => new Router(address, { ...options }, () => this.#onChange()),
+      (address) => new Router(address, { ...options }, this.token, () => this.#onChange()),
     );
   }
 
@@ -58,9 +61,10 @@ export class Cluster {
         resolve();
       };
     });
-    const reached = routers.find((r) => r.isUp);
-    if (reached?.failure?.reason === "UNAUTHENTICATED") throw reached.failure;
-    if (reached) return;
+    for (const { isUp, failure } of routers) {
+      if (failure?.reason === "UNAUTHENTICATED") throw failure;
+      if (isUp) return;
+    }
     const causes = routers.map((r) => r.failure?.detail ?? `${r.address} is silent`).join("; ");
     if (routers.every(isHopeless)) {
       throw new RefusedError("INVALID_ARGUMENT", `check the addresses and the TLS settings: ${causes}`);
@@ -143,6 +147,23 @@ export class Cluster {
     }
   }
 
+  /**
+   * Returns whether the error refuses the token that was sent, and a retry would send another one. If no token can
+   * be read, it adds the cause to the error.
+   */
+  async replaceToken(error: MiruvorError, sent: string, deadline: number): Promise<boolean> {
+    if (error.reason !== "UNAUTHENTICATED") return false;
+    try {
+      const replaced = await this.token.replace(sent, deadline);
+      for (const router of this.#routers) router.adoptToken();
+      return replaced;
+    } catch (failure) {
+      const cause = `; ${own(failure).detail}`;
+      Object.assign(error, { message: error.message + cause, detail: error.detail + cause });
+      return false;
+    }
+  }
+
   async #queue(window: Window, cost: number, size: number, deadline: number): Promise<void> {
     const memory = size + limits.queuedCallBytes;
     if (memory > this.#queueRoomBytes) {
@@ -157,7 +178,9 @@ export class Cluster {
   async #retry(request: Request): Promise<Answer> {
     let unknown: MiruvorError | undefined; // of an attempt that may have taken effect
     for (let attempt = 0; ; attempt++) {
-      const result = this.#closed ? closedError() : await this.pick().attempt(request);
+      const router = this.pick();
+      const token = router.streamToken;
+      const result = this.#closed ? closedError() : await router.attempt(request);
       let error: MiruvorError;
       if (result instanceof MiruvorError) {
         error = result;
@@ -175,7 +198,8 @@ export class Cluster {
       } else if (error.reason === "CLOCK_SKEW" && request.session && !unknown) {
         request.session.firstSentMs = this.session.nowMs();
       }
-      if (!isRetried(error) || !(await pause(attempt, request.deadline, error.retryAfterMs))) throw unknown ?? error;
+      const retried = isRetried(error) || (await this.replaceToken(error, token, request.deadline));
+      if (!retried || !(await pause(attempt, request.deadline, error.retryAfterMs))) throw unknown ?? error;
     }
   }
 }
@@ -199,7 +223,9 @@ function parseAddresses(routers: string | readonly string[]): string[] {
 
 function isHopeless({ failure }: Router): boolean {
   return (
-    !!failure && (["UNIMPLEMENTED", "INVALID_ARGUMENT"].includes(failure.reason) || tlsRefusal.test(failure.detail))
+    !!failure &&
+    (["UNIMPLEMENTED", "INVALID_ARGUMENT", "UNAUTHENTICATED"].includes(failure.reason) ||
+      tlsRefusal.test(failure.detail))
   );
 }
 

@@ -8,6 +8,7 @@ import * as grpc from "@grpc/grpc-js";
 import { fromDetail, type MiruvorError, RefusedError, UnknownOutcomeError } from "./errors.js";
 import { ErrorTrailerSchema } from "./kv_pb.js";
 import * as limits from "./limits.js";
+import { checkTLS } from "./options.js";
 
 const kv = "/miruvor.kv.v1.KV/";
 const channelOptions = {
@@ -33,13 +34,17 @@ export interface Credentials {
   user?: string;
   password?: string;
   token?: string;
+  /** A file with a token. It is read when the client connects, and again when a router refuses the token. */
+  tokenFile?: string;
+  /** Returns a token. It is called when the client connects, and again when a router refuses the token. */
+  tokenSource?: () => string | Promise<string>;
 }
 
-export function checkCredentials({ tls, password, token }: Credentials): void {
-  if (token && password) throw new TypeError("give a password or a token, not both");
-  if (token && /[^ -~]/.test(token)) {
-    throw new TypeError("the token has a line break or another character that no token has: trim it");
+export function checkCredentials({ tls, password, token, tokenFile, tokenSource }: Credentials): void {
+  if ([password, token, tokenFile, tokenSource].filter(Boolean).length > 1) {
+    throw new TypeError("give only one of password, token, tokenFile and tokenSource");
   }
+  checkTLS(tls);
   if (tls && !tls.cert !== !tls.key) throw new TypeError("TLS needs both cert and key, or neither");
 }
 
@@ -63,44 +68,42 @@ export class Connection {
   /** It takes no new calls, and closes after the last one. */
   retired = false;
   readonly #client: grpc.Client;
-  readonly #metadata = new grpc.Metadata();
+  readonly #login: string;
   readonly #watchdog: NodeJS.Timeout;
   #heard = false; // a message since the last health check
   #unary?: grpc.ClientUnaryCall; // the running probe or health check
 
   constructor(
     readonly address: string,
-    { tls, user, password, token }: Credentials,
+    { tls, user, password }: Credentials,
+    private readonly token: { readonly value: string },
     private readonly onClose: () => void,
   ) {
-    if (token) {
-      this.#metadata.set("authorization", `Bearer ${token}`);
-    } else if (user || password) {
-      this.#metadata.set("authorization", `Basic ${Buffer.from(`${user ?? ""}:${password ?? ""}`).toString("base64")}`);
-    }
-    const host = address.slice(0, address.lastIndexOf(":")).replace(/[[\]]/g, "");
+    this.#login = user || password ? Buffer.from(`${user ?? ""}:${password ?? ""}`).toString("base64") : "";
+    const host = hostOf(address);
     const security = tls ? loadTLS(tls, host) : grpc.credentials.createInsecure();
     // grpc-js would send an IP address as the server name, which Node deprecates. loadTLS checks the real one.
     const serverName = tls && isIP(host) ? { "grpc.ssl_target_name_override": "miruvor.invalid" } : {};
-    this.#client = new grpc.Client(`dns:///${address}`, security, { ...channelOptions, ...serverName });
+    const proxy = { "grpc.enable_http_proxy": isLoopback(host) ? 0 : 1 };
+    this.#client = new grpc.Client(`dns:///${address}`, security, { ...channelOptions, ...serverName, ...proxy });
     this.#watchdog = setInterval(() => this.#checkHealth(), limits.probeAfterMs).unref();
   }
 
   /** Returns an error unless a router answers and accepts the credentials. */
   async probe(): Promise<MiruvorError | undefined> {
-    const status = await this.#ask(`${kv}BatchGet`, this.#metadata);
+    const status = await this.#ask(`${kv}BatchGet`, this.#metadata());
     return status ? explain(this.address, status) : undefined;
   }
 
   /** Opens KV.Stream. Its write calls back when the router can take more. */
   openStream(waits: () => boolean): Call & { write(message: Buffer, done: () => void): void } {
-    const stream = this.#client.makeBidiStreamRequest(`${kv}Stream`, encoded, encoded, this.#metadata);
+    const stream = this.#client.makeBidiStreamRequest(`${kv}Stream`, encoded, encoded, this.#metadata());
     return { ...this.#track(stream, waits), write: (message, done) => stream.write(message, done) };
   }
 
   /** Starts a call with one request and a stream of responses. */
   start(method: string, request: Uint8Array, traceparent: string): Call {
-    const metadata = this.#metadata.clone();
+    const metadata = this.#metadata();
     if (traceparent) metadata.set("traceparent", traceparent);
     const stream = this.#client.makeServerStreamRequest(kv + method, encoded, encoded, Buffer.from(request), metadata);
     return this.#track(stream, () => true);
@@ -116,6 +119,16 @@ export class Connection {
     }
     this.#client.close();
     this.onClose();
+  }
+
+  #metadata(): grpc.Metadata {
+    const metadata = new grpc.Metadata();
+    if (this.token.value) {
+      metadata.set("authorization", `Bearer ${this.token.value}`);
+    } else if (this.#login) {
+      metadata.set("authorization", `Basic ${this.#login}`);
+    }
+    return metadata;
   }
 
   #track(stream: grpc.ClientReadableStream<Buffer>, waits: () => boolean): Call {
@@ -182,6 +195,23 @@ export class Connection {
   }
 }
 
+function hostOf(address: string): string {
+  return address.slice(0, address.lastIndexOf(":")).replace(/[[\]]/g, "");
+}
+
+function isLoopback(host: string): boolean {
+  return /^(localhost|127(\.\d+){3}|[0:]+:0*1)$/i.test(host);
+}
+
+/** Names the variable of a proxy, but not its value, which may contain a password. */
+function withProxyHint(address: string, cause: string): string {
+  const name = ["grpc_proxy", "https_proxy", "http_proxy"].find((name) => process.env[name]);
+  if (!name || isLoopback(hostOf(address))) return cause;
+  // grpc-js drops the cause when a proxy fails.
+  const explained = cause.replace("Last error: undefined", "The proxy is unreachable or has refused");
+  return `${explained} (${name} is set: the connection uses that proxy unless no_proxy lists the router)`;
+}
+
 function loadTLS({ ca, key, cert }: TLS, host: string): grpc.ChannelCredentials {
   try {
     return grpc.credentials.createSsl(readPEM(ca), readPEM(key), readPEM(cert), {
@@ -220,6 +250,6 @@ function explain(address: string, status: grpc.ServiceError): MiruvorError {
     case grpc.status.PERMISSION_DENIED:
       return new RefusedError(grpc.status[status.code], `router ${address}: ${status.details}`);
     default:
-      return new UnknownOutcomeError("CONNECTION_LOST", `router ${address}: ${status.details}`);
+      return new UnknownOutcomeError("CONNECTION_LOST", withProxyHint(address, `router ${address}: ${status.details}`));
   }
 }

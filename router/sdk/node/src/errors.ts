@@ -46,6 +46,13 @@ export class FaultError extends UnknownOutcomeError {}
 /** A lock or a leadership has ended, and another process may have it. */
 export class ClaimLostError extends MiruvorError {}
 
+keepNames({ MiruvorError, RefusedError, UnknownOutcomeError, FaultError, ClaimLostError });
+
+/** Names each class for its key, which a minifier does not shorten. */
+export function keepNames(classes: Record<string, object>): void {
+  for (const [value, named] of Object.entries(classes)) Object.defineProperty(named, "name", { value });
+}
+
 export function fromDetail(detail: ErrorDetail): MiruvorError {
   const kind =
     detail.kind === Kind.REFUSED ? RefusedError : detail.kind === Kind.FAULT ? FaultError : UnknownOutcomeError;

@@ -29,6 +29,12 @@ export const probeTimeoutMs = 3000;
 // A stream that ends sooner does not reset the pause between reconnects.
 export const stableAfterMs = 1000;
 
+// The least time between two reads of a token's file or function, and the longest that one may take.
+export const tokenReadPauseMs = 100;
+export const tokenReadTimeoutMs = 10_000;
+// Bounds the warnings about unknown options, whose names may come from data.
+export const maxWarnings = 256;
+
 export const claimTtlMs = 10_000;
 export const minValidityMs = 100;
 // Bounds the removal of a key when the caller has given up.

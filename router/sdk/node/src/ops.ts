@@ -60,8 +60,9 @@ function encodeCondition(when: Condition | undefined): MessageInitShape<typeof p
   if (when === "present") return { is: { case: "present", value: true } };
   if (typeof when === "object" && when !== null) {
     // A record has both, and its version is the stricter one.
-    if ("version" in when && typeof when.version === "bigint") return { is: { case: "version", value: when.version } };
-    if ("value" in when) return { is: { case: "value", value: toBytes(when.value) } };
+    const version = "version" in when ? when.version : undefined;
+    if (typeof version === "bigint") return { is: { case: "version", value: version } };
+    if (version === undefined && "value" in when) return { is: { case: "value", value: toBytes(when.value) } };
   }
   throw new TypeError('a condition is "absent", "present", { version } with a bigint, or { value }');
 }
@@ -96,7 +97,9 @@ export function encodeWrite(write: Write) {
       return { case: "increment", value: { key, condition, delta: encodeDelta(write.delta ?? 1) } } as const;
     case "expire": {
       const expiry =
-        write.ttlMs === null ? ({ is: { case: "never", value: true } } as const) : encodeExpiry(write.ttlMs);
+        write.ttlMs === null
+          ? ({ is: { case: "never", value: true } } as const)
+          : encodeExpiry(positive("ttlMs", write.ttlMs));
       return { case: "expire", value: { key, condition, expiry } } as const;
     }
     default:

@@ -1,6 +1,6 @@
 // What calls return.
 
-import { FaultError, MiruvorError } from "./errors.js";
+import { FaultError, keepNames, MiruvorError } from "./errors.js";
 import * as pb from "./kv_pb.js";
 
 /** A key's value at one version. */
@@ -21,6 +21,11 @@ export class KeyValue {
   /** The value, decoded as UTF-8. */
   get text(): string {
     return this.value.toString();
+  }
+
+  /** Gives the version as a decimal string, because JSON has no bigint, and adds the text. */
+  toJSON?(): object {
+    return { ...this, version: String(this.version), text: this.text };
   }
 }
 
@@ -63,12 +68,23 @@ export class BatchError extends MiruvorError {
   }
 }
 
+keepNames({ BatchError });
+
+/** Lets JSON.stringify write an outcome, which stays a plain object for comparisons. */
+export function withJSON(outcome: Outcome): Outcome {
+  return Object.defineProperty(outcome, "toJSON", { value: outcomeToJSON, writable: true, configurable: true });
+}
+
+function outcomeToJSON(this: Outcome): object {
+  return { ...this, version: String(this.version), sum: this.sum?.toString() };
+}
+
 export function mismatch(): MiruvorError {
   return new FaultError("FAULT", "the router's response does not match the request");
 }
 
 export function failed(error: MiruvorError): Outcome {
-  return { applied: false, version: 0n, error };
+  return withJSON({ applied: false, version: 0n, error });
 }
 
 /** Copies the value, which would otherwise keep its whole message in memory. */
@@ -102,5 +118,5 @@ export function decodeWrite(answer: pb.Response["answer"] | pb.WriteAnswer["is"]
       throw mismatch();
   }
   if (answer.value.previous) outcome.previous = decodeRecord(answer.value.previous);
-  return outcome;
+  return withJSON(outcome);
 }

@@ -7,6 +7,7 @@ import { type Call, Connection, type Credentials } from "./connection.js";
 import { closedError, fromDetail, MiruvorError, RefusedError, UnknownOutcomeError } from "./errors.js";
 import * as pb from "./kv_pb.js";
 import * as limits from "./limits.js";
+import type { Token } from "./token.js";
 
 /** A call, over all its attempts. */
 export interface Request {
@@ -31,6 +32,8 @@ export class Router {
   isUp = false;
   /** Why the stream is down, or why the router refuses the credentials. Unset before the first attempt. */
   failure?: MiruvorError;
+  /** The token with which the stream was opened. */
+  streamToken = "";
   readonly #connections = new Set<Connection>();
   #streamConnection?: Connection;
   readonly #closing = new AbortController();
@@ -42,6 +45,7 @@ export class Router {
   constructor(
     readonly address: string,
     private readonly credentials: Credentials,
+    private readonly token: Token,
     private readonly onChange: () => void,
   ) {
     void this.#run();
@@ -67,6 +71,11 @@ export class Router {
     return ([...this.#connections].find(hasRoom) ?? this.#connect()).start(method, request, traceparent);
   }
 
+  /** Ends a stream that was opened with an earlier token. Its calls are retried on the next one. */
+  adoptToken(): void {
+    if (this.isUp && this.streamToken !== this.token.value) this.#streamConnection?.close("the token was replaced");
+  }
+
   close(): void {
     this.#closing.abort();
     this.#goDown(closedError(), true);
@@ -90,6 +99,8 @@ export class Router {
 
   /** Serves one stream until it fails. */
   async #serve(): Promise<never> {
+    await this.token.replace("");
+    this.#closing.signal.throwIfAborted();
     const connection = this.#connect();
     this.#streamConnection = connection;
     try {
@@ -102,6 +113,7 @@ export class Router {
         throw refusal;
       }
       this.#closing.signal.throwIfAborted();
+      this.streamToken = this.token.value;
       const stream = connection.openStream(() => this.#unanswered.size > 0);
       const write = () => {
         if (connection.retired) return;
@@ -123,7 +135,7 @@ export class Router {
   }
 
   #connect(): Connection {
-    const connection: Connection = new Connection(this.address, this.credentials, () =>
+    const connection: Connection = new Connection(this.address, this.credentials, this.token, () =>
       this.#connections.delete(connection),
     );
     this.#connections.add(connection);

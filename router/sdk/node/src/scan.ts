@@ -5,6 +5,7 @@ import { type Cluster, pause } from "./cluster.js";
 import { isRetried, own } from "./errors.js";
 import * as pb from "./kv_pb.js";
 import { type Bytes, encodeStale, positive, toBytes } from "./ops.js";
+import { checkOptions, checkPrefix } from "./options.js";
 import { decodeRecord, type KeyValue } from "./results.js";
 import { Span } from "./tracing.js";
 
@@ -28,6 +29,7 @@ export async function* scan(cluster: Cluster, options: ScanOptions): AsyncGenera
   let deadline = cluster.deadline();
   try {
     for (let attempt = 0; ; attempt++) {
+      const token = cluster.token.value;
       try {
         const encoded = toBinary(pb.ScanRequestSchema, request);
         for await (const message of cluster.stream("Scan", encoded, span.traceparent, options.signal)) {
@@ -42,7 +44,8 @@ export async function* scan(cluster: Cluster, options: ScanOptions): AsyncGenera
         return;
       } catch (failure) {
         const error = own(failure);
-        const resumes = isRetried(error) || error.reason === "EPOCH_STALE";
+        const resumes =
+          isRetried(error) || error.reason === "EPOCH_STALE" || (await cluster.replaceToken(error, token, deadline));
         if (resumes && (await pause(attempt, deadline, error.retryAfterMs))) continue;
         span.fail(error);
         throw error;
@@ -54,9 +57,8 @@ export async function* scan(cluster: Cluster, options: ScanOptions): AsyncGenera
 }
 
 function encodeScan(options: ScanOptions): pb.ScanRequest {
-  // A string in its place would select all keys.
-  if (typeof options !== "object" || options instanceof Uint8Array)
-    throw new TypeError("give scan options, such as { prefix }");
+  checkOptions("scan", options);
+  checkPrefix(options);
   return create(pb.ScanRequestSchema, {
     prefix: toBytes(options.prefix ?? ""),
     start: toBytes(options.start ?? ""),

@@ -1,7 +1,20 @@
-import { type Span as ApiSpan, SpanKind, SpanStatusCode, TraceFlags, trace } from "@opentelemetry/api";
+import {
+  type Span as ApiSpan,
+  context,
+  ROOT_CONTEXT,
+  SpanKind,
+  SpanStatusCode,
+  TraceFlags,
+  trace,
+} from "@opentelemetry/api";
 import { MiruvorError } from "./errors.js";
 
 const tracer = trace.getTracer("miruvor");
+
+/** Runs background work outside the caller's trace, which it would prolong. */
+export function detached<T>(work: () => T): T {
+  return context.with(ROOT_CONTEXT, work);
+}
 
 /** The span of one call with all its attempts. It does nothing unless the application has set a provider. */
 export class Span {

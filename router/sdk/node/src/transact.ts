@@ -4,6 +4,7 @@ import * as calls from "./calls.js";
 import { type Cluster, pause } from "./cluster.js";
 import { RefusedError } from "./errors.js";
 import { type Bytes, type Comparison, type PutOptions, toBytes, type Write } from "./ops.js";
+import { checkOptions } from "./options.js";
 import { KeyValue } from "./results.js";
 import { Window } from "./window.js";
 
@@ -24,18 +25,27 @@ class Run implements Transaction {
   readonly written = new Set<string>();
   /** Prevents the commit, even if the function catches it. */
   failure?: unknown;
+  pendingReads = 0;
+  ended = false;
   readonly #known = new Map<string, KeyValue | undefined>();
 
   constructor(private readonly read: (key: Buffer) => Promise<KeyValue | undefined>) {}
 
-  async get(given: Bytes): Promise<KeyValue | undefined> {
+  async get(given: Bytes, options: unknown = {}): Promise<KeyValue | undefined> {
+    this.#checkCall("tx.get", options);
     const key = toBytes(given);
     const name = key.toString("latin1");
     if (this.#known.has(name)) return this.#known.get(name);
-    const record = await this.read(key).catch((error) => {
+    let record: KeyValue | undefined;
+    this.pendingReads++;
+    try {
+      record = await this.read(key);
+    } catch (error) {
       this.failure = error;
       throw error;
-    });
+    } finally {
+      this.pendingReads--;
+    }
     // A concurrent get or put may have been faster.
     if (this.#known.has(name)) return this.#known.get(name);
     this.#known.set(name, record);
@@ -43,16 +53,24 @@ class Run implements Transaction {
     return record;
   }
 
-  put(key: Bytes, value: Bytes, { ttlMs, keepTtl }: Pick<PutOptions, "ttlMs" | "keepTtl"> = {}): void {
+  put(key: Bytes, value: Bytes, options: Pick<PutOptions, "ttlMs" | "keepTtl"> = {}): void {
+    this.#checkCall("tx.put", options);
+    const { ttlMs, keepTtl } = options;
     const record = new KeyValue(toBytes(key), toBytes(value), 0n);
     this.writes.push({ op: "put", key: record.key, value: record.value, ttlMs, keepTtl });
     this.#noteWrite(record.key, record);
   }
 
-  delete(given: Bytes): void {
+  delete(given: Bytes, options: unknown = {}): void {
+    this.#checkCall("tx.delete", options);
     const key = toBytes(given);
     this.writes.push({ op: "delete", key });
     this.#noteWrite(key, undefined);
+  }
+
+  #checkCall(name: "tx.get" | "tx.put" | "tx.delete", options: unknown): void {
+    if (this.ended) throw new TypeError("the transaction function has returned: it must await all work that uses tx");
+    checkOptions(name, options);
   }
 
   #noteWrite(key: Buffer, record: KeyValue | undefined): void {
@@ -81,7 +99,11 @@ export class Transactions {
       for (let conflicts = 0; ; conflicts++) {
         const run = new Run((key) => calls.get(this.cluster, key, deadline));
         const [result] = await Promise.allSettled([(async () => fn(run))()]);
+        run.ended = true;
         if (run.failure) throw run.failure;
+        if (run.pendingReads > 0 && result.status === "fulfilled") {
+          throw new TypeError("the transaction function returned during a read, so nothing was written: await it");
+        }
         const writes = result.status === "fulfilled" ? run.writes : [];
         const rewritten = [...run.written].filter((name) => run.reads.has(name)).sort();
         const overtakes = writes.length > 0 && conflicts === 0 && rewritten.some((name) => this.#hotKeys.has(name));

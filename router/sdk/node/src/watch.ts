@@ -7,6 +7,7 @@ import { MiruvorError, mayPass, own } from "./errors.js";
 import * as pb from "./kv_pb.js";
 import * as limits from "./limits.js";
 import { type Bytes, toBytes } from "./ops.js";
+import { checkOptions, checkPrefix } from "./options.js";
 import { decodeRecord, type KeyValue } from "./results.js";
 
 /** Selects one key, those with a prefix, or those from start to before end. Without any it selects all. */
@@ -61,9 +62,8 @@ export class Watch {
     private readonly cluster: Cluster,
     private readonly options: WatchOptions,
   ) {
-    // These mistakes would select all keys.
-    if (typeof options !== "object" || options instanceof Uint8Array)
-      throw new TypeError("give watch options, such as { key }");
+    checkOptions("watch", options);
+    checkPrefix(options);
     if ("key" in options && !options.key?.length) throw new TypeError("the key is empty: to watch all keys, give none");
     this.#request = create(pb.WatchRequestSchema, {
       key: toBytes(options.key ?? ""),
@@ -82,6 +82,7 @@ export class Watch {
     const deadline = this.cluster.deadline();
     for (;;) {
       let cause = new MiruvorError("CONNECTION_LOST", "the router has ended the watch");
+      const token = this.cluster.token.value;
       try {
         for await (const message of this.cluster.stream(
           "Watch",
@@ -94,7 +95,8 @@ export class Watch {
       } catch (error) {
         signal?.throwIfAborted();
         cause = own(error);
-        if (!this.#mayRetry(cause, deadline)) throw cause;
+        const replaced = await this.cluster.replaceToken(cause, token, this.#established ? Infinity : deadline);
+        if (!replaced && !this.#mayRetry(cause, deadline)) throw cause;
       }
       yield* this.#interrupt(cause);
       await sleep(10 * limits.backoffMs(this.#failures), undefined, { signal }).catch(() => {});

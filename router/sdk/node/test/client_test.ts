@@ -2,12 +2,15 @@
 
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
-import { once } from "node:events";
+import { EventEmitter, once } from "node:events";
+import { type AddressInfo, createServer } from "node:net";
 import { type TestContext, test } from "node:test";
-import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
+import { inspect } from "node:util";
+import { create, fromBinary, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
 import * as grpc from "@grpc/grpc-js";
 import { context, trace } from "@opentelemetry/api";
 import { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-node";
+import { Connection } from "../src/connection.js";
 import { type Client, connect, type MiruvorError, type Options, type Transaction } from "../src/index.js";
 import * as pb from "../src/kv_pb.js";
 
@@ -51,6 +54,82 @@ onACluster("mistakes are refused before anything is sent", async (kv, key) => {
   assert.equal(await kv.get(key), undefined);
 });
 
+onACluster("an option is refused if ignoring it would give a wrong result", async (kv, key) => {
+  const put = { op: "put", key, value: "v" } as const;
+  const mistakes: [(options: never) => Promise<unknown>, unknown[]][] = [
+    [(o) => kv.scan(o).next(), [{ prefix: undefined }, { match: "a*" }, { key }, { prefx: "a" }, /a/, ["a"]]],
+    [async (o) => kv.watch(o), [{ prefix: null }, { keys: [key] }, { startRevision: 1 }]],
+    [(o) => kv.put(key, "v", o), [{ ttl: 60 }, { EX: 60 }, 60, "EX", { expiresAt: 1 }, { ttl_ms: 1 }, new Date()]],
+    [(o) => kv.put(key, "v", o), [{ NX: true }, { version: 1n }, { wehn: "absent" }, { overwrite: false }]],
+    [(o) => kv.put(key, "v", { when: o }), [{ version: "1", value: "v" }]],
+    [(o) => kv.delete(key, o), [{ value: "v" }, { prefix: true }, "another key"]],
+    [(o) => kv.increment(key, 1, o), [{ when: "absent" }, { ttlMs: 1 }]],
+    [(o) => kv.batchWrite([put], o), [{ ttlMs: 1 }, { atomic: true }]],
+    [(o) => kv.batchWrite([put, o]), [{ op: "increment", key, ttlMs: 1 }]],
+    [(o) => kv.txn(o), [{ if: [], success: [put] }, { else: [put] }, { success: [{ ...put, nx: true }] }, [put]]],
+    [(o) => kv.transact((tx) => tx.put(key, "v", o)), [{ when: "absent" }]],
+    [(o) => kv.lock(key, o), [{ ttl: 5 }, 5000]],
+    [(o) => connect(routers, o), [{ ssl: { ca } }, { tls: ca }, { tls: { caFile: ca } }]],
+  ];
+  for (const [call, examples] of mistakes) {
+    for (const options of examples) await assert.rejects(call(options as never), TypeError, inspect(options));
+  }
+  await assert.rejects(kv.expire(key, undefined as never), /ttlMs is undefined/);
+  assert.equal(await kv.get(key), undefined);
+});
+
+onACluster("any other unknown option gets one warning", async (kv, key) => {
+  const warnings: string[] = [];
+  process.on("warning", ({ message }) => warnings.push(message.split('"')[1] ?? message));
+  const options = { timeoutMs: 30_000, label: "a", NX: false, ttl: undefined };
+  await kv.put(key, "v", options);
+  await kv.put(key, "v", options);
+  assert.equal((await kv.scan({ prefix: undefined, start: key, end: undefined }).next()).value?.text, "v");
+  assert.deepEqual(warnings, ["label", "NX"]);
+  const record = (await kv.get(key)) ?? assert.fail();
+  assert.ok((await kv.txn({ success: [{ op: "delete", ...record, when: record }] })).applied);
+});
+
+onACluster("a transaction function must await its reads", async (kv, key) => {
+  let late: Promise<void> | undefined;
+  const half = kv.transact((tx) => {
+    tx.put(key, "debit");
+    late = assert.rejects(
+      tx.get(`${key}x`).then(() => tx.put(`${key}x`, "credit")),
+      /has returned/,
+    );
+  });
+  await assert.rejects(half, /during a read/);
+  await late;
+  assert.equal(await kv.get(key), undefined);
+});
+
+onACluster("results can be written as JSON", async (kv, key) => {
+  const json = (result: unknown) => JSON.parse(JSON.stringify(result));
+  const put = await kv.put(key, "v");
+  assert.deepEqual(put, { applied: true, version: put.version });
+  assert.deepEqual(json(put), { applied: true, version: String(put.version) });
+  assert.equal(json(await kv.txn({ success: [{ op: "get", key }] })).outcomes[0].record.text, "v");
+  const { outcomes } = await kv.batchWrite([key, `${key}n`].map((key) => ({ op: "increment", key }))).catch(json);
+  assert.deepEqual([outcomes[0].error.reason, outcomes[1].sum], ["NOT_AN_INTEGER", "1"]);
+  assert.match(json(await kv.lock(`${key}l`)).fence, /^\d+$/);
+});
+
+test("a proxy is not used for this machine, and is named when it fails", async (t) => {
+  const proxy = createServer((socket) => socket.destroy()).listen(0, "127.0.0.1");
+  await once(proxy, "listening");
+  const { env } = process;
+  t.after(() => {
+    process.env = env;
+    proxy.close();
+  });
+  process.env = { http_proxy: `http://127.0.0.1:${(proxy.address() as AddressInfo).port}` };
+  (await connect(routers, { tls: { ca }, user, password })).close();
+  const connection = new Connection("router.invalid:7400", {}, { value: "" }, () => {});
+  t.after(() => connection.close());
+  assert.match(String(await connection.probe()), /^(?!.*undefined).*http_proxy is set/);
+});
+
 test("the certificate must have the router's address", async () => {
   // Linux takes 0.0.0.0 for this machine.
   await assert.rejects(
@@ -86,6 +165,7 @@ onACluster("an error from outdated reads is not thrown", async (kv, key) => {
 onACluster("a signal ends the wait for a lock, and a lost claim aborts its own", async (kv, key) => {
   const claim = await kv.lock(key, { ttlMs: 4000 });
   await assert.rejects(kv.lock(key, { signal: AbortSignal.timeout(200) }), { name: "TimeoutError" });
+  await assert.rejects(kv.lock(key, { timeoutMs: 200 }), { name: "TimeoutError" });
   await Promise.all([once(claim.signal, "abort"), kv.put(key, "successor")]);
   assert.throws(() => claim.check(), { name: "ClaimLostError", message: /another process/ });
   await claim[Symbol.asyncDispose]();
@@ -104,6 +184,7 @@ onACluster("a signal and close end a watch", async (kv, key) => {
   await assert.rejects(kv.get(key), { reason: "CLOSED" });
 });
 
+type Answer = MessageInitShape<typeof pb.ResponseSchema>["answer"];
 type Stream = grpc.ServerDuplexStream<Buffer, Buffer>;
 
 async function connectToFake(t: TestContext, serve: (stream: Stream) => void, options: Options = {}) {
@@ -128,6 +209,48 @@ async function connectToFake(t: TestContext, serve: (stream: Stream) => void, op
   });
   return { kv, scans };
 }
+
+/** Serves a stream with one answer for each request. */
+function answerEach(answer: (request: pb.Request, stream: Stream) => Answer | Promise<Answer>) {
+  return (stream: Stream) =>
+    stream.on("data", async (message) => {
+      for (const request of fromBinary(pb.RequestsSchema, message).requests) {
+        const responses = [{ id: request.id, answer: await answer(request, stream) }];
+        stream.write(Buffer.from(toBinary(pb.ResponsesSchema, create(pb.ResponsesSchema, { responses }))));
+      }
+    });
+}
+
+const applied = ({ call }: pb.Request): Answer => ({ case: call.case as "put", value: { applied: true } });
+const refused = (reason: pb.Reason): Answer => ({ case: "error", value: { kind: pb.Kind.REFUSED, reason } });
+
+test("refused calls share one new token, and name the failure of its source", async (t) => {
+  const tokens = ["old", "new"];
+  let valid = "Bearer new";
+  const serve = answerEach((request, { metadata }) =>
+    metadata.get("authorization")[0] === valid ? applied(request) : refused(pb.Reason.UNAUTHENTICATED),
+  );
+  const { kv } = await connectToFake(t, serve, { tokenSource: async () => tokens.shift() ?? assert.fail("sealed") });
+  await Promise.all(upTo(50).map(() => kv.put("k", "v")));
+  valid = "";
+  await assert.rejects(kv.put("k", "v"), { reason: "UNAUTHENTICATED", message: /sealed/ });
+});
+
+test("a lock that is won after its timeout is released", { timeout: 60_000 }, async (t) => {
+  const steps = new EventEmitter();
+  const timedOut = once(steps, "timeout");
+  const { kv } = await connectToFake(
+    t,
+    answerEach(async (request) => {
+      await timedOut;
+      steps.emit(String(request.call.case));
+      return applied(request);
+    }),
+  );
+  await assert.rejects(kv.lock("k", { ttlMs: 600_000, timeoutMs: 10 }), { name: "TimeoutError" });
+  steps.emit("timeout");
+  await once(steps, "delete");
+});
 
 test("a delta that is no exact integer of 64 bits is refused", async (t) => {
   const { kv } = await connectToFake(t, () => {});
@@ -169,17 +292,13 @@ test("memory is bounded if the router does not read", async (t) => {
 
 test("a sampled call sends its span", async (t) => {
   const sent: string[] = [];
-  const { kv, scans } = await connectToFake(t, (stream) => {
-    stream.on("data", (message) => {
-      for (const { id, traceparent } of fromBinary(pb.RequestsSchema, message).requests) {
-        sent.push(traceparent);
-        const answer = { case: "error", value: { kind: pb.Kind.REFUSED, reason: pb.Reason.OVERFLOW } } as const;
-        stream.write(
-          Buffer.from(toBinary(pb.ResponsesSchema, create(pb.ResponsesSchema, { responses: [{ id, answer }] }))),
-        );
-      }
-    });
-  });
+  const { kv, scans } = await connectToFake(
+    t,
+    answerEach(({ traceparent }) => {
+      sent.push(traceparent);
+      return refused(pb.Reason.OVERFLOW);
+    }),
+  );
   const increment = () => assert.rejects(kv.increment("k"), { reason: "OVERFLOW" });
 
   await increment(); // without a provider
@@ -203,4 +322,18 @@ test("a sampled call sends its span", async (t) => {
   );
   const headers = spans.map((span) => `00-${parent.traceId}-${span.spanContext().spanId}-01`);
   assert.deepEqual([...sent, scans[0]?.get("traceparent")[0]], ["", "", ...headers]);
+
+  await t.test("but a renewal is outside the trace that took the claim", async (t) => {
+    const calls = new EventEmitter();
+    const { kv } = await connectToFake(
+      t,
+      answerEach((request) => {
+        calls.emit(String(request.call.case), request.traceparent.includes(parent.traceId));
+        return applied(request);
+      }),
+    );
+    const joined = Promise.all([once(calls, "put"), once(calls, "expire")]);
+    await context.with(trace.setSpanContext(context.active(), parent), () => kv.lock("k", { ttlMs: 6000 }));
+    assert.deepEqual(await joined, [[true], [false]]);
+  });
 });

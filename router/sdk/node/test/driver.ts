@@ -5,7 +5,7 @@ import * as miruvor from "../src/index.js";
 
 /** tools/e2e/sdk_cases_test.go has the fields. A call reads only those that its steps have. */
 type Step = Record<"call" | "key" | "value" | "delta" | "routers" | "ca" | "user" | "password", string> &
-  Partial<Record<"cert" | "cert_key" | "bearer" | "when" | "prefix" | "from" | "to" | "token", string>> &
+  Partial<Record<"cert" | "cert_key" | "bearer" | "token_file" | "when" | "prefix" | "from" | "to" | "token", string>> &
   Partial<Record<"timeout_ms" | "size" | "ttl_ms" | "limit", number>> &
   Partial<Record<"keep_ttl" | "previous" | "one_moment" | "held" | "reverse", boolean>> &
   Partial<Record<"with_state" | "outages" | "changes", boolean>> &
@@ -35,7 +35,14 @@ function options(step: Step) {
 
 function ops(steps: object[] = []): miruvor.Write[] {
   return (steps as Step[]).map(
-    (s) => ({ op: s.call, key: s.key, value: s.value, delta: BigInt(s.delta ?? 0), ...options(s) }) as miruvor.Write,
+    (s) =>
+      ({
+        op: s.call,
+        key: s.key,
+        value: s.call === "put" ? s.value : undefined,
+        delta: s.delta && BigInt(s.delta),
+        ...options(s),
+      }) as miruvor.Write,
   );
 }
 
@@ -74,9 +81,26 @@ function hold(taken: miruvor.Claim | undefined): object {
 }
 
 const calls: Record<string, (step: Step) => Promise<unknown>> = {
-  async connect({ routers, ca, cert, cert_key: key, user, password, bearer, timeout_ms: timeoutMs = 30_000 }) {
+  async connect({
+    routers,
+    ca,
+    cert,
+    cert_key: key,
+    user,
+    password,
+    bearer,
+    token_file,
+    timeout_ms: timeoutMs = 30_000,
+  }) {
     kv?.close();
-    kv = await miruvor.connect(routers, { tls: { ca, cert, key }, user, password, token: bearer, timeoutMs });
+    kv = await miruvor.connect(routers, {
+      tls: { ca, cert, key },
+      user,
+      password,
+      token: bearer,
+      tokenFile: token_file,
+      timeoutMs,
+    });
   },
   get: async (s) => recordResult(await kv.get(s.key)),
   put: async (s) => outcomeResult(await kv.put(s.key, s.value || new Uint8Array(s.size ?? 0), options(s))),
