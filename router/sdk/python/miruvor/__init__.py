@@ -27,7 +27,9 @@ from ._ops import (
     Write,
 )
 from ._results import BatchError, Outcome, Record, TxnResult
+from ._stream import AsyncStream, Stream
 from ._sync import Claim, Client, Transaction
+from ._token import TokenSource
 from ._transact import AsyncTransaction
 from ._watch import Event
 
@@ -36,6 +38,7 @@ __all__ = [
     "Absent",
     "AsyncClaim",
     "AsyncClient",
+    "AsyncStream",
     "AsyncTransaction",
     "BatchError",
     "Bytes",
@@ -57,6 +60,8 @@ __all__ = [
     "Put",
     "Record",
     "RefusedError",
+    "Stream",
+    "TokenSource",
     "Transaction",
     "TxnResult",
     "UnknownOutcomeError",

@@ -1,8 +1,9 @@
 """The client for asyncio."""
 
 import asyncio
-from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Sequence
-from contextlib import aclosing, closing
+import os
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from contextlib import closing
 from typing import Self, TypeVar
 
 from . import _calls, _limits, _scan, kv_pb2 as pb
@@ -11,6 +12,8 @@ from ._cluster import Cluster
 from ._connection import TLS, Credentials
 from ._ops import Bytes, Comparisons, Condition, Delete, Duration, Expire, Get, Increment, Put, Write, to_bytes
 from ._results import Outcome, Record, TxnResult
+from ._stream import AsyncStream
+from ._token import TokenSource
 from ._transact import AsyncTransaction, HotKeys, Runs
 from ._watch import Event, Watch
 
@@ -24,6 +27,9 @@ class AsyncClient:
     a token, the certificate of tls names the user. timeout bounds a call with its retries. Calls beyond
     2,048 in flight wait, and beyond max_queued_bytes they are refused with BUSY.
 
+    token_file and token_source give a token that can change. The client reads the file or calls the function
+    when it connects, and again when a router refuses the token. The function may block or be async.
+
     A write that is cancelled may take effect nevertheless.
     """
 
@@ -35,10 +41,13 @@ class AsyncClient:
         user: str | None = None,
         password: str | None = None,
         token: str | None = None,
+        token_file: str | os.PathLike[str] | None = None,
+        token_source: TokenSource | None = None,
         timeout: Duration = _limits.TIMEOUT,
         max_queued_bytes: int = _limits.MAX_QUEUED_BYTES,
     ) -> None:
-        self._cluster = Cluster(routers, Credentials(tls, user, password, token), timeout, max_queued_bytes)
+        credentials = Credentials(tls, user, password, token, token_file, token_source)
+        self._cluster = Cluster(routers, credentials, timeout, max_queued_bytes)
         self._hot_keys = HotKeys()
 
     async def connect(self) -> None:
@@ -158,7 +167,7 @@ class AsyncClient:
     async def _runs(self, timeout: Duration | None) -> Runs:
         return Runs(self._cluster, self._hot_keys, self._cluster.deadline(timeout))
 
-    async def scan(
+    def scan(
         self,
         prefix: Bytes = b"",
         *,
@@ -168,16 +177,13 @@ class AsyncClient:
         reverse: bool = False,
         keys_only: bool = False,
         stale: Duration | None = None,
-    ) -> AsyncGenerator[Record, None]:
+    ) -> AsyncStream[Record]:
         """Yields the records with a prefix, or from start to before end, in key order.
 
         It is no snapshot, but a key that exists throughout comes exactly once, also if a router fails.
         """
         request = _scan.encode_scan(prefix, start, end, limit, reverse, keys_only, stale)
-        async with aclosing(_scan.pages(self._cluster, request)) as pages:
-            async for page in pages:
-                for record in page:
-                    yield record
+        return AsyncStream(_scan.pages(self._cluster, request))
 
     def watch(
         self,
@@ -190,7 +196,7 @@ class AsyncClient:
         resume_token: bytes | None = None,
         keys_only: bool = False,
         report_outages: bool = False,
-    ) -> AsyncGenerator[Event, None]:
+    ) -> AsyncStream[Event]:
         """Yields each change of a key, a prefix or a range once, and reconnects for as long as it takes.
 
         with_state yields the present records first, and again instead of failing with HISTORY_GONE.
@@ -206,7 +212,7 @@ class AsyncClient:
             resume_token=resume_token or b"",
             keys_only=keys_only,
         )
-        return Watch(self._cluster, request, report_outages).events()
+        return AsyncStream(Watch(self._cluster, request, report_outages).batches())
 
     async def lock(
         self,
@@ -244,6 +250,6 @@ class AsyncClient:
         """Reads the leader of an election. One that has died is named until its key expires."""
         return leader_of(await self.get(key))
 
-    def observe(self, key: Bytes) -> AsyncGenerator[Leader | None, None]:
+    def observe(self, key: Bytes) -> AsyncStream[Leader | None]:
         """Yields the leader of an election, and then each change."""
-        return leaders(self.watch(key, with_state=True))
+        return AsyncStream(leaders(self.watch(key, with_state=True)))

@@ -1,11 +1,12 @@
 """Locks and elections: a key with a TTL that its holder renews. They exclude those of Go and Node.js."""
 
 import asyncio
+import contextvars
 import logging
 import random
 import secrets
 import time
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing, suppress
 from dataclasses import dataclass
 from typing import Self
@@ -15,6 +16,7 @@ from ._cluster import Cluster
 from ._errors import ClaimLostError, Error, RefusedError, may_pass
 from ._ops import Absent, Condition, Delete, Duration, Expire, Put, Value, to_seconds
 from ._results import Outcome, Record
+from ._stream import AsyncStream
 from ._watch import Event, Watch
 
 log = logging.getLogger("miruvor")
@@ -96,7 +98,7 @@ class Contender:
             due = max(0.02, min(due, abs(self._holder.expiry.timestamp() - time.time())))
         watch = Watch(self.cluster, pb.WatchRequest(key=self.key, with_state=True, keys_only=True))
         with suppress(TimeoutError):
-            async with asyncio.timeout(due), aclosing(watch.events()) as events:
+            async with asyncio.timeout(due), aclosing(AsyncStream(watch.batches())) as events:
                 present = False
                 async for event in events:
                     if event.kind in ("put", "reset"):
@@ -134,7 +136,10 @@ class AsyncClaim:
         self._end: ClaimLostError | None = None
         self._ended = asyncio.Event()
         self._block: asyncio.Timeout | None = None
-        self._renewals = asyncio.create_task(self._renew())
+        # In the caller's context, the renewals would join its trace for as long as the claim lasts.
+        self._renewals = asyncio.create_task(self._renew(), context=contextvars.Context())
+        self._is_orphaned: Callable[[], bool] = lambda: False  # see _block.py
+        self._removal: asyncio.Task[None] | None = None
 
     def check(self) -> None:
         """Raises ClaimLostError if the claim has ended. It reads the clock, so it is right after a pause too."""
@@ -171,12 +176,21 @@ class AsyncClaim:
         self._lapse_if_due()
         loss = self._end if self._end and self._end.reason == "LOST" else None
         self._finish("RELEASED", "the claim was released")
-        try:
-            await self._contender.remove_key(_limits.CLEANUP_TIMEOUT if loss or error else None)
-        except Error as failure:
-            log.warning("a claim's key was not removed, and will expire: %s", failure)
+        await self._try_remove_key(_limits.CLEANUP_TIMEOUT if loss or error else None)
         if loss and error is None:
             raise loss
+
+    def _abandon(self) -> None:
+        """Releases the claim for a thread that was interrupted, and cannot wait for that."""
+        self._finish("RELEASED", "the claim was released")
+        if self._removal is None:
+            self._removal = asyncio.create_task(self._try_remove_key(None))
+
+    async def _try_remove_key(self, timeout: float | None) -> None:
+        try:
+            await self._contender.remove_key(timeout)
+        except Error as failure:
+            log.warning("a claim's key was not removed, and will expire: %s", failure)
 
     async def _renew(self) -> None:
         contender = self._contender
@@ -184,6 +198,9 @@ class AsyncClaim:
         while True:
             wait = _retry_pause() if self._failure else contender.validity / 4 - self._renewed.elapsed()
             await asyncio.sleep(min(wait, self._remaining()))
+            if self._is_orphaned():
+                self._abandon()
+                return
             sent = _Stopwatch()
             if (remaining := self._remaining()) <= 0:
                 self._lapse_if_due()
@@ -243,7 +260,7 @@ def leader_of(record: Record | None) -> Leader | None:
     return Leader(term, value)
 
 
-async def leaders(events: AsyncGenerator[Event, None]) -> AsyncGenerator[Leader | None, None]:
+async def leaders(events: AsyncGenerator[Event, None]) -> AsyncGenerator[list[Leader | None], None]:
     """Yields the leader once the state of its key is complete, and then each other one."""
     leader: Leader | None = None
     yielded: list[Leader | None] = []  # the last one
@@ -258,4 +275,4 @@ async def leaders(events: AsyncGenerator[Event, None]) -> AsyncGenerator[Leader 
                 leader = leader_of(event.record)
             if ready and yielded != [leader]:
                 yielded = [leader]
-                yield leader
+                yield [leader]

@@ -1,12 +1,13 @@
 """The routers of a client: connecting, choosing one, and retrying calls."""
 
 import asyncio
-import os
 import re
+import sys
+import warnings
 from collections.abc import Sequence
 from contextlib import suppress
 
-from . import _limits, kv_pb2 as pb
+from . import _limits, _process, kv_pb2 as pb
 from ._connection import Credentials
 from ._errors import Error, RefusedError, closed, from_detail, is_outcome, is_retried
 from ._ops import Duration, to_seconds
@@ -21,15 +22,23 @@ _TLS_REFUSAL = re.compile(
     r"certificate|wrong.version.number|handshake failed.*SSL_ERROR_SSL|Ssl handshake failed", re.I
 )
 
+# The routers that run. They do not refer to their Cluster, so that is collected once no client, claim, scan or
+# watch uses it.
+_running: dict[asyncio.Task[None], Router] = {}
+
 
 class Cluster:
     """Sends each call to the next reachable router. All its state belongs to one event loop."""
 
+    # It begins with the first call, so that processes which were forked before do not share it.
+    session: Session
+
     def __init__(
         self, routers: str | Sequence[str], credentials: Credentials, timeout: Duration, max_queued_bytes: int
     ) -> None:
+        _process.check_threads()
         self.timeout = to_seconds("timeout", timeout)
-        self.session = Session()
+        self.token = credentials.token
         self._addresses = _parse_addresses(routers)
         self._credentials = credentials
         self._routers: list[Router] = []
@@ -40,7 +49,6 @@ class Cluster:
         self._queued_bytes = 0
         self._max_queued_bytes = max_queued_bytes
         self._loop: asyncio.AbstractEventLoop | None = None
-        self._pid = os.getpid()
         self._closed = False
 
     async def connect(self) -> None:
@@ -51,7 +59,7 @@ class Cluster:
                     self._changed.clear()
                     await self._changed.wait()
         for router in self._routers:
-            if router.is_up and router.failure and router.failure.reason == "UNAUTHENTICATED":
+            if router.failure and router.failure.reason == "UNAUTHENTICATED":
                 raise router.failure
             if router.is_up:
                 return
@@ -61,24 +69,34 @@ class Cluster:
         raise RefusedError("DEADLINE", f"no router answers; check that one runs, and whether it needs TLS: {causes}")
 
     async def close(self) -> None:
+        if self.refuse_calls():
+            await _close(self._routers)
+
+    def refuse_calls(self) -> bool:
+        """Is the first step of close, and needs no loop. Returns whether this process has connections to close."""
         self._closed = True
-        await asyncio.gather(*(router.close() for router in self._routers))
+        return self._loop is not None and not _process.is_forked()
 
     def deadline(self, timeout: Duration | None) -> float:
         """Begins a call: starts the routers for the first one, and returns its deadline in the loop's time."""
         loop = asyncio.get_running_loop()
-        if loop is not self._loop or os.getpid() != self._pid:
+        _process.check_fork()
+        if loop is not self._loop:
             self._start(loop)
         return loop.time() + (self.timeout if timeout is None else to_seconds("timeout", timeout))
 
     def _start(self, loop: asyncio.AbstractEventLoop) -> None:
         if self._closed:
             raise closed()
-        # After a fork, two processes would number their writes alike.
-        if self._loop is not None or self._pid != os.getpid():
-            raise RuntimeError("the client belongs to another event loop or process: create one here")
+        if self._loop is not None:
+            raise RuntimeError("the client belongs to another event loop: create one here")
+        _process.begin_use()
+        self.session = Session()
         self._loop = loop
         self._routers = [Router(address, self._credentials, self._changed.set) for address in self._addresses]
+        for router in self._routers:
+            _running[router.task] = router
+            router.task.add_done_callback(_running.pop)
 
     def pick(self) -> Router:
         """Returns the next router that is up, or any if none is."""
@@ -125,8 +143,11 @@ class Cluster:
         unknown: Error | None = None  # of an attempt that may have taken effect
         attempt = 0
         while True:
+            token = ""
             try:
-                response = await self.pick().attempt(request, size, writes, deadline)
+                router = self.pick()
+                token = router.token
+                response = await router.attempt(request, size, writes, deadline)
                 if not response.HasField("error"):
                     if unknown is not None:
                         _override_refusals(response, unknown)
@@ -141,9 +162,45 @@ class Cluster:
                 unknown = None
             elif error.reason == "CLOCK_SKEW" and unknown is None:
                 request.session.first_sent_ms = self.session.now_ms()
-            if not is_retried(error) or not await pause(attempt, deadline, error.retry_after):
+            retried = is_retried(error) or await self.replace_token(error, token, deadline)
+            if not retried or not await pause(attempt, deadline, error.retry_after):
                 raise unknown or error
             attempt += 1
+
+    async def replace_token(self, error: Error, sent: str, deadline: float | None) -> bool:
+        """Returns whether the error refuses the token that was sent, and a retry would send another one.
+
+        If no token can be read, it adds the cause to the error.
+        """
+        if error.reason != "UNAUTHENTICATED":
+            return False
+        try:
+            async with asyncio.timeout_at(deadline):
+                replaced = await self.token.replace(sent)
+        except (Error, TimeoutError) as failure:
+            error.message += f"; {failure.message if isinstance(failure, Error) else 'no new token came in time'}"
+            return False
+        for router in self._routers:
+            router.adopt_token()
+        return replaced
+
+    def __del__(self) -> None:
+        loop = getattr(self, "_loop", None)  # the constructor may have failed
+        if loop is None or self._closed or sys.is_finalizing() or _process.is_forked():
+            return
+        routers = self._routers
+        if not loop.is_closed():
+            loop.call_soon_threadsafe(lambda: asyncio.create_task(_close(routers)))
+        warnings.warn("a miruvor client was not closed: keep one for the process, or use a with block", ResourceWarning)
+
+
+async def close_all() -> None:
+    """Closes the connections of all clients of the running loop."""
+    await _close([router for task, router in _running.copy().items() if task.get_loop() is asyncio.get_running_loop()])
+
+
+async def _close(routers: list[Router]) -> None:
+    await asyncio.gather(*(router.close() for router in routers))
 
 
 async def pause(attempt: int, deadline: float, at_least: float = 0) -> bool:
@@ -167,7 +224,7 @@ def _is_hopeless(router: Router) -> bool:
     failure = router.failure
     if failure is None:
         return False
-    return failure.reason in ("UNIMPLEMENTED", "INVALID_ARGUMENT", "CLOSED") or bool(
+    return failure.reason in ("UNIMPLEMENTED", "INVALID_ARGUMENT", "UNAUTHENTICATED", "CLOSED") or bool(
         _TLS_REFUSAL.search(failure.message)
     )
 

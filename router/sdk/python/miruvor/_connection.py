@@ -2,6 +2,7 @@
 
 import asyncio
 import base64
+import ipaddress
 import os
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
@@ -14,6 +15,7 @@ from google.protobuf.message import DecodeError
 
 from . import _limits, kv_pb2 as pb
 from ._errors import Error, RefusedError, UnknownOutcomeError, from_detail
+from ._token import Token, TokenSource
 
 _KV = "/miruvor.kv.v1.KV/"
 _CHANNEL_OPTIONS = [
@@ -37,30 +39,58 @@ class TLS:
 class Credentials:
     """What secures a connection and names its user."""
 
-    def __init__(self, tls: TLS | None, user: str | None, password: str | None, token: str | None) -> None:
-        if token and password:
-            raise ValueError("give a password or a token, not both")
-        if token and not (token.isascii() and token.isprintable()):
-            raise ValueError("the token has a line break or another character that no token has: strip it")
+    def __init__(
+        self,
+        tls: TLS | None,
+        user: str | None,
+        password: str | None,
+        token: str | None,
+        token_file: str | os.PathLike[str] | None,
+        token_source: TokenSource | None,
+    ) -> None:
+        if sum(map(bool, (password, token, token_file, token_source))) > 1:
+            raise ValueError("give only one of password, token, token_file and token_source")
+        if tls is not None and not isinstance(tls, TLS):
+            raise TypeError(f"tls is a miruvor.TLS or None, not {type(tls).__name__}")
         if tls and (tls.cert is None) != (tls.key is None):
             raise ValueError("TLS needs both cert and key, or neither")
         # The error of a failed read would quote a private key.
         if tls and "-----BEGIN " in repr(tls):
             raise ValueError("TLS takes the paths of PEM files, not their contents")
         self.tls = tls
-        self.metadata: tuple[tuple[str, str], ...] = ()
-        if token:
-            self.metadata = (("authorization", f"Bearer {token}"),)
-        elif user or password:
-            login = base64.b64encode(f"{user or ''}:{password or ''}".encode())
-            self.metadata = (("authorization", f"Basic {login.decode()}"),)
+        self.token = Token(token, token_file, token_source)
+        self._login = f"{user or ''}:{password or ''}" if user or password else ""
+
+    def metadata(self) -> tuple[tuple[str, str], ...]:
+        if self.token.value:
+            return (("authorization", f"Bearer {self.token.value}"),)
+        if self._login:
+            return (("authorization", f"Basic {base64.b64encode(self._login.encode()).decode()}"),)
+        return ()
 
     def open_channel(self, address: str) -> Any:
         target = f"dns:///{address}"
+        options = [*_CHANNEL_OPTIONS, ("grpc.enable_http_proxy", int(not _is_loopback(address)))]
         if self.tls is None:
-            return grpc.aio.insecure_channel(target, _CHANNEL_OPTIONS)
+            return grpc.aio.insecure_channel(target, options)
         files = [_read_pem(path) if path else None for path in (self.tls.ca, self.tls.key, self.tls.cert)]
-        return grpc.aio.secure_channel(target, grpc.ssl_channel_credentials(*files), _CHANNEL_OPTIONS)
+        return grpc.aio.secure_channel(target, grpc.ssl_channel_credentials(*files), options)
+
+
+def _is_loopback(address: str) -> bool:
+    host = address.rpartition(":")[0].strip("[]")
+    try:
+        return ipaddress.ip_address(host).is_loopback
+    except ValueError:
+        return host.lower() == "localhost"
+
+
+def _proxy_hint(address: str) -> str:
+    """Names the variable, but not its value, which may contain a password."""
+    for name in "grpc_proxy", "https_proxy", "http_proxy":
+        if os.environ.get(name) and not _is_loopback(address):
+            return f" ({name} is set: the connection uses that proxy unless no_proxy lists the router)"
+    return ""
 
 
 def _read_pem(path: str | os.PathLike[str]) -> bytes:
@@ -85,7 +115,7 @@ class Connection:
         self.calls: set[Call] = set()
         self.heard = False  # a message since the last health check
         self.retired = False  # it takes no new calls, and closes after the last one
-        self._metadata = credentials.metadata
+        self._credentials = credentials
         self._channel = credentials.open_channel(address)
         self._check: Any = None  # the last health check
         self._closing = asyncio.Event()
@@ -95,16 +125,16 @@ class Connection:
         """Raises an error unless a router answers and accepts the credentials."""
         batch_get = self._channel.unary_unary(_KV + "BatchGet")
         try:
-            await batch_get(b"", metadata=self._metadata, timeout=_limits.PROBE_TIMEOUT)
+            await batch_get(b"", metadata=self._credentials.metadata(), timeout=_limits.PROBE_TIMEOUT)
         except grpc.aio.AioRpcError as status:
             raise _explain(self.address, status) from None
 
     def open_stream(self, waits: Callable[[], bool]) -> "Call":
-        return Call(self, self._channel.stream_stream(_KV + "Stream")(metadata=self._metadata), waits)
+        return Call(self, self._channel.stream_stream(_KV + "Stream")(metadata=self._credentials.metadata()), waits)
 
     def start(self, method: str, request: bytes, traceparent: str) -> "Call":
         """Starts a call with one request and a stream of responses."""
-        metadata = self._metadata + ((("traceparent", traceparent),) if traceparent else ())
+        metadata = self._credentials.metadata() + ((("traceparent", traceparent),) if traceparent else ())
         return Call(self, self._channel.unary_stream(_KV + method)(request, metadata=metadata), lambda: True)
 
     def close(self, cause: str = "the connection was closed") -> None:
@@ -210,4 +240,4 @@ def _explain(address: str, status: Any) -> Error:
         return RefusedError(code, f"{address} is not a router, or too old for this call: see miructl cluster status")
     if code in ("UNAUTHENTICATED", "PERMISSION_DENIED"):
         return RefusedError(code, f"router {address}: {status.details()}")
-    return UnknownOutcomeError("CONNECTION_LOST", f"router {address}: {status.details()}")
+    return UnknownOutcomeError("CONNECTION_LOST", f"router {address}: {status.details()}{_proxy_hint(address)}")

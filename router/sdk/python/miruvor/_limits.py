@@ -35,6 +35,10 @@ PROBE_TIMEOUT = 3.0
 # A stream that ends sooner does not reset the pause between reconnects.
 STABLE_AFTER = 1.0
 
+# The least time between two reads of a token's file or function, and the longest that one may take.
+TOKEN_READ_PAUSE = 0.1
+TOKEN_READ_TIMEOUT = 10.0
+
 CLAIM_TTL = 10.0
 MIN_VALIDITY = 0.1
 # Bounds the removal of a key when the caller has given up.

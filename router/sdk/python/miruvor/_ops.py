@@ -66,10 +66,8 @@ Condition = Absent | Present | Version | Value
 Comparisons = Mapping[Any, Condition]
 
 
-def encode_condition(condition: Condition | None) -> pb.Condition | None:
+def encode_condition(condition: Condition) -> pb.Condition:
     match condition:
-        case None:
-            return None
         case Absent():
             return pb.Condition(absent=True)
         case Present():
@@ -163,8 +161,8 @@ def encode_write(op: Write, into: pb.Request | pb.Write) -> None:
         case _:
             raise TypeError(f"{type(op).__name__} is no write: give Put, Delete, Increment or Expire")
     message.key = to_bytes(op.key)
-    if (condition := encode_condition(op.when)) is not None:
-        message.condition.CopyFrom(condition)
+    if op.when is not None:
+        message.condition.CopyFrom(encode_condition(op.when))
 
 
 def encode_txn_op(op: Get | Write) -> pb.TxnOp:

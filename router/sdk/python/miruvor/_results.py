@@ -49,6 +49,10 @@ class Outcome:
     # Why a write of a batch or a Get of a transaction failed.
     error: Error | None = None
 
+    def __bool__(self) -> bool:
+        """Whether the write was applied, or the Get found its key."""
+        return self.applied or self.record is not None
+
 
 @dataclass(slots=True)
 class TxnResult:
@@ -59,6 +63,10 @@ class TxnResult:
     # False if the condition of a write did not hold, which has rolled the branch back.
     applied: bool
     outcomes: list[Outcome]
+
+    def __bool__(self) -> bool:
+        """Whether the branch success took effect."""
+        return self.succeeded and self.applied
 
 
 class BatchError(Error):

@@ -24,6 +24,7 @@ class Router:
         self.is_up = False
         # Why the stream is down, or why the router refuses the credentials. None before the first attempt.
         self.failure: Error | None = None
+        self.token = ""  # with which the stream was opened
         self._credentials = credentials
         self._on_change = on_change
         self._connections: list[Connection] = []
@@ -34,7 +35,7 @@ class Router:
         self._outbox_filled = asyncio.Event()
         self._loop = asyncio.get_running_loop()
         self._sweep: asyncio.TimerHandle | None = None  # at the earliest deadline or sooner
-        self._task = asyncio.create_task(self._run())
+        self.task = asyncio.create_task(self._run())
 
     async def attempt(self, request: pb.Request, size: int, writes: bool, deadline: float) -> pb.Response:
         """Sends a request once. The response may hold an error."""
@@ -68,12 +69,19 @@ class Router:
                 return connection.start(method, request, traceparent)
         return self._connect().start(method, request, traceparent)
 
+    def adopt_token(self) -> None:
+        """Ends a stream that was opened with an earlier token. Its calls are retried on the next one."""
+        if self.is_up and self._stream_connection and self.token != self._credentials.token.value:
+            self._stream_connection.close("the token was replaced")
+
     async def close(self) -> None:
-        self._task.cancel()
+        self.task.cancel()
+        if self._sweep is not None:
+            self._sweep.cancel()
         self._go_down(closed(), sent_too=True)
         for connection in self._connections:
             connection.close("the client was closed")
-        await asyncio.wait([self._task, *(connection.task for connection in self._connections)])
+        await asyncio.wait([self.task, *(connection.task for connection in self._connections)])
 
     async def _run(self) -> None:
         failures = 0
@@ -94,9 +102,11 @@ class Router:
 
     async def _serve(self) -> NoReturn:
         """Serves one stream until it fails."""
+        await self._credentials.token.replace("")
         connection = self._stream_connection = self._connect()
         try:
             self.failure = await self._greet(connection)
+            self.token = self._credentials.token.value
             stream = connection.open_stream(lambda: bool(self._unanswered))
             writer = asyncio.create_task(self._write(stream))
             self.is_up = True

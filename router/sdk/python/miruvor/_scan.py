@@ -34,6 +34,7 @@ async def pages(cluster: Cluster, request: pb.ScanRequest) -> AsyncGenerator[lis
     attempt = 0
     with Span("scan") as span:
         while True:
+            token = cluster.token.value
             try:
                 with closing(cluster.pick().start("Scan", request.SerializeToString(), span.traceparent)) as call:
                     while (message := await call.read()) is not None:
@@ -49,6 +50,7 @@ async def pages(cluster: Cluster, request: pb.ScanRequest) -> AsyncGenerator[lis
                 return
             except Error as error:
                 resumes = is_retried(error) or error.reason == "EPOCH_STALE"
+                resumes = resumes or await cluster.replace_token(error, token, deadline)
                 if not resumes or not await pause(attempt, deadline, error.retry_after):
                     raise
                 attempt += 1

@@ -1,88 +1,42 @@
 """The client for threads, which runs an AsyncClient on a background thread."""
 
 import asyncio
-import atexit
 import functools
+import inspect
 import os
-import threading
-from collections.abc import AsyncGenerator, Callable, Coroutine, Generator, Sequence
-from contextlib import closing, suppress
-from typing import Any, Concatenate, ParamSpec, Self, TypeVar
+from collections.abc import Callable, Coroutine, Sequence
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar
 
-from . import _limits, _scan
+from . import _background, _limits, _scan
 from ._async import AsyncClient
+from ._block import BlockExit, ExitMethod
 from ._claim import AsyncClaim
 from ._connection import TLS
 from ._ops import Bytes, Duration, to_seconds
 from ._results import Record
+from ._stream import AsyncStream, Stream
+from ._token import TokenSource
 from ._transact import AsyncTransaction
 
 P = ParamSpec("P")
 T = TypeVar("T")
 
 
-class _Background:
-    """The event loop of all Clients of a process. gRPC serves several loops badly."""
-
-    _lock = threading.Lock()
-    _instance: "_Background | None" = None
-
-    def __init__(self) -> None:
-        self.clients: set[AsyncClient] = set()
-        self.loop = asyncio.new_event_loop()
-        self._pid = os.getpid()
-        self._thread = threading.Thread(target=self.loop.run_forever, name="miruvor", daemon=True)
-        self._thread.start()
-        atexit.register(self._exit)
-
-    @classmethod
-    def get(cls) -> "_Background":
-        with cls._lock:
-            if cls._instance is None:
-                cls._instance = cls()
-            return cls._instance
-
-    def run(self, work: Coroutine[Any, Any, T]) -> T:
-        if self._pid != os.getpid():
-            work.close()
-            raise RuntimeError("gRPC does not survive a fork: create the first client after it, or use spawn")
-        future = asyncio.run_coroutine_threadsafe(work, self.loop)
-        try:
-            return future.result()
-        finally:
-            future.cancel()  # after KeyboardInterrupt
-
-    def iterate(self, items: AsyncGenerator[T, None]) -> Generator[T, None, None]:
-        """The loop closes an abandoned generator when that is collected."""
-
-        async def step() -> list[T]:
-            async for item in items:
-                return [item]
-            return []
-
-        while some := self.run(step()):
-            yield some[0]
-
-    def _exit(self) -> None:
-        if self._pid == os.getpid():
-            for client in list(self.clients):
-                self.run(client.close())
-
-
 def _blocking(
     method: Callable[Concatenate[AsyncClient, P], Coroutine[Any, Any, T]]
 ) -> Callable[Concatenate["Client", P], T]:
     def call(self: "Client", /, *args: P.args, **kwargs: P.kwargs) -> T:
-        return self._background.run(method(self._client, *args, **kwargs))
+        return _background.run(method(self._client, *args, **kwargs))
 
     return functools.update_wrapper(call, method)
 
 
 def _iterating(
-    method: Callable[Concatenate[AsyncClient, P], AsyncGenerator[T, None]]
-) -> Callable[Concatenate["Client", P], Generator[T, None, None]]:
-    def call(self: "Client", /, *args: P.args, **kwargs: P.kwargs) -> Generator[T, None, None]:
-        return self._background.iterate(method(self._client, *args, **kwargs))
+    method: Callable[Concatenate[AsyncClient, P], AsyncStream[T]]
+) -> Callable[Concatenate["Client", P], Stream[T]]:
+    def call(self: "Client", /, *args: P.args, **kwargs: P.kwargs) -> Stream[T]:
+        return Stream(method(self._client, *args, **kwargs))
 
     return functools.update_wrapper(call, method)
 
@@ -91,13 +45,24 @@ def _claiming(
     method: Callable[Concatenate[AsyncClient, P], Coroutine[Any, Any, AsyncClaim]]
 ) -> Callable[Concatenate["Client", P], "Claim"]:
     def call(self: "Client", /, *args: P.args, **kwargs: P.kwargs) -> "Claim":
-        return Claim(self._background, self._background.run(method(self._client, *args, **kwargs)))
+        async def acquire() -> Claim:
+            return Claim(await method(self._client, *args, **kwargs))
+
+        return _background.run(acquire(), undo=_abandon)
 
     return functools.update_wrapper(call, method)
 
 
+def _abandon(claim: "Claim | None") -> None:
+    if claim is not None:
+        claim._claim._abandon()
+
+
 class Client:
-    """AsyncClient with blocking methods. It connects at once, and threads may share it."""
+    """AsyncClient with blocking methods. Threads may share it.
+
+    It connects at once, or with lazy at its first call. A lazy client may be created before the process forks.
+    """
 
     def __init__(
         self,
@@ -107,17 +72,28 @@ class Client:
         user: str | None = None,
         password: str | None = None,
         token: str | None = None,
+        token_file: str | os.PathLike[str] | None = None,
+        token_source: TokenSource | None = None,
         timeout: Duration = _limits.TIMEOUT,
+        lazy: bool = False,
     ) -> None:
-        self._client = AsyncClient(routers, tls=tls, user=user, password=password, token=token, timeout=timeout)
-        self._background = _Background.get()
-        self._background.run(self._client.__aenter__())
-        self._background.clients.add(self._client)
+        self._client = AsyncClient(
+            routers,
+            tls=tls,
+            user=user,
+            password=password,
+            token=token,
+            token_file=token_file,
+            token_source=token_source,
+            timeout=timeout,
+        )
+        if not lazy:
+            _background.run(self._client.__aenter__())
 
     def close(self) -> None:
         """Closes all connections. Calls in flight fail, and claims expire."""
-        self._background.clients.discard(self._client)
-        self._background.run(self._client.close())
+        if self._client._cluster.refuse_calls():
+            _background.run(self._client.close())
 
     def __enter__(self) -> Self:
         return self
@@ -144,20 +120,23 @@ class Client:
 
         Otherwise it runs fn again, so fn should have no other effects. If it raises, nothing is written.
         """
-        runs = self._background.run(self._client._runs(timeout))
+        runs = _background.run(self._client._runs(timeout))
         try:
             while True:
                 run = runs.begin()
                 try:
-                    result = fn(Transaction(self._background, run))
+                    result = fn(Transaction(run))
+                    if inspect.iscoroutine(result):
+                        result.close()
+                        raise TypeError("Client.transact cannot run an async function: use def, or AsyncClient")
                 except Exception:
-                    if self._background.run(runs.finish(run, raised=True)):
+                    if _background.run(runs.finish(run, raised=True)):
                         raise
                 else:
-                    if self._background.run(runs.finish(run, raised=False)):
+                    if _background.run(runs.finish(run, raised=False)):
                         return result
         finally:
-            self._background.loop.call_soon_threadsafe(runs.close)
+            _background.soon(runs.close)
 
     def scan(
         self,
@@ -169,36 +148,37 @@ class Client:
         reverse: bool = False,
         keys_only: bool = False,
         stale: Duration | None = None,
-    ) -> Generator[Record, None, None]:
+    ) -> Stream[Record]:
         """Yields the records with a prefix, or from start to before end, in key order.
 
         It is no snapshot, but a key that exists throughout comes exactly once, also if a router fails.
         """
         request = _scan.encode_scan(prefix, start, end, limit, reverse, keys_only, stale)
-        with closing(self._background.iterate(_scan.pages(self._client._cluster, request))) as pages:
-            for page in pages:
-                yield from page
+        return Stream(AsyncStream(_scan.pages(self._client._cluster, request)))
 
     def try_lock(
         self, key: Bytes, *, ttl: Duration = _limits.CLAIM_TTL, margin: Duration | None = None
     ) -> "Claim | None":
         """Takes a lock, or returns None if it has a holder."""
-        claim = self._background.run(self._client.try_lock(key, ttl=ttl, margin=margin))
-        return None if claim is None else Claim(self._background, claim)
+
+        async def acquire() -> Claim | None:
+            claim = await self._client.try_lock(key, ttl=ttl, margin=margin)
+            return None if claim is None else Claim(claim)
+
+        return _background.run(acquire(), undo=_abandon)
 
 
 class Transaction:
     """One run of a transaction function. It is valid until that returns."""
 
-    def __init__(self, background: _Background, run: AsyncTransaction) -> None:
-        self._background = background
+    def __init__(self, run: AsyncTransaction) -> None:
         self._run = run
         self.put = run.put
         self.delete = run.delete
 
     def get(self, key: Bytes) -> Record | None:
         """Reads a key. It sees the run's own writes, which have the version 0."""
-        return self._background.run(self._run.get(key))
+        return _background.run(self._run.get(key))
 
 
 class Claim:
@@ -208,13 +188,14 @@ class Claim:
     lost meanwhile. It cannot interrupt a thread: call check between steps, and use fence or held.
     """
 
-    def __init__(self, background: _Background, claim: AsyncClaim) -> None:
+    def __init__(self, claim: AsyncClaim) -> None:
         # Higher than that of every earlier claim on the key.
         self.fence = claim.fence
         # A comparison for txn that holds only while the key is this claim's.
         self.held = claim.held
-        self._background = background
         self._claim = claim
+        self._exit = BlockExit(claim)
+        self._look_up_exit = self._exit.look_up
 
     def check(self) -> None:
         """Raises ClaimLostError if the claim has ended."""
@@ -222,23 +203,36 @@ class Claim:
         async def check() -> None:
             self._claim.check()
 
-        self._background.run(check())
+        _background.run(check())
 
     def wait(self, timeout: Duration | None = None) -> bool:
         """Waits until the claim ends, and returns False if it has outlasted the timeout."""
         seconds = None if timeout is None else to_seconds("timeout", timeout)
         with suppress(TimeoutError):
-            self._background.run(asyncio.wait_for(self._claim.wait(), seconds))
+            _background.run(asyncio.wait_for(self._claim.wait(), seconds))
             return True
         return False
 
     def release(self) -> None:
         """Ends the claim, and removes its key unless a successor has it. After an error the key expires."""
-        self._background.run(self._claim.release())
+        try:
+            _background.run(self._claim.release())
+        except BaseException:
+            _background.soon(self._claim._abandon)
+            raise
 
     def __enter__(self) -> Self:
-        self.check()
-        return self
+        try:
+            self.check()
+            return self
+        except BaseException:
+            _background.soon(self._claim._abandon)
+            raise
 
-    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
-        self._background.run(self._claim._leave(error))
+    if TYPE_CHECKING:
+
+        def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+            ...
+
+    else:
+        __exit__ = ExitMethod()

@@ -24,16 +24,22 @@ class AsyncTransaction:
         self._writes: list[pb.TxnOp] = []
         self._written: set[bytes] = set()
         self._failure: Error | None = None  # prevents the commit, even if the function catches it
+        self._pending_reads = 0
+        self._ended = False
 
     async def get(self, key: Bytes) -> Record | None:
         """Reads a key. It sees the run's own writes, which have the version 0."""
+        self._check_running()
         key = to_bytes(key)
         if key not in self._known:
+            self._pending_reads += 1
             try:
                 record = await _calls.get(self._cluster, key, None, self._deadline)
             except Error as error:
                 self._failure = error
                 raise
+            finally:
+                self._pending_reads -= 1
             if key not in self._known:  # a concurrent get or put may have been faster
                 self._known[key] = record
                 self._reads[key] = Version(record.version) if record else Absent()
@@ -41,6 +47,7 @@ class AsyncTransaction:
 
     def put(self, key: Bytes, value: Bytes, *, ttl: Duration | None = None, keep_ttl: bool = False) -> None:
         """Writes a key at the commit."""
+        self._check_running()
         key, value = to_bytes(key), to_bytes(value)
         self._writes.append(encode_txn_op(Put(key, value, ttl=ttl, keep_ttl=keep_ttl)))
         self._written.add(key)
@@ -48,10 +55,15 @@ class AsyncTransaction:
 
     def delete(self, key: Bytes) -> None:
         """Removes a key at the commit."""
+        self._check_running()
         key = to_bytes(key)
         self._writes.append(encode_txn_op(Delete(key)))
         self._written.add(key)
         self._known[key] = None
+
+    def _check_running(self) -> None:
+        if self._ended:
+            raise RuntimeError("the transaction function has returned: it must wait for all work that uses tx")
 
 
 class Runs:
@@ -68,14 +80,20 @@ class Runs:
         self._deadline = deadline
         self._conflicts = 0
         self._turns: list[asyncio.Lock] = []
+        self._run: AsyncTransaction | None = None
 
     def begin(self) -> AsyncTransaction:
-        return AsyncTransaction(self._cluster, self._deadline)
+        self._run = AsyncTransaction(self._cluster, self._deadline)
+        return self._run
 
     async def finish(self, run: AsyncTransaction, raised: bool) -> bool:
         """Commits a run, or only checks its reads if it has raised. Returns False if another must follow."""
+        await asyncio.sleep(0)  # tasks that the function has left behind begin their reads
+        run._ended = True
         if run._failure:
             raise run._failure
+        if run._pending_reads and not raised:
+            raise RuntimeError("the transaction function returned during a read, so nothing was written: wait for it")
         writes = [] if raised else run._writes
         if not writes and len(run._reads) <= 1:
             return True  # one read is of one moment
@@ -97,6 +115,11 @@ class Runs:
         )
 
     def close(self) -> None:
+        if self._run is not None:
+            self._run._ended = True
+        self._end_turns()
+
+    def _end_turns(self) -> None:
         while self._turns:
             self._turns.pop().release()
 
@@ -109,5 +132,5 @@ class Runs:
                     await turn.acquire()
                     self._turns.append(turn)
         except TimeoutError:
-            self.close()
+            self._end_turns()
         return bool(self._turns)

@@ -54,21 +54,21 @@ class Watch:
         self._recent: dict[bytes, int] = {}
         self._repeats: dict[bytes, int] = {}
 
-    async def events(self) -> AsyncGenerator[Event, None]:
+    async def batches(self) -> AsyncGenerator[list[Event], None]:
+        """Yields the events of each message."""
         deadline = self._cluster.deadline(None)
         while True:
+            token = self._cluster.token.value
             try:
                 with closing(self._cluster.pick().start("Watch", self._request.SerializeToString(), "")) as call:
                     while (message := await call.read()) is not None:
-                        for event in self._receive(pb.WatchResponse.FromString(message)):
-                            yield event
+                        yield self._receive(pb.WatchResponse.FromString(message))
                 cause = Error("CONNECTION_LOST", "the router has ended the watch")
             except Error as error:
-                if not self._may_retry(error, deadline):
+                if not self._may_retry(error, deadline) and not await self._replace_token(error, token, deadline):
                     raise
                 cause = error
-            for event in self._interrupt(cause):
-                yield event
+            yield self._interrupt(cause)
             await asyncio.sleep(10 * _limits.backoff(self._failures))
             self._failures += 1
 
@@ -115,6 +115,9 @@ class Watch:
             return self._request.with_state
         in_time = self._established or asyncio.get_running_loop().time() < deadline
         return in_time and may_pass(error)
+
+    async def _replace_token(self, error: Error, sent: str, deadline: float) -> bool:
+        return await self._cluster.replace_token(error, sent, None if self._established else deadline)
 
     def _interrupt(self, cause: Error) -> list[Event]:
         if cause.reason == "HISTORY_GONE":

@@ -1,34 +1,42 @@
 """Tests what only the Python client has. make sdk-test runs it, and names a cluster in the environment."""
 
 import asyncio
+import contextvars
+import gc
 import importlib.util
 import os
 import secrets
+import socket
 import subprocess
 import sys
+import textwrap
+import threading
 import unittest
 from collections import Counter
 from collections.abc import AsyncIterator
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from typing import Any
 from unittest.mock import Mock, patch
 
 import grpc
 
 import miruvor
-from miruvor import kv_pb2 as pb
+from miruvor import _background, _calls, kv_pb2 as pb
 from miruvor._connection import Call
 
 
-def open_client(**changes: Any) -> miruvor.AsyncClient:
-    options: dict[str, Any] = {
+def settings() -> dict[str, Any]:
+    return {
         "routers": os.environ["MIRUVOR_ENDPOINTS"],
         "tls": miruvor.TLS(os.environ["MIRUVOR_TLS_CA"]),
         "user": os.environ["MIRUVOR_USER"],
         "password": os.environ["MIRUVOR_PASSWORD"],
         "timeout": 30,
     }
-    return miruvor.AsyncClient(**options | changes)
+
+
+def open_client(**changes: Any) -> miruvor.AsyncClient:
+    return miruvor.AsyncClient(**settings() | changes)
 
 
 class OnACluster(unittest.IsolatedAsyncioTestCase):
@@ -103,6 +111,58 @@ class OnACluster(unittest.IsolatedAsyncioTestCase):
         async with await self.kv.lock(self.key, timeout=30) as claim:
             claim.check()
 
+    async def test_a_result_is_true_only_if_its_condition_held(self) -> None:
+        create = miruvor.Put(self.key, "v", when=miruvor.Absent())
+        self.assertTrue(await self.kv.put(self.key, "v", when=miruvor.Absent()))
+        self.assertFalse(await self.kv.put(self.key, "v", when=miruvor.Absent()))
+        self.assertTrue(await self.kv.txn(compare={self.key: miruvor.Present()}))
+        self.assertFalse(await self.kv.txn(compare={self.key: miruvor.Absent()}))
+        self.assertFalse(await self.kv.txn(success=[create]))
+
+    async def test_a_transaction_function_must_await_its_reads(self) -> None:
+        tasks = []
+
+        async def credit(tx: miruvor.AsyncTransaction) -> None:
+            await tx.get(self.key + "x")
+            tx.put(self.key + "x", "credit")
+
+        async def debit(tx: miruvor.AsyncTransaction) -> None:
+            tx.put(self.key, "debit")
+            tasks.append(asyncio.create_task(credit(tx)))
+
+        with self.assertRaisesRegex(RuntimeError, "during a read"):
+            await self.kv.transact(debit)
+        with self.assertRaisesRegex(RuntimeError, "has returned"):
+            await tasks[0]
+        self.assertIsNone(await self.kv.get(self.key))
+
+    async def test_a_stream_continues_after_a_cancelled_wait(self) -> None:
+        await self.kv.put(self.key, "id ann")
+        streams: list[miruvor.AsyncStream[Any]] = [
+            self.kv.scan(self.key),
+            self.kv.watch(self.key),
+            self.kv.observe(self.key),
+        ]
+        for stream in streams:
+            with self.assertRaises(TimeoutError):
+                async with asyncio.timeout(0):
+                    await anext(stream)
+            self.assertIsNotNone(await anext(stream, None))
+            await stream.aclose()
+
+    async def test_renewals_do_not_run_in_the_context_of_the_caller(self) -> None:
+        span = contextvars.ContextVar("span", default="none")
+        span.set("request")
+        seen: asyncio.Queue[str] = asyncio.Queue()
+
+        async def write(*_: object) -> miruvor.Outcome:
+            seen.put_nowait(span.get())
+            return miruvor.Outcome(applied=True)
+
+        with patch.object(_calls, "write", write):
+            async with await self.kv.lock(self.key, ttl=6):
+                self.assertEqual([await seen.get(), await seen.get()], ["request", "none"])
+
     async def test_close_ends_a_watch(self) -> None:
         events = self.kv.watch(self.key)
         await anext(events)
@@ -113,33 +173,148 @@ class OnACluster(unittest.IsolatedAsyncioTestCase):
                 await call
 
 
+class OnThreads(unittest.TestCase):
+    def setUp(self) -> None:
+        self.kv = self.enterContext(miruvor.Client(**settings()))
+        self.key = secrets.token_hex(8)
+
+    def test_a_claim_is_released_if_its_call_is_interrupted_as_it_wins(self) -> None:
+        wait = _background._Job.wait
+
+        def interrupt(job: Any) -> None:
+            wait(job)
+            raise KeyboardInterrupt
+
+        for acquire in "lock", "try_lock":
+            with patch.object(_background._Job, "wait", interrupt), self.assertRaises(KeyboardInterrupt):
+                getattr(self.kv, acquire)(self.key, ttl=600)
+            self.kv.lock(self.key, timeout=30).release()
+
+    def test_a_claim_is_released_if_its_block_is_interrupted_at_either_end(self) -> None:
+        for step, arguments in ("__enter__", ()), ("__exit__", (None, None, None)), ("release", ()):
+            claim = self.kv.lock(self.key, ttl=600, timeout=30)
+            with patch.object(_background, "_running_loop", side_effect=KeyboardInterrupt):
+                self.assertRaises(KeyboardInterrupt, getattr(claim, step), *arguments)
+        self.kv.lock(self.key, timeout=30).release()
+
+    def test_a_claim_is_released_if_python_skips_the_end_of_its_block(self) -> None:
+        def interrupt(_: object) -> None:
+            raise KeyboardInterrupt
+
+        with patch.object(miruvor.Claim, "__enter__", interrupt), suppress(KeyboardInterrupt):
+            with self.kv.lock(self.key, ttl=6):
+                pass
+        with ExitStack() as stack:
+            stack.enter_context(self.kv.lock(self.key, timeout=30))
+        self.assertIsNone(self.kv.get(self.key))
+
+    def test_a_claim_without_a_variable_is_renewed(self) -> None:
+        events = self.kv.watch(prefix=self.key)
+        next(events)
+        self.kv.lock(self.key + "dropped")
+        with self.kv.lock(self.key + "block"):
+            changes = (event.kind for event in events if event.record)
+            self.assertEqual([next(changes) for _ in range(4)], ["put"] * 4)
+
+    def test_an_async_transaction_function_is_refused(self) -> None:
+        async def write(tx: miruvor.Transaction) -> None:
+            tx.put(self.key, "v")
+
+        self.assertRaisesRegex(TypeError, "AsyncClient", self.kv.transact, write)
+
+    def test_a_watch_has_a_timeout_and_another_thread_can_end_it(self) -> None:
+        leaders = self.kv.observe(self.key)
+        self.assertIsNone(next(leaders))
+        self.assertRaises(TimeoutError, leaders.next, timeout=0.01)
+        self.kv.put(self.key, "id ann")
+        self.assertEqual(next(leaders), miruvor.Leader("id", "ann"))
+        threading.Timer(0.05, leaders.cancel).start()
+        self.assertRaises(StopIteration, leaders.next, timeout=30)
+
+    def test_a_dropped_client_is_closed_once_nothing_uses_it(self) -> None:
+        kv = miruvor.Client(**settings())
+        (router,) = kv._client._cluster._routers
+        records = kv.scan(self.key)
+        del kv
+        gc.collect()
+        with self.assertWarnsRegex(ResourceWarning, "was not closed"):
+            self.assertEqual(list(records), [])
+            for _ in range(300):
+                gc.collect()
+                _background.run(asyncio.wait([router.task], timeout=0.1))
+                if router.task.done():
+                    break
+        self.assertFalse(router.is_up)
+
+
 class InAProcess(unittest.TestCase):
-    def test_a_client_refuses_a_forked_child_and_needs_no_close(self) -> None:
-        program = """if True:
-            import miruvor, os, sys
-            env = os.environ
-            tls = miruvor.TLS(env["MIRUVOR_TLS_CA"])
-            kv = miruvor.Client(env["MIRUVOR_ENDPOINTS"], tls=tls, user="app", password=env["MIRUVOR_PASSWORD"])
+    PRELUDE = """
+        import asyncio, atexit, os, miruvor
+        from miruvor import TLS
+
+        def in_child(*calls):
+            if os.fork():
+                os.wait()
+                return
+            for call in calls:
+                try:
+                    print(call(), flush=True)
+                except RuntimeError as error:
+                    print("fork" if "fork" in str(error) else error, flush=True)
+            os._exit(0)
+
+        async def count(kv):
+            async with kv:
+                return await kv.increment(key)
+
+        key = os.urandom(8)
+    """
+
+    def output(self, program: str, **variables: str) -> list[str]:
+        source = f"{textwrap.dedent(self.PRELUDE)}settings = {settings()}\n{textwrap.dedent(program)}"
+        env = os.environ | {"GRPC_ENABLE_FORK_SUPPORT": "0"} | variables
+        ended = subprocess.run(
+            [sys.executable, "-B", "-W", "ignore", "-c", source], env=env, capture_output=True, text=True, timeout=60
+        )
+        self.assertEqual((ended.returncode, ended.stderr), (0, ""))
+        return ended.stdout.split()
+
+    def test_a_client_refuses_a_forked_child_and_lasts_through_atexit(self) -> None:
+        program = """
+            atexit.register(lambda: print(kv.increment(key)))
+            kv = miruvor.Client(**settings)
             events = kv.watch("unused")
             next(events)
             kv.lock(os.urandom(8))
-            if os.fork() == 0:
-                try:
-                    kv.get("unused")
-                except RuntimeError as error:
-                    print(error, flush=True)
-                os._exit(0)
-            os.wait()
+            in_child(lambda: kv.get(key), lambda: asyncio.run(count(miruvor.AsyncClient(**settings))))
         """
-        env = os.environ | {"GRPC_ENABLE_FORK_SUPPORT": "0"}
-        ended = subprocess.run(
-            [sys.executable, "-B", "-W", "ignore", "-c", program], env=env, capture_output=True, text=True, timeout=60
-        )
-        self.assertEqual((ended.returncode, ended.stderr), (0, ""))
-        self.assertIn("fork", ended.stdout)
+        self.assertEqual(self.output(program), ["fork", "fork", "1"])
+
+    def test_a_fork_is_safe_exactly_until_a_client_has_connected(self) -> None:
+        program = """
+            blocking, other = miruvor.Client(**settings, lazy=True), miruvor.AsyncClient(**settings)
+            for _ in range(2):
+                in_child(lambda: blocking.increment(key))
+            in_child(lambda: asyncio.run(count(other)))
+            print(asyncio.run(count(other)), flush=True)
+            in_child(lambda: miruvor.Client(**settings))
+        """
+        self.assertEqual(self.output(program), ["1", "2", "3", "4", "fork"])
+
+    def test_a_proxy_is_not_used_for_this_machine(self) -> None:
+        with socket.socket() as proxy:
+            proxy.bind(("127.0.0.1", 0))
+            url = f"http://127.0.0.1:{proxy.getsockname()[1]}"
+            program = "print(miruvor.Client(**settings).increment(key))"
+            self.assertEqual(self.output(program, grpc_proxy=url, no_proxy=""), ["1"])
 
 
 class WithoutARouter(unittest.TestCase):
+    def test_green_threads_are_refused(self) -> None:
+        for module in "gevent.monkey", "eventlet.patcher":
+            with patch.dict(sys.modules, {module: Mock()}), self.assertRaisesRegex(RuntimeError, "Redis port"):
+                miruvor.Client(**settings())
+
     def test_a_key_in_place_of_its_path_is_not_quoted(self) -> None:
         with self.assertRaisesRegex(ValueError, "not their contents$"):
             miruvor.AsyncClient("127.0.0.1:7400", tls=miruvor.TLS(cert="app.pem", key="-----BEGIN PRIVATE KEY-----"))
@@ -190,6 +365,25 @@ class OnAFakeRouter(unittest.IsolatedAsyncioTestCase):
         kv = await self.connect(stall)
         with patch("os.getpid", return_value=os.getpid() + 1), self.assertRaisesRegex(RuntimeError, "process"):
             await kv.increment("k", timeout=0.2)
+
+    async def test_refused_calls_share_one_new_token_and_name_the_failure_of_its_source(self) -> None:
+        tokens, valid = ["new", "old"], "Bearer new"
+
+        async def source() -> str:
+            return tokens.pop()
+
+        async def serve(messages: AsyncIterator[bytes], context: Any) -> AsyncIterator[bytes]:
+            refusal = pb.ErrorDetail(kind=pb.KIND_REFUSED, reason=pb.REASON_UNAUTHENTICATED)
+            async for message in messages:
+                error = None if dict(context.invocation_metadata())["authorization"] == valid else refusal
+                responses = [pb.Response(id=r.id, error=error) for r in pb.Requests.FromString(message).requests]
+                yield pb.Responses(responses=responses).SerializeToString()
+
+        kv = await self.connect(serve, token_source=source)
+        await asyncio.gather(*(kv.get("k") for _ in range(50)))
+        valid = ""
+        with self.assertRaisesRegex(miruvor.RefusedError, "UNAUTHENTICATED.*empty list"):
+            await kv.get("k")
 
     async def test_memory_is_bounded_if_the_router_does_not_read(self) -> None:
         kv = await self.connect(stall, max_queued_bytes=4 << 20)

@@ -96,6 +96,7 @@ class Driver:
             user=step["user"],
             password=step["password"],
             token=step.get("bearer"),
+            token_file=step.get("token_file"),
             timeout=seconds(step, "timeout_ms") or 30,
         )
 
