@@ -6,7 +6,8 @@
 #          "until" repeats it until want holds, and "start" lets it run until the step "do: join".
 #   fault  arms the proxies; tools/e2e/sdk_proxy_test.go describes each
 #   ctl    runs miructl
-#   do     fill writes count keys, seen expects them from the calls of next, split splits a shard
+#   do     fill writes count keys, seen expects them from the calls of next, split splits a shard,
+#          save writes a value to $file
 #
 # @ stands for a prefix of the case's own. $version, $token and $out are the last version, resume token and
 # output of miructl. Each case begins connected, as a user who may read and write.
@@ -151,7 +152,8 @@
       ops: [{call: increment, key: "@n", delta: "1"}, {call: increment, key: "@m", delta: "7"}]
       want: {outcomes: [{sum: "2"}, {sum: "7"}]}
     - {fault: busy, count: 1000000}
-    - {call: increment, key: "@n", delta: "1", timeout_ms: 300, want: {error: refused .*}}
+    # The outcome is unknown if the deadline passes during an attempt.
+    - {call: increment, key: "@n", delta: "1", timeout_ms: 300, until: true, want: {error: refused .*}}
     - {call: get, key: "@n", by: go, want: {value: "2"}}
 
 - name: a refusal does not hide an unknown outcome
@@ -250,7 +252,8 @@
 
 - name: wrong credentials and addresses fail at once
   steps:
-    - {call: connect, password: wrong, want: {error: refused UNAUTHENTICATED}}
+    # A wrong password would wait for its hash, which a busy router may refuse.
+    - {call: connect, user: "", password: "", bearer: mvt_wrong, want: {error: refused UNAUTHENTICATED}}
     - {call: connect, ca: $foreign_ca, timeout_ms: 600000, want: {error: .+}}
     - {call: connect, routers: $pd, timeout_ms: 600000, want: {error: .+}}
     - {call: connect, routers: $router, user: "", password: "", cert: $cert, cert_key: $cert_key}
@@ -269,6 +272,46 @@
     - {ctl: token revoke $user test}
     - {call: put, key: "@k", value: a, until: true, want: {error: refused UNAUTHENTICATED}}
     - {call: scan, prefix: "@"}
+    - {call: next, count: 1, want: {error: refused UNAUTHENTICATED}}
+
+- name: calls, scans, watches and claims continue with a new token
+  steps:
+    - {call: connect, user: "", password: "", token_file: $file, want: {error: refused UNAUTHENTICATED}}
+    - {ctl: user add $user --role readwrite --generate-password}
+    - {ctl: token create $user a}
+    - {do: save, value: $out}
+    - {call: connect, user: "", password: "", token_file: $file, until: true}
+    - {call: increment, key: "@n", delta: "1", want: {sum: "1"}}
+    - {ctl: token create $user b}
+    - {do: save, value: $out}
+    - {ctl: token revoke $user a}
+    - {call: increment, key: "@n", delta: "1", want: {sum: "2"}}
+    - {ctl: token create $user c}
+    - {do: save, value: $out}
+    - {ctl: token revoke $user b}
+    - {call: scan, prefix: "@"}
+    - {call: next, count: 2, want: {items: ["@n"]}}
+    - {call: watch, key: "@k"}
+    - {call: next, count: 1, want: {items: [ready]}}
+    - {ctl: token create $user d}
+    - {do: save, value: $out}
+    - {ctl: token revoke $user c}
+    - {call: put, key: "@k", value: a, by: go}
+    - {call: next, count: 1, want: {items: [put @k a]}}
+    - {call: lock, key: "@lock"}
+    - {ctl: token create $user e}
+    - {do: save, value: $out}
+    - {ctl: token revoke $user d}
+    - {call: get, key: "@lock", by: go}
+    - {call: get, key: "@lock", by: go, until: true, rises: true}
+    - {call: check, want: {held: true}}
+    - {call: release}
+    - {ctl: token create $user f}
+    - {do: save, value: $out}
+    - {ctl: token revoke $user e}
+    - {call: put, key: "@large", size: 4000000, want: {applied: true}}
+    - {ctl: token revoke $user f}
+    - {call: get, key: "@k", until: true, want: {error: refused UNAUTHENTICATED}}
     - {call: next, count: 1, want: {error: refused UNAUTHENTICATED}}
 
 # The version of a claim is its fencing number, which must rise.

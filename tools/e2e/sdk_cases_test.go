@@ -59,6 +59,7 @@ type sdkStep struct {
 	User      *string `json:"user,omitempty"`
 	Password  *string `json:"password,omitempty"`
 	Bearer    string  `json:"bearer,omitempty"`
+	TokenFile string  `json:"token_file,omitempty"`
 	TimeoutMs int     `json:"timeout_ms,omitempty"`
 
 	Key       string            `json:"key"`
@@ -116,6 +117,7 @@ func (c *sdkCluster) runCase(t *testing.T, driver sdkDriver, steps []map[string]
 		prefix: name + "/", variables: maps.Clone(c.variables),
 	}
 	r.variables["user"] = "user-" + name
+	r.variables["file"] = t.TempDir() + "/token"
 	defer r.direct.close()
 	r.run(sdkStep{Call: "connect", By: "go", Routers: c.router.addr})
 	r.run(sdkStep{Call: "connect"})
@@ -148,6 +150,10 @@ func (r *caseRun) run(s sdkStep) {
 		r.variables["out"] = strings.TrimSpace(admin.ctl(strings.Fields(s.Ctl)...))
 	case s.Do == "join":
 		r.join()
+	case s.Do == "save":
+		if err := os.WriteFile(r.variables["file"], []byte(s.Value+"\n"), 0o600); err != nil {
+			r.t.Fatal(err)
+		}
 	case s.Do == "fill":
 		r.fill(s)
 	case s.Do == "seen":

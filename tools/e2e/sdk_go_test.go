@@ -93,7 +93,11 @@ func (d *goDriver) connect(ctx context.Context, s sdkStep) error {
 	if err != nil {
 		return err
 	}
-	d.kv, err = client.Open(ctx, s.Routers, client.Options{Credentials: creds, User: *s.User, Password: *s.Password, Token: s.Bearer, Timeout: stepTimeout})
+	options := client.Options{Credentials: creds, User: *s.User, Password: *s.Password, Token: s.Bearer, Timeout: stepTimeout}
+	if s.TokenFile != "" {
+		options.TokenSource = client.TokenFile(s.TokenFile)
+	}
+	d.kv, err = client.Open(ctx, s.Routers, options)
 	return err
 }
 
