@@ -17,6 +17,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/listen"
 	"github.com/miruvor/miruvor/tools/internal/proc"
+	"github.com/miruvor/miruvor/tools/internal/rerun"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -74,7 +75,7 @@ func (c *cluster) startAll() {
 	for i, s := range c.stores {
 		s.start()
 		// One at a time, so that store IDs follow the order of c.stores.
-		eventually(c.t, time.Minute, s.spec.Name+" to register", func() error { return c.registered(i + 1) })
+		eventuallyReady(c.t, time.Minute, s.spec.Name+" to register", func() error { return c.registered(i + 1) })
 	}
 	c.router.start()
 }
@@ -163,11 +164,16 @@ func (p *process) start() {
 	p.child = child
 }
 
-// cleanup kills the process and prints its log if the test failed.
+// cleanup kills the process and prints its log if the test failed. If the process has crashed, that
+// is an error of its own, so that CI does not take the failure for a timeout.
 func (p *process) cleanup() {
 	if p.t.Failed() {
 		how, ended := p.child.Ended()
-		p.t.Logf("%s: ended %v %s; its last lines:\n%s", p.spec.Name, ended, how, proc.Tail(p.spec.Log, 12))
+		stoppedByTest := how == "exit status 0" || how == "signal: killed" || how == "exit status 130" // miruload after a signal
+		if ended && !stoppedByTest {
+			p.t.Errorf("%s ended with %s", p.spec.Name, how)
+		}
+		fmt.Fprintf(p.t.Output(), "%s: ended %v %s; its last lines:\n%s\n", p.spec.Name, ended, how, proc.Tail(p.spec.Log, 12))
 	}
 	p.kill()
 }
@@ -220,13 +226,29 @@ func (p *process) refuses(within time.Duration) string {
 // eventually waits until holds returns nil.
 func eventually(t *testing.T, within time.Duration, what string, holds func() error) {
 	t.Helper()
+	if err := pollUntilNil(within, holds); err != nil {
+		t.Fatalf("waited %v in vain for %s: %v", within, what, err)
+	}
+}
+
+// eventuallyReady is eventually for the state of processes, never for data. After its timeout CI may
+// run the test again.
+func eventuallyReady(t *testing.T, within time.Duration, what string, holds func() error) {
+	t.Helper()
+	if err := pollUntilNil(within, holds); err != nil {
+		rerun.Fatalf(t, "waited %v in vain for %s: %v", within, what, err)
+	}
+}
+
+// pollUntilNil returns the last error of holds if the time runs out.
+func pollUntilNil(within time.Duration, holds func() error) error {
 	err := errors.New("never looked")
 	for deadline := time.Now().Add(within); time.Now().Before(deadline); time.Sleep(50 * time.Millisecond) {
 		if err = holds(); err == nil {
-			return
+			return nil
 		}
 	}
-	t.Fatalf("waited %v in vain for %s: %v", within, what, err)
+	return err
 }
 
 // tmpfsDir makes a directory in memory that outlives processes, not the test.

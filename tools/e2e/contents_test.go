@@ -137,7 +137,7 @@ func (c *cluster) rotateLeaders(turn int) {
 func (c *cluster) placeLeaders(choose func(shard uint64, voters []uint64) uint64) {
 	c.t.Helper()
 	placed, asked := map[uint64]bool{}, map[uint64]time.Time{}
-	eventually(c.t, 2*time.Minute, "leaders to move", func() (pending error) {
+	eventuallyReady(c.t, 2*time.Minute, "leaders to move", func() (pending error) {
 		var list struct{ Shards []shard }
 		if err := c.queryJSON(&list, "shard", "ls"); err != nil {
 			return err
@@ -176,7 +176,7 @@ func (s shard) runningVoters() (stores []uint64) {
 // Unlike awaitHealthy it accepts issues, such as a drained store.
 func (c *cluster) awaitReplicated() {
 	c.t.Helper()
-	eventually(c.t, 2*time.Minute, "all shards to be fully replicated", func() error {
+	eventuallyReady(c.t, 2*time.Minute, "all shards to be fully replicated", func() error {
 		for _, p := range c.all() {
 			if how, ended := p.child.Ended(); ended {
 				c.t.Fatalf("%s ended with %s", p.spec.Name, how)

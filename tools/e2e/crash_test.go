@@ -90,7 +90,7 @@ func TestEndToEndEveryProcessDiesWithItsLogOnADisk(t *testing.T) {
 func (c *cluster) storesServe() {
 	c.t.Helper()
 	for _, s := range c.stores {
-		eventually(c.t, 30*time.Second, s.spec.Name+" to be ready", s.ready)
+		eventuallyReady(c.t, 30*time.Second, s.spec.Name+" to be ready", s.ready)
 	}
 }
 
@@ -165,10 +165,10 @@ func TestEndToEndReadsAndWritesGoOnWithoutAPlacementDriver(t *testing.T) {
 	c.verify(input)
 	c.beginLoad(input).wait()
 	c.stores[1].start()
-	eventually(t, 30*time.Second, "the store to be ready", c.stores[1].ready)
+	eventuallyReady(t, 30*time.Second, "the store to be ready", c.stores[1].ready)
 	// Without a placement driver, both peers must know of the restart before the store's replicas
 	// vote, because the old process might still run (R1).
-	eventually(t, 30*time.Second, "the others to know the store", func() error {
+	eventuallyReady(t, 30*time.Second, "the others to know the store", func() error {
 		if c.stores[1].metric(t, "miruvor_transport_connected_stores", "") < 2 {
 			return errors.New("it is not connected to both")
 		}

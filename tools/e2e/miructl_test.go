@@ -126,7 +126,7 @@ func (c *cluster) registered(n int) error {
 // router is registered, and no action is required.
 func (c *cluster) awaitHealthy() {
 	c.t.Helper()
-	eventually(c.t, time.Minute, "the cluster to be whole", func() error {
+	eventuallyReady(c.t, time.Minute, "the cluster to be whole", func() error {
 		s, err := c.status()
 		if err != nil {
 			return err

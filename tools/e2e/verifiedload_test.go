@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"context"
 	"errors"
 	"path/filepath"
 	"strings"
@@ -13,6 +14,7 @@ import (
 type verifiedLoad struct {
 	*process
 	resultFile string
+	stopped    bool
 }
 
 func (c *cluster) beginVerifiedLoad(flags ...string) *verifiedLoad {
@@ -41,6 +43,12 @@ func (c *cluster) beginVerifiedLoadWithin(fillTime time.Duration, flags ...strin
 		}
 		return nil
 	})
+	// A test that ends early, as after a timeout, must still report the wrong reads.
+	c.t.Cleanup(func() {
+		if !l.stopped {
+			l.stopAndCheckReads()
+		}
+	})
 	return l
 }
 
@@ -50,21 +58,30 @@ func (l *verifiedLoad) finish() {
 	if how, ended := l.child.Ended(); ended {
 		l.t.Fatalf("the load ended early with %s", how)
 	}
-	proc.Stop(l.t.Context(), time.Minute, l.child.Running())
-	var result struct {
-		Operations int
-		Errors     map[string]int
-		Verify     struct {
-			Reads, Wrong int
-			Examples     []string
-		}
-	}
-	readJSON(l.t, l.resultFile, &result)
+	result := l.stopAndCheckReads()
 	l.t.Logf("miruload: %+v", result)
-	if result.Verify.Wrong > 0 {
-		l.t.Errorf("safety violation: %d reads were wrong", result.Verify.Wrong)
-	}
 	if len(result.Errors) > 0 || result.Verify.Reads == 0 {
 		l.t.Error("want checked reads and no errors")
 	}
+}
+
+// verifiedResult is the part of miruload's result that tests use.
+type verifiedResult struct {
+	Operations int
+	Errors     map[string]int
+	Verify     struct {
+		Reads, Wrong int
+		Examples     []string
+	}
+}
+
+func (l *verifiedLoad) stopAndCheckReads() (result verifiedResult) {
+	l.t.Helper()
+	l.stopped = true
+	proc.Stop(context.Background(), time.Minute, l.child.Running())
+	readJSON(l.t, l.resultFile, &result)
+	if result.Verify.Wrong > 0 {
+		l.t.Errorf("safety violation: %d reads were wrong: %q", result.Verify.Wrong, result.Verify.Examples)
+	}
+	return result
 }
