@@ -49,6 +49,8 @@ DEBIAN_ROOT ?= .cache/bookworm
 
 # Releases 0.1, 0.2 and 0.3: their interfaces keep working (docs/internals/levels.md).
 RELEASED := 4484d2747aefb019251a51a7baf4eaebfa1bde80 d355b607e271333f1efdb9ba70ab6b32b08c4c9b 95bb30ed51d9d625bf19658b45e7889dea9e389c
+# The version of the last of them. Packages count from it in a checkout without tags.
+NEWEST_RELEASE := 0.4.0
 # The commits that `make two-releases` upgrades from, and the tests that it runs.
 BEFORE   ?= $(RELEASED)
 UPGRADES ?= TwoReleases
@@ -69,6 +71,8 @@ CHAOS_MUTANTS ?= same-name-after-log-loss,log-tail-not-kept,refused-though-in-lo
 # E2E_FULL=1 loads all words, E2E_ROUNDS=200 injects 200 faults instead of 10.
 E2E_TIMEOUT ?= 30m
 E2E_PACKAGES = $(shell grep -rl --include='*_test.go' '^func TestEndToEnd' ./tools | xargs dirname | sort -u)
+RUN_E2E = env GRPCURL="$(GRPCURL)" $(GOTEST) -count=1 -p 2 -parallel 4 -timeout $(E2E_TIMEOUT) -run 'EndToEnd' $(E2E_PACKAGES)
+RUN_RESTARTS = $(GO) test -count=1 -v -timeout $(E2E_TIMEOUT) -run FilledStoresKeepEveryKey ./tools/e2e
 # The miruload command that `make bench` runs (docs/internals/benchmarks.md), and further flags for it.
 STUDY       ?= bench
 BENCH_FLAGS ?=
@@ -111,7 +115,7 @@ install: $(if $(shell command -v $(GO)),build) ## Install programs, units, man p
 	scripts/install bin "$(PREFIX)" "$(DESTDIR)"
 
 dist: $(NFPM) ## Build a Debian package, a tarball with static binaries, a wheel and an npm tarball into dist/.
-	export ROCKSDB='$(DIST_ROCKSDB)' && scripts/deps && $(WITH_ROCKSDB) scripts/dist $(NFPM) $(COMMIT)
+	export ROCKSDB='$(DIST_ROCKSDB)' && scripts/deps && $(WITH_ROCKSDB) scripts/dist $(NFPM) $(COMMIT) $(NEWEST_RELEASE)
 
 rocksdb: deps ## Build Debian 12's RocksDB without its assertions into .cache/rocksdb (optional; 40 minutes of one core).
 	scripts/rocksdb .cache/rocksdb
@@ -190,11 +194,11 @@ build-nocgo: ## Check that all but the storage daemon builds without cgo.
 ci: ## Run what the continuous integration runs.
 	.ci/run
 
-retest-tools: $(GOTESTSUM) ## Build what scripts/retest needs to run failed tests again.
+retest-tools: $(GOTESTSUM) ## Build what scripts/retest needs to judge failed tests.
 	$(GO) build -o $(TOOLS)/ ./tools/ci/testgate
 
 ##@ Test
-.PHONY: test test-rocksdb test-newest-rocksdb race race-short sanitize fuzz e2e console-test sdk-test sdk-faults sdk-bench scenarios memory-limit grow queue-faults queue-backlog applications ssh-test two-releases two-releases-short package-test chart-test
+.PHONY: test test-rocksdb test-newest-rocksdb race race-short sanitize fuzz e2e console-test sdk-test sdk-faults sdk-bench scenarios memory-limit grow queue-faults queue-backlog applications ssh-test two-releases two-releases-short dist-test dist-restarts dist-e2e word-list package-test chart-test
 
 test: deps ## Run all tests of the module.
 	$(WITH_ROCKSDB) $(GOTEST) -p $(TEST_PACKAGES_AT_ONCE) ./...
@@ -222,7 +226,7 @@ fuzz: deps ## Run each fuzz target of PKG (./...) for FUZZTIME (100000x) inputs.
 	@$(WITH_ROCKSDB) scripts/fuzz "$(FUZZTIME)" $(PKG)
 
 e2e: build $(GRPCURL) ## Run the end-to-end tests against the built binaries.
-	MIRUVOR_BIN="$(CURDIR)/bin" GRPCURL="$(GRPCURL)" $(GOTEST) -count=1 -p 2 -parallel 4 -timeout $(E2E_TIMEOUT) -run 'EndToEnd' $(E2E_PACKAGES)
+	MIRUVOR_BIN="$(CURDIR)/bin" $(RUN_E2E)
 
 console-test: build ## Test the console and GET /v1/watch in headless Chromium; skipped without it.
 	MIRUVOR_BIN="$(CURDIR)/bin" scripts/console test
@@ -284,6 +288,21 @@ two-releases-short: ## The same from the newest release, in one order; skipped i
 		$(MAKE) two-releases BEFORE=$(BEFORE) 'UPGRADES=TwoReleases(InEveryOrder|UpToTheRaise)/r123p'; \
 	else echo "two-releases: SKIPPED: this checkout lacks $(BEFORE), so upgrades from it are NOT tested. Run git fetch --unshallow." >&2; fi
 
+dist-test: dist build word-list ## Restart each process of the tarball with 300 MB in each store, then run four faults of miruchaos on it.
+	E2E_RESTART_MB=300 E2E_RESTART_ROUNDS=1 scripts/with-package tar $(RUN_RESTARTS)
+	scripts/with-package tar sh -c '"$$MIRUVOR_BIN/miruchaos" --raft-log disk --shards 4 --rounds 4 --in-order --faults kill,split,machine,blackout'
+
+dist-restarts: dist build word-list ## Restart each process of the Debian package and of the tarball six times, with all words and 1 GB more.
+	set -e; for package in deb tar; do \
+		E2E_FULL=1 E2E_RESTART_MB=1000 E2E_RESTART_ROUNDS=3 scripts/with-package $$package $(RUN_RESTARTS); \
+	done
+
+dist-e2e: dist build $(GRPCURL) ## Run the end-to-end tests against the binaries of the tarball.
+	scripts/with-package tar $(RUN_E2E)
+
+word-list:
+	@[ -e /usr/share/dict/american-english-huge ] || scripts/system-packages wamerican-huge
+
 package-test: dist ## Follow docs/operations/deploy.md on three fresh Debian 12 containers, then upgrade and purge; needs root.
 	scripts/package-test $(DEBIAN_ROOT)
 
@@ -313,7 +332,7 @@ model: ## Check the models of recovery, splits and transactions with Spin, and r
 model-large: ## The same with larger bounds and more runs; needs 8 GiB.
 	$(MAKE) model MODEL=large
 
-release-check: race soak router-seeds model-large mutants scenarios chaos chaos-mutants split-faults link-faults bank backup-faults queues queue-backlog pipelines power-cuts disk-faults sdk-faults applications ssh-test two-releases ## Run the checks that are too slow for CI; needs FUSE and some hours.
+release-check: dist-restarts dist-e2e race soak router-seeds model-large mutants scenarios chaos chaos-mutants split-faults link-faults bank backup-faults queues queue-backlog pipelines power-cuts disk-faults sdk-faults applications ssh-test two-releases ## Run the checks that are too slow for CI; needs FUSE and some hours.
 
 mutants: deps ## Prove the simulator: it must find every planted bug within MUTANT_SEEDS (600).
 	$(WITH_ROCKSDB) $(GO) run ./tools/simulator/mutate -seeds $(MUTANT_SEEDS)

@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 )
@@ -56,6 +57,22 @@ func TestEachPackageManagerGetsItsOwnNames(t *testing.T) {
 		out, err := run("PATH="+path, "system-packages", "g++", "librocksdb-dev", "liblz4-dev", "libzstd-dev", "zlib1g-dev")
 		if (err != nil) != (manager == "unknown") || !strings.HasSuffix(out, want+"\n") {
 			t.Errorf("%s: %v: %s", manager, err, out)
+		}
+	}
+}
+
+func TestLinkCheckRefusesAProgramWhoseCallsTheLinkerRewrote(t *testing.T) {
+	if _, err := exec.LookPath("g++"); err != nil || runtime.GOARCH != "amd64" {
+		t.Skip("needs g++ on x86-64")
+	}
+	program := filepath.Join(t.TempDir(), "program")
+	write(t, program+".s", ".globl _start\n_start: call *_start@GOTPCREL(%rip)\n")
+	for flag, refused := range map[string]bool{"-Wl,--relax": true, "-Wl,--no-relax": false} {
+		if out, err := exec.Command("g++", "-static", "-nostdlib", flag, "-o", program, program+".s").CombinedOutput(); err != nil {
+			t.Fatalf("%v: %s", err, out)
+		}
+		if out, err := run("LC_ALL=C", "link-check", program); (err != nil) != refused {
+			t.Errorf("%s: got %v, want a refusal: %v: %s", flag, err, refused, out)
 		}
 	}
 }
