@@ -47,8 +47,8 @@ PREFIX ?= /usr/local
 # The Debian 12 that `make package-test` copies for each machine; made if it is missing.
 DEBIAN_ROOT ?= .cache/bookworm
 
-# Releases 0.1, 0.2 and 0.3: their interfaces keep working (docs/internals/levels.md).
-RELEASED := 4484d2747aefb019251a51a7baf4eaebfa1bde80 d355b607e271333f1efdb9ba70ab6b32b08c4c9b 95bb30ed51d9d625bf19658b45e7889dea9e389c
+# Releases 0.1 to 0.4: their interfaces keep working (docs/internals/levels.md).
+RELEASED := 4484d2747aefb019251a51a7baf4eaebfa1bde80 d355b607e271333f1efdb9ba70ab6b32b08c4c9b 95bb30ed51d9d625bf19658b45e7889dea9e389c 30b5da0fe72db6fc69d86b43220f2826bd91c82c
 # The version of the last of them. Packages count from it in a checkout without tags.
 NEWEST_RELEASE := 0.4.0
 # The commits that `make two-releases` upgrades from, and the tests that it runs.
@@ -176,8 +176,8 @@ console: ## Format the console's page, and build it into router/console/static; 
 sdk: $(BUF) ## Generate the messages of the Python and Node.js clients, and format their sources and examples.
 	PATH="$(TOOLS):$$PATH" scripts/sdk generate
 
-sdk-lint: $(BUF) ## Lint and type-check the Python and Node.js clients, their tests and examples.
-	PATH="$(TOOLS):$$PATH" scripts/sdk lint
+sdk-lint: $(BUF) ## Lint and type-check the Python and Node.js clients, their tests and examples, and compare their API with the releases.
+	PATH="$(TOOLS):$$PATH" scripts/sdk lint $(RELEASED)
 
 lint-reference: build $(BUF)
 	MIRUVOR_BIN="$(CURDIR)/bin" BUF="$(BUF)" $(GO) test -count=1 -run '^TestReference' ./tools/e2e

@@ -75,7 +75,8 @@ func TestTwoReleasesOfPlacementDrivers(t *testing.T) {
 }
 
 // Replicas move from old stores to a new one and from new stores to an old one.
-// Then the feature level is raised, and the old release cannot return.
+// If this build has a higher feature level, that is raised, and the old release cannot return.
+// The old tools keep working, and the old release restores a new backup.
 func TestTwoReleasesUpToTheRaise(t *testing.T) {
 	t.Parallel()
 	u := startWithOldRelease(planCluster(t, 3, 3))
@@ -94,12 +95,22 @@ func TestTwoReleasesUpToTheRaise(t *testing.T) {
 	u.moveToFourthStore(2)
 	u.ctl("unhalt")
 
-	before := u.featureLevel()
-	if before.Level == before.Newest {
+	if before := u.featureLevel(); before.Level < before.Newest {
+		u.raiseAfterLastUpgrade(before, againstOldStores)
+	} else {
 		t.Logf("both releases have feature level %d: there is nothing to raise", before.Level)
-		u.finish()
-		return
+		u.replace(u.newBin, fourth)
 	}
+	u.exercise()
+	u.useOldTools()
+	u.finish()
+	u.restoreIntoOldRelease()
+}
+
+// raiseAfterLastUpgrade upgrades store 4, which is the last old process, and raises the feature level.
+// againstOldStores is what setBits returned before the stores were upgraded.
+func (u *upgrade) raiseAfterLastUpgrade(before levelReport, againstOldStores string) {
+	t, fourth := u.t, u.stores[3]
 	u.expectRaiseBlockedBy("store 4")
 	u.replace(u.newBin, fourth)
 	u.replace(u.oldBin, u.router)
@@ -129,10 +140,6 @@ func TestTwoReleasesUpToTheRaise(t *testing.T) {
 	empty.spec.Args = append(empty.spec.Args, fewReplicas)
 	u.expectTooOld(empty)
 	u.expectOldDriverNotToLead()
-	u.exercise()
-	u.useOldTools()
-	u.finish()
-	u.restoreIntoOldRelease()
 }
 
 // upgrade is a cluster under verified load whose processes change their release.
