@@ -48,7 +48,8 @@ def kind_of(value: object) -> str:
         return "class"
     if inspect.iscoroutinefunction(value):
         return "coroutine"
-    return "function" if inspect.isroutine(value) else "attribute"
+    is_method_descriptor = isinstance(value, property) and callable(value)
+    return "function" if inspect.isroutine(value) or is_method_descriptor else "attribute"
 
 
 def compare_classes(path: str, old: type, new: type) -> Iterator[str]:
@@ -116,6 +117,11 @@ def fits(source: object, target: object) -> bool:
 
 def fits_one(source: object, target: object) -> bool:
     origin = typing.get_origin(source)
+    if origin is not typing.get_origin(target):
+        # A generic class of the package fits wherever its base does.
+        for base in getattr(origin, "__orig_bases__", ()):
+            if typing.get_origin(base) is typing.get_origin(target) is not None:
+                return fits_one(base[typing.get_args(source)], target)
     if origin is None or origin is not typing.get_origin(target):
         return name_of(source) == name_of(target)
     ours, theirs = typing.get_args(source), typing.get_args(target)
