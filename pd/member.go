@@ -28,9 +28,15 @@ func (s *Server) openEtcd(ctx context.Context) (err error) {
 }
 
 func (s *Server) startMember(ctx context.Context) error {
+	if err := s.config.checkRoleKept(); err != nil {
+		return err
+	}
 	member, err := etcd.Start(ctx, s.config.embedded())
 	if err != nil {
 		return err
+	}
+	if err := s.config.recordRole(); err != nil {
+		s.log.Warn("cannot record the setting of --tls-require-role for the next start", "cause", err)
 	}
 	s.member.Store(member)
 	s.etcd = member.Client()
