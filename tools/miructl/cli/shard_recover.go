@@ -65,10 +65,10 @@ func (e *env) recoverShard(cmd *cobra.Command, id uint64, r recoverOptions) erro
 		return negative{fmt.Errorf("shard %d is not recovered: %s", id, said.Obstacle)}
 	}
 	if !r.commit {
-		return e.show(cmd, view, view.show)
+		return e.show(cmd, view, view.showDryRun)
 	}
 	if e.output == outputTable {
-		view.show(cmd.OutOrStdout())
+		view.showPlan(cmd.OutOrStdout())
 	}
 	if err := r.confirmed(cmd.InOrStdin(), cmd.ErrOrStderr(), view.Sentence); err != nil {
 		return err
@@ -146,7 +146,12 @@ func listed(ids []uint) string {
 	return strings.Join(words, ",")
 }
 
-func (v recoveryView) show(out io.Writer) {
+func (v recoveryView) showDryRun(out io.Writer) {
+	v.showPlan(out)
+	fmt.Fprintf(out, "\nNothing has been changed. To do it: %s --commit\n", v.command)
+}
+
+func (v recoveryView) showPlan(out io.Writer) {
 	for _, line := range v.Statement {
 		fmt.Fprintln(out, line)
 	}
@@ -157,5 +162,4 @@ func (v recoveryView) show(out io.Writer) {
 	for _, line := range v.Loss {
 		fmt.Fprintln(out, "  "+line)
 	}
-	fmt.Fprintf(out, "\nNothing has been changed. To do it: %s --commit\n", v.command)
 }

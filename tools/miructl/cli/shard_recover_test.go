@@ -64,6 +64,13 @@ func TestShardRecoverNeedsATypedConfirmation(t *testing.T) {
 	}
 }
 
+func TestACommittedRecoveryDoesNotSayThatNothingHasChanged(t *testing.T) {
+	got := lostShard().start(t).run("shard", "recover", "2", "--commit", "--confirm", "lose writes of shard 2")
+	if got.code != 0 || !strings.Contains(got.out, "This may be lost") || strings.Contains(got.out, "Nothing has been changed") {
+		t.Errorf("got %+v", got)
+	}
+}
+
 func TestAShardThatNeedsNoRecoveryIsLeftAlone(t *testing.T) {
 	f := lostShard()
 	f.recovery = &pdpb.RecoverShardResponse{Shard: 2, Obstacle: "it has a leader"}
