@@ -166,7 +166,7 @@ func (ps *pass) move(i, from, to int) bool {
 	sh := &ps.Shards[i]
 	leaver, on := ps.Stores[from].ID, ps.Stores[to].ID
 	layout := ps.leaderAway(sh, operation.Of(sh).Without(leaver).With(on), leaver)
-	return ps.add(i, layout, false, "store %v carries %s, store %v %s", leaver, ps.carried(from), on, ps.carried(to))
+	return ps.add(i, layout, false, "store %v carries %s, and store %v carries %s", leaver, ps.carried(from), on, ps.carried(to))
 }
 
 func (ps *pass) carried(at int) string {

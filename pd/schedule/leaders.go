@@ -108,7 +108,7 @@ func (ps *pass) evenOut(source int) bool {
 	chain := ps.chain(source)
 	for _, h := range chain {
 		to := operation.Of(&ps.Shards[h.shard]).LedBy(ps.Stores[h.to].ID)
-		if !ps.add(h.shard, to, false, "store %v leads %s, store %v %d",
+		if !ps.add(h.shard, to, false, "store %v leads %s, and store %v leads %d",
 			ps.Stores[h.from].ID, plural.Of(ps.Accounts[h.from].Leaders, "shard"), ps.Stores[h.to].ID, ps.Accounts[h.to].Leaders) {
 			return false
 		}
