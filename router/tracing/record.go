@@ -9,7 +9,6 @@ import (
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
 
 	"github.com/miruvor/miruvor/internal/ident"
-	"github.com/miruvor/miruvor/internal/version"
 )
 
 // record is a span that has ended. Its strings are the router's own names, so no client decides its size.
@@ -36,15 +35,13 @@ const (
 	attemptSpan
 )
 
-func encode(instance string, batch []record) []*tracepb.ResourceSpans {
+func encode(router *resourcepb.Resource, batch []record) []*tracepb.ResourceSpans {
 	spans := make([]*tracepb.Span, len(batch))
 	for i := range batch {
 		spans[i] = batch[i].encode()
 	}
 	return []*tracepb.ResourceSpans{{
-		Resource: &resourcepb.Resource{Attributes: []*commonpb.KeyValue{
-			text("service.name", "miruvor-router"), text("service.version", version.Release()), text("service.instance.id", instance),
-		}},
+		Resource:   router,
 		ScopeSpans: []*tracepb.ScopeSpans{{Scope: &commonpb.InstrumentationScope{Name: "miruvor"}, Spans: spans}},
 	}}
 }

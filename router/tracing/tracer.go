@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.opentelemetry.io/otel/exporters/otlp/otlptrace"
 	"go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracegrpc"
+	resourcepb "go.opentelemetry.io/proto/otlp/resource/v1"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/credentials"
@@ -84,6 +85,7 @@ func (t *Tracer) Run(ctx context.Context, instance string) {
 	if t == nil {
 		return
 	}
+	router := describeRouter(ctx, instance, t.log)
 	t.conn.Connect()
 	exports, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
@@ -99,7 +101,7 @@ func (t *Tracer) Run(ctx context.Context, instance string) {
 		if len(batch) == 0 {
 			return
 		}
-		t.export(exports, instance, batch)
+		t.export(exports, router, batch)
 	}
 }
 
@@ -127,8 +129,8 @@ func (t *Tracer) nextBatch(ctx context.Context) []record {
 }
 
 // export makes one attempt, and logs the beginning and the end of an outage.
-func (t *Tracer) export(ctx context.Context, instance string, batch []record) {
-	err := t.exporter.UploadTraces(ctx, encode(instance, batch))
+func (t *Tracer) export(ctx context.Context, router *resourcepb.Resource, batch []record) {
+	err := t.exporter.UploadTraces(ctx, encode(router, batch))
 	if err != nil {
 		t.failed.Add(float64(len(batch)))
 	} else {

@@ -71,3 +71,22 @@ func TestAFullQueueDropsAndCounts(t *testing.T) {
 		t.Errorf("the queue takes %d bytes", bytes)
 	}
 }
+
+func TestTheVariablesOfOpenTelemetryDescribeTheRouter(t *testing.T) {
+	for _, c := range []struct{ name, attributes, wantName, wantStage string }{
+		{"", "", "miruvor-router", ""},
+		{"", "service.name=kv, stage=pre%20prod", "kv", "pre prod"},
+		{"cache", "service.name=kv", "cache", ""},
+		{"cache", "broken,stage=%ff", "cache", "\uFFFD"},
+	} {
+		t.Setenv("OTEL_SERVICE_NAME", c.name)
+		t.Setenv("OTEL_RESOURCE_ATTRIBUTES", c.attributes)
+		got := map[string]string{}
+		for _, a := range describeRouter(t.Context(), "r:1", slog.New(slog.DiscardHandler)).Attributes {
+			got[a.Key] = a.Value.GetStringValue()
+		}
+		if got["service.name"] != c.wantName || got["stage"] != c.wantStage || got["service.instance.id"] != "r:1" {
+			t.Errorf("%+v gives %v", c, got)
+		}
+	}
+}
