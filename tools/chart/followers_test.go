@@ -34,6 +34,26 @@ func TestTheFollowersCopyAClusterToItsStandby(t *testing.T) {
 	standby.await("copied", "kv", "get", "later")
 }
 
+func TestEachFollowerHasItsOwnServiceAccountAndCA(t *testing.T) {
+	for verb, other := range map[string]string{"backup": "standby", "standby": "backup"} {
+		r := render(t, "--set=raft.log=disk,backup.location=s3://b/copy,standby.location=s3://b/prod",
+			fmt.Sprintf("--set=%s.serviceAccountName=bucket,%[1]s.caSecret=private", verb))
+		pod := r.deployments["miruvor-"+verb].Spec.Template.Spec
+		c, secret := pod.Containers[0], volumeNamed(pod, "s3-ca").Secret
+		mount := slices.IndexFunc(c.VolumeMounts, func(m core.VolumeMount) bool { return m.Name == "s3-ca" })
+		if pod.ServiceAccountName != "bucket" || secret == nil || secret.SecretName != "private" || mount < 0 {
+			t.Fatalf("the pod of %s is %v", verb, pod)
+		}
+		file := filepath.Join(c.VolumeMounts[mount].MountPath, secret.Items[0].Path)
+		if !slices.Contains(c.Env, core.EnvVar{Name: "AWS_CA_BUNDLE", Value: file}) {
+			t.Errorf("the variables of %s do not name %s: %v", verb, file, c.Env)
+		}
+		if account := r.deployments["miruvor-"+other].Spec.Template.Spec.ServiceAccountName; account != "" {
+			t.Errorf("%s has the account %s of %s", other, account, verb)
+		}
+	}
+}
+
 // playground is a cluster with users. Its directory stands for /etc/miruvor.
 type playground struct {
 	*host

@@ -46,6 +46,8 @@ preflight:
 backup:
   location: "" # s3://BUCKET/PREFIX
   existingSecret: "" # with AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, and AWS_ENDPOINT_URL or AWS_REGION
+  serviceAccountName: "" # an existing account that is bound to a role for the bucket, in place of the keys
+  caSecret: "" # with the key ca.crt, if a private CA signs the certificate of the S3 server
   recipients: [] # public keys from miructl backup keygen; without one the files are not encrypted
   every: 10s
   keep: 7d
@@ -56,6 +58,8 @@ backup:
 standby:
   location: "" # s3://BUCKET/PREFIX of the primary's continuous backup
   existingSecret: "" # as for backup
+  serviceAccountName: "" # as for backup
+  caSecret: "" # as for backup
   identitySecret: "" # with the secret key of an encrypted backup, under the name identity
   flags: []
   memory: 512Mi

@@ -22,6 +22,9 @@ spec:
       annotations: {{ toJson ($.Values.router.podAnnotations | default dict) }}
     spec:
       {{- include "miruvor.podSettings" (list $ "router") | nindent 6 }}
+      {{- with $follower.serviceAccountName }}
+      serviceAccountName: {{ quote . }}
+      {{- end }}
       {{- with $.Values.router.nodeAffinity }}
       affinity:
         nodeAffinity: {{ toJson . }}
@@ -50,6 +53,10 @@ spec:
             {{- end }}
           env:
             - {name: MIRUVOR_PROFILE, value: /etc/miruvor/config/profile.yaml}
+            {{- if $follower.caSecret }}
+            # Unlike a flag, the variable also applies to kubectl exec, as for a promotion.
+            - {name: AWS_CA_BUNDLE, value: /etc/miruvor/s3-ca/ca.crt}
+            {{- end }}
           {{- with $follower.existingSecret }}
           envFrom:
             - secretRef: {name: {{ quote . }}}
@@ -61,6 +68,9 @@ spec:
             - {name: config, mountPath: /etc/miruvor/config, readOnly: true}
             - {name: certs, mountPath: /etc/miruvor/certs, readOnly: true}
             - {name: admin, mountPath: /etc/miruvor/admin, readOnly: true}
+            {{- if $follower.caSecret }}
+            - {name: s3-ca, mountPath: /etc/miruvor/s3-ca, readOnly: true}
+            {{- end }}
             {{- if $follower.identitySecret }}
             - {name: identity, mountPath: /etc/miruvor/identity, readOnly: true}
             {{- end }}
@@ -68,6 +78,12 @@ spec:
             - {name: tmp, mountPath: /tmp}
             {{- end }}
       volumes:
+        {{- with $follower.caSecret }}
+        - name: s3-ca
+          secret:
+            secretName: {{ quote . }}
+            items: [{key: ca.crt, path: ca.crt}]
+        {{- end }}
         {{- with $follower.identitySecret }}
         - name: identity
           secret: {secretName: {{ quote . }}, defaultMode: 0600}
