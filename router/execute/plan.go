@@ -32,13 +32,27 @@ const (
 	Function
 )
 
-// FormOfExec chooses by the keys of an EXEC, which include the watched ones. needsFunction says that a
-// Txn cannot hold one of its commands, such as a script.
-func (e *Executor) FormOfExec(keys [][]byte, watches, needsFunction bool) ExecForm {
-	switch _, oneHash := optimistic.HashOf(keys); {
-	case needsFunction, oneHash && len(keys) > command.MaxBatch: // a function writes each key once
+// Exec describes the queued commands of an EXEC.
+type Exec struct {
+	// Keys include the watched ones.
+	Keys    [][]byte
+	Watches bool
+	// NeedsFunction says that a Txn cannot hold one of the commands, such as a script.
+	NeedsFunction bool
+	// MayBeCut says that a store could refuse one command for a limit, while another takes effect (X31).
+	MayBeCut bool
+}
+
+// FormOfExec chooses the cheapest form that keeps the guarantees of an EXEC.
+func (e *Executor) FormOfExec(x Exec) ExecForm {
+	switch _, oneHash := optimistic.HashOf(x.Keys); {
+	case x.NeedsFunction, oneHash && len(x.Keys) > command.MaxBatch: // a function writes each key once
 		return Function
-	case oneHash, e.config.SplitMulti && !watches:
+	case !oneHash && e.config.SplitMulti && !x.Watches:
+		return TxnPerHash
+	case x.MayBeCut:
+		return Function
+	case oneHash:
 		return TxnPerHash
 	}
 	return TxnOverAnyKeys

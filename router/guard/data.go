@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/write"
 )
 
@@ -53,6 +54,18 @@ const (
 	MoveToExistingKey
 )
 
+// Part describes a request that belongs to a larger command or to a script. The zero value is a request by itself.
+type Part struct {
+	Move Move
+	// Margin lets its writes pass up to the ceiling of a quota.
+	Margin bool
+}
+
+// AuthorizeGrowth refuses an action that may add any data, if the caller is at a quota of keys or storage.
+func (c *Caller) AuthorizeGrowth(action string) *kvpb.ErrorDetail {
+	return c.begin(action).roomFor(&write.Write{Op: command.Put})
+}
+
 // AtQuota reports whether the caller's user or the cluster has reached its quota of keys or storage.
 // It does not block.
 func (c *Caller) AtQuota() bool {
@@ -78,17 +91,17 @@ func (c *Caller) accounts() []*account {
 // roomFor refuses a write that a quota of keys or storage has no room for (C24).
 func (k check) roomFor(w *write.Write) *kvpb.ErrorDetail {
 	growth := w.Growth()
-	if growth == write.AddsNothing || k.move == MoveToExistingKey {
+	if growth == write.AddsNothing || k.part.Move == MoveToExistingKey {
 		return nil
 	}
-	drains := growth == write.AddsDeliveries || k.move == MoveToNewKey
+	drains := growth == write.AddsMetadata || k.part.Move == MoveToNewKey
 	for _, a := range k.accounts {
 		if a.data == nil {
 			continue
 		}
 		limit, reached := a.data.limit, "its quota"
 		keys, bytes := a.data.reaches(limit)
-		if drains {
+		if drains || k.part.Margin {
 			reached = "twice its quota"
 			keys, bytes = a.data.reaches(a.data.ceiling())
 		}

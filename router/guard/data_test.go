@@ -96,7 +96,7 @@ func TestAtAQuotaOnlyWritesThatDrainPassUpToTwiceTheLimit(t *testing.T) {
 				expect(t, c, test.delivers, ops("a", collection.XReadGroup)...)
 				expect(t, c, allowed, append(ops("a", collection.HDel), get("a"), writing("a", write.Write{Op: command.Delete}))...)
 				for move, want := range map[guard.Move]kvpb.Reason{guard.MoveToNewKey: test.moves, guard.MoveToExistingKey: allowed} {
-					if d := c.AuthorizeMove("test", put("a"), move); d.GetReason() != want {
+					if d := c.AuthorizePart("test", put("a"), guard.Part{Move: move}); d.GetReason() != want {
 						t.Errorf("move %d: got %v, want %v", move, d, want)
 					}
 				}

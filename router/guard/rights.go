@@ -16,13 +16,13 @@ import (
 // Authorize refuses a request unless the caller has the rights for all its parts, and the
 // quotas of keys and storage allow it. It charges nothing, so a request may be checked twice.
 func (c *Caller) Authorize(action string, r *kvpb.Request) *kvpb.ErrorDetail {
-	return c.AuthorizeMove(action, r, NoMove)
+	return c.AuthorizePart(action, r, Part{})
 }
 
-// AuthorizeMove is Authorize for a request that may be part of a move.
-func (c *Caller) AuthorizeMove(action string, r *kvpb.Request, move Move) *kvpb.ErrorDetail {
+// AuthorizePart is Authorize for a request that may be part of a move or a script.
+func (c *Caller) AuthorizePart(action string, r *kvpb.Request, part Part) *kvpb.ErrorDetail {
 	k := c.begin(action)
-	k.move = move
+	k.part = part
 	if k.err == nil && k.user == nil && len(k.accounts) == 0 {
 		return nil
 	}
@@ -108,7 +108,7 @@ type check struct {
 	*view
 	caller *Caller
 	action string
-	move   Move
+	part   Part
 }
 
 func (c *Caller) begin(action string) check {

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/effect"
 	"github.com/miruvor/miruvor/shard/partition"
@@ -91,10 +92,14 @@ func (tx *Tx) evaluate(c *command.Command) (effect.Outcome, error) {
 	}
 	evaluator := effect.Evaluator{Store: &tx.records}
 	out, err := evaluator.Apply(c)
+	tx.opRefusal = evaluator.OpRefusal
 	tx.pacer.work += evaluator.Work
 	tx.commitCost.add(evaluator.Work, tx.records.changedBy)
 	return out, err
 }
+
+// OpRefusal returns why the op of the last request was refused, or zero.
+func (tx *Tx) OpRefusal() collection.Reason { return tx.opRefusal }
 
 // Seen returns whether a key that the job has used exists, and its version unless the round has written it.
 func (tx *Tx) Seen(key []byte) *kvpb.GetResponse {

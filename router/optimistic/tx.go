@@ -67,6 +67,7 @@ type Tx struct {
 	readFailed  bool    // its error is that of the shard
 	ttlFromRead bool    // see clock
 	records     records // of its current command
+	opRefusal   collection.Reason
 	pacer       pacer
 	savepoint   savepoint
 	renames     []rename

@@ -81,13 +81,14 @@ func runCommandInfo(c *conn, w *wire.Writer, args [][]byte) {
 	}
 }
 
+var errTooManyCommandNames = "ERR a script can ask about at most " + itoa(maxCommandNames) + " commands at once: name fewer"
+
 // refusesNames bounds the commands that a script asks about, because its reply is held whole.
 func refusesNames(c *conn, w *wire.Writer, names [][]byte) bool {
-	const most = 256
-	if w == &c.writer || len(names) <= most {
+	if w == &c.writer || len(names) <= maxCommandNames {
 		return false
 	}
-	w.Fail("ERR a script can ask about at most " + itoa(most) + " commands at once: name fewer")
+	w.Fail(errTooManyCommandNames)
 	return true
 }
 

@@ -4,17 +4,20 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/execute"
 	"github.com/miruvor/miruvor/router/resp/commands"
 	"github.com/miruvor/miruvor/router/resp/wire"
+	"github.com/miruvor/miruvor/router/script"
 	"github.com/miruvor/miruvor/shard/partition"
 	"github.com/miruvor/miruvor/shard/write"
 )
 
 // execution is the plan of one EXEC. Usually its commands become one Txn, which cannot conflict.
-// With a command that a Txn cannot hold, such as a script, it becomes a job (script_job.go).
+// With a command that a Txn cannot hold, such as a script, it becomes a job (script_job.go). So it does
+// if a limit could refuse one command, because a Txn would still apply the others (X31).
 type execution struct {
 	watched  []*kvpb.Compare
 	database *commands.Database // of the next step
@@ -32,6 +35,24 @@ type step struct {
 	listing   *queuedListing
 	responses []*kvpb.Response
 	reply     commands.Reply
+	overLimit string // its error reply, if a limit has refused it when it was planned
+	publishes bool
+}
+
+func refusedStep(errText string, overLimit bool) step {
+	s := step{reply: commands.Fails(errText)}
+	if overLimit {
+		s.overLimit = errText
+	}
+	return s
+}
+
+func (s *step) hasEffects() bool {
+	return s.publishes || slices.ContainsFunc(s.requests, func(req commands.KeyRequest) bool { return req.Write })
+}
+
+func (s *step) mayExceedLimits() bool {
+	return s.overLimit != "" || slices.ContainsFunc(s.requests, func(req commands.KeyRequest) bool { return req.MayExceed })
 }
 
 func runExec(c *conn, q wire.Command) {
@@ -66,7 +87,7 @@ func (x *execution) plan(c *conn, queue []invocation) commandPlan {
 		}
 		x.steps = append(x.steps, x.planStep(c, in))
 	}
-	form := c.server.executor.FormOfExec(x.keys, len(x.watched) > 0, x.needJob)
+	form := c.server.executor.FormOfExec(execute.Exec{Keys: x.keys, Watches: len(x.watched) > 0, NeedsFunction: x.needJob, MayBeCut: x.mayBeCut()})
 	if form == execute.Function {
 		return x.asJob(c)
 	}
@@ -85,7 +106,7 @@ func (x *execution) planStep(c *conn, in invocation) (s step) {
 			s.reply = c.track(in.cmd, s.requests, s.reply)
 		}
 	case in.cmd.selects:
-		s.reply = x.planSelect(c, in)
+		s = x.planSelect(c, in)
 	case in.cmd.lists != nil:
 		s.listing = &queuedListing{invocation: in, database: x.database, proto: c.writer.Proto}
 		s.reply = s.listing.reply
@@ -95,7 +116,7 @@ func (x *execution) planStep(c *conn, in invocation) (s step) {
 	case in.cmd.runsScript:
 		call, errText := c.parseEval(in, x.database)
 		if errText != "" {
-			return step{reply: commands.Fails(errText)}
+			return refusedStep(errText, strings.HasPrefix(errText, script.NotCompiled))
 		}
 		s.script = call
 		s.reply = call.reply
@@ -105,9 +126,24 @@ func (x *execution) planStep(c *conn, in invocation) (s step) {
 			_, _ = c.server.scripts.add(c.caller.Owner(), in.args[2], false) // the command itself reports an error
 		}
 		s.reply = func(w *wire.Writer, _ []*kvpb.Response) { in.run(c, w) }
+		s.publishes = in.cmd.preview != nil
 		x.local = true
 	}
 	return s
+}
+
+// mayBeCut reports whether one step may exceed a limit while another has effects.
+func (x *execution) mayBeCut() bool {
+	var effectsBefore, limitBefore bool
+	for i := range x.steps {
+		effects, limit := x.steps[i].hasEffects(), x.steps[i].mayExceedLimits()
+		if effects && limitBefore || limit && effectsBefore {
+			return true
+		}
+		effectsBefore = effectsBefore || effects
+		limitBefore = limitBefore || limit
+	}
+	return false
 }
 
 // plan plans the command with a planner that has no requests.
@@ -115,7 +151,7 @@ func (in invocation) plan(p *commands.Planner) step {
 	p.Name, p.Refusal = in.cmd.Name, ""
 	r := in.cmd.Plan(p, in.args)
 	if p.Refusal != "" {
-		return step{reply: commands.Fails(p.Refusal)}
+		return refusedStep(p.Refusal, p.OverLimit)
 	}
 	return step{requests: p.Requests, reply: r}
 }
@@ -211,18 +247,29 @@ func (x *execution) asJob(c *conn) commandPlan {
 			keys = append(keys, s.script.fullKeys...)
 		}
 	}
-	return c.planJob(keys, x.steps, func(j *job) (err error) {
+	p := c.planJob(keys, x.steps, func(j *job) (err error) {
 		unchanged, err = j.tx.Holds(x.watched)
 		if !unchanged {
 			return err
 		}
-		for i := range x.steps {
-			if err := j.runStep(&x.steps[i]); err != nil {
-				return err
-			}
-		}
-		return nil
+		return x.runSteps(j)
 	}, func(w *wire.Writer, _ []*kvpb.Response) { x.reply(w, unchanged) })
+	p.job.isExec = true
+	return p
+}
+
+func (x *execution) runSteps(j *job) error {
+	for i := range x.steps {
+		s := &x.steps[i]
+		if err := j.runStep(s); err != nil {
+			return err
+		}
+		j.limits.publishes = j.limits.publishes || s.publishes
+		if err := j.checkLimits(); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // reply writes the replies of all steps, or nil if a watched key has changed.

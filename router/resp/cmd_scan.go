@@ -29,7 +29,7 @@ func runScan(l *listing, w *wire.Writer, args [][]byte) {
 		after, ok := c.server.cursors.find(o.Cursor)
 		if !ok {
 			c.server.stats.cursorsLost.Add(1)
-			w.Fail(fmt.Sprintf("ERR unknown cursor %d: it belongs to another router or was evicted; restart with SCAN 0", o.Cursor))
+			l.exceed(w, fmt.Sprintf("ERR unknown cursor %d: it belongs to another router or was evicted; restart with SCAN 0", o.Cursor))
 			return
 		}
 		r.start = resumeKey(after, r.start)
@@ -119,7 +119,7 @@ func runKeys(l *listing, w *wire.Writer, args [][]byte) {
 	case err != nil:
 		w.Fail(commands.TextOfError(err))
 	case tooMuch:
-		w.Fail(fmt.Sprintf("ERR KEYS exceeds the reply size limit (%s): use SCAN", humanize.IBytes(maxKeysBytes)))
+		l.exceed(w, fmt.Sprintf("ERR KEYS exceeds the reply size limit (%s): use SCAN", humanize.IBytes(maxKeysBytes)))
 	default:
 		writeKeys(w, l.confirm(keys))
 	}

@@ -49,22 +49,25 @@ func (c *conn) selectingCaller() *guard.Caller {
 }
 
 // planSelect changes the database of the later steps at once, and that of the connection if the transaction runs.
-func (x *execution) planSelect(c *conn, in invocation) commands.Reply {
+func (x *execution) planSelect(c *conn, in invocation) step {
 	db, errText := x.database.Select(c.caller, in.cmd.Name, in.args[1])
 	if errText != "" {
-		return commands.Fails(errText)
+		return refusedStep(errText, commands.IsDatabase(in.args[1]))
 	}
 	x.database, x.local = db, true
-	return func(w *wire.Writer, _ []*kvpb.Response) {
+	return step{reply: func(w *wire.Writer, _ []*kvpb.Response) {
 		c.use(db)
 		w.OK()
-	}
+	}}
 }
 
 // selectDatabase is SELECT in a script. It lasts until the end of the run.
-func (s *scriptCall) selectDatabase(w *wire.Writer, args [][]byte) {
+func (s *scriptCall) selectDatabase(j *job, w *wire.Writer, args [][]byte) {
 	db, errText := s.selected.Select(s.conn.caller, "select", args[1])
 	if errText != "" {
+		if commands.IsDatabase(args[1]) {
+			j.limits.note(errText)
+		}
 		w.Fail(errText)
 		return
 	}

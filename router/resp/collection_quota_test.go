@@ -59,15 +59,15 @@ const (
 		"pfmerge n p; sort l alpha store n; hincrby h f 1; hincrbyfloat h f 1; hmset h g 1; hset h g 1; hsetnx h g 1; linsert l before a x; " +
 		"lpush l x; lpushx l x; lset l 0 x; rpush l x; rpushx l x; sadd e x; sdiffstore n e e2; sinterstore n e e2; sunionstore n e e2; " +
 		"zadd z 1 x; zdiffstore n 1 z; zincrby z 1 a; zinterstore n 1 z; zrangestore n z 0 -1; zunionstore n 1 z; xadd x * f v; " +
-		"xgroup create x n 0; xgroup createconsumer x g n; hexpire h 9 fields 1 f; hpexpire h 9000 fields 1 f; " +
-		"hexpireat h 9000000000 fields 1 f; hpexpireat h 9000000000000 fields 1 f"
+		"xgroup create x n 0; xgroup createconsumer x g n"
 
 	allowedAtQuota = "del s; delex s; delifeq s 1; unlink s; getdel s; getex s ex 9; expire s 9; expireat s 9; pexpire s 9; pexpireat s 9; persist s; " +
 		"rename l n; move l 1; renamenx s n; hdel h f; lpop l; rpop l; blpop l 0; brpop l 0; lmpop 1 l left; blmpop 0 1 l left; lrem l 0 a; ltrim l 0 0; " +
 		"lmove l l2 left left; blmove l n left left 0; rpoplpush l n; brpoplpush l l2 0; smove e e2 a; spop e2; srem e a; zpopmin z; zpopmax z; " +
 		"bzpopmin z 0; bzpopmax z 0; zmpop 1 z min; bzmpop 0 1 z min; zrem z a; zremrangebylex z - +; zremrangebyrank z 0 0; " +
 		"zremrangebyscore z 0 1; xack x g 1; xdel x 1; xtrim x maxlen 0; xsetid x 9; xreadgroup group g n streams x >; xclaim x g n 0 1; " +
-		"xautoclaim x g n 0 0; xgroup setid x g 0; xgroup delconsumer x g c; xgroup destroy x g; hpersist h fields 1 f"
+		"xautoclaim x g n 0 0; xgroup setid x g 0; xgroup delconsumer x g c; xgroup destroy x g; hpersist h fields 1 f; " +
+		"hexpire h 9 fields 1 f; hpexpire h 9000 fields 1 f; hexpireat h 9000000000 fields 1 f; hpexpireat h 9000000000000 fields 1 f"
 )
 
 func TestAtAQuotaEachCommandIsRefusedOrRepliesAsWithoutOne(t *testing.T) {
@@ -92,7 +92,7 @@ func TestAtAQuotaEachCommandIsRefusedOrRepliesAsWithoutOne(t *testing.T) {
 	for command := range strings.SplitSeq(allowedAtQuota, "; ") {
 		for _, form := range []string{command, "multi; " + command + "; exec"} {
 			var replies []string
-			for _, q := range []*pdpb.Quota{nil, {Keys: 10}} {
+			for _, q := range []*pdpb.Quota{nil, {Keys: 10, StorageBytes: 100}} {
 				s.limit(nil)
 				run(s.other, quotaData)
 				s.limit(q)

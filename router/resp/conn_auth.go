@@ -9,6 +9,7 @@ import (
 	"github.com/miruvor/miruvor/internal/access"
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/guard"
 	"github.com/miruvor/miruvor/router/resp/commands"
 	"github.com/miruvor/miruvor/router/resp/wire"
 )
@@ -159,8 +160,13 @@ func (c *conn) permitCommand(cmd *command) string {
 
 // permitRequests checks all requests of a command before one starts, so a refusal has no effect.
 func (c *conn) permitRequests(name string, requests []commands.KeyRequest) string {
+	return authorize(c.caller, name, requests, false)
+}
+
+// authorize is permitRequests with a choice of guard.Part.Margin.
+func authorize(caller *guard.Caller, name string, requests []commands.KeyRequest, margin bool) string {
 	for i := range requests {
-		if d := c.caller.AuthorizeMove(name, requests[i].Request, requests[i].Move); d != nil {
+		if d := caller.AuthorizePart(name, requests[i].Request, guard.Part{Move: requests[i].Move, Margin: margin}); d != nil {
 			return commands.RefusalText(d)
 		}
 	}

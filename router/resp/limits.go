@@ -124,6 +124,8 @@ const (
 	// probability 1/2, a bounded number of times.
 	randomPage  = 64
 	randomPages = 16
+	// maxCommandNames bounds the names in one COMMAND INFO or COMMAND DOCS of a script.
+	maxCommandNames = 256
 	// maxPatterns is the number of grants that a user can have.
 	maxPatterns = 256
 	// SLOWLOG has Redis's defaults.

@@ -42,9 +42,11 @@ func (s *scriptCall) list(j *job, w *wire.Writer, in invocation) error {
 			return err
 		}
 	}
-	if _, err := j.list(s.selected, w, in); err != nil {
+	refusal, err := j.list(s.selected, w, in)
+	if err != nil {
 		return err
 	}
+	j.noteDenial(refusal)
 	return s.buffer(j, len(w.Buf))
 }
 
@@ -70,6 +72,14 @@ func (q *queuedListing) run(j *job) error {
 }
 
 func (q *queuedListing) reply(w *wire.Writer, _ []*kvpb.Response) { w.Raw(q.output) }
+
+// exceed writes the reply of a listing that a limit refuses.
+func (l *listing) exceed(w *wire.Writer, errText string) {
+	if l.job != nil {
+		l.job.limits.note(errText)
+	}
+	w.Fail(errText)
+}
 
 // scanInJob visits the full keys of sorted spans, as the job's transaction sees them.
 func (l *listing) scanInJob(spans guard.Spans, reverse bool, visit visitFunc) error {

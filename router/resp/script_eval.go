@@ -111,6 +111,9 @@ func (s *scriptCall) run(j *job) (err error) {
 	if s.tracking != nil {
 		s.tracking.beginRun()
 	}
+	if err := s.admitAtQuota(j); err != nil {
+		return err
+	}
 	server := s.conn.server
 	scratch := callScratches.Get().(*callScratch)
 	defer scratch.release()
@@ -122,7 +125,7 @@ func (s *scriptCall) run(j *job) (err error) {
 	}
 	s.output, err = server.engine.Run(j.ctx, s.script.Script, script.Request{
 		Keys: s.keys, Args: s.args, Proto: s.proto, Allowed: allowed, Quiet: j.onTrial,
-		Pacer: j.tx, Wide: j.tx.Wide, Owner: s.conn.caller.Owner(),
+		Pacer: j.tx, Wide: j.tx.Wide, OnLimit: j.limits.note, Owner: s.conn.caller.Owner(),
 		Call: func(args [][]byte, proto int) ([]byte, error) {
 			w := &scratch.writer
 			w.Buf, w.Proto = w.Buf[:0], proto
@@ -136,6 +139,10 @@ func (s *scriptCall) run(j *job) (err error) {
 	s.buffered = 0
 	s.used = nil
 	s.killed = errors.Is(err, script.ErrKilled)
+	j.limits.margin = false
+	if err == nil {
+		err = j.checkLimits()
+	}
 	if err == nil && !j.onTrial {
 		s.script.noteRun(j)
 		s.wrote = j.tx.Wrote()
@@ -153,6 +160,7 @@ func (s *scriptCall) call(j *job, scratch *callScratch, args [][]byte) error {
 	cmd, errText := s.find(args)
 	if errText == "" && !j.onTrial {
 		errText = s.permit(cmd, args)
+		j.noteDenial(errText)
 	}
 	in, db := invocation{cmd, args}, s.selected
 	var err error
@@ -169,7 +177,13 @@ func (s *scriptCall) call(j *job, scratch *callScratch, args [][]byte) error {
 	default:
 		j.called.record(s.conn, db, in, w.Buf)
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	if !j.limits.margin && w.Buf[0] != '-' && cmd.HasFlag("write") {
+		j.limits.margin = true
+	}
+	return j.checkLimits()
 }
 
 // execute runs a command that the script may call, unless it lacks the rights for its keys.
@@ -177,7 +191,7 @@ func (s *scriptCall) execute(j *job, scratch *callScratch, in invocation) (refus
 	w, cmd, args := &scratch.writer, in.cmd, in.args
 	switch {
 	case cmd.selects:
-		s.selectDatabase(w, args)
+		s.selectDatabase(j, w, args)
 	case j.onTrial && cmd.Plan == nil:
 		return "", s.callOnTrial(w, cmd, args)
 	case cmd.lists != nil:
@@ -185,10 +199,12 @@ func (s *scriptCall) execute(j *job, scratch *callScratch, in invocation) (refus
 	case cmd.preview != nil:
 		cmd.preview(s.conn, w, args)
 		s.afterCommit = append(s.afterCommit, in)
+		j.limits.publishes = true
 		j.moved += commands.ArgBytes(args)
 		return "", j.hold(sizeOf(args))
 	case cmd.Plan == nil:
 		cmd.local(s.conn, w, args)
+		j.limits.noteLocalReply(w.Buf)
 	default:
 		step := scratch.plan(s.conn.caller, s.selected, in)
 		if errText := j.permit(cmd.Name, step.requests...); errText != "" {

@@ -37,6 +37,7 @@ type job struct {
 	body func(*job) error
 
 	commandBytes int
+	isExec       bool
 
 	submission optimistic.Job
 	oneHash    bool            // of keys
@@ -53,6 +54,7 @@ type job struct {
 	unpaid  int             // requests beyond those charged at admission, for quotas
 	found   map[string]bool // see Tx.Found; nil unless a missing key is watched
 	unpaced int             // see composingJob.Pace
+	limits  runLimits
 	storage jobStorage
 	called  scriptActivity
 	err     error
@@ -128,6 +130,7 @@ func (j *job) run(ctx context.Context, tx *optimistic.Tx) error {
 	j.tx = tx
 	tx.Found = j.found
 	j.moved, j.unpaid = 0, 0
+	j.limits = runLimits{}
 	j.storage.settle()
 	if err := j.body(j); err != nil || j.onTrial {
 		return err
@@ -152,6 +155,7 @@ func (j *job) runStep(s *step) error {
 
 // execute runs the requests of a step, and returns the size of their responses.
 func (j *job) execute(s *step) (size int, err error) {
+	j.limits.note(s.overLimit)
 	if err := j.prefetch(s.requests); err != nil {
 		return 0, err
 	}
@@ -184,6 +188,7 @@ func (j *job) do(req *commands.KeyRequest) (*kvpb.Response, error) {
 	if err != nil {
 		return nil, err
 	}
+	j.noteResponse(req, response)
 	if !j.onTrial {
 		j.conn.server.sampleInJob(j.conn.caller, req.Key, req.Request, response)
 	}

@@ -19,6 +19,7 @@ func (k composingJob) Tx() *optimistic.Tx    { return k.job.tx }
 func (k composingJob) Caller() *guard.Caller { return k.job.conn.caller }
 func (k composingJob) OnTrial() bool         { return k.job.onTrial }
 func (k composingJob) ChargeRequests(n int)  { k.job.unpaid += n }
+func (k composingJob) NoteLimit(text string) { k.job.limits.note(text) }
 func (k composingJob) Hold(bytes int) error  { return k.job.hold(bytes) }
 func (k composingJob) Held() int             { return k.job.held }
 func (k composingJob) ReleaseTo(held int)    { k.job.releaseTo(held) }

@@ -23,6 +23,7 @@ func (s *callScratch) plan(caller *guard.Caller, db *commands.Database, in invoc
 	s.planner.Caller, s.planner.Database = caller, db
 	planned := in.plan(&s.planner)
 	s.step.requests, s.step.reply = planned.requests, planned.reply
+	s.step.overLimit = planned.overLimit
 	return &s.step
 }
 

@@ -39,7 +39,9 @@ func (s *scriptCall) MayRead(key []byte) bool {
 // it needs only the right to read, whose check is not audited.
 func (j *job) permit(name string, requests ...commands.KeyRequest) string {
 	if !j.onTrial {
-		return j.conn.permitRequests(name, requests)
+		errText := authorize(j.conn.caller, name, requests, j.limits.margin)
+		j.noteDenial(errText)
+		return errText
 	}
 	for i := range requests {
 		for _, key := range requests[i].AppendKeys(nil) {

@@ -70,6 +70,12 @@ func (c call) throwAt(level int, message string) {
 
 func (c call) fail(format string, args ...any) { c.throwAt(1, fmt.Sprintf(format, args...)) }
 
+// failAtLimit is fail for a limit that is lower than in Redis.
+func (c call) failAtLimit(message string) {
+	c.reportLimit(message)
+	c.throwAt(1, message)
+}
+
 func (c call) require(ok bool, arg int, problem string) {
 	if !ok {
 		c.fail("bad argument #%d to '%s' (%s)", arg, c.name, problem)

@@ -17,6 +17,9 @@ import (
 // MaxSourceBytes is the size of the largest script.
 const MaxSourceBytes = 1 << 20
 
+// NotCompiled begins the error for a source that is malformed or exceeds a limit.
+const NotCompiled = "ERR Error compiling script (new function): "
+
 // The compiler cannot be interrupted, so its input is bounded.
 const (
 	maxTokens    = 50_000
@@ -37,6 +40,7 @@ type Script struct {
 	SHA      string
 	Shebang  bool // it starts with #!lua
 	NoWrites bool // it has the flag no-writes
+	AllowOOM bool // it has the flag allow-oom
 	Size     int  // bytes of memory that it holds
 	proto    *lua.FunctionProto
 }
@@ -60,7 +64,7 @@ func Compile(source []byte) (*Script, error) {
 	}
 	s.proto, err = compile(body, chunkName)
 	if err != nil {
-		return nil, Error("ERR Error compiling script (new function): " + err.Error())
+		return nil, Error(NotCompiled + err.Error())
 	}
 	m := marker{seen: map[any]bool{}}
 	m.scanCode(s.proto)
@@ -94,7 +98,9 @@ func (s *Script) readShebang(source string) (string, error) {
 			switch flag {
 			case "no-writes":
 				s.NoWrites = true
-			case "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys":
+			case "allow-oom":
+				s.AllowOOM = true
+			case "allow-stale", "no-cluster", "allow-cross-slot-keys":
 			default:
 				return "", Error("ERR Unexpected flag in script shebang: " + flag)
 			}

@@ -55,6 +55,9 @@ type Request struct {
 	Allowed func(args [][]byte) (allowed, known bool)
 	// Wide, if set, is asked after each command. Once it says that the run uses very many keys, that gets more time.
 	Wide func() bool
+	// OnLimit, if set, gets each Lua error that a limit on depth raises, even if the script catches it.
+	// Redis's limits are higher.
+	OnLimit func(errText string)
 	// Quiet makes redis.log write nothing.
 	Quiet bool
 	// Pacer may be nil.

@@ -156,7 +156,7 @@ func (u *unpacker) unsigned(width uint64) uint64 { return readUnsigned(u.read(wi
 func (u *unpacker) unpack(depth int) lua.LValue {
 	u.poll()
 	if depth > maxDataDepth {
-		u.fail("stack overflow (MessagePack is nested too deeply)")
+		u.failAtLimit("stack overflow (MessagePack is nested too deeply)")
 	}
 	kind := u.unsigned(1)
 	switch {

@@ -50,7 +50,7 @@ func (m *matcher) search(from int) bool {
 func (m *matcher) match(i int, p string, depth int) bool {
 	depth++
 	if depth > maxMatchDepth {
-		m.fail("pattern too complex")
+		m.failAtLimit("pattern too complex")
 	}
 	for i >= 0 {
 		m.poll()

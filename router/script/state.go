@@ -201,7 +201,11 @@ func (s *state) onError(thread *lua.LState) {
 		for _, e := range vmErrors {
 			text = e.pattern.ReplaceAllString(text, e.text)
 		}
-		thrown = lua.LString(strings.TrimSpace(text))
+		text = strings.TrimSpace(text)
+		if strings.HasSuffix(text, "stack overflow") {
+			s.reportLimit(text)
+		}
+		thrown = lua.LString(text)
 	}
 	s.throwing = false
 	s.thrownAt = position(thread, 0)
@@ -209,6 +213,12 @@ func (s *state) onError(thread *lua.LState) {
 		s.thrownAt = position(thread, 1)
 	}
 	unwind(thrown)
+}
+
+func (s *state) reportLimit(message string) {
+	if s.req.OnLimit != nil {
+		s.req.OnLimit("ERR " + message)
+	}
 }
 
 // unwind leaves through the nearest protect. Without a StackTrace, gopher-lua
@@ -248,7 +258,7 @@ func (s *state) poll() {
 // and the results, or returns the value thrown.
 func (c call) try(n int) lua.LValue {
 	if c.pcalls == maxPcallDepth {
-		c.fail("stack overflow")
+		c.failAtLimit("stack overflow")
 	}
 	scratch := c.scratch
 	if c.pcalls+1 == len(c.threads) {

@@ -18,6 +18,9 @@ const (
 	Failed
 )
 
+// IsLimit reports whether Redis would have run the op.
+func (r Reason) IsLimit() bool { return r == TooLarge || r == Loading }
+
 // Refusal is the error of an op that changes nothing.
 type Refusal struct {
 	Reason Reason

@@ -124,6 +124,7 @@ func (e *Evaluator) runOp(c *command.Command, op *collection.Op, r *keys.Record)
 	}
 	result, err := collection.Run(op, s)
 	e.Work += result.Work // C11
+	e.OpRefusal = result.Refused
 	return result, err
 }
 

@@ -67,6 +67,8 @@ type Evaluator struct {
 	// Copied is the part of Work for string values, and Created what they have grown by beyond the
 	// commands' own values. No outcome depends on either.
 	Copied, Created int
+	// OpRefusal is why the last op was refused, or zero. The outcome of an op that reads has only the text.
+	OpRefusal collection.Reason
 	// bytesRead counts the bytes of the values that commands needed, even if they had expired.
 	bytesRead uint64
 	// firstOwnVersion is the first version that the running part may write; zero outside RunPart.

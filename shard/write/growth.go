@@ -12,8 +12,9 @@ type Growth uint8
 const (
 	// AddsNothing removes data, or changes it in place.
 	AddsNothing Growth = iota
-	// AddsDeliveries notes which consumer has the entries of a stream.
-	AddsDeliveries
+	// AddsMetadata notes which consumer has the entries of a stream, or when the fields of a hash expire.
+	// Both are steps towards removing the data.
+	AddsMetadata
 	// AddsBytes may enlarge a string that exists.
 	AddsBytes
 	// AddsKeys may create its key, or add elements.
@@ -41,10 +42,10 @@ func (w *Write) Growth() Growth {
 
 func growthOfOp(code collection.Code) Growth {
 	switch {
+	case code.Delivers(), code == collection.HExpire:
+		return AddsMetadata
 	case code.Grows():
 		return AddsKeys
-	case code.Delivers():
-		return AddsDeliveries
 	}
 	return AddsNothing
 }

@@ -221,3 +221,11 @@ func CheckLargeTxn(r *kvpb.LargeTxnRequest) *kvpb.ErrorDetail {
 	}
 	return nil
 }
+
+// CheckWideTxn is CheckLargeTxn with the limits of X30, for a transaction of one hash.
+func CheckWideTxn(txn *kvpb.TxnRequest) *kvpb.ErrorDetail {
+	if err := command.CheckTxn(countParts(txn), command.MaxWideOps, txn.SizeVT()); err != nil {
+		return Refusal(err)
+	}
+	return checkParts(txn)
+}

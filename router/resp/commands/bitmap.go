@@ -38,6 +38,9 @@ func planSetBit(p *Planner, args [][]byte) Reply {
 	if !ok {
 		return Fails(errBitOffset)
 	}
+	if offset/8 >= MaxValueBytes {
+		return p.exceed(errBitOffset)
+	}
 	if bit := string(args[3]); bit != "0" && bit != "1" {
 		return Fails(errBit)
 	}
@@ -50,6 +53,9 @@ func planGetBit(p *Planner, args [][]byte) Reply {
 	if !ok {
 		return Fails(errBitOffset)
 	}
+	if offset/8 >= MaxValueBytes {
+		return p.exceed(errBitOffset)
+	}
 	p.get(args[1])
 	return onSuccess(func(w *wire.Writer, responses []*kvpb.Response) {
 		w.Truth(bitAt(responses[0].GetGet().GetValue(), offset) == 1)
@@ -58,5 +64,5 @@ func planGetBit(p *Planner, args [][]byte) Reply {
 
 func parseBitOffset(arg []byte) (int64, bool) {
 	offset, ok := wire.ParseInt(arg)
-	return offset, ok && offset >= 0 && offset/8 < MaxValueBytes
+	return offset, ok && offset >= 0 && offset/8 < redisValueBytes
 }

@@ -18,6 +18,8 @@ func planBitField(mayWrite bool) planFunc {
 		switch {
 		case errText != "":
 			return Fails(errText)
+		case slices.ContainsFunc(fields, func(f bitField) bool { return f.endBytes() > MaxValueBytes }):
+			return p.exceed(errBitOffset)
 		case !slices.ContainsFunc(fields, bitField.writes):
 			p.get(args[1])
 			return onSuccess(func(w *wire.Writer, responses []*kvpb.Response) {
@@ -113,7 +115,7 @@ func (f *bitField) parse(args [][]byte) (rest [][]byte, errText string) {
 	if inFields {
 		f.offset *= width
 	}
-	if !ok || f.endBytes() > MaxValueBytes {
+	if !ok || f.offset/8 >= redisValueBytes {
 		return nil, errBitOffset
 	}
 	if !f.writes() {

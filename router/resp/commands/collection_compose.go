@@ -39,6 +39,8 @@ type Job interface {
 	OnTrial() bool
 	// Permit checks the rights for a request of the named command, and returns the error reply or "".
 	Permit(name string, req KeyRequest) string
+	// NoteLimit takes an error reply that a limit has caused (X31). Permit and Do note their own.
+	NoteLimit(errText string)
 	// Do runs a request whose rights have been checked.
 	Do(req KeyRequest) (*kvpb.Response, error)
 	// Pace counts a response of so many bytes towards quotas, and may let other jobs run.
@@ -140,9 +142,12 @@ func (k *composer) execute(f func(*composer) (collection.Value, error)) (*kvpb.R
 
 // run runs an op. Its error reply becomes a commandError.
 func (k *composer) run(key []byte, op collection.Op) (collection.Value, error) {
-	req, errText := opRequest(k.db, key, &op)
-	if errText != "" {
-		return nullValue, commandError(errText)
+	req, err := opRequest(k.db, key, &op)
+	if isLimit(err) {
+		return nullValue, k.exceed(err.Error())
+	}
+	if err != nil {
+		return nullValue, commandError(err.Error())
 	}
 	if checksConsumer(k.job.Caller(), &op) {
 		if err := k.permitConsumer(key, &op); err != nil {
@@ -213,6 +218,12 @@ func (k *composer) prefetch(keys [][]byte) error {
 	return k.job.Tx().Prefetch(keys)
 }
 
+// exceed returns the error of a command that a limit refuses.
+func (k *composer) exceed(text string) error {
+	k.job.NoteLimit(text)
+	return commandError(text)
+}
+
 // hold charges working memory until the function returns.
 func (k *composer) hold(bytes int) error { return k.job.Hold(bytes) }
 
@@ -220,6 +231,9 @@ func (k *composer) hold(bytes int) error { return k.job.Hold(bytes) }
 func (k *composer) plan(add func(*Planner)) (*kvpb.Response, error) {
 	p := Planner{Name: k.name, Database: k.db}
 	add(&p)
+	if p.OverLimit {
+		return nil, k.exceed(p.Refusal)
+	}
 	if p.Refusal != "" {
 		return nil, commandError(p.Refusal)
 	}

@@ -41,6 +41,8 @@ func (k *composer) replace(key []byte, store collection.Op) (collection.Value, e
 	return k.run(key, store)
 }
 
+var errResultTooLarge = fmt.Sprintf("ERR the command needs more than %d bytes of elements; nothing was written: read them in steps", collection.MaxReply)
+
 // resultList holds the strings that a command computes, up to the size of a reply.
 type resultList struct {
 	composer *composer
@@ -55,7 +57,7 @@ func (l *resultList) add(items [][]byte) bool {
 	l.bytes += ArgBytes(items)
 	l.err = l.composer.hold(len(items) * resultOverhead)
 	if l.bytes > collection.MaxReply {
-		l.err = commandError(fmt.Sprintf("ERR the command needs more than %d bytes of elements; nothing was written: read them in steps", collection.MaxReply))
+		l.err = l.composer.exceed(errResultTooLarge)
 	}
 	return l.err == nil
 }

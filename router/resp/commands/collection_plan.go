@@ -1,6 +1,7 @@
 package commands
 
 import (
+	"errors"
 	"math/rand/v2"
 
 	"github.com/miruvor/miruvor/internal/level"
@@ -19,10 +20,10 @@ func planOp(code collection.Code) planFunc {
 
 // op plans one op on a key. It returns the usual reply, for which a plan may substitute one of onOp.
 func (p *Planner) op(key []byte, op collection.Op) Reply {
-	req, errText := opRequest(p.Database, key, &op)
-	if errText != "" {
-		p.Refusal = errText
-		return Fails(errText)
+	req, err := opRequest(p.Database, key, &op)
+	if err != nil {
+		p.Refusal, p.OverLimit = err.Error(), isLimit(err)
+		return Fails(p.Refusal)
 	}
 	if checksConsumer(p.Caller, &op) {
 		return p.composeOp(key, op)
@@ -33,9 +34,9 @@ func (p *Planner) op(key []byte, op collection.Op) Reply {
 
 // opRequest validates and encodes an op. It leaves the time to the shard, so that the clocks of
 // different routers do not meet in one stream.
-func opRequest(db *Database, key []byte, op *collection.Op) (req KeyRequest, errText string) {
+func opRequest(db *Database, key []byte, op *collection.Op) (req KeyRequest, err error) {
 	if err := op.Validate(); err != nil {
-		return req, err.Error()
+		return req, err
 	}
 	op.Seed = uint64(rand.Uint32())
 	full, encoded := db.Key(key), collection.AppendOp(nil, op)
@@ -47,14 +48,21 @@ func opRequest(db *Database, key []byte, op *collection.Op) (req KeyRequest, err
 		req.Request = write.OpRead(full, encoded)
 	}
 	if !db.Invalid(key) {
-		return req, ""
+		req.MayExceed = op.MayExceedLimits()
+		return req, nil
 	}
 	result, err := collection.Run(op, collection.Stored{})
 	if err != nil || result.Effect != collection.Unchanged {
-		return req, db.errInvalid(key)
+		return req, &collection.Refusal{Reason: collection.TooLarge, Text: db.errInvalid(key)}
 	}
 	req.Known = replyResponse(result.Reply)
-	return req, ""
+	return req, nil
+}
+
+// isLimit reports whether an error of opRequest is due to a limit.
+func isLimit(err error) bool {
+	refusal, ok := errors.AsType[*collection.Refusal](err)
+	return ok && refusal.Reason.IsLimit()
 }
 
 // replyResponse is the response to an op that has changed nothing.

@@ -55,6 +55,12 @@ func (d *Database) Select(caller *guard.Caller, action string, number []byte) (_
 	return NewDatabase(d.Namespace.Database(int(n)), d.hasOthers || n > 0 && caller != nil), ""
 }
 
+// IsDatabase reports whether Redis would select a number. If Select refuses it, the cause lies in the cluster.
+func IsDatabase(number []byte) bool {
+	n, ok := wire.ParseInt(number)
+	return ok && n >= 0 && n < keyspace.Databases
+}
+
 // Key returns the full key.
 func (d *Database) Key(key []byte) []byte {
 	if d.prefix == nil {

@@ -9,14 +9,14 @@ import (
 
 // fieldExpiryCommands set and get the expiry of fields, with the syntax of Redis 7.4.
 func fieldExpiryCommands() []Row {
-	const writes, reads, since, cost = "write denyoom fast", "readonly fast", "7.4.0", "O(log N) for each field"
+	const writes, reads, since, cost = "write fast", "readonly fast", "7.4.0", "O(log N) for each field"
 	row := rowsOf("hash")
 	return []Row{
 		row("hexpire", -6, writes, since, cost, "Set the TTL of fields in seconds", planHExpire(1000, 0)),
 		row("hpexpire", -6, writes, since, cost, "Set the TTL of fields in milliseconds", planHExpire(1, 0)),
 		row("hexpireat", -6, writes, since, cost, "Let fields expire at a Unix time in seconds", planHExpire(1000, collection.ExpireAt)),
 		row("hpexpireat", -6, writes, since, cost, "Let fields expire at a Unix time in milliseconds", planHExpire(1, collection.ExpireAt)),
-		row("hpersist", -5, "write fast", since, cost, "Remove the expiry of fields", planOnFields(collection.HPersist, 1)),
+		row("hpersist", -5, writes, since, cost, "Remove the expiry of fields", planOnFields(collection.HPersist, 1)),
 		row("httl", -5, reads, since, cost, "Get the TTL of fields in seconds", planOnFields(collection.HPTTL, 1000)),
 		row("hpttl", -5, reads, since, cost, "Get the TTL of fields in milliseconds", planOnFields(collection.HPTTL, 1)),
 		row("hexpiretime", -5, reads, since, cost, "Get the Unix time in seconds at which fields expire", planOnFields(collection.HPExpiresAt, 1000)),

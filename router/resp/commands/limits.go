@@ -6,6 +6,8 @@ const (
 	// The stores set these limits.
 	MaxKeyBytes   = shardcmd.MaxKey
 	MaxValueBytes = shardcmd.MaxValue
+	// redisValueBytes is the size of Redis's largest string. An offset beyond it is an error there too.
+	redisValueBytes = 512 << 20
 
 	// defaultScanCount and maxScanCount bound one call of SCAN, HSCAN, SSCAN or ZSCAN. COUNT is only a hint in Redis too.
 	// Redis's default is 10, but here each call is a round to all shards, and redis-cli --bigkeys sets no COUNT.

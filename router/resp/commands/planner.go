@@ -17,13 +17,15 @@ type Planner struct {
 	Requests []KeyRequest
 	// Refusal is set if a write is invalid.
 	Refusal string
+	// OverLimit says that the Refusal is due to a limit which Redis does not have (X31).
+	OverLimit bool
 	// NeedsJob is set if the requests are derived, or too large for a store.
 	NeedsJob bool
 }
 
 // Reset drops the planned requests, so an idle connection does not retain its last value.
 func (p *Planner) Reset() {
-	p.NeedsJob = false
+	p.NeedsJob, p.OverLimit = false, false
 	clear(p.Requests)
 	p.Requests = p.Requests[:0]
 	if cap(p.Requests) > maxKeptRequests {
@@ -44,6 +46,7 @@ type KeyRequest struct {
 	WholeTag      bool           // a transaction or job, which is ordered by tags
 	AnyKeys       bool           // a transaction or atomic batch that an ordinary request cannot hold
 	DerivesKeys   bool           // derive may use keys that its command does not name
+	MayExceed     bool           // a store may refuse it for a limit, depending on what the key holds
 	Move          guard.Move     // see composer.moveTo
 	Known         *kvpb.Response // the response, if no store is needed to know it
 	// Derive runs in a job in place of request, which then serves only to check rights.
@@ -53,6 +56,12 @@ type KeyRequest struct {
 // Fails is the plan of a command without requests.
 func Fails(text string) Reply {
 	return func(w *wire.Writer, _ []*kvpb.Response) { w.Fail(text) }
+}
+
+// exceed is the plan of a command that a limit refuses.
+func (p *Planner) exceed(text string) Reply {
+	p.Refusal, p.OverLimit = text, true
+	return Fails(text)
 }
 
 // OKUnless is the reply of a command that has run, and has returned an error reply or "".
@@ -84,16 +93,16 @@ func (p *Planner) write(w *write.Write) {
 	full.Key = p.Database.Key(w.Key)
 	req := KeyRequest{
 		Request: full.Request(), Key: full.Key, Write: true, Level: w.Op.Level(), Bytes: len(full.Key) + len(w.Value),
-		HasPrevious: w.ReturnPrevious || w.Condition != nil, ShowsPrevious: w.ReturnPrevious,
+		HasPrevious: w.ReturnPrevious || w.Condition != nil, ShowsPrevious: w.ReturnPrevious, MayExceed: w.Op == shardcmd.Append,
 	}
 	switch {
 	case invalid && (w.Op == shardcmd.Delete || w.Op == shardcmd.Expire):
 		req.Known = (&write.Result{Op: w.Op}).Response()
 	case p.Refusal != "":
 	case invalid:
-		p.Refusal = p.Database.errInvalid(w.Key)
+		p.exceed(p.Database.errInvalid(w.Key))
 	case len(w.Value) > MaxValueBytes:
-		p.Refusal = errValueTooBig
+		p.exceed(errValueTooBig)
 	}
 	p.Requests = append(p.Requests, req)
 }

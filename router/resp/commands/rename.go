@@ -62,7 +62,7 @@ func planCopy(p *Planner, args [][]byte) Reply {
 			i++
 			var errText string
 			if target, errText = p.Database.Select(p.Caller, p.Name, args[i]); errText != "" {
-				return Fails(errText)
+				return p.refuseDatabase(args[i], errText)
 			}
 		default:
 			return Fails(ErrSyntax)
@@ -85,7 +85,7 @@ func planMove(p *Planner, args [][]byte) Reply {
 	target, errText := p.Database.Select(p.Caller, p.Name, args[2])
 	switch {
 	case errText != "":
-		return Fails(errText)
+		return p.refuseDatabase(args[2], errText)
 	case target == p.Database:
 		return Fails(errSameObjects)
 	}
@@ -101,6 +101,14 @@ func planMove(p *Planner, args [][]byte) Reply {
 		}
 		return truthValue(copied), err
 	}, namedKeys{p.Database, keys, keys}, namedKeys{target, keys, keys})
+}
+
+// refuseDatabase is the plan of a command whose target Database.Select has refused.
+func (p *Planner) refuseDatabase(number []byte, errText string) Reply {
+	if IsDatabase(number) {
+		return p.exceed(errText)
+	}
+	return Fails(errText)
 }
 
 func keysReadByCopy(args [][]byte, replace bool) [][]byte {
@@ -121,7 +129,7 @@ func truthValue(yes bool) collection.Value {
 // After into.moveTo, the source may be gone already.
 func (k *composer) copyKey(from []byte, into *composer, to []byte, replace bool) (found, copied bool, err error) {
 	if into.db.Invalid(to) {
-		return false, false, commandError(into.db.errInvalid(to))
+		return false, false, k.exceed(into.db.errInvalid(to))
 	}
 	t, found, err := k.typeOf(from)
 	if err != nil {
@@ -204,6 +212,8 @@ func (k *composer) errTooLargeToCopy(from, to []byte) error {
 		remedy = "copy its elements in several commands"
 	case partition.Of(from) == partition.Of(to):
 		remedy = fmt.Sprintf("it can move without a copy once the cluster has feature level %d and SELECT works: see miructl cluster level", level.Renames)
+	case k.name == "move":
+		remedy = "give the key a {tag}, or use a namespace of one shard, where a collection of any size can move"
 	}
 	return kvpb.Errorf(kvpb.Reason_REASON_TOO_LARGE, "the collection is too large for '%s' to copy; nothing was written: %s", k.name, remedy)
 }

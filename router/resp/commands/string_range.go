@@ -44,8 +44,10 @@ func planSetRange(p *Planner, args [][]byte) Reply {
 		return Fails(errOffset)
 	case len(args[3]) == 0:
 		return planStrLen(p, args) // nothing is set, so nothing is too long
-	case offset+int64(len(args[3])) > MaxValueBytes || offset > MaxValueBytes:
+	case offset > redisValueBytes-int64(len(args[3])):
 		return Fails(errStringTooBig)
+	case offset > MaxValueBytes-int64(len(args[3])):
+		return p.exceed(errStringTooBig)
 	}
 	p.write(&write.Write{Op: shardcmd.SetRange, Key: args[1], Number: offset, Value: args[3]})
 	return replyNewLength
