@@ -1,6 +1,8 @@
 package optimistic
 
 import (
+	"errors"
+	"strconv"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -63,4 +65,53 @@ func TestTheTTLOfAFieldCountsByTheTimeOfItsShard(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestAJobSeesNoFieldTogetherWithALaterStateOfAnotherKey(t *testing.T) {
+	errTwoMoments := errors.New("the field is alive, and the later key has expired")
+	for _, prefix := range []string{"", "{t}", shop} {
+		for _, fails := range []bool{false, true} {
+			synctest.Test(t, func(t *testing.T) {
+				c, hash, later := newCluster(t), prefix+"h", prefix+"later"
+				for range absentAfterReads { // a namespace then guesses that it is absent
+					c.must(sends(getRequest([]byte(later))))
+				}
+				c.must(sends(opOn(hash, collection.HSet, "f", "v", "g", "v"), opOn(hash, collection.HExpire, 5, "f")))
+				c.data.Do(writeOn(later, write.Write{Op: command.Put, Expiry: &kvpb.Expiry{Is: &kvpb.Expiry_TtlMs{TtlMs: 6}}}))
+				var twoMoments bool
+				err := <-c.start(hash, func(tx *Tx) error {
+					field, _ := tx.Do(opOn(hash, collection.HExists, "f"))
+					time.Sleep(10 * time.Millisecond) // on the fake clock
+					key, _ := tx.Do(getRequest([]byte(later)))
+					twoMoments = valueOf(field).Int == 1 && !key.GetGet().GetFound()
+					if twoMoments && fails {
+						return errTwoMoments
+					}
+					return writes(command.Put, prefix+"written")(tx)
+				})
+				if err != nil || twoMoments {
+					t.Errorf("safety violation: prefix %q: the last run has seen two moments: %v, %v", prefix, twoMoments, err)
+				}
+			})
+		}
+	}
+}
+
+func TestAJobCommitsOnAHashWhoseFieldsExpireAllTheTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, runs := newCluster(t), 0
+		for ms := 1; ms <= 100; ms++ {
+			field := strconv.Itoa(ms)
+			c.must(sends(opOn("h", collection.HSet, field, "v"), opOn("h", collection.HExpire, ms, field)))
+		}
+		err := <-c.start("h", func(tx *Tx) error {
+			runs++
+			tx.Do(opOn("h", collection.HSet, "f", "v"))
+			time.Sleep(5 * time.Millisecond) // on the fake clock
+			return writes(command.Increment, "a b")(tx)
+		})
+		if err != nil || runs != 2 {
+			t.Errorf("%v after %d runs", err, runs)
+		}
+	})
 }

@@ -93,6 +93,9 @@ func (r *round) attempt(tx *Tx) error {
 	if tx.wide {
 		r.deadline = tx.lastStart
 	}
+	if err := tx.checkFieldExpiry(); err != nil {
+		return err
+	}
 	c := r.commitRequest(tx)
 	if c.txn == nil && c.put == nil {
 		tx.fillCache(nil)

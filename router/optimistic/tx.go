@@ -107,6 +107,7 @@ type read struct {
 	snapshot bool // all reads with this flag show one moment
 	guessed  bool
 	paged    bool // a page has answered for it
+	kept     bool // from the previous attempt, and so earlier than all reads of this one
 }
 
 // entry is a key that a job has used.
@@ -322,10 +323,13 @@ func (tx *Tx) restart(c *conflict) {
 	tx.reset()
 	tx.clock = newClock()
 	tx.confined = tx.confined || c.confine
-	tx.unconfirmed = false
+	tx.unconfirmed = tx.unconfirmed && len(c.kept) > 0
 	tx.restarted = true
 	for i, op := range c.reads {
 		_ = tx.remember(op.GetGet().Key, read{GetResponse: c.answers[i].GetGet(), snapshot: true}) // load tries again
+	}
+	for key, r := range c.kept {
+		_ = tx.remember([]byte(key), read{GetResponse: r, kept: true}) // load tries again
 	}
 }
 

@@ -21,6 +21,7 @@ type conflict struct {
 	confine bool           // nothing had changed, but the next attempt must be confined
 	reads   []*kvpb.TxnOp
 	answers []*kvpb.TxnAnswer
+	kept    map[string]*kvpb.GetResponse // reads that the next attempt uses again; see checkFieldExpiry
 }
 
 func (*conflict) Error() string { return "a key has changed since it was read" }
@@ -37,6 +38,9 @@ func (tx *Tx) validateFailure(failure error) error {
 	}
 	if tx.wide && lacksRoom(failure) { // a refusal shows no data, and further attempts would take seconds
 		return failure
+	}
+	if err := tx.checkFieldExpiry(); err != nil {
+		return err
 	}
 	if _, err := tx.runner.send(tx.comparison(), tx.options()); err != nil {
 		return withoutEffect(err)
