@@ -8,6 +8,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/calls"
 	"github.com/miruvor/miruvor/router/guard"
@@ -121,7 +122,7 @@ func (s redisStore) Status() resp.Status {
 	return st
 }
 
-// StartTxn runs a Txn with the limits of X16, or an atomic batch, over any keys.
+// StartTxn runs a Txn with the limits of X16 and X30, or an atomic batch, over any keys.
 func (s redisStore) StartTxn(ctx context.Context, r *kvpb.Request, o transact.Options, respond func(transact.Result)) {
 	if d := cmp.Or(checkLarge(r), s.calls.CheckServing()); d != nil {
 		respond(transact.Result{Response: kvpb.ErrorResponse(d)})
@@ -149,6 +150,9 @@ func (s redisStore) until(o transact.Options) time.Time {
 func checkLarge(r *kvpb.Request) *kvpb.ErrorDetail {
 	if r.GetBatchWrite().GetAtomic() {
 		return request.CheckOwn(r)
+	}
+	if txn := r.GetTxn(); keyspace.InOneShard(write.TxnKey(txn)) && write.CheckOneHash(txn) == nil {
+		return write.CheckWideTxn(txn)
 	}
 	return write.CheckLargeTxn(&kvpb.LargeTxnRequest{Txn: r.GetTxn()})
 }

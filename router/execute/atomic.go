@@ -1,7 +1,10 @@
 package execute
 
 import (
+	"time"
+
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/optimistic"
 	"github.com/miruvor/miruvor/router/transact"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/write"
@@ -21,6 +24,9 @@ func (e *Executor) startAtomic(c *Client, requests []Request) {
 	}
 	x := e.newExecution(c, Request{Request: &kvpb.Request{Call: &kvpb.Request_Txn{Txn: txn}}})
 	x.atomic = requests
+	if len(txn.ThenOps) > optimistic.MaxKeys { // as much work as the commit of a wide job (X30)
+		x.deadline = time.Now().Add(optimistic.WideTimes * e.config.Store.Timeout())
+	}
 	// A shard keeps only a small outcome for retries (T4), and the results of puts are known.
 	x.quiet = len(txn.ThenOps) > command.MaxBatch && requests[0].Request.GetPut() != nil
 	x.start(false)

@@ -20,7 +20,7 @@ type Store interface {
 	Timeout() time.Duration
 	// StartUntil is Start with an earlier deadline.
 	StartUntil(ctx context.Context, r *kvpb.Request, deadline time.Time, respond func(*kvpb.Response))
-	// StartTxn is Start for a Txn or an atomic batch over any keys, within the limits of X16.
+	// StartTxn is Start for a Txn or an atomic batch over any keys, within the limits of X16 and X30.
 	StartTxn(ctx context.Context, r *kvpb.Request, o transact.Options, respond func(transact.Result))
 }
 

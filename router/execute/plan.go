@@ -8,12 +8,17 @@ import (
 // The choices in this file come before a command is planned, because they decide the form of its Command.
 
 // CanBeAtomic reports whether a command such as MSET goes into Command.Atomic. Otherwise each of its
-// keys is a Command of its own. fits says whether the router's memory could hold all its requests.
-func (e *Executor) CanBeAtomic(keys int, fits bool) bool {
+// keys is a Command of its own. fits says whether the router's memory could hold all its requests, and
+// oneShard whether it works in a namespace of one shard.
+func (e *Executor) CanBeAtomic(keys int, fits, oneShard bool) bool {
+	maxKeys := optimistic.MaxKeys
+	if oneShard {
+		maxKeys = optimistic.MaxWideKeys
+	}
 	switch {
 	case keys < 2, e.config.PerKey, e.config.Runner.Confined():
 		return false
-	case keys > optimistic.MaxKeys, !fits:
+	case keys > maxKeys, !fits:
 		e.Oversized.Add(1)
 		return false
 	}

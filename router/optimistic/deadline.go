@@ -30,8 +30,8 @@ func (j *Job) extendDeadline() {
 		return
 	}
 	j.extended = true
-	j.Deadline = j.submitted.Add(wideTimes * j.Deadline.Sub(j.submitted))
-	j.margin *= wideTimes
+	j.Deadline = j.submitted.Add(WideTimes * j.Deadline.Sub(j.submitted))
+	j.margin *= WideTimes
 }
 
 // lastStart is the latest time at which the job runs, or its commit is sent.

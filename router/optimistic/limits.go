@@ -51,8 +51,8 @@ var (
 const (
 	// MaxWideKeys bounds the keys of a wide job, apart from the absent ones that it only reads.
 	MaxWideKeys = 128 << 10
-	// wideTimes multiplies the time of a wide job. With MaxWideKeys it takes about as long as an ordinary job may.
-	wideTimes = 6
+	// WideTimes multiplies the time of a wide job. With MaxWideKeys it takes about as long as an ordinary job may.
+	WideTimes = 6
 	// pagesAfterKeys is far above the keys of an ordinary script, and far below the round trips that a run has time for.
 	pagesAfterKeys = 256
 	// Until a job is wide, it gets so many records for each key that it has used, in pages of at least as many.

@@ -149,3 +149,25 @@ func TestAReadDoesNotFailWithTheOtherKeysOfAnEarlierCommand(t *testing.T) {
 	}}, nil)
 	exchange(t, c, "mget a down; get a; exists a down; watch a", "-CLUSTERDOWN $-1 -CLUSTERDOWN +OK")
 }
+
+func TestInANamespaceOfOneShardACommandIsAtomicWithAsManyKeysAsAScript(t *testing.T) {
+	const n = optimistic.MaxKeys + 1
+	s := serveTenantsWithHold(t, func(*fakeStore, func()) bool { return false })
+	c, keys := s.dial("shop"), numbered("k", n)
+	for _, test := range [][2]string{
+		{"mset " + strings.ReplaceAll(keys, " ", " v ") + " v", "+OK"},
+		{"mget " + keys, fmt.Sprint("*", n, strings.Repeat(" v", n))},
+		{"exists " + keys, fmt.Sprint(":", n)},
+		{"del " + numbered("k", optimistic.MaxWideKeys), fmt.Sprint(":", n)},
+	} {
+		before := s.count()
+		exchange(t, c, test[0], test[1])
+		if requests := s.count() - before; requests != 1 {
+			t.Errorf("%.20s: %d requests", test[0], requests)
+		}
+	}
+	exchange(t, c, "del"+strings.Repeat(" k", optimistic.MaxWideKeys+1), ":0")
+	if s.server.Oversized() != 1 {
+		t.Errorf("%d commands count as too large", s.server.Oversized())
+	}
+}
