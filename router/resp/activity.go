@@ -100,11 +100,12 @@ func (c *conn) recordTransaction() {
 	}
 }
 
-// accept counts a command that has passed the checks. One in a transaction counts when it is queued.
+// accept counts a command that has passed the checks. One in a transaction counts when it is queued,
+// but monitors see it only once it has run; see runExec.
 func (m *meter) accept(c *conn, cmd *command, args [][]byte) {
 	m.commands[cmd.index].calls.Add(1)
-	if monitors := m.monitors.Load(); monitors != nil {
-		feedMonitors(*monitors, c, cmd, args)
+	if queued := c.tx.open && !cmd.immediate; !queued && !cmd.runsQueue {
+		feedMonitors(c, c.database, invocation{cmd, args})
 	}
 }
 

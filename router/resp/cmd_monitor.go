@@ -98,12 +98,13 @@ func endMonitor(c *conn) {
 }
 
 // feedMonitors leaves out administrative commands, as Redis does. ACL SETUSER holds passwords.
-func feedMonitors(monitors []*monitor, c *conn, cmd *command, args [][]byte) {
-	if cmd.HasFlag("admin") {
+func feedMonitors(c *conn, db *commands.Database, in invocation) {
+	monitors := c.meter.monitors.Load()
+	if monitors == nil || in.cmd.HasFlag("admin") {
 		return
 	}
-	line := newMonitorLine(c.namespace, c.database, c.net.RemoteAddr().String(), invocation{cmd, args})
-	for _, m := range monitors {
+	line := newMonitorLine(c.namespace, db, c.net.RemoteAddr().String(), in)
+	for _, m := range *monitors {
 		m.add(0, line)
 	}
 }

@@ -25,6 +25,13 @@ type execution struct {
 	keys     [][]byte // watched, or of requests
 	needJob  bool
 	local    bool // a step may change the connection
+	// monitored has the command of each step, if the namespace has a monitor.
+	monitored []monitoredStep
+}
+
+type monitoredStep struct {
+	invocation
+	database *commands.Database
 }
 
 // step is one command of an execution. One without requests runs when its reply is written:
@@ -55,7 +62,16 @@ func (s *step) mayExceedLimits() bool {
 	return s.overLimit != "" || slices.ContainsFunc(s.requests, func(req commands.KeyRequest) bool { return req.MayExceed })
 }
 
+// runExec shows monitors the commands that have run and then the EXEC, as Redis does.
 func runExec(c *conn, q wire.Command) {
+	startExec(c, q)
+	if c.meter.monitors.Load() != nil {
+		c.executeBatch()
+		feedMonitors(c, c.database, invocation{c.last.Load(), q.Args})
+	}
+}
+
+func startExec(c *conn, q wire.Command) {
 	switch {
 	case !c.tx.open:
 		c.addReply(commands.Fails("ERR EXEC without MULTI"), q.Bytes)
@@ -81,9 +97,13 @@ func (x *execution) plan(c *conn, queue []invocation) commandPlan {
 	for _, compare := range x.watched {
 		x.keys = append(x.keys, compare.Key)
 	}
+	monitored := c.meter.monitors.Load() != nil
 	for _, in := range queue {
 		if errText := c.permit(in.cmd, in.args); errText != "" { // rights may have changed
 			return commandPlan{reply: commands.Fails(abortedBecause + errText)}
+		}
+		if monitored {
+			x.monitored = append(x.monitored, monitoredStep{in, x.database})
 		}
 		x.steps = append(x.steps, x.planStep(c, in))
 	}
@@ -91,7 +111,7 @@ func (x *execution) plan(c *conn, queue []invocation) commandPlan {
 	if form == execute.Function {
 		return x.asJob(c)
 	}
-	return x.asTxns(form == execute.TxnOverAnyKeys)
+	return x.asTxns(c, form == execute.TxnOverAnyKeys)
 }
 
 func (x *execution) planStep(c *conn, in invocation) (s step) {
@@ -180,7 +200,7 @@ func errCrossSlot(keys [][]byte, maySplit bool) string {
 
 // asTxns makes one Txn over any keys, or else one for each hash. There are several only with
 // Config.SplitMulti.
-func (x *execution) asTxns(anyKeys bool) commandPlan {
+func (x *execution) asTxns(c *conn, anyKeys bool) commandPlan {
 	var txns []commands.KeyRequest
 	index := map[partition.Hash]int{}
 	txnOf := func(key []byte) int {
@@ -224,6 +244,11 @@ func (x *execution) asTxns(anyKeys bool) commandPlan {
 			w.Fail(errCrossSlot(x.keys, len(x.watched) == 0))
 			return
 		}
+		if len(results) == 0 || slices.ContainsFunc(results, mayHaveRun) {
+			for _, s := range x.monitored {
+				feedMonitors(c, s.database, s.invocation)
+			}
+		}
 		if d != nil && len(results) == 1 {
 			w.Fail(commands.TextOf(d))
 			return
@@ -238,6 +263,14 @@ func (x *execution) asTxns(anyKeys bool) commandPlan {
 		x.reply(w, unchanged)
 	}
 	return commandPlan{requests: txns, reply: r}
+}
+
+// mayHaveRun is false for a Txn that was refused, or whose watched keys had changed.
+func mayHaveRun(result *kvpb.Response) bool {
+	if d := result.GetError(); d != nil {
+		return d.Kind != kvpb.Kind_KIND_REFUSED
+	}
+	return result.GetTxn().GetSucceeded()
 }
 
 func (x *execution) asJob(c *conn) commandPlan {
@@ -260,6 +293,9 @@ func (x *execution) asJob(c *conn) commandPlan {
 
 func (x *execution) runSteps(j *job) error {
 	for i := range x.steps {
+		if x.monitored != nil {
+			j.called.show(j.conn, x.monitored[i].database, j.conn.net.RemoteAddr().String(), x.monitored[i].invocation)
+		}
 		s := &x.steps[i]
 		if err := j.runStep(s); err != nil {
 			return err

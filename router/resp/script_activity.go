@@ -29,6 +29,11 @@ func (a *scriptActivity) record(c *conn, db *commands.Database, in invocation, r
 	if len(reply) > 0 && reply[0] == '-' {
 		counts.failed++
 	}
+	a.show(c, db, "lua", in)
+}
+
+// show keeps the line of a command for the monitors. client is "lua" or the address of the connection.
+func (a *scriptActivity) show(c *conn, db *commands.Database, client string, in invocation) {
 	if c.meter.monitors.Load() == nil || in.cmd.HasFlag("admin") {
 		return
 	}
@@ -36,7 +41,7 @@ func (a *scriptActivity) record(c *conn, db *commands.Database, in invocation, r
 		a.skipped++
 		return
 	}
-	line := newMonitorLine(c.namespace, db, "lua", in)
+	line := newMonitorLine(c.namespace, db, client, in)
 	if a.bytes+line.bytes > maxMonitorBytes || !c.server.buffers.TryAcquire(line.bytes) {
 		a.skipped++
 		return
@@ -57,7 +62,8 @@ func (a *scriptActivity) countsOf(cmd *command) *callCounts {
 	return &a.counts[len(a.counts)-1]
 }
 
-func (a *scriptActivity) reportTo(to *activity) {
+// reportTo shows monitors nothing of a run that was discarded.
+func (a *scriptActivity) reportTo(to *activity, discarded bool) {
 	for _, c := range a.counts {
 		total := &to.commands[c.index]
 		total.calls.Add(int64(c.calls))
@@ -67,7 +73,7 @@ func (a *scriptActivity) reportTo(to *activity) {
 		}
 	}
 	monitors := to.monitors.Load()
-	if monitors == nil {
+	if monitors == nil || discarded {
 		return
 	}
 	for _, m := range *monitors {

@@ -83,7 +83,7 @@ func (c *conn) planJob(keys [][]byte, steps []step, body func(*job) error, commi
 	}
 	r := func(w *wire.Writer, _ []*kvpb.Response) {
 		defer j.release()
-		j.called.reportTo(c.meter.activity)
+		j.called.reportTo(c.meter.activity, j.discarded())
 		if c.caller.Metered() {
 			c.caller.ChargeMore(j.unpaid, j.moved)
 		}
@@ -97,6 +97,11 @@ func (c *conn) planJob(keys [][]byte, steps []step, body func(*job) error, commi
 		}
 	}
 	return commandPlan{requests: []commands.KeyRequest{req}, job: j, reply: r}
+}
+
+// discarded reports whether a job that has ended is known to have had no effect.
+func (j *job) discarded() bool {
+	return errors.As(j.err, new(script.Error)) || j.err != nil && kvpb.DetailOf(j.err).GetKind() == kvpb.Kind_KIND_REFUSED
 }
 
 // stepAsJob plans a single command as a job.
