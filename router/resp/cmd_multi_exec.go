@@ -108,10 +108,13 @@ func (x *execution) plan(c *conn, queue []invocation) commandPlan {
 		x.steps = append(x.steps, x.planStep(c, in))
 	}
 	form := c.server.executor.FormOfExec(execute.Exec{Keys: x.keys, Watches: len(x.watched) > 0, NeedsFunction: x.needJob, MayBeCut: x.mayBeCut()})
-	if form == execute.Function {
-		return x.asJob(c)
+	if form != execute.Function {
+		return x.asTxns(c, form == execute.TxnOverAnyKeys)
 	}
-	return x.asTxns(c, form == execute.TxnOverAnyKeys)
+	if !x.needJob && x.tryAppends(c) {
+		return commandPlan{reply: func(*wire.Writer, []*kvpb.Response) {}} // it only releases the queued commands
+	}
+	return x.asJob(c)
 }
 
 func (x *execution) planStep(c *conn, in invocation) (s step) {

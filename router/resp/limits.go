@@ -3,6 +3,7 @@ package resp
 import (
 	"time"
 
+	"github.com/miruvor/miruvor/router/resp/commands"
 	"github.com/miruvor/miruvor/router/resp/wire"
 	"github.com/miruvor/miruvor/router/script"
 )
@@ -66,6 +67,9 @@ const (
 const (
 	// maxJobReplyBytes bounds what one job reads and returns.
 	maxJobReplyBytes = 64 << 20
+	// maxAppendedBytes bounds the strings that an EXEC appends to without a job. The other half of a value
+	// is room for what its commands add beyond their arguments, such as the digits of a sum.
+	maxAppendedBytes = commands.MaxValueBytes / 2
 	// freeJobBytes are not charged to the budget. A batch has at most maxBatchCalls jobs.
 	freeJobBytes = maxFreeBytes / maxBatchCalls
 	// A composed command offers to give way after paceBytes, of which each op counts opBytes.

@@ -226,6 +226,23 @@ func TestAScriptThatIsTooLargeToCompileDiscardsItsTransaction(t *testing.T) {
 	exchange(t, c, "multi; lpop q; eval --"+strings.Repeat("x", 1<<20)+" 0; exec; llen q", "+OK +QUEUED +QUEUED -EXECABORT :1")
 }
 
+func TestAStringThatGrowsAfterItsLengthWasReadCutsNoTransaction(t *testing.T) {
+	large := strings.Repeat("v", commands.MaxValueBytes)
+	for value, want := range map[string]string{large: "-EXECABORT :1", "short": "*2 job :6 :0"} {
+		m := newFakeStore()
+		var changed atomic.Bool
+		c := dialNew(t, intercepted{m, func(r *kvpb.Request) *kvpb.Response {
+			if txnOf(r) != nil && !changed.Swap(true) {
+				m.data.Put("s", value)
+			}
+			return nil
+		}}, nil)
+		run(c, queuedJob)
+		exchange(t, c, "multi; lpop q; append s v; exec; llen q", "+OK +QUEUED +QUEUED "+want)
+		exchange(t, c, "multi; set n "+large+"; append n v; exec; exists n", "+OK +QUEUED +QUEUED -EXECABORT :0")
+	}
+}
+
 func TestOtherErrorsDiscardNothing(t *testing.T) {
 	c := withData("; rpush q job", nil)(t)
 	exchange(t, c, "multi; lpop q; lrange s 0 -1; select 99; exec", "+OK +QUEUED +QUEUED +QUEUED *3 job -WRONGTYPE -ERR")
