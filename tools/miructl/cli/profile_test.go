@@ -13,7 +13,7 @@ import (
 
 // withProfile returns the settings of a command line, in a home directory with a default profile
 // and the password file pw.
-func withProfile(t *testing.T, text, args string) (e env, err error) {
+func withProfile(t *testing.T, text, args string) (e *env, err error) {
 	t.Helper()
 	t.Chdir(t.TempDir())
 	t.Setenv("HOME", ".")
@@ -24,6 +24,7 @@ func withProfile(t *testing.T, text, args string) (e env, err error) {
 	os.WriteFile(".config/miruvor/profile.yaml", []byte(text), 0o600)
 	os.WriteFile("pw", []byte("secret"), 0o600)
 	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
+	e = &env{}
 	e.addFlags(flags)
 	if err := flags.Parse(strings.Fields(args)); err != nil {
 		t.Fatal(err)
