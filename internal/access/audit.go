@@ -38,12 +38,13 @@ type Audit struct {
 	log      *slog.Logger
 	refusals *rate.Limiter
 	omitted  atomic.Uint64
+	repeats  repeats
 }
 
 // OpenAudit appends JSON lines to the file at path. Events go to log if path is empty or a
 // write fails. It keeps no file open, so the file can be rotated by renaming it.
 func OpenAudit(path string, log *slog.Logger) (*Audit, error) {
-	a := &Audit{log: log, refusals: rate.NewLimiter(refusalsPerSecond, refusalBurst)}
+	a := &Audit{log: log, refusals: rate.NewLimiter(refusalsPerSecond, refusalBurst), repeats: repeats{series: map[Event]*series{}}}
 	if path == "" {
 		return a, nil
 	}
@@ -54,8 +55,12 @@ func OpenAudit(path string, log *slog.Logger) (*Audit, error) {
 	return a, nil
 }
 
-// Record writes an event, at any log level. The next line counts refusals that were omitted.
+// Record writes an event, at any log level. A later line counts the refusals and repeats that were omitted.
 func (a *Audit) Record(e Event) {
+	repeated, ok := a.repeats.admit(e, time.Now())
+	if !ok {
+		return
+	}
 	limit := maxField
 	if e.Outcome == Refused {
 		if !a.refusals.Allow() {
@@ -74,6 +79,9 @@ func (a *Audit) Record(e Event) {
 	}
 	if n := a.omitted.Swap(0); n > 0 {
 		line.Add("refusals_omitted", n)
+	}
+	if repeated > 0 {
+		line.Add("repeats_omitted", repeated)
 	}
 	if a.file != nil {
 		err := a.file.Handle(context.Background(), line)

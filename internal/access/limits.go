@@ -11,6 +11,14 @@ const (
 	maxField          = 16 << 10
 )
 
+// For audit_repeats.go.
+const (
+	// The burst gives a line to each backup that an administrator or an hourly job makes.
+	repeatBurst    = 10
+	repeatInterval = time.Hour
+	maxSeries      = 1024
+)
+
 // For authenticator.go.
 const (
 	// maxWaiting and maxWait bound the queue for hashes. The queue holds a large connection pool

@@ -1,0 +1,63 @@
+package access
+
+import (
+	"maps"
+	"regexp"
+	"sync"
+	"time"
+
+	"golang.org/x/time/rate"
+)
+
+// routineActions are those that a continuous backup or a standby repeats for each delta. None changes
+// keys, users or settings. Routers and placement drivers spell their actions differently.
+var routineActions = map[string]bool{
+	"create_cut": true, "release_cut": true, "export_access": true, "report_backup": true, "ExportAccess": true,
+}
+
+// remotePort matches the ports in "HOST:PORT" and "HOST:PORT via HOST:PORT", which change with each connection.
+var remotePort = regexp.MustCompile(`:\d+( |$)`)
+
+// repeats keeps routine actions from burying all other lines of the audit log. Events form a series if they
+// differ only in their ports, so another user or machine always gets lines of its own.
+type repeats struct {
+	mu     sync.Mutex
+	series map[Event]*series
+}
+
+type series struct {
+	lines   *rate.Limiter
+	omitted uint64
+}
+
+// admit reports whether an event gets a line, and how many of its series were omitted since the last one.
+func (r *repeats) admit(e Event, now time.Time) (omitted uint64, ok bool) {
+	if e.Outcome != Done || !routineActions[e.Action] {
+		return 0, true
+	}
+	e.Remote = remotePort.ReplaceAllString(e.Remote, "$1")
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	s := r.seriesOf(e, now)
+	if !s.lines.AllowN(now, 1) {
+		s.omitted++
+		return 0, false
+	}
+	omitted, s.omitted = s.omitted, 0
+	return omitted, true
+}
+
+// seriesOf does not store a new series if too many are active. All its events then get a line.
+func (r *repeats) seriesOf(e Event, now time.Time) *series {
+	if s := r.series[e]; s != nil {
+		return s
+	}
+	if len(r.series) == maxSeries {
+		maps.DeleteFunc(r.series, func(_ Event, s *series) bool { return s.lines.TokensAt(now) >= repeatBurst })
+	}
+	s := &series{lines: rate.NewLimiter(rate.Every(repeatInterval), repeatBurst)}
+	if len(r.series) < maxSeries {
+		r.series[e] = s
+	}
+	return s
+}
