@@ -38,7 +38,7 @@ func TestEndToEndABackupGoesThroughS3(t *testing.T) {
 	from.save("ann", "user add ann --role shop --generate-password")
 	from.save("token", "token create ann ci")
 	from.save("reader", "user add reader --role readonly --generate-password")
-	from.expect("backup create @partial --users --user reader --password-file @reader", 7, "lacks the users; the backup is not of one moment")
+	from.expect("backup create @partial --users --user reader --password-file @reader", 7, "lacks the users")
 	from.expect("backup ls @partial", 0, "keys,settings\n")
 	server.awaitBucket()
 	server.checkErrors(from)

@@ -3,6 +3,7 @@ package backup
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
@@ -40,6 +41,20 @@ type Change struct {
 	What    string  `json:"what"`
 	Outcome Outcome `json:"outcome"`
 	Note    string  `json:"note,omitempty"`
+}
+
+// MarshalJSON writes Skipped as a kind of NotApplied. Scripts look for that outcome to find all that a
+// restore has left out.
+func (c Change) MarshalJSON() ([]byte, error) {
+	type fields Change
+	view := struct {
+		fields
+		Skipped bool `json:"skipped,omitempty"`
+	}{fields(c), c.Outcome == Skipped}
+	if view.Skipped {
+		view.Outcome = NotApplied
+	}
+	return json.Marshal(view)
 }
 
 // Settings is the attachment with a cluster's settings.

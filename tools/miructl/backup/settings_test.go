@@ -64,3 +64,10 @@ func TestSettingsAreAppliedOrReported(t *testing.T) {
 		}
 	}
 }
+
+func TestInJSONASkippedChangeIsNotApplied(t *testing.T) {
+	got, err := Change{What: "settings", Outcome: Skipped}.MarshalJSON()
+	if want := `{"what":"settings","outcome":"not applied","skipped":true}`; string(got) != want {
+		t.Errorf("got %s (%v), want %s", got, err, want)
+	}
+}
