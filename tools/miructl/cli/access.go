@@ -2,11 +2,14 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/access"
@@ -48,7 +51,7 @@ func (e *env) editWithSecret(cmd *cobra.Command, view changedView, edit func(*pd
 			return err
 		})
 		if err != nil {
-			return err
+			return e.showSecretIfUncertain(cmd, view, err)
 		}
 		if staysOpen {
 			defer cmd.PrintErrln("Users and roles have no effect until `miructl auth enable`.")
@@ -69,12 +72,35 @@ func (e *env) changeAccess(ctx context.Context, pd *pdclient.Client, edit func(*
 	switch {
 	case invalid != nil:
 		return nil, invalid
-	case err != nil && sent && !pdclient.Refused(err):
-		return nil, uncertain{fmt.Errorf("the change may or may not have been made: %w", err)}
+	case err != nil && sent:
+		return nil, explainSentChange(err)
 	case err != nil:
 		return nil, e.explain(err)
 	}
 	return changed, nil
+}
+
+// explainSentChange takes the error of a change whose credentials the previous call has accepted. The client
+// repeats a change whose reply is late or lost. If the first attempt has replaced the caller's own password or
+// token, the second fails to authenticate, so that refusal does not prove that nothing has changed.
+func explainSentChange(err error) error {
+	switch {
+	case status.Code(err) == codes.Unauthenticated:
+		return uncertain{fmt.Errorf("the change may have been made, because your credentials stopped working during it: %w", err)}
+	case pdclient.Refused(err):
+		return err
+	}
+	return uncertain{fmt.Errorf("the change may or may not have been made: %w", err)}
+}
+
+// showSecretIfUncertain returns the error of a change. It prints a generated secret that may be in force,
+// because its user would otherwise be locked out.
+func (e *env) showSecretIfUncertain(cmd *cobra.Command, view changedView, err error) error {
+	if view.Secret == "" || !errors.As(err, new(uncertain)) {
+		return err
+	}
+	view.Result = "the outcome is unknown, so try the new secret"
+	return errors.Join(err, e.showChanged(cmd, view, nil))
 }
 
 // awaitsEnabling reports whether a change has no effect while the cluster is open. The quota of
@@ -87,9 +113,14 @@ func awaitsEnabling(before, after *pdpb.AccessPolicy) bool {
 // setOwnPassword replaces the caller's passwords and prints the result.
 func (e *env) setOwnPassword(cmd *cobra.Command, view changedView, password *pdpb.Secret) error {
 	return e.askPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
+		// Router and driver each hash the old password at its first use. On a busy machine that can outlast
+		// an attempt, so it must happen in a call that is safe to repeat.
+		if _, err := pd.WhoAmI(ctx); err != nil {
+			return e.explain(err)
+		}
 		changed, err := pd.SetPassword(ctx, password)
 		if err != nil {
-			return e.explain(err)
+			return e.showSecretIfUncertain(cmd, view, explainSentChange(err))
 		}
 		return e.showChanged(cmd, view, changed.Unconfirmed)
 	})
