@@ -17,6 +17,9 @@ import (
 // tokenForm matches the results of NewToken.
 var tokenForm = regexp.MustCompile("^" + tokenPrefix + "[A-Z2-7]{26,64}$")
 
+// IsToken reports whether a secret has the form of a token.
+func IsToken(secret string) bool { return tokenForm.MatchString(secret) }
+
 // ReadSecretFile reads a password or token from a file.
 func ReadSecretFile(path string) (string, error) {
 	f, err := os.Open(path)
@@ -37,7 +40,7 @@ func ReadSecret(r io.Reader, source string) (string, error) {
 	}
 	secret := strings.Trim(strings.TrimPrefix(string(text), "\ufeff"), "\r\n")
 	switch {
-	case tokenForm.MatchString(strings.TrimSpace(secret)):
+	case IsToken(strings.TrimSpace(secret)):
 		return strings.TrimSpace(secret), nil
 	case strings.TrimSpace(secret) == "":
 		return "", fmt.Errorf("%s is empty: it must hold a password or token", source)

@@ -49,9 +49,28 @@ func BesideCertificate(profile Source, warn func(string)) Source {
 	return profile
 }
 
+// Login holds the credentials that Find has read.
+type Login struct {
+	access.Credentials
+	tokenFile string
+}
+
+// Current returns the credentials with the token that their file holds now. It keeps the first token if the
+// file cannot be read again: it may be a pipe, or a script may have removed it.
+func (l Login) Current() access.Credentials {
+	if info, err := os.Stat(l.tokenFile); err != nil || !info.Mode().IsRegular() {
+		return l.Credentials
+	}
+	token, err := access.ReadSecretFile(l.tokenFile)
+	if err != nil {
+		return l.Credentials
+	}
+	return access.Credentials{User: l.User, Secret: token}
+}
+
 // Find returns the first credentials of flags, environment and profile, or none. It skips a
 // source that names another user, and prompts if a user has no secret.
-func Find(ctx context.Context, flags, profile Source, prompt Prompt) (c access.Credentials, err error) {
+func Find(ctx context.Context, flags, profile Source, prompt Prompt) (c Login, err error) {
 	env := environment()
 	for _, path := range []*string{&env.PasswordFile, &env.TokenFile} {
 		if *path, err = input.Path(*path, prompt.warn); err != nil {
@@ -73,6 +92,7 @@ func Find(ctx context.Context, flags, profile Source, prompt Prompt) (c access.C
 		case password && token:
 			return c, errors.New("both a password and a token are given: choose one")
 		case token:
+			c.tokenFile = s.TokenFile
 			c.Secret, err = read(s.TokenFile, s.token, "MIRUVOR_TOKEN")
 			return c, err
 		case password:

@@ -53,6 +53,24 @@ func TestAnotherUserThanThatOfTheProfileIsAskedForAPassword(t *testing.T) {
 	}
 }
 
+func TestATokenFileIsReadAgainUnlessItIsGoneOrAPipe(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "token")
+	os.WriteFile(file, []byte("first\n"), 0o600)
+	found, err := Find(t.Context(), Source{TokenFile: file}, Source{}, Prompt{Out: io.Discard})
+	if err != nil {
+		t.Fatal(err)
+	}
+	expectAfter := func(err error, want string) {
+		t.Helper()
+		if got := found.Current().Secret; err != nil || got != want {
+			t.Errorf("got %q (%v), want %q", got, err, want)
+		}
+	}
+	expectAfter(os.WriteFile(file, []byte("second\n"), 0o600), "second")
+	expectAfter(os.Remove(file), "first")
+	expectAfter(unix.Mkfifo(file, 0o600), "first")
+}
+
 // terminal returns a pseudo-terminal on which the text was typed.
 func terminal(t *testing.T, text string) *os.File {
 	keyboard, err := os.OpenFile("/dev/ptmx", os.O_RDWR, 0)

@@ -26,7 +26,7 @@ type env struct {
 	tls       tlsconfig.Files
 
 	login, profileLogin login.Source
-	// credentials reads or prompts once, when a command first needs the cluster.
+	// credentials reads or prompts once, when a command first needs the cluster. Only a token file is read each time.
 	credentials func() (access.Credentials, error)
 	// found is set once the placement drivers are discovered.
 	found bool

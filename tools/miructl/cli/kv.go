@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/miruvor/miruvor/internal/access"
 	"github.com/miruvor/miruvor/internal/dial"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/client"
@@ -171,6 +172,13 @@ func (e *env) withKV(ctx context.Context, fn func(context.Context, *client.Clien
 		return err
 	}
 	options := client.Options{Timeout: e.timeout, Credentials: credentials, User: user.User, Password: user.Secret}
+	if user.User == "" && access.IsToken(user.Secret) { // a source cannot name the user that the token must belong to
+		options.Password = ""
+		options.TokenSource = client.TokenFunc(func(context.Context) (string, error) {
+			current, err := e.credentials()
+			return current.Secret, err
+		})
+	}
 	if e.warnings != nil {
 		options.Log = slog.New(slog.NewTextHandler(e.warnings, nil))
 	}

@@ -71,9 +71,13 @@ address of one router is enough for every command, also through a tunnel.`,
 			if err := cmd.ValidateFlagGroups(); err != nil { // cobra checks them only after this hook
 				return err
 			}
-			e.credentials = sync.OnceValues(func() (access.Credentials, error) {
+			findLogin := sync.OnceValues(func() (login.Login, error) {
 				return login.Find(cmd.Context(), e.login, e.profileLogin, promptOf(cmd))
 			})
+			e.credentials = func() (access.Credentials, error) {
+				found, err := findLogin()
+				return found.Current(), err
+			}
 			*began = true
 			return nil
 		},

@@ -223,7 +223,7 @@ func (f *runFlags) connect(ctx context.Context) error {
 	defer cancel()
 	for range f.connections {
 		kv, err := target.Open(ctx, f.target, target.Options{
-			Endpoints: f.endpoints, Credentials: creds, TLS: config, Login: user, WaitReplicas: f.wait,
+			Endpoints: f.endpoints, Credentials: creds, TLS: config, Login: user.Credentials, WaitReplicas: f.wait,
 			Callers: (f.load.Callers + f.connections - 1) / f.connections,
 		})
 		if err != nil {
