@@ -156,11 +156,19 @@ func (c *Client) connect(ctx context.Context) error {
 	if err != nil || c.options.authorization() == "" && c.options.TokenSource == nil {
 		return err
 	}
-	_, err = kvpb.NewKVClient(e.conn).BatchGet(ctx, &kvpb.BatchGetRequest{})
-	if d := kvpb.DetailOf(err); d.GetReason() == kvpb.Reason_REASON_UNAUTHENTICATED {
-		return fromDetail(d)
+	deadline, _ := ctx.Deadline()
+	for attempt := 0; ; attempt++ {
+		_, err = kvpb.NewKVClient(e.conn).BatchGet(ctx, &kvpb.BatchGetRequest{})
+		d := kvpb.DetailOf(err)
+		if d.GetReason() == kvpb.Reason_REASON_UNAUTHENTICATED {
+			return fromDetail(d)
+		}
+		pause := max(pauseAfter(attempt), time.Duration(d.GetRetryAfterMs())*time.Millisecond)
+		// A router with too many passwords to hash has not checked this one.
+		if d.GetReason() != kvpb.Reason_REASON_BUSY || !sleep(ctx, pause, deadline) {
+			return nil
+		}
 	}
-	return nil
 }
 
 // reach returns the first router that answers.

@@ -250,9 +250,16 @@
     - {fault: lose-history}
     - {call: next, count: 1, want: {error: refused HISTORY_GONE}}
 
+- name: a wrong password fails also if the router is busy at first
+  steps:
+    - {call: connect, password: wrong, want: {error: refused UNAUTHENTICATED}}
+    - {fault: busy-probes, count: 4}
+    - {call: connect, password: wrong, want: {error: refused UNAUTHENTICATED}}
+    - {fault: busy-probes, count: 4}
+    - {call: connect}
+
 - name: wrong credentials and addresses fail at once
   steps:
-    # A wrong password would wait for its hash, which a busy router may refuse.
     - {call: connect, user: "", password: "", bearer: mvt_wrong, want: {error: refused UNAUTHENTICATED}}
     - {call: connect, ca: $foreign_ca, timeout_ms: 600000, want: {error: .+}}
     - {call: connect, routers: $pd, timeout_ms: 600000, want: {error: .+}}

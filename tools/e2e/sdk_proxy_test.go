@@ -31,6 +31,7 @@ type faultyRouters struct {
 	onNextReply  func(*front) // replaces the reply to the next write; no other fault strikes before it
 	stopNext     bool
 	busyRequests int
+	busyProbes   int
 	busyLast     bool
 	skewMs       int64
 	pauseStreams bool
@@ -79,6 +80,8 @@ func (p *faultyRouters) arm(fault string, count int) bool {
 		p.stopNext = true
 	case "busy": // count requests are refused
 		p.busyRequests = count
+	case "busy-probes": // count tests of the credentials are refused
+		p.busyProbes = count
 	case "busy-last-write": // of the next batch
 		p.busyLast = true
 	case "skew": // the cluster's clock is count ms ahead
@@ -203,6 +206,11 @@ func (c *proxiedCall) editRequests(m proto.Message) (proto.Message, error) {
 		}
 		if refusals != nil {
 			return &kvpb.Responses{Responses: refusals}, nil
+		}
+	case *kvpb.BatchGetRequest:
+		if len(m.Keys) == 0 && c.busyProbes > 0 {
+			c.busyProbes--
+			return nil, kvpb.Errorf(kvpb.Reason_REASON_BUSY, "injected")
 		}
 	case *kvpb.WatchRequest:
 		if c.losesHistory(m) {

@@ -53,6 +53,7 @@ export class Cluster {
   /** Returns once a router answers, and fails early if waiting cannot help. */
   async connect(): Promise<void> {
     const routers = this.#routers;
+    const deadline = this.deadline();
     await new Promise<void>((resolve) => {
       const timer = setTimeout(resolve, this.#timeoutMs);
       this.#onChange = () => {
@@ -61,7 +62,9 @@ export class Cluster {
         resolve();
       };
     });
-    for (const { isUp, failure } of routers) {
+    for (const router of routers) {
+      const { isUp } = router;
+      const failure = isUp ? await probeWhileBusy(router, deadline) : router.failure;
       if (failure?.reason === "UNAUTHENTICATED") throw failure;
       if (isUp) return;
     }
@@ -210,6 +213,16 @@ export async function pause(attempt: number, deadline: number, atLeastMs = 0): P
   if (performance.now() + ms >= deadline) return false;
   await sleep(ms);
   return true;
+}
+
+/** Returns a router's last answer to the credentials. With too many passwords to hash, it has not checked them. */
+async function probeWhileBusy(router: Router, deadline: number): Promise<MiruvorError | undefined> {
+  let { failure } = router;
+  for (let attempt = 0; failure?.reason === "BUSY"; attempt++) {
+    if (!(await pause(attempt, deadline, failure.retryAfterMs))) break;
+    failure = await router.probe();
+  }
+  return failure;
 }
 
 function parseAddresses(routers: string | readonly string[]): string[] {

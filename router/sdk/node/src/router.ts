@@ -71,6 +71,12 @@ export class Router {
     return ([...this.#connections].find(hasRoom) ?? this.#connect()).start(method, request, traceparent);
   }
 
+  /** Tests the credentials again, and returns the failure. */
+  async probe(): Promise<MiruvorError | undefined> {
+    const connection = this.#streamConnection;
+    return this.isUp && connection && !connection.retired ? await connection.probe() : this.#unavailable();
+  }
+
   /** Ends a stream that was opened with an earlier token. Its calls are retried on the next one. */
   adoptToken(): void {
     if (this.isUp && this.streamToken !== this.token.value) this.#streamConnection?.close("the token was replaced");

@@ -53,15 +53,18 @@ class Cluster:
 
     async def connect(self) -> None:
         """Returns once a router answers, and fails early if waiting cannot help."""
+        deadline = self.deadline(None)
         with suppress(TimeoutError):
-            async with asyncio.timeout_at(self.deadline(None)):
+            async with asyncio.timeout_at(deadline):
                 while not any(r.is_up for r in self._routers) and not all(map(_is_hopeless, self._routers)):
                     self._changed.clear()
                     await self._changed.wait()
         for router in self._routers:
-            if router.failure and router.failure.reason == "UNAUTHENTICATED":
-                raise router.failure
-            if router.is_up:
+            is_up = router.is_up
+            failure = await _probe_while_busy(router, deadline) if is_up else router.failure
+            if failure and failure.reason == "UNAUTHENTICATED":
+                raise failure
+            if is_up:
                 return
         causes = "; ".join(r.failure.message if r.failure else f"{r.address} is silent" for r in self._routers)
         if all(map(_is_hopeless, self._routers)):
@@ -218,6 +221,15 @@ def _parse_addresses(routers: str | Sequence[str]) -> list[str]:
     if not 1 <= len(addresses) <= _limits.MAX_ROUTERS or not all(map(_ADDRESS.fullmatch, addresses)):
         raise ValueError(f"name 1 to {_limits.MAX_ROUTERS} routers as host:port, such as localhost:7400")
     return addresses
+
+
+async def _probe_while_busy(router: Router, deadline: float) -> Error | None:
+    """Returns a router's last answer to the credentials. With too many passwords to hash, it has not checked them."""
+    failure, attempt = router.failure, 0
+    while failure and failure.reason == "BUSY" and await pause(attempt, deadline, failure.retry_after):
+        failure = await router.probe()
+        attempt += 1
+    return failure
 
 
 def _is_hopeless(router: Router) -> bool:

@@ -69,6 +69,19 @@ class Router:
                 return connection.start(method, request, traceparent)
         return self._connect().start(method, request, traceparent)
 
+    async def probe(self) -> Error | None:
+        """Tests the credentials again, and returns the failure."""
+        if not self.is_up:
+            return self._unavailable()
+        connection = self._connect()  # the end of the stream's connection would cancel the caller
+        try:
+            await connection.probe()
+        except Error as error:
+            return error
+        finally:
+            connection.close()
+        return None
+
     def adopt_token(self) -> None:
         """Ends a stream that was opened with an earlier token. Its calls are retried on the next one."""
         if self.is_up and self._stream_connection and self.token != self._credentials.token.value:
