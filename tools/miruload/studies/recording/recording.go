@@ -8,6 +8,7 @@
 package recording
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -257,17 +258,29 @@ func (u *unwatched) renew(ctx context.Context) error {
 		}
 		defer conn.Close()
 		kv := kvpb.NewKVClient(conn)
-		if _, err := firstToken(ctx, kv, u.token); err != nil {
+		if _, err := u.awaitToken(ctx, kv, u.token); err != nil {
 			return fmt.Errorf("the shards have not recorded all changes; give a shorter --turn: %w", err)
 		}
-		u.token, err = firstToken(ctx, kv, nil)
+		u.token, err = u.awaitToken(ctx, kv, nil)
 		return err
 	})
 }
 
+// awaitToken repeats firstToken after a temporary refusal, as the clients do. On a busy machine a shard may lack a leader.
+func (u *unwatched) awaitToken(ctx context.Context, kv kvpb.KVClient, resume []byte) (token []byte, err error) {
+	gaveUp := u.cluster.Await(ctx, watchTimeout, func(ctx context.Context) error {
+		token, err = firstToken(ctx, kv, resume)
+		if d := kvpb.DetailOf(err); d != nil && kvpb.RowOf(d.Reason).Retry != kvpb.NoRetry {
+			return err
+		}
+		return nil
+	})
+	return token, cmp.Or(gaveUp, err)
+}
+
 // firstToken starts a watch, and ends it at its first message.
 func firstToken(ctx context.Context, kv kvpb.KVClient, resume []byte) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, watchTimeout)
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stream, err := kv.Watch(ctx, &kvpb.WatchRequest{Prefix: []byte(watchedPrefix), ResumeToken: resume})
 	if err != nil {
