@@ -189,7 +189,7 @@ interfaces: build ## Add new verbs, flags, settings, routes, Redis commands and 
 	MIRUVOR_BIN="$(CURDIR)/bin" E2E_UPDATE=1 $(GO) test -count=1 -run ListedInterfaces ./tools/e2e
 
 build-nocgo: ## Check that all but the storage daemon builds without cgo.
-	CGO_ENABLED=0 $(GO) build $$($(GO) list -f '{{if .GoFiles}}{{.ImportPath}}{{end}}' ./... | grep -vE '$(CGO_PACKAGES)')
+	GO='$(GO)' scripts/build-nocgo $$($(GO) list -f '{{if .GoFiles}}{{.ImportPath}}{{end}}' ./... | grep -vE '$(CGO_PACKAGES)')
 
 ci: ## Run what the continuous integration runs.
 	.ci/run
