@@ -17,7 +17,7 @@ func flags(f *pflag.FlagSet, c *router.Config) {
 	f.IntVar(&c.HTTPMaxClients, "http-max-clients", 0, "maximum HTTP client `connections`"+clientsDefault)
 	f.StringSliceVar(&c.HTTPHosts, "http-hosts", nil, "serve HTTP only under these comma-separated host `names`, localhost and IP addresses, which stops DNS rebinding (default any name)")
 	f.BoolVar(&c.NoConsole, "no-console", false, "do not serve the console at /console/ of --http-addr")
-	f.BoolVar(&c.AdminActions, "admin-actions", false, "let administrators change the cluster in the console; without users, let everyone who may open it do so, and every client close the connections of others")
+	f.BoolVar(&c.AdminActions, "admin-actions", false, "let administrators change the cluster in the console; without users, let every client of this router administer the cluster, also over gRPC, and close the connections of others")
 	f.StringSliceVar(&c.ConsoleHosts, "console-hosts", nil, "comma-separated host `names` under which other machines may open the console of a cluster without users")
 	f.StringVar(&c.RedisAddr, "redis-addr", defaults.RedisAddr, "serve the Redis protocol on this `address`, or \"off\"")
 	f.IntVar(&c.RedisMaxClients, "redis-max-clients", 0, "maximum Redis client `connections`, and as many for Sentinel"+clientsDefault)
