@@ -60,6 +60,11 @@ groups:
         for: 6h
         annotations:
           summary: "a continuous backup has not completed its first base, so its deltas cannot be restored: run miructl cluster health"
+      - alert: MiruvorBackupUnrestorable
+        expr: max(miruvor_pd_backups_unrestorable) > 0
+        for: 1m
+        annotations:
+          summary: "a continuous backup cannot restore the present: run miructl cluster health"
       - alert: MiruvorStandbyBehind
         expr: max(miruvor_pd_standby{state=~"late|stopped"}) > 0
         for: 1m

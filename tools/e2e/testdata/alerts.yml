@@ -16,6 +16,18 @@ tests:
           - exp_annotations: {summary: "a continuous backup has stopped writing deltas: run miructl cluster health"}
       - {alertname: MiruvorBackupLate, eval_time: 8m}
 
+  - name: a backup loses a file, and has a new base three minutes later
+    interval: 1m
+    input_series:
+      - {series: 'miruvor_pd_backups_unrestorable{instance="a"}', values: 0 1 1 1 0}
+    alert_rule_test:
+      - {alertname: MiruvorBackupUnrestorable, eval_time: 1m}
+      - alertname: MiruvorBackupUnrestorable
+        eval_time: 2m
+        exp_alerts:
+          - exp_annotations: {summary: "a continuous backup cannot restore the present: run miructl cluster health"}
+      - {alertname: MiruvorBackupUnrestorable, eval_time: 4m}
+
   - name: a standby is late, catches up, and stops
     interval: 1m
     input_series:
