@@ -117,7 +117,7 @@ func (r *restoreRun) run(ctx context.Context) error {
 		if anyApplied(r.view.Changes) && !r.options.DryRun {
 			r.view.showChanges(r.cmd.ErrOrStderr())
 		}
-		return err
+		return afterEffect(err, !r.options.DryRun && (r.view.Written > 0 || anyApplied(r.view.Changes)))
 	}
 	if err := r.env.show(r.cmd, r.view, r.view.show); err != nil {
 		return err

@@ -59,7 +59,7 @@ backup has all writes, and prints the delta for standby promote.`,
 			if err != nil {
 				return err
 			}
-			return e.showMode(ctx, cmd, kv)
+			return afterEffect(e.showMode(ctx, cmd, kv), mode != "")
 		}))
 	}
 	return cmd
@@ -90,7 +90,7 @@ func (e *env) handOver(ctx context.Context, cmd *cobra.Command, kv *client.Clien
 		time.Since(newest.Time).Round(time.Second))
 	last, err := backup.AwaitDelta(ctx, kv, at, newest)
 	if err != nil {
-		return fmt.Errorf("%w\nThe cluster stays read-only: run the command again, or miructl cluster mode read-write.", err)
+		return partlyDone{fmt.Errorf("%w\nThe cluster stays read-only: run the command again, or miructl cluster mode read-write.", err)}
 	}
 	view := modeView{Mode: "read-only", Delta: last.Number}
 	return e.show(cmd, view, func(out io.Writer) {

@@ -19,7 +19,7 @@ const (
 	codeUnknown     = 4   // may or may not have had its effect
 	codeUnreachable = 5   // no server answered
 	codeNo          = 6   // a negative answer: no such key, condition does not hold, files differ
-	codeIncomplete  = 7   // less than was asked for; see shortfalls
+	codeIncomplete  = 7   // less than was asked for; see shortfalls and afterEffect
 	codeInterrupted = 130 // SIGINT or SIGTERM
 )
 
@@ -31,6 +31,19 @@ type negative struct{ error }
 
 // incomplete means that a command can deliver only less than it was asked for.
 type incomplete struct{ error }
+
+// partlyDone is the failure of a command that has changed the cluster before.
+type partlyDone struct{ error }
+
+func (p partlyDone) Unwrap() error { return p.error }
+
+// afterEffect marks the error of a command with several steps, if an earlier step has had an effect.
+func afterEffect(err error, hadEffect bool) error {
+	if err == nil || !hadEffect {
+		return err
+	}
+	return partlyDone{err}
+}
 
 // refusal is a request that miructl does not send, because the cluster cannot accept it.
 type refusal struct{ error }
@@ -57,7 +70,16 @@ type silentError struct{ error }
 
 func (s silentError) Unwrap() error { return s.error }
 
+// codeOf never returns a code that promises no effect for a command that has had one.
 func codeOf(ctx context.Context, err error) int {
+	code := codeOfCause(ctx, err)
+	if (code == codeRefused || code == codeUsage) && errors.As(err, new(partlyDone)) {
+		return codeIncomplete
+	}
+	return code
+}
+
+func codeOfCause(ctx context.Context, err error) int {
 	var wrong misuse
 	var no negative
 	var down unreachable

@@ -36,6 +36,7 @@ type namespaceRemoval struct {
 	env       *env
 	cmd       *cobra.Command
 	namespace *pdpb.Namespace
+	marked    bool         // step 1 has had its effect
 	keys      atomic.Int64 // deleted so far
 }
 
@@ -60,7 +61,9 @@ command ends early, the namespace stays closed to clients: run it again.`,
 					return err
 				}
 			}
-			return (&namespaceRemoval{env: e, cmd: cmd, namespace: status.Namespace}).run(cmd.Context())
+			removal := &namespaceRemoval{env: e, cmd: cmd, namespace: status.Namespace}
+			err = removal.run(cmd.Context())
+			return afterEffect(err, removal.marked)
 		},
 	}
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
@@ -90,7 +93,7 @@ func (r *namespaceRemoval) run(ctx context.Context) error {
 		return fmt.Errorf("namespace %s is closed and may still have keys; run the command again: %w", name, err)
 	}
 	if len(unconfirmed) > 0 {
-		return refusal{fmt.Errorf("the keys of namespace %s are deleted, but %s: run the command again when miructl cluster health names no such router",
+		return incomplete{fmt.Errorf("the keys of namespace %s are deleted, but %s: run the command again when miructl cluster health names no such router",
 			name, strings.Join(viewEach(unconfirmed, func(u *pdpb.UnconfirmedRouter) string {
 				return fmt.Sprintf("router %s may still serve it (%s)", u.Addr, u.Why)
 			}), ", and "))}
@@ -123,6 +126,7 @@ func (r *namespaceRemoval) mark(ctx context.Context) (unconfirmed []*pdpb.Unconf
 			}
 			return nil
 		})
+		r.marked = r.marked || err == nil
 		if err != nil || len(unconfirmed) == 0 {
 			break
 		}

@@ -128,7 +128,8 @@ func explainPromotion(err error, at backup.StandbyStatus) error {
 	if at.Delta == 0 || errors.Is(err, backup.ErrNoStandby) || errors.Is(err, context.Canceled) {
 		return err
 	}
-	return fmt.Errorf("%w\nThe promotion is not complete. Run it again; with --force it accepts the state of %s.", err, at.Time.Format(backup.TimeFormat))
+	return partlyDone{fmt.Errorf("%w\nThe promotion is not complete. Run it again; with --force it accepts the state of %s.",
+		err, at.Time.Format(backup.TimeFormat))}
 }
 
 func standbyError(err error) error {

@@ -33,3 +33,19 @@ func TestAStoppedImportOffersToResumeOnlyIfThatHelps(t *testing.T) {
 		}
 	}
 }
+
+func TestACommandThatHadAnEffectNeverExitsWithNoEffect(t *testing.T) {
+	for _, c := range []struct {
+		cause         error
+		before, after int
+	}{
+		{refusal{errInterrupted}, codeRefused, codeIncomplete},
+		{misuse{errInterrupted}, codeUsage, codeIncomplete},
+		{uncertain{errInterrupted}, codeUnknown, codeUnknown},
+	} {
+		before, after := codeOf(t.Context(), afterEffect(c.cause, false)), codeOf(t.Context(), afterEffect(c.cause, true))
+		if before != c.before || after != c.after {
+			t.Errorf("%T exits with %d, and after an effect with %d", c.cause, before, after)
+		}
+	}
+}
