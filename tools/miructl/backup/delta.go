@@ -38,6 +38,9 @@ type Delta struct {
 	EncryptedFor string `json:"encrypted_for,omitempty"`
 	// SavesUsers says that its follower stores the users whenever they change. Release 0.4 does not set it.
 	SavesUsers bool `json:"saves_users,omitempty"`
+	// AccessRevision is the revision of the access policy up to which the chain has all changes with this delta.
+	// Release 0.4 does not set it.
+	AccessRevision *uint64 `json:"access_revision,omitempty"`
 	// Positions has the first and last hash, the generation and the version of each shard.
 	Positions [][4]uint64 `json:"positions"`
 	// Batches each ascend by key. A key may be in several, with the same record.

@@ -150,6 +150,9 @@ func (f *follower) writeDelta(ctx context.Context, cut client.Cut, attached Atta
 		BrokenBy: brokenBy, EncryptedFor: f.options.Recipients.fingerprint(), SavesUsers: f.options.Users, at: f.to.Sub(f.term),
 	}
 	d.setPositions(cut.Positions)
+	if f.options.AccessRevision != nil {
+		d.AccessRevision = new(f.options.AccessRevision())
+	}
 	if f.head != nil {
 		d.Number = f.head.Number + 1
 	}

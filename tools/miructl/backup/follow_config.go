@@ -52,6 +52,8 @@ type FollowOptions struct {
 	ConfirmCluster func(context.Context) error
 	// Attach, if set, reads the settings and users before each delta. What it leaves out counts as unchanged.
 	Attach func(context.Context) Attachments
+	// AccessRevision, if set, returns the revision of the access policy up to which Attach has returned all changes.
+	AccessRevision func() uint64
 	// Report, if set, is called after each delta and each failure.
 	Report func(context.Context, Status)
 	// Log, if set, is told of bases, pruning and takeovers. Like Warn, it is called from two goroutines.

@@ -170,15 +170,20 @@ func NewestDelta(ctx context.Context, at Location, cluster string) (*Delta, erro
 	return chains[len(chains)-1].Last, nil
 }
 
-// AwaitDelta returns the first delta from a given one on that has all writes up to now. It compares versions,
-// and so depends on no clock.
-func AwaitDelta(ctx context.Context, kv *client.Client, at Location, d *Delta) (*Delta, error) {
+// AwaitDelta returns a delta that has all writes up to now, and the access policy of a revision that was read
+// before. It compares versions, and so depends on no clock.
+func AwaitDelta(ctx context.Context, kv *client.Client, at Location, cluster string, accessRevision uint64) (*Delta, error) {
+	d, err := NewestDelta(ctx, at, cluster)
+	if err != nil {
+		return nil, err
+	}
+	newest := d.Number
 	now, err := bulk.Retry(ctx, bulk.Options{}, new(bulk.Progress), func() (client.Cut, error) { return kv.CreateHeldCut(ctx) })
 	if err != nil {
 		return nil, err
 	}
 	_ = kv.ReleaseCut(ctx, now.Token) // or it expires
-	for tail := (&Tail{At: at, After: d.link}); !d.covers(now.Positions); {
+	for tail := (&Tail{At: at, After: d.link}); !d.covers(now.Positions) || !d.hasAccess(accessRevision, newest); {
 		switch next, err := tail.Next(ctx); {
 		case ctx.Err() != nil:
 			return nil, ctx.Err()
@@ -191,6 +196,16 @@ func AwaitDelta(ctx context.Context, kv *client.Client, at Location, d *Delta) (
 		}
 	}
 	return d, nil
+}
+
+// hasAccess reports whether the delta has a revision of the access policy, which was in force when another
+// delta was the newest. A delta that names no revision must have begun later. The successor of the newest
+// may have been under way.
+func (d *Delta) hasAccess(revision, newest uint64) bool {
+	if d.AccessRevision == nil {
+		return d.Number > newest+1
+	}
+	return *d.AccessRevision >= revision
 }
 
 // covers reports whether the delta's cut is nowhere behind some positions.

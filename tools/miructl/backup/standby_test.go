@@ -195,11 +195,21 @@ func TestAPlannedSwitchWaitsForTheLastDelta(t *testing.T) {
 	x := newPair(t)
 	ctx := t.Context()
 	x.must(x.catchUp(x.process()))
-	old := x.source.head
+	x.source.options.AccessRevision = func() uint64 { return 5 }
+	x.step(x.source)
 	x.churn(200)
 	x.must(ChangeMode(ctx, x.Client, kvpb.ModeKind_MODE_KIND_READ_ONLY))
+	mustWait := func(lacking string, revision uint64) {
+		brief, cancel := context.WithTimeout(ctx, switchPoll)
+		defer cancel()
+		if d, err := AwaitDelta(brief, x.Client, x.at, "c1", revision); err == nil {
+			t.Fatalf("the switch accepts delta %d, which lacks %s", d.Number, lacking)
+		}
+	}
+	mustWait("writes", 5)
 	want := x.step(x.source)
-	last, err := AwaitDelta(ctx, x.Client, x.at, old)
+	mustWait("a change of users", 6)
+	last, err := AwaitDelta(ctx, x.Client, x.at, "c1", 5)
 	if err != nil || last.Number != want.Number {
 		t.Fatalf("awaited %+v: %v", last, err)
 	}
@@ -212,6 +222,14 @@ func TestAPlannedSwitchWaitsForTheLastDelta(t *testing.T) {
 	x.must(x.catchUp(x.process())) // the failure has released the cluster
 	x.must(x.process().Promote(ctx, PromoteOptions{Delta: last.Number}))
 	x.mustHold(want)
+}
+
+func TestADeltaWithoutARevisionMustBeginAfterTheSwitch(t *testing.T) {
+	for number, want := range map[uint64]bool{7: false, 8: false, 9: true} {
+		if got := (&Delta{Number: number}).hasAccess(1, 7); got != want {
+			t.Errorf("after delta 7, delta %d has the users: %v", number, got)
+		}
+	}
 }
 
 func TestAStandbyStopsWhereItsChainEnds(t *testing.T) {

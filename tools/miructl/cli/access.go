@@ -163,6 +163,16 @@ func (e *env) readAccess(use, short string, show func(*cobra.Command, *pdpb.Acce
 	return cmd
 }
 
+// accessRevision counts the changes of users, roles, quotas and namespaces.
+func (e *env) accessRevision(ctx context.Context) (revision uint64, err error) {
+	err = e.askPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
+		p, err := pd.GetAccess(ctx)
+		revision = p.GetRevision()
+		return err
+	})
+	return revision, err
+}
+
 // onUser turns an edit of an existing user into an edit of the policy.
 func onUser(name string, edit func(*pdpb.User) error) func(*pdpb.AccessPolicy) error {
 	return func(p *pdpb.AccessPolicy) error {

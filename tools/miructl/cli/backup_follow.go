@@ -42,6 +42,8 @@ type followRun struct {
 	failing map[string]bool
 	// unread is why the last delta lacks changes to the settings, namespaces or users.
 	unread error
+	// revision is that of the access policy before the last complete reading of the attachments.
+	revision uint64
 }
 
 func newBackupFollow(e *env) *cobra.Command {
@@ -90,6 +92,7 @@ until backup forget.` + locationHelp,
 func (r *followRun) run(ctx context.Context) error {
 	o := r.options
 	o.Attach, o.Report = r.attachments, r.report
+	o.AccessRevision = func() uint64 { return r.revision }
 	o.ConfirmCluster = func(ctx context.Context) error {
 		_, _, err := r.env.findRouters(ctx) // it refuses those of another cluster
 		return err
@@ -120,6 +123,7 @@ func (r *followRun) attachments(ctx context.Context) backup.Attachments {
 	defer cancel()
 	var namespacesKnown bool
 	r.unread = nil
+	revision, err := r.env.accessRevision(ctx) // first, so that the attachments are at least as new
 	attached := r.env.readAttachments(ctx, r.options.Users, func(name string, err error) {
 		namespacesKnown = namespacesKnown || name == backup.NamespacesAttachment && err == nil
 		r.warnOnce("the deltas lack changes to the "+name, err)
@@ -127,6 +131,9 @@ func (r *followRun) attachments(ctx context.Context) backup.Attachments {
 			r.unread = fmt.Errorf("the deltas lack changes to the %s: %w", name, err)
 		}
 	})
+	if err == nil && r.unread == nil {
+		r.revision = revision
+	}
 	// A missing attachment means no change, so the removal of the last namespace needs an empty one.
 	if namespacesKnown && attached[backup.NamespacesAttachment] == nil {
 		attached[backup.NamespacesAttachment] = []byte("{}")

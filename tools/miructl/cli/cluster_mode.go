@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -30,12 +31,14 @@ mode, so it holds for all routers and after restarts. Keys still expire, and use
 settings can be changed. It needs the role admin.
 
 For a switch to a standby, read-only --backup LOCATION then waits until the continuous
-backup has all writes, and prints the delta for standby promote.`,
+backup has all writes and all changes of users and namespaces, and prints the delta
+for standby promote.`,
 		Args:      cobra.MatchAll(cobra.MaximumNArgs(1), cobra.OnlyValidArgs),
 		ValidArgs: []string{"read-only", "read-write"},
 	}
 	s3 := addS3Flags(cmd)
 	location := cmd.Flags().String("backup", "", "with read-only, wait until the continuous backup at this `location` has all writes")
+	shortfalls := addShortfallFlag(cmd, "no placement driver confirms that the backup has all changes of users")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		mode := strings.Join(args, "")
 		var at backup.Location
@@ -50,7 +53,7 @@ backup has all writes, and prints the delta for standby promote.`,
 		return standbyError(e.withKV(cmd.Context(), func(ctx context.Context, kv *client.Client) (err error) {
 			switch {
 			case at != nil:
-				return e.handOver(ctx, cmd, kv, at)
+				return e.handOver(ctx, cmd, kv, at, shortfalls)
 			case mode == "read-only":
 				err = changeMode(ctx, kv, kvpb.ModeKind_MODE_KIND_READ_ONLY)
 			case mode == "read-write":
@@ -74,7 +77,7 @@ func changeMode(ctx context.Context, kv *client.Client, kind kvpb.ModeKind) erro
 }
 
 // handOver looks at the location first, so that a mistyped one stops no writes.
-func (e *env) handOver(ctx context.Context, cmd *cobra.Command, kv *client.Client, at backup.Location) error {
+func (e *env) handOver(ctx context.Context, cmd *cobra.Command, kv *client.Client, at backup.Location, shortfalls *shortfalls) error {
 	cluster, _, err := e.findRouters(ctx)
 	if err != nil {
 		return err
@@ -88,14 +91,19 @@ func (e *env) handOver(ctx context.Context, cmd *cobra.Command, kv *client.Clien
 	}
 	fmt.Fprintf(cmd.ErrOrStderr(), "the cluster is read-only; waiting for miructl backup follow, whose last delta is %v old\n",
 		time.Since(newest.Time).Round(time.Second))
-	last, err := backup.AwaitDelta(ctx, kv, at, newest)
+	revision, err := e.accessRevision(ctx)
+	if err != nil { // a switch may be the way out of a region that has lost its placement drivers
+		shortfalls.addf("the last changes of users and namespaces may be missing: %v", err)
+	}
+	last, err := backup.AwaitDelta(ctx, kv, at, cluster.String(), revision)
 	if err != nil {
 		return partlyDone{fmt.Errorf("%w\nThe cluster stays read-only: run the command again, or miructl cluster mode read-write.", err)}
 	}
 	view := modeView{Mode: "read-only", Delta: last.Number}
-	return e.show(cmd, view, func(out io.Writer) {
+	err = e.show(cmd, view, func(out io.Writer) {
 		fmt.Fprintf(out, "delta %d has all writes: run miructl standby promote --delta %[1]d on the standby\n", view.Delta)
 	})
+	return cmp.Or(err, shortfalls.err("the cluster is read-only, and the backup has all keys"))
 }
 
 type modeView struct {
