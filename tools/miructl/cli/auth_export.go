@@ -2,6 +2,7 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -11,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/plural"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -19,11 +21,15 @@ import (
 const maxExportBytes = 16 << 20
 
 func newAuthExport(e *env) *cobra.Command {
-	return e.readAccess("export", "Print users, roles and quotas as JSON, without passwords and tokens", func(cmd *cobra.Command, p *pdpb.AccessPolicy) error {
+	return e.readAccess("export", "Print users, roles, namespaces and quotas as JSON, without passwords and tokens", func(cmd *cobra.Command, p *pdpb.AccessPolicy) error {
 		for _, u := range p.Users {
 			u.Passwords, u.Tokens = nil, nil
 		}
-		text, err := encodeExport(&pdpb.AccessPolicy{Users: p.Users, Roles: p.Roles, Quota: p.Quota})
+		remove(&p.Namespaces, (*pdpb.Namespace).GetRemoving)
+		for _, n := range p.Namespaces {
+			n.Id = 0 // each cluster draws its own
+		}
+		text, err := encodeExport(&pdpb.AccessPolicy{Users: p.Users, Roles: p.Roles, Quota: p.Quota, Namespaces: p.Namespaces})
 		if err != nil {
 			return err
 		}
@@ -34,9 +40,9 @@ func newAuthExport(e *env) *cobra.Command {
 
 func newAuthImport(e *env) *cobra.Command {
 	return &cobra.Command{
-		Use: "import FILE", Short: "Add or replace the users, roles and quotas of an export", Args: cobra.ExactArgs(1),
-		Long: `Add or replace the users, roles and quotas of an export, all or none. Other users
-and roles stay. Existing users keep their passwords and tokens; new ones have none.
+		Use: "import FILE", Short: "Add or replace the users, roles, namespaces and quotas of an export", Args: cobra.ExactArgs(1),
+		Long: `Add or replace the users, roles, namespaces and quotas of an export, all or none.
+Others stay. Existing users keep their passwords and tokens; new ones have none.
 A grant names its keys with "prefixText": "shop/", or with "all": true.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			from, err := readExport(cmd, args[0])
@@ -44,9 +50,18 @@ A grant names its keys with "prefixText": "shop/", or with "all": true.`,
 				return err
 			}
 			result := fmt.Sprintf("imported %s and %s", plural.Of(len(from.Users), "user"), plural.Of(len(from.Roles), "role"))
+			if len(from.Namespaces) > 0 {
+				result += ", with " + plural.Of(len(from.Namespaces), "namespace")
+				if err := e.checkImportedNamespaces(cmd.Context(), from.Namespaces); err != nil {
+					return fmt.Errorf("nothing was imported: %w", err)
+				}
+			}
 			var changes []string
 			err = e.editAccess(cmd, result, func(p *pdpb.AccessPolicy) error {
 				before := proto.CloneOf(p)
+				if err := importNamespaces(p, from.Namespaces); err != nil {
+					return fmt.Errorf("nothing was imported: %w", err)
+				}
 				for _, u := range from.Users {
 					old := access.Find(p.Users, u.Name)
 					if u.Namespace == "" && old.GetNamespace() != "" { // an export of an older release leaves it out
@@ -70,6 +85,46 @@ A grant names its keys with "prefixText": "shop/", or with "all": true.`,
 			return nil
 		},
 	}
+}
+
+// checkImportedNamespaces makes the checks of namespace create for those that the cluster lacks.
+func (e *env) checkImportedNamespaces(ctx context.Context, imported []*pdpb.Namespace) error {
+	listed, err := e.listNamespaces(ctx)
+	if err != nil {
+		return err
+	}
+	for i, n := range imported {
+		if err := keyspace.CheckName(n.Name); err != nil {
+			return err
+		}
+		if n.Removing || access.Find(imported[:i], n.Name) != nil {
+			return fmt.Errorf(`the file has namespace %s twice, or with "removing": correct it`, n.Name)
+		}
+		if findNamespace(listed, n.Name) != nil {
+			continue
+		}
+		if err := e.checkNamespaceUnused(ctx, n); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// importNamespaces keeps the ID of a namespace that exists. The placement driver refuses another layout.
+func importNamespaces(p *pdpb.AccessPolicy, imported []*pdpb.Namespace) error {
+	for _, n := range imported {
+		switch old := access.Find(p.Namespaces, n.Name); {
+		case old == nil:
+			if err := addNamespace(n)(p); err != nil {
+				return err
+			}
+		case old.Removing:
+			return negative{beingRemoved(old)}
+		default:
+			old.Spread, old.OrderedPipelines, old.Quota = n.Spread, n.OrderedPipelines, n.Quota
+		}
+	}
+	return nil
 }
 
 func readExport(cmd *cobra.Command, path string) (*pdpb.AccessPolicy, error) {

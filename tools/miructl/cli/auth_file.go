@@ -47,12 +47,15 @@ func encodeExport(p *pdpb.AccessPolicy) ([]byte, error) {
 	})
 }
 
+// decodeExport refuses a grant that states no scope, except in an export of release 0.2.
 func decodeExport(text []byte, warn func(string)) (*pdpb.AccessPolicy, error) {
 	if bytes.IndexByte(text, 0) >= 0 || !utf8.Valid(text) {
 		return nil, errors.New("the file is UTF-16 or in another encoding: save it as UTF-8")
 	}
-	text, err := rewriteGrants(bytes.TrimPrefix(text, []byte("\ufeff")), func(holder string, grant jsonObject) error {
-		prefix, err := scopeOf(grant, func(doubt string) { warn(holder + ": " + doubt) })
+	text = bytes.TrimPrefix(text, []byte("\ufeff"))
+	scopeOptional := isPlainExport(text)
+	text, err := rewriteGrants(text, func(holder string, grant jsonObject) error {
+		prefix, err := scopeOf(grant, scopeOptional, func(doubt string) { warn(holder + ": " + doubt) })
 		delete(grant, fieldPrefixText)
 		delete(grant, fieldAll)
 		grant[fieldPrefix] = prefix
@@ -66,6 +69,21 @@ func decodeExport(text []byte, warn func(string)) (*pdpb.AccessPolicy, error) {
 		return nil, notAnExport(errors.New(protoPosition.ReplaceAllString(err.Error(), "")))
 	}
 	return p, nil
+}
+
+// isPlainExport reports whether a file is as release 0.2 printed it, which left out the prefix of a grant on
+// all keys. Such a file has no version, so only its fields, their order and its indentation tell it from a slip.
+func isPlainExport(text []byte) bool {
+	p := &pdpb.AccessPolicy{}
+	if protojson.Unmarshal(text, p) != nil {
+		return false
+	}
+	plain, err := protojson.Marshal(p)
+	var printed bytes.Buffer
+	if err != nil || json.Indent(&printed, plain, "", "  ") != nil {
+		return false
+	}
+	return printed.String() == strings.TrimSpace(strings.ReplaceAll(string(text), "\r\n", "\n"))
 }
 
 // rewriteGrants edits the grants of all roles and users. It leaves wrong types for protojson to
@@ -101,7 +119,7 @@ func objectsIn(list any) (objects []jsonObject) {
 
 // scopeOf returns the prefix of an imported grant. A doubtful form gets only a warning if a release
 // exports it.
-func scopeOf(grant jsonObject, warn func(string)) ([]byte, error) {
+func scopeOf(grant jsonObject, optional bool, warn func(string)) ([]byte, error) {
 	for _, field := range []string{fieldPrefix, fieldPrefixText} {
 		value, given := grant[field]
 		if s, _ := value.(string); given && strings.Trim(s, "\r\n") == "" {
@@ -122,6 +140,8 @@ func scopeOf(grant jsonObject, warn func(string)) ([]byte, error) {
 		return nil, fmt.Errorf(`"prefixText" is %q, but "prefix" is the base64 of %q: remove one`, text, prefix)
 	case text != "":
 		return []byte(text), nil
+	case unbounded && !allGiven && !optional:
+		return nil, errors.New(`a grant names no keys or channels: give a prefix in "prefixText", or "all": true`)
 	case unbounded && !allGiven:
 		warn(`a grant without a prefix covers all keys or channels: write "all": true if that is meant`)
 	case !readable(prefix):

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"encoding/json"
 	"fmt"
 	"strings"
 	"testing"
@@ -17,7 +18,7 @@ func TestASlipInAnImportGrantsNothingUnnoticed(t *testing.T) {
 		`"prefixText":"orders/"`:            `[read on keys "orders/"*]`,
 		`"prefix":"YS8"`:                    `[read on keys "a/"*]`,
 		`"all":true`:                        `[read on all keys]`,
-		`"exact":false`:                     `warning: role app: a grant without a prefix`,
+		`"exact":false`:                     `role app: a grant names no keys`,
 		`"prefix":"app/"`:                   `warning: role app: "prefix" is base64`,
 		`"prefix":"orders/"`:                `role app: "prefix" must be base64`,
 		`"prefix":""`:                       `role app: "prefix" is empty`,
@@ -46,11 +47,13 @@ func TestExportsLoadWithAndWithoutTheirScopeFields(t *testing.T) {
 	grants := []*pdpb.Grant{{Read: true}, {Prefix: []byte("shop/"), Write: true}, {Prefix: []byte{0xff}, Exact: true, Read: true}, {Prefix: []byte("\n")}}
 	want := &pdpb.AccessPolicy{Users: []*pdpb.User{{Name: "ann", Grants: grants}}, Quota: &pdpb.Quota{Keys: 1<<64 - 1}}
 	with, _ := encodeExport(want)
-	without, _ := protojson.Marshal(want)
+	plain, _ := protojson.Marshal(want)
+	without, _ := json.MarshalIndent(json.RawMessage(plain), "", "  ") // as release 0.2 prints it
+	fromWindows := "\ufeff" + strings.ReplaceAll(string(without)+"\n", "\n", "\r\n")
 	if !strings.Contains(string(with), `"all":true`) || !strings.Contains(string(with), `"prefixText":"shop/"`) {
 		t.Errorf("exported %s", with)
 	}
-	for _, file := range [][]byte{with, without} {
+	for _, file := range [][]byte{with, without, []byte(fromWindows)} {
 		if got, err := decodeExport(file, func(string) {}); !proto.Equal(got, want) {
 			t.Errorf("%s gives %v, %v", file, got, err)
 		}
