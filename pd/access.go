@@ -70,7 +70,7 @@ func (a *accessService) WhoAmI(ctx context.Context, _ *pdpb.WhoAmIRequest) (*pdp
 // SetAccess implements pdpb.AccessServer.
 func (a *accessService) SetAccess(ctx context.Context, req *pdpb.SetAccessRequest) (*pdpb.SetAccessResponse, error) {
 	resp := &pdpb.SetAccessResponse{KnowsStorageQuotas: true}
-	t, err := a.change(ctx, func(current *access.Policy) (*pdpb.AccessPolicy, error) {
+	t, err := a.change(ctx, req.Local, func(current *access.Policy) (*pdpb.AccessPolicy, error) {
 		stored, next := current.Record(), req.Policy
 		resp.Revision = stored.Revision
 		switch {
@@ -92,6 +92,7 @@ func (a *accessService) SetAccess(ctx context.Context, req *pdpb.SetAccessReques
 			access.KeepNamespaces(next, stored)
 		}
 		next.Keyspaces, next.WatchKey = stored.Keyspaces, watchKeyFor(next, stored)
+		next.UsersWithheld = false
 		next.Nonces = append([]uint64{req.Nonce}, stored.Nonces[:min(len(stored.Nonces), maxNonces-1)]...)
 		resp.Revision++
 		return next, nil
@@ -108,7 +109,7 @@ func (a *accessService) SetPassword(ctx context.Context, req *pdpb.SetPasswordRe
 	if p.identity.Method != access.ByPassword {
 		return nil, a.service.server.refuse(p, status.Error(codes.PermissionDenied, "to change your own password, authenticate with the current one"))
 	}
-	t, err := a.change(ctx, func(current *access.Policy) (*pdpb.AccessPolicy, error) {
+	t, err := a.change(ctx, true, func(current *access.Policy) (*pdpb.AccessPolicy, error) {
 		if req.Password == nil {
 			return nil, meta.Refuse("the request has no password")
 		}
@@ -128,8 +129,8 @@ func (a *accessService) SetPassword(ctx context.Context, req *pdpb.SetPasswordRe
 }
 
 // change stores the record that edit returns, unless it is nil, and writes the audit log. It
-// returns the term that did so.
-func (a *accessService) change(ctx context.Context, edit func(*access.Policy) (*pdpb.AccessPolicy, error)) (*term, error) {
+// returns the term that did so. See accessChange for local.
+func (a *accessService) change(ctx context.Context, local bool, edit func(*access.Policy) (*pdpb.AccessPolicy, error)) (*term, error) {
 	t, err := a.service.leading()
 	if err != nil {
 		return nil, err
@@ -143,7 +144,7 @@ func (a *accessService) change(ctx context.Context, edit func(*access.Policy) (*
 	next, err := edit(current)
 	if next != nil {
 		next.Revision = current.Record().Revision + 1
-		err = s.storeAccess(t, next)
+		err = s.storeAccess(t, accessChange{from: current.Record(), to: next, by: principalOf(ctx), local: local})
 	}
 	if errors.As(err, new(meta.Refusal)) {
 		s.record(principalOf(ctx), "", err)
@@ -158,11 +159,14 @@ func (a *accessService) change(ctx context.Context, edit func(*access.Policy) (*
 	return t, nil
 }
 
-func (s *Server) storeAccess(t *term, next *pdpb.AccessPolicy) error {
-	if err := s.checkAccess(t, next); err != nil {
+func (s *Server) storeAccess(t *term, change accessChange) error {
+	if err := change.checkMode(t.modeName()); err != nil {
+		return err
+	}
+	if err := s.checkAccess(t, change.to); err != nil {
 		return meta.Refuse("%v", err)
 	}
-	return t.writeAccess(next)
+	return t.writeAccess(change.to)
 }
 
 // writeAccess needs the registry.

@@ -129,6 +129,9 @@ func (c *coordinator) runOnce(ctx context.Context) error {
 	if err := c.place(ctx, time.Now()); err != nil {
 		return err
 	}
+	if err := c.mode.store(ctx, c.metaTerm); err != nil {
+		return err
+	}
 	return c.storeRoster(ctx)
 }
 

@@ -27,6 +27,7 @@ func (s *Server) clusterStatus(ctx context.Context, t *term) *pdpb.ClusterStatus
 	cluster.AddIssues(status, append(s.findDrivers(), s.findLowDisk()...))
 	cluster.AddIssues(status, s.findCertificates())
 	addBackups(status, *t.backups.all.Load(), time.Now())
+	addMode(status, t.modeName())
 	status.PdLeader = s.Addr()
 	status.Warnings = s.securityWarnings(t.policy.Load())
 	return status

@@ -25,7 +25,7 @@ type metrics struct {
 	backups                                 backupMetrics
 	namespaces                              namespaceMetrics
 
-	leader, stores, shards, routers, issues, actions, warnings, links, lost *prometheus.Desc
+	leader, stores, shards, routers, issues, actions, warnings, links, lost, readOnly *prometheus.Desc
 }
 
 func newMetrics(s *Server) *metrics {
@@ -72,6 +72,7 @@ func newMetrics(s *Server) *metrics {
 		lost:     desc("lost_routers", "Routers that fell silent without announcing a stop."),
 		links:    desc("broken_links", "Broken links to running stores, from a store or a router.", "from"),
 		issues:   desc("findings", "Issues that cluster health reports."),
+		readOnly: desc("read_only", "1 while the cluster is in the mode read-only; 0 in a standby."),
 		warnings: desc("security_warnings", "Ways in which the cluster is open, as cluster health lists them; 0 with --insecure."),
 		actions:  desc("findings_action_required", "Issues that require action or report an outage."),
 	}
@@ -87,7 +88,7 @@ func (m *metrics) Describe(ch chan<- *prometheus.Desc) {
 	for _, c := range m.counted() {
 		c.Describe(ch)
 	}
-	for _, d := range []*prometheus.Desc{m.leader, m.stores, m.shards, m.routers, m.issues, m.actions, m.warnings, m.links, m.lost} {
+	for _, d := range []*prometheus.Desc{m.leader, m.stores, m.shards, m.routers, m.issues, m.actions, m.warnings, m.links, m.lost, m.readOnly} {
 		ch <- d
 	}
 	ch <- m.splits.running
@@ -127,6 +128,11 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 	ch <- gauge(m.issues, len(status.Findings))
 	ch <- gauge(m.actions, actionRequired(status))
 	ch <- gauge(m.warnings, len(status.Warnings))
+	readOnly := 0
+	if status.Mode == pdpb.ModeReadOnly {
+		readOnly = 1
+	}
+	ch <- gauge(m.readOnly, readOnly)
 	m.splits.collectGauges(ch, t, status)
 	m.txns.collect(ch, t)
 	m.backups.collect(ch, status.Backups)

@@ -79,7 +79,8 @@ func (t *term) handleRouter(attached cluster.Attachment, report *pdpb.RouterRepo
 	if routesChanged {
 		t.routes.notify()
 	}
-	if joined || state.GetKeyspacesFree() {
+	modeChanged := t.mode.apply(state.GetMode())
+	if joined || modeChanged || state.GetKeyspacesFree() {
 		t.wakeCoordinator()
 	}
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// A standby reports each delta that it has applied as a continuous backup does. The reports only inform:
-// the shards know by themselves that they are a standby.
+// A standby reports each delta that it has applied as a continuous backup does. The shards do not need the
+// reports: they know by themselves that they are a standby.
 
 // standbyIssue always returns one, so that health and the console say what the cluster is.
 func standbyIssue(b meta.Backup, lag time.Duration) cluster.Issue {

@@ -40,6 +40,7 @@ type term struct {
 	// pass.
 	placementIssues atomic.Pointer[[]cluster.Issue]
 	backups         backupReports
+	mode            reportedMode
 
 	mu   sync.Mutex
 	view *cluster.View // under mu, which is never held during I/O
@@ -74,6 +75,9 @@ func openTerm(ctx context.Context, end context.CancelCauseFunc, s *Server, metaT
 		view:     cluster.New(c.ID, c.Settings, metaTerm.Revision(), time.Now()),
 	}
 	if err := t.backups.load(ctx, metaTerm); err != nil {
+		return nil, err
+	}
+	if err := t.mode.load(ctx, metaTerm); err != nil {
 		return nil, err
 	}
 	t.timing = s.config.timing

@@ -29,7 +29,7 @@ func (r *Router) report(ctx context.Context, self *pdpb.RouterReport) error {
 	instance := strings.ToValidUTF8(net.JoinHostPort(host, port), "?")
 	return p.ReportRouter(ctx, self, func() (*pdpb.RouterState, <-chan struct{}) {
 		changed := r.guard.Changed() // before the policy is read, so that no change is missed
-		state := &pdpb.RouterState{Instance: instance}
+		state := &pdpb.RouterState{Instance: instance, Mode: r.grpc.ObservedMode()}
 		if policy := r.guard.Policy(); policy != nil {
 			state.AccessRevision = r.guard.SettledRevision()
 			r.reportNamespaces(state, policy)

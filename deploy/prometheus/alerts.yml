@@ -65,6 +65,11 @@ groups:
         for: 1m
         annotations:
           summary: "a continuous backup cannot restore the present: run miructl cluster health"
+      - alert: MiruvorReadOnly
+        expr: max(miruvor_pd_read_only) > 0
+        for: 1m
+        annotations:
+          summary: "the cluster is read-only and refuses all writes: run miructl cluster health"
       - alert: MiruvorStandbyBehind
         expr: max(miruvor_pd_standby{state=~"late|stopped"}) > 0
         for: 1m

@@ -23,10 +23,14 @@ type Cluster struct {
 	ShardsFullyReplicated uint32   `json:"shards_fully_replicated"`
 	Level                 Level    `json:"feature_level"`
 	Settled
+	Mode     string   `json:"mode,omitempty"`
 	Backups  []Backup `json:"backups,omitempty"`
 	Standby  *Standby `json:"standby,omitempty"`
 	Findings []string `json:"findings"`
 }
+
+// RefusesWrites reports whether clients can only read in a mode.
+func RefusesWrites(mode string) bool { return mode == pdpb.ModeReadOnly || mode == pdpb.ModeStandby }
 
 // Router holds the addresses of a router.
 type Router struct {
@@ -72,6 +76,7 @@ func ClusterOf(a *pdpb.ClusterStatusResponse) Cluster {
 	v := Cluster{
 		Cluster:               ident.ClusterID(a.Cluster).String(),
 		Phase:                 a.Phase,
+		Mode:                  a.Mode,
 		PDLeader:              a.PdLeader,
 		PDs:                   list(a.Pds),
 		Routers:               []Router{},

@@ -32,11 +32,12 @@ const (
 type Impact struct {
 	shards  []*pdpb.ShardStatus
 	missing map[uint64]bool
+	mode    string
 }
 
 // ImpactOf relates the issues in a status to the shards.
 func ImpactOf(status *pdpb.ClusterStatusResponse, shards []*pdpb.ShardStatus) Impact {
-	m := Impact{shards: shards, missing: map[uint64]bool{}}
+	m := Impact{shards: shards, missing: map[uint64]bool{}, mode: status.Mode}
 	for _, issue := range status.Details {
 		if issue.Kind == pdpb.FindingStoreMissing {
 			m.missing[issue.Store] = true
@@ -104,19 +105,23 @@ func (m Impact) describe(matches func(*pdpb.ShardStatus) bool) string {
 		}
 	}
 	of := func(n int) string { return fmt.Sprintf("%d of %s", n, plural.Of(len(m.shards), "shard")) }
+	served, refused := "Reads and writes", ""
+	if RefusesWrites(m.mode) {
+		served, refused = "Reads", " All writes are refused."
+	}
 	switch {
 	case shards[Down] == len(m.shards):
 		return "Reads and writes fail for all keys."
 	case shards[Down] > 0:
-		return "Reads and writes fail for the keys of " + of(shards[Down]) + "."
+		return served + " fail for the keys of " + of(shards[Down]) + "." + refused
 	case shards[Electing] > 0:
-		return "Requests for the keys of " + of(shards[Electing]) + " wait for an election, and routers retry them."
+		return "Requests for the keys of " + of(shards[Electing]) + " wait for an election, and routers retry them." + refused
 	case atRisk > 0:
-		return "Reads and writes continue. " + of(atRisk) + " would stop if one more of their stores failed."
+		return served + " continue. " + of(atRisk) + " would stop if one more of their stores failed." + refused
 	case shards[Degraded] > 0:
-		return "Reads and writes continue, with fewer replicas in " + of(shards[Degraded]) + "."
+		return served + " continue, with fewer replicas in " + of(shards[Degraded]) + "." + refused
 	}
-	return "Reads and writes are served for all keys."
+	return served + " are served for all keys." + refused
 }
 
 // Explanation is an issue with its consequence.

@@ -66,3 +66,15 @@ func TestIssuesThatRequireActionComeFirst(t *testing.T) {
 		t.Errorf("order %v", got)
 	}
 }
+
+func TestAClusterThatRefusesWritesDoesNotClaimToServeThem(t *testing.T) {
+	for mode, want := range map[string]string{
+		pdpb.ModeReadWrite: "Reads and writes are served for all keys.",
+		pdpb.ModeReadOnly:  "Reads are served for all keys. All writes are refused.",
+		pdpb.ModeStandby:   "Reads are served for all keys. All writes are refused.",
+	} {
+		if got := ImpactOf(&pdpb.ClusterStatusResponse{Mode: mode}, []*pdpb.ShardStatus{shardOn(1)}).Clients(); got != want {
+			t.Errorf("%s: %q, want %q", mode, got, want)
+		}
+	}
+}

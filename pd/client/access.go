@@ -55,6 +55,16 @@ func (c *Client) EditAccess(ctx context.Context, edit func(*pdpb.AccessPolicy) e
 
 // ChangeAccess is EditAccess with the routers that have not confirmed the change.
 func (c *Client) ChangeAccess(ctx context.Context, edit func(*pdpb.AccessPolicy) error) (*pdpb.SetAccessResponse, error) {
+	return c.changeAccess(ctx, true, edit)
+}
+
+// MirrorAccess is ChangeAccess for what a standby copies from its primary.
+func (c *Client) MirrorAccess(ctx context.Context, edit func(*pdpb.AccessPolicy) error) error {
+	_, err := c.changeAccess(ctx, false, edit)
+	return err
+}
+
+func (c *Client) changeAccess(ctx context.Context, local bool, edit func(*pdpb.AccessPolicy) error) (*pdpb.SetAccessResponse, error) {
 	for range maxEdits {
 		read, err := callAccess(ctx, c, "get users", pdpb.AccessClient.GetAccess, &pdpb.GetAccessRequest{})
 		if err != nil {
@@ -73,7 +83,7 @@ func (c *Client) ChangeAccess(ctx context.Context, edit func(*pdpb.AccessPolicy)
 		if limitsStorage && !read.KnowsStorageQuotas {
 			return nil, refusal{status.Error(codes.Unimplemented, noStorageQuotas)}
 		}
-		req := &pdpb.SetAccessRequest{Policy: policy, Nonce: rand.Uint64(), KnowsStorageQuotas: true, KnowsNamespaces: true}
+		req := &pdpb.SetAccessRequest{Policy: policy, Nonce: rand.Uint64(), KnowsStorageQuotas: true, KnowsNamespaces: true, Local: local}
 		resp, err := callAccess(ctx, c, "change users", pdpb.AccessClient.SetAccess, req)
 		switch {
 		case resp.GetConflict():

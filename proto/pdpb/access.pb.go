@@ -94,7 +94,9 @@ type AccessPolicy struct {
 	Keyspaces KeyspaceState `protobuf:"varint,8,opt,name=keyspaces,proto3,enum=miruvor.pd.v1.KeyspaceState" json:"keyspaces,omitempty"`
 	// Signs the resume tokens of users of namespaces. The placement driver draws it with the first
 	// namespace, and sends it only to routers.
-	WatchKey      []byte `protobuf:"bytes,9,opt,name=watch_key,json=watchKey,proto3" json:"watch_key,omitempty"`
+	WatchKey []byte `protobuf:"bytes,9,opt,name=watch_key,json=watchKey,proto3" json:"watch_key,omitempty"`
+	// The cluster has users, and the placement driver does not trust this router with them. Never stored.
+	UsersWithheld bool `protobuf:"varint,10,opt,name=users_withheld,json=usersWithheld,proto3" json:"users_withheld,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -190,6 +192,13 @@ func (x *AccessPolicy) GetWatchKey() []byte {
 		return x.WatchKey
 	}
 	return nil
+}
+
+func (x *AccessPolicy) GetUsersWithheld() bool {
+	if x != nil {
+		return x.UsersWithheld
+	}
+	return false
 }
 
 // Namespace is a set of 16 databases and of channels, under one prefix.
@@ -899,8 +908,10 @@ type SetAccessRequest struct {
 	KnowsStorageQuotas bool `protobuf:"varint,3,opt,name=knows_storage_quotas,json=knowsStorageQuotas,proto3" json:"knows_storage_quotas,omitempty"`
 	// Without this, the namespaces stay as they are, and so do those of users and tokens.
 	KnowsNamespaces bool `protobuf:"varint,4,opt,name=knows_namespaces,json=knowsNamespaces,proto3" json:"knows_namespaces,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The change is not copied from a primary, so a standby may refuse it. Release 0.4 never sets it.
+	Local         bool `protobuf:"varint,5,opt,name=local,proto3" json:"local,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SetAccessRequest) Reset() {
@@ -957,6 +968,13 @@ func (x *SetAccessRequest) GetKnowsStorageQuotas() bool {
 func (x *SetAccessRequest) GetKnowsNamespaces() bool {
 	if x != nil {
 		return x.KnowsNamespaces
+	}
+	return false
+}
+
+func (x *SetAccessRequest) GetLocal() bool {
+	if x != nil {
+		return x.Local
 	}
 	return false
 }
@@ -1546,7 +1564,7 @@ var File_pdpb_access_proto protoreflect.FileDescriptor
 
 const file_pdpb_access_proto_rawDesc = "" +
 	"\n" +
-	"\x11pdpb/access.proto\x12\rmiruvor.pd.v1\"\xf7\x02\n" +
+	"\x11pdpb/access.proto\x12\rmiruvor.pd.v1\"\x9e\x03\n" +
 	"\fAccessPolicy\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x18\n" +
 	"\aenabled\x18\x02 \x01(\bR\aenabled\x12)\n" +
@@ -1558,7 +1576,9 @@ const file_pdpb_access_proto_rawDesc = "" +
 	"namespaces\x18\a \x03(\v2\x18.miruvor.pd.v1.NamespaceR\n" +
 	"namespaces\x12:\n" +
 	"\tkeyspaces\x18\b \x01(\x0e2\x1c.miruvor.pd.v1.KeyspaceStateR\tkeyspaces\x12\x1b\n" +
-	"\twatch_key\x18\t \x01(\fR\bwatchKey\"\xbc\x01\n" +
+	"\twatch_key\x18\t \x01(\fR\bwatchKey\x12%\n" +
+	"\x0eusers_withheld\x18\n" +
+	" \x01(\bR\rusersWithheld\"\xbc\x01\n" +
 	"\tNamespace\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06spread\x18\x02 \x01(\bR\x06spread\x12+\n" +
@@ -1611,12 +1631,13 @@ const file_pdpb_access_proto_rawDesc = "" +
 	"\x13ExportAccessRequest\x12)\n" +
 	"\x10knows_namespaces\x18\x01 \x01(\bR\x0fknowsNamespaces\"K\n" +
 	"\x14ExportAccessResponse\x123\n" +
-	"\x06policy\x18\x01 \x01(\v2\x1b.miruvor.pd.v1.AccessPolicyR\x06policy\"\xba\x01\n" +
+	"\x06policy\x18\x01 \x01(\v2\x1b.miruvor.pd.v1.AccessPolicyR\x06policy\"\xd0\x01\n" +
 	"\x10SetAccessRequest\x123\n" +
 	"\x06policy\x18\x01 \x01(\v2\x1b.miruvor.pd.v1.AccessPolicyR\x06policy\x12\x14\n" +
 	"\x05nonce\x18\x02 \x01(\x04R\x05nonce\x120\n" +
 	"\x14knows_storage_quotas\x18\x03 \x01(\bR\x12knowsStorageQuotas\x12)\n" +
-	"\x10knows_namespaces\x18\x04 \x01(\bR\x0fknowsNamespaces\"\xc1\x01\n" +
+	"\x10knows_namespaces\x18\x04 \x01(\bR\x0fknowsNamespaces\x12\x14\n" +
+	"\x05local\x18\x05 \x01(\bR\x05local\"\xc1\x01\n" +
 	"\x11SetAccessResponse\x12\x1a\n" +
 	"\bconflict\x18\x01 \x01(\bR\bconflict\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12B\n" +

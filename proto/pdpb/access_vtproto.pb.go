@@ -50,6 +50,16 @@ func (m *AccessPolicy) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.UsersWithheld {
+		i--
+		if m.UsersWithheld {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x50
+	}
 	if len(m.WatchKey) > 0 {
 		i -= len(m.WatchKey)
 		copy(dAtA[i:], m.WatchKey)
@@ -836,6 +846,16 @@ func (m *SetAccessRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Local {
+		i--
+		if m.Local {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x28
+	}
 	if m.KnowsNamespaces {
 		i--
 		if m.KnowsNamespaces {
@@ -1458,6 +1478,9 @@ func (m *AccessPolicy) SizeVT() (n int) {
 	if l > 0 {
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
+	if m.UsersWithheld {
+		n += 2
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -1727,6 +1750,9 @@ func (m *SetAccessRequest) SizeVT() (n int) {
 		n += 2
 	}
 	if m.KnowsNamespaces {
+		n += 2
+	}
+	if m.Local {
 		n += 2
 	}
 	n += len(m.unknownFields)
@@ -2262,6 +2288,26 @@ func (m *AccessPolicy) UnmarshalVT(dAtA []byte) error {
 				m.WatchKey = []byte{}
 			}
 			iNdEx = postIndex
+		case 10:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field UsersWithheld", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.UsersWithheld = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -3939,6 +3985,26 @@ func (m *SetAccessRequest) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.KnowsNamespaces = bool(v != 0)
+		case 5:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Local", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.Local = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

@@ -18,6 +18,7 @@ const (
 	NoticeBackupFailed     = "backup_failed"
 	NoticeBackupBroken     = "backup_chain_ended"
 
+	FindingReadOnly       = "read_only"
 	NoticeStandby         = "standby"
 	FindingStandbyLate    = "standby_late"
 	FindingStandbyStopped = "standby_stopped"

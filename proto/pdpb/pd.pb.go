@@ -3454,8 +3454,10 @@ type RouterState struct {
 	KeyspacesFree      bool              `protobuf:"varint,20,opt,name=keyspaces_free,json=keyspacesFree,proto3" json:"keyspaces_free,omitempty"`
 	KeyspacesBlockedBy []byte            `protobuf:"bytes,21,opt,name=keyspaces_blocked_by,json=keyspacesBlockedBy,proto3" json:"keyspaces_blocked_by,omitempty"`
 	Namespaces         []*NamespaceUsage `protobuf:"bytes,22,rep,name=namespaces,proto3" json:"namespaces,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// The newest mode that shards have returned to a SetMode through this router.
+	Mode          *ObservedMode `protobuf:"bytes,23,opt,name=mode,proto3" json:"mode,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RouterState) Reset() {
@@ -3537,6 +3539,68 @@ func (x *RouterState) GetNamespaces() []*NamespaceUsage {
 	return nil
 }
 
+func (x *RouterState) GetMode() *ObservedMode {
+	if x != nil {
+		return x.Mode
+	}
+	return nil
+}
+
+// ObservedMode is the mode of a cluster. It is "read-write" only if all shards are.
+type ObservedMode struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// "read-write", "read-only" or "standby".
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// A later mode has a higher epoch.
+	Epoch         uint64 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ObservedMode) Reset() {
+	*x = ObservedMode{}
+	mi := &file_pdpb_pd_proto_msgTypes[42]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ObservedMode) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ObservedMode) ProtoMessage() {}
+
+func (x *ObservedMode) ProtoReflect() protoreflect.Message {
+	mi := &file_pdpb_pd_proto_msgTypes[42]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ObservedMode.ProtoReflect.Descriptor instead.
+func (*ObservedMode) Descriptor() ([]byte, []int) {
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{42}
+}
+
+func (x *ObservedMode) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ObservedMode) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
 type RouterAck struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Unset by drivers that would pass each state on to all routers and clients.
@@ -3547,7 +3611,7 @@ type RouterAck struct {
 
 func (x *RouterAck) Reset() {
 	*x = RouterAck{}
-	mi := &file_pdpb_pd_proto_msgTypes[42]
+	mi := &file_pdpb_pd_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3559,7 +3623,7 @@ func (x *RouterAck) String() string {
 func (*RouterAck) ProtoMessage() {}
 
 func (x *RouterAck) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[42]
+	mi := &file_pdpb_pd_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3572,7 +3636,7 @@ func (x *RouterAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RouterAck.ProtoReflect.Descriptor instead.
 func (*RouterAck) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{42}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *RouterAck) GetWantsState() bool {
@@ -3590,7 +3654,7 @@ type ClusterStatusRequest struct {
 
 func (x *ClusterStatusRequest) Reset() {
 	*x = ClusterStatusRequest{}
-	mi := &file_pdpb_pd_proto_msgTypes[43]
+	mi := &file_pdpb_pd_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3602,7 +3666,7 @@ func (x *ClusterStatusRequest) String() string {
 func (*ClusterStatusRequest) ProtoMessage() {}
 
 func (x *ClusterStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[43]
+	mi := &file_pdpb_pd_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3615,7 +3679,7 @@ func (x *ClusterStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatusRequest.ProtoReflect.Descriptor instead.
 func (*ClusterStatusRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{43}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{44}
 }
 
 type ClusterStatusResponse struct {
@@ -3647,15 +3711,17 @@ type ClusterStatusResponse struct {
 	// Issues of security. They do not make the cluster unhealthy.
 	Warnings []*Finding `protobuf:"bytes,75,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	// Temporary restrictions, such as a store that gets no leaders. The cluster stays healthy.
-	Notices       []*Finding      `protobuf:"bytes,16,rep,name=notices,proto3" json:"notices,omitempty"`
-	Backups       []*BackupStatus `protobuf:"bytes,80,rep,name=backups,proto3" json:"backups,omitempty"`
+	Notices []*Finding      `protobuf:"bytes,16,rep,name=notices,proto3" json:"notices,omitempty"`
+	Backups []*BackupStatus `protobuf:"bytes,80,rep,name=backups,proto3" json:"backups,omitempty"`
+	// "read-write", "read-only" or "standby". Empty from a placement driver of release 0.4 or older.
+	Mode          string `protobuf:"bytes,81,opt,name=mode,proto3" json:"mode,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ClusterStatusResponse) Reset() {
 	*x = ClusterStatusResponse{}
-	mi := &file_pdpb_pd_proto_msgTypes[44]
+	mi := &file_pdpb_pd_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3667,7 +3733,7 @@ func (x *ClusterStatusResponse) String() string {
 func (*ClusterStatusResponse) ProtoMessage() {}
 
 func (x *ClusterStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[44]
+	mi := &file_pdpb_pd_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3680,7 +3746,7 @@ func (x *ClusterStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatusResponse.ProtoReflect.Descriptor instead.
 func (*ClusterStatusResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{44}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ClusterStatusResponse) GetCluster() uint64 {
@@ -3816,6 +3882,13 @@ func (x *ClusterStatusResponse) GetBackups() []*BackupStatus {
 	return nil
 }
 
+func (x *ClusterStatusResponse) GetMode() string {
+	if x != nil {
+		return x.Mode
+	}
+	return ""
+}
+
 type Finding struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	What  string                 `protobuf:"bytes,1,opt,name=what,proto3" json:"what,omitempty"`
@@ -3839,7 +3912,7 @@ type Finding struct {
 
 func (x *Finding) Reset() {
 	*x = Finding{}
-	mi := &file_pdpb_pd_proto_msgTypes[45]
+	mi := &file_pdpb_pd_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3851,7 +3924,7 @@ func (x *Finding) String() string {
 func (*Finding) ProtoMessage() {}
 
 func (x *Finding) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[45]
+	mi := &file_pdpb_pd_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3864,7 +3937,7 @@ func (x *Finding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Finding.ProtoReflect.Descriptor instead.
 func (*Finding) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{45}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Finding) GetWhat() string {
@@ -3931,7 +4004,7 @@ type ListStoresRequest struct {
 
 func (x *ListStoresRequest) Reset() {
 	*x = ListStoresRequest{}
-	mi := &file_pdpb_pd_proto_msgTypes[46]
+	mi := &file_pdpb_pd_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3943,7 +4016,7 @@ func (x *ListStoresRequest) String() string {
 func (*ListStoresRequest) ProtoMessage() {}
 
 func (x *ListStoresRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[46]
+	mi := &file_pdpb_pd_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3956,7 +4029,7 @@ func (x *ListStoresRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListStoresRequest.ProtoReflect.Descriptor instead.
 func (*ListStoresRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{46}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{47}
 }
 
 type ListStoresResponse struct {
@@ -3968,7 +4041,7 @@ type ListStoresResponse struct {
 
 func (x *ListStoresResponse) Reset() {
 	*x = ListStoresResponse{}
-	mi := &file_pdpb_pd_proto_msgTypes[47]
+	mi := &file_pdpb_pd_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3980,7 +4053,7 @@ func (x *ListStoresResponse) String() string {
 func (*ListStoresResponse) ProtoMessage() {}
 
 func (x *ListStoresResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[47]
+	mi := &file_pdpb_pd_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3993,7 +4066,7 @@ func (x *ListStoresResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListStoresResponse.ProtoReflect.Descriptor instead.
 func (*ListStoresResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{47}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ListStoresResponse) GetStores() []*StoreStatus {
@@ -4016,7 +4089,7 @@ type StoreStatus struct {
 
 func (x *StoreStatus) Reset() {
 	*x = StoreStatus{}
-	mi := &file_pdpb_pd_proto_msgTypes[48]
+	mi := &file_pdpb_pd_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4028,7 +4101,7 @@ func (x *StoreStatus) String() string {
 func (*StoreStatus) ProtoMessage() {}
 
 func (x *StoreStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[48]
+	mi := &file_pdpb_pd_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4041,7 +4114,7 @@ func (x *StoreStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreStatus.ProtoReflect.Descriptor instead.
 func (*StoreStatus) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{48}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *StoreStatus) GetStore() *metapb.Store {
@@ -4090,7 +4163,7 @@ type ListShardsRequest struct {
 
 func (x *ListShardsRequest) Reset() {
 	*x = ListShardsRequest{}
-	mi := &file_pdpb_pd_proto_msgTypes[49]
+	mi := &file_pdpb_pd_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4102,7 +4175,7 @@ func (x *ListShardsRequest) String() string {
 func (*ListShardsRequest) ProtoMessage() {}
 
 func (x *ListShardsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[49]
+	mi := &file_pdpb_pd_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4115,7 +4188,7 @@ func (x *ListShardsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListShardsRequest.ProtoReflect.Descriptor instead.
 func (*ListShardsRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{49}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ListShardsRequest) GetShards() []uint64 {
@@ -4134,7 +4207,7 @@ type ListShardsResponse struct {
 
 func (x *ListShardsResponse) Reset() {
 	*x = ListShardsResponse{}
-	mi := &file_pdpb_pd_proto_msgTypes[50]
+	mi := &file_pdpb_pd_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4146,7 +4219,7 @@ func (x *ListShardsResponse) String() string {
 func (*ListShardsResponse) ProtoMessage() {}
 
 func (x *ListShardsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[50]
+	mi := &file_pdpb_pd_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4159,7 +4232,7 @@ func (x *ListShardsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListShardsResponse.ProtoReflect.Descriptor instead.
 func (*ListShardsResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{50}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ListShardsResponse) GetShards() []*ShardStatus {
@@ -4185,7 +4258,7 @@ type ShardStatus struct {
 
 func (x *ShardStatus) Reset() {
 	*x = ShardStatus{}
-	mi := &file_pdpb_pd_proto_msgTypes[51]
+	mi := &file_pdpb_pd_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4197,7 +4270,7 @@ func (x *ShardStatus) String() string {
 func (*ShardStatus) ProtoMessage() {}
 
 func (x *ShardStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[51]
+	mi := &file_pdpb_pd_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4210,7 +4283,7 @@ func (x *ShardStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardStatus.ProtoReflect.Descriptor instead.
 func (*ShardStatus) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{51}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ShardStatus) GetShard() *metapb.Shard {
@@ -4265,7 +4338,7 @@ type SplitProgress struct {
 
 func (x *SplitProgress) Reset() {
 	*x = SplitProgress{}
-	mi := &file_pdpb_pd_proto_msgTypes[52]
+	mi := &file_pdpb_pd_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4277,7 +4350,7 @@ func (x *SplitProgress) String() string {
 func (*SplitProgress) ProtoMessage() {}
 
 func (x *SplitProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[52]
+	mi := &file_pdpb_pd_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4290,7 +4363,7 @@ func (x *SplitProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitProgress.ProtoReflect.Descriptor instead.
 func (*SplitProgress) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{52}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *SplitProgress) GetSteps() []string {
@@ -4353,7 +4426,7 @@ type ReplicaStatus struct {
 
 func (x *ReplicaStatus) Reset() {
 	*x = ReplicaStatus{}
-	mi := &file_pdpb_pd_proto_msgTypes[53]
+	mi := &file_pdpb_pd_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4365,7 +4438,7 @@ func (x *ReplicaStatus) String() string {
 func (*ReplicaStatus) ProtoMessage() {}
 
 func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[53]
+	mi := &file_pdpb_pd_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4378,7 +4451,7 @@ func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaStatus.ProtoReflect.Descriptor instead.
 func (*ReplicaStatus) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{53}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ReplicaStatus) GetStore() uint64 {
@@ -4419,7 +4492,7 @@ type RecoverShardRequest struct {
 
 func (x *RecoverShardRequest) Reset() {
 	*x = RecoverShardRequest{}
-	mi := &file_pdpb_pd_proto_msgTypes[54]
+	mi := &file_pdpb_pd_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4431,7 +4504,7 @@ func (x *RecoverShardRequest) String() string {
 func (*RecoverShardRequest) ProtoMessage() {}
 
 func (x *RecoverShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[54]
+	mi := &file_pdpb_pd_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4444,7 +4517,7 @@ func (x *RecoverShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverShardRequest.ProtoReflect.Descriptor instead.
 func (*RecoverShardRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{54}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *RecoverShardRequest) GetShard() uint64 {
@@ -4501,7 +4574,7 @@ type RecoverShardResponse struct {
 
 func (x *RecoverShardResponse) Reset() {
 	*x = RecoverShardResponse{}
-	mi := &file_pdpb_pd_proto_msgTypes[55]
+	mi := &file_pdpb_pd_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4513,7 +4586,7 @@ func (x *RecoverShardResponse) String() string {
 func (*RecoverShardResponse) ProtoMessage() {}
 
 func (x *RecoverShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[55]
+	mi := &file_pdpb_pd_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4526,7 +4599,7 @@ func (x *RecoverShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverShardResponse.ProtoReflect.Descriptor instead.
 func (*RecoverShardResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{55}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *RecoverShardResponse) GetShard() uint64 {
@@ -4596,7 +4669,7 @@ type LevelStatus struct {
 
 func (x *LevelStatus) Reset() {
 	*x = LevelStatus{}
-	mi := &file_pdpb_pd_proto_msgTypes[56]
+	mi := &file_pdpb_pd_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4608,7 +4681,7 @@ func (x *LevelStatus) String() string {
 func (*LevelStatus) ProtoMessage() {}
 
 func (x *LevelStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[56]
+	mi := &file_pdpb_pd_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4621,7 +4694,7 @@ func (x *LevelStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LevelStatus.ProtoReflect.Descriptor instead.
 func (*LevelStatus) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{56}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *LevelStatus) GetLevel() uint32 {
@@ -4931,7 +5004,7 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\tpeer_addr\x18_ \x01(\tR\bpeerAddr\x12\x17\n" +
 	"\apeer_id\x18` \x01(\tR\x06peerId\x120\n" +
 	"\x05state\x18a \x01(\v2\x1a.miruvor.pd.v1.RouterStateR\x05state\x120\n" +
-	"\x14knows_storage_quotas\x18b \x01(\bR\x12knowsStorageQuotas\"\xc4\x02\n" +
+	"\x14knows_storage_quotas\x18b \x01(\bR\x12knowsStorageQuotas\"\xf5\x02\n" +
 	"\vRouterState\x12\x1a\n" +
 	"\binstance\x18\x01 \x01(\tR\binstance\x12<\n" +
 	"\fbroken_links\x18\x02 \x03(\v2\x19.miruvor.pd.v1.BrokenLinkR\vbrokenLinks\x12'\n" +
@@ -4941,11 +5014,15 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\x14keyspaces_blocked_by\x18\x15 \x01(\fR\x12keyspacesBlockedBy\x12=\n" +
 	"\n" +
 	"namespaces\x18\x16 \x03(\v2\x1d.miruvor.pd.v1.NamespaceUsageR\n" +
-	"namespaces\",\n" +
+	"namespaces\x12/\n" +
+	"\x04mode\x18\x17 \x01(\v2\x1b.miruvor.pd.v1.ObservedModeR\x04mode\"8\n" +
+	"\fObservedMode\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
+	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\",\n" +
 	"\tRouterAck\x12\x1f\n" +
 	"\vwants_state\x18\x01 \x01(\bR\n" +
 	"wantsState\"\x16\n" +
-	"\x14ClusterStatusRequest\"\xa1\x06\n" +
+	"\x14ClusterStatusRequest\"\xb5\x06\n" +
 	"\x15ClusterStatusResponse\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\x04R\acluster\x12:\n" +
 	"\bsettings\x18\x02 \x01(\v2\x1e.miruvor.pd.v1.ClusterSettingsR\bsettings\x12\x14\n" +
@@ -4966,7 +5043,8 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\x05level\x18\x1e \x01(\v2\x1a.miruvor.pd.v1.LevelStatusR\x05level\x122\n" +
 	"\bwarnings\x18K \x03(\v2\x16.miruvor.pd.v1.FindingR\bwarnings\x120\n" +
 	"\anotices\x18\x10 \x03(\v2\x16.miruvor.pd.v1.FindingR\anotices\x125\n" +
-	"\abackups\x18P \x03(\v2\x1b.miruvor.pd.v1.BackupStatusR\abackups\"\xc0\x01\n" +
+	"\abackups\x18P \x03(\v2\x1b.miruvor.pd.v1.BackupStatusR\abackups\x12\x12\n" +
+	"\x04mode\x18Q \x01(\tR\x04mode\"\xc0\x01\n" +
 	"\aFinding\x12\x12\n" +
 	"\x04what\x18\x01 \x01(\tR\x04what\x12\x12\n" +
 	"\x04todo\x18\x02 \x01(\tR\x04todo\x12\x16\n" +
@@ -5087,7 +5165,7 @@ func file_pdpb_pd_proto_rawDescGZIP() []byte {
 }
 
 var file_pdpb_pd_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_pdpb_pd_proto_msgTypes = make([]protoimpl.MessageInfo, 58)
+var file_pdpb_pd_proto_msgTypes = make([]protoimpl.MessageInfo, 59)
 var file_pdpb_pd_proto_goTypes = []any{
 	(ReplicaState)(0),             // 0: miruvor.pd.v1.ReplicaState
 	(SplitStage)(0),               // 1: miruvor.pd.v1.SplitStage
@@ -5134,49 +5212,50 @@ var file_pdpb_pd_proto_goTypes = []any{
 	(*RouteUpdate)(nil),           // 42: miruvor.pd.v1.RouteUpdate
 	(*RouterReport)(nil),          // 43: miruvor.pd.v1.RouterReport
 	(*RouterState)(nil),           // 44: miruvor.pd.v1.RouterState
-	(*RouterAck)(nil),             // 45: miruvor.pd.v1.RouterAck
-	(*ClusterStatusRequest)(nil),  // 46: miruvor.pd.v1.ClusterStatusRequest
-	(*ClusterStatusResponse)(nil), // 47: miruvor.pd.v1.ClusterStatusResponse
-	(*Finding)(nil),               // 48: miruvor.pd.v1.Finding
-	(*ListStoresRequest)(nil),     // 49: miruvor.pd.v1.ListStoresRequest
-	(*ListStoresResponse)(nil),    // 50: miruvor.pd.v1.ListStoresResponse
-	(*StoreStatus)(nil),           // 51: miruvor.pd.v1.StoreStatus
-	(*ListShardsRequest)(nil),     // 52: miruvor.pd.v1.ListShardsRequest
-	(*ListShardsResponse)(nil),    // 53: miruvor.pd.v1.ListShardsResponse
-	(*ShardStatus)(nil),           // 54: miruvor.pd.v1.ShardStatus
-	(*SplitProgress)(nil),         // 55: miruvor.pd.v1.SplitProgress
-	(*ReplicaStatus)(nil),         // 56: miruvor.pd.v1.ReplicaStatus
-	(*RecoverShardRequest)(nil),   // 57: miruvor.pd.v1.RecoverShardRequest
-	(*RecoverShardResponse)(nil),  // 58: miruvor.pd.v1.RecoverShardResponse
-	(*LevelStatus)(nil),           // 59: miruvor.pd.v1.LevelStatus
-	nil,                           // 60: miruvor.pd.v1.RegisterRequest.LabelsEntry
-	(*metapb.Durability)(nil),     // 61: miruvor.meta.v1.Durability
-	(*metapb.Reads)(nil),          // 62: miruvor.meta.v1.Reads
-	(*metapb.Store)(nil),          // 63: miruvor.meta.v1.Store
-	(*metapb.Epoch)(nil),          // 64: miruvor.meta.v1.Epoch
-	(*metapb.Peer)(nil),           // 65: miruvor.meta.v1.Peer
-	(*metapb.Fence)(nil),          // 66: miruvor.meta.v1.Fence
-	(*metapb.Shard)(nil),          // 67: miruvor.meta.v1.Shard
-	(*metapb.HashRange)(nil),      // 68: miruvor.meta.v1.HashRange
-	(*AccessPolicy)(nil),          // 69: miruvor.pd.v1.AccessPolicy
-	(*NamespaceUsage)(nil),        // 70: miruvor.pd.v1.NamespaceUsage
-	(*BackupStatus)(nil),          // 71: miruvor.pd.v1.BackupStatus
+	(*ObservedMode)(nil),          // 45: miruvor.pd.v1.ObservedMode
+	(*RouterAck)(nil),             // 46: miruvor.pd.v1.RouterAck
+	(*ClusterStatusRequest)(nil),  // 47: miruvor.pd.v1.ClusterStatusRequest
+	(*ClusterStatusResponse)(nil), // 48: miruvor.pd.v1.ClusterStatusResponse
+	(*Finding)(nil),               // 49: miruvor.pd.v1.Finding
+	(*ListStoresRequest)(nil),     // 50: miruvor.pd.v1.ListStoresRequest
+	(*ListStoresResponse)(nil),    // 51: miruvor.pd.v1.ListStoresResponse
+	(*StoreStatus)(nil),           // 52: miruvor.pd.v1.StoreStatus
+	(*ListShardsRequest)(nil),     // 53: miruvor.pd.v1.ListShardsRequest
+	(*ListShardsResponse)(nil),    // 54: miruvor.pd.v1.ListShardsResponse
+	(*ShardStatus)(nil),           // 55: miruvor.pd.v1.ShardStatus
+	(*SplitProgress)(nil),         // 56: miruvor.pd.v1.SplitProgress
+	(*ReplicaStatus)(nil),         // 57: miruvor.pd.v1.ReplicaStatus
+	(*RecoverShardRequest)(nil),   // 58: miruvor.pd.v1.RecoverShardRequest
+	(*RecoverShardResponse)(nil),  // 59: miruvor.pd.v1.RecoverShardResponse
+	(*LevelStatus)(nil),           // 60: miruvor.pd.v1.LevelStatus
+	nil,                           // 61: miruvor.pd.v1.RegisterRequest.LabelsEntry
+	(*metapb.Durability)(nil),     // 62: miruvor.meta.v1.Durability
+	(*metapb.Reads)(nil),          // 63: miruvor.meta.v1.Reads
+	(*metapb.Store)(nil),          // 64: miruvor.meta.v1.Store
+	(*metapb.Epoch)(nil),          // 65: miruvor.meta.v1.Epoch
+	(*metapb.Peer)(nil),           // 66: miruvor.meta.v1.Peer
+	(*metapb.Fence)(nil),          // 67: miruvor.meta.v1.Fence
+	(*metapb.Shard)(nil),          // 68: miruvor.meta.v1.Shard
+	(*metapb.HashRange)(nil),      // 69: miruvor.meta.v1.HashRange
+	(*AccessPolicy)(nil),          // 70: miruvor.pd.v1.AccessPolicy
+	(*NamespaceUsage)(nil),        // 71: miruvor.pd.v1.NamespaceUsage
+	(*BackupStatus)(nil),          // 72: miruvor.pd.v1.BackupStatus
 }
 var file_pdpb_pd_proto_depIdxs = []int32{
 	4,  // 0: miruvor.pd.v1.DiscoverRequest.foreign_drivers:type_name -> miruvor.pd.v1.ForeignDriver
-	48, // 1: miruvor.pd.v1.DiscoverRequest.certificate_issues:type_name -> miruvor.pd.v1.Finding
+	49, // 1: miruvor.pd.v1.DiscoverRequest.certificate_issues:type_name -> miruvor.pd.v1.Finding
 	43, // 2: miruvor.pd.v1.DiscoverResponse.routers:type_name -> miruvor.pd.v1.RouterReport
-	61, // 3: miruvor.pd.v1.ClusterSettings.durability:type_name -> miruvor.meta.v1.Durability
-	62, // 4: miruvor.pd.v1.ClusterSettings.reads:type_name -> miruvor.meta.v1.Reads
-	60, // 5: miruvor.pd.v1.RegisterRequest.labels:type_name -> miruvor.pd.v1.RegisterRequest.LabelsEntry
+	62, // 3: miruvor.pd.v1.ClusterSettings.durability:type_name -> miruvor.meta.v1.Durability
+	63, // 4: miruvor.pd.v1.ClusterSettings.reads:type_name -> miruvor.meta.v1.Reads
+	61, // 5: miruvor.pd.v1.RegisterRequest.labels:type_name -> miruvor.pd.v1.RegisterRequest.LabelsEntry
 	7,  // 6: miruvor.pd.v1.RegisterResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
-	63, // 7: miruvor.pd.v1.RegisterResponse.stores:type_name -> miruvor.meta.v1.Store
+	64, // 7: miruvor.pd.v1.RegisterResponse.stores:type_name -> miruvor.meta.v1.Store
 	0,  // 8: miruvor.pd.v1.ReplicaReport.state:type_name -> miruvor.pd.v1.ReplicaState
-	64, // 9: miruvor.pd.v1.ReplicaReport.epoch:type_name -> miruvor.meta.v1.Epoch
-	65, // 10: miruvor.pd.v1.ReplicaReport.peers:type_name -> miruvor.meta.v1.Peer
+	65, // 9: miruvor.pd.v1.ReplicaReport.epoch:type_name -> miruvor.meta.v1.Epoch
+	66, // 10: miruvor.pd.v1.ReplicaReport.peers:type_name -> miruvor.meta.v1.Peer
 	17, // 11: miruvor.pd.v1.ReplicaReport.sending:type_name -> miruvor.pd.v1.SnapshotProgress
 	17, // 12: miruvor.pd.v1.ReplicaReport.receiving:type_name -> miruvor.pd.v1.SnapshotProgress
-	66, // 13: miruvor.pd.v1.ReplicaReport.fence:type_name -> miruvor.meta.v1.Fence
+	67, // 13: miruvor.pd.v1.ReplicaReport.fence:type_name -> miruvor.meta.v1.Fence
 	15, // 14: miruvor.pd.v1.ReplicaReport.followers:type_name -> miruvor.pd.v1.FollowerProgress
 	16, // 15: miruvor.pd.v1.ReplicaReport.sealed:type_name -> miruvor.pd.v1.SealReport
 	12, // 16: miruvor.pd.v1.ReplicaReport.split:type_name -> miruvor.pd.v1.SplitReport
@@ -5190,8 +5269,8 @@ var file_pdpb_pd_proto_depIdxs = []int32{
 	10, // 24: miruvor.pd.v1.StoreReport.replicas:type_name -> miruvor.pd.v1.ReplicaReport
 	18, // 25: miruvor.pd.v1.StoreReport.stats:type_name -> miruvor.pd.v1.StoreStats
 	23, // 26: miruvor.pd.v1.Orders.orders:type_name -> miruvor.pd.v1.Order
-	63, // 27: miruvor.pd.v1.Orders.stores:type_name -> miruvor.meta.v1.Store
-	67, // 28: miruvor.pd.v1.Order.shard:type_name -> miruvor.meta.v1.Shard
+	64, // 27: miruvor.pd.v1.Orders.stores:type_name -> miruvor.meta.v1.Store
+	68, // 28: miruvor.pd.v1.Order.shard:type_name -> miruvor.meta.v1.Shard
 	24, // 29: miruvor.pd.v1.Order.reserve:type_name -> miruvor.pd.v1.Reserve
 	25, // 30: miruvor.pd.v1.Order.form:type_name -> miruvor.pd.v1.Form
 	26, // 31: miruvor.pd.v1.Order.create:type_name -> miruvor.pd.v1.Create
@@ -5206,64 +5285,65 @@ var file_pdpb_pd_proto_depIdxs = []int32{
 	36, // 40: miruvor.pd.v1.Order.mark:type_name -> miruvor.pd.v1.Mark
 	37, // 41: miruvor.pd.v1.Order.end_shard:type_name -> miruvor.pd.v1.EndShard
 	38, // 42: miruvor.pd.v1.Order.copy_parent:type_name -> miruvor.pd.v1.CopyParent
-	66, // 43: miruvor.pd.v1.Change.fence:type_name -> miruvor.meta.v1.Fence
+	67, // 43: miruvor.pd.v1.Change.fence:type_name -> miruvor.meta.v1.Fence
 	28, // 44: miruvor.pd.v1.Change.changes:type_name -> miruvor.pd.v1.PeerChange
 	2,  // 45: miruvor.pd.v1.PeerChange.kind:type_name -> miruvor.pd.v1.PeerChangeKind
-	66, // 46: miruvor.pd.v1.RaiseFence.fence:type_name -> miruvor.meta.v1.Fence
-	68, // 47: miruvor.pd.v1.Route.range:type_name -> miruvor.meta.v1.HashRange
-	64, // 48: miruvor.pd.v1.Route.epoch:type_name -> miruvor.meta.v1.Epoch
-	65, // 49: miruvor.pd.v1.Route.peers:type_name -> miruvor.meta.v1.Peer
+	67, // 46: miruvor.pd.v1.RaiseFence.fence:type_name -> miruvor.meta.v1.Fence
+	69, // 47: miruvor.pd.v1.Route.range:type_name -> miruvor.meta.v1.HashRange
+	65, // 48: miruvor.pd.v1.Route.epoch:type_name -> miruvor.meta.v1.Epoch
+	66, // 49: miruvor.pd.v1.Route.peers:type_name -> miruvor.meta.v1.Peer
 	39, // 50: miruvor.pd.v1.WatchRoutesRequest.from:type_name -> miruvor.pd.v1.RouteVersion
 	39, // 51: miruvor.pd.v1.RouteUpdate.version:type_name -> miruvor.pd.v1.RouteVersion
 	40, // 52: miruvor.pd.v1.RouteUpdate.routes:type_name -> miruvor.pd.v1.Route
-	63, // 53: miruvor.pd.v1.RouteUpdate.stores:type_name -> miruvor.meta.v1.Store
+	64, // 53: miruvor.pd.v1.RouteUpdate.stores:type_name -> miruvor.meta.v1.Store
 	43, // 54: miruvor.pd.v1.RouteUpdate.routers:type_name -> miruvor.pd.v1.RouterReport
-	69, // 55: miruvor.pd.v1.RouteUpdate.access:type_name -> miruvor.pd.v1.AccessPolicy
+	70, // 55: miruvor.pd.v1.RouteUpdate.access:type_name -> miruvor.pd.v1.AccessPolicy
 	44, // 56: miruvor.pd.v1.RouterReport.state:type_name -> miruvor.pd.v1.RouterState
 	19, // 57: miruvor.pd.v1.RouterState.broken_links:type_name -> miruvor.pd.v1.BrokenLink
-	70, // 58: miruvor.pd.v1.RouterState.namespaces:type_name -> miruvor.pd.v1.NamespaceUsage
-	7,  // 59: miruvor.pd.v1.ClusterStatusResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
-	43, // 60: miruvor.pd.v1.ClusterStatusResponse.routers:type_name -> miruvor.pd.v1.RouterReport
-	48, // 61: miruvor.pd.v1.ClusterStatusResponse.details:type_name -> miruvor.pd.v1.Finding
-	59, // 62: miruvor.pd.v1.ClusterStatusResponse.level:type_name -> miruvor.pd.v1.LevelStatus
-	48, // 63: miruvor.pd.v1.ClusterStatusResponse.warnings:type_name -> miruvor.pd.v1.Finding
-	48, // 64: miruvor.pd.v1.ClusterStatusResponse.notices:type_name -> miruvor.pd.v1.Finding
-	71, // 65: miruvor.pd.v1.ClusterStatusResponse.backups:type_name -> miruvor.pd.v1.BackupStatus
-	51, // 66: miruvor.pd.v1.ListStoresResponse.stores:type_name -> miruvor.pd.v1.StoreStatus
-	63, // 67: miruvor.pd.v1.StoreStatus.store:type_name -> miruvor.meta.v1.Store
-	18, // 68: miruvor.pd.v1.StoreStatus.stats:type_name -> miruvor.pd.v1.StoreStats
-	54, // 69: miruvor.pd.v1.ListShardsResponse.shards:type_name -> miruvor.pd.v1.ShardStatus
-	67, // 70: miruvor.pd.v1.ShardStatus.shard:type_name -> miruvor.meta.v1.Shard
-	40, // 71: miruvor.pd.v1.ShardStatus.route:type_name -> miruvor.pd.v1.Route
-	56, // 72: miruvor.pd.v1.ShardStatus.replicas:type_name -> miruvor.pd.v1.ReplicaStatus
-	55, // 73: miruvor.pd.v1.ShardStatus.split:type_name -> miruvor.pd.v1.SplitProgress
-	10, // 74: miruvor.pd.v1.ReplicaStatus.report:type_name -> miruvor.pd.v1.ReplicaReport
-	48, // 75: miruvor.pd.v1.LevelStatus.blockers:type_name -> miruvor.pd.v1.Finding
-	3,  // 76: miruvor.pd.v1.PD.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
-	8,  // 77: miruvor.pd.v1.PD.Register:input_type -> miruvor.pd.v1.RegisterRequest
-	21, // 78: miruvor.pd.v1.PD.Heartbeat:input_type -> miruvor.pd.v1.StoreReport
-	41, // 79: miruvor.pd.v1.PD.WatchRoutes:input_type -> miruvor.pd.v1.WatchRoutesRequest
-	43, // 80: miruvor.pd.v1.PD.AttachRouter:input_type -> miruvor.pd.v1.RouterReport
-	46, // 81: miruvor.pd.v1.PD.ClusterStatus:input_type -> miruvor.pd.v1.ClusterStatusRequest
-	49, // 82: miruvor.pd.v1.PD.ListStores:input_type -> miruvor.pd.v1.ListStoresRequest
-	52, // 83: miruvor.pd.v1.PD.ListShards:input_type -> miruvor.pd.v1.ListShardsRequest
-	57, // 84: miruvor.pd.v1.PD.RecoverShard:input_type -> miruvor.pd.v1.RecoverShardRequest
-	3,  // 85: miruvor.pd.v1.Discovery.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
-	5,  // 86: miruvor.pd.v1.PD.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
-	9,  // 87: miruvor.pd.v1.PD.Register:output_type -> miruvor.pd.v1.RegisterResponse
-	22, // 88: miruvor.pd.v1.PD.Heartbeat:output_type -> miruvor.pd.v1.Orders
-	42, // 89: miruvor.pd.v1.PD.WatchRoutes:output_type -> miruvor.pd.v1.RouteUpdate
-	45, // 90: miruvor.pd.v1.PD.AttachRouter:output_type -> miruvor.pd.v1.RouterAck
-	47, // 91: miruvor.pd.v1.PD.ClusterStatus:output_type -> miruvor.pd.v1.ClusterStatusResponse
-	50, // 92: miruvor.pd.v1.PD.ListStores:output_type -> miruvor.pd.v1.ListStoresResponse
-	53, // 93: miruvor.pd.v1.PD.ListShards:output_type -> miruvor.pd.v1.ListShardsResponse
-	58, // 94: miruvor.pd.v1.PD.RecoverShard:output_type -> miruvor.pd.v1.RecoverShardResponse
-	5,  // 95: miruvor.pd.v1.Discovery.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
-	86, // [86:96] is the sub-list for method output_type
-	76, // [76:86] is the sub-list for method input_type
-	76, // [76:76] is the sub-list for extension type_name
-	76, // [76:76] is the sub-list for extension extendee
-	0,  // [0:76] is the sub-list for field type_name
+	71, // 58: miruvor.pd.v1.RouterState.namespaces:type_name -> miruvor.pd.v1.NamespaceUsage
+	45, // 59: miruvor.pd.v1.RouterState.mode:type_name -> miruvor.pd.v1.ObservedMode
+	7,  // 60: miruvor.pd.v1.ClusterStatusResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
+	43, // 61: miruvor.pd.v1.ClusterStatusResponse.routers:type_name -> miruvor.pd.v1.RouterReport
+	49, // 62: miruvor.pd.v1.ClusterStatusResponse.details:type_name -> miruvor.pd.v1.Finding
+	60, // 63: miruvor.pd.v1.ClusterStatusResponse.level:type_name -> miruvor.pd.v1.LevelStatus
+	49, // 64: miruvor.pd.v1.ClusterStatusResponse.warnings:type_name -> miruvor.pd.v1.Finding
+	49, // 65: miruvor.pd.v1.ClusterStatusResponse.notices:type_name -> miruvor.pd.v1.Finding
+	72, // 66: miruvor.pd.v1.ClusterStatusResponse.backups:type_name -> miruvor.pd.v1.BackupStatus
+	52, // 67: miruvor.pd.v1.ListStoresResponse.stores:type_name -> miruvor.pd.v1.StoreStatus
+	64, // 68: miruvor.pd.v1.StoreStatus.store:type_name -> miruvor.meta.v1.Store
+	18, // 69: miruvor.pd.v1.StoreStatus.stats:type_name -> miruvor.pd.v1.StoreStats
+	55, // 70: miruvor.pd.v1.ListShardsResponse.shards:type_name -> miruvor.pd.v1.ShardStatus
+	68, // 71: miruvor.pd.v1.ShardStatus.shard:type_name -> miruvor.meta.v1.Shard
+	40, // 72: miruvor.pd.v1.ShardStatus.route:type_name -> miruvor.pd.v1.Route
+	57, // 73: miruvor.pd.v1.ShardStatus.replicas:type_name -> miruvor.pd.v1.ReplicaStatus
+	56, // 74: miruvor.pd.v1.ShardStatus.split:type_name -> miruvor.pd.v1.SplitProgress
+	10, // 75: miruvor.pd.v1.ReplicaStatus.report:type_name -> miruvor.pd.v1.ReplicaReport
+	49, // 76: miruvor.pd.v1.LevelStatus.blockers:type_name -> miruvor.pd.v1.Finding
+	3,  // 77: miruvor.pd.v1.PD.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
+	8,  // 78: miruvor.pd.v1.PD.Register:input_type -> miruvor.pd.v1.RegisterRequest
+	21, // 79: miruvor.pd.v1.PD.Heartbeat:input_type -> miruvor.pd.v1.StoreReport
+	41, // 80: miruvor.pd.v1.PD.WatchRoutes:input_type -> miruvor.pd.v1.WatchRoutesRequest
+	43, // 81: miruvor.pd.v1.PD.AttachRouter:input_type -> miruvor.pd.v1.RouterReport
+	47, // 82: miruvor.pd.v1.PD.ClusterStatus:input_type -> miruvor.pd.v1.ClusterStatusRequest
+	50, // 83: miruvor.pd.v1.PD.ListStores:input_type -> miruvor.pd.v1.ListStoresRequest
+	53, // 84: miruvor.pd.v1.PD.ListShards:input_type -> miruvor.pd.v1.ListShardsRequest
+	58, // 85: miruvor.pd.v1.PD.RecoverShard:input_type -> miruvor.pd.v1.RecoverShardRequest
+	3,  // 86: miruvor.pd.v1.Discovery.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
+	5,  // 87: miruvor.pd.v1.PD.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
+	9,  // 88: miruvor.pd.v1.PD.Register:output_type -> miruvor.pd.v1.RegisterResponse
+	22, // 89: miruvor.pd.v1.PD.Heartbeat:output_type -> miruvor.pd.v1.Orders
+	42, // 90: miruvor.pd.v1.PD.WatchRoutes:output_type -> miruvor.pd.v1.RouteUpdate
+	46, // 91: miruvor.pd.v1.PD.AttachRouter:output_type -> miruvor.pd.v1.RouterAck
+	48, // 92: miruvor.pd.v1.PD.ClusterStatus:output_type -> miruvor.pd.v1.ClusterStatusResponse
+	51, // 93: miruvor.pd.v1.PD.ListStores:output_type -> miruvor.pd.v1.ListStoresResponse
+	54, // 94: miruvor.pd.v1.PD.ListShards:output_type -> miruvor.pd.v1.ListShardsResponse
+	59, // 95: miruvor.pd.v1.PD.RecoverShard:output_type -> miruvor.pd.v1.RecoverShardResponse
+	5,  // 96: miruvor.pd.v1.Discovery.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
+	87, // [87:97] is the sub-list for method output_type
+	77, // [77:87] is the sub-list for method input_type
+	77, // [77:77] is the sub-list for extension type_name
+	77, // [77:77] is the sub-list for extension extendee
+	0,  // [0:77] is the sub-list for field type_name
 }
 
 func init() { file_pdpb_pd_proto_init() }
@@ -5295,7 +5375,7 @@ func file_pdpb_pd_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pdpb_pd_proto_rawDesc), len(file_pdpb_pd_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   58,
+			NumMessages:   59,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -17,6 +17,7 @@ type service struct {
 	calls     *calls.Runner
 	responses *responseLimiter
 	cuts      cuts
+	mode      modeObserver
 }
 
 func newService(c Config) *service {

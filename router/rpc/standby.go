@@ -50,12 +50,14 @@ func (s *service) askShards(ctx context.Context, r *kvpb.SetModeRequest, deadlin
 	for range table.Routes() {
 		response, err := calls.AwaitResponse(ctx, responses)
 		if response == nil || err != nil {
+			s.mode.observe(all.Modes, false)
 			return nil, err
 		}
 		if mode := response.GetSetMode(); !slices.ContainsFunc(all.Modes, func(m *kvpb.Mode) bool { return proto.Equal(m, mode) }) {
 			all.Modes = append(all.Modes, mode)
 		}
 	}
+	s.mode.observe(all.Modes, true)
 	return all, nil
 }
 

@@ -111,7 +111,8 @@ func TestEndToEndAStandbyTakesOver(t *testing.T) {
 	authority := tlstest.NewAuthority(t)
 	third, second, first := startRegion(t, authority), startRegion(t, authority), startRegion(t, authority)
 	first.write(0, 3000)
-	first.run("namespace create shop", "namespace create old")
+	first.addTenant()
+	first.run("namespace create old")
 	first.save("bob", "user add bob --role readonly --generate-password")
 	first.protect(second)
 	second.checkStandby(first)
@@ -147,9 +148,8 @@ func TestEndToEndAStandbyTakesOver(t *testing.T) {
 	if got := second.ctl("namespace", "ls") + second.ctl("cluster", "status"); strings.Contains(got, "old") || strings.Contains(got, "standby") {
 		t.Errorf("the promoted cluster shows %s", got)
 	}
-	second.run("cluster mode read-only")
-	second.expect("kv put a 1", 3, "this cluster is read-only")
-	second.run("cluster mode read-write", "kv put a 1")
+	second.checkReadOnly()
+	second.checkImportInto(third)
 
 	second.protect(third)
 	second.switchUnderWrites(third)
@@ -161,6 +161,7 @@ func (r *region) checkStandby(primary *region) {
 	r.expect("cluster mode", 0, "standby of cluster")
 	r.expect("cluster mode read-write", 6, "standby promote")
 	r.expect("namespace ls", 0, "shop")
+	r.checkRefusals(true)
 	expectText(r.t, r.http(http.MethodPut, "/v1/kv/a"), "403", "READ_ONLY")
 	if got := r.pd.metric(r.t, "miruvor_pd_standby_lag_seconds", ""); got <= 0 {
 		r.t.Errorf("the metric has a lag of %v", got)

@@ -28,6 +28,17 @@ tests:
           - exp_annotations: {summary: "a continuous backup cannot restore the present: run miructl cluster health"}
       - {alertname: MiruvorBackupUnrestorable, eval_time: 4m}
 
+  - name: a switch is cancelled at once, and another is abandoned
+    interval: 1m
+    input_series:
+      - {series: 'miruvor_pd_read_only{instance="a"}', values: 0 1 0 1 1}
+    alert_rule_test:
+      - {alertname: MiruvorReadOnly, eval_time: 1m}
+      - alertname: MiruvorReadOnly
+        eval_time: 4m
+        exp_alerts:
+          - exp_annotations: {summary: "the cluster is read-only and refuses all writes: run miructl cluster health"}
+
   - name: a standby is late, catches up, and stops
     interval: 1m
     input_series:

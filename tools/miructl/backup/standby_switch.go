@@ -152,6 +152,8 @@ func ChangeMode(ctx context.Context, kv *client.Client, kind kvpb.ModeKind) erro
 			next.Epoch, next.Note = m.Epoch+1, m.Note
 		}
 	}
+	// If all shards have lost their data, their epochs are zero, and the placement driver remembers a higher one.
+	next.Epoch = max(next.Epoch, uint64(time.Now().UnixMilli()))
 	if err := setMode(ctx, kv, next, 0); err != nil {
 		return fmt.Errorf("%w: %w", ErrPartlyChanged, err)
 	}

@@ -94,6 +94,9 @@ func (v clusterView) show(out io.Writer) {
 	if len(v.Routers) == 0 {
 		rows = append(rows, table.Row{"routers", "none", ""})
 	}
+	if adminview.RefusesWrites(v.Mode) {
+		rows = append(rows, table.Row{"mode", v.Mode, "writes are refused"})
+	}
 	for _, b := range v.Backups {
 		rows = append(rows, table.Row{"backup", b.Location, fmt.Sprintf("newest delta %.0f s ago", b.AgeSeconds)})
 	}

@@ -11,15 +11,23 @@ import (
 
 	"github.com/spf13/cobra"
 
+	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/tools/miructl/backup"
 )
 
+const (
+	// modeReportTimeout is the time of several reports of a router.
+	modeReportTimeout = 5 * time.Second
+	modeReportPoll    = 100 * time.Millisecond
+)
+
 var modeNames = map[kvpb.ModeKind]string{
-	kvpb.ModeKind_MODE_KIND_READ_WRITE: "read-write",
-	kvpb.ModeKind_MODE_KIND_READ_ONLY:  "read-only",
-	kvpb.ModeKind_MODE_KIND_STANDBY:    "standby",
+	kvpb.ModeKind_MODE_KIND_READ_WRITE: pdpb.ModeReadWrite,
+	kvpb.ModeKind_MODE_KIND_READ_ONLY:  pdpb.ModeReadOnly,
+	kvpb.ModeKind_MODE_KIND_STANDBY:    pdpb.ModeStandby,
 }
 
 func newMode(e *env) *cobra.Command {
@@ -28,7 +36,8 @@ func newMode(e *env) *cobra.Command {
 		Short: "Show whether the cluster accepts writes, or stop or allow them",
 		Long: `Show whether the cluster accepts writes, or stop or allow them. The shards store the
 mode, so it holds for all routers and after restarts. Keys still expire, and users and
-settings can be changed. It needs the role admin.
+settings can be changed, but no namespace can be removed. cluster health requires
+action while the cluster is read-only. The command needs the role admin.
 
 For a switch to a standby, read-only --backup LOCATION then waits until the continuous
 backup has all writes and all changes of users and namespaces, and prints the delta
@@ -99,11 +108,30 @@ func (e *env) handOver(ctx context.Context, cmd *cobra.Command, kv *client.Clien
 	if err != nil {
 		return partlyDone{fmt.Errorf("%w\nThe cluster stays read-only: run the command again, or miructl cluster mode read-write.", err)}
 	}
+	e.awaitReportedMode(ctx, cmd, pdpb.ModeReadOnly)
 	view := modeView{Mode: "read-only", Delta: last.Number}
 	err = e.show(cmd, view, func(out io.Writer) {
 		fmt.Fprintf(out, "delta %d has all writes: run miructl standby promote --delta %[1]d on the standby\n", view.Delta)
 	})
 	return cmp.Or(err, shortfalls.err("the cluster is read-only, and the backup has all keys"))
+}
+
+// awaitReportedMode waits until a router has told the placement driver of a mode, so that the next command
+// meets it there too. The shards enforce the mode in any case.
+func (e *env) awaitReportedMode(ctx context.Context, cmd *cobra.Command, mode string) {
+	ctx, cancel := context.WithTimeout(ctx, modeReportTimeout)
+	defer cancel()
+	err := e.askPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
+		for poll := time.Tick(modeReportPoll); ; <-poll {
+			status, err := pd.ClusterStatus(ctx)
+			if err != nil || status.Mode == mode || status.Mode == "" {
+				return err
+			}
+		}
+	})
+	if err != nil {
+		warnf(cmd, "cluster health may not show the mode %s yet: run miructl cluster mode when a placement driver runs and all routers are upgraded", mode)
+	}
 }
 
 type modeView struct {
@@ -121,6 +149,9 @@ func (e *env) showMode(ctx context.Context, cmd *cobra.Command, kv *client.Clien
 		return err
 	}
 	names := viewEach(m.Kinds, func(k kvpb.ModeKind) string { return modeNames[k] })
+	if len(names) == 1 {
+		e.awaitReportedMode(ctx, cmd, names[0])
+	}
 	view := modeView{Mode: strings.Join(names, " and "), Primary: m.Primary, Delta: m.Standby.Delta, Time: m.Standby.Time}
 	return e.show(cmd, view, func(out io.Writer) {
 		switch {

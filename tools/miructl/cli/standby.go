@@ -116,6 +116,7 @@ Then no write is lost.` + locationHelp,
 				return explainPromotion(err, s.Status())
 			}
 			r.forget(ctx)
+			e.awaitReportedMode(ctx, cmd, pdpb.ModeReadWrite)
 			at := s.Status()
 			return e.showStatement(cmd, fmt.Sprintf("promoted: the cluster accepts writes, and has those of the primary up to %s (delta %d)",
 				at.Time.Format(backup.TimeFormat), at.Delta))

@@ -50,14 +50,13 @@ func (r *standbyRun) copyPolicy(ctx context.Context, changed backup.Attachments,
 // changePolicy writes only if the edit makes a difference.
 func (r *standbyRun) changePolicy(ctx context.Context, confirm func() error, edit func(*pdpb.AccessPolicy)) error {
 	err := r.env.askPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
-		_, err := r.env.changeAccess(ctx, pd, func(p *pdpb.AccessPolicy) error {
+		return pd.MirrorAccess(ctx, func(p *pdpb.AccessPolicy) error {
 			before := proto.CloneOf(p)
 			if edit(p); proto.Equal(before, p) {
 				return errNoChange
 			}
 			return confirm()
 		})
-		return err
 	})
 	if errors.Is(err, errNoChange) {
 		return nil

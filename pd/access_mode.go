@@ -1,0 +1,82 @@
+package pd
+
+import (
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/pd/meta"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// accessChange is a proposed change of the access policy.
+type accessChange struct {
+	from, to *pdpb.AccessPolicy
+	by       principal
+	// local is false for what a standby copies from its primary. Release 0.4 does not tell the two apart,
+	// and its standby must go on, so none of its changes counts as local.
+	local bool
+}
+
+const changeThePrimary = ": change them there, or first run miructl standby promote; miructl cluster mode checks the mode"
+
+// modeRules lists the changes of access that a mode refuses. All others are allowed: a read-only cluster can
+// revoke a user, and a standby can turn authentication on, which is not copied.
+var modeRules = []struct {
+	mode    string
+	matches func(accessChange) bool
+	refusal string
+}{
+	{
+		pdpb.ModeReadOnly, accessChange.closesNamespace,
+		"this cluster is read-only, so the keys of a namespace cannot be removed: first run miructl cluster mode read-write",
+	},
+	{
+		pdpb.ModeStandby, accessChange.altersCopiedNamespacesOrQuota,
+		"this cluster is a read-only standby, which copies namespaces and quotas from its primary" + changeThePrimary,
+	},
+	{
+		pdpb.ModeStandby, accessChange.altersCopiedUsers,
+		"this cluster is a read-only standby, which copies users and roles from its primary" + changeThePrimary,
+	},
+}
+
+func (c accessChange) checkMode(mode string) error {
+	for _, rule := range modeRules {
+		if rule.mode == mode && rule.matches(c) {
+			return meta.Refuse("%s", rule.refusal)
+		}
+	}
+	return nil
+}
+
+func (c accessChange) closesNamespace() bool {
+	return slices.ContainsFunc(c.to.Namespaces, func(n *pdpb.Namespace) bool {
+		return n.Removing && !access.Find(c.from.Namespaces, n.Name).GetRemoving()
+	})
+}
+
+func (c accessChange) altersCopiedNamespacesOrQuota() bool {
+	return c.local && c.alters(func(p *pdpb.AccessPolicy) *pdpb.AccessPolicy {
+		return &pdpb.AccessPolicy{Namespaces: p.Namespaces, Quota: p.Quota}
+	})
+}
+
+// altersCopiedUsers spares the owner, who resets a lost password, and the credentials of the calling
+// administrator, because the user that runs the standby is not copied.
+func (c accessChange) altersCopiedUsers() bool {
+	return c.local && !c.by.owner && c.alters(func(p *pdpb.AccessPolicy) *pdpb.AccessPolicy {
+		part := proto.CloneOf(&pdpb.AccessPolicy{Users: p.Users, Roles: p.Roles})
+		if own := access.Find(part.Users, c.by.identity.User); own != nil && c.by.user != nil && c.by.user.Administers() {
+			own.Passwords, own.Certificates = nil, nil
+			// A token for a namespace would keep the standby from copying the removal of that namespace.
+			own.Tokens = slices.DeleteFunc(own.Tokens, func(s *pdpb.Secret) bool { return s.Namespace == "" })
+		}
+		return part
+	})
+}
+
+func (c accessChange) alters(part func(*pdpb.AccessPolicy) *pdpb.AccessPolicy) bool {
+	return len(access.Changes(part(c.from), part(c.to))) > 0
+}

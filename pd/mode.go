@@ -1,0 +1,80 @@
+package pd
+
+import (
+	"context"
+	"slices"
+	"sync"
+
+	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/pd/meta"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// reportedMode is the newest mode that routers have seen in the answers of shards. The shards own and enforce
+// the mode. This copy serves health and modeRules, and is stored so that it outlasts the routers.
+type reportedMode struct {
+	mu     sync.Mutex
+	newest meta.Mode // under mu
+	stored meta.Mode // the coordinator owns it
+}
+
+func (m *reportedMode) load(ctx context.Context, from *meta.Term) (err error) {
+	m.stored, err = from.ReadMode(ctx)
+	m.newest = m.stored
+	return err
+}
+
+// apply takes a router's report, and returns whether the cluster has another mode now.
+func (m *reportedMode) apply(seen *pdpb.ObservedMode) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	before := m.newest
+	if seen.GetEpoch() > before.Epoch {
+		m.newest = meta.Mode{Name: plainText(seen.Name), Epoch: seen.Epoch}
+	}
+	return m.newest.Name != before.Name
+}
+
+func (m *reportedMode) get() meta.Mode {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.newest
+}
+
+// store leaves out the further epochs of a standby, which takes some for each delta.
+func (m *reportedMode) store(ctx context.Context, to *meta.Term) error {
+	newest := m.get()
+	if newest == m.stored || newest.Name == pdpb.ModeStandby && m.stored.Name == pdpb.ModeStandby {
+		return nil
+	}
+	if err := to.WriteMode(ctx, newest); err != nil {
+		return err
+	}
+	m.stored = newest
+	return nil
+}
+
+// modeName also knows a standby by its own reports, because routers of release 0.4 report no mode.
+func (t *term) modeName() string {
+	if name := t.mode.get().Name; name != "" {
+		return name
+	}
+	if slices.ContainsFunc(*t.backups.all.Load(), func(b meta.Backup) bool { return b.Standby }) {
+		return pdpb.ModeStandby
+	}
+	return pdpb.ModeReadWrite
+}
+
+// addMode adds the mode and its issue to a status that has the backups.
+func addMode(status *pdpb.ClusterStatusResponse, mode string) {
+	status.Mode = mode
+	switch {
+	case mode == pdpb.ModeReadOnly:
+		cluster.AddIssues(status, []cluster.Issue{{
+			Kind: pdpb.FindingReadOnly, What: "the cluster is read-only",
+			Todo: "finish the switch to the standby; if no standby was promoted, `miructl cluster mode read-write` allows writes again",
+		}})
+	case mode == pdpb.ModeStandby && !slices.ContainsFunc(status.Backups, (*pdpb.BackupStatus).GetStandby):
+		cluster.AddIssues(status, []cluster.Issue{{Kind: pdpb.NoticeStandby, Notice: true, What: "this cluster is a read-only standby, and its lag is unknown"}})
+	}
+}

@@ -1,0 +1,52 @@
+package rpc
+
+import (
+	"sync"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// modeObserver keeps the newest mode that shards have returned. Every change of mode passes a router, so
+// the routers' reports tell the placement driver of it, also if that was down at the time.
+type modeObserver struct {
+	mu     sync.Mutex
+	newest *pdpb.ObservedMode
+}
+
+// ObservedMode returns nil until a mode that was ever changed is set or read. The result must not be changed.
+func (s *Server) ObservedMode() *pdpb.ObservedMode {
+	o := &s.kv.mode
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.newest
+}
+
+// observe takes the answers to one call. One shard that refuses writes decides the mode, so that an
+// interrupted change never counts as writable.
+func (o *modeObserver) observe(modes []*kvpb.Mode, fromAllShards bool) {
+	writable, highest := fromAllShards, uint64(0)
+	for _, m := range modes {
+		switch m.GetKind() {
+		case kvpb.ModeKind_MODE_KIND_READ_WRITE:
+			highest = max(highest, m.GetEpoch())
+		case kvpb.ModeKind_MODE_KIND_READ_ONLY:
+			writable = false
+			o.advance(pdpb.ModeReadOnly, m.Epoch)
+		case kvpb.ModeKind_MODE_KIND_STANDBY:
+			writable = false
+			o.advance(pdpb.ModeStandby, m.Epoch)
+		}
+	}
+	if writable {
+		o.advance(pdpb.ModeReadWrite, highest)
+	}
+}
+
+func (o *modeObserver) advance(name string, epoch uint64) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if epoch > o.newest.GetEpoch() {
+		o.newest = &pdpb.ObservedMode{Name: name, Epoch: epoch}
+	}
+}
