@@ -40,7 +40,7 @@ func (f *accessFeed) complete(t *term, update *pdpb.RouteUpdate) (*pdpb.RouteUpd
 			// Without users, such a router refuses all requests once authentication is enabled.
 			update.Access = &pdpb.AccessPolicy{
 				Revision: update.Access.Revision, Enabled: policy.Enabled(), Quota: update.Access.Quota,
-				Namespaces: update.Access.Namespaces, Keyspaces: update.Access.Keyspaces,
+				Namespaces: update.Access.Namespaces, Keyspaces: update.Access.Keyspaces, UsersWithheld: len(update.Access.Users) > 0,
 			}
 		}
 	}

@@ -169,7 +169,7 @@ func TestWithoutRolesOnlyLocalCallersAreTrusted(t *testing.T) {
 		var current term
 		current.policy.Store(access.Compile(&pdpb.AccessPolicy{Users: []*pdpb.User{{Name: "ann"}}}))
 		update, _ := (&accessFeed{wanted: true, trusted: o.Trusted}).complete(&current, nil)
-		if got := len(update.Access.Users) > 0; got != c.want {
+		if got := len(update.Access.Users) > 0; got != c.want || update.Access.UsersWithheld == got {
 			t.Errorf("%+v: gets the users: %v", c, got)
 		}
 	}

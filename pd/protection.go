@@ -74,6 +74,10 @@ func (s *Server) securityWarnings(policy *access.Policy) (warnings []*pdpb.Findi
 			todo = "set up TLS with node certificates, then " + todo
 		}
 		warn("the cluster is open: every client may read, write and administer everything", todo)
+		if len(policy.Record().Users) > 0 && s.checkProtectable() != nil {
+			warn("routers on other hosts get no users without a node certificate, so passwords and tokens do not work there",
+				"set up TLS with node certificates (docs/operations/enable-tls.md)")
+		}
 	} else if _, err := policy.Resolve(access.Identity{}, time.Now()); err == nil {
 		warn("clients without credentials act as the user default", "run miructl user set default --anonymous=false")
 	}

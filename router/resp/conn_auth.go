@@ -20,6 +20,9 @@ const (
 	errNoPassword = "ERR AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?"
 )
 
+const errUsersWithheld = "WRONGPASS this router cannot check credentials, because the placement driver does not trust it with the users: " +
+	"give it a node certificate, or start the placement drivers with --insecure"
+
 // needs is what a command requires apart from rights on keys and channels. The zero value
 // requires authentication.
 type needs struct {
@@ -205,6 +208,10 @@ func (c *conn) login(action string, credentials access.Credentials) string {
 		if d := c.caller.Login(action, credentials); d.GetReason() != kvpb.Reason_REASON_UNAUTHENTICATED {
 			return commands.RefusalText(d)
 		}
+	}
+	namesUser := credentials.User != "" && credentials.User != access.DefaultUser || access.IsToken(credentials.Secret)
+	if namesUser && p != nil && p.Record().UsersWithheld {
+		return errUsersWithheld
 	}
 	if credentials.User != access.DefaultUser || !c.server.needsNoPassword() {
 		return errWrongPass

@@ -151,3 +151,16 @@ func TestAClientWithoutAHandshakeIsDisconnected(t *testing.T) {
 		t.Errorf("the connection stays open: %v", err)
 	}
 }
+
+func TestARouterThatGetsNoUsersSaysSo(t *testing.T) {
+	g := guard.Open()
+	g.Enforce(&pdpb.AccessPolicy{UsersWithheld: true})
+	c := dialNew(t, newFakeStore(), func(c *resp.Config) { c.Guard = g })
+	token := "mvt_" + strings.Repeat("A", 26)
+	for _, line := range []string{"auth " + token, "auth default " + token, "auth ann secret", "hello 2 auth ann secret"} {
+		if got := c.Do(strings.Fields(line)...); !strings.Contains(got, "node certificate") {
+			t.Errorf("%s: %q", line, got)
+		}
+	}
+	exchange(t, c, "auth secret; auth default secret", "-ERR +OK")
+}
