@@ -24,5 +24,5 @@ COPY deploy/docker/miruvor-playground /usr/local/bin/
 # Kubernetes can check runAsNonRoot only for a number.
 USER 7400:7400
 VOLUME /data
-EXPOSE 7400 7401 7402 7404
+EXPOSE 7400 7401 7402 7404 7405
 CMD ["miruvor-playground"]

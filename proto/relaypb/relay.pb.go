@@ -177,10 +177,12 @@ type ForwardRequest struct {
 	Receiver string `protobuf:"bytes,3,opt,name=receiver,proto3" json:"receiver,omitempty"`
 	// Grows with each request of a sender; a retry keeps it. The receiver runs only a request
 	// above the last one, so messages are neither repeated nor reordered.
-	Sequence      uint64 `protobuf:"varint,4,opt,name=sequence,proto3" json:"sequence,omitempty"`
-	Ops           []*Op  `protobuf:"bytes,5,rep,name=ops,proto3" json:"ops,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Sequence uint64 `protobuf:"varint,4,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	Ops      []*Op  `protobuf:"bytes,5,rep,name=ops,proto3" json:"ops,omitempty"`
+	// The version of the receiver's Choices that the sender has.
+	ChoicesVersion uint64 `protobuf:"varint,6,opt,name=choices_version,json=choicesVersion,proto3" json:"choices_version,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ForwardRequest) Reset() {
@@ -248,12 +250,21 @@ func (x *ForwardRequest) GetOps() []*Op {
 	return nil
 }
 
+func (x *ForwardRequest) GetChoicesVersion() uint64 {
+	if x != nil {
+		return x.ChoicesVersion
+	}
+	return 0
+}
+
 type ForwardResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// One for each operation, or none if the request did not run.
 	Results []*Result `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
 	// Set while the receiver has a Sentinel port and can serve clients.
-	Sentinel      *Sentinel `protobuf:"bytes,2,opt,name=sentinel,proto3" json:"sentinel,omitempty"`
+	Sentinel *Sentinel `protobuf:"bytes,2,opt,name=sentinel,proto3" json:"sentinel,omitempty"`
+	// Set if the receiver has a Sentinel port, and the sender has another version.
+	Choices       *Choices `protobuf:"bytes,3,opt,name=choices,proto3" json:"choices,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -302,13 +313,22 @@ func (x *ForwardResponse) GetSentinel() *Sentinel {
 	return nil
 }
 
+func (x *ForwardResponse) GetChoices() *Choices {
+	if x != nil {
+		return x.Choices
+	}
+	return nil
+}
+
 // Sentinel is how Redis clients reach a router.
 type Sentinel struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
 	RedisAddr    string                 `protobuf:"bytes,1,opt,name=redis_addr,json=redisAddr,proto3" json:"redis_addr,omitempty"`
 	SentinelAddr string                 `protobuf:"bytes,2,opt,name=sentinel_addr,json=sentinelAddr,proto3" json:"sentinel_addr,omitempty"`
 	// The namespace of its clients whose users have none; empty for the root.
-	Namespace     string `protobuf:"bytes,3,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	Namespace string `protobuf:"bytes,3,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	// The Redis port that calls itself a replica; empty without one.
+	ReplicaAddr   string `protobuf:"bytes,4,opt,name=replica_addr,json=replicaAddr,proto3" json:"replica_addr,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -364,6 +384,121 @@ func (x *Sentinel) GetNamespace() string {
 	return ""
 }
 
+func (x *Sentinel) GetReplicaAddr() string {
+	if x != nil {
+		return x.ReplicaAddr
+	}
+	return ""
+}
+
+// Choices holds the masters that one router's Sentinel names.
+type Choices struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Grows with each change, until the router restarts.
+	Version uint64 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
+	// By namespace. One for which no client has asked is absent.
+	Masters       map[string]*Choice `protobuf:"bytes,2,rep,name=masters,proto3" json:"masters,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Choices) Reset() {
+	*x = Choices{}
+	mi := &file_relaypb_relay_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Choices) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Choices) ProtoMessage() {}
+
+func (x *Choices) ProtoReflect() protoreflect.Message {
+	mi := &file_relaypb_relay_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Choices.ProtoReflect.Descriptor instead.
+func (*Choices) Descriptor() ([]byte, []int) {
+	return file_relaypb_relay_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *Choices) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *Choices) GetMasters() map[string]*Choice {
+	if x != nil {
+		return x.Masters
+	}
+	return nil
+}
+
+type Choice struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	RedisAddr string                 `protobuf:"bytes,1,opt,name=redis_addr,json=redisAddr,proto3" json:"redis_addr,omitempty"`
+	// Exceeds that of the choices which this one has replaced.
+	Epoch         uint64 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Choice) Reset() {
+	*x = Choice{}
+	mi := &file_relaypb_relay_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Choice) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Choice) ProtoMessage() {}
+
+func (x *Choice) ProtoReflect() protoreflect.Message {
+	mi := &file_relaypb_relay_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Choice.ProtoReflect.Descriptor instead.
+func (*Choice) Descriptor() ([]byte, []int) {
+	return file_relaypb_relay_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *Choice) GetRedisAddr() string {
+	if x != nil {
+		return x.RedisAddr
+	}
+	return ""
+}
+
+func (x *Choice) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
 type Op struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Verb       Verb                   `protobuf:"varint,1,opt,name=verb,proto3,enum=miruvor.relay.v1.Verb" json:"verb,omitempty"`
@@ -380,7 +515,7 @@ type Op struct {
 
 func (x *Op) Reset() {
 	*x = Op{}
-	mi := &file_relaypb_relay_proto_msgTypes[3]
+	mi := &file_relaypb_relay_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -392,7 +527,7 @@ func (x *Op) String() string {
 func (*Op) ProtoMessage() {}
 
 func (x *Op) ProtoReflect() protoreflect.Message {
-	mi := &file_relaypb_relay_proto_msgTypes[3]
+	mi := &file_relaypb_relay_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -405,7 +540,7 @@ func (x *Op) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Op.ProtoReflect.Descriptor instead.
 func (*Op) Descriptor() ([]byte, []int) {
-	return file_relaypb_relay_proto_rawDescGZIP(), []int{3}
+	return file_relaypb_relay_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Op) GetVerb() Verb {
@@ -469,7 +604,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_relaypb_relay_proto_msgTypes[4]
+	mi := &file_relaypb_relay_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -481,7 +616,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_relaypb_relay_proto_msgTypes[4]
+	mi := &file_relaypb_relay_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -494,7 +629,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_relaypb_relay_proto_rawDescGZIP(), []int{4}
+	return file_relaypb_relay_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Result) GetCount() int64 {
@@ -522,21 +657,34 @@ var File_relaypb_relay_proto protoreflect.FileDescriptor
 
 const file_relaypb_relay_proto_rawDesc = "" +
 	"\n" +
-	"\x13relaypb/relay.proto\x12\x10miruvor.relay.v1\"\xa0\x01\n" +
+	"\x13relaypb/relay.proto\x12\x10miruvor.relay.v1\"\xc9\x01\n" +
 	"\x0eForwardRequest\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\x04R\acluster\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\x12\x1a\n" +
 	"\breceiver\x18\x03 \x01(\tR\breceiver\x12\x1a\n" +
 	"\bsequence\x18\x04 \x01(\x04R\bsequence\x12&\n" +
-	"\x03ops\x18\x05 \x03(\v2\x14.miruvor.relay.v1.OpR\x03ops\"}\n" +
+	"\x03ops\x18\x05 \x03(\v2\x14.miruvor.relay.v1.OpR\x03ops\x12'\n" +
+	"\x0fchoices_version\x18\x06 \x01(\x04R\x0echoicesVersion\"\xb2\x01\n" +
 	"\x0fForwardResponse\x122\n" +
 	"\aresults\x18\x01 \x03(\v2\x18.miruvor.relay.v1.ResultR\aresults\x126\n" +
-	"\bsentinel\x18\x02 \x01(\v2\x1a.miruvor.relay.v1.SentinelR\bsentinel\"l\n" +
+	"\bsentinel\x18\x02 \x01(\v2\x1a.miruvor.relay.v1.SentinelR\bsentinel\x123\n" +
+	"\achoices\x18\x03 \x01(\v2\x19.miruvor.relay.v1.ChoicesR\achoices\"\x8f\x01\n" +
 	"\bSentinel\x12\x1d\n" +
 	"\n" +
 	"redis_addr\x18\x01 \x01(\tR\tredisAddr\x12#\n" +
 	"\rsentinel_addr\x18\x02 \x01(\tR\fsentinelAddr\x12\x1c\n" +
-	"\tnamespace\x18\x03 \x01(\tR\tnamespace\"\xd5\x01\n" +
+	"\tnamespace\x18\x03 \x01(\tR\tnamespace\x12!\n" +
+	"\freplica_addr\x18\x04 \x01(\tR\vreplicaAddr\"\xbb\x01\n" +
+	"\aChoices\x12\x18\n" +
+	"\aversion\x18\x01 \x01(\x04R\aversion\x12@\n" +
+	"\amasters\x18\x02 \x03(\v2&.miruvor.relay.v1.Choices.MastersEntryR\amasters\x1aT\n" +
+	"\fMastersEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12.\n" +
+	"\x05value\x18\x02 \x01(\v2\x18.miruvor.relay.v1.ChoiceR\x05value:\x028\x01\"=\n" +
+	"\x06Choice\x12\x1d\n" +
+	"\n" +
+	"redis_addr\x18\x01 \x01(\tR\tredisAddr\x12\x14\n" +
+	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\"\xd5\x01\n" +
 	"\x02Op\x12*\n" +
 	"\x04verb\x18\x01 \x01(\x0e2\x16.miruvor.relay.v1.VerbR\x04verb\x12*\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x16.miruvor.relay.v1.KindR\x04kind\x12\x12\n" +
@@ -586,29 +734,35 @@ func file_relaypb_relay_proto_rawDescGZIP() []byte {
 }
 
 var file_relaypb_relay_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_relaypb_relay_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_relaypb_relay_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
 var file_relaypb_relay_proto_goTypes = []any{
 	(Kind)(0),               // 0: miruvor.relay.v1.Kind
 	(Verb)(0),               // 1: miruvor.relay.v1.Verb
 	(*ForwardRequest)(nil),  // 2: miruvor.relay.v1.ForwardRequest
 	(*ForwardResponse)(nil), // 3: miruvor.relay.v1.ForwardResponse
 	(*Sentinel)(nil),        // 4: miruvor.relay.v1.Sentinel
-	(*Op)(nil),              // 5: miruvor.relay.v1.Op
-	(*Result)(nil),          // 6: miruvor.relay.v1.Result
+	(*Choices)(nil),         // 5: miruvor.relay.v1.Choices
+	(*Choice)(nil),          // 6: miruvor.relay.v1.Choice
+	(*Op)(nil),              // 7: miruvor.relay.v1.Op
+	(*Result)(nil),          // 8: miruvor.relay.v1.Result
+	nil,                     // 9: miruvor.relay.v1.Choices.MastersEntry
 }
 var file_relaypb_relay_proto_depIdxs = []int32{
-	5, // 0: miruvor.relay.v1.ForwardRequest.ops:type_name -> miruvor.relay.v1.Op
-	6, // 1: miruvor.relay.v1.ForwardResponse.results:type_name -> miruvor.relay.v1.Result
+	7, // 0: miruvor.relay.v1.ForwardRequest.ops:type_name -> miruvor.relay.v1.Op
+	8, // 1: miruvor.relay.v1.ForwardResponse.results:type_name -> miruvor.relay.v1.Result
 	4, // 2: miruvor.relay.v1.ForwardResponse.sentinel:type_name -> miruvor.relay.v1.Sentinel
-	1, // 3: miruvor.relay.v1.Op.verb:type_name -> miruvor.relay.v1.Verb
-	0, // 4: miruvor.relay.v1.Op.kind:type_name -> miruvor.relay.v1.Kind
-	2, // 5: miruvor.relay.v1.Relay.Forward:input_type -> miruvor.relay.v1.ForwardRequest
-	3, // 6: miruvor.relay.v1.Relay.Forward:output_type -> miruvor.relay.v1.ForwardResponse
-	6, // [6:7] is the sub-list for method output_type
-	5, // [5:6] is the sub-list for method input_type
-	5, // [5:5] is the sub-list for extension type_name
-	5, // [5:5] is the sub-list for extension extendee
-	0, // [0:5] is the sub-list for field type_name
+	5, // 3: miruvor.relay.v1.ForwardResponse.choices:type_name -> miruvor.relay.v1.Choices
+	9, // 4: miruvor.relay.v1.Choices.masters:type_name -> miruvor.relay.v1.Choices.MastersEntry
+	1, // 5: miruvor.relay.v1.Op.verb:type_name -> miruvor.relay.v1.Verb
+	0, // 6: miruvor.relay.v1.Op.kind:type_name -> miruvor.relay.v1.Kind
+	6, // 7: miruvor.relay.v1.Choices.MastersEntry.value:type_name -> miruvor.relay.v1.Choice
+	2, // 8: miruvor.relay.v1.Relay.Forward:input_type -> miruvor.relay.v1.ForwardRequest
+	3, // 9: miruvor.relay.v1.Relay.Forward:output_type -> miruvor.relay.v1.ForwardResponse
+	9, // [9:10] is the sub-list for method output_type
+	8, // [8:9] is the sub-list for method input_type
+	8, // [8:8] is the sub-list for extension type_name
+	8, // [8:8] is the sub-list for extension extendee
+	0, // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_relaypb_relay_proto_init() }
@@ -622,7 +776,7 @@ func file_relaypb_relay_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_relaypb_relay_proto_rawDesc), len(file_relaypb_relay_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   5,
+			NumMessages:   8,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -44,7 +44,7 @@ type Mesh struct {
 	config    Config
 	token, id string
 	handler   atomic.Pointer[Handler]
-	sentinel  func() *relaypb.Sentinel // nil without a Sentinel port
+	sentinel  sentinelOffer
 
 	ctx        context.Context // ends with Close
 	cancel     func()
@@ -90,6 +90,7 @@ func (m *Mesh) Hub() *Hub { return m.hub }
 // answers, because a new leader of the drivers starts with an empty list.
 func (m *Mesh) SetRouters(cluster ident.ClusterID, routers []*pdpb.RouterReport) {
 	m.cluster.Store(uint64(cluster))
+	m.sentinel.awake.begin()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, p := range m.peers {
@@ -124,6 +125,9 @@ func (m *Mesh) addPeer(r *pdpb.RouterReport) {
 		defer conn.Close()
 		p.run()
 	})
+	if m.sentinel.describe != nil {
+		m.goroutines.Go(func() { p.probeOnChange(conn) })
+	}
 }
 
 // removeIfGone removes an unreachable router that is unlisted. One that may still retry a request

@@ -32,7 +32,9 @@ type peer struct {
 	lagging bool // it has failed or was late: messages are queued, but clients do not wait
 
 	askedAt  time.Time         // when the request in flight was sent
+	probedAt time.Time         // when the last request that has ended was sent
 	sentinel *relaypb.Sentinel // from its last response
+	choices  *relaypb.Choices  // the last ones that it has sent
 
 	receiving  sync.Mutex
 	received   uint64 // the sequence of its last request
@@ -164,6 +166,7 @@ func (p *peer) send(ops []*relaypb.Op) ([]*relaypb.Result, error) {
 	request := &relaypb.ForwardRequest{Cluster: m.cluster.Load(), Token: m.token, Receiver: p.id, Sequence: m.sequence.Add(1), Ops: ops}
 	var cause error
 	for {
+		request.ChoicesVersion = p.choicesVersion()
 		p.recordRequest()
 		response, err := p.client.Forward(ctx, request)
 		p.recordResponse(response)

@@ -16,7 +16,7 @@ func (m *Mesh) Forward(ctx context.Context, r *relaypb.ForwardRequest) (*relaypb
 	if err != nil {
 		return nil, err
 	}
-	response := &relaypb.ForwardResponse{Sentinel: m.ownSentinel()}
+	response := &relaypb.ForwardResponse{Sentinel: m.ownSentinel(), Choices: m.ownChoicesUnless(r.ChoicesVersion)}
 	p.receiving.Lock()
 	defer p.receiving.Unlock()
 	if r.Sequence <= p.received {

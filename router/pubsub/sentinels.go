@@ -1,7 +1,12 @@
 package pubsub
 
 import (
+	"cmp"
+	"sync"
 	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/connectivity"
 
 	"github.com/miruvor/miruvor/proto/relaypb"
 )
@@ -13,40 +18,121 @@ const (
 	sentinelProbeInterval = 500 * time.Millisecond
 	// sentinelDownAfter is how long a router may take to answer. A refused connection counts at once.
 	sentinelDownAfter = 3 * time.Second
+	// sentinelPause is the gap between two calls of Sentinels which shows that this process was frozen.
+	sentinelPause = sentinelDownAfter / 2
 )
 
-// OfferSentinel must precede SetRouters. The function returns nil while this router cannot serve clients.
-func (m *Mesh) OfferSentinel(describe func() *relaypb.Sentinel) { m.sentinel = describe }
+// sentinelOffer is this router's side. Its functions are nil without a Sentinel port.
+type sentinelOffer struct {
+	describe func() *relaypb.Sentinel
+	choices  func() *relaypb.Choices
+	awake    awakeClock
+}
 
-// Sentinels returns those of the routers that serve clients and answer, with this one.
-func (m *Mesh) Sentinels() (all []*relaypb.Sentinel) {
+// Sentinel is a router that serves clients.
+type Sentinel struct {
+	Addrs *relaypb.Sentinel
+	// Choices is nil for this router, and for one of a release that shares none.
+	Choices *relaypb.Choices
+}
+
+// OfferSentinel must precede SetRouters. describe returns nil while this router cannot serve clients.
+func (m *Mesh) OfferSentinel(describe func() *relaypb.Sentinel, choices func() *relaypb.Choices) {
+	m.sentinel.describe, m.sentinel.choices = describe, choices
+}
+
+// Sentinels returns the routers that serve clients and answer, with this one. It must be called
+// several times a second.
+//
+// After a start or a freeze the list is not current until each router was probed, for at most
+// sentinelDownAfter. A thawed router would otherwise take its own silence for that of the others.
+func (m *Mesh) Sentinels() (all []Sentinel, current bool) {
 	if own := m.ownSentinel(); own != nil {
-		all = append(all, own)
+		all = append(all, Sentinel{Addrs: own})
 	}
+	now := time.Now()
+	awakeSince := m.sentinel.awake.observe(now)
+	allProbed := true
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	for _, p := range m.peers {
 		p.mu.Lock()
-		if p.sentinel != nil && (p.askedAt.IsZero() || time.Since(p.askedAt) < sentinelDownAfter) {
-			all = append(all, p.sentinel)
+		if p.sentinel != nil && (p.askedAt.IsZero() || now.Sub(p.askedAt) < sentinelDownAfter) {
+			all = append(all, Sentinel{p.sentinel, p.choices})
 		}
+		allProbed = allProbed && !p.probedAt.Before(awakeSince)
 		p.mu.Unlock()
 	}
-	return all
+	return all, allProbed || now.Sub(awakeSince) >= sentinelDownAfter
+}
+
+// awakeClock knows since when this process has watched the other routers without a pause.
+type awakeClock struct {
+	mu          sync.Mutex
+	since, last time.Time
+}
+
+// begin starts the clock. Only the first call has an effect.
+func (c *awakeClock) begin() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.since.IsZero() {
+		c.since = time.Now()
+		c.last = c.since
+	}
+}
+
+func (c *awakeClock) observe(now time.Time) (since time.Time) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.since.IsZero() && now.Sub(c.last) > sentinelPause {
+		c.since = now
+	}
+	c.last = now
+	return c.since
 }
 
 func (m *Mesh) ownSentinel() *relaypb.Sentinel {
-	if m.sentinel == nil {
+	if m.sentinel.describe == nil {
 		return nil
 	}
-	return m.sentinel()
+	return m.sentinel.describe()
+}
+
+// ownChoicesUnless omits a version that the caller has, because each published message gets a response.
+func (m *Mesh) ownChoicesUnless(version uint64) *relaypb.Choices {
+	if m.sentinel.choices == nil {
+		return nil
+	}
+	if own := m.sentinel.choices(); own.GetVersion() != version {
+		return own
+	}
+	return nil
 }
 
 func (m *Mesh) probeInterval() time.Duration {
-	if m.sentinel == nil {
+	if m.sentinel.describe == nil {
 		return m.config.RetryTime
 	}
 	return sentinelProbeInterval
+}
+
+// probeOnChange probes a router as soon as its connection breaks. The clients of a killed router ask
+// for another at that moment, and node-redis keeps dialing the address that it then gets.
+func (p *peer) probeOnChange(conn *grpc.ClientConn) {
+	for {
+		state := conn.GetState()
+		signal(p.ready)
+		if state == connectivity.Shutdown || !conn.WaitForStateChange(p.mesh.ctx, state) {
+			return
+		}
+	}
+}
+
+func (p *peer) choicesVersion() uint64 {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.choices.GetVersion()
 }
 
 func (p *peer) recordRequest() {
@@ -59,5 +145,8 @@ func (p *peer) recordRequest() {
 func (p *peer) recordResponse(response *relaypb.ForwardResponse) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.askedAt, p.sentinel = time.Time{}, response.GetSentinel()
+	p.probedAt = p.askedAt
+	p.askedAt = time.Time{}
+	p.sentinel = response.GetSentinel()
+	p.choices = cmp.Or(response.GetChoices(), p.choices)
 }

@@ -1,6 +1,8 @@
 package resp
 
 import (
+	"net"
+
 	"github.com/miruvor/miruvor/router/resp/commands"
 	"github.com/miruvor/miruvor/router/resp/wire"
 )
@@ -25,16 +27,46 @@ func standaloneCommands() []command {
 		{
 			Row: commands.Row{
 				Name: "role", Arity: 1, Flags: "noscript loading stale fast", Categories: "admin dangerous",
-				Group: "server", Since: "2.8.12", Complexity: "O(1)", Summary: "Get the replication role, which is always master",
+				Group: "server", Since: "2.8.12", Complexity: "O(1)", Summary: "Get the replication role of this port",
 			},
 			local: runRole,
 		},
 	}
 }
 
-func runRole(_ *conn, w *wire.Writer, _ [][]byte) {
-	w.Array(3)
-	w.Text("master")
-	w.Int(0)   // replication offset
-	w.Array(0) // replicas
+// role is the word of HELLO.
+func (c *conn) role() string {
+	if c.replicaOf == "" {
+		return "master"
+	}
+	return "replica"
+}
+
+func runRole(c *conn, w *wire.Writer, _ [][]byte) {
+	if c.replicaOf == "" {
+		w.Array(3)
+		w.Text("master")
+		w.Int(0)   // replication offset
+		w.Array(0) // replicas
+		return
+	}
+	host, port, _ := net.SplitHostPort(c.replicaOf)
+	number, _ := wire.ParseInt([]byte(port))
+	w.Array(5)
+	w.Text("slave")
+	w.Text(host)
+	w.Int(number)
+	w.Text("connected")
+	w.Int(0) // replication offset
+}
+
+func (c *conn) infoReplication(bool) []string {
+	if c.replicaOf == "" {
+		return []string{"role", "master", "connected_slaves", "0"}
+	}
+	host, port, _ := net.SplitHostPort(c.replicaOf)
+	return []string{
+		"role", "slave", "master_host", host, "master_port", port, "master_link_status", "up", "master_sync_in_progress", "0",
+		"slave_read_only", "0", "connected_slaves", "0",
+	}
 }

@@ -88,7 +88,7 @@ var sections = []section{
 	{name: "Memory", rows: (*Server).infoMemory},
 	{name: "Persistence", rows: (*Server).infoPersistence},
 	{name: "Stats", rows: (*Server).infoStats, ownRows: infoOwnStats},
-	{name: "Replication", rows: (*Server).infoReplication},
+	{name: "Replication", visibleRows: (*conn).infoReplication},
 	{name: "CPU", rows: (*Server).infoCPU},
 	{name: "Commandstats", visibleRows: infoCommandStats, notDefault: true},
 	{name: "Errorstats", visibleRows: infoErrorStats},
@@ -207,10 +207,6 @@ func (s *Server) infoStats() []string {
 		"total_net_input_bytes", itoa(s.stats.bytesIn.Load()), "total_net_output_bytes", itoa(s.stats.bytesOut.Load()),
 		"evicted_keys", "0", "scan_cursors", itoa(int64(s.cursors.count())), "scan_cursors_unknown", itoa(s.stats.cursorsLost.Load()),
 	}
-}
-
-func (s *Server) infoReplication() []string {
-	return []string{"role", "master", "connected_slaves", "0"}
 }
 
 func (s *Server) infoCPU() []string {

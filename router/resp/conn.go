@@ -62,6 +62,8 @@ type conn struct {
 	net     net.Conn
 	created time.Time
 	caller  *guard.Caller
+	// replicaOf is set on the port of ServeAsReplica.
+	replicaOf string
 
 	// Owned by the goroutine.
 	ctx          context.Context

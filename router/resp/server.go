@@ -229,7 +229,15 @@ func New(c Config) (*Server, error) {
 
 // Serve accepts connections until the listener is closed or Stop is called.
 // Requests live as long as ctx.
-func (s *Server) Serve(ctx context.Context, l net.Listener) error {
+func (s *Server) Serve(ctx context.Context, l net.Listener) error { return s.accept(ctx, l, "") }
+
+// ServeAsReplica is Serve for clients that ask Sentinel for a replica, and then check the role. ROLE,
+// INFO and HELLO describe a replica of the master's address. Nothing else differs.
+func (s *Server) ServeAsReplica(ctx context.Context, l net.Listener, master string) error {
+	return s.accept(ctx, l, master)
+}
+
+func (s *Server) accept(ctx context.Context, l net.Listener, replicaOf string) error {
 	if s.config.TLS != nil {
 		l = tls.NewListener(wire.InputListener{Listener: l}, s.config.TLS)
 	}
@@ -246,7 +254,7 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 			}
 			return fmt.Errorf("accept Redis clients: %w", err)
 		}
-		s.admit(ctx, nc)
+		s.admit(ctx, nc, replicaOf)
 	}
 }
 
@@ -270,13 +278,14 @@ func wait(ctx context.Context, d time.Duration) {
 }
 
 // admit starts to serve a connection, unless there are too many.
-func (s *Server) admit(ctx context.Context, nc net.Conn) {
+func (s *Server) admit(ctx context.Context, nc net.Conn, replicaOf string) {
 	s.mu.Lock()
 	full := len(s.conns) >= s.config.MaxClients || s.stopping.Load()
 	var c *conn
 	if !full {
 		s.nextID++
 		c = newConn(ctx, s, nc, s.nextID)
+		c.replicaOf = replicaOf
 		s.conns[c.id] = c
 		s.clients.Add(1)
 	}

@@ -16,7 +16,7 @@ import (
 	"github.com/miruvor/miruvor/internal/tlstest"
 )
 
-// sentinelCluster has TLS, users, and routers with Sentinel ports.
+// sentinelCluster has TLS, users, and routers with Sentinel and replica ports.
 type sentinelCluster struct {
 	console
 	authority tlstest.Authority
@@ -31,7 +31,7 @@ func startSentinelCluster(t *testing.T, stores, routers int, routerFlags ...stri
 	c.router.spec.Args = append(c.router.spec.Args, routerFlags...)
 	for i := range routers {
 		var addrs []string
-		for _, port := range freePorts(t, 5) {
+		for _, port := range freePorts(t, 6) {
 			addrs = append(addrs, fmt.Sprint("127.0.0.1:", port))
 		}
 		r := c.router
@@ -39,7 +39,7 @@ func startSentinelCluster(t *testing.T, stores, routers int, routerFlags ...stri
 			r = newRouter(t, filepath.Join(t.TempDir(), "router"), c.pd.addr, addrs[0], addrs[1], addrs[2], addrs[3])
 			r.spec.Args = append(r.spec.Args, c.router.spec.Args[len(r.spec.Args):]...) // TLS and routerFlags
 		}
-		r.spec.Args = append(r.spec.Args, "--sentinel-addr="+addrs[4]) // the last one counts
+		r.spec.Args = append(r.spec.Args, "--sentinel-addr="+addrs[4], "--sentinel-replica-addr="+addrs[5]) // the last one counts
 		c.routers, c.sentinels = append(c.routers, r), append(c.sentinels, addrs[4])
 	}
 	c.begin()

@@ -16,7 +16,7 @@ func main() {
 		Name: "miruvor-router", Short: "Run the stateless proxy that directs each request to its shard's leader",
 		Flags: func(f *pflag.FlagSet) { flags(f, &c) },
 		Addresses: daemon.Addresses{
-			Listen: []string{"addr", "metrics-addr"}, Optional: []string{"redis-addr", "sentinel-addr", "http-addr"},
+			Listen: []string{"addr", "metrics-addr"}, Optional: []string{"redis-addr", "sentinel-addr", "sentinel-replica-addr", "http-addr"},
 			Dial: map[string]address.Form{
 				"advertise-addr": address.Router, "advertise-peer-addr": address.GRPC, "pd": address.GRPC, "otlp-endpoint": address.Collector,
 			},

@@ -32,10 +32,24 @@ func newCommands() map[string]command {
 		"info":  {minArgs: 1, run: runInfo},
 		"role":  {minArgs: 1, maxArgs: 1, run: runRole},
 
-		"client|id":      {minArgs: 2, maxArgs: 2, run: func(c *conn, _ [][]byte) { c.writer.Int(c.id) }},
-		"client|getname": {minArgs: 2, maxArgs: 2, run: runGetName},
-		"client|setname": {minArgs: 3, maxArgs: 3, run: runSetName},
-		"client|setinfo": {minArgs: 4, maxArgs: 4, run: func(c *conn, _ [][]byte) { c.writer.OK() }},
+		"client|id":       {minArgs: 2, maxArgs: 2, run: func(c *conn, _ [][]byte) { c.writer.Int(c.id) }},
+		"client|getname":  {minArgs: 2, maxArgs: 2, run: runGetName},
+		"client|setname":  {minArgs: 3, maxArgs: 3, run: runSetName},
+		"client|setinfo":  {minArgs: 4, maxArgs: 4, run: runIgnored},
+		"client|info":     {minArgs: 2, maxArgs: 2, run: runClientInfo},
+		"client|list":     {minArgs: 2, maxArgs: 2, run: runClientInfo},
+		"client|tracking": {minArgs: 3, run: runIgnored},
+		"client|caching":  {minArgs: 3, maxArgs: 3, run: runIgnored},
+		"client|no-evict": {minArgs: 3, maxArgs: 3, run: runIgnored},
+		"client|no-touch": {minArgs: 3, maxArgs: 3, run: runIgnored},
+		"client|capa":     {minArgs: 3, run: runIgnored},
+
+		"acl|whoami":    {minArgs: 2, maxArgs: 2, run: func(c *conn, _ [][]byte) { c.writer.Text(c.caller.Name()) }},
+		"command":       {minArgs: 1, run: runCommandInfo},
+		"command|info":  {minArgs: 2, run: runCommandInfo},
+		"command|count": {minArgs: 2, maxArgs: 2, run: runCommandCount},
+		"command|list":  {minArgs: 2, maxArgs: 2, run: runCommandList},
+		"command|docs":  {minArgs: 2, run: func(c *conn, _ [][]byte) { c.writer.Dict(0) }},
 
 		"subscribe":    {minArgs: 2, run: runSubscribe, whileSubscribed: true},
 		"psubscribe":   {minArgs: 2, run: runSubscribe, whileSubscribed: true},
@@ -50,6 +64,11 @@ func newCommands() map[string]command {
 		"sentinel|sentinels":               {minArgs: 3, maxArgs: 3, run: ofMaster(writeSentinels)},
 		"sentinel|ckquorum":                {minArgs: 3, maxArgs: 3, run: ofMaster(writeQuorum)},
 		"sentinel|myid":                    {minArgs: 2, maxArgs: 2, run: runMyID},
+
+		// Valkey's names.
+		"sentinel|get-primary-addr-by-name": {minArgs: 3, maxArgs: 3, run: runMasterAddr},
+		"sentinel|primaries":                {minArgs: 2, maxArgs: 2, run: runMasters},
+		"sentinel|primary":                  {minArgs: 3, maxArgs: 3, run: ofMaster(writeMaster)},
 	}
 }
 
@@ -63,7 +82,7 @@ func (c *conn) run(q wire.Command) {
 		c.quit = true
 		return
 	}
-	if (name == "client" || name == "sentinel") && len(q.Args) > 1 {
+	if (name == "acl" || name == "client" || name == "command" || name == "sentinel") && len(q.Args) > 1 {
 		name += "|" + wire.Lower(q.Args[1])
 	}
 	cmd, known := c.server.commands[name]
@@ -173,6 +192,9 @@ func runHello(c *conn, args [][]byte) {
 	w.Array(0)
 }
 
+// runIgnored accepts a setting that libraries send to every server, and that means nothing without keys.
+func runIgnored(c *conn, _ [][]byte) { c.writer.OK() }
+
 func runQuit(c *conn, _ [][]byte) {
 	c.writer.OK()
 	c.quit = true
@@ -236,7 +258,7 @@ func runInfo(c *conn, args [][]byte) {
 		masters := c.masters()
 		fmt.Fprintf(&text, "# Sentinel\r\nsentinel_masters:%d\r\nsentinel_tilt:0\r\n", len(masters))
 		for i, m := range masters {
-			fmt.Fprintf(&text, "master%d:name=%s,status=ok,address=%s,slaves=0,sentinels=%d\r\n", i, m.name, m.addr, len(m.others)+1)
+			fmt.Fprintf(&text, "master%d:name=%s,status=ok,address=%s,slaves=%d,sentinels=%d\r\n", i, m.name, m.addr, len(m.replicas), len(m.others)+1)
 		}
 		sections = append(sections, text.String())
 	}

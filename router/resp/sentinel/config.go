@@ -30,9 +30,10 @@ const (
 type Config struct {
 	// Self is this router.
 	Self Router
-	// Routers returns those that serve clients now, with or without Self. It must not block.
-	Routers func() []Router
-	// AwaitRouters delays the first clients until the other routers have answered.
+	// Routers returns those that serve clients now, with or without Self. It must not block. While
+	// the list is not current, the masters stay as they are, and questions about them wait.
+	Routers func() (serving []Report, current bool)
+	// AwaitRouters delays the first clients until the other routers are known.
 	AwaitRouters func()
 	// Guard identifies clients, and has the namespaces.
 	Guard *guard.Guard

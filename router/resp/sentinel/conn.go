@@ -28,7 +28,7 @@ type conn struct {
 
 	name               string
 	channels, patterns []string
-	announced          *group // the last one with a master that a subscriber has learned of
+	announced          *view // the last one with a master that a subscriber has learned of
 	quit               bool
 
 	woken, stopping atomic.Bool

@@ -1,18 +1,20 @@
 // Package sentinel serves the discovery part of Redis Sentinel, so that Redis clients find a router
 // that runs, and move to another when it fails.
 //
-// A master's name is a namespace, and its address is the Redis port of one router. Each router
-// chooses that one by rendezvous hashing over the routers that answer it. Routers that reach the
-// same others therefore agree without a vote, and without the placement driver. Safety does not
-// depend on their agreement, because any router serves any namespace.
+// A master's name is a namespace, and its address is the Redis port of one router. That router
+// stays the master while it serves, because libraries repeat the commands in flight when they are
+// moved. Routers tell each other their choices, and so agree without the placement driver. Safety
+// does not depend on their agreement, because any router serves any namespace.
 //
 //	file         holds                                      state belongs to
 //	server.go    the listener and the connections           the Server
 //	group.go     the routers that serve, and the hashing    none: a group is immutable
+//	view.go      the choice of masters                      none: a view is immutable
 //	conn.go      reading, writing and waking                the connection's goroutine
 //	commands.go  the table of commands; login
+//	describe.go  CLIENT INFO, ACL WHOAMI and COMMAND
 //	masters.go   SENTINEL, and the names that a user sees
-//	events.go    subscriptions, and +switch-master
+//	events.go    subscriptions, and the events of a change
 //
 // It stores no keys, and must not import resp.
 package sentinel

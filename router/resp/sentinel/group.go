@@ -1,7 +1,6 @@
 package sentinel
 
 import (
-	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
 	"encoding/hex"
@@ -11,6 +10,8 @@ import (
 // Router is how clients reach a router.
 type Router struct {
 	RedisAddr, SentinelAddr string
+	// ReplicaAddr is the Redis port that calls itself a replica, or "".
+	ReplicaAddr string
 	// Namespace is that of its clients whose users have none.
 	Namespace string
 }
@@ -22,23 +23,32 @@ func runID(addr string) string {
 }
 
 // group is the routers that can replace each other, in the order of their addresses.
-type group struct{ routers []Router }
+type group []Router
 
-// newGroup leaves out the routers with another default namespace, where the same client would
-// find other keys.
-func newGroup(self Router, serving []Router) *group {
-	routers := slices.DeleteFunc(slices.Clone(serving), func(r Router) bool { return r.Namespace != self.Namespace })
-	slices.SortFunc(routers, func(a, b Router) int {
-		return cmp.Or(cmp.Compare(a.RedisAddr, b.RedisAddr), cmp.Compare(a.SentinelAddr, b.SentinelAddr))
-	})
-	return &group{slices.Compact(routers)} // routers behind a load balancer share their addresses
+func (g group) serves(redisAddr string) bool {
+	return slices.ContainsFunc(g, func(r Router) bool { return r.RedisAddr == redisAddr })
 }
 
-// master returns the Redis address for a namespace, or "" if no router serves. The loss of a router
-// moves only its own namespaces. Routers of all releases must compute the same weights.
-func (g *group) master(namespace string) (addr string) {
+// replicas includes the port of the master's own router, so that the last router serves all clients.
+func (g group) replicas() (addrs []string) {
+	for _, r := range g {
+		if r.ReplicaAddr != "" {
+			addrs = append(addrs, r.ReplicaAddr)
+		}
+	}
+	return addrs
+}
+
+// without returns the routers that the other group lacks.
+func (g group) without(other group) group {
+	return slices.DeleteFunc(slices.Clone(g), func(r Router) bool { return slices.Contains(other, r) })
+}
+
+// preferred returns the Redis address for a namespace that needs a master, by rendezvous hashing.
+// Routers of all releases must compute the same weights.
+func (g group) preferred(namespace string) (addr string) {
 	var highest uint64
-	for _, r := range g.routers {
+	for _, r := range g {
 		sum := sha256.Sum256([]byte(namespace + " " + r.RedisAddr))
 		if weight := binary.BigEndian.Uint64(sum[:]); weight >= highest {
 			highest, addr = weight, r.RedisAddr
@@ -48,6 +58,6 @@ func (g *group) master(namespace string) (addr string) {
 }
 
 // others returns the routers with another Sentinel address than that of self.
-func (g *group) others(self Router) []Router {
-	return slices.DeleteFunc(slices.Clone(g.routers), func(r Router) bool { return r.SentinelAddr == self.SentinelAddr })
+func (g group) others(self Router) []Router {
+	return slices.DeleteFunc(slices.Clone(g), func(r Router) bool { return r.SentinelAddr == self.SentinelAddr })
 }

@@ -35,20 +35,20 @@ func (c *conn) names() []name {
 type master struct {
 	name, addr string
 	others     []Router // the other Sentinels
+	replicas   []string
 }
 
 // masters returns those of the client's names that are wanted, or all. There are none while no router serves.
 func (c *conn) masters(wanted ...string) (masters []master) {
 	names := c.names()
-	if len(names) == 0 {
-		return nil
+	if len(wanted) > 0 {
+		names = slices.DeleteFunc(names, func(n name) bool { return !slices.Contains(wanted, n.name) })
 	}
-	c.server.config.AwaitRouters()
-	g := c.server.currentGroup()
-	others := g.others(c.server.config.Self)
+	v := c.server.awaitView(names)
+	others, replicas := v.routers.others(c.server.config.Self), v.routers.replicas()
 	for _, n := range names {
-		if len(g.routers) > 0 && (len(wanted) == 0 || slices.Contains(wanted, n.name)) {
-			masters = append(masters, master{n.name, g.master(n.namespace), others})
+		if addr := v.master(n.namespace); v.routers.serves(addr) {
+			masters = append(masters, master{n.name, addr, others, replicas})
 		}
 	}
 	return masters
@@ -86,11 +86,19 @@ func ofMaster(write func(*conn, master)) func(*conn, [][]byte) {
 
 func writeMaster(c *conn, m master) {
 	c.writeInstance(m.name, m.addr, "master",
-		"role-reported", "master", "config-epoch", "0", "num-slaves", "0", "num-other-sentinels", strconv.Itoa(len(m.others)), "quorum", "1")
+		"role-reported", "master", "config-epoch", "0", "num-slaves", strconv.Itoa(len(m.replicas)),
+		"num-other-sentinels", strconv.Itoa(len(m.others)), "quorum", "1")
 }
 
-// writeReplicas lists none, because libraries expect a replica to say so in ROLE.
-func writeReplicas(c *conn, _ master) { c.writer.Array(0) }
+func writeReplicas(c *conn, m master) {
+	host, port, _ := net.SplitHostPort(m.addr)
+	c.writer.Array(len(m.replicas))
+	for _, addr := range m.replicas {
+		c.writeInstance(addr, addr, "slave",
+			"role-reported", "slave", "master-link-down-time", "0", "master-link-status", "ok", "master-host", host, "master-port", port,
+			"slave-priority", "100", "slave-repl-offset", "0")
+	}
+}
 
 func writeSentinels(c *conn, m master) {
 	c.writer.Array(len(m.others))

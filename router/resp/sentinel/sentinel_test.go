@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"regexp"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -43,7 +44,12 @@ func startWith(t *testing.T, c sentinel.Config, routers []sentinel.Router) *fixt
 	}
 	f := &fixture{t: t}
 	f.routers.Store(&routers)
-	c.Routers = func() []sentinel.Router { return *f.routers.Load() }
+	c.Routers = func() (reports []sentinel.Report, current bool) {
+		for _, r := range *f.routers.Load() {
+			reports = append(reports, sentinel.Report{Router: r})
+		}
+		return reports, true
+	}
 	c.AwaitRouters, c.MaxClients = func() {}, 4
 	f.Server = sentinel.New(l, c)
 	ended := make(chan error)
@@ -107,6 +113,10 @@ func TestRepliesHaveTheFormsThatLibrariesRead(t *testing.T) {
 		"sentinel master other", "-ERR No such master with that name",
 		"sentinel masters", "*1 *20 name mymaster ip ::1 port 1 runid",
 		"sentinel slaves mymaster", "*0", "sentinel replicas mymaster", "*0",
+		"sentinel get-primary-addr-by-name mymaster", "*2 ::1 1", "sentinel primaries", "*1 *20", "sentinel primary mymaster", "*20",
+		"client tracking on optin", "+OK", "client no-evict on", "+OK", "client info", "id=1 addr=", "client list", "id=1 addr=",
+		"acl whoami", "default", "command count", ":14", "command", "*14 *10 acl :-2", "command list", "*14 acl auth", "command docs", "*0",
+		"command info role get", "*2 *10 role :1 *0 :0 :0 :0 *0 *0 *0 *0 $-1",
 		"sentinel ckquorum mymaster", "+OK 2 usable",
 		"role", "*2 sentinel *1 mymaster",
 		"info sentinel", "# Sentinel sentinel_masters:1",
@@ -151,13 +161,13 @@ func TestSubscribersLearnOfEachMove(t *testing.T) {
 	f := start(t, guard.Open(), three[0], three[0])
 	resp2, resp3 := f.dial(), f.dial()
 	resp2.expect("subscribe +switch-master", "*3 subscribe +switch-master :1", "ping", "*2 pong", "role", "-ERR Can't execute")
-	resp3.expect("hello 3", "%6", "psubscribe *", ">3 psubscribe * :1", "role", "*2 sentinel")
+	resp3.expect("hello 3", "%6", "psubscribe +sw*", ">3 psubscribe +sw* :1", "role", "*2 sentinel")
 	expectEvent := func(event string) {
 		t.Helper()
 		if got := words(resp2.Answer()); got != "*3 message +switch-master "+event {
 			t.Errorf("RESP2 got %q", got)
 		}
-		if got := words(resp3.Answer()); got != ">4 pmessage * +switch-master "+event {
+		if got := words(resp3.Answer()); got != ">4 pmessage +sw* +switch-master "+event {
 			t.Errorf("RESP3 got %q", got)
 		}
 	}
@@ -171,6 +181,29 @@ func TestSubscribersLearnOfEachMove(t *testing.T) {
 	f.Drain(t.Context())
 	expectEvent("mymaster b 1 ::1 1")
 	resp2.expectClosed()
+}
+
+func TestAFailoverHasTheEventsOfRedisAndAReturnMovesNoClient(t *testing.T) {
+	a := sentinel.Router{RedisAddr: "a:1", SentinelAddr: "a:2", ReplicaAddr: "a:3"}
+	b := three[1]
+	f := start(t, guard.Open(), b, a)
+	c := f.dial()
+	c.expect("sentinel replicas mymaster", "*1 *24 name a:3 ip a port 3 runid", "psubscribe *", "*3")
+	expectEvents := func(routers []sentinel.Router, events ...string) {
+		t.Helper()
+		f.routers.Store(&routers)
+		for _, want := range events {
+			got := regexp.MustCompile("[0-9a-f]{40}").ReplaceAllString(words(c.Answer()), "ID")
+			if got != "*4 pmessage * "+want {
+				t.Errorf("got %q, want %q", got, want)
+			}
+		}
+		c.expect("ping", "*2 pong")
+	}
+	expectEvents([]sentinel.Router{b},
+		"+sdown master mymaster a 1", "+odown master mymaster a 1 #quorum 1/1", "+switch-master mymaster a 1 b 1",
+		"+sdown sentinel ID a 2 @ mymaster b 1", "+sdown slave a:3 a 3 @ mymaster b 1")
+	expectEvents([]sentinel.Router{a, b}, "+sentinel sentinel ID a 2 @ mymaster b 1", "+slave slave a:3 a 3 @ mymaster b 1")
 }
 
 func TestAUserLearnsOnlyOfItsNamespace(t *testing.T) {

@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/miruvor/miruvor/internal/listen"
+	"github.com/miruvor/miruvor/proto/relaypb"
 )
 
 // Server answers Sentinel's clients.
@@ -29,13 +30,14 @@ type Server struct {
 	goroutines sync.WaitGroup
 
 	mu    sync.Mutex
-	group *group // replaced when it changes
+	view  atomic.Pointer[view] // only a change needs mu
 	conns map[*conn]struct{}
 }
 
 // New takes over a listener. Serve or Close must follow.
 func New(l net.Listener, c Config) *Server {
-	s := &Server{config: c, listener: listen.Limit(l, c.MaxClients), commands: newCommands(), group: &group{}, conns: map[*conn]struct{}{}}
+	s := &Server{config: c, listener: listen.Limit(l, c.MaxClients), commands: newCommands(), conns: map[*conn]struct{}{}}
+	s.view.Store(&view{})
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	return s
 }
@@ -86,33 +88,56 @@ func (s *Server) followRouters() {
 	for {
 		select {
 		case <-tick.C:
-			s.currentGroup()
+			s.refresh()
 		case <-s.ctx.Done():
 			return
 		}
 	}
 }
 
-// currentGroup returns the routers that serve now. After a change it wakes the subscribers.
-func (s *Server) currentGroup() *group {
+// refresh updates the view, unless the list of routers is not current. After a change it wakes the subscribers.
+func (s *Server) refresh(wanted ...name) (current bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	next := newGroup(s.config.Self, s.config.Routers())
-	if slices.Equal(next.routers, s.group.routers) {
-		return s.group
+	reports, current := s.config.Routers()
+	if !current {
+		return false
 	}
-	s.group = next
-	for c := range s.conns {
-		c.wake()
+	old := s.view.Load()
+	next := old.next(s.config.Self, reports, s.config.Guard.Policy(), wanted)
+	s.view.Store(next)
+	if next.choices != old.choices || !slices.Equal(next.routers, old.routers) {
+		for c := range s.conns {
+			c.wake()
+		}
 	}
-	return next
+	return true
 }
+
+// awaitView returns a current view, in which the names have masters if a router serves.
+func (s *Server) awaitView(names []name) *view {
+	if len(names) == 0 {
+		return s.view.Load()
+	}
+	s.config.AwaitRouters()
+	for !s.refresh(names...) {
+		select {
+		case <-time.After(refreshInterval):
+		case <-s.ctx.Done():
+			return &view{}
+		}
+	}
+	return s.view.Load()
+}
+
+// Choices returns the masters that this Sentinel names, for the other routers. It does not block.
+func (s *Server) Choices() *relaypb.Choices { return s.view.Load().choices }
 
 // Drain sends subscribers the last change, which names the successors of this router, and closes.
 func (s *Server) Drain(ctx context.Context) {
 	defer s.Close()
 	_ = s.listener.Close() // it may be closed already
-	s.currentGroup()
+	s.refresh()
 	s.mu.Lock()
 	conns := slices.Collect(maps.Keys(s.conns))
 	s.mu.Unlock()
@@ -146,7 +171,7 @@ func (s *Server) Register(r prometheus.Registerer) {
 	}
 	r.MustRegister(
 		gauge("clients", "Sentinel clients that are connected.", s.listener.Open),
-		gauge("routers", "Routers that this one may name as a master, with itself.", func() int64 { return int64(len(s.currentGroup().routers)) }),
+		gauge("routers", "Routers that this one may name as a master, with itself.", func() int64 { return int64(len(s.view.Load().routers)) }),
 		counter("rejected_connections", "Sentinel connections rejected at --redis-max-clients.", s.listener.Rejected),
 		counter("commands", "Commands of Sentinel clients.", s.served.Load),
 		counter("errors", "Commands of Sentinel clients that were answered with an error.", s.failed.Load),

@@ -48,6 +48,7 @@ miruvor.yaml: |
     http-addr: 0.0.0.0:7402
     metrics-addr: 0.0.0.0:7403
     sentinel-addr: 0.0.0.0:7404
+    sentinel-replica-addr: 0.0.0.0:7405
     pd: {{ toJson $drivers }}
     {{- if not (hasKey $values.config "leave-delay") }}
     leave-delay: 5s

@@ -1,0 +1,130 @@
+package sentinel
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/proto/relaypb"
+)
+
+// Report is what a router that serves says of itself.
+type Report struct {
+	Router
+	// Choices is nil for this router, and for one that shares none. A change replaces the pointer.
+	Choices *relaypb.Choices
+}
+
+// view is what this Sentinel says at one time.
+//
+// A namespace gets a master when a client first asks, so the first router of a cluster does not get
+// them all. From then on, the choice of each serving router is a vote, and votes for routers that do
+// not serve are void:
+//
+//  1. The most votes win. So a starting router adopts the present master, and one that has lost
+//     sight of the master does not move the clients of the others.
+//  2. In a tie the higher epoch wins. So a router that was replaced while frozen yields.
+//  3. Without a vote the hash chooses, in a new epoch. So routers that notice a loss at the same
+//     time name the same successor.
+type view struct {
+	reports []Report
+	policy  *access.Policy
+	routers group
+	choices *relaypb.Choices
+}
+
+// master returns the Redis address for a namespace, or "" if none was chosen.
+func (v *view) master(namespace string) string { return v.choice(namespace).GetRedisAddr() }
+
+func (v *view) choice(namespace string) *relaypb.Choice { return v.choices.GetMasters()[namespace] }
+
+// next returns the view after new reports, in which the wanted names have masters. It may be v.
+func (v *view) next(self Router, reports []Report, policy *access.Policy, wanted []name) *view {
+	reports = interchangeable(self, reports)
+	missing := map[string]bool{}
+	for _, n := range wanted {
+		if v.master(n.namespace) == "" && len(reports) > 0 {
+			missing[n.namespace] = true
+		}
+	}
+	if len(missing) == 0 && policy == v.policy && slices.Equal(reports, v.reports) {
+		return v
+	}
+
+	next := &view{reports: reports, policy: policy, choices: v.choices}
+	for _, r := range reports {
+		next.routers = append(next.routers, r.Router)
+	}
+	next.routers = slices.Compact(next.routers) // routers behind a load balancer share their addresses
+	masters := map[string]*relaypb.Choice{}
+	for _, namespace := range namespaces(self, policy) {
+		if c := next.choose(self, namespace, v.choice(namespace), missing[namespace]); c != nil {
+			masters[namespace] = c
+		}
+	}
+	if !maps.EqualFunc(masters, v.choices.GetMasters(), sameChoice) {
+		next.choices = &relaypb.Choices{Version: v.choices.GetVersion() + 1, Masters: masters}
+	}
+	return next
+}
+
+// interchangeable sorts the reports. It leaves out the routers with another default namespace, where
+// the same client would find other keys.
+func interchangeable(self Router, reports []Report) []Report {
+	reports = slices.DeleteFunc(slices.Clone(reports), func(r Report) bool { return r.Namespace != self.Namespace })
+	slices.SortFunc(reports, func(a, b Report) int {
+		return cmp.Or(cmp.Compare(a.RedisAddr, b.RedisAddr), cmp.Compare(a.SentinelAddr, b.SentinelAddr), cmp.Compare(a.ReplicaAddr, b.ReplicaAddr))
+	})
+	return reports
+}
+
+// namespaces returns those that can have a master, which bounds the choices.
+func namespaces(self Router, policy *access.Policy) []string {
+	all := []string{self.Namespace}
+	if policy != nil {
+		for _, n := range policy.Record().Namespaces {
+			all = append(all, n.Name)
+		}
+	}
+	return all
+}
+
+func sameChoice(a, b *relaypb.Choice) bool { return a.RedisAddr == b.RedisAddr && a.Epoch == b.Epoch }
+
+// choose returns the master of a namespace, or nil if it needs none. own is this router's last choice.
+func (v *view) choose(self Router, namespace string, own *relaypb.Choice, wanted bool) *relaypb.Choice {
+	var votes []*relaypb.Choice
+	for _, r := range v.reports {
+		if c := r.Choices.GetMasters()[namespace]; c != nil {
+			votes = append(votes, c)
+		}
+	}
+	if own != nil {
+		if !slices.Contains(v.routers, self) {
+			// This router may have replaced the others only because it was being cut off itself.
+			own = &relaypb.Choice{RedisAddr: own.RedisAddr}
+		}
+		votes = append(votes, own)
+	}
+	if len(v.routers) == 0 {
+		return own
+	}
+
+	var lastEpoch uint64
+	counts := map[string]int{}
+	for _, c := range votes {
+		lastEpoch = max(lastEpoch, c.Epoch)
+		counts[c.RedisAddr]++
+	}
+	votes = slices.DeleteFunc(votes, func(c *relaypb.Choice) bool { return !v.routers.serves(c.RedisAddr) })
+	if len(votes) == 0 {
+		if own == nil && !wanted {
+			return nil // the master may be a router that this one has yet to meet
+		}
+		return &relaypb.Choice{RedisAddr: v.routers.preferred(namespace), Epoch: lastEpoch + 1}
+	}
+	return slices.MaxFunc(votes, func(a, b *relaypb.Choice) int {
+		return cmp.Or(cmp.Compare(counts[a.RedisAddr], counts[b.RedisAddr]), cmp.Compare(a.Epoch, b.Epoch), cmp.Compare(a.RedisAddr, b.RedisAddr))
+	})
+}
