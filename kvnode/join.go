@@ -33,28 +33,32 @@ func (n *Node) openPD() error {
 	return err
 }
 
-// join registers this boot with the placement driver. A store that has an ID does not wait for
-// the response: its replicas start once the placement driver or enough peers have accepted
-// this boot (R1).
+// join waits until the placement driver has given a new store its ID.
 func (n *Node) join(ctx context.Context) error {
-	if n.local.Identity.Store == 0 {
-		n.setPhase("waiting for a placement driver to admit this new store")
-		if err := n.checkLogPlace(ctx); err != nil {
-			return err
-		}
-		return n.register(ctx)
+	n.setPhase("waiting for a placement driver to admit this new store")
+	if err := n.checkLogPlace(ctx); err != nil {
+		return err
 	}
+	return n.register(ctx)
+}
+
+// registerInBackground registers a boot of a store that has an ID. Its replicas start once the
+// placement driver or enough peers have accepted the boot (R1). The store must be open: only then
+// will its later boots list this one as an ancestor.
+func (n *Node) registerInBackground(ctx context.Context) {
 	n.loops.Go(func() {
 		if err := n.register(ctx); err != nil && ctx.Err() == nil {
 			n.fail(err)
 		}
 	})
-	return nil
 }
 
 func (n *Node) register(ctx context.Context) error {
 	n.pd.Bind(ident.ClusterID(n.local.Identity.Cluster)) // zero in a new directory
 	r, err := n.pd.Register(ctx, n.registration())
+	if verdict := verdictOfPD(err); verdict != nil {
+		return n.refusedAsOldCopy("the placement driver", verdict)
+	}
 	if err != nil {
 		return fmt.Errorf("register with the placement driver: %w", err)
 	}
@@ -77,7 +81,7 @@ func (n *Node) registration() *pdpb.RegisterRequest {
 	return &pdpb.RegisterRequest{
 		Cluster: n.local.Identity.Cluster, Store: n.local.Identity.Store,
 		DirectoryId: n.local.Identity.DirectoryId,
-		Boot:        n.local.Boot.Boot, Nonce: n.local.Boot.Nonce,
+		Boot:        n.local.Boot.Boot, Nonce: n.local.Boot.Nonce, Ancestors: n.local.Boot.Ancestors,
 		Addr: n.Addr(), MetricsAddr: n.MetricsAddr(), Labels: n.config.Labels,
 		NewestLevel: uint32(level.Newest),
 	}
@@ -144,7 +148,7 @@ func (n *Node) openStore() error {
 		Local: n.local, Engine: n.engine, Network: n.transport,
 		Segments: n.segments, LogDir: n.logDir,
 		Permit: n.permit, Fault: n.fail, Snapshots: n.snapshots, PeerLevel: n.transport.PeerLevel,
-		Sync: n.syncPolicy(), SyncEvery: n.syncEvery(), Stalled: n.stalled, CacheFull: n.cacheFull, Suspect: n.checkDataLoss(),
+		Sync: n.syncPolicy(), SyncEvery: n.syncEvery(), Stalled: n.stalled, CacheFull: n.cacheFull, Suspect: n.local.Suspect(),
 		Leases: n.local.Leases(), Now: n.config.Now, QuiesceAfter: n.quiesceAfter(), NoReadBoost: n.config.NoReadBoost,
 		Workers: n.workers(), Readers: n.readers(), RetainBytes: n.config.RetainBytes, MaxClockSkew: n.config.MaxClockSkew,
 		MaxInFlightBytes: n.config.RequestBytes, MaxShardBytes: n.config.RequestBytes / 4, FeedRetain: n.config.FeedRetain,
@@ -164,13 +168,9 @@ func (n *Node) openStore() error {
 }
 
 func (n *Node) openTransport() error {
-	lives, err := n.local.Lives()
+	known, err := n.local.Lives()
 	if err != nil {
 		return err
-	}
-	known := make(map[ident.StoreID]transport.Life, len(lives))
-	for id, l := range lives {
-		known[id] = transport.Life{Boot: ident.Boot(l.Boot), Nonce: l.Nonce}
 	}
 	creds, err := n.config.TLS.Client()
 	if err != nil {
@@ -178,7 +178,8 @@ func (n *Node) openTransport() error {
 	}
 	n.transport, err = transport.New(transport.Config{
 		Cluster: ident.ClusterID(n.local.Identity.Cluster), Store: ident.StoreID(n.local.Identity.Store),
-		Life: transport.Life{Boot: ident.Boot(n.local.Boot.Boot), Nonce: n.local.Boot.Nonce},
+		Life:      transport.Life{Boot: ident.Boot(n.local.Boot.Boot), Nonce: n.local.Boot.Nonce},
+		Ancestors: n.local.Boot.Ancestors, Synced: n.engine.SyncedSequence,
 		// The store is open before the first handshake.
 		ClusterLevel: func() level.Level { return n.store.ClusterLevel() },
 		Host:         host{n}, Known: known, Credentials: creds, Log: n.config.Log, Metrics: n.config.Metrics,
@@ -219,8 +220,8 @@ type host struct{ *Node }
 func (h host) Deliver(_ ident.StoreID, envelopes []transport.Envelope) { h.store.Deliver(envelopes) }
 
 // Remember implements transport.Host.
-func (h host) Remember(id ident.StoreID, life transport.Life) error {
-	return h.local.SaveLife(id, life.Boot, life.Nonce)
+func (h host) Remember(id ident.StoreID, seen *metapb.BootMark) error {
+	return h.local.SaveLife(id, seen)
 }
 
 // Answered implements transport.Host. If a peer has seen a later boot of this store, this
@@ -231,9 +232,8 @@ func (h host) Answered(id ident.StoreID, err error) {
 	case !errors.As(err, &refused):
 	case refused.Reason == peerpb.Refusal_REFUSAL_TOO_OLD:
 		h.fail(fmt.Errorf("refused by store %v: %w", id, err))
-	case stale(refused.Reason):
-		h.fail(fmt.Errorf("store %v has met another process with this store's identity: %w; "+
-			"this data directory is a copy or was restored: stop one of the two, and start the other on its own directory", id, err))
+	case verdictOfPeer(refused) != nil:
+		h.fail(h.refusedAsOldCopy("store "+id.String(), verdictOfPeer(refused)))
 	}
 }
 
@@ -262,8 +262,4 @@ func (n *Node) saveAddresses(version uint64, stores []*metapb.Store) {
 	if err := n.local.SaveAddresses(&localpb.Addresses{Version: version, Stores: stores}); err != nil {
 		n.fail(err)
 	}
-}
-
-func stale(r peerpb.Refusal) bool {
-	return r == peerpb.Refusal_REFUSAL_STALE_BOOT || r == peerpb.Refusal_REFUSAL_SECOND_NONCE
 }

@@ -145,13 +145,22 @@ func (n *Node) open(ctx context.Context) error {
 	if err := n.openPD(); err != nil {
 		return err
 	}
-	if err := n.join(ctx); err != nil {
-		return err
+	isNew := n.local.Identity.Store == 0
+	if isNew {
+		if err := n.join(ctx); err != nil {
+			return err
+		}
 	}
 	if err := n.openSegments(); err != nil {
 		return err
 	}
-	return n.openStore()
+	if err := n.openStore(); err != nil {
+		return err
+	}
+	if !isNew {
+		n.registerInBackground(ctx)
+	}
+	return nil
 }
 
 func (n *Node) openEngine() error {
@@ -169,7 +178,10 @@ func (n *Node) openEngine() error {
 	if err != nil {
 		return fmt.Errorf("learn the machine's boot id: %w", err)
 	}
-	n.local, err = store.OpenLocal(n.engine, cmp.Or(n.config.OSBoot, osBoot), rand.Uint64)
+	n.local, err = store.OpenLocal(n.engine, store.Start{
+		OSBoot: cmp.Or(n.config.OSBoot, osBoot), Random: rand.Uint64,
+		Suspect: n.checkDataLoss(), RejoinOldCopy: n.config.CopiedRaftLog == segment.DiscardCopies,
+	})
 	return err
 }
 

@@ -120,5 +120,6 @@ func (n *Node) stats() *pdpb.StoreStats {
 	s.LogBytes, s.LogLimitBytes, s.LogState = n.store.LogBytes(), uint64(n.config.RetainBytes), n.store.LogState()
 	s.WriteMicros, s.MaxReplicas = n.store.WriteMicros(), uint32(n.config.MaxReplicas)
 	s.FirstScanPages, s.OverloadRefusals = n.store.FirstScanPages(), n.store.OverloadRefusals()
+	s.SyncedSequence = n.engine.SyncedSequence()
 	return s
 }

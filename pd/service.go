@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/lineage"
 	"github.com/miruvor/miruvor/internal/tlsconfig"
 	"github.com/miruvor/miruvor/internal/untrusted"
 	"github.com/miruvor/miruvor/pd/client"
@@ -87,6 +88,11 @@ func (t *term) register(ctx context.Context, req *pdpb.RegisterRequest) (meta.St
 		return meta.Store{}, err
 	}
 	defer release()
+	t.withView(func(v *cluster.View) { err = v.CheckLineage(req) })
+	if err != nil {
+		t.log.Warn("refused a store", "addr", req.Addr, "cause", err)
+		return meta.Store{}, err
+	}
 	store, err := t.metaTerm.Admit(ctx, t.cluster.ID, req)
 	if err != nil {
 		var refusal meta.Refusal
@@ -209,7 +215,14 @@ func (s *Server) notLeader() error {
 // statusOf converts a term's error to a gRPC status.
 func (s *service) statusOf(t *term, err error) error {
 	var refusal meta.Refusal
+	var oldCopy *lineage.OldCopyError
 	switch {
+	case errors.As(err, &oldCopy):
+		refused, detailErr := status.New(codes.FailedPrecondition, err.Error()+"; "+lineage.Remedy).WithDetails(oldCopy.Detail)
+		if detailErr != nil {
+			return detailErr
+		}
+		return refused.Err()
 	case errors.As(err, &refusal):
 		return status.Error(codes.FailedPrecondition, refusal.Error())
 	case errors.Is(err, meta.ErrDeposed):

@@ -53,7 +53,7 @@ type Config struct {
 	// made together.
 	SpareFamilies int
 
-	// MaxOpenFiles bounds the table files held open; 4096. -1 holds all.
+	// MaxOpenFiles bounds the table files held open; half of the process's limit. -1 holds all.
 	MaxOpenFiles int
 	// BackgroundJobs is how many jobs run at once, one flush and the rest
 	// compactions; the number of usable cores, but 2 to 7.
@@ -76,7 +76,7 @@ func (c Config) withDefaults() Config {
 	c.MaxTotalWALBytes = cmp.Or(c.MaxTotalWALBytes, 64<<20)
 	c.MaxFamilies = cmp.Or(c.MaxFamilies, 256)
 	c.SpareFamilies = cmp.Or(c.SpareFamilies, 64)
-	c.MaxOpenFiles = cmp.Or(c.MaxOpenFiles, 4096)
+	c.MaxOpenFiles = cmp.Or(c.MaxOpenFiles, openFilesWithin(fileLimit()))
 	c.BackgroundJobs = cmp.Or(c.BackgroundJobs, min(max(runtime.GOMAXPROCS(0), 2), maxBackgroundJobs))
 	return c
 }

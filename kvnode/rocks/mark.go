@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 
 	"golang.org/x/sys/unix"
 
@@ -25,6 +26,9 @@ type syncMark struct {
 	file    *os.File
 	version uint64 // of the newest slot
 	noted   uint64 // the sequence number in it
+
+	// highest is the highest sequence number that this process has synced.
+	highest atomic.Uint64
 }
 
 // lostInGap is noted in place of a sequence number when a gap in the logs has
@@ -67,7 +71,7 @@ func openSyncMark(dir string) (*syncMark, error) {
 func (m *syncMark) note(sequence uint64) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if sequence == m.noted {
+	if sequence == m.noted || sequence < m.highest.Load() { // concurrent syncs end in any order
 		return nil
 	}
 	var slot [slotBytes]byte
@@ -81,6 +85,7 @@ func (m *syncMark) note(sequence uint64) error {
 		return err
 	}
 	m.version, m.noted = m.version+1, sequence
+	m.highest.Store(sequence)
 	return nil
 }
 
@@ -101,6 +106,12 @@ func (e *Engine) checkSyncMark() error {
 	}
 	return nil
 }
+
+// Sequence returns RocksDB's latest sequence number.
+func (e *Engine) Sequence() uint64 { return e.db.GetLatestSequenceNumber() }
+
+// SyncedSequence returns the sequence number that the last Sync of this process has covered.
+func (e *Engine) SyncedSequence() uint64 { return e.mark.highest.Load() }
 
 // ErrRegressed is in what Regressed returns.
 var ErrRegressed = errors.New("rocks: the store has lost what was synced")

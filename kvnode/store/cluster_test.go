@@ -132,7 +132,7 @@ func (c *cluster) isolate(id ident.StoreID) {
 
 func (c *cluster) start(id ident.StoreID, e *mem.Engine) {
 	c.t.Helper()
-	local, err := OpenLocal(e, c.osBoot, rand.Uint64)
+	local, err := OpenLocal(e, Start{OSBoot: c.osBoot, Random: rand.Uint64})
 	c.must(err)
 	c.must(local.Admit(7, id))
 	dir := filepath.Join(c.dir, fmt.Sprint(id))

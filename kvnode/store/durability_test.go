@@ -166,7 +166,7 @@ func TestFailedStartAfterCleanStopKeepsReplicaIDs(t *testing.T) {
 	c.write(5)
 	before := c.replicaIDs(1)
 	e := c.end(1, (*Store).Close).ProcessCrash()
-	local, err := OpenLocal(e, "boot", func() uint64 { return 1 }) // and then the process dies
+	local, err := OpenLocal(e, Start{OSBoot: "boot", Random: func() uint64 { return 1 }}) // and then the process dies
 	c.must(err)
 	local.Close()
 	c.start(1, e.ProcessCrash())

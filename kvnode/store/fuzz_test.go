@@ -77,7 +77,7 @@ func FuzzLocal(f *testing.F) {
 			t.Fatal(err)
 		}
 		b.Release()
-		l, err := OpenLocal(e, "boot", func() uint64 { return 4 })
+		l, err := OpenLocal(e, Start{OSBoot: "boot", Random: func() uint64 { return 4 }})
 		if err != nil {
 			return
 		}

@@ -78,7 +78,7 @@ func TestReadFallsBackToReadIndexWhenItsLeaseExpires(t *testing.T) {
 }
 
 func TestLeaseSettingCannotChangeAfterAdmission(t *testing.T) {
-	local, err := OpenLocal(mem.New(mem.Options{}), "boot", rand.Uint64)
+	local, err := OpenLocal(mem.New(mem.Options{}), Start{OSBoot: "boot", Random: rand.Uint64})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -99,7 +99,7 @@ func TestLeaseSettingCannotChangeAfterAdmission(t *testing.T) {
 
 // A store that comes back opens its log while the placement driver admits it.
 func TestSettingsCanBeReadDuringReadmission(t *testing.T) {
-	local, err := OpenLocal(mem.New(mem.Options{}), "boot", rand.Uint64)
+	local, err := OpenLocal(mem.New(mem.Options{}), Start{OSBoot: "boot", Random: rand.Uint64})
 	if err != nil {
 		t.Fatal(err)
 	}

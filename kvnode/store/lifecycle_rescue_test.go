@@ -72,7 +72,7 @@ func TestDiscardedLogsAreQuarantined(t *testing.T) {
 		},
 		"of another data directory": func(c *cluster, _ *mem.Engine) *mem.Engine {
 			e := mem.New(mem.Options{})
-			local, err := OpenLocal(e, c.osBoot, rand.Uint64) // uses up the boot of the files
+			local, err := OpenLocal(e, Start{OSBoot: c.osBoot, Random: rand.Uint64}) // uses up the boot of the files
 			c.must(err)
 			local.Close()
 			return e
@@ -111,7 +111,7 @@ func (c *cluster) awaitSameApplied() {
 
 // resumeOnly is a boot that ends before its first message.
 func (c *cluster) resumeOnly(id ident.StoreID, e *mem.Engine, copies segment.CopyPolicy) error {
-	local, err := OpenLocal(e, c.osBoot, rand.Uint64)
+	local, err := OpenLocal(e, Start{OSBoot: c.osBoot, Random: rand.Uint64})
 	c.must(err)
 	defer local.Close()
 	boot := ident.Boot(local.Boot.Boot)

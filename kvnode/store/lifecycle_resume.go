@@ -90,10 +90,9 @@ func (s *Store) resumeRow(row *localpb.Replica, recovery *segment.Recovery, k re
 	id := ident.ShardID(row.Shard.Id)
 	switch row.State {
 	case localpb.ReplicaState_REPLICA_STATE_RESERVED:
-		s.replicas[id] = &lifecycle{shard: id, phase: phaseReserved, reported: reported{reserved: row}}
-		return false, nil
+		return s.resumeUnstarted(row, phaseReserved, k), nil
 	case localpb.ReplicaState_REPLICA_STATE_BUILDING:
-		return s.resumeBuilding(row, k), nil
+		return s.resumeUnstarted(row, phaseBuilding, k), nil
 	case localpb.ReplicaState_REPLICA_STATE_SEALED:
 		return s.resumeSealed(row, k)
 	case localpb.ReplicaState_REPLICA_STATE_RUNNING:
@@ -113,6 +112,18 @@ func (s *Store) resumeRow(row *localpb.Replica, recovery *segment.Recovery, k re
 	s.workerOf(id).addReplica(h)
 	s.replicas[id] = &lifecycle{shard: id, phase: phaseRunning, reported: reported{running: h}}
 	return uint64(h.raft.Identity().Peer) != former, nil
+}
+
+// resumeUnstarted loads a replica whose ID has never acted. On a suspect disk it may have, so the
+// replica gets a new one (R39).
+func (s *Store) resumeUnstarted(row *localpb.Replica, p phase, k replicaRecords) (renamed bool) {
+	id := ident.ShardID(row.Shard.Id)
+	if s.config.Suspect != nil {
+		s.noteDamage(k, id)
+		row.Peer = uint64(s.newReplicaID())
+	}
+	s.replicas[id] = &lifecycle{shard: id, phase: p, reported: reported{reserved: row}}
+	return s.config.Suspect != nil
 }
 
 // resumeSealed loads a sealed replica. It keeps its unused ID, unless a suspect disk may have

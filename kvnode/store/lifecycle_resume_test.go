@@ -116,7 +116,7 @@ func TestNewerFormatIsReportedAsNewer(t *testing.T) {
 	if err := e.Commit(b, true); err != nil {
 		t.Fatal(err)
 	}
-	local, err := OpenLocal(e, "boot", func() uint64 { return 1 })
+	local, err := OpenLocal(e, Start{OSBoot: "boot", Random: func() uint64 { return 1 }})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -218,7 +218,7 @@ func TestPowerLossIsReportedAfterAFailedStart(t *testing.T) {
 // dieStarting runs a start that writes its files and fails to write the manifest.
 func (c *cluster) dieStarting(id ident.StoreID, e *mem.Engine, dir string) {
 	c.t.Helper()
-	local, err := OpenLocal(e, c.osBoot, func() uint64 { return 1 })
+	local, err := OpenLocal(e, Start{OSBoot: c.osBoot, Random: func() uint64 { return 1 }})
 	c.must(err)
 	segments, err := segment.Open(segment.Options{
 		Path: dir, Boot: ident.Boot(local.Boot.Boot), Workers: 2, BudgetBytes: 32 << 20, FileBytes: c.fileBytes,

@@ -60,64 +60,19 @@ type Local struct {
 }
 
 // OpenLocal reads the local space, creates an identity if there is none, and syncs a new boot
-// record before any message is sent (R1). Random draws the directory ID and nonces.
-func OpenLocal(e engine.Engine, osBootID string, random func() uint64) (*Local, error) {
+// record before any message is sent (R1).
+func OpenLocal(e engine.Engine, start Start) (*Local, error) {
 	view, err := e.View(engine.Local)
 	if err != nil {
 		return nil, fmt.Errorf("open the local space: %w", err)
 	}
-	l := &Local{engine: e, view: view, Identity: &localpb.Identity{}, Boot: &localpb.Boot{}}
-	if err := l.begin(osBootID, random); err != nil {
+	l := &Local{engine: e, view: view, Identity: &localpb.Identity{}}
+	if err := l.begin(start); err != nil {
 		view.Release()
 		return nil, err
 	}
 	return l, nil
 }
-
-func (l *Local) begin(osBootID string, random func() uint64) error {
-	known, err := l.read(identityKey, l.Identity)
-	if err != nil {
-		return err
-	}
-	booted, err := l.read(bootKey, l.Boot)
-	if err != nil {
-		return err
-	}
-	b := l.engine.NewBatch()
-	defer b.Release()
-	if booted {
-		if err := l.readFormer(b); err != nil {
-			return err
-		}
-	}
-	if !known {
-		l.Identity = &localpb.Identity{Format: localFormat, DirectoryId: fmt.Sprintf("%016x%016x", random(), random())}
-		put(b, identityKey, l.Identity)
-	}
-	l.Boot = &localpb.Boot{Format: localFormat, Boot: l.Boot.GetBoot() + 1, Nonce: random(), OsBootId: osBootID}
-	if l.Boot.Boot > ident.MaxBoot {
-		return fmt.Errorf("this directory was started %d times; its replica IDs are exhausted: start the store on an empty directory", ident.MaxBoot)
-	}
-	put(b, bootKey, l.Boot)
-	if err := l.engine.Commit(b, true); err != nil {
-		return fmt.Errorf("record the start of boot %d: %w", l.Boot.Boot, err)
-	}
-	return nil
-}
-
-// readFormer finds the last boot that resumed the logs, by default the previous one.
-func (l *Local) readFormer(b engine.Batch) error {
-	l.Former = &localpb.Boot{}
-	known, err := l.read(formerKey, l.Former)
-	if err == nil && !known {
-		l.Former = proto.CloneOf(l.Boot)
-		put(b, formerKey, l.Former)
-	}
-	return err
-}
-
-// putResumed records that this boot has resumed the logs and noted their damage.
-func (l *Local) putResumed(b engine.Batch) { put(b, formerKey, l.Boot) }
 
 // Close releases the local space.
 func (l *Local) Close() { l.view.Release() }
@@ -175,18 +130,21 @@ func (l *Local) Addresses() (*localpb.Addresses, error) {
 }
 
 // SaveLife persists the newest known boot of another store.
-func (l *Local) SaveLife(store ident.StoreID, boot ident.Boot, nonce uint64) error {
-	life := &localpb.Life{Format: localFormat, Boot: uint64(boot), Nonce: nonce}
+func (l *Local) SaveLife(store ident.StoreID, seen *metapb.BootMark) error {
+	life := &localpb.Life{Format: localFormat, Boot: seen.Boot, Nonce: seen.Nonce, Sequence: seen.Sequence}
 	return l.save(numberedKey(lifePrefix, uint64(store)), life, true)
 }
 
 // Lives returns the newest known boots of other stores.
-func (l *Local) Lives() (map[ident.StoreID]*localpb.Life, error) {
-	lives := map[ident.StoreID]*localpb.Life{}
+func (l *Local) Lives() (map[ident.StoreID]*metapb.BootMark, error) {
+	lives := map[ident.StoreID]*metapb.BootMark{}
 	err := l.each(lifePrefix, func(number uint64, value []byte) error {
 		life := &localpb.Life{}
-		lives[ident.StoreID(number)] = life
-		return parse(value, life)
+		if err := parse(value, life); err != nil {
+			return err
+		}
+		lives[ident.StoreID(number)] = &metapb.BootMark{Boot: life.Boot, Nonce: life.Nonce, Sequence: life.Sequence}
+		return nil
 	})
 	return lives, err
 }

@@ -39,7 +39,7 @@ type singleStore struct {
 
 func newSingleStore(t *testing.T, shards int, budget, retain int64, changes ...func(*Config)) *singleStore {
 	e := mem.New(mem.Options{})
-	local, err := OpenLocal(e, "boot", rand.Uint64)
+	local, err := OpenLocal(e, Start{OSBoot: "boot", Random: rand.Uint64})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -295,6 +295,7 @@ func (s *Store) sendHeartbeats() {
 		to := ident.NewPeerID(store, 1, 1)
 		s.config.Network.Send(store, []transport.Envelope{{
 			From: from, To: to, Nonce: s.config.Local.Boot.Nonce, Clock: s.config.Raft.Clock(), ChecksTerms: true,
+			Synced:  s.config.Engine.SyncedSequence(),
 			Message: raftpb.Message{From: uint64(from), To: uint64(to)},
 		}})
 	}

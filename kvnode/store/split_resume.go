@@ -4,24 +4,11 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/localpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/fsm"
 )
-
-// resumeBuilding loads a child that has not begun. On a suspect disk it may have, so it gets a new
-// ID (R39).
-func (s *Store) resumeBuilding(row *localpb.Replica, k replicaRecords) (renamed bool) {
-	id := ident.ShardID(row.Shard.Id)
-	if s.config.Suspect != nil {
-		s.noteDamage(k, id)
-		row.Peer = uint64(s.newReplicaID())
-	}
-	s.replicas[id] = &lifecycle{shard: id, phase: phaseBuilding, reported: reported{reserved: row}}
-	return s.config.Suspect != nil
-}
 
 // resumeSplits loads the splits of the previous boot, and returns the spaces that they still need.
 // The first review begins the children of a parent that has ended.

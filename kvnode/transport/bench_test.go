@@ -9,6 +9,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/kvnode/transport"
+	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/peerpb"
 )
 
@@ -27,10 +28,10 @@ func (c *counter) Deliver(_ ident.StoreID, envelopes []transport.Envelope) {
 	default:
 	}
 }
-func (c *counter) Remember(ident.StoreID, transport.Life) error { return nil }
-func (c *counter) Answered(ident.StoreID, error)                {}
-func (c *counter) Suspect(ident.StoreID)                        {}
-func (c *counter) Unreachable(ident.StoreID)                    {}
+func (c *counter) Remember(ident.StoreID, *metapb.BootMark) error { return nil }
+func (c *counter) Answered(ident.StoreID, error)                  {}
+func (c *counter) Suspect(ident.StoreID)                          {}
+func (c *counter) Unreachable(ident.StoreID)                      {}
 func (c *counter) Snapshot(context.Context, ident.StoreID, *peerpb.SnapshotHeader, func() (*peerpb.SnapshotChunk, error)) (*peerpb.SnapshotReceived, error) {
 	return nil, errors.ErrUnsupported
 }

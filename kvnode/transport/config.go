@@ -14,6 +14,7 @@ import (
 	"github.com/miruvor/miruvor/internal/dial"
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/proto/metapb"
 )
 
 // MaxFrameBytes is the largest frame that a stream accepts. A larger message is dropped.
@@ -38,7 +39,11 @@ type Config struct {
 	Host    Host
 
 	// Known holds the peers' boots that Host.Remember persisted in earlier runs.
-	Known map[ident.StoreID]Life
+	Known map[ident.StoreID]*metapb.BootMark
+	// Ancestors are the earlier boots of this store's data directory.
+	Ancestors []*metapb.BootMark
+	// Synced returns the last sequence number that this store has synced. It may be nil.
+	Synced func() uint64
 
 	// Newest is the highest feature level that this store reports: level.Newest.
 	Newest level.Level
@@ -77,6 +82,9 @@ func (c Config) withDefaults() Config {
 	positive(&c.Newest, level.Newest)
 	if c.ClusterLevel == nil {
 		c.ClusterLevel = func() level.Level { return level.First }
+	}
+	if c.Synced == nil {
+		c.Synced = func() uint64 { return 0 }
 	}
 	if c.Credentials == nil {
 		c.Credentials = insecure.NewCredentials()

@@ -63,6 +63,8 @@ func readEnvelope(from []byte, e *Envelope) error {
 			e.Dead = append(e.Dead, ident.StoreID(v.number))
 		case envelopeNonce:
 			e.Nonce = v.number
+		case envelopeSynced:
+			e.Synced = v.number
 		case envelopeWant:
 			e.Want = v.number != 0
 		case envelopeClock:

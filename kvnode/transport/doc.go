@@ -5,8 +5,8 @@
 // waits for a peer: a full queue drops messages, and Raft retransmits.
 //
 // A stream begins with a handshake (R1, handshake.go): the sender's hello and the receiver's
-// welcome each carry store ID, boot and nonce. Both sides refuse a boot older than one that
-// they have seen.
+// welcome each carry store ID, boot, nonce and earlier boots. Both sides refuse an old copy of a
+// data directory (lives.go).
 //
 //	goroutine              owns                       reached by
 //	sender (per peer)      its stream and backoff     queue

@@ -27,6 +27,7 @@ const (
 	envelopeClock       = 11<<3 | uint64(protowire.VarintType)
 	envelopeTermCheck   = 12<<3 | uint64(protowire.BytesType)
 	envelopeChecksTerms = 13<<3 | uint64(protowire.VarintType)
+	envelopeSynced      = 14<<3 | uint64(protowire.VarintType)
 )
 
 // frameOverhead is more than a frame adds to the size of its only envelope.
@@ -81,7 +82,7 @@ func (f *outbound) MarshalToSizedBufferVT(to []byte) (int, error) {
 
 // putEnvelope writes e so that it ends at end, and returns where it starts.
 func putEnvelope(to []byte, end int, e *Envelope) (start int, err error) {
-	at := end
+	at := putNumber(to, end, envelopeSynced, e.Synced)
 	if e.ChecksTerms {
 		at = putNumber(to, at, envelopeChecksTerms, 1)
 	}
@@ -155,7 +156,7 @@ func sizeOf(e *Envelope) int {
 		check := e.TermCheck.SizeVT()
 		inner += 1 + sizeVarint(uint64(check)) + check
 	}
-	inner += sizeNumber(e.Nonce) + sizeNumber(e.Clock)
+	inner += sizeNumber(e.Nonce) + sizeNumber(e.Clock) + sizeNumber(e.Synced)
 	return 1 + sizeVarint(uint64(inner)) + inner
 }
 

@@ -1,7 +1,6 @@
 package transport
 
 import (
-	"context"
 	"errors"
 	"fmt"
 
@@ -10,6 +9,8 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/internal/lineage"
+	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/peerpb"
 )
 
@@ -20,6 +21,8 @@ const format = 1
 type Refused struct {
 	Reason peerpb.Refusal
 	Text   string
+	// OldCopy is set if the refused process runs on an old copy of its data directory.
+	OldCopy *metapb.OldCopy
 }
 
 func (r *Refused) Error() string { return r.Text }
@@ -27,7 +30,7 @@ func (r *Refused) Error() string { return r.Text }
 // GRPCStatus makes the refusal travel in the status details of a stream.
 func (r *Refused) GRPCStatus() *status.Status {
 	plain := status.New(codes.FailedPrecondition, r.Text)
-	detailed, err := plain.WithDetails(&peerpb.Refused{Refusal: r.Reason})
+	detailed, err := plain.WithDetails(&peerpb.Refused{Refusal: r.Reason, OldCopy: r.OldCopy})
 	if err != nil {
 		return plain
 	}
@@ -45,7 +48,7 @@ func refusedOf(err error) (*Refused, bool) {
 	}
 	for _, detail := range s.Details() {
 		if d, ok := detail.(*peerpb.Refused); ok {
-			return &Refused{Reason: d.GetRefusal(), Text: s.Message()}, true
+			return &Refused{Reason: d.GetRefusal(), Text: s.Message(), OldCopy: d.GetOldCopy()}, true
 		}
 	}
 	return nil, false
@@ -59,14 +62,14 @@ func refuse(reason peerpb.Refusal, text string, args ...any) error {
 func (c *Config) hello(to ident.StoreID) *peerpb.Hello {
 	return &peerpb.Hello{
 		Format: format, Cluster: uint64(c.Cluster),
-		Store: uint64(c.Store), Boot: uint64(c.Life.Boot), Nonce: c.Life.Nonce,
+		Store: uint64(c.Store), Boot: uint64(c.Life.Boot), Nonce: c.Life.Nonce, Ancestors: c.Ancestors,
 		ToStore: uint64(to), NewestLevel: uint32(c.Newest),
 	}
 }
 
 // welcome answers a hello.
 func (c *Config) welcome() *peerpb.Welcome {
-	return &peerpb.Welcome{Store: uint64(c.Store), Boot: uint64(c.Life.Boot), Nonce: c.Life.Nonce, NewestLevel: uint32(c.Newest)}
+	return &peerpb.Welcome{Store: uint64(c.Store), Boot: uint64(c.Life.Boot), Nonce: c.Life.Nonce, Ancestors: c.Ancestors, NewestLevel: uint32(c.Newest)}
 }
 
 // checkHello validates the fields of h. lives.admit checks that its boot is the newest.
@@ -120,52 +123,6 @@ func validLife(store ident.StoreID, l Life) error {
 
 func lifeOf(boot, nonce uint64) Life { return Life{Boot: ident.Boot(boot), Nonce: nonce} }
 
-// lives holds the newest boot seen of every store (R1).
-type lives struct {
-	remember func(ident.StoreID, Life) error
-
-	// The token in lock guards known. It is a channel so that a wait can be cancelled: remember
-	// writes to disk.
-	lock  chan struct{}
-	known map[ident.StoreID]Life
-}
-
-func newLives(known map[ident.StoreID]Life, remember func(ident.StoreID, Life) error) *lives {
-	l := &lives{remember: remember, lock: make(chan struct{}, 1), known: map[ident.StoreID]Life{}}
-	for store, life := range known {
-		l.known[store] = life
-	}
-	l.lock <- struct{}{}
-	return l
-}
-
-// admit refuses a stale boot, or a second process with the same boot. It persists a newer boot
-// before admitting it.
-func (l *lives) admit(ctx context.Context, store ident.StoreID, life Life) error {
-	select {
-	case <-l.lock:
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-	defer func() { l.lock <- struct{}{} }()
-	newest, seen := l.known[store]
-	switch {
-	case seen && life == newest:
-		return nil
-	case seen && life.Boot < newest.Boot:
-		return staleBoot(store, life, newest)
-	case seen && life.Boot == newest.Boot:
-		return refuse(peerpb.Refusal_REFUSAL_SECOND_NONCE,
-			"store %d comes with boot %d a second time: its data directory was copied and both are running", store, life.Boot)
-	}
-	if err := l.remember(store, life); err != nil {
-		return fmt.Errorf("remember %v of store %d: %w", life, store, err)
-	}
-	l.known[store] = life
-	return nil
-}
-
-func staleBoot(store ident.StoreID, life, newest Life) error {
-	return refuse(peerpb.Refusal_REFUSAL_STALE_BOOT,
-		"store %d comes with boot %d, but boot %d has been seen: its data directory is an old copy", store, life.Boot, newest.Boot)
+func claimOf(h *peerpb.Hello) lineage.Claim {
+	return lineage.Claim{Boot: h.GetBoot(), Nonce: h.GetNonce(), Synced: h.GetSyncedSequence(), Ancestors: h.GetAncestors()}
 }

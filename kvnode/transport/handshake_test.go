@@ -13,6 +13,7 @@ import (
 	"github.com/miruvor/miruvor/internal/hop"
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/kvnode/transport"
+	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/peerpb"
 )
 
@@ -42,7 +43,7 @@ func TestStoresLearnEachOthersBoots(t *testing.T) {
 // Each case is a store 1 that store 2 must not listen to.
 func TestRefusals(t *testing.T) {
 	seen := func(c *transport.Config) {
-		c.Known = map[ident.StoreID]transport.Life{1: {Boot: 8, Nonce: 88}}
+		c.Known = map[ident.StoreID]*metapb.BootMark{1: {Boot: 8, Nonce: 88}}
 	}
 	for name, test := range map[string]struct {
 		sender configure
@@ -136,7 +137,7 @@ func TestAHelloWithoutAValidIdentityIsRefused(t *testing.T) {
 // The dialing store validates its peer too, even if the peer accepts the stream.
 func TestWelcomeFromAStaleBootIsRefused(t *testing.T) {
 	one := start(t, 1, func(c *transport.Config) {
-		c.Known = map[ident.StoreID]transport.Life{2: {Boot: 4, Nonce: 4}}
+		c.Known = map[ident.StoreID]*metapb.BootMark{2: {Boot: 4, Nonce: 4}}
 	})
 	two := start(t, 2, boot(3, 3))
 	one.knows(two)

@@ -10,6 +10,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/lineage"
+	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/peerpb"
 )
 
@@ -23,6 +25,7 @@ type receiver struct {
 type incoming struct {
 	from   ident.StoreID
 	life   Life
+	known  *knownLife
 	frames atomic.Uint64
 
 	// cut is closed when a newer stream of the store takes over, done when the
@@ -91,7 +94,7 @@ func (t *Transport) receive(stream serverStream, welcomed chan<- *incoming) erro
 	if err := t.admit(stream, hello, in); err != nil {
 		return err
 	}
-	defer close(in.done)
+	defer t.endStream(in)
 	welcomed <- in
 	if s := (*t.senders.Load())[in.from]; s != nil {
 		s.retryNow()
@@ -102,11 +105,19 @@ func (t *Transport) receive(stream serverStream, welcomed chan<- *incoming) erro
 	return t.read(stream, in)
 }
 
+// endStream lets a newer stream of the store begin, and persists what this one has told.
+func (t *Transport) endStream(in *incoming) {
+	close(in.done)
+	if err := t.lives.persist(in.from); err != nil {
+		t.config.Log.Warn("cannot record what a store has synced", "peer", uint64(in.from), "error", err)
+	}
+}
+
 // admit answers a hello with nil or the reason to end the stream.
 func (t *Transport) admit(stream serverStream, h *peerpb.Hello, in *incoming) error {
 	err := t.config.checkHello(h)
 	if err == nil {
-		err = t.lives.admit(stream.Context(), in.from, in.life)
+		in.known, err = t.lives.admit(stream.Context(), in.from, claimOf(h))
 	}
 	if err == nil {
 		err = t.replaceStream(in)
@@ -147,7 +158,7 @@ func (t *Transport) replaceStream(in *incoming) error {
 	former := t.inbound[in.from]
 	if former != nil && former.life.Boot > in.life.Boot {
 		t.mu.Unlock()
-		return staleBoot(in.from, in.life, former.life)
+		return checkLineage(in.from, &metapb.BootMark{Boot: uint64(former.life.Boot)}, lineage.Claim{Boot: uint64(in.life.Boot)})
 	}
 	t.inbound[in.from] = in
 	if former != nil {
@@ -177,6 +188,7 @@ func (t *Transport) read(stream serverStream, in *incoming) error {
 		default:
 		}
 		if admitted := t.filter(in.from, frame.envelopes); len(admitted) > 0 {
+			in.known.noteHeartbeats(admitted)
 			t.config.Host.Deliver(in.from, admitted)
 		}
 	}

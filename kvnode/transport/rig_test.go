@@ -23,6 +23,7 @@ import (
 	"github.com/miruvor/miruvor/internal/hop"
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/kvnode/transport"
+	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/peerpb"
 )
 
@@ -35,17 +36,18 @@ const waitTimeout = 20 * time.Second
 
 // host records what the transport tells a store.
 type host struct {
-	refuses     int // a snapshot after so many chunks; 0: never
-	mu          sync.Mutex
-	changed     chan struct{} // closed at every change
-	frames      [][]transport.Envelope
-	from        []ident.StoreID
-	remembered  map[ident.StoreID]transport.Life
-	replies     map[ident.StoreID]error
-	welcomes    map[ident.StoreID]int
-	unreachable map[ident.StoreID]int
-	suspected   ident.StoreID
-	snapshots   []received
+	refuses            int // a snapshot after so many chunks; 0: never
+	mu                 sync.Mutex
+	changed            chan struct{} // closed at every change
+	frames             [][]transport.Envelope
+	from               []ident.StoreID
+	remembered         map[ident.StoreID]transport.Life
+	rememberedSequence uint64
+	replies            map[ident.StoreID]error
+	welcomes           map[ident.StoreID]int
+	unreachable        map[ident.StoreID]int
+	suspected          ident.StoreID
+	snapshots          []received
 
 	forget error         // what Remember returns
 	gate   chan struct{} // if not nil, Deliver waits for a token
@@ -82,11 +84,12 @@ func (h *host) Deliver(from ident.StoreID, envelopes []transport.Envelope) {
 	})
 }
 
-func (h *host) Remember(store ident.StoreID, life transport.Life) error {
+func (h *host) Remember(store ident.StoreID, seen *metapb.BootMark) error {
 	var err error
 	h.change(func() {
 		if err = h.forget; err == nil {
-			h.remembered[store] = life
+			h.remembered[store] = transport.Life{Boot: ident.Boot(seen.Boot), Nonce: seen.Nonce}
+			h.rememberedSequence = seen.Sequence
 		}
 	})
 	return err

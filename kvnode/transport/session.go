@@ -12,6 +12,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/hop"
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/internal/lineage"
 	"github.com/miruvor/miruvor/proto/peerpb"
 )
 
@@ -71,7 +72,8 @@ func (s *sender) handshake(ctx context.Context, cancel context.CancelFunc) (stre
 		return nil, err
 	}
 	life := lifeOf(welcome.GetBoot(), welcome.GetNonce())
-	if err := t.lives.admit(ctx, s.store, life); err != nil {
+	claim := lineage.Claim{Boot: welcome.GetBoot(), Nonce: welcome.GetNonce(), Ancestors: welcome.GetAncestors()}
+	if _, err := t.lives.admit(ctx, s.store, claim); err != nil {
 		return nil, err
 	}
 	s.markConnected(life, level.Of(welcome.GetNewestLevel()))
@@ -84,6 +86,8 @@ func (s *sender) exchange(ctx context.Context) (stream, *peerpb.Welcome, error) 
 		return nil, nil, fmt.Errorf("open a stream: %w", err)
 	}
 	hello := &peerpb.Frame{Hello: s.transport.config.hello(s.store)}
+	// No heartbeat can overtake this hello, unlike that of a snapshot: heartbeats follow it on the stream.
+	hello.Hello.SyncedSequence = s.transport.config.Synced()
 	if err := stream.Send(hello); err != nil && !errors.Is(err, io.EOF) {
 		return nil, nil, fmt.Errorf("send the handshake: %w", err)
 	}

@@ -137,7 +137,7 @@ func (t *Transport) receiveSnapshot(stream snapshotServerStream, chunks *atomic.
 	from := ident.StoreID(header.Hello.GetStore())
 	err = t.config.checkHello(header.Hello)
 	if err == nil {
-		err = t.lives.admit(stream.Context(), from, lifeOf(header.Hello.GetBoot(), header.Hello.GetNonce()))
+		_, err = t.lives.admit(stream.Context(), from, claimOf(header.Hello))
 	}
 	t.noteRefusal(from, err)
 	if err != nil {

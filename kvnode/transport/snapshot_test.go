@@ -8,6 +8,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/kvnode/transport"
+	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/peerpb"
 )
 
@@ -43,7 +44,7 @@ func TestSnapshotIsSentAlongsideMessages(t *testing.T) {
 func TestSnapshotFromAStaleBootIsRefused(t *testing.T) {
 	one := start(t, 1, boot(7, 77))
 	two := start(t, 2, func(c *transport.Config) {
-		c.Known = map[ident.StoreID]transport.Life{1: {Boot: 8, Nonce: 88}}
+		c.Known = map[ident.StoreID]*metapb.BootMark{1: {Boot: 8, Nonce: 88}}
 	})
 	one.knows(two)
 	if _, err := send(t, one, two, 1); err == nil || len(two.host.snapshots) > 0 {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/peerpb"
 )
 
@@ -32,6 +33,8 @@ type Envelope struct {
 	Dead []ident.StoreID
 	// A nonzero Nonce makes the envelope a heartbeat of From's store, with From's boot.
 	Nonce uint64
+	// Synced is, in a heartbeat, the last sequence number that the sender has synced (R1).
+	Synced uint64
 	// Clock is the wall clock of a heartbeat's sender, in ms since 1970.
 	Clock uint64
 	// Want means that From needs an initial snapshot of the generation. There is no message.
@@ -52,7 +55,7 @@ type Host interface {
 	Deliver(from ident.StoreID, envelopes []Envelope)
 	// Remember persists a peer's newer boot for Config.Known. The handshake waits for it, and
 	// fails if it fails.
-	Remember(store ident.StoreID, life Life) error
+	Remember(store ident.StoreID, seen *metapb.BootMark) error
 	// Answered reports a peer's reply to this store's hello: nil or a *Refused. A refused boot
 	// means that this process runs on a stale or copied data directory.
 	Answered(store ident.StoreID, err error)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/lineage"
 	"github.com/miruvor/miruvor/internal/plural"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -65,6 +66,10 @@ func (v *View) missing(s *store, now time.Time) Issue {
 		if p.Kind == pdpb.ProblemFailed {
 			issue.Todo, separator = p.Todo, "; "
 		}
+	}
+	if s.oldCopy != nil {
+		issue.What += fmt.Sprintf("; its last start was refused because %v", s.oldCopy)
+		issue.Todo, separator = lineage.Remedy, "; "
 	}
 	if v.state(s, now) == metapb.StoreState_STORE_STATE_DOWN {
 		issue.Todo += fmt.Sprintf("%sif it will not come back, `miructl store remove %v`", separator, s.id())

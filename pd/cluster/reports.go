@@ -79,8 +79,10 @@ func (v *View) ApplyReport(from Session, report *pdpb.StoreReport, now time.Time
 		s.storeHealth.recordConnect(now)
 	}
 	s.lastReport = now
+	s.oldCopy = nil
 	if report.Stats != nil {
 		s.stats = report.Stats
+		s.synced = max(s.synced, report.Stats.SyncedSequence)
 	}
 	former := s.replicas
 	v.updateHealth(s, report, now)

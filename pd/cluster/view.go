@@ -126,6 +126,10 @@ type store struct {
 	scheduled []*pdpb.Order
 	// newest is the highest feature level that its session reported.
 	newest level.Level
+	// synced is the highest sequence number that the registered boot has reported as synced.
+	synced uint64
+	// oldCopy is why its last registration was refused, nil if it has reported since.
+	oldCopy error
 }
 
 type shard struct {
@@ -198,6 +202,7 @@ func (v *View) ApplyStore(record *metapb.Store, version uint64) {
 	if s.record.GetBoot() != record.Boot || record.State == metapb.StoreState_STORE_STATE_REMOVED {
 		s.session++
 		s.hasFullReport = false
+		s.synced = 0
 	}
 	s.record, s.version = record, version
 	v.storesVersion = max(v.storesVersion, version)

@@ -112,8 +112,8 @@ func TestAFalseIdentityIsRefused(t *testing.T) {
 		want  []string
 	}{
 		{"another cluster", func(r *pdpb.RegisterRequest) { r.Cluster = 0xd2 }, []string{"00000000000000c1", "00000000000000d2"}},
-		{"boot goes back", func(r *pdpb.RegisterRequest) { r.Boot = 4 }, []string{"store 1", "boot 4 after boot 5", "old copy"}},
-		{"second nonce in one boot", func(r *pdpb.RegisterRequest) { r.Nonce = 51 }, []string{"store 1", "both copies run"}},
+		{"boot goes back", func(r *pdpb.RegisterRequest) { r.Boot = 4 }, []string{"store 1", "boot 5 has been seen", "old copy"}},
+		{"second nonce in one boot", func(r *pdpb.RegisterRequest) { r.Nonce = 51 }, []string{"store 1", "another process"}},
 		{"somebody else's id", func(r *pdpb.RegisterRequest) { r.Store = 2 }, []string{"store 2", "y, not x"}},
 		{"an id that was never given", func(r *pdpb.RegisterRequest) { r.Store = 9 }, []string{"store 9 is not registered"}},
 		{"no directory", func(r *pdpb.RegisterRequest) { r.DirectoryId = "" }, []string{"directory_id"}},

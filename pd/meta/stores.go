@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/lineage"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -108,7 +109,7 @@ func (t *Term) admit(ctx context.Context, k known, req *pdpb.RegisterRequest) (S
 }
 
 // check holds the claimed identity against the record: a directory has one
-// store id for ever, a boot is never used twice (R1).
+// store id for ever, and each boot descends from the last one (R1).
 func (k known) check(req *pdpb.RegisterRequest) error {
 	if req.Store != 0 {
 		switch {
@@ -122,15 +123,13 @@ func (k known) check(req *pdpb.RegisterRequest) error {
 	if k.byDirectory == nil {
 		return nil
 	}
-	switch s := k.byDirectory; {
-	case s.State == metapb.StoreState_STORE_STATE_REMOVED:
+	s := k.byDirectory
+	if s.State == metapb.StoreState_STORE_STATE_REMOVED {
 		return refuse("store %d was removed from the cluster; give an empty data directory to join as a new store", s.Id)
-	case req.Boot < s.Boot:
-		return refuse("store %d reports boot %d after boot %d: its data directory is an old copy; "+
-			"start the current one, or give an empty one to join as a new store", s.Id, req.Boot, s.Boot)
-	case req.Boot == s.Boot && req.Nonce != s.Nonce:
-		return refuse("store %d reports boot %d for the second time with another nonce: "+
-			"its data directory was copied and both copies run; stop one and delete it", s.Id, req.Boot)
+	}
+	seen := &metapb.BootMark{Boot: s.Boot, Nonce: s.Nonce}
+	if err := lineage.Check(seen, lineage.Claim{Boot: req.Boot, Nonce: req.Nonce, Ancestors: req.Ancestors}); err != nil {
+		return fmt.Errorf("%w: %w", refuse("store %d", s.Id), err)
 	}
 	return nil
 }

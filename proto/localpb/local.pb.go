@@ -180,7 +180,15 @@ type Boot struct {
 	Boot   uint64                 `protobuf:"varint,2,opt,name=boot,proto3" json:"boot,omitempty"`
 	Nonce  uint64                 `protobuf:"varint,3,opt,name=nonce,proto3" json:"nonce,omitempty"`
 	// /proc/sys/kernel/random/boot_id of the machine.
-	OsBootId      string `protobuf:"bytes,4,opt,name=os_boot_id,json=osBootId,proto3" json:"os_boot_id,omitempty"`
+	OsBootId string `protobuf:"bytes,4,opt,name=os_boot_id,json=osBootId,proto3" json:"os_boot_id,omitempty"`
+	// The earlier boots that other processes may have seen, oldest first.
+	Ancestors []*metapb.BootMark `protobuf:"bytes,5,rep,name=ancestors,proto3" json:"ancestors,omitempty"`
+	// No other process has seen this boot yet.
+	Unannounced bool `protobuf:"varint,6,opt,name=unannounced,proto3" json:"unannounced,omitempty"`
+	// Why synced data may be lost. It passes from boot to boot until the replicas have new IDs.
+	Suspect string `protobuf:"bytes,7,opt,name=suspect,proto3" json:"suspect,omitempty"`
+	// Set if this boot was refused as an old copy.
+	Refusal       *metapb.OldCopy `protobuf:"bytes,8,opt,name=refusal,proto3" json:"refusal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -243,12 +251,42 @@ func (x *Boot) GetOsBootId() string {
 	return ""
 }
 
+func (x *Boot) GetAncestors() []*metapb.BootMark {
+	if x != nil {
+		return x.Ancestors
+	}
+	return nil
+}
+
+func (x *Boot) GetUnannounced() bool {
+	if x != nil {
+		return x.Unannounced
+	}
+	return false
+}
+
+func (x *Boot) GetSuspect() string {
+	if x != nil {
+		return x.Suspect
+	}
+	return ""
+}
+
+func (x *Boot) GetRefusal() *metapb.OldCopy {
+	if x != nil {
+		return x.Refusal
+	}
+	return nil
+}
+
 // Life is the latest known boot of another store.
 type Life struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Format        uint32                 `protobuf:"varint,1,opt,name=format,proto3" json:"format,omitempty"`
-	Boot          uint64                 `protobuf:"varint,2,opt,name=boot,proto3" json:"boot,omitempty"`
-	Nonce         uint64                 `protobuf:"varint,3,opt,name=nonce,proto3" json:"nonce,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Format uint32                 `protobuf:"varint,1,opt,name=format,proto3" json:"format,omitempty"`
+	Boot   uint64                 `protobuf:"varint,2,opt,name=boot,proto3" json:"boot,omitempty"`
+	Nonce  uint64                 `protobuf:"varint,3,opt,name=nonce,proto3" json:"nonce,omitempty"`
+	// A sequence number that the boot has synced.
+	Sequence      uint64 `protobuf:"varint,4,opt,name=sequence,proto3" json:"sequence,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -300,6 +338,13 @@ func (x *Life) GetBoot() uint64 {
 func (x *Life) GetNonce() uint64 {
 	if x != nil {
 		return x.Nonce
+	}
+	return 0
+}
+
+func (x *Life) GetSequence() uint64 {
+	if x != nil {
+		return x.Sequence
 	}
 	return 0
 }
@@ -1008,17 +1053,22 @@ const file_localpb_local_proto_rawDesc = "" +
 	"\n" +
 	"durability\x18\x05 \x01(\v2\x1b.miruvor.meta.v1.DurabilityR\n" +
 	"durability\x12,\n" +
-	"\x05reads\x18\x06 \x01(\v2\x16.miruvor.meta.v1.ReadsR\x05reads\"f\n" +
+	"\x05reads\x18\x06 \x01(\v2\x16.miruvor.meta.v1.ReadsR\x05reads\"\x8f\x02\n" +
 	"\x04Boot\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12\x12\n" +
 	"\x04boot\x18\x02 \x01(\x04R\x04boot\x12\x14\n" +
 	"\x05nonce\x18\x03 \x01(\x04R\x05nonce\x12\x1c\n" +
 	"\n" +
-	"os_boot_id\x18\x04 \x01(\tR\bosBootId\"H\n" +
+	"os_boot_id\x18\x04 \x01(\tR\bosBootId\x127\n" +
+	"\tancestors\x18\x05 \x03(\v2\x19.miruvor.meta.v1.BootMarkR\tancestors\x12 \n" +
+	"\vunannounced\x18\x06 \x01(\bR\vunannounced\x12\x18\n" +
+	"\asuspect\x18\a \x01(\tR\asuspect\x122\n" +
+	"\arefusal\x18\b \x01(\v2\x18.miruvor.meta.v1.OldCopyR\arefusal\"d\n" +
 	"\x04Life\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12\x12\n" +
 	"\x04boot\x18\x02 \x01(\x04R\x04boot\x12\x14\n" +
-	"\x05nonce\x18\x03 \x01(\x04R\x05nonce\"m\n" +
+	"\x05nonce\x18\x03 \x01(\x04R\x05nonce\x12\x1a\n" +
+	"\bsequence\x18\x04 \x01(\x04R\bsequence\"m\n" +
 	"\tAddresses\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12.\n" +
@@ -1116,24 +1166,28 @@ var file_localpb_local_proto_goTypes = []any{
 	(*Entry)(nil),             // 12: miruvor.local.v1.Entry
 	(*metapb.Durability)(nil), // 13: miruvor.meta.v1.Durability
 	(*metapb.Reads)(nil),      // 14: miruvor.meta.v1.Reads
-	(*metapb.Store)(nil),      // 15: miruvor.meta.v1.Store
-	(*metapb.Shard)(nil),      // 16: miruvor.meta.v1.Shard
+	(*metapb.BootMark)(nil),   // 15: miruvor.meta.v1.BootMark
+	(*metapb.OldCopy)(nil),    // 16: miruvor.meta.v1.OldCopy
+	(*metapb.Store)(nil),      // 17: miruvor.meta.v1.Store
+	(*metapb.Shard)(nil),      // 18: miruvor.meta.v1.Shard
 }
 var file_localpb_local_proto_depIdxs = []int32{
 	13, // 0: miruvor.local.v1.Identity.durability:type_name -> miruvor.meta.v1.Durability
 	14, // 1: miruvor.local.v1.Identity.reads:type_name -> miruvor.meta.v1.Reads
-	15, // 2: miruvor.local.v1.Addresses.stores:type_name -> miruvor.meta.v1.Store
-	16, // 3: miruvor.local.v1.Replica.shard:type_name -> miruvor.meta.v1.Shard
-	0,  // 4: miruvor.local.v1.Replica.state:type_name -> miruvor.local.v1.ReplicaState
-	8,  // 5: miruvor.local.v1.Replica.seal:type_name -> miruvor.local.v1.Seal
-	16, // 6: miruvor.local.v1.Split.parent:type_name -> miruvor.meta.v1.Shard
-	7,  // 7: miruvor.local.v1.Split.copies:type_name -> miruvor.local.v1.SplitCopy
-	12, // 8: miruvor.local.v1.Tail.entries:type_name -> miruvor.local.v1.Entry
-	9,  // [9:9] is the sub-list for method output_type
-	9,  // [9:9] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	15, // 2: miruvor.local.v1.Boot.ancestors:type_name -> miruvor.meta.v1.BootMark
+	16, // 3: miruvor.local.v1.Boot.refusal:type_name -> miruvor.meta.v1.OldCopy
+	17, // 4: miruvor.local.v1.Addresses.stores:type_name -> miruvor.meta.v1.Store
+	18, // 5: miruvor.local.v1.Replica.shard:type_name -> miruvor.meta.v1.Shard
+	0,  // 6: miruvor.local.v1.Replica.state:type_name -> miruvor.local.v1.ReplicaState
+	8,  // 7: miruvor.local.v1.Replica.seal:type_name -> miruvor.local.v1.Seal
+	18, // 8: miruvor.local.v1.Split.parent:type_name -> miruvor.meta.v1.Shard
+	7,  // 9: miruvor.local.v1.Split.copies:type_name -> miruvor.local.v1.SplitCopy
+	12, // 10: miruvor.local.v1.Tail.entries:type_name -> miruvor.local.v1.Entry
+	11, // [11:11] is the sub-list for method output_type
+	11, // [11:11] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_localpb_local_proto_init() }

@@ -649,6 +649,122 @@ func (x *Store) GetGivenLabels() map[string]string {
 	return nil
 }
 
+// BootMark is one run of a store's process, and how far its database had come.
+type BootMark struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Boot  uint64                 `protobuf:"varint,1,opt,name=boot,proto3" json:"boot,omitempty"`
+	Nonce uint64                 `protobuf:"fixed64,2,opt,name=nonce,proto3" json:"nonce,omitempty"`
+	// A sequence number of the database, which grows with each write.
+	Sequence      uint64 `protobuf:"varint,3,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BootMark) Reset() {
+	*x = BootMark{}
+	mi := &file_metapb_meta_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BootMark) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BootMark) ProtoMessage() {}
+
+func (x *BootMark) ProtoReflect() protoreflect.Message {
+	mi := &file_metapb_meta_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BootMark.ProtoReflect.Descriptor instead.
+func (*BootMark) Descriptor() ([]byte, []int) {
+	return file_metapb_meta_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *BootMark) GetBoot() uint64 {
+	if x != nil {
+		return x.Boot
+	}
+	return 0
+}
+
+func (x *BootMark) GetNonce() uint64 {
+	if x != nil {
+		return x.Nonce
+	}
+	return 0
+}
+
+func (x *BootMark) GetSequence() uint64 {
+	if x != nil {
+		return x.Sequence
+	}
+	return 0
+}
+
+// OldCopy refuses a store whose data directory lacks what the refusing process has seen of it.
+type OldCopy struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The newest boot of the store that the refusing process has accepted.
+	SeenBoot      uint64 `protobuf:"varint,1,opt,name=seen_boot,json=seenBoot,proto3" json:"seen_boot,omitempty"`
+	Cause         string `protobuf:"bytes,2,opt,name=cause,proto3" json:"cause,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OldCopy) Reset() {
+	*x = OldCopy{}
+	mi := &file_metapb_meta_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OldCopy) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OldCopy) ProtoMessage() {}
+
+func (x *OldCopy) ProtoReflect() protoreflect.Message {
+	mi := &file_metapb_meta_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OldCopy.ProtoReflect.Descriptor instead.
+func (*OldCopy) Descriptor() ([]byte, []int) {
+	return file_metapb_meta_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *OldCopy) GetSeenBoot() uint64 {
+	if x != nil {
+		return x.SeenBoot
+	}
+	return 0
+}
+
+func (x *OldCopy) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
+}
+
 // Fence orders the instructions for a shard: by the placement driver's term, then by number.
 // The shard stores the highest fence and ignores lower ones.
 type Fence struct {
@@ -661,7 +777,7 @@ type Fence struct {
 
 func (x *Fence) Reset() {
 	*x = Fence{}
-	mi := &file_metapb_meta_proto_msgTypes[4]
+	mi := &file_metapb_meta_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -673,7 +789,7 @@ func (x *Fence) String() string {
 func (*Fence) ProtoMessage() {}
 
 func (x *Fence) ProtoReflect() protoreflect.Message {
-	mi := &file_metapb_meta_proto_msgTypes[4]
+	mi := &file_metapb_meta_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -686,7 +802,7 @@ func (x *Fence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fence.ProtoReflect.Descriptor instead.
 func (*Fence) Descriptor() ([]byte, []int) {
-	return file_metapb_meta_proto_rawDescGZIP(), []int{4}
+	return file_metapb_meta_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Fence) GetTerm() uint64 {
@@ -731,7 +847,7 @@ type Formation struct {
 
 func (x *Formation) Reset() {
 	*x = Formation{}
-	mi := &file_metapb_meta_proto_msgTypes[5]
+	mi := &file_metapb_meta_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -743,7 +859,7 @@ func (x *Formation) String() string {
 func (*Formation) ProtoMessage() {}
 
 func (x *Formation) ProtoReflect() protoreflect.Message {
-	mi := &file_metapb_meta_proto_msgTypes[5]
+	mi := &file_metapb_meta_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -756,7 +872,7 @@ func (x *Formation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Formation.ProtoReflect.Descriptor instead.
 func (*Formation) Descriptor() ([]byte, []int) {
-	return file_metapb_meta_proto_rawDescGZIP(), []int{5}
+	return file_metapb_meta_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Formation) GetGeneration() uint32 {
@@ -837,7 +953,7 @@ type Seal struct {
 
 func (x *Seal) Reset() {
 	*x = Seal{}
-	mi := &file_metapb_meta_proto_msgTypes[6]
+	mi := &file_metapb_meta_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -849,7 +965,7 @@ func (x *Seal) String() string {
 func (*Seal) ProtoMessage() {}
 
 func (x *Seal) ProtoReflect() protoreflect.Message {
-	mi := &file_metapb_meta_proto_msgTypes[6]
+	mi := &file_metapb_meta_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -862,7 +978,7 @@ func (x *Seal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Seal.ProtoReflect.Descriptor instead.
 func (*Seal) Descriptor() ([]byte, []int) {
-	return file_metapb_meta_proto_rawDescGZIP(), []int{6}
+	return file_metapb_meta_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Seal) GetState() SealState {
@@ -898,7 +1014,7 @@ type Recovery struct {
 
 func (x *Recovery) Reset() {
 	*x = Recovery{}
-	mi := &file_metapb_meta_proto_msgTypes[7]
+	mi := &file_metapb_meta_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -910,7 +1026,7 @@ func (x *Recovery) String() string {
 func (*Recovery) ProtoMessage() {}
 
 func (x *Recovery) ProtoReflect() protoreflect.Message {
-	mi := &file_metapb_meta_proto_msgTypes[7]
+	mi := &file_metapb_meta_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -923,7 +1039,7 @@ func (x *Recovery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recovery.ProtoReflect.Descriptor instead.
 func (*Recovery) Descriptor() ([]byte, []int) {
-	return file_metapb_meta_proto_rawDescGZIP(), []int{7}
+	return file_metapb_meta_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Recovery) GetDeadStores() []uint64 {
@@ -956,7 +1072,7 @@ type Shard struct {
 
 func (x *Shard) Reset() {
 	*x = Shard{}
-	mi := &file_metapb_meta_proto_msgTypes[8]
+	mi := &file_metapb_meta_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -968,7 +1084,7 @@ func (x *Shard) String() string {
 func (*Shard) ProtoMessage() {}
 
 func (x *Shard) ProtoReflect() protoreflect.Message {
-	mi := &file_metapb_meta_proto_msgTypes[8]
+	mi := &file_metapb_meta_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -981,7 +1097,7 @@ func (x *Shard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Shard.ProtoReflect.Descriptor instead.
 func (*Shard) Descriptor() ([]byte, []int) {
-	return file_metapb_meta_proto_rawDescGZIP(), []int{8}
+	return file_metapb_meta_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Shard) GetId() uint64 {
@@ -1081,7 +1197,7 @@ type Split struct {
 
 func (x *Split) Reset() {
 	*x = Split{}
-	mi := &file_metapb_meta_proto_msgTypes[9]
+	mi := &file_metapb_meta_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1093,7 +1209,7 @@ func (x *Split) String() string {
 func (*Split) ProtoMessage() {}
 
 func (x *Split) ProtoReflect() protoreflect.Message {
-	mi := &file_metapb_meta_proto_msgTypes[9]
+	mi := &file_metapb_meta_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1106,7 +1222,7 @@ func (x *Split) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Split.ProtoReflect.Descriptor instead.
 func (*Split) Descriptor() ([]byte, []int) {
-	return file_metapb_meta_proto_rawDescGZIP(), []int{9}
+	return file_metapb_meta_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Split) GetAttempt() uint64 {
@@ -1227,7 +1343,7 @@ type SplitChild struct {
 
 func (x *SplitChild) Reset() {
 	*x = SplitChild{}
-	mi := &file_metapb_meta_proto_msgTypes[10]
+	mi := &file_metapb_meta_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1239,7 +1355,7 @@ func (x *SplitChild) String() string {
 func (*SplitChild) ProtoMessage() {}
 
 func (x *SplitChild) ProtoReflect() protoreflect.Message {
-	mi := &file_metapb_meta_proto_msgTypes[10]
+	mi := &file_metapb_meta_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1252,7 +1368,7 @@ func (x *SplitChild) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitChild.ProtoReflect.Descriptor instead.
 func (*SplitChild) Descriptor() ([]byte, []int) {
-	return file_metapb_meta_proto_rawDescGZIP(), []int{10}
+	return file_metapb_meta_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *SplitChild) GetShard() uint64 {
@@ -1289,7 +1405,7 @@ type Durability struct {
 
 func (x *Durability) Reset() {
 	*x = Durability{}
-	mi := &file_metapb_meta_proto_msgTypes[11]
+	mi := &file_metapb_meta_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1301,7 +1417,7 @@ func (x *Durability) String() string {
 func (*Durability) ProtoMessage() {}
 
 func (x *Durability) ProtoReflect() protoreflect.Message {
-	mi := &file_metapb_meta_proto_msgTypes[11]
+	mi := &file_metapb_meta_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1314,7 +1430,7 @@ func (x *Durability) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Durability.ProtoReflect.Descriptor instead.
 func (*Durability) Descriptor() ([]byte, []int) {
-	return file_metapb_meta_proto_rawDescGZIP(), []int{11}
+	return file_metapb_meta_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Durability) GetRaftLog() RaftLog {
@@ -1350,7 +1466,7 @@ type Reads struct {
 
 func (x *Reads) Reset() {
 	*x = Reads{}
-	mi := &file_metapb_meta_proto_msgTypes[12]
+	mi := &file_metapb_meta_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1362,7 +1478,7 @@ func (x *Reads) String() string {
 func (*Reads) ProtoMessage() {}
 
 func (x *Reads) ProtoReflect() protoreflect.Message {
-	mi := &file_metapb_meta_proto_msgTypes[12]
+	mi := &file_metapb_meta_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1375,7 +1491,7 @@ func (x *Reads) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reads.ProtoReflect.Descriptor instead.
 func (*Reads) Descriptor() ([]byte, []int) {
-	return file_metapb_meta_proto_rawDescGZIP(), []int{12}
+	return file_metapb_meta_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Reads) GetLease() bool {
@@ -1419,7 +1535,14 @@ const file_metapb_meta_proto_rawDesc = "" +
 	"\x10GivenLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\t\n" +
-	"\a_weight\"3\n" +
+	"\a_weight\"P\n" +
+	"\bBootMark\x12\x12\n" +
+	"\x04boot\x18\x01 \x01(\x04R\x04boot\x12\x14\n" +
+	"\x05nonce\x18\x02 \x01(\x06R\x05nonce\x12\x1a\n" +
+	"\bsequence\x18\x03 \x01(\x04R\bsequence\"<\n" +
+	"\aOldCopy\x12\x1b\n" +
+	"\tseen_boot\x18\x01 \x01(\x04R\bseenBoot\x12\x14\n" +
+	"\x05cause\x18\x02 \x01(\tR\x05cause\"3\n" +
 	"\x05Fence\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\"\x9a\x02\n" +
@@ -1532,7 +1655,7 @@ func file_metapb_meta_proto_rawDescGZIP() []byte {
 }
 
 var file_metapb_meta_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
-var file_metapb_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_metapb_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
 var file_metapb_meta_proto_goTypes = []any{
 	(PeerRole)(0),      // 0: miruvor.meta.v1.PeerRole
 	(StoreState)(0),    // 1: miruvor.meta.v1.StoreState
@@ -1544,33 +1667,35 @@ var file_metapb_meta_proto_goTypes = []any{
 	(*Epoch)(nil),      // 7: miruvor.meta.v1.Epoch
 	(*Peer)(nil),       // 8: miruvor.meta.v1.Peer
 	(*Store)(nil),      // 9: miruvor.meta.v1.Store
-	(*Fence)(nil),      // 10: miruvor.meta.v1.Fence
-	(*Formation)(nil),  // 11: miruvor.meta.v1.Formation
-	(*Seal)(nil),       // 12: miruvor.meta.v1.Seal
-	(*Recovery)(nil),   // 13: miruvor.meta.v1.Recovery
-	(*Shard)(nil),      // 14: miruvor.meta.v1.Shard
-	(*Split)(nil),      // 15: miruvor.meta.v1.Split
-	(*SplitChild)(nil), // 16: miruvor.meta.v1.SplitChild
-	(*Durability)(nil), // 17: miruvor.meta.v1.Durability
-	(*Reads)(nil),      // 18: miruvor.meta.v1.Reads
-	nil,                // 19: miruvor.meta.v1.Store.LabelsEntry
-	nil,                // 20: miruvor.meta.v1.Store.GivenLabelsEntry
+	(*BootMark)(nil),   // 10: miruvor.meta.v1.BootMark
+	(*OldCopy)(nil),    // 11: miruvor.meta.v1.OldCopy
+	(*Fence)(nil),      // 12: miruvor.meta.v1.Fence
+	(*Formation)(nil),  // 13: miruvor.meta.v1.Formation
+	(*Seal)(nil),       // 14: miruvor.meta.v1.Seal
+	(*Recovery)(nil),   // 15: miruvor.meta.v1.Recovery
+	(*Shard)(nil),      // 16: miruvor.meta.v1.Shard
+	(*Split)(nil),      // 17: miruvor.meta.v1.Split
+	(*SplitChild)(nil), // 18: miruvor.meta.v1.SplitChild
+	(*Durability)(nil), // 19: miruvor.meta.v1.Durability
+	(*Reads)(nil),      // 20: miruvor.meta.v1.Reads
+	nil,                // 21: miruvor.meta.v1.Store.LabelsEntry
+	nil,                // 22: miruvor.meta.v1.Store.GivenLabelsEntry
 }
 var file_metapb_meta_proto_depIdxs = []int32{
 	0,  // 0: miruvor.meta.v1.Peer.role:type_name -> miruvor.meta.v1.PeerRole
 	1,  // 1: miruvor.meta.v1.Store.state:type_name -> miruvor.meta.v1.StoreState
-	19, // 2: miruvor.meta.v1.Store.labels:type_name -> miruvor.meta.v1.Store.LabelsEntry
-	20, // 3: miruvor.meta.v1.Store.given_labels:type_name -> miruvor.meta.v1.Store.GivenLabelsEntry
+	21, // 2: miruvor.meta.v1.Store.labels:type_name -> miruvor.meta.v1.Store.LabelsEntry
+	22, // 3: miruvor.meta.v1.Store.given_labels:type_name -> miruvor.meta.v1.Store.GivenLabelsEntry
 	8,  // 4: miruvor.meta.v1.Formation.members:type_name -> miruvor.meta.v1.Peer
 	2,  // 5: miruvor.meta.v1.Seal.state:type_name -> miruvor.meta.v1.SealState
-	13, // 6: miruvor.meta.v1.Seal.recovery:type_name -> miruvor.meta.v1.Recovery
+	15, // 6: miruvor.meta.v1.Seal.recovery:type_name -> miruvor.meta.v1.Recovery
 	6,  // 7: miruvor.meta.v1.Shard.range:type_name -> miruvor.meta.v1.HashRange
-	11, // 8: miruvor.meta.v1.Shard.formation:type_name -> miruvor.meta.v1.Formation
-	12, // 9: miruvor.meta.v1.Shard.seal:type_name -> miruvor.meta.v1.Seal
-	15, // 10: miruvor.meta.v1.Shard.split:type_name -> miruvor.meta.v1.Split
+	13, // 8: miruvor.meta.v1.Shard.formation:type_name -> miruvor.meta.v1.Formation
+	14, // 9: miruvor.meta.v1.Shard.seal:type_name -> miruvor.meta.v1.Seal
+	17, // 10: miruvor.meta.v1.Shard.split:type_name -> miruvor.meta.v1.Split
 	3,  // 11: miruvor.meta.v1.Split.state:type_name -> miruvor.meta.v1.SplitState
-	16, // 12: miruvor.meta.v1.Split.children:type_name -> miruvor.meta.v1.SplitChild
-	10, // 13: miruvor.meta.v1.Split.fence:type_name -> miruvor.meta.v1.Fence
+	18, // 12: miruvor.meta.v1.Split.children:type_name -> miruvor.meta.v1.SplitChild
+	12, // 13: miruvor.meta.v1.Split.fence:type_name -> miruvor.meta.v1.Fence
 	6,  // 14: miruvor.meta.v1.SplitChild.range:type_name -> miruvor.meta.v1.HashRange
 	8,  // 15: miruvor.meta.v1.SplitChild.members:type_name -> miruvor.meta.v1.Peer
 	4,  // 16: miruvor.meta.v1.Durability.raft_log:type_name -> miruvor.meta.v1.RaftLog
@@ -1594,7 +1719,7 @@ func file_metapb_meta_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metapb_meta_proto_rawDesc), len(file_metapb_meta_proto_rawDesc)),
 			NumEnums:      6,
-			NumMessages:   15,
+			NumMessages:   17,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

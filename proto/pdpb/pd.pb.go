@@ -512,6 +512,8 @@ type RegisterRequest struct {
 	Addr        string            `protobuf:"bytes,6,opt,name=addr,proto3" json:"addr,omitempty"`
 	MetricsAddr string            `protobuf:"bytes,7,opt,name=metrics_addr,json=metricsAddr,proto3" json:"metrics_addr,omitempty"`
 	Labels      map[string]string `protobuf:"bytes,8,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The earlier boots of the data directory, oldest first.
+	Ancestors []*metapb.BootMark `protobuf:"bytes,9,rep,name=ancestors,proto3" json:"ancestors,omitempty"`
 	// The highest feature level that the store supports; unset means 1.
 	NewestLevel   uint32 `protobuf:"varint,30,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -600,6 +602,13 @@ func (x *RegisterRequest) GetMetricsAddr() string {
 func (x *RegisterRequest) GetLabels() map[string]string {
 	if x != nil {
 		return x.Labels
+	}
+	return nil
+}
+
+func (x *RegisterRequest) GetAncestors() []*metapb.BootMark {
+	if x != nil {
+		return x.Ancestors
 	}
 	return nil
 }
@@ -1602,8 +1611,10 @@ type StoreStats struct {
 	// the requests that it has refused because they would wait too long.
 	FirstScanPages   uint64 `protobuf:"varint,80,opt,name=first_scan_pages,json=firstScanPages,proto3" json:"first_scan_pages,omitempty"`
 	OverloadRefusals uint64 `protobuf:"varint,81,opt,name=overload_refusals,json=overloadRefusals,proto3" json:"overload_refusals,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// The last sequence number of the database that this boot has synced.
+	SyncedSequence uint64 `protobuf:"varint,82,opt,name=synced_sequence,json=syncedSequence,proto3" json:"synced_sequence,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *StoreStats) Reset() {
@@ -1716,6 +1727,13 @@ func (x *StoreStats) GetFirstScanPages() uint64 {
 func (x *StoreStats) GetOverloadRefusals() uint64 {
 	if x != nil {
 		return x.OverloadRefusals
+	}
+	return 0
+}
+
+func (x *StoreStats) GetSyncedSequence() uint64 {
+	if x != nil {
+		return x.SyncedSequence
 	}
 	return 0
 }
@@ -4757,7 +4775,7 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\n" +
 	"durability\x18\x04 \x01(\v2\x1b.miruvor.meta.v1.DurabilityR\n" +
 	"durability\x12,\n" +
-	"\x05reads\x18\x05 \x01(\v2\x16.miruvor.meta.v1.ReadsR\x05reads\"\xe7\x02\n" +
+	"\x05reads\x18\x05 \x01(\v2\x16.miruvor.meta.v1.ReadsR\x05reads\"\xa0\x03\n" +
 	"\x0fRegisterRequest\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\x04R\acluster\x12\x14\n" +
 	"\x05store\x18\x02 \x01(\x04R\x05store\x12!\n" +
@@ -4766,7 +4784,8 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\x05nonce\x18\x05 \x01(\x04R\x05nonce\x12\x12\n" +
 	"\x04addr\x18\x06 \x01(\tR\x04addr\x12!\n" +
 	"\fmetrics_addr\x18\a \x01(\tR\vmetricsAddr\x12B\n" +
-	"\x06labels\x18\b \x03(\v2*.miruvor.pd.v1.RegisterRequest.LabelsEntryR\x06labels\x12!\n" +
+	"\x06labels\x18\b \x03(\v2*.miruvor.pd.v1.RegisterRequest.LabelsEntryR\x06labels\x127\n" +
+	"\tancestors\x18\t \x03(\v2\x19.miruvor.meta.v1.BootMarkR\tancestors\x12!\n" +
 	"\fnewest_level\x18\x1e \x01(\rR\vnewestLevel\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
@@ -4868,7 +4887,7 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\x04peer\x18\x01 \x01(\x04R\x04peer\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12\x1f\n" +
 	"\vtotal_bytes\x18\x03 \x01(\x04R\n" +
-	"totalBytes\"\xed\x03\n" +
+	"totalBytes\"\x96\x04\n" +
 	"\n" +
 	"StoreStats\x12%\n" +
 	"\x0ecapacity_bytes\x18\x01 \x01(\x04R\rcapacityBytes\x12'\n" +
@@ -4882,7 +4901,8 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\bdisk_low\x18\b \x01(\bR\adiskLow\x12<\n" +
 	"\fbroken_links\x18\t \x03(\v2\x19.miruvor.pd.v1.BrokenLinkR\vbrokenLinks\x12(\n" +
 	"\x10first_scan_pages\x18P \x01(\x04R\x0efirstScanPages\x12+\n" +
-	"\x11overload_refusals\x18Q \x01(\x04R\x10overloadRefusals\"\x83\x01\n" +
+	"\x11overload_refusals\x18Q \x01(\x04R\x10overloadRefusals\x12'\n" +
+	"\x0fsynced_sequence\x18R \x01(\x04R\x0esyncedSequence\"\x83\x01\n" +
 	"\n" +
 	"BrokenLink\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\x04R\x05store\x12\x15\n" +
@@ -5231,15 +5251,16 @@ var file_pdpb_pd_proto_goTypes = []any{
 	nil,                           // 61: miruvor.pd.v1.RegisterRequest.LabelsEntry
 	(*metapb.Durability)(nil),     // 62: miruvor.meta.v1.Durability
 	(*metapb.Reads)(nil),          // 63: miruvor.meta.v1.Reads
-	(*metapb.Store)(nil),          // 64: miruvor.meta.v1.Store
-	(*metapb.Epoch)(nil),          // 65: miruvor.meta.v1.Epoch
-	(*metapb.Peer)(nil),           // 66: miruvor.meta.v1.Peer
-	(*metapb.Fence)(nil),          // 67: miruvor.meta.v1.Fence
-	(*metapb.Shard)(nil),          // 68: miruvor.meta.v1.Shard
-	(*metapb.HashRange)(nil),      // 69: miruvor.meta.v1.HashRange
-	(*AccessPolicy)(nil),          // 70: miruvor.pd.v1.AccessPolicy
-	(*NamespaceUsage)(nil),        // 71: miruvor.pd.v1.NamespaceUsage
-	(*BackupStatus)(nil),          // 72: miruvor.pd.v1.BackupStatus
+	(*metapb.BootMark)(nil),       // 64: miruvor.meta.v1.BootMark
+	(*metapb.Store)(nil),          // 65: miruvor.meta.v1.Store
+	(*metapb.Epoch)(nil),          // 66: miruvor.meta.v1.Epoch
+	(*metapb.Peer)(nil),           // 67: miruvor.meta.v1.Peer
+	(*metapb.Fence)(nil),          // 68: miruvor.meta.v1.Fence
+	(*metapb.Shard)(nil),          // 69: miruvor.meta.v1.Shard
+	(*metapb.HashRange)(nil),      // 70: miruvor.meta.v1.HashRange
+	(*AccessPolicy)(nil),          // 71: miruvor.pd.v1.AccessPolicy
+	(*NamespaceUsage)(nil),        // 72: miruvor.pd.v1.NamespaceUsage
+	(*BackupStatus)(nil),          // 73: miruvor.pd.v1.BackupStatus
 }
 var file_pdpb_pd_proto_depIdxs = []int32{
 	4,  // 0: miruvor.pd.v1.DiscoverRequest.foreign_drivers:type_name -> miruvor.pd.v1.ForeignDriver
@@ -5248,102 +5269,103 @@ var file_pdpb_pd_proto_depIdxs = []int32{
 	62, // 3: miruvor.pd.v1.ClusterSettings.durability:type_name -> miruvor.meta.v1.Durability
 	63, // 4: miruvor.pd.v1.ClusterSettings.reads:type_name -> miruvor.meta.v1.Reads
 	61, // 5: miruvor.pd.v1.RegisterRequest.labels:type_name -> miruvor.pd.v1.RegisterRequest.LabelsEntry
-	7,  // 6: miruvor.pd.v1.RegisterResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
-	64, // 7: miruvor.pd.v1.RegisterResponse.stores:type_name -> miruvor.meta.v1.Store
-	0,  // 8: miruvor.pd.v1.ReplicaReport.state:type_name -> miruvor.pd.v1.ReplicaState
-	65, // 9: miruvor.pd.v1.ReplicaReport.epoch:type_name -> miruvor.meta.v1.Epoch
-	66, // 10: miruvor.pd.v1.ReplicaReport.peers:type_name -> miruvor.meta.v1.Peer
-	17, // 11: miruvor.pd.v1.ReplicaReport.sending:type_name -> miruvor.pd.v1.SnapshotProgress
-	17, // 12: miruvor.pd.v1.ReplicaReport.receiving:type_name -> miruvor.pd.v1.SnapshotProgress
-	67, // 13: miruvor.pd.v1.ReplicaReport.fence:type_name -> miruvor.meta.v1.Fence
-	15, // 14: miruvor.pd.v1.ReplicaReport.followers:type_name -> miruvor.pd.v1.FollowerProgress
-	16, // 15: miruvor.pd.v1.ReplicaReport.sealed:type_name -> miruvor.pd.v1.SealReport
-	12, // 16: miruvor.pd.v1.ReplicaReport.split:type_name -> miruvor.pd.v1.SplitReport
-	14, // 17: miruvor.pd.v1.ReplicaReport.end:type_name -> miruvor.pd.v1.EndProof
-	11, // 18: miruvor.pd.v1.ReplicaReport.txns:type_name -> miruvor.pd.v1.TxnReport
-	1,  // 19: miruvor.pd.v1.SplitReport.stage:type_name -> miruvor.pd.v1.SplitStage
-	13, // 20: miruvor.pd.v1.SplitReport.copies:type_name -> miruvor.pd.v1.CopySummary
-	20, // 21: miruvor.pd.v1.StoreStats.problems:type_name -> miruvor.pd.v1.StoreProblem
-	19, // 22: miruvor.pd.v1.StoreStats.broken_links:type_name -> miruvor.pd.v1.BrokenLink
-	8,  // 23: miruvor.pd.v1.StoreReport.identity:type_name -> miruvor.pd.v1.RegisterRequest
-	10, // 24: miruvor.pd.v1.StoreReport.replicas:type_name -> miruvor.pd.v1.ReplicaReport
-	18, // 25: miruvor.pd.v1.StoreReport.stats:type_name -> miruvor.pd.v1.StoreStats
-	23, // 26: miruvor.pd.v1.Orders.orders:type_name -> miruvor.pd.v1.Order
-	64, // 27: miruvor.pd.v1.Orders.stores:type_name -> miruvor.meta.v1.Store
-	68, // 28: miruvor.pd.v1.Order.shard:type_name -> miruvor.meta.v1.Shard
-	24, // 29: miruvor.pd.v1.Order.reserve:type_name -> miruvor.pd.v1.Reserve
-	25, // 30: miruvor.pd.v1.Order.form:type_name -> miruvor.pd.v1.Form
-	26, // 31: miruvor.pd.v1.Order.create:type_name -> miruvor.pd.v1.Create
-	27, // 32: miruvor.pd.v1.Order.change:type_name -> miruvor.pd.v1.Change
-	29, // 33: miruvor.pd.v1.Order.raise_fence:type_name -> miruvor.pd.v1.RaiseFence
-	30, // 34: miruvor.pd.v1.Order.transfer:type_name -> miruvor.pd.v1.Transfer
-	32, // 35: miruvor.pd.v1.Order.discard:type_name -> miruvor.pd.v1.Discard
-	31, // 36: miruvor.pd.v1.Order.admit:type_name -> miruvor.pd.v1.Admit
-	33, // 37: miruvor.pd.v1.Order.seal:type_name -> miruvor.pd.v1.Seal
-	34, // 38: miruvor.pd.v1.Order.unseal:type_name -> miruvor.pd.v1.Unseal
-	35, // 39: miruvor.pd.v1.Order.prepare_split:type_name -> miruvor.pd.v1.PrepareSplit
-	36, // 40: miruvor.pd.v1.Order.mark:type_name -> miruvor.pd.v1.Mark
-	37, // 41: miruvor.pd.v1.Order.end_shard:type_name -> miruvor.pd.v1.EndShard
-	38, // 42: miruvor.pd.v1.Order.copy_parent:type_name -> miruvor.pd.v1.CopyParent
-	67, // 43: miruvor.pd.v1.Change.fence:type_name -> miruvor.meta.v1.Fence
-	28, // 44: miruvor.pd.v1.Change.changes:type_name -> miruvor.pd.v1.PeerChange
-	2,  // 45: miruvor.pd.v1.PeerChange.kind:type_name -> miruvor.pd.v1.PeerChangeKind
-	67, // 46: miruvor.pd.v1.RaiseFence.fence:type_name -> miruvor.meta.v1.Fence
-	69, // 47: miruvor.pd.v1.Route.range:type_name -> miruvor.meta.v1.HashRange
-	65, // 48: miruvor.pd.v1.Route.epoch:type_name -> miruvor.meta.v1.Epoch
-	66, // 49: miruvor.pd.v1.Route.peers:type_name -> miruvor.meta.v1.Peer
-	39, // 50: miruvor.pd.v1.WatchRoutesRequest.from:type_name -> miruvor.pd.v1.RouteVersion
-	39, // 51: miruvor.pd.v1.RouteUpdate.version:type_name -> miruvor.pd.v1.RouteVersion
-	40, // 52: miruvor.pd.v1.RouteUpdate.routes:type_name -> miruvor.pd.v1.Route
-	64, // 53: miruvor.pd.v1.RouteUpdate.stores:type_name -> miruvor.meta.v1.Store
-	43, // 54: miruvor.pd.v1.RouteUpdate.routers:type_name -> miruvor.pd.v1.RouterReport
-	70, // 55: miruvor.pd.v1.RouteUpdate.access:type_name -> miruvor.pd.v1.AccessPolicy
-	44, // 56: miruvor.pd.v1.RouterReport.state:type_name -> miruvor.pd.v1.RouterState
-	19, // 57: miruvor.pd.v1.RouterState.broken_links:type_name -> miruvor.pd.v1.BrokenLink
-	71, // 58: miruvor.pd.v1.RouterState.namespaces:type_name -> miruvor.pd.v1.NamespaceUsage
-	45, // 59: miruvor.pd.v1.RouterState.mode:type_name -> miruvor.pd.v1.ObservedMode
-	7,  // 60: miruvor.pd.v1.ClusterStatusResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
-	43, // 61: miruvor.pd.v1.ClusterStatusResponse.routers:type_name -> miruvor.pd.v1.RouterReport
-	49, // 62: miruvor.pd.v1.ClusterStatusResponse.details:type_name -> miruvor.pd.v1.Finding
-	60, // 63: miruvor.pd.v1.ClusterStatusResponse.level:type_name -> miruvor.pd.v1.LevelStatus
-	49, // 64: miruvor.pd.v1.ClusterStatusResponse.warnings:type_name -> miruvor.pd.v1.Finding
-	49, // 65: miruvor.pd.v1.ClusterStatusResponse.notices:type_name -> miruvor.pd.v1.Finding
-	72, // 66: miruvor.pd.v1.ClusterStatusResponse.backups:type_name -> miruvor.pd.v1.BackupStatus
-	52, // 67: miruvor.pd.v1.ListStoresResponse.stores:type_name -> miruvor.pd.v1.StoreStatus
-	64, // 68: miruvor.pd.v1.StoreStatus.store:type_name -> miruvor.meta.v1.Store
-	18, // 69: miruvor.pd.v1.StoreStatus.stats:type_name -> miruvor.pd.v1.StoreStats
-	55, // 70: miruvor.pd.v1.ListShardsResponse.shards:type_name -> miruvor.pd.v1.ShardStatus
-	68, // 71: miruvor.pd.v1.ShardStatus.shard:type_name -> miruvor.meta.v1.Shard
-	40, // 72: miruvor.pd.v1.ShardStatus.route:type_name -> miruvor.pd.v1.Route
-	57, // 73: miruvor.pd.v1.ShardStatus.replicas:type_name -> miruvor.pd.v1.ReplicaStatus
-	56, // 74: miruvor.pd.v1.ShardStatus.split:type_name -> miruvor.pd.v1.SplitProgress
-	10, // 75: miruvor.pd.v1.ReplicaStatus.report:type_name -> miruvor.pd.v1.ReplicaReport
-	49, // 76: miruvor.pd.v1.LevelStatus.blockers:type_name -> miruvor.pd.v1.Finding
-	3,  // 77: miruvor.pd.v1.PD.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
-	8,  // 78: miruvor.pd.v1.PD.Register:input_type -> miruvor.pd.v1.RegisterRequest
-	21, // 79: miruvor.pd.v1.PD.Heartbeat:input_type -> miruvor.pd.v1.StoreReport
-	41, // 80: miruvor.pd.v1.PD.WatchRoutes:input_type -> miruvor.pd.v1.WatchRoutesRequest
-	43, // 81: miruvor.pd.v1.PD.AttachRouter:input_type -> miruvor.pd.v1.RouterReport
-	47, // 82: miruvor.pd.v1.PD.ClusterStatus:input_type -> miruvor.pd.v1.ClusterStatusRequest
-	50, // 83: miruvor.pd.v1.PD.ListStores:input_type -> miruvor.pd.v1.ListStoresRequest
-	53, // 84: miruvor.pd.v1.PD.ListShards:input_type -> miruvor.pd.v1.ListShardsRequest
-	58, // 85: miruvor.pd.v1.PD.RecoverShard:input_type -> miruvor.pd.v1.RecoverShardRequest
-	3,  // 86: miruvor.pd.v1.Discovery.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
-	5,  // 87: miruvor.pd.v1.PD.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
-	9,  // 88: miruvor.pd.v1.PD.Register:output_type -> miruvor.pd.v1.RegisterResponse
-	22, // 89: miruvor.pd.v1.PD.Heartbeat:output_type -> miruvor.pd.v1.Orders
-	42, // 90: miruvor.pd.v1.PD.WatchRoutes:output_type -> miruvor.pd.v1.RouteUpdate
-	46, // 91: miruvor.pd.v1.PD.AttachRouter:output_type -> miruvor.pd.v1.RouterAck
-	48, // 92: miruvor.pd.v1.PD.ClusterStatus:output_type -> miruvor.pd.v1.ClusterStatusResponse
-	51, // 93: miruvor.pd.v1.PD.ListStores:output_type -> miruvor.pd.v1.ListStoresResponse
-	54, // 94: miruvor.pd.v1.PD.ListShards:output_type -> miruvor.pd.v1.ListShardsResponse
-	59, // 95: miruvor.pd.v1.PD.RecoverShard:output_type -> miruvor.pd.v1.RecoverShardResponse
-	5,  // 96: miruvor.pd.v1.Discovery.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
-	87, // [87:97] is the sub-list for method output_type
-	77, // [77:87] is the sub-list for method input_type
-	77, // [77:77] is the sub-list for extension type_name
-	77, // [77:77] is the sub-list for extension extendee
-	0,  // [0:77] is the sub-list for field type_name
+	64, // 6: miruvor.pd.v1.RegisterRequest.ancestors:type_name -> miruvor.meta.v1.BootMark
+	7,  // 7: miruvor.pd.v1.RegisterResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
+	65, // 8: miruvor.pd.v1.RegisterResponse.stores:type_name -> miruvor.meta.v1.Store
+	0,  // 9: miruvor.pd.v1.ReplicaReport.state:type_name -> miruvor.pd.v1.ReplicaState
+	66, // 10: miruvor.pd.v1.ReplicaReport.epoch:type_name -> miruvor.meta.v1.Epoch
+	67, // 11: miruvor.pd.v1.ReplicaReport.peers:type_name -> miruvor.meta.v1.Peer
+	17, // 12: miruvor.pd.v1.ReplicaReport.sending:type_name -> miruvor.pd.v1.SnapshotProgress
+	17, // 13: miruvor.pd.v1.ReplicaReport.receiving:type_name -> miruvor.pd.v1.SnapshotProgress
+	68, // 14: miruvor.pd.v1.ReplicaReport.fence:type_name -> miruvor.meta.v1.Fence
+	15, // 15: miruvor.pd.v1.ReplicaReport.followers:type_name -> miruvor.pd.v1.FollowerProgress
+	16, // 16: miruvor.pd.v1.ReplicaReport.sealed:type_name -> miruvor.pd.v1.SealReport
+	12, // 17: miruvor.pd.v1.ReplicaReport.split:type_name -> miruvor.pd.v1.SplitReport
+	14, // 18: miruvor.pd.v1.ReplicaReport.end:type_name -> miruvor.pd.v1.EndProof
+	11, // 19: miruvor.pd.v1.ReplicaReport.txns:type_name -> miruvor.pd.v1.TxnReport
+	1,  // 20: miruvor.pd.v1.SplitReport.stage:type_name -> miruvor.pd.v1.SplitStage
+	13, // 21: miruvor.pd.v1.SplitReport.copies:type_name -> miruvor.pd.v1.CopySummary
+	20, // 22: miruvor.pd.v1.StoreStats.problems:type_name -> miruvor.pd.v1.StoreProblem
+	19, // 23: miruvor.pd.v1.StoreStats.broken_links:type_name -> miruvor.pd.v1.BrokenLink
+	8,  // 24: miruvor.pd.v1.StoreReport.identity:type_name -> miruvor.pd.v1.RegisterRequest
+	10, // 25: miruvor.pd.v1.StoreReport.replicas:type_name -> miruvor.pd.v1.ReplicaReport
+	18, // 26: miruvor.pd.v1.StoreReport.stats:type_name -> miruvor.pd.v1.StoreStats
+	23, // 27: miruvor.pd.v1.Orders.orders:type_name -> miruvor.pd.v1.Order
+	65, // 28: miruvor.pd.v1.Orders.stores:type_name -> miruvor.meta.v1.Store
+	69, // 29: miruvor.pd.v1.Order.shard:type_name -> miruvor.meta.v1.Shard
+	24, // 30: miruvor.pd.v1.Order.reserve:type_name -> miruvor.pd.v1.Reserve
+	25, // 31: miruvor.pd.v1.Order.form:type_name -> miruvor.pd.v1.Form
+	26, // 32: miruvor.pd.v1.Order.create:type_name -> miruvor.pd.v1.Create
+	27, // 33: miruvor.pd.v1.Order.change:type_name -> miruvor.pd.v1.Change
+	29, // 34: miruvor.pd.v1.Order.raise_fence:type_name -> miruvor.pd.v1.RaiseFence
+	30, // 35: miruvor.pd.v1.Order.transfer:type_name -> miruvor.pd.v1.Transfer
+	32, // 36: miruvor.pd.v1.Order.discard:type_name -> miruvor.pd.v1.Discard
+	31, // 37: miruvor.pd.v1.Order.admit:type_name -> miruvor.pd.v1.Admit
+	33, // 38: miruvor.pd.v1.Order.seal:type_name -> miruvor.pd.v1.Seal
+	34, // 39: miruvor.pd.v1.Order.unseal:type_name -> miruvor.pd.v1.Unseal
+	35, // 40: miruvor.pd.v1.Order.prepare_split:type_name -> miruvor.pd.v1.PrepareSplit
+	36, // 41: miruvor.pd.v1.Order.mark:type_name -> miruvor.pd.v1.Mark
+	37, // 42: miruvor.pd.v1.Order.end_shard:type_name -> miruvor.pd.v1.EndShard
+	38, // 43: miruvor.pd.v1.Order.copy_parent:type_name -> miruvor.pd.v1.CopyParent
+	68, // 44: miruvor.pd.v1.Change.fence:type_name -> miruvor.meta.v1.Fence
+	28, // 45: miruvor.pd.v1.Change.changes:type_name -> miruvor.pd.v1.PeerChange
+	2,  // 46: miruvor.pd.v1.PeerChange.kind:type_name -> miruvor.pd.v1.PeerChangeKind
+	68, // 47: miruvor.pd.v1.RaiseFence.fence:type_name -> miruvor.meta.v1.Fence
+	70, // 48: miruvor.pd.v1.Route.range:type_name -> miruvor.meta.v1.HashRange
+	66, // 49: miruvor.pd.v1.Route.epoch:type_name -> miruvor.meta.v1.Epoch
+	67, // 50: miruvor.pd.v1.Route.peers:type_name -> miruvor.meta.v1.Peer
+	39, // 51: miruvor.pd.v1.WatchRoutesRequest.from:type_name -> miruvor.pd.v1.RouteVersion
+	39, // 52: miruvor.pd.v1.RouteUpdate.version:type_name -> miruvor.pd.v1.RouteVersion
+	40, // 53: miruvor.pd.v1.RouteUpdate.routes:type_name -> miruvor.pd.v1.Route
+	65, // 54: miruvor.pd.v1.RouteUpdate.stores:type_name -> miruvor.meta.v1.Store
+	43, // 55: miruvor.pd.v1.RouteUpdate.routers:type_name -> miruvor.pd.v1.RouterReport
+	71, // 56: miruvor.pd.v1.RouteUpdate.access:type_name -> miruvor.pd.v1.AccessPolicy
+	44, // 57: miruvor.pd.v1.RouterReport.state:type_name -> miruvor.pd.v1.RouterState
+	19, // 58: miruvor.pd.v1.RouterState.broken_links:type_name -> miruvor.pd.v1.BrokenLink
+	72, // 59: miruvor.pd.v1.RouterState.namespaces:type_name -> miruvor.pd.v1.NamespaceUsage
+	45, // 60: miruvor.pd.v1.RouterState.mode:type_name -> miruvor.pd.v1.ObservedMode
+	7,  // 61: miruvor.pd.v1.ClusterStatusResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
+	43, // 62: miruvor.pd.v1.ClusterStatusResponse.routers:type_name -> miruvor.pd.v1.RouterReport
+	49, // 63: miruvor.pd.v1.ClusterStatusResponse.details:type_name -> miruvor.pd.v1.Finding
+	60, // 64: miruvor.pd.v1.ClusterStatusResponse.level:type_name -> miruvor.pd.v1.LevelStatus
+	49, // 65: miruvor.pd.v1.ClusterStatusResponse.warnings:type_name -> miruvor.pd.v1.Finding
+	49, // 66: miruvor.pd.v1.ClusterStatusResponse.notices:type_name -> miruvor.pd.v1.Finding
+	73, // 67: miruvor.pd.v1.ClusterStatusResponse.backups:type_name -> miruvor.pd.v1.BackupStatus
+	52, // 68: miruvor.pd.v1.ListStoresResponse.stores:type_name -> miruvor.pd.v1.StoreStatus
+	65, // 69: miruvor.pd.v1.StoreStatus.store:type_name -> miruvor.meta.v1.Store
+	18, // 70: miruvor.pd.v1.StoreStatus.stats:type_name -> miruvor.pd.v1.StoreStats
+	55, // 71: miruvor.pd.v1.ListShardsResponse.shards:type_name -> miruvor.pd.v1.ShardStatus
+	69, // 72: miruvor.pd.v1.ShardStatus.shard:type_name -> miruvor.meta.v1.Shard
+	40, // 73: miruvor.pd.v1.ShardStatus.route:type_name -> miruvor.pd.v1.Route
+	57, // 74: miruvor.pd.v1.ShardStatus.replicas:type_name -> miruvor.pd.v1.ReplicaStatus
+	56, // 75: miruvor.pd.v1.ShardStatus.split:type_name -> miruvor.pd.v1.SplitProgress
+	10, // 76: miruvor.pd.v1.ReplicaStatus.report:type_name -> miruvor.pd.v1.ReplicaReport
+	49, // 77: miruvor.pd.v1.LevelStatus.blockers:type_name -> miruvor.pd.v1.Finding
+	3,  // 78: miruvor.pd.v1.PD.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
+	8,  // 79: miruvor.pd.v1.PD.Register:input_type -> miruvor.pd.v1.RegisterRequest
+	21, // 80: miruvor.pd.v1.PD.Heartbeat:input_type -> miruvor.pd.v1.StoreReport
+	41, // 81: miruvor.pd.v1.PD.WatchRoutes:input_type -> miruvor.pd.v1.WatchRoutesRequest
+	43, // 82: miruvor.pd.v1.PD.AttachRouter:input_type -> miruvor.pd.v1.RouterReport
+	47, // 83: miruvor.pd.v1.PD.ClusterStatus:input_type -> miruvor.pd.v1.ClusterStatusRequest
+	50, // 84: miruvor.pd.v1.PD.ListStores:input_type -> miruvor.pd.v1.ListStoresRequest
+	53, // 85: miruvor.pd.v1.PD.ListShards:input_type -> miruvor.pd.v1.ListShardsRequest
+	58, // 86: miruvor.pd.v1.PD.RecoverShard:input_type -> miruvor.pd.v1.RecoverShardRequest
+	3,  // 87: miruvor.pd.v1.Discovery.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
+	5,  // 88: miruvor.pd.v1.PD.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
+	9,  // 89: miruvor.pd.v1.PD.Register:output_type -> miruvor.pd.v1.RegisterResponse
+	22, // 90: miruvor.pd.v1.PD.Heartbeat:output_type -> miruvor.pd.v1.Orders
+	42, // 91: miruvor.pd.v1.PD.WatchRoutes:output_type -> miruvor.pd.v1.RouteUpdate
+	46, // 92: miruvor.pd.v1.PD.AttachRouter:output_type -> miruvor.pd.v1.RouterAck
+	48, // 93: miruvor.pd.v1.PD.ClusterStatus:output_type -> miruvor.pd.v1.ClusterStatusResponse
+	51, // 94: miruvor.pd.v1.PD.ListStores:output_type -> miruvor.pd.v1.ListStoresResponse
+	54, // 95: miruvor.pd.v1.PD.ListShards:output_type -> miruvor.pd.v1.ListShardsResponse
+	59, // 96: miruvor.pd.v1.PD.RecoverShard:output_type -> miruvor.pd.v1.RecoverShardResponse
+	5,  // 97: miruvor.pd.v1.Discovery.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
+	88, // [88:98] is the sub-list for method output_type
+	78, // [78:88] is the sub-list for method input_type
+	78, // [78:78] is the sub-list for extension type_name
+	78, // [78:78] is the sub-list for extension extendee
+	0,  // [0:78] is the sub-list for field type_name
 }
 
 func init() { file_pdpb_pd_proto_init() }

@@ -355,6 +355,30 @@ func (m *RegisterRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i--
 		dAtA[i] = 0xf0
 	}
+	if len(m.Ancestors) > 0 {
+		for iNdEx := len(m.Ancestors) - 1; iNdEx >= 0; iNdEx-- {
+			if vtmsg, ok := interface{}(m.Ancestors[iNdEx]).(interface {
+				MarshalToSizedBufferVT([]byte) (int, error)
+			}); ok {
+				size, err := vtmsg.MarshalToSizedBufferVT(dAtA[:i])
+				if err != nil {
+					return 0, err
+				}
+				i -= size
+				i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+			} else {
+				encoded, err := proto.Marshal(m.Ancestors[iNdEx])
+				if err != nil {
+					return 0, err
+				}
+				i -= len(encoded)
+				copy(dAtA[i:], encoded)
+				i = protohelpers.EncodeVarint(dAtA, i, uint64(len(encoded)))
+			}
+			i--
+			dAtA[i] = 0x4a
+		}
+	}
 	if len(m.Labels) > 0 {
 		for k := range m.Labels {
 			v := m.Labels[k]
@@ -1332,6 +1356,13 @@ func (m *StoreStats) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if m.SyncedSequence != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.SyncedSequence))
+		i--
+		dAtA[i] = 0x5
+		i--
+		dAtA[i] = 0x90
 	}
 	if m.OverloadRefusals != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.OverloadRefusals))
@@ -4619,6 +4650,18 @@ func (m *RegisterRequest) SizeVT() (n int) {
 			n += mapEntrySize + 1 + protohelpers.SizeOfVarint(uint64(mapEntrySize))
 		}
 	}
+	if len(m.Ancestors) > 0 {
+		for _, e := range m.Ancestors {
+			if size, ok := interface{}(e).(interface {
+				SizeVT() int
+			}); ok {
+				l = size.SizeVT()
+			} else {
+				l = proto.Size(e)
+			}
+			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		}
+	}
 	if m.NewestLevel != 0 {
 		n += 2 + protohelpers.SizeOfVarint(uint64(m.NewestLevel))
 	}
@@ -5044,6 +5087,9 @@ func (m *StoreStats) SizeVT() (n int) {
 	}
 	if m.OverloadRefusals != 0 {
 		n += 2 + protohelpers.SizeOfVarint(uint64(m.OverloadRefusals))
+	}
+	if m.SyncedSequence != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.SyncedSequence))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -7253,6 +7299,48 @@ func (m *RegisterRequest) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.Labels[mapkey] = mapvalue
+			iNdEx = postIndex
+		case 9:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Ancestors", wireType)
+			}
+			var msglen int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				msglen |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			if msglen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + msglen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.Ancestors = append(m.Ancestors, &metapb.BootMark{})
+			if unmarshal, ok := interface{}(m.Ancestors[len(m.Ancestors)-1]).(interface {
+				UnmarshalVT([]byte) error
+			}); ok {
+				if err := unmarshal.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
+					return err
+				}
+			} else {
+				if err := proto.Unmarshal(dAtA[iNdEx:postIndex], m.Ancestors[len(m.Ancestors)-1]); err != nil {
+					return err
+				}
+			}
 			iNdEx = postIndex
 		case 30:
 			if wireType != 0 {
@@ -9840,6 +9928,25 @@ func (m *StoreStats) UnmarshalVT(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.OverloadRefusals |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 82:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field SyncedSequence", wireType)
+			}
+			m.SyncedSequence = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.SyncedSequence |= uint64(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}

@@ -9,6 +9,7 @@
 package peerpb
 
 import (
+	metapb "github.com/miruvor/miruvor/proto/metapb"
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
@@ -33,7 +34,7 @@ const (
 	// The receiver is not the store that the sender means, or the sender is the
 	// receiver itself.
 	Refusal_REFUSAL_WRONG_STORE Refusal = 3
-	// A later boot of the sender's store has been seen.
+	// A later state of the sender's store has been seen.
 	Refusal_REFUSAL_STALE_BOOT Refusal = 4
 	// Another process with the same boot has been seen: the data directory was
 	// copied.
@@ -91,8 +92,8 @@ func (Refusal) EnumDescriptor() ([]byte, []int) {
 	return file_peerpb_peer_proto_rawDescGZIP(), []int{0}
 }
 
-// Hello names the sender. A receiver refuses a boot lower than the highest it
-// has seen of a store, and a second nonce for one boot.
+// Hello names the sender. A receiver refuses a boot that does not descend from the last one that it
+// has seen of that store.
 type Hello struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Format  uint32                 `protobuf:"varint,1,opt,name=format,proto3" json:"format,omitempty"`
@@ -102,6 +103,10 @@ type Hello struct {
 	Nonce   uint64                 `protobuf:"varint,5,opt,name=nonce,proto3" json:"nonce,omitempty"`
 	// The store the sender means to reach.
 	ToStore uint64 `protobuf:"varint,6,opt,name=to_store,json=toStore,proto3" json:"to_store,omitempty"`
+	// The earlier boots of the data directory, oldest first.
+	Ancestors []*metapb.BootMark `protobuf:"bytes,7,rep,name=ancestors,proto3" json:"ancestors,omitempty"`
+	// The last sequence number that this boot has synced; unset in a snapshot.
+	SyncedSequence uint64 `protobuf:"varint,8,opt,name=synced_sequence,json=syncedSequence,proto3" json:"synced_sequence,omitempty"`
 	// The highest feature level that the store supports; unset means 1.
 	NewestLevel   uint32 `protobuf:"varint,30,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -180,6 +185,20 @@ func (x *Hello) GetToStore() uint64 {
 	return 0
 }
 
+func (x *Hello) GetAncestors() []*metapb.BootMark {
+	if x != nil {
+		return x.Ancestors
+	}
+	return nil
+}
+
+func (x *Hello) GetSyncedSequence() uint64 {
+	if x != nil {
+		return x.SyncedSequence
+	}
+	return 0
+}
+
 func (x *Hello) GetNewestLevel() uint32 {
 	if x != nil {
 		return x.NewestLevel
@@ -192,6 +211,8 @@ type Welcome struct {
 	Store uint64                 `protobuf:"varint,1,opt,name=store,proto3" json:"store,omitempty"`
 	Boot  uint64                 `protobuf:"varint,2,opt,name=boot,proto3" json:"boot,omitempty"`
 	Nonce uint64                 `protobuf:"varint,3,opt,name=nonce,proto3" json:"nonce,omitempty"`
+	// The earlier boots of the data directory, oldest first.
+	Ancestors []*metapb.BootMark `protobuf:"bytes,4,rep,name=ancestors,proto3" json:"ancestors,omitempty"`
 	// The highest feature level that the store supports; unset means 1.
 	NewestLevel   uint32 `protobuf:"varint,30,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -249,6 +270,13 @@ func (x *Welcome) GetNonce() uint64 {
 	return 0
 }
 
+func (x *Welcome) GetAncestors() []*metapb.BootMark {
+	if x != nil {
+		return x.Ancestors
+	}
+	return nil
+}
+
 func (x *Welcome) GetNewestLevel() uint32 {
 	if x != nil {
 		return x.NewestLevel
@@ -258,8 +286,10 @@ func (x *Welcome) GetNewestLevel() uint32 {
 
 // Refused is in the status details of a rejected stream.
 type Refused struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Refusal       Refusal                `protobuf:"varint,1,opt,name=refusal,proto3,enum=miruvor.peer.v1.Refusal" json:"refusal,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Refusal Refusal                `protobuf:"varint,1,opt,name=refusal,proto3,enum=miruvor.peer.v1.Refusal" json:"refusal,omitempty"`
+	// Set with REFUSAL_STALE_BOOT and REFUSAL_SECOND_NONCE.
+	OldCopy       *metapb.OldCopy `protobuf:"bytes,2,opt,name=old_copy,json=oldCopy,proto3" json:"old_copy,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -301,6 +331,13 @@ func (x *Refused) GetRefusal() Refusal {
 	return Refusal_REFUSAL_UNSPECIFIED
 }
 
+func (x *Refused) GetOldCopy() *metapb.OldCopy {
+	if x != nil {
+		return x.OldCopy
+	}
+	return nil
+}
+
 // Envelope is one Raft message. A receiver drops it unless generation and
 // addressee are those of its running replica.
 type Envelope struct {
@@ -331,9 +368,11 @@ type Envelope struct {
 	// the stores count. `shard` is one of those in the question.
 	TermCheck *TermCheck `protobuf:"bytes,12,opt,name=term_check,json=termCheck,proto3" json:"term_check,omitempty"`
 	// With nonce: the sender answers term checks.
-	ChecksTerms   bool `protobuf:"varint,13,opt,name=checks_terms,json=checksTerms,proto3" json:"checks_terms,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	ChecksTerms bool `protobuf:"varint,13,opt,name=checks_terms,json=checksTerms,proto3" json:"checks_terms,omitempty"`
+	// With nonce: the last sequence number that the sender has synced.
+	SyncedSequence uint64 `protobuf:"varint,14,opt,name=synced_sequence,json=syncedSequence,proto3" json:"synced_sequence,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Envelope) Reset() {
@@ -455,6 +494,13 @@ func (x *Envelope) GetChecksTerms() bool {
 		return x.ChecksTerms
 	}
 	return false
+}
+
+func (x *Envelope) GetSyncedSequence() uint64 {
+	if x != nil {
+		return x.SyncedSequence
+	}
+	return 0
 }
 
 // TermCheck confirms the leaders of many shards at once, for reads. A question lists replicas of
@@ -900,22 +946,26 @@ var File_peerpb_peer_proto protoreflect.FileDescriptor
 
 const file_peerpb_peer_proto_rawDesc = "" +
 	"\n" +
-	"\x11peerpb/peer.proto\x12\x0fmiruvor.peer.v1\"\xb7\x01\n" +
+	"\x11peerpb/peer.proto\x12\x0fmiruvor.peer.v1\x1a\x11metapb/meta.proto\"\x99\x02\n" +
 	"\x05Hello\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12\x18\n" +
 	"\acluster\x18\x02 \x01(\x04R\acluster\x12\x14\n" +
 	"\x05store\x18\x03 \x01(\x04R\x05store\x12\x12\n" +
 	"\x04boot\x18\x04 \x01(\x04R\x04boot\x12\x14\n" +
 	"\x05nonce\x18\x05 \x01(\x04R\x05nonce\x12\x19\n" +
-	"\bto_store\x18\x06 \x01(\x04R\atoStore\x12!\n" +
-	"\fnewest_level\x18\x1e \x01(\rR\vnewestLevel\"l\n" +
+	"\bto_store\x18\x06 \x01(\x04R\atoStore\x127\n" +
+	"\tancestors\x18\a \x03(\v2\x19.miruvor.meta.v1.BootMarkR\tancestors\x12'\n" +
+	"\x0fsynced_sequence\x18\b \x01(\x04R\x0esyncedSequence\x12!\n" +
+	"\fnewest_level\x18\x1e \x01(\rR\vnewestLevel\"\xa5\x01\n" +
 	"\aWelcome\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\x04R\x05store\x12\x12\n" +
 	"\x04boot\x18\x02 \x01(\x04R\x04boot\x12\x14\n" +
-	"\x05nonce\x18\x03 \x01(\x04R\x05nonce\x12!\n" +
-	"\fnewest_level\x18\x1e \x01(\rR\vnewestLevel\"=\n" +
+	"\x05nonce\x18\x03 \x01(\x04R\x05nonce\x127\n" +
+	"\tancestors\x18\x04 \x03(\v2\x19.miruvor.meta.v1.BootMarkR\tancestors\x12!\n" +
+	"\fnewest_level\x18\x1e \x01(\rR\vnewestLevel\"r\n" +
 	"\aRefused\x122\n" +
-	"\arefusal\x18\x01 \x01(\x0e2\x18.miruvor.peer.v1.RefusalR\arefusal\"\xde\x02\n" +
+	"\arefusal\x18\x01 \x01(\x0e2\x18.miruvor.peer.v1.RefusalR\arefusal\x123\n" +
+	"\bold_copy\x18\x02 \x01(\v2\x18.miruvor.meta.v1.OldCopyR\aoldCopy\"\x87\x03\n" +
 	"\bEnvelope\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12\x1e\n" +
 	"\n" +
@@ -933,7 +983,8 @@ const file_peerpb_peer_proto_rawDesc = "" +
 	"\x05clock\x18\v \x01(\x04R\x05clock\x129\n" +
 	"\n" +
 	"term_check\x18\f \x01(\v2\x1a.miruvor.peer.v1.TermCheckR\ttermCheck\x12!\n" +
-	"\fchecks_terms\x18\r \x01(\bR\vchecksTerms\"\xc3\x01\n" +
+	"\fchecks_terms\x18\r \x01(\bR\vchecksTerms\x12'\n" +
+	"\x0fsynced_sequence\x18\x0e \x01(\x04R\x0esyncedSequence\"\xc3\x01\n" +
 	"\tTermCheck\x12\x14\n" +
 	"\x05round\x18\x01 \x01(\x04R\x05round\x12\x16\n" +
 	"\x06shards\x18\x02 \x03(\x04R\x06shards\x12 \n" +
@@ -1006,24 +1057,29 @@ var file_peerpb_peer_proto_goTypes = []any{
 	(*SnapshotHeader)(nil),   // 8: miruvor.peer.v1.SnapshotHeader
 	(*SnapshotEnd)(nil),      // 9: miruvor.peer.v1.SnapshotEnd
 	(*SnapshotReceived)(nil), // 10: miruvor.peer.v1.SnapshotReceived
+	(*metapb.BootMark)(nil),  // 11: miruvor.meta.v1.BootMark
+	(*metapb.OldCopy)(nil),   // 12: miruvor.meta.v1.OldCopy
 }
 var file_peerpb_peer_proto_depIdxs = []int32{
-	0,  // 0: miruvor.peer.v1.Refused.refusal:type_name -> miruvor.peer.v1.Refusal
-	5,  // 1: miruvor.peer.v1.Envelope.term_check:type_name -> miruvor.peer.v1.TermCheck
-	1,  // 2: miruvor.peer.v1.Frame.hello:type_name -> miruvor.peer.v1.Hello
-	4,  // 3: miruvor.peer.v1.Frame.envelopes:type_name -> miruvor.peer.v1.Envelope
-	8,  // 4: miruvor.peer.v1.SnapshotChunk.header:type_name -> miruvor.peer.v1.SnapshotHeader
-	9,  // 5: miruvor.peer.v1.SnapshotChunk.end:type_name -> miruvor.peer.v1.SnapshotEnd
-	1,  // 6: miruvor.peer.v1.SnapshotHeader.hello:type_name -> miruvor.peer.v1.Hello
-	6,  // 7: miruvor.peer.v1.Peers.Deliver:input_type -> miruvor.peer.v1.Frame
-	7,  // 8: miruvor.peer.v1.Peers.Snapshot:input_type -> miruvor.peer.v1.SnapshotChunk
-	2,  // 9: miruvor.peer.v1.Peers.Deliver:output_type -> miruvor.peer.v1.Welcome
-	10, // 10: miruvor.peer.v1.Peers.Snapshot:output_type -> miruvor.peer.v1.SnapshotReceived
-	9,  // [9:11] is the sub-list for method output_type
-	7,  // [7:9] is the sub-list for method input_type
-	7,  // [7:7] is the sub-list for extension type_name
-	7,  // [7:7] is the sub-list for extension extendee
-	0,  // [0:7] is the sub-list for field type_name
+	11, // 0: miruvor.peer.v1.Hello.ancestors:type_name -> miruvor.meta.v1.BootMark
+	11, // 1: miruvor.peer.v1.Welcome.ancestors:type_name -> miruvor.meta.v1.BootMark
+	0,  // 2: miruvor.peer.v1.Refused.refusal:type_name -> miruvor.peer.v1.Refusal
+	12, // 3: miruvor.peer.v1.Refused.old_copy:type_name -> miruvor.meta.v1.OldCopy
+	5,  // 4: miruvor.peer.v1.Envelope.term_check:type_name -> miruvor.peer.v1.TermCheck
+	1,  // 5: miruvor.peer.v1.Frame.hello:type_name -> miruvor.peer.v1.Hello
+	4,  // 6: miruvor.peer.v1.Frame.envelopes:type_name -> miruvor.peer.v1.Envelope
+	8,  // 7: miruvor.peer.v1.SnapshotChunk.header:type_name -> miruvor.peer.v1.SnapshotHeader
+	9,  // 8: miruvor.peer.v1.SnapshotChunk.end:type_name -> miruvor.peer.v1.SnapshotEnd
+	1,  // 9: miruvor.peer.v1.SnapshotHeader.hello:type_name -> miruvor.peer.v1.Hello
+	6,  // 10: miruvor.peer.v1.Peers.Deliver:input_type -> miruvor.peer.v1.Frame
+	7,  // 11: miruvor.peer.v1.Peers.Snapshot:input_type -> miruvor.peer.v1.SnapshotChunk
+	2,  // 12: miruvor.peer.v1.Peers.Deliver:output_type -> miruvor.peer.v1.Welcome
+	10, // 13: miruvor.peer.v1.Peers.Snapshot:output_type -> miruvor.peer.v1.SnapshotReceived
+	12, // [12:14] is the sub-list for method output_type
+	10, // [10:12] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_peerpb_peer_proto_init() }

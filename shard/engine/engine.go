@@ -60,6 +60,11 @@ type Engine interface {
 	Commit(b Batch, sync bool) error
 	// Sync makes durable every batch committed before the call.
 	Sync() error
+	// Sequence returns a number that grows with each committed batch, also across restarts.
+	Sequence() uint64
+	// SyncedSequence returns a Sequence that is known to be durable, or zero. No crash takes the
+	// engine below it. It never waits for the disk.
+	SyncedSequence() uint64
 
 	// Close releases the engine. It makes nothing durable. It refuses, and
 	// leaves the engine open, while a view, a snapshot, an iterator or a batch is held.

@@ -81,10 +81,7 @@ func TestEndToEndACopiedLogRestoresAcknowledgedWrites(t *testing.T) {
 
 	s.spec.Args = append(s.spec.Args, "--copied-raft-log=use")
 	s.start()
-	c.awaitReadable("k00000")
-	if found := strings.Count(c.ctl("kv", "scan"), "\tv\n"); found != keys {
-		t.Errorf("%d of %d acknowledged writes are left", found, keys)
-	}
+	c.expectNumbered(keys)
 }
 
 // loadNumbered writes the keys from k00000 on, each with the value v.

@@ -11,6 +11,7 @@ var defaultBounds = map[string]string{
 	"recovery": "STORES=3 FIRST=7 TARGET=7 WRITES=1 ELECTIONS=0 LOSSES=2 POWER=0 SEALS=0 CANCELS=0 MOVES=0 DEPOSED=0 FORCED=0",
 	"split":    "WRITES=1 LOSSES=2 POWER=0 COPIES=0 SEALS=0 CANCELS=0",
 	"commit":   "ATTEMPTS=1 FAILURES=1 RESTARTS=1",
+	"copies":   "BOOTS=4 SYNCS=1",
 }
 
 // Moves, as sets of stores.
@@ -33,6 +34,7 @@ var smallSearches = []search{
 	{spec: "commit", bounds: "FAILURES=2"},
 	{spec: "commit", bounds: "ATTEMPTS=2 FAILURES=0 RESTARTS=0"},
 	{spec: "commit", progress: true},
+	{spec: "copies"},
 }
 
 var largeSearches = []search{
@@ -115,7 +117,7 @@ var ruleName = regexp.MustCompile(`(?m)^#define ([RSX][0-9]+[A-Z]?_\w+) +\d+`)
 
 func TestEachRuleIsNeeded(t *testing.T) {
 	size(t)
-	for spec, file := range map[string]string{"recovery": "recovery_steps.pml", "split": "split.pml", "commit": "commit.pml"} {
+	for spec, file := range map[string]string{"recovery": "recovery_steps.pml", "split": "split.pml", "commit": "commit.pml", "copies": "copies.pml"} {
 		text, err := os.ReadFile(file)
 		rules := ruleName.FindAllStringSubmatch(string(text), -1)
 		if err != nil || len(rules) == 0 {

@@ -78,6 +78,6 @@ func (o *options) flags(f *pflag.FlagSet) {
 	f.Uint64Var(&o.rocks.DBWriteBufferBytes, "memtable-bytes", 0, "`bytes` of memtables at which RocksDB flushes, at least 32 MiB (default 1/32 of --memory, at most 128 MiB)")
 	f.IntVar(&c.MaxReplicas, "max-replicas", 256, "`replicas` that this node hosts at most")
 	f.BoolVar(&o.rocks.NoCompactions, "no-compactions", false, "do not compact table files, so that a store with a damaged one stays up while you save its data")
-	f.Var(&c.CopiedRaftLog, "copied-raft-log", "`action` if a Raft log on disk is a copy with entries that the database lacks: refuse to start, use it (only if it was copied after the store last ran), or discard it")
+	f.Var(&c.CopiedRaftLog, "copied-raft-log", "`action` if a Raft log on disk is a copy with entries that the database lacks: refuse to start, use it (only if it was copied after the store last ran), or discard it; discard also lets a data directory that was refused as an old copy rejoin")
 	f.Bool("malloc-tuning", false, "has no effect; accepted for configurations of release 0.2")
 }

@@ -89,7 +89,7 @@ func (r *rig) start(id ident.StoreID) {
 	var err error
 	n.engine, err = rocks.Open(rocks.Config{Dir: filepath.Join(dir, "db")})
 	r.must(err)
-	n.local, err = store.OpenLocal(n.engine, "os", rand.Uint64)
+	n.local, err = store.OpenLocal(n.engine, store.Start{OSBoot: "os", Random: rand.Uint64})
 	r.must(err)
 	r.must(n.local.Admit(testCluster, id))
 	boot := ident.Boot(n.local.Boot.Boot)
@@ -157,8 +157,8 @@ func (r *rig) stop(id ident.StoreID) {
 // Deliver and its neighbours implement transport.Host.
 func (n *node) Deliver(_ ident.StoreID, e []transport.Envelope) { n.Store.Deliver(e) }
 
-func (n *node) Remember(id ident.StoreID, l transport.Life) error {
-	return n.local.SaveLife(id, l.Boot, l.Nonce)
+func (n *node) Remember(id ident.StoreID, seen *metapb.BootMark) error {
+	return n.local.SaveLife(id, seen)
 }
 
 func (n *node) Answered(ident.StoreID, error) {}

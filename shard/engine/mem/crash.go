@@ -74,6 +74,18 @@ func (e *Engine) MachineCrash(keep int) *Engine {
 	return &Engine{disk: e.disk}
 }
 
+// Copy returns an engine over a copy of the disk, as a snapshot of its volume would.
+func (e *Engine) Copy() *Engine {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	d := newDisk(e.disk.options)
+	d.next, d.sequence = e.disk.next, e.disk.sequence
+	for serial, sp := range e.disk.spaces {
+		d.spaces[serial] = &space{serial: serial, keys: *sp.keys.Copy()}
+	}
+	return &Engine{disk: d}
+}
+
 // Reopen returns a new Engine over the same disk after Close. Call it once.
 func (e *Engine) Reopen() *Engine {
 	e.mu.Lock()

@@ -20,6 +20,8 @@ type disk struct {
 	// unsynced is the undo log, oldest first, of the batches that a machine crash may lose. A redo
 	// log would apply every write twice.
 	unsynced []undo
+	// sequence counts the batches that the disk holds.
+	sequence uint64
 }
 
 // space is one key space. Its keys and values are strings because nothing may
@@ -105,6 +107,7 @@ func (d *disk) apply(writes []write) {
 		d.unsynced = d.unsynced[1:]
 	}
 	d.unsynced = append(d.unsynced, back)
+	d.sequence++
 }
 
 // do makes one write and returns what was before.
@@ -128,6 +131,7 @@ func (d *disk) rollback(keep int) {
 	invariant.True(0 <= keep && keep <= len(d.unsynced), "mem: kept %d of %d unsynced batches", keep, len(d.unsynced))
 	for _, u := range slices.Backward(d.unsynced[keep:]) {
 		u.run()
+		d.sequence--
 	}
 	d.sync()
 }

@@ -38,6 +38,8 @@ type Engine struct {
 
 	dead atomic.Bool  // set under mu, once; the disk then belongs to the next Engine
 	held atomic.Int64 // views, iterators and batches not yet released
+
+	synced atomic.Uint64 // read without mu, which a blocked hook may hold
 }
 
 var _ engine.Engine = (*Engine)(nil)
@@ -130,7 +132,7 @@ func (e *Engine) Commit(b engine.Batch, sync bool) error {
 		e.disk.apply(writes)
 	}
 	if fault.Err == nil && sync {
-		e.disk.sync()
+		e.sync()
 	}
 	return fault.Err
 }
@@ -144,9 +146,27 @@ func (e *Engine) Sync() error {
 	}
 	fault := e.ask(Sync)
 	if fault.strikes() {
-		e.disk.sync()
+		e.sync()
 	}
 	return fault.Err
+}
+
+// Sequence counts the committed batches.
+func (e *Engine) Sequence() uint64 {
+	e.mu.RLock()
+	defer e.mu.RUnlock()
+	if e.dead.Load() {
+		return 0
+	}
+	return e.disk.sequence
+}
+
+// SyncedSequence returns the Sequence of this Engine's last sync.
+func (e *Engine) SyncedSequence() uint64 { return e.synced.Load() }
+
+func (e *Engine) sync() {
+	e.disk.sync()
+	e.synced.Store(e.disk.sequence)
 }
 
 // Close shuts the engine down cleanly; see Reopen.

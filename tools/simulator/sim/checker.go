@@ -28,8 +28,8 @@ type Checker struct {
 	// versionBases are those that any replica of a shard has had.
 	versionBases map[ident.ShardID]map[uint64]bool
 	// transfers: clients also send transactions.
-	transfers bool
-	lineage   lineage
+	transfers    bool
+	splitLineage splitLineage
 }
 
 // history is a shard's history in one generation, including what it inherited.
@@ -76,7 +76,7 @@ type keyHistory struct {
 func newChecker(w *World) *Checker {
 	return &Checker{
 		world: w, histories: map[ident.ShardID][]*history{}, versionBases: map[ident.ShardID]map[uint64]bool{},
-		lineage: lineage{origins: map[ident.ShardID]*origin{}, children: map[ident.ShardID][]ident.ShardID{}},
+		splitLineage: splitLineage{origins: map[ident.ShardID]*origin{}, children: map[ident.ShardID][]ident.ShardID{}},
 	}
 }
 

@@ -74,6 +74,9 @@ func (o *modelObserver) observeRecord(now *metapb.Shard) {
 		var members []uint64
 		for _, m := range f.Members {
 			members = append(members, m.Store)
+			if o.world.nodes[m.Store-1].rows[targetShard].GetSeal().GetAttempt() != was.GetSeal().GetAttempt() {
+				t.recoveriesWithoutAStore++
+			}
 		}
 		t.add("FORM", setOf(members), number(f.Source-1), t.begin(now.Generation, f.BaseIndex, setOf(members)), truth(f.Loss != ""))
 	case sealing(now) && !sealing(was):

@@ -18,8 +18,9 @@ func TestModelAllowsTheRecoveriesOfRuns(t *testing.T) {
 	if runs == 0 {
 		t.Skip("needs Spin: make model")
 	}
+	const withoutAStore = "FORM without a store" // R22
 	seen := map[string]int{}
-	needed := []string{"POWER", "SEAL", "UNSEAL", "CANCEL", "FORM", "JOINED", "LEAVE", "DISCARD"}
+	needed := []string{"POWER", "SEAL", "UNSEAL", "CANCEL", "FORM", "JOINED", "LEAVE", "DISCARD", withoutAStore}
 	unseen := func(name string) bool { return seen[name] == 0 }
 	// Any change of the messages changes all runs, so it goes on until the rare steps have occurred.
 	const maxFurtherRuns = 200
@@ -37,6 +38,7 @@ func TestModelAllowsTheRecoveriesOfRuns(t *testing.T) {
 			name, _, _ := strings.Cut(row, ",")
 			seen[name]++
 		}
+		seen[withoutAStore] += trace.recoveriesWithoutAStore
 		// The replay can fail: without its seals, the first recovery is forbidden.
 		isSeal := func(row string) bool { return strings.HasPrefix(row, "SEAL,") }
 		if seen["FORM"] > 0 && seen["planted"] == 0 {
@@ -58,7 +60,7 @@ func TestModelAllowsTheRecoveriesOfRuns(t *testing.T) {
 func traceOf(t *testing.T, seed uint64) *modelTrace {
 	t.Helper()
 	w := newWorld(seed, memoryDir(t), nil)
-	if s := &w.shape; !s.quorumLoss || s.disk || s.early || s.replicas == 1 {
+	if s := &w.shape; !s.quorumLoss || s.disk {
 		return nil
 	}
 	defer w.stop()

@@ -19,6 +19,9 @@ type modelTrace struct {
 	indexes map[logIndex]bool
 	terms   map[term]bool
 	led     map[term]bool
+
+	// recoveriesWithoutAStore counts those in which a member was not sealed (R22).
+	recoveriesWithoutAStore int
 }
 
 type modelStep struct {

@@ -48,6 +48,7 @@ func (s sender) Send(to ident.StoreID, envelopes []transport.Envelope) int {
 		n.world.checkAddresses(&envelopes[i])
 		n.world.checker.checkMessage(&envelopes[i])
 		n.checkVote(&envelopes[i])
+		n.witnessed.Sequence = max(n.witnessed.Sequence, envelopes[i].Synced)
 		if o := n.world.observer; o != nil {
 			o.sent(n, &envelopes[i])
 		}

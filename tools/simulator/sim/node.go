@@ -11,9 +11,11 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/internal/lineage"
 	"github.com/miruvor/miruvor/kvnode/segment"
 	"github.com/miruvor/miruvor/kvnode/store"
 	"github.com/miruvor/miruvor/proto/localpb"
+	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/shard"
 	"github.com/miruvor/miruvor/shard/engine/mem"
@@ -39,6 +41,13 @@ type node struct {
 	replicaIDs map[ident.PeerID]bool              // of its replicas since the last start
 	// stoppedAt is the replicas' state at the last clean stop.
 	stoppedAt map[ident.PeerID]raftState
+
+	// witnessed is what the cluster knows of the store's last accepted boot (R1).
+	witnessed *metapb.BootMark
+	// onOldCopy says that its directory was replaced by an old copy, so that its starts may be refused.
+	onOldCopy bool
+	// rejoinOldCopy is --copied-raft-log=discard.
+	rejoinOldCopy bool
 
 	// observed are the writes on collections that no batch has committed yet.
 	observed map[writeID]*effect
@@ -97,7 +106,15 @@ func (n *node) start() {
 	}
 	n.incarnation++
 	n.newest = n.world.releases.next()
-	if err := n.open(); err != nil {
+	err := n.open()
+	if err == nil {
+		err = n.proveLineage()
+	}
+	if n.onOldCopy && errors.As(err, new(*lineage.OldCopyError)) {
+		n.world.tracef("store %v is refused: %v", n.id, err)
+		return
+	}
+	if err != nil {
 		n.world.fail("store %v does not start: %v", n.id, err)
 		return
 	}
@@ -125,7 +142,7 @@ func (n *node) open() error {
 	n.engine.Inject(n.inject)
 	e := tap{Engine: n.engine, node: n}
 	osBoot := fmt.Sprint("os-", n.osBoot)
-	local, err := store.OpenLocal(e, osBoot, w.rng.Uint64)
+	local, err := store.OpenLocal(e, store.Start{OSBoot: osBoot, Random: w.rng.Uint64, RejoinOldCopy: n.rejoinOldCopy})
 	if err != nil {
 		return err
 	}
@@ -151,7 +168,7 @@ func (n *node) open() error {
 		TurnBytes: int(w.shape.fileBytes / 16), CollectionCacheBytes: cacheBytes[int(n.id)%len(cacheBytes)],
 		Permit: func([]ident.StoreID) bool { return true }, Snapshots: carrier{n},
 		CopyStepBytes: w.shape.copyStepBytes, CopyHold: copyHold.duration(),
-		Fault: n.faulted(n.incarnation), PeerLevel: w.peerLevel,
+		Fault: n.faulted(n.incarnation), PeerLevel: w.peerLevel, Suspect: local.Suspect(),
 		Raft:       shard.Config{Clock: n.clock, Elapsed: n.elapsed, ElectionTicks: electionTicks, Newest: n.newest},
 		FeedRetain: feedRetain, FeedShardBytes: feedBytes,
 		Sync: w.shape.sync, TickEvery: time.Duration(tick) * time.Microsecond,

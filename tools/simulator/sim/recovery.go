@@ -62,7 +62,7 @@ func (n *node) mayHaveLost(id ident.ShardID, sequence uint64, since Time) bool {
 
 // recovered starts a generation's history: that of the source replica, up to the base index.
 func (x *Checker) recovered(id ident.ShardID, f *metapb.Formation) {
-	if x.lineage.children[id] != nil || f.BaseIndex == 0 && x.lineage.origins[id] != nil {
+	if x.splitLineage.children[id] != nil || f.BaseIndex == 0 && x.splitLineage.origins[id] != nil {
 		x.world.fail("shard %v is recovered at %d, although it has split or is a child", id, f.BaseIndex)
 	}
 	newest := x.history(id)

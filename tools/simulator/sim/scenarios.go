@@ -75,6 +75,9 @@ func (w *World) scenario() scenario {
 		p = scenario{name: "two releases", act: twoReleases}
 	}
 	if p.act == nil || w.shape.early || w.shape.replicas != 3 {
+		if w.seed%5 == 2 && w.canRestoreOldCopy() {
+			return scenario{name: "old copy", act: func(w *World) { restoreOldCopy(w) }, chaos: true}
+		}
 		if w.seed%3 == 0 {
 			return scenario{name: "guarded transfers", begin: startTransfers, chaos: true}
 		}

@@ -21,8 +21,8 @@ import (
 // keys move to the children once it cannot: when a child commits an entry, or etcd has the end.
 // From then on every operation on a key is checked against the child, whichever shard answers it.
 
-// lineage is what the checker knows of splits.
-type lineage struct {
+// splitLineage is what the checker knows of splits.
+type splitLineage struct {
 	// origins are by child, for every end that a replica has applied.
 	origins map[ident.ShardID]*origin
 	// children are by parent, once they have its keys.
@@ -43,8 +43,8 @@ func inRange(r *metapb.HashRange, key string) bool {
 
 // home is the shard that has a key now, from a shard that had it once.
 func (x *Checker) home(id ident.ShardID, key string) ident.ShardID {
-	for _, child := range x.lineage.children[id] {
-		if inRange(x.lineage.origins[child].record.Range, key) {
+	for _, child := range x.splitLineage.children[id] {
+		if inRange(x.splitLineage.origins[child].record.Range, key) {
 			return x.home(child, key)
 		}
 	}
@@ -68,14 +68,14 @@ func (x *Checker) checkEnded(n *node, id ident.ShardID, state fsm.State, end *fs
 	}
 	for _, c := range parent.Split.Children {
 		child := ident.ShardID(c.Shard)
-		if x.lineage.origins[child] != nil {
+		if x.splitLineage.origins[child] != nil {
 			continue
 		}
 		if now := x.world.pd.records[id-1]; now.Generation == state.Generation && (!now.Split.HasChild(c.Shard) || now.Split.State != metapb.SplitState_SPLIT_STATE_READY) {
 			x.world.fail("shard %v ends in attempt %d, and etcd has %v", id, parent.Split.Attempt, now.Split)
 		}
 		o := &origin{parent.BegunChild(c, end.At.Index, end.At.Term), parent.Split.ChildIDs(), h}
-		x.lineage.origins[child] = o
+		x.splitLineage.origins[child] = o
 		x.versionBases[child] = maps.Clone(x.versionBases[id])
 		first := newHistory()
 		first.marks[end.At.Index] = h.marks[end.At.Index]
@@ -105,14 +105,14 @@ func (h *history) inherit(o *origin) {
 
 // childApplied moves the keys when a child has committed an entry of its own.
 func (x *Checker) childApplied(id ident.ShardID, index uint64) {
-	if o := x.lineage.origins[id]; o != nil && index > o.record.Formation.BaseIndex {
+	if o := x.splitLineage.origins[id]; o != nil && index > o.record.Formation.BaseIndex {
 		x.moveKeys(ident.ShardID(o.record.Parent), o.siblings)
 	}
 }
 
 // moveKeys makes the children responsible for their parent's keys.
 func (x *Checker) moveKeys(parent ident.ShardID, children []uint64) {
-	if known := x.lineage.children[parent]; known != nil {
+	if known := x.splitLineage.children[parent]; known != nil {
 		if uint64(known[0]) != children[0] {
 			x.world.fail("shard %v has split into %v and into %v", parent, known, children)
 		}
@@ -120,13 +120,13 @@ func (x *Checker) moveKeys(parent ident.ShardID, children []uint64) {
 	}
 	for _, id := range children {
 		child := ident.ShardID(id)
-		o := x.lineage.origins[child]
+		o := x.splitLineage.origins[child]
 		if o == nil || o.from != x.history(parent) {
 			x.world.fail("shard %v takes over from shard %v, which has not ended in its newest generation", child, parent)
 			return
 		}
 		x.history(child).inherit(o) // clients have been answered since the first copy
-		x.lineage.children[parent] = append(x.lineage.children[parent], child)
+		x.splitLineage.children[parent] = append(x.splitLineage.children[parent], child)
 	}
 	for _, o := range x.operations {
 		if o.kind != scan {
@@ -138,11 +138,11 @@ func (x *Checker) moveKeys(parent ident.ShardID, children []uint64) {
 // checkVoid checks a split that is given up: its children must never have served, and if they may
 // have begun, the parent must supersede them (S18).
 func (x *Checker) checkVoid(was, is *metapb.Shard) {
-	begun := x.lineage.origins[ident.ShardID(is.Split.Children[0].Shard)]
+	begun := x.splitLineage.origins[ident.ShardID(is.Split.Children[0].Shard)]
 	switch {
 	case is.Split.Diverged && !x.world.splits.damaged:
 		x.world.fail("the split of shard %d reports a damaged replica, and there is none: %s", is.Id, is.Split.CancelReason)
-	case x.lineage.children[ident.ShardID(is.Id)] != nil:
+	case x.splitLineage.children[ident.ShardID(is.Id)] != nil:
 		x.world.fail("the split of shard %d is void, and its children have served", is.Id)
 	case begun != nil && (is.Generation <= begun.record.Generation || is.Version <= begun.record.Version):
 		x.world.fail("shard %d ended in generation %d, and goes on in generation %d, version %d", is.Id, was.Generation, is.Generation, is.Version)
@@ -166,7 +166,7 @@ func (x *Checker) checkParentDropped(parent *metapb.Shard) {
 
 // checkChild checks what checkInstalled does not of a space that a child begins with.
 func (x *Checker) checkChild(n *node, id ident.ShardID, p *progress, space uint32) {
-	o := x.lineage.origins[id]
+	o := x.splitLineage.origins[id]
 	if o == nil || p.index != o.record.Formation.BaseIndex {
 		return
 	}

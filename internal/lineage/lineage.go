@@ -1,0 +1,99 @@
+// Package lineage tells the current data directory of a store from an old copy of it (R1).
+//
+// An old copy has forgotten entries and votes that other replicas rely on, and cannot notice that by
+// itself. So the placement driver and the other stores act as witnesses. Each remembers the last
+// boot that it has accepted from the store, and how much of its database that boot had synced. A
+// later boot lists its ancestors, and a witness accepts it only if the remembered boot is among them.
+//
+// The package holds no state.
+package lineage
+
+import (
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/miruvor/miruvor/proto/metapb"
+)
+
+// MaxAncestors bounds the boots that a directory remembers. A witness that has missed more
+// restarts than these can only compare the numbers of the boots.
+const MaxAncestors = 256
+
+// Remedy says what an operator does about an old copy.
+const Remedy = "start the store on its current data directory; if that is gone, start it on an empty directory and remove the old store, " +
+	"or start this copy once with --copied-raft-log=discard (docs/operations/disasters.md)"
+
+// Claim is what a running store says about itself.
+type Claim struct {
+	Boot, Nonce uint64
+	// Synced is the last sequence number that this boot has synced. It is zero in a message that a
+	// later report of the same process could overtake.
+	Synced uint64
+	// Ancestors are the earlier boots of the directory, oldest first. Each has the sequence number at
+	// which the next start found the database. Releases up to 0.4 list none.
+	Ancestors []*metapb.BootMark
+}
+
+// OldCopyError refuses a process whose data directory lacks what a witness has seen.
+type OldCopyError struct{ Detail *metapb.OldCopy }
+
+func (e *OldCopyError) Error() string {
+	return "its data directory is an old copy: " + e.Detail.GetCause()
+}
+
+// Check returns an *OldCopyError unless the claim continues the boot that a witness has seen last.
+// Seen is nil if the witness has never met the store.
+func Check(seen *metapb.BootMark, c Claim) error {
+	cause := contradiction(seen, c)
+	if cause == "" {
+		return nil
+	}
+	return &OldCopyError{&metapb.OldCopy{SeenBoot: seen.Boot, Cause: cause}}
+}
+
+func contradiction(seen *metapb.BootMark, c Claim) string {
+	switch {
+	case seen == nil:
+		return ""
+	case c.Boot < seen.Boot:
+		return fmt.Sprintf("it starts as boot %d, but boot %d has been seen", c.Boot, seen.Boot)
+	case c.Boot > seen.Boot:
+		return missingAncestor(seen, c.Ancestors)
+	case c.Nonce != seen.Nonce:
+		return fmt.Sprintf("another process has run as boot %d since it was copied", c.Boot)
+	case c.Synced != 0 && c.Synced < seen.Sequence:
+		return fmt.Sprintf("the running boot %d has gone back from sequence number %d to %d", c.Boot, seen.Sequence, c.Synced)
+	}
+	return ""
+}
+
+func missingAncestor(seen *metapb.BootMark, ancestors []*metapb.BootMark) string {
+	if len(ancestors) == 0 || seen.Boot < ancestors[0].Boot {
+		return "" // the list does not reach back so far
+	}
+	i := slices.IndexFunc(ancestors, func(a *metapb.BootMark) bool { return a.Boot == seen.Boot && a.Nonce == seen.Nonce })
+	switch {
+	case i < 0:
+		return fmt.Sprintf("it was copied before boot %d, which ran on another directory", seen.Boot)
+	case ancestors[i].Sequence < seen.Sequence:
+		return fmt.Sprintf("it has boot %d up to sequence number %d, but that boot has synced %d", seen.Boot, ancestors[i].Sequence, seen.Sequence)
+	}
+	return ""
+}
+
+// Extend returns the ancestors with a further one, less the oldest if they exceed MaxAncestors.
+func Extend(ancestors []*metapb.BootMark, newest *metapb.BootMark) []*metapb.BootMark {
+	all := append(slices.Clip(ancestors), newest)
+	return all[max(0, len(all)-MaxAncestors):]
+}
+
+// WithoutSequences returns ancestors that pass whatever they had synced. They are for a store that
+// has noticed a loss of synced data by itself, and therefore gives up all its replica IDs (R39).
+func WithoutSequences(ancestors []*metapb.BootMark) []*metapb.BootMark {
+	all := make([]*metapb.BootMark, len(ancestors))
+	for i, a := range ancestors {
+		all[i] = &metapb.BootMark{Boot: a.Boot, Nonce: a.Nonce, Sequence: math.MaxUint64}
+	}
+	return all
+}

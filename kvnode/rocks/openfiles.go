@@ -1,0 +1,21 @@
+package rocks
+
+import "golang.org/x/sys/unix"
+
+// openFilesWithin returns how many table files stay open in a process that may open limit files.
+// A read of any other table must first open it and load its index. The other half of the limit is
+// for connections, logs and snapshots. The upper bound covers some terabytes.
+func openFilesWithin(limit uint64) int {
+	const least, most = 64, 1 << 17
+	return int(min(max(limit/2, least), most))
+}
+
+// fileLimit returns how many files the process may open. Go raises it to the hard limit at the start.
+func fileLimit() uint64 {
+	const usual = 1024
+	var limit unix.Rlimit
+	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &limit); err != nil {
+		return usual
+	}
+	return limit.Cur
+}

@@ -1,0 +1,133 @@
+package store
+
+import (
+	"errors"
+	"fmt"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/lineage"
+	"github.com/miruvor/miruvor/proto/localpb"
+	"github.com/miruvor/miruvor/proto/metapb"
+	"github.com/miruvor/miruvor/shard/engine"
+)
+
+// A supervisor restarts a store at once, so whatever one start finds out about its directory must
+// reach the next one. The boot record carries it: the ancestors, a refusal, and a loss of synced data.
+
+// Start is what a process knows when it opens the local space.
+type Start struct {
+	// OSBoot is the boot ID of the machine.
+	OSBoot string
+	// Random draws the directory ID and the nonce.
+	Random func() uint64
+	// Suspect says why the engine may have lost synced data (R39). It is nil if there is no sign of that.
+	Suspect error
+	// RejoinOldCopy lets a directory that was refused as an old copy start, with new replica IDs.
+	RejoinOldCopy bool
+}
+
+// skippedBoots is how far an old copy that rejoins jumps beyond the boot that its witness had seen.
+// That witness may have missed some restarts, whose replica IDs must not be used again (R2).
+const skippedBoots = 1000
+
+// begin syncs the record of this boot.
+func (l *Local) begin(start Start) error {
+	known, err := l.read(identityKey, l.Identity)
+	if err != nil {
+		return err
+	}
+	previous := &localpb.Boot{}
+	booted, err := l.read(bootKey, previous)
+	if err != nil {
+		return err
+	}
+	b := l.engine.NewBatch()
+	defer b.Release()
+	if booted {
+		if err := l.readFormer(b, previous); err != nil {
+			return err
+		}
+	}
+	if !known {
+		l.Identity = &localpb.Identity{Format: localFormat, DirectoryId: fmt.Sprintf("%016x%016x", start.Random(), start.Random())}
+		put(b, identityKey, l.Identity)
+	}
+	if l.Boot, err = l.bootAfter(previous, start); err != nil {
+		return err
+	}
+	put(b, bootKey, l.Boot)
+	if err := l.engine.Commit(b, true); err != nil {
+		return fmt.Errorf("record the start of boot %d: %w", l.Boot.Boot, err)
+	}
+	return nil
+}
+
+// readFormer finds the last boot that resumed the logs, by default the previous one.
+func (l *Local) readFormer(b engine.Batch, previous *localpb.Boot) error {
+	l.Former = &localpb.Boot{}
+	known, err := l.read(formerKey, l.Former)
+	if err == nil && !known {
+		l.Former = previous
+		put(b, formerKey, l.Former)
+	}
+	return err
+}
+
+// bootAfter returns the record of this boot. Previous is empty in a new directory.
+func (l *Local) bootAfter(previous *localpb.Boot, start Start) (*localpb.Boot, error) {
+	next := &localpb.Boot{
+		Format: localFormat, Boot: previous.Boot + 1, Nonce: start.Random(), OsBootId: start.OSBoot,
+		Ancestors: previous.Ancestors, Suspect: previous.Suspect,
+		Unannounced: l.Identity.Store != 0, // a new store registers before it resumes
+	}
+	// Failed starts are no ancestors, so that a crash loop cannot push the real ones out of the list.
+	if previous.Boot != 0 && !previous.Unannounced {
+		parent := &metapb.BootMark{Boot: previous.Boot, Nonce: previous.Nonce, Sequence: l.engine.Sequence()}
+		next.Ancestors = lineage.Extend(next.Ancestors, parent)
+	}
+	if start.Suspect != nil {
+		next.Suspect = start.Suspect.Error()
+		next.Ancestors = lineage.WithoutSequences(next.Ancestors)
+	}
+	if previous.Refusal != nil {
+		refusal := &lineage.OldCopyError{Detail: previous.Refusal}
+		if !start.RejoinOldCopy {
+			return nil, fmt.Errorf("store %d was refused at an earlier start: %w; %s", l.Identity.Store, refusal, lineage.Remedy)
+		}
+		next.Boot = max(previous.Boot, previous.Refusal.SeenBoot) + skippedBoots
+		next.Ancestors = nil
+		next.Suspect = refusal.Error()
+	}
+	if next.Boot > ident.MaxBoot {
+		return nil, fmt.Errorf("this directory was started %d times; its replica IDs are exhausted: start the store on an empty directory", ident.MaxBoot)
+	}
+	return next, nil
+}
+
+// Suspect returns why this boot must give up all replica IDs (Config.Suspect), or nil.
+func (l *Local) Suspect() error {
+	if l.Boot.Suspect == "" {
+		return nil
+	}
+	return errors.New(l.Boot.Suspect)
+}
+
+// putResumed records that this boot has resumed the logs and noted their damage. The store may
+// announce itself once the batch is synced.
+func (l *Local) putResumed(b engine.Batch) {
+	resumed := proto.CloneOf(l.Boot)
+	resumed.Unannounced = false
+	resumed.Suspect = ""
+	put(b, bootKey, resumed)
+	put(b, formerKey, resumed)
+}
+
+// RecordRefusal persists that a witness has recognised this directory as an old copy. Later starts
+// then fail even if that witness is down (R1).
+func (l *Local) RecordRefusal(refusal *metapb.OldCopy) error {
+	refused := proto.CloneOf(l.Boot)
+	refused.Refusal = refusal
+	return l.save(bootKey, refused, true)
+}

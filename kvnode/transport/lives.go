@@ -1,0 +1,110 @@
+package transport
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/lineage"
+	"github.com/miruvor/miruvor/proto/metapb"
+	"github.com/miruvor/miruvor/proto/peerpb"
+)
+
+// lives makes this store a witness of the others (R1): it holds the newest boot that it has
+// accepted from each, and what that boot has synced.
+type lives struct {
+	remember func(ident.StoreID, *metapb.BootMark) error
+
+	// The token in lock guards known. It is a channel so that a wait can be cancelled: remember
+	// writes to disk.
+	lock  chan struct{}
+	known map[ident.StoreID]*knownLife
+}
+
+// knownLife is an accepted boot of another store.
+type knownLife struct {
+	// persisted is what the host has on disk. The lock of lives guards it.
+	persisted *metapb.BootMark
+	// synced is the highest sequence number in the boot's heartbeats. The reader of its stream writes it.
+	synced atomic.Uint64
+}
+
+func newLives(known map[ident.StoreID]*metapb.BootMark, remember func(ident.StoreID, *metapb.BootMark) error) *lives {
+	l := &lives{remember: remember, lock: make(chan struct{}, 1), known: map[ident.StoreID]*knownLife{}}
+	for store, mark := range known {
+		l.known[store] = &knownLife{persisted: mark}
+	}
+	l.lock <- struct{}{}
+	return l
+}
+
+// admit refuses a process that runs on an old copy of its data directory. It persists a newer boot
+// before admitting it.
+func (l *lives) admit(ctx context.Context, store ident.StoreID, claim lineage.Claim) (*knownLife, error) {
+	select {
+	case <-l.lock:
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	defer func() { l.lock <- struct{}{} }()
+	if known := l.known[store]; known != nil {
+		if err := checkLineage(store, known.mark(), claim); err != nil {
+			return nil, err
+		}
+		if known.persisted.Boot == claim.Boot {
+			return known, nil
+		}
+	}
+	mark := &metapb.BootMark{Boot: claim.Boot, Nonce: claim.Nonce, Sequence: claim.Synced}
+	if err := l.remember(store, mark); err != nil {
+		return nil, fmt.Errorf("remember boot %d of store %d: %w", claim.Boot, store, err)
+	}
+	l.known[store] = &knownLife{persisted: mark}
+	return l.known[store], nil
+}
+
+// persist saves what an admitted store has synced. It is called when a stream ends, which happens
+// before the store's directory can be replaced. So heartbeats cost no writes.
+func (l *lives) persist(store ident.StoreID) error {
+	<-l.lock
+	defer func() { l.lock <- struct{}{} }()
+	known := l.known[store]
+	mark := known.mark()
+	if mark.Sequence == known.persisted.Sequence {
+		return nil
+	}
+	if err := l.remember(store, mark); err != nil {
+		return err
+	}
+	known.persisted = mark
+	return nil
+}
+
+func (k *knownLife) mark() *metapb.BootMark {
+	return &metapb.BootMark{Boot: k.persisted.Boot, Nonce: k.persisted.Nonce, Sequence: max(k.persisted.Sequence, k.synced.Load())}
+}
+
+// noteHeartbeats takes the sequence numbers from the heartbeats among the envelopes.
+func (k *knownLife) noteHeartbeats(envelopes []Envelope) {
+	for i := range envelopes {
+		if synced := envelopes[i].Synced; synced > k.synced.Load() {
+			k.synced.Store(synced)
+		}
+	}
+}
+
+// checkLineage returns a *Refused with a reason that every release takes for an old copy, or nil.
+func checkLineage(store ident.StoreID, seen *metapb.BootMark, claim lineage.Claim) error {
+	err := lineage.Check(seen, claim)
+	old, ok := errors.AsType[*lineage.OldCopyError](err)
+	if !ok {
+		return err
+	}
+	reason := peerpb.Refusal_REFUSAL_STALE_BOOT
+	if claim.Boot == seen.Boot && claim.Nonce != seen.Nonce {
+		reason = peerpb.Refusal_REFUSAL_SECOND_NONCE
+	}
+	return &Refused{Reason: reason, Text: fmt.Sprintf("store %d: %v", store, old), OldCopy: old.Detail}
+}

@@ -1,0 +1,42 @@
+package transport_test
+
+import (
+	"testing"
+
+	"github.com/miruvor/miruvor/proto/metapb"
+	"github.com/miruvor/miruvor/proto/peerpb"
+)
+
+func TestAStoreThatLacksWhatItsHeartbeatsReportedIsRefused(t *testing.T) {
+	two := start(t, 2)
+	first := talk(t, two, hello(1, 2))
+	beat := heartbeat(1, 2, 1)
+	message, err := beat.Message.Marshal()
+	if err != nil {
+		t.Fatal(err)
+	}
+	reported := &peerpb.Envelope{From: uint64(beat.From), To: uint64(beat.To), Message: message, Nonce: 1, SyncedSequence: 100}
+	if err := first.Send(&peerpb.Frame{Envelopes: []*peerpb.Envelope{reported}}); err != nil {
+		t.Fatal(err)
+	}
+	if err := first.CloseSend(); err != nil {
+		t.Fatal(err)
+	}
+	two.host.until(t, "the record of the sync", func() bool { return two.host.rememberedSequence == 100 })
+
+	reverted := hello(1, 2)
+	reverted.SyncedSequence = 99
+	_, err = talk(t, two, reverted).Recv()
+	wantRefusal(t, err, peerpb.Refusal_REFUSAL_STALE_BOOT)
+
+	restarted := hello(1, 2)
+	restarted.Boot = 2
+	restarted.Ancestors = []*metapb.BootMark{{Boot: 1, Nonce: 1, Sequence: 99}}
+	_, err = talk(t, two, restarted).Recv()
+	wantRefusal(t, err, peerpb.Refusal_REFUSAL_STALE_BOOT)
+
+	restarted.Ancestors[0].Sequence = 100
+	if _, err := talk(t, two, restarted).Recv(); err != nil {
+		t.Errorf("the current directory is refused: %v", err)
+	}
+}
