@@ -86,6 +86,3 @@ func ParseHeader(header string) (Credentials, error) {
 	}
 	return Credentials{}, fmt.Errorf("%w; send \"Basic base64(USER:PASSWORD)\" or \"Bearer TOKEN\"", ErrBadCredentials)
 }
-
-// IsToken reports whether a secret has the form of a token.
-func IsToken(secret string) bool { return tokenForm.MatchString(secret) }
