@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 )
@@ -40,15 +41,31 @@ func IsFollowed(ctx context.Context, at Location) (bool, error) {
 	return len(terms) > 0, err
 }
 
-// ReadChains returns the chains of a location, the oldest first. It reads a few manifests of each.
-func ReadChains(ctx context.Context, at Location, ids Identities) (chains []*Chain, err error) {
+// ReadChains returns the chains of a location, the oldest first. It reads a few manifests and pages of names
+// of each, so their Damage may lack a manifest that is missing in the middle.
+func ReadChains(ctx context.Context, at Location, ids Identities) ([]*Chain, error) {
+	chains, err := readChains(ctx, at, ids, listTermStart)
+	if errors.Is(err, errListAll) {
+		return ListChains(ctx, at, ids)
+	}
+	return chains, err
+}
+
+// ListChains is like ReadChains, but lists every file.
+func ListChains(ctx context.Context, at Location, ids Identities) ([]*Chain, error) {
+	return readChains(ctx, at, ids, listTerm)
+}
+
+func readChains(ctx context.Context, at Location, ids Identities,
+	list func(context.Context, Location, string) (termFiles, error),
+) (chains []*Chain, err error) {
 	names, err := listTerms(ctx, at)
 	if err != nil {
 		return nil, err
 	}
 	var terms []termFiles
 	for _, name := range names {
-		t, err := listTerm(ctx, at, name)
+		t, err := list(ctx, at, name)
 		if err != nil {
 			return nil, err
 		}
@@ -76,15 +93,18 @@ func ReadChains(ctx context.Context, at Location, ids Identities) (chains []*Cha
 // Last nil if that term has no delta.
 func (c *Chain) read(ctx context.Context, terms []termFiles) (earlier []termFiles, err error) {
 	t, earlier := terms[len(terms)-1], terms[:len(terms)-1]
-	newestFirst := slices.Clone(t.deltas)
+	newestFirst, err := t.lastDeltas(ctx, c.at)
+	if err != nil {
+		return nil, err
+	}
 	slices.Reverse(newestFirst)
-	if c.Last, err = c.firstReadable(ctx, t.name, newestFirst); c.Last == nil {
+	if c.Last, err = c.firstReadable(ctx, t, newestFirst); c.Last == nil {
 		return earlier, err
 	}
 	c.damagedEnd = errors.Join(c.Damage...)
 	c.First, t = c.Last, t.upTo(c.Last.Number)
 	for {
-		first, err := c.firstReadable(ctx, t.name, t.deltas)
+		first, err := c.firstReadable(ctx, t, t.deltas)
 		if err != nil {
 			return nil, err
 		}
@@ -104,9 +124,9 @@ func (c *Chain) read(ctx context.Context, terms []termFiles) (earlier []termFile
 }
 
 // firstReadable returns the first of some deltas that is not damaged, or nil.
-func (c *Chain) firstReadable(ctx context.Context, term string, numbers []uint64) (*Delta, error) {
+func (c *Chain) firstReadable(ctx context.Context, t termFiles, numbers []uint64) (*Delta, error) {
 	for _, n := range numbers {
-		d, err := readDelta(ctx, c.at, term, n, c.identities)
+		d, err := readDelta(ctx, c.at, t.name, n, c.identities)
 		switch {
 		case errors.Is(err, errMissing): // it was pruned just now
 		case errors.Is(err, ErrDamaged):
@@ -114,6 +134,9 @@ func (c *Chain) firstReadable(ctx context.Context, term string, numbers []uint64
 		default:
 			return d, err
 		}
+	}
+	if t.partial {
+		return nil, errListAll
 	}
 	return nil, nil
 }
@@ -126,6 +149,9 @@ func (c *Chain) findGaps() {
 				c.Damage = append(c.Damage, damage(c.at.Sub(c.termOf(next)), deltaName(next), "the file is missing"))
 			}
 			next = n + 1
+		}
+		if t.partial {
+			next = math.MaxUint64
 		}
 	}
 }

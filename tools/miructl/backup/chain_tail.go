@@ -25,8 +25,13 @@ type Tail struct {
 	// when no further delta will be applied after the last one that is there.
 	Final bool
 
-	chain *Chain // as last read; it may lack the newest deltas
+	chain  *Chain // as last read; it may lack the newest deltas
+	misses int    // how often the next manifest was absent
 }
+
+// missesPerListing is how often a tail checks that an absent manifest is not written yet, and was neither lost
+// nor pruned. For a standby that is once in three intervals.
+const missesPerListing = 3 * standbyPolls
 
 // Next returns the delta after t.After, or an error that wraps ErrNoDelta or ErrChainEnded.
 func (t *Tail) Next(ctx context.Context) (*Delta, error) {
@@ -38,14 +43,11 @@ func (t *Tail) Next(ctx context.Context) (*Delta, error) {
 }
 
 func (t *Tail) next(ctx context.Context, number uint64) (*Delta, error) {
-	if t.chain == nil {
-		return t.search(ctx, number)
-	}
-	if number < t.chain.Last.Number {
+	if t.chain != nil && number < t.chain.Last.Number {
 		return t.chain.Delta(ctx, number)
 	}
 	d, err := readDelta(ctx, t.At, t.After.Term, number, t.Identities)
-	if err != nil && !errors.Is(err, errMissing) {
+	if err != nil && !errors.Is(err, ErrDamaged) {
 		return nil, err
 	}
 	switch newer := mustBeNewest(ctx, t.At, t.After.Term); { // after the read, or it would prove nothing
@@ -53,16 +55,24 @@ func (t *Tail) next(ctx context.Context, number uint64) (*Delta, error) {
 		return t.search(ctx, number)
 	case newer != nil:
 		return nil, newer
-	case d != nil:
-		return d, nil
+	case !errors.Is(err, errMissing):
+		return d, err
 	}
-	if _, err := readDelta(ctx, t.At, t.After.Term, t.After.Number, nil); errors.Is(err, errMissing) {
-		return t.search(ctx, number)
+	t.misses++
+	if t.misses%missesPerListing != 1 && !t.Final {
+		return nil, ErrNoDelta
 	}
-	return nil, ErrNoDelta
+	rest, err := listTermFrom(ctx, t.At, t.After.Term, t.After.Number)
+	switch {
+	case err != nil:
+		return nil, err
+	case !rest.partial && slices.Equal(rest.deltas, []uint64{t.After.Number}):
+		return nil, ErrNoDelta
+	}
+	return t.search(ctx, number)
 }
 
-// search lists the whole location.
+// search reads the chains again.
 func (t *Tail) search(ctx context.Context, number uint64) (*Delta, error) {
 	chains, err := ReadChains(ctx, t.At, t.Identities)
 	if err != nil {
@@ -88,6 +98,21 @@ func (t *Tail) search(ctx context.Context, number uint64) (*Delta, error) {
 		return nil, ErrNoDelta
 	}
 	return last, err
+}
+
+// skipAll goes to the newest delta. It returns nil if it was there already.
+func (t *Tail) skipAll(ctx context.Context) (newest *Delta, err error) {
+	for ctx.Err() == nil {
+		d, err := t.Next(ctx)
+		if errors.Is(err, ErrNoDelta) {
+			return newest, nil
+		}
+		if err != nil {
+			return nil, err
+		}
+		t.After, newest = d.link, d
+	}
+	return nil, ctx.Err()
 }
 
 // errBroken says why the chain does not continue the one that ends with a delta.

@@ -95,30 +95,3 @@ func numberIn(pattern *regexp.Regexp, name string) uint64 {
 	n, _ := strconv.ParseUint(found[1], 10, 64) // the patterns bound the digits
 	return n
 }
-
-// termFiles are the numbers of a term's deltas and bases, ascending.
-type termFiles struct {
-	name          string
-	deltas, bases []uint64
-}
-
-func listTerm(ctx context.Context, at Location, term string) (termFiles, error) {
-	t := termFiles{name: term}
-	entries, err := at.Sub(term).List(ctx, func(name string) bool { return deltaManifest.MatchString(name) || baseDirectory.MatchString(name) })
-	for name := range entries {
-		if n := numberIn(deltaManifest, name); n > 0 {
-			t.deltas = append(t.deltas, n)
-		} else {
-			t.bases = append(t.bases, numberIn(baseDirectory, name))
-		}
-	}
-	slices.Sort(t.deltas)
-	slices.Sort(t.bases)
-	return t, err
-}
-
-// upTo leaves out what follows a delta.
-func (t termFiles) upTo(last uint64) termFiles {
-	isLater := func(n uint64) bool { return n > last }
-	return termFiles{t.name, slices.DeleteFunc(slices.Clone(t.deltas), isLater), slices.DeleteFunc(slices.Clone(t.bases), isLater)}
-}

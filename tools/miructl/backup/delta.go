@@ -190,8 +190,11 @@ func (d *Delta) Size() (sum File) {
 }
 
 // files returns the parts and attachments, under the names that they have in their term.
-func (d *Delta) files() []File {
-	files := slices.Collect(maps.Values(d.Attached))
+func (d *Delta) files() []File { return append(d.attachedFiles(), d.partFiles()...) }
+
+func (d *Delta) attachedFiles() []File { return slices.Collect(maps.Values(d.Attached)) }
+
+func (d *Delta) partFiles() (files []File) {
 	for _, b := range d.Batches {
 		for _, f := range b.Files {
 			f.Name = b.Prefix + f.Name

@@ -38,6 +38,7 @@ type Applier struct {
 
 // Apply writes a delta. A missing or damaged file fails it before the first write, also one of the base.
 func (a *Applier) Apply(ctx context.Context, d *Delta, done *bulk.Progress) error {
+	d = prefetch(ctx, []*Delta{d}, (*Delta).files)[0] // they are read four times
 	if err := d.Verify(ctx); err != nil {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"syscall"
 
 	"github.com/dustin/go-humanize"
@@ -57,6 +58,19 @@ func (d *directory) List(_ context.Context, match func(string) bool) (map[string
 		}
 	}
 	return sizes, nil
+}
+
+func (d *directory) NamesAfter(_ context.Context, after string) (names []string, more bool, err error) {
+	dir, err := os.Open(d.path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, false, nil
+	}
+	if err != nil {
+		return nil, false, err
+	}
+	defer dir.Close()
+	names, err = dir.Readdirnames(0)
+	return slices.DeleteFunc(names, func(name string) bool { return name <= after }), false, err
 }
 
 func (d *directory) Open(_ context.Context, name string) (io.ReadCloser, error) {

@@ -36,6 +36,7 @@
 //	a follower's defaults; its bases           follow_config.go; follow_upkeep.go
 //	how it notices lost files                  follow_inventory.go
 //	how a delta is stored; read from a cut     delta.go; delta_create.go
+//	how deltas are listed; read ahead          chain_list.go; delta_prefetch.go
 //	how deltas are merged; with edits          point_merge.go; collection_edit.go
 //	a standby; its promotion                   standby.go; standby_switch.go
 //	flags, their defaults, and output          tools/miructl/cli/backup*.go

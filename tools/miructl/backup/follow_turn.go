@@ -92,28 +92,16 @@ func (f *follower) awaitTurn(ctx context.Context) error {
 		f.options.Log(fmt.Sprintf("delta %d is recent, so another follower may be at work: taking over when it has stopped", c.Last.Number))
 	}
 	tail := &Tail{At: f.to, After: c.Last.link, Final: true, chain: c}
-	for advanced := true; advanced; wait = patience {
+	for ; ; wait = patience {
 		sleep(ctx, wait)
-		if advanced, err = tail.skipAll(ctx); errors.Is(err, ErrChainEnded) || errors.Is(err, ErrDamaged) {
+		newer, err := tail.skipAll(ctx)
+		if errors.Is(err, ErrChainEnded) || errors.Is(err, ErrDamaged) {
 			return f.awaitTurn(ctx)
 		}
-	}
-	return err
-}
-
-// skipAll goes to the newest delta, and reports whether there was any.
-func (t *Tail) skipAll(ctx context.Context) (advanced bool, err error) {
-	for ctx.Err() == nil {
-		d, err := t.Next(ctx)
-		if errors.Is(err, ErrNoDelta) {
-			return advanced, nil
+		if newer == nil {
+			return err
 		}
-		if err != nil {
-			return false, err
-		}
-		t.After, advanced = d.link, true
 	}
-	return false, ctx.Err()
 }
 
 // stepDown waits longer each time, or two followers with slow deltas would never complete one.

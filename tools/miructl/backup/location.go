@@ -21,6 +21,9 @@ type Location interface {
 	// List returns the size of each entry whose name matches. It sees every write that has
 	// returned, also those of other processes.
 	List(ctx context.Context, match func(name string) bool) (map[string]int64, error)
+	// NamesAfter returns the lowest names above one, in any order: as many as one request yields. It reports
+	// whether higher ones may follow.
+	NamesAfter(ctx context.Context, after string) (names []string, more bool, err error)
 	// Open reads a file. The error for a missing one is fs.ErrNotExist.
 	Open(ctx context.Context, name string) (io.ReadCloser, error)
 	// WriteFile stores a small file atomically and durably.

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,9 +34,6 @@ type Point struct {
 	deltas []*Delta // after the base
 	sorted *sorter  // nil before the first read
 }
-
-// manifestsAtOnce are read concurrently. A day has 8,640.
-const manifestsAtOnce = 32
 
 // PointAt returns the newest point that is not after a time.
 func PointAt(ctx context.Context, chains []*Chain, at time.Time) (*Point, error) {
@@ -129,8 +127,8 @@ func (b Base) mustMatch(d *Delta) error {
 func (c *Chain) deltas(ctx context.Context, first, last uint64) iter.Seq2[*Delta, error] {
 	return func(yield func(*Delta, error) bool) {
 		var previous *Delta
-		for ; first <= last; first += manifestsAtOnce {
-			read := make([]*Delta, min(manifestsAtOnce, last-first+1))
+		for ; first <= last; first += ReadsAtOnce {
+			read := make([]*Delta, min(ReadsAtOnce, last-first+1))
 			errs := make([]error, len(read))
 			var reading errgroup.Group
 			for i := range read {
@@ -168,11 +166,26 @@ func (c *Chain) verify(ctx context.Context, done *bulk.Progress) error {
 			return err
 		}
 	}
+	var window []*Delta
 	for d, err := range c.deltas(ctx, c.First.Number, c.Last.Number) {
-		if err == nil {
-			err = d.Verify(ctx)
-		}
 		if err != nil {
+			return cmp.Or(c.verifyDeltas(ctx, window, done), err)
+		}
+		window = append(window, d)
+		if len(window) < ReadsAtOnce {
+			continue
+		}
+		if err := c.verifyDeltas(ctx, window, done); err != nil {
+			return err
+		}
+		window = nil
+	}
+	return c.verifyDeltas(ctx, window, done)
+}
+
+func (c *Chain) verifyDeltas(ctx context.Context, deltas []*Delta, done *bulk.Progress) error {
+	for d := range prefetchAll(ctx, deltas, (*Delta).files) {
+		if err := d.Verify(ctx); err != nil {
 			return err
 		}
 		for _, b := range c.Bases {
@@ -208,7 +221,7 @@ func (p *Point) readAttachments(ctx context.Context) (Attachments, error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, d := range p.deltas {
+	for d := range prefetchAll(ctx, p.deltas, (*Delta).attachedFiles) {
 		changed, err := d.Attachments(ctx)
 		if err != nil {
 			return nil, err
@@ -280,7 +293,7 @@ func (p *Point) sortDeltas(ctx context.Context, done *bulk.Progress) error {
 		return nil
 	}
 	sorted := &sorter{limit: sortBytes}
-	for _, d := range p.deltas {
+	for d := range prefetchAll(ctx, p.deltas, (*Delta).partFiles) {
 		for r, err := range d.records(ctx) {
 			if err == nil {
 				err = sorted.add(r)

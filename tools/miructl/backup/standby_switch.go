@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -173,19 +174,21 @@ func NewestDelta(ctx context.Context, at Location, cluster string) (*Delta, erro
 }
 
 // AwaitDelta returns a delta that has all writes up to now, and the access policy of a revision that was read
-// before. It compares versions, and so depends on no clock.
-func AwaitDelta(ctx context.Context, kv *client.Client, at Location, cluster string, accessRevision uint64) (*Delta, error) {
-	d, err := NewestDelta(ctx, at, cluster)
+// before. It compares versions, and so depends on no clock. It goes on from a result of NewestDelta.
+func AwaitDelta(ctx context.Context, kv *client.Client, at Location, known *Delta, accessRevision uint64) (*Delta, error) {
+	tail := &Tail{At: at, After: known.link}
+	d, err := tail.skipAll(ctx)
 	if err != nil {
 		return nil, err
 	}
+	d = cmp.Or(d, known)
 	newest := d.Number
 	now, err := bulk.Retry(ctx, bulk.Options{}, new(bulk.Progress), func() (client.Cut, error) { return kv.CreateHeldCut(ctx) })
 	if err != nil {
 		return nil, err
 	}
 	_ = kv.ReleaseCut(ctx, now.Token) // or it expires
-	for tail := (&Tail{At: at, After: d.link}); !d.covers(now.Positions) || !d.hasAccess(accessRevision, newest); {
+	for !d.covers(now.Positions) || !d.hasAccess(accessRevision, newest) {
 		switch next, err := tail.Next(ctx); {
 		case ctx.Err() != nil:
 			return nil, ctx.Err()

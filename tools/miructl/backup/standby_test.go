@@ -196,20 +196,20 @@ func TestAPlannedSwitchWaitsForTheLastDelta(t *testing.T) {
 	ctx := t.Context()
 	x.must(x.catchUp(x.process()))
 	x.source.options.AccessRevision = func() uint64 { return 5 }
-	x.step(x.source)
+	known := x.step(x.source)
 	x.churn(200)
 	x.must(ChangeMode(ctx, x.Client, kvpb.ModeKind_MODE_KIND_READ_ONLY))
 	mustWait := func(lacking string, revision uint64) {
 		brief, cancel := context.WithTimeout(ctx, switchPoll)
 		defer cancel()
-		if d, err := AwaitDelta(brief, x.Client, x.at, "c1", revision); err == nil {
+		if d, err := AwaitDelta(brief, x.Client, x.at, known, revision); err == nil {
 			t.Fatalf("the switch accepts delta %d, which lacks %s", d.Number, lacking)
 		}
 	}
 	mustWait("writes", 5)
 	want := x.step(x.source)
 	mustWait("a change of users", 6)
-	last, err := AwaitDelta(ctx, x.Client, x.at, "c1", 5)
+	last, err := AwaitDelta(ctx, x.Client, x.at, known, 5)
 	if err != nil || last.Number != want.Number {
 		t.Fatalf("awaited %+v: %v", last, err)
 	}

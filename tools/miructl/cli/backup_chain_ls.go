@@ -36,7 +36,7 @@ type chainView struct {
 // describeChains describes the chains of a location, also those that cannot be restored.
 func describeChains(ctx context.Context, progress io.Writer, at backup.Location, ids backup.Identities, verify bool) (views []chainView, failed error) {
 	began := time.Now()
-	chains, err := backup.ReadChains(ctx, at, ids)
+	chains, err := backup.ListChains(ctx, at, ids)
 	if err == nil && len(chains) == 0 {
 		err = fmt.Errorf("%w in %s: its follower has written no delta yet", backup.ErrNoBackup, at)
 	}

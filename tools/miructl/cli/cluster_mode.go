@@ -104,7 +104,7 @@ func (e *env) handOver(ctx context.Context, cmd *cobra.Command, kv *client.Clien
 	if err != nil { // a switch may be the way out of a region that has lost its placement drivers
 		shortfalls.addf("the last changes of users and namespaces may be missing: %v", err)
 	}
-	last, err := backup.AwaitDelta(ctx, kv, at, cluster.String(), revision)
+	last, err := backup.AwaitDelta(ctx, kv, at, newest, revision)
 	if err != nil {
 		return partlyDone{fmt.Errorf("%w\nThe cluster stays read-only: run the command again, or miructl cluster mode read-write.", err)}
 	}

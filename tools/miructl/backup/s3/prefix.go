@@ -100,23 +100,6 @@ func (p *Prefix) String() string { return strings.TrimSuffix(scheme+p.bucket+"/"
 // PartBytes implements backup.Location.
 func (p *Prefix) PartBytes() int64 { return partBytes }
 
-// List implements backup.Location.
-func (p *Prefix) List(ctx context.Context, match func(string) bool) (sizes map[string]int64, err error) {
-	err = p.retry(ctx, "list", "", func() error {
-		sizes = map[string]int64{}
-		for object := range p.client.Load().ListObjectsIter(ctx, p.bucket, minio.ListObjectsOptions{Prefix: p.prefix}) {
-			if object.Err != nil {
-				return object.Err
-			}
-			if name := strings.TrimPrefix(object.Key, p.prefix); match(name) {
-				sizes[name] = object.Size
-			}
-		}
-		return ctx.Err() // a cancelled listing just ends
-	})
-	return sizes, err
-}
-
 // Open implements backup.Location.
 func (p *Prefix) Open(ctx context.Context, name string) (io.ReadCloser, error) {
 	d := &download{ctx: ctx, from: p, name: name}

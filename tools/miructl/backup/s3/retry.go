@@ -15,6 +15,8 @@ import (
 
 	"github.com/cenkalti/backoff/v5"
 	"github.com/minio/minio-go/v7"
+
+	"github.com/miruvor/miruvor/tools/miructl/backup"
 )
 
 // ErrUnreachable says that the S3 server gave no answer.
@@ -135,6 +137,7 @@ func newTransport(trust *tls.Config, timeout time.Duration) *http.Transport {
 	dialer := net.Dialer{Timeout: timeout}
 	return &http.Transport{
 		Proxy: http.ProxyFromEnvironment, TLSClientConfig: trust, TLSHandshakeTimeout: timeout, DisableCompression: true,
+		MaxIdleConnsPerHost: backup.ReadsAtOnce,
 		DialContext: func(ctx context.Context, network, addr string) (net.Conn, error) {
 			conn, err := dialer.DialContext(ctx, network, addr)
 			if err != nil {

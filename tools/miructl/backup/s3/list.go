@@ -1,0 +1,100 @@
+package s3
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/minio/minio-go/v7"
+)
+
+// pageNames is the most that S3 returns for one request.
+const pageNames = 1000
+
+// List implements backup.Location.
+func (p *Prefix) List(ctx context.Context, match func(string) bool) (map[string]int64, error) {
+	sizes := map[string]int64{}
+	for l := (listing{of: p}); !l.ended; {
+		page, err := l.next(ctx)
+		if err != nil {
+			return nil, err
+		}
+		for name, size := range page {
+			if match(name) {
+				sizes[name] = size
+			}
+		}
+	}
+	return sizes, nil
+}
+
+// NamesAfter implements backup.Location. It lists all of a server that does not sort.
+func (p *Prefix) NamesAfter(ctx context.Context, after string) (names []string, more bool, err error) {
+	l := listing{of: p}
+	if after != "" {
+		l.after = p.prefix + after
+	}
+	for !l.ended && (len(names) < pageNames || l.unsorted) { // deleted versions can make a page short
+		page, err := l.next(ctx)
+		if err != nil {
+			return nil, false, err
+		}
+		for name := range page {
+			if name > after {
+				names = append(names, name)
+			}
+		}
+	}
+	return names, !l.ended, nil
+}
+
+// listing reads pages, and retries each on its own.
+type listing struct {
+	of              *Prefix
+	after, token    string
+	ended, unsorted bool
+}
+
+// next returns the sizes by name.
+func (l *listing) next(ctx context.Context) (map[string]int64, error) {
+	var page minio.ListBucketV2Result
+	err := l.of.retry(ctx, "list", "", func() (err error) {
+		page, err = l.of.requestPage(ctx, l.after, l.token)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	if page.IsTruncated && page.NextContinuationToken == l.token {
+		return nil, errors.New("the S3 server does not continue a listing: it must support ListObjectsV2")
+	}
+	l.token, l.ended = page.NextContinuationToken, !page.IsTruncated
+	l.unsorted = l.unsorted || !slices.IsSortedFunc(page.Contents, func(a, b minio.ObjectInfo) int { return strings.Compare(a.Key, b.Key) })
+	sizes := map[string]int64{}
+	for _, object := range page.Contents {
+		sizes[strings.TrimPrefix(object.Key, l.of.prefix)] = object.Size
+	}
+	for _, directory := range page.CommonPrefixes {
+		sizes[strings.TrimPrefix(directory.Prefix, l.of.prefix)] = 0
+	}
+	return sizes, nil
+}
+
+// requestPage needs a goroutine, because the library's only call for one page takes no context. The
+// transport's timeout ends an abandoned request.
+func (p *Prefix) requestPage(ctx context.Context, after, token string) (minio.ListBucketV2Result, error) {
+	var page minio.ListBucketV2Result
+	done := make(chan error, 1)
+	go func() {
+		var err error
+		page, err = p.client.Load().ListObjectsV2(p.bucket, p.prefix, after, token, "/", pageNames)
+		done <- err
+	}()
+	select {
+	case err := <-done:
+		return page, err
+	case <-ctx.Done():
+		return minio.ListBucketV2Result{}, ctx.Err()
+	}
+}
