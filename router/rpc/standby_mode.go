@@ -15,8 +15,8 @@ type modeObserver struct {
 }
 
 // ObservedMode returns nil until a mode that was ever changed is set or read. The result must not be changed.
-func (s *Server) ObservedMode() *pdpb.ObservedMode {
-	o := &s.kv.mode
+func (f *Server) ObservedMode() *pdpb.ObservedMode {
+	o := &f.kv.mode
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.newest
