@@ -198,7 +198,7 @@ retest-tools: $(GOTESTSUM) ## Build what scripts/retest needs to judge failed te
 	$(GO) build -o $(TOOLS)/ ./tools/ci/testgate
 
 ##@ Test
-.PHONY: test test-rocksdb test-newest-rocksdb race race-short sanitize fuzz e2e console-test sdk-test sdk-faults sdk-bench scenarios memory-limit grow queue-faults queue-backlog applications ssh-test two-releases two-releases-short dist-test dist-restarts dist-e2e word-list package-test chart-test
+.PHONY: test test-rocksdb test-newest-rocksdb race race-short sanitize fuzz e2e console-test sdk-test sdk-faults sdk-bench scenarios memory-limit grow queue-faults queue-backlog applications ssh-test two-releases two-releases-short dist-test endurance endurance-short dist-restarts dist-e2e word-list package-test chart-test
 
 test: deps ## Run all tests of the module.
 	$(WITH_ROCKSDB) $(GOTEST) -p $(TEST_PACKAGES_AT_ONCE) ./...
@@ -300,6 +300,12 @@ dist-restarts: dist build word-list ## Restart each process of the Debian packag
 dist-e2e: dist build $(GRPCURL) ## Run the end-to-end tests against the binaries of the tarball.
 	scripts/with-package tar $(RUN_E2E)
 
+endurance: dist build ## Load the tarball's stores, of 8 GB each, for an hour of repairs (plots: bench/endurance); needs 56 GB of disk.
+	scripts/with-package tar sh -c '"$$MIRUVOR_BIN/miruchaos" endurance --report bench/endurance'
+
+endurance-short: dist build ## The same with 66 MB, in two minutes.
+	scripts/with-package tar sh -c '"$$MIRUVOR_BIN/miruchaos" endurance --short --report bench/endurance-short'
+
 word-list:
 	@[ -e /usr/share/dict/american-english-huge ] || scripts/system-packages wamerican-huge
 
@@ -332,7 +338,7 @@ model: ## Check the models of recovery, splits and transactions with Spin, and r
 model-large: ## The same with larger bounds and more runs; needs 8 GiB.
 	$(MAKE) model MODEL=large
 
-release-check: dist-restarts dist-e2e race soak router-seeds model-large mutants scenarios chaos chaos-mutants split-faults link-faults bank backup-faults queues queue-backlog pipelines power-cuts disk-faults sdk-faults applications ssh-test two-releases ## Run the checks that are too slow for CI; needs FUSE and some hours.
+release-check: dist-restarts dist-e2e race soak router-seeds model-large mutants scenarios chaos chaos-mutants split-faults link-faults bank backup-faults queues queue-backlog pipelines power-cuts disk-faults sdk-faults applications ssh-test two-releases endurance ## Run the checks that are too slow for CI; needs FUSE and some hours.
 
 mutants: deps ## Prove the simulator: it must find every planted bug within MUTANT_SEEDS (600).
 	$(WITH_ROCKSDB) $(GO) run ./tools/simulator/mutate -seeds $(MUTANT_SEEDS)

@@ -59,6 +59,8 @@ var neighbours = map[string][]string{
 	"router/transact":   {"router/parts", "router/routes"},
 	"router/watch":      {"router/dispatch", "router/guard"},
 
+	"tools/miruchaos": {"tools/miruload/load", "tools/miruload/report", "tools/miruload/result", "tools/miruload/target"},
+
 	"docs/examples": {"docs/examples/go/connect"},
 
 	"pd/placement": {"pd/cluster"},
@@ -92,8 +94,8 @@ func standsBelow(imported, importer string) bool {
 	if suite(importer) && path.Dir(importer) == imported {
 		return true // a suite stands on what it is for
 	}
-	if tool, inTool := toolOf(importer); inTool {
-		return within(imported, tool) || within(imported, "tools/internal")
+	if tool, inTool := toolOf(importer); inTool && (within(imported, tool) || within(imported, "tools/internal")) {
+		return true
 	}
 	for top, allowed := range neighbours {
 		if within(importer, top) && withinAny(imported, allowed) {

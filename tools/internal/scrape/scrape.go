@@ -37,7 +37,7 @@ func Read(ctx context.Context, addr string) (Page, error) {
 	return parser.TextToMetricFamilies(response.Body)
 }
 
-// Count sums the series of a counter that have all the given label values. A counter that the
+// Count sums the series of a counter or gauge that have all the given label values. A metric that the
 // process lacks is an error, so that a wrong name does not pass for zero.
 func (p Page) Count(name string, labelValues ...string) (sum float64, _ error) {
 	if p[name] == nil {
@@ -48,7 +48,7 @@ func (p Page) Count(name string, labelValues ...string) (sum float64, _ error) {
 			return !slices.ContainsFunc(series.Label, func(l *dto.LabelPair) bool { return l.GetValue() == value })
 		}
 		if !slices.ContainsFunc(labelValues, lacks) {
-			sum += series.GetCounter().GetValue()
+			sum += series.GetCounter().GetValue() + series.GetGauge().GetValue()
 		}
 	}
 	return sum, nil

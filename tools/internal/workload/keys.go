@@ -14,7 +14,10 @@ const maxDigits = 16
 // Keys names the keys of a data set. Neighbouring indexes give keys that are
 // far apart: otherwise the popular keys of a zipfian load would share a block
 // of the store, and caches would look better than they are.
-type Keys struct{ size, digits int }
+type Keys struct {
+	size, digits int
+	ordered      bool
+}
 
 // NewKeys makes keys of size bytes that are distinct for count indexes.
 func NewKeys(size int, count uint64) (Keys, error) {
@@ -28,9 +31,15 @@ func NewKeys(size int, count uint64) (Keys, error) {
 	return Keys{size: size, digits: digits}, nil
 }
 
+// Ordered returns keys that sort as their indexes do.
+func (k Keys) Ordered() Keys {
+	k.ordered = true
+	return k
+}
+
 // Append adds the key with an index to b.
 func (k Keys) Append(b []byte, index uint64) []byte {
-	return k.format(b, scatter(index, uint(4*k.digits)))
+	return k.format(b, k.number(index))
 }
 
 // Sorted yields the keys of the indexes below count, by group and then in key order, in one
@@ -39,7 +48,7 @@ func (k Keys) Sorted(count uint64, groups int, groupOf func(key []byte) int) ite
 	return func(yield func([]byte) bool) {
 		buffer, numbers := make([]byte, 0, k.size), make([][]uint64, groups)
 		for index := range count {
-			x := scatter(index, uint(4*k.digits))
+			x := k.number(index)
 			g := groupOf(k.format(buffer, x))
 			numbers[g] = append(numbers[g], x)
 		}
@@ -52,6 +61,13 @@ func (k Keys) Sorted(count uint64, groups int, groupOf func(key []byte) int) ite
 			}
 		}
 	}
+}
+
+func (k Keys) number(index uint64) uint64 {
+	if k.ordered {
+		return index
+	}
+	return scatter(index, uint(4*k.digits))
 }
 
 func (k Keys) format(b []byte, x uint64) []byte {

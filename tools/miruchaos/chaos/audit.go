@@ -132,31 +132,36 @@ func (c *cluster) searchReplica(ctx context.Context, route *pdpb.Route, store ui
 }
 
 func scanKeys(ctx context.Context, addr string, route *pdpb.Route, prefix string) (map[string]bool, error) {
+	found := map[string]bool{}
+	scan := &kvpb.ScanPageRequest{Start: []byte(prefix), End: kvpb.PrefixEnd([]byte(prefix)), KeysOnly: true}
+	err := scanReplica(ctx, addr, route, scan, func(record *kvpb.Record) { found[string(record.Key)] = true })
+	return found, err
+}
+
+// scanReplica reads one replica, past the router. It advances scan.Start, so a second call resumes a failed one.
+func scanReplica(ctx context.Context, addr string, route *pdpb.Route, scan *kvpb.ScanPageRequest, visit func(*kvpb.Record)) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stream, err := kvpb.NewShardsClient(hop.Caller{Address: addr, Credentials: insecure.NewCredentials()}).Serve(ctx)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	scan := &kvpb.ScanPageRequest{
-		Start: []byte(prefix), End: kvpb.PrefixEnd([]byte(prefix)), KeysOnly: true, Stale: &kvpb.Stale{MaxAgeMs: math.MaxUint32},
-	}
+	scan.Stale = &kvpb.Stale{MaxAgeMs: math.MaxUint32}
 	request := &kvpb.Request{
 		Target:    &kvpb.Target{Shard: route.Shard, Epoch: route.Epoch},
 		TimeoutMs: uint32(callTimeout.Milliseconds()), Call: &kvpb.Request_ScanPage{ScanPage: scan},
 	}
-	found := map[string]bool{}
 	for {
 		request.Id++
 		page, err := readPage(stream, request)
 		if err != nil {
-			return nil, err
+			return err
 		}
 		for _, record := range page.Records {
-			found[string(record.Key)] = true
+			visit(record)
 		}
 		if !page.More {
-			return found, nil
+			return nil
 		}
 		scan.Start = append(slices.Clone(page.Last), 0)
 	}

@@ -128,7 +128,7 @@ func (c *cluster) restore(ctx context.Context, from restore) ([]int64, error) {
 
 func (c *cluster) miructl(ctx context.Context, router *process, args ...string) ([]byte, error) {
 	cmd := exec.CommandContext(ctx, filepath.Join(c.config.BinDir, "miructl"), append(args, "--endpoints="+router.addr)...)
-	cmd.Env = []string{"HOME=" + c.dir} // the user's profile and variables are for other clusters
+	cmd.Env = []string{"HOME=" + c.dir, "TMPDIR=" + c.dir} // the user's profile and variables are for other clusters
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		return nil, fmt.Errorf("miructl %s: %w: %s", strings.Join(args, " "), err, out)

@@ -32,6 +32,11 @@ type Config struct {
 	HealthWithin   time.Duration // how soon cluster health must name a fault
 	Seed           uint64
 	Out            io.Writer // a line for each round
+
+	// storeFlags, if set, take the place of the small log and the random number of workers.
+	storeFlags []string
+	// logRoot, if set, holds the Raft logs that are in memory.
+	logRoot string
 }
 
 // Validate reports the first thing that cannot work.

@@ -8,7 +8,7 @@
 // With Config.Bank, the workload is transactions over shards instead (bank.go). With
 // Config.Queues it is job queues and a large hash (queues.go), and with Config.Pipelines
 // pipelines that must keep their order (pipelines.go). Config.Backups checks a continuous backup and its
-// standby (chain.go).
+// standby (chain.go). RunEndurance has no rounds: it keeps full stores under load for long (endurance.go).
 //
 // For power cuts and full disks each process has a FUSE file system of its own
 // (package disk). For broken links each store is behind a proxy (package firewall).

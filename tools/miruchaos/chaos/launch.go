@@ -1,9 +1,11 @@
 package chaos
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -38,41 +40,23 @@ func start(ctx context.Context, config Config) (*cluster, error) {
 
 // plan chooses the addresses, directories and flags of all processes.
 func (c *cluster) plan() error {
-	ports, err := listen.FreePorts(4 + 4*c.config.routers() + 3*c.config.Stores)
+	ports, err := listen.FreePorts(4 + 4*c.config.routers())
 	if err != nil {
 		return err
 	}
 	addr := func() string {
 		port := ports[0]
 		ports = ports[1:]
-		return fmt.Sprint("127.0.0.1:", port)
+		return loopback(port)
 	}
 	c.pd = c.process("placement driver", "miruvor-pd", addr(), addr())
 	c.pd.flags("--data-dir="+c.pd.dataDir, "--etcd-client-addr="+addr(), "--etcd-peer-addr="+addr(),
 		fmt.Sprint("--initial-stores=", c.config.Stores), fmt.Sprint("--shards=", c.config.Shards),
 		"--raft-log="+c.config.RaftLog, "--wal-sync="+c.config.WALSync)
-	for n := range c.config.Stores {
-		p := c.process(fmt.Sprint("store ", n+1), "miruvor-kvnode", addr(), addr())
-		p.storeID = uint64(n + 1)
-		if c.config.has(ofLinks) {
-			p.firewallAddr = addr()
-			p.flags("--advertise-addr=" + p.firewallAddr)
+	for range c.config.Stores {
+		if _, err := c.planStore(); err != nil {
+			return err
 		}
-		if c.config.has(ofClocks) {
-			p.spec.Path = filepath.Join(c.config.BinDir, skewedStore)
-			p.flags("--clock-offset-file=" + p.clockFile())
-		}
-		if c.config.showsReboots() {
-			p.spec.Path = filepath.Join(c.config.BinDir, skewedStore)
-			p.flags("--boot-id-file=" + p.bootFile())
-		}
-		p.logDir = p.home + "-memory"
-		if c.config.RaftLog == "disk" {
-			p.logDir = filepath.Join(p.home, "log", "raft")
-		}
-		p.flags("--data-dir="+p.dataDir, "--raft-log-dir="+p.logDir, "--pd="+c.pd.addr,
-			fmt.Sprint("--log-retain-bytes=", 64<<20), fmt.Sprint("--max-replicas=", max(256, 2*c.config.Shards)))
-		c.stores = append(c.stores, p)
 	}
 	for n := range c.config.routers() {
 		p := c.process(fmt.Sprint("router ", n+1), "miruvor-router", addr(), addr())
@@ -89,6 +73,44 @@ func (c *cluster) plan() error {
 	c.router = c.routers[0]
 	return nil
 }
+
+// planStore adds a store that has yet to be started.
+func (c *cluster) planStore() (*process, error) {
+	ports, err := listen.FreePorts(3)
+	if err != nil {
+		return nil, err
+	}
+	id := uint64(len(c.stores) + 1)
+	p := c.process(fmt.Sprint("store ", id), "miruvor-kvnode", loopback(ports[0]), loopback(ports[1]))
+	p.storeID = id
+	if c.config.has(ofLinks) {
+		p.firewallAddr = loopback(ports[2])
+		p.flags("--advertise-addr=" + p.firewallAddr)
+	}
+	if c.config.has(ofClocks) {
+		p.spec.Path = filepath.Join(c.config.BinDir, skewedStore)
+		p.flags("--clock-offset-file=" + p.clockFile())
+	}
+	if c.config.showsReboots() {
+		p.spec.Path = filepath.Join(c.config.BinDir, skewedStore)
+		p.flags("--boot-id-file=" + p.bootFile())
+	}
+	p.logDir = filepath.Join(cmp.Or(c.config.logRoot, c.dir), filepath.Base(p.home)+"-memory")
+	if c.config.RaftLog == "disk" {
+		p.logDir = filepath.Join(p.home, "log", "raft")
+	}
+	p.flags("--data-dir="+p.dataDir, "--raft-log-dir="+p.logDir, "--pd="+c.pd.addr,
+		fmt.Sprint("--max-replicas=", max(256, 2*c.config.Shards)))
+	p.flags(c.config.storeFlags...)
+	if c.config.storeFlags == nil {
+		p.flags(fmt.Sprint("--log-retain-bytes=", 64<<20))
+		p.workers = rand.New(rand.NewPCG(c.config.Seed, id))
+	}
+	c.stores = append(c.stores, p)
+	return p, nil
+}
+
+func loopback(port int) string { return fmt.Sprint("127.0.0.1:", port) }
 
 func (c *cluster) process(name, binary, addr, metricsAddr string) *process {
 	home := filepath.Join(c.dir, strings.ReplaceAll(name, " ", "-"))

@@ -3,7 +3,9 @@ package chaos
 import (
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"os"
+	"slices"
 	"syscall"
 
 	"github.com/miruvor/miruvor/tools/internal/proc"
@@ -31,13 +33,21 @@ type process struct {
 	logDir       string             // its Raft log
 	firewallAddr string             // what it advertises, if a fault breaks links
 	firewall     *firewall.Firewall // listens there
+	workers      *rand.Rand         // if set, draws --workers for each start
 }
+
+// maxWorkers is the default of a store with 32 cores.
+const maxWorkers = 16
 
 func (p *process) flags(flags ...string) { p.spec.Args = append(p.spec.Args, flags...) }
 
 // start starts or restarts the process.
 func (p *process) start() (err error) {
-	p.child, err = proc.Start(p.spec)
+	spec := p.spec
+	if p.workers != nil {
+		spec.Args = append(slices.Clone(spec.Args), fmt.Sprint("--workers=", 1+p.workers.IntN(maxWorkers)))
+	}
+	p.child, err = proc.Start(spec)
 	return err
 }
 

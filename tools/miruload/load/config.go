@@ -30,6 +30,8 @@ type Config struct {
 	Keys uint64
 	// KeyBytes is the size of a key. Default 16.
 	KeyBytes int
+	// OrderedKeys makes the keys sort as their indexes do, so that Fill causes few compactions.
+	OrderedKeys bool
 	// ValueBytes is the size of a value. Default 100; at most 4 MiB.
 	ValueBytes int
 	// Seed determines the keys and operations.

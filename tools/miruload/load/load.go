@@ -11,12 +11,13 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/result"
 )
 
-// Load is a workload for a store. Fill it or not, then Run it once.
+// Load is a workload for a store. Fill it or not, then Run it, one run at a time.
 type Load struct {
 	config       Config
 	mix          workload.Mix
 	distribution workload.Distribution
 	shared       *shared
+	callers      uint64 // of all runs so far; each draws its own operations
 }
 
 // New prepares a load.
@@ -44,11 +45,26 @@ func New(c Config) (*Load, error) {
 	if l.shared.keys, err = c.keys(); err != nil {
 		return nil, err
 	}
+	if c.OrderedKeys {
+		l.shared.keys = l.shared.keys.Ordered()
+	}
 	if c.Verify {
 		l.shared.ledger = newLedger(l.shared.run, c.ValueBytes)
 	}
 	return l, nil
 }
+
+// Key returns the key of an index.
+func (l *Load) Key(index uint64) []byte { return l.shared.keys.Key(index) }
+
+// Judge checks what a copy of the data holds for a key after the last run. It needs Config.Verify.
+func (l *Load) Judge(index uint64, value []byte, found bool) {
+	ledger := l.shared.ledger
+	ledger.endRead(index, ledger.beginRead(index), value, found)
+}
+
+// Verdict returns what all runs and Judge have found. It needs Config.Verify.
+func (l *Load) Verdict() *result.Verify { return l.shared.ledger.verdict() }
 
 // Run puts the load on and returns what was measured. If ctx ends within the
 // measured window, it returns the result so far together with the error.
@@ -68,9 +84,10 @@ func (l *Load) Run(ctx context.Context) (*result.Run, error) {
 		c := &caller{
 			number: n,
 			kv:     l.config.Connections[n%len(l.config.Connections)],
-			ops:    workload.NewGenerator(l.mix, l.distribution, l.shared.population, l.config.Seed, uint64(n)),
+			ops:    workload.NewGenerator(l.mix, l.distribution, l.shared.population, l.config.Seed, l.callers),
 			shared: l.shared,
 		}
+		l.callers++
 		callers.Go(func() { c.work(ctx) })
 	}
 	m := &measurement{load: l, window: w}

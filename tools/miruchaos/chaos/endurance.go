@@ -1,0 +1,243 @@
+package chaos
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/diskspace"
+	pdclient "github.com/miruvor/miruvor/pd/client"
+	"github.com/miruvor/miruvor/tools/miruload/load"
+	"github.com/miruvor/miruvor/tools/miruload/target"
+)
+
+// endurance is one run of the endurance test.
+//
+// It fills three stores, and takes them through phases under a paced load (endurance_phases.go). The load
+// is miruload's, whose ledger judges every read, with queues and expiring keys beside it. After the last phase
+// the ledger judges every value of every replica. Then the cluster is deleted, and its continuous backup is
+// restored and judged likewise.
+//
+// A run is expensive, so it goes on after a failure as far as it can, and always writes its report. One
+// goroutine owns this state. The monitor and the report's progress lines are safe for concurrent use.
+type endurance struct {
+	scale       enduranceScale
+	stepTimeout time.Duration
+	report      *enduranceReport
+	monitor     *monitor
+
+	cluster   *cluster
+	pd        *pdclient.Client
+	logRoot   string // on a tmpfs
+	backupDir string
+	backup    *process // runs backup follow; nil until it is started
+	markers   int      // the number of the last one
+
+	kv        target.KV
+	load      *load.Load
+	filled    atomic.Int64 // keys
+	loadBegan time.Time
+	wrong     int64 // wrong values that have been reported
+	queues    *pacedQueues
+}
+
+// RunEndurance returns Found for wrong data, an unfinished repair or steady growth, and another error if the
+// test could not run.
+func RunEndurance(ctx context.Context, c EnduranceConfig) error {
+	disk, err := diskspace.Of(os.TempDir())
+	if err != nil {
+		return err
+	}
+	scale := c.scale()
+	if err := scale.fit(disk, c.Out); err != nil {
+		return err
+	}
+	if err := os.MkdirAll(c.ReportDir, 0o755); err != nil {
+		return err
+	}
+	e := newEndurance(c, scale)
+	defer e.close()
+	if err := e.open(ctx, c); err != nil {
+		return err
+	}
+	err = e.run(ctx)
+	return errors.Join(err, e.report.write(scale, e.monitor.charts(), err))
+}
+
+func newEndurance(c EnduranceConfig, scale enduranceScale) *endurance {
+	began := time.Now()
+	return &endurance{
+		scale: scale, stepTimeout: scale.stepTimeout(), monitor: newMonitor(began),
+		report: &enduranceReport{out: c.Out, dir: c.ReportDir, began: began},
+	}
+}
+
+// open starts the cluster and connects the loads. The caller must call close, also after an error.
+func (e *endurance) open(ctx context.Context, c EnduranceConfig) (err error) {
+	if e.backupDir, err = os.MkdirTemp("", "miruchaos-backup-"); err != nil {
+		return err
+	}
+	if e.logRoot, err = os.MkdirTemp("/dev/shm", "miruchaos-"); err != nil {
+		return err
+	}
+	err = e.startCluster(ctx, Config{
+		BinDir: c.BinDir, Stores: replicas, Shards: enduranceShards, RaftLog: "memory", WALSync: "interval", Out: c.Out,
+		storeFlags: e.scale.storeFlags, logRoot: e.logRoot,
+	})
+	if err != nil {
+		return err
+	}
+	for _, p := range e.cluster.all() {
+		e.monitor.watch(p)
+	}
+	e.queues = newPacedQueues(e.cluster.router.entry.Redis)
+	if e.kv, err = target.Open(ctx, "miruvor", target.Options{Endpoints: []string{e.cluster.router.addr}}); err != nil {
+		return err
+	}
+	e.load, err = load.New(load.Config{
+		Connections: []target.KV{e.kv}, Mix: "read=1,update=1", Distribution: "uniform", Rate: 2 * endurancePutRate, Verify: true,
+		Keys: e.scale.keys, OrderedKeys: true, ValueBytes: enduranceValueBytes,
+		Warmup: -1, Interval: e.scale.sampleEvery, Timeout: slowCallTimeout,
+		Duration: 24 * time.Hour, // each phase interrupts it
+		Filled:   func(keys int) { e.filled.Add(int64(keys)) },
+	})
+	return err
+}
+
+func (e *endurance) startCluster(ctx context.Context, config Config) (err error) {
+	if e.cluster, err = start(ctx, config); err != nil {
+		return err
+	}
+	if e.pd, err = e.cluster.placement(); err != nil {
+		return err
+	}
+	return await(ctx, startTakes, func(ctx context.Context) error {
+		return e.pd.Placement().SetConfig(ctx, "placement.disk-stop", fmt.Sprint(enduranceDiskStop))
+	})
+}
+
+// stopCluster deletes the cluster, and keeps its logs and its backup.
+func (e *endurance) stopCluster() {
+	if e.kv != nil {
+		_ = e.kv.Close()
+	}
+	if e.pd != nil {
+		_ = e.pd.Close()
+	}
+	if e.backup != nil {
+		_ = e.backup.powerOff() // only a FUSE disk can fail
+	}
+	if e.cluster != nil {
+		e.report.saveLogs(e.cluster.dir)
+		e.cluster.stop()
+	}
+	e.kv, e.pd, e.backup, e.cluster = nil, nil, nil, nil
+}
+
+func (e *endurance) close() {
+	e.stopCluster()
+	_ = os.RemoveAll(e.logRoot)
+	_ = os.RemoveAll(e.backupDir)
+}
+
+func (e *endurance) run(ctx context.Context) error {
+	stopMonitor := every(ctx, e.scale.sampleEvery, e.monitor.sample)
+	defer stopMonitor()
+	stopProgress := every(ctx, 30*time.Second, func(context.Context) { e.report.progress(e.monitor.summary()) })
+	defer stopProgress()
+
+	if err := e.step(ctx, "fill", e.fill); err != nil {
+		return err
+	}
+	failures := []error{e.runPhases(ctx)}
+	if ctx.Err() != nil || e.cluster.running() != nil {
+		return cmp.Or(failures[0], ctx.Err(), e.cluster.running())
+	}
+	failures = append(failures, e.step(ctx, "check the replicas", e.checkData))
+	if err := e.step(ctx, "end the backup", e.replaceCluster); err != nil {
+		return errors.Join(append(failures, err)...)
+	}
+	if err := e.step(ctx, "restore", e.restore); err != nil {
+		return errors.Join(append(failures, err)...)
+	}
+	failures = append(failures, e.step(ctx, "check the restore", e.checkData))
+	return errors.Join(failures...)
+}
+
+func (e *endurance) fill(ctx context.Context) error {
+	stop := every(ctx, time.Second, func(context.Context) {
+		e.report.setStatus(fmt.Sprintf("%d of %d keys are written", e.filled.Load(), e.scale.keys))
+	})
+	filling, cancel := context.WithTimeout(ctx, 2*e.stepTimeout)
+	err := e.load.Fill(filling)
+	cancel()
+	stop()
+	if err != nil {
+		return errors.Join(err, e.cluster.running())
+	}
+	if err := e.expect(ctx, "the queues cannot be created", e.queues.create); err != nil {
+		return err
+	}
+	return e.awaitRepair(ctx)
+}
+
+// step runs and times one row of the report.
+func (e *endurance) step(ctx context.Context, name string, do func(context.Context) error) error {
+	e.report.begin(name)
+	err := do(ctx)
+	e.report.end(err)
+	return in(fmt.Sprintf("the step %q", name), err)
+}
+
+// pollPause keeps a wait of minutes from taking CPU time from the cluster.
+const pollPause = 250 * time.Millisecond
+
+// expect waits for something that the cluster promises, for a time that follows the size of the data.
+func (e *endurance) expect(ctx context.Context, broken string, holds func(context.Context) error) error {
+	defer e.report.setStatus("")
+	err := await(ctx, e.stepTimeout, func(ctx context.Context) error {
+		if err := e.cluster.running(); err != nil {
+			return err
+		}
+		ctx, cancel := context.WithTimeout(ctx, slowCallTimeout)
+		defer cancel()
+		err := holds(ctx)
+		if err != nil {
+			e.report.setStatus(err.Error())
+			time.Sleep(pollPause) // between two polls
+		}
+		return err
+	})
+	if err != nil && ctx.Err() == nil {
+		return Found{fmt.Sprintf("%s: %v", broken, err)}
+	}
+	return err
+}
+
+// every calls do at an interval in a goroutine of its own. stop lets a running call finish.
+func every(ctx context.Context, interval time.Duration, do func(context.Context)) (stop func()) {
+	running, cancel := context.WithCancel(ctx)
+	var done sync.WaitGroup
+	done.Go(func() {
+		ticker := time.NewTicker(interval)
+		defer ticker.Stop()
+		for running.Err() == nil {
+			select {
+			case <-ticker.C:
+				limited, cancel := context.WithTimeout(ctx, slowCallTimeout)
+				do(limited)
+				cancel()
+			case <-running.Done():
+			}
+		}
+	})
+	return func() {
+		cancel()
+		done.Wait()
+	}
+}

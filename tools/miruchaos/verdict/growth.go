@@ -1,0 +1,39 @@
+package verdict
+
+import (
+	"fmt"
+	"slices"
+)
+
+// growthWindows is the number of equal parts into which the samples are divided.
+const growthWindows = 4
+
+// Growth detects a leak in the samples of one resource under a constant load.
+//
+// It compares the minimum of each quarter of the samples, which ignores the sawtooth of compactions and
+// garbage collections. Growth is steady if each minimum exceeds the one before it. So a single step passes, as
+// does a cache that has filled by the middle.
+type Growth struct {
+	// Noise is the largest rise from one quarter to the next that does not count.
+	Noise float64
+	// Budget is the level up to which the resource may grow, however steadily.
+	Budget float64
+}
+
+// Check returns an error if the samples grow steadily, or are too few to tell.
+func (g Growth) Check(samples []float64) error {
+	if len(samples) < growthWindows {
+		return fmt.Errorf("%d samples are too few to rule out growth", len(samples))
+	}
+	var minima [growthWindows]float64
+	for i := range minima {
+		minima[i] = slices.Min(samples[i*len(samples)/growthWindows : (i+1)*len(samples)/growthWindows])
+		if i > 0 && minima[i]-minima[i-1] <= g.Noise {
+			return nil
+		}
+	}
+	if minima[growthWindows-1] <= g.Budget {
+		return nil
+	}
+	return fmt.Errorf("steady growth: the minima of the four quarters are %.0f", minima)
+}
