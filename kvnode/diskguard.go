@@ -8,7 +8,8 @@ import (
 )
 
 // lowBytes is the free space below which a store refuses writes that add data.
-// It leaves room to flush all memtables and to restart.
+// It leaves room to flush all memtables and to restart, because the engine shrinks them
+// and its write-ahead log as the free space nears this mark.
 func lowBytes(capacity uint64) uint64 { return min(max(capacity/100, 128<<20), 1<<30) }
 
 // diskGuard judges the free space of a store's directories. The monitor owns it.

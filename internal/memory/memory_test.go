@@ -32,3 +32,15 @@ func TestABudgetThatIsSetWinsAndTheBlockCacheShrinks(t *testing.T) {
 		t.Errorf("the plan hides a block cache that does not fit: %+v", p)
 	}
 }
+
+func TestMemtablesAndCollectionsGrowWithTheMemory(t *testing.T) {
+	for _, c := range []struct{ total, memtables, collections Size }{
+		{1024, 32, 16}, {2048, 152, 32}, {4096, 392, 64}, {8192, 1024, 128}, {128 << 10, 1024, 1024},
+	} {
+		var s Store
+		s.Divide(c.total * MiB)
+		if s.Memtables != c.memtables*MiB || s.Collections != c.collections*MiB || s.BlockCache != c.total*MiB/4 {
+			t.Errorf("%v are divided into %+v", c.total*MiB, s)
+		}
+	}
+}

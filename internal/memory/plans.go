@@ -50,21 +50,19 @@ type Store struct {
 	Collections Size
 }
 
-// Divide sets the budgets that are zero. The block cache shrinks to make room for those that
-// are set already.
+// Divide sets the budgets that are zero. The memtables and then the block cache shrink to make
+// room for those that are set already.
 func (s *Store) Divide(total Size) Plan {
 	s.ValueCache = cmp.Or(s.ValueCache, fraction(total, 16, 32, 64))
-	s.Memtables = cmp.Or(s.Memtables, fraction(total, 32, 32, 128))
 	s.Log = cmp.Or(s.Log, fraction(max(total, 16*s.MinLog), 16, 32, 256))
 	s.Requests = cmp.Or(s.Requests, fraction(total, 16, 32, 256))
-	s.Collections = cmp.Or(s.Collections, fraction(total, 64, 8, 64))
+	s.Collections = cmp.Or(s.Collections, fraction(total, 64, 8, 1024)) // the workers divide it
 	p := Plan{
 		// A log may exceed its budget during a snapshot, and the collector needs room.
 		Go: max(wholeMiB(total/16*5), 3*s.Log+2*s.Requests+s.Collections),
 		Outside: []Part{
 			{"program", program},
 			{"log_files", LogFiles(s.Log)},
-			{"memtables", 2 * s.Memtables}, // as much again waits for a flush
 			{"value_cache", s.ValueCache},
 		},
 		Within: []Part{
@@ -75,6 +73,11 @@ func (s *Store) Divide(total Size) Plan {
 		},
 	}
 	pageCache := total / 16
+	// Larger memtables make writes cheaper, and a start after a crash slower. They count twice,
+	// for their indexes and for those that wait for a flush.
+	spare := total - p.Total() - pageCache - cmp.Or(s.BlockCache, total/4)
+	s.Memtables = cmp.Or(s.Memtables, fraction(min(spare, total/4), 2, 32, 1024))
+	p.Outside = append(p.Outside, Part{"memtables", 2 * s.Memtables})
 	s.BlockCache = cmp.Or(s.BlockCache, max(8*MiB, wholeMiB(min(total/4, total-p.Total()-pageCache))))
 	p.Outside = append(p.Outside, Part{"block_cache", s.BlockCache})
 	return p

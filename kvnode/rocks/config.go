@@ -9,6 +9,7 @@ import (
 
 	"github.com/linxGnu/grocksdb"
 
+	"github.com/miruvor/miruvor/internal/diskspace"
 	"github.com/miruvor/miruvor/kvnode/quarantine"
 )
 
@@ -39,11 +40,11 @@ type Config struct {
 	// DBWriteBufferBytes bounds the memtables of all families together; zero means 128 MiB.
 	// Reaching it flushes.
 	DBWriteBufferBytes uint64
-	// FamilyWriteBufferBytes bounds one memtable; 32 MiB.
+	// FamilyWriteBufferBytes bounds one memtable. See withShape for its default and the next.
 	FamilyWriteBufferBytes uint64
-	// MaxTotalWALBytes bounds the write-ahead log; 64 MiB. Reaching it flushes
+	// MaxTotalWALBytes bounds the write-ahead log. Reaching it flushes
 	// the families that hold on to its oldest part. A restart after a crash
-	// replays it, at about 7 us per key.
+	// replays it.
 	MaxTotalWALBytes uint64
 
 	// MaxFamilies is how many spaces there may be beside Local; 256. Each costs
@@ -58,6 +59,10 @@ type Config struct {
 	// BackgroundJobs is how many jobs run at once, one flush and the rest
 	// compactions; the number of usable cores, but 2 to 7.
 	BackgroundJobs int
+
+	// Only tests set the rest.
+	tableBytes uint64 // at which a compaction or an import begins a new table file
+	measure    func(dir string) (diskspace.Space, error)
 }
 
 // maxBackgroundJobs keeps RocksDB, which gives a quarter of the jobs to flushes,
@@ -72,13 +77,16 @@ func (c Config) withDefaults() Config {
 	c.BlockCacheBytes = cmp.Or(c.BlockCacheBytes, 256<<20)
 	c.HotBytes = cmp.Or(c.HotBytes, 64<<20)
 	c.DBWriteBufferBytes = cmp.Or(c.DBWriteBufferBytes, 128<<20)
-	c.FamilyWriteBufferBytes = cmp.Or(c.FamilyWriteBufferBytes, 32<<20)
-	c.MaxTotalWALBytes = cmp.Or(c.MaxTotalWALBytes, 64<<20)
 	c.MaxFamilies = cmp.Or(c.MaxFamilies, 256)
 	c.SpareFamilies = cmp.Or(c.SpareFamilies, 64)
 	c.MaxOpenFiles = cmp.Or(c.MaxOpenFiles, openFilesWithin(fileLimit()))
 	c.BackgroundJobs = cmp.Or(c.BackgroundJobs, min(max(runtime.GOMAXPROCS(0), 2), maxBackgroundJobs))
-	return c
+	c.tableBytes = cmp.Or(c.tableBytes, 32<<20)
+	if c.measure == nil {
+		c.measure = diskspace.Of
+	}
+	disk, _ := c.measure(c.Dir) // checkRoom reports a failure
+	return c.withShape(disk)
 }
 
 func (c *Config) isData(key []byte) bool {

@@ -171,6 +171,7 @@ func (e *Engine) flush() error {
 
 // Close closes the store. What was not synced is in the page cache.
 func (e *Engine) Close() error {
+	e.shortenReplay()
 	if err := e.close(); err != nil {
 		return err
 	}

@@ -72,7 +72,7 @@ func (i *importer) Add(key, value []byte) error {
 	if i.engine.config.isData(key) {
 		i.keys.add(keyHash(key))
 	}
-	if i.table.FileSize() >= importedTableBytes {
+	if i.table.FileSize() >= i.engine.config.tableBytes {
 		return i.end()
 	}
 	return nil

@@ -16,12 +16,6 @@ const (
 	largeBytes = 64 << 10
 )
 
-// For import.go.
-const (
-	// importedTableBytes is where an import begins a new table file.
-	importedTableBytes = 32 << 20
-)
-
 // For iterator.go.
 const (
 	// exportReadahead is what one read of an export fetches.
@@ -73,16 +67,10 @@ const (
 	entryOverheadBytes = 48
 	// maxFlushWait lets a write proceed, and report the error, if the flush has failed.
 	maxFlushWait = time.Second
+	// flushPollInterval is needed because RocksDB's C API does not signal the end of a flush.
+	flushPollInterval = 2 * time.Millisecond
 	// crowdedLevel0 is a few files short of the 20 at which RocksDB slows writes down.
 	crowdedLevel0 = 16
-)
-
-// For partitions.go.
-const (
-	// roomyCacheBytes holds the indexes and filters of 100 million keys of 16 + 100 B.
-	roomyCacheBytes = 256 << 20
-	// tableBytesPerCacheByte is where those of such keys fill over half of the cache.
-	tableBytesPerCacheByte = 32
 )
 
 // For rangedeletions.go.
@@ -103,10 +91,27 @@ const (
 	// it makes spares or removes a family.
 	recycleEvery = time.Second
 	blockEvery   = time.Minute
-	// maxRecycledBytes bounds the bytes that are worth reading to empty a family.
-	maxRecycledBytes = 16 << 20
 	// maxPendingDrops bounds pendingDrop. Beyond it, DropSpace removes a family at once.
 	maxPendingDrops = 64
+)
+
+// For room.go.
+const (
+	// manifestRoomBytes hold the MANIFEST and OPTIONS of 256 families.
+	manifestRoomBytes = 16 << 20
+)
+
+// For shape.go.
+const (
+	// The smallest store has this write-ahead log and this bound on one memtable. Every store's
+	// reserve of disk space covers them.
+	smallWALBytes, smallMemtableBytes = 64 << 20, 32 << 20
+	// usualFamilies can use the whole budget. Larger memtables for fewer would slow scans down.
+	usualFamilies = 16
+	// level0Files start a compaction. Each costs a scan one seek, and a get one look at a filter.
+	level0Files = 8
+	// capacityPerWALByte keeps level 0 of all families within an eighth of the disk.
+	capacityPerWALByte = 8 * level0Files
 )
 
 // For stall.go.
@@ -147,4 +152,12 @@ const (
 const (
 	// budgetShare limits a loop to a twentieth of the time, waits for the disk included.
 	budgetShare = 20
+)
+
+// For walsize.go.
+const (
+	// freePerWALByte makes the log small when 1 GiB is free, the largest reserve of a store.
+	freePerWALByte = 16
+	// maxClosingFlushWait bounds a shutdown. The next start replays what was not flushed.
+	maxClosingFlushWait = 10 * time.Second
 )

@@ -27,7 +27,7 @@ func (e *Engine) boundMemtables(b *batch) {
 	}
 	e.startFlushes()
 	for end := time.Now().Add(maxFlushWait); e.flushesLag() && time.Now().Before(end); {
-		time.Sleep(2 * time.Millisecond) // RocksDB's C API does not signal the end of a flush
+		time.Sleep(flushPollInterval)
 	}
 	e.unchecked.Store(0)
 }

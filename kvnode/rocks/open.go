@@ -47,13 +47,13 @@ func Open(c Config) (*Engine, error) {
 
 // openWithoutLoops opens a store and starts no background loop.
 func openWithoutLoops(c Config) (*Engine, error) {
-	c = c.withDefaults()
-	if err := c.validate(); err != nil {
+	if err := c.Check(); err != nil {
 		return nil, fmt.Errorf("rocks: %w", err)
 	}
 	if err := durable.MkdirAll(c.Dir, 0o700); err != nil {
 		return nil, openError(c.Dir, err)
 	}
+	c = c.withDefaults() // they depend on the disk of the directory
 	if err := checkRoom(c); err != nil {
 		return nil, err
 	}

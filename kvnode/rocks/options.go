@@ -52,7 +52,9 @@ func (o *options) families(c Config) {
 	o.db.SetArenaBlockSize(16 << 10)
 	o.db.SetCompression(grocksdb.LZ4Compression)
 	o.db.SetLevelCompactionDynamicLevelBytes(true)
-	o.db.SetTargetFileSizeBase(32 << 20)
+	o.db.SetTargetFileSizeBase(c.tableBytes)
+	o.db.SetMaxBytesForLevelBase(c.baseLevelBytes())
+	o.db.SetLevel0FileNumCompactionTrigger(level0Files)
 
 	o.tables.SetBlockCache(o.cache)
 	// Index and filters count against the cache, or their memory would be unbounded.
@@ -62,10 +64,10 @@ func (o *options) families(c Config) {
 	o.tables.SetFilterPolicy(grocksdb.NewBloomFilterFull(10))
 	o.tables.SetFormatVersion(5)
 	o.tables.SetChecksum(checksumXXH3) // Debian's CRC32C is in software
-	if wantsPartitions(c) {
-		o.tables.SetIndexType(grocksdb.KTwoLevelIndexSearchIndexType)
-		o.tables.SetPartitionFilters(true)
-	}
+	// Whole indexes and filters would save 2 to 6 us per get while they fit the cache. But once
+	// the data outgrows it, each get would read hundreds of KiB.
+	o.tables.SetIndexType(grocksdb.KTwoLevelIndexSearchIndexType)
+	o.tables.SetPartitionFilters(true)
 	o.db.SetBlockBasedTableFactory(o.tables)
 }
 

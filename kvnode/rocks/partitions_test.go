@@ -11,22 +11,6 @@ import (
 // partitionedKeys fill three tables with several index partitions each.
 const partitionedKeys = 90
 
-func TestPartitionsAreForCachesThatTheDataMayOutgrow(t *testing.T) {
-	dir := t.TempDir()
-	table := filepath.Join(dir, "000001.sst")
-	check(t, os.WriteFile(table, nil, 0o600))
-	for _, c := range []struct {
-		cacheMiB uint64
-		tableGiB int64
-		want     bool
-	}{{48, 0, true}, {256, 0, false}, {256, 7, false}, {256, 9, true}, {1024, 9, false}} {
-		check(t, os.Truncate(table, c.tableGiB<<30)) // sparse
-		if got := wantsPartitions(Config{Dir: dir, BlockCacheBytes: c.cacheMiB << 20}); got != c.want {
-			t.Errorf("%+v: got %v", c, got)
-		}
-	}
-}
-
 func TestADamagedIndexOrFilterPartitionHidesNoKey(t *testing.T) {
 	e := opened(t, Config{Dir: t.TempDir(), SpareFamilies: 1, BlockCacheBytes: 8 << 20})
 	defer closed(t, e)

@@ -122,7 +122,7 @@ func (e *Engine) empty(f *family) (bool, error) {
 	if f.blank() {
 		return true, nil
 	}
-	if f.Size().Bytes > maxRecycledBytes || !f.mayCompact() {
+	if f.Size().Bytes > e.config.maxRecycledBytes() || !f.mayCompact() {
 		return false, nil
 	}
 	last, _, err := f.lastKey()

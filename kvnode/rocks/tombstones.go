@@ -80,7 +80,7 @@ func (f *family) compactRuns(t *tombstones, keys [][]byte, atLeast uint64, b *bu
 	if len(keys) == 0 {
 		return
 	}
-	needed := min(f.property("rocksdb.live-sst-files-size"), maxCompactionBytes) + f.engine.config.DBWriteBufferBytes
+	needed := min(f.property("rocksdb.live-sst-files-size"), maxCompactionBytes) + 2*f.engine.config.FamilyWriteBufferBytes + smallWALBytes
 	fits := f.engine.needRoom(needed) == nil
 	slices.SortFunc(keys, bytes.Compare)
 	var seenUpTo []byte

@@ -12,6 +12,7 @@ func (e *Engine) startUpkeep() {
 	var counting, compacting budget
 	e.every(time.Second, func() { e.countKeys(&counting) })
 	e.every(time.Second, func() { e.compactTombstones(&compacting) })
+	e.every(time.Second, e.fitWALToDisk)
 	e.every(keepFor, e.expireKept)
 	e.every(stallCheckEvery, e.endIdleStall)
 }

@@ -30,7 +30,7 @@ func TestAFullDiskPostponesCompactionsAndChangesOfFamilies(t *testing.T) {
 	check(t, e.DropSpace(created(t, e)))
 	deleteKeys(t, f, between(0, 5*longRun))
 	usual := e.config
-	e.config.MaxTotalWALBytes, e.config.DBWriteBufferBytes = 1<<62, 1<<62 // more than any disk has
+	e.config.measure = largeDiskWith(1 << 20)
 	runUpkeep(e)
 	wantTombstones(t, f, 5*longRun)
 	if _, err := e.CreateSpace(); !errors.Is(err, ErrDiskFull) {

@@ -75,7 +75,7 @@ func (o *options) flags(f *pflag.FlagSet) {
 	f.IntVar(&c.Workers, "workers", 0, "`goroutines` that drive replicas (default half the cores, at most one per 8 MiB of --log-retain-bytes)")
 	f.Uint64Var(&o.rocks.BlockCacheBytes, "block-cache-bytes", 0, "`bytes` of memory for blocks read from disk (default up to 1/4 of --memory)")
 	f.Uint64Var(&o.rocks.HotBytes, "hot-bytes", 0, "`bytes` of memory for the read cache, at least 32 MiB (default 1/16 of --memory, at most 64 MiB)")
-	f.Uint64Var(&o.rocks.DBWriteBufferBytes, "memtable-bytes", 0, "`bytes` of memtables at which RocksDB flushes, at least 32 MiB (default 1/32 of --memory, at most 128 MiB)")
+	f.Uint64Var(&o.rocks.DBWriteBufferBytes, "memtable-bytes", 0, "`bytes` of memtables at which RocksDB flushes, at least 32 MiB (default up to 1/8 of --memory, at most 1 GiB)")
 	f.IntVar(&c.MaxReplicas, "max-replicas", 256, "`replicas` that this node hosts at most")
 	f.BoolVar(&o.rocks.NoCompactions, "no-compactions", false, "do not compact table files, so that a store with a damaged one stays up while you save its data")
 	f.Var(&c.CopiedRaftLog, "copied-raft-log", "`action` if a Raft log on disk is a copy with entries that the database lacks: refuse to start, use it (only if it was copied after the store last ran), or discard it; discard also lets a data directory that was refused as an old copy rejoin")

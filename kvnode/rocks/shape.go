@@ -1,0 +1,38 @@
+package rocks
+
+import (
+	"cmp"
+
+	"github.com/miruvor/miruvor/internal/diskspace"
+)
+
+// withShape derives the sizes of log, memtables and levels from the budget of the memtables.
+//
+// Keys are hashed, so all families fill at the same pace and are flushed in turn. The average
+// memtable is then half full, and one round of flushes writes almost twice the budget. The
+// write-ahead log must hold a round, or it forces smaller flushes.
+//
+// A compaction of level 0 rewrites the family's base level, so the two must be of similar size.
+// With many families, level 0 collects level0Files small flushes. With few, RocksDB compacts it
+// when it is as large as the base level may be. More families pay more at this step, but each is
+// smaller and has fewer levels below. So the bytes written follow the ratio of data to budget, and
+// hardly the number of families. BenchmarkOverwrites measures them.
+//
+// No size depends on the families or their data, because changing an option of an open database
+// blocks its writes, once for each family.
+func (c Config) withShape(disk diskspace.Space) Config {
+	round := 2 * c.DBWriteBufferBytes
+	if disk.CapacityBytes > 0 {
+		round = min(round, disk.CapacityBytes/capacityPerWALByte)
+	}
+	c.MaxTotalWALBytes = cmp.Or(c.MaxTotalWALBytes, max(round, smallWALBytes))
+	c.FamilyWriteBufferBytes = cmp.Or(c.FamilyWriteBufferBytes, max(round/usualFamilies, smallMemtableBytes))
+	return c
+}
+
+// baseLevelBytes bounds level 0 of a family, and the level into which it is compacted.
+func (c *Config) baseLevelBytes() uint64 { return c.MaxTotalWALBytes / 4 }
+
+// maxRecycledBytes bounds the bytes that are worth reading to empty a family. It covers a full
+// level 0 and a memtable, because the alternative is a removal, which blocks all writes.
+func (c *Config) maxRecycledBytes() uint64 { return c.baseLevelBytes() + c.FamilyWriteBufferBytes }

@@ -1,0 +1,76 @@
+package rocks
+
+import (
+	"maps"
+	"os"
+	"slices"
+	"strings"
+	"time"
+)
+
+// fitWALToDisk shortens the write-ahead log as the disk fills. However much memory a store has,
+// its small reserve of disk space then suffices to flush the memtables, and to copy and replay
+// the log after a crash.
+func (e *Engine) fitWALToDisk() {
+	space, err := e.config.measure(e.config.Dir)
+	if err == nil && space.Below(freePerWALByte*e.config.MaxTotalWALBytes) && !e.flushing() {
+		e.releaseWALAbove(max(space.FreeBytes/freePerWALByte, smallWALBytes))
+	}
+}
+
+// shortenReplay spares the next start the replay of a long log.
+func (e *Engine) shortenReplay() {
+	if !e.releaseWALAbove(smallWALBytes) {
+		return
+	}
+	for end := time.Now().Add(maxClosingFlushWait); e.flushing() && time.Now().Before(end); {
+		time.Sleep(flushPollInterval)
+	}
+}
+
+// releaseWALAbove starts to flush all families if the log exceeds limit, and reports whether it
+// did. It starts nothing that the disk has no room for, because a failed flush stops the store.
+func (e *Engine) releaseWALAbove(limit uint64) bool {
+	if e.config.MaxTotalWALBytes <= limit || walBytesIn(e.config.Dir) <= limit {
+		return false
+	}
+	e.gate.RLock()
+	defer e.gate.RUnlock()
+	if e.writable() != nil || e.needRoom(e.sumOverSpaces("rocksdb.cur-size-all-mem-tables")+manifestRoomBytes) != nil {
+		return false
+	}
+	for _, f := range e.writtenFamilies() {
+		f.startFlush()
+	}
+	return true
+}
+
+func (e *Engine) flushing() (found bool) {
+	e.ifOpen(func() {
+		found = slices.ContainsFunc(e.writtenFamilies(), func(f *family) bool {
+			return f.property("rocksdb.num-immutable-mem-table") > 0
+		})
+	})
+	return found
+}
+
+// writtenFamilies returns all families but the spares. They are valid while the caller holds the gate.
+func (e *Engine) writtenFamilies() []*family {
+	e.mu.RLock()
+	defer e.mu.RUnlock()
+	return slices.Concat([]*family{e.own}, e.pendingDrop, slices.Collect(maps.Values(e.spaces)))
+}
+
+// walBytesIn skips what it cannot read: RocksDB reports that, or has just deleted the file.
+func walBytesIn(dir string) (total uint64) {
+	entries, _ := os.ReadDir(dir)
+	for _, entry := range entries {
+		if !strings.HasSuffix(entry.Name(), ".log") {
+			continue
+		}
+		if info, err := entry.Info(); err == nil {
+			total += uint64(info.Size())
+		}
+	}
+	return total
+}
