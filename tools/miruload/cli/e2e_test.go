@@ -61,6 +61,7 @@ func TestEndToEndStudiesOfRealClusters(t *testing.T) {
 		"sweep":        {[]string{"sweep", "--only=callers", "--most=4", "--window=200ms"}, "Cost by callers"},
 		"failover":     {[]string{"failover", "--rounds=1", "--callers=4"}, "Time to the first acknowledged write"},
 		"big":          {[]string{"big", "--keys=5000", "--window=500ms"}, "scan: records per second"},
+		"full":         {[]string{"full", "--keys=1000", "--shards=2", "--memory=512MiB", "--kvrocks=/nowhere"}, "2 shards"},
 		"scan":         {[]string{"scan", "--keys=20000"}, "SCAN of Redis"},
 		"watch":        {[]string{"watch", "--etcd=", "--watchers=50", "--rate=200", "--prefix-rate=20", "--rounds=1", "--window=300ms"}, "one prefix"},
 		"recording":    {[]string{"recording", "--value-sizes=100", "--callers=4", "--rounds=1", "--turn=100ms"}, "ratio of the control"},

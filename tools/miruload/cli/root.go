@@ -33,7 +33,7 @@ func newRoot(began *bool) *cobra.Command {
 			*began = true
 		},
 	}
-	root.AddCommand(newRun(), newBench(), newCompare(), newFailover(), newSweep(), newBig(), newScan(), newScripts(), newTargets())
+	root.AddCommand(newRun(), newBench(), newCompare(), newFailover(), newSweep(), newBig(), newFull(), newScan(), newScripts(), newTargets())
 	root.AddCommand(newOverview(), newWatch(), newRecording(), newTransactions(), newCollections(), newFairness(), newBackup())
 	root.AddCommand(newRedis(), newCapacity())
 	return root

@@ -29,6 +29,9 @@ type Cluster struct {
 // Endpoints lists the addresses for a target, or none if its protocol is not served.
 func (c *Cluster) Endpoints(target string) []string { return c.endpoints(target) }
 
+// Dir holds the logs, and the data of a peer.
+func (c *Cluster) Dir() string { return c.dir }
+
 // everywhere gives all clients the same endpoints.
 func everywhere(addrs ...string) func(string) []string {
 	return func(string) []string { return addrs }

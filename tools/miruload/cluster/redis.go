@@ -17,31 +17,36 @@ import (
 // Redis starts a master and two replicas that append every write to a file and
 // flush it as fsync says: everysec or always. The endpoint is the master's. The binary may be Valkey's.
 func Redis(ctx context.Context, binary, fsync string) (*Cluster, error) {
-	return startReplicated(ctx, "redis", binary,
+	return startReplicated(ctx, "redis", binary, replicas,
 		"--appendonly", "yes", "--appendfsync", fsync, "--save", "",
 		"--repl-diskless-sync-delay", "0") // only makes the start quicker
 }
 
 // Kvrocks starts a master and two replicas with default settings, so RocksDB's log is not synced.
 func Kvrocks(ctx context.Context, binary string) (*Cluster, error) {
-	return startReplicated(ctx, "kvrocks", binary)
+	return startReplicated(ctx, "kvrocks", binary, replicas)
+}
+
+// SingleKvrocks is Kvrocks without replicas.
+func SingleKvrocks(ctx context.Context, binary string) (*Cluster, error) {
+	return startReplicated(ctx, "kvrocks", binary, 1)
 }
 
 // startReplicated starts servers that take Redis's flags.
-func startReplicated(ctx context.Context, kind, binary string, flags ...string) (*Cluster, error) {
+func startReplicated(ctx context.Context, kind, binary string, servers int, flags ...string) (*Cluster, error) {
 	c, err := start(kind, peerGrace)
 	if err != nil {
 		return nil, err
 	}
-	if err := c.replicate(ctx, kind, binary, flags); err != nil {
+	if err := c.replicate(ctx, kind, binary, servers, flags); err != nil {
 		c.Stop()
 		return nil, fmt.Errorf("start %s: %w", binary, err)
 	}
 	return c, nil
 }
 
-func (c *Cluster) replicate(ctx context.Context, kind, binary string, flags []string) error {
-	ports, err := listen.FreePorts(replicas)
+func (c *Cluster) replicate(ctx context.Context, kind, binary string, servers int, flags []string) error {
+	ports, err := listen.FreePorts(servers)
 	if err != nil {
 		return err
 	}
@@ -61,6 +66,9 @@ func (c *Cluster) replicate(ctx context.Context, kind, binary string, flags []st
 	}
 	addr := fmt.Sprintf("127.0.0.1:%d", ports[0])
 	c.endpoints = everywhere(addr)
+	if servers == 1 {
+		return c.await(ctx, func(ctx context.Context) error { return listening(ctx, addr) })
+	}
 	return c.await(ctx, func(ctx context.Context) error { return replicated(ctx, addr) })
 }
 

@@ -143,12 +143,15 @@ func (r *run) readRounds(ctx context.Context, into *result.Cell, rounds int, pre
 // diskReads is what the stores have read from disk, or 0 if the kernel does not count it.
 func diskReads(ready cluster.Ready) (sum int64) {
 	for _, s := range ready.Stores {
-		text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/io", s.PID))
-		_, rest, _ := strings.Cut(string(text), "read_bytes:")
-		var bytes int64
-		if _, err := fmt.Sscan(rest, &bytes); err == nil {
-			sum += bytes
-		}
+		sum += ioCounter(s.PID, "read_bytes")
 	}
 	return sum
+}
+
+// ioCounter returns a figure of /proc/PID/io, or 0 if the kernel does not count it.
+func ioCounter(pid int, name string) (bytes int64) {
+	text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/io", pid))
+	_, rest, _ := strings.Cut(string(text), "\n"+name+":")
+	_, _ = fmt.Sscan(rest, &bytes)
+	return bytes
 }
