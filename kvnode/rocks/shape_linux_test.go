@@ -3,6 +3,7 @@ package rocks
 import (
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"testing"
 	"time"
 
@@ -51,7 +52,8 @@ func overwrite(t testing.TB, budget uint64, dataBytes, shards int) float64 {
 	const scale = 1 << 10 // lifts the budget above the lower bounds of the shape
 	large := Config{DBWriteBufferBytes: budget * scale}.withShape(diskspace.Space{})
 	e, err := openWithoutLoops(Config{
-		Dir: t.TempDir(), SpareFamilies: min(shards, 64), DBWriteBufferBytes: budget, tableBytes: budget / 8,
+		Dir: dirInMemory(t, 4*uint64(dataBytes)+2*smallWALBytes),
+		SpareFamilies: min(shards, 64), DBWriteBufferBytes: budget, tableBytes: budget / 8,
 		MaxTotalWALBytes: large.MaxTotalWALBytes / scale, FamilyWriteBufferBytes: large.FamilyWriteBufferBytes / scale,
 	})
 	check(t, err)
@@ -86,4 +88,15 @@ func overwrite(t testing.TB, budget uint64, dataBytes, shards int) float64 {
 	}
 	before := writtenAfter(keys / 2)
 	return (writtenAfter(keys) - before) / float64(dataBytes)
+}
+
+// dirInMemory prefers a tmpfs, because the syncs of a thousand tiny flushes can take a minute.
+func dirInMemory(t testing.TB, bytes uint64) string {
+	if space, err := diskspace.Of("/dev/shm"); err != nil || space.Below(bytes) {
+		return t.TempDir()
+	}
+	dir, err := os.MkdirTemp("/dev/shm", "miruvor-test-")
+	check(t, err)
+	t.Cleanup(func() { check(t, os.RemoveAll(dir)) })
+	return dir
 }
