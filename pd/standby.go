@@ -26,14 +26,20 @@ func standbyIssue(b meta.Backup, lag time.Duration) cluster.Issue {
 	case b.BrokenBy != "":
 		return cluster.Issue{
 			Kind: pdpb.FindingStandbyStopped, What: name + ", and has stopped: " + b.BrokenBy,
-			Todo: "it may hold writes that the primary has lost: keep them with miructl standby promote --force, or start a new standby",
+			Todo: "while the primary serves, do not promote: save what you need with miructl backup create, " +
+				"then run miructl standby reload and start miructl standby follow",
+		}
+	case b.LacksBase && !b.Newest.IsZero():
+		return cluster.Issue{
+			Kind: pdpb.FindingStandbyLate, What: name + ", and is half loaded: a reload from a newer base is not complete" + cause,
+			Todo: "wait while miructl standby follow or reload runs, and otherwise start it again; a promotion first completes the load",
 		}
 	case b.LacksBase:
 		return cluster.Issue{Kind: pdpb.NoticeStandby, Notice: true, What: name + ", and is loading its first state" + cause}
 	case isLate(b, lag):
 		return cluster.Issue{
 			Kind: pdpb.FindingStandbyLate, What: behind,
-			Todo: "check miructl standby follow here and miructl backup follow at the primary; if that is lost, run miructl standby promote",
+			Todo: "check miructl standby follow here and miructl backup follow at the primary; only if the primary is lost, run miructl standby promote",
 		}
 	}
 	return cluster.Issue{Kind: pdpb.NoticeStandby, Notice: true, What: behind}

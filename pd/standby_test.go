@@ -20,11 +20,15 @@ func TestHealthShowsTheLagOfAStandby(t *testing.T) {
 		isNotice    bool
 	}{
 		{&pdpb.BackupStatus{Location: "/a", LacksBase: true}, 0, "seeding", "loading its first state", true},
+		{&pdpb.BackupStatus{Location: "/a", LacksBase: true}, time.Second, "late", "is half loaded", false},
 		{&pdpb.BackupStatus{Location: "/a"}, 12 * time.Second, "current", "standby of /a, 12s behind", true},
 		{&pdpb.BackupStatus{Location: "/b", Error: "no route"}, time.Hour, "late", "1h0m0s behind (no route)", false},
 		{&pdpb.BackupStatus{Location: "/b", BrokenBy: "a recovery"}, time.Second, "stopped", "has stopped: a recovery", false},
 	} {
 		c.report.Standby, c.report.IntervalMs, c.report.NewestMs = true, 10_000, uint64(now.Add(-c.lag).UnixMilli())
+		if c.state == "seeding" {
+			c.report.NewestMs = 0
+		}
 		var err error
 		if all, err = withReport(all, c.report, now); err != nil {
 			t.Fatal(err)

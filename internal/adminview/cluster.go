@@ -63,9 +63,9 @@ func StandbyOf(b *pdpb.BackupStatus) *Standby {
 	switch {
 	case b.BrokenBy != "":
 		v.State = "stopped"
-	case b.LacksBase:
+	case b.LacksBase && b.NewestMs == 0:
 		v.State = "seeding"
-	case b.Late:
+	case b.Late, b.LacksBase: // during a reload
 		v.State = "late"
 	}
 	return v

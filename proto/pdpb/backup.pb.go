@@ -42,7 +42,7 @@ type BackupStatus struct {
 	// Likewise: that is more than three intervals and 30 s.
 	Late bool `protobuf:"varint,9,opt,name=late,proto3" json:"late,omitempty"`
 	// The cluster is a standby that reads the location. Then newest_ms is of the delta that it has applied,
-	// lacks_base says that it is loading its first state, and broken_by why it has stopped.
+	// lacks_base says that it is loading (again, if newest_ms is set), and broken_by why it has stopped.
 	Standby       bool `protobuf:"varint,10,opt,name=standby,proto3" json:"standby,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -88,11 +88,15 @@ func (r *region) startUnit(verb, settings string) *process {
 // source is how a standby names the region's continuous backup.
 func (r *region) source() string { return r.location + " --identity " + r.dir + "/key" }
 
-// protect starts the region's continuous backup, and makes another its standby.
-func (r *region) protect(standby *region) {
+func (r *region) startBackup() {
 	recipient := strings.TrimSpace(r.ctl(r.words("backup keygen @key")...))
 	r.follower = r.startUnit("backup", "--users --every 300ms --recipient "+recipient+r.location)
 	r.use().awaitDelta()
+}
+
+// protect starts the region's continuous backup, and makes another its standby.
+func (r *region) protect(standby *region) {
+	r.startBackup()
 	standby.use().expect("standby follow"+r.location, 1, "--identity")
 	standby.standby = standby.startUnit("standby", r.source())
 	standby.expect("cluster health", 0, "s behind")
@@ -106,7 +110,8 @@ func (r *region) version(key string) uint64 {
 	return got.Version
 }
 
-// The test follows the runbooks: the first region is lost, and the second hands over to a third.
+// The test follows the runbooks: the first region is lost, and the second hands over to a third. Then the
+// first returns, passes a gap, and takes over again.
 func TestEndToEndAStandbyTakesOver(t *testing.T) {
 	authority := tlstest.NewAuthority(t)
 	third, second, first := startRegion(t, authority), startRegion(t, authority), startRegion(t, authority)
@@ -128,9 +133,9 @@ func TestEndToEndAStandbyTakesOver(t *testing.T) {
 	second.stores[0].start()
 	want, fencing := first.digest(), first.version("key/359")
 	first.awaitDelta()
-	for _, p := range append(first.all(), first.follower) {
-		p.kill()
-	}
+	first.follower.kill()
+	first.use().run("kv put never-copied 1", "namespace create stray")
+	killAll(first.all()...)
 
 	second.use().expect("standby promote"+first.source(), 0, "promoted")
 	if got := second.digest(); got != want {
@@ -153,6 +158,46 @@ func TestEndToEndAStandbyTakesOver(t *testing.T) {
 
 	second.protect(third)
 	second.switchUnderWrites(third)
+
+	second.follower.kill()
+	killAll(second.all()...)
+	first.use().startAll()
+	third.startBackup()
+	first.failBack(third)
+	first.passGap(third)
+	third.switchUnderWrites(first)
+}
+
+// failBack makes a former primary the standby of the present one.
+func (r *region) failBack(primary *region) {
+	r.use().expect("kv get never-copied", 0, "1")
+	eventually(r.t, time.Minute, "the Redis client to connect again", func() error { return r.redis.Ping(r.t.Context()).Err() })
+	r.expect("standby reload --yes"+primary.source(), 6, "accepts writes")
+	r.run("backup forget"+r.location, "cluster mode read-only")
+	r.expect("standby reload"+primary.source(), 2, "not confirmed")
+	r.expect("standby reload --yes"+r.source(), 6, "its own backup")
+	r.run("standby reload --yes" + primary.source())
+	r.standby = r.startUnit("standby", primary.source())
+	r.expect("cluster health", 0, "s behind")
+	if got := r.ctl("namespace", "ls"); strings.Contains(got, "stray") {
+		r.t.Errorf("after the reload the cluster has %s", got)
+	}
+}
+
+// passGap removes all files of the backup while the standby is behind.
+func (r *region) passGap(primary *region) {
+	killAll(r.standby, primary.follower)
+	if err := primary.redis.Del(r.t.Context(), "n1", "n2", "n3", "n4", "n5", "n6").Err(); err != nil {
+		r.t.Fatal(err)
+	}
+	if err := os.RemoveAll(strings.TrimSpace(primary.location)); err != nil {
+		r.t.Fatal(err)
+	}
+	primary.use().run("shard split 1 --wait --yes", "kv put after-gap 1")
+	primary.follower.start()
+	r.standby.start()
+	r.use().expect("kv get after-gap", 0, "1")
+	r.expect("cluster health", 0, "s behind")
 }
 
 func (r *region) checkStandby(primary *region) {

@@ -77,20 +77,20 @@ func (a *Applier) deleteAbsent(ctx context.Context, r *restoration, d *Delta) er
 		if len(ops) < batchRecords {
 			continue
 		}
-		if err := a.delete(ctx, r, ops); err != nil {
+		if err := r.delete(ctx, a.To, ops); err != nil {
 			return err
 		}
 		ops = nil
 	}
-	return a.delete(ctx, r, ops)
+	return r.delete(ctx, a.To, ops)
 }
 
-func (a *Applier) delete(ctx context.Context, r *restoration, ops []client.Op) error {
+func (r *restoration) delete(ctx context.Context, from DeltaSink, ops []client.Op) error {
 	if len(ops) == 0 {
 		return nil
 	}
 	return r.retry(ctx, func(ctx context.Context) error {
-		outcomes, err := a.To.BatchWrite(ctx, ops...)
+		outcomes, err := from.BatchWrite(ctx, ops...)
 		for _, o := range outcomes {
 			if o.Err != nil {
 				err = worse(err, o.Err)

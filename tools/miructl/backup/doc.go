@@ -39,5 +39,6 @@
 //	how deltas are listed; read ahead          chain_list.go; delta_prefetch.go
 //	how deltas are merged; with edits          point_merge.go; collection_edit.go
 //	a standby; its promotion                   standby.go; standby_switch.go
+//	how it loads a base, and passes a gap      standby_load.go, standby_sweep.go
 //	flags, their defaults, and output          tools/miructl/cli/backup*.go
 package backup

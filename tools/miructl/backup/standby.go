@@ -21,6 +21,8 @@ var (
 	ErrTakenOver = errors.New("another miructl standby follow has taken the cluster over: run only one")
 	// ErrNoStandby says that the cluster is no standby, or cannot be one.
 	ErrNoStandby = errors.New("the cluster is no usable standby")
+	// ErrDiverged says that a reload may discard acknowledged writes, so the operator must decide.
+	ErrDiverged = errors.New("the primary was recovered, and may lack writes that the standby has: miructl standby reload discards them")
 
 	errPromoting = errors.New("a promotion has begun: if it was interrupted, run miructl standby promote again")
 )
@@ -30,6 +32,8 @@ const (
 	standbyPolls = 10
 	// standbyRetry is the pause after a failure.
 	standbyRetry = time.Second
+	// maxGapRetry bounds the pause at a gap, which doubles. Each attempt may read a whole base.
+	maxGapRetry = 30 * time.Second
 )
 
 // StandbyOptions configure a Standby.
@@ -42,6 +46,8 @@ type StandbyOptions struct {
 	Attached func(ctx context.Context, changed Attachments, confirm func() error) error
 	// Report gets the state after each delta and each failure.
 	Report func(context.Context, StandbyStatus)
+	// Log, if set, is told why a reload begins.
+	Log func(message string)
 	// Progress counts what is read and written.
 	Progress *bulk.Progress
 }
@@ -53,21 +59,23 @@ type StandbyStatus struct {
 	Delta    uint64
 	Time     time.Time
 	Interval time.Duration
+	// Reloading says that the cluster holds parts of two states. Delta is then zero, and Time that of the newer.
+	Reloading bool
 	// Err is why it has not advanced. Stopped says that it never will.
 	Err     error
 	Stopped bool
 }
 
-// Standby applies a chain to a cluster that refuses the writes of clients (B12 to B14). One goroutine uses it.
+// Standby applies a chain to a cluster that refuses the writes of clients (B12 to B15). One goroutine uses it.
 //
 // All its state is in the modes of the shards, so any process can continue, and the progress cannot outlive
 // the data. Each change of the mode takes the next epoch, and writes carry the epoch that all shards have
 // accepted last. That refuses the writes of every earlier process, and this one's own late ones. The steps are:
 //
 //  1. claim reads the modes, and sets one that names this process.
-//  2. seed loads the newest state of the chain, unless that was done before.
+//  2. finishLoad loads the newest state of the chain, unless that was done before (standby_load.go).
 //  3. advance applies the next delta. Before it, it raises the versions above those of the delta. After
-//     it, it notes the progress.
+//     it, it notes the progress. If that delta is lost, passGap loads a newer base.
 //
 // Any failure leads back to step 1. A promotion takes the same steps until no delta is left.
 type Standby struct {
@@ -84,12 +92,16 @@ type Standby struct {
 // NewStandby returns a standby that has not touched the cluster yet.
 func NewStandby(kv *client.Client, from Location, o StandbyOptions) *Standby {
 	o.Progress = cmp.Or(o.Progress, new(bulk.Progress))
+	if o.Log == nil {
+		o.Log = func(string) {}
+	}
 	return &Standby{from: from, options: o, owner: rand.Text()[:12], sink: &standbySink{Client: kv}}
 }
 
 // Follow applies deltas until ctx ends, or with an error until it cannot go on.
 func (s *Standby) Follow(ctx context.Context) error {
-	for {
+	for pause := standbyRetry; ; {
+		before := s.note.At
 		err := s.follow(ctx)
 		if ctx.Err() != nil {
 			return nil
@@ -97,7 +109,7 @@ func (s *Standby) Follow(ctx context.Context) error {
 		if errors.Is(err, ErrPromoted) || errors.Is(err, ErrTakenOver) {
 			return err
 		}
-		stopped := errors.Is(err, ErrChainEnded) || errors.Is(err, ErrNoStandby)
+		stopped := errors.Is(err, ErrDiverged) || errors.Is(err, ErrNoStandby)
 		// A wrong command should fail at once, and leave nothing in the health of a cluster that is no standby.
 		if s.note.Primary == "" && !bulk.Retryable(err) {
 			return err
@@ -106,7 +118,11 @@ func (s *Standby) Follow(ctx context.Context) error {
 		if stopped {
 			return err
 		}
-		sleep(ctx, standbyRetry)
+		pause = min(2*pause, maxGapRetry)
+		if !isGap(err) || s.note.At != before {
+			pause = standbyRetry
+		}
+		sleep(ctx, pause)
 	}
 }
 
@@ -115,7 +131,7 @@ func (s *Standby) follow(ctx context.Context) error {
 		return err
 	}
 	for ctx.Err() == nil {
-		err := s.advance(ctx)
+		err := s.advanceOrReload(ctx)
 		if errors.Is(err, ErrNoDelta) {
 			sleep(ctx, time.Duration(s.note.IntervalMs)*time.Millisecond/standbyPolls)
 			err = s.sink.checkIfIdle(ctx, time.Duration(s.note.IntervalMs)*time.Millisecond)
@@ -127,7 +143,7 @@ func (s *Standby) follow(ctx context.Context) error {
 	return nil
 }
 
-// claim takes the cluster from any earlier process, and completes its first state.
+// claim takes the cluster from any earlier process.
 func (s *Standby) claim(ctx context.Context, promoting bool) error {
 	found, err := readStandby(ctx, s.sink.Client)
 	switch {
@@ -141,7 +157,7 @@ func (s *Standby) claim(ctx context.Context, promoting bool) error {
 	s.note = found.note
 	switch {
 	case found.lostData:
-		return fmt.Errorf("%w: a shard has lost its data; start again with a new cluster", ErrNoStandby)
+		return fmt.Errorf("%w: a shard has lost its data, or a change of the primary was interrupted; run miructl standby reload", ErrNoStandby)
 	case promoting:
 	case found.promoting:
 		return errPromoting
@@ -161,65 +177,19 @@ func (s *Standby) claim(ctx context.Context, promoting bool) error {
 	}
 	s.hasClaimed = true
 	s.tail = &Tail{At: s.from, Identities: s.options.Identities, After: note.At}
-	if !note.Seeded {
-		return s.seed(ctx)
-	}
 	return nil
 }
 
-// firstNote checks all that it can before the cluster is made read-only.
-func (s *Standby) firstNote(ctx context.Context) (standbyNote, error) {
-	chains, err := ReadChains(ctx, s.from, s.options.Identities)
-	if err != nil {
-		return standbyNote{}, err
+// advanceOrReload brings the cluster to a newer state, or fails with ErrNoDelta.
+func (s *Standby) advanceOrReload(ctx context.Context) error {
+	if !s.note.Seeded {
+		return s.finishLoad(ctx)
 	}
-	if len(chains) == 0 {
-		return standbyNote{}, fmt.Errorf("%w in %s: start miructl backup follow on the primary", ErrNoBackup, s.from)
+	err := s.advance(ctx)
+	if isGap(err) {
+		return s.passGap(ctx, err)
 	}
-	chain := chains[len(chains)-1]
-	switch {
-	case chain.Last.Cluster == s.options.Cluster:
-		return standbyNote{}, fmt.Errorf("%w: %s is its own backup; are --endpoints those of the standby?", ErrNoStandby, s.from)
-	case len(chain.Bases) == 0:
-		return standbyNote{}, fmt.Errorf("%w in %s yet: the first base is not complete", ErrNoBackup, s.from)
-	}
-	// The last delta may be discarded by a follower that is just taking over (B11).
-	point, err := chain.Point(ctx, max(chain.Last.Number-1, chain.Bases[0].Number))
-	if err != nil {
-		return standbyNote{}, err
-	}
-	defer point.Close()
-	if _, err := point.Attachments(ctx); err != nil { // it needs the secret key
-		return standbyNote{}, err
-	}
-	for _, err := range s.sink.Scan(ctx, client.Range{Limit: 1, KeysOnly: true}) {
-		return standbyNote{}, cmp.Or(err, fmt.Errorf("%w: it holds keys, and a standby begins as a new cluster", ErrNoStandby))
-	}
-	return standbyNote{Primary: point.Last.Cluster}.at(point.Last), nil
-}
-
-// seed loads the state of the note's delta. Every attempt writes the same, so it can be repeated.
-func (s *Standby) seed(ctx context.Context) error {
-	s.report(ctx, nil, false)
-	chains, err := ReadChains(ctx, s.from, s.options.Identities)
-	if err != nil {
-		return err
-	}
-	at := s.note.At
-	i := slices.IndexFunc(chains, func(c *Chain) bool { return c.has(at) })
-	if i < 0 {
-		return fmt.Errorf("%w: %s does not hold delta %d, with which the standby has begun", ErrChainEnded, s.from, at.Number)
-	}
-	point, err := chains[i].Point(ctx, at.Number)
-	if err != nil {
-		return err
-	}
-	defer point.Close()
-	o := RestoreOptions{Merge: true, Existing: Overwrite, Checked: func(ctx context.Context) error { return s.attach(ctx, point.Attachments) }}
-	if _, err := Restore(ctx, s.sink, point, o, s.options.Progress); err != nil {
-		return err
-	}
-	return s.complete(ctx, point.Last)
+	return err
 }
 
 // advance applies the next delta, or fails with ErrNoDelta.
@@ -259,7 +229,7 @@ func (s *Standby) attach(ctx context.Context, read func(context.Context) (Attach
 // complete notes that the cluster has all of a delta.
 func (s *Standby) complete(ctx context.Context, d *Delta) error {
 	note := s.note.at(d)
-	note.Seeded = true
+	note.Seeded, note.Reloading = true, false
 	if err := s.setNote(ctx, note); err != nil {
 		return err
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"math/bits"
 	"slices"
 	"time"
 
@@ -11,8 +12,12 @@ import (
 	"github.com/miruvor/miruvor/router/client"
 )
 
-// noteFormat is the version of a standbyNote.
-const noteFormat = 1
+// The versions of a standbyNote.
+const (
+	noteFormat = 1
+	// reloadFormat is used only during a reload. Release 0.4 refuses it, and would otherwise delete no keys.
+	reloadFormat = 2
+)
 
 // standbyNote is the note in the mode of a standby's shard. A promotion leaves it there.
 type standbyNote struct {
@@ -31,15 +36,30 @@ type standbyNote struct {
 	Touched uint64 `json:"touched,omitempty"`
 	// Version is the highest that the primary is known to have given.
 	Version uint64 `json:"version"`
+	// Reloading says that the shard may also hold keys of another state.
+	Reloading bool `json:"reloading,omitempty"`
+	// Recoveries is that of the delta At. Release 0.4 leaves it zero.
+	Recoveries uint64 `json:"recoveries,omitempty"`
 }
 
 func (n standbyNote) at(d *Delta) standbyNote {
 	n.Format, n.At, n.TimeMs, n.IntervalMs = noteFormat, d.link, d.Time.UnixMilli(), d.IntervalMs
 	n.Version = max(n.Version, d.highestVersion())
+	n.Recoveries = d.recoveries()
+	return n
+}
+
+// reloading returns the note of a reload that leads to a delta.
+func (n standbyNote) reloading(d *Delta) standbyNote {
+	n = n.at(d)
+	n.Format, n.Reloading, n.Seeded, n.Touched = reloadFormat, true, false, 0
 	return n
 }
 
 func (n standbyNote) isBehind(other standbyNote) bool {
+	if n.Reloading || other.Reloading {
+		return !other.Reloading
+	}
 	return n.At.Number < other.At.Number || other.Seeded && !n.Seeded
 }
 
@@ -47,6 +67,9 @@ func (n standbyNote) status() StandbyStatus {
 	s := StandbyStatus{Interval: time.Duration(n.IntervalMs) * time.Millisecond}
 	if n.Seeded {
 		s.Delta, s.Time = n.At.Number, time.UnixMilli(n.TimeMs).UTC()
+	}
+	if n.Reloading {
+		s.Reloading, s.Time = true, time.UnixMilli(n.TimeMs).UTC()
 	}
 	return s
 }
@@ -62,7 +85,7 @@ type standbyState struct {
 	promoting bool
 	// promoted says that some shard has left the standby's mode, and following that some shard has it.
 	promoted, following bool
-	// lostData says that a shard has no note, although the first state was loaded.
+	// lostData says that a shard has no note although a state was loaded, or that two name different primaries.
 	lostData bool
 }
 
@@ -84,7 +107,7 @@ func stateOfModes(modes []*kvpb.Mode) (s standbyState, err error) {
 			continue
 		}
 		var n standbyNote
-		if err := json.Unmarshal(m.Note, &n); err != nil || n.Format != noteFormat {
+		if err := json.Unmarshal(m.Note, &n); err != nil || n.Format != noteFormat && n.Format != reloadFormat {
 			return s, fmt.Errorf("%w: a shard has a note that this miructl cannot read; use a newer one", ErrNoStandby)
 		}
 		if m.Epoch == s.epoch {
@@ -93,6 +116,7 @@ func stateOfModes(modes []*kvpb.Mode) (s standbyState, err error) {
 		}
 		s.following = s.following || m.Kind == kvpb.ModeKind_MODE_KIND_STANDBY
 		s.promoted = s.promoted || m.Kind != kvpb.ModeKind_MODE_KIND_STANDBY
+		s.lostData = s.lostData || s.note.Primary != "" && n.Primary != s.note.Primary
 		seeded = seeded || n.Seeded
 		touched, version := max(s.note.Touched, n.Touched), max(s.note.Version, n.Version)
 		if s.note.Primary == "" || n.isBehind(s.note) {
@@ -100,7 +124,7 @@ func stateOfModes(modes []*kvpb.Mode) (s standbyState, err error) {
 		}
 		s.note.Touched, s.note.Version = touched, version
 	}
-	s.lostData = seeded && slices.ContainsFunc(modes, func(m *kvpb.Mode) bool { return len(m.Note) == 0 })
+	s.lostData = s.lostData || seeded && slices.ContainsFunc(modes, func(m *kvpb.Mode) bool { return len(m.Note) == 0 })
 	return s, nil
 }
 
@@ -110,4 +134,14 @@ func (d *Delta) highestVersion() (version uint64) {
 		version = max(version, p[3])
 	}
 	return version
+}
+
+// recoveries returns a number that rises whenever a shard of the primary is recovered. It sums up the generations
+// of all hashes. A split raises those too, but halves the range, which cancels that out.
+func (d *Delta) recoveries() (sum uint64) {
+	for _, p := range d.Positions {
+		first, last, generation := p[0], p[1], p[2]
+		sum += (last - first + 1) * (generation + uint64(bits.Len64(last-first)))
+	}
+	return sum
 }

@@ -48,6 +48,12 @@ func (s *standbySink) setMode(ctx context.Context, kind kvpb.ModeKind, note stan
 	return s.raiseEpoch(ctx, kind, text)
 }
 
+// forgetPromotion removes the note that keeps a read-only shard from becoming a standby again (B12). No write
+// is in flight.
+func (s *standbySink) forgetPromotion(ctx context.Context) error {
+	return s.raiseEpoch(ctx, kvpb.ModeKind_MODE_KIND_READ_ONLY, nil)
+}
+
 // raiseEpoch keeps the old mode if it fails. An epoch is thus only ever passed by its owner or by a new claim.
 func (s *standbySink) raiseEpoch(ctx context.Context, kind kvpb.ModeKind, note []byte) error {
 	next := &kvpb.Mode{Kind: kind, Epoch: s.mode.Epoch + 1, Note: note}

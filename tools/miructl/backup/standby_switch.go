@@ -24,8 +24,10 @@ const (
 type PromoteOptions struct {
 	// Delta, unless it is zero, is the number of a delta that must be applied. The promotion waits for it.
 	Delta uint64
-	// Force promotes the cluster also if the remaining deltas cannot be applied. It is told why.
+	// Force promotes the cluster also if the remaining deltas cannot be applied. It is told why. It begins no reload.
 	Force func(why error)
+	// HalfLoaded lets Force also accept a reload that cannot be completed.
+	HalfLoaded bool
 }
 
 // Promote applies the remaining deltas and lets clients write (B14). It can be repeated after any failure.
@@ -49,9 +51,11 @@ func (s *Standby) promote(ctx context.Context, o PromoteOptions) error {
 	if err != nil {
 		return err
 	}
-	switch err := s.rollForward(ctx, o.Delta); {
+	switch err := s.rollForward(ctx, o); {
 	case err == nil:
 	case o.Force == nil || ctx.Err() != nil || errors.Is(err, errModeDiffers):
+		return err
+	case !s.note.Seeded && (!s.note.Reloading || !o.HalfLoaded):
 		return err
 	default:
 		o.Force(err)
@@ -59,11 +63,15 @@ func (s *Standby) promote(ctx context.Context, o PromoteOptions) error {
 	return s.sink.setMode(ctx, kvpb.ModeKind_MODE_KIND_READ_WRITE, s.note)
 }
 
-func (s *Standby) rollForward(ctx context.Context, upTo uint64) error {
-	s.tail.Final = true
+func (s *Standby) rollForward(ctx context.Context, o PromoteOptions) error {
 	for ctx.Err() == nil {
-		switch err := s.advance(ctx); {
-		case errors.Is(err, ErrNoDelta) && s.note.At.Number < upTo:
+		s.tail.Final = true
+		step := s.advanceOrReload
+		if o.Force != nil && s.note.Seeded {
+			step = s.advance
+		}
+		switch err := step(ctx); {
+		case errors.Is(err, ErrNoDelta) && s.note.At.Number < o.Delta:
 			sleep(ctx, switchPoll)
 		case errors.Is(err, ErrNoDelta) && s.note.Touched > s.note.At.Number:
 			return fmt.Errorf("delta %d is partly applied, and %s does not have it", s.note.Touched, s.from)
@@ -96,7 +104,7 @@ func (s *Standby) release(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
 	defer cancel()
 	found, err := readStandby(ctx, s.sink.Client)
-	if err != nil || found.promoted || slices.ContainsFunc(found.owners, func(o string) bool { return o != s.owner }) {
+	if err != nil || found.promoted || found.lostData || slices.ContainsFunc(found.owners, func(o string) bool { return o != s.owner }) {
 		return
 	}
 	found.note.Owner, found.note.Promoting = "", false

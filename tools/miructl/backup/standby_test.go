@@ -54,7 +54,7 @@ func (x *pair) process() *Standby {
 func (x *pair) catchUp(s *Standby) error {
 	err := s.claim(x.t.Context(), false)
 	for err == nil {
-		err = s.advance(x.t.Context())
+		err = s.advanceOrReload(x.t.Context())
 	}
 	if errors.Is(err, ErrNoDelta) {
 		return nil
@@ -232,7 +232,7 @@ func TestADeltaWithoutARevisionMustBeginAfterTheSwitch(t *testing.T) {
 	}
 }
 
-func TestAStandbyStopsWhereItsChainEnds(t *testing.T) {
+func TestAStandbyStopsIfItsPrimaryMayHaveLostWrites(t *testing.T) {
 	x := newPair(t)
 	ctx, s, last := t.Context(), x.process(), x.change()
 	x.must(x.catchUp(s))

@@ -141,6 +141,8 @@ type modeView struct {
 	// Delta is the last that a standby has applied, or the first with all writes of a read-only cluster.
 	Delta uint64    `json:"delta,omitempty"`
 	Time  time.Time `json:"time,omitzero"`
+	// Reloading says that a standby holds only a part of the state of Time.
+	Reloading bool `json:"reloading,omitempty"`
 }
 
 func (e *env) showMode(ctx context.Context, cmd *cobra.Command, kv *client.Client) error {
@@ -152,11 +154,13 @@ func (e *env) showMode(ctx context.Context, cmd *cobra.Command, kv *client.Clien
 	if len(names) == 1 {
 		e.awaitReportedMode(ctx, cmd, names[0])
 	}
-	view := modeView{Mode: strings.Join(names, " and "), Primary: m.Primary, Delta: m.Standby.Delta, Time: m.Standby.Time}
+	view := modeView{Mode: strings.Join(names, " and "), Primary: m.Primary, Delta: m.Standby.Delta, Time: m.Standby.Time, Reloading: m.Standby.Reloading}
 	return e.show(cmd, view, func(out io.Writer) {
 		switch {
 		case len(names) > 1:
 			fmt.Fprintf(out, "the shards are %s: repeat the command that was interrupted\n", view.Mode)
+		case view.Reloading:
+			fmt.Fprintf(out, "standby of cluster %s, %s\n", view.Primary, halfLoaded(m.Standby))
 		case view.Delta > 0:
 			fmt.Fprintf(out, "standby of cluster %s, with its state of %s (delta %d)\n", view.Primary, view.Time.Format(backup.TimeFormat), view.Delta)
 		case view.Primary != "":

@@ -23,12 +23,13 @@ import (
 const standbyProgressEvery = 30 * time.Second
 
 func newStandby(e *env) *cobra.Command {
-	return group("standby", "Keep a read-only copy of another cluster, and promote it", newStandbyFollow(e), newStandbyPromote(e))
+	return group("standby", "Keep a read-only copy of another cluster, and promote it", newStandbyFollow(e), newStandbyPromote(e), newStandbyReload(e))
 }
 
 // standbyRun is one run of standby follow or standby promote. The standby's goroutine calls its methods.
 type standbyRun struct {
 	env      *env
+	cmd      *cobra.Command
 	s3       *s3.Options
 	identity *identityFlag
 
@@ -48,7 +49,7 @@ type standbyRun struct {
 }
 
 func newStandbyRun(e *env, cmd *cobra.Command) *standbyRun {
-	return &standbyRun{env: e, s3: addS3Flags(cmd), identity: addIdentityFlag(cmd)}
+	return &standbyRun{env: e, cmd: cmd, s3: addS3Flags(cmd), identity: addIdentityFlag(cmd)}
 }
 
 func newStandbyFollow(e *env) *cobra.Command {
@@ -59,8 +60,9 @@ func newStandbyFollow(e *env) *cobra.Command {
 delta, with its namespaces and users. The cluster serves reads and refuses writes.
 It must be empty at first, and have --raft-log=disk. Your own user stays as it is.
 
-Started again, it goes on where it stopped. It ends when the cluster is promoted, and
-with exit code 6 if the chain of deltas ends or another process takes over.
+Started again, it goes on where it stopped. If deltas are missing, it reloads from the
+newest base. It ends when the cluster is promoted, and with exit code 6 if the primary
+may have lost writes or another process takes over.
 
 It needs the role admin. cluster health shows the lag.` + locationHelp,
 		Args: cobra.MatchAll(cobra.ExactArgs(1), noPipe),
@@ -103,6 +105,7 @@ Then no write is lost.` + locationHelp,
 	var o backup.PromoteOptions
 	cmd.Flags().Uint64Var(&o.Delta, "delta", 0, "wait until the delta with this `number` is applied")
 	force := cmd.Flags().Bool("force", false, "promote also if the remaining deltas cannot be applied")
+	cmd.Flags().BoolVar(&o.HalfLoaded, "allow-incomplete", false, "with --force, promote also if a reload cannot be completed")
 	cmd.MarkFlagsMutuallyExclusive("delta", "force")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if *force {
@@ -118,6 +121,9 @@ Then no write is lost.` + locationHelp,
 			r.forget(ctx)
 			e.awaitReportedMode(ctx, cmd, pdpb.ModeReadWrite)
 			at := s.Status()
+			if at.Reloading {
+				return e.showStatement(cmd, "promoted: the cluster accepts writes, but is "+halfLoaded(at))
+			}
 			return e.showStatement(cmd, fmt.Sprintf("promoted: the cluster accepts writes, and has those of the primary up to %s (delta %d)",
 				at.Time.Format(backup.TimeFormat), at.Delta))
 		}))
@@ -125,7 +131,15 @@ Then no write is lost.` + locationHelp,
 	return cmd
 }
 
+func halfLoaded(at backup.StandbyStatus) string {
+	return "half loaded: some keys are of " + at.Time.Format(backup.TimeFormat) + ", and others are older or missing"
+}
+
 func explainPromotion(err error, at backup.StandbyStatus) error {
+	if at.Reloading && !errors.Is(err, backup.ErrNoStandby) {
+		return partlyDone{fmt.Errorf("%w\nThe standby is %s. Run the command again to complete the load; --force --allow-incomplete promotes it as it is.",
+			err, halfLoaded(at))}
+	}
 	if at.Delta == 0 || errors.Is(err, backup.ErrNoStandby) || errors.Is(err, context.Canceled) {
 		return err
 	}
@@ -173,6 +187,7 @@ func (r *standbyRun) run(cmd *cobra.Command, location string, fn func(context.Co
 	}
 	o.Cluster, r.routers, r.advanced = cluster.String(), routers, time.Now()
 	r.log = slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil))
+	o.Log = func(message string) { r.log.Warn(message) }
 	ctx, stop := context.WithCancel(cmd.Context())
 	defer stop()
 	go logProgress(ctx, r.log, &r.progress)
@@ -230,6 +245,8 @@ func (r *standbyRun) logStatus(s backup.StandbyStatus) {
 	switch {
 	case s.Err != nil:
 		r.log.Warn("trying again", "error", s.Err)
+	case s.Reloading:
+		r.log.Info("reloading", "state", s.Time.Format(backup.TimeFormat))
 	case s.Delta == 0:
 		r.log.Info("loading the first state")
 	default:

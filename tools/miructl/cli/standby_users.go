@@ -29,6 +29,9 @@ func (r *standbyRun) copyPolicy(ctx context.Context, changed backup.Attachments,
 	if err != nil {
 		return fmt.Errorf("cannot read the users and namespaces of the primary; upgrade this miructl: %w", err)
 	}
+	if r.last.Reloading { // a cluster that still counts as read-only removes no namespace
+		r.env.awaitReportedMode(ctx, r.cmd, pdpb.ModeStandby)
+	}
 	caller, err := r.env.caller(ctx)
 	for complete := false; !complete && err == nil; {
 		var changes []backup.Change

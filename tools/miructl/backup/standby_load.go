@@ -1,0 +1,230 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/client"
+)
+
+// A standby loads the newest state of a location at its start, and reloads it to pass a gap (B15). A reload:
+//
+//  1. reads all files, so that a damaged backup leaves the cluster as it is;
+//  2. marks all shards as reloading, which a promotion must not pass over;
+//  3. deletes the keys that the state lacks, copies the users, and writes all keys;
+//  4. notes the state, which removes the mark.
+//
+// Step 3 has the same result whatever the cluster holds. So a process that finds the mark on any shard starts
+// again, from the state that is then the newest.
+
+// Reload replaces the contents of a standby or a read-only cluster, and leaves a standby of the location.
+func (s *Standby) Reload(ctx context.Context) error {
+	if _, err := s.readReplaceable(ctx); err != nil {
+		return err
+	}
+	point, err := s.firstPoint(ctx)
+	if err != nil {
+		return err
+	}
+	defer point.Close()
+	return s.load(ctx, point, func(ctx context.Context) error {
+		found, err := s.readReplaceable(ctx)
+		if err != nil {
+			return err
+		}
+		s.sink.begin(found.epoch)
+		if found.promoted {
+			if err := s.sink.forgetPromotion(ctx); err != nil {
+				return err
+			}
+		}
+		return s.setNote(ctx, standbyNote{Owner: s.owner, Primary: point.Last.Cluster}.reloading(point.Last))
+	})
+}
+
+// readReplaceable refuses a cluster that clients may be writing. A standby's shard that has lost its data is
+// writable too, but has never had a mode.
+func (s *Standby) readReplaceable(ctx context.Context) (standbyState, error) {
+	modes, err := s.sink.SetMode(ctx, nil, 0)
+	if err != nil {
+		return standbyState{}, err
+	}
+	found, err := stateOfModes(modes)
+	for _, m := range modes {
+		if m.Kind == kvpb.ModeKind_MODE_KIND_READ_WRITE && (m.Epoch > 0 || !found.following) {
+			return found, fmt.Errorf("%w: it accepts writes; to replace its keys, first run miructl cluster mode read-only", ErrNoStandby)
+		}
+	}
+	return found, err
+}
+
+// firstPoint returns the newest state of a location that the cluster has not followed so far.
+func (s *Standby) firstPoint(ctx context.Context) (*Point, error) {
+	chains, err := ReadChains(ctx, s.from, s.options.Identities)
+	if err != nil {
+		return nil, err
+	}
+	if len(chains) == 0 {
+		return nil, fmt.Errorf("%w in %s: start miructl backup follow on the primary", ErrNoBackup, s.from)
+	}
+	chain := chains[len(chains)-1]
+	if chain.Last.Cluster == s.options.Cluster {
+		return nil, fmt.Errorf("%w: %s is its own backup; are --endpoints those of the standby?", ErrNoStandby, s.from)
+	}
+	return chain.newestPoint(ctx)
+}
+
+// newestPoint avoids the last delta, which a follower that is just taking over may discard (B11).
+func (c *Chain) newestPoint(ctx context.Context) (*Point, error) {
+	if len(c.Bases) == 0 {
+		return nil, c.errNoBase()
+	}
+	return c.Point(ctx, max(c.Last.Number-1, c.Bases[len(c.Bases)-1].Number))
+}
+
+// firstNote checks all that it can before the cluster is made read-only.
+func (s *Standby) firstNote(ctx context.Context) (standbyNote, error) {
+	point, err := s.firstPoint(ctx)
+	if err != nil {
+		return standbyNote{}, err
+	}
+	defer point.Close()
+	if _, err := point.Attachments(ctx); err != nil { // it needs the secret key
+		return standbyNote{}, err
+	}
+	for _, err := range s.sink.Scan(ctx, client.Range{Limit: 1, KeysOnly: true}) {
+		return standbyNote{}, cmp.Or(err, fmt.Errorf("%w: it holds keys; use a new cluster, or replace them with miructl standby reload", ErrNoStandby))
+	}
+	return standbyNote{Primary: point.Last.Cluster}.at(point.Last), nil
+}
+
+// finishLoad completes the load that the note announces. A first load keeps its delta unless there is a newer
+// base, because it then has nothing to delete.
+func (s *Standby) finishLoad(ctx context.Context) error {
+	chains, err := s.chainsOfPrimary(ctx)
+	if err != nil {
+		return err
+	}
+	chain := newestWithBase(chains)
+	if chain == nil {
+		return fmt.Errorf("%w in %s: it has no complete base", ErrNoBackup, s.from)
+	}
+	if at := s.note.At; s.note.Reloading || !chain.has(at) || chain.Bases[len(chain.Bases)-1].Number > at.Number {
+		return s.reload(ctx, chain)
+	}
+	s.report(ctx, nil, false)
+	point, err := chain.Point(ctx, s.note.At.Number)
+	if err != nil {
+		return err
+	}
+	defer point.Close()
+	return s.load(ctx, point, func(context.Context) error { return nil })
+}
+
+// isGap reports whether an error says that the next delta cannot be had.
+func isGap(err error) bool {
+	return errors.Is(err, ErrChainEnded) || errors.Is(err, ErrDamaged) || errors.Is(err, ErrPruned)
+}
+
+// passGap reloads from a base that is newer than the standby, unless that may discard acknowledged writes.
+func (s *Standby) passGap(ctx context.Context, gap error) error {
+	chains, err := s.chainsOfPrimary(ctx)
+	if err != nil {
+		return fmt.Errorf("%w; %w", gap, err)
+	}
+	if s.primaryMayLackWrites(ctx, chains) {
+		return fmt.Errorf("%w; %w", gap, ErrDiverged)
+	}
+	chain := newestWithBase(chains)
+	if chain == nil || chain.Bases[len(chain.Bases)-1].Time.UnixMilli() <= s.note.TimeMs {
+		return fmt.Errorf("%w; the standby reloads when miructl backup follow has written a newer base", gap)
+	}
+	s.options.Log(fmt.Sprintf("reloading from a newer base: %v", gap))
+	return s.reload(ctx, chain)
+}
+
+// chainsOfPrimary returns at least one.
+func (s *Standby) chainsOfPrimary(ctx context.Context) ([]*Chain, error) {
+	chains, err := ReadChains(ctx, s.from, s.options.Identities)
+	if len(chains) == 0 {
+		return nil, cmp.Or(err, fmt.Errorf("%w in %s: check the location", ErrNoBackup, s.from))
+	}
+	for _, c := range chains {
+		if c.Last.Cluster != s.note.Primary {
+			return nil, fmt.Errorf("%w of %s: it follows cluster %s, not %.40q; check the location, or change over with miructl standby reload",
+				ErrNoStandby, s.from, s.note.Primary, c.Last.Cluster)
+		}
+	}
+	return chains, nil
+}
+
+func newestWithBase(chains []*Chain) *Chain {
+	for _, c := range slices.Backward(chains) {
+		if len(c.Bases) > 0 {
+			return c
+		}
+	}
+	return nil
+}
+
+// primaryMayLackWrites reports whether the primary was recovered or rolled back after the standby's delta.
+// The reason why a chain has ended does not suffice: it is that of one shard, and may be pruned.
+func (s *Standby) primaryMayLackWrites(ctx context.Context, chains []*Chain) bool {
+	newest, at := chains[len(chains)-1], s.note.At
+	if newest.has(at) { // a loss would have ended it
+		return false
+	}
+	for _, c := range chains {
+		why := c.First.BrokenBy
+		if c.First.Time.UnixMilli() > s.note.TimeMs && (strings.Contains(why, "lost writes") || strings.Contains(why, "rolled back")) {
+			return true
+		}
+	}
+	if s.note.Recoveries != 0 {
+		return s.note.Recoveries != newest.Last.recoveries()
+	}
+	own, err := readDelta(ctx, s.from, at.Term, at.Number, nil)
+	return err != nil || own.recoveries() != newest.Last.recoveries()
+}
+
+func (s *Standby) reload(ctx context.Context, chain *Chain) error {
+	point, err := chain.newestPoint(ctx)
+	if err != nil {
+		return err
+	}
+	defer point.Close()
+	return s.load(ctx, point, func(ctx context.Context) error { return s.setNote(ctx, s.note.reloading(point.Last)) })
+}
+
+// load gives the cluster the state of a point. It calls mark between reading the files and the first change.
+func (s *Standby) load(ctx context.Context, point *Point, mark func(context.Context) error) error {
+	o := RestoreOptions{Merge: true, Existing: Overwrite}
+	o.Checked = func(ctx context.Context) error {
+		attached, err := point.Attachments(ctx)
+		if err != nil {
+			return err
+		}
+		if err := mark(ctx); err != nil {
+			return err
+		}
+		s.report(ctx, nil, false)
+		if err := s.sweep(ctx, point); err != nil {
+			return err
+		}
+		return s.attach(ctx, func(context.Context) (Attachments, error) { return attached, nil })
+	}
+	restored, err := Restore(ctx, s.sink, point, o, s.options.Progress)
+	if err == nil && restored.Expired > 0 { // a record that has expired since the sweep has left the value before it
+		err = s.sweep(ctx, point)
+	}
+	if err != nil {
+		return err
+	}
+	s.tail = &Tail{At: s.from, Identities: s.options.Identities}
+	return s.complete(ctx, point.Last)
+}
