@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/dustin/go-humanize"
@@ -43,7 +44,7 @@ func growthLimits(dataBytes uint64) map[resource]verdict.Growth {
 	diskMiB := 1.4*replicas*float64(dataBytes)/mib + 4*512
 	return map[resource]verdict.Growth{
 		uncachedMemory: {Noise: 32},
-		nonTableFiles:  {Noise: 4},
+		nonTableFiles:  {Noise: 4, Budget: 128}, // a new store reaches about 100
 		goroutines:     {Noise: 16},
 		storesDiskUse:  {Noise: 32, Budget: diskMiB},
 	}
@@ -51,7 +52,8 @@ func growthLimits(dataBytes uint64) map[resource]verdict.Growth {
 
 // monitor samples the resources of processes. It is safe for concurrent use.
 type monitor struct {
-	began time.Time
+	began  time.Time
+	rounds atomic.Int64 // of sampling
 
 	mu        sync.Mutex
 	processes []process // copies, because the run changes the originals
@@ -90,6 +92,7 @@ func (m *monitor) sample(ctx context.Context) {
 		}
 	}
 	m.add(storesDiskUse, "all stores", float64(stores)/mib)
+	m.rounds.Add(1)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.diskBytes = all

@@ -239,10 +239,18 @@ func shareOf(store uint64, routes []*pdpb.Route) (share float64) {
 	return share
 }
 
+// minSteadySamples prolongs the steady phase on a starved machine.
+const minSteadySamples = 16
+
 func (e *endurance) holdSteady(ctx context.Context) error {
-	began := time.Now()
+	began, rounds := time.Now(), e.monitor.rounds.Load()
 	if err := e.hold(ctx, max(e.scale.minSteady, e.scale.total-time.Since(e.loadBegan))); err != nil {
 		return err
+	}
+	for e.monitor.rounds.Load() < rounds+minSteadySamples {
+		if err := e.hold(ctx, e.scale.sampleEvery); err != nil {
+			return err
+		}
 	}
 	return e.monitor.checkGrowth(began, e.scale.dataBytes())
 }
