@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"runtime"
 
 	"github.com/miruvor/miruvor/internal/ident"
@@ -146,7 +147,7 @@ func (n *Node) openStore() error {
 	n.store, err = store.Open(store.Config{
 		Cluster: ident.ClusterID(id.Cluster), Store: ident.StoreID(id.Store), Boot: ident.Boot(n.local.Boot.Boot),
 		Local: n.local, Engine: n.engine, Network: n.transport,
-		Segments: n.segments, LogDir: n.logDir,
+		Segments: n.segments, LogDir: n.logDir, SpillDir: filepath.Join(n.config.DataDir, "spill"), FreeBytes: n.freeBytes,
 		Permit: n.permit, Fault: n.fail, Snapshots: n.snapshots, PeerLevel: n.transport.PeerLevel,
 		Sync: n.syncPolicy(), SyncEvery: n.syncEvery(), Stalled: n.stalled, CacheFull: n.cacheFull, Suspect: n.local.Suspect(),
 		Leases: n.local.Leases(), Now: n.config.Now, QuiesceAfter: n.quiesceAfter(), NoReadBoost: n.config.NoReadBoost,

@@ -50,6 +50,9 @@ func (n *Node) startMonitor(ctx context.Context) {
 	n.loops.Go(func() { n.monitor.run(ctx) })
 }
 
+// freeBytes is the free space of the data disk at the last check.
+func (n *Node) freeBytes() uint64 { return n.monitor.latest.Load().AvailableBytes }
+
 func (m *monitor) register(r prometheus.Registerer) {
 	for _, kind := range pdpb.ProblemKinds() {
 		promauto.With(r).NewGaugeFunc(prometheus.GaugeOpts{

@@ -6,6 +6,16 @@ const (
 	MaxAgeTicks = 2
 )
 
+// For catchup_pace.go. The times are for the store's tick of 50 ms.
+const (
+	// paceWindowTicks (10 s) covers several reads of the spill, even if hundreds of shards share its rate.
+	paceWindowTicks = 200
+	// paceAfterWindows lets a burst of writes, or the cold start of a follower, pass without slowing writers.
+	paceAfterWindows = 3
+	// minPaceBytesPerTick (320 KiB/s) keeps a shard usable beside a follower that hardly works.
+	minPaceBytesPerTick = 16 << 10
+)
+
 // For failover.go.
 const (
 	// staggerTicks separates the campaigns of two ranks. One would be too few, because the stores

@@ -13,7 +13,8 @@ func (r *Replica) HasWork() bool {
 		return false
 	}
 	return r.logTruncated || r.receiving.staged != nil || r.node.HasReady() || r.writes.wantEntry(r.leaderTerm) || r.wantRound() ||
-		r.reads.releasable(r.applied) || len(r.replies) > 0 || r.commitUpdates.due || r.receivers.due || r.firstEntryPending()
+		r.reads.releasable(r.applied) || len(r.replies) > 0 || r.commitUpdates.due || r.receivers.due || r.firstEntryPending() ||
+		r.hasLoadedEntries()
 }
 
 // Ready adds pending work to out. It adds none during a snapshot install, because all of
@@ -57,6 +58,7 @@ func (r *Replica) Ready(out *Outbox) {
 	if r.node.HasReady() {
 		r.handleRaftOutput(out)
 	}
+	r.sendLoadedEntries(out)
 	r.askSecondFollower(out)
 	out.Sends = r.commitUpdates.release(out.Sends)
 	r.releaseReads(out)
@@ -99,6 +101,7 @@ func (r *Replica) append(m *raftpb.Message, out *Outbox) {
 	r.noteChanges(m.Entries)
 	if len(m.Entries) > 0 {
 		r.idle = 0
+		r.countWritten(m.Entries)
 	}
 	before := r.log.HardState()
 	frame := r.log.Append(hard, m.Entries)
@@ -153,8 +156,7 @@ func (r *Replica) send(m raftpb.Message, out *Outbox) {
 	}
 	message := Message{Shard: r.shard, Generation: r.generation, Message: m}
 	if m.Type == raftpb.MsgSnap {
-		r.sending.begin(ident.PeerID(m.To), m.Snapshot.Metadata.Index)
-		out.Snapshots = append(out.Snapshots, message)
+		r.beginCatchUp(m, out)
 		return
 	}
 	if m.Type == raftpb.MsgPreVote && r.mustNotCampaign() {

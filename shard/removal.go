@@ -34,6 +34,7 @@ func (r *Replica) handleRemoval(run *Apply) {
 	r.removed = true
 	r.leader = 0
 	r.sending = nil
+	r.catchUps = nil
 	r.departure = departure{}
 	r.Close(r.notLeader())
 	if !r.log.CutOwn(r.applied) {
@@ -61,6 +62,7 @@ func (r *Replica) Retire(why *kvpb.ErrorDetail) {
 	r.leader = 0
 	r.replies = nil
 	r.sending = nil
+	r.catchUps = nil
 	r.votes.behind, r.departure = nil, departure{}
 	r.Close(why)
 }

@@ -85,6 +85,8 @@ type Replica struct {
 
 	sending   outgoingSnapshots
 	receiving incomingSnapshot
+	spill     spilling
+	catchUps  []*catchUp
 
 	// applied trails the commit index. Invariant: the machine has committed it to the engine, so
 	// every view includes it.
@@ -170,6 +172,7 @@ func (r *Replica) Tick() {
 	r.reads.tick()
 	r.receivers.tick(r.reads.inFlight.number != 0)
 	r.sending.tick()
+	r.tickCatchUps()
 	r.maybeLeaveJoint()
 	r.departure.tick(r.config.ElectionTicks)
 	r.ineligible.tick(r.leader != 0)
@@ -192,6 +195,7 @@ func (r *Replica) Step(generation uint32, m raftpb.Message) bool {
 	if generation != r.generation || m.To != uint64(r.id) || !fromPeer(m.Type) {
 		return false
 	}
+	defer r.continueCatchUp(&m) // also for the response of an empty follower, which Raft must not see
 	if r.retired || r.conf.Left(ident.PeerID(m.From)) || r.refusesVote(&m) || r.isTermOnlyResponse(&m) ||
 		m.Type == raftpb.MsgTimeoutNow && r.ineligible.on || r.preempts(&m) {
 		return true

@@ -14,6 +14,9 @@ type replicated struct {
 	earlier [4]uint64
 }
 
+// synced is an index that all members have probably applied and synced.
+func (p *replicated) synced() uint64 { return min(p.index, p.earlier[0]) }
+
 func (p *replicated) send(m *raftpb.Message) {
 	switch m.Type {
 	case raftpb.MsgHeartbeat:
@@ -34,7 +37,7 @@ func (p *replicated) receive(m *raftpb.Message) {
 
 // CompactMatched is Compact for the entries that all members have now.
 func (r *Replica) CompactMatched(keep int) {
-	r.log.CompactTo(keep, min(r.replicated.index, r.expendable()))
+	r.compactTo(keep, min(r.replicated.index, r.expendable()))
 }
 
 // CompactReplicated is Compact for the entries that all members have had for several syncs.
@@ -42,7 +45,7 @@ func (r *Replica) CompactMatched(keep int) {
 func (r *Replica) CompactReplicated(keep int) {
 	p := &r.replicated
 	if newest := len(p.earlier) - 1; p.index > p.earlier[newest] {
-		r.log.CompactTo(keep, min(p.earlier[0], r.expendable()))
+		r.compactTo(keep, min(p.earlier[0], r.expendable()))
 		copy(p.earlier[:], p.earlier[1:])
 		p.earlier[newest] = p.index
 	}

@@ -4,18 +4,23 @@ package shard
 func (r *Replica) Durable(index uint64) { r.durable = max(r.durable, index) }
 
 // Compact drops the oldest entries until at most keep bytes remain. It retains entries that
-// are not durably applied (R28) or that follow a snapshot being sent (R26).
-func (r *Replica) Compact(keep int) { r.log.CompactTo(keep, r.expendable()) }
+// are not durably applied (R28) or that a snapshot in transit has reserved (R26).
+func (r *Replica) Compact(keep int) { r.compactTo(keep, r.expendable()) }
 
 // CompactUnreserved is Compact without regard for snapshots.
-func (r *Replica) CompactUnreserved(keep int) { r.log.CompactTo(keep, r.durable) }
+func (r *Replica) CompactUnreserved(keep int) { r.compactTo(keep, r.durable) }
 
 // Shed is Compact up to index at most. It reports whether the log still exceeds keep and
 // syncing the state would free more.
 func (r *Replica) Shed(keep int, index uint64) (perishable bool) {
-	r.log.CompactTo(keep, min(index, r.expendable()))
+	r.compactTo(keep, min(index, r.expendable()))
 	return r.log.Bytes() > keep && r.expendable() == r.durable && r.durable < min(index, r.applied)
 }
 
 // expendable is the index up to which only a lagging follower could need entries.
-func (r *Replica) expendable() uint64 { return min(r.durable, r.sending.reserved()) }
+func (r *Replica) expendable() uint64 {
+	if !r.ReservesLog() {
+		return r.durable
+	}
+	return min(r.durable, r.sending.reserved())
+}

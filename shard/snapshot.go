@@ -2,6 +2,7 @@ package shard
 
 import (
 	"math"
+	"slices"
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
@@ -12,8 +13,8 @@ import (
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
-// A follower that needs compacted entries gets a snapshot. Raft decides when to send and
-// install one; the stores transfer the data outside Raft:
+// A follower that needs entries which are neither in memory nor spilled gets a snapshot. Raft decides
+// when to send and install one; the stores transfer the data outside Raft:
 //
 //	leader    Ready        Outbox.Snapshots, and the log is reserved (R26)
 //	          SnapshotSent tells raft how it went (P-9)
@@ -66,6 +67,10 @@ func (t *outgoingSnapshots) begin(to ident.PeerID, index uint64) {
 		}
 	}
 	*t = append(*t, outgoingSnapshot{to, index, inProgress})
+}
+
+func (t *outgoingSnapshots) inProgressTo(to ident.PeerID) bool {
+	return slices.ContainsFunc(*t, func(s outgoingSnapshot) bool { return s.to == to && s.grace == inProgress })
 }
 
 // end unpins the log: after a grace period on success, and at once on failure, because the
@@ -169,8 +174,9 @@ func (r *Replica) decide() {
 // Switching reports whether a snapshot is being installed.
 func (r *Replica) Switching() bool { return r.receiving.switching() }
 
-// ReservesLog reports whether an outgoing snapshot reserves the log.
-func (r *Replica) ReservesLog() bool { return len(r.sending) > 0 }
+// ReservesLog reports whether an outgoing snapshot keeps the entries that follow it in memory,
+// because they cannot be spilled.
+func (r *Replica) ReservesLog() bool { return len(r.sending) > 0 && !r.spill.accepts() }
 
 // Reached makes raft respond to a snapshot that this replica has already caught up with.
 // Nothing is installed, but a leader that missed an earlier response would otherwise offer it
@@ -205,6 +211,7 @@ func (r *Replica) install(m *raftpb.Message, out *Outbox) {
 func (r *Replica) Installed(conf fsm.Configuration, out *Outbox) {
 	m, at := r.receiving.held, r.receiving.installing.At()
 	invariant.True(at.Index > r.applied, "shard %v installs %d over the applied %d", r.shard, at.Index, r.applied)
+	r.ClearSpill()
 	r.receiving = incomingSnapshot{}
 	r.applied = at.Index
 	r.durable = at.Index

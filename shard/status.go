@@ -30,7 +30,7 @@ type Status struct {
 	Removed, Retired bool
 	// Followers are the others, as this leader knows them.
 	Followers []Follower
-	// NeedsSnapshot are the followers that need compacted entries.
+	// NeedsSnapshot are the followers that fell behind the log in memory, and have not caught up yet.
 	NeedsSnapshot []ident.PeerID
 }
 
@@ -41,6 +41,8 @@ type Follower struct {
 	Match uint64
 	// Active: it was heard from lately.
 	Active bool
+	// SlowsWrites says that writers are slowed so that it can catch up.
+	SlowsWrites bool
 }
 
 // Leads reports whether the replica leads in its own view.
@@ -100,13 +102,16 @@ func (r *Replica) Status() Status {
 	}
 	if r.leaderTerm != 0 {
 		r.node.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
-			// A snapshot is on its way, or the next append would have to begin
-			// below the log.
-			if id != uint64(r.id) {
-				s.Followers = append(s.Followers, Follower{ident.PeerID(id), p.Match, p.RecentActive})
+			if id == uint64(r.id) {
+				return
 			}
-			behind := p.State == tracker.StateSnapshot || p.Next <= r.log.Base().Index
-			if id != uint64(r.id) && p.RecentActive && behind {
+			c := r.catchUpOf(id)
+			catchesUp := c != nil && !c.isDone(&p)
+			s.Followers = append(s.Followers, Follower{
+				Peer: ident.PeerID(id), Match: p.Match, Active: p.RecentActive, SlowsWrites: catchesUp && c.pace.slows(),
+			})
+			// Each check of the quorum clears RecentActive, so it must not hide a transfer.
+			if catchesUp || p.RecentActive && p.Next <= r.log.Base().Index {
 				s.NeedsSnapshot = append(s.NeedsSnapshot, ident.PeerID(id))
 			}
 		})

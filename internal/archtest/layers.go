@@ -15,7 +15,7 @@ var layers = [][]string{
 	{"router/hyperloglog", "kvnode/quarantine", "shard/partition", "shard/number", "shard/collection", "shard/command", "shard/keys", "shard/effect", "shard/engine", "shard/raftlog", "shard/fsm"},
 	{"shard"},
 	{
-		"kvnode/store", "kvnode/segment", "kvnode/transport", "kvnode/snapshot", "kvnode/rocks",
+		"kvnode/store", "kvnode/segment", "kvnode/spill", "kvnode/transport", "kvnode/snapshot", "kvnode/rocks",
 		"router/execute", "router/optimistic", "router/pubsub", "router/dispatch", "router/retry", "router/parts", "router/transact", "router/cut", "router/routes", "router/backend", "router/guard", "router/keycount", "router/load", "router/resp", "router/rest", "router/watch", "router/console", "router/script", "router/tracking", "router/client",
 		"router/rpc", "router/calls", "router/scan", "router/tracing",
 		"pd/client", "pd/cluster", "pd/placement", "pd/operation", "pd/schedule", "pd/meta",
@@ -39,7 +39,7 @@ var neighbours = map[string][]string{
 	"shard/request":    {"shard/write"},
 
 	"kvnode/rocks": {"kvnode/rocks/memtable", "kvnode/rocks/wal"},
-	"kvnode/store": {"kvnode/segment", "kvnode/transport", "kvnode/snapshot"},
+	"kvnode/store": {"kvnode/segment", "kvnode/spill", "kvnode/transport", "kvnode/snapshot"},
 
 	"router/calls": {"router/dispatch", "router/guard", "router/routes"},
 	"router/scan":  {"router/calls", "router/cut", "router/dispatch", "router/guard", "router/parts", "router/routes"},

@@ -85,9 +85,13 @@ type Config struct {
 	// RetainBytes bounds the entries kept in memory for followers to catch up
 	// from, for the whole store. The daemon derives it from --memory; zero means 256 MiB.
 	RetainBytes int64
-	// ReservedLogBytes is extra room for the entries that follow a snapshot in transit: half of
-	// RetainBytes.
+	// ReservedLogBytes is extra room for the entries that wait to be spilled, or that follow a
+	// snapshot in transit and cannot be spilled: half of RetainBytes.
 	ReservedLogBytes int64
+	// SpillDir receives the entries that leave memory while a member needs them (R43). If it is empty,
+	// such a member gets a snapshot. FreeBytes, which it requires, returns the free space of its disk.
+	SpillDir  string
+	FreeBytes func() uint64
 	// TurnBytes bounds how much one shard delays the others of its worker: 256 KiB. It limits the
 	// catch-up messages of a turn, the bytes copied to free a log file, and an apply batch. A
 	// single entry may be larger.
@@ -96,8 +100,8 @@ type Config struct {
 	CollectionCacheBytes int
 	// MaxReplicas is the engine's limit of spaces, which a split must respect. Zero: none.
 	MaxReplicas int
-	// CopyBytesPerSecond bounds the rate at which splits read their parents, CopyStepBytes how much
-	// they read at a time: the default rate of snapshots, and 1 MiB.
+	// CopyBytesPerSecond bounds the rate at which splits read their parents, and that at which spilled
+	// entries are sent. CopyStepBytes is how much splits read at a time: the default rate of snapshots, and 1 MiB.
 	CopyBytesPerSecond int64
 	CopyStepBytes      int
 	// CopyHold is how long a parent may apply nothing before its children give up their copies and

@@ -11,6 +11,7 @@
 //	recorder      recorder.go   votes, the segments' manifest  records
 //	readers       reader.go     nothing                        confirmed reads
 //	copier        split_copier.go  copies for splits           exports of parents
+//	spiller       spiller.go    entries on the data disk       appends, trims and reads (spill.go)
 //	state syncer  store.go      fsync of the engine            a timer, syncNow
 //	txn syncer    txn_sync.go   fsync for transactions         responses to their steps
 //	ticker        ticks.go      Raft's time                    a timer
@@ -49,6 +50,7 @@
 //	when writes are applied; what they do           applyqueue.go; shard/effect
 //	an instruction of the driver; the report        instructions.go; report.go
 //	when the Raft log is truncated, and how far     logs.go; shard/retention.go only says what is safe
+//	which entries are spilled; how they are sent    shard/spill.go, spill.go; shard/catchup.go
 //	accepting snapshots, and how many at once       snapshots.go, limits.go
 //	a snapshot's chunks and timeouts                see package kvnode/snapshot
 //	idle time before quiescing; whether it is safe  quiesce.go; shard/quiesce.go

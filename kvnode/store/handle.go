@@ -28,6 +28,7 @@ type replicaHandle struct {
 
 	// Owned by the worker.
 	raft         *shard.Replica
+	spill        *replicaSpill // nil without Config.SpillDir
 	permitted    bool
 	quiescence   quiescence
 	rejoinReason string // why it has a new ID; empty once it has rejoined
@@ -62,6 +63,8 @@ type replicaHandle struct {
 	end          atomic.Pointer[shardEnd] // nil until the shard has ended in a split
 	// inFlight counts the bytes of unanswered requests.
 	inFlight atomic.Int64
+	// reportedBytes is the size of its data at the last report, because a worker must not ask the engine.
+	reportedBytes atomic.Uint64
 	// served counts the admitted requests.
 	served served
 	// Published by the worker, loaded by anyone.

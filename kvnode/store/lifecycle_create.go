@@ -293,6 +293,7 @@ func (w *worker) addReplica(h *replicaHandle) {
 	h.publishEnd(h.machine.Configuration().End)
 	w.store.NoteClusterLevel(h.level.load())
 	h.locks = h.machine.Txns()
+	w.attachSpill(h)
 	w.replicas[h.shard] = h
 	at, _ := slices.BinarySearchFunc(w.byShard, h.shard, func(h *replicaHandle, id ident.ShardID) int {
 		return cmp.Compare(h.shard, id)

@@ -280,3 +280,16 @@ const (
 	// checkTicks is the interval at which a worker checks its files.
 	checkTicks = 100
 )
+
+// For spill.go and spiller.go.
+const (
+	// spillBlocksPerRead is how many blocks of TurnBytes a follower gets for each round trip. They
+	// make an append as large as a full entry, and reach the default rate up to a round trip of 15 ms.
+	spillBlocksPerRead = 4
+	// spillReviewTicks is the interval at which a worker looks at the spills of all its replicas.
+	spillReviewTicks = 20
+	// A spill may grow to spillLimitPerShardByte times the size of its shard, which is compressed
+	// while a snapshot is not. That size is a rough estimate for a small shard, hence the minimum.
+	spillLimitPerShardByte = 2
+	minSpillLimitBytes     = 64 << 20
+)

@@ -103,8 +103,8 @@ func (w *worker) logBytes() int {
 }
 
 // compact frees memory once the logs exceed their budget. Entries that follow a snapshot in
-// transit may use ReservedLogBytes more. Beyond that they are compacted too, and the follower needs
-// another snapshot (R26).
+// transit and cannot be spilled may use ReservedLogBytes more. Beyond that they are compacted too, and
+// the follower needs another snapshot (R26).
 func (w *worker) compact() {
 	if w.logs.slackBytes > 0 {
 		return

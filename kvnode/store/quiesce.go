@@ -78,6 +78,9 @@ func (w *worker) quiesce(h *replicaHandle, leader ident.StoreID, dead []ident.St
 	h.quiescence.quiesced = true
 	h.quiescence.leader = leader
 	h.quiescence.dead = dead
+	if len(dead) == 0 { // all members have the whole log
+		h.raft.ClearSpill()
+	}
 	h.unapplied = nil // it is empty; free its memory
 	h.quiescence.due = w.expiryTick(h)
 	w.liveness.due = min(w.liveness.due, h.quiescence.due)

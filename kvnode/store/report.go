@@ -53,6 +53,7 @@ func (s *Store) Report() []*pdpb.ReplicaReport {
 
 func (h *replicaHandle) report(nowMs uint64) *pdpb.ReplicaReport {
 	st, size := h.status.Load(), h.view.Size()
+	h.reportedBytes.Store(size.Bytes)
 	r := &pdpb.ReplicaReport{
 		Shard: uint64(st.Shard), Peer: uint64(st.Peer), State: pdpb.ReplicaState_REPLICA_STATE_RUNNING,
 		Epoch: h.epoch(), Term: st.Term, Leader: uint64(st.Leader),
@@ -81,7 +82,7 @@ func (h *replicaHandle) report(nowMs uint64) *pdpb.ReplicaReport {
 		r.Departed = append(r.Departed, uint64(p))
 	}
 	for _, f := range st.Followers {
-		r.Followers = append(r.Followers, &pdpb.FollowerProgress{Peer: uint64(f.Peer), Match: f.Match, Active: f.Active})
+		r.Followers = append(r.Followers, &pdpb.FollowerProgress{Peer: uint64(f.Peer), Match: f.Match, Active: f.Active, SlowsWrites: f.SlowsWrites})
 	}
 	for _, p := range st.NeedsSnapshot {
 		r.NeedsSnapshot = append(r.NeedsSnapshot, uint64(p))

@@ -41,6 +41,9 @@ func (h StepDriver) Copy() bool {
 	return runIfSignaled(h.s.copier.jobs.signal, func() { h.s.copier.runOnce() })
 }
 
+// Spill steps the spiller.
+func (h StepDriver) Spill() bool { return runIfSignaled(h.s.spiller.jobs.signal, h.s.spiller.runOnce) }
+
 // Quiesced reports whether the store's replica of a shard is quiesced.
 func (h StepDriver) Quiesced(id ident.ShardID) bool {
 	r := h.s.workerOf(id).replicas[id]

@@ -60,6 +60,7 @@ type Store struct {
 	recorder *recorder
 	readers  *readers
 	copier   *copier
+	spiller  *spiller
 	replies  *replyBudget
 
 	txnSyncer *txnSyncer
@@ -125,6 +126,7 @@ func Open(c Config) (*Store, error) {
 	s.txnSyncer = &txnSyncer{store: s, steps: newMailbox[heldResponse](), noneComing: newSignal()}
 	s.metrics.pins = newPinMetrics(c.Metrics)
 	s.metrics.collections = newCollectionMetrics(s)
+	s.spiller = newSpiller(s)
 	s.runs.Store(1)
 	s.recorder = &recorder{store: s, records: newMailbox[record]()}
 	s.readers = &readers{jobs: newMailbox[*Request]()}
@@ -149,7 +151,7 @@ func Open(c Config) (*Store, error) {
 func (s *Store) Start() {
 	ctx, stop := context.WithCancel(context.Background())
 	s.stop = stop
-	loops := []func(context.Context){s.recorder.run, s.copier.run, s.tickLoop, s.syncLoop, s.txnSyncer.run}
+	loops := []func(context.Context){s.recorder.run, s.copier.run, s.spiller.run, s.tickLoop, s.syncLoop, s.txnSyncer.run}
 	for i := range s.workers {
 		loops = append(loops, s.workers[i].run, s.appliers[i].run)
 		if s.config.Segments.Disk() {
@@ -296,6 +298,7 @@ func (s *Store) release() {
 		w.applier.close()
 	}
 	s.copier.close()
+	s.spiller.removeFiles()
 	s.txnSyncer.close()
 	for _, r := range s.readers.jobs.drain(nil) {
 		r.releaseView()

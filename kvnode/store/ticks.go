@@ -22,6 +22,7 @@ func (s *Store) tickLoop(ctx context.Context) {
 }
 
 func (s *Store) tick() {
+	s.spiller.tick()
 	if s.config.Stalled() {
 		s.stalledTicks.Add(1)
 	} else {

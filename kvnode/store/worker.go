@@ -140,6 +140,7 @@ func (w *worker) tick() {
 	w.ticks++
 	w.quickest.Tick()
 	w.checkLogs()
+	w.reviewSpills()
 	w.tickReplicas()
 	w.flushDeferred(w.staysDeferred)
 	w.requestSnapshots()

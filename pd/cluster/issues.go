@@ -28,6 +28,7 @@ func (v *View) Issues(now time.Time) []Issue {
 	all = append(all, v.findStores(now)...)
 	all = append(all, v.findIdle(now)...)
 	all = append(all, v.findReplicas()...)
+	all = append(all, v.findCatchUps(now)...)
 	all = append(all, v.findSharedAddresses()...)
 	all = append(all, v.findLostRouters(now)...)
 	all = append(all, v.findIgnoredQuotas()...)

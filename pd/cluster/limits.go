@@ -115,3 +115,9 @@ const (
 	DefaultDownAfter         = 5 * time.Minute
 	DefaultReplicas          = 3
 )
+
+// For catchup.go.
+const (
+	// catchUpReportedAfter keeps short transfers out of health. It also gives the estimate some reports.
+	catchUpReportedAfter = 3 * time.Second
+)

@@ -130,6 +130,7 @@ func (v *View) noteLeaders(s *store, now time.Time) {
 	for id, r := range s.replicas {
 		if sh := v.shards[id]; sh != nil && sh.ledBy(r) {
 			sh.lastLed, sh.orphaned = now, false
+			sh.observeCatchUps(r, now)
 			sh.traffic.observe(r, now)
 			sh.contention.observe(r, now)
 		}

@@ -707,7 +707,7 @@ type ReplicaReport struct {
 	// The applied configuration and the index that made it.
 	Peers     []*metapb.Peer `protobuf:"bytes,13,rep,name=peers,proto3" json:"peers,omitempty"`
 	ConfIndex uint64         `protobuf:"varint,14,opt,name=conf_index,json=confIndex,proto3" json:"conf_index,omitempty"`
-	// From a leader: followers that need compacted entries.
+	// From a leader: followers that fell behind its log in memory, and have not caught up yet.
 	NeedsSnapshot []uint64 `protobuf:"varint,15,rep,packed,name=needs_snapshot,json=needsSnapshot,proto3" json:"needs_snapshot,omitempty"`
 	// Snapshots being sent to such followers, and to this replica.
 	Sending   []*SnapshotProgress `protobuf:"bytes,20,rep,name=sending,proto3" json:"sending,omitempty"`
@@ -1356,7 +1356,9 @@ type FollowerProgress struct {
 	// The last index that it is known to have in its log.
 	Match uint64 `protobuf:"varint,2,opt,name=match,proto3" json:"match,omitempty"`
 	// Whether it was heard from lately.
-	Active        bool `protobuf:"varint,3,opt,name=active,proto3" json:"active,omitempty"`
+	Active bool `protobuf:"varint,3,opt,name=active,proto3" json:"active,omitempty"`
+	// The leader slows the writers of the shard, so that this follower can catch up.
+	SlowsWrites   bool `protobuf:"varint,4,opt,name=slows_writes,json=slowsWrites,proto3" json:"slows_writes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1408,6 +1410,13 @@ func (x *FollowerProgress) GetMatch() uint64 {
 func (x *FollowerProgress) GetActive() bool {
 	if x != nil {
 		return x.Active
+	}
+	return false
+}
+
+func (x *FollowerProgress) GetSlowsWrites() bool {
+	if x != nil {
+		return x.SlowsWrites
 	}
 	return false
 }
@@ -4863,11 +4872,12 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"generation\x12\x14\n" +
 	"\x05child\x18\x03 \x01(\x04R\x05child\x12\x14\n" +
 	"\x05index\x18\x04 \x01(\x04R\x05index\x12\x12\n" +
-	"\x04term\x18\x05 \x01(\x04R\x04term\"T\n" +
+	"\x04term\x18\x05 \x01(\x04R\x04term\"w\n" +
 	"\x10FollowerProgress\x12\x12\n" +
 	"\x04peer\x18\x01 \x01(\x04R\x04peer\x12\x14\n" +
 	"\x05match\x18\x02 \x01(\x04R\x05match\x12\x16\n" +
-	"\x06active\x18\x03 \x01(\bR\x06active\"\xa7\x02\n" +
+	"\x06active\x18\x03 \x01(\bR\x06active\x12!\n" +
+	"\fslows_writes\x18\x04 \x01(\bR\vslowsWrites\"\xa7\x02\n" +
 	"\n" +
 	"SealReport\x12\x1e\n" +
 	"\n" +

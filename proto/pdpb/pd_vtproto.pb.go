@@ -1166,6 +1166,16 @@ func (m *FollowerProgress) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.SlowsWrites {
+		i--
+		if m.SlowsWrites {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x20
+	}
 	if m.Active {
 		i--
 		if m.Active {
@@ -4976,6 +4986,9 @@ func (m *FollowerProgress) SizeVT() (n int) {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.Match))
 	}
 	if m.Active {
+		n += 2
+	}
+	if m.SlowsWrites {
 		n += 2
 	}
 	n += len(m.unknownFields)
@@ -9264,6 +9277,26 @@ func (m *FollowerProgress) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.Active = bool(v != 0)
+		case 4:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field SlowsWrites", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.SlowsWrites = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"bufio"
+	"fmt"
 	"os"
 	"strconv"
 	"strings"
@@ -43,6 +44,42 @@ func TestEndToEndALostLogCatchesUpWithoutSnapshots(t *testing.T) {
 		t.Error("that is more than the logs of the others would have cost")
 	}
 	c.verify(before)
+}
+
+// A machine crashes, and misses three times what the logs of the others hold in memory.
+func TestEndToEndAReturningStoreCatchesUpFromSpilledEntries(t *testing.T) {
+	t.Parallel()
+	const keys, valueBytes = 3000, 16 << 10
+	c := startCluster(t, 3, 1, fewReplicas, "--log-retain-bytes=16777216", "--workers=2")
+	s := c.stores[1]
+	names := c.peersOf(2)
+	s.kill()
+	if err := os.RemoveAll(s.logDir); err != nil {
+		t.Fatal(err)
+	}
+	var records strings.Builder
+	for i := range keys {
+		fmt.Fprintf(&records, "k%05d\t%0*d\n", i, valueBytes, i)
+	}
+	if got := miructl(t, records.String(), c.router.addr, "kv", "load", "--inflight=16", "-"); got.code != 0 {
+		t.Fatal(got.err)
+	}
+	ofTheOthers := func(name string) float64 { return c.stores[0].metric(t, name, "") + c.stores[2].metric(t, name, "") }
+
+	s.start()
+	eventually(t, time.Minute, "store 2 to rejoin", func() error { return c.hasNewReplicaIDs(2, names) })
+	c.awaitHealthy()
+	c.awaitCaughtUp()
+	snapshots, sent := s.metric(t, "miruvor_store_snapshots_received_total", ""), ofTheOthers("miruvor_store_spill_sent_bytes_total")
+	if snapshots > 0 || sent < keys*valueBytes/2 {
+		t.Errorf("it got %v snapshots and %.0f bytes of spilled entries for the %d that it missed", snapshots, sent, keys*valueBytes)
+	}
+	eventually(t, time.Minute, "the spilled entries to be removed", func() error {
+		if left := ofTheOthers("miruvor_store_spill_bytes"); left > 0 {
+			return fmt.Errorf("%.0f bytes are left", left)
+		}
+		return nil
+	})
 }
 
 // metric reads a counter or gauge of a process, summed over the labels not named.

@@ -42,6 +42,9 @@ func (n *node) makeLoops() {
 	if n.world.shape.splits {
 		n.addLoop(copierLoop, n.stepper.Copy)
 	}
+	if n.world.shape.spills {
+		n.addLoop(syncerLoop, n.stepSpiller)
+	}
 	if n.world.shape.bank {
 		n.addLoop(syncerLoop, n.stepper.SyncTxns)
 	}

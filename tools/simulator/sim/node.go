@@ -153,7 +153,7 @@ func (n *node) open() error {
 	}
 	boot := ident.Boot(local.Boot.Boot)
 	files, err := segment.Open(segment.Options{
-		Path: n.dir, Boot: boot, Workers: w.shape.workers, FileBytes: w.shape.fileBytes, BudgetBytes: 32 << 20,
+		Path: n.dir, Boot: boot, Workers: w.shape.workers, FileBytes: w.shape.fileBytes, BudgetBytes: int64(max(2, w.shape.workers)) << 24,
 		CrowdedBytes: 4 * w.shape.fileBytes,
 		Owner:        segment.Owner{Cluster: clusterID, Store: n.id, OSBoot: osBoot}, Disk: w.shape.disk,
 	})
@@ -174,6 +174,7 @@ func (n *node) open() error {
 		Sync: w.shape.sync, TickEvery: time.Duration(tick) * time.Microsecond,
 		MaxClockSkew: time.Duration(maxSkew) * time.Microsecond, QuiesceAfter: w.shape.quiesceAfter, Leases: w.shape.leases, Boottime: n.boottime,
 	}
+	n.configureSpill(&config)
 	if w.bank != nil {
 		w.bank.configure(&config)
 	}

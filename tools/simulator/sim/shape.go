@@ -37,6 +37,7 @@ type shape struct {
 	sync      store.SyncPolicy
 	syncDelay Time
 
+	spills bool // stores keep the entries that a member lacks on disk
 	leases bool // leaders serve reads under leases
 	// quiesceAfter is in ticks; negative: never. Lazy clients pause, so that groups quiesce.
 	quiesceAfter int
@@ -78,10 +79,15 @@ func drawShape(w *World) shape {
 		fileBytes:   pick(w, 8<<10, 64<<10, int64(1<<20)),
 		early:       w.odds(0.2),
 	}
+	if w.seed%13 == 0 { // rarely, because idle workers only make a run slower
+		s.workers = 1 + int(w.seed/13%16)
+	}
 	s.retain, s.chunkBytes = 1<<20, pick(w, 64, 512, 4<<10)
 	s.chunkDelay = pick(w, 300*microsecond, 3*millisecond, 10*millisecond)
 	if s.tinyLog = w.odds(0.4); s.tinyLog {
 		s.retain = int64(s.workers) * pick[int64](w, 1<<10, 2<<10, 8<<10)
+		// The other runs need more snapshots, and directed splits wait for them.
+		s.spills = w.seed/7%2 == 0 && directedSplitOf(w.seed) == nil
 	}
 	s.replicas = 3
 	if s.stores == 5 && w.odds(0.5) {

@@ -1,0 +1,80 @@
+// Package spill keeps committed Raft entries that have left memory in files on the data disk, so
+// that a member which lags can catch up without a snapshot (R43).
+//
+// The files are a cache. They are never synced, take no part in votes or recovery, and do not outlive
+// the process. The position and checksum of each block stay in memory, so the files have no format
+// that another release must read, and a damaged, truncated or swapped file fails its read.
+//
+// One goroutine owns a Dir and all its Logs. Only the methods named Bytes may be called by others.
+package spill
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+)
+
+const (
+	suffix = ".spill"
+	// blocksPerFile makes files of 64 MiB with the store's blocks. Space is freed in whole files.
+	blocksPerFile = 256
+	// freePerUsedByte limits all files to a quarter of the space that would be free without them.
+	freePerUsedByte = 3
+)
+
+// ErrNoRoom means that the files have reached their share of the disk.
+var ErrNoRoom = errors.New("spilled entries would take more than a quarter of the free disk space")
+
+// Options describe a Dir. All are required.
+type Options struct {
+	// Path is created when the first entries arrive.
+	Path string
+	// BlockBytes is the target size of a block, which is read as a whole.
+	BlockBytes int
+	// FreeBytes returns the free space of the disk. It may be a second old.
+	FreeBytes func() uint64
+}
+
+// Dir holds the files of all replicas of a store.
+type Dir struct {
+	options    Options
+	lastNumber uint64 // of the files of this process
+	bytes      atomic.Int64
+}
+
+// NewDir does no I/O. Call RemoveFiles before the first append.
+func NewDir(o Options) *Dir { return &Dir{options: o} }
+
+// Bytes is the size of all files.
+func (d *Dir) Bytes() int64 { return d.bytes.Load() }
+
+// RemoveFiles removes the files of an earlier process, or those of this one when it stops.
+func (d *Dir) RemoveFiles() error {
+	names, err := os.ReadDir(d.options.Path)
+	if errors.Is(err, os.ErrNotExist) {
+		return nil
+	}
+	for _, name := range names {
+		if filepath.Ext(name.Name()) == suffix {
+			err = errors.Join(err, os.Remove(filepath.Join(d.options.Path, name.Name())))
+		}
+	}
+	return err
+}
+
+func (d *Dir) hasRoom(bytes int) bool {
+	return uint64(d.Bytes()+int64(bytes))*freePerUsedByte <= d.options.FreeBytes()
+}
+
+// newPath returns a path that this process has not used.
+func (d *Dir) newPath(prefix string) (string, error) {
+	d.lastNumber++
+	name := fmt.Sprintf("%s-%06d%s", prefix, d.lastNumber, suffix)
+	err := os.Mkdir(d.options.Path, 0o700) // not its parents: a data directory that is gone must stay gone
+	if err != nil && !errors.Is(err, os.ErrExist) {
+		return "", err
+	}
+	return filepath.Join(d.options.Path, name), nil
+}

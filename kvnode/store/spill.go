@@ -1,0 +1,95 @@
+package store
+
+import (
+	"errors"
+	"sync/atomic"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/kvnode/spill"
+	"github.com/miruvor/miruvor/shard/raftlog"
+)
+
+// replicaSpill implements shard.Spill. The worker calls it, and the spiller does the work.
+type replicaSpill struct {
+	spiller *spiller
+	replica *replicaHandle
+	log     *spill.Log // owned by the spiller
+	// failed says that entries were lost since the worker's last review.
+	failed atomic.Bool
+	// trimmed is the index of the last Trim. The worker owns it.
+	trimmed uint64
+}
+
+var errSpillBacklog = errors.New("the data disk takes them more slowly than they leave memory")
+
+// attachSpill gives a new replica its spill, if the store has a directory for that.
+func (w *worker) attachSpill(h *replicaHandle) {
+	if w.store.config.SpillDir == "" {
+		return
+	}
+	p := w.store.spiller
+	h.spill = &replicaSpill{spiller: p, replica: h, log: p.dir.NewLog("shard-" + h.shard.String())}
+	h.raft.UseSpill(h.spill)
+}
+
+// Append implements shard.Spill.
+func (s *replicaSpill) Append(entries raftlog.Slice) {
+	p, bytes := s.spiller, int64(entries.Bytes())
+	if queued := p.queuedBytes.Load(); queued > 0 && queued+bytes > p.store.config.ReservedLogBytes {
+		s.noteError(errSpillBacklog)
+		return
+	}
+	p.queuedBytes.Add(bytes)
+	p.jobs.post(func() {
+		s.noteError(s.log.Append(entries))
+		p.queuedBytes.Add(-bytes)
+	})
+}
+
+// Trim implements shard.Spill.
+func (s *replicaSpill) Trim(index uint64) {
+	if index == s.trimmed {
+		return
+	}
+	s.trimmed = index
+	s.spiller.jobs.post(func() { s.noteError(s.log.Trim(index)) })
+}
+
+// Read implements shard.Spill.
+func (s *replicaSpill) Read(to ident.PeerID, after uint64) {
+	p := s.spiller
+	p.jobs.post(func() { p.reads = append(p.reads, &spillRead{from: s, to: to, after: after}) })
+}
+
+func (s *replicaSpill) noteError(err error) {
+	if err == nil || s.failed.Swap(true) {
+		return
+	}
+	s.spiller.failures.Inc()
+	s.spiller.store.log.Warn("cannot keep Raft entries on disk; a replica that lags may need a snapshot", "shard", s.replica.shard, "cause", err)
+}
+
+// reviewSpills frees the spilled entries that are not needed, or not worth their space.
+func (w *worker) reviewSpills() {
+	if w.store.config.SpillDir == "" || w.ticks%spillReviewTicks != 0 {
+		return
+	}
+	for _, h := range w.byShard {
+		failed := h.spill.failed.Swap(false)
+		switch {
+		case w.store.diskLow.Load():
+			h.raft.AbandonSpill()
+		case h.raft.FeedsFollower(): // it needs the newest entries, whatever became of older ones
+			h.raft.TrimSpill()
+		case failed || h.spillExceedsShard():
+			h.raft.AbandonSpill()
+		default:
+			h.raft.TrimSpill()
+		}
+	}
+}
+
+// spillExceedsShard reports whether a snapshot would be cheaper than the spilled entries.
+func (h *replicaHandle) spillExceedsShard() bool {
+	return uint64(h.spill.log.Bytes()) > max(minSpillLimitBytes, spillLimitPerShardByte*h.reportedBytes.Load())
+}

@@ -1,0 +1,205 @@
+package shard
+
+import (
+	"slices"
+
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+	"go.etcd.io/raft/v3/tracker"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/shard/raftlog"
+)
+
+// catchUp is a leader's record of a follower that has fallen behind the log in memory (R43). It
+// lasts until the follower is close to the end of the log again.
+//
+// Raft reads its log synchronously, and a worker must not wait for a disk. So Raft never sees the
+// spilled entries. It asks for a snapshot, and then sends the follower nothing but heartbeats. The
+// replica answers that request in these steps:
+//
+//  1. It sends an empty append at index 0, which a follower answers with its commit index.
+//  2. It asks the spill for the entries after the follower's match index. If there are none, it
+//     sends the snapshot after all.
+//  3. It sends them as one ordinary append, waits until it is acknowledged, and repeats step 2.
+//  4. Raft sees these acknowledgements too, and takes over when one reaches the log in memory.
+//
+// This is safe because the entries are committed, and each append is one that the leader of this
+// term could have sent from a longer log. Followers of all releases understand it. If a response is
+// overdue, the replica reports a failed snapshot, and Raft asks again once the follower responds.
+type catchUp struct {
+	// request is Raft's latest MsgSnap, which names the follower and the term.
+	request raftpb.Message
+	step    catchUpStep
+	// waitTicks counts the ticks since the last append.
+	waitTicks int
+	// loaded holds the result of a read until the next Ready.
+	loaded raftlog.Slice
+	// sentIndex is the last entry that awaits its acknowledgement, and sentBytes the size of those entries.
+	sentIndex uint64
+	sentBytes int
+
+	// goal is a recent end of the log. A follower that reaches it has caught up.
+	goal uint64
+	// match is the follower's match index at the last tick, and stalledTicks how long it has been so.
+	match        uint64
+	stalledTicks int
+	ticks        int
+	pace         pace
+}
+
+type catchUpStep int
+
+const (
+	stepNone    catchUpStep = iota // Raft or a snapshot feeds the follower
+	stepSent                       // a probe or entries await their response
+	stepReading                    // the store reads the spill
+	stepLoaded                     // the next Ready sends the entries, or else a snapshot
+)
+
+// beginCatchUp answers Raft's request for a snapshot.
+func (r *Replica) beginCatchUp(request raftpb.Message, out *Outbox) {
+	c := r.catchUpOf(request.To)
+	if c == nil {
+		c = &catchUp{goal: r.log.Last().Index}
+		r.catchUps = append(r.catchUps, c)
+	}
+	c.request = request
+	if !r.spill.holding || r.sending.inProgressTo(ident.PeerID(request.To)) {
+		r.sendSnapshot(c, out)
+		return
+	}
+	probe := raftlog.Slice{}
+	r.sendEntries(c, probe, out)
+}
+
+func (r *Replica) catchUpOf(follower uint64) *catchUp {
+	for _, c := range r.catchUps {
+		if c.request.To == follower {
+			return c
+		}
+	}
+	return nil
+}
+
+func (r *Replica) sendSnapshot(c *catchUp, out *Outbox) {
+	c.step = stepNone
+	r.spill.abandoned = false // the follower will need the entries after the snapshot
+	r.sending.begin(ident.PeerID(c.request.To), c.request.Snapshot.Metadata.Index)
+	out.Snapshots = append(out.Snapshots, Message{Shard: r.shard, Generation: r.generation, Message: c.request})
+}
+
+func (r *Replica) sendEntries(c *catchUp, s raftlog.Slice, out *Outbox) {
+	c.step = stepSent
+	c.waitTicks = 0
+	c.sentIndex = s.Last().Index
+	c.sentBytes = s.Bytes()
+	m := raftpb.Message{
+		Type: raftpb.MsgApp, From: c.request.From, To: c.request.To, Term: c.request.Term,
+		Index: s.After.Index, LogTerm: s.After.Term, Entries: s.Entries, Commit: c.sentIndex,
+	}
+	r.replicated.send(&m)
+	out.Sends = append(out.Sends, Message{Shard: r.shard, Generation: r.generation, Message: m})
+}
+
+// continueCatchUp reads further entries once the last ones are acknowledged. Raft has seen m already.
+func (r *Replica) continueCatchUp(m *raftpb.Message) {
+	c := r.catchUpOf(m.From)
+	if c == nil || c.step != stepSent || m.Type != raftpb.MsgAppResp || m.Reject || m.Term != c.request.Term {
+		return
+	}
+	p, ok := r.progressOf(c)
+	if !ok || p.Match < c.sentIndex {
+		return
+	}
+	c.pace.receivedBytes += c.sentBytes
+	c.step = stepNone
+	if p.State == tracker.StateSnapshot {
+		c.step = stepReading
+		r.spill.files.Read(ident.PeerID(m.From), p.Match)
+	}
+}
+
+// progressOf returns false if the follower has left, or this replica no longer leads in the term of c.
+func (r *Replica) progressOf(c *catchUp) (progress tracker.Progress, ok bool) {
+	if s := r.node.BasicStatus(); s.RaftState != raft.StateLeader || s.Term != c.request.Term {
+		return progress, false
+	}
+	r.node.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
+		if id == c.request.To {
+			progress, ok = p, true
+		}
+	})
+	return progress, ok
+}
+
+// SendSpilled answers Spill.Read. Without entries, the follower gets a snapshot.
+func (r *Replica) SendSpilled(to ident.PeerID, entries raftlog.Slice) {
+	if c := r.catchUpOf(uint64(to)); c != nil && c.step == stepReading {
+		c.step = stepLoaded
+		c.loaded = entries
+	}
+}
+
+func (r *Replica) hasLoadedEntries() bool {
+	return slices.ContainsFunc(r.catchUps, func(c *catchUp) bool { return c.step == stepLoaded })
+}
+
+func (r *Replica) sendLoadedEntries(out *Outbox) {
+	for _, c := range r.catchUps {
+		if c.step != stepLoaded {
+			continue
+		}
+		switch p, ok := r.progressOf(c); {
+		case !ok || p.State != tracker.StateSnapshot:
+			c.step = stepNone
+		case len(c.loaded.Entries) == 0:
+			r.sendSnapshot(c, out)
+		default:
+			r.sendEntries(c, c.loaded, out)
+		}
+		c.loaded = raftlog.Slice{}
+	}
+}
+
+// tickCatchUps forgets the followers that have caught up, and passes time to the others.
+func (r *Replica) tickCatchUps() {
+	r.catchUps = slices.DeleteFunc(r.catchUps, func(c *catchUp) bool {
+		p, ok := r.progressOf(c)
+		return !ok || c.isDone(&p)
+	})
+	for _, c := range r.catchUps {
+		r.noteProgress(c)
+		c.ticks++
+		if c.ticks%r.config.ElectionTicks == 0 {
+			c.goal = r.log.Last().Index
+		}
+		c.pace.tick()
+		c.waitTicks++
+		if c.step == stepSent && c.waitTicks > r.config.ElectionTicks {
+			c.step = stepNone
+			r.node.ReportSnapshot(c.request.To, raft.SnapshotFailure)
+		}
+	}
+}
+
+func (c *catchUp) isDone(p *tracker.Progress) bool {
+	return p.State == tracker.StateReplicate && p.Match >= c.goal
+}
+
+// noteProgress counts the entries in memory that the follower has received since the last tick.
+func (r *Replica) noteProgress(c *catchUp) {
+	p, _ := r.progressOf(c)
+	c.stalledTicks++
+	if p.Match > c.match {
+		c.pace.receivedBytes += r.log.All().From(c.match).UpTo(p.Match).Bytes()
+		c.match = p.Match
+		c.stalledTicks = 0
+	}
+}
+
+// FeedsFollower reports whether a follower is receiving a snapshot or is catching up.
+func (r *Replica) FeedsFollower() bool {
+	advances := func(c *catchUp) bool { return c.stalledTicks < paceWindowTicks }
+	return len(r.sending) > 0 || slices.ContainsFunc(r.catchUps, advances)
+}

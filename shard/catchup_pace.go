@@ -1,0 +1,64 @@
+package shard
+
+import (
+	"slices"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/miruvor/miruvor/shard/raftlog"
+)
+
+// pace slows the writers of a shard if a follower receives entries but does not gain on them (R44).
+// Otherwise the shard would lack a replica for as long as the load lasts.
+type pace struct {
+	// The bytes that the follower has received, and that the log has grown by, in the current window.
+	receivedBytes, writtenBytes int
+	windowTicks                 int
+	// losingWindows counts the windows in a row in which the follower did not gain.
+	losingWindows int
+
+	// bytesPerTick is the writers' rate. It is zero while they are not slowed.
+	bytesPerTick int
+	// debtBytes is what the writers have written beyond that rate.
+	debtBytes int
+}
+
+func (p *pace) slows() bool { return p.bytesPerTick > 0 }
+
+func (p *pace) wrote(bytes int) {
+	p.writtenBytes += bytes
+	if p.slows() {
+		p.debtBytes += bytes
+	}
+}
+
+func (p *pace) tick() {
+	p.debtBytes = max(0, p.debtBytes-p.bytesPerTick)
+	p.windowTicks++
+	if p.windowTicks < paceWindowTicks {
+		return
+	}
+	next := pace{}
+	// A follower that is down, hung or busy with a snapshot would not gain from slower writers.
+	receives := p.receivedBytes > 0
+	gains := p.writtenBytes < p.receivedBytes-p.receivedBytes/10
+	if receives && (p.slows() || !gains) {
+		next.losingWindows = p.losingWindows + 1
+	}
+	if next.losingWindows >= paceAfterWindows {
+		next.bytesPerTick = max(p.receivedBytes/2/paceWindowTicks, minPaceBytesPerTick)
+		next.debtBytes = p.debtBytes
+	}
+	*p = next
+}
+
+func (r *Replica) countWritten(entries []raftpb.Entry) {
+	for _, c := range r.catchUps {
+		c.pace.wrote(raftlog.Slice{Entries: entries}.Bytes())
+	}
+}
+
+// WritesMustWait reports that the writers have used up the rate which lets a follower catch up.
+func (r *Replica) WritesMustWait() bool {
+	return slices.ContainsFunc(r.catchUps, func(c *catchUp) bool { return c.pace.debtBytes > c.pace.bytesPerTick })
+}

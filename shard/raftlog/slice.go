@@ -1,0 +1,53 @@
+package raftlog
+
+import "go.etcd.io/raft/v3/raftpb"
+
+// Slice is a stretch of a log. Its entries must not be modified.
+type Slice struct {
+	// After is the position of the entry before the first.
+	After   Position
+	Entries []raftpb.Entry
+}
+
+// All returns the entries that the log holds. Later changes of the log do not affect the result.
+func (l *Log) All() Slice { return Slice{After: l.base, Entries: l.entries} }
+
+// Last is the position of the last entry, or After.
+func (s Slice) Last() Position {
+	if n := len(s.Entries); n > 0 {
+		return Position{s.Entries[n-1].Index, s.Entries[n-1].Term}
+	}
+	return s.After
+}
+
+// UpTo returns the entries up to and including index.
+func (s Slice) UpTo(index uint64) Slice {
+	n := min(max(index, s.After.Index), s.Last().Index) - s.After.Index
+	return Slice{After: s.After, Entries: s.Entries[:n:n]}
+}
+
+// From returns the entries that follow index.
+func (s Slice) From(index uint64) Slice {
+	before := s.UpTo(index)
+	return Slice{After: before.Last(), Entries: s.Entries[len(before.Entries):]}
+}
+
+// Limit returns the first entry, and as many of the next ones as fit in bytes together with it.
+func (s Slice) Limit(bytes int) Slice {
+	for i := range s.Entries {
+		bytes -= size(&s.Entries[i])
+		if bytes < 0 && i > 0 {
+			return s.UpTo(s.Entries[i-1].Index)
+		}
+	}
+	return s
+}
+
+// Bytes is the memory that the entries take.
+func (s Slice) Bytes() int {
+	total := 0
+	for i := range s.Entries {
+		total += size(&s.Entries[i])
+	}
+	return total
+}
