@@ -96,7 +96,7 @@ func (l *Local) bootAfter(previous *localpb.Boot, start Start) (*localpb.Boot, e
 		if !start.RejoinOldCopy {
 			return nil, fmt.Errorf("store %d was refused at an earlier start: %w; %s", l.Identity.Store, refusal, lineage.Remedy)
 		}
-		next.Boot = max(previous.Boot, previous.Refusal.SeenBoot) + skippedBoots
+		next.Boot = previous.Refusal.SeenBoot + skippedBoots
 		next.Ancestors = nil
 		next.Suspect = refusal.Error()
 	}
@@ -128,6 +128,7 @@ func (l *Local) putResumed(b engine.Batch) {
 // then fail even if that witness is down (R1).
 func (l *Local) RecordRefusal(refusal *metapb.OldCopy) error {
 	refused := proto.CloneOf(l.Boot)
-	refused.Refusal = refusal
+	refused.Refusal = &metapb.OldCopy{SeenBoot: max(refusal.SeenBoot, l.Boot.Boot), Cause: refusal.Cause}
+	refused.Boot = ident.MaxBoot // releases up to 0.4 ignore the refusal, but do not start after this boot
 	return l.save(bootKey, refused, true)
 }
