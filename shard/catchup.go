@@ -35,9 +35,12 @@ type catchUp struct {
 	waitTicks int
 	// loaded holds the result of a read until the next Ready.
 	loaded raftlog.Slice
-	// sentIndex is the last entry that awaits its acknowledgement, and sentBytes the size of those entries.
+	// sentIndex ends the last append; it is zero for a probe.
 	sentIndex uint64
-	sentBytes int
+	// uncountedBytes is the size of the last append with entries, which ends at uncountedIndex. They
+	// count for the pace once they are acknowledged, even if that is overdue, as on a slow link.
+	uncountedBytes int
+	uncountedIndex uint64
 
 	// goal is a recent end of the log. A follower that reaches it has caught up.
 	goal uint64
@@ -93,7 +96,9 @@ func (r *Replica) sendEntries(c *catchUp, s raftlog.Slice, out *Outbox) {
 	c.step = stepSent
 	c.waitTicks = 0
 	c.sentIndex = s.Last().Index
-	c.sentBytes = s.Bytes()
+	if len(s.Entries) > 0 {
+		c.uncountedBytes, c.uncountedIndex = s.Bytes(), c.sentIndex
+	}
 	m := raftpb.Message{
 		Type: raftpb.MsgApp, From: c.request.From, To: c.request.To, Term: c.request.Term,
 		Index: s.After.Index, LogTerm: s.After.Term, Entries: s.Entries, Commit: c.sentIndex,
@@ -112,7 +117,10 @@ func (r *Replica) continueCatchUp(m *raftpb.Message) {
 	if !ok || p.Match < c.sentIndex {
 		return
 	}
-	c.pace.receivedBytes += c.sentBytes
+	if p.Match >= c.uncountedIndex {
+		c.pace.receivedBytes += c.uncountedBytes
+		c.uncountedBytes = 0
+	}
 	c.step = stepNone
 	if p.State == tracker.StateSnapshot {
 		c.step = stepReading

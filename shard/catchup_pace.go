@@ -39,8 +39,8 @@ func (p *pace) tick() {
 		return
 	}
 	next := pace{}
-	// A follower that is down, hung or busy with a snapshot would not gain from slower writers.
-	receives := p.receivedBytes > 0
+	// A follower that is down, busy with a snapshot or hardly works would not gain from slower writers.
+	receives := p.receivedBytes > minPaceBytesPerTick*paceWindowTicks
 	gains := p.writtenBytes < p.receivedBytes-p.receivedBytes/10
 	if receives && (p.slows() || !gains) {
 		next.losingWindows = p.losingWindows + 1

@@ -31,7 +31,8 @@ func TestWritersAreSlowedOnlyForAFollowerThatReceivesWithoutGaining(t *testing.T
 		{"it gains", 10, 300 * kib, offered},
 		{"it loses for a short time", paceAfterWindows, 100 * kib, offered},
 		{"it goes on losing", 10, 100 * kib, 50 * kib},
-		{"it hardly works", 3, kib, minPaceBytesPerTick},
+		{"it is very slow", 3, 20 * kib, minPaceBytesPerTick},
+		{"it hardly works", 5, kib, offered},
 		{"it is down", 2, 0, offered},
 	} {
 		if got := paced(r, step.windows, step.received, offered); got != step.want {

@@ -12,7 +12,7 @@ const (
 	paceWindowTicks = 200
 	// paceAfterWindows lets a burst of writes, or the cold start of a follower, pass without slowing writers.
 	paceAfterWindows = 3
-	// minPaceBytesPerTick (320 KiB/s) keeps a shard usable beside a follower that hardly works.
+	// minPaceBytesPerTick (320 KiB/s) keeps a shard usable beside a slow follower.
 	minPaceBytesPerTick = 16 << 10
 )
 

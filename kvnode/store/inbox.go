@@ -24,6 +24,7 @@ import (
 //	both of them  phaseReached, sealWritten
 //	log syncer    logSync, and after it imagePersisted, replies, spanWritten
 //	state syncer  stateSynced
+//	spiller       spillRead
 //	other workers pageShared
 //	readers       expiryAwaited, leaseExpired, versionRead
 //	proposals     expiryCommitted, heldWriteEnded, preparesEnded, raiseEnded, reaped, reclaimed,
