@@ -52,7 +52,7 @@ func overwrite(t testing.TB, budget uint64, dataBytes, shards int) float64 {
 	const scale = 1 << 10 // lifts the budget above the lower bounds of the shape
 	large := Config{DBWriteBufferBytes: budget * scale}.withShape(diskspace.Space{})
 	e, err := openWithoutLoops(Config{
-		Dir: dirInMemory(t, 4*uint64(dataBytes)+2*smallWALBytes),
+		Dir:           dirInMemory(t, 4*uint64(dataBytes)+2*smallWALBytes),
 		SpareFamilies: min(shards, 64), DBWriteBufferBytes: budget, tableBytes: budget / 8,
 		MaxTotalWALBytes: large.MaxTotalWALBytes / scale, FamilyWriteBufferBytes: large.FamilyWriteBufferBytes / scale,
 	})

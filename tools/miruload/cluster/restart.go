@@ -49,6 +49,9 @@ func (c *Cluster) end(ctx context.Context, store uint64, how syscall.Signal) err
 	})
 }
 
+// restartTimeout lets a full store replay its log on a busy machine.
+const restartTimeout = 5 * time.Minute
+
 // Restart starts a store that has ended by the command that started it, and
 // waits until the playground has noticed.
 func (c *Cluster) Restart(ctx context.Context, store uint64) error {
@@ -56,18 +59,19 @@ func (c *Cluster) Restart(ctx context.Context, store uint64) error {
 	if err != nil {
 		return err
 	}
-	if _, err := proc.Start(proc.Spec{
+	child, err := proc.Start(proc.Spec{
 		Name: fmt.Sprintf("store %d", store), Path: "/bin/sh", Args: []string{"-c", "exec " + before.Command},
 		Log: filepath.Join(c.dir, fmt.Sprintf("store-%d.log", store)),
-	}); err != nil {
+	})
+	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, startTimeout)
+	ctx, cancel := context.WithTimeout(ctx, restartTimeout)
 	defer cancel()
 	return poll(ctx, lookEvery, func() error {
 		now, err := c.store(store)
 		if err == nil && now.PID == before.PID {
-			err = fmt.Errorf("the playground has not noticed that store %d is back", store)
+			err = fmt.Errorf("the playground has not noticed that store %d is back; its log ends with:\n%s", store, proc.Tail(child.Spec.Log, 10))
 		}
 		return err
 	})
@@ -86,14 +90,16 @@ func (c *Cluster) store(id uint64) (ReadyStore, error) {
 	return ReadyStore{}, fmt.Errorf("the playground has no store %d", id)
 }
 
-// alive reports whether a process exists and is not a zombie.
+// alive reports whether a process exists and is not a zombie. The first thread can be a zombie
+// while others still hold the files and their locks.
 func alive(pid int) bool {
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
 		return false
 	}
 	_, state, _ := bytes.Cut(stat, []byte(") "))
-	return !bytes.HasPrefix(state, []byte("Z"))
+	threads, _ := os.ReadDir(fmt.Sprintf("/proc/%d/task", pid))
+	return !bytes.HasPrefix(state, []byte("Z")) || len(threads) > 1
 }
 
 // poll repeats a check until it succeeds.

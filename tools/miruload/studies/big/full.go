@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os/exec"
+	"strings"
 	"time"
 
 	"github.com/miruvor/miruvor/internal/plural"
@@ -47,6 +48,15 @@ func RunFull(ctx context.Context, c FullConfig) (*result.Study, error) {
 		}}},
 	}
 	table := &s.Tables[0]
+	if _, err := exec.LookPath(c.Kvrocks); err != nil {
+		table.Intro = fmt.Sprintf("Kvrocks is skipped, because %q was not found: install it from conda-forge, or give --kvrocks.", c.Kvrocks)
+	} else {
+		row, err := c.kvrocksRow(ctx)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", c.Kvrocks, err)
+		}
+		table.Rows = append(table.Rows, row)
+	}
 	for _, shards := range c.Shards {
 		row, err := c.miruvorRow(ctx, shards)
 		if err != nil {
@@ -54,15 +64,6 @@ func RunFull(ctx context.Context, c FullConfig) (*result.Study, error) {
 		}
 		table.Rows = append(table.Rows, row)
 	}
-	if _, err := exec.LookPath(c.Kvrocks); err != nil {
-		table.Intro = fmt.Sprintf("Kvrocks is skipped, because %q was not found: install it from conda-forge, or give --kvrocks.", c.Kvrocks)
-		return s, nil
-	}
-	row, err := c.kvrocksRow(ctx)
-	if err != nil {
-		return s, fmt.Errorf("%s: %w", c.Kvrocks, err)
-	}
-	table.Rows = append(table.Rows, row)
 	return s, nil
 }
 
@@ -83,6 +84,7 @@ func (c FullConfig) miruvorRow(ctx context.Context, shards int) ([]string, error
 	if err != nil {
 		return nil, err
 	}
+	c.Say("%s; restarting", strings.Join(row, ", "))
 	for _, end := range []func(context.Context, uint64) error{running.Kill, running.Terminate} {
 		if err := errors.Join(end(ctx, store.ID), dropPageCache(store.DataDir)); err != nil {
 			return nil, err
