@@ -5362,7 +5362,7 @@ type DumpRequest struct {
 	// Read the key as it was at this cut. Not together with stale.
 	CutToken []byte `protobuf:"bytes,3,opt,name=cut_token,json=cutToken,proto3" json:"cut_token,omitempty"`
 	Stale    *Stale `protobuf:"bytes,4,opt,name=stale,proto3" json:"stale,omitempty"`
-	// With cut_token, from feature level 8: how many elements to return, then how many to leave out,
+	// From feature level 8: how many elements to return, then how many to leave out,
 	// and so on in turns. The piece is the last if it has all of them. At most 4,096 numbers.
 	Stretches     []uint64 `protobuf:"varint,5,rep,packed,name=stretches,proto3" json:"stretches,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -8223,6 +8223,7 @@ type StandbyWriteRequest struct {
 	//	*StandbyWriteRequest_BatchWrite
 	//	*StandbyWriteRequest_Load
 	//	*StandbyWriteRequest_BatchLoad
+	//	*StandbyWriteRequest_Edit
 	Call          isStandbyWriteRequest_Call `protobuf_oneof:"call"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -8299,6 +8300,15 @@ func (x *StandbyWriteRequest) GetBatchLoad() *BatchLoadRequest {
 	return nil
 }
 
+func (x *StandbyWriteRequest) GetEdit() *StandbyEditRequest {
+	if x != nil {
+		if x, ok := x.Call.(*StandbyWriteRequest_Edit); ok {
+			return x.Edit
+		}
+	}
+	return nil
+}
+
 type isStandbyWriteRequest_Call interface {
 	isStandbyWriteRequest_Call()
 }
@@ -8316,11 +8326,134 @@ type StandbyWriteRequest_BatchLoad struct {
 	BatchLoad *BatchLoadRequest `protobuf:"bytes,4,opt,name=batch_load,json=batchLoad,proto3,oneof"`
 }
 
+type StandbyWriteRequest_Edit struct {
+	Edit *StandbyEditRequest `protobuf:"bytes,5,opt,name=edit,proto3,oneof"`
+}
+
 func (*StandbyWriteRequest_BatchWrite) isStandbyWriteRequest_Call() {}
 
 func (*StandbyWriteRequest_Load) isStandbyWriteRequest_Call() {}
 
 func (*StandbyWriteRequest_BatchLoad) isStandbyWriteRequest_Call() {}
+
+func (*StandbyWriteRequest_Edit) isStandbyWriteRequest_Call() {}
+
+// StandbyEditRequest changes a collection in place: with all of its ops, or with none.
+type StandbyEditRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Key   []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	// The version that the key must have.
+	Version uint64 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	// As package shard/collection encodes them.
+	Ops [][]byte `protobuf:"bytes,3,rep,name=ops,proto3" json:"ops,omitempty"`
+	// Absent: the key keeps its expiry.
+	Expiry        *Expiry `protobuf:"bytes,4,opt,name=expiry,proto3" json:"expiry,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StandbyEditRequest) Reset() {
+	*x = StandbyEditRequest{}
+	mi := &file_kvpb_kv_proto_msgTypes[104]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StandbyEditRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StandbyEditRequest) ProtoMessage() {}
+
+func (x *StandbyEditRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[104]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StandbyEditRequest.ProtoReflect.Descriptor instead.
+func (*StandbyEditRequest) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{104}
+}
+
+func (x *StandbyEditRequest) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *StandbyEditRequest) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *StandbyEditRequest) GetOps() [][]byte {
+	if x != nil {
+		return x.Ops
+	}
+	return nil
+}
+
+func (x *StandbyEditRequest) GetExpiry() *Expiry {
+	if x != nil {
+		return x.Expiry
+	}
+	return nil
+}
+
+type StandbyEditResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// False if the key has another version; then nothing changed.
+	Applied       bool `protobuf:"varint,1,opt,name=applied,proto3" json:"applied,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StandbyEditResponse) Reset() {
+	*x = StandbyEditResponse{}
+	mi := &file_kvpb_kv_proto_msgTypes[105]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StandbyEditResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StandbyEditResponse) ProtoMessage() {}
+
+func (x *StandbyEditResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[105]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StandbyEditResponse.ProtoReflect.Descriptor instead.
+func (*StandbyEditResponse) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{105}
+}
+
+func (x *StandbyEditResponse) GetApplied() bool {
+	if x != nil {
+		return x.Applied
+	}
+	return false
+}
 
 type StandbyWriteResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -8329,6 +8462,7 @@ type StandbyWriteResponse struct {
 	//	*StandbyWriteResponse_BatchWrite
 	//	*StandbyWriteResponse_Load
 	//	*StandbyWriteResponse_BatchLoad
+	//	*StandbyWriteResponse_Edit
 	Answer        isStandbyWriteResponse_Answer `protobuf_oneof:"answer"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -8336,7 +8470,7 @@ type StandbyWriteResponse struct {
 
 func (x *StandbyWriteResponse) Reset() {
 	*x = StandbyWriteResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[104]
+	mi := &file_kvpb_kv_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8348,7 +8482,7 @@ func (x *StandbyWriteResponse) String() string {
 func (*StandbyWriteResponse) ProtoMessage() {}
 
 func (x *StandbyWriteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[104]
+	mi := &file_kvpb_kv_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8361,7 +8495,7 @@ func (x *StandbyWriteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StandbyWriteResponse.ProtoReflect.Descriptor instead.
 func (*StandbyWriteResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{104}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *StandbyWriteResponse) GetAnswer() isStandbyWriteResponse_Answer {
@@ -8398,6 +8532,15 @@ func (x *StandbyWriteResponse) GetBatchLoad() *BatchLoadResponse {
 	return nil
 }
 
+func (x *StandbyWriteResponse) GetEdit() *StandbyEditResponse {
+	if x != nil {
+		if x, ok := x.Answer.(*StandbyWriteResponse_Edit); ok {
+			return x.Edit
+		}
+	}
+	return nil
+}
+
 type isStandbyWriteResponse_Answer interface {
 	isStandbyWriteResponse_Answer()
 }
@@ -8414,11 +8557,17 @@ type StandbyWriteResponse_BatchLoad struct {
 	BatchLoad *BatchLoadResponse `protobuf:"bytes,4,opt,name=batch_load,json=batchLoad,proto3,oneof"`
 }
 
+type StandbyWriteResponse_Edit struct {
+	Edit *StandbyEditResponse `protobuf:"bytes,5,opt,name=edit,proto3,oneof"`
+}
+
 func (*StandbyWriteResponse_BatchWrite) isStandbyWriteResponse_Answer() {}
 
 func (*StandbyWriteResponse_Load) isStandbyWriteResponse_Answer() {}
 
 func (*StandbyWriteResponse_BatchLoad) isStandbyWriteResponse_Answer() {}
+
+func (*StandbyWriteResponse_Edit) isStandbyWriteResponse_Answer() {}
 
 // CutToken is the content of a cut's token, which is opaque to clients.
 type CutToken struct {
@@ -8433,7 +8582,7 @@ type CutToken struct {
 
 func (x *CutToken) Reset() {
 	*x = CutToken{}
-	mi := &file_kvpb_kv_proto_msgTypes[105]
+	mi := &file_kvpb_kv_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8445,7 +8594,7 @@ func (x *CutToken) String() string {
 func (*CutToken) ProtoMessage() {}
 
 func (x *CutToken) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[105]
+	mi := &file_kvpb_kv_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8458,7 +8607,7 @@ func (x *CutToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutToken.ProtoReflect.Descriptor instead.
 func (*CutToken) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{105}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *CutToken) GetCluster() uint64 {
@@ -8496,7 +8645,7 @@ type CutPin struct {
 
 func (x *CutPin) Reset() {
 	*x = CutPin{}
-	mi := &file_kvpb_kv_proto_msgTypes[106]
+	mi := &file_kvpb_kv_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8508,7 +8657,7 @@ func (x *CutPin) String() string {
 func (*CutPin) ProtoMessage() {}
 
 func (x *CutPin) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[106]
+	mi := &file_kvpb_kv_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8521,7 +8670,7 @@ func (x *CutPin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutPin.ProtoReflect.Descriptor instead.
 func (*CutPin) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{106}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *CutPin) GetShard() uint64 {
@@ -8565,7 +8714,7 @@ type CutStepRequest struct {
 
 func (x *CutStepRequest) Reset() {
 	*x = CutStepRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[107]
+	mi := &file_kvpb_kv_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8577,7 +8726,7 @@ func (x *CutStepRequest) String() string {
 func (*CutStepRequest) ProtoMessage() {}
 
 func (x *CutStepRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[107]
+	mi := &file_kvpb_kv_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8590,7 +8739,7 @@ func (x *CutStepRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutStepRequest.ProtoReflect.Descriptor instead.
 func (*CutStepRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{107}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *CutStepRequest) GetCut() uint64 {
@@ -8630,7 +8779,7 @@ type CutStepResponse struct {
 
 func (x *CutStepResponse) Reset() {
 	*x = CutStepResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[108]
+	mi := &file_kvpb_kv_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8642,7 +8791,7 @@ func (x *CutStepResponse) String() string {
 func (*CutStepResponse) ProtoMessage() {}
 
 func (x *CutStepResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[108]
+	mi := &file_kvpb_kv_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8655,7 +8804,7 @@ func (x *CutStepResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutStepResponse.ProtoReflect.Descriptor instead.
 func (*CutStepResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{108}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *CutStepResponse) GetStore() uint64 {
@@ -8701,7 +8850,7 @@ type PinPageRequest struct {
 
 func (x *PinPageRequest) Reset() {
 	*x = PinPageRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[109]
+	mi := &file_kvpb_kv_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8713,7 +8862,7 @@ func (x *PinPageRequest) String() string {
 func (*PinPageRequest) ProtoMessage() {}
 
 func (x *PinPageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[109]
+	mi := &file_kvpb_kv_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8726,7 +8875,7 @@ func (x *PinPageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinPageRequest.ProtoReflect.Descriptor instead.
 func (*PinPageRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{109}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *PinPageRequest) GetCut() uint64 {
@@ -8771,7 +8920,7 @@ type PinGetRequest struct {
 
 func (x *PinGetRequest) Reset() {
 	*x = PinGetRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[110]
+	mi := &file_kvpb_kv_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8783,7 +8932,7 @@ func (x *PinGetRequest) String() string {
 func (*PinGetRequest) ProtoMessage() {}
 
 func (x *PinGetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[110]
+	mi := &file_kvpb_kv_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8796,7 +8945,7 @@ func (x *PinGetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinGetRequest.ProtoReflect.Descriptor instead.
 func (*PinGetRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{110}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *PinGetRequest) GetCut() uint64 {
@@ -8839,7 +8988,7 @@ type Session struct {
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_kvpb_kv_proto_msgTypes[111]
+	mi := &file_kvpb_kv_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8851,7 +9000,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[111]
+	mi := &file_kvpb_kv_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8864,7 +9013,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{111}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *Session) GetClient() uint64 {
@@ -8906,7 +9055,7 @@ type Target struct {
 
 func (x *Target) Reset() {
 	*x = Target{}
-	mi := &file_kvpb_kv_proto_msgTypes[112]
+	mi := &file_kvpb_kv_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8918,7 +9067,7 @@ func (x *Target) String() string {
 func (*Target) ProtoMessage() {}
 
 func (x *Target) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[112]
+	mi := &file_kvpb_kv_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8931,7 +9080,7 @@ func (x *Target) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Target.ProtoReflect.Descriptor instead.
 func (*Target) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{112}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *Target) GetShard() uint64 {
@@ -9006,7 +9155,7 @@ type Request struct {
 
 func (x *Request) Reset() {
 	*x = Request{}
-	mi := &file_kvpb_kv_proto_msgTypes[113]
+	mi := &file_kvpb_kv_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9018,7 +9167,7 @@ func (x *Request) String() string {
 func (*Request) ProtoMessage() {}
 
 func (x *Request) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[113]
+	mi := &file_kvpb_kv_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9031,7 +9180,7 @@ func (x *Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Request.ProtoReflect.Descriptor instead.
 func (*Request) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{113}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *Request) GetId() uint64 {
@@ -9565,7 +9714,7 @@ type Response struct {
 
 func (x *Response) Reset() {
 	*x = Response{}
-	mi := &file_kvpb_kv_proto_msgTypes[114]
+	mi := &file_kvpb_kv_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9577,7 +9726,7 @@ func (x *Response) String() string {
 func (*Response) ProtoMessage() {}
 
 func (x *Response) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[114]
+	mi := &file_kvpb_kv_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9590,7 +9739,7 @@ func (x *Response) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Response.ProtoReflect.Descriptor instead.
 func (*Response) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{114}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *Response) GetId() uint64 {
@@ -10076,7 +10225,7 @@ type Requests struct {
 
 func (x *Requests) Reset() {
 	*x = Requests{}
-	mi := &file_kvpb_kv_proto_msgTypes[115]
+	mi := &file_kvpb_kv_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10088,7 +10237,7 @@ func (x *Requests) String() string {
 func (*Requests) ProtoMessage() {}
 
 func (x *Requests) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[115]
+	mi := &file_kvpb_kv_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10101,7 +10250,7 @@ func (x *Requests) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Requests.ProtoReflect.Descriptor instead.
 func (*Requests) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{115}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *Requests) GetRequests() []*Request {
@@ -10120,7 +10269,7 @@ type Responses struct {
 
 func (x *Responses) Reset() {
 	*x = Responses{}
-	mi := &file_kvpb_kv_proto_msgTypes[116]
+	mi := &file_kvpb_kv_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10132,7 +10281,7 @@ func (x *Responses) String() string {
 func (*Responses) ProtoMessage() {}
 
 func (x *Responses) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[116]
+	mi := &file_kvpb_kv_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10145,7 +10294,7 @@ func (x *Responses) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Responses.ProtoReflect.Descriptor instead.
 func (*Responses) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{116}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *Responses) GetResponses() []*Response {
@@ -10169,7 +10318,7 @@ type LeaderHint struct {
 
 func (x *LeaderHint) Reset() {
 	*x = LeaderHint{}
-	mi := &file_kvpb_kv_proto_msgTypes[117]
+	mi := &file_kvpb_kv_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10181,7 +10330,7 @@ func (x *LeaderHint) String() string {
 func (*LeaderHint) ProtoMessage() {}
 
 func (x *LeaderHint) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[117]
+	mi := &file_kvpb_kv_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10194,7 +10343,7 @@ func (x *LeaderHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderHint.ProtoReflect.Descriptor instead.
 func (*LeaderHint) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{117}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *LeaderHint) GetStore() uint64 {
@@ -10256,7 +10405,7 @@ type ErrorDetail struct {
 
 func (x *ErrorDetail) Reset() {
 	*x = ErrorDetail{}
-	mi := &file_kvpb_kv_proto_msgTypes[118]
+	mi := &file_kvpb_kv_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10268,7 +10417,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[118]
+	mi := &file_kvpb_kv_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10281,7 +10430,7 @@ func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
 func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{118}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *ErrorDetail) GetKind() Kind {
@@ -10392,7 +10541,7 @@ type ErrorTrailer struct {
 
 func (x *ErrorTrailer) Reset() {
 	*x = ErrorTrailer{}
-	mi := &file_kvpb_kv_proto_msgTypes[119]
+	mi := &file_kvpb_kv_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10404,7 +10553,7 @@ func (x *ErrorTrailer) String() string {
 func (*ErrorTrailer) ProtoMessage() {}
 
 func (x *ErrorTrailer) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[119]
+	mi := &file_kvpb_kv_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10417,7 +10566,7 @@ func (x *ErrorTrailer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorTrailer.ProtoReflect.Descriptor instead.
 func (*ErrorTrailer) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{119}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *ErrorTrailer) GetDetails() []*PackedError {
@@ -10438,7 +10587,7 @@ type PackedError struct {
 
 func (x *PackedError) Reset() {
 	*x = PackedError{}
-	mi := &file_kvpb_kv_proto_msgTypes[120]
+	mi := &file_kvpb_kv_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10450,7 +10599,7 @@ func (x *PackedError) String() string {
 func (*PackedError) ProtoMessage() {}
 
 func (x *PackedError) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[120]
+	mi := &file_kvpb_kv_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10463,7 +10612,7 @@ func (x *PackedError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PackedError.ProtoReflect.Descriptor instead.
 func (*PackedError) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{120}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *PackedError) GetTypeUrl() string {
@@ -10493,7 +10642,7 @@ type Successor struct {
 
 func (x *Successor) Reset() {
 	*x = Successor{}
-	mi := &file_kvpb_kv_proto_msgTypes[121]
+	mi := &file_kvpb_kv_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10505,7 +10654,7 @@ func (x *Successor) String() string {
 func (*Successor) ProtoMessage() {}
 
 func (x *Successor) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[121]
+	mi := &file_kvpb_kv_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10518,7 +10667,7 @@ func (x *Successor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Successor.ProtoReflect.Descriptor instead.
 func (*Successor) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{121}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *Successor) GetShard() uint64 {
@@ -11110,21 +11259,30 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x04mode\x18\x01 \x01(\v2\x13.miruvor.kv.v1.ModeR\x04mode\x12#\n" +
 	"\rversion_floor\x18\x02 \x01(\x04R\fversionFloor\"<\n" +
 	"\x0fSetModeResponse\x12)\n" +
-	"\x05modes\x18\x01 \x03(\v2\x13.miruvor.kv.v1.ModeR\x05modes\"\xec\x01\n" +
+	"\x05modes\x18\x01 \x03(\v2\x13.miruvor.kv.v1.ModeR\x05modes\"\xa5\x02\n" +
 	"\x13StandbyWriteRequest\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12C\n" +
 	"\vbatch_write\x18\x02 \x01(\v2 .miruvor.kv.v1.BatchWriteRequestH\x00R\n" +
 	"batchWrite\x120\n" +
 	"\x04load\x18\x03 \x01(\v2\x1a.miruvor.kv.v1.LoadRequestH\x00R\x04load\x12@\n" +
 	"\n" +
-	"batch_load\x18\x04 \x01(\v2\x1f.miruvor.kv.v1.BatchLoadRequestH\x00R\tbatchLoadB\x06\n" +
-	"\x04call\"\xdc\x01\n" +
+	"batch_load\x18\x04 \x01(\v2\x1f.miruvor.kv.v1.BatchLoadRequestH\x00R\tbatchLoad\x127\n" +
+	"\x04edit\x18\x05 \x01(\v2!.miruvor.kv.v1.StandbyEditRequestH\x00R\x04editB\x06\n" +
+	"\x04call\"\x81\x01\n" +
+	"\x12StandbyEditRequest\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\fR\x03key\x12\x18\n" +
+	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x10\n" +
+	"\x03ops\x18\x03 \x03(\fR\x03ops\x12-\n" +
+	"\x06expiry\x18\x04 \x01(\v2\x15.miruvor.kv.v1.ExpiryR\x06expiry\"/\n" +
+	"\x13StandbyEditResponse\x12\x18\n" +
+	"\aapplied\x18\x01 \x01(\bR\aapplied\"\x96\x02\n" +
 	"\x14StandbyWriteResponse\x12D\n" +
 	"\vbatch_write\x18\x02 \x01(\v2!.miruvor.kv.v1.BatchWriteResponseH\x00R\n" +
 	"batchWrite\x121\n" +
 	"\x04load\x18\x03 \x01(\v2\x1b.miruvor.kv.v1.LoadResponseH\x00R\x04load\x12A\n" +
 	"\n" +
-	"batch_load\x18\x04 \x01(\v2 .miruvor.kv.v1.BatchLoadResponseH\x00R\tbatchLoadB\b\n" +
+	"batch_load\x18\x04 \x01(\v2 .miruvor.kv.v1.BatchLoadResponseH\x00R\tbatchLoad\x128\n" +
+	"\x04edit\x18\x05 \x01(\v2\".miruvor.kv.v1.StandbyEditResponseH\x00R\x04editB\b\n" +
 	"\x06answer\"a\n" +
 	"\bCutToken\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\x06R\acluster\x12\x10\n" +
@@ -11421,7 +11579,7 @@ func file_kvpb_kv_proto_rawDescGZIP() []byte {
 }
 
 var file_kvpb_kv_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_kvpb_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 122)
+var file_kvpb_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 124)
 var file_kvpb_kv_proto_goTypes = []any{
 	(ValueType)(0),                 // 0: miruvor.kv.v1.ValueType
 	(ExpireWhen)(0),                // 1: miruvor.kv.v1.ExpireWhen
@@ -11535,27 +11693,29 @@ var file_kvpb_kv_proto_goTypes = []any{
 	(*SetModeRequest)(nil),         // 109: miruvor.kv.v1.SetModeRequest
 	(*SetModeResponse)(nil),        // 110: miruvor.kv.v1.SetModeResponse
 	(*StandbyWriteRequest)(nil),    // 111: miruvor.kv.v1.StandbyWriteRequest
-	(*StandbyWriteResponse)(nil),   // 112: miruvor.kv.v1.StandbyWriteResponse
-	(*CutToken)(nil),               // 113: miruvor.kv.v1.CutToken
-	(*CutPin)(nil),                 // 114: miruvor.kv.v1.CutPin
-	(*CutStepRequest)(nil),         // 115: miruvor.kv.v1.CutStepRequest
-	(*CutStepResponse)(nil),        // 116: miruvor.kv.v1.CutStepResponse
-	(*PinPageRequest)(nil),         // 117: miruvor.kv.v1.PinPageRequest
-	(*PinGetRequest)(nil),          // 118: miruvor.kv.v1.PinGetRequest
-	(*Session)(nil),                // 119: miruvor.kv.v1.Session
-	(*Target)(nil),                 // 120: miruvor.kv.v1.Target
-	(*Request)(nil),                // 121: miruvor.kv.v1.Request
-	(*Response)(nil),               // 122: miruvor.kv.v1.Response
-	(*Requests)(nil),               // 123: miruvor.kv.v1.Requests
-	(*Responses)(nil),              // 124: miruvor.kv.v1.Responses
-	(*LeaderHint)(nil),             // 125: miruvor.kv.v1.LeaderHint
-	(*ErrorDetail)(nil),            // 126: miruvor.kv.v1.ErrorDetail
-	(*ErrorTrailer)(nil),           // 127: miruvor.kv.v1.ErrorTrailer
-	(*PackedError)(nil),            // 128: miruvor.kv.v1.PackedError
-	(*Successor)(nil),              // 129: miruvor.kv.v1.Successor
-	(*metapb.HashRange)(nil),       // 130: miruvor.meta.v1.HashRange
-	(*metapb.Epoch)(nil),           // 131: miruvor.meta.v1.Epoch
-	(*metapb.Peer)(nil),            // 132: miruvor.meta.v1.Peer
+	(*StandbyEditRequest)(nil),     // 112: miruvor.kv.v1.StandbyEditRequest
+	(*StandbyEditResponse)(nil),    // 113: miruvor.kv.v1.StandbyEditResponse
+	(*StandbyWriteResponse)(nil),   // 114: miruvor.kv.v1.StandbyWriteResponse
+	(*CutToken)(nil),               // 115: miruvor.kv.v1.CutToken
+	(*CutPin)(nil),                 // 116: miruvor.kv.v1.CutPin
+	(*CutStepRequest)(nil),         // 117: miruvor.kv.v1.CutStepRequest
+	(*CutStepResponse)(nil),        // 118: miruvor.kv.v1.CutStepResponse
+	(*PinPageRequest)(nil),         // 119: miruvor.kv.v1.PinPageRequest
+	(*PinGetRequest)(nil),          // 120: miruvor.kv.v1.PinGetRequest
+	(*Session)(nil),                // 121: miruvor.kv.v1.Session
+	(*Target)(nil),                 // 122: miruvor.kv.v1.Target
+	(*Request)(nil),                // 123: miruvor.kv.v1.Request
+	(*Response)(nil),               // 124: miruvor.kv.v1.Response
+	(*Requests)(nil),               // 125: miruvor.kv.v1.Requests
+	(*Responses)(nil),              // 126: miruvor.kv.v1.Responses
+	(*LeaderHint)(nil),             // 127: miruvor.kv.v1.LeaderHint
+	(*ErrorDetail)(nil),            // 128: miruvor.kv.v1.ErrorDetail
+	(*ErrorTrailer)(nil),           // 129: miruvor.kv.v1.ErrorTrailer
+	(*PackedError)(nil),            // 130: miruvor.kv.v1.PackedError
+	(*Successor)(nil),              // 131: miruvor.kv.v1.Successor
+	(*metapb.HashRange)(nil),       // 132: miruvor.meta.v1.HashRange
+	(*metapb.Epoch)(nil),           // 133: miruvor.meta.v1.Epoch
+	(*metapb.Peer)(nil),            // 134: miruvor.meta.v1.Peer
 }
 var file_kvpb_kv_proto_depIdxs = []int32{
 	0,   // 0: miruvor.kv.v1.Record.type:type_name -> miruvor.kv.v1.ValueType
@@ -11582,7 +11742,7 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	10,  // 21: miruvor.kv.v1.BatchGetRequest.stale:type_name -> miruvor.kv.v1.Stale
 	30,  // 22: miruvor.kv.v1.BatchGetResponse.answers:type_name -> miruvor.kv.v1.BatchGetAnswer
 	13,  // 23: miruvor.kv.v1.BatchGetAnswer.value:type_name -> miruvor.kv.v1.GetResponse
-	126, // 24: miruvor.kv.v1.BatchGetAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	128, // 24: miruvor.kv.v1.BatchGetAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
 	8,   // 25: miruvor.kv.v1.GenericWrite.condition:type_name -> miruvor.kv.v1.Condition
 	9,   // 26: miruvor.kv.v1.GenericWrite.expiry:type_name -> miruvor.kv.v1.Expiry
 	11,  // 27: miruvor.kv.v1.GenericResult.previous:type_name -> miruvor.kv.v1.Record
@@ -11594,7 +11754,7 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	24,  // 33: miruvor.kv.v1.Write.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
 	26,  // 34: miruvor.kv.v1.Write.expire:type_name -> miruvor.kv.v1.ExpireRequest
 	31,  // 35: miruvor.kv.v1.Write.generic:type_name -> miruvor.kv.v1.GenericWrite
-	126, // 36: miruvor.kv.v1.WriteAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	128, // 36: miruvor.kv.v1.WriteAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
 	15,  // 37: miruvor.kv.v1.WriteAnswer.put:type_name -> miruvor.kv.v1.PutResponse
 	17,  // 38: miruvor.kv.v1.WriteAnswer.delete:type_name -> miruvor.kv.v1.DeleteResponse
 	19,  // 39: miruvor.kv.v1.WriteAnswer.increment:type_name -> miruvor.kv.v1.IncrementResponse
@@ -11611,7 +11771,7 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	37,  // 50: miruvor.kv.v1.TxnRequest.compare:type_name -> miruvor.kv.v1.Compare
 	38,  // 51: miruvor.kv.v1.TxnRequest.then_ops:type_name -> miruvor.kv.v1.TxnOp
 	38,  // 52: miruvor.kv.v1.TxnRequest.else_ops:type_name -> miruvor.kv.v1.TxnOp
-	126, // 53: miruvor.kv.v1.TxnAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	128, // 53: miruvor.kv.v1.TxnAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
 	13,  // 54: miruvor.kv.v1.TxnAnswer.get:type_name -> miruvor.kv.v1.GetResponse
 	34,  // 55: miruvor.kv.v1.TxnAnswer.write:type_name -> miruvor.kv.v1.WriteAnswer
 	40,  // 56: miruvor.kv.v1.TxnResponse.answers:type_name -> miruvor.kv.v1.TxnAnswer
@@ -11631,7 +11791,7 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	51,  // 70: miruvor.kv.v1.TxnDecideRequest.then_others:type_name -> miruvor.kv.v1.TxnOthers
 	51,  // 71: miruvor.kv.v1.TxnDecideRequest.else_others:type_name -> miruvor.kv.v1.TxnOthers
 	45,  // 72: miruvor.kv.v1.TxnAbortRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	119, // 73: miruvor.kv.v1.TxnAbortRequest.session:type_name -> miruvor.kv.v1.Session
+	121, // 73: miruvor.kv.v1.TxnAbortRequest.session:type_name -> miruvor.kv.v1.Session
 	55,  // 74: miruvor.kv.v1.TxnDecision.outcome:type_name -> miruvor.kv.v1.TxnOutcome
 	60,  // 75: miruvor.kv.v1.TxnDecision.lock:type_name -> miruvor.kv.v1.TxnLock
 	48,  // 76: miruvor.kv.v1.TxnOutcome.home:type_name -> miruvor.kv.v1.TxnBranch
@@ -11651,12 +11811,12 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	70,  // 90: miruvor.kv.v1.BatchLoadRequest.loads:type_name -> miruvor.kv.v1.LoadRequest
 	74,  // 91: miruvor.kv.v1.BatchLoadResponse.answers:type_name -> miruvor.kv.v1.BatchLoadAnswer
 	71,  // 92: miruvor.kv.v1.BatchLoadAnswer.load:type_name -> miruvor.kv.v1.LoadResponse
-	126, // 93: miruvor.kv.v1.BatchLoadAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	128, // 93: miruvor.kv.v1.BatchLoadAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
 	13,  // 94: miruvor.kv.v1.FetchNodesResponse.head:type_name -> miruvor.kv.v1.GetResponse
 	77,  // 95: miruvor.kv.v1.FetchNodesResponse.nodes:type_name -> miruvor.kv.v1.CollectionNode
 	10,  // 96: miruvor.kv.v1.ScanRequest.stale:type_name -> miruvor.kv.v1.Stale
 	11,  // 97: miruvor.kv.v1.ScanResponse.records:type_name -> miruvor.kv.v1.Record
-	119, // 98: miruvor.kv.v1.DeleteRangeRequest.session:type_name -> miruvor.kv.v1.Session
+	121, // 98: miruvor.kv.v1.DeleteRangeRequest.session:type_name -> miruvor.kv.v1.Session
 	10,  // 99: miruvor.kv.v1.ScanPageRequest.stale:type_name -> miruvor.kv.v1.Stale
 	85,  // 100: miruvor.kv.v1.ScanPageRequest.others:type_name -> miruvor.kv.v1.Targets
 	11,  // 101: miruvor.kv.v1.ScanPageResponse.records:type_name -> miruvor.kv.v1.Record
@@ -11667,15 +11827,15 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	89,  // 106: miruvor.kv.v1.WatchControl.start:type_name -> miruvor.kv.v1.WatchRequest
 	94,  // 107: miruvor.kv.v1.WatchesResponse.messages:type_name -> miruvor.kv.v1.WatchMessage
 	90,  // 108: miruvor.kv.v1.WatchMessage.response:type_name -> miruvor.kv.v1.WatchResponse
-	126, // 109: miruvor.kv.v1.WatchMessage.end:type_name -> miruvor.kv.v1.ErrorDetail
+	128, // 109: miruvor.kv.v1.WatchMessage.end:type_name -> miruvor.kv.v1.ErrorDetail
 	2,   // 110: miruvor.kv.v1.Change.kind:type_name -> miruvor.kv.v1.ChangeKind
 	3,   // 111: miruvor.kv.v1.Change.cause:type_name -> miruvor.kv.v1.ChangeCause
 	0,   // 112: miruvor.kv.v1.Change.type:type_name -> miruvor.kv.v1.ValueType
 	96,  // 113: miruvor.kv.v1.FeedPageRequest.after:type_name -> miruvor.kv.v1.FeedPosition
-	130, // 114: miruvor.kv.v1.FeedPageRequest.range:type_name -> miruvor.meta.v1.HashRange
+	132, // 114: miruvor.kv.v1.FeedPageRequest.range:type_name -> miruvor.meta.v1.HashRange
 	96,  // 115: miruvor.kv.v1.FeedPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
 	101, // 116: miruvor.kv.v1.CreateCutResponse.positions:type_name -> miruvor.kv.v1.CutPosition
-	130, // 117: miruvor.kv.v1.CutPosition.range:type_name -> miruvor.meta.v1.HashRange
+	132, // 117: miruvor.kv.v1.CutPosition.range:type_name -> miruvor.meta.v1.HashRange
 	96,  // 118: miruvor.kv.v1.CutPosition.position:type_name -> miruvor.kv.v1.FeedPosition
 	101, // 119: miruvor.kv.v1.CutChangesRequest.after:type_name -> miruvor.kv.v1.CutPosition
 	11,  // 120: miruvor.kv.v1.CutChangesResponse.records:type_name -> miruvor.kv.v1.Record
@@ -11688,146 +11848,149 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	35,  // 127: miruvor.kv.v1.StandbyWriteRequest.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
 	70,  // 128: miruvor.kv.v1.StandbyWriteRequest.load:type_name -> miruvor.kv.v1.LoadRequest
 	72,  // 129: miruvor.kv.v1.StandbyWriteRequest.batch_load:type_name -> miruvor.kv.v1.BatchLoadRequest
-	36,  // 130: miruvor.kv.v1.StandbyWriteResponse.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
-	71,  // 131: miruvor.kv.v1.StandbyWriteResponse.load:type_name -> miruvor.kv.v1.LoadResponse
-	73,  // 132: miruvor.kv.v1.StandbyWriteResponse.batch_load:type_name -> miruvor.kv.v1.BatchLoadResponse
-	114, // 133: miruvor.kv.v1.CutToken.pins:type_name -> miruvor.kv.v1.CutPin
-	130, // 134: miruvor.kv.v1.CutPin.range:type_name -> miruvor.meta.v1.HashRange
-	5,   // 135: miruvor.kv.v1.CutStepRequest.step:type_name -> miruvor.kv.v1.CutStep
-	96,  // 136: miruvor.kv.v1.CutStepResponse.position:type_name -> miruvor.kv.v1.FeedPosition
-	84,  // 137: miruvor.kv.v1.PinPageRequest.page:type_name -> miruvor.kv.v1.ScanPageRequest
-	101, // 138: miruvor.kv.v1.PinPageRequest.changed_after:type_name -> miruvor.kv.v1.CutPosition
-	12,  // 139: miruvor.kv.v1.PinGetRequest.get:type_name -> miruvor.kv.v1.GetRequest
-	131, // 140: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
-	120, // 141: miruvor.kv.v1.Request.target:type_name -> miruvor.kv.v1.Target
-	12,  // 142: miruvor.kv.v1.Request.get:type_name -> miruvor.kv.v1.GetRequest
-	14,  // 143: miruvor.kv.v1.Request.put:type_name -> miruvor.kv.v1.PutRequest
-	16,  // 144: miruvor.kv.v1.Request.delete:type_name -> miruvor.kv.v1.DeleteRequest
-	18,  // 145: miruvor.kv.v1.Request.increment:type_name -> miruvor.kv.v1.IncrementRequest
-	84,  // 146: miruvor.kv.v1.Request.scan_page:type_name -> miruvor.kv.v1.ScanPageRequest
-	20,  // 147: miruvor.kv.v1.Request.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
-	22,  // 148: miruvor.kv.v1.Request.append:type_name -> miruvor.kv.v1.AppendRequest
-	24,  // 149: miruvor.kv.v1.Request.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
-	26,  // 150: miruvor.kv.v1.Request.expire:type_name -> miruvor.kv.v1.ExpireRequest
-	35,  // 151: miruvor.kv.v1.Request.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
-	87,  // 152: miruvor.kv.v1.Request.delete_page:type_name -> miruvor.kv.v1.DeletePageRequest
-	31,  // 153: miruvor.kv.v1.Request.generic:type_name -> miruvor.kv.v1.GenericWrite
-	39,  // 154: miruvor.kv.v1.Request.txn:type_name -> miruvor.kv.v1.TxnRequest
-	97,  // 155: miruvor.kv.v1.Request.feed_page:type_name -> miruvor.kv.v1.FeedPageRequest
-	42,  // 156: miruvor.kv.v1.Request.large_txn:type_name -> miruvor.kv.v1.LargeTxnRequest
-	49,  // 157: miruvor.kv.v1.Request.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareRequest
-	52,  // 158: miruvor.kv.v1.Request.txn_decide:type_name -> miruvor.kv.v1.TxnDecideRequest
-	56,  // 159: miruvor.kv.v1.Request.txn_finish:type_name -> miruvor.kv.v1.TxnFinishRequest
-	53,  // 160: miruvor.kv.v1.Request.txn_abort:type_name -> miruvor.kv.v1.TxnAbortRequest
-	58,  // 161: miruvor.kv.v1.Request.txn_forget:type_name -> miruvor.kv.v1.TxnForgetRequest
-	61,  // 162: miruvor.kv.v1.Request.fetch:type_name -> miruvor.kv.v1.FetchRequest
-	63,  // 163: miruvor.kv.v1.Request.open_txns:type_name -> miruvor.kv.v1.OpenTxnsRequest
-	75,  // 164: miruvor.kv.v1.Request.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesRequest
-	78,  // 165: miruvor.kv.v1.Request.wait:type_name -> miruvor.kv.v1.WaitRequest
-	115, // 166: miruvor.kv.v1.Request.cut_step:type_name -> miruvor.kv.v1.CutStepRequest
-	117, // 167: miruvor.kv.v1.Request.pin_page:type_name -> miruvor.kv.v1.PinPageRequest
-	118, // 168: miruvor.kv.v1.Request.pin_get:type_name -> miruvor.kv.v1.PinGetRequest
-	109, // 169: miruvor.kv.v1.Request.set_mode:type_name -> miruvor.kv.v1.SetModeRequest
-	119, // 170: miruvor.kv.v1.Request.session:type_name -> miruvor.kv.v1.Session
-	126, // 171: miruvor.kv.v1.Response.error:type_name -> miruvor.kv.v1.ErrorDetail
-	13,  // 172: miruvor.kv.v1.Response.get:type_name -> miruvor.kv.v1.GetResponse
-	15,  // 173: miruvor.kv.v1.Response.put:type_name -> miruvor.kv.v1.PutResponse
-	17,  // 174: miruvor.kv.v1.Response.delete:type_name -> miruvor.kv.v1.DeleteResponse
-	19,  // 175: miruvor.kv.v1.Response.increment:type_name -> miruvor.kv.v1.IncrementResponse
-	86,  // 176: miruvor.kv.v1.Response.scan_page:type_name -> miruvor.kv.v1.ScanPageResponse
-	21,  // 177: miruvor.kv.v1.Response.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
-	23,  // 178: miruvor.kv.v1.Response.append:type_name -> miruvor.kv.v1.AppendResponse
-	25,  // 179: miruvor.kv.v1.Response.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
-	27,  // 180: miruvor.kv.v1.Response.expire:type_name -> miruvor.kv.v1.ExpireResponse
-	36,  // 181: miruvor.kv.v1.Response.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
-	88,  // 182: miruvor.kv.v1.Response.delete_page:type_name -> miruvor.kv.v1.DeletePageResponse
-	32,  // 183: miruvor.kv.v1.Response.generic:type_name -> miruvor.kv.v1.GenericResult
-	41,  // 184: miruvor.kv.v1.Response.txn:type_name -> miruvor.kv.v1.TxnResponse
-	98,  // 185: miruvor.kv.v1.Response.feed_page:type_name -> miruvor.kv.v1.FeedPageResponse
-	44,  // 186: miruvor.kv.v1.Response.large_txn:type_name -> miruvor.kv.v1.LargeTxnResponse
-	50,  // 187: miruvor.kv.v1.Response.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareResponse
-	54,  // 188: miruvor.kv.v1.Response.txn_decide:type_name -> miruvor.kv.v1.TxnDecision
-	57,  // 189: miruvor.kv.v1.Response.txn_finish:type_name -> miruvor.kv.v1.TxnFinishResponse
-	54,  // 190: miruvor.kv.v1.Response.txn_abort:type_name -> miruvor.kv.v1.TxnDecision
-	59,  // 191: miruvor.kv.v1.Response.txn_forget:type_name -> miruvor.kv.v1.TxnForgetResponse
-	62,  // 192: miruvor.kv.v1.Response.fetch:type_name -> miruvor.kv.v1.FetchResponse
-	64,  // 193: miruvor.kv.v1.Response.open_txns:type_name -> miruvor.kv.v1.OpenTxnsResponse
-	76,  // 194: miruvor.kv.v1.Response.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesResponse
-	79,  // 195: miruvor.kv.v1.Response.wait:type_name -> miruvor.kv.v1.WaitResponse
-	116, // 196: miruvor.kv.v1.Response.cut_step:type_name -> miruvor.kv.v1.CutStepResponse
-	86,  // 197: miruvor.kv.v1.Response.pin_page:type_name -> miruvor.kv.v1.ScanPageResponse
-	13,  // 198: miruvor.kv.v1.Response.pin_get:type_name -> miruvor.kv.v1.GetResponse
-	108, // 199: miruvor.kv.v1.Response.set_mode:type_name -> miruvor.kv.v1.Mode
-	121, // 200: miruvor.kv.v1.Requests.requests:type_name -> miruvor.kv.v1.Request
-	122, // 201: miruvor.kv.v1.Responses.responses:type_name -> miruvor.kv.v1.Response
-	6,   // 202: miruvor.kv.v1.ErrorDetail.kind:type_name -> miruvor.kv.v1.Kind
-	7,   // 203: miruvor.kv.v1.ErrorDetail.reason:type_name -> miruvor.kv.v1.Reason
-	125, // 204: miruvor.kv.v1.ErrorDetail.leader:type_name -> miruvor.kv.v1.LeaderHint
-	131, // 205: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
-	129, // 206: miruvor.kv.v1.ErrorDetail.successors:type_name -> miruvor.kv.v1.Successor
-	60,  // 207: miruvor.kv.v1.ErrorDetail.lock:type_name -> miruvor.kv.v1.TxnLock
-	128, // 208: miruvor.kv.v1.ErrorTrailer.details:type_name -> miruvor.kv.v1.PackedError
-	126, // 209: miruvor.kv.v1.PackedError.value:type_name -> miruvor.kv.v1.ErrorDetail
-	130, // 210: miruvor.kv.v1.Successor.range:type_name -> miruvor.meta.v1.HashRange
-	131, // 211: miruvor.kv.v1.Successor.epoch:type_name -> miruvor.meta.v1.Epoch
-	132, // 212: miruvor.kv.v1.Successor.peers:type_name -> miruvor.meta.v1.Peer
-	12,  // 213: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
-	14,  // 214: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
-	16,  // 215: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
-	18,  // 216: miruvor.kv.v1.KV.Increment:input_type -> miruvor.kv.v1.IncrementRequest
-	20,  // 217: miruvor.kv.v1.KV.IncrementFloat:input_type -> miruvor.kv.v1.IncrementFloatRequest
-	22,  // 218: miruvor.kv.v1.KV.Append:input_type -> miruvor.kv.v1.AppendRequest
-	24,  // 219: miruvor.kv.v1.KV.SetRange:input_type -> miruvor.kv.v1.SetRangeRequest
-	26,  // 220: miruvor.kv.v1.KV.Expire:input_type -> miruvor.kv.v1.ExpireRequest
-	28,  // 221: miruvor.kv.v1.KV.BatchGet:input_type -> miruvor.kv.v1.BatchGetRequest
-	35,  // 222: miruvor.kv.v1.KV.BatchWrite:input_type -> miruvor.kv.v1.BatchWriteRequest
-	39,  // 223: miruvor.kv.v1.KV.Txn:input_type -> miruvor.kv.v1.TxnRequest
-	80,  // 224: miruvor.kv.v1.KV.Scan:input_type -> miruvor.kv.v1.ScanRequest
-	82,  // 225: miruvor.kv.v1.KV.DeleteRange:input_type -> miruvor.kv.v1.DeleteRangeRequest
-	89,  // 226: miruvor.kv.v1.KV.Watch:input_type -> miruvor.kv.v1.WatchRequest
-	91,  // 227: miruvor.kv.v1.KV.Watches:input_type -> miruvor.kv.v1.WatchesRequest
-	99,  // 228: miruvor.kv.v1.KV.CreateCut:input_type -> miruvor.kv.v1.CreateCutRequest
-	105, // 229: miruvor.kv.v1.KV.ScanCut:input_type -> miruvor.kv.v1.ScanCutRequest
-	102, // 230: miruvor.kv.v1.KV.CutChanges:input_type -> miruvor.kv.v1.CutChangesRequest
-	106, // 231: miruvor.kv.v1.KV.ReleaseCut:input_type -> miruvor.kv.v1.ReleaseCutRequest
-	68,  // 232: miruvor.kv.v1.KV.Dump:input_type -> miruvor.kv.v1.DumpRequest
-	70,  // 233: miruvor.kv.v1.KV.Load:input_type -> miruvor.kv.v1.LoadRequest
-	72,  // 234: miruvor.kv.v1.KV.BatchLoad:input_type -> miruvor.kv.v1.BatchLoadRequest
-	109, // 235: miruvor.kv.v1.KV.SetMode:input_type -> miruvor.kv.v1.SetModeRequest
-	111, // 236: miruvor.kv.v1.KV.StandbyWrite:input_type -> miruvor.kv.v1.StandbyWriteRequest
-	123, // 237: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
-	123, // 238: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
-	13,  // 239: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
-	15,  // 240: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
-	17,  // 241: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
-	19,  // 242: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
-	21,  // 243: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
-	23,  // 244: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
-	25,  // 245: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
-	27,  // 246: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
-	29,  // 247: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
-	36,  // 248: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
-	41,  // 249: miruvor.kv.v1.KV.Txn:output_type -> miruvor.kv.v1.TxnResponse
-	81,  // 250: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
-	83,  // 251: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
-	90,  // 252: miruvor.kv.v1.KV.Watch:output_type -> miruvor.kv.v1.WatchResponse
-	93,  // 253: miruvor.kv.v1.KV.Watches:output_type -> miruvor.kv.v1.WatchesResponse
-	100, // 254: miruvor.kv.v1.KV.CreateCut:output_type -> miruvor.kv.v1.CreateCutResponse
-	81,  // 255: miruvor.kv.v1.KV.ScanCut:output_type -> miruvor.kv.v1.ScanResponse
-	103, // 256: miruvor.kv.v1.KV.CutChanges:output_type -> miruvor.kv.v1.CutChangesResponse
-	107, // 257: miruvor.kv.v1.KV.ReleaseCut:output_type -> miruvor.kv.v1.ReleaseCutResponse
-	69,  // 258: miruvor.kv.v1.KV.Dump:output_type -> miruvor.kv.v1.DumpResponse
-	71,  // 259: miruvor.kv.v1.KV.Load:output_type -> miruvor.kv.v1.LoadResponse
-	73,  // 260: miruvor.kv.v1.KV.BatchLoad:output_type -> miruvor.kv.v1.BatchLoadResponse
-	110, // 261: miruvor.kv.v1.KV.SetMode:output_type -> miruvor.kv.v1.SetModeResponse
-	112, // 262: miruvor.kv.v1.KV.StandbyWrite:output_type -> miruvor.kv.v1.StandbyWriteResponse
-	124, // 263: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
-	124, // 264: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
-	239, // [239:265] is the sub-list for method output_type
-	213, // [213:239] is the sub-list for method input_type
-	213, // [213:213] is the sub-list for extension type_name
-	213, // [213:213] is the sub-list for extension extendee
-	0,   // [0:213] is the sub-list for field type_name
+	112, // 130: miruvor.kv.v1.StandbyWriteRequest.edit:type_name -> miruvor.kv.v1.StandbyEditRequest
+	9,   // 131: miruvor.kv.v1.StandbyEditRequest.expiry:type_name -> miruvor.kv.v1.Expiry
+	36,  // 132: miruvor.kv.v1.StandbyWriteResponse.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
+	71,  // 133: miruvor.kv.v1.StandbyWriteResponse.load:type_name -> miruvor.kv.v1.LoadResponse
+	73,  // 134: miruvor.kv.v1.StandbyWriteResponse.batch_load:type_name -> miruvor.kv.v1.BatchLoadResponse
+	113, // 135: miruvor.kv.v1.StandbyWriteResponse.edit:type_name -> miruvor.kv.v1.StandbyEditResponse
+	116, // 136: miruvor.kv.v1.CutToken.pins:type_name -> miruvor.kv.v1.CutPin
+	132, // 137: miruvor.kv.v1.CutPin.range:type_name -> miruvor.meta.v1.HashRange
+	5,   // 138: miruvor.kv.v1.CutStepRequest.step:type_name -> miruvor.kv.v1.CutStep
+	96,  // 139: miruvor.kv.v1.CutStepResponse.position:type_name -> miruvor.kv.v1.FeedPosition
+	84,  // 140: miruvor.kv.v1.PinPageRequest.page:type_name -> miruvor.kv.v1.ScanPageRequest
+	101, // 141: miruvor.kv.v1.PinPageRequest.changed_after:type_name -> miruvor.kv.v1.CutPosition
+	12,  // 142: miruvor.kv.v1.PinGetRequest.get:type_name -> miruvor.kv.v1.GetRequest
+	133, // 143: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
+	122, // 144: miruvor.kv.v1.Request.target:type_name -> miruvor.kv.v1.Target
+	12,  // 145: miruvor.kv.v1.Request.get:type_name -> miruvor.kv.v1.GetRequest
+	14,  // 146: miruvor.kv.v1.Request.put:type_name -> miruvor.kv.v1.PutRequest
+	16,  // 147: miruvor.kv.v1.Request.delete:type_name -> miruvor.kv.v1.DeleteRequest
+	18,  // 148: miruvor.kv.v1.Request.increment:type_name -> miruvor.kv.v1.IncrementRequest
+	84,  // 149: miruvor.kv.v1.Request.scan_page:type_name -> miruvor.kv.v1.ScanPageRequest
+	20,  // 150: miruvor.kv.v1.Request.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
+	22,  // 151: miruvor.kv.v1.Request.append:type_name -> miruvor.kv.v1.AppendRequest
+	24,  // 152: miruvor.kv.v1.Request.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
+	26,  // 153: miruvor.kv.v1.Request.expire:type_name -> miruvor.kv.v1.ExpireRequest
+	35,  // 154: miruvor.kv.v1.Request.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
+	87,  // 155: miruvor.kv.v1.Request.delete_page:type_name -> miruvor.kv.v1.DeletePageRequest
+	31,  // 156: miruvor.kv.v1.Request.generic:type_name -> miruvor.kv.v1.GenericWrite
+	39,  // 157: miruvor.kv.v1.Request.txn:type_name -> miruvor.kv.v1.TxnRequest
+	97,  // 158: miruvor.kv.v1.Request.feed_page:type_name -> miruvor.kv.v1.FeedPageRequest
+	42,  // 159: miruvor.kv.v1.Request.large_txn:type_name -> miruvor.kv.v1.LargeTxnRequest
+	49,  // 160: miruvor.kv.v1.Request.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareRequest
+	52,  // 161: miruvor.kv.v1.Request.txn_decide:type_name -> miruvor.kv.v1.TxnDecideRequest
+	56,  // 162: miruvor.kv.v1.Request.txn_finish:type_name -> miruvor.kv.v1.TxnFinishRequest
+	53,  // 163: miruvor.kv.v1.Request.txn_abort:type_name -> miruvor.kv.v1.TxnAbortRequest
+	58,  // 164: miruvor.kv.v1.Request.txn_forget:type_name -> miruvor.kv.v1.TxnForgetRequest
+	61,  // 165: miruvor.kv.v1.Request.fetch:type_name -> miruvor.kv.v1.FetchRequest
+	63,  // 166: miruvor.kv.v1.Request.open_txns:type_name -> miruvor.kv.v1.OpenTxnsRequest
+	75,  // 167: miruvor.kv.v1.Request.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesRequest
+	78,  // 168: miruvor.kv.v1.Request.wait:type_name -> miruvor.kv.v1.WaitRequest
+	117, // 169: miruvor.kv.v1.Request.cut_step:type_name -> miruvor.kv.v1.CutStepRequest
+	119, // 170: miruvor.kv.v1.Request.pin_page:type_name -> miruvor.kv.v1.PinPageRequest
+	120, // 171: miruvor.kv.v1.Request.pin_get:type_name -> miruvor.kv.v1.PinGetRequest
+	109, // 172: miruvor.kv.v1.Request.set_mode:type_name -> miruvor.kv.v1.SetModeRequest
+	121, // 173: miruvor.kv.v1.Request.session:type_name -> miruvor.kv.v1.Session
+	128, // 174: miruvor.kv.v1.Response.error:type_name -> miruvor.kv.v1.ErrorDetail
+	13,  // 175: miruvor.kv.v1.Response.get:type_name -> miruvor.kv.v1.GetResponse
+	15,  // 176: miruvor.kv.v1.Response.put:type_name -> miruvor.kv.v1.PutResponse
+	17,  // 177: miruvor.kv.v1.Response.delete:type_name -> miruvor.kv.v1.DeleteResponse
+	19,  // 178: miruvor.kv.v1.Response.increment:type_name -> miruvor.kv.v1.IncrementResponse
+	86,  // 179: miruvor.kv.v1.Response.scan_page:type_name -> miruvor.kv.v1.ScanPageResponse
+	21,  // 180: miruvor.kv.v1.Response.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
+	23,  // 181: miruvor.kv.v1.Response.append:type_name -> miruvor.kv.v1.AppendResponse
+	25,  // 182: miruvor.kv.v1.Response.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
+	27,  // 183: miruvor.kv.v1.Response.expire:type_name -> miruvor.kv.v1.ExpireResponse
+	36,  // 184: miruvor.kv.v1.Response.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
+	88,  // 185: miruvor.kv.v1.Response.delete_page:type_name -> miruvor.kv.v1.DeletePageResponse
+	32,  // 186: miruvor.kv.v1.Response.generic:type_name -> miruvor.kv.v1.GenericResult
+	41,  // 187: miruvor.kv.v1.Response.txn:type_name -> miruvor.kv.v1.TxnResponse
+	98,  // 188: miruvor.kv.v1.Response.feed_page:type_name -> miruvor.kv.v1.FeedPageResponse
+	44,  // 189: miruvor.kv.v1.Response.large_txn:type_name -> miruvor.kv.v1.LargeTxnResponse
+	50,  // 190: miruvor.kv.v1.Response.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareResponse
+	54,  // 191: miruvor.kv.v1.Response.txn_decide:type_name -> miruvor.kv.v1.TxnDecision
+	57,  // 192: miruvor.kv.v1.Response.txn_finish:type_name -> miruvor.kv.v1.TxnFinishResponse
+	54,  // 193: miruvor.kv.v1.Response.txn_abort:type_name -> miruvor.kv.v1.TxnDecision
+	59,  // 194: miruvor.kv.v1.Response.txn_forget:type_name -> miruvor.kv.v1.TxnForgetResponse
+	62,  // 195: miruvor.kv.v1.Response.fetch:type_name -> miruvor.kv.v1.FetchResponse
+	64,  // 196: miruvor.kv.v1.Response.open_txns:type_name -> miruvor.kv.v1.OpenTxnsResponse
+	76,  // 197: miruvor.kv.v1.Response.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesResponse
+	79,  // 198: miruvor.kv.v1.Response.wait:type_name -> miruvor.kv.v1.WaitResponse
+	118, // 199: miruvor.kv.v1.Response.cut_step:type_name -> miruvor.kv.v1.CutStepResponse
+	86,  // 200: miruvor.kv.v1.Response.pin_page:type_name -> miruvor.kv.v1.ScanPageResponse
+	13,  // 201: miruvor.kv.v1.Response.pin_get:type_name -> miruvor.kv.v1.GetResponse
+	108, // 202: miruvor.kv.v1.Response.set_mode:type_name -> miruvor.kv.v1.Mode
+	123, // 203: miruvor.kv.v1.Requests.requests:type_name -> miruvor.kv.v1.Request
+	124, // 204: miruvor.kv.v1.Responses.responses:type_name -> miruvor.kv.v1.Response
+	6,   // 205: miruvor.kv.v1.ErrorDetail.kind:type_name -> miruvor.kv.v1.Kind
+	7,   // 206: miruvor.kv.v1.ErrorDetail.reason:type_name -> miruvor.kv.v1.Reason
+	127, // 207: miruvor.kv.v1.ErrorDetail.leader:type_name -> miruvor.kv.v1.LeaderHint
+	133, // 208: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
+	131, // 209: miruvor.kv.v1.ErrorDetail.successors:type_name -> miruvor.kv.v1.Successor
+	60,  // 210: miruvor.kv.v1.ErrorDetail.lock:type_name -> miruvor.kv.v1.TxnLock
+	130, // 211: miruvor.kv.v1.ErrorTrailer.details:type_name -> miruvor.kv.v1.PackedError
+	128, // 212: miruvor.kv.v1.PackedError.value:type_name -> miruvor.kv.v1.ErrorDetail
+	132, // 213: miruvor.kv.v1.Successor.range:type_name -> miruvor.meta.v1.HashRange
+	133, // 214: miruvor.kv.v1.Successor.epoch:type_name -> miruvor.meta.v1.Epoch
+	134, // 215: miruvor.kv.v1.Successor.peers:type_name -> miruvor.meta.v1.Peer
+	12,  // 216: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
+	14,  // 217: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
+	16,  // 218: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
+	18,  // 219: miruvor.kv.v1.KV.Increment:input_type -> miruvor.kv.v1.IncrementRequest
+	20,  // 220: miruvor.kv.v1.KV.IncrementFloat:input_type -> miruvor.kv.v1.IncrementFloatRequest
+	22,  // 221: miruvor.kv.v1.KV.Append:input_type -> miruvor.kv.v1.AppendRequest
+	24,  // 222: miruvor.kv.v1.KV.SetRange:input_type -> miruvor.kv.v1.SetRangeRequest
+	26,  // 223: miruvor.kv.v1.KV.Expire:input_type -> miruvor.kv.v1.ExpireRequest
+	28,  // 224: miruvor.kv.v1.KV.BatchGet:input_type -> miruvor.kv.v1.BatchGetRequest
+	35,  // 225: miruvor.kv.v1.KV.BatchWrite:input_type -> miruvor.kv.v1.BatchWriteRequest
+	39,  // 226: miruvor.kv.v1.KV.Txn:input_type -> miruvor.kv.v1.TxnRequest
+	80,  // 227: miruvor.kv.v1.KV.Scan:input_type -> miruvor.kv.v1.ScanRequest
+	82,  // 228: miruvor.kv.v1.KV.DeleteRange:input_type -> miruvor.kv.v1.DeleteRangeRequest
+	89,  // 229: miruvor.kv.v1.KV.Watch:input_type -> miruvor.kv.v1.WatchRequest
+	91,  // 230: miruvor.kv.v1.KV.Watches:input_type -> miruvor.kv.v1.WatchesRequest
+	99,  // 231: miruvor.kv.v1.KV.CreateCut:input_type -> miruvor.kv.v1.CreateCutRequest
+	105, // 232: miruvor.kv.v1.KV.ScanCut:input_type -> miruvor.kv.v1.ScanCutRequest
+	102, // 233: miruvor.kv.v1.KV.CutChanges:input_type -> miruvor.kv.v1.CutChangesRequest
+	106, // 234: miruvor.kv.v1.KV.ReleaseCut:input_type -> miruvor.kv.v1.ReleaseCutRequest
+	68,  // 235: miruvor.kv.v1.KV.Dump:input_type -> miruvor.kv.v1.DumpRequest
+	70,  // 236: miruvor.kv.v1.KV.Load:input_type -> miruvor.kv.v1.LoadRequest
+	72,  // 237: miruvor.kv.v1.KV.BatchLoad:input_type -> miruvor.kv.v1.BatchLoadRequest
+	109, // 238: miruvor.kv.v1.KV.SetMode:input_type -> miruvor.kv.v1.SetModeRequest
+	111, // 239: miruvor.kv.v1.KV.StandbyWrite:input_type -> miruvor.kv.v1.StandbyWriteRequest
+	125, // 240: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
+	125, // 241: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
+	13,  // 242: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
+	15,  // 243: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
+	17,  // 244: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
+	19,  // 245: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
+	21,  // 246: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
+	23,  // 247: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
+	25,  // 248: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
+	27,  // 249: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
+	29,  // 250: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
+	36,  // 251: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
+	41,  // 252: miruvor.kv.v1.KV.Txn:output_type -> miruvor.kv.v1.TxnResponse
+	81,  // 253: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
+	83,  // 254: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
+	90,  // 255: miruvor.kv.v1.KV.Watch:output_type -> miruvor.kv.v1.WatchResponse
+	93,  // 256: miruvor.kv.v1.KV.Watches:output_type -> miruvor.kv.v1.WatchesResponse
+	100, // 257: miruvor.kv.v1.KV.CreateCut:output_type -> miruvor.kv.v1.CreateCutResponse
+	81,  // 258: miruvor.kv.v1.KV.ScanCut:output_type -> miruvor.kv.v1.ScanResponse
+	103, // 259: miruvor.kv.v1.KV.CutChanges:output_type -> miruvor.kv.v1.CutChangesResponse
+	107, // 260: miruvor.kv.v1.KV.ReleaseCut:output_type -> miruvor.kv.v1.ReleaseCutResponse
+	69,  // 261: miruvor.kv.v1.KV.Dump:output_type -> miruvor.kv.v1.DumpResponse
+	71,  // 262: miruvor.kv.v1.KV.Load:output_type -> miruvor.kv.v1.LoadResponse
+	73,  // 263: miruvor.kv.v1.KV.BatchLoad:output_type -> miruvor.kv.v1.BatchLoadResponse
+	110, // 264: miruvor.kv.v1.KV.SetMode:output_type -> miruvor.kv.v1.SetModeResponse
+	114, // 265: miruvor.kv.v1.KV.StandbyWrite:output_type -> miruvor.kv.v1.StandbyWriteResponse
+	126, // 266: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
+	126, // 267: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
+	242, // [242:268] is the sub-list for method output_type
+	216, // [216:242] is the sub-list for method input_type
+	216, // [216:216] is the sub-list for extension type_name
+	216, // [216:216] is the sub-list for extension extendee
+	0,   // [0:216] is the sub-list for field type_name
 }
 
 func init() { file_kvpb_kv_proto_init() }
@@ -11889,13 +12052,15 @@ func file_kvpb_kv_proto_init() {
 		(*StandbyWriteRequest_BatchWrite)(nil),
 		(*StandbyWriteRequest_Load)(nil),
 		(*StandbyWriteRequest_BatchLoad)(nil),
+		(*StandbyWriteRequest_Edit)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[104].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[106].OneofWrappers = []any{
 		(*StandbyWriteResponse_BatchWrite)(nil),
 		(*StandbyWriteResponse_Load)(nil),
 		(*StandbyWriteResponse_BatchLoad)(nil),
+		(*StandbyWriteResponse_Edit)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[113].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[115].OneofWrappers = []any{
 		(*Request_Get)(nil),
 		(*Request_Put)(nil),
 		(*Request_Delete)(nil),
@@ -11925,7 +12090,7 @@ func file_kvpb_kv_proto_init() {
 		(*Request_PinGet)(nil),
 		(*Request_SetMode)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[114].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[116].OneofWrappers = []any{
 		(*Response_Error)(nil),
 		(*Response_Get)(nil),
 		(*Response_Put)(nil),
@@ -11962,7 +12127,7 @@ func file_kvpb_kv_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kvpb_kv_proto_rawDesc), len(file_kvpb_kv_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   122,
+			NumMessages:   124,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

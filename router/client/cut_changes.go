@@ -30,16 +30,26 @@ func (c *Client) CutChanges(ctx context.Context, token []byte, after *kvpb.CutPo
 // DumpAtCut returns the piece at an offset of a collection that a cut has. Stretches, which need a held cut,
 // say how many elements to take, how many to leave out, and so on in turns.
 func (c *Client) DumpAtCut(ctx context.Context, token, key []byte, offset uint64, stretches ...uint64) (Piece, error) {
+	p, err := c.dumpPiece(ctx, &kvpb.DumpRequest{Key: key, CutToken: token, Offset: offset, Stretches: stretches})
+	if err == nil && p.Type == TypeString {
+		return Piece{}, failure(nil, kvpb.Reason_REASON_INVALID_ARGUMENT, "the cut has no collection %.64q", key)
+	}
+	return p, err
+}
+
+// DumpStretches is [Client.DumpAtCut] for the present. It returns the zero piece if the key is absent.
+func (c *Client) DumpStretches(ctx context.Context, key []byte, offset uint64, stretches ...uint64) (Piece, error) {
+	return c.dumpPiece(ctx, &kvpb.DumpRequest{Key: key, Offset: offset, Stretches: stretches})
+}
+
+func (c *Client) dumpPiece(ctx context.Context, r *kvpb.DumpRequest) (Piece, error) {
 	var got *kvpb.DumpResponse
 	err := c.callUnary(ctx, "dump", resumable, func(ctx context.Context, router kvpb.KVClient) (err error) {
-		got, err = router.Dump(ctx, &kvpb.DumpRequest{Key: key, CutToken: token, Offset: offset, Stretches: stretches})
+		got, err = router.Dump(ctx, r)
 		return err
 	})
-	if err != nil {
+	if err != nil || got.Piece == nil {
 		return Piece{}, err
-	}
-	if got.Piece == nil {
-		return Piece{}, failure(nil, kvpb.Reason_REASON_INVALID_ARGUMENT, "the cut has no collection %.64q", key)
 	}
 	return pieceOf(got), nil
 }

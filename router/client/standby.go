@@ -64,6 +64,12 @@ func (w StandbyWriter) BatchLoad(ctx context.Context, loads ...LoadOp) ([]Outcom
 	return outcomesOfLoads(got.GetBatchLoad(), len(loads))
 }
 
+// Edit changes a collection in place. It reports false if the key has another version.
+func (w StandbyWriter) Edit(ctx context.Context, r *kvpb.StandbyEditRequest) (applied bool, err error) {
+	got, err := w.send(ctx, &kvpb.StandbyWriteRequest{Call: &kvpb.StandbyWriteRequest_Edit{Edit: r}})
+	return got.GetEdit().GetApplied(), err
+}
+
 func (w StandbyWriter) send(ctx context.Context, r *kvpb.StandbyWriteRequest) (got *kvpb.StandbyWriteResponse, err error) {
 	r.Epoch = w.epoch
 	err = w.client.callLoad(ctx, "standby_write", func(ctx context.Context, router kvpb.KVClient) (err error) {

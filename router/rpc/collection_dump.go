@@ -19,8 +19,8 @@ import (
 
 // Dump returns one piece of a collection, as it is now or as it was at a cut.
 func (s *service) Dump(ctx context.Context, r *kvpb.DumpRequest) (*kvpb.DumpResponse, error) {
-	if len(r.Stretches) > 0 && len(r.CutToken) == 0 || len(r.Stretches) > collection.MaxStretches {
-		return nil, kvpb.Errorf(kvpb.Reason_REASON_INVALID_ARGUMENT, "a dump takes stretches only with a cut, and at most %d", collection.MaxStretches)
+	if len(r.Stretches) > collection.MaxStretches {
+		return nil, kvpb.Errorf(kvpb.Reason_REASON_INVALID_ARGUMENT, "a dump takes at most %d stretches", collection.MaxStretches)
 	}
 	op := collection.DumpOp(r.Offset, r.Stretches...)
 	read := write.OpRead(r.Key, collection.AppendOp(nil, &op))

@@ -78,8 +78,11 @@ func (s *service) StandbyWrite(ctx context.Context, r *kvpb.StandbyWriteRequest)
 	case r.GetBatchLoad() != nil:
 		got, err := s.BatchLoad(ctx, r.GetBatchLoad())
 		return &kvpb.StandbyWriteResponse{Answer: &kvpb.StandbyWriteResponse_BatchLoad{BatchLoad: got}}, err
+	case r.GetEdit() != nil:
+		got, err := s.edit(ctx, r.GetEdit())
+		return &kvpb.StandbyWriteResponse{Answer: &kvpb.StandbyWriteResponse_Edit{Edit: got}}, err
 	}
-	return nil, kvpb.Errorf(kvpb.Reason_REASON_INVALID_ARGUMENT, "a standby's write needs an epoch, and a load or a batch that is not atomic")
+	return nil, kvpb.Errorf(kvpb.Reason_REASON_INVALID_ARGUMENT, "a standby's write needs an epoch, and a load, an edit or a batch that is not atomic")
 }
 
 // withoutValues keeps a response too small for the budget of unread ones.

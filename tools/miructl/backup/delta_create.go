@@ -15,6 +15,7 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/collection/edit"
 	"github.com/miruvor/miruvor/shard/delta"
+	"github.com/miruvor/miruvor/tools/miructl/backup/replay"
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
 
@@ -168,7 +169,7 @@ type pieceReader struct {
 	creation *deltaCreation
 	record   *kvpb.Record
 	// unread are the inserted runs, with their ranks at the cut in From.
-	unread []edit.Run
+	unread unreadSpans
 	// piece or err is the result of the last read. The piece's offset counts the elements read before.
 	piece client.Piece
 	err   error
@@ -180,7 +181,7 @@ func (r *pieceReader) begin(ctx context.Context) {
 		return
 	}
 	for rank, count := range e.Insertions() {
-		r.unread = append(r.unread, edit.Run{From: rank, Count: count})
+		r.unread = append(r.unread, replay.Span{From: rank, Count: count})
 	}
 	r.read(ctx)
 }
@@ -192,34 +193,13 @@ func (r *pieceReader) read(ctx context.Context) {
 		r.piece, r.err = c.from.DumpAtCut(ctx, c.cut.Token, r.record.Key, offset)
 		return
 	case len(r.unread) > 0:
-		r.piece, r.err = c.from.DumpAtCut(ctx, c.cut.Token, r.record.Key, r.unread[0].From, r.stretches()...)
+		r.piece, r.err = c.from.DumpAtCut(ctx, c.cut.Token, r.record.Key, r.unread[0].From, r.unread.stretches()...)
 		if r.err == nil && len(r.piece.Elements) == 0 {
 			r.err = fmt.Errorf("key %.80q lacks the element %d, which its history inserts", r.record.Key, r.unread[0].From)
 		}
-		r.skip(uint64(len(r.piece.Elements)))
+		r.unread = r.unread.skip(uint64(len(r.piece.Elements)))
 	}
 	r.piece.Type, r.piece.Offset, r.piece.Last = client.Type(r.record.Type), offset, len(r.unread) == 0
-}
-
-func (r *pieceReader) stretches() (stretches []uint64) {
-	for i, run := range r.unread[:min(len(r.unread), collection.MaxStretches/2)] {
-		if i > 0 {
-			stretches = append(stretches, run.From-r.unread[i-1].From-r.unread[i-1].Count)
-		}
-		stretches = append(stretches, run.Count)
-	}
-	return stretches
-}
-
-func (r *pieceReader) skip(elements uint64) {
-	for elements > 0 && len(r.unread) > 0 {
-		run := &r.unread[0]
-		n := min(elements, run.Count)
-		run.From, run.Count, elements = run.From+n, run.Count-n, elements-n
-		if run.Count == 0 {
-			r.unread = r.unread[1:]
-		}
-	}
 }
 
 func (r *pieceReader) writeAll(ctx context.Context, parts *creation) error {
@@ -234,6 +214,31 @@ func (r *pieceReader) writeAll(ctx context.Context, parts *creation) error {
 		}
 	}
 	return r.err
+}
+
+// unreadSpans are the ranks that some dumps have yet to return.
+type unreadSpans []replay.Span
+
+func (u unreadSpans) stretches() (stretches []uint64) {
+	for i, span := range u[:min(len(u), collection.MaxStretches/2)] {
+		if i > 0 {
+			stretches = append(stretches, span.From-u[i-1].From-u[i-1].Count)
+		}
+		stretches = append(stretches, span.Count)
+	}
+	return stretches
+}
+
+func (u unreadSpans) skip(elements uint64) unreadSpans {
+	for elements > 0 && len(u) > 0 {
+		span := &u[0]
+		n := min(elements, span.Count)
+		span.From, span.Count, elements = span.From+n, span.Count-n, elements-n
+		if span.Count == 0 {
+			u = u[1:]
+		}
+	}
+	return u
 }
 
 // attach writes settings and users.

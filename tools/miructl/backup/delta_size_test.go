@@ -40,7 +40,11 @@ func TestABusyQueueDoesNotShipWhole(t *testing.T) {
 		if size.Keys != 1 || size.Bytes < jobs*jobBytes || size.Bytes > 8*jobs*jobBytes {
 			t.Errorf("%d jobs of %d bytes have passed through the %s, and the delta has %+v", jobs, jobBytes, key, size)
 		}
+		traffic := x.countTraffic()
 		x.must(standby.advance(t.Context()))
+		if traffic.Load() > 3*size.Bytes {
+			t.Errorf("the standby's stores got %d bytes for a delta of %d", traffic.Load(), size.Bytes)
+		}
 		t.Logf("%s of %d elements: the delta has %d bytes, stored in %d, and the standby took %v", key, n, size.Bytes, size.Stored, time.Since(began))
 	}
 	x.mustHold(x.source.head)

@@ -40,5 +40,6 @@
 //	how deltas are merged; with edits          point_merge.go; collection_edit.go
 //	a standby; its promotion                   standby.go; standby_switch.go
 //	how it loads a base, and passes a gap      standby_load.go, standby_sweep.go
+//	how it changes collections in place        delta_edit.go, package replay
 //	flags, their defaults, and output          tools/miructl/cli/backup*.go
 package backup

@@ -198,7 +198,7 @@ func (s *Standby) advance(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	applier := &Applier{To: s.sink, From: s.from, Checked: func(ctx context.Context) error { return s.touch(ctx, d) }}
+	applier := &Applier{To: s.sink, Editor: s.sink, From: s.from, Checked: func(ctx context.Context) error { return s.touch(ctx, d) }}
 	if d.Number > s.note.Touched { // otherwise a collection may have its edit already
 		applier.applied = d.Previous
 	}

@@ -135,3 +135,11 @@ func (s *standbySink) Load(ctx context.Context, key []byte, p client.Piece, opti
 	})
 	return got, err
 }
+
+func (s *standbySink) Edit(ctx context.Context, r *kvpb.StandbyEditRequest) (applied bool, err error) {
+	_, err = s.write(ctx, func(w client.StandbyWriter) (_ []client.Outcome, err error) {
+		applied, err = w.Edit(ctx, r)
+		return nil, err
+	})
+	return applied, err
+}

@@ -1,0 +1,174 @@
+package replay
+
+import (
+	"github.com/miruvor/miruvor/shard/collection"
+)
+
+// streamChange builds the ops of a stream. It adds entries first and removes them last, because only an entry
+// that exists can be made pending.
+type streamChange struct {
+	removed, inserted *streamPart
+	// oldest has the first entry before the edit, if there was one.
+	oldest []entry
+	// changed has the entries that are inserted or removed.
+	changed map[streamID]bool
+	ops     opList
+}
+
+func (c Change) streamOps(read Reader, removed []collection.Element) ([]collection.Op, error) {
+	if len(removed)+len(c.Inserted) == 0 {
+		return nil, nil
+	}
+	first, err := read(Span{1, 1})
+	if err != nil {
+		return nil, err
+	}
+	s := &streamChange{removed: parseStream(removed), inserted: parseStream(c.Inserted), oldest: parseStream(first).entries, changed: map[streamID]bool{}}
+	if s.inserted.malformed || !s.inserted.hasCounters || !s.removed.hasCounters {
+		return nil, ErrRewrite
+	}
+	for _, e := range s.removed.entries {
+		s.changed[e.id] = true
+	}
+	for _, e := range s.inserted.entries {
+		s.changed[e.id] = true
+		s.ops.add(collection.Op{Code: collection.XAdd, Ints: []int64{0, 0, 0, int64(e.id.Ms), int64(e.id.Seq)}, Args: e.words})
+	}
+	for name := range s.removed.groups {
+		s.inserted.group(name)
+	}
+	for name, inserted := range s.inserted.groups {
+		g := groupChange{stream: s, name: []byte(name), removed: s.removed.group(name), inserted: inserted}
+		if err := g.addOps(); err != nil {
+			return nil, err
+		}
+	}
+	s.removeEntries(int(c.removedSpans()[0].Count - 1))
+	last, maxDeleted := s.inserted.last, s.inserted.maxDeleted
+	s.ops.add(collection.Op{
+		Code: collection.XSetID, Ints: []int64{int64(last.Ms), int64(last.Seq), s.inserted.added, int64(maxDeleted.Ms), int64(maxDeleted.Seq)},
+	})
+	return s.ops.all, nil
+}
+
+// removeEntries trims the leading ones, because XDel would raise the highest deleted ID.
+func (s *streamChange) removeEntries(leading int) {
+	leading = min(leading, len(s.removed.entries))
+	if leading > 0 {
+		s.ops.add(collection.Op{Code: collection.XTrim, Flags: collection.XMaxLen, Ints: []int64{0, 0, int64(leading)}})
+	}
+	for _, e := range s.removed.entries[leading:] {
+		s.ops.extend(collection.XDel, e.id.Text())
+	}
+}
+
+// groupChange builds the ops of a consumer group.
+type groupChange struct {
+	stream            *streamChange
+	name              []byte
+	removed, inserted *groupPart
+}
+
+func (g groupChange) addOps() error {
+	switch had, has := g.removed.delivered != nil, g.inserted.delivered != nil; {
+	case had && !has:
+		g.add(collection.Op{Code: collection.XGroupDestroy})
+		return nil
+	case had:
+		g.add(collection.Op{Code: collection.XGroupSetID, Ints: []int64{g.inserted.read}}, g.inserted.delivered)
+	case has:
+		g.add(collection.Op{Code: collection.XGroupCreate, Ints: []int64{g.inserted.read}}, g.inserted.delivered)
+	}
+	for id := range g.removed.pending {
+		if !g.isPending(id) {
+			g.add(collection.Op{Code: collection.XAck}, id.Text())
+		}
+	}
+	earliest := map[string]streamID{} // of each consumer's inserted deliveries
+	for id, d := range g.inserted.pending {
+		if _, known := g.inserted.consumers[d.owner]; !known || !g.surelyExists(id) {
+			return ErrRewrite
+		}
+		g.claim(d.timeMs, d, id)
+		if other, found := earliest[d.owner]; !found || d.timeMs < g.inserted.pending[other].timeMs {
+			earliest[d.owner] = id
+		}
+	}
+	for name := range g.removed.consumers {
+		if _, stays := g.inserted.consumers[name]; !stays {
+			g.add(collection.Op{Code: collection.XDelConsumer}, []byte(name))
+		}
+	}
+	return g.setTimes(earliest)
+}
+
+// setTimes gives each consumer its times. A claim sets the active time, and one without an entry the seen time.
+func (g groupChange) setTimes(earliest map[string]streamID) error {
+	spare, hasSpare := g.spareEntry()
+	for name, c := range g.inserted.consumers {
+		before, existed := g.removed.consumers[name]
+		if !existed {
+			before.activeMs = -1
+		}
+		switch own, hasClaimed := earliest[name]; {
+		case !hasClaimed && c.activeMs == before.activeMs:
+		case hasClaimed && g.inserted.pending[own].timeMs <= c.activeMs:
+			g.claim(c.activeMs, g.inserted.pending[own], own)
+		case hasSpare && c.activeMs > 0:
+			g.claim(c.activeMs, delivery{owner: name}, spare)
+			g.add(collection.Op{Code: collection.XAck}, spare.Text())
+		default:
+			return ErrRewrite
+		}
+		g.claim(c.seenMs, delivery{owner: name})
+	}
+	return nil
+}
+
+// spareEntry returns one that exists and is not pending, so that a claim and an acknowledgement leave it as it is.
+func (g groupChange) spareEntry() (_ streamID, found bool) {
+	for _, e := range g.stream.inserted.entries {
+		if !g.isPending(e.id) {
+			return e.id, true
+		}
+	}
+	for id := range g.removed.pending {
+		if !g.isPending(id) && g.surelyExists(id) {
+			return id, true
+		}
+	}
+	return streamID{}, false
+}
+
+func (g groupChange) isPending(id streamID) bool {
+	_, found := g.inserted.pending[id]
+	return found
+}
+
+// surelyExists takes an entry that is pending before or after the edit. Such an entry may have been deleted.
+func (g groupChange) surelyExists(id streamID) bool {
+	s := g.stream
+	if s.changed[id] {
+		return true
+	}
+	if _, wasPending := g.removed.pending[id]; !wasPending { // it existed when it was delivered
+		return !isBefore(s.removed.last, id)
+	}
+	return len(s.oldest) > 0 && !isBefore(id, s.oldest[0].id) && isBefore(s.removed.maxDeleted, id)
+}
+
+func (g groupChange) claim(nowMs int64, d delivery, ids ...streamID) {
+	op := collection.Op{
+		Code: collection.XClaim, Flags: collection.XForce | collection.XJustID | collection.XDelivered,
+		Time: uint64(nowMs), Ints: []int64{0, d.timeMs, d.count, 0, 0},
+	}
+	for _, id := range ids {
+		op.Ints = append(op.Ints, int64(id.Ms), int64(id.Seq))
+	}
+	g.add(op, []byte(d.owner))
+}
+
+func (g groupChange) add(op collection.Op, args ...[]byte) {
+	op.Args = append([][]byte{g.name}, args...)
+	g.stream.ops.add(op)
+}
