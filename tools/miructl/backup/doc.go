@@ -29,7 +29,7 @@
 //	when it starts over or does without a cut  cut.go
 //	how collections are read; written          collection_create.go; collection_restore.go
 //	the check of free space                    directory.go
-//	the batches of a restore                   restore.go
+//	the batches of a restore                   restore_batch.go
 //	its retries, and keys that exist already   write.go, restore_compare.go
 //	which settings and users it applies        settings.go, users.go
 //	what is encrypted                          encryption.go

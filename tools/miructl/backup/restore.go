@@ -207,14 +207,6 @@ func (r *restoration) mustBeEmpty(ctx context.Context) error {
 	})
 }
 
-const (
-	// Limits of a batch. A single record may exceed them.
-	batchRecords = 256
-	batchBytes   = 1 << 20
-	// batchesInflight bounds the batches under way.
-	batchesInflight = 8
-)
-
 // batches hands records to do, many at a time. What expired is left out, and counted. The records of
 // a collection with several pieces go to doLarge instead, one by one. An error ends only the reading:
 // to cancel the calls under way would leave their outcomes unknown.
@@ -223,14 +215,14 @@ func (r *restoration) batches(ctx context.Context, from recordSource,
 ) error {
 	group, reading := errgroup.WithContext(ctx)
 	group.SetLimit(batchesInflight)
-	var batch []*kvpb.Record
-	var size int64
-	leave := func() {
-		if whole := batch; len(whole) > 0 {
-			group.Go(func() error { return do(ctx, whole) })
-		}
-		batch, size = nil, 0
-	}
+	open := batcher{send: func(batch []*kvpb.Record) {
+		group.Go(func() error {
+			if err := reading.Err(); err != nil {
+				return err
+			}
+			return do(ctx, batch)
+		})
+	}}
 	var stopped error
 	for record, err := range from.records(reading) {
 		if stopped = err; stopped != nil {
@@ -258,14 +250,10 @@ func (r *restoration) batches(ctx context.Context, from recordSource,
 			r.progress(record)
 			continue
 		}
-		n := sizeOf(record)
-		if len(batch) == batchRecords || size+n > batchBytes {
-			leave()
-		}
-		batch, size = append(batch, record), size+n
+		open.add(record)
 	}
 	if stopped == nil {
-		leave()
+		open.finish()
 	}
 	// Prefer the batch's error to the cancellation that it caused.
 	if err := group.Wait(); err != nil {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/shard/partition"
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
 
@@ -252,6 +253,9 @@ func TestAPermanentErrorEndsARestore(t *testing.T) {
 
 func TestAStoppedRestoreCanBeResumed(t *testing.T) {
 	all := thousand()
+	for i := range all { // two batches
+		all[i].Value = make([]byte, 2*batchBytes/batchRecords)
+	}
 	dir, m := kept(t, all)
 	ctx, stop := context.WithCancel(t.Context())
 	to := holding()
@@ -267,4 +271,24 @@ func TestAStoppedRestoreCanBeResumed(t *testing.T) {
 		t.Errorf("%+v after %d keys, %v", got, before, err)
 	}
 	to.holds(t, all)
+}
+
+func TestMostBatchesGoToOneOfSixteenShards(t *testing.T) {
+	const batches = 64
+	records, entries := 0, 0
+	b := batcher{send: func(batch []*kvpb.Record) {
+		shards := map[partition.Hash]bool{}
+		for _, r := range batch {
+			shards[partition.Of(r.Key)>>28] = true
+		}
+		records += len(batch)
+		entries += len(shards)
+	}}
+	for i := range batches * batchRecords {
+		b.add(&kvpb.Record{Key: []byte{byte(i >> 8), byte(i)}})
+	}
+	b.finish()
+	if records != batches*batchRecords || entries > 2*batches {
+		t.Errorf("%d records became %d log entries", records, entries)
+	}
 }
