@@ -133,7 +133,7 @@ func (d distant) Sub(name string) Location { return distant{d.Location.Sub(name)
 func (d distant) Open(ctx context.Context, name string) (io.ReadCloser, error) {
 	if anyDeltaFile.MatchString(name) {
 		d.reads.Add(1)
-		time.Sleep(time.Second)
+		time.Sleep(time.Second) // the latency, on the fake clock of synctest
 	}
 	return d.Location.Open(ctx, name)
 }
