@@ -30,7 +30,7 @@
 //
 //	to change                                    edit
 //	a fixed limit, timeout or interval           limits.go
-//	compression, filters, other RocksDB options  options.go, partitions.go
+//	compression, filters, other RocksDB options  options.go
 //	sizes of the caches and of all memtables     internal/memory/plans.go
 //	one memtable, WAL size, open files, jobs     config.go
 //	the most column families (--max-replicas)    kvnode/cmd/miruvor-kvnode/options.go

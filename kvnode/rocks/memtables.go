@@ -27,7 +27,7 @@ func (e *Engine) boundMemtables(b *batch) {
 	}
 	e.startFlushes()
 	for end := time.Now().Add(maxFlushWait); e.flushesLag() && time.Now().Before(end); {
-		time.Sleep(flushPollInterval)
+		time.Sleep(flushPollInterval) // RocksDB's C API signals no end of a flush
 	}
 	e.unchecked.Store(0)
 }

@@ -24,7 +24,7 @@ func (e *Engine) shortenReplay() {
 		return
 	}
 	for end := time.Now().Add(maxClosingFlushWait); e.flushing() && time.Now().Before(end); {
-		time.Sleep(flushPollInterval)
+		time.Sleep(flushPollInterval) // RocksDB's C API signals no end of a flush
 	}
 }
 
