@@ -39,9 +39,9 @@ func damagedTable(ctx context.Context, c *cluster, r *rand.Rand) (string, error)
 	}
 	victim := c.stores[store-1]
 	said := "damaged a table of " + victim.name + " at a border"
-	// Each restart flushes a table, and four of them start a compaction. A compaction
+	// Each restart flushes a table, and eight of them start a compaction. A compaction
 	// may also replace the damaged table, so there are several attempts.
-	for range 12 {
+	for range 24 {
 		if err := errors.Join(c.put(ctx, ballastKey(0), nil), c.audit(ctx, ballastPrefix, c.ballast)); err != nil {
 			return said, err
 		}
