@@ -11,6 +11,15 @@ import (
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
+// CatchUps feeds the followers of a leader that have fallen behind its log in memory.
+type CatchUps struct {
+	replica *Replica
+	all     []*catchUp
+}
+
+// CatchUps returns the part of the replica that feeds such followers.
+func (r *Replica) CatchUps() *CatchUps { return &r.catchUps }
+
 // catchUp is a leader's record of a follower that has fallen behind the log in memory (R43). It
 // lasts until the follower is close to the end of the log again.
 //
@@ -60,24 +69,25 @@ const (
 	stepLoaded                     // the next Ready sends the entries, or else a snapshot
 )
 
-// beginCatchUp answers Raft's request for a snapshot.
-func (r *Replica) beginCatchUp(request raftpb.Message, out *Outbox) {
-	c := r.catchUpOf(request.To)
+// begin answers Raft's request for a snapshot.
+func (u *CatchUps) begin(request raftpb.Message, out *Outbox) {
+	r := u.replica
+	c := u.of(request.To)
 	if c == nil {
 		c = &catchUp{goal: r.log.Last().Index}
-		r.catchUps = append(r.catchUps, c)
+		u.all = append(u.all, c)
 	}
 	c.request = request
 	if !r.spill.holding || r.sending.inProgressTo(ident.PeerID(request.To)) {
-		r.sendSnapshot(c, out)
+		u.sendSnapshot(c, out)
 		return
 	}
 	probe := raftlog.Slice{}
-	r.sendEntries(c, probe, out)
+	u.sendEntries(c, probe, out)
 }
 
-func (r *Replica) catchUpOf(follower uint64) *catchUp {
-	for _, c := range r.catchUps {
+func (u *CatchUps) of(follower uint64) *catchUp {
+	for _, c := range u.all {
 		if c.request.To == follower {
 			return c
 		}
@@ -85,14 +95,16 @@ func (r *Replica) catchUpOf(follower uint64) *catchUp {
 	return nil
 }
 
-func (r *Replica) sendSnapshot(c *catchUp, out *Outbox) {
+func (u *CatchUps) sendSnapshot(c *catchUp, out *Outbox) {
+	r := u.replica
 	c.step = stepNone
 	r.spill.abandoned = false // the follower will need the entries after the snapshot
 	r.sending.begin(ident.PeerID(c.request.To), c.request.Snapshot.Metadata.Index)
 	out.Snapshots = append(out.Snapshots, Message{Shard: r.shard, Generation: r.generation, Message: c.request})
 }
 
-func (r *Replica) sendEntries(c *catchUp, s raftlog.Slice, out *Outbox) {
+func (u *CatchUps) sendEntries(c *catchUp, s raftlog.Slice, out *Outbox) {
+	r := u.replica
 	c.step = stepSent
 	c.waitTicks = 0
 	c.sentIndex = s.Last().Index
@@ -107,13 +119,13 @@ func (r *Replica) sendEntries(c *catchUp, s raftlog.Slice, out *Outbox) {
 	out.Sends = append(out.Sends, Message{Shard: r.shard, Generation: r.generation, Message: m})
 }
 
-// continueCatchUp reads further entries once the last ones are acknowledged. Raft has seen m already.
-func (r *Replica) continueCatchUp(m *raftpb.Message) {
-	c := r.catchUpOf(m.From)
+// noteResponse reads further entries once the last ones are acknowledged. Raft has seen m already.
+func (u *CatchUps) noteResponse(m *raftpb.Message) {
+	c := u.of(m.From)
 	if c == nil || c.step != stepSent || m.Type != raftpb.MsgAppResp || m.Reject || m.Term != c.request.Term {
 		return
 	}
-	p, ok := r.progressOf(c)
+	p, ok := u.progressOf(c)
 	if !ok || p.Match < c.sentIndex {
 		return
 	}
@@ -124,12 +136,13 @@ func (r *Replica) continueCatchUp(m *raftpb.Message) {
 	c.step = stepNone
 	if p.State == tracker.StateSnapshot {
 		c.step = stepReading
-		r.spill.files.Read(ident.PeerID(m.From), p.Match)
+		u.replica.spill.files.Read(ident.PeerID(m.From), p.Match)
 	}
 }
 
 // progressOf returns false if the follower has left, or this replica no longer leads in the term of c.
-func (r *Replica) progressOf(c *catchUp) (progress tracker.Progress, ok bool) {
+func (u *CatchUps) progressOf(c *catchUp) (progress tracker.Progress, ok bool) {
+	r := u.replica
 	if s := r.node.BasicStatus(); s.RaftState != raft.StateLeader || s.Term != c.request.Term {
 		return progress, false
 	}
@@ -142,42 +155,43 @@ func (r *Replica) progressOf(c *catchUp) (progress tracker.Progress, ok bool) {
 }
 
 // SendSpilled answers Spill.Read. Without entries, the follower gets a snapshot.
-func (r *Replica) SendSpilled(to ident.PeerID, entries raftlog.Slice) {
-	if c := r.catchUpOf(uint64(to)); c != nil && c.step == stepReading {
+func (u *CatchUps) SendSpilled(to ident.PeerID, entries raftlog.Slice) {
+	if c := u.of(uint64(to)); c != nil && c.step == stepReading {
 		c.step = stepLoaded
 		c.loaded = entries
 	}
 }
 
-func (r *Replica) hasLoadedEntries() bool {
-	return slices.ContainsFunc(r.catchUps, func(c *catchUp) bool { return c.step == stepLoaded })
+func (u *CatchUps) hasLoadedEntries() bool {
+	return slices.ContainsFunc(u.all, func(c *catchUp) bool { return c.step == stepLoaded })
 }
 
-func (r *Replica) sendLoadedEntries(out *Outbox) {
-	for _, c := range r.catchUps {
+func (u *CatchUps) sendLoadedEntries(out *Outbox) {
+	for _, c := range u.all {
 		if c.step != stepLoaded {
 			continue
 		}
-		switch p, ok := r.progressOf(c); {
+		switch p, ok := u.progressOf(c); {
 		case !ok || p.State != tracker.StateSnapshot:
 			c.step = stepNone
 		case len(c.loaded.Entries) == 0:
-			r.sendSnapshot(c, out)
+			u.sendSnapshot(c, out)
 		default:
-			r.sendEntries(c, c.loaded, out)
+			u.sendEntries(c, c.loaded, out)
 		}
 		c.loaded = raftlog.Slice{}
 	}
 }
 
-// tickCatchUps forgets the followers that have caught up, and passes time to the others.
-func (r *Replica) tickCatchUps() {
-	r.catchUps = slices.DeleteFunc(r.catchUps, func(c *catchUp) bool {
-		p, ok := r.progressOf(c)
+// tick forgets the followers that have caught up, and passes time to the others.
+func (u *CatchUps) tick() {
+	r := u.replica
+	u.all = slices.DeleteFunc(u.all, func(c *catchUp) bool {
+		p, ok := u.progressOf(c)
 		return !ok || c.isDone(&p)
 	})
-	for _, c := range r.catchUps {
-		r.noteProgress(c)
+	for _, c := range u.all {
+		u.noteProgress(c)
 		c.ticks++
 		if c.ticks%r.config.ElectionTicks == 0 {
 			c.goal = r.log.Last().Index
@@ -196,18 +210,18 @@ func (c *catchUp) isDone(p *tracker.Progress) bool {
 }
 
 // noteProgress counts the entries in memory that the follower has received since the last tick.
-func (r *Replica) noteProgress(c *catchUp) {
-	p, _ := r.progressOf(c)
+func (u *CatchUps) noteProgress(c *catchUp) {
+	p, _ := u.progressOf(c)
 	c.stalledTicks++
 	if p.Match > c.match {
-		c.pace.receivedBytes += r.log.All().From(c.match).UpTo(p.Match).Bytes()
+		c.pace.receivedBytes += u.replica.log.All().From(c.match).UpTo(p.Match).Bytes()
 		c.match = p.Match
 		c.stalledTicks = 0
 	}
 }
 
 // FeedsFollower reports whether a follower is receiving a snapshot or is catching up.
-func (r *Replica) FeedsFollower() bool {
+func (u *CatchUps) FeedsFollower() bool {
 	advances := func(c *catchUp) bool { return c.stalledTicks < paceWindowTicks }
-	return len(r.sending) > 0 || slices.ContainsFunc(r.catchUps, advances)
+	return len(u.replica.sending) > 0 || slices.ContainsFunc(u.all, advances)
 }

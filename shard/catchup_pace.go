@@ -52,13 +52,13 @@ func (p *pace) tick() {
 	*p = next
 }
 
-func (r *Replica) countWritten(entries []raftpb.Entry) {
-	for _, c := range r.catchUps {
+func (u *CatchUps) countWritten(entries []raftpb.Entry) {
+	for _, c := range u.all {
 		c.pace.wrote(raftlog.Slice{Entries: entries}.Bytes())
 	}
 }
 
 // WritesMustWait reports that the writers have used up the rate which lets a follower catch up.
-func (r *Replica) WritesMustWait() bool {
-	return slices.ContainsFunc(r.catchUps, func(c *catchUp) bool { return c.pace.debtBytes > c.pace.bytesPerTick })
+func (u *CatchUps) WritesMustWait() bool {
+	return slices.ContainsFunc(u.all, func(c *catchUp) bool { return c.pace.debtBytes > c.pace.bytesPerTick })
 }

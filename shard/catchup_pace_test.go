@@ -4,13 +4,13 @@ import "testing"
 
 // paced runs windows in which a follower receives, and writers offer, some bytes per tick. It
 // returns the bytes per tick that were written in the last window.
-func paced(r *Replica, windows, received, offered int) int {
+func paced(u *CatchUps, windows, received, offered int) int {
 	const writeBytes = 1 << 10
-	p, written := &r.catchUps[0].pace, 0
+	p, written := &u.all[0].pace, 0
 	for range windows {
 		written = 0
 		for range paceWindowTicks {
-			for n := 0; n < offered && !r.WritesMustWait(); n += writeBytes {
+			for n := 0; n < offered && !u.WritesMustWait(); n += writeBytes {
 				p.wrote(writeBytes)
 				written += writeBytes
 			}
@@ -23,7 +23,7 @@ func paced(r *Replica, windows, received, offered int) int {
 
 func TestWritersAreSlowedOnlyForAFollowerThatReceivesWithoutGaining(t *testing.T) {
 	const kib, offered = 1 << 10, 200 << 10
-	r := &Replica{catchUps: []*catchUp{{}}}
+	u := &CatchUps{all: []*catchUp{{}}}
 	for _, step := range []struct {
 		name                    string
 		windows, received, want int
@@ -35,7 +35,7 @@ func TestWritersAreSlowedOnlyForAFollowerThatReceivesWithoutGaining(t *testing.T
 		{"it hardly works", 5, kib, offered},
 		{"it is down", 2, 0, offered},
 	} {
-		if got := paced(r, step.windows, step.received, offered); got != step.want {
+		if got := paced(u, step.windows, step.received, offered); got != step.want {
 			t.Errorf("%s: %d bytes per tick were written, want %d", step.name, got, step.want)
 		}
 	}

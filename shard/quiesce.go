@@ -42,7 +42,7 @@ func (r *Replica) TryQuiesce(afterTicks int, alive func(ident.StoreID) bool) (st
 	if r.leaderTerm == 0 || r.idle < afterTicks || r.departure.transferring() || r.conf.Joint() || r.changeHold > 0 || r.fenceHold > 0 || r.leased() {
 		return QuiescedState{}, nil, false
 	}
-	if r.departure.pauseTicks > 0 || r.WritesMustWait() { // these end only with ticks
+	if r.departure.pauseTicks > 0 || r.catchUps.WritesMustWait() { // these end only with ticks
 		return QuiescedState{}, nil, false
 	}
 	basic := r.node.BasicStatus()

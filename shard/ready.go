@@ -14,7 +14,7 @@ func (r *Replica) HasWork() bool {
 	}
 	return r.logTruncated || r.receiving.staged != nil || r.node.HasReady() || r.writes.wantEntry(r.leaderTerm) || r.wantRound() ||
 		r.reads.releasable(r.applied) || len(r.replies) > 0 || r.commitUpdates.due || r.receivers.due || r.firstEntryPending() ||
-		r.hasLoadedEntries()
+		r.catchUps.hasLoadedEntries()
 }
 
 // Ready adds pending work to out. It adds none during a snapshot install, because all of
@@ -58,7 +58,7 @@ func (r *Replica) Ready(out *Outbox) {
 	if r.node.HasReady() {
 		r.handleRaftOutput(out)
 	}
-	r.sendLoadedEntries(out)
+	r.catchUps.sendLoadedEntries(out)
 	r.askSecondFollower(out)
 	out.Sends = r.commitUpdates.release(out.Sends)
 	r.releaseReads(out)
@@ -101,7 +101,7 @@ func (r *Replica) append(m *raftpb.Message, out *Outbox) {
 	r.noteChanges(m.Entries)
 	if len(m.Entries) > 0 {
 		r.idle = 0
-		r.countWritten(m.Entries)
+		r.catchUps.countWritten(m.Entries)
 	}
 	before := r.log.HardState()
 	frame := r.log.Append(hard, m.Entries)
@@ -156,7 +156,7 @@ func (r *Replica) send(m raftpb.Message, out *Outbox) {
 	}
 	message := Message{Shard: r.shard, Generation: r.generation, Message: m}
 	if m.Type == raftpb.MsgSnap {
-		r.beginCatchUp(m, out)
+		r.catchUps.begin(m, out)
 		return
 	}
 	if m.Type == raftpb.MsgPreVote && r.mustNotCampaign() {

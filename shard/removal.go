@@ -34,7 +34,7 @@ func (r *Replica) handleRemoval(run *Apply) {
 	r.removed = true
 	r.leader = 0
 	r.sending = nil
-	r.catchUps = nil
+	r.catchUps.all = nil
 	r.departure = departure{}
 	r.Close(r.notLeader())
 	if !r.log.CutOwn(r.applied) {
@@ -62,7 +62,7 @@ func (r *Replica) Retire(why *kvpb.ErrorDetail) {
 	r.leader = 0
 	r.replies = nil
 	r.sending = nil
-	r.catchUps = nil
+	r.catchUps.all = nil
 	r.votes.behind, r.departure = nil, departure{}
 	r.Close(why)
 }

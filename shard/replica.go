@@ -85,8 +85,8 @@ type Replica struct {
 
 	sending   outgoingSnapshots
 	receiving incomingSnapshot
-	spill     spilling
-	catchUps  []*catchUp
+	spill     Spilling
+	catchUps  CatchUps
 
 	// applied trails the commit index. Invariant: the machine has committed it to the engine, so
 	// every view includes it.
@@ -114,6 +114,8 @@ func NewReplica(id Identity, log *raftlog.Log, applied raftlog.Position, conf fs
 		return nil, err
 	}
 	r.writes = newWrites(first, c.RoundsInFlight, leaderClock{wall: c.Clock, elapsed: c.Elapsed, latest: c.Latest})
+	r.spill = Spilling{replica: r}
+	r.catchUps = CatchUps{replica: r}
 	r.reads = newReads(first, c.ElectionTicks)
 	r.lease = newLeasing(c.Lease, c.ElectionTicks)
 	r.votes = votes{recorded: log.HardState(), silence: c.ElectionTicks}
@@ -172,7 +174,7 @@ func (r *Replica) Tick() {
 	r.reads.tick()
 	r.receivers.tick(r.reads.inFlight.number != 0)
 	r.sending.tick()
-	r.tickCatchUps()
+	r.catchUps.tick()
 	r.maybeLeaveJoint()
 	r.departure.tick(r.config.ElectionTicks)
 	r.ineligible.tick(r.leader != 0)
@@ -195,7 +197,7 @@ func (r *Replica) Step(generation uint32, m raftpb.Message) bool {
 	if generation != r.generation || m.To != uint64(r.id) || !fromPeer(m.Type) {
 		return false
 	}
-	defer r.continueCatchUp(&m) // also for the response of an empty follower, which Raft must not see
+	defer r.catchUps.noteResponse(&m) // also for the response of an empty follower, which Raft must not see
 	if r.retired || r.conf.Left(ident.PeerID(m.From)) || r.refusesVote(&m) || r.isTermOnlyResponse(&m) ||
 		m.Type == raftpb.MsgTimeoutNow && r.ineligible.on || r.preempts(&m) {
 		return true

@@ -37,7 +37,7 @@ func (p *replicated) receive(m *raftpb.Message) {
 
 // CompactMatched is Compact for the entries that all members have now.
 func (r *Replica) CompactMatched(keep int) {
-	r.compactTo(keep, min(r.replicated.index, r.expendable()))
+	r.spill.compactTo(keep, min(r.replicated.index, r.expendable()))
 }
 
 // CompactReplicated is Compact for the entries that all members have had for several syncs.
@@ -45,7 +45,7 @@ func (r *Replica) CompactMatched(keep int) {
 func (r *Replica) CompactReplicated(keep int) {
 	p := &r.replicated
 	if newest := len(p.earlier) - 1; p.index > p.earlier[newest] {
-		r.compactTo(keep, min(p.earlier[0], r.expendable()))
+		r.spill.compactTo(keep, min(p.earlier[0], r.expendable()))
 		copy(p.earlier[:], p.earlier[1:])
 		p.earlier[newest] = p.index
 	}

@@ -5,15 +5,15 @@ func (r *Replica) Durable(index uint64) { r.durable = max(r.durable, index) }
 
 // Compact drops the oldest entries until at most keep bytes remain. It retains entries that
 // are not durably applied (R28) or that a snapshot in transit has reserved (R26).
-func (r *Replica) Compact(keep int) { r.compactTo(keep, r.expendable()) }
+func (r *Replica) Compact(keep int) { r.spill.compactTo(keep, r.expendable()) }
 
 // CompactUnreserved is Compact without regard for snapshots.
-func (r *Replica) CompactUnreserved(keep int) { r.compactTo(keep, r.durable) }
+func (r *Replica) CompactUnreserved(keep int) { r.spill.compactTo(keep, r.durable) }
 
 // Shed is Compact up to index at most. It reports whether the log still exceeds keep and
 // syncing the state would free more.
 func (r *Replica) Shed(keep int, index uint64) (perishable bool) {
-	r.compactTo(keep, min(index, r.expendable()))
+	r.spill.compactTo(keep, min(index, r.expendable()))
 	return r.log.Bytes() > keep && r.expendable() == r.durable && r.durable < min(index, r.applied)
 }
 

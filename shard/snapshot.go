@@ -211,7 +211,7 @@ func (r *Replica) install(m *raftpb.Message, out *Outbox) {
 func (r *Replica) Installed(conf fsm.Configuration, out *Outbox) {
 	m, at := r.receiving.held, r.receiving.installing.At()
 	invariant.True(at.Index > r.applied, "shard %v installs %d over the applied %d", r.shard, at.Index, r.applied)
-	r.ClearSpill()
+	r.spill.Clear()
 	r.receiving = incomingSnapshot{}
 	r.applied = at.Index
 	r.durable = at.Index

@@ -13,14 +13,15 @@ type Spill interface {
 	// Trim says that no member needs the entries up to index.
 	Trim(index uint64)
 	// Read asks for some entries that follow an index. The store answers each call, in a later
-	// turn, with Replica.SendSpilled.
+	// turn, with CatchUps.SendSpilled.
 	Read(to ident.PeerID, after uint64)
 }
 
-// spilling is the state of a replica's Spill. Followers spill too, because they may lead by the
+// Spilling decides what a replica's Spill holds. Followers spill too, because they may lead by the
 // time that the member returns.
-type spilling struct {
-	files Spill // nil if the store has none
+type Spilling struct {
+	replica *Replica
+	files   Spill // nil if the store has none
 	// holding says that entries were appended since the spill was last emptied.
 	holding bool
 	// abandoned says that the lagging member needs a snapshot anyway, so that further entries are of
@@ -29,19 +30,23 @@ type spilling struct {
 	abandonedAt uint64
 }
 
-func (s *spilling) accepts() bool { return s.files != nil && !s.abandoned }
+// Spilling returns the part of the replica that spills entries.
+func (r *Replica) Spilling() *Spilling { return &r.spill }
 
-// UseSpill makes the replica keep the entries that a lagging member needs.
-func (r *Replica) UseSpill(s Spill) { r.spill.files = s }
+func (s *Spilling) accepts() bool { return s.files != nil && !s.abandoned }
+
+// Use makes the replica keep the entries that a lagging member needs.
+func (s *Spilling) Use(files Spill) { s.files = files }
 
 // compactTo is the only way in which entries leave memory, apart from a snapshot.
-func (r *Replica) compactTo(keep int, floor uint64) {
+func (s *Spilling) compactTo(keep int, floor uint64) {
+	r := s.replica
 	before := r.log.All()
 	r.log.CompactTo(keep, floor)
 	dropped := before.UpTo(r.LogBase())
-	if len(dropped.Entries) > 0 && r.spill.accepts() && r.memberNeeds(r.LogBase()) {
-		r.spill.files.Append(dropped)
-		r.spill.holding = true
+	if len(dropped.Entries) > 0 && s.accepts() && s.memberNeeds(r.LogBase()) {
+		s.files.Append(dropped)
+		s.holding = true
 	}
 }
 
@@ -50,7 +55,8 @@ func (r *Replica) compactTo(keep int, floor uint64) {
 // That includes entries which all members have acknowledged lately, because one that has lost power
 // resumes from its last sync. A healthy group must not spill those, so they count only if the
 // slowest member lacks most of the log from there on.
-func (r *Replica) memberNeeds(index uint64) bool {
+func (s *Spilling) memberNeeds(index uint64) bool {
+	r := s.replica
 	matched := min(r.replicated.index, r.sending.reserved(), r.log.Last().Index)
 	if index > matched {
 		return true
@@ -58,31 +64,32 @@ func (r *Replica) memberNeeds(index uint64) bool {
 	return index > r.replicated.synced() && r.log.Last().Index-matched > matched-index
 }
 
-// TrimSpill frees the spilled entries that no member needs any more.
-func (r *Replica) TrimSpill() {
-	if r.replicated.index > r.spill.abandonedAt {
-		r.spill.abandoned = false
+// Trim frees the spilled entries that no member needs any more.
+func (s *Spilling) Trim() {
+	r := s.replica
+	if r.replicated.index > s.abandonedAt {
+		s.abandoned = false
 	}
 	switch {
-	case !r.spill.holding:
-	case r.memberNeeds(r.LogBase()):
-		r.spill.files.Trim(min(r.replicated.synced(), r.sending.reserved()))
+	case !s.holding:
+	case s.memberNeeds(r.LogBase()):
+		s.files.Trim(min(r.replicated.synced(), r.sending.reserved()))
 	default:
-		r.ClearSpill()
+		s.Clear()
 	}
 }
 
-// ClearSpill frees all spilled entries.
-func (r *Replica) ClearSpill() {
-	if r.spill.holding {
-		r.spill.files.Trim(r.LogBase())
-		r.spill.holding = false
+// Clear frees all spilled entries.
+func (s *Spilling) Clear() {
+	if s.holding {
+		s.files.Trim(s.replica.LogBase())
+		s.holding = false
 	}
 }
 
-// AbandonSpill frees all spilled entries, and spills no more for the member that lags now.
-func (r *Replica) AbandonSpill() {
-	r.ClearSpill()
-	r.spill.abandoned = true
-	r.spill.abandonedAt = r.replicated.index
+// Abandon frees all spilled entries, and spills no more for the member that lags now.
+func (s *Spilling) Abandon() {
+	s.Clear()
+	s.abandoned = true
+	s.abandonedAt = s.replica.replicated.index
 }

@@ -105,7 +105,7 @@ func (r *Replica) Status() Status {
 			if id == uint64(r.id) {
 				return
 			}
-			c := r.catchUpOf(id)
+			c := r.catchUps.of(id)
 			catchesUp := c != nil && !c.isDone(&p)
 			s.Followers = append(s.Followers, Follower{
 				Peer: ident.PeerID(id), Match: p.Match, Active: p.RecentActive, SlowsWrites: catchesUp && c.pace.slows(),

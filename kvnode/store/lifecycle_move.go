@@ -98,7 +98,7 @@ func (e discard) handle(w *worker) {
 	w.store.update(e.id, func(l *lifecycle) { w.store.become(l, phaseDropping) })
 	h.raft.Retire(w.store.noReplica(e.id))
 	w.touch(h) // to release a staged snapshot
-	h.raft.ClearSpill()
+	h.raft.Spilling().Clear()
 	delete(w.replicas, e.id)
 	w.byShard = without(w.byShard, h)
 	abandon(w.drainQueue(h))

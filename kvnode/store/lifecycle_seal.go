@@ -102,7 +102,7 @@ func (e *sealRequest) handle(w *worker) {
 func (w *worker) retire(h *replicaHandle, why *kvpb.ErrorDetail) {
 	delete(w.replicas, h.shard)
 	h.endReads()
-	h.raft.ClearSpill()
+	h.raft.Spilling().Clear()
 	w.byShard = without(w.byShard, h)
 	w.store.update(h.shard, func(l *lifecycle) { l.running = nil })
 	w.out.Drop(h.raft)

@@ -79,7 +79,7 @@ func (w *worker) quiesce(h *replicaHandle, leader ident.StoreID, dead []ident.St
 	h.quiescence.leader = leader
 	h.quiescence.dead = dead
 	if len(dead) == 0 { // all members have the whole log
-		h.raft.ClearSpill()
+		h.raft.Spilling().Clear()
 	}
 	h.unapplied = nil // it is empty; free its memory
 	h.quiescence.due = w.expiryTick(h)

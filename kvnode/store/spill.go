@@ -29,7 +29,7 @@ func (w *worker) attachSpill(h *replicaHandle) {
 	}
 	p := w.store.spiller
 	h.spill = &replicaSpill{spiller: p, replica: h, log: p.dir.NewLog("shard-" + h.shard.String())}
-	h.raft.UseSpill(h.spill)
+	h.raft.Spilling().Use(h.spill)
 }
 
 // Append implements shard.Spill.
@@ -78,13 +78,13 @@ func (w *worker) reviewSpills() {
 		failed := h.spill.failed.Swap(false)
 		switch {
 		case w.store.diskLow.Load():
-			h.raft.AbandonSpill()
-		case h.raft.FeedsFollower(): // it needs the newest entries, whatever became of older ones
-			h.raft.TrimSpill()
+			h.raft.Spilling().Abandon()
+		case h.raft.CatchUps().FeedsFollower(): // it needs the newest entries, whatever became of older ones
+			h.raft.Spilling().Trim()
 		case failed || h.spillExceedsShard():
-			h.raft.AbandonSpill()
+			h.raft.Spilling().Abandon()
 		default:
-			h.raft.TrimSpill()
+			h.raft.Spilling().Trim()
 		}
 	}
 }

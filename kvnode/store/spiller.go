@@ -88,7 +88,7 @@ func (p *spiller) read(r *spillRead) {
 
 func (r *spillRead) handle(w *worker) {
 	if h := r.from.replica; w.replicas[h.shard] == h {
-		h.raft.SendSpilled(r.to, r.entries)
+		h.raft.CatchUps().SendSpilled(r.to, r.entries)
 		w.touch(h)
 	}
 }
