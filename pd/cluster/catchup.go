@@ -9,6 +9,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/plural"
+	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
@@ -87,6 +88,33 @@ func (c *catchUp) describe(now time.Time) string {
 	}
 	return text
 }
+
+// noteLaggingVoters takes a report of a leader. Learners do not count, or a store would get no
+// leaders for as long as replicas move to it.
+func (v *View) noteLaggingVoters(r *pdpb.ReplicaReport, now time.Time) {
+	for _, p := range r.Peers {
+		if p.Role != metapb.PeerRole_PEER_ROLE_VOTER || !slices.Contains(r.NeedsSnapshot, p.Id) {
+			continue
+		}
+		if s := v.stores[ident.StoreID(p.Store)]; s != nil {
+			s.laggedAt = now
+		}
+	}
+}
+
+// noteApplyBacklog compares a report with the store's previous one, which must still be in s.
+func (s *store) noteApplyBacklog(report *pdpb.StoreReport, now time.Time) {
+	if now.Sub(s.lastReport) < maxApplyDelay {
+		return
+	}
+	for _, r := range report.Replicas {
+		if r.Applied < s.replicas[ident.ShardID(r.Shard)].GetCommit() {
+			s.laggedAt = now
+		}
+	}
+}
+
+func (s *store) catchingUp(now time.Time) bool { return now.Sub(s.laggedAt) < catchUpSettles }
 
 // findCatchUps reports, for each connected store, the replicas that are catching up.
 func (v *View) findCatchUps(now time.Time) []Issue {

@@ -47,3 +47,24 @@ func TestHealthFollowsAReplicaThatCatchesUp(t *testing.T) {
 		}
 	}
 }
+
+func TestAStoreCatchesUpUntilItHasAppliedWhatItMissed(t *testing.T) {
+	w := newWorld(t)
+	w.form()
+	leader := running(1, 1, 1, 1)
+	leader.NeedsSnapshot = []uint64{reserved(1, 3).Peer}
+	w.report(1, false, leader)
+	w.wants(w.stores[3].catchingUp(w.now), true)
+
+	// Its log is complete, and grows by 10 entries a second. It applies 100 a second.
+	for second := range uint64(20) {
+		r := running(1, 3, 1, 1)
+		r.Commit = 1000 + 10*second
+		r.Applied = min(100*second, r.Commit-1)
+		w.pass(time.Second)
+		w.report(3, false, r)
+		if got, want := w.stores[3].catchingUp(w.now), second < 13; got != want {
+			t.Errorf("second %d, applied %d of %d: catching up is %v, want %v", second, r.Applied, r.Commit, got, want)
+		}
+	}
+}

@@ -120,4 +120,8 @@ const (
 const (
 	// catchUpReportedAfter keeps short transfers out of health. It also gives the estimate some reports.
 	catchUpReportedAfter = 3 * time.Second
+	// A replica has a backlog if a committed entry is not applied after maxApplyDelay. Followers usually take 100 ms.
+	maxApplyDelay = 500 * time.Millisecond
+	// catchUpSettles is how long a store still counts as catching up. It spans the reports that show a backlog.
+	catchUpSettles = 3 * time.Second
 )

@@ -78,6 +78,7 @@ func (v *View) ApplyReport(from Session, report *pdpb.StoreReport, now time.Time
 	if s.hasFullReport && v.silence(s, now) > unresponsiveAfter {
 		s.storeHealth.recordConnect(now)
 	}
+	s.noteApplyBacklog(report, now)
 	s.lastReport = now
 	s.oldCopy = nil
 	if report.Stats != nil {
@@ -131,6 +132,7 @@ func (v *View) noteLeaders(s *store, now time.Time) {
 		if sh := v.shards[id]; sh != nil && sh.ledBy(r) {
 			sh.lastLed, sh.orphaned = now, false
 			sh.observeCatchUps(r, now)
+			v.noteLaggingVoters(r, now)
 			sh.traffic.observe(r, now)
 			sh.contention.observe(r, now)
 		}

@@ -50,6 +50,8 @@ type StoreInfo struct {
 	// Unsteady: it is flapping. Slow: its writes take far longer than the others'. Absent: its
 	// stream has ended, so it may be stopping.
 	Unsteady, Slow, Absent bool
+	// CatchingUp says that one of its replicas was lately far behind in receiving or applying entries.
+	CatchingUp bool
 	// DiskLow: as a leader it refuses writes that add data. LogBroken: its Raft log
 	// is full or gone.
 	DiskLow, LogBroken bool

@@ -59,6 +59,7 @@ func (v *View) storeInfo(s *store, now time.Time) StoreInfo {
 		Replicas:       len(s.replicas),
 		MaxReplicas:    int(s.stats.GetMaxReplicas()),
 		Unsteady:       s.storeHealth.unsteady(now),
+		CatchingUp:     s.catchingUp(now),
 		Slow:           s.storeHealth.slow(now),
 		Absent:         s.absent || !s.hasFullReport,
 		DiskLow:        s.stats.GetDiskLow(),

@@ -25,7 +25,7 @@ type filter struct {
 var hosting = []filter{stateFilter, holdsFilter, linkFilter, steadyFilter, reachFilter, slowFilter, logFilter, weightFilter, replicasFilter, diskFilter, incomingFilter, isolationFilter}
 
 // leading is the chain that a store must pass to be given a leadership.
-var leading = []filter{stateFilter, linkFilter, voterFilter, steadyFilter, reachFilter, slowFilter, logFilter, lowDiskFilter, weightFilter, transfersFilter}
+var leading = []filter{stateFilter, linkFilter, voterFilter, backlogFilter, steadyFilter, reachFilter, slowFilter, logFilter, lowDiskFilter, weightFilter, transfersFilter}
 
 var stateFilter = filter{
 	"state",
@@ -227,6 +227,16 @@ var voterFilter = filter{
 		default:
 			return "its replica has not caught up with the leader"
 		}
+	},
+}
+
+// backlogFilter keeps leaders away from a store that has received entries but not applied them.
+// Each request to such a leader would wait for the whole backlog, which can take seconds.
+var backlogFilter = filter{
+	"backlog",
+	func(pc *PlanContext, q *Question, at int) bool { return pc.Stores[at].CatchingUp && !q.Urgent },
+	func(*PlanContext, *Question, int) string {
+		return "it is still receiving or applying writes that it has missed"
 	},
 }
 
