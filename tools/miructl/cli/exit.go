@@ -70,7 +70,7 @@ type silentError struct{ error }
 
 func (s silentError) Unwrap() error { return s.error }
 
-// codeOf never returns a code that promises no effect for a command that has had one.
+// codeOf never returns a code that promises no effect for a command that is partly done.
 func codeOf(ctx context.Context, err error) int {
 	code := codeOfCause(ctx, err)
 	if (code == codeRefused || code == codeUsage) && errors.As(err, new(partlyDone)) {

@@ -174,7 +174,7 @@ func (r *importRun) copy(ctx context.Context, snapshot *importer.Snapshot, targe
 	finish()
 	r.view.Written, r.view.Kept, r.view.ExpiredSince = written.Records.Load()-kept, kept, written.Expired.Load()
 	if stopped, ok := errors.AsType[*bulk.Stopped](err); ok {
-		return afterEffect(r.explainStop(causeOfStop(ctx, err), int64(stopped.Unknown)), r.view.Written > 0)
+		return r.explainStop(causeOfStop(ctx, err), int64(stopped.Unknown))
 	}
 	finish = r.begin("comparing", snapshot.Keys+snapshot.Elements, compared.Done)
 	found, err := target.Compare(ctx, snapshot, &compared)
@@ -183,8 +183,7 @@ func (r *importRun) copy(ctx context.Context, snapshot *importer.Snapshot, targe
 		err = negative{err}
 	}
 	if err != nil {
-		err = fmt.Errorf("wrote %s, but the comparison stopped: %w", plural.Of(r.view.Written, "key"), causeOfStop(ctx, err))
-		return afterEffect(err, r.view.Written > 0)
+		return fmt.Errorf("wrote %s, but the comparison stopped: %w", plural.Of(r.view.Written, "key"), causeOfStop(ctx, err))
 	}
 	differences := viewDifferences(found, r.show)
 	r.view.Compared, r.view.Differences, r.view.Shown = compared.Records.Load(), differences.Differences, differences.Shown

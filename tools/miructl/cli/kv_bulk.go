@@ -41,8 +41,7 @@ early names the line to resume from.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			o.Timeout = e.timeout
 			return e.bulk(cmd, args[0], text, func(ctx context.Context, kv *client.Client, file *kvtext.Reader, p *bulk.Progress) (bulkView, error) {
-				err := bulk.Load(ctx, kv, file, o, p)
-				return bulkView{}, afterEffect(err, p.Records.Load() > 0)
+				return bulkView{}, bulk.Load(ctx, kv, file, o, p)
 			})
 		},
 	}

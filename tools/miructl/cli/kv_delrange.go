@@ -54,7 +54,7 @@ the right admin on them. It is not atomic: if it ends early, run it again.`,
 				finish()
 				keys := plural.Of(d.keys.Load(), "key")
 				if err != nil {
-					return afterEffect(fmt.Errorf("stopped after %s: %w", keys, err), !d.dryRun && d.keys.Load() > 0)
+					return fmt.Errorf("stopped after %s: %w", keys, err)
 				}
 				return e.show(cmd, deletedView{d.dryRun, d.keys.Load()}, func(out io.Writer) { fmt.Fprintln(out, verb, keys) })
 			})
