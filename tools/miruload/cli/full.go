@@ -27,7 +27,7 @@ and restarts it. Kvrocks gets the same puts and gets if it is installed.`,
 	s.IntVar(&c.Keys, "keys", 3_000_000, "keys to load")
 	s.IntVar(&c.ValueBytes, "value-size", 1024, "`bytes` of a value")
 	s.IntSliceVar(&c.Shards, "shards", []int{16, 64, 256}, "measure a store with each of these `numbers` of shards")
-	s.StringVar(&c.Memory, "memory", "4GiB", "`size` of the store's memory")
+	s.Int64Var(&c.MemoryBytes, "memory", 4<<30, "`bytes` of the store's memory")
 	s.StringVar(&c.Kvrocks, "kvrocks", "kvrocks", "`program` of Kvrocks")
 	return cmd
 }

@@ -20,7 +20,7 @@ type FullConfig struct {
 	*runner.Runner
 	Keys, ValueBytes int
 	Shards           []int  // one store for each
-	Memory           string // of a store
+	MemoryBytes      int64  // of a store
 	Kvrocks          string // its program
 }
 
@@ -38,9 +38,9 @@ func RunFull(ctx context.Context, c FullConfig) (*result.Study, error) {
 	s := &result.Study{
 		Title: "A full store",
 		Intro: []string{
-			fmt.Sprintf("One store with --memory=%s gets %s keys in key order, with %d random bytes each, then as many overwrites of random keys. "+
+			fmt.Sprintf("One store with --memory=%dMiB gets %s keys in key order, with %d random bytes each, then as many overwrites of random keys. "+
 				"Their cost includes the compactions that they cause. Gets and starts follow, each with the page cache dropped.",
-				c.Memory, report.Count(float64(c.Keys)), c.ValueBytes),
+				c.MemoryBytes>>20, report.Count(float64(c.Keys)), c.ValueBytes),
 			"CPU is that of the store without the router. Kvrocks has its default settings and no replica.",
 		},
 		Tables: []result.Table{{Title: "Overwrites, gets and restarts", Numbers: 1, Header: []string{
@@ -68,7 +68,7 @@ func RunFull(ctx context.Context, c FullConfig) (*result.Study, error) {
 }
 
 func (c FullConfig) miruvorRow(ctx context.Context, shards int) ([]string, error) {
-	running, err := c.StartMiruvor(ctx, "--stores=1", fmt.Sprint("--shards=", shards), "--store-flag=--memory="+c.Memory)
+	running, err := c.StartMiruvor(ctx, "--stores=1", fmt.Sprint("--shards=", shards), fmt.Sprint("--store-flag=--memory=", c.MemoryBytes))
 	if err != nil {
 		return nil, err
 	}
