@@ -91,12 +91,12 @@ func (c *catchUp) describe(now time.Time) string {
 
 // noteLaggingVoters takes a report of a leader. Learners do not count, or a store would get no
 // leaders for as long as replicas move to it.
-func (v *View) noteLaggingVoters(r *pdpb.ReplicaReport, now time.Time) {
+func noteLaggingVoters(stores map[ident.StoreID]*store, r *pdpb.ReplicaReport, now time.Time) {
 	for _, p := range r.Peers {
 		if p.Role != metapb.PeerRole_PEER_ROLE_VOTER || !slices.Contains(r.NeedsSnapshot, p.Id) {
 			continue
 		}
-		if s := v.stores[ident.StoreID(p.Store)]; s != nil {
+		if s := stores[ident.StoreID(p.Store)]; s != nil {
 			s.laggedAt = now
 		}
 	}

@@ -132,7 +132,7 @@ func (v *View) noteLeaders(s *store, now time.Time) {
 		if sh := v.shards[id]; sh != nil && sh.ledBy(r) {
 			sh.lastLed, sh.orphaned = now, false
 			sh.observeCatchUps(r, now)
-			v.noteLaggingVoters(r, now)
+			noteLaggingVoters(v.stores, r, now)
 			sh.traffic.observe(r, now)
 			sh.contention.observe(r, now)
 		}
