@@ -25,6 +25,10 @@ var ErrSpaceLimit = errors.New("engine: too many spaces")
 // ErrNotSorted says that an import was given keys out of order.
 var ErrNotSorted = errors.New("engine: keys to import are not in ascending order")
 
+// ErrDamaged says that a read has met stored data that is corrupt or unreadable. It concerns
+// only the space that was read, which can still be dropped. A failed write never wraps it.
+var ErrDamaged = errors.New("engine: the stored data is damaged")
+
 // ErrClosed says that the engine, or the engine behind a view or an iterator,
 // was closed or died in a staged crash.
 var ErrClosed = errors.New("engine: closed")
