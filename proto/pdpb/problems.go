@@ -9,6 +9,8 @@ const (
 	ProblemLogError      = "log_error"
 	ProblemLogSpaceLow   = "log_space_low"
 	ProblemDiskLow       = "disk_low"
+	ProblemDiskHung      = "disk_hung"
+	ProblemDiskSlow      = "disk_slow"
 	ProblemDataMissing   = "data_missing"
 	ProblemDataDamaged   = "data_damaged"
 	ProblemNoCompactions = "no_compactions"
@@ -21,7 +23,7 @@ const (
 // ProblemKinds lists the kinds that this version reports.
 func ProblemKinds() []string {
 	return []string{
-		ProblemLogFull, ProblemLogMissing, ProblemLogError, ProblemLogSpaceLow,
+		ProblemLogFull, ProblemLogMissing, ProblemLogError, ProblemLogSpaceLow, ProblemDiskHung, ProblemDiskSlow,
 		ProblemDiskLow, ProblemDataMissing, ProblemDataDamaged, ProblemNoCompactions,
 		ProblemWritesStalled, ProblemClockSkew, ProblemGarbageStuck, ProblemFailed,
 	}

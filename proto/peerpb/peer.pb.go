@@ -92,6 +92,57 @@ func (Refusal) EnumDescriptor() ([]byte, []int) {
 	return file_peerpb_peer_proto_rawDescGZIP(), []int{0}
 }
 
+// A higher value is a worse state.
+type DiskState int32
+
+const (
+	// The disk works, or the release does not say.
+	DiskState_DISK_STATE_UNSPECIFIED DiskState = 0
+	DiskState_DISK_STATE_SLOW        DiskState = 1
+	DiskState_DISK_STATE_HUNG        DiskState = 2
+)
+
+// Enum value maps for DiskState.
+var (
+	DiskState_name = map[int32]string{
+		0: "DISK_STATE_UNSPECIFIED",
+		1: "DISK_STATE_SLOW",
+		2: "DISK_STATE_HUNG",
+	}
+	DiskState_value = map[string]int32{
+		"DISK_STATE_UNSPECIFIED": 0,
+		"DISK_STATE_SLOW":        1,
+		"DISK_STATE_HUNG":        2,
+	}
+)
+
+func (x DiskState) Enum() *DiskState {
+	p := new(DiskState)
+	*p = x
+	return p
+}
+
+func (x DiskState) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (DiskState) Descriptor() protoreflect.EnumDescriptor {
+	return file_peerpb_peer_proto_enumTypes[1].Descriptor()
+}
+
+func (DiskState) Type() protoreflect.EnumType {
+	return &file_peerpb_peer_proto_enumTypes[1]
+}
+
+func (x DiskState) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use DiskState.Descriptor instead.
+func (DiskState) EnumDescriptor() ([]byte, []int) {
+	return file_peerpb_peer_proto_rawDescGZIP(), []int{1}
+}
+
 // Hello names the sender. A receiver refuses a boot that does not descend from the last one that it
 // has seen of that store.
 type Hello struct {
@@ -371,8 +422,10 @@ type Envelope struct {
 	ChecksTerms bool `protobuf:"varint,13,opt,name=checks_terms,json=checksTerms,proto3" json:"checks_terms,omitempty"`
 	// With nonce: the last sequence number that the sender has synced.
 	SyncedSequence uint64 `protobuf:"varint,14,opt,name=synced_sequence,json=syncedSequence,proto3" json:"synced_sequence,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// With nonce: the worst that the sender has lately seen of its disk.
+	Disk          DiskState `protobuf:"varint,15,opt,name=disk,proto3,enum=miruvor.peer.v1.DiskState" json:"disk,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Envelope) Reset() {
@@ -501,6 +554,13 @@ func (x *Envelope) GetSyncedSequence() uint64 {
 		return x.SyncedSequence
 	}
 	return 0
+}
+
+func (x *Envelope) GetDisk() DiskState {
+	if x != nil {
+		return x.Disk
+	}
+	return DiskState_DISK_STATE_UNSPECIFIED
 }
 
 // TermCheck confirms the leaders of many shards at once, for reads. A question lists replicas of
@@ -965,7 +1025,7 @@ const file_peerpb_peer_proto_rawDesc = "" +
 	"\fnewest_level\x18\x1e \x01(\rR\vnewestLevel\"r\n" +
 	"\aRefused\x122\n" +
 	"\arefusal\x18\x01 \x01(\x0e2\x18.miruvor.peer.v1.RefusalR\arefusal\x123\n" +
-	"\bold_copy\x18\x02 \x01(\v2\x18.miruvor.meta.v1.OldCopyR\aoldCopy\"\x87\x03\n" +
+	"\bold_copy\x18\x02 \x01(\v2\x18.miruvor.meta.v1.OldCopyR\aoldCopy\"\xb7\x03\n" +
 	"\bEnvelope\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12\x1e\n" +
 	"\n" +
@@ -984,7 +1044,8 @@ const file_peerpb_peer_proto_rawDesc = "" +
 	"\n" +
 	"term_check\x18\f \x01(\v2\x1a.miruvor.peer.v1.TermCheckR\ttermCheck\x12!\n" +
 	"\fchecks_terms\x18\r \x01(\bR\vchecksTerms\x12'\n" +
-	"\x0fsynced_sequence\x18\x0e \x01(\x04R\x0esyncedSequence\"\xc3\x01\n" +
+	"\x0fsynced_sequence\x18\x0e \x01(\x04R\x0esyncedSequence\x12.\n" +
+	"\x04disk\x18\x0f \x01(\x0e2\x1a.miruvor.peer.v1.DiskStateR\x04disk\"\xc3\x01\n" +
 	"\tTermCheck\x12\x14\n" +
 	"\x05round\x18\x01 \x01(\x04R\x05round\x12\x16\n" +
 	"\x06shards\x18\x02 \x03(\x04R\x06shards\x12 \n" +
@@ -1026,7 +1087,11 @@ const file_peerpb_peer_proto_rawDesc = "" +
 	"\x13REFUSAL_WRONG_STORE\x10\x03\x12\x16\n" +
 	"\x12REFUSAL_STALE_BOOT\x10\x04\x12\x18\n" +
 	"\x14REFUSAL_SECOND_NONCE\x10\x05\x12\x13\n" +
-	"\x0fREFUSAL_TOO_OLD\x10\x1e2\x99\x01\n" +
+	"\x0fREFUSAL_TOO_OLD\x10\x1e*Q\n" +
+	"\tDiskState\x12\x1a\n" +
+	"\x16DISK_STATE_UNSPECIFIED\x10\x00\x12\x13\n" +
+	"\x0fDISK_STATE_SLOW\x10\x01\x12\x13\n" +
+	"\x0fDISK_STATE_HUNG\x10\x022\x99\x01\n" +
 	"\x05Peers\x12?\n" +
 	"\aDeliver\x12\x16.miruvor.peer.v1.Frame\x1a\x18.miruvor.peer.v1.Welcome(\x010\x01\x12O\n" +
 	"\bSnapshot\x12\x1e.miruvor.peer.v1.SnapshotChunk\x1a!.miruvor.peer.v1.SnapshotReceived(\x01B)Z'github.com/miruvor/miruvor/proto/peerpbb\x06proto3"
@@ -1043,43 +1108,45 @@ func file_peerpb_peer_proto_rawDescGZIP() []byte {
 	return file_peerpb_peer_proto_rawDescData
 }
 
-var file_peerpb_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_peerpb_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
 var file_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
 var file_peerpb_peer_proto_goTypes = []any{
 	(Refusal)(0),             // 0: miruvor.peer.v1.Refusal
-	(*Hello)(nil),            // 1: miruvor.peer.v1.Hello
-	(*Welcome)(nil),          // 2: miruvor.peer.v1.Welcome
-	(*Refused)(nil),          // 3: miruvor.peer.v1.Refused
-	(*Envelope)(nil),         // 4: miruvor.peer.v1.Envelope
-	(*TermCheck)(nil),        // 5: miruvor.peer.v1.TermCheck
-	(*Frame)(nil),            // 6: miruvor.peer.v1.Frame
-	(*SnapshotChunk)(nil),    // 7: miruvor.peer.v1.SnapshotChunk
-	(*SnapshotHeader)(nil),   // 8: miruvor.peer.v1.SnapshotHeader
-	(*SnapshotEnd)(nil),      // 9: miruvor.peer.v1.SnapshotEnd
-	(*SnapshotReceived)(nil), // 10: miruvor.peer.v1.SnapshotReceived
-	(*metapb.BootMark)(nil),  // 11: miruvor.meta.v1.BootMark
-	(*metapb.OldCopy)(nil),   // 12: miruvor.meta.v1.OldCopy
+	(DiskState)(0),           // 1: miruvor.peer.v1.DiskState
+	(*Hello)(nil),            // 2: miruvor.peer.v1.Hello
+	(*Welcome)(nil),          // 3: miruvor.peer.v1.Welcome
+	(*Refused)(nil),          // 4: miruvor.peer.v1.Refused
+	(*Envelope)(nil),         // 5: miruvor.peer.v1.Envelope
+	(*TermCheck)(nil),        // 6: miruvor.peer.v1.TermCheck
+	(*Frame)(nil),            // 7: miruvor.peer.v1.Frame
+	(*SnapshotChunk)(nil),    // 8: miruvor.peer.v1.SnapshotChunk
+	(*SnapshotHeader)(nil),   // 9: miruvor.peer.v1.SnapshotHeader
+	(*SnapshotEnd)(nil),      // 10: miruvor.peer.v1.SnapshotEnd
+	(*SnapshotReceived)(nil), // 11: miruvor.peer.v1.SnapshotReceived
+	(*metapb.BootMark)(nil),  // 12: miruvor.meta.v1.BootMark
+	(*metapb.OldCopy)(nil),   // 13: miruvor.meta.v1.OldCopy
 }
 var file_peerpb_peer_proto_depIdxs = []int32{
-	11, // 0: miruvor.peer.v1.Hello.ancestors:type_name -> miruvor.meta.v1.BootMark
-	11, // 1: miruvor.peer.v1.Welcome.ancestors:type_name -> miruvor.meta.v1.BootMark
+	12, // 0: miruvor.peer.v1.Hello.ancestors:type_name -> miruvor.meta.v1.BootMark
+	12, // 1: miruvor.peer.v1.Welcome.ancestors:type_name -> miruvor.meta.v1.BootMark
 	0,  // 2: miruvor.peer.v1.Refused.refusal:type_name -> miruvor.peer.v1.Refusal
-	12, // 3: miruvor.peer.v1.Refused.old_copy:type_name -> miruvor.meta.v1.OldCopy
-	5,  // 4: miruvor.peer.v1.Envelope.term_check:type_name -> miruvor.peer.v1.TermCheck
-	1,  // 5: miruvor.peer.v1.Frame.hello:type_name -> miruvor.peer.v1.Hello
-	4,  // 6: miruvor.peer.v1.Frame.envelopes:type_name -> miruvor.peer.v1.Envelope
-	8,  // 7: miruvor.peer.v1.SnapshotChunk.header:type_name -> miruvor.peer.v1.SnapshotHeader
-	9,  // 8: miruvor.peer.v1.SnapshotChunk.end:type_name -> miruvor.peer.v1.SnapshotEnd
-	1,  // 9: miruvor.peer.v1.SnapshotHeader.hello:type_name -> miruvor.peer.v1.Hello
-	6,  // 10: miruvor.peer.v1.Peers.Deliver:input_type -> miruvor.peer.v1.Frame
-	7,  // 11: miruvor.peer.v1.Peers.Snapshot:input_type -> miruvor.peer.v1.SnapshotChunk
-	2,  // 12: miruvor.peer.v1.Peers.Deliver:output_type -> miruvor.peer.v1.Welcome
-	10, // 13: miruvor.peer.v1.Peers.Snapshot:output_type -> miruvor.peer.v1.SnapshotReceived
-	12, // [12:14] is the sub-list for method output_type
-	10, // [10:12] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	13, // 3: miruvor.peer.v1.Refused.old_copy:type_name -> miruvor.meta.v1.OldCopy
+	6,  // 4: miruvor.peer.v1.Envelope.term_check:type_name -> miruvor.peer.v1.TermCheck
+	1,  // 5: miruvor.peer.v1.Envelope.disk:type_name -> miruvor.peer.v1.DiskState
+	2,  // 6: miruvor.peer.v1.Frame.hello:type_name -> miruvor.peer.v1.Hello
+	5,  // 7: miruvor.peer.v1.Frame.envelopes:type_name -> miruvor.peer.v1.Envelope
+	9,  // 8: miruvor.peer.v1.SnapshotChunk.header:type_name -> miruvor.peer.v1.SnapshotHeader
+	10, // 9: miruvor.peer.v1.SnapshotChunk.end:type_name -> miruvor.peer.v1.SnapshotEnd
+	2,  // 10: miruvor.peer.v1.SnapshotHeader.hello:type_name -> miruvor.peer.v1.Hello
+	7,  // 11: miruvor.peer.v1.Peers.Deliver:input_type -> miruvor.peer.v1.Frame
+	8,  // 12: miruvor.peer.v1.Peers.Snapshot:input_type -> miruvor.peer.v1.SnapshotChunk
+	3,  // 13: miruvor.peer.v1.Peers.Deliver:output_type -> miruvor.peer.v1.Welcome
+	11, // 14: miruvor.peer.v1.Peers.Snapshot:output_type -> miruvor.peer.v1.SnapshotReceived
+	13, // [13:15] is the sub-list for method output_type
+	11, // [11:13] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_peerpb_peer_proto_init() }
@@ -1092,7 +1159,7 @@ func file_peerpb_peer_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_peerpb_peer_proto_rawDesc), len(file_peerpb_peer_proto_rawDesc)),
-			NumEnums:      1,
+			NumEnums:      2,
 			NumMessages:   10,
 			NumExtensions: 0,
 			NumServices:   1,

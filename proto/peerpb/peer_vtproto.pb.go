@@ -289,6 +289,11 @@ func (m *Envelope) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Disk != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Disk))
+		i--
+		dAtA[i] = 0x78
+	}
 	if m.SyncedSequence != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.SyncedSequence))
 		i--
@@ -986,6 +991,9 @@ func (m *Envelope) SizeVT() (n int) {
 	}
 	if m.SyncedSequence != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.SyncedSequence))
+	}
+	if m.Disk != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.Disk))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -2066,6 +2074,25 @@ func (m *Envelope) UnmarshalVT(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.SyncedSequence |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 15:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Disk", wireType)
+			}
+			m.Disk = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Disk |= DiskState(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}
