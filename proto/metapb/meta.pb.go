@@ -544,7 +544,9 @@ type Store struct {
 	// Its relative share in placement; absent means 1.
 	Weight *float64 `protobuf:"fixed64,20,opt,name=weight,proto3,oneof" json:"weight,omitempty"`
 	// Labels set by an administrator. They override the store's own.
-	GivenLabels   map[string]string `protobuf:"bytes,21,rep,name=given_labels,json=givenLabels,proto3" json:"given_labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	GivenLabels map[string]string `protobuf:"bytes,21,rep,name=given_labels,json=givenLabels,proto3" json:"given_labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// It was removed at its own request, because its data directory was unusable.
+	Replaced      bool `protobuf:"varint,47,opt,name=replaced,proto3" json:"replaced,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -647,6 +649,13 @@ func (x *Store) GetGivenLabels() map[string]string {
 		return x.GivenLabels
 	}
 	return nil
+}
+
+func (x *Store) GetReplaced() bool {
+	if x != nil {
+		return x.Replaced
+	}
+	return false
 }
 
 // BootMark is one run of a store's process, and how far its database had come.
@@ -1517,7 +1526,7 @@ const file_metapb_meta_proto_rawDesc = "" +
 	"\x04Peer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05store\x18\x02 \x01(\x04R\x05store\x12-\n" +
-	"\x04role\x18\x03 \x01(\x0e2\x19.miruvor.meta.v1.PeerRoleR\x04role\"\xf9\x03\n" +
+	"\x04role\x18\x03 \x01(\x0e2\x19.miruvor.meta.v1.PeerRoleR\x04role\"\x95\x04\n" +
 	"\x05Store\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04addr\x18\x02 \x01(\tR\x04addr\x12!\n" +
@@ -1528,7 +1537,8 @@ const file_metapb_meta_proto_rawDesc = "" +
 	"\fdirectory_id\x18\a \x01(\tR\vdirectoryId\x12\x14\n" +
 	"\x05nonce\x18\b \x01(\x04R\x05nonce\x12\x1b\n" +
 	"\x06weight\x18\x14 \x01(\x01H\x00R\x06weight\x88\x01\x01\x12J\n" +
-	"\fgiven_labels\x18\x15 \x03(\v2'.miruvor.meta.v1.Store.GivenLabelsEntryR\vgivenLabels\x1a9\n" +
+	"\fgiven_labels\x18\x15 \x03(\v2'.miruvor.meta.v1.Store.GivenLabelsEntryR\vgivenLabels\x12\x1a\n" +
+	"\breplaced\x18/ \x01(\bR\breplaced\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a>\n" +

@@ -515,7 +515,9 @@ type RegisterRequest struct {
 	// The earlier boots of the data directory, oldest first.
 	Ancestors []*metapb.BootMark `protobuf:"bytes,9,rep,name=ancestors,proto3" json:"ancestors,omitempty"`
 	// The highest feature level that the store supports; unset means 1.
-	NewestLevel   uint32 `protobuf:"varint,30,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"`
+	NewestLevel uint32 `protobuf:"varint,30,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"`
+	// From a new store: the replaced store whose weight and given labels it inherits.
+	Replaces      uint64 `protobuf:"varint,47,opt,name=replaces,proto3" json:"replaces,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -620,6 +622,225 @@ func (x *RegisterRequest) GetNewestLevel() uint32 {
 	return 0
 }
 
+func (x *RegisterRequest) GetReplaces() uint64 {
+	if x != nil {
+		return x.Replaces
+	}
+	return 0
+}
+
+type ReplaceStoreRequest struct {
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Store       uint64                 `protobuf:"varint,1,opt,name=store,proto3" json:"store,omitempty"`
+	DirectoryId string                 `protobuf:"bytes,2,opt,name=directory_id,json=directoryId,proto3" json:"directory_id,omitempty"`
+	Addr        string                 `protobuf:"bytes,3,opt,name=addr,proto3" json:"addr,omitempty"`
+	// Random, drawn once by the calling process.
+	Nonce uint64 `protobuf:"varint,4,opt,name=nonce,proto3" json:"nonce,omitempty"`
+	// Why the data directory is unusable.
+	Cause         string `protobuf:"bytes,5,opt,name=cause,proto3" json:"cause,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReplaceStoreRequest) Reset() {
+	*x = ReplaceStoreRequest{}
+	mi := &file_pdpb_pd_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReplaceStoreRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReplaceStoreRequest) ProtoMessage() {}
+
+func (x *ReplaceStoreRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_pdpb_pd_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReplaceStoreRequest.ProtoReflect.Descriptor instead.
+func (*ReplaceStoreRequest) Descriptor() ([]byte, []int) {
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *ReplaceStoreRequest) GetStore() uint64 {
+	if x != nil {
+		return x.Store
+	}
+	return 0
+}
+
+func (x *ReplaceStoreRequest) GetDirectoryId() string {
+	if x != nil {
+		return x.DirectoryId
+	}
+	return ""
+}
+
+func (x *ReplaceStoreRequest) GetAddr() string {
+	if x != nil {
+		return x.Addr
+	}
+	return ""
+}
+
+func (x *ReplaceStoreRequest) GetNonce() uint64 {
+	if x != nil {
+		return x.Nonce
+	}
+	return 0
+}
+
+func (x *ReplaceStoreRequest) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
+}
+
+type ReplaceStoreResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Why the store is still needed; empty if it has been removed.
+	Obstacle      string `protobuf:"bytes,1,opt,name=obstacle,proto3" json:"obstacle,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReplaceStoreResponse) Reset() {
+	*x = ReplaceStoreResponse{}
+	mi := &file_pdpb_pd_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReplaceStoreResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReplaceStoreResponse) ProtoMessage() {}
+
+func (x *ReplaceStoreResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_pdpb_pd_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReplaceStoreResponse.ProtoReflect.Descriptor instead.
+func (*ReplaceStoreResponse) Descriptor() ([]byte, []int) {
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *ReplaceStoreResponse) GetObstacle() string {
+	if x != nil {
+		return x.Obstacle
+	}
+	return ""
+}
+
+type CheckRebuiltRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The replaced store.
+	Store         uint64 `protobuf:"varint,1,opt,name=store,proto3" json:"store,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckRebuiltRequest) Reset() {
+	*x = CheckRebuiltRequest{}
+	mi := &file_pdpb_pd_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckRebuiltRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckRebuiltRequest) ProtoMessage() {}
+
+func (x *CheckRebuiltRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_pdpb_pd_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckRebuiltRequest.ProtoReflect.Descriptor instead.
+func (*CheckRebuiltRequest) Descriptor() ([]byte, []int) {
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *CheckRebuiltRequest) GetStore() uint64 {
+	if x != nil {
+		return x.Store
+	}
+	return 0
+}
+
+type CheckRebuiltResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Rebuilt       bool                   `protobuf:"varint,1,opt,name=rebuilt,proto3" json:"rebuilt,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckRebuiltResponse) Reset() {
+	*x = CheckRebuiltResponse{}
+	mi := &file_pdpb_pd_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckRebuiltResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckRebuiltResponse) ProtoMessage() {}
+
+func (x *CheckRebuiltResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_pdpb_pd_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckRebuiltResponse.ProtoReflect.Descriptor instead.
+func (*CheckRebuiltResponse) Descriptor() ([]byte, []int) {
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *CheckRebuiltResponse) GetRebuilt() bool {
+	if x != nil {
+		return x.Rebuilt
+	}
+	return false
+}
+
 type RegisterResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Cluster       uint64                 `protobuf:"varint,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
@@ -632,7 +853,7 @@ type RegisterResponse struct {
 
 func (x *RegisterResponse) Reset() {
 	*x = RegisterResponse{}
-	mi := &file_pdpb_pd_proto_msgTypes[6]
+	mi := &file_pdpb_pd_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -644,7 +865,7 @@ func (x *RegisterResponse) String() string {
 func (*RegisterResponse) ProtoMessage() {}
 
 func (x *RegisterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[6]
+	mi := &file_pdpb_pd_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -657,7 +878,7 @@ func (x *RegisterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterResponse.ProtoReflect.Descriptor instead.
 func (*RegisterResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{6}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *RegisterResponse) GetCluster() uint64 {
@@ -714,6 +935,8 @@ type ReplicaReport struct {
 	Receiving *SnapshotProgress   `protobuf:"bytes,21,opt,name=receiving,proto3" json:"receiving,omitempty"`
 	// The applied index that survives a power failure.
 	Durable uint64 `protobuf:"varint,30,opt,name=durable,proto3" json:"durable,omitempty"`
+	// The index of the last entry in the log; 0 from stores of a release that does not tell it.
+	LastIndex uint64 `protobuf:"varint,47,opt,name=last_index,json=lastIndex,proto3" json:"last_index,omitempty"`
 	// The greatest fence that has been applied.
 	Fence *metapb.Fence `protobuf:"bytes,31,opt,name=fence,proto3" json:"fence,omitempty"`
 	// From a leader: how far the other members' logs agree with its own.
@@ -749,7 +972,7 @@ type ReplicaReport struct {
 
 func (x *ReplicaReport) Reset() {
 	*x = ReplicaReport{}
-	mi := &file_pdpb_pd_proto_msgTypes[7]
+	mi := &file_pdpb_pd_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -761,7 +984,7 @@ func (x *ReplicaReport) String() string {
 func (*ReplicaReport) ProtoMessage() {}
 
 func (x *ReplicaReport) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[7]
+	mi := &file_pdpb_pd_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -774,7 +997,7 @@ func (x *ReplicaReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaReport.ProtoReflect.Descriptor instead.
 func (*ReplicaReport) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{7}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ReplicaReport) GetShard() uint64 {
@@ -903,6 +1126,13 @@ func (x *ReplicaReport) GetDurable() uint64 {
 	return 0
 }
 
+func (x *ReplicaReport) GetLastIndex() uint64 {
+	if x != nil {
+		return x.LastIndex
+	}
+	return 0
+}
+
 func (x *ReplicaReport) GetFence() *metapb.Fence {
 	if x != nil {
 		return x.Fence
@@ -1017,7 +1247,7 @@ type TxnReport struct {
 
 func (x *TxnReport) Reset() {
 	*x = TxnReport{}
-	mi := &file_pdpb_pd_proto_msgTypes[8]
+	mi := &file_pdpb_pd_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1029,7 +1259,7 @@ func (x *TxnReport) String() string {
 func (*TxnReport) ProtoMessage() {}
 
 func (x *TxnReport) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[8]
+	mi := &file_pdpb_pd_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1042,7 +1272,7 @@ func (x *TxnReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnReport.ProtoReflect.Descriptor instead.
 func (*TxnReport) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{8}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *TxnReport) GetOpen() uint32 {
@@ -1124,7 +1354,7 @@ type SplitReport struct {
 
 func (x *SplitReport) Reset() {
 	*x = SplitReport{}
-	mi := &file_pdpb_pd_proto_msgTypes[9]
+	mi := &file_pdpb_pd_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1136,7 +1366,7 @@ func (x *SplitReport) String() string {
 func (*SplitReport) ProtoMessage() {}
 
 func (x *SplitReport) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[9]
+	mi := &file_pdpb_pd_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1149,7 +1379,7 @@ func (x *SplitReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitReport.ProtoReflect.Descriptor instead.
 func (*SplitReport) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{9}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *SplitReport) GetChild() uint64 {
@@ -1221,7 +1451,7 @@ type CopySummary struct {
 
 func (x *CopySummary) Reset() {
 	*x = CopySummary{}
-	mi := &file_pdpb_pd_proto_msgTypes[10]
+	mi := &file_pdpb_pd_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1233,7 +1463,7 @@ func (x *CopySummary) String() string {
 func (*CopySummary) ProtoMessage() {}
 
 func (x *CopySummary) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[10]
+	mi := &file_pdpb_pd_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1246,7 +1476,7 @@ func (x *CopySummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopySummary.ProtoReflect.Descriptor instead.
 func (*CopySummary) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{10}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *CopySummary) GetRecords() uint64 {
@@ -1287,7 +1517,7 @@ type EndProof struct {
 
 func (x *EndProof) Reset() {
 	*x = EndProof{}
-	mi := &file_pdpb_pd_proto_msgTypes[11]
+	mi := &file_pdpb_pd_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1299,7 +1529,7 @@ func (x *EndProof) String() string {
 func (*EndProof) ProtoMessage() {}
 
 func (x *EndProof) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[11]
+	mi := &file_pdpb_pd_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1312,7 +1542,7 @@ func (x *EndProof) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndProof.ProtoReflect.Descriptor instead.
 func (*EndProof) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{11}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *EndProof) GetParent() uint64 {
@@ -1365,7 +1595,7 @@ type FollowerProgress struct {
 
 func (x *FollowerProgress) Reset() {
 	*x = FollowerProgress{}
-	mi := &file_pdpb_pd_proto_msgTypes[12]
+	mi := &file_pdpb_pd_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1377,7 +1607,7 @@ func (x *FollowerProgress) String() string {
 func (*FollowerProgress) ProtoMessage() {}
 
 func (x *FollowerProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[12]
+	mi := &file_pdpb_pd_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1390,7 +1620,7 @@ func (x *FollowerProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowerProgress.ProtoReflect.Descriptor instead.
 func (*FollowerProgress) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{12}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *FollowerProgress) GetPeer() uint64 {
@@ -1447,7 +1677,7 @@ type SealReport struct {
 
 func (x *SealReport) Reset() {
 	*x = SealReport{}
-	mi := &file_pdpb_pd_proto_msgTypes[13]
+	mi := &file_pdpb_pd_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1459,7 +1689,7 @@ func (x *SealReport) String() string {
 func (*SealReport) ProtoMessage() {}
 
 func (x *SealReport) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[13]
+	mi := &file_pdpb_pd_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1472,7 +1702,7 @@ func (x *SealReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealReport.ProtoReflect.Descriptor instead.
 func (*SealReport) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{13}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *SealReport) GetGeneration() uint32 {
@@ -1551,7 +1781,7 @@ type SnapshotProgress struct {
 
 func (x *SnapshotProgress) Reset() {
 	*x = SnapshotProgress{}
-	mi := &file_pdpb_pd_proto_msgTypes[14]
+	mi := &file_pdpb_pd_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1563,7 +1793,7 @@ func (x *SnapshotProgress) String() string {
 func (*SnapshotProgress) ProtoMessage() {}
 
 func (x *SnapshotProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[14]
+	mi := &file_pdpb_pd_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1576,7 +1806,7 @@ func (x *SnapshotProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotProgress.ProtoReflect.Descriptor instead.
 func (*SnapshotProgress) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{14}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *SnapshotProgress) GetPeer() uint64 {
@@ -1628,7 +1858,7 @@ type StoreStats struct {
 
 func (x *StoreStats) Reset() {
 	*x = StoreStats{}
-	mi := &file_pdpb_pd_proto_msgTypes[15]
+	mi := &file_pdpb_pd_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1640,7 +1870,7 @@ func (x *StoreStats) String() string {
 func (*StoreStats) ProtoMessage() {}
 
 func (x *StoreStats) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[15]
+	mi := &file_pdpb_pd_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1653,7 +1883,7 @@ func (x *StoreStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreStats.ProtoReflect.Descriptor instead.
 func (*StoreStats) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{15}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *StoreStats) GetCapacityBytes() uint64 {
@@ -1764,7 +1994,7 @@ type BrokenLink struct {
 
 func (x *BrokenLink) Reset() {
 	*x = BrokenLink{}
-	mi := &file_pdpb_pd_proto_msgTypes[16]
+	mi := &file_pdpb_pd_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1776,7 +2006,7 @@ func (x *BrokenLink) String() string {
 func (*BrokenLink) ProtoMessage() {}
 
 func (x *BrokenLink) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[16]
+	mi := &file_pdpb_pd_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1789,7 +2019,7 @@ func (x *BrokenLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BrokenLink.ProtoReflect.Descriptor instead.
 func (*BrokenLink) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{16}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *BrokenLink) GetStore() uint64 {
@@ -1840,7 +2070,7 @@ type StoreProblem struct {
 
 func (x *StoreProblem) Reset() {
 	*x = StoreProblem{}
-	mi := &file_pdpb_pd_proto_msgTypes[17]
+	mi := &file_pdpb_pd_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1852,7 +2082,7 @@ func (x *StoreProblem) String() string {
 func (*StoreProblem) ProtoMessage() {}
 
 func (x *StoreProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[17]
+	mi := &file_pdpb_pd_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1865,7 +2095,7 @@ func (x *StoreProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreProblem.ProtoReflect.Descriptor instead.
 func (*StoreProblem) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{17}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *StoreProblem) GetKind() string {
@@ -1908,7 +2138,7 @@ type StoreReport struct {
 
 func (x *StoreReport) Reset() {
 	*x = StoreReport{}
-	mi := &file_pdpb_pd_proto_msgTypes[18]
+	mi := &file_pdpb_pd_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1920,7 +2150,7 @@ func (x *StoreReport) String() string {
 func (*StoreReport) ProtoMessage() {}
 
 func (x *StoreReport) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[18]
+	mi := &file_pdpb_pd_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1933,7 +2163,7 @@ func (x *StoreReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreReport.ProtoReflect.Descriptor instead.
 func (*StoreReport) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{18}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *StoreReport) GetIdentity() *RegisterRequest {
@@ -1998,7 +2228,7 @@ type Orders struct {
 
 func (x *Orders) Reset() {
 	*x = Orders{}
-	mi := &file_pdpb_pd_proto_msgTypes[19]
+	mi := &file_pdpb_pd_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2010,7 +2240,7 @@ func (x *Orders) String() string {
 func (*Orders) ProtoMessage() {}
 
 func (x *Orders) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[19]
+	mi := &file_pdpb_pd_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2023,7 +2253,7 @@ func (x *Orders) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Orders.ProtoReflect.Descriptor instead.
 func (*Orders) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{19}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Orders) GetOrders() []*Order {
@@ -2094,7 +2324,7 @@ type Order struct {
 
 func (x *Order) Reset() {
 	*x = Order{}
-	mi := &file_pdpb_pd_proto_msgTypes[20]
+	mi := &file_pdpb_pd_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2106,7 +2336,7 @@ func (x *Order) String() string {
 func (*Order) ProtoMessage() {}
 
 func (x *Order) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[20]
+	mi := &file_pdpb_pd_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2119,7 +2349,7 @@ func (x *Order) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Order.ProtoReflect.Descriptor instead.
 func (*Order) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{20}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Order) GetShard() *metapb.Shard {
@@ -2372,7 +2602,7 @@ type Reserve struct {
 
 func (x *Reserve) Reset() {
 	*x = Reserve{}
-	mi := &file_pdpb_pd_proto_msgTypes[21]
+	mi := &file_pdpb_pd_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2384,7 +2614,7 @@ func (x *Reserve) String() string {
 func (*Reserve) ProtoMessage() {}
 
 func (x *Reserve) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[21]
+	mi := &file_pdpb_pd_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2397,7 +2627,7 @@ func (x *Reserve) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reserve.ProtoReflect.Descriptor instead.
 func (*Reserve) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{21}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{25}
 }
 
 type Form struct {
@@ -2408,7 +2638,7 @@ type Form struct {
 
 func (x *Form) Reset() {
 	*x = Form{}
-	mi := &file_pdpb_pd_proto_msgTypes[22]
+	mi := &file_pdpb_pd_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2420,7 +2650,7 @@ func (x *Form) String() string {
 func (*Form) ProtoMessage() {}
 
 func (x *Form) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[22]
+	mi := &file_pdpb_pd_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2433,7 +2663,7 @@ func (x *Form) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Form.ProtoReflect.Descriptor instead.
 func (*Form) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{22}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{26}
 }
 
 type Create struct {
@@ -2444,7 +2674,7 @@ type Create struct {
 
 func (x *Create) Reset() {
 	*x = Create{}
-	mi := &file_pdpb_pd_proto_msgTypes[23]
+	mi := &file_pdpb_pd_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2456,7 +2686,7 @@ func (x *Create) String() string {
 func (*Create) ProtoMessage() {}
 
 func (x *Create) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[23]
+	mi := &file_pdpb_pd_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2469,7 +2699,7 @@ func (x *Create) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Create.ProtoReflect.Descriptor instead.
 func (*Create) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{23}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{27}
 }
 
 // Change is an atomic membership change. With several parts it goes through a joint
@@ -2488,7 +2718,7 @@ type Change struct {
 
 func (x *Change) Reset() {
 	*x = Change{}
-	mi := &file_pdpb_pd_proto_msgTypes[24]
+	mi := &file_pdpb_pd_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2500,7 +2730,7 @@ func (x *Change) String() string {
 func (*Change) ProtoMessage() {}
 
 func (x *Change) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[24]
+	mi := &file_pdpb_pd_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2513,7 +2743,7 @@ func (x *Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change.ProtoReflect.Descriptor instead.
 func (*Change) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{24}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Change) GetConfIndex() uint64 {
@@ -2547,7 +2777,7 @@ type PeerChange struct {
 
 func (x *PeerChange) Reset() {
 	*x = PeerChange{}
-	mi := &file_pdpb_pd_proto_msgTypes[25]
+	mi := &file_pdpb_pd_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2559,7 +2789,7 @@ func (x *PeerChange) String() string {
 func (*PeerChange) ProtoMessage() {}
 
 func (x *PeerChange) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[25]
+	mi := &file_pdpb_pd_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2572,7 +2802,7 @@ func (x *PeerChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerChange.ProtoReflect.Descriptor instead.
 func (*PeerChange) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{25}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *PeerChange) GetKind() PeerChangeKind {
@@ -2598,7 +2828,7 @@ type RaiseFence struct {
 
 func (x *RaiseFence) Reset() {
 	*x = RaiseFence{}
-	mi := &file_pdpb_pd_proto_msgTypes[26]
+	mi := &file_pdpb_pd_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2610,7 +2840,7 @@ func (x *RaiseFence) String() string {
 func (*RaiseFence) ProtoMessage() {}
 
 func (x *RaiseFence) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[26]
+	mi := &file_pdpb_pd_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2623,7 +2853,7 @@ func (x *RaiseFence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseFence.ProtoReflect.Descriptor instead.
 func (*RaiseFence) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{26}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *RaiseFence) GetFence() *metapb.Fence {
@@ -2645,7 +2875,7 @@ type Transfer struct {
 
 func (x *Transfer) Reset() {
 	*x = Transfer{}
-	mi := &file_pdpb_pd_proto_msgTypes[27]
+	mi := &file_pdpb_pd_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2657,7 +2887,7 @@ func (x *Transfer) String() string {
 func (*Transfer) ProtoMessage() {}
 
 func (x *Transfer) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[27]
+	mi := &file_pdpb_pd_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2670,7 +2900,7 @@ func (x *Transfer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Transfer.ProtoReflect.Descriptor instead.
 func (*Transfer) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{27}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Transfer) GetTo() uint64 {
@@ -2698,7 +2928,7 @@ type Admit struct {
 
 func (x *Admit) Reset() {
 	*x = Admit{}
-	mi := &file_pdpb_pd_proto_msgTypes[28]
+	mi := &file_pdpb_pd_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2710,7 +2940,7 @@ func (x *Admit) String() string {
 func (*Admit) ProtoMessage() {}
 
 func (x *Admit) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[28]
+	mi := &file_pdpb_pd_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2723,7 +2953,7 @@ func (x *Admit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Admit.ProtoReflect.Descriptor instead.
 func (*Admit) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{28}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Admit) GetPeer() uint64 {
@@ -2743,7 +2973,7 @@ type Discard struct {
 
 func (x *Discard) Reset() {
 	*x = Discard{}
-	mi := &file_pdpb_pd_proto_msgTypes[29]
+	mi := &file_pdpb_pd_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2755,7 +2985,7 @@ func (x *Discard) String() string {
 func (*Discard) ProtoMessage() {}
 
 func (x *Discard) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[29]
+	mi := &file_pdpb_pd_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2768,7 +2998,7 @@ func (x *Discard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Discard.ProtoReflect.Descriptor instead.
 func (*Discard) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{29}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Discard) GetPeer() uint64 {
@@ -2788,7 +3018,7 @@ type Seal struct {
 
 func (x *Seal) Reset() {
 	*x = Seal{}
-	mi := &file_pdpb_pd_proto_msgTypes[30]
+	mi := &file_pdpb_pd_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2800,7 +3030,7 @@ func (x *Seal) String() string {
 func (*Seal) ProtoMessage() {}
 
 func (x *Seal) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[30]
+	mi := &file_pdpb_pd_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2813,7 +3043,7 @@ func (x *Seal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Seal.ProtoReflect.Descriptor instead.
 func (*Seal) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{30}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Seal) GetGeneration() uint32 {
@@ -2839,7 +3069,7 @@ type Unseal struct {
 
 func (x *Unseal) Reset() {
 	*x = Unseal{}
-	mi := &file_pdpb_pd_proto_msgTypes[31]
+	mi := &file_pdpb_pd_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2851,7 +3081,7 @@ func (x *Unseal) String() string {
 func (*Unseal) ProtoMessage() {}
 
 func (x *Unseal) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[31]
+	mi := &file_pdpb_pd_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2864,7 +3094,7 @@ func (x *Unseal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unseal.ProtoReflect.Descriptor instead.
 func (*Unseal) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{31}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Unseal) GetAttempt() uint64 {
@@ -2882,7 +3112,7 @@ type PrepareSplit struct {
 
 func (x *PrepareSplit) Reset() {
 	*x = PrepareSplit{}
-	mi := &file_pdpb_pd_proto_msgTypes[32]
+	mi := &file_pdpb_pd_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2894,7 +3124,7 @@ func (x *PrepareSplit) String() string {
 func (*PrepareSplit) ProtoMessage() {}
 
 func (x *PrepareSplit) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[32]
+	mi := &file_pdpb_pd_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2907,7 +3137,7 @@ func (x *PrepareSplit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrepareSplit.ProtoReflect.Descriptor instead.
 func (*PrepareSplit) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{32}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{36}
 }
 
 // Mark has no effect if the applied configuration is another one, or if the shard's fence is above
@@ -2921,7 +3151,7 @@ type Mark struct {
 
 func (x *Mark) Reset() {
 	*x = Mark{}
-	mi := &file_pdpb_pd_proto_msgTypes[33]
+	mi := &file_pdpb_pd_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2933,7 +3163,7 @@ func (x *Mark) String() string {
 func (*Mark) ProtoMessage() {}
 
 func (x *Mark) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[33]
+	mi := &file_pdpb_pd_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2946,7 +3176,7 @@ func (x *Mark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mark.ProtoReflect.Descriptor instead.
 func (*Mark) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{33}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Mark) GetConfIndex() uint64 {
@@ -2966,7 +3196,7 @@ type EndShard struct {
 
 func (x *EndShard) Reset() {
 	*x = EndShard{}
-	mi := &file_pdpb_pd_proto_msgTypes[34]
+	mi := &file_pdpb_pd_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2978,7 +3208,7 @@ func (x *EndShard) String() string {
 func (*EndShard) ProtoMessage() {}
 
 func (x *EndShard) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[34]
+	mi := &file_pdpb_pd_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2991,7 +3221,7 @@ func (x *EndShard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndShard.ProtoReflect.Descriptor instead.
 func (*EndShard) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{34}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *EndShard) GetConfIndex() uint64 {
@@ -3010,7 +3240,7 @@ type CopyParent struct {
 
 func (x *CopyParent) Reset() {
 	*x = CopyParent{}
-	mi := &file_pdpb_pd_proto_msgTypes[35]
+	mi := &file_pdpb_pd_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3022,7 +3252,7 @@ func (x *CopyParent) String() string {
 func (*CopyParent) ProtoMessage() {}
 
 func (x *CopyParent) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[35]
+	mi := &file_pdpb_pd_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3035,7 +3265,7 @@ func (x *CopyParent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyParent.ProtoReflect.Descriptor instead.
 func (*CopyParent) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{35}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{39}
 }
 
 // RouteVersion orders the states of the route table. After a change of revision only a full
@@ -3050,7 +3280,7 @@ type RouteVersion struct {
 
 func (x *RouteVersion) Reset() {
 	*x = RouteVersion{}
-	mi := &file_pdpb_pd_proto_msgTypes[36]
+	mi := &file_pdpb_pd_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3062,7 +3292,7 @@ func (x *RouteVersion) String() string {
 func (*RouteVersion) ProtoMessage() {}
 
 func (x *RouteVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[36]
+	mi := &file_pdpb_pd_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3075,7 +3305,7 @@ func (x *RouteVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RouteVersion.ProtoReflect.Descriptor instead.
 func (*RouteVersion) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{36}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *RouteVersion) GetRevision() uint64 {
@@ -3107,7 +3337,7 @@ type Route struct {
 
 func (x *Route) Reset() {
 	*x = Route{}
-	mi := &file_pdpb_pd_proto_msgTypes[37]
+	mi := &file_pdpb_pd_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3119,7 +3349,7 @@ func (x *Route) String() string {
 func (*Route) ProtoMessage() {}
 
 func (x *Route) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[37]
+	mi := &file_pdpb_pd_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3132,7 +3362,7 @@ func (x *Route) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Route.ProtoReflect.Descriptor instead.
 func (*Route) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{37}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Route) GetShard() uint64 {
@@ -3190,7 +3420,7 @@ type WatchRoutesRequest struct {
 
 func (x *WatchRoutesRequest) Reset() {
 	*x = WatchRoutesRequest{}
-	mi := &file_pdpb_pd_proto_msgTypes[38]
+	mi := &file_pdpb_pd_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3202,7 +3432,7 @@ func (x *WatchRoutesRequest) String() string {
 func (*WatchRoutesRequest) ProtoMessage() {}
 
 func (x *WatchRoutesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[38]
+	mi := &file_pdpb_pd_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3215,7 +3445,7 @@ func (x *WatchRoutesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRoutesRequest.ProtoReflect.Descriptor instead.
 func (*WatchRoutesRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{38}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *WatchRoutesRequest) GetFrom() *RouteVersion {
@@ -3261,7 +3491,7 @@ type RouteUpdate struct {
 
 func (x *RouteUpdate) Reset() {
 	*x = RouteUpdate{}
-	mi := &file_pdpb_pd_proto_msgTypes[39]
+	mi := &file_pdpb_pd_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3273,7 +3503,7 @@ func (x *RouteUpdate) String() string {
 func (*RouteUpdate) ProtoMessage() {}
 
 func (x *RouteUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[39]
+	mi := &file_pdpb_pd_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3286,7 +3516,7 @@ func (x *RouteUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RouteUpdate.ProtoReflect.Descriptor instead.
 func (*RouteUpdate) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{39}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *RouteUpdate) GetVersion() *RouteVersion {
@@ -3374,7 +3604,7 @@ type RouterReport struct {
 
 func (x *RouterReport) Reset() {
 	*x = RouterReport{}
-	mi := &file_pdpb_pd_proto_msgTypes[40]
+	mi := &file_pdpb_pd_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3386,7 +3616,7 @@ func (x *RouterReport) String() string {
 func (*RouterReport) ProtoMessage() {}
 
 func (x *RouterReport) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[40]
+	mi := &file_pdpb_pd_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3399,7 +3629,7 @@ func (x *RouterReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RouterReport.ProtoReflect.Descriptor instead.
 func (*RouterReport) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{40}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *RouterReport) GetGrpcAddr() string {
@@ -3489,7 +3719,7 @@ type RouterState struct {
 
 func (x *RouterState) Reset() {
 	*x = RouterState{}
-	mi := &file_pdpb_pd_proto_msgTypes[41]
+	mi := &file_pdpb_pd_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3501,7 +3731,7 @@ func (x *RouterState) String() string {
 func (*RouterState) ProtoMessage() {}
 
 func (x *RouterState) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[41]
+	mi := &file_pdpb_pd_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3514,7 +3744,7 @@ func (x *RouterState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RouterState.ProtoReflect.Descriptor instead.
 func (*RouterState) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{41}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *RouterState) GetInstance() string {
@@ -3586,7 +3816,7 @@ type ObservedMode struct {
 
 func (x *ObservedMode) Reset() {
 	*x = ObservedMode{}
-	mi := &file_pdpb_pd_proto_msgTypes[42]
+	mi := &file_pdpb_pd_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3598,7 +3828,7 @@ func (x *ObservedMode) String() string {
 func (*ObservedMode) ProtoMessage() {}
 
 func (x *ObservedMode) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[42]
+	mi := &file_pdpb_pd_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3611,7 +3841,7 @@ func (x *ObservedMode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObservedMode.ProtoReflect.Descriptor instead.
 func (*ObservedMode) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{42}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ObservedMode) GetName() string {
@@ -3638,7 +3868,7 @@ type RouterAck struct {
 
 func (x *RouterAck) Reset() {
 	*x = RouterAck{}
-	mi := &file_pdpb_pd_proto_msgTypes[43]
+	mi := &file_pdpb_pd_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3650,7 +3880,7 @@ func (x *RouterAck) String() string {
 func (*RouterAck) ProtoMessage() {}
 
 func (x *RouterAck) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[43]
+	mi := &file_pdpb_pd_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3663,7 +3893,7 @@ func (x *RouterAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RouterAck.ProtoReflect.Descriptor instead.
 func (*RouterAck) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{43}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *RouterAck) GetWantsState() bool {
@@ -3681,7 +3911,7 @@ type ClusterStatusRequest struct {
 
 func (x *ClusterStatusRequest) Reset() {
 	*x = ClusterStatusRequest{}
-	mi := &file_pdpb_pd_proto_msgTypes[44]
+	mi := &file_pdpb_pd_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3693,7 +3923,7 @@ func (x *ClusterStatusRequest) String() string {
 func (*ClusterStatusRequest) ProtoMessage() {}
 
 func (x *ClusterStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[44]
+	mi := &file_pdpb_pd_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3706,7 +3936,7 @@ func (x *ClusterStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatusRequest.ProtoReflect.Descriptor instead.
 func (*ClusterStatusRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{44}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{48}
 }
 
 type ClusterStatusResponse struct {
@@ -3748,7 +3978,7 @@ type ClusterStatusResponse struct {
 
 func (x *ClusterStatusResponse) Reset() {
 	*x = ClusterStatusResponse{}
-	mi := &file_pdpb_pd_proto_msgTypes[45]
+	mi := &file_pdpb_pd_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3760,7 +3990,7 @@ func (x *ClusterStatusResponse) String() string {
 func (*ClusterStatusResponse) ProtoMessage() {}
 
 func (x *ClusterStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[45]
+	mi := &file_pdpb_pd_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3773,7 +4003,7 @@ func (x *ClusterStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatusResponse.ProtoReflect.Descriptor instead.
 func (*ClusterStatusResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{45}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ClusterStatusResponse) GetCluster() uint64 {
@@ -3939,7 +4169,7 @@ type Finding struct {
 
 func (x *Finding) Reset() {
 	*x = Finding{}
-	mi := &file_pdpb_pd_proto_msgTypes[46]
+	mi := &file_pdpb_pd_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3951,7 +4181,7 @@ func (x *Finding) String() string {
 func (*Finding) ProtoMessage() {}
 
 func (x *Finding) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[46]
+	mi := &file_pdpb_pd_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3964,7 +4194,7 @@ func (x *Finding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Finding.ProtoReflect.Descriptor instead.
 func (*Finding) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{46}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Finding) GetWhat() string {
@@ -4031,7 +4261,7 @@ type ListStoresRequest struct {
 
 func (x *ListStoresRequest) Reset() {
 	*x = ListStoresRequest{}
-	mi := &file_pdpb_pd_proto_msgTypes[47]
+	mi := &file_pdpb_pd_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4043,7 +4273,7 @@ func (x *ListStoresRequest) String() string {
 func (*ListStoresRequest) ProtoMessage() {}
 
 func (x *ListStoresRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[47]
+	mi := &file_pdpb_pd_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4056,7 +4286,7 @@ func (x *ListStoresRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListStoresRequest.ProtoReflect.Descriptor instead.
 func (*ListStoresRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{47}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{51}
 }
 
 type ListStoresResponse struct {
@@ -4068,7 +4298,7 @@ type ListStoresResponse struct {
 
 func (x *ListStoresResponse) Reset() {
 	*x = ListStoresResponse{}
-	mi := &file_pdpb_pd_proto_msgTypes[48]
+	mi := &file_pdpb_pd_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4080,7 +4310,7 @@ func (x *ListStoresResponse) String() string {
 func (*ListStoresResponse) ProtoMessage() {}
 
 func (x *ListStoresResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[48]
+	mi := &file_pdpb_pd_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4093,7 +4323,7 @@ func (x *ListStoresResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListStoresResponse.ProtoReflect.Descriptor instead.
 func (*ListStoresResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{48}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ListStoresResponse) GetStores() []*StoreStatus {
@@ -4116,7 +4346,7 @@ type StoreStatus struct {
 
 func (x *StoreStatus) Reset() {
 	*x = StoreStatus{}
-	mi := &file_pdpb_pd_proto_msgTypes[49]
+	mi := &file_pdpb_pd_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4128,7 +4358,7 @@ func (x *StoreStatus) String() string {
 func (*StoreStatus) ProtoMessage() {}
 
 func (x *StoreStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[49]
+	mi := &file_pdpb_pd_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4141,7 +4371,7 @@ func (x *StoreStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreStatus.ProtoReflect.Descriptor instead.
 func (*StoreStatus) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{49}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *StoreStatus) GetStore() *metapb.Store {
@@ -4190,7 +4420,7 @@ type ListShardsRequest struct {
 
 func (x *ListShardsRequest) Reset() {
 	*x = ListShardsRequest{}
-	mi := &file_pdpb_pd_proto_msgTypes[50]
+	mi := &file_pdpb_pd_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4202,7 +4432,7 @@ func (x *ListShardsRequest) String() string {
 func (*ListShardsRequest) ProtoMessage() {}
 
 func (x *ListShardsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[50]
+	mi := &file_pdpb_pd_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4215,7 +4445,7 @@ func (x *ListShardsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListShardsRequest.ProtoReflect.Descriptor instead.
 func (*ListShardsRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{50}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ListShardsRequest) GetShards() []uint64 {
@@ -4234,7 +4464,7 @@ type ListShardsResponse struct {
 
 func (x *ListShardsResponse) Reset() {
 	*x = ListShardsResponse{}
-	mi := &file_pdpb_pd_proto_msgTypes[51]
+	mi := &file_pdpb_pd_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4246,7 +4476,7 @@ func (x *ListShardsResponse) String() string {
 func (*ListShardsResponse) ProtoMessage() {}
 
 func (x *ListShardsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[51]
+	mi := &file_pdpb_pd_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4259,7 +4489,7 @@ func (x *ListShardsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListShardsResponse.ProtoReflect.Descriptor instead.
 func (*ListShardsResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{51}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ListShardsResponse) GetShards() []*ShardStatus {
@@ -4285,7 +4515,7 @@ type ShardStatus struct {
 
 func (x *ShardStatus) Reset() {
 	*x = ShardStatus{}
-	mi := &file_pdpb_pd_proto_msgTypes[52]
+	mi := &file_pdpb_pd_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4297,7 +4527,7 @@ func (x *ShardStatus) String() string {
 func (*ShardStatus) ProtoMessage() {}
 
 func (x *ShardStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[52]
+	mi := &file_pdpb_pd_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4310,7 +4540,7 @@ func (x *ShardStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardStatus.ProtoReflect.Descriptor instead.
 func (*ShardStatus) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{52}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ShardStatus) GetShard() *metapb.Shard {
@@ -4365,7 +4595,7 @@ type SplitProgress struct {
 
 func (x *SplitProgress) Reset() {
 	*x = SplitProgress{}
-	mi := &file_pdpb_pd_proto_msgTypes[53]
+	mi := &file_pdpb_pd_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4377,7 +4607,7 @@ func (x *SplitProgress) String() string {
 func (*SplitProgress) ProtoMessage() {}
 
 func (x *SplitProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[53]
+	mi := &file_pdpb_pd_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4390,7 +4620,7 @@ func (x *SplitProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitProgress.ProtoReflect.Descriptor instead.
 func (*SplitProgress) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{53}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *SplitProgress) GetSteps() []string {
@@ -4453,7 +4683,7 @@ type ReplicaStatus struct {
 
 func (x *ReplicaStatus) Reset() {
 	*x = ReplicaStatus{}
-	mi := &file_pdpb_pd_proto_msgTypes[54]
+	mi := &file_pdpb_pd_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4465,7 +4695,7 @@ func (x *ReplicaStatus) String() string {
 func (*ReplicaStatus) ProtoMessage() {}
 
 func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[54]
+	mi := &file_pdpb_pd_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4478,7 +4708,7 @@ func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaStatus.ProtoReflect.Descriptor instead.
 func (*ReplicaStatus) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{54}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ReplicaStatus) GetStore() uint64 {
@@ -4519,7 +4749,7 @@ type RecoverShardRequest struct {
 
 func (x *RecoverShardRequest) Reset() {
 	*x = RecoverShardRequest{}
-	mi := &file_pdpb_pd_proto_msgTypes[55]
+	mi := &file_pdpb_pd_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4531,7 +4761,7 @@ func (x *RecoverShardRequest) String() string {
 func (*RecoverShardRequest) ProtoMessage() {}
 
 func (x *RecoverShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[55]
+	mi := &file_pdpb_pd_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4544,7 +4774,7 @@ func (x *RecoverShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverShardRequest.ProtoReflect.Descriptor instead.
 func (*RecoverShardRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{55}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *RecoverShardRequest) GetShard() uint64 {
@@ -4601,7 +4831,7 @@ type RecoverShardResponse struct {
 
 func (x *RecoverShardResponse) Reset() {
 	*x = RecoverShardResponse{}
-	mi := &file_pdpb_pd_proto_msgTypes[56]
+	mi := &file_pdpb_pd_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4613,7 +4843,7 @@ func (x *RecoverShardResponse) String() string {
 func (*RecoverShardResponse) ProtoMessage() {}
 
 func (x *RecoverShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[56]
+	mi := &file_pdpb_pd_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4626,7 +4856,7 @@ func (x *RecoverShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverShardResponse.ProtoReflect.Descriptor instead.
 func (*RecoverShardResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{56}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *RecoverShardResponse) GetShard() uint64 {
@@ -4696,7 +4926,7 @@ type LevelStatus struct {
 
 func (x *LevelStatus) Reset() {
 	*x = LevelStatus{}
-	mi := &file_pdpb_pd_proto_msgTypes[57]
+	mi := &file_pdpb_pd_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4708,7 +4938,7 @@ func (x *LevelStatus) String() string {
 func (*LevelStatus) ProtoMessage() {}
 
 func (x *LevelStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[57]
+	mi := &file_pdpb_pd_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4721,7 +4951,7 @@ func (x *LevelStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LevelStatus.ProtoReflect.Descriptor instead.
 func (*LevelStatus) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{57}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *LevelStatus) GetLevel() uint32 {
@@ -4784,7 +5014,7 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\n" +
 	"durability\x18\x04 \x01(\v2\x1b.miruvor.meta.v1.DurabilityR\n" +
 	"durability\x12,\n" +
-	"\x05reads\x18\x05 \x01(\v2\x16.miruvor.meta.v1.ReadsR\x05reads\"\xa0\x03\n" +
+	"\x05reads\x18\x05 \x01(\v2\x16.miruvor.meta.v1.ReadsR\x05reads\"\xbc\x03\n" +
 	"\x0fRegisterRequest\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\x04R\acluster\x12\x14\n" +
 	"\x05store\x18\x02 \x01(\x04R\x05store\x12!\n" +
@@ -4795,15 +5025,28 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\fmetrics_addr\x18\a \x01(\tR\vmetricsAddr\x12B\n" +
 	"\x06labels\x18\b \x03(\v2*.miruvor.pd.v1.RegisterRequest.LabelsEntryR\x06labels\x127\n" +
 	"\tancestors\x18\t \x03(\v2\x19.miruvor.meta.v1.BootMarkR\tancestors\x12!\n" +
-	"\fnewest_level\x18\x1e \x01(\rR\vnewestLevel\x1a9\n" +
+	"\fnewest_level\x18\x1e \x01(\rR\vnewestLevel\x12\x1a\n" +
+	"\breplaces\x18/ \x01(\x04R\breplaces\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xae\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x8e\x01\n" +
+	"\x13ReplaceStoreRequest\x12\x14\n" +
+	"\x05store\x18\x01 \x01(\x04R\x05store\x12!\n" +
+	"\fdirectory_id\x18\x02 \x01(\tR\vdirectoryId\x12\x12\n" +
+	"\x04addr\x18\x03 \x01(\tR\x04addr\x12\x14\n" +
+	"\x05nonce\x18\x04 \x01(\x04R\x05nonce\x12\x14\n" +
+	"\x05cause\x18\x05 \x01(\tR\x05cause\"2\n" +
+	"\x14ReplaceStoreResponse\x12\x1a\n" +
+	"\bobstacle\x18\x01 \x01(\tR\bobstacle\"+\n" +
+	"\x13CheckRebuiltRequest\x12\x14\n" +
+	"\x05store\x18\x01 \x01(\x04R\x05store\"0\n" +
+	"\x14CheckRebuiltResponse\x12\x18\n" +
+	"\arebuilt\x18\x01 \x01(\bR\arebuilt\"\xae\x01\n" +
 	"\x10RegisterResponse\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\x04R\acluster\x12\x14\n" +
 	"\x05store\x18\x02 \x01(\x04R\x05store\x12:\n" +
 	"\bsettings\x18\x03 \x01(\v2\x1e.miruvor.pd.v1.ClusterSettingsR\bsettings\x12.\n" +
-	"\x06stores\x18\x04 \x03(\v2\x16.miruvor.meta.v1.StoreR\x06stores\"\xe0\b\n" +
+	"\x06stores\x18\x04 \x03(\v2\x16.miruvor.meta.v1.StoreR\x06stores\"\xff\b\n" +
 	"\rReplicaReport\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12\x12\n" +
 	"\x04peer\x18\x02 \x01(\x04R\x04peer\x121\n" +
@@ -4824,7 +5067,9 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\x0eneeds_snapshot\x18\x0f \x03(\x04R\rneedsSnapshot\x129\n" +
 	"\asending\x18\x14 \x03(\v2\x1f.miruvor.pd.v1.SnapshotProgressR\asending\x12=\n" +
 	"\treceiving\x18\x15 \x01(\v2\x1f.miruvor.pd.v1.SnapshotProgressR\treceiving\x12\x18\n" +
-	"\adurable\x18\x1e \x01(\x04R\adurable\x12,\n" +
+	"\adurable\x18\x1e \x01(\x04R\adurable\x12\x1d\n" +
+	"\n" +
+	"last_index\x18/ \x01(\x04R\tlastIndex\x12,\n" +
 	"\x05fence\x18\x1f \x01(\v2\x16.miruvor.meta.v1.FenceR\x05fence\x12=\n" +
 	"\tfollowers\x18  \x03(\v2\x1f.miruvor.pd.v1.FollowerProgressR\tfollowers\x12\x1a\n" +
 	"\bdeparted\x18! \x03(\x04R\bdeparted\x12!\n" +
@@ -5166,10 +5411,12 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\x1cPEER_CHANGE_KIND_UNSPECIFIED\x10\x00\x12\x1e\n" +
 	"\x1aPEER_CHANGE_KIND_ADD_VOTER\x10\x01\x12 \n" +
 	"\x1cPEER_CHANGE_KIND_ADD_LEARNER\x10\x02\x12\x1b\n" +
-	"\x17PEER_CHANGE_KIND_REMOVE\x10\x032\xd8\x05\n" +
+	"\x17PEER_CHANGE_KIND_REMOVE\x10\x032\x8a\a\n" +
 	"\x02PD\x12K\n" +
 	"\bDiscover\x12\x1e.miruvor.pd.v1.DiscoverRequest\x1a\x1f.miruvor.pd.v1.DiscoverResponse\x12K\n" +
-	"\bRegister\x12\x1e.miruvor.pd.v1.RegisterRequest\x1a\x1f.miruvor.pd.v1.RegisterResponse\x12B\n" +
+	"\bRegister\x12\x1e.miruvor.pd.v1.RegisterRequest\x1a\x1f.miruvor.pd.v1.RegisterResponse\x12W\n" +
+	"\fReplaceStore\x12\".miruvor.pd.v1.ReplaceStoreRequest\x1a#.miruvor.pd.v1.ReplaceStoreResponse\x12W\n" +
+	"\fCheckRebuilt\x12\".miruvor.pd.v1.CheckRebuiltRequest\x1a#.miruvor.pd.v1.CheckRebuiltResponse\x12B\n" +
 	"\tHeartbeat\x12\x1a.miruvor.pd.v1.StoreReport\x1a\x15.miruvor.pd.v1.Orders(\x010\x01\x12N\n" +
 	"\vWatchRoutes\x12!.miruvor.pd.v1.WatchRoutesRequest\x1a\x1a.miruvor.pd.v1.RouteUpdate0\x01\x12I\n" +
 	"\fAttachRouter\x12\x1b.miruvor.pd.v1.RouterReport\x1a\x18.miruvor.pd.v1.RouterAck(\x010\x01\x12Z\n" +
@@ -5195,7 +5442,7 @@ func file_pdpb_pd_proto_rawDescGZIP() []byte {
 }
 
 var file_pdpb_pd_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_pdpb_pd_proto_msgTypes = make([]protoimpl.MessageInfo, 59)
+var file_pdpb_pd_proto_msgTypes = make([]protoimpl.MessageInfo, 63)
 var file_pdpb_pd_proto_goTypes = []any{
 	(ReplicaState)(0),             // 0: miruvor.pd.v1.ReplicaState
 	(SplitStage)(0),               // 1: miruvor.pd.v1.SplitStage
@@ -5206,173 +5453,181 @@ var file_pdpb_pd_proto_goTypes = []any{
 	(*LeaderHint)(nil),            // 6: miruvor.pd.v1.LeaderHint
 	(*ClusterSettings)(nil),       // 7: miruvor.pd.v1.ClusterSettings
 	(*RegisterRequest)(nil),       // 8: miruvor.pd.v1.RegisterRequest
-	(*RegisterResponse)(nil),      // 9: miruvor.pd.v1.RegisterResponse
-	(*ReplicaReport)(nil),         // 10: miruvor.pd.v1.ReplicaReport
-	(*TxnReport)(nil),             // 11: miruvor.pd.v1.TxnReport
-	(*SplitReport)(nil),           // 12: miruvor.pd.v1.SplitReport
-	(*CopySummary)(nil),           // 13: miruvor.pd.v1.CopySummary
-	(*EndProof)(nil),              // 14: miruvor.pd.v1.EndProof
-	(*FollowerProgress)(nil),      // 15: miruvor.pd.v1.FollowerProgress
-	(*SealReport)(nil),            // 16: miruvor.pd.v1.SealReport
-	(*SnapshotProgress)(nil),      // 17: miruvor.pd.v1.SnapshotProgress
-	(*StoreStats)(nil),            // 18: miruvor.pd.v1.StoreStats
-	(*BrokenLink)(nil),            // 19: miruvor.pd.v1.BrokenLink
-	(*StoreProblem)(nil),          // 20: miruvor.pd.v1.StoreProblem
-	(*StoreReport)(nil),           // 21: miruvor.pd.v1.StoreReport
-	(*Orders)(nil),                // 22: miruvor.pd.v1.Orders
-	(*Order)(nil),                 // 23: miruvor.pd.v1.Order
-	(*Reserve)(nil),               // 24: miruvor.pd.v1.Reserve
-	(*Form)(nil),                  // 25: miruvor.pd.v1.Form
-	(*Create)(nil),                // 26: miruvor.pd.v1.Create
-	(*Change)(nil),                // 27: miruvor.pd.v1.Change
-	(*PeerChange)(nil),            // 28: miruvor.pd.v1.PeerChange
-	(*RaiseFence)(nil),            // 29: miruvor.pd.v1.RaiseFence
-	(*Transfer)(nil),              // 30: miruvor.pd.v1.Transfer
-	(*Admit)(nil),                 // 31: miruvor.pd.v1.Admit
-	(*Discard)(nil),               // 32: miruvor.pd.v1.Discard
-	(*Seal)(nil),                  // 33: miruvor.pd.v1.Seal
-	(*Unseal)(nil),                // 34: miruvor.pd.v1.Unseal
-	(*PrepareSplit)(nil),          // 35: miruvor.pd.v1.PrepareSplit
-	(*Mark)(nil),                  // 36: miruvor.pd.v1.Mark
-	(*EndShard)(nil),              // 37: miruvor.pd.v1.EndShard
-	(*CopyParent)(nil),            // 38: miruvor.pd.v1.CopyParent
-	(*RouteVersion)(nil),          // 39: miruvor.pd.v1.RouteVersion
-	(*Route)(nil),                 // 40: miruvor.pd.v1.Route
-	(*WatchRoutesRequest)(nil),    // 41: miruvor.pd.v1.WatchRoutesRequest
-	(*RouteUpdate)(nil),           // 42: miruvor.pd.v1.RouteUpdate
-	(*RouterReport)(nil),          // 43: miruvor.pd.v1.RouterReport
-	(*RouterState)(nil),           // 44: miruvor.pd.v1.RouterState
-	(*ObservedMode)(nil),          // 45: miruvor.pd.v1.ObservedMode
-	(*RouterAck)(nil),             // 46: miruvor.pd.v1.RouterAck
-	(*ClusterStatusRequest)(nil),  // 47: miruvor.pd.v1.ClusterStatusRequest
-	(*ClusterStatusResponse)(nil), // 48: miruvor.pd.v1.ClusterStatusResponse
-	(*Finding)(nil),               // 49: miruvor.pd.v1.Finding
-	(*ListStoresRequest)(nil),     // 50: miruvor.pd.v1.ListStoresRequest
-	(*ListStoresResponse)(nil),    // 51: miruvor.pd.v1.ListStoresResponse
-	(*StoreStatus)(nil),           // 52: miruvor.pd.v1.StoreStatus
-	(*ListShardsRequest)(nil),     // 53: miruvor.pd.v1.ListShardsRequest
-	(*ListShardsResponse)(nil),    // 54: miruvor.pd.v1.ListShardsResponse
-	(*ShardStatus)(nil),           // 55: miruvor.pd.v1.ShardStatus
-	(*SplitProgress)(nil),         // 56: miruvor.pd.v1.SplitProgress
-	(*ReplicaStatus)(nil),         // 57: miruvor.pd.v1.ReplicaStatus
-	(*RecoverShardRequest)(nil),   // 58: miruvor.pd.v1.RecoverShardRequest
-	(*RecoverShardResponse)(nil),  // 59: miruvor.pd.v1.RecoverShardResponse
-	(*LevelStatus)(nil),           // 60: miruvor.pd.v1.LevelStatus
-	nil,                           // 61: miruvor.pd.v1.RegisterRequest.LabelsEntry
-	(*metapb.Durability)(nil),     // 62: miruvor.meta.v1.Durability
-	(*metapb.Reads)(nil),          // 63: miruvor.meta.v1.Reads
-	(*metapb.BootMark)(nil),       // 64: miruvor.meta.v1.BootMark
-	(*metapb.Store)(nil),          // 65: miruvor.meta.v1.Store
-	(*metapb.Epoch)(nil),          // 66: miruvor.meta.v1.Epoch
-	(*metapb.Peer)(nil),           // 67: miruvor.meta.v1.Peer
-	(*metapb.Fence)(nil),          // 68: miruvor.meta.v1.Fence
-	(*metapb.Shard)(nil),          // 69: miruvor.meta.v1.Shard
-	(*metapb.HashRange)(nil),      // 70: miruvor.meta.v1.HashRange
-	(*AccessPolicy)(nil),          // 71: miruvor.pd.v1.AccessPolicy
-	(*NamespaceUsage)(nil),        // 72: miruvor.pd.v1.NamespaceUsage
-	(*BackupStatus)(nil),          // 73: miruvor.pd.v1.BackupStatus
+	(*ReplaceStoreRequest)(nil),   // 9: miruvor.pd.v1.ReplaceStoreRequest
+	(*ReplaceStoreResponse)(nil),  // 10: miruvor.pd.v1.ReplaceStoreResponse
+	(*CheckRebuiltRequest)(nil),   // 11: miruvor.pd.v1.CheckRebuiltRequest
+	(*CheckRebuiltResponse)(nil),  // 12: miruvor.pd.v1.CheckRebuiltResponse
+	(*RegisterResponse)(nil),      // 13: miruvor.pd.v1.RegisterResponse
+	(*ReplicaReport)(nil),         // 14: miruvor.pd.v1.ReplicaReport
+	(*TxnReport)(nil),             // 15: miruvor.pd.v1.TxnReport
+	(*SplitReport)(nil),           // 16: miruvor.pd.v1.SplitReport
+	(*CopySummary)(nil),           // 17: miruvor.pd.v1.CopySummary
+	(*EndProof)(nil),              // 18: miruvor.pd.v1.EndProof
+	(*FollowerProgress)(nil),      // 19: miruvor.pd.v1.FollowerProgress
+	(*SealReport)(nil),            // 20: miruvor.pd.v1.SealReport
+	(*SnapshotProgress)(nil),      // 21: miruvor.pd.v1.SnapshotProgress
+	(*StoreStats)(nil),            // 22: miruvor.pd.v1.StoreStats
+	(*BrokenLink)(nil),            // 23: miruvor.pd.v1.BrokenLink
+	(*StoreProblem)(nil),          // 24: miruvor.pd.v1.StoreProblem
+	(*StoreReport)(nil),           // 25: miruvor.pd.v1.StoreReport
+	(*Orders)(nil),                // 26: miruvor.pd.v1.Orders
+	(*Order)(nil),                 // 27: miruvor.pd.v1.Order
+	(*Reserve)(nil),               // 28: miruvor.pd.v1.Reserve
+	(*Form)(nil),                  // 29: miruvor.pd.v1.Form
+	(*Create)(nil),                // 30: miruvor.pd.v1.Create
+	(*Change)(nil),                // 31: miruvor.pd.v1.Change
+	(*PeerChange)(nil),            // 32: miruvor.pd.v1.PeerChange
+	(*RaiseFence)(nil),            // 33: miruvor.pd.v1.RaiseFence
+	(*Transfer)(nil),              // 34: miruvor.pd.v1.Transfer
+	(*Admit)(nil),                 // 35: miruvor.pd.v1.Admit
+	(*Discard)(nil),               // 36: miruvor.pd.v1.Discard
+	(*Seal)(nil),                  // 37: miruvor.pd.v1.Seal
+	(*Unseal)(nil),                // 38: miruvor.pd.v1.Unseal
+	(*PrepareSplit)(nil),          // 39: miruvor.pd.v1.PrepareSplit
+	(*Mark)(nil),                  // 40: miruvor.pd.v1.Mark
+	(*EndShard)(nil),              // 41: miruvor.pd.v1.EndShard
+	(*CopyParent)(nil),            // 42: miruvor.pd.v1.CopyParent
+	(*RouteVersion)(nil),          // 43: miruvor.pd.v1.RouteVersion
+	(*Route)(nil),                 // 44: miruvor.pd.v1.Route
+	(*WatchRoutesRequest)(nil),    // 45: miruvor.pd.v1.WatchRoutesRequest
+	(*RouteUpdate)(nil),           // 46: miruvor.pd.v1.RouteUpdate
+	(*RouterReport)(nil),          // 47: miruvor.pd.v1.RouterReport
+	(*RouterState)(nil),           // 48: miruvor.pd.v1.RouterState
+	(*ObservedMode)(nil),          // 49: miruvor.pd.v1.ObservedMode
+	(*RouterAck)(nil),             // 50: miruvor.pd.v1.RouterAck
+	(*ClusterStatusRequest)(nil),  // 51: miruvor.pd.v1.ClusterStatusRequest
+	(*ClusterStatusResponse)(nil), // 52: miruvor.pd.v1.ClusterStatusResponse
+	(*Finding)(nil),               // 53: miruvor.pd.v1.Finding
+	(*ListStoresRequest)(nil),     // 54: miruvor.pd.v1.ListStoresRequest
+	(*ListStoresResponse)(nil),    // 55: miruvor.pd.v1.ListStoresResponse
+	(*StoreStatus)(nil),           // 56: miruvor.pd.v1.StoreStatus
+	(*ListShardsRequest)(nil),     // 57: miruvor.pd.v1.ListShardsRequest
+	(*ListShardsResponse)(nil),    // 58: miruvor.pd.v1.ListShardsResponse
+	(*ShardStatus)(nil),           // 59: miruvor.pd.v1.ShardStatus
+	(*SplitProgress)(nil),         // 60: miruvor.pd.v1.SplitProgress
+	(*ReplicaStatus)(nil),         // 61: miruvor.pd.v1.ReplicaStatus
+	(*RecoverShardRequest)(nil),   // 62: miruvor.pd.v1.RecoverShardRequest
+	(*RecoverShardResponse)(nil),  // 63: miruvor.pd.v1.RecoverShardResponse
+	(*LevelStatus)(nil),           // 64: miruvor.pd.v1.LevelStatus
+	nil,                           // 65: miruvor.pd.v1.RegisterRequest.LabelsEntry
+	(*metapb.Durability)(nil),     // 66: miruvor.meta.v1.Durability
+	(*metapb.Reads)(nil),          // 67: miruvor.meta.v1.Reads
+	(*metapb.BootMark)(nil),       // 68: miruvor.meta.v1.BootMark
+	(*metapb.Store)(nil),          // 69: miruvor.meta.v1.Store
+	(*metapb.Epoch)(nil),          // 70: miruvor.meta.v1.Epoch
+	(*metapb.Peer)(nil),           // 71: miruvor.meta.v1.Peer
+	(*metapb.Fence)(nil),          // 72: miruvor.meta.v1.Fence
+	(*metapb.Shard)(nil),          // 73: miruvor.meta.v1.Shard
+	(*metapb.HashRange)(nil),      // 74: miruvor.meta.v1.HashRange
+	(*AccessPolicy)(nil),          // 75: miruvor.pd.v1.AccessPolicy
+	(*NamespaceUsage)(nil),        // 76: miruvor.pd.v1.NamespaceUsage
+	(*BackupStatus)(nil),          // 77: miruvor.pd.v1.BackupStatus
 }
 var file_pdpb_pd_proto_depIdxs = []int32{
 	4,  // 0: miruvor.pd.v1.DiscoverRequest.foreign_drivers:type_name -> miruvor.pd.v1.ForeignDriver
-	49, // 1: miruvor.pd.v1.DiscoverRequest.certificate_issues:type_name -> miruvor.pd.v1.Finding
-	43, // 2: miruvor.pd.v1.DiscoverResponse.routers:type_name -> miruvor.pd.v1.RouterReport
-	62, // 3: miruvor.pd.v1.ClusterSettings.durability:type_name -> miruvor.meta.v1.Durability
-	63, // 4: miruvor.pd.v1.ClusterSettings.reads:type_name -> miruvor.meta.v1.Reads
-	61, // 5: miruvor.pd.v1.RegisterRequest.labels:type_name -> miruvor.pd.v1.RegisterRequest.LabelsEntry
-	64, // 6: miruvor.pd.v1.RegisterRequest.ancestors:type_name -> miruvor.meta.v1.BootMark
+	53, // 1: miruvor.pd.v1.DiscoverRequest.certificate_issues:type_name -> miruvor.pd.v1.Finding
+	47, // 2: miruvor.pd.v1.DiscoverResponse.routers:type_name -> miruvor.pd.v1.RouterReport
+	66, // 3: miruvor.pd.v1.ClusterSettings.durability:type_name -> miruvor.meta.v1.Durability
+	67, // 4: miruvor.pd.v1.ClusterSettings.reads:type_name -> miruvor.meta.v1.Reads
+	65, // 5: miruvor.pd.v1.RegisterRequest.labels:type_name -> miruvor.pd.v1.RegisterRequest.LabelsEntry
+	68, // 6: miruvor.pd.v1.RegisterRequest.ancestors:type_name -> miruvor.meta.v1.BootMark
 	7,  // 7: miruvor.pd.v1.RegisterResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
-	65, // 8: miruvor.pd.v1.RegisterResponse.stores:type_name -> miruvor.meta.v1.Store
+	69, // 8: miruvor.pd.v1.RegisterResponse.stores:type_name -> miruvor.meta.v1.Store
 	0,  // 9: miruvor.pd.v1.ReplicaReport.state:type_name -> miruvor.pd.v1.ReplicaState
-	66, // 10: miruvor.pd.v1.ReplicaReport.epoch:type_name -> miruvor.meta.v1.Epoch
-	67, // 11: miruvor.pd.v1.ReplicaReport.peers:type_name -> miruvor.meta.v1.Peer
-	17, // 12: miruvor.pd.v1.ReplicaReport.sending:type_name -> miruvor.pd.v1.SnapshotProgress
-	17, // 13: miruvor.pd.v1.ReplicaReport.receiving:type_name -> miruvor.pd.v1.SnapshotProgress
-	68, // 14: miruvor.pd.v1.ReplicaReport.fence:type_name -> miruvor.meta.v1.Fence
-	15, // 15: miruvor.pd.v1.ReplicaReport.followers:type_name -> miruvor.pd.v1.FollowerProgress
-	16, // 16: miruvor.pd.v1.ReplicaReport.sealed:type_name -> miruvor.pd.v1.SealReport
-	12, // 17: miruvor.pd.v1.ReplicaReport.split:type_name -> miruvor.pd.v1.SplitReport
-	14, // 18: miruvor.pd.v1.ReplicaReport.end:type_name -> miruvor.pd.v1.EndProof
-	11, // 19: miruvor.pd.v1.ReplicaReport.txns:type_name -> miruvor.pd.v1.TxnReport
+	70, // 10: miruvor.pd.v1.ReplicaReport.epoch:type_name -> miruvor.meta.v1.Epoch
+	71, // 11: miruvor.pd.v1.ReplicaReport.peers:type_name -> miruvor.meta.v1.Peer
+	21, // 12: miruvor.pd.v1.ReplicaReport.sending:type_name -> miruvor.pd.v1.SnapshotProgress
+	21, // 13: miruvor.pd.v1.ReplicaReport.receiving:type_name -> miruvor.pd.v1.SnapshotProgress
+	72, // 14: miruvor.pd.v1.ReplicaReport.fence:type_name -> miruvor.meta.v1.Fence
+	19, // 15: miruvor.pd.v1.ReplicaReport.followers:type_name -> miruvor.pd.v1.FollowerProgress
+	20, // 16: miruvor.pd.v1.ReplicaReport.sealed:type_name -> miruvor.pd.v1.SealReport
+	16, // 17: miruvor.pd.v1.ReplicaReport.split:type_name -> miruvor.pd.v1.SplitReport
+	18, // 18: miruvor.pd.v1.ReplicaReport.end:type_name -> miruvor.pd.v1.EndProof
+	15, // 19: miruvor.pd.v1.ReplicaReport.txns:type_name -> miruvor.pd.v1.TxnReport
 	1,  // 20: miruvor.pd.v1.SplitReport.stage:type_name -> miruvor.pd.v1.SplitStage
-	13, // 21: miruvor.pd.v1.SplitReport.copies:type_name -> miruvor.pd.v1.CopySummary
-	20, // 22: miruvor.pd.v1.StoreStats.problems:type_name -> miruvor.pd.v1.StoreProblem
-	19, // 23: miruvor.pd.v1.StoreStats.broken_links:type_name -> miruvor.pd.v1.BrokenLink
+	17, // 21: miruvor.pd.v1.SplitReport.copies:type_name -> miruvor.pd.v1.CopySummary
+	24, // 22: miruvor.pd.v1.StoreStats.problems:type_name -> miruvor.pd.v1.StoreProblem
+	23, // 23: miruvor.pd.v1.StoreStats.broken_links:type_name -> miruvor.pd.v1.BrokenLink
 	8,  // 24: miruvor.pd.v1.StoreReport.identity:type_name -> miruvor.pd.v1.RegisterRequest
-	10, // 25: miruvor.pd.v1.StoreReport.replicas:type_name -> miruvor.pd.v1.ReplicaReport
-	18, // 26: miruvor.pd.v1.StoreReport.stats:type_name -> miruvor.pd.v1.StoreStats
-	23, // 27: miruvor.pd.v1.Orders.orders:type_name -> miruvor.pd.v1.Order
-	65, // 28: miruvor.pd.v1.Orders.stores:type_name -> miruvor.meta.v1.Store
-	69, // 29: miruvor.pd.v1.Order.shard:type_name -> miruvor.meta.v1.Shard
-	24, // 30: miruvor.pd.v1.Order.reserve:type_name -> miruvor.pd.v1.Reserve
-	25, // 31: miruvor.pd.v1.Order.form:type_name -> miruvor.pd.v1.Form
-	26, // 32: miruvor.pd.v1.Order.create:type_name -> miruvor.pd.v1.Create
-	27, // 33: miruvor.pd.v1.Order.change:type_name -> miruvor.pd.v1.Change
-	29, // 34: miruvor.pd.v1.Order.raise_fence:type_name -> miruvor.pd.v1.RaiseFence
-	30, // 35: miruvor.pd.v1.Order.transfer:type_name -> miruvor.pd.v1.Transfer
-	32, // 36: miruvor.pd.v1.Order.discard:type_name -> miruvor.pd.v1.Discard
-	31, // 37: miruvor.pd.v1.Order.admit:type_name -> miruvor.pd.v1.Admit
-	33, // 38: miruvor.pd.v1.Order.seal:type_name -> miruvor.pd.v1.Seal
-	34, // 39: miruvor.pd.v1.Order.unseal:type_name -> miruvor.pd.v1.Unseal
-	35, // 40: miruvor.pd.v1.Order.prepare_split:type_name -> miruvor.pd.v1.PrepareSplit
-	36, // 41: miruvor.pd.v1.Order.mark:type_name -> miruvor.pd.v1.Mark
-	37, // 42: miruvor.pd.v1.Order.end_shard:type_name -> miruvor.pd.v1.EndShard
-	38, // 43: miruvor.pd.v1.Order.copy_parent:type_name -> miruvor.pd.v1.CopyParent
-	68, // 44: miruvor.pd.v1.Change.fence:type_name -> miruvor.meta.v1.Fence
-	28, // 45: miruvor.pd.v1.Change.changes:type_name -> miruvor.pd.v1.PeerChange
+	14, // 25: miruvor.pd.v1.StoreReport.replicas:type_name -> miruvor.pd.v1.ReplicaReport
+	22, // 26: miruvor.pd.v1.StoreReport.stats:type_name -> miruvor.pd.v1.StoreStats
+	27, // 27: miruvor.pd.v1.Orders.orders:type_name -> miruvor.pd.v1.Order
+	69, // 28: miruvor.pd.v1.Orders.stores:type_name -> miruvor.meta.v1.Store
+	73, // 29: miruvor.pd.v1.Order.shard:type_name -> miruvor.meta.v1.Shard
+	28, // 30: miruvor.pd.v1.Order.reserve:type_name -> miruvor.pd.v1.Reserve
+	29, // 31: miruvor.pd.v1.Order.form:type_name -> miruvor.pd.v1.Form
+	30, // 32: miruvor.pd.v1.Order.create:type_name -> miruvor.pd.v1.Create
+	31, // 33: miruvor.pd.v1.Order.change:type_name -> miruvor.pd.v1.Change
+	33, // 34: miruvor.pd.v1.Order.raise_fence:type_name -> miruvor.pd.v1.RaiseFence
+	34, // 35: miruvor.pd.v1.Order.transfer:type_name -> miruvor.pd.v1.Transfer
+	36, // 36: miruvor.pd.v1.Order.discard:type_name -> miruvor.pd.v1.Discard
+	35, // 37: miruvor.pd.v1.Order.admit:type_name -> miruvor.pd.v1.Admit
+	37, // 38: miruvor.pd.v1.Order.seal:type_name -> miruvor.pd.v1.Seal
+	38, // 39: miruvor.pd.v1.Order.unseal:type_name -> miruvor.pd.v1.Unseal
+	39, // 40: miruvor.pd.v1.Order.prepare_split:type_name -> miruvor.pd.v1.PrepareSplit
+	40, // 41: miruvor.pd.v1.Order.mark:type_name -> miruvor.pd.v1.Mark
+	41, // 42: miruvor.pd.v1.Order.end_shard:type_name -> miruvor.pd.v1.EndShard
+	42, // 43: miruvor.pd.v1.Order.copy_parent:type_name -> miruvor.pd.v1.CopyParent
+	72, // 44: miruvor.pd.v1.Change.fence:type_name -> miruvor.meta.v1.Fence
+	32, // 45: miruvor.pd.v1.Change.changes:type_name -> miruvor.pd.v1.PeerChange
 	2,  // 46: miruvor.pd.v1.PeerChange.kind:type_name -> miruvor.pd.v1.PeerChangeKind
-	68, // 47: miruvor.pd.v1.RaiseFence.fence:type_name -> miruvor.meta.v1.Fence
-	70, // 48: miruvor.pd.v1.Route.range:type_name -> miruvor.meta.v1.HashRange
-	66, // 49: miruvor.pd.v1.Route.epoch:type_name -> miruvor.meta.v1.Epoch
-	67, // 50: miruvor.pd.v1.Route.peers:type_name -> miruvor.meta.v1.Peer
-	39, // 51: miruvor.pd.v1.WatchRoutesRequest.from:type_name -> miruvor.pd.v1.RouteVersion
-	39, // 52: miruvor.pd.v1.RouteUpdate.version:type_name -> miruvor.pd.v1.RouteVersion
-	40, // 53: miruvor.pd.v1.RouteUpdate.routes:type_name -> miruvor.pd.v1.Route
-	65, // 54: miruvor.pd.v1.RouteUpdate.stores:type_name -> miruvor.meta.v1.Store
-	43, // 55: miruvor.pd.v1.RouteUpdate.routers:type_name -> miruvor.pd.v1.RouterReport
-	71, // 56: miruvor.pd.v1.RouteUpdate.access:type_name -> miruvor.pd.v1.AccessPolicy
-	44, // 57: miruvor.pd.v1.RouterReport.state:type_name -> miruvor.pd.v1.RouterState
-	19, // 58: miruvor.pd.v1.RouterState.broken_links:type_name -> miruvor.pd.v1.BrokenLink
-	72, // 59: miruvor.pd.v1.RouterState.namespaces:type_name -> miruvor.pd.v1.NamespaceUsage
-	45, // 60: miruvor.pd.v1.RouterState.mode:type_name -> miruvor.pd.v1.ObservedMode
+	72, // 47: miruvor.pd.v1.RaiseFence.fence:type_name -> miruvor.meta.v1.Fence
+	74, // 48: miruvor.pd.v1.Route.range:type_name -> miruvor.meta.v1.HashRange
+	70, // 49: miruvor.pd.v1.Route.epoch:type_name -> miruvor.meta.v1.Epoch
+	71, // 50: miruvor.pd.v1.Route.peers:type_name -> miruvor.meta.v1.Peer
+	43, // 51: miruvor.pd.v1.WatchRoutesRequest.from:type_name -> miruvor.pd.v1.RouteVersion
+	43, // 52: miruvor.pd.v1.RouteUpdate.version:type_name -> miruvor.pd.v1.RouteVersion
+	44, // 53: miruvor.pd.v1.RouteUpdate.routes:type_name -> miruvor.pd.v1.Route
+	69, // 54: miruvor.pd.v1.RouteUpdate.stores:type_name -> miruvor.meta.v1.Store
+	47, // 55: miruvor.pd.v1.RouteUpdate.routers:type_name -> miruvor.pd.v1.RouterReport
+	75, // 56: miruvor.pd.v1.RouteUpdate.access:type_name -> miruvor.pd.v1.AccessPolicy
+	48, // 57: miruvor.pd.v1.RouterReport.state:type_name -> miruvor.pd.v1.RouterState
+	23, // 58: miruvor.pd.v1.RouterState.broken_links:type_name -> miruvor.pd.v1.BrokenLink
+	76, // 59: miruvor.pd.v1.RouterState.namespaces:type_name -> miruvor.pd.v1.NamespaceUsage
+	49, // 60: miruvor.pd.v1.RouterState.mode:type_name -> miruvor.pd.v1.ObservedMode
 	7,  // 61: miruvor.pd.v1.ClusterStatusResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
-	43, // 62: miruvor.pd.v1.ClusterStatusResponse.routers:type_name -> miruvor.pd.v1.RouterReport
-	49, // 63: miruvor.pd.v1.ClusterStatusResponse.details:type_name -> miruvor.pd.v1.Finding
-	60, // 64: miruvor.pd.v1.ClusterStatusResponse.level:type_name -> miruvor.pd.v1.LevelStatus
-	49, // 65: miruvor.pd.v1.ClusterStatusResponse.warnings:type_name -> miruvor.pd.v1.Finding
-	49, // 66: miruvor.pd.v1.ClusterStatusResponse.notices:type_name -> miruvor.pd.v1.Finding
-	73, // 67: miruvor.pd.v1.ClusterStatusResponse.backups:type_name -> miruvor.pd.v1.BackupStatus
-	52, // 68: miruvor.pd.v1.ListStoresResponse.stores:type_name -> miruvor.pd.v1.StoreStatus
-	65, // 69: miruvor.pd.v1.StoreStatus.store:type_name -> miruvor.meta.v1.Store
-	18, // 70: miruvor.pd.v1.StoreStatus.stats:type_name -> miruvor.pd.v1.StoreStats
-	55, // 71: miruvor.pd.v1.ListShardsResponse.shards:type_name -> miruvor.pd.v1.ShardStatus
-	69, // 72: miruvor.pd.v1.ShardStatus.shard:type_name -> miruvor.meta.v1.Shard
-	40, // 73: miruvor.pd.v1.ShardStatus.route:type_name -> miruvor.pd.v1.Route
-	57, // 74: miruvor.pd.v1.ShardStatus.replicas:type_name -> miruvor.pd.v1.ReplicaStatus
-	56, // 75: miruvor.pd.v1.ShardStatus.split:type_name -> miruvor.pd.v1.SplitProgress
-	10, // 76: miruvor.pd.v1.ReplicaStatus.report:type_name -> miruvor.pd.v1.ReplicaReport
-	49, // 77: miruvor.pd.v1.LevelStatus.blockers:type_name -> miruvor.pd.v1.Finding
+	47, // 62: miruvor.pd.v1.ClusterStatusResponse.routers:type_name -> miruvor.pd.v1.RouterReport
+	53, // 63: miruvor.pd.v1.ClusterStatusResponse.details:type_name -> miruvor.pd.v1.Finding
+	64, // 64: miruvor.pd.v1.ClusterStatusResponse.level:type_name -> miruvor.pd.v1.LevelStatus
+	53, // 65: miruvor.pd.v1.ClusterStatusResponse.warnings:type_name -> miruvor.pd.v1.Finding
+	53, // 66: miruvor.pd.v1.ClusterStatusResponse.notices:type_name -> miruvor.pd.v1.Finding
+	77, // 67: miruvor.pd.v1.ClusterStatusResponse.backups:type_name -> miruvor.pd.v1.BackupStatus
+	56, // 68: miruvor.pd.v1.ListStoresResponse.stores:type_name -> miruvor.pd.v1.StoreStatus
+	69, // 69: miruvor.pd.v1.StoreStatus.store:type_name -> miruvor.meta.v1.Store
+	22, // 70: miruvor.pd.v1.StoreStatus.stats:type_name -> miruvor.pd.v1.StoreStats
+	59, // 71: miruvor.pd.v1.ListShardsResponse.shards:type_name -> miruvor.pd.v1.ShardStatus
+	73, // 72: miruvor.pd.v1.ShardStatus.shard:type_name -> miruvor.meta.v1.Shard
+	44, // 73: miruvor.pd.v1.ShardStatus.route:type_name -> miruvor.pd.v1.Route
+	61, // 74: miruvor.pd.v1.ShardStatus.replicas:type_name -> miruvor.pd.v1.ReplicaStatus
+	60, // 75: miruvor.pd.v1.ShardStatus.split:type_name -> miruvor.pd.v1.SplitProgress
+	14, // 76: miruvor.pd.v1.ReplicaStatus.report:type_name -> miruvor.pd.v1.ReplicaReport
+	53, // 77: miruvor.pd.v1.LevelStatus.blockers:type_name -> miruvor.pd.v1.Finding
 	3,  // 78: miruvor.pd.v1.PD.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
 	8,  // 79: miruvor.pd.v1.PD.Register:input_type -> miruvor.pd.v1.RegisterRequest
-	21, // 80: miruvor.pd.v1.PD.Heartbeat:input_type -> miruvor.pd.v1.StoreReport
-	41, // 81: miruvor.pd.v1.PD.WatchRoutes:input_type -> miruvor.pd.v1.WatchRoutesRequest
-	43, // 82: miruvor.pd.v1.PD.AttachRouter:input_type -> miruvor.pd.v1.RouterReport
-	47, // 83: miruvor.pd.v1.PD.ClusterStatus:input_type -> miruvor.pd.v1.ClusterStatusRequest
-	50, // 84: miruvor.pd.v1.PD.ListStores:input_type -> miruvor.pd.v1.ListStoresRequest
-	53, // 85: miruvor.pd.v1.PD.ListShards:input_type -> miruvor.pd.v1.ListShardsRequest
-	58, // 86: miruvor.pd.v1.PD.RecoverShard:input_type -> miruvor.pd.v1.RecoverShardRequest
-	3,  // 87: miruvor.pd.v1.Discovery.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
-	5,  // 88: miruvor.pd.v1.PD.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
-	9,  // 89: miruvor.pd.v1.PD.Register:output_type -> miruvor.pd.v1.RegisterResponse
-	22, // 90: miruvor.pd.v1.PD.Heartbeat:output_type -> miruvor.pd.v1.Orders
-	42, // 91: miruvor.pd.v1.PD.WatchRoutes:output_type -> miruvor.pd.v1.RouteUpdate
-	46, // 92: miruvor.pd.v1.PD.AttachRouter:output_type -> miruvor.pd.v1.RouterAck
-	48, // 93: miruvor.pd.v1.PD.ClusterStatus:output_type -> miruvor.pd.v1.ClusterStatusResponse
-	51, // 94: miruvor.pd.v1.PD.ListStores:output_type -> miruvor.pd.v1.ListStoresResponse
-	54, // 95: miruvor.pd.v1.PD.ListShards:output_type -> miruvor.pd.v1.ListShardsResponse
-	59, // 96: miruvor.pd.v1.PD.RecoverShard:output_type -> miruvor.pd.v1.RecoverShardResponse
-	5,  // 97: miruvor.pd.v1.Discovery.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
-	88, // [88:98] is the sub-list for method output_type
-	78, // [78:88] is the sub-list for method input_type
+	9,  // 80: miruvor.pd.v1.PD.ReplaceStore:input_type -> miruvor.pd.v1.ReplaceStoreRequest
+	11, // 81: miruvor.pd.v1.PD.CheckRebuilt:input_type -> miruvor.pd.v1.CheckRebuiltRequest
+	25, // 82: miruvor.pd.v1.PD.Heartbeat:input_type -> miruvor.pd.v1.StoreReport
+	45, // 83: miruvor.pd.v1.PD.WatchRoutes:input_type -> miruvor.pd.v1.WatchRoutesRequest
+	47, // 84: miruvor.pd.v1.PD.AttachRouter:input_type -> miruvor.pd.v1.RouterReport
+	51, // 85: miruvor.pd.v1.PD.ClusterStatus:input_type -> miruvor.pd.v1.ClusterStatusRequest
+	54, // 86: miruvor.pd.v1.PD.ListStores:input_type -> miruvor.pd.v1.ListStoresRequest
+	57, // 87: miruvor.pd.v1.PD.ListShards:input_type -> miruvor.pd.v1.ListShardsRequest
+	62, // 88: miruvor.pd.v1.PD.RecoverShard:input_type -> miruvor.pd.v1.RecoverShardRequest
+	3,  // 89: miruvor.pd.v1.Discovery.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
+	5,  // 90: miruvor.pd.v1.PD.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
+	13, // 91: miruvor.pd.v1.PD.Register:output_type -> miruvor.pd.v1.RegisterResponse
+	10, // 92: miruvor.pd.v1.PD.ReplaceStore:output_type -> miruvor.pd.v1.ReplaceStoreResponse
+	12, // 93: miruvor.pd.v1.PD.CheckRebuilt:output_type -> miruvor.pd.v1.CheckRebuiltResponse
+	26, // 94: miruvor.pd.v1.PD.Heartbeat:output_type -> miruvor.pd.v1.Orders
+	46, // 95: miruvor.pd.v1.PD.WatchRoutes:output_type -> miruvor.pd.v1.RouteUpdate
+	50, // 96: miruvor.pd.v1.PD.AttachRouter:output_type -> miruvor.pd.v1.RouterAck
+	52, // 97: miruvor.pd.v1.PD.ClusterStatus:output_type -> miruvor.pd.v1.ClusterStatusResponse
+	55, // 98: miruvor.pd.v1.PD.ListStores:output_type -> miruvor.pd.v1.ListStoresResponse
+	58, // 99: miruvor.pd.v1.PD.ListShards:output_type -> miruvor.pd.v1.ListShardsResponse
+	63, // 100: miruvor.pd.v1.PD.RecoverShard:output_type -> miruvor.pd.v1.RecoverShardResponse
+	5,  // 101: miruvor.pd.v1.Discovery.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
+	90, // [90:102] is the sub-list for method output_type
+	78, // [78:90] is the sub-list for method input_type
 	78, // [78:78] is the sub-list for extension type_name
 	78, // [78:78] is the sub-list for extension extendee
 	0,  // [0:78] is the sub-list for field type_name
@@ -5385,7 +5640,7 @@ func file_pdpb_pd_proto_init() {
 	}
 	file_pdpb_access_proto_init()
 	file_pdpb_backup_proto_init()
-	file_pdpb_pd_proto_msgTypes[20].OneofWrappers = []any{
+	file_pdpb_pd_proto_msgTypes[24].OneofWrappers = []any{
 		(*Order_Reserve)(nil),
 		(*Order_Form)(nil),
 		(*Order_Create)(nil),
@@ -5407,7 +5662,7 @@ func file_pdpb_pd_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pdpb_pd_proto_rawDesc), len(file_pdpb_pd_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   59,
+			NumMessages:   63,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -23,6 +23,8 @@ const _ = grpc.SupportPackageIsVersion9
 const (
 	PD_Discover_FullMethodName      = "/miruvor.pd.v1.PD/Discover"
 	PD_Register_FullMethodName      = "/miruvor.pd.v1.PD/Register"
+	PD_ReplaceStore_FullMethodName  = "/miruvor.pd.v1.PD/ReplaceStore"
+	PD_CheckRebuilt_FullMethodName  = "/miruvor.pd.v1.PD/CheckRebuilt"
 	PD_Heartbeat_FullMethodName     = "/miruvor.pd.v1.PD/Heartbeat"
 	PD_WatchRoutes_FullMethodName   = "/miruvor.pd.v1.PD/WatchRoutes"
 	PD_AttachRouter_FullMethodName  = "/miruvor.pd.v1.PD/AttachRouter"
@@ -43,6 +45,11 @@ type PDClient interface {
 	Discover(ctx context.Context, in *DiscoverRequest, opts ...grpc.CallOption) (*DiscoverResponse, error)
 	// Register gives a new data directory its store id, and checks a known one.
 	Register(ctx context.Context, in *RegisterRequest, opts ...grpc.CallOption) (*RegisterResponse, error)
+	// ReplaceStore removes a store whose data directory is unusable, if its shards are safe without
+	// it. The caller then joins as a new store. It repeats the call while there is an obstacle.
+	ReplaceStore(ctx context.Context, in *ReplaceStoreRequest, opts ...grpc.CallOption) (*ReplaceStoreResponse, error)
+	// CheckRebuilt tells the successor of a replaced store whether it may delete that store's files.
+	CheckRebuilt(ctx context.Context, in *CheckRebuiltRequest, opts ...grpc.CallOption) (*CheckRebuiltResponse, error)
 	// One stream per store: a full report first, then the changes each second. PD never calls a
 	// store: instructions go back on this stream.
 	Heartbeat(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[StoreReport, Orders], error)
@@ -80,6 +87,26 @@ func (c *pDClient) Register(ctx context.Context, in *RegisterRequest, opts ...gr
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(RegisterResponse)
 	err := c.cc.Invoke(ctx, PD_Register_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *pDClient) ReplaceStore(ctx context.Context, in *ReplaceStoreRequest, opts ...grpc.CallOption) (*ReplaceStoreResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReplaceStoreResponse)
+	err := c.cc.Invoke(ctx, PD_ReplaceStore_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *pDClient) CheckRebuilt(ctx context.Context, in *CheckRebuiltRequest, opts ...grpc.CallOption) (*CheckRebuiltResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CheckRebuiltResponse)
+	err := c.cc.Invoke(ctx, PD_CheckRebuilt_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -182,6 +209,11 @@ type PDServer interface {
 	Discover(context.Context, *DiscoverRequest) (*DiscoverResponse, error)
 	// Register gives a new data directory its store id, and checks a known one.
 	Register(context.Context, *RegisterRequest) (*RegisterResponse, error)
+	// ReplaceStore removes a store whose data directory is unusable, if its shards are safe without
+	// it. The caller then joins as a new store. It repeats the call while there is an obstacle.
+	ReplaceStore(context.Context, *ReplaceStoreRequest) (*ReplaceStoreResponse, error)
+	// CheckRebuilt tells the successor of a replaced store whether it may delete that store's files.
+	CheckRebuilt(context.Context, *CheckRebuiltRequest) (*CheckRebuiltResponse, error)
 	// One stream per store: a full report first, then the changes each second. PD never calls a
 	// store: instructions go back on this stream.
 	Heartbeat(grpc.BidiStreamingServer[StoreReport, Orders]) error
@@ -210,6 +242,12 @@ func (UnimplementedPDServer) Discover(context.Context, *DiscoverRequest) (*Disco
 }
 func (UnimplementedPDServer) Register(context.Context, *RegisterRequest) (*RegisterResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Register not implemented")
+}
+func (UnimplementedPDServer) ReplaceStore(context.Context, *ReplaceStoreRequest) (*ReplaceStoreResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReplaceStore not implemented")
+}
+func (UnimplementedPDServer) CheckRebuilt(context.Context, *CheckRebuiltRequest) (*CheckRebuiltResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CheckRebuilt not implemented")
 }
 func (UnimplementedPDServer) Heartbeat(grpc.BidiStreamingServer[StoreReport, Orders]) error {
 	return status.Error(codes.Unimplemented, "method Heartbeat not implemented")
@@ -285,6 +323,42 @@ func _PD_Register_Handler(srv interface{}, ctx context.Context, dec func(interfa
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(PDServer).Register(ctx, req.(*RegisterRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _PD_ReplaceStore_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReplaceStoreRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PDServer).ReplaceStore(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: PD_ReplaceStore_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PDServer).ReplaceStore(ctx, req.(*ReplaceStoreRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _PD_CheckRebuilt_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CheckRebuiltRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PDServer).CheckRebuilt(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: PD_CheckRebuilt_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PDServer).CheckRebuilt(ctx, req.(*CheckRebuiltRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -400,6 +474,14 @@ var PD_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Register",
 			Handler:    _PD_Register_Handler,
+		},
+		{
+			MethodName: "ReplaceStore",
+			Handler:    _PD_ReplaceStore_Handler,
+		},
+		{
+			MethodName: "CheckRebuilt",
+			Handler:    _PD_CheckRebuilt_Handler,
 		},
 		{
 			MethodName: "ClusterStatus",
