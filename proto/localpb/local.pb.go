@@ -781,6 +781,77 @@ func (x *Damage) GetSuspect() string {
 	return ""
 }
 
+// Suspension says that a replica's copy of the data may be wrong although its checksums are valid.
+type Suspension struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Format uint32                 `protobuf:"varint,1,opt,name=format,proto3" json:"format,omitempty"`
+	// The space that holds the copy.
+	Space  uint32 `protobuf:"varint,2,opt,name=space,proto3" json:"space,omitempty"`
+	Reason string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	// The copy is to be replaced.
+	Rebuild       bool `protobuf:"varint,4,opt,name=rebuild,proto3" json:"rebuild,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Suspension) Reset() {
+	*x = Suspension{}
+	mi := &file_localpb_local_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Suspension) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Suspension) ProtoMessage() {}
+
+func (x *Suspension) ProtoReflect() protoreflect.Message {
+	mi := &file_localpb_local_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Suspension.ProtoReflect.Descriptor instead.
+func (*Suspension) Descriptor() ([]byte, []int) {
+	return file_localpb_local_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *Suspension) GetFormat() uint32 {
+	if x != nil {
+		return x.Format
+	}
+	return 0
+}
+
+func (x *Suspension) GetSpace() uint32 {
+	if x != nil {
+		return x.Space
+	}
+	return 0
+}
+
+func (x *Suspension) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *Suspension) GetRebuild() bool {
+	if x != nil {
+		return x.Rebuild
+	}
+	return false
+}
+
 // Vote is the newest vote that a replica of the store cast.
 type Vote struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -796,7 +867,7 @@ type Vote struct {
 
 func (x *Vote) Reset() {
 	*x = Vote{}
-	mi := &file_localpb_local_proto_msgTypes[9]
+	mi := &file_localpb_local_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -808,7 +879,7 @@ func (x *Vote) String() string {
 func (*Vote) ProtoMessage() {}
 
 func (x *Vote) ProtoReflect() protoreflect.Message {
-	mi := &file_localpb_local_proto_msgTypes[9]
+	mi := &file_localpb_local_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -821,7 +892,7 @@ func (x *Vote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Vote.ProtoReflect.Descriptor instead.
 func (*Vote) Descriptor() ([]byte, []int) {
-	return file_localpb_local_proto_rawDescGZIP(), []int{9}
+	return file_localpb_local_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Vote) GetFormat() uint32 {
@@ -881,7 +952,7 @@ type Tail struct {
 
 func (x *Tail) Reset() {
 	*x = Tail{}
-	mi := &file_localpb_local_proto_msgTypes[10]
+	mi := &file_localpb_local_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -893,7 +964,7 @@ func (x *Tail) String() string {
 func (*Tail) ProtoMessage() {}
 
 func (x *Tail) ProtoReflect() protoreflect.Message {
-	mi := &file_localpb_local_proto_msgTypes[10]
+	mi := &file_localpb_local_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -906,7 +977,7 @@ func (x *Tail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tail.ProtoReflect.Descriptor instead.
 func (*Tail) Descriptor() ([]byte, []int) {
-	return file_localpb_local_proto_rawDescGZIP(), []int{10}
+	return file_localpb_local_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Tail) GetFormat() uint32 {
@@ -991,7 +1062,7 @@ type Entry struct {
 
 func (x *Entry) Reset() {
 	*x = Entry{}
-	mi := &file_localpb_local_proto_msgTypes[11]
+	mi := &file_localpb_local_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1003,7 +1074,7 @@ func (x *Entry) String() string {
 func (*Entry) ProtoMessage() {}
 
 func (x *Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_localpb_local_proto_msgTypes[11]
+	mi := &file_localpb_local_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1016,7 +1087,7 @@ func (x *Entry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Entry.ProtoReflect.Descriptor instead.
 func (*Entry) Descriptor() ([]byte, []int) {
-	return file_localpb_local_proto_rawDescGZIP(), []int{11}
+	return file_localpb_local_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Entry) GetTerm() uint64 {
@@ -1104,7 +1175,13 @@ const file_localpb_local_proto_rawDesc = "" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12\x1d\n" +
 	"\n" +
 	"power_lost\x18\x02 \x01(\bR\tpowerLost\x12\x18\n" +
-	"\asuspect\x18\x03 \x01(\tR\asuspect\"u\n" +
+	"\asuspect\x18\x03 \x01(\tR\asuspect\"l\n" +
+	"\n" +
+	"Suspension\x12\x16\n" +
+	"\x06format\x18\x01 \x01(\rR\x06format\x12\x14\n" +
+	"\x05space\x18\x02 \x01(\rR\x05space\x12\x16\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x18\n" +
+	"\arebuild\x18\x04 \x01(\bR\arebuild\"u\n" +
 	"\x04Vote\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12\x12\n" +
 	"\x04peer\x18\x02 \x01(\x04R\x04peer\x12\x12\n" +
@@ -1149,7 +1226,7 @@ func file_localpb_local_proto_rawDescGZIP() []byte {
 }
 
 var file_localpb_local_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_localpb_local_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_localpb_local_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_localpb_local_proto_goTypes = []any{
 	(ReplicaState)(0),         // 0: miruvor.local.v1.ReplicaState
 	(*Identity)(nil),          // 1: miruvor.local.v1.Identity
@@ -1161,28 +1238,29 @@ var file_localpb_local_proto_goTypes = []any{
 	(*SplitCopy)(nil),         // 7: miruvor.local.v1.SplitCopy
 	(*Seal)(nil),              // 8: miruvor.local.v1.Seal
 	(*Damage)(nil),            // 9: miruvor.local.v1.Damage
-	(*Vote)(nil),              // 10: miruvor.local.v1.Vote
-	(*Tail)(nil),              // 11: miruvor.local.v1.Tail
-	(*Entry)(nil),             // 12: miruvor.local.v1.Entry
-	(*metapb.Durability)(nil), // 13: miruvor.meta.v1.Durability
-	(*metapb.Reads)(nil),      // 14: miruvor.meta.v1.Reads
-	(*metapb.BootMark)(nil),   // 15: miruvor.meta.v1.BootMark
-	(*metapb.OldCopy)(nil),    // 16: miruvor.meta.v1.OldCopy
-	(*metapb.Store)(nil),      // 17: miruvor.meta.v1.Store
-	(*metapb.Shard)(nil),      // 18: miruvor.meta.v1.Shard
+	(*Suspension)(nil),        // 10: miruvor.local.v1.Suspension
+	(*Vote)(nil),              // 11: miruvor.local.v1.Vote
+	(*Tail)(nil),              // 12: miruvor.local.v1.Tail
+	(*Entry)(nil),             // 13: miruvor.local.v1.Entry
+	(*metapb.Durability)(nil), // 14: miruvor.meta.v1.Durability
+	(*metapb.Reads)(nil),      // 15: miruvor.meta.v1.Reads
+	(*metapb.BootMark)(nil),   // 16: miruvor.meta.v1.BootMark
+	(*metapb.OldCopy)(nil),    // 17: miruvor.meta.v1.OldCopy
+	(*metapb.Store)(nil),      // 18: miruvor.meta.v1.Store
+	(*metapb.Shard)(nil),      // 19: miruvor.meta.v1.Shard
 }
 var file_localpb_local_proto_depIdxs = []int32{
-	13, // 0: miruvor.local.v1.Identity.durability:type_name -> miruvor.meta.v1.Durability
-	14, // 1: miruvor.local.v1.Identity.reads:type_name -> miruvor.meta.v1.Reads
-	15, // 2: miruvor.local.v1.Boot.ancestors:type_name -> miruvor.meta.v1.BootMark
-	16, // 3: miruvor.local.v1.Boot.refusal:type_name -> miruvor.meta.v1.OldCopy
-	17, // 4: miruvor.local.v1.Addresses.stores:type_name -> miruvor.meta.v1.Store
-	18, // 5: miruvor.local.v1.Replica.shard:type_name -> miruvor.meta.v1.Shard
+	14, // 0: miruvor.local.v1.Identity.durability:type_name -> miruvor.meta.v1.Durability
+	15, // 1: miruvor.local.v1.Identity.reads:type_name -> miruvor.meta.v1.Reads
+	16, // 2: miruvor.local.v1.Boot.ancestors:type_name -> miruvor.meta.v1.BootMark
+	17, // 3: miruvor.local.v1.Boot.refusal:type_name -> miruvor.meta.v1.OldCopy
+	18, // 4: miruvor.local.v1.Addresses.stores:type_name -> miruvor.meta.v1.Store
+	19, // 5: miruvor.local.v1.Replica.shard:type_name -> miruvor.meta.v1.Shard
 	0,  // 6: miruvor.local.v1.Replica.state:type_name -> miruvor.local.v1.ReplicaState
 	8,  // 7: miruvor.local.v1.Replica.seal:type_name -> miruvor.local.v1.Seal
-	18, // 8: miruvor.local.v1.Split.parent:type_name -> miruvor.meta.v1.Shard
+	19, // 8: miruvor.local.v1.Split.parent:type_name -> miruvor.meta.v1.Shard
 	7,  // 9: miruvor.local.v1.Split.copies:type_name -> miruvor.local.v1.SplitCopy
-	12, // 10: miruvor.local.v1.Tail.entries:type_name -> miruvor.local.v1.Entry
+	13, // 10: miruvor.local.v1.Tail.entries:type_name -> miruvor.local.v1.Entry
 	11, // [11:11] is the sub-list for method output_type
 	11, // [11:11] is the sub-list for method input_type
 	11, // [11:11] is the sub-list for extension type_name
@@ -1201,7 +1279,7 @@ func file_localpb_local_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_localpb_local_proto_rawDesc), len(file_localpb_local_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   12,
+			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -965,7 +965,15 @@ type ReplicaReport struct {
 	// recovered.
 	End *EndProof `protobuf:"bytes,71,opt,name=end,proto3" json:"end,omitempty"`
 	// From a leader whose shard has taken part in a transaction over several shards.
-	Txns          *TxnReport `protobuf:"bytes,72,opt,name=txns,proto3" json:"txns,omitempty"`
+	Txns *TxnReport `protobuf:"bytes,72,opt,name=txns,proto3" json:"txns,omitempty"`
+	// Why the replica's copy of the data is not trusted. It then votes, but avoids leading and serving.
+	Suspended string `protobuf:"bytes,80,opt,name=suspended,proto3" json:"suspended,omitempty"`
+	// The suspended copy is replaced as soon as another replica can send a snapshot.
+	Rebuilding bool `protobuf:"varint,81,opt,name=rebuilding,proto3" json:"rebuilding,omitempty"`
+	// Identifies the copy on its store. It changes when a snapshot replaces the data.
+	Copy uint32 `protobuf:"varint,82,opt,name=copy,proto3" json:"copy,omitempty"`
+	// The copy was suspended by an instruction, and not because a read failed.
+	Differs       bool `protobuf:"varint,83,opt,name=differs,proto3" json:"differs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1222,6 +1230,34 @@ func (x *ReplicaReport) GetTxns() *TxnReport {
 		return x.Txns
 	}
 	return nil
+}
+
+func (x *ReplicaReport) GetSuspended() string {
+	if x != nil {
+		return x.Suspended
+	}
+	return ""
+}
+
+func (x *ReplicaReport) GetRebuilding() bool {
+	if x != nil {
+		return x.Rebuilding
+	}
+	return false
+}
+
+func (x *ReplicaReport) GetCopy() uint32 {
+	if x != nil {
+		return x.Copy
+	}
+	return 0
+}
+
+func (x *ReplicaReport) GetDiffers() bool {
+	if x != nil {
+		return x.Differs
+	}
+	return false
 }
 
 // TxnReport describes a shard's part in transactions over several shards.
@@ -2317,6 +2353,7 @@ type Order struct {
 	//	*Order_Mark
 	//	*Order_EndShard
 	//	*Order_CopyParent
+	//	*Order_Suspend
 	Step          isOrder_Step `protobuf_oneof:"step"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2492,6 +2529,15 @@ func (x *Order) GetCopyParent() *CopyParent {
 	return nil
 }
 
+func (x *Order) GetSuspend() *Suspend {
+	if x != nil {
+		if x, ok := x.Step.(*Order_Suspend); ok {
+			return x.Suspend
+		}
+	}
+	return nil
+}
+
 type isOrder_Step interface {
 	isOrder_Step()
 }
@@ -2566,6 +2612,11 @@ type Order_CopyParent struct {
 	CopyParent *CopyParent `protobuf:"bytes,23,opt,name=copy_parent,json=copyParent,proto3,oneof"`
 }
 
+type Order_Suspend struct {
+	// Stop leading and serving from a copy that may be wrong.
+	Suspend *Suspend `protobuf:"bytes,40,opt,name=suspend,proto3,oneof"`
+}
+
 func (*Order_Reserve) isOrder_Step() {}
 
 func (*Order_Form) isOrder_Step() {}
@@ -2594,6 +2645,71 @@ func (*Order_EndShard) isOrder_Step() {}
 
 func (*Order_CopyParent) isOrder_Step() {}
 
+func (*Order_Suspend) isOrder_Step() {}
+
+// Suspend lasts, also across restarts, until the copy is replaced.
+type Suspend struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// From the replica's report. The instruction has no effect on another copy.
+	Copy   uint32 `protobuf:"varint,1,opt,name=copy,proto3" json:"copy,omitempty"`
+	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	// Replace the copy by a snapshot of another replica.
+	Rebuild       bool `protobuf:"varint,3,opt,name=rebuild,proto3" json:"rebuild,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Suspend) Reset() {
+	*x = Suspend{}
+	mi := &file_pdpb_pd_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Suspend) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Suspend) ProtoMessage() {}
+
+func (x *Suspend) ProtoReflect() protoreflect.Message {
+	mi := &file_pdpb_pd_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Suspend.ProtoReflect.Descriptor instead.
+func (*Suspend) Descriptor() ([]byte, []int) {
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *Suspend) GetCopy() uint32 {
+	if x != nil {
+		return x.Copy
+	}
+	return 0
+}
+
+func (x *Suspend) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *Suspend) GetRebuild() bool {
+	if x != nil {
+		return x.Rebuild
+	}
+	return false
+}
+
 type Reserve struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -2602,7 +2718,7 @@ type Reserve struct {
 
 func (x *Reserve) Reset() {
 	*x = Reserve{}
-	mi := &file_pdpb_pd_proto_msgTypes[25]
+	mi := &file_pdpb_pd_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2614,7 +2730,7 @@ func (x *Reserve) String() string {
 func (*Reserve) ProtoMessage() {}
 
 func (x *Reserve) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[25]
+	mi := &file_pdpb_pd_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2627,7 +2743,7 @@ func (x *Reserve) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reserve.ProtoReflect.Descriptor instead.
 func (*Reserve) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{25}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{26}
 }
 
 type Form struct {
@@ -2638,7 +2754,7 @@ type Form struct {
 
 func (x *Form) Reset() {
 	*x = Form{}
-	mi := &file_pdpb_pd_proto_msgTypes[26]
+	mi := &file_pdpb_pd_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2650,7 +2766,7 @@ func (x *Form) String() string {
 func (*Form) ProtoMessage() {}
 
 func (x *Form) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[26]
+	mi := &file_pdpb_pd_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2663,7 +2779,7 @@ func (x *Form) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Form.ProtoReflect.Descriptor instead.
 func (*Form) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{26}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{27}
 }
 
 type Create struct {
@@ -2674,7 +2790,7 @@ type Create struct {
 
 func (x *Create) Reset() {
 	*x = Create{}
-	mi := &file_pdpb_pd_proto_msgTypes[27]
+	mi := &file_pdpb_pd_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2686,7 +2802,7 @@ func (x *Create) String() string {
 func (*Create) ProtoMessage() {}
 
 func (x *Create) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[27]
+	mi := &file_pdpb_pd_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2699,7 +2815,7 @@ func (x *Create) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Create.ProtoReflect.Descriptor instead.
 func (*Create) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{27}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{28}
 }
 
 // Change is an atomic membership change. With several parts it goes through a joint
@@ -2718,7 +2834,7 @@ type Change struct {
 
 func (x *Change) Reset() {
 	*x = Change{}
-	mi := &file_pdpb_pd_proto_msgTypes[28]
+	mi := &file_pdpb_pd_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2730,7 +2846,7 @@ func (x *Change) String() string {
 func (*Change) ProtoMessage() {}
 
 func (x *Change) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[28]
+	mi := &file_pdpb_pd_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2743,7 +2859,7 @@ func (x *Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change.ProtoReflect.Descriptor instead.
 func (*Change) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{28}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Change) GetConfIndex() uint64 {
@@ -2777,7 +2893,7 @@ type PeerChange struct {
 
 func (x *PeerChange) Reset() {
 	*x = PeerChange{}
-	mi := &file_pdpb_pd_proto_msgTypes[29]
+	mi := &file_pdpb_pd_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2789,7 +2905,7 @@ func (x *PeerChange) String() string {
 func (*PeerChange) ProtoMessage() {}
 
 func (x *PeerChange) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[29]
+	mi := &file_pdpb_pd_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2802,7 +2918,7 @@ func (x *PeerChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerChange.ProtoReflect.Descriptor instead.
 func (*PeerChange) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{29}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *PeerChange) GetKind() PeerChangeKind {
@@ -2828,7 +2944,7 @@ type RaiseFence struct {
 
 func (x *RaiseFence) Reset() {
 	*x = RaiseFence{}
-	mi := &file_pdpb_pd_proto_msgTypes[30]
+	mi := &file_pdpb_pd_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2840,7 +2956,7 @@ func (x *RaiseFence) String() string {
 func (*RaiseFence) ProtoMessage() {}
 
 func (x *RaiseFence) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[30]
+	mi := &file_pdpb_pd_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2853,7 +2969,7 @@ func (x *RaiseFence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseFence.ProtoReflect.Descriptor instead.
 func (*RaiseFence) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{30}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *RaiseFence) GetFence() *metapb.Fence {
@@ -2875,7 +2991,7 @@ type Transfer struct {
 
 func (x *Transfer) Reset() {
 	*x = Transfer{}
-	mi := &file_pdpb_pd_proto_msgTypes[31]
+	mi := &file_pdpb_pd_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2887,7 +3003,7 @@ func (x *Transfer) String() string {
 func (*Transfer) ProtoMessage() {}
 
 func (x *Transfer) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[31]
+	mi := &file_pdpb_pd_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2900,7 +3016,7 @@ func (x *Transfer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Transfer.ProtoReflect.Descriptor instead.
 func (*Transfer) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{31}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Transfer) GetTo() uint64 {
@@ -2928,7 +3044,7 @@ type Admit struct {
 
 func (x *Admit) Reset() {
 	*x = Admit{}
-	mi := &file_pdpb_pd_proto_msgTypes[32]
+	mi := &file_pdpb_pd_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2940,7 +3056,7 @@ func (x *Admit) String() string {
 func (*Admit) ProtoMessage() {}
 
 func (x *Admit) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[32]
+	mi := &file_pdpb_pd_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2953,7 +3069,7 @@ func (x *Admit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Admit.ProtoReflect.Descriptor instead.
 func (*Admit) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{32}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Admit) GetPeer() uint64 {
@@ -2973,7 +3089,7 @@ type Discard struct {
 
 func (x *Discard) Reset() {
 	*x = Discard{}
-	mi := &file_pdpb_pd_proto_msgTypes[33]
+	mi := &file_pdpb_pd_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2985,7 +3101,7 @@ func (x *Discard) String() string {
 func (*Discard) ProtoMessage() {}
 
 func (x *Discard) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[33]
+	mi := &file_pdpb_pd_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2998,7 +3114,7 @@ func (x *Discard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Discard.ProtoReflect.Descriptor instead.
 func (*Discard) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{33}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Discard) GetPeer() uint64 {
@@ -3018,7 +3134,7 @@ type Seal struct {
 
 func (x *Seal) Reset() {
 	*x = Seal{}
-	mi := &file_pdpb_pd_proto_msgTypes[34]
+	mi := &file_pdpb_pd_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3030,7 +3146,7 @@ func (x *Seal) String() string {
 func (*Seal) ProtoMessage() {}
 
 func (x *Seal) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[34]
+	mi := &file_pdpb_pd_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3043,7 +3159,7 @@ func (x *Seal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Seal.ProtoReflect.Descriptor instead.
 func (*Seal) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{34}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Seal) GetGeneration() uint32 {
@@ -3069,7 +3185,7 @@ type Unseal struct {
 
 func (x *Unseal) Reset() {
 	*x = Unseal{}
-	mi := &file_pdpb_pd_proto_msgTypes[35]
+	mi := &file_pdpb_pd_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3081,7 +3197,7 @@ func (x *Unseal) String() string {
 func (*Unseal) ProtoMessage() {}
 
 func (x *Unseal) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[35]
+	mi := &file_pdpb_pd_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3094,7 +3210,7 @@ func (x *Unseal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unseal.ProtoReflect.Descriptor instead.
 func (*Unseal) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{35}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Unseal) GetAttempt() uint64 {
@@ -3112,7 +3228,7 @@ type PrepareSplit struct {
 
 func (x *PrepareSplit) Reset() {
 	*x = PrepareSplit{}
-	mi := &file_pdpb_pd_proto_msgTypes[36]
+	mi := &file_pdpb_pd_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3124,7 +3240,7 @@ func (x *PrepareSplit) String() string {
 func (*PrepareSplit) ProtoMessage() {}
 
 func (x *PrepareSplit) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[36]
+	mi := &file_pdpb_pd_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3137,7 +3253,7 @@ func (x *PrepareSplit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrepareSplit.ProtoReflect.Descriptor instead.
 func (*PrepareSplit) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{36}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{37}
 }
 
 // Mark has no effect if the applied configuration is another one, or if the shard's fence is above
@@ -3151,7 +3267,7 @@ type Mark struct {
 
 func (x *Mark) Reset() {
 	*x = Mark{}
-	mi := &file_pdpb_pd_proto_msgTypes[37]
+	mi := &file_pdpb_pd_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3163,7 +3279,7 @@ func (x *Mark) String() string {
 func (*Mark) ProtoMessage() {}
 
 func (x *Mark) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[37]
+	mi := &file_pdpb_pd_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3176,7 +3292,7 @@ func (x *Mark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mark.ProtoReflect.Descriptor instead.
 func (*Mark) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{37}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Mark) GetConfIndex() uint64 {
@@ -3196,7 +3312,7 @@ type EndShard struct {
 
 func (x *EndShard) Reset() {
 	*x = EndShard{}
-	mi := &file_pdpb_pd_proto_msgTypes[38]
+	mi := &file_pdpb_pd_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3208,7 +3324,7 @@ func (x *EndShard) String() string {
 func (*EndShard) ProtoMessage() {}
 
 func (x *EndShard) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[38]
+	mi := &file_pdpb_pd_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3221,7 +3337,7 @@ func (x *EndShard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndShard.ProtoReflect.Descriptor instead.
 func (*EndShard) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{38}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *EndShard) GetConfIndex() uint64 {
@@ -3240,7 +3356,7 @@ type CopyParent struct {
 
 func (x *CopyParent) Reset() {
 	*x = CopyParent{}
-	mi := &file_pdpb_pd_proto_msgTypes[39]
+	mi := &file_pdpb_pd_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3252,7 +3368,7 @@ func (x *CopyParent) String() string {
 func (*CopyParent) ProtoMessage() {}
 
 func (x *CopyParent) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[39]
+	mi := &file_pdpb_pd_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3265,7 +3381,7 @@ func (x *CopyParent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyParent.ProtoReflect.Descriptor instead.
 func (*CopyParent) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{39}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{40}
 }
 
 // RouteVersion orders the states of the route table. After a change of revision only a full
@@ -3280,7 +3396,7 @@ type RouteVersion struct {
 
 func (x *RouteVersion) Reset() {
 	*x = RouteVersion{}
-	mi := &file_pdpb_pd_proto_msgTypes[40]
+	mi := &file_pdpb_pd_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3292,7 +3408,7 @@ func (x *RouteVersion) String() string {
 func (*RouteVersion) ProtoMessage() {}
 
 func (x *RouteVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[40]
+	mi := &file_pdpb_pd_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3305,7 +3421,7 @@ func (x *RouteVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RouteVersion.ProtoReflect.Descriptor instead.
 func (*RouteVersion) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{40}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *RouteVersion) GetRevision() uint64 {
@@ -3337,7 +3453,7 @@ type Route struct {
 
 func (x *Route) Reset() {
 	*x = Route{}
-	mi := &file_pdpb_pd_proto_msgTypes[41]
+	mi := &file_pdpb_pd_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3349,7 +3465,7 @@ func (x *Route) String() string {
 func (*Route) ProtoMessage() {}
 
 func (x *Route) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[41]
+	mi := &file_pdpb_pd_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3362,7 +3478,7 @@ func (x *Route) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Route.ProtoReflect.Descriptor instead.
 func (*Route) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{41}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Route) GetShard() uint64 {
@@ -3420,7 +3536,7 @@ type WatchRoutesRequest struct {
 
 func (x *WatchRoutesRequest) Reset() {
 	*x = WatchRoutesRequest{}
-	mi := &file_pdpb_pd_proto_msgTypes[42]
+	mi := &file_pdpb_pd_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3432,7 +3548,7 @@ func (x *WatchRoutesRequest) String() string {
 func (*WatchRoutesRequest) ProtoMessage() {}
 
 func (x *WatchRoutesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[42]
+	mi := &file_pdpb_pd_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3445,7 +3561,7 @@ func (x *WatchRoutesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRoutesRequest.ProtoReflect.Descriptor instead.
 func (*WatchRoutesRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{42}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *WatchRoutesRequest) GetFrom() *RouteVersion {
@@ -3491,7 +3607,7 @@ type RouteUpdate struct {
 
 func (x *RouteUpdate) Reset() {
 	*x = RouteUpdate{}
-	mi := &file_pdpb_pd_proto_msgTypes[43]
+	mi := &file_pdpb_pd_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3503,7 +3619,7 @@ func (x *RouteUpdate) String() string {
 func (*RouteUpdate) ProtoMessage() {}
 
 func (x *RouteUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[43]
+	mi := &file_pdpb_pd_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3516,7 +3632,7 @@ func (x *RouteUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RouteUpdate.ProtoReflect.Descriptor instead.
 func (*RouteUpdate) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{43}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *RouteUpdate) GetVersion() *RouteVersion {
@@ -3604,7 +3720,7 @@ type RouterReport struct {
 
 func (x *RouterReport) Reset() {
 	*x = RouterReport{}
-	mi := &file_pdpb_pd_proto_msgTypes[44]
+	mi := &file_pdpb_pd_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3616,7 +3732,7 @@ func (x *RouterReport) String() string {
 func (*RouterReport) ProtoMessage() {}
 
 func (x *RouterReport) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[44]
+	mi := &file_pdpb_pd_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3629,7 +3745,7 @@ func (x *RouterReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RouterReport.ProtoReflect.Descriptor instead.
 func (*RouterReport) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{44}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *RouterReport) GetGrpcAddr() string {
@@ -3719,7 +3835,7 @@ type RouterState struct {
 
 func (x *RouterState) Reset() {
 	*x = RouterState{}
-	mi := &file_pdpb_pd_proto_msgTypes[45]
+	mi := &file_pdpb_pd_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3731,7 +3847,7 @@ func (x *RouterState) String() string {
 func (*RouterState) ProtoMessage() {}
 
 func (x *RouterState) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[45]
+	mi := &file_pdpb_pd_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3744,7 +3860,7 @@ func (x *RouterState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RouterState.ProtoReflect.Descriptor instead.
 func (*RouterState) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{45}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *RouterState) GetInstance() string {
@@ -3816,7 +3932,7 @@ type ObservedMode struct {
 
 func (x *ObservedMode) Reset() {
 	*x = ObservedMode{}
-	mi := &file_pdpb_pd_proto_msgTypes[46]
+	mi := &file_pdpb_pd_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3828,7 +3944,7 @@ func (x *ObservedMode) String() string {
 func (*ObservedMode) ProtoMessage() {}
 
 func (x *ObservedMode) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[46]
+	mi := &file_pdpb_pd_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3841,7 +3957,7 @@ func (x *ObservedMode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObservedMode.ProtoReflect.Descriptor instead.
 func (*ObservedMode) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{46}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ObservedMode) GetName() string {
@@ -3868,7 +3984,7 @@ type RouterAck struct {
 
 func (x *RouterAck) Reset() {
 	*x = RouterAck{}
-	mi := &file_pdpb_pd_proto_msgTypes[47]
+	mi := &file_pdpb_pd_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3880,7 +3996,7 @@ func (x *RouterAck) String() string {
 func (*RouterAck) ProtoMessage() {}
 
 func (x *RouterAck) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[47]
+	mi := &file_pdpb_pd_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3893,7 +4009,7 @@ func (x *RouterAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RouterAck.ProtoReflect.Descriptor instead.
 func (*RouterAck) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{47}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *RouterAck) GetWantsState() bool {
@@ -3911,7 +4027,7 @@ type ClusterStatusRequest struct {
 
 func (x *ClusterStatusRequest) Reset() {
 	*x = ClusterStatusRequest{}
-	mi := &file_pdpb_pd_proto_msgTypes[48]
+	mi := &file_pdpb_pd_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3923,7 +4039,7 @@ func (x *ClusterStatusRequest) String() string {
 func (*ClusterStatusRequest) ProtoMessage() {}
 
 func (x *ClusterStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[48]
+	mi := &file_pdpb_pd_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3936,7 +4052,7 @@ func (x *ClusterStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatusRequest.ProtoReflect.Descriptor instead.
 func (*ClusterStatusRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{48}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{49}
 }
 
 type ClusterStatusResponse struct {
@@ -3978,7 +4094,7 @@ type ClusterStatusResponse struct {
 
 func (x *ClusterStatusResponse) Reset() {
 	*x = ClusterStatusResponse{}
-	mi := &file_pdpb_pd_proto_msgTypes[49]
+	mi := &file_pdpb_pd_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3990,7 +4106,7 @@ func (x *ClusterStatusResponse) String() string {
 func (*ClusterStatusResponse) ProtoMessage() {}
 
 func (x *ClusterStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[49]
+	mi := &file_pdpb_pd_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4003,7 +4119,7 @@ func (x *ClusterStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatusResponse.ProtoReflect.Descriptor instead.
 func (*ClusterStatusResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{49}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ClusterStatusResponse) GetCluster() uint64 {
@@ -4169,7 +4285,7 @@ type Finding struct {
 
 func (x *Finding) Reset() {
 	*x = Finding{}
-	mi := &file_pdpb_pd_proto_msgTypes[50]
+	mi := &file_pdpb_pd_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4181,7 +4297,7 @@ func (x *Finding) String() string {
 func (*Finding) ProtoMessage() {}
 
 func (x *Finding) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[50]
+	mi := &file_pdpb_pd_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4194,7 +4310,7 @@ func (x *Finding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Finding.ProtoReflect.Descriptor instead.
 func (*Finding) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{50}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Finding) GetWhat() string {
@@ -4261,7 +4377,7 @@ type ListStoresRequest struct {
 
 func (x *ListStoresRequest) Reset() {
 	*x = ListStoresRequest{}
-	mi := &file_pdpb_pd_proto_msgTypes[51]
+	mi := &file_pdpb_pd_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4273,7 +4389,7 @@ func (x *ListStoresRequest) String() string {
 func (*ListStoresRequest) ProtoMessage() {}
 
 func (x *ListStoresRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[51]
+	mi := &file_pdpb_pd_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4286,7 +4402,7 @@ func (x *ListStoresRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListStoresRequest.ProtoReflect.Descriptor instead.
 func (*ListStoresRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{51}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{52}
 }
 
 type ListStoresResponse struct {
@@ -4298,7 +4414,7 @@ type ListStoresResponse struct {
 
 func (x *ListStoresResponse) Reset() {
 	*x = ListStoresResponse{}
-	mi := &file_pdpb_pd_proto_msgTypes[52]
+	mi := &file_pdpb_pd_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4310,7 +4426,7 @@ func (x *ListStoresResponse) String() string {
 func (*ListStoresResponse) ProtoMessage() {}
 
 func (x *ListStoresResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[52]
+	mi := &file_pdpb_pd_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4323,7 +4439,7 @@ func (x *ListStoresResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListStoresResponse.ProtoReflect.Descriptor instead.
 func (*ListStoresResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{52}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ListStoresResponse) GetStores() []*StoreStatus {
@@ -4346,7 +4462,7 @@ type StoreStatus struct {
 
 func (x *StoreStatus) Reset() {
 	*x = StoreStatus{}
-	mi := &file_pdpb_pd_proto_msgTypes[53]
+	mi := &file_pdpb_pd_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4358,7 +4474,7 @@ func (x *StoreStatus) String() string {
 func (*StoreStatus) ProtoMessage() {}
 
 func (x *StoreStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[53]
+	mi := &file_pdpb_pd_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4371,7 +4487,7 @@ func (x *StoreStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreStatus.ProtoReflect.Descriptor instead.
 func (*StoreStatus) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{53}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *StoreStatus) GetStore() *metapb.Store {
@@ -4420,7 +4536,7 @@ type ListShardsRequest struct {
 
 func (x *ListShardsRequest) Reset() {
 	*x = ListShardsRequest{}
-	mi := &file_pdpb_pd_proto_msgTypes[54]
+	mi := &file_pdpb_pd_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4432,7 +4548,7 @@ func (x *ListShardsRequest) String() string {
 func (*ListShardsRequest) ProtoMessage() {}
 
 func (x *ListShardsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[54]
+	mi := &file_pdpb_pd_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4445,7 +4561,7 @@ func (x *ListShardsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListShardsRequest.ProtoReflect.Descriptor instead.
 func (*ListShardsRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{54}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ListShardsRequest) GetShards() []uint64 {
@@ -4464,7 +4580,7 @@ type ListShardsResponse struct {
 
 func (x *ListShardsResponse) Reset() {
 	*x = ListShardsResponse{}
-	mi := &file_pdpb_pd_proto_msgTypes[55]
+	mi := &file_pdpb_pd_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4476,7 +4592,7 @@ func (x *ListShardsResponse) String() string {
 func (*ListShardsResponse) ProtoMessage() {}
 
 func (x *ListShardsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[55]
+	mi := &file_pdpb_pd_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4489,7 +4605,7 @@ func (x *ListShardsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListShardsResponse.ProtoReflect.Descriptor instead.
 func (*ListShardsResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{55}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ListShardsResponse) GetShards() []*ShardStatus {
@@ -4515,7 +4631,7 @@ type ShardStatus struct {
 
 func (x *ShardStatus) Reset() {
 	*x = ShardStatus{}
-	mi := &file_pdpb_pd_proto_msgTypes[56]
+	mi := &file_pdpb_pd_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4527,7 +4643,7 @@ func (x *ShardStatus) String() string {
 func (*ShardStatus) ProtoMessage() {}
 
 func (x *ShardStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[56]
+	mi := &file_pdpb_pd_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4540,7 +4656,7 @@ func (x *ShardStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardStatus.ProtoReflect.Descriptor instead.
 func (*ShardStatus) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{56}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ShardStatus) GetShard() *metapb.Shard {
@@ -4595,7 +4711,7 @@ type SplitProgress struct {
 
 func (x *SplitProgress) Reset() {
 	*x = SplitProgress{}
-	mi := &file_pdpb_pd_proto_msgTypes[57]
+	mi := &file_pdpb_pd_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4607,7 +4723,7 @@ func (x *SplitProgress) String() string {
 func (*SplitProgress) ProtoMessage() {}
 
 func (x *SplitProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[57]
+	mi := &file_pdpb_pd_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4620,7 +4736,7 @@ func (x *SplitProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitProgress.ProtoReflect.Descriptor instead.
 func (*SplitProgress) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{57}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *SplitProgress) GetSteps() []string {
@@ -4683,7 +4799,7 @@ type ReplicaStatus struct {
 
 func (x *ReplicaStatus) Reset() {
 	*x = ReplicaStatus{}
-	mi := &file_pdpb_pd_proto_msgTypes[58]
+	mi := &file_pdpb_pd_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4695,7 +4811,7 @@ func (x *ReplicaStatus) String() string {
 func (*ReplicaStatus) ProtoMessage() {}
 
 func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[58]
+	mi := &file_pdpb_pd_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4708,7 +4824,7 @@ func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaStatus.ProtoReflect.Descriptor instead.
 func (*ReplicaStatus) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{58}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ReplicaStatus) GetStore() uint64 {
@@ -4749,7 +4865,7 @@ type RecoverShardRequest struct {
 
 func (x *RecoverShardRequest) Reset() {
 	*x = RecoverShardRequest{}
-	mi := &file_pdpb_pd_proto_msgTypes[59]
+	mi := &file_pdpb_pd_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4761,7 +4877,7 @@ func (x *RecoverShardRequest) String() string {
 func (*RecoverShardRequest) ProtoMessage() {}
 
 func (x *RecoverShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[59]
+	mi := &file_pdpb_pd_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4774,7 +4890,7 @@ func (x *RecoverShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverShardRequest.ProtoReflect.Descriptor instead.
 func (*RecoverShardRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{59}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *RecoverShardRequest) GetShard() uint64 {
@@ -4831,7 +4947,7 @@ type RecoverShardResponse struct {
 
 func (x *RecoverShardResponse) Reset() {
 	*x = RecoverShardResponse{}
-	mi := &file_pdpb_pd_proto_msgTypes[60]
+	mi := &file_pdpb_pd_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4843,7 +4959,7 @@ func (x *RecoverShardResponse) String() string {
 func (*RecoverShardResponse) ProtoMessage() {}
 
 func (x *RecoverShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[60]
+	mi := &file_pdpb_pd_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4856,7 +4972,7 @@ func (x *RecoverShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverShardResponse.ProtoReflect.Descriptor instead.
 func (*RecoverShardResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{60}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *RecoverShardResponse) GetShard() uint64 {
@@ -4926,7 +5042,7 @@ type LevelStatus struct {
 
 func (x *LevelStatus) Reset() {
 	*x = LevelStatus{}
-	mi := &file_pdpb_pd_proto_msgTypes[61]
+	mi := &file_pdpb_pd_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4938,7 +5054,7 @@ func (x *LevelStatus) String() string {
 func (*LevelStatus) ProtoMessage() {}
 
 func (x *LevelStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[61]
+	mi := &file_pdpb_pd_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4951,7 +5067,7 @@ func (x *LevelStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LevelStatus.ProtoReflect.Descriptor instead.
 func (*LevelStatus) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{61}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *LevelStatus) GetLevel() uint32 {
@@ -5046,7 +5162,7 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\acluster\x18\x01 \x01(\x04R\acluster\x12\x14\n" +
 	"\x05store\x18\x02 \x01(\x04R\x05store\x12:\n" +
 	"\bsettings\x18\x03 \x01(\v2\x1e.miruvor.pd.v1.ClusterSettingsR\bsettings\x12.\n" +
-	"\x06stores\x18\x04 \x03(\v2\x16.miruvor.meta.v1.StoreR\x06stores\"\xff\b\n" +
+	"\x06stores\x18\x04 \x03(\v2\x16.miruvor.meta.v1.StoreR\x06stores\"\xeb\t\n" +
 	"\rReplicaReport\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12\x12\n" +
 	"\x04peer\x18\x02 \x01(\x04R\x04peer\x121\n" +
@@ -5082,7 +5198,13 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\x05level\x18& \x01(\rR\x05level\x120\n" +
 	"\x05split\x18F \x01(\v2\x1a.miruvor.pd.v1.SplitReportR\x05split\x12)\n" +
 	"\x03end\x18G \x01(\v2\x17.miruvor.pd.v1.EndProofR\x03end\x12,\n" +
-	"\x04txns\x18H \x01(\v2\x18.miruvor.pd.v1.TxnReportR\x04txns\"\xf8\x01\n" +
+	"\x04txns\x18H \x01(\v2\x18.miruvor.pd.v1.TxnReportR\x04txns\x12\x1c\n" +
+	"\tsuspended\x18P \x01(\tR\tsuspended\x12\x1e\n" +
+	"\n" +
+	"rebuilding\x18Q \x01(\bR\n" +
+	"rebuilding\x12\x12\n" +
+	"\x04copy\x18R \x01(\rR\x04copy\x12\x18\n" +
+	"\adiffers\x18S \x01(\bR\adiffers\"\xf8\x01\n" +
 	"\tTxnReport\x12\x12\n" +
 	"\x04open\x18\x01 \x01(\rR\x04open\x12\x1d\n" +
 	"\n" +
@@ -5183,7 +5305,7 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\x04term\x18\x04 \x01(\x04R\x04term\x12\x14\n" +
 	"\x05level\x18\x1e \x01(\rR\x05level\x12 \n" +
 	"\ftxn_sync_off\x18\x1f \x01(\bR\n" +
-	"txnSyncOff\"\x96\x06\n" +
+	"txnSyncOff\"\xca\x06\n" +
 	"\x05Order\x12,\n" +
 	"\x05shard\x18\x01 \x01(\v2\x16.miruvor.meta.v1.ShardR\x05shard\x122\n" +
 	"\areserve\x18\x02 \x01(\v2\x16.miruvor.pd.v1.ReserveH\x00R\areserve\x12)\n" +
@@ -5202,8 +5324,13 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\x04mark\x18\x15 \x01(\v2\x13.miruvor.pd.v1.MarkH\x00R\x04mark\x126\n" +
 	"\tend_shard\x18\x16 \x01(\v2\x17.miruvor.pd.v1.EndShardH\x00R\bendShard\x12<\n" +
 	"\vcopy_parent\x18\x17 \x01(\v2\x19.miruvor.pd.v1.CopyParentH\x00R\n" +
-	"copyParentB\x06\n" +
-	"\x04step\"\t\n" +
+	"copyParent\x122\n" +
+	"\asuspend\x18( \x01(\v2\x16.miruvor.pd.v1.SuspendH\x00R\asuspendB\x06\n" +
+	"\x04step\"O\n" +
+	"\aSuspend\x12\x12\n" +
+	"\x04copy\x18\x01 \x01(\rR\x04copy\x12\x16\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x18\n" +
+	"\arebuild\x18\x03 \x01(\bR\arebuild\"\t\n" +
 	"\aReserve\"\x06\n" +
 	"\x04Form\"\b\n" +
 	"\x06Create\"\x8a\x01\n" +
@@ -5442,7 +5569,7 @@ func file_pdpb_pd_proto_rawDescGZIP() []byte {
 }
 
 var file_pdpb_pd_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_pdpb_pd_proto_msgTypes = make([]protoimpl.MessageInfo, 63)
+var file_pdpb_pd_proto_msgTypes = make([]protoimpl.MessageInfo, 64)
 var file_pdpb_pd_proto_goTypes = []any{
 	(ReplicaState)(0),             // 0: miruvor.pd.v1.ReplicaState
 	(SplitStage)(0),               // 1: miruvor.pd.v1.SplitStage
@@ -5472,73 +5599,74 @@ var file_pdpb_pd_proto_goTypes = []any{
 	(*StoreReport)(nil),           // 25: miruvor.pd.v1.StoreReport
 	(*Orders)(nil),                // 26: miruvor.pd.v1.Orders
 	(*Order)(nil),                 // 27: miruvor.pd.v1.Order
-	(*Reserve)(nil),               // 28: miruvor.pd.v1.Reserve
-	(*Form)(nil),                  // 29: miruvor.pd.v1.Form
-	(*Create)(nil),                // 30: miruvor.pd.v1.Create
-	(*Change)(nil),                // 31: miruvor.pd.v1.Change
-	(*PeerChange)(nil),            // 32: miruvor.pd.v1.PeerChange
-	(*RaiseFence)(nil),            // 33: miruvor.pd.v1.RaiseFence
-	(*Transfer)(nil),              // 34: miruvor.pd.v1.Transfer
-	(*Admit)(nil),                 // 35: miruvor.pd.v1.Admit
-	(*Discard)(nil),               // 36: miruvor.pd.v1.Discard
-	(*Seal)(nil),                  // 37: miruvor.pd.v1.Seal
-	(*Unseal)(nil),                // 38: miruvor.pd.v1.Unseal
-	(*PrepareSplit)(nil),          // 39: miruvor.pd.v1.PrepareSplit
-	(*Mark)(nil),                  // 40: miruvor.pd.v1.Mark
-	(*EndShard)(nil),              // 41: miruvor.pd.v1.EndShard
-	(*CopyParent)(nil),            // 42: miruvor.pd.v1.CopyParent
-	(*RouteVersion)(nil),          // 43: miruvor.pd.v1.RouteVersion
-	(*Route)(nil),                 // 44: miruvor.pd.v1.Route
-	(*WatchRoutesRequest)(nil),    // 45: miruvor.pd.v1.WatchRoutesRequest
-	(*RouteUpdate)(nil),           // 46: miruvor.pd.v1.RouteUpdate
-	(*RouterReport)(nil),          // 47: miruvor.pd.v1.RouterReport
-	(*RouterState)(nil),           // 48: miruvor.pd.v1.RouterState
-	(*ObservedMode)(nil),          // 49: miruvor.pd.v1.ObservedMode
-	(*RouterAck)(nil),             // 50: miruvor.pd.v1.RouterAck
-	(*ClusterStatusRequest)(nil),  // 51: miruvor.pd.v1.ClusterStatusRequest
-	(*ClusterStatusResponse)(nil), // 52: miruvor.pd.v1.ClusterStatusResponse
-	(*Finding)(nil),               // 53: miruvor.pd.v1.Finding
-	(*ListStoresRequest)(nil),     // 54: miruvor.pd.v1.ListStoresRequest
-	(*ListStoresResponse)(nil),    // 55: miruvor.pd.v1.ListStoresResponse
-	(*StoreStatus)(nil),           // 56: miruvor.pd.v1.StoreStatus
-	(*ListShardsRequest)(nil),     // 57: miruvor.pd.v1.ListShardsRequest
-	(*ListShardsResponse)(nil),    // 58: miruvor.pd.v1.ListShardsResponse
-	(*ShardStatus)(nil),           // 59: miruvor.pd.v1.ShardStatus
-	(*SplitProgress)(nil),         // 60: miruvor.pd.v1.SplitProgress
-	(*ReplicaStatus)(nil),         // 61: miruvor.pd.v1.ReplicaStatus
-	(*RecoverShardRequest)(nil),   // 62: miruvor.pd.v1.RecoverShardRequest
-	(*RecoverShardResponse)(nil),  // 63: miruvor.pd.v1.RecoverShardResponse
-	(*LevelStatus)(nil),           // 64: miruvor.pd.v1.LevelStatus
-	nil,                           // 65: miruvor.pd.v1.RegisterRequest.LabelsEntry
-	(*metapb.Durability)(nil),     // 66: miruvor.meta.v1.Durability
-	(*metapb.Reads)(nil),          // 67: miruvor.meta.v1.Reads
-	(*metapb.BootMark)(nil),       // 68: miruvor.meta.v1.BootMark
-	(*metapb.Store)(nil),          // 69: miruvor.meta.v1.Store
-	(*metapb.Epoch)(nil),          // 70: miruvor.meta.v1.Epoch
-	(*metapb.Peer)(nil),           // 71: miruvor.meta.v1.Peer
-	(*metapb.Fence)(nil),          // 72: miruvor.meta.v1.Fence
-	(*metapb.Shard)(nil),          // 73: miruvor.meta.v1.Shard
-	(*metapb.HashRange)(nil),      // 74: miruvor.meta.v1.HashRange
-	(*AccessPolicy)(nil),          // 75: miruvor.pd.v1.AccessPolicy
-	(*NamespaceUsage)(nil),        // 76: miruvor.pd.v1.NamespaceUsage
-	(*BackupStatus)(nil),          // 77: miruvor.pd.v1.BackupStatus
+	(*Suspend)(nil),               // 28: miruvor.pd.v1.Suspend
+	(*Reserve)(nil),               // 29: miruvor.pd.v1.Reserve
+	(*Form)(nil),                  // 30: miruvor.pd.v1.Form
+	(*Create)(nil),                // 31: miruvor.pd.v1.Create
+	(*Change)(nil),                // 32: miruvor.pd.v1.Change
+	(*PeerChange)(nil),            // 33: miruvor.pd.v1.PeerChange
+	(*RaiseFence)(nil),            // 34: miruvor.pd.v1.RaiseFence
+	(*Transfer)(nil),              // 35: miruvor.pd.v1.Transfer
+	(*Admit)(nil),                 // 36: miruvor.pd.v1.Admit
+	(*Discard)(nil),               // 37: miruvor.pd.v1.Discard
+	(*Seal)(nil),                  // 38: miruvor.pd.v1.Seal
+	(*Unseal)(nil),                // 39: miruvor.pd.v1.Unseal
+	(*PrepareSplit)(nil),          // 40: miruvor.pd.v1.PrepareSplit
+	(*Mark)(nil),                  // 41: miruvor.pd.v1.Mark
+	(*EndShard)(nil),              // 42: miruvor.pd.v1.EndShard
+	(*CopyParent)(nil),            // 43: miruvor.pd.v1.CopyParent
+	(*RouteVersion)(nil),          // 44: miruvor.pd.v1.RouteVersion
+	(*Route)(nil),                 // 45: miruvor.pd.v1.Route
+	(*WatchRoutesRequest)(nil),    // 46: miruvor.pd.v1.WatchRoutesRequest
+	(*RouteUpdate)(nil),           // 47: miruvor.pd.v1.RouteUpdate
+	(*RouterReport)(nil),          // 48: miruvor.pd.v1.RouterReport
+	(*RouterState)(nil),           // 49: miruvor.pd.v1.RouterState
+	(*ObservedMode)(nil),          // 50: miruvor.pd.v1.ObservedMode
+	(*RouterAck)(nil),             // 51: miruvor.pd.v1.RouterAck
+	(*ClusterStatusRequest)(nil),  // 52: miruvor.pd.v1.ClusterStatusRequest
+	(*ClusterStatusResponse)(nil), // 53: miruvor.pd.v1.ClusterStatusResponse
+	(*Finding)(nil),               // 54: miruvor.pd.v1.Finding
+	(*ListStoresRequest)(nil),     // 55: miruvor.pd.v1.ListStoresRequest
+	(*ListStoresResponse)(nil),    // 56: miruvor.pd.v1.ListStoresResponse
+	(*StoreStatus)(nil),           // 57: miruvor.pd.v1.StoreStatus
+	(*ListShardsRequest)(nil),     // 58: miruvor.pd.v1.ListShardsRequest
+	(*ListShardsResponse)(nil),    // 59: miruvor.pd.v1.ListShardsResponse
+	(*ShardStatus)(nil),           // 60: miruvor.pd.v1.ShardStatus
+	(*SplitProgress)(nil),         // 61: miruvor.pd.v1.SplitProgress
+	(*ReplicaStatus)(nil),         // 62: miruvor.pd.v1.ReplicaStatus
+	(*RecoverShardRequest)(nil),   // 63: miruvor.pd.v1.RecoverShardRequest
+	(*RecoverShardResponse)(nil),  // 64: miruvor.pd.v1.RecoverShardResponse
+	(*LevelStatus)(nil),           // 65: miruvor.pd.v1.LevelStatus
+	nil,                           // 66: miruvor.pd.v1.RegisterRequest.LabelsEntry
+	(*metapb.Durability)(nil),     // 67: miruvor.meta.v1.Durability
+	(*metapb.Reads)(nil),          // 68: miruvor.meta.v1.Reads
+	(*metapb.BootMark)(nil),       // 69: miruvor.meta.v1.BootMark
+	(*metapb.Store)(nil),          // 70: miruvor.meta.v1.Store
+	(*metapb.Epoch)(nil),          // 71: miruvor.meta.v1.Epoch
+	(*metapb.Peer)(nil),           // 72: miruvor.meta.v1.Peer
+	(*metapb.Fence)(nil),          // 73: miruvor.meta.v1.Fence
+	(*metapb.Shard)(nil),          // 74: miruvor.meta.v1.Shard
+	(*metapb.HashRange)(nil),      // 75: miruvor.meta.v1.HashRange
+	(*AccessPolicy)(nil),          // 76: miruvor.pd.v1.AccessPolicy
+	(*NamespaceUsage)(nil),        // 77: miruvor.pd.v1.NamespaceUsage
+	(*BackupStatus)(nil),          // 78: miruvor.pd.v1.BackupStatus
 }
 var file_pdpb_pd_proto_depIdxs = []int32{
 	4,  // 0: miruvor.pd.v1.DiscoverRequest.foreign_drivers:type_name -> miruvor.pd.v1.ForeignDriver
-	53, // 1: miruvor.pd.v1.DiscoverRequest.certificate_issues:type_name -> miruvor.pd.v1.Finding
-	47, // 2: miruvor.pd.v1.DiscoverResponse.routers:type_name -> miruvor.pd.v1.RouterReport
-	66, // 3: miruvor.pd.v1.ClusterSettings.durability:type_name -> miruvor.meta.v1.Durability
-	67, // 4: miruvor.pd.v1.ClusterSettings.reads:type_name -> miruvor.meta.v1.Reads
-	65, // 5: miruvor.pd.v1.RegisterRequest.labels:type_name -> miruvor.pd.v1.RegisterRequest.LabelsEntry
-	68, // 6: miruvor.pd.v1.RegisterRequest.ancestors:type_name -> miruvor.meta.v1.BootMark
+	54, // 1: miruvor.pd.v1.DiscoverRequest.certificate_issues:type_name -> miruvor.pd.v1.Finding
+	48, // 2: miruvor.pd.v1.DiscoverResponse.routers:type_name -> miruvor.pd.v1.RouterReport
+	67, // 3: miruvor.pd.v1.ClusterSettings.durability:type_name -> miruvor.meta.v1.Durability
+	68, // 4: miruvor.pd.v1.ClusterSettings.reads:type_name -> miruvor.meta.v1.Reads
+	66, // 5: miruvor.pd.v1.RegisterRequest.labels:type_name -> miruvor.pd.v1.RegisterRequest.LabelsEntry
+	69, // 6: miruvor.pd.v1.RegisterRequest.ancestors:type_name -> miruvor.meta.v1.BootMark
 	7,  // 7: miruvor.pd.v1.RegisterResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
-	69, // 8: miruvor.pd.v1.RegisterResponse.stores:type_name -> miruvor.meta.v1.Store
+	70, // 8: miruvor.pd.v1.RegisterResponse.stores:type_name -> miruvor.meta.v1.Store
 	0,  // 9: miruvor.pd.v1.ReplicaReport.state:type_name -> miruvor.pd.v1.ReplicaState
-	70, // 10: miruvor.pd.v1.ReplicaReport.epoch:type_name -> miruvor.meta.v1.Epoch
-	71, // 11: miruvor.pd.v1.ReplicaReport.peers:type_name -> miruvor.meta.v1.Peer
+	71, // 10: miruvor.pd.v1.ReplicaReport.epoch:type_name -> miruvor.meta.v1.Epoch
+	72, // 11: miruvor.pd.v1.ReplicaReport.peers:type_name -> miruvor.meta.v1.Peer
 	21, // 12: miruvor.pd.v1.ReplicaReport.sending:type_name -> miruvor.pd.v1.SnapshotProgress
 	21, // 13: miruvor.pd.v1.ReplicaReport.receiving:type_name -> miruvor.pd.v1.SnapshotProgress
-	72, // 14: miruvor.pd.v1.ReplicaReport.fence:type_name -> miruvor.meta.v1.Fence
+	73, // 14: miruvor.pd.v1.ReplicaReport.fence:type_name -> miruvor.meta.v1.Fence
 	19, // 15: miruvor.pd.v1.ReplicaReport.followers:type_name -> miruvor.pd.v1.FollowerProgress
 	20, // 16: miruvor.pd.v1.ReplicaReport.sealed:type_name -> miruvor.pd.v1.SealReport
 	16, // 17: miruvor.pd.v1.ReplicaReport.split:type_name -> miruvor.pd.v1.SplitReport
@@ -5552,85 +5680,86 @@ var file_pdpb_pd_proto_depIdxs = []int32{
 	14, // 25: miruvor.pd.v1.StoreReport.replicas:type_name -> miruvor.pd.v1.ReplicaReport
 	22, // 26: miruvor.pd.v1.StoreReport.stats:type_name -> miruvor.pd.v1.StoreStats
 	27, // 27: miruvor.pd.v1.Orders.orders:type_name -> miruvor.pd.v1.Order
-	69, // 28: miruvor.pd.v1.Orders.stores:type_name -> miruvor.meta.v1.Store
-	73, // 29: miruvor.pd.v1.Order.shard:type_name -> miruvor.meta.v1.Shard
-	28, // 30: miruvor.pd.v1.Order.reserve:type_name -> miruvor.pd.v1.Reserve
-	29, // 31: miruvor.pd.v1.Order.form:type_name -> miruvor.pd.v1.Form
-	30, // 32: miruvor.pd.v1.Order.create:type_name -> miruvor.pd.v1.Create
-	31, // 33: miruvor.pd.v1.Order.change:type_name -> miruvor.pd.v1.Change
-	33, // 34: miruvor.pd.v1.Order.raise_fence:type_name -> miruvor.pd.v1.RaiseFence
-	34, // 35: miruvor.pd.v1.Order.transfer:type_name -> miruvor.pd.v1.Transfer
-	36, // 36: miruvor.pd.v1.Order.discard:type_name -> miruvor.pd.v1.Discard
-	35, // 37: miruvor.pd.v1.Order.admit:type_name -> miruvor.pd.v1.Admit
-	37, // 38: miruvor.pd.v1.Order.seal:type_name -> miruvor.pd.v1.Seal
-	38, // 39: miruvor.pd.v1.Order.unseal:type_name -> miruvor.pd.v1.Unseal
-	39, // 40: miruvor.pd.v1.Order.prepare_split:type_name -> miruvor.pd.v1.PrepareSplit
-	40, // 41: miruvor.pd.v1.Order.mark:type_name -> miruvor.pd.v1.Mark
-	41, // 42: miruvor.pd.v1.Order.end_shard:type_name -> miruvor.pd.v1.EndShard
-	42, // 43: miruvor.pd.v1.Order.copy_parent:type_name -> miruvor.pd.v1.CopyParent
-	72, // 44: miruvor.pd.v1.Change.fence:type_name -> miruvor.meta.v1.Fence
-	32, // 45: miruvor.pd.v1.Change.changes:type_name -> miruvor.pd.v1.PeerChange
-	2,  // 46: miruvor.pd.v1.PeerChange.kind:type_name -> miruvor.pd.v1.PeerChangeKind
-	72, // 47: miruvor.pd.v1.RaiseFence.fence:type_name -> miruvor.meta.v1.Fence
-	74, // 48: miruvor.pd.v1.Route.range:type_name -> miruvor.meta.v1.HashRange
-	70, // 49: miruvor.pd.v1.Route.epoch:type_name -> miruvor.meta.v1.Epoch
-	71, // 50: miruvor.pd.v1.Route.peers:type_name -> miruvor.meta.v1.Peer
-	43, // 51: miruvor.pd.v1.WatchRoutesRequest.from:type_name -> miruvor.pd.v1.RouteVersion
-	43, // 52: miruvor.pd.v1.RouteUpdate.version:type_name -> miruvor.pd.v1.RouteVersion
-	44, // 53: miruvor.pd.v1.RouteUpdate.routes:type_name -> miruvor.pd.v1.Route
-	69, // 54: miruvor.pd.v1.RouteUpdate.stores:type_name -> miruvor.meta.v1.Store
-	47, // 55: miruvor.pd.v1.RouteUpdate.routers:type_name -> miruvor.pd.v1.RouterReport
-	75, // 56: miruvor.pd.v1.RouteUpdate.access:type_name -> miruvor.pd.v1.AccessPolicy
-	48, // 57: miruvor.pd.v1.RouterReport.state:type_name -> miruvor.pd.v1.RouterState
-	23, // 58: miruvor.pd.v1.RouterState.broken_links:type_name -> miruvor.pd.v1.BrokenLink
-	76, // 59: miruvor.pd.v1.RouterState.namespaces:type_name -> miruvor.pd.v1.NamespaceUsage
-	49, // 60: miruvor.pd.v1.RouterState.mode:type_name -> miruvor.pd.v1.ObservedMode
-	7,  // 61: miruvor.pd.v1.ClusterStatusResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
-	47, // 62: miruvor.pd.v1.ClusterStatusResponse.routers:type_name -> miruvor.pd.v1.RouterReport
-	53, // 63: miruvor.pd.v1.ClusterStatusResponse.details:type_name -> miruvor.pd.v1.Finding
-	64, // 64: miruvor.pd.v1.ClusterStatusResponse.level:type_name -> miruvor.pd.v1.LevelStatus
-	53, // 65: miruvor.pd.v1.ClusterStatusResponse.warnings:type_name -> miruvor.pd.v1.Finding
-	53, // 66: miruvor.pd.v1.ClusterStatusResponse.notices:type_name -> miruvor.pd.v1.Finding
-	77, // 67: miruvor.pd.v1.ClusterStatusResponse.backups:type_name -> miruvor.pd.v1.BackupStatus
-	56, // 68: miruvor.pd.v1.ListStoresResponse.stores:type_name -> miruvor.pd.v1.StoreStatus
-	69, // 69: miruvor.pd.v1.StoreStatus.store:type_name -> miruvor.meta.v1.Store
-	22, // 70: miruvor.pd.v1.StoreStatus.stats:type_name -> miruvor.pd.v1.StoreStats
-	59, // 71: miruvor.pd.v1.ListShardsResponse.shards:type_name -> miruvor.pd.v1.ShardStatus
-	73, // 72: miruvor.pd.v1.ShardStatus.shard:type_name -> miruvor.meta.v1.Shard
-	44, // 73: miruvor.pd.v1.ShardStatus.route:type_name -> miruvor.pd.v1.Route
-	61, // 74: miruvor.pd.v1.ShardStatus.replicas:type_name -> miruvor.pd.v1.ReplicaStatus
-	60, // 75: miruvor.pd.v1.ShardStatus.split:type_name -> miruvor.pd.v1.SplitProgress
-	14, // 76: miruvor.pd.v1.ReplicaStatus.report:type_name -> miruvor.pd.v1.ReplicaReport
-	53, // 77: miruvor.pd.v1.LevelStatus.blockers:type_name -> miruvor.pd.v1.Finding
-	3,  // 78: miruvor.pd.v1.PD.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
-	8,  // 79: miruvor.pd.v1.PD.Register:input_type -> miruvor.pd.v1.RegisterRequest
-	9,  // 80: miruvor.pd.v1.PD.ReplaceStore:input_type -> miruvor.pd.v1.ReplaceStoreRequest
-	11, // 81: miruvor.pd.v1.PD.CheckRebuilt:input_type -> miruvor.pd.v1.CheckRebuiltRequest
-	25, // 82: miruvor.pd.v1.PD.Heartbeat:input_type -> miruvor.pd.v1.StoreReport
-	45, // 83: miruvor.pd.v1.PD.WatchRoutes:input_type -> miruvor.pd.v1.WatchRoutesRequest
-	47, // 84: miruvor.pd.v1.PD.AttachRouter:input_type -> miruvor.pd.v1.RouterReport
-	51, // 85: miruvor.pd.v1.PD.ClusterStatus:input_type -> miruvor.pd.v1.ClusterStatusRequest
-	54, // 86: miruvor.pd.v1.PD.ListStores:input_type -> miruvor.pd.v1.ListStoresRequest
-	57, // 87: miruvor.pd.v1.PD.ListShards:input_type -> miruvor.pd.v1.ListShardsRequest
-	62, // 88: miruvor.pd.v1.PD.RecoverShard:input_type -> miruvor.pd.v1.RecoverShardRequest
-	3,  // 89: miruvor.pd.v1.Discovery.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
-	5,  // 90: miruvor.pd.v1.PD.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
-	13, // 91: miruvor.pd.v1.PD.Register:output_type -> miruvor.pd.v1.RegisterResponse
-	10, // 92: miruvor.pd.v1.PD.ReplaceStore:output_type -> miruvor.pd.v1.ReplaceStoreResponse
-	12, // 93: miruvor.pd.v1.PD.CheckRebuilt:output_type -> miruvor.pd.v1.CheckRebuiltResponse
-	26, // 94: miruvor.pd.v1.PD.Heartbeat:output_type -> miruvor.pd.v1.Orders
-	46, // 95: miruvor.pd.v1.PD.WatchRoutes:output_type -> miruvor.pd.v1.RouteUpdate
-	50, // 96: miruvor.pd.v1.PD.AttachRouter:output_type -> miruvor.pd.v1.RouterAck
-	52, // 97: miruvor.pd.v1.PD.ClusterStatus:output_type -> miruvor.pd.v1.ClusterStatusResponse
-	55, // 98: miruvor.pd.v1.PD.ListStores:output_type -> miruvor.pd.v1.ListStoresResponse
-	58, // 99: miruvor.pd.v1.PD.ListShards:output_type -> miruvor.pd.v1.ListShardsResponse
-	63, // 100: miruvor.pd.v1.PD.RecoverShard:output_type -> miruvor.pd.v1.RecoverShardResponse
-	5,  // 101: miruvor.pd.v1.Discovery.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
-	90, // [90:102] is the sub-list for method output_type
-	78, // [78:90] is the sub-list for method input_type
-	78, // [78:78] is the sub-list for extension type_name
-	78, // [78:78] is the sub-list for extension extendee
-	0,  // [0:78] is the sub-list for field type_name
+	70, // 28: miruvor.pd.v1.Orders.stores:type_name -> miruvor.meta.v1.Store
+	74, // 29: miruvor.pd.v1.Order.shard:type_name -> miruvor.meta.v1.Shard
+	29, // 30: miruvor.pd.v1.Order.reserve:type_name -> miruvor.pd.v1.Reserve
+	30, // 31: miruvor.pd.v1.Order.form:type_name -> miruvor.pd.v1.Form
+	31, // 32: miruvor.pd.v1.Order.create:type_name -> miruvor.pd.v1.Create
+	32, // 33: miruvor.pd.v1.Order.change:type_name -> miruvor.pd.v1.Change
+	34, // 34: miruvor.pd.v1.Order.raise_fence:type_name -> miruvor.pd.v1.RaiseFence
+	35, // 35: miruvor.pd.v1.Order.transfer:type_name -> miruvor.pd.v1.Transfer
+	37, // 36: miruvor.pd.v1.Order.discard:type_name -> miruvor.pd.v1.Discard
+	36, // 37: miruvor.pd.v1.Order.admit:type_name -> miruvor.pd.v1.Admit
+	38, // 38: miruvor.pd.v1.Order.seal:type_name -> miruvor.pd.v1.Seal
+	39, // 39: miruvor.pd.v1.Order.unseal:type_name -> miruvor.pd.v1.Unseal
+	40, // 40: miruvor.pd.v1.Order.prepare_split:type_name -> miruvor.pd.v1.PrepareSplit
+	41, // 41: miruvor.pd.v1.Order.mark:type_name -> miruvor.pd.v1.Mark
+	42, // 42: miruvor.pd.v1.Order.end_shard:type_name -> miruvor.pd.v1.EndShard
+	43, // 43: miruvor.pd.v1.Order.copy_parent:type_name -> miruvor.pd.v1.CopyParent
+	28, // 44: miruvor.pd.v1.Order.suspend:type_name -> miruvor.pd.v1.Suspend
+	73, // 45: miruvor.pd.v1.Change.fence:type_name -> miruvor.meta.v1.Fence
+	33, // 46: miruvor.pd.v1.Change.changes:type_name -> miruvor.pd.v1.PeerChange
+	2,  // 47: miruvor.pd.v1.PeerChange.kind:type_name -> miruvor.pd.v1.PeerChangeKind
+	73, // 48: miruvor.pd.v1.RaiseFence.fence:type_name -> miruvor.meta.v1.Fence
+	75, // 49: miruvor.pd.v1.Route.range:type_name -> miruvor.meta.v1.HashRange
+	71, // 50: miruvor.pd.v1.Route.epoch:type_name -> miruvor.meta.v1.Epoch
+	72, // 51: miruvor.pd.v1.Route.peers:type_name -> miruvor.meta.v1.Peer
+	44, // 52: miruvor.pd.v1.WatchRoutesRequest.from:type_name -> miruvor.pd.v1.RouteVersion
+	44, // 53: miruvor.pd.v1.RouteUpdate.version:type_name -> miruvor.pd.v1.RouteVersion
+	45, // 54: miruvor.pd.v1.RouteUpdate.routes:type_name -> miruvor.pd.v1.Route
+	70, // 55: miruvor.pd.v1.RouteUpdate.stores:type_name -> miruvor.meta.v1.Store
+	48, // 56: miruvor.pd.v1.RouteUpdate.routers:type_name -> miruvor.pd.v1.RouterReport
+	76, // 57: miruvor.pd.v1.RouteUpdate.access:type_name -> miruvor.pd.v1.AccessPolicy
+	49, // 58: miruvor.pd.v1.RouterReport.state:type_name -> miruvor.pd.v1.RouterState
+	23, // 59: miruvor.pd.v1.RouterState.broken_links:type_name -> miruvor.pd.v1.BrokenLink
+	77, // 60: miruvor.pd.v1.RouterState.namespaces:type_name -> miruvor.pd.v1.NamespaceUsage
+	50, // 61: miruvor.pd.v1.RouterState.mode:type_name -> miruvor.pd.v1.ObservedMode
+	7,  // 62: miruvor.pd.v1.ClusterStatusResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
+	48, // 63: miruvor.pd.v1.ClusterStatusResponse.routers:type_name -> miruvor.pd.v1.RouterReport
+	54, // 64: miruvor.pd.v1.ClusterStatusResponse.details:type_name -> miruvor.pd.v1.Finding
+	65, // 65: miruvor.pd.v1.ClusterStatusResponse.level:type_name -> miruvor.pd.v1.LevelStatus
+	54, // 66: miruvor.pd.v1.ClusterStatusResponse.warnings:type_name -> miruvor.pd.v1.Finding
+	54, // 67: miruvor.pd.v1.ClusterStatusResponse.notices:type_name -> miruvor.pd.v1.Finding
+	78, // 68: miruvor.pd.v1.ClusterStatusResponse.backups:type_name -> miruvor.pd.v1.BackupStatus
+	57, // 69: miruvor.pd.v1.ListStoresResponse.stores:type_name -> miruvor.pd.v1.StoreStatus
+	70, // 70: miruvor.pd.v1.StoreStatus.store:type_name -> miruvor.meta.v1.Store
+	22, // 71: miruvor.pd.v1.StoreStatus.stats:type_name -> miruvor.pd.v1.StoreStats
+	60, // 72: miruvor.pd.v1.ListShardsResponse.shards:type_name -> miruvor.pd.v1.ShardStatus
+	74, // 73: miruvor.pd.v1.ShardStatus.shard:type_name -> miruvor.meta.v1.Shard
+	45, // 74: miruvor.pd.v1.ShardStatus.route:type_name -> miruvor.pd.v1.Route
+	62, // 75: miruvor.pd.v1.ShardStatus.replicas:type_name -> miruvor.pd.v1.ReplicaStatus
+	61, // 76: miruvor.pd.v1.ShardStatus.split:type_name -> miruvor.pd.v1.SplitProgress
+	14, // 77: miruvor.pd.v1.ReplicaStatus.report:type_name -> miruvor.pd.v1.ReplicaReport
+	54, // 78: miruvor.pd.v1.LevelStatus.blockers:type_name -> miruvor.pd.v1.Finding
+	3,  // 79: miruvor.pd.v1.PD.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
+	8,  // 80: miruvor.pd.v1.PD.Register:input_type -> miruvor.pd.v1.RegisterRequest
+	9,  // 81: miruvor.pd.v1.PD.ReplaceStore:input_type -> miruvor.pd.v1.ReplaceStoreRequest
+	11, // 82: miruvor.pd.v1.PD.CheckRebuilt:input_type -> miruvor.pd.v1.CheckRebuiltRequest
+	25, // 83: miruvor.pd.v1.PD.Heartbeat:input_type -> miruvor.pd.v1.StoreReport
+	46, // 84: miruvor.pd.v1.PD.WatchRoutes:input_type -> miruvor.pd.v1.WatchRoutesRequest
+	48, // 85: miruvor.pd.v1.PD.AttachRouter:input_type -> miruvor.pd.v1.RouterReport
+	52, // 86: miruvor.pd.v1.PD.ClusterStatus:input_type -> miruvor.pd.v1.ClusterStatusRequest
+	55, // 87: miruvor.pd.v1.PD.ListStores:input_type -> miruvor.pd.v1.ListStoresRequest
+	58, // 88: miruvor.pd.v1.PD.ListShards:input_type -> miruvor.pd.v1.ListShardsRequest
+	63, // 89: miruvor.pd.v1.PD.RecoverShard:input_type -> miruvor.pd.v1.RecoverShardRequest
+	3,  // 90: miruvor.pd.v1.Discovery.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
+	5,  // 91: miruvor.pd.v1.PD.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
+	13, // 92: miruvor.pd.v1.PD.Register:output_type -> miruvor.pd.v1.RegisterResponse
+	10, // 93: miruvor.pd.v1.PD.ReplaceStore:output_type -> miruvor.pd.v1.ReplaceStoreResponse
+	12, // 94: miruvor.pd.v1.PD.CheckRebuilt:output_type -> miruvor.pd.v1.CheckRebuiltResponse
+	26, // 95: miruvor.pd.v1.PD.Heartbeat:output_type -> miruvor.pd.v1.Orders
+	47, // 96: miruvor.pd.v1.PD.WatchRoutes:output_type -> miruvor.pd.v1.RouteUpdate
+	51, // 97: miruvor.pd.v1.PD.AttachRouter:output_type -> miruvor.pd.v1.RouterAck
+	53, // 98: miruvor.pd.v1.PD.ClusterStatus:output_type -> miruvor.pd.v1.ClusterStatusResponse
+	56, // 99: miruvor.pd.v1.PD.ListStores:output_type -> miruvor.pd.v1.ListStoresResponse
+	59, // 100: miruvor.pd.v1.PD.ListShards:output_type -> miruvor.pd.v1.ListShardsResponse
+	64, // 101: miruvor.pd.v1.PD.RecoverShard:output_type -> miruvor.pd.v1.RecoverShardResponse
+	5,  // 102: miruvor.pd.v1.Discovery.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
+	91, // [91:103] is the sub-list for method output_type
+	79, // [79:91] is the sub-list for method input_type
+	79, // [79:79] is the sub-list for extension type_name
+	79, // [79:79] is the sub-list for extension extendee
+	0,  // [0:79] is the sub-list for field type_name
 }
 
 func init() { file_pdpb_pd_proto_init() }
@@ -5655,6 +5784,7 @@ func file_pdpb_pd_proto_init() {
 		(*Order_Mark)(nil),
 		(*Order_EndShard)(nil),
 		(*Order_CopyParent)(nil),
+		(*Order_Suspend)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -5662,7 +5792,7 @@ func file_pdpb_pd_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pdpb_pd_proto_rawDesc), len(file_pdpb_pd_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   63,
+			NumMessages:   64,
 			NumExtensions: 0,
 			NumServices:   2,
 		},
