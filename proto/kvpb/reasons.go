@@ -215,7 +215,7 @@ var table = []Row{
 	},
 	{
 		Reason_REASON_QUOTA_EXCEEDED, Kind_KIND_REFUSED, codes.ResourceExhausted, http.StatusInsufficientStorage, "OOM", NoRetry,
-		"The user or the cluster has reached its quota of keys or of storage.",
-		"Delete data, or ask an administrator to raise the quota.",
+		"The user or the cluster has reached its quota of keys or of storage, or the disks of the shard are almost full.",
+		"Delete data, or ask an administrator to raise the quota or to add disk space.",
 	},
 }

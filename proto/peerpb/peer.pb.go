@@ -92,6 +92,59 @@ func (Refusal) EnumDescriptor() ([]byte, []int) {
 	return file_peerpb_peer_proto_rawDescGZIP(), []int{0}
 }
 
+// A higher value means less room.
+type DiskRoom int32
+
+const (
+	// The disk has room, or the release does not say.
+	DiskRoom_DISK_ROOM_UNSPECIFIED DiskRoom = 0
+	// The store's leaders accept no new data.
+	DiskRoom_DISK_ROOM_LOW DiskRoom = 1
+	// Its followers accept none either.
+	DiskRoom_DISK_ROOM_SCARCE DiskRoom = 2
+)
+
+// Enum value maps for DiskRoom.
+var (
+	DiskRoom_name = map[int32]string{
+		0: "DISK_ROOM_UNSPECIFIED",
+		1: "DISK_ROOM_LOW",
+		2: "DISK_ROOM_SCARCE",
+	}
+	DiskRoom_value = map[string]int32{
+		"DISK_ROOM_UNSPECIFIED": 0,
+		"DISK_ROOM_LOW":         1,
+		"DISK_ROOM_SCARCE":      2,
+	}
+)
+
+func (x DiskRoom) Enum() *DiskRoom {
+	p := new(DiskRoom)
+	*p = x
+	return p
+}
+
+func (x DiskRoom) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (DiskRoom) Descriptor() protoreflect.EnumDescriptor {
+	return file_peerpb_peer_proto_enumTypes[1].Descriptor()
+}
+
+func (DiskRoom) Type() protoreflect.EnumType {
+	return &file_peerpb_peer_proto_enumTypes[1]
+}
+
+func (x DiskRoom) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use DiskRoom.Descriptor instead.
+func (DiskRoom) EnumDescriptor() ([]byte, []int) {
+	return file_peerpb_peer_proto_rawDescGZIP(), []int{1}
+}
+
 // A higher value is a worse state.
 type DiskState int32
 
@@ -127,11 +180,11 @@ func (x DiskState) String() string {
 }
 
 func (DiskState) Descriptor() protoreflect.EnumDescriptor {
-	return file_peerpb_peer_proto_enumTypes[1].Descriptor()
+	return file_peerpb_peer_proto_enumTypes[2].Descriptor()
 }
 
 func (DiskState) Type() protoreflect.EnumType {
-	return &file_peerpb_peer_proto_enumTypes[1]
+	return &file_peerpb_peer_proto_enumTypes[2]
 }
 
 func (x DiskState) Number() protoreflect.EnumNumber {
@@ -140,7 +193,7 @@ func (x DiskState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use DiskState.Descriptor instead.
 func (DiskState) EnumDescriptor() ([]byte, []int) {
-	return file_peerpb_peer_proto_rawDescGZIP(), []int{1}
+	return file_peerpb_peer_proto_rawDescGZIP(), []int{2}
 }
 
 // Hello names the sender. A receiver refuses a boot that does not descend from the last one that it
@@ -423,7 +476,9 @@ type Envelope struct {
 	// With nonce: the last sequence number that the sender has synced.
 	SyncedSequence uint64 `protobuf:"varint,14,opt,name=synced_sequence,json=syncedSequence,proto3" json:"synced_sequence,omitempty"`
 	// With nonce: the worst that the sender has lately seen of its disk.
-	Disk          DiskState `protobuf:"varint,15,opt,name=disk,proto3,enum=miruvor.peer.v1.DiskState" json:"disk,omitempty"`
+	Disk DiskState `protobuf:"varint,15,opt,name=disk,proto3,enum=miruvor.peer.v1.DiskState" json:"disk,omitempty"`
+	// With nonce: how much room the sender's data disk has.
+	Room          DiskRoom `protobuf:"varint,16,opt,name=room,proto3,enum=miruvor.peer.v1.DiskRoom" json:"room,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -561,6 +616,13 @@ func (x *Envelope) GetDisk() DiskState {
 		return x.Disk
 	}
 	return DiskState_DISK_STATE_UNSPECIFIED
+}
+
+func (x *Envelope) GetRoom() DiskRoom {
+	if x != nil {
+		return x.Room
+	}
+	return DiskRoom_DISK_ROOM_UNSPECIFIED
 }
 
 // TermCheck confirms the leaders of many shards at once, for reads. A question lists replicas of
@@ -1025,7 +1087,7 @@ const file_peerpb_peer_proto_rawDesc = "" +
 	"\fnewest_level\x18\x1e \x01(\rR\vnewestLevel\"r\n" +
 	"\aRefused\x122\n" +
 	"\arefusal\x18\x01 \x01(\x0e2\x18.miruvor.peer.v1.RefusalR\arefusal\x123\n" +
-	"\bold_copy\x18\x02 \x01(\v2\x18.miruvor.meta.v1.OldCopyR\aoldCopy\"\xb7\x03\n" +
+	"\bold_copy\x18\x02 \x01(\v2\x18.miruvor.meta.v1.OldCopyR\aoldCopy\"\xe6\x03\n" +
 	"\bEnvelope\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12\x1e\n" +
 	"\n" +
@@ -1045,7 +1107,8 @@ const file_peerpb_peer_proto_rawDesc = "" +
 	"term_check\x18\f \x01(\v2\x1a.miruvor.peer.v1.TermCheckR\ttermCheck\x12!\n" +
 	"\fchecks_terms\x18\r \x01(\bR\vchecksTerms\x12'\n" +
 	"\x0fsynced_sequence\x18\x0e \x01(\x04R\x0esyncedSequence\x12.\n" +
-	"\x04disk\x18\x0f \x01(\x0e2\x1a.miruvor.peer.v1.DiskStateR\x04disk\"\xc3\x01\n" +
+	"\x04disk\x18\x0f \x01(\x0e2\x1a.miruvor.peer.v1.DiskStateR\x04disk\x12-\n" +
+	"\x04room\x18\x10 \x01(\x0e2\x19.miruvor.peer.v1.DiskRoomR\x04room\"\xc3\x01\n" +
 	"\tTermCheck\x12\x14\n" +
 	"\x05round\x18\x01 \x01(\x04R\x05round\x12\x16\n" +
 	"\x06shards\x18\x02 \x03(\x04R\x06shards\x12 \n" +
@@ -1087,7 +1150,11 @@ const file_peerpb_peer_proto_rawDesc = "" +
 	"\x13REFUSAL_WRONG_STORE\x10\x03\x12\x16\n" +
 	"\x12REFUSAL_STALE_BOOT\x10\x04\x12\x18\n" +
 	"\x14REFUSAL_SECOND_NONCE\x10\x05\x12\x13\n" +
-	"\x0fREFUSAL_TOO_OLD\x10\x1e*Q\n" +
+	"\x0fREFUSAL_TOO_OLD\x10\x1e*N\n" +
+	"\bDiskRoom\x12\x19\n" +
+	"\x15DISK_ROOM_UNSPECIFIED\x10\x00\x12\x11\n" +
+	"\rDISK_ROOM_LOW\x10\x01\x12\x14\n" +
+	"\x10DISK_ROOM_SCARCE\x10\x02*Q\n" +
 	"\tDiskState\x12\x1a\n" +
 	"\x16DISK_STATE_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fDISK_STATE_SLOW\x10\x01\x12\x13\n" +
@@ -1108,45 +1175,47 @@ func file_peerpb_peer_proto_rawDescGZIP() []byte {
 	return file_peerpb_peer_proto_rawDescData
 }
 
-var file_peerpb_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_peerpb_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
 var file_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
 var file_peerpb_peer_proto_goTypes = []any{
 	(Refusal)(0),             // 0: miruvor.peer.v1.Refusal
-	(DiskState)(0),           // 1: miruvor.peer.v1.DiskState
-	(*Hello)(nil),            // 2: miruvor.peer.v1.Hello
-	(*Welcome)(nil),          // 3: miruvor.peer.v1.Welcome
-	(*Refused)(nil),          // 4: miruvor.peer.v1.Refused
-	(*Envelope)(nil),         // 5: miruvor.peer.v1.Envelope
-	(*TermCheck)(nil),        // 6: miruvor.peer.v1.TermCheck
-	(*Frame)(nil),            // 7: miruvor.peer.v1.Frame
-	(*SnapshotChunk)(nil),    // 8: miruvor.peer.v1.SnapshotChunk
-	(*SnapshotHeader)(nil),   // 9: miruvor.peer.v1.SnapshotHeader
-	(*SnapshotEnd)(nil),      // 10: miruvor.peer.v1.SnapshotEnd
-	(*SnapshotReceived)(nil), // 11: miruvor.peer.v1.SnapshotReceived
-	(*metapb.BootMark)(nil),  // 12: miruvor.meta.v1.BootMark
-	(*metapb.OldCopy)(nil),   // 13: miruvor.meta.v1.OldCopy
+	(DiskRoom)(0),            // 1: miruvor.peer.v1.DiskRoom
+	(DiskState)(0),           // 2: miruvor.peer.v1.DiskState
+	(*Hello)(nil),            // 3: miruvor.peer.v1.Hello
+	(*Welcome)(nil),          // 4: miruvor.peer.v1.Welcome
+	(*Refused)(nil),          // 5: miruvor.peer.v1.Refused
+	(*Envelope)(nil),         // 6: miruvor.peer.v1.Envelope
+	(*TermCheck)(nil),        // 7: miruvor.peer.v1.TermCheck
+	(*Frame)(nil),            // 8: miruvor.peer.v1.Frame
+	(*SnapshotChunk)(nil),    // 9: miruvor.peer.v1.SnapshotChunk
+	(*SnapshotHeader)(nil),   // 10: miruvor.peer.v1.SnapshotHeader
+	(*SnapshotEnd)(nil),      // 11: miruvor.peer.v1.SnapshotEnd
+	(*SnapshotReceived)(nil), // 12: miruvor.peer.v1.SnapshotReceived
+	(*metapb.BootMark)(nil),  // 13: miruvor.meta.v1.BootMark
+	(*metapb.OldCopy)(nil),   // 14: miruvor.meta.v1.OldCopy
 }
 var file_peerpb_peer_proto_depIdxs = []int32{
-	12, // 0: miruvor.peer.v1.Hello.ancestors:type_name -> miruvor.meta.v1.BootMark
-	12, // 1: miruvor.peer.v1.Welcome.ancestors:type_name -> miruvor.meta.v1.BootMark
+	13, // 0: miruvor.peer.v1.Hello.ancestors:type_name -> miruvor.meta.v1.BootMark
+	13, // 1: miruvor.peer.v1.Welcome.ancestors:type_name -> miruvor.meta.v1.BootMark
 	0,  // 2: miruvor.peer.v1.Refused.refusal:type_name -> miruvor.peer.v1.Refusal
-	13, // 3: miruvor.peer.v1.Refused.old_copy:type_name -> miruvor.meta.v1.OldCopy
-	6,  // 4: miruvor.peer.v1.Envelope.term_check:type_name -> miruvor.peer.v1.TermCheck
-	1,  // 5: miruvor.peer.v1.Envelope.disk:type_name -> miruvor.peer.v1.DiskState
-	2,  // 6: miruvor.peer.v1.Frame.hello:type_name -> miruvor.peer.v1.Hello
-	5,  // 7: miruvor.peer.v1.Frame.envelopes:type_name -> miruvor.peer.v1.Envelope
-	9,  // 8: miruvor.peer.v1.SnapshotChunk.header:type_name -> miruvor.peer.v1.SnapshotHeader
-	10, // 9: miruvor.peer.v1.SnapshotChunk.end:type_name -> miruvor.peer.v1.SnapshotEnd
-	2,  // 10: miruvor.peer.v1.SnapshotHeader.hello:type_name -> miruvor.peer.v1.Hello
-	7,  // 11: miruvor.peer.v1.Peers.Deliver:input_type -> miruvor.peer.v1.Frame
-	8,  // 12: miruvor.peer.v1.Peers.Snapshot:input_type -> miruvor.peer.v1.SnapshotChunk
-	3,  // 13: miruvor.peer.v1.Peers.Deliver:output_type -> miruvor.peer.v1.Welcome
-	11, // 14: miruvor.peer.v1.Peers.Snapshot:output_type -> miruvor.peer.v1.SnapshotReceived
-	13, // [13:15] is the sub-list for method output_type
-	11, // [11:13] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	14, // 3: miruvor.peer.v1.Refused.old_copy:type_name -> miruvor.meta.v1.OldCopy
+	7,  // 4: miruvor.peer.v1.Envelope.term_check:type_name -> miruvor.peer.v1.TermCheck
+	2,  // 5: miruvor.peer.v1.Envelope.disk:type_name -> miruvor.peer.v1.DiskState
+	1,  // 6: miruvor.peer.v1.Envelope.room:type_name -> miruvor.peer.v1.DiskRoom
+	3,  // 7: miruvor.peer.v1.Frame.hello:type_name -> miruvor.peer.v1.Hello
+	6,  // 8: miruvor.peer.v1.Frame.envelopes:type_name -> miruvor.peer.v1.Envelope
+	10, // 9: miruvor.peer.v1.SnapshotChunk.header:type_name -> miruvor.peer.v1.SnapshotHeader
+	11, // 10: miruvor.peer.v1.SnapshotChunk.end:type_name -> miruvor.peer.v1.SnapshotEnd
+	3,  // 11: miruvor.peer.v1.SnapshotHeader.hello:type_name -> miruvor.peer.v1.Hello
+	8,  // 12: miruvor.peer.v1.Peers.Deliver:input_type -> miruvor.peer.v1.Frame
+	9,  // 13: miruvor.peer.v1.Peers.Snapshot:input_type -> miruvor.peer.v1.SnapshotChunk
+	4,  // 14: miruvor.peer.v1.Peers.Deliver:output_type -> miruvor.peer.v1.Welcome
+	12, // 15: miruvor.peer.v1.Peers.Snapshot:output_type -> miruvor.peer.v1.SnapshotReceived
+	14, // [14:16] is the sub-list for method output_type
+	12, // [12:14] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_peerpb_peer_proto_init() }
@@ -1159,7 +1228,7 @@ func file_peerpb_peer_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_peerpb_peer_proto_rawDesc), len(file_peerpb_peer_proto_rawDesc)),
-			NumEnums:      2,
+			NumEnums:      3,
 			NumMessages:   10,
 			NumExtensions: 0,
 			NumServices:   1,

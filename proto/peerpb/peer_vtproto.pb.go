@@ -289,6 +289,13 @@ func (m *Envelope) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Room != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Room))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0x80
+	}
 	if m.Disk != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Disk))
 		i--
@@ -994,6 +1001,9 @@ func (m *Envelope) SizeVT() (n int) {
 	}
 	if m.Disk != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.Disk))
+	}
+	if m.Room != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.Room))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -2093,6 +2103,25 @@ func (m *Envelope) UnmarshalVT(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.Disk |= DiskState(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 16:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Room", wireType)
+			}
+			m.Room = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Room |= DiskRoom(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}
