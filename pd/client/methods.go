@@ -45,6 +45,7 @@ var audiences = map[string]Audience{
 	pdpb.PD_Heartbeat_FullMethodName:    ForProcesses,
 	pdpb.PD_WatchRoutes_FullMethodName:  ForProcesses,
 	pdpb.PD_AttachRouter_FullMethodName: ForProcesses,
+	pdpb.PD_OfferRecords_FullMethodName: ForProcesses,
 
 	pdpb.Access_WhoAmI_FullMethodName:      ForUsers,
 	pdpb.Access_SetPassword_FullMethodName: ForUsers,

@@ -2565,6 +2565,249 @@ func (*AcceptDriversResponse) Descriptor() ([]byte, []int) {
 	return file_pdpb_admin_proto_rawDescGZIP(), []int{41}
 }
 
+type RemoveDriverRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Its name, or its etcd peer address if it has never started.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// Another driver will take its place. Refused if it runs.
+	Replace       bool `protobuf:"varint,2,opt,name=replace,proto3" json:"replace,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RemoveDriverRequest) Reset() {
+	*x = RemoveDriverRequest{}
+	mi := &file_pdpb_admin_proto_msgTypes[42]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RemoveDriverRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RemoveDriverRequest) ProtoMessage() {}
+
+func (x *RemoveDriverRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_pdpb_admin_proto_msgTypes[42]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RemoveDriverRequest.ProtoReflect.Descriptor instead.
+func (*RemoveDriverRequest) Descriptor() ([]byte, []int) {
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{42}
+}
+
+func (x *RemoveDriverRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *RemoveDriverRequest) GetReplace() bool {
+	if x != nil {
+		return x.Replace
+	}
+	return false
+}
+
+type RemoveDriverResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The names of the remaining drivers.
+	Remaining []string `protobuf:"bytes,1,rep,name=remaining,proto3" json:"remaining,omitempty"`
+	// The etcd client addresses of those that run, for --join.
+	Join          []string `protobuf:"bytes,2,rep,name=join,proto3" json:"join,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RemoveDriverResponse) Reset() {
+	*x = RemoveDriverResponse{}
+	mi := &file_pdpb_admin_proto_msgTypes[43]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RemoveDriverResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RemoveDriverResponse) ProtoMessage() {}
+
+func (x *RemoveDriverResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_pdpb_admin_proto_msgTypes[43]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RemoveDriverResponse.ProtoReflect.Descriptor instead.
+func (*RemoveDriverResponse) Descriptor() ([]byte, []int) {
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{43}
+}
+
+func (x *RemoveDriverResponse) GetRemaining() []string {
+	if x != nil {
+		return x.Remaining
+	}
+	return nil
+}
+
+func (x *RemoveDriverResponse) GetJoin() []string {
+	if x != nil {
+		return x.Join
+	}
+	return nil
+}
+
+type RecoverDriversRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Stores that will never come back, to be banned from the cluster.
+	DeadStores []uint64 `protobuf:"varint,1,rep,packed,name=dead_stores,json=deadStores,proto3" json:"dead_stores,omitempty"`
+	// Perform the recovery. Otherwise it is a dry run.
+	Commit bool `protobuf:"varint,2,opt,name=commit,proto3" json:"commit,omitempty"`
+	// Consent to a cluster without authentication.
+	AllowOpen     bool `protobuf:"varint,3,opt,name=allow_open,json=allowOpen,proto3" json:"allow_open,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecoverDriversRequest) Reset() {
+	*x = RecoverDriversRequest{}
+	mi := &file_pdpb_admin_proto_msgTypes[44]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecoverDriversRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecoverDriversRequest) ProtoMessage() {}
+
+func (x *RecoverDriversRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_pdpb_admin_proto_msgTypes[44]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecoverDriversRequest.ProtoReflect.Descriptor instead.
+func (*RecoverDriversRequest) Descriptor() ([]byte, []int) {
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{44}
+}
+
+func (x *RecoverDriversRequest) GetDeadStores() []uint64 {
+	if x != nil {
+		return x.DeadStores
+	}
+	return nil
+}
+
+func (x *RecoverDriversRequest) GetCommit() bool {
+	if x != nil {
+		return x.Commit
+	}
+	return false
+}
+
+func (x *RecoverDriversRequest) GetAllowOpen() bool {
+	if x != nil {
+		return x.AllowOpen
+	}
+	return false
+}
+
+type RecoverDriversResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// What is recovered, in plain sentences.
+	Statement []string `protobuf:"bytes,1,rep,name=statement,proto3" json:"statement,omitempty"`
+	// What blocks the recovery; empty if nothing does.
+	Obstacles []string `protobuf:"bytes,2,rep,name=obstacles,proto3" json:"obstacles,omitempty"`
+	// The recovered cluster has no authentication.
+	Open bool `protobuf:"varint,3,opt,name=open,proto3" json:"open,omitempty"`
+	// The records are recovered, by this call or an earlier one.
+	Committed     bool `protobuf:"varint,4,opt,name=committed,proto3" json:"committed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecoverDriversResponse) Reset() {
+	*x = RecoverDriversResponse{}
+	mi := &file_pdpb_admin_proto_msgTypes[45]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecoverDriversResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecoverDriversResponse) ProtoMessage() {}
+
+func (x *RecoverDriversResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_pdpb_admin_proto_msgTypes[45]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecoverDriversResponse.ProtoReflect.Descriptor instead.
+func (*RecoverDriversResponse) Descriptor() ([]byte, []int) {
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{45}
+}
+
+func (x *RecoverDriversResponse) GetStatement() []string {
+	if x != nil {
+		return x.Statement
+	}
+	return nil
+}
+
+func (x *RecoverDriversResponse) GetObstacles() []string {
+	if x != nil {
+		return x.Obstacles
+	}
+	return nil
+}
+
+func (x *RecoverDriversResponse) GetOpen() bool {
+	if x != nil {
+		return x.Open
+	}
+	return false
+}
+
+func (x *RecoverDriversResponse) GetCommitted() bool {
+	if x != nil {
+		return x.Committed
+	}
+	return false
+}
+
 type ListTransactionsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -2573,7 +2816,7 @@ type ListTransactionsRequest struct {
 
 func (x *ListTransactionsRequest) Reset() {
 	*x = ListTransactionsRequest{}
-	mi := &file_pdpb_admin_proto_msgTypes[42]
+	mi := &file_pdpb_admin_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2585,7 +2828,7 @@ func (x *ListTransactionsRequest) String() string {
 func (*ListTransactionsRequest) ProtoMessage() {}
 
 func (x *ListTransactionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[42]
+	mi := &file_pdpb_admin_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2598,7 +2841,7 @@ func (x *ListTransactionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTransactionsRequest.ProtoReflect.Descriptor instead.
 func (*ListTransactionsRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{42}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{46}
 }
 
 type ListTransactionsResponse struct {
@@ -2613,7 +2856,7 @@ type ListTransactionsResponse struct {
 
 func (x *ListTransactionsResponse) Reset() {
 	*x = ListTransactionsResponse{}
-	mi := &file_pdpb_admin_proto_msgTypes[43]
+	mi := &file_pdpb_admin_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2625,7 +2868,7 @@ func (x *ListTransactionsResponse) String() string {
 func (*ListTransactionsResponse) ProtoMessage() {}
 
 func (x *ListTransactionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[43]
+	mi := &file_pdpb_admin_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2638,7 +2881,7 @@ func (x *ListTransactionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTransactionsResponse.ProtoReflect.Descriptor instead.
 func (*ListTransactionsResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{43}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ListTransactionsResponse) GetShards() []*ShardTransactions {
@@ -2681,7 +2924,7 @@ type ShardTransactions struct {
 
 func (x *ShardTransactions) Reset() {
 	*x = ShardTransactions{}
-	mi := &file_pdpb_admin_proto_msgTypes[44]
+	mi := &file_pdpb_admin_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2693,7 +2936,7 @@ func (x *ShardTransactions) String() string {
 func (*ShardTransactions) ProtoMessage() {}
 
 func (x *ShardTransactions) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[44]
+	mi := &file_pdpb_admin_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2706,7 +2949,7 @@ func (x *ShardTransactions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardTransactions.ProtoReflect.Descriptor instead.
 func (*ShardTransactions) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{44}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ShardTransactions) GetShard() uint64 {
@@ -2959,7 +3202,24 @@ const file_pdpb_admin_proto_rawDesc = "" +
 	"\x14ForgetRouterResponse\",\n" +
 	"\x14AcceptDriversRequest\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\rR\x05count\"\x17\n" +
-	"\x15AcceptDriversResponse\"\x19\n" +
+	"\x15AcceptDriversResponse\"C\n" +
+	"\x13RemoveDriverRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
+	"\areplace\x18\x02 \x01(\bR\areplace\"H\n" +
+	"\x14RemoveDriverResponse\x12\x1c\n" +
+	"\tremaining\x18\x01 \x03(\tR\tremaining\x12\x12\n" +
+	"\x04join\x18\x02 \x03(\tR\x04join\"o\n" +
+	"\x15RecoverDriversRequest\x12\x1f\n" +
+	"\vdead_stores\x18\x01 \x03(\x04R\n" +
+	"deadStores\x12\x16\n" +
+	"\x06commit\x18\x02 \x01(\bR\x06commit\x12\x1d\n" +
+	"\n" +
+	"allow_open\x18\x03 \x01(\bR\tallowOpen\"\x86\x01\n" +
+	"\x16RecoverDriversResponse\x12\x1c\n" +
+	"\tstatement\x18\x01 \x03(\tR\tstatement\x12\x1c\n" +
+	"\tobstacles\x18\x02 \x03(\tR\tobstacles\x12\x12\n" +
+	"\x04open\x18\x03 \x01(\bR\x04open\x12\x1c\n" +
+	"\tcommitted\x18\x04 \x01(\bR\tcommitted\"\x19\n" +
 	"\x17ListTransactionsRequest\"t\n" +
 	"\x18ListTransactionsResponse\x128\n" +
 	"\x06shards\x18\x01 \x03(\v2 .miruvor.pd.v1.ShardTransactionsR\x06shards\x12\x1e\n" +
@@ -2992,7 +3252,7 @@ const file_pdpb_admin_proto_rawDesc = "" +
 	"\x11SHARD_ACTION_MOVE\x10\x01\x12 \n" +
 	"\x1cSHARD_ACTION_TRANSFER_LEADER\x10\x02\x12\x1c\n" +
 	"\x18SHARD_ACTION_ADD_REPLICA\x10\x03\x12\x1f\n" +
-	"\x1bSHARD_ACTION_REMOVE_REPLICA\x10\x042\xf9\f\n" +
+	"\x1bSHARD_ACTION_REMOVE_REPLICA\x10\x042\xb1\x0e\n" +
 	"\tPlacement\x12Q\n" +
 	"\n" +
 	"SteerStore\x12 .miruvor.pd.v1.SteerStoreRequest\x1a!.miruvor.pd.v1.SteerStoreResponse\x12T\n" +
@@ -3013,6 +3273,8 @@ const file_pdpb_admin_proto_rawDesc = "" +
 	"\vReleaseStop\x12!.miruvor.pd.v1.ReleaseStopRequest\x1a\".miruvor.pd.v1.ReleaseStopResponse\x12W\n" +
 	"\fForgetRouter\x12\".miruvor.pd.v1.ForgetRouterRequest\x1a#.miruvor.pd.v1.ForgetRouterResponse\x12Z\n" +
 	"\rAcceptDrivers\x12#.miruvor.pd.v1.AcceptDriversRequest\x1a$.miruvor.pd.v1.AcceptDriversResponse\x12W\n" +
+	"\fRemoveDriver\x12\".miruvor.pd.v1.RemoveDriverRequest\x1a#.miruvor.pd.v1.RemoveDriverResponse\x12]\n" +
+	"\x0eRecoverDrivers\x12$.miruvor.pd.v1.RecoverDriversRequest\x1a%.miruvor.pd.v1.RecoverDriversResponse\x12W\n" +
 	"\fReportBackup\x12\".miruvor.pd.v1.ReportBackupRequest\x1a#.miruvor.pd.v1.ReportBackupResponse\x12W\n" +
 	"\fForgetBackup\x12\".miruvor.pd.v1.ForgetBackupRequest\x1a#.miruvor.pd.v1.ForgetBackupResponse\x12c\n" +
 	"\x10ListTransactions\x12&.miruvor.pd.v1.ListTransactionsRequest\x1a'.miruvor.pd.v1.ListTransactionsResponseB'Z%github.com/miruvor/miruvor/proto/pdpbb\x06proto3"
@@ -3030,7 +3292,7 @@ func file_pdpb_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_pdpb_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_pdpb_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 48)
+var file_pdpb_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 52)
 var file_pdpb_admin_proto_goTypes = []any{
 	(StoreAction)(0),                 // 0: miruvor.pd.v1.StoreAction
 	(ShardAction)(0),                 // 1: miruvor.pd.v1.ShardAction
@@ -3076,20 +3338,24 @@ var file_pdpb_admin_proto_goTypes = []any{
 	(*ForgetRouterResponse)(nil),     // 41: miruvor.pd.v1.ForgetRouterResponse
 	(*AcceptDriversRequest)(nil),     // 42: miruvor.pd.v1.AcceptDriversRequest
 	(*AcceptDriversResponse)(nil),    // 43: miruvor.pd.v1.AcceptDriversResponse
-	(*ListTransactionsRequest)(nil),  // 44: miruvor.pd.v1.ListTransactionsRequest
-	(*ListTransactionsResponse)(nil), // 45: miruvor.pd.v1.ListTransactionsResponse
-	(*ShardTransactions)(nil),        // 46: miruvor.pd.v1.ShardTransactions
-	nil,                              // 47: miruvor.pd.v1.SteerStoreRequest.LabelsEntry
-	nil,                              // 48: miruvor.pd.v1.Steering.SettingsEntry
-	nil,                              // 49: miruvor.pd.v1.Steering.PausedEntry
-	(*ReportBackupRequest)(nil),      // 50: miruvor.pd.v1.ReportBackupRequest
-	(*ForgetBackupRequest)(nil),      // 51: miruvor.pd.v1.ForgetBackupRequest
-	(*ReportBackupResponse)(nil),     // 52: miruvor.pd.v1.ReportBackupResponse
-	(*ForgetBackupResponse)(nil),     // 53: miruvor.pd.v1.ForgetBackupResponse
+	(*RemoveDriverRequest)(nil),      // 44: miruvor.pd.v1.RemoveDriverRequest
+	(*RemoveDriverResponse)(nil),     // 45: miruvor.pd.v1.RemoveDriverResponse
+	(*RecoverDriversRequest)(nil),    // 46: miruvor.pd.v1.RecoverDriversRequest
+	(*RecoverDriversResponse)(nil),   // 47: miruvor.pd.v1.RecoverDriversResponse
+	(*ListTransactionsRequest)(nil),  // 48: miruvor.pd.v1.ListTransactionsRequest
+	(*ListTransactionsResponse)(nil), // 49: miruvor.pd.v1.ListTransactionsResponse
+	(*ShardTransactions)(nil),        // 50: miruvor.pd.v1.ShardTransactions
+	nil,                              // 51: miruvor.pd.v1.SteerStoreRequest.LabelsEntry
+	nil,                              // 52: miruvor.pd.v1.Steering.SettingsEntry
+	nil,                              // 53: miruvor.pd.v1.Steering.PausedEntry
+	(*ReportBackupRequest)(nil),      // 54: miruvor.pd.v1.ReportBackupRequest
+	(*ForgetBackupRequest)(nil),      // 55: miruvor.pd.v1.ForgetBackupRequest
+	(*ReportBackupResponse)(nil),     // 56: miruvor.pd.v1.ReportBackupResponse
+	(*ForgetBackupResponse)(nil),     // 57: miruvor.pd.v1.ForgetBackupResponse
 }
 var file_pdpb_admin_proto_depIdxs = []int32{
 	0,  // 0: miruvor.pd.v1.SteerStoreRequest.action:type_name -> miruvor.pd.v1.StoreAction
-	47, // 1: miruvor.pd.v1.SteerStoreRequest.labels:type_name -> miruvor.pd.v1.SteerStoreRequest.LabelsEntry
+	51, // 1: miruvor.pd.v1.SteerStoreRequest.labels:type_name -> miruvor.pd.v1.SteerStoreRequest.LabelsEntry
 	1,  // 2: miruvor.pd.v1.ChangeShardRequest.action:type_name -> miruvor.pd.v1.ShardAction
 	12, // 3: miruvor.pd.v1.ChangeShardResponse.operator:type_name -> miruvor.pd.v1.Operator
 	12, // 4: miruvor.pd.v1.SplitShardResponse.operator:type_name -> miruvor.pd.v1.Operator
@@ -3106,10 +3372,10 @@ var file_pdpb_admin_proto_depIdxs = []int32{
 	26, // 15: miruvor.pd.v1.WhyResponse.remarks:type_name -> miruvor.pd.v1.Remark
 	27, // 16: miruvor.pd.v1.Remark.candidates:type_name -> miruvor.pd.v1.Verdict
 	30, // 17: miruvor.pd.v1.GetConfigResponse.settings:type_name -> miruvor.pd.v1.Setting
-	48, // 18: miruvor.pd.v1.Steering.settings:type_name -> miruvor.pd.v1.Steering.SettingsEntry
-	49, // 19: miruvor.pd.v1.Steering.paused:type_name -> miruvor.pd.v1.Steering.PausedEntry
+	52, // 18: miruvor.pd.v1.Steering.settings:type_name -> miruvor.pd.v1.Steering.SettingsEntry
+	53, // 19: miruvor.pd.v1.Steering.paused:type_name -> miruvor.pd.v1.Steering.PausedEntry
 	15, // 20: miruvor.pd.v1.Steering.wishes:type_name -> miruvor.pd.v1.Wish
-	46, // 21: miruvor.pd.v1.ListTransactionsResponse.shards:type_name -> miruvor.pd.v1.ShardTransactions
+	50, // 21: miruvor.pd.v1.ListTransactionsResponse.shards:type_name -> miruvor.pd.v1.ShardTransactions
 	2,  // 22: miruvor.pd.v1.Placement.SteerStore:input_type -> miruvor.pd.v1.SteerStoreRequest
 	4,  // 23: miruvor.pd.v1.Placement.ChangeShard:input_type -> miruvor.pd.v1.ChangeShardRequest
 	6,  // 24: miruvor.pd.v1.Placement.SplitShard:input_type -> miruvor.pd.v1.SplitShardRequest
@@ -3126,30 +3392,34 @@ var file_pdpb_admin_proto_depIdxs = []int32{
 	38, // 35: miruvor.pd.v1.Placement.ReleaseStop:input_type -> miruvor.pd.v1.ReleaseStopRequest
 	40, // 36: miruvor.pd.v1.Placement.ForgetRouter:input_type -> miruvor.pd.v1.ForgetRouterRequest
 	42, // 37: miruvor.pd.v1.Placement.AcceptDrivers:input_type -> miruvor.pd.v1.AcceptDriversRequest
-	50, // 38: miruvor.pd.v1.Placement.ReportBackup:input_type -> miruvor.pd.v1.ReportBackupRequest
-	51, // 39: miruvor.pd.v1.Placement.ForgetBackup:input_type -> miruvor.pd.v1.ForgetBackupRequest
-	44, // 40: miruvor.pd.v1.Placement.ListTransactions:input_type -> miruvor.pd.v1.ListTransactionsRequest
-	3,  // 41: miruvor.pd.v1.Placement.SteerStore:output_type -> miruvor.pd.v1.SteerStoreResponse
-	5,  // 42: miruvor.pd.v1.Placement.ChangeShard:output_type -> miruvor.pd.v1.ChangeShardResponse
-	7,  // 43: miruvor.pd.v1.Placement.SplitShard:output_type -> miruvor.pd.v1.SplitShardResponse
-	9,  // 44: miruvor.pd.v1.Placement.PlanBalance:output_type -> miruvor.pd.v1.PlanBalanceResponse
-	14, // 45: miruvor.pd.v1.Placement.ListOperators:output_type -> miruvor.pd.v1.ListOperatorsResponse
-	18, // 46: miruvor.pd.v1.Placement.CancelOperator:output_type -> miruvor.pd.v1.CancelOperatorResponse
-	20, // 47: miruvor.pd.v1.Placement.ListSchedulers:output_type -> miruvor.pd.v1.ListSchedulersResponse
-	23, // 48: miruvor.pd.v1.Placement.SteerScheduler:output_type -> miruvor.pd.v1.SteerSchedulerResponse
-	25, // 49: miruvor.pd.v1.Placement.Why:output_type -> miruvor.pd.v1.WhyResponse
-	29, // 50: miruvor.pd.v1.Placement.GetConfig:output_type -> miruvor.pd.v1.GetConfigResponse
-	32, // 51: miruvor.pd.v1.Placement.SetConfig:output_type -> miruvor.pd.v1.SetConfigResponse
-	35, // 52: miruvor.pd.v1.Placement.RaiseLevel:output_type -> miruvor.pd.v1.RaiseLevelResponse
-	37, // 53: miruvor.pd.v1.Placement.GrantStop:output_type -> miruvor.pd.v1.GrantStopResponse
-	39, // 54: miruvor.pd.v1.Placement.ReleaseStop:output_type -> miruvor.pd.v1.ReleaseStopResponse
-	41, // 55: miruvor.pd.v1.Placement.ForgetRouter:output_type -> miruvor.pd.v1.ForgetRouterResponse
-	43, // 56: miruvor.pd.v1.Placement.AcceptDrivers:output_type -> miruvor.pd.v1.AcceptDriversResponse
-	52, // 57: miruvor.pd.v1.Placement.ReportBackup:output_type -> miruvor.pd.v1.ReportBackupResponse
-	53, // 58: miruvor.pd.v1.Placement.ForgetBackup:output_type -> miruvor.pd.v1.ForgetBackupResponse
-	45, // 59: miruvor.pd.v1.Placement.ListTransactions:output_type -> miruvor.pd.v1.ListTransactionsResponse
-	41, // [41:60] is the sub-list for method output_type
-	22, // [22:41] is the sub-list for method input_type
+	44, // 38: miruvor.pd.v1.Placement.RemoveDriver:input_type -> miruvor.pd.v1.RemoveDriverRequest
+	46, // 39: miruvor.pd.v1.Placement.RecoverDrivers:input_type -> miruvor.pd.v1.RecoverDriversRequest
+	54, // 40: miruvor.pd.v1.Placement.ReportBackup:input_type -> miruvor.pd.v1.ReportBackupRequest
+	55, // 41: miruvor.pd.v1.Placement.ForgetBackup:input_type -> miruvor.pd.v1.ForgetBackupRequest
+	48, // 42: miruvor.pd.v1.Placement.ListTransactions:input_type -> miruvor.pd.v1.ListTransactionsRequest
+	3,  // 43: miruvor.pd.v1.Placement.SteerStore:output_type -> miruvor.pd.v1.SteerStoreResponse
+	5,  // 44: miruvor.pd.v1.Placement.ChangeShard:output_type -> miruvor.pd.v1.ChangeShardResponse
+	7,  // 45: miruvor.pd.v1.Placement.SplitShard:output_type -> miruvor.pd.v1.SplitShardResponse
+	9,  // 46: miruvor.pd.v1.Placement.PlanBalance:output_type -> miruvor.pd.v1.PlanBalanceResponse
+	14, // 47: miruvor.pd.v1.Placement.ListOperators:output_type -> miruvor.pd.v1.ListOperatorsResponse
+	18, // 48: miruvor.pd.v1.Placement.CancelOperator:output_type -> miruvor.pd.v1.CancelOperatorResponse
+	20, // 49: miruvor.pd.v1.Placement.ListSchedulers:output_type -> miruvor.pd.v1.ListSchedulersResponse
+	23, // 50: miruvor.pd.v1.Placement.SteerScheduler:output_type -> miruvor.pd.v1.SteerSchedulerResponse
+	25, // 51: miruvor.pd.v1.Placement.Why:output_type -> miruvor.pd.v1.WhyResponse
+	29, // 52: miruvor.pd.v1.Placement.GetConfig:output_type -> miruvor.pd.v1.GetConfigResponse
+	32, // 53: miruvor.pd.v1.Placement.SetConfig:output_type -> miruvor.pd.v1.SetConfigResponse
+	35, // 54: miruvor.pd.v1.Placement.RaiseLevel:output_type -> miruvor.pd.v1.RaiseLevelResponse
+	37, // 55: miruvor.pd.v1.Placement.GrantStop:output_type -> miruvor.pd.v1.GrantStopResponse
+	39, // 56: miruvor.pd.v1.Placement.ReleaseStop:output_type -> miruvor.pd.v1.ReleaseStopResponse
+	41, // 57: miruvor.pd.v1.Placement.ForgetRouter:output_type -> miruvor.pd.v1.ForgetRouterResponse
+	43, // 58: miruvor.pd.v1.Placement.AcceptDrivers:output_type -> miruvor.pd.v1.AcceptDriversResponse
+	45, // 59: miruvor.pd.v1.Placement.RemoveDriver:output_type -> miruvor.pd.v1.RemoveDriverResponse
+	47, // 60: miruvor.pd.v1.Placement.RecoverDrivers:output_type -> miruvor.pd.v1.RecoverDriversResponse
+	56, // 61: miruvor.pd.v1.Placement.ReportBackup:output_type -> miruvor.pd.v1.ReportBackupResponse
+	57, // 62: miruvor.pd.v1.Placement.ForgetBackup:output_type -> miruvor.pd.v1.ForgetBackupResponse
+	49, // 63: miruvor.pd.v1.Placement.ListTransactions:output_type -> miruvor.pd.v1.ListTransactionsResponse
+	43, // [43:64] is the sub-list for method output_type
+	22, // [22:43] is the sub-list for method input_type
 	22, // [22:22] is the sub-list for extension type_name
 	22, // [22:22] is the sub-list for extension extendee
 	0,  // [0:22] is the sub-list for field type_name
@@ -3167,7 +3437,7 @@ func file_pdpb_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pdpb_admin_proto_rawDesc), len(file_pdpb_admin_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   48,
+			NumMessages:   52,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -37,6 +37,8 @@ const (
 	Placement_ReleaseStop_FullMethodName      = "/miruvor.pd.v1.Placement/ReleaseStop"
 	Placement_ForgetRouter_FullMethodName     = "/miruvor.pd.v1.Placement/ForgetRouter"
 	Placement_AcceptDrivers_FullMethodName    = "/miruvor.pd.v1.Placement/AcceptDrivers"
+	Placement_RemoveDriver_FullMethodName     = "/miruvor.pd.v1.Placement/RemoveDriver"
+	Placement_RecoverDrivers_FullMethodName   = "/miruvor.pd.v1.Placement/RecoverDrivers"
 	Placement_ReportBackup_FullMethodName     = "/miruvor.pd.v1.Placement/ReportBackup"
 	Placement_ForgetBackup_FullMethodName     = "/miruvor.pd.v1.Placement/ForgetBackup"
 	Placement_ListTransactions_FullMethodName = "/miruvor.pd.v1.Placement/ListTransactions"
@@ -80,6 +82,10 @@ type PlacementClient interface {
 	ForgetRouter(ctx context.Context, in *ForgetRouterRequest, opts ...grpc.CallOption) (*ForgetRouterResponse, error)
 	// Stop reporting that the number of placement drivers is even, or lower than it was.
 	AcceptDrivers(ctx context.Context, in *AcceptDriversRequest, opts ...grpc.CallOption) (*AcceptDriversResponse, error)
+	// Remove a placement driver from the embedded etcd, unless the others would have no quorum.
+	RemoveDriver(ctx context.Context, in *RemoveDriverRequest, opts ...grpc.CallOption) (*RemoveDriverResponse, error)
+	// Give empty placement drivers the records of the cluster whose stores call them.
+	RecoverDrivers(ctx context.Context, in *RecoverDriversRequest, opts ...grpc.CallOption) (*RecoverDriversResponse, error)
 	// Tells how far a continuous backup has got, for health and metrics.
 	ReportBackup(ctx context.Context, in *ReportBackupRequest, opts ...grpc.CallOption) (*ReportBackupResponse, error)
 	// Ends the issue of a continuous backup that was stopped for good.
@@ -256,6 +262,26 @@ func (c *placementClient) AcceptDrivers(ctx context.Context, in *AcceptDriversRe
 	return out, nil
 }
 
+func (c *placementClient) RemoveDriver(ctx context.Context, in *RemoveDriverRequest, opts ...grpc.CallOption) (*RemoveDriverResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RemoveDriverResponse)
+	err := c.cc.Invoke(ctx, Placement_RemoveDriver_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *placementClient) RecoverDrivers(ctx context.Context, in *RecoverDriversRequest, opts ...grpc.CallOption) (*RecoverDriversResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RecoverDriversResponse)
+	err := c.cc.Invoke(ctx, Placement_RecoverDrivers_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *placementClient) ReportBackup(ctx context.Context, in *ReportBackupRequest, opts ...grpc.CallOption) (*ReportBackupResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ReportBackupResponse)
@@ -324,6 +350,10 @@ type PlacementServer interface {
 	ForgetRouter(context.Context, *ForgetRouterRequest) (*ForgetRouterResponse, error)
 	// Stop reporting that the number of placement drivers is even, or lower than it was.
 	AcceptDrivers(context.Context, *AcceptDriversRequest) (*AcceptDriversResponse, error)
+	// Remove a placement driver from the embedded etcd, unless the others would have no quorum.
+	RemoveDriver(context.Context, *RemoveDriverRequest) (*RemoveDriverResponse, error)
+	// Give empty placement drivers the records of the cluster whose stores call them.
+	RecoverDrivers(context.Context, *RecoverDriversRequest) (*RecoverDriversResponse, error)
 	// Tells how far a continuous backup has got, for health and metrics.
 	ReportBackup(context.Context, *ReportBackupRequest) (*ReportBackupResponse, error)
 	// Ends the issue of a continuous backup that was stopped for good.
@@ -387,6 +417,12 @@ func (UnimplementedPlacementServer) ForgetRouter(context.Context, *ForgetRouterR
 }
 func (UnimplementedPlacementServer) AcceptDrivers(context.Context, *AcceptDriversRequest) (*AcceptDriversResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method AcceptDrivers not implemented")
+}
+func (UnimplementedPlacementServer) RemoveDriver(context.Context, *RemoveDriverRequest) (*RemoveDriverResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RemoveDriver not implemented")
+}
+func (UnimplementedPlacementServer) RecoverDrivers(context.Context, *RecoverDriversRequest) (*RecoverDriversResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RecoverDrivers not implemented")
 }
 func (UnimplementedPlacementServer) ReportBackup(context.Context, *ReportBackupRequest) (*ReportBackupResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ReportBackup not implemented")
@@ -706,6 +742,42 @@ func _Placement_AcceptDrivers_Handler(srv interface{}, ctx context.Context, dec 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Placement_RemoveDriver_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RemoveDriverRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PlacementServer).RemoveDriver(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Placement_RemoveDriver_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PlacementServer).RemoveDriver(ctx, req.(*RemoveDriverRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Placement_RecoverDrivers_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RecoverDriversRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PlacementServer).RecoverDrivers(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Placement_RecoverDrivers_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PlacementServer).RecoverDrivers(ctx, req.(*RecoverDriversRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Placement_ReportBackup_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ReportBackupRequest)
 	if err := dec(in); err != nil {
@@ -830,6 +902,14 @@ var Placement_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "AcceptDrivers",
 			Handler:    _Placement_AcceptDrivers_Handler,
+		},
+		{
+			MethodName: "RemoveDriver",
+			Handler:    _Placement_RemoveDriver_Handler,
+		},
+		{
+			MethodName: "RecoverDrivers",
+			Handler:    _Placement_RecoverDrivers_Handler,
 		},
 		{
 			MethodName: "ReportBackup",

@@ -2167,7 +2167,9 @@ type StoreReport struct {
 	// The version of the store list that the store knows.
 	StoresVersion uint64 `protobuf:"varint,5,opt,name=stores_version,json=storesVersion,proto3" json:"stores_version,omitempty"`
 	// Shards whose replicas are gone since the last report.
-	Discarded     []uint64 `protobuf:"varint,6,rep,packed,name=discarded,proto3" json:"discarded,omitempty"`
+	Discarded []uint64 `protobuf:"varint,6,rep,packed,name=discarded,proto3" json:"discarded,omitempty"`
+	// The copy that the store has synced, without its records. Unset by a store that keeps none.
+	Copy          *RecordsCopy `protobuf:"bytes,51,opt,name=copy,proto3" json:"copy,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2244,6 +2246,13 @@ func (x *StoreReport) GetDiscarded() []uint64 {
 	return nil
 }
 
+func (x *StoreReport) GetCopy() *RecordsCopy {
+	if x != nil {
+		return x.Copy
+	}
+	return nil
+}
+
 // Orders are idempotent instructions. PD repeats each until a report shows it done.
 type Orders struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -2257,7 +2266,9 @@ type Orders struct {
 	// The cluster's feature level; unset means 1.
 	Level uint32 `protobuf:"varint,30,opt,name=level,proto3" json:"level,omitempty"`
 	// The setting txn.sync is off: the steps of transactions are answered without a sync.
-	TxnSyncOff    bool `protobuf:"varint,31,opt,name=txn_sync_off,json=txnSyncOff,proto3" json:"txn_sync_off,omitempty"`
+	TxnSyncOff bool `protobuf:"varint,31,opt,name=txn_sync_off,json=txnSyncOff,proto3" json:"txn_sync_off,omitempty"`
+	// What the store's copy lacks. The store syncs it before it follows the instructions.
+	Copy          *RecordsCopy `protobuf:"bytes,51,opt,name=copy,proto3" json:"copy,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2332,6 +2343,13 @@ func (x *Orders) GetTxnSyncOff() bool {
 		return x.TxnSyncOff
 	}
 	return false
+}
+
+func (x *Orders) GetCopy() *RecordsCopy {
+	if x != nil {
+		return x.Copy
+	}
+	return nil
 }
 
 type Order struct {
@@ -5105,6 +5123,202 @@ func (x *LevelStatus) GetShardsBehind() uint32 {
 	return 0
 }
 
+// RecordsCopy is a copy of the placement driver's records as of one moment, or an update of one.
+type RecordsCopy struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The term of the driver that sent it.
+	Term uint64 `protobuf:"varint,1,opt,name=term,proto3" json:"term,omitempty"`
+	// Grows with each change of a record, also across terms.
+	Version uint64 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	// If not zero, records has only what changed after this version of the same term.
+	Since uint64 `protobuf:"varint,3,opt,name=since,proto3" json:"since,omitempty"`
+	// By their keys in etcd.
+	Records map[string][]byte `protobuf:"bytes,4,rep,name=records,proto3" json:"records,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The store has since followed a driver of a release that sends no copies.
+	Abandoned     bool `protobuf:"varint,5,opt,name=abandoned,proto3" json:"abandoned,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecordsCopy) Reset() {
+	*x = RecordsCopy{}
+	mi := &file_pdpb_pd_proto_msgTypes[63]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecordsCopy) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecordsCopy) ProtoMessage() {}
+
+func (x *RecordsCopy) ProtoReflect() protoreflect.Message {
+	mi := &file_pdpb_pd_proto_msgTypes[63]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecordsCopy.ProtoReflect.Descriptor instead.
+func (*RecordsCopy) Descriptor() ([]byte, []int) {
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{63}
+}
+
+func (x *RecordsCopy) GetTerm() uint64 {
+	if x != nil {
+		return x.Term
+	}
+	return 0
+}
+
+func (x *RecordsCopy) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *RecordsCopy) GetSince() uint64 {
+	if x != nil {
+		return x.Since
+	}
+	return 0
+}
+
+func (x *RecordsCopy) GetRecords() map[string][]byte {
+	if x != nil {
+		return x.Records
+	}
+	return nil
+}
+
+func (x *RecordsCopy) GetAbandoned() bool {
+	if x != nil {
+		return x.Abandoned
+	}
+	return false
+}
+
+type OfferRecordsRequest struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Identity *RegisterRequest       `protobuf:"bytes,1,opt,name=identity,proto3" json:"identity,omitempty"`
+	// It has its records only if the last response asked for them.
+	Copy *RecordsCopy `protobuf:"bytes,2,opt,name=copy,proto3" json:"copy,omitempty"`
+	// The highest term of a placement driver that this boot has seen.
+	SeenTerm      uint64           `protobuf:"varint,3,opt,name=seen_term,json=seenTerm,proto3" json:"seen_term,omitempty"`
+	Replicas      []*ReplicaReport `protobuf:"bytes,4,rep,name=replicas,proto3" json:"replicas,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OfferRecordsRequest) Reset() {
+	*x = OfferRecordsRequest{}
+	mi := &file_pdpb_pd_proto_msgTypes[64]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OfferRecordsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OfferRecordsRequest) ProtoMessage() {}
+
+func (x *OfferRecordsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_pdpb_pd_proto_msgTypes[64]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OfferRecordsRequest.ProtoReflect.Descriptor instead.
+func (*OfferRecordsRequest) Descriptor() ([]byte, []int) {
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{64}
+}
+
+func (x *OfferRecordsRequest) GetIdentity() *RegisterRequest {
+	if x != nil {
+		return x.Identity
+	}
+	return nil
+}
+
+func (x *OfferRecordsRequest) GetCopy() *RecordsCopy {
+	if x != nil {
+		return x.Copy
+	}
+	return nil
+}
+
+func (x *OfferRecordsRequest) GetSeenTerm() uint64 {
+	if x != nil {
+		return x.SeenTerm
+	}
+	return 0
+}
+
+func (x *OfferRecordsRequest) GetReplicas() []*ReplicaReport {
+	if x != nil {
+		return x.Replicas
+	}
+	return nil
+}
+
+type OfferRecordsResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	WantsRecords  bool                   `protobuf:"varint,1,opt,name=wants_records,json=wantsRecords,proto3" json:"wants_records,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OfferRecordsResponse) Reset() {
+	*x = OfferRecordsResponse{}
+	mi := &file_pdpb_pd_proto_msgTypes[65]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OfferRecordsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OfferRecordsResponse) ProtoMessage() {}
+
+func (x *OfferRecordsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_pdpb_pd_proto_msgTypes[65]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OfferRecordsResponse.ProtoReflect.Descriptor instead.
+func (*OfferRecordsResponse) Descriptor() ([]byte, []int) {
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{65}
+}
+
+func (x *OfferRecordsResponse) GetWantsRecords() bool {
+	if x != nil {
+		return x.WantsRecords
+	}
+	return false
+}
+
 var File_pdpb_pd_proto protoreflect.FileDescriptor
 
 const file_pdpb_pd_proto_rawDesc = "" +
@@ -5290,14 +5504,15 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\fStoreProblem\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04what\x18\x02 \x01(\tR\x04what\x12\x12\n" +
-	"\x04todo\x18\x03 \x01(\tR\x04todo\"\x8d\x02\n" +
+	"\x04todo\x18\x03 \x01(\tR\x04todo\"\xbd\x02\n" +
 	"\vStoreReport\x12:\n" +
 	"\bidentity\x18\x01 \x01(\v2\x1e.miruvor.pd.v1.RegisterRequestR\bidentity\x12\x12\n" +
 	"\x04full\x18\x02 \x01(\bR\x04full\x128\n" +
 	"\breplicas\x18\x03 \x03(\v2\x1c.miruvor.pd.v1.ReplicaReportR\breplicas\x12/\n" +
 	"\x05stats\x18\x04 \x01(\v2\x19.miruvor.pd.v1.StoreStatsR\x05stats\x12%\n" +
 	"\x0estores_version\x18\x05 \x01(\x04R\rstoresVersion\x12\x1c\n" +
-	"\tdiscarded\x18\x06 \x03(\x04R\tdiscarded\"\xd9\x01\n" +
+	"\tdiscarded\x18\x06 \x03(\x04R\tdiscarded\x12.\n" +
+	"\x04copy\x183 \x01(\v2\x1a.miruvor.pd.v1.RecordsCopyR\x04copy\"\x89\x02\n" +
 	"\x06Orders\x12,\n" +
 	"\x06orders\x18\x01 \x03(\v2\x14.miruvor.pd.v1.OrderR\x06orders\x12%\n" +
 	"\x0estores_version\x18\x02 \x01(\x04R\rstoresVersion\x12.\n" +
@@ -5305,7 +5520,8 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\x04term\x18\x04 \x01(\x04R\x04term\x12\x14\n" +
 	"\x05level\x18\x1e \x01(\rR\x05level\x12 \n" +
 	"\ftxn_sync_off\x18\x1f \x01(\bR\n" +
-	"txnSyncOff\"\xca\x06\n" +
+	"txnSyncOff\x12.\n" +
+	"\x04copy\x183 \x01(\v2\x1a.miruvor.pd.v1.RecordsCopyR\x04copy\"\xca\x06\n" +
 	"\x05Order\x12,\n" +
 	"\x05shard\x18\x01 \x01(\v2\x16.miruvor.meta.v1.ShardR\x05shard\x122\n" +
 	"\areserve\x18\x02 \x01(\v2\x16.miruvor.pd.v1.ReserveH\x00R\areserve\x12)\n" +
@@ -5516,7 +5732,23 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\fnewest_level\x18\x02 \x01(\rR\vnewestLevel\x122\n" +
 	"\bblockers\x18\x03 \x03(\v2\x16.miruvor.pd.v1.FindingR\bblockers\x12\x1e\n" +
 	"\vraise_in_ms\x18\x04 \x01(\x04R\traiseInMs\x12#\n" +
-	"\rshards_behind\x18\x05 \x01(\rR\fshardsBehind*\x8d\x02\n" +
+	"\rshards_behind\x18\x05 \x01(\rR\fshardsBehind\"\xee\x01\n" +
+	"\vRecordsCopy\x12\x12\n" +
+	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x18\n" +
+	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x14\n" +
+	"\x05since\x18\x03 \x01(\x04R\x05since\x12A\n" +
+	"\arecords\x18\x04 \x03(\v2'.miruvor.pd.v1.RecordsCopy.RecordsEntryR\arecords\x12\x1c\n" +
+	"\tabandoned\x18\x05 \x01(\bR\tabandoned\x1a:\n" +
+	"\fRecordsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value:\x028\x01\"\xd8\x01\n" +
+	"\x13OfferRecordsRequest\x12:\n" +
+	"\bidentity\x18\x01 \x01(\v2\x1e.miruvor.pd.v1.RegisterRequestR\bidentity\x12.\n" +
+	"\x04copy\x18\x02 \x01(\v2\x1a.miruvor.pd.v1.RecordsCopyR\x04copy\x12\x1b\n" +
+	"\tseen_term\x18\x03 \x01(\x04R\bseenTerm\x128\n" +
+	"\breplicas\x18\x04 \x03(\v2\x1c.miruvor.pd.v1.ReplicaReportR\breplicas\";\n" +
+	"\x14OfferRecordsResponse\x12#\n" +
+	"\rwants_records\x18\x01 \x01(\bR\fwantsRecords*\x8d\x02\n" +
 	"\fReplicaState\x12\x1d\n" +
 	"\x19REPLICA_STATE_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16REPLICA_STATE_RESERVED\x10\x01\x12\x19\n" +
@@ -5538,7 +5770,7 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\x1cPEER_CHANGE_KIND_UNSPECIFIED\x10\x00\x12\x1e\n" +
 	"\x1aPEER_CHANGE_KIND_ADD_VOTER\x10\x01\x12 \n" +
 	"\x1cPEER_CHANGE_KIND_ADD_LEARNER\x10\x02\x12\x1b\n" +
-	"\x17PEER_CHANGE_KIND_REMOVE\x10\x032\x8a\a\n" +
+	"\x17PEER_CHANGE_KIND_REMOVE\x10\x032\xe3\a\n" +
 	"\x02PD\x12K\n" +
 	"\bDiscover\x12\x1e.miruvor.pd.v1.DiscoverRequest\x1a\x1f.miruvor.pd.v1.DiscoverResponse\x12K\n" +
 	"\bRegister\x12\x1e.miruvor.pd.v1.RegisterRequest\x1a\x1f.miruvor.pd.v1.RegisterResponse\x12W\n" +
@@ -5546,7 +5778,8 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\fCheckRebuilt\x12\".miruvor.pd.v1.CheckRebuiltRequest\x1a#.miruvor.pd.v1.CheckRebuiltResponse\x12B\n" +
 	"\tHeartbeat\x12\x1a.miruvor.pd.v1.StoreReport\x1a\x15.miruvor.pd.v1.Orders(\x010\x01\x12N\n" +
 	"\vWatchRoutes\x12!.miruvor.pd.v1.WatchRoutesRequest\x1a\x1a.miruvor.pd.v1.RouteUpdate0\x01\x12I\n" +
-	"\fAttachRouter\x12\x1b.miruvor.pd.v1.RouterReport\x1a\x18.miruvor.pd.v1.RouterAck(\x010\x01\x12Z\n" +
+	"\fAttachRouter\x12\x1b.miruvor.pd.v1.RouterReport\x1a\x18.miruvor.pd.v1.RouterAck(\x010\x01\x12W\n" +
+	"\fOfferRecords\x12\".miruvor.pd.v1.OfferRecordsRequest\x1a#.miruvor.pd.v1.OfferRecordsResponse\x12Z\n" +
 	"\rClusterStatus\x12#.miruvor.pd.v1.ClusterStatusRequest\x1a$.miruvor.pd.v1.ClusterStatusResponse\x12Q\n" +
 	"\n" +
 	"ListStores\x12 .miruvor.pd.v1.ListStoresRequest\x1a!.miruvor.pd.v1.ListStoresResponse\x12Q\n" +
@@ -5569,7 +5802,7 @@ func file_pdpb_pd_proto_rawDescGZIP() []byte {
 }
 
 var file_pdpb_pd_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_pdpb_pd_proto_msgTypes = make([]protoimpl.MessageInfo, 64)
+var file_pdpb_pd_proto_msgTypes = make([]protoimpl.MessageInfo, 68)
 var file_pdpb_pd_proto_goTypes = []any{
 	(ReplicaState)(0),             // 0: miruvor.pd.v1.ReplicaState
 	(SplitStage)(0),               // 1: miruvor.pd.v1.SplitStage
@@ -5637,36 +5870,40 @@ var file_pdpb_pd_proto_goTypes = []any{
 	(*RecoverShardRequest)(nil),   // 63: miruvor.pd.v1.RecoverShardRequest
 	(*RecoverShardResponse)(nil),  // 64: miruvor.pd.v1.RecoverShardResponse
 	(*LevelStatus)(nil),           // 65: miruvor.pd.v1.LevelStatus
-	nil,                           // 66: miruvor.pd.v1.RegisterRequest.LabelsEntry
-	(*metapb.Durability)(nil),     // 67: miruvor.meta.v1.Durability
-	(*metapb.Reads)(nil),          // 68: miruvor.meta.v1.Reads
-	(*metapb.BootMark)(nil),       // 69: miruvor.meta.v1.BootMark
-	(*metapb.Store)(nil),          // 70: miruvor.meta.v1.Store
-	(*metapb.Epoch)(nil),          // 71: miruvor.meta.v1.Epoch
-	(*metapb.Peer)(nil),           // 72: miruvor.meta.v1.Peer
-	(*metapb.Fence)(nil),          // 73: miruvor.meta.v1.Fence
-	(*metapb.Shard)(nil),          // 74: miruvor.meta.v1.Shard
-	(*metapb.HashRange)(nil),      // 75: miruvor.meta.v1.HashRange
-	(*AccessPolicy)(nil),          // 76: miruvor.pd.v1.AccessPolicy
-	(*NamespaceUsage)(nil),        // 77: miruvor.pd.v1.NamespaceUsage
-	(*BackupStatus)(nil),          // 78: miruvor.pd.v1.BackupStatus
+	(*RecordsCopy)(nil),           // 66: miruvor.pd.v1.RecordsCopy
+	(*OfferRecordsRequest)(nil),   // 67: miruvor.pd.v1.OfferRecordsRequest
+	(*OfferRecordsResponse)(nil),  // 68: miruvor.pd.v1.OfferRecordsResponse
+	nil,                           // 69: miruvor.pd.v1.RegisterRequest.LabelsEntry
+	nil,                           // 70: miruvor.pd.v1.RecordsCopy.RecordsEntry
+	(*metapb.Durability)(nil),     // 71: miruvor.meta.v1.Durability
+	(*metapb.Reads)(nil),          // 72: miruvor.meta.v1.Reads
+	(*metapb.BootMark)(nil),       // 73: miruvor.meta.v1.BootMark
+	(*metapb.Store)(nil),          // 74: miruvor.meta.v1.Store
+	(*metapb.Epoch)(nil),          // 75: miruvor.meta.v1.Epoch
+	(*metapb.Peer)(nil),           // 76: miruvor.meta.v1.Peer
+	(*metapb.Fence)(nil),          // 77: miruvor.meta.v1.Fence
+	(*metapb.Shard)(nil),          // 78: miruvor.meta.v1.Shard
+	(*metapb.HashRange)(nil),      // 79: miruvor.meta.v1.HashRange
+	(*AccessPolicy)(nil),          // 80: miruvor.pd.v1.AccessPolicy
+	(*NamespaceUsage)(nil),        // 81: miruvor.pd.v1.NamespaceUsage
+	(*BackupStatus)(nil),          // 82: miruvor.pd.v1.BackupStatus
 }
 var file_pdpb_pd_proto_depIdxs = []int32{
 	4,  // 0: miruvor.pd.v1.DiscoverRequest.foreign_drivers:type_name -> miruvor.pd.v1.ForeignDriver
 	54, // 1: miruvor.pd.v1.DiscoverRequest.certificate_issues:type_name -> miruvor.pd.v1.Finding
 	48, // 2: miruvor.pd.v1.DiscoverResponse.routers:type_name -> miruvor.pd.v1.RouterReport
-	67, // 3: miruvor.pd.v1.ClusterSettings.durability:type_name -> miruvor.meta.v1.Durability
-	68, // 4: miruvor.pd.v1.ClusterSettings.reads:type_name -> miruvor.meta.v1.Reads
-	66, // 5: miruvor.pd.v1.RegisterRequest.labels:type_name -> miruvor.pd.v1.RegisterRequest.LabelsEntry
-	69, // 6: miruvor.pd.v1.RegisterRequest.ancestors:type_name -> miruvor.meta.v1.BootMark
+	71, // 3: miruvor.pd.v1.ClusterSettings.durability:type_name -> miruvor.meta.v1.Durability
+	72, // 4: miruvor.pd.v1.ClusterSettings.reads:type_name -> miruvor.meta.v1.Reads
+	69, // 5: miruvor.pd.v1.RegisterRequest.labels:type_name -> miruvor.pd.v1.RegisterRequest.LabelsEntry
+	73, // 6: miruvor.pd.v1.RegisterRequest.ancestors:type_name -> miruvor.meta.v1.BootMark
 	7,  // 7: miruvor.pd.v1.RegisterResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
-	70, // 8: miruvor.pd.v1.RegisterResponse.stores:type_name -> miruvor.meta.v1.Store
+	74, // 8: miruvor.pd.v1.RegisterResponse.stores:type_name -> miruvor.meta.v1.Store
 	0,  // 9: miruvor.pd.v1.ReplicaReport.state:type_name -> miruvor.pd.v1.ReplicaState
-	71, // 10: miruvor.pd.v1.ReplicaReport.epoch:type_name -> miruvor.meta.v1.Epoch
-	72, // 11: miruvor.pd.v1.ReplicaReport.peers:type_name -> miruvor.meta.v1.Peer
+	75, // 10: miruvor.pd.v1.ReplicaReport.epoch:type_name -> miruvor.meta.v1.Epoch
+	76, // 11: miruvor.pd.v1.ReplicaReport.peers:type_name -> miruvor.meta.v1.Peer
 	21, // 12: miruvor.pd.v1.ReplicaReport.sending:type_name -> miruvor.pd.v1.SnapshotProgress
 	21, // 13: miruvor.pd.v1.ReplicaReport.receiving:type_name -> miruvor.pd.v1.SnapshotProgress
-	73, // 14: miruvor.pd.v1.ReplicaReport.fence:type_name -> miruvor.meta.v1.Fence
+	77, // 14: miruvor.pd.v1.ReplicaReport.fence:type_name -> miruvor.meta.v1.Fence
 	19, // 15: miruvor.pd.v1.ReplicaReport.followers:type_name -> miruvor.pd.v1.FollowerProgress
 	20, // 16: miruvor.pd.v1.ReplicaReport.sealed:type_name -> miruvor.pd.v1.SealReport
 	16, // 17: miruvor.pd.v1.ReplicaReport.split:type_name -> miruvor.pd.v1.SplitReport
@@ -5679,87 +5916,95 @@ var file_pdpb_pd_proto_depIdxs = []int32{
 	8,  // 24: miruvor.pd.v1.StoreReport.identity:type_name -> miruvor.pd.v1.RegisterRequest
 	14, // 25: miruvor.pd.v1.StoreReport.replicas:type_name -> miruvor.pd.v1.ReplicaReport
 	22, // 26: miruvor.pd.v1.StoreReport.stats:type_name -> miruvor.pd.v1.StoreStats
-	27, // 27: miruvor.pd.v1.Orders.orders:type_name -> miruvor.pd.v1.Order
-	70, // 28: miruvor.pd.v1.Orders.stores:type_name -> miruvor.meta.v1.Store
-	74, // 29: miruvor.pd.v1.Order.shard:type_name -> miruvor.meta.v1.Shard
-	29, // 30: miruvor.pd.v1.Order.reserve:type_name -> miruvor.pd.v1.Reserve
-	30, // 31: miruvor.pd.v1.Order.form:type_name -> miruvor.pd.v1.Form
-	31, // 32: miruvor.pd.v1.Order.create:type_name -> miruvor.pd.v1.Create
-	32, // 33: miruvor.pd.v1.Order.change:type_name -> miruvor.pd.v1.Change
-	34, // 34: miruvor.pd.v1.Order.raise_fence:type_name -> miruvor.pd.v1.RaiseFence
-	35, // 35: miruvor.pd.v1.Order.transfer:type_name -> miruvor.pd.v1.Transfer
-	37, // 36: miruvor.pd.v1.Order.discard:type_name -> miruvor.pd.v1.Discard
-	36, // 37: miruvor.pd.v1.Order.admit:type_name -> miruvor.pd.v1.Admit
-	38, // 38: miruvor.pd.v1.Order.seal:type_name -> miruvor.pd.v1.Seal
-	39, // 39: miruvor.pd.v1.Order.unseal:type_name -> miruvor.pd.v1.Unseal
-	40, // 40: miruvor.pd.v1.Order.prepare_split:type_name -> miruvor.pd.v1.PrepareSplit
-	41, // 41: miruvor.pd.v1.Order.mark:type_name -> miruvor.pd.v1.Mark
-	42, // 42: miruvor.pd.v1.Order.end_shard:type_name -> miruvor.pd.v1.EndShard
-	43, // 43: miruvor.pd.v1.Order.copy_parent:type_name -> miruvor.pd.v1.CopyParent
-	28, // 44: miruvor.pd.v1.Order.suspend:type_name -> miruvor.pd.v1.Suspend
-	73, // 45: miruvor.pd.v1.Change.fence:type_name -> miruvor.meta.v1.Fence
-	33, // 46: miruvor.pd.v1.Change.changes:type_name -> miruvor.pd.v1.PeerChange
-	2,  // 47: miruvor.pd.v1.PeerChange.kind:type_name -> miruvor.pd.v1.PeerChangeKind
-	73, // 48: miruvor.pd.v1.RaiseFence.fence:type_name -> miruvor.meta.v1.Fence
-	75, // 49: miruvor.pd.v1.Route.range:type_name -> miruvor.meta.v1.HashRange
-	71, // 50: miruvor.pd.v1.Route.epoch:type_name -> miruvor.meta.v1.Epoch
-	72, // 51: miruvor.pd.v1.Route.peers:type_name -> miruvor.meta.v1.Peer
-	44, // 52: miruvor.pd.v1.WatchRoutesRequest.from:type_name -> miruvor.pd.v1.RouteVersion
-	44, // 53: miruvor.pd.v1.RouteUpdate.version:type_name -> miruvor.pd.v1.RouteVersion
-	45, // 54: miruvor.pd.v1.RouteUpdate.routes:type_name -> miruvor.pd.v1.Route
-	70, // 55: miruvor.pd.v1.RouteUpdate.stores:type_name -> miruvor.meta.v1.Store
-	48, // 56: miruvor.pd.v1.RouteUpdate.routers:type_name -> miruvor.pd.v1.RouterReport
-	76, // 57: miruvor.pd.v1.RouteUpdate.access:type_name -> miruvor.pd.v1.AccessPolicy
-	49, // 58: miruvor.pd.v1.RouterReport.state:type_name -> miruvor.pd.v1.RouterState
-	23, // 59: miruvor.pd.v1.RouterState.broken_links:type_name -> miruvor.pd.v1.BrokenLink
-	77, // 60: miruvor.pd.v1.RouterState.namespaces:type_name -> miruvor.pd.v1.NamespaceUsage
-	50, // 61: miruvor.pd.v1.RouterState.mode:type_name -> miruvor.pd.v1.ObservedMode
-	7,  // 62: miruvor.pd.v1.ClusterStatusResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
-	48, // 63: miruvor.pd.v1.ClusterStatusResponse.routers:type_name -> miruvor.pd.v1.RouterReport
-	54, // 64: miruvor.pd.v1.ClusterStatusResponse.details:type_name -> miruvor.pd.v1.Finding
-	65, // 65: miruvor.pd.v1.ClusterStatusResponse.level:type_name -> miruvor.pd.v1.LevelStatus
-	54, // 66: miruvor.pd.v1.ClusterStatusResponse.warnings:type_name -> miruvor.pd.v1.Finding
-	54, // 67: miruvor.pd.v1.ClusterStatusResponse.notices:type_name -> miruvor.pd.v1.Finding
-	78, // 68: miruvor.pd.v1.ClusterStatusResponse.backups:type_name -> miruvor.pd.v1.BackupStatus
-	57, // 69: miruvor.pd.v1.ListStoresResponse.stores:type_name -> miruvor.pd.v1.StoreStatus
-	70, // 70: miruvor.pd.v1.StoreStatus.store:type_name -> miruvor.meta.v1.Store
-	22, // 71: miruvor.pd.v1.StoreStatus.stats:type_name -> miruvor.pd.v1.StoreStats
-	60, // 72: miruvor.pd.v1.ListShardsResponse.shards:type_name -> miruvor.pd.v1.ShardStatus
-	74, // 73: miruvor.pd.v1.ShardStatus.shard:type_name -> miruvor.meta.v1.Shard
-	45, // 74: miruvor.pd.v1.ShardStatus.route:type_name -> miruvor.pd.v1.Route
-	62, // 75: miruvor.pd.v1.ShardStatus.replicas:type_name -> miruvor.pd.v1.ReplicaStatus
-	61, // 76: miruvor.pd.v1.ShardStatus.split:type_name -> miruvor.pd.v1.SplitProgress
-	14, // 77: miruvor.pd.v1.ReplicaStatus.report:type_name -> miruvor.pd.v1.ReplicaReport
-	54, // 78: miruvor.pd.v1.LevelStatus.blockers:type_name -> miruvor.pd.v1.Finding
-	3,  // 79: miruvor.pd.v1.PD.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
-	8,  // 80: miruvor.pd.v1.PD.Register:input_type -> miruvor.pd.v1.RegisterRequest
-	9,  // 81: miruvor.pd.v1.PD.ReplaceStore:input_type -> miruvor.pd.v1.ReplaceStoreRequest
-	11, // 82: miruvor.pd.v1.PD.CheckRebuilt:input_type -> miruvor.pd.v1.CheckRebuiltRequest
-	25, // 83: miruvor.pd.v1.PD.Heartbeat:input_type -> miruvor.pd.v1.StoreReport
-	46, // 84: miruvor.pd.v1.PD.WatchRoutes:input_type -> miruvor.pd.v1.WatchRoutesRequest
-	48, // 85: miruvor.pd.v1.PD.AttachRouter:input_type -> miruvor.pd.v1.RouterReport
-	52, // 86: miruvor.pd.v1.PD.ClusterStatus:input_type -> miruvor.pd.v1.ClusterStatusRequest
-	55, // 87: miruvor.pd.v1.PD.ListStores:input_type -> miruvor.pd.v1.ListStoresRequest
-	58, // 88: miruvor.pd.v1.PD.ListShards:input_type -> miruvor.pd.v1.ListShardsRequest
-	63, // 89: miruvor.pd.v1.PD.RecoverShard:input_type -> miruvor.pd.v1.RecoverShardRequest
-	3,  // 90: miruvor.pd.v1.Discovery.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
-	5,  // 91: miruvor.pd.v1.PD.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
-	13, // 92: miruvor.pd.v1.PD.Register:output_type -> miruvor.pd.v1.RegisterResponse
-	10, // 93: miruvor.pd.v1.PD.ReplaceStore:output_type -> miruvor.pd.v1.ReplaceStoreResponse
-	12, // 94: miruvor.pd.v1.PD.CheckRebuilt:output_type -> miruvor.pd.v1.CheckRebuiltResponse
-	26, // 95: miruvor.pd.v1.PD.Heartbeat:output_type -> miruvor.pd.v1.Orders
-	47, // 96: miruvor.pd.v1.PD.WatchRoutes:output_type -> miruvor.pd.v1.RouteUpdate
-	51, // 97: miruvor.pd.v1.PD.AttachRouter:output_type -> miruvor.pd.v1.RouterAck
-	53, // 98: miruvor.pd.v1.PD.ClusterStatus:output_type -> miruvor.pd.v1.ClusterStatusResponse
-	56, // 99: miruvor.pd.v1.PD.ListStores:output_type -> miruvor.pd.v1.ListStoresResponse
-	59, // 100: miruvor.pd.v1.PD.ListShards:output_type -> miruvor.pd.v1.ListShardsResponse
-	64, // 101: miruvor.pd.v1.PD.RecoverShard:output_type -> miruvor.pd.v1.RecoverShardResponse
-	5,  // 102: miruvor.pd.v1.Discovery.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
-	91, // [91:103] is the sub-list for method output_type
-	79, // [79:91] is the sub-list for method input_type
-	79, // [79:79] is the sub-list for extension type_name
-	79, // [79:79] is the sub-list for extension extendee
-	0,  // [0:79] is the sub-list for field type_name
+	66, // 27: miruvor.pd.v1.StoreReport.copy:type_name -> miruvor.pd.v1.RecordsCopy
+	27, // 28: miruvor.pd.v1.Orders.orders:type_name -> miruvor.pd.v1.Order
+	74, // 29: miruvor.pd.v1.Orders.stores:type_name -> miruvor.meta.v1.Store
+	66, // 30: miruvor.pd.v1.Orders.copy:type_name -> miruvor.pd.v1.RecordsCopy
+	78, // 31: miruvor.pd.v1.Order.shard:type_name -> miruvor.meta.v1.Shard
+	29, // 32: miruvor.pd.v1.Order.reserve:type_name -> miruvor.pd.v1.Reserve
+	30, // 33: miruvor.pd.v1.Order.form:type_name -> miruvor.pd.v1.Form
+	31, // 34: miruvor.pd.v1.Order.create:type_name -> miruvor.pd.v1.Create
+	32, // 35: miruvor.pd.v1.Order.change:type_name -> miruvor.pd.v1.Change
+	34, // 36: miruvor.pd.v1.Order.raise_fence:type_name -> miruvor.pd.v1.RaiseFence
+	35, // 37: miruvor.pd.v1.Order.transfer:type_name -> miruvor.pd.v1.Transfer
+	37, // 38: miruvor.pd.v1.Order.discard:type_name -> miruvor.pd.v1.Discard
+	36, // 39: miruvor.pd.v1.Order.admit:type_name -> miruvor.pd.v1.Admit
+	38, // 40: miruvor.pd.v1.Order.seal:type_name -> miruvor.pd.v1.Seal
+	39, // 41: miruvor.pd.v1.Order.unseal:type_name -> miruvor.pd.v1.Unseal
+	40, // 42: miruvor.pd.v1.Order.prepare_split:type_name -> miruvor.pd.v1.PrepareSplit
+	41, // 43: miruvor.pd.v1.Order.mark:type_name -> miruvor.pd.v1.Mark
+	42, // 44: miruvor.pd.v1.Order.end_shard:type_name -> miruvor.pd.v1.EndShard
+	43, // 45: miruvor.pd.v1.Order.copy_parent:type_name -> miruvor.pd.v1.CopyParent
+	28, // 46: miruvor.pd.v1.Order.suspend:type_name -> miruvor.pd.v1.Suspend
+	77, // 47: miruvor.pd.v1.Change.fence:type_name -> miruvor.meta.v1.Fence
+	33, // 48: miruvor.pd.v1.Change.changes:type_name -> miruvor.pd.v1.PeerChange
+	2,  // 49: miruvor.pd.v1.PeerChange.kind:type_name -> miruvor.pd.v1.PeerChangeKind
+	77, // 50: miruvor.pd.v1.RaiseFence.fence:type_name -> miruvor.meta.v1.Fence
+	79, // 51: miruvor.pd.v1.Route.range:type_name -> miruvor.meta.v1.HashRange
+	75, // 52: miruvor.pd.v1.Route.epoch:type_name -> miruvor.meta.v1.Epoch
+	76, // 53: miruvor.pd.v1.Route.peers:type_name -> miruvor.meta.v1.Peer
+	44, // 54: miruvor.pd.v1.WatchRoutesRequest.from:type_name -> miruvor.pd.v1.RouteVersion
+	44, // 55: miruvor.pd.v1.RouteUpdate.version:type_name -> miruvor.pd.v1.RouteVersion
+	45, // 56: miruvor.pd.v1.RouteUpdate.routes:type_name -> miruvor.pd.v1.Route
+	74, // 57: miruvor.pd.v1.RouteUpdate.stores:type_name -> miruvor.meta.v1.Store
+	48, // 58: miruvor.pd.v1.RouteUpdate.routers:type_name -> miruvor.pd.v1.RouterReport
+	80, // 59: miruvor.pd.v1.RouteUpdate.access:type_name -> miruvor.pd.v1.AccessPolicy
+	49, // 60: miruvor.pd.v1.RouterReport.state:type_name -> miruvor.pd.v1.RouterState
+	23, // 61: miruvor.pd.v1.RouterState.broken_links:type_name -> miruvor.pd.v1.BrokenLink
+	81, // 62: miruvor.pd.v1.RouterState.namespaces:type_name -> miruvor.pd.v1.NamespaceUsage
+	50, // 63: miruvor.pd.v1.RouterState.mode:type_name -> miruvor.pd.v1.ObservedMode
+	7,  // 64: miruvor.pd.v1.ClusterStatusResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
+	48, // 65: miruvor.pd.v1.ClusterStatusResponse.routers:type_name -> miruvor.pd.v1.RouterReport
+	54, // 66: miruvor.pd.v1.ClusterStatusResponse.details:type_name -> miruvor.pd.v1.Finding
+	65, // 67: miruvor.pd.v1.ClusterStatusResponse.level:type_name -> miruvor.pd.v1.LevelStatus
+	54, // 68: miruvor.pd.v1.ClusterStatusResponse.warnings:type_name -> miruvor.pd.v1.Finding
+	54, // 69: miruvor.pd.v1.ClusterStatusResponse.notices:type_name -> miruvor.pd.v1.Finding
+	82, // 70: miruvor.pd.v1.ClusterStatusResponse.backups:type_name -> miruvor.pd.v1.BackupStatus
+	57, // 71: miruvor.pd.v1.ListStoresResponse.stores:type_name -> miruvor.pd.v1.StoreStatus
+	74, // 72: miruvor.pd.v1.StoreStatus.store:type_name -> miruvor.meta.v1.Store
+	22, // 73: miruvor.pd.v1.StoreStatus.stats:type_name -> miruvor.pd.v1.StoreStats
+	60, // 74: miruvor.pd.v1.ListShardsResponse.shards:type_name -> miruvor.pd.v1.ShardStatus
+	78, // 75: miruvor.pd.v1.ShardStatus.shard:type_name -> miruvor.meta.v1.Shard
+	45, // 76: miruvor.pd.v1.ShardStatus.route:type_name -> miruvor.pd.v1.Route
+	62, // 77: miruvor.pd.v1.ShardStatus.replicas:type_name -> miruvor.pd.v1.ReplicaStatus
+	61, // 78: miruvor.pd.v1.ShardStatus.split:type_name -> miruvor.pd.v1.SplitProgress
+	14, // 79: miruvor.pd.v1.ReplicaStatus.report:type_name -> miruvor.pd.v1.ReplicaReport
+	54, // 80: miruvor.pd.v1.LevelStatus.blockers:type_name -> miruvor.pd.v1.Finding
+	70, // 81: miruvor.pd.v1.RecordsCopy.records:type_name -> miruvor.pd.v1.RecordsCopy.RecordsEntry
+	8,  // 82: miruvor.pd.v1.OfferRecordsRequest.identity:type_name -> miruvor.pd.v1.RegisterRequest
+	66, // 83: miruvor.pd.v1.OfferRecordsRequest.copy:type_name -> miruvor.pd.v1.RecordsCopy
+	14, // 84: miruvor.pd.v1.OfferRecordsRequest.replicas:type_name -> miruvor.pd.v1.ReplicaReport
+	3,  // 85: miruvor.pd.v1.PD.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
+	8,  // 86: miruvor.pd.v1.PD.Register:input_type -> miruvor.pd.v1.RegisterRequest
+	9,  // 87: miruvor.pd.v1.PD.ReplaceStore:input_type -> miruvor.pd.v1.ReplaceStoreRequest
+	11, // 88: miruvor.pd.v1.PD.CheckRebuilt:input_type -> miruvor.pd.v1.CheckRebuiltRequest
+	25, // 89: miruvor.pd.v1.PD.Heartbeat:input_type -> miruvor.pd.v1.StoreReport
+	46, // 90: miruvor.pd.v1.PD.WatchRoutes:input_type -> miruvor.pd.v1.WatchRoutesRequest
+	48, // 91: miruvor.pd.v1.PD.AttachRouter:input_type -> miruvor.pd.v1.RouterReport
+	67, // 92: miruvor.pd.v1.PD.OfferRecords:input_type -> miruvor.pd.v1.OfferRecordsRequest
+	52, // 93: miruvor.pd.v1.PD.ClusterStatus:input_type -> miruvor.pd.v1.ClusterStatusRequest
+	55, // 94: miruvor.pd.v1.PD.ListStores:input_type -> miruvor.pd.v1.ListStoresRequest
+	58, // 95: miruvor.pd.v1.PD.ListShards:input_type -> miruvor.pd.v1.ListShardsRequest
+	63, // 96: miruvor.pd.v1.PD.RecoverShard:input_type -> miruvor.pd.v1.RecoverShardRequest
+	3,  // 97: miruvor.pd.v1.Discovery.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
+	5,  // 98: miruvor.pd.v1.PD.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
+	13, // 99: miruvor.pd.v1.PD.Register:output_type -> miruvor.pd.v1.RegisterResponse
+	10, // 100: miruvor.pd.v1.PD.ReplaceStore:output_type -> miruvor.pd.v1.ReplaceStoreResponse
+	12, // 101: miruvor.pd.v1.PD.CheckRebuilt:output_type -> miruvor.pd.v1.CheckRebuiltResponse
+	26, // 102: miruvor.pd.v1.PD.Heartbeat:output_type -> miruvor.pd.v1.Orders
+	47, // 103: miruvor.pd.v1.PD.WatchRoutes:output_type -> miruvor.pd.v1.RouteUpdate
+	51, // 104: miruvor.pd.v1.PD.AttachRouter:output_type -> miruvor.pd.v1.RouterAck
+	68, // 105: miruvor.pd.v1.PD.OfferRecords:output_type -> miruvor.pd.v1.OfferRecordsResponse
+	53, // 106: miruvor.pd.v1.PD.ClusterStatus:output_type -> miruvor.pd.v1.ClusterStatusResponse
+	56, // 107: miruvor.pd.v1.PD.ListStores:output_type -> miruvor.pd.v1.ListStoresResponse
+	59, // 108: miruvor.pd.v1.PD.ListShards:output_type -> miruvor.pd.v1.ListShardsResponse
+	64, // 109: miruvor.pd.v1.PD.RecoverShard:output_type -> miruvor.pd.v1.RecoverShardResponse
+	5,  // 110: miruvor.pd.v1.Discovery.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
+	98, // [98:111] is the sub-list for method output_type
+	85, // [85:98] is the sub-list for method input_type
+	85, // [85:85] is the sub-list for extension type_name
+	85, // [85:85] is the sub-list for extension extendee
+	0,  // [0:85] is the sub-list for field type_name
 }
 
 func init() { file_pdpb_pd_proto_init() }
@@ -5792,7 +6037,7 @@ func file_pdpb_pd_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pdpb_pd_proto_rawDesc), len(file_pdpb_pd_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   64,
+			NumMessages:   68,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -28,6 +28,7 @@ const (
 	PD_Heartbeat_FullMethodName     = "/miruvor.pd.v1.PD/Heartbeat"
 	PD_WatchRoutes_FullMethodName   = "/miruvor.pd.v1.PD/WatchRoutes"
 	PD_AttachRouter_FullMethodName  = "/miruvor.pd.v1.PD/AttachRouter"
+	PD_OfferRecords_FullMethodName  = "/miruvor.pd.v1.PD/OfferRecords"
 	PD_ClusterStatus_FullMethodName = "/miruvor.pd.v1.PD/ClusterStatus"
 	PD_ListStores_FullMethodName    = "/miruvor.pd.v1.PD/ListStores"
 	PD_ListShards_FullMethodName    = "/miruvor.pd.v1.PD/ListShards"
@@ -57,6 +58,9 @@ type PDClient interface {
 	WatchRoutes(ctx context.Context, in *WatchRoutesRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[RouteUpdate], error)
 	// Keeps a router listed for Discover while the stream lives.
 	AttachRouter(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[RouterReport, RouterAck], error)
+	// A store that finds no placement driver of its cluster offers its copy of their records. Only a
+	// driver without stores takes the offer.
+	OfferRecords(ctx context.Context, in *OfferRecordsRequest, opts ...grpc.CallOption) (*OfferRecordsResponse, error)
 	ClusterStatus(ctx context.Context, in *ClusterStatusRequest, opts ...grpc.CallOption) (*ClusterStatusResponse, error)
 	ListStores(ctx context.Context, in *ListStoresRequest, opts ...grpc.CallOption) (*ListStoresResponse, error)
 	ListShards(ctx context.Context, in *ListShardsRequest, opts ...grpc.CallOption) (*ListShardsResponse, error)
@@ -158,6 +162,16 @@ func (c *pDClient) AttachRouter(ctx context.Context, opts ...grpc.CallOption) (g
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type PD_AttachRouterClient = grpc.BidiStreamingClient[RouterReport, RouterAck]
 
+func (c *pDClient) OfferRecords(ctx context.Context, in *OfferRecordsRequest, opts ...grpc.CallOption) (*OfferRecordsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(OfferRecordsResponse)
+	err := c.cc.Invoke(ctx, PD_OfferRecords_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *pDClient) ClusterStatus(ctx context.Context, in *ClusterStatusRequest, opts ...grpc.CallOption) (*ClusterStatusResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ClusterStatusResponse)
@@ -221,6 +235,9 @@ type PDServer interface {
 	WatchRoutes(*WatchRoutesRequest, grpc.ServerStreamingServer[RouteUpdate]) error
 	// Keeps a router listed for Discover while the stream lives.
 	AttachRouter(grpc.BidiStreamingServer[RouterReport, RouterAck]) error
+	// A store that finds no placement driver of its cluster offers its copy of their records. Only a
+	// driver without stores takes the offer.
+	OfferRecords(context.Context, *OfferRecordsRequest) (*OfferRecordsResponse, error)
 	ClusterStatus(context.Context, *ClusterStatusRequest) (*ClusterStatusResponse, error)
 	ListStores(context.Context, *ListStoresRequest) (*ListStoresResponse, error)
 	ListShards(context.Context, *ListShardsRequest) (*ListShardsResponse, error)
@@ -257,6 +274,9 @@ func (UnimplementedPDServer) WatchRoutes(*WatchRoutesRequest, grpc.ServerStreami
 }
 func (UnimplementedPDServer) AttachRouter(grpc.BidiStreamingServer[RouterReport, RouterAck]) error {
 	return status.Error(codes.Unimplemented, "method AttachRouter not implemented")
+}
+func (UnimplementedPDServer) OfferRecords(context.Context, *OfferRecordsRequest) (*OfferRecordsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method OfferRecords not implemented")
 }
 func (UnimplementedPDServer) ClusterStatus(context.Context, *ClusterStatusRequest) (*ClusterStatusResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ClusterStatus not implemented")
@@ -388,6 +408,24 @@ func _PD_AttachRouter_Handler(srv interface{}, stream grpc.ServerStream) error {
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type PD_AttachRouterServer = grpc.BidiStreamingServer[RouterReport, RouterAck]
 
+func _PD_OfferRecords_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(OfferRecordsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PDServer).OfferRecords(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: PD_OfferRecords_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PDServer).OfferRecords(ctx, req.(*OfferRecordsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _PD_ClusterStatus_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ClusterStatusRequest)
 	if err := dec(in); err != nil {
@@ -482,6 +520,10 @@ var PD_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "CheckRebuilt",
 			Handler:    _PD_CheckRebuilt_Handler,
+		},
+		{
+			MethodName: "OfferRecords",
+			Handler:    _PD_OfferRecords_Handler,
 		},
 		{
 			MethodName: "ClusterStatus",
