@@ -40,9 +40,11 @@ const (
 	FieldExpiry Level = 8
 	// WideTxns adds the comparison of a range, and room for more operations in a transaction of one shard.
 	WideTxns Level = 8
+	// Verify adds the command at which the replicas of a shard are compared.
+	Verify Level = 9
 
 	// Newest is the highest level that this build reads and writes.
-	Newest = Namespaces
+	Newest = Verify
 )
 
 // Of reads a level from a message or a record. A process that reports none

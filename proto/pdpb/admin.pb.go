@@ -3033,7 +3033,7 @@ var File_pdpb_admin_proto protoreflect.FileDescriptor
 
 const file_pdpb_admin_proto_rawDesc = "" +
 	"\n" +
-	"\x10pdpb/admin.proto\x12\rmiruvor.pd.v1\x1a\x11pdpb/backup.proto\"\x8f\x02\n" +
+	"\x10pdpb/admin.proto\x12\rmiruvor.pd.v1\x1a\x11pdpb/backup.proto\x1a\x11pdpb/verify.proto\"\x8f\x02\n" +
 	"\x11SteerStoreRequest\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\x04R\x05store\x122\n" +
 	"\x06action\x18\x02 \x01(\x0e2\x1a.miruvor.pd.v1.StoreActionR\x06action\x12D\n" +
@@ -3252,13 +3252,15 @@ const file_pdpb_admin_proto_rawDesc = "" +
 	"\x11SHARD_ACTION_MOVE\x10\x01\x12 \n" +
 	"\x1cSHARD_ACTION_TRANSFER_LEADER\x10\x02\x12\x1c\n" +
 	"\x18SHARD_ACTION_ADD_REPLICA\x10\x03\x12\x1f\n" +
-	"\x1bSHARD_ACTION_REMOVE_REPLICA\x10\x042\xb1\x0e\n" +
+	"\x1bSHARD_ACTION_REMOVE_REPLICA\x10\x042\xe9\x0f\n" +
 	"\tPlacement\x12Q\n" +
 	"\n" +
 	"SteerStore\x12 .miruvor.pd.v1.SteerStoreRequest\x1a!.miruvor.pd.v1.SteerStoreResponse\x12T\n" +
 	"\vChangeShard\x12!.miruvor.pd.v1.ChangeShardRequest\x1a\".miruvor.pd.v1.ChangeShardResponse\x12Q\n" +
 	"\n" +
-	"SplitShard\x12 .miruvor.pd.v1.SplitShardRequest\x1a!.miruvor.pd.v1.SplitShardResponse\x12T\n" +
+	"SplitShard\x12 .miruvor.pd.v1.SplitShardRequest\x1a!.miruvor.pd.v1.SplitShardResponse\x12W\n" +
+	"\fVerifyShards\x12\".miruvor.pd.v1.VerifyShardsRequest\x1a#.miruvor.pd.v1.VerifyShardsResponse\x12]\n" +
+	"\x0eRebuildReplica\x12$.miruvor.pd.v1.RebuildReplicaRequest\x1a%.miruvor.pd.v1.RebuildReplicaResponse\x12T\n" +
 	"\vPlanBalance\x12!.miruvor.pd.v1.PlanBalanceRequest\x1a\".miruvor.pd.v1.PlanBalanceResponse\x12Z\n" +
 	"\rListOperators\x12#.miruvor.pd.v1.ListOperatorsRequest\x1a$.miruvor.pd.v1.ListOperatorsResponse\x12]\n" +
 	"\x0eCancelOperator\x12$.miruvor.pd.v1.CancelOperatorRequest\x1a%.miruvor.pd.v1.CancelOperatorResponse\x12]\n" +
@@ -3348,10 +3350,14 @@ var file_pdpb_admin_proto_goTypes = []any{
 	nil,                              // 51: miruvor.pd.v1.SteerStoreRequest.LabelsEntry
 	nil,                              // 52: miruvor.pd.v1.Steering.SettingsEntry
 	nil,                              // 53: miruvor.pd.v1.Steering.PausedEntry
-	(*ReportBackupRequest)(nil),      // 54: miruvor.pd.v1.ReportBackupRequest
-	(*ForgetBackupRequest)(nil),      // 55: miruvor.pd.v1.ForgetBackupRequest
-	(*ReportBackupResponse)(nil),     // 56: miruvor.pd.v1.ReportBackupResponse
-	(*ForgetBackupResponse)(nil),     // 57: miruvor.pd.v1.ForgetBackupResponse
+	(*VerifyShardsRequest)(nil),      // 54: miruvor.pd.v1.VerifyShardsRequest
+	(*RebuildReplicaRequest)(nil),    // 55: miruvor.pd.v1.RebuildReplicaRequest
+	(*ReportBackupRequest)(nil),      // 56: miruvor.pd.v1.ReportBackupRequest
+	(*ForgetBackupRequest)(nil),      // 57: miruvor.pd.v1.ForgetBackupRequest
+	(*VerifyShardsResponse)(nil),     // 58: miruvor.pd.v1.VerifyShardsResponse
+	(*RebuildReplicaResponse)(nil),   // 59: miruvor.pd.v1.RebuildReplicaResponse
+	(*ReportBackupResponse)(nil),     // 60: miruvor.pd.v1.ReportBackupResponse
+	(*ForgetBackupResponse)(nil),     // 61: miruvor.pd.v1.ForgetBackupResponse
 }
 var file_pdpb_admin_proto_depIdxs = []int32{
 	0,  // 0: miruvor.pd.v1.SteerStoreRequest.action:type_name -> miruvor.pd.v1.StoreAction
@@ -3379,47 +3385,51 @@ var file_pdpb_admin_proto_depIdxs = []int32{
 	2,  // 22: miruvor.pd.v1.Placement.SteerStore:input_type -> miruvor.pd.v1.SteerStoreRequest
 	4,  // 23: miruvor.pd.v1.Placement.ChangeShard:input_type -> miruvor.pd.v1.ChangeShardRequest
 	6,  // 24: miruvor.pd.v1.Placement.SplitShard:input_type -> miruvor.pd.v1.SplitShardRequest
-	8,  // 25: miruvor.pd.v1.Placement.PlanBalance:input_type -> miruvor.pd.v1.PlanBalanceRequest
-	13, // 26: miruvor.pd.v1.Placement.ListOperators:input_type -> miruvor.pd.v1.ListOperatorsRequest
-	17, // 27: miruvor.pd.v1.Placement.CancelOperator:input_type -> miruvor.pd.v1.CancelOperatorRequest
-	19, // 28: miruvor.pd.v1.Placement.ListSchedulers:input_type -> miruvor.pd.v1.ListSchedulersRequest
-	22, // 29: miruvor.pd.v1.Placement.SteerScheduler:input_type -> miruvor.pd.v1.SteerSchedulerRequest
-	24, // 30: miruvor.pd.v1.Placement.Why:input_type -> miruvor.pd.v1.WhyRequest
-	28, // 31: miruvor.pd.v1.Placement.GetConfig:input_type -> miruvor.pd.v1.GetConfigRequest
-	31, // 32: miruvor.pd.v1.Placement.SetConfig:input_type -> miruvor.pd.v1.SetConfigRequest
-	34, // 33: miruvor.pd.v1.Placement.RaiseLevel:input_type -> miruvor.pd.v1.RaiseLevelRequest
-	36, // 34: miruvor.pd.v1.Placement.GrantStop:input_type -> miruvor.pd.v1.GrantStopRequest
-	38, // 35: miruvor.pd.v1.Placement.ReleaseStop:input_type -> miruvor.pd.v1.ReleaseStopRequest
-	40, // 36: miruvor.pd.v1.Placement.ForgetRouter:input_type -> miruvor.pd.v1.ForgetRouterRequest
-	42, // 37: miruvor.pd.v1.Placement.AcceptDrivers:input_type -> miruvor.pd.v1.AcceptDriversRequest
-	44, // 38: miruvor.pd.v1.Placement.RemoveDriver:input_type -> miruvor.pd.v1.RemoveDriverRequest
-	46, // 39: miruvor.pd.v1.Placement.RecoverDrivers:input_type -> miruvor.pd.v1.RecoverDriversRequest
-	54, // 40: miruvor.pd.v1.Placement.ReportBackup:input_type -> miruvor.pd.v1.ReportBackupRequest
-	55, // 41: miruvor.pd.v1.Placement.ForgetBackup:input_type -> miruvor.pd.v1.ForgetBackupRequest
-	48, // 42: miruvor.pd.v1.Placement.ListTransactions:input_type -> miruvor.pd.v1.ListTransactionsRequest
-	3,  // 43: miruvor.pd.v1.Placement.SteerStore:output_type -> miruvor.pd.v1.SteerStoreResponse
-	5,  // 44: miruvor.pd.v1.Placement.ChangeShard:output_type -> miruvor.pd.v1.ChangeShardResponse
-	7,  // 45: miruvor.pd.v1.Placement.SplitShard:output_type -> miruvor.pd.v1.SplitShardResponse
-	9,  // 46: miruvor.pd.v1.Placement.PlanBalance:output_type -> miruvor.pd.v1.PlanBalanceResponse
-	14, // 47: miruvor.pd.v1.Placement.ListOperators:output_type -> miruvor.pd.v1.ListOperatorsResponse
-	18, // 48: miruvor.pd.v1.Placement.CancelOperator:output_type -> miruvor.pd.v1.CancelOperatorResponse
-	20, // 49: miruvor.pd.v1.Placement.ListSchedulers:output_type -> miruvor.pd.v1.ListSchedulersResponse
-	23, // 50: miruvor.pd.v1.Placement.SteerScheduler:output_type -> miruvor.pd.v1.SteerSchedulerResponse
-	25, // 51: miruvor.pd.v1.Placement.Why:output_type -> miruvor.pd.v1.WhyResponse
-	29, // 52: miruvor.pd.v1.Placement.GetConfig:output_type -> miruvor.pd.v1.GetConfigResponse
-	32, // 53: miruvor.pd.v1.Placement.SetConfig:output_type -> miruvor.pd.v1.SetConfigResponse
-	35, // 54: miruvor.pd.v1.Placement.RaiseLevel:output_type -> miruvor.pd.v1.RaiseLevelResponse
-	37, // 55: miruvor.pd.v1.Placement.GrantStop:output_type -> miruvor.pd.v1.GrantStopResponse
-	39, // 56: miruvor.pd.v1.Placement.ReleaseStop:output_type -> miruvor.pd.v1.ReleaseStopResponse
-	41, // 57: miruvor.pd.v1.Placement.ForgetRouter:output_type -> miruvor.pd.v1.ForgetRouterResponse
-	43, // 58: miruvor.pd.v1.Placement.AcceptDrivers:output_type -> miruvor.pd.v1.AcceptDriversResponse
-	45, // 59: miruvor.pd.v1.Placement.RemoveDriver:output_type -> miruvor.pd.v1.RemoveDriverResponse
-	47, // 60: miruvor.pd.v1.Placement.RecoverDrivers:output_type -> miruvor.pd.v1.RecoverDriversResponse
-	56, // 61: miruvor.pd.v1.Placement.ReportBackup:output_type -> miruvor.pd.v1.ReportBackupResponse
-	57, // 62: miruvor.pd.v1.Placement.ForgetBackup:output_type -> miruvor.pd.v1.ForgetBackupResponse
-	49, // 63: miruvor.pd.v1.Placement.ListTransactions:output_type -> miruvor.pd.v1.ListTransactionsResponse
-	43, // [43:64] is the sub-list for method output_type
-	22, // [22:43] is the sub-list for method input_type
+	54, // 25: miruvor.pd.v1.Placement.VerifyShards:input_type -> miruvor.pd.v1.VerifyShardsRequest
+	55, // 26: miruvor.pd.v1.Placement.RebuildReplica:input_type -> miruvor.pd.v1.RebuildReplicaRequest
+	8,  // 27: miruvor.pd.v1.Placement.PlanBalance:input_type -> miruvor.pd.v1.PlanBalanceRequest
+	13, // 28: miruvor.pd.v1.Placement.ListOperators:input_type -> miruvor.pd.v1.ListOperatorsRequest
+	17, // 29: miruvor.pd.v1.Placement.CancelOperator:input_type -> miruvor.pd.v1.CancelOperatorRequest
+	19, // 30: miruvor.pd.v1.Placement.ListSchedulers:input_type -> miruvor.pd.v1.ListSchedulersRequest
+	22, // 31: miruvor.pd.v1.Placement.SteerScheduler:input_type -> miruvor.pd.v1.SteerSchedulerRequest
+	24, // 32: miruvor.pd.v1.Placement.Why:input_type -> miruvor.pd.v1.WhyRequest
+	28, // 33: miruvor.pd.v1.Placement.GetConfig:input_type -> miruvor.pd.v1.GetConfigRequest
+	31, // 34: miruvor.pd.v1.Placement.SetConfig:input_type -> miruvor.pd.v1.SetConfigRequest
+	34, // 35: miruvor.pd.v1.Placement.RaiseLevel:input_type -> miruvor.pd.v1.RaiseLevelRequest
+	36, // 36: miruvor.pd.v1.Placement.GrantStop:input_type -> miruvor.pd.v1.GrantStopRequest
+	38, // 37: miruvor.pd.v1.Placement.ReleaseStop:input_type -> miruvor.pd.v1.ReleaseStopRequest
+	40, // 38: miruvor.pd.v1.Placement.ForgetRouter:input_type -> miruvor.pd.v1.ForgetRouterRequest
+	42, // 39: miruvor.pd.v1.Placement.AcceptDrivers:input_type -> miruvor.pd.v1.AcceptDriversRequest
+	44, // 40: miruvor.pd.v1.Placement.RemoveDriver:input_type -> miruvor.pd.v1.RemoveDriverRequest
+	46, // 41: miruvor.pd.v1.Placement.RecoverDrivers:input_type -> miruvor.pd.v1.RecoverDriversRequest
+	56, // 42: miruvor.pd.v1.Placement.ReportBackup:input_type -> miruvor.pd.v1.ReportBackupRequest
+	57, // 43: miruvor.pd.v1.Placement.ForgetBackup:input_type -> miruvor.pd.v1.ForgetBackupRequest
+	48, // 44: miruvor.pd.v1.Placement.ListTransactions:input_type -> miruvor.pd.v1.ListTransactionsRequest
+	3,  // 45: miruvor.pd.v1.Placement.SteerStore:output_type -> miruvor.pd.v1.SteerStoreResponse
+	5,  // 46: miruvor.pd.v1.Placement.ChangeShard:output_type -> miruvor.pd.v1.ChangeShardResponse
+	7,  // 47: miruvor.pd.v1.Placement.SplitShard:output_type -> miruvor.pd.v1.SplitShardResponse
+	58, // 48: miruvor.pd.v1.Placement.VerifyShards:output_type -> miruvor.pd.v1.VerifyShardsResponse
+	59, // 49: miruvor.pd.v1.Placement.RebuildReplica:output_type -> miruvor.pd.v1.RebuildReplicaResponse
+	9,  // 50: miruvor.pd.v1.Placement.PlanBalance:output_type -> miruvor.pd.v1.PlanBalanceResponse
+	14, // 51: miruvor.pd.v1.Placement.ListOperators:output_type -> miruvor.pd.v1.ListOperatorsResponse
+	18, // 52: miruvor.pd.v1.Placement.CancelOperator:output_type -> miruvor.pd.v1.CancelOperatorResponse
+	20, // 53: miruvor.pd.v1.Placement.ListSchedulers:output_type -> miruvor.pd.v1.ListSchedulersResponse
+	23, // 54: miruvor.pd.v1.Placement.SteerScheduler:output_type -> miruvor.pd.v1.SteerSchedulerResponse
+	25, // 55: miruvor.pd.v1.Placement.Why:output_type -> miruvor.pd.v1.WhyResponse
+	29, // 56: miruvor.pd.v1.Placement.GetConfig:output_type -> miruvor.pd.v1.GetConfigResponse
+	32, // 57: miruvor.pd.v1.Placement.SetConfig:output_type -> miruvor.pd.v1.SetConfigResponse
+	35, // 58: miruvor.pd.v1.Placement.RaiseLevel:output_type -> miruvor.pd.v1.RaiseLevelResponse
+	37, // 59: miruvor.pd.v1.Placement.GrantStop:output_type -> miruvor.pd.v1.GrantStopResponse
+	39, // 60: miruvor.pd.v1.Placement.ReleaseStop:output_type -> miruvor.pd.v1.ReleaseStopResponse
+	41, // 61: miruvor.pd.v1.Placement.ForgetRouter:output_type -> miruvor.pd.v1.ForgetRouterResponse
+	43, // 62: miruvor.pd.v1.Placement.AcceptDrivers:output_type -> miruvor.pd.v1.AcceptDriversResponse
+	45, // 63: miruvor.pd.v1.Placement.RemoveDriver:output_type -> miruvor.pd.v1.RemoveDriverResponse
+	47, // 64: miruvor.pd.v1.Placement.RecoverDrivers:output_type -> miruvor.pd.v1.RecoverDriversResponse
+	60, // 65: miruvor.pd.v1.Placement.ReportBackup:output_type -> miruvor.pd.v1.ReportBackupResponse
+	61, // 66: miruvor.pd.v1.Placement.ForgetBackup:output_type -> miruvor.pd.v1.ForgetBackupResponse
+	49, // 67: miruvor.pd.v1.Placement.ListTransactions:output_type -> miruvor.pd.v1.ListTransactionsResponse
+	45, // [45:68] is the sub-list for method output_type
+	22, // [22:45] is the sub-list for method input_type
 	22, // [22:22] is the sub-list for extension type_name
 	22, // [22:22] is the sub-list for extension extendee
 	0,  // [0:22] is the sub-list for field type_name
@@ -3431,6 +3441,7 @@ func file_pdpb_admin_proto_init() {
 		return
 	}
 	file_pdpb_backup_proto_init()
+	file_pdpb_verify_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -24,6 +24,8 @@ const (
 	Placement_SteerStore_FullMethodName       = "/miruvor.pd.v1.Placement/SteerStore"
 	Placement_ChangeShard_FullMethodName      = "/miruvor.pd.v1.Placement/ChangeShard"
 	Placement_SplitShard_FullMethodName       = "/miruvor.pd.v1.Placement/SplitShard"
+	Placement_VerifyShards_FullMethodName     = "/miruvor.pd.v1.Placement/VerifyShards"
+	Placement_RebuildReplica_FullMethodName   = "/miruvor.pd.v1.Placement/RebuildReplica"
 	Placement_PlanBalance_FullMethodName      = "/miruvor.pd.v1.Placement/PlanBalance"
 	Placement_ListOperators_FullMethodName    = "/miruvor.pd.v1.Placement/ListOperators"
 	Placement_CancelOperator_FullMethodName   = "/miruvor.pd.v1.Placement/CancelOperator"
@@ -59,6 +61,11 @@ type PlacementClient interface {
 	// Replace a shard by two that have half of its hash range each. The call returns once the split
 	// has begun. It is then listed as an operation, and goes on across placement driver failovers.
 	SplitShard(ctx context.Context, in *SplitShardRequest, opts ...grpc.CallOption) (*SplitShardResponse, error)
+	// Read and compare the replicas of shards now. Repeat the call until all are done: 10 s after the
+	// last one, the verification returns to its background pace.
+	VerifyShards(ctx context.Context, in *VerifyShardsRequest, opts ...grpc.CallOption) (*VerifyShardsResponse, error)
+	// Replace a replica's data by a snapshot of another replica. Repeat the call until it is done.
+	RebuildReplica(ctx context.Context, in *RebuildReplicaRequest, opts ...grpc.CallOption) (*RebuildReplicaResponse, error)
 	// What balancing would do, or all schedulers under another setting.
 	PlanBalance(ctx context.Context, in *PlanBalanceRequest, opts ...grpc.CallOption) (*PlanBalanceResponse, error)
 	ListOperators(ctx context.Context, in *ListOperatorsRequest, opts ...grpc.CallOption) (*ListOperatorsResponse, error)
@@ -126,6 +133,26 @@ func (c *placementClient) SplitShard(ctx context.Context, in *SplitShardRequest,
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(SplitShardResponse)
 	err := c.cc.Invoke(ctx, Placement_SplitShard_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *placementClient) VerifyShards(ctx context.Context, in *VerifyShardsRequest, opts ...grpc.CallOption) (*VerifyShardsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(VerifyShardsResponse)
+	err := c.cc.Invoke(ctx, Placement_VerifyShards_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *placementClient) RebuildReplica(ctx context.Context, in *RebuildReplicaRequest, opts ...grpc.CallOption) (*RebuildReplicaResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RebuildReplicaResponse)
+	err := c.cc.Invoke(ctx, Placement_RebuildReplica_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -327,6 +354,11 @@ type PlacementServer interface {
 	// Replace a shard by two that have half of its hash range each. The call returns once the split
 	// has begun. It is then listed as an operation, and goes on across placement driver failovers.
 	SplitShard(context.Context, *SplitShardRequest) (*SplitShardResponse, error)
+	// Read and compare the replicas of shards now. Repeat the call until all are done: 10 s after the
+	// last one, the verification returns to its background pace.
+	VerifyShards(context.Context, *VerifyShardsRequest) (*VerifyShardsResponse, error)
+	// Replace a replica's data by a snapshot of another replica. Repeat the call until it is done.
+	RebuildReplica(context.Context, *RebuildReplicaRequest) (*RebuildReplicaResponse, error)
 	// What balancing would do, or all schedulers under another setting.
 	PlanBalance(context.Context, *PlanBalanceRequest) (*PlanBalanceResponse, error)
 	ListOperators(context.Context, *ListOperatorsRequest) (*ListOperatorsResponse, error)
@@ -378,6 +410,12 @@ func (UnimplementedPlacementServer) ChangeShard(context.Context, *ChangeShardReq
 }
 func (UnimplementedPlacementServer) SplitShard(context.Context, *SplitShardRequest) (*SplitShardResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SplitShard not implemented")
+}
+func (UnimplementedPlacementServer) VerifyShards(context.Context, *VerifyShardsRequest) (*VerifyShardsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method VerifyShards not implemented")
+}
+func (UnimplementedPlacementServer) RebuildReplica(context.Context, *RebuildReplicaRequest) (*RebuildReplicaResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RebuildReplica not implemented")
 }
 func (UnimplementedPlacementServer) PlanBalance(context.Context, *PlanBalanceRequest) (*PlanBalanceResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method PlanBalance not implemented")
@@ -504,6 +542,42 @@ func _Placement_SplitShard_Handler(srv interface{}, ctx context.Context, dec fun
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(PlacementServer).SplitShard(ctx, req.(*SplitShardRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Placement_VerifyShards_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(VerifyShardsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PlacementServer).VerifyShards(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Placement_VerifyShards_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PlacementServer).VerifyShards(ctx, req.(*VerifyShardsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Placement_RebuildReplica_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RebuildReplicaRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PlacementServer).RebuildReplica(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Placement_RebuildReplica_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PlacementServer).RebuildReplica(ctx, req.(*RebuildReplicaRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -850,6 +924,14 @@ var Placement_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SplitShard",
 			Handler:    _Placement_SplitShard_Handler,
+		},
+		{
+			MethodName: "VerifyShards",
+			Handler:    _Placement_VerifyShards_Handler,
+		},
+		{
+			MethodName: "RebuildReplica",
+			Handler:    _Placement_RebuildReplica_Handler,
 		},
 		{
 			MethodName: "PlanBalance",

@@ -18,6 +18,9 @@ const (
 	NoticeBackupFailed     = "backup_failed"
 	NoticeBackupBroken     = "backup_chain_ended"
 
+	FindingReplicaDiffers   = "replica_differs"
+	FindingReplicasDisagree = "replicas_disagree"
+
 	FindingReadOnly       = "read_only"
 	NoticeStandby         = "standby"
 	FindingStandbyLate    = "standby_late"

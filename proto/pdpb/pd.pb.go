@@ -2169,7 +2169,9 @@ type StoreReport struct {
 	// Shards whose replicas are gone since the last report.
 	Discarded []uint64 `protobuf:"varint,6,rep,packed,name=discarded,proto3" json:"discarded,omitempty"`
 	// The copy that the store has synced, without its records. Unset by a store that keeps none.
-	Copy          *RecordsCopy `protobuf:"bytes,51,opt,name=copy,proto3" json:"copy,omitempty"`
+	Copy *RecordsCopy `protobuf:"bytes,51,opt,name=copy,proto3" json:"copy,omitempty"`
+	// Unset if it has not changed since the last report.
+	Verify        *VerifyReport `protobuf:"bytes,50,opt,name=verify,proto3" json:"verify,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2249,6 +2251,13 @@ func (x *StoreReport) GetDiscarded() []uint64 {
 func (x *StoreReport) GetCopy() *RecordsCopy {
 	if x != nil {
 		return x.Copy
+	}
+	return nil
+}
+
+func (x *StoreReport) GetVerify() *VerifyReport {
+	if x != nil {
+		return x.Verify
 	}
 	return nil
 }
@@ -2365,6 +2374,7 @@ type Order struct {
 	//	*Order_Transfer
 	//	*Order_Discard
 	//	*Order_Admit
+	//	*Order_Verify
 	//	*Order_Seal
 	//	*Order_Unseal
 	//	*Order_PrepareSplit
@@ -2493,6 +2503,15 @@ func (x *Order) GetAdmit() *Admit {
 	return nil
 }
 
+func (x *Order) GetVerify() *Verify {
+	if x != nil {
+		if x, ok := x.Step.(*Order_Verify); ok {
+			return x.Verify
+		}
+	}
+	return nil
+}
+
 func (x *Order) GetSeal() *Seal {
 	if x != nil {
 		if x, ok := x.Step.(*Order_Seal); ok {
@@ -2600,6 +2619,11 @@ type Order_Admit struct {
 	Admit *Admit `protobuf:"bytes,15,opt,name=admit,proto3,oneof"`
 }
 
+type Order_Verify struct {
+	// To the leader: propose the entry at which the replicas are compared.
+	Verify *Verify `protobuf:"bytes,50,opt,name=verify,proto3,oneof"`
+}
+
 type Order_Seal struct {
 	// Stop taking part in the shard's generation, and report.
 	Seal *Seal `protobuf:"bytes,4,opt,name=seal,proto3,oneof"`
@@ -2650,6 +2674,8 @@ func (*Order_Transfer) isOrder_Step() {}
 func (*Order_Discard) isOrder_Step() {}
 
 func (*Order_Admit) isOrder_Step() {}
+
+func (*Order_Verify) isOrder_Step() {}
 
 func (*Order_Seal) isOrder_Step() {}
 
@@ -5323,7 +5349,7 @@ var File_pdpb_pd_proto protoreflect.FileDescriptor
 
 const file_pdpb_pd_proto_rawDesc = "" +
 	"\n" +
-	"\rpdpb/pd.proto\x12\rmiruvor.pd.v1\x1a\x11metapb/meta.proto\x1a\x11pdpb/access.proto\x1a\x11pdpb/backup.proto\"\x9f\x01\n" +
+	"\rpdpb/pd.proto\x12\rmiruvor.pd.v1\x1a\x11metapb/meta.proto\x1a\x11pdpb/access.proto\x1a\x11pdpb/backup.proto\x1a\x11pdpb/verify.proto\"\x9f\x01\n" +
 	"\x0fDiscoverRequest\x12E\n" +
 	"\x0fforeign_drivers\x18( \x03(\v2\x1c.miruvor.pd.v1.ForeignDriverR\x0eforeignDrivers\x12E\n" +
 	"\x12certificate_issues\x18F \x03(\v2\x16.miruvor.pd.v1.FindingR\x11certificateIssues\"=\n" +
@@ -5504,7 +5530,7 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\fStoreProblem\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04what\x18\x02 \x01(\tR\x04what\x12\x12\n" +
-	"\x04todo\x18\x03 \x01(\tR\x04todo\"\xbd\x02\n" +
+	"\x04todo\x18\x03 \x01(\tR\x04todo\"\xf2\x02\n" +
 	"\vStoreReport\x12:\n" +
 	"\bidentity\x18\x01 \x01(\v2\x1e.miruvor.pd.v1.RegisterRequestR\bidentity\x12\x12\n" +
 	"\x04full\x18\x02 \x01(\bR\x04full\x128\n" +
@@ -5512,7 +5538,8 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\x05stats\x18\x04 \x01(\v2\x19.miruvor.pd.v1.StoreStatsR\x05stats\x12%\n" +
 	"\x0estores_version\x18\x05 \x01(\x04R\rstoresVersion\x12\x1c\n" +
 	"\tdiscarded\x18\x06 \x03(\x04R\tdiscarded\x12.\n" +
-	"\x04copy\x183 \x01(\v2\x1a.miruvor.pd.v1.RecordsCopyR\x04copy\"\x89\x02\n" +
+	"\x04copy\x183 \x01(\v2\x1a.miruvor.pd.v1.RecordsCopyR\x04copy\x123\n" +
+	"\x06verify\x182 \x01(\v2\x1b.miruvor.pd.v1.VerifyReportR\x06verify\"\x89\x02\n" +
 	"\x06Orders\x12,\n" +
 	"\x06orders\x18\x01 \x03(\v2\x14.miruvor.pd.v1.OrderR\x06orders\x12%\n" +
 	"\x0estores_version\x18\x02 \x01(\x04R\rstoresVersion\x12.\n" +
@@ -5521,7 +5548,7 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\x05level\x18\x1e \x01(\rR\x05level\x12 \n" +
 	"\ftxn_sync_off\x18\x1f \x01(\bR\n" +
 	"txnSyncOff\x12.\n" +
-	"\x04copy\x183 \x01(\v2\x1a.miruvor.pd.v1.RecordsCopyR\x04copy\"\xca\x06\n" +
+	"\x04copy\x183 \x01(\v2\x1a.miruvor.pd.v1.RecordsCopyR\x04copy\"\xfb\x06\n" +
 	"\x05Order\x12,\n" +
 	"\x05shard\x18\x01 \x01(\v2\x16.miruvor.meta.v1.ShardR\x05shard\x122\n" +
 	"\areserve\x18\x02 \x01(\v2\x16.miruvor.pd.v1.ReserveH\x00R\areserve\x12)\n" +
@@ -5533,7 +5560,8 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"raiseFence\x125\n" +
 	"\btransfer\x18\r \x01(\v2\x17.miruvor.pd.v1.TransferH\x00R\btransfer\x122\n" +
 	"\adiscard\x18\x0e \x01(\v2\x16.miruvor.pd.v1.DiscardH\x00R\adiscard\x12,\n" +
-	"\x05admit\x18\x0f \x01(\v2\x14.miruvor.pd.v1.AdmitH\x00R\x05admit\x12)\n" +
+	"\x05admit\x18\x0f \x01(\v2\x14.miruvor.pd.v1.AdmitH\x00R\x05admit\x12/\n" +
+	"\x06verify\x182 \x01(\v2\x15.miruvor.pd.v1.VerifyH\x00R\x06verify\x12)\n" +
 	"\x04seal\x18\x04 \x01(\v2\x13.miruvor.pd.v1.SealH\x00R\x04seal\x12/\n" +
 	"\x06unseal\x18\x05 \x01(\v2\x15.miruvor.pd.v1.UnsealH\x00R\x06unseal\x12B\n" +
 	"\rprepare_split\x18\x14 \x01(\v2\x1b.miruvor.pd.v1.PrepareSplitH\x00R\fprepareSplit\x12)\n" +
@@ -5882,129 +5910,133 @@ var file_pdpb_pd_proto_goTypes = []any{
 	(*metapb.Epoch)(nil),          // 75: miruvor.meta.v1.Epoch
 	(*metapb.Peer)(nil),           // 76: miruvor.meta.v1.Peer
 	(*metapb.Fence)(nil),          // 77: miruvor.meta.v1.Fence
-	(*metapb.Shard)(nil),          // 78: miruvor.meta.v1.Shard
-	(*metapb.HashRange)(nil),      // 79: miruvor.meta.v1.HashRange
-	(*AccessPolicy)(nil),          // 80: miruvor.pd.v1.AccessPolicy
-	(*NamespaceUsage)(nil),        // 81: miruvor.pd.v1.NamespaceUsage
-	(*BackupStatus)(nil),          // 82: miruvor.pd.v1.BackupStatus
+	(*VerifyReport)(nil),          // 78: miruvor.pd.v1.VerifyReport
+	(*metapb.Shard)(nil),          // 79: miruvor.meta.v1.Shard
+	(*Verify)(nil),                // 80: miruvor.pd.v1.Verify
+	(*metapb.HashRange)(nil),      // 81: miruvor.meta.v1.HashRange
+	(*AccessPolicy)(nil),          // 82: miruvor.pd.v1.AccessPolicy
+	(*NamespaceUsage)(nil),        // 83: miruvor.pd.v1.NamespaceUsage
+	(*BackupStatus)(nil),          // 84: miruvor.pd.v1.BackupStatus
 }
 var file_pdpb_pd_proto_depIdxs = []int32{
-	4,  // 0: miruvor.pd.v1.DiscoverRequest.foreign_drivers:type_name -> miruvor.pd.v1.ForeignDriver
-	54, // 1: miruvor.pd.v1.DiscoverRequest.certificate_issues:type_name -> miruvor.pd.v1.Finding
-	48, // 2: miruvor.pd.v1.DiscoverResponse.routers:type_name -> miruvor.pd.v1.RouterReport
-	71, // 3: miruvor.pd.v1.ClusterSettings.durability:type_name -> miruvor.meta.v1.Durability
-	72, // 4: miruvor.pd.v1.ClusterSettings.reads:type_name -> miruvor.meta.v1.Reads
-	69, // 5: miruvor.pd.v1.RegisterRequest.labels:type_name -> miruvor.pd.v1.RegisterRequest.LabelsEntry
-	73, // 6: miruvor.pd.v1.RegisterRequest.ancestors:type_name -> miruvor.meta.v1.BootMark
-	7,  // 7: miruvor.pd.v1.RegisterResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
-	74, // 8: miruvor.pd.v1.RegisterResponse.stores:type_name -> miruvor.meta.v1.Store
-	0,  // 9: miruvor.pd.v1.ReplicaReport.state:type_name -> miruvor.pd.v1.ReplicaState
-	75, // 10: miruvor.pd.v1.ReplicaReport.epoch:type_name -> miruvor.meta.v1.Epoch
-	76, // 11: miruvor.pd.v1.ReplicaReport.peers:type_name -> miruvor.meta.v1.Peer
-	21, // 12: miruvor.pd.v1.ReplicaReport.sending:type_name -> miruvor.pd.v1.SnapshotProgress
-	21, // 13: miruvor.pd.v1.ReplicaReport.receiving:type_name -> miruvor.pd.v1.SnapshotProgress
-	77, // 14: miruvor.pd.v1.ReplicaReport.fence:type_name -> miruvor.meta.v1.Fence
-	19, // 15: miruvor.pd.v1.ReplicaReport.followers:type_name -> miruvor.pd.v1.FollowerProgress
-	20, // 16: miruvor.pd.v1.ReplicaReport.sealed:type_name -> miruvor.pd.v1.SealReport
-	16, // 17: miruvor.pd.v1.ReplicaReport.split:type_name -> miruvor.pd.v1.SplitReport
-	18, // 18: miruvor.pd.v1.ReplicaReport.end:type_name -> miruvor.pd.v1.EndProof
-	15, // 19: miruvor.pd.v1.ReplicaReport.txns:type_name -> miruvor.pd.v1.TxnReport
-	1,  // 20: miruvor.pd.v1.SplitReport.stage:type_name -> miruvor.pd.v1.SplitStage
-	17, // 21: miruvor.pd.v1.SplitReport.copies:type_name -> miruvor.pd.v1.CopySummary
-	24, // 22: miruvor.pd.v1.StoreStats.problems:type_name -> miruvor.pd.v1.StoreProblem
-	23, // 23: miruvor.pd.v1.StoreStats.broken_links:type_name -> miruvor.pd.v1.BrokenLink
-	8,  // 24: miruvor.pd.v1.StoreReport.identity:type_name -> miruvor.pd.v1.RegisterRequest
-	14, // 25: miruvor.pd.v1.StoreReport.replicas:type_name -> miruvor.pd.v1.ReplicaReport
-	22, // 26: miruvor.pd.v1.StoreReport.stats:type_name -> miruvor.pd.v1.StoreStats
-	66, // 27: miruvor.pd.v1.StoreReport.copy:type_name -> miruvor.pd.v1.RecordsCopy
-	27, // 28: miruvor.pd.v1.Orders.orders:type_name -> miruvor.pd.v1.Order
-	74, // 29: miruvor.pd.v1.Orders.stores:type_name -> miruvor.meta.v1.Store
-	66, // 30: miruvor.pd.v1.Orders.copy:type_name -> miruvor.pd.v1.RecordsCopy
-	78, // 31: miruvor.pd.v1.Order.shard:type_name -> miruvor.meta.v1.Shard
-	29, // 32: miruvor.pd.v1.Order.reserve:type_name -> miruvor.pd.v1.Reserve
-	30, // 33: miruvor.pd.v1.Order.form:type_name -> miruvor.pd.v1.Form
-	31, // 34: miruvor.pd.v1.Order.create:type_name -> miruvor.pd.v1.Create
-	32, // 35: miruvor.pd.v1.Order.change:type_name -> miruvor.pd.v1.Change
-	34, // 36: miruvor.pd.v1.Order.raise_fence:type_name -> miruvor.pd.v1.RaiseFence
-	35, // 37: miruvor.pd.v1.Order.transfer:type_name -> miruvor.pd.v1.Transfer
-	37, // 38: miruvor.pd.v1.Order.discard:type_name -> miruvor.pd.v1.Discard
-	36, // 39: miruvor.pd.v1.Order.admit:type_name -> miruvor.pd.v1.Admit
-	38, // 40: miruvor.pd.v1.Order.seal:type_name -> miruvor.pd.v1.Seal
-	39, // 41: miruvor.pd.v1.Order.unseal:type_name -> miruvor.pd.v1.Unseal
-	40, // 42: miruvor.pd.v1.Order.prepare_split:type_name -> miruvor.pd.v1.PrepareSplit
-	41, // 43: miruvor.pd.v1.Order.mark:type_name -> miruvor.pd.v1.Mark
-	42, // 44: miruvor.pd.v1.Order.end_shard:type_name -> miruvor.pd.v1.EndShard
-	43, // 45: miruvor.pd.v1.Order.copy_parent:type_name -> miruvor.pd.v1.CopyParent
-	28, // 46: miruvor.pd.v1.Order.suspend:type_name -> miruvor.pd.v1.Suspend
-	77, // 47: miruvor.pd.v1.Change.fence:type_name -> miruvor.meta.v1.Fence
-	33, // 48: miruvor.pd.v1.Change.changes:type_name -> miruvor.pd.v1.PeerChange
-	2,  // 49: miruvor.pd.v1.PeerChange.kind:type_name -> miruvor.pd.v1.PeerChangeKind
-	77, // 50: miruvor.pd.v1.RaiseFence.fence:type_name -> miruvor.meta.v1.Fence
-	79, // 51: miruvor.pd.v1.Route.range:type_name -> miruvor.meta.v1.HashRange
-	75, // 52: miruvor.pd.v1.Route.epoch:type_name -> miruvor.meta.v1.Epoch
-	76, // 53: miruvor.pd.v1.Route.peers:type_name -> miruvor.meta.v1.Peer
-	44, // 54: miruvor.pd.v1.WatchRoutesRequest.from:type_name -> miruvor.pd.v1.RouteVersion
-	44, // 55: miruvor.pd.v1.RouteUpdate.version:type_name -> miruvor.pd.v1.RouteVersion
-	45, // 56: miruvor.pd.v1.RouteUpdate.routes:type_name -> miruvor.pd.v1.Route
-	74, // 57: miruvor.pd.v1.RouteUpdate.stores:type_name -> miruvor.meta.v1.Store
-	48, // 58: miruvor.pd.v1.RouteUpdate.routers:type_name -> miruvor.pd.v1.RouterReport
-	80, // 59: miruvor.pd.v1.RouteUpdate.access:type_name -> miruvor.pd.v1.AccessPolicy
-	49, // 60: miruvor.pd.v1.RouterReport.state:type_name -> miruvor.pd.v1.RouterState
-	23, // 61: miruvor.pd.v1.RouterState.broken_links:type_name -> miruvor.pd.v1.BrokenLink
-	81, // 62: miruvor.pd.v1.RouterState.namespaces:type_name -> miruvor.pd.v1.NamespaceUsage
-	50, // 63: miruvor.pd.v1.RouterState.mode:type_name -> miruvor.pd.v1.ObservedMode
-	7,  // 64: miruvor.pd.v1.ClusterStatusResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
-	48, // 65: miruvor.pd.v1.ClusterStatusResponse.routers:type_name -> miruvor.pd.v1.RouterReport
-	54, // 66: miruvor.pd.v1.ClusterStatusResponse.details:type_name -> miruvor.pd.v1.Finding
-	65, // 67: miruvor.pd.v1.ClusterStatusResponse.level:type_name -> miruvor.pd.v1.LevelStatus
-	54, // 68: miruvor.pd.v1.ClusterStatusResponse.warnings:type_name -> miruvor.pd.v1.Finding
-	54, // 69: miruvor.pd.v1.ClusterStatusResponse.notices:type_name -> miruvor.pd.v1.Finding
-	82, // 70: miruvor.pd.v1.ClusterStatusResponse.backups:type_name -> miruvor.pd.v1.BackupStatus
-	57, // 71: miruvor.pd.v1.ListStoresResponse.stores:type_name -> miruvor.pd.v1.StoreStatus
-	74, // 72: miruvor.pd.v1.StoreStatus.store:type_name -> miruvor.meta.v1.Store
-	22, // 73: miruvor.pd.v1.StoreStatus.stats:type_name -> miruvor.pd.v1.StoreStats
-	60, // 74: miruvor.pd.v1.ListShardsResponse.shards:type_name -> miruvor.pd.v1.ShardStatus
-	78, // 75: miruvor.pd.v1.ShardStatus.shard:type_name -> miruvor.meta.v1.Shard
-	45, // 76: miruvor.pd.v1.ShardStatus.route:type_name -> miruvor.pd.v1.Route
-	62, // 77: miruvor.pd.v1.ShardStatus.replicas:type_name -> miruvor.pd.v1.ReplicaStatus
-	61, // 78: miruvor.pd.v1.ShardStatus.split:type_name -> miruvor.pd.v1.SplitProgress
-	14, // 79: miruvor.pd.v1.ReplicaStatus.report:type_name -> miruvor.pd.v1.ReplicaReport
-	54, // 80: miruvor.pd.v1.LevelStatus.blockers:type_name -> miruvor.pd.v1.Finding
-	70, // 81: miruvor.pd.v1.RecordsCopy.records:type_name -> miruvor.pd.v1.RecordsCopy.RecordsEntry
-	8,  // 82: miruvor.pd.v1.OfferRecordsRequest.identity:type_name -> miruvor.pd.v1.RegisterRequest
-	66, // 83: miruvor.pd.v1.OfferRecordsRequest.copy:type_name -> miruvor.pd.v1.RecordsCopy
-	14, // 84: miruvor.pd.v1.OfferRecordsRequest.replicas:type_name -> miruvor.pd.v1.ReplicaReport
-	3,  // 85: miruvor.pd.v1.PD.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
-	8,  // 86: miruvor.pd.v1.PD.Register:input_type -> miruvor.pd.v1.RegisterRequest
-	9,  // 87: miruvor.pd.v1.PD.ReplaceStore:input_type -> miruvor.pd.v1.ReplaceStoreRequest
-	11, // 88: miruvor.pd.v1.PD.CheckRebuilt:input_type -> miruvor.pd.v1.CheckRebuiltRequest
-	25, // 89: miruvor.pd.v1.PD.Heartbeat:input_type -> miruvor.pd.v1.StoreReport
-	46, // 90: miruvor.pd.v1.PD.WatchRoutes:input_type -> miruvor.pd.v1.WatchRoutesRequest
-	48, // 91: miruvor.pd.v1.PD.AttachRouter:input_type -> miruvor.pd.v1.RouterReport
-	67, // 92: miruvor.pd.v1.PD.OfferRecords:input_type -> miruvor.pd.v1.OfferRecordsRequest
-	52, // 93: miruvor.pd.v1.PD.ClusterStatus:input_type -> miruvor.pd.v1.ClusterStatusRequest
-	55, // 94: miruvor.pd.v1.PD.ListStores:input_type -> miruvor.pd.v1.ListStoresRequest
-	58, // 95: miruvor.pd.v1.PD.ListShards:input_type -> miruvor.pd.v1.ListShardsRequest
-	63, // 96: miruvor.pd.v1.PD.RecoverShard:input_type -> miruvor.pd.v1.RecoverShardRequest
-	3,  // 97: miruvor.pd.v1.Discovery.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
-	5,  // 98: miruvor.pd.v1.PD.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
-	13, // 99: miruvor.pd.v1.PD.Register:output_type -> miruvor.pd.v1.RegisterResponse
-	10, // 100: miruvor.pd.v1.PD.ReplaceStore:output_type -> miruvor.pd.v1.ReplaceStoreResponse
-	12, // 101: miruvor.pd.v1.PD.CheckRebuilt:output_type -> miruvor.pd.v1.CheckRebuiltResponse
-	26, // 102: miruvor.pd.v1.PD.Heartbeat:output_type -> miruvor.pd.v1.Orders
-	47, // 103: miruvor.pd.v1.PD.WatchRoutes:output_type -> miruvor.pd.v1.RouteUpdate
-	51, // 104: miruvor.pd.v1.PD.AttachRouter:output_type -> miruvor.pd.v1.RouterAck
-	68, // 105: miruvor.pd.v1.PD.OfferRecords:output_type -> miruvor.pd.v1.OfferRecordsResponse
-	53, // 106: miruvor.pd.v1.PD.ClusterStatus:output_type -> miruvor.pd.v1.ClusterStatusResponse
-	56, // 107: miruvor.pd.v1.PD.ListStores:output_type -> miruvor.pd.v1.ListStoresResponse
-	59, // 108: miruvor.pd.v1.PD.ListShards:output_type -> miruvor.pd.v1.ListShardsResponse
-	64, // 109: miruvor.pd.v1.PD.RecoverShard:output_type -> miruvor.pd.v1.RecoverShardResponse
-	5,  // 110: miruvor.pd.v1.Discovery.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
-	98, // [98:111] is the sub-list for method output_type
-	85, // [85:98] is the sub-list for method input_type
-	85, // [85:85] is the sub-list for extension type_name
-	85, // [85:85] is the sub-list for extension extendee
-	0,  // [0:85] is the sub-list for field type_name
+	4,   // 0: miruvor.pd.v1.DiscoverRequest.foreign_drivers:type_name -> miruvor.pd.v1.ForeignDriver
+	54,  // 1: miruvor.pd.v1.DiscoverRequest.certificate_issues:type_name -> miruvor.pd.v1.Finding
+	48,  // 2: miruvor.pd.v1.DiscoverResponse.routers:type_name -> miruvor.pd.v1.RouterReport
+	71,  // 3: miruvor.pd.v1.ClusterSettings.durability:type_name -> miruvor.meta.v1.Durability
+	72,  // 4: miruvor.pd.v1.ClusterSettings.reads:type_name -> miruvor.meta.v1.Reads
+	69,  // 5: miruvor.pd.v1.RegisterRequest.labels:type_name -> miruvor.pd.v1.RegisterRequest.LabelsEntry
+	73,  // 6: miruvor.pd.v1.RegisterRequest.ancestors:type_name -> miruvor.meta.v1.BootMark
+	7,   // 7: miruvor.pd.v1.RegisterResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
+	74,  // 8: miruvor.pd.v1.RegisterResponse.stores:type_name -> miruvor.meta.v1.Store
+	0,   // 9: miruvor.pd.v1.ReplicaReport.state:type_name -> miruvor.pd.v1.ReplicaState
+	75,  // 10: miruvor.pd.v1.ReplicaReport.epoch:type_name -> miruvor.meta.v1.Epoch
+	76,  // 11: miruvor.pd.v1.ReplicaReport.peers:type_name -> miruvor.meta.v1.Peer
+	21,  // 12: miruvor.pd.v1.ReplicaReport.sending:type_name -> miruvor.pd.v1.SnapshotProgress
+	21,  // 13: miruvor.pd.v1.ReplicaReport.receiving:type_name -> miruvor.pd.v1.SnapshotProgress
+	77,  // 14: miruvor.pd.v1.ReplicaReport.fence:type_name -> miruvor.meta.v1.Fence
+	19,  // 15: miruvor.pd.v1.ReplicaReport.followers:type_name -> miruvor.pd.v1.FollowerProgress
+	20,  // 16: miruvor.pd.v1.ReplicaReport.sealed:type_name -> miruvor.pd.v1.SealReport
+	16,  // 17: miruvor.pd.v1.ReplicaReport.split:type_name -> miruvor.pd.v1.SplitReport
+	18,  // 18: miruvor.pd.v1.ReplicaReport.end:type_name -> miruvor.pd.v1.EndProof
+	15,  // 19: miruvor.pd.v1.ReplicaReport.txns:type_name -> miruvor.pd.v1.TxnReport
+	1,   // 20: miruvor.pd.v1.SplitReport.stage:type_name -> miruvor.pd.v1.SplitStage
+	17,  // 21: miruvor.pd.v1.SplitReport.copies:type_name -> miruvor.pd.v1.CopySummary
+	24,  // 22: miruvor.pd.v1.StoreStats.problems:type_name -> miruvor.pd.v1.StoreProblem
+	23,  // 23: miruvor.pd.v1.StoreStats.broken_links:type_name -> miruvor.pd.v1.BrokenLink
+	8,   // 24: miruvor.pd.v1.StoreReport.identity:type_name -> miruvor.pd.v1.RegisterRequest
+	14,  // 25: miruvor.pd.v1.StoreReport.replicas:type_name -> miruvor.pd.v1.ReplicaReport
+	22,  // 26: miruvor.pd.v1.StoreReport.stats:type_name -> miruvor.pd.v1.StoreStats
+	66,  // 27: miruvor.pd.v1.StoreReport.copy:type_name -> miruvor.pd.v1.RecordsCopy
+	78,  // 28: miruvor.pd.v1.StoreReport.verify:type_name -> miruvor.pd.v1.VerifyReport
+	27,  // 29: miruvor.pd.v1.Orders.orders:type_name -> miruvor.pd.v1.Order
+	74,  // 30: miruvor.pd.v1.Orders.stores:type_name -> miruvor.meta.v1.Store
+	66,  // 31: miruvor.pd.v1.Orders.copy:type_name -> miruvor.pd.v1.RecordsCopy
+	79,  // 32: miruvor.pd.v1.Order.shard:type_name -> miruvor.meta.v1.Shard
+	29,  // 33: miruvor.pd.v1.Order.reserve:type_name -> miruvor.pd.v1.Reserve
+	30,  // 34: miruvor.pd.v1.Order.form:type_name -> miruvor.pd.v1.Form
+	31,  // 35: miruvor.pd.v1.Order.create:type_name -> miruvor.pd.v1.Create
+	32,  // 36: miruvor.pd.v1.Order.change:type_name -> miruvor.pd.v1.Change
+	34,  // 37: miruvor.pd.v1.Order.raise_fence:type_name -> miruvor.pd.v1.RaiseFence
+	35,  // 38: miruvor.pd.v1.Order.transfer:type_name -> miruvor.pd.v1.Transfer
+	37,  // 39: miruvor.pd.v1.Order.discard:type_name -> miruvor.pd.v1.Discard
+	36,  // 40: miruvor.pd.v1.Order.admit:type_name -> miruvor.pd.v1.Admit
+	80,  // 41: miruvor.pd.v1.Order.verify:type_name -> miruvor.pd.v1.Verify
+	38,  // 42: miruvor.pd.v1.Order.seal:type_name -> miruvor.pd.v1.Seal
+	39,  // 43: miruvor.pd.v1.Order.unseal:type_name -> miruvor.pd.v1.Unseal
+	40,  // 44: miruvor.pd.v1.Order.prepare_split:type_name -> miruvor.pd.v1.PrepareSplit
+	41,  // 45: miruvor.pd.v1.Order.mark:type_name -> miruvor.pd.v1.Mark
+	42,  // 46: miruvor.pd.v1.Order.end_shard:type_name -> miruvor.pd.v1.EndShard
+	43,  // 47: miruvor.pd.v1.Order.copy_parent:type_name -> miruvor.pd.v1.CopyParent
+	28,  // 48: miruvor.pd.v1.Order.suspend:type_name -> miruvor.pd.v1.Suspend
+	77,  // 49: miruvor.pd.v1.Change.fence:type_name -> miruvor.meta.v1.Fence
+	33,  // 50: miruvor.pd.v1.Change.changes:type_name -> miruvor.pd.v1.PeerChange
+	2,   // 51: miruvor.pd.v1.PeerChange.kind:type_name -> miruvor.pd.v1.PeerChangeKind
+	77,  // 52: miruvor.pd.v1.RaiseFence.fence:type_name -> miruvor.meta.v1.Fence
+	81,  // 53: miruvor.pd.v1.Route.range:type_name -> miruvor.meta.v1.HashRange
+	75,  // 54: miruvor.pd.v1.Route.epoch:type_name -> miruvor.meta.v1.Epoch
+	76,  // 55: miruvor.pd.v1.Route.peers:type_name -> miruvor.meta.v1.Peer
+	44,  // 56: miruvor.pd.v1.WatchRoutesRequest.from:type_name -> miruvor.pd.v1.RouteVersion
+	44,  // 57: miruvor.pd.v1.RouteUpdate.version:type_name -> miruvor.pd.v1.RouteVersion
+	45,  // 58: miruvor.pd.v1.RouteUpdate.routes:type_name -> miruvor.pd.v1.Route
+	74,  // 59: miruvor.pd.v1.RouteUpdate.stores:type_name -> miruvor.meta.v1.Store
+	48,  // 60: miruvor.pd.v1.RouteUpdate.routers:type_name -> miruvor.pd.v1.RouterReport
+	82,  // 61: miruvor.pd.v1.RouteUpdate.access:type_name -> miruvor.pd.v1.AccessPolicy
+	49,  // 62: miruvor.pd.v1.RouterReport.state:type_name -> miruvor.pd.v1.RouterState
+	23,  // 63: miruvor.pd.v1.RouterState.broken_links:type_name -> miruvor.pd.v1.BrokenLink
+	83,  // 64: miruvor.pd.v1.RouterState.namespaces:type_name -> miruvor.pd.v1.NamespaceUsage
+	50,  // 65: miruvor.pd.v1.RouterState.mode:type_name -> miruvor.pd.v1.ObservedMode
+	7,   // 66: miruvor.pd.v1.ClusterStatusResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
+	48,  // 67: miruvor.pd.v1.ClusterStatusResponse.routers:type_name -> miruvor.pd.v1.RouterReport
+	54,  // 68: miruvor.pd.v1.ClusterStatusResponse.details:type_name -> miruvor.pd.v1.Finding
+	65,  // 69: miruvor.pd.v1.ClusterStatusResponse.level:type_name -> miruvor.pd.v1.LevelStatus
+	54,  // 70: miruvor.pd.v1.ClusterStatusResponse.warnings:type_name -> miruvor.pd.v1.Finding
+	54,  // 71: miruvor.pd.v1.ClusterStatusResponse.notices:type_name -> miruvor.pd.v1.Finding
+	84,  // 72: miruvor.pd.v1.ClusterStatusResponse.backups:type_name -> miruvor.pd.v1.BackupStatus
+	57,  // 73: miruvor.pd.v1.ListStoresResponse.stores:type_name -> miruvor.pd.v1.StoreStatus
+	74,  // 74: miruvor.pd.v1.StoreStatus.store:type_name -> miruvor.meta.v1.Store
+	22,  // 75: miruvor.pd.v1.StoreStatus.stats:type_name -> miruvor.pd.v1.StoreStats
+	60,  // 76: miruvor.pd.v1.ListShardsResponse.shards:type_name -> miruvor.pd.v1.ShardStatus
+	79,  // 77: miruvor.pd.v1.ShardStatus.shard:type_name -> miruvor.meta.v1.Shard
+	45,  // 78: miruvor.pd.v1.ShardStatus.route:type_name -> miruvor.pd.v1.Route
+	62,  // 79: miruvor.pd.v1.ShardStatus.replicas:type_name -> miruvor.pd.v1.ReplicaStatus
+	61,  // 80: miruvor.pd.v1.ShardStatus.split:type_name -> miruvor.pd.v1.SplitProgress
+	14,  // 81: miruvor.pd.v1.ReplicaStatus.report:type_name -> miruvor.pd.v1.ReplicaReport
+	54,  // 82: miruvor.pd.v1.LevelStatus.blockers:type_name -> miruvor.pd.v1.Finding
+	70,  // 83: miruvor.pd.v1.RecordsCopy.records:type_name -> miruvor.pd.v1.RecordsCopy.RecordsEntry
+	8,   // 84: miruvor.pd.v1.OfferRecordsRequest.identity:type_name -> miruvor.pd.v1.RegisterRequest
+	66,  // 85: miruvor.pd.v1.OfferRecordsRequest.copy:type_name -> miruvor.pd.v1.RecordsCopy
+	14,  // 86: miruvor.pd.v1.OfferRecordsRequest.replicas:type_name -> miruvor.pd.v1.ReplicaReport
+	3,   // 87: miruvor.pd.v1.PD.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
+	8,   // 88: miruvor.pd.v1.PD.Register:input_type -> miruvor.pd.v1.RegisterRequest
+	9,   // 89: miruvor.pd.v1.PD.ReplaceStore:input_type -> miruvor.pd.v1.ReplaceStoreRequest
+	11,  // 90: miruvor.pd.v1.PD.CheckRebuilt:input_type -> miruvor.pd.v1.CheckRebuiltRequest
+	25,  // 91: miruvor.pd.v1.PD.Heartbeat:input_type -> miruvor.pd.v1.StoreReport
+	46,  // 92: miruvor.pd.v1.PD.WatchRoutes:input_type -> miruvor.pd.v1.WatchRoutesRequest
+	48,  // 93: miruvor.pd.v1.PD.AttachRouter:input_type -> miruvor.pd.v1.RouterReport
+	67,  // 94: miruvor.pd.v1.PD.OfferRecords:input_type -> miruvor.pd.v1.OfferRecordsRequest
+	52,  // 95: miruvor.pd.v1.PD.ClusterStatus:input_type -> miruvor.pd.v1.ClusterStatusRequest
+	55,  // 96: miruvor.pd.v1.PD.ListStores:input_type -> miruvor.pd.v1.ListStoresRequest
+	58,  // 97: miruvor.pd.v1.PD.ListShards:input_type -> miruvor.pd.v1.ListShardsRequest
+	63,  // 98: miruvor.pd.v1.PD.RecoverShard:input_type -> miruvor.pd.v1.RecoverShardRequest
+	3,   // 99: miruvor.pd.v1.Discovery.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
+	5,   // 100: miruvor.pd.v1.PD.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
+	13,  // 101: miruvor.pd.v1.PD.Register:output_type -> miruvor.pd.v1.RegisterResponse
+	10,  // 102: miruvor.pd.v1.PD.ReplaceStore:output_type -> miruvor.pd.v1.ReplaceStoreResponse
+	12,  // 103: miruvor.pd.v1.PD.CheckRebuilt:output_type -> miruvor.pd.v1.CheckRebuiltResponse
+	26,  // 104: miruvor.pd.v1.PD.Heartbeat:output_type -> miruvor.pd.v1.Orders
+	47,  // 105: miruvor.pd.v1.PD.WatchRoutes:output_type -> miruvor.pd.v1.RouteUpdate
+	51,  // 106: miruvor.pd.v1.PD.AttachRouter:output_type -> miruvor.pd.v1.RouterAck
+	68,  // 107: miruvor.pd.v1.PD.OfferRecords:output_type -> miruvor.pd.v1.OfferRecordsResponse
+	53,  // 108: miruvor.pd.v1.PD.ClusterStatus:output_type -> miruvor.pd.v1.ClusterStatusResponse
+	56,  // 109: miruvor.pd.v1.PD.ListStores:output_type -> miruvor.pd.v1.ListStoresResponse
+	59,  // 110: miruvor.pd.v1.PD.ListShards:output_type -> miruvor.pd.v1.ListShardsResponse
+	64,  // 111: miruvor.pd.v1.PD.RecoverShard:output_type -> miruvor.pd.v1.RecoverShardResponse
+	5,   // 112: miruvor.pd.v1.Discovery.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
+	100, // [100:113] is the sub-list for method output_type
+	87,  // [87:100] is the sub-list for method input_type
+	87,  // [87:87] is the sub-list for extension type_name
+	87,  // [87:87] is the sub-list for extension extendee
+	0,   // [0:87] is the sub-list for field type_name
 }
 
 func init() { file_pdpb_pd_proto_init() }
@@ -6014,6 +6046,7 @@ func file_pdpb_pd_proto_init() {
 	}
 	file_pdpb_access_proto_init()
 	file_pdpb_backup_proto_init()
+	file_pdpb_verify_proto_init()
 	file_pdpb_pd_proto_msgTypes[24].OneofWrappers = []any{
 		(*Order_Reserve)(nil),
 		(*Order_Form)(nil),
@@ -6023,6 +6056,7 @@ func file_pdpb_pd_proto_init() {
 		(*Order_Transfer)(nil),
 		(*Order_Discard)(nil),
 		(*Order_Admit)(nil),
+		(*Order_Verify)(nil),
 		(*Order_Seal)(nil),
 		(*Order_Unseal)(nil),
 		(*Order_PrepareSplit)(nil),

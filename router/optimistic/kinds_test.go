@@ -62,6 +62,7 @@ var shardExamples = map[command.Kind]command.Command{
 	command.FeedSet:     {Number: 1},
 	command.FeedTrim:    {Number: 1},
 	command.SetMode:     {},
+	command.Verify:      {},
 	command.Reap:        {Key: testKey, Condition: command.Condition{Guard: command.IfVersion, Version: 1}},
 }
 

@@ -87,6 +87,9 @@ const (
 	// CompareRange tests the live records from Key to Value, both included, inside a LargeTxn. They must be
 	// Number, and their versions must add up to that of the Condition (X30).
 	CompareRange
+	// Verify is the entry at which the stores hash a range of the shard (R49). Value describes the range to
+	// them. It has no key, and changes no record.
+	Verify
 )
 
 // kinds defines each Kind for the codec, validation, feature levels and routers.
@@ -130,6 +133,7 @@ var kinds = [math.MaxUint8 + 1]struct {
 	Reclaim:        {level: level.Collections, operands: valueOnly},
 	SetMode:        {level: level.Modes, operands: numberAndValue},
 	CompareRange:   {level: level.WideTxns, operands: numberAndValue},
+	Verify:         {level: level.Verify, operands: valueOnly},
 }
 
 // operands selects the fields that follow the key in an entry; zero means none.

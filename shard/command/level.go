@@ -38,7 +38,7 @@ func (c *Command) Level() level.Level {
 
 // Boundary reports whether the command must be alone in its entry (L5).
 func (c *Command) Boundary() bool {
-	return c.Kind == RaiseLevel || c.Kind == Mark || c.Kind == EndShard || c.Kind == SetMode
+	return c.Kind == RaiseLevel || c.Kind == Mark || c.Kind == EndShard || c.Kind == SetMode || c.Kind == Verify
 }
 
 // IsBoundary reports whether an encoded entry has Header.Boundary set, without

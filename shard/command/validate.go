@@ -55,6 +55,8 @@ func (c *Command) checkKey() error {
 		return c.checkRaiseLevel()
 	case SetMode:
 		return c.checkSetMode()
+	case Verify:
+		return c.checkVerify()
 	case Mark, EndShard:
 		return c.checkSplit()
 	case RaiseFence:

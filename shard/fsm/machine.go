@@ -273,6 +273,10 @@ func (m *Machine) applyEntry(e *raftpb.Entry, run *Run, proposals []*Proposal) e
 			m.applySplit(&c, e, run)
 			continue
 		}
+		if c.Kind == command.Verify {
+			run.Verify = c.Value
+			continue
+		}
 		m.outcomeUnused, m.lastCommand = len(proposals) == 0, n == h.Count-1
 		workBefore := m.beginCost()
 		outcome, err := m.applyOnce(&c, e.Index)

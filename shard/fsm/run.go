@@ -29,6 +29,8 @@ type Run struct {
 	Time   uint64 // the shard's time after the run
 	// Marked is the value of a Mark that was not rejected. Such an entry is a run of its own.
 	Marked []byte
+	// Verify is the value of a Verify, which is a run of its own too.
+	Verify []byte
 }
 
 // Bound ties the proposals of one entry to its index.

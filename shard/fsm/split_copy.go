@@ -1,8 +1,6 @@
 package fsm
 
 import (
-	"github.com/twmb/murmur3"
-
 	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/keys"
 	"github.com/miruvor/miruvor/shard/partition"
@@ -92,7 +90,7 @@ func (c *Copy) add(key, value []byte) error {
 
 func (s *CopySummary) add(key, value []byte) {
 	s.Records++
-	s.Sum += murmur3.SeedSum64(murmur3.Sum64(key), value)
+	s.Sum += hashRecord(key, value)
 	if keys.Expiry.Has(key) {
 		s.Expiries++
 	}

@@ -86,6 +86,9 @@ func (v *view) Iterate(lower, upper []byte) (engine.Iterator, error) {
 
 func (v *view) Export() (engine.Iterator, error) { return v.Iterate(nil, nil) }
 
+// CheckFiles has no files to check.
+func (v *view) CheckFiles(_, _ []byte) error { return v.usable() }
+
 func (v *view) Retain() {
 	invariant.True(v.holders.Add(1) > 1, "engine: view of space %d retained after its last release", v.space.serial)
 }

@@ -1,0 +1,72 @@
+package rocks
+
+/*
+#include <stdbool.h>
+#include <stdlib.h>
+char *miruvor_check_table(const char *path, bool direct, size_t readahead);
+*/
+import "C"
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/miruvor/miruvor/kvnode/rocks/memtable"
+)
+
+// CheckFiles implements engine.View.
+func (f *family) CheckFiles(lower, upper []byte) error {
+	if !memtable.Fits() { // verify.cpp was compiled for the classes of another version, too
+		return errors.New("the store was built for another version of RocksDB, and cannot check table files: install that version")
+	}
+	for _, path := range f.tablesBeginningIn(lower, upper) {
+		err := checkTable(path)
+		// A compaction may have removed the file meanwhile.
+		if err != nil && slices.Contains(f.tablesBeginningIn(lower, upper), path) {
+			return f.engine.fault("check a table file", fmt.Errorf("%w (%s)", err, path))
+		}
+	}
+	return nil
+}
+
+func (f *family) tablesBeginningIn(lower, upper []byte) (paths []string) {
+	family := name(f.number)
+	for _, file := range f.engine.db.GetLiveFilesMetaData() {
+		within := bytes.Compare(file.SmallestKey, lower) >= 0 && (upper == nil || bytes.Compare(file.SmallestKey, upper) < 0)
+		if within && file.ColumnFamilyName == family {
+			paths = append(paths, filepath.Join(f.engine.config.Dir, file.Name))
+		}
+	}
+	return paths
+}
+
+// checkTable reads with direct I/O, which neither uses nor changes the page cache. Some file systems lack
+// it, so a failure counts only if an ordinary read of the evicted file fails too.
+func checkTable(path string) error {
+	if readTableBlocks(path, true) == nil {
+		return nil
+	}
+	if file, err := os.Open(path); err == nil {
+		_ = unix.Fadvise(int(file.Fd()), 0, 0, unix.FADV_DONTNEED) // only advice
+		_ = file.Close()
+	}
+	return readTableBlocks(path, false)
+}
+
+func readTableBlocks(path string, direct bool) error {
+	cPath := C.CString(path)
+	defer C.free(unsafe.Pointer(cPath))
+	message := C.miruvor_check_table(cPath, C.bool(direct), exportReadahead)
+	if message == nil {
+		return nil
+	}
+	defer C.free(unsafe.Pointer(message))
+	return errors.New(C.GoString(message))
+}

@@ -1,0 +1,65 @@
+package fsm
+
+import (
+	"bytes"
+
+	"github.com/twmb/murmur3"
+
+	"github.com/miruvor/miruvor/shard/engine"
+	"github.com/miruvor/miruvor/shard/keys"
+)
+
+// digestRecordBytes is what a record adds to its part besides its key and value, so that parts of small and of
+// large records take a similar time. Like the hash, it belongs to the feature level.
+const digestRecordBytes = 64
+
+// Digest describes a range of a space (R49). Where its parts end depends on the compared records alone,
+// so two replicas have equal parts up to the first record in which they differ.
+type Digest struct {
+	Parts []DigestPart
+	// Next is the first key after the range, or nil at the end of the space.
+	Next  []byte
+	Bytes uint64
+}
+
+// DigestPart is the hash of consecutive records.
+type DigestPart struct {
+	FirstKey []byte
+	Sum      uint64
+}
+
+// ReadDigest hashes the records from start on, in at most maxParts parts. A part ends with the record that fills partBytes.
+func ReadDigest(it engine.Iterator, start []byte, maxParts, partBytes int) (Digest, error) {
+	var d Digest
+	room := 0
+	for it.SeekGE(start); seekCompared(it); it.Next() {
+		key, value := it.Key(), it.Value()
+		if room <= 0 && len(d.Parts) >= maxParts {
+			d.Next = bytes.Clone(key)
+			break
+		}
+		if room <= 0 {
+			d.Parts = append(d.Parts, DigestPart{FirstKey: bytes.Clone(key)})
+			room = partBytes
+		}
+		d.Parts[len(d.Parts)-1].Sum += hashRecord(key, value)
+		d.Bytes += uint64(len(key) + len(value))
+		room -= len(key) + len(value) + digestRecordBytes
+	}
+	return d, it.Err()
+}
+
+// seekCompared skips the records that are not compared, and reports whether one remains.
+func seekCompared(it engine.Iterator) bool {
+	for it.Valid() && !keys.IsCompared(it.Key()) {
+		if keys.Meta.Has(it.Key()) {
+			it.Next()
+			continue
+		}
+		_, end := keys.Prefix(it.Key()[0]).Bounds()
+		it.SeekGE(end)
+	}
+	return it.Valid()
+}
+
+func hashRecord(key, value []byte) uint64 { return murmur3.SeedSum64(murmur3.Sum64(key), value) }

@@ -1,0 +1,40 @@
+package keys
+
+import (
+	"bytes"
+	"fmt"
+)
+
+// maxDescribedBytes bounds what Describe shows of a key.
+const maxDescribedBytes = 128
+
+// IsCompared reports whether a verification compares the record under an engine key (R49). These are the
+// users' data, its indexes, transactions and the applied state. docs/internals/verification.md says
+// why the others are left out. A change of this set needs a feature level.
+func IsCompared(key []byte) bool {
+	return !History.Has(key) && !Session.Has(key) && (!Meta.Has(key) || bytes.Equal(key, State))
+}
+
+// Describe names the record under an engine key in printable text.
+func Describe(key []byte) string {
+	if k, ok := ParseTreeKey(key); ok {
+		hash, id := k.Owner()
+		return fmt.Sprintf("a node of collection %d with the hash %08x", id, uint32(hash))
+	}
+	switch {
+	case Data.Has(key):
+		return quote(UserKey(key))
+	case Expiry.Has(key) && len(key) >= expiryHeadBytes:
+		return "the expiry of " + quote(key[expiryHeadBytes:])
+	case bytes.Equal(key, State):
+		return "the applied state"
+	}
+	return "the internal record " + quote(key)
+}
+
+func quote(key []byte) string {
+	if len(key) > maxDescribedBytes {
+		return fmt.Sprintf("%q...", key[:maxDescribedBytes])
+	}
+	return fmt.Sprintf("%q", key)
+}
