@@ -1,131 +1,135 @@
 package rocks
 
 import (
-	"encoding/json"
-	"errors"
 	"fmt"
-	"hash/crc32"
-	"io"
-	"maps"
-	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
-	"sync"
 
-	"github.com/linxGnu/grocksdb"
-
-	"github.com/miruvor/miruvor/internal/durable"
+	"github.com/miruvor/miruvor/shard/engine"
 )
 
-const (
-	// damagedName is the file that lists the damaged tables. They cannot be a record in the
-	// database, which takes no writes after a failed compaction.
-	damagedName = "DAMAGED"
-	// maxDamagedTables bounds what a start reads to check the list.
-	maxDamagedTables = 64
+// Damage in a table file costs only its column family (R47). A compaction that meets it stops all
+// writes of RocksDB until a restart. So the engine lists each family in which a read or a compaction
+// has failed, starts no compaction in it, and opens it without RocksDB's own from then on. Such a
+// family is never reused: it is removed once its space is dropped.
+
+// RocksDB's C API returns errors only as text.
+var (
+	// unreadable leaves out failed writes and a lack of descriptors, which say nothing about the stored data.
+	unreadable = regexp.MustCompile(`Corruption|While pread|While reading|While open[a-z ]* read.*(No such file|Input/output error)`)
+	tableName  = regexp.MustCompile(`\d+\.sst`)
 )
 
-// unreadableTable finds the file in an error of RocksDB, whose C API returns only text.
-var unreadableTable = regexp.MustCompile(`(?:Corruption|While pread).*/(\d+\.sst)`)
+// ownFamilies is the number of the two families with the records of the store and the engine.
+const ownFamilies = 0
 
-// damagedTables remembers across starts which table files a read or a compaction has failed on.
-// A compaction rewrites whole files, and one that fails stops all writes. So the engine starts
-// none in a family with such a file. An entry ends when its file is removed or repaired.
-type damagedTables struct {
-	dir string
-
-	mu        sync.Mutex
-	checksums map[string]uint32 // of the content, by file name
-}
-
-// loadDamagedTables starts with an empty list if it cannot read one: the next failure restores it.
-func loadDamagedTables(dir string) *damagedTables {
-	d := &damagedTables{dir: dir, checksums: map[string]uint32{}}
-	var listed map[string]uint32
-	text, err := os.ReadFile(filepath.Join(dir, damagedName))
-	if err != nil || json.Unmarshal(text, &listed) != nil {
-		return d
-	}
-	for table, sum := range listed {
-		if d.checksum(table) == sum {
-			d.checksums[table] = sum
-		}
-	}
-	return d
-}
-
-func (d *damagedTables) add(table string) error {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if _, known := d.checksums[table]; known || len(d.checksums) >= maxDamagedTables {
-		return nil
-	}
-	d.checksums[table] = d.checksum(table)
-	text, err := json.Marshal(d.checksums)
-	if err != nil {
-		return err
-	}
-	return durable.WriteFile(filepath.Join(d.dir, damagedName), text, 0o600)
-}
-
-// checksum covers as much of a table as can be read.
-func (d *damagedTables) checksum(table string) uint32 {
-	f, err := os.Open(filepath.Join(d.dir, table))
-	if err != nil {
-		return 0
-	}
-	defer f.Close()
-	hash := crc32.NewIEEE()
-	_, _ = io.Copy(hash, f)
-	return hash.Sum32()
-}
-
-// names returns the damaged tables that still exist, in order.
-func (d *damagedTables) names() []string {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	maps.DeleteFunc(d.checksums, func(table string, _ uint32) bool {
-		_, err := os.Stat(filepath.Join(d.dir, table))
-		return errors.Is(err, os.ErrNotExist)
-	})
-	return slices.Sorted(maps.Keys(d.checksums))
-}
-
-// fault classifies the error of a read or write of the database, and remembers a damaged table.
-// The error of a compaction arrives here with the next write.
-func (e *Engine) fault(doing string, cause error) error {
-	match := unreadableTable.FindStringSubmatch(cause.Error())
-	if match == nil {
+// readFault classifies the error of a read, and lists the family if it is damaged.
+func (f *family) readFault(doing string, cause error) error {
+	if !unreadable.MatchString(cause.Error()) {
 		return faultOf(doing, cause)
 	}
-	if err := e.damaged.add(match[1]); err != nil {
-		e.config.Log.Error("cannot record a damaged table file for the next start; check the disk", "file", match[1], "cause", err)
+	f.engine.noteDamage(f.number, cause)
+	if f.number == ownFamilies {
+		return unusable(f.engine.config.Dir, cause)
 	}
-	return fmt.Errorf("%w: %s: %w; replace the store, or save its data with --no-compactions (docs/operations/disasters.md)",
-		ErrDamaged, doing, cause)
+	return fmt.Errorf("%w: %s: %w", engine.ErrDamaged, doing, cause)
 }
 
-// hasDamagedTable reports whether a compaction of the family is known to be able to fail.
-func (f *family) hasDamagedTable() bool {
-	tables := f.engine.damaged.names()
-	if len(tables) == 0 {
-		return false
+// writeFault classifies the error of a write. That of a compaction arrives here with the next write.
+func (e *Engine) writeFault(doing string, cause error) error {
+	if !unreadable.MatchString(cause.Error()) {
+		return faultOf(doing, cause)
 	}
-	return slices.ContainsFunc(f.engine.db.GetLiveFilesMetaData(), func(file grocksdb.LiveFileMetadata) bool {
-		return file.ColumnFamilyName == name(f.number) && slices.Contains(tables, filepath.Base(file.Name))
-	})
+	table := tableName.FindString(cause.Error())
+	for _, file := range e.db.GetLiveFilesMetaData() {
+		if filepath.Base(file.Name) == table {
+			number, _ := parseFamilyName(file.ColumnFamilyName)
+			e.noteDamage(number, cause)
+			return fmt.Errorf("rocks: %s: a compaction has met a damaged file: %w; start the store again, and its data is rebuilt from the other stores", doing, cause)
+		}
+	}
+	return faultOf(doing, cause)
+}
+
+func (e *Engine) noteDamage(number uint32, cause error) {
+	if _, known := e.damaged.of(number); known {
+		return
+	}
+	found := damage{Table: tableName.FindString(cause.Error()), Cause: cause.Error()}
+	var readErr error
+	found.Checksum, readErr = e.damaged.checksum(found.Table)
+	// Damage to the own records ends the whole store, so an I/O error counts only if it lasts.
+	lasts := found.Table != "" && (readErr != nil || contains(cause, "Corruption"))
+	if number == ownFamilies && !lasts {
+		return
+	}
+	if err := e.damaged.add(number, found); err != nil {
+		e.config.Log.Error("cannot record a damaged table file for the next start; check the disk", "file", found.Table, "cause", err)
+	}
+	if err := e.checkOwnFamilies(); err != nil {
+		e.broken.CompareAndSwap(nil, &err)
+	}
+}
+
+// checkOwnFamilies fails if they are damaged, unless the store runs only to have its data saved.
+func (e *Engine) checkOwnFamilies() error {
+	found, known := e.damaged.of(ownFamilies)
+	if !known || e.config.NoCompactions {
+		return nil
+	}
+	return unusable(e.config.Dir, fmt.Errorf("the store's own records are damaged: %s", found.Cause))
+}
+
+func (f *family) isDamaged() bool {
+	_, known := f.engine.damaged.of(f.number)
+	return known
 }
 
 // mayCompact guards the compactions that a store can do without.
-func (f *family) mayCompact() bool { return !f.engine.config.NoCompactions && !f.hasDamagedTable() }
+func (f *family) mayCompact() bool { return !f.engine.config.NoCompactions && !f.isDamaged() }
 
-// DamagedFiles returns the paths of the table files that are known to be damaged.
-func (e *Engine) DamagedFiles() (paths []string) {
-	for _, table := range e.damaged.names() {
-		paths = append(paths, filepath.Join(e.config.Dir, table))
+// removeDamaged removes one damaged family whose space was dropped.
+func (e *Engine) removeDamaged() error {
+	e.familiesMu.Lock()
+	defer e.familiesMu.Unlock()
+	return e.removeFirst((*family).isDamaged)
+}
+
+// DamagedSpaces returns the spaces of replicas that are known to be damaged, each with an error
+// that wraps engine.ErrDamaged. It never waits for the disk.
+func (e *Engine) DamagedSpaces() map[engine.Space]error {
+	spaces := map[engine.Space]error{}
+	for space, found := range e.damageBySpace() {
+		if space != engine.Local {
+			spaces[space] = fmt.Errorf("%w: %s", engine.ErrDamaged, found.Cause)
+		}
 	}
+	return spaces
+}
+
+// DamagedFiles returns one path for each damaged space. It is the directory if RocksDB named no file.
+func (e *Engine) DamagedFiles() (paths []string) {
+	for _, found := range e.damageBySpace() {
+		paths = append(paths, filepath.Join(e.config.Dir, found.Table))
+	}
+	slices.Sort(paths)
 	return paths
+}
+
+func (e *Engine) damageBySpace() map[engine.Space]damage {
+	if len(e.damaged.all()) == 0 {
+		return nil
+	}
+	e.mu.RLock()
+	defer e.mu.RUnlock()
+	all := map[engine.Space]damage{}
+	for space, f := range e.spaces {
+		if found, known := e.damaged.of(f.number); known {
+			all[space] = found
+		}
+	}
+	return all
 }
 
 // CompactionsOff reports whether the engine was opened with NoCompactions.

@@ -35,7 +35,7 @@ func TestIteratorsEndWithAnErrorAtADamagedBlock(t *testing.T) {
 					}
 					at += step
 				}
-				if !errors.Is(it.Err(), ErrDamaged) {
+				if !errors.Is(it.Err(), engine.ErrDamaged) {
 					t.Errorf("%s: ended before key %d with %v, want ErrDamaged", how, at, it.Err())
 				}
 			}
@@ -67,7 +67,7 @@ func TestADamagedBlockFailsOnlyItsOwnKeys(t *testing.T) {
 					t.Errorf("from %s: key %d: found %v, %d bytes", from, i, ok, len(value))
 				}
 			})
-			if !slices.Equal(got, want) || !errors.Is(err, ErrDamaged) {
+			if !slices.Equal(got, want) || !errors.Is(err, engine.ErrDamaged) {
 				t.Errorf("from %s: read keys %v with %v, want %v with ErrDamaged", from, got, err, want)
 			}
 		}

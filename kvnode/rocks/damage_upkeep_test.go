@@ -2,6 +2,7 @@ package rocks
 
 import (
 	"errors"
+	"os"
 	"strings"
 	"testing"
 
@@ -96,9 +97,10 @@ func TestARepairedFileIsNotReported(t *testing.T) {
 }
 
 func TestADroppedFamilyWithDamageIsRemoved(t *testing.T) {
-	for name, bad := range map[string]int{"in its last block": damagedStoreKeys - 1, "elsewhere": farKey} {
-		t.Run(name, func(t *testing.T) {
+	for where, bad := range map[string]int{"in its last block": damagedStoreKeys - 1, "elsewhere": farKey} {
+		t.Run(where, func(t *testing.T) {
 			s := newDamagedStore(t, bad)
+			file := tableOf(t, s.Engine, name(s.family().number))
 			check(t, s.DropSpace(s.space))
 			recycleAll(t, s.Engine)
 			s.write() // fails if the compaction was the first to read the block
@@ -106,7 +108,7 @@ func TestADroppedFamilyWithDamageIsRemoved(t *testing.T) {
 			recycleAll(t, s.Engine)
 			check(t, s.refillOrRemove())
 			check(t, s.write())
-			waittest.Until(t, "the file is gone", func() bool { return len(s.DamagedFiles()) == 0 })
+			awaitRemoval(t, file)
 		})
 	}
 }
@@ -125,7 +127,51 @@ func TestADamagedStoreRunsWithoutCompactions(t *testing.T) {
 
 	check(t, s.db.SetOptionsCF(s.family().handle, []string{"disable_auto_compactions"}, []string{"false"}))
 	waittest.Until(t, "a compaction fails", func() bool { return s.property("rocksdb.background-errors") > 0 })
-	if err := s.write(); !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), "--no-compactions") {
-		t.Errorf("a write: %v, want ErrDamaged with the remedy", err)
+	if err := s.write(); err == nil || errors.Is(err, engine.ErrDamaged) || !strings.Contains(err.Error(), "start the store again") {
+		t.Errorf("a write: %v, want the remedy, and not the error of a read", err)
 	}
+}
+
+func TestAFailedCompactionCostsOneRestartAndOneSpace(t *testing.T) {
+	s := newDamagedStore(t, farKey)
+	fillLevel0 := func(f *family, files int) {
+		for range files {
+			putKeys(t, f, between(0, 1))
+			flushed(t, f)
+		}
+	}
+	s.config.NoCompactions = true
+	s.restart()
+	fillLevel0(s.family(), level0Files)
+	s.config.NoCompactions = false
+	s.restart()
+	waittest.Until(t, "the compaction of the start fails", func() bool { return s.write() != nil })
+
+	s.restart()
+	if spaces := s.DamagedSpaces(); len(spaces) != 1 || !errors.Is(spaces[s.space], engine.ErrDamaged) {
+		t.Fatalf("damaged spaces: %v, want space %d", spaces, s.space)
+	}
+	in, err := s.Import()
+	check(t, err)
+	check(t, in.Add(dataKey(0), nil))
+	rebuilt, err := in.Finish()
+	check(t, err)
+	fillLevel0(s.spaces[rebuilt], level0Files)
+	waittest.Until(t, "the other space is compacted", func() bool {
+		return s.db.GetPropertyCF("rocksdb.num-files-at-level0", s.spaces[rebuilt].handle) == "0"
+	})
+
+	file := s.DamagedFiles()[0]
+	check(t, s.DropSpace(s.space))
+	s.wantDamagedFiles(0)
+	check(t, s.removeDamaged())
+	awaitRemoval(t, file)
+	check(t, s.write())
+}
+
+func awaitRemoval(t *testing.T, file string) {
+	waittest.Until(t, "the file is gone", func() bool {
+		_, err := os.Stat(file)
+		return errors.Is(err, os.ErrNotExist)
+	})
 }

@@ -23,7 +23,9 @@ type Engine struct {
 	own     *family // the engine's own records
 	mark    *syncMark
 	hot     *hot
-	damaged *damagedTables
+	damaged *damageList
+
+	manifest manifestRecorder
 	// regressed is set if Open found that synced data is missing.
 	regressed error
 	gap       string // see LogGap
@@ -177,6 +179,7 @@ func (e *Engine) Close() error {
 	}
 	close(e.closing)
 	e.loop.Wait()
+	e.recordManifest()
 	return nil
 }
 
@@ -227,7 +230,7 @@ func (e *Engine) writable() error {
 
 // fail records and returns the fault that ends writing.
 func (e *Engine) fail(doing string, cause error) error {
-	err := e.fault(doing, cause)
+	err := e.writeFault(doing, cause)
 	e.broken.CompareAndSwap(nil, &err)
 	return err
 }

@@ -8,14 +8,15 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/miruvor/miruvor/shard/engine"
 )
 
 // What can be wrong with a store. Open wraps them with the directory and the
-// remedy; a failed read or write wraps ErrDiskFull or ErrDamaged where it fits.
+// remedy; a failed write wraps ErrDiskFull where it fits. Package engine has the errors for damage.
 var (
 	ErrLocked      = errors.New("rocks: the store is in use")
 	ErrNewerFormat = errors.New("rocks: the store was written by a newer version")
-	ErrDamaged     = errors.New("rocks: the store is damaged")
 	ErrDiskFull    = errors.New("rocks: the disk is full")
 	ErrDenied      = errors.New("rocks: no permission")
 )
@@ -34,23 +35,21 @@ func openError(dir string, err error) error {
 		return fmt.Errorf("%w: %s must belong to the user that runs this process: %w", ErrDenied, dir, err)
 	case says("Not implemented"), says("unknown footer version"), says("Unsupported"), says("not linked with the binary"):
 		return fmt.Errorf("%w: %s needs a RocksDB that this binary is not linked with: run the version that wrote it: %w", ErrNewerFormat, dir, err)
-	case says("Corruption"):
-		return damaged(dir, err)
+	case unreadable.MatchString(err.Error()):
+		return unusable(dir, err)
 	}
 	return fmt.Errorf("rocks: open %s: %w", dir, err)
 }
 
-func damaged(dir string, cause error) error {
-	return fmt.Errorf("%w: %s: keep a copy for inspection, empty it, and let the node join as a new store: %w", ErrDamaged, dir, cause)
+// unusable names no remedy: the node asks for its replacement, and says what came of that.
+func unusable(dir string, cause error) error {
+	return fmt.Errorf("%w: %s: %w", engine.ErrUnusable, dir, cause)
 }
 
 // faultOf classifies the error of a read or write.
 func faultOf(doing string, err error) error {
-	switch {
-	case contains(err, "No space left on device"):
+	if contains(err, "No space left on device") {
 		return fmt.Errorf("%w: %s: %w", ErrDiskFull, doing, err)
-	case contains(err, "Corruption"):
-		return fmt.Errorf("%w: %s: %w", ErrDamaged, doing, err)
 	}
 	return fmt.Errorf("rocks: %s: %w", doing, err)
 }

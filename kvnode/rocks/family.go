@@ -62,7 +62,7 @@ func (f *family) unref() {
 func (f *family) Get(key []byte) ([]byte, bool, error) {
 	slice, err := f.engine.db.GetPinnedCF(f.engine.options.read, f.handle, key)
 	if err != nil {
-		return nil, false, f.engine.fault("get", err)
+		return nil, false, f.readFault("get", err)
 	}
 	if !slice.Exists() {
 		return nil, false, nil

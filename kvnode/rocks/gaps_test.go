@@ -234,8 +234,8 @@ func TestLossInAWALSyncedByAFlushIsReported(t *testing.T) {
 	t.Run("corrupt", func(t *testing.T) {
 		dir := t.TempDir()
 		noError(t, os.Truncate(switchedStore(t, dir), 2*smallRecord+10))
-		if _, err := rocks.Open(gapConfig(dir)); !errors.Is(err, rocks.ErrDamaged) {
-			t.Fatalf("open: %v, want ErrDamaged", err)
+		if _, err := rocks.Open(gapConfig(dir)); !errors.Is(err, engine.ErrUnusable) {
+			t.Fatalf("open: %v, want ErrUnusable", err)
 		}
 	})
 }

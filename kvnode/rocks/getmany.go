@@ -40,7 +40,7 @@ func (r *reading) get(i int, key []byte, found func(i int, value []byte, ok bool
 	}
 	pinned, err := e.db.GetPinnedCF(e.options.read, r.family.handle, key)
 	if err != nil {
-		return e.fault("get", err)
+		return r.family.readFault("get", err)
 	}
 	if !pinned.Exists() {
 		found(i, nil, false)

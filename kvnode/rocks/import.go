@@ -137,8 +137,9 @@ func (e *Engine) ingest(s engine.Space, tables []string, keys keySample) error {
 	f.kept.beginCommit()
 	defer f.kept.endCommit()
 	if err := e.db.IngestExternalFileCF(f.handle, tables, o); err != nil {
-		return faultOf("ingest an import", err)
+		return e.writeFault("ingest an import", err)
 	}
+	e.recordManifest()
 	f.keys.reset(keys, nil)
 	return nil
 }

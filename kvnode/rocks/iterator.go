@@ -149,7 +149,7 @@ func (it *iterator) Err() error {
 	if !it.row.failed {
 		return nil
 	}
-	return it.family.engine.fault("iterate", it.walk.Err())
+	return it.family.readFault("iterate", it.walk.Err())
 }
 
 func (it *iterator) Close() {

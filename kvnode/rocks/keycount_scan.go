@@ -97,7 +97,7 @@ func (scan *keyScan) read(f *family) (step keyScanStep) {
 	err := s.Err()
 	if step.last = err == nil; !step.last {
 		scan.retryAt = time.Now().Add(keyScanRetry)
-		f.engine.config.Log.Error("cannot count the keys of a column family; check the disk, and replace the store if a file is damaged",
+		f.engine.config.Log.Error("cannot count the keys of a column family; check the disk",
 			"family", name(f.number), "cause", err)
 	}
 	return step

@@ -161,3 +161,9 @@ const (
 	// maxClosingFlushWait bounds a shutdown. The next start replays what was not flushed.
 	maxClosingFlushWait = 10 * time.Second
 )
+
+// For manifest.go.
+const (
+	// recordManifestEvery is how long the loss of a flush's record can go unnoticed.
+	recordManifestEvery = 250 * time.Millisecond
+)

@@ -57,6 +57,9 @@ func openWithoutLoops(c Config) (*Engine, error) {
 	if err := checkRoom(c); err != nil {
 		return nil, err
 	}
+	if err := checkManifest(c.Dir); err != nil {
+		return nil, err
+	}
 	names, err := listFamilies(c.Dir)
 	if err != nil {
 		return nil, err
@@ -67,7 +70,7 @@ func openWithoutLoops(c Config) (*Engine, error) {
 	}
 	e := &Engine{
 		config: c, options: newOptions(c), spaces: map[engine.Space]*family{},
-		closing: make(chan struct{}), hot: newHot(c.HotBytes), gap: gap, damaged: loadDamagedTables(c.Dir),
+		closing: make(chan struct{}), hot: newHot(c.HotBytes), gap: gap, damaged: loadDamageList(c.Dir, names),
 	}
 	if err := e.open(names); err != nil {
 		e.options.destroy()
@@ -102,7 +105,7 @@ func listFamilies(dir string) ([]string, error) {
 		names = append(names, name)
 	}
 	if len(names) > 2 && !slices.Contains(found, ownName) {
-		return nil, damaged(dir, errors.New("the engine's own column family is missing"))
+		return nil, unusable(dir, errors.New("the engine's own column family is missing"))
 	}
 	return names, nil
 }
@@ -116,7 +119,7 @@ func checkEmptyDir(dir string) error {
 			return err
 		}
 		if len(found) > 0 {
-			return damaged(dir, fmt.Errorf("there is %s, but no CURRENT file", filepath.Base(found[0])))
+			return unusable(dir, fmt.Errorf("there is %s, but no CURRENT file", filepath.Base(found[0])))
 		}
 	}
 	return nil
@@ -125,7 +128,18 @@ func checkEmptyDir(dir string) error {
 // open opens the database and sorts its families: all are spares until start
 // has read which are taken.
 func (e *Engine) open(names []string) error {
+	if err := e.checkOwnFamilies(); err != nil {
+		return err
+	}
 	opts := slices.Repeat([]*grocksdb.Options{e.options.db}, len(names))
+	uncompacted := e.options.db.Clone()
+	defer uncompacted.Destroy()
+	uncompacted.SetDisableAutoCompactions(true)
+	for number := range e.damaged.all() {
+		if i := slices.Index(names, name(number)); i >= 0 {
+			opts[i] = uncompacted
+		}
+	}
 	db, handles, err := grocksdb.OpenDbColumnFamilies(e.options.db, e.config.Dir, names, opts)
 	if err != nil {
 		return openError(e.config.Dir, err)
@@ -158,6 +172,7 @@ func (e *Engine) start() error {
 	}
 	e.beginKeyScans()
 	_, err := e.refill()
+	e.recordManifest()
 	return err
 }
 
@@ -167,14 +182,14 @@ func (e *Engine) checkFormat() error {
 		return err
 	}
 	if !ok && len(e.spares) > 0 {
-		return damaged(e.config.Dir, errors.New("the engine's own records are missing"))
+		return unusable(e.config.Dir, errors.New("the engine's own records are missing"))
 	}
 	if !ok {
 		return e.writeFormat()
 	}
 	written, err := strconv.Atoi(string(value))
 	if err != nil {
-		return damaged(e.config.Dir, fmt.Errorf("format %q", value))
+		return unusable(e.config.Dir, fmt.Errorf("format %q", value))
 	}
 	if written > format {
 		return fmt.Errorf("%w: %s has format %d, this version knows %d: run the version that wrote it", ErrNewerFormat, e.config.Dir, written, format)
@@ -217,9 +232,10 @@ func (e *Engine) classifyFamilies() error {
 		}
 		if !marked {
 			// A crash of a damaged disk can lose the mark and not the keys.
-			if mark.taken, err = f.holdsKeys(); err != nil {
+			if mark.taken, err = f.holdsKeys(); err != nil && !f.isDamaged() {
 				return err
 			}
+			mark.taken = mark.taken || f.isDamaged()
 			mark.space = engine.Space(f.number)
 		}
 		switch {
@@ -260,7 +276,7 @@ func (e *Engine) marks() (map[uint32]familyMark, error) {
 		number, ok := parseFamilyName(strings.TrimPrefix(string(it.Key()), takenPrefix))
 		mark, err := readMark(number, string(it.Value()))
 		if !ok || err != nil {
-			return nil, damaged(e.config.Dir, fmt.Errorf("record %q: %q", it.Key(), it.Value()))
+			return nil, unusable(e.config.Dir, fmt.Errorf("record %q: %q", it.Key(), it.Value()))
 		}
 		marks[number] = mark
 		e.serial = max(e.serial, uint32(mark.space))
@@ -274,7 +290,7 @@ func (e *Engine) marks() (map[uint32]familyMark, error) {
 	}
 	newest, err := strconv.ParseUint(string(value), 10, 32)
 	if err != nil {
-		return nil, damaged(e.config.Dir, fmt.Errorf("serial %q", value))
+		return nil, unusable(e.config.Dir, fmt.Errorf("serial %q", value))
 	}
 	e.serial = max(e.serial, uint32(newest))
 	return marks, nil

@@ -67,8 +67,8 @@ func TestDamageIsReported(t *testing.T) {
 				t.Fatal(err)
 			}
 			_, err := rocks.Open(small(dir))
-			if !errors.Is(err, rocks.ErrDamaged) || !strings.Contains(err.Error(), dir) {
-				t.Fatalf("open: %v, want ErrDamaged and the directory", err)
+			if !errors.Is(err, engine.ErrUnusable) || !strings.Contains(err.Error(), dir) {
+				t.Fatalf("open: %v, want ErrUnusable and the directory", err)
 			}
 		})
 	}

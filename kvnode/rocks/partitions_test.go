@@ -6,6 +6,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/miruvor/miruvor/shard/engine"
 )
 
 // partitionedKeys fill three tables with several index partitions each.
@@ -68,7 +70,7 @@ func longKey(i int) []byte { return append(bytes.Clone(longPrefix), byte(i)) }
 
 func failedGets(t *testing.T, f *family) (failed int) {
 	for i := range partitionedKeys {
-		if _, ok, err := f.Get(longKey(i)); errors.Is(err, ErrDamaged) {
+		if _, ok, err := f.Get(longKey(i)); errors.Is(err, engine.ErrDamaged) {
 			failed++
 		} else if !ok {
 			t.Fatalf("key %d is missing, with error %v", i, err)
@@ -87,7 +89,7 @@ func scansSkipNothing(t *testing.T, f *family) {
 			}
 			at += step
 		}
-		if 0 <= at && at < partitionedKeys && !errors.Is(it.Err(), ErrDamaged) {
+		if 0 <= at && at < partitionedKeys && !errors.Is(it.Err(), engine.ErrDamaged) {
 			t.Fatalf("a scan in direction %d ended before key %d with %v", step, at, it.Err())
 		}
 	}

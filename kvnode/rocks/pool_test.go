@@ -247,8 +247,8 @@ func TestMissingRecordsAreDamage(t *testing.T) {
 		t.Fatal(err)
 	}
 	closed(t, e)
-	if _, err := Open(c); !errors.Is(err, ErrDamaged) {
-		t.Fatalf("open: %v, want ErrDamaged", err)
+	if _, err := Open(c); !errors.Is(err, engine.ErrUnusable) {
+		t.Fatalf("open: %v, want ErrUnusable", err)
 	}
 }
 

@@ -19,8 +19,15 @@ func (f *family) purgeRangeDeletions() error {
 	c := &f.engine.config
 	for attempt := 0; ; attempt++ {
 		n, err := f.rangeDeletions()
-		if err != nil || n == 0 {
-			return err
+		if err != nil {
+			f.engine.noteDamage(f.number, err)
+			return nil
+		}
+		if n == 0 {
+			return nil
+		}
+		if f.isDamaged() {
+			return unusable(c.Dir, fmt.Errorf("column family %s needs a compaction and has a damaged file", name(f.number)))
 		}
 		if attempt == purgeAttempts {
 			return fmt.Errorf("rocks: the compaction of column family %s failed, and %s/LOG names the cause: "+
@@ -38,7 +45,7 @@ func (f *family) rangeDeletions() (int, error) {
 	digits, _, _ := strings.Cut(rest, ";")
 	n, err := strconv.Atoi(digits)
 	if err != nil {
-		return 0, damaged(f.engine.config.Dir, fmt.Errorf("a table file of column family %s has no readable properties", name(f.number)))
+		return 0, fmt.Errorf("a table file of column family %s has no readable properties", name(f.number))
 	}
 	return n, nil
 }

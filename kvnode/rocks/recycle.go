@@ -116,6 +116,9 @@ func (e *Engine) reuse(f *family) error {
 // empty makes a family blank without blocking writes. Files of the deeper levels are deleted
 // unread. It gives up if the rest exceeds maxRecycledBytes or must not be compacted.
 func (e *Engine) empty(f *family) (bool, error) {
+	if f.isDamaged() { // it may have been opened without compactions
+		return false, nil
+	}
 	if err := e.db.DeleteFileInRangeCF(f.handle, grocksdb.Range{}); err != nil {
 		return false, err
 	}
@@ -126,7 +129,7 @@ func (e *Engine) empty(f *family) (bool, error) {
 		return false, nil
 	}
 	last, _, err := f.lastKey()
-	if errors.Is(err, ErrDamaged) {
+	if errors.Is(err, engine.ErrDamaged) {
 		return false, nil
 	}
 	if err != nil {
@@ -147,8 +150,11 @@ func (e *Engine) empty(f *family) (bool, error) {
 // removeOne removes the family that was dropped first, but not the one that is
 // being emptied. It waits for the commits under way, and writes wait for it. On
 // a full disk it removes none.
-func (e *Engine) removeOne() error {
-	at := slices.IndexFunc(e.pendingDrop, func(f *family) bool { return f != e.emptied })
+func (e *Engine) removeOne() error { return e.removeFirst(func(*family) bool { return true }) }
+
+// removeFirst is removeOne among the families that match.
+func (e *Engine) removeFirst(matches func(*family) bool) error {
+	at := slices.IndexFunc(e.pendingDrop, func(f *family) bool { return f != e.emptied && matches(f) })
 	if at < 0 || e.needManifestRoom() != nil {
 		return nil
 	}
@@ -214,7 +220,9 @@ func (e *Engine) gcLoop() {
 		case <-e.closing:
 			return
 		case <-often.C:
-			_, err = e.recycle()
+			if _, err = e.recycle(); err == nil {
+				err = e.removeDamaged()
+			}
 		case <-seldom.C:
 			err = e.refillOrRemove()
 		}

@@ -13,6 +13,7 @@ func (e *Engine) startUpkeep() {
 	e.every(time.Second, func() { e.countKeys(&counting) })
 	e.every(time.Second, func() { e.compactTombstones(&compacting) })
 	e.every(time.Second, e.fitWALToDisk)
+	e.every(recordManifestEvery, e.recordManifest)
 	e.every(keepFor, e.expireKept)
 	e.every(stallCheckEvery, e.endIdleStall)
 }

@@ -29,6 +29,9 @@ var ErrNotSorted = errors.New("engine: keys to import are not in ascending order
 // only the space that was read, which can still be dropped. A failed write never wraps it.
 var ErrDamaged = errors.New("engine: the stored data is damaged")
 
+// ErrUnusable says that damage concerns the whole engine: it cannot be opened, or Local cannot be read.
+var ErrUnusable = errors.New("engine: the database is damaged")
+
 // ErrClosed says that the engine, or the engine behind a view or an iterator,
 // was closed or died in a staged crash.
 var ErrClosed = errors.New("engine: closed")

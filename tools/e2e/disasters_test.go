@@ -34,7 +34,7 @@ func TestEndToEndTheDataAroundADamagedBlockIsSaved(t *testing.T) {
 
 	// This write has to read the block, at this start and at the next.
 	miructl(t, "", c.router.addr, "kv", "put", damagedKey, "v", "--if-absent", "--timeout=5s")
-	c.healthNames("--no-compactions")
+	c.healthNames("the stored data is damaged")
 	s.kill()
 	s.spec.Args = append(s.spec.Args, "--no-compactions")
 	expectText(t, s.refuses(time.Minute), "apply", table)
