@@ -1111,75 +1111,6 @@ func (x *Entry) GetData() []byte {
 	return nil
 }
 
-// DriverCopy describes the store's copy of the placement driver's records; see pdpb.RecordsCopy.
-type DriverCopy struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Format        uint32                 `protobuf:"varint,1,opt,name=format,proto3" json:"format,omitempty"`
-	Term          uint64                 `protobuf:"varint,2,opt,name=term,proto3" json:"term,omitempty"`
-	Version       uint64                 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`
-	Abandoned     bool                   `protobuf:"varint,4,opt,name=abandoned,proto3" json:"abandoned,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *DriverCopy) Reset() {
-	*x = DriverCopy{}
-	mi := &file_localpb_local_proto_msgTypes[13]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *DriverCopy) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*DriverCopy) ProtoMessage() {}
-
-func (x *DriverCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_localpb_local_proto_msgTypes[13]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use DriverCopy.ProtoReflect.Descriptor instead.
-func (*DriverCopy) Descriptor() ([]byte, []int) {
-	return file_localpb_local_proto_rawDescGZIP(), []int{13}
-}
-
-func (x *DriverCopy) GetFormat() uint32 {
-	if x != nil {
-		return x.Format
-	}
-	return 0
-}
-
-func (x *DriverCopy) GetTerm() uint64 {
-	if x != nil {
-		return x.Term
-	}
-	return 0
-}
-
-func (x *DriverCopy) GetVersion() uint64 {
-	if x != nil {
-		return x.Version
-	}
-	return 0
-}
-
-func (x *DriverCopy) GetAbandoned() bool {
-	if x != nil {
-		return x.Abandoned
-	}
-	return false
-}
-
 var File_localpb_local_proto protoreflect.FileDescriptor
 
 const file_localpb_local_proto_rawDesc = "" +
@@ -1274,13 +1205,7 @@ const file_localpb_local_proto_rawDesc = "" +
 	"\x05Entry\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x12\n" +
 	"\x04type\x18\x02 \x01(\rR\x04type\x12\x12\n" +
-	"\x04data\x18\x03 \x01(\fR\x04data\"p\n" +
-	"\n" +
-	"DriverCopy\x12\x16\n" +
-	"\x06format\x18\x01 \x01(\rR\x06format\x12\x12\n" +
-	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x18\n" +
-	"\aversion\x18\x03 \x01(\x04R\aversion\x12\x1c\n" +
-	"\tabandoned\x18\x04 \x01(\bR\tabandoned*\x9a\x01\n" +
+	"\x04data\x18\x03 \x01(\fR\x04data*\x9a\x01\n" +
 	"\fReplicaState\x12\x1d\n" +
 	"\x19REPLICA_STATE_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16REPLICA_STATE_RESERVED\x10\x01\x12\x19\n" +
@@ -1301,7 +1226,7 @@ func file_localpb_local_proto_rawDescGZIP() []byte {
 }
 
 var file_localpb_local_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_localpb_local_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_localpb_local_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_localpb_local_proto_goTypes = []any{
 	(ReplicaState)(0),         // 0: miruvor.local.v1.ReplicaState
 	(*Identity)(nil),          // 1: miruvor.local.v1.Identity
@@ -1317,24 +1242,23 @@ var file_localpb_local_proto_goTypes = []any{
 	(*Vote)(nil),              // 11: miruvor.local.v1.Vote
 	(*Tail)(nil),              // 12: miruvor.local.v1.Tail
 	(*Entry)(nil),             // 13: miruvor.local.v1.Entry
-	(*DriverCopy)(nil),        // 14: miruvor.local.v1.DriverCopy
-	(*metapb.Durability)(nil), // 15: miruvor.meta.v1.Durability
-	(*metapb.Reads)(nil),      // 16: miruvor.meta.v1.Reads
-	(*metapb.BootMark)(nil),   // 17: miruvor.meta.v1.BootMark
-	(*metapb.OldCopy)(nil),    // 18: miruvor.meta.v1.OldCopy
-	(*metapb.Store)(nil),      // 19: miruvor.meta.v1.Store
-	(*metapb.Shard)(nil),      // 20: miruvor.meta.v1.Shard
+	(*metapb.Durability)(nil), // 14: miruvor.meta.v1.Durability
+	(*metapb.Reads)(nil),      // 15: miruvor.meta.v1.Reads
+	(*metapb.BootMark)(nil),   // 16: miruvor.meta.v1.BootMark
+	(*metapb.OldCopy)(nil),    // 17: miruvor.meta.v1.OldCopy
+	(*metapb.Store)(nil),      // 18: miruvor.meta.v1.Store
+	(*metapb.Shard)(nil),      // 19: miruvor.meta.v1.Shard
 }
 var file_localpb_local_proto_depIdxs = []int32{
-	15, // 0: miruvor.local.v1.Identity.durability:type_name -> miruvor.meta.v1.Durability
-	16, // 1: miruvor.local.v1.Identity.reads:type_name -> miruvor.meta.v1.Reads
-	17, // 2: miruvor.local.v1.Boot.ancestors:type_name -> miruvor.meta.v1.BootMark
-	18, // 3: miruvor.local.v1.Boot.refusal:type_name -> miruvor.meta.v1.OldCopy
-	19, // 4: miruvor.local.v1.Addresses.stores:type_name -> miruvor.meta.v1.Store
-	20, // 5: miruvor.local.v1.Replica.shard:type_name -> miruvor.meta.v1.Shard
+	14, // 0: miruvor.local.v1.Identity.durability:type_name -> miruvor.meta.v1.Durability
+	15, // 1: miruvor.local.v1.Identity.reads:type_name -> miruvor.meta.v1.Reads
+	16, // 2: miruvor.local.v1.Boot.ancestors:type_name -> miruvor.meta.v1.BootMark
+	17, // 3: miruvor.local.v1.Boot.refusal:type_name -> miruvor.meta.v1.OldCopy
+	18, // 4: miruvor.local.v1.Addresses.stores:type_name -> miruvor.meta.v1.Store
+	19, // 5: miruvor.local.v1.Replica.shard:type_name -> miruvor.meta.v1.Shard
 	0,  // 6: miruvor.local.v1.Replica.state:type_name -> miruvor.local.v1.ReplicaState
 	8,  // 7: miruvor.local.v1.Replica.seal:type_name -> miruvor.local.v1.Seal
-	20, // 8: miruvor.local.v1.Split.parent:type_name -> miruvor.meta.v1.Shard
+	19, // 8: miruvor.local.v1.Split.parent:type_name -> miruvor.meta.v1.Shard
 	7,  // 9: miruvor.local.v1.Split.copies:type_name -> miruvor.local.v1.SplitCopy
 	13, // 10: miruvor.local.v1.Tail.entries:type_name -> miruvor.local.v1.Entry
 	11, // [11:11] is the sub-list for method output_type
@@ -1355,7 +1279,7 @@ func file_localpb_local_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_localpb_local_proto_rawDesc), len(file_localpb_local_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   14,
+			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
