@@ -54,7 +54,7 @@ func HealthOf(a *pdpb.ClusterStatusResponse) Health {
 		v.Health = Unsettled
 	}
 	if v.Health == Unsettled && len(a.Details) == 0 {
-		v.Findings = append(v.Findings, Issue{What: fmt.Sprintf("%d of %s at the target of %s; replicas are being added to the others",
+		v.Findings = append(v.Findings, Issue{What: fmt.Sprintf("%d of %s at the target of %s; the others have replicas that are being added or are not ready",
 			a.ShardsFullyReplicated, plural.Of(a.ShardsTotal, "shard"), plural.Of(a.ReplicasWanted, "replica"))})
 	}
 	return v

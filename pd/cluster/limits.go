@@ -38,6 +38,13 @@ const (
 	linkGrace = 4 * time.Second
 )
 
+// For readiness.go.
+const (
+	// applyWithin is how long a ready replica may take to apply a committed entry and report it. A
+	// replica that is stuck shows after twice that, and a report.
+	applyWithin = 3 * time.Second
+)
+
 // For routers.go.
 const (
 	// lostRouterShown is how long a silent router stays on the roster.

@@ -92,7 +92,7 @@ func (v *View) present(s *store, now time.Time) bool {
 func (s *store) sendsHeartbeats(to ident.StoreID) bool {
 	for _, r := range s.replicas {
 		if r.State == pdpb.ReplicaState_REPLICA_STATE_RUNNING && peerOn(r.Peers, to) != nil {
-			return s.canVote()
+			return !s.absent && !s.stats.HasProblem(pdpb.ProblemLogFull, pdpb.ProblemFailed, pdpb.ProblemDiskHung)
 		}
 	}
 	return false

@@ -3,6 +3,7 @@ package cluster
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 	"pgregory.net/rapid"
@@ -240,7 +241,14 @@ func TestSafeToStopKeepsAMajorityOfEveryConfiguration(t *testing.T) {
 			reports[ident.StoreID(s)] = r
 		}
 		stops := ident.StoreID(rapid.IntRange(1, 5).Draw(t, "stops"))
-		if SafeToStop(&metapb.Shard{Id: 1, Generation: 1}, stops, reports, nil) != nil {
+		v, now := &View{stores: map[ident.StoreID]*store{}}, time.Unix(1, 0)
+		for id := ident.StoreID(1); id <= 5; id++ {
+			v.stores[id] = &store{
+				record: &metapb.Store{Id: uint64(id)}, hasFullReport: true, lastReport: now,
+				replicas: map[ident.ShardID]*pdpb.ReplicaReport{1: reports[id]},
+			}
+		}
+		if readinessAt(v, now).checkStop(&shard{record: &metapb.Shard{Id: 1, Generation: 1}}, v.stores[stops], reports) != nil {
 			return
 		}
 		for _, holder := range reports {

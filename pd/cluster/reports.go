@@ -133,6 +133,7 @@ func (v *View) noteLeaders(s *store, now time.Time) {
 			sh.lastLed, sh.orphaned = now, false
 			sh.observeCatchUps(r, now)
 			noteLaggingVoters(v.stores, r, now)
+			sh.commits.observe(r, now)
 			sh.traffic.observe(r, now)
 			sh.contention.observe(r, now)
 		}

@@ -60,7 +60,7 @@ func (v *View) storeInfo(s *store, now time.Time) StoreInfo {
 		MaxReplicas:    int(s.stats.GetMaxReplicas()),
 		Unsteady:       s.storeHealth.unsteady(now),
 		CatchingUp:     s.catchingUp(now),
-		Slow:           s.storeHealth.slow(now),
+		Slow:           s.storeHealth.slow(now) || s.stats.HasProblem(pdpb.ProblemDiskHung, pdpb.ProblemDiskSlow),
 		Absent:         s.absent || !s.hasFullReport,
 		DiskLow:        s.stats.GetDiskLow(),
 		LogBroken:      s.stats.HasProblem(pdpb.ProblemLogFull, pdpb.ProblemLogMissing),

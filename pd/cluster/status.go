@@ -40,12 +40,12 @@ func (v *View) Status(now time.Time) *pdpb.ClusterStatusResponse {
 			status.StoresUp++
 		}
 	}
-	links := v.brokenLinks(now)
+	ready := readinessAt(v, now)
 	for _, sh := range v.shards {
 		if v.led(sh, now) {
 			status.ShardsWithLeader++
 		}
-		if v.fullyReplicated(sh, int(status.ReplicasWanted), links, now) {
+		if ready.fullyReplicated(sh, int(status.ReplicasWanted)) {
 			status.ShardsFullyReplicated++
 		}
 	}
@@ -103,27 +103,6 @@ func (v *View) targetVoters() int {
 		return DefaultReplicas
 	}
 	return int(v.settings.GetReplicationFactor())
-}
-
-// fullyReplicated reports whether the shard has a leader and the target number of running
-// voters, none of which needs a snapshot or is cut off from the leader.
-func (v *View) fullyReplicated(sh *shard, target int, links BrokenLinks, now time.Time) bool {
-	if !v.led(sh, now) {
-		return false
-	}
-	leader := sh.leaderView.leader.Store()
-	behind := v.stores[leader].replicas[sh.id()].NeedsSnapshot
-	voters := 0
-	for _, p := range sh.leaderView.peers {
-		if p.Role != metapb.PeerRole_PEER_ROLE_VOTER {
-			continue
-		}
-		if !v.runs(sh, p, now) || slices.Contains(behind, p.Id) || links.Separate(leader, ident.StoreID(p.Store)) {
-			return false
-		}
-		voters++
-	}
-	return voters >= target
 }
 
 func (v *View) runs(sh *shard, p *metapb.Peer, now time.Time) bool {

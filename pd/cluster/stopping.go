@@ -3,6 +3,7 @@ package cluster
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
@@ -17,57 +18,69 @@ func (v *View) SafeToStop(id ident.StoreID, now time.Time) error {
 	if stops == nil {
 		return fmt.Errorf("there is no store %v", id)
 	}
-	links := v.brokenLinks(now)
+	ready := readinessAt(v, now)
 	for _, sh := range v.shardsOf(stops) {
 		reports := make(map[ident.StoreID]*pdpb.ReplicaReport)
 		for _, s := range v.stores {
-			if r := s.replicas[sh.id()]; r != nil && s.hasFullReport && v.connected(s, now) && (s == stops || s.canVote()) {
+			if r := s.replicas[sh.id()]; r != nil && s.hasFullReport && v.connected(s, now) && (s == stops || !s.absent) {
 				reports[s.id()] = r
 			}
 		}
 		if !sh.mayHost(id) && reports[id] == nil {
 			continue
 		}
-		if err := SafeToStop(sh.record, id, reports, links); err != nil {
+		if err := ready.checkStop(sh, stops, reports); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// canVote reports whether the replicas of a connected store can acknowledge writes.
-func (s *store) canVote() bool {
-	return !s.absent && !s.stats.HasProblem(pdpb.ProblemLogFull, pdpb.ProblemFailed)
-}
-
-// SafeToStop checks one shard against the reports of connected stores. In every reported
-// configuration the remaining voters must be a majority, which one of them reaches. A replica
-// that rejoined with a new ID does not count in a configuration that has the old one.
-//
-// If the configuration is about to change, the store must wait.
-func SafeToStop(record *metapb.Shard, stops ident.StoreID, reports map[ident.StoreID]*pdpb.ReplicaReport, links BrokenLinks) error {
-	led, late := false, laggingFollowers(reports)
+// checkStop checks every configuration of a shard that a connected store reports. If the
+// configuration is about to change, the store must wait.
+func (c readiness) checkStop(sh *shard, stops *store, reports map[ident.StoreID]*pdpb.ReplicaReport) error {
+	led := false
 	for id, r := range reports {
-		led = led || id != stops && knowsLeader(r)
+		led = led || id != stops.id() && knowsLeader(r)
 		switch {
 		case r.ConfPending || joint(r.Peers):
-			return fmt.Errorf("the members of shard %d are about to change", record.Id)
+			return fmt.Errorf("the members of shard %v are about to change", sh.id())
 		case r.State == pdpb.ReplicaState_REPLICA_STATE_REMOVED:
 			continue // it decides nothing any more
 		}
-		voters, stay, sound := staying(r.Peers, stops, reports, late)
-		switch {
-		case voters > 0 && 2*stay <= voters:
-			return fmt.Errorf("only %d of the %d voters of shard %d would stay", stay, voters, record.Id)
-		case voters > 0 && 2*len(sound) <= voters:
-			return fmt.Errorf("only %d of the %d voters of shard %d would stay that have caught up", len(sound), voters, record.Id)
-		}
-		if link, split := splitBy(links, sound, voters); split {
-			return fmt.Errorf("the voters of shard %d that would stay cannot form a majority: %v", record.Id, link)
+		if err := c.checkMajority(sh, stops, votersAmong(r.Peers)); err != nil {
+			return err
 		}
 	}
 	if !led {
-		return fmt.Errorf("shard %d has no leader that the other stores know of", record.Id)
+		return fmt.Errorf("shard %v has no leader that the other stores know of", sh.id())
+	}
+	return nil
+}
+
+// checkMajority requires that the ready voters which stay are a majority, and that one of them
+// reaches it. A replica that rejoined with a new ID does not count in a configuration that has the old one.
+func (c readiness) checkMajority(sh *shard, stops *store, voters []*metapb.Peer) error {
+	var sound []ident.StoreID
+	var causes strings.Builder
+	for _, p := range voters {
+		id := ident.StoreID(p.Store)
+		switch why := c.obstacleOf(sh, p, stops.id()); {
+		case id == stops.id():
+		case why == noObstacle, why == fullDisk && stops.stats.GetDiskLow(): // or no store of a full cluster could get a larger disk
+			sound = append(sound, id)
+		case why == cutOff:
+			link, _ := c.links.Between(sh.leaderView.leader.Store(), id)
+			fmt.Fprintf(&causes, "; %v", link)
+		default:
+			fmt.Fprintf(&causes, "; store %v %s", id, why)
+		}
+	}
+	if len(voters) > 0 && 2*len(sound) <= len(voters) {
+		return fmt.Errorf("only %d of the %d voters of shard %v would stay%s", len(sound), len(voters), sh.id(), &causes)
+	}
+	if link, split := splitBy(c.links, sound, len(voters)); split {
+		return fmt.Errorf("the voters of shard %v that would stay cannot form a majority: %v", sh.id(), link)
 	}
 	return nil
 }
@@ -83,43 +96,4 @@ func splitBy(links BrokenLinks, stores []ident.StoreID, voters int) (Link, bool)
 
 func knowsLeader(r *pdpb.ReplicaReport) bool {
 	return r.State == pdpb.ReplicaState_REPLICA_STATE_RUNNING && r.Leader != 0
-}
-
-// laggingFollowers need a snapshot or much of the log, as their leader sees it. They vote, but
-// a write that needs them waits until they catch up.
-func laggingFollowers(reports map[ident.StoreID]*pdpb.ReplicaReport) map[uint64]bool {
-	late := map[uint64]bool{}
-	for _, r := range reports {
-		if !leads(r) {
-			continue
-		}
-		for _, f := range r.Followers {
-			if f.Match+caughtUpEntries < r.Commit {
-				late[f.Peer] = true
-			}
-		}
-		for _, name := range r.NeedsSnapshot {
-			late[name] = true
-		}
-	}
-	return late
-}
-
-// staying counts the voters of a configuration and those that run and stay. It lists the stores
-// of those of them that are not late.
-func staying(peers []*metapb.Peer, stops ident.StoreID, reports map[ident.StoreID]*pdpb.ReplicaReport, late map[uint64]bool) (voters, stay int, sound []ident.StoreID) {
-	for _, p := range peers {
-		if p.Role != metapb.PeerRole_PEER_ROLE_VOTER {
-			continue
-		}
-		voters++
-		r := reports[ident.StoreID(p.Store)]
-		if ident.StoreID(p.Store) != stops && r.GetPeer() == p.Id && r.GetState() == pdpb.ReplicaState_REPLICA_STATE_RUNNING {
-			stay++
-			if !late[p.Id] {
-				sound = append(sound, ident.StoreID(p.Store))
-			}
-		}
-	}
-	return voters, stay, sound
 }

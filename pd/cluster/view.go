@@ -138,6 +138,7 @@ type shard struct {
 	record     *metapb.Shard
 	leaderView leaderView
 	catchUps   []*catchUp
+	commits    commitMarks
 	// updatedAt is when this term last heard of a change of the record.
 	updatedAt time.Time
 	// orphaned: the stream of its leader has ended, and no leader has reported since.

@@ -1,0 +1,99 @@
+package cluster
+
+import (
+	"testing"
+	"time"
+
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+func withProblem(kind string) *pdpb.StoreStats {
+	return &pdpb.StoreStats{Problems: []*pdpb.StoreProblem{{Kind: kind, What: kind, Todo: "repair it"}}}
+}
+
+func (w *world) reportStats(store int, stats *pdpb.StoreStats) {
+	w.wants(w.ApplyReport(w.sessions[store], &pdpb.StoreReport{Stats: stats}, w.now), nil)
+}
+
+// commitAt has stores report that they have applied shard 1 up to an index.
+func (w *world) commitAt(index uint64, stores ...int) {
+	for _, store := range stores {
+		r := running(1, store, 1, 1)
+		r.Commit, r.Applied = index, index
+		w.report(store, false, r)
+	}
+}
+
+func TestHealthAndStopsAgreeOnWhichReplicasAreReady(t *testing.T) {
+	replica := func(change func(*pdpb.ReplicaReport)) func(*world) {
+		r := running(1, 3, 1, 1)
+		change(r)
+		return func(w *world) { w.report(3, false, r) }
+	}
+	for why, harm := range map[obstacle]func(*world){
+		notReporting: func(w *world) { w.passWithLinks(3, reportedLinks{1: nil, 2: nil}) },
+		hungDisk:     func(w *world) { w.reportStats(3, withProblem(pdpb.ProblemDiskHung)) },
+		slowDisk:     func(w *world) { w.reportStats(3, withProblem(pdpb.ProblemDiskSlow)) },
+		cannotWrite:  func(w *world) { w.reportStats(3, withProblem(pdpb.ProblemWritesStalled)) },
+		fullDisk:     func(w *world) { w.reportStats(3, &pdpb.StoreStats{DiskLow: true}) },
+		notVoting:    replica(func(r *pdpb.ReplicaReport) { r.State = pdpb.ReplicaState_REPLICA_STATE_JOINING }),
+		isSuspended:  replica(func(r *pdpb.ReplicaReport) { r.Suspended = "damaged" }),
+		needsLog:     replica(func(r *pdpb.ReplicaReport) { r.Receiving = &pdpb.SnapshotProgress{} }),
+		appliesLate: func(w *world) {
+			w.commitAt(2, 1, 2)
+			w.passHealthy(7)
+		},
+	} {
+		t.Run(string(why), func(t *testing.T) {
+			w := formed(t)
+			harm(w)
+			w.wants(w.Status(w.now).ShardsFullyReplicated < 2, true)
+			_, err := w.GrantStop(1, w.now)
+			w.wantsText(err, "would stay; store 3 "+string(why))
+			w.wants(w.SafeToStop(3, w.now), nil)
+
+			w.commitAt(2, 1, 2, 3)
+			w.passHealthy(1)
+			w.wants(w.Status(w.now).ShardsFullyReplicated, 2)
+			w.wants(w.SafeToStop(1, w.now), nil)
+		})
+	}
+}
+
+func TestAFollowerThatIsOneReportBehindIsReady(t *testing.T) {
+	w := formed(t)
+	for second := range uint64(20) {
+		w.commitAt(1000*second, 2, 3)
+		w.pass(time.Second)
+		w.commitAt(1000*(second+1), 1)
+		w.wants(w.Status(w.now).ShardsFullyReplicated, 2)
+	}
+}
+
+// A store of an earlier release does not say that its disk hangs.
+func TestALeaderThatAppliesNothingIsNamed(t *testing.T) {
+	w := formed(t)
+	stuck := running(1, 1, 1, 1)
+	stuck.Commit = 2
+	w.report(1, false, stuck)
+	w.commitAt(2, 2, 3)
+	w.passHealthy(7)
+	w.wantsIssues("store 1 has not applied what was committed seconds ago, in 1 replica (of shard 1)")
+}
+
+func TestAMajorityThatNeedsAHungDiskIsAnOutage(t *testing.T) {
+	w := formed(t)
+	w.reportStats(3, withProblem(pdpb.ProblemDiskHung))
+	w.wants(w.Status(w.now).Details[0].Outage, false)
+	w.wants(w.Snapshot(w.now).Store(3).Slow, true)
+	w.reportStats(2, withProblem(pdpb.ProblemDiskHung))
+	w.wants(w.Status(w.now).Details[0].Outage, true)
+}
+
+func TestAStoreOfAFullClusterMayStop(t *testing.T) {
+	w := formed(t)
+	for store := 1; store <= 3; store++ {
+		w.reportStats(store, &pdpb.StoreStats{DiskLow: true})
+	}
+	w.wants(w.SafeToStop(1, w.now), nil)
+}
