@@ -20,6 +20,7 @@ import (
 // monitored is what the monitor needs of the store.
 type monitored interface {
 	Problems() []*pdpb.StoreProblem
+	DiskProblem() *pdpb.StoreProblem
 	SetDiskLow(bool)
 	Fail(error)
 }
@@ -110,6 +111,9 @@ func (m *monitor) check() {
 // stats returns a new message with the result of the last check.
 func (m *monitor) stats() *pdpb.StoreStats {
 	s := proto.CloneOf(m.latest.Load())
+	if p := m.store.DiskProblem(); p != nil && !s.HasProblem(pdpb.ProblemDiskHung, p.Kind) { // a check may hang with the disk
+		s.Problems = append(s.Problems, p)
+	}
 	if err := m.failure.Load(); err != nil {
 		s.Problems = []*pdpb.StoreProblem{{Kind: pdpb.ProblemFailed, What: (*err).Error(), Todo: "remove the cause, then start it again"}}
 	}

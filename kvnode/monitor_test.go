@@ -107,3 +107,5 @@ func TestBothDirectoriesAreWatched(t *testing.T) {
 		t.Errorf("report %v, failed %v", s, r.failed)
 	}
 }
+
+func (r *monitorRig) DiskProblem() *pdpb.StoreProblem { return nil }

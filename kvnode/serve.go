@@ -21,15 +21,33 @@ type shardsServer struct {
 	node *Node
 }
 
-// drainer counts the streams of routers, so that a stopping node can wait for them.
+// drainer counts the streams of routers, so that a stopping node can wait for them. It also ends
+// them when the disk hangs.
 type drainer struct {
 	mu      sync.Mutex
 	active  int
 	closed  bool
 	drained chan struct{} // closed when no stream is left after close
+	aborted chan struct{} // closed and replaced by abort
 }
 
-func newDrainer() *drainer { return &drainer{drained: make(chan struct{})} }
+func newDrainer() *drainer {
+	return &drainer{drained: make(chan struct{}), aborted: make(chan struct{})}
+}
+
+// abort ends the present streams. Routers of every release then retry their open requests.
+func (d *drainer) abort() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	close(d.aborted)
+	d.aborted = make(chan struct{})
+}
+
+func (d *drainer) nextAbort() <-chan struct{} {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.aborted
+}
 
 // tryAdd counts a new stream. It returns false after close.
 func (d *drainer) tryAdd() bool {
@@ -80,7 +98,7 @@ func (s *shardsServer) Serve(stream grpc.BidiStreamingServer[kvpb.Requests, kvpb
 	defer s.node.drainer.done()
 	serving := callstream.Serving{
 		Name: "store", MaxInflight: maxInflightPerStream,
-		Stopping: s.node.stopping, Start: s.start,
+		Stopping: s.node.stopping, Abort: s.node.drainer.nextAbort(), Start: s.start,
 		Opened: func(answers *callstream.Answers) func() { return s.node.announcer.add(answers) },
 	}
 	return serving.Serve(stream)

@@ -2,10 +2,9 @@ package shard
 
 import "github.com/miruvor/miruvor/internal/ident"
 
-// ineligibility keeps a replica from leading while its store's clock is skewed (R34): it
-// neither campaigns nor accepts a transfer. If the group stays leaderless it campaigns anyway.
-// A poor clock is better than no leader, and the clocks of other stores bound the time that it
-// sets.
+// ineligibility keeps a replica from leading while its store's clock is skewed (R34a) or its disk is
+// slow (R50): it neither campaigns nor accepts a transfer. If the group stays leaderless it campaigns
+// anyway. A poor leader is better than none, and the clocks of other stores bound the time that it sets.
 type ineligibility struct {
 	on         bool
 	leaderless int // ticks

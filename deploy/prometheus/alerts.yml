@@ -45,6 +45,10 @@ groups:
         for: 30s
         annotations:
           summary: "{{ $labels.instance }} reports {{ $labels.kind }}: its /readyz names cause and remedy"
+      - alert: MiruvorDiskHangsRepeatedly
+        expr: increase(miruvor_store_disk_hangs_total[30m]) >= 3
+        annotations:
+          summary: "the disk of {{ $labels.instance }} has hung several times in 30 minutes"
       - alert: MiruvorStoreTakesNoWrites
         expr: miruvor_rocksdb_write_stopped == 1 or increase(miruvor_rocksdb_background_errors[5m]) > 0
         for: 30s

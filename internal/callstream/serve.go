@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -23,6 +25,8 @@ type Serving struct {
 	Cost   func(*kvpb.Response) int
 	// Stopping is closed when the process stops.
 	Stopping <-chan struct{}
+	// Abort, if not nil, ends the stream with an error when it is closed. Its open calls are then Lost.
+	Abort <-chan struct{}
 	// Start begins a batch of calls without blocking. Each needs exactly one Respond.
 	Start func(ctx context.Context, calls []*kvpb.Request, answers *Answers)
 	// Opened, if not nil, gets the stream before its first call, to send notices. The function that
@@ -65,6 +69,8 @@ func (s *Serving) Serve(stream grpc.BidiStreamingServer[kvpb.Requests, kvpb.Resp
 				return nil
 			}
 			quiet = time.After(linger)
+		case <-s.Abort:
+			return status.Errorf(codes.Unavailable, "the %s cannot answer its open requests; see miructl cluster health", s.Name)
 		case <-ctx.Done():
 			return ctx.Err()
 		}

@@ -23,6 +23,8 @@ type applier struct {
 	// batchBytes bounds the runs of a batch, unless there is only one.
 	batchBytes int
 	committing inFlightTimer
+	// step is a task, a batch, or the work between two pauses.
+	step watchedStep
 	// splitCount is the length of splits, for the worker.
 	splitCount atomic.Int32
 	// cacheBytes is the size of cache, for the metrics.
@@ -85,6 +87,7 @@ func (a *applier) enqueue(j job) {
 
 // runOnce is one turn of the loop.
 func (a *applier) runOnce() {
+	defer a.step.end()
 	for {
 		a.spare = a.jobs.drain(a.spare)
 		a.pauses.postponed = false
@@ -112,6 +115,7 @@ func (a *applier) execute(jobs []job) {
 	p := &a.progress[a.pauses.depth]
 	p.jobs = jobs
 	for len(p.jobs) > 0 && !a.store.faulted.Load() {
+		a.step.begin()
 		if a.pauses.depth == 0 {
 			clear(a.pauses.counts)
 		}

@@ -103,11 +103,6 @@ func (s *Store) skewed() bool {
 	return t != nil && t.skewed
 }
 
-// inSync reports whether another store may lead.
-func (s *Store) inSync(store ident.StoreID) bool {
-	return slices.Contains(s.clocks.Load().inSync, store)
-}
-
 // skew returns this store's clock minus the median, in seconds.
 func (s *Store) skew() float64 {
 	t := s.clocks.Load()
@@ -115,19 +110,4 @@ func (s *Store) skew() float64 {
 		return 0
 	}
 	return float64(t.own-t.median) / 1000
-}
-
-// avoidLeadingIfSkewed stops campaigns and transfers leadership while the clock is skewed.
-func (w *worker) avoidLeadingIfSkewed(h *replicaHandle) {
-	skewed := w.store.skewed()
-	h.raft.SetIneligible(skewed)
-	if !skewed || !h.raft.Leads() || w.ticks < h.nextTransferTick {
-		return
-	}
-	// Only a transfer that has begun counts. Raft forgets which followers are active once per election
-	// timeout, and attempts at a multiple of that could all fall on this moment.
-	if h.raft.Yield(w.store.inSync) {
-		h.nextTransferTick = w.ticks + uint64(transferEvery*w.store.config.Raft.ElectionTicks)
-		w.touch(h)
-	}
 }

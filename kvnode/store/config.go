@@ -57,6 +57,9 @@ type Config struct {
 	// Announce sends a list of abandoned transactions to one router (X9). It must not block. Nil:
 	// only requests that meet their locks get them resolved.
 	Announce func(*kvpb.Response)
+	// RetryRequests makes the routers send all unanswered requests again, because the disk hangs (R50).
+	// It must not block. Nil: they wait for their deadlines.
+	RetryRequests func()
 	// Workers drive replicas: default half the cores, at least 1.
 	Workers int
 	// Readers serve reads: default the number of cores, at least 16, for they may
@@ -192,6 +195,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.CacheFull == nil {
 		c.CacheFull = func() bool { return false }
+	}
+	if c.RetryRequests == nil {
+		c.RetryRequests = func() {}
 	}
 	if c.Announce == nil {
 		c.Announce = func(*kvpb.Response) {}

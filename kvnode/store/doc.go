@@ -15,6 +15,7 @@
 //	state syncer  store.go      fsync of the engine            a timer, syncNow
 //	txn syncer    txn_sync.go   fsync for transactions         responses to their steps
 //	ticker        ticks.go      Raft's time                    a timer
+//	watchdog      watchdog.go   the verdict on the disk        a timer
 //
 // A shard belongs to worker (shard ID mod workers) and to that worker's applier and log
 // syncer. In a turn the worker drains its inbox, collects its replicas' output, publishes
@@ -55,6 +56,7 @@
 //	a snapshot's chunks and timeouts                see package kvnode/snapshot
 //	idle time before quiescing; whether it is safe  quiesce.go; shard/quiesce.go
 //	how clock skew is detected                      clocks.go
+//	when a disk is slow or hung; who may lead       watchdog_evidence.go; eligibility.go
 //	the rules of votes; of early elections          shard/votes.go; shard/failover.go
 //	a split; what its children inherit              split.go; shard/fsm/split_inherit.go
 //	transactions over shards; waiting for a lock    txn.go; txn_locks.go

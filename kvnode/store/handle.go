@@ -42,6 +42,7 @@ type replicaHandle struct {
 	waits        replicaWaits
 	garbage      replicaGarbage
 	confirmation confirmation
+	eligibility  replicaEligibility
 	reaping      bool // a removal of expired records is in progress
 	raising      bool // a RaiseLevel command is proposed
 	// peersConf is the index of the configuration that worker.peerStores covers.
@@ -49,8 +50,6 @@ type replicaHandle struct {
 	// cut is nil unless it takes part in one. cutRestMs is when the next may begin, in the store's Elapsed.
 	cut       *cutAttempt
 	cutRestMs uint64
-	// nextTransferTick is the earliest next leadership transfer for a skewed clock.
-	nextTransferTick uint64
 
 	// Published by the applier after each commit, and by the worker after a snapshot. The view may
 	// be newer than time but never older, because time decides whether the view may serve a stale

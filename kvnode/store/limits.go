@@ -39,6 +39,10 @@ const (
 const (
 	// minClocks are needed to identify a wrong one. With fewer, the last result stays.
 	minClocks = 3
+)
+
+// For eligibility.go.
+const (
 	// transferEvery spaces transfer attempts, in election timeouts: each one blocks writes.
 	transferEvery = 4
 )
@@ -268,6 +272,21 @@ const (
 const (
 	// maxGather bounds the wait of a sync for further steps. It is about two syncs of a fast disk.
 	maxGather = 2 * time.Millisecond
+)
+
+// For watchdog.go. All but the interval count checks.
+const (
+	watchdogInterval = 50 * time.Millisecond
+	// A step of hungChecks (2.5 s) hangs. That leaves time for a failed transfer and an election, so
+	// that writes resume within 5 s. Other stores are warned after a second.
+	hungChecks, hungWarningChecks = 50, 20
+	// A write of slowChecks (100 to 150 ms) is slow. So is the disk if such writes follow each other
+	// for hungChecks, at most maxStreakGapChecks apart.
+	slowChecks, maxStreakGapChecks = 2, 10
+	// These say how long a state outlasts its evidence. A disk that has hung counts as slow afterwards.
+	// Warnings last longer than verdicts, so that disks which recover together move no leader.
+	hungVerdictLasts, hungWarningLasts = hungChecks + 5, 70
+	slowVerdictLasts, slowWarningLasts = 200, 250
 )
 
 // For worker.go.

@@ -72,6 +72,9 @@ func (s *Store) Problems() []*pdpb.StoreProblem {
 			Todo: "check its disk, write less, or add a store",
 		})
 	}
+	if p := s.DiskProblem(); p != nil {
+		all = append(all, p)
+	}
 	if p := s.garbageProblem(); p != nil {
 		all = append(all, p)
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/kvnode/transport"
+	"github.com/miruvor/miruvor/proto/peerpb"
 	"github.com/miruvor/miruvor/shard"
 	"github.com/miruvor/miruvor/shard/fsm"
 )
@@ -34,6 +35,7 @@ type peerStore struct {
 	life   transport.Life
 	silent int // ticks since its last heartbeat
 	clock  clockSamples
+	disk   peerpb.DiskState // its warning
 	// checksTerms is set if its release answers term checks.
 	checksTerms bool
 }
@@ -146,7 +148,7 @@ func (w *worker) tickOne(h *replicaHandle) bool {
 		if !h.touched && h.raft.IdleTicks() >= w.store.config.QuiesceAfter && w.quiesceLeader(h) {
 			return false
 		}
-		w.avoidLeadingIfSkewed(h)
+		w.eligibility.tickReplica(h)
 		h.raft.Tick()
 		w.requestJoin(h)
 		w.reap(h)
@@ -183,7 +185,7 @@ func (w *worker) wakeLeader(h *replicaHandle) {
 // quiesceLeader quiesces a group that this store leads, if it is idle.
 func (w *worker) quiesceLeader(h *replicaHandle) bool {
 	after := w.store.config.QuiesceAfter
-	if after < 0 || h.rejoinReason != "" || len(h.unapplied) > 0 || w.hasExpired(h) || h.mayHaveGarbage() || h.hasOpenTxns() || w.store.skewed() {
+	if after < 0 || h.rejoinReason != "" || len(h.unapplied) > 0 || w.hasExpired(h) || h.mayHaveGarbage() || h.hasOpenTxns() || w.eligibility.keepsLeadersAwake() {
 		return false
 	}
 	rest, tell, ok := h.raft.TryQuiesce(after, w.isLive)
@@ -242,6 +244,7 @@ func (w *worker) handleHeartbeat(m *transport.Envelope) {
 	n.life = life
 	n.silent = 0
 	n.checksTerms = m.ChecksTerms
+	n.disk = m.Disk
 	if m.Clock != 0 { // older versions send none
 		n.clock.add(int64(m.Clock)-int64(w.store.config.Raft.Elapsed()), w.ticks)
 	}
@@ -266,9 +269,7 @@ func (w *worker) checkLiveness() {
 		w.updateClockStatus()
 		w.store.sendHeartbeats()
 	}
-	if w.store.skewed() {
-		w.wakeIf(func(s *quiescence) bool { return s.leader == w.store.config.Store })
-	}
+	w.eligibility.tick()
 }
 
 // publishPeerStores publishes which stores this worker's replicas share groups with.
@@ -288,9 +289,9 @@ func (w *worker) publishPeerStores() {
 	w.peerStores.Store(&met)
 }
 
-// sendHeartbeats sends none while the log is stuck, so that the groups elect other leaders.
+// sendHeartbeats sends none while the log is stuck or a worker is blocked, so that the groups elect other leaders.
 func (s *Store) sendHeartbeats() {
-	if s.logStuck() {
+	if s.logStuck() || s.watchdog.workerIsBlocked() {
 		return
 	}
 	from := ident.NewPeerID(s.config.Store, s.config.Boot, 1) // only store and boot matter
@@ -299,6 +300,7 @@ func (s *Store) sendHeartbeats() {
 		s.config.Network.Send(store, []transport.Envelope{{
 			From: from, To: to, Nonce: s.config.Local.Boot.Nonce, Clock: s.config.Raft.Clock(), ChecksTerms: true,
 			Synced:  s.config.Engine.SyncedSequence(),
+			Disk:    s.watchdog.status.Load().warning,
 			Message: raftpb.Message{From: uint64(from), To: uint64(to)},
 		}})
 	}

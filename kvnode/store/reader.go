@@ -14,13 +14,15 @@ import (
 type readers struct {
 	jobs mailbox[*Request]
 	disk *ioWaitDetector
+	// steps has an element for each reader.
+	steps []watchedStep
 }
 
-func (p *readers) run(ctx context.Context) {
+func (p *readers) run(ctx context.Context, step *watchedStep) {
 	var batch []*Request
 	for p.jobs.signal.wait(ctx) {
 		batch = p.nextBatch(batch)
-		p.serve(batch)
+		p.serve(batch, step)
 	}
 }
 
@@ -56,9 +58,12 @@ func (p *readers) nextBatch(empty []*Request) []*Request {
 
 // serve answers reads. Adjacent gets of one space share an engine call. Reads past their
 // deadline are refused, because serving them would make later reads late too.
-func (p *readers) serve(batch []*Request) {
+func (p *readers) serve(batch []*Request, step *watchedStep) {
+	defer step.end()
 	for together := firstMultiGet; len(batch) > 0; {
 		n := 1
+		step.begin()
+		batch[0].reader = step
 		batch[0].room.used = 0 // it may be starting over
 		switch {
 		case batch[0].late():

@@ -14,6 +14,7 @@ import (
 type recorder struct {
 	store   *Store
 	records mailbox[record]
+	step    watchedStep
 
 	// Owned by the loop.
 	manifest segment.Manifest
@@ -42,6 +43,8 @@ func (c *recorder) runOnce() {
 	if len(records) == 0 || c.store.faulted.Load() {
 		return
 	}
+	c.step.begin()
+	defer c.step.end()
 	b := c.store.config.Engine.NewBatch()
 	defer b.Release()
 	sync := false

@@ -45,6 +45,8 @@ type Request struct {
 	// long is set once a read has proved to take many nodes of a collection.
 	long bool
 	room room
+	// reader is the step of the reader that serves it. A long read shows its progress there.
+	reader *watchedStep
 }
 
 func (r *Request) shard() ident.ShardID { return ident.ShardID(r.Call.GetTarget().GetShard()) }

@@ -18,6 +18,7 @@ type spiller struct {
 	store *Store
 	dir   *spill.Dir
 	jobs  mailbox[func()]
+	step  watchedStep
 	// queuedBytes counts the entries that wait to be written. They use the log's reserve of memory.
 	queuedBytes atomic.Int64
 	// awaitsTick asks the ticker to raise the allowance.
@@ -65,10 +66,13 @@ func (p *spiller) run(ctx context.Context) {
 
 // runOnce is one turn of the loop. A read sees all entries that were queued before it.
 func (p *spiller) runOnce() {
+	defer p.step.end()
 	for _, job := range p.jobs.drain(nil) {
+		p.step.begin()
 		job()
 	}
 	for len(p.reads) > 0 && p.allowanceBytes >= 0 {
+		p.step.begin()
 		p.read(p.reads[0])
 		p.reads[0] = nil
 		p.reads = p.reads[1:]

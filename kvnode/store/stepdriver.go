@@ -12,8 +12,23 @@ func (s *Store) StepDriver() StepDriver { return StepDriver{s} }
 // Workers is the number of workers; applier i belongs to worker i.
 func (h StepDriver) Workers() int { return len(h.s.workers) }
 
-// Tick passes one tick to all workers.
-func (h StepDriver) Tick() { h.s.tick() }
+// Tick passes one tick to all workers, after one check of the watchdog.
+func (h StepDriver) Tick() {
+	h.s.watchdog.check()
+	h.s.tick()
+}
+
+// HangSync shows the watchdog a sync that lasts until resume is called, or the state syncer is stepped.
+func (h StepDriver) HangSync() (resume func()) {
+	h.s.watchdog.stateSync.begin()
+	return h.s.watchdog.stateSync.end
+}
+
+// HangWorker does the same for a turn of worker i.
+func (h StepDriver) HangWorker(i int) (resume func()) {
+	h.s.workers[i].turn.begin()
+	return h.s.workers[i].turn.end
+}
 
 // Work steps worker i.
 func (h StepDriver) Work(i int) bool {
@@ -33,7 +48,7 @@ func (h StepDriver) Record() bool {
 // Read steps a reader.
 func (h StepDriver) Read() bool {
 	p := h.s.readers
-	return runIfSignaled(p.jobs.signal, func() { p.serve(p.nextBatch(nil)) })
+	return runIfSignaled(p.jobs.signal, func() { p.serve(p.nextBatch(nil), &p.steps[0]) })
 }
 
 // Copy steps the copier.

@@ -62,6 +62,7 @@ type Store struct {
 	copier   *copier
 	spiller  *spiller
 	replies  *replyBudget
+	watchdog *watchdog
 
 	txnSyncer *txnSyncer
 	partBytes atomic.Int64 // of the prepared parts of all replicas
@@ -129,7 +130,7 @@ func Open(c Config) (*Store, error) {
 	s.spiller = newSpiller(s)
 	s.runs.Store(1)
 	s.recorder = &recorder{store: s, records: newMailbox[record]()}
-	s.readers = &readers{jobs: newMailbox[*Request]()}
+	s.readers = &readers{jobs: newMailbox[*Request](), steps: make([]watchedStep, c.Readers)}
 	s.replies = newReplyBudget(&s.config)
 	for i := range c.Workers {
 		w := newWorker(s, i)
@@ -140,6 +141,7 @@ func Open(c Config) (*Store, error) {
 		s.workers = append(s.workers, w)
 		s.appliers = append(s.appliers, w.applier)
 	}
+	s.watchdog = newWatchdog(s)
 	if err := s.resume(); err != nil {
 		s.release()
 		return nil, err
@@ -159,9 +161,10 @@ func (s *Store) Start() {
 		}
 	}
 	s.readers.disk = newIOWaitDetector(s.config.Metrics, !s.config.NoReadBoost)
-	for range s.config.Readers {
-		loops = append(loops, s.readers.run)
+	for i := range s.readers.steps {
+		loops = append(loops, func(ctx context.Context) { s.readers.run(ctx, &s.readers.steps[i]) })
 	}
+	loops = append(loops, s.watchdog.run)
 	for _, loop := range loops {
 		s.loops.Go(func() { loop(ctx) })
 	}
@@ -182,6 +185,10 @@ func (s *Store) Submit(requests ...*Request) {
 			continue
 		}
 		w := s.workerOf(r.shard()).index
+		if s.workers[w].turn.hangs() {
+			r.refuse(hungRefusal(r))
+			continue
+		}
 		lanes[w] = append(lanes[w], r)
 	}
 	for i, lane := range lanes {

@@ -49,16 +49,21 @@ func (p *latencyAverage) recent() uint64 {
 }
 
 // inFlightTimer holds the start of the write that a loop waits for, nil if there is none.
-type inFlightTimer struct{ began atomic.Pointer[time.Time] }
+type inFlightTimer struct {
+	began atomic.Pointer[time.Time]
+	step  watchedStep
+}
 
 func (s *inFlightTimer) begin() {
 	now := time.Now()
 	s.began.Store(&now)
+	s.step.begin()
 }
 
 func (s *inFlightTimer) end() (took time.Duration) {
 	took = time.Since(*s.began.Load())
 	s.began.Store(nil)
+	s.step.end()
 	return took
 }
 

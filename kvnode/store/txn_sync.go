@@ -32,6 +32,8 @@ type txnSyncer struct {
 	noneComing signal
 	// off is the setting txn.sync. A store that has not heard it syncs.
 	off atomic.Bool
+	// step is the sync in progress.
+	step watchedStep
 
 	spare []heldResponse // owned by the loop
 }
@@ -95,6 +97,8 @@ func (t *txnSyncer) runOnce() {
 	if len(steps) == 0 {
 		return
 	}
+	t.step.begin()
+	defer t.step.end()
 	if !t.sync() {
 		t.abandon(steps)
 		return

@@ -19,6 +19,7 @@ type worker struct {
 	store *Store
 	index int
 	inbox inbox
+	turn  watchedStep
 
 	// Owned by the loop.
 	replicas   map[ident.ShardID]*replicaHandle
@@ -40,6 +41,8 @@ type worker struct {
 	logSyncer *logSyncer
 	// departing says that the store is about to stop.
 	departing bool
+	// eligibility decides which replicas should not lead.
+	eligibility workerEligibility
 
 	// Features, which the loop calls at fixed points of its turn.
 	feed       workerFeed
@@ -83,6 +86,7 @@ func newWorker(s *Store, index int) *worker {
 	w.scans, w.termChecks = workerScans{f}, termChecks{feature: f}
 	w.txns, w.drains, w.locks = workerTxns{f}, workerDrains{f}, workerLocks{f}
 	w.splits, w.garbage = workerSplits{f}, workerGarbage{feature: f}
+	w.eligibility = workerEligibility{feature: f}
 	return w
 }
 
@@ -106,6 +110,8 @@ func (w *worker) runOnce() {
 	if w.store.faulted.Load() {
 		return // nothing can be persisted any more
 	}
+	w.turn.begin()
+	defer w.turn.end()
 	w.inbox.drain(&w.lanes)
 	w.logs.admitted = 0
 	for _, e := range w.lanes.events {
@@ -266,6 +272,9 @@ func (w *worker) dispatch() {
 	w.releaseReplies()
 	for i := range w.out.Sends {
 		m := &w.out.Sends[i]
+		if w.eligibility.suppresses(m) {
+			continue
+		}
 		to := ident.PeerID(m.To)
 		o := w.outgoing(to.Store())
 		o.envelopes = append(o.envelopes, transport.Envelope{

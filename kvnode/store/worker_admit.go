@@ -54,6 +54,9 @@ func (w *worker) admit(h *replicaHandle, r *Request, now uint64) *kvpb.ErrorDeta
 	if h == nil {
 		return w.store.splitOrNoReplica(r.shard(), r.Call.GetTarget().GetEpoch())
 	}
+	if w.eligibility.hasWithdrawn(h) {
+		return hungRefusal(r)
+	}
 	if r.deadline > 0 && r.deadline <= now {
 		return refused(kvpb.Reason_REASON_DEADLINE, h.shard, "the deadline passed while the request waited for a worker of store %v", w.store.config.Store)
 	}

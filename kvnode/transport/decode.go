@@ -65,6 +65,8 @@ func readEnvelope(from []byte, e *Envelope) error {
 			e.Nonce = v.number
 		case envelopeSynced:
 			e.Synced = v.number
+		case envelopeDisk:
+			e.Disk = peerpb.DiskState(v.number)
 		case envelopeWant:
 			e.Want = v.number != 0
 		case envelopeClock:

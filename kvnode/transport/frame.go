@@ -28,6 +28,7 @@ const (
 	envelopeTermCheck   = 12<<3 | uint64(protowire.BytesType)
 	envelopeChecksTerms = 13<<3 | uint64(protowire.VarintType)
 	envelopeSynced      = 14<<3 | uint64(protowire.VarintType)
+	envelopeDisk        = 15<<3 | uint64(protowire.VarintType)
 )
 
 // frameOverhead is more than a frame adds to the size of its only envelope.
@@ -82,7 +83,8 @@ func (f *outbound) MarshalToSizedBufferVT(to []byte) (int, error) {
 
 // putEnvelope writes e so that it ends at end, and returns where it starts.
 func putEnvelope(to []byte, end int, e *Envelope) (start int, err error) {
-	at := putNumber(to, end, envelopeSynced, e.Synced)
+	at := putNumber(to, end, envelopeDisk, uint64(e.Disk))
+	at = putNumber(to, at, envelopeSynced, e.Synced)
 	if e.ChecksTerms {
 		at = putNumber(to, at, envelopeChecksTerms, 1)
 	}
@@ -156,7 +158,7 @@ func sizeOf(e *Envelope) int {
 		check := e.TermCheck.SizeVT()
 		inner += 1 + sizeVarint(uint64(check)) + check
 	}
-	inner += sizeNumber(e.Nonce) + sizeNumber(e.Clock) + sizeNumber(e.Synced)
+	inner += sizeNumber(e.Nonce) + sizeNumber(e.Clock) + sizeNumber(e.Synced) + sizeNumber(uint64(e.Disk))
 	return 1 + sizeVarint(uint64(inner)) + inner
 }
 

@@ -35,6 +35,8 @@ type Envelope struct {
 	Nonce uint64
 	// Synced is, in a heartbeat, the last sequence number that the sender has synced (R1).
 	Synced uint64
+	// Disk is, in a heartbeat, the worst that the sender has lately seen of its disk (R50).
+	Disk peerpb.DiskState
 	// Clock is the wall clock of a heartbeat's sender, in ms since 1970.
 	Clock uint64
 	// Want means that From needs an initial snapshot of the generation. There is no message.

@@ -13,6 +13,7 @@ type loop struct {
 	run   func()
 	due   bool
 	stall Time // until it runs again
+	hung  bool // it waits for the disk
 }
 
 type loopKind int
@@ -57,7 +58,7 @@ func (n *node) addLoop(kind loopKind, body func() bool) {
 			return
 		}
 		l.due = false
-		if l.body() {
+		if !l.hung && l.body() {
 			n.world.mark('L', uint64(n.id), uint64(kind))
 			n.kick()
 		}
@@ -94,7 +95,7 @@ func (n *node) stall(kind loopKind, d Time) {
 
 // stalled reports whether loops of a kind are paused.
 func (n *node) stalled(kind loopKind) bool {
-	return slices.ContainsFunc(n.loops, func(l *loop) bool { return l.kind == kind && l.stall > n.world.now })
+	return slices.ContainsFunc(n.loops, func(l *loop) bool { return l.kind == kind && (l.hung || l.stall > n.world.now) })
 }
 
 func (n *node) tickLater(incarnation int) {

@@ -78,6 +78,9 @@ func (w *World) scenario() scenario {
 		if w.seed%5 == 2 && w.canRestoreOldCopy() {
 			return scenario{name: "old copy", act: func(w *World) { restoreOldCopy(w) }, chaos: true}
 		}
+		if all := hungDiskScenarios(); w.seed%3 == 1 && !w.shape.early {
+			return all[w.seed/3%uint64(len(all))]
+		}
 		if w.seed%3 == 0 {
 			return scenario{name: "guarded transfers", begin: startTransfers, chaos: true}
 		}

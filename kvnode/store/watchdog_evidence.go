@@ -1,0 +1,65 @@
+package store
+
+import (
+	"slices"
+
+	"github.com/miruvor/miruvor/proto/peerpb"
+)
+
+// diskEvidence turns the ages of steps into the watchdog's verdict and warning. All times are in checks.
+//
+// Invariant: the warning is never better than the verdict.
+type diskEvidence struct {
+	verdict, warning fadingState
+	// streak is for how long slow writes have followed each other. It ends when gapLeft reaches zero.
+	streak, gapLeft int
+}
+
+// fadingState holds for how much longer a disk counts as slow and as hung.
+type fadingState struct{ slowLeft, hungLeft int }
+
+// add takes the age of the oldest step of each kind at one check.
+func (e *diskEvidence) add(ages [stepKinds]int64) {
+	e.verdict.fade()
+	e.warning.fade()
+	if e.gapLeft > 0 {
+		e.gapLeft--
+		e.streak++
+	} else {
+		e.streak = 0
+	}
+	if max(ages[foregroundWrite], ages[backgroundWrite]) >= slowChecks {
+		e.warning.slowLeft = slowWarningLasts
+	}
+	if ages[foregroundWrite] >= slowChecks {
+		e.gapLeft = maxStreakGapChecks
+		if e.streak >= hungChecks {
+			e.verdict.slowLeft = slowVerdictLasts
+		}
+	}
+	longest := slices.Max(ages[:])
+	if longest >= hungWarningChecks {
+		e.warning = fadingState{slowLeft: slowWarningLasts, hungLeft: max(e.warning.hungLeft, hungWarningLasts)}
+	}
+	if ages[readStep] >= hungChecks { // the request may be the cause, and its retry must not depose the next leader too
+		e.warning.hungLeft = slowVerdictLasts
+	}
+	if longest >= hungChecks {
+		e.verdict = fadingState{slowLeft: slowVerdictLasts, hungLeft: hungVerdictLasts}
+	}
+}
+
+func (f *fadingState) fade() {
+	f.slowLeft = max(f.slowLeft-1, 0)
+	f.hungLeft = max(f.hungLeft-1, 0)
+}
+
+func (f *fadingState) state() peerpb.DiskState {
+	switch {
+	case f.hungLeft > 0:
+		return diskHung
+	case f.slowLeft > 0:
+		return diskSlow
+	}
+	return diskGood
+}

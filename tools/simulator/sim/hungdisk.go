@@ -1,0 +1,126 @@
+package sim
+
+import (
+	"slices"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/miruvor/miruvor/kvnode/transport"
+)
+
+// A store whose disk hangs gives up its leaderships, unless the other disks hang too (R50). The
+// watchdog checks once a tick here, so it needs half a second.
+const (
+	// hungTimeout allows for the verdict, a failed transfer and several elections.
+	hungTimeout = 2500 * millisecond
+	// hungForgotten is when the last warning of a hang has ended.
+	hungForgotten = 3 * second
+)
+
+func hungDiskScenarios() []scenario {
+	return []scenario{
+		{name: "hung disk", act: hungDisk, chaos: true},
+		{name: "hung disk without a transfer", act: hungDiskWithoutTransfer, chaos: true},
+		{name: "hung disk of a quiesced leader", act: hungQuiescedLeader, chaos: true},
+		{name: "hung worker", act: hungWorker, chaos: true},
+		{name: "all disks hang", act: allDisksHang, chaos: true},
+	}
+}
+
+// hang blocks some loops until resume is called. show tells the watchdog of the step that they are in.
+func (n *node) hang(show func() (end func()), loops ...*loop) (resume func()) {
+	n.world.mark('H', uint64(n.id))
+	n.world.tracef("the disk of store %v hangs", n.id)
+	for _, l := range loops {
+		l.hung = true
+	}
+	end := show()
+	return func() {
+		for _, l := range loops {
+			l.hung = false
+		}
+		end()
+		n.kick()
+	}
+}
+
+func (n *node) loopsOf(kinds ...loopKind) []*loop {
+	return slices.DeleteFunc(slices.Clone(n.loops), func(l *loop) bool { return !slices.Contains(kinds, l.kind) })
+}
+
+// hangDisk blocks all loops that use the data disk.
+func (n *node) hangDisk() (resume func()) {
+	return n.hang(n.stepper.HangSync, n.loopsOf(applierLoop, recorderLoop, readerLoop, logSyncLoop, syncerLoop, copierLoop)...)
+}
+
+// mustReplace fails unless another store soon leads. The disk then returns, with what it has held back.
+func (w *World) mustReplace(hung *node, resume func()) {
+	defer resume()
+	if !w.poll(hungTimeout, func() bool { l := w.leader(targetShard); return l != nil && l != hung }) {
+		w.fail("shard %v has no other leader %v after the disk of store %v began to hang", targetShard, hungTimeout, hung.id)
+	}
+	w.clientsPaused = false
+	w.awaitWrites(5, 300*millisecond)
+}
+
+// settledLeader returns the leader once all replicas have caught up. A hung store cannot help one that has not.
+func (w *World) settledLeader() *node {
+	w.advance(w.between(20*millisecond, 200*millisecond))
+	w.clientsPaused = true
+	w.advance(300 * millisecond)
+	w.clientsPaused = false
+	leader, _ := w.roles()
+	return leader
+}
+
+func hungDisk(w *World) {
+	if leader := w.settledLeader(); leader != nil {
+		w.mustReplace(leader, leader.hangDisk())
+	}
+}
+
+func hungDiskWithoutTransfer(w *World) {
+	w.network.filter = func(_ link, m *transport.Envelope) verdict {
+		if m.Message.Type == raftpb.MsgTimeoutNow {
+			return drop
+		}
+		return deliver
+	}
+	hungDisk(w)
+	w.network.heal()
+}
+
+func hungQuiescedLeader(w *World) {
+	if leader := w.quiescedLeader(); leader != nil {
+		w.mustReplace(leader, leader.hangDisk())
+	}
+	w.clientsPaused = false
+}
+
+// hungWorker blocks only the worker of a quiesced leader. Another worker may send the store's heartbeats.
+func hungWorker(w *World) {
+	if leader := w.quiescedLeader(); leader != nil {
+		i := int(targetShard) % leader.stepper.Workers()
+		show := func() func() { return leader.stepper.HangWorker(i) }
+		w.mustReplace(leader, leader.hang(show, leader.loopsOf(workerLoop)[i]))
+	}
+	w.clientsPaused = false
+}
+
+// allDisksHang lets the syncs of all stores hang and return, a few ticks apart. No leader may transfer.
+func allDisksHang(w *World) {
+	w.network.filter = func(l link, m *transport.Envelope) verdict {
+		if m.Message.Type == raftpb.MsgTimeoutNow {
+			w.fail("store %v transfers shard %v, although all disks are alike", l.from, m.Shard)
+		}
+		return deliver
+	}
+	w.clientsPaused = true
+	for _, n := range w.nodes {
+		w.after(second, n.hang(n.stepper.HangSync, n.loopsOf(syncerLoop)...))
+		w.advance(w.between(0, tick))
+	}
+	w.advance(second + hungForgotten)
+	w.clientsPaused = false
+	w.network.heal()
+}
