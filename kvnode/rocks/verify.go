@@ -30,7 +30,7 @@ func (f *family) CheckFiles(lower, upper []byte) error {
 		err := checkTable(path)
 		// A compaction may have removed the file meanwhile.
 		if err != nil && slices.Contains(f.tablesBeginningIn(lower, upper), path) {
-			return f.engine.fault("check a table file", fmt.Errorf("%w (%s)", err, path))
+			return f.readFault("check a table file", fmt.Errorf("%w (%s)", err, path))
 		}
 	}
 	return nil
