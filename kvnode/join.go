@@ -40,7 +40,10 @@ func (n *Node) join(ctx context.Context) error {
 	if err := n.checkLogPlace(ctx); err != nil {
 		return err
 	}
-	return n.register(ctx)
+	if err := n.register(ctx); err != nil {
+		return err
+	}
+	return n.checkOwner()
 }
 
 // registerInBackground registers a boot of a store that has an ID. Its replicas start once the
@@ -84,7 +87,7 @@ func (n *Node) registration() *pdpb.RegisterRequest {
 		DirectoryId: n.local.Identity.DirectoryId,
 		Boot:        n.local.Boot.Boot, Nonce: n.local.Boot.Nonce, Ancestors: n.local.Boot.Ancestors,
 		Addr: n.Addr(), MetricsAddr: n.MetricsAddr(), Labels: n.config.Labels,
-		NewestLevel: uint32(level.Newest),
+		NewestLevel: uint32(level.Newest), Replaces: n.predecessor().Store,
 	}
 }
 
@@ -192,7 +195,9 @@ func (n *Node) openTransport() error {
 func (n *Node) setPeerAddresses(stores []*metapb.Store) {
 	addresses := make(map[ident.StoreID]string, len(stores))
 	for _, s := range stores {
-		addresses[ident.StoreID(s.Id)] = s.Addr
+		if !s.Replaced { // its address now belongs to its successor
+			addresses[ident.StoreID(s.Id)] = s.Addr
+		}
 	}
 	n.transport.SetStores(addresses)
 }

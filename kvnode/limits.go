@@ -37,6 +37,15 @@ const (
 	preflightTimeout = 2 * time.Second
 )
 
+// For replace.go.
+const (
+	// replaceTimeout covers an election and the reports after it. A start then exits, and the next
+	// one tries the files again.
+	replaceTimeout  = 10 * time.Second
+	replaceInterval = 250 * time.Millisecond
+	rebuiltInterval = 2 * time.Second
+)
+
 // For serve.go.
 const (
 	// maxInflightPerStream bounds what one router may have unanswered here.

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
-	"os"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -33,6 +32,7 @@ import (
 // Node is one storage node. Run it once.
 type Node struct {
 	config    Config
+	dir       dataDir
 	telemetry *telemetry.Server
 	listener  net.Listener
 	server    *grpc.Server
@@ -69,7 +69,7 @@ func New(c Config) (*Node, error) {
 		return nil, err
 	}
 	n := &Node{
-		config: c, admitted: make(chan struct{}), stopping: make(chan struct{}),
+		config: c, dir: dataDir(c.DataDir), admitted: make(chan struct{}), stopping: make(chan struct{}),
 		drainer: newDrainer(), fatal: make(chan error, 1), health: health.NewServer(),
 		reportNow: make(chan struct{}, 1), answered: make(chan struct{}),
 	}
@@ -121,6 +121,8 @@ func (n *Node) Run(ctx context.Context) error {
 	err := n.open(ctx)
 	if err == nil {
 		err = n.serve(ctx)
+	} else if n.pd != nil && isUnusable(err) {
+		err = n.requestReplacement(ctx, err)
 	}
 	if ctx.Err() != nil && errors.Is(err, ctx.Err()) {
 		err = nil // told to stop before it served
@@ -139,10 +141,13 @@ func (n *Node) fail(err error) {
 
 // open recovers the stored state and joins the cluster.
 func (n *Node) open(ctx context.Context) error {
+	if err := n.openPD(); err != nil {
+		return err
+	}
 	if err := n.openEngine(); err != nil {
 		return err
 	}
-	if err := n.openPD(); err != nil {
+	if err := n.checkOwner(); err != nil {
 		return err
 	}
 	isNew := n.local.Identity.Store == 0
@@ -164,8 +169,8 @@ func (n *Node) open(ctx context.Context) error {
 }
 
 func (n *Node) openEngine() error {
-	if err := os.MkdirAll(n.config.DataDir, 0o750); err != nil {
-		return fmt.Errorf("make the data directory: %w", err)
+	if err := n.prepareDir(); err != nil {
+		return err
 	}
 	dir, err := filepath.Abs(n.config.DataDir)
 	if err != nil {
@@ -190,6 +195,7 @@ func (n *Node) serve(ctx context.Context) error {
 	n.startMonitor(ctx)
 	n.listenAndServe()
 	n.loops.Go(func() { n.report(ctx) })
+	n.loops.Go(func() { n.deleteSetAside(ctx) })
 	n.store.Start()
 	n.setPhase("")
 	id := n.local.Identity

@@ -65,7 +65,7 @@ func (c *coordinator) changeStore(ctx context.Context, id ident.StoreID, change 
 	}
 	c.withView(func(v *cluster.View) { v.ApplyStore(store.Store, uint64(store.Revision)) })
 	c.updateSnapshot(time.Now())
-	c.log.Info("store updated by an administrator", "store", id, "state", store.State, "weight", store.Weight, "labels", store.GivenLabels)
+	c.log.Info("store updated", "store", id, "state", store.State, "weight", store.Weight, "labels", store.GivenLabels)
 	c.notifyStreams()
 	return nil
 }

@@ -17,6 +17,8 @@ type Status struct {
 	Leader  ident.PeerID // 0 if it knows none
 	Commit  uint64
 	Applied uint64
+	// LastIndex is that of the last entry in the log.
+	LastIndex uint64
 	// Durable is the applied index that survives a power failure.
 	Durable  uint64
 	LogBytes int
@@ -95,6 +97,7 @@ func (r *Replica) Status() Status {
 		LogBytes: r.log.Bytes(),
 		Conf:     r.conf,
 
+		LastIndex: r.log.Last().Index,
 		ConfInLog: max(r.confInLog, r.conf.Index),
 	}
 	if r.removed {

@@ -21,8 +21,8 @@ import (
 const MaxAncestors = 256
 
 // Remedy says what an operator does about an old copy.
-const Remedy = "start the store on its current data directory; if that is gone, start it on an empty directory and remove the old store, " +
-	"or start this copy once with --copied-raft-log=discard (docs/operations/disasters.md)"
+const Remedy = "start the store on its current data directory; on this copy it is replaced once the other stores have all its data, " +
+	"or rejoins with --copied-raft-log=discard (docs/operations/disasters.md)"
 
 // Claim is what a running store says about itself.
 type Claim struct {

@@ -17,7 +17,7 @@ import (
 // RocksDB's C API returns errors only as text.
 var (
 	// unreadable leaves out failed writes and a lack of descriptors, which say nothing about the stored data.
-	unreadable = regexp.MustCompile(`Corruption|While pread|While reading|While open[a-z ]* read.*(No such file|Input/output error)`)
+	unreadable = regexp.MustCompile(`Corruption|While pread|While reading|(While open[a-z ]* read|while stat).*(No such file|Input/output error)`)
 	tableName  = regexp.MustCompile(`\d+\.sst`)
 )
 

@@ -164,3 +164,20 @@ func tableOf(t *testing.T, e *Engine, family string) string {
 	t.Fatalf("column family %s has no table", family)
 	return ""
 }
+
+// RocksDB goes on reading through its descriptor, but would not open again.
+func TestATableThatIsDeletedUnderARunningStoreCostsOneSpace(t *testing.T) {
+	dir := t.TempDir()
+	e, spaces := filledEngine(t, dir)
+	f := e.spaces[spaces[1]]
+	check(t, os.Remove(tableOf(t, e, name(f.number))))
+	if err := f.CheckFiles(nil, nil); !errors.Is(err, engine.ErrDamaged) {
+		t.Errorf("the check: %v, want ErrDamaged", err)
+	}
+	check(t, e.DropSpace(spaces[1]))
+	check(t, e.removeDamaged())
+	closed(t, e)
+	if got := costAtStart(t, dir, slices.Delete(spaces, 1, 2)); got != costsNothing {
+		t.Errorf("the next start costs %s", got)
+	}
+}

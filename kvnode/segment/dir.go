@@ -114,6 +114,16 @@ func (d *Dir) Clear() error {
 	return d.remove(func(fileName) bool { return true })
 }
 
+// RemoveFiles removes the log of a store that will never run again.
+func RemoveFiles(path string) error {
+	lock, err := lockDir(path)
+	if err != nil {
+		return err
+	}
+	d := &Dir{options: Options{Path: path}, lock: lock}
+	return errors.Join(d.Clear(), d.Close())
+}
+
 func (d *Dir) remove(goes func(fileName) bool) error {
 	names, err := d.list()
 	if err != nil {

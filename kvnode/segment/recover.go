@@ -138,6 +138,9 @@ func (s *source) checkUnpublished(from uint64) error {
 	for number := from; number <= s.span.Newest; number++ {
 		n := fileName{s.boot, s.sequence, number}
 		page, err := os.ReadFile(s.dir.path(n))
+		if errors.Is(err, os.ErrNotExist) {
+			return damaged("%s: it is missing", n)
+		}
 		if err != nil {
 			return err
 		}

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -10,6 +11,9 @@ import (
 	"github.com/miruvor/miruvor/proto/localpb"
 	"github.com/miruvor/miruvor/shard/engine"
 )
+
+// ErrCopiedLog says that a start has found entries which only copied files hold.
+var ErrCopiedLog = errors.New("the Raft log is a copy")
 
 // checkCopiedLogs stops a start that would discard entries which only copied files hold (R31a).
 // A replica that has taken a new ID can never use them, so the administrator decides first.
@@ -29,9 +33,9 @@ func (s *Store) checkCopiedLogs(recovery *segment.Recovery, rows []*localpb.Repl
 			return fmt.Errorf("read the state of shard %d: %w", row.Shard.Id, err)
 		}
 		if log.Last().Index > state.Applied.Index {
-			return fmt.Errorf("the Raft log in %s is a copy (its inode numbers changed) with entries of shard %d that the database lacks: "+
+			return fmt.Errorf("%w (the inode numbers in %s changed) with entries of shard %d that the database lacks: "+
 				"start once with --copied-raft-log=use if the files were copied after this store last ran, "+
-				"or else with --copied-raft-log=discard (docs/operations/disasters.md)", s.config.LogDir, row.Shard.Id)
+				"or else with --copied-raft-log=discard (docs/operations/disasters.md)", ErrCopiedLog, s.config.LogDir, row.Shard.Id)
 		}
 	}
 	return nil

@@ -59,7 +59,7 @@ func (h *replicaHandle) report(nowMs uint64) *pdpb.ReplicaReport {
 		Epoch: h.epoch(), Term: st.Term, Leader: uint64(st.Leader),
 		Applied: st.Applied, Durable: st.Durable, Commit: st.Commit, LogBytes: uint64(st.LogBytes),
 		ConfIndex: st.Conf.Index, ConfPending: st.Changing, ConfInLog: st.ConfInLog,
-		Keys: size.Keys, Bytes: size.Bytes,
+		Keys: size.Keys, Bytes: size.Bytes, LastIndex: st.LastIndex,
 	}
 	if st.Leader == st.Peer {
 		r.ReadsServed, r.WritesServed = h.served.reads.Load(), h.served.writes.Load()

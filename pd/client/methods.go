@@ -42,6 +42,8 @@ var audiences = map[string]Audience{
 	oldreflectionpb.ServerReflection_ServerReflectionInfo_FullMethodName: ForAll,
 
 	pdpb.PD_Register_FullMethodName:     ForProcesses,
+	pdpb.PD_ReplaceStore_FullMethodName: ForProcesses,
+	pdpb.PD_CheckRebuilt_FullMethodName: ForProcesses,
 	pdpb.PD_Heartbeat_FullMethodName:    ForProcesses,
 	pdpb.PD_WatchRoutes_FullMethodName:  ForProcesses,
 	pdpb.PD_AttachRouter_FullMethodName: ForProcesses,

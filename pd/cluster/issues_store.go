@@ -15,6 +15,8 @@ func (v *View) findStores(now time.Time) []Issue {
 	var all []Issue
 	for _, s := range v.sortedStores() {
 		switch {
+		case s.record.Replaced:
+			all = append(all, s.findRebuilding()...)
 		case s.record.State == metapb.StoreState_STORE_STATE_REMOVED:
 		case s.lastReport.IsZero() && !s.joined.IsZero():
 			all = append(all, v.findStarting(s, now)...)
@@ -67,7 +69,10 @@ func (v *View) missing(s *store, now time.Time) Issue {
 			issue.Todo, separator = p.Todo, "; "
 		}
 	}
-	if s.oldCopy != nil {
+	if r := s.replace; r != nil && r.obstacle != nil {
+		issue.What += fmt.Sprintf("; it cannot start (%s), and is not replaced yet because %v", r.cause, r.obstacle)
+		issue.Todo, separator = "keep its files, and keep it and the other stores starting (docs/operations/disasters.md)", "; "
+	} else if s.oldCopy != nil {
 		issue.What += fmt.Sprintf("; its last start was refused because %v", s.oldCopy)
 		issue.Todo, separator = lineage.Remedy, "; "
 	}

@@ -14,7 +14,13 @@ import (
 // Requests that are wrong in other ways pass: the registry refuses them.
 func (v *View) CheckLineage(req *pdpb.RegisterRequest) error {
 	s := v.stores[ident.StoreID(req.Store)]
-	if s == nil || s.record.DirectoryId != req.DirectoryId || s.record.State == metapb.StoreState_STORE_STATE_REMOVED {
+	if s == nil || s.record.DirectoryId != req.DirectoryId {
+		return nil
+	}
+	if s.record.Replaced { // this refusal leads the process to set its files aside (R48)
+		return &lineage.OldCopyError{Detail: &metapb.OldCopy{SeenBoot: s.record.Boot, Cause: "the store has been replaced"}}
+	}
+	if s.record.State == metapb.StoreState_STORE_STATE_REMOVED {
 		return nil
 	}
 	seen := &metapb.BootMark{Boot: s.record.Boot, Nonce: s.record.Nonce, Sequence: s.synced}

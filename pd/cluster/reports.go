@@ -81,6 +81,7 @@ func (v *View) ApplyReport(from Session, report *pdpb.StoreReport, now time.Time
 	s.noteApplyBacklog(report, now)
 	s.lastReport = now
 	s.oldCopy = nil
+	s.replace = nil
 	if report.Stats != nil {
 		s.stats = report.Stats
 		s.synced = max(s.synced, report.Stats.SyncedSequence)

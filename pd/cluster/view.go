@@ -130,6 +130,8 @@ type store struct {
 	synced uint64
 	// oldCopy is why its last registration was refused, nil if it has reported since.
 	oldCopy error
+	// replace is its request to be replaced, nil if it has reported since.
+	replace *replaceRequest
 	// laggedAt is when one of its replicas was last seen far behind.
 	laggedAt time.Time
 }

@@ -146,10 +146,27 @@ func (t *Term) addStore(ctx context.Context, req *pdpb.RegisterRequest) (Store, 
 		return Store{}, refuse("all %d store ids have been used", uint64(ident.MaxStore))
 	}
 	s := described(&metapb.Store{Id: uint64(id), DirectoryId: req.DirectoryId, State: metapb.StoreState_STORE_STATE_UP}, req)
+	if err := t.inherit(ctx, s, ident.StoreID(req.Replaces)); err != nil {
+		return Store{}, err
+	}
 	directory := directoryKey(req.DirectoryId)
 	return t.writeStore(ctx, s,
 		[]clientv3.Cmp{last.unchanged(), absent(directory), absent(storeKey(id))},
 		[]clientv3.Op{last.put(uint64(id)), clientv3.OpPut(directory, encodeNumber(uint64(id)))})
+}
+
+// inherit gives a new store what an administrator had set for the store that it replaces (R48).
+func (t *Term) inherit(ctx context.Context, s *metapb.Store, replaced ident.StoreID) error {
+	if replaced == 0 {
+		return nil
+	}
+	former, err := t.readStore(ctx, replaced)
+	if err != nil || former == nil || !former.Replaced {
+		return err
+	}
+	s.Weight = former.Weight
+	s.GivenLabels = former.GivenLabels
+	return nil
 }
 
 // updateStore writes the record even if it is unchanged. An earlier response was lost in that

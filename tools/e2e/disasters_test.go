@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// The steps are those of "A table file is damaged" in docs/operations/disasters.md.
+// The steps are those of "A file is damaged" in docs/operations/disasters.md.
 func TestEndToEndTheDataAroundADamagedBlockIsSaved(t *testing.T) {
 	t.Parallel()
 	const keys, keysPerBlock, damagedKey = 5000, 256, "k04000"

@@ -62,6 +62,7 @@ func TestEndToEndASnapshotOfARunningStoreIsRefused(t *testing.T) {
 
 	restore()
 	expectText(t, victim.refuses(time.Minute), "old copy", "but that boot has synced")
+	c.awaitReplacement(victim)
 	c.expectNumbered(keys)
 }
 

@@ -1,0 +1,154 @@
+package kvnode
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"math/rand/v2"
+	"os"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/lineage"
+	"github.com/miruvor/miruvor/kvnode/store"
+	"github.com/miruvor/miruvor/pd/client"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/shard/engine"
+)
+
+// A store whose data directory is unusable is replaced by a new store at its address (R48):
+//
+//  1. The start that fails asks the placement driver to remove the store. It records an agreement,
+//     and exits in any case. So each attempt tries the files again, and a passing error needs no one.
+//  2. The next start sets the files aside and joins as a new store, which repair then fills.
+//  3. The new store deletes the files when all shards have their replicas again.
+//
+// If a crash loses the agreement, the next start fails too, at the latest when the placement driver
+// refuses it, and gets the same response.
+
+// isUnusable reports whether a start has failed on the content of the data directory, and not on
+// its settings, permissions, free space or release.
+func isUnusable(err error) bool {
+	if file, ok := errors.AsType[*fs.PathError](err); ok && errors.Is(file, syscall.EIO) && (file.Op == "read" || file.Op == "open") {
+		return true
+	}
+	return errors.Is(err, engine.ErrUnusable) || errors.Is(err, engine.ErrDamaged) || errors.Is(err, engine.ErrNoSpace) ||
+		errors.Is(err, store.ErrCopiedLog) || errors.As(err, new(*lineage.OldCopyError))
+}
+
+// requestReplacement returns the error with which a start on an unusable directory ends.
+func (n *Node) requestReplacement(ctx context.Context, cause error) error {
+	n.setPhase("asking the placement driver to replace this store: " + cause.Error())
+	n.config.Log.Error("the data directory is unusable; asking the placement driver to replace this store", "cause", cause)
+	if err := n.awaitRemoval(ctx, cause); err != nil {
+		return fmt.Errorf("%w; the store was not replaced: %w; it asks again at each start, so keep its files and start the other stores "+
+			"(docs/operations/disasters.md)", cause, err)
+	}
+	if err := n.dir.beginSetAside(); err != nil {
+		return fmt.Errorf("%w; record that the store is replaced: %w", cause, err)
+	}
+	return fmt.Errorf("%w; the other stores have all its data: start it again, and it joins as a new store", cause)
+}
+
+// awaitRemoval returns nil once the placement driver has removed this store.
+func (n *Node) awaitRemoval(ctx context.Context, cause error) error {
+	owner, err := n.dir.owner()
+	if err != nil {
+		return fmt.Errorf("its ID is unknown: %w", err)
+	}
+	if err := n.dir.writeOwner(owner); err != nil {
+		return fmt.Errorf("its disk takes no writes: %w", err)
+	}
+	n.pd.Bind(ident.ClusterID(owner.Cluster))
+	req := &pdpb.ReplaceStoreRequest{Store: owner.Store, DirectoryId: owner.Directory, Addr: n.Addr(), Nonce: rand.Uint64(), Cause: cause.Error()}
+	req.Cause = strings.ToValidUTF8(req.Cause, "?") // RocksDB quotes damaged bytes
+	ctx, cancel := context.WithTimeout(ctx, replaceTimeout)
+	defer cancel()
+	var obstacle error
+	for {
+		resp, err := n.pd.ReplaceStore(ctx, req)
+		switch {
+		case client.Refused(err):
+			return err
+		case err != nil:
+			return cmp.Or(obstacle, err)
+		case resp.Obstacle == "":
+			return nil
+		}
+		obstacle = errors.New(resp.Obstacle)
+		select {
+		case <-ctx.Done():
+			return obstacle
+		case <-time.After(replaceInterval):
+		}
+	}
+}
+
+// predecessor returns the store whose files are set aside here, zero if there is none.
+func (n *Node) predecessor() dirOwner {
+	owner, _ := n.dir.setAside().owner() // files of an unknown store are left to the administrator
+	return owner
+}
+
+// deleteSetAside deletes the files of the replaced store once no shard can need them.
+func (n *Node) deleteSetAside(ctx context.Context) {
+	former := n.predecessor()
+	if former.Cluster != n.local.Identity.Cluster {
+		return
+	}
+	for {
+		resp, err := n.pd.CheckRebuilt(ctx, &pdpb.CheckRebuiltRequest{Store: former.Store})
+		if err == nil && resp.Rebuilt {
+			break
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(rebuiltInterval):
+		}
+	}
+	if err := n.dir.setAside().delete(); err != nil {
+		n.config.Log.Warn("cannot delete the files of the replaced store; delete them by hand", "cause", err)
+		return
+	}
+	n.config.Log.Info("all replicas are rebuilt; deleted the files of the replaced store", "replaced", former.Store)
+}
+
+// prepareDir completes a replacement before the engine is opened.
+func (n *Node) prepareDir() error {
+	if err := os.MkdirAll(n.config.DataDir, 0o750); err != nil {
+		return fmt.Errorf("make the data directory: %w", err)
+	}
+	if n.dir.settingAside() {
+		logDir := func(o dirOwner) string {
+			return n.config.raftLogDir(false, ident.ClusterID(o.Cluster), ident.StoreID(o.Store))
+		}
+		if err := n.dir.completeSetAside(logDir); err != nil {
+			return fmt.Errorf("set the files of the replaced store aside: %w; check the disk, or start on an empty data directory", err)
+		}
+		n.config.Log.Warn("joining as a new store; the old files are kept until all replicas are rebuilt",
+			"replaced", n.predecessor().Store, "files", string(n.dir.setAside()))
+	}
+	return n.dir.forgetOwnerIfEmptied()
+}
+
+// checkOwner keeps the copy of the store's identity, and fails if the database has lost the original.
+func (n *Node) checkOwner() error {
+	id := n.local.Identity
+	owner := dirOwner{Cluster: id.Cluster, Store: id.Store, Directory: id.DirectoryId}
+	recorded, _ := n.dir.owner() // a damaged copy is written again
+	if owner.Store == 0 && recorded.Store != 0 {
+		return fmt.Errorf("%w: it has lost the records of store %d", engine.ErrUnusable, recorded.Store)
+	}
+	if owner.Store == 0 || owner == recorded {
+		return nil
+	}
+	if err := n.dir.writeOwner(owner); err != nil {
+		n.config.Log.Warn("cannot record the store's ID beside its database; check the disk", "cause", err)
+	}
+	return nil
+}

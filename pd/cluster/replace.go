@@ -1,0 +1,185 @@
+package cluster
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/metapb"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// Replacements decides whether a store with an unusable data directory may be removed, so that its
+// process can join as a new store (R48).
+//
+// A removal is final, and the directory may be all that is left of a write: an administrator could
+// still repair it, or mount the right one. So each of its shards must first be safe without it.
+// A leader that a majority follows after the store has stopped has in its log all that the store
+// may have acknowledged. Logs can be lost, so that majority must also have applied and synced it.
+type Replacements struct{ view *View }
+
+// ReplacementsIn returns the replacements of a view.
+func ReplacementsIn(v *View) Replacements { return Replacements{v} }
+
+// replaceRequest is the request of one process, which runs no replica.
+type replaceRequest struct {
+	nonce    uint64
+	cause    string
+	since    time.Time
+	obstacle error
+	// logEnds are fixed when they are first seen, or a busy shard would never reach them.
+	logEnds map[ident.ShardID]logEnd
+}
+
+// logEnd is the last index that a leader has reported.
+type logEnd struct {
+	leaderTerm
+	index uint64
+}
+
+// CheckCaller refuses a request that waiting cannot help.
+func (r Replacements) CheckCaller(req *pdpb.ReplaceStoreRequest) error {
+	s := r.view.stores[ident.StoreID(req.Store)]
+	switch {
+	case s == nil || s.record.DirectoryId != req.DirectoryId:
+		return fmt.Errorf("no store %d is registered with this data directory", req.Store)
+	case s.record.Addr != req.Addr: // a stray copy must not end the original while that restarts
+		return fmt.Errorf("store %d last ran at %s, not at %s", req.Store, s.record.Addr, req.Addr)
+	case !s.record.Replaced && s.record.State != metapb.StoreState_STORE_STATE_UP:
+		return fmt.Errorf("an administrator has drained or removed store %d", req.Store)
+	}
+	return nil
+}
+
+// Obstacle says why the store is still needed, and notes that for health. The request has passed CheckCaller.
+func (r Replacements) Obstacle(req *pdpb.ReplaceStoreRequest, now time.Time) error {
+	s := r.view.stores[ident.StoreID(req.Store)]
+	if s.record.Replaced {
+		return nil
+	}
+	if !s.absent && r.view.connected(s, now) {
+		return fmt.Errorf("store %d is still connected", req.Store)
+	}
+	if s.replace == nil || s.replace.nonce != req.Nonce {
+		s.replace = &replaceRequest{nonce: req.Nonce, cause: req.Cause, since: now, logEnds: map[ident.ShardID]logEnd{}}
+	}
+	s.replace.obstacle = r.checkShards(s, now)
+	return s.replace.obstacle
+}
+
+// checkShards returns the first obstacle. It visits all shards, to fix their log ends at once.
+func (r Replacements) checkShards(s *store, now time.Time) (first error) {
+	if why := r.view.unsettled(now); why != "" {
+		return errors.New(why)
+	}
+	for _, sh := range r.view.sortedShards() {
+		if sh.record.Generation == 0 || !involves(sh, s.id()) {
+			continue
+		}
+		if err := r.checkShard(sh, s, now); err != nil && first == nil {
+			first = fmt.Errorf("shard %v %w", sh.id(), err)
+		}
+	}
+	return first
+}
+
+func involves(sh *shard, id ident.StoreID) bool {
+	return sh.mayHost(id) || peerOn(sh.leaderView.peers, id) != nil
+}
+
+func (r Replacements) checkShard(sh *shard, s *store, now time.Time) error {
+	leader := r.leaderOf(sh, now)
+	switch {
+	case leader == nil:
+		return errors.New("has no leader on another store")
+	case leader.ConfPending || joint(leader.Peers):
+		return errors.New("is changing its members")
+	case leader.LastIndex == 0:
+		return errors.New("has a leader of an earlier release")
+	}
+	voters := votersOf(leader.Peers)
+	for _, p := range voters {
+		if other := r.view.stores[ident.StoreID(p.Store)]; other != nil && other.record.Replaced {
+			return fmt.Errorf("has not yet rebuilt the replica of store %d", p.Store)
+		}
+	}
+	good := r.goodVoters(leader, now)
+	if 2*len(good) <= len(voters) {
+		return fmt.Errorf("has only %d of its %d voters running and undamaged", len(good), len(voters))
+	}
+	if 2*r.countComplete(sh, s.replace, leader, good) <= len(voters) {
+		return errors.New("has yet to confirm that the other stores have synced all its writes")
+	}
+	return nil
+}
+
+// leaderOf returns the report of the shard's leader, nil if it has none.
+func (r Replacements) leaderOf(sh *shard, now time.Time) *pdpb.ReplicaReport {
+	s := r.view.stores[sh.leaderView.leader.Store()]
+	if sh.sealing() || !r.view.led(sh, now) || s.absent || sh.leaderView.leaderTerm.generation != sh.record.Generation {
+		return nil
+	}
+	return s.replicas[sh.id()]
+}
+
+// goodVoters returns the stores whose undamaged voters follow the leader, its own included.
+func (r Replacements) goodVoters(leader *pdpb.ReplicaReport, now time.Time) (good []*store) {
+	for _, p := range votersOf(leader.Peers) {
+		s := r.view.stores[ident.StoreID(p.Store)]
+		if !r.view.connected(s, now) || s.absent || !s.hasFullReport {
+			continue
+		}
+		replica := s.replicas[ident.ShardID(leader.Shard)]
+		follows := replica.GetPeer() == p.Id && replica.Term == leader.Term && replica.Leader == leader.Peer
+		if follows && replica.State == pdpb.ReplicaState_REPLICA_STATE_RUNNING && replica.Suspended == "" {
+			good = append(good, s)
+		}
+	}
+	return good
+}
+
+// countComplete counts the stores that have all of the leader's log from before the request.
+func (r Replacements) countComplete(sh *shard, req *replaceRequest, leader *pdpb.ReplicaReport, stores []*store) (complete int) {
+	// A report that arrives just after the request may have been made before it.
+	fresh := func(s *store) bool { return s.lastReport.Sub(req.since) >= unresponsiveAfter }
+	if !fresh(r.view.stores[sh.leaderView.leader.Store()]) {
+		return 0
+	}
+	if req.logEnds[sh.id()].leaderTerm != sh.leaderView.leaderTerm {
+		req.logEnds[sh.id()] = logEnd{sh.leaderView.leaderTerm, leader.LastIndex}
+	}
+	for _, s := range stores {
+		held := s.replicas[sh.id()].Durable
+		if r.view.settings.GetDurability().GetWalSync() == metapb.WalSync_WAL_SYNC_NEVER {
+			held = s.replicas[sh.id()].Applied
+		}
+		if fresh(s) && held >= req.logEnds[sh.id()].index {
+			complete++
+		}
+	}
+	return complete
+}
+
+// Rebuilt reports whether no shard counts on a replaced store any more, and all have their
+// voters. It asks that of every shard, because no record says which ones the store had.
+func (r Replacements) Rebuilt(id ident.StoreID, now time.Time) bool {
+	wanted := min(r.view.targetVoters(), len(r.view.StoreIDs()))
+	return r.view.unsettled(now) == "" && !slices.ContainsFunc(r.view.sortedShards(), func(sh *shard) bool {
+		leader := r.leaderOf(sh, now)
+		if leader == nil || involves(sh, id) {
+			return true
+		}
+		return len(r.goodVoters(leader, now)) < wanted
+	})
+}
+
+// findRebuilding reports a replaced store for as long as shards count on it.
+func (s *store) findRebuilding() []Issue {
+	if len(s.hosts) == 0 {
+		return nil
+	}
+	return []Issue{issuef("store %v at %s had an unusable data directory, and is replaced by a new store there (replicas left to rebuild: %d); "+
+		"if that lacks disk space, move set-aside/ out of its data directory", s.id(), s.record.Addr, len(s.hosts))}
+}

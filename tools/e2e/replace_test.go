@@ -1,0 +1,49 @@
+package e2e
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+)
+
+func TestEndToEndAStoreThatCannotOpenIsReplacedOnceThatIsSafe(t *testing.T) {
+	t.Parallel()
+	const keys = 100
+	c := startCluster(t, 3, 2, fewReplicas)
+	other, victim := c.stores[1], c.stores[2]
+	for _, id := range []string{"1", "2", "3"} {
+		c.ctl("store", "label", id, "zone=of-store-"+id)
+	}
+	c.loadNumbered(keys)
+	other.kill()
+	victim.kill()
+	if err := os.Remove(filepath.Join(victim.dataDir, "db", "CURRENT")); err != nil {
+		t.Fatal(err)
+	}
+	expectText(t, victim.refuses(time.Minute), "no CURRENT file", "the store was not replaced", "shard 1")
+	c.healthNames("is not replaced yet because shard 1")
+
+	other.start()
+	c.awaitReplacement(victim)
+	expectText(t, c.ctl("store", "get", "4"), "of-store-3")
+	other.kill()
+	c.expectNumbered(keys)
+}
+
+// awaitReplacement restarts a store as a supervisor does, until a new one has all its replicas.
+func (c *cluster) awaitReplacement(p *process) {
+	c.t.Helper()
+	eventually(c.t, 2*time.Minute, "the placement driver to agree", func() error {
+		return lacksText(p.refuses(time.Minute), "it joins as a new store")
+	})
+	p.start()
+	c.awaitHealthy()
+	eventually(c.t, time.Minute, "the old files to be deleted", func() error {
+		if left, _ := filepath.Glob(filepath.Join(p.dataDir, "set-aside*")); len(left) > 0 {
+			return errors.New(left[0] + " exists")
+		}
+		return nil
+	})
+}
