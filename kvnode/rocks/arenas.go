@@ -20,5 +20,21 @@ __attribute__((constructor)) static void limitArenas(void) {
 	mallopt(M_ARENA_MAX, 8);
 #endif
 }
+
+static void trimArenas(void) {
+#ifdef __GLIBC__
+	malloc_trim(0);
+#endif
+}
 */
 import "C"
+
+import "time"
+
+// trimArenasEvery keeps the page faults rare that follow each trim.
+const trimArenasEvery = 30 * time.Second
+
+// trimArenas returns free pages to the kernel. By itself glibc shrinks an arena only from its end. Cached
+// blocks and memtables move between the arenas with the threads that allocate them, so each arena would
+// stay as large as it ever was, and together they would grow for hours.
+func trimArenas() { C.trimArenas() }

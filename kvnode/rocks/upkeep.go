@@ -16,6 +16,7 @@ func (e *Engine) startUpkeep() {
 	e.every(recordManifestEvery, e.recordManifest)
 	e.every(keepFor, e.expireKept)
 	e.every(stallCheckEvery, e.endIdleStall)
+	e.every(trimArenasEvery, trimArenas)
 }
 
 // every runs step now and then periodically, until the engine closes.
