@@ -3,6 +3,7 @@ package store
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"sync/atomic"
 
@@ -109,6 +110,16 @@ type progress struct {
 
 // applying returns the replica whose machine is in Apply.
 func (p *progress) applying() *replicaHandle { return p.jobs[len(p.states)].replica }
+
+// runsOf returns the bounds of a replica's runs in the batch, where they are adjacent.
+func (p *progress) runsOf(h *replicaHandle) (first, end int) {
+	first = slices.IndexFunc(p.jobs, func(j job) bool { return j.replica == h })
+	end = first + 1
+	for end < p.open && p.jobs[end].replica == h {
+		end++
+	}
+	return first, end
+}
 
 // execute does jobs in their order, or abandons them after a fault.
 func (a *applier) execute(jobs []job) {
@@ -222,7 +233,13 @@ func (a *applier) fillBatch(p *progress) error {
 		h, run := p.applying(), &p.jobs[len(p.states)].run.Run
 		run.Flusher, run.Cache = a, a.cache
 		run.Pauser, run.PauseBytes = a, pauseBatches*a.batchBytes
-		if err := h.machine.Apply(run); err != nil {
+		err := h.machine.Apply(run)
+		if errors.Is(err, engine.ErrDamaged) {
+			a.failReplica(h, "apply", err)
+			a.dropRuns(p, h)
+			continue
+		}
+		if err != nil {
 			return err
 		}
 		p.states = append(p.states, h.machine.State())

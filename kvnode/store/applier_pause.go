@@ -72,12 +72,7 @@ func (p *pauses) shareCore() {
 // isolate leaves in p only those runs of the batch that belong to the replica which is applying. It
 // returns false after a fault.
 func (a *applier) isolate(p *progress) bool {
-	h := p.applying()
-	first := slices.IndexFunc(p.jobs, func(j job) bool { return j.replica == h })
-	end := first + 1
-	for end < p.open && p.jobs[end].replica == h {
-		end++
-	}
+	first, end := p.runsOf(p.applying())
 	if end < len(p.jobs) {
 		a.postpone(p.jobs[end:])
 		p.jobs, p.open = p.jobs[:end], end

@@ -32,6 +32,9 @@ const (
 func (w *worker) queueJob(j job) {
 	h, f := j.replica, &w.applyQueue
 	switch {
+	case h.isFrozen() && !j.isTask():
+		j.run.Abandon()
+		return
 	case h.queueState == notQueued && h.mayDefer(&j):
 		h.unapplied = append(h.unapplied, j)
 		h.queueState = inDeferred

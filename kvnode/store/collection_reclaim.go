@@ -65,8 +65,7 @@ type findGarbage struct {
 func (j findGarbage) execute(a *applier) bool {
 	found := &garbageFound{replica: j.replica}
 	if err := found.read(j.replica.machine.View(), j.from); err != nil {
-		a.store.fault("read the garbage of collections", err)
-		return false
+		return a.failReplica(j.replica, "read the garbage of collections", err)
 	}
 	a.worker.inbox.post(found)
 	return true

@@ -167,8 +167,7 @@ type findExpired struct {
 func (j findExpired) execute(a *applier) bool {
 	c, err := j.replica.machine.Due(j.now)
 	if err != nil {
-		a.store.fault("read the index of expiries", err)
-		return false
+		return a.failReplica(j.replica, "read the index of expiries", err)
 	}
 	j.replica.nextDue.Store(j.replica.machine.NextDue())
 	a.worker.inbox.post(&expiredFound{j.replica, c})

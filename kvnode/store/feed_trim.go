@@ -140,8 +140,7 @@ type planTrim struct {
 func (j planTrim) execute(a *applier) bool {
 	plan, err := j.replica.machine.PlanTrim(j.beforeMs, j.keepBytes)
 	if err != nil {
-		a.store.fault("read the history of changes", err)
-		return false
+		return a.failReplica(j.replica, "read the history of changes", err)
 	}
 	a.worker.inbox.post(trimPlanned{j.replica, plan})
 	return true

@@ -29,6 +29,7 @@ type replicaHandle struct {
 	// Owned by the worker.
 	raft         *shard.Replica
 	spill        *replicaSpill // nil without Config.SpillDir
+	repair       *repair       // nil unless it is suspended
 	permitted    bool
 	quiescence   quiescence
 	rejoinReason string // why it has a new ID; empty once it has rejoined
@@ -45,6 +46,8 @@ type replicaHandle struct {
 	eligibility  replicaEligibility
 	reaping      bool // a removal of expired records is in progress
 	raising      bool // a RaiseLevel command is proposed
+	// snapshotPauses has the stores to which the last snapshot has failed.
+	snapshotPauses map[ident.StoreID]backoff
 	// peersConf is the index of the configuration that worker.peerStores covers.
 	peersConf uint64
 	// cut is nil unless it takes part in one. cutRestMs is when the next may begin, in the store's Elapsed.
@@ -75,10 +78,16 @@ type replicaHandle struct {
 type replicaStatus struct {
 	shard.Status
 	rejoinReason string
+	suspension   suspension // zero unless it is suspended
+	frozen       bool
 }
 
 func (h *replicaHandle) publishStatus() {
-	h.status.Store(&replicaStatus{h.raft.Status(), h.rejoinReason})
+	status := &replicaStatus{Status: h.raft.Status(), rejoinReason: h.rejoinReason, frozen: h.isFrozen()}
+	if h.suspended() {
+		status.suspension = h.repair.suspension
+	}
+	h.status.Store(status)
 }
 
 // vote is the record of a vote of the replica.

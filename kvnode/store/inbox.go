@@ -29,6 +29,7 @@ import (
 //	readers       expiryAwaited, leaseExpired, versionRead
 //	proposals     expiryCommitted, heldWriteEnded, preparesEnded, raiseEnded, reaped, reclaimed,
 //	              recordingSet, trimEnded, writeLocked
+//	repairs       copySettled, damageFound, machineStopped, runsDropped
 //	reply budget  writeHasRoom
 //	snapshots     snapshotObsolete, snapshotSent, snapshotStaged
 type event interface{ handle(w *worker) }

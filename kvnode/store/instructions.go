@@ -44,6 +44,8 @@ func (s *Store) Execute(instr *pdpb.Order) {
 		s.create(l, instr.Shard)
 	case *pdpb.Order_Change, *pdpb.Order_RaiseFence, *pdpb.Order_Transfer, *pdpb.Order_Admit, *pdpb.Order_Mark, *pdpb.Order_EndShard:
 		s.workerOf(id).inbox.post(instruction{instr})
+	case *pdpb.Order_Suspend:
+		s.workerOf(id).inbox.post(instruction{instr})
 	case *pdpb.Order_PrepareSplit:
 		s.prepare(l, instr.Shard)
 	case *pdpb.Order_CopyParent:
@@ -87,6 +89,8 @@ func (w *worker) execute(h *replicaHandle, instr *pdpb.Order) error {
 		return w.splits.propose(h, command.Mark, instr.Shard, step.Mark.GetConfIndex())
 	case *pdpb.Order_EndShard:
 		return w.splits.propose(h, command.EndShard, instr.Shard, step.EndShard.GetConfIndex())
+	case *pdpb.Order_Suspend:
+		w.repairs.obey(h, step.Suspend)
 	case *pdpb.Order_Admit:
 		h.raft.Join(ident.PeerID(step.Admit.Peer))
 	case *pdpb.Order_Transfer:

@@ -116,6 +116,9 @@ type phaseReached struct {
 }
 
 func (e phaseReached) handle(w *worker) {
+	if e.phase == phaseAbsent {
+		delete(w.repairs.byShard, e.shard)
+	}
 	w.store.update(e.shard, func(l *lifecycle) {
 		l.reported = e.reported
 		w.store.setRequest(l, nil)

@@ -232,6 +232,9 @@ func (a *applier) commitCreation(f *creation, space engine.Space) error {
 	if f.damage == nil {
 		dropDamage(b, f.identity().Shard)
 	}
+	if f.former != 0 {
+		dropSuspension(b, f.identity().Shard)
+	}
 	f.catalogue.Space = uint32(space)
 	putReplica(b, f.catalogue)
 	return a.store.config.Engine.Commit(b, true)
@@ -294,6 +297,7 @@ func (w *worker) addReplica(h *replicaHandle) {
 	w.store.NoteClusterLevel(h.level.load())
 	h.locks = h.machine.Txns()
 	w.attachSpill(h)
+	w.repairs.attach(h)
 	w.replicas[h.shard] = h
 	at, _ := slices.BinarySearchFunc(w.byShard, h.shard, func(h *replicaHandle, id ident.ShardID) int {
 		return cmp.Compare(h.shard, id)

@@ -138,6 +138,7 @@ func (a *applier) deleteRow(id ident.ShardID) error {
 	defer b.Release()
 	dropReplica(b, id)
 	dropDamage(b, id)
+	dropSuspension(b, id)
 	return a.store.config.Engine.Commit(b, true)
 }
 

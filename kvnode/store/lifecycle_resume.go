@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -42,6 +43,9 @@ func (s *Store) resume() error {
 	kept, err := s.readRecords()
 	if err != nil {
 		return err
+	}
+	if err := resumeSuspensions(s); err != nil {
+		return fmt.Errorf("read the suspensions: %w", err)
 	}
 	var renamed []*localpb.Replica
 	for _, row := range rows {
@@ -119,7 +123,7 @@ func (s *Store) resumeRow(row *localpb.Replica, recovery *segment.Recovery, k re
 func (s *Store) resumeUnstarted(row *localpb.Replica, p phase, k replicaRecords) (renamed bool) {
 	id := ident.ShardID(row.Shard.Id)
 	if s.config.Suspect != nil {
-		s.noteDamage(k, id)
+		s.notePossibleLoss(k, id)
 		row.Peer = uint64(s.newReplicaID())
 	}
 	s.replicas[id] = &lifecycle{shard: id, phase: p, reported: reported{reserved: row}}
@@ -131,7 +135,7 @@ func (s *Store) resumeUnstarted(row *localpb.Replica, p phase, k replicaRecords)
 func (s *Store) resumeSealed(row *localpb.Replica, k replicaRecords) (renamed bool, err error) {
 	id := ident.ShardID(row.Shard.Id)
 	if s.config.Suspect != nil {
-		s.noteDamage(k, id)
+		s.notePossibleLoss(k, id)
 		row.Peer = uint64(s.newReplicaID())
 		renamed = true
 	}
@@ -145,18 +149,20 @@ func (s *Store) resumeSealed(row *localpb.Replica, k replicaRecords) (renamed bo
 
 // resumeReplica restarts a replica, with a new ID if its log is lost.
 func (s *Store) resumeReplica(row *localpb.Replica, recovery *segment.Recovery, k replicaRecords, view engine.View) (*replicaHandle, error) {
-	state, conf, err := fsm.Load(view)
+	resumed, err := s.workerOf(ident.ShardID(row.Shard.Id)).repairs.resumeState(row, view, k)
 	if err != nil {
 		return nil, err
 	}
+	state, conf := resumed.State, resumed.conf
 	log, lost := s.restoreLog(ident.PeerID(row.Peer), recovery, state, conf)
+	lost = cmp.Or(resumed.unreadable, lost)
 	removed := conf.Left(ident.PeerID(row.Peer))
 	switch {
 	case lost != nil && removed:
 		// It can no longer vote, and waits to be discarded.
 		log = raftlog.New(ident.ShardID(row.Shard.Id), state.Generation, ident.PeerID(row.Peer), state.Applied, conf.ConfState, termFloor(state.Generation))
 	case lost != nil:
-		s.noteDamage(k, ident.ShardID(row.Shard.Id))
+		s.notePossibleLoss(k, ident.ShardID(row.Shard.Id))
 		former := ident.PeerID(row.Peer)
 		row.Peer = uint64(s.newReplicaID())
 		log = raftlog.New(ident.ShardID(row.Shard.Id), state.Generation, ident.PeerID(row.Peer), state.Applied, conf.ConfState, termFloor(state.Generation))

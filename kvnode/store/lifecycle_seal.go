@@ -104,7 +104,11 @@ func (w *worker) retire(h *replicaHandle, why *kvpb.ErrorDetail) {
 	h.endReads()
 	h.raft.Spilling().Clear()
 	w.byShard = without(w.byShard, h)
-	w.store.update(h.shard, func(l *lifecycle) { l.running = nil })
+	w.store.update(h.shard, func(l *lifecycle) {
+		if l.running == h { // or else its successor runs
+			l.running = nil
+		}
+	})
 	w.out.Drop(h.raft)
 	w.out.Reads = slices.DeleteFunc(w.out.Reads, func(q *shard.Read) bool {
 		r := q.Owner.(*Request)

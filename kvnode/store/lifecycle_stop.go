@@ -1,6 +1,7 @@
 package store
 
 import (
+	"errors"
 	"fmt"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -76,7 +77,7 @@ func (s *Store) handleFinished() {
 // ID no quorum depends on yet, and one with an unfinished snapshot install, whose log does not
 // fit its state.
 func (s *Store) saveTail(b engine.Batch, h *replicaHandle, room int) int {
-	if h.rejoinReason != "" || h.raft.Switching() {
+	if h.rejoinReason != "" || h.raft.Switching() || h.isRestarting() {
 		return 0
 	}
 	id, state := h.raft.Identity(), h.machine.State()
@@ -147,6 +148,9 @@ func (s *Store) addTails(recovery *segment.Recovery, rows []*localpb.Replica) er
 			continue
 		}
 		state, err := s.loadState(engine.Space(row.Space))
+		if errors.Is(err, engine.ErrDamaged) {
+			continue // it takes a new ID
+		}
 		if err != nil {
 			return fmt.Errorf("read the state of shard %d: %w", row.Shard.Id, err)
 		}

@@ -312,3 +312,15 @@ const (
 	spillLimitPerShardByte = 2
 	minSpillLimitBytes     = 64 << 20
 )
+
+// Repairs.
+const (
+	// rebuildRequestTicks is how long a frozen replica asks for a snapshot before it goes on with its old copy.
+	rebuildRequestTicks = 40
+	// maxRepairPauseTicks bounds the pause between two such attempts, and between two tries to transfer its leadership.
+	maxRepairPauseTicks = 200
+	// minFrozenEntries is how far a frozen replica's log may be ahead of its state, whatever the size of the entries.
+	minFrozenEntries = 8
+	// maxSnapshotPauseTicks bounds the pause after a failed snapshot, unless the failed transfer itself took longer.
+	maxSnapshotPauseTicks = 100
+)

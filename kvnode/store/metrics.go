@@ -23,10 +23,11 @@ type metrics struct {
 	sentBytes         prometheus.Counter
 	receivedBytes     prometheus.Counter
 
-	splits splitMetrics
-	feed   feedMetrics
-	pins   pinMetrics
-	txns   txnMetrics
+	splits  splitMetrics
+	feed    feedMetrics
+	pins    pinMetrics
+	txns    txnMetrics
+	repairs repairMetrics
 
 	collections collectionMetrics
 }
@@ -48,6 +49,19 @@ func newFeedMetrics(r prometheus.Registerer, waiting func() float64) feedMetrics
 		gone:      f.NewCounter(prometheus.CounterOpts(named("feed_history_gone_total", "Pages of changes refused with HISTORY_GONE."))),
 		recording: f.NewGauge(prometheus.GaugeOpts(named("feed_recording_replicas", "Replicas that record their changes for watches."))),
 		bytes:     f.NewGauge(prometheus.GaugeOpts(named("feed_bytes", "Bytes of recorded changes in all replicas."))),
+	}
+}
+
+// repairMetrics count the replicas whose copies were damaged or differed.
+type repairMetrics struct{ suspended, rebuilt prometheus.Counter }
+
+func newRepairMetrics(r prometheus.Registerer) repairMetrics {
+	counter := func(name, help string) prometheus.Counter {
+		return promauto.With(r).NewCounter(prometheus.CounterOpts{Namespace: "miruvor", Subsystem: "store", Name: name, Help: help})
+	}
+	return repairMetrics{
+		suspended: counter("replicas_suspended_total", "Replicas that were suspended because their data was damaged or differed from the other copies."),
+		rebuilt:   counter("replicas_rebuilt_total", "Suspended replicas whose data was replaced by a good copy."),
 	}
 }
 

@@ -163,6 +163,8 @@ func (t takePin) execute(a *applier) bool {
 	defer a.worker.inbox.post(taken)
 	state, history := h.machine.State(), h.machine.History()
 	switch {
+	case h.machine.Stopped() != nil:
+		taken.err = h.machine.Stopped()
 	case h.machine.Configuration().End != nil: // its children may have newer values
 		taken.err = errEnded
 	case h.machine.Txns().Locked(): // another shard may have committed its transaction

@@ -145,10 +145,11 @@ func (w *worker) tickOne(h *replicaHandle) bool {
 		return true
 	}
 	if !w.logs.stuck {
-		if !h.touched && h.raft.IdleTicks() >= w.store.config.QuiesceAfter && w.quiesceLeader(h) {
+		if !h.touched && !h.suspended() && h.raft.IdleTicks() >= w.store.config.QuiesceAfter && w.quiesceLeader(h) {
 			return false
 		}
 		w.eligibility.tickReplica(h)
+		w.repairs.tick(h)
 		h.raft.Tick()
 		w.requestJoin(h)
 		w.reap(h)
@@ -210,7 +211,7 @@ func (w *worker) quiesceFollower(h *replicaHandle, m *transport.Envelope) {
 	rest := shard.QuiescedState{Term: m.Message.Term, Index: m.Message.Index, Dead: m.Dead}
 	switch {
 	case w.store.config.QuiesceAfter < 0, h.rejoinReason != "", len(h.unapplied) > 0, h.touched, m.Message.Commit != m.Message.Index,
-		!w.isLive(m.From.Store()):
+		h.suspended(), !w.isLive(m.From.Store()):
 		return
 	}
 	if h.raft.MayQuiesce(m.Generation, m.From, m.To, &rest) {

@@ -2,10 +2,12 @@ package store
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/collection"
+	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/keys"
 	"github.com/miruvor/miruvor/shard/write"
 )
@@ -203,8 +205,16 @@ func (r *Request) describe(record *keys.Record, response *kvpb.GetResponse) {
 	}
 }
 
-// readFault is the response when the engine cannot read: the data may be damaged.
+// readFault is the response when the engine cannot read. If the data is damaged, the replica is suspended, and the
+// router tries again at its successor.
 func readFault(r *Request, err error) *kvpb.ErrorDetail {
+	r.store.noteDamage(r.shard(), err)
+	if errors.Is(err, engine.ErrDamaged) && r.pin != nil {
+		return r.store.cutLost(r.shard(), "store %v cannot read shard %v as it was at the cut: %v", r.store.config.Store, r.shard(), err)
+	}
+	if errors.Is(err, engine.ErrDamaged) && r.replica != nil && len(r.replica.status.Load().Conf.Voters) > 1 {
+		return r.replica.suspendedRefusal(err.Error())
+	}
 	return &kvpb.ErrorDetail{
 		Kind: kvpb.Kind_KIND_FAULT, Reason: kvpb.Reason_REASON_FAULT, Shard: uint64(r.shard()), Store: uint64(r.store.config.Store),
 		Message: fmt.Sprintf("store %v cannot read shard %v: %v; check its disk and log", r.store.config.Store, r.shard(), err),

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/localpb"
@@ -60,6 +61,8 @@ func (h *replicaHandle) report(nowMs uint64) *pdpb.ReplicaReport {
 		Applied: st.Applied, Durable: st.Durable, Commit: st.Commit, LogBytes: uint64(st.LogBytes),
 		ConfIndex: st.Conf.Index, ConfPending: st.Changing, ConfInLog: st.ConfInLog,
 		Keys: size.Keys, Bytes: size.Bytes, LastIndex: st.LastIndex,
+		Copy: uint32(h.view.Space()), Suspended: strings.ToValidUTF8(st.suspension.reason, "?"),
+		Rebuilding: st.suspension.rebuild, Differs: st.suspension.differs,
 	}
 	if st.Leader == st.Peer {
 		r.ReadsServed, r.WritesServed = h.served.reads.Load(), h.served.writes.Load()

@@ -47,7 +47,7 @@ type workerScans struct{ feature }
 // Otherwise the request is a page of its target, whose refusal tells the router where to go.
 func (ws *workerScans) beginMergedPage(h *replicaHandle, r *Request) bool {
 	ask := r.Call.GetScanPage()
-	if !validOthers(ask.GetOthers(), h.shard) || !h.raft.Leads() && !ws.isFresh(h, ask.Stale) {
+	if !validOthers(ask.GetOthers(), h.shard) || h.suspended() || !h.raft.Leads() && !ws.isFresh(h, ask.Stale) {
 		return false
 	}
 	s, others := ws.store, ask.Others
@@ -112,7 +112,7 @@ func (ws *workerScans) admitShards(r *Request) {
 		h := ws.worker.replicas[one.shard]
 		one.replica = h
 		switch {
-		case h == nil, ws.worker.logs.stuck, h.row.Generation != one.generation, h.row.Version != one.version:
+		case h == nil, h.suspended(), ws.worker.logs.stuck, h.row.Generation != one.generation, h.row.Version != one.version:
 		case ws.isFresh(h, ask.Stale):
 			at := h.time.Load()
 			one.retainView(ask, readTime{shard: at, leader: at})

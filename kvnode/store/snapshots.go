@@ -41,8 +41,16 @@ func (w *worker) sendSnapshot(m *shard.Message) {
 }
 
 func (w *worker) startSnapshot(h *replicaHandle, header snapshot.Header) {
+	if pause := h.snapshotPauses[header.To.Store()]; !pause.isOver(w.ticks) || !h.maySendSnapshot() {
+		h.raft.SnapshotSent(header.To, false)
+		return
+	}
 	j := &snapshot.Job{Header: header, View: h.view}
-	j.Done = func(err error) { w.inbox.post(&snapshotSent{h, j, err}) }
+	sent := &snapshotSent{replica: h, job: j, space: h.view.Space(), beganTick: w.ticks}
+	j.Done = func(err error) {
+		sent.err = err
+		w.inbox.post(sent)
+	}
 	if !w.store.beginSending(h, j) {
 		return // Raft learns the outcome of the one in transit
 	}
@@ -72,9 +80,11 @@ func (s *Store) beginSending(h *replicaHandle, j *snapshot.Job) bool {
 
 // snapshotSent reports the outcome of an outgoing snapshot.
 type snapshotSent struct {
-	replica *replicaHandle
-	job     *snapshot.Job
-	err     error
+	replica   *replicaHandle
+	job       *snapshot.Job
+	space     engine.Space
+	beganTick uint64
+	err       error
 }
 
 func (e *snapshotSent) handle(w *worker) {
@@ -86,6 +96,25 @@ func (e *snapshotSent) handle(w *worker) {
 		e.replica.raft.SnapshotSent(e.job.To, e.err == nil)
 		w.touch(e.replica)
 	}
+	w.store.noteDamagedSpace(e.space, e.err)
+	e.backOff(w.ticks)
+}
+
+// backOff delays the next snapshot to a store after a failed one. One that had to wait for its turn has cost nothing.
+func (e *snapshotSent) backOff(now uint64) {
+	h, to := e.replica, e.job.To.Store()
+	if e.err == nil {
+		delete(h.snapshotPauses, to)
+	}
+	if e.err == nil || errors.Is(e.err, errSendLimit) {
+		return
+	}
+	if h.snapshotPauses == nil {
+		h.snapshotPauses = map[ident.StoreID]backoff{}
+	}
+	pause := h.snapshotPauses[to]
+	pause.extend(now, 1, max(maxSnapshotPauseTicks, int(now-e.beganTick)))
+	h.snapshotPauses[to] = pause
 }
 
 // incomingSnapshot belongs to its handler until Finish, then to the worker and the applier.
@@ -135,7 +164,8 @@ func (s *Store) beginReceiving(r *incomingSnapshot) error {
 	case s.incomingCount >= maxIncomingSnapshots:
 		return fmt.Errorf("store %v is already receiving %d snapshots", s.config.Store, maxIncomingSnapshots)
 	}
-	if h.Wanted {
+	rebuilds := h.Wanted && running != nil && running.status.Load().frozen
+	if h.Wanted && !rebuilds {
 		var err error
 		r.request, err = s.checkRequested(l, h)
 		if err != nil {
@@ -150,8 +180,10 @@ func (s *Store) beginReceiving(r *incomingSnapshot) error {
 		return fmt.Errorf("the snapshot is for %v in generation %d; store %v hosts %v in generation %d of shard %v",
 			h.To, h.Generation, s.config.Store, id.Peer, id.Generation, h.Shard)
 	}
-	if at, own := h.Message.Snapshot.Metadata.Index, running.appliedIndex.Load(); at <= own {
-		s.workerOf(h.Shard).inbox.post(snapshotObsolete{running, *h})
+	if at, own := h.Message.Snapshot.Metadata.Index, running.appliedIndex.Load(); at < own || at == own && !rebuilds {
+		if !rebuilds { // Raft would take the sender for its leader
+			s.workerOf(h.Shard).inbox.post(snapshotObsolete{running, *h})
+		}
 		return fmt.Errorf("the snapshot ends at %d, and store %v has applied %d of shard %v", at, s.config.Store, own, h.Shard)
 	}
 	r.replica = running
@@ -217,12 +249,19 @@ type snapshotStaged struct{ *incomingSnapshot }
 
 func (e snapshotStaged) handle(w *worker) {
 	h := e.replica
-	staged := &shard.Staged{Generation: e.header.Generation, Message: e.header.Message, Owner: e.incomingSnapshot}
-	if w.replicas[h.shard] != h || !h.permitted || !h.raft.Restore(staged) {
+	if w.replicas[h.shard] != h || !h.permitted || h.isRestarting() || !e.offer(w) {
 		w.applier.jobs.post(job{task: dropSnapshot(e)})
 		return
 	}
 	w.touch(h)
+}
+
+// offer reports whether the replica takes the snapshot.
+func (e snapshotStaged) offer(w *worker) bool {
+	if e.header.Wanted {
+		return w.repairs.accept(e.replica, e.incomingSnapshot)
+	}
+	return e.replica.raft.Restore(&shard.Staged{Generation: e.header.Generation, Message: e.header.Message, Owner: e.incomingSnapshot})
 }
 
 // installSnapshot replaces a replica's space with a staged snapshot.
@@ -290,6 +329,7 @@ func checkStaged(h *replicaHandle, state fsm.State, conf fsm.Configuration, stag
 func (a *applier) commitSwitch(h *replicaHandle, r *incomingSnapshot) error {
 	b := a.store.config.Engine.NewBatch()
 	defer b.Release()
+	dropSuspension(b, h.shard)
 	putReplica(b, &localpb.Replica{
 		Shard: h.row, Peer: uint64(r.header.To),
 		State: localpb.ReplicaState_REPLICA_STATE_RUNNING, Space: uint32(r.space),

@@ -150,7 +150,7 @@ func (t reviewSplit) execute(a *applier) bool {
 	if !slices.Contains(a.splits, t.split) {
 		return true
 	}
-	if err := a.review(t.split); err != nil {
+	if err := a.failSplitOnDamage(t.split, a.review(t.split)); err != nil {
 		a.store.fault(fmt.Sprintf("split shard %v", t.id()), err)
 		return false
 	}

@@ -25,7 +25,7 @@ func (a *applier) flush(m *fsm.Machine) error {
 // advanceSplits runs after each batch, before anything else changes its shards.
 func (a *applier) advanceSplits(runs []job) bool {
 	for _, x := range a.splits {
-		if err := a.advance(x, runs); err != nil {
+		if err := a.failSplitOnDamage(x, a.advance(x, runs)); err != nil {
 			a.store.fault(fmt.Sprintf("split shard %v", x.id()), err)
 			return false
 		}
@@ -92,6 +92,7 @@ func (a *applier) recordCopy(x *split, j *copyJob, markIndex uint64) error {
 		return nil
 	}
 	if j.err != nil {
+		a.store.noteDamagedSpace(x.parentSpace, j.err)
 		return a.failSplit(x, "it cannot copy its replica: "+j.err.Error())
 	}
 	record := proto.CloneOf(x.record)

@@ -125,6 +125,7 @@ func Open(c Config) (*Store, error) {
 	s.metrics.feed = newFeedMetrics(c.Metrics, func() float64 { return float64(s.waitingPages.Load()) })
 	s.metrics.txns = newTxnMetrics(s)
 	s.txnSyncer = &txnSyncer{store: s, steps: newMailbox[heldResponse](), noneComing: newSignal()}
+	s.metrics.repairs = newRepairMetrics(c.Metrics)
 	s.metrics.pins = newPinMetrics(c.Metrics)
 	s.metrics.collections = newCollectionMetrics(s)
 	s.spiller = newSpiller(s)

@@ -81,9 +81,9 @@ type loadLocks struct{ request *Request }
 
 func (t loadLocks) execute(a *applier) bool {
 	if err := t.request.replica.machine.Load(); err != nil {
-		a.store.fault("read the locks of transactions", err)
-		t.abandon()
-		return false
+		h := t.request.replica
+		t.request.refuse(h.suspendedRefusal(err.Error()))
+		return a.failReplica(h, "read the locks of transactions", err)
 	}
 	a.worker.inbox.post(locksLoaded(t))
 	return true

@@ -28,8 +28,8 @@ func (s *Store) readRecords() (k replicaRecords, err error) {
 	return k, nil
 }
 
-// noteDamage records possible data loss after a lost log or on a suspect disk.
-func (s *Store) noteDamage(k replicaRecords, id ident.ShardID) {
+// notePossibleLoss records possible data loss after a lost log or on a suspect disk.
+func (s *Store) notePossibleLoss(k replicaRecords, id ident.ShardID) {
 	l, was := s.config.Local, k.damages[id]
 	powerLost := s.config.Sync != SyncAlways && l.Former.GetOsBootId() != l.Boot.OsBootId
 	if s.config.Suspect == nil && !powerLost {

@@ -55,6 +55,7 @@ type worker struct {
 	locks      workerLocks
 	splits     workerSplits
 	garbage    workerGarbage
+	repairs    workerRepairs
 
 	// leaderships counts those that remain to be transferred.
 	leaderships atomic.Int64
@@ -83,6 +84,7 @@ func newWorker(s *Store, index int) *worker {
 	}
 	f := feature{worker: w, store: s}
 	w.feed, w.cuts, w.waits = workerFeed{feature: f}, workerCuts{feature: f}, workerWaits{feature: f}
+	w.repairs = workerRepairs{feature: f, byShard: map[ident.ShardID]*repair{}}
 	w.scans, w.termChecks = workerScans{f}, termChecks{feature: f}
 	w.txns, w.drains, w.locks = workerTxns{f}, workerDrains{f}, workerLocks{f}
 	w.splits, w.garbage = workerSplits{f}, workerGarbage{feature: f}
@@ -182,7 +184,7 @@ func (w *worker) step(messages []transport.Envelope) {
 			w.store.metrics.strayMessages.Inc()
 			continue
 		}
-		if w.logs.stuck || len(m.Message.Entries) > 0 && !w.logs.admit(m.Message.Size()) {
+		if w.logs.stuck || !w.repairs.hasRoomFor(h, &m.Message) || len(m.Message.Entries) > 0 && !w.logs.admit(m.Message.Size()) {
 			w.store.metrics.droppedMessages.Inc()
 			continue
 		}

@@ -63,6 +63,9 @@ func (w *worker) admit(h *replicaHandle, r *Request, now uint64) *kvpb.ErrorDeta
 	if d := h.checkEpoch(r.Call.GetTarget().GetEpoch()); d != nil {
 		return d
 	}
+	if d := h.checkSuspended(); d != nil {
+		return d
+	}
 	if d := w.checkRoom(h, r); d != nil {
 		w.store.load.overloads.Add(1)
 		return d

@@ -164,6 +164,8 @@ func checkConfSynced(p *metapb.Peer, l, r *pdpb.ReplicaReport) error {
 		return fmt.Errorf("voter %v does not report", name)
 	case r.GetEpoch().GetGeneration() != l.GetEpoch().GetGeneration():
 		return fmt.Errorf("voter %v is in generation %d", name, r.GetEpoch().GetGeneration())
+	case r.Rebuilding:
+		return fmt.Errorf("voter %v is being rebuilt", name)
 	case r.ConfIndex < l.ConfIndex:
 		return fmt.Errorf("voter %v has not applied the configuration of index %d", name, l.ConfIndex)
 	case r.Durable < l.ConfIndex:

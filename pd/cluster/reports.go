@@ -110,6 +110,7 @@ func (v *View) ApplyReport(from Session, report *pdpb.StoreReport, now time.Time
 
 func (v *View) observeReplica(s *store, was, r *pdpb.ReplicaReport, now time.Time) {
 	v.noteEnd(r.End)
+	s.noteRebuild(was, r, now)
 	sh := v.shards[ident.ShardID(r.Shard)]
 	switch {
 	case sh == nil || r.State == pdpb.ReplicaState_REPLICA_STATE_RESERVED || r.State == pdpb.ReplicaState_REPLICA_STATE_BUILDING:

@@ -145,7 +145,7 @@ func (v *View) peerInfos(sh *shard, leader *pdpb.ReplicaReport, links BrokenLink
 		behind := slices.Contains(leader.GetNeedsSnapshot(), p.Id)
 		cutOff := links.Separate(ident.PeerID(leader.GetPeer()).Store(), info.Store())
 		info.Live = report.GetState() == pdpb.ReplicaState_REPLICA_STATE_RUNNING && !behind && !cutOff
-		info.CaughtUp = info.Live && caughtUp(leader, p.Id)
+		info.CaughtUp = info.Live && report.Suspended == "" && caughtUp(leader, p.Id)
 		missed := report == nil && v.connected(v.stores[info.ID.Store()], now)
 		info.Away = sh.awayFor(info.ID, missed, now)
 		if r := report.GetReceiving(); r != nil {

@@ -104,6 +104,9 @@ type View struct {
 type Attachment uint64
 
 type store struct {
+	// rebuildAdvancedAt is when the rebuild of any of its suspended replicas last took a step.
+	rebuildAdvancedAt time.Time
+
 	record  *metapb.Store
 	version uint64 // of record
 

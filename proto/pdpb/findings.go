@@ -2,13 +2,14 @@ package pdpb
 
 // The kinds of Finding. docs/operations/monitoring.md explains each.
 const (
-	FindingStoreLink    = "store_link"
-	FindingRouterLink   = "router_link"
-	FindingLinksPending = "links_pending"
-	FindingStoreMissing = "store_missing"
-	FindingRouterLost   = "router_lost"
-	FindingTxnStuck     = "txn_stuck"
-	FindingQuotaIgnored = "quota_ignored"
+	FindingStoreLink         = "store_link"
+	FindingRouterLink        = "router_link"
+	FindingLinksPending      = "links_pending"
+	FindingStoreMissing      = "store_missing"
+	FindingRouterLost        = "router_lost"
+	FindingReplicaRebuilding = "replica_rebuilding"
+	FindingTxnStuck          = "txn_stuck"
+	FindingQuotaIgnored      = "quota_ignored"
 
 	NoticeStoreAvoided = "store_avoided"
 	NoticeStopGranted  = "stop_granted"

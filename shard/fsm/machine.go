@@ -41,13 +41,17 @@ import (
 //   - Each write consumes one version. A rollback returns the versions with the writes.
 //   - Nothing is applied beyond the change by which the replica left its group (R23).
 //   - After the end of the shard only the applied position moves (S12).
-//   - An error leaves the machine inconsistent, and it must not be used again.
+//   - An error leaves the machine inconsistent. Only Stop and Close may follow.
 type Machine struct {
 	shard ident.ShardID
 	peer  ident.PeerID
 	view  engine.View
 	// observer is nil unless the view is one.
 	observer Observer
+	// committedState and committedConf are what the engine holds.
+	committedState State
+	committedConf  Configuration
+	stopped        error
 
 	state         State
 	conf          Configuration
@@ -76,6 +80,7 @@ type Machine struct {
 func NewMachine(shard ident.ShardID, peer ident.PeerID, view engine.View, s State, c Configuration) *Machine {
 	s.Level = level.Of(s.Level)
 	m := &Machine{shard: shard, peer: peer, view: view, state: s, conf: c, sessions: newSessions(defaultSessionLimits)}
+	m.committedState, m.committedConf = s, c
 	m.observer, _ = view.(Observer)
 	m.evaluator.Store = records{m}
 	m.evaluator.RangesHold = ranges{m}.hold
@@ -100,8 +105,18 @@ func (m *Machine) Close() {
 	m.view.Release()
 }
 
+// Stop gives up what has not been committed, so that State and Configuration describe the space again. All
+// further work fails with cause. The open batch must hold nothing of this machine.
+func (m *Machine) Stop(cause error) {
+	m.state, m.conf = m.committedState, m.committedConf
+	m.stopped = cmp.Or(m.stopped, cause)
+}
+
+// Stopped returns the cause of Stop, or nil.
+func (m *Machine) Stopped() error { return m.stopped }
+
 // Apply executes the commands of a run and sets the outcomes of its proposals. Call Flush
-// after the last run of a batch. An error is a fault: the store must stop.
+// after the last run of a batch.
 func (m *Machine) Apply(run *Run) error {
 	if err := m.Load(); err != nil {
 		return fmt.Errorf("shard %v: %w", m.shard, err)
@@ -172,8 +187,8 @@ func (m *Machine) Flush(b engine.Batch) error {
 // Load reads what the machine keeps in memory, unless it has done so. That waits for the first use,
 // because only the applier may block on the engine.
 func (m *Machine) Load() error {
-	if m.loaded {
-		return nil
+	if m.loaded || m.stopped != nil {
+		return m.stopped
 	}
 	if err := m.loadExpiries(); err != nil {
 		return err
@@ -220,6 +235,7 @@ func (m *Machine) raiseFence(f command.Fence, run *Run) {
 
 // Committed tells the machine that the batch has been written.
 func (m *Machine) Committed() {
+	m.committedState, m.committedConf = m.state, m.conf
 	m.overlay.clear()
 	m.trees.clear()
 	if len(m.txns.flushed) > 0 {

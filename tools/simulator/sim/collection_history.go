@@ -70,8 +70,12 @@ type observedView struct {
 // View lets the checker see the writes of machines, and lets writes overtake reads.
 func (t tap) View(s engine.Space) (engine.View, error) {
 	view, err := t.Engine.View(s)
-	if err != nil || t.node.world.collections == nil {
-		return view, err
+	if err != nil {
+		return nil, err
+	}
+	view = damageableView{view, t.node}
+	if t.node.world.collections == nil {
+		return view, nil
 	}
 	return observedView{view, t.node}, nil
 }

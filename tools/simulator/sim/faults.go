@@ -84,6 +84,7 @@ func (p *injector) inject() {
 	if w.odds(0.1) {
 		p.someLeader().refuseConnections() // a false alarm
 	}
+	p.damageSomeCopy()
 	p.restartSome()
 }
 

@@ -221,6 +221,7 @@ func (n *node) shardIn(s engine.Space) ident.ShardID {
 
 // DropSpace forgets what was known of a space.
 func (t tap) DropSpace(s engine.Space) error {
+	delete(t.node.badBlocks, s)
 	err := t.Engine.DropSpace(s)
 	if err == nil {
 		delete(t.node.spaces, uint32(s))

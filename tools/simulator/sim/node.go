@@ -18,6 +18,7 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/shard"
+	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/engine/mem"
 )
 
@@ -39,6 +40,7 @@ type node struct {
 	rows       map[ident.ShardID]*localpb.Replica // the catalog
 	leftAt     map[ident.PeerID]Time              // when its replicas applied their removal
 	replicaIDs map[ident.PeerID]bool              // of its replicas since the last start
+	badBlocks  map[engine.Space]badBlocks
 	// stoppedAt is the replicas' state at the last clean stop.
 	stoppedAt map[ident.PeerID]raftState
 

@@ -108,6 +108,7 @@ func (w *World) healAndCheck() {
 	}
 	for _, n := range w.nodes {
 		n.mute = false
+		n.endDamage()
 		n.crashAfterSends, n.fault, n.slowTicks, n.ticksPaused = 0, nil, 0, false
 		if n.struck {
 			n.crash()
@@ -125,6 +126,7 @@ func (w *World) healAndCheck() {
 	for _, c := range w.clients {
 		c.stopped = true
 	}
+	w.awaitRebuilds()
 	if w.shape.splits && !w.poll(2*recoveryTimeout, func() bool { return w.unfinishedSplit() == "" && w.pd.allActive() }) {
 		w.fail("%s, %v after the last fault", cmp.Or(w.unfinishedSplit(), "the shards are not formed"), 2*recoveryTimeout)
 	}

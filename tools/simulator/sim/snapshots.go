@@ -225,7 +225,7 @@ func (b *tappedBatch) recordDeletedRow(key []byte) {
 	}
 }
 
-// checkInstalled checks an installed snapshot: it must be complete and newer than the state it
+// checkInstalled checks an installed snapshot: it must be complete and no older than the state it
 // replaces.
 func (n *node) checkInstalled(row *localpb.Replica) {
 	w, id := n.world, ident.ShardID(row.Shard.Id)
@@ -239,7 +239,7 @@ func (n *node) checkInstalled(row *localpb.Replica) {
 		return
 	}
 	was := n.reached(id)
-	if state.Applied.Index <= was.index && state.Generation <= was.generation {
+	if state.Applied.Index < was.index && state.Generation <= was.generation {
 		w.fail("store %v goes from %d of shard %v back to %d", n.id, was.index, id, state.Applied.Index)
 		return
 	}

@@ -1,0 +1,134 @@
+package store
+
+import (
+	"errors"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/shard/engine"
+)
+
+// suspension says why a replica's copy of the data is not trusted (R45). It is immutable.
+//
+// The replica's log is intact, so it goes on voting and acknowledging, and its group keeps its
+// majority. It gives up its leadership and refuses requests until the copy is replaced.
+type suspension struct {
+	// space holds the copy. The suspension ends when the replica has another one.
+	space  engine.Space
+	reason string
+	// differs says that the copy may be wrong although its checksums are valid. Without it, the engine
+	// cannot read parts of the copy, and whatever it can read is right.
+	differs bool
+	// rebuild says that the copy is to be replaced. One that differs is kept as evidence until an
+	// administrator asks for that.
+	rebuild bool
+}
+
+// workerRepairs suspends and rebuilds the replicas of one worker.
+type workerRepairs struct {
+	feature
+	// byShard outlasts the handles, which a restart or a seal replaces.
+	byShard map[ident.ShardID]*repair
+}
+
+// suspended may be called only by the replica's worker.
+func (h *replicaHandle) suspended() bool { return h.repair != nil }
+
+// noteDamage suspends the replica of a shard if err says that its data is damaged. Any goroutine may call it.
+func (s *Store) noteDamage(id ident.ShardID, err error) {
+	var space engine.Space
+	s.update(id, func(l *lifecycle) {
+		if l.running != nil {
+			space = l.running.view.Space()
+		}
+	})
+	s.noteDamagedSpace(space, err)
+}
+
+// noteDamagedSpace is noteDamage for the replica that uses a space, if one still does.
+func (s *Store) noteDamagedSpace(space engine.Space, err error) {
+	if !errors.Is(err, engine.ErrDamaged) {
+		return
+	}
+	for _, w := range s.workers {
+		w.inbox.post(damageFound{space, err})
+	}
+}
+
+// damageFound reports that a read of a space has failed.
+type damageFound struct {
+	space engine.Space
+	err   error
+}
+
+func (e damageFound) handle(w *worker) {
+	for _, h := range w.byShard {
+		if h.view.Space() == e.space && !h.suspended() {
+			w.repairs.suspend(h, suspension{space: e.space, reason: e.err.Error(), rebuild: true})
+		}
+	}
+}
+
+// obey carries out the placement driver's Suspend.
+func (wr *workerRepairs) obey(h *replicaHandle, instr *pdpb.Suspend) {
+	s := suspension{space: h.view.Space(), reason: instr.Reason, differs: true, rebuild: instr.Rebuild}
+	done := h.suspended() && h.repair.differs && (h.repair.rebuild || !s.rebuild)
+	if done || engine.Space(instr.Copy) != s.space {
+		return
+	}
+	s.rebuild = s.rebuild || h.suspended() && h.repair.rebuild
+	wr.suspend(h, s)
+	wr.worker.applier.jobs.post(job{task: recordSuspension{h, s}})
+}
+
+func (wr *workerRepairs) suspend(h *replicaHandle, s suspension) {
+	wr.store.log.Error("replica suspended", "shard", h.shard, "cause", s.reason, "rebuild", s.rebuild)
+	if !h.suspended() {
+		wr.store.metrics.repairs.suspended.Inc()
+		h.repair = &repair{}
+		wr.byShard[h.shard] = h.repair
+	}
+	h.repair.suspension = s
+	h.raft.SetIneligible(true)
+	h.publishStatus()
+	wr.worker.wake(h)
+	wr.store.changed()
+}
+
+// attach continues the suspension of a copy under a new handle, or ends it if the copy is replaced.
+func (wr *workerRepairs) attach(h *replicaHandle) {
+	r := wr.byShard[h.shard]
+	switch {
+	case r == nil:
+	case r.space == h.view.Space():
+		r.attempt = nil
+		h.repair = r
+		h.raft.SetIneligible(true)
+	default:
+		delete(wr.byShard, h.shard)
+		wr.store.metrics.repairs.rebuilt.Inc()
+		wr.store.log.Info("replica rebuilt from a good copy", "shard", h.shard, "at", h.appliedIndex.Load())
+	}
+}
+
+// checkSuspended refuses a request to a suspended replica, so that the router tries another. A leader
+// serves what it can still read until it has found a successor, because there may be none.
+func (h *replicaHandle) checkSuspended() *kvpb.ErrorDetail {
+	if !h.suspended() || h.raft.Leads() && !h.repair.differs && !h.isFrozen() {
+		return nil
+	}
+	return h.ifLeading(h.suspendedRefusal(h.repair.reason))
+}
+
+// suspendedRefusal may be called by any goroutine.
+func (h *replicaHandle) suspendedRefusal(reason string) *kvpb.ErrorDetail {
+	store := h.status.Load().Peer.Store()
+	d := refused(kvpb.Reason_REASON_NOT_LEADER, h.shard,
+		"the replica of shard %v on store %v is suspended: %s; see miructl cluster health", h.shard, store, reason)
+	d.Store = uint64(store)
+	return d
+}
+
+// maySendSnapshot is false for a copy that would pass on wrong data. Checksums stop the snapshot of a damaged one.
+func (h *replicaHandle) maySendSnapshot() bool { return !h.suspended() || !h.repair.differs }

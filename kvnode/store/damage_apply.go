@@ -1,0 +1,71 @@
+package store
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/miruvor/miruvor/shard/engine"
+)
+
+// failReplica handles an error of a replica's machine. Damaged data stops that machine only (R45). Any other
+// error stops the store, and then it returns false.
+func (a *applier) failReplica(h *replicaHandle, doing string, err error) bool {
+	if !errors.Is(err, engine.ErrDamaged) {
+		a.store.fault(doing, err)
+		return false
+	}
+	h.machine.Stop(err)
+	a.worker.inbox.post(machineStopped{h, h.machine.Space(), err})
+	return true
+}
+
+// dropRuns removes the runs of a stopped machine from the open batch, which holds none of their writes. The
+// entries stay in the log, and are applied again when the replica has restarted.
+func (a *applier) dropRuns(p *progress, h *replicaHandle) {
+	first, end := p.runsOf(h)
+	for i := first; i < end; i++ {
+		if !p.jobs[i].uncounted {
+			a.queued.Add(-int64(p.jobs[i].run.Bytes()))
+		}
+	}
+	a.worker.inbox.post(runsDropped(slices.Clone(p.jobs[first:end])))
+	p.jobs = slices.Delete(p.jobs, first, end)
+	p.open -= end - first
+	p.states = p.states[:first]
+}
+
+// runsDropped returns runs to the worker, which answers their proposals.
+type runsDropped []job
+
+func (e runsDropped) handle(w *worker) {
+	abandon(e)
+	w.submitBacklog()
+}
+
+func (e runsDropped) abandon() { abandon(e) }
+
+// machineStopped reports that a replica applies nothing more until it restarts.
+type machineStopped struct {
+	replica *replicaHandle
+	space   engine.Space
+	err     error
+}
+
+func (e machineStopped) handle(w *worker) {
+	h := e.replica
+	if w.replicas[h.shard] != h {
+		return
+	}
+	if !h.suspended() {
+		w.repairs.suspend(h, suspension{space: e.space, reason: e.err.Error(), rebuild: true})
+	}
+	w.repairs.freeze(h)
+}
+
+// failSplitOnDamage gives up the copy of a split if err says that one of its spaces is damaged. It returns other errors.
+func (a *applier) failSplitOnDamage(x *split, err error) error {
+	if !errors.Is(err, engine.ErrDamaged) {
+		return err
+	}
+	return a.failSplit(x, err.Error())
+}

@@ -1,0 +1,290 @@
+package store
+
+import (
+	"fmt"
+	"slices"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/invariant"
+	"github.com/miruvor/miruvor/kvnode/transport"
+	"github.com/miruvor/miruvor/shard"
+	"github.com/miruvor/miruvor/shard/engine"
+	"github.com/miruvor/miruvor/shard/fsm"
+)
+
+// repair is the state of a suspended replica, which is rebuilt in place and without the placement driver (R46).
+//
+// An attempt takes these steps, and a crash may follow any of them:
+//
+//  1. The replica freezes: it appends and votes, but applies nothing. A snapshot that starts later
+//     thus holds all that the old copy holds.
+//  2. It asks the other members in turn for a snapshot, and stages the first that comes.
+//  3. The applier switches to the snapshot with one synced batch, and only then drops the old copy.
+//  4. The worker restarts the replica with its ID and log. Raft hands out the entries after the state again.
+//
+// If no snapshot comes, the replica restarts on its old copy, and tries again after a growing pause.
+type repair struct {
+	suspension
+	// attempt is set while the replica is frozen.
+	attempt             *rebuildAttempt
+	attempts, transfers backoff
+}
+
+type rebuildAttempt struct {
+	// ticks counts those without an incoming snapshot.
+	ticks int
+	// ending is set from step 3 on. The replica then accepts no further snapshot.
+	ending bool
+	// settled is the result of step 3, while the restart waits.
+	settled *copySettled
+}
+
+func (h *replicaHandle) isFrozen() bool { return h.suspended() && h.repair.attempt != nil }
+
+func (h *replicaHandle) isRestarting() bool { return h.isFrozen() && h.repair.attempt.ending }
+
+// tick advances the repair of a replica, if it is suspended.
+func (wr *workerRepairs) tick(h *replicaHandle) {
+	if !h.suspended() {
+		return
+	}
+	r, conf := h.repair, h.raft.Configuration()
+	h.raft.SetIneligible(true)
+	wr.transferLeadership(h)
+	switch {
+	case r.attempt != nil:
+		wr.continueAttempt(h)
+	case r.space != h.view.Space(): // Raft has installed a snapshot
+		wr.freeze(h)
+	case conf.Left(h.raft.Identity().Peer), h.raft.Ended(): // it will be discarded
+	case r.rebuild && h.mayRequestCopy() && !h.raft.Leads() && r.attempts.isOver(wr.worker.ticks):
+		wr.freeze(h)
+	}
+}
+
+// mayRequestCopy is false for a replica whose applied index was unreadable: only the snapshot that its leader
+// sends after it has rejoined is sure to hold all that it had.
+func (h *replicaHandle) mayRequestCopy() bool {
+	return h.repair.rebuild && h.appliedIndex.Load() > 0 && len(h.joinTargets()) > 0
+}
+
+// transferLeadership backs off because each try holds up writes, and the other replicas may be suspended too.
+func (wr *workerRepairs) transferLeadership(h *replicaHandle) {
+	w := wr.worker
+	if h.raft.Leads() && h.repair.transfers.isOver(w.ticks) && h.raft.Yield(w.eligibility.mayLead) {
+		h.repair.transfers.extend(w.ticks, wr.store.config.Raft.ElectionTicks, maxRepairPauseTicks)
+		w.touch(h)
+	}
+}
+
+// freeze begins an attempt. It drops the runs that the applier does not have yet, and queueJob drops the later ones.
+func (wr *workerRepairs) freeze(h *replicaHandle) {
+	if h.isFrozen() {
+		return
+	}
+	h.repair.attempt = &rebuildAttempt{}
+	for _, j := range wr.worker.drainQueue(h) {
+		wr.worker.queueJob(j)
+	}
+	h.publishStatus()
+}
+
+// hasRoomFor reports whether the replica may take an append. A frozen one cannot compact what it takes, and must not
+// use up the memory of the worker's other logs. It always takes a few entries, which a new leader may need to commit.
+func (wr *workerRepairs) hasRoomFor(h *replicaHandle, m *raftpb.Message) bool {
+	if !h.isFrozen() || len(m.Entries) == 0 || m.Index < h.appliedIndex.Load()+minFrozenEntries {
+		return true
+	}
+	return h.raft.LogBytes() < wr.worker.logBudget()/2/len(wr.byShard)
+}
+
+func (wr *workerRepairs) continueAttempt(h *replicaHandle) {
+	a := h.repair.attempt
+	if a.settled != nil {
+		wr.worker.inbox.post(a.settled)
+		a.settled = nil
+	}
+	if a.ending || wr.isReceiving(h) {
+		return
+	}
+	if a.ticks >= rebuildRequestTicks || h.repair.space != h.view.Space() {
+		wr.endAttempt(h, nil)
+		return
+	}
+	if a.ticks%requestEveryTicks == 0 && h.mayRequestCopy() {
+		wr.requestCopy(h, a.ticks/requestEveryTicks)
+	}
+	a.ticks++
+}
+
+func (wr *workerRepairs) isReceiving(h *replicaHandle) (receiving bool) {
+	wr.store.update(h.shard, func(l *lifecycle) { receiving = l.incoming != nil })
+	return receiving
+}
+
+// requestCopy asks the leader first, because it has applied most, and then the others.
+func (wr *workerRepairs) requestCopy(h *replicaHandle, turn int) {
+	id, sources := h.raft.Identity(), h.joinTargets()
+	leader := max(0, slices.Index(sources, h.status.Load().Leader.Store()))
+	to := ident.NewPeerID(sources[(leader+turn)%len(sources)], 1, 1) // only the store matters
+	o := wr.worker.outgoing(to.Store())
+	o.envelopes = append(o.envelopes, transport.Envelope{
+		Shard: id.Shard, Generation: id.Generation, From: id.Peer, To: to, Want: true,
+		Message: raftpb.Message{From: uint64(id.Peer), To: uint64(to)},
+	})
+}
+
+// accept takes a staged snapshot that the replica has requested, and reports whether it still wants it.
+func (wr *workerRepairs) accept(h *replicaHandle, incoming *incomingSnapshot) bool {
+	if !h.isFrozen() || !h.mayRequestCopy() {
+		return false
+	}
+	wr.endAttempt(h, incoming)
+	return true
+}
+
+func (wr *workerRepairs) endAttempt(h *replicaHandle, incoming *incomingSnapshot) {
+	h.repair.attempt.ending = true
+	wr.worker.applier.jobs.post(job{task: settleCopy{h, incoming}})
+}
+
+// settleCopy switches a frozen replica to a snapshot, if there is a usable one, and makes its state durable.
+type settleCopy struct {
+	replica  *replicaHandle
+	incoming *incomingSnapshot // nil if none has come
+}
+
+func (t settleCopy) execute(a *applier) bool {
+	h := t.replica
+	if t.incoming != nil && !t.replace(a) {
+		return false
+	}
+	if err := a.store.config.Engine.Sync(); err != nil {
+		a.store.fault("sync the write-ahead log", err)
+		return false
+	}
+	a.worker.inbox.post(&copySettled{replica: h, view: h.machine.View(), state: h.machine.State(), conf: h.machine.Configuration()})
+	return true
+}
+
+// replace returns false after a fault.
+func (t settleCopy) replace(a *applier) bool {
+	h, in := t.replica, t.incoming
+	machine, err := t.openSnapshot(a.store.config.Engine)
+	if err != nil {
+		a.store.log.Warn("a snapshot cannot replace a suspended replica's copy", "shard", h.shard, "from", in.header.From, "cause", err)
+		return dropSnapshot{in}.execute(a)
+	}
+	former := h.machine.Space()
+	h.machine.Close()
+	h.machine = machine
+	err = a.commitSwitch(h, in)
+	if err == nil {
+		err = a.store.config.Engine.DropSpace(former)
+	}
+	if err != nil {
+		a.store.fault("rebuild a replica", err)
+		return false
+	}
+	a.store.metrics.snapshotReceived(in.bytes.Load())
+	in.releaseSlot()
+	in.done(true)
+	return true
+}
+
+// openSnapshot returns a machine on the staged snapshot, if that may replace the replica's copy.
+func (t settleCopy) openSnapshot(e engine.Engine) (*fsm.Machine, error) {
+	view, err := e.View(t.incoming.space)
+	if err != nil {
+		return nil, err
+	}
+	own, peer := t.replica.machine.State(), t.incoming.header.To
+	state, conf, err := fsm.Load(view)
+	switch {
+	case err != nil:
+	case state.Generation != own.Generation:
+		err = fmt.Errorf("it is of generation %d, and the copy of generation %d", state.Generation, own.Generation)
+	case state.Applied.Index < own.Applied.Index:
+		err = fmt.Errorf("it ends at %d, and the copy at %d", state.Applied.Index, own.Applied.Index)
+	case conf.Left(peer):
+		err = fmt.Errorf("replica %v has left the group", peer)
+	default:
+		return fsm.NewMachine(t.replica.shard, peer, view, state, conf), nil
+	}
+	view.Release()
+	return nil, err
+}
+
+// copySettled is the durable state on which a frozen replica restarts.
+type copySettled struct {
+	replica *replicaHandle
+	view    engine.View // held by the replica's machine
+	state   fsm.State
+	conf    fsm.Configuration
+}
+
+// handle replaces the handle too, because its features wait for runs that were dropped.
+func (e *copySettled) handle(w *worker) {
+	old := e.replica
+	if w.replicas[old.shard] != old {
+		return
+	}
+	if w.logs.stuck || !shard.CanRestart(old.raft) {
+		old.repair.attempt.settled = e
+		return
+	}
+	h := e.successor()
+	if !w.repairs.replaceRunning(h) {
+		return
+	}
+	e.view.Retain() // for the handle
+	e.view.Retain() // for its machine
+	old.repair.attempts.extend(w.ticks, rebuildRequestTicks, maxRepairPauseTicks)
+	w.retire(old, old.suspendedRefusal(old.repair.reason))
+	w.applier.jobs.post(job{task: releaseHandle{old}})
+	w.addReplica(h)
+	w.out.Frames = append(w.out.Frames, h.raft.Image())
+	w.touch(h)
+	w.store.changed()
+}
+
+func (e *copySettled) successor() *replicaHandle {
+	old := e.replica
+	replica, err := shard.Restart(old.raft, e.state.Applied, e.conf)
+	invariant.NoError(err, "restart a suspended replica")
+	h := &replicaHandle{
+		shard: old.shard, row: old.row, view: e.view, raft: replica,
+		machine:   fsm.NewMachine(old.shard, replica.Identity().Peer, e.view, e.state, e.conf),
+		permitted: old.permitted, rejoinReason: old.rejoinReason, damage: old.damage, maxVote: old.maxVote,
+	}
+	// Reports can see the handle before the worker has added it.
+	h.locks = h.machine.Txns()
+	h.publishApplied(e.state, h.machine.NextDue())
+	status := *old.status.Load()
+	status.Status = replica.Status()
+	h.status.Store(&status)
+	return h
+}
+
+// replaceRunning returns false if a seal of the former handle is on its way to the worker.
+func (wr *workerRepairs) replaceRunning(h *replicaHandle) (replaced bool) {
+	wr.store.update(h.shard, func(l *lifecycle) {
+		replaced = l.phase == phaseRunning
+		if replaced {
+			l.running = h
+		}
+	})
+	return replaced
+}
+
+// releaseHandle closes the views of a replaced handle, after its last tasks.
+type releaseHandle struct{ replica *replicaHandle }
+
+func (t releaseHandle) execute(*applier) bool {
+	t.replica.release()
+	return true
+}
+
+func (t releaseHandle) abandon() { t.replica.release() }

@@ -1,0 +1,76 @@
+package store
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/localpb"
+	"github.com/miruvor/miruvor/shard/engine"
+	"github.com/miruvor/miruvor/shard/fsm"
+)
+
+// Only the suspension of a copy that differs is recorded. Damage shows again at the next read.
+const suspensionPrefix = "suspension/"
+
+// recordSuspension runs on the applier, so that it is ordered with the replacement of the copy.
+type recordSuspension struct {
+	replica *replicaHandle
+	suspension
+}
+
+func (t recordSuspension) execute(a *applier) bool {
+	if t.replica.machine.Space() != t.space {
+		return true
+	}
+	err := a.commit(true, func(b engine.Batch) error {
+		put(b, numberedKey(suspensionPrefix, uint64(t.replica.shard)),
+			&localpb.Suspension{Format: localFormat, Space: uint32(t.space), Reason: t.reason, Rebuild: t.rebuild})
+		return nil
+	})
+	if err != nil {
+		a.store.fault("record the suspension of a replica", err)
+	}
+	return err == nil
+}
+
+// dropSuspension belongs in each batch that replaces or removes a copy.
+func dropSuspension(b engine.Batch, id ident.ShardID) {
+	b.Delete(engine.Local, numberedKey(suspensionPrefix, uint64(id)))
+}
+
+// resumeSuspensions must precede the start of the replicas.
+func resumeSuspensions(s *Store) error {
+	return s.config.Local.each(suspensionPrefix, func(number uint64, value []byte) error {
+		id, record := ident.ShardID(number), &localpb.Suspension{}
+		if err := parse(value, record); err != nil {
+			return err
+		}
+		s.workerOf(id).repairs.byShard[id] = &repair{suspension: suspension{
+			space: engine.Space(record.Space), reason: record.Reason, differs: true, rebuild: record.Rebuild,
+		}}
+		return nil
+	})
+}
+
+// resumedState is a replica's applied state at a start.
+type resumedState struct {
+	fsm.State
+	conf fsm.Configuration
+	// unreadable is set if the copy is too damaged to tell how far it has applied. The replica then rejoins like an
+	// empty one. It keeps the copy until it has a snapshot, and a recovery must not go on without it (R24).
+	unreadable error
+}
+
+func (wr *workerRepairs) resumeState(row *localpb.Replica, view engine.View, k replicaRecords) (resumedState, error) {
+	state, conf, err := fsm.Load(view)
+	if !errors.Is(err, engine.ErrDamaged) || len(row.Shard.Stores) == 1 {
+		return resumedState{State: state, conf: conf}, err
+	}
+	id := ident.ShardID(row.Shard.Id)
+	err = fmt.Errorf("its applied state is unreadable: %w", err)
+	k.damages[id] = &localpb.Damage{PowerLost: k.damages[id].GetPowerLost(), Suspect: err.Error()}
+	wr.byShard[id] = &repair{suspension: suspension{space: view.Space(), reason: err.Error(), rebuild: true}}
+	wr.store.metrics.repairs.suspended.Inc()
+	return resumedState{State: fsm.State{Generation: row.Shard.Generation}, unreadable: err}, nil
+}

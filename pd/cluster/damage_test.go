@@ -1,0 +1,44 @@
+package cluster
+
+import (
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestHealthAsksForAnAdministratorOnlyIfARebuildCannotFinish(t *testing.T) {
+	for name, c := range map[string]struct {
+		damagedStores int
+		wait          time.Duration
+		todo          string
+	}{
+		"one damaged copy":   {damagedStores: 1},
+		"two damaged copies": {damagedStores: 2},
+		"no good copy":       {damagedStores: 3, todo: "if none has a good copy"},
+		"no snapshot comes":  {damagedStores: 1, wait: 3 * time.Minute, todo: "no snapshot has arrived for 3 min"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t)
+			w.form()
+			for range 2 {
+				w.pass(c.wait)
+				for store := 1; store <= 3; store++ {
+					r := running(1, store, 1, 1)
+					if store <= c.damagedStores {
+						r.Suspended = "bad checksum"
+						r.Rebuilding = true
+					}
+					w.report(store, false, r)
+				}
+			}
+			issues := findRebuilds(w.View, w.now)
+			if len(issues) != int(c.damagedStores) {
+				t.Fatalf("got %v, want an issue for each of %d stores", issues, c.damagedStores)
+			}
+			got := issues[0]
+			if !strings.Contains(got.What, "bad checksum") || !strings.Contains(got.Todo, c.todo) || (got.Todo == "") != (c.todo == "") {
+				t.Errorf("got %q, want the cause and the action %q", got, c.todo)
+			}
+		})
+	}
+}

@@ -1,0 +1,33 @@
+package shard
+
+import (
+	"github.com/miruvor/miruvor/shard/fsm"
+	"github.com/miruvor/miruvor/shard/raftlog"
+)
+
+// CanRestart reports whether Restart may be called. A vote must be recorded first, because the
+// successor would take it for recorded and might send it (R4).
+func CanRestart(r *Replica) bool {
+	return !r.votes.waiting() && r.receiving.staged == nil && !r.receiving.switching()
+}
+
+// Restart returns a successor of r with the same ID, log and vote, as a restart of the process would (R30).
+// Its state is durable at applied, which must not be below r's. The caller retires r, and persists
+// the successor's Image before any of its messages is sent.
+func Restart(r *Replica, applied raftlog.Position, conf fsm.Configuration) (*Replica, error) {
+	image := r.log.Image()
+	log, err := raftlog.Restore(raftlog.Persisted{
+		Shard: r.shard, Generation: r.generation, Peer: r.id,
+		Base: image.Base, HardState: image.HardState, Entries: image.Entries,
+	}, applied, conf.ConfState, image.HardState.Term)
+	if err != nil {
+		return nil, err
+	}
+	first := max(r.writes.next, r.reads.next) + 1
+	successor, err := NewReplica(r.Identity(), log, applied, conf, first, true, r.config)
+	if err != nil {
+		return nil, err
+	}
+	successor.Durable(applied.Index)
+	return successor, nil
+}
