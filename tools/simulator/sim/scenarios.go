@@ -78,7 +78,7 @@ func (w *World) scenario() scenario {
 		if w.seed%5 == 2 && w.canRestoreOldCopy() {
 			return scenario{name: "old copy", act: func(w *World) { restoreOldCopy(w) }, chaos: true}
 		}
-		if all := hungDiskScenarios(); w.seed%3 == 1 && !w.shape.early {
+		if all := hungDiskScenarios(); w.seed%3 == 1 && !w.shape.early && w.shape.replicas > 1 {
 			return all[w.seed/3%uint64(len(all))]
 		}
 		if w.seed%3 == 0 {
