@@ -181,3 +181,22 @@ func TestATableThatIsDeletedUnderARunningStoreCostsOneSpace(t *testing.T) {
 		t.Errorf("the next start costs %s", got)
 	}
 }
+
+// The store's catalogue may go back to the dropped space too, and must not find other data in it.
+func TestALostLogDoesNotBringBackASpaceWhoseFamilyWasEmptied(t *testing.T) {
+	dir := t.TempDir()
+	e, spaces := filledEngine(t, dir)
+	check(t, e.DropSpace(spaces[1]))
+	recycleAll(t, e)
+	closed(t, e)
+	logs, err := filepath.Glob(filepath.Join(dir, "db", "*.log"))
+	check(t, err)
+	for _, log := range logs {
+		check(t, os.Truncate(log, 0))
+	}
+	e = opened(t, configIn(dir))
+	defer closed(t, e)
+	if slices.Contains(e.Spaces(), spaces[1]) {
+		t.Errorf("space %d is back without its data", spaces[1])
+	}
+}

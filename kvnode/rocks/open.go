@@ -206,12 +206,17 @@ func (e *Engine) writeFormat() error {
 	if err := e.db.PutCF(e.options.sync, e.own.handle, []byte(formatKey), strconv.AppendInt(nil, format, 10)); err != nil {
 		return e.fail("write the format", err)
 	}
-	o := grocksdb.NewDefaultFlushOptions()
-	defer o.Destroy()
-	if err := e.db.FlushCF(e.own.handle, o); err != nil {
+	if err := e.flushOwnRecords(); err != nil {
 		return e.fail("flush the format", err)
 	}
 	return nil
+}
+
+// flushOwnRecords writes the engine's records to a table file, if any have changed.
+func (e *Engine) flushOwnRecords() error {
+	o := grocksdb.NewDefaultFlushOptions()
+	defer o.Destroy()
+	return e.db.FlushCF(e.own.handle, o)
 }
 
 // classifyFamilies sorts the families into spaces, pending drops and spares, and deletes the

@@ -119,6 +119,11 @@ func (e *Engine) empty(f *family) (bool, error) {
 	if f.isDamaged() { // it may have been opened without compactions
 		return false, nil
 	}
+	// If damage to the write-ahead log took the mark of the drop, the space would return empty, or
+	// with the data of the family's next space (R47).
+	if err := e.flushOwnRecords(); err != nil {
+		return false, err
+	}
 	if err := e.db.DeleteFileInRangeCF(f.handle, grocksdb.Range{}); err != nil {
 		return false, err
 	}
