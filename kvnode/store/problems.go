@@ -9,6 +9,7 @@ import (
 
 	"github.com/miruvor/miruvor/kvnode/segment"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/shard/engine"
 )
 
 // logStep is an operation on a worker's log files that can fail.
@@ -92,6 +93,7 @@ func (s *Store) Problems() []*pdpb.StoreProblem {
 // tableFiles is an engine that keeps its data in files and compacts them.
 type tableFiles interface {
 	DamagedFiles() []string
+	DamagedSpaces() map[engine.Space]error
 	CompactionsOff() bool
 }
 
@@ -104,7 +106,7 @@ func (s *Store) tableProblems() (all []*pdpb.StoreProblem) {
 		all = append(all, &pdpb.StoreProblem{
 			Kind: pdpb.ProblemDataDamaged,
 			What: fmt.Sprintf("its database is damaged: it cannot read all of %s (damaged files: %d)", files[0], len(files)),
-			Todo: "replace the store; if it has the only copy of a shard, stop writes and save the data first (docs/operations/disasters.md)",
+			Todo: "check its disk; the replica is rebuilt if another store has a good copy, and otherwise save its data (docs/operations/disasters.md)",
 		})
 	}
 	if e.CompactionsOff() {

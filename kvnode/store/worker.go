@@ -148,6 +148,7 @@ func (w *worker) tick() {
 	w.ticks++
 	w.quickest.Tick()
 	w.checkLogs()
+	w.repairs.checkEngine()
 	w.reviewSpills()
 	w.tickReplicas()
 	w.flushDeferred(w.staysDeferred)

@@ -32,12 +32,11 @@ func TestEndToEndTheDataAroundADamagedBlockIsSaved(t *testing.T) {
 	s.start()
 	c.healthNames("it cannot read all of " + table)
 
-	// This write has to read the block, at this start and at the next.
+	// This write has to read the block, so its shard stops applying.
 	miructl(t, "", c.router.addr, "kv", "put", damagedKey, "v", "--if-absent", "--timeout=5s")
 	c.healthNames("the stored data is damaged")
 	s.kill()
 	s.spec.Args = append(s.spec.Args, "--no-compactions")
-	expectText(t, s.refuses(time.Minute), "apply", table)
 	if err := os.Rename(s.logDir, s.logDir+".aside"); err != nil {
 		t.Fatal(err)
 	}

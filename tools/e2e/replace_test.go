@@ -1,14 +1,16 @@
 package e2e
 
 import (
+	"crypto/rand"
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 )
 
-func TestEndToEndAStoreThatCannotOpenIsReplacedOnceThatIsSafe(t *testing.T) {
+func TestEndToEndDamagedFilesHealOnceThatIsSafe(t *testing.T) {
 	t.Parallel()
 	const keys = 100
 	c := startCluster(t, 3, 2, fewReplicas)
@@ -17,6 +19,27 @@ func TestEndToEndAStoreThatCannotOpenIsReplacedOnceThatIsSafe(t *testing.T) {
 		c.ctl("store", "label", id, "zone=of-store-"+id)
 	}
 	c.loadNumbered(keys)
+
+	// No request reads this block. The engine finds the damage when it counts keys.
+	var value string
+	for range 300 {
+		value += rand.Text()
+	}
+	c.ctl("kv", "put", "cold", value)
+	eventually(t, time.Minute, "the victim to apply the write", func() error {
+		logs, _ := filepath.Glob(filepath.Join(victim.dataDir, "db", "*.log"))
+		text, _ := os.ReadFile(slices.Max(logs))
+		return lacksText(string(text), "cold")
+	})
+	victim.kill()
+	victim.start()
+	eventually(t, time.Minute, "the start to write table files", victim.ready)
+	victim.kill()
+	table := victim.flipBitOf(value)
+	victim.start()
+	awaitNoFile(t, table)
+	c.awaitHealthy()
+
 	other.kill()
 	victim.kill()
 	if err := os.Remove(filepath.Join(victim.dataDir, "db", "CURRENT")); err != nil {
@@ -40,8 +63,13 @@ func (c *cluster) awaitReplacement(p *process) {
 	})
 	p.start()
 	c.awaitHealthy()
-	eventually(c.t, time.Minute, "the old files to be deleted", func() error {
-		if left, _ := filepath.Glob(filepath.Join(p.dataDir, "set-aside*")); len(left) > 0 {
+	awaitNoFile(c.t, filepath.Join(p.dataDir, "set-aside*"))
+}
+
+func awaitNoFile(t *testing.T, pattern string) {
+	t.Helper()
+	eventually(t, time.Minute, "the damaged files to be deleted", func() error {
+		if left, _ := filepath.Glob(pattern); len(left) > 0 {
 			return errors.New(left[0] + " exists")
 		}
 		return nil
