@@ -51,6 +51,8 @@ type RestoreOptions struct {
 	// Differs, if set, gets each key that Skip keeps although the backup has other contents for it.
 	// It is called concurrently.
 	Differs func(key []byte)
+	// Selected, if set, gets the key of each selected record, in each pass, from one goroutine.
+	Selected func(key []byte)
 }
 
 func (o RestoreOptions) withDefaults() RestoreOptions {
@@ -269,6 +271,9 @@ func (r *restoration) selected(record *kvpb.Record) (*kvpb.Record, error) {
 		r.notSelected.Add(keysIn(record))
 		r.progress(record)
 		return nil, err
+	}
+	if r.options.Selected != nil {
+		r.options.Selected(renamed.Key)
 	}
 	r.done.Bytes.Add(sizeOf(record) - sizeOf(renamed)) // progress counts the backup's bytes
 	return renamed, nil

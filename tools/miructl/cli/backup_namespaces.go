@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -36,6 +37,8 @@ type restoreScope struct {
 	missing []*pdpb.Namespace
 	// obstacle says why the cluster cannot have them.
 	obstacle string
+	// unrecorded are the namespaces that keys name, if the backup has no records of namespaces.
+	unrecorded map[keyspace.Namespace]bool
 }
 
 func (s *restoreScope) addFlags(cmd *cobra.Command) {
@@ -77,6 +80,10 @@ func (r *restoreRun) planNamespaces(ctx context.Context) error {
 	saved, err := r.savedNamespaces()
 	if err != nil {
 		return err
+	}
+	if len(saved) == 0 && !s.partial() {
+		s.unrecorded = map[keyspace.Namespace]bool{}
+		r.options.Selected = s.noteKey
 	}
 	var wanted []*pdpb.Namespace
 	for _, n := range saved {
@@ -153,6 +160,38 @@ func (s *restoreScope) findMissing(wanted []*pdpb.Namespace, listed *pdpb.ListNa
 		}
 	}
 	return nil
+}
+
+// maxUnrecorded exceeds the namespaces that a cluster can have, so it refuses a list that was cut short.
+const maxUnrecorded = 10000
+
+func (s *restoreScope) noteKey(key []byte) {
+	if n, _, ok := keyspace.NamespaceOf(key); ok && !n.IsRoot() && len(s.unrecorded) < maxUnrecorded {
+		s.unrecorded[n] = true
+	}
+}
+
+// planUnrecorded adds the namespaces that only keys name to the missing ones. A backup that was made
+// without a placement driver has such keys.
+func (r *restoreRun) planUnrecorded(ctx context.Context) {
+	s := &r.scope
+	if len(s.unrecorded) == 0 {
+		return
+	}
+	listed, err := r.env.listNamespaces(ctx)
+	if err != nil {
+		r.report(backup.Change{What: "namespaces of the keys", Outcome: backup.NotApplied, Note: err.Error()})
+		return
+	}
+	s.obstacle = listed.Obstacle
+	for _, n := range slices.SortedFunc(maps.Keys(s.unrecorded), func(a, b keyspace.Namespace) int { return cmp.Compare(a.Name, b.Name) }) {
+		if s.findMissing([]*pdpb.Namespace{{Name: n.Name, Spread: n.Spread}}, listed) != nil {
+			r.report(backup.Change{
+				What: "namespace " + n.Name, Outcome: backup.NotApplied,
+				Note: "the cluster's has the other layout, or is being removed; restore its keys with --namespace",
+			})
+		}
+	}
 }
 
 // checkNothingSelected fails if a prefix or a name was probably mistyped. A namespace that the backup

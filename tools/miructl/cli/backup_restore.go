@@ -180,6 +180,7 @@ func (r *restoreRun) restore(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	r.planUnrecorded(ctx)
 	if err := r.restoreNamespaces(ctx); err != nil {
 		return err
 	}
