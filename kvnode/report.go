@@ -15,8 +15,9 @@ import (
 
 // reporter sends changes to the placement driver and passes its instructions to the store.
 type reporter struct {
-	node  *Node
-	links *linkWatcher
+	node    *Node
+	links   *linkWatcher
+	records *driverRecords
 	// reported is the last report sent for each replica.
 	reported map[uint64]*pdpb.ReplicaReport
 	// stores is the version of the store list that this node has.
@@ -26,6 +27,7 @@ type reporter struct {
 // report sends heartbeats until ctx ends. It waits for the registration first, because the
 // placement driver refuses a boot that it has not seen.
 func (n *Node) report(ctx context.Context) {
+	records := n.keepDriverRecords(ctx)
 	select {
 	case <-n.admitted:
 	case <-ctx.Done():
@@ -36,7 +38,7 @@ func (n *Node) report(ctx context.Context) {
 			signal(n.reportNow)
 		}
 	})
-	r := &reporter{node: n, links: n.watchLinks(ctx)}
+	r := &reporter{node: n, links: n.watchLinks(ctx), records: records}
 	err := n.pd.Heartbeat(ctx, client.Heartbeat{
 		Identity: n.registration(), Interval: time.Second, Wake: n.reportNow,
 		Report: r.report, Obey: r.handleInstructions,
@@ -75,7 +77,7 @@ func (r *reporter) report(full bool) *pdpb.StoreReport {
 	if full {
 		r.reported, r.stores = map[uint64]*pdpb.ReplicaReport{}, 0
 	}
-	report := &pdpb.StoreReport{Stats: r.node.stats(), StoresVersion: r.stores}
+	report := &pdpb.StoreReport{Stats: r.node.stats(), StoresVersion: r.stores, Copy: r.records.Saved()}
 	report.Stats.BrokenLinks = r.links.broken()
 	replicas := r.node.store.Report()
 	if replicas == nil {
@@ -109,7 +111,7 @@ func (r *reporter) handleInstructions(o *pdpb.Orders) {
 		r.node.saveAddresses(o.StoresVersion, o.Stores)
 		r.node.setPeerAddresses(o.Stores)
 	}
-	for _, instr := range o.Orders {
+	for _, instr := range r.records.admit(o) {
 		r.node.store.Execute(instr)
 	}
 }

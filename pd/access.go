@@ -98,6 +98,7 @@ func (a *accessService) SetAccess(ctx context.Context, req *pdpb.SetAccessReques
 		return next, nil
 	})
 	if err == nil && !resp.Conflict {
+		t.copies.await(ctx, t)
 		resp.Unconfirmed = t.awaitRouters(ctx)
 	}
 	return resp, err
@@ -125,6 +126,7 @@ func (a *accessService) SetPassword(ctx context.Context, req *pdpb.SetPasswordRe
 	if err != nil {
 		return nil, err
 	}
+	t.copies.await(ctx, t)
 	return &pdpb.SetPasswordResponse{Unconfirmed: t.awaitRouters(ctx)}, nil
 }
 

@@ -38,11 +38,16 @@ func (f *accessFeed) complete(t *term, update *pdpb.RouteUpdate) (*pdpb.RouteUpd
 		update.Access = policy.Record()
 		if !f.trusted {
 			// Without users, such a router refuses all requests once authentication is enabled.
-			update.Access = &pdpb.AccessPolicy{
-				Revision: update.Access.Revision, Enabled: policy.Enabled(), Quota: update.Access.Quota,
-				Namespaces: update.Access.Namespaces, Keyspaces: update.Access.Keyspaces, UsersWithheld: len(update.Access.Users) > 0,
-			}
+			update.Access = withoutUsers(update.Access)
 		}
 	}
 	return update, nil
+}
+
+// withoutUsers is the policy for a process that may not read hashes.
+func withoutUsers(p *pdpb.AccessPolicy) *pdpb.AccessPolicy {
+	return &pdpb.AccessPolicy{
+		Revision: p.Revision, Enabled: p.Enabled, Quota: p.Quota,
+		Namespaces: p.Namespaces, Keyspaces: p.Keyspaces, UsersWithheld: len(p.Users) > 0,
+	}
 }

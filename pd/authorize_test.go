@@ -109,7 +109,7 @@ func TestEveryCallIsAuthorizedAtTheLeaderAndThroughAFollower(t *testing.T) {
 		"unknown certificate":       {files: ca.Client(t, "bob")},
 		"user":                      {files: none, headers: basic("ann", "ann-secret"), only: "WhoAmI ListNamespaces SetPassword"},
 		"monitor's certificate":     {files: ca.Client(t, "ops"), only: view},
-		"administrator":             {files: none, headers: basic("admin", "admin-secret"), allBut: internal},
+		"administrator":             {files: none, headers: basic("admin", "admin-secret"), allBut: internal + " RecoverDrivers"},
 		"node":                      {files: node, allBut: "SetPassword"},
 		"router for a user":         {files: node, headers: []string{client.UserKey, "ann"}, only: "WhoAmI ListNamespaces" + internal},
 		"router for no user":        {files: node, headers: []string{client.UserKey, ""}, only: internal},

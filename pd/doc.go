@@ -35,6 +35,7 @@
 //	how often schedulers run; a step's timeout         limits.go; operation/limits.go
 //	an issue of cluster health                         cluster/issues.go, schedule/issues.go; health.go collects all
 //	when the driver's own disk is low                  diskguard.go
+//	`miructl pd recover`; `pd remove`                  rebuild*.go, rebuild/; drivers_remove.go
 //	a metric                                           metrics.go
 //	a key or record in etcd                            meta/keys.go
 //	the election; the embedded etcd                    lead.go, meta/election.go; member.go, meta/etcd/

@@ -31,6 +31,9 @@ func (s *Server) checkStream(srv any, in grpc.ServerStream, info *grpc.StreamSer
 }
 
 func (s *Server) checkCall(ctx context.Context, method string) error {
+	if method == pdpb.PD_OfferRecords_FullMethodName {
+		return nil // it is meant for a driver that has lost its cluster
+	}
 	if t := s.leading(); t != nil {
 		return t.checkCaller(s.memberOf(ctx))
 	}
@@ -48,7 +51,7 @@ func (t *term) checkStore(identity *pdpb.RegisterRequest) error {
 	if err != nil {
 		return status.Error(codes.Unavailable, status.Convert(err).Message())
 	}
-	return nil
+	return t.copies.checkCurrent()
 }
 
 // checkCaller refuses a caller of another cluster. It records stores and routers
@@ -76,5 +79,5 @@ func (t *term) checkNotLost() error {
 	if lost {
 		return status.Error(codes.Unavailable, "this placement driver has no shards and has probably lost its data directory: see miructl cluster health")
 	}
-	return nil
+	return t.copies.checkCurrent()
 }

@@ -24,6 +24,9 @@ func TestEveryCallFromAnotherClusterIsRefused(t *testing.T) {
 		}
 		for _, name := range names {
 			method := "/" + service.ServiceName + "/" + name
+			if method == pdpb.PD_OfferRecords_FullMethodName {
+				continue // it is meant for a driver that has lost its cluster
+			}
 			newRequest, newResponse, err := client.Messages(method)
 			if err != nil {
 				t.Fatal(err)

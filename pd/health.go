@@ -26,6 +26,9 @@ func (s *Server) clusterStatus(ctx context.Context, t *term) *pdpb.ClusterStatus
 	}
 	cluster.AddIssues(status, append(s.findDrivers(), s.findLowDisk()...))
 	cluster.AddIssues(status, s.findCertificates())
+	if t.copies.outdated {
+		cluster.AddIssues(status, []cluster.Issue{outdatedIssue})
+	}
 	addBackups(status, *t.backups.all.Load(), time.Now())
 	addMode(status, t.modeName())
 	status.PdLeader = s.Addr()

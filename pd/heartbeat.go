@@ -19,6 +19,7 @@ type heartbeatStream struct {
 	// heard carries the version of the store list that the latest report knew.
 	// A report that comes before the last was answered replaces it.
 	heard chan uint64
+	feed  *copyFeed
 }
 
 // Heartbeat implements pdpb.PDServer.
@@ -35,6 +36,7 @@ func (s *service) Heartbeat(stream pdpb.PD_HeartbeatServer) error {
 		return err
 	}
 	h := &heartbeatStream{term: t, stream: stream, heard: make(chan uint64, 1)}
+	h.feed = &copyFeed{term: t, store: first.Identity.GetStore(), trusted: s.server.originOf(stream.Context()).Trusted}
 	t.withView(func(v *cluster.View) { h.session, err = v.Connect(first.Identity) })
 	if err != nil {
 		t.log.Warn("refused a heartbeat", "addr", first.GetIdentity().GetAddr(), "cause", err)
@@ -42,7 +44,7 @@ func (s *service) Heartbeat(stream pdpb.PD_HeartbeatServer) error {
 	}
 	defer t.withView(func(v *cluster.View) { v.Hangup(h.session) })
 	// The store must ignore earlier drivers before it reports anything to act on.
-	if err := stream.Send(&pdpb.Orders{Term: t.metaTerm.Revision()}); err != nil {
+	if err := stream.Send(&pdpb.Orders{Term: t.metaTerm.Number(), Copy: &pdpb.RecordsCopy{}}); err != nil {
 		return err
 	}
 	received := make(chan error, 1)
@@ -56,9 +58,13 @@ func (s *service) Heartbeat(stream pdpb.PD_HeartbeatServer) error {
 // receive hears one report after another until the stream breaks or a report is
 // refused. It never returns nil.
 func (h *heartbeatStream) receive() error {
+	defer h.feed.close()
 	for {
 		report, err := h.stream.Recv()
 		if err != nil {
+			return err
+		}
+		if err := h.feed.observe(report.Copy); err != nil {
 			return err
 		}
 		if err := h.handleReport(report); err != nil {
@@ -112,7 +118,11 @@ func (h *heartbeatStream) respond(received <-chan error) error {
 			return nil
 		}
 		resp := h.due(known)
-		if !reported && len(resp.Orders) == 0 && len(resp.Stores) == 0 {
+		var err error
+		if resp.Copy, err = h.feed.next(); err != nil {
+			return err
+		}
+		if !reported && len(resp.Orders) == 0 && len(resp.Stores) == 0 && resp.Copy.Version == 0 {
 			continue
 		}
 		if err := h.stream.Send(resp); err != nil {

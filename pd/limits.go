@@ -106,3 +106,12 @@ const (
 	// leaders, travel together.
 	minUpdateGap = 20 * time.Millisecond
 )
+
+// For rebuild_offers.go.
+const (
+	// offerLifetime covers several offers of a store, which come every 2 s.
+	offerLifetime = 10 * time.Second
+	// The offers of 4,096 shards with five replicas take about 5 MiB.
+	maxOffers     = 4096
+	maxOfferBytes = 32 << 20
+)

@@ -41,6 +41,8 @@ type term struct {
 	placementIssues atomic.Pointer[[]cluster.Issue]
 	backups         backupReports
 	mode            reportedMode
+	copies          storeCopies
+	offers          storeOffers
 
 	mu   sync.Mutex
 	view *cluster.View // under mu, which is never held during I/O
@@ -54,6 +56,9 @@ type term struct {
 // openTerm reads the records. The soft state starts empty, so instructions and formations rest
 // on reports of this term.
 func openTerm(ctx context.Context, end context.CancelCauseFunc, s *Server, metaTerm *meta.Term) (*term, error) {
+	if err := metaTerm.Prepare(ctx); err != nil {
+		return nil, err
+	}
 	c, err := s.ensureCluster(ctx, metaTerm)
 	if err != nil {
 		return nil, err
@@ -67,17 +72,20 @@ func openTerm(ctx context.Context, end context.CancelCauseFunc, s *Server, metaT
 		end:      end,
 		metaTerm: metaTerm,
 		cluster:  c,
-		log:      s.log.With("term", metaTerm.Revision()),
+		log:      s.log.With("term", metaTerm.Number()),
 		metrics:  s.metrics,
 		registry: make(chan struct{}, 1),
 		work:     make(chan struct{}, 1),
 		calls:    make(chan func(*coordinator)),
-		view:     cluster.New(c.ID, c.Settings, metaTerm.Revision(), time.Now()),
+		view:     cluster.New(c.ID, c.Settings, metaTerm.Number(), time.Now()),
 	}
 	if err := t.backups.load(ctx, metaTerm); err != nil {
 		return nil, err
 	}
 	if err := t.mode.load(ctx, metaTerm); err != nil {
+		return nil, err
+	}
+	if err := t.copies.load(ctx, metaTerm); err != nil {
 		return nil, err
 	}
 	t.timing = s.config.timing

@@ -15,6 +15,9 @@ func (s *service) WatchRoutes(req *pdpb.WatchRoutesRequest, stream pdpb.PD_Watch
 		return err
 	}
 	if req.WithAccess {
+		if err := t.copies.awaitVouched(stream.Context(), t); err != nil {
+			return s.statusOf(t, err)
+		}
 		// A successor may have changed the policy. Routers cannot tell by its revision: a new
 		// router knows none, and a restore of etcd lowers it.
 		if err := t.metaTerm.Confirm(stream.Context()); err != nil {

@@ -18,7 +18,7 @@ var layers = [][]string{
 		"kvnode/store", "kvnode/segment", "kvnode/spill", "kvnode/transport", "kvnode/snapshot", "kvnode/rocks",
 		"router/execute", "router/optimistic", "router/pubsub", "router/dispatch", "router/retry", "router/parts", "router/transact", "router/cut", "router/routes", "router/backend", "router/guard", "router/keycount", "router/load", "router/resp", "router/rest", "router/watch", "router/console", "router/script", "router/tracking", "router/client",
 		"router/rpc", "router/calls", "router/scan", "router/tracing",
-		"pd/client", "pd/cluster", "pd/placement", "pd/operation", "pd/schedule", "pd/meta",
+		"pd/client", "pd/cluster", "pd/placement", "pd/operation", "pd/schedule", "pd/meta", "pd/rebuild", "kvnode/pdcopy",
 	},
 	{"kvnode", "router", "pd"},
 	{"kvnode/cmd", "router/cmd", "pd/cmd", "tools", "docs/examples"},

@@ -74,7 +74,7 @@ type ForeignError struct {
 
 func (e *ForeignError) Error() string {
 	return fmt.Sprintf("wrong cluster: this placement driver belongs to cluster %v, not to cluster %v; "+
-		"if it has lost its data directory, stop it and restore the directory (docs/operations/placement-driver.md), "+
+		"if it has lost its data directory, restore the directory or run miructl pd recover (docs/operations/placement-driver.md), "+
 		"otherwise correct --pd of the stores and routers and restart them", e.Driver, e.Caller)
 }
 

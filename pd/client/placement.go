@@ -84,6 +84,11 @@ func (p Placement) AcceptDrivers(ctx context.Context, count uint32) error {
 	return err
 }
 
+// RemoveDriver removes a placement driver from the embedded etcd.
+func (p Placement) RemoveDriver(ctx context.Context, req *pdpb.RemoveDriverRequest) (*pdpb.RemoveDriverResponse, error) {
+	return placement(ctx, p, "remove driver", pdpb.PlacementClient.RemoveDriver, req)
+}
+
 // ListTransactions lists the open transactions of each shard.
 func (p Placement) ListTransactions(ctx context.Context) (*pdpb.ListTransactionsResponse, error) {
 	return placement(ctx, p, "list transactions", pdpb.PlacementClient.ListTransactions, &pdpb.ListTransactionsRequest{})

@@ -97,7 +97,7 @@ func (v *View) describeContact(c contact, members string) Issue {
 	}
 	return issuef("this placement driver has probably lost its data directory: it has created the empty cluster %v, "+
 		"but members of another cluster, %v, have called it: %s", v.cluster, c.cluster, members).
-		do("stop it and restore its directory, or let it --join the remaining placement drivers (%s); "+
+		do("let it --join the remaining placement drivers, or if most are lost, run `miructl pd recover` (%s); "+
 			"keep the stores and routers running, and add new stores only if you want a new, empty cluster", runbook)
 }
 

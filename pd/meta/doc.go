@@ -5,8 +5,8 @@
 // transaction that holds only while the term's election key exists (Term.commit
 // is the only place that writes), so a leader that was deposed without noticing
 // changes nothing. Each key changes by compare-and-swap on top of that. The
-// package keeps no copy of what it reads: callers do, and must drop it with
-// their term.
+// package caches only the Snapshot for stores. Callers must drop what they have
+// read with their term.
 //
 // A write whose response was lost may have taken effect. Every method is therefore safe to
 // retry: it reads the current record and continues from there.
@@ -23,6 +23,7 @@
 //	a shard's record: formed; moved; recovered     forming.go; moving.go; resolving.go
 //	the steps of a split; new shard IDs            split.go
 //	stored settings; users and roles               config.go; access.go
+//	the stores' copies; a rebuild from them        rebuild_copy.go; rebuild_image.go, rebuild.go
 //	the stop grant, the list of routers            processes.go
 //	how long a stop grant lasts                    pd/cluster/limits.go
 //	the election; its lease time                   election.go; pd/config.go

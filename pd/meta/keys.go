@@ -43,6 +43,13 @@ const (
 	driversKey = root + "drivers"
 	// directory id -> store id
 	directoryPrefix = root + "directories/"
+	// what a rebuild has added to the numbers of terms
+	termBaseKey = root + "ids/term"
+	// The state of a rebuild (rebuild.go), which stores do not copy.
+	rebuildPrefix = root + "rebuild/"
+	outdatedKey   = rebuildPrefix + "outdated"
+	stagedKey     = rebuildPrefix + "staged"
+	stagedPrefix  = rebuildPrefix + "records"
 	// The election's keys, one per candidate, under the candidate's lease.
 	electionPrefix = root + "election"
 )

@@ -15,6 +15,12 @@ const (
 	maxShardStores = 32
 )
 
+// For rebuild_image.go.
+const (
+	// skippedIDs exceeds the stores that register, and the shards that splits plan, within one heartbeat.
+	skippedIDs = 100
+)
+
 // For stores.go.
 const (
 	// maxAttempts bounds how often Admit reads again after a conflict. Only stores

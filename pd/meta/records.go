@@ -60,6 +60,7 @@ func ReadCluster(ctx context.Context, etcd clientv3.KV) (Cluster, bool, error) {
 
 // Read returns all records.
 func (t *Term) Read(ctx context.Context) (Records, error) {
+	defer t.snapshots.changes.Add(1)
 	stores, err := t.readPrefix(ctx, storePrefix, 0)
 	if err != nil {
 		return Records{}, err

@@ -28,9 +28,15 @@ type Term struct {
 	// key exists, created at revision, exactly as long as the term lasts.
 	key      string
 	revision int64
+	// base lifts the term above those of an etcd that was lost. Prepare reads it.
+	base      uint64
+	snapshots snapshotCache
 }
 
-// Revision numbers the term: later terms have greater ones.
+// Number orders the terms: later ones have higher numbers, also after a rebuild (R51).
+func (t *Term) Number() uint64 { return t.base + t.Revision() }
+
+// Revision identifies the term in the election.
 func (t *Term) Revision() uint64 { return uint64(t.revision) }
 
 // Done is closed when the lease cannot be renewed: the term is over or about to be.
@@ -65,6 +71,7 @@ func (t *Term) commit(ctx context.Context, conditions []clientv3.Cmp, writes []c
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
 
+	defer t.snapshots.changes.Add(1)
 	mine := clientv3.Compare(clientv3.CreateRevision(t.key), "=", t.revision)
 	resp, err := t.etcd.Txn(ctx).
 		If(append([]clientv3.Cmp{mine}, conditions...)...).

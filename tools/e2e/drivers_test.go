@@ -69,6 +69,14 @@ func TestEndToEndPlacementDriversFailOver(t *testing.T) {
 	if least := slices.Min(longest); least > election {
 		t.Errorf("a write took %v at least each time: as if it had waited for a placement driver", least)
 	}
+
+	// The leader must hand over before it can be removed.
+	leads := leading(t, drivers, c.router.addr)
+	name := filepath.Base(leads.dataDir)
+	c.pd = drivers[(slices.Index(drivers, leads)+1)%len(drivers)]
+	admin := console{cluster: c}
+	admin.expect("pd remove "+name, 3, "there is no placement driver") // after the run that removes it
+	admin.expect("cluster status", 0, "has fallen from 3 to 2")
 }
 
 // planDrivers plans a cluster whose stores and router are told of different

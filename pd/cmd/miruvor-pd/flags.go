@@ -12,7 +12,7 @@ func flags(f *pflag.FlagSet, c *pd.Config) {
 	f.StringVar(&c.DataDir, "data-dir", "", "`directory` of the embedded etcd (default data/<name>)")
 	f.StringVar(&c.Addr, "addr", "", "serve on this `address` (default 127.0.0.1:7510 for number 1, 7520 for 2, ...)")
 	f.StringVar(&c.AdvertiseAddr, "advertise-addr", "", "`address` that other processes connect to (default --addr)")
-	f.StringVar(&c.EtcdClientAddr, "etcd-client-addr", "", "`address` of the embedded etcd, for etcdctl (default --addr + 1)")
+	f.StringVar(&c.EtcdClientAddr, "etcd-client-addr", "", "`address` of the embedded etcd, for --join (default --addr + 1)")
 	f.StringVar(&c.EtcdPeerAddr, "etcd-peer-addr", "", "`address` for the other members of the embedded etcd (default --addr + 2)")
 	f.StringVar(&c.MetricsAddr, "metrics-addr", "", "serve /metrics, /healthz, /readyz and /debug/pprof on this `address` (default --addr + 3, and that port on 127.0.0.1)")
 	f.StringVar(&c.InitialCluster, "initial-cluster", "", "all placement drivers, `name=address` of their --etcd-peer-addr, with commas between (default: this one alone)")

@@ -31,7 +31,7 @@ type Config struct {
 	// Dir holds the member's log and database.
 	Dir string
 	// ClientAddr and PeerAddr are host:port to listen on. The placement driver
-	// itself needs no client port; etcdctl does.
+	// itself needs no client port; a driver that joins does.
 	ClientAddr, PeerAddr string
 	// AdvertiseHost replaces a wildcard host in the advertised addresses.
 	AdvertiseHost string

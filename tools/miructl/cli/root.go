@@ -87,6 +87,7 @@ address of one router is enough for every command, also through a tunnel.`,
 	root.AddCommand(
 		newCluster(&e),
 		newStore(&e),
+		newPD(&e),
 		newShard(&e),
 		newOp(&e),
 		newScheduler(&e),

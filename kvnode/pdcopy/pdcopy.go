@@ -1,0 +1,162 @@
+// Package pdcopy keeps a store's copy of the placement driver's records, from which the drivers can
+// be rebuilt (R51). The records are opaque to the store.
+//
+// The copy is a file beside the database, so that saving it syncs no shard data. The heartbeat's
+// goroutine applies updates in memory, and Run writes the latest state. A hung disk therefore delays
+// instructions, but not reports.
+package pdcopy
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"log/slog"
+	"maps"
+	"sync"
+	"time"
+
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// Copy is safe for concurrent use. The messages that it holds are replaced, never modified.
+type Copy struct {
+	file file
+	log  *slog.Logger
+	// changed wakes Run.
+	changed chan struct{}
+
+	mu            sync.Mutex
+	latest, saved *pdpb.RecordsCopy
+	// settled is closed once the disk holds nothing older than latest.
+	settled chan struct{}
+}
+
+// Open reads the copy in a data directory. One that is damaged, or belongs to another directory ID,
+// counts as none: the placement driver sends it again.
+func Open(dataDir, directoryID string, log *slog.Logger) *Copy {
+	c := &Copy{file: file{dataDir, directoryID}, log: log, changed: make(chan struct{}, 1), settled: make(chan struct{})}
+	stored, err := c.file.read()
+	if err != nil {
+		if !errors.Is(err, fs.ErrNotExist) {
+			log.Warn("ignoring the copy of the placement driver's records; the driver sends a new one", "cause", err)
+		}
+		stored = &pdpb.RecordsCopy{}
+	}
+	c.latest, c.saved = stored, stored
+	close(c.settled)
+	return c
+}
+
+// Apply takes the update of a heartbeat response, which is nil from a driver of an older release. It
+// reports whether the store may follow the response's instructions, and waits for that up to timeout.
+func (c *Copy) Apply(update *pdpb.RecordsCopy, timeout time.Duration) bool {
+	settled := c.apply(update)
+	select {
+	case <-settled:
+		return true
+	default:
+	}
+	select {
+	case <-settled:
+		return true
+	case <-time.After(timeout):
+		return false
+	}
+}
+
+func (c *Copy) apply(update *pdpb.RecordsCopy) <-chan struct{} {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if next := updated(c.latest, update); next != c.latest {
+		c.latest = next
+		c.settled = make(chan struct{})
+		select {
+		case c.changed <- struct{}{}:
+		default:
+		}
+	}
+	return c.settled
+}
+
+// updated returns was itself if nothing changes. A stream begins with a whole copy, and its updates
+// arrive in order.
+func updated(was, update *pdpb.RecordsCopy) *pdpb.RecordsCopy {
+	switch {
+	case update == nil && was.Version != 0 && !was.Abandoned:
+		return &pdpb.RecordsCopy{Term: was.Term, Version: was.Version, Records: was.Records, Abandoned: true}
+	case update.GetVersion() == 0:
+		return was
+	case update.Since == 0:
+		return update
+	}
+	next := &pdpb.RecordsCopy{Term: update.Term, Version: update.Version, Records: map[string][]byte{}}
+	maps.Copy(next.Records, was.Records)
+	maps.Copy(next.Records, update.Records)
+	return next
+}
+
+// Latest returns the copy with its records.
+func (c *Copy) Latest() *pdpb.RecordsCopy {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.latest
+}
+
+// Saved describes the copy on disk, without its records.
+func (c *Copy) Saved() *pdpb.RecordsCopy {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return Header(c.saved)
+}
+
+// retryAfter is the pause after a failed write.
+const retryAfter = 10 * time.Second
+
+// Run saves each change until ctx ends, and calls saved after each attempt.
+func (c *Copy) Run(ctx context.Context, saved func()) {
+	var retry <-chan time.Time
+	for {
+		select {
+		case <-c.changed:
+		case <-retry:
+		case <-ctx.Done():
+			return
+		}
+		retry = nil
+		if err := c.save(); err != nil {
+			c.log.Warn("cannot save the copy of the placement driver's records; check the disk", "cause", err)
+			retry = time.After(retryAfter)
+		}
+		saved()
+	}
+}
+
+// save removes the file if it cannot replace it. A store with a full disk must still follow the
+// instructions that empty it, and without a file it claims nothing about what it has followed.
+func (c *Copy) save() error {
+	c.mu.Lock()
+	latest, settled := c.latest, c.settled
+	c.mu.Unlock()
+
+	failure := c.file.write(latest)
+	if failure != nil {
+		if err := c.file.remove(); err != nil {
+			return errors.Join(failure, err)
+		}
+		latest = &pdpb.RecordsCopy{}
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.saved = latest
+	select {
+	case <-settled:
+	default:
+		close(settled)
+	}
+	return failure
+}
+
+// Header returns a copy without its records.
+func Header(c *pdpb.RecordsCopy) *pdpb.RecordsCopy {
+	return &pdpb.RecordsCopy{Term: c.Term, Version: c.Version, Abandoned: c.Abandoned}
+}

@@ -1,0 +1,92 @@
+package pdcopy_test
+
+import (
+	"log/slog"
+	"os"
+	"path/filepath"
+	"sync"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/miruvor/miruvor/kvnode/pdcopy"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+var (
+	silent = slog.New(slog.DiscardHandler)
+	whole  = &pdpb.RecordsCopy{Term: 1, Version: 5, Records: map[string][]byte{"a": {1}, "b": {1}}}
+	update = &pdpb.RecordsCopy{Term: 1, Version: 6, Since: 5, Records: map[string][]byte{"b": {2}}}
+)
+
+func open(dir string) *pdcopy.Copy { return pdcopy.Open(dir, "own", silent) }
+
+// saved returns a running copy that has saved whole.
+func saved(t *testing.T) (_ *pdcopy.Copy, dir string) {
+	dir = t.TempDir()
+	c := open(dir)
+	var running sync.WaitGroup
+	running.Go(func() { c.Run(t.Context(), func() {}) })
+	t.Cleanup(running.Wait)
+	apply(t, c, whole)
+	return c, dir
+}
+
+func apply(t *testing.T, c *pdcopy.Copy, update *pdpb.RecordsCopy) {
+	t.Helper()
+	if !c.Apply(update, time.Minute) {
+		t.Fatal("the store may not follow instructions")
+	}
+}
+
+func TestInstructionsWaitUntilTheirRecordsAreSaved(t *testing.T) {
+	hung := open(t.TempDir())
+	if hung.Apply(whole, 0) || hung.Apply(&pdpb.RecordsCopy{}, 0) || hung.Saved().Version != 0 {
+		t.Error("an unsaved copy counts as saved")
+	}
+	c, dir := saved(t)
+	apply(t, c, update)
+	want := &pdpb.RecordsCopy{Term: 1, Version: 6, Records: map[string][]byte{"a": {1}, "b": {2}}}
+	if got := open(dir).Latest(); !proto.Equal(got, want) {
+		t.Errorf("the file has %v", got)
+	}
+}
+
+func TestADriverWithoutCopiesMarksTheCopyUntilTheNextOne(t *testing.T) {
+	c, dir := saved(t)
+	for _, sent := range []*pdpb.RecordsCopy{nil, whole} {
+		apply(t, c, sent)
+		if got := open(dir).Saved(); got.Abandoned != (sent == nil) {
+			t.Errorf("after %v the file has %v", sent, got)
+		}
+	}
+}
+
+func TestACopyThatCannotBeReplacedIsRemoved(t *testing.T) {
+	c, dir := saved(t)
+	os.Mkdir(filepath.Join(dir, pdcopy.FileName+".tmp"), 0o700)
+	apply(t, c, update)
+	if got := open(dir).Saved(); got.Version != 0 {
+		t.Errorf("the file has %v", got)
+	}
+}
+
+func TestADamagedOrForeignFileYieldsNoWrongCopy(t *testing.T) {
+	_, dir := saved(t)
+	if got := pdcopy.Open(dir, "other", silent).Saved(); got.Version != 0 {
+		t.Errorf("another directory ID reads %v", got)
+	}
+	path := filepath.Join(dir, pdcopy.FileName)
+	intact, _ := os.ReadFile(path)
+	for i := range intact {
+		flipped := append([]byte{}, intact...)
+		flipped[i] ^= 4
+		for _, damaged := range [][]byte{flipped, intact[:i]} {
+			os.WriteFile(path, damaged, 0o600)
+			if got := open(dir).Latest(); got.Version != 0 && !proto.Equal(got, whole) {
+				t.Errorf("damage at byte %d yields %v", i, got)
+			}
+		}
+	}
+}

@@ -1,0 +1,66 @@
+package kvnode
+
+import (
+	"context"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/miruvor/miruvor/kvnode/pdcopy"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+const (
+	// copyTimeout is how long instructions wait for the sync of their records. Reports wait with them.
+	copyTimeout = 250 * time.Millisecond
+	// offerInterval is longer than that of heartbeats, so a store with a driver makes no offers.
+	offerInterval = 2 * time.Second
+)
+
+// driverRecords is the store's part in rebuilding the placement drivers (R51).
+type driverRecords struct {
+	*pdcopy.Copy
+	// seenTerm is the highest term of this boot. answered says that a driver has responded since the
+	// last turn of offer.
+	seenTerm atomic.Uint64
+	answered atomic.Bool
+}
+
+func (n *Node) keepDriverRecords(ctx context.Context) *driverRecords {
+	d := &driverRecords{Copy: pdcopy.Open(n.config.DataDir, n.local.Identity.DirectoryId, n.config.Log)}
+	n.loops.Go(func() { d.Run(ctx, func() { signal(n.reportNow) }) })
+	n.loops.Go(func() { d.offer(ctx, n) })
+	return d
+}
+
+// admit saves the records of a response, and returns the instructions that the store may follow. The
+// driver repeats the others. A transfer depends on no record, and relieves a slow disk.
+func (d *driverRecords) admit(o *pdpb.Orders) []*pdpb.Order {
+	d.seenTerm.Store(o.Term)
+	d.answered.Store(true)
+	var timeout time.Duration
+	if len(o.Orders) > 0 {
+		timeout = copyTimeout
+	}
+	if d.Apply(o.Copy, timeout) {
+		return o.Orders
+	}
+	return slices.DeleteFunc(o.Orders, func(instr *pdpb.Order) bool { return instr.GetTransfer() == nil })
+}
+
+// offer offers the copy to the store's placement drivers for as long as none of them leads its cluster.
+func (d *driverRecords) offer(ctx context.Context, n *Node) {
+	for tick := time.Tick(offerInterval); ; {
+		select {
+		case <-tick:
+		case <-ctx.Done():
+			return
+		}
+		if d.answered.Swap(false) {
+			continue
+		}
+		whole := d.Latest()
+		offer := &pdpb.OfferRecordsRequest{Identity: n.registration(), Copy: pdcopy.Header(whole), SeenTerm: d.seenTerm.Load(), Replicas: n.store.Report()}
+		n.pd.OfferRecords(ctx, offer, whole)
+	}
+}

@@ -1,0 +1,32 @@
+package client
+
+import (
+	"context"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// OfferRecords makes one round over the drivers, and sends the whole copy to one that asks for it. It
+// reports no failure: usually no driver needs the offer, and the heartbeat logs why none answers.
+func (c *Client) OfferRecords(ctx context.Context, offer *pdpb.OfferRecordsRequest, whole *pdpb.RecordsCopy) {
+	_ = c.round(ctx, func(ctx context.Context, at endpoint) error {
+		ctx, cancel := context.WithTimeout(ctx, c.options.CallTimeout)
+		defer cancel()
+		driver := pdpb.NewPDClient(at.conn)
+		resp, err := driver.OfferRecords(ctx, offer)
+		if !resp.GetWantsRecords() {
+			return err
+		}
+		complete := proto.CloneOf(offer)
+		complete.Copy = whole
+		_, err = driver.OfferRecords(ctx, complete)
+		return err
+	})
+}
+
+// RecoverDrivers plans or performs the recovery of the drivers' records from the stores.
+func (p Placement) RecoverDrivers(ctx context.Context, req *pdpb.RecoverDriversRequest) (*pdpb.RecoverDriversResponse, error) {
+	return placement(ctx, p, "recover drivers", pdpb.PlacementClient.RecoverDrivers, req)
+}

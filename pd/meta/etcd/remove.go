@@ -1,0 +1,64 @@
+package etcd
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+)
+
+// probeTimeout keeps a probe within the time of one administrative call. A slow member counts as
+// stopped, which makes the check of the quorum stricter.
+const probeTimeout = time.Second
+
+// Member is a member of the embedded etcd.
+type Member struct {
+	ID uint64
+	// Name is its peer address if it has never started.
+	Name       string
+	ClientAddr string
+	// Serves: it has just answered a request that needs the quorum.
+	Serves bool
+}
+
+// Probe lists the members by name, and asks each whether it serves.
+func (s *Server) Probe(ctx context.Context) ([]Member, error) {
+	list, err := s.client.MemberList(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("list the members of etcd: %w", err)
+	}
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	members := make([]Member, len(list.Members))
+	var probes sync.WaitGroup
+	for i, m := range list.Members {
+		probes.Go(func() {
+			members[i] = Member{m.ID, cmp.Or(m.Name, firstAddr(m.PeerURLs)), firstAddr(m.ClientURLs), Config{TLS: s.files}.serves(ctx, m)}
+		})
+	}
+	probes.Wait()
+	slices.SortFunc(members, func(a, b Member) int { return cmp.Compare(a.Name, b.Name) })
+	return members, nil
+}
+
+func firstAddr(urls []string) string {
+	_, addr, _ := strings.Cut(cmp.Or(urls...), "://")
+	return addr
+}
+
+// Remove removes another member. The caller checks that the rest have a quorum: etcd does not.
+func (s *Server) Remove(ctx context.Context, m Member) error {
+	// A leader that removes itself stops, perhaps before the others know that the removal is committed.
+	if server := s.etcd.Server; server.Lead() == m.ID {
+		if err := server.MoveLeader(ctx, m.ID, uint64(server.MemberID())); err != nil {
+			return fmt.Errorf("take the leadership of etcd from %s: %w", m.Name, err)
+		}
+	}
+	if _, err := s.client.MemberRemove(ctx, m.ID); err != nil {
+		return fmt.Errorf("remove %s from etcd: %w", m.Name, err)
+	}
+	return nil
+}

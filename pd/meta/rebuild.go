@@ -1,0 +1,95 @@
+package meta
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+)
+
+// A rebuild replaces all records, which are too many for one transaction (R51):
+//
+//  1. Stage writes them under stagedPrefix, and then stagedKey. That write is the commit point.
+//  2. The term ends.
+//  3. A term that finds stagedKey installs the records before it reads any, and then drops the stage.
+//
+// After a crash the drivers therefore have the former records or the new ones, and never serve a
+// part, such as routes without users.
+
+// Stage makes an image the records of the next term. The caller must end this term, also after an error.
+func (t *Term) Stage(ctx context.Context, image Image) error {
+	if err := t.deletePrefix(ctx, stagedPrefix); err != nil {
+		return err
+	}
+	var writes []clientv3.Op
+	for key, value := range image {
+		writes = append(writes, clientv3.OpPut(stagedPrefix+key, string(value)))
+	}
+	return t.commitInChunks(ctx, append(writes, clientv3.OpPut(stagedKey, "1")))
+}
+
+// Prepare completes a staged rebuild, and numbers the term. It precedes all other use of the term.
+func (t *Term) Prepare(ctx context.Context) error {
+	staged, err := t.readNumber(ctx, stagedKey)
+	if err != nil {
+		return err
+	}
+	if staged.value != 0 {
+		if err := t.install(ctx); err != nil {
+			return err
+		}
+	}
+	base, err := t.readNumber(ctx, termBaseKey)
+	t.base = base.value
+	return err
+}
+
+func (t *Term) install(ctx context.Context) error {
+	all, err := t.readPrefix(ctx, root, 0)
+	if err != nil {
+		return err
+	}
+	var deletes, puts []clientv3.Op
+	for _, kv := range all.Kvs {
+		if key, staged := strings.CutPrefix(string(kv.Key), stagedPrefix); staged {
+			puts = append(puts, clientv3.OpPut(key, string(kv.Value)))
+		} else if isRecord(key) {
+			deletes = append(deletes, clientv3.OpDelete(key))
+		}
+	}
+	if err := t.commitInChunks(ctx, deletes); err != nil {
+		return err
+	}
+	if err := t.commitInChunks(ctx, puts); err != nil {
+		return err
+	}
+	return t.deletePrefix(ctx, rebuildPrefix)
+}
+
+func (t *Term) deletePrefix(ctx context.Context, prefix string) error {
+	_, err := t.commit(ctx, nil, []clientv3.Op{clientv3.OpDelete(prefix, clientv3.WithPrefix())})
+	return err
+}
+
+// commitInChunks writes in order. Only the access policy is large, and it fits into a chunk with others.
+func (t *Term) commitInChunks(ctx context.Context, writes []clientv3.Op) error {
+	for part := range slices.Chunk(writes, chunk) {
+		if _, err := t.commit(ctx, nil, part); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Rebuilt reports whether the records have ever been rebuilt from the stores.
+func (t *Term) Rebuilt() bool { return t.base != 0 }
+
+// MarkOutdated records that a store has newer records than etcd. Only a rebuild removes the mark.
+func (t *Term) MarkOutdated(ctx context.Context) error { return t.writeJSON(ctx, outdatedKey, true) }
+
+// Outdated reports whether a term has called MarkOutdated.
+func (t *Term) Outdated(ctx context.Context) (outdated bool, err error) {
+	err = t.readJSON(ctx, outdatedKey, &outdated)
+	return outdated, err
+}

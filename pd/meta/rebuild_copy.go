@@ -1,0 +1,98 @@
+package meta
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// Snapshot is all records as of one moment of a term, for the copies that stores keep (R51). It is
+// immutable. A record is never deleted, so an update lists only the changed ones.
+type Snapshot struct {
+	term, base uint64
+	// revision is that of the last change of a record.
+	revision int64
+	records  map[string]*mvccpb.KeyValue
+}
+
+// Version grows with each change of a record, across terms and rebuilds.
+func (s *Snapshot) Version() uint64 { return s.base + uint64(s.revision) }
+
+// Since returns the update for a copy at a version of this term, or the whole copy for zero.
+func (s *Snapshot) Since(version uint64) *pdpb.RecordsCopy {
+	update := &pdpb.RecordsCopy{Term: s.term, Version: s.Version(), Since: version, Records: map[string][]byte{}}
+	for key, kv := range s.records {
+		if s.base+uint64(kv.ModRevision) > version {
+			update.Records[key] = kv.Value
+		}
+	}
+	return update
+}
+
+// snapshotCache spares etcd a read for each heartbeat.
+type snapshotCache struct {
+	// changes counts the events after which a caller may know a newer record: writes, and the reads
+	// that follow a write with an unknown outcome.
+	changes atomic.Uint64
+
+	// mu is held during the read, which all callers need anyway.
+	mu     sync.Mutex
+	latest *Snapshot
+	covers uint64 // of changes
+}
+
+// Snapshot returns records that are at least as new as any that the term has returned before the call.
+func (t *Term) Snapshot(ctx context.Context) (*Snapshot, error) {
+	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
+	defer cancel()
+	c := &t.snapshots
+	needed := c.changes.Load()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.latest != nil && c.covers >= needed {
+		return c.latest, nil
+	}
+	covers := c.changes.Load()
+	next, err := t.readChanges(ctx, c.latest)
+	if err != nil {
+		return nil, err
+	}
+	c.latest, c.covers = next, covers
+	return next, nil
+}
+
+// readChanges fails after the term, so no copy of a term is newer than the start of the next.
+func (t *Term) readChanges(ctx context.Context, was *Snapshot) (*Snapshot, error) {
+	next := &Snapshot{term: t.Number(), base: t.base, records: map[string]*mvccpb.KeyValue{}}
+	if was != nil {
+		next.revision = was.revision
+		maps.Copy(next.records, was.records)
+	}
+	resp, err := t.etcd.Get(ctx, root, clientv3.WithPrefix(), clientv3.WithMinModRev(next.revision+1))
+	if err != nil {
+		return nil, fmt.Errorf("read the changed records from etcd: %w", err)
+	}
+	if err := t.Confirm(ctx); err != nil {
+		return nil, err
+	}
+	for _, kv := range resp.Kvs {
+		if key := string(kv.Key); isRecord(key) {
+			next.records[key] = kv
+			next.revision = max(next.revision, kv.ModRevision)
+		}
+	}
+	return next, nil
+}
+
+// isRecord tells the keys that describe the cluster from those that belong to one etcd.
+func isRecord(key string) bool {
+	return strings.HasPrefix(key, root) && !strings.HasPrefix(key, electionPrefix) && !strings.HasPrefix(key, rebuildPrefix)
+}

@@ -1,0 +1,125 @@
+package meta
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/proto/metapb"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// Image is the records of a store's copy, by key. Those that this file does not name pass through a
+// rebuild unchanged, so a new kind of record needs no code here.
+type Image map[string][]byte
+
+// Contents is the decoded part of an Image.
+type Contents struct {
+	Cluster Cluster
+	Level   level.Level
+	Mode    Mode
+	Access  *pdpb.AccessPolicy
+	Stores  []*metapb.Store
+	Shards  []*metapb.Shard
+}
+
+// Decode fails if this release could not lead with the records.
+func (m Image) Decode() (c Contents, err error) {
+	format, err := parseNumber(m[formatKey])
+	if err != nil {
+		return c, err
+	}
+	c.Level = level.Of(format)
+	if err := level.Check("this placement driver", level.Newest, c.Level); err != nil {
+		return c, err
+	}
+	if err := decodeJSON([]byte(clusterKey), m[clusterKey], &c.Cluster); err != nil {
+		return c, err
+	}
+	if mode := m[modeKey]; mode != nil {
+		if err := decodeJSON([]byte(modeKey), mode, &c.Mode); err != nil {
+			return c, err
+		}
+	}
+	if c.Access, err = m.access(); err != nil {
+		return c, err
+	}
+	records, err := decodeRecords(m.under(storePrefix), m.under(shardPrefix), m.under(bootstrapKey))
+	for _, s := range records.Stores {
+		c.Stores = append(c.Stores, s.Store)
+	}
+	for _, s := range records.Shards {
+		c.Shards = append(c.Shards, s.Shard)
+	}
+	return c, err
+}
+
+func (m Image) under(prefix string) (found []*mvccpb.KeyValue) {
+	for _, key := range slices.Sorted(maps.Keys(m)) {
+		if strings.HasPrefix(key, prefix) {
+			found = append(found, &mvccpb.KeyValue{Key: []byte(key), Value: m[key]})
+		}
+	}
+	return found
+}
+
+func (m Image) access() (*pdpb.AccessPolicy, error) {
+	policy := &pdpb.AccessPolicy{}
+	if m[accessKey] == nil {
+		return policy, nil
+	}
+	return policy, decode([]byte(accessKey), m[accessKey], policy)
+}
+
+// EditAccess replaces the access policy, if the image has one.
+func (m Image) EditAccess(edit func(*pdpb.AccessPolicy) *pdpb.AccessPolicy) error {
+	if m[accessKey] == nil {
+		return nil
+	}
+	policy, err := m.access()
+	if err != nil {
+		return err
+	}
+	return m.put(accessKey, edit(policy))
+}
+
+func (m Image) put(key string, record proto.Message) error {
+	value, err := encode(record)
+	m[key] = []byte(value)
+	return err
+}
+
+// Rebuilt returns the image with the given records, and with terms above termBase. Its counters skip
+// the IDs that the lost drivers may have given out after the copy.
+func (m Image) Rebuilt(stores []*metapb.Store, shards []*metapb.Shard, termBase uint64) (Image, error) {
+	next := maps.Clone(m)
+	next[termBaseKey] = []byte(encodeNumber(termBase))
+	var errs []error
+	var lastStore uint64
+	for _, s := range stores {
+		errs = append(errs, next.put(storeKey(ident.StoreID(s.Id)), s))
+		next[directoryKey(s.DirectoryId)] = []byte(encodeNumber(s.Id))
+		lastStore = max(lastStore, s.Id)
+	}
+	for _, s := range shards {
+		errs = append(errs, next.put(shardKey(ident.ShardID(s.Id)), s))
+	}
+	for key, floor := range map[string]uint64{lastStoreKey: lastStore, lastShardKey: 0} {
+		last, err := parseNumber(m[key])
+		errs = append(errs, err)
+		next[key] = []byte(encodeNumber(max(last, floor) + skippedIDs))
+	}
+	for key := range next {
+		if !isRecord(key) {
+			errs = append(errs, fmt.Errorf("%.100q is not the key of a record", key))
+		}
+	}
+	return next, errors.Join(errs...)
+}

@@ -1,0 +1,181 @@
+package pd
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/pd/meta"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+var outdatedIssue = cluster.Issue{
+	What: "the placement drivers have older records than the stores, so they give no instructions and no routes",
+	Todo: "`miructl pd recover` takes the records from the stores (docs/operations/placement-driver.md)",
+}
+
+// storeCopies follows the copies of the records that stores keep, in one term (R51).
+type storeCopies struct {
+	// first is the version with which the term began. outdated: an earlier term has met a newer copy.
+	// Both are constant.
+	first    uint64
+	outdated bool
+	// vouched: a store has reported in this term, and had no newer copy.
+	vouched atomic.Bool
+
+	mu sync.Mutex
+	// saved has the version that the store of each stream has synced, if it keeps a copy.
+	saved   map[*copyFeed]uint64
+	changed notifier
+	// checked has the stores whose copy was no newer than first. Their later copies are of this term.
+	checked map[uint64]bool
+}
+
+func (c *storeCopies) load(ctx context.Context, from *meta.Term) error {
+	snapshot, err := from.Snapshot(ctx)
+	if err != nil {
+		return err
+	}
+	c.first, c.saved = snapshot.Version(), map[*copyFeed]uint64{}
+	c.checked = map[uint64]bool{}
+	c.outdated, err = from.Outdated(ctx)
+	return err
+}
+
+// checkCurrent turns stores and routers away from outdated records. They keep serving, and try again.
+func (c *storeCopies) checkCurrent() error {
+	if c.outdated {
+		return status.Error(codes.Unavailable, outdatedIssue.String())
+	}
+	return nil
+}
+
+// awaitVouched holds an open policy back from a router until a store has reported. The records may be
+// from before authentication was enabled, and only a store's copy can show that.
+func (c *storeCopies) awaitVouched(ctx context.Context, t *term) error {
+	for {
+		changed := t.routes.listen()
+		var hasShards bool
+		t.withView(func(v *cluster.View) { hasShards = v.Bootstrapped() })
+		if !hasShards || c.outdated || c.vouched.Load() || t.policy.Load().Enabled() {
+			return nil // checkCurrent refuses outdated records
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-t.ctx.Done():
+			return meta.ErrDeposed
+		}
+	}
+}
+
+// await waits until the connected stores have synced the present records, so that a rebuild does not
+// undo an acknowledged change. Like awaitRouters, it leaves the caller half of its deadline.
+func (c *storeCopies) await(ctx context.Context, t *term) {
+	wait := confirmTimeout
+	if deadline, ok := ctx.Deadline(); ok {
+		wait = min(wait, time.Until(deadline)/2)
+	}
+	ctx, cancel := context.WithTimeout(ctx, wait)
+	defer cancel()
+	snapshot, err := t.metaTerm.Snapshot(ctx)
+	if err != nil {
+		return // the next heartbeats carry the change
+	}
+	t.instructions.notify()
+	for ctx.Err() == nil {
+		changed := c.changed.listen()
+		if c.allHave(snapshot.Version()) {
+			return
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
+	}
+}
+
+func (c *storeCopies) allHave(version uint64) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, saved := range c.saved {
+		if saved < version {
+			return false
+		}
+	}
+	return true
+}
+
+// note records a store's copy, unless it comes from a history that etcd lacks. The copy's term cannot
+// vouch for it: an old directory of etcd repeats the numbers of terms.
+func (c *storeCopies) note(f *copyFeed, saved *pdpb.RecordsCopy) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.checked[f.store] && (saved.Version > c.first || saved.Term > f.term.metaTerm.Number()) {
+		return false
+	}
+	c.checked[f.store] = true
+	c.saved[f] = saved.Version
+	return true
+}
+
+// copyFeed adds the records to one heartbeat stream.
+type copyFeed struct {
+	store   uint64
+	term    *term
+	trusted bool        // the store may read hashes
+	sent    uint64      // the responding goroutine owns it
+	wanted  atomic.Bool // the store keeps a copy
+}
+
+// observe takes the copy that a report describes. It precedes the report's use, so no instruction
+// leaves without its records, and outdated records replace no copy.
+func (f *copyFeed) observe(saved *pdpb.RecordsCopy) error {
+	t, c := f.term, &f.term.copies
+	if saved != nil && !c.note(f, saved) {
+		// The write fails if this driver is merely deposed. The next term begins with the mark.
+		err := errors.Join(errors.New("a store has newer records than this placement driver"), t.metaTerm.MarkOutdated(t.ctx))
+		t.end(err)
+		return err
+	}
+	f.wanted.Store(saved != nil)
+	if !c.vouched.Swap(true) {
+		t.routes.notify()
+	}
+	c.changed.notify()
+	return nil
+}
+
+// close follows the last observe.
+func (f *copyFeed) close() {
+	c := &f.term.copies
+	c.mu.Lock()
+	delete(c.saved, f)
+	c.mu.Unlock()
+	c.changed.notify()
+}
+
+// next returns what the store's copy lacks, which may be empty. Call it after the instructions are
+// chosen, so that it covers their records.
+func (f *copyFeed) next() (*pdpb.RecordsCopy, error) {
+	if !f.wanted.Load() {
+		return &pdpb.RecordsCopy{}, nil
+	}
+	snapshot, err := f.term.metaTerm.Snapshot(f.term.ctx)
+	if err != nil || snapshot.Version() == f.sent {
+		return &pdpb.RecordsCopy{}, err
+	}
+	update := snapshot.Since(f.sent)
+	f.sent = update.Version
+	if f.trusted {
+		return update, nil
+	}
+	return update, meta.Image(update.Records).EditAccess(withoutUsers)
+}

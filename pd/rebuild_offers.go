@@ -1,0 +1,114 @@
+package pd
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/pd/rebuild"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// OfferRecords implements pdpb.PDServer. Its errors are Unavailable, so that the store asks its next driver.
+func (s *service) OfferRecords(_ context.Context, offer *pdpb.OfferRecordsRequest) (*pdpb.OfferRecordsResponse, error) {
+	t, err := s.leading()
+	if err != nil {
+		return nil, err
+	}
+	switch id := offer.Identity; {
+	case id.GetCluster() == 0 || id.Store == 0 || id.Store > uint64(ident.MaxStore) || id.DirectoryId == "" || offer.Copy == nil:
+		return nil, status.Error(codes.InvalidArgument, "an offer needs a store's identity and its copy")
+	case !t.needsRecords(), t.copies.outdated && id.Cluster != uint64(t.cluster.ID):
+		return nil, status.Error(codes.Unavailable, "this placement driver does not need these records")
+	}
+	wanted, err := t.offers.add(offer, time.Now())
+	return &pdpb.OfferRecordsResponse{WantsRecords: wanted}, err
+}
+
+// needsRecords reports whether a rebuild would replace nothing of value.
+func (t *term) needsRecords() bool {
+	var empty bool
+	t.withView(func(v *cluster.View) { empty = v.StoresVersion() == 0 })
+	return empty || t.copies.outdated
+}
+
+// storeOffers holds the recent offers of stores, and the records of the newest copy among them.
+type storeOffers struct {
+	mu sync.Mutex
+	// byAddr tells apart two processes that claim one store. Its offers have no records.
+	byAddr map[string]receivedOffer
+	// whole is the last copy that was the newest when it came, of the cluster wholeOf.
+	whole   *pdpb.RecordsCopy
+	wholeOf uint64
+}
+
+type receivedOffer struct {
+	offer *rebuild.Offer
+	at    time.Time
+	bytes int
+}
+
+// add takes an offer, and reports whether its records are needed.
+func (s *storeOffers) add(offer *rebuild.Offer, now time.Time) (wanted bool, err error) {
+	sent := offer.Copy
+	offer.Copy = &pdpb.RecordsCopy{Term: sent.Term, Version: sent.Version, Abandoned: sent.Abandoned}
+	received := receivedOffer{offer, now, proto.Size(offer)}
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.byAddr, offer.Identity.Addr)
+	newest := rebuild.Newest(s.recent(now))
+	bytes := received.bytes
+	for _, other := range s.byAddr {
+		bytes += other.bytes
+	}
+	if len(s.byAddr) >= maxOffers || bytes > maxOfferBytes {
+		return false, status.Error(codes.Unavailable, "this placement driver holds too many offers: stop the stores of other clusters that call it")
+	}
+	if s.byAddr == nil {
+		s.byAddr = map[string]receivedOffer{}
+	}
+	s.byAddr[offer.Identity.Addr] = received
+
+	if sent.Version == 0 || sent.Version < newest.GetCopy().GetVersion() || s.holds(offer) {
+		return false, nil
+	}
+	if len(sent.Records) == 0 {
+		return true, nil
+	}
+	s.whole, s.wholeOf = sent, offer.Identity.Cluster
+	return false, nil
+}
+
+// holds needs mu.
+func (s *storeOffers) holds(offer *rebuild.Offer) bool {
+	return offer != nil && s.wholeOf == offer.Identity.Cluster && s.whole.GetVersion() == offer.Copy.Version
+}
+
+// recent needs mu. It forgets the stores that have stopped, or have found a driver of their cluster.
+func (s *storeOffers) recent(now time.Time) (offers []*rebuild.Offer) {
+	maps.DeleteFunc(s.byAddr, func(_ string, r receivedOffer) bool { return now.Sub(r.at) > offerLifetime })
+	for _, addr := range slices.Sorted(maps.Keys(s.byAddr)) {
+		offers = append(offers, s.byAddr[addr].offer)
+	}
+	return offers
+}
+
+// get returns the recent offers, and the records of the newest copy if they have arrived.
+func (s *storeOffers) get(now time.Time) (offers []*rebuild.Offer, records map[string][]byte) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	offers = s.recent(now)
+	if s.holds(rebuild.Newest(offers)) {
+		records = s.whole.Records
+	}
+	return offers, records
+}
