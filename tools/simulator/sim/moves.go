@@ -177,7 +177,8 @@ func (d *driver) cancelMove(s *state, r *pdpb.ReplicaReport) bool {
 		ConfIndex: s.leader.ConfIndex, Fence: d.view.NextFence(),
 		Changes: []*pdpb.PeerChange{single(pdpb.PeerChangeKind_PEER_CHANGE_KIND_ADD_LEARNER, r.Peer)},
 	}}}
-	w.after(w.between(50*millisecond, second), func() { d.arrive(to, late) })
+	records := d.pd.loss.copyFor(d)
+	w.after(w.between(50*millisecond, second), func() { d.arrive(to, late, records) })
 	s.move.leaving[ident.PeerID(r.Peer).Store()] = d.view.NextFence()
 	return false
 }
@@ -258,15 +259,16 @@ func (d *driver) instruct(s *state, o *pdpb.Order) {
 		if !d.pd.settling && w.odds(0.1) {
 			delay = w.between(10*millisecond, 1500*millisecond)
 		}
-		w.after(delay, func() { d.arrive(to, o) })
+		records := d.pd.loss.copyFor(d)
+		w.after(delay, func() { d.arrive(to, o, records) })
 	}
 }
 
 // arrive delivers an instruction, even if the store has restarted.
-func (d *driver) arrive(n *node, o *pdpb.Order) {
+func (d *driver) arrive(n *node, o *pdpb.Order, records *pdpb.RecordsCopy) {
 	if n.up() {
 		d.pd.world.tracef("store %v is instructed: %v", n.id, o.Step)
-		n.execute(n.incarnation, &pdpb.Orders{Term: d.number, Orders: []*pdpb.Order{o}})
+		n.execute(n.incarnation, &pdpb.Orders{Term: d.number, Orders: []*pdpb.Order{o}, Copy: records})
 	}
 }
 

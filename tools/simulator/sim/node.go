@@ -33,6 +33,7 @@ type node struct {
 	id    ident.StoreID
 
 	// Outlives the process.
+	driverCopy *pdpb.RecordsCopy // without its records; see etcdLoss
 	engine     *mem.Engine
 	dir        string // of the segments
 	osBoot     int    // counts reboots

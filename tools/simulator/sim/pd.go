@@ -24,6 +24,7 @@ type pd struct {
 	drivers  []*driver    // the newest last
 	terms    uint64
 	foreign  *foreignDriver // nil if none runs
+	loss     etcdLoss
 
 	shards map[ident.PeerID]ident.ShardID // by replica ID
 	formed bool                           // every member acts in the newest generation
@@ -45,6 +46,7 @@ type registered struct {
 
 func newPD(w *World) *pd {
 	p := &pd{world: w, shards: map[ident.PeerID]ident.ShardID{}}
+	p.loss.pd = p
 	for i, members := range w.shape.members {
 		s := &metapb.Shard{Id: uint64(i + 1), Version: 1}
 		switch {
@@ -130,6 +132,7 @@ func (p *pd) register(n *node) {
 		Boot: n.local.Boot.Boot, Nonce: n.local.Boot.Nonce, DirectoryId: n.local.Identity.DirectoryId,
 	}, p.versions}
 	p.registry = append(slices.DeleteFunc(p.registry, func(r registered) bool { return r.Id == uint64(n.id) }), r)
+	p.loss.noteWrite()
 	if len(p.drivers) > 0 && !p.newest().dead {
 		p.newest().view.ApplyStore(proto.CloneOf(r.Store), r.version)
 	}
@@ -137,6 +140,9 @@ func (p *pd) register(n *node) {
 
 // lead starts a new driver without telling the previous one.
 func (p *pd) lead() {
+	if p.loss.lost {
+		return
+	}
 	w := p.world
 	p.terms++
 	d := &driver{pd: p, number: p.terms, heard: map[ident.StoreID]bool{}, moves: map[ident.ShardID]*move{}}
@@ -175,6 +181,7 @@ func (p *pd) replace(next *metapb.Shard, revision uint64, children ...*metapb.Sh
 	w.mark('F', next.Id, uint64(next.Generation), next.GetSeal().GetAttempt(), uint64(next.GetSeal().GetState()), uint64(len(next.Stores)))
 	w.tracef("stored in etcd: %v", next)
 	p.storeChildren(next, children)
+	p.loss.noteWrite()
 	p.noteSplit(was.Shard, next)
 	switch {
 	case !next.Serves():

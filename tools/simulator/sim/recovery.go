@@ -202,6 +202,7 @@ func (x *Checker) keysWithAllowedLoss() map[string]bool {
 // majorityLogLoss destroys the logs of most or all stores of the shard and restarts them, one
 // possibly much later. More crashes and driver failovers hit the recovery.
 func majorityLogLoss(w *World) {
+	w.pd.loss.enable()
 	for range 1 + w.rng.IntN(3) {
 		w.focusClients()
 		w.advance(w.between(20*millisecond, 200*millisecond))

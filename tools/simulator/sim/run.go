@@ -92,6 +92,7 @@ func (w *World) runPhases(p scenario) {
 	if p.chaos {
 		chaos := w.startInjector()
 		w.pd.planForeign()
+		w.pd.loss.enable()
 		w.advance(w.shape.faultDuration)
 		chaos.stopped = true
 	}

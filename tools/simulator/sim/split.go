@@ -92,6 +92,7 @@ func splitAtRandom(w *World) {
 	}
 	w.advance(w.between(20*millisecond, 100*millisecond))
 	w.splits.random = true
+	w.pd.loss.enable()
 }
 
 // splitWithAimedFaults injects faults only right after the steps of splits. Among random faults

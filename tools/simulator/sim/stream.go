@@ -146,6 +146,7 @@ func (d *driver) handleReport(s *stream, report *pdpb.StoreReport) {
 func (s *stream) reply(o *pdpb.Orders) {
 	w := s.node.world
 	o = proto.CloneOf(o)
+	o.Copy = w.pd.loss.copyFor(s.driver)
 	delay := w.between(50*microsecond, w.shape.latency)
 	if s.fragile() && len(o.Orders) > 0 {
 		if w.odds(0.02) {
@@ -170,8 +171,11 @@ func (s *stream) reply(o *pdpb.Orders) {
 
 // execute passes instructions to the store unless it has restarted.
 func (n *node) execute(incarnation int, o *pdpb.Orders) {
-	if !n.up() || n.incarnation != incarnation || !n.store.AcceptsTerm(o.Term) {
+	if !n.up() || n.incarnation != incarnation || o.Copy.Version <= n.world.pd.loss.lostVersion || !n.store.AcceptsTerm(o.Term) {
 		return
+	}
+	if o.Copy.Version >= n.driverCopy.GetVersion() {
+		n.driverCopy = o.Copy
 	}
 	n.store.NoteClusterLevel(level.Of(o.Level))
 	for _, each := range o.Orders {

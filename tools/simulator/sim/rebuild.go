@@ -1,0 +1,140 @@
+package sim
+
+import (
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/miruvor/miruvor/pd/rebuild"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// lossEvery selects the seeds in which the drivers lose their data.
+const lossEvery = 5
+
+// etcdLoss destroys etcd at random instants, and rebuilds it with the real pd/rebuild (R51). A store's
+// copy is modelled by its version, which selects a former state of etcd.
+type etcdLoss struct {
+	pd      *pd
+	enabled bool
+	// lost is set from a loss to the rebuild. Instructions up to lostVersion went with their streams.
+	lost        bool
+	lostVersion uint64
+	// states holds version i at i-1.
+	states []etcdState
+}
+
+type etcdState struct {
+	records  []shardRecord
+	registry []registered
+}
+
+// enable allows losses until the run settles.
+func (l *etcdLoss) enable() {
+	if w := l.pd.world; w.seed%lossEvery == 1 && w.bank == nil && !l.enabled {
+		l.enabled = true
+		w.after(w.between(0, w.shape.faultDuration), l.strike)
+	}
+}
+
+// noteWrite begins a version. A loss is most telling while the stores are receiving it.
+func (l *etcdLoss) noteWrite() {
+	l.states = append(l.states, etcdState{slices.Clone(l.pd.records), slices.Clone(l.pd.registry)})
+	odds := 0.2
+	if slices.ContainsFunc(l.pd.records, shardRecord.sealing) {
+		odds = 0.6 // recoveries are rare and short
+	}
+	if w := l.pd.world; l.enabled && w.odds(odds) {
+		w.after(w.between(0, 2*reportEvery), l.strike)
+	}
+}
+
+// copyFor returns the copy that a driver sends with its instructions.
+func (l *etcdLoss) copyFor(d *driver) *pdpb.RecordsCopy {
+	return &pdpb.RecordsCopy{Term: d.number, Version: uint64(len(l.states))}
+}
+
+func (l *etcdLoss) strike() {
+	p, w := l.pd, l.pd.world
+	if l.lost || p.settling || !l.checkerCanFollow() {
+		return
+	}
+	w.tracef("the placement drivers lose their data")
+	l.lost, l.lostVersion = true, uint64(len(l.states))
+	for _, d := range p.drivers {
+		d.dead = true
+	}
+	w.after(w.between(millisecond, 200*millisecond), l.rebuild)
+}
+
+// checkerCanFollow is false while etcd has a generation that no store has heard of. The checker has
+// begun its history, and cannot take that back.
+func (l *etcdLoss) checkerCanFollow() bool {
+	var newest uint64
+	for _, n := range l.pd.world.nodes {
+		newest = max(newest, n.driverCopy.GetVersion())
+	}
+	if newest == 0 {
+		return false
+	}
+	for i, r := range l.states[newest-1].records {
+		if r.Generation != l.pd.records[i].Generation {
+			return false
+		}
+	}
+	return true
+}
+
+// rebuild tries with the stores that run, until the plan has no obstacle.
+func (l *etcdLoss) rebuild() {
+	w, in := l.pd.world, l.input()
+	plan := rebuild.Make(in)
+	switch {
+	case len(in.Stores) > 0 && len(plan.Obstacles) == 0:
+		l.install(plan)
+	case len(in.Offers) == len(w.nodes):
+		w.fail("all stores run, and the placement drivers cannot be rebuilt: %q", plan.Obstacles)
+	default:
+		w.after(reportEvery, l.rebuild)
+	}
+}
+
+func (l *etcdLoss) input() (in rebuild.Input) {
+	for _, n := range l.pd.world.nodes {
+		if n.up() {
+			identity := n.identity()
+			identity.Addr, identity.Ancestors = n.id.String(), n.local.Boot.Ancestors
+			in.Offers = append(in.Offers, &rebuild.Offer{Identity: identity, Copy: n.driverCopy, Replicas: n.reports()})
+		}
+	}
+	if newest := rebuild.Newest(in.Offers); newest != nil {
+		state := l.states[newest.Copy.Version-1]
+		for _, r := range state.registry {
+			in.Stores = append(in.Stores, r.Store)
+		}
+		for _, r := range state.records {
+			in.Shards = append(in.Shards, r.Shard)
+		}
+	}
+	return in
+}
+
+// install leaves the children of a lost split in place, as IDs that are skipped.
+func (l *etcdLoss) install(plan *rebuild.Plan) {
+	p, w := l.pd, l.pd.world
+	for i, s := range plan.Shards {
+		if !proto.Equal(s, p.records[i].Shard) {
+			w.tracef("the rebuild goes back to %v", s)
+		}
+		p.records[i] = shardRecord{s, p.records[i].revision + 1}
+	}
+	p.registry = nil
+	for _, s := range plan.Stores {
+		p.versions++
+		p.registry = append(p.registry, registered{s, p.versions})
+	}
+	w.tracef("the placement drivers are rebuilt: %q", plan.Notes)
+	p.terms, l.lost = plan.TermBase, false
+	l.noteWrite()
+	p.lead()
+}
