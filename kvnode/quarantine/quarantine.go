@@ -125,8 +125,8 @@ func (d *Dir) add(name, cause string, files []string, bytes uint64) error {
 		return err
 	}
 	if needed := bytes + reserveBytes; space.Below(needed) {
-		return fmt.Errorf("the disk is full: %d MiB are free and %d MiB are needed: make room or delete older copies, then start again",
-			space.FreeBytes>>20, needed>>20+1)
+		return fmt.Errorf("%w: %d MiB are free and %d MiB are needed: make room or delete older copies",
+			diskspace.ErrFull, space.FreeBytes>>20, needed>>20+1)
 	}
 	if err := os.Mkdir(incomplete, 0o700); err != nil {
 		return err

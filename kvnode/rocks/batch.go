@@ -51,6 +51,7 @@ func (b *batch) Delete(s engine.Space, key []byte) {
 	if f := b.family(s); f != nil {
 		b.image.DeleteCF(f.handle, key)
 		b.note(f, key, true)
+		f.deletions.Add(1)
 	}
 }
 
@@ -77,6 +78,9 @@ func (b *batch) sample(among *tombstones, key []byte) {
 
 // committed passes the notes to the families.
 func (b *batch) committed() {
+	for _, f := range b.families {
+		f.reclaimed.Store(false)
+	}
 	for rest := b.changes; len(rest) > 0; {
 		f, n := rest[0].family, 1
 		for n < len(rest) && rest[n].family == f {

@@ -62,6 +62,7 @@ type Config struct {
 
 	// Only tests set the rest.
 	tableBytes uint64 // at which a compaction or an import begins a new table file
+	reserve    diskspace.Reserve
 	measure    func(dir string) (diskspace.Space, error)
 }
 
@@ -81,7 +82,6 @@ func (c Config) withDefaults() Config {
 	c.SpareFamilies = cmp.Or(c.SpareFamilies, 64)
 	c.MaxOpenFiles = cmp.Or(c.MaxOpenFiles, openFilesWithin(fileLimit()))
 	c.BackgroundJobs = cmp.Or(c.BackgroundJobs, min(max(runtime.GOMAXPROCS(0), 2), maxBackgroundJobs))
-	c.tableBytes = cmp.Or(c.tableBytes, 32<<20)
 	if c.measure == nil {
 		c.measure = diskspace.Of
 	}

@@ -50,6 +50,7 @@ type Engine struct {
 
 	imports       atomic.Uint64 // counts them, for the names of their directories
 	runsCompacted atomic.Uint64 // of tombstones
+	level0Need    atomic.Uint64 // see measureLevel0
 
 	held   atomic.Int64          // views, iterators and batches not yet released
 	broken atomic.Pointer[error] // the fault that ended writing, if there was one

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/miruvor/miruvor/internal/diskspace"
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
@@ -17,7 +18,7 @@ import (
 var (
 	ErrLocked      = errors.New("rocks: the store is in use")
 	ErrNewerFormat = errors.New("rocks: the store was written by a newer version")
-	ErrDiskFull    = errors.New("rocks: the disk is full")
+	ErrDiskFull    = fmt.Errorf("rocks: %w", diskspace.ErrFull)
 	ErrDenied      = errors.New("rocks: no permission")
 )
 

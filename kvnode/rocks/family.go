@@ -24,6 +24,10 @@ type family struct {
 	kept           keptIterators
 	tombstones     tombstones // of data keys
 	nodeTombstones tombstones
+
+	// For the reclaimer: whether nothing was written since its last visit, and how many keys were deleted.
+	reclaimed atomic.Bool
+	deletions atomic.Uint64
 }
 
 var _ engine.View = (*family)(nil)

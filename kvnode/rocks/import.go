@@ -80,6 +80,9 @@ func (i *importer) Add(key, value []byte) error {
 
 // begin opens the next table.
 func (i *importer) begin() error {
+	if err := i.engine.needRoom(i.engine.config.reserve.Floor() + i.engine.config.tableBytes); err != nil {
+		return err
+	}
 	name := filepath.Join(i.dir, fmt.Sprintf("%06d.sst", len(i.tables)+1))
 	i.table = grocksdb.NewSSTFileWriter(i.env, i.engine.options.db)
 	if err := i.table.Open(name); err != nil {

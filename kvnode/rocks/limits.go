@@ -2,6 +2,16 @@ package rocks
 
 import "time"
 
+// For ballast.go.
+const (
+	// A store has a ballast file once its table files reach ballastFromBytes.
+	ballastFromBytes, tablesPerBallastByte = 32 << 20, 4
+	// minBallastBytes suffice to open a small store and to compact one piece.
+	minBallastBytes = 96 << 20
+	// ballastReleaseChecks are a second apart.
+	ballastReleaseChecks = 5
+)
+
 // For batch.go.
 const (
 	// maxReusedBytes is the largest batch whose memory serves the next one. Clear frees none.
@@ -80,6 +90,14 @@ const (
 	purgeAttempts = 7
 )
 
+// For reclaim.go.
+const (
+	// roomCheckEvery lets a compaction write a few MiB between two looks at the disk.
+	roomCheckEvery = 10 * time.Millisecond
+	// maxReclaimRest bounds how long deletions wait for an idle reclaimer.
+	maxReclaimRest = 10 * time.Second
+)
+
 // For recycle.go.
 const (
 	// Creating or removing a family blocks all writes, longer with more families, so CreateSpace
@@ -99,6 +117,8 @@ const (
 const (
 	// manifestRoomBytes hold the MANIFEST and OPTIONS of 256 families.
 	manifestRoomBytes = 16 << 20
+	// With more free space than this, RocksDB stops writes before a level 0 outgrows it.
+	measureBelowReserves = 16
 )
 
 // For shape.go.
@@ -112,6 +132,9 @@ const (
 	level0Files = 8
 	// capacityPerWALByte keeps level 0 of all families within an eighth of the disk.
 	capacityPerWALByte = 8 * level0Files
+	// A table file takes 4 to 32 MiB, and the input of a compaction about a quarter of the reserve.
+	// RocksDB can exceed that bound by as much again.
+	tablesPerReserve, tablesPerPiece = 32, 8
 )
 
 // For stall.go.
@@ -142,10 +165,6 @@ const (
 	// A compaction amid deletions helps for a moment, and one after them for good.
 	// So most of the budget is reserved for spaces whose deletions have ended.
 	busyBurst, quietBurst = 50 * time.Millisecond, 10 * time.Second
-
-	// maxCompactionBytes is about the most that one step of a compaction writes
-	// before it frees its input: 25 table files and what they overlap.
-	maxCompactionBytes = 2 << 30
 )
 
 // For upkeep.go.
@@ -156,7 +175,9 @@ const (
 
 // For walsize.go.
 const (
-	// freePerWALByte makes the log small when 1 GiB is free, the largest reserve of a store.
+	// walCheckEvery is short enough for the log not to outgrow the smallest reserve meanwhile.
+	walCheckEvery = 250 * time.Millisecond
+	// freePerWALByte leaves nearly all of the reserve to compactions.
 	freePerWALByte = 16
 	// maxClosingFlushWait bounds a shutdown. The next start replays what was not flushed.
 	maxClosingFlushWait = 10 * time.Second

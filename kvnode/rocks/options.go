@@ -3,6 +3,7 @@ package rocks
 import (
 	"github.com/linxGnu/grocksdb"
 
+	"github.com/miruvor/miruvor/internal/invariant"
 	"github.com/miruvor/miruvor/kvnode/rocks/memtable"
 )
 
@@ -18,7 +19,7 @@ type options struct {
 
 func newOptions(c Config) *options {
 	o := &options{
-		db:     memtable.NewOptions(),
+		db:     newDBOptions(c),
 		tables: grocksdb.NewDefaultBlockBasedTableOptions(),
 		cache:  grocksdb.NewLRUCache(c.BlockCacheBytes),
 		read:   grocksdb.NewDefaultReadOptions(),
@@ -29,6 +30,19 @@ func newOptions(c Config) *options {
 	o.durability(c)
 	o.families(c)
 	o.upkeep(c)
+	return o
+}
+
+// newDBOptions turns preallocation off on a small disk. Each file of the log would take the size
+// of a full memtable, and a flush of several families would use up the reserve.
+func newDBOptions(c Config) *grocksdb.Options {
+	base := memtable.NewOptions()
+	if uint64(c.reserve) >= usualFamilies*smallMemtableBytes {
+		return base
+	}
+	defer base.Destroy()
+	o, err := grocksdb.GetOptionsFromString(base, "allow_fallocate=false")
+	invariant.NoError(err, "turn preallocation off")
 	return o
 }
 
@@ -53,6 +67,7 @@ func (o *options) families(c Config) {
 	o.db.SetCompression(grocksdb.LZ4Compression)
 	o.db.SetLevelCompactionDynamicLevelBytes(true)
 	o.db.SetTargetFileSizeBase(c.tableBytes)
+	o.db.SetMaxCompactionBytes(c.pieceBytes())
 	o.db.SetMaxBytesForLevelBase(c.baseLevelBytes())
 	o.db.SetLevel0FileNumCompactionTrigger(level0Files)
 
@@ -82,7 +97,7 @@ func (o *options) upkeep(c Config) {
 	o.db.SetSkipStatsUpdateOnDBOpen(true) // a start reads no table it does not need
 	o.db.SetMaxManifestFileSize(64 << 20) // families that come and go fill it
 	o.db.SetKeepLogFileNum(4)
-	o.db.SetMaxLogFileSize(16 << 20)
+	o.db.SetMaxLogFileSize(min(16<<20, uint64(c.reserve)/64))
 	o.db.SetStatsDumpPeriodSec(0) // a dump grows with the families
 	o.db.SetStatsPersistPeriodSec(0)
 }

@@ -1,21 +1,60 @@
 package rocks
 
-import "fmt"
+import (
+	"fmt"
+	"strings"
+
+	"github.com/miruvor/miruvor/internal/diskspace"
+)
+
+// DiskReserve returns the free space that the engine needs to return the space of deleted data.
+func (e *Engine) DiskReserve() diskspace.Reserve {
+	return max(e.config.reserve, diskspace.Reserve(e.level0Need.Load()*3/2))
+}
+
+// measureLevel0 notes the largest compaction of a level 0. It cannot run in pieces, and outgrows
+// the usual reserve when writes are faster than compactions.
+func (e *Engine) measureLevel0() {
+	var largest uint64
+	if e.freeBelow(measureBelowReserves * uint64(e.config.reserve)) {
+		e.eachSpace(func(f *family) { largest = max(largest, f.level0CompactionBytes()) })
+	}
+	e.level0Need.Store(largest)
+}
+
+// level0CompactionBytes is the size of level 0 and of the level into which it is compacted.
+func (f *family) level0CompactionBytes() (bytes uint64) {
+	base := f.property("rocksdb.base-level")
+	for line := range strings.Lines(f.engine.db.GetPropertyCF("rocksdb.levelstats", f.handle)) {
+		var level, files, sizeMiB uint64
+		if _, err := fmt.Sscan(line, &level, &files, &sizeMiB); err == nil && (level == 0 || level == base) {
+			bytes += sizeMiB << 20
+		}
+	}
+	return bytes
+}
 
 // checkRoom refuses a disk without room to flush the write-ahead log, as an open does.
 // Debian's RocksDB aborts in an assertion if the first write after an open fails, with a
 // message that names no remedy.
 func checkRoom(c Config) error {
+	logBytes := walBytesIn(c.Dir)
 	space, err := c.measure(c.Dir)
+	if err == nil && space.Below(logBytes+smallWALBytes) { // a torn log is copied to the quarantine first
+		(&ballast{config: &c}).release()
+		space, err = c.measure(c.Dir)
+	}
 	if err != nil {
 		return fmt.Errorf("rocks: %w", err)
 	}
-	if needed := max(walBytesIn(c.Dir), smallWALBytes); space.Below(needed) {
-		return fmt.Errorf("%w: %s: %d MiB are free, an open may need %d MiB: make room on its file system, then start again",
+	if needed := max(logBytes, smallWALBytes); space.Below(needed) {
+		return fmt.Errorf("%w: %s: %d MiB are free, an open may need %d MiB: make room on its file system",
 			ErrDiskFull, c.Dir, space.FreeBytes>>20, needed>>20)
 	}
 	return nil
 }
+
+func (e *Engine) freeBelow(bytes uint64) bool { return e.needRoom(bytes) != nil }
 
 // needManifestRoom guards the creation and removal of a family. Both write the
 // MANIFEST, and before version 9.5 a failure there can leave RocksDB without one.

@@ -27,8 +27,16 @@ func (c Config) withShape(disk diskspace.Space) Config {
 	}
 	c.MaxTotalWALBytes = cmp.Or(c.MaxTotalWALBytes, max(round, smallWALBytes))
 	c.FamilyWriteBufferBytes = cmp.Or(c.FamilyWriteBufferBytes, max(round/usualFamilies, smallMemtableBytes))
+	// The log bounds what a flush of all families or a compaction of level 0 writes.
+	c.reserve = cmp.Or(c.reserve, max(diskspace.ReserveOf(disk), diskspace.Reserve(c.MaxTotalWALBytes)))
+	c.tableBytes = cmp.Or(c.tableBytes, uint64(diskspace.ReserveOf(disk))/tablesPerReserve)
 	return c
 }
+
+// pieceBytes bounds the input of a compaction below level 0, so that its output fits the reserve.
+// RocksDB also ends a table file before it overlaps more than that in the next level. Otherwise
+// one small file of tombstones would span a whole family.
+func (c *Config) pieceBytes() uint64 { return uint64(c.reserve) / tablesPerReserve * tablesPerPiece }
 
 // baseLevelBytes bounds level 0 of a family, and the level into which it is compacted.
 func (c *Config) baseLevelBytes() uint64 { return c.MaxTotalWALBytes / 4 }

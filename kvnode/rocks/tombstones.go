@@ -80,8 +80,7 @@ func (f *family) compactRuns(t *tombstones, keys [][]byte, atLeast uint64, b *bu
 	if len(keys) == 0 {
 		return
 	}
-	needed := min(f.property("rocksdb.live-sst-files-size"), maxCompactionBytes) + 2*f.engine.config.FamilyWriteBufferBytes + smallWALBytes
-	fits := f.engine.needRoom(needed) == nil
+	fits := f.hasRoomToCompact()
 	slices.SortFunc(keys, bytes.Compare)
 	var seenUpTo []byte
 	for _, key := range keys {
@@ -127,7 +126,10 @@ func (f *family) runAround(key []byte, within grocksdb.Range) (run grocksdb.Rang
 }
 
 func (f *family) compactRun(t *tombstones, key []byte, run grocksdb.Range, n uint64) {
-	f.compact(run, grocksdb.KForceOptimized)
+	if !f.compactWithinRoom(run, grocksdb.KForceOptimized) {
+		t.suspect(key)
+		return
+	}
 	f.engine.runsCompacted.Add(1)
 	// The compaction ends at the deepest level with a key of the range. If a file
 	// below merely spans the range, the tombstones survive: push them one level

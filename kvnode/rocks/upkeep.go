@@ -4,6 +4,8 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"github.com/miruvor/miruvor/shard/engine"
 )
 
 // startUpkeep starts the background loops that look after the spaces. Each has
@@ -12,8 +14,19 @@ func (e *Engine) startUpkeep() {
 	var counting, compacting budget
 	e.every(time.Second, func() { e.countKeys(&counting) })
 	e.every(time.Second, func() { e.compactTombstones(&compacting) })
-	e.every(time.Second, e.fitWALToDisk)
 	e.every(recordManifestEvery, e.recordManifest)
+	e.every(walCheckEvery, e.fitWALToDisk)
+	e.every(walCheckEvery, e.measureLevel0)
+	e.every(time.Second, (&reclaimer{engine: e}).step)
+	held := ballast{config: &e.config}
+	e.every(time.Second, func() {
+		var tableBytes uint64
+		open := false
+		e.ifOpen(func() { tableBytes, open = e.sumOverSpaces("rocksdb.live-sst-files-size"), true })
+		if open {
+			held.adjust(tableBytes)
+		}
+	})
 	e.every(keepFor, e.expireKept)
 	e.every(stallCheckEvery, e.endIdleStall)
 	e.every(trimArenasEvery, trimArenas)
@@ -42,12 +55,16 @@ func (e *Engine) eachSpace(visit func(*family)) {
 	spaces := slices.Collect(maps.Keys(e.spaces))
 	e.mu.RUnlock()
 	for _, s := range spaces {
-		e.upkeep.RLock()
-		if f, err := e.pin(s); err == nil { // else it was dropped, or the engine closed
-			visit(f)
-			f.Release()
-		}
-		e.upkeep.RUnlock()
+		e.visitSpace(s, visit)
+	}
+}
+
+func (e *Engine) visitSpace(s engine.Space, visit func(*family)) {
+	e.upkeep.RLock()
+	defer e.upkeep.RUnlock()
+	if f, err := e.pin(s); err == nil { // else it was dropped, or the engine closed
+		visit(f)
+		f.Release()
 	}
 }
 

@@ -14,7 +14,11 @@ import (
 func (e *Engine) fitWALToDisk() {
 	space, err := e.config.measure(e.config.Dir)
 	if err == nil && space.Below(freePerWALByte*e.config.MaxTotalWALBytes) && !e.flushing() {
-		e.releaseWALAbove(max(space.FreeBytes/freePerWALByte, smallWALBytes))
+		limit := max(space.FreeBytes/freePerWALByte, smallWALBytes)
+		if reserve := e.config.reserve; space.Below(reserve.Tight()) {
+			limit = max(space.FreeBytes, reserve.Low()) / freePerWALByte
+		}
+		e.releaseWALAbove(limit)
 	}
 }
 
