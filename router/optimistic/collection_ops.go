@@ -90,8 +90,15 @@ func refusesOps(d *kvpb.ErrorDetail) bool {
 }
 
 // separateJobs lets the jobs of a commit whose ops were refused run again one by one, in their order.
+// It does the same if the disks are full, because the jobs that only delete then succeed.
 func (r *round) separateJobs(err error) (separated bool) {
-	if _, refused := errors.AsType[opsRefused](err); !refused || len(r.jobs) < 2 {
+	if err == nil || len(r.jobs) < 2 {
+		return false
+	}
+	_, refused := errors.AsType[opsRefused](err)
+	d := kvpb.DetailOf(err)
+	full := d.GetKind() == kvpb.Kind_KIND_REFUSED && d.GetReason() == kvpb.Reason_REASON_QUOTA_EXCEEDED
+	if !refused && !full {
 		return false
 	}
 	for _, j := range r.jobs {

@@ -73,13 +73,24 @@ func onLowDisk(t *testing.T) *redistest.Conn {
 	var low atomic.Bool
 	c := dialNew(t, intercepted{newFakeStore(), func(r *kvpb.Request) *kvpb.Response {
 		if low.Load() && len(slices.Collect(request.GrowingWrites(r))) > 0 {
-			return refuse(kvpb.Reason_REASON_BUSY, "the disk is low")
+			return refuse(kvpb.Reason_REASON_QUOTA_EXCEEDED, "the disk is low")
 		}
 		return nil
 	}}, nil)
 	run(c, queuedJob)
 	low.Store(true)
 	return c
+}
+
+func TestADeletingScriptPassesALowDiskAmongRefusedOnes(t *testing.T) {
+	c := onLowDisk(t)
+	set := redistest.Encode("eval", "return redis.call('set',KEYS[1],1)", "1", "{q}n")
+	c.Send(set + set + redistest.Encode("eval", "return redis.call('del',KEYS[1])", "1", "q") + set)
+	for i, want := range []string{"-OOM", "-OOM", ":1", "-OOM"} {
+		if got := c.Answer(); !strings.HasPrefix(got, want) {
+			t.Errorf("script %d: got %q, want %s", i, got, want)
+		}
+	}
 }
 
 func limitCases() []limitCase {
