@@ -5,21 +5,20 @@ import (
 
 	"github.com/miruvor/miruvor/internal/diskspace"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/proto/peerpb"
 )
-
-// lowBytes is the free space below which a store refuses writes that add data.
-// It leaves room to flush all memtables and to restart, because the engine shrinks them
-// and its write-ahead log as the free space nears this mark.
-func lowBytes(capacity uint64) uint64 { return min(max(capacity/100, 128<<20), 1<<30) }
 
 // diskGuard judges the free space of a store's directories. The monitor owns it.
 type diskGuard struct {
 	dataDir, logDir string
 	measure         func(dir string) (diskspace.Space, error)
+	// reserve returns what the engine needs now. It may be nil.
+	reserve func() diskspace.Reserve
 
 	// The data disk at the last check.
 	space diskspace.Space
 	low   bool
+	room  peerpb.DiskRoom
 }
 
 // check measures both directories. An error means that the store must stop.
@@ -35,16 +34,8 @@ func (g *diskGuard) check() (problems []*pdpb.StoreProblem, err error) {
 		return nil, fmt.Errorf("the disk is full: %s has %d MiB free: make room on its file system, then start again",
 			g.dataDir, g.space.FreeBytes>>20)
 	}
-	// Free space swings with each compaction, so writes resume at a higher mark.
-	limit := lowBytes(g.space.CapacityBytes)
-	resume := limit + limit/4
-	if g.low = g.space.Below(limit) || g.low && g.space.Below(resume); g.low {
-		problems = append(problems, &pdpb.StoreProblem{
-			Kind: pdpb.ProblemDiskLow,
-			What: fmt.Sprintf("its disk is almost full: %s has %d MiB free; shards that it leads accept only reads and deletions, and it stops below %d MiB",
-				g.dataDir, g.space.FreeBytes>>20, fullBytes>>20),
-			Todo: fmt.Sprintf("make room until %d MiB are free, or add a store", resume>>20),
-		})
+	if p := g.judgeRoom(); p != nil {
+		problems = append(problems, p)
 	}
 	// The store itself reports a log directory that is gone.
 	if log, err := g.measure(g.logDir); err == nil && log.Below(fullBytes) {
@@ -55,4 +46,29 @@ func (g *diskGuard) check() (problems []*pdpb.StoreProblem, err error) {
 		})
 	}
 	return problems, nil
+}
+
+// judgeRoom sets low and room, and returns the problem of a low disk.
+func (g *diskGuard) judgeRoom() *pdpb.StoreProblem {
+	reserve := diskspace.ReserveOf(g.space)
+	if g.reserve != nil {
+		reserve = g.reserve()
+	}
+	g.low = g.space.Below(reserve.Low()) || g.low && g.space.Below(reserve.Resume())
+	effect := "shards that need it for a majority accept no new data"
+	switch {
+	case !g.low:
+		g.room = peerpb.DiskRoom_DISK_ROOM_UNSPECIFIED
+		return nil
+	case g.space.Below(reserve.Scarce()):
+		g.room = peerpb.DiskRoom_DISK_ROOM_SCARCE
+		effect += ", and its replicas of other shards fall behind"
+	default:
+		g.room = peerpb.DiskRoom_DISK_ROOM_LOW
+	}
+	return &pdpb.StoreProblem{
+		Kind: pdpb.ProblemDiskLow,
+		What: fmt.Sprintf("its disk is almost full: %s has %d MiB free; %s", g.dataDir, g.space.FreeBytes>>20, effect),
+		Todo: fmt.Sprintf("delete data or make room until %d MiB are free, or add a store", reserve.Resume()>>20),
+	}
 }

@@ -27,7 +27,7 @@ const (
 // For monitor.go.
 const (
 	// monitorInterval is short enough that a store at full speed cannot write its way
-	// from lowBytes to a full disk between two checks.
+	// through its reserve between two checks.
 	monitorInterval = 250 * time.Millisecond
 )
 
@@ -35,6 +35,8 @@ const (
 const (
 	// preflightTimeout bounds the questions that a start can do without.
 	preflightTimeout = 2 * time.Second
+	// roomRetryInterval is how often a store that cannot open on a full disk tries again.
+	roomRetryInterval = time.Second
 )
 
 // For replace.go.

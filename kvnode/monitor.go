@@ -15,13 +15,14 @@ import (
 
 	"github.com/miruvor/miruvor/internal/diskspace"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/proto/peerpb"
 )
 
 // monitored is what the monitor needs of the store.
 type monitored interface {
 	Problems() []*pdpb.StoreProblem
 	DiskProblem() *pdpb.StoreProblem
-	SetDiskLow(bool)
+	SetDiskRoom(peerpb.DiskRoom)
 	Fail(error)
 }
 
@@ -45,6 +46,9 @@ func (n *Node) startMonitor(ctx context.Context) {
 	n.monitor = &monitor{
 		store: n.store, log: n.config.Log, changed: func() { signal(n.reportNow) },
 		disk: diskGuard{dataDir: filepath.Join(n.config.DataDir, "db"), logDir: n.logDir, measure: diskspace.Of},
+	}
+	if e, ok := n.engine.(interface{ DiskReserve() diskspace.Reserve }); ok {
+		n.monitor.disk.reserve = e.DiskReserve
 	}
 	n.monitor.check()
 	n.monitor.register(n.config.Metrics)
@@ -84,7 +88,7 @@ func (m *monitor) run(ctx context.Context) {
 // check acts on the state of the disk and logs each problem that began or ended.
 func (m *monitor) check() {
 	problems, err := m.disk.check()
-	m.store.SetDiskLow(m.disk.low)
+	m.store.SetDiskRoom(m.disk.room)
 	now := &pdpb.StoreStats{
 		CapacityBytes: m.disk.space.CapacityBytes, AvailableBytes: m.disk.space.FreeBytes, DiskLow: m.disk.low,
 		Problems: append(m.store.Problems(), problems...),

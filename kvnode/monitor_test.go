@@ -12,6 +12,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/diskspace"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/proto/peerpb"
 )
 
 // monitorRig is a monitor with a fake store on two fake disks of 10 GiB.
@@ -25,7 +26,7 @@ type monitorRig struct {
 }
 
 func (r *monitorRig) Problems() []*pdpb.StoreProblem { return r.problems }
-func (r *monitorRig) SetDiskLow(low bool)            { r.low = low }
+func (r *monitorRig) SetDiskRoom(d peerpb.DiskRoom)  { r.low = d != 0 }
 func (r *monitorRig) Fail(err error)                 { r.failed = err }
 
 func newMonitorRig() *monitorRig {

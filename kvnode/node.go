@@ -144,7 +144,7 @@ func (n *Node) open(ctx context.Context) error {
 	if err := n.openPD(); err != nil {
 		return err
 	}
-	if err := n.openEngine(); err != nil {
+	if err := n.openEngineWhenRoom(ctx); err != nil {
 		return err
 	}
 	if err := n.checkOwner(); err != nil {

@@ -2,14 +2,41 @@ package kvnode
 
 import (
 	"context"
+	"errors"
 	"maps"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
+	"github.com/miruvor/miruvor/internal/diskspace"
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/kvnode/segment"
 	"github.com/miruvor/miruvor/proto/metapb"
 )
+
+// openEngineWhenRoom waits while the disk is too full to open the store's data. A new store
+// fails instead, because its directory is probably the wrong one.
+func (n *Node) openEngineWhenRoom(ctx context.Context) error {
+	files, _ := os.ReadDir(filepath.Join(n.config.DataDir, "db")) // the open reports an error
+	for attempt := 0; ; attempt++ {
+		err := n.openEngine()
+		if !errors.Is(err, diskspace.ErrFull) || len(files) == 0 || n.engine != nil {
+			n.setPhase("starting")
+			return err
+		}
+		if attempt == 0 {
+			n.config.Log.Error("waiting for room on the disk", "cause", err)
+		}
+		n.setPhase("waiting for room: " + err.Error())
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(roomRetryInterval):
+		}
+	}
+}
 
 // checkLogPlace refuses an unfit place for the Raft log before a new store
 // registers, so that the cluster keeps no record of a store that cannot start.

@@ -54,8 +54,8 @@ func TestALeaderReclaimsAllNodesWithinATickAndThenQuiesces(t *testing.T) {
 func TestAtALowDiskCollectionsOnlyShrink(t *testing.T) {
 	x := newCollectionRig(t)
 	x.must(fillCall("h", 100, "a"))
-	x.SetDiskLow(true)
-	x.wantRefusal(x.send(opCall("h", collection.HSet, "new", "v")), reasonBusy, "almost full")
+	x.SetDiskRoom(roomLow)
+	x.wantRefusal(x.send(opCall("h", collection.HSet, "new", "v")), reasonFull, "almost full")
 	x.must(opCall("h", collection.HDel, "1"))
 	x.must(opCall("h", collection.HLen))
 	x.must(deleteCall("h"))

@@ -51,6 +51,7 @@
 //	when writes are applied; what they do           applyqueue.go; shard/effect
 //	an instruction of the driver; the report        instructions.go; report.go
 //	when the Raft log is truncated, and how far     logs.go; shard/retention.go only says what is safe
+//	what is refused when disks are almost full      room.go
 //	which entries are spilled; how they are sent    shard/spill.go, spill.go; shard/catchup.go
 //	accepting snapshots, and how many at once       snapshots.go, limits.go
 //	a snapshot's chunks and timeouts                see package kvnode/snapshot

@@ -32,6 +32,7 @@ type replicaHandle struct {
 	repair       *repair       // nil unless it is suspended
 	permitted    bool
 	quiescence   quiescence
+	room         replicaRoom
 	rejoinReason string // why it has a new ID; empty once it has rejoined
 	damage       *localpb.Damage
 	maxVote      uint64 // the highest term that the store voted in, under any replica ID

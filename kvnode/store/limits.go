@@ -300,6 +300,14 @@ const (
 	checkTicks = 100
 )
 
+// For room.go.
+const (
+	// roomReviewTicks is how long a follower with scarce space may lag before it is offered a snapshot.
+	roomReviewTicks = 100
+	// maxScarceSnapshotBytes is about what fits into the reserve of a large disk.
+	maxScarceSnapshotBytes = 512 << 20
+)
+
 // For spill.go and spiller.go.
 const (
 	// spillBlocksPerRead is how many blocks of TurnBytes a follower gets for each round trip. They

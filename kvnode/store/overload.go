@@ -38,8 +38,6 @@ func (w *worker) checkOverload(h *replicaHandle, r *Request) *kvpb.ErrorDetail {
 		return nil
 	case h.raft.QueuedWrites() >= maxQueuedWrites:
 		return busy(h.shard, 10, "%d writes wait for shard %v already", maxQueuedWrites, h.shard)
-	case w.store.diskLow.Load() && h.raft.Leads() && !request.OnlyDeletes(r.Call):
-		return busy(h.shard, 100, "the disk of store %v is almost full: it accepts only reads and deletions until it has room", w.store.config.Store)
 	case h.raft.CatchUps().WritesMustWait():
 		return busy(h.shard, 50, "shard %v takes writes more slowly until a replica has caught up; see miructl cluster health", h.shard)
 	case w.store.stalledTicks.Load() > 0:

@@ -175,7 +175,7 @@ func TestPinsAreBoundedInNumberTimeAndByTheDisk(t *testing.T) {
 	x.must(pinPageCall(1, index))
 	x.wantRefusal(x.send(cutCall(2, stepRenew)), reasonCutLost, "not scanned for 1s")
 
-	x.SetDiskLow(true)
+	x.SetDiskRoom(roomLow)
 	x.pass(x.config.TickEvery)
 	x.wantRefusal(x.send(pinPageCall(0, index)), reasonCutLost, "short of disk space")
 	x.wantRefusal(x.send(cutCall(9, stepDrain)), reasonCutLost, "almost full")

@@ -165,10 +165,6 @@ func logProblem(dir string, err error) *pdpb.StoreProblem {
 	}
 }
 
-// SetDiskLow makes the leaders on this store refuse, or accept again, all writes
-// but deletions. Followers go on: they must apply what is committed.
-func (s *Store) SetDiskLow(low bool) { s.diskLow.Store(low) }
-
 // Fail stops the store as a failed write would, for a cause found outside of it.
 func (s *Store) Fail(err error) { s.fault("go on", err) }
 

@@ -79,7 +79,7 @@ func TestALeaderThatIsLowOnDiskAcceptsOnlyReadsAndDeletions(t *testing.T) {
 		return &kvpb.Request{Call: &kvpb.Request_BatchWrite{BatchWrite: &kvpb.BatchWriteRequest{Writes: writes}}}
 	}
 	for _, low := range []bool{true, false} {
-		a.SetDiskLow(low)
+		a.diskLow.Store(low)
 		for call, adds := range map[*kvpb.Request]bool{
 			putCall("k", "v"): true, batch(del, put): true, getCall("k"): false, batch(del): false,
 			{Call: &kvpb.Request_Delete{Delete: del.GetDelete()}}: false,

@@ -38,6 +38,7 @@ type peerStore struct {
 	disk   peerpb.DiskState // its warning
 	// checksTerms is set if its release answers term checks.
 	checksTerms bool
+	room        peerpb.DiskRoom
 }
 
 // liveness is a worker's view of the other stores and of its awake replicas.
@@ -243,6 +244,7 @@ func (w *worker) handleHeartbeat(m *transport.Envelope) {
 		w.wakeIf(func(s *quiescence) bool { return slices.Contains(s.dead, store) })
 	}
 	n.life = life
+	n.room = m.Room
 	n.silent = 0
 	n.checksTerms = m.ChecksTerms
 	n.disk = m.Disk
@@ -303,6 +305,7 @@ func (s *Store) sendHeartbeats() {
 			Synced:  s.config.Engine.SyncedSequence(),
 			Disk:    s.watchdog.status.Load().warning,
 			Message: raftpb.Message{From: uint64(from), To: uint64(to)},
+			Room:    diskRoomOf(s),
 		}})
 	}
 }

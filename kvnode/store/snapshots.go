@@ -125,6 +125,8 @@ type incomingSnapshot struct {
 	header  snapshot.Header
 	stage   *snapshot.Stage
 	bytes   atomic.Uint64
+	// beganScarce says that the store's disk space was scarce at the first chunk.
+	beganScarce bool
 
 	space engine.Space // set once it is fully staged
 	done  func(installed bool)
@@ -135,7 +137,7 @@ func (s *Store) Receive(h snapshot.Header) (snapshot.Reception, error) {
 	if err := level.Check("store "+s.config.Store.String(), s.config.Raft.Newest, h.Level); err != nil {
 		return nil, err
 	}
-	r := &incomingSnapshot{store: s, header: h}
+	r := &incomingSnapshot{store: s, header: h, beganScarce: s.diskScarce.Load()}
 	if err := s.beginReceiving(r); err != nil {
 		return nil, err
 	}
@@ -220,7 +222,10 @@ func (r *incomingSnapshot) releaseSlot() {
 func (r *incomingSnapshot) Take(c *peerpb.SnapshotChunk) error {
 	err := r.stage.Take(c)
 	r.bytes.Store(r.stage.Bytes())
-	return err
+	if err != nil {
+		return err
+	}
+	return r.checkRoom()
 }
 
 // Finish implements snapshot.Reception.

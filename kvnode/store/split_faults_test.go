@@ -70,7 +70,7 @@ func TestAnAlmostFullDiskEndsACopyButKeepsOneThatIsComplete(t *testing.T) {
 	x.instruct(&pdpb.Order{Shard: x.parent, Step: &pdpb.Order_Mark{Mark: &pdpb.Mark{ConfIndex: 1}}}, marked, 1, 2, 3)
 	x.copy(1, 2)
 	for _, s := range x.stores {
-		s.SetDiskLow(true)
+		s.SetDiskRoom(roomLow)
 	}
 	x.markUntilLost(3, "almost full")
 	x.stop(3)

@@ -80,6 +80,7 @@ type Store struct {
 	syncedRuns   uint64
 	stalledTicks atomic.Int64 // for how long the engine has held writes back
 	diskLow      atomic.Bool
+	diskScarce   atomic.Bool
 	load         loadCounters
 	waitingPages atomic.Int64 // of watches
 	waitingKeys  atomic.Int64 // of blocking commands

@@ -81,8 +81,12 @@ func TestTheStepsThatEndATransactionPassEveryBound(t *testing.T) {
 			refused := []*pendingCall{x.submit(putCall("other", "v")), x.submit(prepareCall(x.attempt(2), puts("other")))}
 			passed := []*pendingCall{x.submit(abortCall(a)), x.submit(finishCall(a, false)), x.submit(forgetCall(a))}
 			x.settle()
+			reason := reasonBusy
+			if x.diskLow.Load() {
+				reason = reasonFull
+			}
 			for _, p := range refused {
-				x.wantRefusal(p, reasonBusy, "")
+				x.wantRefusal(p, reason, "")
 			}
 			for i, p := range passed {
 				if p.Response == nil || p.GetError() != nil {

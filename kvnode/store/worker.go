@@ -48,6 +48,7 @@ type worker struct {
 	feed       workerFeed
 	cuts       workerCuts
 	waits      workerWaits
+	room       workerRoom
 	scans      workerScans
 	termChecks termChecks
 	txns       workerTxns
@@ -85,6 +86,7 @@ func newWorker(s *Store, index int) *worker {
 	f := feature{worker: w, store: s}
 	w.feed, w.cuts, w.waits = workerFeed{feature: f}, workerCuts{feature: f}, workerWaits{feature: f}
 	w.repairs = workerRepairs{feature: f, byShard: map[ident.ShardID]*repair{}}
+	w.room = workerRoom{f}
 	w.scans, w.termChecks = workerScans{f}, termChecks{feature: f}
 	w.txns, w.drains, w.locks = workerTxns{f}, workerDrains{f}, workerLocks{f}
 	w.splits, w.garbage = workerSplits{f}, workerGarbage{feature: f}
@@ -150,6 +152,7 @@ func (w *worker) tick() {
 	w.checkLogs()
 	w.repairs.checkEngine()
 	w.reviewSpills()
+	w.room.review()
 	w.tickReplicas()
 	w.flushDeferred(w.staysDeferred)
 	w.requestSnapshots()
@@ -183,6 +186,10 @@ func (w *worker) step(messages []transport.Envelope) {
 		h := w.replicas[m.Shard]
 		if h == nil || !h.permitted {
 			w.store.metrics.strayMessages.Inc()
+			continue
+		}
+		if len(m.Message.Entries) > 0 && !w.room.admitAppend(h, &m.Message) {
+			w.store.metrics.droppedMessages.Inc()
 			continue
 		}
 		if w.logs.stuck || !w.repairs.hasRoomFor(h, &m.Message) || len(m.Message.Entries) > 0 && !w.logs.admit(m.Message.Size()) {

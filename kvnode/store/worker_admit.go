@@ -66,6 +66,9 @@ func (w *worker) admit(h *replicaHandle, r *Request, now uint64) *kvpb.ErrorDeta
 	if d := h.checkSuspended(); d != nil {
 		return d
 	}
+	if d := w.room.checkWrite(h, r); d != nil {
+		return d
+	}
 	if d := w.checkRoom(h, r); d != nil {
 		w.store.load.overloads.Add(1)
 		return d

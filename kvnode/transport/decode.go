@@ -61,6 +61,8 @@ func readEnvelope(from []byte, e *Envelope) error {
 				return errors.New("store ID 0 in the list of unresponsive stores")
 			}
 			e.Dead = append(e.Dead, ident.StoreID(v.number))
+		case envelopeRoom:
+			e.Room = peerpb.DiskRoom(v.number)
 		case envelopeNonce:
 			e.Nonce = v.number
 		case envelopeSynced:

@@ -31,6 +31,9 @@ const (
 	envelopeDisk        = 15<<3 | uint64(protowire.VarintType)
 )
 
+// envelopeRoom is the only tag that takes two bytes.
+const envelopeRoom = 16<<3 | uint64(protowire.VarintType)
+
 // frameOverhead is more than a frame adds to the size of its only envelope.
 const frameOverhead = 16
 
@@ -88,6 +91,10 @@ func putEnvelope(to []byte, end int, e *Envelope) (start int, err error) {
 	if e.ChecksTerms {
 		at = putNumber(to, at, envelopeChecksTerms, 1)
 	}
+	if e.Room != 0 {
+		at = protohelpers.EncodeVarint(to, at, uint64(e.Room))
+		at = protohelpers.EncodeVarint(to, at, envelopeRoom)
+	}
 	if e.TermCheck != nil {
 		n, err := e.TermCheck.MarshalToSizedBufferVT(to[:at])
 		if err != nil {
@@ -131,7 +138,7 @@ func putNumber(to []byte, end int, tag, v uint64) int {
 	return putTag(to, protohelpers.EncodeVarint(to, end, v), tag)
 }
 
-// putTag writes a tag; all of ours take one byte.
+// putTag writes a tag of one byte.
 func putTag(to []byte, end int, tag uint64) int {
 	to[end-1] = byte(tag)
 	return end - 1
@@ -150,6 +157,9 @@ func sizeOf(e *Envelope) int {
 	}
 	if e.Quiesce {
 		inner += sizeNumber(1)
+	}
+	if e.Room != 0 {
+		inner += sizeVarint(envelopeRoom) + sizeVarint(uint64(e.Room))
 	}
 	for _, store := range e.Dead {
 		inner += sizeNumber(uint64(store))

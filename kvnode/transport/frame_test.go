@@ -33,7 +33,7 @@ func TestFramesMatchTheProtoEncoding(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if e.GetShard() != uint64(sent[i].Shard) || e.GetGeneration() != sent[i].Generation ||
+			if e.GetShard() != uint64(sent[i].Shard) || e.GetGeneration() != sent[i].Generation || e.GetRoom() != sent[i].Room ||
 				e.GetFrom() != uint64(sent[i].From) || e.GetTo() != uint64(sent[i].To) || !bytes.Equal(e.GetMessage(), message) ||
 				e.GetJoin() != sent[i].Join || e.GetWant() != sent[i].Want || e.GetSleep() != sent[i].Quiesce || len(e.GetDead()) != len(sent[i].Dead) || e.GetNonce() != sent[i].Nonce || e.GetClock() != sent[i].Clock ||
 				e.GetDisk() != sent[i].Disk ||
@@ -143,6 +143,7 @@ func anyEnvelope() *rapid.Generator[Envelope] {
 		e.Synced = number.Draw(t, "synced")
 		e.Disk = peerpb.DiskState(rapid.Int32Range(0, 2).Draw(t, "disk"))
 		e.Clock, e.ChecksTerms = number.Draw(t, "clock"), rapid.Bool().Draw(t, "checks terms")
+		e.Room = peerpb.DiskRoom(rapid.Int32Range(0, 2).Draw(t, "room"))
 		if n := rapid.IntRange(0, 3).Draw(t, "checked shards"); n > 0 {
 			list := rapid.SliceOfN(number, n, n).Draw(t, "list")
 			e.TermCheck = &peerpb.TermCheck{Round: 1, Shards: list, Generations: make([]uint32, n), Replicas: list, Terms: list, Denied: list}

@@ -39,6 +39,8 @@ type Envelope struct {
 	Disk peerpb.DiskState
 	// Clock is the wall clock of a heartbeat's sender, in ms since 1970.
 	Clock uint64
+	// Room is, in a heartbeat, how much room the sender's data disk has.
+	Room peerpb.DiskRoom
 	// Want means that From needs an initial snapshot of the generation. There is no message.
 	Want bool
 	// ChecksTerms says that a heartbeat's sender answers term checks.

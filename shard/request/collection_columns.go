@@ -55,6 +55,11 @@ func addsNoData(w write.Call) bool {
 	return w.GetDelete() != nil
 }
 
+func deletesOrExpires(call write.Call) bool {
+	w := write.Of(call)
+	return addsNoData(call) || w.Op == command.Expire || w.Growth() == write.AddsMetadata
+}
+
 // FetchNodes.
 
 func fetchNodesKey(r *kvpb.Request) []byte { return r.GetFetchNodes().GetKey() }

@@ -1,6 +1,8 @@
 package request
 
 import (
+	"slices"
+
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/write"
@@ -93,4 +95,19 @@ func ValueBytes(r *kvpb.Response) int { return kinds[kindOfResponse(r)].valueByt
 // the error that why returns. Writes have taken effect, so they lose only their previous values.
 func OmitValues(r *kvpb.Response, why func() *kvpb.ErrorDetail) {
 	kinds[kindOfResponse(r)].omitValues(r, why)
+}
+
+// OnlyDeletesOrExpires is OnlyDeletes, but also allows writes that set a TTL.
+func OnlyDeletesOrExpires(r *kvpb.Request) bool {
+	switch t := TxnOf(r); {
+	case t != nil:
+		return !slices.ContainsFunc(slices.Concat(t.ThenOps, t.ElseOps), func(op *kvpb.TxnOp) bool {
+			return op.GetGet() == nil && !deletesOrExpires(op.GetWrite())
+		})
+	case KindOf(r) == BatchWrite:
+		return !slices.ContainsFunc(r.GetBatchWrite().GetWrites(), func(w *kvpb.Write) bool { return !deletesOrExpires(w) })
+	case KindOf(r) == Write:
+		return deletesOrExpires(r)
+	}
+	return OnlyDeletes(r)
 }

@@ -115,8 +115,8 @@ func TestEndToEndAFullDiskIsNamed(t *testing.T) {
 	}
 }
 
-// A store refuses to start on a disk that filled up while it was down. With free space it
-// starts with all its data.
+// A store without a ballast file waits on a disk that filled up while it was down. With free space it
+// goes on with all its data.
 func TestEndToEndAStoreStartsAgainWhenItsDiskHasRoom(t *testing.T) {
 	t.Parallel()
 	c := planCluster(t, 1, 1)
@@ -130,11 +130,11 @@ func TestEndToEndAStoreStartsAgainWhenItsDiskHasRoom(t *testing.T) {
 	if err := os.WriteFile(hog, make([]byte, 512<<20), 0o600); !errors.Is(err, unix.ENOSPC) {
 		t.Fatalf("the disk is not full: %v", err)
 	}
-	expectText(t, s.refuses(startTimeout), "the disk is full", disk, "make room")
+	s.start()
+	eventually(t, time.Minute, "the store to wait", func() error { return lacksText(fmt.Sprint(s.ready()), "the disk is full: "+disk) })
 	if err := os.Remove(hog); err != nil {
 		t.Fatal(err)
 	}
-	s.start()
 	c.awaitHealthy()
 	if got := c.ctl("kv", "get", "k"); got != "v\n" {
 		t.Errorf("the key holds %q", got)
