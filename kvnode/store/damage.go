@@ -35,18 +35,8 @@ type workerRepairs struct {
 // suspended may be called only by the replica's worker.
 func (h *replicaHandle) suspended() bool { return h.repair != nil }
 
-// noteDamage suspends the replica of a shard if err says that its data is damaged. Any goroutine may call it.
-func (s *Store) noteDamage(id ident.ShardID, err error) {
-	var space engine.Space
-	s.update(id, func(l *lifecycle) {
-		if l.running != nil {
-			space = l.running.view.Space()
-		}
-	})
-	s.noteDamagedSpace(space, err)
-}
-
-// noteDamagedSpace is noteDamage for the replica that uses a space, if one still does.
+// noteDamagedSpace suspends the replica that uses a space, if one still does and err says that the data is damaged.
+// Any goroutine may call it.
 func (s *Store) noteDamagedSpace(space engine.Space, err error) {
 	if !errors.Is(err, engine.ErrDamaged) {
 		return

@@ -73,7 +73,7 @@ func (h *replicaHandle) mayRequestCopy() bool {
 // transferLeadership backs off because each try holds up writes, and the other replicas may be suspended too.
 func (wr *workerRepairs) transferLeadership(h *replicaHandle) {
 	w := wr.worker
-	if h.raft.Leads() && h.repair.transfers.isOver(w.ticks) && h.raft.Yield(w.eligibility.mayLead) {
+	if h.raft.Leads() && h.repair.transfers.isOver(w.ticks) && h.raft.Yield(w.isLive) {
 		h.repair.transfers.extend(w.ticks, wr.store.config.Raft.ElectionTicks, maxRepairPauseTicks)
 		w.touch(h)
 	}
@@ -113,7 +113,8 @@ func (wr *workerRepairs) continueAttempt(h *replicaHandle) {
 		wr.endAttempt(h, nil)
 		return
 	}
-	if a.ticks%requestEveryTicks == 0 && h.mayRequestCopy() {
+	// A leader that cannot transfer must not wait for a whole snapshot. The restart ends its leadership.
+	if a.ticks%requestEveryTicks == 0 && h.mayRequestCopy() && !h.raft.Leads() {
 		wr.requestCopy(h, a.ticks/requestEveryTicks)
 	}
 	a.ticks++

@@ -64,7 +64,7 @@ type resumedState struct {
 
 func (wr *workerRepairs) resumeState(row *localpb.Replica, view engine.View, k replicaRecords) (resumedState, error) {
 	state, conf, err := fsm.Load(view)
-	if !errors.Is(err, engine.ErrDamaged) || len(row.Shard.Stores) == 1 {
+	if !errors.Is(err, engine.ErrDamaged) {
 		return resumedState{State: state, conf: conf}, err
 	}
 	id := ident.ShardID(row.Shard.Id)

@@ -111,7 +111,7 @@ func (wf *workerFeed) trim(h *replicaHandle) {
 	if f.trimming || history == nil || history.TrimLimit() == history.First || wf.store.stalledTicks.Load() > 0 {
 		return
 	}
-	if h.end.Load() != nil { // it would refuse the trim, and be asked again at once
+	if h.end.Load() != nil || h.suspended() { // it would refuse the trim or fail, and be asked again at once
 		return
 	}
 	if history.Recording && now < f.trimDueMs && history.Bytes() <= wf.shardBytes {

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 
@@ -216,5 +217,10 @@ func (s *Store) loadSealed(row *localpb.Replica, damage *localpb.Damage) (*seale
 	}
 	defer view.Release()
 	d.state, d.conf, err = fsm.Load(view)
+	if errors.Is(err, engine.ErrDamaged) { // as for a running replica: see resumedState
+		d.state = fsm.State{Generation: row.Seal.GetGeneration()}
+		d.damage = &localpb.Damage{PowerLost: damage.GetPowerLost(), Suspect: "its applied state is unreadable: " + err.Error()}
+		return d, nil
+	}
 	return d, err
 }

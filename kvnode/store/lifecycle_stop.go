@@ -7,8 +7,10 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/invariant"
 	"github.com/miruvor/miruvor/kvnode/segment"
 	"github.com/miruvor/miruvor/proto/localpb"
+	"github.com/miruvor/miruvor/shard"
 	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/fsm"
 	"github.com/miruvor/miruvor/shard/raftlog"
@@ -77,11 +79,17 @@ func (s *Store) handleFinished() {
 // ID no quorum depends on yet, and one with an unfinished snapshot install, whose log does not
 // fit its state.
 func (s *Store) saveTail(b engine.Batch, h *replicaHandle, room int) int {
-	if h.rejoinReason != "" || h.raft.Switching() || h.isRestarting() {
+	if h.rejoinReason != "" || h.raft.Switching() {
 		return 0
 	}
 	id, state := h.raft.Identity(), h.machine.State()
-	hard, entries := h.raft.Tail(state.Applied)
+	replica := h.raft
+	if h.isRestarting() { // the state may be that of a snapshot, which only the successor's log fits
+		var err error
+		replica, err = shard.Restart(replica, state.Applied, h.machine.Configuration())
+		invariant.NoError(err, "restart a suspended replica")
+	}
+	hard, entries := replica.Tail(state.Applied)
 	tail := &localpb.Tail{
 		Peer: uint64(id.Peer), Generation: id.Generation, Boot: uint64(s.config.Boot),
 		Term: hard.Term, Vote: hard.Vote, Commit: hard.Commit,

@@ -23,6 +23,7 @@ import (
 type pin struct {
 	cut      uint64
 	shard    ident.ShardID
+	space    engine.Space
 	snapshot engine.Snapshot
 	// The shard's applied index and time in the snapshot.
 	index, timeMs uint64

@@ -173,6 +173,7 @@ func (t takePin) execute(a *applier) bool {
 		taken.err = errors.New("it does not hold its history yet")
 	default:
 		taken.pin = &pin{cut: t.attempt.id, shard: h.shard, index: state.Applied.Index, timeMs: state.Time, history: history}
+		taken.pin.space = h.machine.Space()
 		taken.pin.snapshot, taken.err = a.store.config.Engine.Snapshot(h.machine.Space())
 	}
 	return true

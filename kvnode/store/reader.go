@@ -208,7 +208,7 @@ func (r *Request) describe(record *keys.Record, response *kvpb.GetResponse) {
 // readFault is the response when the engine cannot read. If the data is damaged, the replica is suspended, and the
 // router tries again at its successor.
 func readFault(r *Request, err error) *kvpb.ErrorDetail {
-	r.store.noteDamage(r.shard(), err)
+	r.store.noteDamagedSpace(r.readSpace(), err)
 	if errors.Is(err, engine.ErrDamaged) && r.pin != nil {
 		return r.store.cutLost(r.shard(), "store %v cannot read shard %v as it was at the cut: %v", r.store.config.Store, r.shard(), err)
 	}
@@ -219,4 +219,15 @@ func readFault(r *Request, err error) *kvpb.ErrorDetail {
 		Kind: kvpb.Kind_KIND_FAULT, Reason: kvpb.Reason_REASON_FAULT, Shard: uint64(r.shard()), Store: uint64(r.store.config.Store),
 		Message: fmt.Sprintf("store %v cannot read shard %v: %v; check its disk and log", r.store.config.Store, r.shard(), err),
 	}
+}
+
+// readSpace is the space that a read has used. The replica may have another one by now.
+func (r *Request) readSpace() engine.Space {
+	switch {
+	case r.pin != nil:
+		return r.pin.space
+	case r.read.View != nil:
+		return r.read.View.Space()
+	}
+	return engine.Local // of no replica
 }

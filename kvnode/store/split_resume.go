@@ -1,6 +1,7 @@
 package store
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 
@@ -21,7 +22,10 @@ func (s *Store) resumeSplits(rows []*localpb.Replica) (spaces []engine.Space, er
 		x := &split{parent: record.Parent, record: record, stage: pdpb.SplitStage_SPLIT_STAGE_FAILED}
 		x.reason = s.whyCopyLost(x, rows)
 		if x.reason == "" {
-			if err := s.resumeCopy(x); err != nil {
+			err := s.resumeCopy(x)
+			if errors.Is(err, engine.ErrDamaged) { // it gives up the spaces of the copy
+				x = &split{parent: record.Parent, record: record, stage: pdpb.SplitStage_SPLIT_STAGE_FAILED, reason: err.Error()}
+			} else if err != nil {
 				return nil, fmt.Errorf("resume the split of shard %v: %w", x.id(), err)
 			}
 			spaces = append(spaces, x.trackSpace, x.children[0].space, x.children[1].space)

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -23,7 +24,10 @@ func (v *View) chooseAccepted(sh *shard, sealed []sealReport, missing []ident.St
 	if why := v.whyNotForced(sh, sealed, missing, dead, now); why != "" {
 		return choice{why: why}
 	}
-	base := slices.MaxFunc(sealed, sealReport.compare)
+	base := slices.MaxFunc(sealed, func(a, b sealReport) int {
+		// Data of an earlier generation is better than a state that is empty or unreadable.
+		return cmp.Or(cmp.Compare(min(a.Applied, 1), min(b.Applied, 1)), a.compare(b))
+	})
 	f, why := v.formAt(sh, base, sealed, dead, now)
 	if f != nil {
 		f.Loss = "an administrator forced the recovery although writes may be missing"
@@ -40,7 +44,7 @@ func (v *View) chooseAccepted(sh *shard, sealed []sealReport, missing []ident.St
 // whyNotForced says why even a forced recovery must wait; "" if it need not.
 func (v *View) whyNotForced(sh *shard, sealed []sealReport, missing, dead []ident.StoreID, now time.Time) string {
 	living := slices.DeleteFunc(slices.Clone(missing), func(id ident.StoreID) bool { return slices.Contains(dead, id) })
-	data := slices.ContainsFunc(sealed, func(t sealReport) bool { return t.generation() > 0 })
+	data := slices.ContainsFunc(sealed, func(t sealReport) bool { return t.Applied > 0 })
 	switch wait := v.timing.Grace - now.Sub(sh.lastSeal); {
 	case 2*len(sealed) <= len(sh.record.Stores) && len(living) > 0:
 		return fmt.Sprintf("only %d of %d stores have stopped: the others may still act, unless they will never come back; then declare %s dead",
@@ -83,7 +87,7 @@ func (v *View) Recovery(id ident.ShardID, dead []ident.StoreID, now time.Time) *
 		}
 		held := s.replicas[id]
 		r.Statement = append(r.Statement, fmt.Sprintf("store %v: has applied up to %d in generation %d", store, held.Applied, held.Epoch.Generation))
-		if base.GetEpoch().GetGeneration() < held.Epoch.Generation ||
+		if base.GetApplied() == 0 || held.Applied > 0 && base.GetEpoch().GetGeneration() < held.Epoch.Generation ||
 			base.GetEpoch().GetGeneration() == held.Epoch.Generation && base.GetApplied() < held.Applied {
 			base = held
 		}
@@ -91,7 +95,7 @@ func (v *View) Recovery(id ident.ShardID, dead []ident.StoreID, now time.Time) *
 			r.Loss = append(r.Loss, fmt.Sprintf("what store %v had synced and its disk has lost: %s", store, text))
 		}
 	}
-	if base != nil {
+	if base.GetApplied() > 0 {
 		r.Statement = append(r.Statement, fmt.Sprintf("generation %d would begin with what is applied up to %d", sh.nextGeneration(), base.Applied))
 	} else if !v.describeRescue(sh, r, now) {
 		r.Obstacle = "no store that answers has any state of the shard"
