@@ -20,6 +20,7 @@ func renamed(store int) *pdpb.ReplicaReport {
 	r := running(1, store, 0, 5)
 	r.Peer = uint64(ident.NewPeerID(ident.StoreID(store), 2, 1))
 	r.State, r.Reason = pdpb.ReplicaState_REPLICA_STATE_JOINING, "its log is gone"
+	r.Applied = 1
 	return r
 }
 
