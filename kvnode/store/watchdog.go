@@ -233,6 +233,11 @@ func (s *Store) DiskProblem() *pdpb.StoreProblem {
 			Kind: pdpb.ProblemDiskSlow, Todo: todo,
 			What: fmt.Sprintf("its disk has been far slower than those of the other stores in the last %v, so it avoids leading", slowVerdictLasts*watchdogInterval),
 		}
+	case status.verdict == diskSlow: // transactions can time out, so the cluster must not look healthy
+		return &pdpb.StoreProblem{
+			Kind: pdpb.ProblemWritesSlow, Todo: "check the disks of all stores (iostat), write less, or add a store",
+			What: fmt.Sprintf("its disk has been slow in the last %v, and too few stores have a better one to take over", slowVerdictLasts*watchdogInterval),
+		}
 	}
 	return nil
 }

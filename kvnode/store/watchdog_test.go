@@ -77,6 +77,17 @@ func TestADiskNeverLooksWorseThanItsTwinHalfASecondApart(t *testing.T) {
 	})
 }
 
+func TestASlowDiskIsAProblemEvenIfAllAreSlow(t *testing.T) {
+	s := &Store{watchdog: &watchdog{}}
+	s.watchdog.status.Store(&diskStatus{verdict: diskSlow})
+	for outclassed, want := range map[bool]string{true: pdpb.ProblemDiskSlow, false: pdpb.ProblemWritesSlow} {
+		s.watchdog.outclassed.Store(outclassed)
+		if got := s.DiskProblem().GetKind(); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
 // hangingDisk is an engine whose calls wait while their lock is held.
 type hangingDisk struct {
 	engine.Engine

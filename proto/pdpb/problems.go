@@ -14,6 +14,7 @@ const (
 	ProblemDataMissing   = "data_missing"
 	ProblemDataDamaged   = "data_damaged"
 	ProblemNoCompactions = "no_compactions"
+	ProblemWritesSlow    = "writes_slow"
 	ProblemWritesStalled = "writes_stalled"
 	ProblemClockSkew     = "clock_skew"
 	ProblemGarbageStuck  = "garbage_stuck"
@@ -25,7 +26,7 @@ func ProblemKinds() []string {
 	return []string{
 		ProblemLogFull, ProblemLogMissing, ProblemLogError, ProblemLogSpaceLow, ProblemDiskHung, ProblemDiskSlow,
 		ProblemDiskLow, ProblemDataMissing, ProblemDataDamaged, ProblemNoCompactions,
-		ProblemWritesStalled, ProblemClockSkew, ProblemGarbageStuck, ProblemFailed,
+		ProblemWritesSlow, ProblemWritesStalled, ProblemClockSkew, ProblemGarbageStuck, ProblemFailed,
 	}
 }
 
