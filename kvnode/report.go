@@ -20,6 +20,8 @@ type reporter struct {
 	records *driverRecords
 	// reported is the last report sent for each replica.
 	reported map[uint64]*pdpb.ReplicaReport
+	// verified is the last answer to a verification that was sent.
+	verified *pdpb.VerifyReport
 	// stores is the version of the store list that this node has.
 	stores uint64
 }
@@ -82,6 +84,9 @@ func (r *reporter) report(full bool) *pdpb.StoreReport {
 	replicas := r.node.store.Report()
 	if replicas == nil {
 		return report // the store is stopping
+	}
+	if verified := r.node.store.Verifier.Report(); full || verified != r.verified {
+		report.Verify, r.verified = verified, verified
 	}
 	gone := maps.Clone(r.reported)
 	for _, replica := range replicas {

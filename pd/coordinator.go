@@ -28,7 +28,7 @@ import (
 //  3. advanceSplits advances the splits, and resolve the recovery of shards that cannot elect.
 //  4. raiseLevel raises the feature level, and reserveDueKeyspaces follows it.
 //  5. place advances the running operations, then lets the schedulers start new ones.
-//  6. storeRoster saves the list of routers.
+//  6. advanceVerification has replicas compared, and storeRoster saves the list of routers.
 //
 // Step 1 must be first. Because step 5 follows 2 and 3, its snapshot shows their records, and it
 // sends nothing to a shard whose recovery has just begun. An error ends the round.
@@ -127,6 +127,9 @@ func (c *coordinator) runOnce(ctx context.Context) error {
 		return err
 	}
 	if err := c.place(ctx, time.Now()); err != nil {
+		return err
+	}
+	if err := c.advanceVerification(ctx); err != nil {
 		return err
 	}
 	if err := c.mode.store(ctx, c.metaTerm); err != nil {

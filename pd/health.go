@@ -29,6 +29,7 @@ func (s *Server) clusterStatus(ctx context.Context, t *term) *pdpb.ClusterStatus
 	if t.copies.outdated {
 		cluster.AddIssues(status, []cluster.Issue{outdatedIssue})
 	}
+	cluster.AddIssues(status, t.findDifferences(principalOf(ctx)))
 	addBackups(status, *t.backups.all.Load(), time.Now())
 	addMode(status, t.modeName())
 	status.PdLeader = s.Addr()

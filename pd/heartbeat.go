@@ -80,7 +80,8 @@ func (h *heartbeatStream) handleReport(report *pdpb.StoreReport) (err error) {
 		before = v.RouteVersion()
 		err = v.ApplyReport(h.session, report, time.Now())
 		after = v.RouteVersion()
-		due = v.NeedsCoordinator(h.session, time.Now())
+		answered := h.verifier.ApplyReport(h.session, report.Verify, time.Now())
+		due = answered || v.NeedsCoordinator(h.session, time.Now())
 	})
 	if err != nil {
 		return err
@@ -137,7 +138,7 @@ func (h *heartbeatStream) due(known uint64) *pdpb.Orders {
 	resp := &pdpb.Orders{}
 	h.withView(func(v *cluster.View) {
 		resp.Term = v.RouteVersion().Revision
-		resp.Orders = v.Instructions(h.session)
+		resp.Orders = append(v.Instructions(h.session), h.verifier.Instructions(h.session, time.Now())...)
 		resp.Level = uint32(v.Level())
 		resp.TxnSyncOff = v.TxnSyncOff()
 		if v.StoresVersion() > known {

@@ -24,6 +24,7 @@ type metrics struct {
 	txns                                    txnMetrics
 	backups                                 backupMetrics
 	namespaces                              namespaceMetrics
+	verify                                  verifyMetrics
 
 	leader, stores, shards, routers, issues, actions, warnings, links, lost, readOnly *prometheus.Desc
 }
@@ -77,6 +78,7 @@ func newMetrics(s *Server) *metrics {
 		actions:  desc("findings_action_required", "Issues that require action or report an outage."),
 	}
 	m.namespaces = newNamespaceMetrics()
+	m.verify = newVerifyMetrics()
 	// A counter that does not start at 0 shows no increase for its first event.
 	m.reformed.WithLabelValues("none")
 	m.reformed.WithLabelValues("possible")
@@ -97,6 +99,7 @@ func (m *metrics) Describe(ch chan<- *prometheus.Desc) {
 	m.txns.describe(ch)
 	m.backups.describe(ch)
 	m.namespaces.describe(ch)
+	m.verify.describe(ch)
 }
 
 // Collect implements prometheus.Collector.
@@ -137,6 +140,7 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 	m.txns.collect(ch, t)
 	m.backups.collect(ch, status.Backups)
 	m.namespaces.collect(ch, t)
+	m.verify.collect(ch, t)
 	for state, n := range byState(stores) {
 		ch <- gauge(m.stores, n, strings.ToLower(strings.TrimPrefix(state.String(), "STORE_STATE_")))
 	}

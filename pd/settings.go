@@ -173,6 +173,7 @@ func (c *coordinator) applyRules(v *cluster.View, settings map[string]string) {
 	v.SetDownAfter(rules.DownAfter)
 	v.SetReplicas(replicas)
 	v.SetRaiseAfter(rules.RaiseAfter)
+	c.verifier.Interval = rules.VerifyInterval
 	v.SetTxnSync(!rules.TxnSyncOff)
 	v.SetSplitLimits(cluster.SplitLimits{DiskStop: rules.DiskStop, StoreReplicas: rules.StoreReplicas})
 }

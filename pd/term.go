@@ -46,6 +46,8 @@ type term struct {
 
 	mu   sync.Mutex
 	view *cluster.View // under mu, which is never held during I/O
+	// verifier is under mu too.
+	verifier *cluster.Verifier
 
 	// These wake route watchers and heartbeat streams.
 	routes, instructions notifier
@@ -88,6 +90,11 @@ func openTerm(ctx context.Context, end context.CancelCauseFunc, s *Server, metaT
 	if err := t.copies.load(ctx, metaTerm); err != nil {
 		return nil, err
 	}
+	verifications, err := metaTerm.ReadVerifications(ctx)
+	if err != nil {
+		return nil, err
+	}
+	t.verifier = cluster.NewVerifier(t.view, verifications)
 	t.timing = s.config.timing
 	t.view.SetTiming(t.timing)
 	t.warnOfOtherSettings(s.config)

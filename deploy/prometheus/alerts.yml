@@ -54,6 +54,15 @@ groups:
         for: 30s
         annotations:
           summary: "the database of {{ $labels.instance }} has stopped writes, or its disk fails"
+      - alert: MiruvorReplicasDiffer
+        expr: max(miruvor_pd_verify_replicas{verdict=~"differs|disputed"}) > 0
+        annotations:
+          summary: "the replicas of a shard hold different data: run miructl cluster health"
+      - alert: MiruvorVerificationLate
+        expr: max(miruvor_pd_verify_age_seconds / miruvor_pd_verify_interval_seconds) > 3
+        for: 1h
+        annotations:
+          summary: "the replicas of a shard have not been found good for three times verify.interval: run miructl cluster verify"
       - alert: MiruvorBackupLate
         expr: max(miruvor_pd_backups{state="late"}) > 0
         for: 1m

@@ -185,6 +185,7 @@ func (a *applier) complete(p *progress, n int) bool {
 		return false
 	}
 	*p = progress{jobs: p.jobs[n:], open: p.open - n, states: p.states[n:]}
+	a.store.Verifier.observe(runs)
 	return a.advanceSplits(runs)
 }
 

@@ -11,6 +11,7 @@
 //	recorder      recorder.go   votes, the segments' manifest  records
 //	readers       reader.go     nothing                        confirmed reads
 //	copier        split_copier.go  copies for splits           exports of parents
+//	verifier      verify.go        digests, checks of files    the export of one replica
 //	spiller       spiller.go    entries on the data disk       appends, trims and reads (spill.go)
 //	state syncer  store.go      fsync of the engine            a timer, syncNow
 //	txn syncer    txn_sync.go   fsync for transactions         responses to their steps

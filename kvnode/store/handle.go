@@ -45,6 +45,7 @@ type replicaHandle struct {
 	garbage      replicaGarbage
 	confirmation confirmation
 	eligibility  replicaEligibility
+	lastVerify   verifyProposal
 	reaping      bool // a removal of expired records is in progress
 	raising      bool // a RaiseLevel command is proposed
 	// snapshotPauses has the stores to which the last snapshot has failed.

@@ -42,7 +42,8 @@ func (s *Store) Execute(instr *pdpb.Order) {
 		s.form(l, instr.Shard)
 	case *pdpb.Order_Create:
 		s.create(l, instr.Shard)
-	case *pdpb.Order_Change, *pdpb.Order_RaiseFence, *pdpb.Order_Transfer, *pdpb.Order_Admit, *pdpb.Order_Mark, *pdpb.Order_EndShard:
+	case *pdpb.Order_Change, *pdpb.Order_RaiseFence, *pdpb.Order_Transfer, *pdpb.Order_Admit,
+		*pdpb.Order_Verify, *pdpb.Order_Mark, *pdpb.Order_EndShard:
 		s.workerOf(id).inbox.post(instruction{instr})
 	case *pdpb.Order_Suspend:
 		s.workerOf(id).inbox.post(instruction{instr})
@@ -85,6 +86,8 @@ func (w *worker) execute(h *replicaHandle, instr *pdpb.Order) error {
 		return h.raft.Change(c)
 	case *pdpb.Order_RaiseFence:
 		h.raft.RaiseFence(fence(step.RaiseFence.GetFence()))
+	case *pdpb.Order_Verify:
+		return proposeVerify(h, step.Verify)
 	case *pdpb.Order_Mark:
 		return w.splits.propose(h, command.Mark, instr.Shard, step.Mark.GetConfIndex())
 	case *pdpb.Order_EndShard:

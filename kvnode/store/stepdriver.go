@@ -56,6 +56,9 @@ func (h StepDriver) Copy() bool {
 	return runIfSignaled(h.s.copier.jobs.signal, func() { h.s.copier.runOnce() })
 }
 
+// Verify steps the verifier.
+func (h StepDriver) Verify() bool { return runIfSignaled(h.s.Verifier.signal, h.s.Verifier.runOnce) }
+
 // Spill steps the spiller.
 func (h StepDriver) Spill() bool { return runIfSignaled(h.s.spiller.jobs.signal, h.s.spiller.runOnce) }
 

@@ -52,6 +52,9 @@ import (
 //   - After a fault, such as a failed commit, nothing more is applied: the engine's state is
 //     unknown, and only a restart can read it again.
 type Store struct {
+	// Verifier has the results for the placement driver.
+	Verifier *Verifier
+
 	config   Config
 	log      *slog.Logger
 	metrics  *metrics
@@ -130,6 +133,7 @@ func Open(c Config) (*Store, error) {
 	s.metrics.pins = newPinMetrics(c.Metrics)
 	s.metrics.collections = newCollectionMetrics(s)
 	s.spiller = newSpiller(s)
+	s.Verifier = newVerifier(s)
 	s.runs.Store(1)
 	s.recorder = &recorder{store: s, records: newMailbox[record]()}
 	s.readers = &readers{jobs: newMailbox[*Request](), steps: make([]watchedStep, c.Readers)}
@@ -155,7 +159,7 @@ func Open(c Config) (*Store, error) {
 func (s *Store) Start() {
 	ctx, stop := context.WithCancel(context.Background())
 	s.stop = stop
-	loops := []func(context.Context){s.recorder.run, s.copier.run, s.spiller.run, s.tickLoop, s.syncLoop, s.txnSyncer.run}
+	loops := []func(context.Context){s.recorder.run, s.copier.run, s.Verifier.run, s.spiller.run, s.tickLoop, s.syncLoop, s.txnSyncer.run}
 	for i := range s.workers {
 		loops = append(loops, s.workers[i].run, s.appliers[i].run)
 		if s.config.Segments.Disk() {
@@ -307,6 +311,7 @@ func (s *Store) release() {
 		w.applier.close()
 	}
 	s.copier.close()
+	s.Verifier.close()
 	s.spiller.removeFiles()
 	s.txnSyncer.close()
 	for _, r := range s.readers.jobs.drain(nil) {

@@ -24,6 +24,7 @@
 //	when a split is refused; its steps              split_begin.go; split.go, split_instructions.go
 //	its progress and issues; recovery during it     split_progress.go; split_recovery.go
 //	when the feature level rises; the delay         levels.go; pd/placement/rules.go (RaiseAfter)
+//	when replicas are compared; the verdicts        verify.go; verify_round.go, verify_pass.go
 //	whether a store may stop                        stopping.go, stopping_grant.go
 //	broken links; members of other clusters         links.go; foreign.go
 //	when a store; a router finds a link broken      kvnode/links.go; router/backend/links.go

@@ -132,3 +132,26 @@ const (
 	// catchUpSettles is how long a store still counts as catching up. It spans the reports that show a backlog.
 	catchUpSettles = 3 * time.Second
 )
+
+// The verification of replicas.
+const (
+	// DefaultVerifyInterval is the default of the setting verify.interval.
+	DefaultVerifyInterval = 24 * time.Hour
+	// verifyRetryAfter separates the passes over a shard of which a replica was not found good.
+	verifyRetryAfter = time.Hour
+	// A round covers 32 MiB, and four more narrow a difference down to single records.
+	verifyParts     = 64
+	verifyPartBytes = 512 << 10
+	// A store rests verifyRestFactor times as long as its round took, which leaves it 98 % of one core.
+	// verifyRoundCost stands for the entry and the reports. maxVerifyRest bounds the rest after a disk has hung.
+	verifyRestFactor = 50
+	verifyRoundCost  = 2 * time.Millisecond
+	maxVerifyRest    = 10 * time.Minute
+	// verifyReadTimeout lets a slow disk read a range, and the table files that begin in it.
+	verifyReadTimeout = 2 * time.Minute
+	// verifyAttempts is the number of rounds after which a pass goes on without a silent replica.
+	verifyAttempts = 3
+	// verifyRequestLife is how long an administrator's request lasts unless it is repeated.
+	verifyRequestLife = 10 * time.Second
+	maxDifferingKeys  = 5
+)

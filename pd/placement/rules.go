@@ -54,6 +54,8 @@ type Rules struct {
 	// RaiseAfter is how long no process may have started before the feature level
 	// is raised. Default 1 h: the time in which an upgrade can be rolled back.
 	RaiseAfter time.Duration
+	// VerifyInterval is the time between two verifications of a shard.
+	VerifyInterval time.Duration
 
 	// TxnSyncOff lets stores answer the steps of transactions over several shards without a sync.
 	TxnSyncOff bool
@@ -93,6 +95,7 @@ func (r Rules) WithDefaults() Rules {
 	r.DeadAfter = cmp.Or(r.DeadAfter, 30*time.Second)
 	r.HotShare = cmp.Or(r.HotShare, 1.5)
 	r.HotFloor = cmp.Or(r.HotFloor, 1000)
+	r.VerifyInterval = cmp.Or(r.VerifyInterval, cluster.DefaultVerifyInterval)
 	r.RaiseAfter = cmp.Or(r.RaiseAfter, time.Hour)
 	r.SplitBytes = cmp.Or(r.SplitBytes, 8<<30)
 	r.SplitSpreadBytes = cmp.Or(r.SplitSpreadBytes, 1<<30)
@@ -133,6 +136,7 @@ func (r Rules) Validate() error {
 	check(r.DeadAfter >= time.Second, "replica.dead-after %v: at least 1s, else a restart counts as a loss", r.DeadAfter)
 	check(r.HotShare >= 1.05, "hot share %v: at least 1.05, stores are never quite even", r.HotShare)
 	check(r.HotFloor >= 1, "hot floor %v: at least 1 request per second", r.HotFloor)
+	check(r.VerifyInterval >= time.Second, "verify.interval %v: at least 1s; `miructl cluster verify` begins at once", r.VerifyInterval)
 	check(r.RaiseAfter >= time.Second, "level.raise-after %v: at least 1s; `miructl cluster level raise` skips the wait", r.RaiseAfter)
 	for _, size := range []uint64{r.SplitBytes, r.SplitSpreadBytes} {
 		check(size >= 64<<10, "size %d: at least 64KiB; give a unit, such as 8GiB", size)

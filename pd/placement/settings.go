@@ -57,6 +57,7 @@ func Settings() []Setting {
 		{"replica.dead-after", "how long a replica may be missing on a connected store before it is replaced", func(r *Rules) any { return &r.DeadAfter }},
 		{"hot.share", "multiple of the mean traffic from which a store is hot", func(r *Rules) any { return &r.HotShare }},
 		{"hot.floor", "requests per second below which nothing is hot", func(r *Rules) any { return &r.HotFloor }},
+		{"verify.interval", "time after which the replicas of a shard are read and compared again", func(r *Rules) any { return &r.VerifyInterval }},
 		{"level.raise-after", "time without a process start after which the feature level is raised", func(r *Rules) any { return &r.RaiseAfter }},
 		{TxnSyncSetting, "whether transactions over several shards stay whole through a power failure: on or off", func(r *Rules) any { return inverted{&r.TxnSyncOff} }},
 		{SplitAutoSetting, "whether shards split by themselves: on or off", func(r *Rules) any { return &r.SplitAuto }},

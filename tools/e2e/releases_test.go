@@ -125,6 +125,7 @@ func (u *upgrade) raiseAfterLastUpgrade(before levelReport, againstOldStores str
 	}
 	u.show("cluster", "level")
 	u.raiseFeatureLevel()
+	u.awaitVerdict(0, "good replicas") // both releases have applied the same entries
 	expectText(t, u.tryTxn(), "<nil>")
 	expectText(t, u.setBits(), "+OK\r\n:0\r\n:1\r\n:2\r\n:1\r\n$2\r\nbc\r\n")
 	u.show("cluster", "level")

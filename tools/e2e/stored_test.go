@@ -44,6 +44,7 @@ func TestEndToEndStoredDataOpens(t *testing.T) {
 			c.expectSamples(want)
 
 			c.raiseFeatureLevel()
+			c.awaitVerdict(0, "good replicas")
 			c.split(c.shardList()[0].ID, 2*time.Minute)
 			c.writeLaterSamples("raised")
 			want = c.addSamples(want, "raised")
@@ -87,7 +88,8 @@ func (c *cluster) restoreStored(dir, name string) {
 	c.t.Log("restored", source[0])
 	c.expectRestored(storedRecords(c.t, dir))
 	c.deleteSamples("")
-	if slices.Contains(readLines(c.t, filepath.Join(dir, "formats.txt")), "feature level 8") {
+	formats := readLines(c.t, filepath.Join(dir, "formats.txt"))
+	if slices.Contains(formats, "feature level 8") || slices.Contains(formats, "feature level 9") {
 		c.inDatabase3("$5\r\nvalue\r\n", "getdel", "stored")
 	}
 }

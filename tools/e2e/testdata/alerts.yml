@@ -74,3 +74,22 @@ tests:
         eval_time: 6h
         exp_alerts:
           - exp_annotations: {summary: "the standby has not loaded its first state: read the log of miructl standby follow"}
+
+  - name: a replica differs, so its shard is not found good any more
+    interval: 1m
+    input_series:
+      - {series: 'miruvor_pd_verify_replicas{verdict="good", instance="a"}', values: 3 2x100}
+      - {series: 'miruvor_pd_verify_replicas{verdict="differs", instance="a"}', values: 0 1x100}
+      - {series: 'miruvor_pd_verify_age_seconds{instance="a"}', values: 0+60x100}
+      - {series: 'miruvor_pd_verify_interval_seconds{instance="a"}', values: 600x100}
+    alert_rule_test:
+      - {alertname: MiruvorReplicasDiffer, eval_time: 0m}
+      - alertname: MiruvorReplicasDiffer
+        eval_time: 1m
+        exp_alerts:
+          - exp_annotations: {summary: "the replicas of a shard hold different data: run miructl cluster health"}
+      - {alertname: MiruvorVerificationLate, eval_time: 85m}
+      - alertname: MiruvorVerificationLate
+        eval_time: 95m
+        exp_alerts:
+          - exp_annotations: {summary: "the replicas of a shard have not been found good for three times verify.interval: run miructl cluster verify"}

@@ -32,7 +32,8 @@ func newCluster(e *env) *cobra.Command {
 			})
 		},
 	}
-	return group("cluster", "Inspect the cluster", status, newHealth(e), newLevel(e), newMode(e), newForgetRouter(e), newAcceptDrivers(e))
+	return group("cluster", "Inspect the cluster", status, newHealth(e), newClusterVerify(e),
+		newLevel(e), newMode(e), newForgetRouter(e), newAcceptDrivers(e))
 }
 
 func newForgetRouter(e *env) *cobra.Command {

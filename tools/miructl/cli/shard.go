@@ -71,7 +71,7 @@ func newShard(e *env) *cobra.Command {
 	}
 	get.Flags().StringVar(&key, "key", "", "a key that the shard holds")
 	return group("shard", "Inspect, move, split and recover shards",
-		append([]*cobra.Command{ls, get, byKey, newShardSplit(e), newShardRecover(e)}, shardAdminCommands(e)...)...)
+		append([]*cobra.Command{ls, get, byKey, newShardSplit(e), newShardRecover(e), newShardRebuild(e)}, shardAdminCommands(e)...)...)
 }
 
 // findShard asks for the shard named by args, else for the one that holds key.

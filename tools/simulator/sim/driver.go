@@ -22,6 +22,8 @@ type driver struct {
 	// A frozen driver instructs the stores, but neither reads nor writes etcd.
 	frozen bool
 
+	verifier *cluster.Verifier
+
 	heard map[ident.StoreID]bool // in this term
 	moves map[ident.ShardID]*move
 }
@@ -61,6 +63,7 @@ func (d *driver) round() {
 		d.read()
 	}
 	d.raiseLevel()
+	d.pd.world.verification.step(d)
 	d.decide()
 	if d.pd.world.shape.splits && !d.dead {
 		d.split()

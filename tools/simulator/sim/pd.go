@@ -149,6 +149,7 @@ func (p *pd) lead() {
 	d.view = cluster.New(clusterID, &pdpb.ClusterSettings{ReplicationFactor: uint32(w.shape.replicas)}, p.terms, w.wallTime())
 	d.view.SetTiming(driverTiming)
 	w.releases.install(d)
+	w.verification.install(d)
 	d.read()
 	d.view.SetBootstrapped()
 	p.drivers = append(p.drivers, d)

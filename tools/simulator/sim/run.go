@@ -93,10 +93,13 @@ func (w *World) runPhases(p scenario) {
 		chaos := w.startInjector()
 		w.pd.planForeign()
 		w.pd.loss.enable()
+		w.verification.continuous = w.seed%7 >= 4
 		w.advance(w.shape.faultDuration)
+		w.verification.continuous = false
 		chaos.stopped = true
 	}
 	w.healAndCheck()
+	w.verification.finish(w)
 }
 
 // healAndCheck ends all faults. Every shard must become available, and its active replicas

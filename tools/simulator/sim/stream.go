@@ -89,7 +89,9 @@ func (s *stream) send() {
 		s.sendIdentity()
 		return
 	}
-	report := &pdpb.StoreReport{Full: true, Replicas: s.node.store.Report()}
+	s.node.stepper.Verify()
+	report := &pdpb.StoreReport{Full: true, Replicas: s.node.store.Report(), Verify: s.node.store.Verifier.Report()}
+	w.verification.observe(s.node, report.Verify)
 	w.pd.learn(report.Replicas)
 	for _, r := range report.Replicas {
 		s.node.replicaIDs[ident.PeerID(r.Peer)] = true
@@ -139,7 +141,10 @@ func (d *driver) handleReport(s *stream, report *pdpb.StoreReport) {
 		return
 	}
 	d.heard[s.node.id] = true
-	s.reply(&pdpb.Orders{Term: d.number, Orders: d.view.Instructions(s.session), Level: uint32(d.view.Level())})
+	now := d.pd.world.wallTime()
+	d.verifier.ApplyReport(s.session, report.Verify, now)
+	instructions := append(d.view.Instructions(s.session), d.verifier.Instructions(s.session, now)...)
+	s.reply(&pdpb.Orders{Term: d.number, Orders: instructions, Level: uint32(d.view.Level())})
 }
 
 // reply sends instructions, and sometimes a delayed duplicate.

@@ -36,6 +36,8 @@ type World struct {
 	releases releases
 	splits   splits
 
+	verification verification
+
 	staged, installed, failedSnapshots int // snapshots
 	departed                           int // stores dropped from a shard
 	recovered                          int // generations after the first
@@ -67,6 +69,7 @@ func newWorld(seed uint64, dir string, trace io.Writer) *World {
 	w.checker = newChecker(w)
 	w.membership = newMembership(w)
 	w.pd = newPD(w)
+	w.verification = newVerification()
 	if w.shape.bank {
 		w.bank = newBank(w)
 	}

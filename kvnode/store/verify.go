@@ -1,0 +1,158 @@
+package store
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"sync/atomic"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/engine"
+	"github.com/miruvor/miruvor/shard/fsm"
+)
+
+// Verifier is the store's part in the verification of replicas (R49). At each Verify entry it hashes one range
+// of a replica, and checks the files of that range. The placement driver sets the pace and compares the
+// results. It asks a store for one range at a time, so a new request replaces the one before.
+type Verifier struct {
+	store  *Store
+	signal signal
+	// waiting belongs to the goroutine that swaps it out.
+	waiting atomic.Pointer[verifyJob]
+	report  atomic.Pointer[pdpb.VerifyReport]
+
+	bytes, seconds prometheus.Counter
+}
+
+type verifyJob struct {
+	request *pdpb.Verify
+	begun   *pdpb.VerifyReport
+	view    engine.View
+	export  engine.Iterator
+}
+
+// verifyProposal identifies a leader's last Verify, which the placement driver repeats until it is applied.
+type verifyProposal struct{ id, term uint64 }
+
+func newVerifier(s *Store) *Verifier {
+	f := promauto.With(s.config.Metrics)
+	return &Verifier{
+		store: s, signal: newSignal(),
+		bytes: f.NewCounter(prometheus.CounterOpts{
+			Name: "miruvor_store_verified_bytes_total", Help: "Size of the records that were hashed to compare replicas.",
+		}),
+		seconds: f.NewCounter(prometheus.CounterOpts{
+			Name: "miruvor_store_verify_seconds_total", Help: "Time spent hashing records and checking table files, with waits for the disk.",
+		}),
+	}
+}
+
+// Report returns the answer to the last request, or nil. It is replaced when it changes, and must not be modified.
+func (v *Verifier) Report() *pdpb.VerifyReport { return v.report.Load() }
+
+func proposeVerify(h *replicaHandle, request *pdpb.Verify) error {
+	proposal := verifyProposal{request.Id, h.raft.Term()}
+	if !h.raft.Leads() || h.raft.Ended() || h.level.load() < level.Verify || h.lastVerify == proposal {
+		return nil
+	}
+	value, err := proto.Marshal(request)
+	if err != nil {
+		return err
+	}
+	h.lastVerify = proposal
+	h.raft.Propose(&fsm.Proposal{Command: command.Command{Kind: command.Verify, Value: value}, Done: func(*fsm.Proposal) {}})
+	return nil
+}
+
+// observe runs on an applier after each batch. A Verify ends its batch (L5), so the space is exactly at that entry.
+func (v *Verifier) observe(runs []job) {
+	for i := range runs {
+		if runs[i].run.Verify == nil {
+			continue
+		}
+		if err := v.begin(runs[i].replica.machine, runs[i].run.Verify); err != nil {
+			v.store.log.Warn("cannot verify a replica", "shard", runs[i].replica.shard, "cause", err)
+		}
+	}
+}
+
+func (v *Verifier) begin(m *fsm.Machine, value []byte) error {
+	request := &pdpb.Verify{}
+	if err := proto.Unmarshal(value, request); err != nil {
+		return err
+	}
+	if !slices.Contains(request.Stores, uint64(v.store.config.Store)) || request.Id == v.Report().GetId() {
+		return nil
+	}
+	export, err := m.View().Export()
+	if err != nil {
+		return err
+	}
+	begun := &pdpb.VerifyReport{Id: request.Id, Generation: m.State().Generation, Index: m.State().Applied.Index, Copy: uint32(m.Space())}
+	for _, voter := range m.Configuration().Voters {
+		begun.Voters = append(begun.Voters, uint64(ident.PeerID(voter).Store()))
+	}
+	m.View().Retain()
+	v.report.Store(begun)
+	v.replaceWaiting(&verifyJob{request: request, begun: begun, view: m.View(), export: export})
+	v.signal.notify()
+	return nil
+}
+
+func (v *Verifier) replaceWaiting(j *verifyJob) {
+	if former := v.waiting.Swap(j); former != nil {
+		former.export.Close()
+		former.view.Release()
+	}
+}
+
+func (v *Verifier) run(ctx context.Context) {
+	for v.signal.wait(ctx) {
+		v.runOnce()
+	}
+}
+
+func (v *Verifier) runOnce() {
+	j := v.waiting.Swap(nil)
+	if j == nil {
+		return
+	}
+	defer j.view.Release()
+	beganMs := v.store.config.Raft.Elapsed()
+	report := proto.CloneOf(j.begun)
+	if err := j.read(report); err != nil {
+		report.Error, report.Damaged = strings.ToValidUTF8(err.Error(), "?"), errors.Is(err, engine.ErrDamaged)
+		v.store.noteDamagedSpace(j.view.Space(), err)
+	}
+	report.Done = true
+	report.BusyMs = v.store.config.Raft.Elapsed() - beganMs
+	v.bytes.Add(float64(report.Bytes))
+	v.seconds.Add(float64(report.BusyMs) / 1000)
+	v.report.CompareAndSwap(j.begun, report)
+	v.store.changed()
+}
+
+// read fills in the digest, and closes the export. That may read blocks from the cache, and skips
+// those of old values, so the files are checked too.
+func (j *verifyJob) read(report *pdpb.VerifyReport) error {
+	digest, err := fsm.ReadDigest(j.export, j.request.Start, int(j.request.Parts), int(j.request.PartBytes))
+	j.export.Close()
+	if err != nil {
+		return err
+	}
+	report.Next, report.Bytes = digest.Next, digest.Bytes
+	for _, part := range digest.Parts {
+		report.Parts = append(report.Parts, &pdpb.DigestPart{FirstKey: part.FirstKey, Sum: part.Sum})
+	}
+	return j.view.CheckFiles(j.request.Start, digest.Next)
+}
+
+func (v *Verifier) close() { v.replaceWaiting(nil) }

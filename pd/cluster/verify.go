@@ -1,0 +1,246 @@
+package cluster
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// Verifier has the replicas of each shard read and compared (R49, docs/internals/verification.md).
+//
+// A shard may hold many gigabytes, and an iterator over it pins memtables and files. So a pass over a shard
+// consists of rounds. Each compares one range of keys at its own log index, and takes a fraction of a second.
+// Between two rounds the stores hold nothing, and the whole state of a pass is its record in etcd.
+//
+// Invariants:
+//
+//   - A store is in one round at a time. It then rests, unless an administrator waits.
+//   - A replica is good only if the same copy has agreed with a majority in every range of a pass.
+//   - A replica differs only after rounds at several indexes have narrowed the difference down to single records.
+//
+// It belongs to the owner of its view, under the same lock.
+type Verifier struct {
+	// Interval is the time from the beginning of one pass over a shard to the next.
+	Interval time.Duration
+	// Parts and PartBytes give the size of a round. Parts must be at least 4.
+	Parts, PartBytes uint32
+
+	view      *View
+	shards    map[ident.ShardID]*verification
+	rounds    map[ident.StoreID]*verifyRound
+	restUntil map[ident.StoreID]time.Time
+	lastID    uint64
+	// unsaved are the shards whose records have changed or are obsolete.
+	unsaved map[ident.ShardID]bool
+}
+
+// verification is the state of one shard.
+type verification struct {
+	record *pdpb.VerifyRecord
+	round  *verifyRound // nil between rounds
+	// lastID is that of its last round. Shards take turns, so that a large one holds up no other.
+	lastID uint64
+	// narrowedBytes is the size of the next round's parts while a difference is narrowed down, and otherwise zero.
+	narrowedBytes uint32
+	// attempts counts the rounds in a row that lacked an answer.
+	attempts int
+	// Until requestedUntil, an administrator waits for a pass that began at requestedMs or later.
+	requestedMs    int64
+	requestedUntil time.Time
+	// rebuilds are the copies that an administrator wants replaced.
+	rebuilds map[ident.StoreID]rebuildRequest
+}
+
+// NewVerifier continues from the records in etcd, which it takes over.
+func NewVerifier(v *View, records map[ident.ShardID]*pdpb.VerifyRecord) *Verifier {
+	x := &Verifier{
+		Interval: DefaultVerifyInterval, Parts: verifyParts, PartBytes: verifyPartBytes, view: v,
+		shards: map[ident.ShardID]*verification{}, rounds: map[ident.StoreID]*verifyRound{},
+		restUntil: map[ident.StoreID]time.Time{}, unsaved: map[ident.ShardID]bool{},
+		lastID: uint64(v.began.UnixNano()), // unlike the term, it does not repeat after etcd was restored
+	}
+	for id, record := range records {
+		x.shards[id] = &verification{record: record}
+	}
+	return x
+}
+
+// Step concludes the rounds that are over and begins those that are due. It reports whether there are new instructions.
+func (x *Verifier) Step(now time.Time) (instructs bool) {
+	if !x.view.bootstrapped || x.view.takingOver(now) || x.view.Level() < level.Verify {
+		return false
+	}
+	x.forgetEnded()
+	var due []*shard
+	for _, sh := range x.view.sortedShards() {
+		s := x.stateOf(sh, now)
+		if s.round != nil && s.round.isOver(x.view, now) {
+			x.concludeRound(sh, s, now)
+		}
+		if s.round == nil && (s.isRequested(now) || s.isDue(x.Interval, now)) {
+			due = append(due, sh)
+		}
+	}
+	slices.SortStableFunc(due, func(a, b *shard) int { return cmp.Compare(x.shards[a.id()].lastID, x.shards[b.id()].lastID) })
+	before := x.lastID
+	for _, sh := range due {
+		if s := x.shards[sh.id()]; x.mayBeginRound(sh, s, now) {
+			x.beginRound(sh, s, now)
+		}
+	}
+	return x.lastID != before
+}
+
+// forgetEnded drops the shards that have split.
+func (x *Verifier) forgetEnded() {
+	for id, s := range x.shards {
+		if x.view.shards[id] == nil {
+			x.releaseRound(s)
+			delete(x.shards, id)
+			x.unsaved[id] = true
+		}
+	}
+}
+
+func (x *Verifier) stateOf(sh *shard, now time.Time) *verification {
+	s := x.shards[sh.id()]
+	if s == nil {
+		s = &verification{record: &pdpb.VerifyRecord{GoodMs: now.UnixMilli()}}
+		x.shards[sh.id()] = s
+		x.unsaved[sh.id()] = true
+	}
+	return s
+}
+
+func (s *verification) isRequested(now time.Time) bool {
+	return now.Before(s.requestedUntil) && s.record.Last.GetBeganMs() < s.requestedMs
+}
+
+// isDue reports whether the shard needs a round in the background.
+func (s *verification) isDue(interval time.Duration, now time.Time) bool {
+	if s.record.Running != nil {
+		return true
+	}
+	// The absolute value keeps a clock that was far ahead from stopping all passes.
+	since := func(ms int64) time.Duration { return now.Sub(time.UnixMilli(ms)).Abs() }
+	return since(s.record.GoodMs) >= interval && since(s.record.Last.GetBeganMs()) >= min(interval, verifyRetryAfter)
+}
+
+// mayBeginRound waits a bounded time for an election or a restart. After that, the pass goes on without the absent.
+func (x *Verifier) mayBeginRound(sh *shard, s *verification, now time.Time) bool {
+	v := x.view
+	if !v.led(sh, now) && now.Sub(sh.lastLed) < v.timing.Disconnected {
+		return false
+	}
+	return !slices.ContainsFunc(sh.voterStores(), func(id ident.StoreID) bool {
+		resting := now.Before(x.restUntil[id]) && !s.isRequested(now)
+		return x.rounds[id] != nil || resting || v.connected(v.stores[id], now) && !v.stores[id].isReporting()
+	})
+}
+
+func (x *Verifier) beginRound(sh *shard, s *verification, now time.Time) {
+	if s.record.Running == nil || s.record.Running.BeganMs < s.requestedMs {
+		s.beginPass(x.view, sh, now)
+	}
+	x.unsaved[sh.id()] = true
+	pass := s.record.Running
+	request := &pdpb.Verify{Start: pass.Next, Parts: x.Parts, PartBytes: cmp.Or(s.narrowedBytes, x.PartBytes)}
+	for _, replica := range pendingOf(pass) {
+		replica.Verdict, replica.Reason = verifyObstacle(x.view, sh, replica, now)
+		if replica.Verdict == verdictPending {
+			request.Stores = append(request.Stores, replica.Store)
+		}
+	}
+	if len(request.Stores) == 0 {
+		s.endPass(sh)
+		return
+	}
+	x.lastID++
+	request.Id, s.lastID = x.lastID, x.lastID
+	s.round = &verifyRound{request: request, began: now, reports: map[uint64]*pdpb.VerifyReport{}}
+	for _, id := range request.Stores {
+		x.rounds[ident.StoreID(id)] = s.round
+	}
+}
+
+func (x *Verifier) concludeRound(sh *shard, s *verification, now time.Time) {
+	for id, report := range s.round.reports {
+		busy := verifyRoundCost + time.Duration(report.BusyMs)*time.Millisecond
+		x.restUntil[ident.StoreID(id)] = now.Add(min(verifyRestFactor*busy, maxVerifyRest))
+	}
+	if complete := s.evaluateRound(); complete {
+		s.endPass(sh)
+	}
+	x.releaseRound(s)
+	x.unsaved[sh.id()] = true
+}
+
+func (x *Verifier) releaseRound(s *verification) {
+	maps.DeleteFunc(x.rounds, func(_ ident.StoreID, r *verifyRound) bool { return r == s.round })
+	s.round = nil
+}
+
+// ApplyReport takes a store's answer, which may be nil, and reports whether Step has work.
+func (x *Verifier) ApplyReport(from Session, report *pdpb.VerifyReport, now time.Time) bool {
+	round := x.rounds[from.store]
+	if round == nil || report == nil {
+		return false
+	}
+	switch store := uint64(from.store); {
+	case report.Id == round.request.Id:
+		round.reports[store] = report
+	case !round.reports[store].GetDone(): // the late entry of an earlier round has replaced the request
+		delete(round.reports, store)
+	}
+	return round.isOver(x.view, now)
+}
+
+// Instructions returns what a store has to do besides View.Instructions.
+func (x *Verifier) Instructions(to Session, now time.Time) (instructions []*pdpb.Order) {
+	host := x.view.stores[to.store]
+	if host.session != to.number || !host.hasFullReport {
+		return nil
+	}
+	for _, sh := range x.view.shardsOf(host) {
+		s, replica := x.shards[sh.id()], host.replicas[sh.id()]
+		if s == nil || replica == nil {
+			continue
+		}
+		if s.round != nil && len(s.round.reports) == 0 && sh.ledBy(replica) {
+			instructions = append(instructions, &pdpb.Order{Shard: sh.record, Step: &pdpb.Order_Verify{Verify: s.round.request}})
+		}
+		if suspend := s.suspension(to.store, replica, now); suspend != nil {
+			instructions = append(instructions, &pdpb.Order{Shard: sh.record, Step: &pdpb.Order_Suspend{Suspend: suspend}})
+		}
+	}
+	return instructions
+}
+
+// Unsaved returns copies of at most limit records that etcd lacks. A nil record is to be deleted.
+func (x *Verifier) Unsaved(limit int) map[ident.ShardID]*pdpb.VerifyRecord {
+	records := map[ident.ShardID]*pdpb.VerifyRecord{}
+	for id := range x.unsaved {
+		if len(records) == limit {
+			break
+		}
+		records[id] = nil
+		if s := x.shards[id]; s != nil {
+			records[id] = proto.CloneOf(s.record)
+		}
+	}
+	return records
+}
+
+// Saved says that etcd has the result of Unsaved. No Step may come between the two.
+func (x *Verifier) Saved(records map[ident.ShardID]*pdpb.VerifyRecord) {
+	for id := range records {
+		delete(x.unsaved, id)
+	}
+}

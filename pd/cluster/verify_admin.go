@@ -1,0 +1,214 @@
+package cluster
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// rebuildRequest lapses, because the other replicas may fail after it was accepted.
+type rebuildRequest struct {
+	copy  uint32
+	until time.Time
+}
+
+// Request has shards verified without rests for a while, and returns how far they are. The caller repeats it,
+// so it needs no record. The error is a refusal.
+func (x *Verifier) Request(req *pdpb.VerifyShardsRequest, now time.Time) (*pdpb.VerifyShardsResponse, error) {
+	shards, err := x.requestedShards(req.Shards...)
+	if err != nil {
+		return nil, err
+	}
+	resp := &pdpb.VerifyShardsResponse{SinceMs: now.UnixMilli()}
+	if req.SinceMs > 0 {
+		resp.SinceMs = min(resp.SinceMs, req.SinceMs)
+	}
+	for _, sh := range shards {
+		s := x.stateOf(sh, now)
+		s.request(resp.SinceMs, now)
+		progress := &pdpb.ShardVerification{Shard: sh.record.Id}
+		switch last, running := s.record.Last, s.record.Running; {
+		case last.GetBeganMs() >= resp.SinceMs:
+			progress.Done, progress.Bytes, progress.Replicas = true, last.Bytes, proto.CloneOf(last).Replicas
+		case running.GetBeganMs() >= resp.SinceMs:
+			progress.Bytes = running.Bytes
+		}
+		resp.Shards = append(resp.Shards, progress)
+	}
+	return resp, nil
+}
+
+// request waits its turn behind an earlier one, whose pass it would otherwise restart.
+func (s *verification) request(sinceMs int64, now time.Time) {
+	for _, pass := range []*pdpb.VerifyPass{s.record.Last, s.record.Running} {
+		if pass.GetBeganMs() > now.UnixMilli() { // by a clock that was ahead, so it must not count
+			pass.BeganMs = 0
+		}
+	}
+	if !s.isRequested(now) {
+		s.requestedMs = sinceMs
+	}
+	s.requestedUntil = now.Add(verifyRequestLife)
+}
+
+func (x *Verifier) requestedShards(ids ...uint64) ([]*shard, error) {
+	v := x.view
+	switch {
+	case !v.bootstrapped:
+		return nil, errors.New("the cluster has no shards yet: see miructl cluster health")
+	case v.Level() < level.Verify:
+		return nil, fmt.Errorf("this needs feature level %d, and the cluster is at level %d: see miructl cluster level", level.Verify, v.Level())
+	case len(ids) == 0:
+		return v.sortedShards(), nil
+	}
+	named := map[ident.ShardID]*shard{}
+	for _, id := range ids {
+		sh := v.shards[ident.ShardID(id)]
+		if sh == nil {
+			return nil, fmt.Errorf("shard %d does not exist, or has split: see miructl shard ls", id)
+		}
+		named[sh.id()] = sh
+	}
+	return sortShards(named), nil
+}
+
+// Rebuild has a replica's copy replaced, and reports whether it is. The error is a refusal.
+func (x *Verifier) Rebuild(req *pdpb.RebuildReplicaRequest, now time.Time) (*pdpb.RebuildReplicaResponse, error) {
+	shards, err := x.requestedShards(req.Shard)
+	if err != nil {
+		return nil, err
+	}
+	sh, id := shards[0], ident.StoreID(req.Store)
+	report := x.view.stores[id].reportOf(sh)
+	switch {
+	case x.view.takingOver(now):
+		return &pdpb.RebuildReplicaResponse{Copy: req.Copy}, nil
+	case !x.view.connected(x.view.stores[id], now) || report.GetCopy() == 0:
+		return nil, fmt.Errorf("store %v is not connected, or runs no replica of shard %v: see miructl shard get %[2]v", id, sh.id())
+	}
+	resp := &pdpb.RebuildReplicaResponse{Copy: cmp.Or(req.Copy, report.Copy)}
+	if resp.Copy != report.Copy || report.Rebuilding {
+		resp.Done = !report.Rebuilding
+		return resp, nil
+	}
+	if err := x.checkRebuild(sh, id, req.Force, now); err != nil {
+		return nil, err
+	}
+	s := x.stateOf(sh, now)
+	if s.rebuilds == nil {
+		s.rebuilds = map[ident.StoreID]rebuildRequest{}
+	}
+	s.rebuilds[id] = rebuildRequest{copy: report.Copy, until: now.Add(verifyRequestLife)}
+	return resp, nil
+}
+
+func (x *Verifier) checkRebuild(sh *shard, id ident.StoreID, force bool, now time.Time) error {
+	v, s := x.view, x.stateOf(sh, now)
+	isSource := func(other ident.StoreID) bool {
+		r := v.stores[other].reportOf(sh)
+		runs := v.connected(v.stores[other], now) && r.GetState() == pdpb.ReplicaState_REPLICA_STATE_RUNNING
+		return other != id && runs && r.Suspended == "" && s.suspension(other, r, now) == nil
+	}
+	disputed, _ := x.disputeOf(sh)
+	switch report := v.stores[id].reportOf(sh); {
+	case !slices.ContainsFunc(sh.voterStores(), isSource):
+		return fmt.Errorf("shard %v has no other replica that runs and is not suspended: see miructl cluster health", sh.id())
+	case !force && (len(disputed) > 0 || !report.Differs && s.suspension(id, report, now) == nil):
+		return fmt.Errorf("no majority of shard %v shows that the replica on store %v is wrong; "+
+			"--force replaces it all the same, normally by the leader's data", sh.id(), id)
+	}
+	return nil
+}
+
+// suspension returns the instruction that a replica has yet to obey, or nil.
+func (s *verification) suspension(id ident.StoreID, report *pdpb.ReplicaReport, now time.Time) *pdpb.Suspend {
+	if r := s.rebuilds[id]; now.Before(r.until) && r.copy == report.Copy && !report.Rebuilding {
+		return &pdpb.Suspend{Copy: r.copy, Reason: cmp.Or(report.Suspended, "an administrator has asked to rebuild it"), Rebuild: true}
+	}
+	if found := s.verdictOn(id); found.GetVerdict() == verdictDiffers && found.Copy == report.Copy && !report.Differs {
+		return &pdpb.Suspend{Copy: found.Copy, Reason: found.Reason}
+	}
+	return nil
+}
+
+// currentVerdict returns the verdict on the copy that a store has as far as is known, or nil.
+func (x *Verifier) currentVerdict(sh *shard, id ident.StoreID) *pdpb.ReplicaVerdict {
+	s := x.shards[sh.id()]
+	if s == nil {
+		return nil
+	}
+	found := s.verdictOn(id)
+	if current := x.view.stores[id].reportOf(sh).GetCopy(); current != 0 && current != found.GetCopy() {
+		return nil
+	}
+	return found
+}
+
+// disputeOf lists the stores whose replicas disagree without a majority, and the keys found in the first.
+func (x *Verifier) disputeOf(sh *shard) (stores, keys []string) {
+	for _, id := range sh.voterStores() {
+		found := x.currentVerdict(sh, id)
+		if found.GetVerdict() != verdictDisputed {
+			continue
+		}
+		stores = append(stores, "store "+id.String())
+		if keys == nil {
+			keys = found.Keys
+		}
+	}
+	return stores, keys
+}
+
+// Issues reports the replicas that differ. Only administrators may see their keys.
+func (x *Verifier) Issues(withKeys bool) (issues []Issue) {
+	first := func(keys []string) string {
+		if !withKeys || len(keys) == 0 {
+			return ""
+		}
+		return " (first in " + strings.Join(keys, ", ") + ")"
+	}
+	for _, sh := range x.view.sortedShards() {
+		for _, id := range sh.voterStores() {
+			report, found := x.view.stores[id].reportOf(sh), x.currentVerdict(sh, id)
+			if report.GetRebuilding() || !report.GetDiffers() && found.GetVerdict() != verdictDiffers {
+				continue
+			}
+			issues = append(issues, Issue{
+				Kind: pdpb.FindingReplicaDiffers, Shard: sh.id(), Store: id,
+				What: fmt.Sprintf("the replica of shard %v on store %v differs from the majority%s, and is suspended", sh.id(), id, first(found.GetKeys())),
+				Todo: fmt.Sprintf("save its data directory for a bug report, and run `miructl shard rebuild %v %v`", sh.id(), id),
+			})
+		}
+		if stores, keys := x.disputeOf(sh); len(stores) > 0 {
+			issues = append(issues, Issue{
+				Kind: pdpb.FindingReplicasDisagree, Shard: sh.id(),
+				What: fmt.Sprintf("the replicas of shard %v differ%s, and no majority confirms %s", sh.id(), first(keys), strings.Join(stores, " or ")),
+				Todo: fmt.Sprintf("run `miructl cluster verify %v` with all its stores up; if that does not decide it, see docs/operations/verify.md", sh.id()),
+			})
+		}
+	}
+	return issues[:min(len(issues), maxIssues)]
+}
+
+// Overview counts the replicas by their last verdict, and returns the longest time since a shard was found good.
+func (x *Verifier) Overview(now time.Time) (verdicts map[pdpb.VerifyVerdict]int, oldest time.Duration) {
+	verdicts = map[pdpb.VerifyVerdict]int{verdictGood: 0, verdictUnchecked: 0, verdictDamaged: 0, verdictDiffers: 0, verdictDisputed: 0}
+	for _, sh := range x.view.sortedShards() {
+		for _, id := range sh.voterStores() {
+			verdicts[cmp.Or(x.currentVerdict(sh, id).GetVerdict(), verdictUnchecked)]++
+		}
+		if s := x.shards[sh.id()]; s != nil {
+			oldest = max(oldest, now.Sub(time.UnixMilli(s.record.GoodMs)))
+		}
+	}
+	return verdicts, oldest
+}

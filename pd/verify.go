@@ -1,0 +1,105 @@
+package pd
+
+import (
+	"context"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/pd/meta"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// VerifyShards implements pdpb.PlacementServer.
+func (a *admin) VerifyShards(ctx context.Context, req *pdpb.VerifyShardsRequest) (*pdpb.VerifyShardsResponse, error) {
+	return askVerifier(ctx, a, (*cluster.Verifier).Request, req)
+}
+
+// RebuildReplica implements pdpb.PlacementServer.
+func (a *admin) RebuildReplica(ctx context.Context, req *pdpb.RebuildReplicaRequest) (*pdpb.RebuildReplicaResponse, error) {
+	return askVerifier(ctx, a, (*cluster.Verifier).Rebuild, req)
+}
+
+func askVerifier[Req, Resp any](ctx context.Context, a *admin, ask func(*cluster.Verifier, Req, time.Time) (*Resp, error), req Req) (*Resp, error) {
+	var resp *Resp
+	err := a.do(ctx, func(c *coordinator) (err error) {
+		c.withVerifier(func(x *cluster.Verifier) { resp, err = ask(x, req, time.Now()) })
+		if err != nil {
+			return meta.Refuse("%v", err)
+		}
+		c.wakeCoordinator()
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	return resp, nil
+}
+
+func (t *term) withVerifier(do func(*cluster.Verifier)) {
+	t.withView(func(*cluster.View) { do(t.verifier) })
+}
+
+// advanceVerification runs on the coordinator. If its write is lost, the next leader repeats a few ranges.
+func (t *term) advanceVerification(ctx context.Context) error {
+	var instructs bool
+	var unsaved map[ident.ShardID]*pdpb.VerifyRecord
+	t.withVerifier(func(x *cluster.Verifier) {
+		instructs = x.Step(time.Now())
+		unsaved = x.Unsaved(meta.MaxVerifyWrites)
+	})
+	if instructs {
+		t.instructions.notify()
+	}
+	if len(unsaved) == 0 {
+		return nil
+	}
+	if err := t.metaTerm.WriteVerifications(ctx, unsaved); err != nil {
+		return err
+	}
+	t.withVerifier(func(x *cluster.Verifier) { x.Saved(unsaved) })
+	return nil
+}
+
+// findDifferences names keys only to a caller that could also call VerifyShards.
+func (t *term) findDifferences(p principal) (issues []cluster.Issue) {
+	withKeys := !t.policy.Load().Enabled() || p.owner || p.user != nil && p.user.Administers()
+	t.withVerifier(func(x *cluster.Verifier) { issues = x.Issues(withKeys) })
+	return issues
+}
+
+// verifyMetrics describes the gauges of the verification of replicas.
+type verifyMetrics struct{ replicas, age, interval *prometheus.Desc }
+
+func newVerifyMetrics() verifyMetrics {
+	desc := func(name, help string, labels ...string) *prometheus.Desc {
+		return prometheus.NewDesc("miruvor_pd_verify_"+name, help, labels, nil)
+	}
+	return verifyMetrics{
+		replicas: desc("replicas", "Replicas by verdict: good, unchecked (also during a pass), damaged, differs or disputed.", "verdict"),
+		age:      desc("age_seconds", "Longest time since a shard was created, or a pass began that found all its replicas good."),
+		interval: desc("interval_seconds", "The setting verify.interval."),
+	}
+}
+
+func (m verifyMetrics) describe(ch chan<- *prometheus.Desc) {
+	ch <- m.replicas
+	ch <- m.age
+	ch <- m.interval
+}
+
+func (m verifyMetrics) collect(ch chan<- prometheus.Metric, t *term) {
+	var verdicts map[pdpb.VerifyVerdict]int
+	var age, interval time.Duration
+	t.withVerifier(func(x *cluster.Verifier) {
+		verdicts, age = x.Overview(time.Now())
+		interval = x.Interval
+	})
+	for verdict, n := range verdicts {
+		ch <- gauge(m.replicas, n, verdict.Word())
+	}
+	ch <- gauge(m.age, int(age.Seconds()))
+	ch <- gauge(m.interval, int(interval.Seconds()))
+}
