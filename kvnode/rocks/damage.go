@@ -38,7 +38,8 @@ func (f *family) readFault(doing string, cause error) error {
 
 // writeFault classifies the error of a write. That of a compaction arrives here with the next write.
 func (e *Engine) writeFault(doing string, cause error) error {
-	if !unreadable.MatchString(cause.Error()) {
+	// The tables of an import are numbered from 1, so one can have the name of a live table.
+	if !unreadable.MatchString(cause.Error()) || contains(cause, e.staged()) {
 		return faultOf(doing, cause)
 	}
 	table := tableName.FindString(cause.Error())

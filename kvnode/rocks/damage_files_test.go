@@ -200,3 +200,16 @@ func TestALostLogDoesNotBringBackASpaceWhoseFamilyWasEmptied(t *testing.T) {
 		t.Errorf("space %d is back without its data", spaces[1])
 	}
 }
+
+func TestADamagedImportDoesNotCondemnTheLiveTableOfTheSameName(t *testing.T) {
+	e := opened(t, configIn(t.TempDir()))
+	defer closed(t, e)
+	staged := filepath.Join(e.staged(), "1", filepath.Base(tableOf(t, e, ownName)))
+	check(t, os.MkdirAll(filepath.Dir(staged), 0o700))
+	check(t, os.WriteFile(staged, []byte("cut short"), 0o600))
+	err := e.ingest(created(t, e), []string{staged}, keySample{})
+	if err == nil || !contains(err, "Corruption") || !contains(err, staged) {
+		t.Fatalf("the import: %v, want a corruption of %s", err, staged)
+	}
+	check(t, e.writable())
+}
