@@ -25,6 +25,8 @@ type Engine struct {
 	hot     *hot
 	damaged *damageList
 
+	compacting sync.Mutex // see compactWithinRoom
+
 	manifest manifestRecorder
 	// regressed is set if Open found that synced data is missing.
 	regressed error

@@ -74,10 +74,17 @@ func (f *family) hasRoomToCompact() bool {
 //
 // It watches the disk, because the need cannot be predicted: the output of a piece lies between
 // nothing and its input, and an open iterator keeps the input on the disk.
+//
+// It also returns false while another call runs. A cancellation ends all manual compactions, and
+// RocksDB's C API does not report that, so the other call would count its work as done.
 func (f *family) compactWithinRoom(r grocksdb.Range, lastLevel grocksdb.BottommostLevelCompaction) bool {
 	if !f.hasRoomToCompact() {
 		return false
 	}
+	if !f.engine.compacting.TryLock() {
+		return false
+	}
+	defer f.engine.compacting.Unlock()
 	done := make(chan struct{})
 	go func() {
 		defer close(done)

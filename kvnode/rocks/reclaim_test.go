@@ -157,3 +157,18 @@ func TestALowDiskLosesTheTableFilesOfNoVersion(t *testing.T) {
 		t.Error("the file is still there")
 	}
 }
+
+func TestASpaceStaysDueIfAnotherCompactionIsBeingCancelled(t *testing.T) {
+	e, err := openWithoutLoops(configIn(t.TempDir()))
+	check(t, err)
+	defer closed(t, e)
+	f := e.spaces[created(t, e)]
+	e.compacting.Lock()
+	e.db.DisableManualCompaction()
+	f.reclaim()
+	e.db.EnableManualCompaction()
+	e.compacting.Unlock()
+	if f.reclaimed.Load() {
+		t.Error("the space counts as reclaimed, although nothing was compacted")
+	}
+}
