@@ -42,6 +42,10 @@ func isUnusable(err error) bool {
 
 // requestReplacement returns the error with which a start on an unusable directory ends.
 func (n *Node) requestReplacement(ctx context.Context, cause error) error {
+	if err := n.dir.checkMovable(); err != nil {
+		return fmt.Errorf("%w; the store was not replaced: %w; if its shards work without it, start it on an empty data directory "+
+			"and remove the old store (docs/operations/disasters.md)", cause, err)
+	}
 	n.setPhase("asking the placement driver to replace this store: " + cause.Error())
 	n.config.Log.Error("the data directory is unusable; asking the placement driver to replace this store", "cause", cause)
 	if err := n.awaitRemoval(ctx, cause); err != nil {

@@ -3,8 +3,11 @@ package kvnode
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/miruvor/miruvor/internal/durable"
 	"github.com/miruvor/miruvor/kvnode/segment"
@@ -62,6 +65,21 @@ func (d dataDir) writeOwner(owner dirOwner) error {
 func (d dataDir) forgetOwnerIfEmptied() error {
 	if files, err := os.ReadDir(d.path("db")); len(files) == 0 && ignoreMissing(err) == nil {
 		return ignoreMissing(os.Remove(d.path(ownerName)))
+	}
+	return nil
+}
+
+// checkMovable fails if a part of the store lies on another disk. A mount point cannot be renamed.
+// A symbolic link can, but the new store would then fill the wrong disk.
+func (d dataDir) checkMovable() error {
+	for _, name := range storeFiles {
+		var stat unix.Statx_t
+		if unix.Statx(unix.AT_FDCWD, d.path(name), unix.AT_SYMLINK_NOFOLLOW, unix.STATX_TYPE, &stat) != nil {
+			continue // it is missing, or the move reports the error
+		}
+		if stat.Mode&unix.S_IFMT == unix.S_IFLNK || stat.Attributes&unix.STATX_ATTR_MOUNT_ROOT != 0 {
+			return fmt.Errorf("%s is a symbolic link or a mount point, and cannot be set aside", d.path(name))
+		}
 	}
 	return nil
 }

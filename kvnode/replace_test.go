@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -57,6 +58,18 @@ func TestADatabaseWithoutItsIdentityIsUnusableUnlessItWasDeleted(t *testing.T) {
 	}
 	if err := errors.Join(os.RemoveAll(n.dir.path("db")), n.prepareDir(), n.checkOwner()); err != nil {
 		t.Errorf("without the database: %v, want a new store", err)
+	}
+}
+
+func TestAStoreWhoseDatabaseIsLinkedToAnotherDiskIsNotReplaced(t *testing.T) {
+	n := nodeOfStore3(t)
+	db := n.dir.path("db")
+	if err := errors.Join(n.dir.checkMovable(), os.RemoveAll(db), os.Symlink(t.TempDir(), db)); err != nil {
+		t.Fatal(err)
+	}
+	err := n.requestReplacement(t.Context(), engine.ErrUnusable)
+	if !strings.Contains(err.Error(), "symbolic link") || n.dir.settingAside() {
+		t.Errorf("%v, want a refusal that names the link", err)
 	}
 }
 
