@@ -92,7 +92,12 @@ func (t *Term) readChanges(ctx context.Context, was *Snapshot) (*Snapshot, error
 	return next, nil
 }
 
-// isRecord tells the keys that describe the cluster from those that belong to one etcd.
+// isRecord tells the keys that describe the cluster from those that belong to one etcd. A key that may be
+// deleted must be no record: the next term would begin below the stores' version, and count as outdated.
+// The state of verifications also changes with every round, and holds keys of users.
 func isRecord(key string) bool {
-	return strings.HasPrefix(key, root) && !strings.HasPrefix(key, electionPrefix) && !strings.HasPrefix(key, rebuildPrefix)
+	under := func(prefix string) bool { return strings.HasPrefix(key, prefix) }
+	return under(root) && !under(electionPrefix) && !under(rebuildPrefix) && !under(verifyPrefix)
 }
+
+func changesRecord(write clientv3.Op) bool { return isRecord(string(write.KeyBytes())) }

@@ -9,6 +9,9 @@ import (
 	"testing"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
 // dyingKV fails all transactions after some.
@@ -78,5 +81,24 @@ func TestASnapshotHasEveryWriteOfItsTermAndNoLaterOne(t *testing.T) {
 	newTerm(t, member.Client(t), "a")
 	if _, err := term.Snapshot(t.Context()); !errors.Is(err, ErrDeposed) {
 		t.Errorf("a deposed term reads a snapshot: %v", err)
+	}
+}
+
+func TestVerificationsDoNotChangeTheStoresCopies(t *testing.T) {
+	term := newTerm(t, member.Client(t), "a")
+	write := func(record *pdpb.VerifyRecord) {
+		if err := term.WriteVerifications(t.Context(), map[ident.ShardID]*pdpb.VerifyRecord{1: record}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	admit(t, term, request("x", 1, 1))
+	write(&pdpb.VerifyRecord{GoodMs: 1})
+	copied := snapshotOf(t, term)
+	write(nil)
+	if snapshotOf(t, term) != copied {
+		t.Error("a verification makes the driver read all records again")
+	}
+	if first := snapshotOf(t, newTerm(t, member.Client(t), "a")).Version(); first != copied.Version() {
+		t.Errorf("the next term begins at version %d, and the stores have %d", first, copied.Version())
 	}
 }

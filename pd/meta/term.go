@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
@@ -71,7 +72,9 @@ func (t *Term) commit(ctx context.Context, conditions []clientv3.Cmp, writes []c
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
 
-	defer t.snapshots.changes.Add(1)
+	if slices.ContainsFunc(writes, changesRecord) {
+		defer t.snapshots.changes.Add(1)
+	}
 	mine := clientv3.Compare(clientv3.CreateRevision(t.key), "=", t.revision)
 	resp, err := t.etcd.Txn(ctx).
 		If(append([]clientv3.Cmp{mine}, conditions...)...).
