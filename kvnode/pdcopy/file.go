@@ -19,6 +19,8 @@ import (
 const (
 	// FileName is that of the copy in a data directory.
 	FileName = "pd-records"
+	// Format is that of the file.
+	Format = 1
 	// maxBytes bounds what a damaged file can make a store read. It is twice a heartbeat's limit.
 	maxBytes = 32 << 20
 )
@@ -27,7 +29,7 @@ const (
 type file struct{ dir, directoryID string }
 
 func (f file) path() string  { return filepath.Join(f.dir, FileName) }
-func (f file) label() string { return "format 1 of directory " + f.directoryID }
+func (f file) label() string { return fmt.Sprintf("format %d of directory %s", Format, f.directoryID) }
 
 func (f file) read() (*pdpb.RecordsCopy, error) {
 	stored, err := os.Open(f.path())

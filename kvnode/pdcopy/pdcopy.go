@@ -29,6 +29,8 @@ type Copy struct {
 	latest, saved *pdpb.RecordsCopy
 	// settled is closed once the disk holds nothing older than latest.
 	settled chan struct{}
+	// overdue: Apply has waited in vain, and the file has not changed since.
+	overdue bool
 }
 
 // Open reads the copy in a data directory. One that is damaged, or belongs to another directory ID,
@@ -49,22 +51,32 @@ func Open(dataDir, directoryID string, log *slog.Logger) *Copy {
 
 // Apply takes the update of a heartbeat response, which is nil from a driver of an older release. It
 // reports whether the store may follow the response's instructions, and waits for that up to timeout.
+// It waits only once for a hung write, or responses would queue up, with transfers among them.
 func (c *Copy) Apply(update *pdpb.RecordsCopy, timeout time.Duration) bool {
-	settled := c.apply(update)
-	select {
-	case <-settled:
-		return true
-	default:
+	settled, overdue := c.apply(update)
+	if timeout == 0 || overdue {
+		return isClosed(settled)
 	}
 	select {
 	case <-settled:
-		return true
 	case <-time.After(timeout):
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.overdue = !isClosed(settled)
+	return !c.overdue
+}
+
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
 		return false
 	}
 }
 
-func (c *Copy) apply(update *pdpb.RecordsCopy) <-chan struct{} {
+func (c *Copy) apply(update *pdpb.RecordsCopy) (settled <-chan struct{}, overdue bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if next := updated(c.latest, update); next != c.latest {
@@ -75,7 +87,7 @@ func (c *Copy) apply(update *pdpb.RecordsCopy) <-chan struct{} {
 		default:
 		}
 	}
-	return c.settled
+	return c.settled, c.overdue
 }
 
 // updated returns was itself if nothing changes. A stream begins with a whole copy, and its updates
@@ -147,10 +159,8 @@ func (c *Copy) save() error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.saved = latest
-	select {
-	case <-settled:
-	default:
+	c.saved, c.overdue = latest, false
+	if !isClosed(settled) {
 		close(settled)
 	}
 	return failure

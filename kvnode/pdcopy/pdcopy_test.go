@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -88,5 +89,37 @@ func TestADamagedOrForeignFileYieldsNoWrongCopy(t *testing.T) {
 				t.Errorf("damage at byte %d yields %v", i, got)
 			}
 		}
+	}
+}
+
+func TestAHungDiskDelaysOnlyOneResponse(t *testing.T) {
+	c := open(t.TempDir())
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		for _, sent := range []*pdpb.RecordsCopy{whole, {}, update} {
+			if c.Apply(sent, time.Second) {
+				t.Error("an unsaved copy counts as saved")
+			}
+		}
+		if waited := time.Since(began); waited != time.Second {
+			t.Errorf("three responses have waited %v", waited)
+		}
+	})
+}
+
+func TestInstructionsWaitAgainOnceTheDiskAnswers(t *testing.T) {
+	c, written := open(t.TempDir()), make(chan struct{}, 2)
+	c.Apply(whole, time.Nanosecond)
+	var running sync.WaitGroup
+	running.Go(func() { c.Run(t.Context(), func() { written <- struct{}{} }) })
+	t.Cleanup(running.Wait)
+	<-written
+	apply(t, c, update)
+}
+
+// A store ignores a file that it cannot read, so the stored clusters would not show this.
+func TestAStoredFileOfFormat1Opens(t *testing.T) {
+	if got := open("testdata/format-1").Latest(); !proto.Equal(got, whole) {
+		t.Errorf("the file has %v", got)
 	}
 }
