@@ -2,6 +2,7 @@ package kvnode
 
 import (
 	"github.com/miruvor/miruvor/internal/version"
+	"github.com/miruvor/miruvor/kvnode/pdcopy"
 	"github.com/miruvor/miruvor/kvnode/segment"
 	"github.com/miruvor/miruvor/kvnode/store"
 	"github.com/miruvor/miruvor/shard/command"
@@ -16,5 +17,6 @@ func Formats() []version.Format {
 		{Name: "log files", Version: segment.Format},
 		{Name: "store records", Version: store.Format},
 		{Name: "applied state", Version: fsm.StateFormat},
+		{Name: "driver records", Version: pdcopy.Format},
 	}
 }
