@@ -11,13 +11,11 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/pdpb"
-	"github.com/miruvor/miruvor/shard/engine"
-	"github.com/miruvor/miruvor/shard/engine/mem"
-	"github.com/miruvor/miruvor/shard/fsm"
+	"github.com/miruvor/miruvor/shard/fsmtest"
 )
 
-// verifyScene has three stores that answer for both shards with the digests of 100 records.
-type verifyScene struct {
+// verifyRig has three stores that answer for both shards with the digests of 100 records.
+type verifyRig struct {
 	*world
 	verifier *Verifier
 	etcd     map[ident.ShardID]*pdpb.VerifyRecord
@@ -27,8 +25,8 @@ type verifyScene struct {
 	rounds int
 }
 
-func newVerifyScene(t *testing.T) *verifyScene {
-	x := &verifyScene{world: newWorld(t), etcd: map[ident.ShardID]*pdpb.VerifyRecord{}, tamper: func(int, *pdpb.VerifyReport) {}}
+func newVerifyRig(t *testing.T) *verifyRig {
+	x := &verifyRig{world: newWorld(t), etcd: map[ident.ShardID]*pdpb.VerifyRecord{}, tamper: func(int, *pdpb.VerifyReport) {}}
 	x.form()
 	x.SetLevel(level.Verify)
 	for store := 1; store <= 3; store++ {
@@ -44,13 +42,13 @@ func newVerifyScene(t *testing.T) *verifyScene {
 	return x
 }
 
-func (x *verifyScene) failOver() {
+func (x *verifyRig) failOver() {
 	x.verifier = NewVerifier(x.View, x.etcd)
 	x.verifier.Parts, x.verifier.PartBytes = 8, 256
 }
 
 // step lets a second pass, and answers the round that begins.
-func (x *verifyScene) step() {
+func (x *verifyRig) step() {
 	x.pass(time.Second)
 	for store := 1; store <= 3; store++ {
 		x.report(store, false)
@@ -70,16 +68,8 @@ func (x *verifyScene) step() {
 	}
 }
 
-func (x *verifyScene) answer(store int, req *pdpb.Verify) *pdpb.VerifyReport {
-	e := mem.New(mem.Options{})
-	b := e.NewBatch()
-	for key, value := range x.data[store] {
-		b.Put(engine.Local, []byte(key), []byte(value))
-	}
-	x.wants(e.Commit(b, false), nil)
-	view, _ := e.View(engine.Local)
-	it, _ := view.Export()
-	d, err := fsm.ReadDigest(it, req.Start, int(req.Parts), int(req.PartBytes))
+func (x *verifyRig) answer(store int, req *pdpb.Verify) *pdpb.VerifyReport {
+	d, err := fsmtest.Digest(x.data[store], req.Start, int(req.Parts), int(req.PartBytes))
 	x.wants(err, nil)
 	r := &pdpb.VerifyReport{Id: req.Id, Index: uint64(x.rounds), Voters: []uint64{1, 2, 3}, Copy: 7, Done: true, Next: d.Next, BusyMs: 200}
 	for _, p := range d.Parts {
@@ -90,7 +80,7 @@ func (x *verifyScene) answer(store int, req *pdpb.Verify) *pdpb.VerifyReport {
 }
 
 // verify returns the verdicts of a requested pass over shard 1.
-func (x *verifyScene) verify() (verdicts []string) {
+func (x *verifyRig) verify() (verdicts []string) {
 	x.pass(time.Second)
 	req := &pdpb.VerifyShardsRequest{Shards: []uint64{1}, SinceMs: x.now.UnixMilli()}
 	for i := 0; i < 200 && verdicts == nil; i++ {
@@ -104,7 +94,7 @@ func (x *verifyScene) verify() (verdicts []string) {
 	return verdicts
 }
 
-func (x *verifyScene) suspensions() (all []string) {
+func (x *verifyRig) suspensions() (all []string) {
 	for store := 1; store <= 3; store++ {
 		for _, instr := range x.verifier.Instructions(x.sessions[store], x.now) {
 			if s := instr.GetSuspend(); s != nil {
@@ -115,7 +105,7 @@ func (x *verifyScene) suspensions() (all []string) {
 	return all
 }
 
-func (x *verifyScene) silence(silent int) {
+func (x *verifyRig) silence(silent int) {
 	x.tamper = func(store int, r *pdpb.VerifyReport) {
 		if store == silent {
 			r.Id = 0
@@ -123,7 +113,7 @@ func (x *verifyScene) silence(silent int) {
 	}
 }
 
-func (x *verifyScene) acceptsRebuild(store uint64, force bool) bool {
+func (x *verifyRig) acceptsRebuild(store uint64, force bool) bool {
 	_, err := x.verifier.Rebuild(&pdpb.RebuildReplicaRequest{Shard: 1, Store: store, Force: force}, x.now)
 	return err == nil
 }
@@ -131,7 +121,7 @@ func (x *verifyScene) acceptsRebuild(store uint64, force bool) bool {
 func TestVerificationNamesAWrongRecordWhereverItIs(t *testing.T) {
 	for _, i := range []int{0, 3, 4, 31, 32, 33, 95, 96, 99} {
 		key := fmt.Sprintf("k%02d", i)
-		changed, lost, added := newVerifyScene(t), newVerifyScene(t), newVerifyScene(t)
+		changed, lost, added := newVerifyRig(t), newVerifyRig(t), newVerifyRig(t)
 		changed.data[1]["d"+key] = "VALUE"
 		changed.wants(changed.verify(), fmt.Sprintf("[differs%q good good]", key))
 		delete(lost.data[2], "d"+key)
@@ -142,7 +132,7 @@ func TestVerificationNamesAWrongRecordWhereverItIs(t *testing.T) {
 }
 
 func TestVerificationSuspendsTheMinorityUntilItIsRebuilt(t *testing.T) {
-	x := newVerifyScene(t)
+	x := newVerifyRig(t)
 	x.data[3]["dk50"] = "wrong"
 	x.verify()
 	x.failOver()
@@ -162,7 +152,7 @@ func TestVerificationSuspendsTheMinorityUntilItIsRebuilt(t *testing.T) {
 }
 
 func TestVerificationSuspendsNothingWithoutAMajority(t *testing.T) {
-	x := newVerifyScene(t)
+	x := newVerifyRig(t)
 	x.data[1]["dk50"] = "wrong"
 	x.silence(3)
 	x.wants(x.verify(), `[disputed"k50" disputed"k50" unchecked]`)
@@ -192,7 +182,7 @@ func TestVerificationCountsOnlyComparableAnswers(t *testing.T) {
 		"one wrong digest":   {func(r *pdpb.VerifyReport) { r.Parts[0].Sum += 1 / r.Index }, "good"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			x := newVerifyScene(t)
+			x := newVerifyRig(t)
 			x.tamper = func(store int, r *pdpb.VerifyReport) {
 				if store == 1 {
 					c.change(r)
@@ -205,7 +195,7 @@ func TestVerificationCountsOnlyComparableAnswers(t *testing.T) {
 }
 
 func TestVerificationIgnoresSessionsHistoryAndMembers(t *testing.T) {
-	x := newVerifyScene(t)
+	x := newVerifyRig(t)
 	maps.Copy(x.data[1], map[string]string{"c1": "", "mc": "", "mf": "", "mh": "", "s1": ""})
 	x.wants(x.verify(), "[good good good]")
 	x.data[1]["ms"] = ""
@@ -213,7 +203,7 @@ func TestVerificationIgnoresSessionsHistoryAndMembers(t *testing.T) {
 }
 
 func TestVerificationInTheBackgroundIsPacedAndOutlastsFailovers(t *testing.T) {
-	x := newVerifyScene(t)
+	x := newVerifyRig(t)
 	x.step()
 	x.wants(x.rounds, 0)
 	x.pass(DefaultVerifyInterval)
