@@ -290,7 +290,7 @@ two-releases-short: ## The same from the newest release, in one order; skipped i
 
 dist-test: dist build word-list ## Restart each process of the tarball with 300 MB in each store, then run four faults of miruchaos on it.
 	E2E_RESTART_MB=300 E2E_RESTART_ROUNDS=1 scripts/with-package tar $(RUN_RESTARTS)
-	scripts/with-package tar sh -c '"$$MIRUVOR_BIN/miruchaos" --raft-log disk --shards 4 --rounds 4 --in-order --faults kill,split,machine,blackout'
+	scripts/with-package tar sh -c '"$$MIRUVOR_BIN/miruchaos" --raft-log disk --shards 4 --rounds 4 --health-within 30s --in-order --faults kill,split,machine,blackout'
 
 dist-restarts: dist build word-list ## Restart each process of the Debian package and of the tarball six times, with all words and 1 GB more.
 	set -e; for package in deb tar; do \
@@ -316,7 +316,7 @@ chart-test: build $(HELM) ## Check the Helm chart; as root, also run its pods an
 	cd tools/chart && HELM="$(HELM)" MIRUVOR_BIN="$(CURDIR)/bin" $(GOTEST) -count=1 -v -parallel 4 -timeout 20m ./...
 
 ##@ Inject faults
-.PHONY: release-check router-seeds model model-large sim soak mutants chaos chaos-mutants bank backup-faults queues pipelines split-faults link-faults power-cuts disk-faults
+.PHONY: release-check router-seeds model model-large sim soak mutants chaos chaos-mutants bank backup-faults queues pipelines split-faults link-faults power-cuts disk-faults bad-disks
 
 sim: ## Run the deterministic simulator over SEEDS seeds (200).
 	$(GO) run ./tools/simulator -seeds $(SEEDS)
@@ -338,7 +338,7 @@ model: ## Check the models of recovery, splits and transactions with Spin, and r
 model-large: ## The same with larger bounds and more runs; needs 8 GiB.
 	$(MAKE) model MODEL=large
 
-release-check: dist-restarts dist-e2e race soak router-seeds model-large mutants scenarios chaos chaos-mutants split-faults link-faults bank backup-faults queues queue-backlog pipelines power-cuts disk-faults sdk-faults applications ssh-test two-releases endurance ## Run the checks that are too slow for CI; needs FUSE and some hours.
+release-check: dist-restarts dist-e2e race soak router-seeds model-large mutants scenarios chaos chaos-mutants split-faults link-faults bank backup-faults queues queue-backlog pipelines power-cuts disk-faults bad-disks sdk-faults applications ssh-test two-releases endurance ## Run the checks that are too slow for CI; needs FUSE and some hours.
 
 mutants: deps ## Prove the simulator: it must find every planted bug within MUTANT_SEEDS (600).
 	$(WITH_ROCKSDB) $(GO) run ./tools/simulator/mutate -seeds $(MUTANT_SEEDS)
@@ -390,6 +390,9 @@ power-cuts: build ## Cut the power of a real cluster STORAGE_ROUNDS (20) times u
 
 disk-faults: build ## Fill disks, remove logs and damage tables of a real cluster, STORAGE_ROUNDS (20) times; needs FUSE.
 	bin/miruchaos --rounds $(STORAGE_ROUNDS) --in-order --faults disk-fills,disk-full,log-vanishes,damaged-table
+
+bad-disks: dist build ## Harm each kind of file and the disk of one of the tarball's stores, over 200 times; the cluster must heal. Needs FUSE.
+	scripts/with-package tar sh -c '"$$MIRUVOR_BIN/miruchaos" bad-disks'
 
 ##@ Measure
 .PHONY: bench bench-diff microbench

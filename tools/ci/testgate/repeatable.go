@@ -18,6 +18,7 @@ var repeatable = map[string][]string{
 		"TestTwoReleasesUpToTheRaise",
 	},
 	"github.com/miruvor/miruvor/tools/miruchaos/cli": {
+		"TestEndToEndAStoreWithABadDiskHeals",
 		"TestEndToEndEachElementOfAQueueComesOutOnce",
 		"TestEndToEndFaultsOfStorageLoseNothing",
 		"TestEndToEndHealthNamesBrokenLinksAndHungProcesses",

@@ -110,10 +110,7 @@ func owns(route *pdpb.Route, key string) bool {
 	return route.Range.GetFirst() <= hash && hash <= route.Range.GetLast()
 }
 
-var (
-	errIncomplete = errors.New("a scan ended without an error and lacks acknowledged keys")
-	errUnreadable = errors.New("the store cannot read its data")
-)
+var errIncomplete = errors.New("a scan ended without an error and lacks acknowledged keys")
 
 // searchReplica scans one replica, past the router, for the keys of its shard.
 func (c *cluster) searchReplica(ctx context.Context, route *pdpb.Route, store uint64, prefix string, keys []string) error {
@@ -178,12 +175,8 @@ func readPage(stream kvpb.Shards_ServeClient, request *kvpb.Request) (*kvpb.Scan
 	if len(answer.Responses) != 1 {
 		return nil, fmt.Errorf("%d responses to one request", len(answer.Responses))
 	}
-	switch failure := answer.Responses[0].GetError(); {
-	case failure == nil:
-		return answer.Responses[0].GetScanPage(), nil
-	case failure.Reason == kvpb.Reason_REASON_FAULT:
-		return nil, fmt.Errorf("%w: %s", errUnreadable, failure.Message)
-	default:
+	if failure := answer.Responses[0].GetError(); failure != nil {
 		return nil, errors.New(failure.Message)
 	}
+	return answer.Responses[0].GetScanPage(), nil
 }

@@ -26,6 +26,9 @@ func (c *cluster) state(ctx context.Context) (state, error) {
 		if err != nil {
 			return nil, err
 		}
+		if strings.HasPrefix(string(record.Key), probePrefix) {
+			continue
+		}
 		if record.Expiry.IsZero() || record.Expiry.After(time.Now()) {
 			s[string(record.Key)] = string(record.Value)
 		}

@@ -24,6 +24,10 @@ func Run(ctx context.Context, c Config) error {
 		return err
 	}
 	defer cluster.stop()
+	if cluster.promise, err = startPromise(ctx, cluster); err != nil {
+		return err
+	}
+	defer cluster.promise.stop()
 	r := rand.New(rand.NewPCG(c.Seed, 0))
 	if c.Bank {
 		return runBank(ctx, cluster, r)
@@ -41,7 +45,7 @@ func Run(ctx context.Context, c Config) error {
 	for n := range c.Rounds {
 		next := c.nextFault(n, r)
 		round := round{cluster: cluster, protocols: c.Protocols, number: n + 1, fault: next.do}
-		if err := round.run(ctx, r); err != nil {
+		if err := errors.Join(round.run(ctx, r), cluster.promise.violation()); err != nil {
 			if ctx.Err() == nil {
 				cluster.showLogs()
 			}
@@ -72,7 +76,7 @@ func (c *cluster) runRounds(ctx context.Context, r *rand.Rand, run func(context.
 		c.round = n + 1
 		next := c.config.nextFault(n, r)
 		said, err := run(ctx, next, r)
-		if err != nil {
+		if err := errors.Join(err, c.promise.violation()); err != nil {
 			if ctx.Err() == nil {
 				c.showLogs()
 			}
@@ -93,6 +97,7 @@ func (c *Config) nextFault(n int, r *rand.Rand) namedFault {
 	if c.Splits {
 		next.do = besideSplits(next.do)
 	}
+	next.do = thenStop(next.do)
 	return next
 }
 

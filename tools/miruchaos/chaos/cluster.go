@@ -31,6 +31,9 @@ type cluster struct {
 	round   int          // the present one
 	lock    verdict.Lock // the grants of the mutex, over all rounds
 	watched watchCounts
+
+	promise                    *promise // nil in a cluster that gets no faults
+	stopsAllowed, stopsRefused int      // by ok-to-stop
 }
 
 // Timeouts.
@@ -68,6 +71,9 @@ func (c *cluster) expect(ctx context.Context, broken string, holds func(context.
 // running returns a fatal error if a process has ended by itself.
 func (c *cluster) running() error {
 	for _, p := range c.all() {
+		if p.supervised {
+			continue
+		}
 		if how := p.ended(); how != "" {
 			return fatal{errors.New(how)}
 		}

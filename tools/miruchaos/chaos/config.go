@@ -29,7 +29,7 @@ type Config struct {
 	RaftLog        string        // as for miruvor-pd
 	WALSync        string        // as for miruvor-pd
 	Protocols      []string      // that the callers use
-	HealthWithin   time.Duration // how soon cluster health must name a fault
+	HealthWithin   time.Duration // how soon cluster health must name a fault or an outage
 	Seed           uint64
 	Out            io.Writer // a line for each round
 
@@ -37,6 +37,10 @@ type Config struct {
 	storeFlags []string
 	// logRoot, if set, holds the Raft logs that are in memory.
 	logRoot string
+	// storesOnFUSE gives the stores such disks although no fault in Faults needs them.
+	storesOnFUSE bool
+	// plainData keeps the data directories off those disks, which saves CPU.
+	plainData bool
 }
 
 // Validate reports the first thing that cannot work.

@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 
 	"github.com/miruvor/miruvor/internal/listen"
@@ -83,6 +84,9 @@ func (c *cluster) planStore() (*process, error) {
 	id := uint64(len(c.stores) + 1)
 	p := c.process(fmt.Sprint("store ", id), "miruvor-kvnode", loopback(ports[0]), loopback(ports[1]))
 	p.storeID = id
+	if c.config.plainData {
+		p.dataDir = p.home + "-data"
+	}
 	if c.config.has(ofLinks) {
 		p.firewallAddr = loopback(ports[2])
 		p.flags("--advertise-addr=" + p.firewallAddr)
@@ -126,8 +130,8 @@ func (c *cluster) process(name, binary, addr, metricsAddr string) *process {
 }
 
 func (c *cluster) launch(ctx context.Context) (err error) {
-	if c.config.needsFUSE() {
-		for _, p := range c.stateful() {
+	for _, p := range c.stateful() {
+		if c.config.needsFUSE() || c.config.storesOnFUSE && p != c.pd {
 			server := exec.Command(filepath.Join(c.config.BinDir, "miruchaos"), "serve-disk", p.home)
 			if p.disk, err = disk.Mount(p.home, server); err != nil {
 				return err
@@ -211,6 +215,14 @@ func (c *cluster) showLogs() {
 	for _, p := range c.all() {
 		fmt.Fprintf(c.config.Out, "the log of %s ends with:\n%s\n", p.name, proc.Tail(p.spec.Log, 20))
 	}
+}
+
+// logged reports whether the log of any store has some words.
+func (c *cluster) logged(words string) bool {
+	return slices.ContainsFunc(c.stores, func(p *process) bool {
+		text, err := os.ReadFile(p.spec.Log)
+		return err == nil && strings.Contains(string(text), words)
+	})
 }
 
 // stop ends all processes and removes what they leave.

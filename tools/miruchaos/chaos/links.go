@@ -32,10 +32,10 @@ func cutStore(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 	if err := c.expectIssues(ctx, &said, broken...); err != nil {
 		return said, err
 	}
-	if len(c.stores) != replicas {
-		return said, nil // the stores need not share a shard
-	}
 	for _, p := range others {
+		if len(c.stores) != replicas {
+			break // the stores need not share a shard
+		}
 		if len(sources) == 1 && p == sources[0] {
 			continue // the two stores that would stay reach each other
 		}
@@ -43,7 +43,9 @@ func cutStore(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 			return said, err
 		}
 	}
-	return said, nil
+	store, _ := oneOf(r, c.stores)
+	err := c.stopIfAllowed(ctx, &said, store, askDuringFault)
+	return said, err
 }
 
 // cutRouter keeps the router from reaching one store. Health must name the link, and the router
@@ -59,11 +61,16 @@ func cutRouter(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 	if err := c.expectIssues(ctx, &said, issue{kind: pdpb.FindingRouterLink, store: victim.storeID}); err != nil {
 		return said, err
 	}
-	return said, c.expect(ctx, "the router does not serve every shard", func(ctx context.Context) error {
+	err := c.expect(ctx, "the router does not serve every shard", func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, callTimeout)
 		defer cancel()
 		return c.writeToEveryShard(ctx)
 	})
+	if err == nil {
+		store, _ := oneOf(r, c.stores)
+		err = c.stopIfAllowed(ctx, &said, store, askDuringFault)
+	}
+	return said, err
 }
 
 // hang stops a store or the router until health names it. Its connections stay open.
@@ -98,11 +105,7 @@ func (c *cluster) writeToEveryShard(ctx context.Context) error {
 		return err
 	}
 	for _, route := range routes {
-		key := "probe/0"
-		for n := 1; !owns(route, key); n++ {
-			key = fmt.Sprint("probe/", n)
-		}
-		if _, err := c.kv.Put(ctx, []byte(key), nil); err != nil {
+		if _, err := c.kv.Put(ctx, []byte(keyIn(route, probePrefix)), nil); err != nil {
 			return err
 		}
 	}

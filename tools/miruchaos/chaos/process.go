@@ -34,6 +34,7 @@ type process struct {
 	firewallAddr string             // what it advertises, if a fault breaks links
 	firewall     *firewall.Firewall // listens there
 	workers      *rand.Rand         // if set, draws --workers for each start
+	supervised   bool               // it may exit, and a supervisor owns child
 }
 
 // maxWorkers is the default of a store with 32 cores.

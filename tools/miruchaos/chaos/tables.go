@@ -8,7 +8,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
-	"syscall"
+	"slices"
 	"time"
 )
 
@@ -28,7 +28,7 @@ const (
 func ballastKey(i int) string { return fmt.Sprintf("%s%03d", ballastPrefix, i) }
 
 // damagedTable flips a byte in the first block of a table file that follows
-// another on its level. A scan across that border must fail or be complete.
+// another on its level. A scan across that border must fail until the replica is rebuilt.
 func damagedTable(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 	if err := c.writeBallast(ctx); err != nil {
 		return "", err
@@ -55,24 +55,18 @@ func damagedTable(ctx context.Context, c *cluster, r *rand.Rand) (string, error)
 		if len(tables) == 0 {
 			continue
 		}
-		noticed := false
-		err = await(ctx, mendTakes, func(ctx context.Context) error {
+		supervisor := supervise(ctx, victim) // a compaction that meets the damage first stops the store
+		err = c.expect(ctx, "the replica is not rebuilt", func(ctx context.Context) error {
 			err := c.searchReplica(ctx, route, store, ballastPrefix, c.ballast)
 			if errors.Is(err, errIncomplete) {
-				return fatal{Found{err.Error()}}
-			}
-			// A compaction that meets the damage first stops the store.
-			if noticed = errors.Is(err, errUnreadable) || victim.ended() != ""; noticed {
-				return nil
+				return fatal{err}
 			}
 			return err
 		})
-		_ = victim.child.Signal(syscall.SIGKILL) // fails if it has stopped
-		<-victim.child.Done()
-		if err = errors.Join(err, flipBytes(tables), victim.start()); err != nil {
+		if err := errors.Join(err, supervisor.stop()); err != nil {
 			return said, err
 		}
-		if noticed {
+		if slices.ContainsFunc(tables, c.logged) {
 			return said, c.audit(ctx, ballastPrefix, c.ballast)
 		}
 	}
@@ -134,7 +128,7 @@ func readTableHead(path string) ([]byte, error) {
 	return head, err
 }
 
-// flipBytes damages the tables that still exist, or repairs them.
+// flipBytes damages the tables that still exist.
 func flipBytes(tables []string) error {
 	for _, path := range tables {
 		f, err := os.OpenFile(path, os.O_RDWR, 0)

@@ -13,6 +13,9 @@ import (
 	"github.com/miruvor/miruvor/tools/miruchaos/disk"
 )
 
+// patient allows for a busy machine, on which requests time out without any fault.
+const patient = "--health-within=45s"
+
 func miruchaos(ctx context.Context, args ...string) (code int, out, errOut string) {
 	var o, e bytes.Buffer
 	code = cli.Run(ctx, args, &o, &e)
@@ -38,6 +41,8 @@ func TestBadCommandLinesStartNothing(t *testing.T) {
 		{"--queues --faults=power-failure", "may lose acknowledged writes"},
 		{"--bank --backups", "choose one"},
 		{"--bank --faults=forced-recovery", "needs --backups"},
+		{"bad-disks --only=flood", "matches no case"},
+		{"bad-disks --parallel=0", "at least one of each"},
 		{"--bogus", "--bogus"},
 		{"more", "more"},
 	} {
@@ -63,7 +68,7 @@ func TestEndToEndHistoriesUnderFaultsAreLinearizable(t *testing.T) {
 	if more := os.Getenv("E2E_ROUNDS"); more != "" {
 		rounds = more
 	}
-	code, out, said := miruchaos(t.Context(), "--bin", bin, "--rounds", rounds)
+	code, out, said := miruchaos(t.Context(), "--bin", bin, patient, "--rounds", rounds)
 	t.Log(out)
 	expectSuccess(t, code, said)
 }
@@ -74,7 +79,7 @@ func TestEndToEndSplitsBesideFaultsLoseNothing(t *testing.T) {
 	if bin == "" {
 		t.Skip("runs with make e2e")
 	}
-	code, out, said := miruchaos(t.Context(), "--bin", bin, "--shards=1", "--splits",
+	code, out, said := miruchaos(t.Context(), "--bin", bin, patient, "--shards=1", "--splits",
 		"--in-order", "--faults=split,kill,machine,blackout", "--rounds=4")
 	t.Log(out)
 	expectSuccess(t, code, said)
@@ -92,7 +97,7 @@ func TestEndToEndFaultsOfStorageLoseNothing(t *testing.T) {
 		{"memory", "log-vanishes,damaged-table"},
 	} {
 		t.Run(c.faults, func(t *testing.T) {
-			code, out, said := miruchaos(t.Context(), "--bin", bin, "--shards=4", "--raft-log", c.raftLog,
+			code, out, said := miruchaos(t.Context(), "--bin", bin, patient, "--shards=4", "--raft-log", c.raftLog,
 				"--in-order", "--faults", c.faults, fmt.Sprint("--rounds=", strings.Count(c.faults, ",")+1))
 			t.Log(out)
 			if strings.Contains(said, disk.ErrNoFUSE.Error()) {
@@ -103,13 +108,33 @@ func TestEndToEndFaultsOfStorageLoseNothing(t *testing.T) {
 	}
 }
 
-// The short form of make link-faults. A busy machine may take longer than health's 10 s.
+// The short form of make bad-disks: one fault for each way to heal.
+func TestEndToEndAStoreWithABadDiskHeals(t *testing.T) {
+	bin := os.Getenv("MIRUVOR_BIN")
+	if bin == "" {
+		t.Skip("runs with make e2e")
+	}
+	for _, fault := range []string{"flip:table:running", "truncate:manifest:stopped", "flip:raft-log:stopped", "hang:all:running"} {
+		t.Run(fault, func(t *testing.T) {
+			t.Parallel()
+			code, out, said := miruchaos(t.Context(), "bad-disks", "--bin", bin, patient, "--logs", t.ArtifactDir(),
+				"--passes=1", "--only", fault+":leader:memory")
+			t.Log(out)
+			if strings.Contains(said, disk.ErrNoFUSE.Error()) {
+				t.Skip(said)
+			}
+			expectSuccess(t, code, said)
+		})
+	}
+}
+
+// The short form of make link-faults.
 func TestEndToEndHealthNamesBrokenLinksAndHungProcesses(t *testing.T) {
 	bin := os.Getenv("MIRUVOR_BIN")
 	if bin == "" {
 		t.Skip("runs with make e2e")
 	}
-	code, out, said := miruchaos(t.Context(), "--bin", bin, "--shards=4", "--health-within=1m",
+	code, out, said := miruchaos(t.Context(), "--bin", bin, patient, "--shards=4",
 		"--in-order", "--faults=cut-store,cut-router,hang", "--rounds=3")
 	t.Log(out)
 	expectSuccess(t, code, said)
@@ -121,7 +146,7 @@ func TestEndToEndTheBankKeepsItsSum(t *testing.T) {
 	if bin == "" {
 		t.Skip("runs with make e2e")
 	}
-	code, out, said := miruchaos(t.Context(), "--bin", bin, "--bank", "--shards=4", "--in-order", "--faults=router,split", "--rounds=2")
+	code, out, said := miruchaos(t.Context(), "--bin", bin, patient, "--bank", "--shards=4", "--in-order", "--faults=router,split", "--rounds=2")
 	t.Log(out)
 	expectSuccess(t, code, said)
 }
@@ -132,7 +157,7 @@ func TestEndToEndEachElementOfAQueueComesOutOnce(t *testing.T) {
 	if bin == "" {
 		t.Skip("runs with make e2e")
 	}
-	code, out, said := miruchaos(t.Context(), "--bin", bin, "--queues", "--shards=4", "--in-order", "--faults=router,kill", "--rounds=2")
+	code, out, said := miruchaos(t.Context(), "--bin", bin, patient, "--queues", "--shards=4", "--in-order", "--faults=router,kill", "--rounds=2")
 	t.Log(out)
 	expectSuccess(t, code, said)
 }
@@ -143,7 +168,7 @@ func TestEndToEndPipelinesKeepTheirOrder(t *testing.T) {
 	if bin == "" {
 		t.Skip("runs with make e2e")
 	}
-	code, out, said := miruchaos(t.Context(), "--bin", bin, "--pipelines", "--shards=4", "--faults=kill", "--rounds=1")
+	code, out, said := miruchaos(t.Context(), "--bin", bin, patient, "--pipelines", "--shards=4", "--faults=kill", "--rounds=1")
 	t.Log(out)
 	expectSuccess(t, code, said)
 }

@@ -53,7 +53,7 @@ func newRoot(began *bool) *cobra.Command {
 			return disk.Serve(args[0], cmd.InOrStdin(), cmd.OutOrStdout())
 		},
 	})
-	root.AddCommand(newEndurance(began))
+	root.AddCommand(newEndurance(began), newBadDisks(began))
 	f := root.Flags()
 	f.StringVar(&c.BinDir, "bin", binDir(), "`directory` of the binaries")
 	f.IntVar(&c.Rounds, "rounds", 10, "`number` of faults to inject")
@@ -72,7 +72,7 @@ func newRoot(began *bool) *cobra.Command {
 	f.StringVar(&c.WALSync, "wal-sync", "interval", "`when` stores sync applied state: always, interval or never")
 	f.StringSliceVar(&c.Protocols, "protocols", protocols.All(), "client protocols to test")
 	f.Var(f.Lookup("protocols").Value, "doors", "alias of --protocols")
-	f.DurationVar(&c.HealthWithin, "health-within", 10*time.Second, "how soon cluster health must name a broken link or a hung process")
+	f.DurationVar(&c.HealthWithin, "health-within", 10*time.Second, "how soon cluster health must name a broken link, a hung process or an outage")
 	f.Uint64Var(&c.Seed, "seed", 0, "random seed for faults, calls and the stores' workers; timing is not reproducible (default random)")
 	return root
 }

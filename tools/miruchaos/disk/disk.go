@@ -89,6 +89,21 @@ func (d *Disk) Fill(freeBytes int64) error { return d.do(request{Op: opFill, Fre
 // MakeRoom undoes Fill.
 func (d *Disk) MakeRoom() error { return d.Fill(capacityBytes) }
 
+// SetTrouble replaces the disk's trouble. Calls that hang go on.
+func (d *Disk) SetTrouble(t Trouble) error { return d.do(request{Op: opTrouble, Trouble: t}) }
+
+// Spoil makes the page at an offset unreadable until it is written, like a bad sector. The file's
+// path is relative to the mount point.
+func (d *Disk) Spoil(file string, offset int64) error {
+	return d.do(request{Op: opSpoil, File: file, Offset: offset})
+}
+
+// Hits counts the calls that have met a trouble, a bad sector or a full disk.
+func (d *Disk) Hits() (int, error) {
+	answer, err := d.ask(request{Op: opStatus})
+	return answer.Hits, err
+}
+
 // Close unmounts the disk and discards its content.
 func (d *Disk) Close() error {
 	defer d.watchdog().Stop()

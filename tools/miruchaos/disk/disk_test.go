@@ -151,3 +151,40 @@ func TestAFullDiskRefusesWrites(t *testing.T) {
 	s.must(s.disk.MakeRoom(), s.add("file", "c", false))
 	s.expect(map[string]string{"file": "ac"})
 }
+
+func TestABadSectorFailsReadsUntilItIsWritten(t *testing.T) {
+	s := mount(t)
+	s.must(s.add("file", "old", true), s.disk.Spoil("file", 1))
+	if got, err := os.ReadFile(s.path("file")); !errors.Is(err, syscall.EIO) {
+		t.Errorf("the read returned %q, %v", got, err)
+	}
+	s.must(os.WriteFile(s.path("file"), []byte("new"), 0o600))
+	s.expect(map[string]string{"file": "new"})
+}
+
+func TestTroubleHitsOnlyItsCallsAndFiles(t *testing.T) {
+	s := mount(t)
+	s.must(s.disk.SetTrouble(disk.Trouble{Calls: disk.Syncs, Files: "*.bad", Fail: true}))
+	s.must(s.add("a.good", "a", true), s.add("a.bad", "a", false))
+	if err := s.add("a.bad", "b", true); !errors.Is(err, syscall.EIO) {
+		t.Errorf("the sync returned %v", err)
+	}
+}
+
+func TestAHungWriteEndsWithTheTrouble(t *testing.T) {
+	s := mount(t)
+	s.must(s.disk.SetTrouble(disk.Trouble{Calls: disk.Writes, Hang: true}))
+	written := make(chan error, 1)
+	go func() { written <- s.add("file", "a", false) }()
+	for hits := 0; hits == 0 && len(written) == 0; {
+		var err error
+		hits, err = s.disk.Hits()
+		s.must(err)
+	}
+	if len(written) > 0 {
+		t.Error("the write did not hang")
+	}
+	s.must(s.disk.SetTrouble(disk.Trouble{}))
+	s.must(<-written)
+	s.expect(map[string]string{"file": "a"})
+}

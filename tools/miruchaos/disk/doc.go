@@ -1,4 +1,4 @@
-// Package disk is a FUSE file system in memory that can lose power or fill up.
+// Package disk is a FUSE file system in memory that can lose power, fill up, hang or fail.
 //
 // It promises no more than POSIX does. A sync of a file persists its data and not
 // its name; a sync of a directory persists its entries and not its own name. A

@@ -19,6 +19,7 @@ type inode struct {
 	size, syncedSize int64
 	pages            map[int64]*page // nil is a page of zeros
 	syncedPages      map[int64]*page // former content of the pages changed since the last sync
+	badPages         []int64         // unreadable until they are written
 
 	entries names
 	undo    []names // one for each change since the last sync
@@ -65,6 +66,7 @@ func (n *inode) truncate(size int64) {
 
 // dirty returns a page that may be changed.
 func (n *inode) dirty(i int64) *page {
+	n.badPages = slices.DeleteFunc(n.badPages, func(bad int64) bool { return bad == i })
 	if _, changed := n.syncedPages[i]; !changed {
 		former, copied := n.pages[i], new(page)
 		if former != nil {

@@ -113,11 +113,13 @@ func (n *node) Rename(_ context.Context, name string, parent fs.InodeEmbedder, n
 		return syscall.ENOTEMPTY
 	case to == n.inode:
 		to.change(names{name: nil, newName: child})
-	case child.isDir():
-		return syscall.EXDEV // half of such a move could leave a cycle
 	default:
 		to.change(names{newName: child})
 		n.inode.change(names{name: nil})
+		if child.isDir() { // half of such a move could leave a cycle
+			to.sync()
+			n.inode.sync()
+		}
 	}
 	return 0
 }
@@ -133,19 +135,35 @@ func (n *node) Unlink(_ context.Context, name string) syscall.Errno {
 
 func (n *node) Rmdir(ctx context.Context, name string) syscall.Errno { return n.Unlink(ctx, name) }
 
-func (n *node) Open(context.Context, uint32) (fs.FileHandle, uint32, syscall.Errno) { return nil, 0, 0 }
+func (n *node) Open(context.Context, uint32) (fs.FileHandle, uint32, syscall.Errno) {
+	defer n.volume.lock()()
+	return nil, 0, n.volume.suffer(Opens, n)
+}
 
 func (n *node) Read(_ context.Context, _ fs.FileHandle, into []byte, offset int64) (fuse.ReadResult, syscall.Errno) {
 	defer n.volume.lock()()
-	return fuse.ReadResultData(n.inode.read(into, offset)), 0
+	if errno := n.volume.suffer(Reads, n); errno != 0 {
+		return nil, errno
+	}
+	data, errno := n.volume.read(n.inode, into, offset)
+	if errno != 0 {
+		return nil, errno // with a result, the library would drop the error
+	}
+	return fuse.ReadResultData(data), 0
 }
 
 func (n *node) Write(_ context.Context, _ fs.FileHandle, data []byte, offset int64) (uint32, syscall.Errno) {
 	defer n.volume.lock()()
+	if errno := n.volume.suffer(Writes, n); errno != 0 {
+		return 0, errno
+	}
 	return uint32(len(data)), n.volume.write(n.inode, data, offset)
 }
 
 func (n *node) Fsync(context.Context, fs.FileHandle, uint32) syscall.Errno {
 	defer n.volume.lock()()
+	if errno := n.volume.suffer(Syncs, n); errno != 0 {
+		return errno
+	}
 	return n.volume.sync(n.inode)
 }

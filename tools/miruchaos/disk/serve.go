@@ -20,6 +20,8 @@ const (
 	opPowerOff
 	opArm
 	opFill
+	opTrouble
+	opSpoil
 )
 
 type request struct {
@@ -27,11 +29,16 @@ type request struct {
 	Loss Loss
 	Seed uint64
 	Free int64
+
+	Trouble Trouble
+	File    string
+	Offset  int64
 }
 
 type response struct {
 	Error   string
 	Stalled bool
+	Hits    int
 }
 
 type server struct {
@@ -81,9 +88,16 @@ func (s *server) apply(r request) response {
 		v.armed = true
 	case opFill:
 		v.free = r.Free
+	case opTrouble:
+		v.trouble = r.Trouble
+		v.wake.Broadcast()
+	case opSpoil:
+		if err := v.spoil(r.File, r.Offset); err != nil {
+			return response{Error: err.Error()}
+		}
 	case opStatus: // only the response
 	}
-	return response{Stalled: v.stalled}
+	return response{Stalled: v.stalled, Hits: v.hits}
 }
 
 // mount avoids fs.Mount, which opens a file of the new mount.

@@ -18,9 +18,11 @@ type volume struct {
 	root   *inode
 	inodes uint64
 	off    bool
-	wake   sync.Cond // of stalled syncs, when the power goes off
+	wake   sync.Cond // of hung calls, when the power goes off or the trouble changes
 
-	free int64
+	free    int64
+	trouble Trouble
+	hits    int // calls that met the trouble, a bad page or a full disk
 
 	// The two newest write-ahead logs of RocksDB. While armed, a write to the newer
 	// one before the older one is synced stalls the syncs of both.
@@ -52,6 +54,7 @@ func (v *volume) create(dir *inode, name string, mode uint32) *inode {
 
 func (v *volume) write(n *inode, data []byte, offset int64) syscall.Errno {
 	if v.free == 0 && offset+int64(len(data)) > n.size {
+		v.hits++
 		return syscall.ENOSPC
 	}
 	if v.armed && n == v.newerLog && v.olderLog != nil && v.olderLog.size > v.olderLog.syncedSize {

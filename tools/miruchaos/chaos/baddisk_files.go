@@ -1,0 +1,190 @@
+package chaos
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/miruchaos/disk"
+)
+
+// fileKind is a kind of file in a store's directories.
+type fileKind struct {
+	name string
+	// pattern matches the path below the data directory. The Raft log counts as raft/.
+	pattern string
+	harms   []harm
+	when    timing
+	// fits, if set, chooses among the files by their content.
+	fits func(t *diskTrial, content []byte) bool
+	// provoke, if set, brings about a file that a store seldom has. resume follows the harm.
+	provoke func(ctx context.Context, t *diskTrial) (resume func() error, _ error)
+	// changesAtStart says that a copy is old only after a restart.
+	changesAtStart bool
+}
+
+const raftLogKind = "raft-log"
+
+// fileKinds lists every kind of file of a store. A file of no kind fails the run.
+func fileKinds() []fileKind {
+	damage := []harm{
+		{name: "flip", do: onFile(flipBit)},
+		{name: "truncate", do: onFile(truncateFile)},
+		{name: "delete", do: onFile(deleteFile)},
+		{name: "read-error", do: onFile(spoilSector), needsFUSE: true},
+	}
+	old := harm{name: "old-copy", prepare: copyFile, do: onFile(putFileBack)}
+	unwritable := harm{name: "write-error", do: onFile(failWrites), when: whileRunning, needsFUSE: true, lasts: true}
+	and := func(more ...harm) []harm { return slices.Concat(damage, more) }
+	return []fileKind{
+		{name: "table", pattern: `db/\d+\.sst`, harms: damage, fits: holdsColdData},
+		{name: "local-table", pattern: `db/\d+\.sst`, harms: damage, fits: ofFamily("default")},
+		{name: "engine-table", pattern: `db/\d+\.sst`, harms: damage, fits: ofFamily("engine")},
+		{name: "wal", pattern: `db/\d+\.log`, harms: and(old, unwritable)},
+		{name: "manifest", pattern: `db/MANIFEST-\d+`, harms: and(old), changesAtStart: true},
+		{name: "current", pattern: `db/CURRENT`, harms: and(old), changesAtStart: true},
+		{name: "sync-mark", pattern: `db\.synced`, harms: and(old, unwritable)},
+		{name: raftLogKind, pattern: `raft/[\d-]+\.segment`, harms: and(old, unwritable)},
+		{name: "spill", pattern: `spill/.*\.spill`, harms: damage, when: whileRunning, provoke: provokeSpill},
+		{name: "staged", pattern: `db/staged/\d+/\d+\.sst`, harms: damage, when: whileRunning, provoke: provokeSnapshot},
+		// Only a start can read the others.
+		{name: "options", pattern: `db/OPTIONS-\d+`, harms: damage, when: whileStopped},
+		{name: "identity", pattern: `db/IDENTITY`, harms: damage, when: whileStopped},
+		{name: "info-log", pattern: `db/LOG(\.old\.\d+)?`, harms: damage[1:3], when: whileStopped},
+		{name: "lock", pattern: `db/LOCK`, harms: damage[2:3]}, // it is empty
+		{name: "store-id", pattern: `STORE`, harms: damage, when: whileStopped},
+		{name: "pd-records", pattern: `pd-records`, harms: and(old), when: whileStopped, changesAtStart: true},
+		{name: "checksum", pattern: `db/CHECKSUM`, harms: and(old), when: whileStopped, changesAtStart: true},
+		{name: "ballast", pattern: `db/BALLAST`, harms: garbageIn("db/BALLAST")},
+		{name: "set-aside", pattern: `set-aside.*`, harms: garbageIn("set-aside/db/CURRENT")},
+		{name: "damage-list", pattern: `db/DAMAGED`, harms: garbageIn("db/DAMAGED")},
+		{name: "quarantine", pattern: `quarantine/.*`, harms: garbageIn("quarantine/incomplete/CAUSE")},
+		{name: "temporary", pattern: `.*\.(db)?tmp`, harms: garbageIn("db/000001.dbtmp")},
+	}
+}
+
+func (k fileKind) matches(name string) bool {
+	return regexp.MustCompile("^(" + k.pattern + ")$").MatchString(name)
+}
+
+func holdsColdData(t *diskTrial, table []byte) bool {
+	return slices.ContainsFunc(t.load.cold, func(key string) bool {
+		return owns(t.shard, key) && bytes.Contains(table, valueOf(key)[:32])
+	})
+}
+
+// ofFamily looks for the property rocksdb.column.family.name, whose prefix is shared with the one before it.
+func ofFamily(family string) func(*diskTrial, []byte) bool {
+	return func(_ *diskTrial, table []byte) bool { return bytes.Contains(table, []byte("name"+family)) }
+}
+
+// files returns the paths of a store's files, in lexical order.
+func (p *process) files() (paths []string, err error) {
+	for _, dir := range []string{p.dataDir, p.logDir} {
+		err = errors.Join(err, filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
+			if err == nil && !entry.IsDir() {
+				paths = append(paths, path)
+			}
+			return unlessGone(err)
+		}))
+	}
+	return paths, err
+}
+
+// unlessGone ignores that a running store has removed a file.
+func unlessGone(err error) error {
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return err
+}
+
+func (p *process) shortName(path string) string {
+	if name, ok := strings.CutPrefix(path, p.logDir); ok {
+		return "raft" + name
+	}
+	return strings.TrimPrefix(path, p.dataDir+"/")
+}
+
+func (p *process) checkFileKinds() error {
+	paths, err := p.files()
+	for _, path := range paths {
+		name := p.shortName(path)
+		if !slices.ContainsFunc(fileKinds(), func(k fileKind) bool { return k.matches(name) }) {
+			return fmt.Errorf("%s has the file %s, which no fault covers: add its kind to fileKinds", p.name, name)
+		}
+	}
+	return err
+}
+
+// chooseFile returns the largest file of the case's kind.
+func (t *diskTrial) chooseFile() (chosen string, content []byte, _ error) {
+	paths, err := t.victim.files()
+	if err != nil {
+		return "", nil, err
+	}
+	for _, path := range paths {
+		if !t.file.matches(t.victim.shortName(path)) {
+			continue
+		}
+		data, err := os.ReadFile(path)
+		if err == nil && len(data) >= len(content) && (t.file.fits == nil || t.file.fits(t, data)) {
+			chosen, content = path, data
+		}
+	}
+	if chosen == "" {
+		return "", nil, fmt.Errorf("%s has no file of the kind %s", t.victim.name, t.file.name)
+	}
+	return chosen, content, nil
+}
+
+// provokeSpill keeps another store away until the entries that it lacks have left memory.
+func provokeSpill(ctx context.Context, t *diskTrial) (func() error, error) {
+	away := t.bystander()
+	away.shutDown(ctx)
+	key := keyIn(t.shard, "filler/")
+	return away.start, await(ctx, mendTakes, func(ctx context.Context) error {
+		if err := t.cluster.put(ctx, key, bytes.Repeat([]byte("x"), 512<<10)); err != nil {
+			return err
+		}
+		_, content, err := t.chooseFile()
+		if err == nil && len(content) == 0 {
+			return errors.New("the spill is empty")
+		}
+		return err
+	})
+}
+
+// provokeSnapshot has the victim's replica rebuilt, and holds the snapshot when it is opened for the
+// import. During a hung sync the kernel would lock the file against the harm.
+func provokeSnapshot(ctx context.Context, t *diskTrial) (func() error, error) {
+	d := t.victim.disk
+	if err := d.SetTrouble(disk.Trouble{Calls: disk.Opens, Once: true, Files: t.victim.onDisk(t.victim.dataDir) + "/db/staged/*/*", Hang: true}); err != nil {
+		return nil, err
+	}
+	remove := &pdpb.ChangeShardRequest{Shard: t.shard.Shard, Action: pdpb.ShardAction_SHARD_ACTION_REMOVE_REPLICA, From: t.victim.storeID}
+	err := await(ctx, mendTakes, func(ctx context.Context) error {
+		_, err := t.pd.Placement().ChangeShard(ctx, remove)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return func() error { return d.SetTrouble(disk.Trouble{}) }, await(ctx, healTakes, func(context.Context) error {
+		if hits, err := d.Hits(); err != nil || hits > 0 {
+			return err
+		}
+		return errors.New("no snapshot has arrived")
+	})
+}
+
+// onDisk returns a path relative to the mount point.
+func (p *process) onDisk(path string) string { return strings.TrimPrefix(path, p.home+"/") }

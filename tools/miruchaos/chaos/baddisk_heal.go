@@ -1,0 +1,170 @@
+package chaos
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/adminview"
+	"github.com/miruvor/miruvor/proto/metapb"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/internal/proc"
+)
+
+const (
+	// healTakes includes the minute in which a store that has restarted often gets no replicas.
+	healTakes = 2 * time.Minute
+	// crashLoop is the number of restarts on a working disk after which no more are awaited.
+	crashLoop = 10
+)
+
+// manualRepairs has the kinds of fault that may need a person, and why. Health must ask for one.
+var manualRepairs = map[string]string{}
+
+var errNeedsPerson error = Found{"the cluster asks for a person"}
+
+// heal lets the cluster meet the damage, and waits for three good replicas of each shard.
+func (t *diskTrial) heal(ctx context.Context, withStop bool) error {
+	began := time.Now()
+	if err := t.awaitRepair(ctx, t.victimServes); err != nil {
+		return err
+	}
+	readers := []func(context.Context) error{t.load.readAll, t.load.createCold, t.verify}
+	for _, i := range t.random.Perm(len(readers)) {
+		_ = readers[i](ctx) // it may fail while the damage is there; wrong data is recorded
+	}
+	if withStop {
+		if err := t.cluster.stopIfAllowed(ctx, &t.said, t.bystander(), askDuringRepair); err != nil {
+			return err
+		}
+	}
+	keys := t.load.keys()
+	err := t.awaitRepair(ctx, func(ctx context.Context) error {
+		if err := t.checkReplicas(ctx, keys); err != nil {
+			return err
+		}
+		return t.verify(ctx)
+	})
+	if err == nil {
+		t.healing = max(t.healing, time.Since(began))
+	}
+	return err
+}
+
+// awaitRepair waits for a condition. If it does not come, the error says whether health asks for a person.
+func (t *diskTrial) awaitRepair(ctx context.Context, holds func(context.Context) error) error {
+	before := t.supervisor.restarts.Load()
+	err := await(ctx, healTakes, func(ctx context.Context) error {
+		if t.supervisor.restarts.Load()-before >= crashLoop {
+			return fatal{fmt.Errorf("the store exits at every start: %s", proc.Tail(t.victim.spec.Log, 1))}
+		}
+		if err := t.cluster.running(); err != nil {
+			return err
+		}
+		err := holds(ctx)
+		if err != nil {
+			time.Sleep(probeEvery) // the conditions are too expensive for the pace of await
+		}
+		return err
+	})
+	if err == nil || ctx.Err() != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, mendTakes)
+	defer cancel()
+	status, failure := t.pd.ClusterStatus(ctx)
+	if failure == nil && t.cluster.running() == nil && adminview.HealthOf(status).Health == adminview.ActionRequired {
+		return fmt.Errorf("%w: %w", errNeedsPerson, err)
+	}
+	return Found{"the cluster neither heals nor asks for a person: " + err.Error()}
+}
+
+// victimServes succeeds when the victim answers for its replica, without a read of cold data.
+func (t *diskTrial) victimServes(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	routes, err := t.cluster.routes(ctx)
+	if err != nil {
+		return err
+	}
+	_, err = scanKeys(ctx, t.victim.addr, routes[0], "absent/")
+	return err
+}
+
+// verify stands in for the background pass, which takes a day.
+func (t *diskTrial) verify(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, mendTakes)
+	defer cancel()
+	_, err := t.cluster.miructl(ctx, t.cluster.router, "cluster", "verify")
+	return err
+}
+
+// checkReplicas requires a healthy cluster in which every process has a voter of each shard, with all keys.
+func (t *diskTrial) checkReplicas(ctx context.Context, keys []string) error {
+	status, err := t.pd.ClusterStatus(ctx)
+	if err != nil {
+		return err
+	}
+	for _, f := range status.Details {
+		if f.Kind == pdpb.FindingReplicaDiffers || f.Kind == pdpb.FindingReplicasDisagree {
+			t.load.noteWrong("%s", f.What)
+			return fatal{errors.New("the replicas differ")}
+		}
+	}
+	if !isHealthy(status) {
+		return fmt.Errorf("health says %s: %q", adminview.HealthOf(status).Title(), status.Findings)
+	}
+	routes, err := t.cluster.routes(ctx)
+	if err != nil {
+		return err
+	}
+	for _, route := range routes {
+		if !hasOnlyVoters(route) {
+			return fmt.Errorf("shard %d has the members %v", route.Shard, route.Peers)
+		}
+		for _, store := range t.cluster.stores {
+			if err := t.load.checkReplica(ctx, store.addr, route, keys); err != nil {
+				return fmt.Errorf("shard %d on %s: %w", route.Shard, store.name, err)
+			}
+		}
+		t.newStoreID = !slices.ContainsFunc(route.Peers, func(p *metapb.Peer) bool { return p.Store == t.victim.storeID })
+	}
+	return nil
+}
+
+func hasOnlyVoters(route *pdpb.Route) bool {
+	return len(route.Peers) == replicas && !slices.ContainsFunc(route.Peers, func(p *metapb.Peer) bool { return p.Role != metapb.PeerRole_PEER_ROLE_VOTER })
+}
+
+var (
+	complaint = regexp.MustCompile(`level=(?:WARN|ERROR) msg=("[^"]*"|\S+)`)
+	// usualComplaint matches the warnings that a store with a good disk logs too.
+	usualComplaint = regexp.MustCompile(`TLS|reachable`)
+)
+
+// noteEffect records the first sign that the store met the fault, from an offset in its log on.
+func (t *diskTrial) noteEffect(logOffset int64) {
+	text, _ := os.ReadFile(t.victim.spec.Log) // without it, the fault counts as one without effect
+	for _, match := range complaint.FindAllSubmatch(text[min(int(logOffset), len(text)):], -1) {
+		if !usualComplaint.Match(match[1]) {
+			t.effect = "it logged " + string(match[1])
+			return
+		}
+	}
+	switch {
+	case t.supervisor.restarts.Load() > 0:
+		t.effect = "it exited"
+	case t.newStoreID:
+		t.effect = "it lost its replicas"
+	case t.file.provoke != nil && t.cluster.logged("a snapshot was not installed"):
+		t.effect = "a snapshot failed"
+	case t.harm.needsFUSE && t.file.provoke == nil:
+		if hits, err := t.victim.disk.Hits(); err == nil && hits > 0 {
+			t.effect = "its I/O met the fault"
+		}
+	}
+}

@@ -1,0 +1,194 @@
+package chaos
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/adminview"
+	pdclient "github.com/miruvor/miruvor/pd/client"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/tools/miruchaos/verdict"
+)
+
+const (
+	probePrefix  = "probe/"
+	probeEvery   = 300 * time.Millisecond
+	probeTimeout = 4 * time.Second
+)
+
+// probes are requests to all shards. No workload checks their keys.
+var probes = map[string]func(context.Context, *client.Client, [][]byte) error{
+	"reads": func(ctx context.Context, kv *client.Client, keys [][]byte) (err error) {
+		for _, answer := range kv.BatchGet(ctx, keys) {
+			err = cmp.Or(err, answer.Err)
+		}
+		return err
+	},
+	"writes": func(ctx context.Context, kv *client.Client, keys [][]byte) error {
+		outcomes, err := kv.BatchWrite(ctx, puts(keys)...)
+		for _, outcome := range outcomes {
+			err = cmp.Or(err, outcome.Err)
+		}
+		return err
+	},
+	"transactions": func(ctx context.Context, kv *client.Client, keys [][]byte) error {
+		_, err := kv.Txn(ctx, client.Txn{Then: puts(keys)})
+		return err
+	},
+}
+
+func puts(keys [][]byte) (ops []client.Op) {
+	for _, key := range keys {
+		ops = append(ops, client.PutOp(key, nil))
+	}
+	return ops
+}
+
+// promise checks what "healthy" promises, beside every workload and fault. It repeats the probes,
+// polls cluster health, and lets verdict.Outage compare the two.
+type promise struct {
+	kv      *client.Client
+	pd      *pdclient.Client
+	cancel  context.CancelFunc
+	running sync.WaitGroup
+
+	mu      sync.Mutex
+	routes  []*pdpb.Route
+	outages map[string]*verdict.Outage // by probe
+	broken  error
+}
+
+func startPromise(ctx context.Context, c *cluster) (_ *promise, err error) {
+	p := &promise{kv: c.kv, outages: map[string]*verdict.Outage{}}
+	if p.routes, err = c.routes(ctx); err != nil {
+		return nil, err
+	}
+	if p.pd, err = c.placement(); err != nil {
+		return nil, err
+	}
+	for name := range probes {
+		p.outages[name] = &verdict.Outage{Limit: c.config.HealthWithin}
+	}
+	ctx, p.cancel = context.WithCancel(ctx)
+	for name := range probes {
+		p.running.Go(func() { repeat(ctx, probeEvery, func() { p.probe(ctx, name) }) })
+	}
+	p.running.Go(func() { repeat(ctx, probeEvery, func() { p.pollHealth(ctx, c) }) })
+	return p, nil
+}
+
+// repeat calls do, with a pause after each call, until ctx ends.
+func repeat(ctx context.Context, pause time.Duration, do func()) {
+	for ctx.Err() == nil {
+		do()
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+		}
+	}
+}
+
+func (p *promise) stop() {
+	p.cancel()
+	p.running.Wait()
+	_ = p.pd.Close()
+}
+
+func (p *promise) probe(ctx context.Context, name string) {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	var keys [][]byte
+	for _, route := range p.knownRoutes() {
+		keys = append(keys, []byte(keyIn(route, probePrefix+name+"/")))
+	}
+	began := time.Now()
+	result := probes[name](ctx, p.kv, keys)
+
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if err := p.outages[name].Attempt(began, time.Now(), result); err != nil && p.broken == nil {
+		p.broken = Found{fmt.Sprintf("%s: %v", name, err)}
+	}
+}
+
+// keyIn returns a key of a shard.
+func keyIn(route *pdpb.Route, prefix string) string {
+	for n := 0; ; n++ {
+		if key := fmt.Sprint(prefix, n); owns(route, key) {
+			return key
+		}
+	}
+}
+
+func (p *promise) knownRoutes() []*pdpb.Route {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.routes
+}
+
+func (p *promise) pollHealth(ctx context.Context, c *cluster) {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	asked := time.Now()
+	status, err := p.pd.ClusterStatus(ctx)
+	if err != nil || !isHealthy(status) {
+		return
+	}
+	routes := p.knownRoutes()
+	if int(status.ShardsTotal) != len(routes) {
+		if afterSplits, err := c.routes(ctx); err == nil {
+			routes = afterSplits
+		}
+	}
+
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.routes = routes
+	for _, o := range p.outages {
+		o.Healthy(asked, time.Now())
+	}
+}
+
+func isHealthy(s *pdpb.ClusterStatusResponse) bool {
+	return adminview.HealthOf(s).Health == adminview.Healthy
+}
+
+// violation returns Found once health has broken the promise.
+func (p *promise) violation() error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.broken
+}
+
+// servedSince returns a condition for cluster.expect: every probe has succeeded after a moment.
+// It is fatal if one has failed for Config.HealthWithin.
+func (p *promise) servedSince(moment time.Time) func(context.Context) error {
+	return func(context.Context) (waiting error) {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		for name, o := range p.outages {
+			served, err := o.ServedSince(moment)
+			if err != nil {
+				return fatal{fmt.Errorf("%s: %w", name, err)}
+			}
+			if !served {
+				waiting = errors.New(name + " do not succeed")
+			}
+		}
+		return waiting
+	}
+}
+
+func (p *promise) longestOutage() (longest time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, o := range p.outages {
+		longest = max(longest, o.Longest)
+	}
+	return longest
+}

@@ -1,0 +1,76 @@
+package chaos
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+)
+
+// restartEvery is how often the supervisor looks for an exit.
+const restartEvery = time.Second
+
+// supervisor restarts a store that exits, as systemd or Kubernetes does. It owns process.child until stop.
+type supervisor struct {
+	store    *process
+	restarts atomic.Int64
+	cancel   context.CancelFunc
+	running  sync.WaitGroup
+
+	mu  sync.Mutex
+	err error // of a restart
+}
+
+func supervise(ctx context.Context, store *process) *supervisor {
+	s := &supervisor{store: store}
+	store.supervised = true
+	ctx, s.cancel = context.WithCancel(ctx)
+	s.running.Go(func() { repeat(ctx, restartEvery, s.restartIfEnded) })
+	return s
+}
+
+func (s *supervisor) restartIfEnded() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.store.ended() != "" {
+		s.restarts.Add(1)
+		s.err = s.store.start()
+	}
+}
+
+func (s *supervisor) stop() error {
+	s.cancel()
+	s.running.Wait()
+	s.store.supervised = false
+	return s.err
+}
+
+func (s *supervisor) signal(signal syscall.Signal) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.store.signal(signal)
+}
+
+// whileDown ends the store by a signal, calls do, and starts the store. That is not counted as a restart.
+func (s *supervisor) whileDown(signal syscall.Signal, do func() error) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.err != nil {
+		return s.err
+	}
+	if s.store.child.Signal(signal) != nil { // it has just exited by itself
+		s.restarts.Add(1)
+	}
+	select {
+	case <-s.store.child.Done():
+	case <-time.After(mendTakes):
+		return Found{s.store.name + " does not stop"}
+	}
+	return errors.Join(do(), s.store.start())
+}
+
+func (s *supervisor) crash() error {
+	return s.whileDown(syscall.SIGKILL, func() error { return nil })
+}

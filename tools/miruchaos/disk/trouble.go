@@ -1,0 +1,84 @@
+package disk
+
+import (
+	"fmt"
+	"path"
+	"strings"
+	"syscall"
+	"time"
+)
+
+// Calls is a set of kinds of I/O.
+type Calls int
+
+// The kinds of I/O. Reads that the kernel serves from its cache do not reach the disk.
+const (
+	Reads Calls = 1 << iota
+	Writes
+	Syncs
+	Opens // of existing files
+)
+
+// Trouble makes some calls hang, take longer or fail. The zero value is a good disk.
+type Trouble struct {
+	Calls Calls
+	// Files is a pattern for path.Match, relative to the mount point. Empty means all files.
+	Files string
+	// Once spares all calls after the disk's first hit.
+	Once bool
+
+	Hang  bool // until the next trouble is set, or the power goes off
+	Delay time.Duration
+	Fail  bool // with EIO
+}
+
+func (t Trouble) covers(call Calls, n *node) bool {
+	if t.Calls&call == 0 {
+		return false
+	}
+	matches, _ := path.Match(t.Files, n.Path(n.Root())) // a malformed pattern matches nothing
+	return matches || t.Files == ""
+}
+
+// suffer applies the trouble to one call. It releases the lock while the call waits.
+func (v *volume) suffer(call Calls, n *node) syscall.Errno {
+	t := v.trouble
+	if !t.covers(call, n) || t.Once && v.hits > 0 {
+		return 0
+	}
+	v.hits++
+	for t.Hang && v.trouble == t && !v.off {
+		v.wake.Wait()
+	}
+	if t.Delay > 0 {
+		v.mu.Unlock()
+		time.Sleep(t.Delay) // the fault itself
+		v.mu.Lock()
+	}
+	if t.Fail {
+		return syscall.EIO
+	}
+	return 0
+}
+
+// spoil makes one page of a file unreadable.
+func (v *volume) spoil(file string, offset int64) error {
+	n := v.root
+	for name := range strings.SplitSeq(file, "/") {
+		if n = n.entries[name]; n == nil {
+			return fmt.Errorf("there is no file %s", file)
+		}
+	}
+	n.badPages = append(n.badPages, offset/pageBytes)
+	return nil
+}
+
+func (v *volume) read(n *inode, into []byte, offset int64) ([]byte, syscall.Errno) {
+	for _, i := range n.badPages {
+		if offset < (i+1)*pageBytes && i*pageBytes < offset+int64(len(into)) {
+			v.hits++
+			return nil, syscall.EIO
+		}
+	}
+	return n.read(into, offset), 0
+}

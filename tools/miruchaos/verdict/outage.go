@@ -1,0 +1,65 @@
+package verdict
+
+import (
+	"fmt"
+	"time"
+)
+
+// reconnectTakes is the longest pause between two attempts to connect. A cluster can be healthy
+// for that long before a client notices.
+const reconnectTakes = 3 * time.Second
+
+// Outage follows one request that is repeated without overlap, and the verdicts of cluster health
+// beside it. Health must not say "healthy" once the request has failed for Limit.
+//
+// A verdict is wrong only if an attempt that began after it fails too. So neither the end of an
+// outage nor a pause of the whole machine raises an alarm.
+type Outage struct {
+	Limit time.Duration
+	// Longest is the longest time from the start of an attempt to the next success.
+	Longest time.Duration
+
+	since       time.Time // when the first of the failed attempts began; zero after a success
+	healthyAt   time.Time // the first verdict beyond the limit
+	lastSuccess time.Time // when that attempt began
+	lastFailure time.Time // likewise
+	cause       error
+}
+
+// Healthy records that health said so, in answer to a question that was asked at a time.
+func (o *Outage) Healthy(asked, answered time.Time) {
+	if !o.since.IsZero() && asked.Sub(o.since) >= o.Limit && o.healthyAt.IsZero() {
+		o.healthyAt = answered
+	}
+}
+
+// Attempt records a result, and returns an error if it proves a verdict wrong.
+func (o *Outage) Attempt(began, ended time.Time, result error) error {
+	if o.since.IsZero() {
+		o.since = began
+	}
+	o.Longest = max(o.Longest, ended.Sub(o.since))
+	if result == nil {
+		o.since, o.healthyAt = time.Time{}, time.Time{}
+		o.lastSuccess = began
+		return nil
+	}
+	o.lastFailure, o.cause = began, result
+	if o.healthyAt.IsZero() || began.Before(o.healthyAt) || ended.Sub(o.healthyAt) < reconnectTakes {
+		return nil
+	}
+	return fmt.Errorf("health said \"healthy\" after they had failed for %v, and they went on failing: %w",
+		o.healthyAt.Sub(o.since).Round(time.Second), result)
+}
+
+// ServedSince reports whether an attempt that began after a moment has succeeded. It returns an
+// error if none has, and one that began at least Limit later has failed.
+func (o *Outage) ServedSince(moment time.Time) (bool, error) {
+	if o.lastSuccess.After(moment) {
+		return true, nil
+	}
+	if o.lastFailure.Sub(moment) >= o.Limit {
+		return false, fmt.Errorf("they failed for over %v: %w", o.Limit, o.cause)
+	}
+	return false, nil
+}
