@@ -91,7 +91,8 @@ func onlyVoterIsMissing(w *World) bool {
 
 func (w *World) instruct(n *node, o *pdpb.Order) {
 	o.Shard = w.pd.records[targetShard-1].Shard
-	w.pd.newest().arrive(n, o, nil)
+	d := w.pd.newest()
+	d.arrive(n, o, w.pd.loss.copyFor(d))
 }
 
 // recoversFrom restarts stores without their logs, and reports whether targetShard gets a new generation.
