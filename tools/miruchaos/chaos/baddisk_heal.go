@@ -23,7 +23,10 @@ const (
 )
 
 // manualRepairs has the kinds of fault that may need a person, and why. Health must ask for one.
-var manualRepairs = map[string]string{}
+var manualRepairs = map[string]string{
+	"delete:all": "an empty directory may be a volume that is not mounted, so the old store stays until miructl store remove, " +
+		"and its replicas are rebuilt only after store.down-after",
+}
 
 var errNeedsPerson error = Found{"the cluster asks for a person"}
 
