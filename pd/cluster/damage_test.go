@@ -34,7 +34,7 @@ func TestHealthAsksForAnAdministratorOnlyIfARebuildCannotFinish(t *testing.T) {
 				}
 			}
 			issues := findRebuilds(w.View, w.now)
-			if len(issues) != int(c.damagedStores) {
+			if len(issues) != c.damagedStores {
 				t.Fatalf("got %v, want an issue for each of %d stores", issues, c.damagedStores)
 			}
 			got := issues[0]
