@@ -22,13 +22,13 @@ const (
 	crashLoop = 10
 )
 
-// manualRepairs has the kinds of fault that may need a person, and why. Health must ask for one.
+// manualRepairs has the kinds of fault that may need an administrator, and why. Health must ask for one.
 var manualRepairs = map[string]string{
 	"delete:all": "an empty directory may be a volume that is not mounted, so the old store stays until miructl store remove, " +
 		"and its replicas are rebuilt only after store.down-after",
 }
 
-var errNeedsPerson error = Found{"the cluster asks for a person"}
+var errNeedsPerson error = Found{"the cluster asks for an administrator"}
 
 // heal lets the cluster meet the damage, and waits for three good replicas of each shard.
 func (t *diskTrial) heal(ctx context.Context, withStop bool) error {
@@ -58,7 +58,7 @@ func (t *diskTrial) heal(ctx context.Context, withStop bool) error {
 	return err
 }
 
-// awaitRepair waits for a condition. If it does not come, the error says whether health asks for a person.
+// awaitRepair waits for a condition. If it does not come, the error says whether health asks for an administrator.
 func (t *diskTrial) awaitRepair(ctx context.Context, holds func(context.Context) error) error {
 	before := t.supervisor.restarts.Load()
 	err := await(ctx, healTakes, func(ctx context.Context) error {
@@ -83,7 +83,7 @@ func (t *diskTrial) awaitRepair(ctx context.Context, holds func(context.Context)
 	if failure == nil && t.cluster.running() == nil && adminview.HealthOf(status).Health == adminview.ActionRequired {
 		return fmt.Errorf("%w: %w", errNeedsPerson, err)
 	}
-	return Found{"the cluster neither heals nor asks for a person: " + err.Error()}
+	return Found{"the cluster neither heals nor asks for an administrator: " + err.Error()}
 }
 
 // victimServes succeeds when the victim answers for its replica, without a read of cold data.

@@ -35,7 +35,7 @@ func (r *diskResult) String() string {
 	case r.err != nil:
 		end = "FAILED: " + r.err.Error()
 	case r.needsPerson:
-		end = "needs a person"
+		end = "needs an administrator"
 	case r.newStoreID:
 		end += " as a new store"
 	}
@@ -54,7 +54,7 @@ func reportBadDisks(out io.Writer, results []diskResult) error {
 	}
 	kinds := slices.Sorted(maps.Keys(byKind))
 	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(table, "\nKIND\tFAULTS\tWITH EFFECT\tHEALED\tAS NEW STORE\tNEED A PERSON\tFAILED\tMEDIAN HEAL\tMAX HEAL\tMAX RESTARTS\tMAX WAIT")
+	fmt.Fprintln(table, "\nKIND\tFAULTS\tWITH EFFECT\tHEALED\tAS NEW STORE\tACTION REQUIRED\tFAILED\tMEDIAN HEAL\tMAX HEAL\tMAX RESTARTS\tMAX WAIT")
 	for _, kind := range kinds {
 		printDiskRow(table, kind, byKind[kind])
 	}
@@ -65,7 +65,7 @@ func reportBadDisks(out io.Writer, results []diskResult) error {
 	fmt.Fprintf(out, "\n%s acknowledged; ok-to-stop allowed %s and refused %d\n", plural.Of(writes, "key"), plural.Of(allowed, "stop"), refused)
 	for _, kind := range kinds {
 		if slices.ContainsFunc(byKind[kind], func(r diskResult) bool { return r.needsPerson }) {
-			fmt.Fprintf(out, "%s needs a person: %s\n", kind, cmp.Or(manualRepairs[kind], "this is not intended"))
+			fmt.Fprintf(out, "%s needs an administrator: %s\n", kind, cmp.Or(manualRepairs[kind], "this is not intended"))
 		}
 	}
 	return nil
