@@ -98,6 +98,7 @@ func (n *node) stopNow(reboot bool) {
 type raftState struct {
 	term, commit uint64
 	left         bool
+	suspended    bool
 }
 
 func (n *node) raftState() map[ident.PeerID]raftState {
@@ -107,7 +108,7 @@ func (n *node) raftState() map[ident.PeerID]raftState {
 			r.State == pdpb.ReplicaState_REPLICA_STATE_BUILDING {
 			continue // it has never acted
 		}
-		all[ident.PeerID(r.Peer)] = raftState{r.Term, r.Commit, r.State == pdpb.ReplicaState_REPLICA_STATE_REMOVED}
+		all[ident.PeerID(r.Peer)] = raftState{r.Term, r.Commit, r.State == pdpb.ReplicaState_REPLICA_STATE_REMOVED, r.Suspended != ""}
 	}
 	return all
 }
@@ -122,7 +123,9 @@ func (n *node) checkRestart() {
 		if !ok || now.left && n.lost {
 			continue
 		}
-		if now.term < was.term || now.commit < was.commit && !now.left {
+		// A commit index alone is not written (R29). A stop applies up to it, unless the copy is damaged.
+		mayForgetCommit := now.left || was.suspended || len(n.badBlocks) > 0
+		if now.term < was.term || now.commit < was.commit && !mayForgetCommit {
 			n.world.fail("store %v stopped with %v at %+v and starts at %+v", n.id, peer, was, now)
 		}
 	}
