@@ -7,6 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/guard"
@@ -18,6 +19,9 @@ import (
 func (r *Router) openKeyCounts(*prometheus.Registry) error {
 	r.keyCounts = keycount.New(keycount.Config{
 		Guard: r.guard, Routes: r.cache, Log: r.config.Log,
+		Counters: func(ctx context.Context, namespaces ...keyspace.Namespace) []guard.Counters {
+			return r.scanner.ReadCounters(ctx, namespaces...)
+		},
 		Scan: func(ctx context.Context, s guard.Span, hashes partition.Range, sized bool, visit func(*kvpb.Record) bool) error {
 			return r.scanner.Measure(ctx, s, hashes, sized, visit)
 		},

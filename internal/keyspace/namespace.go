@@ -105,7 +105,7 @@ func (n Namespace) Split(full []byte) (db int, key []byte, ok bool) {
 	case !ok:
 		return 0, nil, false
 	case !n.IsRoot():
-		return cutNumber(rest, numberEnd)
+		return CutDatabase(rest)
 	case !hasPrefix(full, databaseStart):
 		return 0, full, true
 	}
@@ -115,6 +115,10 @@ func (n Namespace) Split(full []byte) (db int, key []byte, ok bool) {
 	}
 	return db, key, ok
 }
+
+// CutDatabase splits what follows the prefix of a namespace into the database and the key that a Redis
+// client sees. It fails for a key of no database.
+func CutDatabase(rest []byte) (db int, key []byte, ok bool) { return cutNumber(rest, numberEnd) }
 
 func (n Namespace) marks() (start, end string) {
 	if n.Spread {

@@ -21,6 +21,11 @@ func ReservedRanges() []Range {
 	return ranges
 }
 
+// NamespaceRanges returns the keys with the prefixes that are reserved for namespaces, in key order.
+func NamespaceRanges() []Range {
+	return []Range{withPrefix([]byte(spreadStart)), withPrefix([]byte(oneShardStart))}
+}
+
 // Reserved reports whether a full key lies in one of ReservedRanges. It does not allocate.
 func Reserved(full []byte) bool {
 	if len(full) < len(databaseStart) || full[1] != '_' {

@@ -44,6 +44,8 @@ const (
 	Verify Level = 9
 	// Durability adds the records with which wal.sync and raft.log change in a running cluster.
 	Durability Level = 9
+	// Counters adds the counters of the keys and bytes of namespaces.
+	Counters Level = 9
 
 	// Newest is the highest level that this build reads and writes.
 	Newest = Verify

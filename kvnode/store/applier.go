@@ -214,7 +214,10 @@ func (a *applier) commitRuns(runs []job, states []fsm.State) bool {
 			runs[i].replica.publishEnd(runs[i].replica.machine.Configuration().End)
 		}
 		machine := runs[i].replica.machine
-		events[i] = &applied{replica: runs[i].replica, run: runs[i].run, state: states[i], history: machine.TakeHistory(), garbage: machine.TakeGarbage()}
+		events[i] = &applied{
+			replica: runs[i].replica, run: runs[i].run, state: states[i],
+			history: machine.TakeHistory(), garbage: machine.TakeGarbage(), counted: machine.IsCounted(),
+		}
 	}
 	a.queued.Add(-counted)
 	a.cacheBytes.Store(int64(a.cache.Bytes()))

@@ -109,6 +109,9 @@ type Config struct {
 	// entries are sent. CopyStepBytes is how much splits read at a time: the default rate of snapshots, and 1 MiB.
 	CopyBytesPerSecond int64
 	CopyStepBytes      int
+	// CountStepBytes is how much a worker's shards count of their older data in each tick (R55): 2 MiB, or
+	// 1,024 small records.
+	CountStepBytes int
 	// CopyHold is how long a parent may apply nothing before its children give up their copies and
 	// ask for snapshots (S17): 10 s.
 	CopyHold time.Duration
@@ -178,6 +181,7 @@ func (c Config) withDefaults() Config {
 	c.Raft.RunBytes = cmp.Or(c.Raft.RunBytes, c.TurnBytes/2)
 	c.CopyBytesPerSecond = cmp.Or(c.CopyBytesPerSecond, snapshot.DefaultBytesPerSecond)
 	c.CopyStepBytes = cmp.Or(c.CopyStepBytes, 1<<20)
+	c.CountStepBytes = cmp.Or(c.CountStepBytes, 2<<20)
 	c.CopyHold = cmp.Or(c.CopyHold, 10*time.Second)
 	c.QuiesceAfter = cmp.Or(c.QuiesceAfter, quiesceAfter)
 	c.Raft.ElectionTicks = cmp.Or(c.Raft.ElectionTicks, shard.DefaultElectionTicks)

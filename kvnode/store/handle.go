@@ -48,6 +48,7 @@ type replicaHandle struct {
 	lastVerify   verifyProposal
 	reaping      bool // a removal of expired records is in progress
 	raising      bool // a RaiseLevel command is proposed
+	uncounted    bool // its counters need a further Count
 	// snapshotPauses has the stores to which the last snapshot has failed.
 	snapshotPauses map[ident.StoreID]backoff
 	// peersConf is the index of the configuration that worker.peerStores covers.

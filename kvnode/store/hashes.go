@@ -32,6 +32,9 @@ func (h *replicaHandle) checkRead(r *Request) *kvpb.ErrorDetail {
 	if r.readsCollection() {
 		return h.checkCollectionRead(r)
 	}
+	if counters := r.Call.GetCounters(); counters != nil {
+		return h.checkCounters(counters)
+	}
 	if wait := r.Call.GetWait(); wait != nil {
 		return cmp.Or(h.checkOp(nil, false), h.checkHash(wait.Key))
 	}

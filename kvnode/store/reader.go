@@ -86,6 +86,8 @@ func (p *readers) serve(batch []*Request, step *watchedStep) {
 			p.disk.measure(batch[0].serveTxnRead)
 		case batch[0].readsCollection():
 			p.disk.measure(batch[0].serveCollection)
+		case batch[0].Call.GetCounters() != nil:
+			p.disk.measure(batch[0].readCounters)
 		case batch[0].isPage():
 			p.disk.measure(batch[0].scanPage)
 		default:

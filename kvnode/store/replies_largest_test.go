@@ -84,6 +84,12 @@ var largestRequests = map[request.Kind][]form{
 		x.raiseToModes()
 		return func(i int) *kvpb.Request { return modeCall(kvpb.ModeKind_MODE_KIND_READ_WRITE, uint64(i+1)) }
 	}},
+	request.Counters: {func(x *replyRig) func(int) *kvpb.Request {
+		x.raiseToCounters()
+		return func(int) *kvpb.Request {
+			return countersCall(slices.Repeat([]string{shopPrefix}, command.MaxCountedNamespaces)...)
+		}
+	}},
 	request.CutStep: {func(x *replyRig) func(int) *kvpb.Request {
 		x.cut(7)
 		return func(int) *kvpb.Request { return cutCall(7, kvpb.CutStep_CUT_STEP_RENEW) }

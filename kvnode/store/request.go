@@ -124,7 +124,7 @@ func (r *Request) isPage() bool {
 		fetch := r.Call.GetFetch()
 		return len(fetch.GetKeys()) > maxReadBatch || len(fetch.GetOps()) > firstMultiGet
 	}
-	return request.KindOf(r.Call) == request.ScanPage
+	return request.KindOf(r.Call) == request.ScanPage || len(r.Call.GetCounters().GetNamespaces()) > maxReadBatch
 }
 
 // prepare turns the call into what the replica takes.

@@ -100,7 +100,7 @@ func (a *applier) recordCopy(x *split, j *copyJob, markIndex uint64) error {
 	record.ParentSpace, record.MarkIndex = uint32(x.parentSpace), markIndex
 	err := a.commit(true, func(b engine.Batch) error {
 		for i, s := range j.copy.Summaries {
-			s.Complete(b, j.spaces[i])
+			j.copy.Complete(b, i, j.spaces[i])
 			record.Copies = append(record.Copies, &localpb.SplitCopy{Space: uint32(j.spaces[i]), Records: s.Records, Expiries: s.Expiries, Sum: s.Sum})
 		}
 		putSplit(b, record)

@@ -139,7 +139,7 @@ func (t *rescue) record(a *applier, j *copyJob, child int, exported uint64) erro
 	next := &sealedReplica{row: proto.CloneOf(t.sealed.row), damage: t.sealed.damage}
 	next.row.Space = uint32(space)
 	err = a.commit(true, func(b engine.Batch) (err error) {
-		j.copy.Summaries[child].Complete(b, space)
+		j.copy.Complete(b, child, space)
 		next.state, next.conf, err = parent.Inherit(b, space, votersOf(t.child))
 		putReplica(b, next.row)
 		return err

@@ -67,6 +67,10 @@ func (r *Request) blockers() (found []fsm.Blocker) {
 		return locks.BlockingRead(call.FetchNodes.Key, now, nil)
 	case *kvpb.Request_ScanPage:
 		return locks.BlockingRange(call.ScanPage.Start, call.ScanPage.End, now, nil)
+	case *kvpb.Request_Counters:
+		for _, prefix := range call.Counters.Namespaces {
+			found = locks.BlockingRange(prefix, kvpb.PrefixEnd(prefix), now, found)
+		}
 	case *kvpb.Request_Fetch:
 		for _, key := range call.Fetch.Keys {
 			found = locks.BlockingRead(key, now, found)

@@ -56,6 +56,7 @@ type worker struct {
 	locks      workerLocks
 	splits     workerSplits
 	garbage    workerGarbage
+	counts     workerCounts
 	repairs    workerRepairs
 
 	// leaderships counts those that remain to be transferred.
@@ -90,6 +91,7 @@ func newWorker(s *Store, index int) *worker {
 	w.scans, w.termChecks = workerScans{f}, termChecks{feature: f}
 	w.txns, w.drains, w.locks = workerTxns{f}, workerDrains{f}, workerLocks{f}
 	w.splits, w.garbage = workerSplits{f}, workerGarbage{feature: f}
+	w.counts = workerCounts{feature: f}
 	w.eligibility = workerEligibility{feature: f}
 	return w
 }
@@ -162,6 +164,7 @@ func (w *worker) tick() {
 	w.cuts.tick()
 	w.waits.tick()
 	w.garbage.measure()
+	w.counts.advance()
 	w.txns.announceAbandoned()
 }
 
@@ -389,6 +392,7 @@ type applied struct {
 	state   fsm.State
 	history *fsm.History // nil if it has not changed
 	garbage bool         // the run may have left some
+	counted bool         // the counters are complete
 }
 
 func (e *applied) handle(w *worker) {
@@ -411,6 +415,7 @@ func (e *applied) handle(w *worker) {
 	if e.garbage {
 		e.replica.garbage.none = false
 	}
+	w.counts.noteApplied(e.replica, &e.state, e.counted)
 	if e.replica.cut != nil {
 		w.cuts.pinIfApplied(e.replica.cut)
 	}

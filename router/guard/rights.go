@@ -136,6 +136,7 @@ var rightsByKind = [request.NumKinds]func(check, *kvpb.Request) *kvpb.ErrorDetai
 		return k.key(access.Read, r.GetPinGet().GetGet().GetKey())
 	},
 	request.SetMode:    administersAllKeys,
+	request.Counters:   administersAllKeys,
 	request.FetchNodes: readsItsKey,
 	request.Wait:       readsItsKey,
 	request.DeletePage: func(k check, r *kvpb.Request) *kvpb.ErrorDetail {

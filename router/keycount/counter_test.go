@@ -3,7 +3,9 @@ package keycount
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -15,13 +17,20 @@ import (
 	"github.com/miruvor/miruvor/router/guard"
 	"github.com/miruvor/miruvor/router/routertest"
 	"github.com/miruvor/miruvor/router/routes"
+	"github.com/miruvor/miruvor/shard/keys"
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// start runs a Counter over four shards.
+// start runs a Counter over four shards without counters.
 func start(t *testing.T, policy *pdpb.AccessPolicy, scan Scan) *Counter {
+	return startWith(t, policy, scan, func(_ context.Context, namespaces ...keyspace.Namespace) []guard.Counters {
+		return slices.Repeat([]guard.Counters{{Err: guard.ErrNoCounters}}, len(namespaces))
+	})
+}
+
+func startWith(t *testing.T, policy *pdpb.AccessPolicy, scan Scan, counters guard.ReadCounters) *Counter {
 	log := slog.New(slog.DiscardHandler)
-	config := Config{Guard: guard.Open(), Routes: &routes.Cache{}, Scan: scan, Log: log}
+	config := Config{Guard: guard.Open(), Routes: &routes.Cache{}, Counters: counters, Scan: scan, Log: log}
 	config.Guard.Enforce(policy)
 	go config.Routes.Watch(t.Context(), routertest.Placement{Cluster: routertest.NewOffline(1, 4)}, func(*routes.Table) {}, log)
 	synctest.Wait()
@@ -62,6 +71,31 @@ func TestEachDatabaseIsCountedApart(t *testing.T) {
 		}
 		if shop := c.Last(9); shop.Databases[1].Bytes != 7 || shop.Total() != (Amount{Keys: 2, Bytes: 12}) {
 			t.Errorf("the routine count of shop: %+v", shop)
+		}
+	})
+}
+
+func TestNamespacesWithCountersAreReadTogetherAndNeverScanned(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		policy := reserved()
+		for id := range uint64(1000) {
+			policy.Namespaces = append(policy.Namespaces, &pdpb.Namespace{Name: fmt.Sprint("n", id), Id: id + 1})
+		}
+		var reads atomic.Uint64
+		c := startWith(t, policy, nil, func(_ context.Context, namespaces ...keyspace.Namespace) []guard.Counters {
+			var counters guard.Counters
+			counters.Add(3, keys.Amount{Keys: reads.Add(1), Bytes: 7, Expiring: 2, ExpirySum: 2 * uint64(time.Now().Add(time.Minute).UnixMilli())})
+			return slices.Repeat([]guard.Counters{counters}, len(namespaces))
+		})
+		if got := c.Last(1000).Databases[3]; got != (Amount{Keys: 1, Bytes: 7, Expiring: 2, AverageTTL: time.Minute}) {
+			t.Errorf("after the first read: %+v", got)
+		}
+		if got := c.Size(t.Context(), guard.NamespaceOf(policy.Namespaces[5])).Databases[3].Keys; got != 2 {
+			t.Errorf("a client got the result of read %d", got)
+		}
+		<-time.After(10 * time.Minute)
+		if n := reads.Load(); n < 40 || n > 80 {
+			t.Errorf("%d reads in ten minutes", n)
 		}
 	})
 }

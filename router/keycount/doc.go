@@ -1,8 +1,8 @@
-// Package keycount counts the keys and bytes of each database of each namespace.
+// Package keycount knows the keys and bytes of each database of each namespace.
 //
-// Stores know shards and no prefixes, so a count is a scan. A Counter keeps the last count of each
-// namespace, and spaces the scans so that they take a small share of the time. It counts namespaces
-// regularly, for the placement driver, and the root only when a client asks.
+// A Counter reads them from the counters of the shards: regularly for the placement driver, and whenever
+// a client asks. It scans only what has no counters: the root, and the namespaces of a cluster that is below
+// their feature level or still counting. It spaces those scans so that they take a small share of the time.
 //
 // It also looks for older keys under the prefixes of databases and namespaces, before the cluster
 // reserves them (reserved.go).

@@ -45,7 +45,7 @@ func (s *records) Get(key []byte) (r *keys.Record, expired bool, err error) {
 }
 
 // AllowsBlindWrites lets a job overwrite a key without reading or comparing it.
-func (*records) AllowsBlindWrites() bool { return true }
+func (*records) AllowsBlindWrites([]byte) bool { return true }
 
 func (s *records) Write(c effect.Change) (version uint64, err error) {
 	e, used, err := s.tx.lookUp(c.Key)

@@ -32,7 +32,7 @@ func keyspaceCommands() []command {
 			Row: commands.Row{
 				Name: "dbsize", Arity: 1, Flags: "readonly fast", Categories: "keyspace",
 				Tips: "request_policy:all_shards response_policy:agg_sum", Group: "server", Since: "1.0.0",
-				Complexity: "O(N) where N is the number of keys", Summary: "Count the keys, by walking over them",
+				Complexity: "O(1) in a namespace; O(N) in the root, where N is the number of keys", Summary: "Count the keys",
 			},
 			lists: runDBSize,
 		},

@@ -125,7 +125,6 @@ func runKeys(l *listing, w *wire.Writer, args [][]byte) {
 	}
 }
 
-// runDBSize counts the keys by walking over all of them.
 func runDBSize(l *listing, w *wire.Writer, _ [][]byte) {
 	n, err := l.count()
 	if err != nil {

@@ -2,6 +2,7 @@ package resp
 
 import (
 	"context"
+	"errors"
 	"slices"
 
 	"github.com/miruvor/miruvor/internal/keyspace"
@@ -99,6 +100,9 @@ func (l *listing) count() (n int64, err error) {
 	if d != nil {
 		return 0, kvpb.Error(d)
 	}
+	if n, err := l.readCounter(spans); !errors.Is(err, guard.ErrNoCounters) {
+		return n, err
+	}
 	if l.job != nil || l.database.Keyspace != (keyspace.Keyspace{}) || !spans[0].All() {
 		err = l.scan(keyRange{}, counting(&n))
 		return n, err
@@ -111,6 +115,17 @@ func (l *listing) count() (n int64, err error) {
 		return err
 	})
 	return n, err
+}
+
+// readCounter serves a user who may read a whole database of a namespace. A job must scan, because it
+// counts its own writes too, and its commit compares the keys.
+func (l *listing) readCounter(readable guard.Spans) (int64, error) {
+	k, read := l.database.Keyspace, l.conn.server.config.Counters
+	if l.job != nil || k.Namespace.IsRoot() || read == nil || !readable.Covers(spansOf(k)) {
+		return 0, guard.ErrNoCounters
+	}
+	counters := read(context.Background(), k.Namespace)[0] // it has the router's default deadline
+	return int64(counters.Counters[k.DB].Keys), counters.Err
 }
 
 func counting(n *int64) visitFunc {

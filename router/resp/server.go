@@ -53,6 +53,8 @@ type Config struct {
 	ShardOf  func(key []byte) ident.ShardID
 	// Size estimates the keys of a namespace, and waits for a count until ctx ends. Nil: INFO shows none.
 	Size func(ctx context.Context, n guard.Namespace) keycount.Size
+	// Counters serves DBSIZE in a namespace. Nil: that scans, as it does in the root.
+	Counters guard.ReadCounters
 	// MaxClients bounds the connections. Default 10,000, as in Redis. Further ones get an error
 	// and are closed.
 	MaxClients int

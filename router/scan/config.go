@@ -26,6 +26,9 @@ const (
 	minPageBytes   = 4 << 10
 )
 
+// maxCounterReads bounds the shards that one read of counters asks at once.
+const maxCounterReads = 64
+
 // maxDoublings bounds how far pages grow beyond the share.
 const maxDoublings = 16
 

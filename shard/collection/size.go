@@ -1,5 +1,7 @@
 package collection
 
+import "github.com/miruvor/miruvor/shard/collection/tree"
+
 // Size measures the tree of a collection for a quota of storage, in steps (C27). It begins at the rank
 // Ints[0], and replies with the bytes of some entries and the rank of the next one, or 0 at the end.
 // It also works while the key is loading. It travels only in gets, so no feature level has it.
@@ -42,6 +44,43 @@ func measure(c *call, op *Op) error {
 func IsWhole(body []byte) bool {
 	children, err := Children(body)
 	return err == nil && len(children) == 0
+}
+
+// HeadBytes is what a head adds to the size of its key. That of a collection without nodes is its body.
+// HeadBytes and the NodeBytes of any other add up to its Size.
+func HeadBytes(body []byte) (uint64, error) {
+	_, state, err := parseHeader(body)
+	if err != nil {
+		return 0, err
+	}
+	root, hadNodes := tree.RootOf(state)
+	if !hadNodes {
+		return uint64(len(body)), nil
+	}
+	c, err := tree.Measure(root)
+	if !c.HasChildren {
+		return uint64(len(body)), err
+	}
+	return sizeOfElements(c), err
+}
+
+// NodeBytes is what a node adds to the size of its key. The leaf of a large value accounts for it, and a
+// node without data does not exist.
+func NodeBytes(number uint64, data []byte) (uint64, error) {
+	if tree.IsValue(number) || len(data) == 0 {
+		return 0, nil
+	}
+	c, err := tree.Measure(data)
+	return sizeOfElements(c), err
+}
+
+func sizeOfElements(c tree.Contents) uint64 { return lengthBytes*c.Elements + c.Bytes }
+
+// HadNodes reports whether a collection has ever had a node. Some may then remain as garbage.
+func HadNodes(body []byte) bool {
+	_, state, _ := parseHeader(body) // HeadBytes reports a malformed one
+	_, hadNodes := tree.RootOf(state)
+	return hadNodes
 }
 
 // MaxAdded bounds what an encoded op that Grows adds to the Size of its key.

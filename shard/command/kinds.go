@@ -90,6 +90,9 @@ const (
 	// Verify is the entry at which the stores hash a range of the shard (R49). Value describes the range to
 	// them. It has no key, and changes no record.
 	Verify
+	// Count adds about Number bytes of further records to the counters of a shard that had data before it had
+	// counters (R55). It has no key.
+	Count
 )
 
 // kinds defines each Kind for the codec, validation, feature levels and routers.
@@ -134,6 +137,7 @@ var kinds = [math.MaxUint8 + 1]struct {
 	SetMode:        {level: level.Modes, operands: numberAndValue},
 	CompareRange:   {level: level.WideTxns, operands: numberAndValue},
 	Verify:         {level: level.Verify, operands: valueOnly},
+	Count:          {level: level.Counters, operands: signedNumber},
 }
 
 // operands selects the fields that follow the key in an entry; zero means none.

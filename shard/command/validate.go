@@ -57,6 +57,8 @@ func (c *Command) checkKey() error {
 		return c.checkSetMode()
 	case Verify:
 		return c.checkVerify()
+	case Count:
+		return c.checkCount()
 	case Mark, EndShard:
 		return c.checkSplit()
 	case RaiseFence:

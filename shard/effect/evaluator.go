@@ -19,9 +19,9 @@ type Store interface {
 	// Nodes returns the nodes of the collection whose head Get has returned for a key, for the encoded
 	// op that is about to run. The result is used only until the next call of the Store.
 	Nodes(key []byte, head *keys.Record, op []byte) collection.Nodes
-	// AllowsBlindWrites reports whether Write may come without a Get of its key. A plain put then
+	// AllowsBlindWrites reports whether the Write of a key may come without a Get. A plain put then
 	// reads nothing.
-	AllowsBlindWrites() bool
+	AllowsBlindWrites(key []byte) bool
 	// Write stores a change and returns its version, or zero if versions come only with a commit.
 	Write(Change) (version uint64, err error)
 	// Version is that of the newest write.
@@ -111,7 +111,7 @@ func (e *Evaluator) write(c *command.Command) (out Outcome, err error) {
 	switch {
 	case c.Reads():
 		stored, expired, err = e.get(c.Key)
-	case !e.Store.AllowsBlindWrites(): // not counted, for it may differ between a part's prepare and finish
+	case !e.Store.AllowsBlindWrites(c.Key): // not counted, for it may differ between a part's prepare and finish
 		stored, expired, err = e.Store.Get(c.Key)
 	}
 	if err != nil {

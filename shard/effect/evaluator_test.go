@@ -17,12 +17,12 @@ func (*oneRecord) Get([]byte) (*keys.Record, bool, error) {
 }
 func (*oneRecord) Nodes([]byte, *keys.Record, []byte) collection.Nodes { return nil }
 
-func (*oneRecord) AllowsBlindWrites() bool { return true }
-func (*oneRecord) Version() uint64         { return 1 }
-func (*oneRecord) Now() uint64             { return 1 }
-func (*oneRecord) Level() level.Level      { return level.Newest }
-func (*oneRecord) Savepoint()              {}
-func (*oneRecord) Rollback() error         { return nil }
+func (*oneRecord) AllowsBlindWrites([]byte) bool { return true }
+func (*oneRecord) Version() uint64               { return 1 }
+func (*oneRecord) Now() uint64                   { return 1 }
+func (*oneRecord) Level() level.Level            { return level.Newest }
+func (*oneRecord) Savepoint()                    {}
+func (*oneRecord) Rollback() error               { return nil }
 
 func (s *oneRecord) Write(Change) (uint64, error) {
 	s.writes++

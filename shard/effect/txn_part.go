@@ -217,9 +217,9 @@ func (t *trial) Write(c Change) (version uint64, err error) {
 	return 0, nil
 }
 
-func (*trial) AllowsBlindWrites() bool { return true }
-func (*trial) Version() uint64         { return 0 }
-func (*trial) Savepoint()              {}
+func (*trial) AllowsBlindWrites([]byte) bool { return true }
+func (*trial) Version() uint64               { return 0 }
+func (*trial) Savepoint()                    {}
 
 func (t *trial) Rollback() error {
 	clear(t.written)

@@ -3,6 +3,7 @@ package fsm
 import (
 	"slices"
 
+	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/collection/tree"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/effect"
@@ -81,13 +82,17 @@ func (m *Machine) reclaimRecord(key keys.TreeKey, deleted *uint32) (done bool, e
 		return false, err
 	}
 	hash, id := key.Owner()
+	var counted uint64
 	for ; len(list.Numbers) > 0 && *deleted < command.MaxReclaim; *deleted++ {
 		last := len(list.Numbers) - 1
-		children, err := m.deleteNode(hash, id, list.Numbers[last])
+		children, err := m.deleteNode(hash, id, list.Numbers[last], &counted)
 		if err != nil {
 			return false, err
 		}
 		list.Numbers = append(list.Numbers[:last], children...)
+	}
+	if err := (counting{m}).reclaimed(hash, id, counted); err != nil {
+		return false, err
 	}
 	if len(list.Numbers) > 0 {
 		m.trees.add(treeChange{key: key, data: keys.AppendGarbage(nil, list)})
@@ -98,8 +103,8 @@ func (m *Machine) reclaimRecord(key keys.TreeKey, deleted *uint32) (done bool, e
 }
 
 // deleteNode deletes an unreachable node and returns its children. One that is missing holds no data that
-// a client could ask for, so it does not stop the store.
-func (m *Machine) deleteNode(hash partition.Hash, id, number uint64) (children []uint64, err error) {
+// a client could ask for, so it does not stop the store. It adds the node's part of the NodeSum to counted.
+func (m *Machine) deleteNode(hash partition.Hash, id, number uint64, counted *uint64) (children []uint64, err error) {
 	key := keys.NodeKey(hash, id, number)
 	var data []byte
 	var found bool
@@ -109,6 +114,10 @@ func (m *Machine) deleteNode(hash partition.Hash, id, number uint64) (children [
 	m.trees.add(treeChange{key: key, deleted: true})
 	if err != nil || !found {
 		return nil, err
+	}
+	if m.counters.cursor.HasPassed(key) {
+		bytes, _ := collection.NodeBytes(number, data) // Children reports a malformed node
+		*counted += bytes
 	}
 	return tree.Children(data)
 }

@@ -79,7 +79,7 @@ func TestPutsAreBlindUntilAShardHasHadANode(t *testing.T) {
 	h := listHarness(t)
 	blind := func(h *harness) bool {
 		h.must(h.machine.Load())
-		return records{h.machine}.AllowsBlindWrites()
+		return records{h.machine}.AllowsBlindWrites([]byte("a"))
 	}
 	h.applyAlone(pushOf("small", 3, 10))
 	h.applyAlone(txnOf(nil, []command.Command{pushOf("large", 100, 200), incrementOf("small")}, nil))

@@ -39,6 +39,9 @@ func (m *Machine) deleteRange(c *command.Command) (effect.Outcome, error) {
 		if !found[i].record.Expired(m.state.Time) {
 			out.Deleted++
 		}
+		if err := (counting{m}).omitted(found[i].key, found[i].omittedBytes); err != nil {
+			return effect.Outcome{}, err
+		}
 		removal := effect.Change{Key: found[i].key, Deleted: true, Replaced: &found[i].record, Kind: c.Kind}
 		if _, err := (records{m}).Write(removal); err != nil {
 			return effect.Outcome{}, err
@@ -50,6 +53,8 @@ func (m *Machine) deleteRange(c *command.Command) (effect.Outcome, error) {
 type foundRecord struct {
 	key    []byte
 	record keys.Record
+	// omittedBytes is the length of a string whose value the record lacks.
+	omittedBytes int
 }
 
 // first returns the first records of a range, in order.
@@ -70,11 +75,12 @@ func (m *Machine) first(start, end []byte, limit int) ([]foundRecord, error) {
 		if err != nil {
 			return nil, err
 		}
+		omitted := 0
 		if !r.IsHead() { // whose children become garbage (C8)
-			r.Value = nil
+			omitted, r.Value = len(r.Value), nil
 		}
 		r.Value = bytes.Clone(r.Value) // it is invalid once the iterator moves
-		found = append(found, foundRecord{bytes.Clone(key), r})
+		found = append(found, foundRecord{bytes.Clone(key), r, omitted})
 		stored++
 	}
 	slices.SortFunc(found, func(a, b foundRecord) int { return bytes.Compare(a.key, b.key) })
@@ -90,7 +96,7 @@ func (m *Machine) overlaid(start, end []byte) []foundRecord {
 			continue
 		}
 		if r, _ := m.overlay.get(w.key); r != nil && r.Version == w.record.Version {
-			found = append(found, foundRecord{w.key, *r})
+			found = append(found, foundRecord{key: w.key, record: *r})
 		}
 	}
 	return found

@@ -26,5 +26,7 @@
 //	what readers see of them; their records       txn_table.go; txn_format.go
 //	collections: their writes; their nodes        collection.go; collection_trees.go
 //	their garbage, and how it is reclaimed        collection_reclaim.go
+//	the counters of namespaces; their writes      counters.go; counters_write.go
+//	the first count of older data; in a split     counters_cursor.go; split_counters.go
 //	version numbers                               versions.go
 package fsm

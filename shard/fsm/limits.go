@@ -30,6 +30,17 @@ const (
 	minNodeBytes = 1 << 10
 )
 
+// For counters.go, counters_cursor.go and split_counters.go.
+const (
+	// usualNamespaces bounds the counters that stay in memory between batches, at about 600 bytes each.
+	usualNamespaces = 128
+	// minCountedBytes is what a short record takes of the budget of a Count. It belongs to the feature level.
+	minCountedBytes = 2 << 10
+	// maxSplitNamespaces bounds the counters that the copy of a split holds for one child. A cluster has at most
+	// 1,000 namespaces, but clients of gRPC can write any prefix.
+	maxSplitNamespaces = 64 << 10
+)
+
 // For expiry.go.
 const (
 	// MaxReap bounds the records that one command reaps.

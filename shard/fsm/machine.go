@@ -60,6 +60,7 @@ type Machine struct {
 	pauses        pauses
 	cached        cacheUser
 	expiry        expiries
+	counters      counters
 	sessions      sessions
 	feed          feed
 	txns          txns
@@ -164,6 +165,7 @@ func (m *Machine) Flush(b engine.Batch) error {
 	m.flushTrees(b)
 	b.Put(m.view.Space(), keys.State, m.state.encode())
 	m.flushExpiryCount(b)
+	m.counters.flush(b, m.view.Space())
 	m.flushSessions(b)
 	m.flushTxns(b)
 	if m.feed.tailChanged || m.feed.boundsChanged {
@@ -194,6 +196,9 @@ func (m *Machine) Load() error {
 		return err
 	}
 	if err := m.loadTrees(); err != nil {
+		return err
+	}
+	if err := m.counters.load(m.view); err != nil {
 		return err
 	}
 	if err := m.loadSessions(); err != nil {
@@ -238,6 +243,7 @@ func (m *Machine) Committed() {
 	m.committedState, m.committedConf = m.state, m.conf
 	m.overlay.clear()
 	m.trees.clear()
+	m.counters.shrink()
 	if len(m.txns.flushed) > 0 {
 		m.releaseParts()
 	}
@@ -343,6 +349,8 @@ func (m *Machine) apply(c *command.Command) (out effect.Outcome, err error) {
 		out, err = m.deleteRange(c)
 	case command.Reclaim:
 		out, err = m.reclaim(c)
+	case command.Count:
+		out.Applied, err = true, counting{m}.advance(int(c.Number))
 	default:
 		out, err = m.evaluate(c)
 	}

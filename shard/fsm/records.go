@@ -14,6 +14,7 @@ type records struct{ m *Machine }
 // savepoint is what the writes of a command change in the machine.
 type savepoint struct {
 	written, treeChanges int
+	counterChanges       int
 	sequence, indexed    uint64
 	hadNodes             bool
 }
@@ -32,12 +33,19 @@ func (s records) Get(key []byte) (r *keys.Record, expired bool, err error) {
 }
 
 // AllowsBlindWrites holds while no record has an entry in the expiry index, which a write would
-// have to remove, and no head can have nodes, which it would leak (C9).
-func (s records) AllowsBlindWrites() bool { return s.m.expiry.indexed == 0 && !s.m.trees.hadNodes }
+// have to remove, and no head can have nodes, which it would leak (C9). A key that is counted
+// always needs its old record (R54).
+func (s records) AllowsBlindWrites(key []byte) bool {
+	_, counted := s.m.counters.cursor.CounterOf(key)
+	return s.m.expiry.indexed == 0 && !s.m.trees.hadNodes && !counted
+}
 
 func (s records) Write(c effect.Change) (uint64, error) {
 	if s.m.observer != nil {
 		s.m.observer.Observe(s.m.state.Sequence+1, s.Version()+1, c)
+	}
+	if err := (counting{s.m}).write(&c); err != nil {
+		return 0, err
 	}
 	if c.Record.IsHead() || c.Replaced.IsHead() && !c.Renamed {
 		err := s.m.writeCollection(&c)
@@ -63,6 +71,7 @@ func (s records) Savepoint() {
 	m.savepoint = savepoint{
 		written: len(m.overlay.written), sequence: m.state.Sequence, indexed: m.expiry.indexed,
 		treeChanges: len(m.trees.changes), hadNodes: m.trees.hadNodes,
+		counterChanges: len(m.counters.changes),
 	}
 }
 
@@ -73,6 +82,7 @@ func (s records) Rollback() error {
 	m.expiry.indexed = m.savepoint.indexed
 	m.trees.rollback(m.savepoint.treeChanges)
 	m.trees.hadNodes = m.savepoint.hadNodes
+	m.counters.rollback(m.savepoint.counterChanges)
 	return nil
 }
 

@@ -15,10 +15,14 @@ type Cut partition.Hash
 // childOf returns which child gets an engine key, if the key is hashed.
 func (c Cut) childOf(key []byte) (child int, hashed bool) {
 	hash, hashed := keys.HashOf(key)
+	return c.childOfHash(hash), hashed
+}
+
+func (c Cut) childOfHash(hash partition.Hash) int {
 	if hash > partition.Hash(c) {
-		return 1, hashed
+		return 1
 	}
-	return 0, hashed
+	return 0
 }
 
 // recipientsOf returns which children get an engine key from the copy and the track. A hashed
@@ -53,6 +57,9 @@ type Copy struct {
 	// Keys counts the user keys that were read.
 	Keys  uint64
 	begun bool
+	// cursor is that of the parent's counters, and tallies are the counters of the children.
+	cursor  keys.Cursor
+	tallies [Children]tally
 }
 
 // Step reads about limit bytes, and reports how many and whether the export is exhausted.
@@ -60,6 +67,9 @@ func (c *Copy) Step(limit int) (bytes int, done bool, err error) {
 	it := c.Export
 	if !c.begun {
 		c.begun = true
+		if c.cursor, err = readCursor(seeker{it}); err != nil {
+			return 0, false, err
+		}
 		it.First()
 	}
 	for ; it.Valid() && bytes < limit; it.Next() {
@@ -81,6 +91,9 @@ func (c *Copy) add(key, value []byte) error {
 			continue
 		}
 		c.Summaries[child].add(key, value)
+		if err := c.tallies[child].addRecord(key, value, c.cursor); err != nil {
+			return err
+		}
 		if err := c.To[child].Add(key, value); err != nil {
 			return err
 		}
@@ -96,7 +109,8 @@ func (s *CopySummary) add(key, value []byte) {
 	}
 }
 
-// Complete adds to the batch what the imported space of a child lacks: its count of expiries.
-func (s CopySummary) Complete(b engine.Batch, child engine.Space) {
-	putExpiryCount(b, child, s.Expiries)
+// Complete adds to the batch what the imported space of a child lacks: its count of expiries, and its counters.
+func (c *Copy) Complete(b engine.Batch, child int, space engine.Space) {
+	putExpiryCount(b, space, c.Summaries[child].Expiries)
+	c.tallies[child].put(b, space)
 }

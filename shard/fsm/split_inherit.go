@@ -34,6 +34,9 @@ func (m *Machine) Inherit(b engine.Batch, child engine.Space, voters []ident.Pee
 	if m.trees.hadNodes {
 		putHadNodes(b, child)
 	}
+	if cursor := m.counters.cursor; cursor != "" {
+		putCursor(b, child, cursor)
+	}
 	conf := Configuration{Index: state.Applied.Index}
 	for _, id := range voters {
 		conf.Voters = append(conf.Voters, uint64(id))

@@ -196,7 +196,7 @@ func (h *harness) copyChildren(between func()) (children [Children]engine.View) 
 	}
 	for i := range children {
 		children[i] = h.viewOf(c.To[i].Finish())
-		h.write(func(b engine.Batch) error { c.Summaries[i].Complete(b, children[i].Space()); return nil })
+		h.write(func(b engine.Batch) error { c.Complete(b, i, children[i].Space()); return nil })
 	}
 	return children
 }

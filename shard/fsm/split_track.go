@@ -20,7 +20,7 @@ import (
 // It has a space of its own, which is no part of the replicated state:
 //
 //	'p'            the position: u64 first and next number, u64 bytes between them
-//	'w' + number   writes, each as u8 kind, sized key and, for a put, sized value
+//	'w' + number   writes, each as u8 kind, sized key and, for a put or a change of counters, sized value
 //
 // A Track belongs to the parent's applier. Each method changes it as if its batch were committed.
 type Track struct {
@@ -37,6 +37,7 @@ const (
 
 	trackedPut    = 1
 	trackedDelete = 2
+	trackedCount  = 3
 )
 
 // OpenTrack reads the position of a track. An empty space is an empty track.
@@ -61,6 +62,11 @@ func (t *Track) Backlog() uint64 { return t.backlog }
 func (t *Track) Flush(m *Machine, b engine.Batch) error {
 	tracked := &trackedBatch{Batch: b, track: t}
 	before := t.next
+	for i := range m.counters.changes {
+		change := &m.counters.changes[i]
+		m.value = change.appendTo(m.value[:0])
+		tracked.append(trackedCount, change.namespace.key, m.value)
+	}
 	if err := m.Flush(tracked); err != nil {
 		return err
 	}
@@ -92,8 +98,12 @@ func (b *trackedBatch) add(kind byte, key, value []byte) {
 	if _, hashed := keys.HashOf(key); !hashed && !keys.History.Has(key) {
 		return
 	}
+	b.append(kind, key, value)
+}
+
+func (b *trackedBatch) append(kind byte, key, value []byte) {
 	b.record = appendSized(append(b.record, kind), key)
-	if kind == trackedPut {
+	if kind != trackedDelete {
 		b.record = appendSized(b.record, value)
 	}
 	if len(b.record) >= trackRecordBytes {
@@ -127,13 +137,14 @@ func (t *Track) putPosition(b engine.Batch) {
 // must be committed.
 func (t *Track) Replay(b engine.Batch, own engine.View, cut Cut, children [Children]engine.View, limit int) error {
 	var expiries [Children]int64 // the change of each child's count
+	var tallies [Children]tally
 	for bytes := 0; bytes < limit && t.first < t.next; t.first++ {
 		key := trackKey(t.first)
 		record, ok, err := own.Get(key)
 		if err != nil {
 			return err
 		}
-		if !ok || !replayRecord(b, record, cut, children, &expiries) {
+		if !ok || !replayRecord(b, record, cut, children, &expiries, &tallies) {
 			return fmt.Errorf("record %d of the track is missing or malformed", t.first)
 		}
 		b.Delete(t.space, key)
@@ -141,6 +152,15 @@ func (t *Track) Replay(b engine.Batch, own engine.View, cut Cut, children [Child
 		t.backlog -= uint64(len(record))
 	}
 	t.putPosition(b)
+	for i, child := range children {
+		if child == nil {
+			continue
+		}
+		if err := tallies[i].addStored(child); err != nil {
+			return err
+		}
+		tallies[i].put(b, child.Space())
+	}
 	for i, change := range expiries {
 		if change == 0 {
 			continue
@@ -156,13 +176,16 @@ func (t *Track) Replay(b engine.Batch, own engine.View, cut Cut, children [Child
 
 // replayRecord reports whether the record was well formed. Counting the writes to the index of
 // expiries is exact, because a machine puts only absent entries and deletes only present ones.
-func replayRecord(b engine.Batch, record []byte, cut Cut, children [Children]engine.View, expiries *[Children]int64) bool {
+func replayRecord(b engine.Batch, record []byte, cut Cut, children [Children]engine.View, expiries *[Children]int64, tallies *[Children]tally) bool {
 	r := parser{rest: record}
 	for len(r.rest) > 0 {
 		kind, key := r.byte(), r.bytes()
 		var value []byte
-		if kind == trackedPut {
+		if kind != trackedDelete {
 			value = r.bytes()
+		}
+		if kind == trackedCount && replayCount(key, value, cut, tallies) {
+			continue
 		}
 		recipients := cut.recipientsOf(key)
 		if r.short || recipients == [Children]bool{} {

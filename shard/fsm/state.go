@@ -147,7 +147,7 @@ func parseConfiguration(b []byte) (Configuration, error) {
 }
 
 // Bootstrap initializes a generation in a space with its first applied position and members.
-// Existing data stays.
+// Existing data stays. A shard that has never had a write has nothing to count (R55).
 func Bootstrap(b engine.Batch, space engine.Space, s State, c Configuration) error {
 	conf, err := c.encode()
 	if err != nil {
@@ -155,6 +155,9 @@ func Bootstrap(b engine.Batch, space engine.Space, s State, c Configuration) err
 	}
 	b.Put(space, keys.State, s.encode())
 	b.Put(space, keys.Configuration, conf)
+	if s.Sequence == 0 && s.Level >= level.Counters {
+		putCursor(b, space, keys.CountedAll)
+	}
 	return nil
 }
 

@@ -103,8 +103,8 @@ func (s *Shard) garbage() (found []keys.TreeKey) {
 	return found
 }
 
-// Check is CheckCollections for the shard.
-func (s *Shard) Check() error { return CheckCollections(s.view) }
+// Check is CheckCollections and CheckCounters for the shard.
+func (s *Shard) Check() error { return cmp.Or(CheckCollections(s.view), CheckCounters(s.view)) }
 
 // Reclaim deletes all garbage.
 func (s *Store) Reclaim() {
@@ -113,7 +113,7 @@ func (s *Store) Reclaim() {
 	s.shard.Reclaim()
 }
 
-// Check is CheckCollections for the store.
+// Check is that of the store's shard.
 func (s *Store) Check() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

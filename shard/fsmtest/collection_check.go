@@ -51,6 +51,7 @@ type collections struct {
 	garbage  []storedGarbage
 	nodes    map[keys.TreeKey]*storedNode
 	order    []keys.TreeKey // of the nodes, so that an error is the same in each run
+	sums     []keys.TreeKey // see CheckCounters
 	owners   map[owner]bool // of the heads that were checked
 	hadNodes bool
 }
@@ -101,6 +102,9 @@ func (c *collections) add(key, value []byte) error {
 			c.heads = append(c.heads, storedHead{bytes.Clone(keys.UserKey(key)), record})
 		}
 		return err
+	case inTree && treeKey.IsNodeSum():
+		c.sums = append(c.sums, treeKey)
+		return nil
 	case inTree && keys.Nodes.Has(key):
 		version, data, err := keys.ParseNode(value)
 		c.nodes[treeKey] = &storedNode{version: version, data: bytes.Clone(data)}

@@ -47,18 +47,19 @@ func (s *scene) commit(restart bool) {
 }
 
 func (s *Shard) space() (pairs []string) {
-	for _, prefix := range []keys.Prefix{keys.History, keys.Data, keys.Garbage, keys.Meta, keys.Nodes, keys.Session, keys.Txn, keys.Expiry} {
+	for _, prefix := range []keys.Prefix{keys.History, keys.Data, keys.Garbage, keys.Counts, keys.Meta, keys.Nodes, keys.Session, keys.Txn, keys.Expiry} {
 		pairs = append(pairs, s.stored(prefix)...)
 	}
 	return pairs
 }
 
-// workload makes commands on three keys that mostly hold lists.
+// workload makes commands on a few keys that mostly hold lists.
 type workload struct {
 	*rand.Rand
 	leader   *scene
 	sequence uint64
 	prepared *command.Step
+	keys     []string
 }
 
 func (w *workload) next() command.Command {
@@ -88,7 +89,7 @@ func (w *workload) next() command.Command {
 	return c
 }
 
-func (w *workload) key() string { return string(rune('a' + w.IntN(3))) }
+func (w *workload) key() string { return w.keys[w.IntN(len(w.keys))] }
 
 func (w *workload) write() command.Command {
 	switch key := w.key(); w.IntN(16) {
@@ -133,7 +134,7 @@ func runReplicas(t *testing.T, seed uint64, entries int) *scene {
 	leader, followers := newScene(t), []*scene{newScene(t), newScene(t), newScene(t)}
 	cache := fsm.NewCache(4 << 10 << (seed % 10))
 	followers[0].cache, followers[2].cache = cache, cache
-	w := workload{Rand: rand.New(rand.NewPCG(seed, 1)), leader: leader}
+	w := workload{Rand: rand.New(rand.NewPCG(seed, 1)), leader: leader, keys: []string{"a", "b", "c"}}
 	cuts := rand.New(rand.NewPCG(seed, 2))
 	for i := range entries {
 		c := command.Command{Kind: command.FeedSet, Number: 1}

@@ -40,6 +40,12 @@ func newShard(id ident.ShardID, state fsm.State) *Shard {
 	invariant.NoError(err, "create a space")
 	view, err := e.View(space)
 	invariant.NoError(err, "open the space")
+	if state.Level >= level.Counters {
+		batch := e.NewBatch()
+		defer batch.Release()
+		batch.Put(space, keys.CountCursor, keys.CountedAll.Encode())
+		invariant.NoError(e.Commit(batch, true), "write the cursor")
+	}
 	machine := fsm.NewMachine(id, 0, view, state, fsm.Configuration{})
 	return &Shard{id: id, engine: e, view: view, machine: machine, changes: map[string]int{}}
 }
@@ -56,6 +62,9 @@ func (s *Shard) Do(r *kvpb.Request, nowMs uint64) *kvpb.Response {
 	}
 	if fetch := r.GetFetchNodes(); fetch != nil {
 		return s.fetchNodes(fetch, nowMs)
+	}
+	if counters := r.GetCounters(); counters != nil {
+		return s.counters(counters)
 	}
 	if wait := r.GetWait(); wait != nil {
 		return s.wait(wait, nowMs)

@@ -53,6 +53,7 @@ func (s *Shard) child(id ident.ShardID, hashes partition.Range) *Shard {
 		batch.Put(child.view.Space(), keys.ExpiryCount, binary.LittleEndian.AppendUint64(nil, expiries))
 	}
 	invariant.NoError(child.engine.Commit(batch, true), "write the child")
+	child.resetCounters()
 	invariant.NoError(child.machine.Load(), "load the child")
 	return child
 }

@@ -55,6 +55,9 @@ func (k *TreeKey) Owner() (hash partition.Hash, id uint64) {
 	return partition.Hash(binary.BigEndian.Uint32(owner)), binary.BigEndian.Uint64(owner[4:])
 }
 
+// Number returns the number of a node.
+func (k *TreeKey) Number() uint64 { return binary.BigEndian.Uint64(k[13:]) }
+
 // The values of both begin with a format (u8) and a number (u64, little endian).
 //
 //	a node    the version of its last write, and what package collection has encoded

@@ -6,6 +6,7 @@
 //	'c' + number              changes, for watches (feed.go)
 //	'd' + user key            a record, in raw key order
 //	'g' + version + ...       garbage: unreachable nodes of a collection (collection.go)
+//	'k' + namespace           the counters of a namespace (counters.go)
 //	'm' + name                the state machine's metadata
 //	'n' + hash + ...          a node of a collection (collection.go)
 //	's' + index               the outcomes of an entry's session writes
@@ -29,6 +30,7 @@ const (
 	History Prefix = 'c'
 	Data    Prefix = 'd'
 	Garbage Prefix = 'g'
+	Counts  Prefix = 'k'
 	Meta    Prefix = 'm'
 	Nodes   Prefix = 'n'
 	Session Prefix = 's'
@@ -57,6 +59,9 @@ var (
 	// HadNodes is present, with the value 1, once the shard or an ancestor has stored a node (C9).
 	HadNodes = []byte{byte(Meta), 'n'}
 )
+
+// CountCursor holds the Cursor. It is absent until the shard begins to count, and must not be modified.
+var CountCursor = []byte{byte(Counts)}
 
 // AppendData appends the engine key of a user key to b.
 func AppendData(b, key []byte) []byte { return append(append(b, byte(Data)), key...) }

@@ -20,7 +20,7 @@ func TestASplitKnowsEveryPrefix(t *testing.T) {
 		"Data": AppendData(nil, user), "Expiry": AppendExpiry(nil, '{', user), "Txn": AppendDecision(nil, partition.Of(user), [16]byte{1}),
 	}
 	// Package fsm decides on these.
-	whole := map[string][]byte{"Meta": State, "Session": AppendSession(nil, 7), "History": {byte(History), 7}}
+	whole := map[string][]byte{"Counts": CountCursor, "Meta": State, "Session": AppendSession(nil, 7), "History": {byte(History), 7}}
 	for name, key := range hashed {
 		if hash, ok := HashOf(key); !ok || hash != partition.Of(user) {
 			t.Errorf("%s: hash %x, %v; want that of the user key", name, hash, ok)

@@ -9,7 +9,7 @@ import (
 const maxDescribedBytes = 128
 
 // IsCompared reports whether a verification compares the record under an engine key (R49). These are the
-// users' data, its indexes, transactions and the applied state. docs/internals/verification.md says
+// users' data, its indexes and counters, transactions and the applied state. docs/internals/verification.md says
 // why the others are left out. A change of this set needs a feature level.
 func IsCompared(key []byte) bool {
 	return !History.Has(key) && !Session.Has(key) && (!Meta.Has(key) || bytes.Equal(key, State))
@@ -26,6 +26,8 @@ func Describe(key []byte) string {
 		return quote(UserKey(key))
 	case Expiry.Has(key) && len(key) >= expiryHeadBytes:
 		return "the expiry of " + quote(key[expiryHeadBytes:])
+	case Counts.Has(key) && len(key) > 1:
+		return "the counters of " + quote(key[1:])
 	case bytes.Equal(key, State):
 		return "the applied state"
 	}

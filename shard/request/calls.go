@@ -44,6 +44,7 @@ var calls = map[string]Call{
 	"wait":        {"blocking_read", Internal},
 	"cut_step":    {"backup_cut", Internal},
 	"set_mode":    {"set_mode", Internal},
+	"counters":    {"count_keys", Internal},
 	"open_txns":   {"list_transactions", Internal},
 	"fetch":       {"txn", Internal},
 	"large_txn":   {"txn", Internal},

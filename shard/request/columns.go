@@ -130,3 +130,10 @@ func pinValueBytes(r *kvpb.Response) int { return r.GetPinPage().SizeVT() }
 // FeedPage.
 
 func feedValueBytes(r *kvpb.Response) int { return len(r.GetFeedPage().GetChanges()) }
+
+// Counters.
+
+func countersMatch(r *kvpb.Request, got *kvpb.Response) bool {
+	counters := got.GetCounters()
+	return !counters.GetComplete() || len(counters.GetCounters()) == len(r.GetCounters().GetNamespaces())
+}

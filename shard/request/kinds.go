@@ -65,6 +65,8 @@ const (
 	Wait
 	// SetMode sets or reads the mode of one shard (B12).
 	SetMode
+	// Counters reads the keys and bytes that one shard holds of some namespaces (R54).
+	Counters
 
 	// NumKinds is the length of a table with one row for each Kind.
 	NumKinds
@@ -118,6 +120,8 @@ func KindOf(r *kvpb.Request) Kind {
 		return TxnForget
 	case *kvpb.Request_Fetch:
 		return Fetch
+	case *kvpb.Request_Counters:
+		return Counters
 	case *kvpb.Request_OpenTxns:
 		return OpenTxns
 	}
@@ -168,6 +172,8 @@ func kindOfResponse(r *kvpb.Response) Kind {
 		return TxnForget
 	case *kvpb.Response_Fetch:
 		return Fetch
+	case *kvpb.Response_Counters:
+		return Counters
 	case *kvpb.Response_OpenTxns:
 		return OpenTxns
 	}
@@ -301,6 +307,11 @@ var kinds = [NumKinds]row{
 		name: "fetch", isRead: true,
 		check: noCheck, key: noKey, writes: never, onlyDeletes: never, stale: neverStale, parts: fetchParts,
 		matches: fetchMatches, valueBytes: fetchValueBytes, omitValues: failRead,
+	},
+	Counters: {
+		name: "counters", isRead: true,
+		check: noCheck, key: noKey, writes: never, onlyDeletes: never, stale: neverStale, parts: noParts,
+		matches: countersMatch, valueBytes: noValues, omitValues: omitNothing,
 	},
 	OpenTxns: {
 		name: "open_txns", isRead: true,

@@ -10,6 +10,7 @@
 //	the list of an operation's changes      splice.go
 //	when nodes split and join               balance.go
 //	the bytes of a node                     format.go
+//	the size of a node's elements           measure.go
 //	what a caller stores after an operation commit.go
 package tree
 

@@ -1,0 +1,54 @@
+package store
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/keys"
+)
+
+const shopPrefix = "{__ns:shop__}"
+
+func countersCall(prefixes ...string) *kvpb.Request {
+	ask := &kvpb.CountersRequest{}
+	for _, prefix := range prefixes {
+		ask.Namespaces = append(ask.Namespaces, []byte(prefix))
+	}
+	return &kvpb.Request{Call: &kvpb.Request_Counters{Counters: ask}}
+}
+
+func (x *txnRig) raiseToCounters() {
+	x.NoteClusterLevel(level.Counters)
+	x.pass(time.Second + 2*x.config.TickEvery)
+}
+
+func TestALeaderCountsOlderKeysOneStepInEachTick(t *testing.T) {
+	x := newTxnRig(t, func(c *Config) { c.CountStepBytes = 1 })
+	for i := range 40 {
+		x.must(putCall(fmt.Sprint(shopPrefix, "3:", 10+i), "value"))
+	}
+	x.wantRefusal(x.send(countersCall(shopPrefix)), kvpb.Reason_REASON_UNIMPLEMENTED, "needs feature level 9")
+	x.raiseToCounters()
+	if x.must(countersCall(shopPrefix)).GetCounters().Complete {
+		t.Fatal("40 steps have taken less than 40 ticks")
+	}
+	x.must(deleteCall(shopPrefix + "3:10"))
+	x.must(deleteCall(shopPrefix + "3:49"))
+	x.pass(45 * x.config.TickEvery)
+	got := x.must(countersCall("__ns:other__:", shopPrefix)).GetCounters()
+	if !got.Complete {
+		t.Fatal("the count has not ended")
+	}
+	counters, err := keys.ParseCounters(got.Counters[1])
+	if want := (keys.Amount{Keys: 38, Bytes: 38 * uint64(len(shopPrefix+"3:10value"))}); err != nil || counters[3] != want || len(got.Counters[0]) > 0 {
+		t.Errorf("got %v and %q, want %v: %v", counters, got.Counters[0], want, err)
+	}
+	x.wantRefusal(x.send(countersCall("")), kvpb.Reason_REASON_INVALID_ARGUMENT, "prefixes")
+	x.pass(3 * time.Second)
+	if !x.driver.Quiesced(1) {
+		t.Error("the group stays awake")
+	}
+}

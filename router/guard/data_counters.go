@@ -1,0 +1,97 @@
+package guard
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/keys"
+)
+
+// ErrNoCounters says that a shard is below level.Counters, or is still counting its older data. Only a
+// scan can then tell the size of a namespace.
+var ErrNoCounters = errors.New("a shard has no counters yet")
+
+// Counters is the sum of the shards' counters for one namespace, or why it is unknown.
+type Counters struct {
+	keys.Counters
+	Err error
+}
+
+// ReadCounters returns the counters of each namespace. They include every write that had ended before
+// the call. It checks no rights.
+type ReadCounters func(ctx context.Context, namespaces ...keyspace.Namespace) []Counters
+
+// countedSpans are the spans of a quota that have counters: whole namespaces, and whole databases of them.
+type countedSpans struct {
+	spans      []countedSpan
+	namespaces []keyspace.Namespace // each once
+}
+
+type countedSpan struct {
+	Span
+	namespace int // its position in countedSpans.namespaces
+	database  int // or allDatabases
+}
+
+const allDatabases = -1
+
+// divideSpans separates the spans that have counters from those that need a scan.
+func divideSpans(all []Span) (counted countedSpans, scanned []Span) {
+	for _, s := range all {
+		if !counted.add(s) {
+			scanned = append(scanned, s)
+		}
+	}
+	return counted, scanned
+}
+
+// add reports whether the span has counters.
+func (c *countedSpans) add(s Span) bool {
+	n, rest, _ := keyspace.NamespaceOf(s.Start)
+	if n.IsRoot() || !bytes.Equal(s.End, kvpb.PrefixEnd(s.Start)) {
+		return false
+	}
+	database, key, inDatabase := keyspace.CutDatabase(rest)
+	switch {
+	case len(rest) == 0:
+		database = allDatabases
+	case !inDatabase || len(key) > 0:
+		return false
+	}
+	if !slices.Contains(c.namespaces, n) {
+		c.namespaces = append(c.namespaces, n)
+	}
+	c.spans = append(c.spans, countedSpan{s, slices.Index(c.namespaces, n), database})
+	return true
+}
+
+// read returns the amount in the spans, and those of them whose shards have no counters yet.
+func (c *countedSpans) read(ctx context.Context, read ReadCounters) (found amount, lacking []Span, err error) {
+	if len(c.spans) == 0 {
+		return found, nil, nil
+	}
+	all := read(ctx, c.namespaces...)
+	for _, s := range c.spans {
+		counters := &all[s.namespace]
+		switch {
+		case errors.Is(counters.Err, ErrNoCounters):
+			lacking = append(lacking, s.Span)
+		case counters.Err != nil:
+			return amount{}, nil, counters.Err
+		case s.database == allDatabases:
+			found.add(counters.Total())
+		default:
+			found.add(counters.Counters[s.database])
+		}
+	}
+	return found, lacking, nil
+}
+
+func (a *amount) add(more keys.Amount) {
+	a.keys += more.Keys
+	a.bytes += more.Bytes
+}

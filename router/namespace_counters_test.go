@@ -1,0 +1,77 @@
+package router_test
+
+import (
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/redistest"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/router/routertest"
+)
+
+// openNamespace returns a router, and a function that connects to its namespace shop.
+func openNamespace(t *testing.T, shop *pdpb.Namespace) (*fixture, func() *redistest.Conn) {
+	token, secret := access.NewToken("t")
+	shop.Name, shop.Id = "shop", 1
+	h := openWith(t, &pdpb.AccessPolicy{
+		Enabled: true, Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED, Namespaces: []*pdpb.Namespace{shop},
+		Users: []*pdpb.User{{Name: "tenant", Namespace: "shop", Roles: []string{access.RoleAdmin}, Tokens: []*pdpb.Secret{secret}}},
+	})
+	return h, func() *redistest.Conn {
+		c := redistest.Dial(t, h.router.RedisAddr())
+		c.Do("auth", token)
+		return c
+	}
+}
+
+// countScans counts the pages of scans. With a refusal, that answers each read of counters.
+func (h *fixture) countScans(refusal *kvpb.Response) *atomic.Int64 {
+	var pages atomic.Int64
+	h.Play(func(_ ident.StoreID, r *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {
+		if r.GetScanPage() != nil {
+			pages.Add(1)
+		}
+		return proto.CloneOf(refusal), refusal != nil && r.GetCounters() != nil
+	})
+	return &pages
+}
+
+func TestTheSizeOfANamespaceTakesAScanOnlyWithoutCounters(t *testing.T) {
+	for name, refusal := range map[string]*kvpb.Response{
+		"with counters":   nil,
+		"below the level": routertest.Refuse(kvpb.Detail(kvpb.Reason_REASON_UNIMPLEMENTED, "the request needs feature level 9")),
+		"still counting":  {Answer: &kvpb.Response_Counters{Counters: &kvpb.CountersResponse{}}},
+	} {
+		for _, spread := range []bool{false, true} {
+			t.Run(fmt.Sprint(name, ", spread ", spread), func(t *testing.T) {
+				h, connect := openNamespace(t, &pdpb.Namespace{Spread: spread})
+				pages, c := h.countScans(refusal), connect()
+				for i := range 20 {
+					c.Do("set", fmt.Sprint(i), "v")
+				}
+				c.Do("expire", "7", "1000")
+				h.split(1) // the router learns of it from the refusal of its read
+				if got := c.Do("dbsize"); got != ":20\r\n" {
+					t.Errorf("DBSIZE: %q", got)
+				}
+				c.Do("select", "3")
+				if got := c.Do("dbsize"); got != ":0\r\n" {
+					t.Errorf("DBSIZE of another database: %q", got)
+				}
+				if got := c.Do("info", "keyspace"); refusal == nil && !strings.Contains(got, "db0:keys=20,expires=1,avg_ttl=") {
+					t.Errorf("INFO: %q", got)
+				}
+				if scanned := pages.Load() > 0; scanned != (refusal != nil) {
+					t.Errorf("it has scanned %d pages", pages.Load())
+				}
+			})
+		}
+	}
+}

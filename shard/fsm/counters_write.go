@@ -1,0 +1,166 @@
+package fsm
+
+import (
+	"cmp"
+
+	"github.com/miruvor/miruvor/shard/collection"
+	"github.com/miruvor/miruvor/shard/collection/tree"
+	"github.com/miruvor/miruvor/shard/effect"
+	"github.com/miruvor/miruvor/shard/keys"
+	"github.com/miruvor/miruvor/shard/partition"
+)
+
+// counting is the part of the machine that changes its counters. It stages NodeSums like nodes, so they
+// are rolled back, cached and divided by a split as nodes are.
+type counting struct{ m *Machine }
+
+// write counts a change that is about to be staged.
+func (t counting) write(c *effect.Change) error {
+	if c.Op != nil && c.Op.From != nil && hadNodes(&c.Record) {
+		if err := t.rename(c); err != nil {
+			return err
+		}
+	}
+	counter, counted := t.m.counters.cursor.CounterOf(c.Key)
+	if !counted {
+		return nil
+	}
+	var next *keys.Record
+	if !c.Deleted {
+		next = &c.Record
+	}
+	before, badBefore := keys.AmountOf(c.Key, c.Replaced)
+	after, badAfter := keys.AmountOf(c.Key, next)
+	hash := partition.Of(c.Key)
+	if err := cmp.Or(badBefore, badAfter, t.add(counter, hash, after.Minus(before))); err != nil {
+		return err
+	}
+	if old := c.Replaced; hadNodes(old) && old.Collection != c.Record.Collection && !c.Renamed {
+		if _, err := t.dropSum(keys.NodeSumKey(hash, old.Collection)); err != nil {
+			return err
+		}
+	}
+	if c.Op != nil && c.Op.From == nil && hadNodes(next) {
+		return t.writeNodes(c, counter, hash)
+	}
+	return nil
+}
+
+func hadNodes(r *keys.Record) bool { return r.IsHead() && collection.HadNodes(r.Value) }
+
+func (t counting) add(to keys.Counter, hash partition.Hash, a keys.Amount) error {
+	return t.m.counters.add(t.m.view, to, hash, a)
+}
+
+// omitted counts the removal of a string's bytes that the change of its key does not show.
+func (t counting) omitted(key []byte, bytes int) error {
+	counter, counted := t.m.counters.cursor.CounterOf(key)
+	if !counted {
+		return nil
+	}
+	return t.add(counter, partition.Of(key), keys.Amount{Bytes: -uint64(bytes)})
+}
+
+// writeNodes counts what an op does to the nodes of a counted collection.
+func (t counting) writeNodes(c *effect.Change, counter keys.Counter, hash partition.Hash) error {
+	id := cmp.Or(c.Record.Collection, t.m.state.Version()+1)
+	var grown uint64
+	for _, node := range c.Op.Written {
+		bytes, err := t.growth(hash, id, node)
+		if err != nil {
+			return err
+		}
+		grown += bytes
+	}
+	for _, number := range c.Op.Freed {
+		bytes, err := t.growth(hash, id, tree.Node{Number: number})
+		if err != nil {
+			return err
+		}
+		grown += bytes
+	}
+	if c.Op.Created || !hadNodes(c.Replaced) {
+		return t.createSum(keys.NodeSumKey(hash, id), keys.NodeSum{Counter: counter, Bytes: grown})
+	}
+	return t.addToSum(keys.NodeSumKey(hash, id), grown)
+}
+
+// growth returns by how much a node adds to its NodeSum if it replaces the stored one. A node that is
+// deleted has no data.
+func (t counting) growth(hash partition.Hash, id uint64, next tree.Node) (uint64, error) {
+	key := keys.NodeKey(hash, id, next.Number)
+	if tree.IsValue(next.Number) || !t.m.counters.cursor.HasPassed(key) {
+		return 0, nil
+	}
+	stored, _, err := t.m.readTree(key, false)
+	before, badBefore := collection.NodeBytes(next.Number, stored)
+	after, badAfter := collection.NodeBytes(next.Number, next.Data)
+	return after - before, cmp.Or(err, badBefore, badAfter)
+}
+
+// rename lets the NodeSum follow the head of its collection.
+func (t counting) rename(c *effect.Change) (err error) {
+	cursor := t.m.counters.cursor
+	key := keys.NodeSumKey(partition.Of(c.Key), c.Record.Collection)
+	_, wasCounted := cursor.CounterOf(c.Op.From)
+	counter, counted := cursor.CounterOf(c.Key)
+	var bytes uint64
+	switch {
+	case wasCounted:
+		bytes, err = t.dropSum(key)
+	case counted:
+		bytes, err = t.measure(key)
+	}
+	if err != nil || !counted {
+		return err
+	}
+	return t.createSum(key, keys.NodeSum{Counter: counter, Bytes: bytes})
+}
+
+// reclaimed counts the deletion of garbage. The NodeSum is gone if the whole collection is.
+func (t counting) reclaimed(hash partition.Hash, id, bytes uint64) error {
+	return t.addToSum(keys.NodeSumKey(hash, id), -bytes)
+}
+
+func (t counting) readSum(key keys.TreeKey) (s keys.NodeSum, found bool, err error) {
+	data, found, err := t.m.readTree(key, true)
+	if err != nil || !found {
+		return s, false, err
+	}
+	s, err = keys.ParseNodeSum(data)
+	return s, err == nil, err
+}
+
+func (t counting) createSum(key keys.TreeKey, s keys.NodeSum) error {
+	return t.stageSum(key, s, s.Bytes)
+}
+
+// addToSum does nothing for a collection without a NodeSum.
+func (t counting) addToSum(key keys.TreeKey, bytes uint64) error {
+	if bytes == 0 {
+		return nil
+	}
+	s, found, err := t.readSum(key)
+	if !found {
+		return err
+	}
+	s.Bytes += bytes
+	return t.stageSum(key, s, bytes)
+}
+
+func (t counting) stageSum(key keys.TreeKey, s keys.NodeSum, added uint64) error {
+	t.m.trees.add(treeChange{key: key, data: keys.AppendNodeSum(nil, s)})
+	hash, _ := key.Owner()
+	return t.add(s.Counter, hash, keys.Amount{Bytes: added})
+}
+
+// dropSum deletes a NodeSum, and returns its bytes.
+func (t counting) dropSum(key keys.TreeKey) (uint64, error) {
+	s, found, err := t.readSum(key)
+	if !found {
+		return 0, err
+	}
+	t.m.trees.add(treeChange{key: key, deleted: true})
+	hash, _ := key.Owner()
+	return s.Bytes, t.add(s.Counter, hash, keys.Amount{Bytes: -s.Bytes})
+}

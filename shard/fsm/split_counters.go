@@ -1,0 +1,105 @@
+package fsm
+
+import (
+	"encoding/binary"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/miruvor/miruvor/shard/engine"
+	"github.com/miruvor/miruvor/shard/keys"
+	"github.com/miruvor/miruvor/shard/partition"
+)
+
+// The counters of a spread namespace belong to no hash, so a split cannot copy them (R56). Instead the copy
+// adds up the records that each child gets, the track carries each later change with its hash, and the
+// children inherit the parent's last cursor.
+
+// tally holds additions to the counters of one child, by the engine key of each namespace.
+type tally map[string]*keys.Counters
+
+func (t *tally) of(key []byte) *keys.Counters {
+	if *t == nil {
+		*t = tally{}
+	}
+	c := (*t)[string(key)]
+	if c == nil {
+		c = &keys.Counters{}
+		(*t)[string(key)] = c
+	}
+	return c
+}
+
+// addRecord adds what a record of a parent with a cursor contributes to its counters.
+func (t *tally) addRecord(key, value []byte, cursor keys.Cursor) error {
+	counter, amount, err := contributionOf(key, value, cursor)
+	if err != nil || amount == (keys.Amount{}) {
+		return err
+	}
+	t.of(keys.CountersKey(counter.Namespace)).Add(counter.Database, amount)
+	if len(*t) > maxSplitNamespaces {
+		return fmt.Errorf("its keys have the prefixes of over %d namespaces, such as %q: delete those of namespaces that do not exist",
+			maxSplitNamespaces, counter.Namespace)
+	}
+	return nil
+}
+
+func contributionOf(key, value []byte, cursor keys.Cursor) (keys.Counter, keys.Amount, error) {
+	if node, inTree := keys.ParseTreeKey(key); inTree && node.IsNodeSum() {
+		_, data, err := keys.ParseNode(value)
+		if err != nil {
+			return keys.Counter{}, keys.Amount{}, err
+		}
+		sum, err := keys.ParseNodeSum(data)
+		return sum.Counter, keys.Amount{Bytes: sum.Bytes}, err
+	}
+	if !keys.Data.Has(key) {
+		return keys.Counter{}, keys.Amount{}, nil
+	}
+	counter, counted := cursor.CounterOf(keys.UserKey(key))
+	if !counted {
+		return keys.Counter{}, keys.Amount{}, nil
+	}
+	record, err := keys.ParseRecord(value)
+	if err != nil {
+		return keys.Counter{}, keys.Amount{}, err
+	}
+	amount, err := keys.AmountOf(keys.UserKey(key), &record)
+	return counter, amount, err
+}
+
+// addStored adds the counters that a child has already.
+func (t tally) addStored(child engine.View) error {
+	for _, key := range slices.Sorted(maps.Keys(t)) {
+		stored, err := readCounters(child, []byte(key))
+		if err != nil {
+			return err
+		}
+		t[key].AddAll(&stored)
+	}
+	return nil
+}
+
+func (t tally) put(b engine.Batch, child engine.Space) {
+	for _, key := range slices.Sorted(maps.Keys(t)) {
+		putCounters(b, child, []byte(key), t[key])
+	}
+}
+
+// appendTo encodes a change as a value in the track: u32 hash, and counters that hold only the change.
+func (c *counterChange) appendTo(b []byte) []byte {
+	var added keys.Counters
+	added[c.database] = c.amount
+	return keys.AppendCounters(binary.LittleEndian.AppendUint32(b, uint32(c.hash)), &added)
+}
+
+// replayCount adds a change from the track to the tally of its child. It reports whether that was well formed.
+func replayCount(key, value []byte, cut Cut, tallies *[Children]tally) bool {
+	if len(value) < 4 {
+		return false
+	}
+	added, err := keys.ParseCounters(value[4:])
+	child := cut.childOfHash(partition.Hash(binary.LittleEndian.Uint32(value)))
+	tallies[child].of(key).AddAll(&added)
+	return err == nil
+}
