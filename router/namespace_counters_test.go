@@ -75,3 +75,22 @@ func TestTheSizeOfANamespaceTakesAScanOnlyWithoutCounters(t *testing.T) {
 		}
 	}
 }
+
+func TestANamespaceAtItsQuotaTakesWritesRightAfterAFlush(t *testing.T) {
+	h, connect := openNamespace(t, &pdpb.Namespace{Spread: true, Quota: &pdpb.Quota{StorageBytes: 100 << 10}})
+	pages, c, value := h.countScans(nil), connect(), strings.Repeat("x", 10<<10)
+	for i := range 200 {
+		if got := c.Do("set", fmt.Sprint(i%9), value); got != "+OK\r\n" {
+			t.Fatalf("overwrite %d below the quota: %q", i, got)
+		}
+	}
+	for i := 9; !strings.HasPrefix(c.Do("set", fmt.Sprint(i), value), "-OOM"); i++ {
+		if i > 12 {
+			t.Fatalf("it has stored %d values", i)
+		}
+	}
+	c.Do("flushdb")
+	if got := c.Do("set", "new", value); got != "+OK\r\n" || pages.Load() > 0 {
+		t.Errorf("after the flush: %q; %d pages were scanned", got, pages.Load())
+	}
+}

@@ -140,7 +140,7 @@ func (r *Router) Run(ctx context.Context) error {
 		return nil
 	})
 	g.Go(func() error {
-		r.guard.CountData(ctx, r.scanner.Count, r.config.Log)
+		r.guard.CountData(ctx, guard.Sources{Counters: r.scanner.ReadCounters, Scan: r.scanner.Count}, r.config.Log)
 		return nil
 	})
 	g.Go(func() error {

@@ -184,7 +184,7 @@ func (d *Dispatcher) launch(f *flight) {
 	f.beginTrace()
 	f.caller = guard.From(f.ctx)
 	f.hold = f.caller.HoldNamespace()
-	denied := f.caller.Authorize(f.name, f.req) // may wait for a hash, so it holds no slot
+	denied := f.caller.Authorize(f.name, f.req) // may wait for a hash or a count, so it holds no slot
 	if latest := f.began.Add(maxRetryTime); f.deadline.After(latest) {
 		f.deadline = latest
 	}

@@ -146,11 +146,11 @@ func (x *execution) handle(result transact.Result) {
 	if next == perKey {
 		x.executor.noteNotAtomic(result.Refusal())
 	}
-	if next == queued {
+	if next == queued && !x.client.Caller.LimitsStorage() {
 		x.run()
 		return
 	}
-	go x.run() // sending may block
+	go x.run() // sending may block, and so may a quota of storage
 }
 
 // mayTake reports whether a way of the table is open to this command.

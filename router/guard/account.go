@@ -2,6 +2,7 @@ package guard
 
 import (
 	"reflect"
+	"strings"
 	"sync/atomic"
 
 	"github.com/miruvor/miruvor/internal/access"
@@ -20,6 +21,7 @@ func namespaceAccount(name string) string { return namespacePrefix + name }
 // account is the usage of a user's, a namespace's or the cluster's quotas. A limit that is not set is nil.
 type account struct {
 	owner           string // for messages
+	ofNamespace     bool
 	requests, bytes *bucket
 	data            *dataQuota
 	watches         uint64       // over all routers; zero is no limit
@@ -30,7 +32,7 @@ type account struct {
 func accountsOf(p *access.Policy, previous map[string]*account) map[string]*account {
 	accounts := map[string]*account{}
 	add := func(name, owner string, q *pdpb.Quota, spans []Span) {
-		a, old := &account{owner: owner, watches: q.Watches}, previous[name]
+		a, old := &account{owner: owner, ofNamespace: strings.HasPrefix(name, namespacePrefix), watches: q.Watches}, previous[name]
 		if old == nil {
 			old = &account{}
 		}

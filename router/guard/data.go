@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 	"sync/atomic"
+	"time"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/command"
@@ -14,21 +15,32 @@ import (
 type amount struct{ keys, bytes uint64 }
 
 // dataQuota limits the keys and the bytes in some spans. Stores do not know who wrote a key, and
-// expire keys by themselves, so the router counts by scanning.
+// expire keys by themselves, so the router counts: from the shards' counters for whole namespaces and
+// databases, and by scanning otherwise.
 //
 // A write that can add data is refused once a count has reached the limit. Workers must still be able
-// to empty their queues, which can add a little, so those writes pass up to the ceiling. A count ends
+// to empty their queues, which can add a little, so those writes pass up to the ceiling. A scan ends
 // there.
 type dataQuota struct {
 	limit amount // a zero is not set
 	spans []Span
+	// counted and scanned divide the spans.
+	counted countedSpans
+	scanned []Span
 
 	keys, bytes atomic.Uint64 // at the last count
 	uncounted   uncounted     // used under a limit of bytes
+	rounds      countRounds
 }
 
 func newDataQuota(limit amount, spans []Span) *dataQuota {
-	return &dataQuota{limit: limit, spans: spans, uncounted: uncounted{wantsCount: make(chan struct{}, 1), lengths: map[uint64]uint64{}}}
+	q := &dataQuota{
+		limit: limit, spans: spans,
+		uncounted: uncounted{lengths: map[uint64]uint64{}},
+		rounds:    countRounds{needed: newSignal(), written: newSignal(), refused: newSignal()},
+	}
+	q.counted, q.scanned = divideSpans(spans)
+	return q
 }
 
 // ceiling is twice the limit.
@@ -88,7 +100,7 @@ func (c *Caller) accounts() []*account {
 	return nil
 }
 
-// roomFor refuses a write that a quota of keys or storage has no room for (C24).
+// roomFor refuses a write that a quota of keys or storage has no room for (C24). It may wait for a count.
 func (k check) roomFor(w *write.Write) *kvpb.ErrorDetail {
 	growth := w.Growth()
 	if growth == write.AddsNothing || k.part.Move == MoveToExistingKey {
@@ -96,27 +108,45 @@ func (k check) roomFor(w *write.Write) *kvpb.ErrorDetail {
 	}
 	drains := growth == write.AddsMetadata || k.part.Move == MoveToNewKey
 	for _, a := range k.accounts {
-		if a.data == nil {
+		q := a.data
+		if q == nil {
 			continue
 		}
-		limit, reached := a.data.limit, "its quota"
-		keys, bytes := a.data.reaches(limit)
+		bound, reached := q.limit, "its quota"
 		if drains || k.part.Margin {
-			reached = "twice its quota"
-			keys, bytes = a.data.reaches(a.data.ceiling())
+			bound, reached = q.ceiling(), "twice its quota"
 		}
+		q.rounds.written.raise()
+		keys, bytes := q.awaitRoom(bound, growth == write.AddsKeys)
 		var cause, text string
 		switch size := uint64(len(w.Key) + w.Offset() + len(w.Value)); {
-		case keys && growth == write.AddsKeys:
-			cause, text = causeKeys, fmt.Sprintf("has reached %s of %d keys, and this write could add one: delete keys", reached, limit.keys)
+		case keys:
+			cause, text = causeKeys, fmt.Sprintf("has reached %s of %d keys, and this write could add one: delete keys", reached, q.limit.keys)
 		case bytes:
-			cause, text = causeStorage, fmt.Sprintf("has reached %s of %d stored bytes, and this write could add more: delete data", reached, limit.bytes)
-		case !drains && limit.bytes > 0 && size > limit.bytes:
-			cause, text = causeStorage, fmt.Sprintf("has a quota of %d stored bytes, and this write alone has %d: write less", limit.bytes, size)
+			cause, text = causeStorage, fmt.Sprintf("has reached %s of %d stored bytes, and this write could add more: delete data", reached, q.limit.bytes)
+		case !drains && q.limit.bytes > 0 && size > q.limit.bytes:
+			cause, text = causeStorage, fmt.Sprintf("has a quota of %d stored bytes, and this write alone has %d: write less", q.limit.bytes, size)
 		default:
 			continue
 		}
 		return k.overQuota(a, cause, describeKey(w.Key), kvpb.Detail(kvpb.Reason_REASON_QUOTA_EXCEEDED, "%s %s, or raise the quota", a.owner, text))
 	}
 	return nil
+}
+
+// awaitRoom reports which of the bounds keep a write out. If the last count has reached one, data may have
+// been deleted since. So it reads the counters again first. A scan would take too long, and is only asked for.
+func (q *dataQuota) awaitRoom(bound amount, addsKeys bool) (keys, bytes bool) {
+	if !addsKeys {
+		bound.keys = 0
+	}
+	switch keys, bytes = q.reaches(bound); {
+	case !keys && !bytes:
+		return false, false
+	case q.rounds.scans():
+		q.rounds.refused.raise()
+		return keys, bytes
+	}
+	q.rounds.await(time.Now().Add(maxCountWait))
+	return q.reaches(bound)
 }

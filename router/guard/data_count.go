@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/miruvor/miruvor/internal/keyspace"
@@ -14,29 +15,46 @@ import (
 const (
 	// countInterval is the least time between two routine counts for one quota.
 	countInterval = time.Second
-	// pausePerCount is the ratio of pauses to routine counting, over all quotas.
-	pausePerCount = 20
-	// maxFailedCount is the most that a failed count adds to the pause: it was mostly waiting.
-	maxFailedCount = time.Second
-	// maxCounts run at once, so that a long count does not hold up the writes that wait for a short one.
-	maxCounts = 4
+	// shownInterval is the time between two reads of counters for an idle user, whose usage the console shows.
+	shownInterval = 10 * time.Second
+	// maxCountWait bounds how long a write waits for counts. It waits for a scan only if the last took at most
+	// maxAwaitedScan, because a running scan and a pause may come first.
+	maxCountWait   = 2 * time.Second
+	maxAwaitedScan = maxCountWait / 4
+
+	// pausePerScan is the ratio of pauses to routine scans, over all quotas that need scans.
+	pausePerScan = 20
+	// pausePerScanAtLimit is that ratio for one quota that refuses writes. Data may have been deleted.
+	pausePerScanAtLimit = 4
+	// failedCountPause follows a failed count. It also stands for its duration, which was mostly waiting.
+	failedCountPause = time.Second
+	// maxScans run at once, so that a long scan does not hold up the writes that wait for a short one.
+	maxScans = 4
 )
 
-// Counter calls visit for each key of a span, until visit returns false. With sized it also passes
+// Scan calls visit for each key of a span, until visit returns false. With sized it also passes
 // the bytes that the key takes.
-type Counter func(ctx context.Context, s Span, sized bool, visit func(key []byte, bytes uint64) bool) error
+type Scan func(ctx context.Context, s Span, sized bool, visit func(key []byte, bytes uint64) bool) error
+
+// Sources tell how much data a quota covers. Scan serves what has no counters.
+type Sources struct {
+	Counters ReadCounters
+	Scan     Scan
+}
 
 // counting runs the counts of a Guard, with a goroutine for each quota.
 type counting struct {
-	guard *Guard
-	count Counter
-	log   *slog.Logger
-	slots chan struct{} // semaphore of maxCounts
+	guard   *Guard
+	sources Sources
+	log     *slog.Logger
+	slots   chan struct{} // semaphore of maxScans
+	// scanning counts the quotas that pause after a scan.
+	scanning atomic.Int64
 }
 
 // CountData keeps the quotas of keys and storage up to date until ctx ends.
-func (g *Guard) CountData(ctx context.Context, count Counter, log *slog.Logger) {
-	c := &counting{guard: g, count: count, log: log, slots: make(chan struct{}, maxCounts)}
+func (g *Guard) CountData(ctx context.Context, sources Sources, log *slog.Logger) {
+	c := &counting{guard: g, sources: sources, log: log, slots: make(chan struct{}, maxScans)}
 	var loops sync.WaitGroup
 	defer loops.Wait()
 	var running map[*dataQuota]context.CancelFunc
@@ -64,53 +82,117 @@ func (g *Guard) CountData(ctx context.Context, count Counter, log *slog.Logger) 
 	}
 }
 
-// repeat counts for one quota until ctx ends. If writes ask for a count, the pause is only as long as
-// the last count took.
+// repeat counts for one quota until ctx ends.
 func (c *counting) repeat(ctx context.Context, a *account) {
+	rounds := &a.data.rounds
+	defer rounds.stop()
 	for ctx.Err() == nil {
-		took, err := c.countOnce(ctx, a.data)
-		starting := kvpb.DetailOf(err).GetReason() == kvpb.Reason_REASON_NOT_READY // the policy comes before the routes
-		if err != nil && ctx.Err() == nil && !starting {
-			c.log.Warn("cannot count the data of a quota; the last count stays in force", "of", a.owner, "cause", err)
+		written := rounds.written.take()
+		end := rounds.begin()
+		result := c.countOnce(ctx, a.data)
+		end(result)
+		starting := kvpb.DetailOf(result.err).GetReason() == kvpb.Reason_REASON_NOT_READY // the policy comes before the routes
+		if result.err != nil && ctx.Err() == nil && !starting {
+			c.log.Warn("cannot count the data of a quota; the last count stays in force", "of", a.owner, "cause", result.err)
 			c.guard.failedCounts.Inc()
-			took = min(took, maxFailedCount)
 		}
-		quotas := len(c.guard.state.Load().counted)
-		routine := time.After(max(countInterval, took*pausePerCount*time.Duration(quotas)))
-		if err != nil {
-			took = maxFailedCount
-		}
-		select {
-		case <-time.After(took):
-		case <-ctx.Done():
-		}
-		select {
-		case <-routine:
-		case <-a.data.uncounted.wantsCount:
-		case <-ctx.Done():
+		switch {
+		case starting:
+			pause(ctx, failedCountPause, nil)
+		case result.scanned:
+			c.pauseAfterScan(ctx, rounds, result)
+		default:
+			pauseAfterCounters(ctx, a, result, written)
 		}
 	}
 }
 
-func (c *counting) countOnce(ctx context.Context, q *dataQuota) (took time.Duration, err error) {
+// pauseAfterCounters lets an idle quota cost nothing. A count may have missed the writes that started it, so
+// one more follows. What other routers have written meanwhile shows right after this one's next write.
+func pauseAfterCounters(ctx context.Context, a *account, last countResult, written bool) {
+	rounds := &a.data.rounds
+	if last.err != nil {
+		pause(ctx, failedCountPause, nil)
+	}
+	if needed := pause(ctx, countInterval, rounds.needed); needed || written {
+		return
+	}
+	var shown <-chan time.Time
+	if !a.ofNamespace {
+		shown = time.After(shownInterval)
+	}
+	select {
+	case <-rounds.written:
+		rounds.written.raise() // for the next count to take
+	case <-rounds.needed:
+	case <-shown:
+	case <-ctx.Done():
+	}
+}
+
+// pauseAfterScan spaces the scans. If writes need a count, the pause is only as long as the last one took.
+func (c *counting) pauseAfterScan(ctx context.Context, rounds *countRounds, last countResult) {
+	quotas := time.Duration(c.scanning.Add(1))
+	defer c.scanning.Add(-1)
+	took, least := last.took, last.took
+	if last.err != nil {
+		took, least = min(took, failedCountPause), failedCountPause
+	}
+	routine := time.After(max(countInterval, took*pausePerScan*quotas))
+	atLimit := time.Now().Add(max(countInterval, took*pausePerScanAtLimit))
+	pause(ctx, least, nil)
+	if needed := pause(ctx, time.Until(atLimit), rounds.needed); needed {
+		return
+	}
+	select {
+	case <-routine:
+	case <-rounds.needed:
+	case <-rounds.refused:
+	case <-ctx.Done():
+	}
+}
+
+// pause reports whether a signal, which may be nil, has ended it early.
+func pause(ctx context.Context, d time.Duration, until signal) bool {
+	select {
+	case <-until:
+		return true
+	case <-time.After(d):
+	case <-ctx.Done():
+	}
+	return false
+}
+
+// countOnce forgets the settled writes even if it fails. Otherwise one unavailable shard would stop
+// the writes to all others.
+func (c *counting) countOnce(ctx context.Context, q *dataQuota) (result countResult) {
+	mark := q.uncounted.beginCount()
+	defer q.uncounted.endCount(mark)
+	found, lacking, err := q.counted.read(ctx, c.sources.Counters)
+	if spans := slices.Concat(q.scanned, lacking); err == nil && len(spans) > 0 {
+		result.scanned = true
+		result.took, err = c.scan(ctx, q, spans, mark, &found)
+	}
+	result.err = err
+	if err != nil {
+		return result
+	}
+	ceiling := q.ceiling()
+	q.keys.Store(min(found.keys, ceiling.keys))
+	q.bytes.Store(min(found.bytes, ceiling.bytes))
+	mark.room = q.limit.bytes - min(found.bytes, q.limit.bytes)
+	return result
+}
+
+// scan adds the keys of spans to found, up to the quota's ceiling. It does not count its wait for a slot.
+func (c *counting) scan(ctx context.Context, q *dataQuota, spans []Span, mark *countMark, found *amount) (took time.Duration, err error) {
 	select {
 	case c.slots <- struct{}{}:
 		defer func() { <-c.slots }()
 	case <-ctx.Done():
 		return 0, ctx.Err()
 	}
-	began := c.guard.now()
-	err = q.recount(ctx, c.count)
-	return c.guard.now().Sub(began), err
-}
-
-// recount forgets the settled writes even if it fails. Otherwise one unavailable shard would stop
-// the writes to all others.
-func (q *dataQuota) recount(ctx context.Context, count Counter) error {
-	mark := q.uncounted.beginCount()
-	defer q.uncounted.endCount(mark)
-	var found amount
-	ceiling := q.ceiling()
+	began, ceiling := c.guard.now(), q.ceiling()
 	goesOn := func() bool { return found.keys < ceiling.keys || found.bytes < ceiling.bytes }
 	visit := func(key []byte, bytes uint64) bool {
 		found.keys++
@@ -118,33 +200,22 @@ func (q *dataQuota) recount(ctx context.Context, count Counter) error {
 		mark.see(key, bytes)
 		return goesOn()
 	}
-	spans, err := worthCounting(ctx, count, q.spans)
-	if err != nil {
-		return err
+	spans, err = worthScanning(ctx, c.sources.Scan, spans)
+	for ; err == nil && len(spans) > 0 && goesOn(); spans = spans[1:] {
+		err = c.sources.Scan(ctx, spans[0], q.limit.bytes > 0, visit)
 	}
-	for _, s := range spans {
-		if !goesOn() {
-			break
-		}
-		if err := count(ctx, s, q.limit.bytes > 0, visit); err != nil {
-			return err
-		}
-	}
-	q.keys.Store(min(found.keys, ceiling.keys))
-	q.bytes.Store(min(found.bytes, ceiling.bytes))
-	mark.room = q.limit.bytes - min(found.bytes, q.limit.bytes)
-	return nil
+	return c.guard.now().Sub(began), err
 }
 
-// worthCounting leaves out the spans in the root's databases 1 to 15 if these have no keys at all.
+// worthScanning leaves out the spans in the root's databases 1 to 15 if these have no keys at all.
 // That saves most clusters 14 scans for each grant.
-func worthCounting(ctx context.Context, count Counter, spans []Span) ([]Span, error) {
+func worthScanning(ctx context.Context, scan Scan, spans []Span) ([]Span, error) {
 	databases := Span(keyspace.ReservedRanges()[0])
 	others := slices.DeleteFunc(slices.Clone(spans), func(s Span) bool { return s.coveredBy([]Span{databases}) })
 	if len(spans)-len(others) < 2 {
 		return spans, nil
 	}
-	err := count(ctx, databases, false, func([]byte, uint64) bool {
+	err := scan(ctx, databases, false, func([]byte, uint64) bool {
 		others = spans
 		return false
 	})

@@ -26,7 +26,7 @@ type stored struct{ keys, bytes atomic.Int64 }
 // countedBy returns a caller under a quota of the cluster, after its first count. It needs a bubble.
 func (s *stored) countedBy(t *testing.T, q *pdpb.Quota) (*guard.Guard, *guard.Caller) {
 	g, c := enforcing(&pdpb.AccessPolicy{Quota: q})
-	go g.CountData(t.Context(), func(ctx context.Context, _ guard.Span, _ bool, visit func([]byte, uint64) bool) error {
+	go g.CountData(t.Context(), guard.Sources{Scan: func(ctx context.Context, _ guard.Span, _ bool, visit func([]byte, uint64) bool) error {
 		select {
 		case <-time.After(countTime):
 		case <-ctx.Done():
@@ -37,7 +37,7 @@ func (s *stored) countedBy(t *testing.T, q *pdpb.Quota) (*guard.Guard, *guard.Ca
 		for n := s.keys.Load(); n > 0 && visit([]byte("a"), uint64(s.bytes.Load())); n-- {
 		}
 		return nil
-	}, slog.New(slog.DiscardHandler))
+	}}, slog.New(slog.DiscardHandler))
 	expect(t, c, allowed, get("a"))
 	pass(2 * countTime)
 	return g, c

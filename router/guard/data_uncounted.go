@@ -16,8 +16,10 @@ const (
 	// maxTrustedRoom, but at least 1/allowancePart of the quota. That also bounds the excess.
 	allowancePart  = 8
 	maxTrustedRoom = 64 << 20
-	// countRetryAfter is how long a client waits for a count.
+	// countRetryAfter is how long a refused client should wait.
 	countRetryAfter = 50 * time.Millisecond
+	// settlePause is how long a write waits for those in flight, while a count could forget nothing.
+	settlePause = 2 * time.Millisecond
 	// maxLengths bounds the strings whose lengths one quota remembers.
 	maxLengths = 16 << 10
 )
@@ -26,12 +28,10 @@ const (
 //
 // The router cannot know whether a write adds its bytes or replaces others, so it assumes the worst.
 // That is no ground to call the quota exceeded. Half of the allowance therefore starts a count, and
-// only the whole refuses writes, as BUSY, until that count has ended.
+// at the whole, writes wait for that count. They are refused, as BUSY, only if it does not end in time.
 //
 // A count is sure to see only the writes that had ended when it began, so only those are forgotten.
 type uncounted struct {
-	wantsCount chan struct{} // capacity 1
-
 	mu      sync.Mutex
 	room    uint64 // below the limit, at the last count; zero before the first
 	bytes   uint64
@@ -94,38 +94,57 @@ func (c *Caller) LimitsStorage() bool {
 
 func (a *account) limitsStorage() bool { return a.data != nil && a.data.limit.bytes > 0 }
 
-// ReserveFor is Reserve for one request.
+// ReserveFor is Reserve for one request. It also waits for the writes in flight to end.
 func (c *Caller) ReserveFor(action string, r *kvpb.Request) (*Reservation, *kvpb.ErrorDetail) {
 	if !c.LimitsStorage() {
 		return nil, nil
 	}
 	var g Growth
 	g.Add(r, NoMove)
-	return c.Reserve(action, &g)
+	reservation, waited, d := c.reserve(action, &g, true)
+	if d == nil && waited { // the new count may have reached the quota
+		d = c.Authorize(action, r)
+	}
+	if d != nil {
+		reservation.Settle()
+		return nil, d
+	}
+	return reservation, nil
 }
 
-// Reserve notes writes that are about to be sent, or refuses them with BUSY. The caller must settle
-// the reservation when they have ended. It does not block.
+// Reserve notes the writes of a job that are about to be sent, or refuses them with BUSY. The caller must
+// settle the reservation when they have ended. It may wait for a count, but not for other reservations: those
+// of the jobs in the same commit cannot end before this one.
 func (c *Caller) Reserve(action string, g *Growth) (*Reservation, *kvpb.ErrorDetail) {
+	reservation, _, d := c.reserve(action, g, false)
+	return reservation, d
+}
+
+func (c *Caller) reserve(action string, g *Growth, isRequest bool) (_ *Reservation, waited bool, _ *kvpb.ErrorDetail) {
 	if g.bytes == 0 {
-		return nil, nil
+		return nil, false, nil
 	}
 	v, r := c.view.Load(), &Reservation{caller: c}
 	for _, a := range c.accounts() {
 		if !a.limitsStorage() {
 			continue
 		}
-		bytes, ok := a.data.reserve(g, uint64(c.guard.routers.Load()))
+		routers := uint64(c.guard.routers.Load())
+		bytes, ok := a.data.reserve(g, routers)
+		if !ok {
+			waited = true
+			bytes, ok = a.data.awaitAllowance(g, routers, isRequest)
+		}
 		if !ok {
 			r.Settle()
 			d := kvpb.Detail(kvpb.Reason_REASON_BUSY, "%s writes faster than this router can count its quota of %d stored bytes: try again, or raise the quota",
 				a.owner, a.data.limit.bytes)
 			d.RetryAfterMs = uint32(countRetryAfter.Milliseconds())
-			return nil, check{view: v, caller: c, action: action}.overQuota(a, causeUncounted, "", d)
+			return nil, waited, check{view: v, caller: c, action: action}.overQuota(a, causeUncounted, "", d)
 		}
 		r.parts = append(r.parts, reservedPart{a.data, bytes})
 	}
-	return r, nil
+	return r, waited, nil
 }
 
 // AddDeliveries adds what only the response to the request shows. It must precede Settle.
@@ -155,6 +174,26 @@ func (r *Reservation) Settle() {
 	r.parts = nil
 }
 
+// awaitAllowance repeats reserve while counts renew the allowance. It refuses a job if a count reaches the
+// quota meanwhile, because only another run can tell whether its writes may pass.
+func (q *dataQuota) awaitAllowance(g *Growth, routers uint64, isRequest bool) (bytes uint64, ok bool) {
+	_, wasFull := q.reaches(q.limit)
+	for deadline := time.Now().Add(maxCountWait); ; {
+		goesOn := isRequest && time.Now().Before(deadline)
+		if q.uncounted.hasSettled() {
+			goesOn = q.rounds.await(deadline)
+		} else if goesOn {
+			<-time.After(settlePause)
+		}
+		if _, isFull := q.reaches(q.limit); isFull && !wasFull && !isRequest {
+			return 0, false
+		}
+		if bytes, ok = q.reserve(g, routers); ok || !goesOn {
+			return bytes, ok
+		}
+	}
+}
+
 // reserve admits a growth of any size while some allowance is left, and returns its bytes.
 func (q *dataQuota) reserve(g *Growth, routers uint64) (bytes uint64, ok bool) {
 	u := &q.uncounted
@@ -177,12 +216,8 @@ func (q *dataQuota) addUnasked(bytes, routers uint64) {
 func (q *dataQuota) add(bytes, routers uint64) {
 	u := &q.uncounted
 	u.bytes += bytes
-	if u.bytes < q.allowance(routers)/2 {
-		return
-	}
-	select {
-	case u.wantsCount <- struct{}{}:
-	default:
+	if u.bytes >= q.allowance(routers)/2 {
+		q.rounds.needed.raise()
 	}
 }
 
@@ -211,6 +246,13 @@ func (u *uncounted) settle(bytes uint64) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.settled += bytes
+}
+
+// hasSettled reports whether a count would renew some of the allowance.
+func (u *uncounted) hasSettled() bool {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return u.settled > 0
 }
 
 // countMark is what a count changes in uncounted when it ends.

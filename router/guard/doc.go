@@ -21,7 +21,8 @@
 //	the cost of password hashes; how many may wait  internal/access/secret.go; authenticator.go there
 //	quotas of requests and bytes                    rates.go
 //	what a quota of keys or storage refuses         data.go; shard/write/growth.go
-//	when their data is counted                      data_count.go
+//	when their data is counted; waits for a count   data_count.go; data_rounds.go
+//	which of their spans have counters              data_counters.go
 //	what may be written between two counts          data_uncounted.go
 //	the quota of watches                            watch_quota.go
 //	what a new policy keeps of a quota's usage      account.go

@@ -245,7 +245,7 @@ func TestAKeyQuotaFollowsTheCount(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g, c := enforcing(policy("secret", &pdpb.Quota{Keys: 10}))
 		var perSpan atomic.Int64 // ann may write two spans
-		go g.CountData(t.Context(), func(_ context.Context, _ guard.Span, _ bool, visit func([]byte, uint64) bool) error {
+		go g.CountData(t.Context(), guard.Sources{Scan: func(_ context.Context, _ guard.Span, _ bool, visit func([]byte, uint64) bool) error {
 			n := perSpan.Load()
 			if n < 0 {
 				return errors.New("no quorum")
@@ -254,7 +254,7 @@ func TestAKeyQuotaFollowsTheCount(t *testing.T) {
 				visit(nil, 0)
 			}
 			return nil
-		}, slog.New(slog.DiscardHandler))
+		}}, slog.New(slog.DiscardHandler))
 		for _, step := range []struct {
 			keys int64
 			want kvpb.Reason

@@ -26,11 +26,11 @@ func newQuotaScene(t *testing.T) *quotaScene {
 	var counting sync.WaitGroup
 	t.Cleanup(counting.Wait)
 	counting.Go(func() {
-		g.CountData(t.Context(), func(_ context.Context, _ guard.Span, _ bool, visit func([]byte, uint64) bool) error {
+		g.CountData(t.Context(), guard.Sources{Scan: func(_ context.Context, _ guard.Span, _ bool, visit func([]byte, uint64) bool) error {
 			for n := 0; n < 10 && visit(nil, 10); n++ {
 			}
 			return nil
-		}, slog.New(slog.DiscardHandler))
+		}}, slog.New(slog.DiscardHandler))
 	})
 	return &quotaScene{newBlockScene(t, func(c *resp.Config) { c.Guard = g }), g}
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// Count implements guard.Counter.
+// Count implements guard.Scan.
 func (s *Scanner) Count(ctx context.Context, of guard.Span, sized bool, visit func(key []byte, bytes uint64) bool) error {
 	return s.Measure(ctx, of, partition.Whole, sized, func(record *kvpb.Record) bool { return visit(record.Key, record.Size) })
 }
