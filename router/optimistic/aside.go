@@ -24,10 +24,11 @@ type line struct {
 
 func (j *Job) line() line { return line{j.queue.id, j.Client} }
 
-// aside is a job that needs a key of a shard without a leader.
+// aside is a job that needs a key of a shard without a leader. Without a key, it pauses instead (starve.go).
 type aside struct {
-	job *Job
-	key []byte
+	job   *Job
+	key   []byte
+	pause time.Duration
 }
 
 // leaderless returns the shard if an error says that it has no leader, and that nothing was written.
@@ -49,7 +50,7 @@ func (r *round) setAsideOrFail(j *Job, err error) {
 		r.runner.finishQueued(j, err)
 	case !r.follows(j):
 		j.asides++
-		r.asides = append(r.asides, aside{j, key})
+		r.asides = append(r.asides, aside{job: j, key: key})
 	}
 }
 
@@ -65,7 +66,7 @@ func (r *round) follows(j *Job) bool {
 	return true
 }
 
-// startAsides ends a round. It takes the followers out of the queue, and starts the reads.
+// startAsides ends a round. It takes the followers out of the queue, and starts the reads and pauses.
 func (r *round) startAsides(id queueID) {
 	if len(r.asides) == 0 {
 		return
@@ -86,6 +87,10 @@ func (r *round) startAsides(id queueID) {
 	}
 	runner.mu.Unlock()
 	for _, a := range first {
+		if a.key == nil {
+			time.AfterFunc(a.pause, func() { runner.rejoin(a.job, nil) })
+			continue
+		}
 		read := &kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: a.key, OmitValue: true}}}
 		runner.config.Start(read, transact.Options{Until: a.job.asideUntil()}, func(response *kvpb.Response) {
 			runner.rejoin(a.job, response.GetError())

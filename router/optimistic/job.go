@@ -73,6 +73,10 @@ type Job struct {
 	// entered has a key of each further hash that a run has used.
 	entered map[partition.Hash][]byte
 
+	// These two are set once a round has given way for the job (starve.go).
+	conflicts  int
+	retryUntil time.Time
+
 	// These two are explained in charge.go.
 	commitCost    commitCost
 	unchargedWork int

@@ -115,6 +115,9 @@ const confineTime = time.Second
 const (
 	// claimAfter is how many conflicts a round has before it makes a claim.
 	claimAfter = 2
+	// giveWayAfter is how many it has before it gives way (starve.go). The first attempt with a claim can
+	// still lose to writes that were under way, so there is a second.
+	giveWayAfter = claimAfter + 2
 	// After an attempt of more than Config.RetryTime / slowAttemptShare it claims at once, for it has time for few.
 	slowAttemptShare = 5
 	// A claim lasts for two attempts and Config.RetryTime / claimShare. That is the delay that a

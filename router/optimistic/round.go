@@ -7,7 +7,6 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/kvpb"
-	"github.com/miruvor/miruvor/shard/partition"
 )
 
 // runTime is how long so many jobs may take.
@@ -20,7 +19,7 @@ type round struct {
 	jobs      []*Job
 	postponed []*Job    // to the next round
 	deadline  time.Time // of retries
-	// The jobs that wait for a shard, and those that must wait for them; see aside.go.
+	// The jobs that wait for a shard or pause, and those that must wait for them; see aside.go.
 	asides    []aside
 	followers []*Job
 
@@ -37,7 +36,7 @@ func (r *round) run() {
 	}
 }
 
-// commit repeats attempts until one has no conflict.
+// commit repeats attempts until one has no conflict, or the round gives way.
 func (r *round) commit() (err error) {
 	tx := newTx(r.runner)
 	defer tx.close()
@@ -61,17 +60,20 @@ func (r *round) commit() (err error) {
 		if !ok {
 			return err
 		}
-		tx.restart(c)
 		if c.confine {
+			tx.restart(c)
 			continue
 		}
 		conflicts++
 		r.runner.Conflicts.Add(1)
-		// The first attempt with a claim can still lose to writes that were under way.
-		if conflicts > claimAfter+1 && time.Now().After(r.deadline) {
-			r.postponeAllBut(c.hash)
-			return busy("other writes changed the command's keys in each of %d attempts; nothing was written: try again", conflicts)
+		if conflicts == giveWayAfter {
+			r.giveWay(&tx.contest, c, conflicts)
+			return nil
 		}
+		if conflicts >= claimAfter && len(r.jobs) > 1 {
+			tx.contest.compareReads(tx)
+		}
+		tx.restart(c)
 		if conflicts >= claimAfter || r.attemptTime > r.runner.config.RetryTime/slowAttemptShare {
 			r.claim.renew(c.hash, r.jobs, r.attemptTime)
 		}
@@ -107,7 +109,7 @@ func (r *round) attempt(tx *Tx) error {
 		return errLate
 	}
 	if !ok {
-		r.postponeAllBut(claimed)
+		r.postponeAllBut(func(j *Job) bool { return j.usesHash(claimed) })
 		return busy("other routers or users kept the command's keys busy; nothing was written: try again")
 	}
 	waited = time.Since(ready)
@@ -165,15 +167,15 @@ func (r *round) removeJobsOfShard(tx *Tx, err error) (removed bool) {
 	return true
 }
 
-// postponeAllBut keeps the jobs that use a hash for which the round gives up, if there are any. No
-// attempt has had an effect, so the others go on in the next round (X20).
-func (r *round) postponeAllBut(hash partition.Hash) {
-	uses := func(j *Job) bool { return j.usesHash(hash) }
-	if !slices.ContainsFunc(r.jobs, uses) {
-		return
+// postponeAllBut keeps the jobs for which the round gives up. No attempt has had an effect, so the others
+// go on in the next round (X20). If no job is affected, it keeps all and returns false.
+func (r *round) postponeAllBut(affected func(*Job) bool) bool {
+	if !slices.ContainsFunc(r.jobs, affected) {
+		return false
 	}
-	r.postponed = slices.Concat(slices.DeleteFunc(slices.Clone(r.jobs), uses), r.postponed)
-	r.jobs = slices.DeleteFunc(r.jobs, func(j *Job) bool { return !uses(j) })
+	r.postponed = slices.Concat(slices.DeleteFunc(slices.Clone(r.jobs), affected), r.postponed)
+	r.jobs = slices.DeleteFunc(r.jobs, func(j *Job) bool { return !affected(j) })
+	return true
 }
 
 // runJobs runs the jobs in order, and keeps those that the commit decides. After an error they must run again.

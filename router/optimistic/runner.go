@@ -25,6 +25,7 @@
 //	how long runs share the CPU                pace.go, cpu.go
 //	how long conflicts are retried             Config.RetryTime, set in router/resp/server.go
 //	the errors for too many keys or bytes      size.go
+//	when a contested job lets others pass      starve.go
 //	deadlines; shards without a leader         deadline.go, aside.go
 //	when a slow function gives way             round.go, suspend.go
 //	when undeclared keys are read in advance   predict.go, trial.go

@@ -50,6 +50,7 @@ type Tx struct {
 	clock       clock
 	failed      map[partition.Hash]*kvpb.ErrorDetail // reads of this attempt
 
+	contest   contest // of all attempts
 	accepted  changes
 	nodes     nodes
 	trial     trial
@@ -207,6 +208,7 @@ func (tx *Tx) load(key []byte) (entry, error) {
 	if err != nil {
 		return entry{}, err
 	}
+	tx.contest.noteRead(tx.job, key)
 	if used {
 		tx.recordFound(e)
 		return e, nil
