@@ -5,6 +5,7 @@ import (
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/transact"
+	"github.com/miruvor/miruvor/shard/write"
 )
 
 // way is a way to commit.
@@ -17,6 +18,8 @@ const (
 	direct
 	// queued runs the request as a job, which shares its commit with others on the same keys (queue.go).
 	queued
+	// onlyQueued is queued for a request whose result no shard could keep. It must never reach the stores as it is (C12).
+	onlyQueued
 	// persistent is direct, but a transaction goes on trying locks until its deadline.
 	persistent
 	// sharedRead reads several ops of one key at one moment (reads.go).
@@ -45,6 +48,7 @@ var nextWays = map[way]map[transact.Refusal]way{
 		transact.CrossShard: persistent, transact.TooLarge: persistent, transact.ResultNotKept: persistent,
 		transact.Unimplemented: perKey,
 	},
+	onlyQueued: {transact.Busy: onlyQueued},
 	persistent: {transact.Unavailable: perKey, transact.Unimplemented: perKey, transact.TooLarge: perKey},
 	sharedRead: {transact.Unimplemented: perKey, transact.TooLarge: perKey},
 	// The refusal may be due to the size of the whole, to the cluster's level, or to only one command.
@@ -66,8 +70,8 @@ func RunsPerCommand(response *kvpb.Response) bool {
 // execution is a command that may change its way: a transaction over any keys, or a write with ops.
 //
 // It is on one way at a time. Each way ends with one call of handle, which responds or takes the next.
-// All ways share one deadline. Only direct and queued can follow each other, and Config.RetryTime
-// bounds that.
+// All ways share one deadline. Only direct and queued can follow each other, and onlyQueued itself.
+// Config.RetryTime bounds that.
 type execution struct {
 	executor *Executor
 	client   *Client
@@ -94,7 +98,12 @@ func (e *Executor) newExecution(c *Client, r Request) *execution {
 }
 
 func (x *execution) start(withoutJob bool) {
-	switch {
+	switch needsJob := write.ResultCannotBeKept(x.request); {
+	case needsJob && withoutJob:
+		x.finish(kvpb.ErrorResponse(write.ResultNotKept()))
+		return
+	case needsJob:
+		x.way = onlyQueued
 	case withoutJob:
 		x.way = persistent
 	case !x.needsVersions && x.writesQueuedKeys(): // the results of a job have no versions
@@ -107,7 +116,7 @@ func (x *execution) start(withoutJob bool) {
 
 func (x *execution) run() {
 	switch x.way {
-	case queued:
+	case queued, onlyQueued:
 		x.enqueue()
 	case perKey:
 		x.executor.startPerKey(x.client, x.atomic)
@@ -158,7 +167,7 @@ func (x *execution) mayTake(next way) bool {
 	switch next {
 	case direct:
 		return time.Until(x.deadline) > x.executor.config.Store.Timeout()/lastTryShare
-	case queued:
+	case queued, onlyQueued:
 		return !x.lastTry
 	case persistent:
 		return true

@@ -26,6 +26,7 @@ type changes struct {
 	writes  []*kvpb.TxnOp
 	ops     bool // some change collections
 	renames bool // some rename them
+	opWork  int  // of all ops
 	// conditional is set if one fails when its key has expired earlier in the commit.
 	conditional bool
 }
@@ -67,6 +68,9 @@ func (all *changes) add(e *entry, condition *kvpb.Condition) {
 	all.conditional = all.conditional || condition != nil
 	if len(e.ops) > 0 {
 		all.ops = true
+		for _, op := range e.ops {
+			all.opWork += op.work
+		}
 		all.writes = e.appendOps(all.writes, condition)
 		return
 	}

@@ -110,3 +110,28 @@ func TestACostlyJobCommitsAloneInTheNameOfItsUser(t *testing.T) {
 		}
 	})
 }
+
+// C11. Each op reads the whole list, and so stays far below the limit of one op.
+func TestACommitWithTooMuchWorkIsNeverSent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := withLongList(t)
+		search := sends(opOn("list", collection.LRem, 0, "last"), opOn("list", collection.RPush, "last"))
+		searches := func(tx *Tx, work int) error {
+			for tx.commitCost.work < work {
+				if err := search(tx); err != nil {
+					return err
+				}
+			}
+			return nil
+		}
+		if err := <-c.start("list", func(tx *Tx) error { return searches(tx, command.MaxOutput*9/10) }); err != nil {
+			t.Fatal(err)
+		}
+		sent := len(c.commits)
+		err := <-c.start("list", func(tx *Tx) error { return searches(tx, command.MaxOutput+1) })
+		applied := slices.ContainsFunc(c.commits[sent:], func(txn *kvpb.TxnRequest) bool { return len(txn.ThenOps) > 0 })
+		if kvpb.DetailOf(err).GetReason() != kvpb.Reason_REASON_TOO_LARGE || applied {
+			t.Errorf("%v; the shard has got the ops: %v", err, applied)
+		}
+	})
+}

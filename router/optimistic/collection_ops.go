@@ -18,6 +18,7 @@ import (
 type sentOp struct {
 	encoded  []byte
 	checksum uint64
+	work     int // that it will take in the shard
 }
 
 // afterOp returns an entry after an op has changed it.
@@ -32,7 +33,7 @@ func (s *records) afterOp(e entry, c *effect.Change) (entry, error) {
 	if op.Time == 0 {
 		op.Time = s.Now() // the time at the commit would give other stream IDs
 	}
-	sent := sentOp{collection.AppendOp(nil, &op), c.Op.Reply.Checksum()}
+	sent := sentOp{collection.AppendOp(nil, &op), c.Op.Reply.Checksum(), c.Op.Work}
 	e.ops = append(e.ops, sent) // an older entry that shares the array is shorter
 	e.opBytes += len(e.key) + len(sent.encoded)
 	e.exists = !c.Deleted
@@ -79,6 +80,20 @@ func (e opsRefused) Unwrap() error { return e.cause }
 // errRolledBack reaches only a job that was alone, whose writes have no conditions.
 var errRolledBack = opsRefused{kvpb.Errorf(kvpb.Reason_REASON_UNIMPLEMENTED,
 	"a store got another result than this router for a command on a collection; nothing was written: run one release on all routers and stores")}
+
+// checkWork refuses a commit that every replica would execute and then roll back for its work (C11). The
+// limit holds for each shard, and only the keys of one hash are sure to share one.
+func (c *commit) checkWork() error {
+	limit := command.MaxOutput
+	if c.wide {
+		limit = command.MaxWideWork
+	}
+	if !c.oneHash || c.opWork <= limit {
+		return nil
+	}
+	return opsRefused{kvpb.Errorf(kvpb.Reason_REASON_TOO_LARGE,
+		"the command would work on more than %d bytes of collections; nothing was written: change fewer elements at once", limit)}
+}
 
 // refusesOps reports whether smaller commits may succeed where one with ops has failed.
 func refusesOps(d *kvpb.ErrorDetail) bool {

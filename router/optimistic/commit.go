@@ -17,6 +17,7 @@ type commit struct {
 	// small is set if it has one hash and few keys. It is then one ordinary request (T1).
 	small   bool
 	ops     bool // it changes collections
+	opWork  int  // that its ops take
 	renames bool
 	asked   [][]byte // the keys whose versions it returns; see cache_fill.go
 	// wide is set for a wide job, whose ranges are compared too; see wide.go.
@@ -34,6 +35,7 @@ func (tx *Tx) commitRequest() commit {
 	c.txn.ThenOps = writes
 	tx.askForVersions(&c)
 	c.ops, c.renames = tx.accepted.ops, tx.accepted.renames
+	c.opWork = tx.accepted.opWork
 	c.txn.NonAtomic = !c.ops && !tx.accepted.conditional
 	c.small = c.small || tx.guessed && len(writes) > 0 && c.oneHash
 	if c.ops || len(c.txn.Compare)+len(c.txn.ThenOps)+len(c.txn.ElseOps) > command.MaxBatch {
@@ -104,6 +106,9 @@ func conditionOf(was *kvpb.GetResponse) *kvpb.Condition {
 // send executes a comparison or a commit. It returns a conflict only if that had no effect, so that
 // the jobs may run again. Any other error may hide a commit, unless it is a refusal (X20).
 func (r *Runner) send(c commit, o transact.Options) (*kvpb.Response, error) {
+	if err := c.checkWork(); err != nil {
+		return nil, err
+	}
 	if c.put != nil {
 		response := r.call(c.put, o)
 		return response, c.errorOfPut(response)

@@ -39,15 +39,42 @@ const fewArgs = MaxNodes / 64
 // fewElements is the largest count of a pop that is not open-ended.
 const fewElements = 16
 
+// LeastReplyBytes is a lower bound on the reply of an encoded op that does not fail, whatever its key holds.
+func LeastReplyBytes(encoded []byte) int {
+	const nullBytes, intBytes = 1, 2
+	switch CodeOf(encoded) {
+	case HExpire, HPersist, HPTTL, HPExpiresAt, SMIsMember:
+		return intBytes * countArgs(encoded)
+	case HMGet, ZMScore:
+		return nullBytes * countArgs(encoded)
+	default:
+		return nullBytes
+	}
+}
+
 // firstInt is Op.Int(0) of an encoded op, without an allocation.
 func firstInt(encoded []byte) int64 {
+	d := decoderAtInts(encoded)
+	if d.count() == 0 {
+		return 0
+	}
+	return d.signed()
+}
+
+// countArgs is len(Op.Args) of an encoded op, without an allocation.
+func countArgs(encoded []byte) int {
+	d := decoderAtInts(encoded)
+	for range d.count() {
+		d.signed()
+	}
+	return d.count()
+}
+
+func decoderAtInts(encoded []byte) decoder {
 	d := decoder{rest: encoded}
 	d.byte()
 	for range 3 { // flags, time and seed
 		d.number()
 	}
-	if d.count() == 0 {
-		return 0
-	}
-	return d.signed()
+	return d
 }

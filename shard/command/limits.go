@@ -25,6 +25,8 @@ const (
 	// ops (C11). Once an entry reaches it, its remaining MayAmplify commands are refused and
 	// must be retried.
 	MaxOutput = 128 << 20
+	// MaxOutcome bounds the outcome that a session keeps for a retry (T4, C12).
+	MaxOutcome = 64 << 10
 	// MaxDeletes bounds what one DeleteRange removes.
 	MaxDeletes = 1024
 	// MaxTime bounds times and durations, in ms, so that sums do not overflow.

@@ -24,6 +24,8 @@ type OpChange struct {
 	Edit []byte
 	// From is the key whose head a rename has taken, and nil for any other op.
 	From []byte
+	// Work is what the op adds to the work of its batch or branch (C11).
+	Work int
 }
 
 // writeOp executes a Collection whose condition holds, and completes its outcome (C6). stored is the
@@ -52,10 +54,12 @@ func (e *Evaluator) writeOp(c *command.Command, before, stored *keys.Record, out
 	}
 	change := changeOf(c, &result, before)
 	change.Replaced, change.Op.NowMs = stored, e.Store.Now()
-	e.Work += len(result.Body)
+	written := len(result.Body)
 	for i := range result.Written {
-		e.Work += len(result.Written[i].Data)
+		written += len(result.Written[i].Data)
 	}
+	e.Work += written
+	change.Op.Work = result.Work + written
 	out.Expiry = change.Record.Expiry
 	out.Version, err = e.Store.Write(change)
 	return err

@@ -1,5 +1,7 @@
 package fsm
 
+import "github.com/miruvor/miruvor/shard/command"
+
 // For collection_cache.go.
 const (
 	// cachedOverhead is the memory of a record beside its key and value.
@@ -71,7 +73,7 @@ const (
 	// SessionRetention is how long the outcome of a write is stored at most, in ms.
 	SessionRetention = 10 * 60 * 1000
 	// MaxOutcomeBytes bounds one outcome. Of a larger one only the sequence is stored.
-	MaxOutcomeBytes = 64 << 10
+	MaxOutcomeBytes = command.MaxOutcome
 	// maxSlotBytes bounds the outcomes of one entry in the same way: its record has to
 	// fit a message, like any other pair of a snapshot.
 	maxSlotBytes = 4 << 20

@@ -64,7 +64,8 @@ func ScanMetCollection(key []byte, t collection.Type) *kvpb.ErrorDetail {
 	return d
 }
 
-func resultNotKept() *kvpb.ErrorDetail {
+// ResultNotKept refuses a write to a collection whose result is too large for a session (C12).
+func ResultNotKept() *kvpb.ErrorDetail {
 	d := kvpb.Detail(kvpb.Reason_REASON_TOO_LARGE,
 		"the result of a write to a collection is too large to keep for a retry; nothing was written: ask for fewer elements at once")
 	d.ResultNotKept = true

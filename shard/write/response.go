@@ -146,7 +146,7 @@ func explain(why effect.Refusal, shard ident.ShardID) *kvpb.ErrorDetail {
 	case effect.ReplyDiffers:
 		return invalid("the store's result of an operation on a collection differs from the router's, so nothing was written: run one release on both")
 	case effect.ResultNotKept:
-		return resultNotKept()
+		return ResultNotKept()
 	case effect.ReadOnly:
 		return kvpb.Detail(kvpb.Reason_REASON_READ_ONLY, "this cluster is read-only: write to the one that has taken over, or run miructl cluster mode read-write")
 	case effect.Standby:
