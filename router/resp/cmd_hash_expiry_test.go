@@ -9,8 +9,8 @@ import (
 	"github.com/miruvor/miruvor/internal/redistest"
 )
 
-// fieldExpiryCommands have a test of their own, because Redis has them only since 7.4.
-var fieldExpiryCommands = strings.Fields("hexpire hpexpire hexpireat hpexpireat hpersist httl hpttl hexpiretime hpexpiretime")
+// fieldExpiryCommands have a test of their own, because Redis has them only since 7.4 or 8.0.
+var fieldExpiryCommands = strings.Fields("hexpire hpexpire hexpireat hpexpireat hpersist httl hpttl hexpiretime hpexpiretime hsetex hgetex hgetdel")
 
 // The times are absolute or zero, so that no reply depends on a clock.
 func TestExpiryOfFieldsEqualsThatOfRedis(t *testing.T) {
@@ -38,6 +38,8 @@ func TestAnExpiredFieldIsAbsentForEveryCommand(t *testing.T) {
 		"hget h a": "$-1", "hlen h": ":1", "hsetnx h a 1": ":1", "hincrby h a 1": ":1", "hdel h a": ":0", "hkeys h": "*1\r\n$1\r\nb",
 		"hpersist h fields 1 a": "*1\r\n:-2", "exists all": ":0", "del all": ":0", "get all": "$-1", "setnx all v": ":1", "lpush all v": ":1",
 		"copy all other": ":0", "eval return(redis.call('hlen','h')) 0": ":1",
+		"hsetex h fnx fields 1 a 1": ":1", "hsetex h fxx keepttl fields 1 a 1": ":0", "hsetex all xx fields 1 a 1": ":0",
+		"hgetex h persist fields 1 a": "*1\r\n$-1", "hgetdel h fields 1 a": "*1\r\n$-1",
 	} {
 		store := newFakeStore()
 		c := dialNew(t, store, nil)

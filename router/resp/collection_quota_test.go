@@ -59,7 +59,7 @@ const (
 		"pfmerge n p; sort l alpha store n; hincrby h f 1; hincrbyfloat h f 1; hmset h g 1; hset h g 1; hsetnx h g 1; linsert l before a x; " +
 		"lpush l x; lpushx l x; lset l 0 x; rpush l x; rpushx l x; sadd e x; sdiffstore n e e2; sinterstore n e e2; sunionstore n e e2; " +
 		"zadd z 1 x; zdiffstore n 1 z; zincrby z 1 a; zinterstore n 1 z; zrangestore n z 0 -1; zunionstore n 1 z; xadd x * f v; " +
-		"xgroup create x n 0; xgroup createconsumer x g n"
+		"xgroup create x n 0; xgroup createconsumer x g n; hsetex h fields 1 g 1; hsetex h ex 9 fields 1 g 1; hsetex h fxx keepttl fields 1 f 2"
 
 	allowedAtQuota = "del s; delex s; delifeq s 1; unlink s; getdel s; getex s ex 9; expire s 9; expireat s 9; pexpire s 9; pexpireat s 9; persist s; " +
 		"rename l n; move l 1; renamenx s n; hdel h f; lpop l; rpop l; blpop l 0; brpop l 0; lmpop 1 l left; blmpop 0 1 l left; lrem l 0 a; ltrim l 0 0; " +
@@ -67,6 +67,7 @@ const (
 		"bzpopmin z 0; bzpopmax z 0; zmpop 1 z min; bzmpop 0 1 z min; zrem z a; zremrangebylex z - +; zremrangebyrank z 0 0; " +
 		"zremrangebyscore z 0 1; xack x g 1; xdel x 1; xtrim x maxlen 0; xsetid x 9; xreadgroup group g n streams x >; xclaim x g n 0 1; " +
 		"xautoclaim x g n 0 0; xgroup setid x g 0; xgroup delconsumer x g c; xgroup destroy x g; hpersist h fields 1 f; " +
+		"hgetdel h fields 1 f; hgetex h ex 9 fields 1 f; hgetex h persist fields 1 f; " +
 		"hexpire h 9 fields 1 f; hpexpire h 9000 fields 1 f; hexpireat h 9000000000 fields 1 f; hpexpireat h 9000000000000 fields 1 f"
 )
 

@@ -34,7 +34,8 @@ var largestForms = map[string]string{
 	"": `quit reset multi exec discard unwatch time role dbsize randomkey readonly readwrite asking command flushall flushdb
 		client|id client|getname client|info client|getredir client|trackinginfo client|help command|count command|help config|help
 		acl|whoami acl|users acl|list acl|save acl|help script|flush script|kill script|help function|flush function|help
-		slowlog|len slowlog|reset slowlog|help latency|latest latency|reset latency|help monitor pubsub|numpat pubsub|help`,
+		slowlog|len slowlog|reset slowlog|help latency|latest latency|reset latency|help monitor pubsub|numpat pubsub|help
+		lastsave module|list module|help`,
 	"1":                           "select acl|genpass slowlog|get",
 	"1 1":                         "wait swapdb",
 	"1 error":                     "client|unblock",

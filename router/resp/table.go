@@ -66,7 +66,7 @@ func newTable() table {
 	for _, group := range [][]command{
 		dataCommands(commands.Rows()),
 		keyspaceCommands(), databaseCommands(), connectionCommands(), serverCommands(), transactionCommands(), standaloneCommands(),
-		evalCommands(), channelCommands(),
+		evalCommands(), channelCommands(), probeCommands(),
 		{scriptCommand(), functionCommand(), slowLogCommand(), latencyCommand(), monitorCommand()},
 	} {
 		for i := range group {

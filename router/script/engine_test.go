@@ -229,6 +229,16 @@ func TestARunLeavesNothingToTheNext(t *testing.T) {
 	runs.Wait()
 }
 
+func TestServerIsAnotherNameForRedis(t *testing.T) {
+	e := script.NewEngine(script.Config{Timeout: never})
+	if got := eval(t.Context(), e, `return server.call('incr', 'a')`, func() error { return errors.New("called") }); got != "called" {
+		t.Errorf("server.call gives %q", got)
+	}
+	expect(t, e, `return server == redis and server.SERVER_NAME`, "miruvor")
+	expect(t, e, `local n = server.VALKEY_VERSION_NUM
+		return tostring(server.VALKEY_VERSION == ('%d.%d.%d'):format(n / 65536, n / 256 % 256, n % 256))`, "true")
+}
+
 func TestLogLinesAreCut(t *testing.T) {
 	var out bytes.Buffer
 	e := script.NewEngine(script.Config{Timeout: never, Log: slog.New(slog.NewTextHandler(&out, nil))})

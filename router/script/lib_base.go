@@ -36,7 +36,9 @@ func baseLibrary() *lua.LTable {
 		"xpcall":         baseXpcall,
 	})
 	t.RawSetString("_VERSION", lua.LString(lua.LuaVersion))
-	t.RawSetString("redis", redisLibrary())
+	redis := redisLibrary()
+	t.RawSetString("redis", redis)
+	t.RawSetString("server", redis) // its name in Valkey
 	t.RawSetString("math", mathLibrary())
 	t.RawSetString("bit", bitLibrary())
 	t.RawSetString("table", tableLibrary())

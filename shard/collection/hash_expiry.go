@@ -54,9 +54,11 @@ const (
 	firstExpiry
 )
 
-// What the ops reply for one field.
+// NoSuchField is what the ops reply for a field that does not exist.
+const NoSuchField = -2
+
+// What the ops reply for any other field.
 const (
-	noSuchField  = -2
 	neverExpires = -1
 	expiryKept   = 0
 	expirySet    = 1
@@ -162,7 +164,7 @@ func (c *call) replyPerField(op *Op, ofExisting func(key []byte) int64) error {
 		if f := c.findField(name); f.exists {
 			c.reply.Int(ofExisting(f.key))
 		} else {
-			c.reply.Int(noSuchField)
+			c.reply.Int(NoSuchField)
 		}
 	}
 	c.reply.End()

@@ -15,7 +15,7 @@ func hashCommands() []Row {
 		whole    = "O(N log N)"
 	)
 	row := rowsOf("hash")
-	return append([]Row{
+	return slices.Concat([]Row{
 		row("hset", -4, "write denyoom fast", "2.0.0", perField, "Set fields of a hash", planHSet(replyOp)),
 		row("hmset", -4, "write denyoom fast", "2.0.0", perField, "Set fields of a hash", planHSet(onOp(func(w *wire.Writer, _ collection.Value) { w.OK() }))),
 		row("hsetnx", 4, "write denyoom fast", "2.0.0", "O(log N)", "Set a field of a hash unless it exists", planOp(collection.HSetNX)),
@@ -33,7 +33,7 @@ func hashCommands() []Row {
 		row("hrandfield", -2, "readonly", "6.2.0", perField, "Get random fields of a hash",
 			planDrawPairs(collection.HRandField, "withvalues", collection.HashWithValues)),
 		row("hscan", -3, "readonly", "2.8.0", "O(log N + COUNT)", "Go through a hash in steps", planMemberScan(collection.HScan, collection.HLen, 2)),
-	}, fieldExpiryCommands()...)
+	}, fieldExpiryCommands(), combinedHashCommands())
 }
 
 func planHSet(r Reply) planFunc {

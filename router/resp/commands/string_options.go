@@ -60,16 +60,24 @@ func parseSet(name string, args [][]byte) (setOptions, string) {
 }
 
 func parseGetEx(name string, args [][]byte) (setOptions, string) {
-	o := setOptions{}
-	for i := 0; i < len(args); i++ {
-		used := o.takeExpiry(wire.Lower(args[i]), args[i+1:], "persist")
-		if used < 0 {
-			return o, ErrSyntax
-		}
-		i += used
+	o, ok := takeGetExOptions(args)
+	if !ok {
+		return o, ErrSyntax
 	}
 	o.readExpiry(name)
 	return o, ""
+}
+
+// takeGetExOptions consumes the options of GETEX or HGETEX, and reports whether their syntax is right.
+func takeGetExOptions(args [][]byte) (o setOptions, ok bool) {
+	for i := 0; i < len(args); i++ {
+		used := o.takeExpiry(wire.Lower(args[i]), args[i+1:], "persist")
+		if used < 0 {
+			return o, false
+		}
+		i += used
+	}
+	return o, true
 }
 
 // takeExpiry consumes an expiry option and returns its number of arguments, or -1 if it is not
