@@ -15,7 +15,9 @@ import (
 	"github.com/miruvor/miruvor/router/guard"
 	"github.com/miruvor/miruvor/router/optimistic"
 	"github.com/miruvor/miruvor/router/transact"
+	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/partition"
+	"github.com/miruvor/miruvor/shard/write"
 )
 
 // scriptedStore answers transactions with its results in turn, and notes the way of every request.
@@ -154,5 +156,33 @@ func TestJoinedCommandsRunSinglyOnlyAfterARefusal(t *testing.T) {
 	response.GetError().Kind = kvpb.Kind_KIND_UNKNOWN
 	if execute.RunsPerCommand(response) {
 		t.Error("safety violation: they run again after an unknown outcome")
+	}
+}
+
+// C12. A pipeline has merged two ops, whose replies only together are too large. The read of a job is refused as busy.
+func TestAResultThatCannotBeKeptNeverTakesTheDirectWay(t *testing.T) {
+	op := collection.AppendOp(nil, &collection.Op{Code: collection.HPersist, Args: make([][]byte, 20_000)})
+	half := write.OpWrite([]byte("h"), op, 0)
+	batch := &kvpb.BatchWriteRequest{Writes: []*kvpb.Write{write.ToBatch(half), write.ToBatch(half)}}
+	joined := &kvpb.TxnRequest{NonAtomic: true, ThenOps: []*kvpb.TxnOp{write.ToTxn(half), write.ToTxn(half)}}
+	for keepsEachWrite, request := range map[bool]*kvpb.Request{
+		false: {Call: &kvpb.Request_BatchWrite{BatchWrite: batch}}, true: {Call: &kvpb.Request_Txn{Txn: joined}},
+	} {
+		store := &scriptedStore{}
+		runner := optimistic.New(optimistic.Config{
+			Start: func(_ *kvpb.Request, _ transact.Options, respond func(*kvpb.Response)) {
+				respond(kvpb.ErrorResponse(kvpb.Detail(kvpb.Reason_REASON_BUSY, "planned")))
+			},
+			Budget: &budget.Budget{Max: 1 << 20}, RetryTime: time.Minute,
+		})
+		responses := make(chan *kvpb.Response, 1)
+		client := &execute.Client{Context: t.Context(), Caller: guard.Open().NewCaller("redis", nil), Abandoned: func() bool { return false }}
+		execute.New(execute.Config{Store: store, Runner: runner, RetryTime: time.Minute}).Start(client, execute.Command{
+			Request:   execute.Request{Request: request, Respond: func(r *kvpb.Response) { responses <- r }},
+			WritesOps: true, KeepsEachWrite: keepsEachWrite,
+		})
+		if response := <-responses; len(store.ways) > 0 || response.GetError() == nil || execute.RunsPerCommand(response) != keepsEachWrite {
+			t.Errorf("%v after the ways %q", response, store.ways)
+		}
 	}
 }

@@ -133,19 +133,16 @@ func TestProbesOfBrowsersNeedNoAdministrator(t *testing.T) {
 	}
 }
 
-// C12. The store counts the requests that it has executed and then rolled back.
+// C12.
 func TestAResultThatCannotBeKeptIsNeverProposed(t *testing.T) {
 	const many = 40_000
 	fields := func(n int) string { return fmt.Sprint("fields ", n, " a", strings.Repeat(" z", n-1)) }
-	half := "hexpire h 1000 " + fields(many/2)
 	for name, commands := range map[string]string{
-		"hexpire":    "hexpire h 1000 " + fields(many),
-		"hpersist":   "hpersist h " + fields(many) + "; hexpire h 1000 fields 1 a",
-		"hgetex":     "hgetex h ex 1000 " + fields(many),
-		"exec":       "multi; hexpire h 1000 " + fields(many) + "; exec",
-		"pipeline":   half + "; " + half,
-		"overwrites": "set s 1; set s 2; " + half + "; " + half,
-		"small ops":  "multi; " + strings.Repeat("hexpire h 1000 "+fields(1000)+"; ", many/1000) + "incr other; exec",
+		"hexpire":   "hexpire h 1000 " + fields(many),
+		"hpersist":  "hpersist h " + fields(many) + "; hexpire h 1000 fields 1 a",
+		"hgetex":    "hgetex h ex 1000 " + fields(many),
+		"exec":      "multi; hexpire h 1000 " + fields(many) + "; exec",
+		"small ops": "multi; " + strings.Repeat("hexpire h 1000 "+fields(1000)+"; ", many/1000) + "incr other; exec",
 	} {
 		for _, place := range []func(*resp.Config){nil, inShop} {
 			store := withSessions()
