@@ -159,9 +159,16 @@ func TestARecoveryBehindAnotherCauseStopsTheStandbyUntilItIsReloaded(t *testing.
 }
 
 func TestASplitIsNoRecovery(t *testing.T) {
-	parent, children := Delta{Positions: [][4]uint64{{0, 1000, 3}}}, Delta{Positions: [][4]uint64{{0, 500, 4}, {501, 1000, 4}}}
-	if parent.recoveries() != children.recoveries() {
-		t.Errorf("%d has become %d", parent.recoveries(), children.recoveries())
+	parent := Delta{Positions: [][4]uint64{{0, 1000, 3}}}
+	for _, positions := range [][][4]uint64{{{0, 500, 4}, {501, 1000, 4}}, {{0, 900, 4}, {901, 910, 5}, {911, 1000, 5}}} {
+		children := Delta{Positions: positions}
+		if parent.recoveries() != children.recoveries() {
+			t.Errorf("%v count as recovered", positions)
+		}
+		positions[1][2]++
+		if parent.recoveries() == children.recoveries() {
+			t.Errorf("%v do not count as recovered", positions)
+		}
 	}
 }
 

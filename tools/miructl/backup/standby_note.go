@@ -4,7 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"math/bits"
+	"math/big"
 	"slices"
 	"time"
 
@@ -39,7 +39,7 @@ type standbyNote struct {
 	// Reloading says that the shard may also hold keys of another state.
 	Reloading bool `json:"reloading,omitempty"`
 	// Recoveries is that of the delta At. Release 0.4 leaves it zero.
-	Recoveries uint64 `json:"recoveries,omitempty"`
+	Recoveries uint64 `json:"recovery_sum,omitempty"`
 }
 
 func (n standbyNote) at(d *Delta) standbyNote {
@@ -136,12 +136,16 @@ func (d *Delta) highestVersion() (version uint64) {
 	return version
 }
 
-// recoveries returns a number that rises whenever a shard of the primary is recovered. It sums up the generations
-// of all hashes. A split raises those too, but halves the range, which cancels that out.
-func (d *Delta) recoveries() (sum uint64) {
+// recoveries returns a number that changes whenever a shard of the primary is recovered. It is the sum of
+// 2^-generation over all shards, modulo a prime. A recovery raises one generation. A split replaces one term by
+// two of half its value, wherever it cuts.
+func (d *Delta) recoveries() uint64 {
+	prime := new(big.Int).SetUint64(1<<64 - 59)
+	half := new(big.Int).ModInverse(big.NewInt(2), prime)
+	sum := new(big.Int)
 	for _, p := range d.Positions {
-		first, last, generation := p[0], p[1], p[2]
-		sum += (last - first + 1) * (generation + uint64(bits.Len64(last-first)))
+		generation := new(big.Int).SetUint64(p[2])
+		sum.Add(sum, new(big.Int).Exp(half, generation, prime))
 	}
-	return sum
+	return sum.Mod(sum, prime).Uint64()
 }
