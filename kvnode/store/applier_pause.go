@@ -23,7 +23,8 @@ import (
 //   - The jobs of one shard keep their order, and none begins while a run of that shard is paused. A
 //     machine thus applies the same entries with the same results, wherever it pauses.
 //   - The batch holds nothing of a paused machine, whose writes are still in its overlay.
-//   - No job passes a task without a replica, which may concern any shard.
+//   - No job passes a task without a replica, which may concern any shard. The two that come all the
+//     time are exempt: those of a backup's pins, and of a split (takePassing).
 //   - A shard passes only while it has worked less than the run that paused first, so that run ends.
 type pauses struct {
 	depth int // the runs that are paused
@@ -109,12 +110,19 @@ func (a *applier) takePassing() (passing []job) {
 	defer a.jobs.mu.Unlock()
 	blocked := false
 	a.jobs.items = slices.DeleteFunc(a.jobs.items, func(j job) bool {
-		blocked = blocked || j.replica == nil
-		if blocked || !a.mayPass(j.replica.shard) {
-			return false
+		passes := false
+		switch j.task.(type) {
+		case reviewSplit: // it carries no state, so it may as well have been posted later
+		case dropPin: // it uses no machine
+			passes = !blocked
+		default:
+			blocked = blocked || j.replica == nil
+			passes = !blocked && a.mayPass(j.replica.shard)
 		}
-		passing = append(passing, j)
-		return true
+		if passes {
+			passing = append(passing, j)
+		}
+		return passes
 	})
 	return passing
 }

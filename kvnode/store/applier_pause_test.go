@@ -138,6 +138,20 @@ func TestNothingPassesATaskThatMayConcernAnyShard(t *testing.T) {
 	x.want(t, "short 1", "long 2", "task", "short 3")
 }
 
+func TestNeitherASplitNorTheEndOfAPinMakesOtherShardsWait(t *testing.T) {
+	x := newPauseRig(t)
+	released := &pin{snapshot: releaseFunc{f: func() { x.done = append(x.done, "released") }}}
+	x.post(x.long(2), job{task: reviewSplit{&split{}}}, job{task: dropPin{released}}, x.short(3))
+	x.want(t, "released", "short 3", "long 2")
+}
+
+type releaseFunc struct {
+	engine.Snapshot
+	f func()
+}
+
+func (r releaseFunc) Release() { r.f() }
+
 func TestShortRunsPassTwoLongOps(t *testing.T) {
 	x := newPauseRig(t)
 	x.post(x.long(1), x.long(2), x.short(3))
