@@ -2,7 +2,7 @@ import { toUrl } from "./bytes";
 import { count, rate, size } from "./format";
 import { Quota } from "./load_quota";
 import type { Namespace, NamespaceStatus } from "./load_types";
-import { Badge, Card, Notice, ShardLink, Table } from "./parts";
+import { Badge, Card, Notice, Sentence, ShardLink, Table } from "./parts";
 import { usePoll } from "./poll";
 import type { Session } from "./types";
 
@@ -11,19 +11,32 @@ export function Namespaces({ session }: { session: Session }) {
   const { data, error } = usePoll<{ namespaces: NamespaceStatus[] }>("namespaces", 3000);
   const all = [...(data?.namespaces ?? [])].sort((a, b) => a.namespace.name.localeCompare(b.namespace.name));
   if (all.length === 0) return error ? <Notice tone="warn" text={error.message} /> : null;
+  const placed = all.filter(({ namespace }) => !namespace.spread && !namespace.removing);
+  const sharing = placed.filter((status) => placed.some((other) => other !== status && other.shard === status.shard));
   return (
     <Card title="Namespaces" aside="sizes are from the last count">
       {error && <Notice tone="warn" text={error.message} />}
       <Table wraps label="Namespaces" columns={["Namespace", "Shard", "Requests/s", "Bytes/s", "Keys", "Storage"]}>
         {all.map((status) => (
-          <Row key={status.namespace.id} status={status} linksShard={session.may_view} />
+          <Row
+            key={status.namespace.id}
+            status={status}
+            shares={sharing.includes(status)}
+            linksShard={session.may_view}
+          />
         ))}
       </Table>
+      {sharing.length > 0 && (
+        <p class="muted">
+          <Sentence text="Namespaces that share a shard wait for each other's large commits. `miructl namespace isolate NAME` gives one a shard of its own." />
+        </p>
+      )}
     </Card>
   );
 }
 
-function Row({ status: { namespace, usage, shard }, linksShard }: { status: NamespaceStatus; linksShard: boolean }) {
+function Row({ status, shares, linksShard }: { status: NamespaceStatus; shares: boolean; linksShard: boolean }) {
+  const { namespace, usage, shard } = status;
   const { quota } = namespace;
   const requests = usage.reads_per_second + usage.writes_per_second;
   return (
@@ -33,7 +46,11 @@ function Row({ status: { namespace, usage, shard }, linksShard }: { status: Name
         {namespace.removing && <Badge tone="warn">removing</Badge>}
         {usage.throttled && <Badge tone="bad">throttled</Badge>}
       </td>
-      <td>{namespace.spread ? "spread" : linksShard ? <ShardLink id={shard} /> : `shard ${shard}`}</td>
+      <td>
+        {namespace.spread ? "spread" : linksShard ? <ShardLink id={shard} /> : `shard ${shard}`}
+        {shares && <span class="muted">, shared</span>}
+        {status.isolated_in && <span class="muted">, isolated</span>}
+      </td>
       <Quota used={requests} quota={Number(quota?.requests_per_second ?? 0)} format={rate} />
       <Quota used={usage.bytes_per_second} quota={Number(quota?.bytes_per_second ?? 0)} format={size} />
       {usage.counted ? (

@@ -74,6 +74,7 @@ export interface NamespaceStatus {
   namespace: Namespace;
   usage: Traffic & { counted: boolean; keys: string; storage_bytes: string; throttled: boolean };
   shard: string;
+  isolated_in?: object | null;
 }
 
 export interface Namespace {
