@@ -16,7 +16,7 @@ import (
 func (c *coordinator) splitAutomatically(ctx context.Context) error {
 	c.placing.history.Observe(c.placing.snapshot, c.placing.rules)
 	for _, s := range schedule.Splits(c.input()) {
-		_, err := c.beginSplit(ctx, s.Shard, cluster.SplitOrigin{By: schedule.SplitScheduler, Why: s.Why})
+		_, err := c.beginSplit(ctx, s.Shard, cluster.SplitOrigin{By: schedule.SplitScheduler, Why: s.Why, Cut: s.Cut})
 		if err != nil && !errors.As(err, new(meta.Refusal)) { // a report came in between: the next pass decides again
 			return err
 		}

@@ -9,10 +9,35 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/miruvor/miruvor/internal/access"
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/waittest"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
+
+func TestWhichNamespacesMayBeIsolated(t *testing.T) {
+	policy := access.Compile(&pdpb.AccessPolicy{Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED, Namespaces: []*pdpb.Namespace{
+		{Name: "shop", Id: 1}, {Name: "wide", Id: 2, Spread: true}, {Name: "old", Id: 3, Removing: true},
+	}})
+	for _, c := range []struct {
+		name           string
+		beforeCreation bool
+		mode, want     string
+	}{
+		{"shop", false, pdpb.ModeStandby, "<nil>"},
+		{"new", true, pdpb.ModeReadOnly, "<nil>"},
+		{"new", true, pdpb.ModeStandby, "read-only standby"},
+		{"new", false, pdpb.ModeReadWrite, "does not exist"},
+		{"wide", false, pdpb.ModeReadWrite, "is spread"},
+		{"old", false, pdpb.ModeReadWrite, "is being removed"},
+		{"", true, pdpb.ModeReadWrite, "not a valid name"},
+	} {
+		err := checkIsolable(&pdpb.IsolateNamespaceRequest{Name: c.name, BeforeCreation: c.beforeCreation}, policy, c.mode)
+		if !strings.Contains(fmt.Sprint(err), c.want) {
+			t.Errorf("%+v: %v", c, err)
+		}
+	}
+}
 
 func TestASplitIsAnOperationThatSurvivesAFailoverAndCanBeCancelled(t *testing.T) {
 	a := startOn(t, member.Client(t), Config{Name: "a", Shards: 1, InitialStores: 3})

@@ -39,6 +39,11 @@ func (p Placement) SplitShard(ctx context.Context, req *pdpb.SplitShardRequest) 
 	return placement(ctx, p, "split shard", pdpb.PlacementClient.SplitShard, req)
 }
 
+// IsolateNamespace begins the next split that gives a namespace a shard of its own.
+func (p Placement) IsolateNamespace(ctx context.Context, req *pdpb.IsolateNamespaceRequest) (*pdpb.IsolateNamespaceResponse, error) {
+	return placement(ctx, p, "isolate namespace", pdpb.PlacementClient.IsolateNamespace, req)
+}
+
 // PlanBalance tells what balancing would do, or what a setting would.
 func (p Placement) PlanBalance(ctx context.Context, req *pdpb.PlanBalanceRequest) (*pdpb.PlanBalanceResponse, error) {
 	return placement(ctx, p, "plan balance", pdpb.PlacementClient.PlanBalance, req)

@@ -73,10 +73,11 @@ const (
 
 // For split_begin.go.
 const (
-	// minChildHashes is the narrowest range of a shard. Page tokens rely on it.
-	minChildHashes = 1 << 20
-	// splitReplicas is what a split adds to a store's replicas: two children and the track.
-	splitReplicas = 3
+	// MinShardHashes is the narrowest range of a shard. Page tokens rely on it, and it bounds a cluster
+	// to 4,096 shards.
+	MinShardHashes = 1 << 20
+	// SplitReplicas is what a split adds to a store's replicas: two children and the track.
+	SplitReplicas = 3
 )
 
 // For split_progress.go.

@@ -5,7 +5,9 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/shard/partition"
 )
@@ -81,6 +83,7 @@ func (v *View) Namespaces(now time.Time) []*pdpb.NamespaceStatus {
 		}
 		all = append(all, status)
 	}
+	markIsolated(all, func(shard uint64) *metapb.Shard { return v.shards[ident.ShardID(shard)].record })
 	return all
 }
 

@@ -6,57 +6,58 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/proto/metapb"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/shard/partition"
 )
 
 // NamespaceInfo is a namespace whose keys have one hash, as routers report it.
 type NamespaceInfo struct {
 	Name string
+	Hash partition.Hash
 	// Bytes is the size before compression, so it is only comparable roughly to that of a shard.
 	Bytes uint64
 	// Heat is in requests per second.
 	Heat float64
-	// Separable: splits can put it into another shard than the largest namespace of its present one.
-	Separable bool
-
-	hash uint32
 }
 
-// namespacesByHash lists the namespaces that are not spread.
+// namespacesByHash lists the namespaces that are neither spread nor being removed.
 func (v *View) namespacesByHash(now time.Time) (all []NamespaceInfo) {
 	usage := v.namespaceUsage(now)
 	for _, n := range v.namespaces.records {
-		if u := usage[n.Id]; !n.Spread {
-			all = append(all, NamespaceInfo{Name: n.Name, Bytes: u.StorageBytes, Heat: u.ReadsPerSecond + u.WritesPerSecond, hash: hashOf(n)})
+		if u := usage[n.Id]; !n.Spread && !n.Removing {
+			all = append(all, NamespaceInfo{Name: n.Name, Hash: partition.Hash(hashOf(n)), Bytes: u.StorageBytes, Heat: u.ReadsPerSecond + u.WritesPerSecond})
 		}
 	}
-	slices.SortFunc(all, func(a, b NamespaceInfo) int { return cmp.Compare(a.hash, b.hash) })
+	slices.SortFunc(all, func(a, b NamespaceInfo) int { return cmp.Compare(a.Hash, b.Hash) })
 	return all
 }
 
-// namespacesIn returns those in a range, the largest first.
-func namespacesIn(byHash []NamespaceInfo, r *metapb.HashRange) (found []NamespaceInfo) {
-	at, _ := slices.BinarySearchFunc(byHash, r.GetFirst(), func(n NamespaceInfo, hash uint32) int { return cmp.Compare(n.hash, hash) })
-	for ; at < len(byHash) && byHash[at].hash <= r.GetLast(); at++ {
+// namespacesIn returns those in a range.
+func namespacesIn(byHash []NamespaceInfo, r partition.Range) (found []NamespaceInfo) {
+	at, _ := slices.BinarySearchFunc(byHash, r.First, func(n NamespaceInfo, hash partition.Hash) int { return cmp.Compare(n.Hash, hash) })
+	for ; at < len(byHash) && byHash[at].Hash <= r.Last; at++ {
 		found = append(found, byHash[at])
-	}
-	slices.SortStableFunc(found, func(a, b NamespaceInfo) int { return cmp.Compare(b.Bytes, a.Bytes) })
-	for i := range found {
-		found[i].Separable = separable(r.GetFirst(), r.GetLast(), found[0].hash, found[i].hash)
 	}
 	return found
 }
 
-// separable reports whether halving a range parts two of its hashes before it is too narrow.
-func separable(first, last, a, b uint32) bool {
-	for uint64(last-first)+1 >= 2*minChildHashes {
-		switch cut := first + (last-first)/2; {
-		case (a <= cut) != (b <= cut):
-			return true
-		case a <= cut:
-			last = cut
-		default:
-			first = cut + 1
+// Separable reports whether a split of the shard can put two of its namespaces into different children.
+func (s *SplitInfo) Separable(a, b NamespaceInfo) bool {
+	_, found := cutSeparating(s.Range, a.Hash, b.Hash)
+	return found
+}
+
+// markIsolated finds the namespaces that splits have left alone in a shard which cannot split again (S30).
+func markIsolated(all []*pdpb.NamespaceStatus, recordOf func(shard uint64) *metapb.Shard) {
+	residents := map[uint64][]*pdpb.NamespaceStatus{}
+	for _, n := range all {
+		if n.Shard != 0 && !n.Namespace.Removing {
+			residents[n.Shard] = append(residents[n.Shard], n)
 		}
 	}
-	return false
+	for shard, in := range residents {
+		if record := recordOf(shard); len(in) == 1 && record.Parent != 0 && TooNarrow(RangeOf(record.Range)) {
+			in[0].IsolatedIn = record.Range
+		}
+	}
 }

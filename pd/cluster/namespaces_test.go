@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"math"
 	"testing"
 
 	"github.com/miruvor/miruvor/internal/ident"
@@ -25,11 +24,5 @@ func TestTheUsageOfANamespaceIsTheTrafficOfAllRoutersAndTheLatestCount(t *testin
 	}
 	if notices := w.noticeNamespaces(w.now); len(notices) != 1 || notices[0].Kind != pdpb.NoticeNamespaceFull {
 		t.Errorf("the notices are %v", notices)
-	}
-}
-
-func TestHashesAreSeparableDownToTheNarrowestShard(t *testing.T) {
-	if !separable(0, math.MaxUint32, minChildHashes-1, minChildHashes) || separable(0, math.MaxUint32, 0, minChildHashes-1) {
-		t.Error("the border is not that of the narrowest shard")
 	}
 }

@@ -23,7 +23,7 @@ func (v *View) Snapshot(now time.Time) *Snapshot {
 	namespaces := v.namespacesByHash(now)
 	for _, sh := range v.sortedShards() {
 		info := v.shardInfo(sh, snap.BrokenLinks, now)
-		info.Split.Namespaces = namespacesIn(namespaces, sh.record.GetRange())
+		info.Split.Namespaces = namespacesIn(namespaces, info.Split.Range)
 		snap.Shards = append(snap.Shards, info)
 	}
 	return NewSnapshot(snap)

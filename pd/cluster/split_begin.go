@@ -13,9 +13,11 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/invariant"
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/shard/partition"
 )
 
 // SplitLimits are the placement settings that bound a split. Zero means no bound.
@@ -85,10 +87,10 @@ func (v *View) unknownShards(s *store) (unknown []ident.ShardID) {
 }
 
 func (v *View) checkSplitShard(sh *shard, now time.Time) error {
-	hashes := uint64(sh.record.Range.GetLast()-sh.record.Range.GetFirst()) + 1
+	hashes := RangeOf(sh.record.Range)
 	switch parent := v.splits[ident.ShardID(sh.record.Parent)]; {
-	case hashes < 2*minChildHashes:
-		return fmt.Errorf("it has %d hashes, and each half needs %d", hashes, minChildHashes)
+	case TooNarrow(hashes):
+		return fmt.Errorf("it has %d hashes, and each child needs %d", Width(hashes), MinShardHashes)
 	case sh.whyBlocked() != "":
 		return errors.New(sh.whyBlocked())
 	case parent != nil:
@@ -127,9 +129,9 @@ func (v *View) checkSplitStore(sh *shard, s *store, now time.Time) error {
 		}
 	}
 	most := min(cmp.Or(int(s.stats.GetMaxReplicas()), math.MaxInt), cmp.Or(v.splitLimits.StoreReplicas, math.MaxInt))
-	if has := len(s.replicas); has+splitReplicas > most {
+	if has := len(s.replicas); has+SplitReplicas > most {
 		return fmt.Errorf("store %v has %d of at most %d replicas, and a split needs room for %d more; add a store, or raise the limit",
-			s.id(), has, most, splitReplicas)
+			s.id(), has, most, SplitReplicas)
 	}
 	bytes := max(s.replicas[sh.id()].GetBytes(), v.leaderReport(sh).GetBytes())
 	if use := diskUse(s.stats, bytes); use > v.splitLimits.diskStop() {
@@ -157,18 +159,22 @@ func (v *View) HighestShard() (highest ident.ShardID) {
 	return slices.Max(append(ids, 0))
 }
 
-// SplitOrigin says who begins a split, and why.
+// SplitOrigin says who begins a split, why, and where.
 type SplitOrigin struct {
 	By, Why          string
 	Operation, Nonce uint64
+	// Cut is the last hash of the first child. Zero means the middle.
+	Cut partition.Hash
 }
 
 // BeginSplit returns the first step of a split, for a shard that MaySplit. The children get the IDs
-// first and first + 1, and half of the range each.
+// first and first + 1.
 func (v *View) BeginSplit(id, first ident.ShardID, origin SplitOrigin, now time.Time) SplitStep {
 	sh := v.shards[id]
 	next, whole := proto.CloneOf(sh.record), sh.record.Range
-	cut := whole.First + (whole.Last-whole.First)/2
+	cut := uint32(cmp.Or(origin.Cut, Middle(RangeOf(whole))))
+	invariant.True(int64(cut)-int64(whole.First)+1 >= MinShardHashes && int64(whole.Last)-int64(cut) >= MinShardHashes,
+		"a cut after hash %08x leaves a child of shard %v too few hashes", cut, id)
 	next.Split = &metapb.Split{
 		Attempt: next.Split.GetAttempt() + 1, State: metapb.SplitState_SPLIT_STATE_BUILDING, Fence: v.NextFence(),
 		Children: []*metapb.SplitChild{

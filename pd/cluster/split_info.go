@@ -7,13 +7,14 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/metapb"
+	"github.com/miruvor/miruvor/shard/partition"
 )
 
 // SplitInfo is what the split scheduler needs to know of a shard. All of it follows from records
 // and current reports, so a new leading driver decides as the previous one did.
 type SplitInfo struct {
-	// Hashes is the width of the shard's range.
-	Hashes uint64
+	// Range has the shard's hashes.
+	Range partition.Range
 	// Running: its stores are copying it, or it is about to end.
 	Running bool
 	// LacksTransactions: it has not reached the level of transactions over several shards.
@@ -24,15 +25,15 @@ type SplitInfo struct {
 	Failure  string
 	Diverged bool
 	// ParentBytes is the size of its parent when that was split, zero for an initial shard.
-	// SiblingBytes is the present size of the other half of the parent's range.
-	ParentBytes, SiblingBytes uint64
-	// Namespaces are those that lie wholly in it, the largest first.
+	// SiblingBytes is the present size of the rest of the parent's range, which has SiblingHashes.
+	ParentBytes, SiblingBytes, SiblingHashes uint64
+	// Namespaces are those that lie wholly in it, by ascending hash.
 	Namespaces []NamespaceInfo
 }
 
 func (v *View) splitInfo(sh *shard) SplitInfo {
-	hashes, split := sh.record.GetRange(), sh.record.GetSplit()
-	info := SplitInfo{Hashes: uint64(hashes.GetLast()-hashes.GetFirst()) + 1, Running: split.Pending()}
+	split := sh.record.GetSplit()
+	info := SplitInfo{Range: RangeOf(sh.record.GetRange()), Running: split.Pending()}
 	info.LacksTransactions = v.shardLevel(sh) < level.Transactions
 	if split.GetState() == metapb.SplitState_SPLIT_STATE_VOID {
 		info.Failures = int(split.Attempt)
@@ -43,6 +44,7 @@ func (v *View) splitInfo(sh *shard) SplitInfo {
 	if parent := v.anyShard(ident.ShardID(sh.record.Parent)); parent != nil {
 		info.ParentBytes = parent.record.GetSplit().GetBytes()
 		info.SiblingBytes = v.childBytes(parent, sh)
+		info.SiblingHashes = Width(RangeOf(parent.record.GetRange())) - Width(info.Range)
 	}
 	return info
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/metapb"
+	"github.com/miruvor/miruvor/shard/partition"
 )
 
 // splitAtOnce records a split that is done, and has store 1 lead the children with the given sizes.
@@ -32,7 +33,7 @@ func TestAChildIsComparedWithTheRestOfItsParentsRange(t *testing.T) {
 	w.report(1, false, r)
 	w.splitAtOnce(1, 3, 950, 50)
 	w.splitAtOnce(4, 5, 30, 40)
-	want := SplitInfo{LacksTransactions: true, Hashes: 1 << 30, ParentBytes: 1000, SiblingBytes: 70}
+	want := SplitInfo{LacksTransactions: true, Range: partition.Range{Last: 1<<30 - 1}, ParentBytes: 1000, SiblingBytes: 70, SiblingHashes: 1 << 30}
 	if got := w.Snapshot(w.now).Shard(3).Split; !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}

@@ -145,7 +145,7 @@ func TestASplitThatCannotWorkIsRefused(t *testing.T) {
 	stats := func(s *pdpb.StoreStats) func(*world) { return func(w *world) { w.stores[2].stats = s } }
 	for reason, change := range map[string]func(*world){
 		"feature level 4":          func(w *world) { w.levels.stored = level.Txn },
-		"each half needs":          func(w *world) { w.shards[1].record.Range.Last = 2*minChildHashes - 2 },
+		"each child needs":         func(w *world) { w.shards[1].record.Range.Last = 2*MinShardHashes - 2 },
 		"disk of store 2 to 90 %":  stats(&pdpb.StoreStats{CapacityBytes: 10_000, AvailableBytes: 2000}),
 		"2 of at most 4 replicas":  stats(&pdpb.StoreStats{MaxReplicas: 4}),
 		"store 4 has not reported": func(w *world) { w.register(4, 1); w.began = w.now.Add(-time.Minute) },

@@ -62,8 +62,8 @@ func Settings() []Setting {
 		{TxnSyncSetting, "whether transactions over several shards stay whole through a power failure: on or off", func(r *Rules) any { return inverted{&r.TxnSyncOff} }},
 		{SplitAutoSetting, "whether shards split by themselves: on or off", func(r *Rules) any { return &r.SplitAuto }},
 		{"split.bytes", "size above which a shard splits", func(r *Rules) any { return &r.SplitBytes }},
-		{"split.spread-bytes", "size from which a shard splits if there are fewer than four per store", func(r *Rules) any { return &r.SplitSpreadBytes }},
-		{"split.spread-rate", "requests per second from which a shard splits if there are fewer than four per store", func(r *Rules) any { return &r.SplitSpreadRate }},
+		{"split.spread-bytes", "size from which a shard splits if there are fewer than four per store, and from which namespaces are separated", func(r *Rules) any { return &r.SplitSpreadBytes }},
+		{"split.spread-rate", "requests per second from which a shard splits if there are fewer than four per store; namespaces are separated from a tenth of it", func(r *Rules) any { return &r.SplitSpreadRate }},
 		{"split.max-replicas", "replicas per store at which automatic splits stop", func(r *Rules) any { return &r.SplitMaxReplicas }},
 		{"split.window", "how long load must last, and stores be steady, before an automatic split", func(r *Rules) any { return &r.SplitWindow }},
 	}

@@ -16,7 +16,7 @@ func Issues(in Input) []cluster.Issue {
 		return nil
 	}
 	ps := open(in)
-	return slices.Concat(ps.findUnplaceable(), ps.findFull(), ps.findUnreached(), ps.findUnsplit(), ps.findHotNamespaces())
+	return slices.Concat(ps.findUnplaceable(), ps.findFull(), ps.findUnreached(), ps.findUnsplit(), ps.findHotNamespaces(), ps.findSharedNamespaces())
 }
 
 // findUnplaceable finds shards for which a replica is missing and no store can

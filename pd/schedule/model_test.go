@@ -81,7 +81,7 @@ func (m *model) addShard(bytes uint64, on ...int) *mShard {
 	sh := &mShard{behind: map[ident.PeerID]uint64{}}
 	m.lastShard++
 	sh.ID, sh.Generation, sh.Conf, sh.Bytes = m.lastShard, 1, 1, bytes
-	sh.Split.Hashes = 1 << 28
+	sh.Split.Range.Last = 1<<28 - 1
 	for _, s := range on {
 		store := m.stores[s-1]
 		sh.Peers = append(sh.Peers, cluster.PeerInfo{ID: store.name(), Role: metapb.PeerRole_PEER_ROLE_VOTER})

@@ -12,6 +12,7 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/plural"
 	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/shard/partition"
 )
 
 // SplitScheduler is the name of the scheduler that splits shards.
@@ -21,6 +22,8 @@ const SplitScheduler = "split"
 type Split struct {
 	Shard ident.ShardID
 	Why   string
+	// Cut is the last hash of the first child. Zero means the middle.
+	Cut partition.Hash
 }
 
 // Splits returns the automatic splits to begin now. It must be called after the operations of Pass
@@ -48,7 +51,7 @@ func Splits(in Input) []Split {
 		}
 		sp.PutSplit(sp.Snapshot, sh)
 		sp.shards++
-		splits = append(splits, Split{sh.ID, reason.text})
+		splits = append(splits, Split{sh.ID, reason.text, reason.cut})
 	}
 	return splits
 }
@@ -70,7 +73,7 @@ func DueSplits(in Input) []Split {
 			sp.PutReplica(sp.Snapshot, sh.Peers[i].Store(), &cluster.ShardInfo{}, 1)
 		}
 		sp.shards++
-		splits = append(splits, Split{sh.ID, reason.text})
+		splits = append(splits, Split{sh.ID, reason.text, reason.cut})
 	}
 	return splits
 }
@@ -78,16 +81,17 @@ func DueSplits(in Input) []Split {
 // splitter decides on automatic splits (S25, S26).
 //
 // More shards on the same stores cost more CPU per request, and shards never merge. So a shard
-// needs a reason to split: to give stores enough shards to balance, or to stay small enough to
-// move. Then nothing may stand against it, in the cluster (clusterObstacle) or in the shard and
-// its stores (obstacle).
+// needs a reason to split: to separate heavy namespaces, to give stores enough shards to balance,
+// or to stay small enough to move. Then nothing may stand against it, in the cluster
+// (clusterObstacle) or in the shard and its stores (obstacle).
 //
-// Splitting ends by itself, because each split adds a shard and halves a size. It cannot undo
-// the work of another scheduler either: the children stay on the stores of their parent.
+// Splitting ends by itself, because each split separates two namespaces or halves a range. It cannot
+// undo the work of another scheduler either: the children stay on the stores of their parent.
 type splitter struct {
 	*pass
 	// shards counts the shards once all running splits have ended, and target is how many the
-	// stores should have.
+	// stores should have. Shards that are too narrow to split do not count: they take almost none of
+	// the spread keys.
 	shards, target int
 	// widest is the number of hashes of the widest shard.
 	widest uint64
@@ -96,14 +100,19 @@ type splitter struct {
 }
 
 func newSplitter(ps *pass) *splitter {
-	sp := &splitter{pass: ps, shards: len(ps.Shards), target: shardsPerStore * ps.Hosts(), leastDensity: math.Inf(1)}
+	sp := &splitter{pass: ps, target: shardsPerStore * ps.Hosts(), leastDensity: math.Inf(1)}
 	for i := range ps.Shards {
 		split := &ps.Shards[i].Split
+		if cluster.TooNarrow(split.Range) {
+			continue
+		}
+		sp.shards++
 		if split.Running {
 			sp.shards++
 		}
-		sp.widest = max(sp.widest, split.Hashes)
-		sp.leastDensity = min(sp.leastDensity, float64(ps.Shards[i].Bytes)/float64(max(1, split.Hashes)))
+		hashes := cluster.Width(split.Range)
+		sp.widest = max(sp.widest, hashes)
+		sp.leastDensity = min(sp.leastDensity, float64(ps.Shards[i].Bytes)/float64(hashes))
 	}
 	return sp
 }
@@ -112,7 +121,8 @@ func newSplitter(ps *pass) *splitter {
 func (sp *splitter) candidates() []*cluster.ShardInfo {
 	var all []*cluster.ShardInfo
 	for i := range sp.Shards {
-		if sh := &sp.Shards[i]; !sh.Split.Running && (sp.spreads(sh) || sp.oversized(sh) && sp.splitHelps(sh)) {
+		sh := &sp.Shards[i]
+		if _, due := sp.reason(sh); due && !sh.Split.Running {
 			all = append(all, sh)
 		}
 	}
@@ -124,9 +134,13 @@ func (sp *splitter) candidates() []*cluster.ShardInfo {
 type splitReason struct {
 	text   string
 	bySize bool
+	cut    partition.Hash // zero for the middle
 }
 
 func (sp *splitter) reason(sh *cluster.ShardInfo) (_ splitReason, due bool) {
+	if reason, due := sp.separation(sh); due {
+		return reason, true
+	}
 	switch {
 	case sp.spreads(sh):
 		load := "has " + humanize.IBytes(sh.Bytes)
@@ -136,7 +150,7 @@ func (sp *splitter) reason(sh *cluster.ShardInfo) (_ splitReason, due bool) {
 		return splitReason{text: fmt.Sprintf("to spread: %s, and it %s", sp.counts(), load)}, true
 	case sp.oversized(sh) && sp.splitHelps(sh):
 		text := fmt.Sprintf("by size: it has %s, and split.bytes is %s", humanize.IBytes(sh.Bytes), humanize.IBytes(sp.Rules.SplitBytes))
-		return splitReason{text: text, bySize: true}, true
+		return splitReason{text: text, bySize: true, cut: sp.cutBySize(sh)}, true
 	}
 	return splitReason{}, false
 }
@@ -154,14 +168,19 @@ func (sp *splitter) spreads(sh *cluster.ShardInfo) bool {
 }
 
 // amongWidest ignores the few hashes by which uneven divisions differ.
-func (sp *splitter) amongWidest(sh *cluster.ShardInfo) bool { return 4*sh.Split.Hashes > 3*sp.widest }
+func (sp *splitter) amongWidest(sh *cluster.ShardInfo) bool {
+	return !cluster.TooNarrow(sh.Split.Range) && 4*cluster.Width(sh.Split.Range) > 3*sp.widest
+}
 
 func (sp *splitter) oversized(sh *cluster.ShardInfo) bool { return sh.Bytes > sp.Rules.SplitBytes }
 
 // lopsided reports whether the last split left almost everything in this child. Another one
-// would do the same, so it waits until the shard has doubled.
+// would do the same, so it waits until the shard has doubled. After an uneven cut, the sibling is
+// expected to have only its share of the hashes.
 func lopsided(sh *cluster.ShardInfo) bool {
-	return sh.Bytes < 2*sh.Split.ParentBytes && float64(sh.Bytes) > lopsidedShare*float64(sh.Bytes+sh.Split.SiblingBytes)
+	share := float64(sh.Split.SiblingHashes) / float64(sh.Split.SiblingHashes+cluster.Width(sh.Split.Range))
+	expected := share * float64(sh.Bytes+sh.Split.SiblingBytes)
+	return sh.Bytes < 2*sh.Split.ParentBytes && float64(sh.Split.SiblingBytes) < 2*(1-lopsidedShare)*expected
 }
 
 // clusterObstacle says why no shard may split now; empty if one may.
@@ -199,7 +218,7 @@ func (sp *splitter) obstacle(sh *cluster.ShardInfo, reason splitReason) string {
 		return fmt.Sprintf("store %v: %s", v.Store, v.Why)
 	}
 	for i := range sh.Peers {
-		// A split to spread is the remedy for overload. One by size can wait.
+		// A split to spread or to separate is the remedy for overload. One by size can wait.
 		if store := sh.Peers[i].Store(); reason.bySize && sp.history.overloadedWithin(store, sp.Rules.SplitWindow) {
 			return fmt.Sprintf("store %v: it was overloaded in the last %v (split.window)", store, sp.Rules.SplitWindow)
 		}

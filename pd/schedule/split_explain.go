@@ -20,6 +20,9 @@ func explainSplit(ps *pass, sh *cluster.ShardInfo) {
 	sp.saySetting()
 	reason, due := sp.reason(sh)
 	if !due {
+		if len(sh.Split.Namespaces) > 1 {
+			ps.say("no split to separate its namespaces: %s", sp.whyNotSeparate(sh))
+		}
 		ps.say("no split to spread: %s", sp.whyNotSpread(sh))
 		ps.say("no split by size: %s", sp.whyNotBySize(sh))
 		return
@@ -49,6 +52,8 @@ func (sp *splitter) whyOff() string {
 
 func (sp *splitter) whyNotSpread(sh *cluster.ShardInfo) string {
 	switch busy := sp.history.busyFor(sh.ID); {
+	case cluster.TooNarrow(sh.Split.Range):
+		return "its range is too narrow to split"
 	case sp.shards >= sp.target:
 		return fmt.Sprintf("%s, and %d per store are enough", sp.counts(), shardsPerStore)
 	case !sp.amongWidest(sh):
@@ -66,9 +71,12 @@ func (sp *splitter) whyNotBySize(sh *cluster.ShardInfo) string {
 		return fmt.Sprintf("it has %s, and split.bytes is %s", humanize.IBytes(sh.Bytes), humanize.IBytes(sp.Rules.SplitBytes))
 	}
 	if sp.heldByNamespace(sh) {
-		return fmt.Sprintf("it has %s, but namespace %s holds most of it, and has one hash", humanize.IBytes(sh.Bytes), sh.Split.Namespaces[0].Name)
+		return fmt.Sprintf("it has %s, but namespace %s holds most of it, and has one hash", humanize.IBytes(sh.Bytes), largestNamespace(sh).Name)
 	}
-	return fmt.Sprintf("it has %s and the other half of its parent %s, so one key or tag holds most of it; the next attempt is at %s",
+	if cluster.TooNarrow(sh.Split.Range) {
+		return fmt.Sprintf("it has %s, but its range is too narrow to split", humanize.IBytes(sh.Bytes))
+	}
+	return fmt.Sprintf("it has %s and the rest of its parent's range %s, so one key or tag holds most of it; the next attempt is at %s",
 		humanize.IBytes(sh.Bytes), humanize.IBytes(sh.Split.SiblingBytes), humanize.IBytes(2*sh.Split.ParentBytes))
 }
 
@@ -138,7 +146,7 @@ func (sp *splitter) unsplit(sh *cluster.ShardInfo) (_ cluster.Issue, found bool)
 	byHand := fmt.Sprintf("`miructl shard split %v`", sh.ID)
 	switch room, full := sp.SplitRoomVerdict(sh); {
 	case sp.heldByNamespace(sh) && !sp.spreads(sh):
-		name := sh.Split.Namespaces[0].Name
+		name := largestNamespace(sh).Name
 		return notice(pdpb.NoticeSplitOneNamespace, "namespace "+name+" holds most of it", "large shards are slow to move and repair: "+respread(name)+", or raise split.bytes")
 	case !sp.splitHelps(sh) && !sp.spreads(sh):
 		return notice(pdpb.NoticeSplitOneTag, "one key or tag holds most of it", "spread that data over more tags, or a collection over more keys")

@@ -1,6 +1,7 @@
 package schedule
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -21,6 +22,8 @@ type History struct {
 	stores  map[ident.StoreID]storeHistory
 	// busySince is since when each shard has served split.spread-rate without a break.
 	busySince map[ident.ShardID]time.Time
+	// namespaceBusySince is the same for the namespaces of one shard, at their lower rate.
+	namespaceBusySince map[string]time.Time
 }
 
 // window counts the requests that stores served from a moment on, and how many of them were the
@@ -45,6 +48,7 @@ func (h *History) Observe(snap *cluster.Snapshot, rules placement.Rules) {
 	current := h.currentWindow(snap.At, rules.SplitWindow)
 	current.firstPages += float64(h.observeStores(snap))
 	current.requests += h.observeShards(snap, rules) * snap.At.Sub(h.last).Seconds()
+	h.observeNamespaces(snap, rules)
 	h.last = snap.At
 }
 
@@ -101,6 +105,26 @@ func (h *History) observeShards(snap *cluster.Snapshot, rules placement.Rules) (
 	}
 	h.busySince = busy
 	return rate
+}
+
+func (h *History) observeNamespaces(snap *cluster.Snapshot, rules placement.Rules) {
+	busy := map[string]time.Time{}
+	for i := range snap.Shards {
+		for _, n := range snap.Shards[i].Split.Namespaces {
+			if n.Heat >= busyNamespaceRate(rules) {
+				busy[n.Name] = cmp.Or(h.namespaceBusySince[n.Name], snap.At)
+			}
+		}
+	}
+	h.namespaceBusySince = busy
+}
+
+// namespaceBusyFor is how long a namespace has been busy.
+func (h *History) namespaceBusyFor(name string) time.Duration {
+	if since, busy := h.namespaceBusySince[name]; busy {
+		return h.last.Sub(since)
+	}
+	return 0
 }
 
 // observedFor is how far back the history reaches.

@@ -1,11 +1,13 @@
 package schedule
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/shard/partition"
 )
 
 // mSplits is the model's part in splits.
@@ -19,6 +21,8 @@ type mSplits struct {
 	firstPages, overloads uint64
 	// attempts are the times at which splits began.
 	attempts []time.Time
+	// cuts are those of the latest attempts, by parent.
+	cuts map[ident.ShardID]partition.Hash
 }
 
 func (m *model) shard(id ident.ShardID) *mShard {
@@ -49,6 +53,10 @@ func (m *model) split(snap *cluster.Snapshot) {
 		m.checkSplit(sh)
 		sh.Split.Running, sh.toCopy, sh.Blocked = true, sh.Bytes, "it is being split"
 		m.attempts = append(m.attempts, m.now)
+		if m.cuts == nil {
+			m.cuts = map[ident.ShardID]partition.Hash{}
+		}
+		m.cuts[sh.ID] = cmp.Or(s.Cut, cluster.Middle(sh.Split.Range))
 	}
 }
 
@@ -89,9 +97,13 @@ func (m *model) replaceByChildren(parent *mShard) {
 	half := (parent.Bytes - parent.oneTag) / 2
 	first, second := m.addShard(half+parent.oneTag, on...), m.addShard(half, on...)
 	first.oneTag = parent.oneTag
-	for _, child := range []*mShard{first, second} {
+	whole, cut := parent.Split.Range, m.cuts[parent.ID]
+	for child, r := range map[*mShard]partition.Range{first: {First: whole.First, Last: cut}, second: {First: cut + 1, Last: whole.Last}} {
 		child.Writes = parent.Writes / 2
-		child.Split = cluster.SplitInfo{Hashes: parent.Split.Hashes / 2, ParentBytes: parent.Bytes, SiblingBytes: parent.Bytes - child.Bytes}
+		child.Split = cluster.SplitInfo{
+			Range: r, ParentBytes: parent.Bytes, SiblingBytes: parent.Bytes - child.Bytes, SiblingHashes: cluster.Width(whole) - cluster.Width(r),
+			Namespaces: slices.DeleteFunc(slices.Clone(parent.Split.Namespaces), func(n cluster.NamespaceInfo) bool { return !r.Contains(n.Hash) }),
+		}
 	}
 	m.shards = slices.DeleteFunc(m.shards, func(sh *mShard) bool { return sh == parent })
 }

@@ -1,14 +1,21 @@
 package schedule
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 
+	"github.com/dustin/go-humanize"
+
+	"github.com/miruvor/miruvor/internal/plural"
 	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/pd/placement"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/shard/partition"
 )
 
 // A namespace that is not spread has one hash, so no split divides it. What the last split of a shard
-// left in each half cannot tell one such namespace from two whose hashes are close. Routers' counts can.
+// left in each child cannot tell one such namespace from two whose hashes are close. Routers' counts can.
 
 const (
 	// Namespaces of 1/crowdPart of split.bytes are worth separating from a larger one.
@@ -17,18 +24,81 @@ const (
 	countPart = 4
 	// hotShare of a shard's requests make a namespace the cause of its load.
 	hotShare = 0.8
+	// A namespace is busy from 1/busyPart of split.spread-rate. Its neighbours then wait for its commits
+	// long before the shard is at its limit.
+	busyPart = 10
 )
+
+func busyNamespaceRate(rules placement.Rules) float64 { return rules.SplitSpreadRate / busyPart }
+
+// heavy reports whether a namespace is large, or has been busy for the window.
+func (ps *pass) heavy(n cluster.NamespaceInfo) bool {
+	return n.Bytes >= ps.Rules.SplitSpreadBytes || ps.history.namespaceBusyFor(n.Name) >= ps.Rules.SplitWindow
+}
+
+// separation is the reason to split a shard that has several heavy namespaces (S31). Size and load each
+// weigh in multiples of their threshold.
+func (sp *splitter) separation(sh *cluster.ShardInfo) (_ splitReason, due bool) {
+	var weights []cluster.Weight
+	var names []string
+	for _, n := range sh.Split.Namespaces {
+		if sp.heavy(n) {
+			value := float64(n.Bytes)/float64(sp.Rules.SplitSpreadBytes) + n.Heat/busyNamespaceRate(sp.Rules)
+			weights = append(weights, cluster.Weight{Hash: n.Hash, Value: value})
+			names = append(names, n.Name)
+		}
+	}
+	cut, found := cluster.BalancedCut(sh.Split.Range, weights)
+	if !found {
+		return splitReason{}, false
+	}
+	return splitReason{text: "to separate the busy or large namespaces " + plural.List(names), cut: cut}, true
+}
+
+func (sp *splitter) whyNotSeparate(sh *cluster.ShardInfo) string {
+	light := func(n cluster.NamespaceInfo) bool { return !sp.heavy(n) }
+	if heavy := slices.DeleteFunc(slices.Clone(sh.Split.Namespaces), light); len(heavy) > 1 {
+		return "the hashes of the busy or large ones are too close to each other and to an end of the shard's range"
+	}
+	return fmt.Sprintf("fewer than two have %s, or have served %.0f requests/s for %v; `miructl namespace isolate NAME` separates one now",
+		humanize.IBytes(sp.Rules.SplitSpreadBytes), busyNamespaceRate(sp.Rules), sp.Rules.SplitWindow)
+}
+
+// cutBySize divides the bytes of the namespaces in a crowded shard. It is zero for any other shard.
+func (sp *splitter) cutBySize(sh *cluster.ShardInfo) partition.Hash {
+	if !sp.crowded(sh) {
+		return 0
+	}
+	var weights []cluster.Weight
+	for _, n := range sh.Split.Namespaces {
+		weights = append(weights, cluster.Weight{Hash: n.Hash, Value: float64(n.Bytes)})
+	}
+	cut, _ := cluster.BalancedCut(sh.Split.Range, weights)
+	return cut
+}
+
+// largestNamespace is the zero value if the shard has none.
+func largestNamespace(sh *cluster.ShardInfo) cluster.NamespaceInfo {
+	if len(sh.Split.Namespaces) == 0 {
+		return cluster.NamespaceInfo{}
+	}
+	return slices.MaxFunc(sh.Split.Namespaces, func(a, b cluster.NamespaceInfo) int { return cmp.Compare(a.Bytes, b.Bytes) })
+}
 
 // splitHelps reports whether splitting a shard makes it smaller, at once or after further splits.
 func (sp *splitter) splitHelps(sh *cluster.ShardInfo) bool {
+	if cluster.TooNarrow(sh.Split.Range) {
+		return false
+	}
 	return sp.crowded(sh) || !lopsided(sh) && !sp.heldByNamespace(sh)
 }
 
 // crowded reports whether splits can take much of other namespaces away from a shard's largest.
 func (sp *splitter) crowded(sh *cluster.ShardInfo) bool {
 	var others uint64
+	largest := largestNamespace(sh)
 	for _, n := range sh.Split.Namespaces {
-		if n.Separable {
+		if sh.Split.Separable(largest, n) {
 			others += n.Bytes
 		}
 	}
@@ -38,8 +108,8 @@ func (sp *splitter) crowded(sh *cluster.ShardInfo) bool {
 // heldByNamespace reports whether a shard has little but its largest namespace. Spread keys are
 // about as dense in all shards, so the sparsest one tells how many this one has.
 func (sp *splitter) heldByNamespace(sh *cluster.ShardInfo) bool {
-	spread := sp.leastDensity * float64(sh.Split.Hashes)
-	return len(sh.Split.Namespaces) > 0 && sh.Split.Namespaces[0].Bytes >= sh.Bytes/countPart && !sp.crowded(sh) &&
+	spread := sp.leastDensity * float64(cluster.Width(sh.Split.Range))
+	return len(sh.Split.Namespaces) > 0 && largestNamespace(sh).Bytes >= sh.Bytes/countPart && !sp.crowded(sh) &&
 		spread < (1-lopsidedShare)*float64(sh.Bytes)
 }
 
@@ -55,13 +125,56 @@ func (ps *pass) findHotNamespaces() (all []cluster.Issue) {
 			if n.Heat < max(ps.Rules.SplitSpreadRate, hotShare*sh.Heat()) || !ps.history.overloadedWithin(sh.Leader.Store(), ps.Rules.SplitWindow) {
 				continue
 			}
+			todo := fmt.Sprintf("limit it with `miructl quota set --namespace %s --requests N`, or %s", n.Name, respread(n.Name))
+			if len(sh.Split.Namespaces) > 1 {
+				todo = fmt.Sprintf("protect the other namespaces of its shard with `miructl namespace isolate %s`; %s", n.Name, todo)
+			}
 			all = append(all, cluster.Issue{
 				Kind: pdpb.NoticeNamespaceHot, Notice: true, Shard: sh.ID, Store: sh.Leader.Store(),
 				What: fmt.Sprintf("namespace %s sends %.0f requests/s to shard %v, whose store %v was overloaded, and no split can divide it", n.Name, n.Heat, sh.ID, sh.Leader.Store()),
-				Todo: fmt.Sprintf("limit it with `miructl quota set --namespace %s --requests N`, or %s", n.Name, respread(n.Name)),
+				Todo: todo,
 			})
 			break
 		}
 	}
 	return all
+}
+
+// findSharedNamespaces reports the heavy namespaces that share their shard with one that is in use.
+func (ps *pass) findSharedNamespaces() []cluster.Issue {
+	var all []cluster.Issue
+	for i := range ps.Shards {
+		if issue, found := ps.sharedNamespace(&ps.Shards[i]); found {
+			all = append(all, issue)
+		}
+	}
+	if len(all) > 1 {
+		all[0].What += fmt.Sprintf(" (and likewise in %s)", plural.Of(len(all)-1, "more shard"))
+	}
+	return all[:min(1, len(all))]
+}
+
+func (ps *pass) sharedNamespace(sh *cluster.ShardInfo) (_ cluster.Issue, found bool) {
+	for _, n := range sh.Split.Namespaces {
+		if sh.Split.Running || !ps.heavy(n) {
+			continue
+		}
+		var inUse []string
+		for _, other := range sh.Split.Namespaces {
+			if other.Name != n.Name && other.Heat > 0 {
+				inUse = append(inUse, other.Name)
+			}
+		}
+		if len(inUse) == 0 {
+			continue
+		}
+		if _, possible := isolationOf(sh, n); possible {
+			return cluster.Issue{
+				Kind: pdpb.NoticeNamespaceShared, Notice: true, Shard: sh.ID,
+				What: fmt.Sprintf("namespace %s is busy or large, and shares shard %v with %s, whose requests wait for its commits", n.Name, sh.ID, plural.List(inUse)),
+				Todo: fmt.Sprintf("give it a shard of its own with `miructl namespace isolate %s`", n.Name),
+			}, true
+		}
+	}
+	return cluster.Issue{}, false
 }

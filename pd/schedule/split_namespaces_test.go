@@ -1,16 +1,20 @@
 package schedule
 
 import (
+	"fmt"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/shard/partition"
 )
 
 func TestAShardOfOneLargeNamespaceIsNamedAndNotSplit(t *testing.T) {
 	for name, other := range map[string]cluster.NamespaceInfo{
-		"beside a small one":           {Name: "wiki", Bytes: 1 << 20, Separable: true},
+		"beside a small one":           {Name: "wiki", Bytes: 1 << 20, Hash: 1 << 27},
 		"beside one with a close hash": {Name: "wiki", Bytes: 4 * gib},
 	} {
 		m := oneLarge()
@@ -22,17 +26,114 @@ func TestAShardOfOneLargeNamespaceIsNamedAndNotSplit(t *testing.T) {
 	}
 }
 
-func TestLargeNamespacesAreSeparatedAlsoAfterASplitThatDidNot(t *testing.T) {
-	for _, withNamespaces := range []bool{false, true} {
+func TestManySmallNamespacesAreDividedAlsoAfterASplitThatDidNot(t *testing.T) {
+	for _, namespaces := range []int{0, 20} {
 		m := oneLarge()
 		sh := m.shards[0]
-		sh.Split.ParentBytes = sh.Bytes
-		if withNamespaces {
-			sh.Split.Namespaces = []cluster.NamespaceInfo{{Name: "shop", Bytes: 6 * gib}, {Name: "wiki", Bytes: 4 * gib, Separable: true}}
+		sh.Split.ParentBytes, sh.Split.SiblingHashes = sh.Bytes, 1<<28
+		for i := range namespaces {
+			sh.Split.Namespaces = append(sh.Split.Namespaces, namespaceAt(fmt.Sprint("n", i), i+1, gib/2, 0))
 		}
 		m.runFor(5 * testWindow)
-		if (len(m.attempts) > 0) != withNamespaces {
-			t.Errorf("with namespaces %v: %d attempts", withNamespaces, len(m.attempts))
+		if len(m.attempts) != namespaces/20 || namespaces > 0 && len(m.shard(m.lastShard).Split.Namespaces) != 10 {
+			t.Errorf("with %d namespaces: %d attempts, cuts %v", namespaces, len(m.attempts), m.cuts)
+		}
+	}
+}
+
+// namespaceAt counts the hash in multiples of the narrowest shard.
+func namespaceAt(name string, at int, bytes uint64, heat float64) cluster.NamespaceInfo {
+	return cluster.NamespaceInfo{Name: name, Hash: partition.Hash(at * cluster.MinShardHashes), Bytes: bytes, Heat: heat}
+}
+
+// withNamespaces has enough small shards for its stores, of which the first has the namespaces.
+func withNamespaces(all ...cluster.NamespaceInfo) *model {
+	m := oneLarge()
+	m.shards[0].Bytes, m.shards[0].Split.Namespaces = 1<<20, all
+	return m
+}
+
+func TestEachBusyOrLargeNamespaceGetsAnotherShardWithOneSplit(t *testing.T) {
+	m := withNamespaces(namespaceAt("a", 3, 0, 600), namespaceAt("idle", 4, 0, 0), namespaceAt("b", 5, gib, 0), namespaceAt("c", 6, 0, 900))
+	m.runFor(testWindow / 2)
+	if why := m.whySplit(); !strings.Contains(why, "fewer than two have 1.0 GiB, or have served 500 requests/s") {
+		t.Errorf("before the load has lasted: %s", why)
+	}
+	m.runFor(5 * testWindow)
+	m.full(t, 3)
+	for _, sh := range m.shards {
+		if in := sh.Split.Namespaces; len(in) > 2 || len(in) == 2 && in[0].Name != "idle" && in[1].Name != "idle" {
+			t.Errorf("shard %v has %v", sh.ID, in)
+		}
+	}
+	if len(m.attempts) != 2 || !within(m.leaders(), 1) {
+		t.Errorf("%d attempts, leaders %v", len(m.attempts), m.leaders())
+	}
+}
+
+func TestBurstsSeparateNoNamespaces(t *testing.T) {
+	m := withNamespaces(namespaceAt("a", 3, 0, 600), namespaceAt("b", 5, 0, 600))
+	for range 4 {
+		m.shards[0].Split.Namespaces[0].Heat = 0
+		m.runFor(time.Second)
+		m.shards[0].Split.Namespaces[0].Heat = 600
+		m.runFor(testWindow - time.Second)
+	}
+	if len(m.attempts) > 0 {
+		t.Errorf("%d attempts", len(m.attempts))
+	}
+}
+
+func TestHealthNamesTheCommandForABusyNamespaceBesideOneInUse(t *testing.T) {
+	for heat, want := range []string{"", "miructl namespace isolate shop"} {
+		m := withNamespaces(namespaceAt("shop", 3, 0, 600), namespaceAt("wiki", 5, 0, float64(heat)))
+		m.runFor(2 * testWindow)
+		issues := Issues(m.input(m.paint()))
+		if len(m.attempts) > 0 || len(issues) != heat || !strings.Contains(fmt.Sprint(issues), want) {
+			t.Errorf("%d attempts, and the issues %v", len(m.attempts), issues)
+		}
+	}
+}
+
+func TestWhatAnIsolationLeavesOverStillSplitsBySize(t *testing.T) {
+	m := oneLarge()
+	rest := &m.shards[0].Split
+	rest.ParentBytes, rest.SiblingBytes, rest.SiblingHashes = 10*gib, 40<<20, cluster.MinShardHashes
+	m.runFor(3 * testWindow)
+	if len(m.attempts) != 1 {
+		t.Errorf("%d attempts: %s", len(m.attempts), m.whySplit())
+	}
+}
+
+func TestIsolatedShardsAreBalancedAndDoNotKeepOthersFromSpreading(t *testing.T) {
+	m := splitModel(slices.Repeat([]uint64{2 * gib}, 12)...)
+	for _, sh := range m.shards[1:] {
+		sh.Split.Range.Last = cluster.MinShardHashes - 1
+	}
+	m.join(nil)
+	settle(t, m)
+	if len(m.attempts) != 3 || !within(m.leaders(), 1) || slices.Min(m.replicas()) < 9 {
+		t.Errorf("%d attempts, leaders %v, replicas %v", len(m.attempts), m.leaders(), m.replicas())
+	}
+}
+
+func TestAnIsolationThatCannotEndIsRefusedBeforeItsFirstSplit(t *testing.T) {
+	shop := namespaceAt("shop", 50, 0, 0)
+	for want, arrange := range map[string]func(*model){
+		"<nil>":                                 func(m *model) { m.store(2).MaxReplicas = 16 },
+		"store 2 has 12 of at most 15 replicas": func(m *model) { m.store(2).MaxReplicas = 15 },
+		"store 3 has no room for a copy": func(m *model) {
+			m.shards[0].Bytes, m.store(3).CapacityBytes, m.store(3).AvailableBytes = 10*gib, 20*gib, 20*gib
+		},
+		"too close to that of a and b:": func(m *model) {
+			m.shards[0].Split.Namespaces = []cluster.NamespaceInfo{{Name: "far"}, {Name: "a", Hash: shop.Hash - 9}, shop, {Name: "b", Hash: shop.Hash + 9}}
+		},
+	} {
+		m := withNamespaces(shop)
+		arrange(m)
+		plan, err := Isolate(m.input(m.paint()), shop)
+		if !strings.Contains(fmt.Sprint(err), want) || err == nil && len(plan.Cuts) != 2 {
+			t.Errorf("got %v, %v, want %s", plan.Cuts, err, want)
 		}
 	}
 }

@@ -9,6 +9,7 @@
 package pdpb
 
 import (
+	metapb "github.com/miruvor/miruvor/proto/metapb"
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
@@ -1375,8 +1376,10 @@ type NamespaceStatus struct {
 	// Zero if the namespace is spread.
 	Shard uint64 `protobuf:"varint,3,opt,name=shard,proto3" json:"shard,omitempty"`
 	// How many users and tokens are limited to it.
-	Users         uint32 `protobuf:"varint,4,opt,name=users,proto3" json:"users,omitempty"`
-	Tokens        uint32 `protobuf:"varint,5,opt,name=tokens,proto3" json:"tokens,omitempty"`
+	Users  uint32 `protobuf:"varint,4,opt,name=users,proto3" json:"users,omitempty"`
+	Tokens uint32 `protobuf:"varint,5,opt,name=tokens,proto3" json:"tokens,omitempty"`
+	// The range of its shard, if splits have left it alone there and no further split is possible.
+	IsolatedIn    *metapb.HashRange `protobuf:"bytes,50,opt,name=isolated_in,json=isolatedIn,proto3" json:"isolated_in,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1444,6 +1447,13 @@ func (x *NamespaceStatus) GetTokens() uint32 {
 		return x.Tokens
 	}
 	return 0
+}
+
+func (x *NamespaceStatus) GetIsolatedIn() *metapb.HashRange {
+	if x != nil {
+		return x.IsolatedIn
+	}
+	return nil
 }
 
 // NamespaceUsage is what one router, or all together, know of a namespace.
@@ -1564,7 +1574,7 @@ var File_pdpb_access_proto protoreflect.FileDescriptor
 
 const file_pdpb_access_proto_rawDesc = "" +
 	"\n" +
-	"\x11pdpb/access.proto\x12\rmiruvor.pd.v1\"\x9e\x03\n" +
+	"\x11pdpb/access.proto\x12\rmiruvor.pd.v1\x1a\x11metapb/meta.proto\"\x9e\x03\n" +
 	"\fAccessPolicy\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x18\n" +
 	"\aenabled\x18\x02 \x01(\bR\aenabled\x12)\n" +
@@ -1659,13 +1669,15 @@ const file_pdpb_access_proto_rawDesc = "" +
 	"\n" +
 	"namespaces\x18\x01 \x03(\v2\x1e.miruvor.pd.v1.NamespaceStatusR\n" +
 	"namespaces\x12\x1a\n" +
-	"\bobstacle\x18\x02 \x01(\tR\bobstacle\"\xc2\x01\n" +
+	"\bobstacle\x18\x02 \x01(\tR\bobstacle\"\xff\x01\n" +
 	"\x0fNamespaceStatus\x126\n" +
 	"\tnamespace\x18\x01 \x01(\v2\x18.miruvor.pd.v1.NamespaceR\tnamespace\x123\n" +
 	"\x05usage\x18\x02 \x01(\v2\x1d.miruvor.pd.v1.NamespaceUsageR\x05usage\x12\x14\n" +
 	"\x05shard\x18\x03 \x01(\x04R\x05shard\x12\x14\n" +
 	"\x05users\x18\x04 \x01(\rR\x05users\x12\x16\n" +
-	"\x06tokens\x18\x05 \x01(\rR\x06tokens\"\xb7\x02\n" +
+	"\x06tokens\x18\x05 \x01(\rR\x06tokens\x12;\n" +
+	"\visolated_in\x182 \x01(\v2\x1a.miruvor.meta.v1.HashRangeR\n" +
+	"isolatedIn\"\xb7\x02\n" +
 	"\x0eNamespaceUsage\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x06R\x02id\x12\x18\n" +
 	"\acounted\x18\x02 \x01(\bR\acounted\x12$\n" +
@@ -1726,6 +1738,7 @@ var file_pdpb_access_proto_goTypes = []any{
 	(*ListNamespacesResponse)(nil), // 20: miruvor.pd.v1.ListNamespacesResponse
 	(*NamespaceStatus)(nil),        // 21: miruvor.pd.v1.NamespaceStatus
 	(*NamespaceUsage)(nil),         // 22: miruvor.pd.v1.NamespaceUsage
+	(*metapb.HashRange)(nil),       // 23: miruvor.meta.v1.HashRange
 }
 var file_pdpb_access_proto_depIdxs = []int32{
 	3,  // 0: miruvor.pd.v1.AccessPolicy.users:type_name -> miruvor.pd.v1.User
@@ -1749,23 +1762,24 @@ var file_pdpb_access_proto_depIdxs = []int32{
 	21, // 18: miruvor.pd.v1.ListNamespacesResponse.namespaces:type_name -> miruvor.pd.v1.NamespaceStatus
 	2,  // 19: miruvor.pd.v1.NamespaceStatus.namespace:type_name -> miruvor.pd.v1.Namespace
 	22, // 20: miruvor.pd.v1.NamespaceStatus.usage:type_name -> miruvor.pd.v1.NamespaceUsage
-	8,  // 21: miruvor.pd.v1.Access.GetAccess:input_type -> miruvor.pd.v1.GetAccessRequest
-	10, // 22: miruvor.pd.v1.Access.ExportAccess:input_type -> miruvor.pd.v1.ExportAccessRequest
-	12, // 23: miruvor.pd.v1.Access.SetAccess:input_type -> miruvor.pd.v1.SetAccessRequest
-	15, // 24: miruvor.pd.v1.Access.WhoAmI:input_type -> miruvor.pd.v1.WhoAmIRequest
-	17, // 25: miruvor.pd.v1.Access.SetPassword:input_type -> miruvor.pd.v1.SetPasswordRequest
-	19, // 26: miruvor.pd.v1.Access.ListNamespaces:input_type -> miruvor.pd.v1.ListNamespacesRequest
-	9,  // 27: miruvor.pd.v1.Access.GetAccess:output_type -> miruvor.pd.v1.GetAccessResponse
-	11, // 28: miruvor.pd.v1.Access.ExportAccess:output_type -> miruvor.pd.v1.ExportAccessResponse
-	13, // 29: miruvor.pd.v1.Access.SetAccess:output_type -> miruvor.pd.v1.SetAccessResponse
-	16, // 30: miruvor.pd.v1.Access.WhoAmI:output_type -> miruvor.pd.v1.WhoAmIResponse
-	18, // 31: miruvor.pd.v1.Access.SetPassword:output_type -> miruvor.pd.v1.SetPasswordResponse
-	20, // 32: miruvor.pd.v1.Access.ListNamespaces:output_type -> miruvor.pd.v1.ListNamespacesResponse
-	27, // [27:33] is the sub-list for method output_type
-	21, // [21:27] is the sub-list for method input_type
-	21, // [21:21] is the sub-list for extension type_name
-	21, // [21:21] is the sub-list for extension extendee
-	0,  // [0:21] is the sub-list for field type_name
+	23, // 21: miruvor.pd.v1.NamespaceStatus.isolated_in:type_name -> miruvor.meta.v1.HashRange
+	8,  // 22: miruvor.pd.v1.Access.GetAccess:input_type -> miruvor.pd.v1.GetAccessRequest
+	10, // 23: miruvor.pd.v1.Access.ExportAccess:input_type -> miruvor.pd.v1.ExportAccessRequest
+	12, // 24: miruvor.pd.v1.Access.SetAccess:input_type -> miruvor.pd.v1.SetAccessRequest
+	15, // 25: miruvor.pd.v1.Access.WhoAmI:input_type -> miruvor.pd.v1.WhoAmIRequest
+	17, // 26: miruvor.pd.v1.Access.SetPassword:input_type -> miruvor.pd.v1.SetPasswordRequest
+	19, // 27: miruvor.pd.v1.Access.ListNamespaces:input_type -> miruvor.pd.v1.ListNamespacesRequest
+	9,  // 28: miruvor.pd.v1.Access.GetAccess:output_type -> miruvor.pd.v1.GetAccessResponse
+	11, // 29: miruvor.pd.v1.Access.ExportAccess:output_type -> miruvor.pd.v1.ExportAccessResponse
+	13, // 30: miruvor.pd.v1.Access.SetAccess:output_type -> miruvor.pd.v1.SetAccessResponse
+	16, // 31: miruvor.pd.v1.Access.WhoAmI:output_type -> miruvor.pd.v1.WhoAmIResponse
+	18, // 32: miruvor.pd.v1.Access.SetPassword:output_type -> miruvor.pd.v1.SetPasswordResponse
+	20, // 33: miruvor.pd.v1.Access.ListNamespaces:output_type -> miruvor.pd.v1.ListNamespacesResponse
+	28, // [28:34] is the sub-list for method output_type
+	22, // [22:28] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_pdpb_access_proto_init() }

@@ -536,6 +536,158 @@ func (x *SplitShardResponse) GetConsequence() string {
 	return ""
 }
 
+type IsolateNamespaceRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The namespace need not exist: the caller creates it once its shard is ready.
+	BeforeCreation bool `protobuf:"varint,2,opt,name=before_creation,json=beforeCreation,proto3" json:"before_creation,omitempty"`
+	// Only check the request and report what remains to be done.
+	DryRun        bool `protobuf:"varint,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *IsolateNamespaceRequest) Reset() {
+	*x = IsolateNamespaceRequest{}
+	mi := &file_pdpb_admin_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *IsolateNamespaceRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*IsolateNamespaceRequest) ProtoMessage() {}
+
+func (x *IsolateNamespaceRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_pdpb_admin_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use IsolateNamespaceRequest.ProtoReflect.Descriptor instead.
+func (*IsolateNamespaceRequest) Descriptor() ([]byte, []int) {
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *IsolateNamespaceRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *IsolateNamespaceRequest) GetBeforeCreation() bool {
+	if x != nil {
+		return x.BeforeCreation
+	}
+	return false
+}
+
+func (x *IsolateNamespaceRequest) GetDryRun() bool {
+	if x != nil {
+		return x.DryRun
+	}
+	return false
+}
+
+type IsolateNamespaceResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The shard that has the namespace's hash now.
+	Shard uint64 `protobuf:"varint,1,opt,name=shard,proto3" json:"shard,omitempty"`
+	// The other namespaces in that shard.
+	Neighbours []string `protobuf:"bytes,2,rep,name=neighbours,proto3" json:"neighbours,omitempty"`
+	// How many splits remain, with the one that is running. Zero: the namespace is isolated.
+	SplitsLeft uint32 `protobuf:"varint,3,opt,name=splits_left,json=splitsLeft,proto3" json:"splits_left,omitempty"`
+	// The number of hashes that the namespace's shard has in the end.
+	Hashes uint64 `protobuf:"varint,4,opt,name=hashes,proto3" json:"hashes,omitempty"`
+	// The split of the shard that is running, if there is one.
+	Operator *Operator `protobuf:"bytes,5,opt,name=operator,proto3" json:"operator,omitempty"`
+	// Why the next split cannot begin yet.
+	Waits         string `protobuf:"bytes,6,opt,name=waits,proto3" json:"waits,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *IsolateNamespaceResponse) Reset() {
+	*x = IsolateNamespaceResponse{}
+	mi := &file_pdpb_admin_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *IsolateNamespaceResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*IsolateNamespaceResponse) ProtoMessage() {}
+
+func (x *IsolateNamespaceResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_pdpb_admin_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use IsolateNamespaceResponse.ProtoReflect.Descriptor instead.
+func (*IsolateNamespaceResponse) Descriptor() ([]byte, []int) {
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *IsolateNamespaceResponse) GetShard() uint64 {
+	if x != nil {
+		return x.Shard
+	}
+	return 0
+}
+
+func (x *IsolateNamespaceResponse) GetNeighbours() []string {
+	if x != nil {
+		return x.Neighbours
+	}
+	return nil
+}
+
+func (x *IsolateNamespaceResponse) GetSplitsLeft() uint32 {
+	if x != nil {
+		return x.SplitsLeft
+	}
+	return 0
+}
+
+func (x *IsolateNamespaceResponse) GetHashes() uint64 {
+	if x != nil {
+		return x.Hashes
+	}
+	return 0
+}
+
+func (x *IsolateNamespaceResponse) GetOperator() *Operator {
+	if x != nil {
+		return x.Operator
+	}
+	return nil
+}
+
+func (x *IsolateNamespaceResponse) GetWaits() string {
+	if x != nil {
+		return x.Waits
+	}
+	return ""
+}
+
 type PlanBalanceRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Supposes that this setting has changed; the plan then has all that would
@@ -547,7 +699,7 @@ type PlanBalanceRequest struct {
 
 func (x *PlanBalanceRequest) Reset() {
 	*x = PlanBalanceRequest{}
-	mi := &file_pdpb_admin_proto_msgTypes[6]
+	mi := &file_pdpb_admin_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -559,7 +711,7 @@ func (x *PlanBalanceRequest) String() string {
 func (*PlanBalanceRequest) ProtoMessage() {}
 
 func (x *PlanBalanceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[6]
+	mi := &file_pdpb_admin_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -572,7 +724,7 @@ func (x *PlanBalanceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanBalanceRequest.ProtoReflect.Descriptor instead.
 func (*PlanBalanceRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{6}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *PlanBalanceRequest) GetSupposed() *SetConfigRequest {
@@ -595,7 +747,7 @@ type PlanBalanceResponse struct {
 
 func (x *PlanBalanceResponse) Reset() {
 	*x = PlanBalanceResponse{}
-	mi := &file_pdpb_admin_proto_msgTypes[7]
+	mi := &file_pdpb_admin_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -607,7 +759,7 @@ func (x *PlanBalanceResponse) String() string {
 func (*PlanBalanceResponse) ProtoMessage() {}
 
 func (x *PlanBalanceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[7]
+	mi := &file_pdpb_admin_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -620,7 +772,7 @@ func (x *PlanBalanceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanBalanceResponse.ProtoReflect.Descriptor instead.
 func (*PlanBalanceResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{7}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *PlanBalanceResponse) GetMoves() []*PlannedMove {
@@ -665,7 +817,7 @@ type PlannedMove struct {
 
 func (x *PlannedMove) Reset() {
 	*x = PlannedMove{}
-	mi := &file_pdpb_admin_proto_msgTypes[8]
+	mi := &file_pdpb_admin_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -677,7 +829,7 @@ func (x *PlannedMove) String() string {
 func (*PlannedMove) ProtoMessage() {}
 
 func (x *PlannedMove) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[8]
+	mi := &file_pdpb_admin_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -690,7 +842,7 @@ func (x *PlannedMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlannedMove.ProtoReflect.Descriptor instead.
 func (*PlannedMove) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{8}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *PlannedMove) GetShard() uint64 {
@@ -747,7 +899,7 @@ type StoreLoad struct {
 
 func (x *StoreLoad) Reset() {
 	*x = StoreLoad{}
-	mi := &file_pdpb_admin_proto_msgTypes[9]
+	mi := &file_pdpb_admin_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -759,7 +911,7 @@ func (x *StoreLoad) String() string {
 func (*StoreLoad) ProtoMessage() {}
 
 func (x *StoreLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[9]
+	mi := &file_pdpb_admin_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -772,7 +924,7 @@ func (x *StoreLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreLoad.ProtoReflect.Descriptor instead.
 func (*StoreLoad) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{9}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *StoreLoad) GetStore() uint64 {
@@ -835,7 +987,7 @@ type Operator struct {
 
 func (x *Operator) Reset() {
 	*x = Operator{}
-	mi := &file_pdpb_admin_proto_msgTypes[10]
+	mi := &file_pdpb_admin_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -847,7 +999,7 @@ func (x *Operator) String() string {
 func (*Operator) ProtoMessage() {}
 
 func (x *Operator) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[10]
+	mi := &file_pdpb_admin_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -860,7 +1012,7 @@ func (x *Operator) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Operator.ProtoReflect.Descriptor instead.
 func (*Operator) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{10}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Operator) GetNumber() uint64 {
@@ -992,7 +1144,7 @@ type ListOperatorsRequest struct {
 
 func (x *ListOperatorsRequest) Reset() {
 	*x = ListOperatorsRequest{}
-	mi := &file_pdpb_admin_proto_msgTypes[11]
+	mi := &file_pdpb_admin_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1004,7 +1156,7 @@ func (x *ListOperatorsRequest) String() string {
 func (*ListOperatorsRequest) ProtoMessage() {}
 
 func (x *ListOperatorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[11]
+	mi := &file_pdpb_admin_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1017,7 +1169,7 @@ func (x *ListOperatorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListOperatorsRequest.ProtoReflect.Descriptor instead.
 func (*ListOperatorsRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{11}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ListOperatorsRequest) GetHistory() uint32 {
@@ -1041,7 +1193,7 @@ type ListOperatorsResponse struct {
 
 func (x *ListOperatorsResponse) Reset() {
 	*x = ListOperatorsResponse{}
-	mi := &file_pdpb_admin_proto_msgTypes[12]
+	mi := &file_pdpb_admin_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1053,7 +1205,7 @@ func (x *ListOperatorsResponse) String() string {
 func (*ListOperatorsResponse) ProtoMessage() {}
 
 func (x *ListOperatorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[12]
+	mi := &file_pdpb_admin_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1066,7 +1218,7 @@ func (x *ListOperatorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListOperatorsResponse.ProtoReflect.Descriptor instead.
 func (*ListOperatorsResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{12}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ListOperatorsResponse) GetRunning() []*Operator {
@@ -1116,7 +1268,7 @@ type Wish struct {
 
 func (x *Wish) Reset() {
 	*x = Wish{}
-	mi := &file_pdpb_admin_proto_msgTypes[13]
+	mi := &file_pdpb_admin_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1128,7 +1280,7 @@ func (x *Wish) String() string {
 func (*Wish) ProtoMessage() {}
 
 func (x *Wish) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[13]
+	mi := &file_pdpb_admin_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1141,7 +1293,7 @@ func (x *Wish) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Wish.ProtoReflect.Descriptor instead.
 func (*Wish) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{13}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Wish) GetShard() uint64 {
@@ -1200,7 +1352,7 @@ type Drain struct {
 
 func (x *Drain) Reset() {
 	*x = Drain{}
-	mi := &file_pdpb_admin_proto_msgTypes[14]
+	mi := &file_pdpb_admin_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1212,7 +1364,7 @@ func (x *Drain) String() string {
 func (*Drain) ProtoMessage() {}
 
 func (x *Drain) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[14]
+	mi := &file_pdpb_admin_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1225,7 +1377,7 @@ func (x *Drain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Drain.ProtoReflect.Descriptor instead.
 func (*Drain) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{14}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Drain) GetStore() uint64 {
@@ -1276,7 +1428,7 @@ type CancelOperatorRequest struct {
 
 func (x *CancelOperatorRequest) Reset() {
 	*x = CancelOperatorRequest{}
-	mi := &file_pdpb_admin_proto_msgTypes[15]
+	mi := &file_pdpb_admin_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1288,7 +1440,7 @@ func (x *CancelOperatorRequest) String() string {
 func (*CancelOperatorRequest) ProtoMessage() {}
 
 func (x *CancelOperatorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[15]
+	mi := &file_pdpb_admin_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1301,7 +1453,7 @@ func (x *CancelOperatorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelOperatorRequest.ProtoReflect.Descriptor instead.
 func (*CancelOperatorRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{15}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *CancelOperatorRequest) GetNumber() uint64 {
@@ -1326,7 +1478,7 @@ type CancelOperatorResponse struct {
 
 func (x *CancelOperatorResponse) Reset() {
 	*x = CancelOperatorResponse{}
-	mi := &file_pdpb_admin_proto_msgTypes[16]
+	mi := &file_pdpb_admin_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1338,7 +1490,7 @@ func (x *CancelOperatorResponse) String() string {
 func (*CancelOperatorResponse) ProtoMessage() {}
 
 func (x *CancelOperatorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[16]
+	mi := &file_pdpb_admin_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1351,7 +1503,7 @@ func (x *CancelOperatorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelOperatorResponse.ProtoReflect.Descriptor instead.
 func (*CancelOperatorResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{16}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{18}
 }
 
 type ListSchedulersRequest struct {
@@ -1362,7 +1514,7 @@ type ListSchedulersRequest struct {
 
 func (x *ListSchedulersRequest) Reset() {
 	*x = ListSchedulersRequest{}
-	mi := &file_pdpb_admin_proto_msgTypes[17]
+	mi := &file_pdpb_admin_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1374,7 +1526,7 @@ func (x *ListSchedulersRequest) String() string {
 func (*ListSchedulersRequest) ProtoMessage() {}
 
 func (x *ListSchedulersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[17]
+	mi := &file_pdpb_admin_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1387,7 +1539,7 @@ func (x *ListSchedulersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSchedulersRequest.ProtoReflect.Descriptor instead.
 func (*ListSchedulersRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{17}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{19}
 }
 
 type ListSchedulersResponse struct {
@@ -1401,7 +1553,7 @@ type ListSchedulersResponse struct {
 
 func (x *ListSchedulersResponse) Reset() {
 	*x = ListSchedulersResponse{}
-	mi := &file_pdpb_admin_proto_msgTypes[18]
+	mi := &file_pdpb_admin_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1413,7 +1565,7 @@ func (x *ListSchedulersResponse) String() string {
 func (*ListSchedulersResponse) ProtoMessage() {}
 
 func (x *ListSchedulersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[18]
+	mi := &file_pdpb_admin_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1426,7 +1578,7 @@ func (x *ListSchedulersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSchedulersResponse.ProtoReflect.Descriptor instead.
 func (*ListSchedulersResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{18}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ListSchedulersResponse) GetSchedulers() []*Scheduler {
@@ -1457,7 +1609,7 @@ type Scheduler struct {
 
 func (x *Scheduler) Reset() {
 	*x = Scheduler{}
-	mi := &file_pdpb_admin_proto_msgTypes[19]
+	mi := &file_pdpb_admin_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1469,7 +1621,7 @@ func (x *Scheduler) String() string {
 func (*Scheduler) ProtoMessage() {}
 
 func (x *Scheduler) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[19]
+	mi := &file_pdpb_admin_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1482,7 +1634,7 @@ func (x *Scheduler) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Scheduler.ProtoReflect.Descriptor instead.
 func (*Scheduler) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{19}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Scheduler) GetName() string {
@@ -1533,7 +1685,7 @@ type SteerSchedulerRequest struct {
 
 func (x *SteerSchedulerRequest) Reset() {
 	*x = SteerSchedulerRequest{}
-	mi := &file_pdpb_admin_proto_msgTypes[20]
+	mi := &file_pdpb_admin_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1545,7 +1697,7 @@ func (x *SteerSchedulerRequest) String() string {
 func (*SteerSchedulerRequest) ProtoMessage() {}
 
 func (x *SteerSchedulerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[20]
+	mi := &file_pdpb_admin_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1558,7 +1710,7 @@ func (x *SteerSchedulerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SteerSchedulerRequest.ProtoReflect.Descriptor instead.
 func (*SteerSchedulerRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{20}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *SteerSchedulerRequest) GetName() string {
@@ -1590,7 +1742,7 @@ type SteerSchedulerResponse struct {
 
 func (x *SteerSchedulerResponse) Reset() {
 	*x = SteerSchedulerResponse{}
-	mi := &file_pdpb_admin_proto_msgTypes[21]
+	mi := &file_pdpb_admin_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1602,7 +1754,7 @@ func (x *SteerSchedulerResponse) String() string {
 func (*SteerSchedulerResponse) ProtoMessage() {}
 
 func (x *SteerSchedulerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[21]
+	mi := &file_pdpb_admin_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1615,7 +1767,7 @@ func (x *SteerSchedulerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SteerSchedulerResponse.ProtoReflect.Descriptor instead.
 func (*SteerSchedulerResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{21}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{23}
 }
 
 type WhyRequest struct {
@@ -1628,7 +1780,7 @@ type WhyRequest struct {
 
 func (x *WhyRequest) Reset() {
 	*x = WhyRequest{}
-	mi := &file_pdpb_admin_proto_msgTypes[22]
+	mi := &file_pdpb_admin_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1640,7 +1792,7 @@ func (x *WhyRequest) String() string {
 func (*WhyRequest) ProtoMessage() {}
 
 func (x *WhyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[22]
+	mi := &file_pdpb_admin_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1653,7 +1805,7 @@ func (x *WhyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhyRequest.ProtoReflect.Descriptor instead.
 func (*WhyRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{22}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *WhyRequest) GetShard() uint64 {
@@ -1679,7 +1831,7 @@ type WhyResponse struct {
 
 func (x *WhyResponse) Reset() {
 	*x = WhyResponse{}
-	mi := &file_pdpb_admin_proto_msgTypes[23]
+	mi := &file_pdpb_admin_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1691,7 +1843,7 @@ func (x *WhyResponse) String() string {
 func (*WhyResponse) ProtoMessage() {}
 
 func (x *WhyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[23]
+	mi := &file_pdpb_admin_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1704,7 +1856,7 @@ func (x *WhyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhyResponse.ProtoReflect.Descriptor instead.
 func (*WhyResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{23}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *WhyResponse) GetRemarks() []*Remark {
@@ -1725,7 +1877,7 @@ type Remark struct {
 
 func (x *Remark) Reset() {
 	*x = Remark{}
-	mi := &file_pdpb_admin_proto_msgTypes[24]
+	mi := &file_pdpb_admin_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1737,7 +1889,7 @@ func (x *Remark) String() string {
 func (*Remark) ProtoMessage() {}
 
 func (x *Remark) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[24]
+	mi := &file_pdpb_admin_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1750,7 +1902,7 @@ func (x *Remark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Remark.ProtoReflect.Descriptor instead.
 func (*Remark) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{24}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Remark) GetScheduler() string {
@@ -1786,7 +1938,7 @@ type Verdict struct {
 
 func (x *Verdict) Reset() {
 	*x = Verdict{}
-	mi := &file_pdpb_admin_proto_msgTypes[25]
+	mi := &file_pdpb_admin_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1798,7 +1950,7 @@ func (x *Verdict) String() string {
 func (*Verdict) ProtoMessage() {}
 
 func (x *Verdict) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[25]
+	mi := &file_pdpb_admin_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1811,7 +1963,7 @@ func (x *Verdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Verdict.ProtoReflect.Descriptor instead.
 func (*Verdict) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{25}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Verdict) GetStore() uint64 {
@@ -1843,7 +1995,7 @@ type GetConfigRequest struct {
 
 func (x *GetConfigRequest) Reset() {
 	*x = GetConfigRequest{}
-	mi := &file_pdpb_admin_proto_msgTypes[26]
+	mi := &file_pdpb_admin_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1855,7 +2007,7 @@ func (x *GetConfigRequest) String() string {
 func (*GetConfigRequest) ProtoMessage() {}
 
 func (x *GetConfigRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[26]
+	mi := &file_pdpb_admin_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1868,7 +2020,7 @@ func (x *GetConfigRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConfigRequest.ProtoReflect.Descriptor instead.
 func (*GetConfigRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{26}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{28}
 }
 
 type GetConfigResponse struct {
@@ -1880,7 +2032,7 @@ type GetConfigResponse struct {
 
 func (x *GetConfigResponse) Reset() {
 	*x = GetConfigResponse{}
-	mi := &file_pdpb_admin_proto_msgTypes[27]
+	mi := &file_pdpb_admin_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1892,7 +2044,7 @@ func (x *GetConfigResponse) String() string {
 func (*GetConfigResponse) ProtoMessage() {}
 
 func (x *GetConfigResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[27]
+	mi := &file_pdpb_admin_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1905,7 +2057,7 @@ func (x *GetConfigResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConfigResponse.ProtoReflect.Descriptor instead.
 func (*GetConfigResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{27}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *GetConfigResponse) GetSettings() []*Setting {
@@ -1927,7 +2079,7 @@ type Setting struct {
 
 func (x *Setting) Reset() {
 	*x = Setting{}
-	mi := &file_pdpb_admin_proto_msgTypes[28]
+	mi := &file_pdpb_admin_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1939,7 +2091,7 @@ func (x *Setting) String() string {
 func (*Setting) ProtoMessage() {}
 
 func (x *Setting) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[28]
+	mi := &file_pdpb_admin_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1952,7 +2104,7 @@ func (x *Setting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Setting.ProtoReflect.Descriptor instead.
 func (*Setting) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{28}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Setting) GetName() string {
@@ -1997,7 +2149,7 @@ type SetConfigRequest struct {
 
 func (x *SetConfigRequest) Reset() {
 	*x = SetConfigRequest{}
-	mi := &file_pdpb_admin_proto_msgTypes[29]
+	mi := &file_pdpb_admin_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2009,7 +2161,7 @@ func (x *SetConfigRequest) String() string {
 func (*SetConfigRequest) ProtoMessage() {}
 
 func (x *SetConfigRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[29]
+	mi := &file_pdpb_admin_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2022,7 +2174,7 @@ func (x *SetConfigRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetConfigRequest.ProtoReflect.Descriptor instead.
 func (*SetConfigRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{29}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *SetConfigRequest) GetName() string {
@@ -2056,7 +2208,7 @@ type SetConfigResponse struct {
 
 func (x *SetConfigResponse) Reset() {
 	*x = SetConfigResponse{}
-	mi := &file_pdpb_admin_proto_msgTypes[30]
+	mi := &file_pdpb_admin_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2068,7 +2220,7 @@ func (x *SetConfigResponse) String() string {
 func (*SetConfigResponse) ProtoMessage() {}
 
 func (x *SetConfigResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[30]
+	mi := &file_pdpb_admin_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2081,7 +2233,7 @@ func (x *SetConfigResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetConfigResponse.ProtoReflect.Descriptor instead.
 func (*SetConfigResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{30}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *SetConfigResponse) GetStatement() []string {
@@ -2105,7 +2257,7 @@ type Steering struct {
 
 func (x *Steering) Reset() {
 	*x = Steering{}
-	mi := &file_pdpb_admin_proto_msgTypes[31]
+	mi := &file_pdpb_admin_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2117,7 +2269,7 @@ func (x *Steering) String() string {
 func (*Steering) ProtoMessage() {}
 
 func (x *Steering) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[31]
+	mi := &file_pdpb_admin_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2130,7 +2282,7 @@ func (x *Steering) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Steering.ProtoReflect.Descriptor instead.
 func (*Steering) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{31}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Steering) GetSettings() map[string]string {
@@ -2162,7 +2314,7 @@ type RaiseLevelRequest struct {
 
 func (x *RaiseLevelRequest) Reset() {
 	*x = RaiseLevelRequest{}
-	mi := &file_pdpb_admin_proto_msgTypes[32]
+	mi := &file_pdpb_admin_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2174,7 +2326,7 @@ func (x *RaiseLevelRequest) String() string {
 func (*RaiseLevelRequest) ProtoMessage() {}
 
 func (x *RaiseLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[32]
+	mi := &file_pdpb_admin_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2187,7 +2339,7 @@ func (x *RaiseLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLevelRequest.ProtoReflect.Descriptor instead.
 func (*RaiseLevelRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{32}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{34}
 }
 
 type RaiseLevelResponse struct {
@@ -2198,7 +2350,7 @@ type RaiseLevelResponse struct {
 
 func (x *RaiseLevelResponse) Reset() {
 	*x = RaiseLevelResponse{}
-	mi := &file_pdpb_admin_proto_msgTypes[33]
+	mi := &file_pdpb_admin_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2210,7 +2362,7 @@ func (x *RaiseLevelResponse) String() string {
 func (*RaiseLevelResponse) ProtoMessage() {}
 
 func (x *RaiseLevelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[33]
+	mi := &file_pdpb_admin_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2223,7 +2375,7 @@ func (x *RaiseLevelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLevelResponse.ProtoReflect.Descriptor instead.
 func (*RaiseLevelResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{33}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{35}
 }
 
 type GrantStopRequest struct {
@@ -2235,7 +2387,7 @@ type GrantStopRequest struct {
 
 func (x *GrantStopRequest) Reset() {
 	*x = GrantStopRequest{}
-	mi := &file_pdpb_admin_proto_msgTypes[34]
+	mi := &file_pdpb_admin_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2247,7 +2399,7 @@ func (x *GrantStopRequest) String() string {
 func (*GrantStopRequest) ProtoMessage() {}
 
 func (x *GrantStopRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[34]
+	mi := &file_pdpb_admin_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2260,7 +2412,7 @@ func (x *GrantStopRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantStopRequest.ProtoReflect.Descriptor instead.
 func (*GrantStopRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{34}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *GrantStopRequest) GetStore() uint64 {
@@ -2282,7 +2434,7 @@ type GrantStopResponse struct {
 
 func (x *GrantStopResponse) Reset() {
 	*x = GrantStopResponse{}
-	mi := &file_pdpb_admin_proto_msgTypes[35]
+	mi := &file_pdpb_admin_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2294,7 +2446,7 @@ func (x *GrantStopResponse) String() string {
 func (*GrantStopResponse) ProtoMessage() {}
 
 func (x *GrantStopResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[35]
+	mi := &file_pdpb_admin_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2307,7 +2459,7 @@ func (x *GrantStopResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantStopResponse.ProtoReflect.Descriptor instead.
 func (*GrantStopResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{35}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *GrantStopResponse) GetObstacle() string {
@@ -2333,7 +2485,7 @@ type ReleaseStopRequest struct {
 
 func (x *ReleaseStopRequest) Reset() {
 	*x = ReleaseStopRequest{}
-	mi := &file_pdpb_admin_proto_msgTypes[36]
+	mi := &file_pdpb_admin_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2345,7 +2497,7 @@ func (x *ReleaseStopRequest) String() string {
 func (*ReleaseStopRequest) ProtoMessage() {}
 
 func (x *ReleaseStopRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[36]
+	mi := &file_pdpb_admin_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2358,7 +2510,7 @@ func (x *ReleaseStopRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseStopRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseStopRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{36}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ReleaseStopRequest) GetStore() uint64 {
@@ -2376,7 +2528,7 @@ type ReleaseStopResponse struct {
 
 func (x *ReleaseStopResponse) Reset() {
 	*x = ReleaseStopResponse{}
-	mi := &file_pdpb_admin_proto_msgTypes[37]
+	mi := &file_pdpb_admin_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2388,7 +2540,7 @@ func (x *ReleaseStopResponse) String() string {
 func (*ReleaseStopResponse) ProtoMessage() {}
 
 func (x *ReleaseStopResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[37]
+	mi := &file_pdpb_admin_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2401,7 +2553,7 @@ func (x *ReleaseStopResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseStopResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseStopResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{37}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{39}
 }
 
 type ForgetRouterRequest struct {
@@ -2413,7 +2565,7 @@ type ForgetRouterRequest struct {
 
 func (x *ForgetRouterRequest) Reset() {
 	*x = ForgetRouterRequest{}
-	mi := &file_pdpb_admin_proto_msgTypes[38]
+	mi := &file_pdpb_admin_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2425,7 +2577,7 @@ func (x *ForgetRouterRequest) String() string {
 func (*ForgetRouterRequest) ProtoMessage() {}
 
 func (x *ForgetRouterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[38]
+	mi := &file_pdpb_admin_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2438,7 +2590,7 @@ func (x *ForgetRouterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetRouterRequest.ProtoReflect.Descriptor instead.
 func (*ForgetRouterRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{38}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ForgetRouterRequest) GetAddr() string {
@@ -2456,7 +2608,7 @@ type ForgetRouterResponse struct {
 
 func (x *ForgetRouterResponse) Reset() {
 	*x = ForgetRouterResponse{}
-	mi := &file_pdpb_admin_proto_msgTypes[39]
+	mi := &file_pdpb_admin_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2468,7 +2620,7 @@ func (x *ForgetRouterResponse) String() string {
 func (*ForgetRouterResponse) ProtoMessage() {}
 
 func (x *ForgetRouterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[39]
+	mi := &file_pdpb_admin_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2481,7 +2633,7 @@ func (x *ForgetRouterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetRouterResponse.ProtoReflect.Descriptor instead.
 func (*ForgetRouterResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{39}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{41}
 }
 
 type AcceptDriversRequest struct {
@@ -2494,7 +2646,7 @@ type AcceptDriversRequest struct {
 
 func (x *AcceptDriversRequest) Reset() {
 	*x = AcceptDriversRequest{}
-	mi := &file_pdpb_admin_proto_msgTypes[40]
+	mi := &file_pdpb_admin_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2506,7 +2658,7 @@ func (x *AcceptDriversRequest) String() string {
 func (*AcceptDriversRequest) ProtoMessage() {}
 
 func (x *AcceptDriversRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[40]
+	mi := &file_pdpb_admin_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2519,7 +2671,7 @@ func (x *AcceptDriversRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptDriversRequest.ProtoReflect.Descriptor instead.
 func (*AcceptDriversRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{40}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *AcceptDriversRequest) GetCount() uint32 {
@@ -2537,7 +2689,7 @@ type AcceptDriversResponse struct {
 
 func (x *AcceptDriversResponse) Reset() {
 	*x = AcceptDriversResponse{}
-	mi := &file_pdpb_admin_proto_msgTypes[41]
+	mi := &file_pdpb_admin_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2549,7 +2701,7 @@ func (x *AcceptDriversResponse) String() string {
 func (*AcceptDriversResponse) ProtoMessage() {}
 
 func (x *AcceptDriversResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[41]
+	mi := &file_pdpb_admin_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2562,7 +2714,7 @@ func (x *AcceptDriversResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptDriversResponse.ProtoReflect.Descriptor instead.
 func (*AcceptDriversResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{41}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{43}
 }
 
 type RemoveDriverRequest struct {
@@ -2577,7 +2729,7 @@ type RemoveDriverRequest struct {
 
 func (x *RemoveDriverRequest) Reset() {
 	*x = RemoveDriverRequest{}
-	mi := &file_pdpb_admin_proto_msgTypes[42]
+	mi := &file_pdpb_admin_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2589,7 +2741,7 @@ func (x *RemoveDriverRequest) String() string {
 func (*RemoveDriverRequest) ProtoMessage() {}
 
 func (x *RemoveDriverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[42]
+	mi := &file_pdpb_admin_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2602,7 +2754,7 @@ func (x *RemoveDriverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveDriverRequest.ProtoReflect.Descriptor instead.
 func (*RemoveDriverRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{42}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *RemoveDriverRequest) GetName() string {
@@ -2631,7 +2783,7 @@ type RemoveDriverResponse struct {
 
 func (x *RemoveDriverResponse) Reset() {
 	*x = RemoveDriverResponse{}
-	mi := &file_pdpb_admin_proto_msgTypes[43]
+	mi := &file_pdpb_admin_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2643,7 +2795,7 @@ func (x *RemoveDriverResponse) String() string {
 func (*RemoveDriverResponse) ProtoMessage() {}
 
 func (x *RemoveDriverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[43]
+	mi := &file_pdpb_admin_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2656,7 +2808,7 @@ func (x *RemoveDriverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveDriverResponse.ProtoReflect.Descriptor instead.
 func (*RemoveDriverResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{43}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *RemoveDriverResponse) GetRemaining() []string {
@@ -2687,7 +2839,7 @@ type RecoverDriversRequest struct {
 
 func (x *RecoverDriversRequest) Reset() {
 	*x = RecoverDriversRequest{}
-	mi := &file_pdpb_admin_proto_msgTypes[44]
+	mi := &file_pdpb_admin_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2699,7 +2851,7 @@ func (x *RecoverDriversRequest) String() string {
 func (*RecoverDriversRequest) ProtoMessage() {}
 
 func (x *RecoverDriversRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[44]
+	mi := &file_pdpb_admin_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2712,7 +2864,7 @@ func (x *RecoverDriversRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverDriversRequest.ProtoReflect.Descriptor instead.
 func (*RecoverDriversRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{44}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *RecoverDriversRequest) GetDeadStores() []uint64 {
@@ -2752,7 +2904,7 @@ type RecoverDriversResponse struct {
 
 func (x *RecoverDriversResponse) Reset() {
 	*x = RecoverDriversResponse{}
-	mi := &file_pdpb_admin_proto_msgTypes[45]
+	mi := &file_pdpb_admin_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2764,7 +2916,7 @@ func (x *RecoverDriversResponse) String() string {
 func (*RecoverDriversResponse) ProtoMessage() {}
 
 func (x *RecoverDriversResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[45]
+	mi := &file_pdpb_admin_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2777,7 +2929,7 @@ func (x *RecoverDriversResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverDriversResponse.ProtoReflect.Descriptor instead.
 func (*RecoverDriversResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{45}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *RecoverDriversResponse) GetStatement() []string {
@@ -2816,7 +2968,7 @@ type ListTransactionsRequest struct {
 
 func (x *ListTransactionsRequest) Reset() {
 	*x = ListTransactionsRequest{}
-	mi := &file_pdpb_admin_proto_msgTypes[46]
+	mi := &file_pdpb_admin_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2828,7 +2980,7 @@ func (x *ListTransactionsRequest) String() string {
 func (*ListTransactionsRequest) ProtoMessage() {}
 
 func (x *ListTransactionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[46]
+	mi := &file_pdpb_admin_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2841,7 +2993,7 @@ func (x *ListTransactionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTransactionsRequest.ProtoReflect.Descriptor instead.
 func (*ListTransactionsRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{46}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{48}
 }
 
 type ListTransactionsResponse struct {
@@ -2856,7 +3008,7 @@ type ListTransactionsResponse struct {
 
 func (x *ListTransactionsResponse) Reset() {
 	*x = ListTransactionsResponse{}
-	mi := &file_pdpb_admin_proto_msgTypes[47]
+	mi := &file_pdpb_admin_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2868,7 +3020,7 @@ func (x *ListTransactionsResponse) String() string {
 func (*ListTransactionsResponse) ProtoMessage() {}
 
 func (x *ListTransactionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[47]
+	mi := &file_pdpb_admin_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2881,7 +3033,7 @@ func (x *ListTransactionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTransactionsResponse.ProtoReflect.Descriptor instead.
 func (*ListTransactionsResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{47}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ListTransactionsResponse) GetShards() []*ShardTransactions {
@@ -2924,7 +3076,7 @@ type ShardTransactions struct {
 
 func (x *ShardTransactions) Reset() {
 	*x = ShardTransactions{}
-	mi := &file_pdpb_admin_proto_msgTypes[48]
+	mi := &file_pdpb_admin_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2936,7 +3088,7 @@ func (x *ShardTransactions) String() string {
 func (*ShardTransactions) ProtoMessage() {}
 
 func (x *ShardTransactions) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[48]
+	mi := &file_pdpb_admin_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2949,7 +3101,7 @@ func (x *ShardTransactions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardTransactions.ProtoReflect.Descriptor instead.
 func (*ShardTransactions) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{48}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ShardTransactions) GetShard() uint64 {
@@ -3063,7 +3215,21 @@ const file_pdpb_admin_proto_rawDesc = "" +
 	"\x12SplitShardResponse\x123\n" +
 	"\boperator\x18\x01 \x01(\v2\x17.miruvor.pd.v1.OperatorR\boperator\x12\x1c\n" +
 	"\tstatement\x18\x02 \x03(\tR\tstatement\x12 \n" +
-	"\vconsequence\x18\x03 \x01(\tR\vconsequence\"Q\n" +
+	"\vconsequence\x18\x03 \x01(\tR\vconsequence\"o\n" +
+	"\x17IsolateNamespaceRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12'\n" +
+	"\x0fbefore_creation\x18\x02 \x01(\bR\x0ebeforeCreation\x12\x17\n" +
+	"\adry_run\x18\x03 \x01(\bR\x06dryRun\"\xd4\x01\n" +
+	"\x18IsolateNamespaceResponse\x12\x14\n" +
+	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12\x1e\n" +
+	"\n" +
+	"neighbours\x18\x02 \x03(\tR\n" +
+	"neighbours\x12\x1f\n" +
+	"\vsplits_left\x18\x03 \x01(\rR\n" +
+	"splitsLeft\x12\x16\n" +
+	"\x06hashes\x18\x04 \x01(\x04R\x06hashes\x123\n" +
+	"\boperator\x18\x05 \x01(\v2\x17.miruvor.pd.v1.OperatorR\boperator\x12\x14\n" +
+	"\x05waits\x18\x06 \x01(\tR\x05waits\"Q\n" +
 	"\x12PlanBalanceRequest\x12;\n" +
 	"\bsupposed\x18\x01 \x01(\v2\x1f.miruvor.pd.v1.SetConfigRequestR\bsupposed\"\xbb\x01\n" +
 	"\x13PlanBalanceResponse\x120\n" +
@@ -3252,13 +3418,14 @@ const file_pdpb_admin_proto_rawDesc = "" +
 	"\x11SHARD_ACTION_MOVE\x10\x01\x12 \n" +
 	"\x1cSHARD_ACTION_TRANSFER_LEADER\x10\x02\x12\x1c\n" +
 	"\x18SHARD_ACTION_ADD_REPLICA\x10\x03\x12\x1f\n" +
-	"\x1bSHARD_ACTION_REMOVE_REPLICA\x10\x042\xe9\x0f\n" +
+	"\x1bSHARD_ACTION_REMOVE_REPLICA\x10\x042\xce\x10\n" +
 	"\tPlacement\x12Q\n" +
 	"\n" +
 	"SteerStore\x12 .miruvor.pd.v1.SteerStoreRequest\x1a!.miruvor.pd.v1.SteerStoreResponse\x12T\n" +
 	"\vChangeShard\x12!.miruvor.pd.v1.ChangeShardRequest\x1a\".miruvor.pd.v1.ChangeShardResponse\x12Q\n" +
 	"\n" +
-	"SplitShard\x12 .miruvor.pd.v1.SplitShardRequest\x1a!.miruvor.pd.v1.SplitShardResponse\x12W\n" +
+	"SplitShard\x12 .miruvor.pd.v1.SplitShardRequest\x1a!.miruvor.pd.v1.SplitShardResponse\x12c\n" +
+	"\x10IsolateNamespace\x12&.miruvor.pd.v1.IsolateNamespaceRequest\x1a'.miruvor.pd.v1.IsolateNamespaceResponse\x12W\n" +
 	"\fVerifyShards\x12\".miruvor.pd.v1.VerifyShardsRequest\x1a#.miruvor.pd.v1.VerifyShardsResponse\x12]\n" +
 	"\x0eRebuildReplica\x12$.miruvor.pd.v1.RebuildReplicaRequest\x1a%.miruvor.pd.v1.RebuildReplicaResponse\x12T\n" +
 	"\vPlanBalance\x12!.miruvor.pd.v1.PlanBalanceRequest\x1a\".miruvor.pd.v1.PlanBalanceResponse\x12Z\n" +
@@ -3294,7 +3461,7 @@ func file_pdpb_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_pdpb_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_pdpb_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 52)
+var file_pdpb_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 54)
 var file_pdpb_admin_proto_goTypes = []any{
 	(StoreAction)(0),                 // 0: miruvor.pd.v1.StoreAction
 	(ShardAction)(0),                 // 1: miruvor.pd.v1.ShardAction
@@ -3304,135 +3471,140 @@ var file_pdpb_admin_proto_goTypes = []any{
 	(*ChangeShardResponse)(nil),      // 5: miruvor.pd.v1.ChangeShardResponse
 	(*SplitShardRequest)(nil),        // 6: miruvor.pd.v1.SplitShardRequest
 	(*SplitShardResponse)(nil),       // 7: miruvor.pd.v1.SplitShardResponse
-	(*PlanBalanceRequest)(nil),       // 8: miruvor.pd.v1.PlanBalanceRequest
-	(*PlanBalanceResponse)(nil),      // 9: miruvor.pd.v1.PlanBalanceResponse
-	(*PlannedMove)(nil),              // 10: miruvor.pd.v1.PlannedMove
-	(*StoreLoad)(nil),                // 11: miruvor.pd.v1.StoreLoad
-	(*Operator)(nil),                 // 12: miruvor.pd.v1.Operator
-	(*ListOperatorsRequest)(nil),     // 13: miruvor.pd.v1.ListOperatorsRequest
-	(*ListOperatorsResponse)(nil),    // 14: miruvor.pd.v1.ListOperatorsResponse
-	(*Wish)(nil),                     // 15: miruvor.pd.v1.Wish
-	(*Drain)(nil),                    // 16: miruvor.pd.v1.Drain
-	(*CancelOperatorRequest)(nil),    // 17: miruvor.pd.v1.CancelOperatorRequest
-	(*CancelOperatorResponse)(nil),   // 18: miruvor.pd.v1.CancelOperatorResponse
-	(*ListSchedulersRequest)(nil),    // 19: miruvor.pd.v1.ListSchedulersRequest
-	(*ListSchedulersResponse)(nil),   // 20: miruvor.pd.v1.ListSchedulersResponse
-	(*Scheduler)(nil),                // 21: miruvor.pd.v1.Scheduler
-	(*SteerSchedulerRequest)(nil),    // 22: miruvor.pd.v1.SteerSchedulerRequest
-	(*SteerSchedulerResponse)(nil),   // 23: miruvor.pd.v1.SteerSchedulerResponse
-	(*WhyRequest)(nil),               // 24: miruvor.pd.v1.WhyRequest
-	(*WhyResponse)(nil),              // 25: miruvor.pd.v1.WhyResponse
-	(*Remark)(nil),                   // 26: miruvor.pd.v1.Remark
-	(*Verdict)(nil),                  // 27: miruvor.pd.v1.Verdict
-	(*GetConfigRequest)(nil),         // 28: miruvor.pd.v1.GetConfigRequest
-	(*GetConfigResponse)(nil),        // 29: miruvor.pd.v1.GetConfigResponse
-	(*Setting)(nil),                  // 30: miruvor.pd.v1.Setting
-	(*SetConfigRequest)(nil),         // 31: miruvor.pd.v1.SetConfigRequest
-	(*SetConfigResponse)(nil),        // 32: miruvor.pd.v1.SetConfigResponse
-	(*Steering)(nil),                 // 33: miruvor.pd.v1.Steering
-	(*RaiseLevelRequest)(nil),        // 34: miruvor.pd.v1.RaiseLevelRequest
-	(*RaiseLevelResponse)(nil),       // 35: miruvor.pd.v1.RaiseLevelResponse
-	(*GrantStopRequest)(nil),         // 36: miruvor.pd.v1.GrantStopRequest
-	(*GrantStopResponse)(nil),        // 37: miruvor.pd.v1.GrantStopResponse
-	(*ReleaseStopRequest)(nil),       // 38: miruvor.pd.v1.ReleaseStopRequest
-	(*ReleaseStopResponse)(nil),      // 39: miruvor.pd.v1.ReleaseStopResponse
-	(*ForgetRouterRequest)(nil),      // 40: miruvor.pd.v1.ForgetRouterRequest
-	(*ForgetRouterResponse)(nil),     // 41: miruvor.pd.v1.ForgetRouterResponse
-	(*AcceptDriversRequest)(nil),     // 42: miruvor.pd.v1.AcceptDriversRequest
-	(*AcceptDriversResponse)(nil),    // 43: miruvor.pd.v1.AcceptDriversResponse
-	(*RemoveDriverRequest)(nil),      // 44: miruvor.pd.v1.RemoveDriverRequest
-	(*RemoveDriverResponse)(nil),     // 45: miruvor.pd.v1.RemoveDriverResponse
-	(*RecoverDriversRequest)(nil),    // 46: miruvor.pd.v1.RecoverDriversRequest
-	(*RecoverDriversResponse)(nil),   // 47: miruvor.pd.v1.RecoverDriversResponse
-	(*ListTransactionsRequest)(nil),  // 48: miruvor.pd.v1.ListTransactionsRequest
-	(*ListTransactionsResponse)(nil), // 49: miruvor.pd.v1.ListTransactionsResponse
-	(*ShardTransactions)(nil),        // 50: miruvor.pd.v1.ShardTransactions
-	nil,                              // 51: miruvor.pd.v1.SteerStoreRequest.LabelsEntry
-	nil,                              // 52: miruvor.pd.v1.Steering.SettingsEntry
-	nil,                              // 53: miruvor.pd.v1.Steering.PausedEntry
-	(*VerifyShardsRequest)(nil),      // 54: miruvor.pd.v1.VerifyShardsRequest
-	(*RebuildReplicaRequest)(nil),    // 55: miruvor.pd.v1.RebuildReplicaRequest
-	(*ReportBackupRequest)(nil),      // 56: miruvor.pd.v1.ReportBackupRequest
-	(*ForgetBackupRequest)(nil),      // 57: miruvor.pd.v1.ForgetBackupRequest
-	(*VerifyShardsResponse)(nil),     // 58: miruvor.pd.v1.VerifyShardsResponse
-	(*RebuildReplicaResponse)(nil),   // 59: miruvor.pd.v1.RebuildReplicaResponse
-	(*ReportBackupResponse)(nil),     // 60: miruvor.pd.v1.ReportBackupResponse
-	(*ForgetBackupResponse)(nil),     // 61: miruvor.pd.v1.ForgetBackupResponse
+	(*IsolateNamespaceRequest)(nil),  // 8: miruvor.pd.v1.IsolateNamespaceRequest
+	(*IsolateNamespaceResponse)(nil), // 9: miruvor.pd.v1.IsolateNamespaceResponse
+	(*PlanBalanceRequest)(nil),       // 10: miruvor.pd.v1.PlanBalanceRequest
+	(*PlanBalanceResponse)(nil),      // 11: miruvor.pd.v1.PlanBalanceResponse
+	(*PlannedMove)(nil),              // 12: miruvor.pd.v1.PlannedMove
+	(*StoreLoad)(nil),                // 13: miruvor.pd.v1.StoreLoad
+	(*Operator)(nil),                 // 14: miruvor.pd.v1.Operator
+	(*ListOperatorsRequest)(nil),     // 15: miruvor.pd.v1.ListOperatorsRequest
+	(*ListOperatorsResponse)(nil),    // 16: miruvor.pd.v1.ListOperatorsResponse
+	(*Wish)(nil),                     // 17: miruvor.pd.v1.Wish
+	(*Drain)(nil),                    // 18: miruvor.pd.v1.Drain
+	(*CancelOperatorRequest)(nil),    // 19: miruvor.pd.v1.CancelOperatorRequest
+	(*CancelOperatorResponse)(nil),   // 20: miruvor.pd.v1.CancelOperatorResponse
+	(*ListSchedulersRequest)(nil),    // 21: miruvor.pd.v1.ListSchedulersRequest
+	(*ListSchedulersResponse)(nil),   // 22: miruvor.pd.v1.ListSchedulersResponse
+	(*Scheduler)(nil),                // 23: miruvor.pd.v1.Scheduler
+	(*SteerSchedulerRequest)(nil),    // 24: miruvor.pd.v1.SteerSchedulerRequest
+	(*SteerSchedulerResponse)(nil),   // 25: miruvor.pd.v1.SteerSchedulerResponse
+	(*WhyRequest)(nil),               // 26: miruvor.pd.v1.WhyRequest
+	(*WhyResponse)(nil),              // 27: miruvor.pd.v1.WhyResponse
+	(*Remark)(nil),                   // 28: miruvor.pd.v1.Remark
+	(*Verdict)(nil),                  // 29: miruvor.pd.v1.Verdict
+	(*GetConfigRequest)(nil),         // 30: miruvor.pd.v1.GetConfigRequest
+	(*GetConfigResponse)(nil),        // 31: miruvor.pd.v1.GetConfigResponse
+	(*Setting)(nil),                  // 32: miruvor.pd.v1.Setting
+	(*SetConfigRequest)(nil),         // 33: miruvor.pd.v1.SetConfigRequest
+	(*SetConfigResponse)(nil),        // 34: miruvor.pd.v1.SetConfigResponse
+	(*Steering)(nil),                 // 35: miruvor.pd.v1.Steering
+	(*RaiseLevelRequest)(nil),        // 36: miruvor.pd.v1.RaiseLevelRequest
+	(*RaiseLevelResponse)(nil),       // 37: miruvor.pd.v1.RaiseLevelResponse
+	(*GrantStopRequest)(nil),         // 38: miruvor.pd.v1.GrantStopRequest
+	(*GrantStopResponse)(nil),        // 39: miruvor.pd.v1.GrantStopResponse
+	(*ReleaseStopRequest)(nil),       // 40: miruvor.pd.v1.ReleaseStopRequest
+	(*ReleaseStopResponse)(nil),      // 41: miruvor.pd.v1.ReleaseStopResponse
+	(*ForgetRouterRequest)(nil),      // 42: miruvor.pd.v1.ForgetRouterRequest
+	(*ForgetRouterResponse)(nil),     // 43: miruvor.pd.v1.ForgetRouterResponse
+	(*AcceptDriversRequest)(nil),     // 44: miruvor.pd.v1.AcceptDriversRequest
+	(*AcceptDriversResponse)(nil),    // 45: miruvor.pd.v1.AcceptDriversResponse
+	(*RemoveDriverRequest)(nil),      // 46: miruvor.pd.v1.RemoveDriverRequest
+	(*RemoveDriverResponse)(nil),     // 47: miruvor.pd.v1.RemoveDriverResponse
+	(*RecoverDriversRequest)(nil),    // 48: miruvor.pd.v1.RecoverDriversRequest
+	(*RecoverDriversResponse)(nil),   // 49: miruvor.pd.v1.RecoverDriversResponse
+	(*ListTransactionsRequest)(nil),  // 50: miruvor.pd.v1.ListTransactionsRequest
+	(*ListTransactionsResponse)(nil), // 51: miruvor.pd.v1.ListTransactionsResponse
+	(*ShardTransactions)(nil),        // 52: miruvor.pd.v1.ShardTransactions
+	nil,                              // 53: miruvor.pd.v1.SteerStoreRequest.LabelsEntry
+	nil,                              // 54: miruvor.pd.v1.Steering.SettingsEntry
+	nil,                              // 55: miruvor.pd.v1.Steering.PausedEntry
+	(*VerifyShardsRequest)(nil),      // 56: miruvor.pd.v1.VerifyShardsRequest
+	(*RebuildReplicaRequest)(nil),    // 57: miruvor.pd.v1.RebuildReplicaRequest
+	(*ReportBackupRequest)(nil),      // 58: miruvor.pd.v1.ReportBackupRequest
+	(*ForgetBackupRequest)(nil),      // 59: miruvor.pd.v1.ForgetBackupRequest
+	(*VerifyShardsResponse)(nil),     // 60: miruvor.pd.v1.VerifyShardsResponse
+	(*RebuildReplicaResponse)(nil),   // 61: miruvor.pd.v1.RebuildReplicaResponse
+	(*ReportBackupResponse)(nil),     // 62: miruvor.pd.v1.ReportBackupResponse
+	(*ForgetBackupResponse)(nil),     // 63: miruvor.pd.v1.ForgetBackupResponse
 }
 var file_pdpb_admin_proto_depIdxs = []int32{
 	0,  // 0: miruvor.pd.v1.SteerStoreRequest.action:type_name -> miruvor.pd.v1.StoreAction
-	51, // 1: miruvor.pd.v1.SteerStoreRequest.labels:type_name -> miruvor.pd.v1.SteerStoreRequest.LabelsEntry
+	53, // 1: miruvor.pd.v1.SteerStoreRequest.labels:type_name -> miruvor.pd.v1.SteerStoreRequest.LabelsEntry
 	1,  // 2: miruvor.pd.v1.ChangeShardRequest.action:type_name -> miruvor.pd.v1.ShardAction
-	12, // 3: miruvor.pd.v1.ChangeShardResponse.operator:type_name -> miruvor.pd.v1.Operator
-	12, // 4: miruvor.pd.v1.SplitShardResponse.operator:type_name -> miruvor.pd.v1.Operator
-	31, // 5: miruvor.pd.v1.PlanBalanceRequest.supposed:type_name -> miruvor.pd.v1.SetConfigRequest
-	10, // 6: miruvor.pd.v1.PlanBalanceResponse.moves:type_name -> miruvor.pd.v1.PlannedMove
-	11, // 7: miruvor.pd.v1.PlanBalanceResponse.before:type_name -> miruvor.pd.v1.StoreLoad
-	11, // 8: miruvor.pd.v1.PlanBalanceResponse.after:type_name -> miruvor.pd.v1.StoreLoad
-	12, // 9: miruvor.pd.v1.ListOperatorsResponse.running:type_name -> miruvor.pd.v1.Operator
-	12, // 10: miruvor.pd.v1.ListOperatorsResponse.history:type_name -> miruvor.pd.v1.Operator
-	15, // 11: miruvor.pd.v1.ListOperatorsResponse.wishes:type_name -> miruvor.pd.v1.Wish
-	16, // 12: miruvor.pd.v1.ListOperatorsResponse.drains:type_name -> miruvor.pd.v1.Drain
-	1,  // 13: miruvor.pd.v1.Wish.action:type_name -> miruvor.pd.v1.ShardAction
-	21, // 14: miruvor.pd.v1.ListSchedulersResponse.schedulers:type_name -> miruvor.pd.v1.Scheduler
-	26, // 15: miruvor.pd.v1.WhyResponse.remarks:type_name -> miruvor.pd.v1.Remark
-	27, // 16: miruvor.pd.v1.Remark.candidates:type_name -> miruvor.pd.v1.Verdict
-	30, // 17: miruvor.pd.v1.GetConfigResponse.settings:type_name -> miruvor.pd.v1.Setting
-	52, // 18: miruvor.pd.v1.Steering.settings:type_name -> miruvor.pd.v1.Steering.SettingsEntry
-	53, // 19: miruvor.pd.v1.Steering.paused:type_name -> miruvor.pd.v1.Steering.PausedEntry
-	15, // 20: miruvor.pd.v1.Steering.wishes:type_name -> miruvor.pd.v1.Wish
-	50, // 21: miruvor.pd.v1.ListTransactionsResponse.shards:type_name -> miruvor.pd.v1.ShardTransactions
-	2,  // 22: miruvor.pd.v1.Placement.SteerStore:input_type -> miruvor.pd.v1.SteerStoreRequest
-	4,  // 23: miruvor.pd.v1.Placement.ChangeShard:input_type -> miruvor.pd.v1.ChangeShardRequest
-	6,  // 24: miruvor.pd.v1.Placement.SplitShard:input_type -> miruvor.pd.v1.SplitShardRequest
-	54, // 25: miruvor.pd.v1.Placement.VerifyShards:input_type -> miruvor.pd.v1.VerifyShardsRequest
-	55, // 26: miruvor.pd.v1.Placement.RebuildReplica:input_type -> miruvor.pd.v1.RebuildReplicaRequest
-	8,  // 27: miruvor.pd.v1.Placement.PlanBalance:input_type -> miruvor.pd.v1.PlanBalanceRequest
-	13, // 28: miruvor.pd.v1.Placement.ListOperators:input_type -> miruvor.pd.v1.ListOperatorsRequest
-	17, // 29: miruvor.pd.v1.Placement.CancelOperator:input_type -> miruvor.pd.v1.CancelOperatorRequest
-	19, // 30: miruvor.pd.v1.Placement.ListSchedulers:input_type -> miruvor.pd.v1.ListSchedulersRequest
-	22, // 31: miruvor.pd.v1.Placement.SteerScheduler:input_type -> miruvor.pd.v1.SteerSchedulerRequest
-	24, // 32: miruvor.pd.v1.Placement.Why:input_type -> miruvor.pd.v1.WhyRequest
-	28, // 33: miruvor.pd.v1.Placement.GetConfig:input_type -> miruvor.pd.v1.GetConfigRequest
-	31, // 34: miruvor.pd.v1.Placement.SetConfig:input_type -> miruvor.pd.v1.SetConfigRequest
-	34, // 35: miruvor.pd.v1.Placement.RaiseLevel:input_type -> miruvor.pd.v1.RaiseLevelRequest
-	36, // 36: miruvor.pd.v1.Placement.GrantStop:input_type -> miruvor.pd.v1.GrantStopRequest
-	38, // 37: miruvor.pd.v1.Placement.ReleaseStop:input_type -> miruvor.pd.v1.ReleaseStopRequest
-	40, // 38: miruvor.pd.v1.Placement.ForgetRouter:input_type -> miruvor.pd.v1.ForgetRouterRequest
-	42, // 39: miruvor.pd.v1.Placement.AcceptDrivers:input_type -> miruvor.pd.v1.AcceptDriversRequest
-	44, // 40: miruvor.pd.v1.Placement.RemoveDriver:input_type -> miruvor.pd.v1.RemoveDriverRequest
-	46, // 41: miruvor.pd.v1.Placement.RecoverDrivers:input_type -> miruvor.pd.v1.RecoverDriversRequest
-	56, // 42: miruvor.pd.v1.Placement.ReportBackup:input_type -> miruvor.pd.v1.ReportBackupRequest
-	57, // 43: miruvor.pd.v1.Placement.ForgetBackup:input_type -> miruvor.pd.v1.ForgetBackupRequest
-	48, // 44: miruvor.pd.v1.Placement.ListTransactions:input_type -> miruvor.pd.v1.ListTransactionsRequest
-	3,  // 45: miruvor.pd.v1.Placement.SteerStore:output_type -> miruvor.pd.v1.SteerStoreResponse
-	5,  // 46: miruvor.pd.v1.Placement.ChangeShard:output_type -> miruvor.pd.v1.ChangeShardResponse
-	7,  // 47: miruvor.pd.v1.Placement.SplitShard:output_type -> miruvor.pd.v1.SplitShardResponse
-	58, // 48: miruvor.pd.v1.Placement.VerifyShards:output_type -> miruvor.pd.v1.VerifyShardsResponse
-	59, // 49: miruvor.pd.v1.Placement.RebuildReplica:output_type -> miruvor.pd.v1.RebuildReplicaResponse
-	9,  // 50: miruvor.pd.v1.Placement.PlanBalance:output_type -> miruvor.pd.v1.PlanBalanceResponse
-	14, // 51: miruvor.pd.v1.Placement.ListOperators:output_type -> miruvor.pd.v1.ListOperatorsResponse
-	18, // 52: miruvor.pd.v1.Placement.CancelOperator:output_type -> miruvor.pd.v1.CancelOperatorResponse
-	20, // 53: miruvor.pd.v1.Placement.ListSchedulers:output_type -> miruvor.pd.v1.ListSchedulersResponse
-	23, // 54: miruvor.pd.v1.Placement.SteerScheduler:output_type -> miruvor.pd.v1.SteerSchedulerResponse
-	25, // 55: miruvor.pd.v1.Placement.Why:output_type -> miruvor.pd.v1.WhyResponse
-	29, // 56: miruvor.pd.v1.Placement.GetConfig:output_type -> miruvor.pd.v1.GetConfigResponse
-	32, // 57: miruvor.pd.v1.Placement.SetConfig:output_type -> miruvor.pd.v1.SetConfigResponse
-	35, // 58: miruvor.pd.v1.Placement.RaiseLevel:output_type -> miruvor.pd.v1.RaiseLevelResponse
-	37, // 59: miruvor.pd.v1.Placement.GrantStop:output_type -> miruvor.pd.v1.GrantStopResponse
-	39, // 60: miruvor.pd.v1.Placement.ReleaseStop:output_type -> miruvor.pd.v1.ReleaseStopResponse
-	41, // 61: miruvor.pd.v1.Placement.ForgetRouter:output_type -> miruvor.pd.v1.ForgetRouterResponse
-	43, // 62: miruvor.pd.v1.Placement.AcceptDrivers:output_type -> miruvor.pd.v1.AcceptDriversResponse
-	45, // 63: miruvor.pd.v1.Placement.RemoveDriver:output_type -> miruvor.pd.v1.RemoveDriverResponse
-	47, // 64: miruvor.pd.v1.Placement.RecoverDrivers:output_type -> miruvor.pd.v1.RecoverDriversResponse
-	60, // 65: miruvor.pd.v1.Placement.ReportBackup:output_type -> miruvor.pd.v1.ReportBackupResponse
-	61, // 66: miruvor.pd.v1.Placement.ForgetBackup:output_type -> miruvor.pd.v1.ForgetBackupResponse
-	49, // 67: miruvor.pd.v1.Placement.ListTransactions:output_type -> miruvor.pd.v1.ListTransactionsResponse
-	45, // [45:68] is the sub-list for method output_type
-	22, // [22:45] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	14, // 3: miruvor.pd.v1.ChangeShardResponse.operator:type_name -> miruvor.pd.v1.Operator
+	14, // 4: miruvor.pd.v1.SplitShardResponse.operator:type_name -> miruvor.pd.v1.Operator
+	14, // 5: miruvor.pd.v1.IsolateNamespaceResponse.operator:type_name -> miruvor.pd.v1.Operator
+	33, // 6: miruvor.pd.v1.PlanBalanceRequest.supposed:type_name -> miruvor.pd.v1.SetConfigRequest
+	12, // 7: miruvor.pd.v1.PlanBalanceResponse.moves:type_name -> miruvor.pd.v1.PlannedMove
+	13, // 8: miruvor.pd.v1.PlanBalanceResponse.before:type_name -> miruvor.pd.v1.StoreLoad
+	13, // 9: miruvor.pd.v1.PlanBalanceResponse.after:type_name -> miruvor.pd.v1.StoreLoad
+	14, // 10: miruvor.pd.v1.ListOperatorsResponse.running:type_name -> miruvor.pd.v1.Operator
+	14, // 11: miruvor.pd.v1.ListOperatorsResponse.history:type_name -> miruvor.pd.v1.Operator
+	17, // 12: miruvor.pd.v1.ListOperatorsResponse.wishes:type_name -> miruvor.pd.v1.Wish
+	18, // 13: miruvor.pd.v1.ListOperatorsResponse.drains:type_name -> miruvor.pd.v1.Drain
+	1,  // 14: miruvor.pd.v1.Wish.action:type_name -> miruvor.pd.v1.ShardAction
+	23, // 15: miruvor.pd.v1.ListSchedulersResponse.schedulers:type_name -> miruvor.pd.v1.Scheduler
+	28, // 16: miruvor.pd.v1.WhyResponse.remarks:type_name -> miruvor.pd.v1.Remark
+	29, // 17: miruvor.pd.v1.Remark.candidates:type_name -> miruvor.pd.v1.Verdict
+	32, // 18: miruvor.pd.v1.GetConfigResponse.settings:type_name -> miruvor.pd.v1.Setting
+	54, // 19: miruvor.pd.v1.Steering.settings:type_name -> miruvor.pd.v1.Steering.SettingsEntry
+	55, // 20: miruvor.pd.v1.Steering.paused:type_name -> miruvor.pd.v1.Steering.PausedEntry
+	17, // 21: miruvor.pd.v1.Steering.wishes:type_name -> miruvor.pd.v1.Wish
+	52, // 22: miruvor.pd.v1.ListTransactionsResponse.shards:type_name -> miruvor.pd.v1.ShardTransactions
+	2,  // 23: miruvor.pd.v1.Placement.SteerStore:input_type -> miruvor.pd.v1.SteerStoreRequest
+	4,  // 24: miruvor.pd.v1.Placement.ChangeShard:input_type -> miruvor.pd.v1.ChangeShardRequest
+	6,  // 25: miruvor.pd.v1.Placement.SplitShard:input_type -> miruvor.pd.v1.SplitShardRequest
+	8,  // 26: miruvor.pd.v1.Placement.IsolateNamespace:input_type -> miruvor.pd.v1.IsolateNamespaceRequest
+	56, // 27: miruvor.pd.v1.Placement.VerifyShards:input_type -> miruvor.pd.v1.VerifyShardsRequest
+	57, // 28: miruvor.pd.v1.Placement.RebuildReplica:input_type -> miruvor.pd.v1.RebuildReplicaRequest
+	10, // 29: miruvor.pd.v1.Placement.PlanBalance:input_type -> miruvor.pd.v1.PlanBalanceRequest
+	15, // 30: miruvor.pd.v1.Placement.ListOperators:input_type -> miruvor.pd.v1.ListOperatorsRequest
+	19, // 31: miruvor.pd.v1.Placement.CancelOperator:input_type -> miruvor.pd.v1.CancelOperatorRequest
+	21, // 32: miruvor.pd.v1.Placement.ListSchedulers:input_type -> miruvor.pd.v1.ListSchedulersRequest
+	24, // 33: miruvor.pd.v1.Placement.SteerScheduler:input_type -> miruvor.pd.v1.SteerSchedulerRequest
+	26, // 34: miruvor.pd.v1.Placement.Why:input_type -> miruvor.pd.v1.WhyRequest
+	30, // 35: miruvor.pd.v1.Placement.GetConfig:input_type -> miruvor.pd.v1.GetConfigRequest
+	33, // 36: miruvor.pd.v1.Placement.SetConfig:input_type -> miruvor.pd.v1.SetConfigRequest
+	36, // 37: miruvor.pd.v1.Placement.RaiseLevel:input_type -> miruvor.pd.v1.RaiseLevelRequest
+	38, // 38: miruvor.pd.v1.Placement.GrantStop:input_type -> miruvor.pd.v1.GrantStopRequest
+	40, // 39: miruvor.pd.v1.Placement.ReleaseStop:input_type -> miruvor.pd.v1.ReleaseStopRequest
+	42, // 40: miruvor.pd.v1.Placement.ForgetRouter:input_type -> miruvor.pd.v1.ForgetRouterRequest
+	44, // 41: miruvor.pd.v1.Placement.AcceptDrivers:input_type -> miruvor.pd.v1.AcceptDriversRequest
+	46, // 42: miruvor.pd.v1.Placement.RemoveDriver:input_type -> miruvor.pd.v1.RemoveDriverRequest
+	48, // 43: miruvor.pd.v1.Placement.RecoverDrivers:input_type -> miruvor.pd.v1.RecoverDriversRequest
+	58, // 44: miruvor.pd.v1.Placement.ReportBackup:input_type -> miruvor.pd.v1.ReportBackupRequest
+	59, // 45: miruvor.pd.v1.Placement.ForgetBackup:input_type -> miruvor.pd.v1.ForgetBackupRequest
+	50, // 46: miruvor.pd.v1.Placement.ListTransactions:input_type -> miruvor.pd.v1.ListTransactionsRequest
+	3,  // 47: miruvor.pd.v1.Placement.SteerStore:output_type -> miruvor.pd.v1.SteerStoreResponse
+	5,  // 48: miruvor.pd.v1.Placement.ChangeShard:output_type -> miruvor.pd.v1.ChangeShardResponse
+	7,  // 49: miruvor.pd.v1.Placement.SplitShard:output_type -> miruvor.pd.v1.SplitShardResponse
+	9,  // 50: miruvor.pd.v1.Placement.IsolateNamespace:output_type -> miruvor.pd.v1.IsolateNamespaceResponse
+	60, // 51: miruvor.pd.v1.Placement.VerifyShards:output_type -> miruvor.pd.v1.VerifyShardsResponse
+	61, // 52: miruvor.pd.v1.Placement.RebuildReplica:output_type -> miruvor.pd.v1.RebuildReplicaResponse
+	11, // 53: miruvor.pd.v1.Placement.PlanBalance:output_type -> miruvor.pd.v1.PlanBalanceResponse
+	16, // 54: miruvor.pd.v1.Placement.ListOperators:output_type -> miruvor.pd.v1.ListOperatorsResponse
+	20, // 55: miruvor.pd.v1.Placement.CancelOperator:output_type -> miruvor.pd.v1.CancelOperatorResponse
+	22, // 56: miruvor.pd.v1.Placement.ListSchedulers:output_type -> miruvor.pd.v1.ListSchedulersResponse
+	25, // 57: miruvor.pd.v1.Placement.SteerScheduler:output_type -> miruvor.pd.v1.SteerSchedulerResponse
+	27, // 58: miruvor.pd.v1.Placement.Why:output_type -> miruvor.pd.v1.WhyResponse
+	31, // 59: miruvor.pd.v1.Placement.GetConfig:output_type -> miruvor.pd.v1.GetConfigResponse
+	34, // 60: miruvor.pd.v1.Placement.SetConfig:output_type -> miruvor.pd.v1.SetConfigResponse
+	37, // 61: miruvor.pd.v1.Placement.RaiseLevel:output_type -> miruvor.pd.v1.RaiseLevelResponse
+	39, // 62: miruvor.pd.v1.Placement.GrantStop:output_type -> miruvor.pd.v1.GrantStopResponse
+	41, // 63: miruvor.pd.v1.Placement.ReleaseStop:output_type -> miruvor.pd.v1.ReleaseStopResponse
+	43, // 64: miruvor.pd.v1.Placement.ForgetRouter:output_type -> miruvor.pd.v1.ForgetRouterResponse
+	45, // 65: miruvor.pd.v1.Placement.AcceptDrivers:output_type -> miruvor.pd.v1.AcceptDriversResponse
+	47, // 66: miruvor.pd.v1.Placement.RemoveDriver:output_type -> miruvor.pd.v1.RemoveDriverResponse
+	49, // 67: miruvor.pd.v1.Placement.RecoverDrivers:output_type -> miruvor.pd.v1.RecoverDriversResponse
+	62, // 68: miruvor.pd.v1.Placement.ReportBackup:output_type -> miruvor.pd.v1.ReportBackupResponse
+	63, // 69: miruvor.pd.v1.Placement.ForgetBackup:output_type -> miruvor.pd.v1.ForgetBackupResponse
+	51, // 70: miruvor.pd.v1.Placement.ListTransactions:output_type -> miruvor.pd.v1.ListTransactionsResponse
+	47, // [47:71] is the sub-list for method output_type
+	23, // [23:47] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_pdpb_admin_proto_init() }
@@ -3448,7 +3620,7 @@ func file_pdpb_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pdpb_admin_proto_rawDesc), len(file_pdpb_admin_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   52,
+			NumMessages:   54,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -24,6 +24,7 @@ const (
 	Placement_SteerStore_FullMethodName       = "/miruvor.pd.v1.Placement/SteerStore"
 	Placement_ChangeShard_FullMethodName      = "/miruvor.pd.v1.Placement/ChangeShard"
 	Placement_SplitShard_FullMethodName       = "/miruvor.pd.v1.Placement/SplitShard"
+	Placement_IsolateNamespace_FullMethodName = "/miruvor.pd.v1.Placement/IsolateNamespace"
 	Placement_VerifyShards_FullMethodName     = "/miruvor.pd.v1.Placement/VerifyShards"
 	Placement_RebuildReplica_FullMethodName   = "/miruvor.pd.v1.Placement/RebuildReplica"
 	Placement_PlanBalance_FullMethodName      = "/miruvor.pd.v1.Placement/PlanBalance"
@@ -61,6 +62,9 @@ type PlacementClient interface {
 	// Replace a shard by two that have half of its hash range each. The call returns once the split
 	// has begun. It is then listed as an operation, and goes on across placement driver failovers.
 	SplitShard(ctx context.Context, in *SplitShardRequest, opts ...grpc.CallOption) (*SplitShardResponse, error)
+	// Begin the next split that leads to a narrow shard with one namespace alone. Repeat the call after
+	// each split until it is done. A retry never begins a split that is not needed.
+	IsolateNamespace(ctx context.Context, in *IsolateNamespaceRequest, opts ...grpc.CallOption) (*IsolateNamespaceResponse, error)
 	// Read and compare the replicas of shards now. Repeat the call until all are done: 10 s after the
 	// last one, the verification returns to its background pace.
 	VerifyShards(ctx context.Context, in *VerifyShardsRequest, opts ...grpc.CallOption) (*VerifyShardsResponse, error)
@@ -133,6 +137,16 @@ func (c *placementClient) SplitShard(ctx context.Context, in *SplitShardRequest,
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(SplitShardResponse)
 	err := c.cc.Invoke(ctx, Placement_SplitShard_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *placementClient) IsolateNamespace(ctx context.Context, in *IsolateNamespaceRequest, opts ...grpc.CallOption) (*IsolateNamespaceResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(IsolateNamespaceResponse)
+	err := c.cc.Invoke(ctx, Placement_IsolateNamespace_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -354,6 +368,9 @@ type PlacementServer interface {
 	// Replace a shard by two that have half of its hash range each. The call returns once the split
 	// has begun. It is then listed as an operation, and goes on across placement driver failovers.
 	SplitShard(context.Context, *SplitShardRequest) (*SplitShardResponse, error)
+	// Begin the next split that leads to a narrow shard with one namespace alone. Repeat the call after
+	// each split until it is done. A retry never begins a split that is not needed.
+	IsolateNamespace(context.Context, *IsolateNamespaceRequest) (*IsolateNamespaceResponse, error)
 	// Read and compare the replicas of shards now. Repeat the call until all are done: 10 s after the
 	// last one, the verification returns to its background pace.
 	VerifyShards(context.Context, *VerifyShardsRequest) (*VerifyShardsResponse, error)
@@ -410,6 +427,9 @@ func (UnimplementedPlacementServer) ChangeShard(context.Context, *ChangeShardReq
 }
 func (UnimplementedPlacementServer) SplitShard(context.Context, *SplitShardRequest) (*SplitShardResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SplitShard not implemented")
+}
+func (UnimplementedPlacementServer) IsolateNamespace(context.Context, *IsolateNamespaceRequest) (*IsolateNamespaceResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method IsolateNamespace not implemented")
 }
 func (UnimplementedPlacementServer) VerifyShards(context.Context, *VerifyShardsRequest) (*VerifyShardsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method VerifyShards not implemented")
@@ -542,6 +562,24 @@ func _Placement_SplitShard_Handler(srv interface{}, ctx context.Context, dec fun
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(PlacementServer).SplitShard(ctx, req.(*SplitShardRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Placement_IsolateNamespace_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(IsolateNamespaceRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PlacementServer).IsolateNamespace(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Placement_IsolateNamespace_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PlacementServer).IsolateNamespace(ctx, req.(*IsolateNamespaceRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -924,6 +962,10 @@ var Placement_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SplitShard",
 			Handler:    _Placement_SplitShard_Handler,
+		},
+		{
+			MethodName: "IsolateNamespace",
+			Handler:    _Placement_IsolateNamespace_Handler,
 		},
 		{
 			MethodName: "VerifyShards",

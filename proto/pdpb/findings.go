@@ -34,6 +34,7 @@ const (
 	NoticeNamespaceRemoving = "namespace_removing"
 	NoticeNamespaceFull     = "namespace_full"
 	NoticeNamespaceHot      = "namespace_hot"
+	NoticeNamespaceShared   = "namespace_shared"
 
 	NoticeSplitOneNamespace = "split_one_namespace"
 	NoticeSplitOff          = "split_off"

@@ -25,7 +25,7 @@ const (
 	maxPlainRanges = 350
 )
 
-// shape is what many ranges have in common: shards begin with one size, and split into halves.
+// shape is what many ranges have in common: shards begin with one size, and most split into halves.
 type shape struct{ hashesLess1, generation uint32 }
 
 // PackToken returns a token that resumes like the given one, and is shorter if that is too long for proxies.

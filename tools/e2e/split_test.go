@@ -15,8 +15,8 @@ import (
 	"github.com/miruvor/miruvor/router/client"
 )
 
-// One shard becomes four while clients count, write, read and scan. None sees an error, and
-// records keep their versions and expiries. Backups of before and after hold the same records.
+// One shard becomes four, and namespaces are isolated, while clients count, write, read and scan. None sees
+// an error, and records keep their versions and expiries. Backups of before and after hold the same records.
 func TestEndToEndClientsDoNotNoticeSplits(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, 1, "--max-replicas=24")
@@ -30,11 +30,12 @@ func TestEndToEndClientsDoNotNoticeSplits(t *testing.T) {
 
 	c.splitAll()
 	c.splitAll()
-	stopCounting()
-	load.finish()
 	if n := len(c.shardList()); n != 4 {
 		t.Fatalf("there are %d shards, want 4", n)
 	}
+	c.isolateNamespaces(kv)
+	stopCounting()
+	load.finish()
 	c.expectOnEveryReplica(want)
 	c.writeLaterSamples("after")
 	want = c.addSamples(want, "after")

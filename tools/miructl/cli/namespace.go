@@ -22,16 +22,17 @@ const (
 
 func newNamespace(e *env) *cobra.Command {
 	return group("namespace", "Manage namespaces, each of which replaces one Redis server",
-		newNamespaceCreate(e), newNamespaceLs(e), newNamespaceShow(e), newNamespaceSet(e), newNamespaceRemove(e))
+		newNamespaceCreate(e), newNamespaceLs(e), newNamespaceShow(e), newNamespaceSet(e), newNamespaceIsolate(e), newNamespaceRemove(e))
 }
 
 func newNamespaceCreate(e *env) *cobra.Command {
-	var spread bool
+	var spread, ownShard bool
 	var pipelines string
 	cmd := &cobra.Command{
 		Use: "create NAME", Short: "Create a namespace with 16 databases and its own channels", Args: cobra.ExactArgs(1),
 		Long: `Create a namespace with 16 databases and its own channels. By default it lives in
-one shard, where commands keep Redis's order and cost least. With --spread it can
+one shard, where commands keep Redis's order and cost least. Its name decides
+which, and with --own-shard no other namespace is there. With --spread it can
 outgrow a shard. The layout cannot be changed later.`,
 		Example: "  miructl namespace create shop\n  miructl user add shop --namespace shop --role readwrite",
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -45,10 +46,22 @@ outgrow a shard. The layout cannot be changed later.`,
 			if err := e.checkNamespaceUnused(cmd.Context(), n); err != nil {
 				return err
 			}
-			return e.editAccess(cmd, "created namespace "+n.Name, addNamespace(n))
+			if err := e.checkIsolationsKept(cmd.Context(), n); err != nil {
+				return err
+			}
+			if ownShard {
+				return e.createInOwnShard(cmd, n)
+			}
+			if err := e.editAccess(cmd, "created namespace "+n.Name, addNamespace(n)); err != nil {
+				return err
+			}
+			e.sayNeighbours(cmd, n.Name)
+			return nil
 		},
 	}
 	cmd.Flags().BoolVar(&spread, "spread", false, "spread the keys over all shards")
+	cmd.Flags().BoolVar(&ownShard, "own-shard", false, "first split a shard, so that the namespace shares none with another")
+	cmd.MarkFlagsMutuallyExclusive("spread", "own-shard")
 	addPipelinesFlag(cmd, &pipelines)
 	return cmd
 }

@@ -22,6 +22,7 @@ type namespaceView struct {
 	State     string `json:"state"`
 	Spread    bool   `json:"spread"`
 	Shard     uint64 `json:"shard,omitempty"`
+	Isolated  bool   `json:"isolated"`
 	Pipelines string `json:"pipelines"`
 	Prefix    string `json:"prefix"`
 	Users     uint32 `json:"users"`
@@ -112,6 +113,7 @@ func viewNamespace(s *pdpb.NamespaceStatus) namespaceView {
 		Users: s.Users, Tokens: s.Tokens, Quota: viewQuotaLimits(n.Quota), Throttled: u.GetThrottled(),
 		Reads: u.GetReadsPerSecond(), Writes: u.GetWritesPerSecond(), Bytes: u.GetBytesPerSecond(),
 	}
+	v.Isolated = s.IsolatedIn != nil
 	if n.Removing {
 		v.State = "removing"
 	}
@@ -128,6 +130,9 @@ func (v namespaceView) row() table.Row {
 	var shard, keys, size any = v.Shard, "?", "?"
 	if v.Spread {
 		shard = "spread"
+	}
+	if v.Isolated {
+		shard = fmt.Sprintf("%d, isolated", v.Shard)
 	}
 	if v.Size != nil {
 		keys, size = v.Size.Keys, bytesText(v.Size.Bytes)
@@ -146,6 +151,9 @@ func (v namespaceView) show(out io.Writer) {
 	layout := fmt.Sprintf("one shard (%d)", v.Shard)
 	if v.Spread {
 		layout = "spread over all shards"
+	}
+	if v.Isolated {
+		layout += ", isolated"
 	}
 	size := "not counted yet"
 	if v.Size != nil {

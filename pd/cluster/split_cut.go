@@ -1,0 +1,136 @@
+package cluster
+
+import (
+	"math"
+
+	"github.com/miruvor/miruvor/proto/metapb"
+	"github.com/miruvor/miruvor/shard/partition"
+)
+
+// A cut is the last hash of a split's first child. Each child needs MinShardHashes. The functions of
+// this file choose cuts (S29), and are pure.
+
+// RangeOf converts the range of a record.
+func RangeOf(r *metapb.HashRange) partition.Range {
+	return partition.Range{First: partition.Hash(r.GetFirst()), Last: partition.Hash(r.GetLast())}
+}
+
+// Width is the number of hashes in a range.
+func Width(r partition.Range) uint64 { return uint64(r.Last-r.First) + 1 }
+
+// TooNarrow reports whether a range has no room for two children.
+func TooNarrow(r partition.Range) bool { return Width(r) < 2*MinShardHashes }
+
+// Middle is the cut that halves a range.
+func Middle(r partition.Range) partition.Hash { return r.First + (r.Last-r.First)/2 }
+
+// cutSeparating returns the cut nearest to the middle that puts two hashes into different children.
+func cutSeparating(r partition.Range, a, b partition.Hash) (cut partition.Hash, found bool) {
+	lowest := max(int64(min(a, b)), int64(r.First)+MinShardHashes-1)
+	highest := min(int64(max(a, b))-1, int64(r.Last)-MinShardHashes)
+	return partition.Hash(min(max(int64(Middle(r)), lowest), highest)), lowest <= highest
+}
+
+// Weight is the size or load of a namespace, in any unit.
+type Weight struct {
+	Hash  partition.Hash
+	Value float64
+}
+
+// BalancedCut returns the cut that divides the weights most evenly and leaves each child at least one.
+// The weights must ascend by hash. Within the gap between two of them the cut lies as near to the middle
+// as possible, which divides the spread keys best.
+func BalancedCut(r partition.Range, weights []Weight) (cut partition.Hash, found bool) {
+	var total, below float64
+	for _, w := range weights {
+		total += w.Value
+	}
+	leastDifference := math.Inf(1)
+	for i := 1; i < len(weights); i++ {
+		below += weights[i-1].Value
+		candidate, possible := cutSeparating(r, weights[i-1].Hash, weights[i].Hash)
+		if difference := math.Abs(total - 2*below); possible && difference < leastDifference {
+			cut, found, leastDifference = candidate, true, difference
+		}
+	}
+	return cut, found
+}
+
+// Isolation is the way to a shard that has one hash and none of some others.
+type Isolation struct {
+	// Range is that of the shard in the end.
+	Range partition.Range
+	// Cuts are those of zero to two splits, in their order. The second splits a child of the first.
+	Cuts []partition.Hash
+}
+
+// PlanIsolation finds the narrowest range within r that has a hash and none of the others, and that
+// splits can make a shard. Of equally narrow ranges it takes one that needs the fewest splits.
+func PlanIsolation(r partition.Range, hash partition.Hash, others []partition.Hash) (Isolation, bool) {
+	return planIsolation(r, hash, others, MinShardHashes)
+}
+
+// interval is inclusive, and empty if low exceeds high. Its bounds may lie outside the hash space.
+type interval struct{ low, high int64 }
+
+func planIsolation(r partition.Range, hash partition.Hash, others []partition.Hash, minHashes int64) (best Isolation, found bool) {
+	first, last, h := int64(r.First), int64(r.Last), int64(hash)
+	free := interval{first, last} // the hashes between the nearest others
+	for _, other := range others {
+		if other <= hash {
+			free.low = max(free.low, int64(other)+1)
+		}
+		if other >= hash {
+			free.high = min(free.high, int64(other)-1)
+		}
+	}
+	// Each end of the new shard is that of r, or leaves enough hashes for another shard.
+	starts := []interval{{free.low, first}, {max(free.low, first+minHashes), h}}
+	ends := []interval{{last, free.high}, {h, min(free.high, last-minHashes)}}
+	for _, start := range starts {
+		for _, end := range ends {
+			narrowest, possible := narrowestRange(start, end, h, minHashes)
+			if !possible {
+				continue
+			}
+			plan := Isolation{Range: narrowest, Cuts: cutsAround(r, narrowest)}
+			if !found || plan.isBetter(best) {
+				best, found = plan, true
+			}
+		}
+	}
+	return best, found
+}
+
+// narrowestRange begins in start and ends in end. It has the hash h as near to its middle as it can.
+func narrowestRange(start, end interval, h, minHashes int64) (_ partition.Range, found bool) {
+	if start.low > start.high || end.low > end.high || end.high-start.low+1 < minHashes {
+		return partition.Range{}, false
+	}
+	width := max(minHashes, end.low-start.high+1)
+	lowest, highest := max(start.low, end.low-width+1), min(start.high, end.high-width+1)
+	first := min(max(h-width/2, lowest), highest)
+	return partition.Range{First: partition.Hash(first), Last: partition.Hash(first + width - 1)}, true
+}
+
+// cutsAround removes the wider side first, so that the second split has less to copy.
+func cutsAround(outer, inner partition.Range) (cuts []partition.Hash) {
+	before, after := inner.First-outer.First, outer.Last-inner.Last
+	if before > 0 {
+		cuts = append(cuts, inner.First-1)
+	}
+	if after > 0 {
+		cuts = append(cuts, inner.Last)
+	}
+	if before > 0 && after > before {
+		cuts[0], cuts[1] = cuts[1], cuts[0]
+	}
+	return cuts
+}
+
+func (i Isolation) isBetter(other Isolation) bool {
+	if Width(i.Range) != Width(other.Range) {
+		return Width(i.Range) < Width(other.Range)
+	}
+	return len(i.Cuts) < len(other.Cuts)
+}

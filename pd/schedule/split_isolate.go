@@ -1,0 +1,97 @@
+package schedule
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/dustin/go-humanize"
+
+	"github.com/miruvor/miruvor/internal/plural"
+	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/shard/partition"
+)
+
+// Isolation is what remains to be done until a namespace has a shard of its own (S30).
+type Isolation struct {
+	cluster.Isolation
+	// Shard has the namespace's hash now, and Neighbours are its other namespaces.
+	Shard      *cluster.ShardInfo
+	Neighbours []string
+}
+
+// Isolate plans the isolation of a namespace, which need not exist. Its error is an obstacle that waiting
+// does not remove. An isolation is requested by an administrator, so the settings split.* do not bound it.
+func Isolate(in Input, n cluster.NamespaceInfo) (Isolation, error) {
+	ps := open(in)
+	at := slices.IndexFunc(ps.Shards, func(sh cluster.ShardInfo) bool { return sh.Split.Range.Contains(n.Hash) })
+	if at < 0 {
+		return Isolation{}, fmt.Errorf("no shard has the hash of namespace %s yet; `miructl cluster health` shows why", n.Name)
+	}
+	sh := &ps.Shards[at]
+	plan, possible := isolationOf(sh, n)
+	if !possible {
+		return Isolation{}, tooClose(sh, n)
+	}
+	isolation := Isolation{Isolation: plan, Shard: sh}
+	for _, other := range neighboursOf(sh, n) {
+		isolation.Neighbours = append(isolation.Neighbours, other.Name)
+	}
+	if len(plan.Cuts) == 0 || sh.Split.Running {
+		return isolation, nil
+	}
+	if ps.SplitHazard != "" {
+		return isolation, fmt.Errorf("a split could break atomic batches and MSETNX while %s; upgrade it first", ps.SplitHazard)
+	}
+	return isolation, ps.checkIsolationRoom(sh, len(plan.Cuts))
+}
+
+func neighboursOf(sh *cluster.ShardInfo, n cluster.NamespaceInfo) []cluster.NamespaceInfo {
+	return slices.DeleteFunc(slices.Clone(sh.Split.Namespaces), func(other cluster.NamespaceInfo) bool { return other.Name == n.Name })
+}
+
+func isolationOf(sh *cluster.ShardInfo, n cluster.NamespaceInfo) (_ cluster.Isolation, possible bool) {
+	var others []partition.Hash
+	for _, other := range neighboursOf(sh, n) {
+		others = append(others, other.Hash)
+	}
+	return cluster.PlanIsolation(sh.Split.Range, n.Hash, others)
+}
+
+// tooClose names the neighbours that leave no room for a shard. Those further away than two of the
+// narrowest shards cannot be the cause.
+func tooClose(sh *cluster.ShardInfo, n cluster.NamespaceInfo) error {
+	var names []string
+	for _, other := range neighboursOf(sh, n) {
+		if max(n.Hash, other.Hash)-min(n.Hash, other.Hash) < 2*cluster.MinShardHashes {
+			names = append(names, other.Name)
+		}
+	}
+	return fmt.Errorf("its hash is too close to that of %s: no split of shard %v separates them and leaves each shard %s hashes. "+
+		"The name decides the hash, so use another name; `miructl backup restore --namespace %s --to-namespace NEW` copies existing keys",
+		plural.List(names), sh.ID, humanize.Comma(cluster.MinShardHashes), n.Name)
+}
+
+// checkIsolationRoom looks ahead to the last split, because an earlier one cannot be undone.
+func (ps *pass) checkIsolationRoom(sh *cluster.ShardInfo, splits int) error {
+	needed := splits - 1 + cluster.SplitReplicas
+	for i := range sh.Peers {
+		at := ps.Place(sh.Peers[i].Store())
+		if at < 0 {
+			continue
+		}
+		s := &ps.Stores[at]
+		most := min(cmp.Or(s.MaxReplicas, math.MaxInt), ps.Rules.StoreReplicas)
+		if has := ps.Accounts[at].Replicas; has+needed > most {
+			return fmt.Errorf("there are too many shards: store %v has %d of at most %d replicas, and needs room for %d more during %s; add a store, or raise the limit",
+				s.ID, has, most, needed, plural.Of(splits, "split"))
+		}
+		used := s.CapacityBytes - min(s.CapacityBytes, s.AvailableBytes)
+		if s.CapacityBytes > 0 && float64(used+sh.Bytes) > ps.Rules.DiskStop*float64(s.CapacityBytes) {
+			return fmt.Errorf("store %v has no room for a copy of shard %v (%s) below placement.disk-stop; free disk space, or add a store",
+				s.ID, sh.ID, humanize.IBytes(sh.Bytes))
+		}
+	}
+	return nil
+}

@@ -1,0 +1,173 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/internal/plural"
+	pdclient "github.com/miruvor/miruvor/pd/client"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/shard/partition"
+)
+
+// maxIsolationWait bounds the wait for a split to begin. Its stores may first have to copy another shard.
+const maxIsolationWait = 10 * time.Minute
+
+func newNamespaceIsolate(e *env) *cobra.Command {
+	var dry bool
+	cmd := &cobra.Command{
+		Use: "isolate NAME", Short: "Give a namespace a shard of its own", Args: cobra.ExactArgs(1),
+		Long: `Give a namespace a shard of its own, so that it does not wait for the commits of
+other namespaces. This takes up to two splits of its shard, during which the
+cluster serves. Shards never merge. If the command ends early, run it again.`,
+		Example: "  miructl namespace isolate shop --dry-run\n  miructl namespace isolate shop",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if _, err := e.namespaceStatus(cmd.Context(), args[0]); err != nil {
+				return err
+			}
+			run := &isolation{env: e, cmd: cmd, request: &pdpb.IsolateNamespaceRequest{Name: args[0], DryRun: dry}}
+			view, err := run.complete()
+			if err != nil {
+				return afterEffect(err, run.splits > 0)
+			}
+			return e.show(cmd, view, view.show)
+		},
+	}
+	cmd.Flags().BoolVar(&dry, "dry-run", false, "only check the isolation, and show how many splits it takes")
+	return cmd
+}
+
+// isolation is one run of namespace isolate. It asks the placement driver for the next split and waits
+// for that, until none is left. A split goes on if the run ends, and a later run takes it up.
+type isolation struct {
+	env     *env
+	cmd     *cobra.Command
+	request *pdpb.IsolateNamespaceRequest
+	splits  uint32 // completed during this run
+}
+
+type isolationView struct {
+	Namespace  string   `json:"namespace"`
+	Shard      uint64   `json:"shard"`
+	Neighbours []string `json:"shares_shard_with,omitempty"`
+	Splits     uint32   `json:"splits"`
+	SplitsLeft uint32   `json:"splits_left"`
+	// Share is the part of the root's and spread keys that the shard has in the end.
+	Share float64 `json:"share_of_hashes"`
+	Waits string  `json:"waits,omitempty"`
+}
+
+func (i *isolation) complete() (isolationView, error) {
+	for {
+		answer, err := i.nextSplit()
+		if err != nil {
+			return isolationView{}, err
+		}
+		if answer.SplitsLeft == 0 || i.request.DryRun {
+			return isolationView{
+				Namespace: i.request.Name, Shard: answer.Shard, Neighbours: answer.Neighbours, Splits: i.splits, SplitsLeft: answer.SplitsLeft,
+				Share: float64(answer.Hashes) / (1 << 32), Waits: answer.Waits,
+			}, nil
+		}
+		op := answer.Operator
+		i.cmd.PrintErrf("split %d of %d: operation %d, shard %d into %s\n", i.splits+1, i.splits+answer.SplitsLeft, op.Number, op.Shard, shardsText(op.Children))
+		if err := i.env.awaitSplit(i.cmd, op.Shard, op.Children); err != nil {
+			return isolationView{}, fmt.Errorf("the isolation is not complete; run the command again: %w", err)
+		}
+		i.splits++
+	}
+}
+
+// nextSplit waits until a split runs or none is left.
+func (i *isolation) nextSplit() (answer *pdpb.IsolateNamespaceResponse, err error) {
+	say, began := sayChanges(i.cmd.ErrOrStderr()), time.Now()
+	err = i.env.poll(i.cmd, func(ctx context.Context, pd *pdclient.Client) (enough bool, err error) {
+		answer, err = pd.Placement().IsolateNamespace(ctx, i.request)
+		switch {
+		case err != nil:
+			return false, i.env.explain(err)
+		case answer.Waits == "", i.request.DryRun:
+			return true, nil
+		case time.Since(began) > maxIsolationWait:
+			return false, refusal{fmt.Errorf("no split could begin for %v: %s", maxIsolationWait, answer.Waits)}
+		}
+		say("waiting: " + answer.Waits)
+		return false, nil
+	})
+	return answer, err
+}
+
+func (v isolationView) show(out io.Writer) {
+	share := fmt.Sprintf("%.3f %% of the root's and spread keys", 100*v.Share)
+	if v.SplitsLeft == 0 {
+		fmt.Fprintf(out, "namespace %s is alone in shard %d, which also has %s\n", v.Namespace, v.Shard, share)
+		return
+	}
+	if len(v.Neighbours) > 0 {
+		fmt.Fprintf(out, "namespace %s shares shard %d with %s\n", v.Namespace, v.Shard, plural.List(v.Neighbours))
+	}
+	fmt.Fprintf(out, "%s would leave namespace %s alone in a shard with %s\n", plural.Of(v.SplitsLeft, "split"), v.Namespace, share)
+	if v.Waits != "" {
+		fmt.Fprintf(out, "it would have to wait: %s\n", v.Waits)
+	}
+}
+
+// createInOwnShard prepares the shard first. So the namespace never shares one, and a run that is refused
+// or interrupted leaves no namespace behind.
+func (e *env) createInOwnShard(cmd *cobra.Command, n *pdpb.Namespace) error {
+	run := &isolation{env: e, cmd: cmd, request: &pdpb.IsolateNamespaceRequest{Name: n.Name, BeforeCreation: true}}
+	view, err := run.complete()
+	if err == nil {
+		err = e.editAccess(cmd, fmt.Sprintf("created namespace %s, alone in shard %d", n.Name, view.Shard), addNamespace(n))
+	}
+	return afterEffect(err, run.splits > 0)
+}
+
+// checkIsolationsKept refuses a new namespace whose hash lies in the shard of an isolated one. That shard
+// cannot split, so the two would share it for good.
+func (e *env) checkIsolationsKept(ctx context.Context, n *pdpb.Namespace) error {
+	if n.Spread {
+		return nil
+	}
+	listed, err := e.listNamespaces(ctx)
+	if err != nil {
+		return err
+	}
+	hash := uint32(partition.Of(access.NamespaceOf(n).Prefix()))
+	for _, other := range listed.Namespaces {
+		if r := other.IsolatedIn; r != nil && r.First <= hash && hash <= r.Last {
+			return refusal{fmt.Errorf("the name %s hashes into shard %d, which namespace %s has to itself, and no split could separate them: choose another name",
+				n.Name, other.Shard, other.Namespace.Name)}
+		}
+	}
+	return nil
+}
+
+// sayNeighbours tells with which namespaces a new one shares its shard.
+func (e *env) sayNeighbours(cmd *cobra.Command, name string) {
+	listed, err := e.listNamespaces(cmd.Context())
+	if err != nil {
+		warnf(cmd, "cannot tell whether it shares its shard: %v", err)
+		return
+	}
+	created := findNamespace(listed, name)
+	if names := neighboursOf(listed, created); len(names) > 0 {
+		cmd.PrintErrf("It shares shard %d with %s, and they wait for each other's large commits. `miructl namespace isolate %s` gives it a shard of its own.\n",
+			created.Shard, plural.List(names), name)
+	}
+}
+
+// neighboursOf lists the other namespaces in the shard of n, which may be nil.
+func neighboursOf(listed *pdpb.ListNamespacesResponse, n *pdpb.NamespaceStatus) (names []string) {
+	for _, other := range listed.Namespaces {
+		if other.Shard != 0 && other.Shard == n.GetShard() && other.Namespace.Id != n.Namespace.Id && !other.Namespace.Removing {
+			names = append(names, other.Namespace.Name)
+		}
+	}
+	return names
+}
