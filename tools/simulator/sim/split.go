@@ -3,6 +3,7 @@ package sim
 import (
 	"fmt"
 	"math"
+	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/fsm"
+	"github.com/miruvor/miruvor/shard/partition"
 )
 
 // In runs with splits, the drivers split random shards with the real pd/cluster, and their children
@@ -193,9 +195,30 @@ func (d *driver) beginSplit(id ident.ShardID) bool {
 	if !d.leads() || len(d.known) < len(d.pd.records) || d.view.MaySplit(id, now) != nil {
 		return false
 	}
-	step := d.view.BeginSplit(id, ident.ShardID(len(d.pd.records)+1), cluster.SplitOrigin{By: "simulator"}, now)
+	origin := cluster.SplitOrigin{By: "simulator", Cut: d.drawCut(id)}
+	step := d.view.BeginSplit(id, ident.ShardID(len(d.pd.records)+1), origin, now)
 	delete(d.moves, id)
 	return d.write(step.Parent, step.Children...)
+}
+
+// drawCut returns the middle of a shard for half of the attempts, and else an uneven cut. With random splits
+// that may leave a child as few hashes as an isolation does. The draws do not shift the run's other ones.
+func (d *driver) drawCut(id ident.ShardID) partition.Hash {
+	w := d.pd.world
+	r := cluster.RangeOf(w.pd.records[id-1].Range)
+	random := rand.New(rand.NewPCG(w.seed, uint64(len(w.pd.records))))
+	width := cluster.Width(r)
+	narrower := max(cluster.MinShardHashes, width/8+random.Uint64N(width/4))
+	switch n := random.IntN(4); {
+	case n < 2:
+		return cluster.Middle(r)
+	case n == 2 && w.splits.random:
+		narrower = cluster.MinShardHashes
+	}
+	if random.IntN(2) == 0 {
+		return r.First + partition.Hash(narrower-1)
+	}
+	return r.Last - partition.Hash(narrower)
 }
 
 // beginSplit has the leading driver split a shard as soon as it can, and reports whether it did.

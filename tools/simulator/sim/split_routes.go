@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"fmt"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -75,8 +76,23 @@ func (w *World) keyIn(id ident.ShardID) (initial ident.ShardID, key string) {
 		initial = ident.ShardID(parent)
 	}
 	key = initial.String() + "/end"
-	for r := w.pd.records[id-1].Range; r != nil && !inRange(r, key); {
-		key += "+"
+	if r := w.pd.records[id-1].Range; r != nil {
+		key = extendInto(r, key)
 	}
 	return initial, key
+}
+
+// extendInto extends a key until it lies in a range. A narrow range takes thousands of tries, so all
+// but the first few append a number.
+func extendInto(r *metapb.HashRange, key string) string {
+	const maxPluses = 32
+	extended := key
+	for try := 1; !inRange(r, extended); try++ {
+		if try <= maxPluses {
+			extended += "+"
+		} else {
+			extended = fmt.Sprint(key, "+", try)
+		}
+	}
+	return extended
 }

@@ -63,10 +63,7 @@ func calmBank(w *World, s *shape) {
 
 // moveInto extends a key until it lies in a shard.
 func (b *bank) moveInto(key string, id ident.ShardID) string {
-	for !inRange(b.pd.records[id-1].Range, key) {
-		key += "+"
-	}
-	return key
+	return extendInto(b.pd.records[id-1].Range, key)
 }
 
 // gate holds flights back before their next try.
