@@ -67,6 +67,7 @@ type Job struct {
 	serial    uint64            // in the order in which jobs are queued
 	asides    int               // how often it was set aside
 	alone     bool              // it shares no commit
+	spared    bool              // a starving round has let it pass, so it shares a commit only with such jobs
 	hashes    []partition.Hash  // of the leading keys, each once
 	hashSpace [1]partition.Hash // saves most jobs an allocation
 	oneHash   bool              // all Keys have hashes[0]

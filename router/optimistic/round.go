@@ -190,7 +190,7 @@ func (r *round) runJobs(tx *Tx) error {
 		if r.follows(j) {
 			continue
 		}
-		if len(r.jobs) > 0 && (j.alone || r.jobs[0].alone) {
+		if len(r.jobs) > 0 && (j.alone || r.jobs[0].alone || r.jobs[0].spared && !j.spared) {
 			break
 		}
 		if tx.waits > waits && !j.alone {

@@ -8,7 +8,8 @@ import "time"
 //
 // The round therefore ends, and its claim with it. Its contested jobs pause outside the queue for as long
 // as their attempts took, and the later jobs of their clients wait with them (aside.go). All other jobs go
-// on in the next round. No attempt has had an effect, so no job takes effect twice or out of its order.
+// on in the next round, which no further job joins, because that one could be contested too. No attempt has
+// had an effect, so no job takes effect twice or out of its order.
 
 // contest finds the jobs of a round that cause its conflicts. A failed commit names only a hash, so the
 // contest compares the reads of consecutive attempts.
@@ -47,10 +48,14 @@ func (c *contest) noteRead(j *Job, key []byte) {
 // contest has found no job, as after conflicts with locks, all that use the hash count as contested.
 func (r *round) giveWay(contest *contest, c *conflict, conflicts int) {
 	usesHash := func(j *Job) bool { return j.usesHash(c.hash) }
+	for _, j := range r.jobs {
+		j.spared = true
+	}
 	if !r.postponeAllBut(func(j *Job) bool { return contest.jobs[j] && usesHash(j) }) {
 		r.postponeAllBut(usesHash)
 	}
 	for _, j := range r.jobs {
+		j.spared = false
 		j.conflicts += conflicts
 		if j.retryUntil.IsZero() {
 			j.retryUntil = r.deadline

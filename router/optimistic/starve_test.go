@@ -77,6 +77,28 @@ func TestOtherClientsPassBetweenTheAttemptsOfAStarvingJob(t *testing.T) {
 	}
 }
 
+func TestAJobPassesSeveralStarvingClients(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newStarvation(t, 1<<30)
+		var starving []<-chan error
+		for _, client := range []string{"first", "second", "third"} {
+			starving = append(starving, s.submit("ann", client, "hot", s.incrementHot))
+		}
+		for range 3 {
+			before := s.runs.Load()
+			if err := <-s.submit("ann", "other", "cold", writes(command.Increment, shop+"cold")); err != nil {
+				t.Fatal(err)
+			}
+			if waited := int(s.runs.Load() - before); waited > (len(starving)+1)*giveWayAfter {
+				t.Errorf("the job has waited for %d attempts", waited)
+			}
+		}
+		for _, done := range starving {
+			<-done
+		}
+	})
+}
+
 func TestOnlyTheContestedJobOfARoundAndItsPipelineWait(t *testing.T) {
 	const defeats = 3 * giveWayAfter
 	synctest.Test(t, func(t *testing.T) {
