@@ -18,7 +18,7 @@ const streamForms = `
 	xadd KEY NEW f v | xadd KEY NEW f v | xadd KEY NEW f v | xadd KEY NEW f LONG g 2 | xadd KEY NEW f v | xadd KEY NEW f LONG | xadd KEY ID f v
 	xadd KEY nomkstream NEW f v | xadd KEY maxlen LENGTH NEW f v | xadd KEY minid = ID NEW f v | xadd KEY NEW f v g | xadd KEY maxlen 5 minid 1 NEW f v
 	xadd KEY limit NUMBER NEW f v | xadd KEY maxlen ~ 1000 limit NUMBER NEW f v | xadd KEY maxlen 9 nomkstream
-	xtrim KEY maxlen LENGTH | xtrim KEY minid ID | xtrim KEY maxlen = 50 limit 1 | xtrim KEY limit NUMBER | xtrim KEY maxlen ~ | xtrim KEY nomkstream 1
+	xtrim KEY maxlen LENGTH | xtrim KEY minid ID | xtrim KEY maxlen 50 limit 1 | xtrim KEY limit NUMBER | xtrim KEY maxlen ~ | xtrim KEY nomkstream 1
 	xdel KEY ID | xdel KEY ID ID ID | xlen KEY
 	xsetid KEY NEXT | xsetid KEY NEXT entriesadded NUMBER | xsetid KEY 1 maxdeletedid 2 | xsetid KEY NEXT maxdeletedid ID entriesadded 99 | xsetid KEY 1 entriesadded
 	xrange KEY - + | xrange KEY BOUND BOUND | xrange KEY BOUND + count NUMBER | xrevrange KEY BOUND BOUND | xrevrange KEY + BOUND count NUMBER | xrange KEY - + count
@@ -146,6 +146,13 @@ func TestAConsumerExistsOnceItHasAsked(t *testing.T) {
 	if got := brief(c.Do("xinfo", "consumers", "s", "g")); strings.Count(got, "inactive :-1") != 3 {
 		t.Error(got)
 	}
+}
+
+// Redis sends this form to its replicas, and refuses it from clients.
+func TestExactTrimmingIgnoresALimit(t *testing.T) {
+	c := dialNew(t, newFakeStore(), nil)
+	c.Do("eval", "for i = 1, 9 do redis.call('xadd', 's', i, 'f', i) end", "1", "s")
+	exchange(t, c, "xtrim s minid = 4 limit 1; xadd s maxlen = 2 limit 1 10 f v; xlen s", ":3 10-0 :2")
 }
 
 func TestRoughTrimmingKeepsUpToAHundredMore(t *testing.T) {

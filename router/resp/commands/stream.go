@@ -34,6 +34,7 @@ type trimming struct {
 	threshold collection.StreamID // Ms is a length with XMaxLen
 	limit     int64
 	hasLimit  bool
+	exact     bool // the threshold follows "="
 }
 
 // parseOption reads the option with which args begin. It uses none of them if it does not know it.
@@ -60,6 +61,7 @@ func (t *trimming) parseThreshold(kind uint32, args [][]byte) (used int, errText
 	used = 2
 	if sign := string(args[1]); len(args) > 2 && (sign == "~" || sign == "=") {
 		used++
+		t.exact = sign == "="
 		if sign == "~" {
 			t.flags |= collection.XRoughly
 		}
@@ -82,6 +84,9 @@ func (t *trimming) check(required bool) (errText string) {
 		return "ERR syntax error, LIMIT cannot be used without specifying a trimming strategy"
 	case required && !t.trims():
 		return "ERR syntax error, XTRIM must be called with a trimming strategy"
+	case t.exact:
+		// Redis replicates "~ N LIMIT M" as "= RESULT LIMIT M", and its replicas ignore the limit.
+		t.limit = 0
 	case t.hasLimit && !roughly:
 		return "ERR syntax error, LIMIT cannot be used without the special ~ option"
 	case roughly && !t.hasLimit:
