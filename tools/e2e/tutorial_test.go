@@ -171,3 +171,24 @@ func freePortBase(t *testing.T) int {
 	t.Fatal("found no free ports")
 	return 0
 }
+
+// The quick start runs as printed, in one shell. Only the ports are replaced.
+func TestEndToEndQuickStart(t *testing.T) {
+	t.Parallel()
+	tool(t, "redis-cli")
+	r := newTutorialReader(t)
+	t.Cleanup(func() {
+		r.closeTerminals()
+		if logs, err := os.ReadFile(r.dir + "/data/playground/raft-logs"); err == nil {
+			os.RemoveAll(strings.TrimSpace(string(logs)))
+		}
+	})
+	r.follow(example{"miructl playground --shards 2", "...\n  REDISCLI_AUTH=$(cat data/playground/demo.token) redis-cli ...\n...\nCtrl-C stops everything."})
+	var session example
+	for _, step := range examples(t, "../README.md", "$ ") {
+		session.command += strings.ReplaceAll(step.command, "redis-cli", "redis-cli --no-raw")
+		session.output += step.output
+	}
+	r.follow(session)
+	r.follow(example{"miructl kv get {__ns:demo__}0:user:7; redis-cli -p 7401 EXISTS user:7", "(hash)\nname Ann\n0"})
+}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/plural"
+	"github.com/miruvor/miruvor/tools/internal/proc"
 )
 
 // banner prints the addresses and example commands. The example output assumes that the sample
@@ -52,6 +53,10 @@ func (p *Playground) banner(took time.Duration) {
 		}
 	}
 	p.say("  redis-cli %s get hello\n      \"world\"", p.redisFlags())
+	if p.hasDemo {
+		p.say("  REDISCLI_AUTH=$(cat %s) redis-cli %s set hello there", shellPath(p.plan.demoTokenFile()), p.redisFlags())
+		p.say("      OK, in the namespace %s: it has its own keys, and pipelines keep Redis's order there", demoName)
+	}
 	p.say("  curl http://%s/v1/kv/hello\n      world", p.plan.http())
 	p.say("  %s cluster status", ctl)
 	p.say("      %d of %s up, every shard with a leader, nothing needs your attention\n", len(p.plan.stores), plural.Of(len(p.plan.stores), "store"))
@@ -79,6 +84,14 @@ func (p *Playground) ctl() string {
 		return path
 	}
 	return path + " --endpoints " + p.plan.router.addr
+}
+
+// shellPath shortens a path below the working directory, and quotes it if a shell needs that.
+func shellPath(path string) string {
+	if dir, err := os.Getwd(); err == nil {
+		path = strings.TrimPrefix(path, dir+string(filepath.Separator))
+	}
+	return proc.Quote(path)
 }
 
 func (p *Playground) redisFlags() string {

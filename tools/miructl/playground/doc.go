@@ -19,6 +19,7 @@
 //	ports and the children's flags; memory        plan.go; memory.go
 //	what is printed at the start; the ready file  banner.go, progress.go; ready.go
 //	waiting for the start; for a stop             start.go; stop.go
+//	the sample keys; the sample namespace         firstkeys.go; demo.go
 //	the administrator's password                  protect.go
 //	where Raft logs are kept                      raftlogs.go
 package playground

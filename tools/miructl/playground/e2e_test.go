@@ -121,6 +121,8 @@ func TestEndToEndDataOutlivesThePlayground(t *testing.T) {
 
 	first := startPlayground(t, args...)
 	first.run(t, "kv", "put", "hello", "again")
+	first.waitSays(t, "demo.token")
+	token := filepath.Join(dir, "demo.token")
 	// The second playground does not know this password.
 	password := filepath.Join(t.TempDir(), "password")
 	os.WriteFile(password, []byte("secret"), 0o600)
@@ -131,6 +133,9 @@ func TestEndToEndDataOutlivesThePlayground(t *testing.T) {
 	second := startPlayground(t, args...)
 	if got := second.run(t, "kv", "get", "hello", "--password-file", password); got != "again\n" {
 		t.Errorf("hello holds %q", got)
+	}
+	if err := second.ctl("kv", "get", "hello", "--token-file", token).Run(); err == nil {
+		t.Error("the token of the sample namespace reads the root")
 	}
 	if !strings.Contains(second.out.String(), "from an earlier run") {
 		t.Errorf("printed\n%s", second.out)
@@ -168,6 +173,12 @@ func TestEndToEndOrphansAreReported(t *testing.T) {
 	if got := second.run(t, "kv", "get", "hello"); got != "world\n" {
 		t.Errorf("after the orphans: %q", got)
 	}
+	second.waitSays(t, "demo.token") // the token of the first run is still valid
+	// Without the sample namespace, the data is like that of an earlier release.
+	second.run(t, "namespace", "rm", "demo", "--yes")
+	second.interrupt(t)
+	second = startPlayground(t, args...)
+	second.waitSays(t, "demo.token")
 	second.interrupt(t)
 }
 

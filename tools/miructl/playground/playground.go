@@ -22,6 +22,7 @@ type Playground struct {
 	children map[string]*proc.Child
 	ready    Ready
 	reused   bool // whether the data was there before
+	hasDemo  bool // whether the token file leads into the sample namespace
 	stopLogs func()
 
 	stage  atomic.Pointer[stage] // of the start

@@ -16,7 +16,7 @@ import (
 )
 
 // startCluster starts all processes, waits until every shard has a leader, and writes the
-// sample keys and the ready file.
+// sample keys, the sample namespace and the ready file.
 func (p *Playground) startCluster(ctx context.Context) error {
 	pd, err := pdclient.Open([]string{p.plan.pd.addr}, pdclient.Options{})
 	if err != nil {
@@ -41,6 +41,9 @@ func (p *Playground) startCluster(ctx context.Context) error {
 	}
 	if err := p.awaitFirstKeys(p.asAdministrator(ctx)); err != nil {
 		return err
+	}
+	if err := p.prepareDemo(ctx, pd); err != nil {
+		p.say("There is no namespace %s: %v", demoName, err)
 	}
 	err = p.await(ctx, func() (bool, stage) {
 		list, err := pd.ListStores(ctx)

@@ -1,0 +1,100 @@
+package playground
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/cenkalti/backoff/v5"
+
+	"github.com/miruvor/miruvor/internal/access"
+	pdclient "github.com/miruvor/miruvor/pd/client"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// demoName is the name of the sample namespace and of its user. The user has a random token and no
+// password, so it opens nothing if authentication is enabled later.
+const demoName = "demo"
+
+// demoPatience bounds the wait until the cluster can have namespaces.
+const demoPatience = 10 * time.Second
+
+func (p plan) demoTokenFile() string { return filepath.Join(p.dir, demoName+".token") }
+
+// prepareDemo creates the sample namespace unless its name is taken, and sets hasDemo. An ephemeral
+// playground serves programs and a protected one has an administrator, so those get no user.
+func (p *Playground) prepareDemo(ctx context.Context, pd *pdclient.Client) error {
+	if p.config.Ephemeral {
+		return nil
+	}
+	policy, err := pd.GetAccess(ctx)
+	if err != nil || policy.GetEnabled() {
+		return err
+	}
+	if hasDemoName(policy) {
+		p.hasDemo = p.tokenLeadsToDemo(ctx, pd)
+		return nil
+	}
+	if p.reused && policy.GetKeyspaces() == pdpb.KeyspaceState_KEYSPACE_STATE_UNSPECIFIED {
+		return errors.New("the data is from an old release: run miructl cluster level raise, and start the playground again")
+	}
+	if err := awaitNamespaces(ctx, pd); err != nil {
+		return err
+	}
+	if err := p.createDemo(ctx, pd); err != nil {
+		return err
+	}
+	p.hasDemo = true
+	return nil
+}
+
+func hasDemoName(policy *pdpb.AccessPolicy) bool {
+	return access.Find(policy.GetNamespaces(), demoName) != nil || access.Find(policy.GetUsers(), demoName) != nil
+}
+
+// awaitNamespaces waits for the router's first check of the reserved prefixes.
+func awaitNamespaces(ctx context.Context, pd *pdclient.Client) error {
+	_, err := backoff.Retry(ctx, func() (struct{}, error) {
+		listed, err := pd.ListNamespaces(ctx)
+		if err == nil && listed.Obstacle != "" {
+			err = errors.New(listed.Obstacle)
+		}
+		return struct{}{}, err
+	}, backoff.WithBackOff(backoff.NewConstantBackOff(50*time.Millisecond)), backoff.WithMaxElapsedTime(demoPatience))
+	return err
+}
+
+func (p *Playground) tokenLeadsToDemo(ctx context.Context, pd *pdclient.Client) bool {
+	token, err := access.ReadSecretFile(p.plan.demoTokenFile())
+	if err != nil {
+		return false
+	}
+	policy, err := pd.ExportAccess(ctx) // with the hashes
+	if err != nil {
+		return false
+	}
+	_, err = access.NewAuthenticator().Authenticate(ctx, access.Compile(policy), access.Credentials{User: demoName, Secret: token}, time.Now())
+	return err == nil && access.Find(policy.Users, demoName).GetNamespace() == demoName
+}
+
+// createDemo writes the token first, so that a crash cannot leave a user whose token is lost.
+func (p *Playground) createDemo(ctx context.Context, pd *pdclient.Client) error {
+	token, secret := access.NewToken("playground")
+	if err := os.Remove(p.plan.demoTokenFile()); err != nil && !os.IsNotExist(err) {
+		return err
+	}
+	if err := access.CreateSecretFile(p.plan.demoTokenFile(), token); err != nil {
+		return err
+	}
+	_, err := pd.EditAccess(ctx, func(policy *pdpb.AccessPolicy) error {
+		policy.Namespaces = append(policy.Namespaces, &pdpb.Namespace{Name: demoName, Id: max(1, rand.Uint64())})
+		policy.Users = append(policy.Users, &pdpb.User{
+			Name: demoName, Namespace: demoName, Roles: []string{access.RoleReadWrite}, Tokens: []*pdpb.Secret{secret},
+		})
+		return nil
+	})
+	return err
+}
