@@ -33,7 +33,7 @@ Use --merge also to resume an interrupted import.
 Exit code 6: there are omissions, the cluster is not empty, or keys differ.`
 
 func newImport(e *env) *cobra.Command {
-	return group("import", "Copy the keys of Redis or etcd into the cluster", newImportRedis(e), newImportEtcd(e))
+	return group("import", "Copy the keys of Redis or etcd into the cluster", newImportRedis(e), newImportEtcd(e), newImportCompare(e))
 }
 
 // importRun is one run of an import, from any source.

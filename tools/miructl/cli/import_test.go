@@ -22,6 +22,12 @@ func TestImportRefusesAWrongCommandLineWithoutRepeatingAPassword(t *testing.T) {
 		"etcd ADDR --source-password-file f": "needs --source-user",
 		"etcd ADDR --merge --overwrite":      "none of the others",
 		"etcd ADDR --overwrite":              "not confirmed",
+
+		"compare ADDR": "namespace",
+		"compare redis://ann:s3cret@ADDR --namespace shop":         "--source-password-file",
+		"compare ADDR --namespace shop --repair":                   "not confirmed",
+		"compare ADDR --namespace shop --keys-file=":               "--keys-file is empty",
+		"compare ADDR --namespace shop --keys-file import_test.go": "line 1: give a database",
 	} {
 		got := pd.run(strings.Fields("import " + strings.ReplaceAll(line, "ADDR", pd.addr))...)
 		if got.code != 2 || !strings.Contains(got.err, want) || strings.Contains(got.out+got.err, "s3cret") {

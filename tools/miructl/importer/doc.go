@@ -4,6 +4,8 @@
 // source, and all that cannot be carried, is known before the first write, and a slow target does
 // not keep etcd's revision in use. Package bulk then writes the snapshot and compares it.
 //
+// A Mirror compares a running Redis with a copy that another tool has made, and repairs that copy.
+//
 // A source is only read.
 //
 //	to change                                    edit
@@ -13,4 +15,5 @@
 //	how a source is reached                      source.go
 //	what is left out, and its list               snapshot.go, omissions.go
 //	existing keys, the comparison                target.go
+//	the comparison of another tool's copy        mirror.go, mirror_page.go
 package importer

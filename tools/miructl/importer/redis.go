@@ -55,6 +55,20 @@ func (r *Redis) Close() { r.client.Close() }
 // Read implements Source.
 func (r *Redis) Read(ctx context.Context, prefix string, to *Snapshot) (err error) {
 	defer func() { err = r.explain(err) }()
+	if err := r.connect(ctx); err != nil {
+		return err
+	}
+	if err := r.omitOtherNodes(ctx, to); err != nil {
+		return err
+	}
+	if err := r.omitFunctions(ctx, to); err != nil {
+		return err
+	}
+	return r.readDatabases(ctx, prefix, to)
+}
+
+// connect reads the server's INFO, and refuses a server that does not have all its keys.
+func (r *Redis) connect(ctx context.Context) (err error) {
 	if r.info, err = r.readInfo(ctx); err != nil {
 		if _, answered := errors.AsType[redis.Error](err); !answered {
 			return fmt.Errorf("%w (%w)", ErrUnreachable, err)
@@ -67,13 +81,7 @@ func (r *Redis) Read(ctx context.Context, prefix string, to *Snapshot) (err erro
 	if r.info["master_link_status"] == "down" {
 		return errors.New("it is a replica that has lost its master, and may lack keys: name the master")
 	}
-	if err := r.omitOtherNodes(ctx, to); err != nil {
-		return err
-	}
-	if err := r.omitFunctions(ctx, to); err != nil {
-		return err
-	}
-	return r.readDatabases(ctx, prefix, to)
+	return nil
 }
 
 // Changed implements Source. Redis counts changes only since its last save, so a save can hide some.

@@ -66,15 +66,19 @@ type entry struct {
 // Take reads a source. It writes a line "kind<TAB>name" to list for all that cannot be carried, and
 // counts keys and elements in seen as it goes.
 func Take(ctx context.Context, from Source, prefix string, list io.Writer, seen *atomic.Int64) (*Snapshot, error) {
+	return newSnapshot(list, seen, func(s *Snapshot) error { return from.Read(ctx, prefix, s) })
+}
+
+func newSnapshot(list io.Writer, seen *atomic.Int64, read func(*Snapshot) error) (*Snapshot, error) {
 	s := &Snapshot{omitted: newOmissions(list), seen: seen}
-	if err := s.fill(ctx, from, prefix); err != nil {
+	if err := s.fill(read); err != nil {
 		s.Close()
 		return nil, err
 	}
 	return s, nil
 }
 
-func (s *Snapshot) fill(ctx context.Context, from Source, prefix string) error {
+func (s *Snapshot) fill(read func(*Snapshot) error) error {
 	for _, file := range []**bulk.Spool{&s.strings, &s.index, &s.pieces} {
 		var err error
 		if *file, err = bulk.NewSpool(); err != nil {
@@ -82,7 +86,7 @@ func (s *Snapshot) fill(ctx context.Context, from Source, prefix string) error {
 		}
 	}
 	s.encoder, s.indexEncoder = gob.NewEncoder(s.strings), gob.NewEncoder(s.index)
-	if err := from.Read(ctx, prefix, s); err != nil {
+	if err := read(s); err != nil {
 		return err
 	}
 	if err := s.omitted.list.Flush(); err != nil {

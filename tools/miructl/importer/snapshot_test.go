@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/router/client"
-	"github.com/miruvor/miruvor/tools/miructl/bulk"
 	"github.com/miruvor/miruvor/tools/miructl/kvtext"
 )
 
@@ -110,7 +109,7 @@ func (all entries) Read(_ context.Context, _ string, to *Snapshot) (err error) {
 
 // faultyCluster loses the key "lost", and every expiry.
 type faultyCluster struct {
-	bulk.Collections // nil: it gets only strings
+	Cluster // nil: it gets only strings, and deletes nothing
 
 	values sync.Map
 }

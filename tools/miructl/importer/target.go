@@ -15,6 +15,7 @@ type Cluster interface {
 	bulk.Writer
 	bulk.Collections
 	Scan(ctx context.Context, r client.Range) iter.Seq2[client.Record, error]
+	Delete(ctx context.Context, key []byte, options ...client.WriteOption) (client.Write, error)
 }
 
 // Target is the cluster that an import writes to.
