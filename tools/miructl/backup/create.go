@@ -38,6 +38,7 @@ type Options struct {
 	Cut         CutOptions
 	// StringsOnly leaves out the collections, so that releases without them can restore the backup.
 	StringsOnly bool
+	Excluded    Excluded
 	// Recipients, if there are any, encrypt the backup.
 	Recipients Recipients
 	// Warn is told of keys that are left out, and when the backup waits for the cluster.
@@ -151,6 +152,7 @@ func (c *creation) writeParts(ctx context.Context, from Source) error {
 	began := time.Now()
 	c.attempt = attempt{advanced: began, manifest: Manifest{
 		Cluster: c.options.Cluster, Shards: c.options.Shards, Started: began.UTC(), Files: []File{}, EncryptedFor: c.options.Recipients.fingerprint(),
+		Excluded: c.options.Excluded,
 	}}
 	if err := c.scanCut(ctx, from); err != nil {
 		return err

@@ -70,12 +70,12 @@ func (o CutOptions) warnOfScan(cause error) {
 	o.Warn(fmt.Sprintf("the backup will not be of one moment, and may hold a part of a transaction: %v", cause))
 }
 
-// scanCut is scan at a new cut, if the options and the cluster allow one.
+// scanCut is scanAll at a new cut, if the options and the cluster allow one.
 func (c *creation) scanCut(ctx context.Context, from Source) error {
 	o := c.options.Cut
 	delete(c.options.Attachments, CutAttachment)
 	if o.From == nil {
-		return c.scan(ctx, from, client.Range{})
+		return c.scanAll(ctx, from, nil)
 	}
 	cut, err := o.From.CreateCut(ctx)
 	if err != nil {
@@ -83,7 +83,7 @@ func (c *creation) scanCut(ctx context.Context, from Source) error {
 			return errors.Join(fmt.Errorf("make a cut: %w", err), ctx.Err())
 		}
 		o.warnOfScan(err)
-		return c.scan(ctx, from, client.Range{})
+		return c.scanAll(ctx, from, nil)
 	}
 	defer releaseCut(ctx, o.From, cut.Token)
 	defer holdCut(ctx, from, cut.Token, o.renewEvery)()
@@ -91,7 +91,7 @@ func (c *creation) scanCut(ctx context.Context, from Source) error {
 	if err != nil {
 		return err
 	}
-	return c.scan(ctx, from, client.Range{Cut: cut.Token})
+	return c.scanAll(ctx, from, cut.Token)
 }
 
 func hasReason(err error, reason kvpb.Reason) bool {

@@ -18,8 +18,12 @@ import (
 	"github.com/miruvor/miruvor/shard/delta"
 )
 
-// deltaFormat is the version of a delta's manifest and parts.
-const deltaFormat = 1
+// The versions of a delta's manifest and parts. Release 0.4 knows only the first, so it cannot add the
+// changes of an excluded namespace to a chain whose bases lack it.
+const (
+	deltaFormat          = 1
+	deltaFormatExcluding = 2
+)
 
 // Delta describes what differs between two cuts: the state of each key that was written, or its deletion.
 // The first delta of a chain has only the positions of its cut. A base belongs to the delta of its cut.
@@ -41,6 +45,8 @@ type Delta struct {
 	// AccessRevision is the revision of the access policy up to which the chain has all changes with this delta.
 	// Release 0.4 does not set it.
 	AccessRevision *uint64 `json:"access_revision,omitempty"`
+	// Excluded are the namespaces whose keys are left out. They are the same in a whole chain.
+	Excluded Excluded `json:"excluded_namespaces,omitempty"`
 	// Positions has the first and last hash, the generation and the version of each shard.
 	Positions [][4]uint64 `json:"positions"`
 	// Batches each ascend by key. A key may be in several, with the same record.
@@ -82,6 +88,13 @@ var deltaPrefix = regexp.MustCompile(`^delta-\d{9,18}-[a-z2-7]+-[a-z0-9]+\.(json
 // Link returns the name of the delta.
 func (d *Delta) Link() Link { return d.link }
 
+func (d *Delta) lowestFormat() uint32 {
+	if len(d.Excluded) > 0 {
+		return deltaFormatExcluding
+	}
+	return deltaFormat
+}
+
 func (d *Delta) encode(term string) ([]byte, error) {
 	body, err := json.Marshal(d)
 	if err != nil {
@@ -122,10 +135,11 @@ func (d *Delta) parse(text []byte) error {
 	}
 	d.link.SHA256 = file.SHA256
 	err := json.Unmarshal(file.Delta, d)
-	if d.Format != deltaFormat {
-		return fmt.Errorf("the delta has format %d, this miructl knows %d: use the release that wrote it, or a newer one", d.Format, deltaFormat)
+	if d.Format < deltaFormat || d.Format > deltaFormatExcluding {
+		return fmt.Errorf("the delta has format %d, this miructl knows those up to %d: use the release that wrote it, or a newer one",
+			d.Format, deltaFormatExcluding)
 	}
-	if err := errors.Join(err, d.check()); err != nil {
+	if err := errors.Join(err, d.check(), d.Excluded.check()); err != nil {
 		return fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
 	return nil

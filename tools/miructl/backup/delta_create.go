@@ -93,6 +93,9 @@ func (c *deltaCreation) readSpan(ctx context.Context, span *delta.Span, pages ch
 
 func (c *deltaCreation) add(ctx context.Context, page []*kvpb.Record) error {
 	for _, r := range page {
+		if c.options.Excluded.has(r.Key) {
+			continue
+		}
 		c.pending = append(c.pending, r)
 		c.bytes += sizeOf(r) + int64(len(r.Edit.GetRuns())) + recordBytes
 	}

@@ -25,7 +25,7 @@
 //
 //	to change                                  edit
 //	the defaults of a backup; the rate limit   create.go; ratelimit.go
-//	its retries; the keys that it leaves out   scan.go
+//	its retries; the keys that it leaves out   scan.go, exclude.go
 //	when it starts over or does without a cut  cut.go
 //	how collections are read; written          collection_create.go; collection_restore.go
 //	the check of free space                    directory.go

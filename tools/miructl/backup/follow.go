@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -102,10 +103,7 @@ func (f *follower) step(ctx context.Context) error {
 		cut.Time = f.head.Time.Add(time.Millisecond)
 	}
 	stopHolding := holdCut(ctx, f.from, cut.Token, renewCutEvery)
-	err = f.writeDelta(ctx, cut, attached, "")
-	if gone, ok := errors.AsType[*client.Error](err); ok && gone.Reason == kvpb.Reason_REASON_HISTORY_GONE {
-		err = f.beginChain(ctx, cut, attached, gone.Message)
-	}
+	err = f.extendOrBeginChain(ctx, cut, attached)
 	stopHolding()
 	if errors.Is(err, fs.ErrNotExist) { // the directory was removed, and only a claim creates it
 		f.term = ""
@@ -122,6 +120,18 @@ func (f *follower) readAttachments(ctx context.Context) Attachments {
 	}
 	maps.Copy(f.known, f.options.Attach(ctx))
 	return f.known
+}
+
+// extendOrBeginChain writes a delta that follows the head, unless that would leave out changes.
+func (f *follower) extendOrBeginChain(ctx context.Context, cut client.Cut, attached Attachments) error {
+	if f.head != nil && !slices.Equal(f.head.Excluded, f.options.Excluded) {
+		return f.beginChain(ctx, cut, attached, "--exclude-namespace has changed")
+	}
+	err := f.writeDelta(ctx, cut, attached, "")
+	if gone, ok := errors.AsType[*client.Error](err); ok && gone.Reason == kvpb.Reason_REASON_HISTORY_GONE {
+		return f.beginChain(ctx, cut, attached, gone.Message)
+	}
+	return err
 }
 
 // beginChain ends the chain, whose files stay. A new chain has a term of its own, so that a reader finds
@@ -146,9 +156,10 @@ func (f *follower) beginChain(ctx context.Context, cut client.Cut, attached Atta
 // writeDelta writes a delta after the head. Without a head, or with brokenBy, it is the first of a chain.
 func (f *follower) writeDelta(ctx context.Context, cut client.Cut, attached Attachments, brokenBy string) (err error) {
 	d := &Delta{
-		Format: deltaFormat, Cluster: f.options.Cluster, Number: 1, Time: cut.Time.UTC(), IntervalMs: f.options.Every.Milliseconds(),
+		Cluster: f.options.Cluster, Excluded: f.options.Excluded, Number: 1, Time: cut.Time.UTC(), IntervalMs: f.options.Every.Milliseconds(),
 		BrokenBy: brokenBy, EncryptedFor: f.options.Recipients.fingerprint(), SavesUsers: f.options.Users, at: f.to.Sub(f.term),
 	}
+	d.Format = d.lowestFormat()
 	d.setPositions(cut.Positions)
 	if f.options.AccessRevision != nil {
 		d.AccessRevision = new(f.options.AccessRevision())

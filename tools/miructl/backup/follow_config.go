@@ -38,7 +38,7 @@ const (
 
 // FollowOptions say what Follow writes and keeps.
 type FollowOptions struct {
-	// Options are those of the bases. Cluster and Recipients also apply to the deltas.
+	// Options are those of the bases. Cluster, Excluded and Recipients also apply to the deltas.
 	Options
 	// Every is the interval of the deltas, and BaseEvery that of the bases: by default a day, or Keep if less.
 	Every, BaseEvery time.Duration

@@ -19,6 +19,7 @@ const (
 	formatOfStrings       = 1
 	formatWithCollections = 2
 	formatEncrypted       = 3
+	formatExcluding       = 4
 )
 
 const (
@@ -55,6 +56,8 @@ type Manifest struct {
 	Files    []File `json:"files"`
 	// EncryptedFor is the fingerprint of the recipients, if there are any.
 	EncryptedFor string `json:"encrypted_for,omitempty"`
+	// Excluded are the namespaces whose keys are left out.
+	Excluded Excluded `json:"excluded_namespaces,omitempty"`
 
 	// Identities decrypt the files. The caller sets them.
 	Identities Identities `json:"-"`
@@ -104,9 +107,9 @@ func parseManifest(text []byte) (m Manifest, err error) {
 	if of.Format == 0 {
 		return m, fmt.Errorf("%w: the manifest names no format", ErrDamaged)
 	}
-	if of.Format > formatEncrypted {
+	if of.Format > formatExcluding {
 		return m, fmt.Errorf("the backup has format %d, this miructl knows those up to %d: use the release that wrote it, or a newer one",
-			of.Format, formatEncrypted)
+			of.Format, formatExcluding)
 	}
 	decoder := json.NewDecoder(bytes.NewReader(text))
 	decoder.DisallowUnknownFields()
@@ -118,6 +121,8 @@ func parseManifest(text []byte) (m Manifest, err error) {
 
 func (m Manifest) lowestFormat() uint32 {
 	switch {
+	case len(m.Excluded) > 0:
+		return formatExcluding
 	case m.EncryptedFor != "":
 		return formatEncrypted
 	case m.Collections > 0:
@@ -131,6 +136,9 @@ func (m Manifest) lowestFormat() uint32 {
 func (m Manifest) check() error {
 	if m.Collections < 0 || m.Collections > m.Keys || m.Format != m.lowestFormat() {
 		return fmt.Errorf("%w: the manifest of format %d claims %s", ErrDamaged, m.Format, plural.Of(m.Collections, "collection"))
+	}
+	if err := m.Excluded.check(); err != nil {
+		return fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
 	var keys, size, stored int64
 	for i, f := range m.Files {

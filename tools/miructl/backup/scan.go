@@ -15,6 +15,16 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
 
+// scanAll writes all keys but those of the excluded namespaces, which it does not read. cut may be nil.
+func (c *creation) scanAll(ctx context.Context, from Source, cut []byte) error {
+	for _, r := range c.options.Excluded.otherRanges() {
+		if err := c.scan(ctx, from, client.Range{Start: r.Start, End: r.End, Cut: cut}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // scan resumes after the last key on retryable errors, such as a leader change.
 func (c *creation) scan(ctx context.Context, from Source, r client.Range) error {
 	pauses := backoff.NewExponentialBackOff()

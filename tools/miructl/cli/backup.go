@@ -29,6 +29,7 @@ type createFlags struct {
 	cut   string
 
 	stringsOnly bool
+	excluded    backup.Excluded
 	recipients  backup.Recipients
 	shortfalls  *shortfalls
 }
@@ -54,6 +55,7 @@ Exit code 7: the backup was made, but without the settings, namespaces or users.
 	rate := cmd.Flags().String("rate", "", "maximum `bytes` of keys and values to read per second, such as 20MiB (default unlimited)")
 	cmd.Flags().BoolVar(&flags.users, "users", false, "also save users, roles and quotas, with the hashes of passwords and tokens; needs the role admin")
 	cmd.Flags().BoolVar(&flags.stringsOnly, "strings-only", false, "leave out the collections, so that releases 0.1 and 0.2 can restore the backup")
+	addExcludeFlag(cmd, &flags.excluded)
 	cmd.Flags().StringVar(&flags.cut, "cut", "auto", "whether the backup is of one moment: auto (warn if it cannot be), require or off")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		if !slices.Contains([]string{"auto", "require", "off"}, flags.cut) {
@@ -94,8 +96,10 @@ func (e *env) createBackup(ctx context.Context, cmd *cobra.Command, kv *client.C
 	}
 	o.Rate = flags.rate
 	o.StringsOnly = flags.stringsOnly
+	o.Excluded = flags.excluded
 	o.Recipients = flags.recipients
 	o.Warn = func(message string) { warnf(cmd, "%s", message) }
+	e.warnOfUnknownExcluded(ctx, o.Excluded, o.Warn)
 	var lacking []string
 	o.Attachments = e.readAttachments(ctx, flags.users, func(name string, err error) {
 		if err != nil && ctx.Err() == nil {
@@ -184,6 +188,7 @@ func (v createdView) show(out io.Writer) {
 		moment = "one moment"
 	}
 	fmt.Fprintf(out, "; %s; holds %s\n", moment, strings.Join(v.Holds, ", "))
+	showExcluded(out, v.Dir, v.Excluded)
 }
 
 func perSecond(n int64, seconds float64) string {

@@ -27,6 +27,8 @@ type chainView struct {
 	Deltas    uint64    `json:"deltas"`
 	Keys      int64     `json:"keys"` // in the newest base
 	Encrypted bool      `json:"encrypted"`
+	// Excluded are the namespaces whose keys are left out.
+	Excluded backup.Excluded `json:"excluded_namespaces,omitempty"`
 	// EndedBy says why the next chain does not continue this one.
 	EndedBy string `json:"ended_by,omitempty"`
 	// Behind says why the newest chain does not restore the present.
@@ -87,7 +89,7 @@ func whyBehind(newest *backup.Chain, now time.Time) string {
 func viewChain(at backup.Location, c *backup.Chain) chainView {
 	v := chainView{
 		Dir: at.String(), State: "no base", Cluster: c.Last.Cluster,
-		Bases: len(c.Bases), Deltas: c.Last.Number - c.First.Number + 1, Encrypted: c.Last.EncryptedFor != "",
+		Bases: len(c.Bases), Deltas: c.Last.Number - c.First.Number + 1, Encrypted: c.Last.EncryptedFor != "", Excluded: c.Last.Excluded,
 	}
 	if len(c.Bases) > 0 {
 		v.From, v.To, v.Keys = c.Bases[0].Time, c.Last.Time, c.Bases[len(c.Bases)-1].Manifest.Keys
@@ -107,7 +109,11 @@ func showChains(out io.Writer, chains []chainView) {
 	}
 	grid(out, table.Row{"dir", "state", "cluster", "restores from", "to", "age", "bases", "deltas", "keys"}, rows, "age", "bases", "deltas", "keys")
 	for _, c := range chains {
-		if c.EndedBy != "" && !c.To.IsZero() {
+		if c.To.IsZero() {
+			continue
+		}
+		showExcluded(out, "The chain to "+c.To.Format(backup.TimeFormat), c.Excluded)
+		if c.EndedBy != "" {
 			fmt.Fprintln(out, escapeControls(fmt.Sprintf("The chain to %s has ended: %s", c.To.Format(backup.TimeFormat), c.EndedBy)))
 		}
 	}

@@ -70,6 +70,7 @@ until backup forget.` + locationHelp,
 	cmd.Flags().Var((*spanFlag)(&r.options.BaseEvery), "base-every", "interval of the bases (default 1d, or --keep if that is less)")
 	rate := cmd.Flags().String("rate", "", "maximum `bytes` of keys and values that a base reads per second, such as 20MiB (default unlimited)")
 	cmd.Flags().BoolVar(&r.options.Users, "users", false, "also save users, roles and quotas, with the hashes of passwords and tokens")
+	addExcludeFlag(cmd, &r.options.Excluded)
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		if r.options.Rate, err = parseRate(*rate); err != nil {
 			return misuse{err}
@@ -99,6 +100,7 @@ func (r *followRun) run(ctx context.Context) error {
 	}
 	o.Log = func(message string) { r.log.Info(message) }
 	o.Warn = func(message string) { r.log.Warn(message) }
+	r.env.warnOfUnknownExcluded(ctx, o.Excluded, o.Warn)
 	for ctx.Err() == nil {
 		cluster, routers, err := r.env.findRouters(ctx)
 		if err != nil {

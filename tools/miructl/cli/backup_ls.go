@@ -141,7 +141,8 @@ type backupView struct {
 	Collections int64    `json:"collections,omitempty"`
 	Holds       []string `json:"holds,omitempty"` // keys or strings, settings, users
 
-	Encrypted bool `json:"encrypted,omitempty"`
+	Encrypted bool            `json:"encrypted,omitempty"`
+	Excluded  backup.Excluded `json:"excluded_namespaces,omitempty"`
 
 	Kind string      `json:"kind,omitempty"` // cut, scan
 	Cut  *backup.Cut `json:"cut,omitempty"`
@@ -151,7 +152,7 @@ func viewBackup(at backup.Location, m backup.Manifest, attached backup.Attachmen
 	v := backupView{
 		Dir: at.String(), State: "complete", Cluster: m.Cluster, Shards: m.Shards, Started: m.Started, Ended: m.Ended,
 		Keys: m.Keys, Expiring: m.Expiring, Bytes: m.Bytes, Stored: m.Stored, Files: len(m.Files), Collections: m.Collections,
-		Holds: []string{"keys"}, Kind: "scan", Cut: attached.Cut(), Encrypted: m.EncryptedFor != "",
+		Holds: []string{"keys"}, Kind: "scan", Cut: attached.Cut(), Encrypted: m.EncryptedFor != "", Excluded: m.Excluded,
 	}
 	for _, name := range attached.Names() {
 		switch name {
@@ -188,4 +189,7 @@ func (v backupsView) show(out io.Writer) {
 	}
 	grid(out, table.Row{"dir", "state", "cluster", "started", "took", "keys", "expiring", "size", "stored", "kind", "holds"}, rows,
 		"took", "keys", "expiring", "size", "stored")
+	for _, b := range v.Backups {
+		showExcluded(out, b.Dir, b.Excluded)
+	}
 }

@@ -111,6 +111,7 @@ func (r *restoreRun) run(ctx context.Context) error {
 	}
 	begin := time.Now()
 	r.view = restoredView{Dir: r.from.String(), At: r.source.moment(), DryRun: r.options.DryRun, Changes: []backup.Change{}, noKeys: r.noKeys}
+	r.view.Excluded = r.source.excluded
 	err := r.restore(ctx)
 	r.view.Seconds = time.Since(begin).Seconds()
 	if err != nil {
@@ -249,6 +250,8 @@ type restoredView struct {
 	Seconds float64 `json:"seconds"`
 	// Changes are the differences in settings, users, roles and quotas.
 	Changes []backup.Change `json:"changes"`
+	// Excluded are the namespaces whose keys the backup lacks.
+	Excluded backup.Excluded `json:"excluded_namespaces,omitempty"`
 
 	noKeys bool
 }
@@ -273,6 +276,7 @@ func (v restoredView) show(out io.Writer) {
 	if v.NotSelected > 0 {
 		fmt.Fprintf(out, "not selected: %s\n", plural.Of(v.NotSelected, "key"))
 	}
+	showExcluded(out, "the backup", v.Excluded)
 	v.showDiffering(out)
 	v.showChanges(out)
 }

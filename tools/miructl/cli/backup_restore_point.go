@@ -18,6 +18,7 @@ type restoreSource struct {
 
 	contents backup.Contents
 	bytes    int64
+	excluded backup.Excluded
 	point    *backup.Point // nil for a single backup
 }
 
@@ -42,7 +43,7 @@ func (s *restoreSource) open(ctx context.Context, r *restoreRun) (backup.Attachm
 		return nil, misuse{fmt.Errorf("%s holds one backup, of %s: --at and --shift-expiries need one of backup follow", r.from, m.Started.Format(time.RFC3339))}
 	}
 	m.Identities = ids
-	s.contents, s.bytes = m.In(r.from), m.Bytes
+	s.contents, s.bytes, s.excluded = m.In(r.from), m.Bytes, m.Excluded
 	return m.Unlock(ctx, r.from)
 }
 
@@ -60,7 +61,7 @@ func (s *restoreSource) openPoint(ctx context.Context, r *restoreRun, ids backup
 		return nil, err
 	}
 	s.point.Warn = func(message string) { warnf(r.cmd, "%s", message) }
-	s.contents, s.bytes = s.point, s.point.Bytes()
+	s.contents, s.bytes, s.excluded = s.point, s.point.Bytes(), last.Excluded
 	if s.shiftExpiries {
 		s.point.ShiftMs = uint64(max(0, time.Since(last.Time).Milliseconds()))
 	}

@@ -1,0 +1,52 @@
+package backup
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/proto/kvpb"
+)
+
+// Excluded has the sorted names of the namespaces whose keys a backup leaves out. A name stands for
+// both layouts, so a backup needs no placement driver to find the keys.
+type Excluded []string
+
+// With returns the names with a further one.
+func (e Excluded) With(name string) Excluded {
+	return slices.Compact(slices.Sorted(slices.Values(append(slices.Clone(e), name))))
+}
+
+// check keeps the names in a manifest from holding anything else.
+func (e Excluded) check() error {
+	for _, name := range e {
+		if err := keyspace.CheckName(name); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// has reports whether a key is left out.
+func (e Excluded) has(key []byte) bool {
+	if len(e) == 0 {
+		return false
+	}
+	n, _, _ := keyspace.NamespaceOf(key)
+	return slices.Contains(e, n.Name)
+}
+
+// otherRanges returns the ranges of all other keys, in key order.
+func (e Excluded) otherRanges() []keyspace.Range {
+	var prefixes [][]byte
+	for _, name := range e {
+		prefixes = append(prefixes, keyspace.Namespace{Name: name}.Prefix(), keyspace.Namespace{Name: name, Spread: true}.Prefix())
+	}
+	slices.SortFunc(prefixes, bytes.Compare)
+	ranges := make([]keyspace.Range, len(prefixes)+1)
+	for i, prefix := range prefixes {
+		ranges[i].End = prefix
+		ranges[i+1].Start = kvpb.PrefixEnd(prefix)
+	}
+	return ranges
+}
