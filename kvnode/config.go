@@ -51,6 +51,8 @@ type Config struct {
 	RequestBytes int64
 	// CollectionCacheBytes: see store.Config. The daemon derives it from --memory.
 	CollectionCacheBytes int
+	// RecencyBytes: see store.Config. The daemon derives it from --memory.
+	RecencyBytes int
 	// SnapshotBytesPerSecond limits the rate of all outgoing snapshots, and that of the copies for splits: 64 MiB.
 	SnapshotBytesPerSecond int64
 	// NoQuiesce disables the quiescing of idle groups. All nodes of a cluster should agree.

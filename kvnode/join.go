@@ -162,6 +162,7 @@ func (n *Node) openStore() error {
 		MaxInFlightBytes: n.config.RequestBytes, MaxShardBytes: n.config.RequestBytes / 4, FeedRetain: n.config.FeedRetain,
 		ReplyBytes:  n.config.RequestBytes,
 		MaxReplicas: n.config.MaxReplicas, CopyBytesPerSecond: n.config.SnapshotBytesPerSecond, CollectionCacheBytes: n.config.CollectionCacheBytes,
+		RecencyBytes: n.config.RecencyBytes,
 		Announce: n.announcer.announce, Log: n.config.Log, Metrics: n.config.Metrics,
 	})
 	if err != nil {

@@ -31,7 +31,7 @@ func (a *accessService) GetAccess(context.Context, *pdpb.GetAccessRequest) (*pdp
 	if err != nil {
 		return nil, err
 	}
-	return &pdpb.GetAccessResponse{Policy: access.Redact(t.policy.Load().Record()), KnowsStorageQuotas: true}, nil
+	return &pdpb.GetAccessResponse{Policy: access.Redact(t.policy.Load().Record()), KnowsStorageQuotas: true, KnowsEviction: true}, nil
 }
 
 // ExportAccess implements pdpb.AccessServer.
@@ -90,6 +90,9 @@ func (a *accessService) SetAccess(ctx context.Context, req *pdpb.SetAccessReques
 		}
 		if !req.KnowsNamespaces {
 			access.KeepNamespaces(next, stored)
+		}
+		if !req.KnowsEviction {
+			access.KeepEviction(next, stored)
 		}
 		next.Keyspaces, next.WatchKey = stored.Keyspaces, watchKeyFor(next, stored)
 		next.UsersWithheld = false
@@ -210,6 +213,9 @@ func (s *Server) checkAccess(t *term, next *pdpb.AccessPolicy) error {
 	}
 	if len(tooOld) > 0 && access.AddsStorageQuota(next, t.policy.Load().Record()) {
 		return fmt.Errorf("%s is too old for a quota of storage: upgrade or stop it", tooOld[0])
+	}
+	if at < level.Eviction && access.HasCache(next) {
+		return fmt.Errorf("eviction needs feature level %d, and the cluster is at level %d: see miructl cluster level", level.Eviction, at)
 	}
 	if err := t.checkNamespaces(next); err != nil {
 		return err

@@ -5,6 +5,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/miruvor/miruvor/internal/access"
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -12,7 +13,7 @@ import (
 // namespaceMetrics describes the gauges of namespaces. Their label is not "namespace", which
 // Kubernetes sets on every target.
 type namespaceMetrics struct {
-	count, keys, bytes, reads, writes, maxBytes *prometheus.Desc
+	count, keys, bytes, reads, writes, maxBytes, eviction *prometheus.Desc
 }
 
 func newNamespaceMetrics() namespaceMetrics {
@@ -26,11 +27,12 @@ func newNamespaceMetrics() namespaceMetrics {
 		reads:    desc("reads_per_second", "Estimated reads of a namespace's keys in the last 10 to 20 seconds."),
 		writes:   desc("writes_per_second", "Estimated writes of a namespace's keys in the last 10 to 20 seconds."),
 		maxBytes: desc("storage_quota_bytes", "Quota of storage of a namespace that has one."),
+		eviction: prometheus.NewDesc("miruvor_pd_namespace_eviction_info", "Always 1; the labels name a namespace and its eviction policy.", []string{"name", "policy"}, nil),
 	}
 }
 
 func (m namespaceMetrics) describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{m.count, m.keys, m.bytes, m.reads, m.writes, m.maxBytes} {
+	for _, d := range []*prometheus.Desc{m.count, m.keys, m.bytes, m.reads, m.writes, m.maxBytes, m.eviction} {
 		ch <- d
 	}
 }
@@ -49,6 +51,7 @@ func (m namespaceMetrics) collect(ch chan<- prometheus.Metric, t *term) {
 			export(m.keys, float64(n.Usage.Keys))
 			export(m.bytes, float64(n.Usage.StorageBytes))
 		}
+		ch <- prometheus.MustNewConstMetric(m.eviction, prometheus.GaugeValue, 1, n.Namespace.Name, access.EvictionName(n.Namespace.Quota.GetEviction()))
 		if limit := n.Namespace.Quota.GetStorageBytes(); limit > 0 {
 			export(m.maxBytes, float64(limit))
 		}

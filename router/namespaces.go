@@ -45,6 +45,8 @@ func (r *Router) reportNamespaces(state *pdpb.RouterState, policy *access.Policy
 			usage.Counted, usage.CountedMsAgo = true, uint64(time.Since(size.CountedAt).Milliseconds())
 			usage.Keys, usage.StorageBytes = total.Keys, total.Bytes
 		}
+		evictions := r.evictor.Status(n.Id)
+		usage.EvictedKeys, usage.EvictionExhausted = evictions.Evicted, evictions.Exhausted
 		state.Namespaces = append(state.Namespaces, usage)
 	}
 }

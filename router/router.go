@@ -23,6 +23,7 @@ import (
 	"github.com/miruvor/miruvor/router/calls"
 	"github.com/miruvor/miruvor/router/console"
 	"github.com/miruvor/miruvor/router/dispatch"
+	"github.com/miruvor/miruvor/router/eviction"
 	"github.com/miruvor/miruvor/router/guard"
 	"github.com/miruvor/miruvor/router/keycount"
 	"github.com/miruvor/miruvor/router/load"
@@ -58,6 +59,7 @@ type Router struct {
 	dispatcher *dispatch.Dispatcher
 	calls      *calls.Runner
 	scanner    *scan.Scanner
+	evictor    *eviction.Evictor
 	watches    *watch.Hub
 	unread     *budget.Budget // the large responses that gRPC clients have not read
 	gathered   *calls.GatherLimiter
@@ -140,7 +142,7 @@ func (r *Router) Run(ctx context.Context) error {
 		return nil
 	})
 	g.Go(func() error {
-		r.guard.CountData(ctx, guard.Sources{Counters: r.scanner.ReadCounters, Scan: r.scanner.Count}, r.config.Log)
+		r.guard.CountData(ctx, guard.Sources{Counters: r.scanner.ReadCounters, Scan: r.scanner.Count, Shrink: r.evictor.Shrink}, r.config.Log)
 		return nil
 	})
 	g.Go(func() error {
@@ -244,6 +246,7 @@ func (r *Router) openCalls(registry *prometheus.Registry) error {
 	r.calls = &calls.Runner{Dispatcher: r.dispatcher, Routes: r.cache, DefaultTimeout: r.config.DefaultTimeout, Stopping: r.stopping}
 	r.gathered = calls.NewGatherLimiter(r.config.MaxHeldBytes, r.dispatcher)
 	r.scanner = scan.New(scan.Config{Calls: r.calls, Gathered: r.gathered, MaxScans: r.config.MaxScans, WindowBytes: r.config.ScanWindowBytes})
+	r.evictor = eviction.New(r.calls, r.guard, registry)
 	r.watches = watch.NewHub(watch.Config{
 		Dispatcher: r.dispatcher, Guard: r.guard, Scan: r.scanner.Send, Metrics: registry,
 		MaxWatches: r.config.MaxWatches, RingBytes: r.config.WatchRingBytes, Timeout: min(r.config.DefaultTimeout, maxWatchTimeout),

@@ -71,8 +71,12 @@ func ids(secrets []*pdpb.Secret) (all []string) {
 }
 
 func describeQuota(q *pdpb.Quota) string {
-	return fmt.Sprintf("requests=%d bytes=%d keys=%d watches=%d storage=%d",
+	text := fmt.Sprintf("requests=%d bytes=%d keys=%d watches=%d storage=%d",
 		q.GetRequestsPerSecond(), q.GetBytesPerSecond(), q.GetKeys(), q.GetWatches(), q.GetStorageBytes())
+	if Evicts(q) {
+		text += " evict=" + EvictionName(q.Eviction)
+	}
+	return text
 }
 
 // DescribeGrants writes each grant like `read,write on keys "app/"*`.

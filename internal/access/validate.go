@@ -37,6 +37,9 @@ func Validate(record *pdpb.AccessPolicy) error {
 	if err := validateNamespaces(record); err != nil {
 		return err
 	}
+	if err := validateEviction(record); err != nil {
+		return err
+	}
 	if record.Enabled && !Compile(record).hasAdministrator() {
 		return ErrNoAdministrator
 	}

@@ -12,12 +12,12 @@ const module = "github.com/miruvor/miruvor/"
 // own layer only as neighbours says.
 var layers = [][]string{
 	{"proto", "internal"},
-	{"router/hyperloglog", "kvnode/quarantine", "shard/partition", "shard/number", "shard/collection", "shard/command", "shard/keys", "shard/effect", "shard/engine", "shard/raftlog", "shard/fsm"},
+	{"router/hyperloglog", "kvnode/quarantine", "kvnode/lru", "shard/partition", "shard/number", "shard/collection", "shard/command", "shard/keys", "shard/effect", "shard/engine", "shard/raftlog", "shard/fsm"},
 	{"shard"},
 	{
 		"kvnode/store", "kvnode/segment", "kvnode/spill", "kvnode/transport", "kvnode/snapshot", "kvnode/rocks",
 		"router/execute", "router/optimistic", "router/pubsub", "router/dispatch", "router/retry", "router/parts", "router/transact", "router/cut", "router/routes", "router/backend", "router/guard", "router/keycount", "router/load", "router/resp", "router/rest", "router/watch", "router/console", "router/script", "router/tracking", "router/client",
-		"router/rpc", "router/calls", "router/scan", "router/tracing",
+		"router/rpc", "router/calls", "router/scan", "router/eviction", "router/tracing",
 		"pd/client", "pd/cluster", "pd/placement", "pd/operation", "pd/schedule", "pd/meta", "pd/rebuild", "kvnode/pdcopy",
 	},
 	{"kvnode", "router", "pd"},
@@ -48,6 +48,7 @@ var neighbours = map[string][]string{
 	"router/console":    {"router/guard", "router/rest", "pd/client"},
 	"router/cut":        {"router/parts", "router/routes"},
 	"router/dispatch":   {"router/backend", "router/guard", "router/load", "router/parts", "router/retry", "router/routes", "router/tracing", "router/transact"},
+	"router/eviction":   {"router/calls", "router/dispatch", "router/guard", "router/parts"},
 	"router/execute":    {"router/guard", "router/optimistic", "router/transact"},
 	"router/keycount":   {"router/guard", "router/routes"},
 	"router/load":       {"router/keycount", "router/guard", "router/routes"},

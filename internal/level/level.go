@@ -46,6 +46,8 @@ const (
 	Durability Level = 9
 	// Counters adds the counters of the keys and bytes of namespaces.
 	Counters Level = 9
+	// Eviction adds the namespaces that are caches, and the command that evicts a key.
+	Eviction Level = 9
 
 	// Newest is the highest level that this build reads and writes.
 	Newest = Verify

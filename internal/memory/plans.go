@@ -48,6 +48,9 @@ type Store struct {
 	Requests Size
 	// Collections bounds the heads and nodes that the appliers keep.
 	Collections Size
+	// Recency is the table of the recently used keys of caches. Most stores have none, so it does not raise
+	// Go's limit, and comes out of the collector's room.
+	Recency Size
 }
 
 // Divide sets the budgets that are zero. The memtables and then the block cache shrink to make
@@ -57,6 +60,7 @@ func (s *Store) Divide(total Size) Plan {
 	s.Log = cmp.Or(s.Log, fraction(max(total, 16*s.MinLog), 16, 32, 256))
 	s.Requests = cmp.Or(s.Requests, fraction(total, 16, 32, 256))
 	s.Collections = cmp.Or(s.Collections, fraction(total, 64, 8, 1024)) // the workers divide it
+	s.Recency = cmp.Or(s.Recency, fraction(total, 128, 4, 256))
 	p := Plan{
 		// A log may exceed its budget during a snapshot, and the collector needs room.
 		Go: max(wholeMiB(total/16*5), 3*s.Log+2*s.Requests+s.Collections),
@@ -70,6 +74,7 @@ func (s *Store) Divide(total Size) Plan {
 			{"requests", s.Requests},
 			{"replies", s.Requests},
 			{"collections", s.Collections},
+			{"recency", s.Recency},
 		},
 	}
 	pageCache := total / 16

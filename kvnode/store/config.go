@@ -103,6 +103,8 @@ type Config struct {
 	TurnBytes int
 	// CollectionCacheBytes bounds the heads and nodes of collections that the appliers keep: 64 MiB.
 	CollectionCacheBytes int
+	// RecencyBytes is the size of the table of recently used keys, which only a store with a cache has: 4 MiB.
+	RecencyBytes int
 	// MaxReplicas is the engine's limit of spaces, which a split must respect. Zero: none.
 	MaxReplicas int
 	// CopyBytesPerSecond bounds the rate at which splits read their parents, and that at which spilled
@@ -177,6 +179,7 @@ func (c Config) withDefaults() Config {
 	c.RetainBytes = cmp.Or(c.RetainBytes, 256<<20)
 	c.ReservedLogBytes = cmp.Or(c.ReservedLogBytes, c.RetainBytes/2)
 	c.CollectionCacheBytes = cmp.Or(c.CollectionCacheBytes, 64<<20)
+	c.RecencyBytes = cmp.Or(c.RecencyBytes, 4<<20)
 	c.TurnBytes = cmp.Or(c.TurnBytes, 256<<10)
 	c.Raft.RunBytes = cmp.Or(c.Raft.RunBytes, c.TurnBytes/2)
 	c.CopyBytesPerSecond = cmp.Or(c.CopyBytesPerSecond, snapshot.DefaultBytesPerSecond)

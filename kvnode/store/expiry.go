@@ -1,6 +1,7 @@
 package store
 
 import (
+	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/fsm"
@@ -87,14 +88,19 @@ func expiryProposalDone(p *fsm.Proposal) {
 	r := p.Owner.(*Request)
 	if d := p.Failure; d != nil {
 		// Whatever became of the entry, the read had no effect.
-		no := refused(kvpb.Reason_REASON_NOT_LEADER, r.shard(), "%s", d.Message)
-		no.Store = d.Store
-		no.Term = d.Term
-		no.Leader = d.Leader
-		r.refuse(no)
+		r.refuse(retryAtLeader(r.shard(), d))
 		return
 	}
 	r.store.workerOf(r.shard()).inbox.post(&expiryCommitted{r})
+}
+
+// retryAtLeader turns the failure of a proposal that the store has made for a request into a refusal.
+func retryAtLeader(shard ident.ShardID, failure *kvpb.ErrorDetail) *kvpb.ErrorDetail {
+	d := refused(kvpb.Reason_REASON_NOT_LEADER, shard, "%s", failure.Message)
+	d.Store = failure.Store
+	d.Term = failure.Term
+	d.Leader = failure.Leader
+	return d
 }
 
 // expiryCommitted is a read whose time has been applied. It needs no lease and no ReadIndex,
@@ -188,19 +194,21 @@ func (e *expiredFound) handle(w *worker) {
 	}
 	many := len(e.command.Writes) == fsm.MaxReap
 	e.replica.raft.Propose(&fsm.Proposal{Command: *e.command, Done: func(p *fsm.Proposal) {
-		w.inbox.post(&reaped{e.replica, p.Failure == nil && (many || p.Outcome.LeftFields())})
+		w.inbox.post(&reaped{e.replica, p, p.Failure == nil && (many || p.Outcome.LeftFields())})
 	}})
 	w.touch(e.replica)
 }
 
 // reaped ends a removal, applied or not. The index shows which records remain.
 type reaped struct {
-	replica *replicaHandle
-	more    bool // there are probably more
+	replica  *replicaHandle
+	proposal *fsm.Proposal
+	more     bool // there are probably more
 }
 
 func (e *reaped) handle(w *worker) {
 	e.replica.reaping = false
+	e.replica.eviction.countExpired(e.replica.raft.Term(), e.proposal)
 	if e.more && w.replicas[e.replica.shard] == e.replica {
 		w.reap(e.replica)
 	}

@@ -43,6 +43,7 @@ type replicaHandle struct {
 	txns         replicaTxns
 	waits        replicaWaits
 	garbage      replicaGarbage
+	eviction     replicaEviction
 	confirmation confirmation
 	eligibility  replicaEligibility
 	lastVerify   verifyProposal

@@ -120,8 +120,11 @@ func (w *worker) retire(h *replicaHandle, why *kvpb.ErrorDetail) {
 	})
 	for _, j := range w.drainQueue(h) {
 		j.run.Abandon()
-		if t, ok := j.task.(installSnapshot); ok {
+		switch t := j.task.(type) {
+		case installSnapshot:
 			w.discardSnapshot(t.staged)
+		case *evictionStep:
+			t.request.refuse(why)
 		}
 	}
 	h.raft.Retire(why)

@@ -335,3 +335,14 @@ const (
 	// maxSnapshotPauseTicks bounds the pause after a failed snapshot, unless the failed transfer itself took longer.
 	maxSnapshotPauseTicks = 100
 )
+
+// Caches.
+const (
+	// cacheLeaseMs is how long a store keeps what it knows of a cache that no router names. Routers do so every few seconds.
+	cacheLeaseMs = 60_000
+	// evictionTicks is the interval at which that is checked.
+	evictionTicks = 200
+	// maxTrackedNamespaces bounds the caches of a store, and the namespaces for which a leader counts removals.
+	// It is above the number of namespaces that a cluster can have.
+	maxTrackedNamespaces = 4096
+)

@@ -94,6 +94,10 @@ var largestRequests = map[request.Kind][]form{
 		x.cut(7)
 		return func(int) *kvpb.Request { return cutCall(7, kvpb.CutStep_CUT_STEP_RENEW) }
 	}},
+	request.Evict: {func(x *replyRig) func(int) *kvpb.Request {
+		x.raiseToCounters()
+		return func(int) *kvpb.Request { return evictCall(0) }
+	}},
 	request.PinPage: {func(x *replyRig) func(int) *kvpb.Request {
 		onValue(nil)(x)
 		index := x.cut(7)

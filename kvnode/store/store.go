@@ -92,6 +92,7 @@ type Store struct {
 	waitingKeys  atomic.Int64 // of blocking commands
 	waitBytes    atomic.Int64 // of these Waits
 	clusterLevel risingLevel
+	recency      recency
 	// syncNow wakes the state syncer; departed reports progress to Depart.
 	syncNow, departed signal
 	// change is notified when the list of replicas changes.

@@ -58,6 +58,7 @@ type worker struct {
 	garbage    workerGarbage
 	counts     workerCounts
 	repairs    workerRepairs
+	eviction   workerEviction
 
 	// leaderships counts those that remain to be transferred.
 	leaderships atomic.Int64
@@ -87,7 +88,7 @@ func newWorker(s *Store, index int) *worker {
 	f := feature{worker: w, store: s}
 	w.feed, w.cuts, w.waits = workerFeed{feature: f}, workerCuts{feature: f}, workerWaits{feature: f}
 	w.repairs = workerRepairs{feature: f, byShard: map[ident.ShardID]*repair{}}
-	w.room = workerRoom{f}
+	w.room, w.eviction = workerRoom{f}, workerEviction{f}
 	w.scans, w.termChecks = workerScans{f}, termChecks{feature: f}
 	w.txns, w.drains, w.locks = workerTxns{f}, workerDrains{f}, workerLocks{f}
 	w.splits, w.garbage = workerSplits{f}, workerGarbage{feature: f}
@@ -165,6 +166,7 @@ func (w *worker) tick() {
 	w.waits.tick()
 	w.garbage.measure()
 	w.counts.advance()
+	w.eviction.tick()
 	w.txns.announceAbandoned()
 }
 

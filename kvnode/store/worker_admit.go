@@ -35,12 +35,17 @@ func (w *worker) handleRequests(requests []*Request) {
 			w.waits.begin(h, r, now)
 			continue
 		}
+		if r.Call.GetEvict() != nil {
+			w.eviction.begin(h, r, now)
+			continue
+		}
 		if w.scans.beginMergedPage(h, r) {
 			continue
 		}
 		r.replica = h
 		h.inFlight.Add(r.bytes)
 		h.served.count(r.isRead())
+		w.store.recency.noteUses(r, now)
 		if r.isRead() {
 			w.read(h, r)
 		} else {

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/miruvor/miruvor/internal/access"
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -83,7 +84,11 @@ func (c *Client) changeAccess(ctx context.Context, local bool, edit func(*pdpb.A
 		if limitsStorage && !read.KnowsStorageQuotas {
 			return nil, refusal{status.Error(codes.Unimplemented, noStorageQuotas)}
 		}
+		if access.HasCache(policy) && !read.KnowsEviction {
+			return nil, refusal{status.Error(codes.FailedPrecondition, noEviction)}
+		}
 		req := &pdpb.SetAccessRequest{Policy: policy, Nonce: rand.Uint64(), KnowsStorageQuotas: true, KnowsNamespaces: true, Local: local}
+		req.KnowsEviction = true
 		resp, err := callAccess(ctx, c, "change users", pdpb.AccessClient.SetAccess, req)
 		switch {
 		case resp.GetConflict():
@@ -102,6 +107,8 @@ func hasStorageQuota(p *pdpb.AccessPolicy) bool {
 	limits := func(u *pdpb.User) bool { return u.GetQuota().GetStorageBytes() > 0 }
 	return p.GetQuota().GetStorageBytes() > 0 || slices.ContainsFunc(p.GetUsers(), limits)
 }
+
+var noEviction = fmt.Sprintf("eviction needs feature level %d: upgrade all processes, then see miructl cluster level", level.Eviction)
 
 var noNamespaces = fmt.Sprintf("namespaces need feature level %d: upgrade all processes, then see miructl cluster level", level.Namespaces)
 

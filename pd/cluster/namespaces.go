@@ -109,6 +109,8 @@ func (v *View) namespaceUsage(now time.Time) map[uint64]*pdpb.NamespaceUsage {
 				sum.WritesPerSecond += u.WritesPerSecond
 				sum.BytesPerSecond += u.BytesPerSecond
 				sum.Throttled = sum.Throttled || u.Throttled
+				sum.EvictedKeys = max(sum.EvictedKeys, u.EvictedKeys) // each router learns of all evictions
+				sum.EvictionExhausted = sum.EvictionExhausted || u.EvictionExhausted
 			}
 		}
 	}

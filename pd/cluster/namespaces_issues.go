@@ -5,6 +5,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 
+	"github.com/miruvor/miruvor/internal/access"
 	"github.com/miruvor/miruvor/internal/plural"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -41,9 +42,12 @@ func (v *View) noticeNamespaces(now time.Time) []Issue {
 	return all
 }
 
-// reachedLimit describes the limit of keys or storage that is used up; empty if there is none.
+// reachedLimit describes the limit of keys or storage that is used up; empty if there is none. A cache is
+// meant to be full, so it counts only while it cannot evict.
 func reachedLimit(q *pdpb.Quota, u *pdpb.NamespaceUsage) string {
 	switch {
+	case access.Evicts(q) && !u.EvictionExhausted:
+		return ""
 	case q.GetStorageBytes() > 0 && u.StorageBytes >= q.StorageBytes:
 		return humanize.IBytes(q.StorageBytes)
 	case q.GetKeys() > 0 && u.Keys >= q.Keys:

@@ -220,6 +220,8 @@ const (
 	ChangeCause_CHANGE_CAUSE_EXPIRED ChangeCause = 11
 	// A command on the elements of a collection.
 	ChangeCause_CHANGE_CAUSE_COLLECTION ChangeCause = 12
+	// The key's namespace is a cache, and needed the room.
+	ChangeCause_CHANGE_CAUSE_EVICTED ChangeCause = 13
 )
 
 // Enum value maps for ChangeCause.
@@ -238,6 +240,7 @@ var (
 		10: "CHANGE_CAUSE_DELETE_RANGE",
 		11: "CHANGE_CAUSE_EXPIRED",
 		12: "CHANGE_CAUSE_COLLECTION",
+		13: "CHANGE_CAUSE_EVICTED",
 	}
 	ChangeCause_value = map[string]int32{
 		"CHANGE_CAUSE_UNSPECIFIED":     0,
@@ -253,6 +256,7 @@ var (
 		"CHANGE_CAUSE_DELETE_RANGE":    10,
 		"CHANGE_CAUSE_EXPIRED":         11,
 		"CHANGE_CAUSE_COLLECTION":      12,
+		"CHANGE_CAUSE_EVICTED":         13,
 	}
 )
 
@@ -1020,7 +1024,9 @@ type GetRequest struct {
 	WithTypes bool `protobuf:"varint,6,opt,name=with_types,json=withTypes,proto3" json:"with_types,omitempty"`
 	// Set by routers, refused from clients: the leader need not confirm that it still leads, so the
 	// record may be outdated. The router checks it in a later request.
-	Unconfirmed   bool `protobuf:"varint,7,opt,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`
+	Unconfirmed bool `protobuf:"varint,7,opt,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`
+	// In a cache, the read does not count as a use of the key.
+	NoTouch       bool `protobuf:"varint,45,opt,name=no_touch,json=noTouch,proto3" json:"no_touch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1100,6 +1106,13 @@ func (x *GetRequest) GetWithTypes() bool {
 func (x *GetRequest) GetUnconfirmed() bool {
 	if x != nil {
 		return x.Unconfirmed
+	}
+	return false
+}
+
+func (x *GetRequest) GetNoTouch() bool {
+	if x != nil {
+		return x.NoTouch
 	}
 	return false
 }
@@ -5464,7 +5477,9 @@ type DumpRequest struct {
 	Stale    *Stale `protobuf:"bytes,4,opt,name=stale,proto3" json:"stale,omitempty"`
 	// From feature level 8: how many elements to return, then how many to leave out,
 	// and so on in turns. The piece is the last if it has all of them. At most 4,096 numbers.
-	Stretches     []uint64 `protobuf:"varint,5,rep,packed,name=stretches,proto3" json:"stretches,omitempty"`
+	Stretches []uint64 `protobuf:"varint,5,rep,packed,name=stretches,proto3" json:"stretches,omitempty"`
+	// As in a get. A dump of a cut never counts as a use.
+	NoTouch       bool `protobuf:"varint,45,opt,name=no_touch,json=noTouch,proto3" json:"no_touch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5532,6 +5547,13 @@ func (x *DumpRequest) GetStretches() []uint64 {
 		return x.Stretches
 	}
 	return nil
+}
+
+func (x *DumpRequest) GetNoTouch() bool {
+	if x != nil {
+		return x.NoTouch
+	}
+	return false
 }
 
 type DumpResponse struct {
@@ -9069,6 +9091,237 @@ func (x *PinGetRequest) GetGet() *GetRequest {
 	return nil
 }
 
+// EvictRequest asks a shard's leader for the size of a namespace, and for one step of eviction towards a
+// target. It may be repeated. It passes only between routers and stores, and needs feature level 9.
+type EvictRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Of the namespace.
+	Prefix []byte `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	// The store records the use of its keys for the next minute. Otherwise the request only reports.
+	IsCache bool `protobuf:"varint,2,opt,name=is_cache,json=isCache,proto3" json:"is_cache,omitempty"`
+	// Keys without an expiry stay.
+	OnlyExpiring bool `protobuf:"varint,3,opt,name=only_expiring,json=onlyExpiring,proto3" json:"only_expiring,omitempty"`
+	// Absent: evict nothing.
+	Target        *EvictTarget `protobuf:"bytes,4,opt,name=target,proto3" json:"target,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EvictRequest) Reset() {
+	*x = EvictRequest{}
+	mi := &file_kvpb_kv_proto_msgTypes[115]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EvictRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EvictRequest) ProtoMessage() {}
+
+func (x *EvictRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[115]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EvictRequest.ProtoReflect.Descriptor instead.
+func (*EvictRequest) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{115}
+}
+
+func (x *EvictRequest) GetPrefix() []byte {
+	if x != nil {
+		return x.Prefix
+	}
+	return nil
+}
+
+func (x *EvictRequest) GetIsCache() bool {
+	if x != nil {
+		return x.IsCache
+	}
+	return false
+}
+
+func (x *EvictRequest) GetOnlyExpiring() bool {
+	if x != nil {
+		return x.OnlyExpiring
+	}
+	return false
+}
+
+func (x *EvictRequest) GetTarget() *EvictTarget {
+	if x != nil {
+		return x.Target
+	}
+	return nil
+}
+
+// EvictTarget is the most that a namespace should have in one shard. Zero means none of it.
+type EvictTarget struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Keys          uint64                 `protobuf:"varint,1,opt,name=keys,proto3" json:"keys,omitempty"`
+	Bytes         uint64                 `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EvictTarget) Reset() {
+	*x = EvictTarget{}
+	mi := &file_kvpb_kv_proto_msgTypes[116]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EvictTarget) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EvictTarget) ProtoMessage() {}
+
+func (x *EvictTarget) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[116]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EvictTarget.ProtoReflect.Descriptor instead.
+func (*EvictTarget) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{116}
+}
+
+func (x *EvictTarget) GetKeys() uint64 {
+	if x != nil {
+		return x.Keys
+	}
+	return 0
+}
+
+func (x *EvictTarget) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+type EvictResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// What the namespace has in the shard after the step. Both are too low unless counted is set.
+	Keys    uint64 `protobuf:"varint,1,opt,name=keys,proto3" json:"keys,omitempty"`
+	Bytes   uint64 `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	Counted bool   `protobuf:"varint,3,opt,name=counted,proto3" json:"counted,omitempty"`
+	// The keys that this request has removed.
+	Evicted uint64 `protobuf:"varint,4,opt,name=evicted,proto3" json:"evicted,omitempty"`
+	// Before the step, the policy allowed no victim, or the shard was not writable.
+	Exhausted bool `protobuf:"varint,5,opt,name=exhausted,proto3" json:"exhausted,omitempty"`
+	// The leader's term, and the namespace's keys that it has removed in that term.
+	Term          uint64 `protobuf:"varint,6,opt,name=term,proto3" json:"term,omitempty"`
+	EvictedInTerm uint64 `protobuf:"varint,7,opt,name=evicted_in_term,json=evictedInTerm,proto3" json:"evicted_in_term,omitempty"`
+	ExpiredInTerm uint64 `protobuf:"varint,8,opt,name=expired_in_term,json=expiredInTerm,proto3" json:"expired_in_term,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EvictResponse) Reset() {
+	*x = EvictResponse{}
+	mi := &file_kvpb_kv_proto_msgTypes[117]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EvictResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EvictResponse) ProtoMessage() {}
+
+func (x *EvictResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[117]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EvictResponse.ProtoReflect.Descriptor instead.
+func (*EvictResponse) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{117}
+}
+
+func (x *EvictResponse) GetKeys() uint64 {
+	if x != nil {
+		return x.Keys
+	}
+	return 0
+}
+
+func (x *EvictResponse) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *EvictResponse) GetCounted() bool {
+	if x != nil {
+		return x.Counted
+	}
+	return false
+}
+
+func (x *EvictResponse) GetEvicted() uint64 {
+	if x != nil {
+		return x.Evicted
+	}
+	return 0
+}
+
+func (x *EvictResponse) GetExhausted() bool {
+	if x != nil {
+		return x.Exhausted
+	}
+	return false
+}
+
+func (x *EvictResponse) GetTerm() uint64 {
+	if x != nil {
+		return x.Term
+	}
+	return 0
+}
+
+func (x *EvictResponse) GetEvictedInTerm() uint64 {
+	if x != nil {
+		return x.EvictedInTerm
+	}
+	return 0
+}
+
+func (x *EvictResponse) GetExpiredInTerm() uint64 {
+	if x != nil {
+		return x.ExpiredInTerm
+	}
+	return 0
+}
+
 // Session makes a retried write take effect once. A retry must keep sequence and first_sent_ms
 // unchanged, except after CLOCK_SKEW if all attempts were refused: then it renews first_sent_ms.
 type Session struct {
@@ -9088,7 +9341,7 @@ type Session struct {
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_kvpb_kv_proto_msgTypes[115]
+	mi := &file_kvpb_kv_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9100,7 +9353,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[115]
+	mi := &file_kvpb_kv_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9113,7 +9366,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{115}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *Session) GetClient() uint64 {
@@ -9155,7 +9408,7 @@ type Target struct {
 
 func (x *Target) Reset() {
 	*x = Target{}
-	mi := &file_kvpb_kv_proto_msgTypes[116]
+	mi := &file_kvpb_kv_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9167,7 +9420,7 @@ func (x *Target) String() string {
 func (*Target) ProtoMessage() {}
 
 func (x *Target) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[116]
+	mi := &file_kvpb_kv_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9180,7 +9433,7 @@ func (x *Target) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Target.ProtoReflect.Descriptor instead.
 func (*Target) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{116}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *Target) GetShard() uint64 {
@@ -9239,6 +9492,7 @@ type Request struct {
 	//	*Request_PinPage
 	//	*Request_PinGet
 	//	*Request_SetMode
+	//	*Request_Evict
 	Call isRequest_Call `protobuf_oneof:"call"`
 	// For writes. A router adds its own session if there is none.
 	Session *Session `protobuf:"bytes,9,opt,name=session,proto3" json:"session,omitempty"`
@@ -9256,7 +9510,7 @@ type Request struct {
 
 func (x *Request) Reset() {
 	*x = Request{}
-	mi := &file_kvpb_kv_proto_msgTypes[117]
+	mi := &file_kvpb_kv_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9268,7 +9522,7 @@ func (x *Request) String() string {
 func (*Request) ProtoMessage() {}
 
 func (x *Request) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[117]
+	mi := &file_kvpb_kv_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9281,7 +9535,7 @@ func (x *Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Request.ProtoReflect.Descriptor instead.
 func (*Request) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{117}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *Request) GetId() uint64 {
@@ -9573,6 +9827,15 @@ func (x *Request) GetSetMode() *SetModeRequest {
 	return nil
 }
 
+func (x *Request) GetEvict() *EvictRequest {
+	if x != nil {
+		if x, ok := x.Call.(*Request_Evict); ok {
+			return x.Evict
+		}
+	}
+	return nil
+}
+
 func (x *Request) GetSession() *Session {
 	if x != nil {
 		return x.Session
@@ -9721,6 +9984,10 @@ type Request_SetMode struct {
 	SetMode *SetModeRequest `protobuf:"bytes,43,opt,name=set_mode,json=setMode,proto3,oneof"`
 }
 
+type Request_Evict struct {
+	Evict *EvictRequest `protobuf:"bytes,45,opt,name=evict,proto3,oneof"`
+}
+
 func (*Request_Get) isRequest_Call() {}
 
 func (*Request_Put) isRequest_Call() {}
@@ -9779,6 +10046,8 @@ func (*Request_PinGet) isRequest_Call() {}
 
 func (*Request_SetMode) isRequest_Call() {}
 
+func (*Request_Evict) isRequest_Call() {}
+
 type Response struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Zero answers no request: with SHUTTING_DOWN it announces that the process is stopping.
@@ -9824,6 +10093,7 @@ type Response struct {
 	//	*Response_PinPage
 	//	*Response_PinGet
 	//	*Response_SetMode
+	//	*Response_Evict
 	Answer        isResponse_Answer `protobuf_oneof:"answer"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -9831,7 +10101,7 @@ type Response struct {
 
 func (x *Response) Reset() {
 	*x = Response{}
-	mi := &file_kvpb_kv_proto_msgTypes[118]
+	mi := &file_kvpb_kv_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9843,7 +10113,7 @@ func (x *Response) String() string {
 func (*Response) ProtoMessage() {}
 
 func (x *Response) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[118]
+	mi := &file_kvpb_kv_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9856,7 +10126,7 @@ func (x *Response) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Response.ProtoReflect.Descriptor instead.
 func (*Response) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{118}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *Response) GetId() uint64 {
@@ -10164,6 +10434,15 @@ func (x *Response) GetSetMode() *Mode {
 	return nil
 }
 
+func (x *Response) GetEvict() *EvictResponse {
+	if x != nil {
+		if x, ok := x.Answer.(*Response_Evict); ok {
+			return x.Evict
+		}
+	}
+	return nil
+}
+
 type isResponse_Answer interface {
 	isResponse_Answer()
 }
@@ -10288,6 +10567,10 @@ type Response_SetMode struct {
 	SetMode *Mode `protobuf:"bytes,43,opt,name=set_mode,json=setMode,proto3,oneof"`
 }
 
+type Response_Evict struct {
+	Evict *EvictResponse `protobuf:"bytes,45,opt,name=evict,proto3,oneof"`
+}
+
 func (*Response_Error) isResponse_Answer() {}
 
 func (*Response_Get) isResponse_Answer() {}
@@ -10348,6 +10631,8 @@ func (*Response_PinGet) isResponse_Answer() {}
 
 func (*Response_SetMode) isResponse_Answer() {}
 
+func (*Response_Evict) isResponse_Answer() {}
+
 type Requests struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Requests      []*Request             `protobuf:"bytes,1,rep,name=requests,proto3" json:"requests,omitempty"`
@@ -10357,7 +10642,7 @@ type Requests struct {
 
 func (x *Requests) Reset() {
 	*x = Requests{}
-	mi := &file_kvpb_kv_proto_msgTypes[119]
+	mi := &file_kvpb_kv_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10369,7 +10654,7 @@ func (x *Requests) String() string {
 func (*Requests) ProtoMessage() {}
 
 func (x *Requests) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[119]
+	mi := &file_kvpb_kv_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10382,7 +10667,7 @@ func (x *Requests) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Requests.ProtoReflect.Descriptor instead.
 func (*Requests) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{119}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *Requests) GetRequests() []*Request {
@@ -10401,7 +10686,7 @@ type Responses struct {
 
 func (x *Responses) Reset() {
 	*x = Responses{}
-	mi := &file_kvpb_kv_proto_msgTypes[120]
+	mi := &file_kvpb_kv_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10413,7 +10698,7 @@ func (x *Responses) String() string {
 func (*Responses) ProtoMessage() {}
 
 func (x *Responses) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[120]
+	mi := &file_kvpb_kv_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10426,7 +10711,7 @@ func (x *Responses) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Responses.ProtoReflect.Descriptor instead.
 func (*Responses) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{120}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *Responses) GetResponses() []*Response {
@@ -10450,7 +10735,7 @@ type LeaderHint struct {
 
 func (x *LeaderHint) Reset() {
 	*x = LeaderHint{}
-	mi := &file_kvpb_kv_proto_msgTypes[121]
+	mi := &file_kvpb_kv_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10462,7 +10747,7 @@ func (x *LeaderHint) String() string {
 func (*LeaderHint) ProtoMessage() {}
 
 func (x *LeaderHint) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[121]
+	mi := &file_kvpb_kv_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10475,7 +10760,7 @@ func (x *LeaderHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderHint.ProtoReflect.Descriptor instead.
 func (*LeaderHint) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{121}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *LeaderHint) GetStore() uint64 {
@@ -10537,7 +10822,7 @@ type ErrorDetail struct {
 
 func (x *ErrorDetail) Reset() {
 	*x = ErrorDetail{}
-	mi := &file_kvpb_kv_proto_msgTypes[122]
+	mi := &file_kvpb_kv_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10549,7 +10834,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[122]
+	mi := &file_kvpb_kv_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10562,7 +10847,7 @@ func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
 func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{122}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *ErrorDetail) GetKind() Kind {
@@ -10673,7 +10958,7 @@ type ErrorTrailer struct {
 
 func (x *ErrorTrailer) Reset() {
 	*x = ErrorTrailer{}
-	mi := &file_kvpb_kv_proto_msgTypes[123]
+	mi := &file_kvpb_kv_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10685,7 +10970,7 @@ func (x *ErrorTrailer) String() string {
 func (*ErrorTrailer) ProtoMessage() {}
 
 func (x *ErrorTrailer) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[123]
+	mi := &file_kvpb_kv_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10698,7 +10983,7 @@ func (x *ErrorTrailer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorTrailer.ProtoReflect.Descriptor instead.
 func (*ErrorTrailer) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{123}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *ErrorTrailer) GetDetails() []*PackedError {
@@ -10719,7 +11004,7 @@ type PackedError struct {
 
 func (x *PackedError) Reset() {
 	*x = PackedError{}
-	mi := &file_kvpb_kv_proto_msgTypes[124]
+	mi := &file_kvpb_kv_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10731,7 +11016,7 @@ func (x *PackedError) String() string {
 func (*PackedError) ProtoMessage() {}
 
 func (x *PackedError) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[124]
+	mi := &file_kvpb_kv_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10744,7 +11029,7 @@ func (x *PackedError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PackedError.ProtoReflect.Descriptor instead.
 func (*PackedError) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{124}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *PackedError) GetTypeUrl() string {
@@ -10774,7 +11059,7 @@ type Successor struct {
 
 func (x *Successor) Reset() {
 	*x = Successor{}
-	mi := &file_kvpb_kv_proto_msgTypes[125]
+	mi := &file_kvpb_kv_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10786,7 +11071,7 @@ func (x *Successor) String() string {
 func (*Successor) ProtoMessage() {}
 
 func (x *Successor) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[125]
+	mi := &file_kvpb_kv_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10799,7 +11084,7 @@ func (x *Successor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Successor.ProtoReflect.Descriptor instead.
 func (*Successor) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{125}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *Successor) GetShard() uint64 {
@@ -10859,7 +11144,7 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x04type\x18\x06 \x01(\x0e2\x18.miruvor.kv.v1.ValueTypeR\x04type\x12\x12\n" +
 	"\x04size\x18\x14 \x01(\x04R\x04size\x12\x18\n" +
 	"\adeleted\x18\x15 \x01(\bR\adeleted\x121\n" +
-	"\x04edit\x18\x16 \x01(\v2\x1d.miruvor.kv.v1.CollectionEditR\x04edit\"\xd7\x01\n" +
+	"\x04edit\x18\x16 \x01(\v2\x1d.miruvor.kv.v1.CollectionEditR\x04edit\"\xf2\x01\n" +
 	"\n" +
 	"GetRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12*\n" +
@@ -10870,7 +11155,8 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\twith_head\x18\x05 \x01(\bR\bwithHead\x12\x1d\n" +
 	"\n" +
 	"with_types\x18\x06 \x01(\bR\twithTypes\x12 \n" +
-	"\vunconfirmed\x18\a \x01(\bR\vunconfirmed\"\x95\x02\n" +
+	"\vunconfirmed\x18\a \x01(\bR\vunconfirmed\x12\x19\n" +
+	"\bno_touch\x18- \x01(\bR\anoTouch\"\x95\x02\n" +
 	"\vGetResponse\x12\x14\n" +
 	"\x05found\x18\x01 \x01(\bR\x05found\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x18\n" +
@@ -11193,13 +11479,14 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\belements\x18\x03 \x03(\v2\x16.miruvor.kv.v1.ElementR\belements\x12\x12\n" +
 	"\x04last\x18\x04 \x01(\bR\x04last\"\x1f\n" +
 	"\aElement\x12\x14\n" +
-	"\x05words\x18\x01 \x03(\fR\x05words\"\x9e\x01\n" +
+	"\x05words\x18\x01 \x03(\fR\x05words\"\xb9\x01\n" +
 	"\vDumpRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x1b\n" +
 	"\tcut_token\x18\x03 \x01(\fR\bcutToken\x12*\n" +
 	"\x05stale\x18\x04 \x01(\v2\x14.miruvor.kv.v1.StaleR\x05stale\x12\x1c\n" +
-	"\tstretches\x18\x05 \x03(\x04R\tstretches\"q\n" +
+	"\tstretches\x18\x05 \x03(\x04R\tstretches\x12\x19\n" +
+	"\bno_touch\x18- \x01(\bR\anoTouch\"q\n" +
 	"\fDumpResponse\x12*\n" +
 	"\x05piece\x18\x01 \x01(\v2\x14.miruvor.kv.v1.PieceR\x05piece\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x1b\n" +
@@ -11449,7 +11736,24 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\rPinGetRequest\x12\x10\n" +
 	"\x03cut\x18\x01 \x01(\x06R\x03cut\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12+\n" +
-	"\x03get\x18\x03 \x01(\v2\x19.miruvor.kv.v1.GetRequestR\x03get\"\x88\x01\n" +
+	"\x03get\x18\x03 \x01(\v2\x19.miruvor.kv.v1.GetRequestR\x03get\"\x9a\x01\n" +
+	"\fEvictRequest\x12\x16\n" +
+	"\x06prefix\x18\x01 \x01(\fR\x06prefix\x12\x19\n" +
+	"\bis_cache\x18\x02 \x01(\bR\aisCache\x12#\n" +
+	"\ronly_expiring\x18\x03 \x01(\bR\fonlyExpiring\x122\n" +
+	"\x06target\x18\x04 \x01(\v2\x1a.miruvor.kv.v1.EvictTargetR\x06target\"7\n" +
+	"\vEvictTarget\x12\x12\n" +
+	"\x04keys\x18\x01 \x01(\x04R\x04keys\x12\x14\n" +
+	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\"\xef\x01\n" +
+	"\rEvictResponse\x12\x12\n" +
+	"\x04keys\x18\x01 \x01(\x04R\x04keys\x12\x14\n" +
+	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12\x18\n" +
+	"\acounted\x18\x03 \x01(\bR\acounted\x12\x18\n" +
+	"\aevicted\x18\x04 \x01(\x04R\aevicted\x12\x1c\n" +
+	"\texhausted\x18\x05 \x01(\bR\texhausted\x12\x12\n" +
+	"\x04term\x18\x06 \x01(\x04R\x04term\x12&\n" +
+	"\x0fevicted_in_term\x18\a \x01(\x04R\revictedInTerm\x12&\n" +
+	"\x0fexpired_in_term\x18\b \x01(\x04R\rexpiredInTerm\"\x88\x01\n" +
 	"\aSession\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\x06R\x06client\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\x04R\bsequence\x12%\n" +
@@ -11457,7 +11761,7 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\rfirst_sent_ms\x18\x04 \x01(\x04R\vfirstSentMs\"L\n" +
 	"\x06Target\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12,\n" +
-	"\x05epoch\x18\x02 \x01(\v2\x16.miruvor.meta.v1.EpochR\x05epoch\"\xf3\x0f\n" +
+	"\x05epoch\x18\x02 \x01(\v2\x16.miruvor.meta.v1.EpochR\x05epoch\"\xa8\x10\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12-\n" +
 	"\x06target\x18\x02 \x01(\v2\x15.miruvor.kv.v1.TargetR\x06target\x12\x1d\n" +
@@ -11499,12 +11803,13 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\bcut_step\x18( \x01(\v2\x1d.miruvor.kv.v1.CutStepRequestH\x00R\acutStep\x12:\n" +
 	"\bpin_page\x18) \x01(\v2\x1d.miruvor.kv.v1.PinPageRequestH\x00R\apinPage\x127\n" +
 	"\apin_get\x18* \x01(\v2\x1c.miruvor.kv.v1.PinGetRequestH\x00R\x06pinGet\x12:\n" +
-	"\bset_mode\x18+ \x01(\v2\x1d.miruvor.kv.v1.SetModeRequestH\x00R\asetMode\x120\n" +
+	"\bset_mode\x18+ \x01(\v2\x1d.miruvor.kv.v1.SetModeRequestH\x00R\asetMode\x123\n" +
+	"\x05evict\x18- \x01(\v2\x1b.miruvor.kv.v1.EvictRequestH\x00R\x05evict\x120\n" +
 	"\asession\x18\t \x01(\v2\x16.miruvor.kv.v1.SessionR\asession\x12#\n" +
 	"\rlongest_value\x18\x10 \x01(\rR\flongestValue\x12 \n" +
 	"\vtraceparent\x18< \x01(\tR\vtraceparent\x12#\n" +
 	"\rstandby_epoch\x18= \x01(\x04R\fstandbyEpochB\x06\n" +
-	"\x04call\"\x95\x0f\n" +
+	"\x04call\"\xcb\x0f\n" +
 	"\bResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x17\n" +
 	"\atook_us\x18\x03 \x01(\rR\x06tookUs\x12\x12\n" +
@@ -11547,7 +11852,8 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\bcut_step\x18( \x01(\v2\x1e.miruvor.kv.v1.CutStepResponseH\x00R\acutStep\x12<\n" +
 	"\bpin_page\x18) \x01(\v2\x1f.miruvor.kv.v1.ScanPageResponseH\x00R\apinPage\x125\n" +
 	"\apin_get\x18* \x01(\v2\x1a.miruvor.kv.v1.GetResponseH\x00R\x06pinGet\x120\n" +
-	"\bset_mode\x18+ \x01(\v2\x13.miruvor.kv.v1.ModeH\x00R\asetModeB\b\n" +
+	"\bset_mode\x18+ \x01(\v2\x13.miruvor.kv.v1.ModeH\x00R\asetMode\x124\n" +
+	"\x05evict\x18- \x01(\v2\x1c.miruvor.kv.v1.EvictResponseH\x00R\x05evictB\b\n" +
 	"\x06answer\">\n" +
 	"\bRequests\x122\n" +
 	"\brequests\x18\x01 \x03(\v2\x16.miruvor.kv.v1.RequestR\brequests\"B\n" +
@@ -11610,7 +11916,7 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x17CHANGE_KIND_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fCHANGE_KIND_PUT\x10\x01\x12\x16\n" +
 	"\x12CHANGE_KIND_DELETE\x10\x02\x12\x16\n" +
-	"\x12CHANGE_KIND_EXPIRE\x10\x03*\xee\x02\n" +
+	"\x12CHANGE_KIND_EXPIRE\x10\x03*\x88\x03\n" +
 	"\vChangeCause\x12\x1c\n" +
 	"\x18CHANGE_CAUSE_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12CHANGE_CAUSE_STATE\x10\x01\x12\x14\n" +
@@ -11625,7 +11931,8 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x19CHANGE_CAUSE_DELETE_RANGE\x10\n" +
 	"\x12\x18\n" +
 	"\x14CHANGE_CAUSE_EXPIRED\x10\v\x12\x1b\n" +
-	"\x17CHANGE_CAUSE_COLLECTION\x10\f*T\n" +
+	"\x17CHANGE_CAUSE_COLLECTION\x10\f\x12\x18\n" +
+	"\x14CHANGE_CAUSE_EVICTED\x10\r*T\n" +
 	"\bModeKind\x12\x18\n" +
 	"\x14MODE_KIND_READ_WRITE\x10\x00\x12\x17\n" +
 	"\x13MODE_KIND_READ_ONLY\x10\x01\x12\x15\n" +
@@ -11720,7 +12027,7 @@ func file_kvpb_kv_proto_rawDescGZIP() []byte {
 }
 
 var file_kvpb_kv_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_kvpb_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 126)
+var file_kvpb_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 129)
 var file_kvpb_kv_proto_goTypes = []any{
 	(ValueType)(0),                 // 0: miruvor.kv.v1.ValueType
 	(ExpireWhen)(0),                // 1: miruvor.kv.v1.ExpireWhen
@@ -11845,20 +12152,23 @@ var file_kvpb_kv_proto_goTypes = []any{
 	(*CutStepResponse)(nil),        // 120: miruvor.kv.v1.CutStepResponse
 	(*PinPageRequest)(nil),         // 121: miruvor.kv.v1.PinPageRequest
 	(*PinGetRequest)(nil),          // 122: miruvor.kv.v1.PinGetRequest
-	(*Session)(nil),                // 123: miruvor.kv.v1.Session
-	(*Target)(nil),                 // 124: miruvor.kv.v1.Target
-	(*Request)(nil),                // 125: miruvor.kv.v1.Request
-	(*Response)(nil),               // 126: miruvor.kv.v1.Response
-	(*Requests)(nil),               // 127: miruvor.kv.v1.Requests
-	(*Responses)(nil),              // 128: miruvor.kv.v1.Responses
-	(*LeaderHint)(nil),             // 129: miruvor.kv.v1.LeaderHint
-	(*ErrorDetail)(nil),            // 130: miruvor.kv.v1.ErrorDetail
-	(*ErrorTrailer)(nil),           // 131: miruvor.kv.v1.ErrorTrailer
-	(*PackedError)(nil),            // 132: miruvor.kv.v1.PackedError
-	(*Successor)(nil),              // 133: miruvor.kv.v1.Successor
-	(*metapb.HashRange)(nil),       // 134: miruvor.meta.v1.HashRange
-	(*metapb.Epoch)(nil),           // 135: miruvor.meta.v1.Epoch
-	(*metapb.Peer)(nil),            // 136: miruvor.meta.v1.Peer
+	(*EvictRequest)(nil),           // 123: miruvor.kv.v1.EvictRequest
+	(*EvictTarget)(nil),            // 124: miruvor.kv.v1.EvictTarget
+	(*EvictResponse)(nil),          // 125: miruvor.kv.v1.EvictResponse
+	(*Session)(nil),                // 126: miruvor.kv.v1.Session
+	(*Target)(nil),                 // 127: miruvor.kv.v1.Target
+	(*Request)(nil),                // 128: miruvor.kv.v1.Request
+	(*Response)(nil),               // 129: miruvor.kv.v1.Response
+	(*Requests)(nil),               // 130: miruvor.kv.v1.Requests
+	(*Responses)(nil),              // 131: miruvor.kv.v1.Responses
+	(*LeaderHint)(nil),             // 132: miruvor.kv.v1.LeaderHint
+	(*ErrorDetail)(nil),            // 133: miruvor.kv.v1.ErrorDetail
+	(*ErrorTrailer)(nil),           // 134: miruvor.kv.v1.ErrorTrailer
+	(*PackedError)(nil),            // 135: miruvor.kv.v1.PackedError
+	(*Successor)(nil),              // 136: miruvor.kv.v1.Successor
+	(*metapb.HashRange)(nil),       // 137: miruvor.meta.v1.HashRange
+	(*metapb.Epoch)(nil),           // 138: miruvor.meta.v1.Epoch
+	(*metapb.Peer)(nil),            // 139: miruvor.meta.v1.Peer
 }
 var file_kvpb_kv_proto_depIdxs = []int32{
 	0,   // 0: miruvor.kv.v1.Record.type:type_name -> miruvor.kv.v1.ValueType
@@ -11885,7 +12195,7 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	10,  // 21: miruvor.kv.v1.BatchGetRequest.stale:type_name -> miruvor.kv.v1.Stale
 	30,  // 22: miruvor.kv.v1.BatchGetResponse.answers:type_name -> miruvor.kv.v1.BatchGetAnswer
 	13,  // 23: miruvor.kv.v1.BatchGetAnswer.value:type_name -> miruvor.kv.v1.GetResponse
-	130, // 24: miruvor.kv.v1.BatchGetAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	133, // 24: miruvor.kv.v1.BatchGetAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
 	8,   // 25: miruvor.kv.v1.GenericWrite.condition:type_name -> miruvor.kv.v1.Condition
 	9,   // 26: miruvor.kv.v1.GenericWrite.expiry:type_name -> miruvor.kv.v1.Expiry
 	11,  // 27: miruvor.kv.v1.GenericResult.previous:type_name -> miruvor.kv.v1.Record
@@ -11897,7 +12207,7 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	24,  // 33: miruvor.kv.v1.Write.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
 	26,  // 34: miruvor.kv.v1.Write.expire:type_name -> miruvor.kv.v1.ExpireRequest
 	31,  // 35: miruvor.kv.v1.Write.generic:type_name -> miruvor.kv.v1.GenericWrite
-	130, // 36: miruvor.kv.v1.WriteAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	133, // 36: miruvor.kv.v1.WriteAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
 	15,  // 37: miruvor.kv.v1.WriteAnswer.put:type_name -> miruvor.kv.v1.PutResponse
 	17,  // 38: miruvor.kv.v1.WriteAnswer.delete:type_name -> miruvor.kv.v1.DeleteResponse
 	19,  // 39: miruvor.kv.v1.WriteAnswer.increment:type_name -> miruvor.kv.v1.IncrementResponse
@@ -11914,7 +12224,7 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	37,  // 50: miruvor.kv.v1.TxnRequest.compare:type_name -> miruvor.kv.v1.Compare
 	38,  // 51: miruvor.kv.v1.TxnRequest.then_ops:type_name -> miruvor.kv.v1.TxnOp
 	38,  // 52: miruvor.kv.v1.TxnRequest.else_ops:type_name -> miruvor.kv.v1.TxnOp
-	130, // 53: miruvor.kv.v1.TxnAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	133, // 53: miruvor.kv.v1.TxnAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
 	13,  // 54: miruvor.kv.v1.TxnAnswer.get:type_name -> miruvor.kv.v1.GetResponse
 	34,  // 55: miruvor.kv.v1.TxnAnswer.write:type_name -> miruvor.kv.v1.WriteAnswer
 	40,  // 56: miruvor.kv.v1.TxnResponse.answers:type_name -> miruvor.kv.v1.TxnAnswer
@@ -11934,7 +12244,7 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	51,  // 70: miruvor.kv.v1.TxnDecideRequest.then_others:type_name -> miruvor.kv.v1.TxnOthers
 	51,  // 71: miruvor.kv.v1.TxnDecideRequest.else_others:type_name -> miruvor.kv.v1.TxnOthers
 	45,  // 72: miruvor.kv.v1.TxnAbortRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	123, // 73: miruvor.kv.v1.TxnAbortRequest.session:type_name -> miruvor.kv.v1.Session
+	126, // 73: miruvor.kv.v1.TxnAbortRequest.session:type_name -> miruvor.kv.v1.Session
 	55,  // 74: miruvor.kv.v1.TxnDecision.outcome:type_name -> miruvor.kv.v1.TxnOutcome
 	60,  // 75: miruvor.kv.v1.TxnDecision.lock:type_name -> miruvor.kv.v1.TxnLock
 	48,  // 76: miruvor.kv.v1.TxnOutcome.home:type_name -> miruvor.kv.v1.TxnBranch
@@ -11954,12 +12264,12 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	72,  // 90: miruvor.kv.v1.BatchLoadRequest.loads:type_name -> miruvor.kv.v1.LoadRequest
 	76,  // 91: miruvor.kv.v1.BatchLoadResponse.answers:type_name -> miruvor.kv.v1.BatchLoadAnswer
 	73,  // 92: miruvor.kv.v1.BatchLoadAnswer.load:type_name -> miruvor.kv.v1.LoadResponse
-	130, // 93: miruvor.kv.v1.BatchLoadAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	133, // 93: miruvor.kv.v1.BatchLoadAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
 	13,  // 94: miruvor.kv.v1.FetchNodesResponse.head:type_name -> miruvor.kv.v1.GetResponse
 	79,  // 95: miruvor.kv.v1.FetchNodesResponse.nodes:type_name -> miruvor.kv.v1.CollectionNode
 	10,  // 96: miruvor.kv.v1.ScanRequest.stale:type_name -> miruvor.kv.v1.Stale
 	11,  // 97: miruvor.kv.v1.ScanResponse.records:type_name -> miruvor.kv.v1.Record
-	123, // 98: miruvor.kv.v1.DeleteRangeRequest.session:type_name -> miruvor.kv.v1.Session
+	126, // 98: miruvor.kv.v1.DeleteRangeRequest.session:type_name -> miruvor.kv.v1.Session
 	10,  // 99: miruvor.kv.v1.ScanPageRequest.stale:type_name -> miruvor.kv.v1.Stale
 	87,  // 100: miruvor.kv.v1.ScanPageRequest.others:type_name -> miruvor.kv.v1.Targets
 	11,  // 101: miruvor.kv.v1.ScanPageResponse.records:type_name -> miruvor.kv.v1.Record
@@ -11970,15 +12280,15 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	91,  // 106: miruvor.kv.v1.WatchControl.start:type_name -> miruvor.kv.v1.WatchRequest
 	96,  // 107: miruvor.kv.v1.WatchesResponse.messages:type_name -> miruvor.kv.v1.WatchMessage
 	92,  // 108: miruvor.kv.v1.WatchMessage.response:type_name -> miruvor.kv.v1.WatchResponse
-	130, // 109: miruvor.kv.v1.WatchMessage.end:type_name -> miruvor.kv.v1.ErrorDetail
+	133, // 109: miruvor.kv.v1.WatchMessage.end:type_name -> miruvor.kv.v1.ErrorDetail
 	2,   // 110: miruvor.kv.v1.Change.kind:type_name -> miruvor.kv.v1.ChangeKind
 	3,   // 111: miruvor.kv.v1.Change.cause:type_name -> miruvor.kv.v1.ChangeCause
 	0,   // 112: miruvor.kv.v1.Change.type:type_name -> miruvor.kv.v1.ValueType
 	98,  // 113: miruvor.kv.v1.FeedPageRequest.after:type_name -> miruvor.kv.v1.FeedPosition
-	134, // 114: miruvor.kv.v1.FeedPageRequest.range:type_name -> miruvor.meta.v1.HashRange
+	137, // 114: miruvor.kv.v1.FeedPageRequest.range:type_name -> miruvor.meta.v1.HashRange
 	98,  // 115: miruvor.kv.v1.FeedPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
 	103, // 116: miruvor.kv.v1.CreateCutResponse.positions:type_name -> miruvor.kv.v1.CutPosition
-	134, // 117: miruvor.kv.v1.CutPosition.range:type_name -> miruvor.meta.v1.HashRange
+	137, // 117: miruvor.kv.v1.CutPosition.range:type_name -> miruvor.meta.v1.HashRange
 	98,  // 118: miruvor.kv.v1.CutPosition.position:type_name -> miruvor.kv.v1.FeedPosition
 	103, // 119: miruvor.kv.v1.CutChangesRequest.after:type_name -> miruvor.kv.v1.CutPosition
 	11,  // 120: miruvor.kv.v1.CutChangesResponse.records:type_name -> miruvor.kv.v1.Record
@@ -11998,144 +12308,147 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	75,  // 134: miruvor.kv.v1.StandbyWriteResponse.batch_load:type_name -> miruvor.kv.v1.BatchLoadResponse
 	115, // 135: miruvor.kv.v1.StandbyWriteResponse.edit:type_name -> miruvor.kv.v1.StandbyEditResponse
 	118, // 136: miruvor.kv.v1.CutToken.pins:type_name -> miruvor.kv.v1.CutPin
-	134, // 137: miruvor.kv.v1.CutPin.range:type_name -> miruvor.meta.v1.HashRange
+	137, // 137: miruvor.kv.v1.CutPin.range:type_name -> miruvor.meta.v1.HashRange
 	5,   // 138: miruvor.kv.v1.CutStepRequest.step:type_name -> miruvor.kv.v1.CutStep
 	98,  // 139: miruvor.kv.v1.CutStepResponse.position:type_name -> miruvor.kv.v1.FeedPosition
 	86,  // 140: miruvor.kv.v1.PinPageRequest.page:type_name -> miruvor.kv.v1.ScanPageRequest
 	103, // 141: miruvor.kv.v1.PinPageRequest.changed_after:type_name -> miruvor.kv.v1.CutPosition
 	12,  // 142: miruvor.kv.v1.PinGetRequest.get:type_name -> miruvor.kv.v1.GetRequest
-	135, // 143: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
-	124, // 144: miruvor.kv.v1.Request.target:type_name -> miruvor.kv.v1.Target
-	12,  // 145: miruvor.kv.v1.Request.get:type_name -> miruvor.kv.v1.GetRequest
-	14,  // 146: miruvor.kv.v1.Request.put:type_name -> miruvor.kv.v1.PutRequest
-	16,  // 147: miruvor.kv.v1.Request.delete:type_name -> miruvor.kv.v1.DeleteRequest
-	18,  // 148: miruvor.kv.v1.Request.increment:type_name -> miruvor.kv.v1.IncrementRequest
-	86,  // 149: miruvor.kv.v1.Request.scan_page:type_name -> miruvor.kv.v1.ScanPageRequest
-	20,  // 150: miruvor.kv.v1.Request.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
-	22,  // 151: miruvor.kv.v1.Request.append:type_name -> miruvor.kv.v1.AppendRequest
-	24,  // 152: miruvor.kv.v1.Request.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
-	26,  // 153: miruvor.kv.v1.Request.expire:type_name -> miruvor.kv.v1.ExpireRequest
-	35,  // 154: miruvor.kv.v1.Request.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
-	89,  // 155: miruvor.kv.v1.Request.delete_page:type_name -> miruvor.kv.v1.DeletePageRequest
-	31,  // 156: miruvor.kv.v1.Request.generic:type_name -> miruvor.kv.v1.GenericWrite
-	39,  // 157: miruvor.kv.v1.Request.txn:type_name -> miruvor.kv.v1.TxnRequest
-	99,  // 158: miruvor.kv.v1.Request.feed_page:type_name -> miruvor.kv.v1.FeedPageRequest
-	42,  // 159: miruvor.kv.v1.Request.large_txn:type_name -> miruvor.kv.v1.LargeTxnRequest
-	49,  // 160: miruvor.kv.v1.Request.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareRequest
-	52,  // 161: miruvor.kv.v1.Request.txn_decide:type_name -> miruvor.kv.v1.TxnDecideRequest
-	56,  // 162: miruvor.kv.v1.Request.txn_finish:type_name -> miruvor.kv.v1.TxnFinishRequest
-	53,  // 163: miruvor.kv.v1.Request.txn_abort:type_name -> miruvor.kv.v1.TxnAbortRequest
-	58,  // 164: miruvor.kv.v1.Request.txn_forget:type_name -> miruvor.kv.v1.TxnForgetRequest
-	61,  // 165: miruvor.kv.v1.Request.fetch:type_name -> miruvor.kv.v1.FetchRequest
-	65,  // 166: miruvor.kv.v1.Request.open_txns:type_name -> miruvor.kv.v1.OpenTxnsRequest
-	77,  // 167: miruvor.kv.v1.Request.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesRequest
-	80,  // 168: miruvor.kv.v1.Request.wait:type_name -> miruvor.kv.v1.WaitRequest
-	63,  // 169: miruvor.kv.v1.Request.counters:type_name -> miruvor.kv.v1.CountersRequest
-	119, // 170: miruvor.kv.v1.Request.cut_step:type_name -> miruvor.kv.v1.CutStepRequest
-	121, // 171: miruvor.kv.v1.Request.pin_page:type_name -> miruvor.kv.v1.PinPageRequest
-	122, // 172: miruvor.kv.v1.Request.pin_get:type_name -> miruvor.kv.v1.PinGetRequest
-	111, // 173: miruvor.kv.v1.Request.set_mode:type_name -> miruvor.kv.v1.SetModeRequest
-	123, // 174: miruvor.kv.v1.Request.session:type_name -> miruvor.kv.v1.Session
-	130, // 175: miruvor.kv.v1.Response.error:type_name -> miruvor.kv.v1.ErrorDetail
-	13,  // 176: miruvor.kv.v1.Response.get:type_name -> miruvor.kv.v1.GetResponse
-	15,  // 177: miruvor.kv.v1.Response.put:type_name -> miruvor.kv.v1.PutResponse
-	17,  // 178: miruvor.kv.v1.Response.delete:type_name -> miruvor.kv.v1.DeleteResponse
-	19,  // 179: miruvor.kv.v1.Response.increment:type_name -> miruvor.kv.v1.IncrementResponse
-	88,  // 180: miruvor.kv.v1.Response.scan_page:type_name -> miruvor.kv.v1.ScanPageResponse
-	21,  // 181: miruvor.kv.v1.Response.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
-	23,  // 182: miruvor.kv.v1.Response.append:type_name -> miruvor.kv.v1.AppendResponse
-	25,  // 183: miruvor.kv.v1.Response.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
-	27,  // 184: miruvor.kv.v1.Response.expire:type_name -> miruvor.kv.v1.ExpireResponse
-	36,  // 185: miruvor.kv.v1.Response.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
-	90,  // 186: miruvor.kv.v1.Response.delete_page:type_name -> miruvor.kv.v1.DeletePageResponse
-	32,  // 187: miruvor.kv.v1.Response.generic:type_name -> miruvor.kv.v1.GenericResult
-	41,  // 188: miruvor.kv.v1.Response.txn:type_name -> miruvor.kv.v1.TxnResponse
-	100, // 189: miruvor.kv.v1.Response.feed_page:type_name -> miruvor.kv.v1.FeedPageResponse
-	44,  // 190: miruvor.kv.v1.Response.large_txn:type_name -> miruvor.kv.v1.LargeTxnResponse
-	50,  // 191: miruvor.kv.v1.Response.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareResponse
-	54,  // 192: miruvor.kv.v1.Response.txn_decide:type_name -> miruvor.kv.v1.TxnDecision
-	57,  // 193: miruvor.kv.v1.Response.txn_finish:type_name -> miruvor.kv.v1.TxnFinishResponse
-	54,  // 194: miruvor.kv.v1.Response.txn_abort:type_name -> miruvor.kv.v1.TxnDecision
-	59,  // 195: miruvor.kv.v1.Response.txn_forget:type_name -> miruvor.kv.v1.TxnForgetResponse
-	62,  // 196: miruvor.kv.v1.Response.fetch:type_name -> miruvor.kv.v1.FetchResponse
-	66,  // 197: miruvor.kv.v1.Response.open_txns:type_name -> miruvor.kv.v1.OpenTxnsResponse
-	78,  // 198: miruvor.kv.v1.Response.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesResponse
-	81,  // 199: miruvor.kv.v1.Response.wait:type_name -> miruvor.kv.v1.WaitResponse
-	64,  // 200: miruvor.kv.v1.Response.counters:type_name -> miruvor.kv.v1.CountersResponse
-	120, // 201: miruvor.kv.v1.Response.cut_step:type_name -> miruvor.kv.v1.CutStepResponse
-	88,  // 202: miruvor.kv.v1.Response.pin_page:type_name -> miruvor.kv.v1.ScanPageResponse
-	13,  // 203: miruvor.kv.v1.Response.pin_get:type_name -> miruvor.kv.v1.GetResponse
-	110, // 204: miruvor.kv.v1.Response.set_mode:type_name -> miruvor.kv.v1.Mode
-	125, // 205: miruvor.kv.v1.Requests.requests:type_name -> miruvor.kv.v1.Request
-	126, // 206: miruvor.kv.v1.Responses.responses:type_name -> miruvor.kv.v1.Response
-	6,   // 207: miruvor.kv.v1.ErrorDetail.kind:type_name -> miruvor.kv.v1.Kind
-	7,   // 208: miruvor.kv.v1.ErrorDetail.reason:type_name -> miruvor.kv.v1.Reason
-	129, // 209: miruvor.kv.v1.ErrorDetail.leader:type_name -> miruvor.kv.v1.LeaderHint
-	135, // 210: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
-	133, // 211: miruvor.kv.v1.ErrorDetail.successors:type_name -> miruvor.kv.v1.Successor
-	60,  // 212: miruvor.kv.v1.ErrorDetail.lock:type_name -> miruvor.kv.v1.TxnLock
-	132, // 213: miruvor.kv.v1.ErrorTrailer.details:type_name -> miruvor.kv.v1.PackedError
-	130, // 214: miruvor.kv.v1.PackedError.value:type_name -> miruvor.kv.v1.ErrorDetail
-	134, // 215: miruvor.kv.v1.Successor.range:type_name -> miruvor.meta.v1.HashRange
-	135, // 216: miruvor.kv.v1.Successor.epoch:type_name -> miruvor.meta.v1.Epoch
-	136, // 217: miruvor.kv.v1.Successor.peers:type_name -> miruvor.meta.v1.Peer
-	12,  // 218: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
-	14,  // 219: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
-	16,  // 220: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
-	18,  // 221: miruvor.kv.v1.KV.Increment:input_type -> miruvor.kv.v1.IncrementRequest
-	20,  // 222: miruvor.kv.v1.KV.IncrementFloat:input_type -> miruvor.kv.v1.IncrementFloatRequest
-	22,  // 223: miruvor.kv.v1.KV.Append:input_type -> miruvor.kv.v1.AppendRequest
-	24,  // 224: miruvor.kv.v1.KV.SetRange:input_type -> miruvor.kv.v1.SetRangeRequest
-	26,  // 225: miruvor.kv.v1.KV.Expire:input_type -> miruvor.kv.v1.ExpireRequest
-	28,  // 226: miruvor.kv.v1.KV.BatchGet:input_type -> miruvor.kv.v1.BatchGetRequest
-	35,  // 227: miruvor.kv.v1.KV.BatchWrite:input_type -> miruvor.kv.v1.BatchWriteRequest
-	39,  // 228: miruvor.kv.v1.KV.Txn:input_type -> miruvor.kv.v1.TxnRequest
-	82,  // 229: miruvor.kv.v1.KV.Scan:input_type -> miruvor.kv.v1.ScanRequest
-	84,  // 230: miruvor.kv.v1.KV.DeleteRange:input_type -> miruvor.kv.v1.DeleteRangeRequest
-	91,  // 231: miruvor.kv.v1.KV.Watch:input_type -> miruvor.kv.v1.WatchRequest
-	93,  // 232: miruvor.kv.v1.KV.Watches:input_type -> miruvor.kv.v1.WatchesRequest
-	101, // 233: miruvor.kv.v1.KV.CreateCut:input_type -> miruvor.kv.v1.CreateCutRequest
-	107, // 234: miruvor.kv.v1.KV.ScanCut:input_type -> miruvor.kv.v1.ScanCutRequest
-	104, // 235: miruvor.kv.v1.KV.CutChanges:input_type -> miruvor.kv.v1.CutChangesRequest
-	108, // 236: miruvor.kv.v1.KV.ReleaseCut:input_type -> miruvor.kv.v1.ReleaseCutRequest
-	70,  // 237: miruvor.kv.v1.KV.Dump:input_type -> miruvor.kv.v1.DumpRequest
-	72,  // 238: miruvor.kv.v1.KV.Load:input_type -> miruvor.kv.v1.LoadRequest
-	74,  // 239: miruvor.kv.v1.KV.BatchLoad:input_type -> miruvor.kv.v1.BatchLoadRequest
-	111, // 240: miruvor.kv.v1.KV.SetMode:input_type -> miruvor.kv.v1.SetModeRequest
-	113, // 241: miruvor.kv.v1.KV.StandbyWrite:input_type -> miruvor.kv.v1.StandbyWriteRequest
-	127, // 242: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
-	127, // 243: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
-	13,  // 244: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
-	15,  // 245: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
-	17,  // 246: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
-	19,  // 247: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
-	21,  // 248: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
-	23,  // 249: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
-	25,  // 250: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
-	27,  // 251: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
-	29,  // 252: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
-	36,  // 253: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
-	41,  // 254: miruvor.kv.v1.KV.Txn:output_type -> miruvor.kv.v1.TxnResponse
-	83,  // 255: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
-	85,  // 256: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
-	92,  // 257: miruvor.kv.v1.KV.Watch:output_type -> miruvor.kv.v1.WatchResponse
-	95,  // 258: miruvor.kv.v1.KV.Watches:output_type -> miruvor.kv.v1.WatchesResponse
-	102, // 259: miruvor.kv.v1.KV.CreateCut:output_type -> miruvor.kv.v1.CreateCutResponse
-	83,  // 260: miruvor.kv.v1.KV.ScanCut:output_type -> miruvor.kv.v1.ScanResponse
-	105, // 261: miruvor.kv.v1.KV.CutChanges:output_type -> miruvor.kv.v1.CutChangesResponse
-	109, // 262: miruvor.kv.v1.KV.ReleaseCut:output_type -> miruvor.kv.v1.ReleaseCutResponse
-	71,  // 263: miruvor.kv.v1.KV.Dump:output_type -> miruvor.kv.v1.DumpResponse
-	73,  // 264: miruvor.kv.v1.KV.Load:output_type -> miruvor.kv.v1.LoadResponse
-	75,  // 265: miruvor.kv.v1.KV.BatchLoad:output_type -> miruvor.kv.v1.BatchLoadResponse
-	112, // 266: miruvor.kv.v1.KV.SetMode:output_type -> miruvor.kv.v1.SetModeResponse
-	116, // 267: miruvor.kv.v1.KV.StandbyWrite:output_type -> miruvor.kv.v1.StandbyWriteResponse
-	128, // 268: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
-	128, // 269: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
-	244, // [244:270] is the sub-list for method output_type
-	218, // [218:244] is the sub-list for method input_type
-	218, // [218:218] is the sub-list for extension type_name
-	218, // [218:218] is the sub-list for extension extendee
-	0,   // [0:218] is the sub-list for field type_name
+	124, // 143: miruvor.kv.v1.EvictRequest.target:type_name -> miruvor.kv.v1.EvictTarget
+	138, // 144: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
+	127, // 145: miruvor.kv.v1.Request.target:type_name -> miruvor.kv.v1.Target
+	12,  // 146: miruvor.kv.v1.Request.get:type_name -> miruvor.kv.v1.GetRequest
+	14,  // 147: miruvor.kv.v1.Request.put:type_name -> miruvor.kv.v1.PutRequest
+	16,  // 148: miruvor.kv.v1.Request.delete:type_name -> miruvor.kv.v1.DeleteRequest
+	18,  // 149: miruvor.kv.v1.Request.increment:type_name -> miruvor.kv.v1.IncrementRequest
+	86,  // 150: miruvor.kv.v1.Request.scan_page:type_name -> miruvor.kv.v1.ScanPageRequest
+	20,  // 151: miruvor.kv.v1.Request.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
+	22,  // 152: miruvor.kv.v1.Request.append:type_name -> miruvor.kv.v1.AppendRequest
+	24,  // 153: miruvor.kv.v1.Request.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
+	26,  // 154: miruvor.kv.v1.Request.expire:type_name -> miruvor.kv.v1.ExpireRequest
+	35,  // 155: miruvor.kv.v1.Request.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
+	89,  // 156: miruvor.kv.v1.Request.delete_page:type_name -> miruvor.kv.v1.DeletePageRequest
+	31,  // 157: miruvor.kv.v1.Request.generic:type_name -> miruvor.kv.v1.GenericWrite
+	39,  // 158: miruvor.kv.v1.Request.txn:type_name -> miruvor.kv.v1.TxnRequest
+	99,  // 159: miruvor.kv.v1.Request.feed_page:type_name -> miruvor.kv.v1.FeedPageRequest
+	42,  // 160: miruvor.kv.v1.Request.large_txn:type_name -> miruvor.kv.v1.LargeTxnRequest
+	49,  // 161: miruvor.kv.v1.Request.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareRequest
+	52,  // 162: miruvor.kv.v1.Request.txn_decide:type_name -> miruvor.kv.v1.TxnDecideRequest
+	56,  // 163: miruvor.kv.v1.Request.txn_finish:type_name -> miruvor.kv.v1.TxnFinishRequest
+	53,  // 164: miruvor.kv.v1.Request.txn_abort:type_name -> miruvor.kv.v1.TxnAbortRequest
+	58,  // 165: miruvor.kv.v1.Request.txn_forget:type_name -> miruvor.kv.v1.TxnForgetRequest
+	61,  // 166: miruvor.kv.v1.Request.fetch:type_name -> miruvor.kv.v1.FetchRequest
+	65,  // 167: miruvor.kv.v1.Request.open_txns:type_name -> miruvor.kv.v1.OpenTxnsRequest
+	77,  // 168: miruvor.kv.v1.Request.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesRequest
+	80,  // 169: miruvor.kv.v1.Request.wait:type_name -> miruvor.kv.v1.WaitRequest
+	63,  // 170: miruvor.kv.v1.Request.counters:type_name -> miruvor.kv.v1.CountersRequest
+	119, // 171: miruvor.kv.v1.Request.cut_step:type_name -> miruvor.kv.v1.CutStepRequest
+	121, // 172: miruvor.kv.v1.Request.pin_page:type_name -> miruvor.kv.v1.PinPageRequest
+	122, // 173: miruvor.kv.v1.Request.pin_get:type_name -> miruvor.kv.v1.PinGetRequest
+	111, // 174: miruvor.kv.v1.Request.set_mode:type_name -> miruvor.kv.v1.SetModeRequest
+	123, // 175: miruvor.kv.v1.Request.evict:type_name -> miruvor.kv.v1.EvictRequest
+	126, // 176: miruvor.kv.v1.Request.session:type_name -> miruvor.kv.v1.Session
+	133, // 177: miruvor.kv.v1.Response.error:type_name -> miruvor.kv.v1.ErrorDetail
+	13,  // 178: miruvor.kv.v1.Response.get:type_name -> miruvor.kv.v1.GetResponse
+	15,  // 179: miruvor.kv.v1.Response.put:type_name -> miruvor.kv.v1.PutResponse
+	17,  // 180: miruvor.kv.v1.Response.delete:type_name -> miruvor.kv.v1.DeleteResponse
+	19,  // 181: miruvor.kv.v1.Response.increment:type_name -> miruvor.kv.v1.IncrementResponse
+	88,  // 182: miruvor.kv.v1.Response.scan_page:type_name -> miruvor.kv.v1.ScanPageResponse
+	21,  // 183: miruvor.kv.v1.Response.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
+	23,  // 184: miruvor.kv.v1.Response.append:type_name -> miruvor.kv.v1.AppendResponse
+	25,  // 185: miruvor.kv.v1.Response.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
+	27,  // 186: miruvor.kv.v1.Response.expire:type_name -> miruvor.kv.v1.ExpireResponse
+	36,  // 187: miruvor.kv.v1.Response.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
+	90,  // 188: miruvor.kv.v1.Response.delete_page:type_name -> miruvor.kv.v1.DeletePageResponse
+	32,  // 189: miruvor.kv.v1.Response.generic:type_name -> miruvor.kv.v1.GenericResult
+	41,  // 190: miruvor.kv.v1.Response.txn:type_name -> miruvor.kv.v1.TxnResponse
+	100, // 191: miruvor.kv.v1.Response.feed_page:type_name -> miruvor.kv.v1.FeedPageResponse
+	44,  // 192: miruvor.kv.v1.Response.large_txn:type_name -> miruvor.kv.v1.LargeTxnResponse
+	50,  // 193: miruvor.kv.v1.Response.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareResponse
+	54,  // 194: miruvor.kv.v1.Response.txn_decide:type_name -> miruvor.kv.v1.TxnDecision
+	57,  // 195: miruvor.kv.v1.Response.txn_finish:type_name -> miruvor.kv.v1.TxnFinishResponse
+	54,  // 196: miruvor.kv.v1.Response.txn_abort:type_name -> miruvor.kv.v1.TxnDecision
+	59,  // 197: miruvor.kv.v1.Response.txn_forget:type_name -> miruvor.kv.v1.TxnForgetResponse
+	62,  // 198: miruvor.kv.v1.Response.fetch:type_name -> miruvor.kv.v1.FetchResponse
+	66,  // 199: miruvor.kv.v1.Response.open_txns:type_name -> miruvor.kv.v1.OpenTxnsResponse
+	78,  // 200: miruvor.kv.v1.Response.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesResponse
+	81,  // 201: miruvor.kv.v1.Response.wait:type_name -> miruvor.kv.v1.WaitResponse
+	64,  // 202: miruvor.kv.v1.Response.counters:type_name -> miruvor.kv.v1.CountersResponse
+	120, // 203: miruvor.kv.v1.Response.cut_step:type_name -> miruvor.kv.v1.CutStepResponse
+	88,  // 204: miruvor.kv.v1.Response.pin_page:type_name -> miruvor.kv.v1.ScanPageResponse
+	13,  // 205: miruvor.kv.v1.Response.pin_get:type_name -> miruvor.kv.v1.GetResponse
+	110, // 206: miruvor.kv.v1.Response.set_mode:type_name -> miruvor.kv.v1.Mode
+	125, // 207: miruvor.kv.v1.Response.evict:type_name -> miruvor.kv.v1.EvictResponse
+	128, // 208: miruvor.kv.v1.Requests.requests:type_name -> miruvor.kv.v1.Request
+	129, // 209: miruvor.kv.v1.Responses.responses:type_name -> miruvor.kv.v1.Response
+	6,   // 210: miruvor.kv.v1.ErrorDetail.kind:type_name -> miruvor.kv.v1.Kind
+	7,   // 211: miruvor.kv.v1.ErrorDetail.reason:type_name -> miruvor.kv.v1.Reason
+	132, // 212: miruvor.kv.v1.ErrorDetail.leader:type_name -> miruvor.kv.v1.LeaderHint
+	138, // 213: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
+	136, // 214: miruvor.kv.v1.ErrorDetail.successors:type_name -> miruvor.kv.v1.Successor
+	60,  // 215: miruvor.kv.v1.ErrorDetail.lock:type_name -> miruvor.kv.v1.TxnLock
+	135, // 216: miruvor.kv.v1.ErrorTrailer.details:type_name -> miruvor.kv.v1.PackedError
+	133, // 217: miruvor.kv.v1.PackedError.value:type_name -> miruvor.kv.v1.ErrorDetail
+	137, // 218: miruvor.kv.v1.Successor.range:type_name -> miruvor.meta.v1.HashRange
+	138, // 219: miruvor.kv.v1.Successor.epoch:type_name -> miruvor.meta.v1.Epoch
+	139, // 220: miruvor.kv.v1.Successor.peers:type_name -> miruvor.meta.v1.Peer
+	12,  // 221: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
+	14,  // 222: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
+	16,  // 223: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
+	18,  // 224: miruvor.kv.v1.KV.Increment:input_type -> miruvor.kv.v1.IncrementRequest
+	20,  // 225: miruvor.kv.v1.KV.IncrementFloat:input_type -> miruvor.kv.v1.IncrementFloatRequest
+	22,  // 226: miruvor.kv.v1.KV.Append:input_type -> miruvor.kv.v1.AppendRequest
+	24,  // 227: miruvor.kv.v1.KV.SetRange:input_type -> miruvor.kv.v1.SetRangeRequest
+	26,  // 228: miruvor.kv.v1.KV.Expire:input_type -> miruvor.kv.v1.ExpireRequest
+	28,  // 229: miruvor.kv.v1.KV.BatchGet:input_type -> miruvor.kv.v1.BatchGetRequest
+	35,  // 230: miruvor.kv.v1.KV.BatchWrite:input_type -> miruvor.kv.v1.BatchWriteRequest
+	39,  // 231: miruvor.kv.v1.KV.Txn:input_type -> miruvor.kv.v1.TxnRequest
+	82,  // 232: miruvor.kv.v1.KV.Scan:input_type -> miruvor.kv.v1.ScanRequest
+	84,  // 233: miruvor.kv.v1.KV.DeleteRange:input_type -> miruvor.kv.v1.DeleteRangeRequest
+	91,  // 234: miruvor.kv.v1.KV.Watch:input_type -> miruvor.kv.v1.WatchRequest
+	93,  // 235: miruvor.kv.v1.KV.Watches:input_type -> miruvor.kv.v1.WatchesRequest
+	101, // 236: miruvor.kv.v1.KV.CreateCut:input_type -> miruvor.kv.v1.CreateCutRequest
+	107, // 237: miruvor.kv.v1.KV.ScanCut:input_type -> miruvor.kv.v1.ScanCutRequest
+	104, // 238: miruvor.kv.v1.KV.CutChanges:input_type -> miruvor.kv.v1.CutChangesRequest
+	108, // 239: miruvor.kv.v1.KV.ReleaseCut:input_type -> miruvor.kv.v1.ReleaseCutRequest
+	70,  // 240: miruvor.kv.v1.KV.Dump:input_type -> miruvor.kv.v1.DumpRequest
+	72,  // 241: miruvor.kv.v1.KV.Load:input_type -> miruvor.kv.v1.LoadRequest
+	74,  // 242: miruvor.kv.v1.KV.BatchLoad:input_type -> miruvor.kv.v1.BatchLoadRequest
+	111, // 243: miruvor.kv.v1.KV.SetMode:input_type -> miruvor.kv.v1.SetModeRequest
+	113, // 244: miruvor.kv.v1.KV.StandbyWrite:input_type -> miruvor.kv.v1.StandbyWriteRequest
+	130, // 245: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
+	130, // 246: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
+	13,  // 247: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
+	15,  // 248: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
+	17,  // 249: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
+	19,  // 250: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
+	21,  // 251: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
+	23,  // 252: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
+	25,  // 253: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
+	27,  // 254: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
+	29,  // 255: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
+	36,  // 256: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
+	41,  // 257: miruvor.kv.v1.KV.Txn:output_type -> miruvor.kv.v1.TxnResponse
+	83,  // 258: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
+	85,  // 259: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
+	92,  // 260: miruvor.kv.v1.KV.Watch:output_type -> miruvor.kv.v1.WatchResponse
+	95,  // 261: miruvor.kv.v1.KV.Watches:output_type -> miruvor.kv.v1.WatchesResponse
+	102, // 262: miruvor.kv.v1.KV.CreateCut:output_type -> miruvor.kv.v1.CreateCutResponse
+	83,  // 263: miruvor.kv.v1.KV.ScanCut:output_type -> miruvor.kv.v1.ScanResponse
+	105, // 264: miruvor.kv.v1.KV.CutChanges:output_type -> miruvor.kv.v1.CutChangesResponse
+	109, // 265: miruvor.kv.v1.KV.ReleaseCut:output_type -> miruvor.kv.v1.ReleaseCutResponse
+	71,  // 266: miruvor.kv.v1.KV.Dump:output_type -> miruvor.kv.v1.DumpResponse
+	73,  // 267: miruvor.kv.v1.KV.Load:output_type -> miruvor.kv.v1.LoadResponse
+	75,  // 268: miruvor.kv.v1.KV.BatchLoad:output_type -> miruvor.kv.v1.BatchLoadResponse
+	112, // 269: miruvor.kv.v1.KV.SetMode:output_type -> miruvor.kv.v1.SetModeResponse
+	116, // 270: miruvor.kv.v1.KV.StandbyWrite:output_type -> miruvor.kv.v1.StandbyWriteResponse
+	131, // 271: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
+	131, // 272: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
+	247, // [247:273] is the sub-list for method output_type
+	221, // [221:247] is the sub-list for method input_type
+	221, // [221:221] is the sub-list for extension type_name
+	221, // [221:221] is the sub-list for extension extendee
+	0,   // [0:221] is the sub-list for field type_name
 }
 
 func init() { file_kvpb_kv_proto_init() }
@@ -12205,7 +12518,7 @@ func file_kvpb_kv_proto_init() {
 		(*StandbyWriteResponse_BatchLoad)(nil),
 		(*StandbyWriteResponse_Edit)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[117].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[120].OneofWrappers = []any{
 		(*Request_Get)(nil),
 		(*Request_Put)(nil),
 		(*Request_Delete)(nil),
@@ -12235,8 +12548,9 @@ func file_kvpb_kv_proto_init() {
 		(*Request_PinPage)(nil),
 		(*Request_PinGet)(nil),
 		(*Request_SetMode)(nil),
+		(*Request_Evict)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[118].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[121].OneofWrappers = []any{
 		(*Response_Error)(nil),
 		(*Response_Get)(nil),
 		(*Response_Put)(nil),
@@ -12267,6 +12581,7 @@ func file_kvpb_kv_proto_init() {
 		(*Response_PinPage)(nil),
 		(*Response_PinGet)(nil),
 		(*Response_SetMode)(nil),
+		(*Response_Evict)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -12274,7 +12589,7 @@ func file_kvpb_kv_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kvpb_kv_proto_rawDesc), len(file_kvpb_kv_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   126,
+			NumMessages:   129,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -77,6 +77,59 @@ func (KeyspaceState) EnumDescriptor() ([]byte, []int) {
 	return file_pdpb_access_proto_rawDescGZIP(), []int{0}
 }
 
+// Eviction says which keys a namespace removes to stay within its quota.
+type Eviction int32
+
+const (
+	// None: writes are refused.
+	Eviction_EVICTION_UNSPECIFIED Eviction = 0
+	// The least recently used.
+	Eviction_EVICTION_ALLKEYS_LRU Eviction = 1
+	// The least recently used of those that have a TTL.
+	Eviction_EVICTION_VOLATILE_LRU Eviction = 2
+)
+
+// Enum value maps for Eviction.
+var (
+	Eviction_name = map[int32]string{
+		0: "EVICTION_UNSPECIFIED",
+		1: "EVICTION_ALLKEYS_LRU",
+		2: "EVICTION_VOLATILE_LRU",
+	}
+	Eviction_value = map[string]int32{
+		"EVICTION_UNSPECIFIED":  0,
+		"EVICTION_ALLKEYS_LRU":  1,
+		"EVICTION_VOLATILE_LRU": 2,
+	}
+)
+
+func (x Eviction) Enum() *Eviction {
+	p := new(Eviction)
+	*p = x
+	return p
+}
+
+func (x Eviction) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Eviction) Descriptor() protoreflect.EnumDescriptor {
+	return file_pdpb_access_proto_enumTypes[1].Descriptor()
+}
+
+func (Eviction) Type() protoreflect.EnumType {
+	return &file_pdpb_access_proto_enumTypes[1]
+}
+
+func (x Eviction) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Eviction.Descriptor instead.
+func (Eviction) EnumDescriptor() ([]byte, []int) {
+	return file_pdpb_access_proto_rawDescGZIP(), []int{1}
+}
+
 type AccessPolicy struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Counts the changes.
@@ -650,7 +703,9 @@ type Quota struct {
 	// Watches that are open at once.
 	Watches uint64 `protobuf:"varint,4,opt,name=watches,proto3" json:"watches,omitempty"`
 	// Of one copy of the keys, values and elements, before compression.
-	StorageBytes  uint64 `protobuf:"varint,5,opt,name=storage_bytes,json=storageBytes,proto3" json:"storage_bytes,omitempty"`
+	StorageBytes uint64 `protobuf:"varint,5,opt,name=storage_bytes,json=storageBytes,proto3" json:"storage_bytes,omitempty"`
+	// Only for a namespace with a limit of keys or storage. Needs feature level 9.
+	Eviction      Eviction `protobuf:"varint,6,opt,name=eviction,proto3,enum=miruvor.pd.v1.Eviction" json:"eviction,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -720,6 +775,13 @@ func (x *Quota) GetStorageBytes() uint64 {
 	return 0
 }
 
+func (x *Quota) GetEviction() Eviction {
+	if x != nil {
+		return x.Eviction
+	}
+	return Eviction_EVICTION_UNSPECIFIED
+}
+
 type GetAccessRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -761,8 +823,10 @@ type GetAccessResponse struct {
 	Policy *AccessPolicy          `protobuf:"bytes,1,opt,name=policy,proto3" json:"policy,omitempty"`
 	// Unset by a driver that would drop Quota.storage_bytes.
 	KnowsStorageQuotas bool `protobuf:"varint,2,opt,name=knows_storage_quotas,json=knowsStorageQuotas,proto3" json:"knows_storage_quotas,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// Unset by a driver that cannot store Quota.eviction.
+	KnowsEviction bool `protobuf:"varint,45,opt,name=knows_eviction,json=knowsEviction,proto3" json:"knows_eviction,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetAccessResponse) Reset() {
@@ -805,6 +869,13 @@ func (x *GetAccessResponse) GetPolicy() *AccessPolicy {
 func (x *GetAccessResponse) GetKnowsStorageQuotas() bool {
 	if x != nil {
 		return x.KnowsStorageQuotas
+	}
+	return false
+}
+
+func (x *GetAccessResponse) GetKnowsEviction() bool {
+	if x != nil {
+		return x.KnowsEviction
 	}
 	return false
 }
@@ -910,7 +981,9 @@ type SetAccessRequest struct {
 	// Without this, the namespaces stay as they are, and so do those of users and tokens.
 	KnowsNamespaces bool `protobuf:"varint,4,opt,name=knows_namespaces,json=knowsNamespaces,proto3" json:"knows_namespaces,omitempty"`
 	// The change is not copied from a primary, so a standby may refuse it. Release 0.4 never sets it.
-	Local         bool `protobuf:"varint,5,opt,name=local,proto3" json:"local,omitempty"`
+	Local bool `protobuf:"varint,5,opt,name=local,proto3" json:"local,omitempty"`
+	// Without this, a namespace that keeps a limit also keeps its Quota.eviction.
+	KnowsEviction bool `protobuf:"varint,45,opt,name=knows_eviction,json=knowsEviction,proto3" json:"knows_eviction,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -976,6 +1049,13 @@ func (x *SetAccessRequest) GetKnowsNamespaces() bool {
 func (x *SetAccessRequest) GetLocal() bool {
 	if x != nil {
 		return x.Local
+	}
+	return false
+}
+
+func (x *SetAccessRequest) GetKnowsEviction() bool {
+	if x != nil {
+		return x.KnowsEviction
 	}
 	return false
 }
@@ -1472,9 +1552,13 @@ type NamespaceUsage struct {
 	WritesPerSecond float64 `protobuf:"fixed64,7,opt,name=writes_per_second,json=writesPerSecond,proto3" json:"writes_per_second,omitempty"`
 	BytesPerSecond  float64 `protobuf:"fixed64,8,opt,name=bytes_per_second,json=bytesPerSecond,proto3" json:"bytes_per_second,omitempty"`
 	// A router has refused a request for the namespace's quota in the last 10 seconds.
-	Throttled     bool `protobuf:"varint,9,opt,name=throttled,proto3" json:"throttled,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Throttled bool `protobuf:"varint,9,opt,name=throttled,proto3" json:"throttled,omitempty"`
+	// Of a cache: the evictions that a router has learned of since it started.
+	EvictedKeys uint64 `protobuf:"varint,45,opt,name=evicted_keys,json=evictedKeys,proto3" json:"evicted_keys,omitempty"`
+	// A cache is over its quota, and has no key that it may evict.
+	EvictionExhausted bool `protobuf:"varint,46,opt,name=eviction_exhausted,json=evictionExhausted,proto3" json:"eviction_exhausted,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *NamespaceUsage) Reset() {
@@ -1570,6 +1654,20 @@ func (x *NamespaceUsage) GetThrottled() bool {
 	return false
 }
 
+func (x *NamespaceUsage) GetEvictedKeys() uint64 {
+	if x != nil {
+		return x.EvictedKeys
+	}
+	return 0
+}
+
+func (x *NamespaceUsage) GetEvictionExhausted() bool {
+	if x != nil {
+		return x.EvictionExhausted
+	}
+	return false
+}
+
 var File_pdpb_access_proto protoreflect.FileDescriptor
 
 const file_pdpb_access_proto_rawDesc = "" +
@@ -1627,27 +1725,30 @@ const file_pdpb_access_proto_rawDesc = "" +
 	"\achannel\x18\x03 \x01(\bR\achannel\x12\x12\n" +
 	"\x04read\x18\x04 \x01(\bR\x04read\x12\x14\n" +
 	"\x05write\x18\x05 \x01(\bR\x05write\x12\x14\n" +
-	"\x05admin\x18\x06 \x01(\bR\x05admin\"\xb4\x01\n" +
+	"\x05admin\x18\x06 \x01(\bR\x05admin\"\xe9\x01\n" +
 	"\x05Quota\x12.\n" +
 	"\x13requests_per_second\x18\x01 \x01(\x04R\x11requestsPerSecond\x12(\n" +
 	"\x10bytes_per_second\x18\x02 \x01(\x04R\x0ebytesPerSecond\x12\x12\n" +
 	"\x04keys\x18\x03 \x01(\x04R\x04keys\x12\x18\n" +
 	"\awatches\x18\x04 \x01(\x04R\awatches\x12#\n" +
-	"\rstorage_bytes\x18\x05 \x01(\x04R\fstorageBytes\"\x12\n" +
-	"\x10GetAccessRequest\"z\n" +
+	"\rstorage_bytes\x18\x05 \x01(\x04R\fstorageBytes\x123\n" +
+	"\beviction\x18\x06 \x01(\x0e2\x17.miruvor.pd.v1.EvictionR\beviction\"\x12\n" +
+	"\x10GetAccessRequest\"\xa1\x01\n" +
 	"\x11GetAccessResponse\x123\n" +
 	"\x06policy\x18\x01 \x01(\v2\x1b.miruvor.pd.v1.AccessPolicyR\x06policy\x120\n" +
-	"\x14knows_storage_quotas\x18\x02 \x01(\bR\x12knowsStorageQuotas\"@\n" +
+	"\x14knows_storage_quotas\x18\x02 \x01(\bR\x12knowsStorageQuotas\x12%\n" +
+	"\x0eknows_eviction\x18- \x01(\bR\rknowsEviction\"@\n" +
 	"\x13ExportAccessRequest\x12)\n" +
 	"\x10knows_namespaces\x18\x01 \x01(\bR\x0fknowsNamespaces\"K\n" +
 	"\x14ExportAccessResponse\x123\n" +
-	"\x06policy\x18\x01 \x01(\v2\x1b.miruvor.pd.v1.AccessPolicyR\x06policy\"\xd0\x01\n" +
+	"\x06policy\x18\x01 \x01(\v2\x1b.miruvor.pd.v1.AccessPolicyR\x06policy\"\xf7\x01\n" +
 	"\x10SetAccessRequest\x123\n" +
 	"\x06policy\x18\x01 \x01(\v2\x1b.miruvor.pd.v1.AccessPolicyR\x06policy\x12\x14\n" +
 	"\x05nonce\x18\x02 \x01(\x04R\x05nonce\x120\n" +
 	"\x14knows_storage_quotas\x18\x03 \x01(\bR\x12knowsStorageQuotas\x12)\n" +
 	"\x10knows_namespaces\x18\x04 \x01(\bR\x0fknowsNamespaces\x12\x14\n" +
-	"\x05local\x18\x05 \x01(\bR\x05local\"\xc1\x01\n" +
+	"\x05local\x18\x05 \x01(\bR\x05local\x12%\n" +
+	"\x0eknows_eviction\x18- \x01(\bR\rknowsEviction\"\xc1\x01\n" +
 	"\x11SetAccessResponse\x12\x1a\n" +
 	"\bconflict\x18\x01 \x01(\bR\bconflict\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12B\n" +
@@ -1677,7 +1778,7 @@ const file_pdpb_access_proto_rawDesc = "" +
 	"\x05users\x18\x04 \x01(\rR\x05users\x12\x16\n" +
 	"\x06tokens\x18\x05 \x01(\rR\x06tokens\x12;\n" +
 	"\visolated_in\x182 \x01(\v2\x1a.miruvor.meta.v1.HashRangeR\n" +
-	"isolatedIn\"\xb7\x02\n" +
+	"isolatedIn\"\x89\x03\n" +
 	"\x0eNamespaceUsage\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x06R\x02id\x12\x18\n" +
 	"\acounted\x18\x02 \x01(\bR\acounted\x12$\n" +
@@ -1687,11 +1788,17 @@ const file_pdpb_access_proto_rawDesc = "" +
 	"\x10reads_per_second\x18\x06 \x01(\x01R\x0ereadsPerSecond\x12*\n" +
 	"\x11writes_per_second\x18\a \x01(\x01R\x0fwritesPerSecond\x12(\n" +
 	"\x10bytes_per_second\x18\b \x01(\x01R\x0ebytesPerSecond\x12\x1c\n" +
-	"\tthrottled\x18\t \x01(\bR\tthrottled*i\n" +
+	"\tthrottled\x18\t \x01(\bR\tthrottled\x12!\n" +
+	"\fevicted_keys\x18- \x01(\x04R\vevictedKeys\x12-\n" +
+	"\x12eviction_exhausted\x18. \x01(\bR\x11evictionExhausted*i\n" +
 	"\rKeyspaceState\x12\x1e\n" +
 	"\x1aKEYSPACE_STATE_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17KEYSPACE_STATE_CHECKING\x10\x01\x12\x1b\n" +
-	"\x17KEYSPACE_STATE_RESERVED\x10\x022\xfd\x03\n" +
+	"\x17KEYSPACE_STATE_RESERVED\x10\x02*Y\n" +
+	"\bEviction\x12\x18\n" +
+	"\x14EVICTION_UNSPECIFIED\x10\x00\x12\x18\n" +
+	"\x14EVICTION_ALLKEYS_LRU\x10\x01\x12\x19\n" +
+	"\x15EVICTION_VOLATILE_LRU\x10\x022\xfd\x03\n" +
 	"\x06Access\x12N\n" +
 	"\tGetAccess\x12\x1f.miruvor.pd.v1.GetAccessRequest\x1a .miruvor.pd.v1.GetAccessResponse\x12W\n" +
 	"\fExportAccess\x12\".miruvor.pd.v1.ExportAccessRequest\x1a#.miruvor.pd.v1.ExportAccessResponse\x12N\n" +
@@ -1712,74 +1819,76 @@ func file_pdpb_access_proto_rawDescGZIP() []byte {
 	return file_pdpb_access_proto_rawDescData
 }
 
-var file_pdpb_access_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_pdpb_access_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
 var file_pdpb_access_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_pdpb_access_proto_goTypes = []any{
 	(KeyspaceState)(0),             // 0: miruvor.pd.v1.KeyspaceState
-	(*AccessPolicy)(nil),           // 1: miruvor.pd.v1.AccessPolicy
-	(*Namespace)(nil),              // 2: miruvor.pd.v1.Namespace
-	(*User)(nil),                   // 3: miruvor.pd.v1.User
-	(*Secret)(nil),                 // 4: miruvor.pd.v1.Secret
-	(*AccessRole)(nil),             // 5: miruvor.pd.v1.AccessRole
-	(*Grant)(nil),                  // 6: miruvor.pd.v1.Grant
-	(*Quota)(nil),                  // 7: miruvor.pd.v1.Quota
-	(*GetAccessRequest)(nil),       // 8: miruvor.pd.v1.GetAccessRequest
-	(*GetAccessResponse)(nil),      // 9: miruvor.pd.v1.GetAccessResponse
-	(*ExportAccessRequest)(nil),    // 10: miruvor.pd.v1.ExportAccessRequest
-	(*ExportAccessResponse)(nil),   // 11: miruvor.pd.v1.ExportAccessResponse
-	(*SetAccessRequest)(nil),       // 12: miruvor.pd.v1.SetAccessRequest
-	(*SetAccessResponse)(nil),      // 13: miruvor.pd.v1.SetAccessResponse
-	(*UnconfirmedRouter)(nil),      // 14: miruvor.pd.v1.UnconfirmedRouter
-	(*WhoAmIRequest)(nil),          // 15: miruvor.pd.v1.WhoAmIRequest
-	(*WhoAmIResponse)(nil),         // 16: miruvor.pd.v1.WhoAmIResponse
-	(*SetPasswordRequest)(nil),     // 17: miruvor.pd.v1.SetPasswordRequest
-	(*SetPasswordResponse)(nil),    // 18: miruvor.pd.v1.SetPasswordResponse
-	(*ListNamespacesRequest)(nil),  // 19: miruvor.pd.v1.ListNamespacesRequest
-	(*ListNamespacesResponse)(nil), // 20: miruvor.pd.v1.ListNamespacesResponse
-	(*NamespaceStatus)(nil),        // 21: miruvor.pd.v1.NamespaceStatus
-	(*NamespaceUsage)(nil),         // 22: miruvor.pd.v1.NamespaceUsage
-	(*metapb.HashRange)(nil),       // 23: miruvor.meta.v1.HashRange
+	(Eviction)(0),                  // 1: miruvor.pd.v1.Eviction
+	(*AccessPolicy)(nil),           // 2: miruvor.pd.v1.AccessPolicy
+	(*Namespace)(nil),              // 3: miruvor.pd.v1.Namespace
+	(*User)(nil),                   // 4: miruvor.pd.v1.User
+	(*Secret)(nil),                 // 5: miruvor.pd.v1.Secret
+	(*AccessRole)(nil),             // 6: miruvor.pd.v1.AccessRole
+	(*Grant)(nil),                  // 7: miruvor.pd.v1.Grant
+	(*Quota)(nil),                  // 8: miruvor.pd.v1.Quota
+	(*GetAccessRequest)(nil),       // 9: miruvor.pd.v1.GetAccessRequest
+	(*GetAccessResponse)(nil),      // 10: miruvor.pd.v1.GetAccessResponse
+	(*ExportAccessRequest)(nil),    // 11: miruvor.pd.v1.ExportAccessRequest
+	(*ExportAccessResponse)(nil),   // 12: miruvor.pd.v1.ExportAccessResponse
+	(*SetAccessRequest)(nil),       // 13: miruvor.pd.v1.SetAccessRequest
+	(*SetAccessResponse)(nil),      // 14: miruvor.pd.v1.SetAccessResponse
+	(*UnconfirmedRouter)(nil),      // 15: miruvor.pd.v1.UnconfirmedRouter
+	(*WhoAmIRequest)(nil),          // 16: miruvor.pd.v1.WhoAmIRequest
+	(*WhoAmIResponse)(nil),         // 17: miruvor.pd.v1.WhoAmIResponse
+	(*SetPasswordRequest)(nil),     // 18: miruvor.pd.v1.SetPasswordRequest
+	(*SetPasswordResponse)(nil),    // 19: miruvor.pd.v1.SetPasswordResponse
+	(*ListNamespacesRequest)(nil),  // 20: miruvor.pd.v1.ListNamespacesRequest
+	(*ListNamespacesResponse)(nil), // 21: miruvor.pd.v1.ListNamespacesResponse
+	(*NamespaceStatus)(nil),        // 22: miruvor.pd.v1.NamespaceStatus
+	(*NamespaceUsage)(nil),         // 23: miruvor.pd.v1.NamespaceUsage
+	(*metapb.HashRange)(nil),       // 24: miruvor.meta.v1.HashRange
 }
 var file_pdpb_access_proto_depIdxs = []int32{
-	3,  // 0: miruvor.pd.v1.AccessPolicy.users:type_name -> miruvor.pd.v1.User
-	5,  // 1: miruvor.pd.v1.AccessPolicy.roles:type_name -> miruvor.pd.v1.AccessRole
-	7,  // 2: miruvor.pd.v1.AccessPolicy.quota:type_name -> miruvor.pd.v1.Quota
-	2,  // 3: miruvor.pd.v1.AccessPolicy.namespaces:type_name -> miruvor.pd.v1.Namespace
+	4,  // 0: miruvor.pd.v1.AccessPolicy.users:type_name -> miruvor.pd.v1.User
+	6,  // 1: miruvor.pd.v1.AccessPolicy.roles:type_name -> miruvor.pd.v1.AccessRole
+	8,  // 2: miruvor.pd.v1.AccessPolicy.quota:type_name -> miruvor.pd.v1.Quota
+	3,  // 3: miruvor.pd.v1.AccessPolicy.namespaces:type_name -> miruvor.pd.v1.Namespace
 	0,  // 4: miruvor.pd.v1.AccessPolicy.keyspaces:type_name -> miruvor.pd.v1.KeyspaceState
-	7,  // 5: miruvor.pd.v1.Namespace.quota:type_name -> miruvor.pd.v1.Quota
-	4,  // 6: miruvor.pd.v1.User.passwords:type_name -> miruvor.pd.v1.Secret
-	4,  // 7: miruvor.pd.v1.User.tokens:type_name -> miruvor.pd.v1.Secret
-	6,  // 8: miruvor.pd.v1.User.grants:type_name -> miruvor.pd.v1.Grant
-	7,  // 9: miruvor.pd.v1.User.quota:type_name -> miruvor.pd.v1.Quota
-	6,  // 10: miruvor.pd.v1.AccessRole.grants:type_name -> miruvor.pd.v1.Grant
-	1,  // 11: miruvor.pd.v1.GetAccessResponse.policy:type_name -> miruvor.pd.v1.AccessPolicy
-	1,  // 12: miruvor.pd.v1.ExportAccessResponse.policy:type_name -> miruvor.pd.v1.AccessPolicy
-	1,  // 13: miruvor.pd.v1.SetAccessRequest.policy:type_name -> miruvor.pd.v1.AccessPolicy
-	14, // 14: miruvor.pd.v1.SetAccessResponse.unconfirmed:type_name -> miruvor.pd.v1.UnconfirmedRouter
-	3,  // 15: miruvor.pd.v1.WhoAmIResponse.user:type_name -> miruvor.pd.v1.User
-	4,  // 16: miruvor.pd.v1.SetPasswordRequest.password:type_name -> miruvor.pd.v1.Secret
-	14, // 17: miruvor.pd.v1.SetPasswordResponse.unconfirmed:type_name -> miruvor.pd.v1.UnconfirmedRouter
-	21, // 18: miruvor.pd.v1.ListNamespacesResponse.namespaces:type_name -> miruvor.pd.v1.NamespaceStatus
-	2,  // 19: miruvor.pd.v1.NamespaceStatus.namespace:type_name -> miruvor.pd.v1.Namespace
-	22, // 20: miruvor.pd.v1.NamespaceStatus.usage:type_name -> miruvor.pd.v1.NamespaceUsage
-	23, // 21: miruvor.pd.v1.NamespaceStatus.isolated_in:type_name -> miruvor.meta.v1.HashRange
-	8,  // 22: miruvor.pd.v1.Access.GetAccess:input_type -> miruvor.pd.v1.GetAccessRequest
-	10, // 23: miruvor.pd.v1.Access.ExportAccess:input_type -> miruvor.pd.v1.ExportAccessRequest
-	12, // 24: miruvor.pd.v1.Access.SetAccess:input_type -> miruvor.pd.v1.SetAccessRequest
-	15, // 25: miruvor.pd.v1.Access.WhoAmI:input_type -> miruvor.pd.v1.WhoAmIRequest
-	17, // 26: miruvor.pd.v1.Access.SetPassword:input_type -> miruvor.pd.v1.SetPasswordRequest
-	19, // 27: miruvor.pd.v1.Access.ListNamespaces:input_type -> miruvor.pd.v1.ListNamespacesRequest
-	9,  // 28: miruvor.pd.v1.Access.GetAccess:output_type -> miruvor.pd.v1.GetAccessResponse
-	11, // 29: miruvor.pd.v1.Access.ExportAccess:output_type -> miruvor.pd.v1.ExportAccessResponse
-	13, // 30: miruvor.pd.v1.Access.SetAccess:output_type -> miruvor.pd.v1.SetAccessResponse
-	16, // 31: miruvor.pd.v1.Access.WhoAmI:output_type -> miruvor.pd.v1.WhoAmIResponse
-	18, // 32: miruvor.pd.v1.Access.SetPassword:output_type -> miruvor.pd.v1.SetPasswordResponse
-	20, // 33: miruvor.pd.v1.Access.ListNamespaces:output_type -> miruvor.pd.v1.ListNamespacesResponse
-	28, // [28:34] is the sub-list for method output_type
-	22, // [22:28] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	8,  // 5: miruvor.pd.v1.Namespace.quota:type_name -> miruvor.pd.v1.Quota
+	5,  // 6: miruvor.pd.v1.User.passwords:type_name -> miruvor.pd.v1.Secret
+	5,  // 7: miruvor.pd.v1.User.tokens:type_name -> miruvor.pd.v1.Secret
+	7,  // 8: miruvor.pd.v1.User.grants:type_name -> miruvor.pd.v1.Grant
+	8,  // 9: miruvor.pd.v1.User.quota:type_name -> miruvor.pd.v1.Quota
+	7,  // 10: miruvor.pd.v1.AccessRole.grants:type_name -> miruvor.pd.v1.Grant
+	1,  // 11: miruvor.pd.v1.Quota.eviction:type_name -> miruvor.pd.v1.Eviction
+	2,  // 12: miruvor.pd.v1.GetAccessResponse.policy:type_name -> miruvor.pd.v1.AccessPolicy
+	2,  // 13: miruvor.pd.v1.ExportAccessResponse.policy:type_name -> miruvor.pd.v1.AccessPolicy
+	2,  // 14: miruvor.pd.v1.SetAccessRequest.policy:type_name -> miruvor.pd.v1.AccessPolicy
+	15, // 15: miruvor.pd.v1.SetAccessResponse.unconfirmed:type_name -> miruvor.pd.v1.UnconfirmedRouter
+	4,  // 16: miruvor.pd.v1.WhoAmIResponse.user:type_name -> miruvor.pd.v1.User
+	5,  // 17: miruvor.pd.v1.SetPasswordRequest.password:type_name -> miruvor.pd.v1.Secret
+	15, // 18: miruvor.pd.v1.SetPasswordResponse.unconfirmed:type_name -> miruvor.pd.v1.UnconfirmedRouter
+	22, // 19: miruvor.pd.v1.ListNamespacesResponse.namespaces:type_name -> miruvor.pd.v1.NamespaceStatus
+	3,  // 20: miruvor.pd.v1.NamespaceStatus.namespace:type_name -> miruvor.pd.v1.Namespace
+	23, // 21: miruvor.pd.v1.NamespaceStatus.usage:type_name -> miruvor.pd.v1.NamespaceUsage
+	24, // 22: miruvor.pd.v1.NamespaceStatus.isolated_in:type_name -> miruvor.meta.v1.HashRange
+	9,  // 23: miruvor.pd.v1.Access.GetAccess:input_type -> miruvor.pd.v1.GetAccessRequest
+	11, // 24: miruvor.pd.v1.Access.ExportAccess:input_type -> miruvor.pd.v1.ExportAccessRequest
+	13, // 25: miruvor.pd.v1.Access.SetAccess:input_type -> miruvor.pd.v1.SetAccessRequest
+	16, // 26: miruvor.pd.v1.Access.WhoAmI:input_type -> miruvor.pd.v1.WhoAmIRequest
+	18, // 27: miruvor.pd.v1.Access.SetPassword:input_type -> miruvor.pd.v1.SetPasswordRequest
+	20, // 28: miruvor.pd.v1.Access.ListNamespaces:input_type -> miruvor.pd.v1.ListNamespacesRequest
+	10, // 29: miruvor.pd.v1.Access.GetAccess:output_type -> miruvor.pd.v1.GetAccessResponse
+	12, // 30: miruvor.pd.v1.Access.ExportAccess:output_type -> miruvor.pd.v1.ExportAccessResponse
+	14, // 31: miruvor.pd.v1.Access.SetAccess:output_type -> miruvor.pd.v1.SetAccessResponse
+	17, // 32: miruvor.pd.v1.Access.WhoAmI:output_type -> miruvor.pd.v1.WhoAmIResponse
+	19, // 33: miruvor.pd.v1.Access.SetPassword:output_type -> miruvor.pd.v1.SetPasswordResponse
+	21, // 34: miruvor.pd.v1.Access.ListNamespaces:output_type -> miruvor.pd.v1.ListNamespacesResponse
+	29, // [29:35] is the sub-list for method output_type
+	23, // [23:29] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_pdpb_access_proto_init() }
@@ -1792,7 +1901,7 @@ func file_pdpb_access_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pdpb_access_proto_rawDesc), len(file_pdpb_access_proto_rawDesc)),
-			NumEnums:      1,
+			NumEnums:      2,
 			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   1,

@@ -618,6 +618,11 @@ func (m *Quota) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Eviction != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Eviction))
+		i--
+		dAtA[i] = 0x30
+	}
 	if m.StorageBytes != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.StorageBytes))
 		i--
@@ -708,6 +713,18 @@ func (m *GetAccessResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if m.KnowsEviction {
+		i--
+		if m.KnowsEviction {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x2
+		i--
+		dAtA[i] = 0xe8
 	}
 	if m.KnowsStorageQuotas {
 		i--
@@ -847,6 +864,18 @@ func (m *SetAccessRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if m.KnowsEviction {
+		i--
+		if m.KnowsEviction {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x2
+		i--
+		dAtA[i] = 0xe8
 	}
 	if m.Local {
 		i--
@@ -1394,6 +1423,25 @@ func (m *NamespaceUsage) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.EvictionExhausted {
+		i--
+		if m.EvictionExhausted {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x2
+		i--
+		dAtA[i] = 0xf0
+	}
+	if m.EvictedKeys != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.EvictedKeys))
+		i--
+		dAtA[i] = 0x2
+		i--
+		dAtA[i] = 0xe8
+	}
 	if m.Throttled {
 		i--
 		if m.Throttled {
@@ -1701,6 +1749,9 @@ func (m *Quota) SizeVT() (n int) {
 	if m.StorageBytes != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.StorageBytes))
 	}
+	if m.Eviction != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.Eviction))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -1727,6 +1778,9 @@ func (m *GetAccessResponse) SizeVT() (n int) {
 	}
 	if m.KnowsStorageQuotas {
 		n += 2
+	}
+	if m.KnowsEviction {
+		n += 3
 	}
 	n += len(m.unknownFields)
 	return n
@@ -1780,6 +1834,9 @@ func (m *SetAccessRequest) SizeVT() (n int) {
 	}
 	if m.Local {
 		n += 2
+	}
+	if m.KnowsEviction {
+		n += 3
 	}
 	n += len(m.unknownFields)
 	return n
@@ -1984,6 +2041,12 @@ func (m *NamespaceUsage) SizeVT() (n int) {
 	}
 	if m.Throttled {
 		n += 2
+	}
+	if m.EvictedKeys != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.EvictedKeys))
+	}
+	if m.EvictionExhausted {
+		n += 3
 	}
 	n += len(m.unknownFields)
 	return n
@@ -3559,6 +3622,25 @@ func (m *Quota) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
+		case 6:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Eviction", wireType)
+			}
+			m.Eviction = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Eviction |= Eviction(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -3717,6 +3799,26 @@ func (m *GetAccessResponse) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.KnowsStorageQuotas = bool(v != 0)
+		case 45:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field KnowsEviction", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.KnowsEviction = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -4041,6 +4143,26 @@ func (m *SetAccessRequest) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.Local = bool(v != 0)
+		case 45:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field KnowsEviction", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.KnowsEviction = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -5213,6 +5335,45 @@ func (m *NamespaceUsage) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.Throttled = bool(v != 0)
+		case 45:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field EvictedKeys", wireType)
+			}
+			m.EvictedKeys = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.EvictedKeys |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 46:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field EvictionExhausted", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.EvictionExhausted = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

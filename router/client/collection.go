@@ -68,6 +68,8 @@ type Source struct {
 	Cut []byte
 	// StaleBy, if not zero, lets any replica answer. It cannot be combined with Cut.
 	StaleBy time.Duration
+	// NoTouch keeps the dump from counting as a use of a key in a cache.
+	NoTouch bool
 }
 
 // Dump yields the pieces of a collection, all of one version. It yields none if the key is absent or
@@ -75,7 +77,7 @@ type Source struct {
 // it with [ErrChanged]. The cluster must be at feature level 7 or higher.
 func (c *Client) Dump(ctx context.Context, key []byte, from Source) iter.Seq2[Piece, error] {
 	return func(yield func(Piece, error) bool) {
-		request := &kvpb.DumpRequest{Key: key, CutToken: from.Cut}
+		request := &kvpb.DumpRequest{Key: key, CutToken: from.Cut, NoTouch: from.NoTouch}
 		if from.StaleBy > 0 {
 			request.Stale = staleBy(from.StaleBy)
 		}

@@ -38,12 +38,13 @@ func accountsOf(p *access.Policy, previous map[string]*account) map[string]*acco
 		}
 		a.requests = old.requests.withRate(q.RequestsPerSecond)
 		a.bytes = old.bytes.withRate(q.BytesPerSecond)
+		cache := cacheOf(p, name)
 		switch limit := (amount{q.Keys, q.StorageBytes}); {
 		case limit == amount{}:
-		case old.data != nil && old.data.limit == limit && reflect.DeepEqual(old.data.spans, spans):
+		case old.data != nil && old.data.limit == limit && reflect.DeepEqual(old.data.spans, spans) && sameCache(old.data.cacheRecord(), cache):
 			a.data = old.data
 		default:
-			a.data = newDataQuota(limit, spans)
+			a.data = newDataQuota(limit, spans, cache)
 		}
 		accounts[name] = a
 	}
@@ -61,6 +62,15 @@ func accountsOf(p *access.Policy, previous map[string]*account) map[string]*acco
 		}
 	}
 	return accounts
+}
+
+// cacheOf returns the namespace of an account if that evicts, and otherwise nil.
+func cacheOf(p *access.Policy, account string) *pdpb.Namespace {
+	name, ofNamespace := strings.CutPrefix(account, namespacePrefix)
+	if n := p.Namespace(name); ofNamespace && access.Evicts(n.GetQuota()) {
+		return n
+	}
+	return nil
 }
 
 // accountNames returns the keys of the accounts that the caller may have, the narrowest first.

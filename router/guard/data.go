@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/write"
 )
@@ -31,15 +32,20 @@ type dataQuota struct {
 	keys, bytes atomic.Uint64 // at the last count
 	uncounted   uncounted     // used under a limit of bytes
 	rounds      countRounds
+	cache       *cacheGate // nil unless the namespace evicts
 }
 
-func newDataQuota(limit amount, spans []Span) *dataQuota {
+// newDataQuota takes the record of a cache, or nil.
+func newDataQuota(limit amount, spans []Span, cache *pdpb.Namespace) *dataQuota {
 	q := &dataQuota{
 		limit: limit, spans: spans,
 		uncounted: uncounted{lengths: map[uint64]uint64{}},
 		rounds:    countRounds{needed: newSignal(), written: newSignal(), refused: newSignal()},
 	}
 	q.counted, q.scanned = divideSpans(spans)
+	if cache != nil {
+		q.cache = newCacheGate(cache, q)
+	}
 	return q
 }
 
@@ -49,8 +55,11 @@ func (q *dataQuota) ceiling() amount {
 	return amount{twice(q.limit.keys), twice(q.limit.bytes)}
 }
 
-// reaches reports which of the bounds that are set the last count has reached.
+// reaches reports which of the bounds that are set the last count has reached. A cache that can evict has reached none.
 func (q *dataQuota) reaches(bound amount) (keys, bytes bool) {
+	if q.cache != nil && !q.cache.exhausted.Load() {
+		return false, false
+	}
 	return bound.keys > 0 && q.keys.Load() >= bound.keys, bound.bytes > 0 && q.bytes.Load() >= bound.bytes
 }
 

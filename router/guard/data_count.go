@@ -15,7 +15,8 @@ import (
 const (
 	// countInterval is the least time between two routine counts for one quota.
 	countInterval = time.Second
-	// shownInterval is the time between two reads of counters for an idle user, whose usage the console shows.
+	// shownInterval is the time between two reads of counters for an idle user, whose usage the console shows. It also
+	// holds for an idle cache, which stores would otherwise forget.
 	shownInterval = 10 * time.Second
 	// maxCountWait bounds how long a write waits for counts. It waits for a scan only if the last took at most
 	// maxAwaitedScan, because a running scan and a pause may come first.
@@ -40,6 +41,8 @@ type Scan func(ctx context.Context, s Span, sized bool, visit func(key []byte, b
 type Sources struct {
 	Counters ReadCounters
 	Scan     Scan
+	// Shrink serves caches.
+	Shrink Shrink
 }
 
 // counting runs the counts of a Guard, with a goroutine for each quota.
@@ -86,6 +89,9 @@ func (g *Guard) CountData(ctx context.Context, sources Sources, log *slog.Logger
 func (c *counting) repeat(ctx context.Context, a *account) {
 	rounds := &a.data.rounds
 	defer rounds.stop()
+	if a.data.cache != nil {
+		defer a.data.cache.stop()
+	}
 	for ctx.Err() == nil {
 		written := rounds.written.take()
 		end := rounds.begin()
@@ -118,7 +124,7 @@ func pauseAfterCounters(ctx context.Context, a *account, last countResult, writt
 		return
 	}
 	var shown <-chan time.Time
-	if !a.ofNamespace {
+	if !a.ofNamespace || a.data.cache != nil {
 		shown = time.After(shownInterval)
 	}
 	select {
@@ -166,6 +172,9 @@ func pause(ctx context.Context, d time.Duration, until signal) bool {
 // countOnce forgets the settled writes even if it fails. Otherwise one unavailable shard would stop
 // the writes to all others.
 func (c *counting) countOnce(ctx context.Context, q *dataQuota) (result countResult) {
+	if q.cache != nil {
+		return countResult{err: q.cache.count(ctx, q, c.sources.Shrink)}
+	}
 	mark := q.uncounted.beginCount()
 	defer q.uncounted.endCount(mark)
 	found, lacking, err := q.counted.read(ctx, c.sources.Counters)

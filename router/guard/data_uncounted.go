@@ -9,6 +9,7 @@ import (
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/request"
+	"github.com/miruvor/miruvor/shard/write"
 )
 
 const (
@@ -43,6 +44,7 @@ type uncounted struct {
 
 // Growth sums up what some writes may add. The zero value is nothing.
 type Growth struct {
+	keys    uint64
 	bytes   uint64
 	offsets map[uint64]uint64 // the highest of each key, by keyHash
 }
@@ -50,6 +52,9 @@ type Growth struct {
 // Add adds the writes of a request.
 func (g *Growth) Add(r *kvpb.Request, move Move) {
 	for w := range request.GrowingWrites(r) {
+		if w.Growth() == write.AddsKeys {
+			g.keys++
+		}
 		if move != NoMove {
 			g.bytes += uint64(len(w.Key))
 			continue
@@ -80,6 +85,7 @@ func keyHash(key []byte) uint64 { return maphash.Bytes(keySeed, key) }
 type Reservation struct {
 	caller *Caller
 	parts  []reservedPart
+	cache  cacheReservation
 }
 
 type reservedPart struct {
@@ -87,12 +93,14 @@ type reservedPart struct {
 	bytes uint64
 }
 
-// LimitsStorage reports whether a quota of storage applied at the caller's last check. It does not block.
+// LimitsStorage reports whether a quota of storage, or any of a cache, applied at the caller's last check. It does not block.
 func (c *Caller) LimitsStorage() bool {
 	return slices.ContainsFunc(c.accounts(), (*account).limitsStorage)
 }
 
-func (a *account) limitsStorage() bool { return a.data != nil && a.data.limit.bytes > 0 }
+func (a *account) limitsStorage() bool {
+	return a.data != nil && (a.data.limit.bytes > 0 || a.data.cache != nil)
+}
 
 // ReserveFor is Reserve for one request. It also waits for the writes in flight to end.
 func (c *Caller) ReserveFor(action string, r *kvpb.Request) (*Reservation, *kvpb.ErrorDetail) {
@@ -129,6 +137,13 @@ func (c *Caller) reserve(action string, g *Growth, isRequest bool) (_ *Reservati
 		if !a.limitsStorage() {
 			continue
 		}
+		if a.data.cache != nil {
+			if d := r.reserveInCache(a, g, !isRequest); d != nil {
+				return nil, true, check{view: v, caller: c, action: action}.overQuota(a, causeUncounted, "", d)
+			}
+			waited = waited || a.data.cache.exhausted.Load() // only then can a count have reached the quota
+			continue
+		}
 		routers := uint64(c.guard.routers.Load())
 		bytes, ok := a.data.reserve(g, routers)
 		if !ok {
@@ -156,6 +171,7 @@ func (r *Reservation) AddDeliveries(req *kvpb.Request, response *kvpb.Response) 
 	if bytes == 0 {
 		return
 	}
+	r.cache.growth.bytes += bytes
 	for i := range r.parts {
 		p := &r.parts[i]
 		p.bytes += bytes
@@ -172,6 +188,7 @@ func (r *Reservation) Settle() {
 		p.quota.uncounted.settle(p.bytes)
 	}
 	r.parts = nil
+	r.cache.settle(uint64(r.caller.guard.routers.Load()))
 }
 
 // awaitAllowance repeats reserve while counts renew the allowance. It refuses a job if a count reaches the

@@ -24,6 +24,7 @@
 //	when their data is counted; waits for a count   data_count.go; data_rounds.go
 //	which of their spans have counters              data_counters.go
 //	what may be written between two counts          data_uncounted.go
+//	when the writers of a cache wait                data_cache.go
 //	the quota of watches                            watch_quota.go
 //	what a new policy keeps of a quota's usage      account.go
 //	the refusal of an outdated policy; its age      age.go; router/config.go (MaxAccessAge)

@@ -135,6 +135,7 @@ var rightsByKind = [request.NumKinds]func(check, *kvpb.Request) *kvpb.ErrorDetai
 	request.PinGet: func(k check, r *kvpb.Request) *kvpb.ErrorDetail {
 		return k.key(access.Read, r.GetPinGet().GetGet().GetKey())
 	},
+	request.Evict:      administersAllKeys,
 	request.SetMode:    administersAllKeys,
 	request.Counters:   administersAllKeys,
 	request.FetchNodes: readsItsKey,

@@ -64,6 +64,7 @@ var shardExamples = map[command.Kind]command.Command{
 	command.SetMode:     {},
 	command.Verify:      {},
 	command.Count:       {Number: 1},
+	command.Evict:       {Key: testKey, Condition: command.Condition{Guard: command.IfVersion, Version: 1}},
 	command.Reap:        {Key: testKey, Condition: command.Condition{Guard: command.IfVersion, Version: 1}},
 }
 
@@ -203,7 +204,7 @@ func TestOnlyTheShardExecutesItsOwnCommands(t *testing.T) {
 		}
 		runJob(t, fsmtest.New(), func(tx *Tx) error {
 			out, err := tx.evaluate(&c)
-			if out.Applied || kind != command.Reap && out.Refusal != effect.Unsupported { // a job has nothing to reap
+			if out.Applied || !kind.IsRemoval() && out.Refusal != effect.Unsupported { // a job has nothing to reap
 				t.Errorf("kind %d in a job: %+v", kind, out)
 			}
 			return err

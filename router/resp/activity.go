@@ -18,10 +18,17 @@ import (
 type activity struct {
 	commands []commandCounts            // by command.index
 	monitors atomic.Pointer[[]*monitor] // nil without any; replaced under mu
+	lookups  lookupTotals
+	// connections have entered the namespace, and rejected were refused by its quota.
+	connections, rejected atomic.Int64
+	second                atomic.Int64 // Unix time of the last command; changed under mu
 
 	mu     sync.Mutex
 	errors map[string]int64 // by code
 	slow   slowest
+	// callsBefore counts the commands before second, and rate those of the second before it.
+	callsBefore, rate int64
+	peakBytes         uint64 // the highest used_memory that INFO has shown
 }
 
 type commandCounts struct{ calls, micros, rejected, failed atomic.Int64 }
@@ -85,7 +92,9 @@ type meter struct {
 func (c *conn) recordCommand(cmd *command) {
 	c.meter.replying = cmd
 	c.last.Store(cmd)
-	c.active.Store(time.Now().UnixMilli())
+	now := time.Now()
+	c.active.Store(now.UnixMilli())
+	c.meter.beginSecond(now.Unix())
 	c.server.stats.commands.Add(1)
 }
 
@@ -110,8 +119,15 @@ func (m *meter) accept(c *conn, cmd *command, args [][]byte) {
 }
 
 // beginReply precedes the reply of a call. took is how long its batch has waited for the shards.
-func (m *meter) beginReply(c *call, took time.Duration) {
+func (m *meter) beginReply(c *call, took time.Duration, responses []*kvpb.Response) {
 	m.replying = c.cmd
+	if countsLookups(c.cmd) {
+		var found lookups
+		for _, r := range responses {
+			found.count(r)
+		}
+		m.lookups.add(found)
+	}
 	if c.cmd != nil && c.refs > 0 {
 		m.addTime(c.cmd, took)
 	}
@@ -151,4 +167,43 @@ func (a *activity) recordSlow(took time.Duration) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.slow = slowest{time.Now(), took, max(took, a.slow.longest)}
+}
+
+// beginSecond precedes each command. It adds up the calls once a second, which spares every command a counter.
+func (a *activity) beginSecond(second int64) {
+	if a.second.Load() == second {
+		return
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	last := a.second.Load()
+	if second == last || second == last-1 { // another connection has read the clock a moment later
+		return
+	}
+	var calls int64
+	for i := range a.commands {
+		calls += a.commands[i].calls.Load()
+	}
+	a.rate = 0
+	if second == last+1 {
+		a.rate = calls - a.callsBefore
+	}
+	a.callsBefore = calls
+	a.second.Store(second)
+}
+
+// lastSecondsCalls counts the commands of the last whole second.
+func (a *activity) lastSecondsCalls(now time.Time) int64 {
+	a.beginSecond(now.Unix())
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.rate
+}
+
+// notePeak returns the highest size that it has been given.
+func (a *activity) notePeak(bytes uint64) uint64 {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.peakBytes = max(a.peakBytes, bytes)
+	return a.peakBytes
 }

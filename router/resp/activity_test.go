@@ -56,6 +56,24 @@ func TestStatisticsCountTheCommandsOfTheirNamespace(t *testing.T) {
 	}
 }
 
+func TestInfoCountsHitsAndMissesAsRedisDoes(t *testing.T) {
+	s := serveTenants(t, true)
+	shop, wiki := s.dial("shop"), s.dial("wiki")
+	run(wiki, "get other")
+	run(shop, "set k v; hset h f v; incr n; watch k; unwatch")
+	run(shop, "get k; hget h absent; mget k absent; exists absent; smembers absent; multi; get k; get absent; set k w; exec")
+	shop.Do("eval", `redis.call("get", "k"); redis.call("hget", "h", "f"); return redis.call("get", "absent")`, "0")
+	got := shop.Do("info")
+	for _, row := range []string{"keyspace_hits:6", "keyspace_misses:5", "total_connections_received:1", "maxmemory_human:0B", "maxmemory_policy:noeviction"} {
+		if !strings.Contains(got, row+"\r") {
+			t.Errorf("no %s in %s", row, got)
+		}
+	}
+	waittest.Until(t, "a second with commands has ended", func() bool {
+		return !strings.Contains(shop.Do("info", "stats"), "instantaneous_ops_per_sec:0\r")
+	})
+}
+
 func TestScriptsCannotMakeUpManyErrorCodes(t *testing.T) {
 	c := serveTenants(t, true).dial("shop")
 	for i := range 200 {

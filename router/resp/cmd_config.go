@@ -4,7 +4,9 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/miruvor/miruvor/internal/access"
 	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/router/guard"
 	"github.com/miruvor/miruvor/router/resp/commands"
 	"github.com/miruvor/miruvor/router/resp/wire"
 )
@@ -40,8 +42,8 @@ func configCommand() command {
 	}
 }
 
-// settings returns the names and values, sorted.
-func (s *Server) settings() [][2]string {
+// settings returns the names and values in a namespace, sorted.
+func (s *Server) settings(n guard.Namespace) [][2]string {
 	databases := int64(1)
 	if s.config.Guard.HasKeyspaces() {
 		databases = keyspace.Databases
@@ -50,8 +52,8 @@ func (s *Server) settings() [][2]string {
 		{"appendonly", "no"}, // acknowledged writes are in Raft logs instead
 		{"databases", itoa(databases)},
 		{"maxclients", itoa(int64(s.config.MaxClients))},
-		{"maxmemory", "0"},
-		{"maxmemory-policy", "noeviction"},
+		{"maxmemory", fmt.Sprint(s.quotaOf(n).GetStorageBytes())},
+		{"maxmemory-policy", access.EvictionName(s.quotaOf(n).GetEviction())},
 		{eventsSetting, s.events.classes().String()},
 		{"proto-max-bulk-len", itoa(commands.MaxValueBytes)},
 		{"save", ""},
@@ -64,7 +66,7 @@ func runConfigGet(c *conn, w *wire.Writer, args [][]byte) {
 		c.server.syncEvents()
 	}
 	var found [][2]string
-	for _, row := range c.server.settings() {
+	for _, row := range c.server.settings(c.namespace.Namespace) {
 		for _, pattern := range args[2:] {
 			if commands.Glob(wire.Lower(pattern)).Matches([]byte(row[0])) {
 				found = append(found, row)
@@ -93,7 +95,7 @@ func (s *Server) parseConfigSet(pairs [][]byte) (classes eventClasses, errText s
 	}
 	for i := 0; i < len(pairs); i += 2 {
 		name := wire.Lower(pairs[i])
-		switch known := slices.ContainsFunc(s.settings(), func(row [2]string) bool { return row[0] == name }); {
+		switch known := slices.ContainsFunc(s.settings(guard.Namespace{}), func(row [2]string) bool { return row[0] == name }); {
 		case !known:
 			return 0, "ERR Unknown option or number of arguments for CONFIG SET - '" + commands.Shown(pairs[i], 128) + "'"
 		case name != eventsSetting:

@@ -2,12 +2,13 @@ package resp
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/rand"
 	"encoding/hex"
 	"fmt"
+	"net"
 	"os"
 	"runtime"
-	"runtime/metrics"
 	"slices"
 	"strings"
 	"syscall"
@@ -83,11 +84,11 @@ type section struct {
 }
 
 var sections = []section{
-	{name: "Server", rows: (*Server).infoServer},
+	{name: "Server", visibleRows: infoServer},
 	{name: "Clients", rows: (*Server).infoClients, ownRows: (*conn).infoOwnClients},
-	{name: "Memory", rows: (*Server).infoMemory},
+	{name: "Memory", visibleRows: infoMemory},
 	{name: "Persistence", rows: (*Server).infoPersistence},
-	{name: "Stats", rows: (*Server).infoStats, ownRows: infoOwnStats},
+	{name: "Stats", visibleRows: infoStats},
 	{name: "Replication", visibleRows: (*conn).infoReplication},
 	{name: "CPU", rows: (*Server).infoCPU},
 	{name: "Commandstats", visibleRows: infoCommandStats, notDefault: true},
@@ -151,12 +152,15 @@ func (c *conn) infoOwnClients() []string {
 	}
 }
 
-func (s *Server) infoServer() []string {
+func infoServer(c *conn, _ bool) []string {
+	s := c.server
+	_, port, _ := net.SplitHostPort(c.net.LocalAddr().String())
 	up := int64(time.Since(s.started).Seconds())
 	return []string{
 		"redis_version", redisVersion, "redis_mode", "standalone", "server_name", "miruvor", "miruvor_version", s.config.Version,
 		"os", runtime.GOOS + " " + runtime.GOARCH, "go_version", runtime.Version(), "process_id", itoa(int64(os.Getpid())),
-		"run_id", s.runID, "server_time_usec", itoa(time.Now().UnixMicro()), "uptime_in_seconds", itoa(up), "uptime_in_days", itoa(up / 86400),
+		"run_id", s.runID, "tcp_port", cmp.Or(port, "0"),
+		"server_time_usec", itoa(time.Now().UnixMicro()), "uptime_in_seconds", itoa(up), "uptime_in_days", itoa(up / 86400),
 	}
 }
 
@@ -175,17 +179,6 @@ func (s *Server) infoClients() []string {
 	}
 }
 
-func (s *Server) infoMemory() []string {
-	samples := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}, {Name: "/memory/classes/total:bytes"}}
-	metrics.Read(samples)
-	used := int64(samples[0].Value.Uint64())
-	total := int64(samples[1].Value.Uint64())
-	return []string{
-		"used_memory", itoa(used), "used_memory_rss", itoa(total), "maxmemory", "0", "maxmemory_policy", "noeviction",
-		"held_bytes", itoa(s.budget.Used()), "max_held_bytes", itoa(s.budget.Max), "number_of_cached_scripts", itoa(s.scripts.count()),
-	}
-}
-
 // infoPersistence is what clients poll until a server is ready. They wait for
 // loading_eta_seconds before they ask again.
 func (s *Server) infoPersistence() []string {
@@ -195,7 +188,14 @@ func (s *Server) infoPersistence() []string {
 	return []string{"loading", "1", "loading_eta_seconds", "1"}
 }
 
-func (s *Server) infoStats() []string {
+func infoStats(c *conn, named bool) []string {
+	if c.namespace.IsRoot() {
+		return slices.Concat(c.server.infoRouterStats(), infoTraffic(c))
+	}
+	return slices.Concat(infoOwnStats(c), infoTraffic(c), infoRemovals(c, named))
+}
+
+func (s *Server) infoRouterStats() []string {
 	topics := func(kind pubsub.Kind) string { return itoa(int64(s.config.Mesh.Hub().Topics(kind))) }
 	tracked := s.tracking.Stats()
 	return []string{

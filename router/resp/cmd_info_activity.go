@@ -1,10 +1,10 @@
 package resp
 
 import (
-	"context"
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/router/guard"
@@ -68,7 +68,20 @@ func infoOwnStats(c *conn) []string {
 	for _, n := range errorsOf(c) {
 		failures += n
 	}
-	return []string{"total_commands_processed", itoa(calls), "total_error_replies", itoa(failures), "evicted_keys", "0"}
+	return []string{
+		"total_connections_received", itoa(c.meter.connections.Load()), "rejected_connections", itoa(c.meter.rejected.Load()),
+		"total_commands_processed", itoa(calls), "total_error_replies", itoa(failures),
+	}
+}
+
+func infoTraffic(c *conn) []string {
+	var rate, hits, misses int64
+	for _, a := range visibleActivities(c) {
+		rate += a.lastSecondsCalls(time.Now())
+		hits += a.lookups.hits.Load()
+		misses += a.lookups.misses.Load()
+	}
+	return []string{"instantaneous_ops_per_sec", itoa(rate), "keyspace_hits", itoa(hits), "keyspace_misses", itoa(misses)}
 }
 
 // infoKeyspace shows the databases that the user may read entirely, and all to the role monitor.
@@ -84,11 +97,7 @@ func infoKeyspace(c *conn, named bool) (rows []string) {
 	if len(visible) == 0 || c.server.config.Size == nil || !c.server.config.Store.Ready() {
 		return nil
 	}
-	wait := plainCountWait
-	if named {
-		wait = namedCountWait
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), wait)
+	ctx, cancel := infoContext(named)
 	defer cancel()
 	size := c.server.config.Size(ctx, c.namespace.Namespace)
 	for _, db := range visible {

@@ -26,18 +26,20 @@ const errUsersWithheld = "WRONGPASS this router cannot check credentials, becaus
 // needs is what a command requires apart from rights on keys and channels. The zero value
 // requires authentication.
 type needs struct {
-	public  bool // runs without authentication
-	admin   bool
-	metered bool // counts towards the quotas of rates
+	public    bool // runs without authentication
+	admin     bool
+	metered   bool // counts towards the quotas of rates
+	onlyReads bool
 }
 
 // classify derives the needs of a command and its subcommands from their rows.
 func (c *command) classify() {
 	usesData := c.HasFlag("write") || c.HasFlag("readonly") || c.Group == "scripting"
 	c.needs = needs{
-		public:  c.HasFlag("no_auth"),
-		admin:   c.adminOnly || c.HasFlag("admin") && !c.anyUser,
-		metered: c.metered || usesData && !c.adminOnly,
+		public:    c.HasFlag("no_auth"),
+		admin:     c.adminOnly || c.HasFlag("admin") && !c.anyUser,
+		metered:   c.metered || usesData && !c.adminOnly,
+		onlyReads: c.HasFlag("readonly"),
 	}
 	for i := range c.subs {
 		c.subs[i].classify()

@@ -28,7 +28,11 @@ func (c *conn) followNamespace(cmd *command) string {
 		return errNamespaceChanged
 	case n != c.namespace.Namespace, !c.database.HasOthers() && c.server.config.Guard.HasKeyspaces():
 		c.executeBatch()
+		isNew := n.ID != c.namespace.ID
 		c.enter(n)
+		if isNew {
+			c.meter.connections.Add(1)
+		}
 	}
 	c.namespace.settled = true
 	if !c.holdNamespace() {

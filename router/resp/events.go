@@ -33,6 +33,7 @@ var (
 	eventExpire  = keyEvent{"expire", classGeneric}
 	eventPersist = keyEvent{"persist", classGeneric}
 	eventExpired = keyEvent{"expired", classExpired}
+	eventEvicted = keyEvent{"evicted", classEvicted}
 )
 
 // eventsOf returns the events of a change. The second is usually empty.
@@ -40,6 +41,8 @@ func eventsOf(c *kvpb.Change) [2]keyEvent {
 	switch {
 	case c.Kind == kvpb.ChangeKind_CHANGE_KIND_EXPIRE:
 		return [2]keyEvent{eventExpired}
+	case c.Cause == kvpb.ChangeCause_CHANGE_CAUSE_EVICTED:
+		return [2]keyEvent{eventEvicted}
 	case c.Cause == kvpb.ChangeCause_CHANGE_CAUSE_COLLECTION:
 		return eventsOfOp(c)
 	case c.Kind == kvpb.ChangeKind_CHANGE_KIND_DELETE:

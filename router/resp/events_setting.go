@@ -23,6 +23,7 @@ const (
 	classHash      eventClasses = 1 << 4
 	classSortedSet eventClasses = 1 << 5
 	classExpired   eventClasses = 1 << 6
+	classEvicted   eventClasses = 1 << 7
 	classStream    eventClasses = 1 << 8
 	classNew       eventClasses = 1 << 10
 	classKeyspace  eventClasses = 1 << 11
@@ -61,7 +62,7 @@ func (c eventClasses) String() string {
 
 // enabled reports whether any event is sent.
 func (c eventClasses) enabled() bool {
-	const sent = classGeneric | classString | classList | classSet | classHash | classSortedSet | classExpired | classStream
+	const sent = classGeneric | classString | classList | classSet | classHash | classSortedSet | classExpired | classEvicted | classStream
 	return c&(classKeyspace|classKeyevent) != 0 && c&sent != 0
 }
 

@@ -9,8 +9,9 @@ import (
 // scriptActivity is what the scripts of a job have called, for INFO commandstats and MONITOR. A job may
 // run several times, so it reports only its last run, with its reply.
 type scriptActivity struct {
-	counts []callCounts
-	room   [4]callCounts // of counts; most scripts use few commands
+	counts  []callCounts
+	room    [4]callCounts // of counts; most scripts use few commands
+	lookups lookups
 
 	lines   []*monitorLine // only while there is a monitor
 	bytes   int            // of lines, charged to the server's buffers
@@ -64,6 +65,7 @@ func (a *scriptActivity) countsOf(cmd *command) *callCounts {
 
 // reportTo shows monitors nothing of a run that was discarded.
 func (a *scriptActivity) reportTo(to *activity, discarded bool) {
+	to.lookups.add(a.lookups)
 	for _, c := range a.counts {
 		total := &to.commands[c.index]
 		total.calls.Add(int64(c.calls))
@@ -87,4 +89,5 @@ func (a *scriptActivity) reset(s *Server) {
 	}
 	a.counts, a.lines = a.counts[:0], nil
 	a.bytes, a.skipped = 0, 0
+	a.lookups = lookups{}
 }

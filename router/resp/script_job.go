@@ -194,6 +194,7 @@ func (j *job) do(req *commands.KeyRequest) (*kvpb.Response, error) {
 		return nil, err
 	}
 	j.noteResponse(req, response)
+	j.called.lookups.count(response)
 	if !j.onTrial {
 		j.conn.server.sampleInJob(j.conn.caller, req.Key, req.Request, response)
 	}

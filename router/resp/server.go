@@ -55,6 +55,8 @@ type Config struct {
 	Size func(ctx context.Context, n guard.Namespace) keycount.Size
 	// Counters serves DBSIZE in a namespace. Nil: that scans, as it does in the root.
 	Counters guard.ReadCounters
+	// Removals counts the evicted and the expired keys of a namespace, and waits like Size. Nil: INFO shows none.
+	Removals func(ctx context.Context, n guard.Namespace) (evicted, expired uint64)
 	// MaxClients bounds the connections. Default 10,000, as in Redis. Further ones get an error
 	// and are closed.
 	MaxClients int

@@ -24,7 +24,7 @@ func (s *service) Dump(ctx context.Context, r *kvpb.DumpRequest) (*kvpb.DumpResp
 	}
 	op := collection.DumpOp(r.Offset, r.Stretches...)
 	read := write.OpRead(r.Key, collection.AppendOp(nil, &op))
-	read.GetGet().Stale = r.Stale
+	read.GetGet().Stale, read.GetGet().NoTouch = r.Stale, r.NoTouch
 	if d := s.admitOwn(ctx, read); d != nil {
 		return nil, kvpb.Error(d)
 	}

@@ -58,6 +58,7 @@ var causes = [...]kvpb.ChangeCause{
 	command.Expire:         kvpb.ChangeCause_CHANGE_CAUSE_EXPIRE,
 	command.DeleteRange:    kvpb.ChangeCause_CHANGE_CAUSE_DELETE_RANGE,
 	command.Reap:           kvpb.ChangeCause_CHANGE_CAUSE_EXPIRED,
+	command.Evict:          kvpb.ChangeCause_CHANGE_CAUSE_EVICTED,
 	command.Collection:     kvpb.ChangeCause_CHANGE_CAUSE_COLLECTION,
 }
 

@@ -124,7 +124,7 @@ func (c *Command) Reads() bool {
 // namely the key's previous value.
 func (c *Command) MayAmplify() bool {
 	switch c.Kind {
-	case Reap, Tick, DeleteRange:
+	case Reap, Evict, Tick, DeleteRange:
 		return false
 	default:
 		return kinds[c.Kind].rewrites || c.ReturnPrevious || c.Condition.Guard != Unguarded

@@ -93,6 +93,8 @@ const (
 	// Count adds about Number bytes of further records to the counters of a shard that had data before it had
 	// counters (R55). It has no key.
 	Count
+	// Evict removes Key from a cache, if it has the version of the Condition (R58).
+	Evict
 )
 
 // kinds defines each Kind for the codec, validation, feature levels and routers.
@@ -138,6 +140,7 @@ var kinds = [math.MaxUint8 + 1]struct {
 	CompareRange:   {level: level.WideTxns, operands: numberAndValue},
 	Verify:         {level: level.Verify, operands: valueOnly},
 	Count:          {level: level.Counters, operands: signedNumber},
+	Evict:          {level: level.Eviction},
 }
 
 // operands selects the fields that follow the key in an entry; zero means none.
@@ -175,6 +178,9 @@ func (k Kind) Name() string { return kinds[k].name }
 
 // IsWrite reports whether the kind is a client's write of one key.
 func (k Kind) IsWrite() bool { return kinds[k].name != "" }
+
+// IsRemoval reports whether the kind removes a key that the shard's leader has chosen.
+func (k Kind) IsRemoval() bool { return k == Reap || k == Evict }
 
 // RewritesString reports whether the kind is a write that may store the string under its key again.
 func (k Kind) RewritesString() bool { return kinds[k].rewrites && k.IsWrite() && k != Collection }

@@ -52,15 +52,15 @@ func ParseMode(b []byte) (Mode, error) {
 	return Mode{Kind: ModeKind(b[0]), Epoch: epoch, Note: string(b[1+n:])}, nil
 }
 
-// ChangesKeys reports whether a client's command may change a key, in either of its branches. Those of
-// the shard itself, such as Reap, do not count. Nor does TxnFinish, whose part was accepted before.
+// ChangesKeys reports whether a client's command or an eviction may change a key, in either of its branches.
+// Reap does not count. Nor does TxnFinish, whose part was accepted before.
 func (c *Command) ChangesKeys() bool {
 	for i := range c.Writes {
-		if c.Writes[i].Kind.IsWrite() {
+		if kind := c.Writes[i].Kind; kind.IsWrite() || kind == Evict {
 			return true
 		}
 	}
-	return c.Kind.IsWrite() || c.Kind == DeleteRange
+	return c.Kind.IsWrite() || c.Kind == Evict || c.Kind == DeleteRange
 }
 
 func (c *Command) checkSetMode() error {

@@ -84,7 +84,7 @@ func (c *Command) Hashes() (hashes []partition.Hash) {
 // names none, and a CompareRange only its first.
 func (c *Command) Accesses() iter.Seq2[[]byte, bool] {
 	return func(yield func([]byte, bool) bool) {
-		if (c.Kind.IsWrite() || c.Kind == Reap) && (!yield(c.Key, true) || !c.yieldSource(yield)) {
+		if (c.Kind.IsWrite() || c.Kind.IsRemoval()) && (!yield(c.Key, true) || !c.yieldSource(yield)) {
 			return
 		}
 		for i := range c.Writes {

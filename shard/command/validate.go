@@ -111,8 +111,8 @@ func (c *Command) checkCondition() error {
 		return fmt.Errorf("there is no condition of kind %d", guard)
 	case len(c.Condition.Value) > MaxValue:
 		return tooLarge("value of the condition", len(c.Condition.Value), MaxValue)
-	case c.Kind == Reap && guard != IfVersion:
-		return fmt.Errorf("a Reap needs a version condition")
+	case c.Kind.IsRemoval() && guard != IfVersion:
+		return fmt.Errorf("a Reap or an Evict needs a version condition")
 	case guard != Unguarded && (c.Kind == Batch || c.Kind == Txn || c.Kind == DeleteRange || c.Kind == RaiseFence || c.Kind == Tick):
 		return fmt.Errorf("only single-key writes can have a condition")
 	}
@@ -140,7 +140,7 @@ func (c *Command) checkWrites() error {
 	bytes := 0
 	for i := range c.Writes {
 		w := &c.Writes[i]
-		if !w.Kind.IsWrite() && w.Kind != Reap || w.Session != (Session{}) {
+		if !w.Kind.IsWrite() && !w.Kind.IsRemoval() || w.Session != (Session{}) {
 			return fmt.Errorf("write %d: a batch holds only single-key writes without their own session", i)
 		}
 		if err := w.Validate(); err != nil {

@@ -26,8 +26,11 @@ func (e *Evaluator) reapFields(key []byte, stored *keys.Record) (Outcome, error)
 	if !out.Applied || collection.Reply(out.Reply).Decode().Int != 0 {
 		return Outcome{Refusal: EntryBudgetExceeded}, nil
 	}
-	return Outcome{Applied: true}, nil
+	return Outcome{Applied: true, Existed: true}, nil
 }
+
+// ReapedKey reports whether a Reap has removed an expired key, and not fields of a live one.
+func (o *Outcome) ReapedKey() bool { return o.Applied && !o.Existed }
 
 // LeftFields reports whether a batch of Reaps has left expired fields for another.
 func (o *Outcome) LeftFields() bool {

@@ -100,6 +100,8 @@ func (e *Evaluator) one(c *command.Command) (Outcome, error) {
 		return e.read(c)
 	case c.Kind == command.Reap:
 		return e.reap(c)
+	case c.Kind == command.Evict:
+		return e.evict(c)
 	}
 	return Outcome{Refusal: Unsupported}, nil
 }
@@ -260,6 +262,17 @@ func (e *Evaluator) reap(c *command.Command) (Outcome, error) {
 		return e.reapFields(c.Key, stored)
 	}
 	if err != nil || !expired || stored.Version != c.Condition.Version {
+		return Outcome{}, err
+	}
+	_, err = e.Store.Write(Change{Key: c.Key, Deleted: true, Replaced: stored, Kind: c.Kind})
+	return Outcome{Applied: true}, err
+}
+
+// evict removes a record if it is still the one that the leader has chosen. A write since then has
+// made the key recent, or has taken its expiry away.
+func (e *Evaluator) evict(c *command.Command) (Outcome, error) {
+	stored, _, err := e.Store.Get(c.Key)
+	if err != nil || stored == nil || stored.Version != c.Condition.Version {
 		return Outcome{}, err
 	}
 	_, err = e.Store.Write(Change{Key: c.Key, Deleted: true, Replaced: stored, Kind: c.Kind})

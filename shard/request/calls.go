@@ -43,6 +43,7 @@ var calls = map[string]Call{
 	"feed_page":   {"watch", Internal},
 	"wait":        {"blocking_read", Internal},
 	"cut_step":    {"backup_cut", Internal},
+	"evict":       {"evict", Internal},
 	"set_mode":    {"set_mode", Internal},
 	"counters":    {"count_keys", Internal},
 	"open_txns":   {"list_transactions", Internal},

@@ -67,6 +67,8 @@ const (
 	SetMode
 	// Counters reads the keys and bytes that one shard holds of some namespaces (R54).
 	Counters
+	// Evict reports the size of a namespace in one shard, and removes keys of a cache (R58).
+	Evict
 
 	// NumKinds is the length of a table with one row for each Kind.
 	NumKinds
@@ -104,6 +106,8 @@ func KindOf(r *kvpb.Request) Kind {
 		return FetchNodes
 	case *kvpb.Request_Wait:
 		return Wait
+	case *kvpb.Request_Evict:
+		return Evict
 	case *kvpb.Request_SetMode:
 		return SetMode
 	case *kvpb.Request_LargeTxn:
@@ -156,6 +160,8 @@ func kindOfResponse(r *kvpb.Response) Kind {
 		return FetchNodes
 	case *kvpb.Response_Wait:
 		return Wait
+	case *kvpb.Response_Evict:
+		return Evict
 	case *kvpb.Response_SetMode:
 		return SetMode
 	case *kvpb.Response_LargeTxn:
@@ -301,6 +307,11 @@ var kinds = [NumKinds]row{
 	SetMode: { // a repetition changes nothing
 		name:  "set_mode",
 		check: noCheck, key: noKey, writes: never, onlyDeletes: always, stale: neverStale, parts: noParts,
+		matches: alwaysMatches, valueBytes: noValues, omitValues: omitNothing,
+	},
+	Evict: { // it holds no command: the leader proposes its own
+		name: "evict", isRead: true,
+		check: noCheck, key: noKey, writes: never, onlyDeletes: never, stale: neverStale, parts: noParts,
 		matches: alwaysMatches, valueBytes: noValues, omitValues: omitNothing,
 	},
 	Fetch: {

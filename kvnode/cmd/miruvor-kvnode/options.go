@@ -52,6 +52,7 @@ func (o *options) divide(total memory.Size) memory.Plan {
 	r.BlockCacheBytes, r.HotBytes, r.DBWriteBufferBytes = uint64(s.BlockCache), uint64(s.ValueCache), uint64(s.Memtables)
 	c.RetainBytes, c.RequestBytes = int64(s.Log), int64(s.Requests)
 	c.CollectionCacheBytes = int(s.Collections)
+	c.RecencyBytes = int(s.Recency)
 	return plan
 }
 

@@ -78,7 +78,7 @@ func (c *creation) writeWindow(ctx context.Context, from Source, w *window, r *c
 
 // onlyPiece returns a collection that has one piece. Whatever else it meets is left to a whole dump.
 func onlyPiece(ctx context.Context, from Source, key, cut []byte) *client.Piece {
-	for p, err := range from.Dump(ctx, key, client.Source{Cut: cut}) {
+	for p, err := range from.Dump(ctx, key, client.Source{Cut: cut, NoTouch: true}) {
 		if err != nil || !p.Last {
 			return nil
 		}
@@ -91,7 +91,7 @@ func onlyPiece(ctx context.Context, from Source, key, cut []byte) *client.Piece 
 // those that it has written.
 func (c *creation) dumpAtCut(ctx context.Context, from Source, key, cut []byte) error {
 	found := false
-	for p, err := range from.Dump(ctx, key, client.Source{Cut: cut}) {
+	for p, err := range from.Dump(ctx, key, client.Source{Cut: cut, NoTouch: true}) {
 		if err != nil {
 			return err
 		}
@@ -123,7 +123,7 @@ func (c *creation) dumpWithoutCut(ctx context.Context, from Source, scanned clie
 	}
 	defer spool.Close()
 	var last client.Piece
-	for last, err = range from.Dump(ctx, key, client.Source{}) {
+	for last, err = range from.Dump(ctx, key, client.Source{NoTouch: true}) {
 		if errors.Is(err, client.ErrChanged) || errors.Is(err, client.ErrWrongType) {
 			return &client.Error{Kind: kvpb.Kind_KIND_REFUSED, Reason: kvpb.Reason_REASON_BUSY, Message: fmt.Sprintf(
 				"the collection %.80q is written faster than it can be read: back up from a cut (--cut=require, with the role admin)", key)}

@@ -35,6 +35,7 @@ type namespaceView struct {
 	Bytes     float64            `json:"bytes_per_second"`
 	Quota     quotaLimitsView    `json:"quota"`
 	Throttled bool               `json:"throttled"`
+	Evicted   uint64             `json:"evicted_keys"`
 }
 
 type namespaceSizeView struct {
@@ -110,7 +111,7 @@ func viewNamespace(s *pdpb.NamespaceStatus) namespaceView {
 	n, u := s.Namespace, s.Usage
 	v := namespaceView{
 		Name: n.Name, State: "serving", Spread: n.Spread, Shard: s.Shard, Pipelines: pipelinesOrdered, Prefix: string(access.NamespaceOf(n).Prefix()),
-		Users: s.Users, Tokens: s.Tokens, Quota: viewQuotaLimits(n.Quota), Throttled: u.GetThrottled(),
+		Users: s.Users, Tokens: s.Tokens, Quota: viewQuotaLimits(n.Quota), Throttled: u.GetThrottled(), Evicted: u.GetEvictedKeys(),
 		Reads: u.GetReadsPerSecond(), Writes: u.GetWritesPerSecond(), Bytes: u.GetBytesPerSecond(),
 	}
 	v.Isolated = s.IsolatedIn != nil
@@ -169,6 +170,7 @@ func (v namespaceView) show(out io.Writer) {
 		{"size", size},
 		{"load", fmt.Sprintf("%s reads/s, %s writes/s, %s/s", fineRate(v.Reads), fineRate(v.Writes), bytesText(uint64(v.Bytes)))},
 		{"quota", v.Quota.text()},
+		{"eviction", v.evictionText()},
 	} {
 		fmt.Fprintf(out, "%-11s %s\n", line[0], line[1])
 	}
@@ -177,6 +179,13 @@ func (v namespaceView) show(out io.Writer) {
 		rows := viewEach(v.Size.Databases, func(d databaseView) table.Row { return table.Row{d.Database, d.Keys, d.Expiring, bytesText(d.Bytes)} })
 		grid(out, table.Row{"database", "keys", "expiring", "size"}, rows, "database", "keys", "expiring", "size")
 	}
+}
+
+func (v namespaceView) evictionText() string {
+	if v.Quota.Evict == "" {
+		return "off"
+	}
+	return fmt.Sprintf("%s, %s evicted", v.Quota.Evict, plural.Of(v.Evicted, "key"))
 }
 
 func (s *namespaceSizeView) String() string {

@@ -9,6 +9,7 @@ import (
 	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/spf13/cobra"
 
+	"github.com/miruvor/miruvor/internal/access"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
@@ -20,11 +21,15 @@ func newQuotaSet(e *env) *cobra.Command {
 	var cluster bool
 	var namespace string
 	var requests, bytes, keys, storage, watches uint64
+	var eviction evictionFlag
 	cmd := &cobra.Command{
 		Use: "set [USER]", Short: "Change a quota; 0 removes a limit", Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if (cluster || namespace != "") == (len(args) == 1) {
 				return misuse{errors.New("give either a user, --namespace or --cluster")}
+			}
+			if eviction.given && namespace == "" {
+				return misuse{errors.New("--evict needs --namespace: only a namespace can be a cache")}
 			}
 			choose := func(flag string, given, old uint64) uint64 {
 				if cmd.Flags().Changed(flag) {
@@ -39,6 +44,7 @@ func newQuotaSet(e *env) *cobra.Command {
 					Keys:              choose("keys", keys, old.GetKeys()),
 					StorageBytes:      choose("storage", storage, old.GetStorageBytes()),
 					Watches:           choose("watches", watches, old.GetWatches()),
+					Eviction:          eviction.or(old.GetEviction()),
 				}
 			}
 			if cluster {
@@ -67,8 +73,28 @@ func newQuotaSet(e *env) *cobra.Command {
 	cmd.Flags().Uint64Var(&keys, "keys", 0, "`number` of keys")
 	cmd.Flags().Uint64Var(&storage, "storage", 0, "`bytes` of stored keys, values and elements, such as 1GiB")
 	cmd.Flags().Uint64Var(&watches, "watches", 0, "`number` of open watches")
-	cmd.MarkFlagsOneRequired("requests", "bytes", "keys", "storage", "watches")
+	cmd.Flags().Func("evict", "the `policy` by which a namespace removes keys at --storage or --keys: allkeys-lru, volatile-lru or off", eviction.set)
+	cmd.MarkFlagsOneRequired("requests", "bytes", "keys", "storage", "watches", "evict")
 	return cmd
+}
+
+// evictionFlag is --evict.
+type evictionFlag struct {
+	policy pdpb.Eviction
+	given  bool
+}
+
+func (f *evictionFlag) set(name string) (err error) {
+	f.given = true
+	f.policy, err = access.ParseEviction(name)
+	return err
+}
+
+func (f *evictionFlag) or(old pdpb.Eviction) pdpb.Eviction {
+	if f.given {
+		return f.policy
+	}
+	return old
 }
 
 type quotaView struct {
@@ -83,10 +109,15 @@ type quotaLimitsView struct {
 	Keys     uint64 `json:"keys"`
 	Watches  uint64 `json:"watches"`
 	Storage  uint64 `json:"storage_bytes"`
+	Evict    string `json:"evict,omitempty"`
 }
 
 func viewQuotaLimits(q *pdpb.Quota) quotaLimitsView {
-	return quotaLimitsView{q.GetRequestsPerSecond(), q.GetBytesPerSecond(), q.GetKeys(), q.GetWatches(), q.GetStorageBytes()}
+	v := quotaLimitsView{Requests: q.GetRequestsPerSecond(), Bytes: q.GetBytesPerSecond(), Keys: q.GetKeys(), Watches: q.GetWatches(), Storage: q.GetStorageBytes()}
+	if access.Evicts(q) {
+		v.Evict = access.EvictionName(q.Eviction)
+	}
+	return v
 }
 
 func (e *env) showQuotas(cmd *cobra.Command, p *pdpb.AccessPolicy) error {
@@ -100,7 +131,7 @@ func (e *env) showQuotas(cmd *cobra.Command, p *pdpb.AccessPolicy) error {
 	})
 	return e.show(cmd, map[string]any{"quotas": quotas, "namespaces": ofNamespaces}, func(out io.Writer) {
 		rows := viewEach(slices.Concat(quotas, ofNamespaces), quotaView.row)
-		grid(out, table.Row{"user", "requests/s", "bytes/s", "keys", "watches", "storage"}, rows, "requests/s", "bytes/s", "keys", "watches", "storage")
+		grid(out, table.Row{"user", "requests/s", "bytes/s", "keys", "watches", "storage", "evict"}, rows, "requests/s", "bytes/s", "keys", "watches", "storage")
 	})
 }
 
@@ -117,6 +148,6 @@ func (v quotaView) row() table.Row {
 	}
 	return table.Row{
 		owner, limit(v.Requests, v.Requests), limit(v.Bytes, bytesText(v.Bytes)), limit(v.Keys, v.Keys), limit(v.Watches, v.Watches),
-		limit(v.Storage, bytesText(v.Storage)),
+		limit(v.Storage, bytesText(v.Storage)), cmp.Or(v.Evict, "off"),
 	}
 }

@@ -6,6 +6,11 @@ import { Badge, Card, Notice, Sentence, ShardLink, Table } from "./parts";
 import { usePoll } from "./poll";
 import type { Session } from "./types";
 
+const policyNames: Record<string, string | undefined> = {
+  EVICTION_ALLKEYS_LRU: "allkeys-lru",
+  EVICTION_VOLATILE_LRU: "volatile-lru",
+};
+
 /** Shows nothing in a cluster without namespaces. */
 export function Namespaces({ session }: { session: Session }) {
   const { data, error } = usePoll<{ namespaces: NamespaceStatus[] }>("namespaces", 3000);
@@ -16,7 +21,11 @@ export function Namespaces({ session }: { session: Session }) {
   return (
     <Card title="Namespaces" aside="sizes are from the last count">
       {error && <Notice tone="warn" text={error.message} />}
-      <Table wraps label="Namespaces" columns={["Namespace", "Shard", "Requests/s", "Bytes/s", "Keys", "Storage"]}>
+      <Table
+        wraps
+        label="Namespaces"
+        columns={["Namespace", "Shard", "Requests/s", "Bytes/s", "Keys", "Storage", "Eviction"]}
+      >
         {all.map((status) => (
           <Row
             key={status.namespace.id}
@@ -39,6 +48,8 @@ function Row({ status, shares, linksShard }: { status: NamespaceStatus; shares: 
   const { namespace, usage, shard } = status;
   const { quota } = namespace;
   const requests = usage.reads_per_second + usage.writes_per_second;
+  const policy = policyNames[quota?.eviction ?? ""];
+  const evicts = policy !== undefined && !usage.eviction_exhausted;
   return (
     <tr>
       <td>
@@ -55,8 +66,13 @@ function Row({ status, shares, linksShard }: { status: NamespaceStatus; shares: 
       <Quota used={usage.bytes_per_second} quota={Number(quota?.bytes_per_second ?? 0)} format={size} />
       {usage.counted ? (
         <>
-          <Quota used={Number(usage.keys)} quota={Number(quota?.keys ?? 0)} format={count} />
-          <Quota used={Number(usage.storage_bytes)} quota={Number(quota?.storage_bytes ?? 0)} format={size} />
+          <Quota used={Number(usage.keys)} quota={Number(quota?.keys ?? 0)} format={count} evicts={evicts} />
+          <Quota
+            used={Number(usage.storage_bytes)}
+            quota={Number(quota?.storage_bytes ?? 0)}
+            format={size}
+            evicts={evicts}
+          />
         </>
       ) : (
         <>
@@ -64,6 +80,7 @@ function Row({ status, shares, linksShard }: { status: NamespaceStatus; shares: 
           <td class="muted">not counted</td>
         </>
       )}
+      {policy ? <td>{`${policy}, ${count(Number(usage.evicted_keys))} evicted`}</td> : <td class="muted">off</td>}
     </tr>
   );
 }

@@ -72,9 +72,14 @@ export interface Clients {
 /** From pdpb/access.proto. */
 export interface NamespaceStatus {
   namespace: Namespace;
-  usage: Traffic & { counted: boolean; keys: string; storage_bytes: string; throttled: boolean };
+  usage: Traffic & { counted: boolean; keys: string; storage_bytes: string; throttled: boolean } & Evictions;
   shard: string;
   isolated_in?: object | null;
+}
+
+interface Evictions {
+  evicted_keys: string;
+  eviction_exhausted: boolean;
 }
 
 export interface Namespace {
@@ -82,5 +87,11 @@ export interface Namespace {
   name: string;
   spread: boolean;
   removing: boolean;
-  quota?: { requests_per_second: string; bytes_per_second: string; keys: string; storage_bytes: string };
+  quota?: {
+    requests_per_second: string;
+    bytes_per_second: string;
+    keys: string;
+    storage_bytes: string;
+    eviction: string;
+  };
 }

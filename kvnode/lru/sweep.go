@@ -1,0 +1,172 @@
+package lru
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+
+	"github.com/twmb/murmur3"
+)
+
+const (
+	// MaxVictims bounds the result of one step.
+	MaxVictims = 1024
+	// A step reads at least minRows, so that a small cache is ranked whole. It ends at maxRows or
+	// maxReadBytes, because other shards wait for it.
+	minRows      = 256
+	maxRows      = 4096
+	maxReadBytes = 4 << 20
+	// A key is cold if it is in the oldest 1/coldPart of its cache.
+	coldPart = 4
+	// Effort counts rows, and one more for each effortBytes that they have. After maxEffort without a
+	// victim, a step takes the oldest 1/fallbackPart of its rows, cold or not.
+	effortBytes  = 4 << 10
+	maxEffort    = 4 * maxRows
+	fallbackPart = 16
+)
+
+// Row is one key of a cache.
+type Row struct {
+	Key     []byte
+	Version uint64
+	// Bytes is what its eviction frees, and ReadBytes what it has cost to read.
+	Bytes     uint64
+	ReadBytes int
+	// Evictable is false for a key that must stay.
+	Evictable bool
+}
+
+// Rows calls visit for the keys of a cache in [from, to), in order, until it returns false. A nil bound is
+// open. The key of a row is valid only during the call.
+type Rows func(from, to []byte, visit func(Row) bool) error
+
+// Amount is some keys and their bytes.
+type Amount struct{ Keys, Bytes uint64 }
+
+func (a *Amount) add(r *Row) {
+	a.Keys++
+	a.Bytes += r.Bytes
+}
+
+func (a Amount) covers(need Amount) bool {
+	return a.Keys >= MaxVictims || a.Keys >= need.Keys && a.Bytes >= need.Bytes
+}
+
+// Sweep is a cursor that circles the keys of one cache in one shard. The zero value is ready.
+//
+// Redis samples random keys, but an engine can only read them in order, and neighbours are often equally
+// hot, such as all keys with one prefix. The oldest rows of a step may thus be among the newest of the
+// cache. So a sweep keeps a sample of all keys that it passes, and takes only rows that are cold by that
+// sample. In a steady state it reads about four rows for each victim.
+type Sweep struct {
+	next   []byte // where the next step begins; nil at the first key
+	lap    uint64
+	sample sample
+	// warm is set once the sample has seen a lap, or has reached maxEffort.
+	warm bool
+	// effort is that since the last victim.
+	effort int
+}
+
+// rank orders keys by their last use, and those that the table does not know by their last write.
+type rank struct{ lastUse, version uint64 }
+
+func (r rank) compare(other rank) int {
+	return cmp.Or(cmp.Compare(r.lastUse, other.lastUse), cmp.Compare(r.version, other.version))
+}
+
+// candidate is an evictable row.
+type candidate struct {
+	Row
+	hash uint64
+	rank rank
+}
+
+// step is the state of one call of Choose.
+type step struct {
+	sweep *Sweep
+	table *Table
+	need  Amount
+	// threshold is the rank of the newest cold key. It counts only while the sweep is warm.
+	threshold rank
+
+	candidates      []candidate
+	keys            []byte // of the candidates
+	cold            Amount
+	rows, readBytes int
+	stopped         bool // before it had seen every key
+}
+
+// Choose reads the next rows, and returns the victims among them, which free at most about need. They may
+// be fewer or none. Further calls find victims after a bounded effort, if any key is evictable.
+func (s *Sweep) Choose(table *Table, rows Rows, need Amount) ([]Row, error) {
+	st := &step{sweep: s, table: table, need: need, threshold: s.sample.threshold(table, s.lap)}
+	start := s.next
+	if err := rows(start, nil, st.visit); err != nil {
+		return nil, err
+	}
+	if !st.stopped {
+		s.lap++
+		s.next = nil
+	}
+	if !st.stopped && start != nil {
+		if err := rows(nil, start, st.visit); err != nil {
+			return nil, err
+		}
+	}
+	if !s.warm && (s.lap > 0 || s.effort >= maxEffort) {
+		s.warm = true
+		st.threshold = s.sample.threshold(table, s.lap)
+	}
+	return st.takeVictims(), nil
+}
+
+func (st *step) visit(r Row) bool {
+	s := st.sweep
+	if st.rows == maxRows || st.readBytes >= maxReadBytes || st.rows >= minRows && st.cold.covers(st.need) {
+		s.next, st.stopped = bytes.Clone(r.Key), true
+		return false
+	}
+	st.rows++
+	st.readBytes += r.ReadBytes
+	s.effort += 1 + r.ReadBytes/effortBytes
+	if !r.Evictable {
+		return true
+	}
+	st.keys = append(st.keys, r.Key...)
+	r.Key = st.keys[len(st.keys)-len(r.Key):]
+	c := candidate{Row: r, hash: murmur3.Sum64(r.Key)}
+	c.rank = rank{st.table.lastUse(c.hash), r.Version}
+	st.candidates = append(st.candidates, c)
+	s.sample.observe(c.hash, r.Version, s.lap)
+	if st.isCold(&c) {
+		st.cold.add(&r)
+	}
+	return true
+}
+
+func (st *step) isCold(c *candidate) bool { return st.sweep.warm && c.rank.compare(st.threshold) <= 0 }
+
+// takeVictims takes the oldest candidates.
+func (st *step) takeVictims() (victims []Row) {
+	slices.SortFunc(st.candidates, func(a, b candidate) int { return a.rank.compare(b.rank) })
+	var evenIfHot int
+	switch {
+	case !st.stopped: // the cache has no older keys
+		evenIfHot = len(st.candidates)
+	case st.sweep.effort >= maxEffort:
+		evenIfHot = max(1, len(st.candidates)/fallbackPart)
+	}
+	var freed Amount
+	for i := range st.candidates {
+		c := &st.candidates[i]
+		if freed.covers(st.need) || i >= evenIfHot && !st.isCold(c) {
+			break
+		}
+		freed.add(&c.Row)
+		victims = append(victims, c.Row)
+		st.sweep.sample.forget(c.hash)
+		st.sweep.effort = 0
+	}
+	return victims
+}

@@ -1,0 +1,69 @@
+// Package lru chooses the keys that a cache evicts: approximately those that were used least recently (R57).
+//
+// A Table remembers when keys were last used, in a fixed amount of memory. A Sweep circles the keys of
+// one cache in one shard, and picks those that the table shows to be among the oldest. Neither is
+// replicated or stored. A wrong choice costs a miss, and never a wrong result.
+//
+// The package has no goroutine, clock or engine, and imports nothing of the project.
+package lru
+
+import (
+	"sync/atomic"
+
+	"github.com/twmb/murmur3"
+)
+
+const (
+	// bucketSlots fill one cache line.
+	bucketSlots = 8
+	slotBytes   = 8
+	// A slot has the high bits of a key's hash, and below them a time. 2^40 ms are 34 years.
+	timeBits = 40
+	timeMask = 1<<timeBits - 1
+)
+
+// Table maps the hashes of keys to their last use. A full bucket forgets its oldest key, so the table
+// keeps about the most recently used ones. It is safe for concurrent use; a race can lose one use.
+type Table struct{ buckets []bucket }
+
+type bucket [bucketSlots]atomic.Uint64
+
+// NewTable returns a table of this size, which holds one key for each 8 bytes.
+func NewTable(bytes int) *Table {
+	return &Table{buckets: make([]bucket, max(1, bytes/(bucketSlots*slotBytes)))}
+}
+
+// Touch records a use of a key. nowMs counts from the start of the process.
+func (t *Table) Touch(key []byte, nowMs uint64) {
+	hash := murmur3.Sum64(key)
+	b := t.bucketOf(hash)
+	target, oldest := 0, uint64(timeMask)
+	for i := range b {
+		slot := b[i].Load()
+		if sameKey(slot, hash) {
+			target = i
+			break
+		}
+		if used := slot & timeMask; used < oldest {
+			target, oldest = i, used
+		}
+	}
+	b[target].Store(hash&^timeMask | (nowMs+1)&timeMask)
+}
+
+// lastUse is zero for a key that the table does not know, and higher for a later use.
+func (t *Table) lastUse(hash uint64) uint64 {
+	b := t.bucketOf(hash)
+	for i := range b {
+		if slot := b[i].Load(); sameKey(slot, hash) {
+			return slot & timeMask
+		}
+	}
+	return 0
+}
+
+func (t *Table) bucketOf(hash uint64) *bucket {
+	return &t.buckets[uint64(uint32(hash))*uint64(len(t.buckets))>>32]
+}
+
+func sameKey(slot, hash uint64) bool { return (slot^hash)&^timeMask == 0 }

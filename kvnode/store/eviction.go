@@ -1,0 +1,224 @@
+package store
+
+import (
+	"maps"
+
+	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/kvnode/lru"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/fsm"
+)
+
+// workerEviction serves the Evict requests for the shards of one worker (R58).
+//
+// A request names the size that a namespace may have in the shard, so it can be repeated, and several
+// routers can send it. Each request is one bounded step:
+//
+//  1. The worker hands it to the applier, with the namespace's sweep unless another step has that.
+//  2. The applier reads the counters. If they are too high, it lets the sweep choose victims.
+//  3. The worker proposes their deletion, each at the version that the applier has seen.
+//  4. The worker takes the sweep back, and answers with the remaining size.
+//
+// So the next step with a sweep reads counters that include the last one's victims, and evicts nothing twice.
+// A request that proposes nothing does not wake a quiesced shard.
+type workerEviction struct{ feature }
+
+// replicaEviction is a leader's state for the namespaces of its shard, by prefix. The worker owns it.
+type replicaEviction struct {
+	sweeps map[string]*cacheSweep
+	// removals counts what this replica has proposed in term.
+	removals map[string]removals
+	term     uint64
+}
+
+type removals struct{ evicted, expired uint64 }
+
+// cacheSweep belongs to a step while it is busy.
+type cacheSweep struct {
+	lru.Sweep
+	busy   bool
+	usedMs uint64
+}
+
+// evictionStep is one request on its way. It is first a task of the applier, and then an event.
+type evictionStep struct {
+	request *Request
+	replica *replicaHandle
+	sweep   *cacheSweep // nil if it only reports
+	table   *lru.Table
+
+	response *kvpb.EvictResponse
+	victims  []lru.Row
+	err      error         // of the engine
+	proposal *fsm.Proposal // nil until the victims are proposed
+}
+
+// begin takes an admitted request.
+func (we *workerEviction) begin(h *replicaHandle, r *Request, nowMs uint64) {
+	if d := checkEvict(h, r.Call.GetEvict()); d != nil {
+		r.refuse(d)
+		return
+	}
+	ask, step := r.Call.GetEvict(), &evictionStep{request: r, replica: h}
+	if ask.IsCache {
+		step.table = we.store.recency.track(ask.Prefix, nowMs, we.store.config.RecencyBytes)
+	}
+	if ask.IsCache && ask.Target != nil {
+		step.sweep = h.eviction.takeSweep(ask.Prefix, nowMs)
+	}
+	we.worker.queueJob(job{replica: h, task: step})
+}
+
+func checkEvict(h *replicaHandle, ask *kvpb.EvictRequest) *kvpb.ErrorDetail {
+	if prefix, rest, _ := keyspace.CutNamespace(ask.GetPrefix()); len(prefix) == 0 || len(rest) > 0 {
+		return refused(kvpb.Reason_REASON_INVALID_ARGUMENT, h.shard, "%.80q is not the prefix of a namespace", ask.GetPrefix())
+	}
+	if h.level.load() < level.Eviction {
+		return h.ifLeading(aboveLevel(h, level.Eviction))
+	}
+	return h.raft.CheckLeading()
+}
+
+// takeSweep returns nil while another step has the sweep.
+func (e *replicaEviction) takeSweep(prefix []byte, nowMs uint64) *cacheSweep {
+	if e.sweeps == nil {
+		e.sweeps = map[string]*cacheSweep{}
+	}
+	s := e.sweeps[string(prefix)]
+	if s == nil {
+		s = &cacheSweep{}
+		e.sweeps[string(prefix)] = s
+	}
+	if s.busy {
+		return nil
+	}
+	s.busy, s.usedMs = true, nowMs
+	return s
+}
+
+func (s *evictionStep) execute(a *applier) bool {
+	h := s.replica
+	s.err = s.choose(h.machine)
+	err := s.err // the worker may have the step once it is posted
+	a.worker.inbox.post(s)
+	return err == nil || a.failReplica(h, "choose the keys to evict", err)
+}
+
+// choose sets the response as it is before the victims are deleted.
+func (s *evictionStep) choose(m *fsm.Machine) error {
+	if err := m.Load(); err != nil {
+		return err
+	}
+	ask := s.request.Call.GetEvict()
+	size, err := fsm.SizeOf(m, ask.Prefix)
+	if err != nil {
+		return err
+	}
+	s.response = &kvpb.EvictResponse{Keys: size.Keys, Bytes: size.Bytes, Counted: m.IsCounted()}
+	s.response.Exhausted = m.State().Mode.Kind != command.ReadWrite || size.Keys == 0 || ask.OnlyExpiring && size.Expiring == 0
+	need := lru.Amount{Keys: excess(size.Keys, ask.Target.GetKeys()), Bytes: excess(size.Bytes, ask.Target.GetBytes())}
+	if s.sweep == nil || !m.IsCounted() || s.response.Exhausted || need == (lru.Amount{}) {
+		return nil
+	}
+	s.victims, err = s.sweep.Choose(s.table, func(from, to []byte, visit func(lru.Row) bool) error {
+		return fsm.VisitCache(m, ask.Prefix, from, to, func(k *fsm.CachedKey) bool {
+			return visit(lru.Row{
+				Key: k.Key, Version: k.Record.Version, Bytes: k.Bytes, ReadBytes: len(k.Key) + len(k.Record.Value),
+				Evictable: !k.Locked && (k.Record.Expiry != 0 || !ask.OnlyExpiring),
+			})
+		})
+	}, need)
+	return err
+}
+
+func excess(size, limit uint64) uint64 { return size - min(size, limit) }
+
+// handle runs after the applier, and again after the proposal.
+func (s *evictionStep) handle(w *worker) {
+	h := s.replica
+	if s.proposal == nil && len(s.victims) > 0 && w.replicas[h.shard] == h {
+		s.propose(w)
+		return
+	}
+	if s.sweep != nil {
+		s.sweep.busy = false
+	}
+	switch {
+	case w.replicas[h.shard] != h:
+		s.request.refuse(w.store.noReplica(h.shard))
+	case s.err != nil:
+		s.request.refuse(h.suspendedRefusal(s.err.Error()))
+	case s.proposal != nil && s.proposal.Failure != nil: // whatever became of the entry, the request may be repeated
+		s.request.refuse(retryAtLeader(h.shard, s.proposal.Failure))
+	default:
+		s.respond()
+	}
+}
+
+func (s *evictionStep) abandon() { s.request.refuse(s.request.store.shuttingDown(s.replica.shard)) }
+
+func (s *evictionStep) propose(w *worker) {
+	s.proposal = &fsm.Proposal{Command: command.Command{Kind: command.Batch}, Deadline: s.request.deadline}
+	s.proposal.Done = func(*fsm.Proposal) { w.inbox.post(s) }
+	for _, v := range s.victims {
+		s.proposal.Command.Writes = append(s.proposal.Command.Writes, fsm.Evict(v.Key, v.Version))
+	}
+	s.replica.raft.Propose(s.proposal)
+	w.touch(s.replica)
+}
+
+// respond subtracts the victims that were deleted. A batch that has met a lock or a mode has deleted none.
+func (s *evictionStep) respond() {
+	got, prefix := s.response, s.request.Call.GetEvict().Prefix
+	if s.proposal != nil {
+		for i := range s.proposal.Outcome.Writes {
+			if s.proposal.Outcome.Writes[i].Applied {
+				got.Evicted++
+				got.Keys--
+				got.Bytes = excess(got.Bytes, s.victims[i].Bytes)
+			}
+		}
+	}
+	total := s.replica.eviction.count(s.replica.raft.Term(), prefix, removals{evicted: got.Evicted})
+	got.Term, got.EvictedInTerm, got.ExpiredInTerm = s.replica.eviction.term, total.evicted, total.expired
+	s.request.send(&kvpb.Response{Answer: &kvpb.Response_Evict{Evict: got}})
+}
+
+// countExpired counts the keys of namespaces that a batch of Reaps has removed.
+func (e *replicaEviction) countExpired(term uint64, reaps *fsm.Proposal) {
+	for i := range reaps.Outcome.Writes {
+		prefix, _, _ := keyspace.CutNamespace(reaps.Command.Writes[i].Key)
+		if len(prefix) > 0 && reaps.Outcome.Writes[i].ReapedKey() {
+			e.count(term, prefix, removals{expired: 1})
+		}
+	}
+}
+
+// count adds to the removals of a namespace, and returns the sum.
+func (e *replicaEviction) count(term uint64, prefix []byte, more removals) removals {
+	if term != e.term || e.removals == nil {
+		e.term, e.removals = term, map[string]removals{}
+	}
+	sum, known := e.removals[string(prefix)]
+	if more == (removals{}) || !known && len(e.removals) >= maxTrackedNamespaces {
+		return sum
+	}
+	sum.evicted += more.evicted
+	sum.expired += more.expired
+	e.removals[string(prefix)] = sum
+	return sum
+}
+
+// tick frees what is kept for namespaces that have stopped evicting.
+func (we *workerEviction) tick() {
+	if we.worker.ticks%evictionTicks != 0 {
+		return
+	}
+	now := we.store.config.Raft.Elapsed()
+	we.store.recency.dropLapsed(now)
+	for _, h := range we.worker.byShard {
+		maps.DeleteFunc(h.eviction.sweeps, func(_ string, s *cacheSweep) bool { return !s.busy && s.usedMs+cacheLeaseMs < now })
+	}
+}

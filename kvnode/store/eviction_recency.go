@@ -1,0 +1,98 @@
+package store
+
+import (
+	"maps"
+	"sync"
+	"sync/atomic"
+
+	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/kvnode/lru"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/collection"
+)
+
+// recency records when the keys of caches are used (R57). It is safe for concurrent use.
+//
+// A store learns from the routers' Evict requests which namespaces are caches. Without any it has no
+// table, and a request costs it one atomic load.
+type recency struct {
+	current atomic.Pointer[trackedCaches] // nil without caches; replaced under mu
+
+	mu      sync.Mutex
+	namedMs map[string]uint64 // by prefix, when a router last named each cache
+}
+
+// trackedCaches is immutable, apart from the contents of the table.
+type trackedCaches struct {
+	prefixes map[string]uint64 // only its keys count
+	table    *lru.Table
+}
+
+// track records the uses of a cache's keys for the next cacheLeaseMs, and returns the table.
+func (r *recency) track(prefix []byte, nowMs uint64, tableBytes int) *lru.Table {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	current := r.current.Load()
+	if current == nil {
+		current = &trackedCaches{table: lru.NewTable(tableBytes)}
+		r.namedMs = map[string]uint64{}
+	}
+	if _, known := r.namedMs[string(prefix)]; known {
+		r.namedMs[string(prefix)] = nowMs
+	} else if len(r.namedMs) < maxTrackedNamespaces {
+		r.namedMs[string(prefix)] = nowMs
+		r.current.Store(&trackedCaches{maps.Clone(r.namedMs), current.table})
+	}
+	return current.table
+}
+
+// dropLapsed forgets the caches that no router names any more, and frees the table with the last.
+func (r *recency) dropLapsed(nowMs uint64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	maps.DeleteFunc(r.namedMs, func(_ string, namedMs uint64) bool { return namedMs+cacheLeaseMs < nowMs })
+	switch current := r.current.Load(); {
+	case len(r.namedMs) == 0:
+		r.current.Store(nil)
+	case len(r.namedMs) < len(current.prefixes):
+		r.current.Store(&trackedCaches{maps.Clone(r.namedMs), current.table})
+	}
+}
+
+// noteUses takes an admitted request. Scans and the reads of a cut use no key.
+func (r *recency) noteUses(request *Request, nowMs uint64) {
+	caches := r.current.Load()
+	if caches == nil {
+		return
+	}
+	switch call := request.Call.Call.(type) {
+	case *kvpb.Request_Get:
+		if !call.Get.GetNoTouch() && !measures(call.Get.GetOp()) {
+			caches.touch(call.Get.GetKey(), nowMs)
+		}
+	case *kvpb.Request_FetchNodes:
+		caches.touch(call.FetchNodes.GetKey(), nowMs)
+	case *kvpb.Request_Fetch:
+		for _, key := range call.Fetch.GetKeys() {
+			caches.touch(key, nowMs)
+		}
+	}
+	if request.proposal == nil {
+		return
+	}
+	for key := range request.proposal.Command.Accesses() {
+		caches.touch(key, nowMs)
+	}
+}
+
+// measures reports whether an op only asks for the size of a collection, as the count for a quota does.
+func measures(op []byte) bool {
+	return len(op) > 0 && (collection.CodeOf(op) == collection.Size || collection.CodeOf(op) == collection.Usage)
+}
+
+func (c *trackedCaches) touch(key []byte, nowMs uint64) {
+	prefix, _, _ := keyspace.CutNamespace(key)
+	if _, isCache := c.prefixes[string(prefix)]; isCache {
+		c.table.Touch(key, nowMs)
+	}
+}

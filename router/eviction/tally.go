@@ -1,0 +1,32 @@
+package eviction
+
+import (
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/kvpb"
+)
+
+// tally adds up the removals that the leaders of a namespace's shards report. A leader counts in its memory,
+// and from zero in each term. The totals never fall, and lack only what a leader did after its last response.
+type tally struct {
+	name             string
+	last             map[ident.ShardID]*kvpb.EvictResponse // an entry may be nil
+	evicted, expired uint64
+	exhausted        bool
+}
+
+func newTally(name string) *tally {
+	return &tally{name: name, last: map[ident.ShardID]*kvpb.EvictResponse{}}
+}
+
+func (t *tally) add(shard ident.ShardID, got *kvpb.EvictResponse) {
+	before := t.last[shard]
+	if before.GetTerm() != got.Term {
+		before = nil
+	}
+	if got.EvictedInTerm < before.GetEvictedInTerm() || got.ExpiredInTerm < before.GetExpiredInTerm() {
+		return // a later response has overtaken it
+	}
+	t.evicted += got.EvictedInTerm - before.GetEvictedInTerm()
+	t.expired += got.ExpiredInTerm - before.GetExpiredInTerm()
+	t.last[shard] = got
+}

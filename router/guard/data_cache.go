@@ -1,0 +1,236 @@
+package guard
+
+import (
+	"context"
+	"math"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+const (
+	// All routers together admit 1/cacheAllowancePart of a cache's quota between two counts, while the last
+	// has found it at most that far above. So it stays within twice that part.
+	cacheAllowancePart = 24
+	// maxEvictionWait bounds how long a write waits for room. It outlasts the election of a leader.
+	maxEvictionWait = 10 * time.Second
+	// evictionPause follows a step that has freed nothing, as when another router's step was under way.
+	evictionPause = 2 * time.Millisecond
+)
+
+// Shrink returns the size of a cache, after one step of eviction if it was over its quota. The size includes
+// every write that had ended before the call.
+type Shrink func(ctx context.Context, cache *pdpb.Namespace) (CacheSize, error)
+
+// CacheSize is the result of Shrink.
+type CacheSize struct {
+	Keys, Bytes uint64
+	// Exhausted says that no key can be evicted.
+	Exhausted bool
+}
+
+// cacheGate makes the writers of a cache wait for its eviction (R58).
+//
+// Each count of a cache also evicts. The gate admits an allowance of writes between two counts, and asks for
+// the next at half of it. While the cache can evict, its quota refuses nothing. Otherwise it is an ordinary one.
+//
+// The jobs of one commit end together, so none of them may wait for another. Their writes therefore count
+// only once they have ended.
+type cacheGate struct {
+	record    *pdpb.Namespace
+	limit     amount
+	needed    signal // of the quota's rounds
+	exhausted atomic.Bool
+	// turn has capacity 1. It keeps the waiting writes in order, and spares a count waking them all.
+	turn signal
+
+	mu sync.Mutex
+	// size is from the last count, and allowance what all routers may add until the next.
+	size, allowance amount
+	// Uncounted writes are in flight, or else have ended.
+	inFlight, ended amount
+	strings         uncounted     // only its lengths are used
+	counted         chan struct{} // closed by the next count; nil once counts have stopped
+}
+
+func newCacheGate(record *pdpb.Namespace, q *dataQuota) *cacheGate {
+	g := &cacheGate{record: record, limit: q.limit, needed: q.rounds.needed, turn: newSignal(), counted: make(chan struct{})}
+	g.strings.lengths = map[uint64]uint64{}
+	g.allowance = g.allowanceAt(amount{})
+	return g
+}
+
+// cacheRecord returns the record of a cache, and nil for any other quota.
+func (q *dataQuota) cacheRecord() *pdpb.Namespace {
+	if q.cache == nil {
+		return nil
+	}
+	return q.cache.record
+}
+
+// sameCache reports whether two records, which may be nil, are those of one cache with one policy.
+func sameCache(a, b *pdpb.Namespace) bool {
+	return a.GetId() == b.GetId() && a.GetQuota().GetEviction() == b.GetQuota().GetEviction()
+}
+
+// cacheReservation is the growth of one write or job. The zero value is empty.
+type cacheReservation struct {
+	gate     *cacheGate
+	growth   amount
+	inFlight amount // the part of growth that the gate has counted
+}
+
+// reserveInCache adds a growth to the reservation, or settles that and refuses.
+func (r *Reservation) reserveInCache(a *account, growth *Growth, isJob bool) *kvpb.ErrorDetail {
+	var ok bool
+	if r.cache, ok = a.data.cache.reserve(growth, uint64(r.caller.guard.routers.Load()), isJob); ok {
+		return nil
+	}
+	r.Settle()
+	d := kvpb.Detail(kvpb.Reason_REASON_BUSY, "%s has not evicted enough keys for this write in %v: try again, and see miructl cluster health", a.owner, maxEvictionWait)
+	d.RetryAfterMs = uint32(countRetryAfter.Milliseconds())
+	return d
+}
+
+// reserve waits until the cache has room, and fails after maxEvictionWait.
+func (g *cacheGate) reserve(growth *Growth, routers uint64, isJob bool) (r cacheReservation, ok bool) {
+	if isJob || len(g.turn) == 0 {
+		if r, counted := g.tryReserve(growth, routers, isJob); counted == nil {
+			return r, true
+		}
+	}
+	timeout := time.NewTimer(maxEvictionWait)
+	defer timeout.Stop()
+	if !isJob {
+		select {
+		case g.turn <- struct{}{}:
+			defer g.turn.take()
+		case <-timeout.C:
+			return r, false
+		}
+	}
+	for {
+		r, counted := g.tryReserve(growth, routers, isJob)
+		if counted == nil {
+			return r, true
+		}
+		select {
+		case <-counted:
+		case <-timeout.C:
+			return r, false
+		}
+	}
+}
+
+// tryReserve admits a growth of any size while some allowance is left. Otherwise it returns what to wait for.
+func (g *cacheGate) tryReserve(growth *Growth, routers uint64, isJob bool) (r cacheReservation, counted <-chan struct{}) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	used := g.ended
+	if !isJob {
+		used = used.plus(g.inFlight)
+	}
+	if g.counted != nil && g.usesUp(used, routers) {
+		if g.ended != (amount{}) {
+			g.needed.raise()
+		}
+		return r, g.counted
+	}
+	r = cacheReservation{gate: g, growth: amount{growth.keys, growth.bytes + g.strings.extend(growth.offsets)}}
+	if !isJob {
+		r.inFlight = r.growth
+		g.inFlight = g.inFlight.plus(r.growth)
+	}
+	return r, nil
+}
+
+// usesUp reports whether an amount reaches one of so many shares of the allowance. It needs the lock.
+func (g *cacheGate) usesUp(used amount, shares uint64) bool {
+	return used.keys*shares >= g.allowance.keys || used.bytes*shares >= g.allowance.bytes
+}
+
+func (r *cacheReservation) settle(routers uint64) {
+	g := r.gate
+	if g == nil {
+		return
+	}
+	r.gate = nil
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.usesUp(g.ended.plus(g.inFlight).plus(r.growth.minus(r.inFlight)), 2*routers) {
+		g.needed.raise()
+	}
+	g.inFlight = g.inFlight.minus(r.inFlight)
+	g.ended = g.ended.plus(r.growth)
+}
+
+// count is one round of a cache's quota. Like any count it forgets the ended writes even if it fails.
+func (g *cacheGate) count(ctx context.Context, q *dataQuota, shrink Shrink) error {
+	g.mu.Lock()
+	ended, before := g.ended, g.size
+	g.mu.Unlock()
+	got, err := shrink(ctx, g.record)
+	if err != nil {
+		g.endCount(ended, before)
+		return err
+	}
+	size := amount{got.Keys, got.Bytes}
+	q.keys.Store(size.keys)
+	q.bytes.Store(size.bytes)
+	g.exhausted.Store(got.Exhausted)
+	g.endCount(ended, size)
+	if got.Exhausted || !size.exceeds(g.limit) {
+		return nil
+	}
+	g.needed.raise()
+	if size == before {
+		pause(ctx, evictionPause, nil)
+	}
+	return nil
+}
+
+func (g *cacheGate) endCount(seen, size amount) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.allowance = g.allowanceAt(size)
+	g.size = size
+	g.ended = g.ended.minus(seen)
+	clear(g.strings.lengths)
+	close(g.counted)
+	g.counted = make(chan struct{})
+}
+
+// allowanceAt needs the lock, and g.size of the count before. Far above its quota, as after that was lowered, a
+// cache admits half of what it has lost since then. It shrinks, and yet no writer waits for all of the eviction.
+func (g *cacheGate) allowanceAt(size amount) amount {
+	allowance := func(size, before, limit uint64) uint64 {
+		usual := max(1, limit/cacheAllowancePart)
+		switch {
+		case limit == 0:
+			return math.MaxUint64
+		case size <= limit || size-limit <= usual || g.exhausted.Load():
+			return usual
+		}
+		return min(usual, (before-min(before, size))/2)
+	}
+	return amount{allowance(size.keys, g.size.keys, g.limit.keys), allowance(size.bytes, g.size.bytes, g.limit.bytes)}
+}
+
+// stop follows the last count. The quota has been replaced, so the gate admits the writes that still wait.
+func (g *cacheGate) stop() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	close(g.counted)
+	g.counted = nil
+}
+
+func (a amount) plus(b amount) amount  { return amount{a.keys + b.keys, a.bytes + b.bytes} }
+func (a amount) minus(b amount) amount { return amount{a.keys - b.keys, a.bytes - b.bytes} }
+
+// exceeds reports whether the amount is above one of the limits that are set.
+func (a amount) exceeds(limit amount) bool {
+	return limit.keys > 0 && a.keys > limit.keys || limit.bytes > 0 && a.bytes > limit.bytes
+}

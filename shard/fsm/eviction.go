@@ -1,0 +1,79 @@
+package fsm
+
+import (
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/engine"
+	"github.com/miruvor/miruvor/shard/keys"
+	"github.com/miruvor/miruvor/shard/partition"
+)
+
+// Evict returns the command that removes a key of a cache, if it still has a version (R58).
+func Evict(key []byte, version uint64) command.Command {
+	return command.Command{Kind: command.Evict, Key: key, Condition: command.Condition{Guard: command.IfVersion, Version: version}}
+}
+
+// CachedKey is a key as eviction sees it.
+type CachedKey struct {
+	Key    []byte
+	Record keys.Record
+	// Bytes is what the key adds to the counters of its namespace.
+	Bytes uint64
+	// Locked says that a transaction would make its eviction fail.
+	Locked bool
+}
+
+// VisitCache calls visit for the keys with a prefix that lie in [from, to), until it returns false. A nil bound is
+// open. The argument of visit is valid only during the call. No batch of the machine may be open.
+func VisitCache(m *Machine, prefix, from, to []byte, visit func(*CachedKey) bool) error {
+	if from == nil {
+		from = prefix
+	}
+	if to == nil {
+		to = kvpb.PrefixEnd(prefix)
+	}
+	it, err := m.view.Iterate(keys.DataBounds(from, to))
+	if err != nil {
+		return err
+	}
+	defer it.Close()
+	var k CachedKey
+	for ok := it.First(); ok; ok = it.Next() {
+		k.Key = keys.UserKey(it.Key())
+		if k.Record, err = keys.ParseRecord(it.Value()); err != nil {
+			return err
+		}
+		if k.Bytes, err = countedBytes(m.view, k.Key, &k.Record); err != nil {
+			return err
+		}
+		k.Locked = m.lockOn(k.Key, true) != nil
+		if !visit(&k) {
+			break
+		}
+	}
+	return it.Err()
+}
+
+// countedBytes is what a key adds to the counters of its namespace, with the nodes of its collection.
+func countedBytes(view engine.View, key []byte, r *keys.Record) (uint64, error) {
+	amount, err := keys.AmountOf(key, r)
+	if err != nil || !hadNodes(r) {
+		return amount.Bytes, err
+	}
+	sumKey := keys.NodeSumKey(partition.Of(key), r.Collection)
+	data, found, err := view.Get(sumKey[:])
+	if err != nil || !found {
+		return amount.Bytes, err
+	}
+	if _, data, err = keys.ParseNode(data); err != nil {
+		return 0, err
+	}
+	sum, err := keys.ParseNodeSum(data)
+	return amount.Bytes + sum.Bytes, err
+}
+
+// SizeOf returns what the namespace with a prefix has in the shard. The machine must be loaded, and have no open batch.
+func SizeOf(m *Machine, prefix []byte) (keys.Amount, error) {
+	counters, err := readCounters(m.view, keys.CountersKey(prefix))
+	return counters.Total(), err
+}
