@@ -34,9 +34,11 @@ func TestEndToEndStoredDataOpens(t *testing.T) {
 			if c.featureLevel().Level >= 3 {
 				expectText(t, c.ctl("user", "ls"), "stored-user", "stored-role")
 			}
-			if c.featureLevel().Level >= 8 {
+			hasNamespace := c.featureLevel().Level >= 8
+			if hasNamespace {
 				expectText(t, c.ctl("namespace", "ls"), "stored-namespace")
 				c.inDatabase3("$5\r\nvalue\r\n", "get", "stored")
+				c.ctl("kv", "put", storedNamespaceKey, "value")
 			}
 
 			want = c.addSamples(want, "opened")
@@ -52,8 +54,36 @@ func TestEndToEndStoredDataOpens(t *testing.T) {
 			killAll(c.all()...)
 			c.startAgain()
 			c.expectOnEveryReplica(want)
+			if hasNamespace {
+				c.expectCountersOfStoredNamespace()
+			}
 		})
 	}
+}
+
+// storedNamespaceKey is written before the raise, so the shard of a released cluster has to count it afterwards.
+const storedNamespaceKey = "{__ns:stored-namespace__}3:counted"
+
+// expectCountersOfStoredNamespace waits until the router knows the size without a scan.
+func (c *cluster) expectCountersOfStoredNamespace() {
+	c.t.Helper()
+	pages := func() float64 { return c.router.metric(c.t, "miruvor_router_requests_total", `call="scan_page"`) }
+	eventually(c.t, time.Minute, "the counters of the namespace", func() error {
+		var shown struct {
+			Size struct {
+				Keys  int `json:"keys"`
+				Bytes int `json:"storage_bytes"`
+			} `json:"size"`
+		}
+		before := pages()
+		if err := c.queryJSON(&shown, "namespace", "show", "stored-namespace"); err != nil {
+			return err
+		}
+		if scanned := pages() - before; scanned > 0 || shown.Size.Keys != 1 || shown.Size.Bytes != len(storedNamespaceKey+"value") {
+			return fmt.Errorf("%+v, after a scan of %v pages", shown.Size, scanned)
+		}
+		return nil
+	})
 }
 
 func TestEveryReleaseHasAStoredBackup(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/tools/miruchaos/protocols"
 )
@@ -20,6 +21,9 @@ func (c *cluster) state(ctx context.Context) (state, error) {
 	s, items := state{}, protocols.OpenItems(c.router.entry)
 	defer items.Close()
 	for record, err := range c.kv.Scan(ctx, client.Range{WithTypes: true}) {
+		if err == nil && keyspace.InNamespace(record.Key) { // see writeCounted
+			continue
+		}
 		if err == nil && record.Type != client.TypeString {
 			err = items.Elements(ctx, string(record.Key), s)
 		}

@@ -34,7 +34,8 @@ func runChanges(ctx context.Context, c *cluster, r *rand.Rand) error {
 	err := c.runRounds(ctx, r, func(ctx context.Context, _ namedFault, r *rand.Rand) (string, error) {
 		next := changeCycle[(c.round-1)%len(changeCycle)]
 		change := durabilityChange{cluster: c, request: &pdpb.SetConfigRequest{Name: next.name, Value: next.value, Confirmed: true}}
-		return change.run(ctx, r)
+		run := func(ctx context.Context, _ *cluster, r *rand.Rand) (string, error) { return change.run(ctx, r) }
+		return besideCountedWrites(run)(ctx, c, r)
 	})
 	if err == nil {
 		fmt.Fprintf(c.config.Out, "%s: %s kept, and every loss was announced and reported\n",

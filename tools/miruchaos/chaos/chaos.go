@@ -36,7 +36,18 @@ func Run(ctx context.Context, c Config) error {
 		return err
 	}
 	defer cluster.promise.stop()
+	if err := cluster.createNamespaces(ctx, countedNamespaces...); err != nil {
+		return fmt.Errorf("create a namespace: %w", err)
+	}
 	r := rand.New(rand.NewPCG(c.Seed, 0))
+	if err := runWorkload(ctx, cluster, r); err != nil {
+		return err
+	}
+	return cluster.checkCounters(ctx, r)
+}
+
+func runWorkload(ctx context.Context, cluster *cluster, r *rand.Rand) error {
+	c := &cluster.config
 	if c.Bank {
 		return runBank(ctx, cluster, r)
 	}
@@ -108,7 +119,7 @@ func (c *Config) nextFault(n int, r *rand.Rand) namedFault {
 	if c.Splits {
 		next.do = besideSplits(next.do)
 	}
-	next.do = thenStop(next.do)
+	next.do = thenStop(besideCountedWrites(next.do))
 	return next
 }
 

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/keyspace"
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/client"
@@ -25,6 +26,8 @@ type cluster struct {
 	routers []*process
 
 	kv *client.Client // for the writes of faults
+
+	namespaces []keyspace.Namespace // that it has created
 
 	writtenOnce, ballast []string // acknowledged keys
 

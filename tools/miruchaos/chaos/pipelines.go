@@ -10,8 +10,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/plural"
-	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/tools/miruchaos/protocols"
 	"github.com/miruvor/miruvor/tools/miruchaos/verdict"
 )
@@ -36,7 +36,7 @@ type pipelines struct {
 
 // runPipelines is Run with the pipelines as the workload.
 func runPipelines(ctx context.Context, c *cluster, r *rand.Rand) error {
-	if err := c.createNamespace(ctx, pipelineNamespace); err != nil {
+	if err := c.createNamespaces(ctx, keyspace.Namespace{Name: pipelineNamespace}); err != nil {
 		return fmt.Errorf("create a namespace: %w", err)
 	}
 	p := &pipelines{cluster: c, acknowledged: make([]int, len(c.routers))}
@@ -49,21 +49,6 @@ func runPipelines(ctx context.Context, c *cluster, r *rand.Rand) error {
 	fmt.Fprintf(c.config.Out, "%s: %s over all shards and %d in a namespace of one shard; each took effect in its order\n",
 		plural.Of(c.config.Rounds, "round"), plural.Of(p.acknowledged[0], "command"), p.acknowledged[1])
 	return nil
-}
-
-func (c *cluster) createNamespace(ctx context.Context, name string) error {
-	pd, err := c.placement()
-	if err != nil {
-		return err
-	}
-	defer pd.Close()
-	return await(ctx, startTakes, func(ctx context.Context) error {
-		_, err := pd.EditAccess(ctx, func(policy *pdpb.AccessPolicy) error {
-			policy.Namespaces = []*pdpb.Namespace{{Name: name, Id: 1}}
-			return nil
-		})
-		return err
-	})
 }
 
 func (p *pipelines) runRound(ctx context.Context, fault namedFault, r *rand.Rand) (said string, _ error) {

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/plural"
 	"github.com/miruvor/miruvor/tools/miruchaos/verdict"
 )
@@ -30,7 +31,7 @@ type queues struct {
 // runQueues is Run with the queues as the workload.
 func runQueues(ctx context.Context, c *cluster, r *rand.Rand) error {
 	if c.config.InNamespace {
-		if err := c.createNamespace(ctx, queueNamespace); err != nil {
+		if err := c.createNamespaces(ctx, keyspace.Namespace{Name: queueNamespace}); err != nil {
 			return fmt.Errorf("create a namespace: %w", err)
 		}
 	}

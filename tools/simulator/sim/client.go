@@ -97,7 +97,7 @@ func (c *client) draw() *operation {
 		}
 		return o
 	}
-	o.key = fmt.Sprintf("%d/%d", o.shard, w.rng.IntN(w.shape.keys))
+	o.key = plainKey(o.shard, w.rng.IntN(w.shape.keys))
 	o.kind = pick(w, get, get, get, put, put, put, put, remove)
 	if w.shape.largeValues {
 		o.padding = w.rng.IntN(32 << 10)

@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"fmt"
 	"strings"
 )
 
@@ -33,7 +32,7 @@ func (w *World) slowestAt(t Time) uint64 { return uint64(int64(clockAt(t)) + w.l
 // useExpiringKey directs an operation at the shard's key with expiring records.
 func (c *client) useExpiringKey(o *operation) {
 	w := c.world
-	o.key = fmt.Sprintf("%d/t", o.shard)
+	o.key = expiringKey(o.shard)
 	o.kind = pick(w, get, get, get, put, put, remove)
 	if o.kind == put && w.odds(0.8) {
 		o.ttl = uint64(1 + w.rng.IntN(60))
@@ -43,7 +42,7 @@ func (c *client) useExpiringKey(o *operation) {
 	}
 }
 
-func isExpiringKey(key string) bool { return strings.HasSuffix(key, "/t") }
+func isExpiringKey(key string) bool { return strings.HasSuffix(key, "/t}") }
 
 // mayHaveExpired reports whether the record can have expired by now.
 func (x *Checker) mayHaveExpired(e *effect) bool {
@@ -115,7 +114,7 @@ func slowClock(w *World) {
 func (w *World) doOnExpiringKey(n *node, o *operation) {
 	c := newClient(w, 1000)
 	c.pinnedStore = n.id
-	o.shard, o.key = targetShard, fmt.Sprintf("%d/t", targetShard)
+	o.shard, o.key = targetShard, expiringKey(targetShard)
 	ended := false
 	c.do(o, func(*operation) { ended = true })
 	w.until(deadline, func() bool { return ended })

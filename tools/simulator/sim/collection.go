@@ -68,30 +68,57 @@ func (c *CollectionCounts) add(o CollectionCounts) {
 	c.Reaps += o.Reaps
 }
 
-// The prefixes of the keys.
+// The prefixes of the keys, after that of a namespace.
 const (
 	queuePrefix = "queue/"
 	bagPrefix   = "bag/"
 )
 
-func isQueue(key string) bool         { return strings.HasPrefix(key, queuePrefix) }
-func isCollectionKey(key string) bool { return isQueue(key) || strings.HasPrefix(key, bagPrefix) }
+func isQueue(key string) bool         { return strings.Contains(key, queuePrefix) }
+func isCollectionKey(key string) bool { return isQueue(key) || strings.Contains(key, bagPrefix) }
 
 // Fields expire in two of fieldsEvery runs. It is prime, so that these are of all kinds.
 const fieldsEvery = 7
 
-// newCollections makes keys that end in a suffix, which spreads them or is their tag.
-func newCollections(w *World, suffix string) *collections {
+// placement returns the full key of a collection in the nth group. The bags are one group, because a range
+// deletion takes them by their prefix.
+type placement func(nth int, name string) string
+
+// overShards spreads the collections by a salt: The seed decides which groups are in the root, in a namespace
+// of one shard, and in a spread namespace.
+func overShards(seed uint64, salt int) placement {
+	return func(nth int, name string) string {
+		switch name = fmt.Sprint(name, "-", salt); (nth + int(seed/3%4)) % 4 {
+		case 0:
+			return name
+		case 1:
+			return inOneShardNamespace(fmt.Sprint("c", salt), nth, name)
+		}
+		return inSpreadNamespace(nth, name)
+	}
+}
+
+// underOneTag gives all collections the hash of a namespace of one shard. Some groups are in the root.
+func underOneTag(seed uint64) placement {
+	return func(nth int, name string) string {
+		if (nth+int(seed%2))%2 == 0 {
+			return name + "{__ns:c__}"
+		}
+		return inOneShardNamespace("c", nth, name)
+	}
+}
+
+func newCollections(w *World, place placement) *collections {
 	x := &collections{World: w, mix: everyCall, expiries: map[uint64]*bankCall{}, fieldsExpire: w.seed%fieldsEvery < 2}
-	for _, t := range []collection.Type{collection.List, collection.SortedSet} {
-		x.queues = append(x.queues, collectionKey{queuePrefix + t.String() + suffix, t})
+	for i, t := range []collection.Type{collection.List, collection.SortedSet} {
+		x.queues = append(x.queues, collectionKey{place(i, queuePrefix+t.String()), t})
 	}
 	for i := range 2 {
 		t := pick(w, collection.Hash, collection.Set, collection.SortedSet, collection.List, collection.Stream)
 		if i == 0 && x.fieldsExpire {
 			t = collection.Hash
 		}
-		x.bags = append(x.bags, collectionKey{fmt.Sprint(bagPrefix, i, "-", t, suffix), t})
+		x.bags = append(x.bags, collectionKey{place(2, fmt.Sprint(bagPrefix, i, "-", t)), t})
 	}
 	if w.odds(0.5) { // puts are blind only in a shard without expiries
 		x.mix.expire = 0
@@ -132,7 +159,7 @@ func (w *World) mixCollections(p scenario) scenario {
 	if w.shape.bank || !p.chaos || w.seed%mixEvery != 2 || directedSplitOf(w.seed) != nil {
 		return p
 	}
-	w.collections = newCollections(w, "{c}")
+	w.collections = newCollections(w, underOneTag(w.seed))
 	act := p.act
 	p.name += ", with collections"
 	p.act = func(w *World) {

@@ -17,6 +17,7 @@
 //	a run parameter    shape.go
 //	a kind of request  operation.go, client.draw, and the model in porcupine.go
 //	a check of watches feed.go
+//	a check of counts  counters.go
 //	an invariant       checker.go, responses.go or membership.go, with a patch in ../mutants
 //
 // Two runs of a seed must be identical: draw from World.rng, schedule with World.after,

@@ -162,6 +162,7 @@ func (w *World) healAndCheck() {
 	if w.collections != nil {
 		w.collections.settle()
 	}
+	w.checkCounters()
 	w.checkConsumers()
 	w.checker.checkUnclaimed()
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/miruvor/miruvor/proto/peerpb"
 	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/fsm"
+	"github.com/miruvor/miruvor/shard/fsmtest"
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
@@ -281,6 +282,9 @@ func (x *Checker) checkContents(n *node, id ident.ShardID, space engine.Space, s
 		return
 	}
 	defer view.Release()
+	if err := fsmtest.CheckCounters(view); err != nil {
+		x.world.fail("store %v, shard %v at sequence %d: %v", n.id, id, state.Sequence, err)
+	}
 	if x.world.collections != nil {
 		defer x.world.collections.checkNodes(n, id, view, h.effects[:state.Sequence])
 	}

@@ -266,7 +266,7 @@ func deleteOp(key string) *kvpb.TxnOp {
 // The prefixes of a bank's keys.
 const (
 	accountPrefix = "account/"
-	notePrefix    = "note/"
+	notePrefix    = "__ns:bank__:3:note/"
 )
 
 func isAccount(key string) bool { return strings.HasPrefix(key, accountPrefix) }

@@ -75,7 +75,7 @@ func newWorld(seed uint64, dir string, trace io.Writer) *World {
 		w.bank = newBank(w)
 	}
 	if w.shape.bank && seed >= CollectionSeeds {
-		w.collections = newCollections(w, fmt.Sprint("-", w.rng.IntN(1000)))
+		w.collections = newCollections(w, overShards(seed, w.rng.IntN(1000)))
 	}
 	for id := 1; id <= w.shape.stores; id++ {
 		w.nodes = append(w.nodes, newNode(w, id, dir))

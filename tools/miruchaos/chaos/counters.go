@@ -1,0 +1,165 @@
+package chaos
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/miruvor/miruvor/internal/dial"
+	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/internal/plural"
+	"github.com/miruvor/miruvor/proto/loadpb"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/tools/miruchaos/verdict"
+)
+
+// Every run writes to a namespace of each layout during its faults. In the end, the counters of all
+// namespaces must equal a scan (R54).
+
+var countedNamespaces = []keyspace.Namespace{{Name: "counted"}, {Name: "counted-spread", Spread: true}}
+
+const (
+	// countedKeys are in each of two databases, and countedLastWrites follow the last fault.
+	countedKeys, countedLastWrites = 32, 20
+	// A list of countedElements of up to 400 bytes has nodes, so each element counts elementBytes more than its value.
+	countedElements, elementBytes = 100, 2
+)
+
+func (c *cluster) createNamespaces(ctx context.Context, namespaces ...keyspace.Namespace) error {
+	pd, err := c.placement()
+	if err != nil {
+		return err
+	}
+	defer pd.Close()
+	c.namespaces = append(c.namespaces, namespaces...)
+	return await(ctx, startTakes, func(ctx context.Context) error {
+		_, err := pd.EditAccess(ctx, func(policy *pdpb.AccessPolicy) error {
+			for _, n := range c.namespaces[len(policy.Namespaces):] {
+				policy.Namespaces = append(policy.Namespaces, &pdpb.Namespace{Name: n.Name, Spread: n.Spread, Id: uint64(1 + len(policy.Namespaces))})
+			}
+			return nil
+		})
+		return err
+	})
+}
+
+// besideCountedWrites changes the keys of the counted namespaces while a fault lasts.
+func besideCountedWrites(do fault) fault {
+	return func(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
+		writing, stop := context.WithCancel(ctx)
+		own, ended := rand.New(rand.NewPCG(r.Uint64(), 0)), make(chan struct{})
+		go func() {
+			defer close(ended)
+			for writing.Err() == nil {
+				_ = c.writeCounted(writing, own) // the counters must fit any outcome
+				sleepRandom(own, 0, 20)
+			}
+		}()
+		said, err := do(ctx, c, r)
+		stop()
+		<-ended
+		return said, err
+	}
+}
+
+// writeCounted puts a string or a list, or deletes.
+func (c *cluster) writeCounted(ctx context.Context, r *rand.Rand) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	key := countedNamespaces[r.IntN(len(countedNamespaces))].Database(r.IntN(2)).Key(fmt.Append(nil, r.IntN(countedKeys)))
+	value := func() []byte { return make([]byte, 100+r.IntN(300)) }
+	switch r.IntN(8) {
+	case 0:
+		_, err = c.kv.Delete(ctx, key)
+	case 1:
+		_, err = c.kv.DeletePrefix(ctx, key, nil)
+	case 2:
+		list := client.Piece{Type: client.TypeList, Last: true}
+		for range countedElements {
+			list.Elements = append(list.Elements, client.Element{value()})
+		}
+		_, err = c.kv.Load(ctx, key, list)
+	case 3:
+		_, err = c.kv.Put(ctx, key, value(), client.TTL(300*time.Millisecond))
+	case 4:
+		_, err = c.kv.Put(ctx, key, value(), client.TTL(24*time.Hour))
+	default:
+		_, err = c.kv.Put(ctx, key, value())
+	}
+	return err
+}
+
+// checkCounters repeats its comparison for a while, because keys expire between the scan and the read.
+func (c *cluster) checkCounters(ctx context.Context, r *rand.Rand) error {
+	for range countedLastWrites {
+		if err := c.expect(ctx, "a namespace takes no write", func(ctx context.Context) error { return c.writeCounted(ctx, r) }); err != nil {
+			return err
+		}
+	}
+	conn, err := dial.GRPC(c.router.addr, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	total := 0
+	for _, n := range c.namespaces {
+		var scan *verdict.NamespaceScan
+		if err := c.expect(ctx, "the counters differ from a scan", func(ctx context.Context) (err error) {
+			if scan, err = c.scanNamespace(ctx, n); err != nil {
+				return err
+			}
+			counters, err := loadpb.NewLoadClient(conn).CountNamespace(ctx, &loadpb.CountNamespaceRequest{Name: n.Name})
+			if err != nil {
+				return err
+			}
+			return scan.Check(counters)
+		}); err != nil {
+			return err
+		}
+		total += scan.Keys()
+	}
+	if total == 0 {
+		return errors.New("no namespace has a key, so the counters were not tested")
+	}
+	fmt.Fprintf(c.config.Out, "the counters of %s equal a scan of their %s\n", plural.Of(len(c.namespaces), "namespace"), plural.Of(total, "key"))
+	return nil
+}
+
+// scanNamespace knows the bytes of strings, and of the lists of writeCounted.
+func (c *cluster) scanNamespace(ctx context.Context, n keyspace.Namespace) (*verdict.NamespaceScan, error) {
+	scan := &verdict.NamespaceScan{Namespace: n}
+	for record, err := range c.kv.Scan(ctx, client.Range{Prefix: n.Prefix(), WithTypes: true}) {
+		bytes := len(record.Value)
+		switch {
+		case err != nil || record.Type == client.TypeString:
+		case slices.Contains(countedNamespaces, n):
+			bytes, err = c.listBytes(ctx, record.Key)
+		default:
+			scan.Unsized = true
+		}
+		if err != nil {
+			return nil, err
+		}
+		scan.Add(record.Key, bytes, !record.Expiry.IsZero())
+	}
+	return scan, nil
+}
+
+func (c *cluster) listBytes(ctx context.Context, key []byte) (bytes int, _ error) {
+	for piece, err := range c.kv.Dump(ctx, key, client.Source{}) {
+		if err != nil {
+			return 0, err
+		}
+		for _, element := range piece.Elements {
+			bytes += elementBytes + len(element[0])
+		}
+	}
+	return bytes, nil
+}

@@ -1,0 +1,78 @@
+package sim
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/engine"
+	"github.com/miruvor/miruvor/shard/fsm"
+	"github.com/miruvor/miruvor/shard/fsmtest"
+)
+
+// Each workload has a part of its keys in namespaces. The counters of a replica must equal a scan of its
+// space when it is installed from a snapshot or a split, and at the end of the run (R54, R55, R56).
+
+// inSpreadNamespace returns a key of a database that has the hash of name.
+func inSpreadNamespace(database int, name string) string {
+	return fmt.Sprintf("__ns:spread__:%d:{%s}", database, name)
+}
+
+// inOneShardNamespace returns a key whose hash is that of its namespace.
+func inOneShardNamespace(namespace string, database int, name string) string {
+	return fmt.Sprintf("{__ns:%s__}%d:%s", namespace, database, name)
+}
+
+// plainKey is one of the keys that clients put and delete. The first stays in the root, where puts are blind.
+func plainKey(shard ident.ShardID, number int) string {
+	name := fmt.Sprintf("%d/%d", shard, number)
+	if number == 0 {
+		return name
+	}
+	return inSpreadNamespace(number%2, name)
+}
+
+func expiringKey(shard ident.ShardID) string { return inSpreadNamespace(1, fmt.Sprintf("%d/t", shard)) }
+
+// countStepBytes makes the count after a raise of the level take many steps.
+func (w *World) countStepBytes() int {
+	if w.collections != nil {
+		return 64 << 10
+	}
+	return 1
+}
+
+// checkCounters waits until all replicas have counted their data, if the level has counters.
+func (w *World) checkCounters() {
+	incomplete := func(view engine.View) error {
+		counters, err := fsm.ReadCounters(view, &kvpb.CountersRequest{})
+		if err == nil && !counters.Complete && w.releases.level >= level.Counters {
+			return fmt.Errorf("its counters are not complete %v after the last fault", settleTimeout)
+		}
+		return err
+	}
+	w.poll(settleTimeout, func() bool { return w.eachReplica(incomplete) == nil })
+	if err := w.eachReplica(func(view engine.View) error { return cmp.Or(fsmtest.CheckCounters(view), incomplete(view)) }); err != nil {
+		w.fail("%v", err)
+	}
+}
+
+// eachReplica returns the first error that a check finds in the space of a member.
+func (w *World) eachReplica(check func(engine.View) error) error {
+	for _, id := range w.shardIDs() {
+		for _, m := range w.shape.members[id-1] {
+			n := w.nodes[m]
+			view, err := n.engine.View(engine.Space(n.rows[id].GetSpace()))
+			if err == nil {
+				err = check(view)
+				view.Release()
+			}
+			if err != nil {
+				return fmt.Errorf("store %v, shard %v: %w", n.id, id, err)
+			}
+		}
+	}
+	return nil
+}
