@@ -37,7 +37,7 @@ func plainKey(shard ident.ShardID, number int) string {
 func expiringKey(shard ident.ShardID) string { return inSpreadNamespace(1, fmt.Sprintf("%d/t", shard)) }
 
 // countStepBytes makes the count after a raise of the level take many steps.
-func (w *World) countStepBytes() int {
+func countStepBytes(w *World) int {
 	if w.collections != nil {
 		return 64 << 10
 	}
@@ -45,7 +45,7 @@ func (w *World) countStepBytes() int {
 }
 
 // checkCounters waits until all replicas have counted their data, if the level has counters.
-func (w *World) checkCounters() {
+func checkCounters(w *World) {
 	incomplete := func(view engine.View) error {
 		counters, err := fsm.ReadCounters(view, &kvpb.CountersRequest{})
 		if err == nil && !counters.Complete && w.releases.level >= level.Counters {
@@ -53,14 +53,14 @@ func (w *World) checkCounters() {
 		}
 		return err
 	}
-	w.poll(settleTimeout, func() bool { return w.eachReplica(incomplete) == nil })
-	if err := w.eachReplica(func(view engine.View) error { return cmp.Or(fsmtest.CheckCounters(view), incomplete(view)) }); err != nil {
+	w.poll(settleTimeout, func() bool { return eachReplica(w, incomplete) == nil })
+	if err := eachReplica(w, func(view engine.View) error { return cmp.Or(fsmtest.CheckCounters(view), incomplete(view)) }); err != nil {
 		w.fail("%v", err)
 	}
 }
 
 // eachReplica returns the first error that a check finds in the space of a member.
-func (w *World) eachReplica(check func(engine.View) error) error {
+func eachReplica(w *World, check func(engine.View) error) error {
 	for _, id := range w.shardIDs() {
 		for _, m := range w.shape.members[id-1] {
 			n := w.nodes[m]

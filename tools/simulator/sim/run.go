@@ -162,7 +162,7 @@ func (w *World) healAndCheck() {
 	if w.collections != nil {
 		w.collections.settle()
 	}
-	w.checkCounters()
+	checkCounters(w)
 	w.checkConsumers()
 	w.checker.checkUnclaimed()
 }
