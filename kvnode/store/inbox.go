@@ -27,7 +27,7 @@ import (
 //	spiller       spillRead
 //	other workers pageShared
 //	readers       expiryAwaited, leaseExpired, versionRead
-//	proposals     expiryCommitted, heldWriteEnded, preparesEnded, raiseEnded, reaped, reclaimed,
+//	proposals     countEnded, expiryCommitted, heldWriteEnded, preparesEnded, raiseEnded, reaped, reclaimed,
 //	              recordingSet, trimEnded, writeLocked
 //	repairs       copySettled, damageFound, machineStopped, runsDropped
 //	reply budget  writeHasRoom
