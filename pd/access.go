@@ -31,7 +31,9 @@ func (a *accessService) GetAccess(context.Context, *pdpb.GetAccessRequest) (*pdp
 	if err != nil {
 		return nil, err
 	}
-	return &pdpb.GetAccessResponse{Policy: access.Redact(t.policy.Load().Record()), KnowsStorageQuotas: true, KnowsEviction: true}, nil
+	return &pdpb.GetAccessResponse{
+		Policy: access.Redact(t.policy.Load().Record()), KnowsStorageQuotas: true, KnowsEviction: true, KnowsKeyspaceEvents: true,
+	}, nil
 }
 
 // ExportAccess implements pdpb.AccessServer.
@@ -95,7 +97,7 @@ func (a *accessService) SetAccess(ctx context.Context, req *pdpb.SetAccessReques
 			access.KeepEviction(next, stored)
 		}
 		next.Keyspaces, next.WatchKey = stored.Keyspaces, watchKeyFor(next, stored)
-		next.UsersWithheld = false
+		next.UsersWithheld, next.StoresKeyspaceEvents = false, false
 		next.Nonces = append([]uint64{req.Nonce}, stored.Nonces[:min(len(stored.Nonces), maxNonces-1)]...)
 		resp.Revision++
 		return next, nil
@@ -202,6 +204,9 @@ func (s *Server) checkAccess(t *term, next *pdpb.AccessPolicy) error {
 	t.withView(func(v *cluster.View) { at, routers, tooOld = v.Level(), v.Routers(), v.TooOldForStorageQuotas() })
 	if at < meta.AccessLevel {
 		return fmt.Errorf("users, roles and quotas need feature level %d, and the cluster is at level %d: see miructl cluster level", meta.AccessLevel, at)
+	}
+	if at < level.Settings && access.HasKeyspaceEvents(next) {
+		return fmt.Errorf("a stored notify-keyspace-events needs feature level %d, and the cluster is at level %d: see miructl cluster level", level.Settings, at)
 	}
 	if next.Enabled && !t.policy.Load().Enabled() {
 		if err := s.checkProtectable(); err != nil {

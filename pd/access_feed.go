@@ -3,8 +3,11 @@ package pd
 import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
@@ -17,6 +20,7 @@ type accessFeed struct {
 	// knowsNamespaces: the watcher keeps databases and namespaces apart.
 	knowsNamespaces bool
 	sent            *access.Policy
+	sentAt          level.Level // the cluster's level then
 }
 
 // complete returns the update to send, or nil. It fails for a watcher that would serve a
@@ -33,12 +37,18 @@ func (f *accessFeed) complete(t *term, update *pdpb.RouteUpdate) (*pdpb.RouteUpd
 	case update == nil:
 		update = &pdpb.RouteUpdate{Cluster: uint64(t.cluster.ID), AccessOnly: true}
 	}
-	if policy != f.sent {
-		f.sent = policy
+	var at level.Level
+	t.withView(func(v *cluster.View) { at = v.Level() })
+	if policy != f.sent || at != f.sentAt {
+		f.sent, f.sentAt = policy, at
 		update.Access = policy.Record()
 		if !f.trusted {
 			// Without users, such a router refuses all requests once authentication is enabled.
 			update.Access = withoutUsers(update.Access)
+		}
+		if at >= level.Settings {
+			update.Access = proto.CloneOf(update.Access)
+			update.Access.StoresKeyspaceEvents = true
 		}
 	}
 	return update, nil
@@ -47,7 +57,7 @@ func (f *accessFeed) complete(t *term, update *pdpb.RouteUpdate) (*pdpb.RouteUpd
 // withoutUsers is the policy for a process that may not read hashes.
 func withoutUsers(p *pdpb.AccessPolicy) *pdpb.AccessPolicy {
 	return &pdpb.AccessPolicy{
-		Revision: p.Revision, Enabled: p.Enabled, Quota: p.Quota,
+		Revision: p.Revision, Enabled: p.Enabled, Quota: p.Quota, KeyspaceEvents: p.KeyspaceEvents,
 		Namespaces: p.Namespaces, Keyspaces: p.Keyspaces, UsersWithheld: len(p.Users) > 0,
 	}
 }

@@ -59,7 +59,7 @@ func (c accessChange) closesNamespace() bool {
 
 func (c accessChange) altersCopiedNamespacesOrQuota() bool {
 	return c.local && c.alters(func(p *pdpb.AccessPolicy) *pdpb.AccessPolicy {
-		return &pdpb.AccessPolicy{Namespaces: p.Namespaces, Quota: p.Quota}
+		return &pdpb.AccessPolicy{Namespaces: p.Namespaces, Quota: p.Quota, KeyspaceEvents: p.KeyspaceEvents}
 	})
 }
 

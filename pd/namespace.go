@@ -33,6 +33,9 @@ func (a *accessService) ListNamespaces(ctx context.Context, _ *pdpb.ListNamespac
 		all = v.Namespaces(time.Now())
 		resp.Obstacle = v.KeyspaceObstacle(func(key []byte) bool { return unlimited || p.user.Key(access.Read, key) })
 	})
+	if unlimited || p.user.Monitors() {
+		resp.RootKeyspaceEvents = policy.Record().KeyspaceEvents
+	}
 	for _, n := range all {
 		if unlimited || p.user.Monitors() || p.user.Namespace().GetId() == n.Namespace.Id {
 			users, tokens := access.Members(policy.Record(), n.Namespace.Name)

@@ -59,8 +59,11 @@ func (s policySource) WatchRoutes(ctx context.Context, apply func(*pdpb.RouteUpd
 
 // onPolicy enforces a policy, and logs when authentication is turned on or off.
 func (r *Router) onPolicy(record *pdpb.AccessPolicy) {
-	old := r.guard.Policy()
+	old, silence := r.guard.Policy(), r.guard.Age()
 	r.guard.Enforce(record)
+	if r.redis != nil && record != nil {
+		r.redis.protocol.NoticePolicy(old, silence)
+	}
 	switch {
 	case record == nil || old != nil && old.Enabled() == record.Enabled:
 	case record.Enabled:

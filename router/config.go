@@ -71,7 +71,7 @@ type Config struct {
 	RedisPipelines string
 	// RedisNamespace is that of the Redis clients whose user and token have none. Default: the root.
 	RedisNamespace string
-	// RedisKeyspaceEvents is the value of notify-keyspace-events until a client sets it. Default: none.
+	// RedisKeyspaceEvents is the value of notify-keyspace-events for namespaces that have none. Default: none.
 	RedisKeyspaceEvents string
 	// SentinelAddr serves the discovery commands of Redis Sentinel. Default Off. It needs RedisAddr, and
 	// has RedisMaxClients connections of its own.

@@ -8,9 +8,11 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/peer"
 
 	"github.com/miruvor/miruvor/internal/callstream"
 	"github.com/miruvor/miruvor/internal/dial"
+	"github.com/miruvor/miruvor/internal/listen"
 	"github.com/miruvor/miruvor/internal/tlsconfig"
 	"github.com/miruvor/miruvor/proto/relaypb"
 	"github.com/miruvor/miruvor/router/guard"
@@ -19,8 +21,8 @@ import (
 	"github.com/miruvor/miruvor/router/resp"
 )
 
-// joinRouters connects a Redis listener to those of the other routers, through their gRPC ports.
-func (r *Router) joinRouters(registry *prometheus.Registry) error {
+// joinRouters connects this router to the others, through their gRPC ports.
+func (r *Router) joinRouters(*prometheus.Registry) error {
 	creds, err := r.config.TLS.Client()
 	if err != nil {
 		return err
@@ -31,9 +33,9 @@ func (r *Router) joinRouters(registry *prometheus.Registry) error {
 		},
 		IsNode:    func(ctx context.Context) bool { return r.config.TLS.AdmitsAsNode(tlsconfig.PeerFrom(ctx)) },
 		OnRefusal: func(ctx context.Context, cause string) { guard.From(ctx).AuditRefusal("forward", cause) },
+		OnUsage:   r.guard.AcceptUsage,
 		Log:       r.config.Log,
 	})
-	r.mesh.Register(registry)
 	relaypb.RegisterRelayServer(r.grpc.Services(), relay{r.mesh})
 	return nil
 }
@@ -45,6 +47,9 @@ func (r relay) Forward(ctx context.Context, request *relaypb.ForwardRequest) (*r
 	response, err := r.Mesh.Forward(ctx, request)
 	if err == nil {
 		load.MarkRouter(ctx)
+		if from, ok := peer.FromContext(ctx); ok {
+			listen.SlotOf(from.Addr).ClaimForRouter()
+		}
 	}
 	return response, err
 }

@@ -23,9 +23,7 @@ func (r *Router) openRedis(registry *prometheus.Registry) error {
 	if r.config.RedisAddr == Off {
 		return nil
 	}
-	if err := r.joinRouters(registry); err != nil {
-		return err
-	}
+	r.mesh.Register(registry)
 	encryption, err := r.config.TLS.ServerConfig()
 	if err != nil {
 		return err

@@ -70,9 +70,9 @@ type Router struct {
 	load        *load.Service
 	keyCounts   *keycount.Counter
 
+	mesh      *pubsub.Mesh
 	grpc      *rpc.Server
 	redis     *redis           // nil if disabled
-	mesh      *pubsub.Mesh     // nil without redis
 	http      *rest.Server     // nil if disabled
 	console   *console.Console // nil if disabled
 	frontends []frontend       // all enabled ones
@@ -151,6 +151,10 @@ func (r *Router) Run(ctx context.Context) error {
 	})
 	g.Go(func() error {
 		r.watches.Run(r.stopping)
+		return nil
+	})
+	g.Go(func() error {
+		r.guard.ShareQuotas(r.stopping, r.mesh.ReportUsage)
 		return nil
 	})
 	if r.config.MaxAccessAge > 0 {
@@ -256,7 +260,7 @@ func (r *Router) openCalls(registry *prometheus.Registry) error {
 
 // listen opens all ports.
 func (r *Router) listen(registry *prometheus.Registry) error {
-	for _, open := range []func(*prometheus.Registry) error{r.openGRPC, r.openRedis, r.openHTTP} {
+	for _, open := range []func(*prometheus.Registry) error{r.openGRPC, r.joinRouters, r.openRedis, r.openHTTP} {
 		if err := open(registry); err != nil {
 			return err
 		}
@@ -269,9 +273,7 @@ func (r *Router) listen(registry *prometheus.Registry) error {
 // onRoutes is called with every table from the placement driver.
 func (r *Router) onRoutes(t *routes.Table) {
 	r.pool.Keep(t.Addrs())
-	if r.mesh != nil {
-		r.mesh.SetRouters(t.Cluster, t.Routers)
-	}
+	r.mesh.SetRouters(t.Cluster, t.Routers)
 	r.guard.ShareAmong(len(t.Routers))
 	r.grpc.SetReady()
 }
@@ -285,9 +287,7 @@ func (r *Router) attach(ctx context.Context) error {
 	self.KnowsStorageQuotas = true
 	self.PeerAddr = r.config.peerAddr(ctx, r.Addr())
 	r.load.SetAddr(self.PeerAddr)
-	if r.mesh != nil {
-		self.PeerId = r.mesh.ID()
-	}
+	self.PeerId = r.mesh.ID()
 	if err := r.report(ctx, self); ctx.Err() == nil {
 		return fmt.Errorf("listing this router at the placement driver: %w", err)
 	}

@@ -18,8 +18,12 @@ func Changes(from, to *pdpb.AccessPolicy) (lines []string) {
 	if !proto.Equal(from.Quota, to.Quota) {
 		lines = append(lines, "set cluster quota: "+describeQuota(to.Quota))
 	}
+	if !sameEvents(from.KeyspaceEvents, to.KeyspaceEvents) {
+		lines = append(lines, "change the root:"+describeEvents(to.KeyspaceEvents))
+	}
 	lines = append(lines, changes("namespace", from.Namespaces, to.Namespaces, func(n *pdpb.Namespace) string {
-		return fmt.Sprintf("spread=%t ordered_pipelines=%t removing=%t quota=[%s]", n.Spread, n.OrderedPipelines, n.Removing, describeQuota(n.Quota))
+		return fmt.Sprintf("spread=%t ordered_pipelines=%t removing=%t quota=[%s]", n.Spread, n.OrderedPipelines, n.Removing, describeQuota(n.Quota)) +
+			describeEvents(n.KeyspaceEvents)
 	})...)
 	lines = append(lines, changes("role", from.Roles, to.Roles, func(r *pdpb.AccessRole) string {
 		return fmt.Sprintf("grants=%v", DescribeGrants(r.Grants))

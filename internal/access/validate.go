@@ -40,6 +40,9 @@ func Validate(record *pdpb.AccessPolicy) error {
 	if err := validateEviction(record); err != nil {
 		return err
 	}
+	if err := validateKeyspaceEvents(record); err != nil {
+		return err
+	}
 	if record.Enabled && !Compile(record).hasAdministrator() {
 		return ErrNoAdministrator
 	}

@@ -48,6 +48,8 @@ const (
 	Counters Level = 9
 	// Eviction adds the namespaces that are caches, and the command that evicts a key.
 	Eviction Level = 9
+	// Settings adds notify-keyspace-events to the records of the namespaces and of the root.
+	Settings Level = 9
 
 	// Newest is the highest level that this build reads and writes.
 	Newest = Verify

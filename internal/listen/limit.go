@@ -13,18 +13,15 @@ import (
 type Limited struct {
 	net.Listener
 
-	max               int64
-	admitted, surplus atomic.Int64
-	rejected          atomic.Int64
+	shares            *Shares
+	surplus, rejected atomic.Int64
 }
 
-// Limit bounds the connections of a listener.
-func Limit(l net.Listener, connections int) *Limited {
-	return &Limited{Listener: l, max: int64(connections)}
-}
+// Limit bounds the connections of a listener. The server identifies each through SlotOf.
+func Limit(l net.Listener, shares *Shares) *Limited { return &Limited{Listener: l, shares: shares} }
 
 // Open counts the open connections, Rejected all that exceeded the limit.
-func (c *Limited) Open() int64     { return c.admitted.Load() + c.surplus.Load() }
+func (c *Limited) Open() int64     { return int64(c.shares.Open()) + c.surplus.Load() }
 func (c *Limited) Rejected() int64 { return c.rejected.Load() }
 
 // Accept returns the next connection. The caller must refuse a Surplus one.
@@ -34,17 +31,29 @@ func (c *Limited) Accept() (net.Conn, error) {
 		if err != nil {
 			return nil, err
 		}
-		if tryIncrement(&c.admitted, c.max) {
-			return &countedConn{Conn: nc, count: &c.admitted}, nil
+		if slot := c.shares.Admit(nc); slot != nil {
+			return &countedConn{Conn: nc, remote: &remoteAddr{nc.RemoteAddr(), slot}, release: slot.Release}, nil
 		}
 		c.rejected.Add(1)
 		if tryIncrement(&c.surplus, maxSurplus) {
-			g := &countedConn{Conn: nc, count: &c.surplus, surplus: true}
-			g.closeTimer = time.AfterFunc(surplusTimeout, func() { _ = g.Close() })
-			return g, nil
+			return c.newSurplus(nc), nil
 		}
 		_ = nc.Close()
 	}
+}
+
+// newSurplus returns a connection that closes itself after surplusTimeout.
+func (c *Limited) newSurplus(nc net.Conn) net.Conn {
+	uncount := sync.OnceFunc(func() { c.surplus.Add(-1) })
+	timer := time.AfterFunc(surplusTimeout, func() {
+		uncount()
+		_ = nc.Close()
+	})
+	release := func() {
+		timer.Stop()
+		uncount()
+	}
+	return &countedConn{Conn: nc, remote: &remoteAddr{Addr: nc.RemoteAddr()}, release: release}
 }
 
 // tryIncrement adds one to count unless that exceeds the limit.
@@ -60,20 +69,13 @@ func tryIncrement(count *atomic.Int64, limit int64) bool {
 type countedConn struct {
 	net.Conn
 
-	count      *atomic.Int64 // the counter that includes it
-	surplus    bool
-	closeTimer *time.Timer // of one that is surplus
-	closeOnce  sync.Once
+	remote  *remoteAddr
+	release func() // may be called again
 }
 
 // Close frees the connection's slot.
 func (g *countedConn) Close() error {
-	g.closeOnce.Do(func() {
-		g.count.Add(-1)
-		if g.closeTimer != nil {
-			g.closeTimer.Stop()
-		}
-	})
+	g.release()
 	return g.Conn.Close()
 }
 
@@ -86,19 +88,26 @@ func (g *countedConn) CloseWrite() error {
 	return nil
 }
 
-// RemoteAddr marks a surplus connection. The address is the one property that every server
+// RemoteAddr leads to the connection's slot. The address is the one property that every server
 // passes on, also through TLS.
-func (g *countedConn) RemoteAddr() net.Addr {
-	if g.surplus {
-		return surplus{g.Conn.RemoteAddr()}
-	}
-	return g.Conn.RemoteAddr()
-}
+func (g *countedConn) RemoteAddr() net.Addr { return g.remote }
 
-type surplus struct{ net.Addr }
+type remoteAddr struct {
+	net.Addr
+
+	slot *Slot // nil for a surplus connection
+}
 
 // Surplus reports whether a connection from this address is one too many.
 func Surplus(a net.Addr) bool {
-	_, is := a.(surplus)
-	return is
+	remote, limited := a.(*remoteAddr)
+	return limited && remote.slot == nil
+}
+
+// SlotOf returns the slot of the connection from an address, or nil.
+func SlotOf(a net.Addr) *Slot {
+	if remote, limited := a.(*remoteAddr); limited {
+		return remote.slot
+	}
+	return nil
 }

@@ -14,7 +14,7 @@ func TestConnectionOverTheLimitIsMarkedSurplus(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	limited := listen.Limit(l, 2)
+	limited := listen.Limit(l, &listen.Shares{Max: 2})
 	accept := func() net.Conn {
 		t.Helper()
 		client, err := net.Dial("tcp", l.Addr().String())
@@ -54,7 +54,7 @@ func TestSurplusConnectionsAreBounded(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	limited := listen.Limit(l, 1)
+	limited := listen.Limit(l, &listen.Shares{Max: 1})
 	var clients, served []net.Conn
 	accepted := make(chan net.Conn, 1000)
 	go func() {

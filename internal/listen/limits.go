@@ -10,6 +10,16 @@ const (
 	surplusTimeout = 2 * time.Second
 )
 
+// For shares.go.
+const (
+	// A tenant with neighbours leaves them one part in sparedPart, as in budget.Shared.
+	sparedPart = 8
+	// Administrators have one connection in adminPart to themselves, and at most maxAdminRoom.
+	adminPart, maxAdminRoom = 32, 8
+	// loginTime is how long a new connection is safe from eviction. It covers a handshake and a password hash.
+	loginTime = 2 * time.Second
+)
+
 // For ports.go.
 const (
 	firstPort = 12_000

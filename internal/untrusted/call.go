@@ -93,6 +93,11 @@ func (c *call) open(ctx context.Context, trust Trust) error {
 
 // chargeAs moves the call, between two messages, to the budgets of a kind of caller.
 func (c *call) chargeAs(trust Trust) error {
+	if admit := c.gate.config.AdmitUser; trust == User && admit != nil {
+		if err := admit(c.ctx, c.stream.Method()); err != nil {
+			return err
+		}
+	}
 	c.trust, c.received = trust, 0
 	to := c.gate.budgetsOf(trust)
 	c.mu.Lock()

@@ -39,6 +39,8 @@ type Config struct {
 	Trust func(context.Context) Trust
 	// AdmitUnknown may refuse the call of an unknown caller before any message is read.
 	AdmitUnknown func(ctx context.Context, fullMethod string) error
+	// AdmitUser may refuse the call of a user in the same way.
+	AdmitUser func(ctx context.Context, fullMethod string) error
 	// MaxCalls bounds the open calls of users, and MaxBytes their messages that are being received.
 	MaxCalls, MaxBytes int64
 	// Timeout bounds the wait for the next 64 KiB of a message. Default 30 s.

@@ -87,6 +87,9 @@ func (c *Client) changeAccess(ctx context.Context, local bool, edit func(*pdpb.A
 		if access.HasCache(policy) && !read.KnowsEviction {
 			return nil, refusal{status.Error(codes.FailedPrecondition, noEviction)}
 		}
+		if access.HasKeyspaceEvents(policy) && !read.KnowsKeyspaceEvents {
+			return nil, refusal{status.Error(codes.FailedPrecondition, noKeyspaceEvents)}
+		}
 		req := &pdpb.SetAccessRequest{Policy: policy, Nonce: rand.Uint64(), KnowsStorageQuotas: true, KnowsNamespaces: true, Local: local}
 		req.KnowsEviction = true
 		resp, err := callAccess(ctx, c, "change users", pdpb.AccessClient.SetAccess, req)
@@ -109,6 +112,8 @@ func hasStorageQuota(p *pdpb.AccessPolicy) bool {
 }
 
 var noEviction = fmt.Sprintf("eviction needs feature level %d: upgrade all processes, then see miructl cluster level", level.Eviction)
+
+var noKeyspaceEvents = fmt.Sprintf("a stored notify-keyspace-events needs feature level %d: upgrade all processes, then see miructl cluster level", level.Settings)
 
 var noNamespaces = fmt.Sprintf("namespaces need feature level %d: upgrade all processes, then see miructl cluster level", level.Namespaces)
 

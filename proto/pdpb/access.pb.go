@@ -151,8 +151,12 @@ type AccessPolicy struct {
 	WatchKey []byte `protobuf:"bytes,9,opt,name=watch_key,json=watchKey,proto3" json:"watch_key,omitempty"`
 	// The cluster has users, and the placement driver does not trust this router with them. Never stored.
 	UsersWithheld bool `protobuf:"varint,10,opt,name=users_withheld,json=usersWithheld,proto3" json:"users_withheld,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// The root's notify-keyspace-events; see Namespace.keyspace_events.
+	KeyspaceEvents *string `protobuf:"bytes,55,opt,name=keyspace_events,json=keyspaceEvents,proto3,oneof" json:"keyspace_events,omitempty"`
+	// Tells a router that the cluster's feature level allows keyspace_events. Never stored.
+	StoresKeyspaceEvents bool `protobuf:"varint,56,opt,name=stores_keyspace_events,json=storesKeyspaceEvents,proto3" json:"stores_keyspace_events,omitempty"`
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
 }
 
 func (x *AccessPolicy) Reset() {
@@ -255,6 +259,20 @@ func (x *AccessPolicy) GetUsersWithheld() bool {
 	return false
 }
 
+func (x *AccessPolicy) GetKeyspaceEvents() string {
+	if x != nil && x.KeyspaceEvents != nil {
+		return *x.KeyspaceEvents
+	}
+	return ""
+}
+
+func (x *AccessPolicy) GetStoresKeyspaceEvents() bool {
+	if x != nil {
+		return x.StoresKeyspaceEvents
+	}
+	return false
+}
+
 // Namespace is a set of 16 databases and of channels, under one prefix.
 type Namespace struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -268,9 +286,12 @@ type Namespace struct {
 	// Its keys are being deleted, and it serves no client. This cannot be undone.
 	Removing bool `protobuf:"varint,5,opt,name=removing,proto3" json:"removing,omitempty"`
 	// Random. It tells a namespace from an earlier one with its name.
-	Id            uint64 `protobuf:"fixed64,6,opt,name=id,proto3" json:"id,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Id uint64 `protobuf:"fixed64,6,opt,name=id,proto3" json:"id,omitempty"`
+	// The letters of notify-keyspace-events; empty means no events. While it is unset, each router's
+	// --redis-notify-keyspace-events applies. From feature level 9.
+	KeyspaceEvents *string `protobuf:"bytes,7,opt,name=keyspace_events,json=keyspaceEvents,proto3,oneof" json:"keyspace_events,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Namespace) Reset() {
@@ -343,6 +364,13 @@ func (x *Namespace) GetId() uint64 {
 		return x.Id
 	}
 	return 0
+}
+
+func (x *Namespace) GetKeyspaceEvents() string {
+	if x != nil && x.KeyspaceEvents != nil {
+		return *x.KeyspaceEvents
+	}
+	return ""
 }
 
 type User struct {
@@ -825,8 +853,10 @@ type GetAccessResponse struct {
 	KnowsStorageQuotas bool `protobuf:"varint,2,opt,name=knows_storage_quotas,json=knowsStorageQuotas,proto3" json:"knows_storage_quotas,omitempty"`
 	// Unset by a driver that cannot store Quota.eviction.
 	KnowsEviction bool `protobuf:"varint,45,opt,name=knows_eviction,json=knowsEviction,proto3" json:"knows_eviction,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// Unset by a driver of a release without keyspace_events.
+	KnowsKeyspaceEvents bool `protobuf:"varint,55,opt,name=knows_keyspace_events,json=knowsKeyspaceEvents,proto3" json:"knows_keyspace_events,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *GetAccessResponse) Reset() {
@@ -876,6 +906,13 @@ func (x *GetAccessResponse) GetKnowsStorageQuotas() bool {
 func (x *GetAccessResponse) GetKnowsEviction() bool {
 	if x != nil {
 		return x.KnowsEviction
+	}
+	return false
+}
+
+func (x *GetAccessResponse) GetKnowsKeyspaceEvents() bool {
+	if x != nil {
+		return x.KnowsKeyspaceEvents
 	}
 	return false
 }
@@ -1400,9 +1437,11 @@ type ListNamespacesResponse struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Namespaces []*NamespaceStatus     `protobuf:"bytes,1,rep,name=namespaces,proto3" json:"namespaces,omitempty"`
 	// Why the cluster can have no databases and namespaces, with the remedy; empty if it can.
-	Obstacle      string `protobuf:"bytes,2,opt,name=obstacle,proto3" json:"obstacle,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Obstacle string `protobuf:"bytes,2,opt,name=obstacle,proto3" json:"obstacle,omitempty"`
+	// AccessPolicy.keyspace_events, for a caller that may view the cluster.
+	RootKeyspaceEvents *string `protobuf:"bytes,55,opt,name=root_keyspace_events,json=rootKeyspaceEvents,proto3,oneof" json:"root_keyspace_events,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *ListNamespacesResponse) Reset() {
@@ -1445,6 +1484,13 @@ func (x *ListNamespacesResponse) GetNamespaces() []*NamespaceStatus {
 func (x *ListNamespacesResponse) GetObstacle() string {
 	if x != nil {
 		return x.Obstacle
+	}
+	return ""
+}
+
+func (x *ListNamespacesResponse) GetRootKeyspaceEvents() string {
+	if x != nil && x.RootKeyspaceEvents != nil {
+		return *x.RootKeyspaceEvents
 	}
 	return ""
 }
@@ -1672,7 +1718,7 @@ var File_pdpb_access_proto protoreflect.FileDescriptor
 
 const file_pdpb_access_proto_rawDesc = "" +
 	"\n" +
-	"\x11pdpb/access.proto\x12\rmiruvor.pd.v1\x1a\x11metapb/meta.proto\"\x9e\x03\n" +
+	"\x11pdpb/access.proto\x12\rmiruvor.pd.v1\x1a\x11metapb/meta.proto\"\x96\x04\n" +
 	"\fAccessPolicy\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x18\n" +
 	"\aenabled\x18\x02 \x01(\bR\aenabled\x12)\n" +
@@ -1686,14 +1732,19 @@ const file_pdpb_access_proto_rawDesc = "" +
 	"\tkeyspaces\x18\b \x01(\x0e2\x1c.miruvor.pd.v1.KeyspaceStateR\tkeyspaces\x12\x1b\n" +
 	"\twatch_key\x18\t \x01(\fR\bwatchKey\x12%\n" +
 	"\x0eusers_withheld\x18\n" +
-	" \x01(\bR\rusersWithheld\"\xbc\x01\n" +
+	" \x01(\bR\rusersWithheld\x12,\n" +
+	"\x0fkeyspace_events\x187 \x01(\tH\x00R\x0ekeyspaceEvents\x88\x01\x01\x124\n" +
+	"\x16stores_keyspace_events\x188 \x01(\bR\x14storesKeyspaceEventsB\x12\n" +
+	"\x10_keyspace_events\"\xfe\x01\n" +
 	"\tNamespace\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06spread\x18\x02 \x01(\bR\x06spread\x12+\n" +
 	"\x11ordered_pipelines\x18\x03 \x01(\bR\x10orderedPipelines\x12*\n" +
 	"\x05quota\x18\x04 \x01(\v2\x14.miruvor.pd.v1.QuotaR\x05quota\x12\x1a\n" +
 	"\bremoving\x18\x05 \x01(\bR\bremoving\x12\x0e\n" +
-	"\x02id\x18\x06 \x01(\x06R\x02id\"\xea\x02\n" +
+	"\x02id\x18\x06 \x01(\x06R\x02id\x12,\n" +
+	"\x0fkeyspace_events\x18\a \x01(\tH\x00R\x0ekeyspaceEvents\x88\x01\x01B\x12\n" +
+	"\x10_keyspace_events\"\xea\x02\n" +
 	"\x04User\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\bdisabled\x18\x02 \x01(\bR\bdisabled\x123\n" +
@@ -1733,11 +1784,12 @@ const file_pdpb_access_proto_rawDesc = "" +
 	"\awatches\x18\x04 \x01(\x04R\awatches\x12#\n" +
 	"\rstorage_bytes\x18\x05 \x01(\x04R\fstorageBytes\x123\n" +
 	"\beviction\x18\x06 \x01(\x0e2\x17.miruvor.pd.v1.EvictionR\beviction\"\x12\n" +
-	"\x10GetAccessRequest\"\xa1\x01\n" +
+	"\x10GetAccessRequest\"\xd5\x01\n" +
 	"\x11GetAccessResponse\x123\n" +
 	"\x06policy\x18\x01 \x01(\v2\x1b.miruvor.pd.v1.AccessPolicyR\x06policy\x120\n" +
 	"\x14knows_storage_quotas\x18\x02 \x01(\bR\x12knowsStorageQuotas\x12%\n" +
-	"\x0eknows_eviction\x18- \x01(\bR\rknowsEviction\"@\n" +
+	"\x0eknows_eviction\x18- \x01(\bR\rknowsEviction\x122\n" +
+	"\x15knows_keyspace_events\x187 \x01(\bR\x13knowsKeyspaceEvents\"@\n" +
 	"\x13ExportAccessRequest\x12)\n" +
 	"\x10knows_namespaces\x18\x01 \x01(\bR\x0fknowsNamespaces\"K\n" +
 	"\x14ExportAccessResponse\x123\n" +
@@ -1765,12 +1817,14 @@ const file_pdpb_access_proto_rawDesc = "" +
 	"\bpassword\x18\x01 \x01(\v2\x15.miruvor.pd.v1.SecretR\bpassword\"Y\n" +
 	"\x13SetPasswordResponse\x12B\n" +
 	"\vunconfirmed\x18\x01 \x03(\v2 .miruvor.pd.v1.UnconfirmedRouterR\vunconfirmed\"\x17\n" +
-	"\x15ListNamespacesRequest\"t\n" +
+	"\x15ListNamespacesRequest\"\xc4\x01\n" +
 	"\x16ListNamespacesResponse\x12>\n" +
 	"\n" +
 	"namespaces\x18\x01 \x03(\v2\x1e.miruvor.pd.v1.NamespaceStatusR\n" +
 	"namespaces\x12\x1a\n" +
-	"\bobstacle\x18\x02 \x01(\tR\bobstacle\"\xff\x01\n" +
+	"\bobstacle\x18\x02 \x01(\tR\bobstacle\x125\n" +
+	"\x14root_keyspace_events\x187 \x01(\tH\x00R\x12rootKeyspaceEvents\x88\x01\x01B\x17\n" +
+	"\x15_root_keyspace_events\"\xff\x01\n" +
 	"\x0fNamespaceStatus\x126\n" +
 	"\tnamespace\x18\x01 \x01(\v2\x18.miruvor.pd.v1.NamespaceR\tnamespace\x123\n" +
 	"\x05usage\x18\x02 \x01(\v2\x1d.miruvor.pd.v1.NamespaceUsageR\x05usage\x12\x14\n" +
@@ -1896,6 +1950,9 @@ func file_pdpb_access_proto_init() {
 	if File_pdpb_access_proto != nil {
 		return
 	}
+	file_pdpb_access_proto_msgTypes[0].OneofWrappers = []any{}
+	file_pdpb_access_proto_msgTypes[1].OneofWrappers = []any{}
+	file_pdpb_access_proto_msgTypes[19].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -52,6 +52,27 @@ func (m *AccessPolicy) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.StoresKeyspaceEvents {
+		i--
+		if m.StoresKeyspaceEvents {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x3
+		i--
+		dAtA[i] = 0xc0
+	}
+	if m.KeyspaceEvents != nil {
+		i -= len(*m.KeyspaceEvents)
+		copy(dAtA[i:], *m.KeyspaceEvents)
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(*m.KeyspaceEvents)))
+		i--
+		dAtA[i] = 0x3
+		i--
+		dAtA[i] = 0xba
+	}
 	if m.UsersWithheld {
 		i--
 		if m.UsersWithheld {
@@ -187,6 +208,13 @@ func (m *Namespace) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if m.KeyspaceEvents != nil {
+		i -= len(*m.KeyspaceEvents)
+		copy(dAtA[i:], *m.KeyspaceEvents)
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(*m.KeyspaceEvents)))
+		i--
+		dAtA[i] = 0x3a
 	}
 	if m.Id != 0 {
 		i -= 8
@@ -713,6 +741,18 @@ func (m *GetAccessResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if m.KnowsKeyspaceEvents {
+		i--
+		if m.KnowsKeyspaceEvents {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x3
+		i--
+		dAtA[i] = 0xb8
 	}
 	if m.KnowsEviction {
 		i--
@@ -1279,6 +1319,15 @@ func (m *ListNamespacesResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.RootKeyspaceEvents != nil {
+		i -= len(*m.RootKeyspaceEvents)
+		copy(dAtA[i:], *m.RootKeyspaceEvents)
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(*m.RootKeyspaceEvents)))
+		i--
+		dAtA[i] = 0x3
+		i--
+		dAtA[i] = 0xba
+	}
 	if len(m.Obstacle) > 0 {
 		i -= len(m.Obstacle)
 		copy(dAtA[i:], m.Obstacle)
@@ -1555,6 +1604,13 @@ func (m *AccessPolicy) SizeVT() (n int) {
 	if m.UsersWithheld {
 		n += 2
 	}
+	if m.KeyspaceEvents != nil {
+		l = len(*m.KeyspaceEvents)
+		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	if m.StoresKeyspaceEvents {
+		n += 3
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -1584,6 +1640,10 @@ func (m *Namespace) SizeVT() (n int) {
 	}
 	if m.Id != 0 {
 		n += 9
+	}
+	if m.KeyspaceEvents != nil {
+		l = len(*m.KeyspaceEvents)
+		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -1782,6 +1842,9 @@ func (m *GetAccessResponse) SizeVT() (n int) {
 	if m.KnowsEviction {
 		n += 3
 	}
+	if m.KnowsKeyspaceEvents {
+		n += 3
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -1967,6 +2030,10 @@ func (m *ListNamespacesResponse) SizeVT() (n int) {
 	l = len(m.Obstacle)
 	if l > 0 {
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	if m.RootKeyspaceEvents != nil {
+		l = len(*m.RootKeyspaceEvents)
+		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -2407,6 +2474,59 @@ func (m *AccessPolicy) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.UsersWithheld = bool(v != 0)
+		case 55:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field KeyspaceEvents", wireType)
+			}
+			var stringLen uint64
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				stringLen |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			intStringLen := int(stringLen)
+			if intStringLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + intStringLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			s := string(dAtA[iNdEx:postIndex])
+			m.KeyspaceEvents = &s
+			iNdEx = postIndex
+		case 56:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field StoresKeyspaceEvents", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.StoresKeyspaceEvents = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -2596,6 +2716,39 @@ func (m *Namespace) UnmarshalVT(dAtA []byte) error {
 			}
 			m.Id = uint64(binary.LittleEndian.Uint64(dAtA[iNdEx:]))
 			iNdEx += 8
+		case 7:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field KeyspaceEvents", wireType)
+			}
+			var stringLen uint64
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				stringLen |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			intStringLen := int(stringLen)
+			if intStringLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + intStringLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			s := string(dAtA[iNdEx:postIndex])
+			m.KeyspaceEvents = &s
+			iNdEx = postIndex
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -3819,6 +3972,26 @@ func (m *GetAccessResponse) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.KnowsEviction = bool(v != 0)
+		case 55:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field KnowsKeyspaceEvents", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.KnowsKeyspaceEvents = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -4919,6 +5092,39 @@ func (m *ListNamespacesResponse) UnmarshalVT(dAtA []byte) error {
 				return io.ErrUnexpectedEOF
 			}
 			m.Obstacle = string(dAtA[iNdEx:postIndex])
+			iNdEx = postIndex
+		case 55:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field RootKeyspaceEvents", wireType)
+			}
+			var stringLen uint64
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				stringLen |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			intStringLen := int(stringLen)
+			if intStringLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + intStringLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			s := string(dAtA[iNdEx:postIndex])
+			m.RootKeyspaceEvents = &s
 			iNdEx = postIndex
 		default:
 			iNdEx = preIndex

@@ -3860,7 +3860,7 @@ type RouterReport struct {
 	// The highest feature level that the router supports; unset means 1.
 	NewestLevel uint32 `protobuf:"varint,30,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"`
 	// Where other routers reach this one, and the hash of the token with which it forwards messages.
-	// Without publish and subscribe the hash is empty, and in release 0.2 the address too.
+	// Up to release 0.4 the hash is empty without a Redis port, and in release 0.2 the address too.
 	PeerAddr string `protobuf:"bytes,95,opt,name=peer_addr,json=peerAddr,proto3" json:"peer_addr,omitempty"`
 	PeerId   string `protobuf:"bytes,96,opt,name=peer_id,json=peerId,proto3" json:"peer_id,omitempty"`
 	// Only in AttachRouter, after RouterAck.wants_state, and then at least each second.

@@ -4,7 +4,7 @@
 // 	protoc        (unknown)
 // source: relaypb/relay.proto
 
-// The protocol between routers, for publish and subscribe and for scripts.
+// The protocol between routers, for publish and subscribe, scripts, SCAN cursors and quotas.
 
 package relaypb
 
@@ -105,6 +105,12 @@ const (
 	// Offers the sender's copy of notify-keyspace-events in payload, and returns the receiver's in
 	// names. Both keep the newer one. It has no kind.
 	Verb_VERB_SHARE_EVENT_SETTING Verb = 12
+	// Counts 1, and returns in names the key at which a cursor of a namespace stands, if it is known.
+	Verb_VERB_GET_CURSOR Verb = 55
+	// The scan has passed the cursor, so the receiver may evict it first.
+	Verb_VERB_RETIRE_CURSOR Verb = 56
+	// Replaces what the receiver knows of the sender's use of quotas by usage.
+	Verb_VERB_REPORT_USAGE Verb = 57
 )
 
 // Enum value maps for Verb.
@@ -123,6 +129,9 @@ var (
 		10: "VERB_END_FLUSH",
 		11: "VERB_CLAIM_TURN",
 		12: "VERB_SHARE_EVENT_SETTING",
+		55: "VERB_GET_CURSOR",
+		56: "VERB_RETIRE_CURSOR",
+		57: "VERB_REPORT_USAGE",
 	}
 	Verb_value = map[string]int32{
 		"VERB_UNSPECIFIED":         0,
@@ -138,6 +147,9 @@ var (
 		"VERB_END_FLUSH":           10,
 		"VERB_CLAIM_TURN":          11,
 		"VERB_SHARE_EVENT_SETTING": 12,
+		"VERB_GET_CURSOR":          55,
+		"VERB_RETIRE_CURSOR":       56,
+		"VERB_REPORT_USAGE":        57,
 	}
 )
 
@@ -508,7 +520,12 @@ type Op struct {
 	Hash       uint32                 `protobuf:"varint,5,opt,name=hash,proto3" json:"hash,omitempty"`
 	DurationUs int64                  `protobuf:"varint,6,opt,name=duration_us,json=durationUs,proto3" json:"duration_us,omitempty"`
 	// The user whose share of the cache holds a loaded script.
-	Owner         string `protobuf:"bytes,7,opt,name=owner,proto3" json:"owner,omitempty"`
+	Owner  string `protobuf:"bytes,7,opt,name=owner,proto3" json:"owner,omitempty"`
+	Cursor uint64 `protobuf:"fixed64,55,opt,name=cursor,proto3" json:"cursor,omitempty"`
+	// The ID of the cursor's namespace; zero for the root.
+	Namespace uint64 `protobuf:"fixed64,56,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	// Only the accounts that are in use.
+	Usage         []*AccountUsage `protobuf:"bytes,57,rep,name=usage,proto3" json:"usage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -592,6 +609,108 @@ func (x *Op) GetOwner() string {
 	return ""
 }
 
+func (x *Op) GetCursor() uint64 {
+	if x != nil {
+		return x.Cursor
+	}
+	return 0
+}
+
+func (x *Op) GetNamespace() uint64 {
+	if x != nil {
+		return x.Namespace
+	}
+	return 0
+}
+
+func (x *Op) GetUsage() []*AccountUsage {
+	if x != nil {
+		return x.Usage
+	}
+	return nil
+}
+
+// AccountUsage is one router's use of the quotas of a user, a namespace or the cluster.
+type AccountUsage struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A user's name, "namespace:" and a namespace's name, or empty for the cluster.
+	Account string `protobuf:"bytes,1,opt,name=account,proto3" json:"account,omitempty"`
+	// The parts of the two rates that it has spent lately; 1 is the whole quota.
+	Requests float64 `protobuf:"fixed64,2,opt,name=requests,proto3" json:"requests,omitempty"`
+	Bytes    float64 `protobuf:"fixed64,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	// Those that are open.
+	Watches uint64 `protobuf:"varint,4,opt,name=watches,proto3" json:"watches,omitempty"`
+	// It has lately refused a watch for this quota.
+	WantsWatches  bool `protobuf:"varint,5,opt,name=wants_watches,json=wantsWatches,proto3" json:"wants_watches,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AccountUsage) Reset() {
+	*x = AccountUsage{}
+	mi := &file_relaypb_relay_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AccountUsage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AccountUsage) ProtoMessage() {}
+
+func (x *AccountUsage) ProtoReflect() protoreflect.Message {
+	mi := &file_relaypb_relay_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AccountUsage.ProtoReflect.Descriptor instead.
+func (*AccountUsage) Descriptor() ([]byte, []int) {
+	return file_relaypb_relay_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *AccountUsage) GetAccount() string {
+	if x != nil {
+		return x.Account
+	}
+	return ""
+}
+
+func (x *AccountUsage) GetRequests() float64 {
+	if x != nil {
+		return x.Requests
+	}
+	return 0
+}
+
+func (x *AccountUsage) GetBytes() float64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *AccountUsage) GetWatches() uint64 {
+	if x != nil {
+		return x.Watches
+	}
+	return 0
+}
+
+func (x *AccountUsage) GetWantsWatches() bool {
+	if x != nil {
+		return x.WantsWatches
+	}
+	return false
+}
+
 type Result struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Count int64                  `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`
@@ -604,7 +723,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_relaypb_relay_proto_msgTypes[6]
+	mi := &file_relaypb_relay_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -616,7 +735,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_relaypb_relay_proto_msgTypes[6]
+	mi := &file_relaypb_relay_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -629,7 +748,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_relaypb_relay_proto_rawDescGZIP(), []int{6}
+	return file_relaypb_relay_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Result) GetCount() int64 {
@@ -684,7 +803,7 @@ const file_relaypb_relay_proto_rawDesc = "" +
 	"\x06Choice\x12\x1d\n" +
 	"\n" +
 	"redis_addr\x18\x01 \x01(\tR\tredisAddr\x12\x14\n" +
-	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\"\xd5\x01\n" +
+	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\"\xc1\x02\n" +
 	"\x02Op\x12*\n" +
 	"\x04verb\x18\x01 \x01(\x0e2\x16.miruvor.relay.v1.VerbR\x04verb\x12*\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x16.miruvor.relay.v1.KindR\x04kind\x12\x12\n" +
@@ -693,7 +812,16 @@ const file_relaypb_relay_proto_rawDesc = "" +
 	"\x04hash\x18\x05 \x01(\rR\x04hash\x12\x1f\n" +
 	"\vduration_us\x18\x06 \x01(\x03R\n" +
 	"durationUs\x12\x14\n" +
-	"\x05owner\x18\a \x01(\tR\x05owner\"R\n" +
+	"\x05owner\x18\a \x01(\tR\x05owner\x12\x16\n" +
+	"\x06cursor\x187 \x01(\x06R\x06cursor\x12\x1c\n" +
+	"\tnamespace\x188 \x01(\x06R\tnamespace\x124\n" +
+	"\x05usage\x189 \x03(\v2\x1e.miruvor.relay.v1.AccountUsageR\x05usage\"\x99\x01\n" +
+	"\fAccountUsage\x12\x18\n" +
+	"\aaccount\x18\x01 \x01(\tR\aaccount\x12\x1a\n" +
+	"\brequests\x18\x02 \x01(\x01R\brequests\x12\x14\n" +
+	"\x05bytes\x18\x03 \x01(\x01R\x05bytes\x12\x18\n" +
+	"\awatches\x18\x04 \x01(\x04R\awatches\x12#\n" +
+	"\rwants_watches\x18\x05 \x01(\bR\fwantsWatches\"R\n" +
 	"\x06Result\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\x03R\x05count\x12\x14\n" +
 	"\x05names\x18\x02 \x03(\fR\x05names\x12\x1c\n" +
@@ -702,7 +830,7 @@ const file_relaypb_relay_proto_rawDesc = "" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fKIND_CHANNEL\x10\x01\x12\x10\n" +
 	"\fKIND_PATTERN\x10\x02\x12\x16\n" +
-	"\x12KIND_SHARD_CHANNEL\x10\x03*\xa8\x02\n" +
+	"\x12KIND_SHARD_CHANNEL\x10\x03*\xec\x02\n" +
 	"\x04Verb\x12\x14\n" +
 	"\x10VERB_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fVERB_PUBLISH\x10\x01\x12\x18\n" +
@@ -717,7 +845,10 @@ const file_relaypb_relay_proto_rawDesc = "" +
 	"\x0eVERB_END_FLUSH\x10\n" +
 	"\x12\x13\n" +
 	"\x0fVERB_CLAIM_TURN\x10\v\x12\x1c\n" +
-	"\x18VERB_SHARE_EVENT_SETTING\x10\f2W\n" +
+	"\x18VERB_SHARE_EVENT_SETTING\x10\f\x12\x13\n" +
+	"\x0fVERB_GET_CURSOR\x107\x12\x16\n" +
+	"\x12VERB_RETIRE_CURSOR\x108\x12\x15\n" +
+	"\x11VERB_REPORT_USAGE\x1092W\n" +
 	"\x05Relay\x12N\n" +
 	"\aForward\x12 .miruvor.relay.v1.ForwardRequest\x1a!.miruvor.relay.v1.ForwardResponseB*Z(github.com/miruvor/miruvor/proto/relaypbb\x06proto3"
 
@@ -734,7 +865,7 @@ func file_relaypb_relay_proto_rawDescGZIP() []byte {
 }
 
 var file_relaypb_relay_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_relaypb_relay_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
+var file_relaypb_relay_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
 var file_relaypb_relay_proto_goTypes = []any{
 	(Kind)(0),               // 0: miruvor.relay.v1.Kind
 	(Verb)(0),               // 1: miruvor.relay.v1.Verb
@@ -744,25 +875,27 @@ var file_relaypb_relay_proto_goTypes = []any{
 	(*Choices)(nil),         // 5: miruvor.relay.v1.Choices
 	(*Choice)(nil),          // 6: miruvor.relay.v1.Choice
 	(*Op)(nil),              // 7: miruvor.relay.v1.Op
-	(*Result)(nil),          // 8: miruvor.relay.v1.Result
-	nil,                     // 9: miruvor.relay.v1.Choices.MastersEntry
+	(*AccountUsage)(nil),    // 8: miruvor.relay.v1.AccountUsage
+	(*Result)(nil),          // 9: miruvor.relay.v1.Result
+	nil,                     // 10: miruvor.relay.v1.Choices.MastersEntry
 }
 var file_relaypb_relay_proto_depIdxs = []int32{
-	7, // 0: miruvor.relay.v1.ForwardRequest.ops:type_name -> miruvor.relay.v1.Op
-	8, // 1: miruvor.relay.v1.ForwardResponse.results:type_name -> miruvor.relay.v1.Result
-	4, // 2: miruvor.relay.v1.ForwardResponse.sentinel:type_name -> miruvor.relay.v1.Sentinel
-	5, // 3: miruvor.relay.v1.ForwardResponse.choices:type_name -> miruvor.relay.v1.Choices
-	9, // 4: miruvor.relay.v1.Choices.masters:type_name -> miruvor.relay.v1.Choices.MastersEntry
-	1, // 5: miruvor.relay.v1.Op.verb:type_name -> miruvor.relay.v1.Verb
-	0, // 6: miruvor.relay.v1.Op.kind:type_name -> miruvor.relay.v1.Kind
-	6, // 7: miruvor.relay.v1.Choices.MastersEntry.value:type_name -> miruvor.relay.v1.Choice
-	2, // 8: miruvor.relay.v1.Relay.Forward:input_type -> miruvor.relay.v1.ForwardRequest
-	3, // 9: miruvor.relay.v1.Relay.Forward:output_type -> miruvor.relay.v1.ForwardResponse
-	9, // [9:10] is the sub-list for method output_type
-	8, // [8:9] is the sub-list for method input_type
-	8, // [8:8] is the sub-list for extension type_name
-	8, // [8:8] is the sub-list for extension extendee
-	0, // [0:8] is the sub-list for field type_name
+	7,  // 0: miruvor.relay.v1.ForwardRequest.ops:type_name -> miruvor.relay.v1.Op
+	9,  // 1: miruvor.relay.v1.ForwardResponse.results:type_name -> miruvor.relay.v1.Result
+	4,  // 2: miruvor.relay.v1.ForwardResponse.sentinel:type_name -> miruvor.relay.v1.Sentinel
+	5,  // 3: miruvor.relay.v1.ForwardResponse.choices:type_name -> miruvor.relay.v1.Choices
+	10, // 4: miruvor.relay.v1.Choices.masters:type_name -> miruvor.relay.v1.Choices.MastersEntry
+	1,  // 5: miruvor.relay.v1.Op.verb:type_name -> miruvor.relay.v1.Verb
+	0,  // 6: miruvor.relay.v1.Op.kind:type_name -> miruvor.relay.v1.Kind
+	8,  // 7: miruvor.relay.v1.Op.usage:type_name -> miruvor.relay.v1.AccountUsage
+	6,  // 8: miruvor.relay.v1.Choices.MastersEntry.value:type_name -> miruvor.relay.v1.Choice
+	2,  // 9: miruvor.relay.v1.Relay.Forward:input_type -> miruvor.relay.v1.ForwardRequest
+	3,  // 10: miruvor.relay.v1.Relay.Forward:output_type -> miruvor.relay.v1.ForwardResponse
+	10, // [10:11] is the sub-list for method output_type
+	9,  // [9:10] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_relaypb_relay_proto_init() }
@@ -776,7 +909,7 @@ func file_relaypb_relay_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_relaypb_relay_proto_rawDesc), len(file_relaypb_relay_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   8,
+			NumMessages:   9,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

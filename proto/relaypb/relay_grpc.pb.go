@@ -4,7 +4,7 @@
 // - protoc             (unknown)
 // source: relaypb/relay.proto
 
-// The protocol between routers, for publish and subscribe and for scripts.
+// The protocol between routers, for publish and subscribe, scripts, SCAN cursors and quotas.
 
 package relaypb
 

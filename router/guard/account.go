@@ -24,7 +24,7 @@ type account struct {
 	ofNamespace     bool
 	requests, bytes *bucket
 	data            *dataQuota
-	watches         uint64       // over all routers; zero is no limit
+	watches         *watchQuota
 	auditedAt       atomic.Int64 // Unix time of the last refusal; each second has one audit line
 }
 
@@ -32,13 +32,14 @@ type account struct {
 func accountsOf(p *access.Policy, previous map[string]*account) map[string]*account {
 	accounts := map[string]*account{}
 	add := func(name, owner string, q *pdpb.Quota, spans []Span) {
-		a, old := &account{owner: owner, ofNamespace: strings.HasPrefix(name, namespacePrefix), watches: q.Watches}, previous[name]
+		a, old := &account{owner: owner, ofNamespace: strings.HasPrefix(name, namespacePrefix)}, previous[name]
 		if old == nil {
 			old = &account{}
 		}
 		a.requests = old.requests.withRate(q.RequestsPerSecond)
 		a.bytes = old.bytes.withRate(q.BytesPerSecond)
 		cache := cacheOf(p, name)
+		a.watches = old.watches.withLimit(q.Watches)
 		switch limit := (amount{q.Keys, q.StorageBytes}); {
 		case limit == amount{}:
 		case old.data != nil && old.data.limit == limit && reflect.DeepEqual(old.data.spans, spans) && sameCache(old.data.cacheRecord(), cache):

@@ -29,6 +29,7 @@ type Caller struct {
 	remote   fmt.Stringer
 	view     atomic.Pointer[view]
 	reportTo *atomic.Pointer[string] // see ReportUserTo; may be nil
+	claimed  atomic.Pointer[view]    // under which ClaimConnection has last succeeded
 
 	defaultNamespace string // see SetDefaultNamespace
 	standbyEpoch     uint64 // see ForStandby

@@ -26,6 +26,9 @@
 //	what may be written between two counts          data_uncounted.go
 //	when the writers of a cache wait                data_cache.go
 //	the quota of watches                            watch_quota.go
+//	how routers share rates and watches             sharing.go
+//	a namespace's share of the connections          connections.go; internal/listen/shares.go
+//	who may set notify-keyspace-events              events.go
 //	what a new policy keeps of a quota's usage      account.go
 //	the refusal of an outdated policy; its age      age.go; router/config.go (MaxAccessAge)
 //	which keys a client is told of                readable.go

@@ -29,13 +29,15 @@ type Guard struct {
 	born          time.Time
 	refusals      *prometheus.CounterVec
 	failedCounts  prometheus.Counter
+	evictions     prometheus.Counter
 
 	replacing sync.Mutex   // held while state is replaced
 	draining  []*occupancy // of removed namespaces that may be held; guarded by replacing
 	state     atomic.Pointer[state]
 	confirmed atomic.Pointer[time.Time] // when a driver last sent or confirmed the policy
-	routers   atomic.Int64              // that share the rates and the watches
+	routers   atomic.Int64              // that the placement driver lists
 	watches   openWatches
+	sharing   sharing
 
 	blockingKey atomic.Pointer[[]byte] // see SetBlockingKey
 }
@@ -62,6 +64,7 @@ const (
 	causeStorage     = "storage_quota"
 	causeUncounted   = "storage_uncounted"
 	causeWatches     = "watch_quota"
+	causeConnections = "connection_share"
 )
 
 // New returns a Guard that refuses everything until Enforce gives it a policy.
@@ -70,15 +73,19 @@ func New(audit *access.Audit, now func() time.Time) *Guard {
 	g.refusals = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "miruvor_router_access_refusals_total", Help: "Requests refused for their credentials, rights or quotas, by cause.",
 	}, []string{"cause"})
-	for _, cause := range []string{causeCredentials, causeRights, causeRate, causeKeys, causeStorage, causeUncounted, causeWatches} {
+	for _, cause := range []string{causeCredentials, causeRights, causeRate, causeKeys, causeStorage, causeUncounted, causeWatches, causeConnections} {
 		g.refusals.WithLabelValues(cause)
 	}
 	g.failedCounts = prometheus.NewCounter(prometheus.CounterOpts{
 		Name: "miruvor_router_quota_count_failures_total", Help: "Counts for a quota of keys or storage that failed, so that the last one stayed in force.",
 	})
+	g.evictions = prometheus.NewCounter(prometheus.CounterOpts{
+		Name: "miruvor_router_evicted_connections_total", Help: "Connections that had not logged in, and were closed to make room on a full port.",
+	})
 	g.state.Store(&state{replaced: make(chan struct{})})
 	g.routers.Store(1)
 	g.watches.counts = map[string]uint64{}
+	g.sharing.reports = map[string]usageReport{}
 	return g
 }
 
@@ -111,6 +118,7 @@ func (g *Guard) Enforce(record *pdpb.AccessPolicy) {
 			s.counted = append(s.counted, a)
 		}
 	}
+	g.divideQuotas(s)
 	g.state.Store(s)
 	g.closeRemoved(old, s)
 	close(old.replaced)
@@ -155,7 +163,8 @@ func (g *Guard) Register(r prometheus.Registerer) {
 	gauge := func(name, help string, value func() float64) prometheus.Collector {
 		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "miruvor_router_" + name, Help: help}, value)
 	}
-	r.MustRegister(g.refusals, g.failedCounts,
+	r.MustRegister(g.refusals, g.failedCounts, g.evictions,
+		gauge("quota_silent_routers", "Routers that do not report their use of quotas, so that an equal part of each rate is left to them.", g.countSilentRouters),
 		gauge("access_age_seconds", "Time since the placement driver confirmed users and roles; -1 before it did.",
 			func() float64 { return g.Age().Seconds() }),
 		gauge("access_revision", "Revision of the users and roles in force; -1 before the first.", func() float64 {

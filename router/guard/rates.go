@@ -2,6 +2,8 @@ package guard
 
 import (
 	"context"
+	"fmt"
+	"math"
 	"sync/atomic"
 	"time"
 
@@ -20,6 +22,10 @@ const (
 type bucket struct {
 	perSecond uint64       // over all routers
 	fullAt    atomic.Int64 // on the scale of Guard.uptime
+
+	part  atomic.Uint64 // the bits of the float64 that says which part of perSecond this router allows
+	spent atomic.Int64  // since the last call of measure
+	usage float64       // the part of perSecond that was spent lately; guarded by sharing.mu
 }
 
 // withRate returns b if it has this rate, else a full bucket.
@@ -45,7 +51,8 @@ func (b *bucket) spend(now time.Duration, amount int64) {
 	if b == nil || amount == 0 {
 		return
 	}
-	cost := time.Duration(min(float64(amount)*float64(time.Second)/float64(b.perSecond), float64(maxDebt)))
+	b.spent.Add(amount)
+	cost := time.Duration(min(float64(amount)*float64(time.Second)/b.allowedPerSecond(), float64(maxDebt)))
 	for {
 		old := b.fullAt.Load()
 		if b.fullAt.CompareAndSwap(old, int64(min(max(time.Duration(old), now)+cost, now+maxDebt))) {
@@ -54,8 +61,35 @@ func (b *bucket) spend(now time.Duration, amount int64) {
 	}
 }
 
-// ShareAmong sets the number of routers. Each allows an equal part of every rate and of the watches.
-func (g *Guard) ShareAmong(routers int) { g.routers.Store(int64(max(1, routers))) }
+func (b *bucket) allowedPart() float64 { return math.Float64frombits(b.part.Load()) }
+
+func (b *bucket) allowedPerSecond() float64 { return b.allowedPart() * float64(b.perSecond) }
+
+// measure returns the part of the rate that this router has used lately. A bucket in debt uses all that
+// it is allowed, also while it admits nothing.
+func (b *bucket) measure(now, elapsed time.Duration) float64 {
+	if b == nil {
+		return 0
+	}
+	latest := float64(b.spent.Swap(0)) / float64(b.perSecond) / elapsed.Seconds()
+	weight := 1 - math.Exp(-elapsed.Seconds()/usageMemory.Seconds())
+	b.usage += weight * (latest - b.usage)
+	if b.debt(now) > 0 {
+		return max(b.usage, b.allowedPart())
+	}
+	if b.usage < minUsage {
+		return 0
+	}
+	return b.usage
+}
+
+// explainPart is a remark for a refusal. It is empty if this router allows the whole rate.
+func (b *bucket) explainPart() string {
+	if b.allowedPart() > 1-minUsage {
+		return ""
+	}
+	return fmt.Sprintf(", of which the other routers leave %.0f to this one", math.Ceil(b.allowedPerSecond()))
+}
 
 func (g *Guard) uptime() time.Duration { return g.now().Sub(g.born) }
 
@@ -73,15 +107,15 @@ func (c *Caller) Charge(measure func() (action string, keys, bytes int)) *kvpb.E
 		return nil
 	}
 	action, keys, bytes := measure()
-	now, routers := c.guard.uptime(), c.guard.routers.Load()
+	now := c.guard.uptime()
 	for _, a := range v.accounts {
 		b, unit := a.requests, "requests"
 		if a.bytes.debt(now) > b.debt(now) {
 			b, unit = a.bytes, "bytes"
 		}
 		if debt := b.debt(now); debt > 0 {
-			d := kvpb.Detail(kvpb.Reason_REASON_BUSY, "%s is over its quota of %d %s per second, of which this router allows 1/%d: send less, or raise the quota",
-				a.owner, b.perSecond, unit, routers)
+			d := kvpb.Detail(kvpb.Reason_REASON_BUSY, "%s is over its quota of %d %s per second%s: send less, or raise the quota",
+				a.owner, b.perSecond, unit, b.explainPart())
 			d.RetryAfterMs = uint32(debt.Milliseconds()) + 1
 			return check{view: v, caller: c, action: action}.overQuota(a, causeRate, "", d)
 		}
@@ -97,9 +131,9 @@ func (c *Caller) ChargeResponse(bytes int) { c.ChargeMore(0, bytes) }
 func (c *Caller) ChargeMore(requests, bytes int) {
 	if v := c.view.Load(); v != nil {
 		for _, a := range v.accounts {
-			now, routers := c.guard.uptime(), c.guard.routers.Load()
-			a.requests.spend(now, int64(requests)*routers)
-			a.bytes.spend(now, int64(bytes)*routers)
+			now := c.guard.uptime()
+			a.requests.spend(now, int64(requests))
+			a.bytes.spend(now, int64(bytes))
 		}
 	}
 }

@@ -1,20 +1,51 @@
 package guard
 
 import (
+	"fmt"
 	"sync"
 	"time"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// watchRetryAfter is how long a client waits before it asks for a watch again.
-const watchRetryAfter = time.Second
+const (
+	// watchRetryAfter is how long a client waits before it asks for a watch again.
+	watchRetryAfter = time.Second
+	// wantTime is how long a router wants more watches after it has refused one. It outlasts a retry.
+	wantTime = 2 * watchRetryAfter
+	// noticeTime is how long the other routers need to learn of that, and to answer with their counts.
+	noticeTime = 2 * reportInterval
+)
 
 // openWatches counts watches by account. It also counts those without a quota, so that a new quota
 // includes the watches that are already open.
 type openWatches struct {
 	mu     sync.Mutex
 	counts map[string]uint64
+}
+
+// watchQuota is this router's part of an account's quota. openWatches.mu guards it. Nil has no limit.
+//
+// An open watch is not taken back, so routers must not hand out the same room twice. Each may add an equal
+// part of the room that the reports leave. One that needs more announces that, and then gets all of it.
+type watchQuota struct {
+	limit   uint64 // over all routers; constant
+	allowed uint64 // on this router
+	// The counts of the last report and of the one before it, which the other routers have received by now.
+	reported, known uint64
+	// The period in which this router wants more, on the scale of Guard.uptime.
+	wantsSince, wantsUntil time.Duration
+}
+
+// withLimit returns q if it has this limit.
+func (q *watchQuota) withLimit(limit uint64) *watchQuota {
+	switch {
+	case limit == 0:
+		return nil
+	case q != nil && q.limit == limit:
+		return q
+	}
+	return &watchQuota{limit: limit}
 }
 
 // OpenWatch counts a watch until release is called, or refuses it with BUSY.
@@ -25,33 +56,38 @@ func (c *Caller) OpenWatch(action string) (release func(), d *kvpb.ErrorDetail) 
 	}
 	v := c.current()
 	names := v.accountNames()
-	routers := uint64(g.routers.Load())
-	full := g.watches.add(names, v.state.accounts, routers)
+	full, allowed := g.watches.add(names, v.state.accounts, g.uptime())
 	if full == nil {
 		return func() { g.watches.remove(names) }, nil
 	}
-	d = kvpb.Detail(kvpb.Reason_REASON_BUSY, "%s has reached its quota of %d watches, of which this router allows %d: close some, or raise the quota",
-		full.owner, full.watches, full.watchesAt(routers))
+	var part string
+	if allowed < full.watches.limit {
+		part = fmt.Sprintf(", of which this router allows %d now", allowed)
+	}
+	d = kvpb.Detail(kvpb.Reason_REASON_BUSY, "%s has reached its quota of %d watches%s: close some, or raise the quota", full.owner, full.watches.limit, part)
 	d.RetryAfterMs = uint32(watchRetryAfter.Milliseconds())
 	return nil, check{view: v, caller: c, action: action}.overQuota(full, causeWatches, "", d)
 }
 
-// watchesAt is the part of the quota that one of some routers allows. It is rounded up.
-func (a *account) watchesAt(routers uint64) uint64 { return (a.watches-1)/routers + 1 }
-
 // add counts a watch for all names, or for none if it returns an account that is full.
-func (o *openWatches) add(names []string, accounts map[string]*account, routers uint64) (full *account) {
+func (o *openWatches) add(names []string, accounts map[string]*account, now time.Duration) (full *account, allowed uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, name := range names {
-		if a := accounts[name]; a != nil && a.watches > 0 && o.counts[name] >= a.watchesAt(routers) {
-			return a
+		a := accounts[name]
+		if a == nil || a.watches == nil || o.counts[name] < a.watches.allowed {
+			continue
 		}
+		if now >= a.watches.wantsUntil {
+			a.watches.wantsSince = now
+		}
+		a.watches.wantsUntil = now + wantTime
+		return a, a.watches.allowed
 	}
 	for _, name := range names {
 		o.counts[name]++
 	}
-	return nil
+	return nil, 0
 }
 
 func (o *openWatches) remove(names []string) {
@@ -63,4 +99,51 @@ func (o *openWatches) remove(names []string) {
 			delete(o.counts, name)
 		}
 	}
+}
+
+// measure returns what to report of an account.
+func (o *openWatches) measure(name string, q *watchQuota, now time.Duration) (open uint64, wantsMore bool) {
+	if q == nil {
+		return 0, false
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	q.known, q.reported = q.reported, o.counts[name]
+	return q.reported, now < q.wantsUntil
+}
+
+// divide sets how many watches this router allows.
+func (o *openWatches) divide(q *watchQuota, p pool, now time.Duration) {
+	if q == nil {
+		return
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	room := q.limit
+	if p.reporting < p.routers {
+		room = min(room, divideUp(q.limit, p.routers)*uint64(p.reporting))
+	}
+	wanting := 0
+	for _, u := range p.others {
+		room -= min(room, u.Watches)
+		if u.WantsWatches {
+			wanting++
+		}
+	}
+	own := min(room, q.known, q.reported)
+	switch free := room - own; {
+	case now < q.wantsUntil && now-q.wantsSince >= noticeTime:
+		q.allowed = own + divideUp(free, wanting+1)
+	case wanting > 0:
+		q.allowed = min(room, q.reported)
+	default:
+		q.allowed = own + divideUp(free, p.reporting)
+	}
+}
+
+func divideUp(n uint64, parts int) uint64 {
+	if n == 0 {
+		return 0
+	}
+	return (n-1)/uint64(parts) + 1
 }

@@ -26,6 +26,8 @@ type Config struct {
 	IsNode func(context.Context) bool
 	// OnRefusal, if not nil, is called for each call that does not come from a router of the cluster.
 	OnRefusal func(ctx context.Context, cause string)
+	// OnUsage, if not nil, gets what another router has passed to ReportUsage. It must not block.
+	OnUsage func(router string, usage []*relaypb.AccountUsage)
 	// MaxWait bounds a client's wait for another router. Default 1 s.
 	MaxWait time.Duration
 	// RetryTime bounds the attempts to send one request. Default 10 s.
@@ -98,7 +100,7 @@ func (m *Mesh) SetRouters(cluster ident.ClusterID, routers []*pdpb.RouterReport)
 	}
 	for _, r := range routers {
 		switch {
-		case r.PeerId == "": // an older release, or no Redis listener
+		case r.PeerId == "": // an older release
 		case r.PeerId == m.id:
 			m.joining.Do(func() { m.goroutines.Go(m.join) })
 		case m.peers[r.PeerId] != nil:
@@ -115,17 +117,18 @@ func (m *Mesh) SetRouters(cluster ident.ClusterID, routers []*pdpb.RouterReport)
 func (m *Mesh) addPeer(r *pdpb.RouterReport) {
 	conn, err := m.config.Dial(r.PeerAddr)
 	if err != nil {
-		m.config.Log.Warn("cannot forward published messages to a router; check its --advertise-peer-addr", "router", r.PeerAddr, "cause", err)
+		m.config.Log.Warn(cannotReach+"; check its --advertise-peer-addr", "router", r.PeerAddr, "cause", err)
 		return
 	}
 	p := &peer{mesh: m, id: r.PeerId, addr: r.PeerAddr, client: relaypb.NewRelayClient(conn), listed: true, ready: make(chan struct{}, 1)}
+	p.servesRedis = r.RedisAddr != ""
 	p.batchFor(0).sealed = true // the first request is a probe
 	m.peers[p.id] = p
 	m.goroutines.Go(func() {
 		defer conn.Close()
 		p.run()
 	})
-	if m.sentinel.describe != nil {
+	if m.sentinel.describe != nil && p.servesRedis {
 		m.goroutines.Go(func() { p.probeOnChange(conn) })
 	}
 }
@@ -165,7 +168,7 @@ func (m *Mesh) AwaitJoined() {
 	}
 }
 
-// Start runs an operation on all routers, after those that were started before. It keeps op.
+// Start runs an operation on all routers with a Redis port, after those that were started before. It keeps op.
 // The caller must Wait before it starts many more: that bounds the queues to healthy routers.
 func (m *Mesh) Start(op *relaypb.Op) *Call {
 	m.AwaitJoined()
@@ -176,9 +179,17 @@ func (m *Mesh) Start(op *relaypb.Op) *Call {
 }
 
 func (m *Mesh) broadcast(op *relaypb.Op) *Call {
-	c := &Call{}
+	return m.multicast(op, func(string) bool { return true })
+}
+
+// multicast runs an operation on those routers with a Redis port whose IDs are chosen, which may include this one.
+func (m *Mesh) multicast(op *relaypb.Op, chosen func(id string) bool) *Call {
+	c := &Call{result: &relaypb.Result{}}
 	m.mu.RLock()
 	for _, p := range m.peers {
+		if !p.servesRedis || !chosen(p.id) {
+			continue
+		}
 		if part, awaited := p.enqueue(op); awaited {
 			c.parts = append(c.parts, part)
 		}
@@ -187,7 +198,9 @@ func (m *Mesh) broadcast(op *relaypb.Op) *Call {
 	if len(c.parts) > 0 {
 		c.deadline = time.Now().Add(m.config.MaxWait)
 	}
-	c.result = m.run(op)
+	if chosen(m.id) {
+		c.result = m.run(op)
+	}
 	return c
 }
 
@@ -199,6 +212,29 @@ func (m *Mesh) Handle(h Handler) { m.handler.Store(&h) }
 
 // Do runs an operation of the Handler on the routers known so far, and waits at most MaxWait.
 func (m *Mesh) Do(op *relaypb.Op) *relaypb.Result { return m.broadcast(op).Wait() }
+
+// Ask is Do on the routers whose IDs are chosen.
+func (m *Mesh) Ask(op *relaypb.Op, chosen func(id string) bool) *relaypb.Result {
+	m.AwaitJoined()
+	return m.multicast(op, chosen).Wait()
+}
+
+// Notify sends an operation to the other routers whose IDs are chosen, and does not wait. A router that
+// is behind may miss it.
+func (m *Mesh) Notify(op *relaypb.Op, chosen func(id string) bool) {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	for _, p := range m.peers {
+		if chosen(p.id) && !p.isBehind() {
+			p.enqueue(op)
+		}
+	}
+}
+
+// ReportUsage tells all other routers, also those without a Redis port, of this one's use of quotas.
+func (m *Mesh) ReportUsage(usage []*relaypb.AccountUsage) {
+	m.Notify(&relaypb.Op{Verb: relaypb.Verb_VERB_REPORT_USAGE, Usage: usage}, func(string) bool { return true })
+}
 
 func (m *Mesh) run(op *relaypb.Op) *relaypb.Result {
 	if h := m.handler.Load(); h != nil && op.Kind == relaypb.Kind_KIND_UNSPECIFIED {

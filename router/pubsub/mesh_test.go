@@ -35,6 +35,7 @@ type router struct {
 	hang          sync.RWMutex
 	loseResponses atomic.Int64
 	seesNoNode    atomic.Bool
+	usageFrom     atomic.Value // the ID of the last router that has reported
 }
 
 func startRouter(t *testing.T, maxWait, retryTime time.Duration) *router {
@@ -48,9 +49,10 @@ func startRouter(t *testing.T, maxWait, retryTime time.Duration) *router {
 			return grpc.NewClient(addr, callstream.DialOptions(insecure.NewCredentials())...)
 		},
 		IsNode:  func(context.Context) bool { return !r.seesNoNode.Load() },
+		OnUsage: func(router string, _ []*relaypb.AccountUsage) { r.usageFrom.Store(router) },
 		MaxWait: maxWait, RetryTime: retryTime, Log: slog.New(slog.DiscardHandler),
 	})
-	r.report, r.subscriber = &pdpb.RouterReport{PeerAddr: l.Addr().String(), PeerId: r.ID()}, subscribe(r.Hub())
+	r.report, r.subscriber = &pdpb.RouterReport{RedisAddr: "redis:1", PeerAddr: l.Addr().String(), PeerId: r.ID()}, subscribe(r.Hub())
 	r.server = grpc.NewServer(append(callstream.ServerOptions(), grpc.UnaryInterceptor(r.intercept))...)
 	relaypb.RegisterRelayServer(r.server, r.Mesh)
 	go r.server.Serve(l)
@@ -225,4 +227,16 @@ func TestACallOnAClosedMeshDoesNotWait(t *testing.T) {
 	a, _ := startPair(t, time.Hour, time.Hour)
 	a.Close()
 	a.publish(t, "1", 1)
+}
+
+func TestARouterWithoutRedisSharesOnlyQuotas(t *testing.T) {
+	a, b := startRouter(t, time.Minute, time.Minute), startRouter(t, time.Minute, time.Minute)
+	b.report.RedisAddr = ""
+	a.list(a, b)
+	b.list(a, b)
+	a.publish(t, "m", 1)
+	a.ReportUsage(nil)
+	b.ReportUsage(nil)
+	waittest.Until(t, "both have a report", func() bool { return a.usageFrom.Load() == b.ID() && b.usageFrom.Load() == a.ID() })
+	b.expect(t)
 }

@@ -38,7 +38,7 @@ func (m *Mesh) countPeers(counts func(*peer) bool) (n int64) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	for _, p := range m.peers {
-		if counts(p) {
+		if p.servesRedis && counts(p) {
 			n++
 		}
 	}

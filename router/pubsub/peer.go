@@ -17,6 +17,8 @@ const (
 	retryPause  = 100 * time.Millisecond
 )
 
+const cannotReach = "cannot forward published messages, cursors and the use of quotas to a router"
+
 // peer is another router. One goroutine sends it one request at a time; the next one fills
 // meanwhile.
 type peer struct {
@@ -25,6 +27,8 @@ type peer struct {
 	client   relaypb.RelayClient
 	ready    chan struct{}
 	listed   bool // by the placement driver; guarded by Mesh.mu
+	// servesRedis is unset for a router that takes part only in the sharing of quotas.
+	servesRedis bool
 
 	mu      sync.Mutex
 	queue   []*batch // the first may be in flight
@@ -99,7 +103,8 @@ func usefulLate(v relaypb.Verb) bool {
 }
 
 func hasLargeResult(v relaypb.Verb) bool {
-	return v == relaypb.Verb_VERB_LIST || v == relaypb.Verb_VERB_LIST_MATCHING || v == relaypb.Verb_VERB_GET_SCRIPT
+	return v == relaypb.Verb_VERB_LIST || v == relaypb.Verb_VERB_LIST_MATCHING || v == relaypb.Verb_VERB_GET_SCRIPT ||
+		v == relaypb.Verb_VERB_GET_CURSOR
 }
 
 // batchFor needs p.mu.
@@ -123,14 +128,14 @@ func (p *peer) run() {
 			}
 			m.dropped.Add(p.discard())
 			if !warned {
-				m.config.Log.Warn("cannot forward published messages to a router; check that it runs, and its --advertise-peer-addr",
+				m.config.Log.Warn(cannotReach+"; check that it runs, and its --advertise-peer-addr",
 					"router", p.addr, "cause", dial.Explain(err.Error()))
 			}
 			warned = true
 			continue
 		}
 		if warned {
-			m.config.Log.Info("forwarding published messages again", "router", p.addr)
+			m.config.Log.Info("forwarding to a router again", "router", p.addr)
 			warned = false
 		}
 		if idle := p.complete(results); idle {
@@ -226,4 +231,11 @@ func (p *peer) isLagging() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.lagging
+}
+
+// isBehind bounds the queue for senders that do not wait.
+func (p *peer) isBehind() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.bytes > maxLagBytes
 }

@@ -25,6 +25,9 @@ func (m *Mesh) Forward(ctx context.Context, r *relaypb.ForwardRequest) (*relaypb
 	p.received = r.Sequence
 	p.receivedAt = time.Now()
 	for _, op := range r.Ops {
+		if op.Verb == relaypb.Verb_VERB_REPORT_USAGE && m.config.OnUsage != nil {
+			m.config.OnUsage(p.id, op.Usage)
+		}
 		response.Results = append(response.Results, m.run(op))
 	}
 	return response, nil

@@ -60,7 +60,7 @@ func (m *Mesh) Sentinels() (all []Sentinel, current bool) {
 		if p.sentinel != nil && (p.askedAt.IsZero() || now.Sub(p.askedAt) < sentinelDownAfter) {
 			all = append(all, Sentinel{p.sentinel, p.choices})
 		}
-		allProbed = allProbed && !p.probedAt.Before(awakeSince)
+		allProbed = allProbed && (!p.servesRedis || !p.probedAt.Before(awakeSince))
 		p.mu.Unlock()
 	}
 	return all, allProbed || now.Sub(awakeSince) >= sentinelDownAfter

@@ -34,7 +34,7 @@ func TestChoicesTravelOnlyWhenTheyChange(t *testing.T) {
 
 func TestAThawedRouterProbesAgainBeforeItJudges(t *testing.T) {
 	frozenAt := time.Now().Add(-time.Minute)
-	p := &peer{askedAt: frozenAt, sentinel: &relaypb.Sentinel{}}
+	p := &peer{servesRedis: true, askedAt: frozenAt, sentinel: &relaypb.Sentinel{}}
 	m := &Mesh{peers: map[string]*peer{"p": p}}
 	m.sentinel.awake.since, m.sentinel.awake.last = frozenAt, frozenAt
 	p.recordResponse(nil) // the request has timed out during the freeze

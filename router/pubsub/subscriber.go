@@ -26,7 +26,7 @@ type message struct {
 	queued atomic.Int64
 }
 
-func sizeOf(op *relaypb.Op) int { return len(op.Name) + len(op.Payload) + opOverhead }
+func sizeOf(op *relaypb.Op) int { return len(op.Name) + len(op.Payload) + (1+len(op.Usage))*opOverhead }
 
 // Delivery is a message for one subscription. Its bytes must not be changed.
 type Delivery struct {

@@ -3,6 +3,7 @@ package resp
 import (
 	"crypto/tls"
 	"fmt"
+	"net"
 	"slices"
 	"strings"
 
@@ -161,12 +162,16 @@ func (f *killFilter) describe() string {
 // Kill implements load.Session. Requests that have started still finish, without a reply.
 func (c *conn) Kill() {
 	c.killed.Store(true)
-	socket := c.net
-	if secure, ok := socket.(*tls.Conn); ok {
-		socket = secure.NetConn() // closing TLS would wait for a client that does not read
-	}
-	_ = socket.Close() // it may have been closed already
+	_ = socketOf(c.net).Close() // it may have been closed already
 	c.onClose()
+}
+
+// socketOf returns what to close at once. Closing TLS would wait for a client that does not read.
+func socketOf(nc net.Conn) net.Conn {
+	if secure, ok := nc.(*tls.Conn); ok {
+		return secure.NetConn()
+	}
+	return nc
 }
 
 // Describe implements load.Session.

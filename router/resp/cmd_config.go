@@ -37,7 +37,7 @@ func configCommand() command {
 			get, set,
 			sub("help", 2, "loading stale", "", "5.0.0", "List the subcommands",
 				help("CONFIG", "GET <pattern>", "Return settings that match the glob-like <pattern> and their values.",
-					"SET "+eventsSetting+" <classes>", "Choose the keyspace events of all routers.")),
+					"SET "+eventsSetting+" <classes>", "Choose the keyspace events of the namespace, on all routers.")),
 		},
 	}
 }
@@ -54,7 +54,7 @@ func (s *Server) settings(n guard.Namespace) [][2]string {
 		{"maxclients", itoa(int64(s.config.MaxClients))},
 		{"maxmemory", fmt.Sprint(s.quotaOf(n).GetStorageBytes())},
 		{"maxmemory-policy", access.EvictionName(s.quotaOf(n).GetEviction())},
-		{eventsSetting, s.events.classes().String()},
+		{eventsSetting, s.eventClassesOf(n.Name).String()},
 		{"proto-max-bulk-len", itoa(commands.MaxValueBytes)},
 		{"save", ""},
 		{"timeout", "0"},
@@ -63,7 +63,7 @@ func (s *Server) settings(n guard.Namespace) [][2]string {
 
 func runConfigGet(c *conn, w *wire.Writer, args [][]byte) {
 	if slices.ContainsFunc(args[2:], func(pattern []byte) bool { return commands.Glob(wire.Lower(pattern)).Matches([]byte(eventsSetting)) }) {
-		c.server.syncEvents()
+		c.server.syncEventsOf(c.namespace.Name)
 	}
 	var found [][2]string
 	for _, row := range c.server.settings(c.namespace.Namespace) {
@@ -115,16 +115,19 @@ func errConfigSet(name []byte, why string) string {
 	return "ERR CONFIG SET failed (possibly related to argument '" + commands.Shown(name, 128) + "') - " + why
 }
 
-// setEvents needs an administrator, because the setting is that of all users. Libraries ask for
-// their events whenever they start, so any user may ask for what is already sent, without effect.
+// setEvents returns the error reply or "". Libraries ask for their events whenever they start, so a user
+// that may not change the setting may ask for what is already sent, without effect.
 func (c *conn) setEvents(classes eventClasses) (errText string) {
 	s := c.server
-	s.syncEvents()
-	if classes != 0 && classes&^s.events.classes() == 0 && !c.caller.Administers() {
+	s.syncEventsOf(c.namespace.Name)
+	if classes != 0 && classes&^s.eventClassesOf(c.namespace.Name) == 0 && !c.caller.SetsKeyspaceEvents() {
 		return ""
 	}
-	if d := c.caller.AuthorizeAdmin("config|set"); d != nil {
+	if d := c.caller.AuthorizeKeyspaceEvents("config|set"); d != nil {
 		return commands.RefusalText(d)
+	}
+	if s.config.Guard.StoresKeyspaceEvents() {
+		return s.eventStore.set(c, classes)
 	}
 	if classes.enabled() {
 		s.follower.acquire()

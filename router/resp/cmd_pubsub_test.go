@@ -61,7 +61,7 @@ func newMesh(t *testing.T, n int) (peers []meshPeer) {
 		t.Cleanup(server.Stop)
 		t.Cleanup(m.Close)
 		peers = append(peers, meshPeer{m, server.Stop})
-		routers = append(routers, &pdpb.RouterReport{PeerAddr: l.Addr().String(), PeerId: m.ID()})
+		routers = append(routers, &pdpb.RouterReport{RedisAddr: "redis:1", PeerAddr: l.Addr().String(), PeerId: m.ID()})
 	}
 	for _, p := range peers {
 		p.SetRouters(1, routers)

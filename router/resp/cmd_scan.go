@@ -26,10 +26,10 @@ func runScan(l *listing, w *wire.Writer, args [][]byte) {
 	r := rangeOf(o.Match)
 	r.limit = o.Count
 	if o.Cursor != 0 {
-		after, ok := c.server.cursors.find(o.Cursor)
-		if !ok {
+		after, err := l.findCursor(o.Cursor)
+		if err != nil {
 			c.server.stats.cursorsLost.Add(1)
-			l.exceed(w, fmt.Sprintf("ERR unknown cursor %d: it belongs to another router or was evicted; restart with SCAN 0", o.Cursor))
+			l.exceed(w, fmt.Sprintf("ERR unknown cursor %d: %v; restart with SCAN 0", o.Cursor, err))
 			return
 		}
 		r.start = resumeKey(after, r.start)
@@ -41,11 +41,23 @@ func runScan(l *listing, w *wire.Writer, args [][]byte) {
 	}
 	next := uint64(0)
 	if page.more {
-		next = c.server.cursors.add(c.caller.Owner(), page.last, o.Cursor)
+		next = c.server.cursors.add(c.caller.Owner(), position{namespace: c.namespace.ID, after: string(page.last), from: o.Cursor})
 	}
 	w.Array(2)
 	w.Text(strconv.FormatUint(next, 10))
 	writeKeys(w, l.confirm(page.keys))
+}
+
+// findCursor may wait for another router.
+func (l *listing) findCursor(id uint64) (after []byte, err error) {
+	cursors := l.conn.server.cursors
+	find := func() { after, err = cursors.find(id, l.conn.namespace.ID) }
+	if l.job == nil || cursors.isOwn(id) {
+		find()
+	} else {
+		l.job.tx.Blocked(find)
+	}
+	return after, err
 }
 
 func writeKeys(w *wire.Writer, keys [][]byte) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -120,6 +121,55 @@ func TestAFastScanDoesNotEvictOtherCursors(t *testing.T) {
 	if keys, _, err := c.Scan(ctx, slow, "", 2).Result(); err != nil || strings.Join(keys, " ") != "02 03" {
 		t.Error(keys, err)
 	}
+}
+
+// scanOne returns the next cursor and the key, or an error reply twice.
+func scanOne(c *redistest.Conn, cursor string) (next, key string) {
+	reply := c.Do("scan", cursor, "count", "1")
+	if reply[0] == '-' {
+		return reply, reply
+	}
+	words := strings.Fields(reply)
+	return words[2], words[len(words)-1]
+}
+
+func TestACursorWorksOnEveryRouterAndOnlyInItsNamespace(t *testing.T) {
+	store, peers, g := newFakeStore(), newMesh(t, 3), guardWithNamespaces()
+	var shops, wikis []*redistest.Conn
+	for _, peer := range peers {
+		_, addr := serve(t, store, func(c *resp.Config) { c.Mesh, c.Guard, c.MaxCursors = peer.Mesh, g, 8 })
+		shops, wikis = append(shops, dialNamespace(t, addr, "shop")), append(wikis, dialNamespace(t, addr, "wiki"))
+	}
+	const keys = 100
+	for i := range keys {
+		shops[0].Do("set", fmt.Sprintf("%02d", i), "v")
+	}
+	slow, _ := scanOne(shops[0], "0")
+	cursor := "0"
+	for i := range keys {
+		var key string
+		cursor, key = scanOne(shops[i%3], cursor)
+		if n, err := strconv.ParseUint(cursor, 10, 64); key != fmt.Sprintf("%02d", i) || err != nil || n >= 1<<52 {
+			t.Fatalf("step %d returned key %q and cursor %q", i, key, cursor)
+		}
+	}
+	if _, key := scanOne(shops[1], slow); key != "01" {
+		t.Errorf("after the fast scan, the slow one gets %q", key)
+	}
+	if got := shops[2].Do("eval", "return redis.call('scan',ARGV[1],'count',1)[2]", "0", slow); got != "*1\r\n$2\r\n01\r\n" {
+		t.Errorf("a script gets %q", got)
+	}
+	for _, c := range wikis {
+		if got, _ := scanOne(c, slow); !strings.Contains(got, "this namespace never had it") {
+			t.Errorf("another namespace gets %q", got)
+		}
+	}
+}
+
+func dialNamespace(t *testing.T, addr, user string) *redistest.Conn {
+	c := redistest.Dial(t, addr)
+	exchange(t, c, "auth "+user+" pw", "+OK")
+	return c
 }
 
 func TestRandomKeyCanReturnAnyKey(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/internal/listen"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/execute"
 	"github.com/miruvor/miruvor/router/guard"
@@ -62,6 +63,7 @@ type conn struct {
 	net     net.Conn
 	created time.Time
 	caller  *guard.Caller
+	slot    *listen.Slot
 	// replicaOf is set on the port of ServeAsReplica.
 	replicaOf string
 

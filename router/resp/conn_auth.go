@@ -84,6 +84,12 @@ func (c *conn) admit(cmd *command, args [][]byte) string {
 		c.quit = c.mustReconnect()
 		return errText
 	}
+	if !cmd.needs.public { // a login may follow, and change the namespace
+		if errText := claimSlot(c.caller, c.slot); errText != "" {
+			c.quit = true // after a refused MULTI, its commands could run one by one
+			return errText
+		}
+	}
 	if errText := c.followNamespace(cmd); errText != "" {
 		return errText
 	}
@@ -207,7 +213,11 @@ func (c *conn) login(action string, credentials access.Credentials) string {
 		return ""
 	}
 	if p == nil || len(p.Record().Users) > 0 {
-		if d := c.caller.Login(action, credentials); d.GetReason() != kvpb.Reason_REASON_UNAUTHENTICATED {
+		d := c.caller.Login(action, credentials)
+		if d == nil { // a refusal leaves the connection open, because libraries repeat a failed HELLO as AUTH
+			return claimSlot(c.caller, c.slot)
+		}
+		if d.Reason != kvpb.Reason_REASON_UNAUTHENTICATED {
 			return commands.RefusalText(d)
 		}
 	}

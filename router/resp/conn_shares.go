@@ -4,7 +4,18 @@ import (
 	"strings"
 
 	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/internal/listen"
+	"github.com/miruvor/miruvor/router/guard"
+	"github.com/miruvor/miruvor/router/resp/commands"
 )
+
+// claimSlot counts a connection for the namespace of its caller. It returns the error reply or "".
+func claimSlot(caller *guard.Caller, slot *listen.Slot) string {
+	if d := caller.ClaimConnection(slot); d != nil {
+		return commands.ErrMaxClients + ": " + d.Message
+	}
+	return ""
+}
 
 // acquireLasting charges the budget with bytes that a client can hold for as long as it likes. They
 // must fit its user's share too.

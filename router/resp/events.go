@@ -109,17 +109,20 @@ func writeEventName(cause kvpb.ChangeCause) string {
 
 // publishEvents queues the events of changes for this router's subscribers (F15).
 func (s *Server) publishEvents(changes []*kvpb.Change) {
-	classes := s.events.classes()
-	if !classes.enabled() || s.follower.countListeners() == 0 {
+	listening := s.follower.listeningNamespaces()
+	if len(listening) == 0 {
 		return
 	}
-	hasKeyspaces, delivered := s.config.Guard.HasKeyspaces(), int64(0)
+	policy, hasKeyspaces, delivered := s.config.Guard.Policy(), s.config.Guard.HasKeyspaces(), int64(0)
 	for _, change := range changes {
 		k, key, ok := keyspace.Keyspace{}, change.Key, true
 		if hasKeyspaces {
 			k, key, ok = keyspace.Parse(change.Key)
 		}
-		if ok {
+		if !ok || listening[k.Namespace.Name] == 0 {
+			continue
+		}
+		if classes := s.eventClassesUnder(policy, k.Namespace.Name); classes.enabled() {
 			delivered += s.publishEventsOf(change, k, len(change.Key)-len(key), classes)
 		}
 	}
@@ -167,7 +170,7 @@ func (c *conn) beginListening() string {
 	if c.subscriber.listening {
 		return ""
 	}
-	c.server.syncEvents()
+	c.server.syncEventsOf(c.namespace.Name)
 	if err := c.server.follower.addListener(c); err != nil {
 		return commands.TextOfError(err)
 	}
@@ -193,7 +196,7 @@ func (c *conn) checkEventRights() {
 	}
 	c.awaitIdentity()
 	readable, _ := c.caller.ReadableSpans()
-	if !readable.Covers(s.readable) && c.server.events.classes().enabled() {
+	if !readable.Covers(s.readable) && c.server.eventClassesOf(c.namespace.Name).enabled() {
 		c.caller.AuditRefusal("subscribe", "the user has lost the right to read keys whose events it has subscribed to")
 		c.err = errRevoked
 	}

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/access"
 	"github.com/miruvor/miruvor/proto/relaypb"
 )
 
@@ -13,7 +14,7 @@ import (
 type eventClasses uint16
 
 // classLetters has the order in which Redis prints them. Routers exchange the bits, so it is fixed.
-const classLetters = "g$lshzxetdnKEm"
+const classLetters = access.EventLetters
 
 const (
 	classGeneric   eventClasses = 1 << 0
@@ -66,11 +67,11 @@ func (c eventClasses) enabled() bool {
 	return c&(classKeyspace|classKeyevent) != 0 && c&sent != 0
 }
 
-// eventSetting is this router's copy of notify-keyspace-events.
+// eventSetting is this router's copy of notify-keyspace-events for the namespaces that have no stored
+// value (events_stored.go). It starts as the value of the flag.
 //
-// A client may set it on one router and subscribe on another, and routers store nothing. So they
-// exchange their copies, and the one that was set last wins. A router that starts has the value of
-// its flag until it hears of a CONFIG SET.
+// Only below level.Settings does CONFIG SET change it. A client may then set it on one router and
+// subscribe on another. So routers exchange their copies, and the one that was set last wins.
 type eventSetting struct {
 	mu    sync.Mutex
 	value eventClasses
@@ -128,15 +129,9 @@ func (s *Server) syncEvents() {
 
 func (s *Server) adoptEvents(encoded []byte) {
 	if s.events.adopt(encoded) {
-		s.follower.reportGap()
+		s.follower.reportGap(func(namespace string) bool {
+			_, stored := s.config.Guard.Policy().KeyspaceEvents(namespace)
+			return !stored
+		})
 	}
-}
-
-// runRelayedOp serves the operations of all routers that concern no subscription.
-func (s *Server) runRelayedOp(op *relaypb.Op) *relaypb.Result {
-	if op.Verb != relaypb.Verb_VERB_SHARE_EVENT_SETTING {
-		return s.runScriptOp(op)
-	}
-	s.adoptEvents(op.Payload)
-	return &relaypb.Result{Names: [][]byte{s.events.encode()}}
 }

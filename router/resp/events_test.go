@@ -1,9 +1,18 @@
 package resp_test
 
 import (
+	"context"
+	"errors"
+	"strings"
+	"sync/atomic"
 	"testing"
+	"time"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/redistest"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/router/guard"
 	"github.com/miruvor/miruvor/router/resp"
 )
 
@@ -99,4 +108,76 @@ func TestOnlyAnAdministratorChangesTheSetting(t *testing.T) {
 	const set = "config set notify-keyspace-events "
 	exchange(t, redistest.Dial(t, addr), set+"Ex; "+set+"KEA; config get notify*; config set save 1",
 		"+OK -NOPERM *2 notify-keyspace-events gxE -ERR")
+}
+
+// serveStoredEvents serves tenants whose policy stores the setting, unless driverDown is set.
+func serveStoredEvents(t *testing.T, enabled bool) (s *tenants, driverDown *atomic.Bool) {
+	s, driverDown = &tenants{fakeFeed: newFakeFeed(), t: t, guard: guard.Open()}, &atomic.Bool{}
+	policy := namespacePolicy(enabled)
+	policy.StoresKeyspaceEvents = true
+	s.guard.Enforce(policy)
+	s.server, s.addr = s.serve(t, func(c *resp.Config) {
+		c.Guard, c.KeyspaceEvents = s.guard, "Eg"
+		c.EditAccess = func(_ context.Context, _, _ string, edit func(*pdpb.AccessPolicy) error) error {
+			if driverDown.Load() {
+				return errors.New("no placement driver answers")
+			}
+			next := proto.CloneOf(s.guard.Policy().Record())
+			err := edit(next)
+			s.guard.Enforce(next)
+			return err
+		}
+	})
+	return s, driverDown
+}
+
+const setEvents, getEvents = "config set notify-keyspace-events ", "config get notify*"
+
+func TestEachNamespaceHasItsOwnEvents(t *testing.T) {
+	for _, enabled := range []bool{false, true} {
+		s, _ := serveStoredEvents(t, enabled)
+		exchange(t, s.dial("shop"), setEvents+"E$", "+OK")
+		exchange(t, s.dial("wiki"), getEvents+"; "+setEvents+"Ex", "*2 notify-keyspace-events gE +OK")
+		exchange(t, s.dial("root"), getEvents+"; "+setEvents+"Kg", "*2 notify-keyspace-events gE +OK")
+		exchange(t, s.dial("shop"), getEvents, "*2 notify-keyspace-events $E")
+		inShop, inWiki := s.dial("shop"), s.dial("wiki")
+		inShop.Do("subscribe", setChannel)
+		inWiki.Do("subscribe", setChannel)
+		s.put(string(wiki.Database(0).Key([]byte("a"))), string(shop.Database(0).Key([]byte("b"))))
+		expectMessages(t, inShop, setChannel, "b")
+		expectNoPush(t, inWiki)
+	}
+}
+
+func TestWhoMayStoreTheEventsOfANamespace(t *testing.T) {
+	exchange(t, serveTenants(t, true).dial("shop"), setEvents+"m", "-NOPERM") // below the level all share one value
+
+	s, driverDown := serveStoredEvents(t, true)
+	c := s.dial("shop")
+	exchange(t, c, setEvents+"KEA", "+OK")
+	exchange(t, s.dial("clerk"), setEvents+"Ex; "+setEvents+"m; "+getEvents, "+OK -NOPERM *2 notify-keyspace-events AKE")
+	driverDown.Store(true)
+	exchange(t, c, setEvents+"AKE; "+setEvents+"Ex", "+OK -ERR")
+	driverDown.Store(false)
+
+	for i := 0; !strings.HasPrefix(c.Do("config", "set", "notify-keyspace-events", "KE"[i%2:]), "-TRYAGAIN"); i++ {
+		if i == 100 {
+			t.Fatal("the changes have no limit")
+		}
+	}
+	exchange(t, s.dial("wiki"), setEvents+"Ex", "+OK")
+}
+
+func TestALateSettingEndsTheSubscribersThatMissedEvents(t *testing.T) {
+	s, _ := serveStoredEvents(t, true)
+	inShop, inWiki := s.dial("shop"), s.dial("wiki")
+	inShop.Do("subscribe", setChannel)
+	inWiki.Do("subscribe", setChannel)
+	old := s.guard.Policy()
+	exchange(t, s.dial("shop"), setEvents+"E$", "+OK")
+	s.server.NoticePolicy(old, time.Second)
+	expectNoPush(t, inShop)
+	s.server.NoticePolicy(old, time.Minute)
+	expectClosed(t, inShop)
+	expectNoPush(t, inWiki)
 }

@@ -2,6 +2,8 @@ package resp
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -29,8 +31,9 @@ type follower struct {
 
 	mu        sync.Mutex
 	users     int
-	run       *feedRun           // the newest; it is ending if there are no users
-	listeners map[*conn]struct{} // subscribers of keyspace events; each is a user
+	run       *feedRun         // the newest; it is ending if there are no users
+	listeners map[*conn]string // subscribers of keyspace events, with their namespaces; each is a user
+	listening map[string]int   // counts the listeners by namespace; it is replaced, never changed
 }
 
 // feedRun lasts from the first user until the last has left. follower.mu guards its state.
@@ -113,7 +116,7 @@ func (f *follower) setState(r *feedRun, err error) (first bool) {
 		f.interruptions.Add(1)
 	}
 	if r.following != following && r == f.run {
-		f.disconnectListeners()
+		f.disconnectListeners(func(string) bool { return true })
 	}
 	first = !following && r.err == nil
 	r.following, r.err = following, err
@@ -134,21 +137,19 @@ func unsupported(err error) bool {
 }
 
 // disconnectListeners tells subscribers of a gap in the only way that the protocol has. It needs f.mu.
-func (f *follower) disconnectListeners() {
-	if !f.server.events.classes().enabled() {
-		return // they get only what clients publish on these channels
-	}
-	for c := range f.listeners {
-		c.Kill()
+// It spares the namespaces without events, where they get only what clients publish on these channels.
+func (f *follower) disconnectListeners(affected func(namespace string) bool) {
+	for c, namespace := range f.listeners {
+		if affected(namespace) && f.server.eventClassesOf(namespace).enabled() {
+			c.Kill()
+		}
 	}
 }
 
 func (f *follower) tick(ctx context.Context) {
 	for wait(ctx, feedTick); ctx.Err() == nil; wait(ctx, feedTick) {
 		f.server.tracking.RepeatFlush()
-		if f.countListeners() > 0 {
-			f.server.syncEvents()
-		}
+		f.server.syncEventsOf(slices.Collect(maps.Keys(f.listeningNamespaces()))...)
 	}
 }
 
@@ -193,14 +194,15 @@ func (f *follower) awaitLocked(ctx context.Context, needed bool) error {
 // and a shard is unavailable. Below the feature level it succeeds, as SUBSCRIBE does without a feed.
 func (f *follower) addListener(c *conn) error {
 	f.acquire()
-	needed := f.server.events.classes().enabled()
+	needed := f.server.eventClassesOf(c.namespace.Name).enabled()
 	f.mu.Lock()
 	err := f.awaitLocked(c.clientCtx, needed)
 	if !needed || unsupported(err) {
 		err = nil
 	}
 	if err == nil {
-		f.listeners[c] = struct{}{}
+		f.listeners[c] = c.namespace.Name
+		f.countListener(c.namespace.Name, 1)
 	}
 	f.mu.Unlock()
 	if err != nil {
@@ -211,16 +213,33 @@ func (f *follower) addListener(c *conn) error {
 
 func (f *follower) removeListener(c *conn) {
 	f.mu.Lock()
+	f.countListener(f.listeners[c], -1)
 	delete(f.listeners, c)
 	f.mu.Unlock()
 	f.release()
 }
 
-// reportGap disconnects the subscribers.
-func (f *follower) reportGap() {
+// countListener needs f.mu.
+func (f *follower) countListener(namespace string, change int) {
+	f.listening = maps.Clone(f.listening)
+	f.listening[namespace] += change
+	if f.listening[namespace] == 0 {
+		delete(f.listening, namespace)
+	}
+}
+
+// listeningNamespaces returns a map that must not be changed.
+func (f *follower) listeningNamespaces() map[string]int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.disconnectListeners()
+	return f.listening
+}
+
+// reportGap disconnects the subscribers of some namespaces.
+func (f *follower) reportGap(affected func(namespace string) bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.disconnectListeners(affected)
 }
 
 func (f *follower) countListeners() int64 {

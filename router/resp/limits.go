@@ -116,6 +116,12 @@ const (
 	feedTick = 5 * time.Second
 	// maxSettingDelay is how long CONFIG SET waits for another router before it replies.
 	maxSettingDelay = time.Second
+	// maxPolicySilence is three of the placement driver's confirmations. A policy that comes after more may be late.
+	maxPolicySilence = 3 * time.Second
+	// A namespace may store settingBurst values at once, and then one in each settingInterval. Each is a write
+	// to etcd, and a new policy for all routers.
+	settingBurst    = 10
+	settingInterval = time.Second
 )
 
 // Commands on the server.

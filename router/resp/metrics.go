@@ -22,7 +22,7 @@ func (s *Server) Register(r prometheus.Registerer) {
 		counter("rejected_connections", "Redis connections rejected at --redis-max-clients.", s.stats.rejected.Load),
 		counter("commands", "Commands of Redis clients.", s.stats.commands.Load),
 		counter("errors", "Commands that were answered with an error.", s.stats.failed.Load),
-		counter("unknown_cursors", "Calls of SCAN with a cursor that this router does not know.", s.stats.cursorsLost.Load),
+		counter("unknown_cursors", "Calls of SCAN with a cursor that was evicted, or whose router did not answer.", s.stats.cursorsLost.Load),
 		counter("oversized_commands", "Calls of MSET, MGET, DEL, UNLINK, EXISTS and TOUCH that were too large to be atomic, and ran per key.", s.executor.Oversized.Load),
 		counter("queued_transactions", "Transactions, commands with several keys and writes to collections that ran like a script, because others wanted the same keys or the reply was large.", s.executor.Queued.Load),
 		counter("script_commits", "Commits of scripts. Scripts that wait for the same tag share one.", s.runner.Commits.Load),

@@ -16,13 +16,16 @@ import (
 
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/listen"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/proto/relaypb"
 	"github.com/miruvor/miruvor/router/execute"
 	"github.com/miruvor/miruvor/router/guard"
 	"github.com/miruvor/miruvor/router/keycount"
 	"github.com/miruvor/miruvor/router/load"
 	"github.com/miruvor/miruvor/router/optimistic"
 	"github.com/miruvor/miruvor/router/pubsub"
+	"github.com/miruvor/miruvor/router/resp/commands"
 	"github.com/miruvor/miruvor/router/resp/wire"
 	"github.com/miruvor/miruvor/router/script"
 	"github.com/miruvor/miruvor/router/tracking"
@@ -39,13 +42,13 @@ type Config struct {
 	TLS *tls.Config
 	// Guard identifies clients and checks their rights. Nil: there are no users.
 	Guard *guard.Guard
-	// EditAccess changes users on behalf of one. It is required with a Guard.
+	// EditAccess changes the policy on behalf of a user. It is required with a Guard.
 	EditAccess func(ctx context.Context, user, remote string, edit func(*pdpb.AccessPolicy) error) error
 	// Mesh carries published messages and scripts; its hub comes from NewHub. Nil: they stay on this server.
 	Mesh *pubsub.Mesh
 	// Feed serves keyspace events and CLIENT TRACKING. Nil: they are refused, as below their feature level.
 	Feed Feed
-	// KeyspaceEvents is the value of notify-keyspace-events until a client sets it. Default: none.
+	// KeyspaceEvents is the value of notify-keyspace-events for namespaces that have none. Default: none.
 	KeyspaceEvents string
 	// Recorder samples scripts and published messages, and ShardOf finds the shards of their keys.
 	// Without them these are not reported, and a shard that refuses a commit fails all its scripts.
@@ -172,6 +175,7 @@ type Server struct {
 	scripts    *sharedScripts
 	tracking   *tracking.Table
 	events     eventSetting
+	eventStore eventStore
 	follower   follower
 	waits      waitQueues
 	started    time.Time
@@ -179,6 +183,7 @@ type Server struct {
 	stopping  atomic.Bool
 	stopped   chan struct{} // closed when stopping is set
 	clients   sync.WaitGroup
+	shares    *listen.Shares
 	rejecting chan struct{} // semaphore for connections being rejected
 	mu        sync.Mutex
 	conns     map[int64]*conn // by id
@@ -203,9 +208,10 @@ func New(c Config) (*Server, error) {
 		return nil, err
 	}
 	s := &Server{
-		config: c, table: newTable(), cursors: newCursors(c.MaxCursors, int(c.MaxHeldBytes/8)), started: time.Now(),
+		config: c, table: newTable(), cursors: newCursors(c.Mesh, c.MaxCursors, int(c.MaxHeldBytes/8)), started: time.Now(),
 		rejecting: make(chan struct{}, maxRejecting), conns: map[int64]*conn{},
 	}
+	s.shares = c.Guard.NewShares(c.MaxClients, "--redis-max-clients")
 	s.budget.Max = c.MaxHeldBytes
 	s.lasting.Max = c.MaxHeldBytes
 	s.buffers.Max = c.MaxHeldBytes / 4
@@ -226,9 +232,23 @@ func New(c Config) (*Server, error) {
 	s.scripts = newSharedScripts(c.Mesh)
 	s.tracking = tracking.NewTable(int(c.MaxHeldBytes / 4))
 	s.events.value, _ = parseEventClasses(c.KeyspaceEvents) // validate has checked it
-	s.follower = follower{server: s, listeners: map[*conn]struct{}{}}
+	s.eventStore = eventStore{turn: make(chan struct{}, 1), fullAt: map[uint64]time.Time{}}
+	s.follower = follower{server: s, listeners: map[*conn]string{}, listening: map[string]int{}}
 	c.Mesh.Handle(s.runRelayedOp)
 	return s, nil
+}
+
+// runRelayedOp serves the operations of all routers that concern no subscription.
+func (s *Server) runRelayedOp(op *relaypb.Op) *relaypb.Result {
+	switch op.Verb {
+	case relaypb.Verb_VERB_SHARE_EVENT_SETTING:
+		s.adoptEvents(op.Payload)
+		return &relaypb.Result{Names: [][]byte{s.events.encode()}}
+	case relaypb.Verb_VERB_GET_CURSOR, relaypb.Verb_VERB_RETIRE_CURSOR:
+		return s.cursors.serve(op)
+	default:
+		return s.runScriptOp(op)
+	}
 }
 
 // Serve accepts connections until the listener is closed or Stop is called.
@@ -283,18 +303,20 @@ func wait(ctx context.Context, d time.Duration) {
 
 // admit starts to serve a connection, unless there are too many.
 func (s *Server) admit(ctx context.Context, nc net.Conn, replicaOf string) {
+	slot := s.shares.Admit(socketOf(nc))
 	s.mu.Lock()
-	full := len(s.conns) >= s.config.MaxClients || s.stopping.Load()
+	full := slot == nil || s.stopping.Load()
 	var c *conn
 	if !full {
 		s.nextID++
 		c = newConn(ctx, s, nc, s.nextID)
-		c.replicaOf = replicaOf
+		c.replicaOf, c.slot = replicaOf, slot
 		s.conns[c.id] = c
 		s.clients.Add(1)
 	}
 	s.mu.Unlock()
 	if full {
+		slot.Release()
 		s.stats.rejected.Add(1)
 		s.reject(nc)
 		return
@@ -318,7 +340,7 @@ func (s *Server) reject(nc net.Conn) {
 	}
 	go func() {
 		_ = nc.SetDeadline(time.Now().Add(rejectTimeout))
-		_, _ = nc.Write([]byte("-" + errMaxClients + "\r\n")) // it may have left
+		_, _ = nc.Write([]byte("-" + commands.ErrMaxClients + "\r\n")) // it may have left
 		_ = nc.Close()
 		<-s.rejecting
 	}()
@@ -334,6 +356,7 @@ func (s *Server) warnHTTP(client net.Addr) {
 }
 
 func (s *Server) removeConn(c *conn) {
+	c.slot.Release()
 	s.mu.Lock()
 	delete(s.conns, c.id)
 	s.mu.Unlock()

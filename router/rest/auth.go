@@ -3,6 +3,8 @@ package rest
 import (
 	"net/http"
 
+	"github.com/miruvor/miruvor/internal/listen"
+	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/guard"
 	"github.com/miruvor/miruvor/router/load"
 )
@@ -21,9 +23,23 @@ func (h *handler) authenticated(route route) route {
 			refuseRequest(w, r, d)
 			return
 		}
+		if d := claimConnection(r, caller); d != nil {
+			w.Header().Set("Connection", "close")
+			refuseRequest(w, r, d)
+			return
+		}
 		serve(w, r.WithContext(guard.With(r.Context(), caller)))
 	}
 	return route
+}
+
+// claimConnection counts a connection for the namespace of its first request.
+func claimConnection(r *http.Request, caller *guard.Caller) *kvpb.ErrorDetail {
+	slot := listen.SlotOf(remoteOf(r))
+	if slot == nil || slot.Claimed() {
+		return nil
+	}
+	return caller.ClaimConnection(slot)
 }
 
 func isPublic(r route) bool { return r.pattern == "/{$}" || r.pattern == "/v1/openapi.json" }

@@ -30,7 +30,7 @@ func Listen(addr string, c Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	limited := listen.Limit(c.Connections.Track(l, load.HTTP), c.MaxClients)
+	limited := listen.Limit(c.Connections.Track(l, load.HTTP), c.Guard.NewShares(c.MaxClients, "--http-max-clients"))
 	h.meter.watch(c.Metrics, limited)
 	return &Server{
 		listener: limited,
@@ -44,7 +44,7 @@ func Listen(addr string, c Config) (*Server, error) {
 			WriteTimeout:   c.ReadTimeout + c.WriteTimeout,
 			IdleTimeout:    c.IdleTimeout,
 			MaxHeaderBytes: c.MaxHeaderBytes,
-			ConnContext:    markExcess,
+			ConnContext:    withSlot,
 			ConnState:      h.meter.connection,
 			ErrorLog:       slog.NewLogLogger(c.Log.Handler(), slog.LevelDebug), // clients' faults, mostly
 		},
@@ -77,14 +77,17 @@ func (s *Server) Drain(ctx context.Context) {
 // Close releases the port if Serve was never called.
 func (s *Server) Close() { _ = s.listener.Close() }
 
-// excessKey marks requests on connections beyond MaxClients.
-type excessKey struct{}
+// remoteKey has the address of a request's connection, which leads to its slot.
+type remoteKey struct{}
 
-func markExcess(ctx context.Context, c net.Conn) context.Context {
-	if listen.Surplus(c.RemoteAddr()) {
-		return context.WithValue(ctx, excessKey{}, true)
-	}
-	return ctx
+func withSlot(ctx context.Context, c net.Conn) context.Context {
+	return context.WithValue(ctx, remoteKey{}, c.RemoteAddr())
 }
 
-func isExcess(r *http.Request) bool { return r.Context().Value(excessKey{}) != nil }
+func remoteOf(r *http.Request) net.Addr {
+	remote, _ := r.Context().Value(remoteKey{}).(net.Addr)
+	return remote
+}
+
+// isExcess reports whether the connection is beyond MaxClients.
+func isExcess(r *http.Request) bool { return listen.Surplus(remoteOf(r)) }

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/miruvor/miruvor/internal/listen"
 	"github.com/miruvor/miruvor/internal/tlsconfig"
 	"github.com/miruvor/miruvor/internal/untrusted"
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -15,10 +16,13 @@ import (
 	"github.com/miruvor/miruvor/router/guard"
 )
 
+// kvMethods begins the full names of the methods of the KV service.
+const kvMethods = "/miruvor.kv.v1.KV/"
+
 // newGate bounds what gRPC calls take before admission sees their requests.
 func (s *service) newGate() *untrusted.Gate {
 	return untrusted.NewGate(untrusted.Config{
-		Trust: trustOf, AdmitUnknown: admitUnknown,
+		Trust: trustOf, AdmitUnknown: admitUnknown, AdmitUser: claimConnection,
 		MaxCalls: int64(s.config.MaxClients+s.config.MaxWatches) + maxUnaryCalls(s.config.MaxInflightBytes), // a Go client keeps one stream
 		MaxBytes: maxReceivingBytes(s.config.MaxInflightBytes),
 		OnBusy:   func() { s.calls.Dispatcher.CountRejection(dispatch.CauseReceiving) },
@@ -40,7 +44,7 @@ func trustOf(ctx context.Context) untrusted.Trust {
 // instead: Go clients take the end of a stream for a lost connection, and would report an unknown
 // outcome rather than the missing credentials.
 func admitUnknown(ctx context.Context, fullMethod string) error {
-	method, isKV := strings.CutPrefix(fullMethod, "/"+kvpb.KV_ServiceDesc.ServiceName+"/")
+	method, isKV := strings.CutPrefix(fullMethod, kvMethods)
 	if !isKV || fullMethod == kvpb.KV_Stream_FullMethodName {
 		return nil
 	}
@@ -49,6 +53,22 @@ func admitUnknown(ctx context.Context, fullMethod string) error {
 	}
 	return nil
 }
+
+// claimConnection counts a connection for the namespace of its first call. Beyond the namespace's share it
+// refuses only the calls of the KV service, so health checks and miructl still work.
+func claimConnection(ctx context.Context, fullMethod string) error {
+	slot, _ := ctx.Value(slotKey{}).(*listen.Slot)
+	if slot == nil || fullMethod == relaypb.Relay_Forward_FullMethodName {
+		return nil
+	}
+	if d := guard.From(ctx).ClaimConnection(slot); d != nil && strings.HasPrefix(fullMethod, kvMethods) {
+		return kvpb.Error(d)
+	}
+	return nil
+}
+
+// slotKey has the slot of a call's connection, if that was not claimed when the call began.
+type slotKey struct{}
 
 // actionOf names a method as the audit log does: BatchGet is batch_get.
 func actionOf(method string) string {

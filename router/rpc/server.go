@@ -73,7 +73,7 @@ func Listen(addr string, c Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	limited := listen.Limit(c.Connections.Track(l, load.GRPC), c.MaxClients)
+	limited := listen.Limit(c.Connections.Track(l, load.GRPC), c.Guard.NewShares(c.MaxClients, "--max-clients"))
 	f.listener = limited
 	unsent := func() float64 { return float64(s.responses.budget.Used()) }
 	c.Metrics.MustRegister(
@@ -94,6 +94,9 @@ func (s *service) acceptCall(ctx context.Context, call *tap.Info) (context.Conte
 	if listen.Surplus(p.Addr) {
 		d := s.calls.Dispatcher.Reject(dispatch.CauseConnections, 1000, "this router has %d gRPC connections, its maximum: close some, or ask another router", s.config.MaxClients)
 		return nil, kvpb.Error(d)
+	}
+	if slot := listen.SlotOf(p.Addr); slot != nil && !slot.Claimed() {
+		ctx = context.WithValue(ctx, slotKey{}, slot)
 	}
 	return s.identify(ctx, p, call), nil
 }

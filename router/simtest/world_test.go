@@ -170,7 +170,7 @@ func (w *world) replaceRouter(i int) {
 	w.mu.Unlock()
 	var reports []*pdpb.RouterReport
 	for _, r := range routers {
-		reports = append(reports, &pdpb.RouterReport{PeerId: r.mesh.ID(), PeerAddr: r.mesh.ID()})
+		reports = append(reports, &pdpb.RouterReport{RedisAddr: "redis:1", PeerId: r.mesh.ID(), PeerAddr: r.mesh.ID()})
 	}
 	for _, r := range routers {
 		r.mesh.SetRouters(1, reports)

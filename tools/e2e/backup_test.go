@@ -14,6 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/miruvor/miruvor/router/client"
 )
 
@@ -27,6 +29,7 @@ func TestEndToEndABackupIsRestoredIntoAnotherCluster(t *testing.T) {
 	from.checkToolsOnCollections("first")
 	dir := filepath.Join(t.TempDir(), "b")
 
+	expectRedis(t, redis.Options{Addr: from.router.redis}, "config set notify-keyspace-events Ex", "OK")
 	from.interruptedBackupLeavesNothing(dir)
 	stop := from.countUp()
 	said := from.ctl("backup", "create", dir, "--rate", "2MiB", "-o", "json")
@@ -51,6 +54,7 @@ func TestEndToEndABackupIsRestoredIntoAnotherCluster(t *testing.T) {
 	}
 	to.ctl("backup", "restore", dir)
 	to.expectRestored(from.samples())
+	expectRedis(t, redis.Options{Addr: to.router.redis}, "config get notify-keyspace-events", "xE")
 	restored := to.allRecords()
 	if len(restored) != made.Keys {
 		t.Errorf("safety violation: %d keys of %d came back", len(restored), made.Keys)

@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -56,6 +57,8 @@ func TestEndToEndAnApplicationMovesFromRedisIntoANamespace(t *testing.T) {
 	c.expect("namespace show shop --token-file @shop", 0, "2 keys")
 
 	support := c.save("support", "token create admin support --namespace shop")
+	c.expect("namespace set shop --keyspace-events KQ", 2, "give letters of")
+	c.run("namespace set shop --keyspace-events Ex")
 	c.run("quota set --namespace shop --keys 2", "backup create @backup --users")
 	expectRedis(t, in(shop, 5), "set more 1", "OOM namespace shop has reached its quota")
 	c.expect("cluster health", 0, "namespace shop has reached its quota of 2 keys")
@@ -65,6 +68,7 @@ func TestEndToEndAnApplicationMovesFromRedisIntoANamespace(t *testing.T) {
 	c.expect("backup restore @backup --namespace shop --to-namespace copy --spread", 0, "applied: namespace copy")
 	copied := c.save("copy", "token create admin copy --namespace copy")
 	expectRedis(t, in(copied, 3), "hget k f", "three")
+	expectRedis(t, in(copied, 0), "config get notify-keyspace-events", "xE")
 	c.expect("user ls --token-file @copy", 3, "needs the role admin")
 
 	// A killed router may still serve the namespace, as far as the placement driver knows.
@@ -81,6 +85,7 @@ func TestEndToEndAnApplicationMovesFromRedisIntoANamespace(t *testing.T) {
 
 	c.expect("backup restore @backup --namespace shop --users", 0, "applied: user shop\napplied: quota of namespace shop")
 	expectRedis(t, in(support, 0), "get k", "zero")
+	expectRedis(t, in(shop, 0), "config get notify-keyspace-events", "xE")
 	expectRedis(t, in(shop, 0), "get k", "zero")
 	c.expect("kv get k", 0, "root")
 }
@@ -97,6 +102,9 @@ func TestEndToEndReleasedDataStaysInDatabase0(t *testing.T) {
 			database := func(db int) redis.Options { return redis.Options{Addr: c.router.redis, DB: db} }
 			expectRedis(t, database(1), "dbsize", "feature level 8")
 
+			expectRedis(t, database(0), "config set notify-keyspace-events Ex", "OK") // routers keep it in memory
+			os.WriteFile(filepath.Join(c.dir, "events"), []byte(`{"keyspaceEvents": "Ex"}`), 0o600)
+			c.expect("auth import @events", 3, "feature level")
 			c.run("kv put __db:old mine")
 			c.raiseFeatureLevel()
 			expectRedis(t, database(1), "dbsize", `key "__db:old"`)
@@ -104,6 +112,10 @@ func TestEndToEndReleasedDataStaysInDatabase0(t *testing.T) {
 			expectRedis(t, database(0), "get __db:old", "mine")
 			c.run("kv del __db:old")
 			c.expect("namespace create shop", 0, "created")
+
+			expectRedis(t, database(0), "config get notify-keyspace-events", "xE")
+			expectRedis(t, database(0), "config set notify-keyspace-events Kg", "OK")
+			c.expect("auth export", 0, `"keyspaceEvents": "gK"`)
 
 			expectRedis(t, database(1), "flushdb", "OK")
 			c.expectSamples(storedRecords(t, dir))

@@ -100,9 +100,10 @@ func (c *sentinelCluster) masterOf(name string, sentinels ...string) (index int)
 	return index
 }
 
-// The placement driver is down all the time. One router hangs, the next is killed, and the third stops.
+// During the failovers the placement driver is down. One router hangs, the next is killed, and the third stops.
 func TestEndToEndClientsFollowSentinelToAnotherRouter(t *testing.T) {
-	c := startSentinelCluster(t, 1, 4)
+	c := startSentinelCluster(t, 1, 4, fewConnections...)
+	c.checkTenants()
 	o := c.options("")
 	client := redis.NewFailoverClient(&redis.FailoverOptions{
 		MasterName: "mymaster", SentinelAddrs: slices.Clone(c.sentinels), TLSConfig: o.TLSConfig,
@@ -137,6 +138,9 @@ func TestEndToEndClientsFollowSentinelToAnotherRouter(t *testing.T) {
 			t.Fatal(err)
 		}
 		event, err := events.ReceiveTimeout(t.Context(), time.Minute)
+		for err == nil && !strings.Contains(fmt.Sprint(event), ": mymaster ") { // the namespaces have masters too
+			event, err = events.ReceiveTimeout(t.Context(), time.Minute)
+		}
 		announced := time.Since(begin)
 		eventually(t, time.Minute, "a write through the next router", write)
 		t.Logf("%v: +switch-master after %v, the next write after %v", signal, announced.Round(time.Millisecond), time.Since(begin).Round(time.Millisecond))

@@ -27,7 +27,7 @@ func flags(f *pflag.FlagSet, c *router.Config) {
 	f.StringVar(&c.RedisMultiKey, "redis-multi-key", defaults.RedisMultiKey, "`mode` of MSET, MGET, DEL, UNLINK, EXISTS and TOUCH with several keys: atomic, or the cheaper per-key")
 	f.StringVar(&c.RedisNamespace, "redis-namespace", "", "`namespace` of the Redis clients whose user and token have none (default: the root)")
 	f.StringVar(&c.RedisPipelines, "redis-pipelines", defaults.RedisPipelines, "`mode` of pipelined commands on different keys: concurrent, or the slower ordered, as in Redis; a namespace of one shard is always ordered")
-	f.StringVar(&c.RedisKeyspaceEvents, "redis-notify-keyspace-events", "", "send these `classes` of keyspace events, such as KEA, until a client sets notify-keyspace-events")
+	f.StringVar(&c.RedisKeyspaceEvents, "redis-notify-keyspace-events", "", "send these `classes` of keyspace events, such as KEA, in namespaces that have not set notify-keyspace-events")
 	f.BoolVar(&c.RedisAllowFlush, "redis-allow-flush", false, "allow FLUSHALL and FLUSHDB in database 0 outside namespaces, which has the keys of gRPC and HTTP clients too")
 	f.StringVar(&c.SentinelAddr, "sentinel-addr", defaults.SentinelAddr, "serve Redis Sentinel's discovery on this `address`, such as 127.0.0.1:7404, or \"off\"")
 	f.StringVar(&c.SentinelReplicaAddr, "sentinel-replica-addr", defaults.SentinelReplicaAddr, "serve Redis clients that ask Sentinel for a replica on this `address`, such as 127.0.0.1:7405, or \"off\"")

@@ -9,6 +9,9 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
+// ErrMaxClients begins the refusal of a connection, as in Redis.
+const ErrMaxClients = "ERR max number of clients reached"
+
 // The texts that Redis uses. Clients compare them.
 const (
 	errWrongType    = collection.WrongTypeText

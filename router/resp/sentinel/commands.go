@@ -94,8 +94,13 @@ func (c *conn) run(q wire.Command) {
 		c.writer.Fail(commands.ErrArity(name))
 	case c.subscriptions() > 0 && c.writer.Proto < 3 && !cmd.whileSubscribed:
 		c.writer.Fail("ERR Can't execute '" + name + "': only (P)SUBSCRIBE / (P)UNSUBSCRIBE / PING / QUIT are allowed in this context")
-	case cmd.public || c.authenticate(name):
+	case cmd.public:
 		cmd.run(c, q.Args)
+	case !c.authenticate(name):
+	case c.claimSlot():
+		cmd.run(c, q.Args)
+	default:
+		c.quit = true
 	}
 }
 
@@ -139,7 +144,7 @@ func runAuth(c *conn, args [][]byte) {
 func (c *conn) login(action string, credentials access.Credentials) bool {
 	if c.usersUnknown() || !c.server.config.Guard.Enabled() {
 		c.caller.LoginLater(credentials)
-		return true
+		return c.claimSlot()
 	}
 	errText := commands.RefusalText(c.caller.Login(action, credentials))
 	if errText == commands.ErrNoAuth {
@@ -148,7 +153,7 @@ func (c *conn) login(action string, credentials access.Credentials) bool {
 	if errText != "" {
 		c.writer.Fail(errText)
 	}
-	return errText == ""
+	return errText == "" && c.claimSlot()
 }
 
 func runHello(c *conn, args [][]byte) {

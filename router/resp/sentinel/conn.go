@@ -13,6 +13,7 @@ import (
 	"github.com/miruvor/miruvor/internal/listen"
 	"github.com/miruvor/miruvor/router/guard"
 	"github.com/miruvor/miruvor/router/load"
+	"github.com/miruvor/miruvor/router/resp/commands"
 	"github.com/miruvor/miruvor/router/resp/wire"
 )
 
@@ -60,11 +61,24 @@ func (c *conn) accept() bool {
 		c.caller.Present(&state, "")
 	}
 	if listen.Surplus(c.net.RemoteAddr()) {
-		c.writer.Fail("ERR max number of clients reached")
+		c.writer.Fail(commands.ErrMaxClients)
 		c.flush()
 		return false
 	}
 	return true
+}
+
+// claimSlot counts the connection for the namespace of its client, or writes the refusal.
+func (c *conn) claimSlot() bool {
+	claim := c.caller.ClaimConnection
+	if c.isGuest() {
+		claim = c.caller.ClaimConnectionAsGuest
+	}
+	refusal := claim(listen.SlotOf(c.net.RemoteAddr()))
+	if refusal != nil {
+		c.writer.Fail(commands.ErrMaxClients + ": " + refusal.Message)
+	}
+	return refusal == nil
 }
 
 func (c *conn) serve() {

@@ -36,7 +36,8 @@ type Server struct {
 
 // New takes over a listener. Serve or Close must follow.
 func New(l net.Listener, c Config) *Server {
-	s := &Server{config: c, listener: listen.Limit(l, c.MaxClients), commands: newCommands(), conns: map[*conn]struct{}{}}
+	limited := listen.Limit(l, c.Guard.NewShares(c.MaxClients, "--redis-max-clients"))
+	s := &Server{config: c, listener: limited, commands: newCommands(), conns: map[*conn]struct{}{}}
 	s.view.Store(&view{})
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	return s

@@ -19,7 +19,7 @@ type Attachments map[string][]byte
 const (
 	SettingsAttachment = "settings"
 	UsersAttachment    = "users"
-	// NamespacesAttachment is missing if the cluster had none.
+	// NamespacesAttachment is missing if the cluster had none, and the root had not set its keyspace events.
 	NamespacesAttachment = "namespaces"
 	// StringsAttachment marks a backup from which collections were left out.
 	StringsAttachment = "strings"

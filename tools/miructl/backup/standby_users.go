@@ -12,11 +12,12 @@ import (
 
 // MirrorPolicy takes a standby's policy one step towards that of its primary. Unlike MergeUsers it also removes,
 // or revoked secrets would work on the standby. The caller's user and roles stay as they are. With hasUsers false,
-// it copies only the namespaces.
+// it copies only the namespaces and the keyspace events of the root.
 //
 // A cluster drops a namespace only after it was marked as being removed, and so a second step may be needed.
 func MirrorPolicy(into, saved *pdpb.AccessPolicy, hasUsers bool, caller Caller) (changes []Change, complete bool) {
 	complete = mirrorNamespaces(into, saved)
+	into.KeyspaceEvents = saved.KeyspaceEvents
 	if !hasUsers {
 		return nil, complete
 	}

@@ -67,6 +67,7 @@ func MergeUsers(into, saved *pdpb.AccessPolicy, existing Existing, caller Caller
 	if proto.Size(saved.Quota) > 0 && !proto.Equal(saved.Quota, into.Quota) && m.admit("quota of the cluster", proto.Size(into.Quota) > 0) {
 		into.Quota = saved.Quota
 	}
+	m.mergeEvents("the root", &into.KeyspaceEvents, saved.KeyspaceEvents)
 	m.mergeNamespaces(into, saved)
 	if saved.Enabled && !into.Enabled {
 		m.leave("authentication", "THE CLUSTER IS OPEN to every client until you run miructl auth enable")
@@ -160,6 +161,16 @@ func (m *merge) mergeNamespaces(into, saved *pdpb.AccessPolicy) {
 		if n.OrderedPipelines && !own.OrderedPipelines && m.admit("ordered pipelines of namespace "+n.Name, false) {
 			own.OrderedPipelines = true
 		}
+		m.mergeEvents("namespace "+n.Name, &own.KeyspaceEvents, n.KeyspaceEvents)
+	}
+}
+
+func (m *merge) mergeEvents(of string, own **string, saved *string) {
+	if saved == nil || *own != nil && **own == *saved {
+		return
+	}
+	if m.admit("keyspace events of "+of, *own != nil) {
+		*own = saved
 	}
 }
 

@@ -109,3 +109,17 @@ not applied: token ci of user me
 		t.Errorf("the changes are:\n%s", got)
 	}
 }
+
+func TestKeyspaceEventsAreMergedAndMirrored(t *testing.T) {
+	policy := func(root, shop *string) *pdpb.AccessPolicy {
+		return &pdpb.AccessPolicy{KeyspaceEvents: root, Namespaces: []*pdpb.Namespace{{Name: "shop", Id: 1, KeyspaceEvents: shop}}}
+	}
+	saved, into := policy(new("Ex"), new("KEA")), policy(nil, new(""))
+	if _, err := MergeUsers(into, saved, Skip, Caller{}); err != nil || !proto.Equal(into, policy(new("Ex"), new(""))) {
+		t.Errorf("merged: %v, %v", into, err)
+	}
+	into = policy(new("Kg"), nil)
+	if MirrorPolicy(into, saved, false, Caller{}); !proto.Equal(into, saved) {
+		t.Errorf("mirrored: %v", into)
+	}
+}

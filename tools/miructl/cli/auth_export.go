@@ -29,7 +29,7 @@ func newAuthExport(e *env) *cobra.Command {
 		for _, n := range p.Namespaces {
 			n.Id = 0 // each cluster draws its own
 		}
-		text, err := encodeExport(&pdpb.AccessPolicy{Users: p.Users, Roles: p.Roles, Quota: p.Quota, Namespaces: p.Namespaces})
+		text, err := encodeExport(&pdpb.AccessPolicy{Users: p.Users, Roles: p.Roles, Quota: p.Quota, Namespaces: p.Namespaces, KeyspaceEvents: p.KeyspaceEvents})
 		if err != nil {
 			return err
 		}
@@ -73,6 +73,7 @@ A grant names its keys with "prefixText": "shop/", or with "all": true.`,
 				remove(&p.Users, func(u *pdpb.User) bool { return access.Find(from.Users, u.Name) != nil })
 				remove(&p.Roles, func(r *pdpb.AccessRole) bool { return access.Find(from.Roles, r.Name) != nil })
 				p.Users, p.Roles, p.Quota = append(p.Users, from.Users...), append(p.Roles, from.Roles...), cmp.Or(from.Quota, p.Quota)
+				p.KeyspaceEvents = cmp.Or(from.KeyspaceEvents, p.KeyspaceEvents)
 				changes = access.Changes(before, p)
 				return nil
 			})
@@ -122,6 +123,7 @@ func importNamespaces(p *pdpb.AccessPolicy, imported []*pdpb.Namespace) error {
 			return negative{beingRemoved(old)}
 		default:
 			old.Spread, old.OrderedPipelines, old.Quota = n.Spread, n.OrderedPipelines, n.Quota
+			old.KeyspaceEvents = cmp.Or(n.KeyspaceEvents, old.KeyspaceEvents)
 		}
 	}
 	return nil

@@ -18,13 +18,16 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/backup"
 )
 
-// saveNamespaces returns the attachment with the records of the namespaces, or nil if there are none.
+// saveNamespaces returns the attachment with the records of the namespaces and the root's keyspace events,
+// or nil if there are none.
 func (e *env) saveNamespaces(ctx context.Context) ([]byte, error) {
 	listed, err := e.listNamespaces(ctx)
-	if len(listed.GetNamespaces()) == 0 {
+	if err != nil || len(listed.Namespaces) == 0 && listed.RootKeyspaceEvents == nil {
 		return nil, err
 	}
-	return encodeExport(&pdpb.AccessPolicy{Namespaces: viewEach(listed.Namespaces, (*pdpb.NamespaceStatus).GetNamespace)})
+	return encodeExport(&pdpb.AccessPolicy{
+		Namespaces: viewEach(listed.Namespaces, (*pdpb.NamespaceStatus).GetNamespace), KeyspaceEvents: listed.RootKeyspaceEvents,
+	})
 }
 
 // restoreScope is the part of a backup that is restored, and the namespaces that the cluster needs
@@ -138,6 +141,9 @@ func (r *restoreRun) targetNamespace(saved []*pdpb.Namespace, listed *pdpb.ListN
 		return nil, negative{fmt.Errorf("the backup has no namespace %q: it has %q", s.namespace, viewEach(saved, (*pdpb.Namespace).GetName))}
 	}
 	target := &pdpb.Namespace{Name: s.toNamespace, Spread: source.GetSpread(), OrderedPipelines: source.GetOrderedPipelines(), Quota: source.GetQuota()}
+	if source != nil {
+		target.KeyspaceEvents = source.KeyspaceEvents
+	}
 	if existing := findNamespace(listed, target.Name); existing != nil {
 		target.Spread = existing.Namespace.Spread
 	}
@@ -197,8 +203,8 @@ func (r *restoreRun) planUnrecorded(ctx context.Context) {
 // checkNothingSelected fails if a prefix or a name was probably mistyped. A namespace that the backup
 // records may be empty.
 func (r *restoreRun) checkNothingSelected() error {
-	_, recorded := r.attached[backup.NamespacesAttachment]
-	if r.scope.prefix != "" || r.scope.namespace != "" && !recorded {
+	saved, _ := r.savedNamespaces() // planNamespaces has checked them
+	if r.scope.prefix != "" || r.scope.namespace != "" && len(saved) == 0 {
 		return negative{errors.New("nothing was restored: the backup has no key with this --prefix or --namespace")}
 	}
 	return nil
@@ -273,5 +279,5 @@ func (s *restoreScope) narrowUsers(saved *pdpb.AccessPolicy) {
 	for _, n := range saved.Namespaces {
 		n.Name = s.toNamespace
 	}
-	saved.Quota = nil
+	saved.Quota, saved.KeyspaceEvents = nil, nil
 }

@@ -185,6 +185,7 @@ func (r *restoreRun) restore(ctx context.Context) (err error) {
 	if err := r.restoreNamespaces(ctx); err != nil {
 		return err
 	}
+	r.restoreRootEvents(ctx)
 	if !r.users {
 		r.reportUsersLeftOut()
 		return nil

@@ -67,17 +67,28 @@ outgrow a shard. The layout cannot be changed later.`,
 }
 
 func newNamespaceSet(e *env) *cobra.Command {
-	var pipelines string
+	var pipelines, events string
 	cmd := &cobra.Command{
-		Use: "set NAME", Short: "Change how a spread namespace runs pipelines", Args: cobra.ExactArgs(1),
+		Use: "set NAME", Short: "Change a namespace's keyspace events, or how it runs pipelines", Args: cobra.ExactArgs(1),
+		Example: "  miructl namespace set shop --keyspace-events KEA",
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := access.CheckKeyspaceEvents(events); err != nil {
+				return misuse{err}
+			}
 			return e.editAccess(cmd, "changed namespace "+args[0], onNamespace(args[0], func(n *pdpb.Namespace) error {
+				if cmd.Flags().Changed("keyspace-events") {
+					n.KeyspaceEvents = &events
+				}
+				if !cmd.Flags().Changed("pipelines") {
+					return nil
+				}
 				return setPipelines(n, pipelines)
 			}))
 		},
 	}
 	addPipelinesFlag(cmd, &pipelines)
-	cmd.MarkFlagsOneRequired("pipelines")
+	cmd.Flags().StringVar(&events, "keyspace-events", "", "the `classes` of Redis's notify-keyspace-events, such as KEA; '' sends none")
+	cmd.MarkFlagsOneRequired("pipelines", "keyspace-events")
 	return cmd
 }
 

@@ -28,6 +28,9 @@ type namespaceView struct {
 	Users     uint32 `json:"users"`
 	Tokens    uint32 `json:"tokens"`
 
+	// Events is missing while the routers' flag applies.
+	Events *string `json:"keyspace_events,omitempty"`
+
 	// Size is missing until a router has counted the keys.
 	Size      *namespaceSizeView `json:"size,omitempty"`
 	Reads     float64            `json:"reads_per_second"`
@@ -115,6 +118,7 @@ func viewNamespace(s *pdpb.NamespaceStatus) namespaceView {
 		Reads: u.GetReadsPerSecond(), Writes: u.GetWritesPerSecond(), Bytes: u.GetBytesPerSecond(),
 	}
 	v.Isolated = s.IsolatedIn != nil
+	v.Events = n.KeyspaceEvents
 	if n.Removing {
 		v.State = "removing"
 	}
@@ -148,6 +152,13 @@ func (v namespaceView) stateText() string {
 	return v.State
 }
 
+func (v namespaceView) eventsText() string {
+	if v.Events == nil {
+		return "the routers' default"
+	}
+	return cmp.Or(*v.Events, "none")
+}
+
 func (v namespaceView) show(out io.Writer) {
 	layout := fmt.Sprintf("one shard (%d)", v.Shard)
 	if v.Spread {
@@ -165,6 +176,7 @@ func (v namespaceView) show(out io.Writer) {
 		{"state", v.stateText()},
 		{"layout", layout},
 		{"pipelines", v.Pipelines},
+		{"events", v.eventsText()},
 		{"prefix", v.Prefix},
 		{"clients", plural.Of(v.Users, "user") + ", " + plural.Of(v.Tokens, "token") + " of other users"},
 		{"size", size},

@@ -1,0 +1,62 @@
+package access
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// EventLetters are the classes of Redis's notify-keyspace-events, apart from the alias A.
+const EventLetters = "g$lshzxetdnKEm"
+
+// CheckKeyspaceEvents returns why a text is no value of notify-keyspace-events, or nil.
+func CheckKeyspaceEvents(classes string) error {
+	const letters = "A" + EventLetters
+	if len(classes) > len(letters) || strings.Trim(classes, letters) != "" {
+		return fmt.Errorf("the keyspace events are %.32q: give letters of %s, each at most once, such as KEA", classes, letters)
+	}
+	return nil
+}
+
+// KeyspaceEvents returns the stored notify-keyspace-events of a namespace, or of the root for the empty
+// name. The policy may be nil.
+func (p *Policy) KeyspaceEvents(namespace string) (classes string, stored bool) {
+	var value *string
+	switch {
+	case p == nil:
+	case namespace == "":
+		value = p.record.KeyspaceEvents
+	case p.namespaces[namespace] != nil:
+		value = p.namespaces[namespace].KeyspaceEvents
+	}
+	if value == nil {
+		return "", false
+	}
+	return *value, true
+}
+
+// HasKeyspaceEvents reports whether a record stores notify-keyspace-events for the root or a namespace.
+func HasKeyspaceEvents(record *pdpb.AccessPolicy) bool {
+	return record != nil && record.KeyspaceEvents != nil ||
+		slices.ContainsFunc(record.GetNamespaces(), func(n *pdpb.Namespace) bool { return n.KeyspaceEvents != nil })
+}
+
+func validateKeyspaceEvents(record *pdpb.AccessPolicy) error {
+	for _, n := range record.Namespaces {
+		if err := CheckKeyspaceEvents(n.GetKeyspaceEvents()); err != nil {
+			return fmt.Errorf("namespace %q: %w", n.Name, err)
+		}
+	}
+	return CheckKeyspaceEvents(record.GetKeyspaceEvents())
+}
+
+func sameEvents(a, b *string) bool { return a == b || a != nil && b != nil && *a == *b }
+
+func describeEvents(classes *string) string {
+	if classes == nil {
+		return ""
+	}
+	return fmt.Sprintf(" keyspace_events=%q", *classes)
+}

@@ -1,0 +1,219 @@
+package listen
+
+import (
+	"container/list"
+	"io"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// Shares bounds the connections of a port, and keeps one tenant from taking them all. It is safe for
+// concurrent use.
+//
+// A connection gets a Slot when it is accepted, and claims it once its tenant is known:
+//
+//   - A few slots are kept for administrators. Their further connections count for their tenant.
+//   - A tenant without neighbours may take all other slots. One with neighbours gets seven eighths of
+//     what they leave, so the rule needs no list of tenants, and no connection is ever taken away.
+//   - Slots that are not claimed lower no share. Instead, a full port closes the oldest such connection
+//     to admit a new one.
+type Shares struct {
+	// Max is constant, as are the next three fields.
+	Max int
+	// Flag sets Max, for messages.
+	Flag string
+	// MayEvict reports whether clients are expected to claim their slots. Nil means never.
+	MayEvict func() bool
+	// OnEvict is required with MayEvict.
+	OnEvict func()
+
+	mu        sync.Mutex
+	open      int
+	unclaimed list.List        // of *Slot, oldest first
+	held      map[claimant]int // has no zeros
+	ofTenants int              // the sum of held over all tenants
+}
+
+// claimant is what a claimed slot counts for.
+type claimant struct {
+	kind   claimantKind
+	tenant uint64
+}
+
+type claimantKind uint8
+
+const (
+	heldByTenant claimantKind = iota
+	heldByAdministrators
+	heldByRouters
+)
+
+// Tenant describes the client of a connection.
+type Tenant struct {
+	ID            uint64
+	Administrator bool
+	// HasNeighbours says that other tenants may come, although none has a connection.
+	HasNeighbours bool
+}
+
+// Slot is the place of one connection.
+type Slot struct {
+	shares  *Shares
+	conn    io.Closer
+	opened  time.Time
+	claimed atomic.Bool
+
+	// Guarded by shares.mu.
+	waiting  *list.Element // in shares.unclaimed
+	claimant claimant      // while it is claimed
+	tenant   uint64        // while it is claimed; also for an administrator
+	released bool
+}
+
+// Admit returns the slot of a new connection, or nil if the port is full. Closing conn must not block.
+func (s *Shares) Admit(conn io.Closer) *Slot {
+	s.mu.Lock()
+	var victim, slot *Slot
+	if s.open >= s.Max {
+		victim = s.evict()
+	}
+	if s.open < s.Max {
+		slot = &Slot{shares: s, conn: conn, opened: time.Now()}
+		slot.waiting = s.unclaimed.PushBack(slot)
+		s.open++
+	}
+	s.mu.Unlock()
+	if victim != nil {
+		_ = victim.conn.Close() // it may have been closed already
+		s.OnEvict()
+	}
+	return slot
+}
+
+// Open counts the connections.
+func (s *Shares) Open() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.open
+}
+
+// Shares returns the port of the slot.
+func (t *Slot) Shares() *Shares { return t.shares }
+
+// Claimed reports whether the connection counts for a tenant, or for the routers.
+func (t *Slot) Claimed() bool { return t.claimed.Load() }
+
+// Claim counts the connection for a tenant. If the tenant has its share already, the slot is left
+// unclaimed, and held says how many connections the tenant has. A tenant keeps a slot that it has.
+func (t *Slot) Claim(tenant Tenant) (held int, ok bool) {
+	s := t.shares
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if t.Claimed() && t.tenant == tenant.ID && (tenant.Administrator || t.claimant.kind != heldByAdministrators) {
+		return 0, true
+	}
+	keeps := t.Claimed() && t.tenant == tenant.ID
+	s.unclaim(t)
+	own, administrators := claimant{tenant: tenant.ID}, claimant{kind: heldByAdministrators}
+	switch {
+	case t.released:
+		return s.held[own], false
+	case tenant.Administrator && s.held[administrators] < s.adminRoom():
+		s.claim(t, administrators)
+	case keeps || s.held[own] < s.share(tenant):
+		s.claim(t, own)
+	default:
+		return s.held[own], false
+	}
+	t.tenant = tenant.ID
+	return 0, true
+}
+
+// ClaimForRouter protects the connection of another router from eviction. The slot may be nil.
+func (t *Slot) ClaimForRouter() {
+	if t == nil || t.Claimed() {
+		return
+	}
+	t.shares.mu.Lock()
+	defer t.shares.mu.Unlock()
+	if !t.released && !t.Claimed() {
+		t.shares.claim(t, claimant{kind: heldByRouters})
+	}
+}
+
+// Release frees the slot. It may be called again, and the slot may be nil.
+func (t *Slot) Release() {
+	if t == nil {
+		return
+	}
+	t.shares.mu.Lock()
+	defer t.shares.mu.Unlock()
+	t.shares.release(t)
+}
+
+// The methods below need s.mu.
+
+func (s *Shares) adminRoom() int { return min(s.Max/adminPart, maxAdminRoom) }
+
+func (s *Shares) share(tenant Tenant) int {
+	ofNeighbours := s.ofTenants - s.held[claimant{tenant: tenant.ID}]
+	room := s.Max - s.adminRoom() - s.held[claimant{kind: heldByRouters}] - ofNeighbours
+	if tenant.HasNeighbours || ofNeighbours > 0 {
+		return room - room/sparedPart
+	}
+	return room
+}
+
+// evict releases the oldest unclaimed slot, if its client has had time to log in.
+func (s *Shares) evict() *Slot {
+	if s.unclaimed.Len() == 0 || s.MayEvict == nil || !s.MayEvict() {
+		return nil
+	}
+	oldest := s.unclaimed.Front().Value.(*Slot)
+	if time.Since(oldest.opened) < loginTime {
+		return nil
+	}
+	s.release(oldest)
+	return oldest
+}
+
+func (s *Shares) claim(t *Slot, h claimant) {
+	s.unclaimed.Remove(t.waiting)
+	t.waiting, t.claimant = nil, h
+	t.claimed.Store(true)
+	s.count(h, 1)
+}
+
+func (s *Shares) unclaim(t *Slot) {
+	if !t.Claimed() {
+		return
+	}
+	s.count(t.claimant, -1)
+	t.claimed.Store(false)
+	t.opened = time.Now() // the list stays in order
+	t.waiting = s.unclaimed.PushBack(t)
+}
+
+func (s *Shares) release(t *Slot) {
+	if t.released {
+		return
+	}
+	s.unclaim(t)
+	s.unclaimed.Remove(t.waiting)
+	t.waiting, t.released = nil, true
+	s.open--
+}
+
+func (s *Shares) count(h claimant, change int) {
+	if s.held == nil {
+		s.held = map[claimant]int{}
+	}
+	s.held[h] += change
+	if s.held[h] == 0 {
+		delete(s.held, h)
+	}
+	if h.kind == heldByTenant {
+		s.ofTenants += change
+	}
+}

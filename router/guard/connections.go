@@ -1,0 +1,59 @@
+package guard
+
+import (
+	"time"
+
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/internal/listen"
+	"github.com/miruvor/miruvor/proto/kvpb"
+)
+
+// connectionRetryAfter is how long a client waits before it asks for a connection again.
+const connectionRetryAfter = time.Second
+
+// NewShares returns the limit of a port, whose tenants are the namespaces and the root. The flag sets it.
+//
+// Without authentication and namespaces all clients are alike, so a silent one is never evicted.
+func (g *Guard) NewShares(connections int, flag string) *listen.Shares {
+	mayEvict := func() bool {
+		p := g.Policy()
+		return p != nil && (p.Enabled() || len(p.Record().Namespaces) > 0)
+	}
+	return &listen.Shares{Max: connections, Flag: flag, MayEvict: mayEvict, OnEvict: g.evictions.Inc}
+}
+
+// ClaimConnection counts the caller's connection for its namespace, or refuses it with BUSY. It does
+// nothing for a caller that may do nothing. A repeated call compares one pointer.
+func (c *Caller) ClaimConnection(slot *listen.Slot) *kvpb.ErrorDetail {
+	v := c.current()
+	if v.err != nil || v == c.claimed.Load() {
+		return nil
+	}
+	// Without authentication every client administers the cluster, but operators connect to the root.
+	administers := v.allows((*access.User).Administers) && (v.user != nil || v.namespace == nil)
+	return c.claim(slot, v, administers)
+}
+
+// ClaimConnectionAsGuest counts the connection of a caller that is served without credentials for the root.
+func (c *Caller) ClaimConnectionAsGuest(slot *listen.Slot) *kvpb.ErrorDetail {
+	return c.claim(slot, c.current(), false)
+}
+
+func (c *Caller) claim(slot *listen.Slot, v *view, administers bool) *kvpb.ErrorDetail {
+	owner, otherNamespaces := "the root", len(v.state.policy.Record().Namespaces)
+	if v.namespace != nil {
+		owner = "namespace " + v.namespace.Name
+		otherNamespaces--
+	}
+	held, ok := slot.Claim(listen.Tenant{ID: v.namespace.GetId(), Administrator: administers, HasNeighbours: otherNamespaces > 0})
+	if ok {
+		c.claimed.Store(v)
+		return nil
+	}
+	c.claimed.Store(nil)
+	port := slot.Shares()
+	d := kvpb.Detail(kvpb.Reason_REASON_BUSY, "%s has its share of this port, %d of %d connections, and the rest is for other namespaces and administrators: "+
+		"close some, or raise the router's %s", owner, held, port.Max, port.Flag)
+	d.RetryAfterMs = uint32(connectionRetryAfter.Milliseconds())
+	return c.refuse(v, causeConnections, "connect", "", d)
+}

@@ -1,0 +1,39 @@
+package guard
+
+import (
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/proto/kvpb"
+)
+
+// StoresKeyspaceEvents reports whether each namespace can have its own notify-keyspace-events. Below that
+// feature level, all share one value.
+func (g *Guard) StoresKeyspaceEvents() bool {
+	p := g.Policy()
+	return p != nil && p.Record().StoresKeyspaceEvents
+}
+
+// SetsKeyspaceEvents reports whether AuthorizeKeyspaceEvents would accept the caller.
+func (c *Caller) SetsKeyspaceEvents() bool { return c.current().setsEvents() }
+
+// AuthorizeKeyspaceEvents refuses a caller that may not change notify-keyspace-events. The value of a
+// namespace needs what FLUSHALL needs there. That of the root, and a shared one, need an administrator.
+func (c *Caller) AuthorizeKeyspaceEvents(action string) *kvpb.ErrorDetail {
+	switch k := c.begin(action); {
+	case k.setsEvents():
+		return nil
+	case k.hasOwnEvents():
+		return k.deny(access.Write, "all keys of namespace "+k.namespace.Name)
+	default:
+		return k.deny(access.Admin, "the cluster")
+	}
+}
+
+func (v *view) setsEvents() bool {
+	return v.allows(func(u *access.User) bool {
+		return u.Administers() || v.hasOwnEvents() && u.Prefix(access.Write, access.NamespaceOf(v.namespace).Prefix())
+	})
+}
+
+func (v *view) hasOwnEvents() bool {
+	return v.namespace != nil && v.state.policy.Record().StoresKeyspaceEvents
+}

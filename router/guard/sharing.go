@@ -1,0 +1,191 @@
+package guard
+
+import (
+	"maps"
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/miruvor/miruvor/proto/relaypb"
+)
+
+const (
+	// reportInterval is the time between two reports of a router on which a quota is in use.
+	reportInterval = 250 * time.Millisecond
+	// idleReportInterval applies while none is.
+	idleReportInterval = time.Second
+	// silentAfter is the age at which a report no longer counts.
+	silentAfter = 3 * time.Second
+	// usageMemory is the time constant of the average of a rate. It exceeds burst, or clients that pause
+	// between bursts would find a whole burst on every router.
+	usageMemory = 2 * time.Second
+	// minUsage is the smallest part of a rate that is reported.
+	minUsage = 0.001
+)
+
+// sharing divides the quotas of rates and watches among the routers, by demand.
+//
+// No request may wait for another process. So each router enforces limits of its own, tells the others
+// what it uses, and derives the limits from their reports:
+//
+//   - A router that is silent may be cut off, or of a release that reports nothing. It then allows an
+//     equal part of each quota, so that part is left to it. The others share the rest, the pool.
+//   - Of a rate, a router allows what max-min fairness would give it if it wanted everything. That is
+//     the whole pool while the others are idle, and never less than an equal part. A client that moves to
+//     another router thus has that much at once, and the rest as the old router's average fades.
+//   - Watches are held, not spent, so their free room is divided instead (watch_quota.go).
+//
+// Routers that get busy at the same moment each admit a burst before they hear of each other.
+type sharing struct {
+	mu         sync.Mutex
+	reports    map[string]usageReport // by the ID of the router
+	measuredAt time.Duration          // on the scale of Guard.uptime
+	silent     int                    // routers at the last division, if there was a quota to divide
+}
+
+// usageReport is the last one of another router.
+type usageReport struct {
+	receivedAt time.Duration
+	accounts   map[string]*relaypb.AccountUsage
+}
+
+// ShareAmong sets the number of routers that the placement driver lists.
+func (g *Guard) ShareAmong(routers int) {
+	listed := int64(max(1, routers))
+	if g.routers.Swap(listed) != listed {
+		g.divideQuotas(g.state.Load())
+	}
+}
+
+// ShareQuotas reports this router's usage, and follows that of the others, until stop is closed. Without
+// a quota of rates or watches it does nothing. report must not block.
+func (g *Guard) ShareQuotas(stop <-chan struct{}, report func([]*relaypb.AccountUsage)) {
+	var idleUntil time.Duration
+	for {
+		s := g.state.Load()
+		var next <-chan time.Time
+		if s.hasSharedQuota() {
+			next = time.After(reportInterval)
+			usage := g.measureUsage(s)
+			if len(usage) > 0 {
+				report(usage)
+				idleUntil = 0
+			} else if now := g.uptime(); now >= idleUntil {
+				report(nil)
+				idleUntil = now + idleReportInterval
+			}
+			g.divideQuotas(s)
+		}
+		select {
+		case <-next:
+		case <-s.replaced:
+		case <-stop:
+			return
+		}
+	}
+}
+
+// AcceptUsage takes the report of another router.
+func (g *Guard) AcceptUsage(router string, usage []*relaypb.AccountUsage) {
+	report := usageReport{receivedAt: g.uptime(), accounts: make(map[string]*relaypb.AccountUsage, len(usage))}
+	for _, u := range usage {
+		report.accounts[u.Account] = u
+	}
+	g.sharing.mu.Lock()
+	_, known := g.sharing.reports[router]
+	g.sharing.reports[router] = report
+	g.sharing.mu.Unlock()
+	if !known {
+		g.divideQuotas(g.state.Load())
+	}
+}
+
+func (a *account) isShared() bool { return a.requests != nil || a.bytes != nil || a.watches != nil }
+
+func (s *state) hasSharedQuota() bool {
+	for _, a := range s.accounts {
+		if a.isShared() {
+			return true
+		}
+	}
+	return false
+}
+
+// measureUsage returns the accounts that are in use.
+func (g *Guard) measureUsage(s *state) (usage []*relaypb.AccountUsage) {
+	g.sharing.mu.Lock()
+	defer g.sharing.mu.Unlock()
+	now := g.uptime()
+	elapsed := min(max(now-g.sharing.measuredAt, time.Millisecond), usageMemory)
+	g.sharing.measuredAt = now
+	for name, a := range s.accounts {
+		requests, bytes := a.requests.measure(now, elapsed), a.bytes.measure(now, elapsed)
+		watches, wants := g.watches.measure(name, a.watches, now)
+		if requests > 0 || bytes > 0 || watches > 0 || wants {
+			usage = append(usage, &relaypb.AccountUsage{Account: name, Requests: requests, Bytes: bytes, Watches: watches, WantsWatches: wants})
+		}
+	}
+	return usage
+}
+
+// divideQuotas sets this router's limits.
+func (g *Guard) divideQuotas(s *state) {
+	g.sharing.mu.Lock()
+	defer g.sharing.mu.Unlock()
+	now, reports := g.uptime(), g.sharing.reports
+	maps.DeleteFunc(reports, func(_ string, r usageReport) bool { return now-r.receivedAt > silentAfter })
+	// A new leader of the placement drivers lists fewer routers than there are.
+	p := pool{reporting: 1 + len(reports), routers: max(1+len(reports), int(g.routers.Load()))}
+	g.sharing.silent = 0
+	for name, a := range s.accounts {
+		if !a.isShared() {
+			continue
+		}
+		g.sharing.silent = p.routers - p.reporting
+		p.others = p.others[:0]
+		for _, r := range reports {
+			if u := r.accounts[name]; u != nil {
+				p.others = append(p.others, u)
+			}
+		}
+		p.divideRate(a.requests, (*relaypb.AccountUsage).GetRequests)
+		p.divideRate(a.bytes, (*relaypb.AccountUsage).GetBytes)
+		g.watches.divide(a.watches, p, now)
+	}
+}
+
+func (g *Guard) countSilentRouters() float64 {
+	g.sharing.mu.Lock()
+	defer g.sharing.mu.Unlock()
+	return float64(g.sharing.silent)
+}
+
+// pool is the part of an account's quotas that the reporting routers share.
+type pool struct {
+	reporting, routers int                     // both include this one
+	others             []*relaypb.AccountUsage // of those that use the account
+}
+
+// divideRate leaves each other router what it uses, up to the part that this one gets.
+func (p pool) divideRate(b *bucket, usageOf func(*relaypb.AccountUsage) float64) {
+	if b == nil {
+		return
+	}
+	var used []float64
+	for _, u := range p.others {
+		if part := usageOf(u); part > 0 {
+			used = append(used, part)
+		}
+	}
+	slices.Sort(used)
+	left, takers := float64(p.reporting)/float64(p.routers), float64(1+len(used))
+	for _, part := range used {
+		if part >= left/takers {
+			break
+		}
+		left -= part
+		takers--
+	}
+	b.part.Store(math.Float64bits(left / takers))
+}
