@@ -27,6 +27,6 @@
 //	collections: their writes; their nodes        collection.go; collection_trees.go
 //	their garbage, and how it is reclaimed        collection_reclaim.go
 //	the counters of namespaces; their writes      counters.go; counters_write.go
-//	the first count of older data; in a split     counters_cursor.go; split_counters.go
+//	the first count of older data; in a split     counters_cursor.go; split_counters.go, split_excess.go
 //	version numbers                               versions.go
 package fsm

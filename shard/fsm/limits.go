@@ -38,9 +38,9 @@ const (
 	usualNamespaces = 128
 	// minCountedBytes is what a short record takes of the budget of a Count. It belongs to the feature level.
 	minCountedBytes = 2 << 10
-	// maxSplitNamespaces bounds the counters that the copy of a split holds for one child. A cluster has at most
-	// 1,000 namespaces, but clients of gRPC can write any prefix.
-	maxSplitNamespaces = 64 << 10
+	// maxTalliedNamespaces bounds the counters that the copy of a split holds in memory. A cluster has at most
+	// 1,000 namespaces, but clients of gRPC can write any prefix. Further ones cost a second pass.
+	maxTalliedNamespaces = 2 << 10
 )
 
 // For expiry.go.

@@ -60,6 +60,7 @@ type Copy struct {
 	// cursor is that of the parent's counters, and tallies are the counters of the children.
 	cursor  keys.Cursor
 	tallies [Children]tally
+	excess  excessNamespaces
 }
 
 // Step reads about limit bytes, and reports how many and whether the export is exhausted.
@@ -72,14 +73,30 @@ func (c *Copy) Step(limit int) (bytes int, done bool, err error) {
 		}
 		it.First()
 	}
-	for ; it.Valid() && bytes < limit; it.Next() {
+	for it.Valid() && bytes < limit {
 		key, value := it.Key(), it.Value()
 		bytes += len(key) + len(value)
-		if err := c.add(key, value); err != nil {
+		if err := c.visit(key, value); err != nil {
 			return bytes, false, err
 		}
 	}
 	return bytes, !it.Valid(), it.Err()
+}
+
+// visit handles the record at the iterator, and moves that on.
+func (c *Copy) visit(key, value []byte) error {
+	switch {
+	case c.excess.counting:
+		return c.countExcess(key, value)
+	case c.excess.first != nil && string(key) == string(keys.CountCursor):
+		c.beginExcess()
+		return nil
+	}
+	if err := c.add(key, value); err != nil {
+		return err
+	}
+	c.Export.Next()
+	return nil
 }
 
 func (c *Copy) add(key, value []byte) error {
@@ -91,12 +108,26 @@ func (c *Copy) add(key, value []byte) error {
 			continue
 		}
 		c.Summaries[child].add(key, value)
-		if err := c.tallies[child].addRecord(key, value, c.cursor); err != nil {
+		if err := c.addToTally(child, key, value); err != nil {
 			return err
 		}
 		if err := c.To[child].Add(key, value); err != nil {
 			return err
 		}
+	}
+	return nil
+}
+
+func (c *Copy) addToTally(child int, key, value []byte) error {
+	counter, amount, err := contributionOf(key, value, c.cursor)
+	if err != nil || amount == (keys.Amount{}) {
+		return err
+	}
+	if keys.Data.Has(key) {
+		c.excess.meet(counter.Namespace)
+	}
+	if !c.excess.has(counter.Namespace) {
+		c.tallies[child].of(keys.CountersKey(counter.Namespace)).Add(counter.Database, amount)
 	}
 	return nil
 }

@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"encoding/binary"
-	"fmt"
 	"maps"
 	"slices"
 
@@ -30,20 +29,7 @@ func (t *tally) of(key []byte) *keys.Counters {
 	return c
 }
 
-// addRecord adds what a record of a parent with a cursor contributes to its counters.
-func (t *tally) addRecord(key, value []byte, cursor keys.Cursor) error {
-	counter, amount, err := contributionOf(key, value, cursor)
-	if err != nil || amount == (keys.Amount{}) {
-		return err
-	}
-	t.of(keys.CountersKey(counter.Namespace)).Add(counter.Database, amount)
-	if len(*t) > maxSplitNamespaces {
-		return fmt.Errorf("its keys have the prefixes of over %d namespaces, such as %q: delete those of namespaces that do not exist",
-			maxSplitNamespaces, counter.Namespace)
-	}
-	return nil
-}
-
+// contributionOf returns what a record of a parent with a cursor adds to its counters.
 func contributionOf(key, value []byte, cursor keys.Cursor) (keys.Counter, keys.Amount, error) {
 	if node, inTree := keys.ParseTreeKey(key); inTree && node.IsNodeSum() {
 		_, data, err := keys.ParseNode(value)

@@ -1,6 +1,7 @@
 package fsmtest
 
 import (
+	"fmt"
 	"math/rand/v2"
 	"reflect"
 	"slices"
@@ -118,6 +119,28 @@ func TestTheChildrenOfASplitGetTheCountersOfTheirKeys(t *testing.T) {
 			if err := CheckCounters(child); err != nil || string(got) != string(want) {
 				t.Fatalf("seed %d, child %d has the cursor %q, want %q: %v", seed, i, got, want, err)
 			}
+		}
+	}
+}
+
+// R56. The copy holds the counters of 2,048 namespaces, so the first list is within those and the others are not.
+func TestASplitCountsAnyNumberOfPrefixes(t *testing.T) {
+	s := newScene(t)
+	for _, key := range []string{"__ns:a__:0:list", "__ns:n2090__:1:list", "__ns:z__:0:list", "{__ns:z__}3:list", "root"} {
+		s.run(key, push(500, 200))
+	}
+	for i := range 2100 {
+		for _, key := range []string{"x", "y"} {
+			s.Apply(command.Command{Kind: command.Put, Key: fmt.Appendf(nil, "__ns:n%04d__:0:%s", i, key)}, s.nowMs)
+		}
+	}
+	for i, child := range s.copyChildren(1 << 31) {
+		s.write(func(b engine.Batch) error {
+			_, _, err := s.machine.Inherit(b, child.Space(), nil)
+			return err
+		})
+		if err := CheckCounters(child); err != nil {
+			t.Errorf("child %d: %v", i, err)
 		}
 	}
 }
