@@ -40,6 +40,7 @@ type merge struct {
 	span    span
 	limit   uint64 // records still to return
 	shards  int    // pieces, those that have ended included
+	hashes  uint64 // of those pieces
 	ofAll   bool   // it awaits the first page of every shard, so each further shard would add one (S25)
 	from    source
 	held    *calls.Gathering // the records that exceed the window
@@ -119,6 +120,7 @@ func (m *merge) begin(hashes partition.Range, window int) error {
 func (m *merge) open(hashes partition.Range, s span, window int) {
 	pieces := m.from.divide(hashes)
 	m.shards += len(pieces)
+	m.hashes += hashesOf(pieces)
 	perShard := min(command.MaxValue, max(minPageBytes, window/(2*len(pieces))))
 	for _, group := range parts.ByLeader(pieces) {
 		c := &cursor{
@@ -141,10 +143,18 @@ func (m *merge) open(hashes partition.Range, s span, window int) {
 // reopen gives each of some pieces of a cursor new cursors, which continue from its position with
 // their part of the window.
 func (m *merge) reopen(c *cursor, pieces []parts.Piece) {
-	for _, p := range pieces {
+	for i, p := range pieces {
 		m.shards--
+		m.hashes -= hashesOf(pieces[i : i+1])
 		m.open(p.Hashes, c.remaining, 2*c.perShard)
 	}
+}
+
+func hashesOf(pieces []parts.Piece) (total uint64) {
+	for _, p := range pieces {
+		total += uint64(p.Hashes.Last-p.Hashes.First) + 1
+	}
+	return total
 }
 
 // fill waits for the next page of each empty cursor, and puts those with records into the heap.
@@ -258,12 +268,15 @@ type cursor struct {
 func (c *cursor) head() []byte { return c.records[0].Key }
 
 // share estimates the cursor's part of the remaining limit. Keys are hashed, so few shards
-// have much more than the mean.
+// have much more than their part of the hashes. A narrow shard still gets an even part, because
+// it may hold a whole namespace.
 func (c *cursor) share() uint64 {
 	if c.merge.shards == 1 || c.merge.limit > math.MaxUint32 {
 		return c.merge.limit
 	}
-	mean := float64(c.merge.limit) * float64(len(c.pieces)) / float64(c.merge.shards)
+	even := float64(c.merge.limit) * float64(len(c.pieces)) / float64(c.merge.shards)
+	byHashes := c.merge.limit * hashesOf(c.pieces) / c.merge.hashes
+	mean := max(even, float64(byHashes))
 	return min(c.merge.limit, uint64(math.Ceil(mean+2*math.Sqrt(mean))))
 }
 

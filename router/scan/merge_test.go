@@ -46,3 +46,25 @@ func TestAScanHoldsNoBudgetForARecordThatItDrops(t *testing.T) {
 		}
 	}
 }
+
+func TestTheFirstPageOfAWideShardIsLongEnoughForItsHashes(t *testing.T) {
+	pieces := []parts.Piece{
+		{Pin: parts.Pin{Shard: 1}, Hashes: partition.Range{Last: 1<<20 - 1}},
+		{Pin: parts.Pin{Shard: 2}, Hashes: partition.Range{First: 1 << 20, Last: math.MaxUint32}},
+	}
+	var limits [3]uint32 // by shard
+	from := source{
+		divide: func(partition.Range) []parts.Piece { return pieces },
+		fetch: func(_ context.Context, pin parts.Pin, r *kvpb.ScanPageRequest, respond func(*kvpb.Response)) {
+			limits[pin.Shard] = r.Limit
+			respond(&kvpb.Response{Answer: &kvpb.Response_ScanPage{ScanPage: &kvpb.ScanPageResponse{}}})
+		},
+	}
+	m := newMerge(t.Context(), from, &kvpb.ScanRequest{Limit: 100}, span{}, calls.NewGatherLimiter(1<<20, nil).Begin())
+	if err := m.begin(partition.Whole, 1); err != nil {
+		t.Fatal(err)
+	}
+	if limits[1] < 50 || limits[2] != 100 {
+		t.Errorf("the narrow shard is asked for %d records, and the wide one for %d", limits[1], limits[2])
+	}
+}
