@@ -27,6 +27,9 @@ func TestADayOfDeltasTakesFewLinesAndHidesNoOtherEvent(t *testing.T) {
 		if got != repeatBurst+23 || !strings.Contains(log.String(), "repeats_omitted=359") {
 			t.Errorf("%d lines: %.5000s", got, &log)
 		}
+		if got := lines(Event{User: "root", Remote: "10.0.0.1", Action: "IsolateNamespace", Outcome: Done}, 60); got != repeatBurst {
+			t.Errorf("%d lines for an isolation that waits", got)
+		}
 		for e, times := range map[Event]int{
 			{User: "eve", Remote: "10.0.0.1", Action: "ExportAccess", Outcome: Done}:      repeatBurst,
 			{User: "backup", Remote: "10.0.0.2", Action: "ExportAccess", Outcome: Done}:   repeatBurst,
