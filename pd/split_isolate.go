@@ -3,7 +3,10 @@ package pd
 import (
 	"context"
 	"errors"
+	"math/rand/v2"
 	"time"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/access"
 	"github.com/miruvor/miruvor/internal/keyspace"
@@ -49,6 +52,18 @@ func checkIsolable(req *pdpb.IsolateNamespaceRequest, policy *access.Policy, mod
 	case n.GetSpread():
 		return meta.Refuse("namespace %s is spread, so it has keys in every shard and cannot be isolated: isolate the namespaces that it disturbs, "+
 			"or copy it into one shard with `miructl backup restore --namespace %s --to-namespace NEW`", req.Name, req.Name)
+	case n == nil:
+		return checkCreatable(req.Name, policy)
+	}
+	return nil
+}
+
+// checkCreatable refuses splits for a namespace that the policy would not take afterwards.
+func checkCreatable(name string, policy *access.Policy) error {
+	next := proto.CloneOf(policy.Record())
+	next.Namespaces = append(next.Namespaces, &pdpb.Namespace{Name: name, Id: max(1, rand.Uint64())})
+	if err := access.Validate(next); err != nil {
+		return meta.Refuse("namespace %s cannot be created: %v", name, err)
 	}
 	return nil
 }
@@ -64,6 +79,7 @@ func (c *coordinator) isolate(ctx context.Context, req *pdpb.IsolateNamespaceReq
 	id := plan.Shard.ID
 	resp.Shard, resp.Neighbours = uint64(id), plan.Neighbours
 	resp.SplitsLeft, resp.Hashes = uint32(len(plan.Cuts)), cluster.Width(plan.Range)
+	resp.Warning = plan.Warning
 	if len(plan.Cuts) == 0 {
 		return nil
 	}

@@ -39,6 +39,17 @@ func TestWhichNamespacesMayBeIsolated(t *testing.T) {
 	}
 }
 
+func TestNoShardIsPreparedForANamespaceThatCannotBeCreated(t *testing.T) {
+	record := &pdpb.AccessPolicy{Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED}
+	for id := range uint64(1000) {
+		record.Namespaces = append(record.Namespaces, &pdpb.Namespace{Name: fmt.Sprint("n", id), Id: id + 1})
+	}
+	err := checkIsolable(&pdpb.IsolateNamespaceRequest{Name: "new", BeforeCreation: true}, access.Compile(record), pdpb.ModeReadWrite)
+	if !strings.Contains(fmt.Sprint(err), "at most 1000 namespaces") {
+		t.Errorf("got %v", err)
+	}
+}
+
 func TestASplitIsAnOperationThatSurvivesAFailoverAndCanBeCancelled(t *testing.T) {
 	a := startOn(t, member.Client(t), Config{Name: "a", Shards: 1, InitialStores: 3})
 	waitLeads(t, a)

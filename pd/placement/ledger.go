@@ -11,6 +11,8 @@ import (
 type Account struct {
 	Replicas, Leaders int
 	Bytes             float64
+	// Narrow counts those of its replicas whose shards are too narrow to split.
+	Narrow int
 	// Heat is the traffic of the shards that it leads, in requests per second.
 	Heat float64
 	// Snapshots to and from the store, bytes still to come, and leader transfers.
@@ -48,10 +50,7 @@ func newLedger(snap *cluster.Snapshot) *Ledger {
 		total += float64(sh.Bytes) * float64(len(sh.Peers))
 		replicas += len(sh.Peers)
 		for j := range sh.Peers {
-			if at := snap.Place(sh.Peers[j].Store()); at >= 0 {
-				l.Accounts[at].Replicas++
-				l.Accounts[at].Bytes += float64(sh.Bytes)
-			}
+			l.PutReplica(snap, sh.Peers[j].Store(), sh, 1)
 		}
 		if at := snap.Place(sh.Leader.Store()); sh.Leader != 0 && at >= 0 {
 			l.Accounts[at].Leaders++
@@ -91,6 +90,9 @@ func (l *Ledger) PutReplica(snap *cluster.Snapshot, on ident.StoreID, sh *cluste
 	if at := snap.Place(on); at >= 0 {
 		l.Accounts[at].Replicas += n
 		l.Accounts[at].Bytes += float64(n) * float64(sh.Bytes)
+		if cluster.TooNarrow(sh.Split.Range) {
+			l.Accounts[at].Narrow += n
+		}
 	}
 }
 

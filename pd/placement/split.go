@@ -28,6 +28,16 @@ func (pc *PlanContext) SplitRoomVerdict(sh *cluster.ShardInfo) (Verdict, bool) {
 	return pc.firstRefusal(splitRoom, sh)
 }
 
+// SplitReplicasVerdict is SplitVerdict for the lack of replica slots alone.
+func (pc *PlanContext) SplitReplicasVerdict(sh *cluster.ShardInfo) (Verdict, bool) {
+	return pc.firstRefusal([]filter{splitReplicasFilter}, sh)
+}
+
+// SeparationVerdict is the further verdict for a split whose only reason is to separate namespaces (S31).
+func (pc *PlanContext) SeparationVerdict(sh *cluster.ShardInfo) (Verdict, bool) {
+	return pc.firstRefusal([]filter{separationFilter}, sh)
+}
+
 // StoreSplitVerdict returns one store's verdict for an automatic split of a shard.
 func (pc *PlanContext) StoreSplitVerdict(sh *cluster.ShardInfo, at int) Verdict {
 	return pc.verdict(splitting, &Question{Shard: sh}, at)
@@ -46,15 +56,44 @@ func (pc *PlanContext) firstRefusal(chain []filter, sh *cluster.ShardInfo) (Verd
 var splitReplicasFilter = filter{
 	"replicas",
 	func(pc *PlanContext, _ *Question, at int) bool {
-		return pc.Accounts[at].Replicas >= min(pc.Rules.SplitMaxReplicas, pc.replicasBeforeReserve(at))
+		a := &pc.Accounts[at]
+		return a.splittable() >= pc.Rules.SplitMaxReplicas || a.Replicas >= pc.replicasBeforeReserve(at)
 	},
 	func(pc *PlanContext, _ *Question, at int) string {
-		has := plural.Of(pc.Accounts[at].Replicas, "replica")
-		if most := pc.replicasBeforeReserve(at); most < pc.Rules.SplitMaxReplicas {
-			return fmt.Sprintf("it has %s, and splits stop at %d to keep a quarter of its limit for repairs", has, most)
+		a := &pc.Accounts[at]
+		if most := pc.replicasBeforeReserve(at); a.Replicas >= most {
+			return fmt.Sprintf("it has %s, and splits stop at %d to keep a quarter of its limit for repairs", plural.Of(a.Replicas, "replica"), most)
 		}
-		return fmt.Sprintf("it has %s, and split.max-replicas is %d", has, pc.Rules.SplitMaxReplicas)
+		return fmt.Sprintf("it has %s, and split.max-replicas is %d", a.DescribeSplittable(), pc.Rules.SplitMaxReplicas)
 	},
+}
+
+// separationFilter keeps a quarter of split.max-replicas for the shards that grow too large later.
+var separationFilter = filter{
+	"replicas",
+	func(pc *PlanContext, _ *Question, at int) bool {
+		return pc.Accounts[at].splittable() >= pc.separationLimit()
+	},
+	func(pc *PlanContext, _ *Question, at int) string {
+		return fmt.Sprintf("it has %s, and separations stop at %d to keep a quarter of split.max-replicas for splits by size",
+			pc.Accounts[at].DescribeSplittable(), pc.separationLimit())
+	},
+}
+
+func (pc *PlanContext) separationLimit() int {
+	return pc.Rules.SplitMaxReplicas - pc.Rules.SplitMaxReplicas/4
+}
+
+// splittable is the number of replicas that count against split.max-replicas. The shards of isolated
+// namespaces do not, because they take almost none of the spread keys.
+func (a *Account) splittable() int { return a.Replicas - a.Narrow }
+
+// DescribeSplittable names the replicas that count against split.max-replicas.
+func (a *Account) DescribeSplittable() string {
+	if a.Narrow == 0 {
+		return plural.Of(a.Replicas, "replica")
+	}
+	return fmt.Sprintf("%s besides %d too narrow to split", plural.Of(a.splittable(), "replica"), a.Narrow)
 }
 
 // replicasBeforeReserve is three quarters of a store's replica limit.

@@ -12,6 +12,7 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/plural"
 	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/pd/placement"
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
@@ -66,11 +67,11 @@ func DueSplits(in Input) []Split {
 	var splits []Split
 	for _, sh := range sp.candidates() {
 		reason, due := sp.reason(sh)
-		if _, full := sp.SplitRoomVerdict(sh); !due || full {
+		if _, full := sp.roomVerdict(sh, reason); !due || full {
 			continue
 		}
 		for i := range sh.Peers {
-			sp.PutReplica(sp.Snapshot, sh.Peers[i].Store(), &cluster.ShardInfo{}, 1)
+			sp.PutReplica(sp.Snapshot, sh.Peers[i].Store(), &cluster.ShardInfo{Split: sh.Split}, 1)
 		}
 		sp.shards++
 		splits = append(splits, Split{sh.ID, reason.text, reason.cut})
@@ -135,10 +136,13 @@ type splitReason struct {
 	text   string
 	bySize bool
 	cut    partition.Hash // zero for the middle
+	// onlySeparates is set if the shard need not split to spread or by size.
+	onlySeparates bool
 }
 
 func (sp *splitter) reason(sh *cluster.ShardInfo) (_ splitReason, due bool) {
 	if reason, due := sp.separation(sh); due {
+		reason.onlySeparates = !sp.spreads(sh) && (!sp.oversized(sh) || !sp.splitHelps(sh))
 		return reason, true
 	}
 	switch {
@@ -153,6 +157,14 @@ func (sp *splitter) reason(sh *cluster.ShardInfo) (_ splitReason, due bool) {
 		return splitReason{text: text, bySize: true, cut: sp.cutBySize(sh)}, true
 	}
 	return splitReason{}, false
+}
+
+// roomVerdict returns the verdict of the first store that lacks the room for a split, and whether there is one.
+func (sp *splitter) roomVerdict(sh *cluster.ShardInfo, reason splitReason) (placement.Verdict, bool) {
+	if v, full := sp.SplitRoomVerdict(sh); full || !reason.onlySeparates {
+		return v, full
+	}
+	return sp.SeparationVerdict(sh)
 }
 
 // counts compares the number of shards with that of stores.
@@ -214,7 +226,11 @@ func (sp *splitter) obstacle(sh *cluster.ShardInfo, reason splitReason) string {
 	if !sp.movable(sp.Index(sh.ID)) || len(sh.Peers) != sp.Wanted() || len(sh.Hosts) != len(sh.Peers) {
 		return "a shard splits only when it has its target number of voters, all live and caught up, and no operation"
 	}
-	if v, refused := sp.SplitVerdict(sh); refused {
+	v, refused := sp.roomVerdict(sh, reason)
+	if !refused {
+		v, refused = sp.SplitVerdict(sh)
+	}
+	if refused {
 		return fmt.Sprintf("store %v: %s", v.Store, v.Why)
 	}
 	for i := range sh.Peers {

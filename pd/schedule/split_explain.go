@@ -101,7 +101,7 @@ func explainSplitOf(ps *pass, at int) {
 		ps.say("its shards do not split now: %s", v.Why)
 		return
 	}
-	ps.say("its shards may split: it has %s, and split.max-replicas is %d", plural.Of(ps.Accounts[at].Replicas, "replica"), ps.Rules.SplitMaxReplicas)
+	ps.say("its shards may split: it has %s, and split.max-replicas is %d", ps.Accounts[at].DescribeSplittable(), ps.Rules.SplitMaxReplicas)
 }
 
 // findUnsplit reports shards that should split and will not by themselves. They serve all the
@@ -136,19 +136,25 @@ func (ps *pass) findUnsplit() []cluster.Issue {
 
 // unsplit returns the lasting cause for which a shard does not split, if it should.
 func (sp *splitter) unsplit(sh *cluster.ShardInfo) (_ cluster.Issue, found bool) {
-	if sh.Split.Running || !sp.oversized(sh) && (!sp.Rules.SplitAuto || !sp.spreads(sh)) {
+	reason, due := sp.reason(sh)
+	if sh.Split.Running || !sp.oversized(sh) && (!sp.Rules.SplitAuto || !due) {
 		return cluster.Issue{}, false
 	}
-	notice := func(kind, cause, todo string) (cluster.Issue, bool) {
-		what := fmt.Sprintf("shard %v has %s and does not split: %s", sh.ID, humanize.IBytes(sh.Bytes), cause)
-		return cluster.Issue{Kind: kind, What: what, Todo: todo}, true
-	}
+	what := fmt.Sprintf("shard %v has %s and does not split", sh.ID, humanize.IBytes(sh.Bytes))
 	byHand := fmt.Sprintf("`miructl shard split %v`", sh.ID)
-	switch room, full := sp.SplitRoomVerdict(sh); {
-	case sp.heldByNamespace(sh) && !sp.spreads(sh):
+	separates := sp.Rules.SplitAuto && reason.onlySeparates
+	if separates {
+		what, byHand = fmt.Sprintf("shard %v does not split %s", sh.ID, reason.text), "`miructl namespace isolate NAME`"
+	}
+	notice := func(kind, cause, todo string) (cluster.Issue, bool) {
+		return cluster.Issue{Kind: kind, What: what + ": " + cause, Todo: todo}, true
+	}
+	onlyBySize := !separates && !sp.spreads(sh)
+	switch room, full := sp.roomVerdict(sh, reason); {
+	case onlyBySize && sp.heldByNamespace(sh):
 		name := largestNamespace(sh).Name
 		return notice(pdpb.NoticeSplitOneNamespace, "namespace "+name+" holds most of it", "large shards are slow to move and repair: "+respread(name)+", or raise split.bytes")
-	case !sp.splitHelps(sh) && !sp.spreads(sh):
+	case onlyBySize && !sp.splitHelps(sh):
 		return notice(pdpb.NoticeSplitOneTag, "one key or tag holds most of it", "spread that data over more tags, or a collection over more keys")
 	case !sp.Rules.SplitAuto:
 		return notice(pdpb.NoticeSplitOff, sp.whyOff(), "large shards are slow to move and repair: "+byHand+", or raise split.bytes")

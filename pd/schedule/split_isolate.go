@@ -19,6 +19,8 @@ type Isolation struct {
 	// Shard has the namespace's hash now, and Neighbours are its other namespaces.
 	Shard      *cluster.ShardInfo
 	Neighbours []string
+	// Warning is set if the isolation leaves a store no room for automatic splits.
+	Warning string
 }
 
 // Isolate plans the isolation of a namespace, which need not exist. Its error is an obstacle that waiting
@@ -44,7 +46,25 @@ func Isolate(in Input, n cluster.NamespaceInfo) (Isolation, error) {
 	if ps.SplitHazard != "" {
 		return isolation, fmt.Errorf("a split could break atomic batches and MSETNX while %s; upgrade it first", ps.SplitHazard)
 	}
-	return isolation, ps.checkIsolationRoom(sh, len(plan.Cuts))
+	if err := ps.checkIsolationRoom(sh, len(plan.Cuts)); err != nil {
+		return isolation, err
+	}
+	ps.putIsolation(sh, plan)
+	if v, full := ps.SplitReplicasVerdict(sh); full && ps.Rules.SplitAuto {
+		isolation.Warning = fmt.Sprintf("after this isolation, no shard of store %v splits automatically: %s; add stores, or raise that limit", v.Store, v.Why)
+	}
+	return isolation, nil
+}
+
+// putIsolation accounts for the replicas that an isolation adds: those of the namespace's shard, and of
+// a second remainder.
+func (ps *pass) putIsolation(sh *cluster.ShardInfo, plan cluster.Isolation) {
+	var own, remainder cluster.ShardInfo
+	own.Split.Range, remainder.Split.Range = plan.Range, sh.Split.Range
+	for i := range sh.Peers {
+		ps.PutReplica(ps.Snapshot, sh.Peers[i].Store(), &own, 1)
+		ps.PutReplica(ps.Snapshot, sh.Peers[i].Store(), &remainder, len(plan.Cuts)-1)
+	}
 }
 
 func neighboursOf(sh *cluster.ShardInfo, n cluster.NamespaceInfo) []cluster.NamespaceInfo {

@@ -151,3 +151,41 @@ func TestANamespaceThatOverloadsItsStoreIsNamed(t *testing.T) {
 		}
 	}
 }
+
+func TestNarrowShardsDoNotCountAgainstMaxReplicas(t *testing.T) {
+	m := oneLarge()
+	m.rules.SplitMaxReplicas = 13
+	m.addShard(1<<20, 1, 2, 3)
+	m.shards[12].Split.Range.Last = cluster.MinShardHashes - 1
+	m.runFor(3 * testWindow)
+	if len(m.attempts) != 1 {
+		t.Errorf("%d attempts: %s", len(m.attempts), m.whySplit())
+	}
+}
+
+func TestSeparationsLeaveRoomForSplitsBySizeAndSaySo(t *testing.T) {
+	m := withNamespaces(namespaceAt("a", 3, 0, 600), namespaceAt("b", 5, 0, 600))
+	m.rules.SplitMaxReplicas = 16
+	m.runFor(3 * testWindow)
+	issues := fmt.Sprint(Issues(m.input(m.paint())))
+	if len(m.attempts) > 0 || !strings.Contains(m.splitNotices(), pdpb.NoticeSplitNeedsStores) || !strings.Contains(issues, "separations stop at 12") {
+		t.Fatalf("%d attempts, and the issues %s", len(m.attempts), issues)
+	}
+	m.shards[0].Bytes = 10 * gib
+	m.runFor(3 * testWindow)
+	if len(m.attempts) == 0 {
+		t.Errorf("a large shard does not split: %s", m.whySplit())
+	}
+}
+
+func TestAnIsolationWarnsIfItEndsAutomaticSplits(t *testing.T) {
+	shop := namespaceAt("shop", 50, 0, 0)
+	for most, warns := range map[int]bool{13: true, 14: false} {
+		m := withNamespaces(shop)
+		m.rules.SplitMaxReplicas = most
+		plan, err := Isolate(m.input(m.paint()), shop)
+		if err != nil || strings.Contains(plan.Warning, "split.max-replicas") != warns {
+			t.Errorf("with at most %d replicas: the warning %q, %v", most, plan.Warning, err)
+		}
+	}
+}

@@ -611,7 +611,9 @@ type IsolateNamespaceResponse struct {
 	// The split of the shard that is running, if there is one.
 	Operator *Operator `protobuf:"bytes,5,opt,name=operator,proto3" json:"operator,omitempty"`
 	// Why the next split cannot begin yet.
-	Waits         string `protobuf:"bytes,6,opt,name=waits,proto3" json:"waits,omitempty"`
+	Waits string `protobuf:"bytes,6,opt,name=waits,proto3" json:"waits,omitempty"`
+	// A lasting side effect of the remaining splits, for the administrator.
+	Warning       string `protobuf:"bytes,7,opt,name=warning,proto3" json:"warning,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -684,6 +686,13 @@ func (x *IsolateNamespaceResponse) GetOperator() *Operator {
 func (x *IsolateNamespaceResponse) GetWaits() string {
 	if x != nil {
 		return x.Waits
+	}
+	return ""
+}
+
+func (x *IsolateNamespaceResponse) GetWarning() string {
+	if x != nil {
+		return x.Warning
 	}
 	return ""
 }
@@ -3219,7 +3228,7 @@ const file_pdpb_admin_proto_rawDesc = "" +
 	"\x17IsolateNamespaceRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12'\n" +
 	"\x0fbefore_creation\x18\x02 \x01(\bR\x0ebeforeCreation\x12\x17\n" +
-	"\adry_run\x18\x03 \x01(\bR\x06dryRun\"\xd4\x01\n" +
+	"\adry_run\x18\x03 \x01(\bR\x06dryRun\"\xee\x01\n" +
 	"\x18IsolateNamespaceResponse\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12\x1e\n" +
 	"\n" +
@@ -3229,7 +3238,8 @@ const file_pdpb_admin_proto_rawDesc = "" +
 	"splitsLeft\x12\x16\n" +
 	"\x06hashes\x18\x04 \x01(\x04R\x06hashes\x123\n" +
 	"\boperator\x18\x05 \x01(\v2\x17.miruvor.pd.v1.OperatorR\boperator\x12\x14\n" +
-	"\x05waits\x18\x06 \x01(\tR\x05waits\"Q\n" +
+	"\x05waits\x18\x06 \x01(\tR\x05waits\x12\x18\n" +
+	"\awarning\x18\a \x01(\tR\awarning\"Q\n" +
 	"\x12PlanBalanceRequest\x12;\n" +
 	"\bsupposed\x18\x01 \x01(\v2\x1f.miruvor.pd.v1.SetConfigRequestR\bsupposed\"\xbb\x01\n" +
 	"\x13PlanBalanceResponse\x120\n" +

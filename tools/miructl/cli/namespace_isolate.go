@@ -49,6 +49,7 @@ type isolation struct {
 	cmd     *cobra.Command
 	request *pdpb.IsolateNamespaceRequest
 	splits  uint32 // completed during this run
+	warned  bool
 }
 
 type isolationView struct {
@@ -67,6 +68,10 @@ func (i *isolation) complete() (isolationView, error) {
 		answer, err := i.nextSplit()
 		if err != nil {
 			return isolationView{}, err
+		}
+		if answer.Warning != "" && !i.warned {
+			i.warned = true
+			warnf(i.cmd, "%s", answer.Warning)
 		}
 		if answer.SplitsLeft == 0 || i.request.DryRun {
 			return isolationView{
