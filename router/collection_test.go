@@ -167,7 +167,7 @@ func TestADumpOfACutAsksThePinOfItsKeyAndRenewsTheOthers(t *testing.T) {
 	}
 }
 
-func TestAScanOfValuesEndsExactlyAtTheFirstCollection(t *testing.T) {
+func TestAScanListsCollectionsWithTheirType(t *testing.T) {
 	h := open(t, 8, router.Config{})
 	c := h.goClient(t)
 	for _, key := range []string{"a", "b", "c", "e"} {
@@ -175,17 +175,16 @@ func TestAScanOfValuesEndsExactlyAtTheFirstCollection(t *testing.T) {
 	}
 	mustLoad(t, c, "d", hashPiece(0, 1, true))
 	for want, r := range map[string]client.Range{
-		"a=v b=v c=v wrong type":    {},
-		"e=v wrong type":            {Reverse: true},
+		"e=v d=<hash> c=v b=v a=v ": {Reverse: true},
 		"a=v b=v c=v ":              {Limit: 3},
-		"a=v b=v c=v d=<hash> e=v ": {WithTypes: true},
+		"a=v b=v c=v d=<hash> e=v ": {},
 		"a= b= c= d=<hash> e= ":     {KeysOnly: true},
 	} {
 		got := ""
 		for record, err := range c.Scan(t.Context(), r) {
 			switch {
-			case errors.Is(err, client.ErrWrongType):
-				got += "wrong type"
+			case err != nil:
+				t.Fatal(err)
 			case record.Type != client.TypeString:
 				got += fmt.Sprintf("%s=%s<%v> ", record.Key, record.Value, record.Type)
 			default:
@@ -196,6 +195,10 @@ func TestAScanOfValuesEndsExactlyAtTheFirstCollection(t *testing.T) {
 			t.Errorf("%+v: got %q, want %q", r, got, want)
 		}
 	}
+	_, body := h.web(t, "GET", "/v1/scan?with_types=false", "")
+	if strings.Count(body, `"key"`) != 3 || !strings.Contains(body, `"wrong_type":true`) {
+		t.Errorf("without types, the scan must end exactly at the collection: %s", body)
+	}
 }
 
 func TestGetsOfACollectionFailAloneOrShowItsType(t *testing.T) {
@@ -205,11 +208,8 @@ func TestGetsOfACollectionFailAloneOrShowItsType(t *testing.T) {
 	mustLoad(t, c, "h", hashPiece(0, 1, true))
 	both := [][]byte{[]byte("s"), []byte("h")}
 	for _, options := range [][]client.ReadOption{nil, {client.OneMoment()}} {
-		if got := c.BatchGet(t.Context(), both, options...); string(got[0].Record.Value) != "v" || !errors.Is(got[1].Err, client.ErrWrongType) {
+		if got := c.BatchGet(t.Context(), both, options...); string(got[0].Record.Value) != "v" || !got[1].Found || got[1].Record.Type != client.TypeHash {
 			t.Errorf("got %+v", got)
-		}
-		if got := c.BatchGet(t.Context(), both, append(options, client.WithTypes())...); !got[1].Found || got[1].Record.Type != client.TypeHash {
-			t.Errorf("with types: %+v", got)
 		}
 		got, err := h.kv.BatchGet(t.Context(), &kvpb.BatchGetRequest{Keys: both, OneMoment: options != nil})
 		if err != nil || !got.Answers[0].GetValue().GetFound() || !got.Answers[1].GetError().GetWrongType() {
@@ -233,8 +233,8 @@ func TestHTTPShowsTheTypeOfACollection(t *testing.T) {
 		{"GET", "/v1/kv/h", http.StatusBadRequest, `"wrong_type":true`},
 		{"GET", "/v1/kv/h?with_types", http.StatusOK, ""},
 		{"HEAD", "/v1/kv/h", http.StatusOK, ""},
-		{"GET", "/v1/scan", http.StatusBadRequest, "with_types"},
-		{"GET", "/v1/scan?with_types", http.StatusOK, `"type":"hash"`},
+		{"GET", "/v1/scan?with_types=false", http.StatusBadRequest, "with_types"},
+		{"GET", "/v1/scan", http.StatusOK, `"type":"hash"`},
 		{"DELETE", "/v1/kv/h", http.StatusOK, `"existed":true`},
 	} {
 		if status, body := h.web(t, step.method, step.path, ""); status != step.status || !strings.Contains(body, step.body) || strings.Contains(body, `"value"`) {

@@ -152,6 +152,7 @@ var borderRoutes = map[string][2]string{
 	"PUT /v1/kv/{key}":         {"/v1/kv/KEY", "1"},
 	"DELETE /v1/kv/{key}":      {"/v1/kv/KEY"},
 	"POST /v1/increment/{key}": {"/v1/increment/KEY"},
+	"GET /v1/collection/{key}": {"/v1/collection/KEY"},
 	"POST /v1/batch":           {"/v1/batch", `{"operations":[{"op":"get","key":"KEY"}]}`},
 	"POST /v1/txn":             {"/v1/txn", `{"then":[{"op":"put","key":"KEY","value":"1"}]}`},
 	"GET /v1/scan":             {"/v1/scan?prefix=KEY"},

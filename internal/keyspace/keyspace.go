@@ -1,7 +1,7 @@
 // Package keyspace defines the prefixes that keep Redis's databases and namespaces apart.
 //
 // A keyspace is one database of one namespace. The router adds its prefix to each key of a Redis
-// connection, and removes it from each reply. Stores, backups, gRPC and HTTP see the full key:
+// connection, and removes it from each reply. So does package plainkeys. Stores see the full key:
 //
 //	namespace        database  full key of "cart"
 //	the root         0         cart

@@ -41,6 +41,15 @@ type Options struct {
 	// TokenSource, such as a [TokenFile], takes the place of a Token that expires or is rotated. A new
 	// token reopens the streams, so with NoSession the writes in flight then return ErrUnknown.
 	TokenSource TokenSource
+	// Namespace and Database select the keys that a Redis client of that namespace and database sees. All
+	// calls and results then have these plain keys, and no range reaches beyond them. An empty Namespace
+	// is that of the user or token, or else the root.
+	//
+	// If both are zero, the client uses full keys, and an open range covers all namespaces.
+	Namespace string
+	Database  int
+	// PlainKeys selects database 0 also if Namespace is empty.
+	PlainKeys bool
 	// Log receives the cause of each outage once, and one warning for each kind of call that is
 	// probably a mistake, such as TTL(0). Nil disables logging.
 	Log *slog.Logger
@@ -96,7 +105,8 @@ const maxRouters = 32
 
 // Open connects to a comma-separated list of routers and returns once one responds. If ctx has
 // no deadline, it fails after Options.Timeout. A wrong password or token fails with UNAUTHENTICATED.
-// It fails at once if each address has other TLS settings or is not a router.
+// It fails at once if each address has other TLS settings or is not a router. A namespace that does not
+// exist fails with PERMISSION_DENIED.
 func Open(ctx context.Context, routers string, o Options) (*Client, error) {
 	o = o.withDefaults()
 	if err := o.validate(); err != nil {
@@ -110,6 +120,10 @@ func Open(ctx context.Context, routers string, o Options) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
+	selection, err := newSelection(o)
+	if err != nil {
+		return nil, err
+	}
 	tokens, err := openTokens(ctx, o)
 	if err != nil {
 		return nil, err
@@ -119,14 +133,14 @@ func Open(ctx context.Context, routers string, o Options) (*Client, error) {
 		c.session = session.New(rand.Uint64())
 	}
 	for _, addr := range addrs {
-		e, err := newEndpoint(addr, o, tokens)
+		e, err := newEndpoint(addr, o, tokens, selection)
 		if err != nil {
 			c.Close()
 			return nil, fmt.Errorf("client: router %s: %w", addr, err)
 		}
 		c.routers = append(c.routers, e)
 	}
-	if err := c.connect(ctx); err != nil {
+	if err := c.connect(ctx, selection); err != nil {
 		c.Close()
 		return nil, err
 	}
@@ -149,17 +163,19 @@ func split(routers string) ([]string, error) {
 
 // connect reaches a router and tries the credentials, if there are any. Other failures are
 // left to the first call, which retries them.
-func (c *Client) connect(ctx context.Context) error {
+func (c *Client) connect(ctx context.Context, selection *selection) error {
 	ctx, cancel := context.WithTimeout(ctx, c.options.Timeout)
 	defer cancel()
 	e, err := c.reach(ctx)
+	if err == nil && selection != nil {
+		return c.confirmSelection(ctx)
+	}
 	if err != nil || c.options.authorization() == "" && c.options.TokenSource == nil {
 		return err
 	}
 	deadline, _ := ctx.Deadline()
 	for attempt := 0; ; attempt++ {
-		_, err = kvpb.NewKVClient(e.conn).BatchGet(ctx, &kvpb.BatchGetRequest{})
-		d := kvpb.DetailOf(err)
+		d := kvpb.DetailOf(probe(ctx, kvpb.NewKVClient(e.conn)))
 		if d.GetReason() == kvpb.Reason_REASON_UNAUTHENTICATED {
 			return fromDetail(d)
 		}

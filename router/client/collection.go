@@ -12,7 +12,7 @@ import (
 )
 
 // Type is what a key holds. All types but strings are collections. Their elements are reached through
-// the Redis protocol, and through [Client.Dump] and [Client.Load].
+// the Redis protocol, and through [Client.GetCollection], [Client.Dump] and [Client.Load].
 type Type uint8
 
 // The types.
@@ -39,7 +39,7 @@ var (
 	ErrChanged = errors.New("the collection has changed")
 )
 
-// WithTypes lets a read find a collection. Its record has a Type and no value. Without this option or
+// WithTypes lets a get find a collection. Its record has a Type and no value. Without this option or
 // [OmitValue] the read fails with [ErrWrongType].
 func WithTypes() ReadOption { return func(o *readOptions) { o.withTypes = true } }
 

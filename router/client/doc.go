@@ -49,4 +49,6 @@ package client
 //	how many large writes are in flight             largewrites.go
 //	spans                                           tracing.go
 //	warnings and errors about options               mistakes.go
+//	the namespace and the database                  selection.go
+//	collections                                     collection.go, collection_read.go
 //	replacing a token                               token.go

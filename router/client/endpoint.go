@@ -30,12 +30,13 @@ type endpoint struct {
 	watches watchStreams
 }
 
-func newEndpoint(addr string, o Options, tokens *tokens) (*endpoint, error) {
+func newEndpoint(addr string, o Options, tokens *tokens, selection *selection) (*endpoint, error) {
 	authorization := dial.Authorization(o.User, o.Password, o.Token)
 	if o.TokenSource != nil {
 		authorization = grpc.WithPerRPCCredentials(tokens)
 	}
 	options := append(callstream.DialOptions(o.Credentials), authorization)
+	options = append(options, selection.dialOptions()...)
 	newConn := func() (*grpc.ClientConn, error) { return dial.GRPC("dns:///"+addr, options...) }
 	conn, err := newConn()
 	if err != nil {
@@ -44,7 +45,12 @@ func newEndpoint(addr string, o Options, tokens *tokens) (*endpoint, error) {
 	plain := o.Credentials.Info().SecurityProtocol == "insecure"
 	e := &endpoint{addr: addr, plain: plain, conn: conn, watches: watchStreams{dial: newConn, tokens: tokens}}
 	e.stream, err = callstream.New(callstream.Config{
-		Open:        func(ctx context.Context) (callstream.Wire, error) { return e.openStream(ctx, tokens.current.Load()) },
+		Open: func(ctx context.Context) (callstream.Wire, error) {
+			if err := selection.checkRouter(ctx, kvpb.NewKVClient(conn)); err != nil {
+				return nil, err
+			}
+			return e.openStream(ctx, tokens.current.Load())
+		},
 		Alive:       func(ctx context.Context) error { return check(ctx, conn) },
 		Conn:        conn,
 		ConnectWait: time.Second,
@@ -91,7 +97,7 @@ func (e *endpoint) identify(ctx context.Context) error {
 	if code := status.Code(err); code != codes.NotFound && code != codes.Unimplemented {
 		return err
 	}
-	_, err = kvpb.NewKVClient(e.conn).BatchGet(ctx, &kvpb.BatchGetRequest{})
+	err = probe(ctx, kvpb.NewKVClient(e.conn))
 	if s := status.Convert(err); s.Code() == codes.Unimplemented && strings.Contains(s.Message(), "unknown service") {
 		return errors.New("this is not a router, but perhaps a placement driver or a store: miructl cluster status lists the routers")
 	}

@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"errors"
 	"math"
+	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -23,7 +23,7 @@ type Record struct {
 	// ValueOmitted is set in Write.Previous if Value was dropped because the response was too
 	// large or the router was short of memory.
 	ValueOmitted bool
-	// Type is what the key holds. A collection has no Value.
+	// Type is what the key holds. A collection has a nil Value: read it with [Client.GetCollection].
 	Type Type
 	// Piece has all elements of a small collection. Only [Range.WithPieces] and [Client.BatchDump] set it.
 	Piece *Piece
@@ -82,7 +82,7 @@ func OmitValue() ReadOption { return func(o *readOptions) { o.omitValue = true }
 
 // OneMoment makes [Client.BatchGet] read all keys at the same moment, so that it never sees a part
 // of a transaction. It is then a [Txn] of gets: it has that call's limits, cannot be stale, and
-// fails as a whole, except with [ErrWrongType].
+// fails as a whole.
 func OneMoment() ReadOption { return func(o *readOptions) { o.oneMoment = true } }
 
 // Get reads a key. Unless Stale is given, it sees every write acknowledged before the call.
@@ -109,12 +109,13 @@ func foundRecord(key []byte, got *kvpb.GetResponse) Record {
 const batchWidth = 256
 
 // BatchGet returns one answer per key, in order. Each read is linearizable, but together they
-// are a snapshot only with [OneMoment].
+// are a snapshot only with [OneMoment]. A collection is found with its [Record.Type] and a nil Value.
 func (c *Client) BatchGet(ctx context.Context, keys [][]byte, options ...ReadOption) []Answer {
 	var o readOptions
 	for _, option := range options {
 		option(&o)
 	}
+	options = append(slices.Clip(options), WithTypes())
 	if o.oneMoment && len(keys) > 0 {
 		return c.getAtOneMoment(ctx, keys, options)
 	}
@@ -139,9 +140,7 @@ func (c *Client) getAtOneMoment(ctx context.Context, keys [][]byte, options []Re
 	}
 	result, err := c.Txn(ctx, Txn{Then: gets})
 	for _, got := range result.Outcomes {
-		if !errors.Is(got.Err, ErrWrongType) {
-			err = cmp.Or(err, got.Err)
-		}
+		err = cmp.Or(err, got.Err)
 	}
 	answers := make([]Answer, len(keys))
 	for i := range answers {
@@ -150,7 +149,7 @@ func (c *Client) getAtOneMoment(ctx context.Context, keys [][]byte, options []Re
 			continue
 		}
 		got := result.Outcomes[i]
-		answers[i] = Answer{Record: got.Record, Found: got.Found, Err: got.Err}
+		answers[i] = Answer{Record: got.Record, Found: got.Found}
 	}
 	return answers
 }

@@ -23,10 +23,9 @@ type Range struct {
 	Reverse bool
 	// KeysOnly leaves the values out.
 	KeysOnly bool
-	// WithTypes yields collections too, each with its Type and no value. Without it or KeysOnly, the
-	// scan ends at the first collection with [ErrWrongType].
+	// WithTypes has no effect: every scan yields collections, each with its Type and a nil Value.
 	WithTypes bool
-	// WithPieces is WithTypes, and gives small collections their [Record.Piece]. Read one without it with
+	// WithPieces gives small collections their [Record.Piece]. Read one without it with
 	// [Client.Dump]: it is larger than about 4 KiB or is being loaded, or the cluster is of release 0.3.
 	WithPieces bool
 	// StaleBy, if not zero, lets any replica answer, as the option Stale does.
@@ -38,7 +37,7 @@ type Range struct {
 
 // Scan yields the records of all shards in key order. Without Range.Cut it is not a snapshot, but a
 // key that exists throughout is yielded exactly once. If a router fails, the scan resumes on another.
-// An error ends the iteration.
+// An error ends the iteration. Check [Record.Type] if the range may hold collections.
 //
 // ctx bounds the whole scan. Without a deadline, it runs as long as it makes progress.
 func (c *Client) Scan(ctx context.Context, r Range) iter.Seq2[Record, error] {
@@ -48,7 +47,7 @@ func (c *Client) Scan(ctx context.Context, r Range) iter.Seq2[Record, error] {
 		ctx := span.outgoing(ctx)
 		s := &scan{watchdog: c.watchdog(), cut: r.Cut, request: &kvpb.ScanRequest{
 			Start: r.Start, End: r.End, Prefix: r.Prefix, Limit: r.Limit, Reverse: r.Reverse, KeysOnly: r.KeysOnly,
-			WithTypes: r.WithTypes || r.WithPieces, WithPieces: r.WithPieces,
+			WithTypes: true, WithPieces: r.WithPieces,
 		}}
 		if r.StaleBy > 0 {
 			s.request.Stale = staleBy(r.StaleBy)
@@ -131,6 +130,9 @@ func (s *scan) skipPast(key []byte) (done bool) {
 		s.request.End = bytes.Clone(key) // the record is the caller's
 	} else {
 		s.request.Start = append(bytes.Clone(key), 0)
+	}
+	if s.request.Reverse && len(key) == 0 { // a full key that is only the prefix of its database
+		return true
 	}
 	if s.request.Limit == 0 {
 		return false

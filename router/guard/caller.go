@@ -10,7 +10,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/internal/plainkeys"
 	"github.com/miruvor/miruvor/internal/tlsconfig"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -34,6 +37,8 @@ type Caller struct {
 	defaultNamespace string // see SetDefaultNamespace
 	standbyEpoch     uint64 // see ForStandby
 
+	selection *selection // see Select; may be nil
+
 	mu          sync.Mutex // held while the view is replaced
 	credentials *access.Credentials
 	unchecked   bool // the credentials are from LoginLater
@@ -50,6 +55,10 @@ type view struct {
 	accounts []*account   // that it is charged to
 
 	namespace *pdpb.Namespace // nil is the root
+
+	// With a selection: its namespace, and the translation of its keys.
+	selected *pdpb.Namespace
+	keys     *plainkeys.Keyspace
 }
 
 var errNoPolicy = errors.New("this router has no routes yet: is a placement driver running?")
@@ -108,7 +117,7 @@ func (c *Caller) setCredentials(credentials *access.Credentials) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.credentials, c.unchecked = credentials, false
-	c.view.Store(c.resolve())
+	c.view.Store(c.selection.apply(c.resolve()))
 }
 
 // Authenticate refuses a caller that may do nothing.
@@ -137,7 +146,7 @@ func (c *Caller) current() *view {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	v = c.resolve()
+	v = c.selection.apply(c.resolve())
 	c.view.Store(v)
 	if c.reportTo != nil && v.err == nil {
 		c.reportTo.Store(&v.name)
@@ -207,6 +216,8 @@ func (c *Caller) refuseCaller(v *view, action, target string) *kvpb.ErrorDetail 
 		return kvpb.Detail(kvpb.Reason_REASON_NOT_READY, "%v", v.err)
 	case errors.Is(v.err, ErrNoNamespace):
 		return kvpb.Detail(kvpb.Reason_REASON_PERMISSION_DENIED, "%v", v.err)
+	case kvpb.DetailOf(v.err) != nil: // about the selection
+		return proto.CloneOf(kvpb.DetailOf(v.err))
 	case errors.Is(v.err, access.ErrBusy):
 		d := kvpb.Detail(kvpb.Reason_REASON_BUSY, "%v", v.err)
 		d.RetryAfterMs = uint32(busyPause.Milliseconds())

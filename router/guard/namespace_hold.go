@@ -1,6 +1,7 @@
 package guard
 
 import (
+	"cmp"
 	"slices"
 	"sync/atomic"
 
@@ -39,7 +40,8 @@ func (g *Guard) Hold(id uint64) (Hold, bool) {
 // HoldNamespace holds the caller's namespace, unless that is the root. It must precede the check of
 // the request, which notices if the namespace is gone already.
 func (c *Caller) HoldNamespace() (h Hold) {
-	if n := c.current().namespace; n != nil {
+	v := c.current()
+	if n := cmp.Or(v.namespace, v.selected); n != nil {
 		h, _ = c.guard.Hold(n.Id)
 	}
 	return h

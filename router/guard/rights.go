@@ -23,7 +23,7 @@ func (c *Caller) Authorize(action string, r *kvpb.Request) *kvpb.ErrorDetail {
 func (c *Caller) AuthorizePart(action string, r *kvpb.Request, part Part) *kvpb.ErrorDetail {
 	k := c.begin(action)
 	k.part = part
-	if k.err == nil && k.user == nil && len(k.accounts) == 0 {
+	if k.err == nil && k.user == nil && len(k.accounts) == 0 && !k.needsFullKeys() {
 		return nil
 	}
 	if d := rightsByKind[request.KindOf(r)](k, r); d != nil {
@@ -228,6 +228,9 @@ func reveals(w *write.Write) bool {
 }
 
 func (k check) key(need access.Right, key []byte) *kvpb.ErrorDetail {
+	if k.forgotSelection(key) {
+		return k.refuseWithoutSelection(describeKey(key))
+	}
 	if k.allows(func(u *access.User) bool { return u.Key(need, key) }) {
 		return nil
 	}
@@ -235,10 +238,14 @@ func (k check) key(need access.Right, key []byte) *kvpb.ErrorDetail {
 }
 
 func (k check) span(need access.Right, s Span) *kvpb.ErrorDetail {
+	if k.forgotSelection(s.Start) {
+		return k.refuseWithoutSelection(s.String())
+	}
 	if k.allows(func(u *access.User) bool { return s.coveredBy(spansOf(u, need)) }) {
 		return nil
 	}
-	return k.deny(need, s.String())
+	start, end := k.keys.PlainRange(s.Start, s.End)
+	return k.denyShowing(need, s.String(), Span{start, end}.String())
 }
 
 // session refuses an ID that was evidently not drawn at random. A shard returns a stored outcome
@@ -251,11 +258,11 @@ func (k check) session(s *kvpb.Session) *kvpb.ErrorDetail {
 	return kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "other users could guess the session's client ID: draw all its 64 bits at random")
 }
 
-// denyKey tells a Redis client the key that it has sent. The audit log has the full key.
+// denyKey tells a client the key that it has sent. The audit log has the full key.
 func (k check) denyKey(need access.Right, full []byte) *kvpb.ErrorDetail {
 	_, sent, ok := access.NamespaceOf(k.namespace).Split(full)
 	if !ok || k.caller.listener != "redis" {
-		sent = full
+		sent = k.keys.PlainKey(full)
 	}
 	return k.denyShowing(need, describeKey(full), describeKey(sent))
 }

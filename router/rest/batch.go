@@ -34,7 +34,7 @@ func (h *handler) batch(w http.ResponseWriter, r *http.Request) {
 }
 
 func (h *handler) executeBatch(ctx context.Context, w http.ResponseWriter, b *batch) {
-	if d := guard.From(ctx).AuthorizeReads("batch_get", b.reads); d != nil { // before the writes run
+	if d := b.authorizeReads(guard.From(ctx)); d != nil { // before the writes run
 		refuse(w, d)
 		return
 	}
@@ -74,7 +74,7 @@ func parseBatch(body []byte, maxValueBytes int64) (*batch, *kvpb.ErrorDetail) {
 	if d := checkJSON(body, "batch"); d != nil {
 		return nil, d
 	}
-	b := &batch{}
+	b := &batch{withTypes: true}
 	var operations jsonValue
 	err := jsonValue(bytes.TrimSpace(body)).fields(func(name string, v jsonValue) (err error) {
 		switch name {
@@ -132,6 +132,18 @@ func (b *batch) add(i int, v jsonValue, maxValueBytes int64) *kvpb.ErrorDetail {
 		b.readsAt = append(b.readsAt, i)
 	}
 	return nil
+}
+
+func (b *batch) authorizeReads(caller *guard.Caller) *kvpb.ErrorDetail {
+	keys, d := caller.Keyspace("batch_get")
+	if d != nil {
+		return d
+	}
+	reads, d := keys.FullKeys(b.reads)
+	if d != nil {
+		return d
+	}
+	return caller.AuthorizeReads("batch_get", reads)
 }
 
 // execute runs the writes, then the reads. It returns an error only if nothing was written.

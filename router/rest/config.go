@@ -25,6 +25,7 @@ type KV interface {
 	Do(ctx context.Context, r *kvpb.Request) (*kvpb.Response, error)
 	BatchGet(ctx context.Context, r *kvpb.BatchGetRequest) (*kvpb.BatchGetResponse, error)
 	BatchWrite(ctx context.Context, r *kvpb.BatchWriteRequest) (*kvpb.BatchWriteResponse, error)
+	Dump(ctx context.Context, r *kvpb.DumpRequest) (*kvpb.DumpResponse, error)
 	// Records streams the records of a scan to send. An error from send ends the scan.
 	Records(ctx context.Context, r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error) error
 }

@@ -3,6 +3,7 @@
 //
 //	GET | PUT | DELETE /v1/kv/{key}    one key; conditions as in HTTP (kv.go)
 //	POST /v1/increment/{key}           (kv.go)
+//	GET  /v1/collection/{key}          the elements of a collection, in pieces (collection.go)
 //	POST /v1/batch                     many operations in one request (batch.go)
 //	POST /v1/txn                       comparisons and two branches, atomically (txn.go)
 //	GET  /v1/scan                      records in key order, as they come (scan.go)

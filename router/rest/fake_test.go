@@ -92,6 +92,11 @@ func (s *store) BatchWrite(_ context.Context, r *kvpb.BatchWriteRequest) (*kvpb.
 	return response.GetBatchWrite(), err
 }
 
+// Dump finds no collection. The tests of package router read real ones.
+func (s *store) Dump(context.Context, *kvpb.DumpRequest) (*kvpb.DumpResponse, error) {
+	return &kvpb.DumpResponse{}, s.fail
+}
+
 // Records sends one record per message.
 func (s *store) Records(_ context.Context, r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error) error {
 	s.mu.Lock()

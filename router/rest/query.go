@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/guard"
 )
 
 // query parses URL parameters. It keeps the first error, which done returns.
@@ -28,7 +29,15 @@ func queryOf(r *http.Request) *query {
 	if err != nil {
 		q.fail(invalid("the parameters do not parse: %v; escape %% as %%25 and & as %%26", err))
 	}
+	q.selectKeyspace(guard.From(r.Context()))
 	return q
+}
+
+// selectKeyspace passes the parameters namespace and database, which every route has, to the caller.
+func (q *query) selectKeyspace(caller *guard.Caller) {
+	if namespace, database := q.values["namespace"], q.values["database"]; len(namespace)+len(database) > 0 {
+		caller.Select(namespace, database, nil)
+	}
 }
 
 func (q *query) fail(d *kvpb.ErrorDetail) {
@@ -56,10 +65,12 @@ func (q *query) bytes(name string) []byte {
 }
 
 // flag is set by ?name as well as by ?name=true.
-func (q *query) flag(name string) bool {
+func (q *query) flag(name string) bool { return q.flagOr(name, false) }
+
+func (q *query) flagOr(name string, otherwise bool) bool {
 	value, given := q.read(name)
 	if !given {
-		return false
+		return otherwise
 	}
 	if value == "" {
 		return true
@@ -76,7 +87,7 @@ func (q *query) token(name string) []byte {
 	value, _ := q.read(name)
 	token, err := base64.RawURLEncoding.DecodeString(strings.TrimRight(value, "="))
 	if err != nil {
-		q.fail(invalid("the parameter %s does not parse: pass the previous scan's token unchanged", name))
+		q.fail(invalid("the parameter %s does not parse: pass the previous page's token unchanged", name))
 	}
 	return token
 }
@@ -160,8 +171,8 @@ const maxDuration = time.Duration(1<<63 - 1)
 // ignored.
 func (q *query) done() *kvpb.ErrorDetail {
 	for name := range q.values {
-		if !slices.Contains(q.known, name) {
-			q.fail(invalid("unknown parameter %q; this route accepts %s", name, strings.Join(q.known, ", ")))
+		if !slices.Contains(q.known, name) && name != "namespace" && name != "database" {
+			q.fail(invalid("unknown parameter %q; this route accepts %s, namespace, database", name, strings.Join(q.known, ", ")))
 		}
 	}
 	return q.err

@@ -69,6 +69,7 @@ func (h *handler) routes() []route {
 		{"PUT", "/v1/kv/{key...}", h.put},
 		{"DELETE", "/v1/kv/{key...}", h.delete},
 		{"POST", "/v1/increment/{key...}", h.increment},
+		{"GET", "/v1/collection/{key...}", h.collection},
 		{"POST", "/v1/batch", h.batch},
 		{"POST", "/v1/txn", h.txn},
 		{"GET", "/v1/scan", h.scan},

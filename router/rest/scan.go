@@ -20,7 +20,7 @@ func (h *handler) scan(w http.ResponseWriter, r *http.Request) {
 	q := queryOf(r)
 	scan := &kvpb.ScanRequest{
 		Prefix: q.bytes("prefix"), Start: q.bytes("start"), End: q.bytes("end"),
-		Limit: q.uint("limit"), Reverse: q.flag("reverse"), KeysOnly: q.flag("keys_only"), WithTypes: q.flag("with_types"),
+		Limit: q.uint("limit"), Reverse: q.flag("reverse"), KeysOnly: q.flag("keys_only"), WithTypes: q.flagOr("with_types", true),
 		PageToken: q.token("page_token"), Stale: q.stale(),
 	}
 	if d := q.done(); d != nil {

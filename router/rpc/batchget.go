@@ -24,6 +24,13 @@ func (s *service) BatchGet(ctx context.Context, r *kvpb.BatchGetRequest) (*kvpb.
 	if r.OneMoment && r.Stale != nil {
 		return nil, kvpb.Errorf(kvpb.Reason_REASON_INVALID_ARGUMENT, "a read of one moment cannot be stale: give one_moment or stale")
 	}
+	keys, d := guard.From(ctx).Keyspace("batch_get")
+	if d == nil {
+		r.Keys, d = keys.FullKeys(r.Keys)
+	}
+	if d != nil {
+		return nil, kvpb.Error(d)
+	}
 	for _, key := range r.Keys {
 		if d := request.CheckKey(key); d != nil {
 			return nil, kvpb.Error(d)
@@ -40,6 +47,7 @@ func (s *service) BatchGet(ctx context.Context, r *kvpb.BatchGetRequest) (*kvpb.
 	b := &batch{answers: make([]*kvpb.BatchGetAnswer, len(r.Keys)), enough: enough, complete: make(chan struct{})}
 	b.missing.Store(int64(len(r.Keys)))
 	if len(r.Keys) == 0 {
+		confirmSelection(ctx, keys)
 		return &kvpb.BatchGetResponse{}, nil
 	}
 	b.held = s.config.Gathered.Begin()

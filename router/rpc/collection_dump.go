@@ -22,8 +22,12 @@ func (s *service) Dump(ctx context.Context, r *kvpb.DumpRequest) (*kvpb.DumpResp
 	if len(r.Stretches) > collection.MaxStretches {
 		return nil, kvpb.Errorf(kvpb.Reason_REASON_INVALID_ARGUMENT, "a dump takes at most %d stretches", collection.MaxStretches)
 	}
+	key, d := fullKey(ctx, "dump", r.Key)
+	if d != nil {
+		return nil, kvpb.Error(d)
+	}
 	op := collection.DumpOp(r.Offset, r.Stretches...)
-	read := write.OpRead(r.Key, collection.AppendOp(nil, &op))
+	read := write.OpRead(key, collection.AppendOp(nil, &op))
 	read.GetGet().Stale, read.GetGet().NoTouch = r.Stale, r.NoTouch
 	if d := s.admitOwn(ctx, read); d != nil {
 		return nil, kvpb.Error(d)

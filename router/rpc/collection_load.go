@@ -97,6 +97,11 @@ func (s *service) admitLoads(ctx context.Context, loads ...*kvpb.LoadRequest) ([
 	requests := make([]*kvpb.Request, len(loads))
 	writes, bytes := 0, 0
 	for i, load := range loads {
+		key, d := fullKey(ctx, "load", load.Key)
+		if d != nil {
+			return nil, d
+		}
+		load.Key = key
 		r, d := requestOfLoad(load)
 		if d == nil {
 			d = guard.From(ctx).Authorize("load", r)

@@ -199,20 +199,27 @@ func (s *service) ScanCut(call *kvpb.ScanCutRequest, stream grpc.ServerStreaming
 	if r.Stale != nil {
 		return kvpb.Errorf(kvpb.Reason_REASON_INVALID_ARGUMENT, "a scan of a cut cannot be stale: only one store has each shard's part")
 	}
-	if d := calls.ChargeMany(ctx, "scan", 1, call.SizeVT()); d != nil {
+	keys, d := guard.From(ctx).Keyspace("scan")
+	if d = cmp.Or(d, calls.ChargeMany(ctx, "scan", 1, call.SizeVT())); d != nil {
 		return kvpb.Error(d)
 	}
+	return s.streamScan(stream, func(send func(*kvpb.ScanResponse) error) error {
+		return keys.Scan(r, send, func(r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error) error {
+			return s.scanCut(ctx, call.Token, r, send)
+		})
+	})
+}
+
+func (s *service) scanCut(ctx context.Context, token []byte, r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error) error {
 	return s.config.Scanner.Admit(ctx, r, func() error {
-		c, d := s.parseCut(call.Token)
+		c, d := s.parseCut(token)
 		if d != nil {
 			return kvpb.Error(d)
 		}
 		done := make(chan struct{})
 		defer close(done)
 		go s.renewPins(c, done)
-		return s.streamScan(stream, func(send func(*kvpb.ScanResponse) error) error {
-			return s.config.Scanner.SendCut(ctx, c, r, send)
-		})
+		return s.config.Scanner.SendCut(ctx, c, r, send)
 	})
 }
 

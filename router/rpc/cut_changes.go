@@ -12,6 +12,9 @@ import (
 // CutChanges passes the request for a page of changed records to the store of its pin (B9). The page names
 // no range of keys, so it needs the right to read all.
 func (s *service) CutChanges(ctx context.Context, r *kvpb.CutChangesRequest) (*kvpb.CutChangesResponse, error) {
+	if d := refuseSelection(ctx, "cut_changes"); d != nil {
+		return nil, kvpb.Error(d)
+	}
 	if r.After.GetRange() == nil || r.After.Position == nil {
 		return nil, kvpb.Errorf(kvpb.Reason_REASON_INVALID_ARGUMENT, "the position is missing: pass one of an earlier cut with hold_history")
 	}

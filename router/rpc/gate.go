@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/miruvor/miruvor/internal/listen"
+	"github.com/miruvor/miruvor/internal/plainkeys"
 	"github.com/miruvor/miruvor/internal/tlsconfig"
 	"github.com/miruvor/miruvor/internal/untrusted"
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -44,6 +45,7 @@ func trustOf(ctx context.Context) untrusted.Trust {
 // instead: Go clients take the end of a stream for a lost connection, and would report an unknown
 // outcome rather than the missing credentials.
 func admitUnknown(ctx context.Context, fullMethod string) error {
+	fullMethod = plainkeys.KVMethod(fullMethod)
 	method, isKV := strings.CutPrefix(fullMethod, kvMethods)
 	if !isKV || fullMethod == kvpb.KV_Stream_FullMethodName {
 		return nil
@@ -61,7 +63,7 @@ func claimConnection(ctx context.Context, fullMethod string) error {
 	if slot == nil || fullMethod == relaypb.Relay_Forward_FullMethodName {
 		return nil
 	}
-	if d := guard.From(ctx).ClaimConnection(slot); d != nil && strings.HasPrefix(fullMethod, kvMethods) {
+	if d := guard.From(ctx).ClaimConnection(slot); d != nil && strings.HasPrefix(plainkeys.KVMethod(fullMethod), kvMethods) {
 		return kvpb.Error(d)
 	}
 	return nil

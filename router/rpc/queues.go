@@ -6,6 +6,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/internal/plainkeys"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
@@ -33,7 +34,7 @@ func (q *Queues) Of(ctx context.Context) *budget.Budget {
 	if queue, ok := ctx.Value(queueKey{}).(*budget.Budget); ok {
 		return queue
 	}
-	switch method, _ := grpc.Method(ctx); method {
+	switch method, _ := grpc.Method(ctx); plainkeys.KVMethod(method) {
 	case "", kvpb.KV_BatchGet_FullMethodName, kvpb.KV_BatchWrite_FullMethodName, kvpb.KV_Scan_FullMethodName, kvpb.KV_DeleteRange_FullMethodName,
 		kvpb.KV_Watch_FullMethodName, kvpb.KV_Watches_FullMethodName:
 		return nil

@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -8,6 +9,7 @@ import (
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/calls"
+	"github.com/miruvor/miruvor/router/guard"
 	"github.com/miruvor/miruvor/router/scan"
 )
 
@@ -55,16 +57,23 @@ func (s *service) sendScanned(stream grpc.ServerStream, m *kvpb.ScanResponse) er
 
 // Records charges a scan and hands its records to send.
 func (s *service) Records(ctx context.Context, r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error) error {
-	if d := calls.ChargeMany(ctx, "scan", 1, r.SizeVT()); d != nil {
+	keys, d := guard.From(ctx).Keyspace("scan")
+	if d = cmp.Or(d, calls.ChargeMany(ctx, "scan", 1, r.SizeVT())); d != nil {
 		return kvpb.Error(d)
 	}
-	return s.config.Scanner.Send(ctx, r, send)
+	return keys.Scan(r, send, func(r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error) error {
+		return s.config.Scanner.Send(ctx, r, send)
+	})
 }
 
 // DeleteRange streams the progress of a range deletion.
 func (s *service) DeleteRange(r *kvpb.DeleteRangeRequest, stream grpc.ServerStreamingServer[kvpb.DeleteRangeResponse]) error {
-	if d := calls.ChargeMany(stream.Context(), "delete_range", 1, r.SizeVT()); d != nil {
+	ctx := stream.Context()
+	keys, d := guard.From(ctx).Keyspace("delete_range")
+	if d = cmp.Or(d, calls.ChargeMany(ctx, "delete_range", 1, r.SizeVT())); d != nil {
 		return kvpb.Error(d)
 	}
-	return s.config.Scanner.DeleteRange(stream.Context(), r, stream.Send)
+	return keys.DeleteRange(r, stream.Send, func(r *kvpb.DeleteRangeRequest, report func(*kvpb.DeleteRangeResponse) error) error {
+		return s.config.Scanner.DeleteRange(ctx, r, report)
+	})
 }

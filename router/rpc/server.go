@@ -61,10 +61,11 @@ func Listen(addr string, c Config) (*Server, error) {
 	f := &Server{server: grpc.NewServer(options...), health: health.NewServer(), kv: s}
 	f.services = gate.Registrar(f.server)
 	kvpb.RegisterKVServer(f.services, s)
+	registerPlainKV(f.services, s)
 	pdpb.RegisterDiscoveryServer(f.services, &discovery{cache: c.Calls.Routes})
 	loadpb.RegisterLoadServer(f.services, c.Load)
 	healthpb.RegisterHealthServer(f.services, f.health)
-	reflection.Register(f.server) // it has only streams
+	reflection.Register(describedServices{f.server}) // it has only streams
 	if err := s.registerAdmin(f.services); err != nil {
 		return nil, err
 	}
@@ -108,7 +109,9 @@ func (f *Server) KV() KV { return f.kv }
 func (f *Server) Services() grpc.ServiceRegistrar { return f.services }
 
 // ServiceInfo lists the registered services.
-func (f *Server) ServiceInfo() map[string]grpc.ServiceInfo { return f.server.GetServiceInfo() }
+func (f *Server) ServiceInfo() map[string]grpc.ServiceInfo {
+	return describedServices{f.server}.GetServiceInfo()
+}
 
 // SetReady makes health checks succeed, unless SetLeaving was called.
 func (f *Server) SetReady() { f.setHealth(healthpb.HealthCheckResponse_SERVING) }
@@ -147,6 +150,7 @@ func (s *service) identify(ctx context.Context, p *peer.Peer, call *tap.Info) co
 	caller := s.config.Guard.NewCaller("grpc", p.Addr)
 	load.AttachCaller(p.LocalAddr, caller)
 	caller.Present(connection, strings.Join(call.Header["authorization"], ","))
+	selectKeyspace(caller, call)
 	return guard.With(ctx, caller)
 }
 

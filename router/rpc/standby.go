@@ -63,6 +63,9 @@ func (s *service) askShards(ctx context.Context, r *kvpb.SetModeRequest, deadlin
 
 // StandbyWrite runs a call with the epoch that the shards of a standby demand (B13).
 func (s *service) StandbyWrite(ctx context.Context, r *kvpb.StandbyWriteRequest) (*kvpb.StandbyWriteResponse, error) {
+	if d := refuseSelection(ctx, "standby_write"); d != nil {
+		return nil, kvpb.Error(d)
+	}
 	if d := guard.From(ctx).AuthorizeAdmin("standby_write"); d != nil {
 		return nil, kvpb.Error(d)
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/callstream"
+	"github.com/miruvor/miruvor/internal/plainkeys"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/calls"
 	"github.com/miruvor/miruvor/router/guard"
@@ -34,22 +35,28 @@ func (s *service) Stream(stream grpc.BidiStreamingServer[kvpb.Requests, kvpb.Res
 
 func (s *service) startAll(ctx context.Context, requests []*kvpb.Request, answers *callstream.Answers) {
 	received := time.Now()
+	keys, refused := guard.From(ctx).Keyspace("stream")
 	for _, r := range requests {
-		s.start(ctx, r, received, answers)
+		if refused != nil {
+			answers.Respond(r.SizeVT(), &kvpb.Response{Id: r.Id, Answer: &kvpb.Response_Error{Error: refused}})
+			continue
+		}
+		s.start(ctx, r, keys, received, answers)
 	}
 }
 
-func (s *service) start(ctx context.Context, req *kvpb.Request, received time.Time, answers *callstream.Answers) {
+func (s *service) start(ctx context.Context, req *kvpb.Request, keys *plainkeys.Keyspace, received time.Time, answers *callstream.Answers) {
 	id, size := req.Id, req.SizeVT()
 	span := s.startRequestSpan(ctx, req)
 	respond := func(response *kvpb.Response) {
 		response.Id = id
+		keys.RemoveFromResponse(response)
 		if span != nil {
 			span.End(tracing.FailureOf(response.GetError()))
 		}
 		answers.Respond(size, s.responses.admit(response))
 	}
-	if d := cmp.Or(request.Check(req), checkID(id), s.calls.CheckServing(), calls.Charge(ctx, req)); d != nil {
+	if d := cmp.Or(keys.AddToRequest(req), request.Check(req), checkID(id), s.calls.CheckServing(), calls.Charge(ctx, req)); d != nil {
 		respond(kvpb.ErrorResponse(d))
 		return
 	}

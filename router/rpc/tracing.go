@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/miruvor/miruvor/internal/plainkeys"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/guard"
 	"github.com/miruvor/miruvor/router/tracing"
@@ -32,7 +33,7 @@ func (s *service) traceUnary(ctx context.Context, req any, info *grpc.UnaryServe
 // traceStream traces scans and range deletions. Watches have no end, and the requests of Stream have
 // spans of their own.
 func (s *service) traceStream(srv any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
-	if info.IsClientStream || info.FullMethod == kvpb.KV_Watch_FullMethodName {
+	if info.IsClientStream || plainkeys.KVMethod(info.FullMethod) == kvpb.KV_Watch_FullMethodName {
 		return handle(srv, stream)
 	}
 	span := s.startCallSpan(stream.Context(), info.FullMethod)
@@ -51,7 +52,7 @@ func (s tracedStream) Context() context.Context { return s.ctx }
 
 // startCallSpan returns nil unless the call belongs to the KV service and is sampled.
 func (s *service) startCallSpan(ctx context.Context, fullMethod string) *tracing.Span {
-	method, isKV := strings.CutPrefix(fullMethod, "/"+kvpb.KV_ServiceDesc.ServiceName+"/")
+	method, isKV := strings.CutPrefix(plainkeys.KVMethod(fullMethod), "/"+kvpb.KV_ServiceDesc.ServiceName+"/")
 	parents := metadata.ValueFromIncomingContext(ctx, tracing.Header)
 	if !isKV || len(parents) != 1 {
 		return nil

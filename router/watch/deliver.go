@@ -59,6 +59,7 @@ func (w *watch) sendMessage(events []*event, bytes int, token []byte) error {
 		w.sink.Budget.Release(charged)
 		return kvpb.Error(d)
 	}
+	m.Changes = w.keys.PlainChanges(m.Changes)
 	m.ResumeToken, m.CatchingUp = token, w.catchingUp
 	m.StateBegins, m.StateComplete = w.stateBegins, w.incomplete && token != nil
 	w.stateBegins, w.incomplete = false, w.incomplete && token == nil

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/internal/plainkeys"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/dispatch"
 	"github.com/miruvor/miruvor/router/guard"
@@ -53,6 +54,7 @@ type watch struct {
 	// Owned by the goroutine that runs the watch's turns.
 	ctx      context.Context
 	caller   *guard.Caller
+	keys     *plainkeys.Keyspace // nil if the client uses full keys
 	reading  guard.Reading
 	sink     Sink
 	issuer   issuer
@@ -91,12 +93,19 @@ func (h *Hub) Watch(ctx context.Context, r *kvpb.WatchRequest, sink Sink) error 
 
 // open admits a watch, which must be closed. It does not wait. On a stream, sink needs no Send.
 func (h *Hub) open(ctx context.Context, r *kvpb.WatchRequest, sink Sink, stream *shared) (*watch, *kvpb.ErrorDetail) {
+	keys, d := guard.From(ctx).Keyspace("watch")
+	if d == nil {
+		r, d = keys.FullWatch(r)
+	}
+	if d != nil {
+		return nil, d
+	}
 	selected, d := selectionOf(r)
 	if d != nil {
 		return nil, d
 	}
 	w := h.newWatch(ctx, selected, sink, stream)
-	w.keysOnly = r.KeysOnly
+	w.keysOnly, w.keys = r.KeysOnly, keys
 	if d := w.admit(r); d != nil {
 		return nil, d
 	}

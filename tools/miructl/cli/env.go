@@ -12,6 +12,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/access"
 	"github.com/miruvor/miruvor/internal/address"
+	"github.com/miruvor/miruvor/internal/plainkeys"
 	"github.com/miruvor/miruvor/internal/tlsconfig"
 	"github.com/miruvor/miruvor/tools/internal/login"
 )
@@ -28,6 +29,8 @@ type env struct {
 	login, profileLogin login.Source
 	// credentials reads or prompts once, when a command first needs the cluster. Only a token file is read each time.
 	credentials func() (access.Credentials, error)
+	// selection is the keyspace of the kv commands. Nil means full keys.
+	selection *plainkeys.Selection
 	// found is set once the placement drivers are discovered.
 	found bool
 	// cluster is the ID of the first cluster that answered. The command refuses servers of any other, such as

@@ -9,17 +9,36 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/miruvor/miruvor/internal/access"
 	"github.com/miruvor/miruvor/internal/dial"
-	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/internal/plainkeys"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/tools/miructl/kvtext"
 )
 
 func newKV(e *env) *cobra.Command {
-	return group("kv", "Read and write keys",
+	cmd := group("kv", "Read and write keys",
 		newKVGet(e), newKVPut(e), newKVCas(e), newKVDel(e), newKVDelRange(e), newKVTxn(e), newKVScan(e), newKVWatch(e), newKVLoad(e), newKVVerify(e))
+	e.addSelectionFlags(cmd.PersistentFlags())
+	return cmd
+}
+
+// addSelectionFlags refuses an empty value, which may be an unset shell variable.
+func (e *env) addSelectionFlags(flags *pflag.FlagSet) {
+	var selection plainkeys.Selection
+	flags.Func("namespace", "use the plain keys of the namespace with this `name` (default full keys)", func(given string) error {
+		e.selection = &selection
+		selection.Namespace = given
+		return keyspace.CheckName(given)
+	})
+	flags.Func("database", "use the plain keys of the database with this `number` (default 0 with --namespace)", func(given string) (err error) {
+		e.selection = &selection
+		selection.Database, err = plainkeys.ParseDatabase(given)
+		return err
+	})
 }
 
 // recordView is a record whose key and value are in the text form of kvtext:
@@ -179,11 +198,14 @@ func (e *env) withKV(ctx context.Context, fn func(context.Context, *client.Clien
 			return current.Secret, err
 		})
 	}
+	if e.selection != nil {
+		options.Namespace, options.Database, options.PlainKeys = e.selection.Namespace, e.selection.Database, true
+	}
 	if e.warnings != nil {
 		options.Log = slog.New(slog.NewTextHandler(e.warnings, nil))
 	}
 	kv, err := client.Open(ctx, strings.Join(routers, ","), options)
-	if failed, ok := errors.AsType[*client.Error](err); ok && failed.Reason == kvpb.Reason_REASON_UNAUTHENTICATED {
+	if errors.Is(err, client.ErrRefused) && !errors.Is(err, client.ErrTemporary) {
 		return err
 	}
 	if err != nil {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/miruvor/miruvor/internal/plainkeys"
 	"github.com/miruvor/miruvor/internal/plural"
 	"github.com/miruvor/miruvor/router/client"
 )
@@ -40,7 +41,7 @@ the right admin on them. It is not atomic: if it ends early, run it again.`,
 				return misuse{err}
 			}
 			if !d.yes && !d.dryRun {
-				if err := confirmRisk(cmd, "This removes "+d.scope()+", and cannot be undone.", "delete"); err != nil {
+				if err := confirmRisk(cmd, "This removes "+d.scope(e.selection)+", and cannot be undone.", "delete"); err != nil {
 					return err
 				}
 			}
@@ -64,7 +65,7 @@ the right admin on them. It is not atomic: if it ends early, run it again.`,
 	flags.StringVar(&d.prefix, "prefix", "", "the keys with this prefix")
 	flags.StringVar(&d.start, "start", "", "the first `key` to remove")
 	flags.StringVar(&d.end, "end", "", "the first `key` after --start to keep (default none)")
-	flags.BoolVar(&d.all, "all", false, "all keys of the cluster")
+	flags.BoolVar(&d.all, "all", false, "all keys of the cluster, or of the database if --namespace or --database is given")
 	flags.BoolVar(&d.dryRun, "dry-run", false, "only count the keys")
 	flags.BoolVar(&d.yes, "yes", false, "do not ask for confirmation")
 	cmd.MarkFlagsMutuallyExclusive("all", "prefix", "start")
@@ -83,10 +84,22 @@ func (d *rangeDeletion) validate(cmd *cobra.Command) error {
 	return nil
 }
 
-func (d *rangeDeletion) scope() string {
+func (d *rangeDeletion) scope(in *plainkeys.Selection) string {
+	switch {
+	case in == nil && d.all:
+		return "all keys of the cluster"
+	case in == nil:
+		return d.bounds()
+	case in.Namespace == "":
+		return fmt.Sprintf("%s in database %d", d.bounds(), in.Database)
+	}
+	return fmt.Sprintf("%s in database %d of namespace %s", d.bounds(), in.Database, in.Namespace)
+}
+
+func (d *rangeDeletion) bounds() string {
 	switch {
 	case d.all:
-		return "all keys of the cluster"
+		return "all keys"
 	case d.prefix != "":
 		return fmt.Sprintf("all keys that begin with %q", d.prefix)
 	case d.end != "":

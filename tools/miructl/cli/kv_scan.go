@@ -18,7 +18,7 @@ import (
 func newKVScan(e *env) *cobra.Command {
 	var prefix string
 	var stringsOnly bool
-	r := client.Range{WithTypes: true}
+	var r client.Range
 	text := kvtext.Options{FromLine: 1}
 	cmd := &cobra.Command{
 		Use:   "scan",

@@ -24,7 +24,8 @@ type namespaceView struct {
 	Shard     uint64 `json:"shard,omitempty"`
 	Isolated  bool   `json:"isolated"`
 	Pipelines string `json:"pipelines"`
-	Prefix    string `json:"prefix"`
+	Prefix    string `json:"prefix"`     // of all databases, for grants
+	KeyPrefix string `json:"key_prefix"` // of database 0
 	Users     uint32 `json:"users"`
 	Tokens    uint32 `json:"tokens"`
 
@@ -119,6 +120,7 @@ func viewNamespace(s *pdpb.NamespaceStatus) namespaceView {
 	}
 	v.Isolated = s.IsolatedIn != nil
 	v.Events = n.KeyspaceEvents
+	v.KeyPrefix = string(access.NamespaceOf(n).Database(0).Prefix())
 	if n.Removing {
 		v.State = "removing"
 	}
@@ -177,7 +179,7 @@ func (v namespaceView) show(out io.Writer) {
 		{"layout", layout},
 		{"pipelines", v.Pipelines},
 		{"events", v.eventsText()},
-		{"prefix", v.Prefix},
+		{"prefix", v.KeyPrefix + " (database 0)"},
 		{"clients", plural.Of(v.Users, "user") + ", " + plural.Of(v.Tokens, "token") + " of other users"},
 		{"size", size},
 		{"load", fmt.Sprintf("%s reads/s, %s writes/s, %s/s", fineRate(v.Reads), fineRate(v.Writes), bytesText(uint64(v.Bytes)))},

@@ -14,7 +14,6 @@ import (
 // messages.
 type stream struct {
 	client *client.Client
-	scans  *scanMode
 }
 
 func openStream(ctx context.Context, o Options) (KV, error) {
@@ -22,7 +21,7 @@ func openStream(ctx context.Context, o Options) (KV, error) {
 	if err != nil {
 		return nil, errors.New(dial.Explain(err.Error())) // name the flags, not the options of the client
 	}
-	return stream{client: c, scans: new(scanMode)}, nil
+	return stream{client: c}, nil
 }
 
 func (s stream) Get(ctx context.Context, key []byte) ([]byte, bool, error) {
@@ -35,12 +34,8 @@ func (s stream) Put(ctx context.Context, key, value []byte) error {
 	return err
 }
 
-func (s stream) Scan(ctx context.Context, start []byte, limit int) (int, error) {
-	return s.scans.run(s, func(withTypes bool) (int, error) { return s.scan(ctx, start, limit, withTypes) })
-}
-
-func (s stream) scan(ctx context.Context, start []byte, limit int, withTypes bool) (records int, err error) {
-	for _, err := range s.client.Scan(ctx, client.Range{Start: start, Limit: uint64(limit), WithTypes: withTypes}) {
+func (s stream) Scan(ctx context.Context, start []byte, limit int) (records int, err error) {
+	for _, err := range s.client.Scan(ctx, client.Range{Start: start, Limit: uint64(limit)}) {
 		if err != nil {
 			return records, err
 		}

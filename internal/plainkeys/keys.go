@@ -1,0 +1,209 @@
+package plainkeys
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+	"strconv"
+
+	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/proto/kvpb"
+)
+
+// Keyspace translates between the plain and the full keys of one database. It is immutable.
+//
+// A nil Keyspace belongs to a client that has selected nothing, and changes no key.
+type Keyspace struct {
+	prefix []byte
+	// hidesReserved is set for the root's database 0. It has no prefix, and consists of the keys between
+	// those of all other databases.
+	hidesReserved bool
+}
+
+// New returns the translation for a database. Until a cluster has reserved the prefixes, the root's
+// database 0 has every key.
+func New(k keyspace.Keyspace, prefixesReserved bool) *Keyspace {
+	return &Keyspace{prefix: k.Prefix(), hidesReserved: prefixesReserved && k == keyspace.Keyspace{}}
+}
+
+// Confirmation is the value of PrefixHeader. It is quoted, so that it is never empty.
+func (k *Keyspace) Confirmation() string { return strconv.Quote(string(k.prefix)) }
+
+// FullKey adds the prefix. An empty key stays empty, so that the usual check refuses it.
+func (k *Keyspace) FullKey(plain []byte) ([]byte, *kvpb.ErrorDetail) {
+	switch {
+	case k == nil:
+		return plain, nil
+	case k.hides(plain):
+		return nil, kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT,
+			"the key %.64q begins with a prefix of other databases and namespaces: select its database and give its plain name", plain)
+	}
+	return k.prefixed(plain), nil
+}
+
+// FullKeys is FullKey for several keys. It does not change its argument.
+func (k *Keyspace) FullKeys(plain [][]byte) (full [][]byte, d *kvpb.ErrorDetail) {
+	if k == nil {
+		return plain, nil
+	}
+	full = make([][]byte, len(plain))
+	for i, key := range plain {
+		if full[i], d = k.FullKey(key); d != nil {
+			return nil, d
+		}
+	}
+	return full, nil
+}
+
+// PlainKey removes the prefix. The result shares the memory of full.
+func (k *Keyspace) PlainKey(full []byte) []byte {
+	if k == nil {
+		return full
+	}
+	return bytes.TrimPrefix(full, k.prefix)
+}
+
+func (k *Keyspace) hides(full []byte) bool { return k.hidesReserved && keyspace.Reserved(full) }
+
+func (k *Keyspace) prefixed(plain []byte) []byte {
+	if len(plain) == 0 || len(k.prefix) == 0 {
+		return plain
+	}
+	return slices.Concat(k.prefix, plain)
+}
+
+// AddToRequest replaces the keys of a client's request by full ones. The request may be invalid.
+func (k *Keyspace) AddToRequest(r *kvpb.Request) *kvpb.ErrorDetail {
+	if k == nil {
+		return nil
+	}
+	d := cmp.Or(k.add(keyOfGet(r.GetGet())), k.add(keyOfWrite(r)))
+	for _, w := range r.GetBatchWrite().GetWrites() {
+		d = cmp.Or(d, k.add(keyOfWrite(w)))
+	}
+	txn := r.GetTxn()
+	for _, compare := range txn.GetCompare() {
+		d = cmp.Or(d, k.add(&compare.Key))
+	}
+	for _, branch := range [...][]*kvpb.TxnOp{txn.GetThenOps(), txn.GetElseOps()} {
+		for _, op := range branch {
+			d = cmp.Or(d, k.add(keyOfGet(op.GetGet())), k.add(keyOfWrite(op.GetWrite())))
+		}
+	}
+	return d
+}
+
+func (k *Keyspace) add(key *[]byte) (d *kvpb.ErrorDetail) {
+	if key != nil {
+		*key, d = k.FullKey(*key)
+	}
+	return d
+}
+
+func keyOfGet(get *kvpb.GetRequest) *[]byte {
+	if get == nil {
+		return nil
+	}
+	return &get.Key
+}
+
+// writeRequest is a kvpb.Request or a kvpb.Write.
+type writeRequest interface {
+	GetPut() *kvpb.PutRequest
+	GetDelete() *kvpb.DeleteRequest
+	GetIncrement() *kvpb.IncrementRequest
+	GetIncrementFloat() *kvpb.IncrementFloatRequest
+	GetAppend() *kvpb.AppendRequest
+	GetSetRange() *kvpb.SetRangeRequest
+	GetExpire() *kvpb.ExpireRequest
+	GetGeneric() *kvpb.GenericWrite
+}
+
+func keyOfWrite(w writeRequest) *[]byte {
+	switch {
+	case w.GetPut() != nil:
+		return &w.GetPut().Key
+	case w.GetDelete() != nil:
+		return &w.GetDelete().Key
+	case w.GetIncrement() != nil:
+		return &w.GetIncrement().Key
+	case w.GetIncrementFloat() != nil:
+		return &w.GetIncrementFloat().Key
+	case w.GetAppend() != nil:
+		return &w.GetAppend().Key
+	case w.GetSetRange() != nil:
+		return &w.GetSetRange().Key
+	case w.GetExpire() != nil:
+		return &w.GetExpire().Key
+	case w.GetGeneric() != nil:
+		return &w.GetGeneric().Key
+	}
+	return nil
+}
+
+// RemoveFromResponse replaces the keys of a response, which may be nil, by plain ones.
+func (k *Keyspace) RemoveFromResponse(r *kvpb.Response) {
+	if k == nil {
+		return
+	}
+	k.removeFromPrevious(r)
+	for _, answer := range r.GetBatchWrite().GetAnswers() {
+		k.removeFromPrevious(answer)
+	}
+	for _, answer := range r.GetTxn().GetAnswers() {
+		k.removeFromPrevious(answer.GetWrite())
+	}
+}
+
+// writeResponse is a kvpb.Response or a kvpb.WriteAnswer.
+type writeResponse interface {
+	GetPut() *kvpb.PutResponse
+	GetDelete() *kvpb.DeleteResponse
+	GetIncrement() *kvpb.IncrementResponse
+	GetIncrementFloat() *kvpb.IncrementFloatResponse
+	GetAppend() *kvpb.AppendResponse
+	GetSetRange() *kvpb.SetRangeResponse
+	GetExpire() *kvpb.ExpireResponse
+	GetGeneric() *kvpb.GenericResult
+}
+
+func (k *Keyspace) removeFromPrevious(w writeResponse) {
+	previous := cmp.Or(
+		w.GetPut().GetPrevious(), w.GetDelete().GetPrevious(), w.GetIncrement().GetPrevious(), w.GetIncrementFloat().GetPrevious(),
+		w.GetAppend().GetPrevious(), w.GetSetRange().GetPrevious(), w.GetExpire().GetPrevious(), w.GetGeneric().GetPrevious(),
+	)
+	if previous != nil {
+		previous.Key = k.PlainKey(previous.Key)
+	}
+}
+
+// FullWatch returns the request for the full keys. It does not change its argument.
+func (k *Keyspace) FullWatch(r *kvpb.WatchRequest) (full *kvpb.WatchRequest, d *kvpb.ErrorDetail) {
+	if k == nil {
+		return r, nil
+	}
+	full = &kvpb.WatchRequest{ResumeToken: r.ResumeToken, WithState: r.WithState, KeysOnly: r.KeysOnly}
+	full.Key, d = k.FullKey(r.Key)
+	if len(r.Key) == 0 || len(r.Prefix)+len(r.Start)+len(r.End) > 0 {
+		full.Prefix, full.Start, full.End = k.fullBounds(r.Prefix, r.Start, r.End)
+	}
+	return full, d
+}
+
+// PlainChanges returns the changes of this database with plain keys. It reuses the slice, but copies
+// each change, because all watches of a key share it.
+func (k *Keyspace) PlainChanges(changes []*kvpb.Change) []*kvpb.Change {
+	if k == nil {
+		return changes
+	}
+	if len(k.prefix) == 0 {
+		return slices.DeleteFunc(changes, func(c *kvpb.Change) bool { return k.hides(c.Key) })
+	}
+	for i, c := range changes {
+		changes[i] = &kvpb.Change{
+			Kind: c.Kind, Key: k.PlainKey(c.Key), Value: c.Value, Version: c.Version, ExpiryMs: c.ExpiryMs,
+			ValueOmitted: c.ValueOmitted, Cause: c.Cause, ExpiryGiven: c.ExpiryGiven, Type: c.Type, Event: c.Event,
+		}
+	}
+	return changes
+}

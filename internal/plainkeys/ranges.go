@@ -1,0 +1,184 @@
+package plainkeys
+
+import (
+	"bytes"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/proto/kvpb"
+)
+
+// ScanFunc runs a scan.
+type ScanFunc func(r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error) error
+
+// Scan serves a scan of plain keys with scans of full keys. It may change r.
+func (k *Keyspace) Scan(r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error, scan ScanFunc) error {
+	if k == nil {
+		return scan(r, send)
+	}
+	if parts, divided := k.divide(r.Prefix, r.Start, r.End); divided {
+		return scanParts(parts, r, send, scan)
+	}
+	r.Prefix, r.Start, r.End = k.fullBounds(r.Prefix, r.Start, r.End)
+	err := scan(r, func(m *kvpb.ScanResponse) error {
+		for _, record := range m.Records {
+			record.Key = k.PlainKey(record.Key)
+		}
+		return send(m)
+	})
+	if d := kvpb.DetailOf(err); d.GetWrongType() { // it quotes the key of a collection
+		d.Message = strings.Replace(d.Message, `"`+string(k.prefix), `"`, 1)
+	}
+	return err
+}
+
+// DeleteFunc runs a range deletion.
+type DeleteFunc func(r *kvpb.DeleteRangeRequest, report func(*kvpb.DeleteRangeResponse) error) error
+
+// DeleteRange is Scan for a range deletion.
+func (k *Keyspace) DeleteRange(r *kvpb.DeleteRangeRequest, report func(*kvpb.DeleteRangeResponse) error, remove DeleteFunc) error {
+	if k == nil {
+		return remove(r, report)
+	}
+	if parts, divided := k.divide(r.Prefix, r.Start, r.End); divided {
+		return deleteParts(parts, r, report, remove)
+	}
+	r.Prefix, r.Start, r.End = k.fullBounds(r.Prefix, r.Start, r.End)
+	return remove(r, report)
+}
+
+// fullBounds closes the open ends of a range at those of the database. A range with both a prefix and
+// bounds keeps both, so that the usual check refuses it.
+func (k *Keyspace) fullBounds(prefix, start, end []byte) (fullPrefix, fullStart, fullEnd []byte) {
+	switch {
+	case len(prefix) > 0:
+		return k.prefixed(prefix), start, end
+	case len(start)+len(end) == 0:
+		return k.prefix, nil, nil
+	case len(end) == 0:
+		return nil, k.prefixed(start), kvpb.PrefixEnd(k.prefix)
+	}
+	return nil, slices.Concat(k.prefix, start), k.prefixed(end)
+}
+
+// PlainRange returns the plain bounds of a range within the database.
+func (k *Keyspace) PlainRange(start, end []byte) (plainStart, plainEnd []byte) {
+	if k != nil && bytes.Equal(end, kvpb.PrefixEnd(k.prefix)) {
+		end = nil
+	}
+	return k.PlainKey(start), k.PlainKey(end)
+}
+
+// divide returns the parts of a range of the root's database 0 that lie between the keys of other
+// databases. It reports false if the range needs no division.
+//
+// A call runs the parts in turn. Its page token is the index of a part, followed by that part's token.
+func (k *Keyspace) divide(prefix, start, end []byte) (parts []keyspace.Range, divided bool) {
+	if !k.hidesReserved || len(prefix) > 0 && len(start)+len(end) > 0 {
+		return nil, false
+	}
+	whole := keyspace.Range{Start: start, End: end}
+	if len(prefix) > 0 {
+		whole = keyspace.Range{Start: prefix, End: kvpb.PrefixEnd(prefix)}
+	}
+	if len(intersect(whole, keyspace.ReservedRanges())) == 0 {
+		return nil, false
+	}
+	return intersect(whole, keyspace.Keyspace{}.Ranges()), true
+}
+
+// intersect returns the intersections that are not empty.
+func intersect(whole keyspace.Range, ranges []keyspace.Range) (parts []keyspace.Range) {
+	for _, part := range ranges {
+		if bytes.Compare(part.Start, whole.Start) < 0 {
+			part.Start = whole.Start
+		}
+		if len(whole.End) > 0 && (len(part.End) == 0 || bytes.Compare(whole.End, part.End) < 0) {
+			part.End = whole.End
+		}
+		if len(part.End) == 0 || bytes.Compare(part.Start, part.End) < 0 {
+			parts = append(parts, part)
+		}
+	}
+	return parts
+}
+
+func scanParts(parts []keyspace.Range, r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error, scan ScanFunc) error {
+	if r.Reverse {
+		slices.Reverse(parts)
+	}
+	first, token, err := splitToken(r.PageToken, len(parts))
+	if err != nil {
+		return err
+	}
+	var sent uint64
+	for i := first; i < len(parts) && (r.Limit == 0 || sent < r.Limit); i++ {
+		part := proto.CloneOf(r)
+		part.Prefix, part.Start, part.End, part.PageToken = nil, parts[i].Start, parts[i].End, token
+		if r.Limit > 0 {
+			part.Limit -= sent
+		}
+		err := scan(part, func(m *kvpb.ScanResponse) error {
+			sent += uint64(len(m.Records))
+			m.NextPageToken = joinToken(i, m.NextPageToken, len(parts))
+			return send(m)
+		})
+		if err != nil {
+			return err
+		}
+		token = nil
+	}
+	return nil
+}
+
+func deleteParts(parts []keyspace.Range, r *kvpb.DeleteRangeRequest, report func(*kvpb.DeleteRangeResponse) error, remove DeleteFunc) error {
+	first, token, err := splitToken(r.PageToken, len(parts))
+	if err != nil {
+		return err
+	}
+	if len(parts) == 0 {
+		return report(&kvpb.DeleteRangeResponse{})
+	}
+	var deleted uint64
+	for i := first; i < len(parts); i++ {
+		part := proto.CloneOf(r)
+		part.Prefix, part.Start, part.End, part.PageToken = nil, parts[i].Start, parts[i].End, token
+		if part.Session.GetClient() != 0 {
+			part.Session.Client += uint64(i) // each part numbers its steps from 1, so it needs a session of its own
+		}
+		before := deleted
+		err := remove(part, func(m *kvpb.DeleteRangeResponse) error {
+			deleted = before + m.Deleted
+			return report(&kvpb.DeleteRangeResponse{Deleted: deleted, NextPageToken: joinToken(i, m.NextPageToken, len(parts))})
+		})
+		if err != nil {
+			return err
+		}
+		token = nil
+	}
+	return nil
+}
+
+func splitToken(token []byte, parts int) (part int, partToken []byte, err error) {
+	switch {
+	case len(token) == 0:
+		return 0, nil, nil
+	case int(token[0]) >= parts:
+		return 0, nil, kvpb.Errorf(kvpb.Reason_REASON_INVALID_ARGUMENT, "the page token belongs to another range, or is damaged")
+	}
+	return int(token[0]), token[1:], nil
+}
+
+// joinToken continues with the next part if this one has ended.
+func joinToken(part int, partToken []byte, parts int) []byte {
+	switch {
+	case len(partToken) > 0:
+		return append([]byte{byte(part)}, partToken...)
+	case part+1 < parts:
+		return []byte{byte(part + 1)}
+	}
+	return nil
+}

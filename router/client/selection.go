@@ -1,0 +1,112 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"sync/atomic"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+
+	"github.com/miruvor/miruvor/internal/dial"
+	"github.com/miruvor/miruvor/internal/plainkeys"
+	"github.com/miruvor/miruvor/proto/kvpb"
+)
+
+// selection sends the namespace and the database with each call. The router translates the keys.
+// A client that uses full keys has none.
+type selection struct {
+	pairs []string // of metadata
+	// confirmed is the first confirmation of a router, with which all later calls are sent.
+	confirmed atomic.Pointer[string]
+}
+
+func newSelection(o Options) (*selection, error) {
+	if o.Namespace == "" && o.Database == 0 && !o.PlainKeys {
+		return nil, nil
+	}
+	database := strconv.Itoa(o.Database)
+	s := &selection{pairs: []string{plainkeys.DatabaseHeader, database}}
+	var namespace []string
+	if o.Namespace != "" {
+		namespace = []string{o.Namespace}
+		s.pairs = append(s.pairs, plainkeys.NamespaceHeader, o.Namespace)
+	}
+	if _, err := plainkeys.Parse(namespace, []string{database}, nil); err != nil {
+		return nil, fmt.Errorf("client: %w", err)
+	}
+	return s, nil
+}
+
+func (s *selection) dialOptions() []grpc.DialOption {
+	if s == nil {
+		return nil
+	}
+	return []grpc.DialOption{grpc.WithChainUnaryInterceptor(s.interceptUnary), grpc.WithChainStreamInterceptor(s.interceptStream)}
+}
+
+func (s *selection) interceptUnary(ctx context.Context, method string, request, response any, conn *grpc.ClientConn,
+	invoke grpc.UnaryInvoker, options ...grpc.CallOption,
+) error {
+	ctx, method = s.redirect(ctx, method)
+	var header metadata.MD
+	err := invoke(ctx, method, request, response, conn, append(options, grpc.Header(&header))...)
+	if prefix := header[plainkeys.PrefixHeader]; len(prefix) == 1 {
+		s.confirmed.CompareAndSwap(nil, &prefix[0])
+	}
+	return err
+}
+
+func (s *selection) interceptStream(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string,
+	open grpc.Streamer, options ...grpc.CallOption,
+) (grpc.ClientStream, error) {
+	ctx, method = s.redirect(ctx, method)
+	return open(ctx, desc, conn, method, options...)
+}
+
+// redirect sends a call of KV to the service that older routers refuse.
+func (s *selection) redirect(ctx context.Context, method string) (context.Context, string) {
+	method, isKV := plainkeys.PlainMethod(method)
+	if !isKV {
+		return ctx, method
+	}
+	ctx = metadata.AppendToOutgoingContext(ctx, s.pairs...)
+	if prefix := s.confirmed.Load(); prefix != nil {
+		ctx = metadata.AppendToOutgoingContext(ctx, plainkeys.PrefixHeader, *prefix)
+	}
+	return ctx, method
+}
+
+// checkRouter fails if a router is too old for a selection, so that its stream stays closed and calls
+// go to the others. The stream would end without saying that its writes had no effect.
+func (s *selection) checkRouter(ctx context.Context, router kvpb.KVClient) error {
+	if s == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, dial.Timeout)
+	defer cancel()
+	if err := probe(ctx, router); isOldRouter(err) {
+		return tooOldForSelection(err)
+	}
+	return nil
+}
+
+// confirmSelection returns once a router has accepted the credentials and the selection.
+func (c *Client) confirmSelection(ctx context.Context) error {
+	err := c.callUnary(ctx, "connect", resumable, probe)
+	if failed, ok := errors.AsType[*Error](err); ok && isOldRouter(failed.cause) {
+		return tooOldForSelection(failed.cause)
+	}
+	return err
+}
+
+func probe(ctx context.Context, router kvpb.KVClient) error {
+	_, err := router.BatchGet(ctx, &kvpb.BatchGetRequest{})
+	return err
+}
+
+func tooOldForSelection(cause error) error {
+	return failure(cause, kvpb.Reason_REASON_UNIMPLEMENTED, "the router is too old for the options Namespace and Database: upgrade it, or use full keys")
+}

@@ -1,0 +1,109 @@
+package guard
+
+import (
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/internal/plainkeys"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// selection is the namespace and database in which a caller of gRPC or HTTP uses plain keys.
+//
+// It grants nothing: requests are checked with their full keys, as those of any other caller are. So
+// unlike SetDefaultNamespace, which the operator chooses, it does not move a user's grants.
+//
+// Its first prefix stays fixed. A request is translated under one policy and may be checked under the
+// next, and a watch lasts for many.
+type selection struct {
+	plainkeys.Selection       // Caller.mu guards Confirmed
+	invalid             error // why it could not be parsed
+}
+
+// Select gives the caller the arguments of plainkeys.Parse. It must precede the caller's requests.
+func (c *Caller) Select(namespace, database, confirmed []string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	parsed, err := plainkeys.Parse(namespace, database, confirmed)
+	c.selection = &selection{parsed, err}
+	c.view.Store(nil)
+}
+
+// Keyspace returns the translation of the caller's keys, which is nil if it has selected nothing.
+func (c *Caller) Keyspace(action string) (*plainkeys.Keyspace, *kvpb.ErrorDetail) {
+	if c.selection == nil {
+		return nil, nil
+	}
+	v := c.current()
+	if v.err != nil {
+		return nil, c.refuseCaller(v, action, "")
+	}
+	return v.keys, nil
+}
+
+// apply returns the view of a caller with this selection, which may be nil. It needs Caller.mu.
+func (s *selection) apply(v *view) *view {
+	if s == nil || v.err != nil {
+		return v
+	}
+	namespace, err := s.find(v)
+	if err != nil {
+		return &view{state: v.state, untilMs: v.untilMs, name: v.name, err: err}
+	}
+	selected := *v
+	if v.user == nil && namespace != nil { // without authentication, the quota applies to all clients
+		selected = *v.in(namespace)
+	}
+	selected.selected = namespace
+	selected.keys = s.keysIn(namespace, v.state.policy)
+	s.Confirmed = selected.keys.Confirmation()
+	return &selected
+}
+
+// find returns the selected namespace, which is nil for the root.
+func (s *selection) find(v *view) (*pdpb.Namespace, error) {
+	policy, namespace := v.state.policy, v.namespace
+	if namespace == nil && s.Namespace != "" {
+		namespace = policy.Namespace(s.Namespace)
+	}
+	switch {
+	case s.invalid != nil:
+		return nil, kvpb.Errorf(kvpb.Reason_REASON_INVALID_ARGUMENT, "%v", s.invalid)
+	case s.Namespace != "" && namespace == nil:
+		return nil, kvpb.Errorf(kvpb.Reason_REASON_PERMISSION_DENIED, "namespace %s does not exist, or was removed: see miructl namespace ls", s.Namespace)
+	case s.Namespace != "" && namespace.Name != s.Namespace:
+		return nil, kvpb.Errorf(kvpb.Reason_REASON_PERMISSION_DENIED, "these credentials belong to namespace %s, and cannot use namespace %s", namespace.Name, s.Namespace)
+	case s.Database != 0 && !policy.HasKeyspaces():
+		return nil, kvpb.Errorf(kvpb.Reason_REASON_UNIMPLEMENTED,
+			"this cluster has only database 0: the others need feature level %d, and miructl namespace ls names any further obstacle", level.Namespaces)
+	}
+	if now := s.keysIn(namespace, policy).Confirmation(); s.Confirmed != "" && s.Confirmed != now {
+		return nil, kvpb.Errorf(kvpb.Reason_REASON_PERMISSION_DENIED,
+			"the client's namespace was created anew with another layout, or its user was moved or removed, "+
+				"so the prefix of its keys has changed from %.100s to %s: open the client again", s.Confirmed, now)
+	}
+	return namespace, nil
+}
+
+func (s *selection) keysIn(namespace *pdpb.Namespace, policy *access.Policy) *plainkeys.Keyspace {
+	return plainkeys.New(access.NamespaceOf(namespace).Database(s.Database), policy.HasKeyspaces())
+}
+
+// needsFullKeys reports whether a user of a namespace uses gRPC or HTTP without a selection.
+func (k check) needsFullKeys() bool {
+	return k.namespace != nil && k.keys == nil && (k.caller.listener == "grpc" || k.caller.listener == "http")
+}
+
+// forgotSelection reports whether such a user has sent a key of the root's database 0. The router
+// refuses it also while authentication is off, because the application would silently work in the root.
+func (k check) forgotSelection(key []byte) bool { return k.needsFullKeys() && !keyspace.Reserved(key) }
+
+func (k check) refuseWithoutSelection(target string) *kvpb.ErrorDetail {
+	name := k.namespace.Name
+	d := kvpb.Detail(kvpb.Reason_REASON_PERMISSION_DENIED,
+		"these credentials belong to namespace %s, and the request names %s outside it: give the client the option namespace "+
+			"(miructl kv --namespace %[1]s, HTTP ?namespace=%[1]s), or begin each key with %[3]s",
+		name, target, access.NamespaceOf(k.namespace).Database(0).Prefix())
+	return k.caller.refuse(k.view, causeRights, k.action, target, d)
+}

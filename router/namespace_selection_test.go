@@ -1,0 +1,308 @@
+package router_test
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/protobuf/encoding/prototext"
+
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/internal/plainkeys"
+	pd "github.com/miruvor/miruvor/pd/client"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/router"
+	"github.com/miruvor/miruvor/router/client"
+)
+
+func selecting(ctx context.Context, namespace, database string) context.Context {
+	if namespace != "" {
+		ctx = metadata.AppendToOutgoingContext(ctx, plainkeys.NamespaceHeader, namespace)
+	}
+	return metadata.AppendToOutgoingContext(ctx, plainkeys.DatabaseHeader, database)
+}
+
+func (h *fixture) clientWith(t *testing.T, o client.Options) *client.Client {
+	t.Helper()
+	c, err := client.Open(t.Context(), h.router.Addr(), o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { c.Close() })
+	return c
+}
+
+func scannedKeys(t *testing.T, c *client.Client, r client.Range) (keys []string) {
+	t.Helper()
+	for record, err := range c.Scan(t.Context(), r) {
+		if err != nil {
+			t.Fatal(err)
+		}
+		keys = append(keys, string(record.Key))
+	}
+	return keys
+}
+
+// The tenant has no rights outside its namespace, so a key that is not translated is denied.
+func TestEveryCallUsesPlainKeys(t *testing.T) {
+	h, tenant, admin := openTenants(t)
+	put := &kvpb.PutRequest{Key: []byte(ownKey), Value: []byte("1")}
+	if _, err := h.kv.Put(withToken(t, admin), put); err != nil {
+		t.Fatal(err)
+	}
+	cut, err := h.kv.CreateCut(withToken(t, admin), &kvpb.CreateCutRequest{HoldHistory: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	methods := kvpb.File_kvpb_kv_proto.Services().ByName("KV").Methods()
+	for i := range methods.Len() {
+		name := string(methods.Get(i).Name())
+		token, wantDenied := tenant, !strings.Contains(borderCalls[name], "KEY")
+		if name == "CutChanges" || name == "StandbyWrite" { // they have keys, and not even an administrator may select
+			token = admin
+		}
+		if _, err := h.kv.Put(withToken(t, admin), put); err != nil {
+			t.Fatal(err)
+		}
+		text := strings.NewReplacer("KEY", "k", ownKey, "k", "CUT", fmt.Sprintf("%+q", cut.Token)).Replace(borderCalls[name])
+		got := firstPlainResponse(selecting(withToken(t, token), "shop", "3"), t, h, name, text)
+		if strings.Contains(got, "PERMISSION_DENIED") != wantDenied || strings.Contains(got, `key:"{`) {
+			t.Errorf("%s: %s", name, got)
+		}
+	}
+}
+
+// firstPlainResponse returns the response or the error of a call of KV as text without blanks.
+func firstPlainResponse(ctx context.Context, t *testing.T, h *fixture, name, text string) string {
+	t.Helper()
+	newRequest, newResponse, _ := pd.Messages("/" + kvpb.KV_ServiceDesc.ServiceName + "/" + name)
+	request, response := newRequest(), newResponse()
+	if err := prototext.Unmarshal([]byte(text), request); err != nil {
+		t.Fatalf("%s: %v", name, err)
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	stream, err := h.conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, "/"+plainkeys.Service+"/"+name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	stream.SendMsg(request)
+	if name != "Watches" {
+		stream.CloseSend()
+	}
+	if err := stream.RecvMsg(response); err != nil {
+		if kvpb.DetailOf(err) == nil {
+			t.Errorf("%s: %v", name, err)
+		}
+		response = kvpb.DetailOf(err)
+	}
+	return strings.ReplaceAll(prototext.Format(response), " ", "")
+}
+
+func TestEveryRouteUsesPlainKeys(t *testing.T) {
+	h, tenant, _ := openTenants(t)
+	for route, example := range borderRoutes {
+		method, _, _ := strings.Cut(route, " ")
+		target := strings.ReplaceAll(example[0], "KEY", "k")
+		if !strings.Contains(target, "?") {
+			target += "?"
+		}
+		for selection, denied := range map[string]bool{"": true, "&namespace=wiki": true, "&namespace=shop&database=3": false, "&database=3": false} {
+			url, body := "http://"+h.router.HTTPAddr()+target+selection, strings.NewReader(strings.ReplaceAll(example[1], "KEY", "k"))
+			request, _ := http.NewRequestWithContext(within(t, time.Minute), method, url, body)
+			request.Header.Set("Authorization", "Bearer "+tenant)
+			response, err := (&http.Client{Transport: &http.Transport{DisableKeepAlives: true}}).Do(request)
+			if err != nil {
+				t.Fatal(err)
+			}
+			var text []byte
+			if route != "GET /v1/watch" || response.StatusCode != http.StatusOK {
+				text, _ = io.ReadAll(response.Body)
+			}
+			response.Body.Close()
+			if (response.StatusCode == http.StatusForbidden) != denied || !denied && strings.Contains(string(text), "__ns:") ||
+				strings.Contains(string(text), "unknown parameter") || denied && !strings.Contains(string(text), "belong to namespace shop") {
+				t.Errorf("%s with %q: %s %s", route, selection, response.Status, text)
+			}
+		}
+	}
+}
+
+func TestASelectionGrantsNothingAndRefusalsNamePlainKeys(t *testing.T) {
+	root, rootSecret := access.NewToken("t")
+	tenant, tenantSecret := access.NewToken("t")
+	grants := []*pdpb.Grant{{Prefix: []byte("app/"), Read: true}}
+	h := openWith(t, &pdpb.AccessPolicy{
+		Enabled: true, Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED, Namespaces: []*pdpb.Namespace{{Name: "shop", Id: 1, Spread: true}},
+		Users: []*pdpb.User{
+			{Name: "root", Grants: grants, Tokens: []*pdpb.Secret{rootSecret}},
+			{Name: "tenant", Namespace: "shop", Grants: grants, Tokens: []*pdpb.Secret{tenantSecret}},
+		},
+	})
+	for _, c := range []struct{ token, namespace, key, refusal string }{
+		{root, "", "app/k", ""},
+		{root, "shop", "app/k", `needs read on key "app/k"`},
+		{root, "none", "app/k", "namespace none does not exist"},
+		{tenant, "shop", "app/k", ""},
+		{tenant, "shop", "k", `needs read on key "k"`},
+	} {
+		_, err := h.kv.Get(selecting(withToken(t, c.token), c.namespace, "2"), &kvpb.GetRequest{Key: []byte(c.key)})
+		if (err == nil) != (c.refusal == "") || !strings.Contains(fmt.Sprint(err), c.refusal) {
+			t.Errorf("%q in %q: got %v, want %q", c.key, c.namespace, err, c.refusal)
+		}
+	}
+	got := firstPlainResponse(selecting(withToken(t, tenant), "shop", "2"), t, h, "Scan", `start: "b"`)
+	if !strings.Contains(got, `onallkeysfrom\"b\""`) {
+		t.Errorf("a scan: %s", got)
+	}
+	if got := firstPlainResponse(withToken(t, root), t, h, "Get", `key: "app/k"`); !strings.Contains(got, "INVALID_ARGUMENT") {
+		t.Errorf("without the metadata: %s", got)
+	}
+}
+
+func TestAUserOfANamespaceCannotUseTheRootWhileAuthenticationIsOff(t *testing.T) {
+	token, secret := access.NewToken("t")
+	h := openWith(t, &pdpb.AccessPolicy{
+		Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED, Namespaces: []*pdpb.Namespace{{Name: "shop", Id: 1}},
+		Users: []*pdpb.User{{Name: "tenant", Namespace: "shop", Tokens: []*pdpb.Secret{secret}}},
+	})
+	if _, err := h.kv.Put(withToken(t, token), &kvpb.PutRequest{Key: []byte("k")}); !strings.Contains(fmt.Sprint(err), "--namespace shop") {
+		t.Errorf("a plain key: %v", err)
+	}
+	if _, err := h.kv.Put(withToken(t, token), &kvpb.PutRequest{Key: []byte(ownKey), Value: []byte("v")}); err != nil {
+		t.Errorf("a full key: %v", err)
+	}
+	if got := scannedKeys(t, h.clientWith(t, client.Options{Token: token, Database: 3}), client.Range{}); !slices.Equal(got, []string{"k"}) {
+		t.Errorf("database 3 has %q", got)
+	}
+}
+
+func TestOpenRangesStayInsideTheirDatabase(t *testing.T) {
+	h := openWith(t, &pdpb.AccessPolicy{
+		Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED, Namespaces: []*pdpb.Namespace{{Name: "one", Id: 1}, {Name: "many", Id: 2, Spread: true}},
+	})
+	keys := []string{"A", "B", "__e", "a", "b", "~"} // on all sides of the reserved prefixes
+	var clients []*client.Client
+	for _, o := range []client.Options{{PlainKeys: true}, {Database: 1}, {Database: 10}, {Namespace: "one"}, {Namespace: "one", Database: 1}, {Namespace: "many"}} {
+		c := h.clientWith(t, o)
+		clients = append(clients, c)
+		for _, key := range keys {
+			if _, err := c.Put(t.Context(), []byte(key), nil); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	for i, c := range clients {
+		for want, r := range map[string]client.Range{
+			"A B __e a b ~": {}, "~ b a __e": {Reverse: true, Limit: 4}, "a b ~": {Start: []byte("a")}, "A B __e": {End: []byte("a")}, "__e": {Prefix: []byte("_")},
+		} {
+			if got := strings.Join(scannedKeys(t, c, r), " "); got != want {
+				t.Errorf("client %d: got %q, want %q", i, got, want)
+			}
+		}
+		if got := watchedState(t, c); !slices.Equal(got, keys) {
+			t.Errorf("client %d watches %q", i, got)
+		}
+	}
+	if got := pagedKeys(t, h, "database=0"); !slices.Equal(got, keys) {
+		t.Errorf("page by page: %q", got)
+	}
+	all := h.goClient(t)
+	for i, c := range clients {
+		deleted, err := c.DeleteFrom(t.Context(), []byte{0}, nil)
+		if left := len(scannedKeys(t, all, client.Range{})); err != nil || int(deleted) != len(keys) || left != (len(clients)-i-1)*len(keys) {
+			t.Fatalf("client %d has deleted %d keys, and left %d: %v", i, deleted, left, err)
+		}
+	}
+}
+
+func watchedState(t *testing.T, c *client.Client) (keys []string) {
+	for event, err := range c.Watch(within(t, time.Minute), client.Watch{WithState: true}) {
+		if err != nil {
+			t.Fatal(err)
+		}
+		if event.Kind == client.EventReady {
+			break
+		}
+		if event.Kind == client.EventPut {
+			keys = append(keys, string(event.Key))
+		}
+	}
+	return keys
+}
+
+// httpPage is a page of a scan or a piece of a collection.
+type httpPage struct {
+	Records  []struct{ Key string }
+	Elements []json.RawMessage
+	Token    string `json:"next_page_token"`
+}
+
+func getPage(t *testing.T, h *fixture, path string) (p httpPage) {
+	t.Helper()
+	status, body := h.web(t, "GET", path, "")
+	if err := json.Unmarshal([]byte(body), &p); err != nil || status != http.StatusOK {
+		t.Fatalf("%s: %d %s", path, status, body)
+	}
+	return p
+}
+
+func pagedKeys(t *testing.T, h *fixture, selection string) (keys []string) {
+	for token := ""; ; {
+		p := getPage(t, h, "/v1/scan?limit=1&"+selection+"&page_token="+token)
+		for _, r := range p.Records {
+			keys = append(keys, r.Key)
+		}
+		if token = p.Token; token == "" {
+			return keys
+		}
+	}
+}
+
+func TestHTTPReadsCollections(t *testing.T) {
+	h := open(t, 2, router.Config{})
+	c := h.goClient(t)
+	for _, one := range []struct {
+		kind           client.Type
+		elements, want string
+	}{
+		{client.TypeHash, "f \xff 4102444800000", `{"field":"f","value_base64":"/w==","expires":"2100-01-01T00:00:00Z"}`},
+		{client.TypeSet, "m", `{"member":"m"}`},
+		{client.TypeSortedSet, "m -inf", `{"member":"m","score":"-inf"}`},
+		{client.TypeList, "b,", `{"value":"b"},{"value":""}`},
+		{client.TypeStream, "stream 1-0 1 0-0,entry 1-0 f v,group g 0-0 0", `{"id":"1-0","fields":[{"field":"f","value":"v"}]}`},
+	} {
+		piece := client.Piece{Type: one.kind, Last: true}
+		for words := range strings.SplitSeq(one.elements, ",") {
+			piece.Elements = append(piece.Elements, bytes.Split([]byte(words), []byte(" ")))
+		}
+		mustLoad(t, c, "k", piece)
+		if status, body := h.web(t, "GET", "/v1/collection/k", ""); status != http.StatusOK || !strings.Contains(body, `"elements":[`+one.want+`]}`) {
+			t.Errorf("%v: %d %s", one.kind, status, body)
+		}
+	}
+	mustLoad(t, c, "k", hashPiece(0, 2000, false))
+	mustLoad(t, c, "k", hashPiece(2000, 3000, true))
+	first := getPage(t, h, "/v1/collection/k")
+	second := getPage(t, h, "/v1/collection/k?page_token="+first.Token)
+	if len(first.Elements)+len(second.Elements) != 3000 || second.Token != "" {
+		t.Errorf("the pieces have %d and %d elements", len(first.Elements), len(second.Elements))
+	}
+	mustLoad(t, c, "k", hashPiece(0, 1, true))
+	h.put(t, "s", "v")
+	for path, want := range map[string]int{"k?page_token=" + first.Token: 412, "k?page_token=AA": 400, "s": 400, "none": 404} {
+		if status, body := h.web(t, "GET", "/v1/collection/"+path, ""); status != want {
+			t.Errorf("%s: %d %s", path, status, body)
+		}
+	}
+}

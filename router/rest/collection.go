@@ -1,0 +1,131 @@
+package rest
+
+import (
+	"encoding/base64"
+	"encoding/binary"
+	"net/http"
+	"slices"
+	"strconv"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/collection"
+)
+
+// piece is a run of a collection's elements.
+type piece struct {
+	Type     string    `json:"type"`
+	Version  number    `json:"version"`
+	Expires  timestamp `json:"expires,omitempty"`
+	Elements []element `json:"elements"`
+	// NextPageToken is absent from the last piece.
+	NextPageToken string `json:"next_page_token,omitempty"`
+}
+
+// element has the fields that its type uses.
+type element struct {
+	Field        *string   `json:"field,omitempty"`
+	FieldBase64  []byte    `json:"field_base64,omitempty"`
+	Value        *string   `json:"value,omitempty"`
+	ValueBase64  []byte    `json:"value_base64,omitempty"`
+	Expires      timestamp `json:"expires,omitempty"`
+	Member       *string   `json:"member,omitempty"`
+	MemberBase64 []byte    `json:"member_base64,omitempty"`
+	Score        string    `json:"score,omitempty"` // text, because JSON has no infinity
+	ID           string    `json:"id,omitempty"`
+	Fields       []element `json:"fields,omitempty"`
+}
+
+// A page token is the version of the collection and the offset of the next piece.
+const pieceTokenBytes = 8 + 8
+
+// wordBytes is about the memory of a decoded word beside its text.
+const wordBytes = 160
+
+func (h *handler) collection(w http.ResponseWriter, r *http.Request) {
+	q := queryOf(r)
+	request := &kvpb.DumpRequest{Key: []byte(r.PathValue("key")), Stale: q.stale()}
+	var version uint64
+	switch token := q.token("page_token"); len(token) {
+	case 0:
+	case pieceTokenBytes:
+		version, request.Offset = binary.BigEndian.Uint64(token), binary.BigEndian.Uint64(token[8:])
+	default:
+		q.fail(invalid("the page token is not that of a collection: pass next_page_token unchanged"))
+	}
+	ctx, cancel := q.withTimeout(r, h.config.DefaultTimeout)
+	defer cancel()
+	if d := q.done(); d != nil {
+		refuse(w, d)
+		return
+	}
+	got, err := h.config.KV.Dump(ctx, request)
+	switch {
+	case err != nil:
+		refuse(w, detailOf(err))
+	case version != 0 && got.Version != version:
+		refuseAs(w, http.StatusPreconditionFailed, invalid("the key was written after the previous piece: read it again without a page token"))
+	case got.Piece == nil:
+		reply(w, http.StatusNotFound, absent{})
+	default:
+		h.replyPiece(w, got)
+	}
+}
+
+func (h *handler) replyPiece(w http.ResponseWriter, got *kvpb.DumpResponse) {
+	size := 2 * got.SizeVT() // here, and as text
+	for _, e := range got.Piece.Elements {
+		size += len(e.Words) * wordBytes
+	}
+	release, d := h.reserve(int64(size))
+	if d != nil {
+		refuse(w, d)
+		return
+	}
+	defer release()
+	replyValues(w, http.StatusOK, pieceOf(got), size)
+}
+
+func pieceOf(got *kvpb.DumpResponse) piece {
+	p := piece{Type: typeName(got.Piece.Type), Version: number(got.Version), Expires: timestamp(got.ExpiryMs), Elements: []element{}}
+	for _, e := range got.Piece.Elements {
+		if converted, ok := elementOf(got.Piece.Type, e.Words); ok {
+			p.Elements = append(p.Elements, converted)
+		}
+	}
+	if !got.Piece.Last {
+		token := binary.BigEndian.AppendUint64(nil, got.Version)
+		token = binary.BigEndian.AppendUint64(token, got.Piece.Offset+uint64(len(got.Piece.Elements)))
+		p.NextPageToken = base64.RawURLEncoding.EncodeToString(token)
+	}
+	return p
+}
+
+// elementOf reports false for the counters and the consumer groups of a stream.
+func elementOf(t kvpb.ValueType, words [][]byte) (e element, ok bool) {
+	switch t {
+	case kvpb.ValueType_VALUE_TYPE_HASH:
+		e.Field, e.FieldBase64 = split(words[0])
+		e.Value, e.ValueBase64 = split(words[1])
+		if len(words) > 2 {
+			ms, _ := strconv.ParseUint(string(words[2]), 10, 64) // a store wrote it
+			e.Expires = timestamp(ms)
+		}
+	case kvpb.ValueType_VALUE_TYPE_SET:
+		e.Member, e.MemberBase64 = split(words[0])
+	case kvpb.ValueType_VALUE_TYPE_ZSET:
+		e.Member, e.MemberBase64 = split(words[0])
+		e.Score = string(words[1])
+	case kvpb.ValueType_VALUE_TYPE_LIST, kvpb.ValueType_VALUE_TYPE_STRING:
+		e.Value, e.ValueBase64 = split(words[0])
+	case kvpb.ValueType_VALUE_TYPE_STREAM:
+		if string(words[0]) != collection.StreamEntry {
+			return e, false
+		}
+		e.ID = string(words[1])
+		for pair := range slices.Chunk(words[2:], 2) {
+			field, _ := elementOf(kvpb.ValueType_VALUE_TYPE_HASH, pair)
+			e.Fields = append(e.Fields, field)
+		}
+	}
+	return e, true
+}
