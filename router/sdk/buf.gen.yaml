@@ -19,6 +19,8 @@ inputs:
       - miruvor.kv.v1.ScanResponse
       - miruvor.kv.v1.WatchRequest
       - miruvor.kv.v1.WatchResponse
+      - miruvor.kv.v1.DumpRequest
+      - miruvor.kv.v1.DumpResponse
       - miruvor.kv.v1.ErrorTrailer
     exclude_types:
       - miruvor.meta.v1.Epoch

@@ -367,3 +367,102 @@
     - {call: campaign, key: "@leader", value: ann 2, rises: true}
     - {call: leader, key: "@leader", by: go, want: {value: ann 2}}
     - {call: leader, key: "@leader", want: {value: ann 2}}
+
+# The Go client without a proxy uses full keys. A scan's item names the type of a collection.
+- name: a namespace has plain keys in every call
+  steps:
+    - {call: connect, namespace: $user, want: {error: refused PERMISSION_DENIED}}
+    - {ctl: namespace create $user}
+    - {call: connect, namespace: $user, database: 3, until: true}
+    - {call: put, key: "{__ns:${user}__}2:z", value: other, by: go}
+    - {call: put, key: "{__ns:${user}__}4:a", value: other, by: go}
+    - {call: watch, with_state: true}
+    - {call: next, count: 2, want: {items: [reset, ready]}}
+    - {call: put, key: a, value: "1"}
+    - {call: next, count: 1, want: {items: [put a 1]}}
+    - {call: get, key: "{__ns:${user}__}3:a", by: go, want: {value: "1"}}
+    - {call: put, key: a, value: "2", when: absent, want: {previous: "1", previous_key: a}}
+    - {call: put, key: "", value: v, want: {error: refused .*}}
+    - {call: batch_write, ops: [{call: put, key: b, value: "2"}], want: {outcomes: [{applied: true}]}}
+    - {call: txn, compare: {a: value 1}, success: [{call: get, key: b}], want: {succeeded: true, outcomes: [{value: "2"}]}}
+    - {call: scan}
+    - {call: next, count: 3, want: {items: [a, b]}}
+    - {call: scan, from: b}
+    - {call: next, count: 3, want: {items: [b]}}
+    - {call: scan, to: b, reverse: true}
+    - {call: next, count: 3, want: {items: [a]}}
+    - {call: load, key: "{__ns:${user}__}3:l", type: list, elements: [[x]], by: go}
+    - {call: get_collection, key: l, type: list, want: {content: [x]}}
+    - {call: lock, key: lock}
+    - {call: try_lock, key: "{__ns:${user}__}3:lock", by: go, want: {held: false}}
+    - {call: release}
+    - {call: campaign, key: leader, value: ann}
+    - {call: leader, key: "{__ns:${user}__}3:leader", by: go, want: {value: ann}}
+    - {call: release}
+    - {call: watch, key: k}
+    - {call: next, count: 1, want: {items: [ready]}}
+    - {ctl: namespace rm $user --yes}
+    - {call: next, count: 1, want: {error: refused PERMISSION_DENIED}}
+    - {call: put, key: a, value: "1", want: {error: refused PERMISSION_DENIED}}
+    - {ctl: namespace create $user --spread}
+    - {call: connect, namespace: $user, database: 3, routers: $router, by: go, until: true}
+    - {call: put, key: a, value: new, by: go}
+    - {call: get, key: a, want: {error: refused PERMISSION_DENIED}}
+    - {call: scan}
+    - {call: next, count: 1, want: {error: refused PERMISSION_DENIED}}
+    - {call: connect, namespace: $user, database: 3}
+    - {call: get, key: a, want: {value: new}}
+
+- name: the root has databases, and a router that does not know them is not used
+  steps:
+    - {fault: old-routers, count: 2}
+    - {call: connect, database: 5, want: {error: refused UNIMPLEMENTED}}
+    - {fault: old-routers, count: 1}
+    - {call: connect, database: 5}
+    - {call: increment, key: "@n", delta: "1", want: {sum: "1"}}
+    - {call: increment, key: "@n", delta: "1", want: {sum: "2"}}
+    - {call: scan, prefix: "@"}
+    - {call: next, count: 2, want: {items: ["@n"]}}
+    - {call: batch_get, keys: ["__db:5__:@n", "@n"], by: go, want: {values: ["2", null]}}
+    - {call: connect, database: 0}
+    - {call: get, key: "__db:5__:@n", want: {error: refused INVALID_ARGUMENT}}
+    - {call: scan, prefix: __db}
+    - {call: next, count: 1, want: {items: []}}
+
+- name: collections are read, and never pass for strings
+  steps:
+    - {call: load, key: "@h", type: hash, elements: [[f, größe], [g, ""]], by: go}
+    - {call: load, key: "@l", type: list, elements: [[b], [a], [b]], by: go}
+    - {call: load, key: "@s", type: set, elements: [[b], [a]], by: go}
+    - {call: load, key: "@x", type: stream, elements: [[stream, 2-0, "2", 0-0], [entry, 1-0, f, v, g, w], [entry, 2-0, f, x], [group, g, 0-0, "0"]], by: go}
+    - {call: load, key: "@z", type: zset, elements: [[low, -inf], [m, "1.5"], [high, inf]], by: go}
+    - {call: put, key: "@k", value: ""}
+    - {call: get_collection, key: "@h", type: hash, want: {size: 2, content: {f: größe, g: ""}}}
+    - {call: get_collection, key: "@l", type: list, want: {content: [b, a, b]}}
+    - {call: get_collection, key: "@s", type: set, want: {content: [a, b]}}
+    - {call: get_collection, key: "@x", type: stream, want: {content: [[1-0, {f: v, g: w}], [2-0, {f: x}]]}}
+    - {call: get_collection, key: "@z", type: zset, want: {content: [[low, -9], [m, 1.5], [high, 9]]}} # drivers clamp scores to 9
+    - {call: get_collection, key: "@h", type: set, want: {error: refused INVALID_ARGUMENT}}
+    - {call: get_collection, key: "@k", type: hash, want: {error: refused INVALID_ARGUMENT}}
+    - {call: get_collection, key: "@none", type: hash, want: {found: false}}
+    - {call: get, key: "@h", want: {error: refused INVALID_ARGUMENT}}
+    - {call: batch_get, keys: ["@h", "@k"], want: {values: [<hash>, ""]}}
+    - {call: batch_get, keys: ["@h", "@k"], one_moment: true, want: {values: [<hash>, ""]}}
+    - {call: scan, prefix: "@"}
+    - {call: next, count: 3, want: {items: ["@h <hash>", "@k", "@l <list>"]}}
+    - {call: watch, key: "@s", with_state: true}
+    - {call: next, count: 3, want: {items: [reset, put @s <set>, ready]}}
+    - {call: try_lock, key: "@h", want: {held: false}}
+
+- name: a large collection is read whole or in pieces
+  steps:
+    - {call: load, key: "@s", type: set, count: 3000, by: go}
+    - {call: get_collection, key: "@s", type: set, want: {size: 3000}}
+    - {call: dump, key: "@s"}
+    - {call: next, count: 1, want: {items: ["2048"]}}
+    - {fault: cut}
+    - {call: next, count: 2, want: {items: ["952"]}}
+    - {call: dump, key: "@s"}
+    - {call: next, count: 1}
+    - {call: load, key: "@s", type: set, count: 3000, by: go}
+    - {call: next, count: 1, want: {error: refused BUSY}}

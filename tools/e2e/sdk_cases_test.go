@@ -60,6 +60,8 @@ type sdkStep struct {
 	Password  *string `json:"password,omitempty"`
 	Bearer    string  `json:"bearer,omitempty"`
 	TokenFile string  `json:"token_file,omitempty"`
+	Namespace string  `json:"namespace,omitempty"`
+	Database  *int    `json:"database,omitempty"`
 	TimeoutMs int     `json:"timeout_ms,omitempty"`
 
 	Key       string            `json:"key"`
@@ -77,6 +79,9 @@ type sdkStep struct {
 	Held      bool              `json:"held,omitempty"` // compare the last claim
 	Success   []sdkStep         `json:"success,omitempty"`
 	Failure   []sdkStep         `json:"failure,omitempty"`
+
+	Type     string     `json:"type,omitempty"` // of a collection
+	Elements [][]string `json:"elements,omitempty"`
 
 	Prefix    string `json:"prefix,omitempty"`
 	From      string `json:"from,omitempty"`

@@ -78,7 +78,11 @@ func (d *goDriver) run(ctx context.Context, s sdkStep) (sdkResult, error) {
 		return d.txn(ctx, s)
 	case "transfers":
 		return d.transfers(ctx, s)
-	case "scan", "watch", "observe":
+	case "load":
+		return nil, d.load(ctx, s)
+	case "get_collection":
+		return d.getCollection(ctx, s)
+	case "scan", "watch", "observe", "dump":
 		d.open(s)
 		return nil, nil
 	case "next":
@@ -94,6 +98,10 @@ func (d *goDriver) connect(ctx context.Context, s sdkStep) error {
 		return err
 	}
 	options := client.Options{Credentials: creds, User: *s.User, Password: *s.Password, Token: s.Bearer, Timeout: stepTimeout}
+	options.Namespace = s.Namespace
+	if s.Database != nil {
+		options.Database, options.PlainKeys = *s.Database, true
+	}
 	if s.TokenFile != "" {
 		options.TokenSource = client.TokenFile(s.TokenFile)
 	}
@@ -164,6 +172,7 @@ func writeResult(w client.Write) sdkResult {
 	result := sdkResult{"applied": w.Applied, "version": fmt.Sprint(w.Version), "existed": w.Existed, "sum": fmt.Sprint(w.Sum)}
 	if w.Previous != nil {
 		result["previous"] = string(w.Previous.Value)
+		result["previous_key"] = string(w.Previous.Key)
 	}
 	return result
 }
@@ -190,7 +199,7 @@ func (d *goDriver) batchGet(ctx context.Context, s sdkStep) (sdkResult, error) {
 			return nil, answer.Err
 		}
 		if answer.Found {
-			values[i] = string(answer.Record.Value)
+			values[i] = describeValue(answer.Record)
 		}
 	}
 	return sdkResult{"values": values}, nil
@@ -257,7 +266,14 @@ func (d *goDriver) open(s sdkStep) {
 	switch s.Call {
 	case "scan":
 		keys := client.Range{Prefix: []byte(s.Prefix), Start: []byte(s.From), End: []byte(s.To), Limit: s.Limit, Reverse: s.Reverse}
-		items = describeAll(d.kv.Scan(ctx, keys), func(r client.Record) string { return string(r.Key) })
+		items = describeAll(d.kv.Scan(ctx, keys), func(r client.Record) string {
+			if r.Type != client.TypeString {
+				return string(r.Key) + " " + describeValue(r)
+			}
+			return string(r.Key)
+		})
+	case "dump":
+		items = describeAll(d.kv.Dump(ctx, []byte(s.Key), client.Source{}), func(p client.Piece) string { return fmt.Sprint(len(p.Elements)) })
 	case "observe":
 		items = describeAll(coord.NewElection(d.kv, s.Key, coord.Options{}).Observe(ctx), func(l coord.Leader) string { return l.Value })
 	default:
@@ -267,7 +283,7 @@ func (d *goDriver) open(s sdkStep) {
 			if e.ResumeToken != nil {
 				d.token = e.ResumeToken
 			}
-			return strings.TrimSpace(fmt.Sprintf("%v %s %s", e.Kind, e.Key, e.Value))
+			return strings.TrimSpace(fmt.Sprintf("%v %s %s", e.Kind, e.Key, describeValue(e.Record)))
 		})
 	}
 	next, stop := iter.Pull2(items)

@@ -6,18 +6,22 @@ import (
 	"errors"
 	"io"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/metadata"
+	grpcstatus "google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 
 	"github.com/miruvor/miruvor/internal/callstream"
+	"github.com/miruvor/miruvor/internal/plainkeys"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
@@ -33,6 +37,7 @@ type faultyRouters struct {
 	busyRequests int
 	busyProbes   int
 	busyLast     bool
+	oldRouters   int
 	skewMs       int64
 	pauseStreams bool
 	dropTokens   bool
@@ -84,6 +89,8 @@ func (p *faultyRouters) arm(fault string, count int) bool {
 		p.busyProbes = count
 	case "busy-last-write": // of the next batch
 		p.busyLast = true
+	case "old-routers": // count routers are of a release that cannot select a namespace
+		p.oldRouters = count
 	case "skew": // the cluster's clock is count ms ahead
 		p.skewMs = int64(count)
 	case "pause-streams": // scans and watches pause after one message, until a cut
@@ -113,7 +120,11 @@ func (p *faultyRouters) locked(f func() bool) bool {
 // forward serves one call of any method.
 func (p *faultyRouters) forward(f *front, client grpc.ServerStream) error {
 	name, _ := grpc.MethodFromServerStream(client)
-	found, err := protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(strings.Replace(name[1:], "/", ".", 1)))
+	isOld := p.locked(func() bool { return slices.Contains(p.fronts[:p.oldRouters], f) })
+	if isOld && plainkeys.KVMethod(name) != name {
+		return grpcstatus.Error(codes.Unimplemented, "unknown service")
+	}
+	found, err := protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(strings.Replace(plainkeys.KVMethod(name)[1:], "/", ".", 1)))
 	if err != nil {
 		return err
 	}
@@ -137,6 +148,10 @@ func (p *faultyRouters) forward(f *front, client grpc.ServerStream) error {
 			return nil
 		} else if err != nil {
 			return cmp.Or(context.Cause(ctx), err)
+		}
+		if _, isProbe := m.(*kvpb.BatchGetResponse); isProbe {
+			header, _ := router.Header()
+			_ = client.SetHeader(header) // the send fails too
 		}
 		pause := c.editReplies(m)
 		if err := c.send(m); err != nil {

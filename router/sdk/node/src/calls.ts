@@ -20,16 +20,32 @@ export async function get(
   cluster: Cluster,
   key: Buffer,
   deadline: number,
-  staleMs?: number,
+  { staleMs, withTypes }: { staleMs?: number; withTypes?: boolean } = {},
 ): Promise<KeyValue | undefined> {
   const answer = await cluster.call(
     "get",
-    { case: "get", value: { key, stale: encodeStale(staleMs) } },
+    { case: "get", value: { key, stale: encodeStale(staleMs), withTypes } },
     false,
     deadline,
   );
   if (answer.case !== "get") throw mismatch();
   return answer.value.found ? decodeValue(key, answer.value) : undefined;
+}
+
+/** Reads keys of any type in one transaction. */
+export async function getAtOneMoment(
+  cluster: Cluster,
+  keys: Buffer[],
+  deadline: number,
+): Promise<(KeyValue | undefined)[]> {
+  const thenOps = keys.map((key) => ({ is: { case: "get" as const, value: { key, withTypes: true } } }));
+  const answer = await cluster.call("txn", { case: "txn", value: { thenOps } }, false, deadline);
+  if (answer.case !== "txn") throw mismatch();
+  return keys.map((key, i) => {
+    const { error, record } = decodeTxnAnswer({ op: "get", key }, answer.value.answers[i]?.is);
+    if (error) throw error;
+    return record;
+  });
 }
 
 export async function write(cluster: Cluster, op: Write, deadline: number): Promise<Outcome> {

@@ -1,6 +1,7 @@
 import * as calls from "./calls.js";
 import { type Claim, type ClaimOptions, Contender, type Leader, leaderOf, leaders } from "./claim.js";
 import { Cluster, type Options } from "./cluster.js";
+import { type Collection, pieces, whole } from "./collection.js";
 import * as limits from "./limits.js";
 import { type Bytes, type Condition, type PutOptions, type Txn, toBytes, type Write } from "./ops.js";
 import { checkOps, checkOptions, checkTxn } from "./options.js";
@@ -52,7 +53,7 @@ export class Client {
   /** Reads a key. It sees every acknowledged write, unless staleMs lets a replica of that age answer. */
   async get(key: Bytes, options: CallOptions & { staleMs?: number } = {}): Promise<KeyValue | undefined> {
     checkOptions("get", options);
-    return calls.get(this.#cluster, toBytes(key), this.#deadline(options), options.staleMs);
+    return calls.get(this.#cluster, toBytes(key), this.#deadline(options), { staleMs: options.staleMs });
   }
 
   /** Writes a key. */
@@ -82,7 +83,7 @@ export class Client {
     return calls.write(this.#cluster, { ...options, op: "expire", key, ttlMs }, this.#deadline(options));
   }
 
-  /** Reads keys. They are a snapshot only with oneMoment, which allows at most 1,024. */
+  /** Reads keys. They are a snapshot only with oneMoment, which allows at most 1,024. A collection has no value. */
   async batchGet(
     keys: readonly Bytes[],
     options: CallOptions & { oneMoment?: boolean } = {},
@@ -90,22 +91,26 @@ export class Client {
     checkOptions("batchGet", options);
     const encoded = keys.map(toBytes);
     const deadline = this.#deadline(options);
-    if (options.oneMoment && keys.length > 0) {
-      const { outcomes } = await calls.txn(
-        this.#cluster,
-        { success: encoded.map((key) => ({ op: "get", key })) },
-        deadline,
-      );
-      const error = outcomes.find((outcome) => outcome.error)?.error;
-      if (error) throw error;
-      return outcomes.map((outcome) => outcome.record);
-    }
+    if (options.oneMoment && keys.length > 0) return calls.getAtOneMoment(this.#cluster, encoded, deadline);
     const records = [];
     for (let first = 0; first < encoded.length; first += limits.batchGetWidth) {
       const some = encoded.slice(first, first + limits.batchGetWidth);
-      records.push(...(await Promise.all(some.map((key) => calls.get(this.#cluster, key, deadline)))));
+      const reads = some.map((key) => calls.get(this.#cluster, key, deadline, { withTypes: true }));
+      records.push(...(await Promise.all(reads)));
     }
     return records;
+  }
+
+  /** Reads all elements of a hash, set, sorted set, list or stream, at one version. */
+  async getCollection(key: Bytes, options: { signal?: AbortSignal } = {}): Promise<Collection | undefined> {
+    checkOptions("getCollection", options);
+    return whole(this.#cluster, toBytes(key), options.signal);
+  }
+
+  /** Yields a collection in pieces of about 1 MiB at most. A write between two of them ends it with BUSY. */
+  dump(key: Bytes, options: { signal?: AbortSignal } = {}): AsyncGenerator<Collection, void> {
+    checkOptions("dump", options);
+    return pieces(this.#cluster, toBytes(key), options.signal);
   }
 
   /** Applies up to 1,024 writes, not atomically. If only some fail, it throws BatchError. */

@@ -8,6 +8,7 @@ import * as pb from "./kv_pb.js";
 import * as limits from "./limits.js";
 import { positive } from "./ops.js";
 import { type Request, Router } from "./router.js";
+import { Selection, type SelectionOptions } from "./selection.js";
 import { Session } from "./session.js";
 import { Token } from "./token.js";
 import { Span } from "./tracing.js";
@@ -17,7 +18,7 @@ const addressPattern = /^(\[[\w:.%]+\]|[\w.-]+):\d{1,5}$/;
 // Matches the errors of a handshake that would fail again.
 const tlsRefusal = /certificate|wrong.version.number/i;
 
-export interface Options extends Credentials {
+export interface Options extends Credentials, SelectionOptions {
   /** Bounds a call with its retries. Default 10,000. */
   timeoutMs?: number;
   /** Calls beyond 2,048 in flight wait, and beyond this they are refused with BUSY. Default 256 MiB. */
@@ -31,6 +32,7 @@ type Answer = pb.Response["answer"];
 export class Cluster {
   readonly session = new Session();
   readonly token: Token;
+  readonly #selection: Selection;
   readonly #timeoutMs: number;
   readonly #routers: Router[];
   readonly #small = new Window(limits.maxSmallCalls);
@@ -42,11 +44,12 @@ export class Cluster {
 
   constructor(routers: string | readonly string[], options: Options) {
     checkCredentials(options);
+    this.#selection = new Selection(options);
     this.token = new Token(options);
     this.#timeoutMs = positive("timeoutMs", options.timeoutMs ?? limits.timeoutMs, limits.maxTimerMs);
     this.#queueRoomBytes = positive("maxQueuedBytes", options.maxQueuedBytes ?? limits.maxQueuedBytes);
     this.#routers = parseAddresses(routers).map(
-      (address) => new Router(address, { ...options }, this.token, () => this.#onChange()),
+      (address) => new Router(address, { ...options }, this.token, this.#selection, () => this.#onChange()),
     );
   }
 
@@ -65,9 +68,10 @@ export class Cluster {
     for (const router of routers) {
       const { isUp } = router;
       const failure = isUp ? await probeWhileBusy(router, deadline) : router.failure;
-      if (failure?.reason === "UNAUTHENTICATED") throw failure;
+      if (failure?.reason === "UNAUTHENTICATED" || failure?.reason === "PERMISSION_DENIED") throw failure;
       if (isUp) return;
     }
+    if (this.#selection.isSet && routers.every((r) => r.failure?.reason === "UNIMPLEMENTED")) throw routers[0]?.failure;
     const causes = routers.map((r) => r.failure?.detail ?? `${r.address} is silent`).join("; ");
     if (routers.every(isHopeless)) {
       throw new RefusedError("INVALID_ARGUMENT", `check the addresses and the TLS settings: ${causes}`);

@@ -9,8 +9,8 @@ import { fromDetail, type MiruvorError, RefusedError, UnknownOutcomeError } from
 import { ErrorTrailerSchema } from "./kv_pb.js";
 import * as limits from "./limits.js";
 import { checkTLS } from "./options.js";
+import { prefixHeader, type Selection } from "./selection.js";
 
-const kv = "/miruvor.kv.v1.KV/";
 const channelOptions = {
   "grpc.max_receive_message_length": limits.maxMessageBytes,
   "grpc.enable_retries": 0,
@@ -77,6 +77,7 @@ export class Connection {
     readonly address: string,
     { tls, user, password }: Credentials,
     private readonly token: { readonly value: string },
+    private readonly selection: Selection,
     private readonly onClose: () => void,
   ) {
     this.#login = user || password ? Buffer.from(`${user ?? ""}:${password ?? ""}`).toString("base64") : "";
@@ -89,15 +90,20 @@ export class Connection {
     this.#watchdog = setInterval(() => this.#checkHealth(), limits.probeAfterMs).unref();
   }
 
-  /** Returns an error unless a router answers and accepts the credentials. */
+  /** Returns an error unless a router answers and accepts the credentials and the selection. */
   async probe(): Promise<MiruvorError | undefined> {
-    const status = await this.#ask(`${kv}BatchGet`, this.#metadata());
+    const status = await this.#ask(`${this.selection.service}BatchGet`, this.#metadata());
     return status ? explain(this.address, status) : undefined;
   }
 
   /** Opens KV.Stream. Its write calls back when the router can take more. */
   openStream(waits: () => boolean): Call & { write(message: Buffer, done: () => void): void } {
-    const stream = this.#client.makeBidiStreamRequest(`${kv}Stream`, encoded, encoded, this.#metadata());
+    const stream = this.#client.makeBidiStreamRequest(
+      `${this.selection.service}Stream`,
+      encoded,
+      encoded,
+      this.#metadata(),
+    );
     return { ...this.#track(stream, waits), write: (message, done) => stream.write(message, done) };
   }
 
@@ -105,7 +111,8 @@ export class Connection {
   start(method: string, request: Uint8Array, traceparent: string): Call {
     const metadata = this.#metadata();
     if (traceparent) metadata.set("traceparent", traceparent);
-    const stream = this.#client.makeServerStreamRequest(kv + method, encoded, encoded, Buffer.from(request), metadata);
+    const path = this.selection.service + method;
+    const stream = this.#client.makeServerStreamRequest(path, encoded, encoded, Buffer.from(request), metadata);
     return this.#track(stream, () => true);
   }
 
@@ -123,6 +130,7 @@ export class Connection {
 
   #metadata(): grpc.Metadata {
     const metadata = new grpc.Metadata();
+    for (const [name, value] of Object.entries(this.selection.metadata)) metadata.set(name, value);
     if (this.token.value) {
       metadata.set("authorization", `Bearer ${this.token.value}`);
     } else if (this.#login) {
@@ -191,6 +199,7 @@ export class Connection {
           resolve(status);
         },
       );
+      this.#unary.on("metadata", (headers) => this.selection.confirm(headers.get(prefixHeader)[0]));
     });
   }
 }
@@ -244,7 +253,7 @@ function explain(address: string, status: grpc.ServiceError): MiruvorError {
     case grpc.status.UNIMPLEMENTED:
       return new RefusedError(
         "UNIMPLEMENTED",
-        `${address} is not a router, or too old for this call: see miructl cluster status`,
+        `${address} is not a router, or too old for this call or for the options namespace and database: see miructl cluster status`,
       );
     case grpc.status.UNAUTHENTICATED:
     case grpc.status.PERMISSION_DENIED:

@@ -66,6 +66,10 @@ export function closedError(): MiruvorError {
   return new RefusedError("CLOSED", "the client is closed");
 }
 
+export function wrongTypeError(detail: string): MiruvorError {
+  return Object.assign(new RefusedError("INVALID_ARGUMENT", detail), { wrongType: true });
+}
+
 /** Returns an error of this package, and throws any other. */
 export function own(error: unknown): MiruvorError {
   if (error instanceof MiruvorError) return error;

@@ -7,6 +7,7 @@
 export type { Claim, ClaimOptions, Leader } from "./claim.js";
 export { type CallOptions, type Client, connect } from "./client.js";
 export type { Options } from "./cluster.js";
+export type { Collection, ScoredMember, StreamEntry } from "./collection.js";
 export type { TLS } from "./connection.js";
 export { ClaimLostError, FaultError, MiruvorError, RefusedError, UnknownOutcomeError } from "./errors.js";
 export type { Bytes, Comparison, Condition, Get, PutOptions, Txn, Write } from "./ops.js";

@@ -36,13 +36,15 @@ const tls = topic(
 
 const call = (known: string, ...refused: Topic[]) => ({ known: known ? known.split(" ") : [], refused });
 const calls = {
-  connect: call("tls user password token tokenFile tokenSource timeoutMs maxQueuedBytes", tls),
+  connect: call("tls user password token tokenFile tokenSource namespace database timeoutMs maxQueuedBytes", tls),
   get: call("staleMs timeoutMs", severalKeys),
   put: call("ttlMs keepTtl when returnPrevious timeoutMs", condition, ttl),
   delete: call("when returnPrevious timeoutMs", condition, value, severalKeys),
   increment: call("timeoutMs", condition, ttl),
   expire: call("when timeoutMs", condition, value, severalKeys),
   batchGet: call("oneMoment timeoutMs", severalKeys),
+  getCollection: call("signal", severalKeys),
+  dump: call("signal", severalKeys),
   batchWrite: call("timeoutMs", condition, ttl),
   txn: call("timeoutMs", condition, branch, ttl),
   transact: call("timeoutMs", condition, ttl),

@@ -1,11 +1,11 @@
 // What calls return.
 
-import { FaultError, keepNames, MiruvorError } from "./errors.js";
+import { FaultError, keepNames, MiruvorError, wrongTypeError } from "./errors.js";
 import * as pb from "./kv_pb.js";
 
 /** A key's value at one version. */
 export class KeyValue {
-  /** "string", or the type of a Redis collection, which has no value here. */
+  /** "string", or the type of a Redis collection, whose value and text throw a RefusedError with wrongType. */
   type = "string";
   /** The value was left out: a previous one for its size, that of an event because a later one follows. */
   valueOmitted = false;
@@ -25,7 +25,7 @@ export class KeyValue {
 
   /** Gives the version as a decimal string, because JSON has no bigint, and adds the text. */
   toJSON?(): object {
-    return { ...this, version: String(this.version), text: this.text };
+    return { ...this, version: String(this.version), text: this.type === "string" ? this.text : undefined };
   }
 }
 
@@ -88,13 +88,28 @@ export function failed(error: MiruvorError): Outcome {
 }
 
 /** Copies the value, which would otherwise keep its whole message in memory. */
-export function decodeValue(key: Buffer, r: pb.GetResponse | pb.Record | pb.Change): KeyValue {
-  return new KeyValue(key, Buffer.from(r.value), r.version, r.expiryMs ? new Date(Number(r.expiryMs)) : undefined);
+export function decodeValue(key: Buffer, r: pb.GetResponse | pb.Record | pb.Change, isRemoval = false): KeyValue {
+  const record = new KeyValue(key, Buffer.from(r.value), r.version, decodeExpiry(r.expiryMs));
+  if (r.type === pb.ValueType.STRING) return record;
+  record.type = decodeType(r.type);
+  return isRemoval ? record : Object.defineProperty(record, "value", { enumerable: false, get: refuseValue });
 }
 
-export function decodeRecord(r: pb.Record | pb.Change): KeyValue {
-  const record = decodeValue(Buffer.from(r.key), r);
-  record.type = pb.ValueType[r.type]?.toLowerCase() ?? "unknown";
+/** Keeps a collection from passing for an empty string. */
+function refuseValue(this: KeyValue): never {
+  throw wrongTypeError(`the key "${this.key}" holds a ${this.type}: check the record's type, and use getCollection`);
+}
+
+export function decodeType(type: pb.ValueType): string {
+  return pb.ValueType[type]?.toLowerCase() ?? "unknown";
+}
+
+export function decodeExpiry(ms: bigint): Date | undefined {
+  return ms ? new Date(Number(ms)) : undefined;
+}
+
+export function decodeRecord(r: pb.Record | pb.Change, isRemoval = false): KeyValue {
+  const record = decodeValue(Buffer.from(r.key), r, isRemoval);
   record.valueOmitted = r.valueOmitted;
   return record;
 }

@@ -7,6 +7,7 @@ import { type Call, Connection, type Credentials } from "./connection.js";
 import { closedError, fromDetail, MiruvorError, RefusedError, UnknownOutcomeError } from "./errors.js";
 import * as pb from "./kv_pb.js";
 import * as limits from "./limits.js";
+import type { Selection } from "./selection.js";
 import type { Token } from "./token.js";
 
 /** A call, over all its attempts. */
@@ -46,6 +47,7 @@ export class Router {
     readonly address: string,
     private readonly credentials: Credentials,
     private readonly token: Token,
+    private readonly selection: Selection,
     private readonly onChange: () => void,
   ) {
     void this.#run();
@@ -141,7 +143,7 @@ export class Router {
   }
 
   #connect(): Connection {
-    const connection: Connection = new Connection(this.address, this.credentials, this.token, () =>
+    const connection: Connection = new Connection(this.address, this.credentials, this.token, this.selection, () =>
       this.#connections.delete(connection),
     );
     this.#connections.add(connection);

@@ -114,9 +114,9 @@ export class Watch {
       events.push({ kind: "reset" });
     }
     for (const change of message.changes) {
-      const record = decodeRecord(change);
       const kind =
         change.kind === pb.ChangeKind.DELETE ? "delete" : change.kind === pb.ChangeKind.EXPIRE ? "expire" : "put";
+      const record = decodeRecord(change, kind !== "put");
       if (!this.#isRepeat(record)) events.push({ kind, record });
     }
     if (message.resumeToken.length === 0) return events;

@@ -13,6 +13,7 @@ import { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor } from "@
 import { Connection } from "../src/connection.js";
 import { type Client, connect, type MiruvorError, type Options, type Transaction } from "../src/index.js";
 import * as pb from "../src/kv_pb.js";
+import { Selection } from "../src/selection.js";
 
 const {
   MIRUVOR_ENDPOINTS: routers = "",
@@ -125,7 +126,7 @@ test("a proxy is not used for this machine, and is named when it fails", async (
   });
   process.env = { http_proxy: `http://127.0.0.1:${(proxy.address() as AddressInfo).port}` };
   (await connect(routers, { tls: { ca }, user, password })).close();
-  const connection = new Connection("router.invalid:7400", {}, { value: "" }, () => {});
+  const connection = new Connection("router.invalid:7400", {}, { value: "" }, new Selection({}), () => {});
   t.after(() => connection.close());
   assert.match(String(await connection.probe()), /^(?!.*undefined).*http_proxy is set/);
 });

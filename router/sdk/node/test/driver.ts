@@ -6,7 +6,8 @@ import * as miruvor from "../src/index.js";
 /** tools/e2e/sdk_cases_test.go has the fields. A call reads only those that its steps have. */
 type Step = Record<"call" | "key" | "value" | "delta" | "routers" | "ca" | "user" | "password", string> &
   Partial<Record<"cert" | "cert_key" | "bearer" | "token_file" | "when" | "prefix" | "from" | "to" | "token", string>> &
-  Partial<Record<"timeout_ms" | "size" | "ttl_ms" | "limit", number>> &
+  Partial<Record<"namespace" | "type", string>> &
+  Partial<Record<"timeout_ms" | "size" | "ttl_ms" | "limit" | "database", number>> &
   Partial<Record<"keep_ttl" | "previous" | "one_moment" | "held" | "reverse", boolean>> &
   Partial<Record<"with_state" | "outages" | "changes", boolean>> &
   Partial<Record<"ops" | "success" | "failure", object[]>> & {
@@ -58,9 +59,33 @@ function recordResult(record: miruvor.KeyValue | undefined): object {
   return { found: true, value: text.slice(0, 100), length: value.length, version, expires: !!expiry };
 }
 
+function describeValue(record: miruvor.KeyValue): string {
+  try {
+    return record.text;
+  } catch {
+    return `<${record.type}>`;
+  }
+}
+
+function contentOf(collection: miruvor.Collection, type?: string): unknown {
+  switch (type) {
+    case "hash":
+      return Object.fromEntries(collection.asHash());
+    case "list":
+      return collection.asList();
+    case "set":
+      return [...collection.asSet()].sort();
+    case "zset":
+      return collection.asSortedSet().map(({ member, score }) => [member, Math.max(-9, Math.min(score, 9))]);
+    default:
+      return collection.asStream().map(({ id, fields }) => [id, Object.fromEntries(fields)]);
+  }
+}
+
 function outcomeResult(outcome: miruvor.Outcome): object {
   if (outcome.error) return errorResult(outcome.error);
-  return outcome.record ? recordResult(outcome.record) : { ...outcome, previous: outcome.previous?.text };
+  if (outcome.record) return recordResult(outcome.record);
+  return { ...outcome, previous: outcome.previous?.text, previous_key: outcome.previous?.key.toString() };
 }
 
 let kv: miruvor.Client;
@@ -90,6 +115,8 @@ const calls: Record<string, (step: Step) => Promise<unknown>> = {
     password,
     bearer,
     token_file,
+    namespace,
+    database,
     timeout_ms: timeoutMs = 30_000,
   }) {
     kv?.close();
@@ -99,6 +126,8 @@ const calls: Record<string, (step: Step) => Promise<unknown>> = {
       password,
       token: bearer,
       tokenFile: token_file,
+      namespace,
+      database,
       timeoutMs,
     });
   },
@@ -107,7 +136,14 @@ const calls: Record<string, (step: Step) => Promise<unknown>> = {
   delete: async (s) => outcomeResult(await kv.delete(s.key, options(s))),
   expire: async (s) => outcomeResult(await kv.expire(s.key, s.ttl_ms ?? null)),
   increment: async (s) => ({ sum: await kv.increment(s.key, BigInt(s.delta), options(s)) }),
-  batch_get: async (s) => ({ values: (await kv.batchGet(s.keys, { oneMoment: s.one_moment })).map((r) => r?.text) }),
+  batch_get: async (s) => ({
+    values: (await kv.batchGet(s.keys, { oneMoment: s.one_moment })).map((r) => r && describeValue(r)),
+  }),
+  async get_collection(s) {
+    const collection = await kv.getCollection(s.key);
+    return collection ? { size: collection.elements.length, content: contentOf(collection, s.type) } : { found: false };
+  },
+  dump: (s) => open(kv.dump(s.key), (piece) => String(piece.elements.length)),
   async batch_write(s) {
     const outcomes = await kv.batchWrite(ops(s.ops)).catch((error) => {
       if (error instanceof miruvor.BatchError) return error.outcomes;
@@ -141,16 +177,15 @@ const calls: Record<string, (step: Step) => Promise<unknown>> = {
     return { done: (await Promise.all(Array.from({ length: count }, transfer))).filter(Boolean).length };
   },
   scan: (s) =>
-    open(
-      kv.scan({ prefix: s.prefix, start: s.from, end: s.to, limit: s.limit, reverse: s.reverse }),
-      (r) => `${r.key}`,
+    open(kv.scan({ prefix: s.prefix ?? "", start: s.from, end: s.to, limit: s.limit, reverse: s.reverse }), (r) =>
+      r.type === "string" ? `${r.key}` : `${r.key} ${describeValue(r)}`,
     ),
   watch(s) {
-    const keys = s.key ? { key: s.key } : { prefix: s.prefix };
+    const keys = s.key ? { key: s.key } : { prefix: s.prefix ?? "" };
     const resumeToken = Buffer.from(s.token ?? "", "hex");
     return open(kv.watch({ ...keys, withState: s.with_state, resumeToken, reportOutages: s.outages }), (event) => {
       token = event.resumeToken?.toString("hex") ?? token;
-      return "record" in event ? `${event.kind} ${event.record.key} ${event.record.text}`.trim() : event.kind;
+      return "record" in event ? `${event.kind} ${event.record.key} ${describeValue(event.record)}`.trim() : event.kind;
     });
   },
   observe: (s) => open(kv.observe(s.key), (leader) => leader?.value ?? ""),

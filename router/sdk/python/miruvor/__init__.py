@@ -9,6 +9,7 @@ _errors.py decides which errors are retried, _cluster.py retries, and _limits.py
 
 from ._async import AsyncClient
 from ._claim import AsyncClaim, Leader
+from ._collection import Collection, StreamEntry
 from ._connection import TLS
 from ._errors import ClaimLostError, Error, FaultError, RefusedError, UnknownOutcomeError
 from ._ops import (
@@ -45,6 +46,7 @@ __all__ = [
     "Claim",
     "ClaimLostError",
     "Client",
+    "Collection",
     "Condition",
     "Delete",
     "Duration",
@@ -61,6 +63,7 @@ __all__ = [
     "Record",
     "RefusedError",
     "Stream",
+    "StreamEntry",
     "TokenSource",
     "Transaction",
     "TxnResult",

@@ -6,12 +6,14 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import closing
 from typing import Self, TypeVar
 
-from . import _calls, _limits, _scan, kv_pb2 as pb
+from . import _calls, _collection, _limits, _scan, kv_pb2 as pb
 from ._claim import AsyncClaim, Contender, Leader, leader_of, leaders
 from ._cluster import Cluster
+from ._collection import Collection
 from ._connection import TLS, Credentials
 from ._ops import Bytes, Comparisons, Condition, Delete, Duration, Expire, Get, Increment, Put, Write, to_bytes
 from ._results import Outcome, Record, TxnResult
+from ._selection import Selection
 from ._stream import AsyncStream
 from ._token import TokenSource
 from ._transact import AsyncTransaction, HotKeys, Runs
@@ -30,6 +32,9 @@ class AsyncClient:
     token_file and token_source give a token that can change. The client reads the file or calls the function
     when it connects, and again when a router refuses the token. The function may block or be async.
 
+    namespace and database select the keys that a Redis client of them sees. Without both, keys are full keys.
+    With only a database, the namespace is that of the user or token, or else the root.
+
     A write that is cancelled may take effect nevertheless.
     """
 
@@ -43,10 +48,12 @@ class AsyncClient:
         token: str | None = None,
         token_file: str | os.PathLike[str] | None = None,
         token_source: TokenSource | None = None,
+        namespace: str | None = None,
+        database: int | None = None,
         timeout: Duration = _limits.TIMEOUT,
         max_queued_bytes: int = _limits.MAX_QUEUED_BYTES,
     ) -> None:
-        credentials = Credentials(tls, user, password, token, token_file, token_source)
+        credentials = Credentials(tls, user, password, token, token_file, token_source, Selection(namespace, database))
         self._cluster = Cluster(routers, credentials, timeout, max_queued_bytes)
         self._hot_keys = HotKeys()
 
@@ -113,14 +120,18 @@ class AsyncClient:
     async def batch_get(
         self, keys: Iterable[Bytes], *, one_moment: bool = False, timeout: Duration | None = None
     ) -> list[Record | None]:
-        """Reads keys. They are a snapshot only with one_moment, which allows at most 1,024."""
+        """Reads keys. They are a snapshot only with one_moment, which allows at most 1,024.
+
+        The record of a collection has its type, and no value.
+        """
         if isinstance(keys, (str, bytes)):
             raise TypeError("batch_get takes a list of keys, not one key")
         encoded = [to_bytes(key) for key in keys]
         deadline = self._cluster.deadline(timeout)
         records: list[Record | None] = []
         if one_moment and encoded:
-            result = await _calls.txn(self._cluster, _calls.encode_txn({}, map(Get, encoded), ()), deadline)
+            gets = (pb.TxnOp(get=pb.GetRequest(key=key, with_types=True)) for key in encoded)
+            result = await _calls.txn(self._cluster, pb.TxnRequest(then_ops=gets), deadline)
             for outcome in result.outcomes:
                 if outcome.error:
                     raise outcome.error
@@ -128,8 +139,17 @@ class AsyncClient:
             return records
         for first in range(0, len(encoded), _limits.BATCH_GET_WIDTH):
             some = encoded[first : first + _limits.BATCH_GET_WIDTH]
-            records += await asyncio.gather(*(_calls.get(self._cluster, key, None, deadline) for key in some))
+            reads = (_calls.get(self._cluster, key, None, deadline, with_types=True) for key in some)
+            records += await asyncio.gather(*reads)
         return records
+
+    async def get_collection(self, key: Bytes) -> Collection | None:
+        """Reads all elements of a hash, set, sorted set, list or stream, at one version."""
+        return await _collection.whole(self._cluster, to_bytes(key))
+
+    def dump(self, key: Bytes) -> AsyncStream[Collection]:
+        """Yields a collection in pieces of about 1 MiB at most. A write between two of them ends it with BUSY."""
+        return AsyncStream(_collection.pieces(self._cluster, to_bytes(key)))
 
     async def batch_write(self, ops: Iterable[Write], *, timeout: Duration | None = None) -> list[Outcome]:
         """Applies up to 1,024 writes, not atomically. If only some fail, it raises BatchError."""

@@ -19,9 +19,13 @@ from ._ops import (
 from ._results import BatchError, Outcome, Record, TxnResult, decode_get, decode_write
 
 
-async def get(cluster: Cluster, key: bytes, stale: Duration | None, deadline: float) -> Record | None:
+async def get(
+    cluster: Cluster, key: bytes, stale: Duration | None, deadline: float, with_types: bool = False
+) -> Record | None:
     request = pb.Request()
     request.get.key = key
+    if with_types:
+        request.get.with_types = True
     if (max_age := encode_stale(stale)) is not None:
         request.get.stale.CopyFrom(max_age)
     return decode_get(key, (await cluster.call("get", request, False, deadline)).get)

@@ -62,10 +62,13 @@ class Cluster:
         for router in self._routers:
             is_up = router.is_up
             failure = await _probe_while_busy(router, deadline) if is_up else router.failure
-            if failure and failure.reason == "UNAUTHENTICATED":
+            if failure and failure.reason in ("UNAUTHENTICATED", "PERMISSION_DENIED"):
                 raise failure
             if is_up:
                 return
+        too_old = [r.failure for r in self._routers if r.failure and r.failure.reason == "UNIMPLEMENTED"]
+        if self._credentials.selection.is_set and len(too_old) == len(self._routers):
+            raise too_old[0]
         causes = "; ".join(r.failure.message if r.failure else f"{r.address} is silent" for r in self._routers)
         if all(map(_is_hopeless, self._routers)):
             raise RefusedError("INVALID_ARGUMENT", f"check the addresses and the TLS settings: {causes}")

@@ -15,9 +15,9 @@ from google.protobuf.message import DecodeError
 
 from . import _limits, kv_pb2 as pb
 from ._errors import Error, RefusedError, UnknownOutcomeError, from_detail
+from ._selection import Selection
 from ._token import Token, TokenSource
 
-_KV = "/miruvor.kv.v1.KV/"
 _CHANNEL_OPTIONS = [
     ("grpc.max_receive_message_length", _limits.MAX_MESSAGE_BYTES),
     ("grpc.enable_retries", 0),
@@ -37,7 +37,7 @@ class TLS:
 
 
 class Credentials:
-    """What secures a connection and names its user."""
+    """What secures a connection, and names its user and its keys."""
 
     def __init__(
         self,
@@ -47,6 +47,7 @@ class Credentials:
         token: str | None,
         token_file: str | os.PathLike[str] | None,
         token_source: TokenSource | None,
+        selection: Selection,
     ) -> None:
         if sum(map(bool, (password, token, token_file, token_source))) > 1:
             raise ValueError("give only one of password, token, token_file and token_source")
@@ -58,10 +59,14 @@ class Credentials:
         if tls and "-----BEGIN " in repr(tls):
             raise ValueError("TLS takes the paths of PEM files, not their contents")
         self.tls = tls
+        self.selection = selection
         self.token = Token(token, token_file, token_source)
         self._login = f"{user or ''}:{password or ''}" if user or password else ""
 
     def metadata(self) -> tuple[tuple[str, str], ...]:
+        return (*self._authorization(), *self.selection.metadata.items())
+
+    def _authorization(self) -> tuple[tuple[str, str], ...]:
         if self.token.value:
             return (("authorization", f"Bearer {self.token.value}"),)
         if self._login:
@@ -116,26 +121,31 @@ class Connection:
         self.heard = False  # a message since the last health check
         self.retired = False  # it takes no new calls, and closes after the last one
         self._credentials = credentials
+        self._service = credentials.selection.service
         self._channel = credentials.open_channel(address)
         self._check: Any = None  # the last health check
         self._closing = asyncio.Event()
         self.task = asyncio.create_task(self._watch_health())
 
     async def probe(self) -> None:
-        """Raises an error unless a router answers and accepts the credentials."""
-        batch_get = self._channel.unary_unary(_KV + "BatchGet")
+        """Raises an error unless a router answers and accepts the credentials and the selection."""
+        batch_get = self._channel.unary_unary(self._service + "BatchGet")
         try:
-            await batch_get(b"", metadata=self._credentials.metadata(), timeout=_limits.PROBE_TIMEOUT)
+            call = batch_get(b"", metadata=self._credentials.metadata(), timeout=_limits.PROBE_TIMEOUT)
+            await call
+            self._credentials.selection.confirm(await call.initial_metadata() or ())
         except grpc.aio.AioRpcError as status:
             raise _explain(self.address, status) from None
 
     def open_stream(self, waits: Callable[[], bool]) -> "Call":
-        return Call(self, self._channel.stream_stream(_KV + "Stream")(metadata=self._credentials.metadata()), waits)
+        return Call(
+            self, self._channel.stream_stream(self._service + "Stream")(metadata=self._credentials.metadata()), waits
+        )
 
     def start(self, method: str, request: bytes, traceparent: str) -> "Call":
         """Starts a call with one request and a stream of responses."""
         metadata = self._credentials.metadata() + ((("traceparent", traceparent),) if traceparent else ())
-        return Call(self, self._channel.unary_stream(_KV + method)(request, metadata=metadata), lambda: True)
+        return Call(self, self._channel.unary_stream(self._service + method)(request, metadata=metadata), lambda: True)
 
     def close(self, cause: str = "the connection was closed") -> None:
         """Ends all calls. The task then closes the channel."""
@@ -237,7 +247,8 @@ def _explain(address: str, status: Any) -> Error:
                     return from_detail(detail.value)
     code = status.code().name
     if code == "UNIMPLEMENTED":
-        return RefusedError(code, f"{address} is not a router, or too old for this call: see miructl cluster status")
+        cause = "is not a router, or too old for this call or for the options namespace and database"
+        return RefusedError(code, f"{address} {cause}: see miructl cluster status")
     if code in ("UNAUTHENTICATED", "PERMISSION_DENIED"):
         return RefusedError(code, f"router {address}: {status.details()}")
     return UnknownOutcomeError("CONNECTION_LOST", f"router {address}: {status.details()}{_proxy_hint(address)}")

@@ -64,6 +64,12 @@ def closed() -> Error:
     return RefusedError("CLOSED", "the client is closed")
 
 
+def wrong_type(message: str) -> Error:
+    error = RefusedError("INVALID_ARGUMENT", message)
+    error.wrong_type = True
+    return error
+
+
 def is_retried(error: Error) -> bool:
     """Whether the client sends a read, or a write with its session, again."""
     return error.reason in _RETRIED

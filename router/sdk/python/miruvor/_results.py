@@ -2,11 +2,12 @@
 
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
+from typing import Any
 
 from . import kv_pb2 as pb
-from ._errors import Error, FaultError
+from ._errors import Error, FaultError, wrong_type
 
-_TYPES = {number: name.removeprefix("VALUE_TYPE_").lower() for name, number in pb.ValueType.items()}
+_TYPES: dict[int, str] = {number: name.removeprefix("VALUE_TYPE_").lower() for name, number in pb.ValueType.items()}
 _EPOCH = datetime.fromtimestamp(0, UTC)
 
 
@@ -19,7 +20,7 @@ class Record:
     # Grows with every change of the key.
     version: int
     expiry: datetime | None = None
-    # "string", or the type of a Redis collection, which has no value here.
+    # "string", or the type of a Redis collection, whose value and text raise a RefusedError with wrong_type.
     type: str = "string"
     # The value was left out: a previous one for its size, that of an event because a later one follows.
     value_omitted: bool = False
@@ -28,6 +29,32 @@ class Record:
     def text(self) -> str:
         """The value, decoded as UTF-8."""
         return self.value.decode()
+
+
+class _CollectionRecord(Record):
+    """The record of a collection, which must not pass for an empty string."""
+
+    __slots__ = ()
+
+    @property
+    def value(self) -> bytes:
+        raise wrong_type(f"the key {self.key!r} holds a {self.type}: check the record's type, and use get_collection")
+
+    @value.setter
+    def value(self, _: bytes) -> None:
+        """Ignores the empty value that the constructor passes."""
+
+    def _arguments(self) -> tuple[Any, ...]:
+        return self.key, b"", self.version, self.expiry, self.type
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, _CollectionRecord) and self._arguments() == other._arguments()
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return _CollectionRecord, self._arguments()
+
+    def __repr__(self) -> str:
+        return f"Record(key={self.key!r}, version={self.version}, expiry={self.expiry!r}, type={self.type!r})"
 
 
 @dataclass(slots=True)
@@ -84,12 +111,20 @@ def decode_expiry(ms: int) -> datetime | None:
         return datetime.max.replace(tzinfo=UTC)
 
 
-def decode_record(r: pb.Record | pb.Change) -> Record:
-    return Record(r.key, r.value, r.version, decode_expiry(r.expiry_ms), _TYPES.get(r.type, "unknown"), r.value_omitted)
+def decode_type(number: int) -> str:
+    return _TYPES.get(number, "unknown")
+
+
+def decode_record(r: pb.Record | pb.Change, is_removal: bool = False) -> Record:
+    kind = Record if r.type == pb.VALUE_TYPE_STRING or is_removal else _CollectionRecord
+    return kind(r.key, r.value, r.version, decode_expiry(r.expiry_ms), decode_type(r.type), r.value_omitted)
 
 
 def decode_get(key: bytes, got: pb.GetResponse) -> Record | None:
-    return Record(key, got.value, got.version, decode_expiry(got.expiry_ms)) if got.found else None
+    if not got.found:
+        return None
+    kind = Record if got.type == pb.VALUE_TYPE_STRING else _CollectionRecord
+    return kind(key, got.value, got.version, decode_expiry(got.expiry_ms), decode_type(got.type))
 
 
 def decode_write(answer: pb.Response | pb.WriteAnswer) -> Outcome:

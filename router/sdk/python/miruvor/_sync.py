@@ -74,6 +74,8 @@ class Client:
         token: str | None = None,
         token_file: str | os.PathLike[str] | None = None,
         token_source: TokenSource | None = None,
+        namespace: str | None = None,
+        database: int | None = None,
         timeout: Duration = _limits.TIMEOUT,
         lazy: bool = False,
     ) -> None:
@@ -85,6 +87,8 @@ class Client:
             token=token,
             token_file=token_file,
             token_source=token_source,
+            namespace=namespace,
+            database=database,
             timeout=timeout,
         )
         if not lazy:
@@ -107,6 +111,8 @@ class Client:
     increment = _blocking(AsyncClient.increment)
     expire = _blocking(AsyncClient.expire)
     batch_get = _blocking(AsyncClient.batch_get)
+    get_collection = _blocking(AsyncClient.get_collection)
+    dump = _iterating(AsyncClient.dump)
     batch_write = _blocking(AsyncClient.batch_write)
     txn = _blocking(AsyncClient.txn)
     watch = _iterating(AsyncClient.watch)

@@ -82,7 +82,8 @@ class Watch:
             events.append(Event("reset"))
         for change in message.changes:
             if not self._is_repeat(change):
-                events.append(Event(_REMOVALS.get(change.kind, "put"), decode_record(change)))
+                record = decode_record(change, change.kind in _REMOVALS)
+                events.append(Event(_REMOVALS.get(change.kind, "put"), record))
         if not message.resume_token:
             return events
         self._request.resume_token = message.resume_token

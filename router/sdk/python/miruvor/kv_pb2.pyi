@@ -908,6 +908,84 @@ class TxnResponse(google.protobuf.message.Message):
     def ClearField(self, field_name: typing_extensions.Literal["answers",b"answers","applied",b"applied","failed_op",b"failed_op","succeeded",b"succeeded"]) -> None: ...
 global___TxnResponse = TxnResponse
 
+class Piece(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+    TYPE_FIELD_NUMBER: builtins.int
+    OFFSET_FIELD_NUMBER: builtins.int
+    ELEMENTS_FIELD_NUMBER: builtins.int
+    LAST_FIELD_NUMBER: builtins.int
+    type: global___ValueType.ValueType
+    offset: builtins.int
+    @property
+    def elements(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___Element]: ...
+    last: builtins.bool
+    def __init__(self,
+        *,
+        type: global___ValueType.ValueType = ...,
+        offset: builtins.int = ...,
+        elements: typing.Optional[typing.Iterable[global___Element]] = ...,
+        last: builtins.bool = ...,
+        ) -> None: ...
+    def ClearField(self, field_name: typing_extensions.Literal["elements",b"elements","last",b"last","offset",b"offset","type",b"type"]) -> None: ...
+global___Piece = Piece
+
+class Element(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+    WORDS_FIELD_NUMBER: builtins.int
+    @property
+    def words(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.bytes]: ...
+    def __init__(self,
+        *,
+        words: typing.Optional[typing.Iterable[builtins.bytes]] = ...,
+        ) -> None: ...
+    def ClearField(self, field_name: typing_extensions.Literal["words",b"words"]) -> None: ...
+global___Element = Element
+
+class DumpRequest(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+    KEY_FIELD_NUMBER: builtins.int
+    OFFSET_FIELD_NUMBER: builtins.int
+    CUT_TOKEN_FIELD_NUMBER: builtins.int
+    STALE_FIELD_NUMBER: builtins.int
+    STRETCHES_FIELD_NUMBER: builtins.int
+    key: builtins.bytes
+    offset: builtins.int
+    cut_token: builtins.bytes
+    @property
+    def stale(self) -> global___Stale: ...
+    @property
+    def stretches(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.int]: ...
+    def __init__(self,
+        *,
+        key: builtins.bytes = ...,
+        offset: builtins.int = ...,
+        cut_token: builtins.bytes = ...,
+        stale: typing.Optional[global___Stale] = ...,
+        stretches: typing.Optional[typing.Iterable[builtins.int]] = ...,
+        ) -> None: ...
+    def HasField(self, field_name: typing_extensions.Literal["stale",b"stale"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing_extensions.Literal["cut_token",b"cut_token","key",b"key","offset",b"offset","stale",b"stale","stretches",b"stretches"]) -> None: ...
+global___DumpRequest = DumpRequest
+
+class DumpResponse(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+    PIECE_FIELD_NUMBER: builtins.int
+    VERSION_FIELD_NUMBER: builtins.int
+    EXPIRY_MS_FIELD_NUMBER: builtins.int
+    @property
+    def piece(self) -> global___Piece: ...
+    version: builtins.int
+    expiry_ms: builtins.int
+    def __init__(self,
+        *,
+        piece: typing.Optional[global___Piece] = ...,
+        version: builtins.int = ...,
+        expiry_ms: builtins.int = ...,
+        ) -> None: ...
+    def HasField(self, field_name: typing_extensions.Literal["piece",b"piece"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing_extensions.Literal["expiry_ms",b"expiry_ms","piece",b"piece","version",b"version"]) -> None: ...
+global___DumpResponse = DumpResponse
+
 class ScanRequest(google.protobuf.message.Message):
     DESCRIPTOR: google.protobuf.descriptor.Descriptor
     START_FIELD_NUMBER: builtins.int

@@ -65,6 +65,32 @@ def record_result(record: miruvor.Record | None) -> Json:
     }
 
 
+def describe_value(record: miruvor.Record) -> str:
+    try:
+        return record.text
+    except miruvor.RefusedError:
+        return f"<{record.type}>"
+
+
+def describe_key(record: miruvor.Record) -> str:
+    return record.key.decode() + ("" if record.type == "string" else f" {describe_value(record)}")
+
+
+def content_of(collection: miruvor.Collection, kind: str) -> object:
+    def decode(fields: dict[bytes, bytes]) -> Json:
+        return {field.decode(): value.decode() for field, value in fields.items()}
+
+    if kind == "hash":
+        return decode(collection.as_hash())
+    if kind == "list":
+        return [value.decode() for value in collection.as_list()]
+    if kind == "set":
+        return sorted(member.decode() for member in collection.as_set())
+    if kind == "zset":
+        return [(member.decode(), max(-9, min(score, 9))) for member, score in collection.as_sorted_set()]
+    return [(entry.id, decode(entry.fields)) for entry in collection.as_stream()]
+
+
 def outcome_result(outcome: miruvor.Outcome) -> Json:
     if outcome.error:
         return error_result(outcome.error)
@@ -76,6 +102,7 @@ def outcome_result(outcome: miruvor.Outcome) -> Json:
         "existed": outcome.existed,
         "sum": str(outcome.sum),
         "previous": outcome.previous and outcome.previous.text,
+        "previous_key": outcome.previous and outcome.previous.key.decode(),
     }
 
 
@@ -97,6 +124,8 @@ class Driver:
             password=step["password"],
             token=step.get("bearer"),
             token_file=step.get("token_file"),
+            namespace=step.get("namespace"),
+            database=step.get("database"),
             timeout=seconds(step, "timeout_ms") or 30,
         )
 
@@ -126,7 +155,16 @@ class Driver:
 
     def batch_get(self, step: Json) -> Json:
         records = self.kv.batch_get(step["keys"], one_moment="one_moment" in step)
-        return {"values": [record and record.text for record in records]}
+        return {"values": [record and describe_value(record) for record in records]}
+
+    def get_collection(self, step: Json) -> Json:
+        collection = self.kv.get_collection(step["key"])
+        if collection is None:
+            return {"found": False}
+        return {"size": len(collection.elements), "content": content_of(collection, step["type"])}
+
+    def dump(self, step: Json) -> None:
+        self.items = (str(len(piece.elements)) for piece in self.kv.dump(step["key"]))
 
     def batch_write(self, step: Json) -> Json:
         try:
@@ -172,13 +210,13 @@ class Driver:
             limit=step.get("limit"),
             reverse="reverse" in step,
         )
-        self.items = (record.key.decode() for record in records)
+        self.items = (describe_key(record) for record in records)
 
     def watch(self, step: Json) -> None:
         def describe(event: miruvor.Event) -> str:
             self.token = event.resume_token or self.token
             record = event.record
-            return f"{event.kind} {record.key.decode()} {record.text}".strip() if record else event.kind
+            return f"{event.kind} {record.key.decode()} {describe_value(record)}".strip() if record else event.kind
 
         events = self.kv.watch(
             step["key"] or None,

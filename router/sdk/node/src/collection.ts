@@ -1,0 +1,135 @@
+// Reading hashes, sets, sorted sets, lists and streams.
+
+import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
+import { type Cluster, pause } from "./cluster.js";
+import { isRetried, own, RefusedError, wrongTypeError } from "./errors.js";
+import * as pb from "./kv_pb.js";
+import { decodeExpiry, decodeType, mismatch } from "./results.js";
+import { Span } from "./tracing.js";
+
+export interface ScoredMember {
+  member: string;
+  score: number;
+}
+
+/** An entry of a stream. A field that it has twice keeps its last value. */
+export interface StreamEntry {
+  id: string;
+  fields: Map<string, string>;
+}
+
+/**
+ * The elements of a collection at one version, or a piece of them.
+ *
+ * The methods decode them as UTF-8, and throw a RefusedError with wrongType for another type.
+ */
+export class Collection {
+  constructor(
+    /** "hash", "set", "zset", "list" or "stream". */
+    readonly type: string,
+    readonly version: bigint,
+    readonly expiry: Date | undefined,
+    /** The words of each element as bytes. They include the expiries of fields and the consumer groups of a stream. */
+    readonly elements: Buffer[][],
+  ) {}
+
+  asHash(): Map<string, string> {
+    return new Map(this.#expect("hash").map(([field = "", value = ""]) => [field, value]));
+  }
+
+  asSet(): Set<string> {
+    return new Set(this.#expect("set").flat());
+  }
+
+  /** Returns the members in ascending order. */
+  asSortedSet(): ScoredMember[] {
+    return this.#expect("zset").map(([member = "", score = ""]) => ({
+      member,
+      score: Number(score.replace("inf", "Infinity")),
+    }));
+  }
+
+  asList(): string[] {
+    return this.#expect("list").flat();
+  }
+
+  /** Returns the entries, oldest first. */
+  asStream(): StreamEntry[] {
+    return this.#expect("stream")
+      .filter(([tag]) => tag === "entry")
+      .map(([, id = "", ...words]) => {
+        const fields = new Map<string, string>();
+        for (let i = 0; i < words.length; i += 2) fields.set(words[i] ?? "", words[i + 1] ?? "");
+        return { id, fields };
+      });
+  }
+
+  /** Gives the version as a decimal string, because JSON has no bigint, and the words as text. */
+  toJSON(): object {
+    return { ...this, version: String(this.version), elements: this.#expect(this.type) };
+  }
+
+  #expect(type: string): string[][] {
+    if (this.type !== type) throw wrongTypeError(`the key holds a ${this.type}, not a ${type}`);
+    return this.elements.map((words) => words.map(String));
+  }
+}
+
+/** Joins the pieces, and starts over if the key is written between two of them. */
+export async function whole(cluster: Cluster, key: Buffer, signal?: AbortSignal): Promise<Collection | undefined> {
+  const deadline = cluster.deadline();
+  for (let attempt = 0; ; attempt++) {
+    try {
+      let joined: Collection | undefined;
+      for await (const piece of pieces(cluster, key, signal)) {
+        joined?.elements.push(...piece.elements);
+        joined ??= piece;
+      }
+      return joined;
+    } catch (error) {
+      if (own(error).reason !== "BUSY" || !(await pause(attempt, deadline))) throw error;
+    }
+  }
+}
+
+/** Yields one piece at a time, all of one version. */
+export async function* pieces(cluster: Cluster, key: Buffer, signal?: AbortSignal): AsyncGenerator<Collection, void> {
+  const request = create(pb.DumpRequestSchema, { key });
+  for (let firstVersion = 0n; ; ) {
+    const { piece, version, expiryMs } = await dump(cluster, request, signal);
+    if (firstVersion && version !== firstVersion) {
+      throw new RefusedError("BUSY", "the key was written between two of its pieces: read it again");
+    }
+    if (!piece) return;
+    const elements = piece.elements.map(({ words }) => words.map((word) => Buffer.from(word)));
+    request.offset += BigInt(elements.length);
+    firstVersion = version;
+    yield new Collection(decodeType(piece.type), version, decodeExpiry(expiryMs), elements);
+    if (piece.last) return;
+  }
+}
+
+async function dump(cluster: Cluster, request: pb.DumpRequest, signal?: AbortSignal): Promise<pb.DumpResponse> {
+  const encoded = toBinary(pb.DumpRequestSchema, request);
+  const deadline = cluster.deadline();
+  const span = new Span("dump");
+  try {
+    for (let attempt = 0; ; attempt++) {
+      const token = cluster.token.value;
+      try {
+        for await (const message of cluster.stream("Dump", encoded, span.traceparent, signal)) {
+          return fromBinary(pb.DumpResponseSchema, message);
+        }
+        throw mismatch();
+      } catch (failure) {
+        const error = own(failure);
+        const retried = isRetried(error) || (await cluster.replaceToken(error, token, deadline));
+        if (retried && (await pause(attempt, deadline, error.retryAfterMs))) continue;
+        span.fail(error);
+        throw error;
+      }
+    }
+  } finally {
+    span.end();
+  }
+}
