@@ -80,7 +80,7 @@ func (s *selection) find(v *view) (*pdpb.Namespace, error) {
 	}
 	if now := s.keysIn(namespace, policy).Confirmation(); s.Confirmed != "" && s.Confirmed != now {
 		return nil, kvpb.Errorf(kvpb.Reason_REASON_PERMISSION_DENIED,
-			"the client's namespace was created anew with another layout, or its user was moved or removed, "+
+			"the client's namespace was created again with another layout, or its user was moved or removed, "+
 				"so the prefix of its keys has changed from %.100s to %s: open the client again", s.Confirmed, now)
 	}
 	return namespace, nil

@@ -26,6 +26,7 @@ func TestEveryRouteIsChargedForItsLargestRequestAndResponse(t *testing.T) {
 		"PUT /v1/kv/{key...}":         {"/v1/kv/" + key + "?return_previous=true", strings.Repeat("v", command.MaxValue)},
 		"DELETE /v1/kv/{key...}":      {"/v1/kv/" + key + "?return_previous=true", ""},
 		"POST /v1/increment/{key...}": {"/v1/increment/" + key, ""},
+		"GET /v1/collection/{key...}": {"/v1/collection/" + key, ""},
 		"POST /v1/batch":              {"/v1/batch", `{"operations":` + operations + "}"},
 		"POST /v1/txn":                {"/v1/txn", `{"then":` + operations + "}"},
 		"GET /v1/scan":                {"/v1/scan?prefix=" + key, ""},
@@ -141,6 +142,12 @@ func (kv *largestKV) BatchWrite(_ context.Context, r *kvpb.BatchWriteRequest) (*
 		got.Answers = append(got.Answers, &kvpb.WriteAnswer{Is: &kvpb.WriteAnswer_Put{Put: &kvpb.PutResponse{Previous: largestRecord(i < 2)}}})
 	}
 	return got, nil
+}
+
+func (*largestKV) Dump(context.Context, *kvpb.DumpRequest) (*kvpb.DumpResponse, error) {
+	words := make([][]byte, 1<<16)
+	words[0], words[3] = []byte("entry"), make([]byte, command.MaxValue)
+	return &kvpb.DumpResponse{Piece: &kvpb.Piece{Type: kvpb.ValueType_VALUE_TYPE_STREAM, Elements: []*kvpb.Element{{Words: words}}}}, nil
 }
 
 func (*largestKV) Records(_ context.Context, _ *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error) error {

@@ -381,7 +381,8 @@
     - {call: put, key: a, value: "1"}
     - {call: next, count: 1, want: {items: [put a 1]}}
     - {call: get, key: "{__ns:${user}__}3:a", by: go, want: {value: "1"}}
-    - {call: put, key: a, value: "2", when: absent, want: {previous: "1", previous_key: a}}
+    - {ctl: kv get a --namespace $user --database 3}
+    - {call: put, key: a, value: "2", when: absent, want: {previous: $out, previous_key: a}}
     - {call: put, key: "", value: v, want: {error: refused .*}}
     - {call: batch_write, ops: [{call: put, key: b, value: "2"}], want: {outcomes: [{applied: true}]}}
     - {call: txn, compare: {a: value 1}, success: [{call: get, key: b}], want: {succeeded: true, outcomes: [{value: "2"}]}}
