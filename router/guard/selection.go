@@ -92,7 +92,10 @@ func (s *selection) keysIn(namespace *pdpb.Namespace, policy *access.Policy) *pl
 
 // needsFullKeys reports whether a user of a namespace uses gRPC or HTTP without a selection.
 func (k check) needsFullKeys() bool {
-	return k.namespace != nil && k.keys == nil && (k.caller.listener == "grpc" || k.caller.listener == "http")
+	if k.namespace == nil || k.keys != nil || k.caller.defaultNamespace != "" {
+		return false
+	}
+	return k.caller.listener == "grpc" || k.caller.listener == "http"
 }
 
 // forgotSelection reports whether such a user has sent a key of the root's database 0. The router

@@ -55,6 +55,8 @@ inputs:
       - miruvor.kv.v1.FetchNodesResponse
       - miruvor.kv.v1.WaitRequest
       - miruvor.kv.v1.WaitResponse
+      - miruvor.kv.v1.CountersRequest
+      - miruvor.kv.v1.CountersResponse
       - miruvor.kv.v1.CutStepRequest
       - miruvor.kv.v1.CutStepResponse
       - miruvor.kv.v1.PinPageRequest
