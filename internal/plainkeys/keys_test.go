@@ -23,7 +23,7 @@ var dataFields = []protoreflect.Name{"value", "text", "op", "words", "runs", "no
 // betweenServers lists the fields that only routers and stores exchange.
 var betweenServers = []protoreflect.Name{
 	"scan_page", "delete_page", "feed_page", "large_txn", "txn_prepare", "txn_decide", "txn_finish", "txn_abort", "txn_forget",
-	"fetch", "open_txns", "fetch_nodes", "wait", "cut_step", "pin_page", "pin_get", "counters", "lock", "successors", "edit",
+	"fetch", "open_txns", "fetch_nodes", "wait", "cut_step", "pin_page", "pin_get", "counters", "evict", "lock", "successors", "edit",
 }
 
 type path []protoreflect.FieldDescriptor

@@ -98,6 +98,9 @@ type Client struct {
 	warned  sync.Map         // the warnings that were logged
 	hotKeys hotKeys          // of Transact
 	closed  atomic.Bool
+	// metCollection makes scans ask for types, which a router of release 0.2 refuses. No such router runs
+	// in a cluster that has collections.
+	metCollection atomic.Bool
 }
 
 // maxRouters bounds the connections of one client.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"math"
 	"slices"
 	"time"
@@ -115,9 +116,13 @@ func (c *Client) BatchGet(ctx context.Context, keys [][]byte, options ...ReadOpt
 	for _, option := range options {
 		option(&o)
 	}
-	options = append(slices.Clip(options), WithTypes())
+	withTypes := append(slices.Clip(options), WithTypes()) // only if needed: a router of release 0.2 refuses it
 	if o.oneMoment && len(keys) > 0 {
-		return c.getAtOneMoment(ctx, keys, options)
+		answers := c.getAtOneMoment(ctx, keys, options)
+		if errors.Is(answers[0].Err, ErrWrongType) {
+			return c.getAtOneMoment(ctx, keys, withTypes)
+		}
+		return answers
 	}
 	answers := make([]Answer, len(keys))
 	var group errgroup.Group
@@ -126,6 +131,9 @@ func (c *Client) BatchGet(ctx context.Context, keys [][]byte, options ...ReadOpt
 		group.Go(func() error {
 			a := &answers[i]
 			a.Record, a.Found, a.Err = c.Get(ctx, key, options...)
+			if errors.Is(a.Err, ErrWrongType) {
+				a.Record, a.Found, a.Err = c.Get(ctx, key, withTypes...)
+			}
 			return nil // errors are reported per key
 		})
 	}

@@ -23,7 +23,7 @@ type Range struct {
 	Reverse bool
 	// KeysOnly leaves the values out.
 	KeysOnly bool
-	// WithTypes has no effect: every scan yields collections, each with its Type and a nil Value.
+	// WithTypes is not needed: every scan yields collections, each with its Type and a nil Value.
 	WithTypes bool
 	// WithPieces gives small collections their [Record.Piece]. Read one without it with
 	// [Client.Dump]: it is larger than about 4 KiB or is being loaded, or the cluster is of release 0.3.
@@ -47,7 +47,7 @@ func (c *Client) Scan(ctx context.Context, r Range) iter.Seq2[Record, error] {
 		ctx := span.outgoing(ctx)
 		s := &scan{watchdog: c.watchdog(), cut: r.Cut, request: &kvpb.ScanRequest{
 			Start: r.Start, End: r.End, Prefix: r.Prefix, Limit: r.Limit, Reverse: r.Reverse, KeysOnly: r.KeysOnly,
-			WithTypes: true, WithPieces: r.WithPieces,
+			WithTypes: r.WithTypes || r.WithPieces || c.metCollection.Load(), WithPieces: r.WithPieces,
 		}}
 		if r.StaleBy > 0 {
 			s.request.Stale = staleBy(r.StaleBy)
@@ -67,6 +67,11 @@ func (c *Client) Scan(ctx context.Context, r Range) iter.Seq2[Record, error] {
 				attempt = 0
 			}
 			failed := s.attemptFailed(ctx, err)
+			if failed.WrongType && !s.request.WithTypes {
+				c.metCollection.Store(true)
+				s.request.WithTypes = true
+				continue
+			}
 			if !s.mayResume(ctx, failed, attempt) {
 				span.fail(failed)
 				yield(Record{}, failed)

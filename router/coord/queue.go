@@ -81,7 +81,7 @@ func (q queue) acquire(ctx context.Context, owner []byte, wait bool) (*Claim, er
 // read returns the waiters in no order. It leaves out keys that hold no ticket.
 func (q queue) read(ctx context.Context) ([]waiter, error) {
 	var waiters []waiter
-	for record, err := range q.kv.Scan(ctx, client.Range{Prefix: []byte(q.prefix())}) {
+	for record, err := range q.kv.Scan(ctx, client.Range{Prefix: []byte(q.prefix()), WithTypes: true}) {
 		if err != nil {
 			return nil, fmt.Errorf("read the queue %q: %w", q.prefix(), err)
 		}

@@ -57,6 +57,8 @@ inputs:
       - miruvor.kv.v1.WaitResponse
       - miruvor.kv.v1.CountersRequest
       - miruvor.kv.v1.CountersResponse
+      - miruvor.kv.v1.EvictRequest
+      - miruvor.kv.v1.EvictResponse
       - miruvor.kv.v1.CutStepRequest
       - miruvor.kv.v1.CutStepResponse
       - miruvor.kv.v1.PinPageRequest

@@ -18,7 +18,7 @@ import (
 func newKVScan(e *env) *cobra.Command {
 	var prefix string
 	var stringsOnly bool
-	var r client.Range
+	r := client.Range{WithTypes: true}
 	text := kvtext.Options{FromLine: 1}
 	cmd := &cobra.Command{
 		Use:   "scan",

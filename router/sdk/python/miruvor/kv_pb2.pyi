@@ -95,6 +95,7 @@ class _ChangeCauseEnumTypeWrapper(google.protobuf.internal.enum_type_wrapper._En
     CHANGE_CAUSE_DELETE_RANGE: _ChangeCause.ValueType  # 10
     CHANGE_CAUSE_EXPIRED: _ChangeCause.ValueType  # 11
     CHANGE_CAUSE_COLLECTION: _ChangeCause.ValueType  # 12
+    CHANGE_CAUSE_EVICTED: _ChangeCause.ValueType  # 13
 class ChangeCause(_ChangeCause, metaclass=_ChangeCauseEnumTypeWrapper):
     pass
 
@@ -111,6 +112,7 @@ CHANGE_CAUSE_EXPIRE: ChangeCause.ValueType  # 9
 CHANGE_CAUSE_DELETE_RANGE: ChangeCause.ValueType  # 10
 CHANGE_CAUSE_EXPIRED: ChangeCause.ValueType  # 11
 CHANGE_CAUSE_COLLECTION: ChangeCause.ValueType  # 12
+CHANGE_CAUSE_EVICTED: ChangeCause.ValueType  # 13
 global___ChangeCause = ChangeCause
 
 
@@ -322,6 +324,7 @@ class GetRequest(google.protobuf.message.Message):
     WITH_HEAD_FIELD_NUMBER: builtins.int
     WITH_TYPES_FIELD_NUMBER: builtins.int
     UNCONFIRMED_FIELD_NUMBER: builtins.int
+    NO_TOUCH_FIELD_NUMBER: builtins.int
     key: builtins.bytes
     @property
     def stale(self) -> global___Stale: ...
@@ -330,6 +333,7 @@ class GetRequest(google.protobuf.message.Message):
     with_head: builtins.bool
     with_types: builtins.bool
     unconfirmed: builtins.bool
+    no_touch: builtins.bool
     def __init__(self,
         *,
         key: builtins.bytes = ...,
@@ -339,9 +343,10 @@ class GetRequest(google.protobuf.message.Message):
         with_head: builtins.bool = ...,
         with_types: builtins.bool = ...,
         unconfirmed: builtins.bool = ...,
+        no_touch: builtins.bool = ...,
         ) -> None: ...
     def HasField(self, field_name: typing_extensions.Literal["stale",b"stale"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing_extensions.Literal["key",b"key","omit_value",b"omit_value","op",b"op","stale",b"stale","unconfirmed",b"unconfirmed","with_head",b"with_head","with_types",b"with_types"]) -> None: ...
+    def ClearField(self, field_name: typing_extensions.Literal["key",b"key","no_touch",b"no_touch","omit_value",b"omit_value","op",b"op","stale",b"stale","unconfirmed",b"unconfirmed","with_head",b"with_head","with_types",b"with_types"]) -> None: ...
 global___GetRequest = GetRequest
 
 class GetResponse(google.protobuf.message.Message):
@@ -948,6 +953,7 @@ class DumpRequest(google.protobuf.message.Message):
     CUT_TOKEN_FIELD_NUMBER: builtins.int
     STALE_FIELD_NUMBER: builtins.int
     STRETCHES_FIELD_NUMBER: builtins.int
+    NO_TOUCH_FIELD_NUMBER: builtins.int
     key: builtins.bytes
     offset: builtins.int
     cut_token: builtins.bytes
@@ -955,6 +961,7 @@ class DumpRequest(google.protobuf.message.Message):
     def stale(self) -> global___Stale: ...
     @property
     def stretches(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.int]: ...
+    no_touch: builtins.bool
     def __init__(self,
         *,
         key: builtins.bytes = ...,
@@ -962,9 +969,10 @@ class DumpRequest(google.protobuf.message.Message):
         cut_token: builtins.bytes = ...,
         stale: typing.Optional[global___Stale] = ...,
         stretches: typing.Optional[typing.Iterable[builtins.int]] = ...,
+        no_touch: builtins.bool = ...,
         ) -> None: ...
     def HasField(self, field_name: typing_extensions.Literal["stale",b"stale"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing_extensions.Literal["cut_token",b"cut_token","key",b"key","offset",b"offset","stale",b"stale","stretches",b"stretches"]) -> None: ...
+    def ClearField(self, field_name: typing_extensions.Literal["cut_token",b"cut_token","key",b"key","no_touch",b"no_touch","offset",b"offset","stale",b"stale","stretches",b"stretches"]) -> None: ...
 global___DumpRequest = DumpRequest
 
 class DumpResponse(google.protobuf.message.Message):
