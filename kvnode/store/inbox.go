@@ -28,7 +28,7 @@ import (
 //	other workers pageShared
 //	readers       expiryAwaited, leaseExpired, versionRead
 //	proposals     countEnded, expiryCommitted, heldWriteEnded, preparesEnded, raiseEnded, reaped, reclaimed,
-//	              recordingSet, trimEnded, writeLocked
+//	              evictionStep, recordingSet, trimEnded, writeLocked
 //	repairs       copySettled, damageFound, machineStopped, runsDropped
 //	reply budget  writeHasRoom
 //	snapshots     snapshotObsolete, snapshotSent, snapshotStaged

@@ -85,7 +85,7 @@ func (c *conn) admit(cmd *command, args [][]byte) string {
 		return errText
 	}
 	if !cmd.needs.public { // a login may follow, and change the namespace
-		if errText := claimSlot(c.caller, c.slot); errText != "" {
+		if errText := claimSlot(c); errText != "" {
 			c.quit = true // after a refused MULTI, its commands could run one by one
 			return errText
 		}
@@ -215,7 +215,7 @@ func (c *conn) login(action string, credentials access.Credentials) string {
 	if p == nil || len(p.Record().Users) > 0 {
 		d := c.caller.Login(action, credentials)
 		if d == nil { // a refusal leaves the connection open, because libraries repeat a failed HELLO as AUTH
-			return claimSlot(c.caller, c.slot)
+			return claimSlot(c)
 		}
 		if d.Reason != kvpb.Reason_REASON_UNAUTHENTICATED {
 			return commands.RefusalText(d)

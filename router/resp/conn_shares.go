@@ -4,14 +4,14 @@ import (
 	"strings"
 
 	"github.com/miruvor/miruvor/internal/budget"
-	"github.com/miruvor/miruvor/internal/listen"
-	"github.com/miruvor/miruvor/router/guard"
 	"github.com/miruvor/miruvor/router/resp/commands"
 )
 
 // claimSlot counts a connection for the namespace of its caller. It returns the error reply or "".
-func claimSlot(caller *guard.Caller, slot *listen.Slot) string {
-	if d := caller.ClaimConnection(slot); d != nil {
+func claimSlot(c *conn) string {
+	if d := c.caller.ClaimConnection(c.slot); d != nil {
+		n, _ := c.caller.Namespace() // the connection may not have entered it
+		c.server.activityOf(n.ID).rejected.Add(1)
 		return commands.ErrMaxClients + ": " + d.Message
 	}
 	return ""
