@@ -31,8 +31,10 @@ func (a *accessService) GetAccess(context.Context, *pdpb.GetAccessRequest) (*pdp
 	if err != nil {
 		return nil, err
 	}
+	var at level.Level
+	t.withView(func(v *cluster.View) { at = v.Level() })
 	return &pdpb.GetAccessResponse{
-		Policy: access.Redact(t.policy.Load().Record()), KnowsStorageQuotas: true, KnowsEviction: true, KnowsKeyspaceEvents: true,
+		Policy: access.Redact(t.policy.Load().Record()), KnowsStorageQuotas: true, KnowsEviction: true, KnowsKeyspaceEvents: at >= level.Settings,
 	}, nil
 }
 

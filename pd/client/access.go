@@ -65,6 +65,12 @@ func (c *Client) MirrorAccess(ctx context.Context, edit func(*pdpb.AccessPolicy)
 	return err
 }
 
+// StoresKeyspaceEvents reports whether the cluster's release and feature level allow a stored notify-keyspace-events.
+func (c *Client) StoresKeyspaceEvents(ctx context.Context) (bool, error) {
+	read, err := callAccess(ctx, c, "get users", pdpb.AccessClient.GetAccess, &pdpb.GetAccessRequest{})
+	return read.GetKnowsKeyspaceEvents(), err
+}
+
 func (c *Client) changeAccess(ctx context.Context, local bool, edit func(*pdpb.AccessPolicy) error) (*pdpb.SetAccessResponse, error) {
 	for range maxEdits {
 		read, err := callAccess(ctx, c, "get users", pdpb.AccessClient.GetAccess, &pdpb.GetAccessRequest{})

@@ -214,10 +214,16 @@ func (r *restoreRun) checkNothingSelected() error {
 func (r *restoreRun) restoreNamespaces(ctx context.Context) error {
 	s := &r.scope
 	if len(s.missing) > 0 && s.obstacle == "" && !r.options.DryRun {
-		err := r.env.askPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
-			_, err := r.env.changeAccess(ctx, pd, s.addMissing)
-			return err
-		})
+		dropped, err := r.env.dropUnstorableEvents(ctx, &pdpb.AccessPolicy{Namespaces: s.missing})
+		for _, change := range dropped {
+			r.report(change)
+		}
+		if err == nil {
+			err = r.env.askPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
+				_, err := r.env.changeAccess(ctx, pd, s.addMissing)
+				return err
+			})
+		}
 		if err != nil {
 			return fmt.Errorf("the keys are restored, but not their namespaces: %w\nRun the command again with --merge, as an administrator.", err)
 		}

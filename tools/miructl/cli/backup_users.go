@@ -55,6 +55,10 @@ func (r *restoreRun) restoreUsers(ctx context.Context, write bool) (changes []ba
 	if err != nil {
 		return nil, err
 	}
+	dropped, err := r.env.dropUnstorableEvents(ctx, saved, &pdpb.AccessPolicy{Namespaces: r.scope.missing})
+	if err != nil {
+		return nil, err
+	}
 	err = r.env.askPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
 		var stop error
 		var sent bool
@@ -86,7 +90,7 @@ func (r *restoreRun) restoreUsers(ctx context.Context, write bool) (changes []ba
 		}
 		return nil
 	})
-	return changes, err
+	return append(changes, dropped...), err
 }
 
 // errNoChange ends an edit of the policy without a write.

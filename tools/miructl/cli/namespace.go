@@ -72,12 +72,15 @@ func newNamespaceSet(e *env) *cobra.Command {
 		Use: "set NAME", Short: "Change a namespace's keyspace events, or how it runs pipelines", Args: cobra.ExactArgs(1),
 		Example: "  miructl namespace set shop --keyspace-events KEA",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := access.CheckKeyspaceEvents(events); err != nil {
+			classes := &events
+			if events == "default" {
+				classes = nil
+			} else if err := access.CheckKeyspaceEvents(events); err != nil {
 				return misuse{err}
 			}
 			return e.editAccess(cmd, "changed namespace "+args[0], onNamespace(args[0], func(n *pdpb.Namespace) error {
 				if cmd.Flags().Changed("keyspace-events") {
-					n.KeyspaceEvents = &events
+					n.KeyspaceEvents = classes
 				}
 				if !cmd.Flags().Changed("pipelines") {
 					return nil
@@ -87,7 +90,7 @@ func newNamespaceSet(e *env) *cobra.Command {
 		},
 	}
 	addPipelinesFlag(cmd, &pipelines)
-	cmd.Flags().StringVar(&events, "keyspace-events", "", "the `classes` of Redis's notify-keyspace-events, such as KEA; '' sends none")
+	cmd.Flags().StringVar(&events, "keyspace-events", "", "the `classes` of Redis's notify-keyspace-events, such as KEA; '' sends none, and default follows the routers' flag")
 	cmd.MarkFlagsOneRequired("pipelines", "keyspace-events")
 	return cmd
 }

@@ -32,6 +32,13 @@ func (r *standbyRun) copyPolicy(ctx context.Context, changed backup.Attachments,
 	if r.last.Reloading { // a cluster that still counts as read-only removes no namespace
 		r.env.awaitReportedMode(ctx, r.cmd, pdpb.ModeStandby)
 	}
+	dropped, err := r.env.dropUnstorableEvents(ctx, saved)
+	if err != nil {
+		return fmt.Errorf("copy the users and namespaces: %w", err)
+	}
+	for _, c := range dropped {
+		r.log.Warn("not copied: "+c.What, "why", c.Note)
+	}
 	caller, err := r.env.caller(ctx)
 	for complete := false; !complete && err == nil; {
 		var changes []backup.Change
