@@ -7,9 +7,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/session"
 	"github.com/miruvor/miruvor/proto/kvpb"
-	"github.com/miruvor/miruvor/router/guard"
 	"github.com/miruvor/miruvor/router/parts"
-	"github.com/miruvor/miruvor/shard/request"
 )
 
 // batchWrite starts a flight for each part of a batch. parts.Batch decides what the parts are.
@@ -27,10 +25,16 @@ type batchWrite struct {
 
 // startBatch sends each shard its part of a batch, as one command. It is not atomic.
 func (d *Dispatcher) startBatch(ctx context.Context, req *kvpb.Request, deadline time.Time, respond func(*kvpb.Response)) {
-	if denied := guard.From(ctx).Authorize(request.Name(req), req); denied != nil { // before any part starts
-		respond(kvpb.ErrorResponse(denied))
-		return
-	}
+	d.authorizeBatch(ctx, req, deadline, func(denied *kvpb.ErrorDetail) { // before any part starts
+		if denied != nil {
+			respond(kvpb.ErrorResponse(denied))
+			return
+		}
+		d.startParts(ctx, req, deadline, respond)
+	})
+}
+
+func (d *Dispatcher) startParts(ctx context.Context, req *kvpb.Request, deadline time.Time, respond func(*kvpb.Response)) {
 	if _, notReady := d.Routes(); notReady != nil {
 		respond(kvpb.ErrorResponse(notReady))
 		return

@@ -184,7 +184,6 @@ func (d *Dispatcher) launch(f *flight) {
 	f.beginTrace()
 	f.caller = guard.From(f.ctx)
 	f.hold = f.caller.HoldNamespace()
-	denied := f.caller.Authorize(f.name, f.req) // may wait for a hash or a count, so it holds no slot
 	if latest := f.began.Add(maxRetryTime); f.deadline.After(latest) {
 		f.deadline = latest
 	}
@@ -193,7 +192,9 @@ func (d *Dispatcher) launch(f *flight) {
 	ops, keys := request.Parts(f.req)
 	f.keys = int32(max(1, keys))
 	f.memory = int(f.bytes) + ops*opBytes
-	if denied == nil {
+	denied := f.authorize(guard.NoWait) // may wait for a hash, so it holds no slot
+	mustWait := denied == guard.ErrMustWait
+	if denied == nil || mustWait {
 		denied = d.admit(f)
 	}
 	if denied != nil {
@@ -201,6 +202,10 @@ func (d *Dispatcher) launch(f *flight) {
 		return
 	}
 	f.admitted = true
+	if mustWait {
+		go f.awaitQuota() // transfers ownership
+		return
+	}
 	f.attemptWithPermit()
 }
 
@@ -210,12 +215,6 @@ func (d *Dispatcher) admit(f *flight) *kvpb.ErrorDetail {
 	if f.attempts.Doubt != nil {
 		d.admission.force(f.memory)
 		return nil
-	}
-	if f.attempts.Writes() {
-		var denied *kvpb.ErrorDetail
-		if f.reservation, denied = f.caller.ReserveFor(f.name, f.req); denied != nil {
-			return denied
-		}
 	}
 	return d.admission.acquire(f.memory, f.isLargeWrite())
 }

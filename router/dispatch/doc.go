@@ -34,6 +34,7 @@
 //	any limit or time that has no flag             limits.go
 //	the error message at the deadline              deadline.go
 //	when the router answers BUSY                   admission.go
+//	writes that wait for a quota or for eviction   quota.go
 //	memory for large reads; for large writes       largevalues.go; largewrites.go
 //	costly writes: their pace; which may be one    throttle.go; throttle_subjects.go, shard/collection/cost.go
 //	the Go client's own backoff; its write window  router/client/do.go; router/client/largewrites.go

@@ -31,7 +31,7 @@ import (
 // Invariants:
 //
 //   - A flight has one owner at a time, and so no lock: the goroutine that starts it, the store's
-//     stream, the backoff timer, or a goroutine that waits for memory. Queueing an attempt or
+//     stream, the backoff timer, or a goroutine that waits for memory or a quota. Queueing an attempt or
 //     starting a timer transfers it, and the former owner must not touch it afterwards.
 //   - Every path ends in finish, or in move if the flight is pinned, exactly once.
 //   - All attempts of a write carry the same session and sequence, and every error for the client

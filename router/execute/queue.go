@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/guard"
 	"github.com/miruvor/miruvor/router/optimistic"
 	"github.com/miruvor/miruvor/shard/write"
 )
@@ -62,7 +63,7 @@ func (x *execution) enqueue() {
 		x.queuedAt = time.Now()
 		e.Queued.Add(1)
 	}
-	reservation, d := caller.ReserveFor("commit", x.request)
+	reservation, d := caller.ReserveFor("commit", x.request, &guard.Wait{Arrived: x.queuedAt, Context: x.client.Context, Deadline: x.deadline})
 	if d != nil {
 		x.finish(kvpb.ErrorResponse(d))
 		return

@@ -21,7 +21,6 @@ func namespaceAccount(name string) string { return namespacePrefix + name }
 // account is the usage of a user's, a namespace's or the cluster's quotas. A limit that is not set is nil.
 type account struct {
 	owner           string // for messages
-	ofNamespace     bool
 	requests, bytes *bucket
 	data            *dataQuota
 	watches         *watchQuota
@@ -32,7 +31,7 @@ type account struct {
 func accountsOf(p *access.Policy, previous map[string]*account) map[string]*account {
 	accounts := map[string]*account{}
 	add := func(name, owner string, q *pdpb.Quota, spans []Span) {
-		a, old := &account{owner: owner, ofNamespace: strings.HasPrefix(name, namespacePrefix)}, previous[name]
+		a, old := &account{owner: owner}, previous[name]
 		if old == nil {
 			old = &account{}
 		}

@@ -101,6 +101,14 @@ func (c *Caller) Login(action string, credentials access.Credentials) *kvpb.Erro
 	return nil
 }
 
+// SaveLogin returns a function that gives the caller its present credentials back.
+func (c *Caller) SaveLogin() (restore func()) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	credentials := c.credentials
+	return func() { c.setCredentials(credentials) }
+}
+
 // LoginLater keeps credentials that arrive before the first policy. They grant nothing until a
 // policy has checked them. If they are wrong, the caller continues as after a failed Login.
 func (c *Caller) LoginLater(credentials access.Credentials) {

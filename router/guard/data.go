@@ -80,11 +80,15 @@ type Part struct {
 	Move Move
 	// Margin lets its writes pass up to the ceiling of a quota.
 	Margin bool
+	// Wait applies if a quota needs a new count. It may be nil.
+	Wait *Wait
 }
 
 // AuthorizeGrowth refuses an action that may add any data, if the caller is at a quota of keys or storage.
-func (c *Caller) AuthorizeGrowth(action string) *kvpb.ErrorDetail {
-	return c.begin(action).roomFor(&write.Write{Op: command.Put})
+func (c *Caller) AuthorizeGrowth(action string, wait *Wait) *kvpb.ErrorDetail {
+	k := c.begin(action)
+	k.part.Wait = wait
+	return k.roomFor(&write.Write{Op: command.Put})
 }
 
 // AtQuota reports whether the caller's user or the cluster has reached its quota of keys or storage.
@@ -126,7 +130,16 @@ func (k check) roomFor(w *write.Write) *kvpb.ErrorDetail {
 			bound, reached = q.ceiling(), "twice its quota"
 		}
 		q.rounds.written.raise()
-		keys, bytes := q.awaitRoom(bound, growth == write.AddsKeys)
+		if growth != write.AddsKeys {
+			bound.keys = 0
+		}
+		if q.needsRecount(bound) {
+			if k.part.Wait == NoWait {
+				return ErrMustWait
+			}
+			q.rounds.await(k.part.Wait, k.part.Wait.arrived(), time.Now().Add(maxCountWait))
+		}
+		keys, bytes := q.reaches(bound)
 		var cause, text string
 		switch size := uint64(len(w.Key) + w.Offset() + len(w.Value)); {
 		case keys:
@@ -143,19 +156,15 @@ func (k check) roomFor(w *write.Write) *kvpb.ErrorDetail {
 	return nil
 }
 
-// awaitRoom reports which of the bounds keep a write out. If the last count has reached one, data may have
-// been deleted since. So it reads the counters again first. A scan would take too long, and is only asked for.
-func (q *dataQuota) awaitRoom(bound amount, addsKeys bool) (keys, bytes bool) {
-	if !addsKeys {
-		bound.keys = 0
-	}
-	switch keys, bytes = q.reaches(bound); {
+// needsRecount reports whether a write should wait for a count. If the last one has reached a bound, data may have
+// been deleted since, so the counters are read again. A scan would take too long, and is only asked for.
+func (q *dataQuota) needsRecount(bound amount) bool {
+	switch keys, bytes := q.reaches(bound); {
 	case !keys && !bytes:
-		return false, false
+		return false
 	case q.rounds.scans():
 		q.rounds.refused.raise()
-		return keys, bytes
+		return false
 	}
-	q.rounds.await(time.Now().Add(maxCountWait))
-	return q.reaches(bound)
+	return true
 }

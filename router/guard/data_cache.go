@@ -44,7 +44,7 @@ type cacheGate struct {
 	limit     amount
 	needed    signal // of the quota's rounds
 	exhausted atomic.Bool
-	// turn has capacity 1. It keeps the waiting writes in order, and spares a count waking them all.
+	// turn is raised while no write waits. It keeps the waiting writes in order, and spares a count waking them all.
 	turn signal
 
 	mu sync.Mutex
@@ -58,6 +58,7 @@ type cacheGate struct {
 
 func newCacheGate(record *pdpb.Namespace, q *dataQuota) *cacheGate {
 	g := &cacheGate{record: record, limit: q.limit, needed: q.rounds.needed, turn: newSignal(), counted: make(chan struct{})}
+	g.turn.raise()
 	g.strings.lengths = map[uint64]uint64{}
 	g.allowance = g.allowanceAt(amount{})
 	return g
@@ -84,42 +85,43 @@ type cacheReservation struct {
 }
 
 // reserveInCache adds a growth to the reservation, or settles that and refuses.
-func (r *Reservation) reserveInCache(a *account, growth *Growth, isJob bool) *kvpb.ErrorDetail {
+func (r *Reservation) reserveInCache(a *account, growth *Growth, isJob bool, w *Wait) *kvpb.ErrorDetail {
 	var ok bool
-	if r.cache, ok = a.data.cache.reserve(growth, uint64(r.caller.guard.routers.Load()), isJob); ok {
+	if r.cache, ok = a.data.cache.reserve(growth, uint64(r.caller.guard.routers.Load()), isJob, w); ok {
 		return nil
 	}
 	r.Settle()
-	d := kvpb.Detail(kvpb.Reason_REASON_BUSY, "%s has not evicted enough keys for this write in %v: try again, and see miructl cluster health", a.owner, maxEvictionWait)
+	if w == NoWait {
+		return ErrMustWait
+	}
+	d := kvpb.Detail(kvpb.Reason_REASON_BUSY, "%s has not evicted enough keys for this write in time: try again, and see miructl cluster health", a.owner)
 	d.RetryAfterMs = uint32(countRetryAfter.Milliseconds())
 	return d
 }
 
-// reserve waits until the cache has room, and fails after maxEvictionWait.
-func (g *cacheGate) reserve(growth *Growth, routers uint64, isJob bool) (r cacheReservation, ok bool) {
-	if isJob || len(g.turn) == 0 {
+// reserve waits until the cache has room, and fails after maxEvictionWait at the latest.
+func (g *cacheGate) reserve(growth *Growth, routers uint64, isJob bool, w *Wait) (r cacheReservation, ok bool) {
+	if isJob || len(g.turn) > 0 {
 		if r, counted := g.tryReserve(growth, routers, isJob); counted == nil {
 			return r, true
 		}
 	}
-	timeout := time.NewTimer(maxEvictionWait)
-	defer timeout.Stop()
+	if w == NoWait {
+		return r, false
+	}
+	limit := time.Now().Add(maxEvictionWait)
 	if !isJob {
-		select {
-		case g.turn <- struct{}{}:
-			defer g.turn.take()
-		case <-timeout.C:
+		if !w.receive(g.turn, limit) {
 			return r, false
 		}
+		defer g.turn.raise()
 	}
 	for {
 		r, counted := g.tryReserve(growth, routers, isJob)
 		if counted == nil {
 			return r, true
 		}
-		select {
-		case <-counted:
-		case <-timeout.C:
+		if !w.receive(counted, limit) {
 			return r, false
 		}
 	}

@@ -63,7 +63,7 @@ func (s *slowCache) write(c *guard.Caller) *kvpb.ErrorDetail {
 	if d := c.Authorize("set", cacheSet); d != nil {
 		return d
 	}
-	r, d := c.ReserveFor("set", cacheSet)
+	r, d := c.ReserveFor("set", cacheSet, nil)
 	if d != nil {
 		return d
 	}
@@ -130,7 +130,7 @@ func TestTheJobsOfOneCommitDoNotWaitForEachOther(t *testing.T) {
 		growth.Add(cacheSet, guard.NoMove)
 		began := time.Now()
 		for range 200 {
-			r, d := c.Reserve("commit", &growth)
+			r, d := c.Reserve("commit", &growth, nil)
 			if d != nil || time.Since(began) > 0 {
 				t.Fatalf("after %v: %v", time.Since(began), d)
 			}

@@ -15,9 +15,11 @@ import (
 const (
 	// countInterval is the least time between two routine counts for one quota.
 	countInterval = time.Second
-	// shownInterval is the time between two reads of counters for an idle user, whose usage the console shows. It also
-	// holds for an idle cache, which stores would otherwise forget.
-	shownInterval = 10 * time.Second
+	// idleInterval is the time between two reads of counters for a quota that gets no writes through this router.
+	// Other routers may fill it, the console shows its usage, and stores would forget an idle cache.
+	idleInterval = 10 * time.Second
+	// fullPause is the least time between two reads of counters for a quota that refuses writes.
+	fullPause = 2 * time.Millisecond
 	// maxCountWait bounds how long a write waits for counts. It waits for a scan only if the last took at most
 	// maxAwaitedScan, because a running scan and a pause may come first.
 	maxCountWait   = 2 * time.Second
@@ -108,30 +110,30 @@ func (c *counting) repeat(ctx context.Context, a *account) {
 		case result.scanned:
 			c.pauseAfterScan(ctx, rounds, result)
 		default:
-			pauseAfterCounters(ctx, a, result, written)
+			pauseAfterCounters(ctx, a.data, result, written)
 		}
 	}
 }
 
-// pauseAfterCounters lets an idle quota cost nothing. A count may have missed the writes that started it, so
-// one more follows. What other routers have written meanwhile shows right after this one's next write.
-func pauseAfterCounters(ctx context.Context, a *account, last countResult, written bool) {
-	rounds := &a.data.rounds
+// pauseAfterCounters lets an idle quota cost little. A count may have missed the writes that started it, so
+// one more follows. A count that has failed is repeated.
+func pauseAfterCounters(ctx context.Context, q *dataQuota, last countResult, written bool) {
+	rounds := &q.rounds
 	if last.err != nil {
 		pause(ctx, failedCountPause, nil)
+		return
+	}
+	if keys, bytes := q.reaches(q.limit); keys || bytes {
+		pause(ctx, fullPause, nil)
 	}
 	if needed := pause(ctx, countInterval, rounds.needed); needed || written {
 		return
-	}
-	var shown <-chan time.Time
-	if !a.ofNamespace || a.data.cache != nil {
-		shown = time.After(shownInterval)
 	}
 	select {
 	case <-rounds.written:
 		rounds.written.raise() // for the next count to take
 	case <-rounds.needed:
-	case <-shown:
+	case <-time.After(idleInterval - countInterval):
 	case <-ctx.Done():
 	}
 }
@@ -179,7 +181,7 @@ func (c *counting) countOnce(ctx context.Context, q *dataQuota) (result countRes
 	defer q.uncounted.endCount(mark)
 	found, lacking, err := q.counted.read(ctx, c.sources.Counters)
 	if spans := slices.Concat(q.scanned, lacking); err == nil && len(spans) > 0 {
-		result.scanned = true
+		result.scanned, mark.scanned = true, true
 		result.took, err = c.scan(ctx, q, spans, mark, &found)
 	}
 	result.err = err

@@ -79,17 +79,22 @@ func TestAnEmptiedNamespaceAcceptsTheNextWrite(t *testing.T) {
 	})
 }
 
-func TestANamespaceIsCountedOnlyAroundItsWrites(t *testing.T) {
+func TestAnIdleNamespaceIsCountedSeldom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var s shards
 		c := s.inShop(t)
-		pass(time.Hour)
+		pass(time.Minute + 5*time.Second)
 		expect(t, c, allowed, get("a"), put("a"))
 		pass(2 * countTime)
 		s.bytes.Store(500) // the count that the write has started came too early for it
-		pass(time.Hour)
-		if s.reads.Load() != 3 || !c.AtQuota() {
+		pass(2 * time.Second)
+		if s.reads.Load() != 9 || !c.AtQuota() {
 			t.Errorf("%d reads; at the quota: %v", s.reads.Load(), c.AtQuota())
+		}
+		s.bytes.Store(0) // through another router
+		pass(10 * time.Second)
+		if c.AtQuota() {
+			t.Error("an idle router keeps its count")
 		}
 	})
 }
@@ -101,7 +106,7 @@ func TestOverwritesBelowTheQuotaWaitForCountsAndAreNotRefused(t *testing.T) {
 		c := s.inShop(t)
 		expect(t, c, allowed, put("a"))
 		for i := range 100 {
-			reservation, d := c.ReserveFor("test", putOf(100))
+			reservation, d := c.ReserveFor("test", putOf(100), nil)
 			if d != nil {
 				t.Fatalf("write %d: %v", i, d)
 			}
@@ -123,6 +128,11 @@ func TestWritesDoNotWaitForCountsThatFail(t *testing.T) {
 		if waited := time.Since(began); waited > 0 {
 			t.Errorf("the second write has waited %v", waited)
 		}
+		pass(3 * time.Second)
+		s.err.Store(nil)
+		s.bytes.Store(0)
+		pass(2 * time.Second)
+		expect(t, c, allowed, put("a"))
 	})
 }
 

@@ -39,6 +39,8 @@ type countRounds struct {
 	// began is the start of the count under way, or zero.
 	began time.Time
 	last  countResult
+	// lastBegan is the start of the last count that has ended.
+	lastBegan time.Time
 }
 
 // countResult describes a count that has ended.
@@ -58,7 +60,8 @@ func (r *countRounds) begin() (end func(countResult)) {
 	return func(result countResult) {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		r.last, r.began = result, time.Time{}
+		r.last, r.lastBegan = result, r.began
+		r.began = time.Time{}
 		if ended != nil {
 			close(ended)
 		}
@@ -82,22 +85,17 @@ func (r *countRounds) scans() bool {
 	return r.last.scanned
 }
 
-// await asks for a count, and reports whether one that began after the call has ended by the deadline. It
-// does not wait while counts fail or take too long, so an unavailable shard does not hold up every write.
-func (r *countRounds) await(deadline time.Time) bool {
+// await reports whether a count that began after a time has ended by the limit, and asks for one if needed. The zero
+// time is now. It does not wait while counts fail or take too long, so an unavailable shard does not hold up every write.
+func (r *countRounds) await(w *Wait, after, limit time.Time) bool {
 	r.mu.Lock()
 	ended := r.next
+	recent := !after.IsZero() && r.lastBegan.After(after)
 	overdue := !r.began.IsZero() && time.Since(r.began) >= maxCountWait
 	hopeless := ended == nil || overdue || r.last.err != nil || r.last.scanned && r.last.took > maxAwaitedScan
-	r.needed.raise()
+	if !recent {
+		r.needed.raise()
+	}
 	r.mu.Unlock()
-	if hopeless || !time.Now().Before(deadline) {
-		return false
-	}
-	select {
-	case <-ended:
-		return true
-	case <-time.After(time.Until(deadline)):
-		return false
-	}
+	return recent || !hopeless && w.receive(ended, limit)
 }

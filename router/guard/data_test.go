@@ -61,7 +61,7 @@ func putOf(bytes int) *kvpb.Request {
 func reserveAll(t *testing.T, c *guard.Caller, r *kvpb.Request) (all []*guard.Reservation) {
 	t.Helper()
 	for len(all) < 1000 {
-		reservation, d := c.ReserveFor("test", r)
+		reservation, d := c.ReserveFor("test", r, nil)
 		if d != nil {
 			if d.Reason != kvpb.Reason_REASON_BUSY {
 				t.Fatal(d)
@@ -174,7 +174,7 @@ func TestOnlyTheZerosThatAnOffsetAddsAreReserved(t *testing.T) {
 			pass(2 * time.Second)
 		}
 		for key, want := range []bool{true, true, false} {
-			if _, d := c.ReserveFor("test", setBit(string(rune('b'+key)))); (d == nil) != want {
+			if _, d := c.ReserveFor("test", setBit(string(rune('b'+key))), nil); (d == nil) != want {
 				t.Errorf("new bitmap %d: %v", key, d)
 			}
 		}

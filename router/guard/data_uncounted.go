@@ -19,8 +19,6 @@ const (
 	maxTrustedRoom = 64 << 20
 	// countRetryAfter is how long a refused client should wait.
 	countRetryAfter = 50 * time.Millisecond
-	// settlePause is how long a write waits for those in flight, while a count could forget nothing.
-	settlePause = 2 * time.Millisecond
 	// maxLengths bounds the strings whose lengths one quota remembers.
 	maxLengths = 16 << 10
 )
@@ -40,6 +38,12 @@ type uncounted struct {
 	// lengths has what is counted already for the strings that were written at an offset, by keyHash.
 	// Without it each SETBIT would count as its whole bitmap.
 	lengths map[uint64]uint64
+	// lengthsAt is when a count last replaced them.
+	lengthsAt time.Time
+	// changed is closed when a write ends or the room grows. It is nil unless a write has asked for it.
+	changed chan struct{}
+	// stalled says that a write has waited for that in vain, so the next ones do not wait.
+	stalled bool
 }
 
 // Growth sums up what some writes may add. The zero value is nothing.
@@ -103,15 +107,15 @@ func (a *account) limitsStorage() bool {
 }
 
 // ReserveFor is Reserve for one request. It also waits for the writes in flight to end.
-func (c *Caller) ReserveFor(action string, r *kvpb.Request) (*Reservation, *kvpb.ErrorDetail) {
+func (c *Caller) ReserveFor(action string, r *kvpb.Request, w *Wait) (*Reservation, *kvpb.ErrorDetail) {
 	if !c.LimitsStorage() {
 		return nil, nil
 	}
 	var g Growth
 	g.Add(r, NoMove)
-	reservation, waited, d := c.reserve(action, &g, true)
+	reservation, waited, d := c.reserve(action, &g, true, w)
 	if d == nil && waited { // the new count may have reached the quota
-		d = c.Authorize(action, r)
+		d = c.AuthorizePart(action, r, Part{Wait: w})
 	}
 	if d != nil {
 		reservation.Settle()
@@ -123,12 +127,12 @@ func (c *Caller) ReserveFor(action string, r *kvpb.Request) (*Reservation, *kvpb
 // Reserve notes the writes of a job that are about to be sent, or refuses them with BUSY. The caller must
 // settle the reservation when they have ended. It may wait for a count, but not for other reservations: those
 // of the jobs in the same commit cannot end before this one.
-func (c *Caller) Reserve(action string, g *Growth) (*Reservation, *kvpb.ErrorDetail) {
-	reservation, _, d := c.reserve(action, g, false)
+func (c *Caller) Reserve(action string, g *Growth, w *Wait) (*Reservation, *kvpb.ErrorDetail) {
+	reservation, _, d := c.reserve(action, g, false, w)
 	return reservation, d
 }
 
-func (c *Caller) reserve(action string, g *Growth, isRequest bool) (_ *Reservation, waited bool, _ *kvpb.ErrorDetail) {
+func (c *Caller) reserve(action string, g *Growth, isRequest bool, w *Wait) (_ *Reservation, waited bool, _ *kvpb.ErrorDetail) {
 	if g.bytes == 0 {
 		return nil, false, nil
 	}
@@ -138,7 +142,10 @@ func (c *Caller) reserve(action string, g *Growth, isRequest bool) (_ *Reservati
 			continue
 		}
 		if a.data.cache != nil {
-			if d := r.reserveInCache(a, g, !isRequest); d != nil {
+			switch d := r.reserveInCache(a, g, !isRequest, w); {
+			case d == ErrMustWait:
+				return nil, false, d
+			case d != nil:
 				return nil, true, check{view: v, caller: c, action: action}.overQuota(a, causeUncounted, "", d)
 			}
 			waited = waited || a.data.cache.exhausted.Load() // only then can a count have reached the quota
@@ -146,9 +153,13 @@ func (c *Caller) reserve(action string, g *Growth, isRequest bool) (_ *Reservati
 		}
 		routers := uint64(c.guard.routers.Load())
 		bytes, ok := a.data.reserve(g, routers)
+		if !ok && w == NoWait {
+			r.Settle()
+			return nil, false, ErrMustWait
+		}
 		if !ok {
 			waited = true
-			bytes, ok = a.data.awaitAllowance(g, routers, isRequest)
+			bytes, ok = a.data.awaitAllowance(g, routers, isRequest, w)
 		}
 		if !ok {
 			r.Settle()
@@ -193,20 +204,26 @@ func (r *Reservation) Settle() {
 
 // awaitAllowance repeats reserve while counts renew the allowance. It refuses a job if a count reaches the
 // quota meanwhile, because only another run can tell whether its writes may pass.
-func (q *dataQuota) awaitAllowance(g *Growth, routers uint64, isRequest bool) (bytes uint64, ok bool) {
+func (q *dataQuota) awaitAllowance(g *Growth, routers uint64, isRequest bool, w *Wait) (bytes uint64, ok bool) {
 	_, wasFull := q.reaches(q.limit)
-	for deadline := time.Now().Add(maxCountWait); ; {
-		goesOn := isRequest && time.Now().Before(deadline)
-		if q.uncounted.hasSettled() {
-			goesOn = q.rounds.await(deadline)
-		} else if goesOn {
-			<-time.After(settlePause)
-		}
+	limit := time.Now().Add(maxCountWait)
+	for goesOn := true; ; {
 		if _, isFull := q.reaches(q.limit); isFull && !wasFull && !isRequest {
 			return 0, false
 		}
+		settled, changed := q.uncounted.progress()
 		if bytes, ok = q.reserve(g, routers); ok || !goesOn {
 			return bytes, ok
+		}
+		switch {
+		case settled:
+			goesOn = q.rounds.await(w, time.Time{}, limit)
+		case !isRequest || changed == nil:
+			return 0, false
+		default:
+			if goesOn = w.receive(changed, limit); !goesOn && !time.Now().Before(limit) {
+				q.uncounted.stall(changed)
+			}
 		}
 	}
 }
@@ -263,18 +280,44 @@ func (u *uncounted) settle(bytes uint64) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.settled += bytes
+	u.wake()
 }
 
-// hasSettled reports whether a count would renew some of the allowance.
-func (u *uncounted) hasSettled() bool {
+// progress reports whether a count would renew some of the allowance. It also returns what to wait for
+// otherwise, or nil while the writes in flight are stalled.
+func (u *uncounted) progress() (settled bool, changed <-chan struct{}) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	return u.settled > 0
+	if u.stalled {
+		return u.settled > 0, nil
+	}
+	if u.changed == nil {
+		u.changed = make(chan struct{})
+	}
+	return u.settled > 0, u.changed
+}
+
+// stall follows a wait for a channel of progress that has taken too long.
+func (u *uncounted) stall(awaited <-chan struct{}) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if u.changed == awaited {
+		u.stalled = true
+	}
+}
+
+// wake needs the lock.
+func (u *uncounted) wake() {
+	if u.changed != nil {
+		close(u.changed)
+	}
+	u.changed, u.stalled = nil, false
 }
 
 // countMark is what a count changes in uncounted when it ends.
 type countMark struct {
 	room, settled uint64
+	scanned       bool
 	// lengths has the keys of uncounted.lengths, with the bytes that the count has found for them.
 	lengths map[uint64]uint64
 }
@@ -303,7 +346,14 @@ func (u *uncounted) endCount(m *countMark) {
 	maps.DeleteFunc(m.lengths, func(_, bytes uint64) bool { return bytes == 0 })
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	u.room, u.lengths = m.room, m.lengths
+	if m.room > u.room {
+		u.wake()
+	}
+	u.room = m.room
+	// Counters tell no lengths. The known ones are then kept for as long as between two routine scans.
+	if m.scanned || time.Since(u.lengthsAt) >= countInterval {
+		u.lengths, u.lengthsAt = m.lengths, time.Now()
+	}
 	u.bytes -= m.settled
 	u.settled -= m.settled
 }

@@ -23,6 +23,7 @@
 //	quotas of requests and bytes                    rates.go
 //	what a quota of keys or storage refuses         data.go; shard/write/growth.go
 //	when their data is counted; waits for a count   data_count.go; data_rounds.go
+//	how long a write may wait, and where            data_wait.go
 //	which of their spans have counters              data_counters.go
 //	what may be written between two counts          data_uncounted.go
 //	when the writers of a cache wait                data_cache.go

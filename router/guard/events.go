@@ -12,8 +12,15 @@ func (g *Guard) StoresKeyspaceEvents() bool {
 	return p != nil && p.Record().StoresKeyspaceEvents
 }
 
-// SetsKeyspaceEvents reports whether AuthorizeKeyspaceEvents would accept the caller.
-func (c *Caller) SetsKeyspaceEvents() bool { return c.current().setsEvents() }
+// NarrowsKeyspaceEvents reports whether the caller turns the other classes off when it asks for some that are on.
+// Until a namespace has a stored value, its classes are the operator's choice, and only an administrator does.
+func (c *Caller) NarrowsKeyspaceEvents() bool {
+	v := c.current()
+	if _, stored := v.state.policy.KeyspaceEvents(v.namespace.GetName()); stored {
+		return v.setsEvents()
+	}
+	return v.allows((*access.User).Administers)
+}
 
 // AuthorizeKeyspaceEvents refuses a caller that may not change notify-keyspace-events. The value of a
 // namespace needs what FLUSHALL needs there. That of the root, and a shared one, need an administrator.

@@ -115,12 +115,12 @@ func errConfigSet(name []byte, why string) string {
 	return "ERR CONFIG SET failed (possibly related to argument '" + commands.Shown(name, 128) + "') - " + why
 }
 
-// setEvents returns the error reply or "". Libraries ask for their events whenever they start, so a user
-// that may not change the setting may ask for what is already sent, without effect.
+// setEvents returns the error reply or "". Libraries ask for their events whenever they start, so any user
+// may ask for what is already sent. That has no effect, unless the user may narrow the setting.
 func (c *conn) setEvents(classes eventClasses) (errText string) {
 	s := c.server
 	s.syncEventsOf(c.namespace.Name)
-	if classes != 0 && classes&^s.eventClassesOf(c.namespace.Name) == 0 && !c.caller.SetsKeyspaceEvents() {
+	if classes != 0 && classes&^s.eventClassesOf(c.namespace.Name) == 0 && !c.caller.NarrowsKeyspaceEvents() {
 		return ""
 	}
 	if d := c.caller.AuthorizeKeyspaceEvents("config|set"); d != nil {

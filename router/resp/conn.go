@@ -64,6 +64,8 @@ type conn struct {
 	created time.Time
 	caller  *guard.Caller
 	slot    *listen.Slot
+	// quotaWait lets one count of a quota serve all commands of a batch.
+	quotaWait guard.Wait
 	// replicaOf is set on the port of ServeAsReplica.
 	replicaOf string
 
@@ -386,6 +388,7 @@ func (c *conn) addPlan(p commandPlan, held int) {
 
 // executeBatch answers all commands of the batch.
 func (c *conn) executeBatch() {
+	c.quotaWait = guard.Wait{}
 	if !c.batch.empty() {
 		c.yieldToScripts()
 		c.batch.execute(&c.writer)

@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/miruvor/miruvor/internal/access"
 	"github.com/miruvor/miruvor/internal/budget"
@@ -171,13 +172,16 @@ func (c *conn) permitCommand(cmd *command) string {
 
 // permitRequests checks all requests of a command before one starts, so a refusal has no effect.
 func (c *conn) permitRequests(name string, requests []commands.KeyRequest) string {
-	return authorize(c.caller, name, requests, false)
+	if c.quotaWait.Arrived.IsZero() {
+		c.quotaWait.Arrived = time.Now()
+	}
+	return authorize(c.caller, name, requests, false, &c.quotaWait)
 }
 
-// authorize is permitRequests with a choice of guard.Part.Margin.
-func authorize(caller *guard.Caller, name string, requests []commands.KeyRequest, margin bool) string {
+// authorize is permitRequests with a choice of the Margin and the Wait of guard.Part.
+func authorize(caller *guard.Caller, name string, requests []commands.KeyRequest, margin bool, wait *guard.Wait) string {
 	for i := range requests {
-		if d := caller.AuthorizePart(name, requests[i].Request, guard.Part{Move: requests[i].Move, Margin: margin}); d != nil {
+		if d := caller.AuthorizePart(name, requests[i].Request, guard.Part{Move: requests[i].Move, Margin: margin, Wait: wait}); d != nil {
 			return commands.RefusalText(d)
 		}
 	}
@@ -213,9 +217,10 @@ func (c *conn) login(action string, credentials access.Credentials) string {
 		return ""
 	}
 	if p == nil || len(p.Record().Users) > 0 {
+		restore := c.caller.SaveLogin()
 		d := c.caller.Login(action, credentials)
 		if d == nil { // a refusal leaves the connection open, because libraries repeat a failed HELLO as AUTH
-			return claimSlot(c)
+			return claimSlotOrRestore(c, restore)
 		}
 		if d.Reason != kvpb.Reason_REASON_UNAUTHENTICATED {
 			return commands.RefusalText(d)

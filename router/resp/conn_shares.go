@@ -17,6 +17,20 @@ func claimSlot(c *conn) string {
 	return ""
 }
 
+// claimSlotOrRestore is claimSlot after a login. After a refusal the connection has its former user and claim.
+func claimSlotOrRestore(c *conn, restoreLogin func()) string {
+	wasClaimed := c.slot.Claimed()
+	errText := claimSlot(c)
+	if errText == "" {
+		return ""
+	}
+	restoreLogin()
+	if wasClaimed {
+		claimSlot(c) // if another connection was faster, the next command gets the refusal
+	}
+	return errText
+}
+
 // acquireLasting charges the budget with bytes that a client can hold for as long as it likes. They
 // must fit its user's share too.
 func (s *Server) acquireLasting(owner string, n int) bool {

@@ -118,3 +118,25 @@ func TestAUserEvictsOnlyItsOwnScripts(t *testing.T) {
 		exchange(t, bob, "script exists "+lua.SHA([]byte(bobs))+" "+lua.SHA([]byte(anns)), "*2 :1 :0")
 	}
 }
+
+func TestALoginBeyondTheShareKeepsTheUser(t *testing.T) {
+	const maxClients = 64
+	s := &tenants{fakeFeed: newFakeFeed(), t: t, guard: guard.Open()}
+	s.guard.Enforce(namespacePolicy(true))
+	s.server, s.addr = s.serve(t, func(c *resp.Config) { c.Guard, c.MaxClients = s.guard, maxClients })
+	c := s.dial("clerk")
+	for range maxClients {
+		if redistest.Dial(t, s.addr).Do("auth", "wiki", "pw") != "+OK\r\n" {
+			break
+		}
+	}
+	for range 2 { // the share of wiki shrinks by more than the first connection can free
+		s.dial("shop")
+	}
+	if got := c.Do("auth", "wiki", "pw"); !strings.Contains(got, "namespace wiki has its share") {
+		t.Fatalf("the login gets %q", got)
+	}
+	if got := c.Do("acl", "whoami"); !strings.Contains(got, "clerk") {
+		t.Errorf("the user is %q", got)
+	}
+}

@@ -154,6 +154,7 @@ func TestWhoMayStoreTheEventsOfANamespace(t *testing.T) {
 
 	s, driverDown := serveStoredEvents(t, true)
 	c := s.dial("shop")
+	exchange(t, c, setEvents+"E; "+getEvents, "+OK *2 notify-keyspace-events gE") // it does not narrow the flag
 	exchange(t, c, setEvents+"KEA", "+OK")
 	exchange(t, s.dial("clerk"), setEvents+"Ex; "+setEvents+"m; "+getEvents, "+OK -NOPERM *2 notify-keyspace-events AKE")
 	driverDown.Store(true)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/guard"
 	"github.com/miruvor/miruvor/router/optimistic"
 	"github.com/miruvor/miruvor/router/resp/commands"
 	"github.com/miruvor/miruvor/router/resp/wire"
@@ -56,6 +57,7 @@ type job struct {
 	unpaced int             // see composingJob.Pace
 	limits  runLimits
 	storage jobStorage
+	wait    guard.Wait // for its quotas
 	called  scriptActivity
 	err     error
 }
@@ -120,6 +122,7 @@ func (j *job) prepare(respond func(*kvpb.Response)) *optimistic.Job {
 	s.Done = func(err error) {
 		j.ctx = nil
 		j.tx = nil
+		j.wait = guard.Wait{}
 		j.body, j.keys, s.Keys, s.Call = nil, nil, nil, nil // the round may outlast the reply, and so the charge for the arguments
 		j.storage.settle()
 		j.err = err
@@ -133,6 +136,7 @@ func (j *job) run(ctx context.Context, tx *optimistic.Tx) error {
 	clear(j.found)
 	j.ctx = ctx
 	j.tx = tx
+	j.wait = guard.Wait{Arrived: time.Now(), Context: ctx, Deadline: j.submission.Deadline, Pacer: tx}
 	tx.Found = j.found
 	j.moved, j.unpaid = 0, 0
 	j.limits = runLimits{}
@@ -140,7 +144,7 @@ func (j *job) run(ctx context.Context, tx *optimistic.Tx) error {
 	if err := j.body(j); err != nil || j.onTrial {
 		return err
 	}
-	return j.storage.reserve(j.conn.caller)
+	return j.storage.reserve(j.conn.caller, &j.wait)
 }
 
 // runStep runs a queued command, and keeps what its reply needs.

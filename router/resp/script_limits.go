@@ -87,7 +87,7 @@ func (j *job) errDiscarded(refusal string) error {
 // instead of at its first write, and the flag allow-oom leaves that check out.
 func (s *scriptCall) admitAtQuota(j *job) error {
 	if s.script.Shebang && !s.script.AllowOOM && !s.readOnly && !j.onTrial {
-		if d := s.conn.caller.AuthorizeGrowth(j.submission.Name); d != nil {
+		if d := s.conn.caller.AuthorizeGrowth(j.submission.Name, &j.wait); d != nil {
 			return j.errDiscarded(commands.TextOf(d))
 		}
 	}

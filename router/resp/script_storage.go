@@ -21,9 +21,9 @@ func (s *jobStorage) add(caller *guard.Caller, req *commands.KeyRequest, respons
 	}
 }
 
-func (s *jobStorage) reserve(caller *guard.Caller) error {
+func (s *jobStorage) reserve(caller *guard.Caller, wait *guard.Wait) error {
 	var d *kvpb.ErrorDetail
-	s.reservation, d = caller.Reserve("commit", &s.growth)
+	s.reservation, d = caller.Reserve("commit", &s.growth, wait)
 	if d != nil {
 		return script.Error(commands.TextOf(d))
 	}

@@ -39,7 +39,7 @@ func (s *scriptCall) MayRead(key []byte) bool {
 // it needs only the right to read, whose check is not audited.
 func (j *job) permit(name string, requests ...commands.KeyRequest) string {
 	if !j.onTrial {
-		errText := authorize(j.conn.caller, name, requests, j.limits.margin)
+		errText := authorize(j.conn.caller, name, requests, j.limits.margin, &j.wait)
 		j.noteDenial(errText)
 		return errText
 	}

@@ -57,16 +57,26 @@ func admitUnknown(ctx context.Context, fullMethod string) error {
 }
 
 // claimConnection counts a connection for the namespace of its first call. Beyond the namespace's share it
-// refuses only the calls of the KV service, so health checks and miructl still work.
+// refuses only the calls of the KV service, so health checks and miructl still work. Stream refuses each request
+// instead, for the reason that admitUnknown gives.
 func claimConnection(ctx context.Context, fullMethod string) error {
-	slot, _ := ctx.Value(slotKey{}).(*listen.Slot)
-	if slot == nil || fullMethod == relaypb.Relay_Forward_FullMethodName {
+	if fullMethod == relaypb.Relay_Forward_FullMethodName {
 		return nil
 	}
-	if d := guard.From(ctx).ClaimConnection(slot); d != nil && strings.HasPrefix(plainkeys.KVMethod(fullMethod), kvMethods) {
+	method := plainkeys.KVMethod(fullMethod)
+	if d := claimSlot(ctx); d != nil && strings.HasPrefix(method, kvMethods) && method != kvpb.KV_Stream_FullMethodName {
 		return kvpb.Error(d)
 	}
 	return nil
+}
+
+// claimSlot claims the slot of a call's connection, unless it is claimed already.
+func claimSlot(ctx context.Context) *kvpb.ErrorDetail {
+	slot, _ := ctx.Value(slotKey{}).(*listen.Slot)
+	if slot == nil || slot.Claimed() {
+		return nil
+	}
+	return guard.From(ctx).ClaimConnection(slot)
 }
 
 // slotKey has the slot of a call's connection, if that was not claimed when the call began.

@@ -36,6 +36,7 @@ func (s *service) Stream(stream grpc.BidiStreamingServer[kvpb.Requests, kvpb.Res
 func (s *service) startAll(ctx context.Context, requests []*kvpb.Request, answers *callstream.Answers) {
 	received := time.Now()
 	keys, refused := guard.From(ctx).Keyspace("stream")
+	refused = cmp.Or(refused, claimSlot(ctx))
 	for _, r := range requests {
 		if refused != nil {
 			answers.Respond(r.SizeVT(), &kvpb.Response{Id: r.Id, Answer: &kvpb.Response_Error{Error: refused}})

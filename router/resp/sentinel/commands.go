@@ -146,14 +146,20 @@ func (c *conn) login(action string, credentials access.Credentials) bool {
 		c.caller.LoginLater(credentials)
 		return c.claimSlot()
 	}
+	restore := c.caller.SaveLogin()
 	errText := commands.RefusalText(c.caller.Login(action, credentials))
 	if errText == commands.ErrNoAuth {
 		errText = "WRONGPASS invalid username-password pair or user is disabled."
 	}
 	if errText != "" {
 		c.writer.Fail(errText)
+		return false
 	}
-	return errText == "" && c.claimSlot()
+	if !c.claimSlot() {
+		restore()
+		return false
+	}
+	return true
 }
 
 func runHello(c *conn, args [][]byte) {

@@ -1,0 +1,65 @@
+package guard
+
+import (
+	"context"
+	"time"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+)
+
+// Wait says how a write may wait for a count or for eviction. Each field is optional, and with a nil Wait
+// only this package's own bounds apply. A write whose wait ends early gets the refusal of its quota.
+type Wait struct {
+	// Arrived is when the router got the write. A count that began later is recent enough to refuse it, so
+	// one count serves a whole pipeline.
+	Arrived  time.Time
+	Context  context.Context
+	Deadline time.Time
+	// Pacer is told of each wait, so that a script holds no slice of the CPU meanwhile.
+	Pacer interface{ Blocked(wait func()) }
+}
+
+var (
+	// NoWait makes a check return ErrMustWait instead of waiting.
+	NoWait = &Wait{}
+	// ErrMustWait is no refusal. The caller repeats the check on a goroutine that may wait.
+	ErrMustWait = kvpb.Detail(kvpb.Reason_REASON_BUSY, "the write must wait for a count of its quota: try again")
+)
+
+func (w *Wait) arrived() time.Time {
+	if w == nil {
+		return time.Time{}
+	}
+	return w.Arrived
+}
+
+// receive reports whether a channel was ready before the limit, the deadline and the end of the context.
+func (w *Wait) receive(ready <-chan struct{}, limit time.Time) (ok bool) {
+	if w == nil {
+		w = &Wait{}
+	}
+	if !w.Deadline.IsZero() && w.Deadline.Before(limit) {
+		limit = w.Deadline
+	}
+	if !time.Now().Before(limit) {
+		return false
+	}
+	var done <-chan struct{}
+	if w.Context != nil {
+		done = w.Context.Done()
+	}
+	wait := func() {
+		select {
+		case <-ready:
+			ok = true
+		case <-done:
+		case <-time.After(time.Until(limit)):
+		}
+	}
+	if w.Pacer == nil {
+		wait()
+	} else {
+		w.Pacer.Blocked(wait)
+	}
+	return ok
+}
