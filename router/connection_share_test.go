@@ -25,7 +25,7 @@ func TestAGoClientBeyondTheShareOfConnectionsGetsBusy(t *testing.T) {
 	h.serve(t, router.Config{MaxClients: maxClients, Placement: fixedPolicy{routertest.Placement{Cluster: h.Cluster}, policy}})
 	waittest.Until(t, "the router is ready", func() bool { return h.router.Ready() == nil })
 	for range maxClients {
-		_, err := h.clientWith(t, client.Options{Token: token}).Put(within(t, 2*time.Second), []byte(ownKey), nil)
+		_, err := h.clientWith(t, client.Options{Token: token, Timeout: time.Second}).Put(within(t, 2*time.Second), []byte(ownKey), nil)
 		if err == nil {
 			continue
 		}
