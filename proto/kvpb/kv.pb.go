@@ -9102,9 +9102,11 @@ type EvictRequest struct {
 	// Keys without an expiry stay.
 	OnlyExpiring bool `protobuf:"varint,3,opt,name=only_expiring,json=onlyExpiring,proto3" json:"only_expiring,omitempty"`
 	// Absent: evict nothing.
-	Target        *EvictTarget `protobuf:"bytes,4,opt,name=target,proto3" json:"target,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Target *EvictTarget `protobuf:"bytes,4,opt,name=target,proto3" json:"target,omitempty"`
+	// The revision of the access policy that the target follows from. A store that knows a later one evicts nothing.
+	PolicyRevision uint64 `protobuf:"varint,5,opt,name=policy_revision,json=policyRevision,proto3" json:"policy_revision,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *EvictRequest) Reset() {
@@ -9163,6 +9165,13 @@ func (x *EvictRequest) GetTarget() *EvictTarget {
 		return x.Target
 	}
 	return nil
+}
+
+func (x *EvictRequest) GetPolicyRevision() uint64 {
+	if x != nil {
+		return x.PolicyRevision
+	}
+	return 0
 }
 
 // EvictTarget is the most that a namespace should have in one shard. Zero means none of it.
@@ -11736,12 +11745,13 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\rPinGetRequest\x12\x10\n" +
 	"\x03cut\x18\x01 \x01(\x06R\x03cut\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12+\n" +
-	"\x03get\x18\x03 \x01(\v2\x19.miruvor.kv.v1.GetRequestR\x03get\"\x9a\x01\n" +
+	"\x03get\x18\x03 \x01(\v2\x19.miruvor.kv.v1.GetRequestR\x03get\"\xc3\x01\n" +
 	"\fEvictRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\fR\x06prefix\x12\x19\n" +
 	"\bis_cache\x18\x02 \x01(\bR\aisCache\x12#\n" +
 	"\ronly_expiring\x18\x03 \x01(\bR\fonlyExpiring\x122\n" +
-	"\x06target\x18\x04 \x01(\v2\x1a.miruvor.kv.v1.EvictTargetR\x06target\"7\n" +
+	"\x06target\x18\x04 \x01(\v2\x1a.miruvor.kv.v1.EvictTargetR\x06target\x12'\n" +
+	"\x0fpolicy_revision\x18\x05 \x01(\x04R\x0epolicyRevision\"7\n" +
 	"\vEvictTarget\x12\x12\n" +
 	"\x04keys\x18\x01 \x01(\x04R\x04keys\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\"\xef\x01\n" +

@@ -2379,9 +2379,11 @@ type Orders struct {
 	// Unset while the durability has never been changed.
 	Durability *metapb.DurabilityPlan `protobuf:"bytes,32,opt,name=durability,proto3" json:"durability,omitempty"`
 	// What the store's copy lacks. The store syncs it before it follows the instructions.
-	Copy          *RecordsCopy `protobuf:"bytes,51,opt,name=copy,proto3" json:"copy,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Copy *RecordsCopy `protobuf:"bytes,51,opt,name=copy,proto3" json:"copy,omitempty"`
+	// The revision of the access policy. The store evicts no key for a router that has an earlier one.
+	AccessRevision uint64 `protobuf:"varint,45,opt,name=access_revision,json=accessRevision,proto3" json:"access_revision,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Orders) Reset() {
@@ -2468,6 +2470,13 @@ func (x *Orders) GetCopy() *RecordsCopy {
 		return x.Copy
 	}
 	return nil
+}
+
+func (x *Orders) GetAccessRevision() uint64 {
+	if x != nil {
+		return x.AccessRevision
+	}
+	return 0
 }
 
 type Order struct {
@@ -5688,7 +5697,7 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\x0estores_version\x18\x05 \x01(\x04R\rstoresVersion\x12\x1c\n" +
 	"\tdiscarded\x18\x06 \x03(\x04R\tdiscarded\x12.\n" +
 	"\x04copy\x183 \x01(\v2\x1a.miruvor.pd.v1.RecordsCopyR\x04copy\x123\n" +
-	"\x06verify\x182 \x01(\v2\x1b.miruvor.pd.v1.VerifyReportR\x06verify\"\xca\x02\n" +
+	"\x06verify\x182 \x01(\v2\x1b.miruvor.pd.v1.VerifyReportR\x06verify\"\xf3\x02\n" +
 	"\x06Orders\x12,\n" +
 	"\x06orders\x18\x01 \x03(\v2\x14.miruvor.pd.v1.OrderR\x06orders\x12%\n" +
 	"\x0estores_version\x18\x02 \x01(\x04R\rstoresVersion\x12.\n" +
@@ -5700,7 +5709,8 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\n" +
 	"durability\x18  \x01(\v2\x1f.miruvor.meta.v1.DurabilityPlanR\n" +
 	"durability\x12.\n" +
-	"\x04copy\x183 \x01(\v2\x1a.miruvor.pd.v1.RecordsCopyR\x04copy\"\xfb\x06\n" +
+	"\x04copy\x183 \x01(\v2\x1a.miruvor.pd.v1.RecordsCopyR\x04copy\x12'\n" +
+	"\x0faccess_revision\x18- \x01(\x04R\x0eaccessRevision\"\xfb\x06\n" +
 	"\x05Order\x12,\n" +
 	"\x05shard\x18\x01 \x01(\v2\x16.miruvor.meta.v1.ShardR\x05shard\x122\n" +
 	"\areserve\x18\x02 \x01(\v2\x16.miruvor.pd.v1.ReserveH\x00R\areserve\x12)\n" +

@@ -2113,6 +2113,13 @@ func (m *Orders) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i--
 		dAtA[i] = 0x9a
 	}
+	if m.AccessRevision != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.AccessRevision))
+		i--
+		dAtA[i] = 0x2
+		i--
+		dAtA[i] = 0xe8
+	}
 	if m.Durability != nil {
 		if vtmsg, ok := interface{}(m.Durability).(interface {
 			MarshalToSizedBufferVT([]byte) (int, error)
@@ -6145,6 +6152,9 @@ func (m *Orders) SizeVT() (n int) {
 			l = proto.Size(m.Durability)
 		}
 		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	if m.AccessRevision != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.AccessRevision))
 	}
 	if m.Copy != nil {
 		l = m.Copy.SizeVT()
@@ -12775,6 +12785,25 @@ func (m *Orders) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			iNdEx = postIndex
+		case 45:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field AccessRevision", wireType)
+			}
+			m.AccessRevision = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.AccessRevision |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		case 51:
 			if wireType != 2 {
 				return fmt.Errorf("proto: wrong wireType = %d for field Copy", wireType)
