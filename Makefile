@@ -15,10 +15,10 @@ MAINS := $(patsubst %/main.go,./%,$(wildcard */cmd/*/main.go tools/*/main.go))
 # What must build without cgo: all but RocksDB and the one binary that uses it.
 CGO_PACKAGES := /kvnode/rocks|/kvnode/cmd/
 # Packages tested with the race detector: all but some slow ones that run no goroutines.
-NO_RACE := /internal/archtest|/router/hyperloglog|/shard/collection|/tools/simulator/sim
+NO_RACE := /internal/archtest|/router/internal/redis/hyperloglog|/shard/collection|/tools/simulator/sim
 RACE = $(shell $(GO) list ./internal/... ./shard/... ./kvnode/... ./router/... ./pd/... ./tools/... | grep -vE '$(NO_RACE)')
 # What `make race-short` leaves out as well. router/simtest runs the Redis server under the race detector.
-SLOW_RACE := /miruvor/(pd|shard|tools)(/|$$)|/kvnode/(rocks|cmd)|/router(/resp|/script|/cmd/.*)?$$
+SLOW_RACE := /miruvor/(pd|shard|tools)(/|$$)|/kvnode/(rocks|cmd)|/router(/internal/redis/(resp|script)|/cmd/.*)?$$
 
 # The RocksDB to build with: the system's if empty, else a directory with include/ and lib/,
 # or a version that micromamba fetches from conda-forge.
@@ -170,7 +170,7 @@ lint-examples:
 lint-console:
 	scripts/console lint
 
-console: ## Format the console's page, and build it into router/console/static; needs Node.js.
+console: ## Format the console's page, and build it into router/internal/api/console/static; needs Node.js.
 	scripts/console build
 
 sdk: $(BUF) ## Generate the messages of the Python and Node.js clients, and format their sources and examples.

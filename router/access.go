@@ -10,8 +10,8 @@ import (
 	"github.com/miruvor/miruvor/internal/access"
 	pd "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
-	"github.com/miruvor/miruvor/router/guard"
-	"github.com/miruvor/miruvor/router/routes"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+	"github.com/miruvor/miruvor/router/routing/routes"
 )
 
 // AccessPlacement is a Placement that keeps users. With any other the router is open.

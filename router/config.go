@@ -14,8 +14,8 @@ import (
 	"github.com/miruvor/miruvor/internal/telemetry"
 	"github.com/miruvor/miruvor/internal/tlsconfig"
 	"github.com/miruvor/miruvor/proto/pdpb"
-	"github.com/miruvor/miruvor/router/resp"
-	"github.com/miruvor/miruvor/router/routes"
+	"github.com/miruvor/miruvor/router/internal/redis/resp"
+	"github.com/miruvor/miruvor/router/routing/routes"
 )
 
 // Placement is the router's interface to the placement driver.

@@ -7,8 +7,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	pd "github.com/miruvor/miruvor/pd/client"
-	"github.com/miruvor/miruvor/router/console"
-	"github.com/miruvor/miruvor/router/rest"
+	"github.com/miruvor/miruvor/router/internal/api/console"
+	"github.com/miruvor/miruvor/router/internal/api/rest"
 )
 
 // consoleDriver implements console.Driver.

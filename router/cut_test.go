@@ -21,8 +21,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router"
 	"github.com/miruvor/miruvor/router/client"
-	"github.com/miruvor/miruvor/router/cut"
 	"github.com/miruvor/miruvor/router/routertest"
+	"github.com/miruvor/miruvor/router/routing/cut"
 )
 
 // fakePins plays the stores' part in cuts. A page has at most three records.

@@ -13,8 +13,8 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/router"
-	"github.com/miruvor/miruvor/router/routes"
-	"github.com/miruvor/miruvor/router/scan"
+	"github.com/miruvor/miruvor/router/internal/request/scan"
+	"github.com/miruvor/miruvor/router/routing/routes"
 	"github.com/miruvor/miruvor/shard/partition"
 )
 

@@ -3,8 +3,8 @@ package router
 import (
 	"context"
 
-	"github.com/miruvor/miruvor/router/guard"
-	"github.com/miruvor/miruvor/router/watch"
+	"github.com/miruvor/miruvor/router/internal/request/watch"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
 // CountKeys counts all keys up to a limit, as for a quota.

@@ -4,7 +4,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	pd "github.com/miruvor/miruvor/pd/client"
-	"github.com/miruvor/miruvor/router/rpc"
+	"github.com/miruvor/miruvor/router/internal/api/rpc"
 )
 
 // openGRPC opens the frontend that every router has.

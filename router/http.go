@@ -6,7 +6,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/miruvor/miruvor/router/rest"
+	"github.com/miruvor/miruvor/router/internal/api/rest"
 	"github.com/miruvor/miruvor/shard/command"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/callstream"
 	"github.com/miruvor/miruvor/internal/dial"
-	"github.com/miruvor/miruvor/router/load"
+	"github.com/miruvor/miruvor/router/internal/tenant/load"
 )
 
 // openLoad creates what records and reports who causes load. The listeners feed it.

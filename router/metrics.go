@@ -6,7 +6,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/miruvor/miruvor/router/routes"
+	"github.com/miruvor/miruvor/router/routing/routes"
 )
 
 // This file has the metrics of routes and store connections. Those of requests are in dispatch.

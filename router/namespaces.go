@@ -10,8 +10,8 @@ import (
 	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
-	"github.com/miruvor/miruvor/router/guard"
-	"github.com/miruvor/miruvor/router/keycount"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+	"github.com/miruvor/miruvor/router/internal/tenant/keycount"
 	"github.com/miruvor/miruvor/shard/partition"
 )
 

@@ -15,10 +15,10 @@ import (
 	"github.com/miruvor/miruvor/internal/listen"
 	"github.com/miruvor/miruvor/internal/tlsconfig"
 	"github.com/miruvor/miruvor/proto/relaypb"
-	"github.com/miruvor/miruvor/router/guard"
-	"github.com/miruvor/miruvor/router/load"
-	"github.com/miruvor/miruvor/router/pubsub"
-	"github.com/miruvor/miruvor/router/resp"
+	"github.com/miruvor/miruvor/router/internal/redis/pubsub"
+	"github.com/miruvor/miruvor/router/internal/redis/resp"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+	"github.com/miruvor/miruvor/router/internal/tenant/load"
 )
 
 // joinRouters connects this router to the others, through their gRPC ports.

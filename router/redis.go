@@ -8,8 +8,8 @@ import (
 
 	"github.com/miruvor/miruvor/internal/listen"
 	"github.com/miruvor/miruvor/internal/version"
-	"github.com/miruvor/miruvor/router/load"
-	"github.com/miruvor/miruvor/router/resp"
+	"github.com/miruvor/miruvor/router/internal/redis/resp"
+	"github.com/miruvor/miruvor/router/internal/tenant/load"
 )
 
 // redis is the frontend for Redis clients.

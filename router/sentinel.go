@@ -8,8 +8,8 @@ import (
 
 	"github.com/miruvor/miruvor/internal/listen"
 	"github.com/miruvor/miruvor/proto/relaypb"
-	"github.com/miruvor/miruvor/router/load"
-	"github.com/miruvor/miruvor/router/resp/sentinel"
+	"github.com/miruvor/miruvor/router/internal/redis/sentinel"
+	"github.com/miruvor/miruvor/router/internal/tenant/load"
 )
 
 // openSentinel opens the frontend for Sentinel's clients, if it has an address.

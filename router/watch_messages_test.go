@@ -15,8 +15,8 @@ import (
 	"github.com/miruvor/miruvor/internal/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router"
-	"github.com/miruvor/miruvor/router/guard"
-	"github.com/miruvor/miruvor/router/watch"
+	"github.com/miruvor/miruvor/router/internal/request/watch"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
 func TestTheFirstTokenPrecedesAllChanges(t *testing.T) {

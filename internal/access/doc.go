@@ -18,7 +18,7 @@
 //	the wording of grants and of policy changes     describe.go
 //	what is hidden from a policy that is shown      record.go
 //	how files of secrets are read and written       file.go
-//	the rights that a request needs; quotas         router/guard
+//	the rights that a request needs; quotas         router/internal/tenant/guard
 //
 // The package knows no protocol and enforces no quota.
 package access

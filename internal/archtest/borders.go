@@ -54,32 +54,32 @@ var borders = []border{
 	},
 	{
 		imported: "router",
-		except:   []string{"router/client", "router/coord", "router/cut", "router/parts", "router/retry", "router/routes", "router/transact"},
+		except:   []string{"router/client", "router/coord", "router/routing/cut", "router/routing/parts", "router/routing/retry", "router/routing/routes", "router/routing/transact"},
 		only:     []string{"router", "tools/miructl/clustertest"}, // the last runs one for tests
 		why:      "services meet in proto, shard/{partition,command,keys,effect,write,request} and pd/client, nowhere else",
 	},
 	{
-		imported: "router/retry",
+		imported: "router/routing/retry",
 		only:     []string{"router", "tools/simulator"},
 		why:      "only routers retry at stores, and the simulator stands in for them",
 	},
 	{
-		imported: "router/parts",
+		imported: "router/routing/parts",
 		only:     []string{"router", "tools/simulator"},
 		why:      "only routers divide calls between shards, and the simulator stands in for them",
 	},
 	{
-		imported: "router/transact",
+		imported: "router/routing/transact",
 		only:     []string{"router", "tools/simulator"},
 		why:      "only routers coordinate transactions, and the simulator stands in for them",
 	},
 	{
-		imported: "router/cut",
+		imported: "router/routing/cut",
 		only:     []string{"router", "tools/simulator"},
 		why:      "only routers make cuts, and the simulator stands in for them",
 	},
 	{
-		imported: "router/routes",
+		imported: "router/routing/routes",
 		only:     []string{"router", "tools/simulator"},
 		why:      "only routers keep a table of routes, and the simulator stands in for them",
 	},

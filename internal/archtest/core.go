@@ -19,13 +19,13 @@ var impureImports = []string{
 // clockFunctions lists what package time does; its types may be used.
 var clockFunctions = []string{"Now", "Since", "Until", "Sleep", "After", "AfterFunc", "Tick", "NewTimer", "NewTicker"}
 
-// PureCore finds goroutines, clocks, sockets, files and chance in shard, pd/rebuild, router/parts, router/cut and router/transact.
+// PureCore finds goroutines, clocks, sockets, files and chance in shard, pd/rebuild, router/routing/parts, router/routing/cut and router/routing/transact.
 // Packages whose name ends in "test" are suites for others' tests and may use
 // what a test may.
 func PureCore(packages []Package) []Violation {
 	var found []Violation
 	for _, p := range packages {
-		if !withinAny(p.Path, []string{"shard", "router/parts", "router/cut", "router/transact", "pd/rebuild"}) || suite(p.Path) {
+		if !withinAny(p.Path, []string{"shard", "router/routing/parts", "router/routing/cut", "router/routing/transact", "pd/rebuild"}) || suite(p.Path) {
 			continue
 		}
 		for _, f := range p.source() {

@@ -14,10 +14,10 @@ const maxMethods = 100
 
 // largeTypes have limits of their own. Lower one when its type shrinks, and add no further type.
 var largeTypes = map[string]int{
-	"pd/cluster.View":    225,
-	"shard.Replica":      135,
-	"kvnode/store.Store": 130,
-	"router/resp.conn":   130,
+	"pd/cluster.View":                 225,
+	"shard.Replica":                   135,
+	"kvnode/store.Store":              130,
+	"router/internal/redis/resp.conn": 130,
 }
 
 // Methods finds types that have more than one job.

@@ -13,7 +13,7 @@
 //	the largest message; the size of a batch        config.go
 //	calls in flight: of a router; of the Go client  router/config.go and its flags; router/client/client.go
 //	gRPC windows and pings of a router's clients    config.go (DialOptions, ServerOptions)
-//	the router's own pings; those of a store        router/rpc/config.go; internal/hop/heartbeat.go
+//	the router's own pings; those of a store        router/internal/api/rpc/config.go; internal/hop/heartbeat.go
 //	queueing and deadlines; connecting, batching    stream.go; run.go
 //	how long a message waits for more calls         gather.go
 //	when a silent server is probed                  alive.go

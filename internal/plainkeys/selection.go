@@ -8,7 +8,7 @@
 //	how a client selects; its metadata      selection.go
 //	keys of requests, responses, changes    keys.go
 //	scans and range deletions               ranges.go
-//	which selection a caller may make       router/guard/selection.go
+//	which selection a caller may make       router/internal/tenant/guard/selection.go
 //
 // The package has no state. It must import only the protocols and package keyspace, because the Go
 // client links it.

@@ -10,7 +10,7 @@ import (
 )
 
 // cutAttempt is a leader's part in one attempt at a cut, from the drain to the confirmation. Package
-// router/cut explains the protocol. A replica has at most one, and its worker owns it.
+// router/routing/cut explains the protocol. A replica has at most one, and its worker owns it.
 //
 //	request  function    the replica
 //	drain    begin       refuses new parts, and answers when none is prepared (B1)

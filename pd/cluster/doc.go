@@ -27,7 +27,7 @@
 //	when replicas are compared; the verdicts        verify.go; verify_round.go, verify_pass.go
 //	whether a store may stop                        stopping.go, stopping_grant.go
 //	broken links; members of other clusters         links.go; foreign.go
-//	when a store; a router finds a link broken      kvnode/links.go; router/backend/links.go
+//	when a store; a router finds a link broken      kvnode/links.go; router/internal/request/backend/links.go
 //	an issue of cluster health; status and lists    issues.go, issues_store.go; status.go
 //	the disk threshold for new replicas             pd/placement/rules.go
 //	what the schedulers see                         snapshot.go, snapshot_build.go

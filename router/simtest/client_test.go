@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/redistest"
-	"github.com/miruvor/miruvor/router/resp"
+	"github.com/miruvor/miruvor/router/internal/redis/resp"
 )
 
 // client is a Redis client that never repeats a command.

@@ -19,13 +19,13 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/proto/relaypb"
-	"github.com/miruvor/miruvor/router/dispatch"
-	"github.com/miruvor/miruvor/router/guard"
-	"github.com/miruvor/miruvor/router/pubsub"
-	"github.com/miruvor/miruvor/router/resp"
+	"github.com/miruvor/miruvor/router/internal/redis/pubsub"
+	"github.com/miruvor/miruvor/router/internal/redis/resp"
+	"github.com/miruvor/miruvor/router/internal/request/dispatch"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 	"github.com/miruvor/miruvor/router/routertest"
-	"github.com/miruvor/miruvor/router/routes"
-	"github.com/miruvor/miruvor/router/transact"
+	"github.com/miruvor/miruvor/router/routing/routes"
+	"github.com/miruvor/miruvor/router/routing/transact"
 )
 
 // router is one process of a router, wired as package router does it, but without sockets.

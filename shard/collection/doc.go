@@ -16,5 +16,5 @@
 //	the bytes of a head; of a node     head.go; package tree
 //	Dump and Load; their pieces        dump.go; piece.go
 //	which elements an op has changed   edits.go; package edit
-//	how a command becomes an op        router/resp
+//	how a command becomes an op        router/internal/redis/resp
 package collection

@@ -8,7 +8,7 @@
 //	to change                                     edit
 //	a fixed limit, timeout or interval            limits.go
 //	what a command does; a range deletion         package effect; deleterange.go
-//	keys per step of a range deletion; the most   router/scan/config.go; shard/command/limits.go
+//	keys per step of a range deletion; the most   router/internal/request/scan/config.go; shard/command/limits.go
 //	how an entry is applied                       machine.go
 //	the bytes applied in one commit               limits.go (MaxEffects)
 //	what a command costs; when a run pauses       cost.go

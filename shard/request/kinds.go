@@ -5,7 +5,7 @@
 //
 //  1. Add its messages to the oneofs of Request and Response in proto/kvpb/kv.proto.
 //  2. Add a Kind, its cases in KindOf and kindOfResponse, and its row in kinds.go.
-//  3. Give it rights in router/guard/rights.go.
+//  3. Give it rights in router/internal/tenant/guard/rights.go.
 //  4. Map it to a log command in write.CommandOf, or serve it in kvnode/store/reader.go.
 //
 // Tests fail until the first three agree. An operation on one key is not a new kind: see package

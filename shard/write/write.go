@@ -13,8 +13,8 @@
 //  1. Give it a Kind and a row with a name and a new feature level in shard/command/kinds.go.
 //  2. Add its case to operate in shard/effect/operations.go. If it returns a value, add that to
 //     Outcome, Result and SetResult in shard/effect/outcome.go.
-//  3. Add an example to router/optimistic/kinds_test.go, which fails until there is one.
-//  4. Build its Write in a listener, as planSetBit does in router/resp.
+//  3. Add an example to router/internal/redis/optimistic/kinds_test.go, which fails until there is one.
+//  4. Build its Write in a listener, as planSetBit does in router/internal/redis/resp.
 //
 // It then works alone, in a batch, in a Txn (MULTI) and in scripts. This package does not change.
 //

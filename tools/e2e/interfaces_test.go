@@ -93,7 +93,7 @@ func (s interfaces) addSettings(c *cluster) {
 	}
 }
 
-// addRoutes reads the OpenAPI document, which the tests of router/rest compare
+// addRoutes reads the OpenAPI document, which the tests of router/internal/api/rest compare
 // with the handlers.
 func (s interfaces) addRoutes(router *process) {
 	page, err := get("http://" + router.http + "/v1/openapi.json")

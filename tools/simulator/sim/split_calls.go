@@ -9,12 +9,12 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/kvnode/store"
 	"github.com/miruvor/miruvor/proto/kvpb"
-	"github.com/miruvor/miruvor/router/parts"
-	"github.com/miruvor/miruvor/router/routes"
+	"github.com/miruvor/miruvor/router/routing/parts"
+	"github.com/miruvor/miruvor/router/routing/routes"
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// A batch, a scan and a range deletion run on the real router/parts and router/routes (S19, S20).
+// A batch, a scan and a range deletion run on the real router/routing/parts and router/routing/routes (S19, S20).
 // Each loses a response of the parent, and finishes with the shards that then have the keys.
 
 // callsAcrossASplit has the children finish the calls.

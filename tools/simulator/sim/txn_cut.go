@@ -5,13 +5,13 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/kvpb"
-	"github.com/miruvor/miruvor/router/cut"
-	"github.com/miruvor/miruvor/router/parts"
-	"github.com/miruvor/miruvor/router/transact"
+	"github.com/miruvor/miruvor/router/routing/cut"
+	"github.com/miruvor/miruvor/router/routing/parts"
+	"github.com/miruvor/miruvor/router/routing/transact"
 	"github.com/miruvor/miruvor/shard/request"
 )
 
-// A backup runs on the real router/cut. The checker takes it for a transaction that reads all keys.
+// A backup runs on the real router/routing/cut. The checker takes it for a transaction that reads all keys.
 // It must therefore have the sum, and of each teller's writes the first few and no later one.
 
 // The stores' timing of backups.

@@ -10,14 +10,14 @@ import (
 	"github.com/miruvor/miruvor/kvnode/store"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/metapb"
-	"github.com/miruvor/miruvor/router/parts"
-	"github.com/miruvor/miruvor/router/retry"
-	"github.com/miruvor/miruvor/router/routes"
-	"github.com/miruvor/miruvor/router/transact"
+	"github.com/miruvor/miruvor/router/routing/parts"
+	"github.com/miruvor/miruvor/router/routing/retry"
+	"github.com/miruvor/miruvor/router/routing/routes"
+	"github.com/miruvor/miruvor/router/routing/transact"
 	"github.com/miruvor/miruvor/shard/request"
 )
 
-// flight carries the attempts of a router's request to the stores. The real router/retry decides where
+// flight carries the attempts of a router's request to the stores. The real router/routing/retry decides where
 // each goes, and what follows its failure.
 type flight struct {
 	step    *transact.Step

@@ -7,8 +7,8 @@ import (
 
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
-	"github.com/miruvor/miruvor/router/cut"
-	"github.com/miruvor/miruvor/router/parts"
+	"github.com/miruvor/miruvor/router/routing/cut"
+	"github.com/miruvor/miruvor/router/routing/parts"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/collection/edit"
 	"github.com/miruvor/miruvor/shard/delta"
@@ -16,7 +16,7 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// follower is a continuous backup, on the real router/cut and shard/delta. It reads both the changes and the
+// follower is a continuous backup, on the real router/routing/cut and shard/delta. It reads both the changes and the
 // whole of each cut: the first cut plus all deltas must equal it (B9, B10). It dies with its router, and
 // goes on from its last delta.
 type follower struct {

@@ -8,13 +8,13 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/session"
 	"github.com/miruvor/miruvor/proto/kvpb"
-	"github.com/miruvor/miruvor/router/retry"
-	"github.com/miruvor/miruvor/router/routes"
-	"github.com/miruvor/miruvor/router/transact"
+	"github.com/miruvor/miruvor/router/routing/retry"
+	"github.com/miruvor/miruvor/router/routing/routes"
+	"github.com/miruvor/miruvor/router/routing/transact"
 )
 
-// router stands in for one process of a router. The real router/transact decides every step of a
-// transaction, and the real router/routes and router/retry where it goes and when it is repeated.
+// router stands in for one process of a router. The real router/routing/transact decides every step of a
+// transaction, and the real router/routing/routes and router/routing/retry where it goes and when it is repeated.
 type router struct {
 	bank        *bank
 	number      int
@@ -163,7 +163,7 @@ func (r *router) forget(a *kvpb.TxnAttempt) {
 	r.forgetter.Add(a)
 }
 
-// machineRun drives a state machine of router/transact until it is done.
+// machineRun drives a state machine of router/routing/transact until it is done.
 type machineRun struct {
 	router  *router
 	machine transact.Machine

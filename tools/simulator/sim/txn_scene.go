@@ -7,7 +7,7 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
-	"github.com/miruvor/miruvor/router/transact"
+	"github.com/miruvor/miruvor/router/routing/transact"
 	"github.com/miruvor/miruvor/shard/request"
 )
 

@@ -1,0 +1,81 @@
+package calls
+
+import (
+	"sync"
+	"sync/atomic"
+
+	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/request/dispatch"
+)
+
+// GatherLimiter bounds the values that wait for the answers of other shards: those of a BatchGet,
+// and the records that exceed the window of a scan.
+//
+// A scan needs one record of every shard, however large. So one call at a time is exempt, and each
+// succeeds when it runs alone.
+type GatherLimiter struct {
+	budget     budget.Budget
+	exempting  atomic.Bool
+	dispatcher *dispatch.Dispatcher // counts rejections
+}
+
+// NewGatherLimiter returns a limiter of maxBytes.
+func NewGatherLimiter(maxBytes int64, d *dispatch.Dispatcher) *GatherLimiter {
+	return &GatherLimiter{budget: budget.Budget{Max: maxBytes}, dispatcher: d}
+}
+
+// Used returns the bytes that all calls hold.
+func (l *GatherLimiter) Used() int64 { return l.budget.Used() }
+
+// Begin opens the account of one call. The caller must end it.
+func (l *GatherLimiter) Begin() *Gathering { return &Gathering{limiter: l} }
+
+// Gathering is what one call holds. It is safe for concurrent use.
+type Gathering struct {
+	limiter *GatherLimiter
+
+	mu            sync.Mutex
+	bytes         int
+	exempt, ended bool
+}
+
+// Admit charges n bytes for a response, or replaces it by a refusal.
+func (g *Gathering) Admit(r *kvpb.Response, n int) *kvpb.Response {
+	if n == 0 {
+		return r
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	switch l := g.limiter; {
+	case g.exempt, g.ended:
+	case AcquireValues(&l.budget, n):
+		g.bytes += n
+	case l.exempting.CompareAndSwap(false, true):
+		g.exempt = true
+	default:
+		return kvpb.ErrorResponse(l.dispatcher.Reject(dispatch.CauseUnreadResponses, dispatch.SlowRetryMS,
+			"scans and batches hold %d MiB of values, this router's maximum: run fewer at once", l.budget.Max>>20))
+	}
+	return r
+}
+
+// Release undoes Admit.
+func (g *Gathering) Release(n int) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	n = min(n, g.bytes)
+	g.bytes -= n
+	g.limiter.budget.Release(n)
+}
+
+// End releases everything. Responses may still arrive.
+func (g *Gathering) End() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.ended = true
+	g.limiter.budget.Release(g.bytes)
+	if g.exempt {
+		g.limiter.exempting.Store(false)
+	}
+}

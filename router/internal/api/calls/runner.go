@@ -1,0 +1,109 @@
+package calls
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"google.golang.org/grpc/status"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/request/dispatch"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+	"github.com/miruvor/miruvor/router/routing/routes"
+	"github.com/miruvor/miruvor/shard/request"
+)
+
+// Runner runs requests for the listeners of one router. It is safe for concurrent use.
+type Runner struct {
+	Dispatcher *dispatch.Dispatcher
+	Routes     *routes.Cache
+	// DefaultTimeout bounds a request whose client set no deadline.
+	DefaultTimeout time.Duration
+	// Stopping is closed when the router refuses new requests.
+	Stopping <-chan struct{}
+}
+
+// Do executes one request and waits for its response.
+func (c *Runner) Do(ctx context.Context, r *kvpb.Request) (*kvpb.Response, error) {
+	if d := cmp.Or(request.Check(r), c.CheckServing(), Charge(ctx, r)); d != nil {
+		return nil, kvpb.Error(d)
+	}
+	return c.Await(ctx, r)
+}
+
+// Await is Do for a request that has been checked and charged.
+func (c *Runner) Await(ctx context.Context, r *kvpb.Request) (*kvpb.Response, error) {
+	responses := make(chan *kvpb.Response, 1)
+	c.Dispatcher.Start(ctx, r, c.Deadline(ctx), func(response *kvpb.Response) { responses <- response })
+	return AwaitResponse(ctx, responses)
+}
+
+// AwaitResponse waits for the one response of a request, unless its client leaves first.
+func AwaitResponse(ctx context.Context, responses <-chan *kvpb.Response) (*kvpb.Response, error) {
+	select {
+	case response := <-responses:
+		return Unwrap(response)
+	case <-ctx.Done():
+	}
+	if ClientGone(ctx) {
+		return nil, status.FromContextError(ctx.Err()).Err() // the client is gone
+	}
+	return Unwrap(<-responses)
+}
+
+// Unwrap converts an error response into an error.
+func Unwrap(response *kvpb.Response) (*kvpb.Response, error) {
+	if d := response.GetError(); d != nil {
+		return nil, kvpb.Error(d)
+	}
+	return response, nil
+}
+
+// ClientGone reports whether a finished context was canceled. If its deadline passed instead,
+// wait for the flight: its deadline is earlier, and it knows whether the call may have taken
+// effect.
+func ClientGone(ctx context.Context) bool { return !errors.Is(ctx.Err(), context.DeadlineExceeded) }
+
+// Deadline is slightly before the client's, so that the error reaches it in time.
+func (c *Runner) Deadline(ctx context.Context) time.Time {
+	at, ok := ctx.Deadline()
+	if !ok {
+		return time.Now().Add(c.DefaultTimeout)
+	}
+	return at.Add(-min(time.Until(at)/10, maxDeadlineMargin))
+}
+
+// StepDeadline bounds one step of a call that has no overall time limit.
+func (c *Runner) StepDeadline(ctx context.Context) time.Time {
+	deadline := time.Now().Add(c.DefaultTimeout)
+	if at := c.Deadline(ctx); at.Before(deadline) {
+		return at
+	}
+	return deadline
+}
+
+// CheckServing returns an error if the router is stopping.
+func (c *Runner) CheckServing() *kvpb.ErrorDetail {
+	select {
+	case <-c.Stopping:
+		return kvpb.Detail(kvpb.Reason_REASON_SHUTTING_DOWN, "this router is stopping: use another")
+	default:
+		return nil
+	}
+}
+
+// Charge applies the quotas of rates to a request from gRPC or HTTP. The Redis listener charges
+// whole commands instead.
+func Charge(ctx context.Context, r *kvpb.Request) *kvpb.ErrorDetail {
+	return guard.From(ctx).Charge(func() (string, int, int) {
+		_, keys := request.Parts(r)
+		return request.Name(r), keys, r.SizeVT()
+	})
+}
+
+// ChargeMany is Charge for a call that consists of many requests.
+func ChargeMany(ctx context.Context, name string, keys, bytes int) *kvpb.ErrorDetail {
+	return guard.From(ctx).Charge(func() (string, int, int) { return name, keys, bytes })
+}

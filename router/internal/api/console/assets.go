@@ -1,0 +1,107 @@
+package console
+
+import (
+	"bytes"
+	"cmp"
+	"compress/gzip"
+	"crypto/sha256"
+	"embed"
+	"fmt"
+	"net/http"
+	"path"
+	"strings"
+	"sync"
+
+	"github.com/miruvor/miruvor/router/internal/api/rest"
+)
+
+//go:embed static
+var static embed.FS
+
+// contentPolicy lets the page load only its own files, and turn no text into markup or code. With
+// form-action, not even a failed script can put a password into a URL. 'self' includes the values
+// of keys, which browsers refuse to run because of their media type and nosniff.
+const contentPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
+	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
+
+// isolate sets the headers that keep other sites from embedding or scripting a response.
+func isolate(h http.Header) {
+	h.Set("Content-Security-Policy", contentPolicy)
+	h.Set("X-Frame-Options", "DENY")
+	h.Set("Cross-Origin-Opener-Policy", "same-origin")
+	h.Set("Cross-Origin-Resource-Policy", "same-origin")
+	h.Set("Referrer-Policy", "same-origin")
+}
+
+// mediaTypes does not depend on the machine's tables, as package mime would.
+var mediaTypes = map[string]string{
+	".html": "text/html; charset=utf-8",
+	".js":   "text/javascript; charset=utf-8",
+	".css":  "text/css; charset=utf-8",
+	".txt":  "text/plain; charset=utf-8",
+	".svg":  "image/svg+xml",
+}
+
+// assets maps the names of the page's files to their content, which is compressed on first use.
+type assets map[string]func() asset
+
+type asset struct {
+	content compressible
+	etag    string
+}
+
+func newAssets() assets {
+	all := assets{}
+	files, _ := static.ReadDir("static") // the build fails without it
+	for _, file := range files {
+		all[file.Name()] = sync.OnceValue(func() asset {
+			content, _ := static.ReadFile("static/" + file.Name())
+			return asset{compress(content), fmt.Sprintf(`W/"%.12x"`, sha256.Sum256(content))}
+		})
+	}
+	return all
+}
+
+// ServeHTTP has browsers revalidate each file, so that a page matches the router after an upgrade.
+func (a assets) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	name := cmp.Or(strings.TrimPrefix(r.URL.Path, rest.ConsolePath), "index.html")
+	if a[name] == nil {
+		http.NotFound(w, r)
+		return
+	}
+	file := a[name]()
+	w.Header().Set("Cache-Control", "no-cache")
+	w.Header().Set("Etag", file.etag)
+	w.Header().Set("Vary", "Accept-Encoding")
+	if r.Header.Get("If-None-Match") == file.etag {
+		w.WriteHeader(http.StatusNotModified)
+		return
+	}
+	body, encoding := file.content.negotiate(r)
+	w.Header().Set("Content-Type", mediaTypes[path.Ext(name)])
+	if encoding != "" {
+		w.Header().Set("Content-Encoding", encoding)
+	}
+	_, _ = w.Write(body) // fails only with the connection
+}
+
+// compressible is a body that is sent many times.
+type compressible struct{ plain, gzipped []byte }
+
+func compress(plain []byte) compressible {
+	var gzipped bytes.Buffer
+	w := gzip.NewWriter(&gzipped)
+	_, _ = w.Write(plain) // to memory
+	_ = w.Close()
+	return compressible{plain, gzipped.Bytes()}
+}
+
+// negotiate returns the form that the client accepts, and its content encoding.
+func (c compressible) negotiate(r *http.Request) (body []byte, encoding string) {
+	for accepted := range strings.SplitSeq(r.Header.Get("Accept-Encoding"), ",") {
+		if strings.TrimSpace(accepted) == "gzip" {
+			return c.gzipped, "gzip"
+		}
+	}
+	return c.plain, ""
+}

@@ -1,0 +1,49 @@
+package console
+
+import (
+	"context"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/loadpb"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/router/internal/api/rest"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+)
+
+// Driver is the console's interface to the placement driver; see pd/client.
+type Driver interface {
+	Trouble() error
+	ClusterStatus(ctx context.Context) (*pdpb.ClusterStatusResponse, error)
+	ListStores(ctx context.Context) (*pdpb.ListStoresResponse, error)
+	ListShards(ctx context.Context, shards ...ident.ShardID) (*pdpb.ListShardsResponse, error)
+	ListOperators(ctx context.Context, history uint32) (*pdpb.ListOperatorsResponse, error)
+	ListNamespaces(ctx context.Context) (*pdpb.ListNamespacesResponse, error)
+	Why(ctx context.Context, req *pdpb.WhyRequest) (*pdpb.WhyResponse, error)
+	ChangeShard(ctx context.Context, req *pdpb.ChangeShardRequest) (*pdpb.ChangeShardResponse, error)
+	SplitShard(ctx context.Context, req *pdpb.SplitShardRequest) (*pdpb.SplitShardResponse, error)
+	SteerStore(ctx context.Context, req *pdpb.SteerStoreRequest) (*pdpb.SteerStoreResponse, error)
+}
+
+// Config configures a Console. Only Options may be left unset.
+type Config struct {
+	Options
+	Driver Driver
+	Load   loadpb.LoadServer
+	Guard  *guard.Guard
+	// Requests gathers the router's counts and latencies of requests, once a second.
+	Requests prometheus.Gatherer
+	Metrics  prometheus.Registerer
+	Now      func() time.Time
+}
+
+// Options are the operator's choices. The zero value exposes no action.
+type Options struct {
+	// Actions lets administrators change the cluster.
+	Actions bool
+	// Hosts are the names and IP addresses under which browsers on other machines may use the
+	// console without logging in, if the cluster admits such clients.
+	Hosts rest.Hosts
+}

@@ -1,0 +1,65 @@
+package console
+
+import (
+	"context"
+
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/loadpb"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+)
+
+// The load service checks the caller's rights, filters its responses by them and writes the audit log.
+
+// The lengths of the page's lists.
+const (
+	loadRows   = 10
+	clientRows = 50
+)
+
+func (c *Console) load(call *call) *kvpb.ErrorDetail {
+	return call.replyMessage(c.config.Load.GetLoad(call.asCaller(), &loadpb.GetLoadRequest{Limit: loadRows}))
+}
+
+func (c *Console) clients(call *call) *kvpb.ErrorDetail {
+	return call.replyMessage(c.config.Load.ListClients(call.asCaller(), &loadpb.ListClientsRequest{Limit: clientRows}))
+}
+
+func (c *Console) killClient(call *call) *kvpb.ErrorDetail {
+	var client struct {
+		Router   string `json:"router"`
+		Protocol string `json:"protocol"`
+		Addr     string `json:"addr"`
+	}
+	if d := call.decode(&client); d != nil {
+		return d
+	}
+	if client.Router == "" || client.Protocol == "" || client.Addr == "" {
+		return invalid("name the connection by router, protocol and addr")
+	}
+	filter := &loadpb.ClientFilter{Router: client.Router, Protocol: client.Protocol, Addr: client.Addr}
+	resp, err := c.config.Load.KillClients(call.asCaller(), &loadpb.KillClientsRequest{Filter: filter})
+	if missing := resp.GetCoverage().GetMissing(); len(missing) > 0 {
+		return kvpb.Detail(kvpb.Reason_REASON_UNSPECIFIED, "router %s may still have this connection: %s", missing[0].Addr, missing[0].Why)
+	}
+	return call.replyMessage(resp, err)
+}
+
+func (c *call) asCaller() context.Context { return guard.With(c.r.Context(), c.caller) }
+
+// replyMessage sends the result of a call. Numbers of 64 bits become strings, and bytes base64.
+func (c *call) replyMessage(m proto.Message, err error) *kvpb.ErrorDetail {
+	if d := kvpb.DetailOf(err); d != nil {
+		return d
+	}
+	if err != nil {
+		return kvpb.Detail(kvpb.Reason_REASON_UNSPECIFIED, "%v", err)
+	}
+	encoded, err := protojson.MarshalOptions{UseProtoNames: true, EmitDefaultValues: true}.Marshal(m)
+	if err != nil {
+		return kvpb.Detail(kvpb.Reason_REASON_FAULT, "encode the response: %v", err)
+	}
+	return c.send(encoded, "")
+}

@@ -1,0 +1,101 @@
+package console
+
+import (
+	"bytes"
+	"errors"
+	"slices"
+
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+)
+
+// sessionView tells the page what to offer. Each call is checked again.
+type sessionView struct {
+	// HasUsers: the cluster requires authentication.
+	HasUsers   bool   `json:"has_users"`
+	NeedsLogin bool   `json:"needs_login"`
+	User       string `json:"user"`
+	MayView    bool   `json:"may_view"`
+	// NoActions is why the caller may not change the cluster; empty if it may.
+	NoActions string `json:"no_actions"`
+	// Readable lists keys that the caller may read, unless it MayReadAll.
+	MayReadAll bool       `json:"may_read_all"`
+	Readable   []readable `json:"readable,omitempty"`
+}
+
+// readable is a prefix, or with Exact one key.
+type readable struct {
+	Prefix []byte `json:"prefix"`
+	Exact  bool   `json:"exact"`
+}
+
+// maxReadable bounds what the page offers.
+const maxReadable = 100
+
+func (c *Console) describeSession(call *call) *kvpb.ErrorDetail {
+	view := sessionView{HasUsers: c.config.Guard.Enabled()}
+	view.NeedsLogin = view.HasUsers && c.lacksLogin(call)
+	if view.NeedsLogin {
+		return call.reply(view) // a first visit is no refusal, and leaves no audit line
+	}
+	if d := c.authenticate(call); d != nil {
+		return d
+	}
+	view.User = call.standing.User
+	view.MayView = call.standing.Monitors
+	view.Readable, view.MayReadAll = readableOf(call.caller)
+	switch {
+	case !c.config.Actions:
+		view.NoActions = actionsOff
+	case !call.standing.Administers:
+		view.NoActions = "changes to the cluster need the role " + access.RoleAdmin
+	}
+	return call.reply(view)
+}
+
+func readableOf(caller *guard.Caller) (some []readable, all bool) {
+	grants, all := caller.ReadGrants()
+	for _, g := range grants {
+		some = append(some, readable{g.Prefix, g.Exact})
+	}
+	slices.SortFunc(some, func(a, b readable) int { return bytes.Compare(a.Prefix, b.Prefix) })
+	some = slices.CompactFunc(some, func(a, b readable) bool { return a.Exact == b.Exact && bytes.Equal(a.Prefix, b.Prefix) })
+	return some[:min(len(some), maxReadable)], all
+}
+
+// lacksLogin reports whether a caller has no credentials, and is not admitted without them.
+func (c *Console) lacksLogin(call *call) bool {
+	if err := call.caller.Err(); err != nil {
+		return errors.Is(err, access.ErrNoCredentials)
+	}
+	return !call.caller.Standing().Identified && c.checkUnidentified(call.r) != ""
+}
+
+func (c *Console) login(call *call) *kvpb.ErrorDetail {
+	var form struct {
+		User   string `json:"user"`
+		Secret string `json:"secret"`
+	}
+	if d := call.decode(&form); d != nil {
+		return d
+	}
+	if policy := c.config.Guard.Policy(); policy != nil && !policy.Enabled() {
+		return invalid("this cluster has authentication off, so the console has no login")
+	}
+	if form.Secret == "" {
+		return invalid("give a password or a token")
+	}
+	credentials := access.Credentials{User: form.User, Secret: form.Secret}
+	if d := call.caller.Login(call.action, credentials); d != nil {
+		return d
+	}
+	call.caller.AuditAction(call.action, "", nil)
+	c.sessions.end(call.session)
+	return call.reply(map[string]string{"token": c.sessions.begin(call.caller.Name(), credentials.Header())})
+}
+
+func (c *Console) logout(call *call) *kvpb.ErrorDetail {
+	c.sessions.end(call.session)
+	return call.reply(struct{}{})
+}

@@ -1,0 +1,73 @@
+package console
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/api/rest"
+)
+
+const apiPath = rest.ConsolePath + "api/"
+
+// audience is who may call a route. The zero value is the strictest.
+type audience int
+
+const (
+	forAdministrators audience = iota // and only with Options.Actions
+	forMonitors
+	forUsers // the route checks the permissions on keys and connections
+	forAll
+)
+
+// route is one endpoint. If serve returns an error, it has written nothing.
+type route struct {
+	method, path string
+	needs        audience
+	serve        func(*call) *kvpb.ErrorDetail
+}
+
+func (c *Console) routes() []route {
+	return []route{
+		{"GET", "session", forAll, c.describeSession},
+		{"POST", "session", forAll, c.login},
+		{"DELETE", "session", forAll, c.logout},
+
+		{"GET", "cluster", forMonitors, c.cluster},
+		{"GET", "shards/{id}", forMonitors, c.shard},
+		{"GET", "shards/{id}/why", forMonitors, c.whyShard},
+		{"GET", "stores/{id}/why", forMonitors, c.whyStore},
+
+		{"POST", "actions/transfer", forAdministrators, c.act(c.transfer)},
+		{"POST", "actions/move", forAdministrators, c.act(c.move)},
+		{"POST", "actions/split", forAdministrators, c.act(c.split)},
+		{"POST", "actions/drain", forAdministrators, c.act(c.drain)},
+		{"POST", "actions/undrain", forAdministrators, c.act(c.undrain)},
+
+		{"GET", "load", forUsers, c.load},
+		{"GET", "namespaces", forUsers, c.namespaces},
+		{"GET", "clients", forUsers, c.clients},
+		{"POST", "clients/kill", forAdministrators, c.killClient},
+
+		{"GET", "v1/scan", forUsers, forward},
+		{"POST", "v1/batch", forUsers, forward},
+		{"GET", "v1/watch", forUsers, forward},
+	}
+}
+
+// maxForwardTime keeps a watch from outliving its session for long. The page resumes it.
+const maxForwardTime = 5 * time.Minute
+
+// forward passes a call to the HTTP API with the caller's own credentials. Keys therefore have
+// the permissions, quotas and limits that they have there.
+func forward(c *call) *kvpb.ErrorDetail {
+	ctx, cancel := context.WithTimeout(c.r.Context(), maxForwardTime)
+	defer cancel()
+	r := c.r.Clone(ctx)
+	r.URL.Path = "/" + strings.TrimPrefix(r.URL.Path, apiPath)
+	r.URL.RawPath = ""
+	r.Header.Set("Authorization", c.authorization)
+	c.host.ServeAPI(c.w, r)
+	return nil
+}

@@ -1,0 +1,62 @@
+package rest
+
+import (
+	"net/http"
+
+	"github.com/miruvor/miruvor/internal/listen"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+	"github.com/miruvor/miruvor/router/internal/tenant/load"
+)
+
+// authenticated adds the caller to the context of a route's requests. It refuses an unknown
+// caller before the body is read. The two routes that describe the API need no credentials.
+func (h *handler) authenticated(route route) route {
+	if isPublic(route) {
+		return route
+	}
+	serve := route.serve
+	action := route.method + " " + route.pattern // the path may hold a value
+	route.serve = func(w http.ResponseWriter, r *http.Request) {
+		caller := h.newCaller("http", r, r.Header.Get("Authorization"))
+		if d := caller.Authenticate(action, r.PathValue("key")); d != nil {
+			refuseRequest(w, r, d)
+			return
+		}
+		if d := claimConnection(r, caller); d != nil {
+			w.Header().Set("Connection", "close")
+			refuseRequest(w, r, d)
+			return
+		}
+		serve(w, r.WithContext(guard.With(r.Context(), caller)))
+	}
+	return route
+}
+
+// claimConnection counts a connection for the namespace of its first request.
+func claimConnection(r *http.Request, caller *guard.Caller) *kvpb.ErrorDetail {
+	slot := listen.SlotOf(remoteOf(r))
+	if slot == nil || slot.Claimed() {
+		return nil
+	}
+	return caller.ClaimConnection(slot)
+}
+
+func isPublic(r route) bool { return r.pattern == "/{$}" || r.pattern == "/v1/openapi.json" }
+
+func (h *handler) newCaller(listener string, r *http.Request, authorization string) *guard.Caller {
+	caller := h.config.Guard.NewCaller(listener, remoteAddr{r})
+	load.AttachCaller(r.Context().Value(http.LocalAddrContextKey), caller)
+	caller.Present(r.TLS, authorization)
+	return caller
+}
+
+type remoteAddr struct{ request *http.Request }
+
+func (a remoteAddr) String() string { return a.request.RemoteAddr }
+
+// challenge names the schemes of authentication. Many clients send a password only after it.
+func challenge(w http.ResponseWriter) {
+	w.Header().Add("WWW-Authenticate", `Basic realm="miruvor", charset="UTF-8"`)
+	w.Header().Add("WWW-Authenticate", `Bearer realm="miruvor"`)
+}

@@ -1,0 +1,215 @@
+package rest
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"net/http"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+)
+
+// batchResponse has one answer per operation, in their order.
+type batchResponse struct {
+	// Applied is false if an atomic batch was not.
+	Applied bool  `json:"applied"`
+	Answers []any `json:"answers"`
+
+	bytes int // of the values read or replaced
+}
+
+// found is the answer to a get of a batch.
+type found struct {
+	Found       bool      `json:"found"`
+	Type        string    `json:"type,omitempty"`
+	Value       *string   `json:"value,omitempty"`
+	ValueBase64 []byte    `json:"value_base64,omitempty"`
+	Version     number    `json:"version,omitempty"`
+	Expires     timestamp `json:"expires,omitempty"`
+}
+
+func (h *handler) batch(w http.ResponseWriter, r *http.Request) {
+	serveOperations(h, w, r, "batch", parseBatch, h.executeBatch)
+}
+
+func (h *handler) executeBatch(ctx context.Context, w http.ResponseWriter, b *batch) {
+	if d := b.authorizeReads(guard.From(ctx)); d != nil { // before the writes run
+		refuse(w, d)
+		return
+	}
+	response, err := b.execute(ctx, h.config.KV)
+	if err != nil {
+		refuse(w, detailOf(err))
+		return
+	}
+	release, d := h.reserve(int64(response.bytes))
+	if d != nil {
+		b.withhold(&response, d) // still report the writes
+	} else {
+		defer release()
+	}
+	status := http.StatusOK
+	if !response.Applied {
+		status = http.StatusPreconditionFailed
+	}
+	replyValues(w, status, response, response.bytes)
+}
+
+// batch is a parsed body: reads and writes in any order. writesAt and
+// readsAt hold their positions among the operations.
+type batch struct {
+	atomic    bool // all or nothing; there are no reads
+	oneMoment bool // of the reads
+	withTypes bool // a get accepts a collection
+	size      int
+	writes    []*kvpb.Write
+	writesAt  []int
+	reads     [][]byte
+	readsAt   []int
+}
+
+// parseBatch refuses the whole body if any part of it is invalid.
+func parseBatch(body []byte, maxValueBytes int64) (*batch, *kvpb.ErrorDetail) {
+	if d := checkJSON(body, "batch"); d != nil {
+		return nil, d
+	}
+	b := &batch{withTypes: true}
+	var operations jsonValue
+	err := jsonValue(bytes.TrimSpace(body)).fields(func(name string, v jsonValue) (err error) {
+		switch name {
+		case "atomic":
+			b.atomic, err = v.bool()
+		case "one_moment":
+			b.oneMoment, err = v.bool()
+		case "with_types":
+			b.withTypes, err = v.bool()
+		case "operations":
+			operations = v
+			if v[0] != '[' {
+				err = v.want("an array")
+			}
+		default:
+			err = errUnknownField
+		}
+		return err
+	})
+	if err != nil {
+		return nil, invalid("the batch: %v", err)
+	}
+	if operations == nil {
+		return nil, invalid(`the batch: "operations" is missing: give an array`)
+	}
+	for range operations.children() {
+		b.size++
+	}
+	if b.size > maxOperations {
+		return nil, tooLarge("the batch has %d operations, at most %d are allowed", b.size, maxOperations)
+	}
+	for _, v := range operations.children() {
+		i := len(b.reads) + len(b.writes)
+		if d := b.add(i, v, maxValueBytes); d != nil {
+			d.Message = fmt.Sprintf("operation %d: %s", i, d.Message)
+			return nil, d
+		}
+	}
+	return b, nil
+}
+
+func (b *batch) add(i int, v jsonValue, maxValueBytes int64) *kvpb.ErrorDetail {
+	var o operation
+	if d := o.parse(v, maxValueBytes); d != nil {
+		return d
+	}
+	switch {
+	case o.op != "get":
+		b.writes = append(b.writes, o.write())
+		b.writesAt = append(b.writesAt, i)
+	case b.atomic:
+		return invalid("an atomic batch only writes")
+	default:
+		b.reads = append(b.reads, o.key)
+		b.readsAt = append(b.readsAt, i)
+	}
+	return nil
+}
+
+func (b *batch) authorizeReads(caller *guard.Caller) *kvpb.ErrorDetail {
+	keys, d := caller.Keyspace("batch_get")
+	if d != nil {
+		return d
+	}
+	reads, d := keys.FullKeys(b.reads)
+	if d != nil {
+		return d
+	}
+	return caller.AuthorizeReads("batch_get", reads)
+}
+
+// execute runs the writes, then the reads. It returns an error only if nothing was written.
+func (b *batch) execute(ctx context.Context, kv KV) (batchResponse, error) {
+	all := batchResponse{Applied: true, Answers: make([]any, b.size)}
+	if len(b.writes) > 0 {
+		wrote, err := kv.BatchWrite(ctx, &kvpb.BatchWriteRequest{Writes: b.writes, Atomic: b.atomic})
+		if err != nil {
+			return all, err
+		}
+		all.Applied = wrote.Applied
+		all.bytes = wrote.SizeVT()
+		for i, a := range wrote.Answers {
+			all.Answers[b.writesAt[i]] = writeOf(a)
+		}
+	}
+	if len(b.reads) > 0 {
+		read, err := kv.BatchGet(ctx, &kvpb.BatchGetRequest{Keys: b.reads, OneMoment: b.oneMoment, WithTypes: b.withTypes})
+		if err != nil && len(b.writes) == 0 {
+			return all, err
+		}
+		all.bytes += read.SizeVT()
+		for i, at := range b.readsAt {
+			if err != nil {
+				all.Answers[at] = failed{failureOf(detailOf(err))}
+				continue
+			}
+			all.Answers[at] = readOf(read.Answers[i])
+		}
+	}
+	return all, nil
+}
+
+// withhold leaves out what was read, and the previous values.
+func (b *batch) withhold(all *batchResponse, d *kvpb.ErrorDetail) {
+	for _, at := range b.writesAt {
+		if w, ok := all.Answers[at].(written); ok && w.Previous != nil {
+			w.Previous.Value = nil
+			w.Previous.ValueBase64 = nil
+			w.Previous.ValueOmitted = true
+		}
+	}
+	for _, at := range b.readsAt {
+		all.Answers[at] = failed{failureOf(d)}
+	}
+}
+
+func writeOf(a *kvpb.WriteAnswer) any {
+	if d := a.GetError(); d != nil {
+		return failed{failureOf(d)}
+	}
+	body, _, _ := resultOf(a)
+	return body
+}
+
+func readOf(a *kvpb.BatchGetAnswer) any {
+	if d := a.GetError(); d != nil {
+		return failed{failureOf(d)}
+	}
+	return foundOf(a.GetValue())
+}
+
+func foundOf(v *kvpb.GetResponse) found {
+	got := found{Found: v.GetFound(), Type: typeName(v.GetType()), Version: number(v.GetVersion()), Expires: timestamp(v.GetExpiryMs())}
+	if got.Found && got.Type == "" {
+		got.Value, got.ValueBase64 = split(v.Value)
+	}
+	return got
+}

@@ -1,0 +1,60 @@
+package rest
+
+import (
+	"net/http"
+
+	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+)
+
+// ConsolePath is the prefix of the paths that Config.Console serves.
+const ConsolePath = "/console/"
+
+// mountConsole puts the console behind the server's limits. It authenticates its callers itself.
+func (h *handler) mountConsole() {
+	if h.config.Console == nil {
+		return
+	}
+	console := h.config.Console(Host{h})
+	for _, method := range []string{http.MethodGet, http.MethodPost, http.MethodDelete} {
+		h.mux.Handle(method+" "+ConsolePath, h.meter.count(route{method, ConsolePath, console.ServeHTTP}, h.config.WriteTimeout))
+	}
+}
+
+// Host is what the server shares with the console.
+type Host struct{ handler *handler }
+
+// NewCaller returns the caller of a request, with the given Authorization header instead of its own.
+func (h Host) NewCaller(r *http.Request, authorization string) *guard.Caller {
+	return h.handler.newCaller("console", r, authorization)
+}
+
+// ServeAPI serves a request to a route of this package.
+func (h Host) ServeAPI(w http.ResponseWriter, r *http.Request) { h.handler.mux.ServeHTTP(w, r) }
+
+// ReadBody reads a small body within the server's timeouts. A limit above budget.FreeBytes is
+// lowered to it, because the body is not charged.
+func (h Host) ReadBody(w http.ResponseWriter, r *http.Request, limit int64) ([]byte, *kvpb.ErrorDetail) {
+	body, release, d := h.handler.body(w, r, min(limit, budget.FreeBytes), "body")
+	if d == nil {
+		release()
+	}
+	return body, d
+}
+
+// Reserve charges a response to the memory budget.
+func (h Host) Reserve(bytes int) (release func(), d *kvpb.ErrorDetail) {
+	return h.handler.reserve(int64(bytes))
+}
+
+// Refuse sends an error in the form of the API. A 401 names no scheme that would make a browser
+// open its own password dialog.
+func (h Host) Refuse(w http.ResponseWriter, d *kvpb.ErrorDetail) {
+	if d.Reason != kvpb.Reason_REASON_UNAUTHENTICATED {
+		refuse(w, d)
+		return
+	}
+	w.Header().Set("WWW-Authenticate", `Bearer realm="miruvor"`)
+	reply(w, http.StatusUnauthorized, failed{failureOf(d)})
+}

@@ -1,0 +1,93 @@
+package rest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+
+	"github.com/miruvor/miruvor/internal/listen"
+	"github.com/miruvor/miruvor/router/internal/tenant/load"
+)
+
+// Server serves the HTTP API on one address.
+type Server struct {
+	listener net.Listener
+	http     *http.Server
+	secure   bool
+}
+
+// Listen opens the port. Nothing is answered before Serve.
+func Listen(addr string, c Config) (*Server, error) {
+	c = c.withDefaults()
+	h, err := newHandler(c)
+	if err != nil {
+		return nil, err
+	}
+	l, err := listen.TCP(addr, "http-addr")
+	if err != nil {
+		return nil, err
+	}
+	limited := listen.Limit(c.Connections.Track(l, load.HTTP), c.Guard.NewShares(c.MaxClients, "--http-max-clients"))
+	h.meter.watch(c.Metrics, limited)
+	return &Server{
+		listener: limited,
+		secure:   c.TLS != nil,
+		http: &http.Server{
+			Handler:           h,
+			TLSConfig:         c.TLS,
+			ReadHeaderTimeout: c.HeaderTimeout,
+			ReadTimeout:       c.ReadTimeout,
+			// Handlers set their own deadline. This one covers net/http's own responses.
+			WriteTimeout:   c.ReadTimeout + c.WriteTimeout,
+			IdleTimeout:    c.IdleTimeout,
+			MaxHeaderBytes: c.MaxHeaderBytes,
+			ConnContext:    withSlot,
+			ConnState:      h.meter.connection,
+			ErrorLog:       slog.NewLogLogger(c.Log.Handler(), slog.LevelDebug), // clients' faults, mostly
+		},
+	}, nil
+}
+
+// Addr returns the listening address.
+func (s *Server) Addr() string { return s.listener.Addr().String() }
+
+// Serve answers until Drain or Close, and then returns nil.
+func (s *Server) Serve() error {
+	serve := s.http.Serve
+	if s.secure {
+		serve = func(l net.Listener) error { return s.http.ServeTLS(l, "", "") }
+	}
+	if err := serve(s.listener); !errors.Is(err, http.ErrServerClosed) {
+		return fmt.Errorf("serve HTTP on %s: %w", s.Addr(), err)
+	}
+	return nil
+}
+
+// Drain takes no new connections, lets requests in flight finish until ctx
+// ends, and cuts off what is left then.
+func (s *Server) Drain(ctx context.Context) {
+	if s.http.Shutdown(ctx) != nil {
+		_ = s.http.Close() // abort the remaining requests
+	}
+}
+
+// Close releases the port if Serve was never called.
+func (s *Server) Close() { _ = s.listener.Close() }
+
+// remoteKey has the address of a request's connection, which leads to its slot.
+type remoteKey struct{}
+
+func withSlot(ctx context.Context, c net.Conn) context.Context {
+	return context.WithValue(ctx, remoteKey{}, c.RemoteAddr())
+}
+
+func remoteOf(r *http.Request) net.Addr {
+	remote, _ := r.Context().Value(remoteKey{}).(net.Addr)
+	return remote
+}
+
+// isExcess reports whether the connection is beyond MaxClients.
+func isExcess(r *http.Request) bool { return listen.Surplus(remoteOf(r)) }

@@ -1,0 +1,37 @@
+package rest
+
+import (
+	"net/http"
+	"strconv"
+
+	"github.com/miruvor/miruvor/router/internal/request/tracing"
+)
+
+// traced continues the trace of a request with a sampled traceparent. The span has the name of the
+// route, because the path may hold a key. Watches have no end, and the document needs no credentials.
+func (h *handler) traced(route route) route {
+	if h.config.Tracer == nil || route.pattern == watchPath || isPublic(route) {
+		return route
+	}
+	serve := route.serve
+	name := route.method + " " + route.pattern
+	route.serve = func(w http.ResponseWriter, r *http.Request) {
+		span := h.config.Tracer.Start(r.Header.Get(tracing.Header), name)
+		if span == nil {
+			serve(w, r)
+			return
+		}
+		serve(w, r.WithContext(tracing.With(r.Context(), span)))
+		span.End(failedStatus(w))
+	}
+	return route
+}
+
+// failedStatus returns the status of a response, unless it is a result such as a missing key or a failed condition.
+func failedStatus(w http.ResponseWriter) string {
+	a, ok := w.(*responseWriter)
+	if !ok || a.status < http.StatusBadRequest || a.status == http.StatusNotFound || a.status == http.StatusPreconditionFailed {
+		return ""
+	}
+	return strconv.Itoa(a.status)
+}

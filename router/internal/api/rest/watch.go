@@ -1,0 +1,220 @@
+package rest
+
+import (
+	"bytes"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/request/watch"
+)
+
+const (
+	watchPath   = "/v1/watch"
+	eventStream = "text/event-stream"
+)
+
+// errHeadSent ends the watch of a HEAD request.
+var errHeadSent = errors.New("the headers are sent")
+
+func (h *handler) watch(w http.ResponseWriter, r *http.Request) {
+	q := queryOf(r)
+	request := &kvpb.WatchRequest{
+		Key: q.bytes("key"), Prefix: q.bytes("prefix"), Start: q.bytes("start"), End: q.bytes("end"),
+		WithState: q.flag("with_state"), KeysOnly: q.flag("keys_only"),
+	}
+	if q.values.Has("key") && len(request.Key) == 0 {
+		q.fail(invalid("the parameter key is empty: leave it out to watch all keys"))
+	}
+	token, _ := q.read("resume_token")
+	if last := r.Header.Get("Last-Event-ID"); last != "" { // a browser repeats the URL, with the token that it began with
+		token = last
+	}
+	var err error
+	if request.ResumeToken, err = base64.RawURLEncoding.DecodeString(token); err != nil {
+		q.fail(invalid("the resume token is malformed: pass the id of an earlier event unchanged"))
+	}
+	if d := q.done(); d != nil {
+		refuse(w, d)
+		return
+	}
+	h.streamWatch(w, r, request)
+}
+
+func (h *handler) streamWatch(w http.ResponseWriter, r *http.Request, request *kvpb.WatchRequest) {
+	if r.ProtoMajor > 1 { // watches have their own limit, and would keep other requests out for good
+		h.multiplexed.Release(1)
+		defer h.multiplexed.ForceAcquire(1)
+	}
+	out := newEventOutput(w, h.config.WriteTimeout)
+	out.keysOnly, out.forEventSource = request.KeysOnly, isEventSource(r)
+	sink := watch.Sink{Budget: h.budget, Copies: 1, Send: func(m *kvpb.WatchResponse, charged int) error {
+		defer h.budget.Release(charged)
+		if r.Method == http.MethodHead {
+			out.begin()
+			return errHeadSent
+		}
+		return out.send(m)
+	}}
+	d := kvpb.DetailOf(h.config.Watch(r.Context(), request, sink))
+	if !out.begun && startsOver(request, d) {
+		// A browser cannot drop a token that is in its URL, and would present it for ever.
+		request.ResumeToken = nil
+		d = kvpb.DetailOf(h.config.Watch(r.Context(), request, sink))
+	}
+	switch {
+	case d == nil: // the client is gone
+	case out.begun || startsOver(request, d):
+		out.fail(d, startsOver(request, d))
+	default:
+		refuseRequest(w, r, d)
+	}
+}
+
+// startsOver reports whether the state makes up for the failure of a watch.
+func startsOver(request *kvpb.WatchRequest, d *kvpb.ErrorDetail) bool {
+	return request.WithState && d.GetReason() == kvpb.Reason_REASON_HISTORY_GONE
+}
+
+// refuseRequest is refuse for a request that may be a browser's watch. An EventSource gives up for
+// good at any status but 200. So it gets a temporary refusal as an event, and connects again.
+func refuseRequest(w http.ResponseWriter, r *http.Request, d *kvpb.ErrorDetail) {
+	if r.URL.Path != watchPath || !isEventSource(r) || kvpb.RowOf(d.Reason).Retry == kvpb.NoRetry {
+		refuse(w, d)
+		return
+	}
+	newEventOutput(w, time.Second).fail(d, false)
+}
+
+func isEventSource(r *http.Request) bool {
+	return strings.Contains(r.Header.Get("Accept"), eventStream)
+}
+
+// eventOutput writes a watch as server-sent events:
+//
+//	event: put
+//	data: {"key":"a","value":"1","version":"281474976710657"}
+//
+//	id: AQ...
+//	data: {}
+//
+// The names of events are reset, put, delete, expire, ready and failure.
+type eventOutput struct {
+	w              http.ResponseWriter
+	control        *http.ResponseController
+	timeout        time.Duration // for the client to take a message
+	keysOnly       bool
+	forEventSource bool
+
+	buf    bytes.Buffer
+	encode *json.Encoder // into buf
+	begun  bool
+	ready  bool // the event of that name is sent
+}
+
+var eventNames = map[kvpb.ChangeKind]string{
+	kvpb.ChangeKind_CHANGE_KIND_PUT: "put", kvpb.ChangeKind_CHANGE_KIND_DELETE: "delete", kvpb.ChangeKind_CHANGE_KIND_EXPIRE: "expire",
+}
+
+func newEventOutput(w http.ResponseWriter, timeout time.Duration) *eventOutput {
+	o := &eventOutput{w: w, control: http.NewResponseController(w), timeout: timeout}
+	o.encode = encoder(&o.buf)
+	return o
+}
+
+func (o *eventOutput) begin() {
+	if o.begun {
+		return
+	}
+	o.begun = true
+	o.w.Header().Set("Content-Type", eventStream)
+	o.w.Header().Set("X-Accel-Buffering", "no") // or nginx would hold the events back
+	o.buf.WriteString("retry: 1000\n\n")
+}
+
+func (o *eventOutput) send(m *kvpb.WatchResponse) error {
+	o.begin()
+	if err := o.control.SetWriteDeadline(time.Now().Add(o.timeout)); err != nil {
+		return err
+	}
+	if m.StateBegins {
+		o.buf.WriteString("id:\nevent: reset\ndata: {}\n\n") // an earlier token would resume half a state
+	}
+	for _, c := range m.Changes {
+		if err := o.change(c); err != nil {
+			return err
+		}
+	}
+	if len(m.ResumeToken) > 0 {
+		o.token(m)
+	}
+	return o.flush()
+}
+
+// token buffers the token of a message. Firefox drops an ID that has no data, so an EventSource gets
+// some. That event has no name, because clients may take an unknown name for an error.
+func (o *eventOutput) token(m *kvpb.WatchResponse) {
+	o.buf.WriteString("id: " + base64.RawURLEncoding.EncodeToString(watch.PackToken(m.ResumeToken)) + "\n")
+	data := "data: {}\n"
+	if m.CatchingUp {
+		data = `data: {"catching_up":true}` + "\n"
+	}
+	switch {
+	case !o.ready:
+		o.buf.WriteString("event: ready\n" + data)
+	case o.forEventSource:
+		o.buf.WriteString(data)
+	}
+	o.ready = true
+	o.buf.WriteByte('\n')
+}
+
+// change buffers a small change, and sends a large one at once. JSON has no raw line breaks, so no
+// key or value can end its event.
+func (o *eventOutput) change(c *kvpb.Change) error {
+	r := &kvpb.Record{Key: c.Key, Value: c.Value, Version: c.Version, ExpiryMs: c.ExpiryMs, ValueOmitted: c.ValueOmitted, Type: c.Type}
+	data := recordOf(r, o.keysOnly || c.Kind != kvpb.ChangeKind_CHANGE_KIND_PUT)
+	data.Event = c.Event
+	o.buf.WriteString("event: " + eventNames[c.Kind] + "\ndata: ")
+	if len(c.Value) <= textPartBytes {
+		err := o.encode.Encode(data)
+		o.buf.WriteByte('\n')
+		return err
+	}
+	if _, err := o.buf.WriteTo(o.w); err != nil {
+		return err
+	}
+	o.buf.WriteString("\n\n")
+	return encodeInParts(o.w, data)
+}
+
+// flush ends the write deadline, because HTTP/2 would enforce it on a watch that is merely idle.
+func (o *eventOutput) flush() error {
+	if _, err := o.buf.WriteTo(o.w); err != nil {
+		return err
+	}
+	if o.buf.Cap() > 2*textPartBytes {
+		o.buf = bytes.Buffer{} // an idle watch should hold little
+	}
+	if err := o.control.Flush(); err != nil {
+		return err
+	}
+	return o.control.SetWriteDeadline(time.Time{})
+}
+
+// fail sends the last event. With startOver, a browser connects again without its token.
+func (o *eventOutput) fail(d *kvpb.ErrorDetail, startOver bool) {
+	o.begin()
+	if startOver {
+		o.buf.WriteString("id:\n")
+	}
+	o.buf.WriteString("event: failure\ndata: ")
+	_ = o.encode.Encode(failed{failureOf(d)}) // of plain fields
+	o.buf.WriteByte('\n')
+	_ = o.control.SetWriteDeadline(time.Now().Add(o.timeout)) // on error the write fails too
+	_, _ = o.buf.WriteTo(o.w)                                 // fails only with the connection
+}

@@ -1,0 +1,175 @@
+package rpc
+
+import (
+	"context"
+	"path"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/sync/semaphore"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/internal/tlsconfig"
+	"github.com/miruvor/miruvor/internal/vtcodec"
+	pd "github.com/miruvor/miruvor/pd/client"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/router/internal/api/calls"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+)
+
+// adminProxy forwards the calls of miructl to the placement driver, so that one router's address is
+// enough to administer a cluster.
+//
+// A call keeps the credentials of its sender and never has the router's rights: the driver
+// authenticates it, authorizes it and writes the audit log (pd.Client.Forward). The router checks the
+// sender too, for two reasons. A stranger must not spend the driver's time. And in an open cluster
+// the driver admits everyone, while a firewall may be what keeps clients from it.
+//
+// The code Unimplemented declines a call, and makes miructl try the drivers' own addresses.
+type adminProxy struct {
+	driver      *pd.Client
+	kv          *service
+	openChanges bool // Config.AdminActions
+
+	administrators, monitors, users *semaphore.Weighted
+	calls                           *prometheus.CounterVec
+}
+
+// registerAdmin serves all unary calls of the driver's services, except those of stores and routers.
+func (s *service) registerAdmin(services grpc.ServiceRegistrar) error {
+	if s.config.Driver == nil {
+		return nil
+	}
+	p := &adminProxy{
+		driver: s.config.Driver, kv: s, openChanges: s.config.AdminActions,
+		administrators: semaphore.NewWeighted(maxAdminCalls),
+		monitors:       semaphore.NewWeighted(maxAdminCalls),
+		users:          semaphore.NewWeighted(maxAdminCalls),
+		calls: prometheus.NewCounterVec(prometheus.CounterOpts{
+			Name: "miruvor_router_admin_calls_total", Help: "Calls that clients made to the placement driver through this router, by gRPC code.",
+		}, []string{"code"}),
+	}
+	p.calls.WithLabelValues(codes.OK.String())
+	for _, all := range []grpc.ServiceDesc{pdpb.PD_ServiceDesc, pdpb.Placement_ServiceDesc, pdpb.Access_ServiceDesc} {
+		service := grpc.ServiceDesc{ServiceName: all.ServiceName, HandlerType: (*any)(nil), Metadata: all.Metadata}
+		for _, m := range all.Methods {
+			method := "/" + all.ServiceName + "/" + m.MethodName
+			// Tools tell a router from a driver by the lack of PD.Discover, which is for all.
+			if audience := pd.AudienceOf(method); audience != pd.ForProcesses && audience != pd.ForAll {
+				service.Methods = append(service.Methods, grpc.MethodDesc{MethodName: m.MethodName, Handler: p.handler(method)})
+			}
+		}
+		services.RegisterService(&service, p)
+	}
+	return s.config.Metrics.Register(p.calls)
+}
+
+func (p *adminProxy) handler(method string) grpc.MethodHandler {
+	return func(_ any, ctx context.Context, receive func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
+		resp, err := p.forward(ctx, method, receive)
+		p.calls.WithLabelValues(status.Code(err).String()).Inc()
+		return resp, err
+	}
+}
+
+func (p *adminProxy) forward(ctx context.Context, method string, receive func(any) error) (any, error) {
+	if err := p.admit(ctx, method); err != nil {
+		return nil, err
+	}
+	newRequest, newResponse, err := pd.Messages(method)
+	if err != nil {
+		return nil, err
+	}
+	req, resp := newRequest(), newResponse()
+	if err := receive(req); err != nil {
+		return nil, err
+	}
+	changes, limit := pd.AudienceOf(method) == pd.ForAdministrators, maxViewBytes
+	if changes {
+		limit = maxChangeBytes
+	}
+	if size := req.(vtcodec.Message).SizeVT(); size > limit {
+		return nil, kvpb.Errorf(kvpb.Reason_REASON_INVALID_ARGUMENT, "the request has %d bytes: send at most %d", size, limit)
+	}
+	slots := p.slotsOf(ctx)
+	if !slots.TryAcquire(1) {
+		return nil, kvpb.Errorf(kvpb.Reason_REASON_BUSY, "%d calls wait for the placement driver at this router: try again", maxAdminCalls)
+	}
+	defer slots.Release(1)
+
+	ctx, cancel := context.WithTimeout(ctx, p.kv.calls.DefaultTimeout)
+	defer cancel()
+	err = p.driver.Forward(ctx, method, req, resp)
+	if caller := guard.From(ctx); changes && !caller.Standing().Identified && !isNode(ctx) {
+		// The driver of an open cluster may not trust the router, and then records only its address.
+		caller.AuditAction(actionOf(path.Base(method)), "the cluster", err)
+	}
+	if status.Code(err) == codes.Unauthenticated && isNode(ctx) && !p.kv.config.TLS.RequireRole {
+		return nil, status.Error(codes.Unimplemented, "the credentials are wrong, or this router has no node certificate and so cannot vouch for one")
+	}
+	if err != nil {
+		return nil, err
+	}
+	m := resp.(vtcodec.Message)
+	return p.kv.responses.charge(m, m.SizeVT())
+}
+
+// admit checks a call by its headers.
+func (p *adminProxy) admit(ctx context.Context, method string) error {
+	if len(metadata.ValueFromIncomingContext(ctx, pd.ForwardedByKey)) > 0 {
+		return status.Error(codes.Unimplemented, "this is a router, and forwards no call that was forwarded before: list only placement drivers in --pd")
+	}
+	named := metadata.ValueFromIncomingContext(ctx, pd.UserKey)
+	if len(named) > 0 && (named[0] != tlsconfig.NodeName || !isNode(ctx)) {
+		return status.Error(codes.Unimplemented, "through a router, this call needs a node certificate as --tls-cert and --tls-key")
+	}
+	if isNode(ctx) {
+		return nil // routers know it as no user, but it has every right at the driver
+	}
+	return p.authorize(ctx, method)
+}
+
+func (p *adminProxy) authorize(ctx context.Context, method string) error {
+	name, audience := path.Base(method), pd.AudienceOf(method)
+	caller, action := guard.From(ctx), actionOf(name)
+	if d := caller.Authenticate(action, ""); d != nil {
+		return kvpb.Error(d)
+	}
+	standing := caller.Standing()
+	lacks := func(role string) error {
+		cause := "user " + standing.User + " may not call " + name + ": it needs the role " + role
+		caller.AuditRefusal(action, cause)
+		return kvpb.Errorf(kvpb.Reason_REASON_PERMISSION_DENIED, "%s", cause)
+	}
+	switch {
+	case audience == pd.ForAdministrators && !standing.Administers:
+		return lacks(access.RoleAdmin)
+	case audience == pd.ForMonitors && !standing.Monitors:
+		return lacks(access.RoleMonitor)
+	case audience == pd.ForAdministrators && !standing.Identified && !p.openChanges:
+		return status.Error(codes.Unimplemented, "without a login, this router lets clients view the cluster but not administer it: "+
+			"connect to a placement driver, or start the router with --admin-actions")
+	case standing.Monitors:
+		return nil // operators must see a cluster that is over its quota
+	}
+	if d := calls.ChargeMany(ctx, action, 1, 0); d != nil {
+		return kvpb.Error(d)
+	}
+	return nil
+}
+
+func (p *adminProxy) slotsOf(ctx context.Context) *semaphore.Weighted {
+	switch standing := guard.From(ctx).Standing(); {
+	case standing.Administers, isNode(ctx):
+		return p.administrators
+	case standing.Monitors:
+		return p.monitors
+	}
+	return p.users
+}
+
+func isNode(ctx context.Context) bool { return tlsconfig.PeerFrom(ctx).Node }

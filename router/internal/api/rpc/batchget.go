@@ -1,0 +1,159 @@
+package rpc
+
+import (
+	"cmp"
+	"context"
+	"sync/atomic"
+
+	"google.golang.org/grpc/status"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/api/calls"
+	"github.com/miruvor/miruvor/router/internal/request/dispatch"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/request"
+)
+
+// BatchGet asks for all keys at once; those of one store share messages.
+func (s *service) BatchGet(ctx context.Context, r *kvpb.BatchGetRequest) (*kvpb.BatchGetResponse, error) {
+	if len(r.Keys) > command.MaxBatch {
+		return nil, kvpb.Errorf(kvpb.Reason_REASON_TOO_LARGE,
+			"the batch has %d keys, at most %d are allowed", len(r.Keys), command.MaxBatch)
+	}
+	if r.OneMoment && r.Stale != nil {
+		return nil, kvpb.Errorf(kvpb.Reason_REASON_INVALID_ARGUMENT, "a read of one moment cannot be stale: give one_moment or stale")
+	}
+	keys, d := guard.From(ctx).Keyspace("batch_get")
+	if d == nil {
+		r.Keys, d = keys.FullKeys(r.Keys)
+	}
+	if d != nil {
+		return nil, kvpb.Error(d)
+	}
+	for _, key := range r.Keys {
+		if d := request.CheckKey(key); d != nil {
+			return nil, kvpb.Error(d)
+		}
+	}
+	if d := cmp.Or(guard.From(ctx).AuthorizeReads("batch_get", r.Keys), calls.ChargeMany(ctx, "batch_get", len(r.Keys), r.SizeVT())); d != nil {
+		return nil, kvpb.Error(d)
+	}
+	if r.OneMoment {
+		return s.getAtOneMoment(ctx, r)
+	}
+	rest, enough := context.WithCancel(ctx)
+	defer enough()
+	b := &batch{answers: make([]*kvpb.BatchGetAnswer, len(r.Keys)), enough: enough, complete: make(chan struct{})}
+	b.missing.Store(int64(len(r.Keys)))
+	if len(r.Keys) == 0 {
+		confirmSelection(ctx, keys)
+		return &kvpb.BatchGetResponse{}, nil
+	}
+	b.held = s.config.Gathered.Begin()
+	b.omitStrings = r.OmitValues && r.WithPieces
+	deadline := s.calls.Deadline(ctx)
+	for i, key := range r.Keys {
+		get := &kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{
+			Key: key, Stale: r.Stale, OmitValue: r.OmitValues && !r.WithPieces, WithTypes: r.WithTypes, WithHead: r.WithPieces,
+		}}}
+		s.calls.Dispatcher.Start(rest, get, deadline, func(response *kvpb.Response) { b.put(i, response) })
+	}
+	select {
+	case <-b.complete:
+		return b.response(), nil
+	case <-ctx.Done():
+	}
+	if calls.ClientGone(ctx) {
+		return nil, status.FromContextError(ctx.Err()).Err()
+	}
+	<-b.complete
+	return b.response(), nil
+}
+
+// batch collects the responses of one BatchGet in request order.
+type batch struct {
+	answers  []*kvpb.BatchGetAnswer
+	held     *calls.Gathering
+	bytes    atomic.Int64
+	enough   func() // ends the wait for more values
+	missing  atomic.Int64
+	complete chan struct{} // closed when nothing is missing
+	// omitStrings drops values that were read only because a get of a head cannot omit them.
+	omitStrings bool
+}
+
+func (b *batch) put(i int, r *kvpb.Response) {
+	b.answers[i] = b.resultOf(r)
+	if b.missing.Add(-1) == 0 {
+		b.held.End()
+		close(b.complete)
+	}
+}
+
+// resultOf drops values that no longer fit the message, so they do not pile up in memory. It
+// also cancels the remaining reads, which would only delay other clients.
+func (b *batch) resultOf(r *kvpb.Response) *kvpb.BatchGetAnswer {
+	if got := r.GetGet(); b.omitStrings && got != nil && got.Type == kvpb.ValueType_VALUE_TYPE_STRING {
+		got.Value = nil
+	}
+	if b.bytes.Add(int64(r.SizeVT())) > dispatch.MaxResponseBytes {
+		b.enough()
+		r = kvpb.ErrorResponse(kvpb.Detail(kvpb.Reason_REASON_TOO_LARGE, "the values of this batch exceed %d bytes: ask for fewer keys at once", dispatch.MaxResponseBytes))
+	}
+	r = b.held.Admit(r, calls.ResponseCost(r))
+	if d := r.GetError(); d != nil {
+		return &kvpb.BatchGetAnswer{Is: &kvpb.BatchGetAnswer_Error{Error: d}}
+	}
+	return &kvpb.BatchGetAnswer{Is: &kvpb.BatchGetAnswer_Value{Value: r.GetGet()}}
+}
+
+// response replaces each head by its piece, if that fits the message too. It runs on the goroutine of
+// the call, so that no store's stream waits for it.
+func (b *batch) response() *kvpb.BatchGetResponse {
+	room := dispatch.MaxResponseBytes - int(b.bytes.Load())
+	for _, answer := range b.answers {
+		got := answer.GetValue()
+		if got == nil {
+			continue
+		}
+		got.Level, got.NowMs = 0, 0
+		if got.Type == kvpb.ValueType_VALUE_TYPE_STRING {
+			continue
+		}
+		piece := calls.PieceInHead(got.Type, got.Value)
+		room -= len(piece) - len(got.Value)
+		got.Value, got.Length = nil, 0
+		if room >= 0 {
+			got.Value = piece
+		}
+	}
+	return &kvpb.BatchGetResponse{Answers: b.answers}
+}
+
+// getAtOneMoment serves a valid BatchGet as a transaction of gets (X12).
+func (s *service) getAtOneMoment(ctx context.Context, r *kvpb.BatchGetRequest) (*kvpb.BatchGetResponse, error) {
+	all := &kvpb.BatchGetResponse{OneMoment: true, Answers: make([]*kvpb.BatchGetAnswer, len(r.Keys))}
+	if len(r.Keys) == 0 {
+		return all, nil
+	}
+	txn := &kvpb.TxnRequest{ThenOps: make([]*kvpb.TxnOp, len(r.Keys))}
+	for i, key := range r.Keys {
+		txn.ThenOps[i] = &kvpb.TxnOp{Is: &kvpb.TxnOp_Get{Get: &kvpb.GetRequest{Key: key, OmitValue: r.OmitValues, WithTypes: r.WithTypes}}}
+	}
+	response, err := s.calls.Await(ctx, &kvpb.Request{Call: &kvpb.Request_Txn{Txn: txn}})
+	if err != nil {
+		return nil, err
+	}
+	for i, a := range response.GetTxn().Answers {
+		switch d := a.GetError(); {
+		case d == nil:
+			all.Answers[i] = &kvpb.BatchGetAnswer{Is: &kvpb.BatchGetAnswer_Value{Value: a.GetGet()}}
+		case d.WrongType:
+			all.Answers[i] = &kvpb.BatchGetAnswer{Is: &kvpb.BatchGetAnswer_Error{Error: d}}
+		default:
+			return nil, kvpb.Error(d)
+		}
+	}
+	return all, nil
+}

@@ -1,0 +1,103 @@
+package rpc
+
+import (
+	"cmp"
+	"context"
+	"strings"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/api/calls"
+	"github.com/miruvor/miruvor/shard/collection"
+	"github.com/miruvor/miruvor/shard/request"
+	"github.com/miruvor/miruvor/shard/write"
+)
+
+// Clients reach the elements of a collection only as pieces (C22), and never see the encoding of an op
+// or of a head. Dump and Load are one op each, so they have the rights, quotas and retries of a get or
+// a write. A call for each small collection would cost far more than its data. So scans and BatchGet
+// can return their pieces, and BatchLoad writes many (collection_load.go).
+
+// Dump returns one piece of a collection, as it is now or as it was at a cut.
+func (s *service) Dump(ctx context.Context, r *kvpb.DumpRequest) (*kvpb.DumpResponse, error) {
+	if len(r.Stretches) > collection.MaxStretches {
+		return nil, kvpb.Errorf(kvpb.Reason_REASON_INVALID_ARGUMENT, "a dump takes at most %d stretches", collection.MaxStretches)
+	}
+	key, d := fullKey(ctx, "dump", r.Key)
+	if d != nil {
+		return nil, kvpb.Error(d)
+	}
+	op := collection.DumpOp(r.Offset, r.Stretches...)
+	read := write.OpRead(key, collection.AppendOp(nil, &op))
+	read.GetGet().Stale, read.GetGet().NoTouch = r.Stale, r.NoTouch
+	if d := s.admitOwn(ctx, read); d != nil {
+		return nil, kvpb.Error(d)
+	}
+	var response *kvpb.Response
+	var err error
+	if len(r.CutToken) > 0 {
+		response, err = s.getAtCut(ctx, r.CutToken, read.GetGet())
+	} else {
+		response, err = s.calls.Await(ctx, read)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return dumpResponse(response)
+}
+
+// admitOwn checks and charges a request that the router has built for a client's call.
+func (s *service) admitOwn(ctx context.Context, r *kvpb.Request) *kvpb.ErrorDetail {
+	if d := cmp.Or(request.CheckOwn(r), s.calls.CheckServing()); d != nil {
+		return d
+	}
+	return calls.Charge(ctx, r)
+}
+
+func (s *service) getAtCut(ctx context.Context, token []byte, get *kvpb.GetRequest) (*kvpb.Response, error) {
+	if get.Stale != nil {
+		return nil, kvpb.Errorf(kvpb.Reason_REASON_INVALID_ARGUMENT, "a dump of a cut cannot be stale: only one store has each shard's part")
+	}
+	c, d := s.parseCut(token)
+	if d != nil {
+		return nil, kvpb.Error(d)
+	}
+	pin := c.PinOf(get.Key)
+	return s.readPin(ctx, c, pin, c.Get(pin, get))
+}
+
+func dumpResponse(r *kvpb.Response) (*kvpb.DumpResponse, error) {
+	reply, d := write.ReplyOf(r)
+	if d != nil {
+		return nil, kvpb.Error(d)
+	}
+	got := cmp.Or(r.GetGet(), r.GetPinGet())
+	dumped := &kvpb.DumpResponse{Version: got.Version, ExpiryMs: got.ExpiryMs}
+	switch v := reply.Decode(); {
+	case !got.Found, v.Kind == collection.KindError && string(v.Bytes) == collection.LoadingText:
+		return dumped, nil
+	case got.Type == kvpb.ValueType_VALUE_TYPE_STRING:
+		d := kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "the key holds a string, which has no pieces: use Get")
+		d.WrongType = true
+		return nil, kvpb.Error(d)
+	case v.Kind == collection.KindError:
+		return nil, kvpb.Error(refusalOfOp(collection.TooLarge, v.Bytes))
+	default:
+		piece, err := collection.ParsePiece(v.Bytes)
+		if err != nil {
+			return nil, kvpb.Errorf(kvpb.Reason_REASON_UNIMPLEMENTED, "this router cannot read the store's piece (%v): upgrade it", err)
+		}
+		dumped.Piece = write.PieceMessage(&piece)
+		return dumped, nil
+	}
+}
+
+// refusalOfOp converts an error reply, whose first word is for Redis clients.
+func refusalOfOp(why collection.Reason, text []byte) *kvpb.ErrorDetail {
+	_, message, _ := strings.Cut(string(text), " ")
+	if why == collection.TooLarge {
+		return kvpb.Detail(kvpb.Reason_REASON_TOO_LARGE, "%s", message)
+	}
+	d := kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "%s", message)
+	d.WrongType = why == collection.WrongType
+	return d
+}

@@ -1,0 +1,173 @@
+package rpc
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/api/calls"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+	"github.com/miruvor/miruvor/shard/collection"
+	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/request"
+	"github.com/miruvor/miruvor/shard/write"
+)
+
+// Load stores one piece of a collection, and its expiry in the same step.
+func (s *service) Load(ctx context.Context, r *kvpb.LoadRequest) (*kvpb.LoadResponse, error) {
+	loads, d := s.admitLoads(ctx, r)
+	if d != nil {
+		return nil, kvpb.Error(d)
+	}
+	response, err := s.calls.Await(ctx, loads[0])
+	if err != nil {
+		return nil, err
+	}
+	loaded, d := loadResponse(response)
+	if d != nil {
+		return nil, kvpb.Error(d)
+	}
+	return loaded, nil
+}
+
+// BatchLoad sends most loads as one batch of writes. The others start at once, each with its own
+// request, so that they still share messages and log entries.
+func (s *service) BatchLoad(ctx context.Context, r *kvpb.BatchLoadRequest) (*kvpb.BatchLoadResponse, error) {
+	if d := write.Refusal(command.CheckBatch(len(r.Loads), r.SizeVT())); d != nil {
+		return nil, kvpb.Error(d)
+	}
+	loads, d := s.admitLoads(ctx, r.Loads...)
+	if d != nil {
+		return nil, kvpb.Error(d)
+	}
+	deadline := s.calls.Deadline(ctx)
+	answers := s.loadTogether(ctx, loads, deadline)
+	var open sync.WaitGroup
+	for i, load := range loads {
+		if answers[i] != nil {
+			continue
+		}
+		open.Add(1)
+		s.calls.Dispatcher.Start(ctx, load, deadline, func(response *kvpb.Response) {
+			answers[i] = loadAnswer(loadResponse(response))
+			open.Done()
+		})
+	}
+	open.Wait()
+	return &kvpb.BatchLoadResponse{Answers: answers}, nil
+}
+
+// loadTogether answers the loads that a batch can hold, which cannot tie an expiry to its piece. It also
+// leaves those to the caller that were too large together: a condition that fails on a string returns
+// its value, and a session keeps no large outcome of ops (C12).
+func (s *service) loadTogether(ctx context.Context, loads []*kvpb.Request, deadline time.Time) []*kvpb.BatchLoadAnswer {
+	answers, writes := make([]*kvpb.BatchLoadAnswer, len(loads)), &kvpb.BatchWriteRequest{}
+	var places []int
+	for i, load := range loads {
+		if ops := load.GetTxn().ThenOps; len(ops) == 1 {
+			writes.Writes = append(writes.Writes, ops[0].GetWrite())
+			places = append(places, i)
+		}
+	}
+	if command.CheckBatch(len(places), writes.SizeVT()) != nil {
+		return answers
+	}
+	responses := make(chan *kvpb.Response, 1)
+	call := &kvpb.Request{Call: &kvpb.Request_BatchWrite{BatchWrite: writes}}
+	s.calls.Dispatcher.Start(ctx, call, deadline, func(r *kvpb.Response) { responses <- r })
+	response := <-responses
+	for n, i := range places {
+		if d := response.GetError(); d != nil {
+			answers[i] = loadAnswer(nil, d)
+			continue
+		}
+		if got := response.GetBatchWrite().Answers[n]; got.GetError().GetReason() != kvpb.Reason_REASON_TOO_LARGE {
+			answers[i] = loadAnswer(outcomeOfLoad(got))
+		}
+	}
+	return answers
+}
+
+// admitLoads builds, checks and charges the requests of a call. If one is refused, none starts.
+func (s *service) admitLoads(ctx context.Context, loads ...*kvpb.LoadRequest) ([]*kvpb.Request, *kvpb.ErrorDetail) {
+	if d := s.calls.CheckServing(); d != nil {
+		return nil, d
+	}
+	requests := make([]*kvpb.Request, len(loads))
+	writes, bytes := 0, 0
+	for i, load := range loads {
+		key, d := fullKey(ctx, "load", load.Key)
+		if d != nil {
+			return nil, d
+		}
+		load.Key = key
+		r, d := requestOfLoad(load)
+		if d == nil {
+			d = guard.From(ctx).Authorize("load", r)
+		}
+		if d != nil {
+			return nil, d
+		}
+		requests[i] = r
+		writes += len(r.GetTxn().ThenOps)
+		bytes += r.SizeVT()
+	}
+	return requests, calls.ChargeMany(ctx, "load", writes, bytes)
+}
+
+// requestOfLoad is a transaction, so that the expiry is set only if the piece is stored.
+func requestOfLoad(r *kvpb.LoadRequest) (*kvpb.Request, *kvpb.ErrorDetail) {
+	piece := write.PieceOf(r.GetPiece())
+	if !piece.Type.IsCollection() {
+		return nil, kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "the piece is missing, or its type is no collection: pass it as Dump returned it")
+	}
+	op := collection.LoadOp(collection.AppendPiece(nil, &piece))
+	load := write.OpWrite(r.Key, collection.AppendOp(nil, &op), 0)
+	load.GetGeneric().Condition = r.Condition
+	txn := &kvpb.TxnRequest{ThenOps: []*kvpb.TxnOp{write.ToTxn(load)}}
+	if r.Expiry != nil {
+		expire := &kvpb.Request{Call: &kvpb.Request_Expire{Expire: &kvpb.ExpireRequest{Key: r.Key, Expiry: r.Expiry}}}
+		txn.ThenOps = append(txn.ThenOps, write.ToTxn(expire))
+	}
+	call := &kvpb.Request{Call: &kvpb.Request_Txn{Txn: txn}}
+	return call, request.CheckOwn(call)
+}
+
+func loadAnswer(loaded *kvpb.LoadResponse, d *kvpb.ErrorDetail) *kvpb.BatchLoadAnswer {
+	if d != nil {
+		return &kvpb.BatchLoadAnswer{Is: &kvpb.BatchLoadAnswer_Error{Error: d}}
+	}
+	return &kvpb.BatchLoadAnswer{Is: &kvpb.BatchLoadAnswer_Load{Load: loaded}}
+}
+
+func loadResponse(r *kvpb.Response) (*kvpb.LoadResponse, *kvpb.ErrorDetail) {
+	if d := r.GetError(); d != nil {
+		return nil, d
+	}
+	got := r.GetTxn()
+	if got.Applied {
+		last := got.Answers[len(got.Answers)-1]
+		return &kvpb.LoadResponse{Applied: true, Version: write.ResultOf(last.GetWrite()).Version}, nil
+	}
+	if d := got.Answers[got.FailedOp].GetError(); d != nil {
+		return nil, d
+	}
+	if got.FailedOp > 0 {
+		return nil, kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "the collection has no elements, so it cannot have an expiry")
+	}
+	return outcomeOfLoad(got.Answers[0].GetWrite())
+}
+
+// outcomeOfLoad converts the answer to the op itself. It is not applied if its condition did not hold.
+func outcomeOfLoad(got *kvpb.WriteAnswer) (*kvpb.LoadResponse, *kvpb.ErrorDetail) {
+	switch result := got.GetGeneric(); {
+	case got.GetError() != nil:
+		return nil, got.GetError()
+	case result.GetNumber() != 0:
+		return nil, refusalOfOp(collection.Reason(result.Number), collection.Reply(result.Text).Decode().Bytes)
+	case result.GetApplied():
+		return &kvpb.LoadResponse{Applied: true, Version: result.Version}, nil
+	}
+	return &kvpb.LoadResponse{}, nil
+}

@@ -1,0 +1,98 @@
+package rpc
+
+import (
+	"log/slog"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/internal/callstream"
+	"github.com/miruvor/miruvor/internal/tlsconfig"
+	"github.com/miruvor/miruvor/internal/untrusted"
+	pd "github.com/miruvor/miruvor/pd/client"
+	"github.com/miruvor/miruvor/router/internal/api/calls"
+	"github.com/miruvor/miruvor/router/internal/request/scan"
+	"github.com/miruvor/miruvor/router/internal/request/tracing"
+	"github.com/miruvor/miruvor/router/internal/request/watch"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+	"github.com/miruvor/miruvor/router/internal/tenant/load"
+)
+
+// Config configures a Server. It has no defaults: router.Config holds, explains and validates them.
+type Config struct {
+	Calls   *calls.Runner
+	Scanner *scan.Scanner
+	Watches *watch.Hub
+	Guard   *guard.Guard
+	Load    *load.Service
+	// Connections lists the connections for operators.
+	Connections *load.Connections
+	// Driver gets the calls of miructl. With nil they are not served.
+	Driver *pd.Client
+	// UnreadResponses is the budget of the large responses that clients have not read.
+	UnreadResponses *budget.Budget
+	// Gathered is charged for the values of a BatchGet until all have arrived.
+	Gathered *calls.GatherLimiter
+	// Tracer continues the traces of clients. It may be nil.
+	Tracer *tracing.Tracer
+
+	MaxClients           int
+	MaxWatches           int
+	MaxInflightBytes     int64
+	MaxInflightPerStream int
+	ScanSendTimeout      time.Duration
+	AdminActions         bool
+	TLS                  tlsconfig.Files
+
+	Log     *slog.Logger
+	Metrics prometheus.Registerer
+}
+
+// callWorkers is the size of gRPC's goroutine pool. Growing a new stack costs a tenth of a
+// unary call. Calls beyond the pool get their own goroutines.
+const callWorkers = 256
+
+const (
+	// maxStreams bounds the calls that one client's connection may have open.
+	maxStreams = 1 << 10
+	// handshakeTimeout bounds connection setup.
+	handshakeTimeout = 10 * time.Second
+)
+
+// The server closes idle connections, and pings to detect dead clients.
+const (
+	maxConnectionIdle = 30 * time.Minute
+	pingInterval      = time.Minute
+	pingTimeout       = 20 * time.Second
+)
+
+const (
+	// maxAdminCalls bounds the calls in flight of administrators, of monitors and of other users.
+	// Each group has its own, so that none can lock out a more privileged one.
+	maxAdminCalls = 8
+	// The largest request of an administrator holds all users and roles, in up to 1 MiB. That of
+	// another user lists shards.
+	maxChangeBytes = 2 << 20
+	maxViewBytes   = 64 << 10
+)
+
+const (
+	// maxCutTime bounds the attempts of one call. It outlasts an election, a split, and several of
+	// the rests that a shard takes after a failed attempt.
+	maxCutTime = 30 * time.Second
+	// renewPinsEvery is a quarter of the time for which stores keep an unused pin (B5).
+	renewPinsEvery = 30 * time.Second
+)
+
+// maxRenewedCuts is far above the pins that a shard keeps.
+const maxRenewedCuts = 64
+
+// maxReceivingBytes has room to decode the largest message.
+func maxReceivingBytes(maxInflightBytes int64) int64 {
+	return max(maxInflightBytes, 2*callstream.MaxMessageBytes)
+}
+
+func maxUnaryCalls(maxInflightBytes int64) int64 {
+	return maxReceivingBytes(maxInflightBytes) / untrusted.CallBytes
+}

@@ -1,0 +1,247 @@
+package rpc
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/status"
+
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/api/calls"
+	"github.com/miruvor/miruvor/router/internal/request/dispatch"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+	"github.com/miruvor/miruvor/router/routing/cut"
+	"github.com/miruvor/miruvor/router/routing/parts"
+)
+
+// cuts is a router's state for making cuts.
+type cuts struct {
+	// making is a semaphore of one: two cuts at once would make each other fail.
+	making            chan struct{}
+	succeeded, failed prometheus.Counter
+	renewals          *renewals
+}
+
+// renewals holds when dumps have last renewed the pins of each cut.
+type renewals struct {
+	mu sync.Mutex
+	at map[uint64]time.Time
+}
+
+// begin reports whether a renewal of the cut is due, and notes it.
+func (r *renewals) begin(cut uint64, now time.Time) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	maps.DeleteFunc(r.at, func(_ uint64, at time.Time) bool { return now.Sub(at) >= renewPinsEvery })
+	if _, recent := r.at[cut]; recent || len(r.at) == maxRenewedCuts {
+		return false
+	}
+	r.at[cut] = now
+	return true
+}
+
+func newCuts(registry prometheus.Registerer) cuts {
+	results := promauto.With(registry).NewCounterVec(prometheus.CounterOpts{
+		Name: "miruvor_router_cuts_total", Help: "Cuts for backups that this router has made or given up.",
+	}, []string{"result"})
+	return cuts{
+		making: make(chan struct{}, 1), renewals: &renewals{at: map[uint64]time.Time{}},
+		succeeded: results.WithLabelValues("ok"), failed: results.WithLabelValues("failed"),
+	}
+}
+
+// CreateCut pins all shards at one moment. It pauses the writes of all users, so it needs admin on
+// all keys (B6).
+func (s *service) CreateCut(ctx context.Context, r *kvpb.CreateCutRequest) (_ *kvpb.CreateCutResponse, err error) {
+	if d := s.admitCutCall(ctx, "create_cut", r.SizeVT()); d != nil {
+		return nil, kvpb.Error(d)
+	}
+	defer func() { guard.From(ctx).Audit("create_cut", guard.Span{}.String(), err) }()
+	select {
+	case s.cuts.making <- struct{}{}:
+		defer func() { <-s.cuts.making }()
+	default:
+		return nil, kvpb.Errorf(kvpb.Reason_REASON_BUSY, "this router is making another cut: try again later")
+	}
+	made := s.makeCut(ctx, r.HoldHistory)
+	if made.Err != nil {
+		s.cuts.failed.Inc()
+		return nil, kvpb.Error(made.Err)
+	}
+	s.cuts.succeeded.Inc()
+	if ctx.Err() != nil {
+		s.awaitSteps(made.Cut.Releases(time.Now().Add(s.calls.DefaultTimeout)))
+		return nil, status.FromContextError(ctx.Err()).Err()
+	}
+	if !r.HoldHistory { // a continuous backup would fill the log
+		s.config.Log.Info("made a cut", "shards", len(made.Cut.Pins), "attempts", made.Attempts, "pause", made.Pause)
+	}
+	return &kvpb.CreateCutResponse{
+		Token: made.Cut.Token(), TimeMs: uint64(made.Time.UnixMilli()), PauseMs: uint32(made.Pause.Milliseconds()), Positions: made.Cut.Positions(),
+	}, nil
+}
+
+func (s *service) admitCutCall(ctx context.Context, action string, bytes int) *kvpb.ErrorDetail {
+	if d := cmp.Or(s.calls.CheckServing(), guard.From(ctx).AuthorizeSpan(action, access.Admin, guard.Span{})); d != nil {
+		return d
+	}
+	if _, d := s.calls.Dispatcher.Routes(); d != nil {
+		return d
+	}
+	return calls.ChargeMany(ctx, action, 1, bytes)
+}
+
+// makeCut drives a Maker. It gives up only between attempts, so that it leaves no shard paused.
+func (s *service) makeCut(ctx context.Context, holdHistory bool) *cut.Result {
+	deadline := time.Now().Add(maxCutTime)
+	if _, ok := ctx.Deadline(); ok && s.calls.Deadline(ctx).Before(deadline) {
+		deadline = s.calls.Deadline(ctx)
+	}
+	maker := cut.NewMaker(cut.Config{HoldHistory: holdHistory, Random: rand.Uint64}, deadline)
+	var mu sync.Mutex // of maker
+	answered := make(chan struct{}, 1)
+	for {
+		mu.Lock()
+		work := maker.Next(time.Now(), s.calls.Routes.Table())
+		mu.Unlock()
+		for _, step := range work.Steps {
+			s.startStep(step, func(r *kvpb.Response) {
+				mu.Lock()
+				defer mu.Unlock()
+				if r == nil {
+					maker.Moved(step)
+				} else {
+					maker.Answered(step, r)
+				}
+				select {
+				case answered <- struct{}{}:
+				default:
+				}
+			})
+		}
+		if work.Result != nil {
+			return work.Result
+		}
+		if work.WakeAt.IsZero() {
+			<-answered
+			continue
+		}
+		select {
+		case <-time.After(time.Until(work.WakeAt)):
+		case <-s.calls.Stopping:
+			return &cut.Result{Err: s.calls.CheckServing()}
+		case <-ctx.Done():
+			return &cut.Result{Err: kvpb.Detail(kvpb.Reason_REASON_DEADLINE, "the client canceled the cut")}
+		}
+	}
+}
+
+// startStep sends a step as the router. respond gets nil if other routes have replaced the shard.
+func (s *service) startStep(step *cut.Step, respond func(*kvpb.Response)) {
+	ctx := guard.Trusted(context.Background())
+	if step.Store != 0 {
+		s.calls.Dispatcher.StartAtStore(ctx, step.Store, step.Pin.Shard, step.Request, step.Deadline, respond)
+		return
+	}
+	s.calls.Dispatcher.StartPinned(ctx, dispatch.Pinned{
+		Pin: step.Pin, Request: step.Request, Deadline: step.Deadline, Respond: respond, Moved: func(*parts.Doubt) { respond(nil) },
+	})
+}
+
+// awaitSteps sends renewals or releases. Their failures need no handling: a pin that was not
+// released expires, and one that was not renewed fails its next page.
+func (s *service) awaitSteps(steps []*cut.Step) {
+	var open sync.WaitGroup
+	open.Add(len(steps))
+	for _, step := range steps {
+		s.startStep(step, func(*kvpb.Response) { open.Done() })
+	}
+	open.Wait()
+}
+
+// ReleaseCut ends the pins of a cut. It succeeds also if they are gone or their stores are down.
+func (s *service) ReleaseCut(ctx context.Context, r *kvpb.ReleaseCutRequest) (_ *kvpb.ReleaseCutResponse, err error) {
+	if d := s.admitCutCall(ctx, "release_cut", r.SizeVT()); d != nil {
+		return nil, kvpb.Error(d)
+	}
+	defer func() { guard.From(ctx).Audit("release_cut", guard.Span{}.String(), err) }()
+	c, d := s.parseCut(r.Token)
+	if d != nil {
+		return nil, kvpb.Error(d)
+	}
+	s.awaitSteps(c.Releases(s.calls.StepDeadline(ctx)))
+	return &kvpb.ReleaseCutResponse{}, nil
+}
+
+func (s *service) parseCut(token []byte) (*cut.Cut, *kvpb.ErrorDetail) {
+	table, d := s.calls.Dispatcher.Routes()
+	if d != nil {
+		return nil, d
+	}
+	c, d := cut.Parse(token)
+	if d == nil && c.Cluster != table.Cluster {
+		return nil, kvpb.Detail(kvpb.Reason_REASON_WRONG_CLUSTER, "the cut belongs to cluster %v, this router to cluster %v", c.Cluster, table.Cluster)
+	}
+	return c, d
+}
+
+// ScanCut is Scan over the pins of a cut (B4). It needs the same rights, because the token has none.
+func (s *service) ScanCut(call *kvpb.ScanCutRequest, stream grpc.ServerStreamingServer[kvpb.ScanResponse]) error {
+	ctx, r := stream.Context(), cmp.Or(call.Scan, &kvpb.ScanRequest{})
+	if r.Stale != nil {
+		return kvpb.Errorf(kvpb.Reason_REASON_INVALID_ARGUMENT, "a scan of a cut cannot be stale: only one store has each shard's part")
+	}
+	keys, d := guard.From(ctx).Keyspace("scan")
+	if d = cmp.Or(d, calls.ChargeMany(ctx, "scan", 1, call.SizeVT())); d != nil {
+		return kvpb.Error(d)
+	}
+	return s.streamScan(stream, func(send func(*kvpb.ScanResponse) error) error {
+		return keys.Scan(r, send, func(r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error) error {
+			return s.scanCut(ctx, call.Token, r, send)
+		})
+	})
+}
+
+func (s *service) scanCut(ctx context.Context, token []byte, r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error) error {
+	return s.config.Scanner.Admit(ctx, r, func() error {
+		c, d := s.parseCut(token)
+		if d != nil {
+			return kvpb.Error(d)
+		}
+		done := make(chan struct{})
+		defer close(done)
+		go s.renewPins(c, done)
+		return s.config.Scanner.SendCut(ctx, c, r, send)
+	})
+}
+
+// renewPins keeps the pins from which a slow scan needs no page for a long time.
+func (s *service) renewPins(c *cut.Cut, done <-chan struct{}) {
+	due := time.NewTicker(renewPinsEvery)
+	defer due.Stop()
+	for {
+		select {
+		case <-due.C:
+			s.awaitSteps(c.Renewals(time.Now().Add(s.calls.DefaultTimeout)))
+		case <-done:
+			return
+		}
+	}
+}
+
+// renewIfDue keeps the other pins of a cut while a long dump reads only one of them.
+func (s *service) renewIfDue(c *cut.Cut) {
+	if now := time.Now(); s.cuts.renewals.begin(c.ID, now) {
+		for _, step := range c.Renewals(now.Add(s.calls.DefaultTimeout)) {
+			s.startStep(step, func(*kvpb.Response) {})
+		}
+	}
+}

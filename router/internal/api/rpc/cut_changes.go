@@ -1,0 +1,48 @@
+package rpc
+
+import (
+	"context"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/api/calls"
+	"github.com/miruvor/miruvor/router/routing/cut"
+	"github.com/miruvor/miruvor/shard/partition"
+)
+
+// CutChanges passes the request for a page of changed records to the store of its pin (B9). The page names
+// no range of keys, so it needs the right to read all.
+func (s *service) CutChanges(ctx context.Context, r *kvpb.CutChangesRequest) (*kvpb.CutChangesResponse, error) {
+	if d := refuseSelection(ctx, "cut_changes"); d != nil {
+		return nil, kvpb.Error(d)
+	}
+	if r.After.GetRange() == nil || r.After.Position == nil {
+		return nil, kvpb.Errorf(kvpb.Reason_REASON_INVALID_ARGUMENT, "the position is missing: pass one of an earlier cut with hold_history")
+	}
+	if d := s.calls.CheckServing(); d != nil {
+		return nil, kvpb.Error(d)
+	}
+	if d := calls.ChargeMany(ctx, "scan", 1, r.SizeVT()); d != nil {
+		return nil, kvpb.Error(d)
+	}
+	c, d := s.parseCut(r.Token)
+	if d != nil {
+		return nil, kvpb.Error(d)
+	}
+	pin := c.PinAt(partition.Hash(r.After.Range.First))
+	response, err := s.readPin(ctx, c, pin, c.Changes(pin, r.After))
+	if err != nil {
+		return nil, err
+	}
+	return cut.ChangesOf(response.GetPinPage()), nil
+}
+
+// readPin sends a read to the store of a pin, with the caller's rights.
+func (s *service) readPin(ctx context.Context, c *cut.Cut, pin cut.Pin, read *kvpb.Request) (*kvpb.Response, error) {
+	responses := make(chan *kvpb.Response, 1)
+	s.calls.Dispatcher.StartAtStore(ctx, pin.Store, pin.Shard, read, s.calls.Deadline(ctx), func(r *kvpb.Response) { responses <- r })
+	response, err := calls.AwaitResponse(ctx, responses)
+	if err == nil { // so the caller has a right to read, and the cut exists
+		s.renewIfDue(c)
+	}
+	return response, err
+}

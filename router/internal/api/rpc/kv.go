@@ -1,0 +1,91 @@
+package rpc
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/api/calls"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+)
+
+// service implements the KV service. This file has the calls that are one request.
+//
+// Every call takes the steps of package calls. What remains is to assemble the responses, and to bound
+// the memory that they take until the client has read them.
+type service struct {
+	kvpb.UnimplementedKVServer
+	config    Config
+	calls     *calls.Runner
+	responses *responseLimiter
+	cuts      cuts
+	mode      modeObserver
+}
+
+func newService(c Config) *service {
+	return &service{
+		config: c, calls: c.Calls, cuts: newCuts(c.Metrics),
+		responses: &responseLimiter{budget: c.UnreadResponses, dispatcher: c.Calls.Dispatcher},
+	}
+}
+
+// Do executes one request and waits for its response.
+func (s *service) Do(ctx context.Context, r *kvpb.Request) (*kvpb.Response, error) {
+	keys, d := guard.From(ctx).Keyspace("request")
+	if d = cmp.Or(d, keys.AddToRequest(r)); d != nil {
+		return nil, kvpb.Error(d)
+	}
+	response, err := s.calls.Do(ctx, r)
+	keys.RemoveFromResponse(response)
+	return response, err
+}
+
+func (s *service) Get(ctx context.Context, r *kvpb.GetRequest) (*kvpb.GetResponse, error) {
+	response, err := s.Do(ctx, &kvpb.Request{Call: &kvpb.Request_Get{Get: r}})
+	return response.GetGet(), err
+}
+
+func (s *service) Put(ctx context.Context, r *kvpb.PutRequest) (*kvpb.PutResponse, error) {
+	response, err := s.Do(ctx, &kvpb.Request{Call: &kvpb.Request_Put{Put: r}})
+	return response.GetPut(), err
+}
+
+func (s *service) Delete(ctx context.Context, r *kvpb.DeleteRequest) (*kvpb.DeleteResponse, error) {
+	response, err := s.Do(ctx, &kvpb.Request{Call: &kvpb.Request_Delete{Delete: r}})
+	return response.GetDelete(), err
+}
+
+func (s *service) Increment(ctx context.Context, r *kvpb.IncrementRequest) (*kvpb.IncrementResponse, error) {
+	response, err := s.Do(ctx, &kvpb.Request{Call: &kvpb.Request_Increment{Increment: r}})
+	return response.GetIncrement(), err
+}
+
+func (s *service) IncrementFloat(ctx context.Context, r *kvpb.IncrementFloatRequest) (*kvpb.IncrementFloatResponse, error) {
+	response, err := s.Do(ctx, &kvpb.Request{Call: &kvpb.Request_IncrementFloat{IncrementFloat: r}})
+	return response.GetIncrementFloat(), err
+}
+
+func (s *service) Append(ctx context.Context, r *kvpb.AppendRequest) (*kvpb.AppendResponse, error) {
+	response, err := s.Do(ctx, &kvpb.Request{Call: &kvpb.Request_Append{Append: r}})
+	return response.GetAppend(), err
+}
+
+func (s *service) SetRange(ctx context.Context, r *kvpb.SetRangeRequest) (*kvpb.SetRangeResponse, error) {
+	response, err := s.Do(ctx, &kvpb.Request{Call: &kvpb.Request_SetRange{SetRange: r}})
+	return response.GetSetRange(), err
+}
+
+func (s *service) Expire(ctx context.Context, r *kvpb.ExpireRequest) (*kvpb.ExpireResponse, error) {
+	response, err := s.Do(ctx, &kvpb.Request{Call: &kvpb.Request_Expire{Expire: r}})
+	return response.GetExpire(), err
+}
+
+func (s *service) BatchWrite(ctx context.Context, r *kvpb.BatchWriteRequest) (*kvpb.BatchWriteResponse, error) {
+	response, err := s.Do(ctx, &kvpb.Request{Call: &kvpb.Request_BatchWrite{BatchWrite: r}})
+	return response.GetBatchWrite(), err
+}
+
+func (s *service) Txn(ctx context.Context, r *kvpb.TxnRequest) (*kvpb.TxnResponse, error) {
+	response, err := s.Do(ctx, &kvpb.Request{Call: &kvpb.Request_Txn{Txn: r}})
+	return response.GetTxn(), err
+}

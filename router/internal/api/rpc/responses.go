@@ -1,0 +1,29 @@
+package rpc
+
+import (
+	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/api/calls"
+	"github.com/miruvor/miruvor/router/internal/request/dispatch"
+	"github.com/miruvor/miruvor/shard/request"
+)
+
+// responseLimiter bounds the large responses that gRPC clients have not read. gRPC itself
+// buffers them without limit.
+type responseLimiter struct {
+	budget     *budget.Budget
+	dispatcher *dispatch.Dispatcher // counts rejections
+}
+
+func (l *responseLimiter) busy() *kvpb.ErrorDetail {
+	return l.dispatcher.Reject(dispatch.CauseUnreadResponses, dispatch.SlowRetryMS, "clients have not read %d MiB of responses, this router's maximum: read pending responses first", l.budget.Max>>20)
+}
+
+// admit charges a response to the budget. If it does not fit, a get fails with BUSY and a
+// write's response omits the previous values.
+func (l *responseLimiter) admit(r *kvpb.Response) *kvpb.Response {
+	if !calls.AcquireValues(l.budget, calls.ResponseCost(r)) {
+		request.OmitValues(r, l.busy)
+	}
+	return r
+}

@@ -1,0 +1,79 @@
+package rpc
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/api/calls"
+	"github.com/miruvor/miruvor/router/internal/request/scan"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+)
+
+// Scan sends the records of all shards in key order.
+func (s *service) Scan(r *kvpb.ScanRequest, stream grpc.ServerStreamingServer[kvpb.ScanResponse]) error {
+	return s.streamScan(stream, func(send func(*kvpb.ScanResponse) error) error { return s.Records(stream.Context(), r, send) })
+}
+
+// streamScan runs a scan whose messages go to a stream. Send blocks forever if the client stops
+// reading, so it runs on another goroutine and the scan can time out.
+func (s *service) streamScan(stream grpc.ServerStream, run func(send func(*kvpb.ScanResponse) error) error) error {
+	messages, taken := make(chan *kvpb.ScanResponse), make(chan error, 1)
+	defer close(messages)
+	go func() {
+		for m := range messages {
+			taken <- s.sendScanned(stream, m)
+		}
+	}()
+	return run(func(m *kvpb.ScanResponse) error {
+		messages <- m
+		select {
+		case err := <-taken:
+			return err
+		case <-time.After(s.config.ScanSendTimeout):
+			return kvpb.Errorf(kvpb.Reason_REASON_BUSY, "scan canceled because the client read no records for %v: resume after the last record", s.config.ScanSendTimeout)
+		}
+	})
+}
+
+// sendScanned charges a message with a large record: gRPC may keep it after the scan has ended.
+func (s *service) sendScanned(stream grpc.ServerStream, m *kvpb.ScanResponse) error {
+	size := len(m.Records[len(m.Records)-1].Value) // a large one ends its message
+	if size <= scan.MessageBytes {
+		return stream.SendMsg(m)
+	}
+	if s.responses.budget.Scarce() {
+		s.responses.budget.AwaitRoom(stream.Context(), size)
+	}
+	charged, err := s.responses.charge(m, size)
+	if err != nil {
+		return err
+	}
+	return stream.SendMsg(charged)
+}
+
+// Records charges a scan and hands its records to send.
+func (s *service) Records(ctx context.Context, r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error) error {
+	keys, d := guard.From(ctx).Keyspace("scan")
+	if d = cmp.Or(d, calls.ChargeMany(ctx, "scan", 1, r.SizeVT())); d != nil {
+		return kvpb.Error(d)
+	}
+	return keys.Scan(r, send, func(r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error) error {
+		return s.config.Scanner.Send(ctx, r, send)
+	})
+}
+
+// DeleteRange streams the progress of a range deletion.
+func (s *service) DeleteRange(r *kvpb.DeleteRangeRequest, stream grpc.ServerStreamingServer[kvpb.DeleteRangeResponse]) error {
+	ctx := stream.Context()
+	keys, d := guard.From(ctx).Keyspace("delete_range")
+	if d = cmp.Or(d, calls.ChargeMany(ctx, "delete_range", 1, r.SizeVT())); d != nil {
+		return kvpb.Error(d)
+	}
+	return keys.DeleteRange(r, stream.Send, func(r *kvpb.DeleteRangeRequest, report func(*kvpb.DeleteRangeResponse) error) error {
+		return s.config.Scanner.DeleteRange(ctx, r, report)
+	})
+}

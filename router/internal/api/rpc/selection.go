@@ -1,0 +1,68 @@
+package rpc
+
+import (
+	"context"
+	"strings"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/tap"
+
+	"github.com/miruvor/miruvor/internal/plainkeys"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+)
+
+// A call of the KV service may select a namespace and a database. Each method then translates its keys
+// with the caller's Keyspace before it checks them. Package watch does so for watches.
+
+// registerPlainKV serves KV under its second name.
+func registerPlainKV(services grpc.ServiceRegistrar, s *service) {
+	plain := kvpb.KV_ServiceDesc
+	plain.ServiceName = plainkeys.Service
+	services.RegisterService(&plain, s)
+}
+
+// describedServices hides that name from reflection, which has no descriptor for it.
+type describedServices struct{ *grpc.Server }
+
+// GetServiceInfo implements reflection.ServiceInfoProvider.
+func (s describedServices) GetServiceInfo() map[string]grpc.ServiceInfo {
+	services := s.Server.GetServiceInfo()
+	delete(services, plainkeys.Service)
+	return services
+}
+
+// selectKeyspace passes the selection of a call to its caller.
+func selectKeyspace(caller *guard.Caller, call *tap.Info) {
+	namespace, database := call.Header[plainkeys.NamespaceHeader], call.Header[plainkeys.DatabaseHeader]
+	isPlainKV := strings.HasPrefix(call.FullMethodName, "/"+plainkeys.Service+"/")
+	if isPlainKV || len(namespace)+len(database) > 0 && strings.HasPrefix(call.FullMethodName, kvMethods) {
+		caller.Select(namespace, database, call.Header[plainkeys.PrefixHeader])
+	}
+}
+
+// confirmSelection tells a gRPC client the prefix that its selection has.
+func confirmSelection(ctx context.Context, keys *plainkeys.Keyspace) {
+	if keys != nil {
+		_ = grpc.SetHeader(ctx, metadata.Pairs(plainkeys.PrefixHeader, keys.Confirmation())) // fails only without a gRPC call
+	}
+}
+
+// fullKey translates the key of a call that returns none.
+func fullKey(ctx context.Context, action string, key []byte) ([]byte, *kvpb.ErrorDetail) {
+	keys, d := guard.From(ctx).Keyspace(action)
+	if d != nil {
+		return nil, d
+	}
+	return keys.FullKey(key)
+}
+
+// refuseSelection guards a call that carries the keys of all namespaces.
+func refuseSelection(ctx context.Context, action string) *kvpb.ErrorDetail {
+	keys, d := guard.From(ctx).Keyspace(action)
+	if keys != nil {
+		return kvpb.Detail(kvpb.Reason_REASON_PERMISSION_DENIED, "%s concerns the whole cluster: use a client without a namespace and a database", action)
+	}
+	return d
+}

@@ -1,0 +1,159 @@
+package rpc
+
+import (
+	"context"
+	"crypto/tls"
+	"net"
+	"strings"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/health"
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/grpc/keepalive"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/reflection"
+	"google.golang.org/grpc/tap"
+
+	"github.com/miruvor/miruvor/internal/callstream"
+	"github.com/miruvor/miruvor/internal/listen"
+	"github.com/miruvor/miruvor/internal/untrusted"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/loadpb"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/router/internal/request/dispatch"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+	"github.com/miruvor/miruvor/router/internal/tenant/load"
+)
+
+// Server is the gRPC listener. It is always enabled: clients discover the other listeners through it.
+type Server struct {
+	listener net.Listener
+	server   *grpc.Server
+	services grpc.ServiceRegistrar // registers with server, behind the gate
+	health   *health.Server
+	kv       *service
+}
+
+// KV is the KV service, and the forms of its calls that need no gRPC stream.
+type KV interface {
+	kvpb.KVServer
+	Do(ctx context.Context, r *kvpb.Request) (*kvpb.Response, error)
+	Records(ctx context.Context, r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error) error
+}
+
+// Listen opens the port. Nothing is answered before Serve.
+func Listen(addr string, c Config) (*Server, error) {
+	creds, err := c.TLS.Server()
+	if err != nil {
+		return nil, err
+	}
+	s := newService(c)
+	gate := s.newGate()
+	options := append(callstream.ServerOptions(), grpc.Creds(creds),
+		grpc.MaxConcurrentStreams(maxStreams), grpc.NumStreamWorkers(callWorkers), grpc.MaxHeaderListSize(untrusted.MaxHeaderBytes),
+		grpc.UnaryInterceptor(s.responses.intercept), grpc.InTapHandle(s.acceptCall), grpc.ConnectionTimeout(handshakeTimeout),
+		grpc.StreamInterceptor(gate.InterceptStream),
+		grpc.KeepaliveParams(keepalive.ServerParameters{MaxConnectionIdle: maxConnectionIdle, Time: pingInterval, Timeout: pingTimeout}),
+	)
+	options = append(options, s.tracingOptions()...)
+	f := &Server{server: grpc.NewServer(options...), health: health.NewServer(), kv: s}
+	f.services = gate.Registrar(f.server)
+	kvpb.RegisterKVServer(f.services, s)
+	registerPlainKV(f.services, s)
+	pdpb.RegisterDiscoveryServer(f.services, &discovery{cache: c.Calls.Routes})
+	loadpb.RegisterLoadServer(f.services, c.Load)
+	healthpb.RegisterHealthServer(f.services, f.health)
+	reflection.Register(describedServices{f.server}) // it has only streams
+	if err := s.registerAdmin(f.services); err != nil {
+		return nil, err
+	}
+	f.setHealth(healthpb.HealthCheckResponse_NOT_SERVING)
+	l, err := listen.TCP(addr, "addr")
+	if err != nil {
+		return nil, err
+	}
+	limited := listen.Limit(c.Connections.Track(l, load.GRPC), c.Guard.NewShares(c.MaxClients, "--max-clients"))
+	f.listener = limited
+	unsent := func() float64 { return float64(s.responses.budget.Used()) }
+	c.Metrics.MustRegister(
+		gauge("grpc_connections", "Open gRPC connections.", func() float64 { return float64(limited.Open()) }),
+		gauge("grpc_receiving_bytes", "Bytes that open gRPC calls and their arriving messages take.", func() float64 { return float64(gate.Used()) }),
+		gauge("unsent_response_bytes", "Bytes of large responses that gRPC clients have not read yet.", unsent),
+		gauge("untaken_bytes", "Alias of miruvor_router_unsent_response_bytes.", unsent),
+	)
+	return f, nil
+}
+
+// acceptCall identifies the caller, or rejects a call on a connection beyond MaxClients.
+func (s *service) acceptCall(ctx context.Context, call *tap.Info) (context.Context, error) {
+	p, ok := peer.FromContext(ctx)
+	if !ok {
+		return ctx, nil // without a caller its requests are refused
+	}
+	if listen.Surplus(p.Addr) {
+		d := s.calls.Dispatcher.Reject(dispatch.CauseConnections, 1000, "this router has %d gRPC connections, its maximum: close some, or ask another router", s.config.MaxClients)
+		return nil, kvpb.Error(d)
+	}
+	if slot := listen.SlotOf(p.Addr); slot != nil && !slot.Claimed() {
+		ctx = context.WithValue(ctx, slotKey{}, slot)
+	}
+	return s.identify(ctx, p, call), nil
+}
+
+// KV returns the service, for HTTP, whose routes are the same calls.
+func (f *Server) KV() KV { return f.kv }
+
+// Services registers further services behind the gate. It must be used before Serve.
+func (f *Server) Services() grpc.ServiceRegistrar { return f.services }
+
+// ServiceInfo lists the registered services.
+func (f *Server) ServiceInfo() map[string]grpc.ServiceInfo {
+	return describedServices{f.server}.GetServiceInfo()
+}
+
+// SetReady makes health checks succeed, unless SetLeaving was called.
+func (f *Server) SetReady() { f.setHealth(healthpb.HealthCheckResponse_SERVING) }
+
+// SetLeaving makes health checks fail from now on.
+func (f *Server) SetLeaving() { f.health.Shutdown() }
+
+// Addr returns the address as it was bound.
+func (f *Server) Addr() string { return f.listener.Addr().String() }
+
+func (f *Server) setHealth(s healthpb.HealthCheckResponse_ServingStatus) {
+	f.health.SetServingStatus("", s)
+	f.health.SetServingStatus(kvpb.KV_ServiceDesc.ServiceName, s)
+}
+
+// Serve answers until Drain.
+func (f *Server) Serve() error { return f.server.Serve(f.listener) }
+
+// Drain waits for open calls until ctx ends, and aborts the rest.
+func (f *Server) Drain(ctx context.Context) {
+	cut := context.AfterFunc(ctx, f.server.Stop) // ends every call that is left, and with it GracefulStop
+	f.server.GracefulStop()
+	cut()
+}
+
+// Close releases the port.
+func (f *Server) Close() { _ = f.listener.Close() }
+
+// identify adds the caller to the context of a gRPC call. It runs on the connection's reader,
+// so the credentials are checked later, by the gate.
+func (s *service) identify(ctx context.Context, p *peer.Peer, call *tap.Info) context.Context {
+	var connection *tls.ConnectionState
+	if info, ok := p.AuthInfo.(credentials.TLSInfo); ok {
+		connection = &info.State
+	}
+	caller := s.config.Guard.NewCaller("grpc", p.Addr)
+	load.AttachCaller(p.LocalAddr, caller)
+	caller.Present(connection, strings.Join(call.Header["authorization"], ","))
+	selectKeyspace(caller, call)
+	return guard.With(ctx, caller)
+}
+
+func gauge(name, help string, value func() float64) prometheus.Collector {
+	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "miruvor_router_" + name, Help: help}, value)
+}

@@ -1,0 +1,99 @@
+package rpc
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/api/calls"
+	"github.com/miruvor/miruvor/router/internal/request/dispatch"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+	"github.com/miruvor/miruvor/router/routing/parts"
+	"github.com/miruvor/miruvor/shard/write"
+)
+
+// SetMode sends a mode to all shards (B12). It is not atomic, and may be repeated.
+func (s *service) SetMode(ctx context.Context, r *kvpb.SetModeRequest) (_ *kvpb.SetModeResponse, err error) {
+	caller := guard.From(ctx)
+	if d := cmp.Or(s.calls.CheckServing(), caller.AuthorizeAdmin("set_mode"), write.CheckSetMode(r)); d != nil {
+		return nil, kvpb.Error(d)
+	}
+	if r.Mode != nil && r.Mode.Kind != kvpb.ModeKind_MODE_KIND_STANDBY { // a standby would fill the log
+		defer func() { caller.Audit("set_mode", r.Mode.Kind.String(), err) }()
+	}
+	for deadline := s.calls.Deadline(ctx); ; {
+		modes, err := s.askShards(ctx, r, deadline)
+		if modes != nil || err != nil {
+			return modes, err
+		}
+	}
+}
+
+// askShards returns nil without an error if a shard has split, whose children must then be asked.
+func (s *service) askShards(ctx context.Context, r *kvpb.SetModeRequest, deadline time.Time) (*kvpb.SetModeResponse, error) {
+	table, d := s.calls.Dispatcher.Routes()
+	if d != nil {
+		return nil, kvpb.Error(d)
+	}
+	responses := make(chan *kvpb.Response, len(table.Routes()))
+	for _, route := range table.Routes() {
+		s.calls.Dispatcher.StartPinned(guard.Trusted(ctx), dispatch.Pinned{
+			Pin: parts.PinOf(route), Request: &kvpb.Request{Call: &kvpb.Request_SetMode{SetMode: r}}, Deadline: deadline,
+			Respond: func(r *kvpb.Response) { responses <- r }, Moved: func(*parts.Doubt) { responses <- nil },
+		})
+	}
+	all := &kvpb.SetModeResponse{}
+	for range table.Routes() {
+		response, err := calls.AwaitResponse(ctx, responses)
+		if response == nil || err != nil {
+			s.mode.observe(all.Modes, false)
+			return nil, err
+		}
+		if mode := response.GetSetMode(); !slices.ContainsFunc(all.Modes, func(m *kvpb.Mode) bool { return proto.Equal(m, mode) }) {
+			all.Modes = append(all.Modes, mode)
+		}
+	}
+	s.mode.observe(all.Modes, true)
+	return all, nil
+}
+
+// StandbyWrite runs a call with the epoch that the shards of a standby demand (B13).
+func (s *service) StandbyWrite(ctx context.Context, r *kvpb.StandbyWriteRequest) (*kvpb.StandbyWriteResponse, error) {
+	if d := refuseSelection(ctx, "standby_write"); d != nil {
+		return nil, kvpb.Error(d)
+	}
+	if d := guard.From(ctx).AuthorizeAdmin("standby_write"); d != nil {
+		return nil, kvpb.Error(d)
+	}
+	ctx = guard.ForStandby(ctx, r.Epoch)
+	switch {
+	case r.Epoch == 0:
+	case r.GetBatchWrite() != nil && !r.GetBatchWrite().Atomic:
+		got, err := s.BatchWrite(ctx, r.GetBatchWrite())
+		return &kvpb.StandbyWriteResponse{Answer: &kvpb.StandbyWriteResponse_BatchWrite{BatchWrite: withoutValues(got)}}, err
+	case r.GetLoad() != nil:
+		got, err := s.Load(ctx, r.GetLoad())
+		return &kvpb.StandbyWriteResponse{Answer: &kvpb.StandbyWriteResponse_Load{Load: got}}, err
+	case r.GetBatchLoad() != nil:
+		got, err := s.BatchLoad(ctx, r.GetBatchLoad())
+		return &kvpb.StandbyWriteResponse{Answer: &kvpb.StandbyWriteResponse_BatchLoad{BatchLoad: got}}, err
+	case r.GetEdit() != nil:
+		got, err := s.edit(ctx, r.GetEdit())
+		return &kvpb.StandbyWriteResponse{Answer: &kvpb.StandbyWriteResponse_Edit{Edit: got}}, err
+	}
+	return nil, kvpb.Errorf(kvpb.Reason_REASON_INVALID_ARGUMENT, "a standby's write needs an epoch, and a load, an edit or a batch that is not atomic")
+}
+
+// withoutValues keeps a response too small for the budget of unread ones.
+func withoutValues(r *kvpb.BatchWriteResponse) *kvpb.BatchWriteResponse {
+	for _, answer := range r.GetAnswers() {
+		if previous := write.ResultOf(answer).Previous; previous != nil {
+			previous.OmitValue()
+		}
+	}
+	return r
+}

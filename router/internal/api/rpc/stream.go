@@ -1,0 +1,76 @@
+package rpc
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/internal/callstream"
+	"github.com/miruvor/miruvor/internal/plainkeys"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/api/calls"
+	"github.com/miruvor/miruvor/router/internal/request/tracing"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+	"github.com/miruvor/miruvor/shard/request"
+)
+
+// Stream takes many requests per message and answers them in any order, as many
+// per message as are ready.
+func (s *service) Stream(stream grpc.BidiStreamingServer[kvpb.Requests, kvpb.Responses]) error {
+	waiting := &budget.Budget{Max: int64(s.config.MaxInflightPerStream)}
+	caller := guard.From(stream.Context())
+	serving := callstream.Serving{
+		Name: "this router", MaxInflight: s.config.MaxInflightPerStream, Stopping: s.calls.Stopping,
+		Start: func(ctx context.Context, requests []*kvpb.Request, answers *callstream.Answers) {
+			// Every request looks up its caller, which is fastest in the outermost context.
+			s.startAll(guard.With(withQueue(ctx, waiting), caller), requests, answers)
+		},
+		Budget: s.responses.budget, Cost: calls.ResponseCost,
+	}
+	return serving.Serve(stream)
+}
+
+func (s *service) startAll(ctx context.Context, requests []*kvpb.Request, answers *callstream.Answers) {
+	received := time.Now()
+	keys, refused := guard.From(ctx).Keyspace("stream")
+	refused = cmp.Or(refused, claimSlot(ctx))
+	for _, r := range requests {
+		if refused != nil {
+			answers.Respond(r.SizeVT(), &kvpb.Response{Id: r.Id, Answer: &kvpb.Response_Error{Error: refused}})
+			continue
+		}
+		s.start(ctx, r, keys, received, answers)
+	}
+}
+
+func (s *service) start(ctx context.Context, req *kvpb.Request, keys *plainkeys.Keyspace, received time.Time, answers *callstream.Answers) {
+	id, size := req.Id, req.SizeVT()
+	span := s.startRequestSpan(ctx, req)
+	respond := func(response *kvpb.Response) {
+		response.Id = id
+		keys.RemoveFromResponse(response)
+		if span != nil {
+			span.End(tracing.FailureOf(response.GetError()))
+		}
+		answers.Respond(size, s.responses.admit(response))
+	}
+	if d := cmp.Or(keys.AddToRequest(req), request.Check(req), checkID(id), s.calls.CheckServing(), calls.Charge(ctx, req)); d != nil {
+		respond(kvpb.ErrorResponse(d))
+		return
+	}
+	timeout := s.calls.DefaultTimeout
+	if req.TimeoutMs > 0 {
+		timeout = time.Duration(req.TimeoutMs) * time.Millisecond
+	}
+	s.calls.Dispatcher.Start(tracing.With(ctx, span), req, received.Add(timeout), respond)
+}
+
+func checkID(id uint64) *kvpb.ErrorDetail {
+	if id > 0 {
+		return nil
+	}
+	return kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "the request has no id: number requests from 1")
+}

@@ -1,0 +1,54 @@
+package rpc
+
+import (
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/miruvor/miruvor/internal/vtcodec"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/request/watch"
+)
+
+// Watch sends changes until the client ends the call. A client that does not read falls behind,
+// and later catches up or gets HISTORY_GONE.
+func (s *service) Watch(r *kvpb.WatchRequest, stream grpc.ServerStreamingServer[kvpb.WatchResponse]) error {
+	inState := false
+	return s.config.Watches.Watch(stream.Context(), r, watch.Sink{Budget: s.responses.budget, Send: func(m *kvpb.WatchResponse, charged int) error {
+		inState = (inState || m.StateBegins) && !m.StateComplete
+		if inState {
+			return s.sendState(stream, m, charged)
+		}
+		return stream.SendMsg(vtcodec.Charge(m, s.responses.budget, charged))
+	}})
+}
+
+// sendState sends with the timeout of a scan, because the watch holds the slot of one.
+func (s *service) sendState(stream grpc.ServerStream, m *kvpb.WatchResponse, charged int) error {
+	own := &kvpb.WatchResponse{Changes: append([]*kvpb.Change(nil), m.Changes...), StateBegins: m.StateBegins}
+	taken := make(chan error, 1)
+	go func() { taken <- stream.SendMsg(vtcodec.Charge(own, s.responses.budget, charged)) }()
+	select {
+	case err := <-taken:
+		return err
+	case <-time.After(s.config.ScanSendTimeout):
+		return watch.UnreadState(s.config.ScanSendTimeout)
+	}
+}
+
+// Watches runs the watches that the client starts, until it ends the call.
+func (s *service) Watches(stream grpc.BidiStreamingServer[kvpb.WatchesRequest, kvpb.WatchesResponse]) error {
+	return s.config.Watches.Serve(stream.Context(), watch.Stream{
+		Receive: stream.Recv, Budget: s.responses.budget, StateTimeout: s.config.ScanSendTimeout,
+		Send: func(message []byte, charged int) error {
+			return stream.SendMsg(vtcodec.Charge(encoded(message), s.responses.budget, charged))
+		},
+	})
+}
+
+// encoded is a message that the codec only has to copy.
+type encoded []byte
+
+func (e encoded) SizeVT() int { return len(e) }
+
+func (e encoded) MarshalToSizedBufferVT(to []byte) (int, error) { return copy(to, e), nil }

@@ -1,0 +1,68 @@
+package commands
+
+import (
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/wire"
+	shardcmd "github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/write"
+)
+
+const (
+	errBitOffset = "ERR bit offset is not an integer or out of range"
+	errBit       = "ERR bit is not an integer or out of range"
+)
+
+// bitCommands are those of Redis's bitmap group.
+func bitCommands() []Row {
+	const whole = "O(N) where N is the length of the value"
+	row := rowsOf("bitmap")
+	return []Row{
+		{
+			Name: "setbit", Arity: 4, Flags: "write denyoom", Keys: OneKey, Categories: "bitmap", Group: "bitmap", Since: "2.2.0",
+			Complexity: whole, Summary: "Set or clear one bit of a value", Plan: planSetBit,
+		},
+		{
+			Name: "getbit", Arity: 3, Flags: "readonly fast", Keys: OneKey, Categories: "bitmap", Group: "bitmap", Since: "2.2.0",
+			Complexity: whole, Summary: "Get one bit of a value", Plan: planGetBit,
+		},
+		row("bitcount", -2, "readonly", "2.6.0", whole, "Count the set bits of a value", planBitCount),
+		row("bitpos", -3, "readonly", "2.8.7", whole, "Find the first set or clear bit of a value", planBitPos),
+		row("bitop", -4, "write denyoom", "2.6.0", whole, "Combine values bit by bit, and store the result", planBitOp).on(keyRange(2, -1, 1)),
+		row("bitfield", -2, "write denyoom", "3.2.0", whole, "Get, set and increment integers within a value", planBitField(true)),
+		row("bitfield_ro", -2, "readonly fast", "6.0.0", whole, "Get integers within a value", planBitField(false)),
+	}
+}
+
+func planSetBit(p *Planner, args [][]byte) Reply {
+	offset, ok := parseBitOffset(args[2])
+	if !ok {
+		return Fails(errBitOffset)
+	}
+	if offset/8 >= MaxValueBytes {
+		return p.exceed(errBitOffset)
+	}
+	if bit := string(args[3]); bit != "0" && bit != "1" {
+		return Fails(errBit)
+	}
+	p.write(&write.Write{Op: shardcmd.SetBit, Key: args[1], Number: offset, Value: args[3]})
+	return replyNumber
+}
+
+func planGetBit(p *Planner, args [][]byte) Reply {
+	offset, ok := parseBitOffset(args[2])
+	if !ok {
+		return Fails(errBitOffset)
+	}
+	if offset/8 >= MaxValueBytes {
+		return p.exceed(errBitOffset)
+	}
+	p.get(args[1])
+	return onSuccess(func(w *wire.Writer, responses []*kvpb.Response) {
+		w.Truth(bitAt(responses[0].GetGet().GetValue(), offset) == 1)
+	})
+}
+
+func parseBitOffset(arg []byte) (int64, bool) {
+	offset, ok := wire.ParseInt(arg)
+	return offset, ok && offset >= 0 && offset/8 < redisValueBytes
+}

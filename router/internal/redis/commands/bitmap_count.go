@@ -1,0 +1,147 @@
+package commands
+
+import (
+	"encoding/binary"
+	"math/bits"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/wire"
+)
+
+// As in Redis 7.2, these commands look at their range only if the key exists.
+
+func planBitCount(p *Planner, args [][]byte) Reply {
+	p.get(args[1])
+	return onSuccess(func(w *wire.Writer, responses []*kvpb.Response) {
+		got := responses[0].GetGet()
+		if !got.GetFound() {
+			w.Int(0)
+			return
+		}
+		r, errText := parseBitRange(args[2:])
+		switch {
+		case len(args) == 3:
+			w.Fail(ErrSyntax)
+		case r.hasEnd && r.end < r.start && r.start < 0:
+			w.Int(0)
+		case errText != "":
+			w.Fail(errText)
+		default:
+			w.Int(r.in(got.Value).count())
+		}
+	})
+}
+
+func planBitPos(p *Planner, args [][]byte) Reply {
+	bit, ok := wire.ParseInt(args[2])
+	switch {
+	case !ok:
+		return Fails(ErrNotInteger)
+	case bit != 0 && bit != 1:
+		return Fails("ERR The bit argument must be 1 or 0.")
+	}
+	p.get(args[1])
+	return onSuccess(func(w *wire.Writer, responses []*kvpb.Response) {
+		got := responses[0].GetGet()
+		if !got.GetFound() {
+			w.Int(-bit) // all bits are clear
+			return
+		}
+		r, errText := parseBitRange(args[3:])
+		if errText != "" {
+			w.Fail(errText)
+			return
+		}
+		span := r.in(got.Value)
+		position := span.find(bit == 1)
+		if position < 0 && bit == 0 && !r.hasEnd && span.from < span.to {
+			position = span.to // an open range goes on with clear bits
+		}
+		w.Int(position)
+	})
+}
+
+// bitRange is [start [end [BYTE | BIT]]]. Both offsets are inclusive, and negative ones count from the end.
+type bitRange struct {
+	start, end int64
+	hasEnd     bool
+	unitBits   int64
+}
+
+func parseBitRange(args [][]byte) (r bitRange, errText string) {
+	r = bitRange{end: -1, unitBits: 8}
+	if len(args) > 3 {
+		return r, ErrSyntax
+	}
+	for i, offset := range []*int64{&r.start, &r.end}[:min(2, len(args))] {
+		n, ok := wire.ParseInt(args[i])
+		if !ok {
+			return r, ErrNotInteger
+		}
+		*offset = n
+	}
+	r.hasEnd = len(args) >= 2
+	switch {
+	case len(args) < 3, wire.Lower(args[2]) == "byte":
+	case wire.Lower(args[2]) == "bit":
+		r.unitBits = 1
+	default:
+		return r, ErrSyntax
+	}
+	return r, ""
+}
+
+func (r bitRange) in(value []byte) bitSpan {
+	units := int64(len(value)) * 8 / r.unitBits
+	start, end := fromStart(r.start, units), min(fromStart(r.end, units), units-1)
+	if start > end {
+		return bitSpan{}
+	}
+	return bitSpan{value, start * r.unitBits, (end + 1) * r.unitBits}
+}
+
+// bitSpan is the bits of a value from one offset up to, but without, another.
+type bitSpan struct {
+	value    []byte
+	from, to int64
+}
+
+func (s bitSpan) count() (n int64) {
+	for at := s.from; at < s.to; {
+		word, width := s.next(at)
+		n += int64(bits.OnesCount64(word))
+		at += width
+	}
+	return n
+}
+
+// find returns the offset of the first bit that is set, or clear, or -1.
+func (s bitSpan) find(set bool) int64 {
+	for at := s.from; at < s.to; {
+		word, width := s.next(at)
+		if !set {
+			word = ^word
+		}
+		if skipped := int64(bits.LeadingZeros64(word)); skipped < width {
+			return at + skipped
+		}
+		at += width
+	}
+	return -1
+}
+
+// next returns one bit or 64, at the high end of a word.
+func (s bitSpan) next(at int64) (word uint64, width int64) {
+	if at%8 == 0 && s.to-at >= 64 {
+		return binary.BigEndian.Uint64(s.value[at/8:]), 64
+	}
+	return bitAt(s.value, at) << 63, 1
+}
+
+// bitAt returns a bit of a value, in which the highest bit of a byte comes first. Bits beyond the end are clear.
+func bitAt(value []byte, offset int64) uint64 {
+	if offset/8 >= int64(len(value)) {
+		return 0
+	}
+	return uint64(value[offset/8] >> (7 - offset%8) & 1)
+}

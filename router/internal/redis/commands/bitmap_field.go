@@ -1,0 +1,200 @@
+package commands
+
+import (
+	"bytes"
+	"math"
+	"slices"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/wire"
+	"github.com/miruvor/miruvor/shard/collection"
+)
+
+const errBitFieldType = "ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is."
+
+func planBitField(mayWrite bool) planFunc {
+	return func(p *Planner, args [][]byte) Reply {
+		fields, errText := parseBitFields(args[2:])
+		switch {
+		case errText != "":
+			return Fails(errText)
+		case slices.ContainsFunc(fields, func(f bitField) bool { return f.endBytes() > MaxValueBytes }):
+			return p.exceed(errBitOffset)
+		case !slices.ContainsFunc(fields, bitField.writes):
+			p.get(args[1])
+			return onSuccess(func(w *wire.Writer, responses []*kvpb.Response) {
+				w.Array(len(fields))
+				for _, f := range fields {
+					w.Int(f.read(responses[0].GetGet().GetValue()))
+				}
+			})
+		case !mayWrite:
+			return Fails("ERR BITFIELD_RO only supports the GET subcommand")
+		}
+		return p.compose(args[1:2], args[1:2], func(k *composer) (collection.Value, error) { return writeBitFields(k, args[1], fields) })
+	}
+}
+
+func writeBitFields(k *composer, key []byte, fields []bitField) (collection.Value, error) {
+	old, _, err := k.get(key)
+	if err != nil {
+		return nullValue, err
+	}
+	length := int64(len(old))
+	for _, f := range fields {
+		if f.writes() { // as in Redis, even if it then overflows
+			length = max(length, f.endBytes())
+		}
+	}
+	value := make([]byte, length)
+	copy(value, old)
+	replies := make([]collection.Value, len(fields))
+	for i, f := range fields {
+		replies[i] = nullValue
+		if n, ok := f.apply(value); ok {
+			replies[i] = intValue(n)
+		}
+	}
+	if !bytes.Equal(value, old) {
+		err = k.put(key, value, true)
+	}
+	return listValue(collection.KindArray, replies...), err
+}
+
+// bitField is one GET, SET or INCRBY of BITFIELD.
+type bitField struct {
+	verb     string
+	signed   bool
+	width    int64
+	offset   int64
+	operand  int64
+	overflow string // wrap, sat or fail
+}
+
+func parseBitFields(args [][]byte) (fields []bitField, errText string) {
+	overflow := "wrap"
+	for len(args) > 0 {
+		switch verb := wire.Lower(args[0]); {
+		case verb == "overflow" && len(args) >= 2:
+			overflow = wire.Lower(args[1])
+			if overflow != "wrap" && overflow != "sat" && overflow != "fail" {
+				return nil, "ERR Invalid OVERFLOW type specified"
+			}
+			args = args[2:]
+		case verb == "get" && len(args) >= 3, (verb == "set" || verb == "incrby") && len(args) >= 4:
+			f := bitField{verb: verb, overflow: overflow}
+			args, errText = f.parse(args[1:])
+			if errText != "" {
+				return nil, errText
+			}
+			fields = append(fields, f)
+		default:
+			return nil, ErrSyntax
+		}
+	}
+	return fields, ""
+}
+
+// parse reads the type, the offset and the operand.
+func (f *bitField) parse(args [][]byte) (rest [][]byte, errText string) {
+	digits, signed := bytes.CutPrefix(args[0], []byte("i"))
+	widest := int64(64)
+	if rest, unsigned := bytes.CutPrefix(args[0], []byte("u")); unsigned {
+		digits, widest = rest, 63
+	} else if !signed {
+		return nil, errBitFieldType
+	}
+	width, ok := wire.ParseInt(digits)
+	if !ok || width < 1 || width > widest {
+		return nil, errBitFieldType
+	}
+	f.signed, f.width = signed, width
+
+	digits, inFields := bytes.CutPrefix(args[1], []byte("#"))
+	f.offset, ok = parseBitOffset(digits)
+	if inFields {
+		f.offset *= width
+	}
+	if !ok || f.offset/8 >= redisValueBytes {
+		return nil, errBitOffset
+	}
+	if !f.writes() {
+		return args[2:], ""
+	}
+	f.operand, ok = wire.ParseInt(args[2])
+	if !ok {
+		return nil, ErrNotInteger
+	}
+	return args[3:], ""
+}
+
+func (f bitField) writes() bool { return f.verb != "get" }
+
+// endBytes is the length of the shortest value that holds the field.
+func (f bitField) endBytes() int64 { return (f.offset + f.width + 7) / 8 }
+
+// apply returns the reply for the field. ok is false if it has overflowed under OVERFLOW FAIL.
+func (f bitField) apply(value []byte) (n int64, ok bool) {
+	old := f.read(value)
+	switch f.verb {
+	case "set":
+		n, ok = f.add(0)
+		if ok {
+			f.write(value, n)
+		}
+		return old, ok
+	case "incrby":
+		n, ok = f.add(old)
+		if ok {
+			f.write(value, n)
+		}
+		return n, ok
+	}
+	return old, true
+}
+
+// add returns base plus the operand, as the field can hold it.
+func (f bitField) add(base int64) (sum int64, ok bool) {
+	low, high := int64(0), int64(math.MaxInt64>>(64-f.width))
+	if f.signed {
+		low = -high - 1
+	} else {
+		high = high<<1 | 1
+	}
+	sum = base + f.operand
+	wrapped := sum < base != (f.operand < 0)
+	switch {
+	case f.overflow == "wrap", !wrapped && low <= sum && sum <= high:
+		return f.truncate(uint64(sum)), true
+	case f.overflow == "fail":
+		return 0, false
+	case f.operand > 0, f.verb == "set" && !f.signed: // Redis takes the operand of such a SET as unsigned
+		return high, true
+	}
+	return low, true
+}
+
+// truncate returns the number in the lowest bits of a word.
+func (f bitField) truncate(word uint64) int64 {
+	unused := 64 - f.width
+	if f.signed {
+		return int64(word<<unused) >> unused
+	}
+	return int64(word << unused >> unused)
+}
+
+func (f bitField) read(value []byte) int64 {
+	word := uint64(0)
+	for i := range f.width {
+		word = word<<1 | bitAt(value, f.offset+i)
+	}
+	return f.truncate(word)
+}
+
+func (f bitField) write(value []byte, n int64) {
+	for at := f.offset + f.width - 1; at >= f.offset; at-- {
+		shift := 7 - at%8
+		value[at/8] = value[at/8]&^(1<<shift) | byte(n&1)<<shift
+		n >>= 1
+	}
+}

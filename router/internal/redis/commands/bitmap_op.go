@@ -1,0 +1,60 @@
+package commands
+
+import (
+	"github.com/miruvor/miruvor/router/internal/redis/wire"
+	"github.com/miruvor/miruvor/shard/collection"
+)
+
+func planBitOp(p *Planner, args [][]byte) Reply {
+	operator, destination, sources := wire.Lower(args[1]), args[2], args[3:]
+	switch {
+	case operator == "not" && len(sources) > 1:
+		return Fails("ERR BITOP NOT must be called with a single source key.")
+	case operator != "and" && operator != "or" && operator != "xor" && operator != "not":
+		return Fails(ErrSyntax)
+	}
+	return p.compose(sources, args[2:3], func(k *composer) (collection.Value, error) {
+		var result []byte
+		held := k.job.Held()
+		for i, key := range sources {
+			k.job.ReleaseTo(held) // the previous value
+			value, _, err := k.get(key)
+			if err != nil {
+				return nullValue, err
+			}
+			result = append(result, make([]byte, max(0, len(value)-len(result)))...)
+			if i == 0 && operator != "not" {
+				copy(result, value)
+				continue
+			}
+			combineBits(operator, result, value)
+		}
+		if len(result) == 0 {
+			return intValue(0), k.del(destination)
+		}
+		return intValue(int64(len(result))), k.put(destination, result, false)
+	})
+}
+
+// combineBits changes result. A shorter value continues with zeros.
+func combineBits(operator string, result, value []byte) {
+	switch operator {
+	case "and":
+		for i, b := range value {
+			result[i] &= b
+		}
+		clear(result[len(value):])
+	case "or":
+		for i, b := range value {
+			result[i] |= b
+		}
+	case "xor":
+		for i, b := range value {
+			result[i] ^= b
+		}
+	case "not":
+		for i, b := range value {
+			result[i] = ^b
+		}
+	}
+}

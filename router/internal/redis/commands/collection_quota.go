@@ -1,0 +1,51 @@
+package commands
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+	"github.com/miruvor/miruvor/shard/collection"
+)
+
+// This file lets workers empty their queues at a quota of keys or storage (C24).
+
+// checksConsumer reports whether an op must first pass permitConsumer, and so needs a job.
+func checksConsumer(caller *guard.Caller, op *collection.Op) bool {
+	return op.Code.Delivers() && caller != nil && caller.AtQuota()
+}
+
+// composeOp plans one op as a function.
+func (p *Planner) composeOp(key []byte, op collection.Op) Reply {
+	keys := [][]byte{key}
+	return p.compose(keys, keys, func(k *composer) (collection.Value, error) { return k.run(key, op) })
+}
+
+// permitConsumer treats a delivery that would add a consumer to a large group like XGROUP CREATECONSUMER.
+func (k *composer) permitConsumer(key []byte, delivery *collection.Op) error {
+	names := delivery.Args[:2]
+	consumers, err := k.run(key, collection.Op{Code: collection.XInfoConsumers, Args: names[:1]})
+	isIt := func(consumer collection.Value) bool { return bytes.Equal(consumer.Items[1].Bytes, names[1]) }
+	if err != nil || len(consumers.Items) < maxConsumersAtQuota || slices.ContainsFunc(consumers.Items, isIt) {
+		return err
+	}
+	create, _ := opRequest(k.db, key, &collection.Op{Code: collection.XCreateConsumer, Args: names}) // as valid as the delivery
+	if errText := k.job.Permit(k.name, create); errText != "" {
+		return commandError(fmt.Sprintf("%s; until then, a group of %d consumers gets no new one", errText, maxConsumersAtQuota))
+	}
+	return nil
+}
+
+// moveTo declares that the function stores in a key only what it removes from another.
+func (k *composer) moveTo(destination []byte) error {
+	k.move = guard.MoveToNewKey
+	if k.job.OnTrial() || k.db.Invalid(destination) || !k.job.Caller().AtQuota() {
+		return nil
+	}
+	head, err := k.job.Tx().Do(noWrite(k.db.Key(destination))) // the user needs no right to read it
+	if head.GetGet().GetFound() {
+		k.move = guard.MoveToExistingKey
+	}
+	return err
+}

@@ -1,0 +1,124 @@
+package commands
+
+import (
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/wire"
+	"github.com/miruvor/miruvor/shard/collection"
+	"github.com/miruvor/miruvor/shard/write"
+)
+
+// replyOp writes the reply of an op or a composed command, without decoding it first.
+func replyOp(w *wire.Writer, responses []*kvpb.Response) {
+	r, d := write.ReplyOf(responses[0])
+	if d != nil {
+		w.Fail(TextOf(d))
+		return
+	}
+	writeNextValue(w, r)
+}
+
+// onEncoded returns a reply that writes the error of an op or a composed command, and otherwise calls then.
+func onEncoded(then func(w *wire.Writer, r collection.Reply)) Reply {
+	return func(w *wire.Writer, responses []*kvpb.Response) {
+		r, d := write.ReplyOf(responses[0])
+		if d != nil {
+			w.Fail(TextOf(d))
+			return
+		}
+		if v, _ := r.Next(); v.Kind == collection.KindError {
+			w.Fail(string(v.Bytes))
+			return
+		}
+		then(w, r)
+	}
+}
+
+// onOp is onEncoded for a reply with few values. Decoded ones take many times their size, uncharged.
+func onOp(then func(w *wire.Writer, v collection.Value)) Reply {
+	return onEncoded(func(w *wire.Writer, r collection.Reply) { then(w, r.Decode()) })
+}
+
+// writeValue writes a decoded value.
+func writeValue(w *wire.Writer, v collection.Value) { writeNextValue(w, encodeValue(v)) }
+
+func encodeValue(v collection.Value) collection.Reply {
+	var b collection.Builder
+	b.Value(v)
+	return b.Reply()
+}
+
+// writeNextValue writes the first value of r with all its items, and returns the rest.
+func writeNextValue(w *wire.Writer, r collection.Reply) collection.Reply {
+	v, rest := r.Next()
+	switch v.Kind {
+	case collection.KindNull:
+		w.Null()
+	case collection.KindNullArray:
+		w.NullArray()
+	case collection.KindInt:
+		w.Int(v.Int)
+	case collection.KindDouble:
+		writeScore(w, v.Float)
+	case collection.KindBulk:
+		w.Bulk(v.Bytes)
+	case collection.KindStatus:
+		w.Simple(string(v.Bytes))
+	case collection.KindError:
+		w.Fail(string(v.Bytes))
+	default:
+		return writeAggregate(w, v, rest)
+	}
+	return rest
+}
+
+func writeAggregate(w *wire.Writer, v collection.Value, items collection.Reply) collection.Reply {
+	switch {
+	case v.Kind == collection.KindPairs && w.Proto >= 3:
+		return writePairs(w, v.Len/2, items)
+	case v.Kind == collection.KindMap:
+		w.Dict(v.Len / 2)
+	case v.Kind == collection.KindSet:
+		w.Set(v.Len)
+	default:
+		w.Array(v.Len)
+	}
+	for range v.Len {
+		items = writeNextValue(w, items)
+	}
+	return items
+}
+
+// writePairs writes an array of n arrays with two items each, and returns the rest.
+func writePairs(w *wire.Writer, n int, items collection.Reply) collection.Reply {
+	w.Array(n)
+	for range n {
+		w.Array(2)
+		items = writeNextValue(w, writeNextValue(w, items))
+	}
+	return items
+}
+
+func writeScore(w *wire.Writer, f float64) {
+	var space [32]byte
+	w.Double(collection.AppendScore(space[:0], f))
+}
+
+// Values for composed commands.
+var (
+	nullValue = collection.Value{Kind: collection.KindNull}
+	okValue   = collection.Value{Kind: collection.KindStatus, Bytes: []byte("OK")}
+)
+
+func intValue(n int64) collection.Value { return collection.Value{Kind: collection.KindInt, Int: n} }
+
+func bulkValue(b []byte) collection.Value {
+	return collection.Value{Kind: collection.KindBulk, Bytes: b}
+}
+
+func doubleValue(f float64) collection.Value {
+	return collection.Value{Kind: collection.KindDouble, Float: f}
+}
+
+func listValue(kind collection.Kind, items ...collection.Value) collection.Value {
+	return collection.Value{Kind: kind, Len: len(items), Items: items}
+}

@@ -1,0 +1,125 @@
+package commands
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+
+	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/wire"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+)
+
+// Database translates between the keys that a client sends and the full keys that stores have. It is immutable.
+//
+// A plan sees only the client's keys, and a request has only full keys. Planner.read, Planner.write and
+// opRequest, which make all requests, translate them. So a plan cannot leave its database, whichever
+// arguments it takes for keys and whichever keys it derives, and the keys in its reply need no translation.
+type Database struct {
+	keyspace.Keyspace
+	prefix []byte
+	// hasOthers is false until the cluster has reserved the prefixes. Database 0 then has every key.
+	hasOthers bool
+}
+
+const errReservedKey = "ERR keys that begin with __db:, __ns: or {__ns: belong to other databases and namespaces: use another name, or SELECT"
+
+// NewDatabase takes whether the cluster has more than the root's database 0.
+func NewDatabase(k keyspace.Keyspace, hasOthers bool) *Database {
+	return &Database{Keyspace: k, prefix: k.Prefix(), hasOthers: hasOthers}
+}
+
+// HasOthers returns what NewDatabase was told.
+func (d *Database) HasOthers() bool { return d.hasOthers }
+
+// Select returns the database of the same namespace that an argument names, or the error reply. caller
+// is nil if the result only serves to check rights.
+func (d *Database) Select(caller *guard.Caller, action string, number []byte) (_ *Database, errText string) {
+	n, ok := wire.ParseInt(number)
+	switch {
+	case !ok:
+		return nil, ErrNotInteger
+	case n != int64(int32(n)):
+		return nil, "ERR value is out of range, value must between -2147483648 and 2147483647"
+	case n < 0 || n >= keyspace.Databases:
+		return nil, errDBIndex
+	case int(n) == d.DB:
+		return d, ""
+	}
+	if n > 0 && caller != nil {
+		if refusal := caller.AuthorizeDatabases(action); refusal != nil {
+			return nil, RefusalText(refusal)
+		}
+	}
+	return NewDatabase(d.Namespace.Database(int(n)), d.hasOthers || n > 0 && caller != nil), ""
+}
+
+// IsDatabase reports whether Redis would select a number. If Select refuses it, the cause lies in the cluster.
+func IsDatabase(number []byte) bool {
+	n, ok := wire.ParseInt(number)
+	return ok && n >= 0 && n < keyspace.Databases
+}
+
+// Key returns the full key.
+func (d *Database) Key(key []byte) []byte {
+	if d.prefix == nil {
+		return key
+	}
+	return slices.Concat(d.prefix, key)
+}
+
+// Keys is Key for each.
+func (d *Database) Keys(keys [][]byte) [][]byte {
+	if d.prefix == nil {
+		return keys
+	}
+	full := make([][]byte, len(keys))
+	for i, key := range keys {
+		full[i] = d.Key(key)
+	}
+	return full
+}
+
+// Name is the reverse of Key.
+func (d *Database) Name(full []byte) []byte { return full[len(d.prefix):] }
+
+// Span returns the full keys between two of the client's. An empty bound is open. Some may be hidden.
+func (d *Database) Span(start, end []byte) guard.Span {
+	s := guard.Span{Start: d.Key(start), End: d.Key(end)}
+	if len(end) == 0 {
+		s.End = kvpb.PrefixEnd(d.prefix)
+	}
+	// No key is longer, but a scan may resume after the longest.
+	s.Start = s.Start[:min(len(s.Start), MaxKeyBytes+1)]
+	s.End = s.End[:min(len(s.End), MaxKeyBytes)]
+	return s
+}
+
+// Hides reports whether a full key of a Span belongs to another database. Only the root's database 0 has such keys.
+func (d *Database) Hides(full []byte) bool {
+	return d.prefix == nil && d.hasOthers && keyspace.Reserved(full)
+}
+
+// Has reports whether a full key belongs to the database.
+func (d *Database) Has(full []byte) bool { return bytes.HasPrefix(full, d.prefix) && !d.Hides(full) }
+
+// Invalid reports whether a client's key cannot be stored. Redis accepts such keys, so a read finds
+// nothing instead of failing.
+func (d *Database) Invalid(key []byte) bool {
+	return InvalidKey(key) || len(d.prefix)+len(key) > MaxKeyBytes || d.Hides(key)
+}
+
+// InvalidKey reports whether no database can store a key.
+func InvalidKey(key []byte) bool { return len(key) == 0 || len(key) > MaxKeyBytes }
+
+func (d *Database) errInvalid(key []byte) string {
+	most := MaxKeyBytes - len(d.prefix)
+	switch {
+	case len(key) == 0:
+		return fmt.Sprintf("ERR the key is empty: a key has 1 to %d bytes", most)
+	case len(key) > most:
+		return fmt.Sprintf("ERR the key has more than %d bytes, the maximum", most)
+	}
+	return errReservedKey
+}

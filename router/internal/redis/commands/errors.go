@@ -1,0 +1,113 @@
+package commands
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/wire"
+	"github.com/miruvor/miruvor/shard/collection"
+)
+
+// ErrMaxClients begins the refusal of a connection, as in Redis.
+const ErrMaxClients = "ERR max number of clients reached"
+
+// The texts that Redis uses. Clients compare them.
+const (
+	errWrongType    = collection.WrongTypeText
+	ErrNoAuth       = "NOAUTH Authentication required."
+	errDBIndex      = "ERR DB index is out of range"
+	ErrSyntax       = "ERR syntax error"
+	ErrNotInteger   = "ERR value is not an integer or out of range"
+	errNotFloat     = "ERR value is not a valid float"
+	errOffset       = "ERR offset is out of range"
+	errStringTooBig = "ERR string exceeds maximum allowed size (proto-max-bulk-len)"
+	errOverflow     = "ERR increment or decrement would overflow"
+	errNaN          = "ERR increment would produce NaN or Infinity"
+)
+
+// errValueTooBig names a bound that Redis does not have.
+var errValueTooBig = fmt.Sprintf("ERR the value has more than %d bytes, the maximum", MaxValueBytes)
+
+func ErrArity(name string) string {
+	return "ERR wrong number of arguments for '" + name + "' command"
+}
+
+func errExpireTime(name string) string {
+	return "ERR invalid expire time in '" + name + "' command"
+}
+
+// TextOf is a failure in the words of the Redis protocol.
+func TextOf(d *kvpb.ErrorDetail) string {
+	if d.Kind != kvpb.Kind_KIND_REFUSED { // whatever the reason, every other prefix promises that nothing was written
+		return "UNKNOWN " + d.Message
+	}
+	if d.WrongType {
+		return errWrongType
+	}
+	text := kvpb.RowOf(d.Reason).Redis
+	if strings.Contains(text, " ") {
+		return text // Redis has a text of its own for it
+	}
+	return text + " " + d.Message
+}
+
+// Failure is the first failure among responses, nil if there is none.
+func Failure(responses []*kvpb.Response) *kvpb.ErrorDetail {
+	for _, a := range responses {
+		if d := a.GetError(); d != nil {
+			return d
+		}
+	}
+	return nil
+}
+
+// onSuccess returns a reply that writes the first failure among the responses, and calls r only if
+// there is none. GET and SET check for themselves, which saves them the indirect call.
+func onSuccess(r Reply) Reply {
+	return func(w *wire.Writer, responses []*kvpb.Response) {
+		if d := Failure(responses); d != nil {
+			w.Fail(TextOf(d))
+			return
+		}
+		r(w, responses)
+	}
+}
+
+// onReason returns a reply that writes text for one reason of failure, and otherwise calls r. It
+// serves the commands for which Redis words a failure differently.
+func onReason(reason kvpb.Reason, text string, r Reply) Reply {
+	return func(w *wire.Writer, responses []*kvpb.Response) {
+		if d := Failure(responses); d != nil && d.Reason == reason {
+			w.Fail(text)
+			return
+		}
+		r(w, responses)
+	}
+}
+
+// TextOfError is a failed scan in the words of the Redis protocol.
+func TextOfError(err error) string {
+	if d := kvpb.DetailOf(err); d != nil {
+		return TextOf(d)
+	}
+	return "ERR " + err.Error()
+}
+
+func RefusalText(d *kvpb.ErrorDetail) string {
+	switch {
+	case d == nil:
+		return ""
+	case d.Reason == kvpb.Reason_REASON_UNAUTHENTICATED:
+		return ErrNoAuth
+	}
+	return TextOf(d)
+}
+
+// Shown is an argument in an error, as printf's %.*s writes it: cut, and ended
+// by a zero byte.
+func Shown(arg []byte, most int) string {
+	s := string(arg[:min(len(arg), most)])
+	s, _, _ = strings.Cut(s, "\x00")
+	return s
+}

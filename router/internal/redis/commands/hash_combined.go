@@ -1,0 +1,238 @@
+package commands
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/miruvor/miruvor/router/internal/redis/wire"
+	"github.com/miruvor/miruvor/shard/collection"
+)
+
+const errNumFields = "ERR numfields should be greater than 0 and match the provided number of fields"
+
+// combinedHashCommands get or set fields, and also delete them or change their expiry. They have the syntax
+// and the errors of Valkey 9.1. Each is a function over the ops of simpler commands (C16), so stores need no op for it.
+func combinedHashCommands() []Row {
+	const since, cost = "8.0.0", "O(log N) for each field"
+	row := rowsOf("hash")
+	return []Row{
+		row("hsetex", -6, "write denyoom fast", since, cost, "Set fields of a hash and their expiry", planHSetEx),
+		row("hgetex", -5, "write fast", since, cost, "Get fields of a hash and change their expiry", planHGetEx),
+		row("hgetdel", -5, "write fast", since, cost, "Get fields of a hash and delete them", planHGetDel),
+	}
+}
+
+// hsetEx is a parsed HSETEX.
+type hsetEx struct {
+	key           []byte
+	pairs, fields [][]byte
+	keyTest       string // "nx", "xx" or ""
+	fieldTest     string // "fnx", "fxx" or ""
+	keepTTL       bool
+	expire        *collection.Op // nil without a time
+}
+
+func planHSetEx(p *Planner, args [][]byte) Reply {
+	h, errText := parseHSetEx(p.Name, args)
+	switch {
+	case errText != "":
+		return Fails(errText)
+	case h.keyTest != "" || h.fieldTest != "" || h.keepTTL:
+		return p.compose(args[1:2], args[1:2], h.run)
+	case h.expire != nil:
+		return p.compose(nil, args[1:2], h.run) // the user needs no right to read
+	}
+	p.op(h.key, collection.Op{Code: collection.HSet, Args: h.pairs})
+	return onOp(func(w *wire.Writer, _ collection.Value) { w.Int(1) })
+}
+
+func parseHSetEx(name string, args [][]byte) (h *hsetEx, errText string) {
+	h = &hsetEx{key: args[1]}
+	options, counted := cutAtFields(args[2:])
+	var expiry setOptions
+	for i := 0; i < len(options); i++ {
+		switch option := wire.Lower(options[i]); {
+		case (option == "nx" || option == "xx") && cmp.Or(h.keyTest, option) == option:
+			h.keyTest = option
+		case (option == "fnx" || option == "fxx") && cmp.Or(h.fieldTest, option) == option:
+			h.fieldTest = option
+		default:
+			used := expiry.takeExpiry(option, options[i+1:], "keepttl")
+			if used < 0 {
+				return nil, ErrSyntax
+			}
+			i += used
+		}
+	}
+	if h.pairs, errText = parseCounted(counted, 2); errText != "" {
+		return nil, errText
+	}
+	h.fields = make([][]byte, len(h.pairs)/2)
+	for i := range h.fields {
+		h.fields[i] = h.pairs[2*i]
+	}
+	h.keepTTL = expiry.option == "keepttl"
+	h.expire, errText = fieldExpiryOp(name, &expiry, h.fields)
+	return h, errText
+}
+
+func (h *hsetEx) run(k *composer) (collection.Value, error) {
+	if h.keyTest != "" {
+		size, err := k.run(h.key, collection.Op{Code: collection.HLen})
+		if exists := size.Int > 0; err != nil || exists != (h.keyTest == "xx") {
+			return intValue(0), err
+		}
+	}
+	var expiries collection.Value
+	if h.fieldTest != "" || h.keepTTL {
+		var err error
+		expiries, err = k.run(h.key, collection.Op{Code: collection.HPExpiresAt, Args: h.fields})
+		if err != nil || slices.ContainsFunc(expiries.Items, h.failsFieldTest) {
+			return intValue(0), err
+		}
+	}
+	_, err := k.run(h.key, collection.Op{Code: collection.HSet, Args: h.pairs})
+	switch {
+	case err != nil:
+	case h.keepTTL:
+		err = h.restoreExpiries(k, expiries.Items)
+	case h.expire != nil:
+		_, err = k.run(h.key, *h.expire)
+	}
+	return intValue(1), err
+}
+
+// failsFieldTest takes the reply of HPExpiresAt for one field.
+func (h *hsetEx) failsFieldTest(expiry collection.Value) bool {
+	exists := expiry.Int != collection.NoSuchField
+	return h.fieldTest != "" && exists != (h.fieldTest == "fxx")
+}
+
+// restoreExpiries gives the fields the times that HSet has removed, with one op for each different time.
+func (h *hsetEx) restoreExpiries(k *composer, expiries []collection.Value) error {
+	fieldsAt := map[int64][][]byte{}
+	for i, expiry := range expiries {
+		if expiry.Int > 0 {
+			fieldsAt[expiry.Int] = append(fieldsAt[expiry.Int], h.fields[i])
+		}
+	}
+	for _, ms := range slices.Sorted(maps.Keys(fieldsAt)) {
+		restore := collection.Op{Code: collection.HExpire, Flags: collection.ExpireAt, Ints: []int64{ms}, Args: fieldsAt[ms]}
+		if _, err := k.run(h.key, restore); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func planHGetEx(p *Planner, args [][]byte) Reply {
+	options, counted := cutAtFields(args[2:])
+	expiry, ok := takeGetExOptions(options)
+	if !ok {
+		return Fails(ErrSyntax)
+	}
+	fields, errText := parseCounted(counted, 1)
+	if errText != "" {
+		return Fails(errText)
+	}
+	change, errText := fieldExpiryOp(p.Name, &expiry, fields)
+	if errText != "" {
+		return Fails(errText)
+	}
+	key, get := args[1], collection.Op{Code: collection.HMGet, Args: fields}
+	if change == nil {
+		return p.op(key, get)
+	}
+	return p.compose(args[1:2], args[1:2], func(k *composer) (collection.Value, error) {
+		values, err := k.run(key, get)
+		if err != nil {
+			return nullValue, err
+		}
+		results, err := k.run(key, *change)
+		for i, result := range results.Items {
+			if result.Int == collection.NoSuchField { // also a repeated field that a past time has deleted
+				values.Items[i] = nullValue
+			}
+		}
+		return values, err
+	})
+}
+
+func planHGetDel(p *Planner, args [][]byte) Reply {
+	if wire.Lower(args[2]) != "fields" {
+		return Fails(ErrSyntax)
+	}
+	key := args[1]
+	fields, errText := parseCounted(args[3:], 1)
+	if errText != "" {
+		return Fails(errText)
+	}
+	return p.compose(args[1:2], args[1:2], func(k *composer) (collection.Value, error) {
+		values, err := k.run(key, collection.Op{Code: collection.HMGet, Args: fields})
+		if err != nil {
+			return nullValue, err
+		}
+		deleted := map[string]bool{}
+		for i, field := range fields {
+			if deleted[string(field)] {
+				values.Items[i] = nullValue
+			}
+			deleted[string(field)] = true
+		}
+		_, err = k.run(key, collection.Op{Code: collection.HDel, Args: fields})
+		return values, err
+	})
+}
+
+// cutAtFields returns the arguments before and after FIELDS. Both are empty if that word is missing or the last.
+func cutAtFields(args [][]byte) (options, counted [][]byte) {
+	at := slices.IndexFunc(args[:len(args)-1], func(arg []byte) bool { return len(arg) == len("fields") && wire.Lower(arg) == "fields" })
+	if at < 0 {
+		return nil, nil
+	}
+	return args[:at], args[at+1:]
+}
+
+// parseCounted reads a number of fields, and so many groups of width arguments.
+func parseCounted(args [][]byte, width int) (rest [][]byte, errText string) {
+	if len(args) == 0 {
+		return nil, errNumFields
+	}
+	n, ok := wire.ParseInt(args[0])
+	rest = args[1:]
+	switch {
+	case !ok:
+		return nil, ErrNotInteger
+	case n < 1, len(rest)%width != 0, n != int64(len(rest)/width):
+		return nil, errNumFields
+	}
+	return rest, ""
+}
+
+// fieldExpiryOp returns the op for the option that takeExpiry has taken, or nil if that changes no expiry.
+func fieldExpiryOp(name string, o *setOptions, fields [][]byte) (op *collection.Op, errText string) {
+	unit, flags, latest := int64(1), uint32(0), int64(collection.MaxFieldExpiry)
+	switch o.option {
+	case "", "keepttl":
+		return nil, ""
+	case "persist":
+		return &collection.Op{Code: collection.HPersist, Args: fields}, ""
+	case "exat", "pxat":
+		flags = collection.ExpireAt
+	default:
+		latest -= time.Now().UnixMilli()
+	}
+	if o.option == "ex" || o.option == "exat" {
+		unit = 1000
+	}
+	n, ok := wire.ParseInt(o.time)
+	switch {
+	case !ok:
+		return nil, ErrNotInteger
+	case n < 0, n > latest/unit:
+		return nil, errExpireTime(name)
+	}
+	return &collection.Op{Code: collection.HExpire, Flags: flags, Ints: []int64{n * unit}, Args: fields}, ""
+}

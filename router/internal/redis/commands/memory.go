@@ -1,0 +1,72 @@
+package commands
+
+import (
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/wire"
+	"github.com/miruvor/miruvor/shard/collection"
+	"github.com/miruvor/miruvor/shard/write"
+)
+
+// memoryCommand has only USAGE, with which asynq and some browsers show the size of keys.
+func memoryCommand() Row {
+	usage := Row{
+		Name: "memory|usage", Arity: -3, Flags: "readonly", Keys: secondKey, Group: "server", Since: "4.0.0",
+		Complexity: "O(1)", Summary: "Estimate the bytes of a key and its value", Plan: planMemoryUsage,
+	}
+	help := helpRow("memory", "server", "USAGE <key> [SAMPLES <count>]", "Estimate the bytes of a key and its value.")
+	help.Categories = ""
+	return parent("memory", "server", "4.0.0", "Commands about the size of keys", usage, help)
+}
+
+func planMemoryUsage(p *Planner, args [][]byte) Reply {
+	for options := args[3:]; len(options) > 0; options = options[2:] {
+		if len(options) < 2 || wire.Lower(options[0]) != "samples" {
+			return Fails(ErrSyntax)
+		}
+		if n, ok := wire.ParseInt(options[1]); !ok {
+			return Fails(ErrNotInteger)
+		} else if n < 0 {
+			return Fails(ErrSyntax)
+		}
+	}
+	key := args[2]
+	if !p.Database.HasOthers() {
+		return planUsageOfOlderStores(p, key)
+	}
+	p.op(key, collection.Op{Code: collection.Footprint})
+	return func(w *wire.Writer, responses []*kvpb.Response) {
+		reply, d := write.ReplyOf(responses[0])
+		if d != nil {
+			w.Fail(TextOf(d))
+		} else if bytes := reply.Decode(); bytes.IsNull() {
+			w.Null()
+		} else {
+			w.Int(int64(len(key)) + bytes.Int)
+		}
+	}
+}
+
+// planUsageOfOlderStores is for a cluster without other databases, whose stores may lack collection.Footprint.
+// A job could ask for the type first, but two reads at once are several times faster in a pipeline.
+func planUsageOfOlderStores(p *Planner, key []byte) Reply {
+	p.Head(key)
+	p.op(key, collection.Op{Code: collection.Usage})
+	return func(w *wire.Writer, responses []*kvpb.Response) {
+		head := responses[0].GetGet()
+		elements, d := write.ReplyOf(responses[1])
+		switch {
+		case responses[0].GetError() != nil:
+			w.Fail(TextOf(responses[0].GetError()))
+		case !head.GetFound():
+			w.Null()
+		case collection.Type(head.Type) == collection.String:
+			w.Int(int64(len(key)) + int64(head.Length))
+		case d == nil:
+			w.Int(int64(len(key)) + elements.Decode().Int)
+		case d.WrongType: // it has become a string between the reads
+			w.Int(int64(len(key)))
+		default:
+			w.Fail(TextOf(d))
+		}
+	}
+}

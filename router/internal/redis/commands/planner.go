@@ -1,0 +1,149 @@
+package commands
+
+import (
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/wire"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+	shardcmd "github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/write"
+)
+
+// Planner collects the requests of one command.
+type Planner struct {
+	Name     string        // of the command, for its errors
+	Caller   *guard.Caller // nil if the plan only serves to check rights
+	Database *Database     // of its keys
+	Requests []KeyRequest
+	// Refusal is set if a write is invalid.
+	Refusal string
+	// OverLimit says that the Refusal is due to a limit which Redis does not have (X31).
+	OverLimit bool
+	// NeedsJob is set if the requests are derived, or too large for a store.
+	NeedsJob bool
+}
+
+// Reset drops the planned requests, so an idle connection does not retain its last value.
+func (p *Planner) Reset() {
+	p.NeedsJob, p.OverLimit = false, false
+	clear(p.Requests)
+	p.Requests = p.Requests[:0]
+	if cap(p.Requests) > maxKeptRequests {
+		p.Requests = nil
+	}
+}
+
+// KeyRequest is one request for one full key.
+type KeyRequest struct {
+	Request       *kvpb.Request
+	Key           []byte
+	Write         bool
+	Ops           bool           // it is an op on a collection, or holds one
+	Level         level.Level    // that the write or op needs
+	Bytes         int            // of a write or op
+	HasPrevious   bool           // the response to the write may hold the previous record, or elements
+	ShowsPrevious bool           // the reply includes that record
+	WholeTag      bool           // a transaction or job, which is ordered by tags
+	AnyKeys       bool           // a transaction or atomic batch that an ordinary request cannot hold
+	DerivesKeys   bool           // derive may use keys that its command does not name
+	MayExceed     bool           // a store may refuse it for a limit, depending on what the key holds
+	Move          guard.Move     // see composer.moveTo
+	Known         *kvpb.Response // the response, if no store is needed to know it
+	// Derive runs in a job in place of request, which then serves only to check rights.
+	Derive func(Job) (*kvpb.Response, error)
+}
+
+// Fails is the plan of a command without requests.
+func Fails(text string) Reply {
+	return func(w *wire.Writer, _ []*kvpb.Response) { w.Fail(text) }
+}
+
+// exceed is the plan of a command that a limit refuses.
+func (p *Planner) exceed(text string) Reply {
+	p.Refusal, p.OverLimit = text, true
+	return Fails(text)
+}
+
+// OKUnless is the reply of a command that has run, and has returned an error reply or "".
+func OKUnless(errText string) Reply {
+	if errText != "" {
+		return Fails(errText)
+	}
+	return ReplyOK
+}
+
+// get reads a key.
+func (p *Planner) get(key []byte) { p.read(&kvpb.GetRequest{Key: key}) }
+
+// Head reads all of a key but its value.
+func (p *Planner) Head(key []byte) { p.read(&kvpb.GetRequest{Key: key, OmitValue: true}) }
+
+func (p *Planner) read(r *kvpb.GetRequest) {
+	invalid := p.Database.Invalid(r.Key)
+	r.Key = p.Database.Key(r.Key)
+	req := KeyRequest{Request: &kvpb.Request{Call: &kvpb.Request_Get{Get: r}}, Key: r.Key}
+	if invalid {
+		req.Known = &kvpb.Response{Answer: &kvpb.Response_Get{Get: &kvpb.GetResponse{}}}
+	}
+	p.Requests = append(p.Requests, req)
+}
+
+func (p *Planner) write(w *write.Write) {
+	invalid, full := p.Database.Invalid(w.Key), *w
+	full.Key = p.Database.Key(w.Key)
+	req := KeyRequest{
+		Request: full.Request(), Key: full.Key, Write: true, Level: w.Op.Level(), Bytes: len(full.Key) + len(w.Value),
+		HasPrevious: w.ReturnPrevious || w.Condition != nil, ShowsPrevious: w.ReturnPrevious, MayExceed: w.Op == shardcmd.Append,
+	}
+	switch {
+	case invalid && (w.Op == shardcmd.Delete || w.Op == shardcmd.Expire):
+		req.Known = (&write.Result{Op: w.Op}).Response()
+	case p.Refusal != "":
+	case invalid:
+		p.exceed(p.Database.errInvalid(w.Key))
+	case len(w.Value) > MaxValueBytes:
+		p.exceed(errValueTooBig)
+	}
+	p.Requests = append(p.Requests, req)
+}
+
+// NthResponse extracts one write's response from a batch response.
+func NthResponse(r *kvpb.BatchWriteResponse, n int) *kvpb.Response {
+	if n >= len(r.GetAnswers()) {
+		return Refused(kvpb.Reason_REASON_FAULT, "a shard left a write of a batch without an answer")
+	}
+	if d := r.Answers[n].GetError(); d != nil {
+		return kvpb.ErrorResponse(d)
+	}
+	if response := write.FromBatch(r.Answers[n]); response.Answer != nil {
+		return response
+	}
+	return Refused(kvpb.Reason_REASON_FAULT, "a shard answered a write of a batch with something else")
+}
+
+func Refused(r kvpb.Reason, text string) *kvpb.Response {
+	return kvpb.ErrorResponse(kvpb.Detail(r, "%s", text))
+}
+
+// Reply writes the reply to a command, given one response for each of its requests.
+type Reply func(w *wire.Writer, responses []*kvpb.Response)
+
+func ReplyOK(w *wire.Writer, _ []*kvpb.Response) { w.OK() }
+
+func TxnRequest(key []byte, txn *kvpb.TxnRequest) KeyRequest {
+	return KeyRequest{Request: &kvpb.Request{Call: &kvpb.Request_Txn{Txn: txn}}, Key: key, WholeTag: true}
+}
+
+// AppendKeys appends the keys of a planned request that reach a store.
+func (req *KeyRequest) AppendKeys(keys [][]byte) [][]byte {
+	if batch := req.Request.GetBatchWrite(); batch != nil { // MSETNX
+		for _, w := range batch.Writes {
+			keys = append(keys, write.Of(w).Key)
+		}
+		return keys
+	}
+	if req.Known != nil {
+		return keys
+	}
+	return append(keys, req.Key)
+}

@@ -1,0 +1,225 @@
+package commands
+
+import (
+	"bytes"
+	"fmt"
+
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/optimistic"
+	"github.com/miruvor/miruvor/router/internal/redis/wire"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+	"github.com/miruvor/miruvor/shard/collection"
+	shardcmd "github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/partition"
+)
+
+// renameCommands write what they have read, so they are composed.
+func renameCommands() []Row {
+	const complexity = "O(N) where N is the size of the value"
+	row := rowsOf("generic")
+	return []Row{
+		row("rename", 3, "write", "1.0.0", complexity, "Rename a key", planRename(true)).on(twoKeys),
+		row("renamenx", 3, "write fast", "1.0.0", complexity, "Rename a key unless the new name exists", planRename(false)).on(twoKeys),
+		row("copy", -3, "write denyoom", "6.2.0", complexity, "Copy a key", planCopy).on(twoKeys),
+		row("move", 3, "write fast", "1.0.0", complexity, "Move a key to another database", planMove),
+	}
+}
+
+func planRename(replace bool) planFunc {
+	return func(p *Planner, args [][]byte) Reply {
+		from, to := args[1], args[2]
+		return p.compose(keysReadByCopy(args, replace), args[1:3], func(k *composer) (collection.Value, error) {
+			if err := k.moveTo(to); err != nil {
+				return nullValue, err
+			}
+			found, copied, err := k.copyKey(from, k, to, replace)
+			if copied && err == nil {
+				err = k.del(from)
+			}
+			switch {
+			case err != nil:
+				return nullValue, err
+			case !found:
+				return nullValue, commandError("ERR no such key")
+			case replace:
+				return okValue, nil
+			}
+			return truthValue(copied), nil
+		})
+	}
+}
+
+const errSameObjects = "ERR source and destination objects are the same"
+
+func planCopy(p *Planner, args [][]byte) Reply {
+	replace, target := false, p.Database
+	for i := 3; i < len(args); i++ {
+		switch option := wire.Lower(args[i]); {
+		case option == "replace":
+			replace = true
+		case option == "db" && i+1 < len(args):
+			i++
+			var errText string
+			if target, errText = p.Database.Select(p.Caller, p.Name, args[i]); errText != "" {
+				return p.refuseDatabase(args[i], errText)
+			}
+		default:
+			return Fails(ErrSyntax)
+		}
+	}
+	if target == p.Database && bytes.Equal(args[1], args[2]) {
+		return Fails(errSameObjects)
+	}
+	run := func(k *composer) (collection.Value, error) {
+		_, copied, err := k.copyKey(args[1], k.in(target), args[2], replace)
+		return truthValue(copied), err
+	}
+	if target == p.Database {
+		return p.compose(keysReadByCopy(args, replace), args[2:3], run)
+	}
+	return p.composeOver(run, namedKeys{db: p.Database, reads: args[1:2]}, namedKeys{target, keysReadByCopy(args, replace)[1:], args[2:3]})
+}
+
+func planMove(p *Planner, args [][]byte) Reply {
+	target, errText := p.Database.Select(p.Caller, p.Name, args[2])
+	switch {
+	case errText != "":
+		return p.refuseDatabase(args[2], errText)
+	case target == p.Database:
+		return Fails(errSameObjects)
+	}
+	key, keys := args[1], args[1:2]
+	return p.composeOver(func(k *composer) (collection.Value, error) {
+		into := k.in(target)
+		if err := into.moveTo(key); err != nil {
+			return nullValue, err
+		}
+		_, copied, err := k.copyKey(key, into, key, false)
+		if copied && err == nil {
+			err = k.del(key)
+		}
+		return truthValue(copied), err
+	}, namedKeys{p.Database, keys, keys}, namedKeys{target, keys, keys})
+}
+
+// refuseDatabase is the plan of a command whose target Database.Select has refused.
+func (p *Planner) refuseDatabase(number []byte, errText string) Reply {
+	if IsDatabase(number) {
+		return p.exceed(errText)
+	}
+	return Fails(errText)
+}
+
+func keysReadByCopy(args [][]byte, replace bool) [][]byte {
+	if replace {
+		return args[1:2]
+	}
+	return args[1:3]
+}
+
+func truthValue(yes bool) collection.Value {
+	if yes {
+		return intValue(1)
+	}
+	return intValue(0)
+}
+
+// copyKey gives a key the value and the expiry of another. into is the composer for the destination's database.
+// After into.moveTo, the source may be gone already.
+func (k *composer) copyKey(from []byte, into *composer, to []byte, replace bool) (found, copied bool, err error) {
+	if into.db.Invalid(to) {
+		return false, false, k.exceed(into.db.errInvalid(to))
+	}
+	t, found, err := k.typeOf(from)
+	if err != nil {
+		return false, false, err
+	}
+	fullFrom, fullTo := k.db.Key(from), into.db.Key(to)
+	if !found || bytes.Equal(fullFrom, fullTo) {
+		_, err = k.job.Tx().Do(noWrite(fullTo))
+		return found, false, err
+	}
+	if !replace {
+		if _, taken, err := into.typeOf(to); taken || err != nil {
+			return true, false, err
+		}
+	}
+	switch {
+	case t == collection.String:
+		err = k.copyString(from, into, to)
+	case into.movesHead(fullFrom, fullTo):
+		_, err = into.run(to, collection.Op{Code: collection.Rename, Args: [][]byte{fullFrom}})
+		return true, err == nil, err
+	default:
+		err = k.copyCollection(from, into, to)
+	}
+	if err != nil {
+		return true, false, err
+	}
+	return true, true, k.job.Tx().CopyExpiry(fullFrom, fullTo)
+}
+
+func (k *composer) copyString(from []byte, into *composer, to []byte) error {
+	value, _, err := k.get(from)
+	if err != nil {
+		return err
+	}
+	return into.put(to, value, false)
+}
+
+// movesHead reports whether a collection can change its full key without being copied (C28). A cluster
+// with other databases has the feature level for that, and so no older store.
+func (k *composer) movesHead(from, to []byte) bool {
+	return k.move != guard.NoMove && k.db.hasOthers && partition.Of(from) == partition.Of(to) && k.job.Tx().CanRename()
+}
+
+// copyCollection ends at the latest when the job may write no more.
+func (k *composer) copyCollection(from []byte, into *composer, to []byte) error {
+	tx := k.job.Tx()
+	workBefore, copiedBytes := tx.OpWork(), 0
+	for offset := uint64(0); ; {
+		dumped, err := k.run(from, collection.DumpOp(offset))
+		if err != nil {
+			return err
+		}
+		piece, err := collection.ParsePiece(dumped.Bytes)
+		if err != nil {
+			return err
+		}
+		copiedBytes += len(dumped.Bytes)
+		if copiedBytes > optimistic.MaxCommitBytes {
+			return into.errTooLargeToCopy(k.db.Key(from), into.db.Key(to))
+		}
+		if _, err := into.run(to, collection.LoadOp(dumped.Bytes)); err != nil {
+			return err
+		}
+		if tx.OpWork()-workBefore > shardcmd.MaxOutput {
+			return into.errTooLargeToCopy(k.db.Key(from), into.db.Key(to))
+		}
+		if piece.Last {
+			return nil
+		}
+		offset += uint64(len(piece.Elements))
+	}
+}
+
+// errTooLargeToCopy ends the whole job, as its other limits do.
+func (k *composer) errTooLargeToCopy(from, to []byte) error {
+	remedy := "give both keys one {tag}, or use a namespace of one shard, where a collection of any size can move"
+	switch {
+	case k.move == guard.NoMove:
+		remedy = "copy its elements in several commands"
+	case partition.Of(from) == partition.Of(to):
+		remedy = fmt.Sprintf("it can move without a copy once the cluster has feature level %d and SELECT works: see miructl cluster level", level.Renames)
+	case k.name == "move":
+		remedy = "give the key a {tag}, or use a namespace of one shard, where a collection of any size can move"
+	}
+	return kvpb.Errorf(kvpb.Reason_REASON_TOO_LARGE, "the collection is too large for '%s' to copy; nothing was written: %s", k.name, remedy)
+}
+
+// noWrite still uses a full key, so that below level.Transactions keys with different tags are refused
+// whatever they hold.
+func noWrite(key []byte) *kvpb.Request {
+	return &kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: key, OmitValue: true}}}
+}

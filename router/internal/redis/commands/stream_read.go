@@ -1,0 +1,234 @@
+package commands
+
+import (
+	"bytes"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/miruvor/miruvor/router/internal/redis/wire"
+	"github.com/miruvor/miruvor/shard/collection"
+)
+
+const (
+	errNewOutsideGroup = "ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option."
+	errLastInGroup     = "ERR The $ ID is meaningless in the context of XREADGROUP: you want to read the history of this consumer " +
+		"by specifying a proper ID, or use the > ID to get new messages. The $ ID would just return an empty result set."
+)
+
+// streamReader is a parsed XREAD or XREADGROUP.
+type streamReader struct {
+	grouped bool
+	names   [][]byte // the group and the consumer
+	flags   uint32
+	count   int64
+	blocks  bool
+	timeout time.Duration
+	keys    [][]byte
+	ids     [][]byte // one for each key
+}
+
+func planXRead(p *Planner, args [][]byte) Reply {
+	r, errText := parseXRead(args)
+	if errText != "" {
+		return Fails(errText)
+	}
+	return r.plan(p, args)
+}
+
+// blockOnStreams keeps one reader for all tries.
+func blockOnStreams(args [][]byte) *Blocking {
+	r, errText := parseXRead(args)
+	if errText != "" || !r.blocks {
+		return nil
+	}
+	b := &Blocking{Keys: r.keys, Timeout: r.timeout, Plan: r.plan, NeedsKey: r.grouped}
+	b.Queue = QueueID{TypeName: collection.Stream.String(), Alone: !r.grouped}
+	if r.grouped {
+		b.Queue.group = string(r.names[0])
+	}
+	return b
+}
+
+func parseXRead(args [][]byte) (r *streamReader, errText string) {
+	r = &streamReader{grouped: bytes.EqualFold(args[0], []byte("xreadgroup"))}
+	for rest := args[1:]; r.keys == nil; {
+		used, errText := r.parseOption(rest)
+		if errText != "" {
+			return nil, errText
+		}
+		rest = rest[used:]
+	}
+	if r.grouped && r.names == nil {
+		return nil, "ERR Missing GROUP option for XREADGROUP"
+	}
+	return r, ""
+}
+
+// parseOption reads the option with which args begin. STREAMS takes all the rest.
+func (r *streamReader) parseOption(args [][]byte) (used int, errText string) {
+	if len(args) == 0 {
+		return 0, ErrSyntax
+	}
+	switch option, values := wire.Lower(args[0]), args[1:]; {
+	case option == "block" && len(values) > 0:
+		ms, ok := wire.ParseInt(values[0])
+		if !ok {
+			return 0, "ERR timeout is not an integer or out of range"
+		}
+		r.blocks = true
+		r.timeout, errText = timeoutOfMs(ms)
+		return 2, errText
+	case option == "count" && len(values) > 0:
+		n, ok := wire.ParseInt(values[0])
+		if !ok {
+			return 0, ErrNotInteger
+		}
+		r.count = max(n, 0)
+		return 2, ""
+	case option == "streams" && len(values)%2 == 1 && r.grouped:
+		return 0, "ERR Unbalanced 'xreadgroup' list of streams: for each stream key an ID or '>' must be specified."
+	case option == "streams" && len(values)%2 == 1:
+		return 0, "ERR Unbalanced 'xread' list of streams: for each stream key an ID or '$' must be specified."
+	case option == "streams" && len(values) > 0:
+		r.keys, r.ids = values[:len(values)/2], values[len(values)/2:]
+		return len(args), ""
+	case option == "group" && len(values) > 1 && r.grouped:
+		r.names = values[:2]
+		return 3, ""
+	case option == "group" && len(values) > 1:
+		return 0, "ERR The GROUP option is only supported by XREADGROUP. You called XREAD instead."
+	case option == "noack" && r.grouped:
+		r.flags |= collection.XNoAck
+		return 1, ""
+	case option == "noack":
+		return 0, "ERR The NOACK option is only supported by XREADGROUP. You called XREAD instead."
+	}
+	return 0, ErrSyntax
+}
+
+// plan plans one try. Several streams make a job, which takes entries from all of them or from none.
+func (r *streamReader) plan(p *Planner, _ [][]byte) Reply {
+	if op, errText := r.op(0); len(r.keys) == 1 && errText == "" {
+		p.op(r.keys[0], op)
+		return onGroupOp(r.noGroup(0), onEncoded(r.reply))
+	}
+	var writes [][]byte
+	if r.grouped {
+		writes = r.keys
+	}
+	p.compose(r.keys, writes, r.readAll)
+	return onEncoded(func(w *wire.Writer, encoded collection.Reply) {
+		_, items := encoded.Next()
+		r.reply(w, items)
+	})
+}
+
+// op returns the op for the nth stream. After an error it is one that only checks the key, because
+// Redis does that first.
+func (r *streamReader) op(nth int) (op collection.Op, errText string) {
+	op = collection.Op{Code: collection.XRead, Flags: r.flags}
+	check := collection.Op{Code: collection.XLen}
+	if r.grouped {
+		op.Code, op.Args = collection.XReadGroup, r.names
+		check = hasGroup(r.names[0])
+	}
+	var after collection.StreamID
+	switch id := string(r.ids[nth]); {
+	case id == "$" && r.grouped:
+		errText = errLastInGroup
+	case id == ">" && !r.grouped:
+		errText = errNewOutsideGroup
+	case id == "$", id == ">":
+		op.Flags |= collection.XNew
+	default:
+		after, errText = parseID(r.ids[nth])
+	}
+	if errText != "" {
+		return check, errText
+	}
+	op.Ints = append(after.AppendInts(nil), r.count)
+	return op, ""
+}
+
+func (r *streamReader) noGroup(nth int) string {
+	if !r.grouped {
+		return ""
+	}
+	return errNoKeyOrGroup(r.keys[nth], r.names[0]) + " in XREADGROUP with GROUP option"
+}
+
+// readAll returns an array with the reply of each stream's op.
+func (r *streamReader) readAll(k *composer) (collection.Value, error) {
+	replies := make([]collection.Value, len(r.keys))
+	for nth, key := range r.keys {
+		op, errText := r.op(nth)
+		v, err := k.run(key, op)
+		switch {
+		case errors.Is(err, commandError(collection.NoStream)), errors.Is(err, commandError(collection.NoGroup)):
+			return v, commandError(r.noGroup(nth))
+		case err != nil:
+			return v, err
+		case errText != "":
+			return v, commandError(errText)
+		}
+		replies[nth] = v
+	}
+	return listValue(collection.KindArray, replies...), nil
+}
+
+// reply gets the replies of the ops, one after the other. Those that are arrays have something to show.
+func (r *streamReader) reply(w *wire.Writer, replies collection.Reply) {
+	each := make([]collection.Reply, len(r.keys))
+	found := 0
+	for nth := range each {
+		each[nth] = replies
+		if v, _ := replies.Next(); v.Kind == collection.KindArray {
+			found++
+		}
+		replies = skipValue(replies)
+	}
+	if found == 0 {
+		r.prepareRetry(each)
+		w.NullArray()
+		return
+	}
+	if w.Proto < 3 {
+		w.Array(found)
+	} else {
+		w.Dict(found)
+	}
+	for nth, entries := range each {
+		if v, _ := entries.Next(); v.Kind != collection.KindArray {
+			continue
+		}
+		if w.Proto < 3 {
+			w.Array(2)
+		}
+		w.Bulk(r.keys[nth])
+		writeNextValue(w, entries)
+	}
+}
+
+func skipValue(r collection.Reply) collection.Reply {
+	for left := 1; left > 0; left-- {
+		var v collection.Value
+		v, r = r.Next()
+		left += v.Len
+	}
+	return r
+}
+
+// prepareRetry follows a try that has found nothing (C19). "$" becomes the ID for which it stood, or a
+// later try would skip the entries that have ended the wait.
+func (r *streamReader) prepareRetry(replies []collection.Reply) {
+	if r.grouped {
+		r.flags |= collection.XRetry
+		return
+	}
+	r.ids = slices.Clone(r.ids)
+	for nth, reply := range replies {
+		v, _ := reply.Next()
+		r.ids[nth] = bytes.Clone(v.Bytes)
+	}
+}

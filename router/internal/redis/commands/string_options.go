@@ -1,0 +1,156 @@
+package commands
+
+import (
+	"math"
+	"time"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/wire"
+	shardcmd "github.com/miruvor/miruvor/shard/command"
+)
+
+// setOptions holds the options of SET and GETEX.
+type setOptions struct {
+	condition *kvpb.Condition
+	test      string // the option that gave the condition, such as "nx"
+	get       bool
+	expiry    *kvpb.Expiry // nil: none was given
+	// badExpiry is what is wrong with the time that was given.
+	badExpiry string
+
+	option string // the one that sets the expiry, such as "ex"
+	time   []byte // its argument
+}
+
+func parseSet(name string, args [][]byte) (setOptions, string) {
+	o := setOptions{}
+	for i := 0; i < len(args); i++ {
+		switch option := wire.Lower(args[i]); option {
+		case "nx", "xx":
+			if o.test != "" && o.test != option {
+				return o, ErrSyntax
+			}
+			o.test = option
+			o.condition = present()
+			if option == "nx" {
+				o.condition = absent()
+			}
+		case "ifeq", "ifne":
+			i++
+			if i == len(args) || o.test != "" && o.test != option {
+				return o, ErrSyntax
+			}
+			o.test = option
+			o.condition = equal(args[i])
+		case "get":
+			o.get = true
+		default:
+			used := o.takeExpiry(option, args[i+1:], "keepttl")
+			if used < 0 {
+				return o, ErrSyntax
+			}
+			i += used
+		}
+	}
+	o.readExpiry(name)
+	if o.badExpiry != "" {
+		return o, o.badExpiry
+	}
+	return o, ""
+}
+
+func parseGetEx(name string, args [][]byte) (setOptions, string) {
+	o, ok := takeGetExOptions(args)
+	if !ok {
+		return o, ErrSyntax
+	}
+	o.readExpiry(name)
+	return o, ""
+}
+
+// takeGetExOptions consumes the options of GETEX or HGETEX, and reports whether their syntax is right.
+func takeGetExOptions(args [][]byte) (o setOptions, ok bool) {
+	for i := 0; i < len(args); i++ {
+		used := o.takeExpiry(wire.Lower(args[i]), args[i+1:], "persist")
+		if used < 0 {
+			return o, false
+		}
+		i += used
+	}
+	return o, true
+}
+
+// takeExpiry consumes an expiry option and returns its number of arguments, or -1 if it is not
+// allowed here. As in Redis, the last of a repeated option wins.
+func (o *setOptions) takeExpiry(option string, rest [][]byte, bare string) int {
+	if o.option != "" && o.option != option {
+		return -1
+	}
+	switch option {
+	case bare:
+		o.option = option
+		return 0
+	case "ex", "px", "exat", "pxat":
+		if len(rest) == 0 {
+			return -1
+		}
+		o.option, o.time = option, rest[0]
+		return 1
+	}
+	return -1
+}
+
+// readExpiry makes the expiry of the option that was taken.
+func (o *setOptions) readExpiry(name string) {
+	switch o.option {
+	case "keepttl":
+		o.expiry = &kvpb.Expiry{Is: &kvpb.Expiry_Keep{Keep: true}}
+	case "persist":
+		o.expiry = never()
+	case "ex":
+		o.expiry, o.badExpiry = parseTTL(name, o.time, 1000)
+	case "px":
+		o.expiry, o.badExpiry = parseTTL(name, o.time, 1)
+	case "exat":
+		o.expiry, o.badExpiry = parseTime(name, o.time, 1000)
+	case "pxat":
+		o.expiry, o.badExpiry = parseTime(name, o.time, 1)
+	}
+}
+
+func never() *kvpb.Expiry { return &kvpb.Expiry{Is: &kvpb.Expiry_Never{Never: true}} }
+
+func at(ms int64) *kvpb.Expiry {
+	return &kvpb.Expiry{Is: &kvpb.Expiry_AtMs{AtMs: uint64(min(ms, shardcmd.MaxTime))}}
+}
+
+func within(ms int64) *kvpb.Expiry {
+	return &kvpb.Expiry{Is: &kvpb.Expiry_TtlMs{TtlMs: uint64(min(ms, shardcmd.MaxTime))}}
+}
+
+// parseTTL parses a TTL; unit is in milliseconds. The expiry must fit in int64 Unix
+// milliseconds.
+func parseTTL(name string, arg []byte, unit int64) (*kvpb.Expiry, string) {
+	ms, errText := parsePositive(name, arg, unit)
+	if errText == "" && ms > math.MaxInt64-time.Now().UnixMilli() {
+		errText = errExpireTime(name)
+	}
+	return within(ms), errText
+}
+
+// parseTime reads a time since 1970 in such units.
+func parseTime(name string, arg []byte, unit int64) (*kvpb.Expiry, string) {
+	ms, errText := parsePositive(name, arg, unit)
+	return at(ms), errText
+}
+
+func parsePositive(name string, arg []byte, unit int64) (ms int64, errText string) {
+	n, ok := wire.ParseInt(arg)
+	switch {
+	case !ok:
+		return 0, ErrNotInteger
+	case n <= 0 || n > math.MaxInt64/unit:
+		return 0, errExpireTime(name)
+	}
+	return n * unit, ""
+}

@@ -1,0 +1,87 @@
+package commands
+
+import (
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/wire"
+	shardcmd "github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/write"
+)
+
+func planStrLen(p *Planner, args [][]byte) Reply {
+	p.Head(args[1])
+	return replyLength
+}
+
+var replyLength = onString(func(w *wire.Writer, responses []*kvpb.Response) {
+	w.Int(int64(responses[0].GetGet().GetLength()))
+})
+
+// onString is onSuccess for a read without the value, which a store allows on a key of any type.
+func onString(r Reply) Reply {
+	return onSuccess(func(w *wire.Writer, responses []*kvpb.Response) {
+		if responses[0].GetGet().GetType() != kvpb.ValueType_VALUE_TYPE_STRING {
+			w.Fail(errWrongType)
+			return
+		}
+		r(w, responses)
+	})
+}
+
+func planAppend(p *Planner, args [][]byte) Reply {
+	p.write(&write.Write{Op: shardcmd.Append, Key: args[1], Value: args[2]})
+	return replyNewLength
+}
+
+// replyNewLength writes the length of a value after a write.
+var replyNewLength = onReason(kvpb.Reason_REASON_TOO_LARGE, errStringTooBig, replyNumber)
+
+func planSetRange(p *Planner, args [][]byte) Reply {
+	offset, ok := wire.ParseInt(args[2])
+	switch {
+	case !ok:
+		return Fails(ErrNotInteger)
+	case offset < 0:
+		return Fails(errOffset)
+	case len(args[3]) == 0:
+		return planStrLen(p, args) // nothing is set, so nothing is too long
+	case offset > redisValueBytes-int64(len(args[3])):
+		return Fails(errStringTooBig)
+	case offset > MaxValueBytes-int64(len(args[3])):
+		return p.exceed(errStringTooBig)
+	}
+	p.write(&write.Write{Op: shardcmd.SetRange, Key: args[1], Number: offset, Value: args[3]})
+	return replyNewLength
+}
+
+func planGetRange(p *Planner, args [][]byte) Reply {
+	start, ok1 := wire.ParseInt(args[2])
+	end, ok2 := wire.ParseInt(args[3])
+	if !ok1 || !ok2 {
+		return Fails(ErrNotInteger)
+	}
+	p.get(args[1])
+	return onSuccess(func(w *wire.Writer, responses []*kvpb.Response) {
+		w.Bulk(substring(responses[0].GetGet().GetValue(), start, end))
+	})
+}
+
+// substring returns the bytes between two offsets, both inclusive. Negative offsets count from the end.
+func substring(value []byte, start, end int64) []byte {
+	n := int64(len(value))
+	if start < 0 && end < 0 && start > end {
+		return nil
+	}
+	start = fromStart(start, n)
+	end = min(fromStart(end, n), n-1)
+	if start > end || n == 0 {
+		return nil
+	}
+	return value[start : end+1]
+}
+
+func fromStart(place, n int64) int64 {
+	if place < 0 {
+		place += n
+	}
+	return max(0, place)
+}

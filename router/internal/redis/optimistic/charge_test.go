@@ -1,0 +1,137 @@
+package optimistic
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/routing/transact"
+	"github.com/miruvor/miruvor/shard/collection"
+	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/write"
+)
+
+// bill is the work that a job was charged.
+type bill struct{ work int }
+
+func (*bill) ChargeTime(time.Duration) {}
+
+func (b *bill) ChargeWork(work int) { b.work += work }
+
+// startBilled submits a job of a user to the queue of "a".
+func (c *cluster) startBilled(user string, run func(*Tx) error) (*bill, <-chan error) {
+	b, done := &bill{}, make(chan error, 1)
+	c.Submit(&Job{
+		Context: c.t.Context(), User: user, Keys: [][]byte{[]byte("a")}, Payer: b, Run: func(_ context.Context, tx *Tx) error { return run(tx) },
+		Abandoned: func() bool { return false }, Done: func(err error) { done <- err },
+	})
+	return b, done
+}
+
+// listBytes is the least size of the list of withLongList, whose last element is "last".
+const listBytes = 2_000_000
+
+func withLongList(t *testing.T) *cluster {
+	c := newCluster(t)
+	c.data.Do(pushMany("list", listBytes/100))
+	c.data.Do(opOn("list", collection.RPush, "last"))
+	return c
+}
+
+func TestAJobPaysForItsOwnReadsAndWritesInASharedRound(t *testing.T) {
+	const reported = 50 << 20
+	search := func(element string) func(*Tx) error { return sends(opOn("list", collection.LRem, 0, element)) }
+	for name, tc := range map[string]struct {
+		run         func(*Tx) error
+		least, most int
+	}{
+		"a search in vain":    {search("absent"), listBytes, 3 * listBytes / 2},
+		"a search that finds": {search("last"), 2 * listBytes, 5 * listBytes},
+		"a search that fails": {func(tx *Tx) error { return errors.Join(search("last")(tx), errPlanned) }, listBytes, 3 * listBytes / 2},
+		"a padded string":     {sends(writeOn("s", write.Write{Op: command.SetRange, Number: listBytes, Value: []byte("x")})), listBytes - chargedWork, listBytes},
+		"reported work":       {sends(getRequest([]byte("reported"))), reported, reported},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c := withLongList(t)
+			c.instead = func(r *kvpb.Request) *transact.Result {
+				result := c.apply(r)
+				if string(r.GetGet().GetKey()) == "reported" {
+					result.Response.Work = reported
+				}
+				return &result
+			}
+			c.hold("a")
+			before, _ := c.startBilled("bob", writes(command.Increment, "a"))
+			heavy, _ := c.startBilled("ann", tc.run)
+			after, done := c.startBilled("bob", writes(command.Increment, "a"))
+			if err := <-done; err != nil {
+				t.Fatal(err)
+			}
+			if heavy.work < tc.least || heavy.work > tc.most {
+				t.Errorf("%s is charged %d, want %d to %d", name, heavy.work, tc.least, tc.most)
+			}
+			if others := before.work + after.work; others > 0 {
+				t.Errorf("beside %s, the others are charged %d", name, others)
+			}
+		})
+	}
+}
+
+func TestACostlyJobCommitsAloneInTheNameOfItsUser(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := withLongList(t)
+		var costlyFor []string
+		start, startTxn := c.config.Start, c.config.StartTxn
+		c.config.Start = func(r *kvpb.Request, o transact.Options, respond func(*kvpb.Response)) {
+			if r.GetTxn() != nil {
+				costlyFor = append(costlyFor, o.CostlyFor)
+			}
+			start(r, o, respond)
+		}
+		c.config.StartTxn = func(r *kvpb.Request, o transact.Options, respond func(transact.Result)) {
+			costlyFor = append(costlyFor, o.CostlyFor)
+			startTxn(r, o, respond)
+		}
+		c.hold("a")
+		c.startBilled("bob", writes(command.Increment, "a"))
+		c.startBilled("ann", sends(opOn("list", collection.LRem, 0, "last")))
+		c.startBilled("bob", sends(opOn("list", collection.RPush, strings.Repeat("large, and not open-ended", 100_000))))
+		_, done := c.startBilled("bob", writes(command.Increment, "a"))
+		if err := <-done; err != nil {
+			t.Fatal(err)
+		}
+		if want := []string{"", "ann", ""}; !slices.Equal(costlyFor, want) {
+			t.Errorf("the commits were costly for %q, want %q", costlyFor, want)
+		}
+	})
+}
+
+// C11. Each op reads the whole list, and so stays far below the limit of one op.
+func TestACommitWithTooMuchWorkIsNeverSent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := withLongList(t)
+		search := sends(opOn("list", collection.LRem, 0, "last"), opOn("list", collection.RPush, "last"))
+		searches := func(tx *Tx, work int) error {
+			for tx.commitCost.work < work {
+				if err := search(tx); err != nil {
+					return err
+				}
+			}
+			return nil
+		}
+		if err := <-c.start("list", func(tx *Tx) error { return searches(tx, command.MaxOutput*9/10) }); err != nil {
+			t.Fatal(err)
+		}
+		sent := len(c.commits)
+		err := <-c.start("list", func(tx *Tx) error { return searches(tx, command.MaxOutput+1) })
+		applied := slices.ContainsFunc(c.commits[sent:], func(txn *kvpb.TxnRequest) bool { return len(txn.ThenOps) > 0 })
+		if kvpb.DetailOf(err).GetReason() != kvpb.Reason_REASON_TOO_LARGE || applied {
+			t.Errorf("%v; the shard has got the ops: %v", err, applied)
+		}
+	})
+}

@@ -1,0 +1,235 @@
+package optimistic
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/routing/transact"
+	"github.com/miruvor/miruvor/shard/collection"
+	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/fsmtest"
+	"github.com/miruvor/miruvor/shard/write"
+)
+
+func jobKey(n int) string { return fmt.Sprint(shop, "job:", n) }
+
+// withJobs returns a cluster that has so many jobs, and whose jobs are wide from so many keys on.
+func withJobs(t *testing.T, jobs, wideAfterKeys int) *cluster {
+	c := newCluster(t)
+	c.config.WideAfterKeys = wideAfterKeys
+	for n := range jobs {
+		c.data.Put(jobKey(n), "data")
+	}
+	return c
+}
+
+// drains deletes the jobs with these numbers, each with five keys that it may have. It counts the keys that existed.
+func drains(numbers []int, deleted *int) func(*Tx) error {
+	return func(tx *Tx) error {
+		*deleted = 0
+		for _, n := range numbers {
+			for _, suffix := range []string{"", ":logs", ":children", ":done", ":failed", ":lock"} {
+				response, err := tx.Do(writeOn(jobKey(n)+suffix, write.Write{Op: command.Delete}))
+				if err != nil {
+					return err
+				}
+				if response.GetDelete().Existed {
+					*deleted++
+				}
+			}
+		}
+		return nil
+	}
+}
+
+func shuffled(n int) []int { return rand.New(rand.NewPCG(1, 1)).Perm(n) }
+
+func TestAJobDrainsMoreKeysThanACommitCouldCompare(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const jobs = 5000
+		c, deleted := withJobs(t, jobs, MaxKeys), 0
+		requests := c.must(drains(shuffled(jobs), &deleted))
+		if left := c.data.Scan(&kvpb.ScanRequest{}); deleted != jobs || len(left) > 0 || requests > pagesAfterKeys+20 {
+			t.Errorf("%d keys were deleted with %d requests, and %d are left", deleted, requests, len(left))
+		}
+		synctest.Wait()
+		if c.Conflicts.Load() > 0 || c.config.Budget.Used() != 0 {
+			t.Errorf("%d conflicts, %d bytes charged", c.Conflicts.Load(), c.config.Budget.Used())
+		}
+	})
+}
+
+// duringFirstRun changes the shard after a job's reads, and before its commit.
+func duringFirstRun(run func(*Tx) error, runs *int, change func()) func(*Tx) error {
+	return func(tx *Tx) error {
+		err := run(tx)
+		*runs++
+		if *runs == 1 {
+			change()
+		}
+		return err
+	}
+}
+
+func TestAWideJobRunsAgainIfAnyOfItsKeysHasChanged(t *testing.T) {
+	const jobs = 10
+	numbers := []int{5, 4, 3, 9, 8, 7, 6, 1, 0, 2} // both pages are used downwards and upwards
+	for n := range 2 * jobs {
+		changed := jobKey(n/2) + []string{"", ":logs"}[n%2]
+		synctest.Test(t, func(t *testing.T) {
+			c, deleted, runs := withJobs(t, jobs, 8), 0, 0
+			c.must(duringFirstRun(drains(numbers, &deleted), &runs, func() { c.data.Put(changed, "new") }))
+			if runs != 2 || c.data.Get(changed).Found {
+				t.Errorf("%s: %d runs", changed, runs)
+			}
+		})
+	}
+}
+
+func TestAWideJobThatWritesNothingIsComparedToo(t *testing.T) {
+	for _, end := range []error{nil, errPlanned} {
+		synctest.Test(t, func(t *testing.T) {
+			c, runs := withJobs(t, 0, 1), 0
+			read := func(tx *Tx) error {
+				if err := sends(getRequest([]byte(jobKey(1))), getRequest([]byte(jobKey(2))))(tx); err != nil {
+					return err
+				}
+				return end
+			}
+			err := <-c.start(jobKey(1), duringFirstRun(read, &runs, func() { c.data.Put(jobKey(2), "new") }))
+			if (err == nil) != (end == nil) || runs != 2 {
+				t.Errorf("%v after %d runs", err, runs)
+			}
+		})
+	}
+}
+
+func TestWritesToOtherKeysDisturbNoJobThatReadsPages(t *testing.T) {
+	for changed, wideAfterKeys := range map[string]int{jobKey(5) + ":between": MaxKeys, shop + "beside": 8} {
+		synctest.Test(t, func(t *testing.T) {
+			c, deleted, runs := withJobs(t, 100, wideAfterKeys), 0, 0
+			c.must(duringFirstRun(drains(shuffled(100), &deleted), &runs, func() { c.data.Put(changed, "new") }))
+			if runs != 1 || deleted != 100 {
+				t.Errorf("%s: %d runs have deleted %d keys", changed, runs, deleted)
+			}
+		})
+	}
+}
+
+func TestAJobThatCannotBeWideIsRefusedAndChangesNothing(t *testing.T) {
+	var deleted int
+	drain := drains(shuffled(MaxKeys/6+1), &deleted)
+	setsMany := func(tx *Tx) (err error) {
+		for n := 0; err == nil; n++ {
+			_, err = tx.Do(writeOn(jobKey(n), write.Write{Op: command.Put}))
+		}
+		return err
+	}
+	then := func(first, second func(*Tx) error) func(*Tx) error {
+		return func(tx *Tx) error {
+			if err := first(tx); err != nil {
+				return err
+			}
+			return second(tx)
+		}
+	}
+	for name, scene := range map[string]struct {
+		level level.Level
+		run   func(*Tx) error
+		limit int
+	}{
+		"below the level":    {level.Collections, drain, MaxKeys},
+		"another hash first": {level.WideTxns, then(writes(command.Put, "a"), drain), MaxKeys},
+		"another hash last":  {level.WideTxns, then(drain, writes(command.Put, "a")), MaxKeys},
+		"too many keys":      {level.WideTxns, setsMany, MaxWideKeys},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c := newCluster(t)
+			c.data = fsmtest.NewStore(fsmtest.Options{Level: scene.level})
+			c.data.Put(jobKey(0), "data")
+			err := <-c.start(shop+"k", scene.run)
+			want := fmt.Sprintf("uses more than %d keys; nothing was written", scene.limit)
+			if left := c.data.Scan(&kvpb.ScanRequest{}); err == nil || !strings.Contains(err.Error(), want) || len(left) != 1 || string(left[0].Value) != "data" {
+				t.Errorf("%s: %v, and %d keys are left", name, err, len(left))
+			}
+		})
+	}
+}
+
+func TestAFailedPageFailsOnlyAWideJob(t *testing.T) {
+	for wideAfterKeys, wantDeleted := range map[int]bool{MaxKeys: true, 2: false} {
+		synctest.Test(t, func(t *testing.T) {
+			c, deleted := withJobs(t, 100, wideAfterKeys), 0
+			c.instead = func(r *kvpb.Request) *transact.Result {
+				if r.GetScanPage() != nil {
+					return failure(kvpb.Reason_REASON_BUSY, 0)
+				}
+				return nil
+			}
+			err := <-c.start(shop+"k", drains(shuffled(100), &deleted))
+			if (err == nil) != wantDeleted || c.data.Get(jobKey(0)).Found == wantDeleted {
+				t.Errorf("wide after %d keys: %v", wideAfterKeys, err)
+			}
+		})
+	}
+}
+
+func TestWideJobsDoWhatTheShardWould(t *testing.T) {
+	keys := []string{shop + "a", shop + "b", shop + "c", shop + "d", shop + "e"}
+	compareRoundsWithShard(t, keys, 6, func(r *rand.Rand, keys []string) *kvpb.Request {
+		if order := r.Perm(len(keys)); r.IntN(8) == 0 {
+			return opOn(keys[order[0]], collection.Rename, keys[order[1]])
+		}
+		return randomRequest(r, keys)
+	}, func(c *cluster) { c.config.WideAfterKeys = 1 })
+}
+
+func TestOnlyAWideJobGetsMoreTime(t *testing.T) {
+	const ok, late = kvpb.Reason_REASON_UNSPECIFIED, kvpb.Reason_REASON_BUSY
+	for _, scene := range []struct {
+		wideAfterKeys int
+		needs         time.Duration
+		want          outcome
+	}{
+		{MaxKeys, 30 * time.Second, outcome{late, 9500 * time.Millisecond}},
+		{2, 30 * time.Second, outcome{ok, 30 * time.Second}},
+		{2, time.Hour, outcome{late, 57 * time.Second}},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c, deleted := withJobs(t, 1, scene.wideAfterKeys), 0
+			got := <-c.startFor("", func(ctx context.Context, tx *Tx) error {
+				if err := drains([]int{0}, &deleted)(tx); err != nil {
+					return err
+				}
+				select {
+				case <-ctx.Done():
+					return context.Cause(ctx)
+				case <-time.After(scene.needs):
+					return nil
+				}
+			})
+			if got != scene.want || c.data.Get(jobKey(0)).Found == (got.reason == ok) {
+				t.Errorf("%+v: %+v", scene, got)
+			}
+		})
+	}
+}
+
+func TestAWideJobIsRefusedWithoutAnotherAttempt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, deleted, runs := withJobs(t, 10, 8), 0, 0
+		tooMany := func(tx *Tx) error { return cmp.Or(drains(shuffled(10), &deleted)(tx), tx.TooManyKeys(MaxWideKeys)) }
+		err := <-c.start(shop+"k", duringFirstRun(tooMany, &runs, func() { c.data.Put(jobKey(5), "new") }))
+		if kvpb.DetailOf(err).GetReason() != kvpb.Reason_REASON_TOO_LARGE || runs != 1 {
+			t.Errorf("%v after %d runs", err, runs)
+		}
+	})
+}

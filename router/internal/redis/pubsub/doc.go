@@ -1,0 +1,19 @@
+// Package pubsub delivers published messages to the subscribers on all routers of a cluster.
+//
+// A Hub holds the subscriptions of one router, and a queue for each Subscriber. A Mesh runs every
+// operation on its own Hub and on those of all other routers, and adds up the results. Routers
+// keep no copy of each other's subscriptions, so none can be stale. The Mesh also carries the
+// operations by which routers share scripts and cursors, to a Handler, and their use of quotas.
+//
+// The package knows neither the Redis protocol nor users: its caller checks rights.
+//
+//	to change                                       edit
+//	the largest name or message; matching           hub.go
+//	a subscriber's queue; evicting slow ones        subscriber.go; hub.go (evictSlowest)
+//	how long a call waits for other routers         mesh.go (Config)
+//	batches and retries to another router           peer.go
+//	which routers may forward; how they are dialed  receive.go; router/peers.go
+//	when Sentinel takes a router for down           sentinels.go
+//	the commands and their replies                  router/internal/redis/resp/cmd_pubsub*.go
+//	a metric                                        metrics.go
+package pubsub

@@ -1,0 +1,209 @@
+package resp
+
+import (
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/commands"
+	"github.com/miruvor/miruvor/router/internal/redis/wire"
+)
+
+// activity is what the clients of one namespace do on this router, for INFO, LATENCY and MONITOR.
+type activity struct {
+	commands []commandCounts            // by command.index
+	monitors atomic.Pointer[[]*monitor] // nil without any; replaced under mu
+	lookups  lookupTotals
+	// connections have entered the namespace, and rejected were refused by its quota.
+	connections, rejected atomic.Int64
+	second                atomic.Int64 // Unix time of the last command; changed under mu
+
+	mu     sync.Mutex
+	errors map[string]int64 // by code
+	slow   slowest
+	// callsBefore counts the commands before second, and rate those of the second before it.
+	callsBefore, rate int64
+	peakBytes         uint64 // the highest used_memory that INFO has shown
+}
+
+type commandCounts struct{ calls, micros, rejected, failed atomic.Int64 }
+
+// slowest describes the commands that SLOWLOG has recorded. It is zero without any.
+type slowest struct {
+	at              time.Time
+	latest, longest time.Duration
+}
+
+// activities holds the activity of each namespace that has had a client.
+type activities struct {
+	mu   sync.Mutex
+	byID map[uint64]*activity
+}
+
+// activityOf returns that of the namespace with an ID. With each new one it drops those of removed namespaces.
+func (s *Server) activityOf(id uint64) *activity {
+	all := &s.activities
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	if all.byID[id] == nil {
+		all.byID = existing(all.byID, s.config.Guard.Policy())
+		all.byID[id] = &activity{commands: make([]commandCounts, len(s.table.rows)), errors: map[string]int64{}}
+	}
+	return all.byID[id]
+}
+
+func existing(byID map[uint64]*activity, policy *access.Policy) map[uint64]*activity {
+	kept := map[uint64]*activity{0: byID[0]}
+	if policy != nil {
+		for _, n := range policy.Record().Namespaces {
+			kept[n.Id] = byID[n.Id]
+		}
+	}
+	maps.DeleteFunc(kept, func(_ uint64, a *activity) bool { return a == nil })
+	return kept
+}
+
+// visibleActivities returns those that a connection may see.
+func visibleActivities(c *conn) []*activity {
+	all := &c.server.activities
+	all.mu.Lock()
+	byID := maps.Clone(all.byID)
+	all.mu.Unlock()
+	if !c.namespace.IsRoot() || !c.caller.Monitors() {
+		maps.DeleteFunc(byID, func(id uint64, _ *activity) bool { return id != c.namespace.ID })
+	}
+	return slices.Collect(maps.Values(byID))
+}
+
+// meter counts the commands of one connection. It belongs to the owner of the connection's writer.
+type meter struct {
+	*activity
+	// replying is the command that an error counts for: the one whose reply the batch writes, or else the
+	// one being dispatched. It is nil for an unknown command, and for the reply to a rejected one.
+	replying *command
+}
+
+// recordCommand updates the statistics for CLIENT LIST and INFO.
+func (c *conn) recordCommand(cmd *command) {
+	c.meter.replying = cmd
+	c.last.Store(cmd)
+	now := time.Now()
+	c.active.Store(now.UnixMilli())
+	c.meter.beginSecond(now.Unix())
+	c.server.stats.commands.Add(1)
+}
+
+// recordTransaction updates the length of the transaction for CLIENT LIST.
+func (c *conn) recordTransaction() {
+	queued := int64(-1)
+	if c.tx.open {
+		queued = int64(len(c.tx.queue))
+	}
+	if c.queued.Load() != queued {
+		c.queued.Store(queued)
+	}
+}
+
+// accept counts a command that has passed the checks. One in a transaction counts when it is queued,
+// but monitors see it only once it has run; see runExec.
+func (m *meter) accept(c *conn, cmd *command, args [][]byte) {
+	m.commands[cmd.index].calls.Add(1)
+	if queued := c.tx.open && !cmd.immediate; !queued && !cmd.runsQueue {
+		feedMonitors(c, c.database, invocation{cmd, args})
+	}
+}
+
+// beginReply precedes the reply of a call. took is how long its batch has waited for the shards.
+func (m *meter) beginReply(c *call, took time.Duration, responses []*kvpb.Response) {
+	m.replying = c.cmd
+	if countsLookups(c.cmd) {
+		var found lookups
+		for _, r := range responses {
+			found.count(r)
+		}
+		m.lookups.add(found)
+	}
+	if c.cmd != nil && c.refs > 0 {
+		m.addTime(c.cmd, took)
+	}
+}
+
+func (m *meter) addTime(cmd *command, took time.Duration) {
+	m.commands[cmd.index].micros.Add(took.Microseconds())
+}
+
+// rejection counts that the command being dispatched does not run, and returns its reply.
+func (m *meter) rejection(errText string) commands.Reply {
+	if m.replying != nil {
+		m.commands[m.replying.index].rejected.Add(1)
+	}
+	return func(w *wire.Writer, _ []*kvpb.Response) {
+		m.replying = nil
+		w.Fail(errText)
+	}
+}
+
+// fail counts an error reply.
+func (m *meter) fail(text string) {
+	if m.replying != nil {
+		m.commands[m.replying.index].failed.Add(1)
+	}
+	code, _, _ := strings.Cut(text, " ")
+	plain := !strings.ContainsFunc(code, func(r rune) bool { return r <= ' ' || r > '~' || r == ':' || r == '#' })
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if !plain || code == "" || len(code) > maxErrorCodeBytes || m.errors[code] == 0 && len(m.errors) >= maxErrorCodes {
+		code = "ERR"
+	}
+	m.errors[strings.Clone(code)]++ // the key must not keep the whole text
+}
+
+func (a *activity) recordSlow(took time.Duration) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.slow = slowest{time.Now(), took, max(took, a.slow.longest)}
+}
+
+// beginSecond precedes each command. It adds up the calls once a second, which spares every command a counter.
+func (a *activity) beginSecond(second int64) {
+	if a.second.Load() == second {
+		return
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	last := a.second.Load()
+	if second == last || second == last-1 { // another connection has read the clock a moment later
+		return
+	}
+	var calls int64
+	for i := range a.commands {
+		calls += a.commands[i].calls.Load()
+	}
+	a.rate = 0
+	if second == last+1 {
+		a.rate = calls - a.callsBefore
+	}
+	a.callsBefore = calls
+	a.second.Store(second)
+}
+
+// lastSecondsCalls counts the commands of the last whole second.
+func (a *activity) lastSecondsCalls(now time.Time) int64 {
+	a.beginSecond(now.Unix())
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.rate
+}
+
+// notePeak returns the highest size that it has been given.
+func (a *activity) notePeak(bytes uint64) uint64 {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.peakBytes = max(a.peakBytes, bytes)
+	return a.peakBytes
+}

@@ -1,0 +1,235 @@
+package resp_test
+
+import (
+	"context"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/redistest"
+	"github.com/miruvor/miruvor/internal/waittest"
+	"github.com/miruvor/miruvor/router/internal/redis/resp"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+	"github.com/miruvor/miruvor/router/internal/tenant/keycount"
+)
+
+var times = regexp.MustCompile(`usec=\d+,usec_per_call=[\d.]+,`)
+
+// infoRows returns the rows of one section, without times.
+func infoRows(c *redistest.Conn, section string) []string {
+	return strings.Fields(times.ReplaceAllString(c.Do("info", section), ""))[3:]
+}
+
+func expectRows(t *testing.T, c *redistest.Conn, section string, want ...string) {
+	t.Helper()
+	if got := infoRows(c, section); fmt.Sprint(got) != fmt.Sprint(want) {
+		t.Errorf("INFO %s has %q, want %q", section, got, want)
+	}
+}
+
+func TestStatisticsCountTheCommandsOfTheirNamespace(t *testing.T) {
+	s := serveTenants(t, true)
+	shop, clerk, wiki := s.dial("shop"), s.dial("clerk"), s.dial("wiki")
+	run(wiki, "set secret 1; lpush secret 1")
+	run(shop, "set k v; get k; get k; incr k; nonsense; lpop k; scan x; blpop k 1")
+	shop.Do("eval", `return {err = "a:b c"}`, "0")
+	run(clerk, "ping; acl list")
+
+	expectRows(t, shop, "errorstats", "errorstat_ERR:count=4", "errorstat_NOPERM:count=1", "errorstat_WRONGTYPE:count=2")
+	got := strings.Join(infoRows(shop, "commandstats"), " ")
+	for name, counts := range map[string][3]int{
+		"set": {1, 0, 0}, "get": {2, 0, 0}, "incr": {1, 0, 1}, "scan": {1, 0, 1}, "blpop": {1, 0, 1}, "eval": {1, 0, 1}, "acl|list": {0, 1, 0},
+	} {
+		if want := fmt.Sprintf("cmdstat_%s:calls=%d,rejected_calls=%d,failed_calls=%d", name, counts[0], counts[1], counts[2]); !strings.Contains(got, want) {
+			t.Errorf("no %s in %s", want, got)
+		}
+	}
+	if strings.Contains(got, "lpush") || strings.Contains(shop.Do("info"), "cmdstat") {
+		t.Errorf("another namespace counts, or a plain INFO has the commands: %s", got)
+	}
+	if got := s.dial("root").Do("info", "all"); !strings.Contains(got, "cmdstat_set:calls=2,") {
+		t.Errorf("the administrator sees %s", got)
+	}
+}
+
+func TestInfoCountsHitsAndMissesAsRedisDoes(t *testing.T) {
+	s := serveTenants(t, true)
+	shop, wiki := s.dial("shop"), s.dial("wiki")
+	run(wiki, "get other")
+	run(shop, "set k v; hset h f v; incr n; watch k; unwatch")
+	run(shop, "get k; hget h absent; mget k absent; exists absent; smembers absent; multi; get k; get absent; set k w; exec")
+	shop.Do("eval", `redis.call("get", "k"); redis.call("hget", "h", "f"); return redis.call("get", "absent")`, "0")
+	got := shop.Do("info")
+	for _, row := range []string{"keyspace_hits:6", "keyspace_misses:5", "total_connections_received:1", "maxmemory_human:0B", "maxmemory_policy:noeviction"} {
+		if !strings.Contains(got, row+"\r") {
+			t.Errorf("no %s in %s", row, got)
+		}
+	}
+	waittest.Until(t, "a second with commands has ended", func() bool {
+		return !strings.Contains(shop.Do("info", "stats"), "instantaneous_ops_per_sec:0\r")
+	})
+}
+
+func TestScriptsCannotMakeUpManyErrorCodes(t *testing.T) {
+	c := serveTenants(t, true).dial("shop")
+	for i := range 200 {
+		c.Do("eval", `return {err = ARGV[1]}`, "0", fmt.Sprint("E", i))
+	}
+	if rows := infoRows(c, "errorstats"); len(rows) != 129 || rows[128] != "errorstat_ERR:count=72" {
+		t.Errorf("%d rows: %q", len(rows), rows)
+	}
+}
+
+func TestInfoKeyspaceShowsWhatTheUserMayRead(t *testing.T) {
+	s := &tenants{fakeFeed: newFakeFeed(), t: t, guard: guard.Open()}
+	s.guard.Enforce(namespacePolicy(true))
+	s.server, s.addr = s.serve(t, func(c *resp.Config) {
+		c.Guard = s.guard
+		c.Size = func(_ context.Context, n guard.Namespace) (size keycount.Size) {
+			size.Databases[n.ID] = keycount.Amount{Keys: 5, Expiring: 2, AverageTTL: time.Second}
+			return size
+		}
+	})
+	expectRows(t, s.dial("root"), "keyspace", "db0:keys=5,expires=2,avg_ttl=1000")
+	expectRows(t, s.dial("shop"), "keyspace", "db1:keys=5,expires=2,avg_ttl=1000")
+	expectRows(t, s.dial("clerk"), "keyspace")
+}
+
+func TestLatencyShowsTheSlowCommandsOfItsNamespace(t *testing.T) {
+	s := serveTenants(t, true)
+	shop := s.dial("shop")
+	waittest.Until(t, "a script is slow", func() bool {
+		shop.Do("eval", "for i = 1, 1e6 do end", "1", "k")
+		return strings.Contains(shop.Do("latency", "latest"), "command")
+	})
+	exchange(t, s.dial("wiki"), "latency latest; latency reset", "*0 :0")
+	exchange(t, shop, "latency reset other; latency reset; latency latest", ":0 :1 *0")
+}
+
+var monitorHead = regexp.MustCompile(`^\+\d+\.\d{6} \[(\d+) 127\.0\.0\.1:\d+\] `)
+
+// monitored returns the lines before a SET of own:end, with the database in place of their head.
+func monitored(c *redistest.Conn) (lines []string) {
+	for line := c.Answer(); !strings.Contains(line, "own:end"); line = c.Answer() {
+		lines = append(lines, strings.TrimSpace(monitorHead.ReplaceAllString(line, "$1 ")))
+	}
+	return lines
+}
+
+func TestMonitorShowsWhatTheUserMayReadAndNoPasswords(t *testing.T) {
+	s := serveTenants(t, true)
+	shop, wiki, root := s.dial("shop"), s.dial("wiki"), s.dial("root")
+	all, own, ofRoot := s.dial("shop"), s.dial("clerk"), s.dial("root")
+	for _, c := range []*redistest.Conn{all, own, ofRoot} {
+		exchange(t, c, "monitor", "+OK")
+	}
+	run(wiki, "set own:secret 1; publish own:secret 1")
+	run(shop, "auth shop pw; hello 2 auth shop pw; config get save; select 3; mset own:a 1 b 2; publish news 1; publish own:news 1")
+	shop.Do("set", "own:k", "\"\\\r\n\x1b\xff"+strings.Repeat("x", 300))
+	run(shop, "set own:end 1")
+	run(root, "multi; acl setuser ann >pw2; discard; set own:end 1")
+
+	long := `3 "set" "own:k" "\"\\\r\n\x1b\xff` + strings.Repeat("x", 250) + `... (50 more bytes)"`
+	for c, want := range map[*redistest.Conn][]string{
+		all: {
+			`0 "auth" "(redacted)" "(redacted)"`, `0 "hello"` + strings.Repeat(` "(redacted)"`, 4), `0 "select" "3"`,
+			`3 "mset" "own:a" "1" "b" "2"`, `3 "publish" "news" "1"`, `3 "publish" "own:news" "1"`, long,
+		},
+		own:    {`3 "publish" "own:news" "1"`, long},
+		ofRoot: {`0 "multi"`, `0 "discard"`},
+	} {
+		if got := monitored(c); fmt.Sprint(got) != fmt.Sprint(want) {
+			t.Errorf("got\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
+		}
+	}
+
+	policy := namespacePolicy(true)
+	policy.Users = policy.Users[:3]
+	s.guard.Enforce(policy)
+	run(shop, "set own:k 1")
+	if line, err := own.Read(); err == nil {
+		t.Errorf("a removed user got %q", line)
+	}
+}
+
+func TestASlowMonitorSkipsCommandsAndDelaysNoClient(t *testing.T) {
+	if testing.Short() {
+		t.Skip("under the race detector its large commands can take so long that the monitor is disconnected")
+	}
+	s := serveTenants(t, true)
+	slow, c := s.dial("shop"), s.dial("shop")
+	exchange(t, slow, "monitor", "+OK")
+	exists := append([]string{"exists"}, strings.Fields(strings.Repeat(strings.Repeat("\xff", 250)+" ", 30))...)
+	for range 600 { // 18 MB of lines, more than sockets hold
+		c.Do(exists...)
+	}
+	c.Do("set", "own:end", "1")
+	for line := ""; !strings.Contains(line, "(skipped "); line = slow.Answer() {
+		if strings.Contains(line, "own:end") {
+			t.Fatal("no command was skipped")
+		}
+	}
+
+	for range 15 {
+		exchange(t, s.dial("shop"), "monitor", "+OK")
+	}
+	exchange(t, c, "monitor", "-ERR")
+	slow.Close()
+	waittest.Until(t, "a monitor's place is free", func() bool { return c.Do("monitor") == "+OK\r\n" })
+}
+
+func TestMonitorAndStatisticsShowTheCallsOfTheLastRunOfAScript(t *testing.T) {
+	var defeated atomic.Bool
+	s := serveTenantsWithHold(t, func(s *fakeStore, _ func()) bool {
+		if !defeated.Swap(true) {
+			s.data.Put("{__ns:shop__}0:k", "text")
+		}
+		return false
+	})
+	shop, all, own := s.dial("shop"), s.dial("shop"), s.dial("clerk")
+	exchange(t, all, "monitor", "+OK")
+	exchange(t, own, "monitor", "+OK")
+	shop.Do("eval", "redis.call('get','k') redis.pcall('incr','k') redis.call('select',2) redis.call('lpush','own:l',1)", "1", "k")
+	run(shop, "set own:end 1")
+
+	calls := []string{`[0 lua] "get" "k"`, `[0 lua] "incr" "k"`, `[0 lua] "select" "2"`, `[2 lua] "lpush" "own:l" "1"`}
+	for got, want := range map[*[]string][]string{new(monitored(all)[1:]): calls, new(monitored(own)): calls[3:]} {
+		if !slices.EqualFunc(*got, want, strings.HasSuffix) || !defeated.Load() {
+			t.Errorf("got %q, want %q; the script has run again: %v", *got, want, defeated.Load())
+		}
+	}
+	s.dial("clerk").Do("eval", "redis.pcall('get','k')", "0")
+	rows := infoRows(shop, "commandstats")
+	for _, want := range []string{"cmdstat_get:calls=1,rejected_calls=1,failed_calls=0", "cmdstat_incr:calls=1,rejected_calls=0,failed_calls=1"} {
+		if !slices.Contains(rows, want) {
+			t.Errorf("no %s in %s", want, rows)
+		}
+	}
+}
+
+func TestMonitorShowsTheCommandsOfATransactionOnlyIfTheyRun(t *testing.T) {
+	s := serveTenants(t, true)
+	monitor := s.dial("shop")
+	exchange(t, monitor, "monitor", "+OK")
+	const get, discarded = "eval redis.call('get','a') 0", "eval redis.call('incr','n')redis.call('incr','') 0"
+	for sent, want := range map[string]string{
+		"multi; set never 1; discard":                     "0 multi; 0 discard",
+		"multi; set never 1; nonsense; exec":              "0 multi; 0 exec",
+		"multi; set never 1; setrange a 5000000 v; exec":  "0 multi; 0 exec",
+		"watch a; incr a; multi; set never 1; exec":       "0 watch a; 0 incr a; 0 multi; 0 exec",
+		"watch a; incr a; multi; " + get + "; exec":       "0 watch a; 0 incr a; 0 multi; 0 exec",
+		"select 2; multi; select 3; get a; exec; get b":   "0 select 2; 2 multi; 2 select 3; 3 get a; 3 exec; 3 get b",
+		"multi; select 3; " + get + "; get b; exec; ping": "0 multi; 0 select 3; 3 " + get + "; 3 lua get a; 3 get b; 3 exec; 3 ping",
+		"multi; " + discarded + "; exec":                  "0 multi; 0 exec",
+	} {
+		s.dial("shop").Send(script(sent + "; get own:end"))
+		lines := strings.Join(monitored(monitor), "; ")
+		if got := regexp.MustCompile(`\+[\d.]+ \[|[]"]`).ReplaceAllString(lines, ""); got != want {
+			t.Errorf("%s:\n got %s\nwant %s", sent, got, want)
+		}
+	}
+}

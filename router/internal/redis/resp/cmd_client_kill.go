@@ -1,0 +1,186 @@
+package resp
+
+import (
+	"crypto/tls"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/internal/plural"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/loadpb"
+	"github.com/miruvor/miruvor/router/internal/redis/commands"
+	"github.com/miruvor/miruvor/router/internal/redis/wire"
+)
+
+// killFilter holds the options of CLIENT KILL. As in Redis, an option that is repeated replaces
+// its earlier value. An unset one matches every connection.
+type killFilter struct {
+	id                    int64
+	addr, localAddr, user *string
+	ofType                func(*conn) bool
+	typeName              string
+	skipSelf              bool
+}
+
+func runClientKill(c *conn, w *wire.Writer, args [][]byte) {
+	oldForm := len(args) == 3
+	f, errText := killFilter{addr: filterArg(args[2])}, ""
+	if !oldForm {
+		f, errText = c.server.parseKillFilter(args[2:])
+	}
+	if errText != "" {
+		w.Fail(errText)
+		return
+	}
+	killed, refusal := c.killClients(&f)
+	switch {
+	case refusal != nil:
+		w.Fail("NOPERM " + refusal.Message)
+	case !oldForm:
+		w.Int(int64(killed))
+	case killed == 0:
+		w.Fail("ERR No such client")
+	default:
+		w.OK()
+	}
+}
+
+// killClients closes all connections that match, or none if it is refused.
+func (c *conn) killClients(f *killFilter) (killed int, refusal *kvpb.ErrorDetail) {
+	const action = "client|kill"
+	others := slices.DeleteFunc(c.server.list(), func(other *conn) bool { return other == c || !f.matches(other) })
+	if len(others) > 0 {
+		if d := c.caller.AuthorizeKill(action, c.server.config.OpenKill); d != nil {
+			return 0, d
+		}
+	}
+	for _, other := range others {
+		other.Kill()
+	}
+	killed = len(others)
+	if !f.skipSelf && f.matches(c) {
+		c.quit = true // after the reply
+		killed++
+	}
+	target := fmt.Sprintf("%s: %s", f.describe(), plural.Of(killed, "connection"))
+	if len(others) > 0 {
+		c.caller.AuditAlways(action, target)
+	} else {
+		c.caller.Audit(action, target, nil) // or any client of an open cluster could fill the log
+	}
+	return killed, nil
+}
+
+// filterArg cuts what is too long to be an address or a user's name.
+func filterArg(arg []byte) *string { return new(string(arg[:min(len(arg), maxNameBytes)])) }
+
+func (s *Server) parseKillFilter(args [][]byte) (f killFilter, errText string) {
+	f.skipSelf = true
+	for pair := range slices.Chunk(args, 2) {
+		if len(pair) < 2 {
+			return f, commands.ErrSyntax
+		}
+		if errText := f.set(s, wire.Lower(pair[0]), pair[1]); errText != "" {
+			return f, errText
+		}
+	}
+	return f, ""
+}
+
+func (f *killFilter) set(s *Server, option string, value []byte) (errText string) {
+	switch option {
+	case "id":
+		id, ok := wire.ParseInt(value)
+		if !ok || id < 1 {
+			return "ERR client-id should be greater than 0"
+		}
+		f.id = id
+	case "type":
+		f.typeName = wire.Lower(value)
+		f.ofType, errText = parseClientType(value)
+	case "addr":
+		f.addr = filterArg(value)
+	case "laddr":
+		f.localAddr = filterArg(value)
+	case "user":
+		f.user = filterArg(value)
+		if !s.knowsUser(*f.user) {
+			return "ERR No such user '" + commands.Shown(value, 128) + "'"
+		}
+	case "skipme":
+		answer := wire.Lower(value)
+		if answer != "yes" && answer != "no" {
+			return commands.ErrSyntax
+		}
+		f.skipSelf = answer == "yes"
+	default:
+		return commands.ErrSyntax
+	}
+	return errText
+}
+
+// knowsUser includes a removed user that still has idle connections.
+func (s *Server) knowsUser(name string) bool {
+	if name == access.DefaultUser || s.config.Guard.Policy().User(name) != nil {
+		return true
+	}
+	return slices.ContainsFunc(s.list(), func(c *conn) bool { return c.caller.Name() == name })
+}
+
+func (f *killFilter) matches(c *conn) bool {
+	allows := func(want *string, got string) bool { return want == nil || *want == got }
+	return (f.id == 0 || f.id == c.id) && (f.ofType == nil || f.ofType(c)) &&
+		allows(f.addr, c.net.RemoteAddr().String()) && allows(f.localAddr, c.net.LocalAddr().String()) && allows(f.user, c.caller.Name())
+}
+
+// describe returns the options that are set, for the audit log.
+func (f *killFilter) describe() string {
+	var options []string
+	add := func(name string, value *string) {
+		if value != nil {
+			options = append(options, fmt.Sprintf("%s %q", name, *value))
+		}
+	}
+	if f.id != 0 {
+		options = append(options, "id "+itoa(f.id))
+	}
+	if f.ofType != nil {
+		add("type", &f.typeName)
+	}
+	add("addr", f.addr)
+	add("laddr", f.localAddr)
+	add("user", f.user)
+	if len(options) == 0 {
+		return "all"
+	}
+	return strings.Join(options, ", ")
+}
+
+// Kill implements load.Session. Requests that have started still finish, without a reply.
+func (c *conn) Kill() {
+	c.killed.Store(true)
+	_ = socketOf(c.net).Close() // it may have been closed already
+	c.onClose()
+}
+
+// socketOf returns what to close at once. Closing TLS would wait for a client that does not read.
+func socketOf(nc net.Conn) net.Conn {
+	if secure, ok := nc.(*tls.Conn); ok {
+		return secure.NetConn()
+	}
+	return nc
+}
+
+// Describe implements load.Session.
+func (c *conn) Describe(d *loadpb.Client) {
+	info := c.getInfo()
+	d.Id, d.Name = c.id, info.name
+	d.User, _ = c.caller.User()
+	d.Library = strings.TrimSpace(info.libName + " " + info.libVersion)
+	if last := c.last.Load(); last != nil {
+		d.LastCommand = last.Name
+	}
+}

@@ -1,0 +1,56 @@
+package resp
+
+import (
+	"github.com/miruvor/miruvor/router/internal/redis/commands"
+	"github.com/miruvor/miruvor/router/internal/redis/wire"
+)
+
+// replyMode is the state of CLIENT REPLY. Unless it is repliesOn, flush discards the replies.
+type replyMode uint8
+
+const (
+	repliesOn replyMode = iota
+	repliesOff
+	skipNext    // the current command is CLIENT REPLY SKIP
+	skipCurrent // the one after it
+)
+
+func runClientReply(c *conn, w *wire.Writer, args [][]byte) {
+	c.flush() // earlier replies keep the earlier mode
+	switch wire.Lower(args[2]) {
+	case "on":
+		c.replies = repliesOn
+		w.OK()
+	case "off":
+		c.replies = repliesOff
+	case "skip":
+		if c.replies != repliesOff {
+			c.replies = skipNext
+		}
+	default:
+		w.Fail(commands.ErrSyntax)
+	}
+}
+
+// advanceReplyMode runs after each command.
+func (c *conn) advanceReplyMode() {
+	switch c.replies {
+	case skipNext:
+		c.replies = skipCurrent
+	case skipCurrent:
+		c.executeBatch()
+		c.flush()
+		c.replies = repliesOn
+	case repliesOn, repliesOff: // until the client changes it
+	}
+}
+
+// setReplyMode returns the previous mode. Pushes use it, because CLIENT REPLY does not silence them.
+func (c *conn) setReplyMode(mode replyMode) replyMode {
+	previous := c.replies
+	if mode != previous {
+		c.flush()
+		c.replies = mode
+	}
+	return previous
+}

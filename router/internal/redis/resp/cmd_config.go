@@ -1,0 +1,143 @@
+package resp
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/router/internal/redis/commands"
+	"github.com/miruvor/miruvor/router/internal/redis/wire"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+)
+
+// eventsSetting is the one setting that clients can change.
+const eventsSetting = "notify-keyspace-events"
+
+// configCommand reports the settings that Redis has too.
+func configCommand() command {
+	sub := func(name string, arity int, flags, categories, since, summary string, run func(*conn, *wire.Writer, [][]byte)) command {
+		return command{
+			Row: commands.Row{
+				Name: "config|" + name, Arity: arity, Flags: flags, Categories: categories,
+				Group: "server", Since: since, Complexity: "O(N) where N is the number of settings", Summary: summary,
+			},
+			local: run,
+		}
+	}
+	get := sub("get", -3, "admin noscript loading stale", "admin dangerous", "2.0.0", "Get settings by pattern", runConfigGet)
+	get.anyUser = true // libraries read it at the start, and it holds no secret
+	set := sub("set", -4, "admin noscript loading stale", "admin dangerous", "2.0.0", "Set "+eventsSetting+" on all routers", nil)
+	set.Tips = "request_policy:all_nodes response_policy:all_succeeded"
+	set.alone = runConfigSet
+	set.anyUser = true // it checks for itself
+	return command{
+		Row: commands.Row{Name: "config", Arity: -2, Group: "server", Since: "2.0.0", Complexity: "Depends on subcommand.", Summary: "Commands about settings"},
+		subs: []command{
+			get, set,
+			sub("help", 2, "loading stale", "", "5.0.0", "List the subcommands",
+				help("CONFIG", "GET <pattern>", "Return settings that match the glob-like <pattern> and their values.",
+					"SET "+eventsSetting+" <classes>", "Choose the keyspace events of the namespace, on all routers.")),
+		},
+	}
+}
+
+// settings returns the names and values in a namespace, sorted.
+func (s *Server) settings(n guard.Namespace) [][2]string {
+	databases := int64(1)
+	if s.config.Guard.HasKeyspaces() {
+		databases = keyspace.Databases
+	}
+	return [][2]string{
+		{"appendonly", "no"}, // acknowledged writes are in Raft logs instead
+		{"databases", itoa(databases)},
+		{"maxclients", itoa(int64(s.config.MaxClients))},
+		{"maxmemory", fmt.Sprint(s.quotaOf(n).GetStorageBytes())},
+		{"maxmemory-policy", access.EvictionName(s.quotaOf(n).GetEviction())},
+		{eventsSetting, s.eventClassesOf(n.Name).String()},
+		{"proto-max-bulk-len", itoa(commands.MaxValueBytes)},
+		{"save", ""},
+		{"timeout", "0"},
+	}
+}
+
+func runConfigGet(c *conn, w *wire.Writer, args [][]byte) {
+	if slices.ContainsFunc(args[2:], func(pattern []byte) bool { return commands.Glob(wire.Lower(pattern)).Matches([]byte(eventsSetting)) }) {
+		c.server.syncEventsOf(c.namespace.Name)
+	}
+	var found [][2]string
+	for _, row := range c.server.settings(c.namespace.Namespace) {
+		for _, pattern := range args[2:] {
+			if commands.Glob(wire.Lower(pattern)).Matches([]byte(row[0])) {
+				found = append(found, row)
+				break
+			}
+		}
+	}
+	w.Dict(len(found))
+	for _, row := range found {
+		w.Text(row[0])
+		w.Text(row[1])
+	}
+}
+
+func runConfigSet(c *conn, w *wire.Writer, args [][]byte) {
+	classes, errText := c.server.parseConfigSet(args[2:])
+	if errText == "" {
+		errText = c.setEvents(classes)
+	}
+	commands.OKUnless(errText)(w, nil)
+}
+
+func (s *Server) parseConfigSet(pairs [][]byte) (classes eventClasses, errText string) {
+	if len(pairs)%2 != 0 {
+		return 0, commands.ErrSyntax
+	}
+	for i := 0; i < len(pairs); i += 2 {
+		name := wire.Lower(pairs[i])
+		switch known := slices.ContainsFunc(s.settings(guard.Namespace{}), func(row [2]string) bool { return row[0] == name }); {
+		case !known:
+			return 0, "ERR Unknown option or number of arguments for CONFIG SET - '" + commands.Shown(pairs[i], 128) + "'"
+		case name != eventsSetting:
+			return 0, errConfigSet(pairs[i], "can't set immutable config")
+		case i > 0:
+			return 0, errConfigSet(pairs[i], "duplicate parameter")
+		}
+	}
+	classes, ok := parseEventClasses(pairs[1])
+	if !ok {
+		return 0, errConfigSet([]byte(eventsSetting), "Invalid event class character. Use 'Ag$lshzxeKEtmdn'.")
+	}
+	return classes, ""
+}
+
+func errConfigSet(name []byte, why string) string {
+	return "ERR CONFIG SET failed (possibly related to argument '" + commands.Shown(name, 128) + "') - " + why
+}
+
+// setEvents returns the error reply or "". Libraries ask for their events whenever they start, so any user
+// may ask for what is already sent. That has no effect, unless the user may narrow the setting.
+func (c *conn) setEvents(classes eventClasses) (errText string) {
+	s := c.server
+	s.syncEventsOf(c.namespace.Name)
+	if classes != 0 && classes&^s.eventClassesOf(c.namespace.Name) == 0 && !c.caller.NarrowsKeyspaceEvents() {
+		return ""
+	}
+	if d := c.caller.AuthorizeKeyspaceEvents("config|set"); d != nil {
+		return commands.RefusalText(d)
+	}
+	if s.config.Guard.StoresKeyspaceEvents() {
+		return s.eventStore.set(c, classes)
+	}
+	if classes.enabled() {
+		s.follower.acquire()
+		defer s.follower.release()
+		if unsupported(s.follower.await(c.clientCtx, false)) {
+			return fmt.Sprintf(errNeedsWatchLevel, eventsSetting)
+		}
+	}
+	s.events.set(classes)
+	s.syncEvents()
+	c.caller.AuditAlways("config|set", fmt.Sprintf("%s %q", eventsSetting, classes))
+	return ""
+}

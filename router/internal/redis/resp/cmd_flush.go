@@ -1,0 +1,101 @@
+package resp
+
+import (
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/commands"
+	"github.com/miruvor/miruvor/router/internal/redis/wire"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+)
+
+const errFlushDisabled = "ERR flushing is disabled: start the router with --redis-allow-flush to allow FLUSHALL and FLUSHDB, " +
+	"or use a namespace or a database other than 0"
+
+func runFlushDB(l *listing, w *wire.Writer, args [][]byte) {
+	l.flush(w, args, l.database.Keyspace)
+}
+
+func runFlushAll(l *listing, w *wire.Writer, args [][]byte) {
+	l.flush(w, args, l.database.Namespace)
+}
+
+// flushed is a database or a namespace.
+type flushed interface {
+	Prefix() []byte
+	Ranges() []keyspace.Range
+}
+
+// flush deletes keys in steps. Outside MULTI and scripts it is not atomic: concurrent writes may survive.
+func (l *listing) flush(w *wire.Writer, args [][]byte, what flushed) {
+	if len(args) > 2 || len(args) == 2 && wire.Lower(args[1]) != "async" && wire.Lower(args[1]) != "sync" {
+		w.Fail(commands.ErrSyntax)
+		return
+	}
+	spans, errText := l.permitFlush(what)
+	if errText != "" {
+		l.refusal = errText
+		w.Fail(errText)
+		return
+	}
+	if l.job != nil {
+		if err := l.deleteInJob(spans); err != nil {
+			w.Fail(commands.TextOfError(err))
+			return
+		}
+		w.OK()
+		return
+	}
+	if err := l.deleteSpans(what.Prefix(), spans); err != nil {
+		l.conn.batch.order.inDoubt = l.conn.batch.order.on // a late step could delete what later commands write
+		w.Fail("UNKNOWN some keys may have been deleted, for the others: " + commands.TextOfError(err))
+		return
+	}
+	w.OK()
+}
+
+// permitFlush returns the keys to delete, or the error reply. The root's database 0 has the keys of gRPC
+// and HTTP clients too, so it needs the flag and an administrator.
+func (l *listing) permitFlush(what flushed) (spans []guard.Span, errText string) {
+	prefix, need := what.Prefix(), access.Write
+	if len(prefix) == 0 {
+		if !l.conn.server.config.AllowFlush {
+			return nil, errFlushDisabled
+		}
+		need = access.Admin
+	}
+	if d := l.conn.caller.AuthorizeSpan(l.name, need, prefixSpan(prefix)); d != nil {
+		return nil, commands.RefusalText(d)
+	}
+	if len(prefix) == 0 && !l.database.HasOthers() {
+		return []guard.Span{{}}, ""
+	}
+	for _, r := range what.Ranges() {
+		spans = append(spans, guard.Span(r))
+	}
+	return spans, ""
+}
+
+func prefixSpan(prefix []byte) guard.Span {
+	return guard.Span{Start: prefix, End: kvpb.PrefixEnd(prefix)}
+}
+
+// deleteSpans deletes the keys with a prefix, or without one those of the spans.
+func (l *listing) deleteSpans(prefix []byte, spans []guard.Span) (err error) {
+	c := l.conn
+	defer func() { c.caller.Audit("delete_range", prefixSpan(prefix).String(), err) }()
+	if c.tracker != nil {
+		c.tracker.Flush()
+	}
+	ctx, store := guard.Trusted(c.ctx), c.server.config.Store
+	if len(prefix) > 0 {
+		return store.DeleteRange(ctx, &kvpb.DeleteRangeRequest{Prefix: prefix})
+	}
+	c.server.config.Log.Warn("deleting all keys for FLUSHALL or FLUSHDB", "client", c.net.RemoteAddr())
+	for _, s := range spans {
+		if err := store.DeleteRange(ctx, &kvpb.DeleteRangeRequest{Start: s.Start, End: s.End}); err != nil {
+			return err
+		}
+	}
+	return nil
+}

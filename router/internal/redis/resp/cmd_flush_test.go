@@ -1,0 +1,80 @@
+package resp_test
+
+import (
+	"context"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/optimistic"
+	"github.com/miruvor/miruvor/router/internal/redis/resp"
+)
+
+// withoutRanges is a store whose scans and range deletions fail.
+type withoutRanges struct{ *fakeStore }
+
+func (withoutRanges) Scan(context.Context, *kvpb.ScanRequest, func(*kvpb.Record) bool) error {
+	return kvpb.Errorf(kvpb.Reason_REASON_BUSY, "too many scans")
+}
+
+func (withoutRanges) DeleteRange(context.Context, *kvpb.DeleteRangeRequest) error {
+	return kvpb.Errorf(kvpb.Reason_REASON_DEADLINE_PASSED, "no answer")
+}
+
+func TestATransactionWhoseScanFailsWritesNothing(t *testing.T) {
+	for commands, want := range map[string]string{
+		"multi; set a 1; flushdb; set b 1; exec":               "+OK +QUEUED +QUEUED +QUEUED -TRYAGAIN",
+		"eval redis.call('set','a',1)redis.call('dbsize') 0":   "-TRYAGAIN",
+		"eval redis.pcall('flushdb')redis.call('set','a',1) 0": "-TRYAGAIN",
+	} {
+		m := newFakeStore()
+		exchange(t, dialNew(t, withoutRanges{m}, inShop), commands, want)
+		if got := m.keys(); len(got) > 0 {
+			t.Errorf("%s writes %q", commands, got)
+		}
+	}
+}
+
+func TestARefusedFlushFailsItsTransaction(t *testing.T) {
+	m := newFakeStore()
+	c := dialNew(t, m, func(c *resp.Config) { c.AllowFlush = false })
+	exchange(t, c, "set old 1; multi; set a 1; flushdb; set b 1; exec", "+OK +OK +QUEUED +QUEUED +QUEUED -EXECABORT")
+	if got := m.keys(); !slices.Equal(got, []string{"old"}) {
+		t.Errorf("the keys are %q", got)
+	}
+	exchange(t, c, "multi; select 1; flushdb; exec", "+OK +QUEUED +QUEUED *2 +OK +OK")
+}
+
+func TestAFlushInAScriptDeletesAllKeysOrNone(t *testing.T) {
+	const keys = optimistic.MaxKeys + 2
+	m := newFakeStore()
+	c := dialNew(t, m, inShop)
+	if got := c.Do("eval", "for i = 1, ARGV[1] do redis.call('set', i, '') end return 1", "0", strconv.Itoa(keys)); !strings.HasPrefix(got, ":1") {
+		t.Fatal(got)
+	}
+	if got := c.Do("eval", "return redis.call('flushdb')", "0"); !strings.Contains(got, "more than 16384 keys") || len(m.keys()) != keys {
+		t.Errorf("%s, and %d keys are left", got, len(m.keys()))
+	}
+}
+
+// A step of the flush could still arrive, and delete an acknowledged write.
+func TestNoOrderedCommandFollowsAFlushInDoubt(t *testing.T) {
+	m := newFakeStore()
+	c := dialNew(t, withoutRanges{m}, inShop)
+	c.Send(script("flushdb; set a 1"))
+	if got := briefReplies(c.Answer()); got != "-UNKNOWN" {
+		t.Errorf("the flush gets %s", got)
+	}
+	expectClosed(t, c)
+	if got := m.keys(); len(got) > 0 {
+		t.Errorf("the keys are %q", got)
+	}
+}
+
+func TestAScriptListsTheKeysThatItsUserMayRead(t *testing.T) {
+	s := serveTenants(t, true)
+	run(s.dial("shop"), "mset own:a 1 other 1")
+	exchange(t, s.dial("clerk"), "eval return(redis.call('keys','*')) 0", "*1 own:a")
+}

@@ -1,0 +1,124 @@
+package resp
+
+import (
+	"context"
+	"fmt"
+	"runtime/metrics"
+	"sync/atomic"
+
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+)
+
+// This file has the fields of INFO by which a cache is monitored: its size, limit, hits and removals.
+
+// infoMemory describes the keys of a namespace. The root has no such limit, and gets the router's own memory.
+func infoMemory(c *conn, named bool) []string {
+	s := c.server
+	samples := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}, {Name: "/memory/classes/total:bytes"}}
+	metrics.Read(samples)
+	used, resident := samples[0].Value.Uint64(), samples[1].Value.Uint64()
+	if !c.namespace.IsRoot() {
+		used = namespaceBytes(c, named)
+		resident = used
+	}
+	quota := s.quotaOf(c.namespace.Namespace)
+	var rows []string
+	size := func(name string, bytes uint64) {
+		rows = append(rows, name, fmt.Sprint(bytes), name+"_human", humanBytes(bytes))
+	}
+	size("used_memory", used)
+	size("used_memory_rss", resident)
+	size("used_memory_peak", c.meter.notePeak(used))
+	size("maxmemory", quota.GetStorageBytes())
+	return append(rows, "maxmemory_policy", access.EvictionName(quota.GetEviction()),
+		"held_bytes", itoa(s.budget.Used()), "max_held_bytes", itoa(s.budget.Max), "number_of_cached_scripts", itoa(s.scripts.count()))
+}
+
+func namespaceBytes(c *conn, named bool) uint64 {
+	if c.server.config.Size == nil || !c.server.config.Store.Ready() {
+		return 0
+	}
+	ctx, cancel := infoContext(named)
+	defer cancel()
+	size := c.server.config.Size(ctx, c.namespace.Namespace)
+	return size.Total().Bytes
+}
+
+// infoContext bounds the wait of one section for the shards.
+func infoContext(named bool) (context.Context, context.CancelFunc) {
+	if named {
+		return context.WithTimeout(context.Background(), namedCountWait)
+	}
+	return context.WithTimeout(context.Background(), plainCountWait)
+}
+
+// quotaOf returns nil for the root, and for a namespace without one.
+func (s *Server) quotaOf(n guard.Namespace) *pdpb.Quota {
+	if policy := s.config.Guard.Policy(); policy != nil {
+		return policy.Namespace(n.Name).GetQuota()
+	}
+	return nil
+}
+
+// humanBytes writes a size as Redis does, such as 1.50M.
+func humanBytes(bytes uint64) string {
+	if bytes < 1024 {
+		return fmt.Sprint(bytes, "B")
+	}
+	size, units := float64(bytes)/1024, "KMGTPE"
+	for ; size >= 1024; size /= 1024 {
+		units = units[1:]
+	}
+	return fmt.Sprintf("%.2f%c", size, units[0])
+}
+
+// infoRemovals returns the keys of a namespace that have been evicted or have expired, whichever router has written them.
+func infoRemovals(c *conn, named bool) []string {
+	var evicted, expired uint64
+	if removals := c.server.config.Removals; removals != nil && c.server.config.Store.Ready() {
+		ctx, cancel := infoContext(named)
+		defer cancel()
+		evicted, expired = removals(ctx, c.namespace.Namespace)
+	}
+	return []string{"expired_keys", fmt.Sprint(expired), "evicted_keys", fmt.Sprint(evicted)}
+}
+
+// lookups counts the reads that have found their key, and those that have not.
+type lookups struct{ hits, misses int64 }
+
+// count ignores errors, and the responses to writes.
+func (l *lookups) count(r *kvpb.Response) {
+	l.countGet(r.GetGet())
+	for _, answer := range r.GetTxn().GetAnswers() {
+		l.countGet(answer.GetGet())
+	}
+}
+
+func (l *lookups) countGet(got *kvpb.GetResponse) {
+	switch {
+	case got == nil:
+	case got.Found:
+		l.hits++
+	default:
+		l.misses++
+	}
+}
+
+// lookupTotals is a sum of lookups. It is safe for concurrent use.
+type lookupTotals struct{ hits, misses atomic.Int64 }
+
+func (t *lookupTotals) add(l lookups) {
+	if l.hits > 0 {
+		t.hits.Add(l.hits)
+	}
+	if l.misses > 0 {
+		t.misses.Add(l.misses)
+	}
+}
+
+// countsLookups reports whether the reads of a command are hits and misses. Those of WATCH and of a
+// command that writes are not. A chunk of a large MGET has no command.
+func countsLookups(cmd *command) bool { return cmd == nil || cmd.needs.onlyReads || cmd.runsQueue }

@@ -1,0 +1,220 @@
+package resp
+
+import (
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/router/internal/redis/commands"
+	"github.com/miruvor/miruvor/router/internal/redis/wire"
+)
+
+// monitor is a connection that sees the commands of its namespace on this router.
+//
+// Other connections queue lines and never wait. The monitor's own connection checks the rights for
+// each line when it writes it, because that check may wait for a password hash.
+type monitor struct {
+	activity  *activity
+	namespace uint64 // its ID
+	buffers   *budget.Budget
+	ready     chan struct{}
+
+	mu      sync.Mutex
+	lines   []*monitorLine
+	bytes   int // of lines, charged to buffers
+	skipped int // commands after the last of lines
+	closed  bool
+}
+
+// monitorLine is one command. Monitors share it.
+type monitorLine struct {
+	text  string
+	bytes int
+	// A monitor must have the right to read the keys, or else the whole database. PUBLISH needs its channel instead.
+	keys     [][]byte
+	database keyspace.Keyspace
+	channel  []byte
+}
+
+func monitorCommand() command {
+	return command{
+		Row: commands.Row{
+			Name: "monitor", Arity: 1, Flags: "admin noscript loading stale", Categories: "admin dangerous",
+			Group: "server", Since: "1.0.0", Summary: "Follow the commands that this router receives",
+		},
+		alone: runMonitor, notInMulti: true, anyUser: true, // each line is checked
+	}
+}
+
+func runMonitor(c *conn, w *wire.Writer, _ [][]byte) {
+	if c.monitor == nil {
+		m := &monitor{activity: c.meter.activity, namespace: c.namespace.ID, buffers: &c.server.buffers, ready: make(chan struct{}, 1)}
+		if !m.start() {
+			w.Fail(fmt.Sprintf("ERR %d connections run MONITOR here, the maximum: end one", maxMonitors))
+			return
+		}
+		c.monitor = m
+		c.caller.Audit("monitor", "", nil)
+	}
+	w.OK()
+}
+
+func (m *monitor) start() bool {
+	a := m.activity
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	all := []*monitor{m}
+	if others := a.monitors.Load(); others != nil {
+		all = append(all, *others...)
+	}
+	if len(all) > maxMonitors {
+		return false
+	}
+	a.monitors.Store(&all)
+	return true
+}
+
+func endMonitor(c *conn) {
+	m := c.monitor
+	if m == nil {
+		return
+	}
+	c.monitor = nil
+	a := m.activity
+	a.mu.Lock()
+	if rest := slices.DeleteFunc(slices.Clone(*a.monitors.Load()), func(other *monitor) bool { return other == m }); len(rest) > 0 {
+		a.monitors.Store(&rest)
+	} else {
+		a.monitors.Store(nil)
+	}
+	a.mu.Unlock()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.closed = true
+	m.buffers.Release(m.bytes)
+}
+
+// feedMonitors leaves out administrative commands, as Redis does. ACL SETUSER holds passwords.
+func feedMonitors(c *conn, db *commands.Database, in invocation) {
+	monitors := c.meter.monitors.Load()
+	if monitors == nil || in.cmd.HasFlag("admin") {
+		return
+	}
+	line := newMonitorLine(c.namespace, db, c.net.RemoteAddr().String(), in)
+	for _, m := range *monitors {
+		m.add(0, line)
+	}
+}
+
+func newMonitorLine(n namespace, db *commands.Database, client string, in invocation) *monitorLine {
+	cmd, args := in.cmd, in.args
+	line := &monitorLine{text: describeCommand(beginMonitorLine(db.DB, client), cmd, args), database: db.Keyspace}
+	switch {
+	case cmd.Group == "pubsub" && cmd.preview != nil:
+		line.channel = slices.Clone(n.fullChannel(args[1][:min(len(args[1]), commands.MaxKeyBytes)]))
+	case cmd.Plan != nil && len(args) <= maxMonitoredArgs && !slices.ContainsFunc(cmd.keysOf(args), db.Invalid):
+		for _, key := range db.Keys(cmd.keysOf(args)) {
+			line.keys = append(line.keys, slices.Clone(key))
+		}
+	}
+	line.bytes = monitorLineBytes + len(line.text) + len(line.channel) + sizeOf(line.keys)
+	return line
+}
+
+func describeCommand(text []byte, cmd *command, args [][]byte) string {
+	for i, arg := range args[:min(len(args), maxMonitoredArgs)] {
+		switch {
+		case i > 0 && cmd.needs.public: // AUTH and HELLO
+			arg = []byte("(redacted)")
+		case len(arg) > maxMonitoredArgBytes:
+			arg = fmt.Appendf(nil, "%s... (%d more bytes)", arg[:maxMonitoredArgBytes], len(arg)-maxMonitoredArgBytes)
+		}
+		text = appendQuoted(append(text, ' '), arg)
+	}
+	if len(args) > maxMonitoredArgs {
+		text = fmt.Appendf(text, ` "... (%d more arguments)"`, len(args)-maxMonitoredArgs)
+	}
+	return string(text)
+}
+
+func beginMonitorLine(db int, client string) []byte {
+	now := time.Now().UnixMicro()
+	return fmt.Appendf(nil, "%d.%06d [%d %s]", now/1e6, now%1e6, db, client)
+}
+
+// appendQuoted escapes as Redis does, so a line holds only printable ASCII.
+func appendQuoted(text, arg []byte) []byte {
+	const special, letters = "\\\"\n\r\t\a\b", "\\\"nrtab"
+	text = append(text, '"')
+	for _, b := range arg {
+		switch i := slices.Index([]byte(special), b); {
+		case i >= 0:
+			text = append(text, '\\', letters[i])
+		case b < ' ' || b > '~':
+			text = fmt.Appendf(text, `\x%02x`, b)
+		default:
+			text = append(text, b)
+		}
+	}
+	return append(text, '"')
+}
+
+// add queues lines, which are followed by some commands that have none.
+func (m *monitor) add(skipped int, lines ...*monitorLine) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, line := range lines {
+		switch {
+		case m.closed:
+		case m.skipped > 0 || m.bytes+line.bytes > maxMonitorBytes || !m.buffers.TryAcquire(line.bytes):
+			m.skipped++
+		default:
+			m.lines = append(m.lines, line)
+			m.bytes += line.bytes
+		}
+	}
+	m.skipped += skipped
+	select {
+	case m.ready <- struct{}{}:
+	default:
+	}
+}
+
+// write sends the lines that wait. It ends the connection if its user has lost the namespace.
+func (m *monitor) write(c *conn) {
+	c.awaitIdentity()
+	if n, known := c.caller.Namespace(); !known || n.ID != m.namespace {
+		c.err = errRevoked
+		return
+	}
+	m.mu.Lock()
+	lines, bytes, skipped := m.lines, m.bytes, m.skipped
+	m.lines, m.bytes, m.skipped = nil, 0, 0
+	m.mu.Unlock()
+	defer m.buffers.Release(bytes)
+
+	mode := c.setReplyMode(repliesOn)
+	defer c.setReplyMode(mode)
+	for _, line := range lines {
+		if line.visibleTo(c) {
+			c.writer.Simple(line.text)
+		}
+	}
+	if skipped > 0 {
+		c.writer.Simple(fmt.Sprintf(`%s "(skipped %d commands: this monitor reads too slowly)"`, beginMonitorLine(0, "router"), skipped))
+	}
+}
+
+func (l *monitorLine) visibleTo(c *conn) bool {
+	switch {
+	case l.channel != nil:
+		return c.caller.MayReceive(l.channel)
+	case len(l.keys) > 0:
+		return !slices.ContainsFunc(l.keys, func(key []byte) bool { return !c.caller.MayRead(key) })
+	}
+	readable, _ := c.caller.ReadableSpans() // none after an error
+	return readable.Covers(spansOf(l.database))
+}

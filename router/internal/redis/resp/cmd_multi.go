@@ -1,0 +1,273 @@
+package resp
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/commands"
+	"github.com/miruvor/miruvor/router/internal/redis/optimistic"
+	"github.com/miruvor/miruvor/router/internal/redis/wire"
+	"github.com/miruvor/miruvor/shard/write"
+)
+
+// transaction is what a connection has collected for its next EXEC (T6).
+//
+// Nothing is locked, and nothing reaches a store between MULTI and EXEC. WATCH reads the versions
+// of its keys, and EXEC sends them as comparisons together with the queued commands; see execution.
+// A missing key has no version, so noticeKey covers that case.
+//
+// Replies that change a transaction are written before MULTI is parsed, so the batching of a
+// pipeline has no effect on it. Once open, it stays open until EXEC, DISCARD or RESET even after
+// an error, because the client's remaining commands would otherwise run one by one.
+type transaction struct {
+	open    bool // between MULTI and EXEC
+	aborted bool // a command could not be queued
+	expired bool // it was aborted for being idle
+	queue   []invocation
+
+	watched   map[string]*kvpb.Compare
+	watchLost bool // EXEC must fail: a WATCH failed, or a key is known to have changed
+
+	bytes int // of queue and watched, charged to the budget
+	// lasting is the part of bytes that owner holds in Server.lasting, until EXEC.
+	lasting int
+	owner   string
+}
+
+// invocation is a command that runs later.
+type invocation struct {
+	cmd  *command
+	args [][]byte
+}
+
+const (
+	abortedBecause = "EXECABORT Transaction discarded because of: "
+	errAborted     = "EXECABORT Transaction discarded because of previous errors."
+	errNotInMulti  = "ERR Command not allowed inside a transaction"
+)
+
+var errMultiTooLarge = fmt.Sprintf("ERR the transaction has more than %d bytes, the maximum: split it", wire.MaxCommandBytes)
+
+func transactionCommands() []command {
+	const flags = "noscript loading stale fast allow_busy"
+	rows := []command{
+		{Row: commands.Row{Name: "multi", Arity: 1, Flags: flags, Since: "1.2.0", Summary: "Start a transaction"}, control: runMulti, immediate: true},
+		{
+			Row: commands.Row{
+				Name: "exec", Arity: 1, Flags: "noscript loading stale skip_slowlog", Since: "1.2.0", Complexity: "Depends on the queued commands.",
+				Summary: "Run a transaction",
+			},
+			control: runExec, immediate: true, runsQueue: true,
+		},
+		{Row: commands.Row{Name: "discard", Arity: 1, Flags: flags, Since: "2.0.0", Summary: "Discard a transaction"}, control: runDiscard, immediate: true},
+		{
+			Row: commands.Row{
+				Name: "watch", Arity: -2, Flags: flags, Keys: commands.AllKeys, Since: "2.2.0",
+				Summary: "Make the next transaction depend on keys",
+			},
+			control: runWatch, immediate: true, metered: true,
+		},
+		{Row: commands.Row{Name: "unwatch", Arity: 1, Flags: flags, Since: "2.2.0", Summary: "Forget the watched keys"}, alone: runUnwatch},
+	}
+	for i := range rows {
+		row := &rows[i]
+		row.Group = "transactions"
+		row.Categories = "transaction"
+		row.Complexity = cmp.Or(row.Complexity, "O(1)")
+	}
+	return rows
+}
+
+func runMulti(c *conn, q wire.Command) {
+	if c.tx.open {
+		c.addReply(commands.Fails("ERR MULTI calls can not be nested"), q.Bytes)
+		return
+	}
+	if c.batch.observe != nil {
+		c.executeBatch()
+	}
+	c.tx.open = true
+	c.addReply(commands.ReplyOK, q.Bytes)
+}
+
+func runDiscard(c *conn, q wire.Command) {
+	if !c.tx.open {
+		c.addReply(commands.Fails("ERR DISCARD without MULTI"), q.Bytes)
+		return
+	}
+	c.endTransaction()
+	c.addReply(commands.ReplyOK, q.Bytes)
+}
+
+// runWatch reads the versions of keys. No later command starts before it has them.
+func runWatch(c *conn, q wire.Command) {
+	if c.tx.open {
+		c.addReply(commands.Fails("ERR WATCH inside MULTI is not allowed"), q.Bytes)
+		return
+	}
+	if c.batch.order.on { // a shared request may return no versions
+		c.executeBatch()
+	}
+	keys := q.Args[1:]
+	for _, key := range keys {
+		c.planner.Head(key)
+	}
+	r := func(w *wire.Writer, responses []*kvpb.Response) {
+		if errText := c.watch(keys, responses); errText != "" {
+			c.tx.watchLost = true
+			w.Fail(errText)
+			return
+		}
+		w.OK()
+	}
+	c.addPlan(commandPlan{requests: c.planner.Requests, reply: r}, q.Bytes)
+	c.planner.Reset()
+	c.executeBatch()
+}
+
+func (c *conn) watch(keys [][]byte, responses []*kvpb.Response) (errText string) {
+	if d := commands.Failure(responses); d != nil {
+		return commands.TextOf(d)
+	}
+	if c.tx.watched == nil {
+		c.tx.watched = map[string]*kvpb.Compare{}
+	}
+	for i, key := range keys {
+		invalid, key := c.database.Invalid(key), c.database.Key(key)
+		if invalid || c.tx.watched[string(key)] != nil {
+			continue
+		}
+		if errText := c.growTransaction(2*len(key) + entryOverhead); errText != "" {
+			return errText
+		}
+		c.tx.watched[string(key)] = optimistic.Unchanged(bytes.Clone(key), responses[i].GetGet())
+		if !responses[i].GetGet().GetFound() {
+			c.batch.observe = c.noticeResponse
+		}
+	}
+	return ""
+}
+
+// noticeKey gets the full keys that the client sees, and fails the next EXEC if WATCH found one
+// missing. Absence has no version: if the key were deleted again, EXEC would commit what the client
+// derived from it.
+func (c *conn) noticeKey(key []byte) {
+	if c.tx.watched[string(key)].GetCondition().GetAbsent() {
+		c.tx.watchLost = true
+	}
+}
+
+func (c *conn) noticeResponse(req *batchRequest, response *kvpb.Response) {
+	switch batch := response.GetBatchWrite(); {
+	case req.job != nil:
+		for key := range req.job.found {
+			c.noticeKey([]byte(key))
+		}
+	case batch != nil: // MSETNX
+		for i, w := range req.Request.GetBatchWrite().GetWrites() {
+			if batch.Applied || showsKey(commands.NthResponse(batch, i)) {
+				c.noticeKey(write.Of(w).Key)
+			}
+		}
+	case showsKey(response), req.group != nil && response.GetPut().GetApplied(): // MSET may return no versions
+		c.noticeKey(req.Key)
+	}
+}
+
+// showsKey reports whether the key of a request may have existed before or after it.
+func showsKey(response *kvpb.Response) bool {
+	if txn := response.GetTxn(); txn != nil { // IFNE
+		return txn.Succeeded || slices.ContainsFunc(txn.Answers, func(a *kvpb.TxnAnswer) bool { return showsKey(write.FromTxn(a)) })
+	}
+	r := write.ResultOf(response)
+	return response.GetError() != nil || response.GetGet().GetFound() || r.Existed || r.Previous != nil || r.Version != 0
+}
+
+func runUnwatch(c *conn, w *wire.Writer, _ [][]byte) {
+	c.endTransaction()
+	w.OK()
+}
+
+// enqueue keeps a command for EXEC.
+func (c *conn) enqueue(cmd *command, q wire.Command) {
+	c.server.budget.Release(budget.Cost(q.Bytes)) // the transaction is charged instead
+	q.Bytes = 0
+	if cmd.notInMulti {
+		c.reject(q, errNotInMulti)
+		return
+	}
+	if !c.tx.aborted {
+		if errText := c.growTransaction(sizeOf(q.Args)); errText != "" {
+			c.reject(q, errText)
+			return
+		}
+		c.tx.queue = append(c.tx.queue, invocation{cmd, q.Args})
+	}
+	c.addReply(replyQueued, 0)
+}
+
+func sizeOf(args [][]byte) int {
+	size := entryOverhead
+	for _, arg := range args {
+		size += len(arg) + wire.ArgOverhead
+	}
+	return size
+}
+
+func (c *conn) growTransaction(n int) (errText string) {
+	if c.tx.bytes+n > wire.MaxCommandBytes {
+		return errMultiTooLarge
+	}
+	if c.tx.lasting == 0 {
+		c.tx.owner = c.caller.Owner()
+	}
+	cost := budget.Cost(c.tx.bytes+n) - budget.Cost(c.tx.bytes)
+	if c.server.lasting.Exceeds(c.tx.owner, c.tx.lasting+cost) {
+		return "ERR " + neverFits(c.server.table.byName["multi"], "commands and replies", c.server.lasting.Max)
+	}
+	if !c.server.acquireLasting(c.tx.owner, cost) {
+		return withShare(wire.ErrTooMuchHeld, &c.server.lasting, c.tx.owner)
+	}
+	c.tx.bytes += n
+	c.tx.lasting += cost
+	return ""
+}
+
+// endTransaction drops the queued commands and the watched keys.
+func (c *conn) endTransaction() {
+	c.server.budget.Release(budget.Cost(c.tx.bytes))
+	c.server.lasting.Release(c.tx.owner, c.tx.lasting)
+	c.tx, c.batch.observe = transaction{}, nil
+}
+
+// expireTransaction frees a transaction and makes its EXEC fail. An open one stays open, or its
+// further commands would run one by one.
+func (c *conn) expireTransaction() {
+	open := c.tx.open
+	c.endTransaction()
+	c.tx = transaction{open: open, aborted: open, expired: open, watchLost: true}
+}
+
+func replyQueued(w *wire.Writer, _ []*kvpb.Response) { w.Simple("QUEUED") }
+
+// reject answers a command that can be neither run nor queued. As in Redis, a
+// rejected EXEC ends the transaction, and any other command aborts it.
+func (c *conn) reject(q wire.Command, why string) {
+	is := func(name string) bool { return len(q.Args) > 0 && bytes.EqualFold(q.Args[0], []byte(name)) }
+	switch {
+	case is("exec"):
+		c.endTransaction()
+		why = abortedBecause + strings.TrimPrefix(why, "ERR ")
+	case c.tx.open:
+		c.endTransaction()
+		c.tx.open, c.tx.aborted = true, true
+	case is("watch") && why != commands.ErrArity("watch"):
+		c.tx.watchLost = true
+	}
+	c.addReply(c.meter.rejection(why), q.Bytes)
+}

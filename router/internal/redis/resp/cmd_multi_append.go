@@ -1,0 +1,82 @@
+package resp
+
+import (
+	"slices"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/commands"
+	"github.com/miruvor/miruvor/router/internal/redis/execute"
+	"github.com/miruvor/miruvor/router/internal/redis/optimistic"
+	"github.com/miruvor/miruvor/router/internal/redis/wire"
+	"github.com/miruvor/miruvor/shard/write"
+)
+
+// A job commits only the last value of a string, so an APPEND in it has the keyspace event of a SET. An EXEC
+// in which only APPEND could exceed a limit (X31) therefore tries to remain a Txn. It reads the lengths
+// of those strings, and compares their versions as if they were watched.
+
+// tryAppends reports whether it has run the execution and written its reply. Otherwise it has had no effect.
+func (x *execution) tryAppends(c *conn) (done bool) {
+	keys, addedBytes := x.appends(c)
+	if len(keys) == 0 {
+		return false
+	}
+	form := c.server.executor.FormOfExec(execute.Exec{Keys: slices.Concat(x.keys, keys), Watches: true})
+	if form == execute.Function {
+		return false
+	}
+	unchanged := compareIfShort(c, keys, maxAppendedBytes-addedBytes)
+	if len(unchanged) < len(keys) {
+		return false
+	}
+	guarded := *x
+	guarded.watched = slices.Concat(x.watched, unchanged)
+	p := guarded.asTxns(c, form == execute.TxnOverAnyKeys)
+	reply := p.reply
+	p.reply = func(w *wire.Writer, results []*kvpb.Response) {
+		done = results[0].GetError() != nil || results[0].GetTxn().GetSucceeded()
+		if done {
+			reply(w, results)
+		}
+	}
+	c.addPlan(p, 0)
+	c.executeBatch()
+	return done
+}
+
+// appends returns the key of each APPEND, and the bytes that all writes may add. It returns no keys if another
+// command may exceed a limit, or if the user may not compare one of them.
+func (x *execution) appends(c *conn) (keys [][]byte, addedBytes int) {
+	for _, s := range x.steps {
+		if s.overLimit != "" {
+			return nil, 0
+		}
+		for _, req := range s.requests {
+			if req.MayExceed && (req.Ops || !c.caller.MayRead(req.Key)) {
+				return nil, 0
+			}
+			if req.MayExceed {
+				keys = append(keys, req.Key)
+			}
+			w := write.Of(req.Request)
+			addedBytes += w.Offset() + len(w.Value)
+		}
+	}
+	return keys, addedBytes
+}
+
+// compareIfShort reads full keys, and returns a comparison for each that has at most maxBytes.
+func compareIfShort(c *conn, keys [][]byte, maxBytes int) (compares []*kvpb.Compare) {
+	c.executeBatch() // a request that is shared with earlier writes may return no versions
+	for _, key := range keys {
+		head := &kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: key, OmitValue: true}}}
+		collect := func(_ *wire.Writer, responses []*kvpb.Response) {
+			if got := responses[0].GetGet(); got != nil && int(got.Length) <= maxBytes {
+				compares = append(compares, optimistic.Unchanged(key, got))
+			}
+		}
+		c.addPlan(commandPlan{requests: []commands.KeyRequest{{Request: head, Key: key}}, reply: collect}, 0)
+	}
+	c.executeBatch()
+	return compares
+}

@@ -1,0 +1,52 @@
+package resp
+
+import (
+	"time"
+
+	"github.com/miruvor/miruvor/router/internal/redis/commands"
+	"github.com/miruvor/miruvor/router/internal/redis/wire"
+)
+
+// probeCommands are what key browsers and monitors send to learn about modules and snapshots. A router has neither.
+func probeCommands() []command {
+	return []command{
+		moduleCommand(),
+		{
+			Row: commands.Row{
+				Name: "lastsave", Arity: 1, Flags: "loading stale fast", Categories: "admin dangerous", Tips: "nondeterministic_output",
+				Group: "server", Since: "1.0.0", Complexity: "O(1)", Summary: "Get the current Unix time, because stores write continuously",
+			},
+			local: runLastSave,
+		},
+	}
+}
+
+// runLastSave replies with the current time. Stores take no periodic snapshots, and any fixed time would
+// make a monitor report that saving has stopped.
+func runLastSave(_ *conn, w *wire.Writer, _ [][]byte) { w.Int(time.Now().Unix()) }
+
+func moduleCommand() command {
+	subs := []command{
+		{
+			Row: commands.Row{
+				Name: "module|list", Arity: 2, Flags: "admin noscript", Categories: "admin dangerous", Tips: "nondeterministic_output_order",
+				Group: "server", Since: "4.0.0", Complexity: "O(1)", Summary: "Get an empty list",
+			},
+			anyUser: true,
+			local:   func(_ *conn, w *wire.Writer, _ [][]byte) { w.Array(0) },
+		},
+		{
+			Row: commands.Row{
+				Name: "module|help", Arity: 2, Flags: "loading stale",
+				Group: "server", Since: "5.0.0", Complexity: "O(1)", Summary: "List the subcommands",
+			},
+			local: help("MODULE", "LIST", "Get an empty list. Modules are not supported."),
+		},
+	}
+	return command{
+		Row: commands.Row{
+			Name: "module", Arity: -2, Group: "server", Since: "4.0.0", Complexity: "Depends on subcommand.", Summary: "List the modules",
+		},
+		subs: subs,
+	}
+}

@@ -1,0 +1,139 @@
+package resp
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/router/internal/redis/commands"
+	"github.com/miruvor/miruvor/router/internal/redis/pubsub"
+)
+
+var (
+	errChannelTooLong  = fmt.Sprintf("ERR the channel or pattern has more than %d bytes, the maximum: shorten it", pubsub.MaxNameBytes)
+	errMessageTooLarge = fmt.Sprintf("ERR the message has more than %d bytes, the maximum: split it", pubsub.MaxPayloadBytes)
+)
+
+// NewHub returns the hub for a server with this Config.MaxHeldBytes.
+func NewHub(maxHeldBytes int64) *pubsub.Hub {
+	maxHeldBytes = cmp.Or(maxHeldBytes, defaultMaxHeldBytes)
+	return pubsub.NewHub(maxHeldBytes/2, matchesChannel)
+}
+
+// matchesChannel takes full names. A pattern matches only the channels of its own namespace.
+func matchesChannel(pattern, channel []byte) bool {
+	patternSpace, pattern := cutNamespace(pattern)
+	channelSpace, channel := cutNamespace(channel)
+	switch {
+	case !bytes.Equal(patternSpace, channelSpace):
+		return false
+	case len(channel) == 0: // in Redis not even * matches it
+		return len(pattern) == 0
+	}
+	return commands.Glob(pattern).Matches(channel)
+}
+
+func cutNamespace(full []byte) (prefix, name []byte) {
+	if prefix, name, ok := keyspace.CutNamespace(full); ok {
+		return prefix, name
+	}
+	return nil, full
+}
+
+// family is the commands of one kind of subscription, such as PSUBSCRIBE and PUNSUBSCRIBE.
+type family struct {
+	kind        pubsub.Kind
+	prefix      string // of its commands and pushes
+	noun, since string
+}
+
+var families = [...]family{
+	{pubsub.Channel, "", "channel", "2.0.0"},
+	{pubsub.Pattern, "p", "pattern", "2.0.0"},
+	{pubsub.ShardChannel, "s", "shard channel", "7.0.0"},
+}
+
+func familyOf(kind pubsub.Kind) family { return families[kind-pubsub.Channel] }
+
+func channelCommands() []command {
+	const flags, perName = "pubsub noscript loading stale", "O(N) where N is the number of names"
+	rows := []command{pubsubCommand()}
+	for _, f := range families {
+		add := func(c command) {
+			c.Name = f.prefix + c.Name
+			c.Since = f.since
+			c.Group = "pubsub"
+			c.Categories = "pubsub"
+			if f.kind == pubsub.ShardChannel { // cluster clients route by these positions
+				c.Keys = commands.AllKeys
+				if c.Arity > 0 {
+					c.Keys = commands.OneKey
+				}
+			}
+			rows = append(rows, c)
+		}
+		add(command{
+			Row:   commands.Row{Name: "subscribe", Arity: -2, Flags: flags, Complexity: perName, Summary: "Subscribe to " + f.noun + "s"},
+			alone: f.subscribe, permitChannels: f.permitSubscribe, whileSubscribed: true,
+		})
+		add(command{
+			Row:   commands.Row{Name: "unsubscribe", Arity: -1, Flags: flags, Complexity: perName, Summary: "Unsubscribe from " + f.noun + "s"},
+			alone: f.unsubscribe, whileSubscribed: true,
+		})
+		if f.kind != pubsub.Pattern {
+			add(command{
+				Row: commands.Row{
+					Name: "publish", Arity: 3, Flags: "pubsub loading stale fast", Summary: "Send a message to a " + f.noun + " on all routers",
+					Complexity: "O(N) where N is the number of routers, patterns and receivers",
+				},
+				local: f.publish, preview: f.previewPublish, permitChannels: f.permitPublish, metered: true,
+			})
+		}
+	}
+	return rows
+}
+
+func (f family) permitSubscribe(c *conn, names [][]byte) string {
+	for _, name := range names {
+		if errText := c.checkChannel(name); errText != "" {
+			return errText
+		}
+		if errText := f.permitSubscription(c, c.namespace.fullChannel(name)); errText != "" {
+			return errText
+		}
+	}
+	return ""
+}
+
+// permitSubscription checks the rights for a full name.
+func (f family) permitSubscription(c *conn, full []byte) string {
+	literal := full
+	if f.kind == pubsub.Pattern {
+		literal = commands.Glob(full).Prefix()
+	}
+	return commands.RefusalText(c.caller.AuthorizeChannel(f.prefix+"subscribe", access.Read, literal, len(literal) < len(full)))
+}
+
+func (f family) permitPublish(c *conn, operands [][]byte) string {
+	channel, payload := operands[0], operands[1]
+	if errText := c.checkChannel(channel); errText != "" {
+		return errText
+	}
+	if len(payload) > pubsub.MaxPayloadBytes {
+		return errMessageTooLarge
+	}
+	return commands.RefusalText(c.caller.AuthorizeChannel(f.prefix+"publish", access.Write, c.namespace.fullChannel(channel), false))
+}
+
+// checkChannel returns the error reply for a channel or pattern that no client can use, or "".
+func (c *conn) checkChannel(name []byte) string {
+	switch {
+	case len(name) > pubsub.MaxNameBytes:
+		return errChannelTooLong
+	case !c.namespace.owns(c.namespace.fullChannel(name)):
+		return errReservedName
+	}
+	return ""
+}

@@ -1,0 +1,58 @@
+package resp
+
+import (
+	"bytes"
+
+	"github.com/miruvor/miruvor/proto/relaypb"
+	"github.com/miruvor/miruvor/router/internal/redis/pubsub"
+	"github.com/miruvor/miruvor/router/internal/redis/wire"
+)
+
+// publishing holds the messages whose receivers are not counted yet. Their replies are inserted
+// before the next flush, so a pipeline shares its round trips to the other routers.
+type publishing struct {
+	calls []publication
+	bytes int
+}
+
+type publication struct {
+	call *pubsub.Call
+	at   int // offset of the reply in the connection's writer; negative for a script's message
+}
+
+// publish runs in the order of replies, and so after the earlier writes of its pipeline.
+func (f family) publish(c *conn, w *wire.Writer, args [][]byte) {
+	// Without copies a small queued message would keep a whole arena of the reader.
+	op := &relaypb.Op{Verb: relaypb.Verb_VERB_PUBLISH, Kind: f.kind, Name: bytes.Clone(c.namespace.fullChannel(args[1])), Payload: bytes.Clone(args[2])}
+	p := publication{call: c.server.config.Mesh.Start(op), at: -1}
+	c.sampleMessage(args)
+	if w == &c.writer {
+		p.at = len(w.Buf)
+	}
+	c.publishing.calls = append(c.publishing.calls, p)
+	c.publishing.bytes += sizeOf(args)
+	if c.publishing.bytes >= maxPublishingBytes {
+		c.completePublishing()
+	}
+}
+
+func (f family) previewPublish(c *conn, w *wire.Writer, args [][]byte) {
+	op := &relaypb.Op{Verb: relaypb.Verb_VERB_COUNT_RECEIVERS, Kind: f.kind, Name: bytes.Clone(c.namespace.fullChannel(args[1]))}
+	w.Int(c.server.config.Mesh.Start(op).Wait().Count)
+}
+
+// completePublishing waits for the counts, and inserts them between the other replies.
+func (c *conn) completePublishing() {
+	others, copied := bytes.Clone(c.writer.Buf), 0
+	w := wire.Writer{Buf: c.writer.Buf[:0]} // must not flush, which leads here
+	for _, p := range c.publishing.calls {
+		if receivers := p.call.Wait().Count; p.at >= 0 {
+			wire.Put(&w, others[copied:p.at])
+			copied = p.at
+			w.Int(receivers)
+		}
+	}
+	wire.Put(&w, others[copied:])
+	c.writer.Buf = w.Buf
+	c.publishing = publishing{}
+}

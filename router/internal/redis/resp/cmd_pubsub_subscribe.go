@@ -1,0 +1,137 @@
+package resp
+
+import (
+	"slices"
+
+	"github.com/miruvor/miruvor/router/internal/redis/pubsub"
+	"github.com/miruvor/miruvor/router/internal/redis/wire"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+)
+
+const errTooManySubscriptions = "ERR no memory for more subscriptions: unsubscribe, use a pattern, or raise --redis-max-held-bytes"
+
+// subscriber is the state of a connection with subscriptions.
+type subscriber struct {
+	*pubsub.Subscriber
+	policy <-chan struct{} // Guard.Changed when the subscriptions were last checked
+
+	eventNames int         // subscriptions that get keyspace events
+	listening  bool        // the follower knows the connection
+	readable   guard.Spans // the keys that it could read at the last check, while listening
+}
+
+func (f family) subscribe(c *conn, w *wire.Writer, args [][]byte) {
+	if c.subscriber == nil {
+		mesh := c.server.config.Mesh
+		mesh.AwaitJoined()
+		c.subscriber = &subscriber{Subscriber: mesh.Hub().NewSubscriber(c.caller.Owner(), func() { go c.closeSlowSubscriber() })}
+	}
+	defer c.endListeningIfUnused()
+	if slices.ContainsFunc(args[1:], f.getsEvents) {
+		if errText := c.beginListening(); errText != "" {
+			w.Fail(errText)
+			return
+		}
+	}
+	count := f.count(c)
+	added, ok := c.subscriber.Subscribe(f.kind, c.namespace.fullChannels(args[1:]))
+	if !ok {
+		w.Fail(withShare(errTooManySubscriptions, c.server.config.Mesh.Hub().SubscriptionRoom(), c.subscriber.Owner()))
+		return
+	}
+	c.recordSubscriptions()
+	mode := c.setReplyMode(repliesOn)
+	defer c.setReplyMode(mode)
+	for i, name := range args[1:] {
+		if added[i] {
+			count++
+		}
+		if added[i] && f.getsEvents(name) {
+			c.subscriber.eventNames++
+		}
+		w.Push(3, f.prefix+"subscribe")
+		w.Bulk(name)
+		w.Int(count)
+	}
+}
+
+func (f family) unsubscribe(c *conn, w *wire.Writer, args [][]byte) {
+	mode := c.setReplyMode(repliesOn)
+	defer c.setReplyMode(mode)
+	names := slices.Clip(args[1:])
+	if len(names) == 0 && c.subscriber != nil {
+		for _, full := range c.subscriber.Names(f.kind) {
+			names = append(names, c.namespace.channelName(full))
+		}
+	}
+	if len(names) == 0 {
+		w.Push(3, f.prefix+"unsubscribe")
+		w.Null()
+		w.Int(f.count(c))
+	}
+	for _, name := range names {
+		if c.subscribed() {
+			removed := c.subscriber.Unsubscribe(f.kind, c.namespace.fullChannel(name))
+			if removed && f.getsEvents(name) {
+				c.subscriber.eventNames--
+			}
+			if c.batch.empty() { // otherwise this is inside the reply of EXEC
+				c.writeMessages()
+			}
+		}
+		w.Push(3, f.prefix+"unsubscribe")
+		w.Bulk(name)
+		w.Int(f.count(c))
+	}
+	c.recordSubscriptions()
+	c.endListeningIfUnused()
+}
+
+// count is the number in a confirmation. Channels and patterns count together.
+func (f family) count(c *conn) int64 {
+	switch {
+	case c.subscriber == nil:
+		return 0
+	case f.kind == pubsub.ShardChannel:
+		return int64(c.subscriber.Count(f.kind))
+	}
+	return int64(c.subscriber.Count(pubsub.Channel) + c.subscriber.Count(pubsub.Pattern))
+}
+
+func (c *conn) subscribed() bool { return c.subscriber != nil && c.subscriber.Subscribed() }
+
+// subscribeOnly reports whether most commands are refused: in RESP2 a reply could pass for a message.
+func (c *conn) subscribeOnly() bool { return c.subscribed() && c.writer.Proto == 2 }
+
+func errSubscribeOnly(cmd *command) string {
+	return "ERR Can't execute '" + cmd.Name + "': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context"
+}
+
+// endSubscriptions drops all subscriptions and their unsent messages.
+func (c *conn) endSubscriptions() {
+	if c.subscriber != nil {
+		c.subscriber.Close()
+		c.subscriber.eventNames = 0
+		c.endListeningIfUnused()
+		c.recordSubscriptions()
+		c.subscriber = nil
+	}
+}
+
+// recordSubscriptions updates the counts for CLIENT LIST.
+func (c *conn) recordSubscriptions() {
+	if s := c.subscriber; s != nil {
+		c.updateInfo(func(a *clientInfo) {
+			a.channels = s.Count(pubsub.Channel)
+			a.patterns = s.Count(pubsub.Pattern)
+			a.shardChannels = s.Count(pubsub.ShardChannel)
+		})
+	}
+}
+
+func (a clientInfo) subscribed() bool { return a.channels+a.patterns+a.shardChannels > 0 }
+
+func (c *conn) closeSlowSubscriber() {
+	c.server.config.Log.Warn("disconnected a subscriber that reads too slowly", "client", c.net.RemoteAddr(), "user", c.caller.Name())
+	_ = c.net.Close()
+}

@@ -1,0 +1,153 @@
+package resp
+
+import (
+	"bytes"
+	"errors"
+	"hash/crc32"
+	"math/rand/v2"
+	"sync"
+
+	"github.com/miruvor/miruvor/proto/relaypb"
+	"github.com/miruvor/miruvor/router/internal/redis/pubsub"
+)
+
+// cursors maps SCAN cursors to keys. A Redis cursor is a number, too small to hold the key at
+// which a scan resumes.
+//
+// A cursor has 52 bits, because some clients store it as a double. The first 12 are a hash of the ID of the
+// router that holds it, so any other router knows which to ask. The rest is random, so a cursor from before
+// a restart is rejected as unknown. So is one of another namespace, whose position would reveal a key.
+//
+// A used cursor stays valid, because clients may retry. Eviction first removes cursors that their scan has
+// passed, so a fast scan cannot evict a slow one, then the least recently used. It takes from the user that
+// holds the most.
+type cursors struct {
+	mesh     *pubsub.Mesh
+	tag      uint64 // of this router
+	max      int
+	maxBytes int
+
+	mu    sync.Mutex
+	byID  map[uint64]*lruItem[position]
+	order sharedLRU[position]
+	bytes int
+}
+
+type position struct {
+	id        uint64
+	namespace uint64 // its ID
+	after     string // the last key that was looked at
+	from      uint64 // the previous cursor, 0 at the start
+}
+
+const cursorTagBits, cursorRandomBits = 12, 40
+
+var (
+	errCursorEvicted = errors.New("it was evicted, or this namespace never had it")
+	errCursorRouter  = errors.New("the router that gave it out has stopped, does not answer or runs an older release")
+)
+
+func newCursors(mesh *pubsub.Mesh, most, maxBytes int) *cursors {
+	return &cursors{mesh: mesh, tag: cursorTagOf(mesh.ID()), max: most, maxBytes: maxBytes, byID: map[uint64]*lruItem[position]{}}
+}
+
+// cursorTagOf is part of the protocol between routers. Two routers may have the same tag.
+func cursorTagOf(router string) uint64 {
+	return uint64(crc32.ChecksumIEEE([]byte(router))) % (1 << cursorTagBits)
+}
+
+// holdersOf chooses the routers that may hold a cursor.
+func holdersOf(id uint64) func(router string) bool {
+	return func(router string) bool { return cursorTagOf(router) == id>>cursorRandomBits }
+}
+
+func (c *cursors) isOwn(id uint64) bool { return id>>cursorRandomBits == c.tag }
+
+// add stores a position and returns its new, nonzero cursor.
+func (c *cursors) add(owner string, p position) uint64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	p.id = c.draw()
+	weight := max(1, len(p.after), c.maxBytes/c.max) // its part of the limit of which it takes more
+	c.byID[p.id] = c.order.push(owner, p, weight)
+	c.bytes += len(p.after)
+	for len(c.byID) > c.max || c.bytes > c.maxBytes && len(c.byID) > 1 {
+		victim := c.order.victim()
+		c.order.remove(victim)
+		delete(c.byID, victim.value.id)
+		c.bytes -= len(victim.value.after)
+	}
+	return p.id
+}
+
+func (c *cursors) draw() uint64 {
+	for {
+		id := c.tag<<cursorRandomBits | (1 + rand.Uint64N(1<<cursorRandomBits-1))
+		if _, taken := c.byID[id]; !taken {
+			return id
+		}
+	}
+}
+
+// find returns the key after which a scan resumes. It asks the router that holds the cursor.
+func (c *cursors) find(id, namespace uint64) (after []byte, err error) {
+	if after, ok := c.use(id, namespace); ok {
+		return after, nil
+	}
+	result := c.mesh.Ask(&relaypb.Op{Verb: relaypb.Verb_VERB_GET_CURSOR, Cursor: id, Namespace: namespace}, holdersOf(id))
+	switch {
+	case len(result.Names) > 0:
+		return bytes.Clone(result.Names[0]), nil
+	case result.Count > 0:
+		return nil, errCursorEvicted
+	}
+	return nil, errCursorRouter
+}
+
+// serve runs the operation of a router on the cursors of this one.
+func (c *cursors) serve(op *relaypb.Op) *relaypb.Result {
+	if op.Verb == relaypb.Verb_VERB_RETIRE_CURSOR {
+		c.retire(op.Cursor)
+		return &relaypb.Result{}
+	}
+	result := &relaypb.Result{Count: 1}
+	if after, ok := c.use(op.Cursor, op.Namespace); ok {
+		result.Names = [][]byte{after}
+	}
+	return result
+}
+
+// use returns the position of a cursor that this router holds. The client has received that cursor, so
+// the one before it is retired.
+func (c *cursors) use(id, namespace uint64) (after []byte, ok bool) {
+	c.mu.Lock()
+	e := c.byID[id]
+	if e == nil || e.value.namespace != namespace {
+		c.mu.Unlock()
+		return nil, false
+	}
+	c.order.moveToFront(e)
+	p := e.value
+	c.mu.Unlock()
+	if p.from != 0 && !c.retire(p.from) {
+		c.mesh.Notify(&relaypb.Op{Verb: relaypb.Verb_VERB_RETIRE_CURSOR, Cursor: p.from}, holdersOf(p.from))
+	}
+	return []byte(p.after), true
+}
+
+// retire makes a cursor the next of its user to be evicted.
+func (c *cursors) retire(id uint64) (held bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	e, held := c.byID[id]
+	if held {
+		c.order.moveToBack(e)
+	}
+	return held
+}
+
+func (c *cursors) count() int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return len(c.byID)
+}

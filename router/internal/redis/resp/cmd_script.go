@@ -1,0 +1,129 @@
+package resp
+
+import (
+	"github.com/miruvor/miruvor/router/internal/redis/commands"
+	"github.com/miruvor/miruvor/router/internal/redis/wire"
+)
+
+func scriptCommand() command {
+	const everywhere = "request_policy:all_nodes response_policy:all_succeeded"
+	subs := []command{
+		{
+			Row: commands.Row{
+				Name: "load", Arity: 3, Flags: "noscript stale", Tips: everywhere,
+				Summary: "Store a script for all routers",
+			},
+			alone: runScriptLoad, loadsScript: true,
+		},
+		{
+			Row: commands.Row{
+				Name: "exists", Arity: -3, Flags: "noscript", Tips: "request_policy:all_shards response_policy:agg_logical_and",
+				Summary: "See whether scripts are stored",
+			},
+			alone: runScriptExists,
+		},
+		{
+			Row: commands.Row{
+				Name: "flush", Arity: -2, Flags: "noscript", Tips: everywhere,
+				Summary: "Remove all stored scripts",
+			},
+			alone: runScriptFlush, adminOnly: true, // it affects other users
+		},
+		{
+			Row: commands.Row{
+				Name: "kill", Arity: 2, Flags: "noscript allow_busy", Tips: "request_policy:all_shards response_policy:one_succeeded",
+				Summary: "Stop the slow scripts of this router",
+			},
+			alone: runScriptKill, adminOnly: true, // it affects other users
+		},
+		{
+			Row: commands.Row{Name: "help", Arity: 2, Flags: "loading stale", Summary: "List the subcommands"},
+			local: help("SCRIPT",
+				"EXISTS <sha1> [<sha1> ...]", "See whether scripts are stored.", "FLUSH [ASYNC|SYNC]", "Remove all stored scripts.",
+				"KILL", "Stop the slow scripts of this router.", "LOAD <script>", "Store a script for all routers."),
+		},
+	}
+	for i := range subs {
+		sub := &subs[i]
+		sub.Name = "script|" + sub.Name
+		sub.Group = "scripting"
+		sub.Categories = "scripting"
+		sub.Since = "2.6.0"
+		sub.Complexity = "O(N) where N is the number of scripts concerned"
+	}
+	return command{
+		Row:  commands.Row{Name: "script", Arity: -2, Group: "scripting", Since: "2.6.0", Complexity: "Depends on subcommand.", Summary: "Commands about scripts"},
+		subs: subs,
+	}
+}
+
+// functionCommand answers like a Redis without functions. Test harnesses flush them to reset a server.
+func functionCommand() command {
+	subs := []command{
+		{
+			Row: commands.Row{
+				Name: "flush", Arity: -2, Flags: "write noscript", Tips: "request_policy:all_shards response_policy:all_succeeded",
+				Summary: "Do nothing",
+			},
+			local: func(_ *conn, w *wire.Writer, _ [][]byte) { w.OK() },
+		},
+		{
+			Row: commands.Row{
+				Name: "list", Arity: -2, Flags: "noscript", Tips: "nondeterministic_output_order",
+				Summary: "Get an empty list",
+			},
+			local: func(_ *conn, w *wire.Writer, _ [][]byte) { w.Array(0) },
+		},
+		{
+			Row: commands.Row{Name: "help", Arity: 2, Flags: "loading stale", Summary: "List the subcommands"},
+			local: help("FUNCTION",
+				"FLUSH", "Do nothing.", "LIST", "Get an empty list. Functions are not supported: use SCRIPT LOAD and EVALSHA."),
+		},
+	}
+	for i := range subs {
+		sub := &subs[i]
+		sub.Name = "function|" + sub.Name
+		sub.Group = "scripting"
+		sub.Categories = "scripting"
+		sub.Since = "7.0.0"
+		sub.Complexity = "O(1)"
+	}
+	subs[0].Categories = "write scripting"
+	return command{Row: commands.Row{Name: "function", Arity: -2, Group: "scripting", Since: "7.0.0", Complexity: "O(1)", Summary: "Report that there are no functions"}, subs: subs}
+}
+
+func runScriptLoad(c *conn, w *wire.Writer, args [][]byte) {
+	s, err := c.server.scripts.add(c.caller.Owner(), args[2], true)
+	if err != nil {
+		w.Fail(err.Error())
+		return
+	}
+	w.Text(s.SHA)
+}
+
+func runScriptExists(c *conn, w *wire.Writer, args [][]byte) {
+	w.Array(len(args) - 2)
+	for _, sha := range args[2:] {
+		w.Truth(len(sha) == shaLength && c.server.scripts.exists(wire.Lower(sha)))
+	}
+}
+
+func runScriptFlush(c *conn, w *wire.Writer, args [][]byte) {
+	if len(args) > 3 || len(args) == 3 && wire.Lower(args[2]) != "async" && wire.Lower(args[2]) != "sync" {
+		w.Fail("ERR SCRIPT FLUSH only support SYNC|ASYNC option")
+		return
+	}
+	c.server.scripts.flush()
+	c.caller.Audit("script|flush", "", nil)
+	w.OK()
+}
+
+func runScriptKill(c *conn, w *wire.Writer, _ [][]byte) {
+	killed := c.server.engine.Kill(killAfter)
+	if !killed {
+		w.Fail("NOTBUSY No scripts in execution right now.")
+		return
+	}
+	c.caller.Audit("script|kill", "", nil)
+	w.OK()
+}

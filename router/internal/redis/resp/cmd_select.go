@@ -1,0 +1,76 @@
+package resp
+
+import (
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/commands"
+	"github.com/miruvor/miruvor/router/internal/redis/wire"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+)
+
+const errSwapDB = "ERR SWAPDB is not supported, because the number of a database is part of its keys: " +
+	"let the clients SELECT the other database, or MOVE the keys"
+
+func databaseCommands() []command {
+	return []command{
+		{
+			Row: commands.Row{
+				Name: "select", Arity: 2, Flags: "loading stale fast", Categories: "connection",
+				Group: "connection", Since: "1.0.0", Complexity: "O(1)", Summary: "Choose one of the 16 databases",
+			},
+			alone: runSelect, selects: true,
+		},
+		{
+			Row: commands.Row{
+				Name: "swapdb", Arity: 3, Flags: "write fast", Categories: "keyspace dangerous",
+				Group: "server", Since: "4.0.0", Complexity: "O(1)", Summary: "Fail: databases cannot be swapped",
+			},
+			local: func(_ *conn, w *wire.Writer, _ [][]byte) { w.Fail(errSwapDB) },
+		},
+	}
+}
+
+func runSelect(c *conn, w *wire.Writer, args [][]byte) {
+	db, errText := c.database.Select(c.selectingCaller(), "select", args[1])
+	if errText != "" {
+		w.Fail(errText)
+		return
+	}
+	c.use(db)
+	w.OK()
+}
+
+// selectingCaller is nil until the router knows whether the cluster has databases. Clients select when
+// they connect, and some ignore an error and use database 0. So followNamespace refuses their commands instead.
+func (c *conn) selectingCaller() *guard.Caller {
+	if c.caller.AuthorizeDatabases("select").GetReason() == kvpb.Reason_REASON_NOT_READY {
+		return nil
+	}
+	return c.caller
+}
+
+// planSelect changes the database of the later steps at once, and that of the connection if the transaction runs.
+func (x *execution) planSelect(c *conn, in invocation) step {
+	db, errText := x.database.Select(c.caller, in.cmd.Name, in.args[1])
+	if errText != "" {
+		return refusedStep(errText, commands.IsDatabase(in.args[1]))
+	}
+	x.database, x.local = db, true
+	return step{reply: func(w *wire.Writer, _ []*kvpb.Response) {
+		c.use(db)
+		w.OK()
+	}}
+}
+
+// selectDatabase is SELECT in a script. It lasts until the end of the run.
+func (s *scriptCall) selectDatabase(j *job, w *wire.Writer, args [][]byte) {
+	db, errText := s.selected.Select(s.conn.caller, "select", args[1])
+	if errText != "" {
+		if commands.IsDatabase(args[1]) {
+			j.limits.note(errText)
+		}
+		w.Fail(errText)
+		return
+	}
+	s.selected = db
+	w.OK()
+}

@@ -1,0 +1,271 @@
+package resp
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/miruvor/miruvor/router/internal/redis/commands"
+	"github.com/miruvor/miruvor/router/internal/redis/wire"
+)
+
+const (
+	errNoRedirectTarget = "ERR The client ID you want redirect to does not exist"
+	errNeedsWatchLevel  = "ERR %s needs feature level 5: `miructl cluster level` shows what blocks the raise"
+	errPrefixMemory     = "ERR no memory for more prefixes: use fewer, or raise --redis-max-held-bytes"
+	beforeSwitching     = " before disabling tracking for this client, and then re-enabling it with a different mode."
+)
+
+var (
+	errTooManyPrefixes = fmt.Sprintf("ERR a connection can track at most %d prefixes: use shorter ones", maxPrefixes)
+	errPrefixTooLong   = fmt.Sprintf("ERR the prefix has more than %d bytes, the maximum of a key", commands.MaxKeyBytes)
+)
+
+// trackingCommands are subcommands of CLIENT.
+func trackingCommands() []command {
+	rows := []command{
+		{Row: commands.Row{Name: "tracking", Arity: -3, Since: "6.0.0", Summary: "Turn invalidations for a client-side cache on or off"}, alone: runClientTracking},
+		{Row: commands.Row{Name: "caching", Arity: 3, Since: "6.0.0", Summary: "Choose whether the keys of the next command are tracked"}, configure: configureCaching},
+		{Row: commands.Row{Name: "getredir", Arity: 2, Since: "6.0.0", Summary: "Get the connection that receives the invalidations"}, local: runClientGetRedir},
+		{Row: commands.Row{Name: "trackinginfo", Arity: 2, Since: "6.2.0", Summary: "Describe the tracking of this connection"}, alone: runClientTrackingInfo},
+	}
+	for i := range rows {
+		row := &rows[i]
+		row.Name = "client|" + row.Name
+		row.Flags = "noscript loading stale"
+		row.Group = "connection"
+		row.Categories = "connection"
+		row.Complexity = "O(1)"
+	}
+	return rows
+}
+
+// trackingMode holds the options of CLIENT TRACKING ON, apart from the prefixes.
+type trackingMode struct {
+	redirect                         int64 // the ID of a connection; zero means none
+	broadcast, optIn, optOut, noLoop bool
+}
+
+func runClientTracking(c *conn, w *wire.Writer, args [][]byte) {
+	mode, prefixes, errText := c.parseTracking(args[3:])
+	switch state := wire.Lower(args[2]); {
+	case errText != "":
+	case state == "on":
+		errText = c.enableTracking(mode, prefixes)
+	case state == "off":
+		c.endTracking()
+	default:
+		errText = commands.ErrSyntax
+	}
+	if errText != "" {
+		w.Fail(errText)
+		return
+	}
+	w.OK()
+}
+
+func (c *conn) parseTracking(args [][]byte) (mode trackingMode, prefixes []string, errText string) {
+	for i := 0; i < len(args) && errText == ""; i++ {
+		switch option, hasValue := wire.Lower(args[i]), i+1 < len(args); {
+		case option == "bcast":
+			mode.broadcast = true
+		case option == "optin":
+			mode.optIn = true
+		case option == "optout":
+			mode.optOut = true
+		case option == "noloop":
+			mode.noLoop = true
+		case option == "redirect" && hasValue && mode.redirect != 0:
+			errText = "ERR A client can only redirect to a single other client"
+		case option == "redirect" && hasValue:
+			i++
+			mode.redirect, errText = c.parseRedirect(args[i])
+		case option != "prefix" || !hasValue:
+			errText = commands.ErrSyntax
+		case len(prefixes) == maxPrefixes:
+			errText = errTooManyPrefixes
+		case len(args[i+1]) > commands.MaxKeyBytes:
+			errText = errPrefixTooLong
+		case c.namespace.reservesName(args[i+1]):
+			errText = errReservedName
+		default:
+			i++
+			prefixes = append(prefixes, string(args[i]))
+		}
+	}
+	return mode, prefixes, errText
+}
+
+// parseRedirect hides the connections of other users, whose replies the pushes would disturb. It
+// also hides one that has sent no command, and so cannot have learned its ID.
+func (c *conn) parseRedirect(arg []byte) (id int64, errText string) {
+	id, ok := wire.ParseInt(arg)
+	if !ok {
+		return 0, commands.ErrNotInteger
+	}
+	if target := c.server.find(id); target == nil || target.last.Load() == nil || target.caller.Name() != c.caller.Name() || !c.sees(target.getInfo().namespace) {
+		return 0, errNoRedirectTarget
+	}
+	return id, ""
+}
+
+func (c *conn) enableTracking(mode trackingMode, prefixes []string) (errText string) {
+	if errText := c.checkTrackingMode(mode, prefixes); errText != "" {
+		return errText
+	}
+	isNew := c.tracker == nil
+	if isNew {
+		if errText := c.beginTracking(mode.broadcast); errText != "" {
+			return errText
+		}
+	}
+	if mode.broadcast && len(prefixes) == 0 {
+		prefixes = []string{""}
+	}
+	if !c.tracker.AddPrefixes(c.namespace.fullPrefixes(prefixes)) {
+		owner := c.tracker.Owner()
+		if isNew {
+			c.endTracking()
+		}
+		return withShare(errPrefixMemory, c.server.tracking.PrefixRoom(), owner)
+	}
+	if !c.batch.empty() { // inside EXEC, whose reads have run by now
+		c.tracker.Flush()
+	}
+	c.tracker.trackingMode = mode
+	c.tracker.redirectBroken = false
+	c.recordTracking()
+	return ""
+}
+
+func (c *conn) checkTrackingMode(mode trackingMode, prefixes []string) (errText string) {
+	var existing []string
+	t := c.tracker
+	if t != nil {
+		existing = c.trackedPrefixes()
+	}
+	switch {
+	case !mode.broadcast && len(prefixes) > 0:
+		return "ERR PREFIX option requires BCAST mode to be enabled"
+	case t != nil && t.broadcast != mode.broadcast:
+		return "ERR You can't switch BCAST mode on/off" + beforeSwitching
+	case mode.broadcast && (mode.optIn || mode.optOut):
+		return "ERR OPTIN and OPTOUT are not compatible with BCAST"
+	case mode.optIn && mode.optOut:
+		return "ERR You can't specify both OPTIN mode and OPTOUT mode"
+	case t != nil && (mode.optIn && t.optOut || mode.optOut && t.optIn):
+		return "ERR You can't switch OPTIN/OPTOUT mode" + beforeSwitching
+	case len(existing)+len(prefixes) > maxPrefixes:
+		return errTooManyPrefixes
+	}
+	for i, prefix := range prefixes {
+		if errText := checkOverlap(prefix, existing, "an existing"); errText != "" {
+			return errText
+		}
+		if errText := checkOverlap(prefix, prefixes[i+1:], "another provided"); errText != "" {
+			return errText
+		}
+	}
+	return ""
+}
+
+// trackedPrefixes returns the prefixes as the client has sent them.
+func (c *conn) trackedPrefixes() (prefixes []string) {
+	skip := len(c.namespace.Database(0).Prefix())
+	for _, full := range c.tracker.Prefixes() {
+		prefixes = append(prefixes, full[skip:])
+	}
+	return prefixes
+}
+
+func checkOverlap(prefix string, others []string, which string) (errText string) {
+	for _, other := range others {
+		if strings.HasPrefix(prefix, other) || strings.HasPrefix(other, prefix) {
+			return fmt.Sprintf("ERR Prefix '%s' overlaps with %s prefix '%s'. Prefixes for a single client must not overlap.",
+				commands.Shown([]byte(prefix), commands.MaxKeyBytes), which, commands.Shown([]byte(other), commands.MaxKeyBytes))
+		}
+	}
+	return ""
+}
+
+func configureCaching(c *conn, args [][]byte) (errText string) {
+	switch t, answer := c.tracker, wire.Lower(args[2]); {
+	case t == nil:
+		return "ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT mode enabled"
+	case answer != "yes" && answer != "no":
+		return commands.ErrSyntax
+	case answer == "yes" && !t.optIn:
+		return "ERR CLIENT CACHING YES is only valid when tracking is enabled in OPTIN mode."
+	case answer == "no" && !t.optOut:
+		return "ERR CLIENT CACHING NO is only valid when tracking is enabled in OPTOUT mode."
+	}
+	c.tracker.caching = true
+	return ""
+}
+
+func runClientGetRedir(c *conn, w *wire.Writer, _ [][]byte) { w.Int(c.getInfo().tracking.redirectID()) }
+
+func runClientTrackingInfo(c *conn, w *wire.Writer, _ [][]byte) {
+	flags, prefixes := []string{"off"}, []string(nil)
+	if t := c.tracker; t != nil {
+		flags, prefixes = t.flags(), c.trackedPrefixes()
+	}
+	w.Dict(3)
+	w.Text("flags")
+	w.Set(len(flags))
+	for _, flag := range flags {
+		w.Text(flag)
+	}
+	w.Text("redirect")
+	w.Int(c.getInfo().tracking.redirectID())
+	w.Text("prefixes")
+	w.Texts(prefixes)
+}
+
+func (t *tracker) flags() []string {
+	flags := []string{"on"}
+	for _, flag := range []struct {
+		name string
+		set  bool
+	}{
+		{"bcast", t.broadcast},
+		{"optin", t.optIn},
+		{"caching-yes", t.optIn && t.caching},
+		{"optout", t.optOut},
+		{"caching-no", t.optOut && t.caching},
+		{"noloop", t.noLoop},
+		{"broken_redirect", t.redirectBroken},
+	} {
+		if flag.set {
+			flags = append(flags, flag.name)
+		}
+	}
+	return flags
+}
+
+// trackingInfo is what CLIENT LIST shows of a tracker.
+type trackingInfo struct {
+	letters  string // its flags; empty without tracking
+	redirect int64
+}
+
+func (i trackingInfo) redirectID() int64 {
+	if i.letters == "" {
+		return -1
+	}
+	return i.redirect
+}
+
+// recordTracking updates the state for CLIENT LIST.
+func (c *conn) recordTracking() {
+	var info trackingInfo
+	if t := c.tracker; t != nil {
+		info = trackingInfo{letters: "t", redirect: t.redirect}
+		if t.redirectBroken {
+			info.letters += "R"
+		}
+		if t.broadcast {
+			info.letters += "B"
+		}
+	}
+	c.updateInfo(func(a *clientInfo) { a.tracking = info })
+}

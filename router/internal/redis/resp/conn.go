@@ -1,0 +1,440 @@
+package resp
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"net"
+	"os"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/internal/listen"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/commands"
+	"github.com/miruvor/miruvor/router/internal/redis/execute"
+	"github.com/miruvor/miruvor/router/internal/redis/wire"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+	"github.com/miruvor/miruvor/router/internal/tenant/load"
+)
+
+// conn is one client connection, served by one goroutine.
+//
+// Redis runs a pipeline one command after the other, in memory. Here a command costs a round trip
+// to a shard, so the commands of a pipeline must run concurrently. The client must still get its
+// replies in order, and must not be able to make the router buffer without bound.
+//
+// runOnce repeats four steps:
+//
+//  1. drain parses every complete command in the input. dispatch finds its row, charges its
+//     memory, checks rights and quotas, and adds its requests and its reply function to the batch.
+//  2. executeBatch starts the requests, and calls the reply functions in the order of the commands.
+//     It also runs during step 1, when a command may not join the batch.
+//  3. flush sends the replies that are still buffered.
+//  4. read waits for more input.
+//
+// No command is parsed while replies are being sent, so the socket provides the backpressure.
+//
+// Invariants:
+//
+//   - A reply is written either by the batch or while the batch is empty. That includes errors,
+//     and so replies keep their order.
+//   - Commands on one key take effect in the order of the pipeline; see batch. Commands on
+//     different keys may take effect in any order, unless the pipelines are ordered; see totalOrder.
+//   - The keys and rights of all requests of a command are checked before the first one starts, so
+//     a command that fails these checks has no effect.
+//   - The reader charges a command's bytes to the server's budget, and every branch of dispatch
+//     releases them once: the batch after the reply, enqueue when the transaction takes them over,
+//     and the others directly.
+//
+// Other goroutines use a part of the connection while its own goroutine waits:
+//
+//	goroutine           uses               while the connection waits for
+//	response callbacks  one slot each      the batch (conn_batch.go)
+//	the job runner      the job, caller    the batch (script_job.go)
+//	the stall timer     readAhead          a write or a scan (conn_disconnect.go)
+//	the pusher          writer, tracker    a command or a wakeup, if it gets pushes (conn_push.go)
+//	the hang-up watcher the read deadline  the end of a blocking command (conn_hangup.go)
+type conn struct {
+	id      int64
+	server  *Server
+	net     net.Conn
+	created time.Time
+	caller  *guard.Caller
+	slot    *listen.Slot
+	// quotaWait lets one count of a quota serve all commands of a batch.
+	quotaWait guard.Wait
+	// replicaOf is set on the port of ServeAsReplica.
+	replicaOf string
+
+	// Owned by the goroutine.
+	ctx          context.Context
+	clientCtx    context.Context // ends when the client disconnects
+	reader       *wire.Reader
+	readAhead    readAhead
+	writer       wire.Writer
+	socket       *wire.SocketWriter // belongs to the owner of writer
+	batch        *batch
+	meter        meter
+	planner      commands.Planner
+	namespace    namespace          // see conn_namespace.go
+	hold         guard.Hold         // on namespace, while commands are under way
+	database     *commands.Database // changes only while the batch is empty, or by the reply of its last command
+	quit         bool               // close after the pending replies
+	tx           transaction
+	replies      replyMode
+	subscriber   *subscriber // nil without subscriptions
+	tracker      *tracker    // nil without CLIENT TRACKING
+	monitor      *monitor    // nil without MONITOR
+	pushing      bool        // the goroutine reads, and the pusher owns the writer
+	publishing   publishing
+	err          error // of writing
+	readDeadline readDeadline
+	stall        *time.Timer   // starts read-ahead
+	stalled      chan struct{} // signaled when read-ahead has ended
+	onClose      func()        // cancels clientCtx
+
+	// Used by other connections for CLIENT LIST and CLIENT KILL.
+	killed     atomic.Bool
+	queued     atomic.Int64 // commands since MULTI; -1 outside a transaction
+	active     atomic.Int64 // when the last command came, unix ms
+	last       atomic.Pointer[command]
+	blocked    atomic.Pointer[blockedCall] // nil unless it waits in a blocking command
+	mu         sync.Mutex
+	clientInfo clientInfo
+
+	// Used by connections that redirect their invalidations to this one.
+	inbox       atomic.Pointer[inbox] // nil before the first
+	interrupted bool                  // see interruptRead; guarded by mu
+}
+
+// clientInfo is the metadata that a client has set.
+type clientInfo struct {
+	name, libName, libVersion string
+	proto                     int
+	namespace                 uint64 // its ID
+	db                        int
+
+	channels, patterns, shardChannels int // subscriptions
+	tracking                          trackingInfo
+}
+
+func newConn(ctx context.Context, s *Server, nc net.Conn, id int64) *conn {
+	caller := s.config.Guard.NewCaller("redis", nc.RemoteAddr())
+	caller.SetDefaultNamespace(s.config.Namespace)
+	ctx = guard.With(ctx, caller)
+	c := &conn{id: id, server: s, net: nc, caller: caller, created: time.Now(), ctx: ctx}
+	socket, from := wire.InputOf(nc)
+	c.readAhead = readAhead{from: countingReader{from, &s.stats.bytesIn}, budget: &s.budget}
+	c.reader = wire.NewReader(&c.readAhead, &s.budget)
+	c.reader.Socket = socket
+	c.stalled = make(chan struct{}, 1)
+	c.clientCtx, c.onClose = context.WithCancel(ctx)
+	c.stall = time.AfterFunc(time.Hour, func() {
+		c.handleReadAheadEnd(c.readAhead.fill())
+		c.stalled <- struct{}{}
+	})
+	c.stall.Stop()
+	c.writer = wire.Writer{Proto: 2, Flush: c.flush, Buffers: &s.buffers, OnFail: c.meter.fail}
+	c.socket = wire.NewSocketWriter(nc)
+	c.clientInfo.proto = 2
+	c.batch = newBatch(s, &execute.Client{Context: ctx, Caller: caller, Abandoned: c.hungUp}, c.flush, c.recordSlow)
+	c.batch.meter = &c.meter
+	c.batch.order = totalOrder{shardOf: s.config.ShardOf, confined: s.runner.Confined}
+	c.enter(guard.Namespace{})
+	c.active.Store(c.created.UnixMilli())
+	c.queued.Store(-1)
+	load.AttachSession(nc.LocalAddr(), c)
+	return c
+}
+
+// serve ends when the client leaves, breaks the protocol or says QUIT, or when
+// the server stops.
+func (c *conn) serve() {
+	defer c.onClose()
+	defer c.writer.Reset()
+	defer c.readAhead.drop()
+	defer c.reader.Abandon()
+	defer c.endTransaction()
+	defer c.endSubscriptions()
+	defer c.closeTracking()
+	defer endMonitor(c)
+	if err := c.handshake(); err != nil {
+		return
+	}
+	for c.runOnce() {
+	}
+}
+
+// runOnce executes the buffered commands and reads more.
+func (c *conn) runOnce() bool {
+	protocolErr := c.drain()
+	c.recordTransaction()
+	c.executeBatch()
+	c.hold.Release()
+	if protocolErr != nil {
+		c.writer.Fail(protocolErr.Error())
+	}
+	if c.tracker != nil {
+		c.writeInvalidations() // those of its own writes leave together with the replies
+	}
+	c.flush()
+	if protocolErr != nil || c.ending() || c.server.stopping.Load() {
+		return false
+	}
+	c.awaitRoom()
+	return c.read()
+}
+
+// ending reports whether the connection closes after the pending replies.
+func (c *conn) ending() bool { return c.quit || c.err != nil || c.batch.order.inDoubt }
+
+// awaitRoom delays reading a large argument while the budget is scarce. A connection that holds
+// part of the budget goes on, or it would wait for itself.
+func (c *conn) awaitRoom() {
+	if c.reader.Announced == 0 || c.tx.open || len(c.readAhead.chunks) > 0 {
+		return
+	}
+	if !c.server.budget.AwaitRoom(c.ctx, c.reader.Announced) {
+		c.reader.SkipCommand(wire.ErrTooMuchHeld)
+	}
+	c.reader.Milestones++ // the wait does not count against the client
+}
+
+// readDeadline bounds the wait for the rest of a command. A partial command holds shared
+// memory, and its client may be dead.
+type readDeadline struct {
+	set       bool // there is a deadline
+	milestone int  // reader.milestones when the deadline was set; -1 between commands
+}
+
+// read reads more input, with a deadline if a command is incomplete or the connection holds memory.
+func (c *conn) read() bool {
+	begun := c.reader.Begun()
+	switch {
+	case begun && c.readDeadline != readDeadline{true, c.reader.Milestones}:
+		c.readDeadline = readDeadline{true, c.reader.Milestones}
+		_ = c.net.SetReadDeadline(time.Now().Add(c.server.config.CommandTimeout))
+	case !begun && c.holdsMemory():
+		c.readDeadline = readDeadline{true, -1}
+		_ = c.net.SetReadDeadline(time.Now().Add(min(idleTime, c.server.config.CommandTimeout)))
+	case !begun && c.readDeadline.set:
+		c.readDeadline = readDeadline{}
+		_ = c.net.SetReadDeadline(time.Time{})
+	}
+	if c.server.stopping.Load() {
+		return false // the deadline that Stop set may just have been overwritten
+	}
+	idle := !begun && c.readDeadline.set // fill clears the deadline if it writes pushes at its end
+	err := c.fill()
+	if err != nil && errors.Is(err, os.ErrDeadlineExceeded) && c.resumeRead() {
+		return true
+	}
+	if idle && errors.Is(err, os.ErrDeadlineExceeded) {
+		c.releaseIdleMemory()
+		return true
+	}
+	if begun && errors.Is(err, os.ErrDeadlineExceeded) && !c.server.stopping.Load() {
+		c.writer.Fail("ERR the rest of the command did not come within " + c.server.config.CommandTimeout.String())
+		c.flush()
+	}
+	return err == nil
+}
+
+// drain dispatches every complete command.
+func (c *conn) drain() error {
+	for !c.ending() && !c.killed.Load() {
+		c.limitCommands()
+		q, ok, err := c.reader.Next()
+		if err != nil || !ok {
+			return err
+		}
+		if c.tracker != nil {
+			c.tracker.beginCommand(q.Args, c.tx.open)
+		}
+		c.dispatch(q)
+		c.meter.replying = nil
+		c.advanceReplyMode()
+	}
+	return nil
+}
+
+// dispatch plans a command and puts it into the batch.
+func (c *conn) dispatch(q wire.Command) {
+	if q.Refusal != "" {
+		c.reject(q, q.Refusal)
+		return
+	}
+	cmd, errText := c.server.table.find(q.Args)
+	switch {
+	case errText == "":
+	case isHTTP(q.Args[0]):
+		c.server.warnHTTP(c.net.RemoteAddr())
+		c.server.budget.Release(budget.Cost(q.Bytes))
+		c.quit = true
+		return
+	default:
+		c.reject(q, errText)
+		return
+	}
+	c.recordCommand(cmd)
+	c.planner.Name, c.planner.Caller = cmd.Name, c.caller
+	c.planner.Refusal = ""
+	if errText := c.chargePlan(cmd, &q); errText != "" { // first, because a check of rights may plan
+		c.reject(q, errText)
+		return
+	}
+	switch denied := c.admit(cmd, q.Args); {
+	case denied != "":
+		c.reject(q, denied)
+	case !c.server.config.Store.Ready() && !cmd.HasFlag("loading"):
+		c.reject(q, errLoading)
+	case c.subscribeOnly() && !cmd.whileSubscribed:
+		c.reject(q, errSubscribeOnly(cmd))
+	default:
+		c.meter.accept(c, cmd, q.Args)
+		c.start(cmd, q)
+	}
+}
+
+// start takes a command that has passed the checks.
+func (c *conn) start(cmd *command, q wire.Command) {
+	switch {
+	case c.tx.open && !cmd.immediate:
+		c.enqueue(cmd, q)
+	case cmd.Blocks != nil:
+		c.block(cmd, q)
+	case cmd.Summarize != nil:
+		c.planMultiKey(cmd, q)
+	case cmd.Plan != nil:
+		c.plan(cmd, q, nil)
+	case cmd.control != nil:
+		cmd.control(c, q)
+	case cmd.local != nil:
+		c.addReply(c.local(cmd, q.Args), q.Bytes)
+		c.quit = cmd.ends
+	case cmd.configure != nil:
+		c.addReply(commands.OKUnless(cmd.configure(c, q.Args)), q.Bytes)
+	default:
+		c.runAlone(invocation{cmd, q.Args})
+		c.server.budget.Release(budget.Cost(q.Bytes))
+	}
+}
+
+// runAlone runs a command after all earlier ones were answered.
+func (c *conn) runAlone(in invocation) {
+	c.executeBatch()
+	if c.batch.order.inDoubt {
+		c.writer.Fail(commands.TextOf(notRun.GetError()))
+		return
+	}
+	began := time.Now()
+	in.run(c, &c.writer)
+	c.meter.addTime(in.cmd, time.Since(began))
+}
+
+// isHTTP reports whether a command is an HTTP POST or Host line. Any web page can make a
+// browser send such a request, and its body would run as commands. Redis also closes the
+// connection.
+func isHTTP(name []byte) bool {
+	return bytes.EqualFold(name, []byte("post")) || bytes.EqualFold(name, []byte("host:"))
+}
+
+// plan adds a command to the batch. group is nil unless its requests must take effect together.
+func (c *conn) plan(cmd *command, q wire.Command, group *keyGroup) {
+	if cmd.Solo {
+		c.executeBatch()
+	}
+	r := cmd.Plan(&c.planner, q.Args)
+	if c.planner.Refusal == "" {
+		c.planner.Refusal = c.permitRequests(cmd.Name, c.planner.Requests)
+	}
+	if c.planner.Refusal != "" {
+		r = commands.Fails(c.planner.Refusal)
+		c.planner.Requests = nil
+	} else if c.tracker != nil {
+		r = c.track(cmd, c.planner.Requests, r)
+	}
+	p := commandPlan{requests: c.planner.Requests, group: group, reply: r}
+	if c.planner.NeedsJob && c.planner.Refusal == "" {
+		p = c.stepAsJob(c.database.Keys(cmd.keysOf(q.Args)), step{requests: c.planner.Requests, reply: r})
+		c.planner.Requests = nil // the step keeps them
+	}
+	c.addPlan(p, q.Bytes)
+	c.planner.Reset()
+	if cmd.Solo {
+		c.executeBatch()
+	}
+}
+
+// local makes a reply of a command that needs no store.
+func (c *conn) local(cmd *command, args [][]byte) commands.Reply {
+	return func(w *wire.Writer, _ []*kvpb.Response) { cmd.local(c, w, args) }
+}
+
+// addReply puts a command without requests into the batch.
+func (c *conn) addReply(r commands.Reply, held int) { c.addPlan(commandPlan{reply: r}, held) }
+
+// addPlan puts a command into the batch, after what it must not overtake.
+func (c *conn) addPlan(p commandPlan, held int) {
+	next := call{cmd: c.last.Load(), reply: p.reply, refs: len(p.requests), held: held}
+	if !c.batch.add(p, next) {
+		c.executeBatch()
+		c.batch.add(p, next)
+	}
+}
+
+// executeBatch answers all commands of the batch.
+func (c *conn) executeBatch() {
+	c.quotaWait = guard.Wait{}
+	if !c.batch.empty() {
+		c.yieldToScripts()
+		c.batch.execute(&c.writer)
+	}
+}
+
+// flush sends the buffered replies. A client that does not read them blocks only itself, until
+// WriteTimeout disconnects it.
+func (c *conn) flush() {
+	if len(c.publishing.calls) > 0 {
+		c.completePublishing()
+	}
+	c.server.stats.failed.Add(c.writer.Failed)
+	c.writer.Failed = 0
+	if len(c.writer.Buf) > 0 && c.err == nil && c.replies == repliesOn {
+		var n int
+		n, c.err = c.send(c.writer.Buf)
+		c.server.stats.bytesOut.Add(int64(n))
+	}
+	c.writer.Reset()
+}
+
+// send writes a chunk of the replies, and reads ahead if the write blocks.
+func (c *conn) send(chunk []byte) (int, error) {
+	written := c.socket.TryWrite(chunk)
+	if written == len(chunk) {
+		return written, nil
+	}
+	_ = c.net.SetWriteDeadline(time.Now().Add(c.server.config.WriteTimeout))
+	if !c.pushing {
+		c.startReadAhead()
+		defer c.stopReadAhead()
+	}
+	n, err := c.net.Write(chunk[written:])
+	return written + n, err
+}
+
+// getInfo returns the client's metadata.
+func (c *conn) getInfo() clientInfo {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.clientInfo
+}
+
+func (c *conn) updateInfo(change func(*clientInfo)) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	change(&c.clientInfo)
+}

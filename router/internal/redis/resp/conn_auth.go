@@ -1,0 +1,256 @@
+package resp
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/commands"
+	"github.com/miruvor/miruvor/router/internal/redis/wire"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+)
+
+// The texts of Redis. Clients compare them.
+const (
+	errWrongPass  = "WRONGPASS invalid username-password pair or user is disabled."
+	errNoPassword = "ERR AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?"
+)
+
+const errUsersWithheld = "WRONGPASS this router cannot check credentials, because the placement driver does not trust it with the users: " +
+	"give it a node certificate, or start the placement drivers with --insecure"
+
+// needs is what a command requires apart from rights on keys and channels. The zero value
+// requires authentication.
+type needs struct {
+	public    bool // runs without authentication
+	admin     bool
+	metered   bool // counts towards the quotas of rates
+	onlyReads bool
+}
+
+// classify derives the needs of a command and its subcommands from their rows.
+func (c *command) classify() {
+	usesData := c.HasFlag("write") || c.HasFlag("readonly") || c.Group == "scripting"
+	c.needs = needs{
+		public:    c.HasFlag("no_auth"),
+		admin:     c.adminOnly || c.HasFlag("admin") && !c.anyUser,
+		metered:   c.metered || usesData && !c.adminOnly,
+		onlyReads: c.HasFlag("readonly"),
+	}
+	for i := range c.subs {
+		c.subs[i].classify()
+	}
+}
+
+// handshake gives the client's certificate to the caller.
+func (c *conn) handshake() error {
+	secure, ok := c.net.(*tls.Conn)
+	if !ok {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(c.ctx, c.server.config.CommandTimeout)
+	defer cancel()
+	if err := secure.HandshakeContext(ctx); err != nil {
+		return err
+	}
+	state := secure.ConnectionState()
+	c.caller.Present(&state, "")
+	return nil
+}
+
+// limitCommands keeps a client without credentials from using the memory that all clients share.
+func (c *conn) limitCommands() {
+	c.reader.Limit = wire.MaxCommandBytes
+	c.reader.OverLimit = wire.ErrCommandTooLarge
+	switch err := c.caller.Err(); {
+	case err == nil:
+	case c.server.config.Guard.Policy() == nil, c.server.config.Guard.Outdated():
+		c.reader.Limit = budget.FreeBytes
+		c.reader.OverLimit = errLoading
+	case errors.Is(err, access.ErrNoCredentials):
+		c.reader.Limit = budget.FreeBytes
+		c.reader.OverLimit = commands.ErrNoAuth
+	}
+}
+
+// admit checks and charges a command that the client has sent. Like the permit methods, it
+// returns the error reply or "".
+func (c *conn) admit(cmd *command, args [][]byte) string {
+	if errText := c.permitCommand(cmd); errText != "" {
+		c.quit = c.mustReconnect()
+		return errText
+	}
+	if !cmd.needs.public { // a login may follow, and change the namespace
+		if errText := claimSlot(c); errText != "" {
+			c.quit = true // after a refused MULTI, its commands could run one by one
+			return errText
+		}
+	}
+	if errText := c.followNamespace(cmd); errText != "" {
+		return errText
+	}
+	if cmd.runsScript { // before the script writes its other keys, or delays the scripts of this one
+		if d := c.caller.AuthorizeDeclared(cmd.Name, c.database.Keys(cmd.keysOf(args))); d != nil {
+			return commands.RefusalText(d)
+		}
+	}
+	if c.tx.open || cmd.permitChannels != nil { // inside MULTI a refusal must fail the whole transaction
+		if errText := c.permit(cmd, args); errText != "" {
+			return errText
+		}
+	}
+	if !cmd.needs.metered || !c.caller.Metered() {
+		return ""
+	}
+	return c.charge(cmd, args)
+}
+
+// mustReconnect reports whether a refusal ends the connection. Pools authenticate only when they
+// connect, so a revoked connection must end. So must one that is refused for now: after a refused
+// MULTI, its commands could run one by one.
+func (c *conn) mustReconnect() bool {
+	err := c.caller.Err()
+	return errors.Is(err, access.ErrBadCredentials) || errors.Is(err, access.ErrBusy) || c.server.config.Guard.Outdated()
+}
+
+// charge admits a transaction with its first metered command. Otherwise a long one could never pass.
+func (c *conn) charge(cmd *command, args [][]byte) string {
+	keys := max(1, len(cmd.keysOf(args)))
+	bytes := commands.ArgBytes(args)
+	if c.tx.admitted() {
+		c.caller.ChargeMore(keys, bytes)
+		return ""
+	}
+	return commands.RefusalText(c.caller.Charge(func() (string, int, int) { return cmd.Name, keys, bytes }))
+}
+
+// admitted searches from the end, so that a long transaction is scanned once in all.
+func (t *transaction) admitted() bool {
+	for _, in := range slices.Backward(t.queue) {
+		if in.cmd.needs.metered {
+			return true
+		}
+	}
+	return false
+}
+
+// permit checks a command that has not been planned. Any goroutine may call the permit methods.
+func (c *conn) permit(cmd *command, args [][]byte) string {
+	if errText := c.permitCommand(cmd); errText != "" {
+		return errText
+	}
+	if cmd.permitChannels != nil {
+		return cmd.permitChannels(c, args[1:])
+	}
+	if cmd.Plan == nil {
+		return ""
+	}
+	p := commands.Planner{Name: cmd.Name, Database: c.database}
+	cmd.Plan(&p, args)
+	return c.permitRequests(cmd.Name, p.Requests)
+}
+
+// permitCommand checks all but the keys and channels.
+func (c *conn) permitCommand(cmd *command) string {
+	switch {
+	case cmd.needs.public:
+		return ""
+	case cmd.needs.admin && (!cmd.ownOnly || !c.inNamespace()):
+		return commands.RefusalText(c.caller.AuthorizeAdmin(cmd.Name))
+	}
+	d := c.caller.Authenticate(cmd.Name, "")
+	if d.GetReason() == kvpb.Reason_REASON_NOT_READY && cmd.HasFlag("loading") && !c.server.config.Guard.Enabled() {
+		return "" // clients poll INFO until the router is ready
+	}
+	return commands.RefusalText(d)
+}
+
+// permitRequests checks all requests of a command before one starts, so a refusal has no effect.
+func (c *conn) permitRequests(name string, requests []commands.KeyRequest) string {
+	if c.quotaWait.Arrived.IsZero() {
+		c.quotaWait.Arrived = time.Now()
+	}
+	return authorize(c.caller, name, requests, false, &c.quotaWait)
+}
+
+// authorize is permitRequests with a choice of the Margin and the Wait of guard.Part.
+func authorize(caller *guard.Caller, name string, requests []commands.KeyRequest, margin bool, wait *guard.Wait) string {
+	for i := range requests {
+		if d := caller.AuthorizePart(name, requests[i].Request, guard.Part{Move: requests[i].Move, Margin: margin, Wait: wait}); d != nil {
+			return commands.RefusalText(d)
+		}
+	}
+	return ""
+}
+
+func runAuth(c *conn, w *wire.Writer, args [][]byte) {
+	errText := commands.ErrSyntax
+	switch len(args) {
+	case 2:
+		errText = c.login("auth", access.Credentials{Secret: string(args[1])})
+		if errText == errWrongPass && c.server.needsNoPassword() {
+			errText = errNoPassword
+		}
+	case 3:
+		errText = c.login("auth", access.Credentials{User: string(args[1]), Secret: string(args[2])})
+	}
+	if errText != "" {
+		w.Fail(errText)
+		return
+	}
+	w.OK()
+}
+
+// login changes the connection's user. After a failure it keeps the one it had.
+func (c *conn) login(action string, credentials access.Credentials) string {
+	defer c.checkTrackingRights()
+	defer c.recordNamespace()
+	p := c.server.config.Guard.Policy()
+	if p == nil && (credentials.User == "" || credentials.User == access.DefaultUser) {
+		// Clients of an open cluster send these too, and treat an error as final.
+		c.caller.LoginLater(credentials)
+		return ""
+	}
+	if p == nil || len(p.Record().Users) > 0 {
+		restore := c.caller.SaveLogin()
+		d := c.caller.Login(action, credentials)
+		if d == nil { // a refusal leaves the connection open, because libraries repeat a failed HELLO as AUTH
+			return claimSlotOrRestore(c, restore)
+		}
+		if d.Reason != kvpb.Reason_REASON_UNAUTHENTICATED {
+			return commands.RefusalText(d)
+		}
+	}
+	namesUser := credentials.User != "" && credentials.User != access.DefaultUser || access.IsToken(credentials.Secret)
+	if namesUser && p != nil && p.Record().UsersWithheld {
+		return errUsersWithheld
+	}
+	if credentials.User != access.DefaultUser || !c.server.needsNoPassword() {
+		return errWrongPass
+	}
+	c.caller.Logout() // as in Redis, any password fits a user that has none
+	return ""
+}
+
+// needsNoPassword reports whether clients without credentials are served. The policy must be known.
+func (s *Server) needsNoPassword() bool {
+	p := s.config.Guard.Policy()
+	u := p.User(access.DefaultUser)
+	return !p.Enabled() || u != nil && u.Record().Anonymous && !u.Record().Disabled
+}
+
+// greet authenticates HELLO, whose credentials are optional.
+func (c *conn) greet(credentials *access.Credentials) string {
+	if credentials != nil {
+		return c.login("hello", *credentials)
+	}
+	if c.caller.Authenticate("hello", "").GetReason() == kvpb.Reason_REASON_UNAUTHENTICATED {
+		return "NOAUTH HELLO needs an authenticated connection: send AUTH first, or HELLO <proto> AUTH <user> <password>"
+	}
+	return ""
+}

@@ -1,0 +1,424 @@
+package resp
+
+import (
+	"bytes"
+	"hash/maphash"
+	"sync/atomic"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/commands"
+	"github.com/miruvor/miruvor/router/internal/redis/execute"
+	"github.com/miruvor/miruvor/router/internal/redis/wire"
+	"github.com/miruvor/miruvor/shard/write"
+)
+
+// batch executes pipelined commands concurrently, preserving order only per key.
+//
+// The router does not order requests that are in flight together: a retry can overtake a later
+// request. Waiting for each response would cost a round trip per command. So a batch has at most
+// one request in flight per key. Reads of one key share a request, and consecutive writes to one
+// key become one request that the shard applies in order. Any other command on that key ends the
+// batch. tagOrder does the same for transactions and scripts, which may use whole tags.
+//
+//	calls   SET a 1   GET b   SET a 2   MGET b c      one per command, in order
+//	refs    0/0       1       0/1       1  2          one per request of a call: slot/nth write
+//	slots   0: writes to a    1: get b    2: get c    one per request to the store
+//
+// A batch goes through three phases and is then reused:
+//
+//  1. add collects calls. Nothing starts yet. That makes a shared read linearizable: it starts
+//     after all of its commands have arrived.
+//  2. execute starts the slots in order, at most window ahead of the one that it waits for. It
+//     writes each reply as soon as that call and all earlier ones have their responses.
+//  3. clear releases the memory of the responses. Every slot belongs to a call, so by then no
+//     callback is outstanding.
+//
+// The connection's goroutine owns the batch. A response callback, on any goroutine, writes only
+// its own slot and the atomic fields, and never blocks.
+type batch struct {
+	executor *execute.Executor
+	client   *execute.Client
+	budget   *budget.Budget
+	buffers  *budget.Budget
+	flush    func() // sends the buffered replies
+	slow     func(cmd *command, key []byte, took time.Duration)
+	meter    *meter
+	seed     maphash.Seed
+	// observe, if set, sees each response before its reply is written.
+	observe func(req *batchRequest, response *kvpb.Response)
+
+	calls    []call
+	refs     []ref
+	slots    []*slot // those beyond used are kept for the next batch
+	used     int
+	reserved int // requests beyond ownRequests that buffers pays for
+	begun    int // how many of them have been started
+	// byKey finds the slot of a key by its hash. It lacks the slots from
+	// indexed on: most batches have one command and never look.
+	byKey      map[uint64]*slot
+	indexed    int
+	order      totalOrder
+	tags       tagOrder
+	owners     hashOwners
+	returning  returningWrites
+	waited     bool // since the last look at the clock
+	lastWanted int  // bytes of the last call that got noMemory
+
+	small      atomic.Int64 // bytes of the values of small responses
+	missing    atomic.Int64
+	wakeOnEach atomic.Bool   // the goroutine waits for one slot, not for all
+	completed  chan struct{} // capacity 1
+	timer      *time.Timer
+	responses  []*kvpb.Response // of one call, used again
+}
+
+// call is a command that awaits its reply.
+type call struct {
+	cmd   *command // nil for a chunk of one
+	reply commands.Reply
+	refs  int // number of its entries in batch.refs
+	held  int // bytes of the command
+}
+
+// ref is the response to one request: that of a slot, or the nth of a slot that
+// carries several writes.
+type ref struct {
+	slot *slot
+	nth  int
+}
+
+// slot is one request on its way.
+type slot struct {
+	batchRequest
+	at       int                     // its place in the batch
+	merged   *kvpb.BatchWriteRequest // set if it carries several writes
+	reads    *kvpb.TxnRequest        // set if it carries several reading ops
+	response atomic.Pointer[kvpb.Response]
+	held     int // bytes of the response
+	wanted   int // even if they were refused
+	heldIn   *budget.Budget
+	respond  func(*kvpb.Response)
+}
+
+func newBatch(s *Server, client *execute.Client, flush func(), slow func(*command, []byte, time.Duration)) *batch {
+	timer := time.NewTimer(coalesceDelay)
+	timer.Stop()
+	return &batch{
+		executor: s.executor, client: client, budget: &s.budget, buffers: &s.buffers, flush: flush, slow: slow, seed: maphash.MakeSeed(),
+		byKey: map[uint64]*slot{}, completed: make(chan struct{}, 1), timer: timer,
+	}
+}
+
+func (b *batch) empty() bool { return len(b.calls) == 0 }
+
+// add appends a command. It returns false, changing nothing, if the batch must be executed
+// first.
+func (b *batch) add(p commandPlan, c call) bool {
+	if b.order.on {
+		return b.addInOrder(p, c)
+	}
+	if !b.empty() && !b.admits(&p) {
+		return false
+	}
+	b.reserve(min(len(p.requests), maxBatchRequests)) // a first command runs even without room
+	if p.job != nil {
+		p.job.describe(&c)
+	}
+	for i := range p.requests {
+		b.refs = append(b.refs, b.place(p.request(i)))
+	}
+	b.calls = append(b.calls, c)
+	return true
+}
+
+// admits reports whether no request would overtake another of its key.
+func (b *batch) admits(p *commandPlan) bool {
+	if !b.hasRoom(p) {
+		return false
+	}
+	for i := range p.requests {
+		req := p.request(i)
+		if !b.tags.admits(b.slots[:b.used], &req) {
+			return false
+		}
+		s := b.find(req.Key)
+		if s != nil && !req.WholeTag && !b.canShare(s, &req) {
+			return false
+		}
+		if req.returnsValues() && (s == nil || !s.returnsValues()) && b.returning.full() {
+			return false
+		}
+	}
+	return true
+}
+
+func (b *batch) hasRoom(p *commandPlan) bool {
+	return b.used+len(p.requests) <= maxBatchRequests && len(b.calls) < maxBatchCalls && b.reserve(len(p.requests))
+}
+
+// canShare reports whether a request of the same key may share the slot.
+func (b *batch) canShare(s *slot, req *batchRequest) bool {
+	switch {
+	case !bytes.Equal(s.Key, req.Key): // hash collision
+		return false
+	case s.Known != nil, s.WholeTag:
+		return false
+	case s.group != req.group:
+		return false // a group fails as a whole, and may return no versions
+	case s.Level != req.Level && !b.executor.HasCollections():
+		return false // a shard below the higher level would refuse both
+	case s.Write && req.Write && req.ShowsPrevious && s.HasPrevious:
+		return false // one response cannot hold several large values
+	case s.Write && req.Write:
+		return s.Bytes+req.Bytes <= maxMergedBytes && len(s.merged.GetWrites()) < window
+	case !s.Write && !req.Write && (s.Ops || req.Ops):
+		return s.Ops && req.Ops && s.Bytes+req.Bytes <= maxMergedBytes && len(s.reads.GetThenOps()) < window
+	case !s.Write && !req.Write:
+		return s.Request.GetGet().OmitValue == req.Request.GetGet().OmitValue
+	}
+	return false
+}
+
+// place gives a request a slot, that of its key if it may share it.
+func (b *batch) place(req batchRequest) ref {
+	if req.WholeTag {
+		b.tags.add(&req)
+		return b.push(req)
+	}
+	s := b.find(req.Key)
+	if s == nil || !b.canShare(s, &req) {
+		return b.push(req)
+	}
+	if !req.Write && req.Ops {
+		return s.addRead(&req.KeyRequest)
+	}
+	if !req.Write {
+		return ref{s, 0}
+	}
+	if s.merged == nil {
+		s.merged = &kvpb.BatchWriteRequest{Writes: []*kvpb.Write{write.ToBatch(s.Request)}}
+		s.Request = &kvpb.Request{Call: &kvpb.Request_BatchWrite{BatchWrite: s.merged}}
+	}
+	s.merged.Writes = append(s.merged.Writes, write.ToBatch(req.Request))
+	s.Bytes += req.Bytes
+	s.Ops = s.Ops || req.Ops
+	if req.HasPrevious && !s.HasPrevious {
+		s.HasPrevious = true
+		b.returning.count++
+	}
+	return ref{s, len(s.merged.Writes) - 1}
+}
+
+// find looks for the slot of a key, or of one whose hash is the same.
+func (b *batch) find(key []byte) *slot {
+	if b.used == 0 {
+		return nil
+	}
+	for ; b.indexed < b.used; b.indexed++ {
+		s := b.slots[b.indexed]
+		b.byKey[maphash.Bytes(b.seed, s.Key)] = s
+	}
+	return b.byKey[maphash.Bytes(b.seed, key)]
+}
+
+// push takes another slot for a request.
+func (b *batch) push(req batchRequest) ref {
+	if b.used == len(b.slots) {
+		s := &slot{}
+		s.respond = func(r *kvpb.Response) { b.fill(s, r) }
+		b.slots = append(b.slots, s)
+	}
+	s := b.slots[b.used]
+	s.batchRequest, s.at = req, b.used
+	b.used++
+	if req.group != nil {
+		req.group.slots = append(req.group.slots, s)
+	}
+	if req.returnsValues() {
+		b.returning.count++
+	}
+	return ref{s, 0}
+}
+
+// fill is the response callback. It may run on any goroutine.
+func (b *batch) fill(s *slot, r *kvpb.Response) {
+	s.wanted = s.valueBytes(r)
+	if !b.hold(s, s.wanted) {
+		r = noMemory
+	}
+	s.response.Store(r)
+	missing := b.missing.Add(-1)
+	if missing == 0 || b.wakeOnEach.Load() {
+		b.wake()
+	}
+}
+
+// valueBytes is what the values of a response take.
+func (s *slot) valueBytes(r *kvpb.Response) int {
+	if s.WholeTag || s.Ops {
+		return r.SizeVT()
+	}
+	if !s.Write {
+		return len(r.GetGet().GetValue())
+	}
+	if !s.HasPrevious {
+		return 0
+	}
+	n := previousBytes(r)
+	for _, item := range r.GetBatchWrite().GetAnswers() {
+		n += previousBytes(item)
+	}
+	return n
+}
+
+// previousBytes is the size of the previous value in a response.
+func previousBytes(r write.Answer) int { return len(write.ResultOf(r).Previous.GetValue()) }
+
+func (b *batch) wake() {
+	select {
+	case b.completed <- struct{}{}:
+	default:
+	}
+}
+
+// execute runs the batch and writes all replies in order.
+func (b *batch) execute(w *wire.Writer) {
+	began := time.Now()
+	b.waited = true
+	if b.order.run.commands > 1 && !b.sendRun() {
+		b.executeOneByOne(w)
+		return
+	}
+	b.start(window)
+	if b.begun == b.used {
+		b.awaitAll()
+	}
+	at, dispatched := 0, b.meter.replying
+	var took time.Duration
+	for i := range b.calls {
+		c := &b.calls[i]
+		responses := b.responses[:0]
+		for range c.refs {
+			response := b.await(b.refs[at])
+			if b.observe != nil {
+				b.observe(&b.refs[at].slot.batchRequest, response)
+			}
+			responses = append(responses, response)
+			at++
+		}
+		if b.waited && c.refs > 0 { // commands that only waited for their turn to reply are not slow
+			b.waited = false
+			took = time.Since(began)
+			if took >= slowAfter && c.cmd != nil {
+				b.slow(c.cmd, b.refs[at-c.refs].slot.Key, took)
+			}
+		}
+		b.explainRefusals(c, b.refs[at-c.refs:at], responses)
+		b.meter.beginReply(c, took, responses)
+		c.reply(w, responses)
+		b.budget.Release(budget.Cost(c.held))
+		clear(responses)
+		b.responses = responses
+	}
+	b.meter.replying = dispatched
+	b.clear()
+}
+
+// start starts requests until upTo have been started.
+func (b *batch) start(upTo int) {
+	upTo = min(upTo, b.used)
+	if b.begun >= upTo {
+		return
+	}
+	if g := b.slots[upTo-1].group; g != nil {
+		upTo = g.slots[0].at + len(g.slots)
+	}
+	b.missing.Add(int64(upTo - b.begun))
+	for ; b.begun < upTo; b.begun++ {
+		if s := b.slots[b.begun]; s.group == nil || s == s.group.slots[0] {
+			b.executor.Start(b.client, s.command(b.observe != nil))
+		}
+	}
+}
+
+// awaitAll waits for all responses, at most for coalesceDelay. With a single command there is
+// no limit, because no other reply is delayed.
+func (b *batch) awaitAll() {
+	if b.missing.Load() == 0 {
+		return
+	}
+	if len(b.calls) == 1 {
+		for b.missing.Load() > 0 {
+			<-b.completed
+		}
+		return
+	}
+	b.timer.Reset(coalesceDelay)
+	defer b.timer.Stop()
+	for b.missing.Load() > 0 {
+		select {
+		case <-b.completed:
+		case <-b.timer.C:
+			return
+		}
+	}
+}
+
+// await waits for one response and keeps the window of requests full.
+func (b *batch) await(r ref) *kvpb.Response {
+	s := r.slot
+	b.start(s.at + window)
+	if s.response.Load() == nil {
+		b.flush()
+		b.wakeOnEach.Store(true)
+		for s.response.Load() == nil {
+			<-b.completed
+		}
+		b.wakeOnEach.Store(false)
+		b.waited = true
+	}
+	response := s.response.Load()
+	if s.reads != nil {
+		return b.nthRead(s, response, r.nth)
+	}
+	if s.merged == nil || response.GetError() != nil {
+		return response
+	}
+	return commands.NthResponse(response.GetBatchWrite(), r.nth)
+}
+
+// clear resets the batch. All slots must be complete.
+func (b *batch) clear() {
+	b.returning.adapt(b.slots[:b.used])
+	b.order.end(b.slots[:b.used])
+	for _, s := range b.slots[:b.used] {
+		s.heldIn.Release(s.held)
+		s.response.Store(nil)
+		s.batchRequest = batchRequest{}
+		s.merged, s.reads = nil, nil
+		s.held = 0
+	}
+	clear(b.calls)
+	clear(b.refs)
+	clear(b.byKey)
+	// Free the memory of a large command.
+	if len(b.slots) > window {
+		b.slots = append([]*slot(nil), b.slots[:window]...)
+	}
+	if cap(b.refs) > 2*maxBatchRequests {
+		b.refs = nil
+		b.responses = nil
+		b.byKey = map[uint64]*slot{}
+	}
+	b.calls, b.refs = b.calls[:0], b.refs[:0]
+	b.used = 0
+	b.begun = 0
+	b.indexed = 0
+	b.tags = tagOrder{}
+	b.owners.owners = nil
+	b.small.Store(0)
+	b.buffers.Release(b.reserved * requestBytes)
+	b.reserved = 0
+}

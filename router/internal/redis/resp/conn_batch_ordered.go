@@ -1,0 +1,283 @@
+package resp
+
+import (
+	"slices"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/commands"
+	"github.com/miruvor/miruvor/router/internal/redis/execute"
+	"github.com/miruvor/miruvor/router/internal/redis/wire"
+	shardcmd "github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/partition"
+	"github.com/miruvor/miruvor/shard/write"
+)
+
+// The values of Config.Pipelines.
+const (
+	// PipelinesConcurrent runs the pipelined commands of different keys at the same time.
+	PipelinesConcurrent = "concurrent"
+	// PipelinesOrdered lets a connection's commands take effect in the order sent, as Redis does.
+	PipelinesOrdered = "ordered"
+)
+
+// totalOrder makes a connection's commands take effect in the order sent (X28).
+//
+// Requests that are in flight together have no order, because a retry can overtake. So a batch holds
+// only one of these, and the next batch starts when it is answered:
+//
+//   - A run: consecutive commands for one shard. They leave as one Txn whose operations fail singly.
+//     The shard applies it at one index, and at most once however often it is sent.
+//   - Jobs that follow each other through one queue of the runner; see tagOrder.
+//   - Commands that act when their reply is written, as PUBLISH does.
+//   - Any other command, alone.
+//
+// A write with an unknown outcome may still take effect, after any later command. So the connection
+// runs no further command, and closes.
+type totalOrder struct {
+	on       bool
+	shardOf  func(key []byte) ident.ShardID
+	confined func() bool // a Txn must have one hash
+	inDoubt  bool        // a write has had an unknown outcome
+
+	run    run
+	closed bool // the batch takes no further requests
+}
+
+// run describes the requests of a batch that share a Txn.
+type run struct {
+	commands, operations, bytes int
+	first                       []byte // key
+	hash                        partition.Hash
+	manyHashes                  bool
+}
+
+// notRun is the response to each request that follows a write in doubt.
+var notRun = commands.Refused(kvpb.Reason_REASON_BUSY, "the outcome of an earlier command is unknown, so this one did not run: connect again")
+
+// addInOrder is add while the order is total. Each request gets a slot of its own.
+func (b *batch) addInOrder(p commandPlan, c call) bool {
+	o := &b.order
+	acts := len(p.requests) == 0 && c.cmd != nil && c.cmd.preview != nil
+	if o.inDoubt && (acts || len(p.requests) > 0) {
+		p, c = withoutRunning(p, c)
+	}
+	longer, shares := o.extend(&p, b.observe != nil)
+	var fits bool
+	switch {
+	case len(p.requests) == 0:
+		fits = !acts || b.used == 0
+	case p.job != nil:
+		fits = b.used == 0 && !o.closed || b.used > 0 && b.followsJobs(&p)
+	default:
+		fits = !o.closed && (b.used == 0 || shares)
+	}
+	if !b.empty() && (!fits || !b.hasRoom(&p)) {
+		return false
+	}
+	if shares {
+		o.run = longer
+	}
+	o.closed = o.closed || acts || len(p.requests) > 0 && !shares
+	b.reserve(min(len(p.requests), maxBatchRequests)) // a first command runs even without room
+	if p.job != nil {
+		p.job.describe(&c)
+	}
+	for i := range p.requests {
+		req := p.request(i)
+		if p.job != nil {
+			b.tags.add(&req)
+		}
+		b.refs = append(b.refs, b.push(req))
+	}
+	b.calls = append(b.calls, c)
+	return true
+}
+
+// withoutRunning turns a command into its refusal.
+func withoutRunning(p commandPlan, c call) (commandPlan, call) {
+	if p.job != nil || len(p.requests) == 0 {
+		c.reply, c.refs = commands.Fails(commands.TextOf(notRun.GetError())), 0
+		return commandPlan{}, c
+	}
+	for i := range p.requests {
+		p.requests[i].Known = notRun
+	}
+	p.group = nil
+	return p, c
+}
+
+// followsJobs reports whether a job joins the queue of those in the batch, behind them.
+func (b *batch) followsJobs(p *commandPlan) bool {
+	first, req := b.slots[0], p.request(0)
+	return first.job != nil && b.tags.admits(b.slots[:b.used], &req) && (req.exclusive() || partition.Of(req.Key) == partition.Of(first.Key))
+}
+
+// extend returns the run with a further command, and whether one Txn can hold it. needsVersions keeps
+// it within one hash, because the answers of other transactions lack them.
+func (o *totalOrder) extend(p *commandPlan, needsVersions bool) (r run, ok bool) {
+	if p.job != nil || len(p.requests) == 0 {
+		return r, false
+	}
+	r = o.run
+	r.commands++
+	for i := range p.requests {
+		switch req := &p.requests[i]; {
+		case req.Known != nil:
+		case req.Request.GetBatchWrite() != nil:
+			return r, false
+		case req.Request.GetTxn() != nil:
+			if !o.addTxn(&r, req.Request.GetTxn()) {
+				return r, false
+			}
+		case !o.addOperation(&r, req.Key, max(req.Bytes, len(req.Key))):
+			return r, false
+		}
+	}
+	return r, !r.manyHashes || !needsVersions && !o.confined()
+}
+
+// addTxn adds the operations of an EXEC, unless they depend on comparisons.
+func (o *totalOrder) addTxn(r *run, txn *kvpb.TxnRequest) bool {
+	if len(txn.Compare) > 0 {
+		return false
+	}
+	r.bytes += txn.SizeVT()
+	for key := range write.TxnKeys(txn) {
+		if !o.addOperation(r, key, 0) {
+			return false
+		}
+	}
+	return true
+}
+
+func (o *totalOrder) addOperation(r *run, key []byte, bytes int) bool {
+	r.operations++
+	r.bytes += bytes
+	switch hash := partition.Of(key); {
+	case r.first == nil:
+		r.first, r.hash = key, hash
+	case hash == r.hash:
+	case o.shardOf(key) != o.shardOf(r.first):
+		return false
+	default:
+		r.manyHashes = true
+	}
+	return r.operations <= shardcmd.MaxBatch && r.bytes <= maxMergedBytes
+}
+
+// sendRun sends all slots as one Txn, and gives them their responses. It returns false, without effect,
+// if the commands may succeed singly.
+func (b *batch) sendRun() bool {
+	slots := b.slots[:b.used]
+	txn, writes, ops := joinSlots(slots, b.order.run.operations)
+	var response *kvpb.Response
+	if len(txn.ThenOps) > 0 {
+		b.flush() // the replies of the previous batch
+		response = b.awaitTxn(txn, writes, ops)
+		if execute.RunsPerCommand(response) {
+			return false
+		}
+	}
+	b.missing.Add(int64(len(slots)))
+	b.begun = len(slots)
+	answers := response.GetTxn().GetAnswers()
+	for _, s := range slots {
+		switch own := s.Request.GetTxn(); {
+		case s.Known != nil:
+			b.fill(s, s.Known)
+		case response.GetError() != nil:
+			b.fill(s, response)
+		case own != nil:
+			n := len(own.ThenOps)
+			b.fill(s, &kvpb.Response{Answer: &kvpb.Response_Txn{Txn: &kvpb.TxnResponse{Succeeded: true, Applied: true, Answers: answers[:n]}}})
+			answers = answers[n:]
+		default:
+			b.fill(s, write.FromTxn(answers[0]))
+			answers = answers[1:]
+		}
+	}
+	return true
+}
+
+func joinSlots(slots []*slot, operations int) (txn *kvpb.TxnRequest, writes, ops bool) {
+	txn = &kvpb.TxnRequest{NonAtomic: true, ThenOps: make([]*kvpb.TxnOp, 0, operations)}
+	for _, s := range slots {
+		switch {
+		case s.Known != nil:
+			continue
+		case s.Request.GetTxn() != nil:
+			txn.ThenOps = append(txn.ThenOps, s.Request.GetTxn().ThenOps...)
+		default:
+			txn.ThenOps = append(txn.ThenOps, write.ToTxn(s.Request))
+		}
+		writes, ops = writes || s.Write, ops || s.Ops
+	}
+	return txn, writes, ops
+}
+
+func (b *batch) awaitTxn(txn *kvpb.TxnRequest, writes, ops bool) *kvpb.Response {
+	responses := make(chan *kvpb.Response, 1)
+	request := execute.Request{Request: &kvpb.Request{Call: &kvpb.Request_Txn{Txn: txn}}, Respond: func(r *kvpb.Response) { responses <- r }}
+	cmd := execute.Command{
+		Request: request, SharedRead: !writes, AnyKeys: writes && b.order.run.manyHashes, WritesOps: writes && ops, NeedsVersions: b.observe != nil,
+	}
+	cmd.KeepsEachWrite = (cmd.AnyKeys || cmd.WritesOps) && overwrites(txn)
+	b.executor.Start(b.client, cmd)
+	return <-responses
+}
+
+// overwrites reports whether a Txn writes a key twice, unless both are ops on a collection.
+func overwrites(txn *kvpb.TxnRequest) bool {
+	onlyOps := map[string]bool{}
+	for _, op := range txn.ThenOps {
+		if op.GetWrite() == nil {
+			continue
+		}
+		w := write.Of(op.GetWrite())
+		isOp := w.Op == shardcmd.Collection
+		if wereOps, written := onlyOps[string(w.Key)]; written && (!wereOps || !isOp) {
+			return true
+		}
+		onlyOps[string(w.Key)] = isOp
+	}
+	return false
+}
+
+// executeOneByOne gives each command of a run a batch of its own.
+func (b *batch) executeOneByOne(w *wire.Writer) {
+	calls, slots := slices.Clone(b.calls), b.slots[:b.used]
+	plans := make([]commandPlan, len(calls))
+	for i, c := range calls {
+		for _, s := range slots[:c.refs] {
+			plans[i].requests = append(plans[i].requests, s.KeyRequest)
+			plans[i].group = s.group
+		}
+		if group := plans[i].group; group != nil {
+			group.slots = nil
+		}
+		slots = slots[c.refs:]
+	}
+	b.clear()
+	for i, c := range calls {
+		b.addInOrder(plans[i], c)
+		b.execute(w)
+	}
+}
+
+// end follows the replies of a batch.
+func (o *totalOrder) end(slots []*slot) {
+	if !o.on {
+		return
+	}
+	o.run, o.closed = run{}, false
+	o.inDoubt = o.inDoubt || slices.ContainsFunc(slots, (*slot).inDoubt)
+}
+
+func (s *slot) inDoubt() bool {
+	d := s.response.Load().GetError()
+	if s.job != nil {
+		d = kvpb.DetailOf(s.job.err)
+	}
+	return d != nil && d.Kind != kvpb.Kind_KIND_REFUSED && (s.Write || s.job != nil)
+}

@@ -1,0 +1,36 @@
+package resp
+
+import (
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/commands"
+	"github.com/miruvor/miruvor/shard/write"
+)
+
+// Different reading ops on one key cannot share a response, and sent side by side the later one
+// might see the older state. So their slot carries them as one Txn, which reads one moment (X12).
+
+// addRead adds a reading op to the slot of another.
+func (s *slot) addRead(req *commands.KeyRequest) ref {
+	if s.reads == nil {
+		s.reads = &kvpb.TxnRequest{NonAtomic: true, ThenOps: []*kvpb.TxnOp{write.ToTxn(s.Request)}}
+		s.Request = &kvpb.Request{Call: &kvpb.Request_Txn{Txn: s.reads}}
+	}
+	s.reads.ThenOps = append(s.reads.ThenOps, write.ToTxn(req.Request))
+	s.Bytes += req.Bytes
+	return ref{s, len(s.reads.ThenOps) - 1}
+}
+
+// nthRead returns the response to one op, and charges its memory if the op has run alone.
+func (b *batch) nthRead(s *slot, all *kvpb.Response, n int) *kvpb.Response {
+	response, ranAlone := b.executor.NthRead(b.client, s.reads, all, n)
+	if !ranAlone {
+		return response
+	}
+	s.heldIn.Release(s.held) // the previous op's reply is written
+	s.held = 0
+	s.wanted = response.SizeVT()
+	if !b.hold(s, s.wanted) {
+		return noMemory
+	}
+	return response
+}

@@ -1,0 +1,255 @@
+package resp
+
+import (
+	"bytes"
+	"slices"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/commands"
+	"github.com/miruvor/miruvor/router/internal/redis/wire"
+	"github.com/miruvor/miruvor/shard/collection"
+)
+
+const errTooManyBlocked = "TRYAGAIN this router's memory limit for blocked clients is reached: " +
+	"block on fewer keys, use more routers, or raise --redis-max-held-bytes"
+
+// blockedCall is a blocking command outside MULTI and scripts, from its first try to its reply (C19, C20).
+//
+// Stores only say that a key has changed. The connection's goroutine pops, by trying the command's
+// ordinary plan, whenever waitQueues gives it a wakeup. It does nothing else meanwhile, which gives these
+// guarantees:
+//
+//   - One try is in flight, however many keys wake, so the command takes at most one result.
+//   - A timeout, CLIENT UNBLOCK or a shutdown is noticed only between tries, so none drops an element.
+//   - Every reply but null ends the command, errors too. After an unknown outcome another try would
+//     hide that an element may be lost.
+//   - Later commands of the connection wait.
+//
+// A try writes to memory, and the waiter leaves its queues before the reply is sent. So a client that
+// does not read holds up no other.
+type blockedCall struct {
+	*commands.Blocking
+	conn *conn
+	cmd  *command
+	args [][]byte
+	// awaited has the full key for each of Keys, or nil for one that the database cannot have.
+	awaited [][]byte
+	waiter  waiter
+
+	output   *wire.Writer // the reply
+	versions []uint64     // of the keys, as the last try saw them; nil if unknown
+	expired  <-chan time.Time
+	policy   <-chan struct{} // closed when the rights must be checked again
+
+	// Used by CLIENT UNBLOCK on other connections.
+	unblock   chan string   // capacity 1; the error to reply with, or "" for null
+	ended     chan struct{} // closed when the outcome is known
+	unblocked bool          // that outcome; read it after ended
+}
+
+// block runs a command whose row can block.
+func (c *conn) block(cmd *command, q wire.Command) {
+	how := cmd.Blocks(q.Args)
+	if how == nil {
+		c.plan(cmd, q, nil)
+		return
+	}
+	defer c.server.budget.Release(budget.Cost(q.Bytes))
+	c.recordTransaction()
+	c.executeBatch()
+	c.flush()
+	if c.err != nil {
+		return
+	}
+	b := &blockedCall{Blocking: how, conn: c, cmd: cmd, args: q.Args, output: &wire.Writer{Proto: c.writer.Proto}}
+	b.awaited = storableKeys(c.database, how.Keys)
+	b.waiter.caller = c.caller
+	b.waiter.woken = make(chan struct{}, 1)
+	if b.Queue.Alone {
+		b.Queue.Client = c.id
+	}
+	b.runWhileConnected(q.Bytes)
+	if reply := b.output.Buf; len(reply) > 0 {
+		c.server.budget.ForceAcquire(budget.Cost(len(reply))) // what was popped exists nowhere else
+		c.writer.Raw(reply)
+		c.server.budget.Release(budget.Cost(len(reply)))
+	}
+}
+
+func storableKeys(db *commands.Database, keys [][]byte) [][]byte {
+	if !slices.ContainsFunc(keys, db.Invalid) {
+		return db.Keys(keys)
+	}
+	full := make([][]byte, len(keys))
+	for i, key := range keys {
+		if !db.Invalid(key) {
+			full[i] = db.Key(key)
+		}
+	}
+	return full
+}
+
+// runWhileConnected makes the requests of the tries end with the client. One that waits in the router
+// is then cancelled; one that a store has is awaited.
+func (b *blockedCall) runWhileConnected(commandBytes int) {
+	c := b.conn
+	ctx := c.ctx
+	c.ctx, c.batch.client.Context = c.clientCtx, c.clientCtx
+	stop := c.watchHangUp(b.waiter.wake)
+	b.run(commandBytes)
+	stop()
+	c.ctx, c.batch.client.Context = ctx, ctx
+	if c.clientCtx.Err() != nil {
+		c.quit = true // skip the rest of the pipeline too
+	}
+}
+
+func (b *blockedCall) run(commandBytes int) {
+	c, queues := b.conn, &b.conn.server.waits
+	if b.Timeout > 0 {
+		timer := time.NewTimer(b.Timeout)
+		defer timer.Stop()
+		b.expired = timer.C
+	}
+	b.policy = c.server.config.Guard.Changed()
+	if b.FirstAlone != nil && b.refuse(c.permit(b.cmd, b.args)) { // the other keys need rights too
+		return
+	}
+	release, errText := c.server.reserveWaiter(b.cmd, c.caller.Owner(), b.awaited, commandBytes)
+	if errText != "" {
+		if !b.try(true) {
+			b.refuse(errText)
+		}
+		return
+	}
+	defer release()
+	queues.join(&b.waiter, b.awaited, b.Queue)
+	defer queues.leave(&b.waiter)
+	if b.try(true) {
+		return
+	}
+	defer b.announce()()
+	for {
+		queues.foundNothing(&b.waiter, b.versions)
+		wakeups := b.awaitWakeup()
+		if wakeups == nil || b.tryAgain(wakeups) {
+			return
+		}
+		queues.emptyTries.Add(1)
+	}
+}
+
+// reserveWaiter charges a blocked command. These may last for ever, so together they get only a part of
+// the budget, which already pays for commandBytes.
+func (s *Server) reserveWaiter(cmd *command, owner string, keys [][]byte, commandBytes int) (release func(), errText string) {
+	places := len(keys)*placeBytes + 2*commands.ArgBytes(keys)
+	if s.waits.bytes.Exceeds(owner, places+commandBytes) {
+		return nil, "ERR " + neverFits(cmd, "blocked clients", s.waits.bytes.Max)
+	}
+	if !s.waits.bytes.TryAcquire(owner, places+commandBytes) {
+		return nil, withShare(errTooManyBlocked, &s.waits.bytes, owner)
+	}
+	if !s.acquireLasting(owner, places) {
+		s.waits.bytes.Release(owner, places+commandBytes)
+		return nil, withShare(errTooManyBlocked, &s.lasting, owner)
+	}
+	return func() {
+		s.budget.Release(places)
+		s.lasting.Release(owner, places)
+		s.waits.bytes.Release(owner, places+commandBytes)
+	}, ""
+}
+
+// refuse makes an error the reply, unless it is "".
+func (b *blockedCall) refuse(errText string) (refused bool) {
+	if errText != "" {
+		b.output.Reset()
+		b.output.Fail(errText)
+	}
+	return errText != ""
+}
+
+// try runs the command without blocking, and reports whether it has a reply.
+func (b *blockedCall) try(firstKeyIsLikely bool) (done bool) {
+	if b.FirstAlone != nil && firstKeyIsLikely && b.tryWith(b.FirstAlone) {
+		return true
+	}
+	return b.tryWith(b.args)
+}
+
+func (b *blockedCall) tryWith(args [][]byte) (done bool) {
+	plan := b.cmd.Plan
+	if b.Plan != nil {
+		plan = b.Plan
+	}
+	b.execute(args, func(p *commands.Planner, args [][]byte) commands.Reply {
+		r := plan(p, args)
+		return func(w *wire.Writer, responses []*kvpb.Response) {
+			b.versions = versionsSeen(responses, len(b.Keys))
+			r(w, responses)
+		}
+	})
+	switch string(b.output.Buf[:min(len(b.output.Buf), len("*-1"))]) {
+	case "*-1", "$-1", "_\r\n":
+		b.output.Reset()
+		return false
+	}
+	if b.conn.clientCtx.Err() != nil && b.cmd.HasFlag("write") && b.output.Buf[0] != '-' {
+		b.conn.server.waits.abandoned.Add(1)
+	}
+	return true
+}
+
+// execute runs a plan like a command that is alone in its batch, and keeps the reply.
+func (b *blockedCall) execute(args [][]byte, plan func(*commands.Planner, [][]byte) commands.Reply) {
+	c, row := b.conn, *b.cmd
+	row.Plan = plan
+	b.output.Reset()
+	b.versions = nil
+	c.planner.Refusal = ""
+	c.plan(&row, wire.Command{Args: args}, nil)
+	c.yieldToScripts()
+	c.batch.execute(b.output)
+}
+
+// tryAgain is try for the keys whose wakeup has come.
+func (b *blockedCall) tryAgain(wakeups []int) (done bool) {
+	done = b.try(wakeups[0] == 0)
+	if !done || b.NeedsKey || !bytes.HasPrefix(b.output.Buf, []byte("-WRONGTYPE")) {
+		return done
+	}
+	// As in Redis, only a key of the right type ends the wait, even if another key then fails the command.
+	return b.anyHasType(wakeups) && b.try(false)
+}
+
+// anyHasType reports whether one of these keys has, or may have, the type that the command waits for.
+func (b *blockedCall) anyHasType(wakeups []int) (found bool) {
+	b.execute(b.args, func(p *commands.Planner, _ [][]byte) commands.Reply {
+		for _, nth := range wakeups {
+			p.Head(b.Keys[nth])
+		}
+		return func(_ *wire.Writer, responses []*kvpb.Response) {
+			found = slices.ContainsFunc(responses, func(r *kvpb.Response) bool {
+				return r.GetError() != nil || collection.Type(r.GetGet().GetType()).String() == b.Queue.TypeName
+			})
+		}
+	})
+	return found || len(b.output.Buf) > 0 // a refusal
+}
+
+// versionsSeen returns the versions of a try's keys, or nil. One key may have had an op, and the
+// responses of a composed command begin with the keys that it reads.
+func versionsSeen(responses []*kvpb.Response, keys int) (versions []uint64) {
+	switch {
+	case commands.Failure(responses) != nil:
+	case len(responses) == 1 && keys == 1:
+		return []uint64{max(responses[0].GetGet().GetVersion(), responses[0].GetGeneric().GetVersion())}
+	case len(responses) > keys:
+		for _, r := range responses[1 : 1+keys] {
+			versions = append(versions, r.GetGet().GetVersion())
+		}
+	}
+	return versions
+}

@@ -1,0 +1,153 @@
+package resp
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/router/internal/redis/commands"
+	"github.com/miruvor/miruvor/router/internal/redis/wire"
+)
+
+// The reader charges the bytes of a command, and the writer needs no more than its buffer. This
+// file charges what lies between them: requests and their responses.
+
+const (
+	errTooManyKeys     = "ERR so many keys need more memory than this router has for commands: send fewer at once, or raise --redis-max-held-bytes"
+	errIdleTransaction = "ERR it was idle for %v while other clients needed its memory: send it without pauses"
+)
+
+// fullKeyBytes is the most that the copy of a declared key with its prefix takes beside the key.
+const fullKeyBytes = 128
+
+// chargePlan charges the requests that a command will become, by the key positions of its row.
+// It returns the error reply or "".
+func (c *conn) chargePlan(cmd *command, q *wire.Command) string {
+	held, keys := &q.Bytes, cmd.countKeys(q.Args)
+	switch {
+	case cmd.runsQueue && c.tx.expired:
+		return fmt.Sprintf(errIdleTransaction, c.server.config.CommandTimeout)
+	case cmd.runsQueue:
+		held = &c.tx.bytes
+		for _, in := range c.tx.queue {
+			keys += max(1, in.cmd.countKeys(in.args))
+		}
+	case cmd.runsScript && c.database.Keyspace != (keyspace.Keyspace{}):
+		keys = (len(cmd.keysOf(q.Args))*fullKeyBytes + commands.ArgBytes(cmd.keysOf(q.Args))) / requestBytes
+	case cmd.Summarize != nil && !c.tx.open:
+		return "" // planMultiKey decides
+	}
+	if keys <= ownRequests || c.caller.Err() != nil { // an unknown caller's command is not planned
+		return ""
+	}
+	return c.chargeKeys(held, keys)
+}
+
+// chargeKeys adds the requests for so many keys to the bytes that a command holds.
+func (c *conn) chargeKeys(held *int, keys int) string {
+	total := *held + keys*requestBytes
+	switch {
+	case int64(total) > c.server.budget.Max:
+		return errTooManyKeys
+	case !c.server.budget.TryGrow(*held, total):
+		return wire.ErrTooMuchHeld
+	}
+	*held = total
+	return ""
+}
+
+// takesWhole reports whether a command with so many keys may be planned at once. If so, it must
+// be added to the batch.
+func (b *batch) takesWhole(keys int) bool {
+	return keys <= ownRequests || keys <= maxBatchRequests && b.reserve(keys)
+}
+
+// reserve reports whether there is room for more requests, and keeps it until the batch has run.
+func (b *batch) reserve(requests int) bool {
+	missing := len(b.refs) + requests - ownRequests - b.reserved
+	if missing <= 0 {
+		return true
+	}
+	missing = max(missing, ownRequests) // so that a pipeline seldom touches the shared counter
+	if !b.buffers.TryAcquire(missing * requestBytes) {
+		return false
+	}
+	b.reserved += missing
+	return true
+}
+
+// hold charges the n bytes of values in a response. It may run on any goroutine.
+func (b *batch) hold(s *slot, n int) bool {
+	if n == 0 {
+		return true
+	}
+	if n <= budget.FreeBytes {
+		switch small := b.small.Add(int64(n)); {
+		case small <= budget.FreeBytes:
+			return true
+		case small <= maxFreeBytes && b.buffers.TryAcquire(n):
+			s.held, s.heldIn = n, b.buffers
+			return true
+		}
+	}
+	if s.Write { // the value that a write replaced exists nowhere else
+		b.budget.ForceAcquire(n)
+	} else if !b.budget.TryAcquire(n) {
+		return false
+	}
+	s.held, s.heldIn = n, b.budget
+	return true
+}
+
+// returningWrites limits the writes of a batch that return values, such as GETDEL. Their responses
+// cannot be refused, and only a store knows their size. So a connection starts with few at once,
+// and goes by the responses that it has seen.
+type returningWrites struct {
+	count int
+	extra int // allowed beyond minReturningWrites
+}
+
+func (req *batchRequest) returnsValues() bool { return req.Write && (req.HasPrevious || req.WholeTag) }
+
+func (r *returningWrites) full() bool { return r.count >= minReturningWrites+r.extra }
+
+// adapt sets the limit of the next batch.
+func (r *returningWrites) adapt(answered []*slot) {
+	if r.count == 0 {
+		return
+	}
+	largest := 1
+	for _, s := range answered {
+		if s.returnsValues() {
+			largest = max(largest, s.held)
+		}
+	}
+	const growth = 8
+	r.extra = min(max(r.extra, growth*r.count), maxFreeBytes/largest)
+	r.count = 0
+}
+
+// holdsMemory reports whether releaseIdleMemory may have something to free.
+func (c *conn) holdsMemory() bool {
+	return c.reader.Grown() || max(cap(c.batch.calls), cap(c.batch.refs), len(c.batch.slots)) > 2*ownRequests ||
+		budget.Cost(c.tx.bytes) > 0
+}
+
+// releaseIdleMemory runs between commands. A transaction loses its memory only if others need it.
+func (c *conn) releaseIdleMemory() {
+	c.reader.Trim()
+	c.batch.trim()
+	c.planner.Requests = nil
+	idle := time.Since(time.UnixMilli(c.active.Load()))
+	if budget.Cost(c.tx.bytes) > 0 && idle >= c.server.config.CommandTimeout && c.server.budget.Scarce() {
+		c.expireTransaction()
+	}
+}
+
+// trim frees what an empty batch keeps for the next one.
+func (b *batch) trim() {
+	b.calls, b.refs = nil, nil
+	b.slots, b.responses = nil, nil
+	b.byKey = map[uint64]*slot{}
+}

@@ -1,0 +1,52 @@
+package resp
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/commands"
+	"github.com/miruvor/miruvor/router/internal/redis/wire"
+)
+
+// A command that finds no memory gets TRYAGAIN only if it could fit once others have ended.
+
+// noMemory replaces a response for which there is no room.
+var noMemory = commands.Refused(kvpb.Reason_REASON_BUSY, wire.TooMuchHeld)
+
+// neverFits says that a command needs more than all of a budget.
+func neverFits(cmd *command, what string, limit int64) string {
+	subject := "the command"
+	if cmd != nil {
+		subject = "'" + cmd.Name + "'"
+	}
+	return fmt.Sprintf("%s needs more memory than this router has for %s (%d bytes): use less at once, or raise --redis-max-held-bytes", subject, what, limit)
+}
+
+// errNoRoom is the reply to a command that was refused so many bytes in all.
+func (s *Server) errNoRoom(cmd *command, bytes int) string {
+	if s.budget.Exceeds(bytes) {
+		return "ERR " + neverFits(cmd, "commands and replies", s.budget.Max)
+	}
+	return wire.ErrTooMuchHeld
+}
+
+// explainRefusals replaces noMemory among the responses of a call, if they can never fit together.
+func (b *batch) explainRefusals(c *call, refs []ref, responses []*kvpb.Response) {
+	first := slices.Index(responses, noMemory)
+	if first < 0 {
+		return
+	}
+	bytes, counted := budget.Cost(c.held), map[*slot]bool{}
+	for _, r := range refs {
+		if !counted[r.slot] {
+			counted[r.slot] = true
+			bytes += r.slot.wanted
+		}
+	}
+	b.lastWanted = bytes
+	if b.budget.Exceeds(bytes) {
+		responses[first] = commands.Refused(kvpb.Reason_REASON_TOO_LARGE, neverFits(c.cmd, "commands and replies", b.budget.Max))
+	}
+}

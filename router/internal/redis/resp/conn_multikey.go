@@ -1,0 +1,92 @@
+package resp
+
+import (
+	"iter"
+	"slices"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/commands"
+	"github.com/miruvor/miruvor/router/internal/redis/wire"
+)
+
+// runInChunks runs a command such as MGET for some of its keys at a time, and keeps only a summary
+// of the responses. A request takes twenty times the memory of a short key.
+func (c *conn) runInChunks(cmd *command, q wire.Command) {
+	c.executeBatch()
+	if errText := c.checkChunks(cmd, q.Args); errText != "" {
+		c.addReply(commands.Fails(errText), q.Bytes)
+		return
+	}
+	began, firstKey := time.Now(), q.Args[1]
+	held, writes := q.Bytes, cmd.HasFlag("write")
+	s := &commands.Summary{Values: q.Args[1:1]} // each value takes the place of a key that is done
+	collect := func(_ *wire.Writer, responses []*kvpb.Response) { s.Add(responses) }
+	chunkKeys := func() int {
+		if c.batch.takesWhole(maxBatchRequests) {
+			return maxBatchRequests
+		}
+		return ownRequests
+	}
+	for requests := range c.planChunks(cmd, q.Args, chunkKeys) {
+		chunk := call{reply: collect, refs: len(requests)}
+		if c.tracker != nil {
+			chunk.reply = c.track(cmd, requests, collect)
+		}
+		c.batch.add(commandPlan{requests: requests}, chunk)
+		c.executeBatch()
+		if !c.server.budget.TryGrow(held, q.Bytes+s.ValueBytes) {
+			c.addReply(commands.Fails(c.server.errNoRoom(cmd, q.Bytes+s.ValueBytes)), held) // only reads have values
+			return
+		}
+		held = q.Bytes + s.ValueBytes
+		if s.First == noMemory.GetError() && c.server.budget.Exceeds(held+c.batch.lastWanted) {
+			c.addReply(commands.Fails(c.server.errNoRoom(cmd, held+c.batch.lastWanted)), held)
+			return
+		}
+		if s.Failed > 0 && !writes {
+			break
+		}
+	}
+	took := time.Since(began)
+	c.meter.addTime(cmd, took)
+	if took >= slowAfter {
+		c.recordSlow(cmd, firstKey, took)
+	}
+	cmd.Summarize(&c.writer, *s)
+	c.server.budget.Release(budget.Cost(held))
+}
+
+// checkChunks checks all keys before the first chunk runs, so that a refusal has no effect.
+func (c *conn) checkChunks(cmd *command, args [][]byte) (errText string) {
+	if len(args[1:])%cmd.Keys.Step != 0 {
+		return commands.ErrArity(cmd.Name)
+	}
+	for requests := range c.planChunks(cmd, args, func() int { return ownRequests }) {
+		if c.planner.Refusal != "" {
+			return c.planner.Refusal
+		}
+		if errText := c.permitRequests(cmd.Name, requests); errText != "" {
+			return errText
+		}
+	}
+	return ""
+}
+
+// planChunks yields the requests of each chunk. They are valid until the next.
+func (c *conn) planChunks(cmd *command, args [][]byte, chunkKeys func() int) iter.Seq[[]commands.KeyRequest] {
+	return func(yield func([]commands.KeyRequest) bool) {
+		defer c.planner.Reset()
+		for rest := args[1:]; len(rest) > 0; {
+			n := min(len(rest), chunkKeys()*cmd.Keys.Step)
+			c.planner.Requests = c.planner.Requests[:0]
+			cmd.Plan(&c.planner, slices.Concat(args[:1], rest[:n]))
+			if !yield(c.planner.Requests) {
+				return
+			}
+			clear(c.planner.Requests)
+			rest = rest[n:]
+		}
+	}
+}

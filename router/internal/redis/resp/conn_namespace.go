@@ -1,0 +1,99 @@
+package resp
+
+import (
+	"github.com/miruvor/miruvor/router/internal/redis/commands"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+)
+
+// A connection works in the namespace of its caller. Its database translates the keys of commands
+// (commands.Database). This file follows the caller.
+
+const (
+	errReservedName     = "ERR names that begin with __ns: or {__ns: belong to namespaces: use another, or log in as a user of that namespace"
+	errNamespaceChanged = "ERR the connection's namespace has changed while it was in use: connect again"
+)
+
+// followNamespace precedes each command, because a login or a new policy can change the namespace. It
+// returns the error reply or "".
+func (c *conn) followNamespace(cmd *command) string {
+	n, known := c.caller.Namespace()
+	mustNotMove := n.ID != c.namespace.ID && (c.namespace.settled || c.holdsNames())
+	switch {
+	case !known && (cmd.needs.metered || cmd.Group == "pubsub"):
+		return errLoading // it must not run in the root instead
+	case !known, mustNotMove && cmd.needs.public: // a login or RESET may follow
+		return ""
+	case mustNotMove:
+		c.quit = true
+		return errNamespaceChanged
+	case n != c.namespace.Namespace, !c.database.HasOthers() && c.server.config.Guard.HasKeyspaces():
+		c.executeBatch()
+		isNew := n.ID != c.namespace.ID
+		c.enter(n)
+		if isNew {
+			c.meter.connections.Add(1)
+		}
+	}
+	c.namespace.settled = true
+	if !c.holdNamespace() {
+		c.quit = true
+		return errNamespaceChanged
+	}
+	if c.database.DB > 0 && !c.database.HasOthers() && cmd.needs.metered { // it was selected before the first policy
+		return commands.RefusalText(c.caller.AuthorizeDatabases(cmd.Name))
+	}
+	return ""
+}
+
+// holdNamespace delays the namespace's removal until the connection waits for input. That covers what
+// the router does in its own name, such as the commit of a script. It fails if the namespace is gone.
+func (c *conn) holdNamespace() (held bool) {
+	if c.namespace.IsRoot() || c.hold.Held() {
+		return true
+	}
+	c.hold, held = c.server.config.Guard.Hold(c.namespace.ID)
+	return held
+}
+
+// holdsNames reports whether the connection has state that names keys or channels of its namespace.
+func (c *conn) holdsNames() bool {
+	return c.subscribed() || c.tracker != nil || len(c.tx.watched) > 0 || len(c.tx.queue) > 0
+}
+
+// enter keeps the number of the database, as AUTH does in Redis. The batch must be empty.
+func (c *conn) enter(n guard.Namespace) {
+	c.hold.Release()
+	db := 0
+	if c.database != nil {
+		db = c.database.DB
+	}
+	c.namespace = namespace{Namespace: n, guard: c.server.config.Guard}
+	c.meter.activity = c.server.activityOf(n.ID)
+	c.batch.client.Namespace = n.ID
+	c.use(commands.NewDatabase(n.Database(db), c.server.config.Guard.HasKeyspaces()))
+	c.batch.order.on = n.OneShard() || n.OrderedPipelines || c.server.config.Pipelines == PipelinesOrdered
+	c.updateInfo(func(a *clientInfo) { a.namespace = n.ID })
+}
+
+func (c *conn) use(db *commands.Database) {
+	c.database, c.planner.Database = db, db
+	c.updateInfo(func(a *clientInfo) { a.db = db.DB })
+}
+
+// recordNamespace follows a login. The former namespace must not list the connection while it is idle.
+func (c *conn) recordNamespace() {
+	c.namespace.settled = false
+	n, _ := c.caller.Namespace()
+	c.updateInfo(func(a *clientInfo) { a.namespace = n.ID })
+}
+
+// inNamespace reports whether the caller is known to have a namespace other than the root.
+func (c *conn) inNamespace() bool {
+	n, known := c.caller.Namespace()
+	return known && !n.IsRoot()
+}
+
+// sees reports whether the connection may learn of the clients of the namespace with an ID.
+func (c *conn) sees(namespace uint64) bool {
+	return namespace == c.namespace.ID || c.namespace.IsRoot() && c.caller.Administers()
+}

@@ -1,0 +1,50 @@
+package resp
+
+import (
+	"strings"
+
+	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/router/internal/redis/commands"
+)
+
+// claimSlot counts a connection for the namespace of its caller. It returns the error reply or "".
+func claimSlot(c *conn) string {
+	if d := c.caller.ClaimConnection(c.slot); d != nil {
+		n, _ := c.caller.Namespace() // the connection may not have entered it
+		c.server.activityOf(n.ID).rejected.Add(1)
+		return commands.ErrMaxClients + ": " + d.Message
+	}
+	return ""
+}
+
+// claimSlotOrRestore is claimSlot after a login. After a refusal the connection has its former user and claim.
+func claimSlotOrRestore(c *conn, restoreLogin func()) string {
+	wasClaimed := c.slot.Claimed()
+	errText := claimSlot(c)
+	if errText == "" {
+		return ""
+	}
+	restoreLogin()
+	if wasClaimed {
+		claimSlot(c) // if another connection was faster, the next command gets the refusal
+	}
+	return errText
+}
+
+// acquireLasting charges the budget with bytes that a client can hold for as long as it likes. They
+// must fit its user's share too.
+func (s *Server) acquireLasting(owner string, n int) bool {
+	if !s.lasting.TryAcquire(owner, n) {
+		return false
+	}
+	if !s.budget.TryAcquire(n) {
+		s.lasting.Release(owner, n)
+		return false
+	}
+	return true
+}
+
+// withShare names a user's share in an error reply, between its cause and its remedy.
+func withShare(errText string, room *budget.Shared, owner string) string {
+	return strings.Replace(errText, ": ", room.Explain(owner, "bytes")+": ", 1)
+}

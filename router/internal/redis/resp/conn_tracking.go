@@ -1,0 +1,293 @@
+package resp
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/commands"
+	"github.com/miruvor/miruvor/router/internal/redis/tracking"
+	"github.com/miruvor/miruvor/router/internal/redis/wire"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+	shardcmd "github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/write"
+)
+
+// tracker is the state of a connection with CLIENT TRACKING on. tracking.Table explains why no
+// cached value stays stale. The connection has two duties for that: it tracks a command while it
+// plans it, before a request starts, and it writes invalidations only while its batch is empty.
+type tracker struct {
+	*tracking.Client
+	trackingMode
+
+	caching        bool // CLIENT CACHING has reversed the default of OPTIN or OPTOUT
+	afterClient    bool // the previous command was CLIENT
+	redirectBroken bool
+
+	readable guard.Spans     // when the rights were last checked
+	policy   <-chan struct{} // Guard.Changed at that time; nil if the user had no rights at all
+}
+
+// beginTracking succeeds while a shard is unavailable, because libraries treat an error as a
+// failure to connect. Until the feed runs, every read is invalidated at once.
+func (c *conn) beginTracking(broadcast bool) (errText string) {
+	f := &c.server.follower
+	f.acquire()
+	if unsupported(f.await(c.clientCtx, false)) {
+		f.release()
+		return fmt.Sprintf(errNeedsWatchLevel, "CLIENT TRACKING")
+	}
+	c.tracker = &tracker{Client: c.server.tracking.NewClient(c.caller.Owner(), broadcast)}
+	c.tracker.policy, c.tracker.readable = c.readableKeys()
+	return ""
+}
+
+func (c *conn) endTracking() (mayCache bool) {
+	if c.tracker == nil {
+		return false
+	}
+	mayCache = c.tracker.Close()
+	c.server.follower.release()
+	c.tracker = nil
+	c.recordTracking()
+	return mayCache
+}
+
+// closeTracking runs when the connection ends. A cache behind REDIRECT outlives it, and may not
+// know that its keys are no longer tracked.
+func (c *conn) closeTracking() {
+	if t := c.tracker; c.endTracking() && t.redirect != 0 {
+		c.server.redirect(t.redirect, nil)
+	}
+	c.closeInbox()
+}
+
+// beginCommand ends the effect of CLIENT CACHING. As in Redis it lasts through other CLIENT
+// commands and through a transaction.
+func (t *tracker) beginCommand(args [][]byte, inMulti bool) {
+	t.caching = t.caching && (t.afterClient || inMulti)
+	t.afterClient = len(args) > 0 && bytes.EqualFold(args[0], []byte("client"))
+}
+
+func (t *tracker) tracksReads() bool { return (!t.optIn || t.caching) && (!t.optOut || !t.caching) }
+
+// track tracks the keys of a planned command. It returns the reply to use in place of r.
+func (c *conn) track(cmd *command, requests []commands.KeyRequest, r commands.Reply) commands.Reply {
+	t := c.tracker
+	c.checkTrackingPolicy()
+	switch {
+	case cmd.HasFlag("write"):
+		requests = slices.Clone(requests)
+		return func(w *wire.Writer, responses []*kvpb.Response) {
+			for i := range requests {
+				t.recordWrite(&requests[i], responses[i])
+			}
+			r(w, responses)
+		}
+	case !t.tracksReads():
+		return r
+	}
+	entries := make([]*tracking.Entry, len(requests))
+	for i := range requests {
+		if requests[i].Known == nil {
+			entries[i] = t.WillRead(requests[i].Key)
+		}
+	}
+	return func(w *wire.Writer, responses []*kvpb.Response) {
+		for i, e := range entries {
+			if got := responses[i].GetGet(); e != nil && got.GetFound() {
+				e.Show(got.Version)
+			}
+		}
+		r(w, responses)
+	}
+}
+
+// recordWrite handles the response to a request of a command that writes.
+func (t *tracker) recordWrite(req *commands.KeyRequest, response *kvpb.Response) {
+	failure := response.GetError()
+	switch result := write.ResultOf(response); {
+	case !req.Write, req.Known != nil, failure != nil && failure.Kind == kvpb.Kind_KIND_REFUSED:
+	case req.Request.GetBatchWrite() != nil: // MSETNX
+		if failure != nil || response.GetBatchWrite().GetApplied() {
+			for _, w := range req.Request.GetBatchWrite().Writes {
+				t.wrote(write.Of(w).Key, 0)
+			}
+		}
+	case failure != nil, req.WholeTag && !response.GetTxn().GetSucceeded(): // IFNE writes in its else branch
+		t.wrote(req.Key, 0)
+	case !result.Applied, result.Op == shardcmd.Delete && !result.Existed:
+	case t.noLoop && (result.Op == shardcmd.SetBit || result.Op == shardcmd.SetRange || result.Op == shardcmd.Collection):
+		// If these change nothing, they return the version of another client's write.
+	default:
+		t.wrote(req.Key, result.Version)
+	}
+}
+
+// wrote handles a write of the connection itself. NOLOOP can leave out only a change whose version
+// is known: any other might be that of another client.
+func (t *tracker) wrote(key []byte, version uint64) {
+	switch {
+	case !t.noLoop:
+		t.Wrote(key, version)
+	case version != 0:
+		t.Ignore(key, version)
+	}
+}
+
+// scriptTracking collects the keys that a run of a script uses. Scripts share their reads and may
+// use keys that they have not declared, so a read may have been sent before the script asks for it.
+type scriptTracking struct {
+	tracker     *tracker
+	since       tracking.Moment // before the job was submitted
+	tracksReads bool
+
+	read, written map[string]bool
+}
+
+// trackScript returns nil without tracking.
+func (c *conn) trackScript() *scriptTracking {
+	if c.tracker == nil {
+		return nil
+	}
+	c.checkTrackingPolicy()
+	return &scriptTracking{tracker: c.tracker, since: c.tracker.Now(), tracksReads: c.tracker.tracksReads()}
+}
+
+func (s *scriptTracking) beginRun() { s.read, s.written = map[string]bool{}, map[string]bool{} }
+
+// record notes the keys of a command, and charges them to the job.
+func (s *scriptTracking) record(j *job, db *commands.Database, cmd *command, args [][]byte) error {
+	keys := s.read
+	if cmd.HasFlag("write") {
+		keys = s.written
+	} else if !s.tracksReads {
+		return nil
+	}
+	for _, key := range cmd.keysOf(args) {
+		invalid, key := db.Invalid(key), db.Key(key)
+		if invalid || keys[string(key)] {
+			continue
+		}
+		if err := j.hold(len(key) + entryOverhead); err != nil {
+			return err
+		}
+		keys[string(key)] = true
+	}
+	return nil
+}
+
+// commit runs before the script's reply is written.
+func (s *scriptTracking) commit() {
+	for key := range s.read {
+		s.tracker.HasRead([]byte(key), s.since)
+	}
+	for key := range s.written {
+		s.tracker.wrote([]byte(key), 0)
+	}
+}
+
+func (c *conn) readableKeys() (policy <-chan struct{}, readable guard.Spans) {
+	policy = c.server.config.Guard.Changed()
+	readable, err := c.caller.ReadableSpans()
+	if err != nil {
+		return nil, nil // it may pass without a new policy
+	}
+	return policy, readable
+}
+
+func (c *conn) checkTrackingPolicy() {
+	if c.tracker.policy != c.server.config.Guard.Changed() {
+		c.checkTrackingRights()
+	}
+}
+
+// checkTrackingRights flushes the cache if the user may read fewer keys than before. It will not
+// be told of their changes any more.
+func (c *conn) checkTrackingRights() {
+	t := c.tracker
+	if t == nil {
+		return
+	}
+	before := t.readable
+	t.policy, t.readable = c.readableKeys()
+	if !t.readable.Covers(before) {
+		t.Flush()
+	}
+}
+
+// writeInvalidations sends those that are due now. The batch must be empty.
+func (c *conn) writeInvalidations() {
+	t := c.tracker
+	c.checkTrackingPolicy()
+	for due := t.Due(); due > 0 && c.err == nil; {
+		stale, all, looked := t.Take()
+		if all {
+			c.sendInvalidation(nil)
+			return
+		}
+		due -= looked
+		if !c.mayReadAll(stale) {
+			c.checkTrackingRights()
+			stale = slices.DeleteFunc(stale, func(key string) bool { return !t.readable.Contains([]byte(key)) || !c.namespace.owns([]byte(key)) })
+		}
+		perMessage := 1
+		if t.broadcast {
+			perMessage = max(1, len(stale))
+		}
+		for keys := range slices.Chunk(stale, perMessage) {
+			c.sendInvalidation(keys)
+		}
+	}
+}
+
+func (c *conn) mayReadAll(keys []string) bool {
+	return !slices.ContainsFunc(keys, func(key string) bool { return !c.mayHearOf([]byte(key)) })
+}
+
+func (c *conn) mayHearOf(key []byte) bool { return c.namespace.owns(key) && c.caller.MayRead(key) }
+
+// sendInvalidation invalidates some full keys, or all if keys is nil.
+func (c *conn) sendInvalidation(keys []string) {
+	t := c.tracker
+	if t.redirect == 0 {
+		c.writeInvalidation(keys, false)
+		return
+	}
+	c.flush() // the replies must leave first
+	if c.server.redirect(t.redirect, keys) {
+		return
+	}
+	t.redirectBroken = true
+	c.recordTracking()
+	if c.writer.Proto == 3 {
+		mode := c.setReplyMode(repliesOn)
+		defer c.setReplyMode(mode)
+		c.writer.Push(2, "tracking-redir-broken")
+		c.writer.Int(t.redirect)
+	}
+}
+
+// writeInvalidation writes one message. RESP2 has a form for it only on a connection with subscriptions.
+func (c *conn) writeInvalidation(keys []string, redirected bool) {
+	mode := c.setReplyMode(repliesOn)
+	defer c.setReplyMode(mode)
+	switch w := &c.writer; {
+	case w.Proto == 3:
+		w.Push(2, "invalidate")
+	case redirected && c.subscribed():
+		w.Push(3, "message")
+		w.Text("__redis__:invalidate")
+	default:
+		return
+	}
+	if keys == nil {
+		c.writer.Null()
+		return
+	}
+	c.writer.Array(len(keys))
+	for _, key := range keys {
+		c.writer.Bulk(c.namespace.nameOf([]byte(key)))
+	}
+}

@@ -1,0 +1,61 @@
+package resp_test
+
+import (
+	"context"
+	"strings"
+	"testing"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/resp"
+	shardrequest "github.com/miruvor/miruvor/shard/request"
+)
+
+// failingWrites answers all writes with an error, and serves reads.
+type failingWrites struct {
+	intercepted
+	reason kvpb.Reason
+}
+
+func newFailingWrites(reason kvpb.Reason) failingWrites {
+	return failingWrites{intercepted{newFakeStore(), func(r *kvpb.Request) *kvpb.Response {
+		if shardrequest.Writes(r) {
+			return refuse(reason, "planned")
+		}
+		return nil
+	}}, reason}
+}
+
+func (f failingWrites) DeleteRange(context.Context, *kvpb.DeleteRangeRequest) error {
+	return kvpb.Errorf(f.reason, "planned")
+}
+
+func TestAWriteGetsUNKNOWNExactlyIfItMayHaveTakenEffect(t *testing.T) {
+	writes := []string{
+		"set s 1", "set s 1 get", "incr s", "incrbyfloat s 1", "append s 1", "getdel s", "expire s 100", "del s", "del s l", "mset s 1 b 2", "msetnx b 1 c 2",
+		"set s 1; set s 2", "hset h f v", "lpop l", "xadd x * f v", "xgroup create x g 0 mkstream", "rename s b", "lmove l m left left", "pfadd p a",
+		"multi; incr s; exec", "multi; incr s; incr b; exec", "multi; rename s b; exec",
+		"eval return(redis.call('incr','s')) 1 s", "eval return(redis.pcall('rpush','m','x')) 0",
+		"blpop l 0", "blpop m l 0", "blmove l m left left 0",
+	}
+	for _, row := range append(kvpb.Rows(), kvpb.Row{Reason: 999, Kind: kvpb.Kind_KIND_UNKNOWN}) {
+		for _, mode := range []string{resp.MultiKeyAtomic, resp.MultiKeyPerKey} {
+			store := newFailingWrites(row.Reason)
+			exchange(t, dialNew(t, store.fakeStore, nil), "set s 1; rpush l a b", "+OK :2")
+			c := dialNew(t, store, func(c *resp.Config) { c.MultiKey = mode })
+			for _, commands := range writes {
+				c.Send(script(commands))
+				var got string
+				for range strings.SplitSeq(commands, "; ") {
+					got = c.Answer()
+				}
+				if got[0] != '-' || strings.HasPrefix(got, "-UNKNOWN ") == (row.Kind == kvpb.Kind_KIND_REFUSED) {
+					t.Errorf("%s, %s after %v: %q", mode, commands, row.Reason, got)
+				}
+			}
+		}
+	}
+}
+
+func TestAFlushThatEndsEarlyIsUNKNOWN(t *testing.T) {
+	exchange(t, dialNew(t, newFailingWrites(kvpb.Reason_REASON_NO_QUORUM), nil), "flushall; select 1; flushdb", "-UNKNOWN +OK -UNKNOWN")
+}

@@ -1,0 +1,216 @@
+package resp
+
+import (
+	"bytes"
+	"slices"
+	"strconv"
+
+	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/commands"
+	"github.com/miruvor/miruvor/router/internal/redis/pubsub"
+	"github.com/miruvor/miruvor/shard/collection"
+)
+
+const (
+	// The number of the database and eventInfix follow these.
+	keyspacePrefix = "__keyspace@"
+	keyeventPrefix = "__keyevent@"
+	eventInfix     = "__:"
+	// eventPatternPrefix begins every pattern that gets events. A program that subscribes to * wants
+	// what clients publish, and must neither get every write of the cluster nor be disconnected at a gap.
+	eventPatternPrefix = "__key"
+)
+
+// keyEvent is a name that Redis gives to a change.
+type keyEvent struct {
+	name  string
+	class eventClasses
+}
+
+var (
+	eventDel     = keyEvent{"del", classGeneric}
+	eventExpire  = keyEvent{"expire", classGeneric}
+	eventPersist = keyEvent{"persist", classGeneric}
+	eventExpired = keyEvent{"expired", classExpired}
+	eventEvicted = keyEvent{"evicted", classEvicted}
+)
+
+// eventsOf returns the events of a change. The second is usually empty.
+func eventsOf(c *kvpb.Change) [2]keyEvent {
+	switch {
+	case c.Kind == kvpb.ChangeKind_CHANGE_KIND_EXPIRE:
+		return [2]keyEvent{eventExpired}
+	case c.Cause == kvpb.ChangeCause_CHANGE_CAUSE_EVICTED:
+		return [2]keyEvent{eventEvicted}
+	case c.Cause == kvpb.ChangeCause_CHANGE_CAUSE_COLLECTION:
+		return eventsOfOp(c)
+	case c.Kind == kvpb.ChangeKind_CHANGE_KIND_DELETE:
+		return [2]keyEvent{eventDel}
+	case c.Cause == kvpb.ChangeCause_CHANGE_CAUSE_EXPIRE && c.ExpiryMs == 0:
+		return [2]keyEvent{eventPersist}
+	case c.Cause == kvpb.ChangeCause_CHANGE_CAUSE_EXPIRE:
+		return [2]keyEvent{eventExpire}
+	}
+	written := keyEvent{writeEventName(c.Cause), classString}
+	if c.ExpiryGiven {
+		return [2]keyEvent{written, eventExpire}
+	}
+	return [2]keyEvent{written}
+}
+
+// eventsOfOp adds del if the op has removed the last element.
+func eventsOfOp(c *kvpb.Change) (events [2]keyEvent) {
+	if c.Event != "" {
+		events[0] = keyEvent{c.Event, classOfOp(c)}
+	}
+	if c.Kind == kvpb.ChangeKind_CHANGE_KIND_DELETE {
+		events[1] = eventDel
+	}
+	return events
+}
+
+func classOfOp(c *kvpb.Change) eventClasses {
+	if c.Event == collection.LoadOp(nil).Code.Event() {
+		return classGeneric
+	}
+	switch c.Type {
+	case kvpb.ValueType_VALUE_TYPE_HASH:
+		return classHash
+	case kvpb.ValueType_VALUE_TYPE_SET:
+		return classSet
+	case kvpb.ValueType_VALUE_TYPE_ZSET:
+		return classSortedSet
+	case kvpb.ValueType_VALUE_TYPE_LIST:
+		return classList
+	case kvpb.ValueType_VALUE_TYPE_STREAM:
+		return classStream
+	default: // a type of a later release
+		return classGeneric
+	}
+}
+
+func writeEventName(cause kvpb.ChangeCause) string {
+	switch cause {
+	case kvpb.ChangeCause_CHANGE_CAUSE_INCREMENT:
+		return "incrby"
+	case kvpb.ChangeCause_CHANGE_CAUSE_INCREMENT_FLOAT:
+		return "incrbyfloat"
+	case kvpb.ChangeCause_CHANGE_CAUSE_APPEND:
+		return "append"
+	case kvpb.ChangeCause_CHANGE_CAUSE_SET_RANGE:
+		return "setrange"
+	case kvpb.ChangeCause_CHANGE_CAUSE_SET_BIT:
+		return "setbit"
+	default: // also a write of a later release
+		return "set"
+	}
+}
+
+// publishEvents queues the events of changes for this router's subscribers (F15).
+func (s *Server) publishEvents(changes []*kvpb.Change) {
+	listening := s.follower.listeningNamespaces()
+	if len(listening) == 0 {
+		return
+	}
+	policy, hasKeyspaces, delivered := s.config.Guard.Policy(), s.config.Guard.HasKeyspaces(), int64(0)
+	for _, change := range changes {
+		k, key, ok := keyspace.Keyspace{}, change.Key, true
+		if hasKeyspaces {
+			k, key, ok = keyspace.Parse(change.Key)
+		}
+		if !ok || listening[k.Namespace.Name] == 0 {
+			continue
+		}
+		if classes := s.eventClassesUnder(policy, k.Namespace.Name); classes.enabled() {
+			delivered += s.publishEventsOf(change, k, len(change.Key)-len(key), classes)
+		}
+	}
+	s.stats.events.Add(delivered)
+}
+
+// publishEventsOf publishes in the namespace of a changed key, whose prefix has so many bytes.
+func (s *Server) publishEventsOf(change *kvpb.Change, k keyspace.Keyspace, prefixBytes int, classes eventClasses) (delivered int64) {
+	hub, namespace := s.config.Mesh.Hub(), string(k.Namespace.Prefix())
+	channel := func(prefix string, name []byte) []byte {
+		return slices.Concat([]byte(namespace), []byte(prefix), []byte(strconv.Itoa(k.DB)), []byte(eventInfix), name)
+	}
+	for _, e := range eventsOf(change) {
+		if classes&e.class == 0 {
+			continue
+		}
+		full := bytes.Clone(change.Key)
+		key := full[prefixBytes:]
+		if classes&classKeyspace != 0 {
+			delivered += hub.PublishEvent(namespace+eventPatternPrefix, channel(keyspacePrefix, key), []byte(e.name), full)
+		}
+		if classes&classKeyevent != 0 {
+			delivered += hub.PublishEvent(namespace+eventPatternPrefix, channel(keyeventPrefix, []byte(e.name)), key, full)
+		}
+	}
+	return delivered
+}
+
+// getsEvents reports whether a subscription can match the channel of an event.
+func (f family) getsEvents(name []byte) bool {
+	literal := name
+	if f.kind == pubsub.Pattern {
+		literal = commands.Glob(name).Prefix()
+	}
+	if f.kind == pubsub.ShardChannel || !bytes.HasPrefix(literal, []byte(eventPatternPrefix)) {
+		return false
+	}
+	return slices.ContainsFunc([]string{keyspacePrefix, keyeventPrefix}, func(prefix string) bool {
+		return bytes.HasPrefix(literal, []byte(prefix)) || len(literal) < len(name) && bytes.HasPrefix([]byte(prefix), literal)
+	})
+}
+
+// beginListening precedes a subscription that gets events. It returns the error reply or "".
+func (c *conn) beginListening() string {
+	if c.subscriber.listening {
+		return ""
+	}
+	c.server.syncEventsOf(c.namespace.Name)
+	if err := c.server.follower.addListener(c); err != nil {
+		return commands.TextOfError(err)
+	}
+	c.subscriber.listening = true
+	c.subscriber.readable, _ = c.caller.ReadableSpans() // without any it can lose none
+	return ""
+}
+
+// endListeningIfUnused follows every change of the subscriptions.
+func (c *conn) endListeningIfUnused() {
+	if s := c.subscriber; s != nil && s.listening && s.eventNames == 0 {
+		s.listening = false
+		c.server.follower.removeListener(c)
+	}
+}
+
+// checkEventRights fails the connection if it gets events and may read fewer keys than before.
+// Otherwise the events of those keys would just stop.
+func (c *conn) checkEventRights() {
+	s := c.subscriber
+	if !s.listening || c.err != nil {
+		return
+	}
+	c.awaitIdentity()
+	readable, _ := c.caller.ReadableSpans()
+	if !readable.Covers(s.readable) && c.server.eventClassesOf(c.namespace.Name).enabled() {
+		c.caller.AuditRefusal("subscribe", "the user has lost the right to read keys whose events it has subscribed to")
+		c.err = errRevoked
+	}
+	s.readable = readable
+}
+
+// mayReceiveEvent checks the key of an event. The channel is checked as for any message.
+func (c *conn) mayReceiveEvent(key []byte) bool {
+	if c.caller.MayRead(key) {
+		return true
+	}
+	if !c.subscriber.readable.Contains(key) {
+		return false
+	}
+	c.checkEventRights()
+	return c.err == nil && c.caller.MayRead(key)
+}

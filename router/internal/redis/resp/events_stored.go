@@ -1,0 +1,124 @@
+package resp
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc/status"
+
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/internal/tlsconfig"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+)
+
+// From level.Settings on, each namespace and the root have their notify-keyspace-events in the access
+// policy. So it reaches all routers, outlasts them, and is in backups.
+
+// eventClassesOf returns the setting of a namespace, or of the root for the empty name.
+func (s *Server) eventClassesOf(namespace string) eventClasses {
+	return s.eventClassesUnder(s.config.Guard.Policy(), namespace)
+}
+
+func (s *Server) eventClassesUnder(p *access.Policy, namespace string) eventClasses {
+	text, stored := p.KeyspaceEvents(namespace)
+	if !stored {
+		return s.events.classes()
+	}
+	classes, _ := parseEventClasses(text) // the placement driver has checked it
+	return classes
+}
+
+// syncEventsOf is syncEvents, unless all the namespaces have a stored value.
+func (s *Server) syncEventsOf(namespaces ...string) {
+	p := s.config.Guard.Policy()
+	lacksValue := func(namespace string) bool {
+		_, stored := p.KeyspaceEvents(namespace)
+		return !stored
+	}
+	if slices.ContainsFunc(namespaces, lacksValue) {
+		s.syncEvents()
+	}
+}
+
+// NoticePolicy follows a new policy, before which the placement driver was silent for some time. After a
+// long silence, subscribers may have missed the events that the policy turns on, so they are disconnected.
+func (s *Server) NoticePolicy(old *access.Policy, silence time.Duration) {
+	if silence > maxPolicySilence {
+		s.follower.reportGap(func(namespace string) bool {
+			return s.eventClassesOf(namespace)&^s.eventClassesUnder(old, namespace) != 0
+		})
+	}
+}
+
+// eventStore writes the values of CONFIG SET, one at a time.
+type eventStore struct {
+	turn   chan struct{}        // a semaphore that also guards fullAt
+	fullAt map[uint64]time.Time // by the ID of a namespace, when it may store a whole burst again
+}
+
+// set stores the setting of a connection's namespace, whose rights have been checked. It returns the error reply or "".
+func (e *eventStore) set(c *conn, classes eventClasses) string {
+	config, n := &c.server.config, c.namespace.Namespace
+	isStored := func() bool {
+		text, stored := config.Guard.Policy().KeyspaceEvents(n.Name)
+		own, _ := parseEventClasses(text)
+		return stored && own.String() == classes.String()
+	}
+	if isStored() { // an application that starts again needs no placement driver
+		return ""
+	}
+	select {
+	case e.turn <- struct{}{}:
+		defer func() { <-e.turn }()
+	case <-time.After(config.CommandTimeout):
+		return "TRYAGAIN other changes of " + eventsSetting + " wait for the placement driver: check miructl cluster health"
+	}
+	if isStored() {
+		return ""
+	}
+	if !e.admit(n.ID, time.Now()) {
+		return fmt.Sprintf("TRYAGAIN %s changes too often: wait %v", eventsSetting, settingInterval)
+	}
+	// The user may have no rights at the placement driver, so the router acts in its own name.
+	err := config.EditAccess(c.ctx, tlsconfig.NodeName, c.net.RemoteAddr().String(), storeEvents(n, classes.String()))
+	c.caller.AuditAction("config|set", fmt.Sprintf("%s %q", eventsSetting, classes), err)
+	switch {
+	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
+		return "UNKNOWN " + eventsSetting + " may have been changed: " + err.Error()
+	case err != nil:
+		return errConfigSet([]byte(eventsSetting), status.Convert(err).Message())
+	}
+	return ""
+}
+
+// admit limits the rate of a namespace's changes.
+func (e *eventStore) admit(namespace uint64, now time.Time) bool {
+	maps.DeleteFunc(e.fullAt, func(_ uint64, at time.Time) bool { return !at.After(now) })
+	debt := max(0, e.fullAt[namespace].Sub(now)) + settingInterval
+	if debt > settingBurst*settingInterval {
+		return false
+	}
+	e.fullAt[namespace] = now.Add(debt)
+	return true
+}
+
+// storeEvents returns the edit of the policy.
+func storeEvents(n guard.Namespace, classes string) func(*pdpb.AccessPolicy) error {
+	return func(p *pdpb.AccessPolicy) error {
+		if n.IsRoot() {
+			p.KeyspaceEvents = &classes
+			return nil
+		}
+		record := access.Find(p.Namespaces, n.Name)
+		if record.GetId() != n.ID || record.Removing {
+			return fmt.Errorf("namespace %s has been removed", n.Name)
+		}
+		record.KeyspaceEvents = &classes
+		return nil
+	}
+}

@@ -1,0 +1,164 @@
+package resp
+
+import (
+	"time"
+
+	"github.com/miruvor/miruvor/router/internal/redis/commands"
+	"github.com/miruvor/miruvor/router/internal/redis/script"
+	"github.com/miruvor/miruvor/router/internal/redis/wire"
+)
+
+// The defaults of Config. The daemon derives the first two from --memory (internal/memory/plans.go).
+const (
+	defaultMaxHeldBytes   = 256 << 20
+	defaultMaxClients     = 10_000
+	defaultWriteTimeout   = 30 * time.Second
+	defaultCommandTimeout = 30 * time.Second
+	defaultRunTime        = script.DefaultTimeout
+	defaultRetryTime      = 5 * time.Second
+	defaultMaxCursors     = 65_536
+)
+
+// Connections.
+const (
+	// maxRejecting bounds concurrent rejections. Beyond it, connections close without a reply.
+	maxRejecting = 64
+	// rejectTimeout bounds one rejection.
+	rejectTimeout = time.Second
+	// maxNameBytes bounds each text that a connection keeps about its client.
+	maxNameBytes = 1 << 10
+	// maxReadAhead bounds one connection's read-ahead, in chunks of MaxReadBytes.
+	maxReadAhead = 64 << 20 / wire.MaxReadBytes
+	// stallTime is how long an operation may block before read-ahead starts.
+	stallTime = 20 * time.Millisecond
+	// halfCloseGrace is how long a scan continues after EOF. Most such clients are gone, but some
+	// half-close after the last command and wait for the reply.
+	halfCloseGrace = time.Second
+	// After idleTime without input a connection frees what its last pipeline needed.
+	idleTime = time.Second
+)
+
+// Pipelines, and the memory that they are charged.
+const (
+	// window is how many requests of one connection are in flight at once.
+	window = 256
+	// Requests per batch. A command with more keys runs in chunks, or gets its own batch.
+	maxBatchRequests = 1024
+	// Commands without requests count too.
+	maxBatchCalls = 1024
+	// Size limit for merging consecutive writes to one key.
+	maxMergedBytes = 256 << 10
+	// coalesceDelay is how long replies wait to be sent with the rest of their batch. After that,
+	// a slow shard delays only the replies that follow its own.
+	coalesceDelay = 5 * time.Millisecond
+	// minReturningWrites of a batch may always return values; see returningWrites.
+	minReturningWrites = 4
+	// requestBytes is about what a planned request takes with its slot and a response without a value.
+	requestBytes = 768
+	// ownRequests of a batch are not charged.
+	ownRequests = 32
+	// maxFreeBytes of a batch's small values need no room in the budget for commands.
+	maxFreeBytes = 1 << 20
+	// entryOverhead is roughly what a watched key or a queued command takes beside its arguments.
+	entryOverhead = 256
+)
+
+// Scripts and other jobs. Package optimistic limits their keys, and package script the interpreter.
+const (
+	// maxJobReplyBytes bounds what one job reads and returns.
+	maxJobReplyBytes = 64 << 20
+	// maxAppendedBytes bounds the strings that an EXEC appends to without a job. The other half of a value
+	// is room for what its commands add beyond their arguments, such as the digits of a sum.
+	maxAppendedBytes = commands.MaxValueBytes / 2
+	// freeJobBytes are not charged to the budget. A batch has at most maxBatchCalls jobs.
+	freeJobBytes = maxFreeBytes / maxBatchCalls
+	// A composed command offers to give way after paceBytes, of which each op counts opBytes.
+	paceBytes, opBytes = 64 << 10, 4 << 10
+	// maxScriptBytes bounds each of the two lists of a scriptCache.
+	maxScriptBytes = 32 << 20
+	// maxScratchBytes bounds the reply buffer of a callScratch that is reused.
+	maxScratchBytes = 4 << 10
+	// trustedRuns must have written in a row before a script is expected to write (X23). A wrong guess
+	// costs a log entry, and a right one saves a read round.
+	trustedRuns = 8
+	// maxFlushTime ends a flush whose router has died.
+	maxFlushTime = 5 * time.Second
+	// killAfter spares the ordinary scripts that run beside a stuck one.
+	killAfter = 100 * time.Millisecond
+)
+
+// Blocking commands.
+const (
+	// placeBytes is about what a blocked command takes for each key, with the key's Wait.
+	placeBytes = 1 << 10
+	// waitPause is the least time between a Wait that failed and the tries that replace it.
+	waitPause = 200 * time.Millisecond
+)
+
+// Published messages, tracking and keyspace events.
+const (
+	// maxPublishingBytes is how much a connection publishes before it waits for the other routers.
+	maxPublishingBytes = 64 << 10
+	// maxPrefixes bounds the prefixes of one connection, each pair of which is compared.
+	maxPrefixes = 1024
+	// maxInboxBytes bounds the invalidations that wait for one connection. Beyond it they become a flush.
+	maxInboxBytes = 1 << 20
+	// inboxKeyBytes is what a key takes there beside its name, if it has a message of its own.
+	inboxKeyBytes = 64
+	// feedStartTime is how long connections that can do without the feed wait for its start.
+	feedStartTime = 2 * time.Second
+	// feedWaitTime is how long a subscriber waits for a feed that it needs. An election fits into it.
+	feedWaitTime = 5 * time.Second
+	// The pause after a failure doubles between these.
+	minFeedPause = 50 * time.Millisecond
+	maxFeedPause = 2 * time.Second
+	// feedTick is the period of flushes without the feed, and of comparing settings with other routers.
+	feedTick = 5 * time.Second
+	// maxSettingDelay is how long CONFIG SET waits for another router before it replies.
+	maxSettingDelay = time.Second
+	// maxPolicySilence is three of the placement driver's confirmations. A policy that comes after more may be late.
+	maxPolicySilence = 3 * time.Second
+	// A namespace may store settingBurst values at once, and then one in each settingInterval. Each is a write
+	// to etcd, and a new policy for all routers.
+	settingBurst    = 10
+	settingInterval = time.Second
+)
+
+// Commands on the server.
+const (
+	// Size limit of one SCAN call, regardless of COUNT.
+	maxScanBytes = 1 << 20
+	// Size limit of a KEYS reply.
+	maxKeysBytes = 64 << 20
+	// RANDOMKEY reads a page of keys at a random point, then moves to the next page with
+	// probability 1/2, a bounded number of times.
+	randomPage  = 64
+	randomPages = 16
+	// maxCommandNames bounds the names in one COMMAND INFO or COMMAND DOCS of a script.
+	maxCommandNames = 256
+	// maxPatterns is the number of grants that a user can have.
+	maxPatterns = 256
+	// SLOWLOG has Redis's defaults.
+	slowAfter      = 10 * time.Millisecond
+	maxSlowEntries = 128
+	maxSlowKey     = 128
+)
+
+// INFO and MONITOR.
+const (
+	// maxErrorCodes is Redis's limit. Scripts can make up any number; further ones count as ERR.
+	maxErrorCodes     = 128
+	maxErrorCodeBytes = 32
+	// INFO waits this long for a count of the keys, and then shows the previous one. Libraries send a plain
+	// INFO whenever they connect, so that waits less than one which names its sections.
+	plainCountWait = 20 * time.Millisecond
+	namedCountWait = time.Second
+	// maxMonitors bounds those of one namespace, because each command visits them all.
+	maxMonitors = 16
+	// maxMonitorBytes bounds the lines that wait for one monitor. Further ones are skipped.
+	maxMonitorBytes = 1 << 20
+	// A line shows at most so many arguments, and so many bytes of each.
+	maxMonitoredArgs, maxMonitoredArgBytes = 32, 256
+	// monitorLineBytes is what a line takes beside its text and names.
+	monitorLineBytes = 128
+)

@@ -1,0 +1,136 @@
+package resp
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/commands"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+	"github.com/miruvor/miruvor/shard/collection"
+)
+
+// listing is one call of a command such as SCAN or FLUSHDB, which works on a whole database. Like a plan,
+// the command sees only the client's keys.
+type listing struct {
+	conn     *conn
+	database *commands.Database
+	name     string // of the command
+	// job is nil outside MULTI and scripts; see listing_job.go.
+	job     *job
+	err     error  // of the job's transaction or of its scan, which ends the run
+	refusal string // the reply to a flush that is not allowed
+}
+
+// keyRange is a part of a database, in the client's keys.
+type keyRange struct {
+	start, end []byte // end is exclusive; an empty bound is open
+	reverse    bool
+	limit      int // how many keys are probably needed; zero means all
+}
+
+// visitFunc gets one key after the other, until it returns false.
+type visitFunc func(key []byte, t collection.Type) bool
+
+// scan visits keys in key order. It skips those that the user may not read, because Redis clients expect
+// SCAN to work without a prefix.
+func (l *listing) scan(r keyRange, visit visitFunc) error {
+	spans, d := l.conn.caller.Readable(l.name)
+	if d != nil {
+		return kvpb.Error(d)
+	}
+	spans = l.database.Span(r.start, r.end).Within(spans)
+	if l.job != nil {
+		return l.scanInJob(spans, r.reverse, func(full []byte, t collection.Type) bool { return visit(l.database.Name(full), t) })
+	}
+	return l.conn.whileConnected(func(ctx context.Context) error {
+		return l.scanSpans(ctx, spans, r, func(full []byte, t collection.Type) bool {
+			l.conn.noticeKey(full)
+			return visit(l.database.Name(full), t)
+		})
+	})
+}
+
+// scanSpans visits the full keys that the stores have in sorted spans. Of r it takes the direction and the limit.
+//
+// It skips the range of other databases when it meets one of their keys. Leaving those ranges out in
+// advance would cost every scan of the root's database 0 further rounds over all shards.
+func (l *listing) scanSpans(ctx context.Context, spans []guard.Span, r keyRange, visit visitFunc) error {
+	for more := true; more && len(spans) > 0; {
+		at := 0
+		if r.reverse {
+			at = len(spans) - 1
+		}
+		s, hidden := spans[at], []byte(nil)
+		request := &kvpb.ScanRequest{Start: s.Start, End: s.End, Limit: uint64(r.limit), Reverse: r.reverse, KeysOnly: true}
+		err := l.conn.server.config.Store.Scan(ctx, request, func(record *kvpb.Record) bool {
+			if l.database.Hides(record.Key) {
+				hidden = record.Key
+				return false
+			}
+			more = visit(record.Key, collection.Type(record.Type))
+			return more
+		})
+		if err != nil {
+			return err
+		}
+		spans = slices.Replace(spans, at, at+1, beyond(s, hidden, r.reverse)...)
+	}
+	return nil
+}
+
+// beyond returns what a scan has left of a span, after the reserved range of a key. Without a key nothing is left.
+func beyond(s guard.Span, hidden []byte, reverse bool) []guard.Span {
+	if hidden == nil {
+		return nil
+	}
+	ranges := keyspace.ReservedRanges()
+	skipped := ranges[slices.IndexFunc(ranges, func(r keyspace.Range) bool { return r.Contains(hidden) })]
+	if reverse {
+		return s.Within([]guard.Span{{End: skipped.Start}})
+	}
+	return s.Within([]guard.Span{{Start: skipped.End}})
+}
+
+// count counts the keys that the user may read. Those who may read all of the root's database 0 share a scan.
+func (l *listing) count() (n int64, err error) {
+	spans, d := l.conn.caller.Readable(l.name)
+	if d != nil {
+		return 0, kvpb.Error(d)
+	}
+	if n, err := l.readCounter(spans); !errors.Is(err, guard.ErrNoCounters) {
+		return n, err
+	}
+	if l.job != nil || l.database.Keyspace != (keyspace.Keyspace{}) || !spans[0].All() {
+		err = l.scan(keyRange{}, counting(&n))
+		return n, err
+	}
+	err = l.conn.whileConnected(func(ctx context.Context) (err error) {
+		n, err = l.conn.server.keyCounter.count(guard.Trusted(ctx), func(ctx context.Context) (n int64, err error) {
+			err = l.scanSpans(ctx, []guard.Span{{}}, keyRange{}, counting(&n))
+			return n, err
+		})
+		return err
+	})
+	return n, err
+}
+
+// readCounter serves a user who may read a whole database of a namespace. A job must scan, because it
+// counts its own writes too, and its commit compares the keys.
+func (l *listing) readCounter(readable guard.Spans) (int64, error) {
+	k, read := l.database.Keyspace, l.conn.server.config.Counters
+	if l.job != nil || k.Namespace.IsRoot() || read == nil || !readable.Covers(spansOf(k)) {
+		return 0, guard.ErrNoCounters
+	}
+	counters := read(context.Background(), k.Namespace)[0] // it has the router's default deadline
+	return int64(counters.Counters[k.DB].Keys), counters.Err
+}
+
+func counting(n *int64) visitFunc {
+	return func([]byte, collection.Type) bool {
+		*n++
+		return true
+	}
+}

@@ -1,0 +1,179 @@
+package resp
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/commands"
+	"github.com/miruvor/miruvor/router/internal/redis/optimistic"
+	"github.com/miruvor/miruvor/router/internal/redis/script"
+	"github.com/miruvor/miruvor/router/internal/redis/wire"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+	"github.com/miruvor/miruvor/shard/collection"
+	shardcmd "github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/write"
+)
+
+// In MULTI and scripts, a listing scans the stores and corrects that with the keys that its transaction
+// has used. The keys in its reply become reads of the transaction, so they exist for the later commands.
+// A commit compares no ranges, so the listing may miss a key that another client creates meanwhile.
+
+// list runs a listing command, and returns listing.refusal. An error ends the run of the job.
+func (j *job) list(db *commands.Database, w *wire.Writer, in invocation) (refusal string, err error) {
+	l := &listing{conn: j.conn, database: db, name: in.cmd.Name, job: j}
+	if len(j.keys) == 0 { // such a job is queued by the first key that it uses
+		l.exists(db.Key([]byte{0}))
+	}
+	if l.err == nil {
+		in.cmd.lists(l, w, in.args)
+	}
+	j.moved += len(w.Buf)
+	return l.refusal, l.err
+}
+
+// list is a listing command in a script.
+func (s *scriptCall) list(j *job, w *wire.Writer, in invocation) error {
+	if !s.selected.Namespace.OneShard() {
+		if err := j.enterAll(); err != nil {
+			return err
+		}
+	}
+	refusal, err := j.list(s.selected, w, in)
+	if err != nil {
+		return err
+	}
+	j.noteDenial(refusal)
+	return s.buffer(j, len(w.Buf))
+}
+
+// queuedListing is a listing command in MULTI.
+type queuedListing struct {
+	invocation
+	database *commands.Database
+	proto    int
+	output   []byte // of the last run
+}
+
+func (q *queuedListing) run(j *job) error {
+	w := wire.Writer{Proto: q.proto}
+	refusal, err := j.list(q.database, &w, q.invocation)
+	if err != nil {
+		return err
+	}
+	if refusal != "" { // it depends on the database, so it could not be refused when it was queued
+		return script.Error(abortedBecause + refusal)
+	}
+	q.output = w.Buf
+	return j.hold(len(q.output))
+}
+
+func (q *queuedListing) reply(w *wire.Writer, _ []*kvpb.Response) { w.Raw(q.output) }
+
+// exceed writes the reply of a listing that a limit refuses.
+func (l *listing) exceed(w *wire.Writer, errText string) {
+	if l.job != nil {
+		l.job.limits.note(errText)
+	}
+	w.Fail(errText)
+}
+
+// scanInJob visits the full keys of sorted spans, as the job's transaction sees them.
+func (l *listing) scanInJob(spans guard.Spans, reverse bool, visit visitFunc) error {
+	compare := bytes.Compare
+	if reverse {
+		compare = func(a, b []byte) int { return bytes.Compare(b, a) }
+	}
+	var used []optimistic.UsedKey
+	for u := range l.job.tx.Used() {
+		if spans.Contains(u.Key) && !l.database.Hides(u.Key) {
+			used = append(used, u)
+		}
+	}
+	slices.SortFunc(used, func(a, b optimistic.UsedKey) int { return compare(a.Key, b.Key) })
+	more := true
+	// visitUsed visits the used keys up to a stored one, or all. It reports whether that is among them.
+	visitUsed := func(stored []byte) (found bool) {
+		for ; more && len(used) > 0 && (stored == nil || compare(used[0].Key, stored) <= 0); used = used[1:] {
+			found = bytes.Equal(used[0].Key, stored)
+			more = !used[0].Exists || visit(used[0].Key, used[0].Type)
+		}
+		return found
+	}
+	err := l.scanStores(spans, reverse, func(full []byte, t collection.Type) bool {
+		if found := visitUsed(full); more && !found {
+			more = visit(full, t)
+		}
+		return more
+	})
+	if err == nil {
+		visitUsed(nil)
+	}
+	return err
+}
+
+// scanStores bounds the scan, because the other jobs of the round wait for it. A failure ends the job:
+// its other commands must not commit without this one.
+func (l *listing) scanStores(spans []guard.Span, reverse bool, visit visitFunc) (err error) {
+	j, limit := l.job, l.conn.server.config.RunTime
+	ctx, cancel := context.WithTimeout(j.ctx, limit)
+	defer cancel()
+	j.tx.Blocked(func() { err = l.scanSpans(ctx, slices.Clone(spans), keyRange{reverse: reverse}, visit) })
+	switch {
+	case err == nil:
+	case j.ctx.Err() != nil:
+		l.err = context.Cause(j.ctx)
+	case errors.Is(ctx.Err(), context.DeadlineExceeded):
+		l.err = script.Error(fmt.Sprintf("ERR '%s' exceeded the time limit of %v; nothing was written: send it outside MULTI and scripts", l.name, limit))
+	default:
+		l.err = err
+	}
+	return err
+}
+
+// confirm returns those of the client's keys that exist in the job's transaction. Without a job it returns all.
+func (l *listing) confirm(keys [][]byte) [][]byte {
+	if l.job == nil || l.err != nil {
+		return keys
+	}
+	l.err = l.job.tx.Prefetch(l.database.Keys(keys))
+	return slices.DeleteFunc(keys, func(key []byte) bool { return !l.exists(l.database.Key(key)) })
+}
+
+func (l *listing) exists(full []byte) bool {
+	if l.err != nil {
+		return false
+	}
+	var response *kvpb.Response
+	response, l.err = l.job.tx.Do(&kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: full, OmitValue: true}}})
+	return response.GetGet().GetFound()
+}
+
+// deleteInJob deletes the keys of spans, whose rights have been checked. The limits of a transaction apply.
+func (l *listing) deleteInJob(spans []guard.Span) error {
+	all := *l
+	all.database = commands.NewDatabase(l.database.Keyspace, false) // it hides nothing: the spans are exact
+	var keys [][]byte
+	err := all.scanInJob(spans, false, func(full []byte, _ collection.Type) bool {
+		keys = append(keys, full)
+		return len(keys) <= optimistic.MaxKeys
+	})
+	l.err = all.err
+	if err != nil {
+		return err
+	}
+	if len(keys) > optimistic.MaxKeys { // a wide job could delete these, and would leave the rest
+		l.err = l.job.tx.TooManyKeys(optimistic.MaxKeys)
+		return l.err
+	}
+	l.err = l.job.tx.Prefetch(keys)
+	for ; l.err == nil && len(keys) > 0; keys = keys[1:] {
+		deletion := write.Write{Op: shardcmd.Delete, Key: keys[0]}
+		_, l.err = l.job.do(&commands.KeyRequest{Request: deletion.Request(), Key: keys[0], Write: true})
+		l.job.unpaid++
+	}
+	return l.err
+}

@@ -1,0 +1,26 @@
+package resp
+
+import (
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/commands"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+	"github.com/miruvor/miruvor/router/internal/tenant/load"
+)
+
+// The dispatcher samples the requests of all other commands. It cannot do so for a job, whose reads
+// and commit are shared with other jobs, or for a message, which reaches no store.
+
+// sampleInJob counts a request of a script or another job. Each run counts, also after a conflict.
+func (s *Server) sampleInJob(caller *guard.Caller, key []byte, r *kvpb.Request, response *kvpb.Response) {
+	if pick, ok := s.config.Recorder.Pick(load.CountKeys(r)); ok {
+		s.config.Recorder.Add(pick, caller, load.Request{Request: r, Response: response, Shard: s.config.ShardOf(key)})
+	}
+}
+
+// sampleMessage counts a published message as a write of its user.
+func (c *conn) sampleMessage(args [][]byte) {
+	recorder := c.server.config.Recorder
+	if pick, ok := recorder.Pick(1); ok {
+		recorder.Add(pick, c.caller, load.Request{MessageBytes: commands.ArgBytes(args)})
+	}
+}

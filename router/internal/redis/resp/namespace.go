@@ -1,0 +1,65 @@
+package resp
+
+import (
+	"slices"
+
+	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+)
+
+// namespace translates a connection's channels, and the keys that the router reports unasked. Below the
+// connection, in rights, the hub and the tracking table, all names are full.
+type namespace struct {
+	guard.Namespace
+	guard *guard.Guard
+	// settled is set from the first command after a login. Only another login may then change the namespace.
+	settled bool
+}
+
+// owns reports whether a full key or channel belongs to the namespace.
+func (n namespace) owns(full []byte) bool {
+	_, ok := n.Cut(full)
+	return ok || n.IsRoot() && !n.guard.HasKeyspaces()
+}
+
+// reservesName reports whether a prefix that the client has sent is that of a namespace.
+func (n namespace) reservesName(name []byte) bool { return n.IsRoot() && !n.owns(name) }
+
+// nameOf returns the name that a full key has in its database.
+func (n namespace) nameOf(full []byte) []byte {
+	if !keyspace.Reserved(full) || !n.guard.HasKeyspaces() {
+		return full
+	}
+	_, name, _ := keyspace.Parse(full)
+	return name
+}
+
+// fullChannel takes a channel or a pattern. All databases of a namespace share them.
+func (n namespace) fullChannel(name []byte) []byte {
+	if n.IsRoot() {
+		return name
+	}
+	return slices.Concat(n.Prefix(), name)
+}
+
+func (n namespace) fullChannels(names [][]byte) [][]byte {
+	full := make([][]byte, len(names))
+	for i, name := range names {
+		full[i] = n.fullChannel(name)
+	}
+	return full
+}
+
+// channelName is the reverse of fullChannel.
+func (n namespace) channelName(full []byte) []byte {
+	name, _ := n.Cut(full)
+	return name
+}
+
+// fullPrefixes returns the prefixes of CLIENT TRACKING as the tracking table takes them.
+func (n namespace) fullPrefixes(prefixes []string) (full []string) {
+	for _, prefix := range prefixes {
+		full = append(full, string(n.Database(0).Key([]byte(prefix))))
+	}
+	return full
+}

@@ -1,0 +1,44 @@
+package resp
+
+import (
+	"context"
+	"time"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/execute"
+	"github.com/miruvor/miruvor/router/routing/transact"
+)
+
+// Store is this package's interface to the router.
+type Store interface {
+	execute.Store
+	// Scan yields records in key order until yield says that it has enough.
+	Scan(ctx context.Context, r *kvpb.ScanRequest, yield func(*kvpb.Record) bool) error
+	// DeleteRange removes keys in bounded steps.
+	DeleteRange(ctx context.Context, r *kvpb.DeleteRangeRequest) error
+	// StartInternal is Start for requests of one hash that scripts of several users share. It checks no
+	// rights. Of the options it takes Until and FailFast.
+	StartInternal(r *kvpb.Request, o transact.Options, respond func(*kvpb.Response))
+	// StartTxnInternal is StartTxn without a check of rights, like StartInternal.
+	StartTxnInternal(r *kvpb.Request, o transact.Options, respond func(transact.Result))
+	// StartWait calls respond once, which must not block: when the key's version may differ from seen
+	// (zero: absent), after about 20 s, when ctx ends, or with an error. With changed, version is one
+	// that the key has had. It checks no rights and charges nothing.
+	StartWait(ctx context.Context, key []byte, seen uint64, respond func(changed bool, version uint64, err *kvpb.ErrorDetail))
+	// Ready reports whether the router has routes. It is called for every command.
+	Ready() bool
+	// Status is what INFO and WAIT report.
+	Status() Status
+}
+
+// Status is the state of the router and its view of the cluster.
+type Status struct {
+	Shards           int
+	ShardsWithLeader int
+	// Copies is the least number of replicas of a shard; a majority of them has
+	// every write that was acknowledged.
+	Copies        int
+	RoutesVersion uint64
+	RoutesAge     time.Duration // negative before the first
+	Inflight      int64
+}

@@ -1,0 +1,171 @@
+package resp
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/miruvor/miruvor/router/internal/redis/commands"
+	"github.com/miruvor/miruvor/router/internal/redis/wire"
+)
+
+// command is one row of the command table. COMMAND reads the same rows, so its output matches
+// what is served.
+//
+// Prefer a plan in package commands for a new command. The other fields serve commands that need the
+// connection or the server. If a command needs an exception elsewhere, add a field here instead of
+// comparing its name there.
+type command struct {
+	commands.Row
+	subs  []command // if it has subcommands
+	index int       // in table.rows
+
+	// Rights and quotas follow from the flags. Those must equal the flags of Redis, so a row that
+	// needs something else sets one of these.
+	anyUser   bool  // allowed to every user, despite the admin flag
+	adminOnly bool  // allowed only to administrators, and free of quotas
+	ownOnly   bool  // allowed to every user in a namespace, because it shows only that namespace
+	metered   bool  // counts towards quotas, without the write or readonly flag
+	needs     needs // the result, set by classify
+
+	// A row without a plan has one of these. local replies in pipeline order, and alone runs
+	// after all earlier commands were answered. control runs at once and adds its own reply.
+	// configure changes how later commands are planned, also inside EXEC, and returns the error reply or "".
+	local     func(c *conn, w *wire.Writer, args [][]byte)
+	alone     func(c *conn, w *wire.Writer, args [][]byte)
+	control   func(c *conn, q wire.Command)
+	configure func(c *conn, args [][]byte) string
+	// lists works on a whole database, also in MULTI and scripts.
+	lists func(l *listing, w *wire.Writer, args [][]byte)
+	ends  bool // the connection closes after the reply
+
+	runsScript      bool // its keys are only declared: the script decides which it uses
+	selects         bool // it changes the database of the later commands of its transaction or script
+	immediate       bool // runs between MULTI and EXEC too
+	notInMulti      bool // cannot be queued
+	runsQueue       bool // plans all queued commands
+	whileSubscribed bool // runs on a RESP2 connection with subscriptions too
+	loadsScript     bool // its last argument is a script that later commands of its transaction may call
+	bySHA           bool // names its script by the SHA-1 instead of the source
+
+	// preview lets a script call a command whose effect cannot be undone. It writes the reply
+	// for the script, from any goroutine and without effect; local or alone runs after the commit.
+	preview func(c *conn, w *wire.Writer, args [][]byte)
+	// permitChannels checks the arguments after the name, and returns the error reply or "".
+	permitChannels func(c *conn, operands [][]byte) string
+}
+
+// table finds commands by name. It is immutable.
+type table struct {
+	byName map[string]*command
+	names  []string   // sorted
+	rows   []*command // with the subcommands
+}
+
+func newTable() table {
+	t := table{byName: map[string]*command{}}
+	for _, group := range [][]command{
+		dataCommands(commands.Rows()),
+		keyspaceCommands(), databaseCommands(), connectionCommands(), serverCommands(), transactionCommands(), standaloneCommands(),
+		evalCommands(), channelCommands(), probeCommands(),
+		{scriptCommand(), functionCommand(), slowLogCommand(), latencyCommand(), monitorCommand()},
+	} {
+		for i := range group {
+			group[i].classify()
+			t.addRows(&group[i])
+			t.byName[group[i].Name] = &group[i]
+			t.names = append(t.names, group[i].Name)
+		}
+	}
+	slices.Sort(t.names)
+	return t
+}
+
+func (t *table) addRows(cmd *command) {
+	cmd.index = len(t.rows)
+	t.rows = append(t.rows, cmd)
+	for i := range cmd.subs {
+		t.addRows(&cmd.subs[i])
+	}
+}
+
+// dataCommands makes rows of the table from those of package commands.
+func dataCommands(rows []commands.Row) (cmds []command) {
+	for _, row := range rows {
+		cmd := command{Row: row, subs: dataCommands(row.Subcommands)}
+		if row.Help != nil {
+			parent, _, _ := strings.Cut(row.Name, "|")
+			cmd.local = help(strings.ToUpper(parent), row.Help...)
+		}
+		cmds = append(cmds, cmd)
+	}
+	return cmds
+}
+
+// find looks up a command and checks its arity. errText is the error reply, if any.
+func (t table) find(args [][]byte) (cmd *command, errText string) {
+	cmd = t.lookup(args[0])
+	if cmd == nil {
+		return nil, unknownCommand(args)
+	}
+	if len(cmd.subs) > 0 && len(args) > 1 {
+		sub := cmd.sub(args[1])
+		if sub == nil {
+			return nil, "ERR unknown subcommand '" + commands.Shown(args[1], 128) + "'. Try " + strings.ToUpper(cmd.Name) + " HELP."
+		}
+		cmd = sub
+	}
+	if !cmd.accepts(len(args)) {
+		return nil, commands.ErrArity(cmd.Name)
+	}
+	return cmd, ""
+}
+
+func (c *command) accepts(args int) bool {
+	return c.Arity > 0 && args == c.Arity || c.Arity < 0 && args >= -c.Arity
+}
+
+// lookup finds a command whatever the case of its name, without allocating.
+func (t table) lookup(name []byte) *command {
+	var lowered [32]byte
+	if len(name) > len(lowered) {
+		return nil
+	}
+	for i, c := range name {
+		if 'A' <= c && c <= 'Z' {
+			c += 'a' - 'A'
+		}
+		lowered[i] = c
+	}
+	return t.byName[string(lowered[:len(name)])]
+}
+
+// named finds a command or a subcommand by its full name, such as "client|id".
+func (t table) named(name []byte) *command {
+	top, sub, isSub := strings.Cut(string(name), "|")
+	cmd := t.lookup([]byte(top))
+	if cmd == nil || !isSub {
+		return cmd
+	}
+	return cmd.sub([]byte(sub))
+}
+
+func (c *command) sub(name []byte) *command {
+	want := c.Name + "|" + wire.Lower(name)
+	for i := range c.subs {
+		if c.subs[i].Name == want {
+			return &c.subs[i]
+		}
+	}
+	return nil
+}
+
+func unknownCommand(args [][]byte) string {
+	var b strings.Builder
+	for _, a := range args[1:] {
+		if b.Len() >= 128 {
+			break
+		}
+		b.WriteString("'" + commands.Shown(a, 128-b.Len()) + "' ")
+	}
+	return "ERR unknown command '" + commands.Shown(args[0], 128) + "', with args beginning with: " + b.String()
+}

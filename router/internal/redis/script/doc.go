@@ -1,0 +1,32 @@
+// Package script runs the Lua 5.1 scripts of EVAL in the environment of Redis 7.
+//
+// The parser, compiler and virtual machine are those of gopher-lua. It has no
+// memory limit and no read-only tables, and its library functions cannot be
+// interrupted. This package therefore adds three things:
+//
+//   - rewrite.go turns every operation that allocates or writes to a table into
+//     a call of a Go function, an operator (operators.go).
+//   - The libraries charge memory before they allocate, check for cancellation
+//     in their loops, and convert numbers as C does.
+//   - memory.go measures what is still reachable once the charges reach the limit.
+//
+// Scripts and libraries are immutable and shared. A state belongs to one run at
+// a time, and a script cannot write to anything that outlives its run.
+//
+// Commands go to a callback. The package imports nothing else of the router.
+//
+//	to change                                    edit
+//	the time limit, the memory limit, Kill       engine.go
+//	what a value costs; how many runs are large  memory.go; large.go
+//	how often a run offers to give way           pace.go
+//	the limits on source code; shebang flags     compile.go
+//	the limits on call depth and stack           state.go
+//	redis.call and the other redis functions     lib_redis.go
+//	a function of another library                lib_*.go; its arguments: call.go
+//	conversion between Lua values and RESP       replies.go
+//	Lua patterns; numbers as text; tables        patterns.go; numbers.go; tables.go
+//	a form that gopher-lua gets wrong            rewrite.go or source.go, and testdata/same.txt
+//	which commands a script may call             package resp
+//	keys per script; how long it is retried      router/internal/redis/optimistic/limits.go; router/internal/redis/resp/server.go
+//	the size of the script cache                 router/internal/redis/resp/script_cache.go
+package script

@@ -1,0 +1,46 @@
+package sentinel
+
+import (
+	"crypto/tls"
+	"time"
+
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+)
+
+// DefaultName is the master's name in Redis's examples. It means the caller's own namespace.
+const DefaultName = "mymaster"
+
+const (
+	// refreshInterval bounds the delay of +switch-master after a router is known to be down.
+	refreshInterval = 100 * time.Millisecond
+	// ioTimeout bounds a handshake, the wait for the rest of a command, and each write. Idle
+	// connections stay open.
+	ioTimeout = 30 * time.Second
+	// acceptPause follows a failure to accept, such as when all file descriptors are in use.
+	acceptPause = 50 * time.Millisecond
+	// maxCommandBytes holds a login with the longest password. It is below budget.FreeBytes, so
+	// MaxClients alone bounds the memory.
+	maxCommandBytes = 8 << 10
+	// maxSubscriptions exceeds the number of events that Redis Sentinel has.
+	maxSubscriptions = 64
+	maxChannelBytes  = 128
+)
+
+// Config configures a Server. All fields but TLS and NoPassword are required.
+type Config struct {
+	// Self is this router.
+	Self Router
+	// Routers returns those that serve clients now, with or without Self. It must not block. While
+	// the list is not current, the masters stay as they are, and questions about them wait.
+	Routers func() (serving []Report, current bool)
+	// AwaitRouters delays the first clients until the other routers are known.
+	AwaitRouters func()
+	// Guard identifies clients, and has the namespaces.
+	Guard *guard.Guard
+	// TLS, if set, encrypts the connections.
+	TLS *tls.Config
+	// NoPassword serves clients without credentials as if they were users of the root.
+	NoPassword bool
+	// MaxClients bounds the connections. Further ones get an error and are closed.
+	MaxClients int
+}

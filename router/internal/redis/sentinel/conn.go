@@ -1,0 +1,145 @@
+package sentinel
+
+import (
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"sync/atomic"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/internal/listen"
+	"github.com/miruvor/miruvor/router/internal/redis/commands"
+	"github.com/miruvor/miruvor/router/internal/redis/wire"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+	"github.com/miruvor/miruvor/router/internal/tenant/load"
+)
+
+// conn is one client. Its goroutine alone reads and writes. Other goroutines wake it with a read
+// deadline in the past, so a slow subscriber delays no other, and needs no queue.
+type conn struct {
+	server *Server
+	net    net.Conn
+	id     int64
+	caller *guard.Caller
+	reader *wire.Reader
+	writer *wire.Writer
+
+	name               string
+	channels, patterns []string
+	announced          *view // the last one with a master that a subscriber has learned of
+	quit               bool
+
+	woken, stopping atomic.Bool
+	done            chan struct{} // closed when serve has returned
+}
+
+func newConn(s *Server, nc net.Conn) *conn {
+	none := &budget.Budget{} // neither commands nor replies may borrow memory
+	c := &conn{
+		server: s, net: nc, id: s.lastID.Add(1), caller: s.config.Guard.NewCaller(load.Sentinel, nc.RemoteAddr()),
+		reader: wire.NewReader(nc, none), done: make(chan struct{}),
+	}
+	c.reader.Limit = maxCommandBytes
+	c.reader.OverLimit = fmt.Sprintf("ERR the command has more than %d bytes, the maximum of the Sentinel port", maxCommandBytes)
+	c.writer = &wire.Writer{Proto: 2, Buffers: none, Flush: c.flush}
+	c.caller.SetDefaultNamespace(s.config.Self.Namespace)
+	load.AttachCaller(nc.LocalAddr(), c.caller)
+	return c
+}
+
+// accept completes the handshake, and refuses a connection above the limit.
+func (c *conn) accept() bool {
+	if secure, ok := c.net.(*tls.Conn); ok {
+		_ = secure.SetDeadline(time.Now().Add(ioTimeout))
+		if secure.Handshake() != nil {
+			return false
+		}
+		state := secure.ConnectionState()
+		c.caller.Present(&state, "")
+	}
+	if listen.Surplus(c.net.RemoteAddr()) {
+		c.writer.Fail(commands.ErrMaxClients)
+		c.flush()
+		return false
+	}
+	return true
+}
+
+// claimSlot counts the connection for the namespace of its client, or writes the refusal.
+func (c *conn) claimSlot() bool {
+	claim := c.caller.ClaimConnection
+	if c.isGuest() {
+		claim = c.caller.ClaimConnectionAsGuest
+	}
+	refusal := claim(listen.SlotOf(c.net.RemoteAddr()))
+	if refusal != nil {
+		c.writer.Fail(commands.ErrMaxClients + ": " + refusal.Message)
+	}
+	return refusal == nil
+}
+
+func (c *conn) serve() {
+	defer close(c.done)
+	for !c.quit {
+		stopping := c.stopping.Load()
+		c.runBuffered()
+		c.announce()
+		c.flush()
+		if stopping || c.quit || !c.await() {
+			return
+		}
+	}
+}
+
+func (c *conn) runBuffered() {
+	for !c.quit {
+		q, complete, err := c.reader.Next()
+		if err != nil {
+			c.writer.Fail(err.Error())
+			c.quit = true
+		}
+		if !complete {
+			return
+		}
+		c.server.served.Add(1)
+		c.run(q)
+	}
+}
+
+// await waits for input or for wake. It returns false if the connection has ended.
+func (c *conn) await() bool {
+	var deadline time.Time
+	if c.reader.Begun() {
+		deadline = time.Now().Add(ioTimeout)
+	}
+	_ = c.net.SetReadDeadline(deadline) // before the check, so that a later wake replaces it
+	if c.woken.Swap(false) {
+		return true
+	}
+	err := c.reader.Fill()
+	timedOut := !deadline.IsZero() && time.Now().After(deadline)
+	return err == nil || errors.Is(err, os.ErrDeadlineExceeded) && !timedOut
+}
+
+// wake may be called by any goroutine.
+func (c *conn) wake() {
+	c.woken.Store(true)
+	_ = c.net.SetReadDeadline(time.Unix(1, 0))
+}
+
+func (c *conn) flush() {
+	defer c.writer.Reset()
+	c.server.failed.Add(c.writer.Failed)
+	c.writer.Failed = 0
+	if len(c.writer.Buf) == 0 {
+		return
+	}
+	_ = c.net.SetWriteDeadline(time.Now().Add(ioTimeout))
+	if _, err := c.net.Write(c.writer.Buf); err != nil {
+		c.quit = true
+		_ = c.net.Close() // the rest of a long reply then fails at once
+	}
+}

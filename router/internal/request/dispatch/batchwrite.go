@@ -1,0 +1,90 @@
+package dispatch
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/session"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/routing/parts"
+)
+
+// batchWrite starts a flight for each part of a batch. parts.Batch decides what the parts are.
+type batchWrite struct {
+	dispatcher  *Dispatcher
+	ctx         context.Context
+	session     *kvpb.Session
+	routerWrite *session.Write // of all parts, if the client has no session
+	deadline    time.Time
+	respond     func(*kvpb.Response)
+
+	mu    sync.Mutex
+	batch *parts.Batch
+}
+
+// startBatch sends each shard its part of a batch, as one command. It is not atomic.
+func (d *Dispatcher) startBatch(ctx context.Context, req *kvpb.Request, deadline time.Time, respond func(*kvpb.Response)) {
+	d.authorizeBatch(ctx, req, deadline, func(denied *kvpb.ErrorDetail) { // before any part starts
+		if denied != nil {
+			respond(kvpb.ErrorResponse(denied))
+			return
+		}
+		d.startParts(ctx, req, deadline, respond)
+	})
+}
+
+func (d *Dispatcher) startParts(ctx context.Context, req *kvpb.Request, deadline time.Time, respond func(*kvpb.Response)) {
+	if _, notReady := d.Routes(); notReady != nil {
+		respond(kvpb.ErrorResponse(notReady))
+		return
+	}
+	batch := parts.NewBatch(req.GetBatchWrite(), MaxResponseBytes)
+	w := &batchWrite{dispatcher: d, ctx: ctx, session: req.Session, deadline: deadline, respond: respond, batch: batch}
+	if req.Session.GetClient() == 0 {
+		w.routerWrite = d.BeginWrite()
+	}
+	w.start(w.advance(func() {}))
+}
+
+// advance calls record to update the batch, and returns the parts that are due. It responds if the
+// batch has ended.
+func (w *batchWrite) advance(record func()) []*parts.BatchPart {
+	w.mu.Lock()
+	record()
+	due := w.batch.Next(w.dispatcher.cache.Table())
+	response := w.batch.Response()
+	w.mu.Unlock()
+
+	if response == nil {
+		return due
+	}
+	if w.routerWrite != nil {
+		w.routerWrite.End()
+	}
+	w.respond(response)
+	return nil
+}
+
+// endPart records how a part ended. Even a response can make a part due: that of a parent which has
+// returned. The caller may be a store's stream and authorizing may block, so another goroutine
+// starts the new parts.
+func (w *batchWrite) endPart(record func()) {
+	if due := w.advance(record); len(due) > 0 {
+		go w.start(due)
+	}
+}
+
+func (w *batchWrite) start(due []*parts.BatchPart) {
+	for _, p := range due {
+		w.dispatcher.StartPinned(w.ctx, Pinned{
+			Pin:         p.Pin,
+			Request:     &kvpb.Request{Session: w.session, Call: &kvpb.Request_BatchWrite{BatchWrite: p.Request}},
+			Deadline:    w.deadline,
+			RouterWrite: w.routerWrite,
+			Doubt:       p.Doubt,
+			Respond:     func(r *kvpb.Response) { w.endPart(func() { w.batch.Answered(p, r) }) },
+			Moved:       func(doubt *parts.Doubt) { w.endPart(func() { w.batch.Moved(p, doubt) }) },
+		})
+	}
+}

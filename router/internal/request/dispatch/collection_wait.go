@@ -1,0 +1,51 @@
+package dispatch
+
+import (
+	"context"
+	"math/rand/v2"
+	"time"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+	"github.com/miruvor/miruvor/router/routing/retry"
+	"github.com/miruvor/miruvor/shard/request"
+)
+
+// StartWait asks the leader of a key to answer once the key's version is no longer seen, which is zero
+// for an absent key (C19). respond is called exactly once and must not block. The response says "not
+// changed" after waitTime, and at once when ctx ends.
+//
+// Like a page of changes, a Wait takes no admission slot, and is neither timed nor logged as slow. It
+// checks no rights: it serves all users that wait for the key, and each of their tries is checked.
+// It counts towards the share of ctx's caller.
+func (d *Dispatcher) StartWait(ctx context.Context, key []byte, seen uint64, respond func(*kvpb.Response)) {
+	owner, bytes := guard.From(ctx).Owner(), waitBytes+len(key)
+	if !d.admission.keyWaits.TryAcquire(owner, bytes) {
+		respond(kvpb.ErrorResponse(d.admission.reject(causeKeyWaits, largeRetryMS,
+			"blocked commands wait for as many keys as this router can hold: use fewer keys, or more routers")))
+		return
+	}
+	id := rand.Uint64()
+	keepWaiting := context.AfterFunc(ctx, func() {
+		respond(&kvpb.Response{Answer: &kvpb.Response_Wait{Wait: &kvpb.WaitResponse{}}})
+		d.launchWait(context.Background(), &kvpb.WaitRequest{Key: key, Id: id, Cancel: true}, cancelTimeout, func(*kvpb.Response) {})
+	})
+	wait := &kvpb.WaitRequest{Key: key, Id: id, Version: seen, WaitMs: uint32(waitTime.Milliseconds())}
+	d.launchWait(ctx, wait, waitTimeout, func(r *kvpb.Response) {
+		d.admission.keyWaits.Release(owner, bytes)
+		if keepWaiting() {
+			respond(r)
+		}
+	})
+}
+
+func (d *Dispatcher) launchWait(ctx context.Context, wait *kvpb.WaitRequest, timeout time.Duration, respond func(*kvpb.Response)) {
+	ctx, now := guard.Trusted(ctx), time.Now()
+	req := &kvpb.Request{Call: &kvpb.Request_Wait{Wait: wait}}
+	f := &flight{
+		dispatcher: d, ctx: ctx, req: req, deadline: now.Add(timeout), respond: respond,
+		name: request.Name(req), caller: guard.From(ctx), began: now, attempts: retry.Attempts{Kind: retry.KeyWait},
+	}
+	f.begin()
+	f.attempt()
+}

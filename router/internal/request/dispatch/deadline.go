@@ -1,0 +1,69 @@
+package dispatch
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/callstream"
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/routing/retry"
+)
+
+// deadlineError describes why a flight ran out of time, based on its last failure.
+func (f *flight) deadlineError() *kvpb.ErrorDetail {
+	waited := time.Since(f.began).Round(time.Millisecond)
+	if f.attempts.LastErr == nil {
+		return kvpb.Detail(kvpb.Reason_REASON_DEADLINE, "the deadline passed before the request could be sent")
+	}
+	switch {
+	case f.attempts.WaitsAtStore():
+		d := f.detail(f.attempts.LastErr.Reason, "for %v, the whole time allowed: %s", waited, f.attempts.LastErr.Message)
+		d.RetryAfterMs = f.attempts.LastErr.RetryAfterMs
+		return d
+	case f.attempts.Kind == retry.AtStore:
+		return f.detail(kvpb.Reason_REASON_NO_QUORUM, "only store %d has shard %d of the cut, and it did not answer within %v: %s",
+			f.attempts.Store, f.attempts.Route.Shard, waited, f.attempts.LastErr.Message)
+	default:
+		d := f.detail(kvpb.Reason_REASON_NO_QUORUM, "shard %d has no leader that could be reached within %v: %s",
+			f.attempts.Route.Shard, waited, f.describeOutage())
+		d.Store = 0
+		return d
+	}
+}
+
+// describeOutage names the shard's unreachable stores, such as "stores 2 and 3 unreachable for
+// 14s".
+func (f *flight) describeOutage() string {
+	var unreachable []ident.StoreID
+	var shortest time.Duration
+	for _, store := range f.attempts.Route.Stores {
+		down := (*callstream.DownError)(nil)
+		if !errors.As(f.dispatcher.pool.Err(store), &down) {
+			continue
+		}
+		if since := time.Since(down.Since); len(unreachable) == 0 || since < shortest {
+			shortest = since
+		}
+		unreachable = append(unreachable, store)
+	}
+	last := "the last answer was: " + f.attempts.LastErr.Message
+	if len(unreachable) == 0 {
+		return last
+	}
+	return fmt.Sprintf("%s unreachable for %v; %s", nameStores(unreachable), shortest.Round(time.Second), last)
+}
+
+// nameStores writes "store 2", "stores 2 and 3", "stores 1, 2 and 3".
+func nameStores(ids []ident.StoreID) string {
+	names := make([]string, len(ids))
+	for i, id := range ids {
+		names[i] = id.String()
+	}
+	if len(names) == 1 {
+		return "store " + names[0]
+	}
+	return "stores " + strings.Join(names[:len(names)-1], ", ") + " and " + names[len(names)-1]
+}

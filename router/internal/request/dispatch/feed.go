@@ -1,0 +1,50 @@
+package dispatch
+
+import (
+	"context"
+	"time"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+	"github.com/miruvor/miruvor/router/routing/retry"
+	"github.com/miruvor/miruvor/router/routing/routes"
+	"github.com/miruvor/miruvor/shard/partition"
+	"github.com/miruvor/miruvor/shard/request"
+)
+
+// StartFeedPage asks for a page of changes from the shard that has the request's range of hashes.
+// It fails with EPOCH_STALE if that range lies in several shards.
+//
+// Such a page may wait at its store for as long as no key changes. So it takes no admission slot,
+// and is neither timed nor logged as slow. The caller bounds how many it has in flight.
+func (d *Dispatcher) StartFeedPage(ctx context.Context, page *kvpb.FeedPageRequest, deadline time.Time, respond func(*kvpb.Response)) {
+	req := &kvpb.Request{Call: &kvpb.Request_FeedPage{FeedPage: page}}
+	f := &flight{
+		dispatcher: d, ctx: ctx, req: req, deadline: deadline, respond: respond,
+		name: request.Name(req), caller: guard.From(ctx), began: time.Now(), attempts: retry.Attempts{Kind: retry.FeedPage},
+	}
+	f.begin()
+	if denied := f.caller.Authorize(f.name, req); denied != nil {
+		f.fail(denied)
+		return
+	}
+	f.attempt()
+}
+
+// routeOfFeed returns nil if the hashes of a page lie in several shards.
+func routeOfFeed(page *kvpb.FeedPageRequest, table *routes.Table) *routes.Route {
+	route := table.FindHash(partition.Hash(page.GetRange().GetFirst()))
+	if !route.Range.Contains(partition.Hash(page.GetRange().GetLast())) {
+		return nil
+	}
+	return route
+}
+
+// recordHeld counts a request that a store may have held for long: a page of changes, or a Wait.
+func (m *metrics) recordHeld(f *flight, r *kvpb.Response) {
+	if d := r.GetError(); d != nil {
+		m.requests.WithLabelValues(f.name, reasonName(d.Reason)).Inc()
+		return
+	}
+	m.calls[f.name].ok.Inc()
+}

@@ -1,0 +1,340 @@
+package dispatch
+
+import (
+	"context"
+	"errors"
+	"math"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/callstream"
+	"github.com/miruvor/miruvor/internal/session"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+	"github.com/miruvor/miruvor/router/routing/parts"
+	"github.com/miruvor/miruvor/router/routing/retry"
+	"github.com/miruvor/miruvor/router/routing/routes"
+	"github.com/miruvor/miruvor/router/routing/transact"
+	"github.com/miruvor/miruvor/shard/request"
+)
+
+// flight is one request with all its attempts, from admission to the response.
+//
+// The router's routes may be out of date, a store may die with the request, and a response may be
+// lost after the write was applied. The client must still get one response in time, and a write
+// must take effect at most once. So a flight repeats these steps:
+//
+//  1. attempt looks up the shard, chooses a replica and queues the request on that store's stream.
+//  2. The stream calls Settled: the attempt was answered, was never sent, or was lost.
+//  3. The flight finishes, or returns to step 1, at once or after a backoff. Package retry decides
+//     that, and which replica is tried.
+//
+// Invariants:
+//
+//   - A flight has one owner at a time, and so no lock: the goroutine that starts it, the store's
+//     stream, the backoff timer, or a goroutine that waits for memory or a quota. Queueing an attempt or
+//     starting a timer transfers it, and the former owner must not touch it afterwards.
+//   - Every path ends in finish, or in move if the flight is pinned, exactly once.
+//   - All attempts of a write carry the same session and sequence, and every error for the client
+//     passes fail. So a write takes effect once, and no refusal hides that it may have (R36).
+type flight struct {
+	dispatcher *Dispatcher
+	ctx        context.Context // ends when the client stops waiting
+	req        *kvpb.Request
+	pin        *parts.Pin // nil if the request is routed by its key
+	deadline   time.Time
+	// respond is called exactly once and must not block. move passes nil.
+	respond func(*kvpb.Response)
+
+	// At most one of these is set: the flight is a whole transaction, or one of its steps.
+	txn  *transaction
+	step *transact.Step
+
+	// Set by launch.
+	name        string // of the request's kind
+	caller      *guard.Caller
+	bytes       int64 // of the request
+	memory      int   // what admission charges
+	began       time.Time
+	reservation *guard.Reservation // for the quotas of storage
+	hold        guard.Hold         // on the caller's namespace
+	admitted    bool
+	keys        int32 // as load.CountKeys counts them
+
+	attempts retry.Attempts
+	// waiting is set once admission counts the flight among those in a backoff.
+	waiting bool
+	// urgent is set if it releases locks. It then passes the limits that their waiters may fill (X8).
+	urgent bool
+	// routerWrite is the write in the router's session, if the client has none.
+	routerWrite *session.Write
+
+	// releaseMemory frees the reservation for a large value; nil if there is none.
+	releaseMemory func()
+
+	permit *permit // nil unless the write may be costly
+	// costlyFor is the user in whose name a write of the router passes the throttle.
+	costlyFor string
+	// reportsWork is set if the response keeps the work of the stores.
+	reportsWork bool
+	cost        cost
+
+	trace *flightTrace // nil unless the call is traced
+
+	// Timing of the last attempt that was sent. The store reports took.
+	roundTrip, took time.Duration
+
+	// call is the first attempt. Later ones need calls of their own: the old one
+	// may still be in a message that is being written.
+	call callstream.Call
+}
+
+// begin precedes the first attempt. It numbers a write that has no session in that of the router.
+func (f *flight) begin() {
+	f.attempts.Begin(f.req)
+	if f.attempts.Writes() && f.req.Session.GetClient() == 0 && f.routerWrite == nil {
+		f.routerWrite = f.dispatcher.session.Begin()
+	}
+	f.attempts.OwnSession = f.routerWrite != nil
+}
+
+// attempt sends the request according to the current routes.
+func (f *flight) attempt() {
+	switch {
+	case f.dispatcher.closed.Load():
+		f.fail(kvpb.Detail(kvpb.Reason_REASON_SHUTTING_DOWN, "this router is stopping: use another"))
+		return
+	case f.ctx.Err() != nil:
+		f.fail(kvpb.Detail(kvpb.Reason_REASON_DEADLINE, "the client canceled the request"))
+		return
+	case time.Until(f.deadline) <= 0:
+		f.expire()
+		return
+	}
+	table, detail := f.dispatcher.Routes()
+	if detail != nil {
+		f.fail(detail)
+		return
+	}
+	if f.txn != nil {
+		f.txn.begin()
+		return
+	}
+	switch route := f.find(table); {
+	case route == nil && f.pin != nil:
+		f.move()
+	case route == nil:
+		f.fail(kvpb.Detail(kvpb.Reason_REASON_EPOCH_STALE, "the hashes of a watch now lie in several shards"))
+	case f.attempts.Choose(f.dispatcher.retries, route):
+		f.send(table)
+	default:
+		f.retryUnsent(kvpb.Detail(kvpb.Reason_REASON_NO_SHARD, "shard %d has not been formed yet", route.Shard))
+	}
+}
+
+// find returns nil if other routes have replaced the shard of a pinned flight, or of a page of changes.
+func (f *flight) find(table *routes.Table) *routes.Route {
+	switch {
+	case f.attempts.Kind == retry.AtStore:
+		return f.attempts.Route
+	case f.attempts.Kind == retry.FeedPage:
+		return routeOfFeed(f.req.GetFeedPage(), table)
+	case f.pin != nil:
+		return f.pin.Route(table)
+	case f.step != nil:
+		return table.FindHash(f.step.Hash)
+	case f.req.GetScanPage() != nil: // of a job, whose range has one hash (X30)
+		return table.Find(f.req.GetScanPage().Start)
+	}
+	return table.Find(request.Key(f.req))
+}
+
+func (f *flight) send(table *routes.Table) {
+	c, a := &f.call, &f.attempts
+	if a.Count > 1 || f.waiting { // it is too late for the Delay of a step
+		c = &callstream.Call{}
+	}
+	c.Request.Target = a.Route.Target
+	c.Request.Call = f.req.Call
+	c.Request.Session = f.session()
+	if f.caller != nil { // only launch sets one
+		c.Request.StandbyEpoch = f.caller.StandbyEpoch()
+	}
+	c.Request.LongestValue = f.valueLimit()
+	c.Deadline, c.Owner = f.deadline, f
+	c.Urgent, c.Parked = f.urgent, a.Kind == retry.KeyWait
+	d := f.dispatcher
+	spaced := d.writeInterval.length > 0 && f.followsWriteInterval()
+	if spaced {
+		c.Delay = d.writeInterval.length
+	}
+	if err := d.pool.Send(a.Store, table.Addr(a.Store), c); err != nil {
+		f.handleUnsent(err)
+	} else if spaced {
+		d.writeInterval.add()
+	}
+}
+
+// session lets the shard deduplicate the attempts of a write.
+func (f *flight) session() *kvpb.Session {
+	if f.routerWrite != nil {
+		return f.routerWrite.Stamp()
+	}
+	return f.req.Session
+}
+
+// followsWriteInterval includes the pages of watches, which writes make due. Steps have their groups.
+func (f *flight) followsWriteInterval() bool {
+	return f.step == nil && (f.attempts.Writes() || f.attempts.Kind == retry.FeedPage)
+}
+
+// Settled is called by the stream that carried the attempt.
+func (f *flight) Settled(c *callstream.Call) {
+	switch c.Fate {
+	case callstream.Answered:
+		f.roundTrip = c.AnsweredAt.Sub(c.SentAt)
+		f.took = time.Duration(c.Response.TookUs) * time.Microsecond
+		c.Response.TookUs = 0 // internal; clients measure the total themselves
+		f.cost.take(c.Response)
+		f.traceSent(c)
+		f.handleResponse(c.Response)
+	case callstream.Unsent:
+		f.handleUnsent(c.Cause)
+	case callstream.Lost:
+		f.roundTrip, f.took = time.Since(c.SentAt), 0
+		f.traceSent(c)
+		f.handleLost(c.Cause)
+	}
+}
+
+func (f *flight) handleResponse(r *kvpb.Response) {
+	if d := r.GetError(); d != nil {
+		f.handleError(d)
+		return
+	}
+	if !request.Matches(f.req, r) {
+		f.handleError(kvpb.Detail(kvpb.Reason_REASON_FAULT, "store %d sent a response of the wrong type", f.attempts.Store))
+		return
+	}
+	f.attempts.Succeeded(f.dispatcher.retries, r)
+	if f.valueOmitted(r) {
+		go f.reserve(r.GetGet().Length) // transfers ownership
+		return
+	}
+	f.finish(r)
+}
+
+func (f *flight) handleError(d *kvpb.ErrorDetail) {
+	f.follow(f.attempts.AfterError(f.dispatcher.retries, d, time.Since(f.began)))
+}
+
+// handleUnsent handles an attempt that certainly had no effect.
+func (f *flight) handleUnsent(cause error) {
+	f.traceUnsent()
+	switch {
+	case errors.Is(cause, callstream.ErrDeadline):
+		f.expire()
+	case errors.Is(cause, callstream.ErrSlow):
+		// Waiting here would add to the delay, so let the client decide.
+		d := f.dispatcher.admission.reject(causeQueueDelay, SlowRetryMS, "requests to store %d are queued too long in this router: send less at once", f.attempts.Store)
+		d.Store = uint64(f.attempts.Store)
+		if f.attempts.Doubt != nil {
+			f.retryUnsent(d) // a retry may reveal the earlier attempt's outcome
+			return
+		}
+		f.fail(d)
+	case errors.Is(cause, callstream.ErrTooLarge):
+		// Only unknown fields can make a validated request this large.
+		f.fail(f.detail(kvpb.Reason_REASON_TOO_LARGE, "the request has more than %d MiB, the message size limit", callstream.MaxMessageBytes>>20))
+	case errors.Is(cause, callstream.ErrBusy):
+		f.retryUnsent(f.detail(kvpb.Reason_REASON_BUSY, "too many requests are in flight to store %d", f.attempts.Store))
+	default:
+		f.retryUnsent(f.detail(kvpb.Reason_REASON_NO_QUORUM, "store %d is unreachable: %v", f.attempts.Store, cause))
+	}
+}
+
+func (f *flight) retryUnsent(why *kvpb.ErrorDetail) {
+	f.follow(f.attempts.AfterUnsent(f.dispatcher.retries, why, time.Since(f.began)))
+}
+
+// handleLost handles an attempt that may have taken effect.
+func (f *flight) handleLost(cause error) {
+	a := &f.attempts
+	if errors.Is(cause, callstream.ErrDeadline) {
+		reason := kvpb.Reason_REASON_DEADLINE
+		if a.Writes() {
+			reason = kvpb.Reason_REASON_DEADLINE_PASSED
+		}
+		f.fail(f.detail(reason, "store %d had not answered for shard %d when the deadline passed", a.Store, a.Route.Shard))
+		return
+	}
+	why := f.detail(kvpb.Reason_REASON_CONNECTION_LOST, "the connection to store %d broke before it answered for shard %d: %v", a.Store, a.Route.Shard, cause)
+	f.follow(a.AfterLoss(f.dispatcher.retries, why, time.Since(f.began)))
+}
+
+// follow carries out the decision after a failed attempt.
+func (f *flight) follow(next retry.Decision) {
+	d, why := f.dispatcher, f.attempts.LastErr
+	if d.coordinator.IsAbandoned(next.Lock) {
+		d.resolve(next.Lock)
+	}
+	switch next.Action {
+	case retry.Fail:
+		f.fail(why)
+	case retry.GiveUp:
+		f.expire()
+	case retry.Restamp:
+		f.routerWrite.Restamp(why.NowMs)
+		fallthrough
+	case retry.Now:
+		d.metrics.retry(why.Reason)
+		f.attempt()
+	case retry.Later:
+		f.backOff(next.Wait)
+	}
+}
+
+// backOff makes the next attempt after a wait, which ends at the deadline at the latest.
+func (f *flight) backOff(wait time.Duration) {
+	if !f.waiting && f.attempts.Kind != retry.KeyWait { // those have a budget of their own
+		if d := f.dispatcher.admission.beginWait(f.ctx, f.attempts.Doubt != nil || f.urgent); d != nil {
+			f.fail(d)
+			return
+		}
+		f.waiting = true
+	}
+	f.dispatcher.metrics.retry(f.attempts.LastErr.Reason)
+	f.unreserve()
+	time.AfterFunc(min(wait, time.Until(f.deadline)), f.attempt) // transfers ownership
+}
+
+// expire fails a flight whose deadline passed before its next attempt was sent.
+func (f *flight) expire() {
+	f.fail(f.deadlineError())
+}
+
+func (f *flight) fail(d *kvpb.ErrorDetail) {
+	f.finish(kvpb.ErrorResponse(f.attempts.Failure(d)))
+}
+
+func (f *flight) finish(r *kvpb.Response) {
+	if f.routerWrite != nil {
+		f.routerWrite.End()
+	}
+	if f.step == nil { // a step's transaction is charged
+		f.cost.charge(f.caller)
+	}
+	if f.reportsWork {
+		r.Work = uint32(min(f.cost.work, math.MaxUint32))
+	}
+	f.returnPermit(r)
+	f.dispatcher.record(f, r)
+	f.unreserve()
+	f.respond(r)
+}
+
+func (f *flight) detail(r kvpb.Reason, format string, args ...any) *kvpb.ErrorDetail {
+	d := kvpb.Detail(r, format, args...)
+	d.Shard = uint64(f.attempts.Route.Shard)
+	d.Store = uint64(f.attempts.Store)
+	return d
+}

@@ -1,0 +1,74 @@
+package dispatch
+
+import (
+	"context"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/miruvor/miruvor/internal/session"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/routing/parts"
+)
+
+// Pinned is one shard's part of a call, such as a page of a scan. It makes sense only for the range
+// that the shard had when the call was divided, so it does not follow a split by itself.
+type Pinned struct {
+	Pin      parts.Pin
+	Request  *kvpb.Request
+	Deadline time.Time
+	// RouterWrite numbers a write whose client has no session. It comes from BeginWrite.
+	RouterWrite *session.Write
+	// Doubt is what Moved reported of an earlier part with the same writes.
+	Doubt *parts.Doubt
+
+	// One of these is called, once, and must not block. Moved says that other routes have replaced
+	// the shard, so the caller must divide the part again. Its argument is nil unless an attempt may
+	// have taken effect.
+	Respond func(*kvpb.Response)
+	Moved   func(*parts.Doubt)
+}
+
+// BeginWrite numbers a write of several parts in the router's session. The caller ends it after the
+// last part.
+func (d *Dispatcher) BeginWrite() *session.Write { return d.session.Begin() }
+
+// StartPinned is Start for a part of a call.
+func (d *Dispatcher) StartPinned(ctx context.Context, p Pinned) {
+	pin, respond, moved := p.Pin, p.Respond, p.Moved
+	f := &flight{dispatcher: d, ctx: ctx, req: p.Request, pin: &pin, deadline: p.Deadline}
+	switch {
+	case p.Doubt != nil:
+		f.req = &kvpb.Request{Call: p.Request.Call, Session: p.Doubt.Session}
+		f.attempts.Doubt = proto.CloneOf(p.Doubt.Err) // other parts have it too
+	case p.RouterWrite != nil:
+		f.routerWrite = p.RouterWrite.Fork()
+	}
+	f.respond = func(r *kvpb.Response) {
+		if r == nil {
+			moved(f.doubt())
+			return
+		}
+		respond(r)
+	}
+	d.launch(f)
+}
+
+// move ends a pinned flight whose shard has been replaced. The call goes on, so the metrics count
+// no failure.
+func (f *flight) move() {
+	if f.routerWrite != nil {
+		f.routerWrite.End()
+	}
+	f.returnPermit(nil)
+	f.dispatcher.release(f)
+	f.unreserve()
+	f.respond(nil)
+}
+
+func (f *flight) doubt() *parts.Doubt {
+	if f.attempts.Doubt == nil {
+		return nil
+	}
+	return &parts.Doubt{Err: f.attempts.Doubt, Session: f.session()}
+}

@@ -1,0 +1,53 @@
+package dispatch
+
+import (
+	"context"
+	"time"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+	"github.com/miruvor/miruvor/shard/request"
+)
+
+// A write may have to wait for a count of its quota, or for eviction. The goroutine that starts it may be the
+// reader of a stream, so the write takes an admission slot and waits on a goroutine of its own.
+
+// authorize checks the rights and the quotas of a flight, and reserves what it may add. A part that
+// inherits an unknown outcome reserves nothing, because only its response can settle the write.
+func (f *flight) authorize(wait *guard.Wait) *kvpb.ErrorDetail {
+	denied := f.caller.AuthorizePart(f.name, f.req, guard.Part{Wait: wait})
+	if denied == nil && f.attempts.Writes() && f.attempts.Doubt == nil {
+		f.reservation, denied = f.caller.ReserveFor(f.name, f.req, wait)
+	}
+	return denied
+}
+
+// awaitQuota continues an admitted flight whose check has returned guard.ErrMustWait.
+func (f *flight) awaitQuota() {
+	if denied := f.authorize(&guard.Wait{Arrived: f.began, Context: f.ctx, Deadline: f.deadline}); denied != nil {
+		f.fail(denied)
+		return
+	}
+	f.attemptWithPermit()
+}
+
+// authorizeBatch checks a whole batch, and passes the refusal or nil to next, possibly on another goroutine.
+func (d *Dispatcher) authorizeBatch(ctx context.Context, req *kvpb.Request, deadline time.Time, next func(*kvpb.ErrorDetail)) {
+	caller, name := guard.From(ctx), request.Name(req)
+	if denied := caller.AuthorizePart(name, req, guard.Part{Wait: guard.NoWait}); denied != guard.ErrMustWait {
+		next(denied)
+		return
+	}
+	ops, _ := request.Parts(req)
+	memory := req.SizeVT() + ops*opBytes
+	if busy := d.admission.acquire(memory, false); busy != nil {
+		next(busy)
+		return
+	}
+	wait := &guard.Wait{Arrived: time.Now(), Context: ctx, Deadline: deadline}
+	go func() {
+		denied := caller.AuthorizePart(name, req, guard.Part{Wait: wait})
+		d.admission.release(memory)
+		next(denied)
+	}()
+}

@@ -1,0 +1,262 @@
+package dispatch
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/router/routing/transact"
+)
+
+// throttle keeps costly writes from crowding out others (docs/operations/security.md).
+//
+// A write of a few bytes can occupy every replica of its shard for a second. Once it is in the log, all
+// later writes of that shard wait for it, so it must be held back before. But only running it shows its
+// work. So the throttle remembers what each subject, a user's op on a key, has taken last:
+//
+//   - A subject that is not known to be costly has a window of writes in flight. The window starts
+//     small and grows with each cheap result, so a burst puts few costly writes into the log.
+//   - A write with a costly subject reserves time in two lanes, its shard's and its user's, and waits
+//     until both are free. Each reserves a multiple of the write's time, which leaves the rest to others.
+//   - A user who already waits gets only a short part of the future, so users alternate.
+//
+// Writes whose work follows from their size have no subject, and never come here.
+type throttle struct {
+	mu      sync.Mutex
+	windows map[subject]*window       // of the subjects with writes in flight
+	costs   map[subject]time.Duration // of those whose last write was costly
+	freeAt  map[lane]time.Time
+	waiting map[string]int // by user, the writes that wait for their reserved time
+}
+
+// lane is a shard, or else a user's share of three stores.
+type lane struct {
+	shard ident.ShardID
+	user  string
+	group uint64
+}
+
+// takenBy returns how long the lane is taken from the start of a write with this duration.
+func (l lane) takenBy(write time.Duration) time.Duration {
+	factor := minFactor
+	if l.user == "" {
+		factor = min(max(factor, int(write/factorStep)), maxShardFactor)
+	}
+	return min(time.Duration(factor)*write, maxTaken)
+}
+
+// window bounds the writes of a subject that are in flight.
+type window struct {
+	size, running int
+	queue         []*permit
+}
+
+// permit is one write's passage through the throttle.
+type permit struct {
+	user    string
+	targets []target // at least one; the first has the window
+	// groups is how many costly writes the cluster can run on different stores.
+	groups uint64
+
+	// Guarded by throttle.mu.
+	window   *window       // in which it runs, if any
+	wake     chan struct{} // closed when it leaves the queue of a window
+	shard    ident.ShardID // whose lane pays for it
+	reserved time.Duration // the time that it is expected to take
+	startAt  time.Time
+	joined   bool // other writes of its subject were in flight
+}
+
+// createdBytes is at most what the write adds to strings beyond its own size. Nothing counts for one
+// that has joined others, with which it shares the rewrite of the value. x may be nil.
+func (x *permit) createdBytes() (bytes int64) {
+	if x == nil || x.joined && len(x.targets) == 1 {
+		return 0
+	}
+	for _, target := range x.targets {
+		bytes += target.rewrittenBytes
+	}
+	return bytes
+}
+
+func (x *permit) lanes() [2]lane {
+	return [2]lane{{shard: x.shard}, {user: x.user, group: uint64(x.shard) % x.groups}}
+}
+
+func newThrottle() *throttle {
+	return &throttle{
+		windows: map[subject]*window{}, costs: map[subject]time.Duration{},
+		freeAt: map[lane]time.Time{}, waiting: map[string]int{},
+	}
+}
+
+// place is where enter has put a write.
+type place int
+
+const (
+	mayStart place = iota
+	// inQueue: it enters again when wake is closed, or calls leaveQueue.
+	inQueue
+	// inLanes: it calls endWait at startAt, or when it gives up.
+	inLanes
+	turnedAway
+)
+
+// enter finds a place for a write. One that has a place must call leave in the end.
+func (t *throttle) enter(x *permit, now, deadline time.Time) place {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	x.startAt, x.shard = now, x.targets[0].shard
+	if x.window != nil { // it was handed over
+		return mayStart
+	}
+	for _, target := range x.targets {
+		if cost := t.costs[target.subject]; cost > x.reserved {
+			x.reserved, x.shard = cost, target.shard
+		}
+	}
+	if x.reserved > 0 {
+		return t.reserve(x, now, deadline)
+	}
+	w := t.windows[x.targets[0].subject]
+	x.joined = w != nil
+	if w == nil {
+		w = &window{size: firstWindow}
+		t.windows[x.targets[0].subject] = w
+	}
+	if w.running < w.size {
+		w.running++
+		x.window = w
+		return mayStart
+	}
+	x.wake = make(chan struct{})
+	w.queue = append(w.queue, x)
+	return inQueue
+}
+
+// reserve gives a costly write the first time at which its lanes are free.
+func (t *throttle) reserve(x *permit, now, deadline time.Time) place {
+	for _, l := range x.lanes() {
+		x.startAt = later(x.startAt, t.freeAt[l])
+	}
+	wait := x.startAt.Sub(now)
+	if wait > 0 && x.startAt.Add(x.reserved).After(deadline) || wait > maxFurtherWait && t.waiting[x.user] > 0 {
+		return turnedAway
+	}
+	for _, l := range x.lanes() {
+		t.freeAt[l] = x.startAt.Add(l.takenBy(x.reserved))
+	}
+	if wait == 0 {
+		return mayStart
+	}
+	t.waiting[x.user]++
+	return inLanes
+}
+
+// endWait returns the reserved time if the write has given up before it.
+func (t *throttle) endWait(x *permit, now time.Time) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if now.Before(x.startAt) {
+		t.correctLanes(x, now, 0)
+	}
+	t.waiting[x.user]--
+	if t.waiting[x.user] == 0 {
+		delete(t.waiting, x.user)
+	}
+}
+
+func (t *throttle) leaveQueue(x *permit) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if w := t.windows[x.targets[0].subject]; w != nil {
+		w.queue = slices.DeleteFunc(w.queue, func(queued *permit) bool { return queued == x })
+	}
+}
+
+// leave ends a permit. Unless the write has succeeded, a small work says nothing about its subjects.
+func (t *throttle) leave(x *permit, now time.Time, work int, succeeded bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	switch {
+	case work >= transact.CostlyWork:
+		took := max(1, min(now.Sub(x.startAt), time.Duration(work)*maxTimePerWork))
+		t.remember(x, took)
+		t.correctLanes(x, now, took)
+	case succeeded && x.reserved > 0:
+		for _, target := range x.targets {
+			delete(t.costs, target.subject)
+		}
+		t.correctLanes(x, now, 0)
+	}
+	w := x.window
+	if w == nil {
+		return
+	}
+	w.running--
+	if succeeded {
+		w.size = max(1, min(w.size+1, windowWork/max(1, work)))
+	} else {
+		w.size = max(1, w.size/2) // it may still be running, beyond its deadline
+	}
+	t.wakeQueue(x.targets[0].subject, w)
+}
+
+func (t *throttle) remember(x *permit, took time.Duration) {
+	for _, target := range x.targets {
+		t.costs[target.subject] = took
+	}
+	for s := range t.costs { // any will do: it only passes through a window again
+		if len(t.costs) <= maxRemembered {
+			break
+		}
+		delete(t.costs, s)
+	}
+	if len(t.freeAt) <= maxRemembered {
+		return
+	}
+	for l, at := range t.freeAt {
+		if at.Before(x.startAt) {
+			delete(t.freeAt, l)
+		}
+	}
+}
+
+// correctLanes replaces the time that a write has reserved by what it took.
+func (t *throttle) correctLanes(x *permit, now time.Time, took time.Duration) {
+	for _, l := range x.lanes() {
+		before := later(t.freeAt[l], x.startAt)
+		after := before.Add(l.takenBy(took) - l.takenBy(x.reserved))
+		if latest := later(before, now.Add(maxTaken)); after.After(latest) {
+			after = latest
+		}
+		t.freeAt[l] = after
+	}
+}
+
+// wakeQueue hands the room of a window to its oldest writes. If the subject has turned out costly, it
+// wakes them all without any.
+func (t *throttle) wakeQueue(s subject, w *window) {
+	costly := t.costs[s] > 0
+	for len(w.queue) > 0 && (costly || w.running < w.size) {
+		next := w.queue[0]
+		w.queue[0] = nil
+		w.queue = w.queue[1:]
+		if !costly {
+			w.running++
+			next.window = w
+		}
+		close(next.wake)
+	}
+	if w.running == 0 {
+		delete(t.windows, s)
+	}
+}
+
+func later(a, b time.Time) time.Time {
+	if b.After(a) {
+		return b
+	}
+	return a
+}

@@ -1,0 +1,131 @@
+package dispatch
+
+import (
+	"time"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+)
+
+const causeCostlyWrites Cause = "costly_writes"
+
+// attemptWithPermit makes the first attempt of an admitted flight, once the throttle lets it pass.
+func (f *flight) attemptWithPermit() {
+	f.permit = f.newPermit()
+	if f.permit == nil {
+		f.attemptWithRoom()
+		return
+	}
+	at := f.dispatcher.throttle.enter(f.permit, f.began, f.deadline)
+	if at == mayStart {
+		f.attemptWithRoom()
+		return
+	}
+	go func() { // transfers ownership
+		if d := f.awaitPermit(at); d != nil {
+			f.fail(d)
+			return
+		}
+		f.attemptWithRoom()
+	}()
+}
+
+// newPermit returns nil if the flight needs none. A write of the router needs one only if its job has
+// found it costly: the ops of hundreds of cheap jobs in one commit would look costly too. A part whose
+// outcome is unknown needs none.
+func (f *flight) newPermit() *permit {
+	if !f.attempts.Writes() || f.attempts.Doubt != nil {
+		return nil
+	}
+	targets := appendTargets(nil, f.req)
+	if len(targets) == 0 {
+		return nil
+	}
+	table := f.dispatcher.cache.Table()
+	user, isClient := f.caller.User()
+	if !isClient {
+		user = f.costlyFor
+	}
+	if table == nil || user == "" {
+		return nil
+	}
+	for i := range targets {
+		targets[i].resolve(user, table)
+	}
+	return &permit{user: user, targets: targets, groups: uint64(max(1, len(table.Addrs())/replicasPerShard))}
+}
+
+// awaitPermit returns nil when the flight may make an attempt, which fails if the client has gone.
+func (f *flight) awaitPermit(at place) *kvpb.ErrorDetail {
+	t, a, x := f.dispatcher.throttle, &f.dispatcher.admission, f.permit
+	if at == inQueue {
+		if d := f.awaitWindow(); d != nil {
+			return d
+		}
+		at = t.enter(x, time.Now(), f.deadline)
+		return f.awaitPermit(at)
+	}
+	if at == turnedAway {
+		wait := time.Until(x.startAt)
+		d := a.reject(causeCostlyWrites, uint32(max(retryMS, (wait-maxFurtherWait).Milliseconds())),
+			"the last such write to this key kept shard %d busy for %v, and costly writes of the shard or of user %s fill the next %v: "+
+				"send fewer, or keep less in one key", x.shard, x.reserved.Round(time.Millisecond), x.user, wait.Round(time.Millisecond))
+		d.Shard = uint64(x.shard)
+		return d
+	}
+	if at == inLanes {
+		select {
+		case <-time.After(time.Until(x.startAt)):
+		case <-f.ctx.Done():
+		}
+		t.endWait(x, time.Now())
+	}
+	return nil
+}
+
+// awaitWindow waits in the queue of a window. It counts among the requests that wait, because the writes
+// before it may be waiting for a shard that is down.
+func (f *flight) awaitWindow() *kvpb.ErrorDetail {
+	t, a, x := f.dispatcher.throttle, &f.dispatcher.admission, f.permit
+	if d := a.beginWait(f.ctx, false); d != nil {
+		t.leaveQueue(x)
+		return d
+	}
+	defer a.endWait(f.ctx)
+	select {
+	case <-x.wake:
+		return nil
+	case <-f.ctx.Done():
+		t.leaveQueue(x)
+		return kvpb.Detail(kvpb.Reason_REASON_DEADLINE, "the client canceled the request")
+	case <-time.After(time.Until(f.deadline)):
+		t.leaveQueue(x)
+		return a.reject(causeCostlyWrites, SlowRetryMS,
+			"earlier writes to this key were still unanswered at the deadline: they take much work, or shard %d is unavailable", x.targets[0].shard)
+	}
+}
+
+// returnPermit ends the permit of a flight, if it has one. r is nil if the flight has moved.
+func (f *flight) returnPermit(r *kvpb.Response) {
+	if f.permit != nil {
+		f.dispatcher.throttle.leave(f.permit, time.Now(), f.cost.work, r != nil && r.GetError() == nil)
+	}
+}
+
+// cost is what stores have reported for the attempts of a flight.
+type cost struct{ work, createdBytes int }
+
+// take moves the cost out of a response, because it is for routers only.
+func (c *cost) take(r *kvpb.Response) {
+	c.work += int(r.Work)
+	c.createdBytes += int(r.CreatedBytes)
+	r.Work, r.CreatedBytes = 0, 0
+}
+
+func (c cost) charge(to *guard.Caller) {
+	if c == (cost{}) {
+		return
+	}
+	to.ChargeWork(c.work)
+	to.ChargeResponse(c.createdBytes)
+}

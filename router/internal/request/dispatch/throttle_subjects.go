@@ -1,0 +1,83 @@
+package dispatch
+
+import (
+	"bytes"
+
+	"github.com/twmb/murmur3"
+
+	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/routing/routes"
+	"github.com/miruvor/miruvor/shard/collection"
+	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/request"
+)
+
+// subject is what the throttle remembers a cost for: one user's op on one key.
+type subject struct {
+	user   string
+	keySum uint64
+	op     collection.Code // zero for a string
+}
+
+// target is an operation of a request whose work does not follow from its size.
+type target struct {
+	subject
+	key   []byte
+	shard ident.ShardID
+	// rewrittenBytes is the least size of the string that it rewrites.
+	rewrittenBytes int64
+}
+
+func (t *target) resolve(user string, table *routes.Table) {
+	t.user, t.keySum = user, murmur3.Sum64(t.key)
+	t.shard = table.Find(t.key).Shard
+}
+
+// appendTargets appends those of a request that writes, without user and shard.
+func appendTargets(targets []target, r *kvpb.Request) []target {
+	targets = appendWrite(targets, r.GetGeneric(), r.GetSetRange())
+	for _, w := range r.GetBatchWrite().GetWrites() {
+		targets = appendWrite(targets, w.GetGeneric(), w.GetSetRange())
+	}
+	txn := request.TxnOf(r)
+	for _, branch := range [...][]*kvpb.TxnOp{txn.GetThenOps(), txn.GetElseOps()} {
+		for _, op := range branch {
+			targets = appendOp(targets, op.GetGet().GetKey(), op.GetGet().GetOp())
+			targets = appendWrite(targets, op.GetWrite().GetGeneric(), op.GetWrite().GetSetRange())
+		}
+	}
+	return targets
+}
+
+// appendWrite takes the two forms of a write that can have a target. Both may be nil.
+func appendWrite(targets []target, generic *kvpb.GenericWrite, setRange *kvpb.SetRangeRequest) []target {
+	switch {
+	case setRange != nil:
+		return appendString(targets, setRange.Key, int64(setRange.Offset))
+	case generic.GetOp() == uint32(command.SetBit):
+		return appendString(targets, generic.Key, generic.Number/8)
+	case generic.GetOp() == uint32(command.Collection):
+		return appendOp(targets, generic.Key, generic.Value)
+	}
+	return targets
+}
+
+func appendString(targets []target, key []byte, offset int64) []target {
+	if offset <= budget.FreeBytes {
+		return targets
+	}
+	if last := len(targets) - 1; last >= 0 && bytes.Equal(targets[last].key, key) { // a pipeline writes the value once
+		targets[last].rewrittenBytes = max(targets[last].rewrittenBytes, offset)
+		return targets
+	}
+	return append(targets, target{key: key, rewrittenBytes: offset})
+}
+
+func appendOp(targets []target, key, op []byte) []target {
+	if len(op) == 0 || !collection.IsOpenEnded(op) {
+		return targets
+	}
+	return append(targets, target{subject: subject{op: collection.CodeOf(op)}, key: key})
+}

@@ -1,0 +1,134 @@
+package dispatch
+
+import (
+	"context"
+	"time"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/routing/transact"
+	"github.com/miruvor/miruvor/shard/request"
+)
+
+// transaction connects a client's request to the machine that runs it.
+//
+// The request is a flight like any other, which sends nothing itself. So its rights are checked
+// once (X21), it takes one admission slot and one sequence, and metrics and the slow log see it
+// once. Each step of the machine is a further flight that does none of that.
+type transaction struct {
+	options transact.Options
+	flight  *flight
+	machine *transact.Txn
+	result  transact.Result
+	// heldBytes are the values that the steps of the current phase have returned. Admission is charged
+	// for them.
+	heldBytes int
+	// leaveWindow frees the room of a large write; nil for others.
+	leaveWindow func()
+	answered    bool
+}
+
+// StartTxn is Start for a Txn or an atomic batch over any keys, with options. The request must be
+// within the limits of X16.
+func (d *Dispatcher) StartTxn(ctx context.Context, req *kvpb.Request, o transact.Options, deadline time.Time, respond func(transact.Result)) {
+	if req.GetBatchWrite() != nil && !hasOneHash(req) {
+		d.metrics.multiHashBatches.Inc()
+	}
+	x := &transaction{options: o}
+	x.flight = &flight{dispatcher: d, ctx: ctx, req: req, deadline: deadline, txn: x, costlyFor: o.CostlyFor, respond: func(r *kvpb.Response) {
+		x.result.Response = r
+		respond(x.result)
+	}}
+	d.launch(x.flight)
+}
+
+// startAtomic starts a Txn or an atomic batch. A Txn of one hash needs no coordinator, because it
+// follows its key through any split.
+func (d *Dispatcher) startAtomic(ctx context.Context, req *kvpb.Request, deadline time.Time, respond func(*kvpb.Response)) {
+	if req.GetTxn() != nil && hasOneHash(req) {
+		d.launch(&flight{dispatcher: d, ctx: ctx, req: req, deadline: deadline, respond: respond})
+		return
+	}
+	d.StartTxn(ctx, req, transact.Options{}, deadline, func(r transact.Result) { respond(r.Response) })
+}
+
+func hasOneHash(req *kvpb.Request) bool {
+	hashes := transact.Hashes(req)
+	return hashes.First == hashes.Last
+}
+
+// begin takes the place of the flight's first attempt.
+func (x *transaction) begin() {
+	f := x.flight
+	x.machine = f.dispatcher.coordinator.Begin(transact.Call{
+		Request:    &kvpb.Request{Call: f.req.Call, Session: f.session()},
+		Deadline:   f.deadline,
+		OwnSession: f.routerWrite != nil,
+		Options:    x.options,
+	})
+	f.dispatcher.startRun(&run{ctx: f.ctx, machine: x.machine, txn: x})
+}
+
+// noteStep charges a step's cost and values, and lets the slow log show the last step before the result.
+// The run's lock is held.
+func (x *transaction) noteStep(step *flight, r *kvpb.Response) {
+	f := x.flight
+	if x.answered {
+		step.cost.charge(f.caller)
+		return
+	}
+	f.cost.work += step.cost.work
+	f.cost.createdBytes += step.cost.createdBytes
+	f.attempts.Count = max(f.attempts.Count, step.attempts.Count)
+	f.attempts.Route, f.attempts.Store = step.attempts.Route, step.attempts.Store
+	f.roundTrip, f.took = step.roundTrip, step.took
+	if r.GetFetch() == nil && r.GetTxnPrepare() == nil {
+		return
+	}
+	if n := request.ValueBytes(r); n > 0 {
+		f.dispatcher.admission.bytes.ForceAcquire(n)
+		x.heldBytes += n
+	}
+}
+
+func (x *transaction) releaseValues() {
+	x.flight.dispatcher.admission.bytes.Release(x.heldBytes)
+	x.heldBytes = 0
+}
+
+// beginPause counts the transaction among the requests that wait, as its first backoff counts any
+// other flight. It reports false if the transaction has to give up. The run's lock is held.
+func (x *transaction) beginPause() bool {
+	f := x.flight
+	if f.waiting {
+		return true
+	}
+	if d := f.dispatcher.admission.beginWait(f.ctx, x.machine.InDoubt()); d != nil {
+		x.machine.GiveUp(d)
+		return false
+	}
+	f.waiting = true
+	return true
+}
+
+// shareWindow lets a step free the room of a large write when it finds its shard unavailable, as
+// holdRoom does for a single flight.
+func (x *transaction) shareWindow(step *flight) {
+	if x.leaveWindow == nil {
+		return
+	}
+	step.releaseMemory = func() {
+		if step.attempts.LastErr != nil && step.attempts.LastErr.Reason != kvpb.Reason_REASON_BUSY {
+			x.leaveWindow()
+		}
+	}
+}
+
+// finish gives the client its result.
+func (x *transaction) finish(result *transact.Result) {
+	f := x.flight
+	x.result = *result
+	f.attempts.Count = max(f.attempts.Count, result.Attempts)
+	x.releaseValues()
+	f.dispatcher.metrics.txns.record(result, f.attempts.Writes())
+	f.finish(result.Response)
+}

@@ -1,0 +1,133 @@
+package dispatch
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/routing/transact"
+	"github.com/miruvor/miruvor/shard/partition"
+)
+
+// background is the work on transactions that no client waits for. All of it may be dropped, because
+// stores list what is left as abandoned (X9).
+type background struct {
+	// active counts the runs and the TxnForget in flight, for Drain.
+	active atomic.Int64
+
+	mu        sync.Mutex
+	resolving [numResolveCauses]map[resolution]bool
+	forgetter transact.Forgetter
+	draining  bool
+}
+
+// resolveCause says why a transaction is resolved.
+type resolveCause int
+
+const (
+	causeLock resolveCause = iota
+	causeAbandoned
+	numResolveCauses
+)
+
+// resolution names a part of an attempt, or with shard zero its decision.
+type resolution struct {
+	id    string
+	shard ident.ShardID
+}
+
+// resolve completes the transaction that holds a lock (X7).
+func (d *Dispatcher) resolve(lock *kvpb.TxnLock) {
+	part := resolution{string(lock.Attempt.Id), d.cache.Table().FindHash(partition.Hash(lock.Hash)).Shard}
+	d.startResolver(causeLock, part, d.coordinator.Resolve(lock))
+}
+
+// Adopt completes the abandoned transactions that a store has listed in a response to no request
+// (X9). It does not block.
+func (d *Dispatcher) Adopt(list *kvpb.Response) {
+	if d.cache.Table() == nil {
+		return
+	}
+	for _, open := range list.GetOpenTxns().GetTxns() {
+		if open.Attempt == nil {
+			continue
+		}
+		what := resolution{id: string(open.Attempt.Id)}
+		if !open.Committed {
+			what.shard = ident.ShardID(open.Shard)
+		}
+		d.startResolver(causeAbandoned, what, d.coordinator.Adopt(open))
+	}
+}
+
+// startResolver runs a resolver, unless one is doing the same or there are too many.
+func (d *Dispatcher) startResolver(cause resolveCause, what resolution, resolver *transact.Resolver) {
+	b := &d.background
+	b.mu.Lock()
+	if b.draining || b.resolving[cause][what] || len(b.resolving[cause]) == maxResolvers {
+		b.mu.Unlock()
+		return
+	}
+	if b.resolving[cause] == nil {
+		b.resolving[cause] = map[resolution]bool{}
+	}
+	b.resolving[cause][what] = true
+	b.mu.Unlock()
+
+	d.startRun(&run{ctx: context.Background(), machine: resolver, done: func() {
+		d.metrics.txns.recordResolver(cause, resolver)
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		delete(b.resolving[cause], what)
+	}})
+}
+
+// forget queues the TxnForget of a commit.
+func (d *Dispatcher) forget(a *kvpb.TxnAttempt) {
+	b := &d.background
+	b.mu.Lock()
+	b.forgetter.Add(a)
+	waiting := b.forgetter.Len()
+	b.mu.Unlock()
+	switch waiting {
+	case 1:
+		time.AfterFunc(forgetAfter, d.flushForgets)
+	case maxUnforgotten:
+		d.flushForgets()
+	}
+}
+
+func (d *Dispatcher) flushForgets() {
+	b := &d.background
+	b.mu.Lock()
+	steps := b.forgetter.Flush(time.Now().Add(forgetTimeout), d.cache.Table())
+	b.active.Add(int64(len(steps)))
+	b.mu.Unlock()
+	for _, s := range steps {
+		d.newStep(context.Background(), s, func(*flight, *kvpb.Response) { b.active.Add(-1) }).attempt()
+	}
+}
+
+// Drain waits until the router's transactions have released their locks and are forgotten, or until
+// ctx ends. The listeners must have drained.
+func (d *Dispatcher) Drain(ctx context.Context) {
+	b := &d.background
+	b.mu.Lock()
+	b.draining = true
+	b.mu.Unlock()
+	b.awaitIdle(ctx)
+	d.flushForgets()
+	b.awaitIdle(ctx)
+}
+
+// awaitIdle polls, so that a transaction pays no more than a counter for it.
+func (b *background) awaitIdle(ctx context.Context) {
+	tick := time.NewTicker(time.Millisecond)
+	defer tick.Stop()
+	for b.active.Load() > 0 && ctx.Err() == nil {
+		<-tick.C
+	}
+}

@@ -1,0 +1,206 @@
+package dispatch
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/routing/retry"
+	"github.com/miruvor/miruvor/router/routing/transact"
+	"github.com/miruvor/miruvor/shard/request"
+)
+
+// run drives a machine of package transact: it starts a flight for each step, and a timer for each
+// pause. It has no goroutine.
+//
+// Steps end on the goroutines of different streams, and some end before they have started. The first
+// caller to report an event becomes the driver, and does the machine's work until none is left.
+// Others only record their events. So the work is done in order, without recursion, and without the
+// lock.
+type run struct {
+	dispatcher *Dispatcher
+	ctx        context.Context // of the client's request
+	txn        *transaction    // nil if the machine is a resolver
+	done       func()          // may be nil
+
+	mu      sync.Mutex
+	machine transact.Machine
+	driving bool
+	pending bool // an event has come since the last call of Next
+	ended   bool
+	// inFlight counts the steps that the machine has given out and that have not ended.
+	inFlight int
+
+	// Owned by the driver.
+	group      groupID // zero while it is in none
+	wakeAt     time.Time
+	cleaningUp bool // the client has its result, and the run holds an admission slot of its own
+}
+
+func (d *Dispatcher) startRun(r *run) {
+	r.dispatcher = d
+	d.background.active.Add(1)
+	r.wake()
+}
+
+func (r *run) wake() {
+	r.mu.Lock()
+	r.drive()
+}
+
+// drive is called with the lock held, after an event. It releases the lock.
+func (r *run) drive() {
+	defer r.mu.Unlock()
+	r.pending = true
+	if r.driving {
+		return
+	}
+	r.driving = true
+	for r.pending && !r.ended {
+		r.pending = false
+		work := r.next()
+		r.inFlight += len(work.Steps)
+		idle := r.inFlight == 0
+		r.mu.Unlock()
+		r.do(&work)
+		if idle {
+			r.leaveGroup()
+		}
+		r.mu.Lock()
+	}
+	r.driving = false
+}
+
+// next needs the lock.
+func (r *run) next() transact.Work {
+	if r.txn != nil && !r.txn.answered && (r.ctx.Err() != nil || r.dispatcher.closed.Load()) {
+		r.txn.machine.Cancel()
+	}
+	work := r.machine.Next(time.Now(), r.dispatcher.cache.Table())
+	r.ended = work.Done
+	x := r.txn
+	if x == nil || x.answered {
+		return work
+	}
+	x.answered = work.Result != nil
+	if x.answered {
+		return work
+	}
+	if work.Dropped {
+		x.releaseValues()
+	}
+	if !work.WakeAt.IsZero() && !x.beginPause() {
+		work.WakeAt = time.Time{}
+		r.pending = true
+	}
+	return work
+}
+
+func (r *run) do(work *transact.Work) {
+	d := r.dispatcher
+	for _, lock := range work.Resolve {
+		d.resolve(lock)
+	}
+	// The steps come first, so that the client's next request follows the TxnFinish on its stream.
+	r.startSteps(work.Steps)
+	if work.Result != nil {
+		r.cleaningUp = !work.Done
+		if r.cleaningUp {
+			d.admission.force(r.txn.flight.memory)
+		}
+		r.txn.finish(work.Result)
+	}
+	if work.Forget != nil {
+		d.forget(work.Forget)
+	}
+	if !work.WakeAt.IsZero() && !work.WakeAt.Equal(r.wakeAt) {
+		r.wakeAt = work.WakeAt
+		time.AfterFunc(time.Until(work.WakeAt), r.wake)
+	}
+	if work.Done {
+		r.end()
+	}
+}
+
+// startSteps queues steps. Those that a store must sync leave with a group (X24).
+func (r *run) startSteps(steps []*transact.Step) {
+	d, grouped := r.dispatcher, false
+	for _, s := range steps {
+		step := d.newStep(r.ctx, s, r.endStep)
+		if r.txn != nil {
+			r.txn.shareWindow(step)
+		}
+		if request.NeedsSync(s.Request) {
+			step.call.Delay = d.groups.maxDelay
+			grouped = true
+		}
+		step.attempt()
+	}
+	if grouped {
+		r.group = d.groups.join(r.group)
+	}
+}
+
+func (r *run) leaveGroup() {
+	if r.group != 0 {
+		r.dispatcher.groups.leave(r.group)
+		r.group = 0
+	}
+}
+
+func (r *run) end() {
+	if r.cleaningUp {
+		r.dispatcher.admission.release(r.txn.flight.memory)
+	}
+	if r.done != nil {
+		r.done()
+	}
+	r.dispatcher.background.active.Add(-1)
+}
+
+// endStep takes the end of a step's flight. The response is nil if the step has moved.
+func (r *run) endStep(f *flight, response *kvpb.Response) {
+	r.dispatcher.syncClock(response)
+	r.mu.Lock()
+	r.inFlight--
+	if response == nil {
+		r.machine.Moved(f.step, f.attempts.Doubt)
+	} else {
+		f.step.FirstTry = f.attempts.Doubt == nil
+		r.machine.Answered(f.step, response)
+	}
+	if r.txn != nil {
+		r.txn.noteStep(f, response)
+	}
+	r.drive()
+}
+
+// syncClock gives the router's session the time of a store that has refused a step for its stamp.
+// A flight does that only for the writes that it has numbered itself.
+func (d *Dispatcher) syncClock(r *kvpb.Response) {
+	if failure := r.GetError(); failure != nil && retry.Mistimed(failure) && failure.NowMs > 0 {
+		d.session.SyncClock(failure.NowMs)
+	}
+	if decision := r.GetTxnDecide(); decision.GetSessionExpired() && decision.NowMs > 0 {
+		d.session.SyncClock(decision.NowMs)
+	}
+}
+
+// newStep returns the flight of a step, which the caller must attempt. It runs as the router, and never
+// blocks. A step that releases locks goes on when the client has gone.
+func (d *Dispatcher) newStep(ctx context.Context, s *transact.Step, end func(*flight, *kvpb.Response)) *flight {
+	f := &flight{dispatcher: d, ctx: ctx, req: s.Request, deadline: s.Deadline, step: s, began: time.Now()}
+	f.respond = func(r *kvpb.Response) { end(f, r) }
+	f.beginTrace()
+	f.urgent = request.Resolves(s.Request)
+	if f.urgent {
+		f.ctx = context.Background()
+	}
+	if s.Pin.Shard != 0 {
+		f.pin = &s.Pin
+	}
+	f.attempts.HoldsLocks, f.attempts.FailFast = s.NoWait, s.FailFast
+	f.begin()
+	return f
+}

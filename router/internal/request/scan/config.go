@@ -1,0 +1,43 @@
+package scan
+
+import "github.com/miruvor/miruvor/router/internal/api/calls"
+
+// Config configures a Scanner. It has no defaults: router.Config holds and validates them.
+type Config struct {
+	Calls *calls.Runner
+	// Gathered is charged for the records that exceed a scan's window.
+	Gathered *calls.GatherLimiter
+	// MaxScans bounds the scans that run at once.
+	MaxScans int
+	// WindowBytes is what one scan buffers, shared among the shards.
+	WindowBytes int
+}
+
+const (
+	// MessageBytes is the size at which a message of a scan leaves.
+	MessageBytes = 64 << 10
+	// messageRecords is the most records in one.
+	messageRecords = 512
+)
+
+// A shard's pages start at firstPageBytes and double. However small the window is, a page may have minPageBytes.
+const (
+	firstPageBytes = 16 << 10
+	minPageBytes   = 4 << 10
+)
+
+// maxCounterReads bounds the shards that one read of counters asks at once.
+const maxCounterReads = 64
+
+// maxDoublings bounds how far pages grow beyond the share.
+const maxDoublings = 16
+
+// maxMergedPages ends the merging at stores for a long scan. Each merged page seeks in all its shards
+// and has one reader, while single shards are read in parallel and ahead.
+const maxMergedPages = 3
+
+// deleteStep is how many keys one command removes.
+const deleteStep = 512
+
+// maxMeasured keys of one count are measured at once.
+const maxMeasured = 8

@@ -1,0 +1,35 @@
+package scan
+
+import (
+	"context"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+	"github.com/miruvor/miruvor/router/routing/cut"
+	"github.com/miruvor/miruvor/router/routing/parts"
+)
+
+// SendCut is Send over the pins of a cut (B4). It must run within Admit.
+func (s *Scanner) SendCut(ctx context.Context, c *cut.Cut, r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error) error {
+	return s.mergeFrom(ctx, s.pinsOf(c), r, func(m *merge) error { return sendRecords(m, r, send) })
+}
+
+// pinsOf lets a merge read a cut.
+func (s *Scanner) pinsOf(c *cut.Cut) source {
+	pins := make(map[ident.ShardID]cut.Pin, len(c.Pins))
+	for _, p := range c.Pins {
+		pins[p.Shard] = p
+	}
+	fetch := func(ctx context.Context, from parts.Pin, page *kvpb.ScanPageRequest, respond func(*kvpb.Response)) {
+		guard.From(ctx).Pace(ctx)
+		p := pins[from.Shard]
+		s.calls.Dispatcher.StartAtStore(ctx, p.Store, p.Shard, c.Page(p, page), s.calls.StepDeadline(ctx), func(r *kvpb.Response) {
+			if page := r.GetPinPage(); page != nil {
+				r.Answer = &kvpb.Response_ScanPage{ScanPage: page}
+			}
+			respond(r)
+		})
+	}
+	return source{divide: c.Pieces, fetch: fetch}
+}

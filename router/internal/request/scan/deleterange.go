@@ -1,0 +1,122 @@
+package scan
+
+import (
+	"cmp"
+	"context"
+	"math"
+
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/api/calls"
+	"github.com/miruvor/miruvor/router/internal/request/dispatch"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+	"github.com/miruvor/miruvor/router/routing/parts"
+	"github.com/miruvor/miruvor/router/routing/routes"
+)
+
+// DeleteRange deletes keys shard by shard, in steps. It reports its progress with a token, with which
+// any router can resume.
+func (s *Scanner) DeleteRange(ctx context.Context, r *kvpb.DeleteRangeRequest, report func(*kvpb.DeleteRangeResponse) error) (err error) {
+	if d := cmp.Or(checkRange(r.Prefix, r.Start, r.End), s.calls.CheckServing()); d != nil {
+		return kvpb.Error(d)
+	}
+	start, end := bounds(r.Prefix, r.Start, r.End)
+	caller := guard.From(ctx)
+	keys := guard.Span{Start: start, End: end}
+	if d := caller.AuthorizeSpan("delete_range", access.Admin, keys); d != nil {
+		return kvpb.Error(d)
+	}
+	defer func() { caller.Audit("delete_range", keys.String(), err) }()
+	if r.Session.GetSequence() > math.MaxUint32 {
+		return kvpb.Errorf(kvpb.Reason_REASON_INVALID_ARGUMENT, "the sequence of the deletion's session is %d: count its calls from 1", r.Session.Sequence)
+	}
+	table, d := s.calls.Dispatcher.Routes()
+	if d != nil {
+		return kvpb.Error(d)
+	}
+	checkpoint, d := parseResumeToken(r, table)
+	if d != nil {
+		return kvpb.Error(d)
+	}
+	sweep := &deletion{scanner: s, ctx: ctx, report: report, request: r, end: end, progress: parts.NewDeletion(parts.HashesOf(r.Prefix), start)}
+	if checkpoint != nil {
+		sweep.progress.Resume(*checkpoint)
+	}
+	return sweep.run()
+}
+
+// deletion is a DeleteRange in flight.
+type deletion struct {
+	scanner  *Scanner
+	ctx      context.Context
+	report   func(*kvpb.DeleteRangeResponse) error // of progress
+	request  *kvpb.DeleteRangeRequest
+	end      []byte
+	progress *parts.Deletion
+	steps    uint64
+}
+
+// run takes steps until the last shard is done.
+func (x *deletion) run() error {
+	for !x.progress.Done() {
+		route, page, err := x.step()
+		if err != nil {
+			return err
+		}
+		checkpoint := x.progress.Answered(route, page)
+		if checkpoint == nil {
+			continue
+		}
+		token := ResumeToken(x.request, x.scanner.calls.Routes.Cluster(), route, checkpoint.Key)
+		if err := x.report(&kvpb.DeleteRangeResponse{Deleted: x.progress.Deleted(), NextPageToken: token}); err != nil {
+			return err
+		}
+	}
+	return x.report(&kvpb.DeleteRangeResponse{Deleted: x.progress.Deleted()})
+}
+
+// session numbers a step above all steps of the deletion's earlier calls, so that shards
+// reject those from now on. A step carries the timestamp of its call, so a shard that has
+// dropped the session still rejects it as too old.
+func (x *deletion) session() *kvpb.Session {
+	call := x.request.Session
+	if call.GetClient() == 0 {
+		return nil // use the router's session
+	}
+	x.steps++
+	step := call.Sequence<<32 + x.steps
+	return &kvpb.Session{Client: call.Client, Sequence: step, AnsweredBelow: step, FirstSentMs: call.FirstSentMs}
+}
+
+// step deletes one page of keys, at most once. A duplicate that arrived after the deletion had
+// finished would delete newer writes. If the shard splits, a child gets the step in the same
+// session (S20). It returns the shard that responded.
+func (x *deletion) step() (*routes.Route, *kvpb.DeletePageResponse, error) {
+	ctx, s := x.ctx, x.scanner
+	responses, moves := make(chan *kvpb.Response, 1), make(chan *parts.Doubt, 1)
+	part := dispatch.Pinned{
+		Deadline: s.calls.StepDeadline(ctx),
+		Respond:  func(response *kvpb.Response) { responses <- response },
+		Moved:    func(doubt *parts.Doubt) { moves <- doubt },
+	}
+	session := x.session()
+	if session == nil {
+		part.RouterWrite = s.calls.Dispatcher.BeginWrite()
+		defer part.RouterWrite.End()
+	}
+	for {
+		route, from := x.progress.Next(s.calls.Routes.Table())
+		page := &kvpb.DeletePageRequest{Start: from, End: x.end, Limit: deleteStep}
+		part.Pin = parts.PinOf(route)
+		part.Request = &kvpb.Request{Session: session, Call: &kvpb.Request_DeletePage{DeletePage: page}}
+		s.calls.Dispatcher.StartPinned(ctx, part)
+		select {
+		case part.Doubt = <-moves:
+		case response := <-responses:
+			response, err := calls.Unwrap(response)
+			return route, response.GetDeletePage(), err
+		case <-ctx.Done():
+			return nil, nil, ctx.Err()
+		}
+	}
+}

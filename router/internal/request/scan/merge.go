@@ -1,0 +1,406 @@
+package scan
+
+import (
+	"bytes"
+	"container/heap"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"math/rand/v2"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/api/calls"
+	"github.com/miruvor/miruvor/router/internal/request/dispatch"
+	"github.com/miruvor/miruvor/router/routing/parts"
+	"github.com/miruvor/miruvor/router/routing/routes"
+	"github.com/miruvor/miruvor/shard/collection"
+	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/partition"
+	"github.com/miruvor/miruvor/shard/write"
+)
+
+// merge yields the records of all shards in key order.
+//
+// Keys are hashed, so each shard holds a sorted sample of any range. Every shard has a cursor that
+// holds one page and prefetches the next, and a heap orders the cursors by their first key.
+//
+//   - A record is yielded only when every shard's next key is known. One slow shard therefore
+//     stalls the scan, and the last key returned is all that a page token needs.
+//   - Pages start small and double, so a scan with a low limit reads little more than it returns.
+//   - All pages together fit the scan's window. A record that exceeds its page is charged to held.
+//   - The cursor of a shard that has split becomes one for each child, after the same key (S20).
+//   - At first the shards with one leader share a cursor, and their store merges them. A short scan
+//     ends there. A shard gets its own cursor if the store leaves it out, or if the scan goes on.
+//
+// Owned by the goroutine of the Scan call.
+type merge struct {
+	ctx     context.Context
+	span    span
+	limit   uint64 // records still to return
+	shards  int    // pieces, those that have ended included
+	hashes  uint64 // of those pieces
+	ofAll   bool   // it awaits the first page of every shard, so each further shard would add one (S25)
+	from    source
+	held    *calls.Gathering // the records that exceed the window
+	cursors []*cursor        // a heap by the first record; none is empty
+	empty   []*cursor        // the others; they must have their next page before the merge goes on
+}
+
+// source is what a merge reads: the shards as they are now, or the pins of a cut.
+type source struct {
+	divide func(partition.Range) []parts.Piece
+	fetch  fetcher
+}
+
+// leadersOf is the source that follows the routes. The cache must have a table before the merge begins.
+func leadersOf(cache *routes.Cache, fetch fetcher) source {
+	divide := func(hashes partition.Range) []parts.Piece { return parts.Divide(cache.Table(), hashes) }
+	return source{divide: divide, fetch: fetch}
+}
+
+// fetcher requests a page from a shard and calls respond exactly once, with nil if other routes
+// have replaced the shard.
+type fetcher func(ctx context.Context, from parts.Pin, page *kvpb.ScanPageRequest, respond func(*kvpb.Response))
+
+// span is what a scan asks of every shard.
+type span struct {
+	start, end []byte // end is exclusive, empty means none
+	reverse    bool
+	keysOnly   bool
+	anyType    bool // the client accepts collections
+	withPieces bool
+	stale      *kvpb.Stale
+}
+
+// newMerge returns a merge without cursors.
+func newMerge(ctx context.Context, from source, r *kvpb.ScanRequest, s span, held *calls.Gathering) *merge {
+	m := &merge{ctx: ctx, span: s, limit: r.Limit, from: from, held: held}
+	if m.limit == 0 {
+		m.limit = math.MaxUint64
+	}
+	return m
+}
+
+func spanOf(r *kvpb.ScanRequest) (span, *kvpb.ErrorDetail) {
+	s := span{reverse: r.Reverse, keysOnly: r.KeysOnly, anyType: r.KeysOnly || r.WithTypes, withPieces: r.WithPieces, stale: r.Stale}
+	s.start, s.end = bounds(r.Prefix, r.Start, r.End)
+	if len(r.PageToken) == 0 {
+		return s, nil
+	}
+	last, d := lastKey(r)
+	if d != nil {
+		return s, d
+	}
+	s.skipPast(last)
+	return s, nil
+}
+
+// skipPast narrows the span to the keys that follow key in scan order.
+func (s *span) skipPast(key []byte) {
+	if s.reverse {
+		s.end = key
+		return
+	}
+	s.start = append(bytes.Clone(key), 0)
+}
+
+// begin waits for the first page of every shard that owns some of the hashes. window is what all
+// cursors together may hold.
+func (m *merge) begin(hashes partition.Range, window int) error {
+	m.ofAll = hashes == partition.Whole
+	m.open(hashes, m.span, window)
+	err := m.fill()
+	m.ofAll = false // later cursors only continue
+	return err
+}
+
+// open asks every shard that owns some of the hashes for its first page of a span.
+func (m *merge) open(hashes partition.Range, s span, window int) {
+	pieces := m.from.divide(hashes)
+	m.shards += len(pieces)
+	m.hashes += hashesOf(pieces)
+	perShard := min(command.MaxValue, max(minPageBytes, window/(2*len(pieces))))
+	for _, group := range parts.ByLeader(pieces) {
+		c := &cursor{
+			merge:     m,
+			pieces:    group,
+			target:    group[rand.IntN(len(group))], // the router's statistics count a page for its target
+			merged:    len(group) > 1,
+			remaining: s,
+			perShard:  perShard,
+			max:       min(command.MaxValue, perShard*len(group)),
+			next:      make(chan *kvpb.Response, 1),
+			more:      true,
+		}
+		c.page = min(firstPageBytes*len(group), c.max)
+		c.requestPage()
+		m.empty = append(m.empty, c)
+	}
+}
+
+// reopen gives each of some pieces of a cursor new cursors, which continue from its position with
+// their part of the window.
+func (m *merge) reopen(c *cursor, pieces []parts.Piece) {
+	for i, p := range pieces {
+		m.shards--
+		m.hashes -= hashesOf(pieces[i : i+1])
+		m.open(p.Hashes, c.remaining, 2*c.perShard)
+	}
+}
+
+func hashesOf(pieces []parts.Piece) (total uint64) {
+	for _, p := range pieces {
+		total += uint64(p.Hashes.Last-p.Hashes.First) + 1
+	}
+	return total
+}
+
+// fill waits for the next page of each empty cursor, and puts those with records into the heap.
+func (m *merge) fill() error {
+	for len(m.empty) > 0 {
+		c := m.empty[0]
+		m.empty = m.empty[1:]
+		more, err := c.nextPage()
+		switch {
+		case errors.Is(err, errReopen):
+			m.reopen(c, c.pieces)
+		case err != nil:
+			return err
+		case more:
+			heap.Push(m, c)
+		}
+	}
+	return nil
+}
+
+// pop returns the next record, nil at the end. An error ends the scan, and may come with a last record.
+func (m *merge) pop() (*kvpb.Record, error) {
+	if m.limit == 0 || len(m.cursors) == 0 {
+		return nil, nil
+	}
+	c := m.cursors[0]
+	record := c.records[0]
+	if record.Type != kvpb.ValueType_VALUE_TYPE_STRING && !m.span.anyType {
+		return nil, kvpb.Error(write.ScanMetCollection(record.Key, collection.Type(record.Type)))
+	}
+	if record.Type != kvpb.ValueType_VALUE_TYPE_STRING {
+		record.Value = calls.PieceInHead(record.Type, record.Value)
+	}
+	c.records = c.records[1:]
+	m.limit--
+	if m.limit == 0 {
+		return record, nil
+	}
+	return record, m.fixHeap(c)
+}
+
+// more reports whether records may follow the last one returned.
+func (m *merge) more() bool {
+	for i, c := range m.cursors {
+		if i > 0 || len(c.records) > 0 || c.more {
+			return true
+		}
+	}
+	return false
+}
+
+// fixHeap restores the heap after the first cursor has moved on.
+func (m *merge) fixHeap(c *cursor) error {
+	if len(c.records) > 0 {
+		heap.Fix(m, 0)
+		return nil
+	}
+	// Pop would compare the empty cursor, so the last one takes its place.
+	last := len(m.cursors) - 1
+	m.cursors[0] = m.cursors[last]
+	m.cursors = m.cursors[:last]
+	if last > 0 {
+		heap.Fix(m, 0)
+	}
+	m.empty = append(m.empty, c)
+	return m.fill()
+}
+
+// Len, Less, Swap, Push and Pop are for container/heap.
+func (m *merge) Len() int { return len(m.cursors) }
+
+// Less orders cursors by their first key in the direction of the scan.
+func (m *merge) Less(i, j int) bool {
+	return m.precedes(m.cursors[i].head(), m.cursors[j].head())
+}
+
+func (m *merge) precedes(a, b []byte) bool {
+	if m.span.reverse {
+		return bytes.Compare(a, b) > 0
+	}
+	return bytes.Compare(a, b) < 0
+}
+
+func (m *merge) Swap(i, j int) { m.cursors[i], m.cursors[j] = m.cursors[j], m.cursors[i] }
+
+func (m *merge) Push(c any) { m.cursors = append(m.cursors, c.(*cursor)) }
+
+// Pop is unused.
+func (m *merge) Pop() any { panic("only fixHeap removes cursors") }
+
+// cursor is one shard's part of a scan, or that of several shards which one store merges.
+type cursor struct {
+	merge     *merge
+	pieces    []parts.Piece
+	target    parts.Piece // the one whose route the requests take
+	merged    bool        // it began with several pieces
+	reduced   bool        // a page has left some out
+	perShard  int         // bytes of a page that the window allows for each piece
+	remaining span        // the range not yet received
+	page      int         // bytes of the next page; doubles up to max
+	max       int
+	pages     int // requested
+
+	records  []*kvpb.Record
+	held     int                 // the excess of their page
+	more     bool                // the shard may have more records
+	next     chan *kvpb.Response // the page in flight
+	fetching bool                // a page is in flight
+}
+
+func (c *cursor) head() []byte { return c.records[0].Key }
+
+// share estimates the cursor's part of the remaining limit. Keys are hashed, so few shards
+// have much more than their part of the hashes. A narrow shard still gets an even part, because
+// it may hold a whole namespace.
+func (c *cursor) share() uint64 {
+	if c.merge.shards == 1 || c.merge.limit > math.MaxUint32 {
+		return c.merge.limit
+	}
+	even := float64(c.merge.limit) * float64(len(c.pieces)) / float64(c.merge.shards)
+	byHashes := c.merge.limit * hashesOf(c.pieces) / c.merge.hashes
+	mean := max(even, float64(byHashes))
+	return min(c.merge.limit, uint64(math.Ceil(mean+2*math.Sqrt(mean))))
+}
+
+// requestPage requests the next page. The limit doubles with each page, because keys with a
+// common tag can give a shard more than its share.
+func (c *cursor) requestPage() {
+	limit := uint32(min(c.merge.limit, c.share()<<min(c.pages, maxDoublings), math.MaxUint32))
+	r := &kvpb.ScanPageRequest{
+		Start: c.remaining.start, End: c.remaining.end, Limit: limit, MaxBytes: uint32(c.page),
+		Reverse: c.remaining.reverse, KeysOnly: c.remaining.keysOnly, Stale: c.remaining.stale,
+		FirstOfAll: c.pages == 0 && c.merge.ofAll,
+		WithTypes:  true, // only pop knows whether the scan gets as far as a collection
+		WithHeads:  c.remaining.withPieces,
+	}
+	if c.merged {
+		r.Others = parts.Others(c.pieces, c.target.Pin.Shard)
+	}
+	c.page = min(2*c.page, c.max)
+	c.pages++
+	c.fetching = true
+	next := c.next
+	c.merge.from.fetch(c.merge.ctx, c.target.Pin, r, func(response *kvpb.Response) {
+		next <- c.merge.held.Admit(response, c.excess(response.GetScanPage().GetRecords()))
+	})
+}
+
+// excess is the size of a record that alone is larger than a page. Such a record ends its page.
+func (c *cursor) excess(records []*kvpb.Record) int {
+	if len(records) == 0 || len(records[len(records)-1].Value) <= c.max {
+		return 0
+	}
+	return len(records[len(records)-1].Value)
+}
+
+// errReopen ends a cursor whose target has been replaced, or whose shards are no longer merged.
+var errReopen = errors.New("the pieces need new cursors")
+
+// nextPage loads the next page and prefetches another if it is likely to be needed. It returns
+// false at the end of the shard. A page is empty if all its keys had expired.
+func (c *cursor) nextPage() (bool, error) {
+	c.merge.held.Release(c.held)
+	c.records, c.held = nil, 0
+	for c.more && len(c.records) == 0 {
+		if c.merged && (c.reduced || c.pages == maxMergedPages) && !c.fetching {
+			return false, errReopen
+		}
+		if !c.fetching {
+			c.requestPage()
+		}
+		var response *kvpb.Response
+		select {
+		case response = <-c.next:
+			c.fetching = false
+		case <-c.merge.ctx.Done():
+			return false, c.merge.ctx.Err()
+		}
+		if response == nil {
+			return false, errReopen
+		}
+		if d := response.GetError(); d != nil {
+			return false, kvpb.Error(d)
+		}
+		page := response.GetScanPage()
+		c.records, c.more = page.Records, page.More
+		if err := c.verify(page); err != nil {
+			return false, err
+		}
+		c.keepOwnRecords()
+		if c.merged {
+			c.releaseLeftOut(page)
+		}
+		if !c.more {
+			break
+		}
+		c.remaining.skipPast(page.Last)
+		if !c.merged && uint64(len(c.records)) < c.share() && c.held <= dispatch.LargeValueBytes {
+			c.requestPage()
+		}
+	}
+	return len(c.records) > 0, nil
+}
+
+// releaseLeftOut gives up the pieces that a page does not cover. The cursor must still be at the
+// start of that page.
+func (c *cursor) releaseLeftOut(page *kvpb.ScanPageResponse) {
+	covered, leftOut := parts.Covered(c.pieces, c.target.Pin.Shard, page)
+	c.pieces, c.reduced = covered, len(leftOut) > 0
+	c.merge.reopen(c, leftOut)
+}
+
+// keepOwnRecords drops the records of other pieces from a new page, and releases their excess.
+func (c *cursor) keepOwnRecords() {
+	admitted := c.excess(c.records)
+	c.records = c.target.Own(c.records)
+	c.held = min(admitted, c.excess(c.records))
+	c.merge.held.Release(admitted - c.held)
+}
+
+// verify asserts what the merge builds on: a page is sorted and within the requested
+// range, and says where it ends if there is more.
+func (c *cursor) verify(page *kvpb.ScanPageResponse) error {
+	if n := len(page.Records); page.More && len(page.Last) == 0 && n > 0 {
+		page.Last = page.Records[n-1].Key // a store of an earlier version
+	}
+	if page.More && !c.remaining.holds(page.Last) {
+		return fault(c.target.Pin.Shard, "a page that continues outside the requested range")
+	}
+	for i, r := range c.records {
+		if i > 0 && !c.merge.precedes(c.records[i-1].Key, r.Key) {
+			return fault(c.target.Pin.Shard, fmt.Sprintf("key %q out of order", r.Key))
+		}
+		if !c.remaining.holds(r.Key) {
+			return fault(c.target.Pin.Shard, fmt.Sprintf("key %q, which is outside the requested range", r.Key))
+		}
+	}
+	return nil
+}
+
+func (s *span) holds(key []byte) bool {
+	return len(key) > 0 && bytes.Compare(key, s.start) >= 0 && (len(s.end) == 0 || bytes.Compare(key, s.end) < 0)
+}
+
+func fault(shard ident.ShardID, what string) error {
+	d := kvpb.Detail(kvpb.Reason_REASON_FAULT, "shard %d answered a scan with %s", shard, what)
+	d.Shard = uint64(shard)
+	return kvpb.Error(d)
+}

@@ -1,0 +1,142 @@
+package scan
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/api/calls"
+	"github.com/miruvor/miruvor/router/internal/request/dispatch"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+	"github.com/miruvor/miruvor/router/routing/parts"
+)
+
+// Scanner runs the scans and range deletions of one router. It is safe for concurrent use.
+type Scanner struct {
+	calls       *calls.Runner
+	gathered    *calls.GatherLimiter
+	scans       *budget.Shared // counts the running scans
+	windowBytes int
+}
+
+// New returns a Scanner.
+func New(c Config) *Scanner {
+	return &Scanner{calls: c.Calls, gathered: c.Gathered, scans: &budget.Shared{Max: int64(c.MaxScans)}, windowBytes: c.WindowBytes}
+}
+
+// Send hands the records of all shards to send, in key order. A slow client holds up its own scan
+// and no more than its window of memory.
+func (s *Scanner) Send(ctx context.Context, r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error) error {
+	return s.scan(ctx, r, func(m *merge) error { return sendRecords(m, r, send) })
+}
+
+// Each yields the merged records of all shards until yield has enough.
+func (s *Scanner) Each(ctx context.Context, r *kvpb.ScanRequest, yield func(*kvpb.Record) bool) error {
+	return s.scan(ctx, r, func(m *merge) error {
+		for {
+			record, err := m.pop()
+			if record != nil && !yield(record) {
+				return nil
+			}
+			if record == nil || err != nil {
+				return err
+			}
+		}
+	})
+}
+
+// scan admits a client's scan and runs it.
+func (s *Scanner) scan(ctx context.Context, r *kvpb.ScanRequest, consume func(*merge) error) error {
+	return s.Admit(ctx, r, func() error { return s.mergeShards(ctx, r, consume) })
+}
+
+// Admit checks a scan and the client's rights, and calls run with one of the router's slots.
+func (s *Scanner) Admit(ctx context.Context, r *kvpb.ScanRequest, run func() error) error {
+	if d := cmp.Or(checkRange(r.Prefix, r.Start, r.End), s.calls.CheckServing()); d != nil {
+		return kvpb.Error(d)
+	}
+	start, end := bounds(r.Prefix, r.Start, r.End)
+	if d := guard.From(ctx).AuthorizeSpan("scan", access.Read, guard.Span{Start: start, End: end}); d != nil {
+		return kvpb.Error(d)
+	}
+	owner := guard.From(ctx).Owner()
+	if !s.scans.TryAcquire(owner, 1) {
+		return kvpb.Errorf(kvpb.Reason_REASON_BUSY, "%d scans are in flight, this router's maximum%s: try again later", s.scans.Used(), s.scans.Explain(owner, "scans"))
+	}
+	defer s.scans.Release(owner, 1)
+	return run()
+}
+
+// mergeShards starts a merge of all shards and passes it to consume.
+func (s *Scanner) mergeShards(ctx context.Context, r *kvpb.ScanRequest, consume func(*merge) error) error {
+	return s.mergeFrom(ctx, leadersOf(s.calls.Routes, s.fetchPage), r, consume)
+}
+
+// mergeFrom starts a merge of a source and passes it to consume.
+func (s *Scanner) mergeFrom(ctx context.Context, from source, r *kvpb.ScanRequest, consume func(*merge) error) error {
+	keys, d := spanOf(r)
+	if d != nil {
+		return kvpb.Error(d)
+	}
+	if _, d := s.calls.Dispatcher.Routes(); d != nil {
+		return kvpb.Error(d)
+	}
+	// Cancel prefetches if the scan ends early.
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	held := s.gathered.Begin()
+	defer held.End()
+	m := newMerge(ctx, from, r, keys, held)
+	if err := m.begin(parts.HashesOf(sharedPrefix(r)), s.windowBytes); err != nil {
+		return err
+	}
+	return consume(m)
+}
+
+// fetchPage asks for one page. Each page has a deadline of its own: a scan may
+// take as long as its client likes.
+func (s *Scanner) fetchPage(ctx context.Context, from parts.Pin, r *kvpb.ScanPageRequest, respond func(*kvpb.Response)) {
+	guard.From(ctx).Pace(ctx)
+	req := &kvpb.Request{Call: &kvpb.Request_ScanPage{ScanPage: r}}
+	s.calls.Dispatcher.StartPinned(ctx, dispatch.Pinned{
+		Pin: from, Request: req, Deadline: s.calls.StepDeadline(ctx), Respond: respond, Moved: func(*parts.Doubt) { respond(nil) },
+	})
+}
+
+// sendRecords sends records until the end or the first error. Records merged before an error
+// are sent too, so the client can resume.
+func sendRecords(m *merge, r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error) error {
+	for {
+		message, err := gather(m)
+		if n := len(message.Records); n > 0 {
+			if err != nil || m.more() {
+				message.NextPageToken = scanToken(r, message.Records[n-1].Key)
+			}
+			if err := send(message); err != nil {
+				return err
+			}
+		}
+		if err != nil || len(message.Records) == 0 {
+			return err
+		}
+	}
+}
+
+// gather fills one message. It is empty at the end.
+func gather(m *merge) (*kvpb.ScanResponse, error) {
+	message := &kvpb.ScanResponse{}
+	for size := 0; size < MessageBytes && len(message.Records) < messageRecords; {
+		record, err := m.pop()
+		if record == nil {
+			return message, err
+		}
+		message.Records = append(message.Records, record)
+		if err != nil {
+			return message, err
+		}
+		size += record.SizeVT()
+	}
+	return message, nil
+}

@@ -1,0 +1,135 @@
+package watch
+
+import (
+	"math/rand/v2"
+	"runtime"
+	"time"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/request/dispatch"
+)
+
+// sendEvents sends the events in as few messages as they fit, the last one with the token. Clients
+// that do not read can fill the budget for good, so it prefers free messages while that is scarce.
+func (w *watch) sendEvents(events []*event, token []byte, reachesTarget bool) error {
+	for {
+		n, bytes := fitting(events, maxMessageBytes)
+		if bytes > freeMessageBytes && w.sink.Budget.Scarce() {
+			n, bytes = fitting(events, freeMessageBytes)
+		}
+		if n == len(events) {
+			w.catchingUp = w.catchingUp && !reachesTarget
+			return w.sendMessage(events, bytes, token)
+		}
+		if err := w.sendMessage(events[:n], bytes, nil); err != nil {
+			return err
+		}
+		events = events[n:]
+	}
+}
+
+// fitting returns how many events fit a message of limit bytes, and their size. The first always fits.
+func fitting(events []*event, limit int) (n, bytes int) {
+	for _, e := range events {
+		if n > 0 && bytes+e.sentBytes() > limit {
+			break
+		}
+		n++
+		bytes += e.sentBytes()
+	}
+	return n, bytes
+}
+
+func (w *watch) sendMessage(events []*event, bytes int, token []byte) error {
+	charged, err := w.reserve(bytes)
+	if err != nil {
+		return err
+	}
+	m := messages.Get().(*kvpb.WatchResponse)
+	defer func() {
+		clear(m.Changes)
+		m.Changes, m.ResumeToken = m.Changes[:0], nil
+		messages.Put(m)
+	}()
+	reads, d := w.fill(m, events)
+	if d == nil {
+		d = w.reading.Authorize() // last, because the steps before may have waited (F18)
+	}
+	if d != nil {
+		w.sink.Budget.Release(charged)
+		return kvpb.Error(d)
+	}
+	m.Changes = w.keys.PlainChanges(m.Changes)
+	m.ResumeToken, m.CatchingUp = token, w.catchingUp
+	m.StateBegins, m.StateComplete = w.stateBegins, w.incomplete && token != nil
+	w.stateBegins, w.incomplete = false, w.incomplete && token == nil
+	if err := w.send(m, charged); err != nil {
+		return err
+	}
+	runtime.KeepAlive(reads) // for the watches that send the same values meanwhile
+	w.hub.metrics.changes.Add(float64(len(events)))
+	// The dispatcher has charged the reads of the state.
+	if w.caller.Metered() && len(events) > 0 && events[0].change.Cause != kvpb.ChangeCause_CHANGE_CAUSE_STATE {
+		w.caller.ChargeResponse(bytes)
+		w.caller.Pace(w.ctx)
+	}
+	return nil
+}
+
+func (w *watch) send(m *kvpb.WatchResponse, charged int) error {
+	if w.member.stream != nil {
+		return w.member.send(m, charged)
+	}
+	return w.sink.Send(m, charged)
+}
+
+// reserve waits for the memory of a message. One large change may go to thousands of watches,
+// which then take turns.
+func (w *watch) reserve(bytes int) (charged int, err error) {
+	if bytes <= freeMessageBytes {
+		return 0, nil
+	}
+	b := w.sink.Budget
+	bytes *= 1 + w.sink.Copies
+	for wait, waited := 5*time.Millisecond, time.Duration(0); !b.TryAcquireSparing(bytes); wait = min(2*wait, 500*time.Millisecond) {
+		if err := w.failure(); err != nil {
+			return 0, err
+		}
+		if waited > maxRoomWait {
+			return 0, kvpb.Error(w.hub.config.Dispatcher.Reject(dispatch.CauseUnreadResponses, 1000,
+				"clients have not read %d MiB of responses, this router's maximum: resume the watch later", b.Max>>20))
+		}
+		pause(w.ctx, wait/2+rand.N(wait))
+		waited += wait
+	}
+	return bytes, nil
+}
+
+// fill adds the changes of the events to a message. It reads the values that they lack, all at once.
+func (w *watch) fill(m *kvpb.WatchResponse, events []*event) ([]*valueRead, *kvpb.ErrorDetail) {
+	var reads []*valueRead
+	var deadline time.Time // of them all, however long they wait for their turns
+	for _, e := range events {
+		if e.unread == 0 {
+			continue
+		}
+		if reads == nil {
+			deadline = time.Now().Add(w.hub.config.Timeout)
+		}
+		reads = append(reads, w.hub.readValue(e, deadline))
+	}
+	next := reads
+	for _, e := range events {
+		if e.unread == 0 {
+			m.Changes = append(m.Changes, &e.change)
+			continue
+		}
+		<-next[0].done
+		if d := next[0].failure; d != nil {
+			return nil, d
+		}
+		m.Changes = append(m.Changes, next[0].change)
+		next = next[1:]
+	}
+	return reads, nil
+}

@@ -1,0 +1,208 @@
+package watch
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/metapb"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+	"github.com/miruvor/miruvor/shard/partition"
+)
+
+// Hub serves the watches of one router. It is safe for concurrent use.
+//
+// Ten thousand watches must cost the stores no more than one, and must cost nothing while their
+// keys do not change. So they share one cursor per shard (F14), an index finds the watches of a
+// changed key, and a watch that is up to date has no position of its own to maintain: it is that
+// of its cursors.
+type Hub struct {
+	config  Config
+	index   *index
+	slots   budget.Shared // one for each watch
+	values  *values
+	metrics metrics
+	// trusted is the context of the hub's own requests. running also ends when the hub stops.
+	trusted, running context.Context
+	stop             context.CancelFunc
+	// passedBytes is the most that a cursor has read since all watches were last sent a token.
+	passedBytes atomic.Int64
+	round       atomic.Uint64 // counts those times
+	tokenTimers tokenTimers
+	// allCursors are those that a watch of all hashes has last been bound to.
+	allCursors atomic.Pointer[[]*cursor]
+
+	mu      sync.Mutex
+	cursors map[partition.Range]*cursor
+}
+
+// NewHub returns a hub and registers its metrics. Run must follow.
+func NewHub(c Config) *Hub {
+	h := &Hub{config: c, index: newIndex(), trusted: guard.Trusted(context.Background()), cursors: map[partition.Range]*cursor{}}
+	h.slots.Max = int64(c.MaxWatches)
+	h.values = newValues(c.RingBytes / valuesShare)
+	h.running, h.stop = context.WithCancel(h.trusted)
+	h.metrics = newMetrics(c.Metrics, h)
+	return h
+}
+
+// Run sends tokens to idle watches until stopping is closed. Then it ends all watches with
+// SHUTTING_DOWN, each after a last token.
+func (h *Hub) Run(stopping <-chan struct{}) {
+	tick := time.NewTicker(time.Second)
+	defer tick.Stop()
+	policy := h.config.Guard.Changed()
+	for last := time.Now(); ; {
+		select {
+		case <-stopping:
+			h.index.close()
+			for _, w := range h.index.all() {
+				w.fail(kvpb.Error(shuttingDown()))
+			}
+			h.stop()
+			return
+		case <-policy: // a watch checks its rights before each token
+			policy = h.config.Guard.Changed()
+		case <-tick.C:
+			if h.passedBytes.Load() < idleTokenBytes && time.Since(last) < idleTokenEvery {
+				continue
+			}
+		}
+		last = time.Now()
+		h.requestTokens(stopping)
+	}
+}
+
+func shuttingDown() *kvpb.ErrorDetail {
+	return kvpb.Detail(kvpb.Reason_REASON_SHUTTING_DOWN, "this router is stopping: resume the watch on another")
+}
+
+func (h *Hub) requestTokens(stopping <-chan struct{}) {
+	h.round.Add(1)
+	h.passedBytes.Store(0)
+	for group := range slices.Chunk(h.index.all(), tokenGroup) {
+		for _, w := range group {
+			w.requestToken()
+		}
+		select {
+		case <-time.After(tokenGroupPause):
+		case <-stopping:
+			return
+		}
+	}
+}
+
+// acquire returns the cursor of a shard's hashes. The caller must release it.
+func (h *Hub) acquire(hashes partition.Range) *cursor {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	c := h.cursors[hashes]
+	if c == nil {
+		c = newCursor(h, hashes)
+		h.cursors[hashes] = c
+		go c.run()
+	}
+	c.users.Add(1)
+	return c
+}
+
+// share returns the cursors of all hashes as the slice that other watches have, if that is equal.
+func (h *Hub) share(cursors []*cursor) []*cursor {
+	if last := h.allCursors.Load(); last != nil && slices.Equal(*last, cursors) {
+		return *last
+	}
+	h.allCursors.Store(&cursors)
+	return cursors
+}
+
+// unlist makes sure that no further watch acquires the cursor, unless one uses it and it may stay.
+func (h *Hub) unlist(c *cursor, evenIfUsed bool) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if !evenIfUsed && c.users.Load() > 0 {
+		return false
+	}
+	if h.cursors[c.hashes] == c {
+		delete(h.cursors, c.hashes)
+		h.allCursors.Store(nil) // or it would keep the rings in memory
+	}
+	return true
+}
+
+// shards returns the hashes of each shard that has some of these.
+func (h *Hub) shards(of partition.Range) ([]partition.Range, *kvpb.ErrorDetail) {
+	table, d := h.config.Dispatcher.Routes()
+	if d != nil {
+		return nil, d
+	}
+	var all []partition.Range
+	for _, route := range table.Routes() {
+		if overlaps(route.Range, of) {
+			all = append(all, route.Range)
+		}
+	}
+	return all, nil
+}
+
+func overlaps(a, b partition.Range) bool { return a.First <= b.Last && b.First <= a.Last }
+
+func intersection(a, b partition.Range) partition.Range {
+	return partition.Range{First: max(a.First, b.First), Last: min(a.Last, b.Last)}
+}
+
+// ringShare is the memory of the live pages of one cursor, and again of its older ones.
+func (h *Hub) ringShare() int {
+	table, d := h.config.Dispatcher.Routes()
+	if d != nil {
+		return 0
+	}
+	return (h.config.RingBytes - h.config.RingBytes/valuesShare) / 2 / len(table.Routes())
+}
+
+func (h *Hub) ringBytes() float64 {
+	h.mu.Lock()
+	cursors := slices.Collect(maps.Values(h.cursors))
+	h.mu.Unlock()
+	total := 0
+	for _, c := range cursors {
+		c.mu.Lock()
+		total += c.ring.bytes()
+		c.mu.Unlock()
+	}
+	return float64(total)
+}
+
+// pageBytes is the size at which a page is full.
+func (h *Hub) pageBytes() int { return min(max(h.ringShare()/4, minPageBytes), maxPageBytes) }
+
+// fetch asks for a page of the hashes. It tries for Config.Timeout.
+func (h *Hub) fetch(ctx context.Context, hashes partition.Range, r *kvpb.FeedPageRequest) (*kvpb.FeedPageResponse, *kvpb.ErrorDetail) {
+	r.Range = &metapb.HashRange{First: uint32(hashes.First), Last: uint32(hashes.Last)}
+	r.MaxBytes = uint32(h.pageBytes())
+	deadline := time.Now().Add(h.config.Timeout)
+	responses := make(chan *kvpb.Response, 1)
+	for {
+		h.config.Dispatcher.StartFeedPage(ctx, r, deadline, func(response *kvpb.Response) { responses <- response })
+		select {
+		case response := <-responses:
+			if d := response.GetError(); d.GetReason() != kvpb.Reason_REASON_BUSY || time.Until(deadline) < busyPause {
+				return response.GetFeedPage(), d
+			}
+		case <-ctx.Done():
+			return nil, kvpb.Detail(kvpb.Reason_REASON_DEADLINE, "the watch was canceled")
+		}
+		pause(ctx, busyPause)
+	}
+}
+
+func pause(ctx context.Context, d time.Duration) {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+	}
+}

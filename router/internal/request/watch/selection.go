@@ -1,0 +1,71 @@
+package watch
+
+import (
+	"bytes"
+	"encoding/binary"
+	"hash/crc32"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/partition"
+)
+
+// selection is the keys of a watch.
+type selection struct {
+	span guard.Span
+	// prefix begins all its keys. If exact, it is the only one. If whole, all that begin so are selected.
+	prefix       []byte
+	exact, whole bool
+	hashes       partition.Range
+}
+
+func selectionOf(r *kvpb.WatchRequest) (selection, *kvpb.ErrorDetail) {
+	ways := min(1, len(r.Key)) + min(1, len(r.Prefix)) + min(1, len(r.Start)+len(r.End))
+	longest := max(len(r.Key), len(r.Prefix), len(r.Start), len(r.End))
+	switch {
+	case ways > 1:
+		return selection{}, kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "a watch is of a key, of a prefix, or from a start to an end: give only one of these")
+	case longest > command.MaxKey:
+		return selection{}, kvpb.Detail(kvpb.Reason_REASON_TOO_LARGE, "a key or bound of the watch has %d bytes, keys have at most %d", longest, command.MaxKey)
+	case len(r.End) > 0 && bytes.Compare(r.Start, r.End) >= 0:
+		return selection{}, kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "the watch could never see a change: give a start that is below its end")
+	}
+	s := selection{hashes: partition.Whole}
+	switch {
+	case len(r.Key) > 0:
+		s.span = guard.Span{Start: r.Key, End: append(bytes.Clone(r.Key), 0)}
+		s.prefix, s.exact = r.Key, true
+	case len(r.Prefix) > 0:
+		s.span = guard.Span{Start: r.Prefix, End: kvpb.PrefixEnd(r.Prefix)}
+		s.prefix = r.Prefix
+	default:
+		s.span = guard.Span{Start: r.Start, End: r.End}
+		s.prefix = commonPrefix(r.Start, r.End)
+	}
+	s.whole = bytes.Equal(s.span.Start, s.prefix) && bytes.Equal(s.span.End, kvpb.PrefixEnd(s.prefix))
+	if s.exact || len(partition.Tag(s.prefix)) < len(s.prefix) { // all its keys have one hash
+		hash := partition.Of(s.prefix)
+		s.hashes = partition.Range{First: hash, Last: hash}
+	}
+	return s, nil
+}
+
+func commonPrefix(a, b []byte) []byte {
+	n := 0
+	for n < min(len(a), len(b)) && a[n] == b[n] {
+		n++
+	}
+	return a[:n]
+}
+
+func (s *selection) holds(key []byte) bool {
+	return bytes.Compare(key, s.span.Start) >= 0 && (len(s.span.End) == 0 || bytes.Compare(key, s.span.End) < 0)
+}
+
+// checksum tells the tokens of other selections apart.
+func (s *selection) checksum() uint32 {
+	b := binary.AppendUvarint(nil, uint64(len(s.span.Start)))
+	b = append(append(b, s.span.Start...), s.span.End...)
+	return crc32.ChecksumIEEE(b)
+}

@@ -1,0 +1,159 @@
+package watch
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+	"github.com/miruvor/miruvor/shard/partition"
+)
+
+// start gives the watch its positions, and sends the state if it is asked for.
+func (w *watch) start(r *kvpb.WatchRequest) error {
+	if len(r.ResumeToken) > 0 {
+		return w.resume(r.ResumeToken)
+	}
+	now, err := w.now(w.ctx)
+	if err != nil {
+		return err
+	}
+	// The cursors also keep the shards recording, however long the state takes.
+	if d := w.bind(func([]part) []part { return partsAt(now, true) }); d != nil {
+		return kvpb.Error(d)
+	}
+	if !r.WithState {
+		// The first token precedes all changes. A client that had some of them and no token would
+		// begin again after a failure, and so miss the next ones.
+		return w.flush()
+	}
+	return w.sendState(now)
+}
+
+func partsAt(marks []mark, verified bool) []part {
+	parts := make([]part, len(marks))
+	for i, m := range marks {
+		parts[i] = part{mark: m, verified: verified}
+	}
+	return parts
+}
+
+// now returns the present position of each shard.
+func (w *watch) now(ctx context.Context) ([]mark, error) {
+	for retries := 0; ; retries++ {
+		shards, d := w.hub.shards(w.selection.hashes)
+		if d != nil {
+			return nil, kvpb.Error(d)
+		}
+		marks := make([]mark, len(shards))
+		reads, ctx := errgroup.WithContext(guard.Trusted(ctx))
+		reads.SetLimit(maxPositionReads)
+		for i := range marks {
+			marks[i].hashes = intersection(shards[i], w.selection.hashes)
+			reads.Go(func() error {
+				got, d := w.hub.fetch(ctx, marks[i].hashes, &kvpb.FeedPageRequest{})
+				if d != nil {
+					return kvpb.Error(d)
+				}
+				marks[i].position = positionOf(got.Reached)
+				return nil
+			})
+		}
+		err := reads.Wait()
+		if kvpb.DetailOf(err).GetReason() != kvpb.Reason_REASON_EPOCH_STALE || retries == maxSplitRetries {
+			return marks, err
+		}
+	}
+}
+
+// sendState sends the records that have not changed since the first positions (F9). The others
+// follow as changes, so no key arrives twice or goes back in time. The state is complete at the
+// positions after the scan.
+func (w *watch) sendState(first []mark) error {
+	w.stateBegins, w.incomplete = true, true
+	err := w.readState(func(scanned *kvpb.ScanResponse) error {
+		var events []*event
+		for _, r := range scanned.Records {
+			if r.Version <= markOf(first, partition.Of(r.Key)).version {
+				events = append(events, w.stateEvent(r))
+			}
+		}
+		if err := w.failure(); err != nil || len(events) == 0 {
+			return err
+		}
+		return w.sendEvents(events, nil, false)
+	})
+	if err != nil {
+		return err
+	}
+	second, err := w.now(w.ctx)
+	if err != nil {
+		return err
+	}
+	return w.aimAt(second)
+}
+
+// aimAt sets the positions at which the state is complete, or a resumed watch has caught up.
+func (w *watch) aimAt(target []mark) error {
+	ranges := make([]partition.Range, len(target))
+	for i := range target {
+		ranges[i] = target[i].hashes
+	}
+	d := w.bind(func(parts []part) []part {
+		return cut(parts, ranges, func(p *part, i int) { p.until = target[i].version })
+	})
+	if d != nil {
+		return kvpb.Error(d)
+	}
+	w.hasTarget = true
+	return nil
+}
+
+// stateEvent takes over a record of the state.
+//
+// The values of a scan count against its window. Nothing counts the value of a single key while its
+// message waits for memory, and thousands of watches may ask for it at once. So a large one is
+// dropped, and read again once its message is charged.
+func (w *watch) stateEvent(r *kvpb.Record) *event {
+	e := &event{change: kvpb.Change{
+		Kind: kvpb.ChangeKind_CHANGE_KIND_PUT, Cause: kvpb.ChangeCause_CHANGE_CAUSE_STATE,
+		Key: r.Key, Value: r.Value, Version: r.Version, ExpiryMs: r.ExpiryMs, Type: r.Type,
+	}}
+	if w.selection.exact && len(r.Value) > freeMessageBytes {
+		e.unread = len(r.Value)
+		e.change.Value, r.Value = nil, nil
+	}
+	return e
+}
+
+func markOf(marks []mark, hash partition.Hash) mark {
+	at, _ := slices.BinarySearchFunc(marks, hash, func(m mark, hash partition.Hash) int { return int(int64(m.hashes.Last) - int64(hash)) })
+	return marks[at]
+}
+
+// readState passes the present records of the selection to send.
+func (w *watch) readState(send func(*kvpb.ScanResponse) error) error {
+	s, c := &w.selection, &w.hub.config
+	if !s.exact {
+		scan := &kvpb.ScanRequest{Start: s.span.Start, End: s.span.End, KeysOnly: w.keysOnly, WithTypes: true}
+		if len(s.prefix) > 0 && s.whole {
+			scan = &kvpb.ScanRequest{Prefix: s.prefix, KeysOnly: w.keysOnly, WithTypes: true} // with a whole tag it asks one shard
+		}
+		return c.Scan(w.ctx, scan, send)
+	}
+	responses := make(chan *kvpb.Response, 1)
+	get := &kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: s.prefix, OmitValue: w.keysOnly, WithTypes: true}}}
+	c.Dispatcher.Start(w.ctx, get, time.Now().Add(c.Timeout), func(r *kvpb.Response) { responses <- r })
+	response := <-responses
+	if d := response.GetError(); d != nil {
+		return kvpb.Error(d)
+	}
+	got := response.GetGet()
+	if !got.Found {
+		return nil
+	}
+	return send(&kvpb.ScanResponse{Records: []*kvpb.Record{{Key: s.prefix, Value: got.Value, Version: got.Version, ExpiryMs: got.ExpiryMs, Type: got.Type}}})
+}

@@ -1,0 +1,347 @@
+package watch
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/internal/plainkeys"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/request/dispatch"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+)
+
+// Sink receives the messages of one watch.
+type Sink struct {
+	// Budget is charged for large messages before their values are read.
+	Budget *budget.Budget
+	// Copies is how many copies of the values Send makes. They are charged too.
+	Copies int
+	// Send may block, which makes only its own watch fall behind. It must release the charged bytes
+	// of Budget. It must not modify the message, or keep it or its token; its changes may be kept.
+	Send func(m *kvpb.WatchResponse, charged int) error
+}
+
+// watch is one call of Hub.Watch, or a member of a stream of Hub.Serve.
+//
+// Each turn takes the queue together with the positions that it leads to, under one lock. A token
+// therefore resumes exactly after the changes that were sent before it (F10).
+type watch struct {
+	hub       *Hub
+	selection selection
+	keysOnly  bool
+	wake      chan struct{}
+	slot      int // in its list of the index, which guards it
+	// member is unused unless the watch is on a shared stream. It and the parts are values, because each
+	// pointer that a change follows to thousands of watches is a cache miss for each.
+	member member
+
+	mu          sync.Mutex
+	parts       []part    // ascending; only the watch's goroutine replaces them
+	cursors     []*cursor // those of parts, if each has the hashes of its cursor; shared with other watches
+	behind      int       // parts that are not live
+	ahead       []*part   // includes all live parts that are beyond their cursors
+	aheadRoom   [2]*part
+	unbound     bool // some part has no cursor
+	queue       []*event
+	firstRoom   [2]*event // of queue and spare, which mostly have one event
+	queuedBytes int
+	tokenDue    bool
+	err         error // ends it
+
+	// Owned by the goroutine that runs the watch's turns.
+	ctx      context.Context
+	caller   *guard.Caller
+	keys     *plainkeys.Keyspace // nil if the client uses full keys
+	reading  guard.Reading
+	sink     Sink
+	issuer   issuer
+	checksum uint32
+	turn     int
+	spare    []*event
+	// ignoreContext stops the end of ctx from failing the watch.
+	ignoreContext func() bool
+	releaseQuota  func()
+	owner         string // of its slot
+	// stateBegins and incomplete are set until the beginning and the end of the state are sent.
+	stateBegins, incomplete bool
+	// catchingUp is set from a resume until the message that says that the watch has caught up (F20).
+	catchingUp bool
+	// hasTarget is set from aimAt until the parts have reached those positions.
+	hasTarget  bool
+	lastToken  time.Time
+	tokenTimer *tokenTimer // nil unless changes were sent after the last token
+}
+
+// Watch sends the changes that r selects to the sink, until ctx ends or there is an error. ctx must
+// carry a guard.Caller. After a message with a token, no later write is missed.
+func (h *Hub) Watch(ctx context.Context, r *kvpb.WatchRequest, sink Sink) error {
+	w, d := h.open(ctx, r, sink, nil)
+	if d != nil {
+		return kvpb.Error(d)
+	}
+	err := w.start(r)
+	for err == nil {
+		if err = w.turns(); err == nil {
+			<-w.wake
+		}
+	}
+	return w.close(err)
+}
+
+// open admits a watch, which must be closed. It does not wait. On a stream, sink needs no Send.
+func (h *Hub) open(ctx context.Context, r *kvpb.WatchRequest, sink Sink, stream *shared) (*watch, *kvpb.ErrorDetail) {
+	keys, d := guard.From(ctx).Keyspace("watch")
+	if d == nil {
+		r, d = keys.FullWatch(r)
+	}
+	if d != nil {
+		return nil, d
+	}
+	selected, d := selectionOf(r)
+	if d != nil {
+		return nil, d
+	}
+	w := h.newWatch(ctx, selected, sink, stream)
+	w.keysOnly, w.keys = r.KeysOnly, keys
+	if d := w.admit(r); d != nil {
+		return nil, d
+	}
+	w.ignoreContext = context.AfterFunc(ctx, func() { w.fail(ctx.Err()) })
+	return w, nil
+}
+
+func (h *Hub) newWatch(ctx context.Context, selected selection, sink Sink, stream *shared) *watch {
+	w := &watch{
+		hub: h, selection: selected, wake: make(chan struct{}, 1), tokenDue: true,
+		ctx: ctx, caller: guard.From(ctx), sink: sink, checksum: selected.checksum(),
+	}
+	w.queue, w.spare = w.firstRoom[:0:1], w.firstRoom[1:1]
+	w.ahead = w.aheadRoom[:0]
+	w.member.stream, w.member.watch = stream, w
+	w.reading = w.caller.Reading("watch", selected.span)
+	return w
+}
+
+func (w *watch) admit(r *kvpb.WatchRequest) *kvpb.ErrorDetail {
+	if d := w.reading.Authorize(); d != nil {
+		return d
+	}
+	if d := w.caller.Charge(func() (string, int, int) { return "watch", 1, r.SizeVT() }); d != nil {
+		return d
+	}
+	c := &w.hub.config
+	table, d := c.Dispatcher.Routes()
+	if d != nil {
+		return d
+	}
+	w.issuer = issuer{cluster: table.Cluster, mac: w.reading.NamespaceMAC()}
+	if w.releaseQuota, d = w.caller.OpenWatch("watch"); d != nil {
+		return d
+	}
+	w.owner = w.caller.Owner()
+	if !w.hub.slots.TryAcquire(w.owner, 1) {
+		w.releaseQuota()
+		return c.Dispatcher.Reject(dispatch.CauseWatches, 1000, "this router allows %d watches%s: close some, ask another router, or raise --max-watches",
+			c.MaxWatches, w.hub.slots.Explain(w.owner, "watches"))
+	}
+	if !w.hub.index.add(w) {
+		w.releaseSlot()
+		return shuttingDown()
+	}
+	return nil
+}
+
+// releaseSlot returns what admit has taken.
+func (w *watch) releaseSlot() {
+	w.releaseQuota()
+	w.hub.slots.Release(w.owner, 1)
+}
+
+// close ends a watch that has failed with err, and returns the error for its client.
+func (w *watch) close(err error) error {
+	w.ignoreContext()
+	if w.ctx.Err() != nil {
+		err = w.ctx.Err()
+	}
+	w.hub.metrics.end(err)
+	w.releaseSlot()
+	w.hub.index.remove(w)
+	w.tokenTimer.stop()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.unbind(w.parts)
+	w.queue = nil
+	return err
+}
+
+// turns catches up and sends, until there is nothing to do before the next notify.
+func (w *watch) turns() error {
+	for {
+		more, d := w.catchUp(maxReplayBytes)
+		if d != nil {
+			return kvpb.Error(d)
+		}
+		if err := w.flush(); err != nil || !more {
+			return err
+		}
+	}
+}
+
+// delivery is what one turn sends.
+type delivery struct {
+	at     time.Time
+	events []*event
+	token  *[]byte // from tokenBuffers; nil if none is due
+	ending error   // follows them
+	// reachesTarget: with its token the state is complete, or a resumed watch has caught up.
+	reachesTarget bool
+}
+
+// flush sends what is queued, and a token if one is due.
+func (w *watch) flush() error {
+	now := time.Now()
+	w.mu.Lock()
+	due := w.take(now)
+	w.mu.Unlock()
+	return w.deliver(due)
+}
+
+// take needs mu.
+func (w *watch) take(now time.Time) delivery {
+	due := delivery{at: now, ending: w.err}
+	if w.err != nil && kvpb.DetailOf(w.err).GetReason() != kvpb.Reason_REASON_SHUTTING_DOWN {
+		return due
+	}
+	due.events = w.queue
+	w.queue, w.queuedBytes = w.spare, 0
+	w.reviewAhead()
+	if w.hasTarget && !slices.ContainsFunc(w.parts, func(p part) bool { return !p.verified || p.version < p.until }) {
+		w.hasTarget = false
+		w.tokenDue = true
+		due.reachesTarget = true
+	}
+	if w.wantsToken(len(due.events) > 0, now) {
+		due.token = w.token()
+		w.tokenDue = false
+	}
+	return due
+}
+
+// takeSmall takes a delivery if it is all there is to do, and waits for no value, memory or quota.
+func (w *watch) takeSmall(now time.Time) (due delivery, small bool) {
+	if w.caller.Metered() {
+		return due, false
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.behind > 0 || w.queuedBytes > freeMessageBytes || slices.ContainsFunc(w.queue, func(e *event) bool { return e.unread > 0 }) {
+		return due, false
+	}
+	return w.take(now), true
+}
+
+func (w *watch) deliver(due delivery) error {
+	var token []byte
+	if due.token != nil {
+		token = *due.token
+		defer tokenBuffers.Put(due.token)
+	}
+	if len(due.events) > 0 || token != nil {
+		if err := w.sendEvents(due.events, token, due.reachesTarget); err != nil {
+			return err
+		}
+		w.scheduleToken(token != nil, due.at)
+	}
+	clear(due.events)
+	w.spare = due.events[:0]
+	return due.ending
+}
+
+// wantsToken needs mu.
+func (w *watch) wantsToken(hasChanges bool, now time.Time) bool {
+	if w.incomplete {
+		return !w.hasTarget
+	}
+	return w.tokenDue || w.err != nil || hasChanges && (len(w.parts) == 1 || now.Sub(w.lastToken) >= tokenEvery)
+}
+
+// Watches borrow the memory of a token and of a message while they send. That of their own would
+// be cold, and a change may go to thousands.
+var (
+	tokenBuffers = sync.Pool{New: func() any { return new([]byte) }}
+	messages     = sync.Pool{New: func() any { return new(kvpb.WatchResponse) }}
+)
+
+// token needs mu.
+func (w *watch) token() *[]byte {
+	buffer := tokenBuffers.Get().(*[]byte)
+	b := w.appendMarks(beginToken(*buffer, w.issuer.cluster, w.checksum, len(w.parts)))
+	w.issuer.sign(w.selection.hashes.First, b)
+	*buffer = endToken(b)
+	return buffer
+}
+
+// appendMarks reads the parts only if it must. The cursors are in the CPU's cache, whereas the parts of
+// thousands of watches are not. It needs mu.
+func (w *watch) appendMarks(b []byte) []byte {
+	if w.cursors == nil || w.behind > 0 || len(w.ahead) > 0 {
+		for i := range w.parts {
+			p := &w.parts[i]
+			b = appendMark(b, mark{p.hashes, p.reached()})
+		}
+		return b
+	}
+	for _, c := range w.cursors {
+		b = appendMark(b, mark{c.hashes, *c.position.Load()})
+	}
+	return b
+}
+
+// scheduleToken makes sure that a token follows the changes just sent, unless they had one.
+func (w *watch) scheduleToken(hadToken bool, now time.Time) {
+	switch {
+	case hadToken:
+		w.lastToken = now
+		w.tokenTimer.stop()
+		w.tokenTimer = nil
+	case w.tokenTimer == nil:
+		w.tokenTimer = w.hub.tokenTimers.start(w, now)
+	}
+}
+
+func (w *watch) requestToken() {
+	w.mu.Lock()
+	w.tokenDue = true
+	w.mu.Unlock()
+	w.notify()
+}
+
+// fail ends the watch. Only the first error counts.
+func (w *watch) fail(err error) {
+	w.mu.Lock()
+	if w.err == nil {
+		w.err = err
+	}
+	w.mu.Unlock()
+	w.notify()
+}
+
+func (w *watch) failure() error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.err
+}
+
+// notify asks for another turn.
+func (w *watch) notify() {
+	if w.member.stream != nil && w.member.wake() {
+		return
+	}
+	select {
+	case w.wake <- struct{}{}:
+	default:
+	}
+}

@@ -1,0 +1,186 @@
+package guard_test
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+	"github.com/miruvor/miruvor/shard/keys"
+)
+
+// shards have so many bytes in each of the databases 1 and 2 of any namespace, and under any other prefix.
+type shards struct {
+	bytes, reads, scans atomic.Uint64
+	err                 atomic.Pointer[error] // of the counters
+}
+
+func (s *shards) readCounters(ctx context.Context, namespaces ...keyspace.Namespace) []guard.Counters {
+	s.reads.Add(1)
+	var c guard.Counters
+	c.Add(1, keys.Amount{Keys: 1, Bytes: s.bytes.Load()})
+	c.Add(2, keys.Amount{Keys: 1, Bytes: s.bytes.Load()})
+	if err := s.err.Load(); err != nil {
+		c.Err = *err
+	}
+	select {
+	case <-time.After(countTime):
+	case <-ctx.Done():
+	}
+	return slices.Repeat([]guard.Counters{c}, len(namespaces))
+}
+
+func (s *shards) scan(_ context.Context, span guard.Span, _ bool, visit func([]byte, uint64) bool) error {
+	if strings.HasPrefix(string(span.Start), "__db:") { // a grant of the root also applies in its databases
+		return nil
+	}
+	s.scans.Add(1)
+	visit(nil, s.bytes.Load())
+	return nil
+}
+
+// serve starts the counts of a guard, and lets the first end. It needs a bubble.
+func (s *shards) serve(t *testing.T, g *guard.Guard) {
+	go g.CountData(t.Context(), guard.Sources{Counters: s.readCounters, Scan: s.scan}, slog.New(slog.DiscardHandler))
+	pass(2 * countTime)
+}
+
+// inShop returns a caller in a namespace that may store 1,000 bytes.
+func (s *shards) inShop(t *testing.T) *guard.Caller {
+	g, _ := enforcing(&pdpb.AccessPolicy{
+		Keyspaces:  pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED,
+		Namespaces: []*pdpb.Namespace{{Name: "shop", Id: 1, Quota: &pdpb.Quota{StorageBytes: 1000}}},
+	})
+	s.serve(t, g)
+	c := connect(g)
+	c.SetDefaultNamespace("shop")
+	return c
+}
+
+func TestAnEmptiedNamespaceAcceptsTheNextWrite(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var s shards
+		s.bytes.Store(500)
+		c := s.inShop(t)
+		expect(t, c, full, put("a"))
+		s.bytes.Store(0)
+		expect(t, c, allowed, put("a"))
+		if s.scans.Load() > 0 {
+			t.Error("it has scanned")
+		}
+	})
+}
+
+func TestAnIdleNamespaceIsCountedSeldom(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var s shards
+		c := s.inShop(t)
+		pass(time.Minute + 5*time.Second)
+		expect(t, c, allowed, get("a"), put("a"))
+		pass(2 * countTime)
+		s.bytes.Store(500) // the count that the write has started came too early for it
+		pass(2 * time.Second)
+		if s.reads.Load() != 9 || !c.AtQuota() {
+			t.Errorf("%d reads; at the quota: %v", s.reads.Load(), c.AtQuota())
+		}
+		s.bytes.Store(0) // through another router
+		pass(10 * time.Second)
+		if c.AtQuota() {
+			t.Error("an idle router keeps its count")
+		}
+	})
+}
+
+func TestOverwritesBelowTheQuotaWaitForCountsAndAreNotRefused(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var s shards
+		s.bytes.Store(450)
+		c := s.inShop(t)
+		expect(t, c, allowed, put("a"))
+		for i := range 100 {
+			reservation, d := c.ReserveFor("test", putOf(100), nil)
+			if d != nil {
+				t.Fatalf("write %d: %v", i, d)
+			}
+			time.AfterFunc(3*countTime, reservation.Settle)
+		}
+		pass(time.Second)
+	})
+}
+
+func TestWritesDoNotWaitForCountsThatFail(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var s shards
+		s.bytes.Store(500)
+		c := s.inShop(t)
+		s.err.Store(new(errors.New("no quorum")))
+		expect(t, c, full, put("a"))
+		began := time.Now()
+		expect(t, c, full, put("a"))
+		if waited := time.Since(began); waited > 0 {
+			t.Errorf("the second write has waited %v", waited)
+		}
+		pass(3 * time.Second)
+		s.err.Store(nil)
+		s.bytes.Store(0)
+		pass(2 * time.Second)
+		expect(t, c, allowed, put("a"))
+	})
+}
+
+func TestAUsersQuotaScansOnlyWhatHasNoCounters(t *testing.T) {
+	for _, test := range []struct {
+		prefix       string
+		err          error
+		bytes, scans uint64
+	}{
+		{"{__ns:shop__}", nil, 20, 0},
+		{"__ns:shop__:2:", nil, 10, 0},
+		{"__ns:shop__:3:", nil, 0, 0},
+		{"__ns:shop__:2:a", nil, 10, 1},
+		{"__ns:shop__:2", nil, 10, 1},
+		{"{__ns:shop__}", guard.ErrNoCounters, 10, 1},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var s shards
+			s.bytes.Store(10)
+			s.err.Store(&test.err)
+			g, _ := enforcing(&pdpb.AccessPolicy{Enabled: true, Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED, Users: []*pdpb.User{{
+				Name: "ann", Quota: &pdpb.Quota{StorageBytes: 1000}, Grants: []*pdpb.Grant{{Prefix: []byte(test.prefix), Write: true}},
+			}}})
+			s.serve(t, g)
+			if got := g.QuotaUsage()["ann"].StorageBytes; got != test.bytes || s.scans.Load() != test.scans {
+				t.Errorf("%+v: %d bytes after %d scans", test, got, s.scans.Load())
+			}
+		})
+	}
+}
+
+func TestARefusalShortensThePauseAfterAScan(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var stored atomic.Uint64
+		stored.Store(1000)
+		g, c := enforcing(&pdpb.AccessPolicy{Quota: &pdpb.Quota{StorageBytes: 1000}})
+		go g.CountData(t.Context(), guard.Sources{Scan: func(ctx context.Context, _ guard.Span, _ bool, visit func([]byte, uint64) bool) error {
+			visit(nil, stored.Load())
+			select {
+			case <-time.After(3 * time.Second):
+			case <-ctx.Done():
+			}
+			return nil
+		}}, slog.New(slog.DiscardHandler))
+		pass(4 * time.Second)
+		stored.Store(0)
+		expect(t, c, full, put("a"))
+		pass(15 * time.Second) // the routine pause is a minute
+		expect(t, c, allowed, put("a"))
+	})
+}

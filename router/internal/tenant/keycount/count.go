@@ -1,0 +1,104 @@
+package keycount
+
+import (
+	"math/rand/v2"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+	"github.com/miruvor/miruvor/shard/partition"
+)
+
+// Size is a count of a namespace. CountedAt is zero if there was none.
+type Size struct {
+	CountedAt time.Time
+	Databases [keyspace.Databases]Amount
+	// Other has the keys under the namespace's prefix that belong to no database. Only gRPC and HTTP
+	// can write them.
+	Other Amount
+}
+
+// Amount describes some keys.
+type Amount struct {
+	Keys uint64
+	// Bytes is as in a quota of storage. It is not counted for the root.
+	Bytes uint64
+	// Expiring counts the keys with an expiry, and AverageTTL is the time that they had left.
+	Expiring   uint64
+	AverageTTL time.Duration
+}
+
+// Total sums up the keys and bytes.
+func (s *Size) Total() Amount {
+	total := Amount{Keys: s.Other.Keys, Bytes: s.Other.Bytes}
+	for _, db := range s.Databases {
+		total.Keys += db.Keys
+		total.Bytes += db.Bytes
+	}
+	return total
+}
+
+// count scans a namespace. Large says that the last count was an estimate.
+func (c *Counter) count(n keyspace.Namespace, large bool) (Size, error) {
+	if n.OneShard() {
+		return c.scan(n, partition.Whole, 0)
+	}
+	if !large {
+		if size, err := c.scan(n, partition.Whole, maxExactKeys+1); err != nil || size.Total().Keys <= maxExactKeys {
+			return size, err
+		}
+	}
+	table := c.config.Routes.Table() // an earlier scan has succeeded, so there is one
+	sample := table.FindHash(partition.Hash(rand.Uint32())).Range
+	size, err := c.scan(n, sample, 0)
+	factor := float64(uint64(partition.Whole.Last)+1) / float64(uint64(sample.Last-sample.First)+1)
+	for db := range size.Databases {
+		size.Databases[db].scale(factor)
+	}
+	size.Other.scale(factor)
+	return size, err
+}
+
+// scan counts the keys with some hashes, up to a limit unless that is zero.
+func (c *Counter) scan(n keyspace.Namespace, hashes partition.Range, limit uint64) (size Size, err error) {
+	ranges, split := n.Ranges(), n.Split
+	if !c.config.Guard.HasKeyspaces() {
+		ranges = []keyspace.Range{{}}
+		split = func(key []byte) (int, []byte, bool) { return 0, key, true }
+	}
+	var seen uint64
+	now := time.Now()
+	for _, r := range ranges {
+		err := c.config.Scan(c.ctx, guard.Span(r), hashes, !n.IsRoot(), func(record *kvpb.Record) bool {
+			amount := &size.Other
+			if db, _, ok := split(record.Key); ok {
+				amount = &size.Databases[db]
+			}
+			amount.add(record, now)
+			seen++
+			return limit == 0 || seen < limit
+		})
+		if err != nil {
+			return Size{}, err
+		}
+	}
+	return size, nil
+}
+
+func (a *Amount) add(record *kvpb.Record, now time.Time) {
+	a.Keys++
+	a.Bytes += record.Size
+	if record.ExpiryMs == 0 {
+		return
+	}
+	a.Expiring++
+	ttl := max(0, time.UnixMilli(int64(record.ExpiryMs)).Sub(now))
+	a.AverageTTL += (ttl - a.AverageTTL) / time.Duration(a.Expiring)
+}
+
+func (a *Amount) scale(factor float64) {
+	for _, n := range []*uint64{&a.Keys, &a.Bytes, &a.Expiring} {
+		*n = uint64(float64(*n) * factor)
+	}
+}

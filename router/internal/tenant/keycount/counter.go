@@ -1,0 +1,220 @@
+package keycount
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+	"github.com/miruvor/miruvor/shard/keys"
+)
+
+// Counter holds the last size of each namespace. It is safe for concurrent use.
+type Counter struct {
+	config Config
+	slots  chan struct{} // semaphore of maxScans
+	// ctx belongs to the scans, which outlast the calls that ask for them. It ends with Run.
+	ctx  context.Context
+	stop context.CancelFunc
+
+	mu       sync.Mutex
+	entries  map[uint64]*entry // by the ID of the namespace; the root has 0
+	reserved ReservedKeys
+}
+
+// entry is the state of one namespace. It is under Counter.mu.
+type entry struct {
+	size Size
+	// listed is set once a routine read has included the namespace.
+	listed bool
+	// scanning is closed when the scan under way ends. It is nil if there is none.
+	scanning chan struct{}
+	// askedAt and routineAt are the earliest starts of the next scan.
+	askedAt, routineAt time.Time
+}
+
+// New returns a Counter without sizes.
+func New(config Config) *Counter {
+	ctx, stop := context.WithCancel(guard.Trusted(context.Background()))
+	return &Counter{config: config, slots: make(chan struct{}, maxScans), ctx: ctx, stop: stop, entries: map[uint64]*entry{}}
+}
+
+// Run reads the sizes of all namespaces regularly, and that of a new one at once, until ctx ends.
+func (c *Counter) Run(ctx context.Context) {
+	defer context.AfterFunc(ctx, c.stop)()
+	var routineAt time.Time
+	for ticks := time.Tick(tick); ctx.Err() == nil; {
+		changed := c.config.Guard.Changed()
+		if policy := c.config.Guard.Policy(); policy != nil && c.config.Routes.Table() != nil {
+			c.checkReserved(policy)
+			all := !time.Now().Before(routineAt)
+			c.refresh(c.list(policy, all))
+			if all {
+				routineAt = time.Now().Add(spread(routinePause))
+			}
+		}
+		select {
+		case <-ticks:
+		case <-changed:
+		case <-ctx.Done():
+		}
+	}
+	c.stop()
+}
+
+// spread returns a pause of that length on average, so that routers which started together take turns.
+func spread(pause time.Duration) time.Duration { return pause/2 + rand.N(pause) }
+
+// Size returns the size of a namespace or of the root. If ctx ends first, it returns the previous size, so
+// the caller decides how long fresh numbers are worth waiting for. It checks no rights.
+//
+// Without counters it starts a scan, unless the last ones took too much time.
+func (c *Counter) Size(ctx context.Context, n guard.Namespace) Size {
+	if !n.IsRoot() {
+		counters := c.config.Counters(ctx, n.Namespace)[0]
+		if !errors.Is(counters.Err, guard.ErrNoCounters) {
+			return c.note(n, &counters)
+		}
+	}
+	if scanning := c.scanIfDue(n, func(e *entry) time.Time { return e.askedAt }); scanning != nil {
+		select {
+		case <-scanning:
+		case <-ctx.Done():
+		}
+	}
+	return c.Last(n.ID)
+}
+
+// Last returns the last size of the namespace with an ID, and asks no shard.
+func (c *Counter) Last(id uint64) Size {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if e := c.entries[id]; e != nil {
+		return e.size
+	}
+	return Size{}
+}
+
+// list returns all namespaces or only the new ones, and forgets those that are gone.
+func (c *Counter) list(policy *access.Policy, all bool) (records []*pdpb.Namespace) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	exists := map[uint64]bool{0: true}
+	for _, record := range policy.Record().Namespaces {
+		exists[record.Id] = true
+		if e := c.entryOf(record.Id); all || !e.listed {
+			e.listed = true
+			records = append(records, record)
+		}
+	}
+	maps.DeleteFunc(c.entries, func(id uint64, _ *entry) bool { return !exists[id] })
+	return records
+}
+
+// refresh takes one request to each shard, however many namespaces there are.
+func (c *Counter) refresh(records []*pdpb.Namespace) {
+	if len(records) == 0 {
+		return
+	}
+	namespaces := make([]keyspace.Namespace, len(records))
+	for i, record := range records {
+		namespaces[i] = access.NamespaceOf(record)
+	}
+	all := c.config.Counters(c.ctx, namespaces...)
+	for i, record := range records {
+		if errors.Is(all[i].Err, guard.ErrNoCounters) {
+			c.scanIfDue(guard.NamespaceOf(record), func(e *entry) time.Time { return e.routineAt })
+			continue
+		}
+		c.note(guard.NamespaceOf(record), &all[i])
+	}
+}
+
+// note returns the size of a namespace after a read of its counters.
+func (c *Counter) note(n guard.Namespace, counters *guard.Counters) Size {
+	if counters.Err != nil {
+		c.logFailure(n, counters.Err)
+		return c.Last(n.ID)
+	}
+	size := Size{CountedAt: time.Now()}
+	for db := range size.Databases {
+		size.Databases[db] = amountOf(counters.Counters[db], size.CountedAt)
+	}
+	size.Other = amountOf(counters.Counters[keys.NoDatabase], size.CountedAt)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.entryOf(n.ID).size = size
+	return size
+}
+
+func amountOf(a keys.Amount, now time.Time) Amount {
+	ttl := min(a.AverageTTL(uint64(now.UnixMilli())), uint64(maxAverageTTL.Milliseconds()))
+	return Amount{Keys: a.Keys, Bytes: a.Bytes, Expiring: a.Expiring, AverageTTL: time.Duration(ttl) * time.Millisecond}
+}
+
+func (c *Counter) logFailure(n guard.Namespace, err error) {
+	if c.ctx.Err() == nil {
+		c.config.Log.Debug("cannot count the keys of a namespace; the last count stays", "namespace", n.Name, "cause", err)
+	}
+}
+
+// entryOf needs c.mu.
+func (c *Counter) entryOf(id uint64) *entry {
+	if c.entries[id] == nil {
+		c.entries[id] = &entry{}
+	}
+	return c.entries[id]
+}
+
+// scanIfDue starts a scan if its time has come. It returns the end of the scan under way, or nil.
+func (c *Counter) scanIfDue(n guard.Namespace, dueAt func(*entry) time.Time) <-chan struct{} {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	e := c.entryOf(n.ID)
+	if e.scanning != nil || time.Now().Before(dueAt(e)) {
+		return e.scanning
+	}
+	e.scanning = make(chan struct{})
+	large := e.size.Total().Keys > maxExactKeys
+	go func() {
+		c.slots <- struct{}{}
+		began := time.Now()
+		size, err := c.count(n.Namespace, large)
+		<-c.slots
+		if err != nil {
+			c.logFailure(n, err)
+		}
+		c.finish(e, size, began, err)
+	}()
+	return e.scanning
+}
+
+func (c *Counter) finish(e *entry, size Size, began time.Time, err error) {
+	routers := 1
+	if table := c.config.Routes.Table(); table != nil {
+		routers = max(1, len(table.Routers))
+	}
+	now := time.Now()
+	took := now.Sub(began)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if err != nil {
+		took = min(took, maxFailedScan)
+	} else if !e.size.CountedAt.After(began) { // or the counters have become complete meanwhile
+		size.CountedAt = now
+		e.size = size
+	}
+	if earliest := now.Add(-askedBurst); e.askedAt.Before(earliest) {
+		e.askedAt = earliest
+	}
+	e.askedAt = e.askedAt.Add(took * pausePerAskedScan)
+	e.routineAt = now.Add(spread(max(routineGap*time.Duration(len(c.entries)), took*pausePerRoutineScan*time.Duration(routers))))
+	close(e.scanning)
+	e.scanning = nil
+}

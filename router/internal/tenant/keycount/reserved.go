@@ -1,0 +1,53 @@
+package keycount
+
+import (
+	"bytes"
+
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+	"github.com/miruvor/miruvor/shard/partition"
+)
+
+// ReservedKeys is what the last look under the prefixes of databases and namespaces has found. It is
+// zero unless the placement driver waits for the answer.
+type ReservedKeys struct {
+	None bool
+	// First is the first key with such a prefix, if there is one.
+	First []byte
+}
+
+// Reserved returns the answer for the placement driver.
+func (c *Counter) Reserved() ReservedKeys {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.reserved
+}
+
+// checkReserved looks again each time, so the cluster gets its databases once such keys are gone.
+func (c *Counter) checkReserved(policy *access.Policy) {
+	var found ReservedKeys
+	if policy.Record().Keyspaces == pdpb.KeyspaceState_KEYSPACE_STATE_CHECKING {
+		found = c.findReserved()
+	}
+	c.config.Guard.SetBlockingKey(found.First)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.reserved = found
+}
+
+// findReserved returns no answer if a shard is unavailable.
+func (c *Counter) findReserved() (found ReservedKeys) {
+	for _, r := range keyspace.ReservedRanges() {
+		err := c.config.Scan(c.ctx, guard.Span(r), partition.Whole, false, func(record *kvpb.Record) bool {
+			found.First = bytes.Clone(record.Key)
+			return false
+		})
+		if err != nil || found.First != nil {
+			return found
+		}
+	}
+	return ReservedKeys{None: true}
+}

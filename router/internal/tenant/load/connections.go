@@ -1,0 +1,199 @@
+package load
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"net"
+	"net/http"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sys/unix"
+	"google.golang.org/grpc/peer"
+
+	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/proto/loadpb"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+)
+
+// The protocols of connections.
+const (
+	GRPC  = "grpc"
+	Redis = "redis"
+	HTTP  = "http"
+
+	Sentinel = "sentinel"
+)
+
+// Connections holds the open client connections of all listeners of a router. The zero value is
+// ready, and safe for concurrent use.
+type Connections struct {
+	mu   sync.Mutex
+	open map[*conn]struct{}
+}
+
+// Session is a protocol's state of a connection. Any goroutine may call its methods.
+type Session interface {
+	// Describe adds the user and the fields of the protocol.
+	Describe(*loadpb.Client)
+	// Kill drops the commands that have not started, and closes the connection.
+	Kill()
+}
+
+// conn adds nothing to reads and writes: the kernel counts the bytes.
+type conn struct {
+	*net.TCPConn
+
+	owner    *Connections
+	protocol string
+	opened   time.Time
+	local    localAddr
+	user     atomic.Pointer[string]  // of the last call, without a session
+	session  atomic.Pointer[Session] // nil for gRPC and HTTP
+	ofRouter atomic.Bool             // another router has opened it
+}
+
+// localAddr leads from a call to its connection without a lookup. Addresses are the one property
+// that every server passes on, also through TLS.
+type localAddr struct {
+	net.Addr
+
+	conn *conn
+}
+
+// Track returns a listener whose connections are listed until they are closed. l must come from
+// net.Listen. A nil Connections tracks nothing.
+func (all *Connections) Track(l net.Listener, protocol string) net.Listener {
+	if all == nil {
+		return l
+	}
+	return trackedListener{l.(*net.TCPListener), all, protocol}
+}
+
+type trackedListener struct {
+	*net.TCPListener
+
+	all      *Connections
+	protocol string
+}
+
+func (l trackedListener) Accept() (net.Conn, error) {
+	socket, err := l.AcceptTCP()
+	if err != nil {
+		return nil, err
+	}
+	c := &conn{TCPConn: socket, owner: l.all, protocol: l.protocol, opened: time.Now()}
+	c.local = localAddr{socket.LocalAddr(), c}
+	l.all.mu.Lock()
+	defer l.all.mu.Unlock()
+	if l.all.open == nil {
+		l.all.open = map[*conn]struct{}{}
+	}
+	l.all.open[c] = struct{}{}
+	return c, nil
+}
+
+func (c *conn) LocalAddr() net.Addr { return &c.local }
+
+func (c *conn) Close() error {
+	c.owner.mu.Lock()
+	delete(c.owner.open, c)
+	c.owner.mu.Unlock()
+	return c.TCPConn.Close()
+}
+
+// connOf returns the connection with this local address, or nil if it is not tracked.
+func connOf(local any) *conn {
+	if a, ok := local.(*localAddr); ok {
+		return a.conn
+	}
+	return nil
+}
+
+// connOfCall returns the connection of a gRPC call or HTTP request, or nil.
+func connOfCall(ctx context.Context) *conn {
+	if p, ok := peer.FromContext(ctx); ok {
+		return connOf(p.LocalAddr)
+	}
+	return connOf(ctx.Value(http.LocalAddrContextKey))
+}
+
+// AttachCaller makes a new caller the user of the connection with this local address, once it has
+// authenticated.
+func AttachCaller(local any, caller *guard.Caller) {
+	if c := connOf(local); c != nil {
+		caller.ReportUserTo(&c.user)
+	}
+}
+
+// routerName is the name of the connections that other routers have opened.
+const routerName = "miruvor-router"
+
+// MarkRouter lists the connection of a call as that of another router. It grants nothing.
+func MarkRouter(ctx context.Context) {
+	if c := connOfCall(ctx); c != nil {
+		c.ofRouter.Store(true)
+	}
+}
+
+// AttachSession lets a session describe and end the connection with this local address.
+func AttachSession(local net.Addr, s Session) {
+	if c := connOf(local); c != nil {
+		c.session.Store(&s)
+	}
+}
+
+func (all *Connections) count() int {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	return len(all.open)
+}
+
+// list returns the connections, oldest first.
+func (all *Connections) list() []*conn {
+	all.mu.Lock()
+	list := slices.Collect(maps.Keys(all.open))
+	all.mu.Unlock()
+	slices.SortFunc(list, func(a, b *conn) int { return a.opened.Compare(b.opened) })
+	return list
+}
+
+// describe returns what filters compare.
+func (c *conn) describe(router string) *loadpb.Client {
+	d := &loadpb.Client{Router: router, Protocol: c.protocol, Addr: c.RemoteAddr().String(), AgeMs: time.Since(c.opened).Milliseconds()}
+	if user := c.user.Load(); user != nil {
+		d.User = cmp.Or(*user, access.DefaultUser) // the callers of an open cluster have no name
+	}
+	if c.ofRouter.Load() {
+		d.Name = routerName
+	}
+	if s := c.session.Load(); s != nil {
+		(*s).Describe(d)
+	}
+	return d
+}
+
+// measure adds the kernel's counters. They stay zero if the connection has just been closed.
+func (c *conn) measure(d *loadpb.Client) {
+	raw, err := c.SyscallConn()
+	if err != nil {
+		return
+	}
+	_ = raw.Control(func(fd uintptr) {
+		if info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO); err == nil {
+			d.ReceivedBytes, d.SentBytes = info.Bytes_received, info.Bytes_acked
+			d.IdleMs = int64(info.Last_data_recv)
+		}
+	})
+}
+
+func (c *conn) kill() {
+	if s := c.session.Load(); s != nil {
+		(*s).Kill()
+		return
+	}
+	_ = c.Close() // it may have been closed already
+}

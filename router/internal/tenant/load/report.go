@@ -1,0 +1,109 @@
+package load
+
+import (
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/loadpb"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+)
+
+// minSamples keeps out keys that were picked by chance. Under an even load over many keys, each
+// sample would otherwise look like a hot key.
+const minSamples = 3
+
+// report returns this router's load as far as a viewer may see it. Its lists are not sorted.
+func (s *Service) report(v guard.Viewer) *loadpb.GetLoadResponse {
+	seen, self := s.config.Recorder.snapshot(s.config.Now()), s.responder()
+	r := &loadpb.GetLoadResponse{
+		Scope:        &loadpb.Scope{Cluster: v.SeesCluster(), AllKeys: v.SeesKey(nil, true), AllUsers: v.SeesAllUsers()},
+		Keys:         seen.keyLoads(v),
+		SlowRequests: s.config.Recorder.slow.list(v, self.Addr),
+	}
+	quotas := s.config.Guard.QuotaUsage()
+	r.Users = seen.usages(v, quotas)
+	if !v.SeesCluster() {
+		return r
+	}
+	var total counts
+	for _, c := range seen.users {
+		total = total.plus(c)
+	}
+	r.Cluster = usageOf("", seen.traffic(total), quotas[""])
+	r.Routers = []*loadpb.RouterLoad{{
+		Addr: self.Addr, Traffic: seen.traffic(total), Connections: uint32(s.config.Connections.count()), SampleInterval: seen.interval,
+	}}
+	for shard, c := range seen.shards {
+		r.Shards = append(r.Shards, &loadpb.ShardLoad{Shard: uint64(shard), LeaderStore: s.leaderOf(shard), Traffic: seen.traffic(c)})
+	}
+	return r
+}
+
+func (s *Service) leaderOf(shard ident.ShardID) uint64 {
+	if table := s.config.Routes.Table(); table != nil {
+		if route := table.Shard(shard); route != nil {
+			return uint64(route.Leader)
+		}
+	}
+	return 0
+}
+
+func (s *snapshot) traffic(c counts) *loadpb.Traffic {
+	return &loadpb.Traffic{
+		ReadsPerSecond: float64(c.reads) / s.seconds, WritesPerSecond: float64(c.writes) / s.seconds, BytesPerSecond: float64(c.bytes) / s.seconds,
+	}
+}
+
+func (s *snapshot) keyLoads(v guard.Viewer) (loads []*loadpb.KeyLoad) {
+	type sum struct {
+		counts
+		samples uint64
+		shard   ident.ShardID
+		users   []*loadpb.KeyUser
+	}
+	sums := map[keyName]sum{}
+	for i := range s.keys {
+		e := &s.keys[i]
+		if !v.SeesRequestsOf(e.user) || !v.SeesKey(e.name.kept(), e.name.isCut()) {
+			continue
+		}
+		k := sums[e.name]
+		k.counts = k.counts.plus(e.counts)
+		k.samples += e.samples
+		k.shard = e.shard
+		if v.SeesUser(e.user) {
+			k.users = append(k.users, &loadpb.KeyUser{User: e.user, RequestsPerSecond: float64(e.requests()) / s.seconds})
+		}
+		sums[e.name] = k
+	}
+	for name, k := range sums {
+		if exact := k.samples == k.requests(); exact || k.samples >= minSamples {
+			loads = append(loads, &loadpb.KeyLoad{Key: name.proto(), Shard: uint64(k.shard), Traffic: s.traffic(k.counts), Users: k.users})
+		}
+	}
+	return loads
+}
+
+// usages lists the users with traffic or a quota.
+func (s *snapshot) usages(v guard.Viewer, quotas map[string]guard.QuotaUsage) (usages []*loadpb.Usage) {
+	add := func(user string) {
+		if v.SeesUser(user) {
+			usages = append(usages, usageOf(user, s.traffic(s.users[user]), quotas[user]))
+		}
+	}
+	for user := range s.users {
+		add(user)
+	}
+	for user := range quotas {
+		if _, added := s.users[user]; !added && user != "" {
+			add(user)
+		}
+	}
+	return usages
+}
+
+func usageOf(user string, t *loadpb.Traffic, q guard.QuotaUsage) *loadpb.Usage {
+	return &loadpb.Usage{
+		User: user, Traffic: t, Keys: q.Keys, Throttled: q.Throttled,
+		QuotaRequestsPerSecond: q.MaxRequestsPerSecond, QuotaBytesPerSecond: q.MaxBytesPerSecond, QuotaKeys: q.MaxKeys,
+		StorageBytes: q.StorageBytes, QuotaStorageBytes: q.MaxStorageBytes,
+	}
+}

@@ -1,0 +1,71 @@
+package load
+
+import (
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/routing/routes"
+	"github.com/miruvor/miruvor/shard/request"
+	"github.com/miruvor/miruvor/shard/write"
+)
+
+// Request is a finished request, or a published message.
+type Request struct {
+	Request  *kvpb.Request // nil for a message
+	Response *kvpb.Response
+	// Shard is zero if the request was refused before it was routed. It then counts only for its
+	// user, so that users cannot list keys that they have no rights on.
+	Shard ident.ShardID
+	// Routes is set if the keys lie in several shards. Each then counts for its own.
+	Routes *routes.Table
+	// MessageBytes is the size of a published message.
+	MessageBytes int
+}
+
+// CountKeys returns the argument of Recorder.Pick: what a quota charges for the request.
+func CountKeys(r *kvpb.Request) int {
+	_, keys := request.Parts(r)
+	return max(1, keys)
+}
+
+func (q Request) bytes() int { return q.Request.SizeVT() + q.Response.SizeVT() + q.MessageBytes }
+
+func (q Request) shardOf(key []byte) ident.ShardID {
+	if q.Routes == nil || q.Shard == 0 || key == nil {
+		return q.Shard
+	}
+	return q.Routes.Find(key).Shard
+}
+
+// operation returns the i-th of the CountKeys keys. A page of a scan has none.
+func (q Request) operation(i int) (key []byte, writes bool) {
+	if q.Request == nil {
+		return nil, true
+	}
+	if batch := q.Request.GetBatchWrite().GetWrites(); i < len(batch) {
+		return write.Of(batch[i]).Key, true
+	}
+	if txn := q.Request.GetTxn(); txn != nil {
+		return txnOperation(txn, q.Response.GetTxn(), i)
+	}
+	return request.Key(q.Request), request.Writes(q.Request)
+}
+
+// txnOperation counts the comparisons, and then the branch that ran. If that is the shorter one,
+// the rest counts as reads without a key.
+func txnOperation(txn *kvpb.TxnRequest, result *kvpb.TxnResponse, i int) (key []byte, writes bool) {
+	if i < len(txn.Compare) {
+		return txn.Compare[i].GetKey(), false
+	}
+	i -= len(txn.Compare)
+	ops := txn.ThenOps // also after an error, which does not say which branch ran
+	if result != nil {
+		ops = write.Branch(txn, result)
+	}
+	if i >= len(ops) {
+		return nil, false
+	}
+	if get := ops[i].GetGet(); get != nil {
+		return get.Key, false
+	}
+	return write.Of(ops[i].GetWrite()).Key, true
+}

@@ -1,0 +1,175 @@
+package load
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/miruvor/miruvor/internal/plural"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/loadpb"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+	"github.com/miruvor/miruvor/router/internal/tenant/keycount"
+	"github.com/miruvor/miruvor/router/routing/routes"
+)
+
+// The lengths of lists. The longest list of clients takes about 2 MiB.
+const (
+	defaultRows    = 10
+	maxRows        = 256
+	defaultClients = 100
+	maxClients     = 5000
+	// maxNameBytes is how much of a client's name or library is listed.
+	maxNameBytes = 128
+)
+
+// Config connects a Service to its router. Only OpenKill may be left unset.
+type Config struct {
+	Recorder    *Recorder
+	Connections *Connections
+	Guard       *guard.Guard
+	KeyCounts   *keycount.Counter
+	// Routes names the leaders of shards, and the other routers.
+	Routes *routes.Cache
+	// Dial returns a connection to a router, without blocking.
+	Dial func(addr string) (*grpc.ClientConn, error)
+	Now  func() time.Time
+	// OpenKill lets every client of a cluster without users close the connections of this router.
+	OpenKill bool
+}
+
+// Service implements loadpb.LoadServer, for gRPC and for other listeners of the router. The context
+// of each call must carry a guard.Caller. It is safe for concurrent use.
+type Service struct {
+	loadpb.UnimplementedLoadServer
+	config   Config
+	instance string
+	addr     atomic.Pointer[string] // nil before SetAddr
+	// These semaphores bound the calls that wait for other routers. Administrators have their own,
+	// so that other users cannot keep them from finding and ending a client.
+	adminCalls, userCalls chan struct{}
+}
+
+// NewService returns a Service. It refuses calls until SetAddr.
+func NewService(c Config) *Service {
+	return &Service{config: c, instance: rand.Text(), adminCalls: make(chan struct{}, maxCalls), userCalls: make(chan struct{}, maxCalls)}
+}
+
+// SetAddr sets the address under which the placement driver lists this router for the others.
+func (s *Service) SetAddr(addr string) { s.addr.Store(&addr) }
+
+func (s *Service) responder() *loadpb.Responder {
+	return &loadpb.Responder{Addr: *s.addr.Load(), Instance: s.instance}
+}
+
+// GetLoad reports the traffic that the caller may see.
+func (s *Service) GetLoad(ctx context.Context, r *loadpb.GetLoadRequest) (*loadpb.GetLoadResponse, error) {
+	const action = "get_load"
+	caller := s.callerOf(ctx)
+	viewer, refusal := caller.View(action)
+	if refusal == nil && !viewer.SeesCluster() { // operators must see a cluster that is over its quota
+		refusal = caller.Charge(func() (string, int, int) { return action, 1, 0 })
+	}
+	if refusal != nil {
+		return nil, kvpb.Error(refusal)
+	}
+	if r.Limit > maxRows {
+		return nil, invalid("the limit is %d: give at most %d", r.Limit, maxRows)
+	}
+	plan, err := s.plan(ctx, caller, viewer.SeesAllUsers(), r.Local, "")
+	if err != nil {
+		return nil, err
+	}
+	defer plan.release()
+	// A key may be in the top ten of the cluster without being in that of any router.
+	forward := &loadpb.GetLoadRequest{Limit: maxRows, Local: true}
+	others, coverage := askPeers(ctx, plan, loadpb.LoadClient.GetLoad, forward)
+	all := mergeLoad(append([]*loadpb.GetLoadResponse{s.report(viewer)}, others...), int(cmp.Or(r.Limit, defaultRows)))
+	all.Coverage = coverage
+	return all, nil
+}
+
+// ListClients lists the connections that match a filter.
+func (s *Service) ListClients(ctx context.Context, r *loadpb.ListClientsRequest) (*loadpb.ListClientsResponse, error) {
+	caller := s.callerOf(ctx)
+	if refusal := caller.AuthorizeAdmin("list_clients"); refusal != nil {
+		return nil, kvpb.Error(refusal)
+	}
+	f, err := parseFilter(r.Filter)
+	if err != nil {
+		return nil, err
+	}
+	if r.Limit > maxClients {
+		return nil, invalid("the limit is %d: give at most %d, and a filter to see others", r.Limit, maxClients)
+	}
+	plan, err := s.plan(ctx, caller, true, r.Local, f.GetRouter())
+	if err != nil {
+		return nil, err
+	}
+	defer plan.release()
+	own := &loadpb.ListClientsResponse{}
+	s.eachClient(ctx, plan, f, func(c *conn, d *loadpb.Client) {
+		c.measure(d)
+		d.Name = d.Name[:min(len(d.Name), maxNameBytes)] // both are ASCII
+		d.Library = d.Library[:min(len(d.Library), maxNameBytes)]
+		own.Clients = append(own.Clients, d)
+		own.Total++
+	})
+	forward := &loadpb.ListClientsRequest{Filter: r.Filter, Limit: r.Limit, Local: true}
+	others, coverage := askPeers(ctx, plan, loadpb.LoadClient.ListClients, forward)
+	all := mergeClients(append([]*loadpb.ListClientsResponse{own}, others...), int(cmp.Or(r.Limit, defaultClients)))
+	all.Coverage = coverage
+	return all, nil
+}
+
+// KillClients closes the connections that match a filter.
+func (s *Service) KillClients(ctx context.Context, r *loadpb.KillClientsRequest) (*loadpb.KillClientsResponse, error) {
+	const action = "kill_clients"
+	caller := s.callerOf(ctx)
+	if refusal := caller.AuthorizeKill(action, s.config.OpenKill); refusal != nil {
+		return nil, kvpb.Error(refusal)
+	}
+	f, err := parseFilter(r.Filter)
+	if err != nil {
+		return nil, err
+	}
+	if r.Filter.SizeVT() == 0 {
+		return nil, invalid("the filter is empty, which would close every connection: name a user, an address, a name, a protocol or a router")
+	}
+	plan, err := s.plan(ctx, caller, true, r.Local, f.GetRouter())
+	if err != nil {
+		return nil, err
+	}
+	defer plan.release()
+	all := &loadpb.KillClientsResponse{}
+	s.eachClient(ctx, plan, f, func(c *conn, _ *loadpb.Client) {
+		c.kill()
+		all.Killed++
+	})
+	forward := &loadpb.KillClientsRequest{Filter: r.Filter, Local: true}
+	others, coverage := askPeers(ctx, plan, loadpb.LoadClient.KillClients, forward)
+	all.Coverage = coverage
+	for _, other := range others {
+		all.Killed += other.Killed
+	}
+	caller.AuditAlways(action, fmt.Sprintf("%s: %s", f.describe(), plural.Of(all.Killed, "connection")))
+	return all, nil
+}
+
+// eachClient visits this router's matching connections, except that of the call itself.
+func (s *Service) eachClient(ctx context.Context, p *plan, f filter, visit func(*conn, *loadpb.Client)) {
+	if !p.includesSelf {
+		return
+	}
+	own := connOfCall(ctx)
+	for _, c := range s.config.Connections.list() {
+		if d := c.describe(p.self.Addr); c != own && f.matches(d) {
+			visit(c, d)
+		}
+	}
+}

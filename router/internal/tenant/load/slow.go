@@ -1,0 +1,60 @@
+package load
+
+import (
+	"sync"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/miruvor/miruvor/proto/loadpb"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+)
+
+// maxSlowRequests is how many slow requests a router keeps.
+const maxSlowRequests = 128
+
+type slowRequests struct {
+	mu   sync.Mutex
+	ring [maxSlowRequests]slowRequest
+	next int
+}
+
+// slowRequest keeps apart the fields that not every caller may see.
+type slowRequest struct {
+	public       *loadpb.SlowRequest // nil in an unused slot
+	key          keyName
+	user, remote string
+}
+
+// AddSlow keeps a slow request in place of the oldest. It takes over s, whose key, user and client
+// address must be unset.
+func (r *Recorder) AddSlow(caller *guard.Caller, key []byte, s *loadpb.SlowRequest) {
+	entry := slowRequest{public: s, key: nameOf(key), remote: caller.Remote()}
+	entry.user, _ = caller.User()
+	r.slow.mu.Lock()
+	defer r.slow.mu.Unlock()
+	r.slow.ring[r.slow.next] = entry
+	r.slow.next = (r.slow.next + 1) % maxSlowRequests
+}
+
+// list returns what a viewer may see, newest first.
+func (l *slowRequests) list(v guard.Viewer, router string) (list []*loadpb.SlowRequest) {
+	l.mu.Lock()
+	ring, next := l.ring, l.next
+	l.mu.Unlock()
+	for age := 1; age <= maxSlowRequests; age++ {
+		e := &ring[(next-age+maxSlowRequests)%maxSlowRequests]
+		if e.public == nil || !v.SeesRequestsOf(e.user) {
+			continue
+		}
+		s := proto.CloneOf(e.public)
+		s.Router = router
+		if e.key.length > 0 && v.SeesKey(e.key.kept(), e.key.isCut()) {
+			s.Key = e.key.proto()
+		}
+		if v.SeesUser(e.user) {
+			s.User, s.ClientAddr = e.user, e.remote
+		}
+		list = append(list, s)
+	}
+	return list
+}

@@ -1,0 +1,43 @@
+package parts
+
+import (
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/routing/routes"
+)
+
+// Pin names a shard and the version of its range.
+type Pin struct {
+	Shard   ident.ShardID
+	Version uint64
+}
+
+// PinOf returns the shard of a route with its present range.
+func PinOf(r *routes.Route) Pin { return Pin{Shard: r.Shard, Version: r.Epoch.Version} }
+
+// Route returns the route of the pinned shard, or nil if other routes have replaced it.
+func (p Pin) Route(table *routes.Table) *routes.Route {
+	route := table.Shard(p.Shard)
+	if route == nil || route.Epoch.Version != p.Version {
+		return nil
+	}
+	return route
+}
+
+// Doubt is an attempt at a write that may have taken effect before its part moved. The shards that
+// take over hold its outcome if it did, and only their responses settle it (R36).
+type Doubt struct {
+	// Err is why the outcome is unknown. It replaces any later refusal.
+	Err *kvpb.ErrorDetail
+	// Session is that of the attempt. Later attempts must repeat it unchanged.
+	Session *kvpb.Session
+}
+
+// earlier returns the doubt that was first sent earlier; either may be nil. A shard that has
+// evicted an outcome refuses the writes first sent up to then, so the earlier time is the safe one.
+func earlier(a, b *Doubt) *Doubt {
+	if a == nil || b != nil && b.Session.GetFirstSentMs() < a.Session.GetFirstSentMs() {
+		return b
+	}
+	return a
+}

@@ -1,0 +1,143 @@
+// Package retry decides where a router sends each attempt of a request, and what follows a failed one.
+//
+// It sends nothing, starts no goroutine and reads no clock: package dispatch carries its decisions out,
+// and so does the simulator. Besides the Attempts of the request it changes only the routes, which learn
+// of leaders and splits from the responses.
+//
+//	to change                               edit
+//	which replica is tried                  attempts.go
+//	which errors are retried, and how soon  decide.go
+//	the times and the numbers of retries    config.go
+package retry
+
+import (
+	"slices"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/routing/routes"
+	"github.com/miruvor/miruvor/shard/request"
+)
+
+// Kind says how a request is served.
+type Kind uint8
+
+// The kinds of requests.
+const (
+	// Ordinary requests go to the leader of their shard, or to any replica if they are stale reads.
+	Ordinary Kind = iota
+	// AtStore requests go to one store, whichever leads the shard and even if it has split.
+	AtStore
+	// FeedPage is a page of changes, which a store holds until there is one.
+	FeedPage
+	// KeyWait is a Wait, which a store holds until its key changes.
+	KeyWait
+)
+
+// Held reports whether a store may hold the request for as long as nothing happens.
+func (k Kind) Held() bool { return k == FeedPage || k == KeyWait }
+
+// Attempts is the state of one request over all its attempts. The request's sender owns it.
+//
+// All attempts of a write carry the same session and sequence, so the shard applies one of them and
+// answers the others with its outcome. Once an attempt may have taken effect, only such an outcome
+// settles the write. A later refusal says nothing about that attempt (R36).
+type Attempts struct {
+	// The sender sets these fields before the first attempt.
+	Kind Kind
+	// HoldsLocks is set for a step that must not wait, neither at a lock nor for a leader (X3).
+	HoldsLocks bool
+	// FailFast is set if others wait for the request. It then waits for no leader, unless it is in doubt (X26).
+	FailFast bool
+	// OwnSession is set if the router has stamped the write, and so may stamp it again.
+	OwnSession bool
+
+	// Doubt is set while an attempt may have taken effect. A sender may also inherit it.
+	Doubt *kvpb.ErrorDetail
+	// LastErr is why the last attempt has failed. It is nil before the first.
+	LastErr *kvpb.ErrorDetail
+	// Route and Store are those of the last attempt.
+	Route *routes.Route
+	Store ident.StoreID
+	// Count counts the attempts that had a store to go to.
+	Count int
+
+	request      *kvpb.Request
+	write, stale bool
+
+	backoffs int
+	// failed counts the attempts since the known leader changed, and selects the next replica.
+	failed int
+	// hinted is the store of the next attempt, unless it is zero. followedHint says that the last went there.
+	hinted       ident.StoreID
+	followedHint bool
+	// fastRetries counts the latest retries in a row that had no backoff.
+	fastRetries uint8
+	faults      uint8
+	// shortBackoffs counts the backoffs that have awaited the first leader of a shard.
+	shortBackoffs uint8
+}
+
+// Begin precedes all other methods.
+func (a *Attempts) Begin(r *kvpb.Request) {
+	a.request = r
+	a.write = request.Writes(r)
+	a.stale = request.Stale(r) != nil
+}
+
+// Writes reports whether the request needs a session.
+func (a *Attempts) Writes() bool { return a.write }
+
+// Choose sets the Store of the next attempt, and reports whether the shard has any. The leader comes
+// first. After failures the attempts rotate through the replicas and follow their hints, until the
+// known leader changes.
+func (a *Attempts) Choose(c *Config, route *routes.Route) bool {
+	if !route.SameLeader(a.Route) {
+		a.failed, a.hinted = 0, 0
+	}
+	a.Route = route
+	a.Store = route.Candidate(a.failed)
+	a.followedHint = a.hinted != 0
+	if a.followedHint {
+		a.Store = a.hinted
+		a.hinted = 0
+	}
+	merged := a.request.GetScanPage().GetOthers() != nil // only the leader's store is known to have them all
+	if a.Count == 0 && a.stale && !merged && len(route.Stores) > 0 {
+		a.Store = route.Stores[c.Random()%uint64(len(route.Stores))]
+	}
+	if a.Store == 0 {
+		return false
+	}
+	a.Count++
+	return true
+}
+
+// Repeat precedes a further attempt of a read that has succeeded. A stale one stays at its replica,
+// because another may be too old.
+func (a *Attempts) Repeat() {
+	if a.stale {
+		a.hinted = a.Store
+	}
+}
+
+// Succeeded tells the routes of the leader, unless a deposed one could have given the response.
+func (a *Attempts) Succeeded(c *Config, r *kvpb.Response) {
+	if a.needsLeader() && !request.Unconfirmed(a.request) && !slices.Contains(r.GetScanPage().GetLeftOut(), uint64(a.Route.Shard)) {
+		c.Routes.Confirm(a.Route, a.Store)
+	}
+}
+
+func (a *Attempts) needsLeader() bool { return a.Kind == Ordinary && !a.stale }
+
+// Failure returns the error for the client when the request ends with d. A refusal must not hide an
+// earlier attempt that may have taken effect.
+func (a *Attempts) Failure(d *kvpb.ErrorDetail) *kvpb.ErrorDetail {
+	if a.Doubt != nil && d.Kind == kvpb.Kind_KIND_REFUSED {
+		d = a.Doubt
+	}
+	if d.Shard == 0 && a.Route != nil {
+		d.Shard = uint64(a.Route.Shard)
+	}
+	return d
+}

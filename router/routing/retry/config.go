@@ -1,0 +1,52 @@
+package retry
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/router/routing/routes"
+)
+
+const (
+	// maxFastRetries bounds the retries in a row without a backoff.
+	maxFastRetries = 4
+	// maxFaults bounds the attempts of a read that fails with FAULT. Corruption is permanent, and the
+	// other keys of a batch wait for this one.
+	maxFaults = 3
+
+	// electionBackoff bounds the first electionBackoffs backoffs of a search for the leader, and so
+	// how late an election's end is noticed. They last 0.8 s; a longer outage is polled slowly.
+	electionBackoff  = 50 * time.Millisecond
+	electionBackoffs = 20
+	// The children of a split elect within tens of milliseconds, so an exponential backoff could double
+	// the pause (S19). The first maxShortBackoffs backoffs at such a shard last about shortBackoff each,
+	// and 0.3 s in all. A waiting request then costs a store less than if it were served.
+	shortBackoff     = 6 * time.Millisecond
+	maxShortBackoffs = 50
+	// keyWaitBackoff is the least backoff of a Wait. A store that fails may have held thousands.
+	keyWaitBackoff = 100 * time.Millisecond
+)
+
+// Config is what the requests of one router share. Safety depends on none of its times.
+type Config struct {
+	// Routes, Reachable and Random are required.
+	Routes *routes.Cache
+	// Reachable reports whether the router may have a connection to a store.
+	Reachable func(ident.StoreID) bool
+	Random    func() uint64
+
+	// Each backoff is twice the one before, from FirstBackoff up to MaxBackoff. Default 2 ms and 200 ms.
+	FirstBackoff, MaxBackoff time.Duration
+	// LeaderlessAfter is how long a request looks for a leader before it marks the shard's route (X26).
+	// Default 150 ms: the election after a crash usually takes less.
+	LeaderlessAfter time.Duration
+}
+
+// WithDefaults returns the Config that the methods of Attempts take.
+func (c Config) WithDefaults() *Config {
+	c.FirstBackoff = cmp.Or(c.FirstBackoff, 2*time.Millisecond)
+	c.MaxBackoff = cmp.Or(c.MaxBackoff, 200*time.Millisecond)
+	c.LeaderlessAfter = cmp.Or(c.LeaderlessAfter, 150*time.Millisecond)
+	return &c
+}

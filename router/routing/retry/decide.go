@@ -1,0 +1,234 @@
+package retry
+
+import (
+	"slices"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/backoff"
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/routing/parts"
+)
+
+// Action is what the sender does after a failed attempt.
+type Action uint8
+
+// The actions.
+const (
+	// Fail ends the request with the Failure of LastErr.
+	Fail Action = iota
+	// GiveUp ends the request as its deadline would, because its shard has no leader.
+	GiveUp
+	// Now makes the next attempt at once, because something has changed.
+	Now
+	// Restamp is Now, after the write has got a stamp with the store's time, LastErr.NowMs.
+	Restamp
+	// Later makes the next attempt after Decision.Wait.
+	Later
+)
+
+// Decision follows a failed attempt.
+type Decision struct {
+	Action Action
+	Wait   time.Duration
+	// Lock, if set, is in the request's way. The sender has it resolved if it is old enough (X7).
+	Lock *kvpb.TxnLock
+}
+
+// AfterError decides after an error response, which it may change. age is the time since the request began.
+func (a *Attempts) AfterError(c *Config, d *kvpb.ErrorDetail, age time.Duration) Decision {
+	a.LastErr = d
+	if d.Store == 0 {
+		d.Store = uint64(a.Store)
+	}
+	successors := d.Successors
+	d.Successors = nil // they are for routers: a client has no use for replica IDs
+	switch {
+	case d.Reason == kvpb.Reason_REASON_EPOCH_STALE && len(successors) > 0:
+		return a.afterSplit(c, successors, age)
+	case d.Reason == kvpb.Reason_REASON_BUSY:
+		return a.afterBusy(c, age)
+	case d.Reason == kvpb.Reason_REASON_TOO_STALE && (a.Count == 1 || a.followedHint):
+		return a.now(Now) // at the leader
+	case Mistimed(d) && a.OwnSession && a.Doubt == nil && a.fastRetries < maxFastRetries:
+		return a.now(Restamp)
+	}
+	return a.afterOtherError(c, age)
+}
+
+// Mistimed reports whether a write may be sent again with the store's time. If no earlier attempt
+// can have taken effect, SESSION_EXPIRED only means that the router's clock lags.
+func Mistimed(d *kvpb.ErrorDetail) bool {
+	return d.Reason == kvpb.Reason_REASON_CLOCK_SKEW || d.Reason == kvpb.Reason_REASON_SESSION_EXPIRED && d.NowMs > 0
+}
+
+// afterSplit goes to a child of a shard that has ended, at once (S19).
+func (a *Attempts) afterSplit(c *Config, successors []*kvpb.Successor, age time.Duration) Decision {
+	if err := c.Routes.Split(a.Route.Shard, successors); err != nil {
+		a.LastErr.Message += "; " + err.Error()
+	}
+	if parts.PinOf(a.Route).Route(c.Routes.Table()) != nil {
+		return a.later(c, otherStore, 0, age) // the shard has returned, and this store is behind
+	}
+	a.fastRetries = 0 // range versions only rise, so this cannot loop
+	return a.now(Now)
+}
+
+// afterBusy ends a step that holds locks, and a request that the store sheds. Any other is retried,
+// and its client never sees the lock that it has met (X21).
+func (a *Attempts) afterBusy(c *Config, age time.Duration) Decision {
+	d := a.LastErr
+	if a.HoldsLocks || d.IsShed() && a.Doubt == nil && a.request.GetCutStep() == nil { // a cut waits out the rest between two
+		return Decision{Action: Fail}
+	}
+	lock := d.Lock
+	d.Lock = nil
+	next := a.afterOtherError(c, age)
+	next.Lock = lock
+	return next
+}
+
+func (a *Attempts) afterOtherError(c *Config, age time.Duration) Decision {
+	d := a.LastErr
+	if d.IsOutcome() {
+		a.Doubt = nil // the error came from the log, so it is the write's result
+	}
+	if d.Kind == kvpb.Kind_KIND_FAULT {
+		a.faults++
+	}
+	where := a.whereAfter(d)
+	if where == nowhere || a.faults == maxFaults {
+		return Decision{Action: Fail}
+	}
+	if d.Kind == kvpb.Kind_KIND_UNKNOWN && a.write {
+		a.Doubt = d
+	}
+	newLeader := c.Routes.Hint(a.Route.Shard, d.Leader)
+	if (newLeader || a.hasBetterRoute(c)) && a.fastRetries < maxFastRetries {
+		return a.now(Now)
+	}
+	a.noteHint(c, ident.StoreID(d.Leader.GetStore()))
+	return a.later(c, where, time.Duration(d.RetryAfterMs)*time.Millisecond, age)
+}
+
+// target is where a request may succeed after an error.
+type target uint8
+
+const (
+	nowhere target = iota
+	sameStore
+	otherStore
+)
+
+// whereAfter classifies an error. Reads and refused requests had no effect, and are safe to retry. So is
+// a write with an unknown outcome, because it has a session, unless it has hit a fault, or its deadline
+// or session has expired.
+func (a *Attempts) whereAfter(d *kvpb.ErrorDetail) target {
+	if d.Kind != kvpb.Kind_KIND_REFUSED {
+		if a.write && !isResolvable(d) {
+			return nowhere
+		}
+		return otherStore
+	}
+	switch d.Reason {
+	case kvpb.Reason_REASON_BUSY, kvpb.Reason_REASON_EPOCH_STALE:
+		return sameStore
+	case kvpb.Reason_REASON_TOO_STALE, // never returned by a leader
+		kvpb.Reason_REASON_NOT_LEADER, kvpb.Reason_REASON_NO_SHARD,
+		kvpb.Reason_REASON_SHUTTING_DOWN, kvpb.Reason_REASON_NO_QUORUM, kvpb.Reason_REASON_NOT_READY:
+		return otherStore
+	}
+	return nowhere
+}
+
+// isResolvable reports whether a retry may reveal the outcome of a write.
+func isResolvable(d *kvpb.ErrorDetail) bool {
+	return d.Kind == kvpb.Kind_KIND_UNKNOWN &&
+		(d.Reason == kvpb.Reason_REASON_LEADERSHIP_LOST || d.Reason == kvpb.Reason_REASON_CONNECTION_LOST)
+}
+
+// WaitsAtStore reports whether the last attempt has found its store, which could not serve it yet.
+func (a *Attempts) WaitsAtStore() bool { return a.whereAfter(a.LastErr) == sameStore }
+
+// hasBetterRoute reports whether the table has learned, during the last attempt, where the request
+// belongs: at another shard, or at a leader where none was known.
+func (a *Attempts) hasBetterRoute(c *Config) bool {
+	if a.Kind == AtStore {
+		return false
+	}
+	now := parts.PinOf(a.Route).Route(c.Routes.Table())
+	return now == nil || a.Route.Leader == 0 && now.Leader != 0 && now.Leader != a.Store
+}
+
+// noteHint remembers a leader hint that did not change the routes. During a leader transfer it
+// names the transferee, which may have been tried too early. Only every other attempt follows
+// such a hint, so two stores that name each other cannot trap the request.
+func (a *Attempts) noteHint(c *Config, leader ident.StoreID) {
+	if !a.followedHint && leader != a.Store && slices.Contains(a.Route.Stores, leader) && c.Reachable(leader) {
+		a.hinted = leader
+	}
+}
+
+// AfterLoss decides after an attempt that may have arrived, and got no response.
+func (a *Attempts) AfterLoss(c *Config, why *kvpb.ErrorDetail, age time.Duration) Decision {
+	a.LastErr = why
+	if a.write {
+		a.Doubt = why
+	}
+	return a.later(c, otherStore, 0, age)
+}
+
+// AfterUnsent decides after an attempt that has not left the router. why is a refusal.
+func (a *Attempts) AfterUnsent(c *Config, why *kvpb.ErrorDetail, age time.Duration) Decision {
+	a.LastErr = why
+	return a.later(c, a.whereAfter(why), 0, age)
+}
+
+func (a *Attempts) now(action Action) Decision {
+	a.fastRetries++
+	return Decision{Action: action}
+}
+
+func (a *Attempts) later(c *Config, where target, atLeast, age time.Duration) Decision {
+	if where == otherStore && a.givesUp(c, age) {
+		return Decision{Action: GiveUp}
+	}
+	if a.Kind == KeyWait {
+		atLeast = max(atLeast, keyWaitBackoff)
+	}
+	a.fastRetries = 0
+	if where == otherStore || a.failed > 0 { // wait only for the known leader
+		a.failed++
+	}
+	wait := max(atLeast, a.nextBackoff(c, where))
+	a.backoffs++
+	return Decision{Action: Later, Wait: wait}
+}
+
+// givesUp follows an attempt that has found no leader.
+func (a *Attempts) givesUp(c *Config, age time.Duration) bool {
+	if !a.needsLeader() {
+		return false
+	}
+	if !a.Route.Leaderless {
+		if a.failed == 0 || age < c.LeaderlessAfter {
+			return false
+		}
+		c.Routes.MarkLeaderless(a.Route)
+	}
+	return a.HoldsLocks || a.FailFast && a.Doubt == nil
+}
+
+// nextBackoff grows only with backoffs, because a leader transfer causes several retries within a moment.
+func (a *Attempts) nextBackoff(c *Config, where target) time.Duration {
+	earlier, longest := a.backoffs-int(a.shortBackoffs), c.MaxBackoff
+	switch {
+	case where != otherStore:
+	case a.Route.AwaitsFirstLeader() && a.shortBackoffs < maxShortBackoffs:
+		earlier, longest = int(a.shortBackoffs), min(longest, shortBackoff)
+		a.shortBackoffs++
+	case earlier < electionBackoffs:
+		longest = min(longest, electionBackoff)
+	}
+	return backoff.Delay(c.FirstBackoff, longest, earlier, c.Random())
+}

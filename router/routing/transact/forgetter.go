@@ -1,0 +1,39 @@
+package transact
+
+import (
+	"time"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/routing/parts"
+	"github.com/miruvor/miruvor/router/routing/routes"
+	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/partition"
+)
+
+// Forgetter collects the commits whose parts are all finished, so that one log entry deletes many
+// decisions (X2). The zero value is ready for use.
+type Forgetter struct{ attempts []*kvpb.TxnAttempt }
+
+// Add takes Work.Forget.
+func (f *Forgetter) Add(a *kvpb.TxnAttempt) { f.attempts = append(f.attempts, a) }
+
+// Len counts the commits since the last Flush.
+func (f *Forgetter) Len() int { return len(f.attempts) }
+
+// Flush returns a TxnForget for each home. Their responses do not matter: a home lists a decision
+// that stays as abandoned (X9).
+func (f *Forgetter) Flush(deadline time.Time, table *routes.Table) (steps []*Step) {
+	open := map[*routes.Route]*kvpb.TxnForgetRequest{}
+	for _, a := range f.attempts {
+		route := table.FindHash(partition.Hash(a.Home))
+		r := open[route]
+		if r == nil || len(r.Attempts) == command.MaxForget {
+			r = &kvpb.TxnForgetRequest{}
+			open[route] = r
+			steps = append(steps, &Step{Request: &kvpb.Request{Call: &kvpb.Request_TxnForget{TxnForget: r}}, Pin: parts.PinOf(route), Deadline: deadline})
+		}
+		r.Attempts = append(r.Attempts, a)
+	}
+	f.attempts = nil
+	return steps
+}

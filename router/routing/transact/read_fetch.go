@@ -1,0 +1,56 @@
+package transact
+
+import (
+	"slices"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/routing/parts"
+	"github.com/miruvor/miruvor/router/routing/routes"
+)
+
+// fetch is what a read asks of one shard.
+type fetch struct {
+	route  *routes.Route
+	keys   [][]byte
+	ops    [][]byte // nil unless a key has one; then one for each key
+	values bool     // one of them is needed
+	first  *kvpb.FetchResponse
+	step   *Step // of the current round
+}
+
+// item is a key, with the op that is run on it, if any. A key has a record for each of its items.
+type item struct{ key, op string }
+
+// position locates an item in the fetches.
+type position struct {
+	fetch *fetch
+	index int
+}
+
+func (f *fetch) add(key, op []byte) position {
+	if len(op) > 0 && f.ops == nil {
+		f.ops = make([][]byte, len(f.keys), len(f.keys)+1)
+	}
+	if f.ops != nil {
+		f.ops = append(f.ops, op)
+	}
+	f.keys = append(f.keys, key)
+	return position{f, len(f.keys) - 1}
+}
+
+func (f *fetch) send(t *Txn, r *kvpb.FetchRequest) {
+	request := &kvpb.Request{Call: &kvpb.Request_Fetch{Fetch: r}}
+	f.step = t.send(&Step{Request: request, Pin: parts.PinOf(f.route), Deadline: t.call.Deadline, FailFast: t.call.FailFast})
+}
+
+func (f *fetch) lacksValues() bool {
+	return f.values && slices.ContainsFunc(f.first.Records, func(got *kvpb.GetResponse) bool { return got.Length > uint64(len(got.Value)) })
+}
+
+// knownVersion is the version of the first fetch if only a write can change its records, and otherwise zero.
+func (f *fetch) knownVersion() uint64 {
+	if slices.ContainsFunc(f.first.Records, func(got *kvpb.GetResponse) bool { return got.ExpiryMs != 0 }) {
+		return 0
+	}
+	return f.first.Version
+}

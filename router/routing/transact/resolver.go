@@ -1,0 +1,72 @@
+package transact
+
+import (
+	"slices"
+	"time"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/routing/routes"
+	"github.com/miruvor/miruvor/shard/partition"
+	"github.com/miruvor/miruvor/shard/write"
+)
+
+// Resolver completes an attempt whose router may have died (X7, X9).
+//
+// It sends TxnAbort to the home, which reports its decision or aborts the attempt now. Then it
+// finishes parts as the home says. So it is safe at any time, also beside the coordinator or other
+// resolvers. It does not retry: if it fails, the next request or list starts another.
+type Resolver struct {
+	machine
+	id *kvpb.TxnAttempt
+	// hashes locate the parts to finish, unless the Resolver is to finish all.
+	hashes []uint32
+	all    bool
+
+	ask      *Step
+	decision *kvpb.TxnDecision
+	finishes []*Step
+	resolved bool
+}
+
+// Resolve returns the machine that releases a lock. It needs only the home and the locked shard.
+func (c *Coordinator) Resolve(lock *kvpb.TxnLock) *Resolver {
+	return &Resolver{machine: machine{coordinator: c}, id: lock.Attempt, hashes: []uint32{lock.Hash}}
+}
+
+// Adopt returns the machine for an item that a store has listed as abandoned. Even a listed commit
+// is confirmed at the home first, because only a response shows that it is durable (X22).
+func (c *Coordinator) Adopt(open *kvpb.OpenTxn) *Resolver {
+	return &Resolver{machine: machine{coordinator: c}, id: open.Attempt, hashes: open.Hashes, all: open.Committed}
+}
+
+// Next implements Machine.
+func (r *Resolver) Next(now time.Time, table *routes.Table) Work {
+	r.now, r.table = now, table
+	switch {
+	case r.ask == nil:
+		r.ask = r.send(&Step{Request: write.Abort(r.id, nil), Hash: partition.Hash(r.id.Home), Deadline: r.limit()})
+	case r.decision == nil && r.ask.succeeded():
+		r.finish(r.ask.response.GetTxnAbort())
+	}
+	if r.decision != nil && !r.resolved && !slices.ContainsFunc(r.finishes, func(s *Step) bool { return !s.succeeded() }) {
+		r.resolved = true
+		if r.all && len(r.finishes) > 0 { // X8
+			r.work.Forget = r.id
+		}
+	}
+	return r.takeWork(true)
+}
+
+func (r *Resolver) finish(decision *kvpb.TxnDecision) {
+	r.decision = decision
+	if r.all {
+		r.hashes = decision.Participants // none if the commit has been forgotten meanwhile
+	}
+	for _, h := range r.hashes {
+		hash := partition.Hash(h)
+		r.finishes = append(r.finishes, r.send(&Step{Request: write.Finish(r.id, hash, decision), Hash: hash, Deadline: r.limit()}))
+	}
+}
+
+// Outcome reports, once the work is done, whether all steps succeeded and what the home decided.
+func (r *Resolver) Outcome() (resolved, committed bool) { return r.resolved, r.decision.GetCommitted() }

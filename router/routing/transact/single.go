@@ -1,0 +1,78 @@
+package transact
+
+import (
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/routing/parts"
+	"github.com/miruvor/miruvor/router/routing/routes"
+	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/partition"
+	"github.com/miruvor/miruvor/shard/request"
+	"github.com/miruvor/miruvor/shard/write"
+)
+
+// single runs a transaction whose keys lie in one shard, as one command (T1).
+type single struct{ step *Step }
+
+// beginSingle sends the oldest form of the request that can hold it, so that it works at the lowest
+// feature level (X13).
+func (t *Txn) beginSingle(route *routes.Route, oneHash bool) phase {
+	t.result.Shards = 1
+	r := t.call.Request
+	if size, _ := request.Parts(r); r.GetTxn() != nil && (!oneHash || size > command.MaxBatch) {
+		if t.doubt == nil && t.coordinator.isUnavailable(route.Shard, t.now) {
+			t.unavailable(route.Shard)
+			return nil
+		}
+		r = t.wide()
+	}
+	r = &kvpb.Request{Call: r.Call, Session: t.session}
+	return single{t.send(&Step{Request: r, Pin: parts.PinOf(route), Deadline: t.call.Deadline, FailFast: t.call.FailFast && t.doubt == nil})}
+}
+
+func (s single) advance(t *Txn) bool {
+	switch step := s.step; {
+	case !step.ended:
+		return false
+	case step.moved:
+		if step.err != nil && t.writes() {
+			t.doubt = step.err
+		}
+	case step.err != nil:
+		s.handleError(t, step.err)
+	case step.response.GetTxn() != nil:
+		s.answerOneHash(t, step.response.GetTxn())
+	default:
+		t.answer(step.response)
+	}
+	return true
+}
+
+func (s single) handleError(t *Txn, d *kvpb.ErrorDetail) {
+	switch {
+	case d.IsOutcome():
+		t.answer(s.step.response)
+	case d.Reason == kvpb.Reason_REASON_CLOCK_SKEW, d.Reason == kvpb.Reason_REASON_SESSION_EXPIRED && s.step.FirstTry:
+		t.restamp(d, d.NowMs)
+	case t.lacksTransactions(d) && s.step.Request.GetLargeTxn() != nil:
+		t.coordinator.markUnavailable(s.step.Pin.Shard, t.now)
+		t.unavailable(s.step.Pin.Shard)
+	default:
+		t.result.Unavailable = t.lacksTransactions(d) && t.doubt == nil
+		t.fail(d)
+	}
+}
+
+// answerOneHash gives the response to a plain Txn the form that a large one would have.
+func (s single) answerOneHash(t *Txn, got *kvpb.TxnResponse) {
+	txn := t.call.Request.GetTxn()
+	if t.call.Quiet {
+		gets := got.Answers[:0]
+		for i, op := range write.Branch(txn, got) {
+			if op.GetGet() != nil {
+				gets = append(gets, got.Answers[i])
+			}
+		}
+		got.Answers = gets
+	}
+	t.answerTxn(got, partition.Of(write.TxnKey(txn)))
+}

@@ -1,0 +1,248 @@
+package transact
+
+import (
+	"time"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/routing/routes"
+	"github.com/miruvor/miruvor/shard/partition"
+	"github.com/miruvor/miruvor/shard/request"
+	"github.com/miruvor/miruvor/shard/write"
+)
+
+// Call is a transaction to run.
+type Call struct {
+	// Request is a valid Txn or atomic BatchWrite. If it can write, it must have a session.
+	Request  *kvpb.Request
+	Deadline time.Time
+	// OwnSession says that the session is the router's, whose time the Txn may correct. A client gets
+	// CLOCK_SKEW instead, because only it knows whether it has sent the write before.
+	OwnSession bool
+	Options
+}
+
+// Options are for callers that need less than a client of gRPC.
+type Options struct {
+	// Quiet leaves only the answers of gets in the response, so that the outcome of any number of
+	// writes fits the session (X16). Batches ignore it.
+	Quiet bool
+	// NoVersions responds as soon as the transaction has committed. Writes outside the home then
+	// have no version.
+	NoVersions bool
+	// Validate says that the compared versions were read before the call. If they all hold, they held
+	// at its start, so a transaction with nothing else needs one read of each shard.
+	Validate bool
+	// MaxAborts ends the transaction with BUSY once so many attempts have met a lock (X18). Zero means
+	// no limit but the deadline.
+	MaxAborts int
+	// FailFast ends the transaction with NO_QUORUM as soon as one of its shards is known to have no
+	// leader, unless it may have taken effect (X26).
+	FailFast bool
+	// Until, if set, is the deadline that the caller asks of the router in place of the default one.
+	Until time.Time
+	// CostlyFor, if set, is the user for whom the router makes this write, which it expects to take
+	// CostlyWork. The write then waits among that user's costly ones.
+	CostlyFor string
+}
+
+// CostlyWork is the least work (C11) of a costly write: about 15 ms.
+const CostlyWork = 1 << 20
+
+// Result is how a transaction has ended.
+type Result struct {
+	// Response is of the request's kind, or an error.
+	Response *kvpb.Response
+	// Unavailable says that a shard lacks the feature level, and that nothing has run (X13). Response
+	// is then the refusal that the transaction gets at that level.
+	Unavailable bool
+	// Conflict is the hash of a comparison that failed, or of the lock that caused a BUSY. Otherwise
+	// it is nil.
+	Conflict *partition.Hash
+
+	// Shards counts those that held its keys.
+	Shards int
+	// Attempts counts the runs of the protocol over shards, and Conflicts those that met a lock.
+	Attempts, Conflicts int
+	// LockedRead says that the transaction only read, and had to take locks.
+	LockedRead bool
+}
+
+// Txn is one transaction, from its call until its last lock is released.
+//
+// It runs in phases, one at a time. Each is planned by the routes of its moment: a read of all
+// shards, a command in one shard, or an attempt over several. A phase either gives the result, or
+// leaves no effect that another phase could repeat. The next one follows after a pause.
+//
+// Invariants:
+//
+//   - Every request that can commit writes has the same sequence of one session, and goes to a shard
+//     that holds the home's hash or held it before a split. That shard applies one of them, and
+//     answers the others with its outcome (X10).
+//   - The result is a refusal only if no such request has taken effect or still can.
+//   - The result comes by the deadline, because no step before it has a later one.
+type Txn struct {
+	machine
+	call    Call
+	session *kvpb.Session // nil if nothing can be written
+
+	phase    phase // nil between two
+	resumeAt time.Time
+	pauses   int
+	// failedReads counts the reads that found a key changed. maxReads ends reading without locks.
+	failedReads int
+	// cannotWait is set if a shard has refused the read of a leaderWait. An attempt shows whether that matters.
+	cannotWait bool
+
+	// lastErr is the refusal to report if the time runs out.
+	lastErr *kvpb.ErrorDetail
+	// doubt is set once a command in one shard may have taken effect before a split. It has no ID
+	// that could be aborted, so only an outcome settles it.
+	doubt *kvpb.ErrorDetail
+
+	result             Result
+	answered, canceled bool
+}
+
+// phase is one way to run a transaction.
+type phase interface {
+	// advance acts on the steps that have ended, and reports whether the phase is over.
+	advance(*Txn) bool
+}
+
+// Begin returns the machine of a transaction. It has sent nothing yet.
+func (c *Coordinator) Begin(call Call) *Txn {
+	t := &Txn{machine: machine{coordinator: c}, call: call}
+	if request.Writes(call.Request) {
+		t.session = call.Request.Session
+		t.failedReads = maxReads
+	}
+	return t
+}
+
+// Cancel prevents further phases, because the client has gone. Locks are still released.
+func (t *Txn) Cancel() { t.canceled = true }
+
+// InDoubt reports, during a pause, whether the transaction may have taken effect.
+func (t *Txn) InDoubt() bool { return t.phase != nil || t.doubt != nil }
+
+// GiveUp ends a pause with a refusal, which the following Next returns. Nothing may be in doubt.
+func (t *Txn) GiveUp(why *kvpb.ErrorDetail) { t.fail(why) }
+
+// Next implements Machine.
+func (t *Txn) Next(now time.Time, table *routes.Table) Work {
+	t.now, t.table = now, table
+	for t.phase == nil || t.phase.advance(t) {
+		if t.phase != nil {
+			t.phase = nil
+			t.work.Dropped = true
+		}
+		if t.answered {
+			break
+		}
+		if now.Before(t.resumeAt) && !t.canceled {
+			t.work.WakeAt = t.resumeAt
+			break
+		}
+		t.phase = t.plan()
+	}
+	return t.takeWork(t.answered && t.phase == nil)
+}
+
+// plan begins the next phase. It returns nil if that has ended already.
+func (t *Txn) plan() phase {
+	if t.isLate() {
+		t.expire()
+		return nil
+	}
+	if t.failedReads < maxReads {
+		return t.beginRead()
+	}
+	if route, oneHash := t.onlyShard(); route != nil {
+		return t.beginSingle(route, oneHash)
+	}
+	if key := t.leaderless(); key != nil {
+		return t.beginLeaderWait(key)
+	}
+	return t.beginAttempt()
+}
+
+// onlyShard returns the shard that has all keys, or nil.
+func (t *Txn) onlyShard() (route *routes.Route, oneHash bool) {
+	hashes := Hashes(t.call.Request)
+	route = t.table.FindHash(hashes.First)
+	if !route.Range.Contains(hashes.Last) {
+		return nil, false
+	}
+	return route, hashes.First == hashes.Last
+}
+
+// Hashes returns the lowest and the highest hash in a valid Txn or BatchWrite.
+func Hashes(r *kvpb.Request) partition.Range {
+	hashes := partition.Range{First: partition.Whole.Last}
+	add := func(key []byte) {
+		h := partition.Of(key)
+		hashes.First = min(hashes.First, h)
+		hashes.Last = max(hashes.Last, h)
+	}
+	for _, w := range r.GetBatchWrite().GetWrites() {
+		add(write.Of(w).Key)
+	}
+	for key := range write.TxnKeys(r.GetTxn()) {
+		add(key)
+	}
+	return hashes
+}
+
+// wide returns the call in the form that only level 6 knows. A batch has one form.
+func (t *Txn) wide() *kvpb.Request {
+	txn := t.call.Request.GetTxn()
+	if txn == nil {
+		return t.call.Request
+	}
+	return &kvpb.Request{Call: &kvpb.Request_LargeTxn{LargeTxn: &kvpb.LargeTxnRequest{Txn: txn, Quiet: t.call.Quiet}}}
+}
+
+func (t *Txn) writes() bool { return t.session != nil }
+
+func (t *Txn) isLate() bool { return t.canceled || !t.now.Before(t.call.Deadline) }
+
+// stepDeadline is that of a step of the protocol over shards.
+func (t *Txn) stepDeadline() time.Time {
+	if !t.answered && t.call.Deadline.Before(t.limit()) {
+		return t.call.Deadline
+	}
+	return t.limit()
+}
+
+// retry lets another phase follow after a pause, or fails if no time is left for one.
+func (t *Txn) retry(why *kvpb.ErrorDetail) {
+	if t.answered || t.givesUpAt(ident.ShardID(why.Shard)) {
+		return
+	}
+	// A phase that the deadline has cut short says less than the refusals before it.
+	if t.lastErr == nil || why.Reason != kvpb.Reason_REASON_DEADLINE {
+		t.lastErr = why
+	}
+	t.resumeAt = t.now.Add(max(t.nextPause(), time.Duration(why.RetryAfterMs)*time.Millisecond))
+	if t.canceled || !t.resumeAt.Before(t.call.Deadline) {
+		t.expire()
+	}
+}
+
+func (t *Txn) nextPause() time.Duration {
+	t.pauses++
+	return t.coordinator.pause(t.pauses - 1)
+}
+
+// restamp gives the router's session a store's time and retries, or else fails. A new time could
+// hide an outcome that the store has evicted, so nothing may be in doubt.
+func (t *Txn) restamp(why *kvpb.ErrorDetail, storeMs uint64) {
+	if !t.call.OwnSession || !t.writes() || t.doubt != nil || storeMs == 0 {
+		t.fail(why)
+		return
+	}
+	old := t.session
+	t.session = &kvpb.Session{Client: old.Client, Sequence: old.Sequence, AnsweredBelow: old.AnsweredBelow, FirstSentMs: storeMs}
+	t.retry(asRefusal(why))
+}
