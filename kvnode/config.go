@@ -10,10 +10,10 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/miruvor/miruvor/internal/listen"
-	"github.com/miruvor/miruvor/internal/memory"
-	"github.com/miruvor/miruvor/internal/telemetry"
-	"github.com/miruvor/miruvor/internal/tlsconfig"
+	"github.com/miruvor/miruvor/internal/net/listen"
+	"github.com/miruvor/miruvor/internal/process/memory"
+	"github.com/miruvor/miruvor/internal/process/telemetry"
+	"github.com/miruvor/miruvor/internal/security/tlsconfig"
 	"github.com/miruvor/miruvor/kvnode/segment"
 	"github.com/miruvor/miruvor/kvnode/snapshot"
 	"github.com/miruvor/miruvor/kvnode/store"
@@ -43,7 +43,7 @@ type Config struct {
 	// CopiedRaftLog says what to do if the files of a log on disk were copied.
 	CopiedRaftLog segment.CopyPolicy
 	// RetainBytes bounds the log entries kept for followers to catch up from. The daemon derives
-	// it from --memory (internal/memory/plans.go); zero means 256 MiB. The files in RaftLogDir
+	// it from --memory (internal/process/memory/plans.go); zero means 256 MiB. The files in RaftLogDir
 	// take up to twice as much and 64 MiB.
 	RetainBytes int64
 	// RequestBytes bounds unanswered requests, and separately the replies that are being built

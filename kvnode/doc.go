@@ -8,7 +8,7 @@
 //	goroutine             owns                   ends
 //	metrics server        its listener           with Run
 //	gRPC server           its listener           with Run
-//	streams               see internal/hop       with Run
+//	streams               see internal/net/hop       with Run
 //	registration          -                      when admitted, or with Run
 //	reporter              the stream to PD       with Run
 //	store's loops         see package store      with Run
@@ -19,13 +19,13 @@
 //	a fixed limit, timeout or interval             limits.go
 //	a flag; its default and validation             cmd/miruvor-kvnode/options.go; config.go
 //	how a setting reaches the store; registration  join.go
-//	default sizes: caches, retained log, requests  internal/memory/plans.go
+//	default sizes: caches, retained log, requests  internal/process/memory/plans.go
 //	start and stop; the timeout of a stop          node.go; config.go
 //	the place of the Raft log, and its move        logplace.go
 //	the settings; leader transfers at a stop       durability.go
 //	the default durability                         proto/pdpb/durability.go
 //	a router's stream; its unsent responses        serve.go
-//	keepalive and timeouts of those streams        internal/hop
+//	keepalive and timeouts of those streams        internal/net/hop
 //	when the disk counts as low or full            diskguard.go
 //	the disk threshold for new replicas            pd/placement/rules.go
 //	readiness; when a link counts as broken        monitor.go; links.go

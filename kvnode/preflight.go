@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/diskspace"
+	"github.com/miruvor/miruvor/internal/disk/diskspace"
 	"github.com/miruvor/miruvor/internal/ident"
 )
 

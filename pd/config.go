@@ -11,8 +11,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/telemetry"
-	"github.com/miruvor/miruvor/internal/tlsconfig"
+	"github.com/miruvor/miruvor/internal/process/telemetry"
+	"github.com/miruvor/miruvor/internal/security/tlsconfig"
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/pd/meta/etcd"
 	"github.com/miruvor/miruvor/proto/metapb"

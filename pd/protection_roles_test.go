@@ -3,7 +3,7 @@ package pd
 import (
 	"testing"
 
-	"github.com/miruvor/miruvor/internal/tlstest"
+	"github.com/miruvor/miruvor/internal/testutil/tlstest"
 	"github.com/miruvor/miruvor/pd/meta/etcd/etcdtest"
 )
 

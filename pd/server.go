@@ -15,10 +15,10 @@ import (
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
 
-	"github.com/miruvor/miruvor/internal/access"
-	"github.com/miruvor/miruvor/internal/listen"
-	"github.com/miruvor/miruvor/internal/memory"
-	"github.com/miruvor/miruvor/internal/telemetry"
+	"github.com/miruvor/miruvor/internal/net/listen"
+	"github.com/miruvor/miruvor/internal/process/memory"
+	"github.com/miruvor/miruvor/internal/process/telemetry"
+	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/pd/meta"
 	"github.com/miruvor/miruvor/pd/meta/etcd"
 )

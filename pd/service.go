@@ -17,8 +17,8 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/lineage"
-	"github.com/miruvor/miruvor/internal/tlsconfig"
-	"github.com/miruvor/miruvor/internal/untrusted"
+	"github.com/miruvor/miruvor/internal/net/untrusted"
+	"github.com/miruvor/miruvor/internal/security/tlsconfig"
 	"github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/pd/meta"

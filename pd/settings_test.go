@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/miruvor/miruvor/internal/waittest"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/miruvor/miruvor/internal/level"
-	"github.com/miruvor/miruvor/internal/waittest"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )

@@ -8,11 +8,11 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/address"
-	"github.com/miruvor/miruvor/internal/callstream"
 	"github.com/miruvor/miruvor/internal/keyspace"
-	"github.com/miruvor/miruvor/internal/telemetry"
-	"github.com/miruvor/miruvor/internal/tlsconfig"
+	"github.com/miruvor/miruvor/internal/net/address"
+	"github.com/miruvor/miruvor/internal/net/callstream"
+	"github.com/miruvor/miruvor/internal/process/telemetry"
+	"github.com/miruvor/miruvor/internal/security/tlsconfig"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
 	"github.com/miruvor/miruvor/router/routing/routes"
@@ -40,7 +40,7 @@ const maxWatchTimeout = 5 * time.Second
 
 // Config configures a Router.
 //
-// The daemon derives the fields marked "by memory" from --memory (internal/memory/plans.go). Their
+// The daemon derives the fields marked "by memory" from --memory (internal/process/memory/plans.go). Their
 // stated defaults apply only to other callers, such as tests.
 type Config struct {
 	// Addr serves gRPC. Default 127.0.0.1:7400.

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/miruvor/miruvor/internal/redistest"
+	"github.com/miruvor/miruvor/internal/testutil/redistest"
 	"github.com/miruvor/miruvor/router"
 )
 

@@ -20,7 +20,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/waittest"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/router"
 )
 

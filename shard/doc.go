@@ -32,7 +32,7 @@
 //	leader transfers; who must not lead             transfer.go; ineligible.go
 //	whether a group may quiesce; its idle time      quiesce.go; kvnode/store/quiesce.go
 //	when the log is truncated, and how far          kvnode/store/logs.go
-//	how many bytes of log are retained              internal/memory/plans.go
+//	how many bytes of log are retained              internal/process/memory/plans.go
 //	which entries are safe to drop                  retention.go, replicated.go
 //	Raft's side of a snapshot, how long it reserves snapshot.go
 //	its transfer, rate, chunks and timeouts         see package kvnode/snapshot

@@ -7,7 +7,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/miruvor/miruvor/internal/ident"
-	"github.com/miruvor/miruvor/internal/spare"
+	"github.com/miruvor/miruvor/internal/process/spare"
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 

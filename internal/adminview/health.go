@@ -3,7 +3,7 @@ package adminview
 import (
 	"fmt"
 
-	"github.com/miruvor/miruvor/internal/plural"
+	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 

@@ -10,7 +10,7 @@ import (
 func Dials(packages []Package) []Violation {
 	var found []Violation
 	for _, f := range written(packages) {
-		if f.forTests() || path.Dir(f.Name) == "internal/dial" {
+		if f.forTests() || path.Dir(f.Name) == "internal/net/dial" {
 			continue
 		}
 		ast.Inspect(f.AST, func(n ast.Node) bool {

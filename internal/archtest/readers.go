@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// privateParsers maps the calls that only internal/input may make to their replacements.
+// privateParsers maps the calls that only internal/text/input may make to their replacements.
 var privateParsers = map[string]string{
 	"humanize.ParseBytes":    "input.Size, or a flag that shows `bytes`",
 	"humanize.ParseBigBytes": "input.Size",
@@ -24,13 +24,13 @@ var applyReaders = []string{"input.Command", "input.Flags", "cmdline.Run"}
 // ownOutput parses only the JSON that it has just written, to print it as YAML.
 const ownOutput = "tools/miructl/cli/output.go"
 
-// Readers finds code that reads users' input without internal/input.
+// Readers finds code that reads users' input without internal/text/input.
 func Readers(packages []Package) []Violation {
 	var found []Violation
 	for _, p := range packages {
 		var hasCommands, hasReaders bool
 		for _, f := range p.source() {
-			if p.Path == "internal/input" || f.Name == ownOutput {
+			if p.Path == "internal/text/input" || f.Name == ownOutput {
 				continue
 			}
 			hasCommands = hasCommands || slices.Contains(f.imports(), "github.com/spf13/cobra")

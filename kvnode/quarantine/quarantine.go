@@ -16,8 +16,8 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/miruvor/miruvor/internal/diskspace"
-	"github.com/miruvor/miruvor/internal/durable"
+	"github.com/miruvor/miruvor/internal/disk/diskspace"
+	"github.com/miruvor/miruvor/internal/disk/durable"
 )
 
 const (

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/miruvor/miruvor/internal/diskspace"
+	"github.com/miruvor/miruvor/internal/disk/diskspace"
 )
 
 func TestTheNewestSetsOfEachKindAreKept(t *testing.T) {

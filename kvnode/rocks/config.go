@@ -9,7 +9,7 @@ import (
 
 	"github.com/linxGnu/grocksdb"
 
-	"github.com/miruvor/miruvor/internal/diskspace"
+	"github.com/miruvor/miruvor/internal/disk/diskspace"
 	"github.com/miruvor/miruvor/kvnode/quarantine"
 )
 
@@ -33,7 +33,7 @@ type Config struct {
 
 	// BlockCacheBytes is the one cache that all families share, index and
 	// filter blocks included. The daemon derives it and the next two from --memory
-	// (internal/memory/plans.go); zero means 256 MiB.
+	// (internal/process/memory/plans.go); zero means 256 MiB.
 	BlockCacheBytes uint64
 	// HotBytes is the size of the read cache; zero means 64 MiB.
 	HotBytes uint64

@@ -12,7 +12,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/miruvor/miruvor/internal/durable"
+	"github.com/miruvor/miruvor/internal/disk/durable"
 )
 
 // damagedName is the file that lists the damaged families. They cannot be a record in the

@@ -31,7 +31,7 @@
 //	to change                                    edit
 //	a fixed limit, timeout or interval           limits.go
 //	compression, filters, other RocksDB options  options.go
-//	sizes of the caches and of all memtables     internal/memory/plans.go
+//	sizes of the caches and of all memtables     internal/process/memory/plans.go
 //	one memtable, WAL size, open files, jobs     config.go
 //	the most column families (--max-replicas)    kvnode/cmd/miruvor-kvnode/options.go
 //	when memtables are flushed; their structure  memtables.go; package memtable

@@ -10,7 +10,7 @@ import (
 
 	"github.com/linxGnu/grocksdb"
 
-	"github.com/miruvor/miruvor/internal/sched"
+	"github.com/miruvor/miruvor/internal/process/sched"
 	"github.com/miruvor/miruvor/shard/engine"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"github.com/linxGnu/grocksdb"
 
-	"github.com/miruvor/miruvor/internal/invariant"
+	"github.com/miruvor/miruvor/internal/process/invariant"
 	"github.com/miruvor/miruvor/shard/engine"
 )
 

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/miruvor/miruvor/internal/durable"
+	"github.com/miruvor/miruvor/internal/disk/durable"
 )
 
 // RocksDB takes a MANIFEST that was cut short, or has a flipped bit in the length of a late record,

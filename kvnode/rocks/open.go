@@ -12,7 +12,7 @@ import (
 
 	"github.com/linxGnu/grocksdb"
 
-	"github.com/miruvor/miruvor/internal/durable"
+	"github.com/miruvor/miruvor/internal/disk/durable"
 	"github.com/miruvor/miruvor/shard/engine"
 )
 

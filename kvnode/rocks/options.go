@@ -3,7 +3,7 @@ package rocks
 import (
 	"github.com/linxGnu/grocksdb"
 
-	"github.com/miruvor/miruvor/internal/invariant"
+	"github.com/miruvor/miruvor/internal/process/invariant"
 	"github.com/miruvor/miruvor/kvnode/rocks/memtable"
 )
 

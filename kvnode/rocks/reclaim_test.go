@@ -10,7 +10,7 @@ import (
 
 	"github.com/linxGnu/grocksdb"
 
-	"github.com/miruvor/miruvor/internal/diskspace"
+	"github.com/miruvor/miruvor/internal/disk/diskspace"
 )
 
 // modelDisk has a capacity from which only table files and the ballast take space.

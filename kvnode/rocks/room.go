@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/miruvor/miruvor/internal/diskspace"
+	"github.com/miruvor/miruvor/internal/disk/diskspace"
 )
 
 // DiskReserve returns the free space that the engine needs to return the space of deleted data.

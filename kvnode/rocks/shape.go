@@ -3,7 +3,7 @@ package rocks
 import (
 	"cmp"
 
-	"github.com/miruvor/miruvor/internal/diskspace"
+	"github.com/miruvor/miruvor/internal/disk/diskspace"
 )
 
 // withShape derives the sizes of log, memtables and levels from the budget of the memtables.

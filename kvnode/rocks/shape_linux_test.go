@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/diskspace"
+	"github.com/miruvor/miruvor/internal/disk/diskspace"
 	"github.com/miruvor/miruvor/shard/engine"
 )
 

@@ -5,7 +5,7 @@ import (
 
 	"github.com/linxGnu/grocksdb"
 
-	"github.com/miruvor/miruvor/internal/waittest"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 )
 
 // The race in RocksDB cannot be staged. Here writes stop at fewer files than a

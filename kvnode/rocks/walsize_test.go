@@ -4,8 +4,8 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/miruvor/miruvor/internal/diskspace"
-	"github.com/miruvor/miruvor/internal/waittest"
+	"github.com/miruvor/miruvor/internal/disk/diskspace"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/shard/engine"
 )
 

@@ -49,9 +49,9 @@
 //
 //	to change                                    edit
 //	the file format; recovery                    header.go, record.go, decode.go; recover.go, replay.go
-//	the budget of the files; the size of one     internal/memory/plans.go (LogFiles); config.go
+//	the budget of the files; the size of one     internal/process/memory/plans.go (LogFiles); config.go
 //	the default directory; checks of it          place.go
 //	when a new file begins                       rotate.go
 //	which replicas hold the oldest file          holders.go
-//	when a log is truncated; the bytes retained  kvnode/store/logs.go; internal/memory/plans.go
+//	when a log is truncated; the bytes retained  kvnode/store/logs.go; internal/process/memory/plans.go
 package segment

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"os"
 
-	"github.com/miruvor/miruvor/internal/invariant"
+	"github.com/miruvor/miruvor/internal/process/invariant"
 )
 
 // PrepareRotation runs after a turn. It creates the next file once the current one is half

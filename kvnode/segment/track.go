@@ -3,7 +3,7 @@ package segment
 import (
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/miruvor/miruvor/internal/invariant"
+	"github.com/miruvor/miruvor/internal/process/invariant"
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 

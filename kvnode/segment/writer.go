@@ -6,7 +6,7 @@ import (
 	"go.etcd.io/raft/v3"
 
 	"github.com/miruvor/miruvor/internal/ident"
-	"github.com/miruvor/miruvor/internal/invariant"
+	"github.com/miruvor/miruvor/internal/process/invariant"
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 

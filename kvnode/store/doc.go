@@ -32,9 +32,9 @@
 //	to change                                       edit
 //	a fixed limit, timeout or interval              limits.go
 //	how long changes are kept; lock waits           config.go
-//	the size of the collection cache                internal/memory/plans.go
+//	the size of the collection cache                internal/process/memory/plans.go
 //	the tick, a turn's bytes; the election timeout  config.go; shard/config.go
-//	bytes of retained log, of requests in flight    internal/memory/plans.go; a shard's share: kvnode/join.go
+//	bytes of retained log, of requests in flight    internal/process/memory/plans.go; a shard's share: kvnode/join.go
 //	defaults of clock skew and snapshot rate        config.go; kvnode/snapshot/config.go
 //	a metric; a health problem                      metrics.go; problems.go
 //	how a request is validated                      worker_admit.go, request.go, sessions.go, hashes.go

@@ -11,7 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 	"golang.org/x/sys/unix"
 
-	"github.com/miruvor/miruvor/internal/sched"
+	"github.com/miruvor/miruvor/internal/process/sched"
 )
 
 // ioWaitDetector raises GOMAXPROCS while calls of the engine wait for the disk, because such a call

@@ -3,7 +3,7 @@ package store
 import (
 	"golang.org/x/sys/unix"
 
-	"github.com/miruvor/miruvor/internal/invariant"
+	"github.com/miruvor/miruvor/internal/process/invariant"
 	"github.com/miruvor/miruvor/shard"
 )
 

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/heaptest"
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/internal/testutil/heaptest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/miruvor/miruvor/internal/ident"
-	"github.com/miruvor/miruvor/internal/spare"
+	"github.com/miruvor/miruvor/internal/process/spare"
 	"github.com/miruvor/miruvor/kvnode/segment"
 	"github.com/miruvor/miruvor/kvnode/transport"
 	"github.com/miruvor/miruvor/shard"

@@ -1,6 +1,6 @@
 // Package transport carries Raft messages between stores.
 //
-// Each peer has one sender: a goroutine, a bounded queue and a stream of internal/hop.
+// Each peer has one sender: a goroutine, a bounded queue and a stream of internal/net/hop.
 // Messages queued while a frame is being written are batched into the next frame. Send never
 // waits for a peer: a full queue drops messages, and Raft retransmits.
 //
@@ -20,9 +20,9 @@
 //
 //	to change                                    edit
 //	queue and frame sizes, timeouts, backoff     config.go
-//	the largest frame; Raft's message size       internal/callstream/config.go; shard/limits.go
+//	the largest frame; Raft's message size       internal/net/callstream/config.go; shard/limits.go
 //	which messages a full queue drops            queue.go
-//	keepalive; the timeout of a dial             internal/hop; internal/dial
+//	keepalive; the timeout of a dial             internal/net/hop; internal/net/dial
 //	a field of Envelope                          transport.go, frame.go, decode.go, proto/peerpb/peer.proto
 //	a snapshot's stream, the receiver's timeout  snapshot.go, config.go
 //	its rate, chunks and the sender's timeout    see package kvnode/snapshot

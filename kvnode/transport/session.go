@@ -10,9 +10,9 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/miruvor/miruvor/internal/hop"
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/lineage"
+	"github.com/miruvor/miruvor/internal/net/hop"
 	"github.com/miruvor/miruvor/proto/peerpb"
 )
 

@@ -3,7 +3,7 @@ package client
 import (
 	"strings"
 
-	"github.com/miruvor/miruvor/internal/tlsconfig"
+	"github.com/miruvor/miruvor/internal/security/tlsconfig"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/memory"
-	"github.com/miruvor/miruvor/internal/tlsconfig"
+	"github.com/miruvor/miruvor/internal/process/memory"
+	"github.com/miruvor/miruvor/internal/security/tlsconfig"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 

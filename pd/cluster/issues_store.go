@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/lineage"
-	"github.com/miruvor/miruvor/internal/plural"
+	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/input"
+	"github.com/miruvor/miruvor/internal/text/input"
 )
 
 // Names of the settings that decide which failures a shard survives.

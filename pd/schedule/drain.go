@@ -2,7 +2,7 @@ package schedule
 
 import (
 	"github.com/miruvor/miruvor/internal/ident"
-	"github.com/miruvor/miruvor/internal/plural"
+	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/pd/operation"
 	"github.com/miruvor/miruvor/pd/placement"

@@ -41,7 +41,7 @@ package client
 //	which errors are retried; the backoff           do.go
 //	the kinds of error and their texts              errors.go
 //	connecting to a router; its health check        endpoint.go
-//	batching, message size, keepalive               internal/callstream/config.go
+//	batching, message size, keepalive               internal/net/callstream/config.go
 //	Get, BatchGet; a write and its options          kv.go; write.go, wire.go
 //	BatchWrite; Txn; Transact and its retries       batch.go; txn.go; transact.go
 //	Scan; DeleteRange; when either has stalled      scan.go; deleterange.go; watchdog.go

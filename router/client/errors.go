@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/callstream"
+	"github.com/miruvor/miruvor/internal/net/callstream"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 

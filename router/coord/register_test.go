@@ -7,7 +7,7 @@ import (
 	"iter"
 	"testing"
 
-	"github.com/miruvor/miruvor/internal/waittest"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/router/coord"
 )

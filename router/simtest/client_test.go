@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/redistest"
+	"github.com/miruvor/miruvor/internal/testutil/redistest"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
 )
 

@@ -8,8 +8,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/miruvor/miruvor/internal/invariant"
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/internal/process/invariant"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/effect"
 	"github.com/miruvor/miruvor/shard/engine"

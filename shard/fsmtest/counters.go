@@ -6,7 +6,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/miruvor/miruvor/internal/invariant"
+	"github.com/miruvor/miruvor/internal/process/invariant"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/collection/tree"

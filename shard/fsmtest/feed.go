@@ -3,7 +3,7 @@ package fsmtest
 import (
 	"errors"
 
-	"github.com/miruvor/miruvor/internal/invariant"
+	"github.com/miruvor/miruvor/internal/process/invariant"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/fsm"

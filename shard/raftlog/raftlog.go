@@ -15,7 +15,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/miruvor/miruvor/internal/ident"
-	"github.com/miruvor/miruvor/internal/invariant"
+	"github.com/miruvor/miruvor/internal/process/invariant"
 )
 
 // Log is a replica's log. Invariant: base.Index <= applied.Index, because unapplied entries

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/miruvor/miruvor/internal/redistest"
+	"github.com/miruvor/miruvor/internal/testutil/redistest"
 )
 
 // badRequest is a failing command with its exit code and the text that names cause and remedy.

@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/miruvor/miruvor/internal/redistest"
-	"github.com/miruvor/miruvor/internal/waittest"
+	"github.com/miruvor/miruvor/internal/testutil/redistest"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 )
 
 func TestEndToEndBlockedClientsOutlastANewLeaderAndASplit(t *testing.T) {

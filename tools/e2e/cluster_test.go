@@ -15,7 +15,7 @@ import (
 	"go.uber.org/goleak"
 	"golang.org/x/sys/unix"
 
-	"github.com/miruvor/miruvor/internal/listen"
+	"github.com/miruvor/miruvor/internal/net/listen"
 	"github.com/miruvor/miruvor/tools/internal/proc"
 	"github.com/miruvor/miruvor/tools/internal/rerun"
 )

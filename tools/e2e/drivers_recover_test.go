@@ -4,7 +4,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/miruvor/miruvor/internal/tlstest"
+	"github.com/miruvor/miruvor/internal/testutil/tlstest"
 )
 
 // The test follows docs/operations/placement-driver.md: first with an old directory of the driver, then

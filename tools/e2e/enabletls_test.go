@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/tlstest"
+	"github.com/miruvor/miruvor/internal/testutil/tlstest"
 )
 
 // The steps of docs/operations/enable-tls.md, after the mistake that it warns of, and with a

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/redistest"
+	"github.com/miruvor/miruvor/internal/testutil/redistest"
 )
 
 func TestEndToEndDeletingEverySecondKeyFreesAFullDisk(t *testing.T) {

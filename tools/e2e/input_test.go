@@ -14,7 +14,7 @@ import (
 )
 
 // These recognize a flag's kind in its line of the help. They go by name and description too, so
-// they find a flag that lacks the placeholder from which internal/input chooses the reader.
+// they find a flag that lacks the placeholder from which internal/text/input chooses the reader.
 var (
 	flagWithValue = regexp.MustCompile(`(?m)^  (?:-\w, |    )(--[\w-]+) \S.*`)
 	sizeFlag      = regexp.MustCompile(`^ *--\S*(bytes|-size|memory )|^ *--\S+ (bytes|size) |such as \d+[KMG]iB`)

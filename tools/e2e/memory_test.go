@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/memory"
+	"github.com/miruvor/miruvor/internal/process/memory"
 	"github.com/miruvor/miruvor/tools/internal/usage"
 )
 

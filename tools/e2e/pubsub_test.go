@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/redistest"
+	"github.com/miruvor/miruvor/internal/testutil/redistest"
 )
 
 func TestEndToEndMessagesCrossRouters(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/redistest"
+	"github.com/miruvor/miruvor/internal/testutil/redistest"
 )
 
 // A failover costs neither an event nor a cache. The loss of a majority ends both, and says so.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/miruvor/miruvor/internal/daemon"
+	"github.com/miruvor/miruvor/internal/process/daemon"
 )
 
 const flagsIntroduction = `The flags of the three daemons. [Configuration](configuration.md) explains how to set them in the environment or in a YAML file.

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/tlstest"
+	"github.com/miruvor/miruvor/internal/testutil/tlstest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 

@@ -17,8 +17,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 
-	"github.com/miruvor/miruvor/internal/callstream"
-	"github.com/miruvor/miruvor/internal/tlstest"
+	"github.com/miruvor/miruvor/internal/net/callstream"
+	"github.com/miruvor/miruvor/internal/testutil/tlstest"
 )
 
 // sdkRuntime runs the test programs of one SDK.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/miruvor/miruvor/internal/tlstest"
+	"github.com/miruvor/miruvor/internal/testutil/tlstest"
 )
 
 // sentinelCluster has TLS, users, and routers with Sentinel and replica ports.

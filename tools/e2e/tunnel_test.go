@@ -16,9 +16,9 @@ import (
 	"google.golang.org/grpc/metadata"
 	grpcstatus "google.golang.org/grpc/status"
 
-	"github.com/miruvor/miruvor/internal/dial"
-	"github.com/miruvor/miruvor/internal/tlsconfig"
-	"github.com/miruvor/miruvor/internal/tlstest"
+	"github.com/miruvor/miruvor/internal/net/dial"
+	"github.com/miruvor/miruvor/internal/security/tlsconfig"
+	"github.com/miruvor/miruvor/internal/testutil/tlstest"
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/listen"
+	"github.com/miruvor/miruvor/internal/net/listen"
 	"github.com/miruvor/miruvor/tools/internal/proc"
 )
 

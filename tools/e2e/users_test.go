@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/tlstest"
+	"github.com/miruvor/miruvor/internal/testutil/tlstest"
 )
 
 // console runs miructl lines, in which @ stands for a directory.

@@ -3,9 +3,9 @@
 package main
 
 import (
-	"github.com/miruvor/miruvor/internal/address"
-	"github.com/miruvor/miruvor/internal/daemon"
-	"github.com/miruvor/miruvor/internal/memory"
+	"github.com/miruvor/miruvor/internal/net/address"
+	"github.com/miruvor/miruvor/internal/process/daemon"
+	"github.com/miruvor/miruvor/internal/process/memory"
 	"github.com/miruvor/miruvor/internal/version"
 	"github.com/miruvor/miruvor/kvnode"
 	"github.com/miruvor/miruvor/kvnode/rocks"

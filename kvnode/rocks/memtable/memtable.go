@@ -27,7 +27,7 @@ import (
 
 	"github.com/linxGnu/grocksdb"
 
-	"github.com/miruvor/miruvor/internal/invariant"
+	"github.com/miruvor/miruvor/internal/process/invariant"
 )
 
 var register = sync.OnceValue(func() string { return C.GoString(C.miruvor_register_memtable()) })

@@ -5,9 +5,9 @@ package main
 import (
 	"github.com/spf13/pflag"
 
-	"github.com/miruvor/miruvor/internal/address"
-	"github.com/miruvor/miruvor/internal/daemon"
-	"github.com/miruvor/miruvor/internal/memory"
+	"github.com/miruvor/miruvor/internal/net/address"
+	"github.com/miruvor/miruvor/internal/process/daemon"
+	"github.com/miruvor/miruvor/internal/process/memory"
 	"github.com/miruvor/miruvor/internal/version"
 	"github.com/miruvor/miruvor/pd"
 	"github.com/miruvor/miruvor/pd/meta"

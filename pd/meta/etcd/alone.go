@@ -7,7 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/miruvor/miruvor/internal/durable"
+	"github.com/miruvor/miruvor/internal/disk/durable"
 )
 
 // aloneName is the marker file that records that --alone was applied. Applying it permanently

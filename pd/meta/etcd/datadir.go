@@ -9,8 +9,8 @@ import (
 	"go.etcd.io/etcd/server/v3/storage/wal"
 	"golang.org/x/sys/unix"
 
-	"github.com/miruvor/miruvor/internal/diskspace"
-	"github.com/miruvor/miruvor/internal/durable"
+	"github.com/miruvor/miruvor/internal/disk/diskspace"
+	"github.com/miruvor/miruvor/internal/disk/durable"
 )
 
 // Errors of the data directory. etcd itself would block on a directory in use and panic on a

@@ -8,7 +8,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/miruvor/miruvor/internal/listen"
+	"github.com/miruvor/miruvor/internal/net/listen"
 )
 
 func TestAJoinWaitsUntilAMemberListsIt(t *testing.T) {

@@ -5,8 +5,8 @@ package main
 import (
 	"github.com/spf13/pflag"
 
-	"github.com/miruvor/miruvor/internal/address"
-	"github.com/miruvor/miruvor/internal/daemon"
+	"github.com/miruvor/miruvor/internal/net/address"
+	"github.com/miruvor/miruvor/internal/process/daemon"
 	"github.com/miruvor/miruvor/router"
 )
 

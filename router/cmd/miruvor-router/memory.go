@@ -3,8 +3,8 @@ package main
 import (
 	"cmp"
 
-	"github.com/miruvor/miruvor/internal/daemon"
-	"github.com/miruvor/miruvor/internal/memory"
+	"github.com/miruvor/miruvor/internal/process/daemon"
+	"github.com/miruvor/miruvor/internal/process/memory"
 	"github.com/miruvor/miruvor/router"
 )
 

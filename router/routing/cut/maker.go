@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/backoff"
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/net/backoff"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/routing/parts"
 	"github.com/miruvor/miruvor/router/routing/routes"

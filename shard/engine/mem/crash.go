@@ -1,6 +1,6 @@
 package mem
 
-import "github.com/miruvor/miruvor/internal/invariant"
+import "github.com/miruvor/miruvor/internal/process/invariant"
 
 // Operation names what is about to be done to the disk.
 type Operation int

@@ -3,7 +3,7 @@ package mem
 import (
 	"fmt"
 
-	"github.com/miruvor/miruvor/internal/invariant"
+	"github.com/miruvor/miruvor/internal/process/invariant"
 	"github.com/miruvor/miruvor/shard/engine"
 )
 

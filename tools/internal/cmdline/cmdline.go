@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/miruvor/miruvor/internal/input"
+	"github.com/miruvor/miruvor/internal/text/input"
 	"github.com/miruvor/miruvor/internal/version"
 )
 

@@ -14,8 +14,8 @@ import (
 	"github.com/spf13/pflag"
 	"golang.org/x/term"
 
-	"github.com/miruvor/miruvor/internal/access"
-	"github.com/miruvor/miruvor/internal/input"
+	"github.com/miruvor/miruvor/internal/security/access"
+	"github.com/miruvor/miruvor/internal/text/input"
 )
 
 // Source is one place that may name credentials: flags, the environment or a profile.

@@ -12,8 +12,8 @@ import (
 
 	"google.golang.org/grpc/credentials/insecure"
 
-	"github.com/miruvor/miruvor/internal/hop"
-	"github.com/miruvor/miruvor/internal/plural"
+	"github.com/miruvor/miruvor/internal/net/hop"
+	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/shard/partition"

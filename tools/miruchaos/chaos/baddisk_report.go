@@ -9,7 +9,7 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/plural"
+	"github.com/miruvor/miruvor/internal/text/plural"
 )
 
 // diskResult is what became of one case.

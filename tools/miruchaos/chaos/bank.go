@@ -11,7 +11,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/plural"
+	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/tools/internal/history"
 	"github.com/miruvor/miruvor/tools/internal/scrape"
 	"github.com/miruvor/miruvor/tools/miruchaos/verdict"

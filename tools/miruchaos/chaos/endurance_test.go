@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/diskspace"
-	"github.com/miruvor/miruvor/internal/waittest"
+	"github.com/miruvor/miruvor/internal/disk/diskspace"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/tools/internal/rerun"
 	"github.com/miruvor/miruvor/tools/miruchaos/verdict"
 )

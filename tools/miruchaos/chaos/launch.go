@@ -13,7 +13,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/miruvor/miruvor/internal/listen"
+	"github.com/miruvor/miruvor/internal/net/listen"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/tools/internal/proc"

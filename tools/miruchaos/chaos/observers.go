@@ -6,7 +6,7 @@ import (
 	"math/rand/v2"
 	"sync"
 
-	"github.com/miruvor/miruvor/internal/plural"
+	"github.com/miruvor/miruvor/internal/text/plural"
 )
 
 // observers are the clients of a round that depend on watches: watchers of the callers' keys

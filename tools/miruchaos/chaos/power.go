@@ -7,7 +7,7 @@ import (
 	"math/rand/v2"
 	"syscall"
 
-	"github.com/miruvor/miruvor/internal/plural"
+	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/tools/miruchaos/disk"
 )
 

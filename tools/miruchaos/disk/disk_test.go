@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/miruvor/miruvor/internal/durable"
+	"github.com/miruvor/miruvor/internal/disk/durable"
 	"github.com/miruvor/miruvor/tools/miruchaos/disk"
 )
 

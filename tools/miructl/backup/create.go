@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/plural"
+	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/tools/miructl/bulk"

@@ -10,7 +10,7 @@ import (
 	"io/fs"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/plural"
+	"github.com/miruvor/miruvor/internal/text/plural"
 )
 
 // The versions of manifest and parts. A backup has the lowest that fits, so that older releases

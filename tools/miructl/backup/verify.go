@@ -11,7 +11,7 @@ import (
 	"io/fs"
 	"iter"
 
-	"github.com/miruvor/miruvor/internal/plural"
+	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )

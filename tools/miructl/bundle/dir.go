@@ -16,10 +16,10 @@ import (
 
 	"filippo.io/age"
 
-	"github.com/miruvor/miruvor/internal/access"
-	"github.com/miruvor/miruvor/internal/authority"
-	"github.com/miruvor/miruvor/internal/durable"
-	"github.com/miruvor/miruvor/internal/tlsconfig"
+	"github.com/miruvor/miruvor/internal/disk/durable"
+	"github.com/miruvor/miruvor/internal/security/access"
+	"github.com/miruvor/miruvor/internal/security/authority"
+	"github.com/miruvor/miruvor/internal/security/tlsconfig"
 )
 
 const (

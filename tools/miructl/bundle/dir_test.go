@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/miruvor/miruvor/internal/authority"
+	"github.com/miruvor/miruvor/internal/security/authority"
 	"github.com/miruvor/miruvor/tools/miructl/bundle"
 )
 

@@ -15,7 +15,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/durable"
+	"github.com/miruvor/miruvor/internal/disk/durable"
 )
 
 const (

@@ -14,7 +14,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/tlsconfig"
+	"github.com/miruvor/miruvor/internal/security/tlsconfig"
 )
 
 // flagsVariable replaces the configuration file in the systemd units.

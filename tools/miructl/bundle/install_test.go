@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/authority"
-	"github.com/miruvor/miruvor/internal/memory"
+	"github.com/miruvor/miruvor/internal/process/memory"
+	"github.com/miruvor/miruvor/internal/security/authority"
 	"github.com/miruvor/miruvor/tools/miructl/bundle"
 )
 

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/miruvor/miruvor/internal/authority"
+	"github.com/miruvor/miruvor/internal/security/authority"
 )
 
 const (

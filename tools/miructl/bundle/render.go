@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/miruvor/miruvor/internal/memory"
+	"github.com/miruvor/miruvor/internal/process/memory"
 )
 
 // minMemory is the least with which each daemon gets its minimum from divide.

@@ -17,8 +17,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/durable"
-	"github.com/miruvor/miruvor/internal/memory"
+	"github.com/miruvor/miruvor/internal/disk/durable"
+	"github.com/miruvor/miruvor/internal/process/memory"
 )
 
 // The paths and units of the package (deploy/package, deploy/systemd).

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/adminview"
-	"github.com/miruvor/miruvor/internal/plural"
+	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/memory"
-	"github.com/miruvor/miruvor/internal/plural"
+	"github.com/miruvor/miruvor/internal/process/memory"
+	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 

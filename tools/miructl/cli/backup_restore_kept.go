@@ -6,7 +6,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/miruvor/miruvor/internal/plural"
+	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/tools/miructl/kvtext"
 )
 

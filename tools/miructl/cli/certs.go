@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/miruvor/miruvor/internal/authority"
+	"github.com/miruvor/miruvor/internal/security/authority"
 )
 
 // certs holds the flags that the commands for certificates share.

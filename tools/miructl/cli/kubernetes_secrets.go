@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/miruvor/miruvor/internal/authority"
+	"github.com/miruvor/miruvor/internal/security/authority"
 	"github.com/miruvor/miruvor/tools/miructl/kubesecrets"
 )
 

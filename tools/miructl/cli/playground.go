@@ -12,8 +12,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/miruvor/miruvor/internal/input"
-	"github.com/miruvor/miruvor/internal/memory"
+	"github.com/miruvor/miruvor/internal/process/memory"
+	"github.com/miruvor/miruvor/internal/text/input"
 	"github.com/miruvor/miruvor/tools/miructl/playground"
 )
 

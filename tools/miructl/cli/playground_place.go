@@ -7,7 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/miruvor/miruvor/internal/flagconfig"
+	"github.com/miruvor/miruvor/internal/process/flagconfig"
 )
 
 // usableDataDir returns dir, or a directory in the user's home if dir cannot be written.

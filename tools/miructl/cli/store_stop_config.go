@@ -12,8 +12,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/input"
-	"github.com/miruvor/miruvor/internal/tlsconfig"
+	"github.com/miruvor/miruvor/internal/security/tlsconfig"
+	"github.com/miruvor/miruvor/internal/text/input"
 )
 
 const (

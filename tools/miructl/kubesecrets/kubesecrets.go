@@ -17,8 +17,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/authority"
-	"github.com/miruvor/miruvor/internal/tlsconfig"
+	"github.com/miruvor/miruvor/internal/security/authority"
+	"github.com/miruvor/miruvor/internal/security/tlsconfig"
 )
 
 const (

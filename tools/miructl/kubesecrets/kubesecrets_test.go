@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/authority"
+	"github.com/miruvor/miruvor/internal/security/authority"
 )
 
 // tools/chart tests the calls, with the command and the role that the chart renders.

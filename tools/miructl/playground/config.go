@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/memory"
+	"github.com/miruvor/miruvor/internal/process/memory"
 )
 
 // Config says what to run. The zero value, with BinDir and Out, is what

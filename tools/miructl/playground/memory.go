@@ -1,6 +1,6 @@
 package playground
 
-import "github.com/miruvor/miruvor/internal/memory"
+import "github.com/miruvor/miruvor/internal/process/memory"
 
 // minMemory is the sum of the least memory of all processes.
 func (c Config) minMemory() memory.Size {

@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/miruvor/miruvor/internal/input"
-	"github.com/miruvor/miruvor/internal/memory"
+	"github.com/miruvor/miruvor/internal/process/memory"
+	"github.com/miruvor/miruvor/internal/text/input"
 )
 
 func TestMemoryIsDividedAmongTheProcesses(t *testing.T) {

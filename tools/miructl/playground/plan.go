@@ -7,8 +7,8 @@ import (
 	"runtime"
 	"strconv"
 
-	"github.com/miruvor/miruvor/internal/listen"
-	"github.com/miruvor/miruvor/internal/memory"
+	"github.com/miruvor/miruvor/internal/net/listen"
+	"github.com/miruvor/miruvor/internal/process/memory"
 	"github.com/miruvor/miruvor/tools/internal/proc"
 )
 

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/miruvor/miruvor/internal/listen"
+	"github.com/miruvor/miruvor/internal/net/listen"
 	"github.com/miruvor/miruvor/internal/version"
 	"github.com/miruvor/miruvor/tools/internal/proc"
 )

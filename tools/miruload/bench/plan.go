@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/miruvor/miruvor/internal/plural"
+	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/tools/miruload/cluster"
 )
 

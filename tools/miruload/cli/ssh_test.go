@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/miruvor/miruvor/internal/waittest"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/tools/internal/proc"
 )
 

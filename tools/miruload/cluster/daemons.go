@@ -11,7 +11,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/listen"
+	"github.com/miruvor/miruvor/internal/net/listen"
 	"github.com/miruvor/miruvor/tools/internal/delay"
 	"github.com/miruvor/miruvor/tools/internal/proc"
 )

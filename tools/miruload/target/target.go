@@ -10,8 +10,8 @@ import (
 
 	"google.golang.org/grpc/credentials"
 
-	"github.com/miruvor/miruvor/internal/access"
-	"github.com/miruvor/miruvor/internal/address"
+	"github.com/miruvor/miruvor/internal/net/address"
+	"github.com/miruvor/miruvor/internal/security/access"
 )
 
 // KV is one connection to a store.

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/listen"
+	"github.com/miruvor/miruvor/internal/net/listen"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/tools/miruload/target"
 	"github.com/miruvor/miruvor/tools/miruload/target/targettest"

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/plural"
+	"github.com/miruvor/miruvor/internal/text/plural"
 )
 
 // runChaos runs a real cluster with the patched daemons and expects miruchaos to report a

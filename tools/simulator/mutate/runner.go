@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/plural"
+	"github.com/miruvor/miruvor/internal/text/plural"
 )
 
 // runner runs all patches, from the root of the module.

@@ -6,7 +6,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/plural"
+	"github.com/miruvor/miruvor/internal/text/plural"
 )
 
 // Campaign runs many seeds, one after another, until one fails.

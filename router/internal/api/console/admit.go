@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/miruvor/miruvor/internal/tlsconfig"
+	"github.com/miruvor/miruvor/internal/security/tlsconfig"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 

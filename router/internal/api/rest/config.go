@@ -32,7 +32,7 @@ type KV interface {
 
 // Config configures a Server.
 //
-// The daemon derives MaxClients and MaxBodyBytes from --memory (internal/memory/plans.go), so
+// The daemon derives MaxClients and MaxBodyBytes from --memory (internal/process/memory/plans.go), so
 // their defaults here apply only to other callers.
 type Config struct {
 	// KV executes the requests. Required.

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/heaptest"
+	"github.com/miruvor/miruvor/internal/testutil/heaptest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/request/watch"
 	"github.com/miruvor/miruvor/shard/command"

@@ -8,7 +8,7 @@ import (
 	"net"
 	"net/http"
 
-	"github.com/miruvor/miruvor/internal/listen"
+	"github.com/miruvor/miruvor/internal/net/listen"
 	"github.com/miruvor/miruvor/router/internal/tenant/load"
 )
 

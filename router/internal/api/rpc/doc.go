@@ -3,11 +3,11 @@
 //
 //	to change                                       edit
 //	a limit; idle time and the server's own pings   config.go; those with a flag: router/config.go
-//	message size, windows, clients' pings           internal/callstream/config.go
+//	message size, windows, clients' pings           internal/net/callstream/config.go
 //	the services; how callers are identified        server.go
 //	the memory of open calls; of waiting requests   gate.go; queues.go
 //	the memory of unread responses                  responses.go, responses_unary.go
-//	namespaces and databases of clients             selection.go, internal/plainkeys
+//	namespaces and databases of clients             selection.go, internal/keyspace/plainkeys
 //	unary calls; Stream                             kv.go; stream.go
 //	BatchGet, also of one moment                    batchget.go
 //	Scan and DeleteRange                            scan.go, package scan

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/dial"
+	"github.com/miruvor/miruvor/internal/net/dial"
 	"github.com/miruvor/miruvor/proto/relaypb"
 )
 

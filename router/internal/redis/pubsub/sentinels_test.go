@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/waittest"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/relaypb"
 )
 

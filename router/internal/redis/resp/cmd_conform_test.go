@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/miruvor/miruvor/internal/redistest"
+	"github.com/miruvor/miruvor/internal/testutil/redistest"
 )
 
 // Random command sequences run here and on a redis-server. Replies must match byte for byte,

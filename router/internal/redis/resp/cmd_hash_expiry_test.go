@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/redistest"
+	"github.com/miruvor/miruvor/internal/testutil/redistest"
 )
 
 // fieldExpiryCommands have a test of their own, because Redis has them only since 7.4 or 8.0.

@@ -3,7 +3,7 @@ package resp_test
 import (
 	"testing"
 
-	"github.com/miruvor/miruvor/internal/redistest"
+	"github.com/miruvor/miruvor/internal/testutil/redistest"
 )
 
 func TestExecFailsIfAMissingKeyWasSeenAndIsGoneAgain(t *testing.T) {

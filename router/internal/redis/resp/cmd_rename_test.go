@@ -5,9 +5,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/miruvor/miruvor/internal/access"
 	"github.com/miruvor/miruvor/internal/level"
-	"github.com/miruvor/miruvor/internal/redistest"
+	"github.com/miruvor/miruvor/internal/security/access"
+	"github.com/miruvor/miruvor/internal/testutil/redistest"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
 	"github.com/miruvor/miruvor/shard/fsmtest"

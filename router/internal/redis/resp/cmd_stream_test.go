@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/redistest"
+	"github.com/miruvor/miruvor/internal/testutil/redistest"
 )
 
 // streamForms are commands with placeholders in capitals; see streamDrawer.fill. A form that stands

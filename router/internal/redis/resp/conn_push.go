@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/router/internal/redis/pubsub"
 )
 

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/relaypb"
 )
 

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/redistest"
-	"github.com/miruvor/miruvor/internal/waittest"
+	"github.com/miruvor/miruvor/internal/testutil/redistest"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/relaypb"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"

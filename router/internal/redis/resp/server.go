@@ -16,7 +16,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/ident"
-	"github.com/miruvor/miruvor/internal/listen"
+	"github.com/miruvor/miruvor/internal/net/listen"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/proto/relaypb"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
@@ -33,7 +33,7 @@ import (
 
 // Config configures a Server.
 //
-// The daemon derives MaxClients and MaxHeldBytes from --memory (internal/memory/plans.go), so
+// The daemon derives MaxClients and MaxHeldBytes from --memory (internal/process/memory/plans.go), so
 // their defaults here apply only to other callers.
 type Config struct {
 	// Store executes requests. Required.

@@ -5,6 +5,6 @@
 // Pool owns the streams. A lookup costs an atomic load and a map access; only adding or
 // removing a store takes the lock. The package does no routing and no retries.
 //
-// Batching and reconnects are in internal/callstream, keepalive and dialing in internal/hop, and
+// Batching and reconnects are in internal/net/callstream, keepalive and dialing in internal/net/hop, and
 // the defaults of the limits in router/config.go.
 package backend

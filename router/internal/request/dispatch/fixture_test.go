@@ -13,7 +13,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/miruvor/miruvor/internal/budget"
-	"github.com/miruvor/miruvor/internal/waittest"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/request/backend"
 	"github.com/miruvor/miruvor/router/internal/request/dispatch"

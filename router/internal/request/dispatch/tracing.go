@@ -4,7 +4,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/callstream"
+	"github.com/miruvor/miruvor/internal/net/callstream"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/request/tracing"
 	"github.com/miruvor/miruvor/shard/request"

@@ -16,8 +16,8 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"github.com/miruvor/miruvor/internal/address"
-	"github.com/miruvor/miruvor/internal/dial"
+	"github.com/miruvor/miruvor/internal/net/address"
+	"github.com/miruvor/miruvor/internal/net/dial"
 )
 
 // Tracer starts spans and exports them. It is safe for concurrent use.

@@ -19,7 +19,7 @@
 //	what the removal of a namespace waits for       namespace_hold.go
 //	who may view the cluster in the console         standing.go
 //	how long logins are remembered                  logins.go
-//	the cost of password hashes; how many may wait  internal/access/secret.go; authenticator.go there
+//	the cost of password hashes; how many may wait  internal/security/access/secret.go; authenticator.go there
 //	quotas of requests and bytes                    rates.go
 //	what a quota of keys or storage refuses         data.go; shard/write/growth.go
 //	when their data is counted; waits for a count   data_count.go; data_rounds.go
@@ -29,7 +29,7 @@
 //	when the writers of a cache wait                data_cache.go
 //	the quota of watches                            watch_quota.go
 //	how routers share rates and watches             sharing.go
-//	a namespace's share of the connections          connections.go; internal/listen/shares.go
+//	a namespace's share of the connections          connections.go; internal/net/listen/shares.go
 //	who may set notify-keyspace-events              events.go
 //	what a new policy keeps of a quota's usage      account.go
 //	the refusal of an outdated policy; its age      age.go; router/config.go (MaxAccessAge)
@@ -37,7 +37,7 @@
 //	who may see which load and users                load.go
 //	a metric                                        guard.go
 //	which events are audited                        caller.go (refuse, Audit)
-//	an audit line, their rate; roles and grants     internal/access
+//	an audit line, their rate; roles and grants     internal/security/access
 //
 // The package knows no listener and must not import one.
 package guard

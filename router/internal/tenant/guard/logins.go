@@ -6,7 +6,7 @@ import (
 	"errors"
 	"sync"
 
-	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/internal/security/access"
 )
 
 const (

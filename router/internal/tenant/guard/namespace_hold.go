@@ -5,7 +5,7 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/internal/security/access"
 )
 
 // occupancy counts the work under way in one namespace.

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"slices"
 
-	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/internal/security/access"
 )
 
 // The checks of this file decide what a client is told without having asked. They record nothing.

@@ -1,10 +1,10 @@
 package guard
 
 import (
-	"github.com/miruvor/miruvor/internal/access"
 	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/internal/keyspace/plainkeys"
 	"github.com/miruvor/miruvor/internal/level"
-	"github.com/miruvor/miruvor/internal/plainkeys"
+	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )

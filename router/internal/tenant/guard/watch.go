@@ -7,7 +7,7 @@ import (
 	"hash"
 	"slices"
 
-	"github.com/miruvor/miruvor/internal/access"
+	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 

@@ -1,0 +1,257 @@
+package callstream
+
+import (
+	"context"
+	"errors"
+	"io"
+	"sync"
+
+	"github.com/miruvor/miruvor/internal/net/vtcodec"
+	"github.com/miruvor/miruvor/proto/kvpb"
+)
+
+// Answers queues the responses of one stream and limits its calls in flight.
+//
+// Invariant: used counts the calls read whose answers were not sent, bytes
+// their sizes and those of their answers.
+type Answers struct {
+	ctx    context.Context
+	server *Serving
+	wake   chan struct{}
+
+	mu     sync.Mutex
+	room   *sync.Cond // for the reader: used or bytes shrank
+	used   int
+	bytes  int
+	ready  []answer
+	ended  bool // the caller sends no more
+	closed bool // nothing is sent any more
+	err    error
+	sender []answer // owned by the writer
+}
+
+type answer struct {
+	response *kvpb.Response
+	slots    int     // 1, or 0 for a GoAway or another notice
+	bytes    int     // of the call and the answer
+	account  Account // may be nil
+}
+
+// Account is charged for the memory of a response.
+type Account interface {
+	// Sent is called once, when the transport has returned from sending the response, or when it is dropped.
+	Sent()
+}
+
+func newAnswers(ctx context.Context, s *Serving) *Answers {
+	a := &Answers{ctx: ctx, server: s, wake: make(chan struct{}, 1)}
+	a.room = sync.NewCond(&a.mu)
+	context.AfterFunc(ctx, func() {
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		a.room.Broadcast()
+	})
+	return a
+}
+
+// reserve takes slots for a prefix of calls, waiting for at least one. It returns how many, or
+// 0 if the stream has ended.
+func (a *Answers) reserve(calls []*kvpb.Request) (n int) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for n < len(calls) {
+		bytes := calls[n].SizeVT()
+		for a.ctx.Err() == nil && (a.used >= a.server.MaxInflight || a.used > 0 && a.bytes+bytes > maxStreamBytes) {
+			if n > 0 {
+				return n
+			}
+			a.room.Wait()
+		}
+		if a.ctx.Err() != nil {
+			return 0
+		}
+		a.used++
+		a.bytes += bytes
+		n++
+	}
+	return n
+}
+
+// Respond queues a response, which carries its call's ID, and never blocks. callBytes is the size
+// that the call had when it was started.
+func (a *Answers) Respond(callBytes int, response *kvpb.Response) {
+	a.RespondFor(nil, callBytes, response)
+}
+
+// RespondFor is Respond for a response that has an Account.
+func (a *Answers) RespondFor(account Account, callBytes int, response *kvpb.Response) {
+	x := answer{response, 1, response.SizeVT(), account}
+	if x.bytes > maxCallBytes {
+		x = a.replaceOversized(x)
+	}
+	a.push(x, callBytes)
+}
+
+// replaceOversized returns an error for an answer that no message can carry. Sending that answer
+// would break the stream for all its calls.
+func (a *Answers) replaceOversized(x answer) answer {
+	a.server.Budget.Release(a.cost([]answer{x}))
+	d := kvpb.Detail(kvpb.Reason_REASON_TOO_LARGE,
+		"the response has more than %d MiB, the message size limit; the request may have taken effect: ask for less at once", MaxMessageBytes>>20)
+	d.Kind = kvpb.Kind_KIND_UNKNOWN
+	response := kvpb.ErrorResponse(d)
+	response.Id = x.response.Id
+	return answer{response, x.slots, response.SizeVT(), x.account}
+}
+
+// Notify queues a response with ID 0, which answers no call. It never blocks, and reports false
+// if the stream has ended or its caller is far behind in reading.
+func (a *Answers) Notify(notice *kvpb.Response) bool {
+	a.mu.Lock()
+	full := a.closed || a.bytes > maxStreamBytes
+	a.mu.Unlock()
+	if !full {
+		a.push(answer{notice, 0, notice.SizeVT(), nil}, 0)
+	}
+	return !full
+}
+
+func (a *Answers) goAway(name string) {
+	response := GoAway(name)
+	a.push(answer{response, 0, response.SizeVT(), nil}, 0)
+}
+
+func (a *Answers) push(x answer, callBytes int) {
+	a.mu.Lock()
+	a.bytes += x.bytes
+	x.bytes += callBytes
+	a.ready = append(a.ready, x)
+	closed := a.closed
+	a.mu.Unlock()
+	if closed {
+		a.close()
+		return
+	}
+	a.signal()
+}
+
+// close drops the answers that are ready, and those that come later.
+func (a *Answers) close() {
+	a.mu.Lock()
+	dropped := a.ready
+	a.ready, a.closed = nil, true
+	a.mu.Unlock()
+	a.server.Budget.Release(a.cost(dropped))
+	tellAccounts(dropped)
+}
+
+func tellAccounts(answers []answer) {
+	for _, x := range answers {
+		if x.account != nil {
+			x.account.Sent()
+		}
+	}
+}
+
+// cost returns the bytes of the budget that answers hold.
+func (a *Answers) cost(answers []answer) (n int) {
+	if a.server.Budget != nil {
+		for _, x := range answers {
+			n += a.server.Cost(x.response)
+		}
+	}
+	return n
+}
+
+func (a *Answers) signal() {
+	select {
+	case a.wake <- struct{}{}:
+	default:
+	}
+}
+
+func (a *Answers) queued() int {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return len(a.ready)
+}
+
+// flush sends all answers that are ready.
+func (a *Answers) flush(to interface{ SendMsg(any) error }) error {
+	var message kvpb.Responses
+	for {
+		a.mu.Lock()
+		a.sender, a.ready = a.ready, a.sender[:0]
+		a.mu.Unlock()
+		if len(a.sender) == 0 {
+			return nil
+		}
+		for rest := a.sender; len(rest) > 0; {
+			n := fill(&message, rest)
+			if err := to.SendMsg(vtcodec.Charge(&message, a.server.Budget, a.cost(rest[:n]))); err != nil {
+				a.server.Budget.Release(a.cost(rest[n:]))
+				tellAccounts(rest)
+				return err
+			}
+			a.release(rest[:n])
+			tellAccounts(rest[:n])
+			clear(message.Responses) // no budget counts them any more
+			clear(rest[:n])
+			rest = rest[n:]
+		}
+	}
+}
+
+// fill puts the first of from into m and returns how many.
+func fill(m *kvpb.Responses, from []answer) int {
+	m.Responses = m.Responses[:0]
+	size := 0
+	for n, x := range from {
+		if n > 0 && (size+x.bytes > maxAnswerBytes || n == maxAnswers) {
+			return n
+		}
+		m.Responses = append(m.Responses, x.response)
+		size += x.bytes
+	}
+	return len(from)
+}
+
+func (a *Answers) release(sent []answer) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for i := range sent {
+		a.used -= sent[i].slots
+		a.bytes -= sent[i].bytes
+	}
+	a.room.Signal()
+}
+
+// end notes that the caller sends no more, and why.
+func (a *Answers) end(err error) {
+	a.mu.Lock()
+	a.ended, a.err = true, err
+	a.mu.Unlock()
+	a.signal()
+}
+
+// drained reports whether the caller sends no more and has all its answers.
+func (a *Answers) drained() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.ended && a.used == 0
+}
+
+func (a *Answers) failure() error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if errors.Is(a.err, io.EOF) {
+		return nil
+	}
+	return a.err
+}
+
+func (a *Answers) idle() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.used == 0
+}

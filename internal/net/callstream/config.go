@@ -1,0 +1,172 @@
+package callstream
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/keepalive"
+
+	"github.com/miruvor/miruvor/internal/net/dial"
+	"github.com/miruvor/miruvor/internal/net/vtcodec"
+	"github.com/miruvor/miruvor/proto/kvpb"
+)
+
+// MaxMessageBytes is the bound of every message in the system.
+const MaxMessageBytes = 16 << 20
+
+// maxCallBytes leaves room for a call's framing and ID.
+const maxCallBytes = MaxMessageBytes - 64
+
+// Wire is the stream that calls travel on: that of Shards.Serve or KV.Stream.
+type Wire interface {
+	Send(*kvpb.Requests) error
+	Recv() (*kvpb.Responses, error)
+}
+
+// Config says where calls go and how many may be under way.
+type Config struct {
+	// Open makes a new wire that lives until ctx ends.
+	Open func(ctx context.Context) (Wire, error)
+	// Alive checks the server's health before a wire is opened, and when calls get no response.
+	// Nil: the wire detects failures itself.
+	Alive func(ctx context.Context) error
+	// Conn, if not nil, is the connection that wires are opened on. When it is back
+	// from an outage a wire is opened at once.
+	Conn *grpc.ClientConn
+	// ConnectWait bounds how long calls wait for the first connection. Then they are
+	// refused, so that they can go elsewhere, while connecting continues. Default 3 s.
+	ConnectWait time.Duration
+	// MaxInflight bounds the unanswered calls. Default 8,192; one more is refused
+	// with ErrBusy.
+	MaxInflight int
+	// MaxInflightBytes bounds the bytes of unanswered calls. Default 64 MiB.
+	MaxInflightBytes int
+	// MaxQueueDelay bounds how long calls wait to be sent while the other side is
+	// connected: while the oldest has waited longer, further ones are refused with
+	// ErrSlow. Default 0: there is no bound.
+	MaxQueueDelay time.Duration
+	// MaxBatch bounds the calls of one message. Default 1,024.
+	MaxBatch int
+	// MaxBatchBytes closes a message. Default 4 MiB; one larger call stands alone.
+	MaxBatchBytes int
+	// MaxBackoff bounds the pause between attempts to open a wire. Default 500 ms.
+	MaxBackoff time.Duration
+	// Sent, if not nil, receives the number of calls in each message.
+	Sent func(calls int)
+	// Notice, if not nil, receives the responses that answer no call, except the announcement of a
+	// stop. It must not block.
+	Notice func(*kvpb.Response)
+	// Log receives the cause of each outage once.
+	Log *slog.Logger
+}
+
+func (c Config) withDefaults() Config {
+	c.ConnectWait = cmp.Or(c.ConnectWait, 3*time.Second)
+	c.MaxInflight = cmp.Or(c.MaxInflight, 8192)
+	c.MaxInflightBytes = cmp.Or(c.MaxInflightBytes, 64<<20)
+	c.MaxBatch = cmp.Or(c.MaxBatch, 1024)
+	c.MaxBatchBytes = cmp.Or(c.MaxBatchBytes, 4<<20)
+	c.MaxBackoff = cmp.Or(c.MaxBackoff, 500*time.Millisecond)
+	if c.Sent == nil {
+		c.Sent = func(int) {}
+	}
+	if c.Log == nil {
+		c.Log = slog.New(slog.DiscardHandler)
+	}
+	return c
+}
+
+func (c Config) validate() error {
+	switch {
+	case c.Open == nil:
+		return errors.New("callstream: no way to open a wire")
+	case c.MaxInflight < 1 || c.MaxInflightBytes < 1 || c.MaxBatch < 1:
+		return errors.New("callstream: bounds must be positive")
+	case c.MaxBatchBytes < 1 || c.MaxBatchBytes > MaxMessageBytes/2:
+		return errors.New("callstream: a batch closes between 1 B and 8 MiB, so that one more call still fits the message")
+	}
+	return nil
+}
+
+// MaxRedial bounds the reconnect backoff, and so how late a restarted server is noticed. It
+// may lead shards by then.
+const MaxRedial = 200 * time.Millisecond
+
+// Flow-control windows of a stream and a connection. They are static, because gRPC's dynamic
+// sizing sends a ping after nearly every message.
+const (
+	StreamWindow     = 1 << 20
+	connectionWindow = 4 << 20
+)
+
+// DialOptions are for clients of a router: the fast codec, quick reconnects and keepalive
+// pings. The server must permit pings every 5 s.
+func DialOptions(creds credentials.TransportCredentials) []grpc.DialOption {
+	return []grpc.DialOption{
+		vtcodec.DialOption(),
+		grpc.WithTransportCredentials(creds),
+		dial.Reconnect(20*time.Millisecond, MaxRedial),
+		grpc.WithKeepaliveParams(keepalive.ClientParameters{
+			Time:    10 * time.Second, // grpc raises anything shorter to this
+			Timeout: 3 * time.Second,
+		}),
+		grpc.WithStaticStreamWindowSize(StreamWindow),
+		grpc.WithStaticConnWindowSize(connectionWindow),
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(MaxMessageBytes), grpc.MaxCallSendMsgSize(MaxMessageBytes)),
+	}
+}
+
+// ServerOptions are what a server needs on the other end of DialOptions.
+func ServerOptions() []grpc.ServerOption {
+	return []grpc.ServerOption{
+		vtcodec.ServerOption(),
+		grpc.MaxRecvMsgSize(MaxMessageBytes),
+		grpc.MaxSendMsgSize(MaxMessageBytes),
+		grpc.StaticStreamWindowSize(StreamWindow),
+		grpc.StaticConnWindowSize(connectionWindow),
+		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),
+	}
+}
+
+// For alive.go.
+const (
+	// probeAfter is how long calls wait in silence before a health check.
+	probeAfter = time.Second
+	// aliveTimeout bounds the check, which may queue behind a large response on a slow link.
+	aliveTimeout = 3 * time.Second
+)
+
+// For answers.go.
+const (
+	// maxStreamBytes bounds the calls under way and the answers waiting to be sent
+	// on one stream.
+	maxStreamBytes = 64 << 20
+	// Limits of one message. A larger response is sent alone.
+	maxAnswerBytes = 4 << 20
+	maxAnswers     = 1024
+)
+
+// For gather.go.
+const (
+	// maxYields bounds the delay of a message. Go's scheduler runs about 60 goroutines before it returns
+	// to one that has yielded, and one poll of the network wakes up to 128.
+	maxYields = 4
+)
+
+// For serve.go.
+const (
+	// linger is how long a stopping server still refuses calls that crossed its GoAway.
+	linger = 100 * time.Millisecond
+)
+
+// For stream.go.
+const (
+	// minSweepGap bounds the work that many different deadlines can cause; a call
+	// may overstay its deadline by as much.
+	minSweepGap = 5 * time.Millisecond
+)

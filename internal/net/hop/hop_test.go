@@ -1,0 +1,420 @@
+package hop_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"go.uber.org/goleak"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/health"
+	"google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/grpc/status"
+	"google.golang.org/grpc/test/bufconn"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/net/callstream"
+	"github.com/miruvor/miruvor/internal/net/hop"
+	"github.com/miruvor/miruvor/internal/net/listen"
+	"github.com/miruvor/miruvor/internal/testutil/tlstest"
+	"github.com/miruvor/miruvor/proto/kvpb"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+// store answers every call by its key; some keys make it do something else.
+type store struct {
+	kvpb.UnimplementedShardsServer
+
+	left chan error // why each stream ended, as the store saw it
+}
+
+func (s *store) Serve(stream grpc.BidiStreamingServer[kvpb.Requests, kvpb.Responses]) error {
+	err := s.serve(stream)
+	s.left <- err
+	return err
+}
+
+func (*store) serve(stream grpc.BidiStreamingServer[kvpb.Requests, kvpb.Responses]) error {
+	for {
+		m, err := stream.Recv()
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		answer := &kvpb.Responses{}
+		for _, r := range m.Requests {
+			key := r.GetGet().GetKey()
+			if string(key) == "quote" {
+				return status.Errorf(codes.NotFound, "no key \xff")
+			}
+			if string(key) == "refuse" {
+				refused, err := status.New(codes.FailedPrecondition, "no").WithDetails(&kvpb.ErrorDetail{Message: "because"})
+				if err != nil {
+					return err
+				}
+				return refused.Err()
+			}
+			answer.Responses = append(answer.Responses, &kvpb.Response{
+				Id: r.Id, Answer: &kvpb.Response_Get{Get: &kvpb.GetResponse{Value: key}},
+			})
+		}
+		if err := stream.Send(answer); err != nil {
+			return err
+		}
+	}
+}
+
+type rig struct {
+	*store
+
+	address string
+	hops    *hop.Server
+	grpc    *grpc.Server
+}
+
+// start serves the store and gRPC's own health service on one port.
+func start(t testing.TB, c credentials.TransportCredentials) *rig {
+	t.Helper()
+	return startWithPeers(t, c, nil)
+}
+
+// startWithPeers starts a store that relays connections to the peers.
+func startWithPeers(t testing.TB, c credentials.TransportCredentials, peers map[ident.StoreID]string) *rig {
+	t.Helper()
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := &rig{store: &store{left: make(chan error, 16)}, address: listener.Addr().String(), hops: hop.NewServer()}
+	r.hops.Cluster = 7
+	r.hops.Locate = func(id ident.StoreID) string { return peers[id] }
+	kvpb.RegisterShardsServer(r.hops, r.store)
+	r.grpc = grpc.NewServer(r.hops.WrapCredentials(c))
+	grpc_health_v1.RegisterHealthServer(r.grpc, health.NewServer())
+	go func() { _ = r.grpc.Serve(listener) }() // ends with Stop
+	t.Cleanup(func() {
+		r.grpc.Stop()
+		r.hops.Close()
+	})
+	return r
+}
+
+type calls = grpc.BidiStreamingClient[kvpb.Requests, kvpb.Responses]
+
+func open(t testing.TB, ctx context.Context, r *rig, c credentials.TransportCredentials) calls {
+	t.Helper()
+	s, err := kvpb.NewShardsClient(hop.Caller{Address: r.address, Credentials: c}).Serve(ctx)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return s
+}
+
+func get(key []byte) *kvpb.Requests {
+	return &kvpb.Requests{Requests: []*kvpb.Request{{Id: 7, Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: key}}}}}
+}
+
+// echo has the store say a key, and checks that it does.
+func echo(t testing.TB, s calls, key []byte) {
+	t.Helper()
+	if err := s.Send(get(key)); err != nil {
+		t.Fatal(err)
+	}
+	answer, err := s.Recv()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := answer.Responses[0]; got.Id != 7 || !bytes.Equal(got.GetGet().GetValue(), key) {
+		t.Fatalf("a key of %d bytes came back with %d", len(key), len(got.GetGet().GetValue()))
+	}
+}
+
+func TestMessagesOfAllSizesAreDelivered(t *testing.T) {
+	r := start(t, insecure.NewCredentials())
+	s := open(t, t.Context(), r, insecure.NewCredentials())
+	large := 15 << 20
+	if testing.Short() {
+		large = 3 << 20 // the race detector looks at more for so long that the store seems to be silent
+	}
+	for _, size := range []int{0, 1, 4 << 10, 70 << 10, 1 << 20, large, 3} {
+		echo(t, s, bytes.Repeat([]byte{'k'}, size))
+	}
+	if err := s.CloseSend(); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := s.Recv(); !errors.Is(err, io.EOF) {
+		t.Errorf("a stream that both sides ended well ends with %v", err)
+	}
+}
+
+func TestAMessageBeyondTheBoundEndsTheStream(t *testing.T) {
+	r := start(t, insecure.NewCredentials())
+	s := open(t, t.Context(), r, insecure.NewCredentials())
+	_ = s.Send(get(make([]byte, callstream.MaxMessageBytes+1))) // it may notice, or the next Recv does
+	if _, err := s.Recv(); status.Code(err) != codes.Unavailable {
+		t.Fatalf("the stream ended with %v", err)
+	}
+	echo(t, open(t, t.Context(), r, insecure.NewCredentials()), []byte("still there"))
+}
+
+func TestTheFinalStatusReachesTheCaller(t *testing.T) {
+	r := start(t, insecure.NewCredentials())
+	s := open(t, t.Context(), r, insecure.NewCredentials())
+	if err := s.Send(get([]byte("refuse"))); err != nil {
+		t.Fatal(err)
+	}
+	_, err := s.Recv()
+	st := status.Convert(err)
+	if st.Code() != codes.FailedPrecondition || st.Message() != "no" || len(st.Details()) != 1 {
+		t.Fatalf("the stream ended with %v, details %v", err, st.Details())
+	}
+	if d, ok := st.Details()[0].(*kvpb.ErrorDetail); !ok || d.Message != "because" {
+		t.Errorf("the detail is %v", st.Details()[0])
+	}
+	if err := s.Send(get(nil)); !errors.Is(err, io.EOF) {
+		t.Errorf("after the end, sending says %v", err)
+	}
+}
+
+// The stream's context stays alive, so the release cannot depend on it.
+func TestEndedStreamReleasesItsResources(t *testing.T) {
+	r := start(t, insecure.NewCredentials())
+	before := goleak.IgnoreCurrent()
+	s := open(t, t.Context(), r, insecure.NewCredentials())
+	if err := s.Send(get([]byte("refuse"))); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := s.Recv(); err == nil {
+		t.Fatal("the stream goes on")
+	}
+	goleak.VerifyNone(t, before)
+}
+
+// A status is text, and a key need not be.
+func TestAnErrorMayQuoteAKey(t *testing.T) {
+	r := start(t, insecure.NewCredentials())
+	s := open(t, t.Context(), r, insecure.NewCredentials())
+	if err := s.Send(get([]byte("quote"))); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := s.Recv(); status.Code(err) != codes.NotFound || !strings.Contains(err.Error(), "no key ?") {
+		t.Errorf("the stream ended with %v", err)
+	}
+}
+
+func TestAStreamEndsWithItsContext(t *testing.T) {
+	r := start(t, insecure.NewCredentials())
+	ctx, cancel := context.WithCancel(t.Context())
+	s := open(t, ctx, r, insecure.NewCredentials())
+	echo(t, s, []byte("a"))
+	cancel()
+	if _, err := s.Recv(); status.Code(err) != codes.Canceled {
+		t.Errorf("the caller sees %v", err)
+	}
+	if err := <-r.left; err == nil {
+		t.Error("the store thinks that all went well")
+	}
+}
+
+func TestAServerThatClosesEndsItsStreams(t *testing.T) {
+	r := start(t, insecure.NewCredentials())
+	s := open(t, t.Context(), r, insecure.NewCredentials())
+	echo(t, s, []byte("a"))
+	r.hops.Close()
+	if _, err := s.Recv(); err == nil || errors.Is(err, io.EOF) {
+		t.Errorf("the caller sees %v", err)
+	}
+	if s, err := kvpb.NewShardsClient(hop.Caller{Address: r.address, Credentials: insecure.NewCredentials()}).Serve(t.Context()); err == nil {
+		if _, err := s.Recv(); err == nil {
+			t.Error("a closed server serves")
+		}
+	}
+}
+
+func TestAnUnknownMethodIsRefused(t *testing.T) {
+	r := start(t, insecure.NewCredentials())
+	s, err := kvpb.NewKVClient(hop.Caller{Address: r.address, Credentials: insecure.NewCredentials()}).Stream(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := s.Recv(); status.Code(err) != codes.Unimplemented || !strings.Contains(err.Error(), "/miruvor.kv.v1.KV/Stream") {
+		t.Errorf("the stream ended with %v", err)
+	}
+}
+
+func TestAClosedPortIsUnavailable(t *testing.T) {
+	ports, err := listen.FreePorts(1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	address := fmt.Sprint("127.0.0.1:", ports[0])
+	_, err = kvpb.NewShardsClient(hop.Caller{Address: address, Credentials: insecure.NewCredentials()}).Serve(t.Context())
+	if status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), address) {
+		t.Errorf("the call failed with %v", err)
+	}
+}
+
+// The kernel of a stopped process still accepts connections.
+func TestOpeningFailsWithoutAHeartbeat(t *testing.T) {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer listener.Close()
+	caller := hop.Caller{Address: listener.Addr().String(), Credentials: insecure.NewCredentials()}
+	if _, err := kvpb.NewShardsClient(caller).Serve(t.Context()); !saysNothing(err) {
+		t.Errorf("the call failed with %v", err)
+	}
+}
+
+func saysNothing(err error) bool {
+	return status.Code(err) == codes.Unavailable && strings.Contains(err.Error(), "no heartbeat")
+}
+
+// An idle stream stays open until the heartbeats stop.
+func TestAStreamEndsWhenHeartbeatsStop(t *testing.T) {
+	r := start(t, insecure.NewCredentials())
+	through := &gate{to: r.address}
+	r.address = through.open(t)
+	s := open(t, t.Context(), r, insecure.NewCredentials())
+	time.Sleep(1500 * time.Millisecond) // longer than any may be silent
+	echo(t, s, []byte("still there"))
+	through.shut.Store(true)
+	if _, err := s.Recv(); !saysNothing(err) {
+		t.Errorf("the stream ended with %v", err)
+	}
+}
+
+// gate passes the bytes of one connection on until it is shut.
+type gate struct {
+	to   string
+	shut atomic.Bool
+}
+
+func (g *gate) open(t *testing.T) (address string) {
+	t.Helper()
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { listener.Close() })
+	go func() {
+		near, err := listener.Accept()
+		if err != nil {
+			return // the test has ended
+		}
+		defer near.Close()
+		far, err := net.Dial("tcp", g.to)
+		if err != nil {
+			return
+		}
+		defer far.Close()
+		go io.Copy(far, near)
+		for buffer := make([]byte, 1<<10); ; {
+			n, err := far.Read(buffer)
+			if err != nil {
+				return
+			}
+			if !g.shut.Load() {
+				_, _ = near.Write(buffer[:n]) // the peer may have closed
+			}
+		}
+	}()
+	return listener.Addr().String()
+}
+
+// gRPC's own clients reach the same port, protected or not.
+func TestGRPCSharesThePort(t *testing.T) {
+	protected := credentials.NewTLS(tlstest.Certificate(t))
+	for name, c := range map[string]credentials.TransportCredentials{"plain": insecure.NewCredentials(), "protected": protected} {
+		t.Run(name, func(t *testing.T) {
+			r := start(t, c)
+			echo(t, open(t, t.Context(), r, c), []byte("a"))
+			conn, err := grpc.NewClient(r.address, grpc.WithTransportCredentials(c))
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer conn.Close()
+			answer, err := grpc_health_v1.NewHealthClient(conn).Check(t.Context(), &grpc_health_v1.HealthCheckRequest{})
+			if err != nil || answer.Status != grpc_health_v1.HealthCheckResponse_SERVING {
+				t.Errorf("the health service says %v, %v", answer, err)
+			}
+		})
+	}
+	t.Run("without a certificate", func(t *testing.T) {
+		r := start(t, protected)
+		s, err := kvpb.NewShardsClient(hop.Caller{Address: r.address, Credentials: insecure.NewCredentials()}).Serve(t.Context())
+		if err == nil {
+			_, err = s.Recv()
+		}
+		if status.Code(err) != codes.Unavailable {
+			t.Errorf("a caller without a certificate gets %v", err)
+		}
+	})
+}
+
+// A connection that opens no stream, or breaks the protocol, does not stay open.
+func TestAConnectionWithoutAStreamIsClosed(t *testing.T) {
+	for name, said := range map[string]string{"silent": "", "out of turn": "\x05\x01\x01\x00"} {
+		t.Run(name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { closedInTime(t, said) }) })
+	}
+}
+
+func closedInTime(t *testing.T, said string) {
+	l := bufconn.Listen(1 << 10)
+	hops := hop.NewServer()
+	server := grpc.NewServer(hops.WrapCredentials(insecure.NewCredentials()))
+	go func() { _ = server.Serve(l) }() // ends with Stop
+	defer hops.Close()
+	defer server.Stop()
+	c, err := l.Dial()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	if _, err := c.Write([]byte("DRPC!!!1" + said)); err != nil {
+		t.Fatal(err)
+	}
+	began := time.Now()
+	if _, err := io.Copy(io.Discard, c); err != nil {
+		t.Fatal(err)
+	}
+	if after := time.Since(began); after > time.Minute { // of virtual time
+		t.Errorf("it was closed after %v", after)
+	}
+}
+
+// Arbitrary bytes on one connection do not affect the others.
+func FuzzConnection(f *testing.F) {
+	f.Add([]byte("\x03\x01\x01\x1e/miruvor.kv.v1.Shards/Serve\x05\x01\x02\x00"))
+	f.Add([]byte("\x03\x01\x01\x00"))
+	f.Add([]byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff})
+	r := start(f, insecure.NewCredentials())
+	r.left = make(chan error, 1<<20)
+	well := open(f, f.Context(), r, insecure.NewCredentials())
+	f.Fuzz(func(t *testing.T, bytes []byte) {
+		c, err := net.Dial("tcp", r.address)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		if _, err := c.Write(append([]byte("DRPC!!!1"), bytes...)); err != nil {
+			t.Fatal(err)
+		}
+		echo(t, well, []byte("still there"))
+	})
+}

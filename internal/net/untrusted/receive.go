@@ -1,0 +1,216 @@
+package untrusted
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"io"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/encoding"
+	"google.golang.org/grpc/mem"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/internal/net/callstream"
+	"github.com/miruvor/miruvor/internal/net/vtcodec"
+	"github.com/miruvor/miruvor/proto/kvpb"
+)
+
+const noRoom = "the gRPC requests that are being received leave no room for this one"
+
+// receive decodes the next message, or the next part of one. Like gRPC's RecvMsg, it ends the
+// call on an error. A message stays charged until the next one is asked for.
+func (c *call) receive(request any) (err error) {
+	if c.message == nil {
+		err = c.nextMessage()
+	}
+	if err == nil {
+		err = c.decode(request.(proto.Message))
+	}
+	if c.message != nil && (err != nil || len(c.rest) == 0) {
+		c.message.Free()
+		c.message, c.rest = nil, nil
+	}
+	if err != nil && !errors.Is(err, io.EOF) {
+		c.abort(err)
+	}
+	return err
+}
+
+func (c *call) nextMessage() error {
+	if c.manyMessages {
+		return c.nextOfMany()
+	}
+	if c.received > 0 {
+		return io.EOF
+	}
+	c.startTimer()
+	defer c.stopTimer()
+	if err := c.stream.ReadMessageHeader(c.header[:]); err != nil {
+		return truncated(err)
+	}
+	if err := c.readMessage(); err != nil {
+		return err
+	}
+	switch err := c.stream.ReadMessageHeader(c.header[:]); {
+	case err == nil:
+		return status.Error(codes.Internal, "the call has several requests: send one")
+	case !errors.Is(err, io.EOF):
+		return truncated(err)
+	}
+	return nil
+}
+
+func (c *call) nextOfMany() error {
+	c.releaseMessage()
+	defer c.stopTimer()
+	if c.trust == Unknown {
+		c.idle.Store(true)
+		c.startTimer()
+	}
+	if err := c.stream.ReadMessageHeader(c.header[:]); err != nil {
+		return err
+	}
+	c.startTimer()
+	c.idle.Store(false)
+	// A user that loses its credentials keeps its budgets, so that its requests get their refusals.
+	if c.trust == Unknown && c.gate.config.Trust(c.ctx) != Unknown {
+		if err := c.chargeAs(User); err != nil {
+			return err
+		}
+	}
+	wasQuiet := c.received <= quietBytes
+	if err := c.readMessage(); err != nil {
+		return err
+	}
+	if c.trust == Unknown && wasQuiet && c.received > quietBytes && !c.acquire(&c.own, callstream.StreamWindow, true) {
+		return c.busy(noRoom)
+	}
+	return nil
+}
+
+// readMessage reads what the header announces. Bytes are charged as they arrive, so a message
+// that is announced and not sent blocks no other.
+func (c *call) readMessage() error {
+	size := int(binary.BigEndian.Uint32(c.header[1:]))
+	if size > callstream.MaxMessageBytes {
+		return errTooLong
+	}
+	c.received += len(c.header) + size
+	// A refusal would end a whole stream, so its large message waits while the client still has
+	// most of it. Unary calls are too many to wait with a window each.
+	if c.manyMessages && c.trust != Unknown && size > callstream.StreamWindow {
+		c.messages.budget.AwaitRoom(c.ctx, size)
+	}
+	var frames mem.BufferSlice
+	defer func() { frames.Free() }()
+	for have := 0; have < size; have += partBytes {
+		n := min(partBytes, size-have)
+		if err := c.grow(budget.Cost(have+n)-budget.Cost(have), size); err != nil {
+			return err
+		}
+		if have > 0 {
+			c.stopTimer()
+			c.startTimer()
+		}
+		part, err := c.stream.Read(n)
+		if err != nil {
+			return truncated(err)
+		}
+		frames = appendPart(frames, part)
+	}
+	if compressed := c.header[0] != 0; compressed {
+		return c.decompress(frames)
+	}
+	c.message = frames.MaterializeToBuffer(vtcodec.Buffers)
+	c.rest = c.message.ReadOnlyData()
+	return nil
+}
+
+var errTooLong = status.Errorf(codes.ResourceExhausted, "received message larger than max (%d bytes): send less at once", callstream.MaxMessageBytes)
+
+// grow charges n more bytes for a message of a size. The last eighth of the budget is for the
+// messages in which streams carry small requests.
+func (c *call) grow(n, size int) error {
+	sparing := !c.manyMessages || size > callstream.StreamWindow
+	if c.acquire(&c.messages, n, sparing) {
+		return nil
+	}
+	if c.manyMessages && c.trust != Unknown && c.messages.budget.AwaitRoom(c.ctx, size) && c.acquire(&c.messages, n, sparing) {
+		return nil
+	}
+	return c.busy(noRoom)
+}
+
+func appendPart(frames, part mem.BufferSlice) mem.BufferSlice {
+	switch {
+	case len(part) > maxPartFrames:
+		defer part.Free()
+		return append(frames, mem.SliceBuffer(part.Materialize()))
+	case frames == nil:
+		return part
+	}
+	return append(frames, part...)
+}
+
+func truncated(err error) error {
+	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
+		return status.Error(codes.Internal, "the call ended before its request was complete")
+	}
+	return err
+}
+
+func (c *call) decompress(frames mem.BufferSlice) error {
+	compressor := encoding.GetCompressor(c.stream.RecvCompress())
+	if compressor == nil {
+		return malformed(errors.New("it is compressed, and grpc-encoding does not say how"))
+	}
+	packed := frames.Reader()
+	defer packed.Close()
+	var plain bytes.Buffer
+	from, err := compressor.Decompress(packed)
+	for err == nil {
+		if err := c.grow(2*partBytes, plain.Len()); err != nil { // the buffer doubles
+			return err
+		}
+		_, err = io.CopyN(&plain, from, partBytes)
+		if plain.Len() > callstream.MaxMessageBytes {
+			return errTooLong
+		}
+	}
+	if !errors.Is(err, io.EOF) {
+		return malformed(err)
+	}
+	c.message, c.rest = mem.SliceBuffer(plain.Bytes()), plain.Bytes()
+	return nil
+}
+
+// decode charges what decoding adds to the size of a message, and then decodes it.
+func (c *call) decode(request proto.Message) error {
+	wire, size := c.rest, c.message.Len()
+	if c.trust == Unknown || size > unmeasuredBytes {
+		if len(wire) == size {
+			c.overhead = 0
+		}
+		length, overhead := measure(wire, request)
+		if overhead > maxOverhead {
+			return c.refusal(kvpb.Detail(kvpb.Reason_REASON_TOO_LARGE, "the request is malformed or has too many fields: send less at once"))
+		}
+		overhead = max(overhead, c.overhead) // a part replaces the one before
+		if err := c.grow(budget.Cost(overhead)-budget.Cost(c.overhead), size); err != nil {
+			return err
+		}
+		wire, c.overhead = wire[:length], overhead
+	}
+	c.rest = c.rest[len(wire):]
+	if err := vtcodec.Read(wire, request); err != nil {
+		return malformed(err)
+	}
+	return nil
+}
+
+func malformed(cause error) error {
+	return status.Errorf(codes.InvalidArgument, "the request is malformed: %v", cause)
+}

@@ -1,0 +1,192 @@
+// Package daemon holds what all servers share, from their flags to their exit.
+//
+//	to change                                    edit
+//	a common flag, the pid file, signals         daemon.go; the flags of TLS: tls.go
+//	checks of the configuration; of addresses    check.go; network.go
+//	variables and the configuration file         internal/process/flagconfig
+//	the default metrics address; what it serves  metrics.go; internal/process/telemetry/server.go
+//	the format of the log                        internal/process/telemetry/log.go
+//	the memory limit; how it is divided          memory.go; internal/process/memory/plans.go
+//	timer slack; its default                     reexec.go; config.go
+package daemon
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"os/signal"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/miruvor/miruvor/internal/net/address"
+	"github.com/miruvor/miruvor/internal/process/flagconfig"
+	"github.com/miruvor/miruvor/internal/process/memory"
+	"github.com/miruvor/miruvor/internal/process/sched"
+	"github.com/miruvor/miruvor/internal/process/telemetry"
+	"github.com/miruvor/miruvor/internal/security/tlsconfig"
+	"github.com/miruvor/miruvor/internal/text/input"
+	"github.com/miruvor/miruvor/internal/version"
+)
+
+// Daemon is one process that serves until it is told to stop.
+type Daemon struct {
+	Name  string // of the binary
+	Short string // what it does, in a line
+	// Formats are those that it writes, for --version.
+	Formats []version.Format
+	// Linked names a library that it is linked with, for --version.
+	Linked string
+	// Flags adds the daemon's own flags.
+	Flags func(*pflag.FlagSet)
+	// Addresses are checked before Start.
+	Addresses Addresses
+	// Memory is divided before Start.
+	Memory Memory
+	// Required names the string flags that Check demands and that --print-config can do without.
+	Required []string
+	// Check makes every check of Start that needs no port or directory, once Memory is divided.
+	// Its errors name their flags as --flag, from which the user gets file and line.
+	Check func(Common) error
+	// Start opens ports and directories, before the pid file is written.
+	Start func(Common) (Runner, error)
+}
+
+// Common holds the settings that all daemons receive.
+type Common struct {
+	Log *slog.Logger
+	TLS tlsconfig.Files
+	// Insecure silences the warnings about an open cluster.
+	Insecure bool
+	// MetricsReach says from where metrics and profiles can be read.
+	MetricsReach telemetry.Reach
+}
+
+// Runner serves until its context ends.
+type Runner interface{ Run(context.Context) error }
+
+// Main runs the daemon and ends the process: with 0 if it was told to stop, 2 for
+// an address or configuration that can never work, 1 otherwise.
+// The first signal stops it in good order, a second one at once.
+func Main(d Daemon) {
+	if err := Command(d).Execute(); err != nil {
+		fmt.Fprintf(os.Stderr, "%s: %v\n", d.Name, err)
+		if errors.As(err, new(*address.Error)) || errors.As(err, new(*flagconfig.Error)) {
+			os.Exit(2)
+		}
+		os.Exit(1)
+	}
+}
+
+// options are the common flags.
+type options struct {
+	common              Common
+	config              *flagconfig.Loader
+	printConfig         bool
+	tlsClientAuth       string
+	pidFile             string
+	memory              input.Memory
+	share               memory.Share // what follows from memory
+	cores               uint
+	logLevel, logFormat string
+	timerSlack          time.Duration
+}
+
+// Command is the daemon's command line.
+func Command(d Daemon) *cobra.Command {
+	var o options
+	cmd := &cobra.Command{
+		Use:           d.Name,
+		Short:         d.Short,
+		Args:          cobra.NoArgs,
+		Version:       d.version(),
+		SilenceUsage:  true,
+		SilenceErrors: true,
+		RunE:          func(cmd *cobra.Command, _ []string) error { return o.run(cmd, d) },
+	}
+	cmd.SetVersionTemplate("{{.Version}}\n")
+	o.flags(cmd.Flags())
+	o.config = flagconfig.New(strings.TrimPrefix(d.Name, "miruvor-"), cmd.Flags())
+	d.Flags(cmd.Flags())
+	input.Flags(cmd.Flags(), o.config.Warn)
+	cmd.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return o.config.Locate(err) })
+	return cmd
+}
+
+func (d Daemon) version() string {
+	text := version.String(d.Name, d.Formats...)
+	if d.Linked != "" {
+		text += "\n  " + d.Linked
+	}
+	return text
+}
+
+func (o *options) flags(f *pflag.FlagSet) {
+	o.tlsFlags(f)
+	f.BoolVar(&o.common.Insecure, "insecure", false, "trust the network: do not warn about missing TLS or users, and allow users without --tls-require-role")
+	f.StringVar(&o.pidFile, "pid-file", "", "write the process id to this `file`, and remove it at the end")
+	f.UintVar(&o.cores, "cores", 0, "`cores` that this process uses at once (default $GOMAXPROCS, else the container's CPU limit, else all)")
+	f.Var(&o.memory, "memory", "`size` that this process may use, such as 2GiB, or 50% of the container's limit or else the machine's memory; caches and buffers follow from it (default 100%)")
+	f.DurationVar(&o.timerSlack, "timer-slack", defaultTimerSlack, "re-execute at startup so that timers may fire this `time` late, which saves CPU; 0 turns it off")
+	f.Uint64("gc-headroom-bytes", 0, "these `bytes` have no effect; set $GOGC to collect garbage less often")
+	f.BoolVar(&o.printConfig, "print-config", false, "print the configuration as YAML, with the source of each value, and exit")
+	f.BoolVar(&o.common.MetricsReach.RemoteProfiles, "remote-profiles", false, "serve /debug/pprof to all clients of --metrics-addr, not only on loopback")
+	f.StringVar(&o.logLevel, "log-level", "info", "debug, info, warn or error")
+	f.StringVar(&o.logFormat, "log-format", "text", "text or json")
+}
+
+func (o *options) run(cmd *cobra.Command, d Daemon) error {
+	ctx, flags := cmd.Context(), cmd.Flags()
+	if err := o.load(flags, d); err != nil {
+		return err
+	}
+	if o.printConfig {
+		return o.dryRun(cmd.OutOrStdout(), flags, d)
+	}
+	if err := bypassProxies(); err != nil {
+		return err
+	}
+	o.tune()
+	if err := o.check(d); err != nil {
+		return err
+	}
+	log := o.common.Log
+	// After tune: a signal caught before the program is re-executed would be lost.
+	ctx, stop := signal.NotifyContext(ctx, syscall.SIGINT, syscall.SIGTERM)
+	context.AfterFunc(ctx, stop) // later signals have their usual effect
+	if err := o.openTLS(ctx, flags); err != nil {
+		return err
+	}
+	runner, err := d.Start(o.common)
+	if err != nil {
+		return err
+	}
+	if !o.common.TLS.Enabled() && !o.common.Insecure {
+		log.Warn("serving without TLS; see docs/operations/security.md, or accept this with --insecure")
+	}
+	if o.pidFile != "" {
+		if err := os.WriteFile(o.pidFile, []byte(strconv.Itoa(os.Getpid())+"\n"), 0o644); err != nil {
+			return fmt.Errorf("--pid-file: %w", err)
+		}
+		defer os.Remove(o.pidFile)
+	}
+	if err := runner.Run(memory.WithShare(ctx, o.share)); err != nil {
+		return err
+	}
+	log.Info("stopped")
+	return nil
+}
+
+// tune applies the runtime flags. scripts/bench-runtime measures what each saves.
+func (o *options) tune() {
+	if o.cores > 0 {
+		sched.SetProcs(int(o.cores))
+	}
+	reexec(o.timerSlack)
+}

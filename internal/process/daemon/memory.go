@@ -1,0 +1,72 @@
+package daemon
+
+import (
+	"fmt"
+	"log/slog"
+	"os"
+	"runtime"
+	"runtime/debug"
+	"slices"
+
+	"github.com/miruvor/miruvor/internal/process/memory"
+	"github.com/miruvor/miruvor/internal/text/input"
+)
+
+// Memory says how a daemon uses --memory.
+type Memory struct {
+	Min memory.Size
+	// Divide sets the budgets that no flag has set. Nil: the daemon has no limit.
+	Divide func(total memory.Size) memory.Plan
+}
+
+func (m Memory) check(given memory.Size) error {
+	if given != 0 && given < m.Min {
+		return fmt.Errorf("--memory is %v: give at least %v, with a unit such as MiB or GiB", given, m.Min)
+	}
+	return nil
+}
+
+// apply divides the memory, sets Go's limit and logs the result. Too little memory is only a
+// warning: the process may never see the load that fills its buffers. configured are the other
+// daemons in the configuration file. It returns the size that it has divided.
+func (m Memory) apply(given input.Memory, configured []string, log *slog.Logger) memory.Size {
+	if m.Divide == nil {
+		return 0
+	}
+	available, source := memory.Available()
+	total, from := available, source
+	if size := given.Of(available); size != 0 {
+		total, from = max(size, m.Min), "--memory"
+	} else {
+		warnOfSharing(source, configured, neighbours(os.DirFS("/proc"), os.Getpid(), source == memory.Cgroup), log)
+	}
+	divided := max(total, m.Min)
+	plan := m.Divide(divided)
+	if os.Getenv("GOMEMLIMIT") == "" {
+		debug.SetMemoryLimit(int64(plan.Go))
+	} else if limit := debug.SetMemoryLimit(-1); limit < 1<<60 { // else it is "off"
+		plan.Go = memory.Size(limit)
+	}
+	line := []any{"memory", total, "from", from, "cores", runtime.GOMAXPROCS(0), "planned", plan.Total(), "go_limit", plan.Go}
+	for _, part := range slices.Concat(plan.Within, plan.Outside) {
+		line = append(line, part.Name, part.Size)
+	}
+	log.Info("resource limits", line...)
+	if available != 0 && available < total {
+		total, from = available, source
+	}
+	if plan.Total() > total {
+		log.Warn("this process may run out of memory under load", "planned", plan.Total(), "memory", total, "from", from,
+			"remedy", fmt.Sprintf("give it more memory (at least %v), or lower --memory and the flags that size caches and buffers", m.Min))
+	}
+	return divided
+}
+
+// warnOfSharing is for a daemon that plans all available memory. It cannot choose a share itself:
+// one file may configure several machines, and the first daemon to start sees no other.
+func warnOfSharing(source string, configured, running []string, log *slog.Logger) {
+	if len(running) > 0 || len(configured) > 0 && source == memory.Machine {
+		log.Warn("this process plans all the memory, but other daemons may share it", "from", source, "running", running, "configured", configured,
+			"remedy", "give each its own --memory, such as 60% for the store, 20% for the router and 10% for the placement driver, or 100% if it runs alone")
+	}
+}

@@ -1,0 +1,70 @@
+package daemon
+
+import (
+	"fmt"
+	"log/slog"
+	"maps"
+	"os"
+	"slices"
+
+	"github.com/spf13/pflag"
+
+	"github.com/miruvor/miruvor/internal/net/address"
+)
+
+// Addresses names the flags of a daemon that hold addresses.
+type Addresses struct {
+	// Listen are the flags of its listeners, Optional of those that may be "off".
+	Listen, Optional []string
+	// Dial are the flags of addresses that it or others connect to.
+	Dial map[string]address.Form
+}
+
+func (a Addresses) check(flags *pflag.FlagSet, log *slog.Logger) error {
+	for _, name := range slices.Sorted(maps.Keys(a.Dial)) {
+		if err := checkFlag(flags.Lookup(name), a.Dial[name], log); err != nil {
+			return err
+		}
+	}
+	var earlier []*pflag.Flag
+	for _, name := range slices.Concat(a.Listen, a.Optional) {
+		flag := flags.Lookup(name)
+		addr := flag.Value.String()
+		if addr == "off" && slices.Contains(a.Optional, name) {
+			continue
+		}
+		if err := checkFlag(flag, address.Listen, log); err != nil {
+			return err
+		}
+		for _, other := range earlier {
+			if address.Collide(addr, other.Value.String()) {
+				cause := fmt.Errorf("--%s has the same port: give each flag its own", other.Name)
+				return &address.Error{Source: "--" + name, Addr: addr, Cause: cause}
+			}
+		}
+		earlier = append(earlier, flag)
+	}
+	return nil
+}
+
+// checkFlag checks one flag, and removes unusable entries if it is a list.
+func checkFlag(flag *pflag.Flag, form address.Form, log *slog.Logger) error {
+	if list, ok := flag.Value.(pflag.SliceValue); ok {
+		usable, err := address.Usable(form, "--"+flag.Name, list.GetSlice(), func(err error) {
+			log.Warn("ignoring an address", "cause", err)
+		})
+		if err != nil {
+			return err
+		}
+		return list.Replace(usable)
+	}
+	if flag.Value.String() == "" {
+		return nil // the default applies
+	}
+	return form.Check("--"+flag.Name, flag.Value.String())
+}
+
+// bypassProxies makes all connections of the process direct: a daemon talks only
+// to its cluster. The environment is the one switch that reaches gRPC, the etcd
+// client and the embedded etcd's peer transport, which has no option for it.
+func bypassProxies() error { return os.Setenv("NO_PROXY", "*") }

@@ -1,0 +1,225 @@
+// Package flagconfig sets a daemon's flags from the environment and from a YAML file.
+//
+// The flags are the schema: --max-scans of the router is the key max-scans in the section
+// router (file.go) and the variable MIRUVOR_ROUTER_MAX_SCANS. A flag that all daemons share
+// may omit the section. Each flag takes its whole value from the first source that has one:
+// command line, environment, file. print.go writes the result.
+package flagconfig
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"github.com/miruvor/miruvor/internal/text/input"
+)
+
+// Prefix starts the name of each variable.
+const Prefix = "MIRUVOR_"
+
+const commandLine = "the command line"
+
+var (
+	sections = []string{"pd", "kvnode", "router"}
+	// actions are the flags that only the command line can give.
+	actions = []string{"help", "version", "print-config"}
+	// serviceLink matches the variables that Kubernetes sets for a service such as miruvor-pd.
+	serviceLink = regexp.MustCompile(`_(SERVICE|PORT)(_|$)`)
+	flagName    = regexp.MustCompile(`--([a-z][a-z0-9-]*)`)
+)
+
+// Loader fills the flags of one daemon.
+type Loader struct {
+	section string
+	flags   *pflag.FlagSet
+	shared  []string
+	file    string
+	// sources says, for each flag that was set, where its value came from.
+	sources map[string]string
+	// ignored explains the variables and keys that have no effect.
+	ignored []string
+	// doubts are the values that may not mean what the user intended.
+	doubts []doubt
+	others []string
+}
+
+type doubt struct{ flag, warning string }
+
+// Error is a mistake in the configuration.
+type Error struct{ error }
+
+// New adds --config to flags. The flags defined so far are those that all daemons share.
+func New(section string, flags *pflag.FlagSet) *Loader {
+	l := &Loader{section: section, flags: flags, sources: map[string]string{}}
+	flags.StringVar(&l.file, "config", "", fmt.Sprintf("YAML `file` with flags as keys, in the section %s; $%s and the command line override it",
+		section, variable(section+"-<flag>")))
+	flags.VisitAll(func(f *pflag.Flag) { l.shared = append(l.shared, f.Name) })
+	return l
+}
+
+// Load sets the flags that the command line left out, which then count as changed.
+// environ has the form of os.Environ.
+func (l *Loader) Load(environ []string) error {
+	l.flags.Visit(func(f *pflag.Flag) { l.sources[f.Name] = commandLine })
+	if err := errors.Join(l.loadEnvironment(environ), l.loadFile()); err != nil {
+		return &Error{err}
+	}
+	l.flags.Visit(func(f *pflag.Flag) {
+		if !input.IsPath(f) {
+			input.WarnOfPlaceholder(redact(f, f.Value.String()), func(warning string) { l.Warn(f.Name, warning) })
+		}
+	})
+	return nil
+}
+
+// Locate turns the result of a check into an *Error. A line that names a flag gets the place where
+// that flag was set.
+func (l *Loader) Locate(err error) error {
+	if err == nil {
+		return nil
+	}
+	lines := strings.Split(err.Error(), "\n")
+	for i, line := range lines {
+		for _, name := range flagName.FindAllStringSubmatch(line, -1) {
+			if source := l.sources[name[1]]; source != "" && source != commandLine {
+				lines[i] = source + ": " + line
+				break
+			}
+		}
+	}
+	return &Error{errors.New(strings.Join(lines, "\n"))}
+}
+
+// Warn saves a warning about a flag's value for Log: there is no logger until all flags are read.
+func (l *Loader) Warn(flag, warning string) { l.doubts = append(l.doubts, doubt{flag, warning}) }
+
+// Log reports the sources that Load used, what it ignored, and the warnings.
+func (l *Loader) Log(log *slog.Logger) {
+	variables := slices.DeleteFunc(slices.Sorted(maps.Values(l.sources)), func(s string) bool { return s[0] != '$' })
+	if l.file != "" || len(variables) > 0 {
+		log.Info("configuration loaded", "file", l.file, "variables", variables)
+	}
+	for _, cause := range l.ignored {
+		log.Warn("ignoring a setting", "cause", cause)
+	}
+	for _, d := range l.doubts {
+		log.Warn("check a setting", "key", d.flag, "from", l.sources[d.flag], "cause", d.warning)
+	}
+}
+
+func (l *Loader) loadEnvironment(environ []string) error {
+	values := map[string]string{}
+	for _, entry := range environ {
+		name, value, _ := strings.Cut(entry, "=")
+		if value = strings.TrimSpace(value); value != "" {
+			values[name] = value
+		}
+	}
+	var errs []error
+	for _, f := range append(l.keys(), l.flags.Lookup("config")) {
+		names := []string{variable(l.section + "-" + f.Name)}
+		if slices.Contains(l.shared, f.Name) {
+			names = append(names, variable(f.Name))
+		}
+		for _, name := range names {
+			if value, ok := values[name]; ok && !f.Changed {
+				errs = append(errs, l.set(f, "$"+name, unquote(value)))
+			}
+			delete(values, name)
+		}
+	}
+	// Other programs share the environment, so an unknown name is not an error.
+	for _, name := range slices.Sorted(maps.Keys(values)) {
+		if rest, ok := strings.CutPrefix(name, variable(l.section+"-")); ok && !serviceLink.MatchString(name) {
+			l.ignored = append(l.ignored, fmt.Sprintf("$%s names no flag: %s", name, l.suggest(rest)))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+func variable(name string) string {
+	return Prefix + strings.ToUpper(strings.ReplaceAll(name, "-", "_"))
+}
+
+// unquote removes the quotes that docker --env-file leaves around a value.
+func unquote(s string) string {
+	if len(s) > 1 && (s[0] == '"' || s[0] == '\'') && strings.IndexByte(s[1:], s[0]) == len(s)-2 {
+		return s[1 : len(s)-1]
+	}
+	return s
+}
+
+// keys returns the flags that a file can set.
+func (l *Loader) keys() (keys []*pflag.Flag) {
+	l.flags.VisitAll(func(f *pflag.Flag) {
+		if f.Name != "config" && !slices.Contains(actions, f.Name) {
+			keys = append(keys, f)
+		}
+	})
+	return keys
+}
+
+// set acts like the flag given once for each value.
+func (l *Loader) set(f *pflag.Flag, source string, values ...string) error {
+	for _, value := range values {
+		if f.Value.Type() == "bool" {
+			switch strings.ToLower(value) {
+			case "yes", "on":
+				value = "true"
+			case "no", "off":
+				value = "false"
+			}
+		}
+		if err := l.flags.Set(f.Name, value); err != nil {
+			return fmt.Errorf("%s: %s is %q: %s", source, f.Name, redact(f, value), remedy(f, err))
+		}
+		l.sources[f.Name] = source
+	}
+	return nil
+}
+
+func remedy(f *pflag.Flag, err error) string {
+	switch f.Value.Type() {
+	case "bool":
+		return "write true or false"
+	case "duration":
+		return "write a number with a unit, such as 500ms or 10s"
+	}
+	return redact(f, errors.Unwrap(err).Error())
+}
+
+// suggest names the key that a misspelled name is closest to.
+func (l *Loader) suggest(name string) string {
+	name = strings.ReplaceAll(strings.ToLower(name), "_", "-")
+	best, least := fmt.Sprintf("miruvor-%s --help lists the flags", l.section), 3
+	for _, f := range l.keys() {
+		if d := editDistance(name, f.Name); d < least {
+			best, least = fmt.Sprintf("did you mean %s?", f.Name), d
+		}
+	}
+	return best
+}
+
+func editDistance(a, b string) int {
+	row := make([]int, len(b)+1)
+	for j := range row {
+		row[j] = j
+	}
+	for i := range len(a) {
+		diagonal := row[0]
+		row[0]++
+		for j := range len(b) {
+			if a[i] != b[j] {
+				diagonal++
+			}
+			row[j+1], diagonal = min(diagonal, row[j]+1, row[j+1]+1), row[j+1]
+		}
+	}
+	return row[len(b)]
+}

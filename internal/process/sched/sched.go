@@ -1,0 +1,56 @@
+// Package sched changes how this process is scheduled: its GOMAXPROCS and the timer
+// slack of its threads. The daemons size their work by runtime.GOMAXPROCS(0), never by
+// runtime.NumCPU, which ignores the CPU limit of a container. The default timer slack is in
+// internal/process/daemon/config.go.
+package sched
+
+import (
+	"os"
+	"runtime"
+	"strconv"
+	"sync"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+var procs struct {
+	sync.Mutex
+
+	fixed bool // by SetProcs
+	extra int  // the sum of AddProcs
+}
+
+// SetProcs fixes GOMAXPROCS at n, whatever the CPU limit is or becomes.
+func SetProcs(n int) {
+	procs.Lock()
+	defer procs.Unlock()
+	procs.fixed = true
+	runtime.GOMAXPROCS(n + procs.extra)
+}
+
+// AddProcs raises GOMAXPROCS by n until AddProcs(-n). Then Go follows the CPU limit
+// again, unless SetProcs or the environment has fixed the number.
+func AddProcs(n int) {
+	procs.Lock()
+	defer procs.Unlock()
+	procs.extra += n
+	fromEnv, _ := strconv.Atoi(os.Getenv("GOMAXPROCS"))
+	if procs.extra == 0 && !procs.fixed && fromEnv <= 0 {
+		runtime.SetDefaultGOMAXPROCS()
+		return
+	}
+	runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + n)
+}
+
+// SetTimerSlack locks the goroutine to its thread and lets the kernel wake that thread
+// up to slack late, until restore is called. It ignores a kernel that refuses.
+func SetTimerSlack(slack time.Duration) (restore func()) {
+	runtime.LockOSThread()
+	before, _ := unix.PrctlRetInt(unix.PR_GET_TIMERSLACK, 0, 0, 0, 0)
+	_ = unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(slack), 0, 0, 0)
+	return func() {
+		_ = unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(before), 0, 0, 0)
+		runtime.UnlockOSThread()
+	}
+}

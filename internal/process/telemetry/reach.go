@@ -1,0 +1,53 @@
+package telemetry
+
+import (
+	"net"
+	"net/http"
+	"net/netip"
+
+	"github.com/miruvor/miruvor/internal/net/listen"
+)
+
+// Reach says from where a Server can be used.
+type Reach struct {
+	// AlsoLoopback opens the same port on 127.0.0.1 too. One of the two is enough to start.
+	AlsoLoopback bool
+	// RemoteProfiles serves /debug/pprof/ to all clients, not only to those on loopback.
+	RemoteProfiles bool
+}
+
+// openListeners returns at least one listener, or an error.
+func openListeners(addr string, o Options) ([]net.Listener, error) {
+	var listeners []net.Listener
+	first, err := listen.TCP(addr, "metrics-addr")
+	if err == nil {
+		listeners, addr = append(listeners, first), first.Addr().String()
+	}
+	host, port, _ := net.SplitHostPort(addr)
+	if !o.Reach.AlsoLoopback || host == "127.0.0.1" || net.ParseIP(host).IsUnspecified() {
+		return listeners, err
+	}
+	switch second, secondErr := listen.TCP(net.JoinHostPort("127.0.0.1", port), "metrics-addr"); {
+	case secondErr == nil:
+		listeners = append(listeners, second)
+	case err != nil:
+		return nil, err
+	default:
+		err = secondErr
+	}
+	if err != nil {
+		o.Log.Warn("serving metrics on one address only", "addr", listeners[0].Addr().String(), "cause", err)
+	}
+	return listeners, nil
+}
+
+// guardProfile refuses remote clients: a profile shows internals and costs CPU.
+func (r Reach) guardProfile(profile http.HandlerFunc) http.HandlerFunc {
+	return func(w http.ResponseWriter, req *http.Request) {
+		if client, _ := netip.ParseAddrPort(req.RemoteAddr); !r.RemoteProfiles && !client.Addr().IsLoopback() {
+			http.Error(w, "profiles are served on loopback only: connect from 127.0.0.1, or start the process with --remote-profiles", http.StatusForbidden)
+			return
+		}
+		profile(w, req)
+	}
+}

@@ -1,0 +1,152 @@
+package telemetry
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/http/pprof"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"github.com/miruvor/miruvor/internal/security/tlsconfig"
+	"github.com/miruvor/miruvor/internal/version"
+)
+
+// Options says what a Server shows. The zero value shows a process without
+// metrics of its own that is always ready.
+type Options struct {
+	// Registry holds the metrics. The server adds those of the Go runtime and
+	// of the process. Nil means a new one.
+	Registry *prometheus.Registry
+	// Ready returns nil if the process can serve, else a reason for the operator. It is called for
+	// each request, from any goroutine.
+	Ready func() error
+	// Log receives connection errors. Nil discards them.
+	Log   *slog.Logger
+	Reach Reach
+	// TLS are the files whose expiry is reported. This port does not use them.
+	TLS tlsconfig.Files
+}
+
+func (o Options) withDefaults() Options {
+	if o.Registry == nil {
+		o.Registry = prometheus.NewRegistry()
+	}
+	if o.Ready == nil {
+		o.Ready = func() error { return nil }
+	}
+	if o.Log == nil {
+		o.Log = slog.New(slog.DiscardHandler)
+	}
+	return o
+}
+
+// Server answers /metrics, /healthz, /readyz, /version and /debug/pprof/.
+type Server struct {
+	listeners []net.Listener
+	http      *http.Server
+}
+
+// Listen opens the port. Nothing is answered before Serve.
+func Listen(addr string, o Options) (*Server, error) {
+	o = o.withDefaults()
+	if err := registerRuntime(o.Registry, o.TLS); err != nil {
+		return nil, err
+	}
+	listeners, err := openListeners(addr, o)
+	if err != nil {
+		return nil, err
+	}
+	return &Server{
+		listeners: listeners,
+		http: &http.Server{
+			Handler:           newMux(o),
+			ReadHeaderTimeout: 5 * time.Second,
+			IdleTimeout:       time.Minute,
+			ErrorLog:          slog.NewLogLogger(o.Log.Handler(), slog.LevelWarn),
+		},
+	}, nil
+}
+
+// Addr is where the server listens, with the port that the system chose if
+// the address asked for port 0.
+func (s *Server) Addr() string { return s.listeners[0].Addr().String() }
+
+// Serve answers until Close, and then returns nil.
+func (s *Server) Serve() error {
+	ended := make(chan error, len(s.listeners))
+	for _, l := range s.listeners {
+		go func() { ended <- s.http.Serve(l) }()
+	}
+	err := <-ended
+	if errors.Is(err, http.ErrServerClosed) {
+		return nil
+	}
+	return fmt.Errorf("serve metrics on %s: %w", s.Addr(), err)
+}
+
+// Close lets requests under way finish until ctx ends, then cuts them off.
+func (s *Server) Close(ctx context.Context) error {
+	if err := s.http.Shutdown(ctx); err == nil {
+		// A server that never served does not know its listeners yet.
+		for _, l := range s.listeners {
+			_ = l.Close()
+		}
+		return nil
+	}
+	return s.http.Close()
+}
+
+func newMux(o Options) *http.ServeMux {
+	mux := http.NewServeMux()
+	mux.Handle("GET /metrics", promhttp.HandlerFor(o.Registry, promhttp.HandlerOpts{Registry: o.Registry}))
+	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprintln(w, "ok")
+	})
+	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
+		if err := o.Ready(); err != nil {
+			http.Error(w, err.Error(), http.StatusServiceUnavailable)
+			return
+		}
+		fmt.Fprintln(w, "ready")
+	})
+	mux.HandleFunc("GET /version", func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprintln(w, version.String(filepath.Base(os.Args[0])))
+	})
+	mux.HandleFunc("/debug/pprof/", o.Reach.guardProfile(pprof.Index))
+	mux.HandleFunc("/debug/pprof/cmdline", o.Reach.guardProfile(pprof.Cmdline))
+	mux.HandleFunc("/debug/pprof/profile", o.Reach.guardProfile(pprof.Profile))
+	mux.HandleFunc("/debug/pprof/symbol", o.Reach.guardProfile(pprof.Symbol))
+	mux.HandleFunc("/debug/pprof/trace", o.Reach.guardProfile(pprof.Trace))
+	return mux
+}
+
+// registerRuntime adds the metrics that every process has. A registry that
+// holds them already is left as it is.
+func registerRuntime(r *prometheus.Registry, files tlsconfig.Files) error {
+	build := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name:        "miruvor_build_info",
+		Help:        "Always 1; the labels say what was built.",
+		ConstLabels: prometheus.Labels{"version": version.Release(), "commit": version.Commit()},
+	}, func() float64 { return 1 })
+	for _, c := range []prometheus.Collector{
+		build,
+		certificates{files},
+		collectors.NewGoCollector(),
+		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
+	} {
+		var already prometheus.AlreadyRegisteredError
+		if err := r.Register(c); err != nil && !errors.As(err, &already) {
+			return fmt.Errorf("register the metrics of the process: %w", err)
+		}
+	}
+	return nil
+}

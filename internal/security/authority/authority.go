@@ -1,0 +1,133 @@
+// Package authority is a certificate authority in a directory. The file ca.pem lists the trusted
+// authorities, and ca.key is the key of the one that signs.
+package authority
+
+import (
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/disk/durable"
+	"github.com/miruvor/miruvor/internal/security/tlsconfig"
+)
+
+// Dir is the directory of an authority and of the certificates that it issues.
+type Dir string
+
+// Validity is the time in which a certificate is valid.
+type Validity struct{ From, Until time.Time }
+
+// Days returns a validity that began an hour ago, for peers whose clocks are behind.
+func Days(n int) Validity {
+	now := time.Now()
+	return Validity{now.Add(-time.Hour), now.AddDate(0, 0, n)}
+}
+
+// CA returns the path of the trusted authorities.
+func (d Dir) CA() string { return d.path("ca.pem") }
+
+// Key returns the path of the signing key.
+func (d Dir) Key() string { return d.path("ca.key") }
+
+func (d Dir) oldKey() string { return d.path("ca.key.old") }
+
+func (d Dir) path(name string) string { return filepath.Join(string(d), name) }
+
+// Init creates the first authority. It replaces no file.
+func (d Dir) Init(v Validity) error {
+	for _, path := range []string{d.CA(), d.Key()} {
+		if _, err := os.Lstat(path); err == nil {
+			return fmt.Errorf("%s exists: choose another --dir, or add a new authority with --rotate", path)
+		}
+	}
+	if err := durable.MkdirAll(string(d), 0o755); err != nil {
+		return err
+	}
+	return d.create(v, nil)
+}
+
+// Rotate adds an authority that signs from now on. The former ones stay trusted. It works without
+// their keys.
+func (d Dir) Rotate(v Validity) error {
+	trusted, err := d.trusted()
+	if err != nil {
+		return err
+	}
+	key, err := os.ReadFile(d.Key())
+	if err == nil {
+		err = durable.WriteFile(d.oldKey(), key, 0o600)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return d.create(v, trusted)
+}
+
+// DropOld removes all authorities but the one that signs.
+func (d Dir) DropOld() error {
+	signer, err := d.signer()
+	if err != nil {
+		return err
+	}
+	if err := durable.WriteFile(d.CA(), encode(signer.Leaf), 0o644); err != nil {
+		return err
+	}
+	if err := os.Remove(d.oldKey()); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}
+
+func (d Dir) create(v Validity, former []*x509.Certificate) error {
+	cert, key, err := sign(&x509.Certificate{
+		// Some clients find an authority by its name alone, so each has its own.
+		Subject:   pkix.Name{CommonName: "Miruvor CA " + rand.Text()[:8]},
+		NotBefore: v.From, NotAfter: v.Until,
+		IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
+	}, nil)
+	if err != nil {
+		return err
+	}
+	// The key comes last: after a crash in between, the former key still has its certificate.
+	if err := durable.WriteFile(d.CA(), append(encode(cert), encode(former...)...), 0o644); err != nil {
+		return err
+	}
+	return durable.WriteFile(d.Key(), key, 0o600)
+}
+
+func (d Dir) trusted() ([]*x509.Certificate, error) {
+	text, err := tlsconfig.ReadPEM(d.CA())
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("%s does not exist: create an authority with miructl certs init, or correct --dir", d.CA())
+	}
+	all := tlsconfig.Certificates(text)
+	if err == nil && len(all) == 0 {
+		err = fmt.Errorf("%s holds no PEM certificate", d.CA())
+	}
+	return all, err
+}
+
+// signer returns the key and the trusted authority that it belongs to.
+func (d Dir) signer() (*tls.Certificate, error) {
+	trusted, err := d.trusted()
+	if err != nil {
+		return nil, err
+	}
+	key, err := tlsconfig.ReadPEM(d.Key())
+	if err != nil {
+		return nil, fmt.Errorf("read the authority's key: %w", err)
+	}
+	for _, cert := range trusted {
+		if pair, err := tls.X509KeyPair(encode(cert), key); err == nil && cert.IsCA {
+			return &pair, nil
+		}
+	}
+	return nil, fmt.Errorf("%s is not the unencrypted key of an authority in %s: restore it, or add a new authority with miructl certs init --rotate", d.Key(), d.CA())
+}

@@ -1,0 +1,143 @@
+// Package tlsconfig turns certificate files into TLS settings that follow the files (reload.go),
+// checks them (check.go), and identifies peers (peer.go).
+//
+// Without files a connection is not encrypted. That is the default, because all processes listen
+// on the loopback interface by default.
+//
+//	to change                              edit
+//	TLS versions, client authentication    tlsconfig.go
+//	how often the files are read again     watch.go, reload.go
+//	when a certificate is about to expire  check.go (expiresSoon)
+//	the flags; the metric of expiry        internal/process/daemon/tls.go; internal/process/telemetry/certificates.go
+//	how certificates are issued            internal/security/authority
+package tlsconfig
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"net"
+
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/credentials/insecure"
+)
+
+// Files names PEM files and says which peers are accepted. No files means no encryption.
+type Files struct {
+	Cert string // this process's certificate, with its chain
+	Key  string // the key of Cert
+	CA   string // the authorities that others' certificates must come from
+
+	// RequireRole accepts only node certificates on internal ports, and from servers.
+	RequireRole bool
+	// ClientCertOptional admits clients without a certificate, except on internal ports.
+	ClientCertOptional bool
+
+	shared *reloader // set by Open
+}
+
+// Enabled reports whether connections are encrypted.
+func (f Files) Enabled() bool { return f.Cert != "" || f.Key != "" || f.CA != "" }
+
+// Server returns the gRPC credentials of a port that clients use.
+func (f Files) Server() (credentials.TransportCredentials, error) {
+	return serverCredentials(f.ServerConfig())
+}
+
+// InternalServer returns the gRPC credentials of a port that only the cluster's processes use.
+func (f Files) InternalServer() (credentials.TransportCredentials, error) {
+	return serverCredentials(f.serverConfig(&tls.Config{ClientAuth: tls.RequireAndVerifyClientCert, VerifyConnection: f.verifyRole}))
+}
+
+func serverCredentials(config *tls.Config, err error) (credentials.TransportCredentials, error) {
+	switch {
+	case err != nil:
+		return nil, err
+	case config == nil:
+		return insecure.NewCredentials(), nil
+	}
+	return credentials.NewTLS(config), nil
+}
+
+// ServerConfig returns the settings of a port that clients use, nil if nothing is to be
+// encrypted. It offers the given ALPN protocols.
+func (f Files) ServerConfig(protocols ...string) (*tls.Config, error) {
+	base := &tls.Config{ClientAuth: tls.RequireAndVerifyClientCert, NextProtos: protocols}
+	if f.ClientCertOptional {
+		base.ClientAuth = tls.VerifyClientCertIfGiven
+	}
+	return f.serverConfig(base)
+}
+
+var errNoCertificate = errors.New("tls: a server needs a certificate: set --tls-cert and --tls-key")
+
+// serverConfig completes base with the current files at each handshake.
+func (f Files) serverConfig(base *tls.Config) (*tls.Config, error) {
+	switch {
+	case !f.Enabled():
+		return nil, nil
+	case f.Cert == "":
+		return nil, errNoCertificate
+	case f.CA == "":
+		base.ClientAuth = tls.NoClientCert
+	}
+	base.MinVersion = tls.VersionTLS12
+	r, err := f.reloader()
+	if err != nil {
+		return nil, err
+	}
+	return &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
+		config, c := base.Clone(), r.latest()
+		config.Certificates, config.ClientCAs = []tls.Certificate{c.pair}, c.roots
+		return config, nil
+	}}, nil
+}
+
+// Client returns what a client needs. Without CA it trusts the authorities of
+// the system; with Cert and Key it shows its certificate to servers that ask.
+func (f Files) Client() (credentials.TransportCredentials, error) {
+	if !f.Enabled() {
+		return insecure.NewCredentials(), nil
+	}
+	r, err := f.reloader()
+	if err != nil {
+		return nil, err
+	}
+	return clientCredentials{credentials.NewTLS(nil), r, f.verifyRole}, nil
+}
+
+// ClientConfig is Client for a short-lived client of Redis or HTTP. It reads the files once, and
+// returns nil if nothing is to be encrypted.
+func (f Files) ClientConfig() (*tls.Config, error) {
+	if !f.Enabled() {
+		return nil, nil
+	}
+	c, err := f.load()
+	if err != nil {
+		return nil, err
+	}
+	return c.clientConfig(f.verifyRole), nil
+}
+
+// clientCredentials builds a tls.Config for each connection, because RootCAs has no callback.
+type clientCredentials struct {
+	credentials.TransportCredentials
+
+	files  *reloader
+	verify func(tls.ConnectionState) error
+}
+
+func (c clientCredentials) Clone() credentials.TransportCredentials { return c }
+
+func (c clientCredentials) ClientHandshake(ctx context.Context, server string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	return credentials.NewTLS(c.files.latest().clientConfig(c.verify)).ClientHandshake(ctx, server, raw)
+}
+
+func (c *contents) clientConfig(verify func(tls.ConnectionState) error) *tls.Config {
+	return &tls.Config{
+		MinVersion: tls.VersionTLS12, RootCAs: c.roots, VerifyConnection: verify,
+		// The field Certificates would withhold one that the server does not trust, and the client
+		// would silently become anonymous.
+		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &c.pair, nil },
+	}
+}

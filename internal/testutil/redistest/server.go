@@ -1,0 +1,50 @@
+package redistest
+
+import (
+	"bytes"
+	"fmt"
+	"net"
+	"os/exec"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/net/listen"
+)
+
+// Redis starts a redis-server with an empty memory and one database, and
+// returns its address. Without the program the test is skipped.
+func Redis(t testing.TB) string {
+	t.Helper()
+	path, err := exec.LookPath("redis-server")
+	if err != nil {
+		t.Skip("redis-server is not installed: scripts/redis-tools installs it (Debian: apt-get install redis-server redis-tools)")
+	}
+	ports, err := listen.FreePorts(1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	port := ports[0]
+	var out bytes.Buffer
+	cmd := exec.Command(path, "--port", strconv.Itoa(port), "--bind", "127.0.0.1", "--save", "",
+		"--dir", t.TempDir(), "--enable-debug-command", "no", "--loglevel", "warning")
+	cmd.Stdout, cmd.Stderr = &out, &out
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		_ = cmd.Process.Kill()
+		_ = cmd.Wait()
+	})
+	addr := net.JoinHostPort("127.0.0.1", strconv.Itoa(port))
+	for deadline := time.Now().Add(10 * time.Second); ; time.Sleep(10 * time.Millisecond) {
+		nc, err := net.Dial("tcp", addr)
+		if err == nil {
+			_ = nc.Close()
+			return addr
+		}
+		if time.Now().After(deadline) {
+			t.Fatal(fmt.Errorf("redis-server does not answer: %w\n%s", err, out.Bytes()))
+		}
+	}
+}

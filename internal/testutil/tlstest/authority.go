@@ -1,0 +1,49 @@
+package tlstest
+
+import (
+	"testing"
+
+	"github.com/miruvor/miruvor/internal/security/authority"
+	"github.com/miruvor/miruvor/internal/security/tlsconfig"
+)
+
+// Authority issues certificate files. Asking for the same ones again renews them in place.
+type Authority struct{ authority.Dir }
+
+// NewAuthority creates one in a temporary directory.
+func NewAuthority(t testing.TB) Authority {
+	t.Helper()
+	a := Authority{authority.Dir(t.TempDir())}
+	if err := a.Init(authority.Days(3650)); err != nil {
+		t.Fatal(err)
+	}
+	return a
+}
+
+// Node returns the files of a daemon on loopback.
+func (a Authority) Node(t testing.TB) tlsconfig.Files {
+	t.Helper()
+	template, _ := authority.Node() // only a host can be wrong
+	files, err := a.Issue("node", template, authority.Days(365))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return files
+}
+
+// Client returns the files of a user.
+func (a Authority) Client(t testing.TB, user string) tlsconfig.Files {
+	t.Helper()
+	template, err := authority.Client(user)
+	if err != nil {
+		t.Fatal(err)
+	}
+	files, err := a.Issue(user, template, authority.Days(365))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return files
+}
+
+// Anonymous returns the files of a client without a certificate.
+func (a Authority) Anonymous() tlsconfig.Files { return tlsconfig.Files{CA: a.CA()} }
