@@ -33,12 +33,12 @@ var borders = []border{
 	},
 	{
 		imported: "go.etcd.io/etcd",
-		only:     []string{"pd", "pd/meta", "pd/cmd", "tools/miruload/target", "tools/miructl/importer"},
+		only:     []string{"pd", "pd/meta", "pd/cmd", "tools/miruload/target", "internal/importer"},
 		why:      "only what the placement driver promises lies in etcd (miruload measures etcd as a peer, and miructl imports from it)",
 	},
 	{
 		imported: "github.com/minio/minio-go",
-		only:     []string{"tools/miructl/backup/s3", "tools/e2e"}, // the last makes buckets
+		only:     []string{"internal/backup/s3", "tools/e2e"}, // the last makes buckets
 		why:      "only the backups of miructl speak S3",
 	},
 	{
@@ -55,7 +55,7 @@ var borders = []border{
 	{
 		imported: "router",
 		except:   []string{"router/client", "router/coord", "router/routing/cut", "router/routing/parts", "router/routing/retry", "router/routing/routes", "router/routing/transact"},
-		only:     []string{"router", "tools/miructl/clustertest"}, // the last runs one for tests
+		only:     []string{"router", "internal/testutil/clustertest"}, // the last runs one for tests
 		why:      "services meet in proto, shard/{partition,command,keys,effect,write,request} and pd/client, nowhere else",
 	},
 	{

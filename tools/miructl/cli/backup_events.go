@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/miruvor/miruvor/internal/backup"
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/security/access"
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
-	"github.com/miruvor/miruvor/tools/miructl/backup"
 )
 
 // restoreRootEvents gives the root the notify-keyspace-events of the backup, unless the cluster has its own.

@@ -8,8 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/miruvor/miruvor/internal/backup"
 	"github.com/miruvor/miruvor/internal/keyspace"
-	"github.com/miruvor/miruvor/tools/miructl/backup"
 )
 
 func addExcludeFlag(cmd *cobra.Command, excluded *backup.Excluded) {

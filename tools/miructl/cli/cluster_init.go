@@ -12,8 +12,8 @@ import (
 	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/spf13/cobra"
 
+	"github.com/miruvor/miruvor/internal/backup/s3"
 	"github.com/miruvor/miruvor/internal/security/tlsconfig"
-	"github.com/miruvor/miruvor/tools/miructl/backup/s3"
 	"github.com/miruvor/miruvor/tools/miructl/bundle"
 )
 

@@ -1,0 +1,175 @@
+package backup
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+
+	"github.com/miruvor/miruvor/internal/bulk"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/client"
+)
+
+// Limits of a window. Its first pieces take about 1 MiB each, and at most 4.
+const (
+	windowCollections = 16
+	windowRecords     = 1024
+	windowBytes       = 4 << 20
+	// elementBytes is about the memory of a decoded element of a small collection.
+	elementBytes = 128
+)
+
+// window is a run of scanned records. The collections that the scan has not brought along are read at
+// the same time, or one round trip after the other would decide how long a backup takes.
+type window struct {
+	records            []client.Record
+	collections, bytes int
+}
+
+// add reports whether the window should be written now. Records wait only behind one that needs a dump.
+func (w *window) add(record client.Record) (due bool) {
+	w.records = append(w.records, record)
+	w.bytes += len(record.Key) + len(record.Value)
+	if record.Piece != nil {
+		w.bytes += elementBytes * len(record.Piece.Elements)
+	}
+	if needsDump(record) {
+		w.collections++
+	}
+	return w.collections == 0 || w.collections == windowCollections || len(w.records) == windowRecords || w.bytes >= windowBytes
+}
+
+func needsDump(r client.Record) bool { return r.Type != client.TypeString && r.Piece == nil }
+
+// writeWindow empties the window into the backup, and moves the range behind each key that is whole.
+func (c *creation) writeWindow(ctx context.Context, from Source, w *window, r *client.Range) error {
+	records := w.records
+	*w = window{records: records[:0]}
+	small := make([]*client.Piece, len(records))
+	var reading sync.WaitGroup
+	for i, record := range records {
+		small[i] = record.Piece
+		if needsDump(record) {
+			reading.Go(func() { small[i] = onlyPiece(ctx, from, record.Key, r.Cut) })
+		}
+	}
+	reading.Wait()
+	for i, record := range records {
+		var err error
+		switch {
+		case record.Type == client.TypeString:
+			err = c.take(ctx, recordOfString(record))
+		case small[i] != nil:
+			err = c.take(ctx, recordOfPiece(record.Key, *small[i]))
+		case r.Cut != nil:
+			err = c.dumpAtCut(ctx, from, record.Key, r.Cut)
+		default:
+			err = c.dumpWithoutCut(ctx, from, record)
+		}
+		if err != nil {
+			return err
+		}
+		c.advance(record.Key, r)
+	}
+	return nil
+}
+
+// onlyPiece returns a collection that has one piece. Whatever else it meets is left to a whole dump.
+func onlyPiece(ctx context.Context, from Source, key, cut []byte) *client.Piece {
+	for p, err := range from.Dump(ctx, key, client.Source{Cut: cut, NoTouch: true}) {
+		if err != nil || !p.Last {
+			return nil
+		}
+		return &p
+	}
+	return nil
+}
+
+// dumpAtCut writes the pieces as they arrive. After an error it gets the same pieces again, and skips
+// those that it has written.
+func (c *creation) dumpAtCut(ctx context.Context, from Source, key, cut []byte) error {
+	found := false
+	for p, err := range from.Dump(ctx, key, client.Source{Cut: cut, NoTouch: true}) {
+		if err != nil {
+			return err
+		}
+		found = true
+		if p.Offset < c.order.awaited {
+			continue
+		}
+		if err := c.take(ctx, recordOfPiece(key, p)); err != nil {
+			return err
+		}
+	}
+	if !found {
+		c.warnOfHalfLoaded(key)
+	}
+	return nil
+}
+
+func (c *creation) warnOfHalfLoaded(key []byte) {
+	c.options.Warn(fmt.Sprintf("key %.80q is left out, because a restore or an import has loaded only a part of it", key))
+}
+
+// dumpWithoutCut collects the pieces in a temporary file, because a write to the collection voids them
+// all. The scan then resumes at this key.
+func (c *creation) dumpWithoutCut(ctx context.Context, from Source, scanned client.Record) error {
+	key := scanned.Key
+	spool, err := bulk.NewSpool()
+	if err != nil {
+		return spoolError(err)
+	}
+	defer spool.Close()
+	var last client.Piece
+	for last, err = range from.Dump(ctx, key, client.Source{NoTouch: true}) {
+		if errors.Is(err, client.ErrChanged) || errors.Is(err, client.ErrWrongType) {
+			return &client.Error{Kind: kvpb.Kind_KIND_REFUSED, Reason: kvpb.Reason_REASON_BUSY, Message: fmt.Sprintf(
+				"the collection %.80q is written faster than it can be read: back up from a cut (--cut=require, with the role admin)", key)}
+		}
+		if err != nil {
+			return err
+		}
+		if err := spool.AddPiece(last); err != nil {
+			return spoolError(err)
+		}
+	}
+	if !last.Last {
+		return c.explainAbsence(ctx, from, scanned)
+	}
+	if err := spool.Flush(); err != nil {
+		return spoolError(err)
+	}
+	for p, err := range spool.Pieces(0) {
+		if err != nil {
+			return spoolError(err)
+		}
+		p.Version, p.Expiry = last.Version, last.Expiry
+		if err := c.take(ctx, recordOfPiece(key, p)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// explainAbsence handles a collection that has no piece. If it is still as the scan saw it, it is half
+// loaded. Otherwise it was deleted or is being loaded, which a backup without a cut may miss.
+func (c *creation) explainAbsence(ctx context.Context, from Source, scanned client.Record) error {
+	for now, err := range from.Scan(ctx, client.Range{Prefix: scanned.Key, Limit: 1, KeysOnly: true}) {
+		if err != nil {
+			return err
+		}
+		if bytes.Equal(now.Key, scanned.Key) && now.Version == scanned.Version {
+			c.warnOfHalfLoaded(scanned.Key)
+		}
+	}
+	return nil
+}
+
+func spoolError(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("the temporary copy of a collection: %w; set TMPDIR to a directory with room for the largest one, or back up from a cut", err)
+}

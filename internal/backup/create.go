@@ -1,0 +1,290 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"iter"
+	"slices"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/bulk"
+	"github.com/miruvor/miruvor/internal/text/plural"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/client"
+)
+
+// Source is what Create asks of a client.
+type Source interface {
+	Scan(ctx context.Context, r client.Range) iter.Seq2[client.Record, error]
+	Dump(ctx context.Context, key []byte, from client.Source) iter.Seq2[client.Piece, error]
+}
+
+// Options bound a backup.
+type Options struct {
+	// Cluster and Shards are recorded in the manifest.
+	Cluster string
+	Shards  int
+	// Rate bounds the bytes of keys and values per second. 0 means none.
+	Rate uint64
+	// Patience is how long to retry without progress. Default 1 min.
+	Patience time.Duration
+	// PartBytes closes a part. The location has the default.
+	PartBytes int64
+	// Attachments are stored beside the keys. Create adds its own to this map.
+	Attachments Attachments
+	Cut         CutOptions
+	// StringsOnly leaves out the collections, so that releases without them can restore the backup.
+	StringsOnly bool
+	Excluded    Excluded
+	// Recipients, if there are any, encrypt the backup.
+	Recipients Recipients
+	// Warn is told of keys that are left out, and when the backup waits for the cluster.
+	Warn func(message string)
+
+	// warnAfter is how long a backup waits without a warning: 5 s, except in tests.
+	warnAfter time.Duration
+}
+
+func (o Options) withDefaults(to Location) Options {
+	if o.Patience <= 0 {
+		o.Patience = time.Minute
+	}
+	if o.PartBytes <= 0 {
+		o.PartBytes = to.PartBytes()
+	}
+	if o.Attachments == nil {
+		o.Attachments = Attachments{}
+	}
+	if o.Warn == nil {
+		o.Warn = func(string) {}
+	}
+	o.warnAfter = cmp.Or(o.warnAfter, 5*time.Second)
+	o.Cut.renewEvery = cmp.Or(o.Cut.renewEvery, renewCutEvery)
+	return o
+}
+
+// Create writes every key to a location that holds no backup. It removes its files on an
+// error.
+//
+// With a cut, the backup holds the keys of one moment, and starts over if the cut is lost. Without
+// one, each page of the scan is read at a different time: every record was current at some time
+// between Started and Ended, and a key that existed throughout appears exactly once. A collection is
+// always of one moment.
+func Create(ctx context.Context, from Source, to Location, o Options, done *bulk.Progress) (Manifest, error) {
+	c := &creation{to: to, options: o.withDefaults(to), rateLimiter: newRateLimiter(o.Rate), done: done}
+	err := c.run(ctx, from)
+	if err == nil {
+		return c.manifest, nil
+	}
+	left := c.removeFiles(ctx, 0)
+	if ctx.Err() != nil {
+		err = interrupted{cause: ctx.Err(), removed: left == nil}
+	}
+	return Manifest{}, errors.Join(err, left)
+}
+
+// interrupted replaces the errors that a cancellation causes in the calls under way.
+type interrupted struct {
+	cause   error
+	removed bool
+}
+
+func (i interrupted) Error() string {
+	if i.removed {
+		return "interrupted; its files were removed"
+	}
+	return "interrupted"
+}
+
+func (i interrupted) Unwrap() error { return i.cause }
+
+// creation is a backup that is being written. It claims the location, and then writes the parts,
+// the attachments, their checksums and the manifest. Each file is durable before the next begins,
+// so a backup that has a manifest has everything.
+type creation struct {
+	to          Location
+	options     Options
+	rateLimiter *rateLimiter
+	done        *bulk.Progress
+	// written lists the files that may exist, in the order of their creation. The first is the claim.
+	written []string
+	attempt
+}
+
+// attempt is what a backup forgets when it starts over.
+type attempt struct {
+	manifest Manifest
+	part     *part // nil between parts
+	order    sequence
+	leftOut  int64 // collections
+	// advanced is when the scan last got past a key.
+	advanced time.Time
+}
+
+func (c *creation) run(ctx context.Context, from Source) error {
+	if err := c.claim(ctx); err != nil {
+		return err
+	}
+	for restarts := 0; ; restarts++ {
+		err := c.writeParts(ctx, from)
+		if err == nil {
+			return c.complete(ctx)
+		}
+		if ctx.Err() != nil || !errors.Is(err, client.ErrCutLost) {
+			return err
+		}
+		var again bool
+		if c.options.Cut, again = c.options.Cut.afterLoss(restarts, err); !again {
+			return err
+		}
+		// Without the right to delete, the next attempt overwrites the parts, and complete names the rest.
+		_ = c.removeFiles(ctx, 1)
+		c.done.Records.Store(0)
+		c.done.Bytes.Store(0)
+		c.done.Restarts.Add(1)
+	}
+}
+
+func (c *creation) writeParts(ctx context.Context, from Source) error {
+	began := time.Now()
+	c.attempt = attempt{advanced: began, manifest: Manifest{
+		Cluster: c.options.Cluster, Shards: c.options.Shards, Started: began.UTC(), Files: []File{}, EncryptedFor: c.options.Recipients.fingerprint(),
+		Excluded: c.options.Excluded,
+	}}
+	if err := c.scanCut(ctx, from); err != nil {
+		return err
+	}
+	if err := c.order.end(); err != nil {
+		return err
+	}
+	if err := c.closePart(ctx); err != nil {
+		return err
+	}
+	c.manifest.Ended = began.Add(time.Since(began)).UTC() // though the clock may have been set
+	return nil
+}
+
+func recordOfString(record client.Record) *kvpb.Record {
+	r := &kvpb.Record{Key: record.Key, Value: record.Value, Version: record.Version}
+	if !record.Expiry.IsZero() {
+		r.ExpiryMs = uint64(record.Expiry.UnixMilli())
+	}
+	return r
+}
+
+// take writes a string, or a piece of a collection.
+func (c *creation) take(ctx context.Context, r *kvpb.Record) error {
+	if err := c.order.accept(r); err != nil {
+		return err
+	}
+	keys := keysIn(r)
+	if r.ExpiryMs != 0 {
+		c.manifest.Expiring += keys
+	}
+	if isPiece(r) {
+		c.manifest.Collections += keys
+	}
+	if err := c.rateLimiter.wait(ctx, sizeOf(r)); err != nil {
+		return err
+	}
+	if c.part == nil {
+		name := partName(len(c.manifest.Files))
+		file, err := c.to.Create(name)
+		if err != nil {
+			return err
+		}
+		if !slices.Contains(c.written, name) {
+			c.written = append(c.written, name)
+		}
+		if c.part, err = newPart(file, name, c.options.Recipients); err != nil {
+			return err
+		}
+	}
+	if err := c.part.add(r); err != nil {
+		return err
+	}
+	c.done.Records.Add(keys)
+	c.done.Bytes.Add(sizeOf(r))
+	if c.part.about.Stored < c.options.PartBytes {
+		return nil
+	}
+	return c.closePart(ctx)
+}
+
+func (c *creation) closePart(ctx context.Context) error {
+	if c.part == nil {
+		return nil
+	}
+	about, err := c.part.finish(ctx)
+	c.part = nil
+	c.manifest.Files = append(c.manifest.Files, about)
+	c.manifest.Keys += about.Keys
+	c.manifest.Bytes += about.Bytes
+	c.manifest.Stored += about.Stored
+	return err
+}
+
+// complete writes the files that follow the parts.
+func (c *creation) complete(ctx context.Context) error {
+	if parts := len(c.manifest.Files); len(c.written) > 1+parts {
+		c.options.Warn(fmt.Sprintf("the files from %s on are of an earlier attempt and could not be removed: the backup does not need them",
+			pathOf(c.to, partName(parts))))
+	}
+	if c.leftOut > 0 {
+		c.options.Attachments[StringsAttachment] = fmt.Appendf(nil, `{"collections_left_out":%d}`, c.leftOut)
+		c.options.Warn("the backup holds only strings, and lacks " + plural.Of(c.leftOut, "collection"))
+	}
+	attached, err := c.options.Attachments.mapSecrets(c.options.Recipients.encrypt)
+	if err != nil {
+		return err
+	}
+	c.manifest.Format = c.manifest.lowestFormat()
+	manifest, err := json.MarshalIndent(c.manifest, "", "  ")
+	if err != nil {
+		return err
+	}
+	manifest = append(manifest, '\n')
+	c.manifest.sum = sumOf(manifest)
+	for _, name := range attached.Names() {
+		if err := c.writeFile(ctx, attachmentName(name), attached[name]); err != nil {
+			return err
+		}
+	}
+	if err := c.writeFile(ctx, sumsName, c.manifest.sums(attached)); err != nil {
+		return err
+	}
+	return c.writeFile(ctx, manifestName, manifest)
+}
+
+func (c *creation) writeFile(ctx context.Context, name string, data []byte) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	c.written = append(c.written, name) // a write that fails may have had its effect
+	return c.to.WriteFile(ctx, name, data)
+}
+
+// removeTimeout bounds the removal of one file, which also runs after Ctrl-C.
+const removeTimeout = 10 * time.Second
+
+// removeFiles removes this backup's files but the first keep, the newest first, and stops at an error.
+// So what remains is either whole or has no manifest, and is still claimed.
+func (c *creation) removeFiles(ctx context.Context, keep int) error {
+	if c.part != nil {
+		c.part.abandon()
+		c.part = nil
+	}
+	for last := len(c.written) - 1; last >= keep; last-- {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), removeTimeout)
+		err := c.to.Remove(ctx, c.written[last])
+		cancel()
+		if err != nil {
+			return fmt.Errorf("files of this backup may remain in %s: %w", c.to, err)
+		}
+		c.written = c.written[:last]
+	}
+	return nil
+}

@@ -1,0 +1,235 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/bulk"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/client"
+)
+
+const (
+	// promoteAttempts bounds how often a promotion claims the cluster, which the follower may be writing.
+	promoteAttempts = 10
+	// switchPoll is how often a planned switch looks for its delta.
+	switchPoll = 250 * time.Millisecond
+)
+
+// PromoteOptions say what a promotion waits for, and what it accepts.
+type PromoteOptions struct {
+	// Delta, unless it is zero, is the number of a delta that must be applied. The promotion waits for it.
+	Delta uint64
+	// Force promotes the cluster also if the remaining deltas cannot be applied. It is told why. It begins no reload.
+	Force func(why error)
+	// HalfLoaded lets Force also accept a reload that cannot be completed.
+	HalfLoaded bool
+}
+
+// Promote applies the remaining deltas and lets clients write (B14). It can be repeated after any failure.
+func (s *Standby) Promote(ctx context.Context, o PromoteOptions) (err error) {
+	for range promoteAttempts {
+		if err = s.promote(ctx, o); !errors.Is(err, errModeDiffers) {
+			break
+		}
+	}
+	if err != nil && s.note.Owner == s.owner {
+		s.release(ctx)
+	}
+	return err
+}
+
+func (s *Standby) promote(ctx context.Context, o PromoteOptions) error {
+	err := s.claim(ctx, true)
+	if errors.Is(err, ErrPromoted) {
+		return s.finishPromotion(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	switch err := s.rollForward(ctx, o); {
+	case err == nil:
+	case o.Force == nil || ctx.Err() != nil || errors.Is(err, errModeDiffers):
+		return err
+	case !s.note.Seeded && (!s.note.Reloading || !o.HalfLoaded):
+		return err
+	default:
+		o.Force(err)
+	}
+	return s.sink.setMode(ctx, kvpb.ModeKind_MODE_KIND_READ_WRITE, s.note)
+}
+
+func (s *Standby) rollForward(ctx context.Context, o PromoteOptions) error {
+	for ctx.Err() == nil {
+		s.tail.Final = true
+		step := s.advanceOrReload
+		if o.Force != nil && s.note.Seeded {
+			step = s.advance
+		}
+		switch err := step(ctx); {
+		case errors.Is(err, ErrNoDelta) && s.note.At.Number < o.Delta:
+			sleep(ctx, switchPoll)
+		case errors.Is(err, ErrNoDelta) && s.note.Touched > s.note.At.Number:
+			return fmt.Errorf("delta %d is partly applied, and %s does not have it", s.note.Touched, s.from)
+		case errors.Is(err, ErrNoDelta):
+			return nil
+		case err != nil:
+			return err
+		}
+	}
+	return ctx.Err()
+}
+
+// finishPromotion opens the shards that an interrupted promotion has left. It writes no key, because clients
+// may have written to the others.
+func (s *Standby) finishPromotion(ctx context.Context) error {
+	found, err := readStandby(ctx, s.sink.Client)
+	if err != nil {
+		return err
+	}
+	s.note = found.note
+	if !found.following {
+		return nil
+	}
+	s.sink.begin(found.epoch)
+	return s.sink.setMode(ctx, kvpb.ModeKind_MODE_KIND_READ_WRITE, s.note)
+}
+
+// release lets the follower go on. If it fails, the follower reports that a promotion has begun.
+func (s *Standby) release(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
+	defer cancel()
+	found, err := readStandby(ctx, s.sink.Client)
+	if err != nil || found.promoted || found.lostData || slices.ContainsFunc(found.owners, func(o string) bool { return o != s.owner }) {
+		return
+	}
+	found.note.Owner, found.note.Promoting = "", false
+	s.sink.begin(found.epoch)
+	_ = s.setNote(ctx, found.note)
+}
+
+// ClusterMode is what the shards of a cluster accept.
+type ClusterMode struct {
+	// Kinds has more than one element after a change that was interrupted.
+	Kinds []kvpb.ModeKind
+	// Primary and Standby are set in a standby.
+	Primary string
+	Standby StandbyStatus
+}
+
+// ReadMode asks all shards.
+func ReadMode(ctx context.Context, kv *client.Client) (m ClusterMode, err error) {
+	modes, err := kv.SetMode(ctx, nil, 0)
+	if err != nil {
+		return m, err
+	}
+	for _, mode := range modes {
+		m.Kinds = append(m.Kinds, mode.Kind)
+	}
+	slices.Sort(m.Kinds)
+	m.Kinds = slices.Compact(m.Kinds)
+	found, err := stateOfModes(modes)
+	if found.following {
+		m.Primary, m.Standby = found.note.Primary, found.note.status()
+	}
+	return m, err
+}
+
+var (
+	// ErrIsStandby says that only a promotion may change the cluster's mode.
+	ErrIsStandby = errors.New("the cluster is a standby: miructl standby promote makes it writable")
+	// ErrPartlyChanged is wrapped by the error of a change that has begun.
+	ErrPartlyChanged = errors.New("some shards may have the new mode")
+)
+
+// ChangeMode makes a cluster that is no standby read-only or writable.
+func ChangeMode(ctx context.Context, kv *client.Client, kind kvpb.ModeKind) error {
+	modes, err := kv.SetMode(ctx, nil, 0)
+	if err != nil {
+		return err
+	}
+	next := &kvpb.Mode{Kind: kind}
+	for _, m := range modes {
+		if m.Kind == kvpb.ModeKind_MODE_KIND_STANDBY {
+			return ErrIsStandby
+		}
+		if m.Epoch >= next.Epoch { // the note tells a forgotten follower of the promotion
+			next.Epoch, next.Note = m.Epoch+1, m.Note
+		}
+	}
+	// If all shards have lost their data, their epochs are zero, and the placement driver remembers a higher one.
+	next.Epoch = max(next.Epoch, uint64(time.Now().UnixMilli()))
+	if err := setMode(ctx, kv, next, 0); err != nil {
+		return fmt.Errorf("%w: %w", ErrPartlyChanged, err)
+	}
+	return nil
+}
+
+// NewestDelta returns the last delta of a location, which must be the continuous backup of a cluster.
+func NewestDelta(ctx context.Context, at Location, cluster string) (*Delta, error) {
+	chains, err := ReadChains(ctx, at, nil)
+	switch {
+	case err != nil:
+		return nil, err
+	case len(chains) == 0 || chains[len(chains)-1].Last.Cluster != cluster:
+		return nil, fmt.Errorf("%w of cluster %s in %s: name the location of its miructl backup follow", ErrNoBackup, cluster, at)
+	}
+	return chains[len(chains)-1].Last, nil
+}
+
+// AwaitDelta returns a delta that has all writes up to now, and the access policy of a revision that was read
+// before. It compares versions, and so depends on no clock. It goes on from a result of NewestDelta.
+func AwaitDelta(ctx context.Context, kv *client.Client, at Location, known *Delta, accessRevision uint64) (*Delta, error) {
+	tail := &Tail{At: at, After: known.link}
+	d, err := tail.skipAll(ctx)
+	if err != nil {
+		return nil, err
+	}
+	d = cmp.Or(d, known)
+	newest := d.Number
+	now, err := bulk.Retry(ctx, bulk.Options{}, new(bulk.Progress), func() (client.Cut, error) { return kv.CreateHeldCut(ctx) })
+	if err != nil {
+		return nil, err
+	}
+	_ = kv.ReleaseCut(ctx, now.Token) // or it expires
+	for !d.covers(now.Positions) || !d.hasAccess(accessRevision, newest) {
+		switch next, err := tail.Next(ctx); {
+		case ctx.Err() != nil:
+			return nil, ctx.Err()
+		case errors.Is(err, ErrNoDelta):
+			sleep(ctx, switchPoll)
+		case err != nil:
+			return nil, err
+		default:
+			d, tail.After = next, next.link
+		}
+	}
+	return d, nil
+}
+
+// hasAccess reports whether the delta has a revision of the access policy, which was in force when another
+// delta was the newest. A delta that names no revision must have begun later. The successor of the newest
+// may have been under way.
+func (d *Delta) hasAccess(revision, newest uint64) bool {
+	if d.AccessRevision == nil {
+		return d.Number > newest+1
+	}
+	return *d.AccessRevision >= revision
+}
+
+// covers reports whether the delta's cut is nowhere behind some positions.
+func (d *Delta) covers(positions []*kvpb.CutPosition) bool {
+	for _, want := range positions {
+		for _, has := range d.Positions {
+			overlaps := has[0] <= uint64(want.Range.Last) && uint64(want.Range.First) <= has[1]
+			if overlaps && has[3] < want.Position.Version {
+				return false
+			}
+		}
+	}
+	return true
+}
