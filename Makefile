@@ -11,11 +11,11 @@ LDFLAGS := -X github.com/miruvor/miruvor/internal/version.release=$(VERSION) \
            -X github.com/miruvor/miruvor/internal/version.commit=$(COMMIT)
 
 # Directories with a main package; bin/ gets one binary for each.
-MAINS := $(patsubst %/main.go,./%,$(wildcard */cmd/*/main.go tools/*/main.go))
+MAINS := $(patsubst %/main.go,./%,$(wildcard */cmd/*/main.go tools/*/main.go tools/lab/*/main.go))
 # What must build without cgo: all but RocksDB and the one binary that uses it.
 CGO_PACKAGES := /kvnode/rocks|/kvnode/cmd/
 # Packages tested with the race detector: all but some slow ones that run no goroutines.
-NO_RACE := /internal/archtest|/router/internal/redis/hyperloglog|/shard/collection|/tools/simulator/sim
+NO_RACE := /internal/archtest|/router/internal/redis/hyperloglog|/shard/collection|/tools/lab/simulator/sim
 RACE = $(shell $(GO) list ./internal/... ./shard/... ./kvnode/... ./router/... ./pd/... ./tools/... | grep -vE '$(NO_RACE)')
 # What `make race-short` leaves out as well. router/simtest runs the Redis server under the race detector.
 SLOW_RACE := /miruvor/(pd|shard|tools|internal/(backup|bulk|importer))(/|$$)|/kvnode/(rocks|cmd)|/router(/internal/redis/(resp|script)|/cmd/.*)?$$
@@ -72,7 +72,7 @@ CHAOS_MUTANTS ?= same-name-after-log-loss,log-tail-not-kept,refused-though-in-lo
 E2E_TIMEOUT ?= 30m
 E2E_PACKAGES = $(shell grep -rl --include='*_test.go' '^func TestEndToEnd' ./tools | xargs dirname | sort -u)
 RUN_E2E = env GRPCURL="$(GRPCURL)" $(GOTEST) -count=1 -p 2 -parallel 4 -timeout $(E2E_TIMEOUT) -run 'EndToEnd' $(E2E_PACKAGES)
-RUN_RESTARTS = $(GO) test -count=1 -v -timeout $(E2E_TIMEOUT) -run FilledStoresKeepEveryKey ./tools/e2e
+RUN_RESTARTS = $(GO) test -count=1 -v -timeout $(E2E_TIMEOUT) -run FilledStoresKeepEveryKey ./tools/lab/e2e
 # The miruload command that `make bench` runs (docs/internals/benchmarks.md), and further flags for it.
 STUDY       ?= bench
 BENCH_FLAGS ?=
@@ -148,7 +148,7 @@ OWN_CGO_OUTPUT = -gcflags=./kvnode/rocks/...=-D=$(firstword $(shell pwd | cksum)
 
 lint-go: deps $(GOLANGCI)
 	GOFLAGS="$$($(GO) env GOFLAGS) $(OWN_CGO_OUTPUT)" $(WITH_ROCKSDB) $(GOLANGCI) run
-	cd tools/chart && $(GOLANGCI) run
+	cd tools/lab/chart && $(GOLANGCI) run
 	$(GOLANGCI) fmt --diff
 	@for s in scripts/* deploy/package/setup deploy/package/p* deploy/helm/miruvor/files/* deploy/docker/miruvor-playground .ci/run; do $$(sed -n '1s/^#!//p' $$s) -n $$s || exit 1; done
 
@@ -162,7 +162,7 @@ lint-compat: $(BUF) $(APIDIFF)
 	@PATH="$(TOOLS):$$PATH" scripts/compat-check $(RELEASED)
 
 lint-interfaces: build
-	MIRUVOR_BIN="$(CURDIR)/bin" $(GO) test -count=1 -v -run ListedInterfaces ./tools/e2e
+	MIRUVOR_BIN="$(CURDIR)/bin" $(GO) test -count=1 -v -run ListedInterfaces ./tools/lab/e2e
 
 lint-examples:
 	scripts/lint-examples
@@ -180,13 +180,13 @@ sdk-lint: $(BUF) ## Lint and type-check the Python and Node.js clients, their te
 	PATH="$(TOOLS):$$PATH" scripts/sdk lint $(RELEASED)
 
 lint-reference: build $(BUF)
-	MIRUVOR_BIN="$(CURDIR)/bin" BUF="$(BUF)" $(GO) test -count=1 -run '^TestReference' ./tools/e2e
+	MIRUVOR_BIN="$(CURDIR)/bin" BUF="$(BUF)" $(GO) test -count=1 -run '^TestReference' ./tools/lab/e2e
 
 reference: build $(BUF) ## Generate the pages on flags, metrics and gRPC in docs/reference.
-	MIRUVOR_BIN="$(CURDIR)/bin" BUF="$(BUF)" E2E_UPDATE=1 $(GO) test -count=1 -run '^TestReference' ./tools/e2e
+	MIRUVOR_BIN="$(CURDIR)/bin" BUF="$(BUF)" E2E_UPDATE=1 $(GO) test -count=1 -run '^TestReference' ./tools/lab/e2e
 
 interfaces: build ## Add new verbs, flags, settings, routes, Redis commands and metrics to the list that lint protects.
-	MIRUVOR_BIN="$(CURDIR)/bin" E2E_UPDATE=1 $(GO) test -count=1 -run ListedInterfaces ./tools/e2e
+	MIRUVOR_BIN="$(CURDIR)/bin" E2E_UPDATE=1 $(GO) test -count=1 -run ListedInterfaces ./tools/lab/e2e
 
 build-nocgo: ## Check that all but the storage daemon builds without cgo.
 	GO='$(GO)' scripts/build-nocgo $$($(GO) list -f '{{if .GoFiles}}{{.ImportPath}}{{end}}' ./... | grep -vE '$(CGO_PACKAGES)')
@@ -195,7 +195,7 @@ ci: ## Run what the continuous integration runs.
 	.ci/run
 
 retest-tools: $(GOTESTSUM) ## Build what scripts/retest needs to judge failed tests.
-	$(GO) build -o $(TOOLS)/ ./tools/ci/testgate
+	$(GO) build -o $(TOOLS)/ ./tools/lab/ci/testgate
 
 ##@ Test
 .PHONY: test test-rocksdb test-newest-rocksdb race race-short sanitize fuzz e2e console-test sdk-test sdk-faults sdk-bench scenarios memory-limit grow queue-faults queue-backlog applications ssh-test two-releases two-releases-short dist-test endurance endurance-short dist-restarts dist-e2e word-list package-test chart-test
@@ -233,43 +233,43 @@ console-test: build ## Test the console and GET /v1/watch in headless Chromium; 
 
 sdk-test: build ## Run the Go, Python and Node.js clients through one set of faults, and install the packages from git.
 	scripts/sdk tools
-	MIRUVOR_BIN="$(CURDIR)/bin" $(GOTEST) -count=1 -run 'TestSDK(Clients|Packages)' ./tools/e2e
+	MIRUVOR_BIN="$(CURDIR)/bin" $(GOTEST) -count=1 -run 'TestSDK(Clients|Packages)' ./tools/lab/e2e
 
 sdk-faults: INCREMENTS ?= 100000
 sdk-faults: build ## Make INCREMENTS (100000) from Python and Node.js while routers and stores are killed.
 	scripts/sdk tools
-	MIRUVOR_BIN="$(CURDIR)/bin" SDK_INCREMENTS=$(INCREMENTS) $(GO) test -count=1 -v -timeout $(E2E_TIMEOUT) -run TestSDKIncrements ./tools/e2e
+	MIRUVOR_BIN="$(CURDIR)/bin" SDK_INCREMENTS=$(INCREMENTS) $(GO) test -count=1 -v -timeout $(E2E_TIMEOUT) -run TestSDKIncrements ./tools/lab/e2e
 
 sdk-bench: SDK_BENCH_TIME ?= 5s
 sdk-bench: build ## Measure the Python and Node.js clients beside unary calls and the Go client, for SDK_BENCH_TIME (5s) each.
 	scripts/sdk tools
-	MIRUVOR_BIN="$(CURDIR)/bin" SDK_BENCH_TIME=$(SDK_BENCH_TIME) $(GO) test -count=1 -v -timeout $(E2E_TIMEOUT) -run TestSDKBenchmark ./tools/e2e
+	MIRUVOR_BIN="$(CURDIR)/bin" SDK_BENCH_TIME=$(SDK_BENCH_TIME) $(GO) test -count=1 -v -timeout $(E2E_TIMEOUT) -run TestSDKBenchmark ./tools/lab/e2e
 
 scenarios: build ## Run the end-to-end tests that take longest: a zone is lost, a store flaps or is slow, shards split by themselves.
-	MIRUVOR_BIN="$(CURDIR)/bin" E2E_SCENARIOS=1 $(GO) test -count=1 -v -timeout $(E2E_TIMEOUT) -run 'EndToEndScenario' ./tools/e2e
+	MIRUVOR_BIN="$(CURDIR)/bin" E2E_SCENARIOS=1 $(GO) test -count=1 -v -timeout $(E2E_TIMEOUT) -run 'EndToEndScenario' ./tools/lab/e2e
 
 memory-limit: MEMORY_TIME ?= 10m
 memory-limit: build ## Load stores of 512 MiB each for MEMORY_TIME (10m), in cgroups if it can make them.
 	MIRUVOR_BIN="$(CURDIR)/bin" E2E_MEMORY_TIME=$(MEMORY_TIME) E2E_MEMORY_FLAGS='$(BENCH_FLAGS)' \
-		$(GO) test -count=1 -v -timeout 0 -run MemoryLimit ./tools/e2e
+		$(GO) test -count=1 -v -timeout 0 -run MemoryLimit ./tools/lab/e2e
 
 grow: GROW_KEYS ?= 10000000
 grow: build ## Split one shard of GROW_KEYS (10 million) keys into 16 under load (plots: bench/grow.html), and time the write pause.
 	@mkdir -p bench
 	MIRUVOR_BIN="$(CURDIR)/bin" E2E_GROW_KEYS=$(GROW_KEYS) E2E_GROW_FLAGS='--html=$(CURDIR)/bench/grow.html $(BENCH_FLAGS)' \
-		$(GO) test -count=1 -v -timeout 0 -run 'OneShardGrows|SplitsPauseWrites' ./tools/e2e
+		$(GO) test -count=1 -v -timeout 0 -run 'OneShardGrows|SplitsPauseWrites' ./tools/lab/e2e
 
 queue-faults: JOBS ?= 20000
 queue-faults: build ## Run JOBS (20000) jobs of BullMQ while stores are killed and a shard splits; none may be lost.
-	MIRUVOR_BIN="$(CURDIR)/bin" E2E_JOBS=$(JOBS) $(GO) test -count=1 -v -timeout $(E2E_TIMEOUT) -run 'EndToEndJobQueues/planted' ./tools/e2e
+	MIRUVOR_BIN="$(CURDIR)/bin" E2E_JOBS=$(JOBS) $(GO) test -count=1 -v -timeout $(E2E_TIMEOUT) -run 'EndToEndJobQueues/planted' ./tools/lab/e2e
 
 queue-backlog: build ## Clean and drain 100,000 jobs of BullMQ in a namespace of one shard; a drain of 140,000 must be refused.
-	MIRUVOR_BIN="$(CURDIR)/bin" E2E_BACKLOG=1 $(GO) test -count=1 -v -timeout $(E2E_TIMEOUT) -run 'EndToEndJobQueues/planted' ./tools/e2e
+	MIRUVOR_BIN="$(CURDIR)/bin" E2E_BACKLOG=1 $(GO) test -count=1 -v -timeout $(E2E_TIMEOUT) -run 'EndToEndJobQueues/planted' ./tools/lab/e2e
 
 applications: build ## Run rspamd, Laravel, Sidekiq, Celery and BullMQ on one cluster while routers and stores are killed; installs them.
 	scripts/system-packages --no-start rspamd php-cli php-laravel-framework php-nrk-predis ruby-sidekiq python3-celery python3-redis
 	@command -v npm >/dev/null || scripts/system-packages npm
-	MIRUVOR_BIN="$(CURDIR)/bin" E2E_APPLICATIONS=1 $(GO) test -count=1 -v -timeout $(E2E_TIMEOUT) -run ApplicationsShare ./tools/e2e
+	MIRUVOR_BIN="$(CURDIR)/bin" E2E_APPLICATIONS=1 $(GO) test -count=1 -v -timeout $(E2E_TIMEOUT) -run ApplicationsShare ./tools/lab/e2e
 
 ssh-test: build ## Run miruload capacity over ssh on twelve network namespaces; skipped without root and sshd.
 	MIRUVOR_BIN="$(CURDIR)/bin" SSH_STORES=3,6,9,12 $(GO) test -count=1 -v -run CapacityOverSSH ./tools/miruload/cli
@@ -279,7 +279,7 @@ two-releases: build ## Upgrade clusters of each commit in BEFORE (the releases) 
 		before=$$(scripts/build-commit $$commit); \
 		echo "two-releases: from $$commit"; \
 		MIRUVOR_BIN_BEFORE="$$before" MIRUVOR_BIN="$(CURDIR)/bin" \
-			$(GOTEST) -count=1 -v -parallel 4 -timeout 1h -run '$(UPGRADES)' ./tools/e2e; \
+			$(GOTEST) -count=1 -v -parallel 4 -timeout 1h -run '$(UPGRADES)' ./tools/lab/e2e; \
 	done
 
 two-releases-short: BEFORE = $(lastword $(RELEASED))
@@ -313,17 +313,17 @@ package-test: dist ## Follow docs/operations/deploy.md on three fresh Debian 12 
 	scripts/package-test $(DEBIAN_ROOT)
 
 chart-test: build $(HELM) ## Check the Helm chart; as root, also run its pods and the compose file's services in namespaces.
-	cd tools/chart && HELM="$(HELM)" MIRUVOR_BIN="$(CURDIR)/bin" $(GOTEST) -count=1 -v -parallel 4 -timeout 20m ./...
+	cd tools/lab/chart && HELM="$(HELM)" MIRUVOR_BIN="$(CURDIR)/bin" $(GOTEST) -count=1 -v -parallel 4 -timeout 20m ./...
 
 ##@ Inject faults
 .PHONY: release-check router-seeds model model-large sim soak mutants chaos chaos-mutants bank backup-faults queues pipelines split-faults link-faults power-cuts disk-faults bad-disks
 
 sim: ## Run the deterministic simulator over SEEDS seeds (200).
-	$(GO) run ./tools/simulator -seeds $(SEEDS)
+	$(GO) run ./tools/lab/simulator -seeds $(SEEDS)
 
 soak: SEEDS = 2000
 soak: ## Run the simulator over SEEDS (2000) fresh seeds, or those from FROM on, on all cores.
-	$(GO) build -ldflags '$(LDFLAGS)' -o bin/ ./tools/simulator
+	$(GO) build -ldflags '$(LDFLAGS)' -o bin/ ./tools/lab/simulator
 	@scripts/soak $(SEEDS) $(FROM)
 
 router-seeds: SEEDS = 2000
@@ -333,7 +333,7 @@ router-seeds: ## Run the router's Redis commands under virtual time and faults, 
 model: MODEL ?= small
 model: ## Check the models of recovery, splits and transactions with Spin, and replay simulator runs against the first.
 	@command -v spin >/dev/null || scripts/system-packages spin
-	MODEL=$(MODEL) $(GO) test -count=1 -v -timeout 1h -run 'PromisesHold|EachRuleIsNeeded|ModelAllows' ./tools/model ./tools/simulator/sim
+	MODEL=$(MODEL) $(GO) test -count=1 -v -timeout 1h -run 'PromisesHold|EachRuleIsNeeded|ModelAllows' ./tools/lab/model ./tools/lab/simulator/sim
 
 model-large: ## The same with larger bounds and more runs; needs 8 GiB.
 	$(MAKE) model MODEL=large
@@ -341,13 +341,13 @@ model-large: ## The same with larger bounds and more runs; needs 8 GiB.
 release-check: dist-restarts dist-e2e race soak router-seeds model-large mutants scenarios chaos chaos-mutants split-faults link-faults bank backup-faults queues queue-backlog pipelines power-cuts disk-faults bad-disks sdk-faults applications ssh-test two-releases endurance ## Run the checks that are too slow for CI; needs FUSE and some hours.
 
 mutants: deps ## Prove the simulator: it must find every planted bug within MUTANT_SEEDS (600).
-	$(WITH_ROCKSDB) $(GO) run ./tools/simulator/mutate -seeds $(MUTANT_SEEDS)
+	$(WITH_ROCKSDB) $(GO) run ./tools/lab/simulator/mutate -seeds $(MUTANT_SEEDS)
 
 chaos: build ## Run a real cluster under ROUNDS (200) faults and check linearizability.
 	bin/miruchaos --rounds $(ROUNDS)
 
 chaos-mutants: build ## Prove miruchaos: it must find CHAOS_MUTANTS in a real cluster.
-	$(WITH_ROCKSDB) $(GO) run ./tools/simulator/mutate -chaos bin -only $(CHAOS_MUTANTS)
+	$(WITH_ROCKSDB) $(GO) run ./tools/lab/simulator/mutate -chaos bin -only $(CHAOS_MUTANTS)
 
 bank: ROUNDS = 30
 bank: build ## Run transfers between shards under ROUNDS (30) faults of each group, and check the sum; needs FUSE.
@@ -418,8 +418,8 @@ $(TOOLS)/%: tools/deps/%/go.mod tools/deps/%/go.sum
 	@$(GO) build -C tools/deps/$* -o $(OUTPUT) tool
 	@touch $@
 
-$(TOOLS)/helm: tools/chart/go.mod tools/chart/go.sum
+$(TOOLS)/helm: tools/lab/chart/go.mod tools/lab/chart/go.sum
 	@echo "building helm (once)"
 	@mkdir -p $(TOOLS)
-	@$(GO) build -C tools/chart -o $(TOOLS)/ tool
+	@$(GO) build -C tools/lab/chart -o $(TOOLS)/ tool
 	@touch $@

@@ -8,7 +8,7 @@
 //	Apply                                   ->  fsm.Machine, into an engine.Batch
 //
 // A Replica belongs to its worker, a Machine to its applier; see kvnode/store
-// for the loops that own them and tools/simulator for the same code in virtual
+// for the loops that own them and tools/lab/simulator for the same code in virtual
 // time. Comments that name a rule (R1, P-4, L3, T1, ...) refer to the pages in docs/internals.
 //
 //	to change                                       edit

@@ -38,7 +38,7 @@ var borders = []border{
 	},
 	{
 		imported: "github.com/minio/minio-go",
-		only:     []string{"internal/backup/s3", "tools/e2e"}, // the last makes buckets
+		only:     []string{"internal/backup/s3", "tools/lab/e2e"}, // the last makes buckets
 		why:      "only the backups of miructl speak S3",
 	},
 	{
@@ -49,7 +49,7 @@ var borders = []border{
 	{
 		imported: "kvnode",
 		except:   []string{"kvnode/rocks"},
-		only:     []string{"kvnode", "tools/simulator"},
+		only:     []string{"kvnode", "tools/lab/simulator"},
 		why:      "services meet in proto, shard/{partition,command,keys,effect,write,request} and pd/client, nowhere else",
 	},
 	{
@@ -60,27 +60,27 @@ var borders = []border{
 	},
 	{
 		imported: "router/routing/retry",
-		only:     []string{"router", "tools/simulator"},
+		only:     []string{"router", "tools/lab/simulator"},
 		why:      "only routers retry at stores, and the simulator stands in for them",
 	},
 	{
 		imported: "router/routing/parts",
-		only:     []string{"router", "tools/simulator"},
+		only:     []string{"router", "tools/lab/simulator"},
 		why:      "only routers divide calls between shards, and the simulator stands in for them",
 	},
 	{
 		imported: "router/routing/transact",
-		only:     []string{"router", "tools/simulator"},
+		only:     []string{"router", "tools/lab/simulator"},
 		why:      "only routers coordinate transactions, and the simulator stands in for them",
 	},
 	{
 		imported: "router/routing/cut",
-		only:     []string{"router", "tools/simulator"},
+		only:     []string{"router", "tools/lab/simulator"},
 		why:      "only routers make cuts, and the simulator stands in for them",
 	},
 	{
 		imported: "router/routing/routes",
-		only:     []string{"router", "tools/simulator"},
+		only:     []string{"router", "tools/lab/simulator"},
 		why:      "only routers keep a table of routes, and the simulator stands in for them",
 	},
 	{
@@ -96,13 +96,13 @@ var borders = []border{
 	{
 		imported: "pd",
 		except:   []string{"pd/client"},
-		only:     []string{"pd", "tools/simulator"},
+		only:     []string{"pd", "tools/lab/simulator"},
 		why:      "others speak to the placement driver through pd/client",
 	},
 	{
 		imported: "shard",
 		except:   []string{"shard/partition", "shard/collection", "shard/command", "shard/keys", "shard/effect", "shard/write", "shard/request", "shard/delta", "shard/fsmtest"},
-		only:     []string{"shard", "kvnode", "tools/simulator"},
+		only:     []string{"shard", "kvnode", "tools/lab/simulator"},
 		why:      "other services know shard/partition, shard/collection, shard/command, shard/keys, shard/effect, shard/write, shard/request and shard/delta, and nothing else of shard",
 	},
 }

@@ -4,7 +4,7 @@
 # A step is one of:
 #   call   goes to the client's driver; the result must contain want. "by: go" uses a Go client without a proxy.
 #          "until" repeats it until want holds, and "start" lets it run until the step "do: join".
-#   fault  arms the proxies; tools/e2e/sdk_proxy_test.go describes each
+#   fault  arms the proxies; tools/lab/e2e/sdk_proxy_test.go describes each
 #   ctl    runs miructl
 #   do     fill writes count keys, seen expects them from the calls of next, split splits a shard,
 #          save writes a value to $file

@@ -3,7 +3,7 @@
 //
 //	clients -> resp -> optimistic, transact, dispatch -> simulated network -> routertest (fsmtest)
 //
-// The simulator (tools/simulator) cannot run that code, because it has goroutines. Here the stores are
+// The simulator (tools/lab/simulator) cannot run that code, because it has goroutines. Here the stores are
 // simple instead: real state machines without Raft.
 //
 //	go test ./router/simtest -seeds 2000           # more seeds, from RAPID_SEED on

@@ -1,6 +1,6 @@
 // Package rerun lets a test of real processes declare that it failed for a reason that a busy
 // machine can explain. CI runs a failed test again only after such a declaration, and only if
-// tools/ci/testgate lists the test.
+// tools/lab/ci/testgate lists the test.
 package rerun
 
 import "testing"

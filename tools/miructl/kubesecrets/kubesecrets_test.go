@@ -7,7 +7,7 @@ import (
 	"github.com/miruvor/miruvor/internal/security/authority"
 )
 
-// tools/chart tests the calls, with the command and the role that the chart renders.
+// tools/lab/chart tests the calls, with the command and the role that the chart renders.
 func TestACertificateIsDueAfterHalfOfItsLifetime(t *testing.T) {
 	ca, err := inTempDir(func(dir authority.Dir) (cert, key string, err error) {
 		return dir.CA(), dir.Key(), dir.Init(authority.Days(authorityDays))

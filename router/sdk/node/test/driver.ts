@@ -3,7 +3,7 @@
 import { createInterface } from "node:readline";
 import * as miruvor from "../src/index.js";
 
-/** tools/e2e/sdk_cases_test.go has the fields. A call reads only those that its steps have. */
+/** tools/lab/e2e/sdk_cases_test.go has the fields. A call reads only those that its steps have. */
 type Step = Record<"call" | "key" | "value" | "delta" | "routers" | "ca" | "user" | "password", string> &
   Partial<Record<"cert" | "cert_key" | "bearer" | "token_file" | "when" | "prefix" | "from" | "to" | "token", string>> &
   Partial<Record<"namespace" | "type", string>> &

@@ -1,5 +1,5 @@
 // Usage: node sentinel.js. Adds and runs jobs until it is killed, and finds its router through Sentinel.
-// tools/e2e/applications_test.go describes the environment.
+// tools/lab/e2e/applications_test.go describes the environment.
 
 import { appendFileSync, readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";

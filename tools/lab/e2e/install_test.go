@@ -1,0 +1,143 @@
+package e2e
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/miruvor/miruvor/tools/miructl/bundle"
+)
+
+var daemonNames = []string{"miruvor-pd", "miruvor-kvnode", "miruvor-router"}
+
+// Each daemon accepts the installed, the bundled and the documented files, and what it prints of them.
+func TestEndToEndShippedConfigurationsLoad(t *testing.T) {
+	t.Parallel()
+	documented := regexp.MustCompile("(?s)```yaml\n(.*?)```").FindStringSubmatch(deployed(t, "../docs/reference/configuration.md"))
+	if documented == nil {
+		t.Fatal("the reference shows no configuration")
+	}
+	texts := append(bundledConfigurations(t), deployed(t, "package/miruvor.yaml"), documented[1])
+	file := filepath.Join(t.TempDir(), "miruvor.yaml")
+	printConfig := func(daemon, text string) (string, error) {
+		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		out, err := exec.Command(built(t, daemon), "--config", file, "--print-config", "--log-level=error").CombinedOutput()
+		return regexp.MustCompile(" # from .*").ReplaceAllString(string(out), ""), err
+	}
+	for _, daemon := range daemonNames {
+		for _, text := range texts {
+			first, err := printConfig(daemon, text)
+			if second, _ := printConfig(daemon, first); err != nil || first != second || !strings.Contains(first, "\n  addr: ") {
+				t.Errorf("%s: %v\n%s\nread again:\n%s", daemon, err, first, second)
+			}
+		}
+		var exit *exec.ExitError
+		if out, err := printConfig(daemon, "tls-cret: a"); !errors.As(err, &exit) || exit.ExitCode() != 2 || !strings.Contains(out, `"tls-cret"`) {
+			t.Errorf("%s with an unknown key: %v, %s", daemon, err, out)
+		}
+	}
+}
+
+// bundledConfigurations installs bundles for each kind of host, and returns their miruvor.yaml.
+func bundledConfigurations(t *testing.T) (texts []string) {
+	t.Helper()
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	result, err := bundle.Dir(t.TempDir()).Init([]string{"10.0.0.1=no", "fd00::2=010", "kv3.test=c"},
+		bundle.Options{Creation: bundle.Creation{RaftLog: "disk", ReadsLease: true}})
+	must(err)
+	for _, written := range result.Bundles {
+		file, err := os.ReadFile(written.File)
+		must(err)
+		b, err := bundle.Read(bytes.NewReader(file))
+		must(err)
+		machine := bundle.Target{Root: t.TempDir(), UID: os.Getuid(), GID: os.Getgid(), Memory: 2 << 30, Now: time.Now()}
+		machine.Has = func(context.Context, string) error { return nil }
+		must(os.MkdirAll(machine.Root+"/etc/miruvor", 0o755))
+		_, err = machine.Install(t.Context(), b, bundle.InstallOptions{})
+		must(err)
+		text, err := os.ReadFile(machine.Root + "/etc/miruvor/miruvor.yaml")
+		must(err)
+		texts = append(texts, string(text))
+	}
+	return texts
+}
+
+func TestEndToEndInstallFollowsThePrefix(t *testing.T) {
+	t.Parallel()
+	const prefix = "/opt/two words"
+	dest := t.TempDir()
+	install := exec.Command("scripts/install", filepath.Dir(built(t, "miructl")), prefix, dest)
+	install.Dir = "../../.."
+	if out, err := install.CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	expect := func(file, want string) {
+		t.Helper()
+		if !strings.Contains(output(t, "gzip", "-cdf", filepath.Join(dest, prefix, file)), want) {
+			t.Errorf("%s lacks %q", file, want)
+		}
+	}
+	for _, daemon := range daemonNames {
+		expect("lib/systemd/system/"+daemon+".service", `ExecStart="`+prefix+"/bin/"+daemon+`" `)
+		expect("share/man/man1/"+daemon+".1.gz", `.B \-\-config file`)
+		expect("share/bash-completion/completions/"+daemon, "__start_"+daemon)
+	}
+	expect("share/man/man1/miructl.1.gz", ".B miructl kv put KEY VALUE")
+	expect("share/miruvor/needrestart.conf", "qr(^miruvor-)} = 0")
+	expect("share/miruvor/proto/kvpb/kv.proto", "service KV")
+
+	manual, protos := filepath.Join(dest, prefix, "share/doc/miruvor"), filepath.Join(dest, prefix, "share/miruvor/proto")
+	expectTargetsExist(t, manual, ".md", `\]\(([^):#\s]+)[)#]`, filepath.Dir)
+	expectTargetsExist(t, protos, ".proto", `import "(.+)";`, func(string) string { return protos })
+}
+
+// expectTargetsExist follows the references in all files of one kind. base says what they are relative to.
+func expectTargetsExist(t *testing.T, root, extension, pattern string, base func(file string) string) {
+	t.Helper()
+	reference, followed := regexp.MustCompile(pattern), 0
+	code := regexp.MustCompile("(?s)```.*?```|`[^`\n]+`")
+	err := filepath.WalkDir(root, func(file string, _ fs.DirEntry, err error) error {
+		if err != nil || filepath.Ext(file) != extension {
+			return err
+		}
+		text, err := os.ReadFile(file)
+		for _, found := range reference.FindAllSubmatch(code.ReplaceAll(text, nil), -1) {
+			followed++
+			if _, err := os.Stat(filepath.Join(base(file), string(found[1]))); err != nil {
+				t.Errorf("%s refers to %s, which is not installed", file, found[1])
+			}
+		}
+		return err
+	})
+	if err != nil || followed == 0 {
+		t.Errorf("followed %d references in %s: %v", followed, root, err)
+	}
+}
+
+func TestThePackagedDaemonsDivideTheMemory(t *testing.T) {
+	shares := regexp.MustCompile(`(?m)^  memory: (\d+)%$`).FindAllStringSubmatch(deployed(t, "package/miruvor.yaml"), -1)
+	total := 0
+	for _, share := range shares {
+		percent, _ := strconv.Atoi(share[1])
+		total += percent
+	}
+	if len(shares) != len(daemonNames) || total > 90 {
+		t.Errorf("%d daemons have a share, %d %% in all", len(shares), total)
+	}
+}

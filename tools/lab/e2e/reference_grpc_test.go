@@ -1,0 +1,187 @@
+package e2e
+
+import (
+	"fmt"
+	"maps"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protodesc"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/types/descriptorpb"
+)
+
+const grpcIntroduction = `Applications call [KV](#kv) on a router; [Clients](../guides/clients.md) shows how. A failed call carries an
+[ErrorDetail](#errordetail), whose reasons are explained in [Errors](errors.md). The other services administer the cluster, and are what
+` + "`miructl`" + ` calls. Calls between the daemons are left out.
+
+| names | package | files |
+|---|---|---|
+| without a prefix | ` + "`miruvor.kv.v1`" + ` | [kv.proto](../../proto/kvpb/kv.proto) |
+| ` + "`pd.` | `miruvor.pd.v1`" + ` | [pd.proto](../../proto/pdpb/pd.proto), [admin.proto](../../proto/pdpb/admin.proto), [access.proto](../../proto/pdpb/access.proto) |
+| ` + "`load.` | `miruvor.load.v1`" + ` | [load.proto](../../proto/loadpb/load.proto) |
+| ` + "`meta.` | `miruvor.meta.v1`" + ` | [meta.proto](../../proto/metapb/meta.proto) |`
+
+var (
+	publicServices = []protoreflect.FullName{
+		"miruvor.kv.v1.KV", "miruvor.pd.v1.Discovery", "miruvor.pd.v1.PD", "miruvor.pd.v1.Placement", "miruvor.pd.v1.Access",
+		"miruvor.load.v1.Load",
+	}
+	internalCalls = []string{"pd.PD.Register", "pd.PD.Heartbeat", "pd.PD.WatchRoutes", "pd.PD.AttachRouter"}
+)
+
+func TestReferenceOfGRPCIsCurrent(t *testing.T) {
+	find := compileProtos(t)
+	page := grpcPage{newReferencePage("gRPC", "the .proto files", grpcIntroduction), map[string]protoreflect.Descriptor{}}
+	page.paragraph("## Services")
+	for _, name := range publicServices {
+		page.service(find(name).(protoreflect.ServiceDescriptor))
+	}
+	page.use(find("miruvor.kv.v1.ErrorDetail"))
+
+	page.paragraph("## Messages and enums")
+	for _, name := range slices.Sorted(maps.Keys(page.types)) {
+		switch d := page.types[name].(type) {
+		case protoreflect.MessageDescriptor:
+			page.message(d)
+		case protoreflect.EnumDescriptor:
+			page.enum(d)
+		}
+	}
+	page.check(t, "grpc.md")
+}
+
+// compileProtos runs buf, because the descriptors in the generated Go code have no comments.
+func compileProtos(t *testing.T) (find func(protoreflect.FullName) protoreflect.Descriptor) {
+	buf := os.Getenv("BUF")
+	if buf == "" {
+		t.Skip("needs buf: make lint-reference")
+	}
+	var set descriptorpb.FileDescriptorSet
+	if err := proto.Unmarshal([]byte(runTool(t, "", buf, "build", "../../../proto", "--as-file-descriptor-set", "-o", "-")), &set); err != nil {
+		t.Fatal(err)
+	}
+	files, err := protodesc.NewFiles(&set)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return func(name protoreflect.FullName) protoreflect.Descriptor {
+		d, err := files.FindDescriptorByName(name)
+		if err != nil {
+			t.Fatalf("%s: %v", name, err)
+		}
+		return d
+	}
+}
+
+type grpcPage struct {
+	*referencePage
+	types map[string]protoreflect.Descriptor // the messages and enums that the services use, by protoName
+}
+
+func (p grpcPage) service(s protoreflect.ServiceDescriptor) {
+	stream := map[bool]string{true: "stream of "}
+	p.heading(s)
+	p.table("call", "request", "response", "notes")
+	for i := range s.Methods().Len() {
+		m := s.Methods().Get(i)
+		if slices.Contains(internalCalls, protoName(m)) {
+			continue
+		}
+		p.use(m.Input())
+		p.use(m.Output())
+		p.row(markdownCode(string(m.Name())), stream[m.IsStreamingClient()]+protoLink(m.Input()), stream[m.IsStreamingServer()]+protoLink(m.Output()), protoComment(m))
+	}
+}
+
+// use adds a type to the page, with the types of its fields.
+func (p grpcPage) use(d protoreflect.Descriptor) {
+	if d == nil || p.types[protoName(d)] != nil {
+		return
+	}
+	p.types[protoName(d)] = d
+	if m, ok := d.(protoreflect.MessageDescriptor); ok {
+		for i := range m.Fields().Len() {
+			p.use(namedType(m.Fields().Get(i)))
+		}
+	}
+}
+
+func (p grpcPage) message(m protoreflect.MessageDescriptor) {
+	p.heading(m)
+	if m.Fields().Len() == 0 {
+		p.paragraph("No fields.")
+		return
+	}
+	p.table("field", "type", "notes")
+	for i := range m.Fields().Len() {
+		f := m.Fields().Get(i)
+		p.row(markdownCode(string(f.Name())), fieldType(f), protoComment(f))
+	}
+}
+
+func (p grpcPage) enum(e protoreflect.EnumDescriptor) {
+	p.heading(e)
+	p.table("value", "number", "notes")
+	for i := range e.Values().Len() {
+		v := e.Values().Get(i)
+		p.row(markdownCode(string(v.Name())), fmt.Sprint(v.Number()), protoComment(v))
+	}
+}
+
+func (p grpcPage) heading(d protoreflect.Descriptor) {
+	p.paragraph("### " + protoName(d))
+	p.paragraph(protoComment(d))
+}
+
+func fieldType(f protoreflect.FieldDescriptor) string {
+	if f.IsMap() {
+		return fmt.Sprintf("map from %s to %s", f.MapKey().Kind(), fieldType(f.MapValue()))
+	}
+	name := f.Kind().String()
+	if d := namedType(f); d != nil {
+		name = protoLink(d)
+	}
+	switch {
+	case f.IsList():
+		return "repeated " + name
+	case f.HasOptionalKeyword():
+		return "optional " + name
+	case f.ContainingOneof() != nil:
+		return fmt.Sprintf("%s, in oneof `%s`", name, f.ContainingOneof().Name())
+	}
+	return name
+}
+
+// namedType returns the message or enum of a field's values, or nil for a scalar.
+func namedType(f protoreflect.FieldDescriptor) protoreflect.Descriptor {
+	switch {
+	case f.IsMap():
+		return namedType(f.MapValue())
+	case f.Message() != nil:
+		return f.Message()
+	case f.Enum() != nil:
+		return f.Enum()
+	}
+	return nil
+}
+
+// protoName shortens miruvor.kv.v1.Record to Record, and miruvor.pd.v1.User to pd.User.
+func protoName(d protoreflect.Descriptor) string {
+	return strings.NewReplacer("miruvor.kv.v1.", "", "miruvor.", "", ".v1.", ".").Replace(string(d.FullName()))
+}
+
+func protoLink(d protoreflect.Descriptor) string {
+	return fmt.Sprintf("[%s](#%s)", protoName(d), strings.ToLower(strings.ReplaceAll(protoName(d), ".", "")))
+}
+
+func protoComment(d protoreflect.Descriptor) string {
+	at := d.ParentFile().SourceLocations().ByDescriptor(d)
+	return markdownText(lintDirective.ReplaceAllString(at.LeadingComments, "") + " " + at.TrailingComments)
+}
+
+var lintDirective = regexp.MustCompile(`buf:lint:ignore \w+`)

@@ -1,0 +1,287 @@
+package e2e
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/miruvor/miruvor/router/client"
+)
+
+// stepTimeout is the timeout of the clients. It only keeps a failing test from hanging.
+const stepTimeout = 30 * time.Second
+
+// sdkCase is one case of router/sdk/cases.yaml. Its steps are parsed when their variables are known.
+type sdkCase struct {
+	Name  string
+	Steps []map[string]any
+}
+
+func readSDKCases(t *testing.T) (cases []sdkCase) {
+	text, err := os.ReadFile("../../../router/sdk/cases.yaml")
+	if err = cmp.Or(err, yaml.Unmarshal(text, &cases)); err != nil || len(cases) == 0 {
+		t.Fatalf("%d cases: %v", len(cases), err)
+	}
+	return cases
+}
+
+// sdkStep is a step of a case, and the request to a driver.
+type sdkStep struct {
+	Call  string `json:"call"`
+	Fault string `json:"fault,omitempty"`
+	Ctl   string `json:"ctl,omitempty"`
+	Do    string `json:"do,omitempty"`
+
+	By     string    `json:"by,omitempty"`
+	Until  bool      `json:"until,omitempty"`
+	Start  bool      `json:"start,omitempty"`
+	Want   sdkResult `json:"want,omitempty"`
+	Rises  bool      `json:"rises,omitempty"`  // the result's version exceeds the last one
+	Shared bool      `json:"shared,omitempty"` // a message has had several requests
+
+	Routers   string  `json:"routers,omitempty"`
+	CA        string  `json:"ca,omitempty"`
+	Cert      string  `json:"cert,omitempty"`
+	CertKey   string  `json:"cert_key,omitempty"`
+	User      *string `json:"user,omitempty"`
+	Password  *string `json:"password,omitempty"`
+	Bearer    string  `json:"bearer,omitempty"`
+	TokenFile string  `json:"token_file,omitempty"`
+	Namespace string  `json:"namespace,omitempty"`
+	Database  *int    `json:"database,omitempty"`
+	TimeoutMs int     `json:"timeout_ms,omitempty"`
+
+	Key       string            `json:"key"`
+	Value     string            `json:"value"`
+	Size      int               `json:"size,omitempty"` // of a value of zero bytes
+	Delta     string            `json:"delta,omitempty"`
+	When      string            `json:"when,omitempty"`
+	TTLMs     int               `json:"ttl_ms,omitempty"`
+	KeepTTL   bool              `json:"keep_ttl,omitempty"`
+	Previous  bool              `json:"previous,omitempty"`
+	Keys      []string          `json:"keys,omitempty"`
+	OneMoment bool              `json:"one_moment,omitempty"`
+	Ops       []sdkStep         `json:"ops,omitempty"`
+	Compare   map[string]string `json:"compare,omitempty"`
+	Held      bool              `json:"held,omitempty"` // compare the last claim
+	Success   []sdkStep         `json:"success,omitempty"`
+	Failure   []sdkStep         `json:"failure,omitempty"`
+
+	Type     string     `json:"type,omitempty"` // of a collection
+	Elements [][]string `json:"elements,omitempty"`
+
+	Prefix    string `json:"prefix,omitempty"`
+	From      string `json:"from,omitempty"`
+	To        string `json:"to,omitempty"`
+	Limit     uint64 `json:"limit,omitempty"`
+	Reverse   bool   `json:"reverse,omitempty"`
+	WithState bool   `json:"with_state,omitempty"`
+	Token     string `json:"token,omitempty"`
+	Outages   bool   `json:"outages,omitempty"`
+	Changes   bool   `json:"changes,omitempty"` // skip the event ready
+	First     int    `json:"first,omitempty"`
+	Count     int    `json:"count,omitempty"`
+}
+
+type sdkResult = map[string]any
+
+// sdkDriver makes calls with one language's client.
+type sdkDriver interface{ call(sdkStep) sdkResult }
+
+// caseRun is one case in one language.
+type caseRun struct {
+	t       *testing.T
+	cluster *sdkCluster
+	routers *faultyRouters
+	driver  sdkDriver
+	direct  *goDriver
+	prefix  string
+
+	variables map[string]string
+	items     []string // of all calls of next
+	join      func()   // of the step that was started
+}
+
+func (c *sdkCluster) runCase(t *testing.T, driver sdkDriver, steps []map[string]any) {
+	name := fresh()
+	r := &caseRun{
+		t: t, cluster: c, routers: newFaultyRouters(t, c.conn, c.serverCreds), driver: driver, direct: &goDriver{ctx: t.Context()},
+		prefix: name + "/", variables: maps.Clone(c.variables),
+	}
+	r.variables["user"] = "user-" + name
+	r.variables["file"] = t.TempDir() + "/token"
+	defer r.direct.close()
+	r.run(sdkStep{Call: "connect", By: "go", Routers: c.router.addr})
+	r.run(sdkStep{Call: "connect"})
+	for _, step := range steps {
+		r.run(r.parse(step))
+	}
+	if r.routers.locked(func() bool { return r.routers.onNextReply != nil || r.routers.busyLast || r.routers.stopNext }) {
+		t.Error("a fault has not struck")
+	}
+}
+
+func (r *caseRun) parse(step map[string]any) (s sdkStep) {
+	encoded, _ := json.Marshal(step)
+	text := os.Expand(strings.ReplaceAll(string(encoded), "@", r.prefix), func(name string) string { return r.variables[name] })
+	decoder := json.NewDecoder(strings.NewReader(text))
+	decoder.DisallowUnknownFields()
+	if err := decoder.Decode(&s); err != nil {
+		r.t.Fatalf("%s: %v", text, err)
+	}
+	return s
+}
+
+func (r *caseRun) run(s sdkStep) {
+	// A cluster's methods fail the test that they were given.
+	admin := &cluster{t: r.t, pd: r.cluster.pd, router: r.cluster.router}
+	switch {
+	case s.Call != "":
+		r.call(s)
+	case s.Ctl != "":
+		r.variables["out"] = strings.TrimSpace(admin.ctl(strings.Fields(s.Ctl)...))
+	case s.Do == "join":
+		r.join()
+	case s.Do == "save":
+		if err := os.WriteFile(r.variables["file"], []byte(s.Value+"\n"), 0o600); err != nil {
+			r.t.Fatal(err)
+		}
+	case s.Do == "fill":
+		r.fill(s)
+	case s.Do == "seen":
+		r.expectSeen(s.Count)
+	case s.Do == "split":
+		r.cluster.splitting.Lock()
+		defer r.cluster.splitting.Unlock()
+		admin.split(admin.shardList()[0].ID, time.Minute)
+	case s.Do == "await-stream":
+		eventually(r.t, stepTimeout, "a watch", func() error {
+			if r.routers.locked(func() bool { return r.routers.streaming == nil }) {
+				return errors.New("none has begun")
+			}
+			return nil
+		})
+	case !r.routers.arm(s.Fault, s.Count):
+		r.t.Fatalf("unknown step %+v", s)
+	}
+}
+
+func (r *caseRun) call(s sdkStep) {
+	driver := r.driver
+	if s.By == "go" {
+		driver = r.direct
+	}
+	if s.Call == "connect" {
+		s.Routers = cmp.Or(s.Routers, r.routers.addrs())
+		s.CA = cmp.Or(s.CA, r.cluster.ca)
+		s.User = cmp.Or(s.User, new("app"))
+		s.Password = cmp.Or(s.Password, &r.cluster.password)
+	}
+	if s.Until {
+		eventually(r.t, stepTimeout, s.Call, func() error { return r.check(s, driver.call(s)) })
+		return
+	}
+	var got sdkResult
+	var running sync.WaitGroup
+	running.Go(func() { got = driver.call(s) })
+	join := func() {
+		running.Wait()
+		if err := r.check(s, got); err != nil {
+			r.t.Fatalf("%s %s: %v", s.Call, s.Key, err)
+		}
+	}
+	if s.Start {
+		r.join = join
+		return
+	}
+	join()
+}
+
+// check compares a result with what the step wants, and keeps its variables.
+func (r *caseRun) check(s sdkStep, result sdkResult) error {
+	var got sdkResult
+	encoded, _ := json.Marshal(result)
+	_ = json.Unmarshal(encoded, &got) // gives all drivers' results the same types
+	if !containsJSON(got, s.Want) {
+		return fmt.Errorf("got %.500s, want %v", encoded, s.Want)
+	}
+	if s.Shared && r.routers.locked(func() bool { return !r.routers.shared }) {
+		return errors.New("each request had a message of its own")
+	}
+	version, _ := strconv.ParseUint(fmt.Sprint(got["version"]), 10, 64)
+	if last, _ := strconv.ParseUint(r.variables["version"], 10, 64); s.Rises && version <= last {
+		return fmt.Errorf("version %d follows version %d", version, last)
+	}
+	if version != 0 {
+		r.variables["version"] = fmt.Sprint(version)
+	}
+	if items, ok := got["items"].([]any); ok {
+		r.variables["token"] = fmt.Sprint(got["token"])
+		for _, item := range items {
+			r.items = append(r.items, item.(string))
+		}
+	}
+	return nil
+}
+
+// containsJSON reports whether got has all that want has, and no error besides. An error is wanted as a pattern.
+func containsJSON(got, want any) bool {
+	switch want := want.(type) {
+	case map[string]any:
+		got, _ := got.(map[string]any)
+		failure, _ := got["error"].(string)
+		pattern, _ := want["error"].(string)
+		for name := range want {
+			if name != "error" && !containsJSON(got[name], want[name]) {
+				return false
+			}
+		}
+		return regexp.MustCompile("^" + pattern + "$").MatchString(failure)
+	case []any:
+		got, _ := got.([]any)
+		return slices.EqualFunc(got, want, containsJSON)
+	}
+	return got == want
+}
+
+func (r *caseRun) numberedKey(i int) string { return fmt.Sprintf("%s%03d", r.prefix, i) }
+
+func (r *caseRun) fill(s sdkStep) {
+	for i := range s.Count {
+		if _, err := r.direct.kv.Put(r.t.Context(), []byte(r.numberedKey(s.First+i)), bytes.Repeat([]byte("v"), s.Size), client.IfAbsent()); err != nil {
+			r.t.Fatal(err)
+		}
+	}
+}
+
+// expectSeen expects each of the first keys once: from a scan in order, from a watch in any.
+func (r *caseRun) expectSeen(count int) {
+	var got, want []string
+	for _, item := range r.items {
+		if item != "ready" {
+			got = append(got, strings.TrimPrefix(item, "put "))
+		}
+	}
+	if slices.Contains(r.items, "ready") {
+		slices.Sort(got)
+	}
+	for i := range count {
+		want = append(want, r.numberedKey(i))
+	}
+	if !slices.Equal(got, want) {
+		r.t.Fatalf("want %d keys, each once, and got %d: %q", count, len(got), got)
+	}
+}

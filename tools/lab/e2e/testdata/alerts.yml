@@ -1,0 +1,95 @@
+# Cases for promtool test rules. A value stands for one minute. Only the leading placement driver has these series.
+rule_files:
+  - ../../../../deploy/prometheus/alerts.yml
+evaluation_interval: 1m
+tests:
+  - name: a backup is late for a moment, and then for five minutes
+    interval: 1m
+    input_series:
+      - {series: 'miruvor_pd_backups{state="current", instance="a"}', values: 1 0 1 0x4 1}
+      - {series: 'miruvor_pd_backups{state="late", instance="a"}', values: 0 1 0 1x4 0}
+    alert_rule_test:
+      - {alertname: MiruvorBackupLate, eval_time: 1m}
+      - alertname: MiruvorBackupLate
+        eval_time: 4m
+        exp_alerts:
+          - exp_annotations: {summary: "a continuous backup has stopped writing deltas: run miructl cluster health"}
+      - {alertname: MiruvorBackupLate, eval_time: 8m}
+
+  - name: a backup loses a file, and has a new base three minutes later
+    interval: 1m
+    input_series:
+      - {series: 'miruvor_pd_backups_unrestorable{instance="a"}', values: 0 1 1 1 0}
+    alert_rule_test:
+      - {alertname: MiruvorBackupUnrestorable, eval_time: 1m}
+      - alertname: MiruvorBackupUnrestorable
+        eval_time: 2m
+        exp_alerts:
+          - exp_annotations: {summary: "a continuous backup cannot restore the present: run miructl cluster health"}
+      - {alertname: MiruvorBackupUnrestorable, eval_time: 4m}
+
+  - name: a switch is cancelled at once, and another is abandoned
+    interval: 1m
+    input_series:
+      - {series: 'miruvor_pd_read_only{instance="a"}', values: 0 1 0 1 1}
+    alert_rule_test:
+      - {alertname: MiruvorReadOnly, eval_time: 1m}
+      - alertname: MiruvorReadOnly
+        eval_time: 4m
+        exp_alerts:
+          - exp_annotations: {summary: "the cluster is read-only and refuses all writes: run miructl cluster health"}
+
+  - name: a standby is late, catches up, and stops
+    interval: 1m
+    input_series:
+      - {series: 'miruvor_pd_standby{state="current", instance="a"}', values: 1 1 0 0 1 0 0}
+      - {series: 'miruvor_pd_standby{state="late", instance="a"}', values: 0 0 1 1 0 0 0}
+      - {series: 'miruvor_pd_standby{state="stopped", instance="a"}', values: 0 0 0 0 0 1 1}
+    alert_rule_test:
+      - {alertname: MiruvorStandbyBehind, eval_time: 2m}
+      - alertname: MiruvorStandbyBehind
+        eval_time: 3m
+        exp_alerts: &behind
+          - exp_annotations: {summary: "the standby has stopped applying deltas: run miructl cluster health"}
+      - {alertname: MiruvorStandbyBehind, eval_time: 4m}
+      - {alertname: MiruvorStandbyBehind, eval_time: 6m, exp_alerts: *behind}
+
+  - name: a first base and a first state take over six hours, during which another placement driver takes the lead
+    interval: 1m
+    input_series:
+      - {series: 'miruvor_pd_backups{state="no_base", instance="a"}', values: 1x179 stale}
+      - {series: 'miruvor_pd_backups{state="no_base", instance="b"}', values: _x180 1x190}
+      - {series: 'miruvor_pd_standby{state="seeding", instance="a"}', values: 1x179 stale}
+      - {series: 'miruvor_pd_standby{state="seeding", instance="b"}', values: _x180 1x190}
+    alert_rule_test:
+      - {alertname: MiruvorBackupWithoutBase, eval_time: 5h}
+      - {alertname: MiruvorStandbyNotSeeded, eval_time: 5h}
+      - {alertname: MiruvorStandbyBehind, eval_time: 5h}
+      - alertname: MiruvorBackupWithoutBase
+        eval_time: 6h
+        exp_alerts:
+          - exp_annotations:
+              summary: "a continuous backup has not completed its first base, so its deltas cannot be restored: run miructl cluster health"
+      - alertname: MiruvorStandbyNotSeeded
+        eval_time: 6h
+        exp_alerts:
+          - exp_annotations: {summary: "the standby has not loaded its first state: read the log of miructl standby follow"}
+
+  - name: a replica differs, so its shard is not found good any more
+    interval: 1m
+    input_series:
+      - {series: 'miruvor_pd_verify_replicas{verdict="good", instance="a"}', values: 3 2x100}
+      - {series: 'miruvor_pd_verify_replicas{verdict="differs", instance="a"}', values: 0 1x100}
+      - {series: 'miruvor_pd_verify_age_seconds{instance="a"}', values: 0+60x100}
+      - {series: 'miruvor_pd_verify_interval_seconds{instance="a"}', values: 600x100}
+    alert_rule_test:
+      - {alertname: MiruvorReplicasDiffer, eval_time: 0m}
+      - alertname: MiruvorReplicasDiffer
+        eval_time: 1m
+        exp_alerts:
+          - exp_annotations: {summary: "the replicas of a shard hold different data: run miructl cluster health"}
+      - {alertname: MiruvorVerificationLate, eval_time: 85m}
+      - alertname: MiruvorVerificationLate
+        eval_time: 95m
+        exp_alerts:
+          - exp_annotations: {summary: "the replicas of a shard have not been found good for three times verify.interval: run miructl cluster verify"}

@@ -1,0 +1,203 @@
+package main
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/text/plural"
+)
+
+// runner runs all patches, from the root of the module.
+type runner struct {
+	out           io.Writer
+	patches, only string
+	seeds         uint64
+	// chaos is the directory of built binaries. If set, miruchaos must find the bugs.
+	chaos  string
+	rounds int
+}
+
+func (r *runner) run() error {
+	var names []string
+	for _, only := range strings.Split(r.only, ",") {
+		found, err := filepath.Glob(filepath.Join(r.patches, only+"*.patch"))
+		if err != nil || len(found) == 0 {
+			return fmt.Errorf("no patch %s* in %s", only, r.patches)
+		}
+		names = append(names, found...)
+	}
+	var failures []error
+	for _, name := range names {
+		m := mutant{patch: name, seeds: r.seeds, chaos: r.chaos, rounds: r.rounds, out: r.out}
+		if err := m.check(); err != nil {
+			failures = append(failures, fmt.Errorf("%s: %w", m.name(), err))
+			fmt.Fprintf(r.out, "%-32s NOT CAUGHT  %v\n", m.name(), err)
+		}
+	}
+	return errors.Join(failures...)
+}
+
+// mutant is the product with one bug planted.
+type mutant struct {
+	patch  string
+	seeds  uint64
+	chaos  string
+	rounds int
+	// test, if set, must find the bug instead of the simulator.
+	test *directed
+	// routerSeeds is set if router/simtest must find it too.
+	routerSeeds bool
+	// seedFlag, if set, limits the simulator to one kind of seeds.
+	seedFlag string
+	// real: only a real cluster shows it.
+	real       bool
+	chaosFlags string // with which miruchaos finds it
+	dir        string // temporary
+	out        io.Writer
+}
+
+func (m *mutant) name() string { return strings.TrimSuffix(filepath.Base(m.patch), ".patch") }
+
+// check plants the bug and expects that the simulator finds it, or the test
+// that the patch names.
+func (m *mutant) check() error {
+	dir, err := os.MkdirTemp("", "miruvor-mutant-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	m.dir = dir
+	files, err := m.apply()
+	if err != nil {
+		return err
+	}
+	overlay, err := m.overlay(files)
+	if err != nil {
+		return err
+	}
+	switch {
+	case m.chaos != "":
+		return m.runChaos(overlay, files)
+	case m.real:
+		return m.compile(overlay, files)
+	case m.routerSeeds:
+		return errors.Join(m.runTest(overlay), m.runRouterSeeds(overlay))
+	case m.test != nil:
+		return m.runTest(overlay)
+	}
+	if err := m.build(overlay, m.binary(), "./tools/lab/simulator"); err != nil {
+		return err
+	}
+	return m.runSimulator()
+}
+
+var patched = regexp.MustCompile(`(?m)^\+\+\+ b/(\S+)`)
+
+// bySomeSeeds marks a patch that only one kind of seeds can find.
+var bySomeSeeds = regexp.MustCompile(`(?m)^Found by the seeds with (splits|transactions|collections)\.$`)
+
+// apply patches copies of the files and returns their names.
+func (m *mutant) apply() ([]string, error) {
+	patch, err := os.ReadFile(m.patch)
+	if err != nil {
+		return nil, err
+	}
+	m.test = directedBy(patch)
+	m.routerSeeds = m.test != nil && byRouterSeeds.Match(patch)
+	if match := bySomeSeeds.FindSubmatch(patch); match != nil {
+		m.seedFlag = "-" + string(match[1])
+	}
+	if match := inRealCluster.FindSubmatch(patch); match != nil {
+		m.real, m.chaosFlags = m.test == nil, string(match[1])
+	}
+	var files []string
+	for _, match := range patched.FindAllSubmatch(patch, -1) {
+		files = append(files, string(match[1]))
+		if err := copyFile(string(match[1]), filepath.Join(m.dir, string(match[1]))); err != nil {
+			return nil, err
+		}
+	}
+	path, err := filepath.Abs(m.patch)
+	if err != nil {
+		return nil, err
+	}
+	// The ceiling stops git from treating the copies as part of a repository.
+	apply := exec.Command("git", "apply", "--whitespace=nowarn", path)
+	apply.Dir = m.dir
+	apply.Env = append(os.Environ(), "GIT_CEILING_DIRECTORIES="+filepath.Dir(m.dir))
+	if out, err := apply.CombinedOutput(); err != nil {
+		return nil, fmt.Errorf("it no longer applies; renew it against the source: %s", out)
+	}
+	return files, nil
+}
+
+func copyFile(from, to string) error {
+	data, err := os.ReadFile(from)
+	if err != nil {
+		return err
+	}
+	if err := os.MkdirAll(filepath.Dir(to), 0o700); err != nil {
+		return err
+	}
+	return os.WriteFile(to, data, fs.FileMode(0o600))
+}
+
+// overlay writes the file for go build -overlay and returns its path.
+func (m *mutant) overlay(files []string) (string, error) {
+	root, err := os.Getwd()
+	if err != nil {
+		return "", err
+	}
+	replace := map[string]string{}
+	for _, f := range files {
+		replace[filepath.Join(root, f)] = filepath.Join(m.dir, f)
+	}
+	overlay, err := json.Marshal(map[string]any{"Replace": replace})
+	if err != nil {
+		return "", err
+	}
+	path := filepath.Join(m.dir, "overlay.json")
+	return path, os.WriteFile(path, overlay, 0o600)
+}
+
+// withoutSymbols shortens each link. A panic still names its functions and lines.
+const withoutSymbols = "-ldflags=-s -w"
+
+// build builds a main package over the patched files.
+func (m *mutant) build(overlay, binary, pkg string) error {
+	build := exec.Command("go", "build", withoutSymbols, "-overlay", overlay, "-o", binary, pkg)
+	if out, err := build.CombinedOutput(); err != nil {
+		return fmt.Errorf("it does not build: %s", out)
+	}
+	return nil
+}
+
+func (m *mutant) binary() string { return filepath.Join(m.dir, "simulator") }
+
+var found = regexp.MustCompile(`seed (\d+) \(([^)]+)\) fails: (.*)`)
+
+// runSimulator runs the patched simulator and expects a seed to fail.
+func (m *mutant) runSimulator() error {
+	began := time.Now()
+	args := append(strings.Fields(m.seedFlag), "-seeds", fmt.Sprint(m.seeds))
+	out, err := exec.Command(m.binary(), args...).CombinedOutput()
+	find := found.FindSubmatch(out)
+	if err == nil || find == nil {
+		return fmt.Errorf("%s found nothing: %s", plural.Of(m.seeds, "seed"), out)
+	}
+	text := string(find[3])
+	if len(text) > 140 {
+		text = text[:140] + "..."
+	}
+	fmt.Fprintf(m.out, "%-32s seed %4s  %4.1f s  %-15s %s\n", m.name(), find[1], time.Since(began).Seconds(), find[2], text)
+	return nil
+}

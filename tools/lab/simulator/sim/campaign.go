@@ -1,0 +1,132 @@
+package sim
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/text/plural"
+)
+
+// Campaign runs many seeds, one after another, until one fails.
+type Campaign struct {
+	From, Seeds    uint64
+	Verbose, Trace bool
+	// Splits runs only seeds with splits: SplitSeeds is added to From.
+	Splits bool
+	// Transactions runs only seeds with transactions over shards: TransactionSeeds is added to From.
+	Transactions bool
+	// Collections runs only seeds with collections: CollectionSeeds is added to From.
+	Collections bool
+	Dir         string
+	Out         io.Writer
+}
+
+// Bounds of a campaign's extra work.
+const (
+	// Every nth seed runs twice to check determinism.
+	repeatEvery = 25
+	// Every nth seed is followed by one with splits and one with transactions over shards.
+	extraEvery = 4
+	// Every nth seed is followed by one with collections.
+	collectionsEvery = 8
+	// Porcupine's time limit per key.
+	porcupineBudget = 20 * time.Millisecond
+)
+
+// Run returns the first failure, with the command that replays it.
+func (c *Campaign) Run() error {
+	dir, err := os.MkdirTemp(c.Dir, "miruvor-simulator-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	began := time.Now()
+	var sum Result
+	seeds := c.seeds()
+	for i, seed := range seeds {
+		r := Run(seed, c.options(dir))
+		if c.Verbose {
+			c.printResult(&r)
+		}
+		if r.Failure == "" && i%repeatEvery == 0 {
+			again := Run(seed, Options{Dir: dir})
+			if again.Hash != r.Hash || again.Failure != "" {
+				r.Failure = fmt.Sprintf("two runs of the seed differ: %016x and %016x %s", r.Hash, again.Hash, again.Failure)
+			}
+		}
+		if r.Failure != "" {
+			return fmt.Errorf("seed %d (%s) fails: %s\nreplay: go run ./tools/lab/simulator -from %d -seeds 1 -trace", seed, r.Scenario, r.Failure, seed)
+		}
+		sum.add(&r)
+	}
+	took := time.Since(began)
+	fmt.Fprintf(c.Out, "%s in %.1f s (%.1f/s): %d operations answered, %d unknown, %d refused; %d effects, %d crashes, %d snapshots installed and %d failed, %d moves, %d shards recovered, both in %d runs, %d splits and %d given up, %d transactions decided, %d resolved and %d adopted, %d cuts, %d deltas with %d edits, %d ended chains, %d ops on collections, %.0f s of virtual time; porcupine left %d keys open; nothing found\n",
+		plural.Of(len(seeds), "seed"), took.Seconds(), float64(len(seeds))/took.Seconds(), sum.Answered, sum.Unknown, sum.Refused,
+		sum.Effects, sum.Crashes, sum.Snapshots, sum.Failed, sum.Departed, sum.Recovered, sum.Both, sum.Splits, sum.VoidSplits,
+		sum.Decided, sum.Resolved, sum.Adopted, sum.Cuts, sum.Deltas, sum.Edits, sum.Chains, sum.Ops, float64(sum.Length)/float64(second), sum.Undecided)
+	return nil
+}
+
+func (c *Campaign) seeds() (all []uint64) {
+	from := c.From
+	switch {
+	case c.Splits:
+		from |= SplitSeeds
+	case c.Transactions:
+		from |= TransactionSeeds
+	case c.Collections:
+		from |= CollectionSeeds
+	}
+	for i := range c.Seeds {
+		all = append(all, from+i)
+		if from < TransactionSeeds && (i+1)%extraEvery == 0 {
+			all = append(all, SplitSeeds+from+i, TransactionSeeds+from+i)
+		}
+		if from < TransactionSeeds && (i+1)%collectionsEvery == 0 {
+			all = append(all, CollectionSeeds+(from+i)%(SplitSeeds-CollectionSeeds))
+		}
+	}
+	return all
+}
+
+func (c *Campaign) options(dir string) Options {
+	o := Options{Dir: dir, PorcupineTimeout: porcupineBudget}
+	if c.Trace {
+		o.Trace = c.Out
+	}
+	return o
+}
+
+func (c *Campaign) printResult(r *Result) {
+	fmt.Fprintf(c.Out, "seed %d %s: %d answered, %d unknown, %d refused, %d effects, %d crashes, %d events, hash %016x %s\n",
+		r.Seed, r.Scenario, r.Answered, r.Unknown, r.Refused, r.Effects, r.Crashes, r.Events, r.Hash, r.Failure)
+}
+
+func (r *Result) add(o *Result) {
+	r.Answered += o.Answered
+	r.Unknown += o.Unknown
+	r.Refused += o.Refused
+	r.Effects += o.Effects
+	r.Crashes += o.Crashes
+	r.Snapshots += o.Snapshots
+	r.Failed += o.Failed
+	r.Departed += o.Departed
+	r.Recovered += o.Recovered
+	if o.Departed > 0 && o.Recovered > 0 {
+		r.Both++
+	}
+	r.Splits += o.Splits
+	r.VoidSplits += o.VoidSplits
+	r.Decided += o.Decided
+	r.Resolved += o.Resolved
+	r.Adopted += o.Adopted
+	r.Cuts += o.Cuts
+	r.Deltas += o.Deltas
+	r.Edits += o.Edits
+	r.Chains += o.Chains
+	r.CollectionCounts.add(o.CollectionCounts)
+	r.Length += o.Length
+	r.Undecided += o.Undecided
+}

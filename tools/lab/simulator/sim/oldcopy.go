@@ -1,0 +1,101 @@
+package sim
+
+import (
+	"errors"
+	"maps"
+	"os"
+
+	"github.com/miruvor/miruvor/internal/lineage"
+	"github.com/miruvor/miruvor/proto/metapb"
+)
+
+// proveLineage shows a started store to a witness that has heard all its heartbeats (R1). So every
+// start of every run also checks that a current directory is never taken for an old copy.
+// tools/lab/model/copies.pml covers witnesses that have missed something.
+func (n *node) proveLineage() error {
+	boot := n.local.Boot
+	err := lineage.Check(n.witnessed, lineage.Claim{Boot: boot.Boot, Nonce: boot.Nonce, Ancestors: boot.Ancestors})
+	old, refused := errors.AsType[*lineage.OldCopyError](err)
+	if !refused {
+		n.witnessed = &metapb.BootMark{Boot: boot.Boot, Nonce: boot.Nonce}
+		return err
+	}
+	if n.world.odds(0.5) { // otherwise it is killed before it has recorded the refusal
+		if err := n.local.RecordRefusal(old.Detail); err != nil {
+			return err
+		}
+	}
+	n.stepper = n.store.StepDriver()
+	n.crash()
+	return err
+}
+
+func (w *World) canRestoreOldCopy() bool {
+	s := &w.shape
+	return s.replicas == 3 && !s.early && !s.quorumLoss && !s.moves && !s.splits && !s.disk && !s.bank
+}
+
+// restoreOldCopy lets a leader commit with one follower, and then replaces that follower's directory
+// by an earlier copy. If the copy voted, it would elect the other follower, which lacks those
+// writes. The result says whether the run came so far.
+func restoreOldCopy(w *World) bool {
+	leader, followers := w.rolesOfThree()
+	if leader == nil || !w.canLoseLog(followers[0]) {
+		return false
+	}
+	victim, lagging := followers[0], followers[1]
+	w.network.isolate(lagging.id)
+	copiedAt := victim.engine.Sequence()
+	restore := victim.copyDirectory()
+	if w.odds(0.5) {
+		victim.crash()
+		victim.start()
+	}
+	w.focusClients()
+	w.awaitWrites(5, second)
+	// The guarantee begins once the cluster has heard of a sync that the copy lacks.
+	noticeable := w.until(second, func() bool { return victim.witnessed.Sequence > copiedAt })
+	w.spreadClients()
+	w.network.heal()
+	if !noticeable {
+		return false
+	}
+	leader.crash()
+	victim.crash()
+	restore()
+	for range 3 { // as a supervisor does
+		victim.start()
+	}
+	w.advance(w.between(500*millisecond, second))
+	// The operator starts the intact stores first. A recovery with the copy would wait for a decision (R24).
+	leader.start()
+	w.mustWrite(targetShard, availableTimeout)
+	victim.rejoinFromOldCopy()
+	if !w.poll(recoveryTimeout, func() bool { return w.hasRejoined(victim) }) {
+		w.fail("store %v has not rejoined from its old copy", victim.id)
+	}
+	return true
+}
+
+// copyDirectory copies the store's database and log, and returns a function that puts them back.
+func (n *node) copyDirectory() (restore func()) {
+	database, rows, logDir := n.engine.Copy(), maps.Clone(n.rows), n.dir+"-copy"
+	if err := os.CopyFS(logDir, os.DirFS(n.dir)); err != nil {
+		n.world.fail("copy %s: %v", n.dir, err)
+	}
+	return func() {
+		n.world.tracef("store %v gets an old copy of its directory", n.id)
+		n.engine, n.rows, n.dir = database, rows, logDir
+		n.onOldCopy = true
+	}
+}
+
+// rejoinFromOldCopy is what an operator does with a refused store.
+func (n *node) rejoinFromOldCopy() {
+	const maxStarts = 64 // each records the refusal with even odds
+	n.rejoinOldCopy, n.lost = true, true
+	for range maxStarts {
+		n.start()
+	}
+	n.rejoinOldCopy, n.onOldCopy = false, false
+}
