@@ -54,38 +54,18 @@ var borders = []border{
 	},
 	{
 		imported: "router",
-		except:   []string{"router/client", "router/coord", "router/routing/cut", "router/routing/parts", "router/routing/retry", "router/routing/routes", "router/routing/transact"},
+		except:   []string{"router/client", "router/coord", "router/routing"},
 		only:     []string{"router", "internal/testutil/clustertest"}, // the last runs one for tests
 		why:      "services meet in proto, shard/{partition,command,keys,effect,write,request} and pd/client, nowhere else",
 	},
 	{
-		imported: "router/routing/retry",
+		imported: "router/routing",
 		only:     []string{"router", "tools/lab/simulator"},
-		why:      "only routers retry at stores, and the simulator stands in for them",
-	},
-	{
-		imported: "router/routing/parts",
-		only:     []string{"router", "tools/lab/simulator"},
-		why:      "only routers divide calls between shards, and the simulator stands in for them",
-	},
-	{
-		imported: "router/routing/transact",
-		only:     []string{"router", "tools/lab/simulator"},
-		why:      "only routers coordinate transactions, and the simulator stands in for them",
-	},
-	{
-		imported: "router/routing/cut",
-		only:     []string{"router", "tools/lab/simulator"},
-		why:      "only routers make cuts, and the simulator stands in for them",
-	},
-	{
-		imported: "router/routing/routes",
-		only:     []string{"router", "tools/lab/simulator"},
-		why:      "only routers keep a table of routes, and the simulator stands in for them",
+		why:      "only routers route requests to stores, and the simulator stands in for them",
 	},
 	{
 		imported: "router/client",
-		only:     []string{"router", "tools", "docs/examples"},
+		only:     []string{"router", "tools", "docs/examples", "internal/backup", "internal/importer", "internal/bulk", "internal/testutil/clustertest"},
 		why:      "services meet in proto, shard/{partition,command,keys,effect,write,request} and pd/client, nowhere else",
 	},
 	{

@@ -15,13 +15,12 @@ var layers = [][]string{
 	{"router/internal/redis/hyperloglog", "kvnode/quarantine", "kvnode/lru", "shard/partition", "shard/number", "shard/collection", "shard/command", "shard/keys", "shard/effect", "shard/engine", "shard/raftlog", "shard/fsm"},
 	{"shard"},
 	{
-		"kvnode/store", "kvnode/segment", "kvnode/spill", "kvnode/transport", "kvnode/snapshot", "kvnode/rocks",
-		"router/internal/redis/execute", "router/internal/redis/optimistic", "router/internal/redis/pubsub", "router/internal/request/dispatch", "router/routing/retry", "router/routing/parts", "router/routing/transact", "router/routing/cut", "router/routing/routes", "router/internal/request/backend", "router/internal/tenant/guard", "router/internal/tenant/keycount", "router/internal/tenant/load", "router/internal/redis/resp", "router/internal/api/rest", "router/internal/request/watch", "router/internal/api/console", "router/internal/redis/script", "router/internal/redis/tracking", "router/client",
-		"router/internal/api/rpc", "router/internal/api/calls", "router/internal/request/scan", "router/internal/tenant/eviction", "router/internal/request/tracing",
-		"pd/client", "pd/cluster", "pd/placement", "pd/operation", "pd/schedule", "pd/meta", "pd/rebuild", "kvnode/pdcopy",
+		"kvnode/store", "kvnode/segment", "kvnode/spill", "kvnode/transport", "kvnode/snapshot", "kvnode/rocks", "kvnode/pdcopy",
+		"router/routing", "router/internal", "router/client",
+		"pd/client", "pd/cluster", "pd/placement", "pd/operation", "pd/schedule", "pd/meta", "pd/rebuild",
 	},
-	{"kvnode", "router", "pd"},
-	{"kvnode/cmd", "router/cmd", "pd/cmd", "tools", "docs/examples"},
+	{"kvnode", "router", "pd", "internal/backup", "internal/importer", "internal/bulk"},
+	{"kvnode/cmd", "router/cmd", "pd/cmd", "tools", "docs/examples", "internal/testutil/clustertest"},
 }
 
 // neighbours are the imports allowed within a layer: importer to imported.
@@ -59,6 +58,13 @@ var neighbours = map[string][]string{
 	"router/routing/retry":             {"router/routing/parts", "router/routing/routes"},
 	"router/routing/transact":          {"router/routing/parts", "router/routing/routes"},
 	"router/internal/request/watch":    {"router/internal/request/dispatch", "router/internal/tenant/guard"},
+
+	"router/internal/redis/commands": {"router/internal/redis/wire", "router/internal/redis/optimistic", "router/internal/tenant/guard"},
+	"router/internal/redis/sentinel": {"router/internal/redis/wire", "router/internal/redis/commands", "router/internal/redis/pubsub", "router/internal/tenant/guard", "router/internal/tenant/load"},
+
+	"internal/backup":   {"internal/backup", "internal/bulk"},
+	"internal/bulk":     {"internal/bulk"},
+	"internal/importer": {"internal/bulk"},
 
 	"tools/miruchaos": {"tools/miruload/load", "tools/miruload/report", "tools/miruload/result", "tools/miruload/target"},
 
