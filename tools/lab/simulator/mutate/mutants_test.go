@@ -3,40 +3,33 @@ package main
 import (
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 )
 
-// The README has a row for each patch, with its directed test, and no other rows.
-func TestThePageListsEveryMutant(t *testing.T) {
-	page, err := os.ReadFile("../mutants/README.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	listed := map[string]string{}
-	for _, row := range regexp.MustCompile("(?m)^\\| `([a-z0-9-]+)` \\|(.*)$").FindAllStringSubmatch(string(page), -1) {
-		listed[row[1]] = row[2]
-	}
+// A patch is the only record of its bug. The runner ignores a misspelled "Found by" line, and would
+// then look for the bug in the wrong place.
+func TestEveryPatchDescribesItsBug(t *testing.T) {
 	patches, err := filepath.Glob("../mutants/*.patch")
 	if err != nil || len(patches) == 0 {
 		t.Fatalf("%d patches, %v", len(patches), err)
 	}
 	for _, path := range patches {
-		name := strings.TrimSuffix(filepath.Base(path), ".patch")
 		patch, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)
 		}
-		row, ok := listed[name]
-		delete(listed, name)
-		onlyReal := inRealCluster.Match(patch)
-		if test := directedBy(patch); !ok || test != nil && !strings.Contains(row, "`"+test.name+"`") || onlyReal && !strings.Contains(row, "`miruchaos`") {
-			t.Errorf("the row of %s is %q", name, row)
+		header, _, _ := strings.Cut(string(patch), "--- a/")
+		description, _, _ := strings.Cut(header, "\n")
+		if !strings.HasSuffix(description, ".") || strings.HasPrefix(description, "Found by") {
+			t.Errorf("%s must begin with a line that describes its bug in whole sentences, not with %q", path, description)
 		}
-	}
-	for name := range listed {
-		t.Errorf("%s is listed, and there is no such patch", name)
+		for line := range strings.Lines(header) {
+			known := directedLine.MatchString(line) || bySomeSeeds.MatchString(line) || byRouterSeeds.MatchString(line) || inRealCluster.MatchString(line)
+			if strings.HasPrefix(line, "Found by") && !known {
+				t.Errorf("%s: the runner does not understand %q", path, line)
+			}
+		}
 	}
 }
 
