@@ -2,6 +2,7 @@
 //
 //	to change                                    edit
 //	a common flag, the pid file, signals         daemon.go; the flags of TLS: tls.go
+//	the groups of flags in --help                help.go
 //	checks of the configuration; of addresses    check.go; network.go
 //	variables and the configuration file         internal/process/flagconfig
 //	the default metrics address; what it serves  metrics.go; internal/process/telemetry/server.go
@@ -45,6 +46,9 @@ type Daemon struct {
 	Linked string
 	// Flags adds the daemon's own flags.
 	Flags func(*pflag.FlagSet)
+	// Essential names the flags that most operators set, in the order in which --help opens with
+	// them. Obsolete names those that are accepted and ignored. --help lists all others as tuning.
+	Essential, Obsolete []string
 	// Addresses are checked before Start.
 	Addresses Addresses
 	// Memory is divided before Start.
@@ -115,6 +119,7 @@ func Command(d Daemon) *cobra.Command {
 	o.config = flagconfig.New(strings.TrimPrefix(d.Name, "miruvor-"), cmd.Flags())
 	d.Flags(cmd.Flags())
 	input.Flags(cmd.Flags(), o.config.Warn)
+	groupHelp(cmd, d)
 	cmd.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return o.config.Locate(err) })
 	return cmd
 }

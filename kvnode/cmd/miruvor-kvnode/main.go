@@ -16,9 +16,11 @@ func main() {
 	o.config.OpenEngine = o.openEngine
 	daemon.Main(daemon.Daemon{
 		Name: "miruvor-kvnode", Short: "Run a storage node",
-		Formats: append(kvnode.Formats(), version.Format{Name: "database", Version: rocks.Format}),
-		Linked:  rocks.Version(),
-		Flags:   o.flags,
+		Formats:   append(kvnode.Formats(), version.Format{Name: "database", Version: rocks.Format}),
+		Linked:    rocks.Version(),
+		Flags:     o.flags,
+		Essential: []string{"data-dir", "pd", "addr", "advertise-addr", "metrics-addr", "label", "raft-log-dir"},
+		Obsolete:  []string{"malloc-tuning"},
 		Addresses: daemon.Addresses{
 			Listen: []string{"addr", "metrics-addr"},
 			Dial:   map[string]address.Form{"advertise-addr": address.Dial, "pd": address.GRPC},

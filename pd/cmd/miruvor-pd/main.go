@@ -19,6 +19,10 @@ func main() {
 		Name: "miruvor-pd", Short: "Run a placement driver",
 		Formats: []version.Format{{Name: "etcd records", Version: meta.Format}},
 		Flags:   func(f *pflag.FlagSet) { flags(f, &c) },
+		Essential: []string{
+			"name", "data-dir", "addr", "advertise-addr", "metrics-addr", "initial-cluster", "join",
+			"initial-stores", "shards", "raft-log", "admin-password-file",
+		},
 		Addresses: daemon.Addresses{
 			Listen: []string{"addr", "etcd-client-addr", "etcd-peer-addr", "metrics-addr"},
 			Dial: map[string]address.Form{

@@ -36,7 +36,7 @@ func tryFlags(t *testing.T, program string, verbs []string) (tried int) {
 	command := append(slices.Clone(verbs), "--help")
 	help := output(t, program, command...)
 	var args, refused []string
-	for _, flag := range flagWithValue.FindAllStringSubmatch(helpFlags.FindString(help), -1) {
+	for _, flag := range flagWithValue.FindAllStringSubmatch(flagLines(help), -1) {
 		switch line, name := flag[0], flag[1]; {
 		case sizeFlag.MatchString(line):
 			args = append(args, name+"=1.5MiB")

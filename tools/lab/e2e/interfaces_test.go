@@ -19,7 +19,7 @@ const interfaceList = "testdata/interfaces.txt"
 
 var (
 	helpVerbs   = regexp.MustCompile(`(?s)\nAvailable Commands:\n(.*?)\n\n`)
-	helpFlags   = regexp.MustCompile(`(?s)\nFlags:\n(.*?)(?:\n\n|$)`)
+	helpFlags   = regexp.MustCompile(`(?m)^Flags(?: [a-z ]+)?:\n((?: .*\n?)+)`)
 	helpFlag    = regexp.MustCompile(`(?m)^  (?:(-\w), |    )(--[\w.-]+)`)
 	metricType  = regexp.MustCompile(`(?m)^# TYPE (miruvor_\w+) (\w+)$`)
 	metricLine  = regexp.MustCompile(`(?m)^(miruvor_\w+)\{(.*)\}`)
@@ -59,6 +59,15 @@ func TestListedInterfacesExist(t *testing.T) {
 	}
 }
 
+// flagLines returns the lines of a command's own flags. The help of a daemon has several groups of them.
+func flagLines(help string) string {
+	var lines strings.Builder
+	for _, group := range helpFlags.FindAllStringSubmatch(help, -1) {
+		lines.WriteString(group[1])
+	}
+	return lines.String()
+}
+
 // interfaces is a set of lines of the list.
 type interfaces map[string]bool
 
@@ -69,7 +78,7 @@ func (s interfaces) addCommand(t *testing.T, command string) {
 	words := strings.Fields(command + " --help")
 	help := output(t, built(t, words[0]), words[1:]...)
 	s.add("verb", command)
-	for _, flag := range helpFlag.FindAllStringSubmatch(helpFlags.FindString(help), -1) {
+	for _, flag := range helpFlag.FindAllStringSubmatch(flagLines(help), -1) {
 		for _, name := range flag[1:] {
 			if name != "" && flag[2] != "--help" {
 				s.add("flag", command, name)

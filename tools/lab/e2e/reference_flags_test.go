@@ -33,9 +33,10 @@ func TestReferenceOfFlagsIsCurrent(t *testing.T) {
 
 	for _, name := range []string{"pd", "kvnode", "router"} {
 		help := output(t, built(t, "miruvor-"+name), "--help")
-		own := slices.DeleteFunc(parseFlags(t, helpFlags.FindStringSubmatch(help)[1]), func(f flagUsage) bool {
+		own := slices.DeleteFunc(parseFlags(t, flagLines(help)), func(f flagUsage) bool {
 			return bare.Flags().Lookup(f.name) != nil
 		})
+		slices.SortFunc(own, func(a, b flagUsage) int { return strings.Compare(a.name, b.name) })
 		page.paragraph("## miruvor-" + name)
 		page.flags("MIRUVOR_"+strings.ToUpper(name)+"_", own)
 	}

@@ -1,0 +1,52 @@
+package daemon
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+)
+
+// These flags of all daemons join those of Daemon.Essential and Daemon.Obsolete.
+var (
+	commonEssential = []string{
+		"memory", "config", "print-config", "tls-cert", "tls-key", "tls-ca", "tls-require-role", "insecure", "log-level", "version", "help",
+	}
+	commonObsolete = []string{"gc-headroom-bytes"}
+)
+
+// groupHelp makes --help list the daemon's flags in three groups.
+func groupHelp(root *cobra.Command, d Daemon) {
+	standard := root.UsageFunc()
+	root.SetUsageFunc(func(cmd *cobra.Command) error {
+		if cmd != root { // the command that prints completion scripts
+			return standard(cmd)
+		}
+		return d.printUsage(cmd)
+	})
+}
+
+// printUsage starts each heading with "Flags", by which scripts/man-page and the tests of the
+// reference pages find the groups.
+func (d Daemon) printUsage(cmd *cobra.Command) error {
+	var essential, tuning, obsolete pflag.FlagSet // these keep the order in which flags are added
+	for _, name := range slices.Concat(d.Essential, commonEssential) {
+		f := cmd.Flags().Lookup(name)
+		if f == nil {
+			return fmt.Errorf("the help lists --%s, which is not a flag", name)
+		}
+		essential.AddFlag(f)
+	}
+	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		switch {
+		case slices.Contains(d.Obsolete, f.Name), slices.Contains(commonObsolete, f.Name):
+			obsolete.AddFlag(f)
+		case essential.Lookup(f.Name) == nil:
+			tuning.AddFlag(f)
+		}
+	})
+	_, err := fmt.Fprintf(cmd.OutOrStderr(), "Usage:\n  %s\n\nFlags:\n%s\nFlags for tuning and special cases:\n%s\nFlags that no longer have an effect:\n%s",
+		cmd.UseLine(), essential.FlagUsages(), tuning.FlagUsages(), obsolete.FlagUsages())
+	return err
+}

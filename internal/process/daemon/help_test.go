@@ -1,0 +1,45 @@
+package daemon
+
+import (
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/spf13/pflag"
+)
+
+func helpOf(t *testing.T, args ...string) string {
+	t.Helper()
+	cmd := Command(Daemon{
+		Name: "testd", Short: "A daemon", Essential: []string{"zone", "addr"}, Obsolete: []string{"old"},
+		Flags: func(f *pflag.FlagSet) {
+			for _, name := range []string{"addr", "buffers", "old", "zone"} {
+				f.String(name, "", "a flag")
+			}
+		},
+	})
+	var out strings.Builder
+	cmd.SetOut(&out)
+	cmd.SetArgs(append(args, "--help"))
+	if err := cmd.Execute(); err != nil {
+		t.Fatal(err)
+	}
+	return out.String()
+}
+
+func TestHelpListsEachFlagOnceAndTheEssentialOnesFirst(t *testing.T) {
+	var outline []string
+	for _, m := range regexp.MustCompile(`(?m)^(Flags.*:)$|^ +(?:-\w, )?--(addr|buffers|old|zone|memory|cores) `).FindAllStringSubmatch(helpOf(t), -1) {
+		outline = append(outline, m[1]+m[2])
+	}
+	const want = "Flags: zone addr memory Flags for tuning and special cases: buffers cores Flags that no longer have an effect: old"
+	if got := strings.Join(outline, " "); got != want {
+		t.Errorf("got  %s\nwant %s", got, want)
+	}
+}
+
+func TestCompletionHasItsOwnHelp(t *testing.T) {
+	if help := helpOf(t, "completion", "bash"); !strings.Contains(help, "--no-descriptions") || strings.Contains(help, "tuning") {
+		t.Error(help)
+	}
+}
