@@ -1,4 +1,4 @@
-# Every target says what it does: make help.
+# `make help` shows the everyday targets, and `make help-all` says what every target does.
 
 SHELL := /bin/sh
 GO    ?= go
@@ -93,9 +93,24 @@ BENCH_TIME  ?= 200ms
 
 .DEFAULT_GOAL := help
 
-.PHONY: help
-help: ## Show what each target does.
-	@awk -F ':.*## ' '/^##@ / { printf "\n%s\n", substr($$0, 5) } /^[a-z0-9-]+:.*## / { printf "  %-20s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+# What `make help` opens with.
+EVERYDAY := build playground test e2e race sim chaos fmt lint proto reference ci
+
+.PHONY: help help-all
+help:
+	@echo 'Everyday targets'
+	@for target in $(EVERYDAY); do sed -n "s/^$$target:.*## /$$target /p" Makefile; done | \
+		awk '{ name = $$1; sub(/^[^ ]* /, ""); printf "  %-12s %s\n", name, $$0 }'
+	@printf '\nThe other targets, which `make help-all` explains'
+	@awk -F : -v everyday=' $(EVERYDAY) ' ' \
+		/^##@ / { printf "\n  %-17s", substr($$0, 5); width = 0 } \
+		/^[a-z0-9-]+:.*## / && !index(everyday, " " $$1 " ") { \
+			if (width > 65) { printf "\n%19s", ""; width = 0 } \
+			printf " %s", $$1; width += length($$1) + 1 } \
+		END { print "" }' Makefile
+
+help-all:
+	@awk -F ':.*## ' '/^##@ / { printf "\n%s\n", substr($$0, 5) } /^[a-z0-9-]+:.*## / { printf "  %-20s %s\n", $$1, $$2 }' Makefile
 
 ##@ Build and run
 .PHONY: deps deps-newest-rocksdb build install dist rocksdb playground clean
@@ -316,7 +331,7 @@ chart-test: build $(HELM) ## Check the Helm chart; as root, also run its pods an
 	cd tools/lab/chart && HELM="$(HELM)" MIRUVOR_BIN="$(CURDIR)/bin" $(GOTEST) -count=1 -v -parallel 4 -timeout 20m ./...
 
 ##@ Inject faults
-.PHONY: release-check router-seeds model model-large sim soak mutants chaos chaos-mutants bank backup-faults queues pipelines split-faults link-faults power-cuts disk-faults bad-disks
+.PHONY: router-seeds model model-large sim soak mutants chaos chaos-mutants bank backup-faults queues pipelines split-faults link-faults power-cuts disk-faults bad-disks
 
 sim: ## Run the deterministic simulator over SEEDS seeds (200).
 	$(GO) run ./tools/lab/simulator -seeds $(SEEDS)
@@ -338,10 +353,11 @@ model: ## Check the models of recovery, splits and transactions with Spin, and r
 model-large: ## The same with larger bounds and more runs; needs 8 GiB.
 	$(MAKE) model MODEL=large
 
-release-check: dist-restarts dist-e2e race soak router-seeds model-large mutants scenarios chaos chaos-mutants split-faults link-faults bank backup-faults queues queue-backlog pipelines power-cuts disk-faults bad-disks sdk-faults applications ssh-test two-releases endurance ## Run the checks that are too slow for CI; needs FUSE and some hours.
-
-mutants: deps ## Prove the simulator: it must find every planted bug within MUTANT_SEEDS (600).
-	$(WITH_ROCKSDB) $(GO) run ./tools/lab/simulator/mutate -seeds $(MUTANT_SEEDS)
+mutants: MUTANTS ?= $(sort $(basename $(notdir $(wildcard tools/lab/simulator/mutants/*.patch))))
+mutants: export STEP_SETTINGS = $(call settings,ROCKSDB MUTANT_SEEDS)
+mutants: deps ## Prove the simulator: it must find every planted bug (or MUTANTS) within MUTANT_SEEDS (600). Continues as release-check does.
+	$(GO) build -o $(TOOLS)/ ./tools/lab/simulator/mutate
+	@$(WITH_ROCKSDB) scripts/run-steps mutants '$(MUTANTS)' $(TOOLS)/mutate -seeds $(MUTANT_SEEDS)
 
 chaos: build ## Run a real cluster under ROUNDS (200) faults and check linearizability.
 	bin/miruchaos --rounds $(ROUNDS)
@@ -395,6 +411,27 @@ disk-faults: build ## Fill disks, remove logs and damage tables of a real cluste
 
 bad-disks: dist build ## Harm each kind of file and the disk of one of the tarball's stores, over 200 times; the cluster must heal. Needs FUSE.
 	scripts/with-package tar sh -c '"$$MIRUVOR_BIN/miruchaos" bad-disks'
+
+##@ Release
+.PHONY: release-check release-status
+
+RELEASE_STEPS := dist-restarts dist-e2e race soak router-seeds model-large mutants scenarios chaos chaos-mutants \
+	split-faults link-faults bank backup-faults queues queue-backlog pipelines power-cuts disk-faults bad-disks \
+	sdk-faults applications ssh-test two-releases endurance
+
+# settings lists those of some variables that the user has set. scripts/run-steps keeps results apart
+# by them, so that a shortened run does not count as the full one.
+settings = $(strip $(foreach v,$1,$(if $(and $(filter command environment,$(origin $v)),$($v)),$v=$($v))))
+
+release-check release-status: export STEP_SETTINGS = \
+	$(call settings,ROCKSDB SEEDS FROM MUTANTS MUTANT_SEEDS CHAOS_MUTANTS ROUNDS STORAGE_ROUNDS INCREMENTS BEFORE UPGRADES RACE)
+
+# With MAKE in place of MAKE_COMMAND, `make -n` would run the script, which would record every step as passed.
+release-check: dist build ## Run the checks that are too slow for CI; needs FUSE and some hours. Skips what has passed with this source, unless FRESH=1.
+	@scripts/run-steps release-check '$(RELEASE_STEPS)' $(MAKE_COMMAND) --no-print-directory --assume-old=dist --assume-old=build
+
+release-status: ## Show which steps of release-check have passed with this source, and how long each took.
+	@scripts/run-steps release-check '$(RELEASE_STEPS)'
 
 ##@ Measure
 .PHONY: bench bench-diff microbench

@@ -5,6 +5,7 @@
 // "Found by the seeds with transactions." with -transactions.
 // A patch marked "Found by miruchaos." runs in a real cluster with -chaos, and is only built
 // otherwise. The run fails if a patch does not apply, does not build or is not caught.
+// Arguments after the flags select patches by their exact names, without ".patch".
 package main
 
 import (
@@ -21,6 +22,7 @@ func main() {
 	flag.StringVar(&r.chaos, "chaos", "", "run miruchaos on a real cluster, with the binaries in this `directory`")
 	flag.IntVar(&r.rounds, "rounds", 30, "how many `rounds` of miruchaos a mutant may survive")
 	flag.Parse()
+	r.names = flag.Args()
 	if err := r.run(); err != nil {
 		fmt.Fprintln(os.Stderr, "mutate:", err)
 		os.Exit(1)

@@ -21,19 +21,17 @@ type runner struct {
 	out           io.Writer
 	patches, only string
 	seeds         uint64
+	// names, if there are any, select the patches in place of the prefixes in only.
+	names []string
 	// chaos is the directory of built binaries. If set, miruchaos must find the bugs.
 	chaos  string
 	rounds int
 }
 
 func (r *runner) run() error {
-	var names []string
-	for _, only := range strings.Split(r.only, ",") {
-		found, err := filepath.Glob(filepath.Join(r.patches, only+"*.patch"))
-		if err != nil || len(found) == 0 {
-			return fmt.Errorf("no patch %s* in %s", only, r.patches)
-		}
-		names = append(names, found...)
+	names, err := r.selectPatches()
+	if err != nil {
+		return err
 	}
 	var failures []error
 	for _, name := range names {
@@ -44,6 +42,25 @@ func (r *runner) run() error {
 		}
 	}
 	return errors.Join(failures...)
+}
+
+// selectPatches returns the paths of the patches to run.
+func (r *runner) selectPatches() ([]string, error) {
+	patterns := r.names
+	if len(patterns) == 0 {
+		for prefix := range strings.SplitSeq(r.only, ",") {
+			patterns = append(patterns, prefix+"*")
+		}
+	}
+	var paths []string
+	for _, pattern := range patterns {
+		found, err := filepath.Glob(filepath.Join(r.patches, pattern+".patch"))
+		if err != nil || len(found) == 0 {
+			return nil, fmt.Errorf("no patch %s in %s", pattern, r.patches)
+		}
+		paths = append(paths, found...)
+	}
+	return paths, nil
 }
 
 // mutant is the product with one bug planted.

@@ -1,0 +1,82 @@
+package buildtest
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// checkout is a git repository in which scripts/run-steps runs the steps a, b and c.
+type checkout struct {
+	t   *testing.T
+	dir string
+}
+
+func newCheckout(t *testing.T) checkout {
+	if _, err := exec.LookPath("git"); err != nil {
+		t.Skip("needs git")
+	}
+	c := checkout{t, t.TempDir()}
+	write(t, filepath.Join(c.dir, "tracked"), "one")
+	cmd := exec.Command("sh", "-ec", "git init -q; git add .; git -c user.name=t -c user.email=t@example.com -c commit.gpgsign=false commit -qm first")
+	cmd.Dir = c.dir
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	return c
+}
+
+// expect runs the steps, of which b runs a shell command, and checks which ran and whether all passed.
+func (c checkout) expect(stepB, wantRan string, wantPassed bool, env ...string) string {
+	c.t.Helper()
+	script, err := filepath.Abs("../../../../scripts/run-steps")
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	if _, err := os.Stat(script); err != nil { // go test's cache then depends on the script
+		c.t.Fatal(err)
+	}
+	trace := filepath.Join(c.t.TempDir(), "trace")
+	write(c.t, trace, "")
+	cmd := exec.Command(script, "check", "a b c", "sh", "-c", `printf %s "$1" >>"$0"; [ "$1" != b ] || `+stepB, trace)
+	cmd.Dir = c.dir
+	cmd.Env = append(append(os.Environ(), "FRESH=", "STEP_SETTINGS="), env...)
+	out, err := cmd.CombinedOutput()
+	if ran, _ := os.ReadFile(trace); string(ran) != wantRan || (err == nil) != wantPassed {
+		c.t.Fatalf("ran %q with the result %v, want %q and passed=%v:\n%s", ran, err, wantRan, wantPassed, out)
+	}
+	return string(out)
+}
+
+func TestStepsContinueAfterAFailureAndRememberIt(t *testing.T) {
+	c := newCheckout(t)
+	if out := c.expect("false", "abc", false); !strings.Contains(out, "2 passed, 1 failed, 0 not run") {
+		t.Error(out)
+	}
+	if out := c.expect("true", "b", true); !strings.Contains(out, "it failed before") {
+		t.Error(out)
+	}
+	c.expect("false", "", true)
+	c.expect("true", "abc", true, "FRESH=1")
+}
+
+func TestStepsContinueAfterAnInterruption(t *testing.T) {
+	c := newCheckout(t)
+	if out := c.expect("kill -TERM $PPID", "ab", false); !strings.Contains(out, "1 passed, 0 failed, 2 not run") {
+		t.Error(out)
+	}
+	c.expect("true", "bc", true)
+}
+
+func TestResultsOfStepsCountOnlyForTheSameSourceAndSettings(t *testing.T) {
+	c := newCheckout(t)
+	c.expect("true", "abc", true, "STEP_SETTINGS=ROUNDS=1")
+	c.expect("true", "abc", true)
+	for _, file := range []string{"tracked", "untracked"} {
+		write(t, filepath.Join(c.dir, file), "two")
+		c.expect("true", "abc", true)
+	}
+	c.expect("echo three >tracked", "ab", false, "FRESH=1")
+}
