@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/miruvor/miruvor/tools/internal/launch"
 )
 
 // startTimeout is how long a daemon may take to find out that it cannot start.
@@ -46,20 +48,14 @@ func TestEndToEndFailedStartsAreExplained(t *testing.T) {
 // anotherStore plans one more store.
 func (c *cluster) anotherStore(t *testing.T, dataDir string) *process {
 	t.Helper()
-	ports := freePorts(t, 2)
-	s := newStore(t, "another store", dataDir, tmpfsDir(t), c.pd.addr, "127.0.0.1:"+itoa(ports[0]), "127.0.0.1:"+itoa(ports[1]))
+	s := newStore(t, "another store", dataDir, tmpfsDir(t), c.pd.addr)
 	s.spec.Log = filepath.Join(t.TempDir(), "log")
 	return s
 }
 
 func (c *cluster) anotherPD(t *testing.T, dataDir string) *process {
 	t.Helper()
-	var addrs []string
-	for _, port := range freePorts(t, 4) {
-		addrs = append(addrs, "127.0.0.1:"+itoa(port))
-	}
-	p := newProcess(t, "another placement driver", "miruvor-pd", dataDir, addrs[0], addrs[1],
-		"--etcd-client-addr="+addrs[2], "--etcd-peer-addr="+addrs[3], "--initial-stores=1", "--shards=1")
+	p := newDriver(t, "another placement driver", launch.Driver{DataDir: dataDir, InitialStores: 1, Shards: 1}, freeAddrs(t, 4))
 	p.spec.Log = filepath.Join(t.TempDir(), "log")
 	return p
 }
@@ -83,7 +79,9 @@ func expectText(t *testing.T, said string, want ...string) {
 }
 
 func (c *cluster) portsTaken(t *testing.T) {
-	router := newRouter(t, filepath.Join(t.TempDir(), "router"), c.pd.addr, "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0")
+	const anyPort = "127.0.0.1:0"
+	router := newRouterAt(t, filepath.Join(t.TempDir(), "router"),
+		launch.Router{Addr: anyPort, RedisAddr: anyPort, HTTPAddr: anyPort, MetricsAddr: anyPort, PD: c.pd.addr})
 	holder := c.stores[0]
 	for _, p := range []*process{c.anotherStore(t, t.TempDir()), c.anotherPD(t, t.TempDir()), router} {
 		for flag, addr := range map[string]string{"--addr": holder.addr, "--metrics-addr": holder.metrics} {

@@ -2,12 +2,9 @@ package e2e
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"net"
 	"os"
 	"path/filepath"
-	"strconv"
 	"syscall"
 	"testing"
 	"time"
@@ -16,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/miruvor/miruvor/internal/net/listen"
+	"github.com/miruvor/miruvor/tools/internal/launch"
 	"github.com/miruvor/miruvor/tools/internal/proc"
 	"github.com/miruvor/miruvor/tools/internal/rerun"
 )
@@ -84,30 +82,47 @@ func (c *cluster) startAll() {
 func planCluster(t *testing.T, stores, shards int, storeFlags ...string) *cluster {
 	t.Helper()
 	dir, memory := t.TempDir(), tmpfsDir(t)
-	ports := freePorts(t, 4+2*stores+4)
-	take := func() string {
-		port := ports[0]
-		ports = ports[1:]
-		return net.JoinHostPort("127.0.0.1", strconv.Itoa(port))
-	}
 	c := &cluster{t: t}
-	c.pd = newProcess(t, "placement driver", "miruvor-pd", filepath.Join(dir, "pd"), take(), take(),
-		"--etcd-client-addr="+take(), "--etcd-peer-addr="+take(),
-		fmt.Sprintf("--initial-stores=%d", stores), fmt.Sprintf("--shards=%d", shards))
+	c.pd = newDriver(t, "placement driver", launch.Driver{DataDir: filepath.Join(dir, "pd"), InitialStores: stores, Shards: shards}, freeAddrs(t, 4))
 	for n := 1; n <= stores; n++ {
 		name := fmt.Sprintf("store-%d", n)
-		s := newStore(t, fmt.Sprintf("store %d", n), filepath.Join(dir, name), filepath.Join(memory, name), c.pd.addr, take(), take(), storeFlags...)
+		s := newStore(t, fmt.Sprintf("store %d", n), filepath.Join(dir, name), filepath.Join(memory, name), c.pd.addr, storeFlags...)
 		c.stores = append(c.stores, s)
 	}
-	c.router = newRouter(t, filepath.Join(dir, "router"), c.pd.addr, take(), take(), take(), take())
+	c.router = newRouter(t, filepath.Join(dir, "router"), c.pd.addr)
 	return c
 }
 
-func newStore(t *testing.T, name, dataDir, logDir, pd, addr, metrics string, flags ...string) *process {
-	s := newProcess(t, name, "miruvor-kvnode", dataDir, addr, metrics,
-		append([]string{"--raft-log-dir=" + logDir, "--pd=" + pd}, flags...)...)
-	s.logDir = logDir
-	return s
+// newDriver plans a placement driver. Its four addresses are for gRPC, etcd's clients, etcd's peers and metrics.
+func newDriver(t *testing.T, name string, d launch.Driver, addrs []string, flags ...string) *process {
+	d.Addr, d.EtcdClientAddr, d.EtcdPeerAddr, d.MetricsAddr = addrs[0], addrs[1], addrs[2], addrs[3]
+	return &process{
+		t: t, addr: d.Addr, metrics: d.MetricsAddr, dataDir: d.DataDir,
+		spec: proc.Spec{Name: name, Path: built(t, launch.DriverBinary), Log: d.DataDir + ".log", Args: d.Args(flags...)},
+	}
+}
+
+// newStore plans a store on free ports.
+func newStore(t *testing.T, name, dataDir, logDir, pd string, flags ...string) *process {
+	addrs := freeAddrs(t, 2)
+	s := launch.Store{DataDir: dataDir, RaftLogDir: logDir, Addr: addrs[0], MetricsAddr: addrs[1], PD: pd}
+	return &process{
+		t: t, addr: s.Addr, metrics: s.MetricsAddr, dataDir: dataDir, logDir: logDir,
+		spec: proc.Spec{Name: name, Path: built(t, launch.StoreBinary), Log: dataDir + ".log", Args: s.Args(flags...)},
+	}
+}
+
+// newRouter plans a router on free ports. It logs to the file dir.log.
+func newRouter(t *testing.T, dir, pd string) *process {
+	addrs := freeAddrs(t, 4)
+	return newRouterAt(t, dir, launch.Router{Addr: addrs[0], RedisAddr: addrs[1], HTTPAddr: addrs[2], MetricsAddr: addrs[3], PD: pd})
+}
+
+func newRouterAt(t *testing.T, dir string, r launch.Router) *process {
+	return &process{
+		t: t, addr: r.Addr, redis: r.RedisAddr, http: r.HTTPAddr, metrics: r.MetricsAddr,
+		spec: proc.Spec{Name: "router", Path: built(t, launch.RouterBinary), Log: dir + ".log", Args: r.Args("--redis-allow-flush")},
+	}
 }
 
 // logBesideData makes a store use the default log directory for raft.log=disk.
@@ -122,29 +137,6 @@ func (p *process) logBesideData() {
 	}
 	p.logDir = filepath.Join(p.dataDir, "raft")
 	p.replaceFlag("--raft-log-dir", "")
-}
-
-func newRouter(t *testing.T, dir, pd, addr, redis, http, metrics string) *process {
-	return &process{
-		t: t, addr: addr, redis: redis, http: http, metrics: metrics,
-		spec: proc.Spec{
-			Name: "router", Path: built(t, "miruvor-router"), Log: dir + ".log",
-			Args: []string{
-				"--addr=" + addr, "--redis-addr=" + redis, "--redis-allow-flush", "--http-addr=" + http,
-				"--metrics-addr=" + metrics, "--pd=" + pd,
-			},
-		},
-	}
-}
-
-func newProcess(t *testing.T, name, bin, dataDir, addr, metrics string, flags ...string) *process {
-	return &process{
-		t: t, addr: addr, metrics: metrics, dataDir: dataDir,
-		spec: proc.Spec{
-			Name: name, Path: built(t, bin), Log: dataDir + ".log",
-			Args: append([]string{"--data-dir=" + dataDir, "--addr=" + addr, "--metrics-addr=" + metrics}, flags...),
-		},
-	}
 }
 
 func (c *cluster) all() []*process {
@@ -226,8 +218,8 @@ func (p *process) refuses(within time.Duration) string {
 // eventually waits until holds returns nil.
 func eventually(t *testing.T, within time.Duration, what string, holds func() error) {
 	t.Helper()
-	if err := pollUntilNil(within, holds); err != nil {
-		t.Fatalf("waited %v in vain for %s: %v", within, what, err)
+	if err := launch.Await(context.Background(), within, func(context.Context) error { return holds() }); err != nil {
+		t.Fatalf("waited in vain for %s: %v", what, err)
 	}
 }
 
@@ -235,20 +227,9 @@ func eventually(t *testing.T, within time.Duration, what string, holds func() er
 // run the test again.
 func eventuallyReady(t *testing.T, within time.Duration, what string, holds func() error) {
 	t.Helper()
-	if err := pollUntilNil(within, holds); err != nil {
-		rerun.Fatalf(t, "waited %v in vain for %s: %v", within, what, err)
+	if err := launch.Await(context.Background(), within, func(context.Context) error { return holds() }); err != nil {
+		rerun.Fatalf(t, "waited in vain for %s: %v", what, err)
 	}
-}
-
-// pollUntilNil returns the last error of holds if the time runs out.
-func pollUntilNil(within time.Duration, holds func() error) error {
-	err := errors.New("never looked")
-	for deadline := time.Now().Add(within); time.Now().Before(deadline); time.Sleep(50 * time.Millisecond) {
-		if err = holds(); err == nil {
-			return nil
-		}
-	}
-	return err
 }
 
 // tmpfsDir makes a directory in memory that outlives processes, not the test.
@@ -260,6 +241,15 @@ func tmpfsDir(t *testing.T) string {
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	return dir
+}
+
+func freeAddrs(t *testing.T, n int) []string {
+	t.Helper()
+	addrs, err := launch.FreeAddrs(n)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return addrs
 }
 
 func freePorts(t *testing.T, n int) []int {

@@ -4,13 +4,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/miruvor/miruvor/tools/internal/launch"
 )
 
 // failoverTimeout bounds the election of a new placement driver. If etcd's leader dies too, it
@@ -84,19 +84,17 @@ func TestEndToEndPlacementDriversFailOver(t *testing.T) {
 func planDrivers(t *testing.T) (*cluster, []*process) {
 	t.Helper()
 	c := planCluster(t, 3, 8)
-	ports := freePorts(t, 12)
-	addr := func(driver, n int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(ports[4*driver+n])) }
+	addrs := [][]string{freeAddrs(t, 4), freeAddrs(t, 4), freeAddrs(t, 4)}
 	var members []string
 	for i := range 3 {
-		members = append(members, fmt.Sprintf("pd-%d=%s", i+1, addr(i, 2)))
+		members = append(members, fmt.Sprintf("pd-%d=%s", i+1, addrs[i][2]))
 	}
 	var drivers []*process
 	dir := t.TempDir()
 	for i := range 3 {
 		name := fmt.Sprintf("pd-%d", i+1)
-		d := newProcess(t, "placement driver "+name, "miruvor-pd", filepath.Join(dir, name), addr(i, 0), addr(i, 3),
-			"--name="+name, "--etcd-client-addr="+addr(i, 1), "--etcd-peer-addr="+addr(i, 2),
-			"--initial-cluster="+strings.Join(members, ","), "--shards=8")
+		d := newDriver(t, "placement driver "+name, launch.Driver{DataDir: filepath.Join(dir, name), Shards: 8}, addrs[i],
+			"--name="+name, "--initial-cluster="+strings.Join(members, ","))
 		drivers = append(drivers, d)
 		useDriver(c.stores[i], d)
 	}

@@ -140,9 +140,7 @@ func (n *count) check(t *testing.T, kv *client.Client) {
 // secondRouter starts one more router of the cluster.
 func (c *cluster) secondRouter() *process {
 	c.t.Helper()
-	ports := freePorts(c.t, 4)
-	at := func(i int) string { return fmt.Sprint("127.0.0.1:", ports[i]) }
-	r := newRouter(c.t, filepath.Join(c.t.TempDir(), "router-2"), c.pd.addr, at(0), at(1), at(2), at(3))
+	r := newRouter(c.t, filepath.Join(c.t.TempDir(), "router-2"), c.pd.addr)
 	r.spec.Name = "router 2"
 	r.start()
 	eventually(c.t, time.Minute, "router 2 to be ready", r.ready)

@@ -86,11 +86,7 @@ func checkInstalled(t *testing.T, err error) {
 
 // startSecondRedisRouter returns once messages pass between the routers in both directions.
 func (c *cluster) startSecondRedisRouter() *process {
-	var addrs []string
-	for _, port := range freePorts(c.t, 4) {
-		addrs = append(addrs, fmt.Sprintf("127.0.0.1:%d", port))
-	}
-	second := newRouter(c.t, filepath.Join(c.t.TempDir(), "router"), c.pd.addr, addrs[0], addrs[1], addrs[2], addrs[3])
+	second := newRouter(c.t, filepath.Join(c.t.TempDir(), "router"), c.pd.addr)
 	second.start()
 	ctx := c.t.Context()
 	var clients []*redis.Client

@@ -104,10 +104,8 @@ func TestEndToEndMovesOutliveThePlacementDriver(t *testing.T) {
 func (c *cluster) join() {
 	c.t.Helper()
 	n := len(c.stores) + 1
-	ports := freePorts(c.t, 2)
 	name := fmt.Sprintf("store-%d", n)
-	s := newStore(c.t, fmt.Sprintf("store %d", n), filepath.Join(c.t.TempDir(), name), filepath.Join(tmpfsDir(c.t), name), c.pd.addr,
-		fmt.Sprintf("127.0.0.1:%d", ports[0]), fmt.Sprintf("127.0.0.1:%d", ports[1]))
+	s := newStore(c.t, fmt.Sprintf("store %d", n), filepath.Join(c.t.TempDir(), name), filepath.Join(tmpfsDir(c.t), name), c.pd.addr)
 	c.stores = append(c.stores, s)
 	s.start()
 }

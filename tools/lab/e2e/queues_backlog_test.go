@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"context"
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -48,11 +47,7 @@ func (c *cluster) removeBacklog(programs bullmq.Programs) {
 // startRouterInNamespace creates a namespace of one shard, and starts a router whose Redis clients use it.
 func (c *cluster) startRouterInNamespace(name string) *process {
 	c.ctl("namespace", "create", name)
-	var addrs []string
-	for _, port := range freePorts(c.t, 4) {
-		addrs = append(addrs, fmt.Sprintf("127.0.0.1:%d", port))
-	}
-	router := newRouter(c.t, filepath.Join(c.t.TempDir(), "router"), c.pd.addr, addrs[0], addrs[1], addrs[2], addrs[3])
+	router := newRouter(c.t, filepath.Join(c.t.TempDir(), "router"), c.pd.addr)
 	router.spec.Args = append(router.spec.Args, "--redis-namespace="+name, "--memory=2GiB")
 	router.start()
 	r := redis.NewClient(&redis.Options{Addr: router.redis})

@@ -33,11 +33,7 @@ func TestEndToEndRightsHoldOnEveryListener(t *testing.T) {
 
 func startGuarded(t *testing.T) *guardedCluster {
 	c, ca := &guardedCluster{console: console{planCluster(t, 1, 4), t.TempDir()}}, tlstest.NewAuthority(t)
-	var at []string
-	for _, port := range freePorts(t, 4) {
-		at = append(at, fmt.Sprint("127.0.0.1:", port))
-	}
-	second, node := newRouter(t, c.dir+"/router", c.pd.addr, at[0], at[1], at[2], at[3]), ca.Node(t)
+	second, node := newRouter(t, c.dir+"/router", c.pd.addr), ca.Node(t)
 	c.routers = []*process{c.router, second}
 	for _, p := range append(c.all(), second) {
 		p.spec.Args = append(p.spec.Args, "--tls-ca="+node.CA, "--tls-cert="+node.Cert, "--tls-key="+node.Key, "--tls-require-role", "--tls-client-auth=optional")

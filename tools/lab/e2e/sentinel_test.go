@@ -30,17 +30,14 @@ func startSentinelCluster(t *testing.T, stores, routers int, routerFlags ...stri
 	c.console, _ = planProtectedStores(t, c.authority, stores)
 	c.router.spec.Args = append(c.router.spec.Args, routerFlags...)
 	for i := range routers {
-		var addrs []string
-		for _, port := range freePorts(t, 6) {
-			addrs = append(addrs, fmt.Sprint("127.0.0.1:", port))
-		}
+		addrs := freeAddrs(t, 2)
 		r := c.router
 		if i > 0 {
-			r = newRouter(t, filepath.Join(t.TempDir(), "router"), c.pd.addr, addrs[0], addrs[1], addrs[2], addrs[3])
+			r = newRouter(t, filepath.Join(t.TempDir(), "router"), c.pd.addr)
 			r.spec.Args = append(r.spec.Args, c.router.spec.Args[len(r.spec.Args):]...) // TLS and routerFlags
 		}
-		r.spec.Args = append(r.spec.Args, "--sentinel-addr="+addrs[4], "--sentinel-replica-addr="+addrs[5]) // the last one counts
-		c.routers, c.sentinels = append(c.routers, r), append(c.sentinels, addrs[4])
+		r.spec.Args = append(r.spec.Args, "--sentinel-addr="+addrs[0], "--sentinel-replica-addr="+addrs[1]) // the last one counts
+		c.routers, c.sentinels = append(c.routers, r), append(c.sentinels, addrs[0])
 	}
 	c.begin()
 	for _, r := range c.routers[1:] {

@@ -17,6 +17,7 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/shard/partition"
+	"github.com/miruvor/miruvor/tools/internal/launch"
 )
 
 // Histories miss two kinds of loss: a write that a later one to the same key
@@ -115,7 +116,7 @@ var errIncomplete = errors.New("a scan ended without an error and lacks acknowle
 // searchReplica scans one replica, past the router, for the keys of its shard.
 func (c *cluster) searchReplica(ctx context.Context, route *pdpb.Route, store uint64, prefix string, keys []string) error {
 	if store > uint64(len(c.stores)) {
-		return fatal{fmt.Errorf("a store lost its identity and registered again as store %d", store)}
+		return launch.Fatal(fmt.Errorf("a store lost its identity and registered again as store %d", store))
 	}
 	found, err := scanKeys(ctx, c.stores[store-1].addr, route, prefix)
 	if err != nil {

@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/internal/launch"
 	"github.com/miruvor/miruvor/tools/miruchaos/disk"
 )
 
@@ -151,7 +152,7 @@ func provokeSpill(ctx context.Context, t *diskTrial) (func() error, error) {
 	away := t.bystander()
 	away.shutDown(ctx)
 	key := keyIn(t.shard, "filler/")
-	return away.start, await(ctx, mendTakes, func(ctx context.Context) error {
+	return away.start, launch.Await(ctx, mendTakes, func(ctx context.Context) error {
 		if err := t.cluster.put(ctx, key, bytes.Repeat([]byte("x"), 512<<10)); err != nil {
 			return err
 		}
@@ -171,14 +172,14 @@ func provokeSnapshot(ctx context.Context, t *diskTrial) (func() error, error) {
 		return nil, err
 	}
 	remove := &pdpb.ChangeShardRequest{Shard: t.shard.Shard, Action: pdpb.ShardAction_SHARD_ACTION_REMOVE_REPLICA, From: t.victim.storeID}
-	err := await(ctx, mendTakes, func(ctx context.Context) error {
+	err := launch.Await(ctx, mendTakes, func(ctx context.Context) error {
 		_, err := t.pd.Placement().ChangeShard(ctx, remove)
 		return err
 	})
 	if err != nil {
 		return nil, err
 	}
-	return func() error { return d.SetTrouble(disk.Trouble{}) }, await(ctx, healTakes, func(context.Context) error {
+	return func() error { return d.SetTrouble(disk.Trouble{}) }, launch.Await(ctx, healTakes, func(context.Context) error {
 		if hits, err := d.Hits(); err != nil || hits > 0 {
 			return err
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/miruvor/miruvor/internal/adminview"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/internal/launch"
 	"github.com/miruvor/miruvor/tools/internal/proc"
 )
 
@@ -61,9 +62,9 @@ func (t *diskTrial) heal(ctx context.Context, withStop bool) error {
 // awaitRepair waits for a condition. If it does not come, the error says whether health asks for an administrator.
 func (t *diskTrial) awaitRepair(ctx context.Context, holds func(context.Context) error) error {
 	before := t.supervisor.restarts.Load()
-	err := await(ctx, healTakes, func(ctx context.Context) error {
+	err := launch.Await(ctx, healTakes, func(ctx context.Context) error {
 		if t.supervisor.restarts.Load()-before >= crashLoop {
-			return fatal{fmt.Errorf("the store exits at every start: %s", proc.Tail(t.victim.spec.Log, 1))}
+			return launch.Fatal(fmt.Errorf("the store exits at every start: %s", proc.Tail(t.victim.spec.Log, 1)))
 		}
 		if err := t.cluster.running(); err != nil {
 			return err
@@ -115,7 +116,7 @@ func (t *diskTrial) checkReplicas(ctx context.Context, keys []string) error {
 	for _, f := range status.Details {
 		if f.Kind == pdpb.FindingReplicaDiffers || f.Kind == pdpb.FindingReplicasDisagree {
 			t.load.noteWrong("%s", f.What)
-			return fatal{errors.New("the replicas differ")}
+			return launch.Fatal(errors.New("the replicas differ"))
 		}
 	}
 	if !isHealthy(status) {

@@ -15,6 +15,7 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/tools/internal/launch"
 )
 
 const (
@@ -55,7 +56,7 @@ func (l *diskLoad) writeCold(ctx context.Context) error {
 		l.cold = append(l.cold, key)
 		puts = append(puts, client.PutOp([]byte(key), valueOf(key)))
 	}
-	return await(ctx, startTakes, func(ctx context.Context) error {
+	return launch.Await(ctx, startTakes, func(ctx context.Context) error {
 		outcomes, err := l.kv.BatchWrite(ctx, puts...)
 		for _, outcome := range outcomes {
 			err = cmp.Or(err, outcome.Err)

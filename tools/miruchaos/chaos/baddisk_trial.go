@@ -15,6 +15,7 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/internal/launch"
 	"github.com/miruvor/miruvor/tools/miruchaos/disk"
 )
 
@@ -125,10 +126,10 @@ func (t *diskTrial) prepare(ctx context.Context) error {
 	if err := c.awaitRecovery(ctx); err != nil {
 		return err
 	}
-	if err := await(ctx, startTakes, c.writeToEveryShard); err != nil {
+	if err := launch.Await(ctx, startTakes, c.writeToEveryShard); err != nil {
 		return err
 	}
-	return await(ctx, startTakes, t.chooseVictim)
+	return launch.Await(ctx, startTakes, t.chooseVictim)
 }
 
 func (t *diskTrial) chooseVictim(ctx context.Context) error {
@@ -233,7 +234,7 @@ func (t *diskTrial) endure(ctx context.Context) error {
 	}
 	time.Sleep(noticeTakes) // ok-to-stop promises nothing about a younger fault
 	// Health may stay silent, if the probes and the stop below prove it right.
-	_ = await(ctx, c.config.HealthWithin, func(ctx context.Context) error {
+	_ = launch.Await(ctx, c.config.HealthWithin, func(ctx context.Context) error {
 		status, err := t.pd.ClusterStatus(ctx)
 		if err == nil && isHealthy(status) {
 			return errors.New("healthy")

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/miruvor/miruvor/tools/internal/launch"
 	"github.com/miruvor/miruvor/tools/miruchaos/protocols"
 	"github.com/miruvor/miruvor/tools/miruchaos/verdict"
 )
@@ -165,7 +166,7 @@ func (g *tellerGroup) violation() error {
 func (g *tellerGroup) finish(context.Context) error {
 	g.finishing.Store(true)
 	if err := g.violation(); err != nil {
-		return fatal{err}
+		return launch.Fatal(err)
 	}
 	for _, t := range g.tellers {
 		if t.finished.Load() {

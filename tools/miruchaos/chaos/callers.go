@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/tools/internal/history"
+	"github.com/miruvor/miruvor/tools/internal/launch"
 	"github.com/miruvor/miruvor/tools/miruchaos/protocols"
 )
 
@@ -122,7 +123,7 @@ func (g *callerGroup) readAll(ctx context.Context, names []string) error {
 
 func (g *callerGroup) readBy(ctx context.Context, d protocols.Client, caller int) error {
 	for _, key := range keys(g.round) {
-		err := await(ctx, mendTakes, func(context.Context) error {
+		err := launch.Await(ctx, mendTakes, func(context.Context) error {
 			_, err := g.do(d, caller, history.Input{Call: history.Read, Key: key})
 			return err
 		})

@@ -13,6 +13,7 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/tools/internal/launch"
 )
 
 // changeCycle leads from the default durability back to it, through each change of wal.sync and raft.log
@@ -119,7 +120,7 @@ func (d *durabilityChange) set(ctx context.Context) error {
 		return err
 	}
 	defer pd.Close()
-	return await(ctx, mendTakes, func(ctx context.Context) error {
+	return launch.Await(ctx, mendTakes, func(ctx context.Context) error {
 		_, err := pd.Placement().ChangeSetting(ctx, d.request)
 		return err
 	})

@@ -12,6 +12,7 @@ import (
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/tools/internal/launch"
 	"github.com/miruvor/miruvor/tools/miruchaos/verdict"
 )
 
@@ -43,7 +44,6 @@ type cluster struct {
 const (
 	startTakes = time.Minute
 	mendTakes  = time.Minute
-	lookEvery  = 50 * time.Millisecond
 )
 
 // stateful lists the processes that store data.
@@ -59,7 +59,7 @@ func (c *cluster) placement() (*pdclient.Client, error) {
 
 // expect waits for something that the cluster promises, while all processes run.
 func (c *cluster) expect(ctx context.Context, broken string, holds func(context.Context) error) error {
-	err := await(ctx, mendTakes, func(ctx context.Context) error {
+	err := launch.Await(ctx, mendTakes, func(ctx context.Context) error {
 		if err := c.running(); err != nil {
 			return err
 		}
@@ -78,7 +78,7 @@ func (c *cluster) running() error {
 			continue
 		}
 		if how := p.ended(); how != "" {
-			return fatal{errors.New(how)}
+			return launch.Fatal(errors.New(how))
 		}
 	}
 	return nil
@@ -86,7 +86,7 @@ func (c *cluster) running() error {
 
 // put retries a write until it is acknowledged.
 func (c *cluster) put(ctx context.Context, key string, value []byte) error {
-	return await(ctx, mendTakes, func(ctx context.Context) error {
+	return launch.Await(ctx, mendTakes, func(ctx context.Context) error {
 		_, err := c.kv.Put(ctx, []byte(key), value)
 		return err
 	})
@@ -94,7 +94,7 @@ func (c *cluster) put(ctx context.Context, key string, value []byte) error {
 
 // replicaOf draws a store that has a replica of a key's shard.
 func (c *cluster) replicaOf(ctx context.Context, r *rand.Rand, key string) (route *pdpb.Route, store uint64, err error) {
-	err = await(ctx, mendTakes, func(ctx context.Context) error {
+	err = launch.Await(ctx, mendTakes, func(ctx context.Context) error {
 		routes, err := c.routes(ctx)
 		if err != nil {
 			return err
@@ -108,32 +108,4 @@ func (c *cluster) replicaOf(ctx context.Context, r *rand.Rand, key string) (rout
 		return fmt.Errorf("no shard owns the key %s", key)
 	})
 	return route, store, err
-}
-
-// fatal is an error that await does not retry.
-type fatal struct{ error }
-
-func (f fatal) Unwrap() error { return f.error }
-
-// await polls until success, a fatal error or the timeout.
-func await(ctx context.Context, limit time.Duration, ready func(context.Context) error) error {
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
-	look := time.NewTicker(lookEvery)
-	defer look.Stop()
-	var reason error
-	for {
-		err := ready(ctx)
-		if err == nil || errors.As(err, new(fatal)) {
-			return err
-		}
-		if deadline, _ := ctx.Deadline(); reason == nil || time.Until(deadline) > lookEvery { // an interrupted attempt explains nothing
-			reason = err
-		}
-		select {
-		case <-look.C:
-		case <-ctx.Done():
-			return fmt.Errorf("%w, after %v", reason, limit)
-		}
-	}
 }

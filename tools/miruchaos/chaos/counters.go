@@ -17,6 +17,7 @@ import (
 	"github.com/miruvor/miruvor/proto/loadpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/tools/internal/launch"
 	"github.com/miruvor/miruvor/tools/miruchaos/verdict"
 )
 
@@ -39,7 +40,7 @@ func (c *cluster) createNamespaces(ctx context.Context, namespaces ...keyspace.N
 	}
 	defer pd.Close()
 	c.namespaces = append(c.namespaces, namespaces...)
-	return await(ctx, startTakes, func(ctx context.Context) error {
+	return launch.Await(ctx, startTakes, func(ctx context.Context) error {
 		_, err := pd.EditAccess(ctx, func(policy *pdpb.AccessPolicy) error {
 			for _, n := range c.namespaces[len(policy.Namespaces):] {
 				policy.Namespaces = append(policy.Namespaces, &pdpb.Namespace{Name: n.Name, Spread: n.Spread, Id: uint64(1 + len(policy.Namespaces))})

@@ -12,6 +12,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/disk/diskspace"
 	pdclient "github.com/miruvor/miruvor/pd/client"
+	"github.com/miruvor/miruvor/tools/internal/launch"
 	"github.com/miruvor/miruvor/tools/miruload/load"
 	"github.com/miruvor/miruvor/tools/miruload/target"
 )
@@ -116,7 +117,7 @@ func (e *endurance) startCluster(ctx context.Context, config Config) (err error)
 	if e.pd, err = e.cluster.placement(); err != nil {
 		return err
 	}
-	return await(ctx, startTakes, func(ctx context.Context) error {
+	return launch.Await(ctx, startTakes, func(ctx context.Context) error {
 		return e.pd.Placement().SetConfig(ctx, "placement.disk-stop", fmt.Sprint(enduranceDiskStop))
 	})
 }
@@ -200,7 +201,7 @@ const pollPause = 250 * time.Millisecond
 // expect waits for something that the cluster promises, for a time that follows the size of the data.
 func (e *endurance) expect(ctx context.Context, broken string, holds func(context.Context) error) error {
 	defer e.report.setStatus("")
-	err := await(ctx, e.stepTimeout, func(ctx context.Context) error {
+	err := launch.Await(ctx, e.stepTimeout, func(ctx context.Context) error {
 		if err := e.cluster.running(); err != nil {
 			return err
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 
+	"github.com/miruvor/miruvor/tools/internal/launch"
 	"github.com/miruvor/miruvor/tools/internal/proc"
 )
 
@@ -35,7 +36,7 @@ func (e *endurance) awaitBackup(ctx context.Context) error {
 	nowMs := uint64(time.Now().Add(cutMargin).UnixMilli())
 	return e.expect(ctx, "the backup does not reach the present", func(ctx context.Context) error {
 		if how := e.backup.ended(); how != "" {
-			return fatal{errors.New(how)}
+			return launch.Fatal(errors.New(how))
 		}
 		status, err := e.pd.ClusterStatus(ctx)
 		if err != nil {
@@ -46,7 +47,7 @@ func (e *endurance) awaitBackup(ctx context.Context) error {
 		}
 		switch b := status.Backups[0]; {
 		case b.BrokenBy != "":
-			return fatal{errors.New("its chain has ended: " + b.BrokenBy)}
+			return launch.Fatal(errors.New("its chain has ended: " + b.BrokenBy))
 		case b.Error != "":
 			return errors.New(b.Error)
 		case b.LacksBase:

@@ -11,6 +11,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/internal/launch"
 	"github.com/miruvor/miruvor/tools/internal/proc"
 	"github.com/miruvor/miruvor/tools/internal/scrape"
 	"github.com/miruvor/miruvor/tools/miruload/result"
@@ -157,7 +158,7 @@ func (e *endurance) catchUp(ctx context.Context) error {
 	}
 	unfinished := e.awaitRepair(ctx)
 	e.report.figure("values that the returning store missed", humanize.Bytes(uint64(e.report.puts(absencePhase).Count)*enduranceValueBytes))
-	err := await(ctx, slowCallTimeout, func(ctx context.Context) error { return e.reportReceived(ctx, p) })
+	err := launch.Await(ctx, slowCallTimeout, func(ctx context.Context) error { return e.reportReceived(ctx, p) })
 	return errors.Join(unfinished, err)
 }
 

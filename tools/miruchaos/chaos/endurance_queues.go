@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/miruvor/miruvor/tools/internal/launch"
 	"github.com/miruvor/miruvor/tools/miruchaos/protocols"
 	"github.com/miruvor/miruvor/tools/miruchaos/verdict"
 )
@@ -110,7 +111,7 @@ func (p *pacedQueues) close() {
 // check reads the queues at a router after the last step. Violations are fatal errors.
 func (p *pacedQueues) check(ctx context.Context, addr string) error {
 	if p.malformed != nil {
-		return fatal{p.malformed}
+		return launch.Fatal(p.malformed)
 	}
 	router := protocols.OpenRedis(addr)
 	defer router.Close()
@@ -122,7 +123,7 @@ func (p *pacedQueues) check(ctx context.Context, addr string) error {
 			return err
 		}
 		if err != nil {
-			return fatal{q.found(err)}
+			return launch.Fatal(q.found(err))
 		}
 	}
 	return nil

@@ -12,6 +12,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/internal/launch"
 )
 
 // A fault injects a failure, repairs it and returns a description.
@@ -183,7 +184,7 @@ func transfer(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 	}
 	defer pd.Close()
 	var routes []*pdpb.Route
-	err = await(ctx, mendTakes, func(ctx context.Context) (err error) {
+	err = launch.Await(ctx, mendTakes, func(ctx context.Context) (err error) {
 		routes, err = c.routes(ctx)
 		return err
 	})

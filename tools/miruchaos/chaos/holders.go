@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/router/coord"
+	"github.com/miruvor/miruvor/tools/internal/launch"
 )
 
 const (
@@ -49,7 +50,7 @@ func (o *observers) checkHolders(ctx context.Context, grants int) error {
 	return o.expect(ctx, "the mutex is broken", func(context.Context) error {
 		granted := lock.Grants() > grants
 		if err := lock.Violation(); err != nil {
-			return fatal{err}
+			return launch.Fatal(err)
 		}
 		if !granted {
 			return errors.New("no waiter has got it since the repair")

@@ -9,13 +9,12 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strings"
 
-	"github.com/miruvor/miruvor/internal/net/listen"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/tools/internal/launch"
 	"github.com/miruvor/miruvor/tools/internal/proc"
 	"github.com/miruvor/miruvor/tools/miruchaos/disk"
 	"github.com/miruvor/miruvor/tools/miruchaos/firewall"
@@ -32,7 +31,7 @@ func start(ctx context.Context, config Config) (*cluster, error) {
 	if err := c.plan(); err != nil {
 		return nil, errors.Join(err, os.Remove(dir))
 	}
-	if err := c.launch(ctx); err != nil {
+	if err := c.startProcesses(ctx); err != nil {
 		c.stop()
 		return nil, fmt.Errorf("start a cluster: %w", err)
 	}
@@ -41,28 +40,30 @@ func start(ctx context.Context, config Config) (*cluster, error) {
 
 // plan chooses the addresses, directories and flags of all processes.
 func (c *cluster) plan() error {
-	ports, err := listen.FreePorts(4 + 4*c.config.routers())
+	addrs, err := launch.FreeAddrs(4)
 	if err != nil {
 		return err
 	}
-	addr := func() string {
-		port := ports[0]
-		ports = ports[1:]
-		return loopback(port)
+	c.pd = c.process("placement driver", launch.DriverBinary, addrs[0], addrs[1])
+	driver := launch.Driver{
+		DataDir: c.pd.dataDir, Addr: c.pd.addr, MetricsAddr: c.pd.metricsAddr, EtcdClientAddr: addrs[2], EtcdPeerAddr: addrs[3],
+		InitialStores: c.config.Stores, Shards: c.config.Shards, RaftLog: c.config.RaftLog, WALSync: c.config.WALSync,
 	}
-	c.pd = c.process("placement driver", "miruvor-pd", addr(), addr())
-	c.pd.flags("--data-dir="+c.pd.dataDir, "--etcd-client-addr="+addr(), "--etcd-peer-addr="+addr(),
-		fmt.Sprint("--initial-stores=", c.config.Stores), fmt.Sprint("--shards=", c.config.Shards),
-		"--raft-log="+c.config.RaftLog, "--wal-sync="+c.config.WALSync)
+	c.pd.flags(driver.Args()...)
 	for range c.config.Stores {
 		if _, err := c.planStore(); err != nil {
 			return err
 		}
 	}
 	for n := range c.config.routers() {
-		p := c.process(fmt.Sprint("router ", n+1), "miruvor-router", addr(), addr())
-		p.entry = protocols.Addrs{GRPC: p.addr, Redis: addr(), HTTP: addr()}
-		p.flags("--redis-addr="+p.entry.Redis, "--http-addr="+p.entry.HTTP, "--pd="+c.pd.addr)
+		addrs, err := launch.FreeAddrs(4)
+		if err != nil {
+			return err
+		}
+		router := launch.Router{Addr: addrs[0], MetricsAddr: addrs[1], RedisAddr: addrs[2], HTTPAddr: addrs[3], PD: c.pd.addr}
+		p := c.process(fmt.Sprint("router ", n+1), launch.RouterBinary, router.Addr, router.MetricsAddr)
+		p.entry = protocols.Addrs{GRPC: router.Addr, Redis: router.RedisAddr, HTTP: router.HTTPAddr}
+		p.flags(router.Args()...)
 		if c.config.Pipelines {
 			p.flags(pipelineRouterFlags[n])
 		}
@@ -77,19 +78,18 @@ func (c *cluster) plan() error {
 
 // planStore adds a store that has yet to be started.
 func (c *cluster) planStore() (*process, error) {
-	ports, err := listen.FreePorts(3)
+	addrs, err := launch.FreeAddrs(3)
 	if err != nil {
 		return nil, err
 	}
 	id := uint64(len(c.stores) + 1)
-	p := c.process(fmt.Sprint("store ", id), "miruvor-kvnode", loopback(ports[0]), loopback(ports[1]))
+	p := c.process(fmt.Sprint("store ", id), launch.StoreBinary, addrs[0], addrs[1])
 	p.storeID = id
 	if c.config.plainData {
 		p.dataDir = p.home + "-data"
 	}
 	if c.config.has(ofLinks) {
-		p.firewallAddr = loopback(ports[2])
-		p.flags("--advertise-addr=" + p.firewallAddr)
+		p.firewallAddr = addrs[2]
 	}
 	if c.config.has(ofClocks) {
 		p.spec.Path = filepath.Join(c.config.BinDir, skewedStore)
@@ -103,8 +103,10 @@ func (c *cluster) planStore() (*process, error) {
 	if c.config.RaftLog == "disk" {
 		p.logDir = filepath.Join(p.home, "log", "raft")
 	}
-	p.flags("--data-dir="+p.dataDir, "--raft-log-dir="+p.logDir, "--pd="+c.pd.addr,
-		fmt.Sprint("--max-replicas=", max(256, 2*c.config.Shards)))
+	store := launch.Store{
+		DataDir: p.dataDir, RaftLogDir: p.logDir, Addr: p.addr, AdvertiseAddr: p.firewallAddr, MetricsAddr: p.metricsAddr, PD: c.pd.addr,
+	}
+	p.flags(store.Args(fmt.Sprint("--max-replicas=", max(256, 2*c.config.Shards)))...)
 	p.flags(c.config.storeFlags...)
 	if c.config.storeFlags == nil {
 		p.flags(fmt.Sprint("--log-retain-bytes=", 64<<20))
@@ -114,22 +116,19 @@ func (c *cluster) planStore() (*process, error) {
 	return p, nil
 }
 
-func loopback(port int) string { return fmt.Sprint("127.0.0.1:", port) }
-
 func (c *cluster) process(name, binary, addr, metricsAddr string) *process {
 	home := filepath.Join(c.dir, strings.ReplaceAll(name, " ", "-"))
-	cores := 1 + (runtime.GOMAXPROCS(0)-1)/(c.config.Stores+2)
 	return &process{
 		// The process has to create, and persist, more than one level of directories.
 		name: name, addr: addr, metricsAddr: metricsAddr, home: home, dataDir: filepath.Join(home, "lib", "data"),
 		spec: proc.Spec{
 			Name: name, Path: filepath.Join(c.config.BinDir, binary), Log: home + ".log",
-			Args: []string{"--addr=" + addr, "--metrics-addr=" + metricsAddr, fmt.Sprint("--cores=", cores)},
+			Args: []string{launch.CoresFlag(c.config.Stores)},
 		},
 	}
 }
 
-func (c *cluster) launch(ctx context.Context) (err error) {
+func (c *cluster) startProcesses(ctx context.Context) (err error) {
 	for _, p := range c.stateful() {
 		if c.config.needsFUSE() || c.config.storesOnFUSE && p != c.pd {
 			server := exec.Command(filepath.Join(c.config.BinDir, "miruchaos"), "serve-disk", p.home)
@@ -173,7 +172,7 @@ func (c *cluster) configure(ctx context.Context) error {
 		return err
 	}
 	defer pd.Close()
-	return await(ctx, startTakes, func(ctx context.Context) error {
+	return launch.Await(ctx, startTakes, func(ctx context.Context) error {
 		err := pd.Placement().SetConfig(ctx, "split.auto", "off")
 		if err == nil && c.config.TxnSyncOff {
 			_, err = pd.Placement().ChangeSetting(ctx, &pdpb.SetConfigRequest{Name: "txn.sync", Value: "off", Confirmed: true})
@@ -189,19 +188,15 @@ func (c *cluster) startStores(ctx context.Context) error {
 		return err
 	}
 	defer pd.Close()
-	for n, p := range c.stores {
+	for _, p := range c.stores {
 		if err := p.start(); err != nil {
 			return err
 		}
-		err := await(ctx, startTakes, func(ctx context.Context) error {
+		err := launch.Await(ctx, startTakes, func(ctx context.Context) error {
 			if err := c.running(); err != nil {
 				return err
 			}
-			list, err := pd.ListStores(ctx)
-			if err == nil && len(list.Stores) <= n {
-				err = fmt.Errorf("%s has not registered", p.name)
-			}
-			return err
+			return launch.CheckRegistered(ctx, pd, p.name, cmp.Or(p.firewallAddr, p.addr))
 		})
 		if err != nil {
 			return err

@@ -11,6 +11,7 @@ import (
 	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/internal/launch"
 )
 
 // forcedRecovery deletes the logs of all stores, and keeps one store down. The shards that it led wait for it, until
@@ -34,7 +35,7 @@ func forcedRecovery(ctx context.Context, c *cluster, r *rand.Rand) (string, erro
 	}
 	defer pd.Close()
 	forced := map[uint64]bool{}
-	err = await(ctx, mendTakes, func(ctx context.Context) error {
+	err = launch.Await(ctx, mendTakes, func(ctx context.Context) error {
 		list, err := pd.ListShards(ctx)
 		for _, s := range list.GetShards() {
 			if s.Shard.Generation > shardAt(before, s.Shard.Range.GetFirst()).GetGeneration() {
@@ -62,7 +63,7 @@ func (c *cluster) shards(ctx context.Context) (all []*metapb.Shard, _ error) {
 		return nil, err
 	}
 	defer pd.Close()
-	err = await(ctx, mendTakes, func(ctx context.Context) error {
+	err = launch.Await(ctx, mendTakes, func(ctx context.Context) error {
 		list, err := pd.ListShards(ctx)
 		for _, s := range list.GetShards() {
 			all = append(all, s.Shard)

@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/miruvor/miruvor/internal/text/plural"
+	"github.com/miruvor/miruvor/tools/internal/launch"
 )
 
 // observers are the clients of a round that depend on watches: watchers of the callers' keys
@@ -73,7 +74,7 @@ func (o *observers) expect(ctx context.Context, broken string, holds func(contex
 	return o.cluster.expect(ctx, broken, func(ctx context.Context) error {
 		select {
 		case err := <-o.failed:
-			return fatal{err}
+			return launch.Fatal(err)
 		default:
 			return holds(ctx)
 		}

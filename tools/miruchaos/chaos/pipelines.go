@@ -12,6 +12,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/text/plural"
+	"github.com/miruvor/miruvor/tools/internal/launch"
 	"github.com/miruvor/miruvor/tools/miruchaos/protocols"
 	"github.com/miruvor/miruvor/tools/miruchaos/verdict"
 )
@@ -141,7 +142,7 @@ func (s *sender) send(ctx context.Context, r *rand.Rand) *verdict.Pipeline {
 
 // readBefore waits for the key of one command, and then reads those of all earlier ones at once.
 func (s *sender) readBefore(ctx context.Context, p *verdict.Pipeline, later int, answered *atomic.Bool) {
-	for pause := time.Duration(0); ; pause = min(2*pause+100*time.Microsecond, lookEvery) {
+	for pause := time.Duration(0); ; pause = min(2*pause+100*time.Microsecond, launch.PollInterval) {
 		if exists, _ := s.redis.Exists(ctx, p.Keys[later]); exists { // a failed read shows nothing
 			break
 		}

@@ -8,6 +8,7 @@ import (
 	"syscall"
 
 	"github.com/miruvor/miruvor/internal/text/plural"
+	"github.com/miruvor/miruvor/tools/internal/launch"
 	"github.com/miruvor/miruvor/tools/miruchaos/disk"
 )
 
@@ -76,7 +77,7 @@ func logGap(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 			_ = c.put(filling, key, value) // the wait below fails if too few succeed
 		}
 	}()
-	err = await(ctx, 3*mendTakes, func(context.Context) error {
+	err = launch.Await(ctx, 3*mendTakes, func(context.Context) error {
 		stalled, err := victim.disk.Stalled()
 		if err == nil && !stalled {
 			err = fmt.Errorf("%s has not had two unsynced write-ahead logs", victim.name)

@@ -12,6 +12,7 @@ import (
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/tools/internal/launch"
 	"github.com/miruvor/miruvor/tools/miruchaos/verdict"
 )
 
@@ -174,7 +175,7 @@ func (p *promise) servedSince(moment time.Time) func(context.Context) error {
 		for name, o := range p.outages {
 			served, err := o.ServedSince(moment)
 			if err != nil {
-				return fatal{fmt.Errorf("%s: %w", name, err)}
+				return launch.Fatal(fmt.Errorf("%s: %w", name, err))
 			}
 			if !served {
 				waiting = errors.New(name + " do not succeed")

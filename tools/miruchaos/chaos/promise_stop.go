@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/miruvor/miruvor/tools/internal/launch"
 	"github.com/miruvor/miruvor/tools/internal/proc"
 )
 
@@ -41,7 +42,7 @@ func (c *cluster) stopIfAllowed(ctx context.Context, said *string, store *proces
 	}
 	defer pd.Close()
 	// The calls use the outer context: one that is cut short could leave a grant behind.
-	refusal := await(ctx, askFor, func(context.Context) error {
+	refusal := launch.Await(ctx, askFor, func(context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, mendTakes)
 		defer cancel()
 		grant, err := pd.Placement().GrantStop(ctx, store.storeID)

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/miruvor/miruvor/tools/internal/launch"
 	"github.com/miruvor/miruvor/tools/miruchaos/protocols"
 	"github.com/miruvor/miruvor/tools/miruchaos/verdict"
 )
@@ -66,7 +67,7 @@ func startWorkers(ctx context.Context, c *cluster, r *rand.Rand) (*workerGroup, 
 		g.routers = append(g.routers, protocols.OpenRedis(router.entry.Redis))
 	}
 	for _, kind := range protocols.Queues(prefix) {
-		if err := await(ctx, mendTakes, func(ctx context.Context) error { return kind.Create(ctx, g.routers[0]) }); err != nil {
+		if err := launch.Await(ctx, mendTakes, func(ctx context.Context) error { return kind.Create(ctx, g.routers[0]) }); err != nil {
 			g.stop()
 			return nil, fmt.Errorf("create the queue of %s: %w", kind.Name, err)
 		}
@@ -254,7 +255,7 @@ func (q *queue) found(err error) Found {
 func (g *workerGroup) finish(context.Context) error {
 	g.finishing.Store(true)
 	if err := g.violation(); err != nil {
-		return fatal{err}
+		return launch.Fatal(err)
 	}
 	left := g.unfinished.Load()
 	if left == 0 {
@@ -273,7 +274,7 @@ func (g *workerGroup) awaitDrained(ctx context.Context) error {
 			taken := q.verdict.Counts().Taken
 			err := g.cluster.expect(ctx, "the consumers of "+q.Name+" take nothing", func(ctx context.Context) error {
 				if err := g.violation(); err != nil {
-					return fatal{err}
+					return launch.Fatal(err)
 				}
 				if q.verdict.Counts().Taken > taken {
 					return nil
@@ -298,7 +299,7 @@ func (g *workerGroup) awaitDrained(ctx context.Context) error {
 func (g *workerGroup) contents(ctx context.Context, q *queue) (protocols.Contents, error) {
 	contents, err := q.Contents(ctx, g.routers[0])
 	if errors.Is(err, protocols.ErrMalformed) {
-		return contents, fatal{q.found(err)}
+		return contents, launch.Fatal(q.found(err))
 	}
 	return contents, err
 }

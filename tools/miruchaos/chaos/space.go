@@ -5,6 +5,8 @@ import (
 	"errors"
 	"math/rand/v2"
 	"strings"
+
+	"github.com/miruvor/miruvor/tools/internal/launch"
 )
 
 // logVanishes removes the log directory of a running store. Cluster health must
@@ -13,7 +15,7 @@ func logVanishes(ctx context.Context, c *cluster, r *rand.Rand) (string, error) 
 	victim, _ := oneOf(r, c.stores)
 	said := "removed the log directory under " + victim.name
 	// The removal fails if the store adds a file meanwhile.
-	if err := await(ctx, mendTakes, func(context.Context) error { return victim.loseLog() }); err != nil {
+	if err := launch.Await(ctx, mendTakes, func(context.Context) error { return victim.loseLog() }); err != nil {
 		return said, err
 	}
 	if err := c.expectIssueAbout(ctx, victim.logDir); err != nil {
@@ -55,7 +57,7 @@ func fillUntilExit(ctx context.Context, store *process, freeBytes int64) (how st
 	if err := store.disk.Fill(freeBytes); err != nil {
 		return "", err
 	}
-	err = await(ctx, mendTakes, func(context.Context) error {
+	err = launch.Await(ctx, mendTakes, func(context.Context) error {
 		if how = store.ended(); how == "" {
 			return Found{store.name + " keeps running on a full disk"}
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/miruvor/miruvor/internal/text/plural"
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/internal/launch"
 )
 
 const (
@@ -108,7 +109,7 @@ func (c *cluster) keepSplitting(ctx context.Context, pd *pdclient.Client, r *ran
 		if r.IntN(cancelEvery) == 0 {
 			_ = pd.Placement().CancelOperator(ctx, &pdpb.CancelOperatorRequest{Shard: parent}) // it may have ended
 		}
-		_ = await(ctx, 5*time.Second, func(ctx context.Context) error { return noSplitRuns(ctx, pd) }) // the fault may hold it up
+		_ = launch.Await(ctx, 5*time.Second, func(ctx context.Context) error { return noSplitRuns(ctx, pd) }) // the fault may hold it up
 	}
 	return begun
 }
@@ -133,7 +134,7 @@ func (c *cluster) reportSplits(ctx context.Context) error {
 		return nil
 	}
 	var routes []*pdpb.Route
-	err := await(ctx, mendTakes, func(ctx context.Context) (err error) {
+	err := launch.Await(ctx, mendTakes, func(ctx context.Context) (err error) {
 		routes, err = c.routes(ctx)
 		return err
 	})

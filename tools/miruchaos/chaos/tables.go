@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"slices"
 	"time"
+
+	"github.com/miruvor/miruvor/tools/internal/launch"
 )
 
 // The ballast is incompressible data of one shard. It exceeds a table file (32
@@ -59,7 +61,7 @@ func damagedTable(ctx context.Context, c *cluster, r *rand.Rand) (string, error)
 		err = c.expect(ctx, "the replica is not rebuilt", func(ctx context.Context) error {
 			err := c.searchReplica(ctx, route, store, ballastPrefix, c.ballast)
 			if errors.Is(err, errIncomplete) {
-				return fatal{err}
+				return launch.Fatal(err)
 			}
 			return err
 		})
@@ -92,7 +94,7 @@ func (c *cluster) writeBallast(ctx context.Context) error {
 // tables that begin within the ballast.
 func killAfterCompaction(ctx context.Context, store *process) (borders []string, err error) {
 	time.Sleep(200 * time.Millisecond) // nothing shows a compaction that is about to begin; missing it costs an attempt
-	err = await(ctx, mendTakes, func(context.Context) error {
+	err = launch.Await(ctx, mendTakes, func(context.Context) error {
 		borders = nil
 		tables, err := filepath.Glob(filepath.Join(store.dataDir, "db", "*.sst"))
 		for _, path := range tables {

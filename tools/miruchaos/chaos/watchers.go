@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/tools/internal/launch"
 	"github.com/miruvor/miruvor/tools/miruchaos/protocols"
 	"github.com/miruvor/miruvor/tools/miruchaos/verdict"
 )
@@ -68,7 +69,7 @@ func each(watchers []*watcher, check func(*verdict.Mirror) error) error {
 	for _, w := range watchers {
 		err := check(w.mirror)
 		if violation := w.mirror.Violation(); violation != nil {
-			return fatal{fmt.Errorf("%s: %w", w.name, violation)}
+			return launch.Fatal(fmt.Errorf("%s: %w", w.name, violation))
 		}
 		if err != nil && first == nil {
 			first = fmt.Errorf("%s: %w", w.name, err)
@@ -126,7 +127,7 @@ func (c *cluster) histories(ctx context.Context) (histories, error) {
 		return h, err
 	}
 	defer pd.Close()
-	return h, await(ctx, mendTakes, func(ctx context.Context) error {
+	return h, launch.Await(ctx, mendTakes, func(ctx context.Context) error {
 		list, err := pd.ListShards(ctx)
 		for _, s := range list.GetShards() {
 			if s.Shard.GetGeneration() > 0 { // not a child whose split is unfinished

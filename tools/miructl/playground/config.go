@@ -132,3 +132,6 @@ func (c Config) directory() (string, error) {
 	}
 	return dir, nil
 }
+
+// share divides and rounds up.
+func share(total, parts int) int { return (total + parts - 1) / parts }

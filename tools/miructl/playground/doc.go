@@ -17,7 +17,7 @@
 //	to change                                     edit
 //	a flag and its default; limits                tools/miructl/cli/playground.go; config.go
 //	ports and the children's flags; memory        plan.go; memory.go
-//	what is printed at the start; the ready file  banner.go, progress.go; ready.go
+//	what is printed at the start; the ready file  banner.go, progress.go; tools/internal/launch/readyfile.go
 //	waiting for the start; for a stop             start.go; stop.go
 //	the sample keys; the sample namespace         firstkeys.go; demo.go
 //	the administrator's password                  protect.go

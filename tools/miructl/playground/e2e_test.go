@@ -19,7 +19,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/net/listen"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
-	"github.com/miruvor/miruvor/tools/miructl/playground"
+	"github.com/miruvor/miruvor/tools/internal/launch"
 )
 
 // One of three stores is killed during a load and restarted with the printed command. No
@@ -210,7 +210,7 @@ type running struct {
 	cmd   *exec.Cmd
 	out   *output
 	file  string
-	ready playground.Ready
+	ready launch.Ready
 }
 
 // output is written by a process and read meanwhile.

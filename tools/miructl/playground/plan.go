@@ -4,11 +4,9 @@ import (
 	"fmt"
 	"net"
 	"path/filepath"
-	"runtime"
-	"strconv"
 
-	"github.com/miruvor/miruvor/internal/net/listen"
 	"github.com/miruvor/miruvor/internal/process/memory"
+	"github.com/miruvor/miruvor/tools/internal/launch"
 	"github.com/miruvor/miruvor/tools/internal/proc"
 )
 
@@ -32,7 +30,7 @@ type plan struct {
 // ports allocates addresses: at fixed offsets from the base, or on any free port.
 type ports struct {
 	base int
-	free []int // dealt in order if there is no base
+	free []string // dealt in order if there is no base
 }
 
 const routerPorts, pdPorts, storePorts = 5, 4, 2
@@ -41,17 +39,18 @@ func newPorts(c Config) (*ports, error) {
 	if !c.Ephemeral {
 		return &ports{base: c.PortBase}, nil
 	}
-	free, err := listen.FreePorts(routerPorts + pdPorts + c.Stores*storePorts)
+	free, err := launch.FreeAddrs(routerPorts + pdPorts + c.Stores*storePorts)
 	return &ports{free: free}, err
 }
 
 // allocate returns the address at the offset from the base, or the next free one.
 func (p *ports) allocate(offset int) string {
-	port := p.base + offset
-	if p.base == 0 {
-		port, p.free = p.free[0], p.free[1:]
+	if p.base != 0 {
+		return launch.Loopback(p.base + offset)
 	}
-	return net.JoinHostPort(loopback, strconv.Itoa(port))
+	addr := p.free[0]
+	p.free = p.free[1:]
+	return addr
 }
 
 func newPlan(c Config, dir, raftLogs string) (plan, error) {
@@ -62,26 +61,22 @@ func newPlan(c Config, dir, raftLogs string) (plan, error) {
 	made := plan{dir: dir}
 
 	addrs := []string{p.allocate(110), p.allocate(111), p.allocate(112), p.allocate(113)}
-	made.pd = made.node(c, "placement driver", "pd-1", "miruvor-pd", addrs,
-		"--name=pd-1", c.memoryFlag(memory.MinDriver),
-		"--data-dir="+filepath.Join(dir, "pd-1"),
-		"--addr="+addrs[0], "--etcd-client-addr="+addrs[1], "--etcd-peer-addr="+addrs[2], "--metrics-addr="+addrs[3],
-		fmt.Sprintf("--initial-stores=%d", c.Stores),
-		fmt.Sprintf("--shards=%d", c.Shards),
-		fmt.Sprintf("--reads-lease=%t", c.ReadsLease))
-	if c.RaftLog != "" { // or health would report the flag as ignored once the setting has changed
-		made.pd.spec.Args = append(made.pd.spec.Args, "--raft-log="+c.RaftLog)
+	driver := launch.Driver{
+		Addr: addrs[0], EtcdClientAddr: addrs[1], EtcdPeerAddr: addrs[2], MetricsAddr: addrs[3],
+		DataDir: filepath.Join(dir, "pd-1"), InitialStores: c.Stores, Shards: c.Shards,
+		// RaftLog has no default, or health would report the flag as ignored once the setting has changed.
+		RaftLog: c.RaftLog,
 	}
+	made.pd = made.node(c, "placement driver", "pd-1", launch.DriverBinary, addrs,
+		driver.Args("--name=pd-1", c.memoryFlag(memory.MinDriver), fmt.Sprintf("--reads-lease=%t", c.ReadsLease)))
 
 	for n := 1; n <= c.Stores; n++ {
 		name := fmt.Sprintf("store-%d", n)
 		data, log := filepath.Join(dir, name), filepath.Join(raftLogs, name)
 		addrs := []string{p.allocate(200 + 10*n), p.allocate(201 + 10*n)}
-		store := made.node(c, fmt.Sprintf("store %d", n), name, "miruvor-kvnode", addrs,
-			"--data-dir="+data, "--raft-log-dir="+log,
-			"--addr="+addrs[0], "--metrics-addr="+addrs[1],
-			"--pd="+made.pd.addr,
-			c.memoryFlag(memory.MinStore), fmt.Sprintf("--max-replicas=%d", maxShards))
+		flags := launch.Store{DataDir: data, RaftLogDir: log, Addr: addrs[0], MetricsAddr: addrs[1], PD: made.pd.addr}
+		store := made.node(c, fmt.Sprintf("store %d", n), name, launch.StoreBinary, addrs,
+			flags.Args(c.memoryFlag(memory.MinStore), fmt.Sprintf("--max-replicas=%d", maxShards)))
 		store.spec.Args = append(store.spec.Args, c.StoreFlags...)
 		store.dataDir, store.raftLogDir = data, log
 		made.stores = append(made.stores, store)
@@ -101,9 +96,12 @@ func (p plan) routerNode(c Config, addrs []string) node {
 			addrs[i] = bound[i]
 		}
 	}
-	n := p.node(c, "router", "router", "miruvor-router", addrs,
-		"--addr="+bound[0], "--advertise-addr="+addrs[0], "--redis-addr="+bound[1], "--redis-allow-flush", "--http-addr="+bound[2], "--admin-actions",
-		"--sentinel-addr="+bound[3], "--metrics-addr="+addrs[4], "--pd="+p.pd.addr, c.memoryFlag(memory.MinRouter))
+	router := launch.Router{
+		Addr: bound[0], AdvertiseAddr: addrs[0], RedisAddr: bound[1], HTTPAddr: bound[2], SentinelAddr: bound[3],
+		MetricsAddr: addrs[4], PD: p.pd.addr,
+	}
+	n := p.node(c, "router", "router", launch.RouterBinary, addrs,
+		router.Args("--redis-allow-flush", "--admin-actions", c.memoryFlag(memory.MinRouter)))
 	if c.AdminPassword == "" {
 		n.spec.Args = append(n.spec.Args, "--http-hosts=localhost") // stops DNS rebinding
 	}
@@ -117,15 +115,14 @@ func (p plan) routerNode(c Config, addrs []string) node {
 }
 
 // node completes a process: where it logs, and the pid file that also marks it
-// in the process table. The processes share the cores, because more running threads than cores
-// would only add overhead.
-func (p plan) node(c Config, name, file, binary string, addrs []string, args ...string) node {
+// in the process table.
+func (p plan) node(c Config, name, file, binary string, addrs, args []string) node {
 	mark := "--pid-file=" + filepath.Join(p.dir, "run", file+".pid")
 	return node{
 		spec: proc.Spec{
 			Name: name,
 			Path: filepath.Join(c.BinDir, binary),
-			Args: append(args, "--insecure", fmt.Sprintf("--cores=%d", share(runtime.GOMAXPROCS(0), c.Stores+2)), mark),
+			Args: append(args, "--insecure", launch.CoresFlag(c.Stores), mark),
 			Mark: mark,
 			Log:  filepath.Join(p.logDir(), file+".log"),
 		},
@@ -133,9 +130,6 @@ func (p plan) node(c Config, name, file, binary string, addrs []string, args ...
 		ports: addrs,
 	}
 }
-
-// share divides and rounds up.
-func share(total, parts int) int { return (total + parts - 1) / parts }
 
 // http is where the router serves HTTP.
 func (p plan) http() string { return p.router.ports[2] }

@@ -1,7 +1,6 @@
 package playground
 
 import (
-	"encoding/json"
 	"io"
 	"net"
 	"net/netip"
@@ -88,11 +87,6 @@ func TestEveryProcessHasAUniqueMark(t *testing.T) {
 }
 
 func TestProcessesShareTheCores(t *testing.T) {
-	for _, c := range []struct{ cores, processes, want int }{{1, 5, 1}, {2, 5, 1}, {5, 5, 1}, {8, 5, 2}, {64, 5, 13}} {
-		if got := share(c.cores, c.processes); got != c.want {
-			t.Errorf("%d processes on %d cores use %d each, want %d", c.processes, c.cores, got, c.want)
-		}
-	}
 	for _, n := range planOf(t, Config{Stores: 3}).nodes() {
 		if !slices.ContainsFunc(n.spec.Args, func(a string) bool { return strings.HasPrefix(a, "--cores=") }) {
 			t.Errorf("%s is not told its share", n.spec.Name)
@@ -169,38 +163,6 @@ func TestADirectoryHasOnePlayground(t *testing.T) {
 		t.Fatalf("after the first was given up: %v", err)
 	}
 	second.Close()
-}
-
-// Programs that start a playground depend on the format.
-func TestTheReadyFileFormatIsStable(t *testing.T) {
-	r := Ready{
-		PD:      []ReadyPD{{"127.0.0.1:7510", 1, "run pd"}},
-		Stores:  []ReadyStore{{1, "127.0.0.1:7610", 2, "/d", "/l", "run it"}},
-		Routers: []ReadyRouter{{GRPC: "127.0.0.1:7400", HTTP: "127.0.0.1:7402", PID: 3, Command: "run router"}},
-	}
-	file := filepath.Join(t.TempDir(), "ready.json")
-	if err := r.write(file); err != nil {
-		t.Fatal(err)
-	}
-	text, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	var got, want any
-	if err := json.Unmarshal(text, &got); err != nil {
-		t.Fatal(err)
-	}
-	const agreed = `{"pd":[{"addr":"127.0.0.1:7510","pid":1,"command":"run pd"}],
-		"stores":[{"id":1,"addr":"127.0.0.1:7610","pid":2,"data_dir":"/d","log_dir":"/l","command":"run it"}],
-		"routers":[{"grpc":"127.0.0.1:7400","http":"127.0.0.1:7402","pid":3,"command":"run router"}]}`
-	if err := json.Unmarshal([]byte(agreed), &want); err != nil {
-		t.Fatal(err)
-	}
-	a, _ := json.Marshal(got)
-	b, _ := json.Marshal(want)
-	if string(a) != string(b) {
-		t.Errorf("wrote %s, agreed on %s", a, b)
-	}
 }
 
 func TestSweepRemovesOnlyOrphanedLogs(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/miruvor/miruvor/tools/internal/launch"
 	"github.com/miruvor/miruvor/tools/internal/proc"
 )
 
@@ -20,7 +21,7 @@ type Playground struct {
 
 	// children by name, as last started by this process.
 	children map[string]*proc.Child
-	ready    Ready
+	ready    launch.Ready
 	reused   bool // whether the data was there before
 	hasDemo  bool // whether the token file leads into the sample namespace
 	stopLogs func()

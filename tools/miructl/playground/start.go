@@ -5,13 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"slices"
 	"time"
 
 	"github.com/miruvor/miruvor/internal/security/tlsconfig"
 	"github.com/miruvor/miruvor/internal/text/plural"
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/internal/launch"
 	"github.com/miruvor/miruvor/tools/internal/proc"
 )
 
@@ -84,10 +84,10 @@ func (p *Playground) startAll(ctx context.Context, pd *pdclient.Client) error {
 	return p.start(p.plan.router)
 }
 
-// await polls a condition every 50 ms. It fails if a child exits, which is never a transient
+// await polls a condition for as long as the start makes progress. It fails if a child exits, which is never a transient
 // problem during startup.
 func (p *Playground) await(ctx context.Context, holds func() (bool, stage)) error {
-	look := time.NewTicker(50 * time.Millisecond)
+	look := time.NewTicker(launch.PollInterval)
 	defer look.Stop()
 	for {
 		if err := p.exitError(); err != nil {
@@ -107,12 +107,10 @@ func (p *Playground) await(ctx context.Context, holds func() (bool, stage)) erro
 }
 
 func registered(ctx context.Context, pd *pdclient.Client, n node) (bool, stage) {
-	answer, err := pd.ListStores(ctx)
-	if err != nil {
+	if err := launch.CheckRegistered(ctx, pd, n.spec.Name, n.addr); err != nil {
 		return false, stage{text: err.Error()}
 	}
-	known := slices.ContainsFunc(answer.Stores, func(s *pdpb.StoreStatus) bool { return s.GetStore().GetAddr() == n.addr })
-	return known, stage{text: n.spec.Name + " has not registered with the placement driver"}
+	return true, stage{}
 }
 
 func everyShardLed(ctx context.Context, pd *pdclient.Client) (bool, stage) {
@@ -147,20 +145,20 @@ func (p *Playground) exitError() error {
 	return nil
 }
 
-func (p *Playground) readiness(known []*pdpb.StoreStatus) Ready {
+func (p *Playground) readiness(known []*pdpb.StoreStatus) launch.Ready {
 	ids := make(map[string]uint64)
 	for _, s := range known {
 		ids[s.GetStore().GetAddr()] = s.GetStore().GetId()
 	}
-	r := Ready{
-		PD: []ReadyPD{{Addr: p.plan.pd.addr, PID: p.pid(p.plan.pd), Command: p.plan.pd.spec.Command()}},
-		Routers: []ReadyRouter{{
+	r := launch.Ready{
+		PD: []launch.ReadyPD{{Addr: p.plan.pd.addr, PID: p.pid(p.plan.pd), Command: p.plan.pd.spec.Command()}},
+		Routers: []launch.ReadyRouter{{
 			GRPC: p.plan.router.addr, Redis: p.plan.redis(), HTTP: p.plan.http(), Sentinel: p.plan.sentinel(),
 			PID: p.pid(p.plan.router), Command: p.plan.router.spec.Command(),
 		}},
 	}
 	for _, s := range p.plan.stores {
-		r.Stores = append(r.Stores, ReadyStore{
+		r.Stores = append(r.Stores, launch.ReadyStore{
 			ID: ids[s.addr], Addr: s.addr, PID: p.pid(s),
 			DataDir: s.dataDir, LogDir: s.raftLogDir, Command: s.spec.Command(),
 		})
@@ -174,5 +172,5 @@ func (p *Playground) publish() error {
 	if p.config.ReadyFile == "" {
 		return nil
 	}
-	return p.ready.write(p.config.ReadyFile)
+	return p.ready.Write(p.config.ReadyFile)
 }

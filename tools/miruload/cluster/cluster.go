@@ -10,6 +10,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/security/tlsconfig"
 	"github.com/miruvor/miruvor/tools/internal/delay"
+	"github.com/miruvor/miruvor/tools/internal/launch"
 	"github.com/miruvor/miruvor/tools/internal/proc"
 	"github.com/miruvor/miruvor/tools/internal/usage"
 )
@@ -72,7 +73,7 @@ func (c *Cluster) started(kind, name, binary string, args ...string) error {
 
 const (
 	startTimeout = time.Minute
-	lookEvery    = 50 * time.Millisecond
+	lookEvery    = launch.PollInterval
 
 	// A playground cleans up after its children; a peer needs no graceful stop.
 	playgroundGrace = 15 * time.Second
@@ -85,24 +86,20 @@ func (c *Cluster) await(ctx context.Context, ready func(context.Context) error) 
 
 // Await polls until success, the exit of a process or the timeout.
 func (c *Cluster) Await(ctx context.Context, timeout time.Duration, ready func(context.Context) error) error {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	look := time.NewTicker(lookEvery)
-	defer look.Stop()
-	for {
+	err := launch.Await(ctx, timeout, func(ctx context.Context) error {
 		err := ready(ctx)
 		if err == nil {
 			return nil
 		}
 		if err := c.CheckRunning(); err != nil {
-			return err
+			return launch.Fatal(err)
 		}
-		select {
-		case <-look.C:
-		case <-ctx.Done():
-			return fmt.Errorf("not ready: %w (%w)", err, ctx.Err())
-		}
+		return fmt.Errorf("not ready: %w", err)
+	})
+	if err != nil && ctx.Err() != nil {
+		return fmt.Errorf("%w (%w)", err, ctx.Err())
 	}
+	return err
 }
 
 // CheckRunning fails if a process has ended, and shows the end of its log.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/net/listen"
 	"github.com/miruvor/miruvor/tools/internal/delay"
+	"github.com/miruvor/miruvor/tools/internal/launch"
 	"github.com/miruvor/miruvor/tools/internal/proc"
 )
 
@@ -67,13 +68,6 @@ type starter struct {
 	ports    int // used so far
 }
 
-// role is how one daemon starts.
-type role struct {
-	kind, name, host string
-	listeners        []string // flags that take an address
-	flags            func(h *host) []string
-}
-
 const thisMachine = "this machine"
 
 func (s *starter) run(ctx context.Context) error {
@@ -83,16 +77,11 @@ func (s *starter) run(ctx context.Context) error {
 			return err
 		}
 	}
-	pd, err := s.start(ctx, role{"pd", "pd", s.storeHost(0), []string{"addr", "etcd-client-addr", "etcd-peer-addr"}, s.pdFlags})
-	if err != nil {
+	if err := s.startDriver(ctx); err != nil {
 		return err
 	}
-	c.pds = pd[:1]
 	for n := range s.Stores {
-		name := storeName(n)
-		if _, err := s.start(ctx, role{"kvnode", name, s.storeHost(n), []string{"addr"}, func(h *host) []string {
-			return s.storeFlags(h, name)
-		}}); err != nil {
+		if err := s.startStore(ctx, n); err != nil {
 			return err
 		}
 	}
@@ -105,25 +94,44 @@ func (s *starter) run(ctx context.Context) error {
 	return c.Set(ctx, "split.auto", "off")
 }
 
-func (s *starter) pdFlags(*host) []string {
-	flags := []string{"--data-dir=pd", fmt.Sprint("--initial-stores=", s.Stores), fmt.Sprint("--shards=", s.Shards)}
-	if s.WALSync != "" {
-		flags = append(flags, "--wal-sync="+s.WALSync)
+func (s *starter) startDriver(ctx context.Context) error {
+	at, err := s.place(ctx, s.storeHost(0), 3)
+	if err != nil {
+		return err
+	}
+	driver := launch.Driver{
+		DataDir: "pd", Addr: at.addrs[0], EtcdClientAddr: at.addrs[1], EtcdPeerAddr: at.addrs[2], MetricsAddr: at.metricsAddr,
+		InitialStores: s.Stores, Shards: s.Shards, WALSync: s.WALSync,
 	}
 	if s.LogOnDisk {
-		flags = append(flags, "--raft-log=disk")
+		driver.RaftLog = "disk"
 	}
-	return append(flags, s.PDFlags...)
+	s.cluster.pds = []string{driver.Addr}
+	return s.start(at.host, "pd", "pd", nil, slices.Concat(driver.Args(), s.commonFlags("pd"), s.PDFlags))
 }
 
 func storeName(store int) string { return fmt.Sprint("store-", store+1) }
 
-func (s *starter) storeFlags(h *host, name string) []string {
-	flags := []string{"--pd=" + s.cluster.pds[0], "--data-dir=" + name}
-	if !s.LogOnDisk {
-		flags = append(flags, "--raft-log-dir="+h.raftLogs+"/"+name)
+func (s *starter) startStore(ctx context.Context, n int) error {
+	at, err := s.place(ctx, s.storeHost(n), 1)
+	if err != nil {
+		return err
 	}
-	return append(flags, s.StoreFlags...)
+	name := storeName(n)
+	store := launch.Store{DataDir: name, Addr: at.addrs[0], MetricsAddr: at.metricsAddr, PD: s.cluster.pds[0]}
+	if !s.LogOnDisk {
+		store.RaftLogDir = at.host.raftLogs + "/" + name
+	}
+	if s.Delays.RoundTrip > 0 {
+		if store.AdvertiseAddr, err = s.cluster.behindProxy(store.Addr, s.Delays.RoundTrip); err != nil {
+			return err
+		}
+	}
+	var wrapper []string
+	if s.Delays.Sync > 0 {
+		wrapper = delay.SyncCommand(s.Delays.Sync, s.cluster.syncLog(name))
+	}
+	return s.start(at.host, "kvnode", name, wrapper, slices.Concat(store.Args(), s.commonFlags("kvnode"), s.StoreFlags))
 }
 
 func (s *starter) storeHost(store int) string {
@@ -133,38 +141,42 @@ func (s *starter) storeHost(store int) string {
 	return thisMachine
 }
 
-// start returns the addresses of the role's listeners.
-func (s *starter) start(ctx context.Context, r role) (addrs []string, _ error) {
-	h, err := s.host(ctx, r.host)
+// placement is the machine of a daemon and the addresses on which it will listen.
+type placement struct {
+	host        *host
+	addrs       []string
+	metricsAddr string // always on loopback
+}
+
+// place chooses addresses on a machine for a daemon's listeners, and one more for its metrics.
+func (s *starter) place(ctx context.Context, machine string, listeners int) (placement, error) {
+	h, err := s.host(ctx, machine)
 	if err != nil {
-		return nil, err
+		return placement{}, err
 	}
-	ports, err := s.takePorts(len(r.listeners) + 1)
+	ports, err := s.takePorts(listeners + 1)
 	if err != nil {
-		return nil, err
+		return placement{}, err
 	}
-	args := []string{"--insecure", s.memoryFlag(r.kind), fmt.Sprint("--metrics-addr=127.0.0.1:", ports[len(r.listeners)])}
-	for i, flag := range r.listeners {
-		addrs = append(addrs, net.JoinHostPort(h.ip, strconv.Itoa(ports[i])))
-		args = append(args, "--"+flag+"="+addrs[i])
+	at := placement{host: h, metricsAddr: launch.Loopback(ports[listeners])}
+	for _, port := range ports[:listeners] {
+		at.addrs = append(at.addrs, net.JoinHostPort(h.ip, strconv.Itoa(port)))
 	}
-	if r.kind == "kvnode" && s.Delays.RoundTrip > 0 {
-		proxy, err := s.cluster.behindProxy(addrs[0], s.Delays.RoundTrip)
-		if err != nil {
-			return nil, err
-		}
-		args = append(args, "--advertise-addr="+proxy)
-	}
-	var wrapper []string
-	if r.kind == "kvnode" && s.Delays.Sync > 0 {
-		wrapper = delay.SyncCommand(s.Delays.Sync, s.cluster.syncLog(r.name))
-	}
-	p, err := h.start(r.kind, r.name, wrapper, slices.Concat(args, s.cluster.tlsFlags(), s.Flags, r.flags(h)))
+	return at, nil
+}
+
+func (s *starter) commonFlags(kind string) []string {
+	return slices.Concat([]string{"--insecure", s.memoryFlag(kind)}, s.cluster.tlsFlags(), s.Flags)
+}
+
+// start runs a daemon, and counts it as one of the cluster's processes.
+func (s *starter) start(h *host, kind, name string, wrapper, args []string) error {
+	p, err := h.start(kind, name, wrapper, args)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	s.cluster.Processes = append(s.cluster.Processes, p)
-	return addrs, nil
+	return nil
 }
 
 // host returns the shell of a machine, which the first call opens.
@@ -254,16 +266,19 @@ func (s *starter) startRouters(ctx context.Context) error {
 		if s.Remote() {
 			machine = s.SSH.routerHost(n)
 		}
-		addrs, err := s.start(ctx, role{"router", fmt.Sprint("router-", n+1), machine, []string{"addr", "redis-addr"}, func(*host) []string {
-			return append([]string{"--pd=" + c.pds[0], "--http-addr=off"}, s.RouterFlags...)
-		}})
+		at, err := s.place(ctx, machine, 2)
 		if err != nil {
 			return err
 		}
-		if err := c.awaitRouter(ctx, Router{Redis: addrs[1]}); err != nil {
+		router := launch.Router{Addr: at.addrs[0], RedisAddr: at.addrs[1], HTTPAddr: "off", MetricsAddr: at.metricsAddr, PD: c.pds[0]}
+		args := slices.Concat(router.Args(), s.commonFlags("router"), s.RouterFlags)
+		if err := s.start(at.host, "router", fmt.Sprint("router-", n+1), nil, args); err != nil {
 			return err
 		}
-		grpc, redis = append(grpc, addrs[0]), append(redis, addrs[1])
+		if err := c.awaitRouter(ctx, Router{Redis: router.RedisAddr}); err != nil {
+			return err
+		}
+		grpc, redis = append(grpc, router.Addr), append(redis, router.RedisAddr)
 	}
 	c.endpoints = func(target string) []string {
 		return map[string][]string{"miruvor": grpc, "miruvor-unary": grpc, "miruvor-redis": redis}[target]

@@ -4,12 +4,13 @@ import (
 	"context"
 	"fmt"
 	"path/filepath"
+	"strings"
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/miruvor/miruvor/internal/net/listen"
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/internal/launch"
 	"github.com/miruvor/miruvor/tools/internal/proc"
 	"github.com/miruvor/miruvor/tools/internal/usage"
 )
@@ -87,13 +88,14 @@ type Router struct{ GRPC, Redis, Metrics string }
 
 // AddRouter starts another router for a cluster of Miruvor.
 func (c *Cluster) AddRouter(ctx context.Context, binDir string, flags ...string) (Router, error) {
-	ports, err := listen.FreePorts(3)
+	addrs, err := launch.FreeAddrs(3)
 	if err != nil {
 		return Router{}, err
 	}
-	r := Router{Redis: fmt.Sprint("127.0.0.1:", ports[0]), Metrics: fmt.Sprint("127.0.0.1:", ports[1]), GRPC: fmt.Sprint("127.0.0.1:", ports[2])}
-	flags = append([]string{"--pd=" + c.pds[0], "--redis-addr=" + r.Redis, "--addr=" + r.GRPC, "--http-addr=off", "--metrics-addr=" + r.Metrics}, flags...)
-	if err := c.started("router", fmt.Sprint("router-", ports[0]), filepath.Join(binDir, "miruvor-router"), flags...); err != nil {
+	r := Router{Redis: addrs[0], Metrics: addrs[1], GRPC: addrs[2]}
+	router := launch.Router{Addr: r.GRPC, RedisAddr: r.Redis, HTTPAddr: "off", MetricsAddr: r.Metrics, PD: c.pds[0]}
+	_, port, _ := strings.Cut(r.Redis, ":")
+	if err := c.started("router", "router-"+port, filepath.Join(binDir, launch.RouterBinary), router.Args(flags...)...); err != nil {
 		return Router{}, err
 	}
 	return r, c.awaitRouter(ctx, r)

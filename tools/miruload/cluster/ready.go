@@ -1,49 +1,20 @@
 package cluster
 
 import (
-	"encoding/json"
-	"fmt"
-	"os"
-
+	"github.com/miruvor/miruvor/tools/internal/launch"
 	"github.com/miruvor/miruvor/tools/internal/usage"
 )
 
-// Ready is what the ready file of `miructl playground` says, as far as a load
-// needs it.
-type Ready struct {
-	PD []struct {
-		Addr string `json:"addr"`
-		PID  int    `json:"pid"`
-	} `json:"pd"`
-	Stores  []ReadyStore `json:"stores"`
-	Routers []struct {
-		GRPC  string `json:"grpc"`
-		Redis string `json:"redis"`
-		HTTP  string `json:"http"`
-		PID   int    `json:"pid"`
-	} `json:"routers"`
-}
+// Ready is the content of the ready file of `miructl playground`.
+type Ready launch.Ready
 
 // ReadyStore is a store, and the command that starts it again.
-type ReadyStore struct {
-	ID      uint64 `json:"id"`
-	PID     int    `json:"pid"`
-	DataDir string `json:"data_dir"`
-	LogDir  string `json:"log_dir"`
-	Command string `json:"command"`
-}
+type ReadyStore = launch.ReadyStore
 
 // ReadReady reads the file.
 func ReadReady(path string) (Ready, error) {
-	var r Ready
-	text, err := os.ReadFile(path)
-	if err != nil {
-		return r, err
-	}
-	if err := json.Unmarshal(text, &r); err != nil {
-		return r, fmt.Errorf("%s: not a ready file of a playground: %w", path, err)
-	}
-	return r, nil
+	r, err := launch.ReadReady(path)
+	return Ready(r), err
 }
 
 // Processes lists all servers.

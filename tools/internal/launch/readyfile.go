@@ -1,4 +1,4 @@
-package playground
+package launch
 
 import (
 	"encoding/json"
@@ -6,7 +6,8 @@ import (
 	"os"
 )
 
-// Ready is what the ready file says, for programs that start a playground.
+// Ready is the content of the ready file of `miructl playground`. Programs that start a playground
+// depend on its format.
 type Ready struct {
 	PD      []ReadyPD     `json:"pd"`
 	Stores  []ReadyStore  `json:"stores"`
@@ -42,8 +43,8 @@ type ReadyRouter struct {
 	Command  string `json:"command"`
 }
 
-// write puts the whole file in place at once: a reader sees all of it or none.
-func (r Ready) write(path string) error {
+// Write puts the whole file in place at once: a reader sees all of it or none.
+func (r Ready) Write(path string) error {
 	text, err := json.MarshalIndent(r, "", "  ")
 	if err != nil {
 		return err
@@ -55,4 +56,17 @@ func (r Ready) write(path string) error {
 		return fmt.Errorf("write --ready-file: %w", err)
 	}
 	return nil
+}
+
+// ReadReady reads a ready file.
+func ReadReady(path string) (Ready, error) {
+	var r Ready
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return r, err
+	}
+	if err := json.Unmarshal(text, &r); err != nil {
+		return r, fmt.Errorf("%s: not a ready file of a playground: %w", path, err)
+	}
+	return r, nil
 }
