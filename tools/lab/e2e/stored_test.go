@@ -55,7 +55,10 @@ func TestEndToEndStoredDataOpens(t *testing.T) {
 			c.startAgain()
 			c.expectOnEveryReplica(want)
 			if hasNamespace {
-				c.expectCountersOfStoredNamespace()
+				c.expectCounters("stored-namespace", len(storedNamespaceKey+"value"))
+			}
+			if strings.Contains(c.ctl("namespace", "ls"), "stored-cache") {
+				c.expectStoredCache()
 			}
 		})
 	}
@@ -64,8 +67,8 @@ func TestEndToEndStoredDataOpens(t *testing.T) {
 // storedNamespaceKey is written before the raise, so the shard of a released cluster has to count it afterwards.
 const storedNamespaceKey = "{__ns:stored-namespace__}3:counted"
 
-// expectCountersOfStoredNamespace waits until the router knows the size without a scan.
-func (c *cluster) expectCountersOfStoredNamespace() {
+// expectCounters waits until the router knows the size of a namespace with one key, without a scan.
+func (c *cluster) expectCounters(namespace string, bytes int) {
 	c.t.Helper()
 	pages := func() float64 { return c.router.metric(c.t, "miruvor_router_requests_total", `call="scan_page"`) }
 	eventually(c.t, time.Minute, "the counters of the namespace", func() error {
@@ -76,10 +79,10 @@ func (c *cluster) expectCountersOfStoredNamespace() {
 			} `json:"size"`
 		}
 		before := pages()
-		if err := c.queryJSON(&shown, "namespace", "show", "stored-namespace"); err != nil {
+		if err := c.queryJSON(&shown, "namespace", "show", namespace); err != nil {
 			return err
 		}
-		if scanned := pages() - before; scanned > 0 || shown.Size.Keys != 1 || shown.Size.Bytes != len(storedNamespaceKey+"value") {
+		if scanned := pages() - before; scanned > 0 || shown.Size.Keys != 1 || shown.Size.Bytes != bytes {
 			return fmt.Errorf("%+v, after a scan of %v pages", shown.Size, scanned)
 		}
 		return nil

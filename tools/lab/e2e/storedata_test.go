@@ -57,7 +57,12 @@ func storeData(t *testing.T, target, raftLog string) {
 	if c.featureLevel().Level >= 8 {
 		c.storeChain(dir, raftLog == "disk")
 	}
-	c.ctl("backup", "create", filepath.Join(dir, "backup"))
+	create := []string{"backup", "create", filepath.Join(dir, "backup")}
+	if strings.Contains(c.ctl("quota", "set", "--help"), "--evict") {
+		c.storeCache()
+		create = append(create, "--exclude-namespace", "stored-cache")
+	}
+	c.ctl(create...)
 	records, err := json.Marshal(c.samples())
 	if err != nil {
 		t.Fatal(err)
@@ -78,6 +83,34 @@ func storeData(t *testing.T, target, raftLog string) {
 	if err := os.CopyFS(target, os.DirFS(dir)); err != nil {
 		t.Fatal(err)
 	}
+}
+
+// storedCacheFields makes the hash of the stored cache large enough to have nodes.
+const storedCacheFields = 2000
+
+// storeCache leaves a namespace with an eviction policy, keyspace events and counters.
+func (c *cluster) storeCache() {
+	c.t.Helper()
+	c.ctl("namespace", "create", "stored-cache")
+	c.ctl("namespace", "set", "stored-cache", "--keyspace-events", "Ex")
+	c.ctl("quota", "set", "--namespace", "stored-cache", "--storage", "1GiB", "--evict", "volatile-lru")
+	password := strings.TrimSpace(c.ctl("user", "add", "cache-user", "--namespace", "stored-cache", "--role", "readwrite", "--generate-password"))
+	conn := redistest.Dial(c.t, c.router.redis)
+	defer conn.Close()
+	expectText(c.t, conn.Do("auth", "cache-user", password), "+OK")
+	hset := []string{"hset", "hash"}
+	for i := range storedCacheFields {
+		hset = append(hset, fmt.Sprintf("%04d", i), "value!")
+	}
+	expectText(c.t, conn.Do(hset...), fmt.Sprint(":", storedCacheFields))
+}
+
+// expectStoredCache checks what storeCache has left.
+func (c *cluster) expectStoredCache() {
+	c.t.Helper()
+	expectText(c.t, c.ctl("namespace", "show", "stored-cache"), "volatile-lru", "xE")
+	bytes := len("{__ns:stored-cache__}0:hash") + storedCacheFields*len("0000value!")
+	c.expectCounters("stored-cache", bytes)
 }
 
 // storeChain follows further writes: new, changed and deleted keys, and an edit of a large collection.
