@@ -23,6 +23,7 @@ import (
 	"github.com/miruvor/miruvor/internal/security/tlsconfig"
 	"github.com/miruvor/miruvor/internal/testutil/tlstest"
 	"github.com/miruvor/miruvor/pd/client"
+	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
@@ -166,7 +167,7 @@ func TestWithoutRolesOnlyLocalCallersAreTrusted(t *testing.T) {
 	}{{"127.0.0.1", false, true}, {"192.0.2.1", false, false}, {"192.0.2.1", true, true}} {
 		s := &Server{config: Config{Insecure: c.insecure}}
 		o := s.originOf(peer.NewContext(t.Context(), &peer.Peer{Addr: &net.TCPAddr{IP: net.ParseIP(c.ip)}}))
-		var current term
+		current := term{view: new(cluster.View)}
 		current.policy.Store(access.Compile(&pdpb.AccessPolicy{Users: []*pdpb.User{{Name: "ann"}}}))
 		update, _ := (&accessFeed{wanted: true, trusted: o.Trusted}).complete(&current, nil)
 		if got := len(update.Access.Users) > 0; got != c.want || update.Access.UsersWithheld == got {
