@@ -26,6 +26,7 @@ func (g *Guard) LimitAge(ctx context.Context, limit time.Duration, log *slog.Log
 		if expired {
 			g.state.Store(&state{
 				policy: current.policy, accounts: current.accounts, occupancies: current.occupancies, outdated: true, replaced: make(chan struct{}),
+				counted: current.counted, // the next policy reuses these quotas, and a stopped cacheGate cannot start again
 			})
 			close(current.replaced)
 		}

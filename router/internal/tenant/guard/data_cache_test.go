@@ -162,3 +162,28 @@ func TestACacheRefusesWritesOnlyIfItCannotEvict(t *testing.T) {
 		}
 	})
 }
+
+func TestACacheIsStillShrunkAfterItsPolicyWasOutdated(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, p := &slowCache{perStep: fittingKeys}, cachePolicy(byKeys)
+		p.Enabled = true
+		g, _ := enforcing(p)
+		log := slog.New(slog.DiscardHandler)
+		go g.CountData(t.Context(), guard.Sources{Shrink: s.shrink}, log)
+		go g.LimitAge(t.Context(), time.Minute, log)
+		pass(2 * time.Minute)
+		if !g.Outdated() {
+			t.Fatal("the policy is not outdated")
+		}
+		g.Enforce(nil)
+		s.mu.Lock()
+		s.keys = 2 * fittingKeys
+		s.mu.Unlock()
+		pass(20 * time.Second)
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if s.keys != fittingKeys {
+			t.Errorf("the cache has %d keys", s.keys)
+		}
+	})
+}
