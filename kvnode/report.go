@@ -111,6 +111,7 @@ func (r *reporter) handleInstructions(o *pdpb.Orders) {
 	}
 	r.node.store.NoteClusterLevel(level.Of(o.Level))
 	r.node.store.SetTxnSync(!o.TxnSyncOff)
+	r.node.store.EvictionFence.SetRevision(o.AccessRevision)
 	if len(o.Stores) > 0 && o.StoresVersion != r.stores {
 		r.stores = o.StoresVersion
 		r.node.saveAddresses(o.StoresVersion, o.Stores)

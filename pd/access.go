@@ -188,6 +188,7 @@ func (t *term) writeAccess(next *pdpb.AccessPolicy) error {
 	}
 	t.setPolicy(next)
 	t.routes.notify()
+	t.instructions.notify() // stores stop evicting by the former revision
 	return nil
 }
 

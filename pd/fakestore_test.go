@@ -43,7 +43,8 @@ type fakeStore struct {
 	groups    *fakeGroups
 	discarded []uint64
 
-	txnSyncOff atomic.Bool // as last instructed
+	txnSyncOff     atomic.Bool   // as last instructed
+	accessRevision atomic.Uint64 // as last instructed
 }
 
 // startStore registers a store and has it report until the test ends or stop
@@ -143,6 +144,7 @@ func (s *fakeStore) obey(resp *pdpb.Orders) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.txnSyncOff.Store(resp.TxnSyncOff)
+	s.accessRevision.Store(resp.AccessRevision)
 	if resp.StoresVersion > s.version {
 		s.version, s.stores = resp.StoresVersion, resp.Stores
 	}

@@ -104,7 +104,7 @@ func (h *heartbeatStream) handleReport(report *pdpb.StoreReport) (err error) {
 // respond sends instructions, and the store list if it changed, after each report and whenever
 // records change. It returns nil when the term is over.
 func (h *heartbeatStream) respond(received <-chan error) error {
-	var known uint64
+	var known, sentRevision uint64
 	for {
 		changed := h.instructions.listen()
 		reported := false
@@ -123,13 +123,16 @@ func (h *heartbeatStream) respond(received <-chan error) error {
 		if resp.Copy, err = h.feed.next(); err != nil {
 			return err
 		}
-		if !reported && len(resp.Orders) == 0 && len(resp.Stores) == 0 && resp.Copy.Version == 0 {
+		if reported || sentRevision > 0 { // only a report shows that this driver's records are not outdated
+			resp.AccessRevision = h.policy.Load().Record().Revision
+		}
+		if !reported && len(resp.Orders) == 0 && len(resp.Stores) == 0 && resp.Copy.Version == 0 && resp.AccessRevision == sentRevision {
 			continue
 		}
 		if err := h.stream.Send(resp); err != nil {
 			return err
 		}
-		known = max(known, resp.StoresVersion)
+		known, sentRevision = max(known, resp.StoresVersion), resp.AccessRevision
 		h.metrics.countInstructions(resp.Orders)
 	}
 }

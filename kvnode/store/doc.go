@@ -46,6 +46,7 @@
 //	confirming a read; a lease's length; its clock  shard/reads.go; shard/lease.go; lease.go
 //	when keys are reaped; how many per entry        expiry.go; shard/fsm/limits.go (MaxReap)
 //	a step of eviction; what counts as a use        eviction.go; eviction_recency.go
+//	which routers may evict                         eviction_fence.go
 //	ops that read; waiting for a key                collection_read.go; collection_wait.go
 //	the memory of replies; who waits for it         replies.go
 //	when the nodes of deleted collections go        collection_reclaim.go

@@ -2,6 +2,7 @@ package store
 
 import (
 	"maps"
+	"slices"
 
 	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/level"
@@ -62,6 +63,12 @@ func (we *workerEviction) begin(h *replicaHandle, r *Request, nowMs uint64) {
 		return
 	}
 	ask, step := r.Call.GetEvict(), &evictionStep{request: r, replica: h}
+	if ask.Target != nil && !we.store.EvictionFence.admits(ask.PolicyRevision) {
+		r.refuse(refused(kvpb.Reason_REASON_INVALID_ARGUMENT, h.shard,
+			"store %v evicts nothing for revision %d of the access policy, which the placement driver has not confirmed: see miructl cluster health",
+			we.store.config.Store, ask.PolicyRevision))
+		return
+	}
 	if ask.IsCache {
 		step.table = we.store.recency.track(ask.Prefix, nowMs, we.store.config.RecencyBytes)
 	}
@@ -138,7 +145,8 @@ func excess(size, limit uint64) uint64 { return size - min(size, limit) }
 // handle runs after the applier, and again after the proposal.
 func (s *evictionStep) handle(w *worker) {
 	h := s.replica
-	if s.proposal == nil && len(s.victims) > 0 && w.replicas[h.shard] == h {
+	admitted := w.store.EvictionFence.admits(s.request.Call.GetEvict().PolicyRevision) // the policy may have changed meanwhile
+	if s.proposal == nil && len(s.victims) > 0 && w.replicas[h.shard] == h && admitted {
 		s.propose(w)
 		return
 	}
@@ -158,6 +166,18 @@ func (s *evictionStep) handle(w *worker) {
 }
 
 func (s *evictionStep) abandon() { s.request.refuse(s.request.store.shuttingDown(s.replica.shard)) }
+
+// refuseSteps refuses the steps among the queued jobs of a discarded replica, and returns the other jobs.
+// To abandon a step would tell its router that the whole store is stopping.
+func (we *workerEviction) refuseSteps(jobs []job) []job {
+	return slices.DeleteFunc(jobs, func(j job) bool {
+		step, isStep := j.task.(*evictionStep)
+		if isStep {
+			step.request.refuse(we.store.noReplica(step.replica.shard))
+		}
+		return isStep
+	})
+}
 
 func (s *evictionStep) propose(w *worker) {
 	s.proposal = &fsm.Proposal{Command: command.Command{Kind: command.Batch}, Deadline: s.request.deadline}

@@ -13,13 +13,16 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-const cachePrefix = "{__ns:cache__}"
+const (
+	cachePrefix   = "{__ns:cache__}"
+	cacheRevision = 5
+)
 
 func inCache(name string) string { return cachePrefix + "0:" + name }
 
 // evictCall only reports if keys is negative.
 func evictCall(keys int) *kvpb.Request {
-	ask := &kvpb.EvictRequest{Prefix: []byte(cachePrefix), IsCache: true}
+	ask := &kvpb.EvictRequest{Prefix: []byte(cachePrefix), IsCache: true, PolicyRevision: cacheRevision}
 	if keys >= 0 {
 		ask.Target = &kvpb.EvictTarget{Keys: uint64(keys), Bytes: 1 << 40}
 	}
@@ -30,6 +33,7 @@ func evictCall(keys int) *kvpb.Request {
 func newCacheRig(t *testing.T, names ...string) *txnRig {
 	x := newTxnRig(t)
 	x.raiseToCounters()
+	x.EvictionFence.SetRevision(cacheRevision)
 	x.must(evictCall(-1))
 	for _, name := range names {
 		x.later(putCall(inCache(name), "value"))
@@ -191,4 +195,70 @@ func TestAStoreForgetsACacheThatNoRouterNames(t *testing.T) {
 	if x.recency.current.Load() != nil || len(x.handle().eviction.sweeps) > 0 {
 		t.Error("the table or the sweep is still there")
 	}
+}
+
+func TestOnlyARouterWithTheCurrentPolicyEvicts(t *testing.T) {
+	for name, c := range map[string]struct {
+		told   []uint64
+		router uint64
+		evicts bool
+	}{
+		"the same revision":                       {[]uint64{4, 5}, 5, true},
+		"a response without a revision":           {[]uint64{5, 0}, 5, true},
+		"a router that is ahead of the store":     {[]uint64{5}, 6, true},
+		"a router that has lost the driver":       {[]uint64{5, 6}, 5, false},
+		"a restarted store":                       {nil, 5, false},
+		"a restored driver":                       {[]uint64{9, 5}, 5, true},
+		"a router with the policy before restore": {[]uint64{9, 5}, 9, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			x := newTxnRig(t)
+			x.raiseToCounters()
+			x.must(putCall(inCache("a"), "value"))
+			for _, revision := range c.told {
+				x.EvictionFence.SetRevision(revision)
+			}
+			report, step := evictCall(-1), evictCall(0)
+			report.GetEvict().PolicyRevision, step.GetEvict().PolicyRevision = c.router, c.router
+			if got := x.must(report).GetEvict(); got.Keys != 1 {
+				t.Errorf("the report is %v", got)
+			}
+			if c.evicts {
+				x.must(step)
+				x.wantKeys()
+				return
+			}
+			x.wantRefusal(x.send(step), kvpb.Reason_REASON_INVALID_ARGUMENT, "evicts nothing for revision")
+			x.wantKeys("a")
+		})
+	}
+}
+
+// evictionRequest returns a request for all keys as a worker gets it, and its future response.
+func (x *txnRig) evictionRequest() (*Request, *pendingCall) {
+	call, p := evictCall(0), &pendingCall{}
+	call.Target = x.target()
+	return &Request{Call: call, store: x.Store, Respond: func(_ *Request, response *kvpb.Response) { p.Response = response }}, p
+}
+
+func TestAChangeOfThePolicyStopsAStepThatHasBegun(t *testing.T) {
+	x := newCacheRig(t, "a")
+	r, p := x.evictionRequest()
+	x.workers[0].eviction.begin(x.handle(), r, x.config.Raft.Elapsed())
+	x.EvictionFence.SetRevision(cacheRevision + 1)
+	x.pass(x.config.TickEvery)
+	if p.GetEvict().GetKeys() != 1 {
+		t.Errorf("got %v", p.Response)
+	}
+	x.wantKeys("a")
+}
+
+func TestAQueuedStepOfADiscardedReplicaIsRefusedAsMisrouted(t *testing.T) {
+	x := newCacheRig(t, "a")
+	r, p := x.evictionRequest()
+	h := x.handle()
+	h.unapplied = append(h.unapplied, job{replica: h, task: &evictionStep{request: r, replica: h}})
+	discard{h.shard, h.raft.Identity().Peer}.handle(x.workers[0])
+	x.settle()
+	x.wantRefusal(p, kvpb.Reason_REASON_NO_SHARD, "hosts no replica")
 }

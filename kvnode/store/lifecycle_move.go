@@ -101,7 +101,7 @@ func (e discard) handle(w *worker) {
 	h.raft.Spilling().Clear()
 	delete(w.replicas, e.id)
 	w.byShard = without(w.byShard, h)
-	abandon(w.drainQueue(h))
+	abandon(w.eviction.refuseSteps(w.drainQueue(h)))
 	w.txns.closeReplica(h, w.store.noReplica(e.id))
 	w.applier.jobs.post(job{task: dropRunning{h}})
 }

@@ -57,6 +57,8 @@ type Store struct {
 	Verifier *Verifier
 	// Durability follows the placement driver's changes of wal.sync and raft.log.
 	Durability *Durability
+	// EvictionFence follows the placement driver's revision of the access policy.
+	EvictionFence EvictionFence
 
 	config   Config
 	log      *slog.Logger

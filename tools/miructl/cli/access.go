@@ -43,15 +43,18 @@ func (e *env) editAccess(cmd *cobra.Command, result string, edit func(*pdpb.Acce
 // editWithSecret is editAccess for a change that may have generated a secret.
 func (e *env) editWithSecret(cmd *cobra.Command, view changedView, edit func(*pdpb.AccessPolicy) error) error {
 	return e.askPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
-		var staysOpen bool
+		var staysOpen, changesCache bool
 		changed, err := e.changeAccess(ctx, pd, func(p *pdpb.AccessPolicy) error {
 			before := proto.CloneOf(p)
 			err := edit(p)
-			staysOpen = awaitsEnabling(before, p)
+			staysOpen, changesCache = awaitsEnabling(before, p), changesQuotaOfCache(before, p)
 			return err
 		})
 		if err != nil {
 			return e.showSecretIfUncertain(cmd, view, err)
+		}
+		if changesCache && len(changed.Unconfirmed) > 0 {
+			defer warnf(cmd, "such a router may go on deleting keys by the former quota, in stores that cannot reach the placement driver either")
 		}
 		if staysOpen {
 			defer cmd.PrintErrln("Users and roles have no effect until `miructl auth enable`.")

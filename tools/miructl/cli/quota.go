@@ -8,6 +8,7 @@ import (
 
 	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -76,6 +77,13 @@ func newQuotaSet(e *env) *cobra.Command {
 	cmd.Flags().Func("evict", "the `policy` by which a namespace removes keys at --storage or --keys: allkeys-lru, volatile-lru or off", eviction.set)
 	cmd.MarkFlagsOneRequired("requests", "bytes", "keys", "storage", "watches", "evict")
 	return cmd
+}
+
+// changesQuotaOfCache reports whether an edit changes or removes the quota of a namespace that has evicted so far.
+func changesQuotaOfCache(before, after *pdpb.AccessPolicy) bool {
+	return slices.ContainsFunc(before.Namespaces, func(n *pdpb.Namespace) bool {
+		return access.Evicts(n.Quota) && !proto.Equal(n.Quota, access.Find(after.Namespaces, n.Name).GetQuota())
+	})
 }
 
 // evictionFlag is --evict.

@@ -18,28 +18,38 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sync/singleflight"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/internal/api/calls"
-	"github.com/miruvor/miruvor/router/internal/request/dispatch"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 	"github.com/miruvor/miruvor/router/routing/parts"
 )
 
-// maxRequests bounds the requests in flight for one namespace.
-const maxRequests = 64
-
-var errMoved = errors.New("a shard of the namespace has split")
+const (
+	// maxRequests bounds the requests that one round has in flight for a namespace.
+	maxRequests = 64
+	// measureTimeout is how long the shards of a cache wait for one that does not report its size. It is well
+	// below the time for which a write waits for eviction.
+	measureTimeout = 2 * time.Second
+	// refusedPause follows a step that no shard has accepted, unless a new policy arrives first.
+	refusedPause = 250 * time.Millisecond
+)
 
 // Evictor is safe for concurrent use.
 type Evictor struct {
-	calls   *calls.Runner
+	// shardsOf and send reach the cluster. Tests replace them.
+	shardsOf func(prefix []byte) ([]parts.Pin, error)
+	send     func(context.Context, parts.Pin, *kvpb.EvictRequest) (*kvpb.EvictResponse, error)
+
 	guard   *guard.Guard
 	evicted *prometheus.CounterVec
 	reports singleflight.Group // by the ID of the namespace
@@ -50,7 +60,8 @@ type Evictor struct {
 
 // New returns an Evictor, and registers its metric.
 func New(runner *calls.Runner, g *guard.Guard, metrics prometheus.Registerer) *Evictor {
-	e := &Evictor{calls: runner, guard: g, byID: map[uint64]*tally{}}
+	c := cluster{runner}
+	e := &Evictor{shardsOf: c.shardsOf, send: c.send, guard: g, byID: map[uint64]*tally{}}
 	e.evicted = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "miruvor_router_evicted_keys_total", Help: "Keys that were evicted at this router's request, by the name of their namespace.",
 	}, []string{"name"})
@@ -68,21 +79,39 @@ type part struct {
 }
 
 // Shrink implements guard.Shrink. It measures the cache, and asks for one step of eviction if that is over its quota.
-// A shard that does not answer counts with its last size, so that the others go on.
+// It does not wait long for an unavailable shard, so that the others go on.
 func (e *Evictor) Shrink(ctx context.Context, record *pdpb.Namespace) (guard.CacheSize, error) {
-	n, quota := guard.NamespaceOf(record), record.Quota
-	request := &kvpb.EvictRequest{Prefix: n.Prefix(), IsCache: true, OnlyExpiring: quota.GetEviction() == pdpb.Eviction_EVICTION_VOLATILE_LRU}
+	changed := e.guard.Changed()
+	// The quota must come from the revision that the requests name. record may be older.
+	n, policy := guard.NamespaceOf(record), e.guard.Policy()
+	var quota *pdpb.Quota // without limits, unless the namespace is still this cache
+	if current := policy.Namespace(n.Name); current.GetId() == n.ID && access.Evicts(current.GetQuota()) {
+		quota = current.GetQuota()
+	}
+	request := &kvpb.EvictRequest{
+		Prefix: n.Prefix(), IsCache: true, OnlyExpiring: quota.GetEviction() == pdpb.Eviction_EVICTION_VOLATILE_LRU, PolicyRevision: policy.Record().Revision,
+	}
 	all, err := e.measure(ctx, n, request)
 	if err != nil {
 		return guard.CacheSize{}, err
 	}
-	e.askAll(ctx, n, request, setTargets(all, quota, rand.Float64()))
+	evicting := setTargets(all, quota, rand.Float64())
+	e.askAll(ctx, n, request, evicting, false)
+	if len(evicting) > 0 && !slices.ContainsFunc(evicting, (*part).answered) {
+		select { // the stores may know a newer policy; the cache's writers wait for it too
+		case <-changed:
+		case <-time.After(refusedPause):
+		case <-ctx.Done():
+		}
+	}
 	size := sizeOf(all)
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.tallyOf(n).exhausted = size.Exhausted
 	return size, nil
 }
+
+func (p *part) answered() bool { return p.err == nil }
 
 // Removals counts the keys of any namespace that were evicted or have expired. It asks the shards, and returns
 // what it knew before if ctx ends first.
@@ -98,80 +127,105 @@ func (e *Evictor) Removals(ctx context.Context, n guard.Namespace) (evicted, exp
 	return status.Evicted, status.Expired
 }
 
-// measure asks all shards of a namespace for its size. It fails if none has answered.
+// measure asks the shards of a namespace for its size. It fails if none has answered.
 func (e *Evictor) measure(ctx context.Context, n guard.Namespace, request *kvpb.EvictRequest) ([]*part, error) {
-	table, notReady := e.calls.Dispatcher.Routes()
-	if notReady != nil {
-		return nil, kvpb.Error(notReady)
+	pins, err := e.shardsOf(request.Prefix)
+	if err != nil {
+		return nil, err
 	}
-	var all []*part
-	for _, route := range table.Overlapping(parts.HashesOf(request.Prefix)) {
-		all = append(all, &part{pin: parts.PinOf(route)})
+	all, asked := e.recall(n, pins)
+	othersWait := len(asked) > 1
+	if len(asked) == 0 { // no shard is available, so a long wait holds up no other
+		asked = all
 	}
-	e.recall(n, all)
-	e.askAll(ctx, n, request, all)
+	e.askAll(ctx, n, request, asked, othersWait)
 	if slices.ContainsFunc(all, func(p *part) bool { return errors.Is(p.err, errMoved) }) {
 		return e.measure(ctx, n, request) // the routes have its children now
 	}
-	if slices.ContainsFunc(all, func(p *part) bool { return p.err == nil }) {
+	e.probeUnavailable(ctx, n, request, all)
+	if slices.ContainsFunc(all, (*part).answered) {
 		return all, nil
 	}
-	return nil, all[0].err
+	return nil, asked[0].err
 }
 
-// recall gives the parts their last responses, and forgets those of other shards.
-func (e *Evictor) recall(n guard.Namespace, all []*part) {
+// recall returns the parts with their last responses, and those among them that were available. It forgets other shards.
+func (e *Evictor) recall(n guard.Namespace, pins []parts.Pin) (all, available []*part) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	t, kept := e.tallyOf(n), map[ident.ShardID]*kvpb.EvictResponse{}
-	for _, p := range all {
-		p.got = t.last[p.pin.Shard]
-		kept[p.pin.Shard] = p.got
+	t := e.tallyOf(n)
+	last, failures := map[ident.ShardID]*kvpb.EvictResponse{}, map[ident.ShardID]error{}
+	for _, pin := range pins {
+		p := &part{pin: pin, got: t.last[pin.Shard], err: t.failures[pin.Shard]}
+		last[pin.Shard], failures[pin.Shard] = p.got, p.err
+		all = append(all, p)
+		if p.answered() {
+			available = append(available, p)
+		}
 	}
-	t.last = kept
+	t.last, t.failures = last, failures
+	return all, available
 }
 
-func (e *Evictor) askAll(ctx context.Context, n guard.Namespace, request *kvpb.EvictRequest, all []*part) {
-	ctx = guard.Trusted(ctx)
+// askAll sends a request to each part, and stores the result in it. With hurry, each has only measureTimeout.
+func (e *Evictor) askAll(ctx context.Context, n guard.Namespace, request *kvpb.EvictRequest, all []*part, hurry bool) {
 	var group errgroup.Group
 	group.SetLimit(maxRequests)
 	for _, p := range all {
 		group.Go(func() error {
-			if p.err = e.ask(ctx, request, p); p.err == nil {
-				e.note(n, request, p)
+			if !hurry {
+				e.ask(ctx, n, request, p)
+				return nil
 			}
+			ctx, cancel := context.WithTimeout(ctx, measureTimeout)
+			defer cancel()
+			e.ask(ctx, n, request, p)
 			return nil
 		})
 	}
 	_ = group.Wait() // each part has its own error
 }
 
-func (e *Evictor) ask(ctx context.Context, request *kvpb.EvictRequest, p *part) error {
-	request = &kvpb.EvictRequest{Prefix: request.Prefix, IsCache: request.IsCache, OnlyExpiring: request.OnlyExpiring, Target: p.target}
-	responses := make(chan *kvpb.Response, 1)
-	e.calls.Dispatcher.StartPinned(ctx, dispatch.Pinned{
-		Pin: p.pin, Request: &kvpb.Request{Call: &kvpb.Request_Evict{Evict: request}}, Deadline: e.calls.StepDeadline(ctx),
-		Respond: func(r *kvpb.Response) { responses <- r }, Moved: func(*parts.Doubt) { responses <- nil },
-	})
-	switch r := <-responses; {
-	case r == nil:
-		return errMoved
-	case r.GetError() != nil:
-		return kvpb.Error(r.GetError())
-	case !r.GetEvict().GetCounted():
-		return guard.ErrNoCounters
-	default:
-		p.got = r.GetEvict()
-		return nil
+// ask stores the result of one request in the part and in the tally.
+func (e *Evictor) ask(ctx context.Context, n guard.Namespace, request *kvpb.EvictRequest, p *part) {
+	request = proto.CloneOf(request)
+	request.Target = p.target
+	got, err := e.send(ctx, p.pin, request)
+	p.err = err
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	t := e.tallyOf(n)
+	if p.target == nil && !errors.Is(err, errMoved) { // an available shard may refuse a target
+		t.failures[p.pin.Shard] = err
+	}
+	if err != nil {
+		return
+	}
+	p.got = got
+	t.add(p.pin.Shard, got)
+	if request.IsCache {
+		e.evicted.WithLabelValues(n.Name).Add(float64(got.Evicted))
 	}
 }
 
-func (e *Evictor) note(n guard.Namespace, request *kvpb.EvictRequest, p *part) {
+// probeUnavailable keeps one request under way to each shard that has failed. Once the shard answers, measure
+// asks it again.
+func (e *Evictor) probeUnavailable(ctx context.Context, n guard.Namespace, request *kvpb.EvictRequest, all []*part) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.tallyOf(n).add(p.pin.Shard, p.got)
-	if request.IsCache {
-		e.evicted.WithLabelValues(n.Name).Add(float64(p.got.Evicted))
+	t := e.tallyOf(n)
+	for _, p := range all {
+		pin := p.pin
+		if p.answered() || t.probing[pin.Shard] {
+			continue
+		}
+		t.probing[pin.Shard] = true
+		go func() {
+			e.ask(ctx, n, request, &part{pin: pin})
+			e.mu.Lock()
+			defer e.mu.Unlock()
+			delete(t.probing, pin.Shard)
+		}()
 	}
 }
 

@@ -12,10 +12,14 @@ type tally struct {
 	last             map[ident.ShardID]*kvpb.EvictResponse // an entry may be nil
 	evicted, expired uint64
 	exhausted        bool
+	// failures has the error of each shard whose last measurement has failed, and nil for the others.
+	failures map[ident.ShardID]error
+	// probing has the failed shards to which a request is under way in the background.
+	probing map[ident.ShardID]bool
 }
 
 func newTally(name string) *tally {
-	return &tally{name: name, last: map[ident.ShardID]*kvpb.EvictResponse{}}
+	return &tally{name: name, last: map[ident.ShardID]*kvpb.EvictResponse{}, failures: map[ident.ShardID]error{}, probing: map[ident.ShardID]bool{}}
 }
 
 func (t *tally) add(shard ident.ShardID, got *kvpb.EvictResponse) {

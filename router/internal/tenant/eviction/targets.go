@@ -23,6 +23,7 @@ func sizeOf(all []*part) guard.CacheSize {
 
 // setTargets returns the parts that should evict, with their targets. random is in [0, 1).
 func setTargets(all []*part, quota *pdpb.Quota, random float64) (evicting []*part) {
+	capUnavailable(all, quota)
 	size := sizeOf(all)
 	keys := divide(all, (*kvpb.EvictResponse).GetKeys, excess(size.Keys, quota.GetKeys()), 1, random)
 	bytes := divide(all, (*kvpb.EvictResponse).GetBytes, excess(size.Bytes, quota.GetStorageBytes()), size.Bytes/max(1, size.Keys), random)
@@ -33,6 +34,24 @@ func setTargets(all []*part, quota *pdpb.Quota, random float64) (evicting []*par
 		}
 	}
 	return evicting
+}
+
+// capUnavailable lets a shard that has not answered count with at most an equal share of the quota. It cannot
+// evict, so the others would otherwise be emptied for its excess.
+func capUnavailable(all []*part, quota *pdpb.Quota) {
+	capped := func(size, limit uint64) uint64 {
+		if limit == 0 {
+			return size
+		}
+		return min(size, limit/uint64(len(all)))
+	}
+	for _, p := range all {
+		if !p.answered() {
+			p.got = &kvpb.EvictResponse{
+				Keys: capped(p.got.GetKeys(), quota.GetKeys()), Bytes: capped(p.got.GetBytes(), quota.GetStorageBytes()), Exhausted: p.got.GetExhausted(),
+			}
+		}
+	}
 }
 
 // excess is what must be evicted under a limit, which is zero if there is none.
