@@ -46,8 +46,9 @@ func HasCache(record *pdpb.AccessPolicy) bool {
 // it has also removed their limits.
 func KeepEviction(next, stored *pdpb.AccessPolicy) {
 	for _, n := range next.Namespaces {
-		if old := Find(stored.Namespaces, n.Name); !Evicts(n.Quota) && limitsData(n.Quota) {
-			n.Quota.Eviction = old.GetQuota().GetEviction()
+		// n may be the stored record itself, which others are reading. Then it is never written.
+		if old := Find(stored.Namespaces, n.Name).GetQuota(); Evicts(old) && !Evicts(n.Quota) && limitsData(n.Quota) {
+			n.Quota.Eviction = old.Eviction
 		}
 	}
 }
