@@ -34,7 +34,8 @@ func (a *accessService) GetAccess(context.Context, *pdpb.GetAccessRequest) (*pdp
 	var at level.Level
 	t.withView(func(v *cluster.View) { at = v.Level() })
 	return &pdpb.GetAccessResponse{
-		Policy: access.Redact(t.policy.Load().Record()), KnowsStorageQuotas: true, KnowsEviction: true, KnowsKeyspaceEvents: at >= level.Settings,
+		Policy: access.Redact(t.policy.Load().Record()), KnowsStorageQuotas: true,
+		KnowsEviction: at >= level.Eviction, KnowsKeyspaceEvents: at >= level.Settings,
 	}, nil
 }
 

@@ -155,14 +155,37 @@ func (m *merge) mergeNamespaces(into, saved *pdpb.AccessPolicy) {
 		if own == nil || own.Removing || n.Removing {
 			continue
 		}
-		if proto.Size(n.Quota) > 0 && !proto.Equal(n.Quota, own.Quota) && m.admit("quota of namespace "+n.Name, proto.Size(own.Quota) > 0) {
-			own.Quota = n.Quota
-		}
+		m.mergeQuota(own, n.Quota)
 		if n.OrderedPipelines && !own.OrderedPipelines && m.admit("ordered pipelines of namespace "+n.Name, false) {
 			own.OrderedPipelines = true
 		}
 		m.mergeEvents("namespace "+n.Name, &own.KeyspaceEvents, n.KeyspaceEvents)
 	}
+}
+
+// mergeQuota never makes a namespace evict keys that it has kept so far, whatever the policy for existing items is.
+// A namespace that the restore has created has the saved quota already.
+func (m *merge) mergeQuota(own *pdpb.Namespace, saved *pdpb.Quota) {
+	what, exists := "quota of namespace "+own.Name, proto.Size(own.Quota) > 0
+	conflicts := exists && m.existing == Fail
+	switch {
+	case proto.Size(saved) == 0 || proto.Equal(saved, own.Quota):
+	case evictsMore(saved, own.Quota) && !conflicts:
+		m.leave(what, fmt.Sprintf("it could evict keys that the namespace keeps now; to accept that, run miructl quota set --namespace %s --storage %d --keys %d --evict %s",
+			own.Name, saved.StorageBytes, saved.Keys, access.EvictionName(saved.Eviction)))
+	case m.admit(what, exists):
+		own.Quota = saved
+	}
+}
+
+// evictsMore reports whether next turns eviction on, extends it to keys without a TTL, or lowers a limit of a cache.
+func evictsMore(next, current *pdpb.Quota) bool {
+	if !access.Evicts(next) {
+		return false
+	}
+	lowers := func(next, current uint64) bool { return next != 0 && (current == 0 || next < current) }
+	widens := next.Eviction != current.GetEviction() && current.GetEviction() != pdpb.Eviction_EVICTION_ALLKEYS_LRU
+	return widens || lowers(next.StorageBytes, current.GetStorageBytes()) || lowers(next.Keys, current.GetKeys())
 }
 
 func (m *merge) mergeEvents(of string, own **string, saved *string) {

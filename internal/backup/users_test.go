@@ -123,3 +123,27 @@ func TestKeyspaceEventsAreMergedAndMirrored(t *testing.T) {
 		t.Errorf("mirrored: %v", into)
 	}
 }
+
+func TestAMergeNeverMakesANamespaceEvictMore(t *testing.T) {
+	const all, volatile = pdpb.Eviction_EVICTION_ALLKEYS_LRU, pdpb.Eviction_EVICTION_VOLATILE_LRU
+	for name, c := range map[string]struct {
+		own, saved *pdpb.Quota
+		applied    bool
+	}{
+		"no quota":          {nil, &pdpb.Quota{Keys: 5, Eviction: all}, false},
+		"eviction off":      {&pdpb.Quota{Keys: 5}, &pdpb.Quota{Keys: 5, Eviction: volatile}, false},
+		"a wider policy":    {&pdpb.Quota{Keys: 5, Eviction: volatile}, &pdpb.Quota{Keys: 5, Eviction: all}, false},
+		"a lower limit":     {&pdpb.Quota{Keys: 6, Eviction: all}, &pdpb.Quota{Keys: 5, Eviction: all}, false},
+		"a further limit":   {&pdpb.Quota{Keys: 5, Eviction: all}, &pdpb.Quota{Keys: 5, StorageBytes: 9, Eviction: all}, false},
+		"a higher limit":    {&pdpb.Quota{Keys: 4, Eviction: all}, &pdpb.Quota{Keys: 5, Eviction: all}, true},
+		"a narrower policy": {&pdpb.Quota{Keys: 5, Eviction: all}, &pdpb.Quota{Keys: 5, Eviction: volatile}, true},
+		"no eviction":       {&pdpb.Quota{Keys: 5, Eviction: all}, &pdpb.Quota{Keys: 1}, true},
+	} {
+		own := &pdpb.Namespace{Name: "shop", Quota: c.own}
+		saved := &pdpb.AccessPolicy{Namespaces: []*pdpb.Namespace{{Name: "shop", Quota: c.saved}}}
+		changes, err := MergeUsers(&pdpb.AccessPolicy{Namespaces: []*pdpb.Namespace{own}}, saved, Overwrite, Caller{})
+		if err != nil || len(changes) != 1 || proto.Equal(own.Quota, c.saved) != c.applied || strings.Contains(changes[0].Note, "quota set") == c.applied {
+			t.Errorf("%s: the quota is %v after %v, %v", name, own.Quota, changes, err)
+		}
+	}
+}

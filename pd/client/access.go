@@ -71,6 +71,12 @@ func (c *Client) StoresKeyspaceEvents(ctx context.Context) (bool, error) {
 	return read.GetKnowsKeyspaceEvents(), err
 }
 
+// StoresEviction reports whether the cluster's release and feature level allow a namespace to evict.
+func (c *Client) StoresEviction(ctx context.Context) (bool, error) {
+	read, err := callAccess(ctx, c, "get users", pdpb.AccessClient.GetAccess, &pdpb.GetAccessRequest{})
+	return read.GetKnowsEviction(), err
+}
+
 func (c *Client) changeAccess(ctx context.Context, local bool, edit func(*pdpb.AccessPolicy) error) (*pdpb.SetAccessResponse, error) {
 	for range maxEdits {
 		read, err := callAccess(ctx, c, "get users", pdpb.AccessClient.GetAccess, &pdpb.GetAccessRequest{})

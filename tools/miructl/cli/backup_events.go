@@ -3,12 +3,8 @@ package cli
 import (
 	"context"
 	"errors"
-	"fmt"
-	"slices"
 
 	"github.com/miruvor/miruvor/internal/backup"
-	"github.com/miruvor/miruvor/internal/level"
-	"github.com/miruvor/miruvor/internal/security/access"
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -42,28 +38,4 @@ func (r *restoreRun) restoreRootEvents(ctx context.Context) {
 		change.Outcome, change.Note = backup.NotApplied, err.Error()
 	}
 	r.report(change)
-}
-
-// dropUnstorableEvents removes notify-keyspace-events from policies if the cluster cannot store it, and returns the
-// line that reports this. The cluster would otherwise refuse their namespaces and users too.
-func (e *env) dropUnstorableEvents(ctx context.Context, policies ...*pdpb.AccessPolicy) ([]backup.Change, error) {
-	if !slices.ContainsFunc(policies, access.HasKeyspaceEvents) {
-		return nil, nil
-	}
-	var stores bool
-	err := e.askPD(ctx, func(ctx context.Context, pd *pdclient.Client) (err error) {
-		stores, err = pd.StoresKeyspaceEvents(ctx)
-		return err
-	})
-	if err != nil || stores {
-		return nil, err
-	}
-	for _, p := range policies {
-		p.KeyspaceEvents = nil
-		for _, n := range p.Namespaces {
-			n.KeyspaceEvents = nil
-		}
-	}
-	note := fmt.Sprintf("the cluster stores them from feature level %d on; until then, use the routers' --redis-notify-keyspace-events", level.Settings)
-	return []backup.Change{{What: "keyspace events", Outcome: backup.NotApplied, Note: note}}, nil
 }

@@ -213,12 +213,13 @@ func (r *restoreRun) checkNothingSelected() error {
 // restoreNamespaces creates the missing namespaces.
 func (r *restoreRun) restoreNamespaces(ctx context.Context) error {
 	s := &r.scope
-	if len(s.missing) > 0 && s.obstacle == "" && !r.options.DryRun {
-		dropped, err := r.env.dropUnstorableEvents(ctx, &pdpb.AccessPolicy{Namespaces: s.missing})
-		for _, change := range dropped {
-			r.report(change)
+	if len(s.missing) > 0 && s.obstacle == "" {
+		dropped, err := r.env.dropUnstorable(ctx, &pdpb.AccessPolicy{Namespaces: s.missing})
+		r.report(dropped...)
+		if err != nil && r.options.DryRun {
+			return fmt.Errorf("cannot check whether the namespaces could be created: %w", err)
 		}
-		if err == nil {
+		if err == nil && !r.options.DryRun {
 			err = r.env.askPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
 				_, err := r.env.changeAccess(ctx, pd, s.addMissing)
 				return err

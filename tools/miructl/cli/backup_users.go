@@ -55,7 +55,7 @@ func (r *restoreRun) restoreUsers(ctx context.Context, write bool) (changes []ba
 	if err != nil {
 		return nil, err
 	}
-	dropped, err := r.env.dropUnstorableEvents(ctx, saved, &pdpb.AccessPolicy{Namespaces: r.scope.missing})
+	dropped, err := r.env.dropUnstorable(ctx, saved, &pdpb.AccessPolicy{Namespaces: r.scope.missing})
 	if err != nil {
 		return nil, err
 	}

@@ -32,7 +32,7 @@ func (r *standbyRun) copyPolicy(ctx context.Context, changed backup.Attachments,
 	if r.last.Reloading { // a cluster that still counts as read-only removes no namespace
 		r.env.awaitReportedMode(ctx, r.cmd, pdpb.ModeStandby)
 	}
-	dropped, err := r.env.dropUnstorableEvents(ctx, saved)
+	dropped, err := r.env.dropUnstorable(ctx, saved)
 	if err != nil {
 		return fmt.Errorf("copy the users and namespaces: %w", err)
 	}

@@ -1,0 +1,40 @@
+package cli
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/miruvor/miruvor/internal/backup"
+	"github.com/miruvor/miruvor/internal/security/access"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// pagesAndShop has a cache and a durable namespace.
+func pagesAndShop() *pdpb.AccessPolicy {
+	return &pdpb.AccessPolicy{Namespaces: []*pdpb.Namespace{
+		{Name: "pages", Quota: &pdpb.Quota{Keys: 5, Eviction: pdpb.Eviction_EVICTION_ALLKEYS_LRU}}, {Name: "shop"},
+	}}
+}
+
+func TestAClusterWithoutEvictionGetsACacheWithOnlyItsLimits(t *testing.T) {
+	policies := []*pdpb.AccessPolicy{pagesAndShop(), pagesAndShop()}
+	dropped := dropEviction(policies)
+	if len(dropped) != 1 || dropped[0].What != "eviction of namespace pages" || dropped[0].Outcome != backup.NotApplied {
+		t.Errorf("it reports %v", dropped)
+	}
+	if slices.ContainsFunc(policies, access.HasCache) || policies[0].Namespaces[0].Quota.Keys != 5 {
+		t.Errorf("it leaves %v", policies)
+	}
+}
+
+func TestOnlyAChangedQuotaOfACacheWarnsOfDeletions(t *testing.T) {
+	after := pagesAndShop()
+	after.Namespaces[1].Quota = &pdpb.Quota{Keys: 1}
+	if changesQuotaOfCache(pagesAndShop(), after) {
+		t.Error("the quota of a durable namespace counts")
+	}
+	after.Namespaces[0].Quota.Keys++
+	if !changesQuotaOfCache(pagesAndShop(), after) {
+		t.Error("the quota of a cache does not count")
+	}
+}

@@ -1,0 +1,70 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/miruvor/miruvor/internal/backup"
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/internal/security/access"
+	pdclient "github.com/miruvor/miruvor/pd/client"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// dropUnstorable removes from policies what the cluster's release or feature level cannot store, and returns the
+// lines that report this. The cluster would otherwise refuse their namespaces and users too.
+func (e *env) dropUnstorable(ctx context.Context, policies ...*pdpb.AccessPolicy) (dropped []backup.Change, err error) {
+	if !slices.ContainsFunc(policies, access.HasKeyspaceEvents) && !slices.ContainsFunc(policies, access.HasCache) {
+		return nil, nil
+	}
+	var storesEvents, storesEviction bool
+	err = e.askPD(ctx, func(ctx context.Context, pd *pdclient.Client) (err error) {
+		if storesEvents, err = pd.StoresKeyspaceEvents(ctx); err != nil {
+			return err
+		}
+		storesEviction, err = pd.StoresEviction(ctx)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	if !storesEvents {
+		dropped = dropKeyspaceEvents(policies)
+	}
+	if !storesEviction {
+		dropped = append(dropped, dropEviction(policies)...)
+	}
+	return dropped, nil
+}
+
+func dropKeyspaceEvents(policies []*pdpb.AccessPolicy) []backup.Change {
+	if !slices.ContainsFunc(policies, access.HasKeyspaceEvents) {
+		return nil
+	}
+	for _, p := range policies {
+		p.KeyspaceEvents = nil
+		for _, n := range p.Namespaces {
+			n.KeyspaceEvents = nil
+		}
+	}
+	note := fmt.Sprintf("the cluster stores them from feature level %d on; until then, use the routers' --redis-notify-keyspace-events", level.Settings)
+	return []backup.Change{{What: "keyspace events", Outcome: backup.NotApplied, Note: note}}
+}
+
+// dropEviction keeps the limits of each cache. It reports a namespace once, although several policies may have it.
+func dropEviction(policies []*pdpb.AccessPolicy) (dropped []backup.Change) {
+	note := fmt.Sprintf("the cluster evicts from feature level %d on; until then, the namespace refuses writes at its quota", level.Eviction)
+	for _, p := range policies {
+		for _, n := range p.Namespaces {
+			if !access.Evicts(n.Quota) {
+				continue
+			}
+			n.Quota.Eviction = pdpb.Eviction_EVICTION_UNSPECIFIED
+			if change := (backup.Change{What: "eviction of namespace " + n.Name, Outcome: backup.NotApplied, Note: note}); !slices.Contains(dropped, change) {
+				dropped = append(dropped, change)
+			}
+		}
+	}
+	return dropped
+}
