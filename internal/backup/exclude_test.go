@@ -55,6 +55,8 @@ func TestABackupLeavesOutExcludedNamespaces(t *testing.T) {
 func TestOtherExcludedNamespacesBeginANewChainThatAStandbyLoads(t *testing.T) {
 	x := newIdlePair(t)
 	standby := x.process()
+	var logged string
+	standby.options.Log = func(message string) { logged += message }
 	follow := func(excluded Excluded, keys ...[]string) *Delta {
 		t.Helper()
 		f := x.follower(FollowOptions{Options: Options{Excluded: excluded}})
@@ -68,6 +70,9 @@ func TestOtherExcludedNamespacesBeginANewChainThatAStandbyLoads(t *testing.T) {
 		expectKeys(t, restored.Client, keys...)
 		x.must(x.catchUp(standby))
 		expectKeys(t, x.target.Client, keys...)
+		if lacks, err := standby.Excluded(t.Context()); err != nil || !slices.Equal(lacks, excluded) {
+			t.Errorf("the standby says that it lacks %q: %v", lacks, err)
+		}
 		return first
 	}
 	if first := follow(Excluded{"cache"}, otherKeys); first.Format != deltaFormatExcluding {
@@ -79,5 +84,9 @@ func TestOtherExcludedNamespacesBeginANewChainThatAStandbyLoads(t *testing.T) {
 	if first := follow(nil, keysOfCache, otherKeys); !strings.Contains(first.BrokenBy, "--exclude-namespace") || first.Format != deltaFormat {
 		t.Errorf("the first delta with all namespaces is %+v", first)
 	}
+	logged = ""
 	follow(Excluded{"cache"}, otherKeys)
+	if !strings.Contains(logged, "leaves out namespace cache") {
+		t.Errorf("the reload has logged %q", logged)
+	}
 }

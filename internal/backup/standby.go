@@ -46,7 +46,7 @@ type StandbyOptions struct {
 	Attached func(ctx context.Context, changed Attachments, confirm func() error) error
 	// Report gets the state after each delta and each failure.
 	Report func(context.Context, StandbyStatus)
-	// Log, if set, is told why a reload begins.
+	// Log, if set, is told why a reload begins, and which namespaces a load leaves without keys.
 	Log func(message string)
 	// Progress counts what is read and written.
 	Progress *bulk.Progress
@@ -254,3 +254,12 @@ func (s *Standby) report(ctx context.Context, err error, stopped bool) {
 
 // Status says what the cluster held when this process last saw it.
 func (s *Standby) Status() StandbyStatus { return s.note.status() }
+
+// Excluded returns the namespaces whose keys the state of Status lacks. It reads them from the location.
+func (s *Standby) Excluded(ctx context.Context) (Excluded, error) {
+	d, err := readDelta(ctx, s.from, s.note.At.Term, s.note.At.Number, nil)
+	if err != nil {
+		return nil, err
+	}
+	return d.Excluded, nil
+}

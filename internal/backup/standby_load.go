@@ -212,6 +212,9 @@ func (s *Standby) load(ctx context.Context, point *Point, mark func(context.Cont
 		if err := mark(ctx); err != nil {
 			return err
 		}
+		for _, name := range point.Last.Excluded {
+			s.options.Log(fmt.Sprintf("the backup leaves out namespace %s, so the standby will have none of its keys", name))
+		}
 		s.report(ctx, nil, false)
 		if err := s.sweep(ctx, point); err != nil {
 			return err

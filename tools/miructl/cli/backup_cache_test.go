@@ -38,3 +38,13 @@ func TestOnlyAChangedQuotaOfACacheWarnsOfDeletions(t *testing.T) {
 		t.Error("the quota of a cache does not count")
 	}
 }
+
+func TestOnlyAnExcludedNamespaceThatIsNoCacheIsALoss(t *testing.T) {
+	listed := &pdpb.ListNamespacesResponse{}
+	for _, n := range pagesAndShop().Namespaces {
+		listed.Namespaces = append(listed.Namespaces, &pdpb.NamespaceStatus{Namespace: n})
+	}
+	if got := durableAmong(listed, backup.Excluded{"absent", "pages", "shop"}); !slices.Equal(got, []string{"shop"}) {
+		t.Errorf("got %q", got)
+	}
+}

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -44,6 +45,8 @@ type followRun struct {
 	unread error
 	// revision is that of the access policy before the last complete reading of the attachments.
 	revision uint64
+	// checkedNamespaces is the attachment with which the excluded namespaces were last checked.
+	checkedNamespaces []byte
 }
 
 func newBackupFollow(e *env) *cobra.Command {
@@ -140,7 +143,18 @@ func (r *followRun) attachments(ctx context.Context) backup.Attachments {
 	if namespacesKnown && attached[backup.NamespacesAttachment] == nil {
 		attached[backup.NamespacesAttachment] = []byte("{}")
 	}
+	r.warnOfDurableExcluded(ctx, attached[backup.NamespacesAttachment])
 	return attached
+}
+
+// warnOfDurableExcluded checks the excluded namespaces whenever the namespaces have changed.
+func (r *followRun) warnOfDurableExcluded(ctx context.Context, namespaces []byte) {
+	if namespaces == nil || bytes.Equal(namespaces, r.checkedNamespaces) {
+		return
+	}
+	if r.env.checkExcluded(ctx, r.options.Excluded, func(message string) { r.log.Warn(message) }) == nil {
+		r.checkedNamespaces = namespaces
+	}
 }
 
 // warnOnce logs only the first of a series of failures. A nil error ends the series.

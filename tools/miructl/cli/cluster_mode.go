@@ -47,7 +47,7 @@ for standby promote.`,
 	}
 	s3 := addS3Flags(cmd)
 	location := cmd.Flags().String("backup", "", "with read-only, wait until the continuous backup at this `location` has all writes")
-	shortfalls := addShortfallFlag(cmd, "no placement driver confirms that the backup has all changes of users")
+	shortfalls := addShortfallFlag(cmd, "the backup may lack changes of users, or leaves out a namespace that is no cache")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		mode := strings.Join(args, "")
 		var at backup.Location
@@ -109,11 +109,14 @@ func (e *env) handOver(ctx context.Context, cmd *cobra.Command, kv *client.Clien
 		return partlyDone{fmt.Errorf("%w\nThe cluster stays read-only: run the command again, or miructl cluster mode read-write.", err)}
 	}
 	e.awaitReportedMode(ctx, cmd, pdpb.ModeReadOnly)
-	view := modeView{Mode: "read-only", Delta: last.Number}
+	if err := e.checkExcluded(ctx, last.Excluded, func(message string) { shortfalls.addf("%s", message) }); err != nil {
+		shortfalls.addf("cannot check that the excluded namespaces are caches: %v", err)
+	}
+	view, except := modeView{Mode: "read-only", Delta: last.Number, Excluded: last.Excluded}, exceptExcluded(last.Excluded)
 	err = e.show(cmd, view, func(out io.Writer) {
-		fmt.Fprintf(out, "delta %d has all writes: run miructl standby promote --delta %[1]d on the standby\n", view.Delta)
+		fmt.Fprintf(out, "delta %d has all writes%s: run miructl standby promote --delta %[1]d on the standby\n", view.Delta, except)
 	})
-	return cmp.Or(err, shortfalls.err("the cluster is read-only, and the backup has all keys"))
+	return cmp.Or(err, shortfalls.err("the cluster is read-only, and the backup has all keys"+except))
 }
 
 // awaitReportedMode waits until a router has told the placement driver of a mode, so that the next command
@@ -143,6 +146,8 @@ type modeView struct {
 	Time  time.Time `json:"time,omitzero"`
 	// Reloading says that a standby holds only a part of the state of Time.
 	Reloading bool `json:"reloading,omitempty"`
+	// Excluded are the namespaces whose keys the backup of a switch leaves out.
+	Excluded backup.Excluded `json:"excluded_namespaces,omitempty"`
 }
 
 func (e *env) showMode(ctx context.Context, cmd *cobra.Command, kv *client.Client) error {

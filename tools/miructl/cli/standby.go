@@ -122,9 +122,9 @@ Then no write is lost.` + locationHelp,
 			e.awaitReportedMode(ctx, cmd, pdpb.ModeReadWrite)
 			at := s.Status()
 			if at.Reloading {
-				return e.showStatement(cmd, "promoted: the cluster accepts writes, but is "+halfLoaded(at))
+				return e.showStandbyResult(ctx, cmd, s, "promoted: the cluster accepts writes, but is "+halfLoaded(at))
 			}
-			return e.showStatement(cmd, fmt.Sprintf("promoted: the cluster accepts writes, and has those of the primary up to %s (delta %d)",
+			return e.showStandbyResult(ctx, cmd, s, fmt.Sprintf("promoted: the cluster accepts writes, and has those of the primary up to %s (delta %d)",
 				at.Time.Format(backup.TimeFormat), at.Delta))
 		}))
 	}

@@ -28,12 +28,12 @@ interrupted, run it again. It needs the role admin.` + locationHelp,
 		if err := r.checkRaftLog(cmd.Context()); err != nil {
 			return err
 		}
-		if !*yes {
-			if err := confirm(cmd, "replace all keys"); err != nil {
-				return err
-			}
-		}
 		return standbyError(r.run(cmd, args[0], func(ctx context.Context, s *backup.Standby) error {
+			if !*yes {
+				if err := confirmReload(ctx, cmd, r.from); err != nil {
+					return err
+				}
+			}
 			err := s.Reload(ctx)
 			at := s.Status()
 			if err != nil && at.Reloading {
@@ -42,9 +42,23 @@ interrupted, run it again. It needs the role admin.` + locationHelp,
 			if err != nil {
 				return err
 			}
-			return e.showStatement(cmd, fmt.Sprintf("reloaded: the cluster is a standby with the state of %s (delta %d); start miructl standby follow",
+			return e.showStandbyResult(ctx, cmd, s, fmt.Sprintf("reloaded: the cluster is a standby with the state of %s (delta %d); start miructl standby follow",
 				at.Time.Format(backup.TimeFormat), at.Delta))
 		}))
 	}
 	return cmd
+}
+
+// confirmReload names the namespaces that the backup leaves out, because this cluster may have their only copy.
+func confirmReload(ctx context.Context, cmd *cobra.Command, from backup.Location) error {
+	chains, err := backup.ReadChains(ctx, from, nil)
+	if err != nil {
+		return err
+	}
+	if len(chains) > 0 {
+		for _, name := range chains[len(chains)-1].Last.Excluded {
+			warnf(cmd, "the backup leaves out namespace %s: all its keys in this cluster are deleted, and none is loaded", name)
+		}
+	}
+	return confirm(cmd, "replace all keys")
 }
