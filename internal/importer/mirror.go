@@ -21,6 +21,9 @@ const MaxMismatches = 1_000_000
 // ErrTooManyMismatches ends a comparison early.
 var ErrTooManyMismatches = fmt.Errorf("more than %d keys differ: has the copy caught up, and is it the right namespace?", MaxMismatches)
 
+// ErrDoubtfulSource says that a repair could destroy the last copy of the data.
+var ErrDoubtfulSource = errors.New("nothing was repaired")
+
 // Key names a key of Redis, and its copy in the namespace.
 type Key struct {
 	Database int
@@ -37,6 +40,12 @@ type Mismatch struct {
 	// Problem completes a sentence that begins with the key.
 	Problem string
 }
+
+// notInRedis is the problem of a key that only the copy has.
+const notInRedis = "is not in Redis"
+
+// IsSurplus reports whether only the copy has the key, so that a repair deletes it.
+func (m Mismatch) IsSurplus() bool { return m.Problem == notInRedis }
 
 // Mirror is a Redis server and its copy in a namespace, which a replication tool may still write.
 //
@@ -93,9 +102,35 @@ func (m *Mirror) Compare(ctx context.Context, keys []Key) ([]Mismatch, error) {
 	return m.comparePages(ctx, keys, &m.Compared)
 }
 
+// RunID identifies the process of the Redis server. It is empty if the server does not tell it.
+func (m *Mirror) RunID() string { return m.source.info["run_id"] }
+
+// CheckSource fails with ErrDoubtfulSource if Redis has restarted since the mirror was opened, or if it has no keys
+// and a repair would delete some. Redis has then probably lost its data, or is the wrong server.
+func (m *Mirror) CheckSource(ctx context.Context, found []Mismatch) error {
+	info, err := m.source.readInfo(ctx)
+	if err != nil {
+		return m.source.explain(err)
+	}
+	hasKeys := false
+	for number := range keyspace.Databases {
+		hasKeys = hasKeys || info[fmt.Sprint("db", number)] != ""
+	}
+	switch {
+	case info["run_id"] != m.RunID():
+		return fmt.Errorf("%w, because Redis has restarted since the comparison began: check that it has its data, and compare again", ErrDoubtfulSource)
+	case !hasKeys && slices.ContainsFunc(found, Mismatch.IsSurplus):
+		return fmt.Errorf("%w, because Redis has no keys, and the namespace may be their last copy: is it the right server, and has it lost its data?", ErrDoubtfulSource)
+	}
+	return nil
+}
+
 // Repair copies the keys again, deletes those that Redis lacks, and returns the mismatches that remain.
-// Neither side may be written meanwhile.
+// Neither side may be written meanwhile. It changes nothing if CheckSource fails.
 func (m *Mirror) Repair(ctx context.Context, found []Mismatch) ([]Mismatch, error) {
+	if err := m.CheckSource(ctx, found); err != nil {
+		return nil, err
+	}
 	keys := make([]Key, len(found))
 	for i, mismatch := range found {
 		keys[i] = mismatch.Key

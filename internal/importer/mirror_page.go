@@ -97,7 +97,7 @@ func (d mirrorDatabase) surplusAmong(ctx context.Context, absent []string) (foun
 		}
 		for i, h := range held {
 			if h.Found && (h.Record.Expiry.IsZero() || time.Until(h.Record.Expiry) > expiryTolerance) {
-				found = append(found, Mismatch{Key{d.keyspace.DB, names[i]}, "is not in Redis"})
+				found = append(found, Mismatch{Key{d.keyspace.DB, names[i]}, notInRedis})
 			}
 		}
 	}

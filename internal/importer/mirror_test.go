@@ -2,6 +2,7 @@ package importer
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -104,4 +105,23 @@ func TestAMirrorRefusesASourceThatIsNotOneNamespace(t *testing.T) {
 		}
 		source.Close()
 	}
+}
+
+func TestARepairDeletesNothingForAnEmptyOrRestartedRedis(t *testing.T) {
+	s := startRedis(t)
+	s.do("set", "k", "v")
+	m := copyToShop(t, s, clustertest.New(t))
+	s.do("flushall")
+	found := check[[]Mismatch](t)(m.CompareAll(t.Context()))
+	expectRefusal := func(why string) {
+		t.Helper()
+		if _, err := m.Repair(t.Context(), found); !errors.Is(err, ErrDoubtfulSource) || !strings.Contains(err.Error(), why) {
+			t.Errorf("got %v, want %q", err, why)
+		}
+		expectMismatches(t, check[[]Mismatch](t)(m.Compare(t.Context(), []Key{{0, "k"}})), "0 k is not in Redis")
+	}
+	expectRefusal("has no keys")
+	s.do("set", "other", "v")
+	m.source.info["run_id"] = "an earlier process"
+	expectRefusal("has restarted")
 }

@@ -44,7 +44,7 @@ While Redis is written, keys that change often may be reported too. Save the lis
 --differences-file, stop the writers and the replication, and then give it to
 --keys-file with --repair. That compares only those keys, and corrects the wrong ones.
 
-Exit code 6: keys differ, or Redis was written to during a repair.`,
+Exit code 6: keys differ, or a repair finds Redis written to, restarted or empty.`,
 		Args: cobra.ExactArgs(1),
 	}
 	r, source, flags := &compareRun{env: e, cmd: cmd}, addSourceFlags(cmd), cmd.Flags()
@@ -78,15 +78,12 @@ func (r *compareRun) validate(addr string) error {
 			return misuse{fmt.Errorf("--%s is empty: name a file, or leave it out", name)}
 		}
 	}
-	if !r.repair || r.yes {
-		return nil
-	}
-	return confirmRisk(r.cmd, "This replaces and deletes keys of the namespace, also those that an application has written there.", r.namespace)
+	return nil
 }
 
 func (r *compareRun) run(source *importer.Redis) error {
 	defer source.Close()
-	keys, err := readKeyList(r.keysPath)
+	keys, listedPair, err := readKeyList(r.keysPath)
 	if err != nil {
 		return err
 	}
@@ -111,20 +108,28 @@ func (r *compareRun) run(source *importer.Redis) error {
 		if err != nil {
 			return err
 		}
+		pair := describePair(mirror.RunID(), status.Namespace.Id)
+		if listedPair != "" && listedPair != pair {
+			return negative{errors.New("--keys-file is of another Redis server or namespace, or Redis has restarted since: " +
+				"check that Redis has its data, and compare without that flag")}
+		}
 		found, err := r.compare(ctx, mirror, keys)
 		if err != nil {
 			return err
 		}
 		view := compareView{Compared: mirror.Compared.Load()}
 		if r.repair {
+			if err := r.confirmRepair(ctx, mirror, found, viewNamespace(status)); err != nil {
+				return err
+			}
 			left, err := repairCopy(ctx, mirror, source, found)
 			if err != nil {
 				return err
 			}
-			view.Repaired = len(found) - len(left)
+			view.Repaired, view.Deleted = len(found)-len(left), max(0, countSurplus(found)-countSurplus(left))
 			found = left
 		}
-		if err := list.save(found); err != nil {
+		if err := list.save(pair, found); err != nil {
 			return err
 		}
 		return r.finish(view, found)
@@ -148,6 +153,41 @@ func (r *compareRun) compare(ctx context.Context, mirror *importer.Mirror, keys 
 	return found, nil
 }
 
+// confirmRepair asks unless there is nothing to repair. With --yes it still warns of a namespace that is written.
+func (r *compareRun) confirmRepair(ctx context.Context, mirror *importer.Mirror, found []importer.Mismatch, copied namespaceView) error {
+	err := mirror.CheckSource(ctx, found)
+	switch {
+	case errors.Is(err, importer.ErrDoubtfulSource):
+		return negative{err}
+	case err != nil || len(found) == 0:
+		return err
+	case !r.yes:
+		return confirmRisk(r.cmd, describeRepair(found, copied), r.namespace)
+	case copied.Writes > 0:
+		warnf(r.cmd, "%s", describeRepair(found, copied))
+	}
+	return nil
+}
+
+func describeRepair(found []importer.Mismatch, copied namespaceView) string {
+	surplus := countSurplus(found)
+	text := fmt.Sprintf("This copies %s from Redis and deletes %s in namespace %s, also if an application has written them there.",
+		plural.Of(len(found)-surplus, "key"), plural.Of(surplus, "key"), copied.Name)
+	if copied.Writes > 0 {
+		text += fmt.Sprintf(" IT IS IN USE, or was until a moment ago: %s writes/s.", fineRate(copied.Writes))
+	}
+	return text
+}
+
+func countSurplus(found []importer.Mismatch) (count int) {
+	for _, m := range found {
+		if m.IsSurplus() {
+			count++
+		}
+	}
+	return count
+}
+
 // repairCopy returns the mismatches that remain. It fails if Redis is still written, because the copy
 // then lacks those writes.
 func repairCopy(ctx context.Context, mirror *importer.Mirror, source *importer.Redis, found []importer.Mismatch) ([]importer.Mismatch, error) {
@@ -155,6 +195,9 @@ func repairCopy(ctx context.Context, mirror *importer.Mirror, source *importer.R
 		return nil, err
 	}
 	left, err := mirror.Repair(ctx, found)
+	if errors.Is(err, importer.ErrDoubtfulSource) {
+		return nil, negative{err}
+	}
 	if err != nil {
 		return nil, fmt.Errorf("the repair stopped, so run it again: %w", causeOfStop(ctx, err))
 	}
@@ -186,6 +229,7 @@ func (r *compareRun) finish(view compareView, found []importer.Mismatch) error {
 type compareView struct {
 	Compared    int64          `json:"compared"`
 	Repaired    int            `json:"repaired"`
+	Deleted     int            `json:"deleted"` // of the repaired keys
 	Differences int            `json:"differences"`
 	Shown       []mismatchView `json:"shown,omitempty"`
 }
@@ -199,7 +243,7 @@ type mismatchView struct {
 func (v compareView) show(out io.Writer) {
 	fmt.Fprintf(out, "compared %s", plural.Of(v.Compared, "key"))
 	if v.Repaired > 0 {
-		fmt.Fprintf(out, ", repaired %d", v.Repaired)
+		fmt.Fprintf(out, ", repaired %d (copied %d, deleted %d)", v.Repaired, v.Repaired-v.Deleted, v.Deleted)
 	}
 	fmt.Fprintf(out, ": %s\n", plural.Of(v.Differences, "difference"))
 	for _, m := range v.Shown {

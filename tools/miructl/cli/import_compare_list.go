@@ -14,9 +14,21 @@ import (
 	"github.com/miruvor/miruvor/internal/keyspace"
 )
 
-// keyList is the file of --differences-file, with a line "database<TAB>escaped key" for each key. It is
-// created before the comparison, so that a bad path fails early, and gets its name only when it is
-// complete, so that no repair trusts a part of it. Without a path it does nothing.
+const (
+	// pairPrefix begins the line that says which server and namespace were compared.
+	pairPrefix = "# "
+	// maxListedLine allows for the keys that are too long for the cluster, which are listed too.
+	maxListedLine = 1 << 30
+)
+
+// describePair returns the first line of a list.
+func describePair(runID string, namespaceID uint64) string {
+	return fmt.Sprintf("%sRedis run_id %s, namespace ID %d", pairPrefix, runID, namespaceID)
+}
+
+// keyList is the file of --differences-file: the line of describePair, and then a line "database<TAB>escaped key"
+// for each key. It is created before the comparison, so that a bad path fails early, and gets its name only when it
+// is complete, so that no repair trusts a part of it. Without a path it does nothing.
 type keyList struct {
 	path string
 	file *os.File
@@ -36,11 +48,12 @@ func createKeyList(path string) (keyList, error) {
 	return keyList{path, file}, nil
 }
 
-func (l keyList) save(found []importer.Mismatch) error {
+func (l keyList) save(pair string, found []importer.Mismatch) error {
 	if l.file == nil {
 		return nil
 	}
 	out := bufio.NewWriter(l.file)
+	fmt.Fprintln(out, pair)
 	for _, m := range found {
 		fmt.Fprintf(out, "%d\t%s\n", m.Database, kvtext.Escape([]byte(m.Name)))
 	}
@@ -58,31 +71,38 @@ func (l keyList) discard() {
 	}
 }
 
-func readKeyList(path string) (keys []importer.Key, err error) {
+// readKeyList also returns the line of describePair, which is empty if the list has none.
+func readKeyList(path string) (keys []importer.Key, pair string, err error) {
 	if path == "" {
-		return nil, nil
+		return nil, "", nil
 	}
 	file, err := os.Open(path)
 	if err != nil {
-		return nil, fmt.Errorf("--keys-file: %w", err)
+		return nil, "", fmt.Errorf("--keys-file: %w", err)
 	}
 	defer file.Close()
 	lines := bufio.NewScanner(file)
-	for lines.Scan() {
+	lines.Buffer(nil, maxListedLine)
+	number := 1
+	for ; lines.Scan(); number++ {
+		if number == 1 && bytes.HasPrefix(lines.Bytes(), []byte(pairPrefix)) {
+			pair = lines.Text()
+			continue
+		}
 		key, ok := parseListedKey(lines.Bytes())
 		if !ok {
-			return nil, misuse{fmt.Errorf("--keys-file, line %d: give a database from 0 to %d, a tab and a key, as --differences-file writes them",
-				len(keys)+1, keyspace.Databases-1)}
+			return nil, "", misuse{fmt.Errorf("--keys-file, line %d: give a database from 0 to %d, a tab and a key, as --differences-file writes them",
+				number, keyspace.Databases-1)}
 		}
 		if len(keys) == importer.MaxMismatches {
-			return nil, misuse{fmt.Errorf("--keys-file has more than %d keys: leave it out to compare all", importer.MaxMismatches)}
+			return nil, "", misuse{fmt.Errorf("--keys-file has more than %d keys: leave it out to compare all", importer.MaxMismatches)}
 		}
 		keys = append(keys, key)
 	}
 	if err := lines.Err(); err != nil {
-		return nil, fmt.Errorf("--keys-file, line %d: %w", len(keys)+1, err)
+		return nil, "", fmt.Errorf("--keys-file, line %d: %w", number, err)
 	}
-	return keys, nil
+	return keys, pair, nil
 }
 
 func parseListedKey(line []byte) (key importer.Key, ok bool) {

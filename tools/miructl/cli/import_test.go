@@ -25,7 +25,6 @@ func TestImportRefusesAWrongCommandLineWithoutRepeatingAPassword(t *testing.T) {
 
 		"compare ADDR": "namespace",
 		"compare redis://ann:s3cret@ADDR --namespace shop":         "--source-password-file",
-		"compare ADDR --namespace shop --repair":                   "not confirmed",
 		"compare ADDR --namespace shop --keys-file=":               "--keys-file is empty",
 		"compare ADDR --namespace shop --keys-file import_test.go": "line 1: give a database",
 	} {
