@@ -55,14 +55,14 @@ func sumOf(data []byte) string { return fmt.Sprintf("%x", sha256.Sum256(data)) }
 
 // attachments reads the attachments among the listed files, and compares them with the checksums.
 func (m Manifest) attachments(ctx context.Context, at Location, sizes map[string]int64) (Attachments, error) {
-	attached, room, expectSums := Attachments{}, int64(maxAttachmentBytes), false
+	attached, remaining, expectSums := Attachments{}, int64(maxAttachmentBytes), false
 	for file, size := range sizes {
 		expectSums = expectSums || strings.HasPrefix(file, "miruvor")
 		name := attachmentFile.FindStringSubmatch(file)
 		if name == nil {
 			continue
 		}
-		if room -= size; room < 0 {
+		if remaining -= size; remaining < 0 {
 			return nil, damage(at, file, "the file is too large")
 		}
 		text, err := readFile(ctx, at, file, size)

@@ -18,8 +18,8 @@ type Chain struct {
 	// Damage names the manifests and bases that are missing or damaged. It says nothing of a delta's parts.
 	Damage []error
 
-	terms      []termFiles // the oldest first
-	damagedEnd error       // of the manifests after Last
+	epochs     []epochFiles // the oldest first
+	damagedEnd error        // of the manifests after Last
 	at         Location
 	identities Identities
 }
@@ -31,20 +31,20 @@ type Base struct {
 	Manifest Manifest
 	At       Location
 
-	term     string
+	epoch    string
 	hasUsers bool
 }
 
 // IsFollowed reports whether a location holds chains, and not one backup.
 func IsFollowed(ctx context.Context, at Location) (bool, error) {
-	terms, err := listTerms(ctx, at)
-	return len(terms) > 0, err
+	epochs, err := listEpochs(ctx, at)
+	return len(epochs) > 0, err
 }
 
 // ReadChains returns the chains of a location, the oldest first. It reads a few manifests and pages of names
 // of each, so their Damage may lack a manifest that is missing in the middle.
 func ReadChains(ctx context.Context, at Location, ids Identities) ([]*Chain, error) {
-	chains, err := readChains(ctx, at, ids, listTermStart)
+	chains, err := readChains(ctx, at, ids, listEpochStart)
 	if errors.Is(err, errListAll) {
 		return ListChains(ctx, at, ids)
 	}
@@ -53,28 +53,28 @@ func ReadChains(ctx context.Context, at Location, ids Identities) ([]*Chain, err
 
 // ListChains is like ReadChains, but lists every file.
 func ListChains(ctx context.Context, at Location, ids Identities) ([]*Chain, error) {
-	return readChains(ctx, at, ids, listTerm)
+	return readChains(ctx, at, ids, listEpoch)
 }
 
 func readChains(ctx context.Context, at Location, ids Identities,
-	list func(context.Context, Location, string) (termFiles, error),
+	list func(context.Context, Location, string) (epochFiles, error),
 ) (chains []*Chain, err error) {
-	names, err := listTerms(ctx, at)
+	names, err := listEpochs(ctx, at)
 	if err != nil {
 		return nil, err
 	}
-	var terms []termFiles
+	var epochs []epochFiles
 	for _, name := range names {
 		t, err := list(ctx, at, name)
 		if err != nil {
 			return nil, err
 		}
-		terms = append(terms, t)
+		epochs = append(epochs, t)
 	}
-	var unplaced []error // of terms without a readable delta
-	for len(terms) > 0 {
+	var unplaced []error // of epochs without a readable delta
+	for len(epochs) > 0 {
 		c := &Chain{at: at, identities: ids, Damage: unplaced}
-		if terms, err = c.read(ctx, terms); err != nil {
+		if epochs, err = c.read(ctx, epochs); err != nil {
 			return nil, err
 		}
 		unplaced = c.Damage
@@ -89,10 +89,10 @@ func readChains(ctx context.Context, at Location, ids Identities,
 	return chains, nil
 }
 
-// read follows the links back from the newest of the terms, and returns those before the chain. It leaves
-// Last nil if that term has no delta.
-func (c *Chain) read(ctx context.Context, terms []termFiles) (earlier []termFiles, err error) {
-	t, earlier := terms[len(terms)-1], terms[:len(terms)-1]
+// read follows the links back from the newest of the epochs, and returns those before the chain. It leaves
+// Last nil if that epoch has no delta.
+func (c *Chain) read(ctx context.Context, epochs []epochFiles) (earlier []epochFiles, err error) {
+	t, earlier := epochs[len(epochs)-1], epochs[:len(epochs)-1]
 	newestFirst, err := t.lastDeltas(ctx, c.at)
 	if err != nil {
 		return nil, err
@@ -112,8 +112,8 @@ func (c *Chain) read(ctx context.Context, terms []termFiles) (earlier []termFile
 			break
 		}
 		t.deltas = t.deltas[slices.Index(t.deltas, first.Number):]
-		c.First, c.terms = first, slices.Insert(c.terms, 0, t)
-		i := slices.IndexFunc(earlier, func(e termFiles) bool { return e.name == first.Previous.Term })
+		c.First, c.epochs = first, slices.Insert(c.epochs, 0, t)
+		i := slices.IndexFunc(earlier, func(e epochFiles) bool { return e.name == first.Previous.Epoch })
 		if i < 0 {
 			break
 		}
@@ -124,7 +124,7 @@ func (c *Chain) read(ctx context.Context, terms []termFiles) (earlier []termFile
 }
 
 // firstReadable returns the first of some deltas that is not damaged, or nil.
-func (c *Chain) firstReadable(ctx context.Context, t termFiles, numbers []uint64) (*Delta, error) {
+func (c *Chain) firstReadable(ctx context.Context, t epochFiles, numbers []uint64) (*Delta, error) {
 	for _, n := range numbers {
 		d, err := readDelta(ctx, c.at, t.name, n, c.identities)
 		switch {
@@ -143,10 +143,10 @@ func (c *Chain) firstReadable(ctx context.Context, t termFiles, numbers []uint64
 
 func (c *Chain) findGaps() {
 	next := c.First.Number
-	for _, t := range c.terms {
+	for _, t := range c.epochs {
 		for _, n := range t.deltas {
 			if n > next {
-				c.Damage = append(c.Damage, damage(c.at.Sub(c.termOf(next)), deltaName(next), "the file is missing"))
+				c.Damage = append(c.Damage, damage(c.at.Sub(c.epochOf(next)), deltaName(next), "the file is missing"))
 			}
 			next = n + 1
 		}
@@ -157,9 +157,9 @@ func (c *Chain) findGaps() {
 }
 
 func (c *Chain) readBases(ctx context.Context) error {
-	for _, t := range c.terms {
+	for _, t := range c.epochs {
 		for _, n := range t.bases {
-			b := Base{Number: n, At: c.at.Sub(t.name).Sub(baseName(n)), term: t.name}
+			b := Base{Number: n, At: c.at.Sub(t.name).Sub(baseName(n)), epoch: t.name}
 			switch err := b.read(ctx); {
 			case errors.Is(err, ErrNoBackup): // it is being written, or was cut off
 			case errors.Is(err, ErrDamaged):
@@ -191,24 +191,24 @@ func (b *Base) read(ctx context.Context) (err error) {
 	return nil
 }
 
-// termOf returns the term of a delta of the chain.
-func (c *Chain) termOf(number uint64) string {
-	for _, t := range slices.Backward(c.terms) {
+// epochOf returns the epoch of a delta of the chain.
+func (c *Chain) epochOf(number uint64) string {
+	for _, t := range slices.Backward(c.epochs) {
 		if t.deltas[0] <= number {
 			return t.name
 		}
 	}
-	return c.terms[0].name
+	return c.epochs[0].name
 }
 
 // Delta reads the manifest with a number from First to Last.
 func (c *Chain) Delta(ctx context.Context, number uint64) (*Delta, error) {
-	return readDelta(ctx, c.at, c.termOf(number), number, c.identities)
+	return readDelta(ctx, c.at, c.epochOf(number), number, c.identities)
 }
 
 // has reports whether a delta is one of the chain's.
 func (c *Chain) has(l Link) bool {
-	return l == c.First.Previous || c.First.Number <= l.Number && l.Number <= c.Last.Number && c.termOf(l.Number) == l.Term
+	return l == c.First.Previous || c.First.Number <= l.Number && l.Number <= c.Last.Number && c.epochOf(l.Number) == l.Epoch
 }
 
 // savesUsers reports whether a restore to the last delta offers users.
@@ -230,7 +230,7 @@ func (c *Chain) errNoBase() error {
 		return errors.Join(c.Damage...)
 	}
 	if p := c.First.Previous; p != (Link{}) {
-		return damage(c.at.Sub(p.Term), deltaName(p.Number), "the file is missing")
+		return damage(c.at.Sub(p.Epoch), deltaName(p.Number), "the file is missing")
 	}
 	return fmt.Errorf("%w in %s: the first base of its chain is not complete", ErrNoBackup, c.at)
 }

@@ -8,7 +8,7 @@ import (
 	"slices"
 )
 
-// A week of deltas has 130 pages of names in S3. A chain needs only the ends of its terms: the first page has
+// A week of deltas has 130 pages of names in S3. A chain needs only the ends of its epochs: the first page has
 // the bases and the oldest deltas, and a binary search finds the last page.
 
 const (
@@ -20,19 +20,19 @@ const (
 	maxSortedDelta = 999_999_999
 )
 
-// errListAll says that an end of a term has no readable delta.
+// errListAll says that an end of an epoch has no readable delta.
 var errListAll = errors.New("the term must be listed whole")
 
-// termFiles are the numbers of a term's deltas and bases, ascending.
-type termFiles struct {
+// epochFiles are the numbers of an epoch's deltas and bases, ascending.
+type epochFiles struct {
 	name          string
 	deltas, bases []uint64
 	// partial says that further deltas may follow.
 	partial bool
 }
 
-func termFilesOf(term string, names []string, partial bool) termFiles {
-	t := termFiles{name: term, partial: partial}
+func epochFilesOf(epoch string, names []string, partial bool) epochFiles {
+	t := epochFiles{name: epoch, partial: partial}
 	for _, name := range names {
 		if n := numberIn(deltaManifest, name); n > 0 {
 			t.deltas = append(t.deltas, n)
@@ -45,31 +45,31 @@ func termFilesOf(term string, names []string, partial bool) termFiles {
 	return t
 }
 
-// listTerm lists a whole term.
-func listTerm(ctx context.Context, at Location, term string) (termFiles, error) {
-	entries, err := at.Sub(term).List(ctx, func(name string) bool { return deltaManifest.MatchString(name) || baseDirectory.MatchString(name) })
-	return termFilesOf(term, slices.Collect(maps.Keys(entries)), false), err
+// listEpoch lists a whole epoch.
+func listEpoch(ctx context.Context, at Location, epoch string) (epochFiles, error) {
+	entries, err := at.Sub(epoch).List(ctx, func(name string) bool { return deltaManifest.MatchString(name) || baseDirectory.MatchString(name) })
+	return epochFilesOf(epoch, slices.Collect(maps.Keys(entries)), false), err
 }
 
-// listTermStart lists all bases and the first deltas.
-func listTermStart(ctx context.Context, at Location, term string) (termFiles, error) {
-	names, more, err := at.Sub(term).NamesAfter(ctx, "")
-	t := termFilesOf(term, names, more)
+// listEpochStart lists all bases and the first deltas.
+func listEpochStart(ctx context.Context, at Location, epoch string) (epochFiles, error) {
+	names, more, err := at.Sub(epoch).NamesAfter(ctx, "")
+	t := epochFilesOf(epoch, names, more)
 	if more && (len(t.deltas) == 0 || slices.Max(t.deltas) > maxSortedDelta) {
-		return listTerm(ctx, at, term)
+		return listEpoch(ctx, at, epoch)
 	}
 	return t, err
 }
 
-// listTermFrom lists a page of the deltas from a number on.
-func listTermFrom(ctx context.Context, at Location, term string, first uint64) (termFiles, error) {
-	names, more, err := at.Sub(term).NamesAfter(ctx, fmt.Sprintf("delta-%09d", first))
-	return termFilesOf(term, names, more), err
+// listEpochFrom lists a page of the deltas from a number on.
+func listEpochFrom(ctx context.Context, at Location, epoch string, first uint64) (epochFiles, error) {
+	names, more, err := at.Sub(epoch).NamesAfter(ctx, fmt.Sprintf("delta-%09d", first))
+	return epochFilesOf(epoch, names, more), err
 }
 
-// lastDeltas returns some deltas up to the term's last. They come from one listing that has reached the end,
-// so neither a missing file nor a running follower can mislead the search.
-func (t termFiles) lastDeltas(ctx context.Context, at Location) ([]uint64, error) {
+// lastDeltas returns some deltas up to the epoch's last. They come from one listing that has reached the end,
+// so neither a missing file nor a running backup process can mislead the search.
+func (t epochFiles) lastDeltas(ctx context.Context, at Location) ([]uint64, error) {
 	if !t.partial {
 		return slices.Clone(t.deltas), nil
 	}
@@ -79,7 +79,7 @@ func (t termFiles) lastDeltas(ctx context.Context, at Location) ([]uint64, error
 		if absent == 0 {
 			probe = min(present+firstStride<<i, maxSortedDelta)
 		}
-		switch page, err := listTermFrom(ctx, at, t.name, probe); {
+		switch page, err := listEpochFrom(ctx, at, t.name, probe); {
 		case err != nil:
 			return nil, err
 		case len(page.deltas) == 0:
@@ -94,7 +94,7 @@ func (t termFiles) lastDeltas(ctx context.Context, at Location) ([]uint64, error
 }
 
 // upTo leaves out what follows a delta.
-func (t termFiles) upTo(last uint64) termFiles {
+func (t epochFiles) upTo(last uint64) epochFiles {
 	isLater := func(n uint64) bool { return n > last }
 	t.deltas = slices.DeleteFunc(slices.Clone(t.deltas), isLater)
 	t.bases = slices.DeleteFunc(slices.Clone(t.bases), isLater)

@@ -12,47 +12,47 @@ import (
 )
 
 // Prune removes what no restore to a time from oldest on needs: all that precedes the last base before that
-// time. It also removes the incomplete bases of terms before the given one. It counts the files.
+// time. It also removes the incomplete bases of epochs before the given one. It counts the files.
 //
 // A base goes before its deltas, and its manifest first. So whatever an interruption leaves can be restored
 // or is ignored.
-func Prune(ctx context.Context, at Location, oldest time.Time, term string) (removed int, err error) {
+func Prune(ctx context.Context, at Location, oldest time.Time, epoch string) (removed int, err error) {
 	chains, err := ReadChains(ctx, at, nil)
 	if err != nil {
 		return 0, err
 	}
-	p := &pruning{at: at, current: term}
+	p := &pruning{at: at, current: epoch}
 	for _, c := range chains {
 		for _, b := range c.Bases {
 			if !b.Time.After(oldest) {
-				p.kept = b
+				p.oldestKept = b
 			}
 		}
 	}
-	terms, err := listTerms(ctx, at)
-	for _, t := range terms {
-		if err == nil && t <= term {
-			err = p.pruneTerm(ctx, t)
+	epochs, err := listEpochs(ctx, at)
+	for _, t := range epochs {
+		if err == nil && t <= epoch {
+			err = p.pruneEpoch(ctx, t)
 		}
 	}
 	return p.removed, err
 }
 
 type pruning struct {
-	at      Location
-	current string // the term
-	kept    Base   // the oldest that stays; zero if all do
-	removed int
+	at         Location
+	current    string // the epoch
+	oldestKept Base   // the oldest that stays; zero if all do
+	removed    int
 }
 
-func (p *pruning) pruneTerm(ctx context.Context, term string) error {
+func (p *pruning) pruneEpoch(ctx context.Context, epoch string) error {
 	below := uint64(0)
-	if term == p.kept.term {
-		below = p.kept.Number
-	} else if term < p.kept.term {
+	if epoch == p.oldestKept.epoch {
+		below = p.oldestKept.Number
+	} else if epoch < p.oldestKept.epoch {
 		below = math.MaxUint64
 	}
-	dir := p.at.Sub(term)
+	dir := p.at.Sub(epoch)
 	entries, err := dir.List(ctx, func(name string) bool {
 		return baseDirectory.MatchString(name) || anyDeltaFile.MatchString(name) && numberIn(anyDeltaFile, name) < below
 	})
@@ -63,22 +63,22 @@ func (p *pruning) pruneTerm(ctx context.Context, term string) error {
 		switch n := numberIn(baseDirectory, name); {
 		case n == 0:
 			err = p.remove(ctx, dir, name)
-		case n < below || term < p.current:
+		case n < below || epoch < p.current:
 			err = p.removeBase(ctx, dir, strings.TrimSuffix(name, "/"), n < below)
 		}
 		if err != nil {
 			return err
 		}
 	}
-	if term >= p.kept.term {
+	if epoch >= p.oldestKept.epoch {
 		return nil
 	}
-	_ = p.at.Remove(ctx, term) // a directory stays if it holds another program's files
-	return p.at.Remove(ctx, term+claimSuffix)
+	_ = p.at.Remove(ctx, epoch) // a directory stays if it holds another program's files
+	return p.at.Remove(ctx, epoch+claimSuffix)
 }
 
-func (p *pruning) removeBase(ctx context.Context, term Location, name string, evenIfComplete bool) error {
-	dir := term.Sub(name)
+func (p *pruning) removeBase(ctx context.Context, epoch Location, name string, evenIfComplete bool) error {
+	dir := epoch.Sub(name)
 	files, err := dir.List(ctx, ownFile.MatchString)
 	if err != nil {
 		return err
@@ -94,7 +94,7 @@ func (p *pruning) removeBase(ctx context.Context, term Location, name string, ev
 			return err
 		}
 	}
-	_ = term.Remove(ctx, name) // as for a term
+	_ = epoch.Remove(ctx, name) // as for an epoch
 	return nil
 }
 
@@ -109,7 +109,7 @@ func (p *pruning) remove(ctx context.Context, from Location, name string) error 
 	return nil
 }
 
-// ErrPruned says that the follower has removed files while they were read.
+// ErrPruned says that the backup process has removed files while they were read.
 var ErrPruned = errors.New("the backup was pruned while it was read")
 
 // explainPruned replaces ErrDamaged by ErrPruned if the location's oldest base is by now newer than the one

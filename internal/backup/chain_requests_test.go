@@ -17,17 +17,17 @@ import (
 	"github.com/miruvor/miruvor/internal/bulk"
 )
 
-// week is a location with one term of many deltas, which it lists in pages as S3 does. It counts the requests.
+// week is a location with one epoch of many deltas, which it lists in pages as S3 does. It counts the requests.
 type week struct {
 	Location
 	like     Delta
-	names    []string // of the term, sorted
+	names    []string // of the epoch, sorted
 	damaged  string
-	inTerm   bool
+	inEpoch  bool
 	requests *atomic.Int64
 }
 
-const weekTerm = "term-000001-a"
+const weekEpoch = "term-000001-a"
 
 func newWeek(t *testing.T, last uint64) week {
 	w := week{Location: Directory(t.TempDir()), requests: new(atomic.Int64)}
@@ -39,13 +39,13 @@ func newWeek(t *testing.T, last uint64) week {
 }
 
 func (w week) Sub(string) Location {
-	w.inTerm = true
+	w.inEpoch = true
 	return w
 }
 
 func (w week) List(_ context.Context, match func(string) bool) (map[string]int64, error) {
-	sizes := map[string]int64{weekTerm: 0}
-	if w.inTerm {
+	sizes := map[string]int64{weekEpoch: 0}
+	if w.inEpoch {
 		for _, name := range w.names {
 			sizes[name] = 0
 		}
@@ -68,7 +68,7 @@ func (w week) Open(_ context.Context, name string) (io.ReadCloser, error) {
 		return nil, fs.ErrNotExist
 	}
 	w.like.Number = numberIn(deltaManifest, name)
-	text, err := w.like.encode(weekTerm)
+	text, err := w.like.encode(weekEpoch)
 	if w.damaged != "" && name >= w.damaged {
 		text = nil
 	}
@@ -99,7 +99,7 @@ func TestLostFilesDoNotHideTheEndOfALongChain(t *testing.T) {
 			t.Fatalf("%+v, %v", chains, err)
 		}
 	}
-	tail := &Tail{At: w, After: Link{Term: weekTerm, Number: 600}}
+	tail := &Tail{At: w, After: Link{Epoch: weekEpoch, Number: 600}}
 	if _, err := tail.Next(t.Context()); !errors.Is(err, errMissing) {
 		t.Errorf("a tail before the gap: %v", err)
 	}
@@ -141,7 +141,7 @@ func (d distant) Open(ctx context.Context, name string) (io.ReadCloser, error) {
 func TestTheFilesOfDeltasAreReadConcurrentlyAndOnce(t *testing.T) {
 	const deltas = 8
 	x := newFollowed(t)
-	f := x.follower(FollowOptions{})
+	f := x.backupProcess(FollowOptions{})
 	for i := range 1 + deltas {
 		x.do(words("SET", "key", i))
 		x.step(f)

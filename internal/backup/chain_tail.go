@@ -14,14 +14,14 @@ var (
 	ErrChainEnded = errors.New("the chain has ended")
 )
 
-// Tail reads the deltas of a chain as a follower writes them. While that goes on, each costs one read
+// Tail reads the deltas of a chain as a backup process writes them. While that goes on, each costs one read
 // and one short listing.
 type Tail struct {
 	At         Location
 	Identities Identities
 	// After is the delta that the next must follow. The caller advances it.
 	After Link
-	// Final also returns a delta that a follower which is just taking over may discard (B11). Set it
+	// Final also returns a delta that a backup process which is just taking over may discard (B11). Set it
 	// when no further delta will be applied after the last one that is there.
 	Final bool
 
@@ -46,11 +46,11 @@ func (t *Tail) next(ctx context.Context, number uint64) (*Delta, error) {
 	if t.chain != nil && number < t.chain.Last.Number {
 		return t.chain.Delta(ctx, number)
 	}
-	d, err := readDelta(ctx, t.At, t.After.Term, number, t.Identities)
+	d, err := readDelta(ctx, t.At, t.After.Epoch, number, t.Identities)
 	if err != nil && !errors.Is(err, ErrDamaged) {
 		return nil, err
 	}
-	switch newer := mustBeNewest(ctx, t.At, t.After.Term); { // after the read, or it would prove nothing
+	switch newer := mustBeNewest(ctx, t.At, t.After.Epoch); { // after the read, or it would prove nothing
 	case errors.Is(newer, errSuperseded):
 		return t.search(ctx, number)
 	case newer != nil:
@@ -62,7 +62,7 @@ func (t *Tail) next(ctx context.Context, number uint64) (*Delta, error) {
 	if t.misses%missesPerListing != 1 && !t.Final {
 		return nil, ErrNoDelta
 	}
-	rest, err := listTermFrom(ctx, t.At, t.After.Term, t.After.Number)
+	rest, err := listEpochFrom(ctx, t.At, t.After.Epoch, t.After.Number)
 	switch {
 	case err != nil:
 		return nil, err
@@ -80,7 +80,7 @@ func (t *Tail) search(ctx context.Context, number uint64) (*Delta, error) {
 	}
 	i := slices.IndexFunc(chains, func(c *Chain) bool { return c.has(t.After) })
 	if i < 0 {
-		return nil, fmt.Errorf("%w: %s does not hold delta %d of %s, or has pruned it", ErrChainEnded, t.At, t.After.Number, t.After.Term)
+		return nil, fmt.Errorf("%w: %s does not hold delta %d of %s, or has pruned it", ErrChainEnded, t.At, t.After.Number, t.After.Epoch)
 	}
 	t.chain = chains[i]
 	last, ended := t.chain.Last, i < len(chains)-1
@@ -94,7 +94,7 @@ func (t *Tail) search(ctx context.Context, number uint64) (*Delta, error) {
 	case number < last.Number || ended || t.Final:
 		return t.chain.Delta(ctx, number)
 	}
-	if err = mustBeNewest(ctx, t.At, last.link.Term); errors.Is(err, errSuperseded) {
+	if err = mustBeNewest(ctx, t.At, last.link.Epoch); errors.Is(err, errSuperseded) {
 		return nil, ErrNoDelta
 	}
 	return last, err

@@ -60,9 +60,9 @@ func (c *creation) writeWindow(ctx context.Context, from Source, w *window, r *c
 		var err error
 		switch {
 		case record.Type == client.TypeString:
-			err = c.take(ctx, recordOfString(record))
+			err = c.writeRecord(ctx, recordOfString(record))
 		case small[i] != nil:
-			err = c.take(ctx, recordOfPiece(record.Key, *small[i]))
+			err = c.writeRecord(ctx, recordOfPiece(record.Key, *small[i]))
 		case r.Cut != nil:
 			err = c.dumpAtCut(ctx, from, record.Key, r.Cut)
 		default:
@@ -96,10 +96,10 @@ func (c *creation) dumpAtCut(ctx context.Context, from Source, key, cut []byte) 
 			return err
 		}
 		found = true
-		if p.Offset < c.order.awaited {
+		if p.Offset < c.order.nextOffset {
 			continue
 		}
-		if err := c.take(ctx, recordOfPiece(key, p)); err != nil {
+		if err := c.writeRecord(ctx, recordOfPiece(key, p)); err != nil {
 			return err
 		}
 	}
@@ -146,7 +146,7 @@ func (c *creation) dumpWithoutCut(ctx context.Context, from Source, scanned clie
 			return spoolError(err)
 		}
 		p.Version, p.Expiry = last.Version, last.Expiry
-		if err := c.take(ctx, recordOfPiece(key, p)); err != nil {
+		if err := c.writeRecord(ctx, recordOfPiece(key, p)); err != nil {
 			return err
 		}
 	}

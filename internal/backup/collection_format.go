@@ -59,33 +59,33 @@ func keysIn(r *kvpb.Record) int64 {
 }
 
 // sequence checks the order of the records of a whole backup.
-type sequence struct {
+type orderChecker struct {
 	last *kvpb.Record
 	// awaited is the offset of the next piece, or 0 if a new key must follow.
-	awaited uint64
+	nextOffset uint64
 }
 
-func (s *sequence) accept(r *kvpb.Record) error {
+func (s *orderChecker) accept(r *kvpb.Record) error {
 	p, last := extentOf(r), s.last
 	switch {
-	case s.awaited > 0 && (!bytes.Equal(r.Key, last.Key) || r.Type != last.Type || r.Version != last.Version || p.Offset != s.awaited):
+	case s.nextOffset > 0 && (!bytes.Equal(r.Key, last.Key) || r.Type != last.Type || r.Version != last.Version || p.Offset != s.nextOffset):
 		return s.end()
-	case s.awaited == 0 && bytes.Compare(r.Key, last.GetKey()) <= 0:
+	case s.nextOffset == 0 && bytes.Compare(r.Key, last.GetKey()) <= 0:
 		return fmt.Errorf("%w: key %q does not sort after %q", ErrDamaged, r.Key, last.GetKey())
-	case s.awaited == 0 && p.Offset > 0:
+	case s.nextOffset == 0 && p.Offset > 0:
 		return fmt.Errorf("%w: key %q lacks its first piece", ErrDamaged, r.Key)
 	}
-	s.last, s.awaited = r, p.End
+	s.last, s.nextOffset = r, p.End
 	if p.Last {
-		s.awaited = 0
+		s.nextOffset = 0
 	}
 	return nil
 }
 
 // end fails inside a collection.
-func (s *sequence) end() error {
-	if s.awaited > 0 {
-		return fmt.Errorf("%w: key %q lacks its piece at element %d", ErrDamaged, s.last.Key, s.awaited)
+func (s *orderChecker) end() error {
+	if s.nextOffset > 0 {
+		return fmt.Errorf("%w: key %q lacks its piece at element %d", ErrDamaged, s.last.Key, s.nextOffset)
 	}
 	return nil
 }

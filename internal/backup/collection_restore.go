@@ -133,7 +133,7 @@ func (r *restoration) countUnfinished(load *bulk.CollectionLoad) {
 // findExisting reports which keys count as existing. A half-loaded collection does not, if the backup
 // has a collection to replace it with.
 func (r *restoration) findExisting(ctx context.Context, batch []*kvpb.Record) ([]bool, error) {
-	answers, err := r.look(ctx, batch, client.OmitValue())
+	answers, err := r.readKeys(ctx, batch, client.OmitValue())
 	if err != nil {
 		return nil, err
 	}

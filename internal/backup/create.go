@@ -118,7 +118,7 @@ type creation struct {
 type attempt struct {
 	manifest Manifest
 	part     *part // nil between parts
-	order    sequence
+	order    orderChecker
 	leftOut  int64 // collections
 	// advanced is when the scan last got past a key.
 	advanced time.Time
@@ -176,7 +176,7 @@ func recordOfString(record client.Record) *kvpb.Record {
 }
 
 // take writes a string, or a piece of a collection.
-func (c *creation) take(ctx context.Context, r *kvpb.Record) error {
+func (c *creation) writeRecord(ctx context.Context, r *kvpb.Record) error {
 	if err := c.order.accept(r); err != nil {
 		return err
 	}
@@ -208,7 +208,7 @@ func (c *creation) take(ctx context.Context, r *kvpb.Record) error {
 	}
 	c.done.Records.Add(keys)
 	c.done.Bytes.Add(sizeOf(r))
-	if c.part.about.Stored < c.options.PartBytes {
+	if c.part.entry.Stored < c.options.PartBytes {
 		return nil
 	}
 	return c.closePart(ctx)
@@ -218,12 +218,12 @@ func (c *creation) closePart(ctx context.Context) error {
 	if c.part == nil {
 		return nil
 	}
-	about, err := c.part.finish(ctx)
+	entry, err := c.part.finish(ctx)
 	c.part = nil
-	c.manifest.Files = append(c.manifest.Files, about)
-	c.manifest.Keys += about.Keys
-	c.manifest.Bytes += about.Bytes
-	c.manifest.Stored += about.Stored
+	c.manifest.Files = append(c.manifest.Files, entry)
+	c.manifest.Keys += entry.Keys
+	c.manifest.Bytes += entry.Bytes
+	c.manifest.Stored += entry.Stored
 	return err
 }
 

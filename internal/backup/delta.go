@@ -33,14 +33,14 @@ type Delta struct {
 	// Number rises by one from each delta to the next, and so does Time by at least a millisecond.
 	Number uint64    `json:"number"`
 	Time   time.Time `json:"time"`
-	// IntervalMs is when its follower meant to write the next.
+	// IntervalMs is when its backup process meant to write the next.
 	IntervalMs int64 `json:"interval_ms"`
 	// Previous is zero at the beginning of a chain. BrokenBy then says why the chain before it has ended.
 	Previous Link   `json:"previous,omitzero"`
 	BrokenBy string `json:"broken_by,omitempty"`
 	// EncryptedFor is the fingerprint of the recipients, if there are any.
 	EncryptedFor string `json:"encrypted_for,omitempty"`
-	// SavesUsers says that its follower stores the users whenever they change. Release 0.4 does not set it.
+	// SavesUsers says that its backup process stores the users whenever they change. Release 0.4 does not set it.
 	SavesUsers bool `json:"saves_users,omitempty"`
 	// AccessRevision is the revision of the access policy up to which the chain has all changes with this delta.
 	// Release 0.4 does not set it.
@@ -55,14 +55,14 @@ type Delta struct {
 	Attached map[string]File `json:"attached,omitempty"`
 
 	link       Link
-	at         Location // of its term
+	at         Location // of its epoch
 	identities Identities
 	manifest   File // set if it was read from a location
 }
 
 // Link names one delta.
 type Link struct {
-	Term   string `json:"term"`
+	Epoch  string `json:"term"`
 	Number uint64 `json:"number"`
 	SHA256 string `json:"sha256"`
 }
@@ -95,12 +95,12 @@ func (d *Delta) lowestFormat() uint32 {
 	return deltaFormat
 }
 
-func (d *Delta) encode(term string) ([]byte, error) {
+func (d *Delta) encode(epoch string) ([]byte, error) {
 	body, err := json.Marshal(d)
 	if err != nil {
 		return nil, err
 	}
-	d.link = Link{Term: term, Number: d.Number, SHA256: sumOf(body)}
+	d.link = Link{Epoch: epoch, Number: d.Number, SHA256: sumOf(body)}
 	text, err := json.Marshal(deltaFile{SHA256: d.link.SHA256, Delta: body})
 	return append(text, '\n'), err
 }
@@ -108,8 +108,8 @@ func (d *Delta) encode(term string) ([]byte, error) {
 // errMissing is wrapped by the error for a delta without a manifest.
 var errMissing = fmt.Errorf("%w: the file is missing", ErrDamaged)
 
-func readDelta(ctx context.Context, root Location, term string, number uint64, ids Identities) (*Delta, error) {
-	at, name := root.Sub(term), deltaName(number)
+func readDelta(ctx context.Context, root Location, epoch string, number uint64, ids Identities) (*Delta, error) {
+	at, name := root.Sub(epoch), deltaName(number)
 	text, err := readFile(ctx, at, name, maxManifestBytes)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("%s: %w", pathOf(at, name), errMissing)
@@ -117,7 +117,7 @@ func readDelta(ctx context.Context, root Location, term string, number uint64, i
 	if err != nil {
 		return nil, err
 	}
-	d := &Delta{link: Link{Term: term, Number: number}, at: at, identities: ids}
+	d := &Delta{link: Link{Epoch: epoch, Number: number}, at: at, identities: ids}
 	d.manifest = File{Name: name, Stored: int64(len(text)), SHA256: sumOf(text)}
 	if err := d.parse(text); err != nil {
 		return nil, fmt.Errorf("%s: %w", pathOf(at, name), err)
@@ -147,8 +147,8 @@ func (d *Delta) parse(text []byte) error {
 
 // check also keeps names from leading out of the directory.
 func (d *Delta) check() error {
-	if d.Number != d.link.Number || d.Previous != (Link{}) && (d.Previous.Number != d.Number-1 || !termName.MatchString(d.Previous.Term)) {
-		return fmt.Errorf("it calls itself delta %d, after %d of %q", d.Number, d.Previous.Number, d.Previous.Term)
+	if d.Number != d.link.Number || d.Previous != (Link{}) && (d.Previous.Number != d.Number-1 || !epochName.MatchString(d.Previous.Epoch)) {
+		return fmt.Errorf("it calls itself delta %d, after %d of %q", d.Number, d.Previous.Number, d.Previous.Epoch)
 	}
 	for _, b := range d.Batches {
 		for i, f := range b.Files {
@@ -168,7 +168,7 @@ func (d *Delta) check() error {
 // mustFollow fails unless the delta was made on top of another.
 func (d *Delta) mustFollow(previous Link) error {
 	if d.Previous != previous {
-		return damage(d.at, deltaName(d.Number), "it does not follow "+previous.Term+"/"+deltaName(previous.Number))
+		return damage(d.at, deltaName(d.Number), "it does not follow "+previous.Epoch+"/"+deltaName(previous.Number))
 	}
 	return nil
 }
@@ -203,7 +203,7 @@ func (d *Delta) Size() (sum File) {
 	return sum
 }
 
-// files returns the parts and attachments, under the names that they have in their term.
+// files returns the parts and attachments, under the names that they have in their epoch.
 func (d *Delta) files() []File { return append(d.attachedFiles(), d.partFiles()...) }
 
 func (d *Delta) attachedFiles() []File { return slices.Collect(maps.Values(d.Attached)) }
@@ -218,7 +218,7 @@ func (d *Delta) partFiles() (files []File) {
 	return files
 }
 
-// Interval is the time after which its follower meant to write the next delta.
+// Interval is the time after which its backup process meant to write the next delta.
 func (d *Delta) Interval() time.Duration {
 	return min(time.Duration(d.IntervalMs)*time.Millisecond, maxEvery)
 }

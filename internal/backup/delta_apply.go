@@ -41,7 +41,7 @@ func (a *Applier) Apply(ctx context.Context, d *Delta, done *bulk.Progress) erro
 		return err
 	}
 	r := &restoration{to: a.To, done: done, options: RestoreOptions{Existing: Overwrite, Patience: a.Patience, Checked: a.Checked}.withDefaults()}
-	states := &deltaStates{delta: d, from: a.From, to: r, certain: a.applied == d.Previous}
+	states := &deltaStates{delta: d, from: a.From, to: r, hasPrevious: a.applied == d.Previous}
 	defer states.edited.close()
 	if err := states.prepare(ctx); err != nil {
 		return err
@@ -99,7 +99,7 @@ func (r *restoration) delete(ctx context.Context, from DeltaSink, ops []client.O
 		outcomes, err := from.BatchWrite(ctx, ops...)
 		for _, o := range outcomes {
 			if o.Err != nil {
-				err = worse(err, o.Err)
+				err = moreSevere(err, o.Err)
 			}
 		}
 		return err

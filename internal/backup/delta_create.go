@@ -158,7 +158,7 @@ func (c *deltaCreation) writeWindow(ctx context.Context, parts *creation, record
 			err = readers[0].writeAll(ctx, parts)
 			readers = readers[1:]
 		} else {
-			err = parts.take(ctx, r)
+			err = parts.writeRecord(ctx, r)
 		}
 		if err != nil {
 			return err
@@ -212,7 +212,7 @@ func (r *pieceReader) writeAll(ctx context.Context, parts *creation) error {
 		if r.piece.Offset == 0 {
 			record.Edit = r.record.Edit
 		}
-		if err := parts.take(ctx, record); err != nil || r.piece.Last {
+		if err := parts.writeRecord(ctx, record); err != nil || r.piece.Last {
 			return err
 		}
 	}

@@ -63,8 +63,8 @@ func (e *inPlaceEdit) apply(ctx context.Context) error {
 	}
 	begun := false
 	for batch := range replay.Batches(ops) {
-		open, err := e.write(ctx, batch)
-		if err != nil && !begun && !open {
+		uncertain, err := e.write(ctx, batch)
+		if err != nil && !begun && !uncertain {
 			return rewriteIfRefused(err)
 		}
 		if err != nil {
@@ -87,7 +87,7 @@ var errEditLost = errors.New("the collection has expired or differs from the pri
 
 // write applies ops once. Nothing else writes the key, so after an attempt with an unknown outcome, which open
 // reports, another version shows that it was applied.
-func (e *inPlaceEdit) write(ctx context.Context, ops [][]byte) (open bool, err error) {
+func (e *inPlaceEdit) write(ctx context.Context, ops [][]byte) (uncertain bool, err error) {
 	held, err := e.dump(ctx, 0, 0)
 	if err != nil {
 		return false, err
@@ -101,13 +101,13 @@ func (e *inPlaceEdit) write(ctx context.Context, ops [][]byte) (open bool, err e
 	}
 	err = e.retry(ctx, func(ctx context.Context) error {
 		applied, err := e.to.Edit(ctx, r)
-		if err == nil && !applied && !open {
+		if err == nil && !applied && !uncertain {
 			return errEditLost
 		}
-		open = open || isOpen(err)
+		uncertain = uncertain || isUncertain(err)
 		return err
 	})
-	return open, err
+	return uncertain, err
 }
 
 // check expects the inserted elements at their ranks. The empty span makes it notice an absent key in any case.

@@ -1,10 +1,12 @@
 package backup
 
 import (
+	"bufio"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"iter"
 	"maps"
 	"slices"
@@ -23,7 +25,7 @@ type deltaStates struct {
 	from  Location
 	to    *restoration
 	// certain says that the cluster has exactly the delta before.
-	certain bool
+	hasPrevious bool
 	// held are the collections that the cluster has, and whose edits are still to be applied.
 	held map[string]bool
 	// edited holds the collections that the delta has only an edit of, as they will be.
@@ -42,13 +44,13 @@ func (s *deltaStates) prepare(ctx context.Context) error {
 			continue
 		}
 		unknown[string(r.Key)] = true
-		if s.certain {
+		if s.hasPrevious {
 			edits = append(edits, &kvpb.Record{Key: r.Key})
 		}
 	}
 	s.held = map[string]bool{}
 	for batch := range slices.Chunk(edits, batchRecords) {
-		answers, err := s.to.look(ctx, batch, client.OmitValue())
+		answers, err := s.to.readKeys(ctx, batch, client.OmitValue())
 		if err != nil {
 			return err
 		}
@@ -66,7 +68,7 @@ func (s *deltaStates) prepare(ctx context.Context) error {
 }
 
 // eachHeld passes on the pieces of each held collection's edit once, although several batches may have it.
-func (s *deltaStates) eachHeld(ctx context.Context, take func(*kvpb.Record) error) error {
+func (s *deltaStates) eachHeld(ctx context.Context, visit func(*kvpb.Record) error) error {
 	if len(s.held) == 0 {
 		return nil
 	}
@@ -74,7 +76,7 @@ func (s *deltaStates) eachHeld(ctx context.Context, take func(*kvpb.Record) erro
 	for r, err := range s.delta.records(ctx) {
 		if err == nil && left[string(r.Key)] {
 			left[string(r.Key)] = !extentOf(r).Last
-			err = take(r)
+			err = visit(r)
 		}
 		if err != nil {
 			return err
@@ -157,7 +159,7 @@ func (s *deltaStates) editCopy(ctx context.Context, key []byte, state *keyState)
 		if pieces.record == nil {
 			return nil, pieces.err
 		}
-		return pieces.take(), nil
+		return pieces.pop(), nil
 	}, s.edited.add)
 }
 
@@ -208,5 +210,49 @@ func (s *deltaStates) records(ctx context.Context) iter.Seq2[*kvpb.Record, error
 			}
 		}
 		s.edited.records()(yield)
+	}
+}
+
+// recordSpool is a temporary file of records. It holds only one of them in memory.
+type recordSpool struct {
+	spool *bulk.Spool // nil before the first record
+}
+
+func (s *recordSpool) add(r *kvpb.Record) (err error) {
+	if s.spool == nil {
+		if s.spool, err = bulk.NewSpool(); err != nil {
+			return tempError(err)
+		}
+	}
+	body, err := r.MarshalVT()
+	if err != nil {
+		return err
+	}
+	return tempError(writeFrame(s.spool, body))
+}
+
+// records yields them in the order in which they were added, and stops at the first error.
+func (s *recordSpool) records() iter.Seq2[*kvpb.Record, error] {
+	return func(yield func(*kvpb.Record, error) bool) {
+		if s.spool == nil {
+			return
+		}
+		run := sortedRun{from: bufio.NewReader(io.NewSectionReader(s.spool, 0, s.spool.End))}
+		err := s.spool.Flush()
+		for err == nil {
+			err = run.advance()
+			if err == nil && !yield(run.record, nil) {
+				return
+			}
+		}
+		if !errors.Is(err, io.EOF) {
+			yield(nil, tempError(err))
+		}
+	}
+}
+
+func (s *recordSpool) close() {
+	if s.spool != nil {
+		s.spool.Close()
 	}
 }

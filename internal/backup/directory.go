@@ -28,7 +28,7 @@ var errReserve = errors.New("too little free space")
 type directory struct {
 	path string
 	// made is set if the first write created the directory. It then goes with its last file.
-	made bool
+	created bool
 	// space is diskSpace, except in tests.
 	space func(dir string) (free, total uint64)
 }
@@ -78,16 +78,16 @@ func (d *directory) Open(_ context.Context, name string) (io.ReadCloser, error) 
 }
 
 func (d *directory) WriteFile(_ context.Context, name string, data []byte) error {
-	if err := d.make(); err != nil {
+	if err := d.ensureExists(); err != nil {
 		return err
 	}
 	return d.explainFull(durable.WriteFile(filepath.Join(d.path, name), data, 0o600))
 }
 
 // make creates the directory, unless it exists.
-func (d *directory) make() error {
+func (d *directory) ensureExists() error {
 	if err := os.Mkdir(d.path, 0o700); err == nil {
-		d.made = true
+		d.created = true
 	} else if !errors.Is(err, fs.ErrExist) {
 		return d.explainFull(err)
 	}
@@ -95,7 +95,7 @@ func (d *directory) make() error {
 }
 
 func (d *directory) Create(name string) (Writer, error) {
-	if err := d.make(); err != nil {
+	if err := d.ensureExists(); err != nil {
 		return nil, err
 	}
 	file, err := os.OpenFile(filepath.Join(d.path, name), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
@@ -112,7 +112,7 @@ func (d *directory) Remove(_ context.Context, name string) error {
 			return err
 		}
 	}
-	if d.made {
+	if d.created {
 		_ = os.Remove(d.path) // fails unless it is empty
 	}
 	return nil

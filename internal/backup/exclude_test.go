@@ -59,7 +59,7 @@ func TestOtherExcludedNamespacesBeginANewChainThatAStandbyLoads(t *testing.T) {
 	standby.options.Log = func(message string) { logged += message }
 	follow := func(excluded Excluded, keys ...[]string) *Delta {
 		t.Helper()
-		f := x.follower(FollowOptions{Options: Options{Excluded: excluded}})
+		f := x.backupProcess(FollowOptions{Options: Options{Excluded: excluded}})
 		x.putAll("in the base", keysOfCache, otherKeys)
 		first := x.step(f)
 		x.putAll("in a delta", keysOfCache, otherKeys)

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Defaults and limits of a follower.
+// Defaults and limits of a backup process.
 const (
 	DefaultEvery     = 10 * time.Second
 	DefaultKeep      = 7 * 24 * time.Hour
@@ -21,8 +21,8 @@ const (
 	maxRetryPause = 10 * time.Second
 	// maxBasePause bounds that for a base. It doubles from the interval of the deltas.
 	maxBasePause = 30 * time.Minute
-	// maxYield bounds how much longer a follower waits for its turn after others have taken over from it.
-	maxYield = 10 * time.Minute
+	// maxExtraWait bounds how much longer a backup process waits for its turn after others have taken over from it.
+	maxExtraWait = 10 * time.Minute
 
 	// prunesPerBase is how often pruning is tried between two bases. It lists the whole location.
 	prunesPerBase = 24
@@ -60,7 +60,7 @@ type FollowOptions struct {
 	Log func(message string)
 }
 
-// Status says how far a follower has got.
+// Status says how far a backup process has got.
 type Status struct {
 	// Newest is its last delta, or that from which it goes on; nil if there is none.
 	Newest *Delta
@@ -68,7 +68,7 @@ type Status struct {
 	HasBase bool
 	// Err is why the last delta, base or check has failed.
 	Err error
-	// Gap is the newest that the follower knows of, or zero.
+	// Gap is the newest that the backup process knows of, or zero.
 	Gap Gap
 }
 

@@ -34,26 +34,26 @@ func newFollowed(t *testing.T) *followed {
 	return &followed{Cluster: clustertest.New(t), t: t, at: Directory(t.TempDir()), states: map[uint64]state{}, random: rand.New(rand.NewPCG(1, 2))}
 }
 
-// follower returns one that does not wait for its turn.
-func (x *followed) follower(o FollowOptions) *follower {
+// backup process returns one that does not wait for its turn.
+func (x *followed) backupProcess(o FollowOptions) *backupProcess {
 	o.Cluster = "c1"
-	f := &follower{from: x.Client, to: x.at, options: o.withDefaults()}
-	f.upkeep = upkeep{from: x.Client, to: x.at, options: f.options}
-	x.t.Cleanup(f.upkeep.stop)
+	f := &backupProcess{from: x.Client, to: x.at, options: o.withDefaults()}
+	f.maintenance = maintenance{from: x.Client, to: x.at, options: f.options}
+	x.t.Cleanup(f.maintenance.stop)
 	return f
 }
 
 // step writes a delta, and waits for the base and the pruning that follow it.
-func (x *followed) step(f *follower) *Delta {
+func (x *followed) step(f *backupProcess) *Delta {
 	x.t.Helper()
 	if err := f.step(x.t.Context()); err != nil {
 		x.t.Fatal(err)
 	}
-	if job := f.upkeep.job; job != nil {
+	if job := f.maintenance.job; job != nil {
 		<-job.ended
 	}
-	if f.upkeep.collect(); f.upkeep.err != nil {
-		x.t.Fatal(f.upkeep.err)
+	if f.maintenance.collect(); f.maintenance.err != nil {
+		x.t.Fatal(f.maintenance.err)
 	}
 	x.states[f.head.Number] = stateOf(x.t, x.Client)
 	return f.head

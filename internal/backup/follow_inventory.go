@@ -7,17 +7,17 @@ import (
 )
 
 // inventory lists the files that a restore to the present needs: those of the newest base, and of the deltas
-// from that base on. A follower compares it with the location, because a lifecycle rule, a script or a disk
-// may remove or change a file, after which all further deltas are useless. The job of upkeep owns it.
+// from that base on. A backup process compares it with the location, because a lifecycle rule, a script or a disk
+// may remove or change a file, after which all further deltas are useless. The job of maintenance owns it.
 //
 // A check reads the manifest of each new delta, and finds missing and truncated files by one listing of each
-// term. It also compares the checksums of some files, and the next check continues after them.
+// epoch. It also compares the checksums of some files, and the next check continues after them.
 type inventory struct {
 	root Location
 	base Base
-	// terms has the files of the deltas up to number last, by the name of their term.
-	terms map[string][]File
-	last  uint64
+	// epochs has the files of the deltas up to number last, by the name of their epoch.
+	epochs map[string][]File
+	last   uint64
 	// unread are the files whose checksums the present round has yet to compare.
 	unread []neededFiles
 	// readUntil is the time up to which the bytes that were read have used up checksumBytesPerSecond.
@@ -31,7 +31,7 @@ type neededFiles struct {
 }
 
 func newInventory(root Location, base Base) *inventory {
-	return &inventory{root: root, base: base, terms: map[string][]File{}, last: base.Number - 1, readUntil: time.Now()}
+	return &inventory{root: root, base: base, epochs: map[string][]File{}, last: base.Number - 1, readUntil: time.Now()}
 }
 
 // check fails with ErrDamaged if a delta cannot be restored. It returns how many names it has listed.
@@ -43,8 +43,8 @@ func (in *inventory) check(ctx context.Context, newest Link) (listed int, err er
 		return 0, err
 	}
 	listed = len(in.base.Manifest.Files)
-	for term, files := range in.terms {
-		at := in.root.Sub(term)
+	for epoch, files := range in.epochs {
+		at := in.root.Sub(epoch)
 		sizes, err := at.List(ctx, func(name string) bool {
 			listed++
 			return numberIn(anyDeltaFile, name) >= in.base.Number
@@ -71,21 +71,21 @@ func (in *inventory) checkBase(ctx context.Context) error {
 func (in *inventory) addDeltas(ctx context.Context, newest Link) error {
 	added := map[string][]File{}
 	for link := newest; link.Number > in.last; {
-		d, err := readDelta(ctx, in.root, link.Term, link.Number, nil)
+		d, err := readDelta(ctx, in.root, link.Epoch, link.Number, nil)
 		if err != nil {
 			return err
 		}
 		if d.link != link {
 			return damage(d.at, deltaName(d.Number), "another delta has replaced it")
 		}
-		added[link.Term] = append(added[link.Term], d.manifest)
+		added[link.Epoch] = append(added[link.Epoch], d.manifest)
 		if d.Number > in.base.Number { // the base holds the changes of its own delta
-			added[link.Term] = append(added[link.Term], d.files()...)
+			added[link.Epoch] = append(added[link.Epoch], d.files()...)
 		}
 		link = d.Previous
 	}
-	for term, files := range added {
-		in.terms[term] = append(in.terms[term], files...)
+	for epoch, files := range added {
+		in.epochs[epoch] = append(in.epochs[epoch], files...)
 	}
 	in.last = newest.Number
 	return nil
@@ -99,8 +99,8 @@ func (in *inventory) compareSums(ctx context.Context) error {
 	}
 	if len(in.unread) == 0 {
 		in.unread = []neededFiles{{in.base.At, in.base.Manifest.Files}}
-		for term, files := range in.terms {
-			in.unread = append(in.unread, neededFiles{in.root.Sub(term), files})
+		for epoch, files := range in.epochs {
+			in.unread = append(in.unread, neededFiles{in.root.Sub(epoch), files})
 		}
 	}
 	for len(in.unread) > 0 && in.readUntil.Before(now) {

@@ -35,10 +35,10 @@ func (x *followed) harm(pattern string, change func(path string) error) {
 }
 
 // stepAndCheck is step with a check that begins a round of checksums, and has the time for all of it.
-func (x *followed) stepAndCheck(f *follower) {
+func (x *followed) stepAndCheck(f *backupProcess) {
 	x.t.Helper()
-	f.upkeep.checkAfter = time.Time{}
-	if in := f.upkeep.inventory; in != nil {
+	f.maintenance.checkAfter = time.Time{}
+	if in := f.maintenance.inventory; in != nil {
 		in.readUntil, in.unread = time.Time{}, nil
 	}
 	x.do(words("INCR", "counter"))
@@ -67,7 +67,7 @@ func TestAFollowerReportsALostFileAndWritesABase(t *testing.T) {
 			o := FollowOptions{Users: true, Attach: func(context.Context) Attachments {
 				return Attachments{UsersAttachment: fmt.Append(nil, len(x.states))}
 			}}
-			f := x.follower(o)
+			f := x.backupProcess(o)
 			for range 3 {
 				x.stepAndCheck(f)
 			}
@@ -76,7 +76,7 @@ func TestAFollowerReportsALostFileAndWritesABase(t *testing.T) {
 			}
 			x.harm(c.pattern, c.change)
 			if c.restarts {
-				f = x.follower(o)
+				f = x.backupProcess(o)
 			}
 			x.stepAndCheck(f)
 			if s := f.status(nil); s.HasBase || !errors.Is(s.Err, ErrDamaged) {
@@ -94,7 +94,7 @@ func TestAFollowerReportsALostFileAndWritesABase(t *testing.T) {
 
 func TestAFollowerBeginsAgainIfItsDirectoryIsRemoved(t *testing.T) {
 	x := newFollowed(t)
-	f := x.follower(FollowOptions{})
+	f := x.backupProcess(FollowOptions{})
 	x.step(f)
 	x.harm(".", os.RemoveAll)
 	x.do(words("SET", "key", 1))
@@ -125,13 +125,13 @@ func (c crowded) List(ctx context.Context, match func(string) bool) (map[string]
 
 func TestALargeLocationIsCheckedRarely(t *testing.T) {
 	x := newFollowed(t)
-	f, listings := x.follower(FollowOptions{Every: minEvery}), 0
+	f, listings := x.backupProcess(FollowOptions{Every: minEvery}), 0
 	began := x.step(f).Time
-	f.upkeep.inventory.root = crowded{x.at, &listings}
+	f.maintenance.inventory.root = crowded{x.at, &listings}
 	for range 5 {
 		x.step(f)
 	}
-	if pause := f.upkeep.checkAfter.Sub(began); listings != 1 || pause < 10*time.Minute {
+	if pause := f.maintenance.checkAfter.Sub(began); listings != 1 || pause < 10*time.Minute {
 		t.Errorf("five deltas took %d listings, and the next is after %v", listings, pause)
 	}
 }

@@ -26,7 +26,7 @@ import (
 func TestEachDeltaRestoresItsCutAndBringsAnotherClusterThere(t *testing.T) {
 	x := newFollowed(t)
 	x.fill(2500)
-	f := x.follower(FollowOptions{})
+	f := x.backupProcess(FollowOptions{})
 	first := x.step(f)
 	standby, _, err := x.restore(first.Time)
 	if err != nil {
@@ -45,7 +45,7 @@ func TestEachDeltaRestoresItsCutAndBringsAnotherClusterThere(t *testing.T) {
 		case 2: // the set becomes too small for edits, and the sorted set is written again
 			x.do(words("ZREMRANGEBYRANK", "zset", 0, 1500), words("SPOP", "set", 1600), words("COPY", "list", "copy"))
 		case 3:
-			f = x.follower(FollowOptions{})
+			f = x.backupProcess(FollowOptions{})
 			x.do(words("LPOP", "copy", 7), words("DEL", "hash"), words("RENAME", "stream", "moved"), words("RENAME", "moved", "stream"))
 		case 6:
 			x.do(words("FLUSHALL"), words("SET", "after", 1))
@@ -74,7 +74,7 @@ func TestEachDeltaRestoresItsCutAndBringsAnotherClusterThere(t *testing.T) {
 func TestTheSizeOfADeltaFollowsWhatHasChanged(t *testing.T) {
 	x := newFollowed(t)
 	x.fill(2500)
-	f := x.follower(FollowOptions{})
+	f := x.backupProcess(FollowOptions{})
 	x.step(f)
 	for i := range 100 {
 		x.do(words("RPUSH", "list", "passes"), words("RPOP", "list"), words("SET", "hot", i))
@@ -94,7 +94,7 @@ func TestTheSizeOfADeltaFollowsWhatHasChanged(t *testing.T) {
 func TestAnExpiredRecordDoesNotBringBackTheValueBeforeIt(t *testing.T) {
 	x := newFollowed(t)
 	x.do(words("SET", "string", "old"), words("RPUSH", "list", "old"))
-	f := x.follower(FollowOptions{})
+	f := x.backupProcess(FollowOptions{})
 	standby, _, err := x.restore(x.step(f).Time)
 	if err != nil {
 		t.Fatal(err)
@@ -113,7 +113,7 @@ func TestAnExpiredRecordDoesNotBringBackTheValueBeforeIt(t *testing.T) {
 func TestARestoreBesideLiveKeysWritesOnlyTheStateOfItsTime(t *testing.T) {
 	x := newFollowed(t)
 	x.do(words("MSET", "changed", "base", "deleted", "base", "live", "base"))
-	f := x.follower(FollowOptions{})
+	f := x.backupProcess(FollowOptions{})
 	x.step(f)
 	x.do(words("MSET", "changed", "delta", "live", "delta"), words("DEL", "deleted"))
 	d := x.step(f)
@@ -149,7 +149,7 @@ func (h hooked) WriteFile(ctx context.Context, name string, data []byte) error {
 func TestADeltaThatALaterFollowerHasMissedIsLeftOutOfTheChain(t *testing.T) {
 	x := newFollowed(t)
 	x.fill(300)
-	old, successor := x.follower(FollowOptions{}), x.follower(FollowOptions{})
+	old, successor := x.backupProcess(FollowOptions{}), x.backupProcess(FollowOptions{})
 	tail := &Tail{At: x.at, After: x.step(old).Link()}
 	old.to = hooked{x.at, func(write func() error) error { return errors.Join(successor.takeOver(t.Context()), write()) }}
 	x.churn(50)
@@ -169,7 +169,7 @@ func TestADeltaThatALaterFollowerHasMissedIsLeftOutOfTheChain(t *testing.T) {
 
 func TestAManifestWithAnUnknownOutcomeIsNotWrittenAgain(t *testing.T) {
 	x := newFollowed(t)
-	f := x.follower(FollowOptions{})
+	f := x.backupProcess(FollowOptions{})
 	x.step(f)
 	var late func() error
 	f.to = hooked{x.at, func(write func() error) error {
@@ -214,14 +214,14 @@ func TestASecondFollowerWaitsUntilTheFirstHasStopped(t *testing.T) {
 		t.Errorf("the first wrote %d deltas, and the second %d", first.Load(), second.Load())
 	}
 	waittest.Until(t, "the second takes over", func() bool { return second.Load() > 0 })
-	if chains := x.chains(); len(chains) != 1 || len(chains[0].terms) < 2 {
+	if chains := x.chains(); len(chains) != 1 || len(chains[0].epochs) < 2 {
 		t.Errorf("the chains are %+v", chains)
 	}
 }
 
 func TestLostChangesEndTheChainAndBeginAnother(t *testing.T) {
 	x := newFollowed(t)
-	f := x.follower(FollowOptions{})
+	f := x.backupProcess(FollowOptions{})
 	x.step(f)
 	x.do(words("SET", "key", "before"))
 	last := x.step(f)
@@ -243,17 +243,17 @@ func TestLostChangesEndTheChainAndBeginAnother(t *testing.T) {
 func TestPruningKeepsWhatTheOldestTimeNeeds(t *testing.T) {
 	x := newFollowed(t)
 	var deltas []*Delta
-	var f *follower
+	var f *backupProcess
 	for i := range 8 {
 		if i%3 == 0 {
-			f = x.follower(FollowOptions{})
+			f = x.backupProcess(FollowOptions{})
 		}
-		f.upkeep.stale = i == 4 || i == 7
+		f.maintenance.stale = i == 4 || i == 7
 		x.do(words("SET", i, i))
 		deltas = append(deltas, x.step(f))
 	}
 	for _, c := range []struct{ oldest, first int }{{3, 0}, {6, 4}, {7, 7}} {
-		if _, err := Prune(t.Context(), x.at, deltas[c.oldest].Time, f.term); err != nil {
+		if _, err := Prune(t.Context(), x.at, deltas[c.oldest].Time, f.epoch); err != nil {
 			t.Fatal(err)
 		}
 		if chain := x.chains()[0]; chain.First.link != deltas[c.first].link || len(chain.Damage) > 0 {
@@ -286,10 +286,10 @@ func TestEveryMissingOrDamagedFileIsNamedBeforeTheFirstWrite(t *testing.T) {
 			if encrypts {
 				o.Recipients = x.newKey()
 			}
-			var f *follower
+			var f *backupProcess
 			for i := range 5 {
 				if i%3 == 0 {
-					f = x.follower(o)
+					f = x.backupProcess(o)
 				}
 				x.do(words("SET", i, i))
 				x.step(f)
@@ -349,10 +349,10 @@ func TestAnEncryptedChainIsWrittenAndVerifiedWithoutItsSecret(t *testing.T) {
 	o := FollowOptions{Options: Options{Recipients: x.newKey()}, Users: true}
 	o.Attach = func(context.Context) Attachments { return Attachments{UsersAttachment: []byte(users)} }
 	x.do(words("SET", "a", 1))
-	x.step(x.follower(o))
+	x.step(x.backupProcess(o))
 	x.do(words("SET", "b", 2))
 	users = "later users"
-	d := x.step(x.follower(o))
+	d := x.step(x.backupProcess(o))
 	for _, path := range x.files() {
 		if text, _ := os.ReadFile(path); bytes.Contains(text, []byte(magic)) || bytes.Contains(text, []byte("s users")) || bytes.Contains(text, []byte(users)) {
 			t.Errorf("%s is not encrypted", path)
@@ -373,14 +373,14 @@ func TestAnEncryptedChainIsWrittenAndVerifiedWithoutItsSecret(t *testing.T) {
 		t.Error(err)
 	}
 	o.Recipients = x.newKey()
-	if x.step(x.follower(o)); len(x.chains()[0].Bases) != 2 {
+	if x.step(x.backupProcess(o)); len(x.chains()[0].Bases) != 2 {
 		t.Error("new keys have not led to a new base")
 	}
 }
 
 func TestAFollowerRefusesALocationThatIsNotItsOwn(t *testing.T) {
 	x := newFollowed(t)
-	x.step(x.follower(FollowOptions{Options: Options{Recipients: x.newKey()}}))
+	x.step(x.backupProcess(FollowOptions{Options: Options{Recipients: x.newKey()}}))
 	single := Directory(t.TempDir())
 	if _, err := Create(t.Context(), x.Client, single, Options{}, new(bulk.Progress)); err != nil {
 		t.Fatal(err)

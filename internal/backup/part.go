@@ -39,14 +39,14 @@ type part struct {
 	file    Writer
 	blocks  io.WriteCloser // encrypts, and passes on to Write
 	sum     hash.Hash
-	about   File
+	entry   File
 	raw     []byte
 	packed  bytes.Buffer
 	deflate *flate.Writer
 }
 
 func newPart(file Writer, name string, to Recipients) (p *part, err error) {
-	p = &part{file: file, sum: sha256.New(), about: File{Name: name}}
+	p = &part{file: file, sum: sha256.New(), entry: File{Name: name}}
 	if p.deflate, err = flate.NewWriter(nil, flate.BestSpeed); err == nil {
 		p.blocks, err = to.writer(p)
 	}
@@ -63,7 +63,7 @@ func newPart(file Writer, name string, to Recipients) (p *part, err error) {
 // Write takes the bytes as they are stored.
 func (p *part) Write(b []byte) (int, error) {
 	p.sum.Write(b)
-	p.about.Stored += int64(len(b))
+	p.entry.Stored += int64(len(b))
 	return p.file.Write(b)
 }
 
@@ -74,8 +74,8 @@ func (p *part) add(r *kvpb.Record) error {
 		return err
 	}
 	p.raw = append(p.raw, body...)
-	p.about.Keys += keysIn(r)
-	p.about.Bytes += sizeOf(r)
+	p.entry.Keys += keysIn(r)
+	p.entry.Bytes += sizeOf(r)
 	if len(p.raw) < blockBytes {
 		return nil
 	}
@@ -116,8 +116,8 @@ func (p *part) finish(ctx context.Context) (File, error) {
 		p.abandon()
 		return File{}, err
 	}
-	p.about.SHA256 = hex.EncodeToString(p.sum.Sum(nil))
-	return p.about, p.file.Commit(ctx)
+	p.entry.SHA256 = hex.EncodeToString(p.sum.Sum(nil))
+	return p.entry, p.file.Commit(ctx)
 }
 
 // abandon closes an incomplete part.
@@ -166,7 +166,7 @@ func (r *Reader) Next() (*kvpb.Record, error) {
 func (r *Reader) begin() error {
 	head := make([]byte, len(magic))
 	if _, err := io.ReadFull(r.from, head); err != nil {
-		return r.short(err, "the magic number")
+		return r.explainShortRead(err, "the magic number")
 	}
 	if string(head) != magic {
 		return fmt.Errorf("%w: it begins with %q, not with %q", ErrDamaged, head, magic)
@@ -183,7 +183,7 @@ func (r *Reader) block() error {
 	case n == 0 && err == io.EOF:
 		return io.EOF
 	case err != nil:
-		return r.short(err, "the head of a block")
+		return r.explainShortRead(err, "the head of a block")
 	}
 	packed, raw := binary.BigEndian.Uint32(head), binary.BigEndian.Uint32(head[4:])
 	if packed == 0 || packed > maxBlockBytes || raw == 0 || raw > maxBlockBytes {
@@ -191,7 +191,7 @@ func (r *Reader) block() error {
 	}
 	r.packed.Reset()
 	if _, err := io.CopyN(&r.packed, r.from, int64(packed)); err != nil {
-		return r.short(err, "a block")
+		return r.explainShortRead(err, "a block")
 	}
 	if checksum(head[:8], r.packed.Bytes()) != binary.BigEndian.Uint32(head[8:]) {
 		return fmt.Errorf("%w: the checksum of the block at byte %d is wrong", ErrDamaged, r.at)
@@ -241,7 +241,7 @@ func (r *Reader) record() (*kvpb.Record, error) {
 }
 
 // short distinguishes a truncated file from a read error.
-func (r *Reader) short(err error, what string) error {
+func (r *Reader) explainShortRead(err error, what string) error {
 	if err == io.EOF || err == io.ErrUnexpectedEOF { //nolint:errorlint // as io returns them
 		return fmt.Errorf("%w: it ends within %s at byte %d", ErrDamaged, what, r.at)
 	}

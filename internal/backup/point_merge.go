@@ -5,8 +5,10 @@ import (
 	"cmp"
 	"fmt"
 	"iter"
+	"strconv"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/collection"
 )
 
 // cursor reads records with one ahead.
@@ -20,12 +22,12 @@ type cursor struct {
 func newCursor(records iter.Seq2[*kvpb.Record, error]) *cursor {
 	c := &cursor{}
 	c.next, c.stop = iter.Pull2(records)
-	c.take()
+	c.pop()
 	return c
 }
 
 // take returns the record, and advances.
-func (c *cursor) take() *kvpb.Record {
+func (c *cursor) pop() *kvpb.Record {
 	r := c.record
 	c.record, c.err, _ = c.next()
 	return r
@@ -44,7 +46,7 @@ func mergeChanges(baseRecords, changeRecords iter.Seq2[*kvpb.Record, error], emi
 	for base.err == nil && changes.err == nil && (base.record != nil || changes.record != nil) {
 		var err error
 		if changes.record == nil || base.record != nil && bytes.Compare(base.record.Key, changes.record.Key) < 0 {
-			err = emit(base.take())
+			err = emit(base.pop())
 		} else {
 			err = mergeKey(base, changes, &elements, emit)
 		}
@@ -65,7 +67,7 @@ func mergeKey(base, changes *cursor, elements *elementSpool, emit func(*kvpb.Rec
 	// The sorter may have dropped the record before an edit, but only if a later record replaces both.
 	var mismatch error
 	for changes.isAt(key) {
-		r := changes.take()
+		r := changes.pop()
 		if keysIn(r) > 0 && r.Edit == nil {
 			mismatch = nil
 		} else if r.Edit != nil && r.Edit.FromVersion != state.version {
@@ -82,10 +84,27 @@ func mergeKey(base, changes *cursor, elements *elementSpool, emit func(*kvpb.Rec
 		if !base.isAt(key) {
 			return nil, base.err
 		}
-		return base.take(), nil
+		return base.pop(), nil
 	}, emit)
 	for base.isAt(key) {
-		base.take()
+		base.pop()
 	}
 	return err
+}
+
+// shiftExpiries delays the expiry of a record, and those of its fields. The record has passed checkPiece.
+func shiftExpiries(r *kvpb.Record, byMs uint64) {
+	if r.ExpiryMs != 0 {
+		r.ExpiryMs += byMs
+	}
+	if byMs == 0 || r.Type != kvpb.ValueType_VALUE_TYPE_HASH {
+		return
+	}
+	p, _ := collection.ParsePiece(r.Value)
+	for _, e := range p.Elements {
+		if at := e.FieldExpiry(); at != 0 {
+			e[len(e)-1] = strconv.AppendUint(nil, min(at+byMs, collection.MaxFieldExpiry), 10)
+		}
+	}
+	r.Value = collection.AppendPiece(nil, &p)
 }

@@ -12,20 +12,20 @@ import (
 	"github.com/miruvor/miruvor/internal/bulk"
 )
 
-// threeDeltas returns a chain with a base at its first delta, and the directory of its term.
-func threeDeltas(t *testing.T) (x *followed, deltas []*Delta, term string) {
+// threeDeltas returns a chain with a base at its first delta, and the directory of its epoch.
+func threeDeltas(t *testing.T) (x *followed, deltas []*Delta, epoch string) {
 	x = newFollowed(t)
-	f := x.follower(FollowOptions{})
+	f := x.backupProcess(FollowOptions{})
 	for i := range 3 {
 		x.do(words("SET", "key", i))
 		deltas = append(deltas, x.step(f))
 	}
-	return x, deltas, filepath.Join(x.at.String(), f.term)
+	return x, deltas, filepath.Join(x.at.String(), f.epoch)
 }
 
 func TestAnOlderDeltaDoesNotStandInForADamagedLastOne(t *testing.T) {
-	x, deltas, term := threeDeltas(t)
-	if err := os.Truncate(filepath.Join(term, deltaName(3)), 100); err != nil {
+	x, deltas, epoch := threeDeltas(t)
+	if err := os.Truncate(filepath.Join(epoch, deltaName(3)), 100); err != nil {
 		t.Fatal(err)
 	}
 	_, err := PointAt(t.Context(), x.chains(), deltas[2].Time.Add(time.Hour))
@@ -36,8 +36,8 @@ func TestAnOlderDeltaDoesNotStandInForADamagedLastOne(t *testing.T) {
 }
 
 func TestABaseUnderTheNumberOfALaterDeltaIsDamage(t *testing.T) {
-	x, deltas, term := threeDeltas(t)
-	if err := os.Rename(filepath.Join(term, baseName(1)), filepath.Join(term, baseName(3))); err != nil {
+	x, deltas, epoch := threeDeltas(t)
+	if err := os.Rename(filepath.Join(epoch, baseName(1)), filepath.Join(epoch, baseName(3))); err != nil {
 		t.Fatal(err)
 	}
 	for _, d := range deltas {
@@ -50,9 +50,9 @@ func TestABaseUnderTheNumberOfALaterDeltaIsDamage(t *testing.T) {
 // threeBases returns a chain of six deltas, of which the odd ones have a base.
 func threeBases(t *testing.T) (x *followed, deltas []*Delta) {
 	x = newFollowed(t)
-	f := x.follower(FollowOptions{})
+	f := x.backupProcess(FollowOptions{})
 	for i := range 6 {
-		f.upkeep.stale = i%2 == 0
+		f.maintenance.stale = i%2 == 0
 		x.do(words("SET", i, i), words("DEL", i-3))
 		deltas = append(deltas, x.step(f))
 	}
@@ -80,7 +80,7 @@ func TestPruningIsNotTakenForDamage(t *testing.T) {
 	}
 	defer p.Close()
 	prune := func(ctx context.Context) error {
-		_, err := Prune(ctx, x.at, deltas[2].Time, deltas[2].link.Term)
+		_, err := Prune(ctx, x.at, deltas[2].Time, deltas[2].link.Epoch)
 		return err
 	}
 	errs := map[string]error{}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"sync/atomic"
 	"time"
 
@@ -316,7 +317,7 @@ func (r *restoration) countExisting(ctx context.Context, batch []*kvpb.Record) (
 }
 
 // look reads the keys of records.
-func (r *restoration) look(ctx context.Context, batch []*kvpb.Record, options ...client.ReadOption) (answers []client.Answer, err error) {
+func (r *restoration) readKeys(ctx context.Context, batch []*kvpb.Record, options ...client.ReadOption) (answers []client.Answer, err error) {
 	keys := keysOf(batch)
 	err = r.retry(ctx, func(ctx context.Context) error {
 		answers = r.to.BatchGet(ctx, keys, options...)
@@ -336,4 +337,32 @@ func keysOf(records []*kvpb.Record) [][]byte {
 		keys[i] = record.Key
 	}
 	return keys
+}
+
+// Contents are what a restore writes: one backup (Manifest.In), or a Point of a chain.
+type Contents interface {
+	// verify reads everything, and notes some keys of collections.
+	verify(ctx context.Context, done *bulk.Progress, probes *bulk.Probes) error
+	recordSource
+}
+
+type recordSource interface {
+	// records stops at the first error. The pieces of a collection follow each other.
+	records(ctx context.Context) iter.Seq2[*kvpb.Record, error]
+}
+
+// In returns the contents of the backup at a location.
+func (m Manifest) In(at Location) Contents { return fullBackup{m, at} }
+
+type fullBackup struct {
+	manifest Manifest
+	at       Location
+}
+
+func (b fullBackup) verify(ctx context.Context, done *bulk.Progress, probes *bulk.Probes) error {
+	return b.manifest.verify(ctx, b.at, done, probes)
+}
+
+func (b fullBackup) records(ctx context.Context) iter.Seq2[*kvpb.Record, error] {
+	return b.manifest.records(ctx, b.at)
 }

@@ -26,7 +26,7 @@ func (r *restoration) compareKept(ctx context.Context, kept []*kvpb.Record) erro
 	}
 	strings, collections := splitByKind(kept)
 	for some := range slices.Chunk(strings, valuesAtOnce) {
-		answers, err := r.look(ctx, some, client.WithTypes())
+		answers, err := r.readKeys(ctx, some, client.WithTypes())
 		if err != nil {
 			return err
 		}

@@ -159,7 +159,7 @@ func (to SettingsTarget) objection(s Setting, current map[string]Setting) string
 	case s.Name != replicasSetting && to.Risky(s.Name, s.Value):
 		return fmt.Sprintf("it needs your confirmation: miructl config set %s %s", s.Name, s.Value)
 	case s.Name == isolationSetting:
-		return to.lacksRoom(replicas, s.Value)
+		return to.lacksStores(replicas, s.Value)
 	case s.Name != replicasSetting:
 		return ""
 	}
@@ -167,12 +167,12 @@ func (to SettingsTarget) objection(s Setting, current map[string]Setting) string
 	if wanted < replicas {
 		return fmt.Sprintf("the cluster keeps %d replicas, and a restore never lowers that", replicas)
 	}
-	return to.lacksRoom(wanted, current[isolationSetting].Value)
+	return to.lacksStores(wanted, current[isolationSetting].Value)
 }
 
-// lacksRoom returns why the stores cannot hold that many replicas of a shard, or "". With a label,
+// lacksStores returns why the stores cannot hold that many replicas of a shard, or "". With a label,
 // the replicas must differ in it.
-func (to SettingsTarget) lacksRoom(replicas int, label string) string {
+func (to SettingsTarget) lacksStores(replicas int, label string) string {
 	stores, domains := 0, map[string]bool{}
 	for _, s := range to.Stores {
 		if state := s.Store.GetState(); state != metapb.StoreState_STORE_STATE_UP && state != metapb.StoreState_STORE_STATE_DISCONNECTED {

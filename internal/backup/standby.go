@@ -171,7 +171,7 @@ func (s *Standby) claim(ctx context.Context, promoting bool) error {
 		}
 	}
 	note.Owner, note.Promoting = s.owner, promoting
-	s.sink.begin(found.epoch)
+	s.sink.begin(found.modeEpoch)
 	if err := s.setNote(ctx, note); err != nil {
 		return err
 	}
@@ -257,7 +257,7 @@ func (s *Standby) Status() StandbyStatus { return s.note.status() }
 
 // Excluded returns the namespaces whose keys the state of Status lacks. It reads them from the location.
 func (s *Standby) Excluded(ctx context.Context) (Excluded, error) {
-	d, err := readDelta(ctx, s.from, s.note.At.Term, s.note.At.Number, nil)
+	d, err := readDelta(ctx, s.from, s.note.At.Epoch, s.note.At.Number, nil)
 	if err != nil {
 		return nil, err
 	}

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -37,7 +38,7 @@ func (s *Standby) Reload(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		s.sink.begin(found.epoch)
+		s.sink.begin(found.modeEpoch)
 		if found.promoted {
 			if err := s.sink.forgetPromotion(ctx); err != nil {
 				return err
@@ -79,7 +80,7 @@ func (s *Standby) firstPoint(ctx context.Context) (*Point, error) {
 	return chain.newestPoint(ctx)
 }
 
-// newestPoint avoids the last delta, which a follower that is just taking over may discard (B11).
+// newestPoint avoids the last delta, which a backup process that is just taking over may discard (B11).
 func (c *Chain) newestPoint(ctx context.Context) (*Point, error) {
 	if len(c.Bases) == 0 {
 		return nil, c.errNoBase()
@@ -188,7 +189,7 @@ func (s *Standby) primaryMayLackWrites(ctx context.Context, chains []*Chain) boo
 	if s.note.Recoveries != 0 {
 		return s.note.Recoveries != newest.Last.recoveries()
 	}
-	own, err := readDelta(ctx, s.from, at.Term, at.Number, nil)
+	own, err := readDelta(ctx, s.from, at.Epoch, at.Number, nil)
 	return err != nil || own.recoveries() != newest.Last.recoveries()
 }
 
@@ -230,4 +231,55 @@ func (s *Standby) load(ctx context.Context, point *Point, mark func(context.Cont
 	}
 	s.tail = &Tail{At: s.from, Identities: s.options.Identities}
 	return s.complete(ctx, point.Last)
+}
+
+// sweepKeys are scanned at a time, so that no scan stays open while the backup is read.
+const sweepKeys = 8192
+
+// sweep deletes the keys of a reloading cluster that a point lacks, or that have expired in it.
+func (s *Standby) sweep(ctx context.Context, point *Point) error {
+	if !s.note.Reloading {
+		return nil
+	}
+	r := &restoration{to: s.sink, done: s.options.Progress, options: RestoreOptions{}.withDefaults()}
+	records := newCursor(point.records(ctx))
+	defer records.stop()
+	for start := []byte(nil); ; {
+		keys, err := r.scanKeys(ctx, start)
+		if err != nil || len(keys) == 0 {
+			return err
+		}
+		var ops []client.Op
+		for _, key := range keys {
+			for records.record != nil && bytes.Compare(records.record.Key, key) < 0 {
+				r.progress(records.pop())
+			}
+			if !records.isAt(key) || hasExpired(records.record) {
+				ops = append(ops, client.DeleteOp(key))
+			}
+		}
+		if records.err != nil {
+			return records.err
+		}
+		for batch := range slices.Chunk(ops, batchRecords) {
+			if err := r.delete(ctx, s.sink, batch); err != nil {
+				return err
+			}
+		}
+		start = append(bytes.Clone(keys[len(keys)-1]), 0)
+	}
+}
+
+func (r *restoration) scanKeys(ctx context.Context, start []byte) (keys [][]byte, err error) {
+	err = r.retry(ctx, func(ctx context.Context) error {
+		keys = nil
+		for record, err := range r.to.Scan(ctx, client.Range{Start: start, Limit: sweepKeys, KeysOnly: true}) {
+			if err != nil {
+				return err
+			}
+			keys = append(keys, record.Key)
+		}
+		return nil
+	})
+	return keys, err
 }

@@ -103,7 +103,7 @@ func TestAStandbyNamesALostDeltaAndPassesItWithTheNextBase(t *testing.T) {
 	x.must(x.catchUp(s))
 	lost := x.turnOver()
 	x.turnOver()
-	x.must(os.Remove(filepath.Join(x.at.String(), lost.link.Term, deltaName(lost.Number))))
+	x.must(os.Remove(filepath.Join(x.at.String(), lost.link.Epoch, deltaName(lost.Number))))
 	err := ErrNoDelta
 	for i := 0; i < missesPerListing && errors.Is(err, ErrNoDelta); i++ {
 		err = s.advanceOrReload(t.Context())
@@ -114,7 +114,7 @@ func TestAStandbyNamesALostDeltaAndPassesItWithTheNextBase(t *testing.T) {
 	x.mustHold(before)
 	_, err = s.sink.Load(t.Context(), []byte("half"), client.Piece{Type: client.TypeList, Elements: []client.Element{{{1}}}})
 	x.must(err)
-	x.source.upkeep.baseTime = time.Time{}
+	x.source.maintenance.baseTime = time.Time{}
 	x.turnOver()
 	d := x.turnOver()
 	x.must(x.process().Promote(t.Context(), PromoteOptions{}))
@@ -147,9 +147,9 @@ func TestARecoveryBehindAnotherCauseStopsTheStandbyUntilItIsReloaded(t *testing.
 	before := x.source.head
 	d := x.endChain()
 	d.Positions[0][2]++
-	text, err := d.encode(d.link.Term)
+	text, err := d.encode(d.link.Epoch)
 	x.must(err)
-	x.must(os.WriteFile(filepath.Join(x.at.String(), d.link.Term, deltaName(d.Number)), text, 0o600))
+	x.must(os.WriteFile(filepath.Join(x.at.String(), d.link.Epoch, deltaName(d.Number)), text, 0o600))
 	if err := x.catchUp(x.process()); !errors.Is(err, ErrDiverged) {
 		t.Fatalf("got %v", err)
 	}
@@ -196,8 +196,8 @@ func TestAPromotedClusterBecomesAStandbyOnlyByAReloadWhileReadOnly(t *testing.T)
 
 func TestAStandbyDoesNotReloadFromAnotherCluster(t *testing.T) {
 	x, other := newSmallPair(t), newFollowed(t)
-	f := other.follower(FollowOptions{})
-	f.options.Cluster, f.upkeep.options.Cluster = "c3", "c3"
+	f := other.backupProcess(FollowOptions{})
+	f.options.Cluster, f.maintenance.options.Cluster = "c3", "c3"
 	other.step(f)
 	x.at = other.at
 	if err := x.catchUp(x.process()); !errors.Is(err, ErrNoStandby) {

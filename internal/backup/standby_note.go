@@ -77,7 +77,7 @@ func (n standbyNote) status() StandbyStatus {
 // standbyState is what the modes of all shards say together. They differ after a process has died while it
 // set them, or after a shard was recovered from an older state.
 type standbyState struct {
-	epoch uint64 // the highest
+	modeEpoch uint64 // the highest
 	// note is that of the shard which is furthest behind, with the highest Touched and Version of all.
 	note standbyNote
 	// owners and promoting are of the highest epoch.
@@ -99,7 +99,7 @@ func readStandby(ctx context.Context, kv *client.Client) (standbyState, error) {
 
 func stateOfModes(modes []*kvpb.Mode) (s standbyState, err error) {
 	for _, m := range modes {
-		s.epoch = max(s.epoch, m.Epoch)
+		s.modeEpoch = max(s.modeEpoch, m.Epoch)
 	}
 	seeded := false
 	for _, m := range modes {
@@ -110,7 +110,7 @@ func stateOfModes(modes []*kvpb.Mode) (s standbyState, err error) {
 		if err := json.Unmarshal(m.Note, &n); err != nil || n.Format != noteFormat && n.Format != reloadFormat {
 			return s, fmt.Errorf("%w: a shard has a note that this miructl cannot read; use a newer one", ErrNoStandby)
 		}
-		if m.Epoch == s.epoch {
+		if m.Epoch == s.modeEpoch {
 			s.owners = append(s.owners, n.Owner)
 			s.promoting = s.promoting || n.Promoting
 		}
@@ -137,7 +137,7 @@ func (d *Delta) highestVersion() (version uint64) {
 }
 
 // recoveries returns a number that changes whenever a shard of the primary is recovered. It is the sum of
-// 2^-generation over all shards, modulo a prime. A recovery raises one generation. A split replaces one term by
+// 2^-generation over all shards, modulo a prime. A recovery raises one generation. A split replaces one epoch by
 // two of half its value, wherever it cuts.
 func (d *Delta) recoveries() uint64 {
 	prime := new(big.Int).SetUint64(1<<64 - 59)

@@ -27,15 +27,15 @@ type standbySink struct {
 	*client.Client
 
 	// mu is shared by the writes in flight. A change of the epoch waits for them, or it would make them fail.
-	mu      sync.RWMutex
-	mode    *kvpb.Mode
-	floor   uint64
-	checked time.Time // when the shards were last seen to have the mode
-	inDoubt atomic.Bool
+	mu                sync.RWMutex
+	mode              *kvpb.Mode
+	floor             uint64
+	checked           time.Time // when the shards were last seen to have the mode
+	hasUncertainWrite atomic.Bool
 }
 
 // begin makes the next mode follow an epoch that was read from the cluster. No write is in flight.
-func (s *standbySink) begin(epoch uint64) { s.mode = &kvpb.Mode{Epoch: epoch} }
+func (s *standbySink) begin(modeEpoch uint64) { s.mode = &kvpb.Mode{Epoch: modeEpoch} }
 
 func (s *standbySink) setMode(ctx context.Context, kind kvpb.ModeKind, note standbyNote) error {
 	text, err := json.Marshal(note)
@@ -45,23 +45,23 @@ func (s *standbySink) setMode(ctx context.Context, kind kvpb.ModeKind, note stan
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.floor = note.Version
-	return s.raiseEpoch(ctx, kind, text)
+	return s.raiseModeEpoch(ctx, kind, text)
 }
 
 // forgetPromotion removes the note that keeps a read-only shard from becoming a standby again (B12). No write
 // is in flight.
 func (s *standbySink) forgetPromotion(ctx context.Context) error {
-	return s.raiseEpoch(ctx, kvpb.ModeKind_MODE_KIND_READ_ONLY, nil)
+	return s.raiseModeEpoch(ctx, kvpb.ModeKind_MODE_KIND_READ_ONLY, nil)
 }
 
-// raiseEpoch keeps the old mode if it fails. An epoch is thus only ever passed by its owner or by a new claim.
-func (s *standbySink) raiseEpoch(ctx context.Context, kind kvpb.ModeKind, note []byte) error {
+// raiseModeEpoch keeps the old mode if it fails. An epoch is thus only ever passed by its owner or by a new claim.
+func (s *standbySink) raiseModeEpoch(ctx context.Context, kind kvpb.ModeKind, note []byte) error {
 	next := &kvpb.Mode{Kind: kind, Epoch: s.mode.Epoch + 1, Note: note}
 	if err := setMode(ctx, s.Client, next, s.floor); err != nil {
 		return err
 	}
 	s.mode, s.checked = next, time.Now()
-	s.inDoubt.Store(false)
+	s.hasUncertainWrite.Store(false)
 	return nil
 }
 
@@ -78,7 +78,7 @@ func expectMode(want *kvpb.Mode, modes []*kvpb.Mode, err error) error {
 	return err
 }
 
-// checkIfIdle lets a follower that gets no deltas learn of a promotion. No write is in flight.
+// checkIfIdle lets a backup process that gets no deltas learn of a promotion. No write is in flight.
 func (s *standbySink) checkIfIdle(ctx context.Context, interval time.Duration) error {
 	if time.Since(s.checked) < 2*interval {
 		return nil
@@ -90,30 +90,30 @@ func (s *standbySink) checkIfIdle(ctx context.Context, interval time.Duration) e
 
 // write runs a call that returns its outcomes or one error.
 func (s *standbySink) write(ctx context.Context, call func(client.StandbyWriter) ([]client.Outcome, error)) ([]client.Outcome, error) {
-	if err := s.endDoubt(ctx); err != nil {
+	if err := s.fenceUncertainWrites(ctx); err != nil {
 		return nil, err
 	}
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	outcomes, err := call(s.StandbyWriter(s.mode.Epoch))
-	if isOpen(err) || slices.ContainsFunc(outcomes, func(o client.Outcome) bool { return isOpen(o.Err) }) {
-		s.inDoubt.Store(true)
+	if isUncertain(err) || slices.ContainsFunc(outcomes, func(o client.Outcome) bool { return isUncertain(o.Err) }) {
+		s.hasUncertainWrite.Store(true)
 	}
 	return outcomes, err
 }
 
-func isOpen(err error) bool { return err != nil && !errors.Is(err, client.ErrRefused) }
+func isUncertain(err error) bool { return err != nil && !errors.Is(err, client.ErrRefused) }
 
-func (s *standbySink) endDoubt(ctx context.Context) error {
-	if !s.inDoubt.Load() {
+func (s *standbySink) fenceUncertainWrites(ctx context.Context) error {
+	if !s.hasUncertainWrite.Load() {
 		return nil
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.inDoubt.Load() {
+	if !s.hasUncertainWrite.Load() {
 		return nil
 	}
-	return s.raiseEpoch(ctx, s.mode.Kind, s.mode.Note)
+	return s.raiseModeEpoch(ctx, s.mode.Kind, s.mode.Note)
 }
 
 func (s *standbySink) Put(ctx context.Context, records []*kvpb.Record, ifAbsent bool) ([]client.Outcome, error) {

@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// promoteAttempts bounds how often a promotion claims the cluster, which the follower may be writing.
+	// promoteAttempts bounds how often a promotion claims the cluster, which the backup process may be writing.
 	promoteAttempts = 10
 	// switchPoll is how often a planned switch looks for its delta.
 	switchPoll = 250 * time.Millisecond
@@ -95,11 +95,11 @@ func (s *Standby) finishPromotion(ctx context.Context) error {
 	if !found.following {
 		return nil
 	}
-	s.sink.begin(found.epoch)
+	s.sink.begin(found.modeEpoch)
 	return s.sink.setMode(ctx, kvpb.ModeKind_MODE_KIND_READ_WRITE, s.note)
 }
 
-// release lets the follower go on. If it fails, the follower reports that a promotion has begun.
+// release lets the backup process go on. If it fails, the backup process reports that a promotion has begun.
 func (s *Standby) release(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
 	defer cancel()
@@ -108,7 +108,7 @@ func (s *Standby) release(ctx context.Context) {
 		return
 	}
 	found.note.Owner, found.note.Promoting = "", false
-	s.sink.begin(found.epoch)
+	s.sink.begin(found.modeEpoch)
 	_ = s.setNote(ctx, found.note)
 }
 
@@ -157,7 +157,7 @@ func ChangeMode(ctx context.Context, kv *client.Client, kind kvpb.ModeKind) erro
 		if m.Kind == kvpb.ModeKind_MODE_KIND_STANDBY {
 			return ErrIsStandby
 		}
-		if m.Epoch >= next.Epoch { // the note tells a forgotten follower of the promotion
+		if m.Epoch >= next.Epoch { // the note tells a forgotten backup process of the promotion
 			next.Epoch, next.Note = m.Epoch+1, m.Note
 		}
 	}

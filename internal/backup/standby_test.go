@@ -22,17 +22,17 @@ import (
 	"github.com/miruvor/miruvor/router/client"
 )
 
-// pair is a primary with its follower, and the cluster of its standby.
+// pair is a primary with its backup process, and the cluster of its standby.
 type pair struct {
 	*followed
-	source *follower
+	source *backupProcess
 	target clustertest.Cluster
 }
 
 // newIdlePair has no key and no delta yet.
 func newIdlePair(t *testing.T) *pair {
 	x := &pair{followed: newFollowed(t), target: clustertest.New(t)}
-	x.source = x.follower(FollowOptions{})
+	x.source = x.backupProcess(FollowOptions{})
 	return x
 }
 
@@ -174,8 +174,8 @@ func TestAWriteWithAnUnknownOutcomeEndsItsEpoch(t *testing.T) {
 
 func TestAnInterruptedPromotionIsFinishedWithoutAWrite(t *testing.T) {
 	x := newPair(t)
-	ctx, follower := t.Context(), x.process()
-	x.must(x.catchUp(follower))
+	ctx, following := t.Context(), x.process()
+	x.must(x.catchUp(following))
 	x.failMode(int64(len(x.target.Stores.Shards()) + 2)) // one shard is opened
 	if x.process().Promote(ctx, PromoteOptions{}) == nil {
 		t.Fatal("the promotion has not failed")
@@ -183,7 +183,7 @@ func TestAnInterruptedPromotionIsFinishedWithoutAWrite(t *testing.T) {
 	x.target.Stores.Play(nil)
 	promoted := x.source.head
 	x.change()
-	if err := follower.Follow(ctx); !errors.Is(err, ErrPromoted) {
+	if err := following.Follow(ctx); !errors.Is(err, ErrPromoted) {
 		t.Errorf("the follower has ended with %v", err)
 	}
 	x.must(x.process().Promote(ctx, PromoteOptions{}))
@@ -256,7 +256,7 @@ func TestAPromotionDoesNotPassOverADamagedDelta(t *testing.T) {
 	x := newPair(t)
 	x.must(x.catchUp(x.process()))
 	d := x.change()
-	x.must(os.WriteFile(filepath.Join(x.at.String(), d.link.Term, deltaName(d.Number)), []byte("{"), 0o600))
+	x.must(os.WriteFile(filepath.Join(x.at.String(), d.link.Epoch, deltaName(d.Number)), []byte("{"), 0o600))
 	if err := x.process().Promote(t.Context(), PromoteOptions{}); !errors.Is(err, ErrDamaged) {
 		t.Errorf("got %v", err)
 	}
@@ -337,9 +337,9 @@ func TestAStandbyAppliesNoDeltaOfANewerRelease(t *testing.T) {
 	x.do(words("SET", "key", 1))
 	d := x.step(x.source)
 	d.Format = deltaFormatExcluding + 1
-	text, err := d.encode(d.link.Term)
+	text, err := d.encode(d.link.Epoch)
 	x.must(err)
-	x.must(os.WriteFile(filepath.Join(x.at.String(), d.link.Term, deltaName(d.Number)), text, 0o600))
+	x.must(os.WriteFile(filepath.Join(x.at.String(), d.link.Epoch, deltaName(d.Number)), text, 0o600))
 	if err := x.catchUp(x.process()); errors.Is(err, ErrDamaged) || !strings.Contains(fmt.Sprint(err), "or a newer one") {
 		t.Errorf("got %v", err)
 	}

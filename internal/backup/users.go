@@ -37,7 +37,7 @@ func MergeUsers(into, saved *pdpb.AccessPolicy, existing Existing, caller Caller
 		switch {
 		case proto.Equal(old, role):
 		case old != nil && slices.Contains(own.GetRoles(), role.Name):
-			m.leave(what, "your user has this role, so it stays as it is")
+			m.decline(what, "your user has this role, so it stays as it is")
 		case m.admit(what, old != nil):
 			into.Roles = put(into.Roles, role)
 		}
@@ -54,12 +54,12 @@ func MergeUsers(into, saved *pdpb.AccessPolicy, existing Existing, caller Caller
 			m.keepCaller(what, own, user)
 		case existing == Skip && proto.Equal(access.Find(into.Users, user.Name), user):
 		case !namespacesExist(user, into):
-			m.leave(what, "the cluster lacks the namespace of this user, or of one of its tokens")
+			m.decline(what, "the cluster lacks the namespace of this user, or of one of its tokens")
 		case byCertificate && identifies(caller.Certificate, user):
-			m.leave(what, "your certificate would identify this user instead of yours")
+			m.decline(what, "your certificate would identify this user instead of yours")
 		case taken >= 0:
 			name := user.Certificates[taken]
-			m.leave(what, fmt.Sprintf("its certificate name %q belongs to the cluster's user %s", name, holders[name]))
+			m.decline(what, fmt.Sprintf("its certificate name %q belongs to the cluster's user %s", name, holders[name]))
 		case m.admit(what, access.Find(into.Users, user.Name) != nil):
 			into.Users = put(into.Users, user)
 		}
@@ -70,7 +70,7 @@ func MergeUsers(into, saved *pdpb.AccessPolicy, existing Existing, caller Caller
 	m.mergeEvents("the root", &into.KeyspaceEvents, saved.KeyspaceEvents)
 	m.mergeNamespaces(into, saved)
 	if saved.Enabled && !into.Enabled {
-		m.leave("authentication", "THE CLUSTER IS OPEN to every client until you run miructl auth enable")
+		m.decline("authentication", "THE CLUSTER IS OPEN to every client until you run miructl auth enable")
 	}
 	return m.changes, m.conflict
 }
@@ -85,12 +85,12 @@ func MergeTokens(into *pdpb.AccessPolicy, holders []*pdpb.User, existing Existin
 			what, old := tokenName(holder, token), findToken(user, token.Id)
 			switch {
 			case user == nil:
-				m.leave(what, "the cluster lacks this user")
+				m.decline(what, "the cluster lacks this user")
 			case user.Namespace != "":
-				m.leave(what, "the cluster's user with this name belongs to a namespace")
+				m.decline(what, "the cluster's user with this name belongs to a namespace")
 			case proto.Equal(old, token):
 			case old != nil && old.Namespace != token.Namespace: // its applications would reach other keys
-				m.leave(what, "the user has a token with this ID for other keys")
+				m.decline(what, "the user has a token with this ID for other keys")
 			case m.admit(what, old != nil):
 				user.Tokens = slices.DeleteFunc(user.Tokens, func(s *pdpb.Secret) bool { return s == old })
 				user.Tokens = append(user.Tokens, token)
@@ -120,7 +120,9 @@ type merge struct {
 	conflict error
 }
 
-func (m *merge) leave(what, why string) { m.changes = append(m.changes, Change{what, NotApplied, why}) }
+func (m *merge) decline(what, why string) {
+	m.changes = append(m.changes, Change{what, NotApplied, why})
+}
 
 // admit decides whether the backup's item is stored, and records that.
 func (m *merge) admit(what string, exists bool) bool {
@@ -134,7 +136,7 @@ func (m *merge) admit(what string, exists bool) bool {
 	case m.existing == Fail:
 		m.conflict = fmt.Errorf("%w: %s", ErrUserConflict, what)
 	}
-	m.leave(what, "the cluster has its own; --existing overwrite replaces it")
+	m.decline(what, "the cluster has its own; --existing overwrite replaces it")
 	return false
 }
 
@@ -143,7 +145,7 @@ func (m *merge) keepCaller(what string, own, saved *pdpb.User) {
 	m.changes = append(m.changes, Change{what, Skipped, "you are this user, so it keeps its present secrets and rights"})
 	for _, token := range saved.Tokens {
 		if !proto.Equal(findToken(own, token.Id), token) {
-			m.leave(tokenName(saved, token), "you are this user; create another token for its applications")
+			m.decline(tokenName(saved, token), "you are this user; create another token for its applications")
 		}
 	}
 }
@@ -171,7 +173,7 @@ func (m *merge) mergeQuota(own *pdpb.Namespace, saved *pdpb.Quota) {
 	switch {
 	case proto.Size(saved) == 0 || proto.Equal(saved, own.Quota):
 	case evictsMore(saved, own.Quota) && !conflicts:
-		m.leave(what, fmt.Sprintf("it could evict keys that the namespace keeps now; to accept that, run miructl quota set --namespace %s --storage %d --keys %d --evict %s",
+		m.decline(what, fmt.Sprintf("it could evict keys that the namespace keeps now; to accept that, run miructl quota set --namespace %s --storage %d --keys %d --evict %s",
 			own.Name, saved.StorageBytes, saved.Keys, access.EvictionName(saved.Eviction)))
 	case m.admit(what, exists):
 		own.Quota = saved

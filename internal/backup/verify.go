@@ -147,10 +147,10 @@ func (m Manifest) verify(ctx context.Context, at Location, done *bulk.Progress, 
 // against the manifest only after its records were yielded.
 func (m Manifest) records(ctx context.Context, at Location) iter.Seq2[*kvpb.Record, error] {
 	return func(yield func(*kvpb.Record, error) bool) {
-		var order sequence
-		for _, about := range m.Files {
+		var order orderChecker
+		for _, entry := range m.Files {
 			stopped := false
-			err := m.readPart(ctx, at, about, func(r *kvpb.Record) error {
+			err := m.readPart(ctx, at, entry, func(r *kvpb.Record) error {
 				if err := ctx.Err(); err != nil {
 					return err
 				}
@@ -167,7 +167,7 @@ func (m Manifest) records(ctx context.Context, at Location) iter.Seq2[*kvpb.Reco
 				return
 			}
 			if err != nil {
-				yield(nil, m.explain(ctx, at, about, err))
+				yield(nil, m.explain(ctx, at, entry, err))
 				return
 			}
 		}
@@ -191,7 +191,7 @@ func (m Manifest) explain(ctx context.Context, at Location, f File, err error) e
 
 // readPart hands the records of a part to take, and then compares it with what the
 // manifest says.
-func (m Manifest) readPart(ctx context.Context, at Location, f File, take func(*kvpb.Record) error) error {
+func (m Manifest) readPart(ctx context.Context, at Location, f File, visit func(*kvpb.Record) error) error {
 	file, err := at.Open(ctx, f.Name)
 	if errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("%w: the file is missing", ErrDamaged)
@@ -201,7 +201,7 @@ func (m Manifest) readPart(ctx context.Context, at Location, f File, take func(*
 	}
 	defer file.Close()
 	sum := sha256.New()
-	read := &counted{from: io.TeeReader(file, sum)}
+	read := &countingReader{from: io.TeeReader(file, sum)}
 	var blocks io.Reader = bufio.NewReaderSize(read, int(min(f.Stored, 1<<20)))
 	if m.EncryptedFor != "" {
 		if blocks, err = m.Identities.reader(blocks); err != nil {
@@ -219,7 +219,7 @@ func (m Manifest) readPart(ctx context.Context, at Location, f File, take func(*
 			return err
 		}
 		keys, size = keys+keysIn(r), size+sizeOf(r)
-		if err := take(r); err != nil {
+		if err := visit(r); err != nil {
 			return err
 		}
 	}
@@ -232,12 +232,12 @@ func (m Manifest) readPart(ctx context.Context, at Location, f File, take func(*
 }
 
 // counted counts what is read.
-type counted struct {
+type countingReader struct {
 	from io.Reader
 	n    int64
 }
 
-func (c *counted) Read(b []byte) (int, error) {
+func (c *countingReader) Read(b []byte) (int, error) {
 	n, err := c.from.Read(b)
 	c.n += int64(n)
 	return n, err

@@ -49,13 +49,13 @@ func (c Change) listOps(read Reader) ([]collection.Op, error) {
 		}
 		switch {
 		case i < kept.firstRun:
-			front = append(front, take(source, run.Count)...)
+			front = append(front, popFront(source, run.Count)...)
 		case i > kept.lastRun:
-			for _, e := range take(source, run.Count) {
+			for _, e := range popFront(source, run.Count) {
 				ops.extend(collection.RPush, e[0])
 			}
 		case run.Inserted:
-			for _, e := range take(source, run.Count) {
+			for _, e := range popFront(source, run.Count) {
 				ops.add(collection.Op{Code: collection.LSet, Ints: []int64{index}, Args: e})
 				index++
 			}
@@ -97,7 +97,7 @@ func longestCore(runs []edit.Run, read Reader) (core, error) {
 }
 
 // take removes up to count elements from the front.
-func take(from *[]collection.Element, count uint64) []collection.Element {
+func popFront(from *[]collection.Element, count uint64) []collection.Element {
 	taken := (*from)[:min(count, uint64(len(*from)))]
 	*from = (*from)[len(taken):]
 	return taken

@@ -67,7 +67,7 @@ func profileCredentials(config *ini.Section) (*credentials.Credentials, error) {
 }
 
 // processKeysLifetime is how long keys without an expiration are used. They are not kept for good, so that
-// a follower learns of their rotation.
+// a backup process learns of their rotation.
 const processKeysLifetime = 5 * time.Minute
 
 // cachedProcess keeps the keys of a credential_process that names no expiration. The library takes them for

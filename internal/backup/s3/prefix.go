@@ -37,7 +37,7 @@ type connection struct {
 	options   minio.Options
 	dualStack bool
 	// guessesRegion is set while neither the user nor a refusal has named the region.
-	guessesRegion atomic.Bool
+	regionUnknown atomic.Bool
 
 	endpoint *url.URL
 	bucket   string
@@ -75,7 +75,7 @@ func Open(location string, o Options) (*Prefix, error) {
 	}
 	p := &Prefix{&connection{endpoint: endpoint, dualStack: wantsDualStack(endpoint, profile), bucket: bucket, patience: o.Patience}, prefix}
 	p.options = minio.Options{Creds: secrets, Secure: endpoint.Scheme == "https", Transport: o.transport, MaxRetries: 1} // see retry
-	p.guessesRegion.Store(o.Region == "" && s3utils.GetRegionFromURL(*endpoint) == "")
+	p.regionUnknown.Store(o.Region == "" && s3utils.GetRegionFromURL(*endpoint) == "")
 	if err := p.useRegion(o.Region); err != nil {
 		return nil, err
 	}

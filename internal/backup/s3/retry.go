@@ -59,7 +59,7 @@ func (p *Prefix) retry(ctx context.Context, verb, name string, request func() er
 // region needs s3:GetBucketLocation, and without that the library assumes us-east-1.
 func (p *Prefix) followRegion(err error) bool {
 	answer, _ := errors.AsType[minio.ErrorResponse](err)
-	if !isWrongRegion(answer) || answer.Region == "" || !p.guessesRegion.Swap(false) {
+	if !isWrongRegion(answer) || answer.Region == "" || !p.regionUnknown.Swap(false) {
 		return false
 	}
 	return p.useRegion(answer.Region) == nil

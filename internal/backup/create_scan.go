@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/cenkalti/backoff/v5"
+	"golang.org/x/time/rate"
 
 	"github.com/miruvor/miruvor/internal/bulk"
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -33,7 +34,7 @@ func (c *creation) scan(ctx context.Context, from Source, r client.Range) error 
 	r.WithTypes, r.WithPieces = true, !c.options.StringsOnly
 	for {
 		before := c.done.Bytes.Load()
-		err := c.stretch(ctx, from, &r)
+		err := c.scanOnce(ctx, from, &r)
 		if err == nil || ctx.Err() != nil {
 			return cmp.Or(ctx.Err(), err)
 		}
@@ -73,7 +74,7 @@ func (c *creation) warnOfWait(cause error, left time.Duration, hasCut bool) {
 	c.options.Warn(fmt.Sprintf("the backup waits for the cluster, and %s unless it can go on within %v: %v", otherwise, left.Round(time.Second), cause))
 }
 
-func (c *creation) stretch(ctx context.Context, from Source, r *client.Range) error {
+func (c *creation) scanOnce(ctx context.Context, from Source, r *client.Range) error {
 	var w window
 	for record, err := range from.Scan(ctx, *r) {
 		if err != nil {
@@ -104,4 +105,27 @@ func (c *creation) leaveOut(key []byte, r *client.Range) {
 func (c *creation) advance(key []byte, r *client.Range) {
 	r.Start = append(bytes.Clone(key), 0)
 	c.advanced = time.Now()
+}
+
+// rateBurstBytes is how much may go at once: little, so that a rate holds from the
+// first second on.
+const rateBurstBytes = 64 << 10
+
+// rateLimiter bounds bytes per second.
+type rateLimiter struct{ limit *rate.Limiter } // nil: no bound
+
+func newRateLimiter(bytesPerSecond uint64) *rateLimiter {
+	if bytesPerSecond == 0 {
+		return &rateLimiter{}
+	}
+	return &rateLimiter{rate.NewLimiter(rate.Limit(bytesPerSecond), rateBurstBytes)}
+}
+
+func (p *rateLimiter) wait(ctx context.Context, n int64) error {
+	for ; p.limit != nil && n > 0; n -= rateBurstBytes {
+		if err := p.limit.WaitN(ctx, int(min(n, rateBurstBytes))); err != nil {
+			return err
+		}
+	}
+	return nil
 }

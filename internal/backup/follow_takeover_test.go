@@ -20,9 +20,9 @@ func TestAFollowerWithoutUsersRefusesALocationWithThem(t *testing.T) {
 	} {
 		x := newFollowed(t)
 		for _, o := range earlier {
-			x.step(x.follower(o))
+			x.step(x.backupProcess(o))
 		}
-		if err := x.follower(FollowOptions{}).step(t.Context()); !strings.Contains(fmt.Sprint(err), "add --users") {
+		if err := x.backupProcess(FollowOptions{}).step(t.Context()); !strings.Contains(fmt.Sprint(err), "add --users") {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -31,7 +31,7 @@ func TestAFollowerWithoutUsersRefusesALocationWithThem(t *testing.T) {
 func TestANewChainIsOfTheSameClusterAndHasTheLastKnownUsers(t *testing.T) {
 	x := newFollowed(t)
 	foreign := errors.New("wrong cluster")
-	f := x.follower(FollowOptions{Users: true, Attach: someUsers, ConfirmCluster: func(context.Context) error { return foreign }})
+	f := x.backupProcess(FollowOptions{Users: true, Attach: someUsers, ConfirmCluster: func(context.Context) error { return foreign }})
 	x.step(f)
 	f.options.Attach = func(context.Context) Attachments { return nil }
 	x.Stores.Play(func(_ ident.StoreID, r *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {

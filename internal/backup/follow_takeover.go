@@ -1,0 +1,113 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+)
+
+// Epochs keep two backup processes from damaging a chain (B11). Waiting only keeps them from taking it from each
+// other all the time, so that a second backup process is a spare.
+
+// takeOver claims an epoch, and finds the delta to go on from.
+func (p *backupProcess) takeOver(ctx context.Context) error {
+	if p.mayHavePredecessor {
+		if err := p.awaitPredecessor(ctx); err != nil {
+			return err
+		}
+		// A backup process that cannot make a cut must not stop one that can.
+		cut, err := p.from.CreateHeldCut(ctx)
+		if err != nil {
+			return fmt.Errorf("make a cut: %w", err)
+		}
+		releaseCut(ctx, p.from, cut.Token)
+		p.mayHavePredecessor = false
+	}
+	epoch, err := claimEpoch(ctx, p.to)
+	if err != nil {
+		return err
+	}
+	c, err := p.newestChain(ctx)
+	if err != nil {
+		return err
+	}
+	if c == nil && p.head != nil {
+		p.maintenance.noteDamage(fmt.Errorf("%s: %w: all its files are missing", p.to, ErrDamaged))
+	}
+	if c != nil && p.head != nil && c.Last.link.Epoch != p.head.link.Epoch { // another backup process may have stored newer ones
+		p.known = nil
+	}
+	p.epoch, p.attached, p.head = epoch, Attachments{}, nil
+	if c == nil {
+		return nil
+	}
+	p.head = c.Last
+	p.maintenance.adopt(c)
+	p.options.Log(fmt.Sprintf("going on from delta %d of %s", c.Last.Number, c.Last.Time.Format(TimeFormat)))
+	for _, err := range c.Damage {
+		p.options.Warn(err.Error())
+	}
+	return nil
+}
+
+// newestChain returns nil for a location without one. It refuses a location that is not this backup process's to write.
+func (p *backupProcess) newestChain(ctx context.Context) (*Chain, error) {
+	single, err := p.to.List(ctx, ownFile.MatchString)
+	if err != nil {
+		return nil, err
+	}
+	if len(single) > 0 {
+		return nil, fmt.Errorf("%s holds the files of a single backup: choose another location", p.to)
+	}
+	chains, err := ReadChains(ctx, p.to, nil)
+	if len(chains) == 0 {
+		return nil, err
+	}
+	switch c := chains[len(chains)-1]; {
+	case c.Last.Cluster != p.options.Cluster:
+		return nil, fmt.Errorf("%s holds the backup of cluster %.40q, and this is cluster %s: choose another location", p.to, c.Last.Cluster, p.options.Cluster)
+	case c.Last.EncryptedFor != "" && len(p.options.Recipients) == 0:
+		return nil, fmt.Errorf("%s holds an encrypted backup: add --recipient, or choose another location", p.to)
+	case c.savesUsers() && !p.options.Users:
+		return nil, fmt.Errorf("%s holds a backup with users, which would become outdated: add --users, or choose another location", p.to)
+	default:
+		return c, nil
+	}
+}
+
+// awaitPredecessor returns when no delta has appeared for longer than the interval of their backup process.
+func (p *backupProcess) awaitPredecessor(ctx context.Context) error {
+	c, err := p.newestChain(ctx)
+	if c == nil {
+		return err
+	}
+	interval := c.Last.Interval()
+	patience := interval + min(interval, time.Minute) + time.Second + p.extraWait
+	wait := min(patience, time.Until(c.Last.Time.Add(patience)))
+	if p.extraWait > 0 { // this machine's clock may be why it took over
+		wait = patience
+	}
+	if wait > 0 {
+		p.options.Log(fmt.Sprintf("delta %d is recent, so another follower may be at work: taking over when it has stopped", c.Last.Number))
+	}
+	tail := &Tail{At: p.to, After: c.Last.link, Final: true, chain: c}
+	for ; ; wait = patience {
+		sleep(ctx, wait)
+		newer, err := tail.skipAll(ctx)
+		if errors.Is(err, ErrChainEnded) || errors.Is(err, ErrDamaged) {
+			return p.awaitPredecessor(ctx)
+		}
+		if newer == nil {
+			return err
+		}
+	}
+}
+
+// becomeSpare waits longer each time, or two backup processes with slow deltas would never complete one.
+func (p *backupProcess) becomeSpare() {
+	p.options.Log(errSuperseded.Error())
+	p.maintenance.stop()
+	p.epoch, p.mayHavePredecessor = "", true
+	p.extraWait = min(maxExtraWait, 2*p.extraWait+p.options.Every)
+}
