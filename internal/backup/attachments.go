@@ -11,8 +11,8 @@ import (
 	"strings"
 )
 
-// Attachments are the JSON documents that a backup holds beside its keys. A name consists of
-// lower-case letters. Unknown ones are verified like the others.
+// Attachments maps names to the JSON documents that a backup holds beside its keys, such as settings and users. A name
+// consists of lower-case letters. An attachment with an unknown name is verified like the others.
 type Attachments map[string][]byte
 
 // The names of attachments.
@@ -26,7 +26,7 @@ const (
 )
 
 const (
-	// sumsName is a file in the format of sha256sum.
+	// sumsName names the file with the checksums of all other files, in the format of sha256sum.
 	sumsName = "miruvor.sha256"
 	// maxAttachmentBytes bounds all attachments together. The largest access policy needs 16 MiB.
 	maxAttachmentBytes = 32 << 20
@@ -36,11 +36,11 @@ var attachmentFile = regexp.MustCompile(`^miruvor-([a-z]+)\.json$`)
 
 func attachmentName(name string) string { return "miruvor-" + name + ".json" }
 
-// Names returns the sorted names.
+// Names returns the names of the attachments in sorted order.
 func (a Attachments) Names() []string { return slices.Sorted(maps.Keys(a)) }
 
-// sums returns the file of checksums. It covers the manifest, so that attachments cannot pass for
-// those of another backup.
+// sums returns the contents of the checksum file. The file also covers the manifest, so that the attachments of one
+// backup cannot be mistaken for those of another.
 func (m Manifest) sums(attached Attachments) (text []byte) {
 	for _, f := range m.Files {
 		text = fmt.Appendf(text, "%s  %s\n", f.SHA256, f.Name)
@@ -53,7 +53,7 @@ func (m Manifest) sums(attached Attachments) (text []byte) {
 
 func sumOf(data []byte) string { return fmt.Sprintf("%x", sha256.Sum256(data)) }
 
-// attachments reads the attachments among the listed files, and compares them with the checksums.
+// attachments reads the attachments of a backup and verifies their checksums. sizes is the listing of the location.
 func (m Manifest) attachments(ctx context.Context, at Location, sizes map[string]int64) (Attachments, error) {
 	attached, remaining, expectSums := Attachments{}, int64(maxAttachmentBytes), false
 	for file, size := range sizes {
@@ -71,7 +71,7 @@ func (m Manifest) attachments(ctx context.Context, at Location, sizes map[string
 		}
 		attached[name[1]] = text
 	}
-	if !expectSums { // a backup of release 0.1 or 0.2
+	if !expectSums { // releases 0.1 and 0.2 write no checksum file
 		return attached, nil
 	}
 	if _, found := sizes[sumsName]; !found {
@@ -87,7 +87,7 @@ func (m Manifest) attachments(ctx context.Context, at Location, sizes map[string
 	return attached, nil
 }
 
-// explainSums names a file in which two lists of checksums differ.
+// explainSums returns an error that names a file for which the stored and the actual list of checksums differ.
 func explainSums(at Location, stored, actual string, sizes map[string]int64) error {
 	fileOf := func(line string) string {
 		_, name, _ := strings.Cut(strings.TrimSpace(line), "  ")

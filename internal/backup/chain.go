@@ -9,40 +9,54 @@ import (
 	"time"
 )
 
-// Chain is a sequence of deltas without a gap, with the bases among them. Each moment from its first
-// base to its last delta can be restored. It ends when the changes since its last delta are lost.
+// Chain is a sequence of consecutive deltas in a continuous backup, together with the bases that were made from their
+// cuts.
+//
+// A restore needs a base and every delta after it, so a chain can restore each moment from its first base to its last
+// delta. A chain ends when the stores no longer have the changes since its last delta. The backup process then begins
+// a new chain in the same location.
+//
+// A chain may span several epochs, because a restarted backup process continues it. Each delta links to its
+// predecessor by epoch, number and checksum. A reader therefore finds a chain by starting at the newest epoch and
+// following these links backwards. A delta that no successor links to is not part of the chain (B11).
+//
+// A Chain describes the location as it was when it was read. Deltas may have been added or pruned since.
 type Chain struct {
+	// First and Last are the oldest and the newest readable delta.
 	First, Last *Delta
-	// Bases are those that are complete and have all their files, the oldest first.
+	// Bases lists the bases that are complete and have all their files, the oldest first.
 	Bases []Base
-	// Damage names the manifests and bases that are missing or damaged. It says nothing of a delta's parts.
+	// Damage has an error for each missing or damaged manifest or base. The parts of deltas are not checked.
 	Damage []error
 
-	epochs     []epochFiles // the oldest first
-	damagedEnd error        // of the manifests after Last
+	// epochs lists the files of each epoch of the chain, the oldest first.
+	epochs []epochFiles
+	// damagedEnd is the error of the unreadable manifests that follow Last, or nil.
+	damagedEnd error
 	at         Location
 	identities Identities
 }
 
-// Base is a full backup from the cut of a delta.
+// Base is a full backup that was made from the cut of a delta. It has that delta's number and time.
 type Base struct {
 	Number   uint64
 	Time     time.Time
 	Manifest Manifest
 	At       Location
 
+	// epoch is the name of the directory that holds the base.
 	epoch    string
 	hasUsers bool
 }
 
-// IsFollowed reports whether a location holds chains, and not one backup.
+// IsFollowed reports whether a location holds a continuous backup rather than a single one.
 func IsFollowed(ctx context.Context, at Location) (bool, error) {
 	epochs, err := listEpochs(ctx, at)
 	return len(epochs) > 0, err
 }
 
-// ReadChains returns the chains of a location, the oldest first. It reads a few manifests and pages of names
-// of each, so their Damage may lack a manifest that is missing in the middle.
+// ReadChains returns the chains of a location, the oldest first. To save requests it lists only the ends of each
+// epoch, so Damage may not mention a manifest that is missing in the middle of a chain.
 func ReadChains(ctx context.Context, at Location, ids Identities) ([]*Chain, error) {
 	chains, err := readChains(ctx, at, ids, listEpochStart)
 	if errors.Is(err, errListAll) {
@@ -51,7 +65,7 @@ func ReadChains(ctx context.Context, at Location, ids Identities) ([]*Chain, err
 	return chains, err
 }
 
-// ListChains is like ReadChains, but lists every file.
+// ListChains is like ReadChains, but lists every file, and so finds every missing manifest.
 func ListChains(ctx context.Context, at Location, ids Identities) ([]*Chain, error) {
 	return readChains(ctx, at, ids, listEpoch)
 }
@@ -71,7 +85,7 @@ func readChains(ctx context.Context, at Location, ids Identities,
 		}
 		epochs = append(epochs, t)
 	}
-	var unplaced []error // of epochs without a readable delta
+	var unplaced []error // the damage of epochs that have no readable delta
 	for len(epochs) > 0 {
 		c := &Chain{at: at, identities: ids, Damage: unplaced}
 		if epochs, err = c.read(ctx, epochs); err != nil {
@@ -89,8 +103,8 @@ func readChains(ctx context.Context, at Location, ids Identities,
 	return chains, nil
 }
 
-// read follows the links back from the newest of the epochs, and returns those before the chain. It leaves
-// Last nil if that epoch has no delta.
+// read fills the chain by following the links back from the newest of the epochs, and returns the epochs that precede
+// the chain. It leaves Last nil if the newest epoch has no readable delta.
 func (c *Chain) read(ctx context.Context, epochs []epochFiles) (earlier []epochFiles, err error) {
 	t, earlier := epochs[len(epochs)-1], epochs[:len(epochs)-1]
 	newestFirst, err := t.lastDeltas(ctx, c.at)
@@ -123,7 +137,8 @@ func (c *Chain) read(ctx context.Context, epochs []epochFiles) (earlier []epochF
 	return earlier, c.readBases(ctx)
 }
 
-// firstReadable returns the first of some deltas that is not damaged, or nil.
+// firstReadable returns the first delta among the numbers whose manifest is intact, or nil if there is none. It adds
+// the damaged ones to c.Damage.
 func (c *Chain) firstReadable(ctx context.Context, t epochFiles, numbers []uint64) (*Delta, error) {
 	for _, n := range numbers {
 		d, err := readDelta(ctx, c.at, t.name, n, c.identities)
@@ -141,6 +156,7 @@ func (c *Chain) firstReadable(ctx context.Context, t epochFiles, numbers []uint6
 	return nil, nil
 }
 
+// findGaps adds an error to c.Damage wherever the listed numbers of the deltas skip one.
 func (c *Chain) findGaps() {
 	next := c.First.Number
 	for _, t := range c.epochs {
@@ -156,12 +172,13 @@ func (c *Chain) findGaps() {
 	}
 }
 
+// readBases adds the complete bases to c.Bases, and the damaged ones to c.Damage.
 func (c *Chain) readBases(ctx context.Context) error {
 	for _, t := range c.epochs {
 		for _, n := range t.bases {
 			b := Base{Number: n, At: c.at.Sub(t.name).Sub(baseName(n)), epoch: t.name}
 			switch err := b.read(ctx); {
-			case errors.Is(err, ErrNoBackup): // it is being written, or was cut off
+			case errors.Is(err, ErrNoBackup): // the base is still being written, or was interrupted
 			case errors.Is(err, ErrDamaged):
 				c.Damage = append(c.Damage, err)
 			case err != nil:
@@ -175,6 +192,7 @@ func (c *Chain) readBases(ctx context.Context) error {
 	return nil
 }
 
+// read loads the manifest and the time of the base, and checks that all its files are present.
 func (b *Base) read(ctx context.Context) (err error) {
 	if b.Manifest, err = ReadManifest(ctx, b.At); err != nil {
 		return err
@@ -191,7 +209,7 @@ func (b *Base) read(ctx context.Context) (err error) {
 	return nil
 }
 
-// epochOf returns the epoch of a delta of the chain.
+// epochOf returns the name of the epoch that holds the chain's delta with this number.
 func (c *Chain) epochOf(number uint64) string {
 	for _, t := range slices.Backward(c.epochs) {
 		if t.deltas[0] <= number {
@@ -201,22 +219,23 @@ func (c *Chain) epochOf(number uint64) string {
 	return c.epochs[0].name
 }
 
-// Delta reads the manifest with a number from First to Last.
+// Delta reads the manifest of one delta. The number must lie between those of First and Last.
 func (c *Chain) Delta(ctx context.Context, number uint64) (*Delta, error) {
 	return readDelta(ctx, c.at, c.epochOf(number), number, c.identities)
 }
 
-// has reports whether a delta is one of the chain's.
+// has reports whether the linked delta belongs to the chain, or immediately precedes its first delta.
 func (c *Chain) has(l Link) bool {
 	return l == c.First.Previous || c.First.Number <= l.Number && l.Number <= c.Last.Number && c.epochOf(l.Number) == l.Epoch
 }
 
-// savesUsers reports whether a restore to the last delta offers users.
+// savesUsers reports whether a restore to the last delta could restore users.
 func (c *Chain) savesUsers() bool {
 	return c.Last.SavesUsers || len(c.Bases) > 0 && c.Bases[len(c.Bases)-1].hasUsers
 }
 
-// Check fails if a manifest or a base is missing or damaged. A first base may still be incomplete.
+// Check fails if a manifest or a base is missing or damaged. It accepts a new chain whose first base is not complete
+// yet.
 func (c *Chain) Check() error {
 	if err := c.errNoBase(); len(c.Bases) == 0 && errors.Is(err, ErrDamaged) {
 		return err
@@ -224,7 +243,8 @@ func (c *Chain) Check() error {
 	return errors.Join(c.Damage...)
 }
 
-// errNoBase is the error for a chain of which nothing can be restored up to some delta.
+// errNoBase explains why the chain has no usable base: a file is damaged or missing, or the first base is not complete
+// yet.
 func (c *Chain) errNoBase() error {
 	if len(c.Damage) > 0 {
 		return errors.Join(c.Damage...)

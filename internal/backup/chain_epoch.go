@@ -12,21 +12,22 @@ import (
 	"strings"
 )
 
-// An epoch is the time for which one backup process writes a location, and the directory of its files (B11):
+// An epoch is the time in which one backup process writes a location. Each epoch has a directory of its own (B11),
+// whose stored name begins with "term":
 //
 //	term-000002-k3j2m5qa.claim
 //	term-000002-k3j2m5qa/delta-000000042.json                      written last (delta.go)
 //	term-000002-k3j2m5qa/delta-000000042-w7xk2ppd-1.part-000001
 //	term-000002-k3j2m5qa/base-000000042/                           a full backup of the same cut
 //
-// No file is ever written twice, or by two backup processes, so S3 needs no conditional write. A backup process first
-// writes a claim above all that it sees, and then looks for the delta to go on from. After each delta it
-// looks for a higher claim, and stops if there is one. So only the last delta of an epoch can be one that its
-// successor has missed, and the successor's first delta says whether it has.
+// No file is ever written twice or by two processes, so S3 needs no conditional write. A backup process first writes
+// a claim with a higher number than any that it sees, and then looks for the delta to continue from. After each delta
+// it looks for a higher claim, and stops if there is one. A successor can therefore miss only the last delta of an
+// epoch, and the link in the successor's first delta shows whether it has.
 var (
 	epochName     = regexp.MustCompile(`^term-(\d{6})-[a-z2-7]+$`)
 	deltaManifest = regexp.MustCompile(`^delta-(\d{9,18})\.json$`)
-	// baseDirectory ends with a slash in S3.
+	// baseDirectory matches the directory of a base, whose listed name ends with a slash in S3.
 	baseDirectory = regexp.MustCompile(`^base-(\d{9,18})/?$`)
 	anyDeltaFile  = regexp.MustCompile(`^delta-(\d{9,18})[-.]`)
 )
@@ -40,7 +41,7 @@ func baseName(number uint64) string { return fmt.Sprintf("base-%09d", number) }
 
 func randomLetters() string { return strings.ToLower(rand.Text()[:8]) }
 
-// listEpochs returns the epochs of a location, the oldest first.
+// listEpochs returns the names of a location's epochs, the oldest first.
 func listEpochs(ctx context.Context, at Location) ([]string, error) {
 	entries, err := at.List(ctx, func(name string) bool { return epochName.MatchString(epochOf(name)) })
 	epochs := map[string]bool{}
@@ -50,15 +51,16 @@ func listEpochs(ctx context.Context, at Location) ([]string, error) {
 	return slices.Sorted(maps.Keys(epochs)), err
 }
 
-// epochOf returns the epoch of a claim or a directory. A copy that lacks the claims thus still restores.
+// epochOf returns the name of the epoch to which a listed claim or directory belongs. Directories count too, so that a
+// copy of the location without the claims can still be restored.
 func epochOf(entry string) string {
 	return strings.TrimSuffix(strings.TrimSuffix(entry, "/"), claimSuffix)
 }
 
-// errSuperseded says that another backup process has a higher epoch.
+// errSuperseded says that another backup process has claimed a higher epoch.
 var errSuperseded = errors.New("another follower has taken over")
 
-// claimEpoch begins an epoch above all that it sees.
+// claimEpoch writes the claim of a new epoch, whose number is above all listed ones, and returns its name.
 func claimEpoch(ctx context.Context, at Location) (string, error) {
 	epochs, err := listEpochs(ctx, at)
 	if err != nil {
@@ -78,6 +80,7 @@ func claimEpoch(ctx context.Context, at Location) (string, error) {
 	return epoch, mustBeNewest(ctx, at, epoch)
 }
 
+// mustBeNewest fails with errSuperseded unless the epoch is the location's newest.
 func mustBeNewest(ctx context.Context, at Location, epoch string) error {
 	epochs, err := listEpochs(ctx, at)
 	if err == nil && (len(epochs) == 0 || epochs[len(epochs)-1] != epoch) {
@@ -86,7 +89,8 @@ func mustBeNewest(ctx context.Context, at Location, epoch string) error {
 	return err
 }
 
-// numberIn returns the number in a name, or zero if the pattern does not match.
+// numberIn returns the number that the pattern's first group captures in a name, or zero if the pattern does not
+// match.
 func numberIn(pattern *regexp.Regexp, name string) uint64 {
 	found := pattern.FindStringSubmatch(name)
 	if found == nil {

@@ -8,26 +8,28 @@ import (
 	"slices"
 )
 
-// A week of deltas has 130 pages of names in S3. A chain needs only the ends of its epochs: the first page has
-// the bases and the oldest deltas, and a binary search finds the last page.
+// Listing a week of deltas takes 130 requests in S3. To read a chain, it is enough to list both ends of each epoch.
+// The first page of names has the bases and the oldest deltas, and a binary search finds the last page.
 
 const (
-	// firstStride is how far the search first looks ahead. It is about a day's deltas, and doubles.
+	// firstStride is how many deltas the search for the last page first skips. It is about a day's deltas, and doubles
+	// with each probe.
 	firstStride = 8192
-	// maxProbes suffices for millions of deltas after the newest base.
+	// maxProbes bounds the requests of that search. It suffices for millions of deltas after the newest base.
 	maxProbes = 32
-	// maxSortedDelta is the last whose name sorts as its number does.
+	// maxSortedDelta is the highest number that fits the nine digits of a file name. Higher numbers do not sort by
+	// name.
 	maxSortedDelta = 999_999_999
 )
 
-// errListAll says that an end of an epoch has no readable delta.
+// errListAll says that a partial listing has found no readable delta, so the caller must list the whole epoch.
 var errListAll = errors.New("the term must be listed whole")
 
-// epochFiles are the numbers of an epoch's deltas and bases, ascending.
+// epochFiles has the numbers of the deltas and bases in one epoch's directory, in ascending order.
 type epochFiles struct {
 	name          string
 	deltas, bases []uint64
-	// partial says that further deltas may follow.
+	// partial says that the listing has stopped early, so the epoch may have further deltas.
 	partial bool
 }
 
@@ -45,13 +47,13 @@ func epochFilesOf(epoch string, names []string, partial bool) epochFiles {
 	return t
 }
 
-// listEpoch lists a whole epoch.
+// listEpoch lists all deltas and bases of an epoch.
 func listEpoch(ctx context.Context, at Location, epoch string) (epochFiles, error) {
 	entries, err := at.Sub(epoch).List(ctx, func(name string) bool { return deltaManifest.MatchString(name) || baseDirectory.MatchString(name) })
 	return epochFilesOf(epoch, slices.Collect(maps.Keys(entries)), false), err
 }
 
-// listEpochStart lists all bases and the first deltas.
+// listEpochStart lists the first page of an epoch, which has all its bases and its oldest deltas.
 func listEpochStart(ctx context.Context, at Location, epoch string) (epochFiles, error) {
 	names, more, err := at.Sub(epoch).NamesAfter(ctx, "")
 	t := epochFilesOf(epoch, names, more)
@@ -61,14 +63,14 @@ func listEpochStart(ctx context.Context, at Location, epoch string) (epochFiles,
 	return t, err
 }
 
-// listEpochFrom lists a page of the deltas from a number on.
+// listEpochFrom lists one page of an epoch's deltas, beginning with the number first.
 func listEpochFrom(ctx context.Context, at Location, epoch string, first uint64) (epochFiles, error) {
 	names, more, err := at.Sub(epoch).NamesAfter(ctx, fmt.Sprintf("delta-%09d", first))
 	return epochFilesOf(epoch, names, more), err
 }
 
-// lastDeltas returns some deltas up to the epoch's last. They come from one listing that has reached the end,
-// so neither a missing file nor a running backup process can mislead the search.
+// lastDeltas returns the numbers of the epoch's newest deltas. They come from a single listing that has reached the
+// end, so neither a missing file nor a running backup process can mislead the search.
 func (t epochFiles) lastDeltas(ctx context.Context, at Location) ([]uint64, error) {
 	if !t.partial {
 		return slices.Clone(t.deltas), nil
@@ -93,7 +95,7 @@ func (t epochFiles) lastDeltas(ctx context.Context, at Location) ([]uint64, erro
 	return nil, errListAll
 }
 
-// upTo leaves out what follows a delta.
+// upTo returns a copy without the deltas and bases whose numbers are above last.
 func (t epochFiles) upTo(last uint64) epochFiles {
 	isLater := func(n uint64) bool { return n > last }
 	t.deltas = slices.DeleteFunc(slices.Clone(t.deltas), isLater)

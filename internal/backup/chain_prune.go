@@ -11,11 +11,12 @@ import (
 	"time"
 )
 
-// Prune removes what no restore to a time from oldest on needs: all that precedes the last base before that
-// time. It also removes the incomplete bases of epochs before the given one. It counts the files.
+// Prune removes the files that no restore to oldest or a later time needs, which are all files before the last base at
+// or before that time. It also removes the incomplete bases of epochs before the given one. It returns the number of
+// removed files.
 //
-// A base goes before its deltas, and its manifest first. So whatever an interruption leaves can be restored
-// or is ignored.
+// It removes a base before the deltas that follow it, and a base's manifest before its parts. So whatever an
+// interruption leaves behind either can be restored or is ignored.
 func Prune(ctx context.Context, at Location, oldest time.Time, epoch string) (removed int, err error) {
 	chains, err := ReadChains(ctx, at, nil)
 	if err != nil {
@@ -38,13 +39,17 @@ func Prune(ctx context.Context, at Location, oldest time.Time, epoch string) (re
 	return p.removed, err
 }
 
+// pruning is the state of one call of Prune.
 type pruning struct {
-	at         Location
-	current    string // the epoch
-	oldestKept Base   // the oldest that stays; zero if all do
+	at Location
+	// current is the epoch of the backup process that prunes.
+	current string
+	// oldestKept is the oldest base that must stay. It is zero if all bases stay.
+	oldestKept Base
 	removed    int
 }
 
+// pruneEpoch removes the unneeded files of one epoch, and the epoch itself if it precedes the oldest kept base.
 func (p *pruning) pruneEpoch(ctx context.Context, epoch string) error {
 	below := uint64(0)
 	if epoch == p.oldestKept.epoch {
@@ -77,6 +82,7 @@ func (p *pruning) pruneEpoch(ctx context.Context, epoch string) error {
 	return p.at.Remove(ctx, epoch+claimSuffix)
 }
 
+// removeBase removes the files of a base, the manifest first. It leaves a complete base unless evenIfComplete is set.
 func (p *pruning) removeBase(ctx context.Context, epoch Location, name string, evenIfComplete bool) error {
 	dir := epoch.Sub(name)
 	files, err := dir.List(ctx, ownFile.MatchString)
@@ -94,7 +100,7 @@ func (p *pruning) removeBase(ctx context.Context, epoch Location, name string, e
 			return err
 		}
 	}
-	_ = epoch.Remove(ctx, name) // as for an epoch
+	_ = epoch.Remove(ctx, name) // a directory stays if it holds another program's files
 	return nil
 }
 
@@ -109,11 +115,11 @@ func (p *pruning) remove(ctx context.Context, from Location, name string) error 
 	return nil
 }
 
-// ErrPruned says that the backup process has removed files while they were read.
+// ErrPruned says that the backup process has pruned files while a restore or a verification was reading them.
 var ErrPruned = errors.New("the backup was pruned while it was read")
 
-// explainPruned replaces ErrDamaged by ErrPruned if the location's oldest base is by now newer than the one
-// that was read.
+// explainPruned turns ErrDamaged into ErrPruned if the base that was being read is gone, and the location's oldest
+// base is now a newer one.
 func (c *Chain) explainPruned(ctx context.Context, read Base, err error) error {
 	if !errors.Is(err, ErrDamaged) {
 		return err
@@ -121,7 +127,7 @@ func (c *Chain) explainPruned(ctx context.Context, read Base, err error) error {
 	if _, gone := ReadManifest(ctx, read.At); !errors.Is(gone, ErrNoBackup) {
 		return err
 	}
-	chains, _ := ReadChains(ctx, c.at, nil) // without them, the first error stands
+	chains, _ := ReadChains(ctx, c.at, nil) // if this fails too, the original error is returned
 	i := slices.IndexFunc(chains, func(c *Chain) bool { return len(c.Bases) > 0 })
 	if i < 0 || !chains[i].Bases[0].Time.After(read.Time) {
 		return err

@@ -14,23 +14,29 @@ var (
 	ErrChainEnded = errors.New("the chain has ended")
 )
 
-// Tail reads the deltas of a chain as a backup process writes them. While that goes on, each costs one read
-// and one short listing.
+// Tail reads the deltas of a chain one by one, while a backup process is still writing them.
+//
+// While the backup process stays the same, each delta costs one read and one short listing. After reading a delta, the
+// tail checks that no newer epoch exists, because a process that is taking over may have missed that delta and would
+// then replace it (B11). When there is a newer epoch, the tail reads the chains again, and follows the links of the
+// new process.
 type Tail struct {
 	At         Location
 	Identities Identities
-	// After is the delta that the next must follow. The caller advances it.
+	// After is the last delta that the caller has processed. The caller advances it after each call of Next.
 	After Link
-	// Final also returns a delta that a backup process which is just taking over may discard (B11). Set it
-	// when no further delta will be applied after the last one that is there.
+	// Final makes Next also return a last delta that a new backup process might still replace (B11). Set it only if
+	// the caller will apply no delta after those that exist now.
 	Final bool
 
-	chain  *Chain // as last read; it may lack the newest deltas
-	misses int    // how often the next manifest was absent
+	// chain is the chain as it was last read, or nil. It may lack the newest deltas.
+	chain *Chain
+	// misses counts the calls that have found no manifest for the next delta.
+	misses int
 }
 
-// missesPerListing is how often a tail checks that an absent manifest is not written yet, and was neither lost
-// nor pruned. For a standby that is once in three intervals.
+// missesPerListing is the number of misses between two listings. A listing tells whether an absent manifest is not
+// written yet, or was lost or pruned. A standby thus lists once in three intervals.
 const missesPerListing = 3 * standbyPolls
 
 // Next returns the delta after t.After, or an error that wraps ErrNoDelta or ErrChainEnded.
@@ -50,7 +56,7 @@ func (t *Tail) next(ctx context.Context, number uint64) (*Delta, error) {
 	if err != nil && !errors.Is(err, ErrDamaged) {
 		return nil, err
 	}
-	switch newer := mustBeNewest(ctx, t.At, t.After.Epoch); { // after the read, or it would prove nothing
+	switch newer := mustBeNewest(ctx, t.At, t.After.Epoch); { // only a check after the read shows that no successor has missed the delta
 	case errors.Is(newer, errSuperseded):
 		return t.search(ctx, number)
 	case newer != nil:
@@ -72,7 +78,7 @@ func (t *Tail) next(ctx context.Context, number uint64) (*Delta, error) {
 	return t.search(ctx, number)
 }
 
-// search reads the chains again.
+// search finds the delta with this number by reading the chains again, or explains why it does not exist.
 func (t *Tail) search(ctx context.Context, number uint64) (*Delta, error) {
 	chains, err := ReadChains(ctx, t.At, t.Identities)
 	if err != nil {
@@ -100,7 +106,7 @@ func (t *Tail) search(ctx context.Context, number uint64) (*Delta, error) {
 	return last, err
 }
 
-// skipAll goes to the newest delta. It returns nil if it was there already.
+// skipAll advances the tail to the newest delta and returns that. It returns nil if there was no newer delta.
 func (t *Tail) skipAll(ctx context.Context) (newest *Delta, err error) {
 	for ctx.Err() == nil {
 		d, err := t.Next(ctx)
@@ -115,7 +121,7 @@ func (t *Tail) skipAll(ctx context.Context) (newest *Delta, err error) {
 	return nil, ctx.Err()
 }
 
-// errBroken says why the chain does not continue the one that ends with a delta.
+// errBroken explains why this chain does not continue the previous one, which ends with the delta last.
 func (c *Chain) errBroken(last *Delta) error {
 	if c.First.BrokenBy == "" {
 		return fmt.Errorf("%w with delta %d: %w", ErrChainEnded, last.Number, c.errNoBase())

@@ -12,23 +12,26 @@ import (
 	"github.com/miruvor/miruvor/router/client"
 )
 
-// Limits of a window. Its first pieces take about 1 MiB each, and at most 4.
+// A window is written when it reaches one of these limits. The first pieces of its collections take about 1 MiB
+// each, and at most 4 MiB.
 const (
 	windowCollections = 16
 	windowRecords     = 1024
 	windowBytes       = 4 << 20
-	// elementBytes is about the memory of a decoded element of a small collection.
+	// elementBytes estimates the memory of one decoded element of a collection, without its contents.
 	elementBytes = 128
 )
 
-// window is a run of scanned records. The collections that the scan has not brought along are read at
-// the same time, or one round trip after the other would decide how long a backup takes.
+// window buffers scanned records, so that the collections among them can be read concurrently. A scan brings the
+// elements of only small collections along. With one round trip after another for the rest, latency would decide how
+// long a backup takes.
 type window struct {
 	records            []client.Record
 	collections, bytes int
 }
 
-// add reports whether the window should be written now. Records wait only behind one that needs a dump.
+// add appends a record, and reports whether the window should be written now. A window buffers records only after one
+// that needs a dump.
 func (w *window) add(record client.Record) (due bool) {
 	w.records = append(w.records, record)
 	w.bytes += len(record.Key) + len(record.Value)
@@ -41,9 +44,11 @@ func (w *window) add(record client.Record) (due bool) {
 	return w.collections == 0 || w.collections == windowCollections || len(w.records) == windowRecords || w.bytes >= windowBytes
 }
 
+// needsDump reports whether a record is a collection whose elements the scan has not brought along.
 func needsDump(r client.Record) bool { return r.Type != client.TypeString && r.Piece == nil }
 
-// writeWindow empties the window into the backup, and moves the range behind each key that is whole.
+// writeWindow writes the window's records to the backup and empties it. It advances the start of r past each key that
+// is completely written, so that a retry resumes there.
 func (c *creation) writeWindow(ctx context.Context, from Source, w *window, r *client.Range) error {
 	records := w.records
 	*w = window{records: records[:0]}
@@ -76,7 +81,8 @@ func (c *creation) writeWindow(ctx context.Context, from Source, w *window, r *c
 	return nil
 }
 
-// onlyPiece returns a collection that has one piece. Whatever else it meets is left to a whole dump.
+// onlyPiece reads a collection that fits into one piece. It returns nil for a larger one and after any error, and the
+// caller then dumps the collection in full.
 func onlyPiece(ctx context.Context, from Source, key, cut []byte) *client.Piece {
 	for p, err := range from.Dump(ctx, key, client.Source{Cut: cut, NoTouch: true}) {
 		if err != nil || !p.Last {
@@ -87,8 +93,8 @@ func onlyPiece(ctx context.Context, from Source, key, cut []byte) *client.Piece 
 	return nil
 }
 
-// dumpAtCut writes the pieces as they arrive. After an error it gets the same pieces again, and skips
-// those that it has written.
+// dumpAtCut writes the pieces of a collection as they arrive. A cut does not change, so a retry gets the same pieces
+// again, and skips those that are already written.
 func (c *creation) dumpAtCut(ctx context.Context, from Source, key, cut []byte) error {
 	found := false
 	for p, err := range from.Dump(ctx, key, client.Source{Cut: cut, NoTouch: true}) {
@@ -113,8 +119,9 @@ func (c *creation) warnOfHalfLoaded(key []byte) {
 	c.options.Warn(fmt.Sprintf("key %.80q is left out, because a restore or an import has loaded only a part of it", key))
 }
 
-// dumpWithoutCut collects the pieces in a temporary file, because a write to the collection voids them
-// all. The scan then resumes at this key.
+// dumpWithoutCut collects the pieces of a collection in a temporary file before it writes them, because a concurrent
+// write invalidates all pieces read so far. In that case it returns a retryable error, and the scan resumes at this
+// key.
 func (c *creation) dumpWithoutCut(ctx context.Context, from Source, scanned client.Record) error {
 	key := scanned.Key
 	spool, err := bulk.NewSpool()
@@ -153,8 +160,9 @@ func (c *creation) dumpWithoutCut(ctx context.Context, from Source, scanned clie
 	return nil
 }
 
-// explainAbsence handles a collection that has no piece. If it is still as the scan saw it, it is half
-// loaded. Otherwise it was deleted or is being loaded, which a backup without a cut may miss.
+// explainAbsence handles a scanned collection whose dump has returned no piece. If the key still has the scanned
+// version, it is half loaded, and the backup warns of it. Otherwise it was deleted or is being loaded, which a backup
+// without a cut may miss.
 func (c *creation) explainAbsence(ctx context.Context, from Source, scanned client.Record) error {
 	for now, err := range from.Scan(ctx, client.Range{Prefix: scanned.Key, Limit: 1, KeysOnly: true}) {
 		if err != nil {

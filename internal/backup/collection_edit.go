@@ -13,26 +13,29 @@ import (
 	"github.com/miruvor/miruvor/shard/collection/edit"
 )
 
-// keyState is what some deltas make of one key.
+// keyState accumulates the effect of consecutive deltas on one key.
 //
-// A delta holds a large collection as an edit and the pieces with the inserted elements (B10). The state
-// stores such elements in a temporary file, and composes the edits. The collection is thus read and
-// written once, however many deltas have changed it.
+// A delta stores a changed large collection as an edit, followed by pieces with the inserted elements (B10). Applying
+// each edit in turn would rewrite the collection once per delta. Instead, accept composes the edits and stores the
+// inserted elements in a temporary file, and emit then passes over the former elements once. A record that is no edit
+// replaces everything before it.
 type keyState struct {
-	// version is that of the key so far; zero while it is absent.
+	// version is the key's version after the records so far. It is zero while the key is absent.
 	version uint64
-	// last is the first record of the newest delta. With whole, it is all there is to the key.
-	last  *kvpb.Record
+	// last is the first record of the key in the newest delta.
+	last *kvpb.Record
+	// whole says that last is the key's complete state: a string, a deletion, or a collection of one piece.
 	whole bool
-	// replaced says that the edits do not start from the key's former elements, but from none.
+	// replaced says that a delta has replaced the key, so the edits start from an empty collection.
 	replaced bool
 	edits    edit.Series
-	// missing is how many of the inserted elements are still to come.
-	missing  uint64
+	// missing counts the inserted elements of the current edit whose pieces have not arrived yet.
+	missing uint64
+	// elements holds the elements that the edits insert.
 	elements *elementSpool
 }
 
-// accept takes the next record of the key.
+// accept processes the key's next record. The records must come in the order of their deltas.
 func (s *keyState) accept(r *kvpb.Record) error {
 	if keysIn(r) > 0 {
 		if err := s.begin(r); err != nil || s.whole {
@@ -42,7 +45,7 @@ func (s *keyState) accept(r *kvpb.Record) error {
 	return s.addPiece(r)
 }
 
-// begin takes the first record of the key in a delta.
+// begin processes the first record that a delta has for the key.
 func (s *keyState) begin(r *kvpb.Record) error {
 	if r.Edit == nil {
 		*s = keyState{version: r.Version, last: r, whole: extentOf(r).Last, replaced: true, elements: s.elements}
@@ -63,6 +66,7 @@ func (s *keyState) begin(r *kvpb.Record) error {
 	return nil
 }
 
+// addPiece stores the elements of a piece, which either an edit inserts or belong to a replaced collection.
 func (s *keyState) addPiece(r *kvpb.Record) error {
 	p, _ := collection.ParsePiece(r.Value) // the reader has checked it
 	count := uint64(len(p.Elements))
@@ -79,7 +83,8 @@ func (s *keyState) addPiece(r *kvpb.Record) error {
 	return tempError(s.elements.add(p.Elements))
 }
 
-// emit passes on the records of the key. former returns its pieces from before the deltas, and then nil.
+// emit passes the records of the key's final state to emit. Each call of former returns the next piece that the key
+// had before the deltas, and nil after the last.
 func (s *keyState) emit(former func() (*kvpb.Record, error), emit func(*kvpb.Record) error) error {
 	switch {
 	case s.last.Deleted:
@@ -103,13 +108,14 @@ func (s *keyState) emit(former func() (*kvpb.Record, error), emit func(*kvpb.Rec
 	return out.flush(true)
 }
 
-// formerElements reads the elements of a collection by ascending ranks.
+// formerElements reads the elements that a collection had before the deltas, in ascending order of rank.
 type formerElements struct {
 	next  func() (*kvpb.Record, error)
 	piece collection.Piece
 }
 
-// copy stops at the end of the collection, which an edit does not know.
+// copy passes count elements to add, beginning at the rank from. It stops early at the end of the collection, because
+// an edit does not know the length.
 func (f *formerElements) copy(from, count uint64, add func(collection.Element) error) error {
 	for rank := from; rank < from+count; {
 		if i := rank - f.piece.Offset; i < uint64(len(f.piece.Elements)) {
@@ -130,8 +136,9 @@ func (f *formerElements) copy(from, count uint64, add func(collection.Element) e
 	return nil
 }
 
-// pieceWriter turns elements into records.
+// pieceWriter packs the elements of one collection into pieces, and emits each piece as a record.
 type pieceWriter struct {
+	// like is the record whose key, type, version and expiry the emitted records get.
 	like  *kvpb.Record
 	emit  func(*kvpb.Record) error
 	piece collection.Piece
@@ -153,18 +160,22 @@ func (w *pieceWriter) flush(last bool) error {
 	return w.emit(&kvpb.Record{Key: w.like.Key, Value: collection.AppendPiece(nil, &p), Version: w.like.Version, ExpiryMs: w.like.ExpiryMs, Type: w.like.Type})
 }
 
-// elementSpool is a temporary file of elements, numbered from 1. It holds them in small groups, each
-// encoded as a piece.
+// elementSpool is a temporary file of elements, which are numbered from 1. It stores them in small groups, each
+// encoded as a piece, so that any element can be read without an index entry of its own.
 type elementSpool struct {
-	spool  *bulk.Spool // nil before the first group
-	starts []int64     // of the groups in spool
-	open   []collection.Element
+	// spool is the file. It is nil until the first group is full.
+	spool *bulk.Spool
+	// starts has the offset of each group in the file.
+	starts []int64
+	// open has the elements of the last group, which is not written yet.
+	open []collection.Element
 }
 
-// groupElements makes the index a quarter of a byte for each element, and a read of one element short.
+// groupElements is the size of a group. The index then costs a quarter of a byte per element, and reading one element
+// is still cheap.
 const groupElements = 32
 
-// next is the number of the next element.
+// next returns the number that the next added element will get.
 func (s *elementSpool) next() uint64 { return uint64(len(s.starts)*groupElements+len(s.open)) + 1 }
 
 func (s *elementSpool) add(elements []collection.Element) (err error) {
@@ -188,6 +199,7 @@ func (s *elementSpool) add(elements []collection.Element) (err error) {
 	return nil
 }
 
+// copy passes count elements to add, beginning with the number from.
 func (s *elementSpool) copy(from, count uint64, add func(collection.Element) error) error {
 	for at, end := from-1, from-1+count; at < end; {
 		group, err := s.group(int(at / groupElements))

@@ -11,9 +11,10 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// A collection is one record for each of its pieces (C22). They follow each other, also from one part
-// to the next, and have the same key, type, version and expiry. The value is the encoded piece.
+// A backup stores a collection as one record per piece (C22). These records are consecutive, although they may span
+// parts, and have the same key, type, version and expiry. The value of each is the encoded piece.
 
+// isPiece reports whether a record is a piece of a collection rather than a string.
 func isPiece(r *kvpb.Record) bool { return r.Type != kvpb.ValueType_VALUE_TYPE_STRING }
 
 func recordOfPiece(key []byte, p client.Piece) *kvpb.Record {
@@ -24,7 +25,7 @@ func recordOfPiece(key []byte, p client.Piece) *kvpb.Record {
 	return r
 }
 
-// checkPiece is the check of a record that Reader makes.
+// checkPiece verifies that a record's value is a valid piece of the record's type. Reader calls it for each piece.
 func checkPiece(r *kvpb.Record) error {
 	p, err := collection.ParsePiece(r.Value)
 	if err == nil && kvpb.ValueType(p.Type) != r.Type {
@@ -42,7 +43,8 @@ func pieceOf(r *kvpb.Record) client.Piece {
 	return p
 }
 
-// extentOf takes a string for a first and last piece.
+// extentOf returns which elements of its collection a record holds. A string counts as a piece that is both first and
+// last.
 func extentOf(r *kvpb.Record) collection.Extent {
 	if !isPiece(r) {
 		return collection.Extent{Last: true}
@@ -50,7 +52,7 @@ func extentOf(r *kvpb.Record) collection.Extent {
 	return collection.ExtentOf(r.Value)
 }
 
-// keysIn is 1 for the record with which a key begins, and otherwise 0.
+// keysIn returns 1 for a string or the first piece of a collection, and 0 for a later piece. Its sum counts keys.
 func keysIn(r *kvpb.Record) int64 {
 	if extentOf(r).Offset > 0 {
 		return 0
@@ -58,13 +60,14 @@ func keysIn(r *kvpb.Record) int64 {
 	return 1
 }
 
-// sequence checks the order of the records of a whole backup.
+// orderChecker verifies that the keys of a backup ascend, and that each collection has all its pieces in order.
 type orderChecker struct {
 	last *kvpb.Record
-	// awaited is the offset of the next piece, or 0 if a new key must follow.
+	// nextOffset is the offset that the next piece must have, or 0 if a new key must follow.
 	nextOffset uint64
 }
 
+// accept fails with ErrDamaged if the record cannot follow the previous one.
 func (s *orderChecker) accept(r *kvpb.Record) error {
 	p, last := extentOf(r), s.last
 	switch {
@@ -82,7 +85,7 @@ func (s *orderChecker) accept(r *kvpb.Record) error {
 	return nil
 }
 
-// end fails inside a collection.
+// end fails with ErrDamaged if the last accepted collection lacks pieces.
 func (s *orderChecker) end() error {
 	if s.nextOffset > 0 {
 		return fmt.Errorf("%w: key %q lacks its piece at element %d", ErrDamaged, s.last.Key, s.nextOffset)

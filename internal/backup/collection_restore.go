@@ -10,7 +10,7 @@ import (
 	"github.com/miruvor/miruvor/router/client"
 )
 
-// writeBatch writes strings and collections of one piece.
+// writeBatch writes a batch of strings and of collections that have a single piece.
 func (r *restoration) writeBatch(ctx context.Context, batch []*kvpb.Record) error {
 	strings, collections := splitByKind(batch)
 	if len(strings) > 0 {
@@ -32,6 +32,7 @@ func splitByKind(records []*kvpb.Record) (strings, collections []*kvpb.Record) {
 	return strings, collections
 }
 
+// writeSmall loads collections that have a single piece, and counts their outcomes.
 func (r *restoration) writeSmall(ctx context.Context, records []*kvpb.Record) error {
 	loads := make([]bulk.WholeLoad, len(records))
 	for i, record := range records {
@@ -56,8 +57,8 @@ func (r *restoration) writeSmall(ctx context.Context, records []*kvpb.Record) er
 	return r.compareKept(ctx, kept)
 }
 
-// writeLarge writes a piece of a collection that has several. The reader of the backup calls it, so
-// the pieces stay in order, and only one is in memory.
+// writeLarge writes one piece of a collection that has several. The goroutine that reads the backup calls it, so the
+// pieces stay in order, and only one is in memory.
 func (r *restoration) writeLarge(ctx context.Context, record *kvpb.Record) error {
 	if keysIn(record) > 0 {
 		r.large = r.newLoad(record)
@@ -68,7 +69,8 @@ func (r *restoration) writeLarge(ctx context.Context, record *kvpb.Record) error
 	return r.compareKeptPiece(ctx, record)
 }
 
-// surveyLarge looks for the key at its first piece.
+// surveyLarge is survey for one piece of a collection that has several. At the first piece it checks whether the
+// cluster holds the key.
 func (r *restoration) surveyLarge(ctx context.Context, record *kvpb.Record) error {
 	switch {
 	case keysIn(record) == 0:
@@ -97,7 +99,7 @@ func (r *restoration) newLoad(record *kvpb.Record) *bulk.CollectionLoad {
 	return load
 }
 
-// addPiece counts the collection as soon as its outcome is known.
+// addPiece writes the next piece of a load. It counts the collection once, as soon as its outcome is known.
 func (r *restoration) addPiece(ctx context.Context, load *bulk.CollectionLoad, record *kvpb.Record) error {
 	counted := load.Outcome != bulk.Unfinished
 	if err := load.Add(ctx, pieceOf(record)); err != nil {
@@ -110,6 +112,7 @@ func (r *restoration) addPiece(ctx context.Context, load *bulk.CollectionLoad, r
 	return r.countOutcome(load)
 }
 
+// countOutcome counts a finished load. It fails if the key existed and the policy is Fail.
 func (r *restoration) countOutcome(load *bulk.CollectionLoad) error {
 	switch {
 	case load.Outcome == bulk.Written:
@@ -124,14 +127,15 @@ func (r *restoration) countOutcome(load *bulk.CollectionLoad) error {
 	return nil
 }
 
+// countUnfinished counts a load as unknown if it may have written some pieces and has not finished.
 func (r *restoration) countUnfinished(load *bulk.CollectionLoad) {
 	if load != nil && load.Touched && load.Outcome == bulk.Unfinished {
 		r.unknown.Add(1)
 	}
 }
 
-// findExisting reports which keys count as existing. A half-loaded collection does not, if the backup
-// has a collection to replace it with.
+// findExisting reports for each record whether the cluster holds its key. A half-loaded collection counts as absent if
+// the backup has a collection to replace it with.
 func (r *restoration) findExisting(ctx context.Context, batch []*kvpb.Record) ([]bool, error) {
 	answers, err := r.readKeys(ctx, batch, client.OmitValue())
 	if err != nil {

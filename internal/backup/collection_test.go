@@ -414,7 +414,7 @@ func TestMissingOrRepeatedPiecesAreDamage(t *testing.T) {
 		"another key": {piece("a", 0, false), piece("b", 1, true)},
 		"twice":       {piece("a", 0, true), piece("a", 0, true)},
 	} {
-		var order sequence
+		var order orderChecker
 		var err error
 		for _, r := range records {
 			err = errors.Join(err, order.accept(r))

@@ -16,32 +16,34 @@ import (
 	"github.com/miruvor/miruvor/router/client"
 )
 
-// Source is what Create asks of a client.
+// Source is the part of a client with which Create reads keys.
 type Source interface {
 	Scan(ctx context.Context, r client.Range) iter.Seq2[client.Record, error]
 	Dump(ctx context.Context, key []byte, from client.Source) iter.Seq2[client.Piece, error]
 }
 
-// Options bound a backup.
+// Options configure a full backup.
 type Options struct {
 	// Cluster and Shards are recorded in the manifest.
 	Cluster string
 	Shards  int
-	// Rate bounds the bytes of keys and values per second. 0 means none.
+	// Rate limits the bytes of keys and values that are read per second. Zero means no limit.
 	Rate uint64
-	// Patience is how long to retry without progress. Default 1 min.
+	// Patience is how long a scan is retried without progress. The default is one minute.
 	Patience time.Duration
-	// PartBytes closes a part. The location has the default.
+	// PartBytes is the size at which a part is closed and the next one begins. The default is the location's.
 	PartBytes int64
 	// Attachments are stored beside the keys. Create adds its own to this map.
 	Attachments Attachments
-	Cut         CutOptions
+	// Cut says whether the backup is read from a consistent snapshot.
+	Cut CutOptions
 	// StringsOnly leaves out the collections, so that releases without them can restore the backup.
 	StringsOnly bool
-	Excluded    Excluded
-	// Recipients, if there are any, encrypt the backup.
+	// Excluded names the namespaces whose keys are left out.
+	Excluded Excluded
+	// Recipients are the public keys for which the backup is encrypted. Without any it is not encrypted.
 	Recipients Recipients
-	// Warn is told of keys that are left out, and when the backup waits for the cluster.
+	// Warn, if set, is called when a key is left out, and when the backup waits for the cluster.
 	Warn func(message string)
 
 	// warnAfter is how long a backup waits without a warning: 5 s, except in tests.
@@ -86,9 +88,11 @@ func Create(ctx context.Context, from Source, to Location, o Options, done *bulk
 	return Manifest{}, errors.Join(err, left)
 }
 
-// interrupted replaces the errors that a cancellation causes in the calls under way.
+// interrupted is the error of a cancelled backup. It replaces the various errors that the cancellation causes in
+// running calls.
 type interrupted struct {
-	cause   error
+	cause error
+	// removed says that all files of the backup were removed.
 	removed bool
 }
 
@@ -101,9 +105,15 @@ func (i interrupted) Error() string {
 
 func (i interrupted) Unwrap() error { return i.cause }
 
-// creation is a backup that is being written. It claims the location, and then writes the parts,
-// the attachments, their checksums and the manifest. Each file is durable before the next begins,
-// so a backup that has a manifest has everything.
+// creation is a full backup that is being written. One goroutine owns it. Its steps are:
+//
+//  1. claim makes it the only writer of the location.
+//  2. writeParts scans the cluster and writes the records. If the cut is lost, this step starts over with a new one.
+//  3. complete writes the attachments, then the checksums, and the manifest last.
+//
+// Each file is durable before the next begins, so a backup that has a manifest is complete. After a failure the files
+// are removed in reverse order, which keeps this true. A delta uses a creation too, but only to write the parts of a
+// batch.
 type creation struct {
 	to          Location
 	options     Options
@@ -114,13 +124,15 @@ type creation struct {
 	attempt
 }
 
-// attempt is what a backup forgets when it starts over.
+// attempt is the state of a creation that is reset when the backup starts over with another cut.
 type attempt struct {
 	manifest Manifest
-	part     *part // nil between parts
-	order    orderChecker
-	leftOut  int64 // collections
-	// advanced is when the scan last got past a key.
+	// part is the file that is being written. It is nil between two parts.
+	part  *part
+	order orderChecker
+	// leftOut counts the collections that StringsOnly has left out.
+	leftOut int64
+	// advanced is when the scan last completed a key.
 	advanced time.Time
 }
 
@@ -140,7 +152,7 @@ func (c *creation) run(ctx context.Context, from Source) error {
 		if c.options.Cut, again = c.options.Cut.afterLoss(restarts, err); !again {
 			return err
 		}
-		// Without the right to delete, the next attempt overwrites the parts, and complete names the rest.
+		// If the parts cannot be deleted, the next attempt overwrites them, and complete warns of any that remain.
 		_ = c.removeFiles(ctx, 1)
 		c.done.Records.Store(0)
 		c.done.Bytes.Store(0)
@@ -163,7 +175,7 @@ func (c *creation) writeParts(ctx context.Context, from Source) error {
 	if err := c.closePart(ctx); err != nil {
 		return err
 	}
-	c.manifest.Ended = began.Add(time.Since(began)).UTC() // though the clock may have been set
+	c.manifest.Ended = began.Add(time.Since(began)).UTC() // the monotonic duration keeps Ended after Started if the clock is set back
 	return nil
 }
 
@@ -175,7 +187,7 @@ func recordOfString(record client.Record) *kvpb.Record {
 	return r
 }
 
-// take writes a string, or a piece of a collection.
+// writeRecord appends a string or a piece of a collection to the current part. It opens and closes parts as needed.
 func (c *creation) writeRecord(ctx context.Context, r *kvpb.Record) error {
 	if err := c.order.accept(r); err != nil {
 		return err
@@ -214,6 +226,7 @@ func (c *creation) writeRecord(ctx context.Context, r *kvpb.Record) error {
 	return c.closePart(ctx)
 }
 
+// closePart makes the current part durable, if there is one, and adds it to the manifest.
 func (c *creation) closePart(ctx context.Context) error {
 	if c.part == nil {
 		return nil
@@ -227,7 +240,7 @@ func (c *creation) closePart(ctx context.Context) error {
 	return err
 }
 
-// complete writes the files that follow the parts.
+// complete writes the attachments, the checksums and finally the manifest.
 func (c *creation) complete(ctx context.Context) error {
 	if parts := len(c.manifest.Files); len(c.written) > 1+parts {
 		c.options.Warn(fmt.Sprintf("the files from %s on are of an earlier attempt and could not be removed: the backup does not need them",
@@ -263,15 +276,15 @@ func (c *creation) writeFile(ctx context.Context, name string, data []byte) erro
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	c.written = append(c.written, name) // a write that fails may have had its effect
+	c.written = append(c.written, name) // a failed write may have created the file
 	return c.to.WriteFile(ctx, name, data)
 }
 
 // removeTimeout bounds the removal of one file, which also runs after Ctrl-C.
 const removeTimeout = 10 * time.Second
 
-// removeFiles removes this backup's files but the first keep, the newest first, and stops at an error.
-// So what remains is either whole or has no manifest, and is still claimed.
+// removeFiles removes the files of this backup, the newest first, and leaves the oldest keep of them. It stops at the
+// first error. What remains is therefore either complete or without a manifest, and still has its claim.
 func (c *creation) removeFiles(ctx context.Context, keep int) error {
 	if c.part != nil {
 		c.part.abandon()

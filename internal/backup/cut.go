@@ -12,21 +12,23 @@ import (
 	"github.com/miruvor/miruvor/router/client"
 )
 
-// CutAttachment names the file that marks a backup as one of a cut (B7).
+// CutAttachment names the attachment that marks a backup as read from a cut, which is a consistent snapshot of all
+// shards (B7).
 const CutAttachment = "cut"
 
-// Cutter is what Create asks of a client for a backup of one moment.
+// Cutter is the part of a client with which Create makes and releases a cut.
 type Cutter interface {
 	CreateCut(ctx context.Context) (client.Cut, error)
 	ReleaseCut(ctx context.Context, token []byte) error
 }
 
-// CutOptions say how a backup becomes one of a single moment. The zero value makes no cut.
+// CutOptions say whether a backup is read from a cut. With the zero value it is not.
 type CutOptions struct {
+	// From makes the cut. If it is nil, the backup scans the current keys.
 	From Cutter
 	// Required makes the backup fail rather than go on without a cut.
 	Required bool
-	// Warn is told when the backup starts over, or goes on without a cut.
+	// Warn is called when the backup starts over, or continues without a cut.
 	Warn func(message string)
 
 	// renewEvery is renewCutEvery, except in tests.
@@ -35,13 +37,13 @@ type CutOptions struct {
 
 // Cut is the content of CutAttachment.
 type Cut struct {
-	// Time is the moment, by the clock of the router that made the cut.
+	// Time is when the cut was made, by the clock of the router that made it.
 	Time time.Time `json:"time"`
-	// PauseMs is the longest for which a shard held writes back.
+	// PauseMs is the longest time for which any shard has delayed writes to make the cut.
 	PauseMs int64 `json:"pause_ms"`
 }
 
-// Cut returns the moment of a backup, or nil if it is of none.
+// Cut describes the cut from which the backup was read. It returns nil for a backup without one.
 func (a Attachments) Cut() *Cut {
 	var c Cut
 	if json.Unmarshal(a[CutAttachment], &c) != nil {
@@ -53,7 +55,8 @@ func (a Attachments) Cut() *Cut {
 // maxRestarts bounds how often a backup starts over with another cut.
 const maxRestarts = 2
 
-// afterLoss returns the options with which a backup starts over after it has lost its cut.
+// afterLoss decides whether a backup starts over after it has lost its cut, and returns the options for the next
+// attempt. After maxRestarts, that attempt has no cut.
 func (o CutOptions) afterLoss(restarts int, cause error) (next CutOptions, again bool) {
 	switch {
 	case restarts < maxRestarts:
@@ -70,7 +73,8 @@ func (o CutOptions) warnOfScan(cause error) {
 	o.Warn(fmt.Sprintf("the backup will not be of one moment, and may hold a part of a transaction: %v", cause))
 }
 
-// scanCut is scanAll at a new cut, if the options and the cluster allow one.
+// scanCut makes a cut and writes all its keys. It scans without a cut if none is wanted, or if the cluster cannot make
+// one and none is required.
 func (c *creation) scanCut(ctx context.Context, from Source) error {
 	o := c.options.Cut
 	delete(c.options.Attachments, CutAttachment)
@@ -94,19 +98,21 @@ func (c *creation) scanCut(ctx context.Context, from Source) error {
 	return c.scanAll(ctx, from, cut.Token)
 }
 
+// hasReason reports whether err is an error of the cluster with this reason.
 func hasReason(err error, reason kvpb.Reason) bool {
 	failed, ok := errors.AsType[*client.Error](err)
 	return ok && failed.Reason == reason
 }
 
-// releaseTimeout bounds the release of a cut, which also runs after Ctrl-C. Without it the cut expires.
+// releaseTimeout bounds the release of a cut, which also runs after Ctrl-C. A cut that is not released expires.
 const releaseTimeout = 2 * time.Second
 
-// renewCutEvery is a quarter of the time for which stores keep an unused pin.
+// renewCutEvery is how often holdCut renews a cut. Stores keep an unused snapshot for four times as long.
 const renewCutEvery = 30 * time.Second
 
-// holdCut keeps a cut until stop is called. A router does so only while it scans, and it ends a scan
-// that waits for a slow upload or a low rate. Any scan of all shards renews the cut (B5).
+// holdCut renews a cut in the background until stop is called. A router renews a cut only while it serves a scan, and
+// it ends a scan that waits for a slow upload or a low rate. Any scan of all shards renews the cut (B5), so holdCut
+// scans one key.
 func holdCut(ctx context.Context, from Source, token []byte, renewEvery time.Duration) (stop func()) {
 	holding, cancel := context.WithCancel(ctx)
 	var renewing sync.WaitGroup

@@ -18,62 +18,75 @@ import (
 	"github.com/miruvor/miruvor/shard/delta"
 )
 
-// The versions of a delta's manifest and parts. Release 0.4 knows only the first, so it cannot add the
-// changes of an excluded namespace to a chain whose bases lack it.
+// These are the format versions of a delta's manifest and parts. Release 0.4 knows only the first, which keeps it
+// from adding the changes of an excluded namespace to a chain whose bases lack that namespace.
 const (
 	deltaFormat          = 1
 	deltaFormatExcluding = 2
 )
 
-// Delta describes what differs between two cuts: the state of each key that was written, or its deletion.
-// The first delta of a chain has only the positions of its cut. A base belongs to the delta of its cut.
+// Delta is the manifest of the changes between two cuts of a continuous backup.
+//
+// For each key that was written between the cuts, the delta's parts hold its state at the later cut, or its deletion.
+// For a large collection they may hold an edit instead. The first delta of a chain has no changes, and only records
+// the positions of its cut. A base is made from the cut of a delta, and has that delta's number.
+//
+// The manifest is written after all other files of the delta, so a delta that has one is complete. It contains the
+// checksums of these files and of the previous manifest, so a reader notices a missing, damaged or replaced file. No
+// file is ever changed.
 type Delta struct {
 	Format  uint32 `json:"format"`
 	Cluster string `json:"cluster"`
-	// Number rises by one from each delta to the next, and so does Time by at least a millisecond.
-	Number uint64    `json:"number"`
-	Time   time.Time `json:"time"`
-	// IntervalMs is when its backup process meant to write the next.
+	// Number is one higher than that of the previous delta.
+	Number uint64 `json:"number"`
+	// Time is the time of the cut. It is at least a millisecond after that of the previous delta.
+	Time time.Time `json:"time"`
+	// IntervalMs is the interval at which the backup process was configured to write deltas.
 	IntervalMs int64 `json:"interval_ms"`
-	// Previous is zero at the beginning of a chain. BrokenBy then says why the chain before it has ended.
-	Previous Link   `json:"previous,omitzero"`
+	// Previous links to the preceding delta. It is zero in the first delta of a chain.
+	Previous Link `json:"previous,omitzero"`
+	// BrokenBy says, in the first delta of a chain, why the previous chain has ended.
 	BrokenBy string `json:"broken_by,omitempty"`
-	// EncryptedFor is the fingerprint of the recipients, if there are any.
+	// EncryptedFor is the fingerprint of the recipients, and is empty if the delta is not encrypted.
 	EncryptedFor string `json:"encrypted_for,omitempty"`
-	// SavesUsers says that its backup process stores the users whenever they change. Release 0.4 does not set it.
+	// SavesUsers says that the backup process stores the users whenever they change. Release 0.4 does not set it.
 	SavesUsers bool `json:"saves_users,omitempty"`
-	// AccessRevision is the revision of the access policy up to which the chain has all changes with this delta.
-	// Release 0.4 does not set it.
+	// AccessRevision is a revision of the access policy whose changes are all in this delta or earlier ones. Release
+	// 0.4 does not set it.
 	AccessRevision *uint64 `json:"access_revision,omitempty"`
 	// Excluded are the namespaces whose keys are left out. They are the same in a whole chain.
 	Excluded Excluded `json:"excluded_namespaces,omitempty"`
-	// Positions has the first and last hash, the generation and the version of each shard.
+	// Positions describes the cut. For each shard it has the first and last hash, the generation and the version.
 	Positions [][4]uint64 `json:"positions"`
-	// Batches each ascend by key. A key may be in several, with the same record.
+	// Batches hold the changed keys. Keys ascend within a batch. A key may be in several batches, always with the same
+	// record.
 	Batches []Batch `json:"batches,omitempty"`
-	// Attached are the settings and users, if they have changed. The key is the attachment's name.
+	// Attached lists the files of the attachments that have changed with this delta, by the attachment's name.
 	Attached map[string]File `json:"attached,omitempty"`
 
-	link       Link
-	at         Location // of its epoch
+	link Link
+	// at is the directory of the delta's epoch.
+	at         Location
 	identities Identities
-	manifest   File // set if it was read from a location
+	// manifest has the name, size and checksum of the manifest's file. Only readDelta sets it.
+	manifest File
 }
 
-// Link names one delta.
+// Link identifies one delta by its epoch, its number, and the checksum of its manifest.
 type Link struct {
 	Epoch  string `json:"term"`
 	Number uint64 `json:"number"`
 	SHA256 string `json:"sha256"`
 }
 
-// Batch is a sequence of parts as in a full backup, whose names have a prefix.
+// Batch is a sorted sequence of parts in the format of a full backup. The name of each file begins with Prefix.
 type Batch struct {
 	Prefix string `json:"prefix"`
 	Files  []File `json:"files"`
 }
 
-// deltaFile is the stored form of a manifest. Its checksum covers the bytes of Delta, and is that of its Link.
+// deltaFile is the stored form of a delta's manifest. SHA256 covers the bytes of Delta, and is the checksum that links
+// to the delta have.
 type deltaFile struct {
 	SHA256 string          `json:"sha256"`
 	Delta  json.RawMessage `json:"delta"`
@@ -81,11 +94,11 @@ type deltaFile struct {
 
 func deltaName(number uint64) string { return fmt.Sprintf("delta-%09d.json", number) }
 
-// deltaPrefix matches how the other files of a delta begin. The letters are drawn for each attempt, so
-// that a write which S3 completes late replaces nothing.
+// deltaPrefix matches the prefix of a batch's parts, and the name of a delta's attachment. Each attempt draws new
+// random letters, so that a write which S3 completes late cannot replace a file of a later attempt.
 var deltaPrefix = regexp.MustCompile(`^delta-\d{9,18}-[a-z2-7]+-[a-z0-9]+\.(json)?$`)
 
-// Link returns the name of the delta.
+// Link returns the link that identifies the delta.
 func (d *Delta) Link() Link { return d.link }
 
 func (d *Delta) lowestFormat() uint32 {
@@ -95,6 +108,7 @@ func (d *Delta) lowestFormat() uint32 {
 	return deltaFormat
 }
 
+// encode returns the stored form of the manifest, and sets the delta's link.
 func (d *Delta) encode(epoch string) ([]byte, error) {
 	body, err := json.Marshal(d)
 	if err != nil {
@@ -108,6 +122,7 @@ func (d *Delta) encode(epoch string) ([]byte, error) {
 // errMissing is wrapped by the error for a delta without a manifest.
 var errMissing = fmt.Errorf("%w: the file is missing", ErrDamaged)
 
+// readDelta reads and checks the manifest of one delta. The error for an absent manifest wraps errMissing.
 func readDelta(ctx context.Context, root Location, epoch string, number uint64, ids Identities) (*Delta, error) {
 	at, name := root.Sub(epoch), deltaName(number)
 	text, err := readFile(ctx, at, name, maxManifestBytes)
@@ -145,7 +160,7 @@ func (d *Delta) parse(text []byte) error {
 	return nil
 }
 
-// check also keeps names from leading out of the directory.
+// check validates a parsed manifest. It also rejects file names that could lead out of the directory.
 func (d *Delta) check() error {
 	if d.Number != d.link.Number || d.Previous != (Link{}) && (d.Previous.Number != d.Number-1 || !epochName.MatchString(d.Previous.Epoch)) {
 		return fmt.Errorf("it calls itself delta %d, after %d of %q", d.Number, d.Previous.Number, d.Previous.Epoch)
@@ -165,7 +180,7 @@ func (d *Delta) check() error {
 	return delta.Check(d.positions())
 }
 
-// mustFollow fails unless the delta was made on top of another.
+// mustFollow fails with ErrDamaged unless the delta links to previous as its predecessor.
 func (d *Delta) mustFollow(previous Link) error {
 	if d.Previous != previous {
 		return damage(d.at, deltaName(d.Number), "it does not follow "+previous.Epoch+"/"+deltaName(previous.Number))
@@ -191,7 +206,7 @@ func (d *Delta) setPositions(all []*kvpb.CutPosition) {
 	}
 }
 
-// Size sums up the parts. Its Keys include the deleted ones.
+// Size returns the totals of all parts. The count of keys includes deleted ones.
 func (d *Delta) Size() (sum File) {
 	for _, b := range d.Batches {
 		for _, f := range b.Files {
@@ -203,7 +218,7 @@ func (d *Delta) Size() (sum File) {
 	return sum
 }
 
-// files returns the parts and attachments, under the names that they have in their epoch.
+// files returns the parts and attachments, with the names that they have in the epoch's directory.
 func (d *Delta) files() []File { return append(d.attachedFiles(), d.partFiles()...) }
 
 func (d *Delta) attachedFiles() []File { return slices.Collect(maps.Values(d.Attached)) }
@@ -218,7 +233,7 @@ func (d *Delta) partFiles() (files []File) {
 	return files
 }
 
-// Interval is the time after which its backup process meant to write the next delta.
+// Interval returns the time after which the backup process was to write the next delta.
 func (d *Delta) Interval() time.Duration {
 	return min(time.Duration(d.IntervalMs)*time.Millisecond, maxEvery)
 }
@@ -237,11 +252,13 @@ func (d *Delta) records(ctx context.Context) iter.Seq2[*kvpb.Record, error] {
 	}
 }
 
+// partsOf returns a manifest and a location with which a batch can be read like a full backup.
 func (d *Delta) partsOf(b Batch) (Manifest, Location) {
 	return Manifest{Files: b.Files, EncryptedFor: d.EncryptedFor, Identities: d.identities}, prefixed{d.at, b.Prefix}
 }
 
-// Verify reads all files of the delta. Without an identity it compares the checksums of encrypted ones.
+// Verify reads and checks all files of the delta. Without an identity, it compares only the checksums of encrypted
+// files.
 func (d *Delta) Verify(ctx context.Context) error {
 	for _, f := range d.Attached {
 		if err := f.compareSum(ctx, d.at); err != nil {
@@ -278,7 +295,8 @@ func (d *Delta) Attachments(ctx context.Context) (Attachments, error) {
 	return attached.mapSecrets(d.identities.decrypt)
 }
 
-// prefixed lets the parts of a batch be written and read like those of a full backup.
+// prefixed is a Location that puts a prefix before each file name. It lets the parts of a batch be written and read
+// like those of a full backup.
 type prefixed struct {
 	Location
 	prefix string

@@ -8,35 +8,45 @@ import (
 	"github.com/miruvor/miruvor/router/client"
 )
 
-// DeltaSink is what an Applier asks of a cluster.
+// DeltaSink is the part of a client with which an Applier writes and deletes keys.
 type DeltaSink interface {
 	Sink
 	BatchWrite(ctx context.Context, ops ...client.Op) ([]client.Outcome, error)
 }
 
-// Applier writes deltas to a cluster that nothing else writes. The cluster must hold the state of the delta
-// before, or that and a part of the same delta, so an Apply that has failed or was killed can be repeated.
+// Applier writes the deltas of a chain to a cluster that nothing else writes.
 //
-// An edit of a large collection must be applied exactly once. The applier does that in place, or else
-// edits a copy and loads that. If it cannot know what the cluster has, in its first delta and after
-// a failure, it takes the collection from the chain instead, which reads a whole base.
+// The cluster must hold the state of the previous delta, and may already hold a part of the current one. An Apply that
+// has failed or was killed can therefore be repeated. Its steps are:
+//
+//  1. Verify the delta's files, and read what it needs from the chain. Nothing is written before this succeeds.
+//  2. Apply the edits of large collections in place where possible, and otherwise to temporary copies.
+//  3. Write the changed keys and the edited copies.
+//  4. Delete the keys that the delta deletes, and those that have expired.
+//
+// Writing a whole key can be repeated, but an edit must be applied exactly once. In its first delta and after a
+// failure, the applier cannot know whether a collection already has the edit. It then takes the collection from the
+// chain instead, for which it reads a whole base.
 type Applier struct {
 	To DeltaSink
 	// Editor, if set, changes the collections of To in place.
 	Editor Editor
-	// From is the location of the chain.
+	// From is the location of the continuous backup.
 	From Location
-	// Patience is how long to try again with one batch. Default 1 min.
+	// Patience is how long one batch is retried. The default is one minute.
 	Patience time.Duration
 	// Checked, if set, runs when all that a delta needs has been read, and before its first write.
 	Checked func(context.Context) error
 
-	applied Link // the last delta, unless another was begun after it
+	// applied is the delta whose exact state the cluster holds. It is zero if that is unknown, as after a failed
+	// Apply.
+	applied Link
 }
 
-// Apply writes a delta. A missing or damaged file fails it before the first write, also one of the base.
+// Apply writes one delta. If a file of the delta or of a needed base is missing or damaged, it fails before the first
+// write.
 func (a *Applier) Apply(ctx context.Context, d *Delta, done *bulk.Progress) error {
-	d = prefetch(ctx, []*Delta{d}, (*Delta).files)[0] // they are read several times
+	d = prefetch(ctx, []*Delta{d}, (*Delta).files)[0] // the files are read several times
 	if err := d.Verify(ctx); err != nil {
 		return err
 	}
@@ -68,8 +78,8 @@ func (a *Applier) Apply(ctx context.Context, d *Delta, done *bulk.Progress) erro
 	return nil
 }
 
-// deleteAbsent deletes the keys that the delta deletes, and those that have expired by now. It comes last,
-// because the writes pass over an expired record, and would leave the value before it.
+// deleteAbsent deletes the keys that the delta deletes, and those that have expired by now. It must run after the
+// writes, because these skip an expired record, which would leave the key's previous value.
 func (a *Applier) deleteAbsent(ctx context.Context, r *restoration, d *Delta) error {
 	var ops []client.Op
 	for record, err := range d.records(ctx) {
@@ -91,6 +101,7 @@ func (a *Applier) deleteAbsent(ctx context.Context, r *restoration, d *Delta) er
 	return r.delete(ctx, a.To, ops)
 }
 
+// delete sends a batch of deletions, and retries the whole batch if one fails.
 func (r *restoration) delete(ctx context.Context, from DeltaSink, ops []client.Op) error {
 	if len(ops) == 0 {
 		return nil

@@ -20,23 +20,29 @@ import (
 )
 
 const (
-	// spansAtOnce are read concurrently. Each holds a page of 2 MiB, or of one larger record.
+	// spansAtOnce is how many ranges of hashes are read concurrently. Each holds one page in memory, which has 2 MiB
+	// or one larger record.
 	spansAtOnce = 8
-	// deltaBatchBytes of records are sorted in memory, and written as one batch.
+	// deltaBatchBytes is how many bytes of records are sorted in memory and written as one batch.
 	deltaBatchBytes = 16 << 20
 )
 
-// deltaCreation writes the files of one delta but its manifest.
+// deltaCreation writes the parts and attachments of one delta. The backup process writes the manifest afterwards.
+//
+// Several goroutines read the changes of the shards, and one goroutine collects them, sorts them into batches and
+// writes those. Only that goroutine changes the fields.
 type deltaCreation struct {
 	from    FollowSource
 	cut     client.Cut
 	delta   *Delta
 	options Options
-	prefix  string
+	// prefix begins the name of each file of this attempt.
+	prefix string
 
+	// pending has the records of the next batch, and bytes estimates their memory.
 	pending []*kvpb.Record
 	bytes   int64
-	// batches and files are what may have to be removed.
+	// batches and files remember the parts and attachments that were written, so that a failed delta can remove them.
 	batches []*creation
 	files   []string
 }
@@ -45,7 +51,7 @@ func newDeltaCreation(from FollowSource, cut client.Cut, d *Delta, o Options) *d
 	return &deltaCreation{from: from, cut: cut, delta: d, options: o.withDefaults(d.at), prefix: fmt.Sprintf("delta-%09d-%s-", d.Number, randomLetters())}
 }
 
-// writeChanges writes the records that differ from an earlier delta's.
+// writeChanges writes the records of all keys that have changed between the cut of previous and the current cut.
 func (c *deltaCreation) writeChanges(ctx context.Context, previous *Delta) error {
 	spans, err := delta.Spans(previous.positions(), c.cut.Positions)
 	if err != nil {
@@ -73,6 +79,7 @@ func (c *deltaCreation) writeChanges(ctx context.Context, previous *Delta) error
 	return all.Wait()
 }
 
+// readSpan sends all pages of changes in one range of hashes to the channel.
 func (c *deltaCreation) readSpan(ctx context.Context, span *delta.Span, pages chan<- []*kvpb.Record) error {
 	for span.Next != nil {
 		page, err := c.from.CutChanges(ctx, c.cut.Token, span.Next)
@@ -105,6 +112,7 @@ func (c *deltaCreation) add(ctx context.Context, page []*kvpb.Record) error {
 	return c.writeBatch(ctx)
 }
 
+// writeBatch sorts the pending records, drops duplicates, and writes them as one batch.
 func (c *deltaCreation) writeBatch(ctx context.Context) error {
 	if len(c.pending) == 0 {
 		return nil
@@ -127,10 +135,11 @@ func (c *deltaCreation) writeBatch(ctx context.Context) error {
 	return err
 }
 
-// lacksElements reports whether a page has only named a collection.
+// lacksElements reports whether a record of a page of changes is a collection whose elements must be read separately.
 func lacksElements(r *kvpb.Record) bool { return isPiece(r) && len(r.Value) == 0 }
 
-// windowLength returns how many records hold as many such collections as are read at once.
+// windowLength returns how many of the leading records form the next window, which has at most windowCollections
+// collections to read.
 func windowLength(records []*kvpb.Record) (n int) {
 	for collections := 0; n < len(records) && collections < windowCollections; n++ {
 		if lacksElements(records[n]) {
@@ -140,7 +149,8 @@ func windowLength(records []*kvpb.Record) (n int) {
 	return n
 }
 
-// writeWindow reads the first pieces of its collections at the same time. For most that is the only one.
+// writeWindow writes some records. It first reads the first pieces of their collections concurrently, because most
+// collections have only one.
 func (c *deltaCreation) writeWindow(ctx context.Context, parts *creation, records []*kvpb.Record) error {
 	var reading sync.WaitGroup
 	var readers []*pieceReader
@@ -167,17 +177,19 @@ func (c *deltaCreation) writeWindow(ctx context.Context, parts *creation, record
 	return nil
 }
 
-// pieceReader reads a collection at the cut: all of it, or the elements that its edit inserts.
+// pieceReader reads one collection from the cut, piece by piece. It reads the whole collection, or only the inserted
+// elements if the record has an edit.
 type pieceReader struct {
 	creation *deltaCreation
 	record   *kvpb.Record
-	// unread are the inserted runs, with their ranks at the cut in From.
+	// unread has the ranks, at the cut, of the inserted elements that are still to be read.
 	unread unreadSpans
-	// piece or err is the result of the last read. The piece's offset counts the elements read before.
+	// piece and err are the result of the last read. The piece's offset is the number of elements read before it.
 	piece client.Piece
 	err   error
 }
 
+// begin reads the first piece.
 func (r *pieceReader) begin(ctx context.Context) {
 	var e edit.Edit
 	if e, r.err = edit.Parse(r.record.Edit.GetRuns()); r.err != nil {
@@ -205,6 +217,7 @@ func (r *pieceReader) read(ctx context.Context) {
 	r.piece.Type, r.piece.Offset, r.piece.Last = client.Type(r.record.Type), offset, len(r.unread) == 0
 }
 
+// writeAll writes the piece that begin has read, and then reads and writes the remaining ones.
 func (r *pieceReader) writeAll(ctx context.Context, parts *creation) error {
 	for ; r.err == nil; r.read(ctx) {
 		record := recordOfPiece(r.record.Key, r.piece)
@@ -219,9 +232,10 @@ func (r *pieceReader) writeAll(ctx context.Context, parts *creation) error {
 	return r.err
 }
 
-// unreadSpans are the ranks that some dumps have yet to return.
+// unreadSpans lists the ranks of a collection that are still to be read, in ascending order.
 type unreadSpans []replay.Span
 
+// stretches encodes the leading spans for a dump, as alternating numbers of elements to read and to skip.
 func (u unreadSpans) stretches() (stretches []uint64) {
 	for i, span := range u[:min(len(u), collection.MaxStretches/2)] {
 		if i > 0 {
@@ -232,6 +246,7 @@ func (u unreadSpans) stretches() (stretches []uint64) {
 	return stretches
 }
 
+// skip returns the spans that remain after so many elements were read. It changes the receiver's elements.
 func (u unreadSpans) skip(elements uint64) unreadSpans {
 	for elements > 0 && len(u) > 0 {
 		span := &u[0]
@@ -244,7 +259,7 @@ func (u unreadSpans) skip(elements uint64) unreadSpans {
 	return u
 }
 
-// attach writes settings and users.
+// attach encrypts and writes the attachments, and lists them in the delta.
 func (c *deltaCreation) attach(ctx context.Context, attached Attachments) error {
 	stored, err := attached.mapSecrets(c.options.Recipients.encrypt)
 	if err != nil {
@@ -262,7 +277,7 @@ func (c *deltaCreation) attach(ctx context.Context, attached Attachments) error 
 	return nil
 }
 
-// removeFiles removes those of a delta that will get no manifest.
+// removeFiles removes all files of a delta that has failed before its manifest was written.
 func (c *deltaCreation) removeFiles(ctx context.Context) (err error) {
 	for _, parts := range append(c.batches, &creation{to: c.delta.at, written: c.files}) {
 		err = errors.Join(err, parts.removeFiles(ctx, 0))

@@ -15,28 +15,31 @@ import (
 )
 
 const (
-	// inPlaceBytes bounds the elements that an edit inserts, and those of each of its reads. A larger one
-	// rewrites the collection through a temporary file.
+	// inPlaceBytes bounds the memory of the elements that an in-place edit inserts, and of each of its reads. A larger
+	// edit rewrites the collection through a temporary file.
 	inPlaceBytes = 32 << 20
 )
 
-// Editor is what an Applier asks of a cluster to change collections in place.
+// Editor is the part of a client with which an Applier changes collections in place.
 type Editor interface {
 	DumpStretches(ctx context.Context, key []byte, offset uint64, stretches ...uint64) (client.Piece, error)
 	Edit(ctx context.Context, r *kvpb.StandbyEditRequest) (applied bool, err error)
 }
 
-// inPlaceEdit applies the edit of one collection with ordinary ops (B16). One goroutine at a time uses it.
+// inPlaceEdit applies the edit of one collection by sending ordinary ops to the cluster (B16). Only one goroutine at a
+// time uses it.
 type inPlaceEdit struct {
 	to    Editor
 	retry func(context.Context, func(context.Context) error) error
 
+	// first is the first record of the edit, which has the key, the type and the expiry.
 	first  *kvpb.Record
 	change replay.Change
-	bytes  int64
+	// bytes estimates the memory of the inserted elements.
+	bytes int64
 }
 
-// add takes the next piece of the edit.
+// add collects the next piece of the edit. It stops storing elements once they exceed inPlaceBytes.
 func (e *inPlaceEdit) add(r *kvpb.Record) (err error) {
 	if e.first == nil {
 		e.first, e.change.Type = r, collection.Type(r.Type)
@@ -52,7 +55,8 @@ func (e *inPlaceEdit) add(r *kvpb.Record) (err error) {
 	return nil
 }
 
-// apply returns replay.ErrRewrite only if the collection is unchanged.
+// apply translates the edit into ops, sends them, and checks the result. It returns replay.ErrRewrite only if it has
+// not changed the collection, so that the caller can edit a copy instead.
 func (e *inPlaceEdit) apply(ctx context.Context) error {
 	if e.bytes > inPlaceBytes {
 		return replay.ErrRewrite
@@ -75,7 +79,8 @@ func (e *inPlaceEdit) apply(ctx context.Context) error {
 	return e.check(ctx)
 }
 
-// rewriteIfRefused covers ops that exceed a limit or do not fit, and routers of release 0.4.
+// rewriteIfRefused turns a refusal into replay.ErrRewrite if a rewrite would avoid it: the ops exceed a limit or do
+// not fit the collection, or the router is of release 0.4.
 func rewriteIfRefused(err error) error {
 	if hasReason(err, kvpb.Reason_REASON_INVALID_ARGUMENT) || hasReason(err, kvpb.Reason_REASON_TOO_LARGE) {
 		return replay.ErrRewrite
@@ -85,8 +90,9 @@ func rewriteIfRefused(err error) error {
 
 var errEditLost = errors.New("the collection has expired or differs from the primary's, so the next attempt takes it from a base")
 
-// write applies ops once. Nothing else writes the key, so after an attempt with an unknown outcome, which open
-// reports, another version shows that it was applied.
+// write applies a batch of ops exactly once, on condition of the key's current version. uncertain reports whether an
+// attempt had an unknown outcome. Nothing else writes the key, so if the version differs after such an attempt, that
+// attempt was applied.
 func (e *inPlaceEdit) write(ctx context.Context, ops [][]byte) (uncertain bool, err error) {
 	held, err := e.dump(ctx, 0, 0)
 	if err != nil {
@@ -110,7 +116,8 @@ func (e *inPlaceEdit) write(ctx context.Context, ops [][]byte) (uncertain bool, 
 	return uncertain, err
 }
 
-// check expects the inserted elements at their ranks. The empty span makes it notice an absent key in any case.
+// check verifies that the inserted elements are at their ranks. It adds an empty span, so that it also notices an
+// absent key if the edit inserts nothing.
 func (e *inPlaceEdit) check(ctx context.Context) error {
 	got, err := e.read(ctx, append([]replay.Span{{}}, e.change.InsertedSpans()...))
 	isSame := func(a, b collection.Element) bool { return slices.EqualFunc(a, b, bytes.Equal) }
@@ -154,6 +161,8 @@ func sizeOfElement(e client.Element) int {
 	return size
 }
 
+// dump reads elements of the collection with retries. It fails with errEditLost if the key is absent or has another
+// type.
 func (e *inPlaceEdit) dump(ctx context.Context, offset uint64, stretches ...uint64) (p client.Piece, err error) {
 	err = e.retry(ctx, func(ctx context.Context) error {
 		p, err = e.to.DumpStretches(ctx, e.first.Key, offset, stretches...)

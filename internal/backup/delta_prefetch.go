@@ -13,11 +13,13 @@ const (
 	// ReadsAtOnce is how many files of deltas are read concurrently. A day has 8,640 deltas, and in S3 each
 	// file costs a round trip.
 	ReadsAtOnce = 32
-	// prefetchBytes bounds the files in memory. Beside that much data a round trip hardly counts.
+	// prefetchBytes bounds the total size of the prefetched files. For more data than that, the round trips hardly
+	// matter.
 	prefetchBytes = 16 << 20
 )
 
-// prefetchAll yields copies of the deltas in order, each with some of its files in memory.
+// prefetchAll yields copies of the deltas in order. It reads the files that the function files selects ahead of time,
+// as far as they fit into memory.
 func prefetchAll(ctx context.Context, deltas []*Delta, files func(*Delta) []File) iter.Seq[*Delta] {
 	return func(yield func(*Delta) bool) {
 		for rest := deltas; len(rest) > 0; {
@@ -32,8 +34,9 @@ func prefetchAll(ctx context.Context, deltas []*Delta, files func(*Delta) []File
 	}
 }
 
-// prefetch returns copies of as many deltas as fit into memory, and at least of the first. A file that does
-// not fit or cannot be read is left to its reader, which reports the error.
+// prefetch returns copies of the leading deltas whose selected files it has read into memory, and always at least one.
+// It skips a file that does not fit or cannot be read. The later reader of that file then opens it as usual, and
+// reports any error.
 func prefetch(ctx context.Context, deltas []*Delta, files func(*Delta) []File) (window []*Delta) {
 	reading, ctx := errgroup.WithContext(ctx)
 	reading.SetLimit(ReadsAtOnce)
@@ -66,7 +69,7 @@ func prefetch(ctx context.Context, deltas []*Delta, files func(*Delta) []File) (
 	return window
 }
 
-// prefetched is a location with some files in memory.
+// prefetched is a Location that serves some of its files from memory.
 type prefetched struct {
 	Location
 	files map[string]*[]byte

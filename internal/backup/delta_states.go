@@ -19,20 +19,23 @@ import (
 	"github.com/miruvor/miruvor/router/client"
 )
 
-// deltaStates yields the whole state of each key that a delta neither deletes nor edits in place, in no order.
+// deltaStates is the recordSource from which an Applier writes one delta. It yields the complete new state of each key
+// that the delta neither deletes nor edits in place, in no particular order.
 type deltaStates struct {
 	delta *Delta
 	from  Location
 	to    *restoration
-	// certain says that the cluster has exactly the delta before.
+	// hasPrevious says that the cluster holds exactly the state of the previous delta, so edits can be applied to its
+	// collections.
 	hasPrevious bool
-	// held are the collections that the cluster has, and whose edits are still to be applied.
+	// held has the keys of the collections that the cluster holds and whose edits are not applied yet.
 	held map[string]bool
-	// edited holds the collections that the delta has only an edit of, as they will be.
+	// edited holds the complete new state of the collections that could not be edited in place.
 	edited recordSpool
 }
 
-// prepare fills held, and takes the other edited collections from the chain.
+// prepare decides for each edited collection where its former state comes from. It adds those that the cluster holds
+// to held, and rebuilds the others from the chain.
 func (s *deltaStates) prepare(ctx context.Context) error {
 	unknown := map[string]bool{}
 	var edits []*kvpb.Record
@@ -55,7 +58,7 @@ func (s *deltaStates) prepare(ctx context.Context) error {
 			return err
 		}
 		for i, a := range answers {
-			if a.Found { // it may have expired here before the delta renewed it
+			if a.Found { // an absent key may have expired here before the delta renewed it
 				s.held[string(batch[i].Key)] = true
 				delete(unknown, string(batch[i].Key))
 			}
@@ -67,7 +70,8 @@ func (s *deltaStates) prepare(ctx context.Context) error {
 	return s.rebuild(ctx, unknown)
 }
 
-// eachHeld passes on the pieces of each held collection's edit once, although several batches may have it.
+// eachHeld calls visit for the pieces of each held collection's edit. It visits an edit once, although several batches
+// may contain it.
 func (s *deltaStates) eachHeld(ctx context.Context, visit func(*kvpb.Record) error) error {
 	if len(s.held) == 0 {
 		return nil
@@ -85,7 +89,8 @@ func (s *deltaStates) eachHeld(ctx context.Context, visit func(*kvpb.Record) err
 	return nil
 }
 
-// editInPlace leaves the collections in held that must be rewritten. It applies small edits concurrently.
+// editInPlace applies the edits of the held collections in place, the small ones concurrently. Afterwards held has
+// only the collections that must be rewritten.
 func (s *deltaStates) editInPlace(ctx context.Context, editor Editor) error {
 	group, reading := errgroup.WithContext(ctx)
 	group.SetLimit(batchesInflight)
@@ -121,7 +126,7 @@ func (s *deltaStates) editInPlace(ctx context.Context, editor Editor) error {
 	return nil
 }
 
-// editCopies adds the held collections to edited.
+// editCopies applies the edit of each held collection to a copy from the cluster, and adds the result to edited.
 func (s *deltaStates) editCopies(ctx context.Context) error {
 	var elements elementSpool
 	defer elements.close()
@@ -163,7 +168,8 @@ func (s *deltaStates) editCopy(ctx context.Context, key []byte, state *keyState)
 	}, s.edited.add)
 }
 
-// rebuild takes collections from the chain. It reads to the end, where the last checksum is compared.
+// rebuild reads the new state of some collections from the chain into edited. It reads all records, because the last
+// checksum is compared only at the end.
 func (s *deltaStates) rebuild(ctx context.Context, keys map[string]bool) error {
 	chains, err := ReadChains(ctx, s.from, s.delta.identities)
 	if err != nil {
@@ -178,7 +184,7 @@ func (s *deltaStates) rebuild(ctx context.Context, keys map[string]bool) error {
 		return err
 	}
 	defer point.Close()
-	if _, found := point.olderBase(); found { // it can replace a damaged base only before records are taken
+	if _, found := point.olderBase(); found { // a point can fall back to an older base only before its records are read
 		if err := point.verify(ctx, new(bulk.Progress), new(bulk.Probes)); err != nil {
 			return err
 		}
@@ -213,9 +219,10 @@ func (s *deltaStates) records(ctx context.Context) iter.Seq2[*kvpb.Record, error
 	}
 }
 
-// recordSpool is a temporary file of records. It holds only one of them in memory.
+// recordSpool is a temporary file of records. It holds only one record in memory at a time.
 type recordSpool struct {
-	spool *bulk.Spool // nil before the first record
+	// spool is the file. It is nil until the first record is added.
+	spool *bulk.Spool
 }
 
 func (s *recordSpool) add(r *kvpb.Record) (err error) {
@@ -231,7 +238,7 @@ func (s *recordSpool) add(r *kvpb.Record) (err error) {
 	return tempError(writeFrame(s.spool, body))
 }
 
-// records yields them in the order in which they were added, and stops at the first error.
+// records yields the records in the order in which they were added, and stops at the first error.
 func (s *recordSpool) records() iter.Seq2[*kvpb.Record, error] {
 	return func(yield func(*kvpb.Record, error) bool) {
 		if s.spool == nil {

@@ -17,19 +17,20 @@ import (
 	"github.com/miruvor/miruvor/internal/disk/durable"
 )
 
-// reserveBytes is what a backup leaves free on its disk, or a tenth of a smaller
-// disk. A store or a placement driver may share the disk, and stops if it fills.
+// reserveBytes is the space that a backup leaves free on its disk, unless a tenth of the disk is less. A store or a
+// placement driver may share the disk, and would stop if it filled up.
 const reserveBytes = 64 << 20
 
 var errReserve = errors.New("too little free space")
 
-// directory is a Location on this machine. Only their owner can read its files. One goroutine
-// writes through it.
+// directory is a Location in the local file system. Its files are readable only by their owner. Only one goroutine may
+// write through it.
 type directory struct {
 	path string
-	// made is set if the first write created the directory. It then goes with its last file.
+	// created is set if a write has created the directory. Remove then deletes the directory together with its last
+	// file.
 	created bool
-	// space is diskSpace, except in tests.
+	// space returns the free and total bytes of the disk. Tests replace it.
 	space func(dir string) (free, total uint64)
 }
 
@@ -84,7 +85,7 @@ func (d *directory) WriteFile(_ context.Context, name string, data []byte) error
 	return d.explainFull(durable.WriteFile(filepath.Join(d.path, name), data, 0o600))
 }
 
-// make creates the directory, unless it exists.
+// ensureExists creates the directory durably, unless it exists.
 func (d *directory) ensureExists() error {
 	if err := os.Mkdir(d.path, 0o700); err == nil {
 		d.created = true
@@ -122,7 +123,7 @@ func (d *directory) Sub(name string) Location {
 	return &directory{path: filepath.Join(d.path, name), space: d.space}
 }
 
-// explainFull adds directory and remedy to the error of a full disk.
+// explainFull adds the directory and a remedy to an error that means a full disk. It returns other errors unchanged.
 func (d *directory) explainFull(err error) error {
 	if !errors.Is(err, errReserve) && !errors.Is(err, syscall.ENOSPC) && !errors.Is(err, syscall.EDQUOT) {
 		return err
@@ -130,19 +131,19 @@ func (d *directory) explainFull(err error) error {
 	return fmt.Errorf("the disk of the backup directory %s is full (%w): free some space, or choose a directory on another disk", d.path, err)
 }
 
-// diskSpace returns zeros if the file system does not tell its size.
+// diskSpace returns the free and total bytes of the file system that holds dir, or zeros if they are unknown.
 func diskSpace(dir string) (free, total uint64) {
 	space, _ := diskspace.Of(dir)
 	return space.FreeBytes, space.CapacityBytes
 }
 
-// fileWriter is a Writer in a directory.
+// fileWriter is the Writer of a file in a directory.
 type fileWriter struct {
 	in   *directory
 	file *os.File
 }
 
-// Write looks at the free space first. It gets whole blocks.
+// Write fails if the disk has less than the reserve free. Each call writes a whole block, so the check costs little.
 func (w fileWriter) Write(block []byte) (int, error) {
 	free, total := w.in.space(w.in.path)
 	if reserve := min(reserveBytes, total/10); free < reserve {

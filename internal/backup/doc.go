@@ -8,38 +8,47 @@
 //	miruvor.sha256     the checksums of parts, attachments and manifest
 //	manifest.json      written last; marks the backup as complete (manifest.go)
 //
-// A continuous backup (follow.go) is a location with chains of deltas, and such backups as their bases.
-// chain_term.go shows its files. A Point of a chain is restored like a backup, and a Tail and an Applier
-// keep another cluster up to date.
+// A continuous backup (follow.go) stores changes as well. Its terms are:
+//
+//	cut              a consistent snapshot of all shards, which the stores keep for a short time
+//	delta            the keys that have changed between two cuts (delta.go)
+//	base             a full backup of the cut of one delta
+//	chain            consecutive deltas without a gap, with their bases (chain.go)
+//	point            the state at one delta: a base and the deltas after it (point.go)
+//	backup process   a running miructl backup follow; some messages call it a follower
+//	epoch            the time in which one backup process writes, and its directory; "term" in file names (chain_epoch.go)
+//	piece            a part of a collection that fits into one record (collection_format.go)
+//	edit             the ranks that a delta removes from and inserts into a large collection (collection_edit.go)
+//	standby          a read-only cluster to which a chain is applied as it grows (standby.go)
+//	mode epoch       the number that fences the writers of a standby; it is unrelated to a backup's epochs
 //
 // Releases 0.1 and 0.2 write and read only the parts and the manifest.
 //
-// A part is the magic number and blocks. A block is its packed and its raw
-// length and a CRC-32C over both and the packed bytes (u32 each, big endian),
-// and then the packed bytes: DEFLATE of records, each a kvpb.Record behind its
-// length as a varint. Keys ascend over all parts of a backup. Only the pieces of a collection
-// share a key (collection_format.go).
+// A part consists of the magic number and a sequence of blocks. A block begins with three big-endian u32: its
+// compressed length, its raw length, and a CRC-32C over both lengths and the compressed bytes. The compressed bytes
+// follow. They are the DEFLATE form of records, each a kvpb.Record with its length as a varint before it. Keys ascend
+// over all parts of a backup. Only the pieces of a collection share a key.
 //
-// It reaches the cluster only through the Go client and the interfaces that it declares, and
+// The package reaches the cluster only through the Go client and the interfaces that it declares, and
 // treats files as untrusted input.
 //
 //	to change                                  edit
-//	the defaults of a backup; the rate limit   create.go; ratelimit.go
-//	its retries; the keys that it leaves out   scan.go, exclude.go
+//	the defaults of a backup; the rate limit   create.go; create_scan.go
+//	its retries; the keys that it leaves out   create_scan.go, exclude.go
 //	when it starts over or does without a cut  cut.go
 //	how collections are read; written          collection_create.go; collection_restore.go
 //	the check of free space                    directory.go
-//	the batches of a restore                   restore_batch.go
-//	its retries, and keys that exist already   write.go, restore_compare.go
+//	the batches of a restore                   restore_write.go
+//	its retries, and keys that exist already   restore_write.go, restore_compare.go
 //	which settings and users it applies        settings.go, users.go
 //	what is encrypted                          encryption.go
-//	a follower's defaults; its bases           follow_config.go; follow_upkeep.go
+//	the defaults of backup follow; its bases   follow_config.go; follow_maintenance.go
 //	how it notices lost files                  follow_inventory.go
 //	how a delta is stored; read from a cut     delta.go; delta_create.go
 //	how deltas are listed; read ahead          chain_list.go; delta_prefetch.go
 //	how deltas are merged; with edits          point_merge.go; collection_edit.go
 //	a standby; its promotion                   standby.go; standby_switch.go
-//	how it loads a base, and passes a gap      standby_load.go, standby_sweep.go
+//	how it loads a base, and passes a gap      standby_load.go
 //	how it changes collections in place        delta_edit.go, package replay
 //	flags, their defaults, and output          tools/miructl/cli/backup*.go
 package backup

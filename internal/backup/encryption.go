@@ -12,19 +12,19 @@ import (
 )
 
 // Parts, settings and users are encrypted with age, each as a file of its own. Manifests are not: they hold
-// only names, counts, times and the checksums of the encrypted files. So a writer that has no secret can
+// only names, counts, times and the checksums of the encrypted files. So a writer that has no secret key can
 // still resume, verify and prune.
 
-// ErrEncrypted says that a backup is encrypted, and that no identity fits.
+// ErrEncrypted says that a backup is encrypted, and that none of the given identities can decrypt it.
 var ErrEncrypted = errors.New("the backup is encrypted")
 
-// Recipients are the public keys for which a backup is encrypted. Without any, it is not.
+// Recipients are the public keys for which a backup is encrypted. A backup without recipients is not encrypted.
 type Recipients []age.Recipient
 
-// Identities are secret keys, one of which decrypts a backup.
+// Identities are the secret keys that are tried to decrypt a backup.
 type Identities []age.Identity
 
-// fingerprint tells sets of recipients apart. It is empty for none.
+// fingerprint returns a short hash that identifies the set of recipients. It is empty if there are none.
 func (r Recipients) fingerprint() string {
 	if len(r) == 0 {
 		return ""
@@ -37,7 +37,8 @@ func (r Recipients) fingerprint() string {
 	return sumOf([]byte(strings.Join(slices.Compact(names), " ")))[:16]
 }
 
-// writer encrypts what is written to it. Close completes that, and leaves to open.
+// writer returns a writer that encrypts its input and writes it to another writer. Its Close completes the encryption,
+// and does not close the other writer.
 func (r Recipients) writer(to io.Writer) (io.WriteCloser, error) {
 	if len(r) == 0 {
 		return plainWriter{to}, nil
@@ -45,6 +46,7 @@ func (r Recipients) writer(to io.Writer) (io.WriteCloser, error) {
 	return age.Encrypt(to, r...)
 }
 
+// plainWriter passes its input on unencrypted.
 type plainWriter struct{ io.Writer }
 
 func (plainWriter) Close() error { return nil }
@@ -83,12 +85,13 @@ func (ids Identities) decrypt(encrypted []byte) ([]byte, error) {
 	return io.ReadAll(r)
 }
 
-// isSecret reports whether an attachment is encrypted with its backup. The others describe the backup.
+// isSecret reports whether an attachment is encrypted in an encrypted backup. The attachments that only describe the
+// backup are not.
 func isSecret(attachment string) bool {
 	return attachment != CutAttachment && attachment != StringsAttachment
 }
 
-// mapSecrets returns the attachments with each secret one encrypted or decrypted.
+// mapSecrets returns a copy in which convert has encrypted or decrypted each secret attachment.
 func (a Attachments) mapSecrets(convert func([]byte) ([]byte, error)) (converted Attachments, err error) {
 	converted = Attachments{}
 	for name, text := range a {

@@ -12,12 +12,12 @@ import (
 // both layouts, so a backup needs no placement driver to find the keys.
 type Excluded []string
 
-// With returns the names with a further one.
+// With returns a sorted copy that also contains name.
 func (e Excluded) With(name string) Excluded {
 	return slices.Compact(slices.Sorted(slices.Values(append(slices.Clone(e), name))))
 }
 
-// check keeps the names in a manifest from holding anything else.
+// check verifies that each name from a manifest is a valid name of a namespace.
 func (e Excluded) check() error {
 	for _, name := range e {
 		if err := keyspace.CheckName(name); err != nil {
@@ -27,7 +27,7 @@ func (e Excluded) check() error {
 	return nil
 }
 
-// has reports whether a key is left out.
+// has reports whether a key belongs to an excluded namespace.
 func (e Excluded) has(key []byte) bool {
 	if len(e) == 0 {
 		return false
@@ -36,7 +36,7 @@ func (e Excluded) has(key []byte) bool {
 	return slices.Contains(e, n.Name)
 }
 
-// otherRanges returns the ranges of all other keys, in key order.
+// otherRanges returns the key ranges outside the excluded namespaces, in key order.
 func (e Excluded) otherRanges() []keyspace.Range {
 	var prefixes [][]byte
 	for _, name := range e {

@@ -16,7 +16,7 @@ import (
 	"github.com/miruvor/miruvor/router/client"
 )
 
-// FollowSource is what Follow asks of a client.
+// FollowSource is the part of a client with which Follow makes cuts and reads their changes.
 type FollowSource interface {
 	Source
 	Cutter
@@ -25,12 +25,12 @@ type FollowSource interface {
 	DumpAtCut(ctx context.Context, token, key []byte, offset uint64, stretches ...uint64) (client.Piece, error)
 }
 
-// Follow keeps a continuous backup in a location until ctx ends: a delta at each interval, a new base now
-// and then, and nothing that is older than Keep needs. It goes on from the chain that the location holds,
-// and waits while another backup process writes that.
+// Follow maintains a continuous backup in a location until ctx ends. It writes a delta at each interval and a new base
+// from time to time, and prunes the files that Keep no longer needs. It continues the chain that the location holds.
+// While another backup process writes that chain, it waits as a spare.
 //
-// It returns an error that waiting cannot mend only until its first delta. Later it reports errors, and
-// tries again.
+// Until its first delta, it returns any error that a retry cannot mend. After that it reports all errors and tries
+// again.
 func Follow(ctx context.Context, from FollowSource, to Location, o FollowOptions) error {
 	if err := o.Validate(); err != nil {
 		return err
@@ -58,32 +58,51 @@ func Follow(ctx context.Context, from FollowSource, to Location, o FollowOptions
 	}
 }
 
-// backup process is the state of Follow, whose goroutine owns it. Bases, checks and pruning run beside it, in maintenance.
+// backupProcess is the state of one call of Follow, whose goroutine owns it.
+//
+// Each step writes one delta:
+//
+//  1. If the process has no epoch, it claims one and finds the newest delta (follow_takeover.go).
+//  2. It reads the settings and users, and then makes a cut.
+//  3. It writes the changes since the previous delta's cut. If the stores no longer have them, it begins a new chain.
+//  4. It writes the manifest, and then checks that no other process has claimed a higher epoch.
+//  5. It hands the cut to maintenance if a base is due, and otherwise releases it.
+//
+// No file name is ever used twice. If the write of a manifest fails, the file may still appear later, so the process
+// gives up its epoch and claims a new one. Bases, checks and pruning run on another goroutine, and never delay a
+// delta.
 type backupProcess struct {
 	from        FollowSource
 	to          Location
 	options     FollowOptions
 	maintenance maintenance
 
-	// epoch is empty while it must claim one. It has a delta if head is of it.
+	// epoch is the name of the epoch that the process writes. It is empty while the process must claim one.
 	epoch string
-	// head is the delta that the next one follows.
+	// head is the newest delta, to which the next one links. It is nil in an empty location, and belongs to an earlier
+	// epoch until this one has a delta.
 	head *Delta
-	// attached is what the epoch has stored of the settings and users. known is what was last read of them,
-	// so that a new epoch and its bases have them while no placement driver answers.
-	attached, known Attachments
+	// attached has the attachments as they were last stored in this epoch. A delta stores only those that differ.
+	attached Attachments
+	// known has the attachments as they were last read from the cluster. A new epoch and its bases use them while no
+	// placement driver answers.
+	known Attachments
 
-	began      time.Time // the last step
+	// began is when the last step began.
+	began time.Time
+	// hasWritten is set once this process has written a delta.
 	hasWritten bool
-	// mayHavePredecessor says that another backup process may be at work. yield is how much longer to wait for it.
+	// mayHavePredecessor says that another backup process may still be writing the location, so this one must wait
+	// before it claims an epoch.
 	mayHavePredecessor bool
-	extraWait          time.Duration
+	// extraWait is added to that wait. It grows each time another process takes over from this one.
+	extraWait time.Duration
 }
 
-// status takes the result of the last step.
+// status returns the status to report after a step that has ended with err.
 func (p *backupProcess) status(err error) Status {
-	u := &p.maintenance
-	return Status{Newest: p.head, HasBase: u.hasBase(), Err: cmp.Or(err, u.err, u.damage, u.checkErr), Gap: u.gap}
+	m := &p.maintenance
+	return Status{Newest: p.head, HasBase: m.hasBase(), Err: cmp.Or(err, m.err, m.damage, m.checkErr), Gap: m.gap}
 }
 
 // step writes one delta.
@@ -114,6 +133,7 @@ func (p *backupProcess) step(ctx context.Context) error {
 	return err
 }
 
+// readAttachments returns the current attachments. One that cannot be read keeps its last known contents.
 func (p *backupProcess) readAttachments(ctx context.Context) Attachments {
 	if p.known == nil {
 		p.known = Attachments{}
@@ -122,7 +142,8 @@ func (p *backupProcess) readAttachments(ctx context.Context) Attachments {
 	return p.known
 }
 
-// extendOrBeginChain writes a delta that follows the head, unless that would leave out changes.
+// extendOrBeginChain writes a delta that links to the head. It begins a new chain instead if the stores no longer have
+// all changes since the head, or if the excluded namespaces have changed.
 func (p *backupProcess) extendOrBeginChain(ctx context.Context, cut client.Cut, attached Attachments) error {
 	if p.head != nil && !slices.Equal(p.head.Excluded, p.options.Excluded) {
 		return p.beginChain(ctx, cut, attached, "--exclude-namespace has changed")
@@ -134,8 +155,8 @@ func (p *backupProcess) extendOrBeginChain(ctx context.Context, cut client.Cut, 
 	return err
 }
 
-// beginChain ends the chain, whose files stay. A new chain has an epoch of its own, so that a reader finds
-// its beginning without reading every manifest.
+// beginChain writes the first delta of a new chain, and leaves the files of the old one. A new chain always begins a
+// new epoch, so that a reader finds its beginning without reading every manifest.
 func (p *backupProcess) beginChain(ctx context.Context, cut client.Cut, attached Attachments, brokenBy string) (err error) {
 	if err := p.options.ConfirmCluster(ctx); err != nil {
 		return err
@@ -153,7 +174,8 @@ func (p *backupProcess) beginChain(ctx context.Context, cut client.Cut, attached
 	return p.writeDelta(ctx, cut, attached, brokenBy)
 }
 
-// writeDelta writes a delta after the head. Without a head, or with brokenBy, it is the first of a chain.
+// writeDelta writes the delta of a cut, and makes it the head. If there is no head, or brokenBy is set, the delta is
+// the first of a chain and has no changes.
 func (p *backupProcess) writeDelta(ctx context.Context, cut client.Cut, attached Attachments, brokenBy string) (err error) {
 	d := &Delta{
 		Cluster: p.options.Cluster, Excluded: p.options.Excluded, Number: 1, Time: cut.Time.UTC(), IntervalMs: p.options.Every.Milliseconds(),
@@ -192,6 +214,7 @@ func (p *backupProcess) writeDelta(ctx context.Context, cut client.Cut, attached
 	return nil
 }
 
+// commit writes the manifest of a delta. It then fails with errSuperseded if another process has taken over.
 func (p *backupProcess) commit(ctx context.Context, d *Delta) error {
 	text, err := d.encode(p.epoch)
 	if err != nil {
@@ -203,6 +226,7 @@ func (p *backupProcess) commit(ctx context.Context, d *Delta) error {
 	return mustBeNewest(ctx, p.to, p.epoch)
 }
 
+// sleep waits for a duration, or until ctx ends.
 func sleep(ctx context.Context, d time.Duration) {
 	select {
 	case <-time.After(d):

@@ -12,67 +12,75 @@ const (
 	DefaultEvery     = 10 * time.Second
 	DefaultKeep      = 7 * 24 * time.Hour
 	DefaultBaseEvery = 24 * time.Hour
-	// After a pause of 5 ms a shard refuses cuts for 95 ms (B5).
+	// minEvery is the shortest interval of deltas. A shard that has paused writes for 5 ms refuses cuts for the next
+	// 95 ms (B5).
 	minEvery = 100 * time.Millisecond
-	// maxEvery is well within the time for which shards hold their history (B8).
+	// maxEvery is the longest interval of deltas. It is well within the time for which shards keep their history (B8).
 	maxEvery = time.Hour
 
 	// maxRetryPause bounds the time between a failed delta and the next attempt.
 	maxRetryPause = 10 * time.Second
-	// maxBasePause bounds that for a base. It doubles from the interval of the deltas.
+	// maxBasePause bounds the time between a failed base and the next attempt. That pause starts at the interval of
+	// the deltas, and doubles.
 	maxBasePause = 30 * time.Minute
-	// maxExtraWait bounds how much longer a backup process waits for its turn after others have taken over from it.
+	// maxExtraWait bounds the additional time that a backup process waits after others have taken over from it.
 	maxExtraWait = 10 * time.Minute
 
-	// prunesPerBase is how often pruning is tried between two bases. It lists the whole location.
+	// prunesPerBase is how often pruning is tried between two bases. Each attempt lists the whole location.
 	prunesPerBase = 24
-	// The pause after a check of the inventory is checkIntervals, each of at most DefaultEvery, and
-	// checkPausePerName for each name that it has listed. In S3 that is a request in 5 s, however large the location.
+	// checkIntervals and checkPausePerName give the pause after a check of the inventory: so many intervals of the
+	// deltas, each counted as at most DefaultEvery, plus a time for each listed name. In S3 that averages one request
+	// in 5 s, however large the location is.
 	checkIntervals    = 3
 	checkPausePerName = 5 * time.Millisecond
-	// checksumBytesPerSecond bounds what the checks download, to 5.3 GiB a day. A file takes at least a second of it.
+	// checksumBytesPerSecond limits what the checks download to compare checksums, to 5.3 GiB a day. Each file is
+	// charged at least one second.
 	checksumBytesPerSecond = 64 << 10
-	// maxChecksumCredit bounds the unused time from which one check may read.
+	// maxChecksumCredit bounds how much unused time of that rate one check may spend.
 	maxChecksumCredit = 15 * time.Minute
 )
 
 // FollowOptions say what Follow writes and keeps.
 type FollowOptions struct {
-	// Options are those of the bases. Cluster, Excluded and Recipients also apply to the deltas.
+	// Options configure the bases. Cluster, Excluded and Recipients also apply to the deltas.
 	Options
-	// Every is the interval of the deltas, and BaseEvery that of the bases: by default a day, or Keep if less.
+	// Every is the interval of the deltas, and BaseEvery is the interval of the bases. BaseEvery defaults to a day, or
+	// to Keep if that is less.
 	Every, BaseEvery time.Duration
 	// Keep is how far back a restore can go.
 	Keep time.Duration
-	// Users says that Attach reads the users too. A location that holds users needs it.
+	// Users says that Attach also reads the users. Follow refuses a location that holds users unless it is set.
 	Users bool
 
-	// ConfirmCluster, if set, fails unless the source is still Cluster. A router that has joined another cluster
-	// lacks the history, as after a loss, so this is called before a new chain begins.
+	// ConfirmCluster, if set, fails unless the source still belongs to Cluster. Follow calls it before it begins a new
+	// chain, because a router that has joined another cluster also reports that the history is gone.
 	ConfirmCluster func(context.Context) error
-	// Attach, if set, reads the settings and users before each delta. What it leaves out counts as unchanged.
+	// Attach, if set, reads the settings and users before each delta. An attachment that it leaves out counts as
+	// unchanged.
 	Attach func(context.Context) Attachments
-	// AccessRevision, if set, returns the revision of the access policy up to which Attach has returned all changes.
+	// AccessRevision, if set, returns a revision of the access policy whose changes Attach has all returned.
 	AccessRevision func() uint64
 	// Report, if set, is called after each delta and each failure.
 	Report func(context.Context, Status)
-	// Log, if set, is told of bases, pruning and takeovers. Like Warn, it is called from two goroutines.
+	// Log, if set, gets a message for each base, pruning and takeover. Like Warn, it is called from two goroutines.
 	Log func(message string)
 }
 
-// Status says how far a backup process has got.
+// Status describes the progress of a backup process.
 type Status struct {
-	// Newest is its last delta, or that from which it goes on; nil if there is none.
+	// Newest is the last delta that the process has written, or the one that it continues from. It is nil if there is
+	// none.
 	Newest *Delta
-	// HasBase says that Newest can be restored.
+	// HasBase says that a complete base precedes Newest, so that it can be restored.
 	HasBase bool
-	// Err is why the last delta, base or check has failed.
+	// Err is the error of the last delta, base or check, or nil.
 	Err error
-	// Gap is the newest that the backup process knows of, or zero.
+	// Gap is the newest gap that the process knows of. It is zero if there is none.
 	Gap Gap
 }
 
-// Gap says that some times cannot be restored, because a chain has ended or a file is damaged.
+// Gap describes a period that cannot be restored, because a chain has ended or a file is damaged. End is the end of
+// that period.
 type Gap struct {
 	End   time.Time
 	Cause string
@@ -100,7 +108,7 @@ func (o FollowOptions) withDefaults() FollowOptions {
 	return o
 }
 
-// Validate names the flag whose value cannot work.
+// Validate checks the intervals. Its error names the flag that has the wrong value.
 func (o FollowOptions) Validate() error {
 	switch o = o.withDefaults(); {
 	case o.Every < minEvery || o.Every > maxEvery:

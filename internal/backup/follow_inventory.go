@@ -6,25 +6,31 @@ import (
 	"time"
 )
 
-// inventory lists the files that a restore to the present needs: those of the newest base, and of the deltas
-// from that base on. A backup process compares it with the location, because a lifecycle rule, a script or a disk
-// may remove or change a file, after which all further deltas are useless. The job of maintenance owns it.
+// inventory lists the files that a restore to the present needs: those of the newest base, and of the deltas from that
+// base on.
 //
-// A check reads the manifest of each new delta, and finds missing and truncated files by one listing of each
-// epoch. It also compares the checksums of some files, and the next check continues after them.
+// A lifecycle rule, a script or a bad disk may remove or change one of these files, which makes all later deltas
+// useless. The backup process therefore compares the inventory with the location regularly, and writes a new base if a
+// file is lost.
+//
+// A check reads the manifest of each new delta, and lists each epoch once to find missing and truncated files. It also
+// compares the checksums of some files at a limited rate, and the next check continues where it has stopped. The
+// maintenance job owns the inventory while it runs.
 type inventory struct {
 	root Location
 	base Base
-	// epochs has the files of the deltas up to number last, by the name of their epoch.
+	// epochs maps the name of each epoch to the files of its deltas that the inventory has read so far.
 	epochs map[string][]File
-	last   uint64
-	// unread are the files whose checksums the present round has yet to compare.
+	// last is the number of the newest delta whose files are in epochs.
+	last uint64
+	// unread has the files whose checksums the current round has not compared yet.
 	unread []neededFiles
-	// readUntil is the time up to which the bytes that were read have used up checksumBytesPerSecond.
+	// readUntil limits the rate of reading. Each file moves it forward by its size divided by checksumBytesPerSecond,
+	// and reading stops when it reaches the present.
 	readUntil time.Time
 }
 
-// neededFiles are in one directory.
+// neededFiles lists the files of the inventory that lie in one directory.
 type neededFiles struct {
 	at    Location
 	files []File
@@ -34,7 +40,8 @@ func newInventory(root Location, base Base) *inventory {
 	return &inventory{root: root, base: base, epochs: map[string][]File{}, last: base.Number - 1, readUntil: time.Now()}
 }
 
-// check fails with ErrDamaged if a delta cannot be restored. It returns how many names it has listed.
+// check fails with ErrDamaged if a file that a restore to the newest delta needs is missing or changed. It returns how
+// many names it has listed.
 func (in *inventory) check(ctx context.Context, newest Link) (listed int, err error) {
 	if err := in.checkBase(ctx); err != nil {
 		return 0, err
@@ -67,7 +74,8 @@ func (in *inventory) checkBase(ctx context.Context) error {
 	return err
 }
 
-// addDeltas follows the links back to the deltas that it knows.
+// addDeltas adds the files of all new deltas. It follows the links from newest back to the last delta that the
+// inventory has.
 func (in *inventory) addDeltas(ctx context.Context, newest Link) error {
 	added := map[string][]File{}
 	for link := newest; link.Number > in.last; {
@@ -91,7 +99,8 @@ func (in *inventory) addDeltas(ctx context.Context, newest Link) error {
 	return nil
 }
 
-// compareSums reads as many files as the time since the last check allows, and at most to the end of a round.
+// compareSums compares the checksums of as many files as the rate allows. It stops at the end of a round over all
+// files, and the next call begins a new round.
 func (in *inventory) compareSums(ctx context.Context) error {
 	now := time.Now()
 	if earliest := now.Add(-maxChecksumCredit); in.readUntil.Before(earliest) {

@@ -13,41 +13,55 @@ import (
 	"github.com/miruvor/miruvor/router/client"
 )
 
-// maintenance writes a backup process's bases, checks its files and prunes, one job at a time. A base may take hours, so
-// the job has a goroutine, and the deltas go on. The backup process's goroutine owns the fields.
+// maintenance does the background work of a backup process: it writes bases, checks the inventory, and prunes.
+//
+// A base may take hours, and the deltas must go on meanwhile. So the work runs as a job on its own goroutine, one job
+// at a time. After each delta, startDueJob collects the result of the last job and starts the next one that is due.
+//
+// The goroutine of the backup process owns all fields that change. A job does not write them, but returns a function
+// that records its result, and collect calls that function.
 type maintenance struct {
 	from    FollowSource
 	to      Location
 	options FollowOptions
 
-	job *maintenanceJob // nil between two
-	// chainBegin is the time of the chain's first delta.
+	// job is the running job, or nil.
+	job *maintenanceJob
+	// chainBegin is the time of the current chain's first delta.
 	chainBegin time.Time
-	// inventory and baseTime are those of the newest base. They are zero while the present cannot be restored.
+	// inventory and baseTime belong to the newest base. Both are zero while the present cannot be restored.
 	inventory *inventory
 	baseTime  time.Time
-	// stale says that the newest base is encrypted for other recipients.
+	// stale says that the newest base is encrypted for other recipients, so a new one is due.
 	stale bool
-	// err is that of the last base. The next is not begun before baseAfter.
-	err       error
-	pause     time.Duration
+	// err is the error of the last base, or nil.
+	err error
+	// pause is the current backoff after a failed base.
+	pause time.Duration
+	// baseAfter is the earliest time at which the next base may begin.
 	baseAfter time.Time
-	pruned    time.Time
+	// pruned is when pruning was last started.
+	pruned time.Time
 
-	// damage is what a check has found, until a base mends it. checkErr is why the last check had no result.
+	// damage is the damage that a check has found, until a new base mends it. checkErr is the error that kept the last
+	// check from completing.
 	damage, checkErr error
-	checkAfter       time.Time
-	gap              Gap
+	// checkAfter is the earliest time at which the next check may begin.
+	checkAfter time.Time
+	// gap is the newest period that cannot be restored.
+	gap Gap
 }
 
+// maintenanceJob is a running base or check, which pruning may follow.
 type maintenanceJob struct {
 	cancel context.CancelFunc
-	// result has a function that notes the result of the base or the check. ended is closed after the pruning.
+	// result receives a function that records the result of the base or the check.
 	result chan func()
-	ended  chan struct{}
+	// ended is closed when the whole job has ended, including the pruning.
+	ended chan struct{}
 }
 
-// adopt takes the chain that the backup process goes on with.
+// adopt resets the state for the chain that the backup process continues or has just begun.
 func (m *maintenance) adopt(c *Chain) {
 	m.chainBegin, m.baseAfter = c.First.Time, time.Time{}
 	m.inventory, m.baseTime = nil, time.Time{}
@@ -61,6 +75,7 @@ func (m *maintenance) adopt(c *Chain) {
 	}
 }
 
+// useBase makes a base the newest one, and starts a new inventory from it.
 func (m *maintenance) useBase(b Base) {
 	m.inventory, m.baseTime = newInventory(m.to, b), b.Time
 	m.stale, m.damage = false, nil
@@ -68,7 +83,8 @@ func (m *maintenance) useBase(b Base) {
 
 func (m *maintenance) hasBase() bool { return m.inventory != nil }
 
-// offer follows each delta. It reports whether it has taken the delta's cut, for a base.
+// startDueJob is called after each delta, and starts a base, a check or pruning if one is due and no job runs. It
+// reports whether it has started a base. The job then releases the cut, and the caller must not.
 func (m *maintenance) startDueJob(ctx context.Context, d *Delta, cut client.Cut, attached Attachments) (writesBase bool) {
 	m.collect()
 	if m.job != nil {
@@ -105,7 +121,7 @@ func (m *maintenance) startDueJob(ctx context.Context, d *Delta, cut client.Cut,
 	return writesBase
 }
 
-// collect takes the results of the job, as far as it has any.
+// collect records the result of the job if it has one, and forgets the job if it has ended. It does not wait.
 func (m *maintenance) collect() {
 	job := m.job
 	if job == nil {
@@ -124,6 +140,7 @@ func (m *maintenance) collect() {
 	}
 }
 
+// noteBase records the result of writing the base of a delta.
 func (m *maintenance) noteBase(d *Delta, err error) {
 	m.err = err
 	if err != nil {
@@ -142,6 +159,8 @@ func (m *maintenance) noteBase(d *Delta, err error) {
 	m.useBase(Base{Number: d.Number, Time: d.Time, At: d.at.Sub(baseName(d.Number))})
 }
 
+// noteCheck records the result of a check, and schedules the next one. It ignores the result if a new base has
+// replaced the checked inventory.
 func (m *maintenance) noteCheck(checked *inventory, listed int, err error) {
 	m.checkAfter = time.Now().Add(checkIntervals*min(m.options.Every, DefaultEvery) + time.Duration(listed)*checkPausePerName)
 	m.checkErr = nil
@@ -155,14 +174,14 @@ func (m *maintenance) noteCheck(checked *inventory, listed int, err error) {
 	}
 }
 
-// noteDamage makes a base due.
+// noteDamage records that the present cannot be restored, which makes a new base due.
 func (m *maintenance) noteDamage(err error) {
 	m.options.Warn("a new base is needed: " + err.Error())
 	m.damage = err
 	m.inventory, m.baseTime = nil, time.Time{}
 }
 
-// stop ends the job. An incomplete base removes its files.
+// stop cancels the running job and waits for it. An incomplete base removes its files.
 func (m *maintenance) stop() {
 	if m.job != nil {
 		m.job.cancel()
@@ -171,7 +190,7 @@ func (m *maintenance) stop() {
 	}
 }
 
-// writeBase runs in the job. It releases the cut.
+// writeBase writes a full backup from the cut of a delta, and releases the cut. It runs on the job's goroutine.
 func (m *maintenance) writeBase(ctx context.Context, d *Delta, cut client.Cut, attached Attachments) error {
 	o, to := m.options.Options, d.at.Sub(baseName(d.Number))
 	o.Attachments, o.Shards = attached, len(cut.Positions)
@@ -189,10 +208,12 @@ func (m *maintenance) writeBase(ctx context.Context, d *Delta, cut client.Cut, a
 	return nil
 }
 
-// singleCut is a Cutter with one cut. A base that loses it cannot start over, because it belongs to a delta.
+// singleCut is a Cutter that returns one existing cut and then fails. A base cannot start over with another cut,
+// because it must match its delta.
 type singleCut struct {
 	FollowSource
-	cut *client.Cut // nil once it is taken
+	// cut is nil once CreateCut has returned it.
+	cut *client.Cut
 }
 
 func (g *singleCut) CreateCut(context.Context) (client.Cut, error) {
@@ -204,7 +225,8 @@ func (g *singleCut) CreateCut(context.Context) (client.Cut, error) {
 	return *cut, nil
 }
 
-// prune runs in the job. It goes by the earlier of two clocks, so that one which jumps removes nothing.
+// prune removes the files that are older than Keep needs. It runs on the job's goroutine. It uses the earlier of this
+// machine's time and the newest delta's, so that a clock that jumps ahead removes nothing.
 func (m *maintenance) prune(ctx context.Context, newest *Delta) {
 	now := slices.MinFunc([]time.Time{time.Now(), newest.Time}, time.Time.Compare)
 	removed, err := Prune(ctx, m.to, now.Add(-m.options.Keep), newest.link.Epoch)

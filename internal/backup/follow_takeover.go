@@ -7,10 +7,10 @@ import (
 	"time"
 )
 
-// Epochs keep two backup processes from damaging a chain (B11). Waiting only keeps them from taking it from each
-// other all the time, so that a second backup process is a spare.
+// Epochs alone keep two backup processes from damaging a chain (B11). The waiting in this file only keeps them from
+// taking over from each other all the time, so that a second process acts as a spare.
 
-// takeOver claims an epoch, and finds the delta to go on from.
+// takeOver waits for any predecessor to stop, claims a new epoch, and finds the delta to continue from.
 func (p *backupProcess) takeOver(ctx context.Context) error {
 	if p.mayHavePredecessor {
 		if err := p.awaitPredecessor(ctx); err != nil {
@@ -35,7 +35,7 @@ func (p *backupProcess) takeOver(ctx context.Context) error {
 	if c == nil && p.head != nil {
 		p.maintenance.noteDamage(fmt.Errorf("%s: %w: all its files are missing", p.to, ErrDamaged))
 	}
-	if c != nil && p.head != nil && c.Last.link.Epoch != p.head.link.Epoch { // another backup process may have stored newer ones
+	if c != nil && p.head != nil && c.Last.link.Epoch != p.head.link.Epoch { // another process may have stored newer attachments
 		p.known = nil
 	}
 	p.epoch, p.attached, p.head = epoch, Attachments{}, nil
@@ -51,7 +51,8 @@ func (p *backupProcess) takeOver(ctx context.Context) error {
 	return nil
 }
 
-// newestChain returns nil for a location without one. It refuses a location that is not this backup process's to write.
+// newestChain returns the location's newest chain, or nil if it has none. It fails if this process must not continue
+// that chain, as for a backup of another cluster.
 func (p *backupProcess) newestChain(ctx context.Context) (*Chain, error) {
 	single, err := p.to.List(ctx, ownFile.MatchString)
 	if err != nil {
@@ -76,7 +77,8 @@ func (p *backupProcess) newestChain(ctx context.Context) (*Chain, error) {
 	}
 }
 
-// awaitPredecessor returns when no delta has appeared for longer than the interval of their backup process.
+// awaitPredecessor returns once no new delta has appeared for clearly longer than the interval of the process that
+// wrote the last one.
 func (p *backupProcess) awaitPredecessor(ctx context.Context) error {
 	c, err := p.newestChain(ctx)
 	if c == nil {
@@ -85,7 +87,7 @@ func (p *backupProcess) awaitPredecessor(ctx context.Context) error {
 	interval := c.Last.Interval()
 	patience := interval + min(interval, time.Minute) + time.Second + p.extraWait
 	wait := min(patience, time.Until(c.Last.Time.Add(patience)))
-	if p.extraWait > 0 { // this machine's clock may be why it took over
+	if p.extraWait > 0 { // a wrong clock on this machine may have caused the last takeover
 		wait = patience
 	}
 	if wait > 0 {
@@ -104,7 +106,8 @@ func (p *backupProcess) awaitPredecessor(ctx context.Context) error {
 	}
 }
 
-// becomeSpare waits longer each time, or two backup processes with slow deltas would never complete one.
+// becomeSpare gives up the epoch after another process has taken over. It doubles the extra wait each time, because
+// two processes with slow deltas would otherwise interrupt each other for ever.
 func (p *backupProcess) becomeSpare() {
 	p.options.Log(errSuperseded.Error())
 	p.maintenance.stop()

@@ -11,41 +11,43 @@ import (
 	"strings"
 )
 
-// Location is where the files of one backup are. It may hold other entries, which are never
-// touched.
+// Location is a directory, or a prefix in S3, that holds the files of a backup. It may also hold other entries, which
+// this package never touches.
 type Location interface {
-	// String is the location as the user named it.
+	// String returns the location as the user has named it.
 	String() string
-	// PartBytes is the size at which a part should be closed.
+	// PartBytes returns the size at which a part should be closed.
 	PartBytes() int64
 	// List returns the size of each entry whose name matches. It sees every write that has
 	// returned, also those of other processes.
 	List(ctx context.Context, match func(name string) bool) (map[string]int64, error)
-	// NamesAfter returns the lowest names above one, in any order: as many as one request yields. It reports
-	// whether higher ones may follow.
+	// NamesAfter returns the lowest names that sort after a given one, as many as one request yields, in any order.
+	// more reports whether higher names may follow.
 	NamesAfter(ctx context.Context, after string) (names []string, more bool, err error)
-	// Open reads a file. The error for a missing one is fs.ErrNotExist.
+	// Open opens a file for reading. The error for a missing file is fs.ErrNotExist.
 	Open(ctx context.Context, name string) (io.ReadCloser, error)
 	// WriteFile stores a small file atomically and durably.
 	WriteFile(ctx context.Context, name string, data []byte) error
-	// Create begins a file of about PartBytes.
+	// Create begins to write a file, which may grow to about PartBytes.
 	Create(name string) (Writer, error)
 	// Remove removes a file, if it exists.
 	Remove(ctx context.Context, name string) error
-	// Sub returns the location of a subdirectory. List names one, in S3 with a slash at the end.
+	// Sub returns the location of a subdirectory. In S3, List returns the name of a subdirectory with a slash at the
+	// end.
 	Sub(name string) Location
 }
 
-// Writer is a file that is being written. Either Commit or Abandon ends it.
+// Writer is a file that is being written. The caller must end it with either Commit or Abandon.
 type Writer interface {
 	io.Writer
 	// Commit makes the file and its name durable.
 	Commit(ctx context.Context) error
+	// Abandon closes the file without making it durable. The caller removes it.
 	Abandon()
 }
 
-// ownFile matches the files of a backup, also half-written ones. The prefix keeps them apart from
-// what scripts add, such as users.json or SHA256SUMS.
+// ownFile matches the names of a full backup's files, including half-written ones. The prefix "miruvor" keeps them
+// apart from files that scripts add, such as users.json or SHA256SUMS.
 var ownFile = regexp.MustCompile(`^(part-\d{6,}|(manifest\.json|miruvor\.sha256|miruvor-[a-z]+\.json|miruvor-[a-z2-7]+\.claim)(\.tmp)?)$`)
 
 // claim makes this backup the only writer of its location. It writes a file with a random name,
@@ -65,6 +67,7 @@ func (c *creation) claim(ctx context.Context) error {
 	return c.mustBeAlone(ctx, name)
 }
 
+// mustBeAlone fails if the location holds any file of a backup other than this backup's claim.
 func (c *creation) mustBeAlone(ctx context.Context, claim string) error {
 	others, err := c.to.List(ctx, func(name string) bool { return name != claim && ownFile.MatchString(name) })
 	if err != nil || len(others) == 0 {
@@ -87,7 +90,7 @@ func readFile(ctx context.Context, at Location, name string, limit int64) ([]byt
 	return io.ReadAll(io.LimitReader(file, limit))
 }
 
-// pathOf names a file in a message.
+// pathOf returns the full name of a file, for use in a message.
 func pathOf(at Location, name string) string {
 	if p, ok := at.(prefixed); ok {
 		name = p.prefix + name

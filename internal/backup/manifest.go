@@ -13,8 +13,8 @@ import (
 	"github.com/miruvor/miruvor/internal/text/plural"
 )
 
-// The versions of manifest and parts. A backup has the lowest that fits, so that older releases
-// restore it if they can (B7).
+// These are the format versions of the manifest and the parts. A backup gets the lowest version that can express it,
+// so that older releases restore it if they can (B7).
 const (
 	formatOfStrings       = 1
 	formatWithCollections = 2
@@ -24,37 +24,39 @@ const (
 
 const (
 	manifestName = "manifest.json"
-	// maxManifestBytes bounds what is read: some 300,000 parts, which hold 9 TiB in S3.
+	// maxManifestBytes bounds the size of a manifest. It allows about 300,000 parts, which hold 9 TiB in S3.
 	maxManifestBytes = 64 << 20
 )
 
 var (
 	// ErrNoBackup says that a location has no manifest.
 	ErrNoBackup = errors.New("no backup")
-	// ErrDamaged says that a backup is not what was written.
+	// ErrDamaged says that a file of a backup is missing, or differs from what was written.
 	ErrDamaged = errors.New("the backup is damaged")
 )
 
-// Manifest describes a backup. Releases refuse a field that they do not know, so anything new is
-// an attachment or needs a new format.
+// Manifest describes a full backup. It is written last, so its presence marks the backup as complete. Every release
+// refuses a manifest with a field that it does not know, so new information needs an attachment or a new format.
 type Manifest struct {
 	Format  uint32 `json:"format"`
 	Cluster string `json:"cluster"`
-	// Shards that the cluster had; 0 if no placement driver said so.
+	// Shards is the number of shards that the cluster had. It is 0 if no placement driver could be asked.
 	Shards int `json:"shards"`
-	// Every record was current at some time in this interval, by the clock of the machine that
-	// wrote the backup.
+	// Started and Ended bound the time of the scan, by the clock of the machine that wrote the backup. Each record was
+	// current at some time between them.
 	Started time.Time `json:"started"`
 	Ended   time.Time `json:"ended"`
 	Keys    int64     `json:"keys"`
-	// Collections is how many of the keys are no strings.
+	// Collections counts the keys that are collections.
 	Collections int64 `json:"collections,omitempty"`
-	// Expiring is how many of the keys have an expiry.
-	Expiring int64  `json:"expiring"`
-	Bytes    int64  `json:"bytes"`  // of keys and values
-	Stored   int64  `json:"stored"` // of the files
-	Files    []File `json:"files"`
-	// EncryptedFor is the fingerprint of the recipients, if there are any.
+	// Expiring counts the keys that have an expiry.
+	Expiring int64 `json:"expiring"`
+	// Bytes is the total size of the keys and values.
+	Bytes int64 `json:"bytes"`
+	// Stored is the total size of the parts as files.
+	Stored int64  `json:"stored"`
+	Files  []File `json:"files"`
+	// EncryptedFor is the fingerprint of the recipients, and is empty if the backup is not encrypted.
 	EncryptedFor string `json:"encrypted_for,omitempty"`
 	// Excluded are the namespaces whose keys are left out.
 	Excluded Excluded `json:"excluded_namespaces,omitempty"`
@@ -62,10 +64,12 @@ type Manifest struct {
 	// Identities decrypt the files. The caller sets them.
 	Identities Identities `json:"-"`
 
-	sum string // the SHA-256 of the manifest's file
+	// sum is the SHA-256 of the manifest's file.
+	sum string
 }
 
-// File is one part. It counts the keys that begin in it.
+// File describes one stored file, usually a part. Keys counts the keys whose first record is in the part, Bytes is the
+// size of its keys and values, and Stored is the size of the file.
 type File struct {
 	Name   string `json:"name"`
 	Keys   int64  `json:"keys"`
@@ -119,6 +123,7 @@ func parseManifest(text []byte) (m Manifest, err error) {
 	return m, m.check()
 }
 
+// lowestFormat returns the oldest format version that can express the backup.
 func (m Manifest) lowestFormat() uint32 {
 	switch {
 	case len(m.Excluded) > 0:
@@ -131,8 +136,8 @@ func (m Manifest) lowestFormat() uint32 {
 	return formatOfStrings
 }
 
-// check compares the sums, so that a lost line of the list is noticed, and
-// keeps names from leading out of the directory.
+// check validates a parsed manifest. It compares the totals with the list of files, so that a lost entry is noticed,
+// and rejects file names that could lead out of the directory.
 func (m Manifest) check() error {
 	if m.Collections < 0 || m.Collections > m.Keys || m.Format != m.lowestFormat() {
 		return fmt.Errorf("%w: the manifest of format %d claims %s", ErrDamaged, m.Format, plural.Of(m.Collections, "collection"))

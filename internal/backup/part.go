@@ -17,29 +17,34 @@ import (
 )
 
 const (
-	magic     = "MIRUBAK1"
+	magic = "MIRUBAK1"
+	// blockHead is the size of a block's header: two lengths and a checksum.
 	blockHead = 12
 
-	// A block closes at this raw size.
+	// blockBytes is the uncompressed size at which a block is closed.
 	blockBytes = 1 << 20
-	// maxBlockBytes allows for one more record with the largest value. The rest is ample for its
-	// key and for what DEFLATE adds.
+	// maxBlockBytes is the largest block that a reader accepts. It allows for a nearly full block plus one record with
+	// the largest value, its key, and the overhead of DEFLATE.
 	maxBlockBytes = blockBytes + command.MaxValue + 3<<20
 )
 
-// checksum covers the lengths as well, so that a flipped bit of a length is no
-// reason to allocate.
+// checksum returns the CRC-32C of a block. It covers the two lengths in head as well as the compressed bytes, so that
+// a reader detects a damaged length before it decompresses.
 func checksum(head, packed []byte) uint32 {
 	table := crc32.MakeTable(crc32.Castagnoli)
 	return crc32.Update(crc32.Checksum(head, table), table, packed)
 }
 
-// part is a file that is being written. One goroutine owns it.
+// part writes one file of records. It collects records into blocks, compresses each block, and encrypts the stream if
+// there are recipients. One goroutine owns it.
 type part struct {
-	file    Writer
-	blocks  io.WriteCloser // encrypts, and passes on to Write
-	sum     hash.Hash
-	entry   File
+	file Writer
+	// blocks receives the compressed blocks. It encrypts them, and passes the result to the part's Write.
+	blocks io.WriteCloser
+	sum    hash.Hash
+	// entry is the part's entry in the manifest, as far as it is written.
+	entry File
+	// raw has the encoded records of the current block.
 	raw     []byte
 	packed  bytes.Buffer
 	deflate *flate.Writer
@@ -60,13 +65,14 @@ func newPart(file Writer, name string, to Recipients) (p *part, err error) {
 	return p, nil
 }
 
-// Write takes the bytes as they are stored.
+// Write writes the final, encrypted bytes to the file, and adds them to its size and checksum.
 func (p *part) Write(b []byte) (int, error) {
 	p.sum.Write(b)
 	p.entry.Stored += int64(len(b))
 	return p.file.Write(b)
 }
 
+// add appends a record, and writes the block if it is full.
 func (p *part) add(r *kvpb.Record) error {
 	p.raw = binary.AppendUvarint(p.raw, uint64(r.SizeVT()))
 	body, err := r.MarshalVT()
@@ -82,7 +88,7 @@ func (p *part) add(r *kvpb.Record) error {
 	return p.flush()
 }
 
-// flush writes the block.
+// flush compresses and writes the current block, unless it is empty.
 func (p *part) flush() error {
 	if len(p.raw) == 0 {
 		return nil
@@ -123,27 +129,29 @@ func (p *part) finish(ctx context.Context) (File, error) {
 // abandon closes an incomplete part.
 func (p *part) abandon() { p.file.Abandon() }
 
+// sizeOf returns the bytes of a record's key and value.
 func sizeOf(r *kvpb.Record) int64 { return int64(len(r.Key) + len(r.Value)) }
 
 // Reader reads the records of a part. It checks every length before use, and reports an
 // invalid record as damage.
 type Reader struct {
-	from    io.Reader
-	begun   bool
-	at      int64 // where the next block begins
+	from  io.Reader
+	begun bool
+	// at is the offset in the part at which the next block begins.
+	at      int64
 	packed  bytes.Buffer
 	raw     bytes.Buffer
 	inflate io.ReadCloser
-	last    []byte
+	// last is the key of the previous record.
+	last []byte
 }
 
-// NewReader reads a part.
+// NewReader returns a Reader for the decrypted bytes of a part.
 func NewReader(from io.Reader) *Reader {
 	return &Reader{from: from, inflate: flate.NewReader(nil)}
 }
 
-// Next returns the next record, and io.EOF after the last. The record is the
-// caller's.
+// Next returns the next record, or io.EOF after the last. The caller owns the record.
 func (r *Reader) Next() (*kvpb.Record, error) {
 	if !r.begun {
 		if err := r.begin(); err != nil {
@@ -215,7 +223,7 @@ func (r *Reader) unpack(size int64) error {
 	return err
 }
 
-// record takes the next record from the block.
+// record decodes and validates the next record of the current block.
 func (r *Reader) record() (*kvpb.Record, error) {
 	size, err := binary.ReadUvarint(&r.raw)
 	if err != nil || size > uint64(r.raw.Len()) {
@@ -240,7 +248,7 @@ func (r *Reader) record() (*kvpb.Record, error) {
 	return record, nil
 }
 
-// short distinguishes a truncated file from a read error.
+// explainShortRead turns an unexpected end of the file into ErrDamaged. It returns other read errors unchanged.
 func (r *Reader) explainShortRead(err error, what string) error {
 	if err == io.EOF || err == io.ErrUnexpectedEOF { //nolint:errorlint // as io returns them
 		return fmt.Errorf("%w: it ends within %s at byte %d", ErrDamaged, what, r.at)

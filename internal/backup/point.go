@@ -16,26 +16,34 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// Point is the state of all keys at one delta: a base and the deltas after it. It implements Contents.
+// Point is the state of all keys at one delta of a chain. It consists of a base and the deltas after it, and
+// implements Contents.
 //
-// It merges them on this machine, and a restore writes only the result. So no older value and no deleted key
-// ever reaches the cluster, and the rules for keys that exist apply as to any backup. The deltas are sorted
-// into a temporary file; the base is streamed. Close removes that file.
+// Replaying the deltas into a cluster would expose old values and deleted keys, and would break the rules for keys
+// that already exist. So a point merges base and deltas on this machine, and a restore writes only the result:
+//
+//  1. The records of all deltas are sorted by key into a temporary file, each key's in the order of their deltas.
+//  2. The base, which is already sorted, is streamed and merged with that file, once for each pass of the restore.
+//
+// If verification finds the base damaged, the point switches to an older base, which leads to the same state. The
+// caller must call Close to remove the temporary file.
 type Point struct {
 	Base Base
 	// Last is the delta whose cut is restored.
 	Last *Delta
 	// ShiftMs is added to all expiries.
 	ShiftMs uint64
-	// Warn, if set, is told when an older base replaces a damaged one.
+	// Warn, if set, is called when the point switches from a damaged base to an older one.
 	Warn func(message string)
 
-	chain  *Chain
-	deltas []*Delta // after the base
-	sorted *sorter  // nil before the first read
+	chain *Chain
+	// deltas are the deltas after the base, up to Last.
+	deltas []*Delta
+	// sorted holds the sorted records of the deltas. It is nil until they are first read.
+	sorted *sorter
 }
 
-// PointAt returns the newest point that is not after a time.
+// PointAt returns the newest point of the chains whose time is not after at.
 func PointAt(ctx context.Context, chains []*Chain, at time.Time) (*Point, error) {
 	for _, c := range slices.Backward(chains) {
 		if len(c.Bases) > 0 && !c.Bases[0].Time.After(at) {
@@ -54,7 +62,8 @@ func PointAt(ctx context.Context, chains []*Chain, at time.Time) (*Point, error)
 	return nil, fmt.Errorf("%w yet: the first base is not complete", ErrNoBackup)
 }
 
-// pointAt does not let the last readable delta stand in for a damaged one after it.
+// pointAt returns the chain's newest point whose time is not after at. It fails if a damaged delta after the last
+// readable one may have been that point.
 func (c *Chain) pointAt(ctx context.Context, at time.Time) (*Point, error) {
 	p, err := c.point(ctx, c.Last.Number, at)
 	if err == nil && c.damagedEnd != nil && at.After(c.Last.Time) {
@@ -63,20 +72,22 @@ func (c *Chain) pointAt(ctx context.Context, at time.Time) (*Point, error) {
 	return p, err
 }
 
-// withLastTime adds the time that can still be restored to the error of a delta.
+// withLastTime adds to the error of a delta the last time that can still be restored.
 func withLastTime(err error, last *Delta) error {
 	return fmt.Errorf("%w; the last time before it is %s", err, last.Time.Format(TimeFormat))
 }
 
-// TimeFormat shows the time of a delta so that a restore to it reaches that delta.
+// TimeFormat prints the time of a delta with milliseconds, so that a restore to the printed time reaches exactly that
+// delta.
 const TimeFormat = "2006-01-02T15:04:05.000Z07:00"
 
-// Point returns the point of one of the chain's deltas.
+// Point returns the point at the chain's delta with this number.
 func (c *Chain) Point(ctx context.Context, number uint64) (*Point, error) {
 	return c.point(ctx, number, c.Last.Time)
 }
 
-// point goes from the newest base that fits up to a delta or a time.
+// point returns the point at the newest delta that is neither above the number last nor after the time at. It starts
+// from the newest base within these bounds.
 func (c *Chain) point(ctx context.Context, last uint64, at time.Time) (*Point, error) {
 	var base Base
 	for _, b := range c.Bases {
@@ -91,6 +102,7 @@ func (c *Chain) point(ctx context.Context, last uint64, at time.Time) (*Point, e
 	return p, c.explainPruned(ctx, base, err)
 }
 
+// pointFrom is like point, but starts from a given base.
 func (c *Chain) pointFrom(ctx context.Context, base Base, last uint64, at time.Time) (*Point, error) {
 	p := &Point{Base: base, chain: c}
 	for d, err := range c.deltas(ctx, p.Base.Number, last) {
@@ -104,7 +116,7 @@ func (c *Chain) pointFrom(ctx context.Context, base Base, last uint64, at time.T
 		case d.Time.After(at):
 			return p, nil
 		case p.Last != nil:
-			p.Last.Positions = nil // they would take most of the memory
+			p.Last.Positions = nil // the positions of all deltas would take most of the memory
 			p.deltas = append(p.deltas, d)
 		}
 		p.Last = d
@@ -115,7 +127,7 @@ func (c *Chain) pointFrom(ctx context.Context, base Base, last uint64, at time.T
 	return p, nil
 }
 
-// mustMatch fails if a delta has the number of the base, and another cut.
+// mustMatch fails with ErrDamaged if a delta has the number of the base, but belongs to another cut.
 func (b Base) mustMatch(d *Delta) error {
 	if d.Number == b.Number && (!d.Time.Equal(b.Time) || d.Cluster != b.Manifest.Cluster) {
 		return damage(b.At, manifestName, "it is not of the cut of "+deltaName(d.Number))
@@ -123,7 +135,8 @@ func (b Base) mustMatch(d *Delta) error {
 	return nil
 }
 
-// deltas yields some manifests in order, each checked against the one before, and stops at the first error.
+// deltas yields the manifests with the numbers from first to last, in order. It checks that each links to the one
+// before, and stops at the first error.
 func (c *Chain) deltas(ctx context.Context, first, last uint64) iter.Seq2[*Delta, error] {
 	return func(yield func(*Delta, error) bool) {
 		var previous *Delta
@@ -151,7 +164,7 @@ func (c *Chain) deltas(ctx context.Context, first, last uint64) iter.Seq2[*Delta
 	}
 }
 
-// Verify reads all bases and deltas of the chain. It counts the deltas in done.Records.
+// Verify reads and checks all bases and deltas of the chain. It counts the deltas in done.Records.
 func (c *Chain) Verify(ctx context.Context, done *bulk.Progress) error {
 	err := c.verify(ctx, done)
 	if len(c.Bases) == 0 {
@@ -198,10 +211,11 @@ func (c *Chain) verifyDeltas(ctx context.Context, deltas []*Delta, done *bulk.Pr
 	return nil
 }
 
-// Deltas is how many follow the base.
+// Deltas returns the number of deltas between the base and the point.
 func (p *Point) Deltas() int { return len(p.deltas) }
 
-// Bytes estimates those of the keys and values.
+// Bytes estimates the total size of the point's keys and values. A key that several deltas change counts several
+// times.
 func (p *Point) Bytes() int64 {
 	bytes := p.Base.Manifest.Bytes
 	for _, d := range p.deltas {
@@ -239,7 +253,7 @@ func (p *Point) Close() {
 	}
 }
 
-// verify goes back to older bases while the point's own is damaged. They lead to the same state.
+// verify reads the whole point. If the base is damaged, it switches to the next older base and tries again.
 func (p *Point) verify(ctx context.Context, done *bulk.Progress, probes *bulk.Probes) error {
 	if err := p.sortDeltas(ctx, done); err != nil {
 		return p.chain.explainPruned(ctx, p.Base, err)
@@ -264,7 +278,7 @@ func (p *Point) verify(ctx context.Context, done *bulk.Progress, probes *bulk.Pr
 	return nil
 }
 
-// olderBase returns the base before the point's own.
+// olderBase returns the newest base of the chain that precedes the point's current base.
 func (p *Point) olderBase() (_ Base, found bool) {
 	for _, b := range slices.Backward(p.chain.Bases) {
 		if b.Number < p.Base.Number {
@@ -274,6 +288,7 @@ func (p *Point) olderBase() (_ Base, found bool) {
 	return Base{}, false
 }
 
+// verifyMerged reads all merged records, counts them in done, and notes keys of collections in probes.
 func (p *Point) verifyMerged(ctx context.Context, done *bulk.Progress, probes *bulk.Probes) error {
 	for r, err := range p.records(ctx) {
 		if err != nil {
@@ -288,6 +303,7 @@ func (p *Point) verifyMerged(ctx context.Context, done *bulk.Progress, probes *b
 	return nil
 }
 
+// sortDeltas sorts the records of the deltas into the temporary file, unless that is already done.
 func (p *Point) sortDeltas(ctx context.Context, done *bulk.Progress) error {
 	if p.sorted != nil {
 		return nil

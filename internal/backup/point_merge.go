@@ -11,9 +11,10 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// cursor reads records with one ahead.
+// cursor reads a sequence of records with one record of lookahead.
 type cursor struct {
-	record *kvpb.Record // nil at the end, and after an error
+	// record is the current record. It is nil at the end, and after an error.
+	record *kvpb.Record
 	err    error
 	next   func() (*kvpb.Record, error, bool)
 	stop   func()
@@ -26,17 +27,18 @@ func newCursor(records iter.Seq2[*kvpb.Record, error]) *cursor {
 	return c
 }
 
-// take returns the record, and advances.
+// pop returns the current record, and advances to the next.
 func (c *cursor) pop() *kvpb.Record {
 	r := c.record
 	c.record, c.err, _ = c.next()
 	return r
 }
 
+// isAt reports whether the current record has this key.
 func (c *cursor) isAt(key []byte) bool { return c.record != nil && bytes.Equal(c.record.Key, key) }
 
-// mergeChanges emits the records of a base as the changes leave them. Both ascend by key, and the changes of
-// one key are in the order of their deltas.
+// mergeChanges applies changes to the records of a base, and emits the result. Both inputs must ascend by key, and the
+// changes of one key must be in the order of their deltas.
 func mergeChanges(baseRecords, changeRecords iter.Seq2[*kvpb.Record, error], emit func(*kvpb.Record) error) error {
 	base, changes := newCursor(baseRecords), newCursor(changeRecords)
 	defer base.stop()
@@ -57,14 +59,15 @@ func mergeChanges(baseRecords, changeRecords iter.Seq2[*kvpb.Record, error], emi
 	return cmp.Or(base.err, changes.err)
 }
 
-// mergeKey emits the key at which the changes stand, and moves both cursors past it.
+// mergeKey emits the final state of the key of the current change, and advances both cursors past that key.
 func mergeKey(base, changes *cursor, elements *elementSpool, emit func(*kvpb.Record) error) error {
 	key := changes.record.Key
 	state := keyState{elements: elements}
 	if base.isAt(key) {
 		state.version = base.record.Version
 	}
-	// The sorter may have dropped the record before an edit, but only if a later record replaces both.
+	// An edit that does not fit the version before it is damage only if no later record replaces the key. In that
+	// case the sorter may have dropped the record that the edit was made for.
 	var mismatch error
 	for changes.isAt(key) {
 		r := changes.pop()
@@ -92,7 +95,8 @@ func mergeKey(base, changes *cursor, elements *elementSpool, emit func(*kvpb.Rec
 	return err
 }
 
-// shiftExpiries delays the expiry of a record, and those of its fields. The record has passed checkPiece.
+// shiftExpiries adds byMs to the expiry of a record, and to the expiries of a hash's fields. The record must have
+// passed checkPiece.
 func shiftExpiries(r *kvpb.Record, byMs uint64) {
 	if r.ExpiryMs != 0 {
 		r.ExpiryMs += byMs

@@ -17,20 +17,24 @@ import (
 )
 
 const (
-	// sortBytes of records are sorted in memory.
+	// sortBytes is how many bytes of records are sorted in memory before they are written as a run.
 	sortBytes = 32 << 20
-	// recordBytes is about the memory of a record without its key and value.
+	// recordBytes estimates the memory of a record without its key and value.
 	recordBytes = 160
 )
 
-// sorter orders the records of deltas by key, and keeps the order of each key's records. It writes sorted
-// runs to a temporary file, and merges them for each reader.
+// sorter is an external merge sort for the records of deltas. It orders them by key, and keeps the records of one key
+// in the order in which they were added. It writes sorted runs to a temporary file, and merges the runs again for each
+// reader.
 type sorter struct {
-	limit   int64
+	limit int64
+	// pending has the records of the next run, and bytes estimates their memory.
 	pending []*kvpb.Record
 	bytes   int64
-	spool   *bulk.Spool // nil before the first run
-	ends    []int64     // of the runs in spool
+	// spool is the temporary file. It is nil until the first run is written.
+	spool *bulk.Spool
+	// ends has the offset in the file at which each run ends.
+	ends []int64
 }
 
 func (s *sorter) add(r *kvpb.Record) error {
@@ -42,7 +46,8 @@ func (s *sorter) add(r *kvpb.Record) error {
 	return tempError(s.spill())
 }
 
-// spill writes a run. It leaves out what a later record of the run replaces.
+// spill sorts the pending records and writes them as a run. It drops each record that a later record of the same run
+// replaces.
 func (s *sorter) spill() (err error) {
 	if len(s.pending) == 0 {
 		return nil
@@ -78,7 +83,7 @@ func (s *sorter) spill() (err error) {
 	return s.spool.Flush()
 }
 
-// records yields all that were added, and stops at the first error. They are the caller's.
+// records yields the added records in sorted order, and stops at the first error. The caller owns the records.
 func (s *sorter) records() iter.Seq2[*kvpb.Record, error] {
 	return func(yield func(*kvpb.Record, error) bool) {
 		if err := s.merge(yield); err != nil {
@@ -121,7 +126,9 @@ func (s *sorter) close() {
 	}
 }
 
+// sortedRun reads the records of one run from the temporary file.
 type sortedRun struct {
+	// order is the index of the run. Among records with the same key, those of an earlier run come first.
 	order  int
 	from   *bufio.Reader
 	record *kvpb.Record
@@ -136,7 +143,7 @@ func (r *sortedRun) advance() error {
 	return r.record.UnmarshalVT(body)
 }
 
-// runHeap implements heap.Interface.
+// runHeap orders runs by their current records. It implements heap.Interface.
 type runHeap []*sortedRun
 
 func (h runHeap) Len() int      { return len(h) }
@@ -153,15 +160,16 @@ func (h *runHeap) Pop() any {
 	return last
 }
 
-// writeFrame appends bytes behind their length.
+// writeFrame appends the length of body as a varint, and then body.
 func writeFrame(to *bulk.Spool, body []byte) error {
 	head := binary.AppendUvarint(to.AvailableBuffer(), uint64(len(body)))
 	to.End += int64(len(head) + len(body))
-	_, _ = to.Write(head) // the next write returns its error
+	_, _ = to.Write(head) // a buffered writer returns an error again at the next write
 	_, err := to.Write(body)
 	return err
 }
 
+// readFrame reads what writeFrame has written.
 func readFrame(from *bufio.Reader) ([]byte, error) {
 	size, err := binary.ReadUvarint(from)
 	if err != nil {

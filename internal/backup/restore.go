@@ -34,25 +34,26 @@ const (
 
 // RestoreOptions say what Restore may do.
 type RestoreOptions struct {
-	// Merge allows a cluster that holds keys.
+	// Merge allows a restore into a cluster that already holds keys.
 	Merge bool
-	// Existing is Skip if it is empty.
+	// Existing is the policy for keys that the cluster already holds. The default is Skip.
 	Existing Existing
 	// StringsOnly leaves out the collections, which a cluster below their feature level cannot hold.
 	StringsOnly bool
-	// Selection is what is restored. Without Merge, only its targets must be empty.
+	// Selection says which keys are restored, and under which names. Without Merge, only the prefixes that it writes
+	// to must be empty.
 	Selection Selection
-	// DryRun looks at everything and writes nothing.
+	// DryRun makes Restore run all checks and count the outcomes, but write nothing.
 	DryRun bool
-	// Patience is how long to try again with one batch. Default 1 min.
+	// Patience is how long one batch is retried. The default is one minute.
 	Patience time.Duration
 	// Checked, if set, runs after all checks and before the first write, also in a dry run. Its
 	// error ends the restore.
 	Checked func(context.Context) error
-	// Differs, if set, gets each key that Skip keeps although the backup has other contents for it.
+	// Differs, if set, is called for each existing key that Skip keeps although the backup has other contents for it.
 	// It is called concurrently.
 	Differs func(key []byte)
-	// Selected, if set, gets the key of each selected record, in each pass, from one goroutine.
+	// Selected, if set, is called with the new key of each selected record, once per pass and from a single goroutine.
 	Selected func(key []byte)
 }
 
@@ -69,16 +70,17 @@ func (o RestoreOptions) withDefaults() RestoreOptions {
 	return o
 }
 
-// Replaces reports whether values that the cluster holds may be lost.
+// Replaces reports whether the restore may overwrite values that the cluster holds.
 func (o RestoreOptions) Replaces() bool { return o.Merge && o.Existing == Overwrite && !o.DryRun }
 
-// surveys reports whether keys are looked for before the first write.
+// surveys reports whether the restore needs a survey: a pass before the first write that finds the keys which the
+// cluster already holds.
 func (o RestoreOptions) surveys() bool { return o.DryRun || o.Existing == Fail }
 
 // compares reports whether existing keys are compared with the backup.
 func (o RestoreOptions) compares() bool { return o.Differs != nil && o.Existing == Skip }
 
-// Passes is how often Restore reads the whole backup.
+// Passes returns how many times Restore reads the whole backup.
 func (o RestoreOptions) Passes() int64 {
 	passes := int64(1)
 	if o.surveys() {
@@ -90,20 +92,19 @@ func (o RestoreOptions) Passes() int64 {
 	return passes
 }
 
-// Restored counts the records of a backup by outcome.
+// Restored counts the keys of a restore by their outcome.
 type Restored struct {
-	// Written is how many were written, or would be.
+	// Written counts the keys that were written, or that a dry run would write.
 	Written int64 `json:"written"`
-	// Existing is how many of the keys the cluster was seen to hold. Without a dry
-	// run Overwrite does not look.
+	// Existing counts the keys that the cluster was found to hold. With Overwrite, only a dry run checks that.
 	Existing int64 `json:"existing"`
-	// Expired is how many had gone by now, by the clock of this machine.
+	// Expired counts the keys that had already expired by this machine's clock, and were not written.
 	Expired int64 `json:"expired"`
-	// LeftOut is how many collections StringsOnly has left out.
+	// LeftOut counts the collections that StringsOnly has left out.
 	LeftOut int64 `json:"collections_left_out,omitempty"`
-	// NotSelected is how many are outside the Selection.
+	// NotSelected counts the keys outside the Selection.
 	NotSelected int64 `json:"not_selected,omitempty"`
-	// Unknown is how many may or may not be written, or are half loaded. It is 0 unless Restore fails.
+	// Unknown counts the keys that may or may not be written, or are half loaded. It is 0 unless Restore fails.
 	Unknown int64 `json:"-"`
 }
 
@@ -149,19 +150,31 @@ func Restore(ctx context.Context, to Sink, from Contents, o RestoreOptions, done
 	return r.counted(), err
 }
 
-// restoration is a running restore. Its counters are atomic, as batches run concurrently.
+// restoration is the state of a running restore. A restore passes over the backup up to three times:
+//
+//  1. It verifies all files, so that a damaged backup changes nothing.
+//  2. For a dry run or the policy Fail, it surveys which keys the cluster already holds.
+//  3. It writes the keys.
+//
+// In the last two passes one goroutine reads the backup. It groups strings and collections of one piece into batches,
+// which run concurrently, so the counters are atomic. It handles the pieces of a larger collection itself and in
+// order, and so owns the fields whose names begin with large.
+//
+// An Applier and a Standby also use a restoration, for its batches and retries.
 type restoration struct {
 	to      Sink
 	options RestoreOptions
 	done    *bulk.Progress
-	// large is the latest collection of several pieces. The reader of the backup owns it.
+	// large is the load of the most recent collection that has several pieces.
 	large *bulk.CollectionLoad
-	// largeExists says that the survey has found its key, and largeDigest sums up its pieces if the key is kept.
+	// largeExists says that the survey has found the key of that collection in the cluster.
 	largeExists bool
+	// largeDigest is the digest of that collection's pieces so far, if the cluster's key is kept and compared.
 	largeDigest bulk.Digest
 
 	written, existing, expired, leftOut, notSelected, unknown atomic.Int64
-	conflict                                                  atomic.Pointer[[]byte] // a key that the cluster holds
+	// conflict is the first key of the backup that the cluster was found to hold.
+	conflict atomic.Pointer[[]byte]
 }
 
 func (r *restoration) counted() Restored {
@@ -171,7 +184,7 @@ func (r *restoration) counted() Restored {
 	}
 }
 
-// reset forgets what the survey counted.
+// reset clears the counters of the survey, so that the writing pass can use them.
 func (r *restoration) reset() {
 	r.written.Store(0)
 	r.existing.Store(0)
@@ -180,7 +193,7 @@ func (r *restoration) reset() {
 	r.notSelected.Store(0)
 }
 
-// checkLevel fails if the cluster cannot hold the collections that are to be written.
+// checkLevel fails if the cluster's feature level is too low for the collections that are to be written.
 func (r *restoration) checkLevel(ctx context.Context, probes bulk.Probes) error {
 	if r.options.StringsOnly {
 		return nil
@@ -192,6 +205,7 @@ func (r *restoration) checkLevel(ctx context.Context, probes bulk.Probes) error 
 	return err
 }
 
+// mustBeEmpty fails with ErrNotEmpty if the cluster has any key under the prefixes that the restore writes to.
 func (r *restoration) mustBeEmpty(ctx context.Context) error {
 	return r.retry(ctx, func(ctx context.Context) error {
 		for _, prefix := range r.options.Selection.targets() {
@@ -210,9 +224,10 @@ func (r *restoration) mustBeEmpty(ctx context.Context) error {
 	})
 }
 
-// batches hands records to do, many at a time. What expired is left out, and counted. The records of
-// a collection with several pieces go to doLarge instead, one by one. An error ends only the reading:
-// to cancel the calls under way would leave their outcomes unknown.
+// batches makes one pass over the records. It counts and skips those that are not selected or have expired, and passes
+// the others to do in concurrent batches. The pieces of a collection that has several go to doLarge instead, one by
+// one. An error stops the reading, but does not cancel the running calls, because their outcomes would then be
+// unknown.
 func (r *restoration) batches(ctx context.Context, from recordSource,
 	do func(context.Context, []*kvpb.Record) error, doLarge func(context.Context, *kvpb.Record) error,
 ) error {
@@ -265,7 +280,7 @@ func (r *restoration) batches(ctx context.Context, from recordSource,
 	return stopped
 }
 
-// selected returns a record under its new name, or counts it and returns nil.
+// selected returns the record under its new name. If the record is not selected, it counts it and returns nil.
 func (r *restoration) selected(record *kvpb.Record) (*kvpb.Record, error) {
 	renamed, err := r.options.Selection.apply(record)
 	if renamed == nil {
@@ -280,12 +295,13 @@ func (r *restoration) selected(record *kvpb.Record) (*kvpb.Record, error) {
 	return renamed, nil
 }
 
+// progress reports a record as processed.
 func (r *restoration) progress(record *kvpb.Record) {
 	r.done.Records.Add(keysIn(record))
 	r.done.Bytes.Add(sizeOf(record))
 }
 
-// survey counts which keys the cluster holds.
+// survey counts the keys of a batch that the cluster holds, and compares them with the backup if that was asked for.
 func (r *restoration) survey(ctx context.Context, batch []*kvpb.Record) error {
 	existing, err := r.countExisting(ctx, batch)
 	if err != nil {
@@ -297,7 +313,8 @@ func (r *restoration) survey(ctx context.Context, batch []*kvpb.Record) error {
 	return r.compareKept(ctx, existing)
 }
 
-// countExisting returns the records whose keys the cluster holds.
+// countExisting counts the outcomes that writing a batch would have, and returns the records whose keys the cluster
+// holds.
 func (r *restoration) countExisting(ctx context.Context, batch []*kvpb.Record) (existing []*kvpb.Record, err error) {
 	exists, err := r.findExisting(ctx, batch)
 	if err != nil {
@@ -316,7 +333,7 @@ func (r *restoration) countExisting(ctx context.Context, batch []*kvpb.Record) (
 	return existing, nil
 }
 
-// look reads the keys of records.
+// readKeys reads the keys of some records from the cluster, with retries.
 func (r *restoration) readKeys(ctx context.Context, batch []*kvpb.Record, options ...client.ReadOption) (answers []client.Answer, err error) {
 	keys := keysOf(batch)
 	err = r.retry(ctx, func(ctx context.Context) error {
@@ -339,21 +356,24 @@ func keysOf(records []*kvpb.Record) [][]byte {
 	return keys
 }
 
-// Contents are what a restore writes: one backup (Manifest.In), or a Point of a chain.
+// Contents is what a restore writes: either a full backup (see Manifest.In) or a Point of a chain.
 type Contents interface {
-	// verify reads everything, and notes some keys of collections.
+	// verify reads and checks all files. It notes some keys of collections in probes, with which the restore tests the
+	// cluster's feature level.
 	verify(ctx context.Context, done *bulk.Progress, probes *bulk.Probes) error
 	recordSource
 }
 
+// recordSource is a sequence of records that can be read several times.
 type recordSource interface {
-	// records stops at the first error. The pieces of a collection follow each other.
+	// records yields the records, and stops at the first error. The pieces of a collection are consecutive.
 	records(ctx context.Context) iter.Seq2[*kvpb.Record, error]
 }
 
 // In returns the contents of the backup at a location.
 func (m Manifest) In(at Location) Contents { return fullBackup{m, at} }
 
+// fullBackup implements Contents for a single backup.
 type fullBackup struct {
 	manifest Manifest
 	at       Location

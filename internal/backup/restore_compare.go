@@ -19,7 +19,8 @@ import (
 // valuesAtOnce bounds the values that one batch reads from the cluster. They may be far larger than the backup's.
 const valuesAtOnce = 32
 
-// compareKept takes strings and collections of one piece.
+// compareKept compares records with the existing keys that the restore has kept, and reports those that differ. It
+// takes strings and collections of one piece.
 func (r *restoration) compareKept(ctx context.Context, kept []*kvpb.Record) error {
 	if !r.options.compares() {
 		return nil
@@ -50,7 +51,8 @@ func (r *restoration) compareKept(ctx context.Context, kept []*kvpb.Record) erro
 	})
 }
 
-// compareKeptPiece takes each piece of a collection that has several. The reader of the backup calls it.
+// compareKeptPiece is compareKept for one piece of a collection that has several. It compares at the last piece. Only
+// the goroutine that reads the backup calls it.
 func (r *restoration) compareKeptPiece(ctx context.Context, record *kvpb.Record) error {
 	if !r.options.compares() {
 		return nil
@@ -66,6 +68,7 @@ func (r *restoration) compareKeptPiece(ctx context.Context, record *kvpb.Record)
 	return r.compareCollection(ctx, record.Key, r.largeDigest)
 }
 
+// compareCollection reads a collection from the cluster, and reports its key if its digest differs from the saved one.
 func (r *restoration) compareCollection(ctx context.Context, key []byte, saved bulk.Digest) error {
 	equal, err := bulk.Retry(ctx, r.retries(), r.done, func() (bool, error) {
 		var held bulk.Digest

@@ -13,14 +13,14 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// pending is a record that is not written yet.
+// pendingWrite is a record of a batch that is not known to be written yet.
 type pendingWrite struct {
 	*kvpb.Record
-	// open: an attempt may have had its effect.
+	// uncertain says that an earlier attempt had an unknown outcome, and so may have written the record.
 	uncertain bool
 }
 
-// write retries the unwritten records of a batch until all are done or an error is final.
+// write writes a batch of strings. It retries the unwritten records until all are done or an error is final.
 func (r *restoration) write(ctx context.Context, batch []*kvpb.Record) error {
 	left := make([]pendingWrite, len(batch))
 	for i, record := range batch {
@@ -44,8 +44,8 @@ func (r *restoration) write(ctx context.Context, batch []*kvpb.Record) error {
 	return r.compareKept(ctx, allKept)
 }
 
-// attempt sends what is left once. It returns what is still left, the records whose keys exist,
-// and the first error.
+// attempt sends the records once. It returns those that have failed, those whose keys already existed, and the most
+// severe error.
 func (r *restoration) attempt(ctx context.Context, batch []pendingWrite) (left []pendingWrite, kept []*kvpb.Record, first error) {
 	records := make([]*kvpb.Record, len(batch))
 	for i, p := range batch {
@@ -81,7 +81,8 @@ func (r *restoration) attempt(ctx context.Context, batch []pendingWrite) (left [
 	return left, kept, first
 }
 
-// worse prefers the error that is not retryable.
+// moreSevere returns the error to report of two: a final error rather than a retryable one, and otherwise the first. a
+// may be nil.
 func moreSevere(a, b error) error {
 	if a == nil || bulk.Retryable(a) && !bulk.Retryable(b) {
 		return b
@@ -89,8 +90,9 @@ func moreSevere(a, b error) error {
 	return a
 }
 
-// resolveExisting handles a key that exists, which an earlier attempt may have written. The
-// client's session only covers one call, and each attempt here is a new call.
+// resolveExisting handles a write that found its key present, and reports whether an earlier attempt of this restore
+// has written it. The client's session cannot tell that, because it covers only one call, and each attempt is a new
+// call.
 func (r *restoration) resolveExisting(ctx context.Context, p pendingWrite) (ours bool, err error) {
 	if p.uncertain {
 		answers, err := r.readKeys(ctx, []*kvpb.Record{p.Record}, client.WithTypes())
@@ -107,6 +109,7 @@ func (r *restoration) resolveExisting(ctx context.Context, p pendingWrite) (ours
 	return false, nil
 }
 
+// matchesRecord reports whether the cluster's answer has the value and the expiry of a record.
 func matchesRecord(a client.Answer, r *kvpb.Record) bool {
 	var expiry uint64
 	if !a.Record.Expiry.IsZero() {
@@ -123,16 +126,17 @@ func (r *restoration) retry(ctx context.Context, do func(context.Context) error)
 
 func (r *restoration) retries() bulk.Options { return bulk.Options{Patience: r.options.Patience} }
 
-// Sink is what Restore asks of a cluster.
+// Sink is the part of a client with which Restore reads and writes keys.
 type Sink interface {
 	Source
 	bulk.Collections
-	// Put writes records, each only if its key is absent or in any case. It gives
-	// one outcome for each, or one error for all.
+	// Put writes strings. With ifAbsent it writes only those whose keys do not exist. It returns one outcome for each
+	// record, or one error for all.
 	Put(ctx context.Context, records []*kvpb.Record, ifAbsent bool) ([]client.Outcome, error)
 }
 
-// To returns the Sink of a client, whose options must bound calls without a deadline.
+// To returns a sink that writes through a client. The client's options must set a timeout for calls that have no
+// deadline.
 func To(kv *client.Client) DeltaSink { return cluster{kv} }
 
 type cluster struct{ *client.Client }
@@ -161,18 +165,18 @@ func hasExpired(r *kvpb.Record) bool { return r.ExpiryMs != 0 && !expiryOf(r).Af
 func expiryOf(r *kvpb.Record) time.Time { return time.UnixMilli(int64(r.ExpiryMs)) }
 
 const (
-	// Limits of a batch. A single record may exceed them.
+	// batchRecords and batchBytes are the limits of a batch. A single record may exceed batchBytes.
 	batchRecords = 1024
 	batchBytes   = 1 << 20
-	// batchesInflight bounds the batches under way.
+	// batchesInflight bounds the batches that run concurrently.
 	batchesInflight = 8
-	// hashGroups is how many batches are filled at once.
+	// hashGroups is the number of ranges of hashes, for each of which a batcher fills a batch.
 	hashGroups = 16
 )
 
-// batcher fills a batch for each range of hashes, because a batch costs a log entry in each shard that it
-// touches. With 256 shards, a restored key cost 124 us of CPU in plain batches of 256, 48 us in such groups,
-// and 38 us in groups of 1,024.
+// batcher groups records into batches by the range of their hash, because a batch costs a log entry in each shard that
+// it touches. With 256 shards, a restored key cost 124 us of CPU in ungrouped batches of 256 records, 48 us in grouped
+// ones, and 38 us in grouped batches of 1,024.
 type batcher struct {
 	send   func([]*kvpb.Record)
 	groups [hashGroups]openBatch
@@ -196,7 +200,7 @@ func (b *batcher) addTo(open *openBatch, r *kvpb.Record) {
 	open.bytes += sizeOf(r)
 }
 
-// finish sends what is left in as few batches as possible.
+// finish sends the remaining records of all groups, in as few batches as possible.
 func (b *batcher) finish() {
 	var rest openBatch
 	for _, group := range b.groups {

@@ -12,16 +12,18 @@ import (
 	"github.com/miruvor/miruvor/shard/command"
 )
 
-// Selection says which keys of a backup are restored, and under which names. The zero value restores
-// all as they are.
+// Selection says which keys of a backup are restored, and under which names. The zero value restores all keys
+// unchanged.
 type Selection struct {
-	// Prefix selects the keys that begin with it, and ToPrefix replaces it. With To, both apply to
-	// the keys within each database.
+	// Prefix selects the keys that begin with it, and ToPrefix replaces it in each of them. If To is set, both apply
+	// to the keys within each database.
 	Prefix, ToPrefix []byte
-	// To, unless it is the root, gets the databases of the namespace From, whatever its layout was.
-	// An empty From is the root.
+	// From is the name of the namespace whose keys are restored into To, whichever layout it had. An empty name means
+	// the root. From is ignored if To is the root.
 	From string
-	To   keyspace.Namespace
+	// To is the namespace that receives the keys. With the root, keys stay in the namespaces that they have in the
+	// backup.
+	To keyspace.Namespace
 	// Except are namespaces whose keys are left out.
 	Except []keyspace.Namespace
 }
@@ -42,6 +44,7 @@ func (s Selection) apply(r *kvpb.Record) (*kvpb.Record, error) {
 	return renamed, nil
 }
 
+// rename returns the name under which a full key is restored, and whether it is selected at all.
 func (s Selection) rename(full []byte) (renamed []byte, selected bool) {
 	n, key, _ := keyspace.NamespaceOf(full) // the root, if the prefix names no namespace
 	var before []byte
@@ -66,7 +69,7 @@ func (s Selection) rename(full []byte) (renamed []byte, selected bool) {
 	return slices.Concat(before, s.ToPrefix, rest), true
 }
 
-// targets returns prefixes under which all selected keys are written.
+// targets returns prefixes that together cover all keys that the restore may write.
 func (s Selection) targets() [][]byte {
 	if s.To.IsRoot() || len(s.ToPrefix) == 0 {
 		return [][]byte{slices.Concat(s.To.Prefix(), s.ToPrefix)}
@@ -78,7 +81,8 @@ func (s Selection) targets() [][]byte {
 	return all
 }
 
-// probes moves the keys with which a cluster is tested to where the caller has rights.
+// probes moves the keys with which a restore tests the cluster's feature level under a target prefix, because the
+// caller may have permissions only there.
 func (s Selection) probes(keys [][]byte) (moved [][]byte) {
 	targets := s.targets()
 	for _, key := range keys {

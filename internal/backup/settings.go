@@ -18,13 +18,13 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// The settings that depend on a cluster's stores.
+// A restore applies these settings only if the cluster has enough stores for them.
 const (
 	replicasSetting  = "placement.replicas"
 	isolationSetting = "placement.isolation"
 )
 
-// Outcome is what a restore did with a setting, user, role or quota.
+// Outcome says what a restore has done with a setting, user, role or quota.
 type Outcome string
 
 // The outcomes. In a dry run, Applied means that the restore would try. NotApplied and Unknown make a
@@ -36,15 +36,15 @@ const (
 	Skipped    Outcome = "skipped"
 )
 
-// Change is a difference between a backup and a cluster, and what became of it.
+// Change describes one difference between a backup and a cluster, and what the restore has done about it.
 type Change struct {
 	What    string  `json:"what"`
 	Outcome Outcome `json:"outcome"`
 	Note    string  `json:"note,omitempty"`
 }
 
-// MarshalJSON writes Skipped as a kind of NotApplied. Scripts look for that outcome to find all that a
-// restore has left out.
+// MarshalJSON writes the outcome Skipped as NotApplied with the flag "skipped", because scripts look for NotApplied to
+// find everything that a restore has left out.
 func (c Change) MarshalJSON() ([]byte, error) {
 	type fields Change
 	view := struct {
@@ -59,29 +59,29 @@ func (c Change) MarshalJSON() ([]byte, error) {
 
 // Settings is the attachment with a cluster's settings.
 type Settings struct {
-	// Dynamic holds those of miructl config, except the durability.
+	// Dynamic has the settings of miructl config, except those of durability.
 	Dynamic []Setting `json:"dynamic"`
-	// Fixed holds those that a restore never changes: the durability and the read mode.
+	// Fixed has the settings that a restore only compares and never changes: the durability and the read mode.
 	Fixed adminview.Settled `json:"fixed"`
 }
 
-// Setting is a dynamic setting. A restore leaves out one that had its default, so that the
-// defaults of a newer release apply.
+// Setting is a dynamic setting with its value and its default. A restore skips a setting that had its default value,
+// so that the defaults of a newer release apply.
 type Setting struct {
 	Name    string `json:"name"`
 	Value   string `json:"value"`
 	Default string `json:"default"`
 }
 
-// SettingsOf combines the answers of a placement driver.
+// SettingsOf builds the attachment from the placement driver's responses.
 func SettingsOf(config *pdpb.GetConfigResponse, cluster *pdpb.ClusterStatusResponse) Settings {
 	all := Settings{Fixed: adminview.ClusterOf(cluster).Settled}
 	for _, s := range config.Settings {
 		if _, isDurability := pdpb.LookupDurabilitySetting(s.Name); isDurability {
-			continue // it is in Fixed, and an older release would fail to restore it
+			continue // Fixed has the durability, and an older release would fail to restore it from Dynamic
 		}
 		value := s.Value
-		if s.Name == replicasSetting && cluster.ReplicasWanted > 0 { // unless it is set, a flag decides
+		if s.Name == replicasSetting && cluster.ReplicasWanted > 0 { // if the setting is unset, a flag of the driver decides
 			value = fmt.Sprint(cluster.ReplicasWanted)
 		}
 		all.Dynamic = append(all.Dynamic, Setting{s.Name, value, s.DefaultValue})
@@ -89,8 +89,9 @@ func SettingsOf(config *pdpb.GetConfigResponse, cluster *pdpb.ClusterStatusRespo
 	return all
 }
 
-// SettingsTarget is a cluster that gets the settings of a backup.
+// SettingsTarget describes the cluster to which the settings of a backup are applied.
 type SettingsTarget struct {
+	// Settings are the cluster's current settings.
 	Settings Settings
 	Stores   []*pdpb.StoreStatus
 	// Risky reports whether a value needs an administrator's confirmation.
@@ -99,8 +100,8 @@ type SettingsTarget struct {
 	Set func(ctx context.Context, name, value string) error
 }
 
-// Restore applies the settings that the target has left at their defaults and can satisfy. It
-// returns all differences.
+// Restore applies each saved setting that the target still has at its default and is able to satisfy. It returns all
+// differences, also those that it has not applied.
 func (s Settings) Restore(ctx context.Context, to SettingsTarget) []Change {
 	current := map[string]Setting{}
 	for _, setting := range to.Settings.Dynamic {
@@ -111,7 +112,7 @@ func (s Settings) Restore(ctx context.Context, to SettingsTarget) []Change {
 		_, isDurability := pdpb.LookupDurabilitySetting(setting.Name) // the miructl of release 0.4 saves these here
 		return isDurability || setting.Value == setting.Default || known && setting.Value == own.Value
 	})
-	// A value may be valid only after another is set, so the rest is tried again after a success.
+	// A value may be valid only after another one is set, so failed settings are retried as long as any succeeds.
 	var changes []Change
 	for {
 		var failed []Change
@@ -130,13 +131,13 @@ func (s Settings) Restore(ctx context.Context, to SettingsTarget) []Change {
 	}
 }
 
-// apply sets one setting, and records it in current.
+// apply changes one setting in the cluster unless there is an objection, and updates current if that succeeds.
 func (to SettingsTarget) apply(ctx context.Context, s Setting, current map[string]Setting) Change {
 	what := fmt.Sprintf("setting %s=%s", s.Name, s.Value)
 	if why := to.objection(s, current); why != "" {
 		return Change{what, NotApplied, why}
 	}
-	// An empty value would ask for the default. Only a list can be empty otherwise.
+	// An empty value would reset the setting to its default. Only a list can be empty, and "," is the empty list.
 	switch err := to.Set(ctx, s.Name, cmp.Or(s.Value, ",")); {
 	case pdclient.Refused(err):
 		return Change{what, NotApplied, status.Convert(err).Message()}
@@ -147,7 +148,7 @@ func (to SettingsTarget) apply(ctx context.Context, s Setting, current map[strin
 	return Change{What: what, Outcome: Applied}
 }
 
-// objection returns why a setting must not be applied, or "".
+// objection returns the reason why a setting must not be applied, or "" if it may be.
 func (to SettingsTarget) objection(s Setting, current map[string]Setting) string {
 	own, known := current[s.Name]
 	replicas, _ := strconv.Atoi(current[replicasSetting].Value)
@@ -170,8 +171,8 @@ func (to SettingsTarget) objection(s Setting, current map[string]Setting) string
 	return to.lacksStores(wanted, current[isolationSetting].Value)
 }
 
-// lacksStores returns why the stores cannot hold that many replicas of a shard, or "". With a label,
-// the replicas must differ in it.
+// lacksStores returns the reason why the stores cannot hold so many replicas of a shard, or "" if they can. If label
+// is set, each replica needs a store with a different value of it.
 func (to SettingsTarget) lacksStores(replicas int, label string) string {
 	stores, domains := 0, map[string]bool{}
 	for _, s := range to.Stores {
@@ -195,8 +196,8 @@ func (to SettingsTarget) lacksStores(replicas int, label string) string {
 	return ""
 }
 
-// fixedChanges reports the differences that a restore leaves to the administrator. The durability depends
-// on the cluster's machines, and not on its data.
+// fixedChanges reports the differences in the fixed settings, which a restore leaves to the administrator. The right
+// durability depends on the cluster's machines, and not on its data.
 func fixedChanges(saved, own adminview.Settled) (changes []Change) {
 	compare := func(flag, setting string, saved, own any) {
 		note := fmt.Sprintf("the cluster was created with %v, which cannot change", own)

@@ -15,78 +15,92 @@ import (
 )
 
 var (
-	// ErrPromoted says that the cluster was a standby, and is none any more.
+	// ErrPromoted says that the cluster was a standby, and has been promoted since.
 	ErrPromoted = errors.New("the cluster has been promoted")
 	// ErrTakenOver says that another process applies the deltas.
 	ErrTakenOver = errors.New("another miructl standby follow has taken the cluster over: run only one")
 	// ErrNoStandby says that the cluster is no standby, or cannot be one.
 	ErrNoStandby = errors.New("the cluster is no usable standby")
-	// ErrDiverged says that a reload may discard acknowledged writes, so the operator must decide.
+	// ErrDiverged says that the standby may hold acknowledged writes that the primary has lost. A reload would discard
+	// them, so the operator must decide.
 	ErrDiverged = errors.New("the primary was recovered, and may lack writes that the standby has: miructl standby reload discards them")
 
 	errPromoting = errors.New("a promotion has begun: if it was interrupted, run miructl standby promote again")
 )
 
 const (
-	// standbyPolls is how often per interval a standby looks for the next delta.
+	// standbyPolls is how many times per interval of the deltas a standby looks for the next one.
 	standbyPolls = 10
-	// standbyRetry is the pause after a failure.
+	// standbyRetry is the pause before a standby retries after a failure.
 	standbyRetry = time.Second
-	// maxGapRetry bounds the pause at a gap, which doubles. Each attempt may read a whole base.
+	// maxGapRetry bounds the pause between two attempts to get past a gap in the chain. That pause doubles, because
+	// each attempt may read a whole base.
 	maxGapRetry = 30 * time.Second
 )
 
 // StandbyOptions configure a Standby.
 type StandbyOptions struct {
-	// Cluster is the ID of the standby.
+	// Cluster is the ID of the standby cluster.
 	Cluster    string
 	Identities Identities
-	// Attached applies the users and namespaces of a delta, if they have changed. It must call confirm between
-	// reading the cluster's and replacing them, which fails if another process has taken over.
+	// Attached applies the users and namespaces that have changed with a delta. It must call confirm after it has read
+	// the cluster's policy and before it replaces that. confirm fails if another process has taken over.
 	Attached func(ctx context.Context, changed Attachments, confirm func() error) error
-	// Report gets the state after each delta and each failure.
+	// Report is called with the status after each delta and each failure.
 	Report func(context.Context, StandbyStatus)
 	// Log, if set, is told why a reload begins, and which namespaces a load leaves without keys.
 	Log func(message string)
-	// Progress counts what is read and written.
+	// Progress counts the records and bytes that are read and written.
 	Progress *bulk.Progress
 }
 
-// StandbyStatus says how far a standby has got.
+// StandbyStatus describes the progress of a standby.
 type StandbyStatus struct {
-	// Delta is the number of the last one that is wholly applied, and Time its moment. Both are zero
-	// until the first state is loaded.
-	Delta    uint64
-	Time     time.Time
+	// Delta is the number of the last completely applied delta, and Time is the time of its cut. Both are zero until
+	// the first state is loaded.
+	Delta uint64
+	Time  time.Time
+	// Interval is the interval at which the primary's backup process writes deltas.
 	Interval time.Duration
-	// Reloading says that the cluster holds parts of two states. Delta is then zero, and Time that of the newer.
+	// Reloading says that the cluster holds a mixture of an older and a newer state. Delta is then zero, and Time
+	// belongs to the newer state.
 	Reloading bool
-	// Err is why it has not advanced. Stopped says that it never will.
-	Err     error
+	// Err is the error that has kept the standby from advancing, or nil.
+	Err error
+	// Stopped says that Err is final, and the standby has stopped.
 	Stopped bool
 }
 
-// Standby applies a chain to a cluster that refuses the writes of clients (B12 to B15). One goroutine uses it.
+// Standby applies the deltas of another cluster's continuous backup to a cluster that refuses the writes of clients
+// (B12 to B15). Only one goroutine may use it.
 //
-// All its state is in the modes of the shards, so any process can continue, and the progress cannot outlive
-// the data. Each change of the mode takes the next epoch, and writes carry the epoch that all shards have
-// accepted last. That refuses the writes of every earlier process, and this one's own late ones. The steps are:
+// The process may be killed at any time, and a second one may be started by mistake. So the progress is not stored in
+// the process, but as a note in the mode of each shard. Any process can continue from there, and the progress cannot
+// outlive the data that it describes.
 //
-//  1. claim reads the modes, and sets one that names this process.
+// Each change of the mode increments the mode epoch, and each write carries the mode epoch that all shards have last
+// accepted from this process. The shards therefore refuse the writes of every earlier process, and this process's own
+// delayed writes. The steps are:
+//
+//  1. claim reads the modes, and sets a mode that names this process as the owner.
 //  2. finishLoad loads the newest state of the chain, unless that was done before (standby_load.go).
-//  3. advance applies the next delta. Before it, it raises the versions above those of the delta. After
-//     it, it notes the progress. If that delta is lost, passGap loads a newer base.
+//  3. advance applies the next delta. Before the first write it raises the shards' versions above those of the delta,
+//     and after the last it records the progress. If the next delta is lost, passGap loads a newer base.
 //
-// Any failure leads back to step 1. A promotion takes the same steps until no delta is left.
+// Any failure leads back to step 1. A promotion takes the same steps until no delta is left, and then makes the shards
+// writable.
 type Standby struct {
 	from    Location
 	options StandbyOptions
-	owner   string
-	sink    *standbySink
+	// owner is the random ID with which this process marks its notes.
+	owner string
+	sink  *standbySink
 
+	// hasClaimed is set once a claim has succeeded. A note of another owner then means that this process was replaced.
 	hasClaimed bool
-	note       standbyNote // as in the sink's mode
-	tail       *Tail
+	// note is the note that this process has last read from the shards or written to them.
+	note standbyNote
+	tail *Tail
 }
 
 // NewStandby returns a standby that has not touched the cluster yet.
@@ -98,7 +112,8 @@ func NewStandby(kv *client.Client, from Location, o StandbyOptions) *Standby {
 	return &Standby{from: from, options: o, owner: rand.Text()[:12], sink: &standbySink{Client: kv}}
 }
 
-// Follow applies deltas until ctx ends, or with an error until it cannot go on.
+// Follow applies deltas until ctx ends. It retries after most failures, and returns an error only if it cannot
+// continue.
 func (s *Standby) Follow(ctx context.Context) error {
 	for pause := standbyRetry; ; {
 		before := s.note.At
@@ -143,7 +158,7 @@ func (s *Standby) follow(ctx context.Context) error {
 	return nil
 }
 
-// claim takes the cluster from any earlier process.
+// claim reads the progress from the shards, and sets a mode that fences every earlier process.
 func (s *Standby) claim(ctx context.Context, promoting bool) error {
 	found, err := readStandby(ctx, s.sink.Client)
 	switch {
@@ -180,7 +195,8 @@ func (s *Standby) claim(ctx context.Context, promoting bool) error {
 	return nil
 }
 
-// advanceOrReload brings the cluster to a newer state, or fails with ErrNoDelta.
+// advanceOrReload brings the cluster to a newer state by a first load, the next delta or a reload. It fails with
+// ErrNoDelta if there is no newer state yet.
 func (s *Standby) advanceOrReload(ctx context.Context) error {
 	if !s.note.Seeded {
 		return s.finishLoad(ctx)
@@ -208,7 +224,8 @@ func (s *Standby) advance(ctx context.Context) error {
 	return s.complete(ctx, d)
 }
 
-// touch precedes the first write of a delta's keys.
+// touch runs before the first write of a delta's keys. It applies the delta's users and namespaces, records that the
+// delta may be partly applied, and raises the shards' versions.
 func (s *Standby) touch(ctx context.Context, d *Delta) error {
 	if err := s.attach(ctx, d.Attachments); err != nil || len(d.Batches) == 0 {
 		return err
@@ -218,6 +235,7 @@ func (s *Standby) touch(ctx context.Context, d *Delta) error {
 	return s.setNote(ctx, note)
 }
 
+// attach reads attachments and passes them to the Attached option, if there are any.
 func (s *Standby) attach(ctx context.Context, read func(context.Context) (Attachments, error)) error {
 	changed, err := read(ctx)
 	if err != nil || len(changed) == 0 {
@@ -226,7 +244,7 @@ func (s *Standby) attach(ctx context.Context, read func(context.Context) (Attach
 	return s.options.Attached(ctx, changed, func() error { return s.setNote(ctx, s.note) })
 }
 
-// complete notes that the cluster has all of a delta.
+// complete records in the shards that a delta is completely applied, and reports the new status.
 func (s *Standby) complete(ctx context.Context, d *Delta) error {
 	note := s.note.at(d)
 	note.Seeded, note.Reloading = true, false
@@ -238,6 +256,7 @@ func (s *Standby) complete(ctx context.Context, d *Delta) error {
 	return nil
 }
 
+// setNote stores a note in the mode of all shards, under the next mode epoch.
 func (s *Standby) setNote(ctx context.Context, note standbyNote) error {
 	if err := s.sink.setMode(ctx, kvpb.ModeKind_MODE_KIND_STANDBY, note); err != nil {
 		return err
@@ -252,7 +271,7 @@ func (s *Standby) report(ctx context.Context, err error, stopped bool) {
 	s.options.Report(ctx, status)
 }
 
-// Status says what the cluster held when this process last saw it.
+// Status returns the progress as this process has last read or written it.
 func (s *Standby) Status() StandbyStatus { return s.note.status() }
 
 // Excluded returns the namespaces whose keys the state of Status lacks. It reads them from the location.

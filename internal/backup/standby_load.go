@@ -13,17 +13,19 @@ import (
 	"github.com/miruvor/miruvor/router/client"
 )
 
-// A standby loads the newest state of a location at its start, and reloads it to pass a gap (B15). A reload:
+// A standby loads the newest state of a location when it starts. It reloads to get past a gap in the chain (B15).
+// A reload:
 //
 //  1. reads all files, so that a damaged backup leaves the cluster as it is;
-//  2. marks all shards as reloading, which a promotion must not pass over;
+//  2. marks all shards as reloading, so that a promotion does not accept the mixed state unasked;
 //  3. deletes the keys that the state lacks, copies the users, and writes all keys;
-//  4. notes the state, which removes the mark.
+//  4. records the new state in the shards, which removes the mark.
 //
 // Step 3 has the same result whatever the cluster holds. So a process that finds the mark on any shard starts
 // again, from the state that is then the newest.
 
-// Reload replaces the contents of a standby or a read-only cluster, and leaves a standby of the location.
+// Reload replaces the contents of a standby or a read-only cluster by the newest state of the location. The cluster is
+// a standby of that location afterwards.
 func (s *Standby) Reload(ctx context.Context) error {
 	if _, err := s.readReplaceable(ctx); err != nil {
 		return err
@@ -48,8 +50,8 @@ func (s *Standby) Reload(ctx context.Context) error {
 	})
 }
 
-// readReplaceable refuses a cluster that clients may be writing. A standby's shard that has lost its data is
-// writable too, but has never had a mode.
+// readReplaceable reads the modes of the shards, and fails if clients may be writing the cluster. It accepts a
+// writable shard of a standby that has never had a mode, because that shard has lost its data.
 func (s *Standby) readReplaceable(ctx context.Context) (standbyState, error) {
 	modes, err := s.sink.SetMode(ctx, nil, 0)
 	if err != nil {
@@ -64,7 +66,8 @@ func (s *Standby) readReplaceable(ctx context.Context) (standbyState, error) {
 	return found, err
 }
 
-// firstPoint returns the newest state of a location that the cluster has not followed so far.
+// firstPoint returns the newest state of a location that the cluster has not followed so far. It refuses the cluster's
+// own backup.
 func (s *Standby) firstPoint(ctx context.Context) (*Point, error) {
 	chains, err := ReadChains(ctx, s.from, s.options.Identities)
 	if err != nil {
@@ -80,7 +83,8 @@ func (s *Standby) firstPoint(ctx context.Context) (*Point, error) {
 	return chain.newestPoint(ctx)
 }
 
-// newestPoint avoids the last delta, which a backup process that is just taking over may discard (B11).
+// newestPoint returns the newest point that is certain to stay in the chain. It avoids the last delta unless that has
+// a base, because a backup process that is just taking over may replace it (B11).
 func (c *Chain) newestPoint(ctx context.Context) (*Point, error) {
 	if len(c.Bases) == 0 {
 		return nil, c.errNoBase()
@@ -88,7 +92,8 @@ func (c *Chain) newestPoint(ctx context.Context) (*Point, error) {
 	return c.Point(ctx, max(c.Last.Number-1, c.Bases[len(c.Bases)-1].Number))
 }
 
-// firstNote checks all that it can before the cluster is made read-only.
+// firstNote returns the note with which a new cluster becomes a standby. It first checks that the backup can be
+// decrypted and that the cluster is empty, so that a wrong command does not make a cluster read-only.
 func (s *Standby) firstNote(ctx context.Context) (standbyNote, error) {
 	point, err := s.firstPoint(ctx)
 	if err != nil {
@@ -104,8 +109,8 @@ func (s *Standby) firstNote(ctx context.Context) (standbyNote, error) {
 	return standbyNote{Primary: point.Last.Cluster}.at(point.Last), nil
 }
 
-// finishLoad completes the load that the note announces. A first load keeps its delta unless there is a newer
-// base, because it then has nothing to delete.
+// finishLoad completes the load that the shards' note announces. An interrupted first load continues with the same
+// delta, because it then has no keys to delete. If there is a newer base, or a reload was interrupted, it reloads.
 func (s *Standby) finishLoad(ctx context.Context) error {
 	chains, err := s.chainsOfPrimary(ctx)
 	if err != nil {
@@ -127,12 +132,13 @@ func (s *Standby) finishLoad(ctx context.Context) error {
 	return s.load(ctx, point, func(context.Context) error { return nil })
 }
 
-// isGap reports whether an error says that the next delta cannot be had.
+// isGap reports whether an error means that the next delta is lost, damaged or pruned.
 func isGap(err error) bool {
 	return errors.Is(err, ErrChainEnded) || errors.Is(err, ErrDamaged) || errors.Is(err, ErrPruned)
 }
 
-// passGap reloads from a base that is newer than the standby, unless that may discard acknowledged writes.
+// passGap gets past a gap in the chain by reloading from a base that is newer than the standby's state. It refuses if
+// that may discard acknowledged writes.
 func (s *Standby) passGap(ctx context.Context, gap error) error {
 	chains, err := s.chainsOfPrimary(ctx)
 	if err != nil {
@@ -149,7 +155,8 @@ func (s *Standby) passGap(ctx context.Context, gap error) error {
 	return s.reload(ctx, chain)
 }
 
-// chainsOfPrimary returns at least one.
+// chainsOfPrimary returns the chains of the location. It fails if there is none, or if one belongs to another cluster
+// than the standby's primary.
 func (s *Standby) chainsOfPrimary(ctx context.Context) ([]*Chain, error) {
 	chains, err := ReadChains(ctx, s.from, s.options.Identities)
 	if len(chains) == 0 {
@@ -164,6 +171,7 @@ func (s *Standby) chainsOfPrimary(ctx context.Context) ([]*Chain, error) {
 	return chains, nil
 }
 
+// newestWithBase returns the newest chain that has a complete base, or nil.
 func newestWithBase(chains []*Chain) *Chain {
 	for _, c := range slices.Backward(chains) {
 		if len(c.Bases) > 0 {
@@ -173,11 +181,12 @@ func newestWithBase(chains []*Chain) *Chain {
 	return nil
 }
 
-// primaryMayLackWrites reports whether the primary was recovered or rolled back after the standby's delta.
-// The reason why a chain has ended does not suffice: it is that of one shard, and may be pruned.
+// primaryMayLackWrites reports whether the primary was recovered or rolled back after the standby's last delta. The
+// recorded reason why a chain has ended is not enough to decide that, because it describes only one shard and may have
+// been pruned. So it also compares the recoveries of both states.
 func (s *Standby) primaryMayLackWrites(ctx context.Context, chains []*Chain) bool {
 	newest, at := chains[len(chains)-1], s.note.At
-	if newest.has(at) { // a loss would have ended it
+	if newest.has(at) { // a loss of writes would have ended the chain
 		return false
 	}
 	for _, c := range chains {
@@ -193,6 +202,7 @@ func (s *Standby) primaryMayLackWrites(ctx context.Context, chains []*Chain) boo
 	return err != nil || own.recoveries() != newest.Last.recoveries()
 }
 
+// reload replaces the cluster's contents by the newest point of a chain.
 func (s *Standby) reload(ctx context.Context, chain *Chain) error {
 	point, err := chain.newestPoint(ctx)
 	if err != nil {
@@ -202,7 +212,8 @@ func (s *Standby) reload(ctx context.Context, chain *Chain) error {
 	return s.load(ctx, point, func(ctx context.Context) error { return s.setNote(ctx, s.note.reloading(point.Last)) })
 }
 
-// load gives the cluster the state of a point. It calls mark between reading the files and the first change.
+// load writes the state of a point to the cluster. It calls mark after it has verified the files, and before the first
+// change.
 func (s *Standby) load(ctx context.Context, point *Point, mark func(context.Context) error) error {
 	o := RestoreOptions{Merge: true, Existing: Overwrite}
 	o.Checked = func(ctx context.Context) error {
@@ -223,7 +234,7 @@ func (s *Standby) load(ctx context.Context, point *Point, mark func(context.Cont
 		return s.attach(ctx, func(context.Context) (Attachments, error) { return attached, nil })
 	}
 	restored, err := Restore(ctx, s.sink, point, o, s.options.Progress)
-	if err == nil && restored.Expired > 0 { // a record that has expired since the sweep has left the value before it
+	if err == nil && restored.Expired > 0 { // the restore skips a record that has expired since the sweep, so its old value remains
 		err = s.sweep(ctx, point)
 	}
 	if err != nil {
@@ -233,10 +244,12 @@ func (s *Standby) load(ctx context.Context, point *Point, mark func(context.Cont
 	return s.complete(ctx, point.Last)
 }
 
-// sweepKeys are scanned at a time, so that no scan stays open while the backup is read.
+// sweepKeys is how many keys one scan of a sweep returns. Each scan ends before the backup is read further, so that
+// none stays open for long.
 const sweepKeys = 8192
 
-// sweep deletes the keys of a reloading cluster that a point lacks, or that have expired in it.
+// sweep deletes the cluster's keys that are absent or expired in a point. It does nothing unless the cluster is
+// reloading.
 func (s *Standby) sweep(ctx context.Context, point *Point) error {
 	if !s.note.Reloading {
 		return nil
@@ -270,6 +283,7 @@ func (s *Standby) sweep(ctx context.Context, point *Point) error {
 	}
 }
 
+// scanKeys returns up to sweepKeys keys of the cluster from start on, with retries.
 func (r *restoration) scanKeys(ctx context.Context, start []byte) (keys [][]byte, err error) {
 	err = r.retry(ctx, func(ctx context.Context) error {
 		keys = nil

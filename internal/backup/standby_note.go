@@ -12,36 +12,43 @@ import (
 	"github.com/miruvor/miruvor/router/client"
 )
 
-// The versions of a standbyNote.
+// These are the format versions of a standbyNote.
 const (
 	noteFormat = 1
-	// reloadFormat is used only during a reload. Release 0.4 refuses it, and would otherwise delete no keys.
+	// reloadFormat is used only during a reload. Release 0.4 refuses it, which is intended: that release would
+	// complete the load without deleting the surplus keys.
 	reloadFormat = 2
 )
 
-// standbyNote is the note in the mode of a standby's shard. A promotion leaves it there.
+// standbyNote records the progress of a standby. It is stored as JSON in the mode of each shard, and stays there after
+// a promotion.
 type standbyNote struct {
 	Format uint32 `json:"format"`
-	// Primary is the ID of the cluster that is copied.
+	// Primary is the ID of the cluster that the standby copies.
 	Primary string `json:"primary"`
-	// Owner is drawn by each process, so that no two set equal modes. A promotion that fails leaves it empty.
-	Owner     string `json:"owner,omitempty"`
-	Promoting bool   `json:"promoting,omitempty"`
-	// At is the delta whose state the shard has, or is loading unless Seeded is set.
-	At         Link  `json:"at"`
-	Seeded     bool  `json:"seeded,omitempty"`
+	// Owner is the random ID of the process that has written the note, so that two processes never set equal modes. A
+	// failed promotion leaves it empty.
+	Owner string `json:"owner,omitempty"`
+	// Promoting says that a promotion has begun.
+	Promoting bool `json:"promoting,omitempty"`
+	// At is the delta whose state the shard has. Unless Seeded is set, the shard is still loading that state.
+	At Link `json:"at"`
+	// Seeded says that a first load or a reload is complete.
+	Seeded bool `json:"seeded,omitempty"`
+	// TimeMs and IntervalMs are the time and the interval of the delta At.
 	TimeMs     int64 `json:"time_ms"`
 	IntervalMs int64 `json:"interval_ms"`
-	// Touched is the highest number of a delta of which something may be written.
+	// Touched is the number of the newest delta of which some keys may be written.
 	Touched uint64 `json:"touched,omitempty"`
-	// Version is the highest that the primary is known to have given.
+	// Version is the highest version that the primary is known to have assigned.
 	Version uint64 `json:"version"`
-	// Reloading says that the shard may also hold keys of another state.
+	// Reloading says that the shard may still hold keys of an earlier state.
 	Reloading bool `json:"reloading,omitempty"`
-	// Recoveries is that of the delta At. Release 0.4 leaves it zero.
+	// Recoveries is the result of Delta.recoveries for the delta At. Release 0.4 leaves it zero.
 	Recoveries uint64 `json:"recovery_sum,omitempty"`
 }
 
+// at returns a copy of the note that refers to a delta.
 func (n standbyNote) at(d *Delta) standbyNote {
 	n.Format, n.At, n.TimeMs, n.IntervalMs = noteFormat, d.link, d.Time.UnixMilli(), d.IntervalMs
 	n.Version = max(n.Version, d.highestVersion())
@@ -49,13 +56,14 @@ func (n standbyNote) at(d *Delta) standbyNote {
 	return n
 }
 
-// reloading returns the note of a reload that leads to a delta.
+// reloading returns a copy of the note that announces a reload to the state of a delta.
 func (n standbyNote) reloading(d *Delta) standbyNote {
 	n = n.at(d)
 	n.Format, n.Reloading, n.Seeded, n.Touched = reloadFormat, true, false, 0
 	return n
 }
 
+// isBehind reports whether this note describes less progress than another. A reloading note is behind any other.
 func (n standbyNote) isBehind(other standbyNote) bool {
 	if n.Reloading || other.Reloading {
 		return !other.Reloading
@@ -74,18 +82,21 @@ func (n standbyNote) status() StandbyStatus {
 	return s
 }
 
-// standbyState is what the modes of all shards say together. They differ after a process has died while it
-// set them, or after a shard was recovered from an older state.
+// standbyState summarizes the modes of all shards. The modes can differ if a process has died while it set them, or if
+// a shard was recovered from an older state.
 type standbyState struct {
-	modeEpoch uint64 // the highest
-	// note is that of the shard which is furthest behind, with the highest Touched and Version of all.
+	// modeEpoch is the highest mode epoch of any shard.
+	modeEpoch uint64
+	// note is the note of the shard that is furthest behind, but with the highest Touched and Version of all shards.
 	note standbyNote
-	// owners and promoting are of the highest epoch.
-	owners    []string
+	// owners lists the owners of the notes that have the highest mode epoch.
+	owners []string
+	// promoting says that one of the notes with the highest mode epoch announces a promotion.
 	promoting bool
-	// promoted says that some shard has left the standby's mode, and following that some shard has it.
+	// promoted says that some shard with a note is no longer in standby mode, and following says that some shard still
+	// is.
 	promoted, following bool
-	// lostData says that a shard has no note although a state was loaded, or that two name different primaries.
+	// lostData says that a shard has no note although a state was loaded, or that two shards name different primaries.
 	lostData bool
 }
 
@@ -128,7 +139,7 @@ func stateOfModes(modes []*kvpb.Mode) (s standbyState, err error) {
 	return s, nil
 }
 
-// highestVersion bounds the versions of all keys in the delta's cut.
+// highestVersion returns an upper bound of the versions of all keys in the delta's cut.
 func (d *Delta) highestVersion() (version uint64) {
 	for _, p := range d.Positions {
 		version = max(version, p[3])
@@ -136,9 +147,9 @@ func (d *Delta) highestVersion() (version uint64) {
 	return version
 }
 
-// recoveries returns a number that changes whenever a shard of the primary is recovered. It is the sum of
-// 2^-generation over all shards, modulo a prime. A recovery raises one generation. A split replaces one epoch by
-// two of half its value, wherever it cuts.
+// recoveries returns a number that changes whenever a shard of the primary is recovered, and does not change when a
+// shard splits. It is the sum of 2^-generation over all shards, modulo a prime. A recovery raises one generation, and
+// so changes the sum. A split replaces one summand by two of half its value, wherever it cuts.
 func (d *Delta) recoveries() uint64 {
 	prime := new(big.Int).SetUint64(1<<64 - 59)
 	half := new(big.Int).ModInverse(big.NewInt(2), prime)

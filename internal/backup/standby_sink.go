@@ -18,25 +18,32 @@ import (
 // errModeDiffers says that not all shards have accepted a mode.
 var errModeDiffers = errors.New("another process has changed the mode of the cluster")
 
-// standbySink is the DeltaSink of a standby. It reads as any client does, and writes with an epoch that all
-// shards have accepted from it.
+// standbySink is the DeltaSink through which a standby writes. It reads like any client, and sends each write with the
+// mode epoch that all shards have last accepted from it.
 //
-// A write whose outcome is unknown may still be on its way, and could replace a later one. So the next write
-// first takes a new epoch (B13).
+// A write with an unknown outcome may still be on its way, and could overwrite a later write. So after such a write,
+// the sink raises the mode epoch before the next one, which makes the shards refuse the delayed write (B13).
 type standbySink struct {
 	*client.Client
 
-	// mu is shared by the writes in flight. A change of the epoch waits for them, or it would make them fail.
-	mu                sync.RWMutex
-	mode              *kvpb.Mode
-	floor             uint64
-	checked           time.Time // when the shards were last seen to have the mode
+	// mu guards mode, floor and checked. Writes in flight hold it shared. A change of the mode epoch waits for them,
+	// because it would otherwise make them fail.
+	mu sync.RWMutex
+	// mode is the mode that all shards have last accepted.
+	mode *kvpb.Mode
+	// floor is the version that the shards' next versions must exceed. Each change of the mode carries it.
+	floor uint64
+	// checked is when all shards were last seen to have the mode.
+	checked time.Time
+	// hasUncertainWrite says that a write under the current mode epoch had an unknown outcome.
 	hasUncertainWrite atomic.Bool
 }
 
-// begin makes the next mode follow an epoch that was read from the cluster. No write is in flight.
+// begin sets the mode epoch that was read from the cluster, so that the next mode gets a higher one. No write may be
+// in flight.
 func (s *standbySink) begin(modeEpoch uint64) { s.mode = &kvpb.Mode{Epoch: modeEpoch} }
 
+// setMode gives all shards a mode of this kind with a note, under the next mode epoch.
 func (s *standbySink) setMode(ctx context.Context, kind kvpb.ModeKind, note standbyNote) error {
 	text, err := json.Marshal(note)
 	if err != nil {
@@ -48,13 +55,14 @@ func (s *standbySink) setMode(ctx context.Context, kind kvpb.ModeKind, note stan
 	return s.raiseModeEpoch(ctx, kind, text)
 }
 
-// forgetPromotion removes the note that keeps a read-only shard from becoming a standby again (B12). No write
-// is in flight.
+// forgetPromotion removes the note of a former promotion, which keeps a read-only shard from becoming a standby again
+// (B12). No write may be in flight.
 func (s *standbySink) forgetPromotion(ctx context.Context) error {
 	return s.raiseModeEpoch(ctx, kvpb.ModeKind_MODE_KIND_READ_ONLY, nil)
 }
 
-// raiseModeEpoch keeps the old mode if it fails. An epoch is thus only ever passed by its owner or by a new claim.
+// raiseModeEpoch sets a mode with the next mode epoch on all shards. If that fails, the sink keeps its old mode. So a
+// process gets past a mode epoch only if it owns that epoch, or by a new claim.
 func (s *standbySink) raiseModeEpoch(ctx context.Context, kind kvpb.ModeKind, note []byte) error {
 	next := &kvpb.Mode{Kind: kind, Epoch: s.mode.Epoch + 1, Note: note}
 	if err := setMode(ctx, s.Client, next, s.floor); err != nil {
@@ -71,6 +79,7 @@ func setMode(ctx context.Context, kv *client.Client, mode *kvpb.Mode, versionFlo
 	return expectMode(mode, modes, err)
 }
 
+// expectMode fails with errModeDiffers unless the shards have reported exactly one mode, which equals want.
 func expectMode(want *kvpb.Mode, modes []*kvpb.Mode, err error) error {
 	if err == nil && (len(modes) != 1 || !proto.Equal(modes[0], want)) {
 		return errModeDiffers
@@ -78,7 +87,8 @@ func expectMode(want *kvpb.Mode, modes []*kvpb.Mode, err error) error {
 	return err
 }
 
-// checkIfIdle lets a backup process that gets no deltas learn of a promotion. No write is in flight.
+// checkIfIdle checks that the shards still have the sink's mode, if it has not seen that for two intervals. A standby
+// that gets no deltas thus learns of a promotion. No write may be in flight.
 func (s *standbySink) checkIfIdle(ctx context.Context, interval time.Duration) error {
 	if time.Since(s.checked) < 2*interval {
 		return nil
@@ -88,7 +98,7 @@ func (s *standbySink) checkIfIdle(ctx context.Context, interval time.Duration) e
 	return expectMode(s.mode, modes, err)
 }
 
-// write runs a call that returns its outcomes or one error.
+// write runs a writing call under the current mode epoch, and remembers if any of its outcomes is unknown.
 func (s *standbySink) write(ctx context.Context, call func(client.StandbyWriter) ([]client.Outcome, error)) ([]client.Outcome, error) {
 	if err := s.fenceUncertainWrites(ctx); err != nil {
 		return nil, err
@@ -102,8 +112,10 @@ func (s *standbySink) write(ctx context.Context, call func(client.StandbyWriter)
 	return outcomes, err
 }
 
+// isUncertain reports whether a write that has ended with err may still have taken effect.
 func isUncertain(err error) bool { return err != nil && !errors.Is(err, client.ErrRefused) }
 
+// fenceUncertainWrites raises the mode epoch if an earlier write may still be on its way.
 func (s *standbySink) fenceUncertainWrites(ctx context.Context) error {
 	if !s.hasUncertainWrite.Load() {
 		return nil

@@ -14,9 +14,10 @@ import (
 )
 
 const (
-	// promoteAttempts bounds how often a promotion claims the cluster, which the backup process may be writing.
+	// promoteAttempts bounds how often a promotion claims the cluster. A running standby follow may change the mode
+	// concurrently, which makes a claim fail.
 	promoteAttempts = 10
-	// switchPoll is how often a planned switch looks for its delta.
+	// switchPoll is the interval at which a planned switch looks for the delta that it waits for.
 	switchPoll = 250 * time.Millisecond
 )
 
@@ -24,9 +25,10 @@ const (
 type PromoteOptions struct {
 	// Delta, unless it is zero, is the number of a delta that must be applied. The promotion waits for it.
 	Delta uint64
-	// Force promotes the cluster also if the remaining deltas cannot be applied. It is told why. It begins no reload.
+	// Force, if set, makes the promotion succeed even if the remaining deltas cannot be applied, and is then called
+	// with the reason. A forced promotion begins no reload.
 	Force func(why error)
-	// HalfLoaded lets Force also accept a reload that cannot be completed.
+	// HalfLoaded lets a forced promotion also accept a reload that cannot be completed.
 	HalfLoaded bool
 }
 
@@ -63,6 +65,7 @@ func (s *Standby) promote(ctx context.Context, o PromoteOptions) error {
 	return s.sink.setMode(ctx, kvpb.ModeKind_MODE_KIND_READ_WRITE, s.note)
 }
 
+// rollForward applies all remaining deltas, and waits for the one that the options name.
 func (s *Standby) rollForward(ctx context.Context, o PromoteOptions) error {
 	for ctx.Err() == nil {
 		s.tail.Final = true
@@ -84,8 +87,8 @@ func (s *Standby) rollForward(ctx context.Context, o PromoteOptions) error {
 	return ctx.Err()
 }
 
-// finishPromotion opens the shards that an interrupted promotion has left. It writes no key, because clients
-// may have written to the others.
+// finishPromotion makes the shards writable that an interrupted promotion has left in standby mode. It writes no key,
+// because clients may already have written to the other shards.
 func (s *Standby) finishPromotion(ctx context.Context) error {
 	found, err := readStandby(ctx, s.sink.Client)
 	if err != nil {
@@ -99,7 +102,8 @@ func (s *Standby) finishPromotion(ctx context.Context) error {
 	return s.sink.setMode(ctx, kvpb.ModeKind_MODE_KIND_READ_WRITE, s.note)
 }
 
-// release lets the backup process go on. If it fails, the backup process reports that a promotion has begun.
+// release withdraws the claim of a failed promotion, so that standby follow can continue. If that fails too, standby
+// follow reports that a promotion has begun.
 func (s *Standby) release(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
 	defer cancel()
@@ -112,16 +116,16 @@ func (s *Standby) release(ctx context.Context) {
 	_ = s.setNote(ctx, found.note)
 }
 
-// ClusterMode is what the shards of a cluster accept.
+// ClusterMode describes whether the shards of a cluster accept writes.
 type ClusterMode struct {
-	// Kinds has more than one element after a change that was interrupted.
+	// Kinds lists the distinct modes of the shards. It has more than one after an interrupted change.
 	Kinds []kvpb.ModeKind
-	// Primary and Standby are set in a standby.
+	// Primary and Standby are set only if the cluster is a standby.
 	Primary string
 	Standby StandbyStatus
 }
 
-// ReadMode asks all shards.
+// ReadMode asks all shards for their modes.
 func ReadMode(ctx context.Context, kv *client.Client) (m ClusterMode, err error) {
 	modes, err := kv.SetMode(ctx, nil, 0)
 	if err != nil {
@@ -142,7 +146,7 @@ func ReadMode(ctx context.Context, kv *client.Client) (m ClusterMode, err error)
 var (
 	// ErrIsStandby says that only a promotion may change the cluster's mode.
 	ErrIsStandby = errors.New("the cluster is a standby: miructl standby promote makes it writable")
-	// ErrPartlyChanged is wrapped by the error of a change that has begun.
+	// ErrPartlyChanged is wrapped by the error of a change of the mode that may have reached some shards.
 	ErrPartlyChanged = errors.New("some shards may have the new mode")
 )
 
@@ -157,11 +161,11 @@ func ChangeMode(ctx context.Context, kv *client.Client, kind kvpb.ModeKind) erro
 		if m.Kind == kvpb.ModeKind_MODE_KIND_STANDBY {
 			return ErrIsStandby
 		}
-		if m.Epoch >= next.Epoch { // the note tells a forgotten backup process of the promotion
+		if m.Epoch >= next.Epoch { // the note tells a forgotten standby follow of the promotion
 			next.Epoch, next.Note = m.Epoch+1, m.Note
 		}
 	}
-	// If all shards have lost their data, their epochs are zero, and the placement driver remembers a higher one.
+	// If all shards have lost their data, their mode epochs are zero, and the placement driver remembers a higher one.
 	next.Epoch = max(next.Epoch, uint64(time.Now().UnixMilli()))
 	if err := setMode(ctx, kv, next, 0); err != nil {
 		return fmt.Errorf("%w: %w", ErrPartlyChanged, err)
@@ -169,7 +173,8 @@ func ChangeMode(ctx context.Context, kv *client.Client, kind kvpb.ModeKind) erro
 	return nil
 }
 
-// NewestDelta returns the last delta of a location, which must be the continuous backup of a cluster.
+// NewestDelta returns the last delta of a location. It fails unless the location is the continuous backup of this
+// cluster.
 func NewestDelta(ctx context.Context, at Location, cluster string) (*Delta, error) {
 	chains, err := ReadChains(ctx, at, nil)
 	switch {
@@ -181,8 +186,9 @@ func NewestDelta(ctx context.Context, at Location, cluster string) (*Delta, erro
 	return chains[len(chains)-1].Last, nil
 }
 
-// AwaitDelta returns a delta that has all writes up to now, and the access policy of a revision that was read
-// before. It compares versions, and so depends on no clock. It goes on from a result of NewestDelta.
+// AwaitDelta waits for a delta that has all writes up to now, and all changes of the access policy up to
+// accessRevision. It compares the versions of the shards, and so depends on no clock. known is a result of
+// NewestDelta, from which it reads on.
 func AwaitDelta(ctx context.Context, kv *client.Client, at Location, known *Delta, accessRevision uint64) (*Delta, error) {
 	tail := &Tail{At: at, After: known.link}
 	d, err := tail.skipAll(ctx)
@@ -195,7 +201,7 @@ func AwaitDelta(ctx context.Context, kv *client.Client, at Location, known *Delt
 	if err != nil {
 		return nil, err
 	}
-	_ = kv.ReleaseCut(ctx, now.Token) // or it expires
+	_ = kv.ReleaseCut(ctx, now.Token) // an unreleased cut expires
 	for !d.covers(now.Positions) || !d.hasAccess(accessRevision, newest) {
 		switch next, err := tail.Next(ctx); {
 		case ctx.Err() != nil:
@@ -211,9 +217,9 @@ func AwaitDelta(ctx context.Context, kv *client.Client, at Location, known *Delt
 	return d, nil
 }
 
-// hasAccess reports whether the delta has a revision of the access policy, which was in force when another
-// delta was the newest. A delta that names no revision must have begun later. The successor of the newest
-// may have been under way.
+// hasAccess reports whether the delta has all changes of the access policy up to a revision, which was read before the
+// delta with the number newest was seen as the last. A delta of release 0.4 names no revision, so it must have begun
+// after that. The direct successor of newest may already have been under way.
 func (d *Delta) hasAccess(revision, newest uint64) bool {
 	if d.AccessRevision == nil {
 		return d.Number > newest+1
@@ -221,7 +227,7 @@ func (d *Delta) hasAccess(revision, newest uint64) bool {
 	return *d.AccessRevision >= revision
 }
 
-// covers reports whether the delta's cut is nowhere behind some positions.
+// covers reports whether the delta's cut has at least the version of each position, in every range of hashes.
 func (d *Delta) covers(positions []*kvpb.CutPosition) bool {
 	for _, want := range positions {
 		for _, has := range d.Positions {

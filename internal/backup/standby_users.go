@@ -10,11 +10,12 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// MirrorPolicy takes a standby's policy one step towards that of its primary. Unlike MergeUsers it also removes,
-// or revoked secrets would work on the standby. The caller's user and roles stay as they are. With hasUsers false,
-// it copies only the namespaces and the keyspace events of the root.
+// MirrorPolicy changes a standby's access policy, into, towards the saved policy of its primary. Unlike MergeUsers it
+// also removes users and roles, because revoked secrets would otherwise work on the standby. The caller's own user and
+// roles stay as they are. Without hasUsers, it copies only the namespaces and the keyspace events of the root.
 //
-// A cluster drops a namespace only after it was marked as being removed, and so a second step may be needed.
+// A cluster drops a namespace only after it was marked as being removed, which takes two changes of the policy. If
+// complete is false, the caller must store the result and call MirrorPolicy again.
 func MirrorPolicy(into, saved *pdpb.AccessPolicy, hasUsers bool, caller Caller) (changes []Change, complete bool) {
 	complete = mirrorNamespaces(into, saved)
 	into.KeyspaceEvents = saved.KeyspaceEvents
@@ -35,6 +36,8 @@ func MirrorPolicy(into, saved *pdpb.AccessPolicy, hasUsers bool, caller Caller) 
 	return changes, complete
 }
 
+// mirrorNamespaces replaces the namespaces of into by the saved ones. It first marks a namespace that the primary no
+// longer has as being removed, and drops it in the next call. It reports whether no further call is needed.
 func mirrorNamespaces(into, saved *pdpb.AccessPolicy) (complete bool) {
 	complete = true
 	next := slices.Clone(saved.Namespaces)

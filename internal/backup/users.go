@@ -15,9 +15,9 @@ import (
 // ErrUserConflict says that the cluster has a user, role or quota of the backup.
 var ErrUserConflict = errors.New("the cluster has a user, role or quota of the backup")
 
-// Caller is who runs a restore.
+// Caller identifies the administrator who runs a restore, so that the restore does not lock them out.
 type Caller struct {
-	// User is empty if the cluster does not know the caller.
+	// User is the caller's user name. It is empty if the cluster does not know the caller.
 	User string
 	// Certificate is the caller's client certificate, or nil.
 	Certificate *x509.Certificate
@@ -75,8 +75,9 @@ func MergeUsers(into, saved *pdpb.AccessPolicy, existing Existing, caller Caller
 	return m.changes, m.conflict
 }
 
-// MergeTokens adds the tokens of some users of a backup to the cluster's users with the same names, and
-// changes nothing else of them. It is for the tokens that were removed with a namespace.
+// MergeTokens adds the tokens of some saved users to the cluster's users with the same names, and changes nothing else
+// about them. A restore of one namespace uses it to bring back the tokens that were removed together with that
+// namespace.
 func MergeTokens(into *pdpb.AccessPolicy, holders []*pdpb.User, existing Existing) ([]Change, error) {
 	m := &merge{existing: existing}
 	for _, holder := range holders {
@@ -113,18 +114,21 @@ func findToken(of *pdpb.User, id string) *pdpb.Secret {
 	return nil
 }
 
-// merge collects the decisions of MergeUsers.
+// merge collects the decisions of one call of MergeUsers or MergeTokens.
 type merge struct {
 	existing Existing
 	changes  []Change
+	// conflict is set if the policy is Fail and the cluster has an item of the backup.
 	conflict error
 }
 
+// decline records that an item of the backup is not applied, and why.
 func (m *merge) decline(what, why string) {
 	m.changes = append(m.changes, Change{what, NotApplied, why})
 }
 
-// admit decides whether the backup's item is stored, and records that.
+// admit reports whether an item of the backup is to be stored, and records that decision. exists says that the cluster
+// has an item with the same name.
 func (m *merge) admit(what string, exists bool) bool {
 	switch {
 	case !exists:
@@ -140,7 +144,8 @@ func (m *merge) admit(what string, exists bool) bool {
 	return false
 }
 
-// keepCaller names each token that the caller's user does not get back, because an application may use it.
+// keepCaller records that the caller's user stays unchanged. It names each saved token that the user therefore does
+// not get back, because an application may depend on it.
 func (m *merge) keepCaller(what string, own, saved *pdpb.User) {
 	m.changes = append(m.changes, Change{what, Skipped, "you are this user, so it keeps its present secrets and rights"})
 	for _, token := range saved.Tokens {
@@ -190,6 +195,7 @@ func evictsMore(next, current *pdpb.Quota) bool {
 	return widens || lowers(next.StorageBytes, current.GetStorageBytes()) || lowers(next.Keys, current.GetKeys())
 }
 
+// mergeEvents merges the setting notify-keyspace-events of the root or of a namespace into own.
 func (m *merge) mergeEvents(of string, own **string, saved *string) {
 	if saved == nil || *own != nil && **own == *saved {
 		return
@@ -199,8 +205,8 @@ func (m *merge) mergeEvents(of string, own **string, saved *string) {
 	}
 }
 
-// keptCertificates maps certificate names to the cluster's users that the backup does not replace.
-// A cluster refuses a policy in which two users share one.
+// keptCertificates maps each certificate name to the cluster's user that has it, for the users that the backup does
+// not replace. A cluster refuses a policy in which two users share a certificate name.
 func keptCertificates(into, saved *pdpb.AccessPolicy, existing Existing, caller Caller) map[string]string {
 	holders := map[string]string{}
 	for _, user := range into.Users {
@@ -214,16 +220,18 @@ func keptCertificates(into, saved *pdpb.AccessPolicy, existing Existing, caller 
 	return holders
 }
 
+// namespacesExist reports whether a policy has the namespace of a user, and those of all its tokens.
 func namespacesExist(user *pdpb.User, in *pdpb.AccessPolicy) bool {
 	exists := func(name string) bool { return name == "" || access.Find(in.Namespaces, name) != nil }
 	return exists(user.Namespace) && !slices.ContainsFunc(user.Tokens, func(s *pdpb.Secret) bool { return !exists(s.Namespace) })
 }
 
+// identifies reports whether a client certificate would authenticate as this user.
 func identifies(certificate *x509.Certificate, user *pdpb.User) bool {
 	return access.Compile(&pdpb.AccessPolicy{Users: []*pdpb.User{user}}).Certificate(certificate).User != ""
 }
 
-// put adds a user or role, in place of one with its name.
+// put adds a user or role to a list, and removes any item with the same name.
 func put[T interface{ GetName() string }](list []T, item T) []T {
 	return append(slices.DeleteFunc(list, func(old T) bool { return old.GetName() == item.GetName() }), item)
 }

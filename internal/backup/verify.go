@@ -29,7 +29,7 @@ func (m Manifest) Check(ctx context.Context, at Location) (Attachments, error) {
 	return m.attachments(ctx, at, sizes)
 }
 
-// compareSizes looks for files in a listing.
+// compareSizes fails with ErrDamaged unless each file is in the listing sizes, and has its recorded size.
 func compareSizes(at Location, files []File, sizes map[string]int64) error {
 	for _, f := range files {
 		switch size, found := sizes[f.Name]; {
@@ -42,7 +42,7 @@ func compareSizes(at Location, files []File, sizes map[string]int64) error {
 	return nil
 }
 
-// Unlock is Check with the attachments decrypted.
+// Unlock is like Check, but also decrypts the attachments.
 func (m Manifest) Unlock(ctx context.Context, at Location) (Attachments, error) {
 	attached, err := m.Check(ctx, at)
 	switch {
@@ -57,6 +57,7 @@ func (m Manifest) Unlock(ctx context.Context, at Location) (Attachments, error) 
 	return attached, nil
 }
 
+// damage returns an error that wraps ErrDamaged, names a file, and says what is wrong with it.
 func damage(at Location, name, how string) error {
 	return fmt.Errorf("%s: %w: %s", pathOf(at, name), ErrDamaged, how)
 }
@@ -73,9 +74,11 @@ func (m Manifest) Verify(ctx context.Context, at Location, done *bulk.Progress) 
 	return m.readParts(ctx, at)
 }
 
+// isLocked reports whether the backup is encrypted and the caller has given no identity.
 func (m Manifest) isLocked() bool { return m.EncryptedFor != "" && len(m.Identities) == 0 }
 
-// readParts compares each part with its entry, as far as it can be decrypted.
+// readParts reads each part and compares it with its entry in the manifest. If the parts cannot be decrypted, it
+// compares only their checksums.
 func (m Manifest) readParts(ctx context.Context, at Location) error {
 	if m.isLocked() {
 		for _, f := range m.Files {
@@ -93,6 +96,7 @@ func (m Manifest) readParts(ctx context.Context, at Location) error {
 	return nil
 }
 
+// compareSum reads the stored file, and fails with ErrDamaged if it is missing or has another checksum.
 func (f File) compareSum(ctx context.Context, at Location) error {
 	file, err := at.Open(ctx, f.Name)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -177,9 +181,11 @@ func (m Manifest) records(ctx context.Context, at Location) iter.Seq2[*kvpb.Reco
 	}
 }
 
+// errStopped ends the reading of records when the consumer of an iterator has stopped.
 var errStopped = errors.New("the caller stopped reading")
 
-// explain names the part that could not be read. Decryption cannot tell damage from a wrong key.
+// explain adds the name of a part to the error from reading it. Decryption cannot tell damage from a wrong key, so for
+// an encrypted part it compares the checksum first.
 func (m Manifest) explain(ctx context.Context, at Location, f File, err error) error {
 	if m.EncryptedFor != "" {
 		if damaged := f.compareSum(ctx, at); errors.Is(damaged, ErrDamaged) {
@@ -189,8 +195,8 @@ func (m Manifest) explain(ctx context.Context, at Location, f File, err error) e
 	return fmt.Errorf("%s: %w", pathOf(at, f.Name), err)
 }
 
-// readPart hands the records of a part to take, and then compares it with what the
-// manifest says.
+// readPart calls visit for each record of a part, and then compares the part's totals and checksum with its entry in
+// the manifest.
 func (m Manifest) readPart(ctx context.Context, at Location, f File, visit func(*kvpb.Record) error) error {
 	file, err := at.Open(ctx, f.Name)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -231,7 +237,7 @@ func (m Manifest) readPart(ctx context.Context, at Location, f File, visit func(
 	return nil
 }
 
-// counted counts what is read.
+// countingReader counts the bytes that are read through it.
 type countingReader struct {
 	from io.Reader
 	n    int64

@@ -10,15 +10,18 @@ import (
 // toEnd is a count that reaches the end of any collection.
 const toEnd = 1 << 40
 
-// core is a sequence of runs whose kept elements all move by the same distance. The inserted runs among them
-// replace as many elements.
+// core is a part of a list that can stay in place during an edit. It is a sequence of runs whose kept elements all
+// move by the same distance. Each inserted run within it replaces as many elements as it has.
 type core struct {
+	// firstRun and lastRun are the indexes of its first and last run in the edit.
 	firstRun, lastRun int
-	old               Span
+	// old has the ranks that it covers before the edit.
+	old Span
 }
 
-// listOps trims the list to its longest core, and pushes all other elements. Lists have no op that inserts or
-// removes at a rank, so such a change costs as much as its distance from the nearer end.
+// listOps returns the ops for a list. They trim the list to its longest core, overwrite the replaced elements in it,
+// and push all other elements to the two ends. Lists have no op that inserts or removes at a rank, so such a change
+// costs as much as its distance from the nearer end.
 func (c Change) listOps(read Reader) ([]collection.Op, error) {
 	runs := c.runs(toEnd)
 	kept, err := longestCore(runs, read)
@@ -69,7 +72,8 @@ func (c Change) listOps(read Reader) ([]collection.Op, error) {
 	return ops.all, nil
 }
 
-// longestCore reads one element, to learn whether the core that reaches the end is longer than all others.
+// longestCore returns the core with the most elements. The length of the last core is unknown, because it reaches the
+// end of the list. So it reads one element to learn whether that core is longer than all others.
 func longestCore(runs []edit.Run, read Reader) (core, error) {
 	var longest, last core
 	replaced := uint64(0)
@@ -96,7 +100,7 @@ func longestCore(runs []edit.Run, read Reader) (core, error) {
 	return longest, nil
 }
 
-// take removes up to count elements from the front.
+// popFront removes up to count elements from the front of a slice, and returns them.
 func popFront(from *[]collection.Element, count uint64) []collection.Element {
 	taken := (*from)[:min(count, uint64(len(*from)))]
 	*from = (*from)[len(taken):]

@@ -6,16 +6,18 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// The size at which an op or a transaction is closed. Like a piece, it keeps other requests waiting only briefly.
+// An op or a batch of ops is closed when it reaches one of these limits. They are about the size of a piece, so that
+// a batch delays other requests only briefly.
 const (
 	batchWords = 1024
 	batchBytes = 512 << 10
 )
 
-// opList collects ops.
+// opList collects ops, and combines consecutive ones of the same kind.
 type opList struct {
-	all   []collection.Op
-	bytes int // that extend has given the last op
+	all []collection.Op
+	// bytes is the size of the arguments that extend has added to the last op.
+	bytes int
 }
 
 func (l *opList) add(op collection.Op) {
@@ -23,7 +25,8 @@ func (l *opList) add(op collection.Op) {
 	l.bytes = 0
 }
 
-// extend adds arguments to the last op if that has the code and is not full, and otherwise to a new one.
+// extend appends arguments to the last op if it has this code and is not full, and otherwise to a new op. It returns
+// that op.
 func (l *opList) extend(code collection.Code, args ...[]byte) *collection.Op {
 	if n := len(l.all); n == 0 || l.all[n-1].Code != code || len(l.all[n-1].Args) >= batchWords || l.bytes >= batchBytes {
 		l.add(collection.Op{Code: code})
@@ -36,7 +39,8 @@ func (l *opList) extend(code collection.Code, args ...[]byte) *collection.Op {
 	return last
 }
 
-// Batches encodes ops in groups that each fit into a transaction. It yields at least one.
+// Batches encodes ops, and yields them in groups that each fit into one transaction. It yields one empty group if
+// there are no ops.
 func Batches(ops []collection.Op) iter.Seq[[][]byte] {
 	return func(yield func([][]byte) bool) {
 		var batch [][]byte

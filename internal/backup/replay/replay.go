@@ -15,20 +15,21 @@ import (
 // ErrRewrite says that the collection must be loaded whole, because the edit is too large or no ops express it.
 var ErrRewrite = errors.New("the edit cannot be applied in place")
 
-// Span is a range of ranks.
+// Span is a range of Count consecutive ranks in a collection, beginning at From.
 type Span struct{ From, Count uint64 }
 
-// Reader returns the elements that the collection has in some ascending spans before the edit.
+// Reader returns the elements that the collection has at some spans before the edit. The spans must ascend.
 type Reader func(...Span) ([]collection.Element, error)
 
-// Change is an edit with the elements that it inserts.
+// Change is the edit of one collection, together with the elements that it inserts.
 type Change struct {
 	Type     collection.Type
 	Edit     edit.Edit
 	Inserted []collection.Element
 }
 
-// Ops returns the ops of the change. The collection exists after each of them.
+// Ops returns the ops that turn the collection into its edited form. No op leaves the collection empty, which would
+// delete its key.
 func (c Change) Ops(read Reader) ([]collection.Op, error) {
 	if countOf(c.InsertedSpans()) != uint64(len(c.Inserted)) {
 		return nil, fmt.Errorf("%w: it lacks elements", ErrRewrite)
@@ -49,7 +50,7 @@ func (c Change) Ops(read Reader) ([]collection.Op, error) {
 	return c.memberOps(removed)
 }
 
-// InsertedSpans says where the inserted elements are after the edit.
+// InsertedSpans returns the ranks that the inserted elements have after the edit.
 func (c Change) InsertedSpans() (spans []Span) {
 	for rank, count := range c.Edit.Insertions() {
 		spans = append(spans, Span{rank, count})
@@ -57,6 +58,7 @@ func (c Change) InsertedSpans() (spans []Span) {
 	return spans
 }
 
+// removedSpans returns the ranks that the removed elements have before the edit.
 func (c Change) removedSpans() (spans []Span) {
 	next := uint64(0)
 	for _, run := range c.runs(0) {
@@ -71,7 +73,8 @@ func (c Change) removedSpans() (spans []Span) {
 	return spans
 }
 
-// runs ends with a kept run for the rest of the collection, whose length an edit does not know.
+// runs returns the runs of the edit, and a final run that keeps the rest of the collection. An edit does not know the
+// length of that rest, so the caller gives one.
 func (c Change) runs(rest uint64) []edit.Run {
 	return append(slices.Clone(c.Edit.Runs), edit.Run{From: c.Edit.Rest, Count: rest})
 }
@@ -83,7 +86,8 @@ func countOf(spans []Span) (count uint64) {
 	return count
 }
 
-// memberTypes are those whose elements begin with a unique name.
+// memberTypes describes the types whose elements begin with a unique name: the ops that add and remove a member, and
+// the number of words in an element.
 var memberTypes = map[collection.Type]struct {
 	add, remove collection.Code
 	words       int
@@ -93,7 +97,8 @@ var memberTypes = map[collection.Type]struct {
 	collection.SortedSet: {collection.ZAdd, collection.ZRem, 2},
 }
 
-// memberOps never removes a member that only gets another value.
+// memberOps returns the ops for a hash, set or sorted set. It adds before it removes, and does not remove a member
+// that only gets another value.
 func (c Change) memberOps(removed []collection.Element) ([]collection.Op, error) {
 	var ops opList
 	t, stays := memberTypes[c.Type], map[string]bool{}

@@ -4,13 +4,14 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// streamChange builds the ops of a stream. It adds entries first and removes them last, because only an entry
-// that exists can be made pending.
+// streamChange builds the ops that apply an edit to a stream. It adds the new entries first, then changes the consumer
+// groups, and removes entries last, because only an existing entry can be made pending.
 type streamChange struct {
+	// removed and inserted are the parsed elements that the edit removes and inserts.
 	removed, inserted *streamPart
-	// oldest has the first entry before the edit, if there was one.
+	// oldest holds the stream's first entry before the edit. It is empty if the stream had no entries.
 	oldest []entry
-	// changed has the entries that are inserted or removed.
+	// changed has the IDs of the entries that the edit inserts or removes.
 	changed map[streamID]bool
 	ops     opList
 }
@@ -51,7 +52,8 @@ func (c Change) streamOps(read Reader, removed []collection.Element) ([]collecti
 	return s.ops.all, nil
 }
 
-// removeEntries trims the leading ones, because XDel would raise the highest deleted ID.
+// removeEntries adds the ops that remove entries. It removes so many leading entries with XTrim, because XDel would
+// raise the stream's highest deleted ID.
 func (s *streamChange) removeEntries(leading int) {
 	leading = min(leading, len(s.removed.entries))
 	if leading > 0 {
@@ -62,7 +64,7 @@ func (s *streamChange) removeEntries(leading int) {
 	}
 }
 
-// groupChange builds the ops of a consumer group.
+// groupChange builds the ops that apply an edit to one consumer group of a stream.
 type groupChange struct {
 	stream            *streamChange
 	name              []byte
@@ -84,7 +86,7 @@ func (g groupChange) addOps() error {
 			g.add(collection.Op{Code: collection.XAck}, id.Text())
 		}
 	}
-	earliest := map[string]streamID{} // of each consumer's inserted deliveries
+	earliest := map[string]streamID{} // the earliest inserted delivery of each consumer
 	for id, d := range g.inserted.pending {
 		if _, known := g.inserted.consumers[d.owner]; !known || !g.surelyExists(id) {
 			return ErrRewrite
@@ -102,7 +104,8 @@ func (g groupChange) addOps() error {
 	return g.setTimes(earliest)
 }
 
-// setTimes gives each consumer its times. A claim sets the active time, and one without an entry the seen time.
+// setTimes adds the ops that set each consumer's active time and seen time. No op sets them directly: a claim of an
+// entry sets the active time, and a claim without an entry sets the seen time.
 func (g groupChange) setTimes(earliest map[string]streamID) error {
 	spare, hasSpare := g.spareEntry()
 	for name, c := range g.inserted.consumers {
@@ -125,7 +128,8 @@ func (g groupChange) setTimes(earliest map[string]streamID) error {
 	return nil
 }
 
-// spareEntry returns one that exists and is not pending, so that a claim and an acknowledgement leave it as it is.
+// spareEntry returns an entry that exists and is not pending after the edit. Claiming and then acknowledging it
+// changes nothing but the consumer's times.
 func (g groupChange) spareEntry() (_ streamID, found bool) {
 	for _, e := range g.stream.inserted.entries {
 		if !g.isPending(e.id) {
@@ -140,12 +144,14 @@ func (g groupChange) spareEntry() (_ streamID, found bool) {
 	return streamID{}, false
 }
 
+// isPending reports whether the edit inserts a pending delivery of this entry.
 func (g groupChange) isPending(id streamID) bool {
 	_, found := g.inserted.pending[id]
 	return found
 }
 
-// surelyExists takes an entry that is pending before or after the edit. Such an entry may have been deleted.
+// surelyExists reports whether an entry that is pending before or after the edit is certain to exist when the ops run.
+// A pending entry may have been deleted from the stream.
 func (g groupChange) surelyExists(id streamID) bool {
 	s := g.stream
 	if s.changed[id] {
@@ -157,6 +163,7 @@ func (g groupChange) surelyExists(id streamID) bool {
 	return len(s.oldest) > 0 && !isBefore(id, s.oldest[0].id) && isBefore(s.removed.maxDeleted, id)
 }
 
+// claim adds an op that assigns entries to the owner of a delivery, as if it ran at nowMs.
 func (g groupChange) claim(nowMs int64, d delivery, ids ...streamID) {
 	op := collection.Op{
 		Code: collection.XClaim, Flags: collection.XForce | collection.XJustID | collection.XDelivered,
@@ -168,6 +175,7 @@ func (g groupChange) claim(nowMs int64, d delivery, ids ...streamID) {
 	g.add(op, []byte(d.owner))
 }
 
+// add adds an op whose arguments are the group's name and then args.
 func (g groupChange) add(op collection.Op, args ...[]byte) {
 	op.Args = append([][]byte{g.name}, args...)
 	g.stream.ops.add(op)

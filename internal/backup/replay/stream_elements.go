@@ -13,14 +13,17 @@ func isBefore(a, b streamID) bool {
 	return cmp.Or(cmp.Compare(a.Ms, b.Ms), cmp.Compare(a.Seq, b.Seq)) < 0
 }
 
-// streamPart is what an edit removes from a stream, or what it inserts.
+// streamPart is the parsed form of the elements that an edit removes from a stream, or of those that it inserts.
 type streamPart struct {
+	// hasCounters says that the elements include the stream's counters: last, maxDeleted and added.
 	hasCounters      bool
 	last, maxDeleted streamID
 	added            int64
-	entries          []entry // ascending
-	groups           map[string]*groupPart
-	malformed        bool
+	// entries has the entries in ascending order of their IDs.
+	entries []entry
+	groups  map[string]*groupPart
+	// malformed says that some element could not be parsed.
+	malformed bool
 }
 
 type entry struct {
@@ -28,9 +31,11 @@ type entry struct {
 	words [][]byte
 }
 
+// groupPart has the elements of a streamPart that belong to one consumer group.
 type groupPart struct {
-	// delivered is nil unless the part has the element of the group itself.
+	// delivered is the group's last delivered ID. It is nil unless the part has the element of the group itself.
 	delivered []byte
+	// read is the number of entries that the group has read.
 	read      int64
 	consumers map[string]consumer
 	pending   map[streamID]delivery
@@ -38,6 +43,7 @@ type groupPart struct {
 
 type consumer struct{ seenMs, activeMs int64 }
 
+// delivery describes a pending entry: its consumer, when it was last delivered, and how often.
 type delivery struct {
 	owner         string
 	timeMs, count int64
@@ -71,7 +77,7 @@ func (p *streamPart) add(e collection.Element) {
 	}
 }
 
-// group adds an empty one if there is none.
+// group returns the part of the group with this name, and adds an empty one if there is none.
 func (p *streamPart) group(name string) *groupPart {
 	if p.groups[name] == nil {
 		p.groups[name] = &groupPart{consumers: map[string]consumer{}, pending: map[streamID]delivery{}}

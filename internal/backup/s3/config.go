@@ -24,22 +24,23 @@ const (
 	defaultEndpoint = "https://s3.amazonaws.com"
 )
 
-// Options say how to reach S3. An empty text is taken from the AWS environment variables, and then
-// from the profile in the AWS config file.
+// Options say how to reach S3. An empty field is taken from the AWS environment variables, or else from the profile in
+// the AWS config file.
 type Options struct {
-	// Endpoint is a URL. The default is Amazon's.
+	// Endpoint is the URL of the server. The default is Amazon's.
 	Endpoint string
-	// Region is asked of the server by default.
+	// Region is the bucket's region. If it is empty, the server is asked for it.
 	Region string
-	// CA is a PEM file that replaces the system's CAs.
+	// CA is the path of a PEM file whose certificates replace the system's CAs.
 	CA string
 	// InstanceRole takes the credentials from the role of this machine, container or pod.
 	// Without it no metadata service is contacted.
 	InstanceRole bool
-	// Timeout bounds the opening of a connection. Three times as long without a byte ends a
-	// request. Default 10 s.
+	// Timeout bounds the opening of a connection. A request fails if no byte is transferred for three times as long.
+	// The default is 10 s.
 	Timeout time.Duration
-	// Patience is how long a request is repeated, once the server has answered any. Default 1 min.
+	// Patience is how long a failing request is retried, once any request to the server has succeeded. The default is
+	// one minute.
 	Patience time.Duration
 
 	// transport replaces the network in tests.
@@ -55,7 +56,7 @@ func (o Options) withDefaults(profile *ini.Section) Options {
 	return o
 }
 
-// Names reports whether a location is meant for S3.
+// Names reports whether a location names a place in S3, which means that it begins with s3://.
 func Names(location string) bool { return strings.HasPrefix(strings.ToLower(location), scheme) }
 
 // Resolve checks a location, and completes the options as Open would, for use on another machine. It
@@ -93,7 +94,8 @@ func parseLocation(location string) (bucket, prefix string, err error) {
 	return bucket, prefix + "/", nil
 }
 
-// parseEndpoint takes a host without a scheme as HTTPS. Its error does not repeat the text either.
+// parseEndpoint parses the URL of a server, and assumes HTTPS if it has no scheme. Its error does not repeat the text,
+// which may hold a secret.
 func parseEndpoint(text string) (*url.URL, error) {
 	if !strings.Contains(text, "://") {
 		text = "https://" + text
@@ -105,8 +107,8 @@ func parseEndpoint(text string) (*url.URL, error) {
 	return u, nil
 }
 
-// wantsDualStack reports whether Amazon is to be reached by its names for IPv4 and IPv6. The library
-// would always use them, but the private DNS of a VPC endpoint and lists of allowed hosts often lack them.
+// wantsDualStack reports whether the user has asked for Amazon's dual-stack host names, which serve IPv4 and IPv6. The
+// library would always use them, but the private DNS of a VPC endpoint and lists of allowed hosts often lack them.
 func wantsDualStack(endpoint *url.URL, profile *ini.Section) bool {
 	setting := cmp.Or(os.Getenv("AWS_USE_DUALSTACK_ENDPOINT"), profile.Key("use_dualstack_endpoint").String())
 	return strings.Contains(endpoint.Host, ".dualstack.") || strings.EqualFold(setting, "true")
@@ -126,6 +128,8 @@ func readProfile() (*ini.Section, error) {
 	return config.Section(profileName()), nil
 }
 
+// readAWSFile parses the file that an environment variable names, or else the file with this name in ~/.aws. A missing
+// file counts as empty.
 func readAWSFile(variable, name string) (*ini.File, error) {
 	home, _ := os.UserHomeDir()
 	path := os.Getenv(variable)
@@ -137,7 +141,7 @@ func readAWSFile(variable, name string) (*ini.File, error) {
 		return nil, err
 	}
 	file, err := ini.LoadSources(ini.LoadOptions{AllowNestedValues: true}, text)
-	if err != nil { // it quotes the line, which may hold a secret
+	if err != nil { // the error quotes the line, which may hold a secret
 		return nil, fmt.Errorf("%s has a line that is neither [SECTION] nor NAME = VALUE", path)
 	}
 	return file, nil

@@ -13,10 +13,11 @@ import (
 	"gopkg.in/ini.v1"
 )
 
-// throughCLI is the remedy for all that the library cannot do with a profile.
+// throughCLI is the advice for a profile that uses a feature which the library lacks.
 const throughCLI = `use a second profile with "credential_process = aws configure export-credentials --profile %s"`
 
-// findCredentials chooses one source. It never falls back to anonymous requests.
+// findCredentials chooses one source of credentials: the instance role, the environment, or the profile. It never
+// falls back to anonymous requests.
 func findCredentials(instanceRole bool, config *ini.Section) (*credentials.Credentials, error) {
 	id, secret := os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY")
 	switch {
@@ -30,6 +31,7 @@ func findCredentials(instanceRole bool, config *ini.Section) (*credentials.Crede
 	return profileCredentials(config)
 }
 
+// profileCredentials returns the credentials of the AWS profile, and checks that they can be retrieved.
 func profileCredentials(config *ini.Section) (*credentials.Credentials, error) {
 	shared, err := readAWSFile("AWS_SHARED_CREDENTIALS_FILE", "credentials")
 	if err != nil {
@@ -66,11 +68,11 @@ func profileCredentials(config *ini.Section) (*credentials.Credentials, error) {
 	return found, nil
 }
 
-// processKeysLifetime is how long keys without an expiration are used. They are not kept for good, so that
-// a backup process learns of their rotation.
+// processKeysLifetime is how long the keys of a credential_process are used if they have no expiration. They are
+// fetched again after that, so that a long-running backup process picks up rotated keys.
 const processKeysLifetime = 5 * time.Minute
 
-// cachedProcess keeps the keys of a credential_process that names no expiration. The library takes them for
+// cachedProcess caches the keys of a credential_process that names no expiration. The library treats such keys as
 // expired, and would run the process for each request.
 type cachedProcess struct{ credentials.FileAWSCredentials }
 
@@ -83,7 +85,8 @@ func (p *cachedProcess) RetrieveWithCredContext(cc *credentials.CredContext) (cr
 	return value, err
 }
 
-// roleCredentials asks for the role of a pod, a container or the machine, as the environment says.
+// roleCredentials returns the credentials of the role of a pod, a container or the machine. The environment decides
+// which.
 func roleCredentials() (*credentials.Credentials, error) {
 	role := &credentials.IAM{Client: roleClient()}
 	if cmp.Or(os.Getenv("AWS_WEB_IDENTITY_TOKEN_FILE"), os.Getenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"), os.Getenv("AWS_CONTAINER_CREDENTIALS_FULL_URI")) == "" {
@@ -96,14 +99,14 @@ func roleCredentials() (*credentials.Credentials, error) {
 	return found, nil
 }
 
-// source explains the errors of a provider. The library renews credentials inside a request, whose
-// failure would otherwise pass for one of the connection.
+// source wraps a provider of credentials, and adds a name and a remedy to its errors. The library renews credentials
+// inside a request, so their failure would otherwise look like a failure of the connection.
 type source struct {
 	credentials.Provider
 	name, remedy string
 }
 
-// credentialsError has cause and remedy already.
+// credentialsError is a failure to get credentials. Its text already has the cause and the remedy.
 type credentialsError struct{ error }
 
 // RetrieveWithCredContext implements credentials.Provider.
@@ -112,7 +115,7 @@ func (s source) RetrieveWithCredContext(cc *credentials.CredContext) (credential
 	switch {
 	case err == nil:
 		return value, nil
-	case ini.IsErrDelimiterNotFound(err): // it quotes the line, which may hold a secret
+	case ini.IsErrDelimiterNotFound(err): // the error quotes the line, which may hold a secret
 	case errors.Is(err, fs.ErrNotExist) && strings.HasPrefix(err.Error(), "open "): // there are no AWS files
 	default:
 		return value, credentialsError{fmt.Errorf("no credentials for S3 from %s (%w): %s", s.name, err, s.remedy)}

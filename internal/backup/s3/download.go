@@ -7,18 +7,20 @@ import (
 	"github.com/minio/minio-go/v7"
 )
 
-// download reads an object, and continues at its position if the connection breaks. So a broken
-// connection is not taken for a truncated file.
+// download reads one object. If the connection breaks, it requests the rest from its current position, so that a
+// broken connection is not mistaken for a truncated file.
 type download struct {
 	ctx  context.Context
 	from *Prefix
 	name string
 
-	body           io.ReadCloser // nil after a failure
+	// body is the body of the current response. It is nil after a failure, until the next request.
+	body io.ReadCloser
+	// position is the number of bytes read so far, and size is the size of the object.
 	position, size int64
 }
 
-// request asks for the rest of the object.
+// request requests the object from the current position on.
 func (d *download) request() error {
 	var options minio.GetObjectOptions
 	if d.position > 0 {
@@ -51,7 +53,8 @@ func (d *download) Read(into []byte) (n int, err error) {
 	return n, err
 }
 
-// readOnce fails only if it has read nothing.
+// readOnce reads from the current response, and first sends a request if there is none. It returns an error only if it
+// has read no bytes.
 func (d *download) readOnce(into []byte) (n int, ended bool, err error) {
 	if d.body == nil {
 		if err := d.request(); err != nil {
@@ -63,7 +66,7 @@ func (d *download) readOnce(into []byte) (n int, ended bool, err error) {
 	if err == nil || err == io.EOF {
 		return n, err == io.EOF, nil
 	}
-	_ = d.Close() // the error of the read counts
+	_ = d.Close() // the caller needs the error of the read
 	if n > 0 {
 		return n, false, nil
 	}

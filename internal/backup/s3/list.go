@@ -9,7 +9,7 @@ import (
 	"github.com/minio/minio-go/v7"
 )
 
-// pageNames is the most that S3 returns for one request.
+// pageNames is the highest number of names that S3 returns for one request.
 const pageNames = 1000
 
 // List implements backup.Location.
@@ -29,7 +29,7 @@ func (p *Prefix) List(ctx context.Context, match func(string) bool) (map[string]
 	return sizes, nil
 }
 
-// NamesAfter implements backup.Location. It lists all of a server that does not sort.
+// NamesAfter implements backup.Location. If the server does not sort its listings, it lists all names.
 func (p *Prefix) NamesAfter(ctx context.Context, after string) (names []string, more bool, err error) {
 	l := listing{of: p}
 	if after != "" {
@@ -49,14 +49,16 @@ func (p *Prefix) NamesAfter(ctx context.Context, after string) (names []string, 
 	return names, !l.ended, nil
 }
 
-// listing reads pages, and retries each on its own.
+// listing reads the pages of one listing, and retries each page on its own.
 type listing struct {
-	of              *Prefix
-	after, token    string
+	of *Prefix
+	// after is the key after which the listing starts, and token is the server's token for the next page.
+	after, token string
+	// ended says that the last page was read, and unsorted says that some page was not in key order.
 	ended, unsorted bool
 }
 
-// next returns the sizes by name.
+// next reads the next page, and returns the size of each of its entries by name.
 func (l *listing) next(ctx context.Context) (map[string]int64, error) {
 	var page minio.ListBucketV2Result
 	err := l.of.retry(ctx, "list", "", func() (err error) {
@@ -81,8 +83,8 @@ func (l *listing) next(ctx context.Context) (map[string]int64, error) {
 	return sizes, nil
 }
 
-// requestPage needs a goroutine, because the library's only call for one page takes no context. The
-// transport's timeout ends an abandoned request.
+// requestPage requests one page of a listing. It uses a goroutine, because the library's only call for a single page
+// takes no context. The transport's timeout ends a request that was abandoned.
 func (p *Prefix) requestPage(ctx context.Context, after, token string) (minio.ListBucketV2Result, error) {
 	var page minio.ListBucketV2Result
 	done := make(chan error, 1)

@@ -21,29 +21,30 @@ import (
 	"github.com/miruvor/miruvor/internal/backup"
 )
 
-// partBytes bounds the memory of an upload, together with one block.
+// partBytes is the size at which a part is closed. An upload is buffered in memory, so it takes this much plus one
+// block.
 const partBytes = 32 << 20
 
-// Prefix is a backup.Location in a bucket.
+// Prefix is a backup.Location that consists of the objects under one prefix of a bucket.
 type Prefix struct {
 	*connection
 	prefix string
 }
 
-// connection is what the locations in one bucket share.
+// connection is the client and its settings, which a Prefix shares with those that Sub derives from it.
 type connection struct {
 	// client is replaced at most once, by followRegion.
 	client    atomic.Pointer[minio.Core]
 	options   minio.Options
 	dualStack bool
-	// guessesRegion is set while neither the user nor a refusal has named the region.
+	// regionUnknown is set until the user or a refusal of the server has named the region.
 	regionUnknown atomic.Bool
 
 	endpoint *url.URL
 	bucket   string
 	patience time.Duration
-	// answered is set once a request has succeeded. Before that, a failure is more likely a wrong
-	// endpoint than an outage.
+	// answered is set once a request has succeeded. Before that, a failure more likely means a wrong endpoint than an
+	// outage, so it is retried only briefly.
 	answered atomic.Bool
 }
 
@@ -74,7 +75,7 @@ func Open(location string, o Options) (*Prefix, error) {
 		o.transport = newTransport(trust, o.Timeout)
 	}
 	p := &Prefix{&connection{endpoint: endpoint, dualStack: wantsDualStack(endpoint, profile), bucket: bucket, patience: o.Patience}, prefix}
-	p.options = minio.Options{Creds: secrets, Secure: endpoint.Scheme == "https", Transport: o.transport, MaxRetries: 1} // see retry
+	p.options = minio.Options{Creds: secrets, Secure: endpoint.Scheme == "https", Transport: o.transport, MaxRetries: 1} // Prefix.retry does the retries
 	p.regionUnknown.Store(o.Region == "" && s3utils.GetRegionFromURL(*endpoint) == "")
 	if err := p.useRegion(o.Region); err != nil {
 		return nil, err
@@ -82,7 +83,7 @@ func Open(location string, o Options) (*Prefix, error) {
 	return p, nil
 }
 
-// useRegion makes a client. With an empty region it asks the server.
+// useRegion replaces the client by one for this region. With an empty region, the client asks the server for it.
 func (p *Prefix) useRegion(region string) error {
 	options := p.options
 	options.Region = region
@@ -139,7 +140,7 @@ func (p *Prefix) Sub(name string) backup.Location {
 	return &Prefix{p.connection, p.prefix + name + "/"}
 }
 
-// upload collects a file in memory.
+// upload is a backup.Writer that collects a file in memory, and sends it with one request at Commit.
 type upload struct {
 	bytes.Buffer
 	to   *Prefix

@@ -19,10 +19,10 @@ import (
 	"github.com/miruvor/miruvor/internal/backup"
 )
 
-// ErrUnreachable says that the S3 server gave no answer.
+// ErrUnreachable says that the S3 server did not respond.
 var ErrUnreachable = errors.New("cannot reach S3")
 
-// firstAttempts bounds the attempts of a request while the server has never answered.
+// firstAttempts bounds the attempts of a request as long as no request to the server has succeeded.
 const firstAttempts = 3
 
 // retry repeats a request that may succeed later, and explains the last error. The library's own
@@ -55,8 +55,8 @@ func (p *Prefix) retry(ctx context.Context, verb, name string, request func() er
 	}
 }
 
-// followRegion changes to the region that a refusal names, and reports whether it did. To ask for the
-// region needs s3:GetBucketLocation, and without that the library assumes us-east-1.
+// followRegion switches to the region that a refusal names, and reports whether it did. Asking the server for the
+// region needs the permission s3:GetBucketLocation, and without that the library assumes us-east-1.
 func (p *Prefix) followRegion(err error) bool {
 	answer, _ := errors.AsType[minio.ErrorResponse](err)
 	if !isWrongRegion(answer) || answer.Region == "" || !p.regionUnknown.Swap(false) {
@@ -69,6 +69,7 @@ func isWrongRegion(answer minio.ErrorResponse) bool {
 	return slices.Contains([]string{"AuthorizationHeaderMalformed", "InvalidRegion", "PermanentRedirect", "IllegalLocationConstraintException"}, answer.Code)
 }
 
+// temporary reports whether a request that has failed with err may succeed if it is repeated.
 func temporary(err error) bool {
 	answer, answered := errors.AsType[minio.ErrorResponse](err)
 	if !answered {
@@ -83,8 +84,8 @@ func temporary(err error) bool {
 	return answer.StatusCode >= http.StatusInternalServerError || answer.Code == "RequestTimeout"
 }
 
-// explain gives cause and remedy. It leaves out what a server says about credentials, and any
-// answer that is not an S3 error, because they may quote the request's headers.
+// explain turns the error of a request into one with cause and remedy. It leaves out the server's text about
+// credentials, and any response that is not an S3 error, because these may quote the request's headers.
 func (p *Prefix) explain(err error) error {
 	if failed, ok := errors.AsType[credentialsError](err); ok {
 		return failed
@@ -114,7 +115,8 @@ func (p *Prefix) explain(err error) error {
 	return fmt.Errorf("%s answers %.64s: %.200s", p.endpoint, answer.Code, answer.Message)
 }
 
-// explainConnection names the host that was dialled. At Amazon it has the bucket and the region in it.
+// explainConnection explains a failure to reach the server. It names the host that was dialled, which at Amazon
+// contains the bucket and the region.
 func (p *Prefix) explainConnection(err error) error {
 	dialled := p.endpoint
 	if failed, ok := errors.AsType[*url.Error](err); ok {
@@ -132,7 +134,8 @@ func (p *Prefix) explainConnection(err error) error {
 	return fmt.Errorf("%w at %s (%w): is it running, and is --s3-endpoint right?", ErrUnreachable, dialled, err)
 }
 
-// newTransport bounds silence instead of the length of a request, which depends on the link.
+// newTransport returns a transport that limits the time without any transferred byte. It does not limit the duration
+// of a request, which depends on the speed of the link.
 func newTransport(trust *tls.Config, timeout time.Duration) *http.Transport {
 	dialer := net.Dialer{Timeout: timeout}
 	return &http.Transport{
@@ -148,12 +151,12 @@ func newTransport(trust *tls.Config, timeout time.Duration) *http.Transport {
 	}
 }
 
-// roleClient asks for the credentials of a role. A machine without a metadata service drops the
-// packets, so the timeout is short.
+// roleClient returns the HTTP client that fetches the credentials of a role. Its timeout is short, because a machine
+// without a metadata service silently drops the packets.
 func roleClient() *http.Client { return &http.Client{Timeout: 5 * time.Second} }
 
-// watchedConn fails after a silence in both directions. A write also extends the read that waits
-// for the response.
+// watchedConn is a connection that fails if it neither reads nor writes for the duration silence. A write also extends
+// the deadline of the read that waits for the response.
 type watchedConn struct {
 	net.Conn
 	silence time.Duration
