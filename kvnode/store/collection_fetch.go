@@ -17,9 +17,9 @@ func (r *Request) fetchNodes(ask *kvpb.FetchNodesRequest) (*kvpb.Response, error
 		if !k.exists {
 			return nil
 		}
-		r.room.used = 0 // a write may have overtaken an earlier call
+		r.reservation.used = 0 // a write may have overtaken an earlier call
 		if !r.fill(&k.record, fetched.Head, &kvpb.GetRequest{WithHead: true}) {
-			return errNoRoom
+			return errReplyBudgetFull
 		}
 		if k.record.Type == collection.String {
 			return nil
@@ -30,8 +30,8 @@ func (r *Request) fetchNodes(ask *kvpb.FetchNodesRequest) (*kvpb.Response, error
 		r.work += int64(c.readBytes)
 		return err
 	})
-	if err == nil && !r.use(nodeBytes(fetched.Nodes)) {
-		err = errNoRoom
+	if err == nil && !r.reserveReply(nodeBytes(fetched.Nodes)) {
+		err = errReplyBudgetFull
 	}
 	return &kvpb.Response{Answer: &kvpb.Response_FetchNodes{FetchNodes: fetched}}, err
 }

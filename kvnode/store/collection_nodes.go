@@ -121,7 +121,7 @@ func (k *keyReader) run(op *collection.Op, encoded []byte, nodes collection.Node
 func (k *keyReader) Node(number uint64) ([]byte, error) {
 	k.nodes++
 	k.meter.request.reader.advance()
-	if !k.long && (k.nodes > shortReadNodes || k.meter.peak > modestReplyBytes) {
+	if !k.long && (k.nodes > shortReadNodes || k.meter.peak > smallReplyBytes) {
 		return nil, errLong
 	}
 	key := keys.NodeKey(k.hash, k.record.Collection, number)

@@ -65,7 +65,7 @@ func (r *Request) serveCollection() {
 func (r *Request) finishRead(err error) {
 	if errors.Is(err, errLong) {
 		r.found, r.long = nil, true
-		r.releaseRoom()
+		r.releaseReservation()
 		r.store.readers.jobs.post(r) // with its view
 		return
 	}
@@ -83,8 +83,8 @@ func (r *Request) getWithOp(get *kvpb.GetRequest) (*kvpb.Response, error) {
 		_, err := r.reply(k, get.Op, got)
 		return err
 	})
-	if err == nil && !r.use(len(got.Value)) {
-		err = errNoRoom
+	if err == nil && !r.reserveReply(len(got.Value)) {
+		err = errReplyBudgetFull
 	}
 	return &kvpb.Response{Answer: &kvpb.Response_Get{Get: got}}, err
 }
@@ -120,8 +120,8 @@ func (r *Request) readPinGet() {
 		_, err := r.reply(k, get.Op, got)
 		return err
 	})
-	if errors.Is(err, errNoRoom) {
-		r.awaitRoom()
+	if errors.Is(err, errReplyBudgetFull) {
+		r.awaitReservation()
 		return
 	}
 	r.releaseView()
@@ -132,13 +132,13 @@ func (r *Request) readPinGet() {
 	r.respond(&kvpb.Response{Answer: &kvpb.Response_PinGet{PinGet: got}})
 }
 
-// failedRead returns the response to a read that has ended with an error, or expiryPending or roomPending.
+// failedRead returns the response to a read that has ended with an error, or expiryPending or reservationPending.
 func (r *Request) failedRead(err error) *kvpb.Response {
 	switch {
 	case errors.Is(err, errUndecided):
 		return expiryPending
-	case errors.Is(err, errNoRoom):
-		return roomPending
+	case errors.Is(err, errReplyBudgetFull):
+		return reservationPending
 	case errors.As(err, new(malformedOp)):
 		return kvpb.ErrorResponse(refused(kvpb.Reason_REASON_INVALID_ARGUMENT, r.shard(), "the op is not valid: %v", err))
 	}

@@ -75,8 +75,8 @@ func (h *replicaHandle) checkCounters(ask *kvpb.CountersRequest) *kvpb.ErrorDeta
 // readCounters runs on a reader.
 func (r *Request) readCounters() {
 	counters, err := fsm.ReadCounters(r.read.View, r.Call.GetCounters())
-	if err == nil && !r.use(counters.SizeVT()) {
-		err = errNoRoom
+	if err == nil && !r.reserveReply(counters.SizeVT()) {
+		err = errReplyBudgetFull
 	}
 	r.found = &kvpb.Response{Answer: &kvpb.Response_Counters{Counters: counters}}
 	r.finishRead(err)

@@ -226,10 +226,10 @@ func (wf *workerFeed) close() {
 // readFeedPage runs on a reader.
 func (r *Request) readFeedPage() {
 	q := r.pageQuery()
-	if !r.use(q.MaxBytes) { // a short page need not wait among large replies
+	if !r.reserveReply(q.MaxBytes) { // a short page need not wait among large replies
 		q.MaxBytes = min(q.MaxBytes, shortPageBytes)
-		if !r.use(q.MaxBytes) {
-			r.awaitRoom()
+		if !r.reserveReply(q.MaxBytes) {
+			r.awaitReservation()
 			return
 		}
 	}

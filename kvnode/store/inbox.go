@@ -30,7 +30,7 @@ import (
 //	proposals     countEnded, expiryCommitted, heldWriteEnded, preparesEnded, raiseEnded, reaped, reclaimed,
 //	              evictionStep, recordingSet, trimEnded, writeLocked
 //	repairs       copySettled, damageFound, machineStopped, runsDropped
-//	reply budget  writeHasRoom
+//	reply budget  writeReserved
 //	snapshots     snapshotObsolete, snapshotSent, snapshotStaged
 type event interface{ handle(w *worker) }
 

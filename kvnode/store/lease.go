@@ -26,7 +26,7 @@ func boottime() shard.Instant {
 
 // finishReads answers reads with their results. A lease must still hold now, after the value was
 // read (R17); otherwise the read falls back to ReadIndex. A read with a pending expiry or
-// without room is retried later.
+// without a reservation is retried later.
 func finishReads(batch []*Request) {
 	s := batch[0].store
 	now := shard.Instant(0)
@@ -35,13 +35,13 @@ func finishReads(batch []*Request) {
 	for _, r := range batch {
 		if r.found == expiryPending || r.reaps != nil {
 			r.found = nil
-			r.releaseRoom()
+			r.releaseReservation()
 			r.awaitExpiry()
 			continue
 		}
-		if r.found == roomPending {
+		if r.found == reservationPending {
 			r.read.View.Retain() // the caller releases it
-			r.awaitRoom()
+			r.awaitReservation()
 			continue
 		}
 		if lease := r.read.Lease; lease != nil {
@@ -70,7 +70,7 @@ type leaseExpired []*Request
 func (e leaseExpired) handle(w *worker) {
 	for _, r := range e {
 		r.found = nil
-		r.releaseRoom()
+		r.releaseReservation()
 		r.at = readTime{}
 		r.read = shard.Read{Done: readFailed, Owner: r, Lapsed: true}
 		r.replica.raft.Read(&r.read)

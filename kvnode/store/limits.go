@@ -213,24 +213,26 @@ const (
 
 // For replies.go.
 const (
-	// freeReplyBytes need no room. The limit on a router's calls bounds such replies.
+	// freeReplyBytes is the size up to which a reply needs no reservation. The limit on a router's calls bounds the
+	// memory of such replies.
 	freeReplyBytes = 1 << 10
-	// modestReplyBytes is the most that one request takes of the modest part.
-	modestReplyBytes = 256 << 10
-	// maxRoomWaitMs lets a burst of some dozens of the largest replies pass. It also paces clients that
-	// repeat a refused request at once, whose refusals would otherwise take the CPU.
-	maxRoomWaitMs = 2000
-	// roomRetryMs is the pause before a router repeats a request that found no room.
-	roomRetryMs = 50
+	// smallReplyBytes is the most that one request may reserve in the pool for small replies.
+	smallReplyBytes = 256 << 10
+	// maxReservationWaitMs bounds how long a request waits for a reservation. It lets a burst of some dozens of the
+	// largest replies pass. It also paces clients that repeat a refused request at once, whose refusals would
+	// otherwise take the CPU.
+	maxReservationWaitMs = 2000
+	// reservationRetryMs is the pause before a router repeats a request that got no reservation.
+	reservationRetryMs = 50
 )
 
-// For replies_room.go.
+// For replies_reservation.go.
 const (
 	// recordOverhead is the memory of a record in a page or a Fetch, beside its key and value.
 	recordOverhead = 160
-	// roomGrowth is by how much a read that ran out of room asks for more. All its earlier tries then
-	// cost a third of the last.
-	roomGrowth = 4
+	// reservationGrowth is the factor by which a read asks for more after its reservation was too small. All its
+	// earlier attempts then cost a third of the last.
+	reservationGrowth = 4
 	// opSizeLifetimeMs bounds how long an op on a collection that has shrunk can wait among large ones.
 	opSizeLifetimeMs = 10_000
 )

@@ -36,7 +36,7 @@ func (r *Request) readPage(from engine.Snapshot, ask *kvpb.ScanPageRequest, at r
 	defer it.Close()
 	b := r.newPageBuilder(ask)
 	for ok := seekStart(it, ask.Reverse); ok; ok = stepOn(it, ask.Reverse) {
-		if b.full() || !b.makeRoom(it.Key(), it.Value()) {
+		if b.full() || !b.reserveRow(it.Key(), it.Value()) {
 			b.page.More = true
 			break
 		}
@@ -45,7 +45,7 @@ func (r *Request) readPage(from engine.Snapshot, ask *kvpb.ScanPageRequest, at r
 		}
 	}
 	if b.page.More && b.rows == 0 {
-		return nil, errNoRoom
+		return nil, errReplyBudgetFull
 	}
 	if it.Err() != nil && b.rows > 0 {
 		// The next page reports the error, so a scan yields every record before a damaged block.
@@ -87,13 +87,13 @@ func (b *pageBuilder) full() bool {
 	return len(b.page.Records) == b.limit || b.room <= 0 || b.rows == maxPageRows
 }
 
-// makeRoom takes room in the store's budget for a row. Without it the page ends early, so a scan waits
+// reserveRow reserves memory for a row in the store's reply budget. If that fails the page ends early, so a scan waits
 // only for a large first record.
-func (b *pageBuilder) makeRoom(key, value []byte) bool {
+func (b *pageBuilder) reserveRow(key, value []byte) bool {
 	if b.ask.KeysOnly {
 		value = nil
 	}
-	return b.request.use(recordOverhead + len(key) + len(value))
+	return b.request.reserveReply(recordOverhead + len(key) + len(value))
 }
 
 // add copies the record of a row into the page, unless it has expired.

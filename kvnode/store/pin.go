@@ -116,8 +116,8 @@ func (r *Request) readPinPage() {
 	} else {
 		page, err = r.readChanged(ask.ChangedAfter)
 	}
-	if errors.Is(err, errNoRoom) {
-		r.awaitRoom()
+	if errors.Is(err, errReplyBudgetFull) {
+		r.awaitReservation()
 		return
 	}
 	r.releaseView()

@@ -26,10 +26,10 @@ func (r *Request) readChanged(after *kvpb.CutPosition) (*kvpb.ScanPageResponse, 
 		Hashes: partition.Range{First: partition.Hash(hashes.First), Last: partition.Hash(hashes.Last)},
 	}
 	pinned := fsm.Pinned{Snapshot: p.snapshot, History: p.history, TimeMs: p.timeMs}
-	page, err := pinned.ReadChanged(q, func(bytes int) bool { return r.use(recordOverhead + bytes) })
+	page, err := pinned.ReadChanged(q, func(bytes int) bool { return r.reserveReply(recordOverhead + bytes) })
 	switch {
 	case errors.Is(err, fsm.ErrNoRoom):
-		return nil, errNoRoom
+		return nil, errReplyBudgetFull
 	case errors.Is(err, fsm.ErrHistoryGone):
 		return nil, r.changesGone("no longer has all changes since the last delta: there were too many, or it was too long ago")
 	}

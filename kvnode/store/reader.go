@@ -66,7 +66,7 @@ func (p *readers) serve(batch []*Request, step *watchedStep) {
 		n := 1
 		step.begin()
 		batch[0].reader = step
-		batch[0].room.used = 0 // it may be starting over
+		batch[0].reservation.used = 0 // it may be starting over
 		switch {
 		case batch[0].late():
 			batch[0].releaseView()
@@ -140,7 +140,7 @@ func (p *readers) getMany(batch []*Request) (bytes int) {
 	return bytes
 }
 
-// get builds the response to a get, or returns expiryPending or roomPending.
+// get builds the response to a get, or returns expiryPending or reservationPending.
 func (r *Request) get(value []byte, ok bool) *kvpb.Response {
 	// One allocation for the response and its parts.
 	var a struct {
@@ -166,7 +166,7 @@ func (r *Request) get(value []byte, ok bool) *kvpb.Response {
 			return r.failedRead(kvpb.Error(write.WrongType()))
 		default:
 			if !r.fill(&record, &a.get, ask) {
-				return roomPending
+				return reservationPending
 			}
 		}
 	}
@@ -179,7 +179,7 @@ func (r *Request) addShardState(response *kvpb.GetResponse) {
 }
 
 // fill sets all that a get returns of a record. Only routers get the head of a collection (C23).
-// It returns false if there is no room for the value.
+// It returns false if the reply budget has no memory for the value.
 func (r *Request) fill(record *keys.Record, response *kvpb.GetResponse, ask *kvpb.GetRequest) bool {
 	r.describe(record, response)
 	if record.Type == collection.String {
@@ -190,7 +190,7 @@ func (r *Request) fill(record *keys.Record, response *kvpb.GetResponse, ask *kvp
 	if longest := r.Call.LongestValue; ask.OmitValue || longest != 0 && response.Length > uint64(longest) {
 		return true
 	}
-	if !r.use(len(record.Value)) {
+	if !r.reserveReply(len(record.Value)) {
 		return false
 	}
 	response.Value = append([]byte(nil), record.Value...)

@@ -13,44 +13,54 @@ import (
 	"github.com/miruvor/miruvor/shard/request"
 )
 
-// replyBudget bounds the memory of replies, from before they are built until they are sent.
+// replyBudget bounds the memory of a store's replies, from before they are built until they are sent.
 //
-// A request of a few bytes can have a reply of megabytes, and only the data shows which one does. So
-// a request takes *room* as it learns what it needs:
+// A request of a few bytes can have a reply of megabytes, and only the data shows which request does. So each request
+// has a reservation, which it enlarges as it learns what it needs:
 //
-//   - A read takes it while a reader builds its reply (replies_room.go). Without room it drops what it
-//     has, waits in the queue, and starts over with the room that it has asked for.
-//   - A write takes it before it is proposed (replies_writes.go). Nothing in the log waits or is
+//   - A read reserves memory while a reader builds its reply (replies_reservation.go). If the budget is full, the read
+//     drops its partial reply, waits in the queue, and starts over with the reservation that it has asked for.
+//   - A write reserves memory before it is proposed (replies_writes.go). An entry in the log never waits and is never
 //     refused, so the budget changes no outcome on any replica.
-//   - A response keeps room for its size until it is sent. That is never refused, because a write has
-//     taken effect by then. It can overdraw the budget if the data has grown since the proposal.
+//   - A response keeps a reservation of its size until it is sent. That is never refused, because a write has taken
+//     effect by then. It can overdraw the budget if the data has grown since the proposal.
 //
-// A quarter of the budget is for modest replies. They need the queue only when that part is full, and
-// so pass any number of large ones.
+// The budget has two pools. A quarter is for small replies, which need the queue only when their own pool is full, and
+// so overtake any number of large replies. The rest is for large replies.
 //
 // Invariants:
 //
-//   - A waiting request holds no room, so those that hold some can always finish.
-//   - The queue is served in order, and a newcomer takes no room of the large part while others wait.
-//   - A request that needs more than the large part gets all of it, and so runs alone.
+//   - A waiting request has no reservation, so the requests that have one can always finish.
+//   - The queue is served in order, and a new request reserves nothing in the large pool while others wait.
+//   - A request that needs more than the large pool gets all of it, and so runs alone.
+//
+// It is safe for concurrent use.
 type replyBudget struct {
-	modest   budget.Budget
+	// small is the pool for reservations of up to smallReplyBytes. It needs no lock.
+	small budget.Budget
+	// maxLarge is the size of the pool for large replies, in bytes.
 	maxLarge int
-	// maxQueuedBytes keeps waiting requests from filling their shard's share of unanswered ones.
+	// maxQueuedBytes bounds the total size of the waiting requests, so that they do not use up a shard's limit on
+	// unanswered requests.
 	maxQueuedBytes int64
-	sizes          opSizes
-	refusals       prometheus.Counter
+	// sizes remembers how much memory large ops have recently needed.
+	sizes    opSizes
+	refusals prometheus.Counter
 
-	mu          sync.Mutex
-	large       int // bytes in use
+	// mu guards the fields below.
+	mu sync.Mutex
+	// large is the number of bytes reserved in the large pool.
+	large int
+	// queue has the requests that wait for a reservation, and queuedBytes is their total size.
 	queue       []*Request
 	queuedBytes int64
-	closed      bool
+	// closed says that the store is stopping, so no request may wait.
+	closed bool
 }
 
 func newReplyBudget(c *Config) *replyBudget {
 	b := &replyBudget{
-		modest: budget.Budget{Max: c.ReplyBytes / 4}, maxLarge: int(c.ReplyBytes - c.ReplyBytes/4),
+		small: budget.Budget{Max: c.ReplyBytes / 4}, maxLarge: int(c.ReplyBytes - c.ReplyBytes/4),
 		maxQueuedBytes: c.MaxShardBytes / 2,
 	}
 	f := promauto.With(c.Metrics)
@@ -66,17 +76,19 @@ func newReplyBudget(c *Config) *replyBudget {
 	return b
 }
 
-// tryGrow raises the room of a request to so many bytes, if they are free.
-func (b *replyBudget) tryGrow(r *room, bytes int) bool {
-	if r.large == 0 && bytes <= modestReplyBytes && b.modest.TryAcquire(bytes-r.modest) {
-		r.modest = bytes
+// tryGrow enlarges a reservation to so many bytes, and reports whether they were free. It uses the small pool if it
+// can.
+func (b *replyBudget) tryGrow(r *replyReservation, bytes int) bool {
+	if r.large == 0 && bytes <= smallReplyBytes && b.small.TryAcquire(bytes-r.small) {
+		r.small = bytes
 		return true
 	}
 	return b.tryGrowLarge(r, min(bytes, b.maxLarge), b.maxLarge)
 }
 
-// tryGrowLarge moves the room into the large part, unless that would then exceed the limit.
-func (b *replyBudget) tryGrowLarge(r *room, bytes, limit int) bool {
+// tryGrowLarge enlarges a reservation to so many bytes of the large pool. It fails if the pool's usage would then
+// exceed limit, or if the reservation is new to the pool while other requests wait.
+func (b *replyBudget) tryGrowLarge(r *replyReservation, bytes, limit int) bool {
 	if bytes <= r.large {
 		return true
 	}
@@ -86,20 +98,21 @@ func (b *replyBudget) tryGrowLarge(r *room, bytes, limit int) bool {
 		return false
 	}
 	b.large += bytes - r.large
-	b.modest.Release(r.modest)
-	r.modest, r.large = 0, bytes
+	b.small.Release(r.small)
+	r.small, r.large = 0, bytes
 	return true
 }
 
-// resize sets the room of a request, even beyond the budget.
-func (b *replyBudget) resize(r *room, bytes int) {
-	modest, large := bytes, 0
-	if r.large > 0 || bytes > modestReplyBytes {
-		modest, large = 0, bytes
+// resize sets a reservation to so many bytes, even if that overdraws the budget. Memory that it frees goes to waiting
+// requests.
+func (b *replyBudget) resize(r *replyReservation, bytes int) {
+	small, large := bytes, 0
+	if r.large > 0 || bytes > smallReplyBytes {
+		small, large = 0, bytes
 	}
-	b.modest.Release(r.modest - modest)
+	b.small.Release(r.small - small)
 	change := large - r.large
-	r.modest, r.large = modest, large
+	r.small, r.large = small, large
 	if change == 0 {
 		return
 	}
@@ -109,22 +122,23 @@ func (b *replyBudget) resize(r *room, bytes int) {
 	b.grant()
 }
 
-// wait queues a request for the room that it wants, or refuses it. A read keeps its view.
+// wait queues a request until the target of its reservation is free. It refuses the request if the queue is full. A
+// read keeps its view of the engine while it waits.
 func (b *replyBudget) wait(r *Request) {
-	if r.room.untilMs == 0 {
+	if r.reservation.untilMs == 0 {
 		now := r.store.config.Raft.Elapsed()
-		r.room.untilMs = now + maxRoomWaitMs
+		r.reservation.untilMs = now + maxReservationWaitMs
 		if r.deadline > now {
-			r.room.untilMs = min(r.room.untilMs, now+(r.deadline-now)/2)
+			r.reservation.untilMs = min(r.reservation.untilMs, now+(r.deadline-now)/2)
 		}
 	}
 	if !b.enqueue(r) {
-		b.refuse(r, roomRetryMs)
+		b.refuse(r, reservationRetryMs)
 	}
 }
 
-// enqueue exchanges the room of a request for a place. One that had too little has had its turn, and
-// so comes first.
+// enqueue releases the reservation of a request and adds the request to the queue. It fails if the queue is full or
+// closed. A request whose large reservation was too small has already had its turn, so it goes to the front.
 func (b *replyBudget) enqueue(r *Request) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -132,26 +146,28 @@ func (b *replyBudget) enqueue(r *Request) bool {
 		return false
 	}
 	at := len(b.queue)
-	if r.room.large > 0 {
+	if r.reservation.large > 0 {
 		at = 0
 	}
-	b.modest.Release(r.room.modest)
-	b.large -= r.room.large
-	r.room.modest, r.room.large = 0, 0
+	b.small.Release(r.reservation.small)
+	b.large -= r.reservation.large
+	r.reservation.small, r.reservation.large = 0, 0
 	b.queue = slices.Insert(b.queue, at, r)
 	b.queuedBytes += r.queuedBytes()
 	b.grant()
 	return true
 }
 
-// queuedBytes includes the pages of watches, which do not count as unanswered requests.
+// queuedBytes returns how much the request counts towards maxQueuedBytes. The minimum covers the pages of watches,
+// which do not count as unanswered requests.
 func (r *Request) queuedBytes() int64 { return max(r.bytes, requestOverhead) }
 
-// grant resumes the first requests, as far as their room is free. It requires mu.
+// grant gives the requests at the front of the queue their reservations and resumes them, as far as the large pool
+// allows. The caller holds mu.
 func (b *replyBudget) grant() {
 	for len(b.queue) > 0 {
 		r := b.queue[0]
-		bytes := min(r.room.wanted, b.maxLarge)
+		bytes := min(r.reservation.target, b.maxLarge)
 		if b.large+bytes > b.maxLarge {
 			return
 		}
@@ -159,34 +175,34 @@ func (b *replyBudget) grant() {
 		b.queue = b.queue[1:]
 		b.queuedBytes -= r.queuedBytes()
 		b.large += bytes
-		r.room.large = bytes
+		r.reservation.large = bytes
 		r.resume()
 	}
 }
 
-// resume passes a request that has its room to the loop that goes on with it.
+// resume hands a request that has got its reservation back to the readers, or to its worker if it is a write.
 func (r *Request) resume() {
 	if r.isRead() {
 		r.store.readers.jobs.post(r)
 		return
 	}
-	r.store.workerOf(r.shard()).inbox.post(writeHasRoom{r})
+	r.store.workerOf(r.shard()).inbox.post(writeReserved{r})
 }
 
-// expire refuses the requests that have waited long enough. It runs at each tick.
+// expire refuses the requests whose time to wait has run out. The store calls it at each tick.
 func (b *replyBudget) expire(nowMs uint64) {
-	for _, r := range b.remove(func(r *Request) bool { return r.room.untilMs <= nowMs }) {
-		if r.isOfLongCall() {
-			b.refuse(r, roomRetryMs)
+	for _, r := range b.remove(func(r *Request) bool { return r.reservation.untilMs <= nowMs }) {
+		if r.isStepOfLongCall() {
+			b.refuse(r, reservationRetryMs)
 		} else {
 			b.refuse(r, kvpb.ShedRetryMs)
 		}
 	}
 }
 
-// isOfLongCall reports whether the request is a step of a scan, a watch or a backup. Its router
-// repeats it, because the client would have to repeat much more.
-func (r *Request) isOfLongCall() bool {
+// isStepOfLongCall reports whether the request is one step of a scan, a watch or a backup. The router retries such a
+// step after a refusal, because the client would have to repeat the whole call.
+func (r *Request) isStepOfLongCall() bool {
 	switch request.KindOf(r.Call) {
 	case request.ScanPage, request.FeedPage, request.PinPage, request.PinGet:
 		return true
@@ -207,6 +223,7 @@ func (b *replyBudget) close() {
 	}
 }
 
+// remove takes the matching requests out of the queue and returns them. That may let the requests behind them resume.
 func (b *replyBudget) remove(matches func(*Request) bool) (removed []*Request) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -222,6 +239,7 @@ func (b *replyBudget) remove(matches func(*Request) bool) (removed []*Request) {
 	return removed
 }
 
+// refuse answers a request with BUSY, and advises a retry after retryMs.
 func (b *replyBudget) refuse(r *Request, retryMs uint32) {
 	c := &r.store.config
 	b.refusals.Inc()
@@ -234,7 +252,7 @@ func (b *replyBudget) refuse(r *Request, retryMs uint32) {
 func (b *replyBudget) used() int64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return int64(b.large) + b.modest.Used()
+	return int64(b.large) + b.small.Used()
 }
 
 func (b *replyBudget) waiters() int {

@@ -370,7 +370,7 @@ func (x *replyRig) checkFlood(call func(client int) *kvpb.Request) *kvpb.Respons
 	x.must(getCall("small"))
 	x.must(putCall("small", "v"))
 	if x.replies.waiters() > 0 {
-		x.pass(maxRoomWaitMs * time.Millisecond)
+		x.pass(maxReservationWaitMs * time.Millisecond)
 	}
 	for i, p := range calls {
 		if d := p.GetError(); p.Response == nil || d != nil && (i == 0 || d.Reason != kvpb.Reason_REASON_BUSY) {

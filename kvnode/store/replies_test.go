@@ -129,7 +129,7 @@ func TestAnOpThatNeedsMoreThanTheBudgetRunsAlone(t *testing.T) {
 	x.wantNoRoomInUse()
 }
 
-func TestModestRequestsPassThoseThatWaitForRoom(t *testing.T) {
+func TestSmallRequestsPassThoseThatWaitForAReservation(t *testing.T) {
 	x := newReplyRig(t)
 	x.must(fillCall("h", 500, "a"))
 	for _, key := range []string{"a", "b", "c", "d"} {
@@ -155,7 +155,7 @@ func TestARequestWithoutRoomIsShedAndHasNoEffect(t *testing.T) {
 	applied := x.handle().appliedIndex.Load()
 	shed := []*pendingCall{x.waits(write.OpRead([]byte("c"), wholeList)), x.waits(txn), x.waits(appending)}
 	page := x.waits(pageCall("large", ""))
-	x.pass(maxRoomWaitMs * time.Millisecond)
+	x.pass(maxReservationWaitMs * time.Millisecond)
 	for i, p := range shed {
 		if !x.wantRefusal(p, kvpb.Reason_REASON_BUSY, "read less at once").IsShed() {
 			t.Errorf("the router would repeat request %d", i)

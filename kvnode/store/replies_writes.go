@@ -12,29 +12,30 @@ import (
 
 // A write can return or rewrite far more than it carries: the values that a transaction reads, a
 // previous value, the value that it appends to. Once it is in the log, every replica must build all
-// that. So the leader takes room for it first:
+// that. So the leader reserves memory for the write before it proposes it:
 //
-//	it needs no stored value    none, or room for the reply of a pop
-//	half of the budget is free  room for the most that it can need
-//	otherwise                   a reader measures the values as they are now
+//	if                                it reserves
+//	the write needs no stored value   nothing, or the reply of a pop
+//	half of the large pool is free    the most that the write can need
+//	otherwise                         what a reader measures from the current values
 //
-// Room for the most would let only a few small writes be in flight, and measuring them all would
-// cost each write a read.
+// Always reserving the most would allow only a few writes in flight, and always measuring would add a read to
+// each write.
 
-// holdForRoom reports whether an admitted request has left the worker to get room. It then comes
-// back as writeHasRoom.
-func (w *worker) holdForRoom(h *replicaHandle, r *Request) bool {
-	if r.isRead() || r.room.measured || !h.raft.Leads() {
+// parkForReservation reserves memory for an admitted write. It reports true if the write must wait or be measured
+// first. The write has then left the worker, and returns as a writeReserved event.
+func (w *worker) parkForReservation(h *replicaHandle, r *Request) bool {
+	if r.isRead() || r.reservation.measured || !h.raft.Leads() {
 		return false
 	}
 	b := w.store.replies
 	known, unknown := outputOf(&r.proposal.Command)
 	switch {
-	case unknown == 0 && r.use(known):
+	case unknown == 0 && r.reserveReply(known):
 		return false
 	case unknown == 0:
-		r.awaitRoom()
-	case b.tryGrowLarge(&r.room, known+unknown, b.maxLarge/2):
+		r.awaitReservation()
+	case b.tryGrowLarge(&r.reservation, known+unknown, b.maxLarge/2):
 		return false
 	default:
 		w.beginMeasuring(h, r)
@@ -42,8 +43,8 @@ func (w *worker) holdForRoom(h *replicaHandle, r *Request) bool {
 	return true
 }
 
-// outputOf bounds the memory that a command causes beyond its own bytes. The unknown part depends on
-// stored values.
+// outputOf returns upper bounds of the memory that a command needs beyond its own bytes. known follows from the
+// command alone, and unknown is the worst case of what depends on stored values.
 func outputOf(c *command.Command) (known, unknown int) {
 	popped := 0
 	for op := range operations(c) {
@@ -52,14 +53,14 @@ func outputOf(c *command.Command) (known, unknown int) {
 		case op.Kind == command.CollectionRead:
 			unknown += collection.MaxReply
 		case op.Kind == command.Collection && op.Number == 0 && collection.CodeOf(op.Value).Reads():
-			popped = fsm.MaxOutcomeBytes // of the whole command (C12)
+			popped = fsm.MaxOutcomeBytes // this limit holds for all pops of the command together (C12)
 		}
 		unknown += valueCopies(op) * command.MaxValue
 	}
 	return known + popped, unknown
 }
 
-// operations yields the parts of a command, or the command if it has none.
+// operations yields the writes of a batch or transaction, or the command itself if it has none.
 func operations(c *command.Command) iter.Seq[*command.Command] {
 	return func(yield func(*command.Command) bool) {
 		if len(c.Writes) == 0 {
@@ -74,7 +75,8 @@ func operations(c *command.Command) iter.Seq[*command.Command] {
 	}
 }
 
-// valueCopies counts how often an operation may keep the string under its key until its entry is applied.
+// valueCopies returns how many copies of its key's stored string an operation may hold in memory until its entry is
+// applied.
 func valueCopies(op *command.Command) (n int) {
 	if op.ReturnPrevious || op.Kind.IsWrite() && op.Condition.Guard != command.Unguarded {
 		n++
@@ -85,6 +87,7 @@ func valueCopies(op *command.Command) (n int) {
 	return n
 }
 
+// beginMeasuring passes a write to the readers with the shard's current view, so that measureWrite runs for it.
 func (w *worker) beginMeasuring(h *replicaHandle, r *Request) {
 	c := &r.proposal.Command
 	r.long = len(c.Writes) > firstMultiGet
@@ -98,7 +101,8 @@ func (w *worker) beginMeasuring(h *replicaHandle, r *Request) {
 	w.confirmed = append(w.confirmed, r)
 }
 
-// measureWrite runs on a reader. It ignores what cannot be read: the applier decides about that.
+// measureWrite estimates the memory of a write from the stored values, reserves it, and then resumes or queues the
+// write. It runs on a reader. It ignores read errors, because the applier decides the outcome of the write.
 func (r *Request) measureWrite() {
 	c := &r.proposal.Command
 	bytes, _ := outputOf(c)
@@ -116,25 +120,27 @@ func (r *Request) measureWrite() {
 		reply, opWork := r.measureOp(op)
 		bytes += reply
 		work += opWork
-		if work >= command.MaxTxnReturned { // the remaining ops are not worth their time
+		if work >= command.MaxTxnReturned { // measuring the remaining ops would take too long, so assume the most
 			bytes += 2 * command.MaxTxnReturned // the replies, and the nodes that they come from
 		}
 	}
 	r.releaseView()
 	r.read.View = nil
-	if r.use(bytes) {
+	if r.reserveReply(bytes) {
 		r.resume()
 	} else {
-		r.awaitRoom()
+		r.awaitReservation()
 	}
 }
 
+// valueLength returns the stored size of a key's record, or zero if it is absent or cannot be read.
 func (r *Request) valueLength(key []byte) (bytes int) {
 	_ = r.read.View.GetMany([][]byte{keys.AppendData(nil, key)}, func(_ int, value []byte, _ bool) { bytes = len(value) })
 	return bytes
 }
 
-// measureOp runs a modest op. For any other it returns the work at which measureWrite assumes the most.
+// measureOp runs a reading op, and returns the size of its reply and the work that it took. It stops an op that needs
+// more than smallReplyBytes, and then returns so much work that measureWrite assumes the worst case.
 func (r *Request) measureOp(c *command.Command) (replyBytes, work int) {
 	op, err := collection.ParseOp(c.Value)
 	if err != nil || op.Code.Writes() {
@@ -142,22 +148,23 @@ func (r *Request) measureOp(c *command.Command) (replyBytes, work int) {
 	}
 	var result collection.Result
 	err = r.readKey(c.Key, func(k *keyReader) (err error) {
-		k.meter.limit = modestReplyBytes
+		k.meter.limit = smallReplyBytes
 		result, err = k.run(&op, c.Value, k, r.at.leader)
 		return err
 	})
-	if errors.Is(err, errNoRoom) {
+	if errors.Is(err, errReplyBudgetFull) {
 		return 0, command.MaxTxnReturned
 	}
 	return len(result.Reply), result.Work
 }
 
-// writeHasRoom returns a write to its worker. It is admitted again, because much may have changed.
-type writeHasRoom struct{ request *Request }
+// writeReserved is the event that returns a write to its worker once it has its reservation. The worker admits the
+// write again, because the leadership or the locks may have changed meanwhile.
+type writeReserved struct{ request *Request }
 
-func (e writeHasRoom) handle(w *worker) {
-	e.request.room.measured = true
+func (e writeReserved) handle(w *worker) {
+	e.request.reservation.measured = true
 	w.handleRequests([]*Request{e.request})
 }
 
-func (e writeHasRoom) abandon() { e.request.refuse(e.request.store.shuttingDown(e.request.shard())) }
+func (e writeReserved) abandon() { e.request.refuse(e.request.store.shuttingDown(e.request.shard())) }

@@ -49,7 +49,8 @@ type Request struct {
 	// sawExpired is set once a read has met an expired record. Its result then depends on the shard's
 	// time, which any entry may have advanced.
 	sawExpired bool
-	room       room
+	// reservation is the request's share of the store's memory for replies.
+	reservation replyReservation
 	// reader is the step of the reader that serves it. A long read shows its progress there.
 	reader *watchedStep
 }
@@ -84,9 +85,9 @@ func (r *Request) send(response *kvpb.Response) {
 		r.store.reserved.Add(-r.bytes)
 	}
 	if r.AwaitsSent {
-		r.keepRoomFor(response)
+		r.reserveForResponse(response)
 	} else {
-		r.releaseRoom()
+		r.releaseReservation()
 	}
 	if r.proposal != nil { // it stays reachable as long as the other requests of its message
 		r.proposal.Outcome = effect.Outcome{}

@@ -14,7 +14,7 @@ func (r *Request) serveMergedPage() {
 	ask := r.Call.GetScanPage()
 	page := r.merged.read(r.newPageBuilder(ask), r.store.config.CacheFull)
 	if page == nil {
-		r.awaitRoom()
+		r.awaitReservation()
 		return
 	}
 	page.Merged = true
@@ -33,7 +33,7 @@ func (r *Request) serveMergedPage() {
 
 // read merges the shards, each at the time of its iterator. It leaves out a shard at its first error,
 // with the records that it has added: a page of that shard alone will handle the error. It returns nil
-// if there is no room for a first record.
+// if the reply budget has no memory for a first record.
 //
 // All iterators are open at once, and each holds a block, which may have a large value. So the
 // remaining shards are left out too when the engine's cache is full of such blocks.
@@ -55,7 +55,7 @@ func (m *mergedPage) read(b pageBuilder, cacheFull func() bool) *kvpb.ScanPageRe
 	var owners []*pageShard // of the records
 	for len(h.cursors) > 0 && !b.full() {
 		c := h.cursors[0]
-		if !b.makeRoom(c.key, c.it.Value()) {
+		if !b.reserveRow(c.key, c.it.Value()) {
 			break
 		}
 		err := b.add(c.key, c.it.Value(), c.one.at)

@@ -315,7 +315,7 @@ func (s *Store) halt() {
 
 // release frees the resources of the loops after they have ended.
 func (s *Store) release() {
-	s.replies.close() // first, or it would pass the room of refused requests to others
+	s.replies.close() // first, or it would pass the reservations of refused requests to others
 	for _, w := range s.workers {
 		w.close()
 		w.applier.close()

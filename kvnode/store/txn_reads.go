@@ -82,8 +82,8 @@ func (r *Request) fetch(ask *kvpb.FetchRequest) (*kvpb.Response, error) {
 		response.Unchanged = true
 		return &a.response, nil
 	}
-	if !r.use(len(ask.Keys) * recordOverhead) {
-		return nil, errNoRoom
+	if !r.reserveReply(len(ask.Keys) * recordOverhead) {
+		return nil, errReplyBudgetFull
 	}
 	f := fetcher{request: r, omitValues: ask.OmitValues, room: bound(ask.MaxBytes, command.MaxTxnReturned)}
 	f.records = make([]kvpb.GetResponse, len(ask.Keys))
@@ -143,8 +143,8 @@ func (f *fetcher) runOp(i int, key, op []byte) {
 	if len(got.Value) > f.room {
 		got.Value = nil
 	}
-	if f.err == nil && !f.request.use(len(got.Value)) {
-		f.err = errNoRoom
+	if f.err == nil && !f.request.reserveReply(len(got.Value)) {
+		f.err = errReplyBudgetFull
 	}
 	f.room -= len(got.Value)
 	f.work += work
@@ -183,7 +183,7 @@ func (f *fetcher) add(i int, key, value []byte) {
 		f.err = errUndecided
 	case !record.Expired(at.shard):
 		if !f.request.fill(&record, &f.records[i], &kvpb.GetRequest{OmitValue: f.omitValues || len(record.Value) > f.room}) {
-			f.err = errNoRoom
+			f.err = errReplyBudgetFull
 		}
 		f.room -= len(f.records[i].Value)
 	}

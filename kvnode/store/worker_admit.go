@@ -18,7 +18,7 @@ func (w *worker) handleRequests(requests []*Request) {
 			r.refuse(d)
 			continue
 		}
-		if w.holdForRoom(h, r) {
+		if w.parkForReservation(h, r) {
 			continue
 		}
 		if !r.isRead() && r.isStep() {

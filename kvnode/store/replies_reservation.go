@@ -1,0 +1,173 @@
+package store
+
+import (
+	"errors"
+	"hash/crc32"
+	"sync"
+
+	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/collection"
+)
+
+// replyReservation is a request's share of the replyBudget. It belongs to the goroutine that currently owns the
+// request.
+type replyReservation struct {
+	// small and large are the bytes reserved in the pools for small and for large replies. At most one of them is not
+	// zero.
+	small, large int
+	// used is the size of the reply that has been built so far.
+	used int
+	// target is the size of the reservation that the request waits for.
+	target int
+	// untilMs is the time, on the store's Elapsed clock, at which the request stops waiting. It is zero before the
+	// first wait.
+	untilMs uint64
+	// measured says that a write has reserved all the memory that it needs, and may be proposed.
+	measured bool
+}
+
+var (
+	// errReplyBudgetFull ends an attempt of a read that must wait for a larger reservation.
+	errReplyBudgetFull = errors.New("there is no room for the reply")
+	// reservationPending is the placeholder response of a read that must wait for a larger reservation.
+	reservationPending = &kvpb.Response{}
+)
+
+// reserveReply reserves memory for bytes that are about to be added to the reply. If it returns false, the request
+// must wait for a reservation, or end its page early.
+func (r *Request) reserveReply(bytes int) bool {
+	total, ahead := r.reservation.used+bytes, r.reservation.used/8 // reserving ahead lets a page take the lock seldom
+	if !r.hasReserved(total) && !r.store.replies.tryGrow(&r.reservation, total+ahead) {
+		r.reservation.target = reservationGrowth*r.reservation.used + bytes
+		return false
+	}
+	r.reservation.used = total
+	return true
+}
+
+// hasReserved reports whether a reply of so many bytes fits the request's reservation, or needs none.
+func (r *Request) hasReserved(bytes int) bool {
+	return bytes <= max(freeReplyBytes, r.reservation.small, r.reservation.large)
+}
+
+// awaitReservation drops the partial reply and queues the request. It starts over once the target of its reservation
+// is granted.
+func (r *Request) awaitReservation() {
+	r.found, r.reservation.used = nil, 0
+	r.store.replies.wait(r)
+}
+
+// reserveForResponse resizes the request's reservation to the memory of its finished response.
+func (r *Request) reserveForResponse(response *kvpb.Response) {
+	records := len(response.GetScanPage().GetRecords()) + len(response.GetPinPage().GetRecords()) + len(response.GetFetch().GetRecords())
+	bytes := response.SizeVT() + records*recordOverhead
+	if bytes <= freeReplyBytes {
+		bytes = 0
+	}
+	r.store.replies.resize(&r.reservation, bytes)
+}
+
+// releaseReservation frees the reservation of a request whose reply has been dropped or sent.
+func (r *Request) releaseReservation() {
+	r.reservation.used = 0
+	r.store.replies.resize(&r.reservation, 0)
+}
+
+// Sent frees the reservation of a request that has AwaitsSent set. The caller must not use the response afterwards.
+func (r *Request) Sent() { r.releaseReservation() }
+
+// opMeter reserves memory for an op on a collection while the op runs. It implements collection.Meter.
+type opMeter struct {
+	request *Request
+	key, op []byte
+	// limit, if it is not zero, makes the meter end the op at so many bytes instead of reserving memory.
+	limit int
+
+	// peak is the most memory that the op has asked for. It is zero while the op is too small to need a reservation.
+	peak int
+	// id is the hash of key and op under which opSizes remembers the op. It is set together with peak.
+	id uint32
+}
+
+// Allow reserves memory for an op that now needs so many bytes, or fails with errReplyBudgetFull. A small op needs no
+// reservation, because each reader runs only one at a time.
+func (m *opMeter) Allow(bytes int) error {
+	if bytes <= max(m.peak, budget.FreeBytes) {
+		return nil
+	}
+	r := m.request
+	sizes, nowMs := &r.store.replies.sizes, r.store.config.Raft.Elapsed
+	needed := bytes
+	if m.peak == 0 {
+		m.id = crc32.Update(crc32.ChecksumIEEE(m.key), crc32.IEEETable, m.op)
+		needed = max(bytes, sizes.get(m.id, nowMs()))
+	}
+	m.peak = bytes
+	if m.reserve(needed, bytes/8) {
+		return nil
+	}
+	if needed == bytes {
+		needed = estimateOpSize(bytes)
+		sizes.set(m.id, needed, nowMs())
+	}
+	r.reservation.target = r.reservation.used + needed
+	return errReplyBudgetFull
+}
+
+// estimateOpSize returns the reservation to wait for after an op has failed to reserve so many bytes. A large op asks
+// for the largest possible reply and its nodes at once. With smaller steps, many such ops would run together, and all
+// would have to start over.
+func estimateOpSize(bytes int) int {
+	if bytes <= smallReplyBytes {
+		return reservationGrowth * bytes
+	}
+	return max(reservationGrowth*bytes, 2*collection.MaxReply)
+}
+
+// reserve reports whether the op may use so many bytes. If it must enlarge the reservation, it asks for ahead more.
+func (m *opMeter) reserve(bytes, ahead int) bool {
+	if m.limit > 0 {
+		return bytes <= m.limit
+	}
+	r := m.request
+	total := r.reservation.used + bytes
+	return r.hasReserved(total) || r.store.replies.tryGrow(&r.reservation, total+ahead)
+}
+
+// finish records the peak of an op that has completed, so that the same op can reserve it at once next time.
+func (m *opMeter) finish() {
+	if s := m.request.store; m.peak > 0 {
+		s.replies.sizes.set(m.id, m.peak, s.config.Raft.Elapsed())
+	}
+}
+
+// opSizes is a small cache of the memory that large ops have recently needed. Hundreds of clients may wait for one
+// collection, and each would otherwise read a part of it only to learn the same size. A wrong size costs only time. It
+// is safe for concurrent use.
+type opSizes struct {
+	mu    sync.Mutex
+	slots [1024]opSize
+}
+
+type opSize struct {
+	id      uint32
+	bytes   int
+	untilMs uint64
+}
+
+// get returns the remembered size of an op, or zero if it is unknown or has expired.
+func (s *opSizes) get(id uint32, nowMs uint64) int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if known := s.slots[id%uint32(len(s.slots))]; known.id == id && nowMs < known.untilMs {
+		return known.bytes
+	}
+	return 0
+}
+
+func (s *opSizes) set(id uint32, bytes int, nowMs uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.slots[id%uint32(len(s.slots))] = opSize{id: id, bytes: bytes, untilMs: nowMs + opSizeLifetimeMs}
+}
