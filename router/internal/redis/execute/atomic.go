@@ -10,7 +10,8 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// startAtomic sends the requests as one Txn, whose answers become their responses.
+// startAtomic sends the requests of a command such as MSET as one Txn. Each request gets its part of the Txn's
+// response.
 func (e *Executor) startAtomic(c *Client, requests []Request) {
 	txn := &kvpb.TxnRequest{NonAtomic: true, ThenOps: make([]*kvpb.TxnOp, 0, len(requests))}
 	for _, r := range requests {
@@ -18,21 +19,25 @@ func (e *Executor) startAtomic(c *Client, requests []Request) {
 			txn.ThenOps = append(txn.ThenOps, write.ToTxn(r.Request))
 		}
 	}
-	if len(txn.ThenOps) < 2 { // the keys are equal or invalid
+	// The other keys are duplicates or invalid, so there is nothing to make atomic.
+	if len(txn.ThenOps) < 2 {
 		e.startPerKey(c, requests)
 		return
 	}
 	x := e.newExecution(c, Request{Request: &kvpb.Request{Call: &kvpb.Request_Txn{Txn: txn}}})
 	x.atomic = requests
-	if len(txn.ThenOps) > optimistic.MaxKeys { // as much work as the commit of a wide job (X30)
+	// Such a Txn is as much work as the commit of a wide job, and gets as much time (X30).
+	if len(txn.ThenOps) > optimistic.MaxKeys {
 		x.deadline = time.Now().Add(optimistic.WideTimes * e.config.Store.Timeout())
 	}
-	// A shard keeps only a small outcome for retries (T4), and the results of puts are known.
+	// A shard keeps only a small result for retries (T4). A large MSET needs none, because the results of puts are
+	// known.
 	x.quiet = len(txn.ThenOps) > command.MaxBatch && requests[0].Request.GetPut() != nil
 	x.start(false)
 }
 
-// respondToEach gives each request its answer from the response to the Txn, or all of them its error.
+// respondToEach gives each request its answer from the response to their Txn. If the Txn has failed, all get its error.
+// quiet says that the Txn consists of puts and has returned no answers.
 func respondToEach(requests []Request, response *kvpb.Response, quiet bool) {
 	answers := response.GetTxn().GetAnswers()
 	if quiet && response.GetError() == nil {
@@ -51,8 +56,8 @@ func respondToEach(requests []Request, response *kvpb.Response, quiet bool) {
 	}
 }
 
-// noteNotAtomic records why a command runs per key after all. If the level is too low, the commands that
-// follow do so from the start.
+// noteNotAtomic records why a command that was meant to be atomic runs per key. If the cause is the feature level and
+// not the size, it confines the runner, so that the next commands run per key from the start.
 func (e *Executor) noteNotAtomic(why transact.Refusal) {
 	if why == transact.TooLarge {
 		e.Oversized.Add(1)
@@ -61,7 +66,7 @@ func (e *Executor) noteNotAtomic(why transact.Refusal) {
 	e.config.Runner.Confine()
 }
 
-// startPerKey sends the requests separately. It blocks only if there are more than maxInFlight.
+// startPerKey sends each request by itself. It blocks only if there are more than maxInFlight requests.
 func (e *Executor) startPerKey(c *Client, requests []Request) {
 	inFlight := make(chan struct{}, maxInFlight)
 	for _, r := range requests {
@@ -75,4 +80,29 @@ func (e *Executor) startPerKey(c *Client, requests []Request) {
 			r.Respond(response)
 		})
 	}
+}
+
+// startSharedRead sends a read-only Txn that joins the reads of several commands. It uses StartTxn even for one hash,
+// because Start would send the Txn through the Raft log.
+func (e *Executor) startSharedRead(c *Client, r Request) {
+	e.config.Store.StartTxn(c.Context, r.Request, transact.Options{}, func(result transact.Result) { r.Respond(result.Response) })
+}
+
+// NthRead returns the response to the op with index n of a Command.SharedRead. ops is the Txn of that command, and all
+// is the response to it.
+//
+// If the replies did not fit into one response, or the shard's feature level is too low, NthRead runs the op alone and
+// waits for it. Call it in the order of the ops, when each reply is due, so that only one such reply is in memory at a
+// time.
+func (e *Executor) NthRead(c *Client, ops *kvpb.TxnRequest, all *kvpb.Response, n int) (response *kvpb.Response, ranAlone bool) {
+	if all.GetError() == nil {
+		return write.FromTxn(all.GetTxn().Answers[n]), false
+	}
+	if sharedRead.after(transact.Result{Response: all}) != perKey {
+		return all, false
+	}
+	responses := make(chan *kvpb.Response, 1)
+	alone := &kvpb.Request{Call: &kvpb.Request_Get{Get: ops.ThenOps[n].GetGet()}}
+	e.config.Store.Start(c.Context, alone, func(r *kvpb.Response) { responses <- r })
+	return <-responses, true
 }

@@ -1,20 +1,29 @@
-// Package execute chooses how a Redis command commits, and changes that choice after a refusal. No
-// other package of the Redis side does either.
+// Package execute chooses the strategy with which a Redis command commits, and the next strategy after a refusal.
 //
-// A connection describes what it wants as one Command: a request, several that must take effect
-// together, or a function. Executor.Start picks the first way, and the table in ways.go each further
-// one. Below it, package dispatch retries a request and package transact picks the phases of a
+// A connection describes what it wants as one Command: a request, several requests that must take effect
+// together, or a function. Executor.Start picks the first strategy, and the table nextStrategies each further one.
+//
+// Two other packages take part in that choice:
+//
+//   - Package resp decides when to join the commands of an ordered pipeline into one Txn. If RunsPerCommand says
+//     so after a refusal, resp runs them again one by one. It also tries an EXEC with APPEND as a Txn, and falls
+//     back to a function by itself.
+//   - Package optimistic decides how a job commits, and changes that after a refusal without this table. It may
+//     confine a round to one hash, commit its jobs separately, or copy a collection instead of renaming it. While
+//     it is confined, CanBeAtomic makes commands such as MSET run per key.
+//
+// Below all strategies, package dispatch retries a request and package transact picks the phases of a
 // transaction, for all protocols alike.
 //
-// The Executor has only counters. The state of a command belongs to the goroutine on which its latest
-// response has arrived. The package checks no rights, and must not import resp.
+// The Executor holds no state of any command. That state belongs to the goroutine on which the command's latest
+// response has arrived. The package checks no permissions, and must not import resp.
 //
 //	to change                                              edit
-//	the first way of a command                             executor.go
-//	whether MSET is atomic; what EXEC becomes              plan.go
-//	the way that follows a refusal                         ways.go
+//	the first strategy of a command                        executor.go, strategies.go
+//	whether MSET is atomic, and how an EXEC runs           plan.go
+//	the strategy that follows a refusal                    strategies.go
 //	how a transaction or an op runs as a job               queue.go
 //	how MSET, MGET and DEL become one Txn, or run per key  atomic.go
-//	how pipelined reads of one collection run              reads.go
-//	how often a job is defeated before it tries locks      limits.go
+//	how pipelined reads share one Txn                      atomic.go
+//	the conflicts allowed before falling back to locks     limits.go
 package execute

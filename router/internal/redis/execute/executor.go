@@ -16,83 +16,93 @@ type Store interface {
 	// Start executes r and calls respond exactly once, possibly before returning. respond must not
 	// block, and r must not be modified afterwards.
 	Start(ctx context.Context, r *kvpb.Request, respond func(*kvpb.Response))
-	// Timeout is how long Start tries. A command that takes several requests has no more time.
+	// Timeout returns how long Start retries a request. A command that needs several requests has the same time for all
+	// of them.
 	Timeout() time.Duration
-	// StartUntil is Start with an earlier deadline.
+	// StartUntil is like Start, but gives up at an earlier deadline.
 	StartUntil(ctx context.Context, r *kvpb.Request, deadline time.Time, respond func(*kvpb.Response))
-	// StartTxn is Start for a Txn or an atomic batch over any keys, within the limits of X16 and X30.
+	// StartTxn is like Start, but for a Txn or an atomic batch over any keys, within the limits of X16 and X30.
 	StartTxn(ctx context.Context, r *kvpb.Request, o transact.Options, respond func(transact.Result))
 }
 
 // Config connects an Executor to the router.
 type Config struct {
-	Store  Store
+	Store Store
+	// Runner runs the commands that become jobs.
 	Runner *optimistic.Runner
-	// Sample reports the load of a request that has run as a job, and so has not reached Store.
+	// Sample reports a request to the router's load statistics. It is called for requests that have run as jobs,
+	// because Store does not see those.
 	Sample func(caller *guard.Caller, key []byte, r *kvpb.Request, response *kvpb.Response)
-	// RetryTime is how long a defeated transaction may alternate between the queue and locks.
+	// RetryTime bounds how long a transaction that keeps conflicting may alternate between running as a job and taking
+	// locks.
 	RetryTime time.Duration
-	// PerKey makes no command such as MSET atomic.
+	// PerKey is true if commands with several keys, such as MSET, send each key by itself and so are not atomic.
 	PerKey bool
-	// SplitMulti lets EXEC without WATCH run one transaction for each hash.
+	// SplitMulti is true if an EXEC without WATCH may run as one transaction for each hash.
 	SplitMulti bool
 }
 
-// Executor starts commands. It is safe for concurrent use.
+// Executor chooses the first strategy of each command and starts it. It is safe for concurrent use.
 type Executor struct {
-	// Queued counts the requests that became jobs, and Oversized the commands that were too large to be atomic.
-	Queued, Oversized atomic.Int64
+	// Queued counts the requests that have run as jobs.
+	Queued atomic.Int64
+	// Oversized counts the commands that were too large to be atomic.
+	Oversized atomic.Int64
 
-	config         Config
+	config Config
+	// hasCollections is true once an op on a collection has succeeded.
 	hasCollections atomic.Bool
 }
 
 // New returns an Executor.
 func New(c Config) *Executor { return &Executor{config: c} }
 
-// Client is one connection. Its fields may change only while it has no command under way.
+// Client describes one connection. Its fields may change only while none of its commands is in progress.
 type Client struct {
 	Context context.Context
-	Caller  *guard.Caller
-	// Namespace is the ID of the one in which it works.
+	// Caller holds the permissions and quotas of the connection's user.
+	Caller *guard.Caller
+	// Namespace is the ID of the namespace in which the connection works.
 	Namespace uint64
 	// Abandoned reports whether the client has left. It must not block.
 	Abandoned func() bool
 }
 
-// Command is what a client wants done. Exactly one of Request, Atomic and Function is set.
+// Command describes what a client wants done. Exactly one of Request, Atomic and Function is set.
 type Command struct {
 	Request
-	// Atomic are requests of one key each, all reads or all of one kind of write, that should take
-	// effect together. They do so unless the cluster's level is too low or they are too large (X15).
+	// Atomic holds requests of one key each that should take effect together. They are all reads, or all the same kind
+	// of write. They run separately only if they are too large or the cluster's feature level is too low (X15).
 	Atomic []Request
-	// Function decides what it writes by what it reads (T8). Start sets its Context, Client, Namespace and Abandoned.
+	// Function is a job whose writes depend on what it reads, such as a script (T8). Start sets its Context, Client,
+	// Namespace, Payer and Abandoned.
 	Function *optimistic.Job
 
-	// AnyKeys is set if Request is a Txn or an atomic batch with several hashes.
+	// AnyKeys is true if Request is a Txn or an atomic batch whose keys have several hashes.
 	AnyKeys bool
-	// WritesOps is set if Request writes, and holds an op on a collection.
+	// WritesOps is true if Request writes and contains an op on a collection.
 	WritesOps bool
-	// NeedsVersions is set if the response to those ops should have versions, as WATCH needs.
+	// NeedsVersions is true if the response to a request with WritesOps should have versions, which WATCH needs.
 	NeedsVersions bool
-	// KeepsEachWrite is set if Request must not become a job, which would commit only the last of several
-	// writes to one key. Those of different commands must each reach watches and events (X25).
+	// KeepsEachWrite is true if Request writes one key several times for different commands, so that watches and
+	// keyspace events must see each write (X25). It must then not become a job, which would commit only the last write.
 	KeepsEachWrite bool
-	// SharedRead is set if Request is a Txn of the reads of several commands. For ops on one key, take
-	// their responses with NthRead.
+	// SharedRead is true if Request is a Txn that joins the reads of several commands. If those are ops on one key, use
+	// NthRead to get their responses.
 	SharedRead bool
 }
 
-// Request is a request whose rights have been checked.
+// Request is a request whose permissions have been checked, together with the receiver of its response.
 type Request struct {
 	Request *kvpb.Request
-	// Known is the response, if no store is needed to know it.
+	// Known, if set, is the response. The request is then not sent to any store.
 	Known *kvpb.Response
-	// Respond is called once, on any goroutine, and must not block.
+	// Respond receives the response. It is called once, on any goroutine, and must not block.
 	Respond func(*kvpb.Response)
 }
 
-// Start starts a command on its first way.
+// Start chooses the first strategy of a command and starts it. The outcome goes to the Respond of each request, or to
+// the Done of the job.
 func (e *Executor) Start(c *Client, cmd Command) {
 	switch {
 	case cmd.Function != nil:
@@ -109,11 +119,13 @@ func (e *Executor) Start(c *Client, cmd Command) {
 		x := e.newExecution(c, cmd.Request)
 		x.ops, x.needsVersions = true, cmd.NeedsVersions
 		x.start(cmd.KeepsEachWrite)
-	default: // It has no second way, and so needs no state. GET and SET rely on that.
+	// A plain request has no second strategy, so it needs no execution. That keeps GET and SET cheap.
+	default:
 		e.config.Store.Start(c.Context, cmd.Request.Request, cmd.Respond)
 	}
 }
 
+// submit completes a job with the client's identity, and passes it to the runner.
 func (e *Executor) submit(c *Client, j *optimistic.Job) {
 	j.Context, j.Client, j.Abandoned = c.Context, c, c.Abandoned
 	j.Namespace = c.Namespace
@@ -123,5 +135,6 @@ func (e *Executor) submit(c *Client, j *optimistic.Job) {
 	e.config.Runner.Submit(j)
 }
 
-// HasCollections reports whether a store has run an op, which shows that the cluster has their level.
+// HasCollections reports whether an op on a collection has succeeded, which shows that the cluster's feature level
+// supports collections.
 func (e *Executor) HasCollections() bool { return e.hasCollections.Load() }

@@ -1,12 +1,12 @@
 package execute
 
 const (
-	// maxQueuedRuns ends the job of a queued transaction. It is well above what a job needs against
-	// others that respect its claim (X18).
+	// maxQueuedRuns is how often a transaction may run as a job and conflict before it falls back to locks. It is well
+	// above what a job needs against writers that respect its claim (X18).
 	maxQueuedRuns = 8
-	// A command returns from the queue to the stores only while more than 1/lastTryShare of its time is
-	// left. Later, the outcome would often be unknown.
-	lastTryShare = 10
-	// maxInFlight bounds the requests of a command that runs per key.
+	// minTimeLeftShare lets a transaction fall back from a job to locks only while more than 1/minTimeLeftShare of its
+	// time is left. A later attempt would often end with an unknown outcome.
+	minTimeLeftShare = 10
+	// maxInFlight bounds the concurrent requests of a command that runs per key.
 	maxInFlight = 256
 )

@@ -5,11 +5,12 @@ import (
 	"github.com/miruvor/miruvor/shard/command"
 )
 
-// The choices in this file come before a command is planned, because they decide the form of its Command.
+// A connection asks the questions in this file before it plans a command, because the answers decide which kind of
+// Command it builds.
 
-// CanBeAtomic reports whether a command such as MSET goes into Command.Atomic. Otherwise each of its
-// keys is a Command of its own. fits says whether the router's memory could hold all its requests, and
-// oneShard whether it works in a namespace of one shard.
+// CanBeAtomic reports whether the requests of a command with several keys, such as MSET, belong in Command.Atomic.
+// Otherwise each key must be a Command of its own. fits says whether the router's memory can hold all the requests, and
+// oneShard whether the command works in a one-shard namespace.
 func (e *Executor) CanBeAtomic(keys int, fits, oneShard bool) bool {
 	maxKeys := optimistic.MaxKeys
 	if oneShard {
@@ -25,33 +26,36 @@ func (e *Executor) CanBeAtomic(keys int, fits, oneShard bool) bool {
 	return true
 }
 
-// ExecForm is what the queued commands of an EXEC become.
+// ExecForm is the form in which the queued commands of an EXEC run.
 type ExecForm uint8
 
 const (
-	// TxnPerHash is one Txn for each hash. There are several only with Config.SplitMulti.
+	// TxnPerHash runs one Txn for each hash. There are several hashes only with Config.SplitMulti.
 	TxnPerHash ExecForm = iota
-	// TxnOverAnyKeys is one Txn with Command.AnyKeys.
+	// TxnOverAnyKeys runs one Txn with Command.AnyKeys.
 	TxnOverAnyKeys
-	// Function is a Command.Function. Unlike a Txn it can conflict, and then runs again.
+	// Function runs the commands as a Command.Function. Unlike a Txn, that can conflict and then runs again.
 	Function
 )
 
 // Exec describes the queued commands of an EXEC.
 type Exec struct {
-	// Keys include the watched ones.
-	Keys    [][]byte
+	// Keys holds the keys of all commands, and the watched keys.
+	Keys [][]byte
+	// Watches is true if the connection watches any key.
 	Watches bool
-	// NeedsFunction says that a Txn cannot hold one of the commands, such as a script.
+	// NeedsFunction is true if one of the commands, such as a script, cannot be part of a Txn.
 	NeedsFunction bool
-	// MayBeCut says that a store could refuse one command for a limit, while another takes effect (X31).
+	// MayBeCut is true if, in a Txn, a store could refuse one command for a limit while another takes effect
+	// (X31).
 	MayBeCut bool
 }
 
 // FormOfExec chooses the cheapest form that keeps the guarantees of an EXEC.
 func (e *Executor) FormOfExec(x Exec) ExecForm {
 	switch _, oneHash := optimistic.HashOf(x.Keys); {
-	case x.NeedsFunction, oneHash && len(x.Keys) > command.MaxBatch: // a function writes each key once
+	// A function can hold more commands than a Txn of one hash, because it writes each key only once.
+	case x.NeedsFunction, oneHash && len(x.Keys) > command.MaxBatch:
 		return Function
 	case !oneHash && e.config.SplitMulti && !x.Watches:
 		return TxnPerHash

@@ -11,13 +11,15 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// Once a transaction has become a job, its queue holds its hashes. Further writes to those join the
-// queue at once, until it has drained. So do writes to hashes that a round of any router has claimed.
-// A write with ops joins too, because it would otherwise defeat the scripts there (C17).
+// Once a transaction has become a job, its queue holds its hashes. Further transactions that write to those hashes join
+// the queue at once, until it has drained. So do transactions on hashes that a round of any router has claimed. A write
+// to a collection joins too, because it would otherwise make the scripts in the queue conflict (C17).
 
-var errDefeated = kvpb.Errorf(kvpb.Reason_REASON_BUSY, "other writes kept changing the command's keys; nothing was written: try again")
+// errTooManyConflicts ends the job of a transaction that has run maxQueuedRuns times without committing.
+var errTooManyConflicts = kvpb.Errorf(kvpb.Reason_REASON_BUSY, "other writes kept changing the command's keys; nothing was written: try again")
 
-// writesQueuedKeys is false for strings of one hash, which take no locks.
+// writesQueuedKeys reports whether the request writes and uses a hash that a queue or a claim holds, so that it should
+// become a job at once. It is false for a request on strings of one hash, which takes no locks.
 func (x *execution) writesQueuedKeys() bool {
 	runner, txn := x.executor.config.Runner, x.request.GetTxn()
 	if runner.Jobs() == 0 && !runner.Starving() || txn != nil && !write.TxnWrites(txn) {
@@ -28,7 +30,8 @@ func (x *execution) writesQueuedKeys() bool {
 	return (x.ops || !oneHash) && runner.Queued(x.user, keys)
 }
 
-// keysOf returns all keys of a request, and those that it does not just overwrite.
+// keysOf returns all keys of a request, and the subset that a job must read. That subset lacks the keys that a plain
+// put only overwrites.
 func keysOf(r *kvpb.Request) (all, read [][]byte) {
 	add := func(key []byte, overwritten bool) {
 		all = append(all, key)
@@ -56,7 +59,8 @@ func keysOf(r *kvpb.Request) (all, read [][]byte) {
 	return all, read
 }
 
-// enqueue runs the request as a job. The runner commits as the router, so the caller's storage and response are charged here.
+// enqueue runs the request as a job. The runner commits under the router's identity, so enqueue itself charges the
+// caller's quotas for the storage and the response.
 func (x *execution) enqueue() {
 	e, caller := x.executor, x.client.Caller
 	if x.queuedAt.IsZero() {
@@ -76,7 +80,7 @@ func (x *execution) enqueue() {
 		Run: func(_ context.Context, tx *optimistic.Tx) (err error) {
 			runs++
 			if runs > maxQueuedRuns && len(read) > 0 {
-				return errDefeated
+				return errTooManyConflicts
 			}
 			if err := tx.Prefetch(read); err != nil {
 				return err
@@ -100,12 +104,13 @@ func (x *execution) enqueue() {
 	})
 }
 
-// handleJobError lets only a job that was defeated return to the queue later.
+// handleJobError passes the error of a job on to handle. The command may become a job again only if this one failed for
+// too many conflicts, and Config.RetryTime has not passed.
 func (x *execution) handleJobError(err error) {
 	d := kvpb.DetailOf(err)
 	if d == nil {
 		d = kvpb.Detail(kvpb.Reason_REASON_FAULT, "%s", err.Error())
 	}
-	x.lastTry = !errors.Is(err, errDefeated) || time.Since(x.queuedAt) > x.executor.config.RetryTime
+	x.noMoreJobs = !errors.Is(err, errTooManyConflicts) || time.Since(x.queuedAt) > x.executor.config.RetryTime
 	x.handleResponse(kvpb.ErrorResponse(d))
 }

@@ -20,24 +20,24 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// scriptedStore answers transactions with its results in turn, and notes the way of every request.
+// scriptedStore answers transactions with its results in turn, and notes the strategy of every request.
 type scriptedStore struct {
-	mu      sync.Mutex
-	results []transact.Result
-	ways    []string
+	mu         sync.Mutex
+	results    []transact.Result
+	strategies []string
 }
 
 var applied = &kvpb.Response{Answer: &kvpb.Response_Put{Put: &kvpb.PutResponse{Applied: true}}}
 
-func (s *scriptedStore) note(way string) {
+func (s *scriptedStore) note(strategy string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.ways = append(s.ways, way)
+	s.strategies = append(s.strategies, strategy)
 }
 
 // next returns a success once the results are used up.
-func (s *scriptedStore) next(way string) transact.Result {
-	s.note(way)
+func (s *scriptedStore) next(strategy string) transact.Result {
+	s.note(strategy)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.results) == 0 {
@@ -69,8 +69,8 @@ func (s *scriptedStore) StartTxn(_ context.Context, _ *kvpb.Request, o transact.
 	respond(s.next("direct"))
 }
 
-// waysOfMSET runs an MSET of two keys whose transactions get these results.
-func waysOfMSET(t *testing.T, results ...transact.Result) (ways string, failure *kvpb.ErrorDetail) {
+// strategiesOfMSET runs an MSET of two keys whose transactions get these results.
+func strategiesOfMSET(t *testing.T, results ...transact.Result) (strategies string, failure *kvpb.ErrorDetail) {
 	store := &scriptedStore{results: results}
 	runner := optimistic.New(optimistic.Config{
 		StartTxn: func(_ *kvpb.Request, _ transact.Options, respond func(transact.Result)) {
@@ -95,7 +95,7 @@ func waysOfMSET(t *testing.T, results ...transact.Result) (ways string, failure 
 	e.Start(client, execute.Command{Atomic: puts})
 	<-responses
 	failure = (<-responses).GetError()
-	return strings.Join(store.ways, " "), failure
+	return strings.Join(store.strategies, " "), failure
 }
 
 func failed(reason kvpb.Reason) transact.Result {
@@ -109,7 +109,7 @@ var (
 	unavailable = transact.Result{Response: failed(kvpb.Reason_REASON_CROSS_SHARD).Response, Unavailable: true}
 )
 
-func TestARefusalLeadsToTheNextWay(t *testing.T) {
+func TestARefusalLeadsToTheNextStrategy(t *testing.T) {
 	for _, test := range []struct {
 		results []transact.Result
 		want    string
@@ -126,23 +126,23 @@ func TestARefusalLeadsToTheNextWay(t *testing.T) {
 		{[]transact.Result{lockedOut, tooLarge, tooLarge}, "direct queued persistent key key", false},
 		{[]transact.Result{lockedOut, unavailable, unavailable}, "direct queued persistent key key", false},
 	} {
-		if got, failure := waysOfMSET(t, test.results...); got != test.want || (failure != nil) != test.fails {
-			t.Errorf("the ways are %q with the error %v, want %q", got, failure, test.want)
+		if got, failure := strategiesOfMSET(t, test.results...); got != test.want || (failure != nil) != test.fails {
+			t.Errorf("the strategies are %q with the error %v, want %q", got, failure, test.want)
 		}
 	}
 }
 
-func TestNoWayFollowsAnUnknownOutcomeWhateverItsReason(t *testing.T) {
-	for ways, before := range map[string][]transact.Result{
+func TestNoStrategyFollowsAnUnknownOutcomeWhateverItsReason(t *testing.T) {
+	for strategies, before := range map[string][]transact.Result{
 		"direct": nil, "direct queued": {lockedOut}, "direct queued persistent": {lockedOut, tooLarge},
 	} {
 		for reason := range kvpb.Reason_name {
 			unknown := failed(kvpb.Reason(reason))
 			unknown.Response.GetError().Kind = kvpb.Kind_KIND_UNKNOWN
 			unknown.Conflict = lockedOut.Conflict
-			got, failure := waysOfMSET(t, append(slices.Clip(before), unknown)...)
-			if got != ways || failure.GetKind() != kvpb.Kind_KIND_UNKNOWN {
-				t.Errorf("safety violation: after %v the ways are %q with the error %v, want %q", kvpb.Reason(reason), got, failure, ways)
+			got, failure := strategiesOfMSET(t, append(slices.Clip(before), unknown)...)
+			if got != strategies || failure.GetKind() != kvpb.Kind_KIND_UNKNOWN {
+				t.Errorf("safety violation: after %v the strategies are %q with the error %v, want %q", kvpb.Reason(reason), got, failure, strategies)
 			}
 		}
 	}
@@ -160,7 +160,7 @@ func TestJoinedCommandsRunSinglyOnlyAfterARefusal(t *testing.T) {
 }
 
 // C12. A pipeline has merged two ops, whose replies only together are too large. The read of a job is refused as busy.
-func TestAResultThatCannotBeKeptNeverTakesTheDirectWay(t *testing.T) {
+func TestAResultThatCannotBeKeptIsNeverSentDirectly(t *testing.T) {
 	op := collection.AppendOp(nil, &collection.Op{Code: collection.HPersist, Args: make([][]byte, 20_000)})
 	half := write.OpWrite([]byte("h"), op, 0)
 	batch := &kvpb.BatchWriteRequest{Writes: []*kvpb.Write{write.ToBatch(half), write.ToBatch(half)}}
@@ -181,8 +181,8 @@ func TestAResultThatCannotBeKeptNeverTakesTheDirectWay(t *testing.T) {
 			Request:   execute.Request{Request: request, Respond: func(r *kvpb.Response) { responses <- r }},
 			WritesOps: true, KeepsEachWrite: keepsEachWrite,
 		})
-		if response := <-responses; len(store.ways) > 0 || response.GetError() == nil || execute.RunsPerCommand(response) != keepsEachWrite {
-			t.Errorf("%v after the ways %q", response, store.ways)
+		if response := <-responses; len(store.strategies) > 0 || response.GetError() == nil || execute.RunsPerCommand(response) != keepsEachWrite {
+			t.Errorf("%v after the strategies %q", response, store.strategies)
 		}
 	}
 }
