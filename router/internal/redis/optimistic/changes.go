@@ -8,26 +8,34 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// The commit holds the writes of every job, in the order of the jobs (X25). A shard gives each write
-// a version and records it as a change, so a watch sees the same as if each job had committed alone.
+// The commit holds the writes of every job, in the order of the jobs (X25). A shard gives each write a version and
+// records it as a change, so a watch sees the same events as if each job had committed alone.
 
-// change is what the current job has done to a key.
+// change is the net effect of the current job on one key.
 type change struct {
-	newValue bool         // what the key held was deleted or overwritten
-	expiry   *kvpb.Expiry // nil if the job has kept it
-	ops      []sentOp     // that have changed the key since newValue
-	opBytes  int
+	// newValue is true if the job has deleted or overwritten the key's previous value.
+	newValue bool
+	// expiry is the expiry that the job has set, or nil if it has kept the previous one.
+	expiry *kvpb.Expiry
+	// ops are the job's ops on the key's collection, since the job last deleted or overwrote the key.
+	ops []sentOp
+	// opBytes is the size of ops in the commit.
+	opBytes int
 }
 
 func (c *change) empty() bool { return !c.newValue && c.expiry == nil && len(c.ops) == 0 }
 
-// changes are the writes of the jobs that have succeeded.
+// changes collects the writes of the jobs that have succeeded in an attempt.
 type changes struct {
-	writes  []*kvpb.TxnOp
-	ops     bool // some change collections
-	renames bool // some rename them
-	opWork  int  // of all ops
-	// conditional is set if one fails when its key has expired earlier in the commit.
+	// writes are the operations of the commit, in order.
+	writes []*kvpb.TxnOp
+	// ops is true if a write changes a collection.
+	ops bool
+	// renames is true if a write renames a collection.
+	renames bool
+	// opWork is the work (C11) that the ops on collections will cause in the stores.
+	opWork int
+	// conditional is true if a write requires its key to exist; see conditionAfter.
 	conditional bool
 }
 
@@ -36,7 +44,7 @@ var (
 	ifPresent  = &kvpb.Condition{Is: &kvpb.Condition_Present{Present: true}}
 )
 
-// accept adds the changes of a job that has succeeded to the commit. They stay part of tx.size.
+// accept adds the changes of the current job, which has succeeded, to the commit. They continue to count in tx.size.
 func (tx *Tx) accept() {
 	tx.acceptRenames()
 	for key, before := range tx.undo {
@@ -54,9 +62,9 @@ func (tx *Tx) accept() {
 	tx.job.commitCost = tx.commitCost
 }
 
-// conditionAfter returns the condition for a change that builds on the key's state. If an earlier job
-// has set a time at which the key expires, that time can pass before the commit. The earlier write then
-// deletes the key, and this one must not create it again.
+// conditionAfter returns the condition that a change needs if it builds on the key's previous state, or nil. If an
+// earlier job has set an absolute expiry, that time can pass before the commit. The earlier write then deletes the key,
+// and this write must fail instead of creating the key again.
 func conditionAfter(before *entry, c *change) *kvpb.Condition {
 	if replacesAll := c.newValue && (c.expiry != nil || len(c.ops) > 0); replacesAll || before.newExpiry.GetAtMs() == 0 {
 		return nil
@@ -64,6 +72,7 @@ func conditionAfter(before *entry, c *change) *kvpb.Condition {
 	return ifPresent
 }
 
+// add appends the writes for the current job's change of an entry. condition may be nil.
 func (all *changes) add(e *entry, condition *kvpb.Condition) {
 	all.conditional = all.conditional || condition != nil
 	if len(e.ops) > 0 {
@@ -78,12 +87,13 @@ func (all *changes) add(e *entry, condition *kvpb.Condition) {
 	all.writes = append(all.writes, write.ToTxn(w.Request()))
 }
 
-// write returns one write with the effect of a change without ops.
+// write returns the single write that has the effect of the entry's change. The change must have no ops.
 func (e *entry) write(condition *kvpb.Condition) write.Write {
 	switch {
 	case !e.exists:
 		return write.Write{Op: command.Delete, Key: e.key}
-	case !e.newValue: // it fails on an absent key without a condition
+	// An Expire needs no condition, because it fails on an absent key anyway.
+	case !e.newValue:
 		return write.Write{Op: command.Expire, Key: e.key, Expiry: e.expiry}
 	}
 	return write.Write{Op: command.Put, Key: e.key, Value: e.value, Expiry: cmp.Or(e.expiry, keepExpiry), Condition: condition}

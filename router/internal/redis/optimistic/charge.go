@@ -1,40 +1,41 @@
 package optimistic
 
 import (
-	"time"
-
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/scheduler"
 	"github.com/miruvor/miruvor/router/routing/transact"
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// A round sends its requests as the router, because its jobs may belong to several users. So it charges
-// each job itself for what the stores do for it (docs/operations/security.md):
+// A round sends its requests under the router's identity, because its jobs may belong to several users. So the round
+// itself charges each job for its work in the stores (docs/operations/security.md):
 //
-//   - A read counts its bytes and the work that the store reports. The job that asks for it first pays,
-//     whatever comes of its run.
-//   - A commit counts the bytes of the job's writes and the work of its ops. The round has run those with
-//     the store's own code, so it knows their work beforehand.
+//   - A read costs its bytes and the work that the store reports. The job that first requests it pays, even if that job
+//     fails.
+//   - A commit costs the bytes of the job's writes and the work of its ops. The round has run those ops with the
+//     store's own code, so it knows their work in advance.
 //
-// It therefore also knows which job is costly. Such a job commits alone, and its commit waits like the
-// costly write of a client.
+// The round therefore also knows which jobs are costly. Such a job commits alone, and its commit is throttled like any
+// other costly write of its user.
 
-// Payer is charged for a job. Its methods must not block.
+// Payer is charged for the resources that a job uses. Its methods must not block.
 type Payer interface {
-	// ChargeTime gets the time for which Run has computed, as it passes.
-	ChargeTime(time.Duration)
-	// ChargeWork gets the work (C11) of the stores.
+	// Payer is charged for the time that the job computes in the router.
+	scheduler.Payer
+	// ChargeWork is called with the work (C11) that the job causes in the stores.
 	ChargeWork(work int)
 }
 
-// commitCost is what the writes of one run will take in the stores.
+// commitCost is the work (C11) that the writes of one run will cause in the stores.
 type commitCost struct {
+	// work is the total work.
 	work int
-	// openEnded is the part of it that grows with the size of collections.
+	// openEnded is the work of those ops whose cost grows with the size of a collection.
 	openEnded int
 }
 
-// add counts a command that has changed a collection. ops says how it has.
+// add counts the work of a command. A command that has changed no collection adds nothing, because the commit does not
+// repeat its ops.
 func (c *commitCost) add(work int, ops changedBy) {
 	if ops != noOps {
 		c.work += work
@@ -44,17 +45,22 @@ func (c *commitCost) add(work int, ops changedBy) {
 	}
 }
 
+// costly reports whether the job must commit alone and be throttled.
 func (c commitCost) costly() bool { return c.openEnded >= transact.CostlyWork }
 
-// changedBy says with which ops a command has changed collections.
+// changedBy classifies the most expensive op with which a command has changed a collection.
 type changedBy uint8
 
 const (
+	// noOps means that the command has changed no collection.
 	noOps changedBy = iota
+	// boundedOps means that the arguments of each op bound its work.
 	boundedOps
+	// openEndedOps means that the work of an op may grow with the size of its collection.
 	openEndedOps
 )
 
+// with returns the class of a command after it has also run the given encoded op.
 func (c changedBy) with(op []byte) changedBy {
 	if collection.IsOpenEnded(op) {
 		return openEndedOps
@@ -62,14 +68,17 @@ func (c changedBy) with(op []byte) changedBy {
 	return max(c, boundedOps)
 }
 
-// chargeRead follows a read for the job.
+// OpWork returns the work (C11) that the current job's ops will cause in the stores.
+func (tx *Tx) OpWork() int { return tx.commitCost.work }
+
+// chargeRead charges the job for a read that has returned the given response.
 func (j *Job) chargeRead(response *kvpb.Response) {
 	if j.Payer != nil {
 		j.chargeWork(readWork + response.SizeVT() + int(response.Work))
 	}
 }
 
-// chargeCommit follows a commit that stores may have executed.
+// chargeCommit charges each job for its part of a commit that the stores may have executed.
 func (r *round) chargeCommit() {
 	for _, j := range r.jobs {
 		if j.Payer != nil {
@@ -78,7 +87,8 @@ func (r *round) chargeCommit() {
 	}
 }
 
-// chargeWork passes on whole multiples of chargedWork, so that many small reads add up.
+// chargeWork passes work to the job's Payer in whole multiples of chargedWork. It carries the remainder over, so that
+// many small reads add up.
 func (j *Job) chargeWork(work int) {
 	j.unchargedWork += work
 	if due := j.unchargedWork - j.unchargedWork%chargedWork; due > 0 {
@@ -87,7 +97,8 @@ func (j *Job) chargeWork(work int) {
 	}
 }
 
-// commitOptions name the user of a costly job, which is alone in its round.
+// commitOptions returns the options for the round's commit. For a costly job, which is alone in its round, they name
+// the user whose throttle applies.
 func (r *round) commitOptions(tx *Tx) transact.Options {
 	o := tx.options()
 	if len(r.jobs) == 1 && r.jobs[0].commitCost.costly() {

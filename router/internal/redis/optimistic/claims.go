@@ -3,6 +3,7 @@ package optimistic
 import (
 	"crypto/rand"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -14,41 +15,57 @@ import (
 )
 
 const (
-	// An ID begins with ticketMark and a ticket of ticketDigits. The mark puts it after the IDs of
-	// release 0.2, which are only random.
-	ticketMark   = "~"
+	// ticketMark begins the ID of a claim. It sorts these IDs after those of release 0.2, which are purely random.
+	ticketMark = "~"
+	// ticketDigits is the number of hexadecimal digits of the ticket, which follows ticketMark in an ID.
 	ticketDigits = 12
 )
 
-// Claim asks all routers to delay their writes to some hashes. Without it a round with slow scripts or
-// a slow link would lose every conflict. Only progress depends on claims: every commit still
-// compares all that it read.
+// Claim asks all routers to delay their Redis writes to some hashes, so that one round can commit (X18).
+//
+// Without claims, a round with slow scripts or a slow link would lose every conflict. They work like this:
+//
+//  1. After repeated conflicts, a round announces a claim to all routers.
+//  2. Before any round commits, it waits for the earlier claims on the hashes that it writes. Plain writes wait too,
+//     but only briefly.
+//  3. The round ends its claim when it is done. If its router crashes, the claim expires.
+//
+// Claims are ordered by their IDs, and a round waits only for lower ones, so two rounds never wait for each other. Only
+// progress depends on claims. Safety does not, because every commit still compares all that it has read.
 type Claim struct {
-	// Hashes are added to those that the claim has. There is at least one.
+	// Hashes are added to the hashes that the claim already covers. There is at least one.
 	Hashes []partition.Hash
-	ID     string        // of several claims the lowest goes first
-	For    time.Duration // zero ends the claim
+	// ID identifies the claim. Of several claims on one hash, the one with the lowest ID goes first.
+	ID string
+	// For is how long the claim lasts from now on. Zero ends the claim.
+	For time.Duration
 }
 
-// claims holds the current claims of all routers.
+// claims holds the current claims of all routers, as far as this router has heard of them. It is safe for concurrent
+// use.
 type claims struct {
-	count atomic.Int64 // of the hashes of all claims
+	// count is the total number of hashes of all claims. It lets writers skip the lock while there are none.
+	count atomic.Int64
 
+	// mu guards the fields below.
 	mu     sync.Mutex
 	byID   map[string]*heldClaim
 	byHash map[partition.Hash][]*heldClaim
-	// ticket is the highest that any ID has shown.
+	// ticket is the highest ticket that this router has seen or issued.
 	ticket uint64
 }
 
+// heldClaim is a router's record of a claim that has not ended.
 type heldClaim struct {
 	id     string
 	hashes []partition.Hash
-	ended  chan struct{}
+	// ended is closed when the claim ends.
+	ended chan struct{}
+	// expiry ends the claim unless it is renewed in time.
 	expiry *time.Timer
 }
 
-// Accept starts, renews or ends a claim. It does not block.
+// Accept starts, renews or ends a claim that some router has announced. It does not block.
 func (r *Runner) Accept(c Claim) {
 	all := &r.claims
 	all.mu.Lock()
@@ -59,7 +76,7 @@ func (r *Runner) Accept(c Claim) {
 		all.extend(held, c.Hashes)
 	case held != nil:
 		all.remove(held)
-	case c.For > 0 && len(all.byID) < maxJobs:
+	case c.For > 0 && len(all.byID) < maxClaims:
 		held = &heldClaim{id: c.ID, ended: make(chan struct{})}
 		held.expiry = time.AfterFunc(c.For, func() { r.Accept(Claim{ID: held.id}) })
 		all.byID[c.ID] = held
@@ -68,6 +85,7 @@ func (r *Runner) Accept(c Claim) {
 	}
 }
 
+// extend adds hashes to a claim, up to maxClaimed for all claims. The caller holds all.mu.
 func (all *claims) extend(held *heldClaim, hashes []partition.Hash) {
 	for _, hash := range hashes {
 		if all.count.Load() < maxClaimed && !slices.Contains(all.byHash[hash], held) {
@@ -78,6 +96,7 @@ func (all *claims) extend(held *heldClaim, hashes []partition.Hash) {
 	}
 }
 
+// remove ends a claim, which wakes the writers that wait for it. The caller holds all.mu.
 func (all *claims) remove(held *heldClaim) {
 	held.expiry.Stop()
 	close(held.ended)
@@ -91,8 +110,9 @@ func (all *claims) remove(held *heldClaim) {
 	}
 }
 
-// before returns the ends of the claims on the hashes that go before an ID. All go before the empty one.
-func (all *claims) before(id string, hashes ...partition.Hash) (ends []chan struct{}) {
+// earlierThan returns a channel for each claim on the hashes that goes before the claim with the given ID. The channel
+// is closed when that claim ends. With an empty ID it returns all claims on the hashes.
+func (all *claims) earlierThan(id string, hashes ...partition.Hash) (ends []chan struct{}) {
 	if all.count.Load() == 0 {
 		return nil
 	}
@@ -108,8 +128,8 @@ func (all *claims) before(id string, hashes ...partition.Hash) (ends []chan stru
 	return ends
 }
 
-// cover reports whether a hash that one of the jobs declares is claimed.
-func (all *claims) cover(jobs []*Job) bool {
+// coverAny reports whether a claim covers a hash that one of the jobs declares.
+func (all *claims) coverAny(jobs []*Job) bool {
 	if all.count.Load() == 0 {
 		return false
 	}
@@ -125,8 +145,8 @@ func (all *claims) cover(jobs []*Job) bool {
 	return false
 }
 
-// newID returns an ID that goes after every claim that this router has seen. A ticket is a count and
-// no time, so that a router with a slow clock cannot always go first.
+// newID returns an ID that sorts after every claim that this router has seen. Its ticket is a counter and not a time,
+// so that a router with a slow clock cannot always go first.
 func (all *claims) newID() string {
 	all.mu.Lock()
 	defer all.mu.Unlock()
@@ -134,11 +154,139 @@ func (all *claims) newID() string {
 	return fmt.Sprintf("%s%0*x%s", ticketMark, ticketDigits, all.ticket, rand.Text())
 }
 
+// ticketOf returns the ticket in the ID of a claim, or zero if the ID has none.
 func ticketOf(id string) uint64 {
 	digits, marked := strings.CutPrefix(id, ticketMark)
 	if !marked || len(digits) < ticketDigits {
 		return 0
 	}
-	ticket, _ := strconv.ParseUint(digits[:ticketDigits], 16, 64) // zero if it is none
+	ticket, _ := strconv.ParseUint(digits[:ticketDigits], 16, 64) // An invalid ticket counts as zero.
 	return ticket
+}
+
+// Starving reports whether any router holds a claim. If not, Yield returns at once. It costs one atomic load.
+func (r *Runner) Starving() bool { return r.claims.count.Load() > 0 }
+
+// Yield delays a plain write of the key while a round claims the key's hash, but only briefly. It reports whether there
+// was such a claim.
+func (r *Runner) Yield(key []byte) bool {
+	ahead := r.claims.earlierThan("", partition.Of(key))
+	awaitAll(ahead, time.Now().Add(r.config.RetryTime/yieldShare))
+	return len(ahead) > 0
+}
+
+// awaitAll waits until all channels are closed, and returns false if the deadline passes first.
+func awaitAll(ends []chan struct{}, deadline time.Time) bool {
+	for _, ended := range ends {
+		select {
+		case <-ended:
+		case <-time.After(time.Until(deadline)):
+			return false
+		}
+	}
+	return true
+}
+
+// ownClaim is the claim that one round announces for itself.
+type ownClaim struct {
+	runner *Runner
+	// id is empty until the round has begun a claim.
+	id string
+	// hashes is the set of hashes that the claim covers.
+	hashes map[partition.Hash]bool
+	// first is the hash that comes first in every announcement. It never changes, because routers of release 0.2 read
+	// only the first hash.
+	first partition.Hash
+}
+
+// waitBeforeReading makes a new round wait if another round has claimed one of its hashes, because anything that it
+// read now would be stale by the time it may commit. The round announces a claim of its own, and waits for the earlier
+// claims. It then calls withWaiting to add the jobs that have arrived meanwhile, and returns all jobs.
+//
+// The other side's next round finds this claim and does the same. So rounds that keep using the same keys alternate
+// without conflicts, and the claims stop as soon as one side pauses.
+func (c *ownClaim) waitBeforeReading(jobs []*Job, withWaiting func([]*Job) []*Job) []*Job {
+	if !c.runner.claims.coverAny(jobs) {
+		return jobs
+	}
+	wait := c.runner.config.RetryTime / claimShare
+	deadline := time.Now().Add(wait)
+	c.begin(jobs[0].hashes[0])
+	c.add(jobs)
+	c.announce(wait)
+	c.awaitAll(deadline)
+
+	claimed := len(c.hashes)
+	jobs = withWaiting(jobs)
+	c.add(jobs)
+	if len(c.hashes) > claimed {
+		c.announce(wait)
+		c.awaitAll(deadline)
+	}
+	return jobs
+}
+
+// renew starts or extends the claim after a conflict on the given hash (X18). The claim lasts long enough for two
+// attempts.
+func (c *ownClaim) renew(contested partition.Hash, jobs []*Job, attemptTime time.Duration) {
+	if c.id == "" {
+		c.begin(contested)
+	}
+	c.add(jobs)
+	c.hashes[contested] = true
+	c.announce(2 * attemptTime)
+}
+
+func (c *ownClaim) begin(first partition.Hash) {
+	c.id = c.runner.claims.newID()
+	c.hashes = map[partition.Hash]bool{first: true}
+	c.first = first
+}
+
+// add extends the claim to the hashes that the jobs declare.
+func (c *ownClaim) add(jobs []*Job) {
+	for _, j := range jobs {
+		for _, hash := range j.hashes {
+			if len(c.hashes) < maxClaimHashes {
+				c.hashes[hash] = true
+			}
+		}
+	}
+}
+
+// announce sends the claim to all routers. It lasts for the minimum duration of a claim, plus extra.
+func (c *ownClaim) announce(extra time.Duration) {
+	config := &c.runner.config
+	hashes := slices.AppendSeq([]partition.Hash{c.first}, maps.Keys(c.hashes))
+	config.Announce(Claim{Hashes: hashes, ID: c.id, For: config.RetryTime/claimShare + extra})
+}
+
+// awaitAll waits until the earlier claims on this claim's hashes have ended, or until the deadline.
+func (c *ownClaim) awaitAll(deadline time.Time) {
+	awaitAll(c.runner.claims.earlierThan(c.id, slices.Collect(maps.Keys(c.hashes))...), deadline)
+}
+
+// end tells all routers that the claim is over, if the round has announced one.
+func (c *ownClaim) end() {
+	if c.id != "" {
+		c.runner.config.Announce(Claim{Hashes: []partition.Hash{c.first}, ID: c.id})
+	}
+}
+
+// awaitClaims waits for the earlier claims on all hashes that the round writes. If the round's time runs out first, it
+// returns the hash that is still claimed, and false. The round holds no lock while it waits.
+func (r *round) awaitClaims(tx *Tx) (claimed partition.Hash, ok bool) {
+	if !r.runner.Starving() {
+		return 0, true
+	}
+	deadline := r.deadline
+	if tx.lastStart.Before(deadline) {
+		deadline = tx.lastStart
+	}
+	for _, e := range tx.entries {
+		if e.written && !awaitAll(r.runner.claims.earlierThan(r.claim.id, e.hash), deadline) {
+			return e.hash, false
+		}
+	}
+	return 0, true
 }

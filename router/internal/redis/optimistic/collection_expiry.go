@@ -10,43 +10,47 @@ import (
 	"github.com/miruvor/miruvor/shard/command"
 )
 
-// mayBeGuessed reports false for a hash with fields that expire. Only a read has those reaped, and the
-// commit of a job does not (C29), so its version could hold although a field had expired before the job began.
-func mayBeGuessed(r *kvpb.GetResponse) bool {
+// isCacheable reports whether a record may be used for speculative reads. A hash with expiring fields may not. Only a
+// real read makes the shard remove expired fields (C29), so a cached version could pass the comparison although a field
+// had expired before the job began.
+func isCacheable(r *kvpb.GetResponse) bool {
 	return firstFieldExpiry(r) == 0
 }
 
-// timesFields reports whether a command sets or reads the TTL of a field.
-func timesFields(c *command.Command) bool {
+// usesFieldTTL reports whether a command sets or reads the TTL of a field of a hash.
+func usesFieldTTL(c *command.Command) bool {
 	if c.Kind == command.Collection || c.Kind == command.CollectionRead {
 		code := collection.CodeOf(c.Value)
 		return code == collection.HExpire || code == collection.HPTTL
 	}
-	return slices.ContainsFunc(c.Writes, func(part command.Command) bool { return timesFields(&part) })
+	return slices.ContainsFunc(c.Writes, func(part command.Command) bool { return usesFieldTTL(&part) })
 }
 
-// readTimeOfFields learns the time of an entry's shard. The commit sends an op with the time at which it
-// ran here, so the TTL of a field cannot start at the commit, and must not count by the router's clock.
-func (tx *Tx) readTimeOfFields(e *entry) error {
-	if tx.trial.active || tx.clock.shardMs(e.hash) != 0 {
+// ensureShardTimeForFields makes sure that the time of an entry's shard is known before an op uses the TTL of a field.
+// The commit sends each op with the time at which it ran here. So a field's TTL cannot start at the commit, and it must
+// not count by the router's clock.
+func (tx *Tx) ensureShardTimeForFields(e *entry) error {
+	if tx.dryRun.active || tx.clock.shardMs(e.hash) != 0 {
 		return nil
 	}
 	nowMs := tx.reads[string(e.key)].GetNowMs()
-	if nowMs == 0 { // the key was guessed or overwritten
-		return tx.askForTime(e)
+	// The record has no time if it was not read by itself, as after a speculative read or a blind write.
+	if nowMs == 0 {
+		return tx.fetchShardTime(e)
 	}
 	tx.clock.set(e.hash, nowMs)
 	return nil
 }
 
-// checkFieldExpiry returns a conflict if the attempt may have seen a field alive, and another key after that
-// field had expired. The commit would not notice, because it ignores expired fields (C29). Otherwise all reads
-// that the commit confirms held together at the time of the last one.
+// checkFieldExpiry returns a conflict if the attempt may have seen a field alive, and then read another key after that
+// field had expired. The commit would not notice this, because it ignores expired fields (C29). If there is no such
+// field, all reads that the commit confirms were valid together at the time of the last one.
 //
-// The next attempt keeps the other reads, and so reads the hashes last. It thus succeeds even on a hash
-// whose fields expire all the time.
+// The next attempt reuses all other reads, and so reads the hashes with expiring fields last. It therefore succeeds
+// even if fields expire all the time.
 func (tx *Tx) checkFieldExpiry() error {
-	var first entry // the hash whose field expires first
+	// first is the hash whose next field expires soonest, and expiryMs is the time of that.
+	var first entry
 	var expiryMs uint64
 	for key, r := range tx.reads {
 		if ms := firstFieldExpiry(r.GetResponse); ms != 0 && (expiryMs == 0 || ms < expiryMs) && tx.compares(key) {
@@ -56,15 +60,17 @@ func (tx *Tx) checkFieldExpiry() error {
 	if expiryMs == 0 || tx.lastReadMs(&first) < expiryMs {
 		return nil
 	}
-	c := &conflict{hash: first.hash, kept: map[string]*kvpb.GetResponse{}}
+	c := &conflict{hash: first.hash, reused: map[string]*kvpb.GetResponse{}}
 	for key, r := range tx.reads {
-		if !tx.wide && tx.compares(key) && !r.guessed && firstFieldExpiry(r.GetResponse) == 0 {
-			c.kept[key] = r.GetResponse
+		if !tx.wide && tx.compares(key) && !r.speculative && firstFieldExpiry(r.GetResponse) == 0 {
+			c.reused[key] = r.GetResponse
 		}
 	}
 	return c
 }
 
+// firstFieldExpiry returns the Unix time at which the first field of a hash expires. It returns zero if no field
+// expires, or if the record is not a hash.
 func firstFieldExpiry(r *kvpb.GetResponse) uint64 {
 	if r.GetType() != kvpb.ValueType_VALUE_TYPE_HASH {
 		return 0
@@ -72,14 +78,15 @@ func firstFieldExpiry(r *kvpb.GetResponse) uint64 {
 	return collection.FirstFieldExpiry(r.Value)
 }
 
-// compares reports whether a job has used the read of a key.
+// compares reports whether the commit compares a key, which it does if a job has read the key before any job overwrote
+// it.
 func (tx *Tx) compares(key string) bool {
 	e, used := tx.entries[key]
 	return used && !e.blind
 }
 
-// lastReadMs returns the latest time that a read of the attempt may show. Pages and guesses have no time,
-// so their bound is derived from the time at which the given entry was read.
+// lastReadMs returns an upper bound for the shard's time at the attempt's last read. Pages and speculative reads carry
+// no time. For them it adds the time that has passed on the router to the time at which the given entry was read.
 func (tx *Tx) lastReadMs(e *entry) (lastMs uint64) {
 	readMs := cmp.Or(tx.reads[string(e.key)].GetNowMs(), tx.clock.nowMs(e.hash))
 	boundAt := func(t time.Time) uint64 { return readMs + uint64(t.UnixMilli()) + 1 - tx.clock.routerMs }
@@ -89,10 +96,11 @@ func (tx *Tx) lastReadMs(e *entry) (lastMs uint64) {
 	}
 	for key, r := range tx.reads {
 		switch {
-		case r.kept, !tx.compares(key):
-		case r.guessed && !r.Found: // the key may exist, and expire just before the commit
+		case r.reused, !tx.compares(key):
+		// A key that was assumed absent may exist, and expire just before the commit.
+		case r.speculative && !r.Found:
 			lastMs = max(lastMs, boundAt(tx.deadline))
-		case r.guessed:
+		case r.speculative:
 			lastMs = max(lastMs, nowMs)
 		default:
 			lastMs = max(lastMs, r.GetNowMs())

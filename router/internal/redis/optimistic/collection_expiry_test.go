@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/readahead"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/fsmtest"
@@ -73,7 +74,7 @@ func TestAJobSeesNoFieldTogetherWithALaterStateOfAnotherKey(t *testing.T) {
 		for _, fails := range []bool{false, true} {
 			synctest.Test(t, func(t *testing.T) {
 				c, hash, later := newCluster(t), prefix+"h", prefix+"later"
-				for range absentAfterReads { // a namespace then guesses that it is absent
+				for range readahead.AbsentAfterReads { // a namespace then assumes that it is absent
 					c.must(sends(getRequest([]byte(later))))
 				}
 				c.must(sends(opOn(hash, collection.HSet, "f", "v", "g", "v"), opOn(hash, collection.HExpire, 5, "f")))

@@ -10,27 +10,38 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// nodes holds what a round knows of the trees of its collections (C14).
+// nodes holds the tree nodes of the collections that an attempt has used (C14).
 //
-// The head of a collection is read like a string, and is all there is to a small one. Further nodes
-// are fetched when an op misses one. They must belong to the version of the head that the round
-// has, so an op never sees a mixture of two trees.
+// A collection is a head, which is read like a string, and a tree of numbered nodes. A small collection has only the
+// head. A node is fetched when an op first needs it.
 //
-// Changed nodes are kept apart and go first, so a later fetch cannot replace one.
+// Invariants:
+//
+//   - Fetched nodes belong to the version of the head that the attempt has read, so an op never sees a mixture of two
+//     trees.
+//   - Changed nodes are stored separately and take precedence, so a later fetch cannot overwrite one.
 type nodes struct {
+	// fetched holds the nodes as the shards have returned them.
 	fetched map[nodeID][]byte
+	// changed holds the nodes that jobs have written.
 	changed map[nodeID][]byte
-	undo    nodeUndo // of the current job
-	bytes   int      // of fetched and changed
-	created int      // collections
+	// undo holds the previous content of each node that the current job has changed.
+	undo nodeUndo
+	// bytes is the memory that fetched and changed take.
+	bytes int
+	// created counts the collections that the attempt has created.
+	created int
 }
 
-// treeID names a collection for the whole attempt, whichever key holds it. One of its fields is set.
+// treeID identifies a collection throughout an attempt, even if it is renamed. Exactly one of its fields is set.
 type treeID struct {
-	storedAt string // the key in the shard
-	created  int    // its number, if the round has created it and so has all its nodes
+	// storedAt is the key under which the shard stores the collection.
+	storedAt string
+	// created numbers a collection that the attempt has created. All nodes of such a collection are in the Tx.
+	created int
 }
 
+// treeID identifies the collection that the entry holds now.
 func (e *entry) treeID() treeID {
 	if e.tree == (treeID{}) {
 		return treeID{storedAt: string(e.key)}
@@ -48,9 +59,11 @@ type nodeID struct {
 	number uint64
 }
 
-// nodeUndo has the former content of each changed node, or nil if it was unchanged.
+// nodeUndo maps each changed node to its previous content in nodes.changed. That is nil if the node had not been
+// changed before.
 type nodeUndo map[nodeID][]byte
 
+// find returns the current content of a node, or nil if the attempt does not have it.
 func (n *nodes) find(id nodeID) []byte {
 	if data := n.changed[id]; data != nil {
 		return data
@@ -58,7 +71,8 @@ func (n *nodes) find(id nodeID) []byte {
 	return n.fetched[id]
 }
 
-// apply stores the changes of an op. savepoint may be nil.
+// apply stores the nodes that an op has written, and drops those that it has freed. It records their previous contents
+// for the job's rollback, and in savepoint unless that is nil.
 func (n *nodes) apply(of treeID, c *tree.Changes, savepoint nodeUndo) {
 	if len(c.Written)+len(c.Freed) == 0 {
 		return
@@ -81,12 +95,14 @@ func (n *nodes) apply(of treeID, c *tree.Changes, savepoint nodeUndo) {
 	}
 }
 
+// save records the previous content of a node, unless an earlier one is recorded already or u is nil.
 func (u nodeUndo) save(id nodeID, data []byte) {
 	if _, saved := u[id]; !saved && u != nil {
 		u[id] = data
 	}
 }
 
+// set replaces the changed content of a node. Nil removes it.
 func (n *nodes) set(id nodeID, data []byte) {
 	if old := n.changed[id]; old != nil {
 		n.bytes -= nodeOverhead + len(old)
@@ -104,13 +120,13 @@ func (n *nodes) restore(u nodeUndo) {
 	}
 }
 
-// nodeReader reads the nodes of one key for one op.
+// nodeReader supplies the tree nodes of one key to one op, and fetches those that are missing.
 type nodeReader struct {
 	tx      *Tx
 	key, op []byte
 }
 
-// Nodes serves the op that is about to run.
+// Nodes returns the source of tree nodes for the op that is about to run on a key.
 func (s *records) Nodes(key []byte, _ *keys.Record, op []byte) collection.Nodes {
 	s.reader = nodeReader{s.tx, key, op}
 	return &s.reader
@@ -123,7 +139,7 @@ func (r *nodeReader) Node(number uint64) ([]byte, error) {
 		return data, nil
 	}
 	missing := lookup{key: []byte(id.storedAt), node: number, op: r.op, job: tx.job}
-	if tx.trial.defers(missing) {
+	if tx.dryRun.defers(missing) {
 		return nil, errDeferred
 	}
 	if err := tx.fetchOne(missing, partition.Of(r.key)); err != nil {
@@ -135,10 +151,12 @@ func (r *nodeReader) Node(number uint64) ([]byte, error) {
 	return nil, kvpb.Errorf(kvpb.Reason_REASON_FAULT, "the collection %.64q lacks its node %d", r.key, number)
 }
 
-var errDeferred = errors.New("the node is fetched after the trial")
+// errDeferred stops an op that needs a node which a dry run or a prediction does not wait for.
+var errDeferred = errors.New("the node is fetched after the dry run")
 
-// rememberNodes keeps fetched nodes. If they belong to another version of the key, it returns a conflict.
-func (tx *Tx) rememberNodes(key []byte, got *kvpb.FetchNodesResponse) error {
+// addNodes stores fetched nodes. It returns a conflict if they belong to another version of the key than the one that
+// the attempt has read.
+func (tx *Tx) addNodes(key []byte, got *kvpb.FetchNodesResponse) error {
 	if got.GetHead().GetVersion() != tx.reads[string(key)].GetVersion() {
 		return &conflict{hash: partition.Of(key)}
 	}

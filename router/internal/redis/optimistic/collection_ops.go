@@ -10,18 +10,20 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// A commit sends the ops that changed a collection, not its nodes (C15). The shard finds the version
-// that the round has read, runs the same code, and so gets the same replies. A checksum of each
+// A commit sends the ops that have changed a collection, and not the changed nodes (C15). The shard starts from the
+// version that the round has read and runs the same code, so it gets the same replies. A checksum of each reply
 // confirms that.
 
-// sentOp is an op as the commit sends it.
+// sentOp is an op on a collection in the form in which the commit sends it.
 type sentOp struct {
-	encoded  []byte
+	encoded []byte
+	// checksum is the checksum of the reply that the op has given in the router.
 	checksum uint64
-	work     int // that it will take in the shard
+	// work is the work (C11) that the op will cause in the shard.
+	work int
 }
 
-// afterOp returns an entry after an op has changed it.
+// afterOp returns the entry that results from an op, and records the op for the commit.
 func (s *records) afterOp(e entry, c *effect.Change) (entry, error) {
 	if c.Op.From != nil {
 		return s.afterRename(e, c)
@@ -30,11 +32,13 @@ func (s *records) afterOp(e entry, c *effect.Change) (entry, error) {
 	if err != nil {
 		return e, err
 	}
+	// The op keeps the time at which it ran here, because the time of the commit would give other stream IDs.
 	if op.Time == 0 {
-		op.Time = s.Now() // the time at the commit would give other stream IDs
+		op.Time = s.Now()
 	}
 	sent := sentOp{collection.AppendOp(nil, &op), c.Op.Reply.Checksum(), c.Op.Work}
-	e.ops = append(e.ops, sent) // an older entry that shares the array is shorter
+	// Appending in place is safe, because a saved copy of the entry that shares the array has a shorter slice.
+	e.ops = append(e.ops, sent)
 	e.opBytes += len(e.key) + len(sent.encoded)
 	e.exists = !c.Deleted
 	e.typ = c.Record.Type
@@ -50,8 +54,8 @@ func (s *records) afterOp(e entry, c *effect.Change) (entry, error) {
 	return e, nil
 }
 
-// appendOps appends the writes of a change with ops, the first of which gets the condition. The expiry
-// goes last, or a time that passes before the commit would delete the key under the later ops.
+// appendOps appends the writes for a change that has ops. The first op gets the condition. The expiry goes last,
+// because an absolute time that passes before the commit would otherwise delete the key between the ops.
 func (e *entry) appendOps(writes []*kvpb.TxnOp, condition *kvpb.Condition) []*kvpb.TxnOp {
 	if e.newValue {
 		remove := write.Write{Op: command.Delete, Key: e.key}
@@ -70,19 +74,23 @@ func (e *entry) appendOps(writes []*kvpb.TxnOp, condition *kvpb.Condition) []*kv
 	return writes
 }
 
-// opsRefused is the refusal of a commit with ops or conditions, which any one of its jobs may have caused.
+// opsRefused is the error of a commit that was refused or rolled back because of its ops or conditions. Any single job
+// of the round may be the cause.
 type opsRefused struct{ cause error }
 
 func (e opsRefused) Error() string { return e.cause.Error() }
 
 func (e opsRefused) Unwrap() error { return e.cause }
 
-// errRolledBack reaches only a job that was alone, whose writes have no conditions.
+// errRolledBack is the error of a commit whose comparisons held, but in which a checksum or a condition failed. A
+// client sees it only after its job has run alone. That job's writes have no conditions, so the message blames the
+// checksum.
 var errRolledBack = opsRefused{kvpb.Errorf(kvpb.Reason_REASON_UNIMPLEMENTED,
 	"a store got another result than this router for a command on a collection; nothing was written: run one release on all routers and stores")}
 
-// checkWork refuses a commit that every replica would execute and then roll back for its work (C11). The
-// limit holds for each shard, and only the keys of one hash are sure to share one.
+// checkWork refuses a commit whose ops exceed a shard's limit on work (C11), because every replica would execute it
+// only to roll it back. It checks only a commit of one hash, because the limit is per shard, and other commits may be
+// spread over several.
 func (c *commit) checkWork() error {
 	limit := command.MaxOutput
 	if c.wide {
@@ -95,7 +103,8 @@ func (c *commit) checkWork() error {
 		"the command would work on more than %d bytes of collections; nothing was written: change fewer elements at once", limit)}
 }
 
-// refusesOps reports whether smaller commits may succeed where one with ops has failed.
+// refusesOps reports whether an error is a refusal that one job's ops may have caused, so that the other jobs could
+// succeed without it.
 func refusesOps(d *kvpb.ErrorDetail) bool {
 	switch d.GetReason() {
 	case kvpb.Reason_REASON_TOO_LARGE, kvpb.Reason_REASON_UNIMPLEMENTED, kvpb.Reason_REASON_CROSS_SHARD, kvpb.Reason_REASON_INVALID_ARGUMENT:
@@ -104,8 +113,9 @@ func refusesOps(d *kvpb.ErrorDetail) bool {
 	return false
 }
 
-// separateJobs lets the jobs of a commit whose ops were refused run again one by one, in their order.
-// It does the same if the disks are full, because the jobs that only delete then succeed.
+// separateJobs handles a shared commit that was refused for its ops. It marks each job to commit alone, so that only
+// the job at fault fails, and reports whether it did. It does the same if the disks are full, because jobs that only
+// delete then succeed.
 func (r *round) separateJobs(err error) (separated bool) {
 	if err == nil || len(r.jobs) < 2 {
 		return false

@@ -1,36 +1,25 @@
 package optimistic
 
 import (
-	"errors"
-	"time"
-
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/effect"
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// The writes of one job to different keys need no order, except around a rename (C28). So a rename takes
-// the ops that its source has had so far, and the commit has all renames of a job before its other writes.
+// The writes of one job to different keys need no order, except around the rename of a collection (C28). So a rename
+// takes over the ops that the job has run on its source so far, and the commit lists all renames of a job before the
+// job's other writes.
 
-// rename is the op that moves a head, after the ops that it needs.
+// rename is the part of a commit that moves a collection to another key.
 type rename struct {
+	// writes holds the job's earlier ops on the source key, followed by the rename op.
 	writes []*kvpb.TxnOp
-	bytes  int
+	// bytes is the size of writes in the commit.
+	bytes int
 }
 
-// CanRename reports whether a job may use collection.Rename: no shard has refused one recently.
-func (tx *Tx) CanRename() bool {
-	if tx.runner == nil {
-		return false
-	}
-	until := tx.runner.copiesUntil.Load()
-	return until == nil || time.Now().After(*until)
-}
-
-// OpWork returns the work (C11) that the job's ops will take in the stores.
-func (tx *Tx) OpWork() int { return tx.commitCost.work }
-
-// afterRename returns the entry of a key that has got the head of another. The deletion of that key follows.
+// afterRename returns the entry of the target key of a rename, and records the rename for the commit. The evaluator
+// deletes the source key afterwards.
 func (s *records) afterRename(e entry, c *effect.Change) (entry, error) {
 	tx := s.tx
 	source, before := tx.entries[string(c.Op.From)], tx.undo[string(c.Op.From)]
@@ -39,7 +28,8 @@ func (s *records) afterRename(e entry, c *effect.Change) (entry, error) {
 	}
 	e.exists, e.typ, e.value, e.tree = true, source.typ, source.value, source.treeID()
 	e.expiryMs, e.newExpiry = source.expiryMs, source.newExpiry
-	e.change = change{expiry: source.expiry} // a time that passes must not delete the source before it moves
+	// A new expiry is set on the target, so that it cannot delete the source before the rename.
+	e.change = change{expiry: source.expiry}
 
 	r := rename{bytes: source.opBytes + len(source.key) + len(e.key) + len(c.Op.Encoded)}
 	if len(source.ops) > 0 {
@@ -58,7 +48,8 @@ func (s *records) afterRename(e entry, c *effect.Change) (entry, error) {
 	return e, nil
 }
 
-// acceptRenames adds the renames of a job that has succeeded to the commit. They stay part of tx.size.
+// acceptRenames adds the renames of the current job, which has succeeded, to the commit. They continue to count in
+// tx.size.
 func (tx *Tx) acceptRenames() {
 	for _, r := range tx.renames {
 		tx.accepted.writes = append(tx.accepted.writes, r.writes...)
@@ -68,22 +59,11 @@ func (tx *Tx) acceptRenames() {
 	tx.renames = nil
 }
 
-// dropRenames keeps only the first renames of the current job.
+// dropRenames discards the renames of the current job, except for the first keep of them.
 func (tx *Tx) dropRenames(keep int) {
 	for _, r := range tx.renames[keep:] {
 		tx.commitBytes -= r.bytes
 		tx.writes -= len(r.writes)
 	}
 	tx.renames = tx.renames[:keep]
-}
-
-// copyInstead turns the refusal of a commit with renames into a conflict, after which its jobs copy. A shard
-// follows its cluster to a new feature level only after a while.
-func (r *Runner) copyInstead(c commit, err error) error {
-	refused, ok := errors.AsType[opsRefused](err)
-	if !ok || !c.renames || refused == errRolledBack || kvpb.DetailOf(refused.cause).GetReason() != kvpb.Reason_REASON_UNIMPLEMENTED {
-		return err
-	}
-	r.copiesUntil.Store(new(time.Now().Add(confineTime)))
-	return &conflict{hash: c.hash}
 }

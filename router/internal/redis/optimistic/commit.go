@@ -2,30 +2,44 @@ package optimistic
 
 import (
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/readahead"
 	"github.com/miruvor/miruvor/router/routing/transact"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/partition"
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// commit is a Txn that compares what a round has read, with or without its writes.
+// commit is the request that ends an attempt. It compares the version of each key that the jobs have read, and applies
+// their writes only if all versions are unchanged. Without writes it only validates the reads.
+//
+// It is sent in one of four forms: a conditional put, an ordinary Txn of one hash, a transaction over any keys, or the
+// LargeTxn of a wide job.
 type commit struct {
-	txn     *kvpb.TxnRequest
-	put     *kvpb.Request  // instead of txn; see commitAsPut
-	hash    partition.Hash // of one of its keys
+	txn *kvpb.TxnRequest
+	// put, if set, is sent instead of txn; see commitAsPut.
+	put *kvpb.Request
+	// hash is the hash of one of the keys. A conflict reports it unless the response names another.
+	hash partition.Hash
+	// oneHash is true if all keys of txn have the same hash.
 	oneHash bool
-	// small is set if it has one hash and few keys. It is then one ordinary request (T1).
-	small   bool
-	ops     bool // it changes collections
-	opWork  int  // that its ops take
+	// small is true if txn has one hash and so few keys that it is sent as one ordinary request (T1).
+	small bool
+	// ops is true if the commit changes collections.
+	ops bool
+	// opWork is the work (C11) that its ops on collections will cause in the stores.
+	opWork int
+	// renames is true if the commit renames collections.
 	renames bool
-	asked   [][]byte // the keys whose versions it returns; see cache_fill.go
-	// wide is set for a wide job, whose ranges are compared too; see wide.go.
-	wide   bool
+	// versionKeys are the keys whose new versions the commit returns for the cache; see requestVersions.
+	versionKeys [][]byte
+	// wide is true for the commit of a wide job (wide.go).
+	wide bool
+	// ranges are the key ranges that the commit of a wide job compares, in addition to the single keys in txn.
 	ranges []*kvpb.RangeCompare
 }
 
-// commitRequest returns a commit without a Txn if nothing was written and all reads show one moment.
+// commitRequest builds the commit for the accepted jobs. It returns an empty commit if no request is needed, because
+// nothing was written and all reads show one moment.
 func (tx *Tx) commitRequest() commit {
 	writes := tx.accepted.writes
 	if len(writes) == 0 && tx.needsNoComparison() {
@@ -33,22 +47,20 @@ func (tx *Tx) commitRequest() commit {
 	}
 	c := tx.comparison()
 	c.txn.ThenOps = writes
-	tx.askForVersions(&c)
+	tx.requestVersions(&c)
 	c.ops, c.renames = tx.accepted.ops, tx.accepted.renames
 	c.opWork = tx.accepted.opWork
 	c.txn.NonAtomic = !c.ops && !tx.accepted.conditional
-	c.small = c.small || tx.guessed && len(writes) > 0 && c.oneHash
+	c.small = c.small || tx.speculative && len(writes) > 0 && c.oneHash
 	if c.ops || len(c.txn.Compare)+len(c.txn.ThenOps)+len(c.txn.ElseOps) > command.MaxBatch {
 		c.small, c.txn.ElseOps = false, nil
 	}
 	return c
 }
 
-// commitAsPut returns a conditional put, if the attempt has only read and replaced one small string. That
-// costs the stores less than a Txn. But its failure lacks the shard's time, so another read must follow.
-//
-// Without it, a rate limiter on 100,000 keys with 50 clients cost the cluster 12 % more CPU time per call
-// (median of 20 pairs, which ranged from -3 % to 51 %).
+// commitAsPut builds the commit as a conditional put, if the attempt has only read and replaced one small string, as a
+// rate limiter does. A put costs the stores less than a Txn. But a failed put does not return the shard's time, so the
+// next attempt must read the key again.
 func (tx *Tx) commitAsPut() (c commit, ok bool) {
 	if len(tx.entries) != 1 || tx.compared != 1 || tx.readBytes > maxRereadBytes || len(tx.accepted.writes) != 1 {
 		return c, false
@@ -59,8 +71,8 @@ func (tx *Tx) commitAsPut() (c commit, ok bool) {
 	}
 	put.Condition = conditionOf(tx.reads[string(put.Key)].GetResponse)
 	c = commit{put: &kvpb.Request{Call: &kvpb.Request_Put{Put: put}}, hash: partition.Of(put.Key)}
-	if len(put.Value) <= maxCachedValueBytes && tx.caches(put.Key) {
-		c.asked = [][]byte{put.Key}
+	if len(put.Value) <= readahead.MaxCachedValueBytes && tx.usesCacheFor(put.Key) {
+		c.versionKeys = [][]byte{put.Key}
 	}
 	return c, true
 }
@@ -81,8 +93,9 @@ func (tx *Tx) comparison() commit {
 		}
 	}
 	c.oneHash = !several
-	// Guesses are compared without a log entry (X12), and without gets: the next attempt must read, to score them.
-	c.small = c.oneHash && len(tx.entries) <= smallTx.keys && !tx.guessed
+	// A comparison of speculative reads is not sent as an ordinary Txn, so that it needs no log entry (X12). Nor does
+	// it return the new records, because the cache learns only from the real reads of the next attempt.
+	c.small = c.oneHash && len(tx.entries) <= smallTx.keys && !tx.speculative
 	if c.small && !heads && tx.compared <= maxRereadKeys && tx.readBytes <= maxRereadBytes {
 		for _, compare := range c.txn.Compare {
 			c.txn.ElseOps = append(c.txn.ElseOps, write.ToTxn(getRequest(compare.Key)))
@@ -91,7 +104,8 @@ func (tx *Tx) comparison() commit {
 	return c
 }
 
-// Unchanged returns the comparison that holds while a key is as it was read. Nil means absent.
+// Unchanged returns a comparison that holds while a key still has the record was. A nil record means that the key was
+// absent.
 func Unchanged(key []byte, was *kvpb.GetResponse) *kvpb.Compare {
 	return &kvpb.Compare{Key: key, Condition: conditionOf(was)}
 }
@@ -103,8 +117,8 @@ func conditionOf(was *kvpb.GetResponse) *kvpb.Condition {
 	return &kvpb.Condition{Is: &kvpb.Condition_Absent{Absent: true}}
 }
 
-// send executes a comparison or a commit. It returns a conflict only if that had no effect, so that
-// the jobs may run again. Any other error may hide a commit, unless it is a refusal (X20).
+// send executes a commit and waits for its response. It returns a conflict only if the commit had no effect, so that
+// the jobs may run again. After any other error except a refusal, the commit may have taken effect (X20).
 func (r *Runner) send(c commit, o transact.Options) (*kvpb.Response, error) {
 	if err := c.checkWork(); err != nil {
 		return nil, err
@@ -119,17 +133,20 @@ func (r *Runner) send(c commit, o transact.Options) (*kvpb.Response, error) {
 	request := &kvpb.Request{Call: &kvpb.Request_Txn{Txn: c.txn}}
 	if !c.small {
 		result := r.callOverAnyKeys(request, o)
-		return result.Response, r.copyInstead(c, r.errorOverAnyKeys(request, result, c.hash, c.ops))
+		return result.Response, r.fallBackToCopy(c, r.errorOverAnyKeys(request, result, c.hash, c.ops))
 	}
 	response := r.call(request, o)
 	return response, c.errorOfTxn(response)
 }
 
+// errorOfTxn interprets the response to a commit that was sent to one shard. It returns nil if the commit has
+// succeeded.
 func (c *commit) errorOfTxn(response *kvpb.Response) error {
 	reads := c.txn.ElseOps
 	switch d := response.GetError(); {
+	// A comparison has failed, and the new values did not fit into the response.
 	case len(reads) > 0 && d.GetReason() == kvpb.Reason_REASON_TOO_LARGE:
-		return &conflict{hash: c.hash} // the new values did not fit into the response
+		return &conflict{hash: c.hash}
 	case d != nil:
 		return kvpb.Error(d)
 	case !response.GetTxn().Succeeded:
@@ -140,6 +157,7 @@ func (c *commit) errorOfTxn(response *kvpb.Response) error {
 	return nil
 }
 
+// errorOfPut interprets the response to a conditional put. It returns nil if the put was applied.
 func (c *commit) errorOfPut(response *kvpb.Response) error {
 	if d := response.GetError(); d != nil {
 		return kvpb.Error(d)
@@ -150,13 +168,15 @@ func (c *commit) errorOfPut(response *kvpb.Response) error {
 	return nil
 }
 
+// call sends a request of one hash and waits for its response.
 func (r *Runner) call(request *kvpb.Request, o transact.Options) *kvpb.Response {
 	responses := make(chan *kvpb.Response, 1)
 	r.config.Start(request, o, func(response *kvpb.Response) { responses <- response })
 	return <-responses
 }
 
-// callOverAnyKeys gives up soon at a locked key: its holder is probably going to change it.
+// callOverAnyKeys sends a transaction over any keys and waits for its result. It gives up soon at a locked key, because
+// the holder of the lock is probably going to change that key.
 func (r *Runner) callOverAnyKeys(request *kvpb.Request, o transact.Options) transact.Result {
 	results := make(chan transact.Result, 1)
 	o.Quiet, o.NoVersions, o.Validate = true, true, true
@@ -165,6 +185,8 @@ func (r *Runner) callOverAnyKeys(request *kvpb.Request, o transact.Options) tran
 	return <-results
 }
 
+// errorOverAnyKeys interprets the result of callOverAnyKeys. If the cluster cannot run such a transaction, it confines
+// the Runner and returns a conflict, so that the jobs run again.
 func (r *Runner) errorOverAnyKeys(request *kvpb.Request, result transact.Result, hash partition.Hash, hasOps bool) error {
 	if result.Conflict != nil {
 		hash = *result.Conflict

@@ -9,13 +9,15 @@ import (
 	"github.com/miruvor/miruvor/router/routing/transact"
 )
 
-// Every job is answered by its deadline (X26). All that a round does ends by the earliest deadline of
-// its jobs, and the jobs in the queue behind it came later. A round that runs out of time without an
-// effect fails only the jobs whose own time is over. A wide job is the exception (wide.go).
+// Every job is answered by its deadline (X26). Everything that a round does ends by the earliest deadline of its jobs,
+// and the jobs behind it in the queue were submitted later. A round that runs out of time without an effect fails only
+// the jobs whose own time is over. Only a wide job can delay other jobs beyond their deadlines (wide.go).
 
-// errLate ends an attempt whose time is over.
+// errLate ends an attempt that has reached the lastStart of one of its jobs.
 var errLate = errors.New("a job of the round has no time left")
 
+// setDeadline records when the job was submitted, and computes its margin. A job without a Deadline gets the given
+// timeout.
 func (j *Job) setDeadline(now time.Time, timeout time.Duration) {
 	j.submitted = now
 	if j.Deadline.IsZero() {
@@ -24,7 +26,7 @@ func (j *Job) setDeadline(now time.Time, timeout time.Duration) {
 	j.margin = max(0, j.Deadline.Sub(now)/marginShare)
 }
 
-// extendDeadline gives a wide job its longer time, once.
+// extendDeadline multiplies the time of a job that has become wide by WideTimes. Further calls have no effect.
 func (j *Job) extendDeadline() {
 	if j.extended {
 		return
@@ -34,21 +36,24 @@ func (j *Job) extendDeadline() {
 	j.margin *= WideTimes
 }
 
-// lastStart is the latest time at which the job runs, or its commit is sent.
+// lastStart returns the latest time at which the job may run or its commit may be sent.
 func (j *Job) lastStart() time.Time { return j.Deadline.Add(-j.margin) }
 
-// setDeadline gives an attempt the time of its most urgent job.
+// setDeadline gives an attempt the deadline of its most urgent job.
 func (tx *Tx) setDeadline(jobs []*Job) {
 	first := slices.MinFunc(jobs, func(a, b *Job) int { return a.lastStart().Compare(b.lastStart()) })
 	tx.lastStart, tx.deadline = first.lastStart(), first.Deadline
 }
 
+// late reports whether it is too late for the attempt to run a job or to send its commit.
 func (tx *Tx) late() bool { return !time.Now().Before(tx.lastStart) }
 
-// options are those of all requests of an attempt.
+// options returns the options for each request of the attempt. A request ends by the deadline, and fails at once if its
+// shard has no leader.
 func (tx *Tx) options() transact.Options { return transact.Options{Until: tx.deadline, FailFast: true} }
 
-// dropOverdue finishes the jobs that have waited too long. cause is why the last attempt has failed, or nil.
+// dropOverdue fails the jobs whose time is over, and those whose client has left. cause is the error of the previous
+// attempt, or nil.
 func (r *round) dropOverdue(cause error) {
 	now, all := time.Now(), r.jobs
 	r.jobs = r.jobs[:0]
@@ -77,9 +82,9 @@ func hadNoEffect(err error) bool {
 	return errors.Is(err, errLate) || isConflict(err) || kvpb.DetailOf(err).GetKind() == kvpb.Kind_KIND_REFUSED
 }
 
-// withoutEffect returns the error for a job whose read or comparison has failed. Whatever became of that
-// request, the job has written nothing.
-func withoutEffect(err error) error {
+// asRefusal turns an error with an unknown outcome into a refusal, and returns any other error unchanged. It is for a
+// failed read or comparison: whatever became of that request, the job has written nothing.
+func asRefusal(err error) error {
 	d := kvpb.DetailOf(err)
 	if d.GetKind() != kvpb.Kind_KIND_UNKNOWN {
 		return err

@@ -8,32 +8,38 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// fetch is a group of concurrent reads.
+// fetch is a group of reads that run concurrently, at most fetchWindow at a time.
 type fetch struct {
-	unsent   []lookup
+	// unsent holds the reads that have not been started.
+	unsent []lookup
+	// inFlight counts the reads that have been started and not completed.
 	inFlight int
-	results  chan fetched
-	// needed is set if a job cannot go on without the keys. Otherwise they are read in advance, as
-	// far as they fit, and load tries the others again.
+	// results receives the responses. Its buffer holds all reads in flight, so a fetch can be abandoned.
+	results chan fetched
+	// needed is true if the current job cannot continue without the results. Otherwise the fetch is a prefetch: it
+	// drops the results that do not fit into memory, and load reads those keys again.
 	needed bool
 }
 
-// lookup asks for the record of a key, or for a node that an op on it has missed.
+// lookup is one read: of a key's record, or of a tree node that an op on the key needs.
 type lookup struct {
-	key  []byte
+	key []byte
+	// node is the number of the missing node, if op is set.
 	node uint64
-	op   []byte // nil for the record
-	// job pays for the read.
+	// op is the encoded op that needs the node. It is nil for a read of the record.
+	op []byte
+	// job is the job that pays for the read.
 	job *Job
 }
 
+// fetched is the response to a lookup.
 type fetched struct {
 	key      []byte
 	job      *Job
 	response *kvpb.Response
 }
 
-// prefetch reads the expected keys of a round, so that most jobs never wait while they run.
+// prefetch reads the declared keys of the jobs in one step, so that most jobs never wait while they run.
 func (tx *Tx) prefetch(jobs []*Job) {
 	var f fetch
 	for _, j := range jobs {
@@ -47,12 +53,13 @@ func (tx *Tx) prefetch(jobs []*Job) {
 			break
 		}
 	}
-	_ = tx.await(&f, false) // only a needed read or a suspension is an error
+	// await fails only for a needed fetch or during a run.
+	_ = tx.await(&f, false)
 }
 
-// Prefetch reads in one step the keys that the job's next command is going to use.
+// Prefetch reads the keys of the current job's next command in one step, instead of one after the other.
 func (tx *Tx) Prefetch(keys [][]byte) error {
-	if tx.runner == nil || tx.trial.active {
+	if tx.runner == nil || tx.dryRun.active {
 		return nil
 	}
 	if tx.pages.replacePrefetch(tx, keys) {
@@ -61,18 +68,18 @@ func (tx *Tx) Prefetch(keys [][]byte) error {
 	f := &fetch{}
 	tx.addMissing(f, tx.job, keys[:min(len(keys), tx.limit.keys)])
 	for _, l := range f.unsent {
-		tx.example.noteMiss(l)
+		tx.example.NoteMiss(l.key, l.op)
 	}
 	return tx.await(f, true)
 }
 
-// addMissing adds the keys that are neither known nor asked for, unless their hash has failed or
-// they can be guessed.
+// addMissing adds a read to f for each of the keys that the attempt has not used or requested yet. It skips invalid
+// keys, keys of a hash whose read has failed, and keys that a speculative read supplies.
 func (tx *Tx) addMissing(f *fetch, j *Job, keys [][]byte) {
 	for _, key := range keys {
 		_, asked := tx.reads[string(key)]
 		_, used := tx.entries[string(key)]
-		if asked || used || command.CheckKey(key) != nil || tx.failed != nil && tx.failed[partition.Of(key)] != nil || tx.guess(j, key) {
+		if asked || used || command.CheckKey(key) != nil || tx.failed != nil && tx.failed[partition.Of(key)] != nil || tx.speculate(j, key) {
 			continue
 		}
 		tx.mu.Lock()
@@ -82,10 +89,10 @@ func (tx *Tx) addMissing(f *fetch, j *Job, keys [][]byte) {
 	}
 }
 
-// fetchOne reads a key or node that was not prefetched. After a failed read of its hash it fails at once,
-// so that the jobs of a round do not each wait for an unavailable shard.
+// fetchOne reads a key or node that the current job needs and that was not prefetched. It fails at once if a read of
+// the same hash has failed, so that the jobs of a round do not each wait for an unavailable shard.
 func (tx *Tx) fetchOne(l lookup, hash partition.Hash) error {
-	tx.example.noteMiss(l)
+	tx.example.NoteMiss(l.key, l.op)
 	if tx.failed[hash] == nil {
 		if err := tx.await(&fetch{unsent: []lookup{l}, needed: true}, true); err != nil {
 			return err
@@ -93,21 +100,22 @@ func (tx *Tx) fetchOne(l lookup, hash partition.Hash) error {
 	}
 	if d := tx.failed[hash]; d != nil {
 		tx.readFailed = true
-		return withoutEffect(kvpb.Error(d))
+		return asRefusal(kvpb.Error(d))
 	}
 	return nil
 }
 
-// await completes a fetch. During a job's run it may suspend the job instead.
+// await sends the reads of a fetch and waits for them. inRun says that a running job is waiting. await may then return
+// the error suspended, if a read is slow and run slots are scarce.
 func (tx *Tx) await(f *fetch, inRun bool) error {
 	if inRun && len(f.unsent) > 0 {
-		tx.pacer.pause()
-		defer tx.pacer.resume()
+		tx.pacer.Pause()
+		defer tx.pacer.Resume()
 		defer tx.countWait(time.Now())
 	}
 	for tx.sendReads(f); f.inFlight > 0; tx.sendReads(f) {
 		var slow <-chan time.Time
-		if inRun && !tx.rerun && !tx.trial.active {
+		if inRun && !tx.rerun && !tx.dryRun.active {
 			slow = time.After(slowRead)
 		}
 		select {
@@ -116,7 +124,7 @@ func (tx *Tx) await(f *fetch, inRun bool) error {
 				return err
 			}
 		case <-slow:
-			if len(tx.runner.running) > maxRunning/2 {
+			if tx.runner.scheduler.Crowded() {
 				return suspended{f.clone()}
 			}
 		}
@@ -124,20 +132,40 @@ func (tx *Tx) await(f *fetch, inRun bool) error {
 	return nil
 }
 
+// fetchBestEffort reads keys and nodes that no job may really need. It gives up at the first failure, which it does not
+// record, and after slowRead.
+func (tx *Tx) fetchBestEffort(f *fetch) {
+	slow := time.NewTimer(slowRead)
+	defer slow.Stop()
+	for tx.sendReads(f); f.inFlight > 0; tx.sendReads(f) {
+		select {
+		case result := <-f.results:
+			if result.response.GetError() != nil {
+				return
+			}
+			// completeRead fails only for a needed fetch.
+			_ = tx.completeRead(f, result)
+		case <-slow.C:
+			return
+		}
+	}
+}
+
+// countWait records that a job has waited for reads since the given time.
 func (tx *Tx) countWait(began time.Time) {
-	if !tx.trial.active {
+	if !tx.dryRun.active {
 		tx.waits++
 		tx.waited += time.Since(began)
 	}
 }
 
-// clone lets the fetch of a job that is not suspended stay on the stack.
+// clone copies a fetch to the heap. Only a suspended job needs that, so all other fetches can stay on the stack.
 func (f *fetch) clone() *fetch {
 	c := *f
 	return &c
 }
 
-// sendReads fills the window.
+// sendReads starts unsent reads until fetchWindow of them are in flight.
 func (tx *Tx) sendReads(f *fetch) {
 	if f.results == nil && len(f.unsent) > 0 {
 		f.results = make(chan fetched, min(len(f.unsent), fetchWindow))
@@ -149,7 +177,8 @@ func (tx *Tx) sendReads(f *fetch) {
 	}
 }
 
-// completeRead keeps a record or a failure. A failed read fails only the jobs that use its hash (X20).
+// completeRead stores the result of a read, or records its failure. A failed read fails only the jobs that use its hash
+// (X20).
 func (tx *Tx) completeRead(f *fetch, result fetched) error {
 	f.inFlight--
 	result.job.chargeRead(result.response)
@@ -158,26 +187,29 @@ func (tx *Tx) completeRead(f *fetch, result fetched) error {
 			tx.failed = map[partition.Hash]*kvpb.ErrorDetail{}
 		}
 		tx.failed[partition.Of(result.key)] = d
-		f.unsent = nil // each window might wait as long again
+		// The remaining reads are dropped, because each window of them might take as long to fail.
+		f.unsent = nil
 		return nil
 	}
 	if f.needed {
-		return tx.keep(result)
+		return tx.addFetched(result)
 	}
-	if tx.readBytes+tx.nodes.bytes >= MaxCommitBytes || tx.keep(result) != nil {
+	if tx.readBytes+tx.nodes.bytes >= MaxCommitBytes || tx.addFetched(result) != nil {
 		f.unsent = nil
 	}
 	return nil
 }
 
-func (tx *Tx) keep(result fetched) error {
+// addFetched stores a fetched record or nodes in the Tx. For a record it also tells the cache whether a speculative
+// read would have been right.
+func (tx *Tx) addFetched(result fetched) error {
 	if got := result.response.GetFetchNodes(); got != nil {
-		return tx.rememberNodes(result.key, got)
+		return tx.addNodes(result.key, got)
 	}
-	if tx.caches(result.key) {
-		tx.runner.cache.score(result.job, result.key, tx.clock.routerMs, result.response.GetGet())
+	if tx.usesCacheFor(result.key) {
+		tx.runner.cache.Score(result.job.reader(), result.key, tx.clock.routerMs, result.response.GetGet())
 	}
-	return tx.remember(result.key, read{GetResponse: result.response.GetGet()})
+	return tx.addRead(result.key, read{GetResponse: result.response.GetGet()})
 }
 
 func (l lookup) request(unconfirmed bool) *kvpb.Request {

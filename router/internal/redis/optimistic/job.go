@@ -8,85 +8,112 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/scheduler"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// Job is one transaction.
+// Job is a function that runs as one transaction, such as a script or an EXEC.
+//
+// The Runner calls Run with a Tx, and commits its writes if nothing that it has read has changed. Otherwise it calls
+// Run again. A run may see stale or inconsistent data, so it must have no effect outside the Tx. Only the last run
+// counts, and only when Done is called.
+//
+// The caller sets the exported fields before Submit, and must not change them until Done is called.
 type Job struct {
-	// Context is the parent of the contexts of Run. Once it has ended, Run is not called again.
+	// Context is the parent of the context of each run. Once it has ended, Run is not called again.
 	Context context.Context
-	User    string
-	// Namespace is the ID of the caller's. The job guesses nothing that another with its name has left (X29).
+	// User is the name of the caller's user. Queues and the scheduler's limits are per user.
+	User string
+	// Namespace is the ID of the caller's namespace. It keeps the job from seeing cached records of an earlier
+	// namespace with the same name (X29).
 	Namespace uint64
-	// Name is that of the command, for errors.
+	// Name is the name of the command, which appears in error messages.
 	Name string
-	// Client is comparable, and equal for the jobs of one connection.
+	// Client identifies the caller's connection. It must be comparable.
 	Client any
-	// Deadline is when Done is called at the latest. Default: after twice Config.RetryTime.
-	// It moves if the job becomes wide.
+	// Deadline is the latest time at which Done is called. The default is twice Config.RetryTime after Submit. The
+	// Runner extends it if the job becomes wide.
 	Deadline time.Time
-	// Keys are those that Run is expected to use; it may use any others. The jobs of a user and
-	// Client whose Keys all have the same hash take effect in the order of Submit.
+	// Keys are the declared keys, which Run is expected to use. Run may use any others too. Jobs of one User and Client
+	// take effect in the order of Submit if all their Keys have the same hash.
 	Keys [][]byte
-	// Overwrites is set if Run reads none of its Keys.
+	// Overwrites is true if Run reads none of its Keys, so that the round need not prefetch them.
 	Overwrites bool
-	// Writes is set if Run will probably write. It changes only the cost of the job (X23).
+	// Writes is true if Run will probably write. The round then uses cheaper, unconfirmed reads (X23). A wrong value
+	// affects only the cost.
 	Writes bool
-	// JoinsOnly is set if the job only joins the queue that holds its hashes, without holding them itself.
-	// A stream of such jobs then does not keep a queue alive (C17). They keep no order.
+	// JoinsOnly is true if the job joins the queue that holds its hashes, but does not hold them itself. A stream of
+	// such jobs then does not keep a queue alive (C17). They have no guaranteed order.
 	JoinsOnly bool
-	// After, if set, is a job that was submitted earlier and must take effect first. Both need Keys.
+	// After, if set, is a job that was submitted earlier and must take effect first. Both jobs must have Keys.
 	After *Job
-	// Run may be called several times, and only the last call counts. An error discards its
-	// writes. Run must return the errors of Tx, and the cause of its context, unchanged.
+	// Run is the function of the job. If it returns an error, its writes are discarded. It must return the errors of
+	// Tx, and the cause of its context, unchanged.
 	Run func(context.Context, *Tx) error
-	// Trial, if set, is Run on a state that is partly guessed (C18). It must have no effect outside
-	// the Tx, must use only keys that the user may read, and may be cancelled early. Run follows.
+	// Trial, if set, is a variant of Run that shows which keys the job will read (C18). In it, keys that the round has
+	// not fetched appear to be absent. It may be cancelled early, must leave no trace outside the Tx, and must use only
+	// keys that the user may read. Run is called later in any case.
 	Trial func(context.Context, *Tx) error
-	// Call, if set, lets the round predict the job's undeclared keys from those of another (C25).
+	// Call, if set, describes the job as a call of a script. The round can then predict the job's undeclared keys from
+	// another call of that script (C25).
 	Call Call
-	// Enter, if set, is called within Run before it uses a hash other than that of its Keys, which
-	// must all have the same. After an error the hash is not used. It must not block.
+	// Enter, if set, is called during Run before the job first uses a hash other than that of its Keys, which must all
+	// have one hash. An error prevents the use. Enter must not block.
 	Enter func(partition.Hash) error
-	// Held, if set, returns the bytes of the budget that the job holds outside its Tx. Run is not active
-	// on another goroutine meanwhile.
+	// Held, if set, returns how many bytes of the memory budget the job holds outside its Tx. It is never called
+	// concurrently with Run.
 	Held func() int
-	// Payer, if set, is charged for what the job takes in the router and in the stores.
+	// Payer, if set, is charged for the job's time in the router and its work in the stores.
 	Payer Payer
-	// Abandoned reports whether the caller has left. It must not block.
+	// Abandoned reports whether the client has left. It must not block.
 	Abandoned func() bool
-	// Done is called once, with nil after the commit. It must not block.
+	// Done is called exactly once: with nil after the commit, or with the job's error. It must not block.
 	Done func(error)
 
-	user      *user
+	// user is the scheduler's state for User.
+	user *scheduler.User
+	// submitted is the time at which Submit was called.
 	submitted time.Time
-	margin    time.Duration // see lastStart
-	extended  bool          // see extendDeadline
-	queue     queueRef
-	serial    uint64            // in the order in which jobs are queued
-	asides    int               // how often it was set aside
-	alone     bool              // it shares no commit
-	spared    bool              // a starving round has let it pass, so it shares a commit only with such jobs
-	hashes    []partition.Hash  // of the leading keys, each once
-	hashSpace [1]partition.Hash // saves most jobs an allocation
-	oneHash   bool              // all Keys have hashes[0]
-	// entered has a key of each further hash that a run has used.
+	// margin is the time before Deadline that is reserved for the commit.
+	margin time.Duration
+	// extended is true once Deadline has been extended for a wide job.
+	extended bool
+	// queue is the queue to which the job is assigned.
+	queue queueRef
+	// serial numbers the jobs of a Runner in the order in which they were queued.
+	serial uint64
+	// timesParked counts how often the job has been parked for a shard without a leader.
+	timesParked int
+	// alone is true if the job must not share a commit with other jobs.
+	alone bool
+	// uncontested is true if the job's round has backed off because of other jobs. A round that begins with such a job
+	// commits only such jobs (backoff.go).
+	uncontested bool
+	// hashes are the distinct hashes of the job's leading keys.
+	hashes []partition.Hash
+	// hashSpace backs hashes if there is only one, which saves most jobs an allocation.
+	hashSpace [1]partition.Hash
+	// oneHash is true if all Keys have the same hash.
+	oneHash bool
+	// entered maps each undeclared hash that a run has used to one of its keys.
 	entered map[partition.Hash][]byte
 
-	// These two are set once a round has given way for the job (starve.go).
-	conflicts  int
+	// conflicts counts the conflicts of the rounds from which the job has backed off.
+	conflicts int
+	// retryUntil is the time after which the job fails instead of backing off. It is zero before the first backoff.
 	retryUntil time.Time
 
-	// These two are explained in charge.go.
-	commitCost    commitCost
+	// commitCost is the work that the job's writes will cause in the stores.
+	commitCost commitCost
+	// unchargedWork is the job's work in the stores that has not been passed to Payer yet.
 	unchargedWork int
 }
 
 var errCanceled = kvpb.Errorf(kvpb.Reason_REASON_DEADLINE, "the command was canceled; nothing was written")
 
-// run calls Run. If the end of Context has stopped it, the caller gets a refusal, which says that the job
-// had no effect.
+// run calls Run. If the end of Context has stopped it, run returns a refusal, which tells the caller that the job had
+// no effect.
 func (j *Job) run(ctx context.Context, tx *Tx) error {
 	err := j.Run(ctx, tx)
 	if errors.Is(err, context.Canceled) && j.Context.Err() != nil {
@@ -95,7 +122,7 @@ func (j *Job) run(ctx context.Context, tx *Tx) error {
 	return err
 }
 
-// declare notes the hashes of the job's keys, of which it must have some.
+// declare computes hashes and oneHash from Keys, which must not be empty.
 func (j *Job) declare() {
 	j.hashSpace[0], j.oneHash = HashOf(j.Keys)
 	if j.oneHash {
@@ -109,9 +136,10 @@ func (j *Job) declare() {
 	}
 }
 
+// leadingKeys returns the first maxLeadingKeys declared keys. They choose the job's queue and are prefetched.
 func (j *Job) leadingKeys() [][]byte { return j.Keys[:min(len(j.Keys), maxLeadingKeys)] }
 
-// HashOf returns the hash of the keys, if they have exactly one.
+// HashOf returns the common hash of the keys. It returns false if there are no keys or if their hashes differ.
 func HashOf(keys [][]byte) (partition.Hash, bool) {
 	if len(keys) == 0 {
 		return 0, false
@@ -125,7 +153,7 @@ func HashOf(keys [][]byte) (partition.Hash, bool) {
 	return hash, true
 }
 
-// enter precedes every use of a key.
+// enter records that the job is about to use a key. If the key's hash is new to the job, Enter may refuse it.
 func (j *Job) enter(key []byte, hash partition.Hash) error {
 	if j.usesHash(hash) {
 		return nil
@@ -142,12 +170,13 @@ func (j *Job) enter(key []byte, hash partition.Hash) error {
 	return nil
 }
 
-// usesHash reports whether a leading key or a key that a run has used has the hash.
+// usesHash reports whether the hash belongs to a leading key of the job, or to a key that one of its runs has used.
 func (j *Job) usesHash(hash partition.Hash) bool {
 	return slices.Contains(j.hashes, hash) || j.entered[hash] != nil
 }
 
-// keyIn returns a key of a shard that the job has declared or used, or nil.
+// keyIn returns a key that the job has declared or used and that lies in the given shard. It returns nil if there is
+// none.
 func (j *Job) keyIn(shard ident.ShardID, shardOf func(key []byte) ident.ShardID) []byte {
 	for _, key := range j.entered {
 		if shardOf(key) == shard {

@@ -3,206 +3,169 @@ package optimistic
 import (
 	"time"
 
+	"github.com/miruvor/miruvor/router/internal/redis/scheduler"
 	"github.com/miruvor/miruvor/shard/command"
 )
 
-// Jobs and their goroutines (runner.go).
+// These limits apply to the goroutines that serve queues (runner.go).
 const (
-	maxJobs      = 1 << 16 // waiting or running
-	maxRunning   = 256     // functions at once; each may hold an interpreter
+	// maxRoundJobs bounds the jobs of one round.
 	maxRoundJobs = 256
-	// idleTime is how long a goroutine waits for another queue. Growing the stack of a new one
-	// took a sixth of the router's CPU time per script.
+	// idleTime is how long a goroutine whose queue is empty waits for another queue before it exits. Reusing it
+	// avoids growing the stack of a new goroutine, which would take a sixth of the router's CPU time per script.
 	idleTime = 50 * time.Millisecond
 )
 
-// The share of one user (users.go).
-const (
-	// One user leaves an eighth of the jobs and of the run slots to the others.
-	maxUserJobs    = maxJobs - maxJobs/8
-	maxUserRunning = maxRunning - maxRunning/8
-	// maxIdleUsers are kept, so that a user with one job at a time allocates nothing.
-	maxIdleUsers = 256
-)
-
-// maxLeadingKeys is how many of a job's declared keys choose its queue and are read in advance.
+// maxLeadingKeys is how many of a job's declared keys choose its queue and are read before it runs.
 const maxLeadingKeys = 64
 
-// MaxKeys bounds the keys of a job, or of any other Redis transaction (X16).
+// MaxKeys bounds the keys of a job that is not wide, and of any other Redis transaction (X16).
 const MaxKeys = command.MaxTxnKeys
 
-// The size of a commit (size.go).
+// These limits bound the size of a commit (size.go).
 const (
-	// MaxCommitBytes bounds the keys, values and ops of a commit.
+	// MaxCommitBytes bounds the total size of the keys, values and ops of a commit.
 	MaxCommitBytes = command.MaxBatchBytes - 256<<10
-	// framingBytes is the most that a key's comparison and write take in a message beside their data.
+	// framingBytes is the most that a key's comparison and write take in a message, in addition to their data.
 	framingBytes = 64
 )
 
 var (
-	// smallTx fits into an ordinary Txn (T1), with a comparison and a write for each key.
+	// smallTx is the limit of a confined round. It fits into an ordinary Txn (T1), with a comparison and a write
+	// for each key.
 	smallTx = limit{500, 1000}
-	// A round takes no further jobs beyond sharedTx. That is room for a few hundred scripts of a job queue.
+	// sharedTx is the limit up to which further jobs may join the first job of a commit. It is enough for a few
+	// hundred scripts of a job queue.
 	sharedTx = limit{2000, command.MaxTxnOps}
-	largeTx  = limit{MaxKeys, command.MaxTxnOps}
+	// largeTx is the limit of the first job of a round.
+	largeTx = limit{MaxKeys, command.MaxTxnOps}
 )
 
-// Pages and wide jobs (pages.go, wide.go).
+// These limits apply to wide jobs and to reading by pages (wide.go, readahead_pages.go).
 const (
-	// MaxWideKeys bounds the keys of a wide job, apart from the absent ones that it only reads.
+	// MaxWideKeys bounds the keys of a wide job. Absent keys that the job only reads do not count.
 	MaxWideKeys = 128 << 10
-	// WideTimes multiplies the time of a wide job. With MaxWideKeys it takes about as long as an ordinary job may.
+	// WideTimes is the factor by which a wide job has more time than an ordinary job. It is chosen so that a job
+	// can use MaxWideKeys keys.
 	WideTimes = 6
-	// pagesAfterKeys is far above the keys of an ordinary script, and far below the round trips that a run has time for.
+	// pagesAfterKeys is the number of keys after which a job reads by pages. It is far above the keys of an
+	// ordinary script, and far below the number of round trips for which a run has time.
 	pagesAfterKeys = 256
-	// Until a job is wide, it gets so many records for each key that it has used, in pages of at least as many.
-	// They cost about as much as a round trip, so pages that turn out useless at most double the cost of its reads.
-	recordsPerKey = 32
-	// It also gets at most 1/pagesShare of the budget for them.
+	// pagesShare limits the pages of a job that is not wide to 1/pagesShare of the memory budget.
 	pagesShare = 8
-	// A page takes a store about a millisecond.
-	maxPageRecords, maxPageBytes = 1024, 512 << 10
-	// What a page and each of its records take in memory beside their data.
-	pageOverhead, pagedOverhead = 256, 160
 )
 
-// A comparison of few and small reads repeats them if it fails, which saves a round trip.
-// Larger outcomes would not be kept for retries (T4).
+// A commit that compares only a few small records also asks for their new values in case a comparison fails.
+// That saves the next attempt a round trip. A shard would not keep a larger result for retries (T4).
 const (
-	maxRereadKeys  = 16
+	// maxRereadKeys bounds the records that a failed commit returns.
+	maxRereadKeys = 16
+	// maxRereadBytes bounds the size that those records had when the round read them.
 	maxRereadBytes = 16 << 10
 )
 
-// The time of a round (round.go).
+// These times decide when a round stops running further jobs and commits (round.go).
 const (
-	// maxRunTime ends a round early, so that slow jobs do not delay the commit of those before.
-	// After a read has timed out, the remaining jobs fail together in the next round's prefetch.
+	// maxRunTime is how long a round runs jobs, so that slow jobs do not delay the commit of earlier ones. If a read
+	// times out, the remaining jobs thus move to the next round, and fail together in its prefetch.
 	maxRunTime = 20 * time.Millisecond
-	// runTimePerJob extends that for each job that has run. A commit over shards costs more than
+	// runTimePerJob extends maxRunTime for each job that has run. A commit over several shards takes longer than
 	// that, so many quick jobs are better off in one round.
 	runTimePerJob = 2 * time.Millisecond
-	// maxUncountedWait for reads does not count. The first jobs of a round read what all need, and the
-	// next round would have to read it again.
+	// maxUncountedWait is how much waiting for reads does not count toward maxRunTime. The first jobs of a round
+	// read what all its jobs need, and a next round would have to read it again.
 	maxUncountedWait = 100 * time.Millisecond
 )
 
-// Deadlines (deadline.go).
+// These limits apply to the deadlines of jobs (deadline.go).
 const (
-	// A commit starts only while 1/marginShare of a job's time is left. A later one would often end as unknown.
+	// marginShare reserves the last 1/marginShare of a job's time for its commit. A commit that started later
+	// would often end with an unknown outcome.
 	marginShare = 20
-	// abandonAfter is how long a job waits for a caller that has left. Some clients send a script and
-	// close at once, or close only their sending side.
+	// abandonAfter is how long a job stays in its queue although its client has left. Some clients send a script
+	// and close the connection at once, or close only their sending side.
 	abandonAfter = time.Second
 )
 
-// fetchWindow bounds the reads of a round that are in flight. Their values are charged only on arrival.
+// fetchWindow bounds the reads that a round has in flight. The memory budget is charged only when they arrive.
 const fetchWindow = 64
 
-// slowRead is how long a job may wait for a read while most run slots are taken. It is far above a
-// healthy read, and far below the timeout of a read from an unavailable shard.
+// slowRead is the time after which a read counts as slow. A round then gives up reading ahead, and may suspend a
+// job that waits for the read. It is far above the latency of a healthy shard, and far below a read's timeout.
 const slowRead = 100 * time.Millisecond
 
-// validateEvery is far above the time of an ordinary run, which thus sends no further request.
+// validateEvery is the interval at which the reads of a running job are validated. An ordinary run ends long
+// before that, and so sends no request for it.
 const validateEvery = 50 * time.Millisecond
 
-// maxAsides bounds how often a job is set aside, in case a shard serves reads and no commits.
-const maxAsides = 8
+// maxTimesParked bounds how often a job is parked for a shard without a leader. A shard might serve the read that
+// unparks the job, and still refuse each commit.
+const maxTimesParked = 8
 
-// confineTime is how soon a router notices that the level was raised.
+// confineTime is how long a router avoids a feature after a shard has refused it. It is thus also how soon the
+// router notices that the feature level has been raised.
 const confineTime = time.Second
 
-// Claims (claim.go, claims.go).
+// These limits apply to claims and to backing off (claims.go, backoff.go).
 const (
-	// claimAfter is how many conflicts a round has before it makes a claim.
+	// claimAfter is the number of conflicts after which a round announces a claim.
 	claimAfter = 2
-	// giveWayAfter is how many it has before it gives way (starve.go). The first attempt with a claim can
-	// still lose to writes that were under way, so there is a second.
-	giveWayAfter = claimAfter + 2
-	// After an attempt of more than Config.RetryTime / slowAttemptShare it claims at once, for it has time for few.
+	// backOffAfter is the number of conflicts after which a round backs off. It allows two attempts under a claim,
+	// because the first can still conflict with writes that were already in flight.
+	backOffAfter = claimAfter + 2
+	// slowAttemptShare makes a round claim at its first conflict if an attempt took more than 1/slowAttemptShare of
+	// Config.RetryTime, because it has time for only a few attempts.
 	slowAttemptShare = 5
-	// A claim lasts for two attempts and Config.RetryTime / claimShare. That is the delay that a
-	// dead router causes.
+	// claimShare makes a claim last for 1/claimShare of Config.RetryTime, plus the time of two attempts. That is how
+	// long the claim of a crashed router delays the others.
 	claimShare = 20
-	// A plain write waits at most Config.RetryTime / yieldShare, because the writes that win may
-	// come through another protocol.
+	// yieldShare limits a plain write's wait for claims to 1/yieldShare of Config.RetryTime. The wait may be in vain,
+	// because the conflicting writes may come through another protocol.
 	yieldShare = 100
-	// maxClaimHashes is enough for a full round of jobs with a few keys each.
+	// maxClaimHashes bounds the hashes of one claim. It is enough for a full round of jobs with a few keys each.
 	maxClaimHashes = 4 * maxRoundJobs
-	// maxClaimed bounds the hashes of all claims together.
+	// maxClaims bounds the claims that a router records. It ignores further ones.
+	maxClaims = scheduler.MaxJobs
+	// maxClaimed bounds the hashes of all those claims together.
 	maxClaimed = 1 << 18
 )
 
-// Predictions (predict.go).
+// These limits apply to reading ahead (readahead_*.go). Package readahead has further ones.
 const (
-	maxPredictions = 8 // of one attempt, each for another function
-	// The misses and the sources of IDs that are noted of one run.
-	maxExampleMisses, maxExampleSources = 16, 4
+	// maxPredictions bounds the predictions of one attempt. Each is for a different script.
+	maxPredictions = 8
+	// maxDryRuns bounds the dry runs of one attempt.
+	maxDryRuns = 3
+	// minDryRunJobs is how many jobs must remain in a round for a dry run to start. A dry run also ends after that
+	// many jobs in a row have missed nothing.
+	minDryRunJobs = 4
+	// maxPrefetchedReads bounds the keys and nodes that one prediction or dry run reads.
+	maxPrefetchedReads = 1024
+	// maxRequestedVersions bounds the versions that a commit returns for the cache, so that the shard can keep the
+	// commit's result for retries (T4).
+	maxRequestedVersions = 1024
 )
 
-// The search for IDs (predict_ids.go).
+// These amounts of work (C11) decide what a job is charged (charge.go).
 const (
-	// IDs are looked for in the first bytes of the first arguments.
-	maxSearchedArgs, maxSearchedBytes = 64, 512
-	maxIDsInText                      = 4
-)
-
-// Trials (trial.go).
-const (
-	maxTrials = 3 // of one attempt
-	// minTrialJobs must be left in the round. A trial also ends after so many in a row that missed nothing.
-	minTrialJobs    = 4
-	maxGuessedReads = 1024
-)
-
-// Guesses and the cache (guess_scores.go, cache.go, cache_fill.go).
-const (
-	scoreSlots = 1 << 14
-	// A key that the cache lacks is taken as absent after so many reads in a row have found that.
-	absentAfterReads = 8
-	// After a wrong guess so many reads in a row must agree with the cache. However often others write, at most
-	// one use of a key in 90 then meets a wrong guess.
-	readsAfterWrongGuess = 32
-
-	maxCachedValueBytes = 16 << 10
-	// maxCachedNodeBytes of one collection hold both ends of a queue, or a sorted set of a few thousand members.
-	maxCachedNodeBytes = 256 << 10
-	// maxAskedVersions of one commit fit the outcome that its session keeps (T4).
-	maxAskedVersions = 1024
-	// cachedOverhead is what a cached record takes in memory beside its key and data.
-	cachedOverhead = 320
-)
-
-// Long runs, and what jobs are charged (pace.go, charge.go).
-const (
-	// A run is long once it has computed for longAfter. Most scripts take a tenth of that.
-	longAfter = time.Millisecond
-	// maxStall is how long a further long run of a user waits while none of the others comes to its end.
-	maxStall = time.Second
-	// A run is charged once its work is that of about a millisecond. If less took long, its goroutine did
-	// not run, which is not the user's doing.
-	chargedWork = 64 << 10
-	// readWork is what any read takes in a store, about 20 us.
+	// chargedWork is the unit in which the work of the stores is charged. It takes about a millisecond.
+	chargedWork = scheduler.MinChargedWork
+	// readWork is the least work that a read causes in a store, about 20 microseconds.
 	readWork = 1 << 10
-	paceWork = chargedWork / 10
 )
 
-// Slices of the CPU (cpu.go).
+// These sizes estimate the memory that a Tx needs for an item, in addition to the item's data.
 const (
-	// sliceTime is the length of a slice. A plain command on a router with one core waits that long at each
-	// of its steps.
-	sliceTime = 3 * time.Millisecond
-	// maxRest bounds the pause after a slice that was not ended in time.
-	maxRest = 10 * time.Millisecond
+	// readOverhead is the memory for a record that was read.
+	readOverhead = 256
+	// entryOverhead is the memory for a key that a job has used, including its part of the commit.
+	entryOverhead = 512
+	// nodeOverhead is the memory for a tree node of a collection.
+	nodeOverhead = 128
+	// opOverhead is the memory for an op on a collection, including its part of the commit.
+	opOverhead = 256
 )
 
-// What a read and an entry take in memory beside their data. That of an entry includes its commit.
-const readOverhead, entryOverhead = 256, 512
-
-// nodeOverhead is what a node takes in memory beside its data.
-const nodeOverhead = 128
-
-// opOverhead is what an op takes in memory beside its data, including its part of the commit.
-const opOverhead = 256
-
-// maxReusedKeys fit the smallest size of a map.
+// maxReusedKeys is the most keys that the maps of a Tx may have held if they are to be reused by another round.
+// That many fit into a Go map of the smallest size.
 const maxReusedKeys = 8

@@ -6,29 +6,36 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// assignments chooses the queue of each job (X17).
+// assignments chooses the queue of each job (X17). Runner.mu guards it.
 //
-// Unrelated keys such as shop/{42} and bank/{42} share a hash, and one user's slow job must not
-// delay the other's. But users of one hot key should share commits: with a queue each, 16 users
-// reached a sixth of the throughput. So a job goes to the queue of its first key, unless its
-// user has unfinished jobs that declare one of its hashes. Then it follows those, which keeps a
-// pipeline in order and spares the jobs conflicts.
+// Two needs pull in opposite directions. Unrelated keys such as shop/{42} and bank/{42} share a hash, and one user's
+// slow job must not delay the other user's. But the users of one hot key should share a queue, and thus commits, or
+// their jobs would conflict all the time. So the rules are:
 //
-// If those jobs wait in several queues, it joins the oldest, which is the one with the hottest
-// keys, and its hashes move there. Queues never merge: two that overlap conflict as two routers do,
-// until the younger has drained.
+//  1. If the job's user has unfinished jobs that declare one of the job's hashes, the job joins their queue. That keeps
+//     a pipeline in order and avoids conflicts. The queue is said to hold those hashes.
+//  2. If those jobs wait in several queues, the job joins the oldest, which has the hottest keys. Its hashes move to
+//     that queue.
+//  3. Otherwise the job joins the queue of its first key, which all users share.
+//
+// Queues never merge. Two queues with common keys conflict as two routers would, until the younger one has drained.
 type assignments struct {
-	seed    maphash.Seed
-	byUser  map[userHash]assignment
-	created uint64 // queues so far
+	// seed is the seed for hashing a key to a queueID.
+	seed maphash.Seed
+	// byUser has an entry for each hash that an unfinished job of a user holds.
+	byUser map[userHash]assignment
+	// created is the serial number of the latest queueRef.
+	created uint64
 }
 
-// queueID is a hash of the key with which the queue was started.
+// queueID identifies a queue. It is a hash of the first key of the job that started the queue.
 type queueID uint64
 
+// queueRef names a queue together with its age.
 type queueRef struct {
-	id     queueID
-	serial uint64 // lower is older; never zero
+	id queueID
+	// serial is lower for an older queue. Zero means that no queue has been chosen.
+	serial uint64
 }
 
 type userHash struct {
@@ -36,14 +43,17 @@ type userHash struct {
 	hash partition.Hash
 }
 
+// assignment records which queue holds one hash of one user.
 type assignment struct {
 	queue queueRef
-	jobs  int // unfinished
-	// ordered counts those that declare only this hash. They keep their order, so the queue stays.
+	// jobs counts the user's unfinished jobs that hold the hash.
+	jobs int
+	// ordered counts the unfinished jobs that declare no other hash. They must keep their order, so the hash cannot
+	// move to another queue while there are any.
 	ordered int
 }
 
-// add chooses the queue of a job, unless it follows another job.
+// add chooses the queue of a job, unless Job.After has determined it, and records that the job holds its hashes.
 func (all *assignments) add(j *Job) {
 	if j.queue.serial == 0 {
 		j.queue = all.choose(j)
@@ -62,6 +72,7 @@ func (all *assignments) add(j *Job) {
 	}
 }
 
+// choose returns the oldest queue that holds one of the job's hashes for its user, or else the queue of its first key.
 func (all *assignments) choose(j *Job) (oldest queueRef) {
 	for _, hash := range j.hashes {
 		a := all.byUser[userHash{j.User, hash}]
@@ -76,6 +87,7 @@ func (all *assignments) choose(j *Job) (oldest queueRef) {
 	return queueRef{queueID(maphash.Bytes(all.seed, j.Keys[0])), all.created}
 }
 
+// remove releases the hashes that a finished job has held.
 func (all *assignments) remove(j *Job) {
 	for _, hash := range j.heldHashes() {
 		id := userHash{j.User, hash}
@@ -92,6 +104,7 @@ func (all *assignments) remove(j *Job) {
 	}
 }
 
+// heldHashes returns the hashes that the job keeps assigned to a queue until it is finished.
 func (j *Job) heldHashes() []partition.Hash {
 	if j.JoinsOnly {
 		return nil

@@ -10,17 +10,25 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// records is a Tx as the Store of an evaluator, for one command.
+// records adapts a Tx to the Store interface of the shards' evaluator, for one command. A job thus runs its commands
+// with the same code as a shard.
 type records struct {
-	tx        *Tx
-	hash      partition.Hash // of the last Get
-	reader    nodeReader
+	tx *Tx
+	// hash is the hash of the key of the last Get. Now returns the time of its shard.
+	hash partition.Hash
+	// reader supplies the tree nodes for the current op. Keeping it here saves an allocation.
+	reader nodeReader
+	// changedBy classifies the ops with which the command has changed collections.
 	changedBy changedBy
 
-	needsTime, timesFields bool
+	// needsTime is true if the command's result can depend on the TTL of a key.
+	needsTime bool
+	// usesFieldTTL is true if the command sets or reads the TTL of a field of a hash.
+	usesFieldTTL bool
 }
 
-// Get never reports an expired record: the shard has returned it, and no key expires during a job.
+// Get returns the current record of a key, or nil if the key is absent. It never reports an expired record, because the
+// shard has returned the record as live and time does not advance during an attempt.
 func (s *records) Get(key []byte) (r *keys.Record, expired bool, err error) {
 	e, err := s.tx.load(key)
 	s.hash = e.hash
@@ -28,12 +36,12 @@ func (s *records) Get(key []byte) (r *keys.Record, expired bool, err error) {
 		return nil, false, err
 	}
 	if s.needsTime {
-		if err := s.tx.readTime(&e); err != nil {
+		if err := s.tx.ensureShardTime(&e); err != nil {
 			return nil, false, err
 		}
 	}
-	if s.timesFields {
-		if err := s.tx.readTimeOfFields(&e); err != nil {
+	if s.usesFieldTTL {
+		if err := s.tx.ensureShardTimeForFields(&e); err != nil {
 			return nil, false, err
 		}
 	}
@@ -47,15 +55,16 @@ func (s *records) Get(key []byte) (r *keys.Record, expired bool, err error) {
 // AllowsBlindWrites lets a job overwrite a key without reading or comparing it.
 func (*records) AllowsBlindWrites([]byte) bool { return true }
 
+// Write applies a change to the entry of its key. The version is always zero, because only the commit assigns versions.
 func (s *records) Write(c effect.Change) (version uint64, err error) {
 	e, used, err := s.tx.lookUp(c.Key)
 	if err != nil {
 		return 0, err
 	}
 	s.tx.wrote = true
-	s.tx.usedCache = s.tx.usedCache || s.tx.caches(c.Key)
+	s.tx.usedCache = s.tx.usedCache || s.tx.usesCacheFor(c.Key)
 	if s.tx.job.Call != nil {
-		s.tx.example.noteWrite(&c)
+		s.tx.example.NoteWrite(&c)
 	}
 	e.blind = e.blind || !used
 	if p := &s.tx.savepoint; p.open {
@@ -74,7 +83,7 @@ func (s *records) Write(c effect.Change) (version uint64, err error) {
 
 var never = &kvpb.Expiry{Is: &kvpb.Expiry_Never{Never: true}}
 
-// changed returns an entry after a change, with what the commit must write for it.
+// changed returns the entry that results from a change without an op, including what the commit must write for it.
 func (s *records) changed(e entry, c *effect.Change) entry {
 	if c.Deleted {
 		return entry{key: e.key, hash: e.hash, blind: e.blind, written: true, newExpiry: never, change: change{newValue: true, expiry: never}}
@@ -100,13 +109,13 @@ func (s *records) changed(e entry, c *effect.Change) entry {
 
 func (e *entry) setExpiry(to *kvpb.Expiry) { e.newExpiry, e.expiry = to, to }
 
-// Version is zero: only the commit assigns versions.
+// Version returns zero, because only the commit assigns versions.
 func (*records) Version() uint64 { return 0 }
 
 func (s *records) Now() uint64 { return s.tx.clock.nowMs(s.hash) }
 
-// Level is the newest whatever the shard's. A commit holds plain writes, which every replica
-// applies alike, and ops, which a shard below their level refuses.
+// Level returns the newest feature level, whichever level the shard has. That is safe because a commit holds only plain
+// writes, which every level applies alike, and ops, which a shard refuses if its level is too low.
 func (*records) Level() level.Level { return level.Newest }
 
 func (s *records) Savepoint() { s.tx.openSavepoint() }

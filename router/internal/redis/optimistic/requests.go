@@ -3,6 +3,7 @@ package optimistic
 import (
 	"cmp"
 	"errors"
+	"iter"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/collection"
@@ -12,14 +13,16 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// Do responds to a valid get, write, batch or Txn as the shard would, with three differences.
-// Records that the round has written have no version yet. A write whose condition fails returns
-// the record only on request, because responses count against a job's limits. Only a get that omits
-// the value is sure to count its TTL by the shard's time.
+// Do executes a valid get, write, batch or Txn on the Tx. It responds as a shard would, with three differences:
+//
+//   - A record that the round has written has no version yet.
+//   - A write whose condition fails returns the current record only on request, because responses count against a job's
+//     limits.
+//   - Only a get that omits the value is sure to count the key's TTL by the shard's time.
 func (tx *Tx) Do(r *kvpb.Request) (*kvpb.Response, error) {
 	response, err := tx.do(r)
 	if errors.Is(err, errDeferred) {
-		return guessReply(r)
+		return replyAsIfAbsent(r)
 	}
 	return response, err
 }
@@ -47,7 +50,8 @@ func (tx *Tx) do(r *kvpb.Request) (*kvpb.Response, error) {
 	return response, nil
 }
 
-// correctTTLs gives each get of a Txn the time of its own hash. An outcome has only one time.
+// correctTTLs recomputes the TTL that each get of a Txn returns, by the time of that key's shard. The evaluator uses
+// one time for the whole Txn.
 func (tx *Tx) correctTTLs(txn *kvpb.TxnRequest, result *kvpb.TxnResponse) {
 	for i, a := range result.GetAnswers() {
 		if got := a.GetGet(); got.GetExpiryMs() != 0 {
@@ -66,9 +70,9 @@ func (tx *Tx) get(r *kvpb.GetRequest) (*kvpb.Response, error) {
 	return write.AnswerGet(&c, &out, tx.records.Now()), nil
 }
 
-// failsOnExistingKey reports whether c is an atomic batch that must create a key which exists
-// (MSETNX). Such a batch is not evaluated, and its response lists no writes. Its other keys thus
-// cause no conflict, and do not count as created.
+// failsOnExistingKey reports whether c is an atomic batch that must create a key which exists, as in MSETNX. Such a
+// batch is not evaluated, and its response lists no writes. Its other keys therefore cause no conflict, and do not
+// count as created.
 func (tx *Tx) failsOnExistingKey(c *command.Command) (bool, error) {
 	if c.Kind != command.Batch || !c.Atomic {
 		return false, nil
@@ -85,23 +89,25 @@ func (tx *Tx) failsOnExistingKey(c *command.Command) (bool, error) {
 	return false, nil
 }
 
+// evaluate runs a command through the shards' evaluator, and records its work for the scheduler and for the commit.
 func (tx *Tx) evaluate(c *command.Command) (effect.Outcome, error) {
-	tx.records = records{tx: tx, needsTime: needsTime(c), timesFields: timesFields(c)}
+	tx.records = records{tx: tx, needsTime: needsTime(c), usesFieldTTL: usesFieldTTL(c)}
 	if !tx.savepoint.open {
 		defer tx.closeSavepoint()
 	}
 	evaluator := effect.Evaluator{Store: &tx.records}
 	out, err := evaluator.Apply(c)
 	tx.opRefusal = evaluator.OpRefusal
-	tx.pacer.work += evaluator.Work
+	tx.pacer.AddWork(evaluator.Work)
 	tx.commitCost.add(evaluator.Work, tx.records.changedBy)
 	return out, err
 }
 
-// OpRefusal returns why the op of the last request was refused, or zero.
+// OpRefusal returns the reason for which the op of the last request was refused, or zero if it was not.
 func (tx *Tx) OpRefusal() collection.Reason { return tx.opRefusal }
 
-// Seen returns whether a key that the job has used exists, and its version unless the round has written it.
+// Seen returns a record that says whether a key exists which the job has used. The record also has the key's version,
+// unless the round has written the key.
 func (tx *Tx) Seen(key []byte) *kvpb.GetResponse {
 	e := tx.entries[string(key)]
 	if !e.exists || e.written {
@@ -110,10 +116,10 @@ func (tx *Tx) Seen(key []byte) *kvpb.GetResponse {
 	return &kvpb.GetResponse{Found: true, Version: tx.reads[string(key)].Version}
 }
 
-// Wrote reports whether the job has changed a key in this run, even if it has undone that.
+// Wrote reports whether the job has changed a key in this run, even if it has undone the change since.
 func (tx *Tx) Wrote() bool { return tx.wrote }
 
-// Holds reports whether all comparisons hold.
+// Holds reports whether all comparisons hold for the current state of the Tx.
 func (tx *Tx) Holds(compares []*kvpb.Compare) (bool, error) {
 	response, err := tx.Do(&kvpb.Request{Call: &kvpb.Request_Txn{Txn: &kvpb.TxnRequest{Compare: compares}}})
 	if err != nil {
@@ -125,8 +131,8 @@ func (tx *Tx) Holds(compares []*kvpb.Compare) (bool, error) {
 	return response.GetTxn().Succeeded, nil
 }
 
-// CopyExpiry gives a key that the job has just written the expiry of another. An absolute time
-// would not do: a new TTL may start only at the commit.
+// CopyExpiry gives the key to, which the job has just written, the expiry of the key from. The caller cannot do that
+// with an absolute time, because a TTL that was set in this round may start only at the commit.
 func (tx *Tx) CopyExpiry(from, to []byte) error {
 	source, e := tx.entries[string(from)], tx.entries[string(to)]
 	if source.expiryMs == 0 {
@@ -135,4 +141,23 @@ func (tx *Tx) CopyExpiry(from, to []byte) error {
 	e.expiryMs = source.expiryMs
 	e.setExpiry(cmp.Or(source.newExpiry, expiryAt(source.expiryMs)))
 	return tx.store(e)
+}
+
+// UsedKey is the state of a key that a job of the round has used.
+type UsedKey struct {
+	Key    []byte
+	Exists bool
+	Type   collection.Type
+}
+
+// Used yields the keys that the attempt has used so far, in no particular order. A job that scans the stores needs them
+// to account for the round's uncommitted writes. It must not use the Tx during the iteration.
+func (tx *Tx) Used() iter.Seq[UsedKey] {
+	return func(yield func(UsedKey) bool) {
+		for _, e := range tx.entries {
+			if !yield(UsedKey{e.key, e.exists, e.typ}) {
+				return
+			}
+		}
+	}
 }

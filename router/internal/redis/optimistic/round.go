@@ -9,25 +9,46 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// runTime is how long so many jobs may take.
+// runTime returns how long a round may spend on running the given number of jobs.
 func runTime(jobs int) time.Duration { return maxRunTime + time.Duration(jobs)*runTimePerJob }
 
-// round is a group of jobs that commit together. No job joins after the first read, so every
-// read lies within the call of every job.
+// round is a group of jobs from one queue that run in order and commit together. The goroutine of the queue owns it.
+//
+// A round makes attempts until one has no conflict. An attempt has three steps:
+//
+//  1. It reads the declared keys of all jobs in one round trip.
+//  2. It runs the jobs one after the other on one Tx, so each job sees the writes of the earlier ones.
+//  3. It sends one commit, which compares the versions of all that was read and applies all writes.
+//
+// After claimAfter conflicts the round asks other writers to wait (claims.go). After backOffAfter conflicts it ends,
+// and its jobs try again in later rounds (backoff.go).
+//
+// Invariants:
+//
+//   - No job joins after the round's first read. Every read thus happens after every job was submitted, which
+//     linearizability requires.
+//   - A job runs again only if the previous attempt is known to have had no effect (X20).
+//   - A job that fails leaves no write in the Tx, and does not fail the other jobs.
 type round struct {
-	runner    *Runner
-	jobs      []*Job
-	postponed []*Job    // to the next round
-	deadline  time.Time // of retries
-	// The jobs that wait for a shard or pause, and those that must wait for them; see aside.go.
-	asides    []aside
-	followers []*Job
+	runner *Runner
+	// jobs are the jobs whose outcome the next commit decides.
+	jobs []*Job
+	// postponed holds the jobs that go first in the queue's next round.
+	postponed []*Job
+	// deadline is the time at which the round stops waiting for claims and retrying after conflicts.
+	deadline time.Time
+	// parked holds the jobs that will wait outside the queue, for a shard's leader or for a backoff (parked.go).
+	parked []parkedJob
+	// parkedBehind holds the jobs that must wait because an earlier job of their client is parked.
+	parkedBehind []*Job
 
-	claim       ownClaim
-	attemptTime time.Duration // of the longest attempt, without its wait for claims
+	// claim is the round's claim on its hashes, if it has announced one.
+	claim ownClaim
+	// attemptTime is the duration of the round's longest attempt, without its wait for claims.
+	attemptTime time.Duration
 }
 
-// run finishes, postpones or sets aside every job.
+// run finishes, postpones or parks every job of the round.
 func (r *round) run() {
 	r.deadline = time.Now().Add(r.runner.config.RetryTime)
 	err := r.commit()
@@ -36,7 +57,8 @@ func (r *round) run() {
 	}
 }
 
-// commit repeats attempts until one has no conflict, or the round gives way.
+// commit repeats attempts until one ends without a conflict, or until the round backs off. It returns the outcome for
+// the jobs that remain in r.jobs.
 func (r *round) commit() (err error) {
 	tx := newTx(r.runner)
 	defer tx.close()
@@ -66,12 +88,12 @@ func (r *round) commit() (err error) {
 		}
 		conflicts++
 		r.runner.Conflicts.Add(1)
-		if conflicts == giveWayAfter {
-			r.giveWay(&tx.contest, c, conflicts)
+		if conflicts == backOffAfter {
+			r.backOff(&tx.contention, c, conflicts)
 			return nil
 		}
 		if conflicts >= claimAfter && len(r.jobs) > 1 {
-			tx.contest.compareReads(tx)
+			tx.contention.compareReads(tx)
 		}
 		tx.restart(c)
 		if conflicts >= claimAfter || r.attemptTime > r.runner.config.RetryTime/slowAttemptShare {
@@ -80,7 +102,7 @@ func (r *round) commit() (err error) {
 	}
 }
 
-// attempt runs the jobs and tries to commit.
+// attempt runs the jobs and sends their commit. It returns a conflict if the jobs must run again.
 func (r *round) attempt(tx *Tx) error {
 	began, waited := time.Now(), time.Duration(0)
 	defer func() { r.attemptTime = max(r.attemptTime, time.Since(began)-waited) }()
@@ -119,7 +141,7 @@ func (r *round) attempt(tx *Tx) error {
 	}
 	if err != nil {
 		if len(tx.accepted.writes) == 0 {
-			return withoutEffect(err)
+			return asRefusal(err)
 		}
 		return err
 	}
@@ -128,8 +150,9 @@ func (r *round) attempt(tx *Tx) error {
 	return nil
 }
 
-// commitRequest prefers a put where a conflict is unlikely: in the first attempt of a job that was
-// expected to write, and whose key is too cold for others to have joined its round.
+// commitRequest builds the commit of an attempt. It prefers a conditional put if a conflict is unlikely. That is so in
+// the first attempt of a job that was expected to write, and whose key is so cold that no other job has joined its
+// round.
 func (r *round) commitRequest(tx *Tx) commit {
 	if tx.unconfirmed && len(r.jobs) == 1 && !tx.wide {
 		if c, ok := tx.commitAsPut(); ok {
@@ -139,8 +162,9 @@ func (r *round) commitRequest(tx *Tx) commit {
 	return tx.commitRequest()
 }
 
-// removeJobsOfShard takes the jobs out of the round that use the shard which refused the commit. The
-// others run again. After any error but a refusal none may: the commit may be in effect (X20).
+// removeJobsOfShard handles a commit that one shard has refused. It parks or fails the jobs that use that shard, and
+// returns true if it did, so that the other jobs run again. It does nothing unless err is a refusal, because after any
+// other error the commit may have taken effect (X20).
 func (r *round) removeJobsOfShard(tx *Tx, err error) (removed bool) {
 	if err == nil || isConflict(err) {
 		return false
@@ -157,18 +181,18 @@ func (r *round) removeJobsOfShard(tx *Tx, err error) (removed bool) {
 			others = append(others, j)
 		}
 	}
-	if len(affected) == 0 || leaderless(err) == 0 && (len(others) == 0 || tx.late()) {
+	if len(affected) == 0 || leaderlessShard(err) == 0 && (len(others) == 0 || tx.late()) {
 		return false
 	}
 	for _, j := range affected {
-		r.setAsideOrFail(j, err)
+		r.parkOrFail(j, err)
 	}
 	r.jobs = others
 	return true
 }
 
-// postponeAllBut keeps the jobs for which the round gives up. No attempt has had an effect, so the others
-// go on in the next round (X20). If no job is affected, it keeps all and returns false.
+// postponeAllBut moves the jobs that a failure does not affect to the next round. That is safe because no attempt has
+// had an effect (X20). If no job is affected, it changes nothing and returns false.
 func (r *round) postponeAllBut(affected func(*Job) bool) bool {
 	if !slices.ContainsFunc(r.jobs, affected) {
 		return false
@@ -178,23 +202,26 @@ func (r *round) postponeAllBut(affected func(*Job) bool) bool {
 	return true
 }
 
-// runJobs runs the jobs in order, and keeps those that the commit decides. After an error they must run again.
+// runJobs runs the jobs in order, and leaves in r.jobs those that have succeeded. It finishes or parks a job that
+// fails. It postpones the remaining jobs when the round's time is over, or when the next job cannot share the commit.
+// An error means that the attempt is void, and r.jobs then holds all jobs that must run again.
 func (r *round) runJobs(tx *Tx) error {
 	began, rest := time.Now(), r.jobs
-	var last *Job // nil unless it has succeeded: a failed job is finished, and its caller's again
+	// last is the previous job if it has succeeded. A failed job is finished, so the round must not touch it again.
+	var last *Job
 	waits := tx.waits
 	inTime := func() bool { return time.Since(began)-min(tx.waited, maxUncountedWait) < runTime(len(r.jobs)) }
 	r.jobs = r.jobs[:0]
 	for all := len(rest); len(rest) > 0 && (len(rest) == all || inTime()); rest = rest[1:] {
 		j := rest[0]
-		if r.follows(j) {
+		if r.parkBehindEarlierJob(j) {
 			continue
 		}
-		if len(r.jobs) > 0 && (j.alone || r.jobs[0].alone || r.jobs[0].spared && !j.spared) {
+		if len(r.jobs) > 0 && (j.alone || r.jobs[0].alone || r.jobs[0].uncontested && !j.uncontested) {
 			break
 		}
 		if tx.waits > waits && !j.alone {
-			began = began.Add(tx.lookAhead(last, rest))
+			began = began.Add(tx.prefetchForLaterJobs(last, rest))
 		}
 		waits, last = tx.waits, nil
 		tx.limit = tx.limitAfter(len(r.jobs))
@@ -210,12 +237,12 @@ func (r *round) runJobs(tx *Tx) error {
 			r.jobs = append(r.jobs, j)
 			continue
 		}
-		if lacksRoom(err) && len(r.jobs) > 0 {
+		if exceedsCapacity(err) && len(r.jobs) > 0 {
 			tx.rollBack()
-			break // it may fit as the first
+			break // The job may fit as the first one of the next round.
 		}
 		if errors.As(err, new(neverFits)) && all > 1 && !j.alone {
-			j.alone = true // without the reads of the others
+			j.alone = true // The job may fit without the records that were read for the others.
 			tx.rollBack()
 			break
 		}
@@ -225,16 +252,16 @@ func (r *round) runJobs(tx *Tx) error {
 			return err
 		}
 		tx.rollBack()
-		tx.job = nil // it is its caller's again
-		r.setAsideOrFail(j, err)
+		tx.job = nil // A finished job belongs to its caller again.
+		r.parkOrFail(j, err)
 	}
 	r.postponed = slices.Concat(rest, r.postponed)
 	return nil
 }
 
-// failedForOthers reports whether the reads of the current job could not be validated, because a shard
-// that an earlier job uses has no leader.
+// failedForOthers reports whether the current job has failed only because its reads could not be validated, since a
+// shard that an earlier job of the round uses has no leader.
 func (r *round) failedForOthers(tx *Tx, err error) bool {
-	shard := leaderless(err)
+	shard := leaderlessShard(err)
 	return shard != 0 && !tx.readFailed && slices.ContainsFunc(r.jobs, func(j *Job) bool { return j.keyIn(shard, r.runner.config.ShardOf) != nil })
 }

@@ -1,36 +1,3 @@
-// Package optimistic runs functions over any keys as transactions (T8, X17).
-//
-// A function reads from the shards (fetch.go) and writes to memory (tx.go), through the shards' own
-// evaluator (records.go). One Txn then compares the versions that were read and stores what
-// each function has changed (changes.go, commit.go). After a conflict the function runs again.
-// A function acts at one moment, both in what it reads (validate.go) and in its TTLs (clock.go).
-//
-// Of a collection it holds the head and the nodes that its ops have needed (collection_nodes.go), and
-// the commit repeats the ops that changed it (collection_ops.go).
-//
-// In a namespace of one shard it reads little: it starts from what earlier rounds have left (guess.go, cache.go).
-// A function that uses many keys there reads and compares them as ranges (pages.go, wide.go).
-//
-// A user's functions that declare a common hash wait in one queue (queues.go), so they do not
-// conflict. All that wait run in order and share one read and one commit (round.go): the hotter a
-// key, the less a call costs. Rounds that conflict alternate, and plain writes yield (claim.go, claims.go).
-//
-// The Runner owns the queues. Each non-empty queue has a goroutine, which owns its round and Tx.
-// The package knows no rights: a function checks those of its caller itself.
-//
-//	to change                                  edit
-//	any limit or time                          limits.go
-//	how jobs are admitted and queued           runner.go, users.go, queues.go
-//	what a job is charged; costly jobs         charge.go
-//	how long runs share the CPU                pace.go, cpu.go
-//	how long conflicts are retried             Config.RetryTime, set in router/internal/redis/resp/server.go
-//	the errors for too many keys or bytes      size.go
-//	when a contested job lets others pass      starve.go
-//	deadlines; shards without a leader         deadline.go, aside.go
-//	when a slow function gives way             round.go, suspend.go
-//	when undeclared keys are read in advance   predict.go, trial.go
-//	which records are guessed and cached       guess_scores.go, cache_fill.go
-//	what happens below level.Transactions      confine.go
 package optimistic
 
 import (
@@ -46,87 +13,117 @@ import (
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/readahead"
+	"github.com/miruvor/miruvor/router/internal/redis/scheduler"
 	"github.com/miruvor/miruvor/router/routing/transact"
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
 // Config connects a Runner to the cluster. All fields without a default are required.
 type Config struct {
-	// Start sends a request of one hash and calls respond exactly once.
+	// Start sends a request whose keys have one hash, and calls respond exactly once.
 	Start func(r *kvpb.Request, o transact.Options, respond func(*kvpb.Response))
-	// StartTxn is Start for a Txn over any keys.
+	// StartTxn is like Start, but sends a Txn whose keys may lie in any shards.
 	StartTxn func(r *kvpb.Request, o transact.Options, respond func(transact.Result))
-	// ShardOf returns the shard that holds a key now.
+	// ShardOf returns the shard that currently holds a key.
 	ShardOf func(key []byte) ident.ShardID
-	// Announce calls Accept on every router that it can reach, this one too, and waits for them.
+	// Announce delivers a claim to Runner.Accept on every reachable router, including this one, and waits for them.
 	Announce func(Claim)
-	// Budget is charged for the values that transactions hold.
+	// Budget is the router's memory budget. Each round charges it for the data that its Tx holds.
 	Budget *budget.Budget
-	// CacheBytes bounds the records that are kept between rounds. Zero turns guesses off.
+	// CacheBytes bounds the cache for speculative reads. Zero turns speculative reads off.
 	CacheBytes int
-	// RetryTime bounds the retries after conflicts.
+	// RetryTime bounds how long a job is retried after conflicts. The durations of claims are fractions of it.
 	RetryTime time.Duration
-	// WideAfterKeys is for tests: a job with so many keys is wide. Default MaxKeys.
+	// WideAfterKeys is the number of keys beyond which a job becomes wide. Only tests set it. The default is MaxKeys.
 	WideAfterKeys int
 }
 
-// Runner runs jobs. It is safe for concurrent use.
+// Runner runs the jobs of one router. It is safe for concurrent use.
+//
+// Jobs on the same keys would conflict if each ran by itself, so the Runner serializes them and lets them share
+// commits. A job goes through these steps:
+//
+//  1. Submit has the scheduler admit the job. If the job declares no key, it runs up to its first key.
+//  2. The job joins the queue that holds its hashes (queues.go).
+//  3. The goroutine of that queue takes the waiting jobs as one round, and runs and commits them (round.go).
+//  4. The round finishes the job, postpones it to the next round, or parks it outside the queue (parked.go).
+//
+// Invariants:
+//
+//   - A queue has at most one goroutine, and so at most one round at a time.
+//   - A queued job is in exactly one place: its queue, a round, or the parked jobs.
+//   - Job.Done is called exactly once. The job then belongs to its caller again.
 type Runner struct {
-	Commits, Conflicts atomic.Int64
-	// Predictions counts the predictions that found IDs, and Trials the trials that found something to read.
-	Predictions, Trials atomic.Int64
+	// Commits counts the commits of rounds that have succeeded.
+	Commits atomic.Int64
+	// Conflicts counts the attempts that have ended in a conflict.
+	Conflicts atomic.Int64
+	// Predictions counts the predictions that have found something to read.
+	Predictions atomic.Int64
+	// Trials counts the dry runs that have found something to read.
+	Trials atomic.Int64
 
-	config  Config
-	jobs    atomic.Int64
-	running chan struct{} // semaphore
-	idle    chan queueID  // hands a new queue to a waiting goroutine
-	claims  claims
-	cpu     cpu
-	cache   cache
+	config Config
+	// scheduler admits jobs and shares the CPU between their runs.
+	scheduler *scheduler.Scheduler
+	// cache holds the records for speculative reads.
+	cache *readahead.Cache
+	// claims holds the current claims of all routers.
+	claims claims
+	// idle hands a new queue to a goroutine that has emptied its previous one.
+	idle chan queueID
 
-	confinedUntil atomic.Pointer[time.Time] // see confine.go
-	copiesUntil   atomic.Pointer[time.Time] // see copyInstead
+	// confinedUntil is the time until which rounds are confined to one hash, or nil (fallback.go).
+	confinedUntil atomic.Pointer[time.Time]
+	// noRenamesUntil is the time until which jobs copy collections instead of renaming them, or nil (fallback.go).
+	noRenamesUntil atomic.Pointer[time.Time]
 
-	mu       sync.Mutex
-	users    map[string]*user
+	// mu guards the fields below.
+	mu sync.Mutex
+	// assigned records which queue holds which hashes of each user.
 	assigned assignments
-	queues   map[queueID][]*Job // has an entry while the queue has a goroutine
-	aside    map[line][]*Job    // see aside.go
-	serial   uint64             // of the last job
+	// queues holds the waiting jobs of each queue. A queue has an entry exactly while a goroutine serves it.
+	queues map[queueID][]*Job
+	// parked holds the jobs that wait outside their queues.
+	parked map[pipeline][]*Job
+	// serial is the serial number of the job that was queued last.
+	serial uint64
 }
 
-// New returns a Runner. Its goroutines end soon after the last job.
+// New returns a Runner. It needs no closing, because its goroutines end soon after the last job.
 func New(c Config) *Runner {
 	c.WideAfterKeys = cmp.Or(c.WideAfterKeys, MaxKeys)
-	r := &Runner{
-		config: c, running: make(chan struct{}, maxRunning),
-		idle: make(chan queueID), queues: map[queueID][]*Job{}, aside: map[line][]*Job{}, users: map[string]*user{},
-		assigned: assignments{seed: maphash.MakeSeed(), byUser: map[userHash]assignment{}},
-		cache:    cache{maxBytes: c.CacheBytes, seed: maphash.MakeSeed()},
-		claims:   claims{byID: map[string]*heldClaim{}, byHash: map[partition.Hash][]*heldClaim{}},
+	return &Runner{
+		config:    c,
+		scheduler: scheduler.New(runtime.GOMAXPROCS(0)),
+		cache:     readahead.NewCache(c.CacheBytes),
+		claims:    claims{byID: map[string]*heldClaim{}, byHash: map[partition.Hash][]*heldClaim{}},
+		idle:      make(chan queueID),
+		assigned:  assignments{seed: maphash.MakeSeed(), byUser: map[userHash]assignment{}},
+		queues:    map[queueID][]*Job{},
+		parked:    map[pipeline][]*Job{},
 	}
-	r.cpu.setCores(runtime.GOMAXPROCS(0))
-	return r
 }
 
-// Jobs counts the jobs that wait or run. A job with keys is counted and queued in one step.
-func (r *Runner) Jobs() int64 { return r.jobs.Load() }
+// Jobs returns the number of jobs that wait or run. A job with declared keys is counted and queued under one lock, so
+// Queued sees each such job that Jobs has counted.
+func (r *Runner) Jobs() int64 { return r.scheduler.Jobs() }
 
-// Queued reports whether a job of the user with these keys would join a queue that has jobs, or
-// wait for a claim.
+// Queued reports whether a job of the user with these keys would wait for other jobs in a queue, or for a claim.
 func (r *Runner) Queued(user string, keys [][]byte) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, key := range keys[:min(len(keys), maxLeadingKeys)] {
 		hash := partition.Of(key)
-		if r.assigned.byUser[userHash{user, hash}].jobs > 0 || len(r.claims.before("", hash)) > 0 {
+		if r.assigned.byUser[userHash{user, hash}].jobs > 0 || len(r.claims.earlierThan("", hash)) > 0 {
 			return true
 		}
 	}
 	return false
 }
 
-// Submit starts a job without blocking.
+// Submit starts a job. It does not block, and reports the outcome through Job.Done.
 func (r *Runner) Submit(j *Job) {
 	j.setDeadline(time.Now(), 2*r.config.RetryTime)
 	located := len(j.Keys) > 0
@@ -135,7 +132,8 @@ func (r *Runner) Submit(j *Job) {
 	}
 	r.mu.Lock()
 	if j.After != nil {
-		j.queue = j.After.queue // even if j is refused, because a later job may follow it
+		// This must happen even if j is refused, because a later job may name j as its After.
+		j.queue = j.After.queue
 	}
 	err := r.admit(j)
 	if located && err == nil {
@@ -150,7 +148,18 @@ func (r *Runner) Submit(j *Job) {
 	}
 }
 
-// locate runs a job up to its first key, and queues it there. A job without keys ends here.
+// admit counts a job in the scheduler, and returns an error if there are too many. The job must be finished in either
+// case.
+func (r *Runner) admit(j *Job) (err error) {
+	j.user, err = r.scheduler.Admit(j.User)
+	return err
+}
+
+// errLocated stops the run of a job without declared keys as soon as the job uses its first key.
+var errLocated = errors.New("the job has shown its first key")
+
+// locate finds the queue of a job that declares no keys. It runs the job up to its first key, and queues it as if it
+// had declared that key. A job that uses no key at all runs to its end here.
 func (r *Runner) locate(j *Job) {
 	tx := &Tx{tables: &tables{}, lastStart: j.lastStart()}
 	ctx, cancel := context.WithDeadlineCause(j.Context, tx.lastStart, errLate)
@@ -170,19 +179,20 @@ func (r *Runner) locate(j *Job) {
 	r.enqueue(j)
 }
 
-// enqueue needs r.mu.
+// enqueue chooses the queue of a job and appends the job to it. If earlier jobs of the same pipeline are parked, it
+// parks the job behind them. The caller holds r.mu.
 func (r *Runner) enqueue(j *Job) {
 	r.assigned.add(j)
 	r.serial++
 	j.serial = r.serial
-	if len(r.aside) > 0 && r.aside[j.line()] != nil {
-		r.aside[j.line()] = append(r.aside[j.line()], j)
+	if len(r.parked) > 0 && r.parked[j.pipeline()] != nil {
+		r.parked[j.pipeline()] = append(r.parked[j.pipeline()], j)
 		return
 	}
 	r.push(j)
 }
 
-// push appends a job to its queue, and sees to it that the queue has a goroutine. It needs r.mu.
+// push appends a job to its queue, and gives the queue a goroutine if it has none. The caller holds r.mu.
 func (r *Runner) push(j *Job) {
 	id := j.queue.id
 	queue, served := r.queues[id]
@@ -197,7 +207,7 @@ func (r *Runner) push(j *Job) {
 	}
 }
 
-// work serves one queue after another.
+// work serves the given queue, and then any other that push hands to it. It returns after idleTime without a queue.
 func (r *Runner) work(id queueID) {
 	timer := time.NewTimer(idleTime)
 	for {
@@ -215,15 +225,16 @@ func (r *Runner) work(id queueID) {
 func (r *Runner) serve(id queueID) {
 	for jobs := r.dequeue(id, nil); len(jobs) > 0; {
 		round := round{runner: r, claim: ownClaim{runner: r}}
-		round.jobs = round.claim.queueUp(jobs, func(jobs []*Job) []*Job { return r.dequeue(id, jobs) })
+		round.jobs = round.claim.waitBeforeReading(jobs, func(jobs []*Job) []*Job { return r.dequeue(id, jobs) })
 		round.run()
 		round.claim.end()
-		round.startAsides(id)
+		round.moveParkedJobs(id)
 		jobs = r.dequeue(id, round.postponed)
 	}
 }
 
-// dequeue appends waiting jobs to jobs. If the result is empty, it removes the queue.
+// dequeue moves the waiting jobs of a queue to the end of jobs, up to maxRoundJobs in all. If the result is empty, it
+// deletes the queue, and the caller must stop serving it.
 func (r *Runner) dequeue(id queueID, jobs []*Job) []*Job {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -238,19 +249,18 @@ func (r *Runner) dequeue(id queueID, jobs []*Job) []*Job {
 	return jobs
 }
 
-// finishQueued finishes a job that enqueue has taken.
+// finishQueued reports the outcome of a job that has been queued, and releases the job's hashes.
 func (r *Runner) finishQueued(j *Job, err error) {
 	r.mu.Lock()
 	r.assigned.remove(j)
-	r.dismiss(j)
+	r.scheduler.Dismiss(j.user)
 	r.mu.Unlock()
 	j.Done(err)
 }
 
+// finish reports the outcome of a job that has never been queued.
 func (r *Runner) finish(j *Job, err error) {
-	r.mu.Lock()
-	r.dismiss(j)
-	r.mu.Unlock()
+	r.scheduler.Dismiss(j.user)
 	j.Done(err)
 }
 

@@ -6,17 +6,60 @@ import (
 
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
 )
 
+// size measures the data of an entry or of a whole Tx, without the fixed overhead of each key.
+type size struct {
+	// commitBytes is the size of the keys, values and ops in the commit.
+	commitBytes int
+	// writes counts the additional writes that ops on collections need in the commit.
+	writes int
+	// headBytes is the size of the heads of changed collections. They take memory, but are not part of the commit.
+	headBytes int
+	// acceptedKeys counts the keys that earlier jobs have changed. A key counts once for each such job.
+	acceptedKeys int
+}
+
+// replacing returns the size that results if the entry e replaces the entry old.
+func (s size) replacing(old, e *entry) size {
+	before, after := old.size(), e.size()
+	s.commitBytes += after.commitBytes - before.commitBytes
+	s.writes += after.writes - before.writes
+	s.headBytes += after.headBytes - before.headBytes
+	return s
+}
+
+// memory returns the bytes of the memory budget that data of this size needs.
+func (s size) memory() int { return s.commitBytes + (s.writes+s.acceptedKeys)*opOverhead + s.headBytes }
+
+func (e *entry) size() size {
+	s := size{commitBytes: 2 * len(e.key)}
+	if e.written && e.typ != collection.String {
+		s.headBytes = len(e.value)
+	}
+	switch {
+	// The commit may also need a deletion before the ops, and an expiry after them.
+	case len(e.ops) > 0:
+		s.commitBytes += len(e.key) + e.opBytes
+		s.writes = len(e.ops) + 1
+	case e.newValue:
+		s.commitBytes += len(e.value)
+	}
+	return s
+}
+
 // limit bounds the size of a Tx.
 type limit struct {
+	// keys bounds the keys that the jobs may use.
 	keys int
-	// ops bounds two for each key and one for each key that an earlier job has changed.
+	// ops bounds the comparisons and writes of the commit. Each key counts twice, and once more for each earlier job
+	// that has changed it.
 	ops int
 }
 
-// limitAfter returns the limit for the job that follows so many others in a round.
+// limitAfter returns the limit for a job that shares its commit with the given number of earlier jobs.
 func (tx *Tx) limitAfter(jobs int) limit {
 	switch {
 	case tx.confined:
@@ -27,7 +70,7 @@ func (tx *Tx) limitAfter(jobs int) limit {
 	return largeTx
 }
 
-// check returns an error that names the limit which a Tx of this size exceeds, or nil.
+// check returns an error if a Tx with that many keys and that size exceeds a limit. The error names the limit.
 func (tx *Tx) check(keys int, s size) error {
 	if tx.wide {
 		return tx.checkWide(keys, s)
@@ -44,7 +87,7 @@ func (tx *Tx) check(keys int, s size) error {
 	return nil
 }
 
-// TooManyKeys returns the error for a job that would use more keys than a limit.
+// TooManyKeys returns the error for a job that would use more keys than the given limit.
 func (tx *Tx) TooManyKeys(limit int) error {
 	return tooLarge{tx.exceeds("uses more than %d keys; nothing was written: use fewer at once", limit)}
 }
@@ -55,8 +98,8 @@ func (tx *Tx) tooManyBytes(limit int) error {
 
 var errNoMemory = busy("this router's memory limit for commands and replies is reached; nothing was written: try again")
 
-// NoMemory returns the error for a job that has not got more bytes of the budget. It says whether trying
-// again can help.
+// NoMemory returns the error for a job that could not reserve more bytes in the memory budget. The error advises a
+// retry, unless the job would exceed the budget even with the router to itself.
 func (tx *Tx) NoMemory(more int) error {
 	if tx.runner == nil {
 		return errNoMemory
@@ -72,6 +115,7 @@ func (tx *Tx) NoMemory(more int) error {
 		"use less data at once, or raise --redis-max-held-bytes", all.Max)}
 }
 
+// exceeds returns a TOO_LARGE error whose message begins with the name of the current job's command.
 func (tx *Tx) exceeds(format string, limit any) error {
 	subject := "the transaction"
 	if tx.job != nil && tx.job.Name != "" {
@@ -80,17 +124,20 @@ func (tx *Tx) exceeds(format string, limit any) error {
 	return kvpb.Errorf(kvpb.Reason_REASON_TOO_LARGE, "%s %s", subject, fmt.Sprintf(format, limit))
 }
 
-// tooLarge is the error of a job that exceeds a limit together with the earlier jobs of its round.
+// tooLarge is the error of a job that exceeds a limit on keys, ops or bytes. The earlier jobs of its round count toward
+// that limit.
 type tooLarge struct{ error }
 
 func (e tooLarge) Unwrap() error { return e.error }
 
-// neverFits is the error of a job that needs the whole budget, together with what was read for any job of its round.
+// neverFits is the error of a job that needs more than the whole memory budget. Records that were read for the other
+// jobs of its round count too.
 type neverFits struct{ error }
 
 func (e neverFits) Unwrap() error { return e.error }
 
-// lacksRoom reports whether a job may succeed with fewer others.
-func lacksRoom(err error) bool {
+// exceedsCapacity reports whether a job has failed for a size limit or for lack of memory. It may then succeed in a
+// smaller round.
+func exceedsCapacity(err error) bool {
 	return errors.As(err, new(tooLarge)) || errors.As(err, new(neverFits)) || errors.Is(err, errNoMemory)
 }

@@ -1,152 +1,187 @@
 package optimistic
 
 import (
-	"errors"
 	"sync"
 	"time"
 
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/readahead"
+	"github.com/miruvor/miruvor/router/internal/redis/scheduler"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-var errLocated = errors.New("the job has shown its first key")
-
-// size is what entries take beyond what any entry does.
-type size struct {
-	commitBytes int
-	writes      int // that collections add to the commit
-	headBytes   int // of changed collections
-	// acceptedKeys counts the keys that earlier jobs have changed, once for each job.
-	acceptedKeys int
-}
-
-// replacing returns the size after an entry has changed.
-func (s size) replacing(old, e *entry) size {
-	before, after := old.size(), e.size()
-	s.commitBytes += after.commitBytes - before.commitBytes
-	s.writes += after.writes - before.writes
-	s.headBytes += after.headBytes - before.headBytes
-	return s
-}
-
-func (s size) memory() int { return s.commitBytes + (s.writes+s.acceptedKeys)*opOverhead + s.headBytes }
-
-// Tx is the state of the keys as the jobs of a round see and change it.
+// Tx is the view of the keys that the jobs of one round read and change. The goroutine of the round owns it, and a job
+// may use it only during its own run.
+//
+// A Tx has three layers:
+//
+//   - reads holds the records as the shards have returned them. Prefetching may add records that no job uses.
+//   - entries holds the current state of each key that a job has used, including the round's uncommitted writes.
+//   - accepted holds the writes of the jobs that have succeeded, in the form in which the commit sends them.
+//
+// The round calls begin before each job, and accept or rollBack after it. restart empties the Tx for the next attempt.
+//
+// Invariants:
+//
+//   - The commit compares every entry that is not blind with the record from which it was loaded. A read without an
+//     entry is not compared, so a useless prefetch causes no conflict.
+//   - A key is loaded at most once per attempt, so all jobs of the attempt see the same version of it.
+//   - The memory budget is charged before data is added.
 type Tx struct {
-	// Found, if a job sets it, collects the keys that exist when the job uses them, or that it creates.
+	// Found, if a job sets it, collects the keys that exist when the job uses them, and those that the job creates.
 	Found map[string]bool
 
-	runner   *Runner // nil while a job is being located
-	confined bool    // see confine.go
-	// unconfirmed says that the reads of this attempt may be outdated when they arrive (X23).
+	// runner is nil while Runner.locate runs a job to find its first key.
+	runner *Runner
+	// confined is true if each job may use only one hash (fallback.go).
+	confined bool
+	// unconfirmed is true if the reads of this attempt may already be stale when they arrive (X23).
 	unconfirmed bool
-	restarted   bool      // it guesses no more; see guess.go
-	usedCache   bool      // it has used a key that the cache is for
-	namespace   uint64    // of the last job that has run
-	lastStart   time.Time // see deadline.go
-	deadline    time.Time
-	clock       clock
-	failed      map[partition.Hash]*kvpb.ErrorDetail // reads of this attempt
+	// restarted is true after the first attempt. Later attempts make no speculative reads.
+	restarted bool
+	// usedCache is true if the round has used a key that the cache covers, and so must update the cache.
+	usedCache bool
+	// namespace is the namespace ID of the latest job that has run.
+	namespace uint64
+	// lastStart is the latest time at which this attempt may run a job or send its commit.
+	lastStart time.Time
+	// deadline is the time by which all requests of this attempt end.
+	deadline time.Time
+	// clock is the time from which TTLs count in this attempt.
+	clock clock
+	// failed holds the error of each hash for which a read has failed in this attempt.
+	failed map[partition.Hash]*kvpb.ErrorDetail
 
-	contest   contest // of all attempts
-	accepted  changes
-	nodes     nodes
-	trial     trial
-	pages     pages
-	predicted []any         // functions; see predict.go
-	waits     int           // for reads during runs
-	waited    time.Duration // in those
+	// contention finds the jobs that cause conflicts. It lasts through all attempts.
+	contention contention
+	// accepted holds the writes of the jobs that have succeeded in this attempt.
+	accepted changes
+	// nodes holds the tree nodes of collections that this attempt has fetched or changed.
+	nodes nodes
+	// dryRun is the state of this attempt's dry runs.
+	dryRun dryRun
+	// pages holds the key ranges that this attempt has read by scans.
+	pages pageReader
+	// predicted holds the Call.Function of each script for which this attempt has tried a prediction.
+	predicted []any
+	// waits counts how often jobs have waited for reads during their runs.
+	waits int
+	// waited is the total time that the jobs of this attempt have waited for reads.
+	waited time.Duration
 
-	// Of the current job.
-	job         *Job
-	limit       limit
-	first       []byte // key
-	rerun       bool   // it has been suspended once
-	wrote       bool
-	readFailed  bool    // its error is that of the shard
-	ttlFromRead bool    // see clock
-	records     records // of its current command
-	opRefusal   collection.Reason
-	pacer       pacer
-	savepoint   savepoint
-	renames     []rename
-	example     example
-	commitCost  commitCost
+	// job is the job that runs now. The fields from here to mu belong to it.
+	job *Job
+	// limit is the size that the Tx may reach during the current job.
+	limit limit
+	// first is the key that determines the job's hash while the job is located or confined.
+	first []byte
+	// rerun is true if the job has been suspended once and is running again.
+	rerun bool
+	// wrote is true if the job has written a key in this run.
+	wrote bool
+	// readFailed is true if the job has got the error of a failed read. Such an error needs no validation.
+	readFailed bool
+	// ttlFromRead is true if the job has read a TTL, so that its new TTLs count from the shard's time (clock.go).
+	ttlFromRead bool
+	// records is the evaluator's store for the job's current command.
+	records records
+	// opRefusal is the reason for which the op of the job's last request was refused, or zero.
+	opRefusal collection.Reason
+	// pacer shares the CPU between this run and others.
+	pacer scheduler.Pacer
+	// savepoint can undo the job's current command.
+	savepoint savepoint
+	// renames holds the job's renames of collections, in order.
+	renames []rename
+	// example records what the job had to fetch, to predict the keys of later jobs.
+	example readahead.Example
+	// commitCost is the work that the job's writes will cause in the stores.
+	commitCost commitCost
 
-	// During a run, validateDuring uses the fields below from another goroutine. So the job holds mu
-	// to change reads, readBytes, entries, compared, guessed, wide or the deadline.
-	mu        sync.Mutex
-	compared  int  // entries that are not blind
-	validated int  // compared when the run last found them unchanged; a run only adds entries
-	guessed   bool // a job of this attempt has used a guess
-	wide      bool // see wide.go
+	// mu lets validateDuring read the Tx from another goroutine while a job runs. The job must hold it to change reads,
+	// readBytes, entries, compared, speculative, wide, lastStart or deadline.
+	mu sync.Mutex
+	// compared counts the entries that the commit compares, which are those that are not blind.
+	compared int
+	// validated is the value that compared had when a validation of the current run last succeeded. A run only adds
+	// entries, so it has read nothing new if the two are equal.
+	validated int
+	// speculative is true if a job of this attempt has used a speculative read.
+	speculative bool
+	// wide is true if the current job is wide (wide.go).
+	wide bool
 
 	*tables
 
 	size
+	// readBytes is the total size of the values in reads.
 	readBytes int
-	held      int // bytes for which the budget is charged
+	// held is the number of bytes that the Tx has reserved in the memory budget.
+	held int
 }
 
-// tables are the keys of a Tx. Even with one key they take 3 KiB, so small ones are reused.
+// tables are the maps of a Tx. Even with one key they take 3 KiB, so small ones are reused through spareTables.
 type tables struct {
-	reads   map[string]read // from the shard, whether used or not
+	// reads holds the record of each key that this attempt has read, whether or not a job has used it.
+	reads map[string]read
+	// entries holds the current state of each key that a job of this attempt has used.
 	entries map[string]entry
-	undo    map[string]entry // what the current job replaced
-	grown   bool             // beyond maxReusedKeys
+	// undo holds, for each entry that the current job has stored, the entry before that job. That is the zero entry if
+	// the key was unused.
+	undo map[string]entry
+	// grown is true if a map has held more than maxReusedKeys keys. The tables are then not reused.
+	grown bool
 }
 
 var spareTables = sync.Pool{New: func() any {
 	return &tables{reads: map[string]read{}, entries: map[string]entry{}, undo: map[string]entry{}}
 }}
 
-// read is a key's record in the shard.
+// read is the record of a key before any write of the round. Its GetResponse is nil if the record has been requested
+// but has not arrived.
 type read struct {
 	*kvpb.GetResponse
-	snapshot bool // all reads with this flag show one moment
-	guessed  bool
-	paged    bool // a page has answered for it
-	kept     bool // from the previous attempt, and so earlier than all reads of this one
+	// snapshot is true if a failed commit has returned the record. All such reads show the same moment.
+	snapshot bool
+	// speculative is true if the record comes from the cache and not from the shard.
+	speculative bool
+	// paged is true if the record comes from a page.
+	paged bool
+	// reused is true if the previous attempt has read the record, so that it is older than all reads of this attempt.
+	reused bool
 }
 
-// entry is a key that a job has used.
+// entry is the current state of a key that a job of the round has used.
 type entry struct {
-	key      []byte
-	hash     partition.Hash
-	blind    bool // it was overwritten without being read
-	exists   bool
-	typ      collection.Type
-	value    []byte // of a collection: its head
-	tree     treeID // of a collection: read it through treeID()
-	expiryMs uint64 // read it through clock.expiryOf
+	key  []byte
+	hash partition.Hash
+	// blind is true if the key was overwritten without being read. The commit does not compare such a key.
+	blind  bool
+	exists bool
+	typ    collection.Type
+	// value is the value of a string, or the head of a collection.
+	value []byte
+	// tree identifies the nodes of a collection that the round has created or renamed. Use the method treeID to read
+	// it.
+	tree treeID
+	// expiryMs is the Unix time at which the key expires, or zero. Use clock.expiryOf to read it.
+	expiryMs uint64
 
-	written   bool         // by any job of the round
-	newExpiry *kvpb.Expiry // the last that one of them has set
+	// written is true if any job of the attempt has written the key.
+	written bool
+	// newExpiry is the last expiry that a job of the attempt has set, or nil.
+	newExpiry *kvpb.Expiry
+	// change is what the current job has done to the key.
 	change
-}
-
-func (e *entry) size() size {
-	s := size{commitBytes: 2 * len(e.key)}
-	if e.written && e.typ != collection.String {
-		s.headBytes = len(e.value)
-	}
-	switch {
-	case len(e.ops) > 0: // with a deletion before them, and an expiry after them
-		s.commitBytes += len(e.key) + e.opBytes
-		s.writes = len(e.ops) + 1
-	case e.newValue:
-		s.commitBytes += len(e.value)
-	}
-	return s
 }
 
 func newTx(r *Runner) *Tx {
 	return &Tx{runner: r, confined: r.Confined(), clock: newClock(), tables: spareTables.Get().(*tables)}
 }
 
-// close ends the use of a Tx.
+// close releases the memory of a Tx, which must not be used afterwards.
 func (tx *Tx) close() {
 	tx.reset()
 	if !tx.grown {
@@ -156,7 +191,8 @@ func (tx *Tx) close() {
 	tx.tables = nil
 }
 
-func (tx *Tx) remember(key []byte, r read) error {
+// addRead stores the record of a key in reads. It fails if the memory budget is exhausted.
+func (tx *Tx) addRead(key []byte, r read) error {
 	if err := tx.reserve(len(r.GetValue())); err != nil {
 		return err
 	}
@@ -167,7 +203,7 @@ func (tx *Tx) remember(key []byte, r read) error {
 	return nil
 }
 
-// reserve charges the budget for n more bytes.
+// reserve grows the Tx's reservation in the memory budget to cover all that it holds, plus n bytes.
 func (tx *Tx) reserve(n int) error {
 	overhead := len(tx.reads)*readOverhead + len(tx.entries)*entryOverhead
 	need := max(tx.held, overhead+tx.readBytes+tx.memory()+tx.nodes.bytes+tx.pages.bytes+n)
@@ -178,7 +214,8 @@ func (tx *Tx) reserve(n int) error {
 	return nil
 }
 
-// lookUp precedes every use of a key. If no job of the round has used it, it returns an empty entry.
+// lookUp checks that the current job may use a key, and returns its entry without reading anything. If no job of the
+// attempt has used the key, the entry is empty and used is false. Every access to a key begins here.
 func (tx *Tx) lookUp(key []byte) (e entry, used bool, err error) {
 	if tx.runner == nil {
 		tx.first = key
@@ -188,7 +225,7 @@ func (tx *Tx) lookUp(key []byte) (e entry, used bool, err error) {
 	if !used {
 		e = entry{key: key, hash: partition.Of(key)}
 	}
-	if tx.trial.active {
+	if tx.dryRun.active {
 		return e, used, nil
 	}
 	if tx.confined {
@@ -202,13 +239,14 @@ func (tx *Tx) lookUp(key []byte) (e entry, used bool, err error) {
 	return e, used, tx.job.enter(key, e.hash)
 }
 
-// load returns the current state of a key. The commit will compare it, unless it was overwritten before.
+// load returns the current state of a key, and reads the key if necessary. The commit will compare the key, unless a
+// job has overwritten it before.
 func (tx *Tx) load(key []byte) (entry, error) {
 	e, used, err := tx.lookUp(key)
 	if err != nil {
 		return entry{}, err
 	}
-	tx.contest.noteRead(tx.job, key)
+	tx.contention.noteRead(tx.job, key)
 	if used {
 		tx.recordFound(e)
 		return e, nil
@@ -216,8 +254,8 @@ func (tx *Tx) load(key []byte) (entry, error) {
 	if noEntry, err := tx.pages.load(tx, key); noEntry || err != nil {
 		return e, err
 	}
-	if tx.reads[string(key)].GetResponse == nil && !tx.guess(tx.job, key) {
-		if tx.trial.defers(lookup{key: key, job: tx.job}) {
+	if tx.reads[string(key)].GetResponse == nil && !tx.speculate(tx.job, key) {
+		if tx.dryRun.defers(lookup{key: key, job: tx.job}) {
 			return e, tx.store(e)
 		}
 		if err := tx.fetchOne(lookup{key: key, job: tx.job}, e.hash); err != nil {
@@ -225,8 +263,8 @@ func (tx *Tx) load(key []byte) (entry, error) {
 		}
 	}
 	r := tx.reads[string(key)]
-	if r.guessed {
-		tx.useGuess()
+	if r.speculative {
+		tx.useSpeculativeRead()
 	} else {
 		tx.clock.learn(e.hash, r.GetResponse)
 	}
@@ -235,6 +273,8 @@ func (tx *Tx) load(key []byte) (entry, error) {
 	return e, tx.store(e)
 }
 
+// store replaces the entry of a key, and saves the previous one for rollBack. It fails if the Tx would exceed its limit
+// or the memory budget.
 func (tx *Tx) store(e entry) error {
 	key := string(e.key)
 	old, used := tx.entries[key]
@@ -263,96 +303,8 @@ func (tx *Tx) store(e entry) error {
 	return nil
 }
 
-// forget undoes the blind write with which the current job first used a key.
-func (tx *Tx) forget(key []byte) {
-	e := tx.entries[string(key)]
-	tx.size = tx.replacing(&e, &entry{})
-	delete(tx.undo, string(key))
-	tx.mu.Lock()
-	defer tx.mu.Unlock()
-	delete(tx.entries, string(key))
-}
-
 func (tx *Tx) recordFound(e entry) {
 	if tx.Found != nil && e.exists {
 		tx.Found[string(e.key)] = true
 	}
-}
-
-// begin starts the next job.
-func (tx *Tx) begin(j *Job) {
-	tx.job, tx.first, tx.Found = j, nil, nil
-	tx.namespace = j.Namespace
-	if j.oneHash {
-		tx.first = j.Keys[0]
-	}
-	tx.wrote = false
-	tx.commitCost = commitCost{}
-	tx.readFailed = false
-	tx.ttlFromRead = false
-	tx.validated = 0
-	tx.example.reset()
-	tx.clearUndo()
-}
-
-func (tx *Tx) clearUndo() {
-	clear(tx.undo)
-	clear(tx.nodes.undo)
-}
-
-// rollBack discards what the current job did.
-func (tx *Tx) rollBack() {
-	tx.validated = 0
-	tx.wide = false
-	tx.nodes.restore(tx.nodes.undo)
-	for key, old := range tx.undo {
-		e := tx.entries[key]
-		tx.size = tx.replacing(&e, &old)
-		if old.key != nil {
-			tx.entries[key] = old
-			continue
-		}
-		delete(tx.entries, key)
-		if !e.blind {
-			tx.compared--
-		}
-	}
-	tx.dropRenames(0)
-}
-
-// restart begins a new attempt from what a failed comparison has read.
-func (tx *Tx) restart(c *conflict) {
-	tx.reset()
-	tx.clock = newClock()
-	tx.confined = tx.confined || c.confine
-	tx.unconfirmed = tx.unconfirmed && len(c.kept) > 0
-	tx.restarted = true
-	for i, op := range c.reads {
-		_ = tx.remember(op.GetGet().Key, read{GetResponse: c.answers[i].GetGet(), snapshot: true}) // load tries again
-	}
-	for key, r := range c.kept {
-		_ = tx.remember([]byte(key), read{GetResponse: r, kept: true}) // load tries again
-	}
-}
-
-func (tx *Tx) reset() {
-	tx.runner.config.Budget.Release(budget.Cost(tx.held))
-	tx.readBytes = 0
-	tx.size = size{}
-	tx.accepted = changes{}
-	tx.renames = nil
-	tx.nodes = nodes{}
-	tx.trial = trial{}
-	tx.pages = pages{}
-	tx.wide = false
-	tx.predicted = nil
-	tx.waited = 0
-	tx.held = 0
-	tx.compared = 0
-	tx.guessed = false
-	tx.failed = nil
-	tx.job = nil
-	tx.grown = tx.grown || len(tx.reads) > maxReusedKeys
-	clear(tx.reads)
-	clear(tx.entries)
 }

@@ -9,19 +9,24 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// Keys are read at different moments, so a job can see a state that never existed. The commit
-// detects that, but a job may fail or loop on such a state and never get there. The reads are
-// therefore also validated before a job's error counts, and while a job runs for long. That also
-// covers unconfirmed reads and guesses, of which even a single one may be outdated (X23, X29).
+// A job reads its keys at different moments, so it can see a state that never existed. The commit detects that, but the
+// job may fail or loop forever on such a state, and never reach the commit. So the reads are also validated before a
+// job's error is reported, and periodically during a long run. The same validation covers unconfirmed and speculative
+// reads, of which even a single one may be stale (X23, X29).
 
-// conflict ends an attempt that had no effect and must be repeated, usually because its reads are
-// outdated. It may hold the keys' new records.
+// conflict is the error of an attempt that had no effect and must be repeated, usually because one of its reads is
+// stale. It may carry records that the next attempt need not read.
 type conflict struct {
-	hash    partition.Hash // of the key that had changed or was locked
-	confine bool           // nothing had changed, but the next attempt must be confined
-	reads   []*kvpb.TxnOp
+	// hash is the hash of the key that has changed or was locked.
+	hash partition.Hash
+	// confine is true if no key has changed, but the next attempt must be confined to one hash.
+	confine bool
+	// reads are the gets that the failed commit has executed instead of its writes.
+	reads []*kvpb.TxnOp
+	// answers are the results of reads, in the same order.
 	answers []*kvpb.TxnAnswer
-	kept    map[string]*kvpb.GetResponse // reads that the next attempt uses again; see checkFieldExpiry
+	// reused holds records of this attempt that the next attempt uses again; see checkFieldExpiry.
+	reused map[string]*kvpb.GetResponse
 }
 
 func (*conflict) Error() string { return "a key has changed since it was read" }
@@ -31,25 +36,27 @@ func isConflict(err error) bool {
 	return ok
 }
 
-// validateFailure returns a job's error, or a conflict if inconsistent reads may have caused it.
+// validateFailure checks whether the error of the current job may stem from stale or inconsistent reads. It returns a
+// conflict if so, and otherwise the job's error. If the check itself fails, it returns that error.
 func (tx *Tx) validateFailure(failure error) error {
 	if isConflict(failure) || errors.Is(failure, errLate) || tx.readFailed || tx.needsNoComparison() {
 		return failure
 	}
-	if tx.wide && lacksRoom(failure) { // a refusal shows no data, and further attempts would take seconds
+	// Such a refusal reveals no data, and each further attempt of a wide job would take seconds.
+	if tx.wide && exceedsCapacity(failure) {
 		return failure
 	}
 	if err := tx.checkFieldExpiry(); err != nil {
 		return err
 	}
 	if _, err := tx.runner.send(tx.comparison(), tx.options()); err != nil {
-		return withoutEffect(err)
+		return asRefusal(err)
 	}
 	return failure
 }
 
-// validateDuring cancels a run with a conflict if its reads turn out to be outdated, and with errLate when
-// its time is over. It ends with ctx.
+// validateDuring watches a long run from another goroutine until ctx ends. It cancels the run with a conflict if a read
+// turns out to be stale, and with errLate when the attempt's time is over.
 func (tx *Tx) validateDuring(ctx context.Context, cancel context.CancelCauseFunc) {
 	for {
 		if tx.runIsLate(ctx) {
@@ -66,17 +73,20 @@ func (tx *Tx) validateDuring(ctx context.Context, cancel context.CancelCauseFunc
 	}
 }
 
-// runIsLate runs beside the job. After ctx has ended, tx belongs to another run.
+// runIsLate reports whether the watched run is out of time. It returns false after ctx has ended, because tx then
+// belongs to another run.
 func (tx *Tx) runIsLate(ctx context.Context) bool {
 	tx.mu.Lock()
 	defer tx.mu.Unlock()
 	return ctx.Err() == nil && tx.late()
 }
 
-// validateNewReads runs beside the job too.
+// validateNewReads compares the attempt's reads with the shards, unless they are known to be consistent. It runs
+// concurrently with the job, and does not hold tx.mu while it waits for the response.
 func (tx *Tx) validateNewReads(ctx context.Context) error {
 	tx.mu.Lock()
-	if ctx.Err() != nil || tx.wide || tx.consistent() { // ranges would occupy the appliers each time
+	// A wide job is skipped, because each comparison of its ranges would occupy a store's applier.
+	if ctx.Err() != nil || tx.wide || tx.consistent() {
 		tx.mu.Unlock()
 		return nil
 	}
@@ -94,13 +104,15 @@ func (tx *Tx) validateNewReads(ctx context.Context) error {
 	return err
 }
 
-// needsNoComparison is consistent for a job that has ended, and may have read keys without an entry.
+// needsNoComparison reports whether the reads of a run that has ended are valid without a request. Unlike consistent,
+// it allows for the absent keys that a wide job has read from pages, which have no entries.
 func (tx *Tx) needsNoComparison() bool { return tx.consistent() && (!tx.wide || !tx.pages.used) }
 
-// consistent reports whether the keys that were read are known to show one moment within the
-// calls of the jobs.
+// consistent reports whether the entries that were read are known to show one moment after all jobs of the round were
+// submitted. That is so if they have been validated, if there is only one confirmed read, or if all come from one
+// snapshot.
 func (tx *Tx) consistent() bool {
-	if tx.compared <= tx.validated || tx.compared == 1 && !tx.unconfirmed && !tx.guessed {
+	if tx.compared <= tx.validated || tx.compared == 1 && !tx.unconfirmed && !tx.speculative {
 		return true
 	}
 	for key, e := range tx.entries {

@@ -6,18 +6,20 @@ import (
 	"github.com/miruvor/miruvor/shard/command"
 )
 
-// Up to MaxKeys, a commit compares each key by itself, however it was read. So writes to the keys in between
-// cause no conflict. Beyond that, a job whose keys lie in one namespace of one shard becomes wide (X30):
+// Up to MaxKeys keys, a commit compares each key by itself, even if it was read from a page. So writes to the keys in
+// between cause no conflict. Beyond that, a job whose keys all lie in a single one-shard namespace becomes wide (X30):
 //
-//   - It commits alone, as one request for that shard.
-//   - The commit compares ranges in place of the keys that pages have answered for.
+//   - It commits alone, as one request to that shard.
+//   - Its commit compares ranges in place of the keys that came from pages.
 //   - An absent key that it only reads therefore needs no entry, and counts against no limit.
 //   - It gets more time. The jobs behind it in its queue wait, even beyond their own deadlines.
 
-// Wide reports whether the current job is wide.
+// Wide reports whether the current job is wide, which means that it has exceeded MaxKeys in a one-shard namespace.
 func (tx *Tx) Wide() bool { return tx.wide }
 
-// widen precedes the first use of a key. It makes the job wide if that is due and possible.
+// widen is called before the attempt first uses a key. At WideAfterKeys keys of one hash, it makes the job wide, so
+// that the job validates ranges instead of single keys. It refuses a key of another hash for a job that is wide
+// already.
 func (tx *Tx) widen(e *entry) error {
 	if tx.wide && e.hash != tx.pages.hash {
 		return tx.TooManyKeys(MaxKeys)
@@ -38,23 +40,25 @@ func (tx *Tx) widen(e *entry) error {
 	return nil
 }
 
-// checkWide is check for a wide job. It leaves out the framing, which sendWide measures.
+// checkWide returns an error if a wide job with that many keys and that size exceeds a limit. It ignores the framing of
+// the message, which sendWide measures.
 func (tx *Tx) checkWide(keys int, s size) error {
-	singles := len(tx.reads) - tx.pages.taken
+	singles := len(tx.reads) - tx.pages.reads
 	switch {
 	case keys > MaxWideKeys:
 		return tx.TooManyKeys(MaxWideKeys)
-	case singles+len(tx.pages.sorted)+keys+s.writes > command.MaxWideOps:
+	case singles+tx.pages.loaded.Len()+keys+s.writes > command.MaxWideOps:
 		return tooLarge{tx.exceeds("has more than %d keys and changes of collections; nothing was written: split it", command.MaxWideOps)}
-	case s.commitBytes-tx.pages.takenKeyBytes > MaxCommitBytes:
+	case s.commitBytes-tx.pages.readKeyBytes > MaxCommitBytes:
 		return tx.tooManyBytes(MaxCommitBytes)
 	}
 	return nil
 }
 
-// wideComparison is comparison for a wide job.
+// wideComparison returns the commit without writes for a wide job. It compares the used range of each page, and each
+// key that was read by itself.
 func (tx *Tx) wideComparison() commit {
-	c := commit{txn: &kvpb.TxnRequest{NonAtomic: true}, hash: tx.pages.hash, oneHash: true, wide: true, ranges: tx.pages.comparisons()}
+	c := commit{txn: &kvpb.TxnRequest{NonAtomic: true}, hash: tx.pages.hash, oneHash: true, wide: true, ranges: tx.pages.loaded.Comparisons()}
 	for key, e := range tx.entries {
 		if r := tx.reads[key]; !e.blind && !r.paged {
 			c.txn.Compare = append(c.txn.Compare, Unchanged(e.key, r.GetResponse))
@@ -63,7 +67,8 @@ func (tx *Tx) wideComparison() commit {
 	return c
 }
 
-// sendWide needs no coordinator, because a request of one hash follows its keys through any split.
+// sendWide sends the commit of a wide job as one LargeTxn. It needs no coordinator, because the keys of one hash stay
+// in one shard through any split.
 func (r *Runner) sendWide(c commit, o transact.Options) (*kvpb.Response, error) {
 	large := &kvpb.LargeTxnRequest{Txn: c.txn, Ranges: c.ranges, Quiet: true}
 	if large.SizeVT() > command.MaxBatchBytes {

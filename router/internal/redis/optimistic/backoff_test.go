@@ -61,7 +61,7 @@ func TestOtherClientsPassBetweenTheAttemptsOfAStarvingJob(t *testing.T) {
 				if err := <-s.submit(user, "other", "cold", writes(command.Increment, shop+"cold")); err != nil {
 					t.Fatal(err)
 				}
-				if waited := s.runs.Load() - before; waited > giveWayAfter {
+				if waited := s.runs.Load() - before; waited > backOffAfter {
 					t.Fatalf("a job of %s has waited for %d attempts", user, waited)
 				}
 				passed++
@@ -89,7 +89,7 @@ func TestAJobPassesSeveralStarvingClients(t *testing.T) {
 			if err := <-s.submit("ann", "other", "cold", writes(command.Increment, shop+"cold")); err != nil {
 				t.Fatal(err)
 			}
-			if waited := int(s.runs.Load() - before); waited > (len(starving)+1)*giveWayAfter {
+			if waited := int(s.runs.Load() - before); waited > (len(starving)+1)*backOffAfter {
 				t.Errorf("the job has waited for %d attempts", waited)
 			}
 		}
@@ -100,7 +100,7 @@ func TestAJobPassesSeveralStarvingClients(t *testing.T) {
 }
 
 func TestOnlyTheContestedJobOfARoundAndItsPipelineWait(t *testing.T) {
-	const defeats = 3 * giveWayAfter
+	const defeats = 3 * backOffAfter
 	synctest.Test(t, func(t *testing.T) {
 		s := newStarvation(t, defeats)
 		var mu sync.Mutex
@@ -118,7 +118,7 @@ func TestOnlyTheContestedJobOfARoundAndItsPipelineWait(t *testing.T) {
 		passing := []<-chan error{start("ann0", cold), start("bob0", cold)}
 		waiting := []<-chan error{start("ann1", s.incrementHot), start("ann2", cold)}
 		for _, done := range append(passing, start("bob1", cold)) {
-			if err := <-done; err != nil || s.runs.Load() != giveWayAfter {
+			if err := <-done; err != nil || s.runs.Load() != backOffAfter {
 				t.Errorf("a job has ended after %d attempts of the contested one: %v", s.runs.Load(), err)
 			}
 		}
@@ -131,8 +131,8 @@ func TestOnlyTheContestedJobOfARoundAndItsPipelineWait(t *testing.T) {
 		if got := strings.Join(order, " "); got != "ann0 bob0 bob1 ann1 ann2 ann3" || hot != "8" || others != "5" {
 			t.Errorf("safety violation: the order is %s, and the counters are %s and %s", got, hot, others)
 		}
-		if len(s.aside)+len(s.assigned.byUser) > 0 {
-			t.Errorf("%v and %v remain", s.aside, s.assigned.byUser)
+		if len(s.parked)+len(s.assigned.byUser) > 0 {
+			t.Errorf("%v and %v remain", s.parked, s.assigned.byUser)
 		}
 	})
 }

@@ -80,7 +80,7 @@ func newClusterWithRecords(t *testing.T, id func(n int) string) *cluster {
 func (c *cluster) expectReadInFewSteps(steps, keys int) {
 	c.t.Helper()
 	if steps > fewSteps || len(c.reads) != keys || c.Predictions.Load() != 1 || c.Trials.Load() != 0 {
-		c.t.Errorf("%d round trips, %d reads of keys, %d predictions and %d trials; want at most %d, %d, 1 and 0",
+		c.t.Errorf("%d round trips, %d reads of keys, %d predictions and %d dry runs; want at most %d, %d, 1 and 0",
 			steps, len(c.reads), c.Predictions.Load(), c.Trials.Load(), fewSteps, keys)
 	}
 }
@@ -102,7 +102,7 @@ func TestKeysWithAnIDFromAnArgumentAreReadTogether(t *testing.T) {
 }
 
 func TestKeysWithAPoppedIDAreReadTogether(t *testing.T) {
-	for _, pop := range pops {
+	for _, pop := range []collection.Code{collection.LPop, collection.RPop, collection.ZPopMin, collection.ZPopMax} {
 		t.Run(pop.String(), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := newClusterWithRecords(t, idOf)
@@ -120,8 +120,12 @@ func TestKeysWithAPoppedIDAreReadTogether(t *testing.T) {
 						return err
 					}
 					reply, _ := write.ReplyOf(response)
+					popped, rest := reply.Next()
+					if popped.Kind.IsAggregate() {
+						popped, _ = rest.Next()
+					}
 					waits := tx.waits
-					err = expectRecord(tx, string(firstBulk(reply)))
+					err = expectRecord(tx, string(popped.Bytes))
 					waited += tx.waits - waits
 					return err
 				})
@@ -193,14 +197,14 @@ func TestAPredictedReadThatFailsFailsNoJob(t *testing.T) {
 	})
 }
 
-func TestARoundTrialsForWhatItHasNotPredicted(t *testing.T) {
+func TestADryRunFindsWhatThePredictionHasMissed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newClusterWithRecords(t, idOf)
 		steps := c.runCalls(withID, func(tx *Tx, n int) error {
 			return errors.Join(expectRecord(tx, idOf(n)), sends(getRequest([]byte("c"+idOf(n))))(tx))
 		})
 		if steps > fewSteps || c.Predictions.Load() != 1 || c.Trials.Load() != 1 {
-			t.Errorf("%d round trips, %d predictions and %d trials", steps, c.Predictions.Load(), c.Trials.Load())
+			t.Errorf("%d round trips, %d predictions and %d dry runs", steps, c.Predictions.Load(), c.Trials.Load())
 		}
 	})
 }
@@ -220,18 +224,4 @@ func TestAWrongPredictionIsNotComparedAndAForbiddenOneNotRead(t *testing.T) {
 			t.Errorf("%d keys are compared, and read were %q", compared, c.reads)
 		}
 	})
-}
-
-func TestEachIDOfAKeyIsReplaced(t *testing.T) {
-	all := ids{}
-	later := []string{"7 of team-b", "8", "9 of team-a"}
-	all.addWords([]byte("1 of team-a"), func(call int) []byte { return []byte(later[call]) })
-	if got := fmt.Sprintf("%q", all.variants([]byte("of/team-a/1/11/1"), 3)); got != `["of/team-b/7/11/7" "" "of/team-a/9/11/9"]` {
-		t.Error(got)
-	}
-	for _, key := range []string{"of/11", "1/1/1/1/1", "1" + strings.Repeat("/", maxSearchedBytes)} {
-		if got := all.variants([]byte(key), 3); got != nil {
-			t.Errorf("%s has the variants %q", key, got)
-		}
-	}
 }

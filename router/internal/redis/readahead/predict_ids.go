@@ -1,21 +1,24 @@
-package optimistic
+package readahead
 
 import (
 	"bytes"
 	"iter"
 )
 
-// ids maps a word that one call has used to the word that each later call has in its place, or to nil.
+// ids maps each candidate ID of the example call to a function that returns the corresponding ID of a waiting call. The
+// function returns nil if that call has none.
 type ids map[string]func(call int) []byte
 
+// add records a candidate ID. If the same word has several sources, the first one counts.
 func (all ids) add(word []byte, later func(call int) []byte) {
 	if all[string(word)] == nil && len(word) > 0 {
 		all[string(word)] = later
 	}
 }
 
-// addWords adds the words of a text that differ in the next call. Words are matched by their number,
-// which also finds an ID inside JSON or MessagePack.
+// addWords records as IDs those words of a text that differ in the first waiting call. later returns the corresponding
+// text of a waiting call. Words are matched by their position among the words, which also finds an ID inside JSON or
+// MessagePack.
 func (all ids) addWords(text []byte, later func(call int) []byte) {
 	next := later(0)
 	if bytes.Equal(text, next) {
@@ -30,13 +33,17 @@ func (all ids) addWords(text []byte, later func(call int) []byte) {
 	}
 }
 
-func idsInArguments(first *Job, later []*Job) ids {
+// idsInArguments returns the words of the example call's keys and arguments that differ in the first waiting call.
+func idsInArguments(own Arguments, round Round) ids {
 	all := ids{}
-	for _, list := range []func(*Job) [][]byte{(*Job).leadingKeys, func(j *Job) [][]byte { return j.Call.Args() }} {
-		args := list(first)
+	for _, list := range []func(Arguments) [][]byte{Arguments.keys, Arguments.args} {
+		args, next := list(own), list(round.Arguments(0))
 		for i, arg := range args[:min(len(args), maxSearchedArgs)] {
+			if i < len(next) && bytes.Equal(arg, next[i]) {
+				continue
+			}
 			all.addWords(arg, func(call int) []byte {
-				if others := list(later[call]); i < len(others) {
+				if others := list(round.Arguments(call)); i < len(others) {
 					return others[i]
 				}
 				return nil
@@ -46,8 +53,12 @@ func idsInArguments(first *Job, later []*Job) ids {
 	return all
 }
 
-// variants returns a text as each later call will build it, or nil for a call that lacks one of its IDs.
-// There are none of a text that is long, or has no IDs or many.
+func (a Arguments) keys() [][]byte { return a.Keys }
+
+func (a Arguments) args() [][]byte { return a.Args }
+
+// variants returns, for each waiting call, the text with that call's IDs in place of the example's. An element is nil
+// if its call lacks one of the IDs. The whole result is nil if the text is too long, or has no ID or too many.
 func (all ids) variants(text []byte, calls int) (variants [][]byte) {
 	if len(text) > maxSearchedBytes {
 		return nil
@@ -82,7 +93,8 @@ func (all ids) variants(text []byte, calls int) (variants [][]byte) {
 	return variants
 }
 
-// words yields the runs of ASCII letters, digits, '-', '_' and '.' in a text, with their positions.
+// words yields each word in the first maxSearchedBytes of a text, with its offset. A word is a run of ASCII letters,
+// digits, '-', '_' and '.'.
 func words(text []byte) iter.Seq2[int, []byte] {
 	text = text[:min(len(text), maxSearchedBytes)]
 	return func(yield func(int, []byte) bool) {
@@ -103,6 +115,7 @@ func inWord(b byte) bool {
 	return 'a' <= b && b <= 'z' || 'A' <= b && b <= 'Z' || '0' <= b && b <= '9' || b == '-' || b == '_' || b == '.'
 }
 
+// nthWord returns the word with index n of a text, or nil if the text has fewer words.
 func nthWord(text []byte, n int) []byte {
 	for _, word := range words(text) {
 		if n == 0 {
@@ -113,6 +126,7 @@ func nthWord(text []byte, n int) []byte {
 	return nil
 }
 
+// sharesWord reports whether two texts have a word in common.
 func sharesWord(a, b []byte) bool {
 	for _, word := range words(a) {
 		for _, other := range words(b) {

@@ -84,8 +84,8 @@ func TestAJobThatWaitsForAShardDelaysOnlyItsOwnClient(t *testing.T) {
 				if !slices.IsSorted(order) {
 					t.Errorf("safety violation: the order is %s", order)
 				}
-				if len(c.aside)+len(c.assigned.byUser) > 0 {
-					t.Errorf("%v and %v remain", c.aside, c.assigned.byUser)
+				if len(c.parked)+len(c.assigned.byUser) > 0 {
+					t.Errorf("%v and %v remain", c.parked, c.assigned.byUser)
 				}
 			})
 		}

@@ -1,0 +1,75 @@
+package optimistic
+
+import "time"
+
+// A round backs off if it keeps conflicting even under a claim (X32). The conflicting writes then ignore claims, as
+// those of gRPC and HTTP do. Further attempts would only block the round's queue and all writers that respect its
+// claim. In a one-shard namespace, whose keys all have one hash, that would be every other client.
+//
+// The round therefore ends, and releases its claim. Its contested jobs are parked for as long as their attempts took
+// (parked.go). All other jobs continue in the next round. No new job shares their commit, because it could be contested
+// too. No attempt has had an effect, so no job takes effect twice or out of order.
+
+// contention finds the jobs of a round that cause its conflicts. A failed commit names only a hash, so contention
+// compares the versions that consecutive attempts have read.
+type contention struct {
+	// versions holds the version of each key that the previous attempt has read and used.
+	versions map[string]uint64
+	// keys holds the keys whose version has changed between two attempts.
+	keys map[string]bool
+	// jobs holds the jobs that have read one of those keys since the change was found.
+	jobs map[*Job]bool
+}
+
+// compareReads records which keys have changed since the previous attempt. It is called after an attempt has ended in a
+// conflict.
+func (c *contention) compareReads(tx *Tx) {
+	if c.keys == nil {
+		c.keys, c.jobs = map[string]bool{}, map[*Job]bool{}
+	}
+	versions := make(map[string]uint64, len(tx.reads))
+	for key, r := range tx.reads {
+		if !tx.compares(key) {
+			continue
+		}
+		versions[key] = r.GetVersion()
+		if before, wasRead := c.versions[key]; wasRead && before != r.GetVersion() {
+			c.keys[key] = true
+		}
+	}
+	c.versions = versions
+}
+
+// noteRead marks a job as contested if the key that it reads has changed between two attempts.
+func (c *contention) noteRead(j *Job, key []byte) {
+	if c.keys[string(key)] {
+		c.jobs[j] = true
+	}
+}
+
+// backOff empties a round that has had too many conflicts, of which c was the last. It parks the contested jobs, or
+// fails them if their time for retries is over, and postpones the others. If no job is known to be contested, as after
+// conflicts with locks, all jobs that use the hash of c count as contested.
+func (r *round) backOff(contention *contention, c *conflict, conflicts int) {
+	usesHash := func(j *Job) bool { return j.usesHash(c.hash) }
+	for _, j := range r.jobs {
+		j.uncontested = true
+	}
+	if !r.postponeAllBut(func(j *Job) bool { return contention.jobs[j] && usesHash(j) }) {
+		r.postponeAllBut(usesHash)
+	}
+	for _, j := range r.jobs {
+		j.uncontested = false
+		j.conflicts += conflicts
+		if j.retryUntil.IsZero() {
+			j.retryUntil = r.deadline
+		}
+		switch left := min(time.Until(j.retryUntil), time.Until(j.parkedUntil())); {
+		case left <= 0:
+			r.runner.finishQueued(j, busy("other writes changed the command's keys in each of %d attempts; nothing was written: try again", j.conflicts))
+		case !r.parkBehindEarlierJob(j):
+			r.parked = append(r.parked, parkedJob{job: j, pause: min(left, time.Duration(conflicts)*r.attemptTime)})
+		}
+	}
+	r.jobs = nil
+}

@@ -1,0 +1,152 @@
+package optimistic
+
+import (
+	"bytes"
+
+	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/readahead"
+	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/partition"
+)
+
+// pageReader lets a job that uses many keys in a one-shard namespace read them by range scans (X30). It decides when to
+// scan, sends the scans and accounts for their memory. readahead.Pages explains the pages themselves. All pages of an
+// attempt lie in one namespace.
+type pageReader struct {
+	// prefix is the hash tag with which all keys of the namespace begin. It is nil until open has chosen a namespace.
+	prefix []byte
+	// hash is the hash of all keys of the namespace.
+	hash partition.Hash
+	// usable is true if the shard's feature level allows pages, and no scan has failed.
+	usable bool
+	// used is true once a page has answered for a key.
+	used bool
+
+	// loaded holds the pages that have been read.
+	loaded readahead.Pages
+	// bytes is the part of the Tx's memory that the pages take.
+	bytes int
+	// reads counts the records in Tx.reads that came from pages. A wide job does not compare those one by one.
+	reads int
+	// readKeyBytes is the total length of the keys of the records that came from pages.
+	readKeyBytes int
+}
+
+// open reports whether a key can be read by pages. The first call for a one-shard namespace asks the shard for its
+// feature level, and for its time, which the records of a page do not show.
+func (p *pageReader) open(tx *Tx, key []byte) bool {
+	if p.prefix != nil {
+		return p.usable && bytes.HasPrefix(key, p.prefix)
+	}
+	end := bytes.IndexByte(key, '}')
+	if !keyspace.InOneShard(key) || end < 0 || tx.confined {
+		return false
+	}
+	p.prefix, p.hash = key[:end+1:end+1], partition.Of(key)
+	get := &kvpb.GetRequest{Key: key, WithHead: true, OmitValue: true}
+	var response *kvpb.Response
+	tx.Blocked(func() { response = tx.runner.call(&kvpb.Request{Call: &kvpb.Request_Get{Get: get}}, tx.options()) })
+	tx.job.chargeRead(response)
+	p.usable = level.Of(response.GetGet().GetLevel()) >= level.WideTxns
+	if p.usable && tx.clock.shardMs(p.hash) == 0 {
+		tx.clock.set(p.hash, response.GetGet().NowMs)
+	}
+	return p.usable
+}
+
+// shouldUse reports whether the current job should read a key by pages. That pays only after the job has used many
+// keys.
+func (p *pageReader) shouldUse(tx *Tx, key []byte) bool {
+	many := tx.wide || len(tx.undo) >= min(pagesAfterKeys, tx.runner.config.WideAfterKeys/2)
+	return many && !tx.dryRun.active && p.open(tx, key)
+}
+
+// replacePrefetch reports whether the keys of a command should come from pages instead of a prefetch. Many keys are
+// read faster by one prefetch, but a wide job has too many keys to compare each by itself.
+func (p *pageReader) replacePrefetch(tx *Tx, keys [][]byte) bool {
+	return len(keys) > 0 && p.shouldUse(tx, keys[0]) && (tx.wide || len(keys) < readahead.RecordsPerKey && p.nextLimit(tx) > 0)
+}
+
+// load adds the record of a key to tx.reads, if the job reads by pages and the record is missing. It scans if no page
+// covers the key. If that fails for a job that is not wide, it leaves the key to an ordinary read. noEntry is true if a
+// wide job has found the key absent, so that the key needs no entry.
+func (p *pageReader) load(tx *Tx, key []byte) (noEntry bool, err error) {
+	if !p.shouldUse(tx, key) || tx.reads[string(key)].GetResponse != nil {
+		return false, nil
+	}
+	if !p.loaded.Covers(key) {
+		if err := p.fetch(tx, key); err != nil && tx.wide {
+			return false, err
+		}
+	}
+	record := p.loaded.Use(key)
+	if record == nil {
+		return false, nil
+	}
+	p.used = true
+	if tx.wide && !record.Found {
+		return true, nil
+	}
+	p.reads++
+	p.readKeyBytes += len(key)
+	// From now on the value counts in tx.readBytes.
+	p.bytes -= len(record.Value)
+	if tx.job.Payer != nil {
+		tx.job.chargeWork(readWork)
+	}
+	return false, tx.addRead(key, read{GetResponse: record, paged: true})
+}
+
+// nextLimit returns how many records each of the next two pages may have, or zero if the job may not read more pages.
+func (p *pageReader) nextLimit(tx *Tx) int {
+	switch {
+	case tx.wide:
+		return p.loaded.MaxLimit()
+	case int64(p.bytes) > tx.runner.config.Budget.Max/pagesShare:
+		return 0
+	}
+	return p.loaded.LimitAfter(len(tx.entries))
+}
+
+// fetch reads the pages on both sides of a key that no page covers. After a failed scan, the attempt reads no more
+// pages.
+func (p *pageReader) fetch(tx *Tx, key []byte) error {
+	limit := p.nextLimit(tx)
+	if limit == 0 {
+		return tooLarge{tx.exceeds("uses keys that lie among more than %d others; nothing was written: use fewer at once", command.MaxRangeRecords)}
+	}
+	scans := p.loaded.Requests(p.prefix, key, limit)
+	responses := make([]chan *kvpb.Response, len(scans))
+	for i, scan := range scans {
+		responses[i] = make(chan *kvpb.Response, 1)
+		tx.runner.config.Start(&kvpb.Request{Call: &kvpb.Request_ScanPage{ScanPage: scan}}, tx.options(), func(r *kvpb.Response) { responses[i] <- r })
+	}
+	for i, scan := range scans {
+		var response *kvpb.Response
+		tx.Blocked(func() { response = <-responses[i] })
+		if err := p.add(tx, scan, response); err != nil {
+			p.usable = false
+			return err
+		}
+	}
+	return nil
+}
+
+// add charges the current job and the memory budget for the response to a scan, and stores it as a page.
+func (p *pageReader) add(tx *Tx, scan *kvpb.ScanPageRequest, response *kvpb.Response) error {
+	tx.job.chargeRead(response)
+	if d := response.GetError(); d != nil {
+		tx.readFailed = tx.wide
+		return asRefusal(kvpb.Error(d))
+	}
+	got := response.GetScanPage()
+	size := readahead.PageBytes(got)
+	if err := tx.reserve(size); err != nil {
+		return err
+	}
+	p.loaded.Add(scan, got)
+	p.bytes += size
+	return nil
+}

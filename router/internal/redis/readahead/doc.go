@@ -1,0 +1,29 @@
+// Package readahead helps scripts to find their keys without waiting for one read after another.
+//
+// A script runs in the router and its keys are in the stores, so every key that the router lacks costs a
+// round trip. Package optimistic runs jobs, such as scripts, in groups called rounds, and the whole round waits
+// for that read. Five mechanisms avoid the wait:
+//
+//	mechanism          supplies                                    applies               here
+//	declared keys      the keys in KEYS, before the round runs     everywhere            -
+//	prediction         keys that contain the IDs of waiting calls  everywhere            Example
+//	dry run            keys that waiting calls ask for when tried  everywhere            -
+//	speculative read   a cached record, in place of a read         one-shard namespaces  Cache
+//	pages              the neighbours of a job's many keys         one-shard namespaces  Pages
+//
+// This package holds the heuristics and data structures that need no transaction. It sends no request and
+// must not import package optimistic, which does the reading.
+//
+// No result of a script depends on a heuristic being right. A job sees only the keys that it asks for, and
+// its commit verifies all of them. A wrong prediction wastes a read, and a wrong speculative read an attempt.
+//
+// All rounds of a router share one Cache. An Example and Pages belong to the goroutine of one round.
+//
+//	to change                               edit
+//	any limit                               limits.go
+//	what is cached, and for how long        cache.go
+//	when a read is speculative              speculate.go
+//	where a prediction looks for IDs        predict.go
+//	how IDs are found in a text             predict_ids.go
+//	the size and the ranges of pages        pages.go
+package readahead

@@ -1,0 +1,63 @@
+package readahead
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+)
+
+// pagesAroundM has read two records on each side of {n}m, and both scans have stopped at that limit.
+func pagesAroundM() *Pages {
+	p := &Pages{}
+	for i, request := range p.Requests([]byte("{n}"), []byte("{n}m"), 2) {
+		response := &kvpb.ScanPageResponse{More: true}
+		for _, name := range []string{"np", "kg"}[i] {
+			response.Last = []byte("{n}" + string(name))
+			response.Records = append(response.Records, &kvpb.Record{Key: response.Last, Version: uint64(name)})
+		}
+		p.Add(request, response)
+	}
+	return p
+}
+
+func TestAPageAnswersOnlyForTheRangeThatWasRead(t *testing.T) {
+	p := pagesAroundM()
+	for name, want := range map[string]string{
+		"f": "unknown", "g": "found", "h": "absent", "k": "found", "m": "absent", "n": "found", "p": "found", "p0": "unknown",
+	} {
+		got := "unknown"
+		if record := p.Use([]byte("{n}" + name)); record.GetFound() {
+			got = "found"
+		} else if record != nil {
+			got = "absent"
+		}
+		if got != want {
+			t.Errorf("%s is %s, want %s", name, got, want)
+		}
+	}
+}
+
+func TestANewPageDoesNotOverlapItsNeighbours(t *testing.T) {
+	p := pagesAroundM()
+	for name, want := range map[string]string{"c": "{n}c-{n}g {n}-{n}c", "x": "{n}x-{n~ {n}p\x00-{n}x"} {
+		var ranges []string
+		for _, r := range p.Requests([]byte("{n}"), []byte("{n}"+name), 2) {
+			ranges = append(ranges, fmt.Sprintf("%s-%s", r.Start, r.End))
+		}
+		if got := strings.Join(ranges, " "); got != want {
+			t.Errorf("the scans around %s are %q, want %q", name, got, want)
+		}
+	}
+}
+
+func TestAComparisonSpansTheUsedKeysOfItsPage(t *testing.T) {
+	p := pagesAroundM()
+	p.Use([]byte("{n}l"))
+	p.Use([]byte("{n}h"))
+	got := p.Comparisons()
+	if len(got) != 1 || string(got[0].First) != "{n}h" || string(got[0].Last) != "{n}l" || got[0].Records != 1 || got[0].VersionSum != 'k' {
+		t.Errorf("got %v, want the range from h to l with the record k", got)
+	}
+}

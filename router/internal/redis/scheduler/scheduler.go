@@ -1,0 +1,162 @@
+// Package scheduler shares a router between the scripts of its users (X27).
+//
+// Go's scheduler treats all goroutines alike and lets each run for 10 ms. A few endless scripts would
+// therefore delay every step of every other command. This package puts four limits in their way:
+//
+//  1. Admission bounds the jobs that wait or run. A job is a script, or another command that runs as an
+//     optimistic transaction.
+//  2. A run, which is one execution of a job's function, needs a run slot. That bounds the Lua interpreters
+//     in memory.
+//  3. A run that has computed for longAfter is a long run, and needs one of its user's long-run permits.
+//  4. A long run computes only during time slices, which together take three quarters of the cores.
+//
+// A single user cannot exhaust the first two limits. Most scripts end before the last two apply.
+//
+// Scheduling is cooperative: a function must call Pacer.Pace while it computes. The package runs no function
+// itself and knows nothing of keys or transactions, so it must not import package optimistic. The Scheduler
+// owns the users and the time slices, and the goroutine of a run owns its Pacer.
+//
+//	to change                                   edit
+//	any limit or time                           limits.go
+//	admission and run slots                     scheduler.go
+//	when a run is long, and what it is charged  pacer.go
+//	which run gets the next time slice          cpu.go
+package scheduler
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+)
+
+// Scheduler admits jobs and decides when they may run. It is safe for concurrent use.
+//
+// The caller takes each job through these steps:
+//
+//  1. Admit counts the job.
+//  2. For each run of the job, Start waits for a run slot and returns a Pacer. Pacer.End frees the slot.
+//  3. Dismiss ends the job, even if Admit has refused it.
+//
+// A run acquires its user's run slot, the router's run slot, a long-run permit and a time slice, always in
+// that order. It never holds a time slice while it waits for anything else.
+type Scheduler struct {
+	// jobs counts the jobs between Admit and Dismiss.
+	jobs atomic.Int64
+	// runSlots is a semaphore with one element for each run in progress.
+	runSlots chan struct{}
+	cpu      cpu
+
+	// mu guards users and the field jobs of each User.
+	mu sync.Mutex
+	// users holds, by name, every user that has a job, and some idle ones.
+	users map[string]*User
+}
+
+// User is the state that all jobs of one user share.
+type User struct {
+	name string
+	// jobs counts the user's jobs between Admit and Dismiss. Scheduler.mu guards it.
+	jobs int
+	// runSlots is a semaphore with one element for each of the user's runs in progress.
+	runSlots chan struct{}
+
+	// permits is a semaphore with one element for each of the user's long runs.
+	permits chan struct{}
+	// progress increases when a long run of the user succeeds, and when the last one ends for any reason.
+	progress atomic.Int64
+	// stalled is true if a run has waited maxStall for a permit and progress has not increased since.
+	stalled atomic.Bool
+	// waiting holds the user's runs that wait for a time slice. cpu.mu guards it.
+	waiting []*Pacer
+}
+
+// New returns a Scheduler for a router that may use the given number of cores.
+func New(cores int) *Scheduler {
+	return &Scheduler{
+		runSlots: make(chan struct{}, maxRunning),
+		cpu:      cpu{maxSlices: max(1, cores*3/4), singleCore: cores == 1},
+		users:    map[string]*User{},
+	}
+}
+
+// Admit counts a new job of the named user. It returns an error if the user or the router has too many jobs.
+// It returns the User in either case, and the caller must pass that to Dismiss.
+func (s *Scheduler) Admit(name string) (*User, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	u := s.users[name]
+	if u == nil {
+		u = &User{name: name, runSlots: make(chan struct{}, maxUserRunning), permits: make(chan struct{}, s.cpu.permitsPerUser())}
+		s.users[name] = u
+	}
+	u.jobs++
+	all := s.jobs.Add(1)
+	switch {
+	case u.jobs > maxUserJobs:
+		return u, busy("%d scripts of user %q are waiting, this router's maximum: send less at once", maxUserJobs, u.name)
+	case all > MaxJobs:
+		return u, busy("%d scripts are waiting, this router's maximum: send less at once", MaxJobs)
+	}
+	return u, nil
+}
+
+// Dismiss stops counting a job that Admit has counted.
+func (s *Scheduler) Dismiss(u *User) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.jobs.Add(-1)
+	u.jobs--
+	if u.jobs == 0 && len(s.users) > maxIdleUsers {
+		delete(s.users, u.name)
+	}
+}
+
+// Jobs returns the number of jobs that wait or run.
+func (s *Scheduler) Jobs() int64 { return s.jobs.Load() }
+
+// Crowded reports whether more than half of the router's run slots are taken. A run that waits for
+// something slow should then give up its slot.
+func (s *Scheduler) Crowded() bool { return len(s.runSlots) > maxRunning/2 }
+
+// Start waits for a run slot and returns the Pacer of the new run. It returns false if no slot became free
+// before the deadline. Otherwise the caller must call End on the Pacer.
+//
+// payer is charged for the time that the run computes, and may be nil. Once done is closed, the run no
+// longer waits for a permit or a time slice.
+func (s *Scheduler) Start(u *User, payer Payer, done <-chan struct{}, deadline time.Time) (Pacer, bool) {
+	if !acquire(u.runSlots, deadline) {
+		return Pacer{}, false
+	}
+	if !acquire(s.runSlots, deadline) {
+		<-u.runSlots
+		return Pacer{}, false
+	}
+	return Pacer{scheduler: s, user: u, payer: payer, done: done, resumedAt: time.Now()}, true
+}
+
+func (s *Scheduler) freeRunSlot(u *User) {
+	<-s.runSlots
+	<-u.runSlots
+}
+
+// acquire adds an element to a semaphore, and returns false if the deadline passes first. It creates a timer
+// only if it has to wait.
+func acquire(semaphore chan struct{}, deadline time.Time) bool {
+	select {
+	case semaphore <- struct{}{}:
+		return true
+	default:
+	}
+	select {
+	case semaphore <- struct{}{}:
+		return true
+	case <-time.After(time.Until(deadline)):
+		return false
+	}
+}
+
+func busy(format string, args ...any) error {
+	return kvpb.Errorf(kvpb.Reason_REASON_BUSY, format, args...)
+}
