@@ -1,6 +1,5 @@
 // Miruload puts load on a Miruvor cluster, or on its peers, and measures what
-// it costs. See docs/internals/benchmarks.md. A new study is a package in studies, which package
-// runner gives its clusters, rounds and report, and a verb in cli.
+// it costs. See docs/internals/benchmarks.md. That page also shows how to add a study.
 package main
 
 import (

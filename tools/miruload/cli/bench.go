@@ -17,6 +17,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/bench"
 	"github.com/miruvor/miruvor/tools/miruload/report"
 	"github.com/miruvor/miruvor/tools/miruload/result"
+	"github.com/miruvor/miruvor/tools/miruload/runner"
 )
 
 type benchFlags struct {
@@ -79,7 +80,7 @@ func (f *benchFlags) run(ctx context.Context, out io.Writer) error {
 		}
 	}
 	if f.require && missed > 0 {
-		return negative{fmt.Errorf("%d of %s missed", missed, plural.Of(len(b.Verdicts), "target"))}
+		return runner.CheckError{Err: fmt.Errorf("%d of %s missed", missed, plural.Of(len(b.Verdicts), "target"))}
 	}
 	return nil
 }

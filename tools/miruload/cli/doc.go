@@ -1,3 +1,3 @@
-// Package cli is the command line of miruload, one file per command. Register commands and
-// exit codes in root.go.
+// Package cli is the command line of miruload. The studies are listed in study.go, which builds their
+// commands. Each other command has a file, and is registered in root.go.
 package cli

@@ -106,6 +106,7 @@ func TestEndToEndStudiesOfRealClusters(t *testing.T) {
 		"watch":        {[]string{"watch", "--etcd=", "--watchers=50", "--rate=200", "--prefix-rate=20", "--rounds=1", "--window=300ms"}, "one prefix"},
 		"recording":    {[]string{"recording", "--value-sizes=100", "--callers=4", "--rounds=1", "--turn=100ms"}, "ratio of the control"},
 		"transactions": {[]string{"transactions", "--etcd=", "--callers=4", "--hot-callers=4", "--rounds=1", "--window=50ms"}, "MGET beside writes"},
+		"scripts":      {[]string{"scripts", "--callers=2", "--duration=20ms"}, "MULTI of two writes"},
 		"fairness":     {[]string{"fairness", "--only=LREM", "--elements=2000", "--clients=4", "--duration=100ms"}, "Small commands"},
 		"collections": {[]string{
 			"collections", "--only=small,aged,large", "--callers=4", "--keys=20", "--elements=2000", "--rounds=1", "--window=20ms",

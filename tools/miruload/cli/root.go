@@ -9,10 +9,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/miruvor/miruvor/tools/internal/cmdline"
+	"github.com/miruvor/miruvor/tools/miruload/runner"
 )
-
-// negative is a failed check: a read was wrong, or a required target was missed.
-type negative struct{ error }
 
 // Run runs one command line and returns the exit code. SIGINT and SIGTERM end
 // the command, a second one the program.
@@ -21,7 +19,7 @@ func Run(ctx context.Context, args []string, out, errOut io.Writer) int {
 	defer stop()
 	context.AfterFunc(ctx, stop)
 
-	return cmdline.Run[negative](ctx, newRoot, args, out, errOut)
+	return cmdline.Run[runner.CheckError](ctx, newRoot, args, out, errOut)
 }
 
 // newRoot builds the commands for cmdline.Run.
@@ -33,8 +31,9 @@ func newRoot(began *bool) *cobra.Command {
 			*began = true
 		},
 	}
-	root.AddCommand(newRun(), newBench(), newCompare(), newFailover(), newSweep(), newBig(), newFull(), newScan(), newScripts(), newTargets())
-	root.AddCommand(newOverview(), newWatch(), newRecording(), newTransactions(), newCollections(), newFairness(), newBackup())
-	root.AddCommand(newRedis(), newCapacity(), newDurability())
+	root.AddCommand(newRun(), newBench(), newCompare(), newOverview())
+	for _, declare := range studies {
+		root.AddCommand(newStudy(declare))
+	}
 	return root
 }

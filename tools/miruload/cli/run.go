@@ -23,6 +23,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/load"
 	"github.com/miruvor/miruvor/tools/miruload/report"
 	"github.com/miruvor/miruvor/tools/miruload/result"
+	"github.com/miruvor/miruvor/tools/miruload/runner"
 	"github.com/miruvor/miruvor/tools/miruload/target"
 )
 
@@ -154,7 +155,7 @@ func (f *runFlags) keep(r *result.Run) error {
 		}
 	}
 	if r.Verify != nil && r.Verify.Wrong > 0 {
-		return negative{fmt.Errorf("%s wrong, of %d", plural.Choose(r.Verify.Wrong, "read was", "reads were"), r.Verify.Reads)}
+		return runner.CheckError{Err: fmt.Errorf("%s wrong, of %d", plural.Choose(r.Verify.Wrong, "read was", "reads were"), r.Verify.Reads)}
 	}
 	return nil
 }

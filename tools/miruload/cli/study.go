@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"context"
 	"errors"
 	"io"
 	"os"
@@ -12,32 +11,67 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/report"
 	"github.com/miruvor/miruvor/tools/miruload/result"
 	"github.com/miruvor/miruvor/tools/miruload/runner"
+	"github.com/miruvor/miruvor/tools/miruload/studies/backup"
+	"github.com/miruvor/miruvor/tools/miruload/studies/big"
+	"github.com/miruvor/miruvor/tools/miruload/studies/capacity"
+	"github.com/miruvor/miruvor/tools/miruload/studies/collections"
+	"github.com/miruvor/miruvor/tools/miruload/studies/durability"
+	"github.com/miruvor/miruvor/tools/miruload/studies/failover"
+	"github.com/miruvor/miruvor/tools/miruload/studies/fairness"
+	"github.com/miruvor/miruvor/tools/miruload/studies/recording"
+	"github.com/miruvor/miruvor/tools/miruload/studies/resp"
+	"github.com/miruvor/miruvor/tools/miruload/studies/scan"
+	"github.com/miruvor/miruvor/tools/miruload/studies/scorecard"
+	"github.com/miruvor/miruvor/tools/miruload/studies/scripts"
+	"github.com/miruvor/miruvor/tools/miruload/studies/sweep"
+	"github.com/miruvor/miruvor/tools/miruload/studies/transactions"
+	"github.com/miruvor/miruvor/tools/miruload/studies/watch"
 )
 
-// studyEnv is what every study gets from its command.
-type studyEnv struct {
-	*runner.Runner
-	files string // the path of its reports, without an extension
+// studies has one row for each study.
+var studies = []func(*runner.Runner) runner.Study{
+	backup.Study,
+	big.Study,
+	big.FullStudy,
+	capacity.Study,
+	collections.Study,
+	durability.Study,
+	failover.Study,
+	fairness.Study,
+	recording.Study,
+	resp.Study,
+	scan.Study,
+	scorecard.Study,
+	scripts.Study,
+	sweep.Study,
+	transactions.Study,
+	watch.Study,
 }
 
-// studyCommand makes cmd run a study, print it, and write it in each format. It adds the flags
-// that all studies have. A study that run returns together with an error is still reported.
-func studyCommand(cmd *cobra.Command, run func(context.Context, studyEnv) (*result.Study, error)) {
-	var dir, binDir string
-	cmd.Flags().StringVar(&dir, "dir", "bench", "`directory` that the report is written to")
-	cmd.Flags().StringVar(&binDir, "bin-dir", "", "`directory` of miructl and the daemons (default that of miruload)")
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		binDir, err := orOwnDir(binDir)
-		if err != nil {
+// newStudy builds the command of a study. The command prints the report and writes it in each format,
+// also if the study has failed after some of its tables.
+func newStudy(declare func(*runner.Runner) runner.Study) *cobra.Command {
+	r := &runner.Runner{}
+	study := declare(r)
+	cmd := &cobra.Command{Use: study.Name, Short: study.Short, Long: study.Long, Example: study.Example}
+	dir := cmd.Flags().String("dir", "bench", "`directory` that the report is written to")
+	cmd.Flags().StringVar(&r.BinDir, "bin-dir", "", "`directory` of miructl and the daemons (default that of miruload)")
+	validate := study.AddFlags(r, cmd.Flags())
+	cmd.Args = cobra.MatchAll(cobra.NoArgs, func(*cobra.Command, []string) error { return validate() })
+	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
+		if r.BinDir, err = orOwnDir(r.BinDir); err != nil {
 			return err
 		}
-		files := filepath.Join(dir, cmd.Name())
-		s, err := runner.Run(binDir, cmd.ErrOrStderr(), func(r *runner.Runner) (*result.Study, error) { return run(cmd.Context(), studyEnv{r, files}) })
+		files := filepath.Join(*dir, study.Name)
+		r.Out = cmd.ErrOrStderr()
+		r.Save = func(s *result.Study) error { return writeStudy(files, s) }
+		s, err := study.Measure(cmd.Context(), r)
 		if s == nil {
 			return err
 		}
 		return errors.Join(err, reportStudy(cmd.OutOrStdout(), files, s))
 	}
+	return cmd
 }
 
 // orOwnDir returns dir, or the directory of this program if dir is empty.

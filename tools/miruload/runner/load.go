@@ -12,62 +12,87 @@ import (
 
 	"github.com/miruvor/miruvor/tools/internal/usage"
 	"github.com/miruvor/miruvor/tools/miruload/cluster"
-	"github.com/miruvor/miruvor/tools/miruload/report"
-	"github.com/miruvor/miruvor/tools/miruload/result"
 )
 
 // ErrTryAgain is a refusal under contention. It is counted, and any other error ends the run.
 var ErrTryAgain = errors.New("TRYAGAIN")
 
-// Load is one row of a table.
+// Load is a closed loop of callers on one cluster, with the samples that were taken of it.
 type Load struct {
-	Name    string
-	Cluster *cluster.Cluster // whose CPU time counts
+	Name string
+	// Cluster is charged for its CPU time.
+	Cluster *cluster.Cluster
 	Callers int
-	// Pipelined is how many calls one Call stands for. Default 1. Latency is that of all together.
+	// Pipelined is the number of commands in one Call. Default 1. Latency is that of the whole Call.
 	Pipelined int
 	// Prepare, if set, runs before each measurement.
 	Prepare func(context.Context) error
-	Call    func(ctx context.Context, caller int) error
+	// Call is what each caller repeats.
+	Call func(ctx context.Context, caller int) error
+	// Beside, if set, runs at the same time. Its calls are not counted, but their CPU time is.
+	Beside *Load
+	// Check, if set, verifies the data after the last round of Compare.
+	Check func(context.Context) error
 
-	Samples []Sample // by round
+	// Samples has one measurement for each round.
+	Samples []Sample
 }
+
+func (l *Load) String() string { return l.Name }
 
 // Sample is one measurement of a load.
 type Sample struct {
 	Calls, refused int
 	Took, CPU      time.Duration
 	p50, p99       time.Duration
-	ByProcess      []usage.Spent // the parts of CPU
+	// ByProcess has the CPU time of each process.
+	ByProcess []usage.Spent
 }
 
-func (t Sample) PerSecond() float64 { return float64(t.Calls) / t.Took.Seconds() }
-func (t Sample) CPUMicros() float64 { return float64(t.CPU.Microseconds()) / float64(max(1, t.Calls)) }
-func (t Sample) P50Micros() float64 { return float64(t.p50.Microseconds()) }
-func (t Sample) P99Micros() float64 { return float64(t.p99.Microseconds()) }
+// PerSecond is the rate of the calls.
+func (s Sample) PerSecond() float64 { return float64(s.Calls) / s.Took.Seconds() }
 
-// Compare measures each load in each round. Ratios are taken within a round, so that a machine whose
-// speed varies affects all loads alike.
-func (r *Runner) Compare(ctx context.Context, rounds int, window time.Duration, loads ...*Load) error {
-	return Rounds(r, rounds, loads, func(_ int, l *Load) error { return l.Measure(ctx, window) })
+// CPUMicros is the CPU time of all servers for one call.
+func (s Sample) CPUMicros() float64 { return float64(s.CPU.Microseconds()) / float64(max(1, s.Calls)) }
+
+// Compare lets the loads take turns for all rounds, and then runs their checks.
+func (r *Runner) Compare(ctx context.Context, loads ...*Load) error {
+	if err := Rounds(r, loads, func(l *Load) error { return l.Measure(ctx, r.Window) }); err != nil {
+		return err
+	}
+	for _, l := range loads {
+		if l.Check == nil {
+			continue
+		}
+		if err := l.Check(ctx); err != nil {
+			return fmt.Errorf("%v: %w", l, err)
+		}
+	}
+	return nil
 }
 
-func (l *Load) String() string { return l.Name }
-
-// WarmUp is the time for which a load runs before it is measured.
-func WarmUp(window time.Duration) time.Duration { return window / 10 }
-
-// Measure adds a sample, after a warm-up.
+// Measure adds a sample. A warm-up before it opens the connections and wakes the shards.
 func (l *Load) Measure(ctx context.Context, window time.Duration) error {
 	if l.Prepare != nil {
 		if err := l.Prepare(ctx); err != nil {
 			return err
 		}
 	}
-	if _, err := l.Run(ctx, WarmUp(window)); err != nil { // opens the connections and wakes the shards
-		return err
+	warmUp := window / 10
+	group, ctx := errgroup.WithContext(ctx)
+	if l.Beside != nil {
+		group.Go(func() error {
+			_, err := l.Beside.Run(ctx, warmUp+window)
+			return err
+		})
 	}
-	return l.Record(func() (Sample, error) { return l.Run(ctx, window) })
+	group.Go(func() error {
+		if _, err := l.Run(ctx, warmUp); err != nil {
+			return err
+		}
+		return l.Record(func() (Sample, error) { return l.Run(ctx, window) })
+	})
+	return group.Wait()
 }
 
 // Record adds a sample, with the CPU time that the cluster spends while measure runs.
@@ -85,7 +110,7 @@ func (l *Load) Record(measure func() (Sample, error)) error {
 	return nil
 }
 
-// Run lets each caller make at least one call, and waits for the last.
+// Run repeats the calls until the window has passed, and waits for the last. Each caller makes at least one.
 func (l *Load) Run(ctx context.Context, window time.Duration) (Sample, error) {
 	var refused atomic.Int64
 	began, latencies := time.Now(), make([][]time.Duration, l.Callers)
@@ -114,42 +139,4 @@ func (l *Load) Run(ctx context.Context, window time.Duration) (Sample, error) {
 		t.p50, t.p99 = all[len(all)/2], all[len(all)*99/100]
 	}
 	return t, err
-}
-
-func (l *Load) Median(figure func(Sample) float64) float64 {
-	var values []float64
-	for _, t := range l.Samples {
-		values = append(values, figure(t))
-	}
-	return result.SpreadOf(values).Median
-}
-
-// Cells are the calls per second, their p99 and their CPU time.
-func (l *Load) Cells() []string {
-	return []string{report.Count(l.Median(Sample.PerSecond)), report.Micros(int64(l.Median(Sample.P99Micros))), l.CPUCell()}
-}
-
-func (l *Load) CPUCell() string { return report.Figure(l.Median(Sample.CPUMicros)) + " us" }
-
-// Ratio compares a figure with that of another load, round by round.
-func (l *Load) Ratio(base *Load, figure func(Sample) float64) string {
-	if base == nil || base == l {
-		return "-"
-	}
-	var ratios []float64
-	for round, t := range l.Samples {
-		if by := figure(base.Samples[round]); by > 0 {
-			ratios = append(ratios, figure(t)/by)
-		}
-	}
-	s := result.SpreadOf(ratios)
-	return fmt.Sprintf("%.2f (%.2f to %.2f)", s.Median, s.Min, s.Max)
-}
-
-func (l *Load) RefusedCell() string {
-	refused := 0
-	for _, t := range l.Samples {
-		refused += t.refused
-	}
-	return fmt.Sprint(refused)
 }

@@ -1,5 +1,6 @@
-// Package runner has what the studies in miruload/studies share: their clusters, their rounds, the CPU
-// time of a load, and the frame of a report. A study only says what to measure and how to show it.
+// Package runner runs the studies in miruload/studies. A study declares its flags and tables (study.go,
+// flags.go). The runner starts and stops its clusters and clients, lets its loads take turns in rounds
+// (load.go), and turns their samples into medians and ratios (columns.go).
 //
 // One goroutine owns a Runner. The package must not import a study.
 package runner
@@ -8,9 +9,9 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"os/exec"
 	"runtime"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/miruvor/miruvor/tools/internal/usage"
@@ -18,35 +19,39 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/result"
 )
 
-// Runner is one run of a study.
+// Runner is one run of a study. It owns the study's clusters and clients, and stops them in reverse order:
+// those of a table when the table ends, and the others when the study ends.
 type Runner struct {
-	BinDir string    // of miructl and the daemons
-	Out    io.Writer // for progress messages
-	Began  time.Time
+	// BinDir holds miructl and the daemons.
+	BinDir string
+	// Out receives progress messages.
+	Out io.Writer
+	// Save writes the report files. A long study calls it to keep its results so far.
+	Save func(*result.Study) error
+	// Began is when the study started.
+	Began time.Time
 
-	clusters []*cluster.Cluster
+	// Each load is measured for Window in each of the Rounds. A study binds its flags to both.
+	Rounds int
+	Window time.Duration
+	// Only selects the parts of the study.
+	Only Only
+
+	cleanups []func()
 }
 
-// Run runs a study, stops the clusters that it has left, and stamps its report. A study that fails may
-// still return a report.
-func Run(binDir string, out io.Writer, study func(*Runner) (*result.Study, error)) (*result.Study, error) {
-	r := &Runner{BinDir: binDir, Out: out, Began: time.Now()}
-	defer r.stopClusters()
-	s, err := study(r)
-	if s != nil {
-		s.Stamp(r.Began)
+// Defer calls cleanup when the current table ends, or else the study.
+func (r *Runner) Defer(cleanup func()) { r.cleanups = append(r.cleanups, cleanup) }
+
+// cleanUp runs the cleanups in reverse order, except for the first keep of them.
+func (r *Runner) cleanUp(keep int) {
+	for _, cleanup := range slices.Backward(r.cleanups[keep:]) {
+		cleanup()
 	}
-	return s, err
+	r.cleanups = r.cleanups[:keep]
 }
 
-func (r *Runner) stopClusters() {
-	for _, c := range slices.Backward(r.clusters) {
-		c.Stop()
-	}
-}
-
-// StartMiruvor starts a playground. Like every cluster of a Runner it ends with the study, unless the
-// study stops it earlier.
+// StartMiruvor starts a playground. A study may stop this or any other cluster before the Runner does.
 func (r *Runner) StartMiruvor(ctx context.Context, flags ...string) (*cluster.Cluster, error) {
 	return r.Own(cluster.Miruvor(ctx, r.BinDir, flags...))
 }
@@ -69,6 +74,9 @@ func (r *Runner) StartSmall(ctx context.Context, l cluster.Layout) (*cluster.Clu
 
 // StartBesideRedis starts a playground, and a Redis with two replicas and appendfsync everysec.
 func (r *Runner) StartBesideRedis(ctx context.Context, program string) (ours, theirs *cluster.Cluster, err error) {
+	if _, err := exec.LookPath(program); err != nil {
+		return nil, nil, fmt.Errorf("install redis-server or give --redis: %w", err)
+	}
 	if theirs, err = r.Own(cluster.Redis(ctx, program, "everysec")); err != nil {
 		return nil, nil, err
 	}
@@ -76,15 +84,24 @@ func (r *Runner) StartBesideRedis(ctx context.Context, program string) (ours, th
 	return ours, theirs, err
 }
 
+// CheckEtcd fails if the program of --etcd is missing, so that a study fails before it has measured anything.
+// An empty name leaves etcd out.
+func CheckEtcd(program string) error {
+	if _, err := exec.LookPath(program); err != nil && program != "" {
+		return fmt.Errorf("install etcd, name it with --etcd, or leave it out with --etcd='': %w", err)
+	}
+	return nil
+}
+
 // StartEtcd starts three servers of etcd.
 func (r *Runner) StartEtcd(ctx context.Context, program string) (*cluster.Cluster, error) {
 	return r.Own(cluster.Etcd(ctx, program))
 }
 
-// Own makes a cluster that has just started end with the study.
+// Own takes the results of a function that starts a cluster, and lets the Runner stop that cluster.
 func (r *Runner) Own(c *cluster.Cluster, err error) (*cluster.Cluster, error) {
 	if err == nil {
-		r.clusters = append(r.clusters, c)
+		r.Defer(c.Stop)
 	}
 	return c, err
 }
@@ -92,13 +109,13 @@ func (r *Runner) Own(c *cluster.Cluster, err error) (*cluster.Cluster, error) {
 // Say prints one line of progress.
 func (r *Runner) Say(format string, args ...any) { fmt.Fprintf(r.Out, format+"\n", args...) }
 
-// Rounds measures each item in each round, in an order that rotates. An item names itself by %v.
-func Rounds[T any](r *Runner, rounds int, items []T, measure func(round int, item T) error) error {
-	for round := range rounds {
+// Rounds measures each item in each round, in an order that rotates. Messages name an item by %v.
+func Rounds[T any](r *Runner, items []T, measure func(item T) error) error {
+	for round := range r.Rounds {
 		for i := range items {
 			item := items[(round+i)%len(items)]
-			r.Say("round %d of %d: %v", round+1, rounds, item)
-			if err := measure(round, item); err != nil {
+			r.Say("round %d of %d: %v", round+1, r.Rounds, item)
+			if err := measure(item); err != nil {
 				return fmt.Errorf("%v: %w", item, err)
 			}
 		}
@@ -108,9 +125,10 @@ func Rounds[T any](r *Runner, rounds int, items []T, measure func(round int, ite
 
 // Cost is what some servers spent on a piece of work.
 type Cost struct {
-	CPU      time.Duration
-	RSSBytes int64 // at its end
-	// ByProcess has the parts of both.
+	CPU time.Duration
+	// RSSBytes is their resident memory when the work has ended.
+	RSSBytes int64
+	// ByProcess has both figures for each process.
 	ByProcess []usage.Spent
 }
 
@@ -133,42 +151,6 @@ func Charge(servers []usage.Process, work func() error) (cost Cost, _ error) {
 		cost.RSSBytes += s.RSSBytes
 	}
 	return cost, err
-}
-
-// Only is the value of --only. Empty means all.
-type Only []string
-
-// Has reports whether a name is selected.
-func (o Only) Has(name string) bool { return len(o) == 0 || slices.Contains(o, name) }
-
-// Check refuses a name that is not known.
-func (o Only) Check(known []string) error {
-	for _, name := range o {
-		if !slices.Contains(known, name) {
-			return fmt.Errorf("--only names %q: choose from %s", name, strings.Join(known, ", "))
-		}
-	}
-	return nil
-}
-
-// AddTables measures the selected tables of a report; measures[i] makes the table names[i]. After an
-// error it returns the report with the tables that were complete, or nil if none was.
-func (o Only) AddTables(ctx context.Context, s *result.Study, names []string, measures ...func(context.Context) (result.Table, error)) (*result.Study, error) {
-	for i, measure := range measures {
-		if !o.Has(names[i]) {
-			continue
-		}
-		table, err := measure(ctx)
-		switch {
-		case err == nil:
-			s.Tables = append(s.Tables, table)
-		case len(s.Tables) == 0:
-			return nil, err
-		default:
-			return s, err
-		}
-	}
-	return s, nil
 }
 
 // Sleep pauses, unless ctx ends first.

@@ -8,6 +8,7 @@ import (
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/tools/miruload/cluster"
 	"github.com/miruvor/miruvor/tools/miruload/load"
+	"github.com/miruvor/miruvor/tools/miruload/runner"
 	"github.com/miruvor/miruvor/tools/miruload/target"
 )
 
@@ -18,7 +19,7 @@ const (
 	fillTimeout = 2 * time.Minute
 )
 
-// start starts a cluster that holds only the first keys of a load. The caller stops it.
+// start starts a cluster that holds this number of keys, and none of the playground's samples. The caller stops it.
 func (r *run) start(ctx context.Context, shards int, keys uint64, flags ...string) (*cluster.Cluster, error) {
 	running, err := r.StartMiruvor(ctx, append(flags, fmt.Sprint("--shards=", shards))...)
 	if err != nil {
@@ -55,9 +56,5 @@ func (f batchFiller) Fill(ctx context.Context, keys, values [][]byte) error {
 	for i, key := range keys {
 		batch[i] = client.PutOp(key, values[i])
 	}
-	outcomes, err := f.client.BatchWrite(ctx, batch...)
-	for i := 0; err == nil && i < len(outcomes); i++ {
-		err = outcomes[i].Err
-	}
-	return err
+	return runner.WriteBatch(ctx, f.client, batch)
 }

@@ -17,13 +17,15 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/target"
 )
 
-// side is one row of the table of puts.
+// side is one row of the table of puts: a number of shards, with or without a backup.
 type side struct {
 	shards   int
 	followed bool
 
-	runs      []*result.Run // by round
-	peakBytes int64         // of the follower
+	// puts has the measurement of each round.
+	puts result.Cell
+	// peakBytes is the most memory that the backup process has used.
+	peakBytes int64
 }
 
 func (s *side) String() string { return fmt.Sprintf("%d shards, backup: %s", s.shards, s.backup()) }
@@ -44,7 +46,7 @@ func (r *run) putsTable(ctx context.Context) (result.Table, error) {
 	}
 	for _, shards := range r.Shards {
 		plain, followed := &side{shards: shards}, &side{shards: shards, followed: true}
-		err := runner.Rounds(r.Runner, r.Rounds, []*side{plain, followed}, func(_ int, s *side) error { return r.measure(ctx, s) })
+		err := runner.Rounds(r.Runner, []*side{plain, followed}, func(s *side) error { return r.measure(ctx, s) })
 		if err != nil {
 			return table, err
 		}
@@ -58,11 +60,11 @@ func (r *run) describeLoad() string {
 	if r.Rate > 0 {
 		pace = report.Count(r.Rate) + " times per second"
 	}
-	return fmt.Sprintf("%s put one of %s keys %s for %v", plural.Of(r.Callers, "client"), report.Count(float64(r.Keys)), pace, r.window())
+	return fmt.Sprintf("%s put one of %s keys %s for %v", plural.Of(r.Callers, "client"), report.Count(float64(r.Keys)), pace, r.putTime())
 }
 
-// window is a whole number of intervals, so that it holds the same number of deltas wherever it begins.
-func (r *run) window() time.Duration { return time.Duration(r.Deltas) * r.Every }
+// putTime is a whole number of intervals, so that it holds the same number of deltas wherever it begins.
+func (r *run) putTime() time.Duration { return time.Duration(r.Deltas) * r.Every }
 
 // measure adds a round to a side.
 func (r *run) measure(ctx context.Context, s *side) error {
@@ -82,7 +84,7 @@ func (r *run) measure(ctx context.Context, s *side) error {
 	if err != nil {
 		return err
 	}
-	s.runs = append(s.runs, puts)
+	s.puts.Rounds = append(s.puts.Rounds, puts)
 	if !s.followed {
 		return nil
 	}
@@ -98,7 +100,7 @@ func hasDeltaAfter(t time.Time) func(*pdpb.BackupStatus) bool {
 	return func(b *pdpb.BackupStatus) bool { return !b.LacksBase && int64(b.NewestMs) > t.UnixMilli() }
 }
 
-// put warms up for half an interval, so that no end of the window meets a delta of a new follower.
+// put measures the puts. It warms up for half an interval, so that the window begins and ends between two deltas.
 func (r *run) put(ctx context.Context, c *cluster.Cluster) (*result.Run, error) {
 	kv, err := target.Open(ctx, "miruvor", target.Options{Endpoints: c.Endpoints("miruvor"), Callers: r.Callers})
 	if err != nil {
@@ -107,7 +109,7 @@ func (r *run) put(ctx context.Context, c *cluster.Cluster) (*result.Run, error) 
 	defer kv.Close()
 	l, err := load.New(load.Config{
 		Target: "miruvor", Connections: []target.KV{kv}, Servers: c.Processes,
-		Mix: "put", Keys: r.Keys, Callers: r.Callers, Rate: r.Rate, Warmup: r.Every / 2, Duration: r.window(),
+		Mix: "put", Keys: r.Keys, Callers: r.Callers, Rate: r.Rate, Warmup: r.Every / 2, Duration: r.putTime(),
 	})
 	if err != nil {
 		return nil, err
@@ -120,41 +122,22 @@ func (r *run) put(ctx context.Context, c *cluster.Cluster) (*result.Run, error) 
 		return nil, fmt.Errorf("puts have failed: %v", puts.Errors)
 	}
 	r.Say("  %s puts per second, %s us each, p99 %s; other processes took %.0f %% of a core",
-		report.Count(puts.OpsPerSecond), report.Figure(cpuMicros(puts)), report.Micros(int64(p99Micros(puts))), puts.OtherCPUPercent)
+		report.Count(puts.OpsPerSecond), report.Figure(result.CPUPerOp(puts)), runner.FormatLatency(result.P99(puts)), puts.OtherCPUPercent)
 	return puts, nil
 }
 
-func perSecond(r *result.Run) float64      { return r.OpsPerSecond }
-func cpuMicros(r *result.Run) float64      { return r.CPUPerOp[result.Total] }
 func followerMicros(r *result.Run) float64 { return r.CPUPerOp[followerKind] }
-func p99Micros(r *result.Run) float64      { return float64(r.Latency[result.All].P99) }
 
 func (s *side) cells(plain *side) []string {
+	median := func(m result.Metric) float64 { return s.puts.Of(m).Median }
+	ratio := func(m result.Metric) string { return report.Ratio(s.puts.Ratio(m, &plain.puts, m)) }
 	cpuRatio, inFollower, p99Ratio, peak := "-", "-", "-", "-"
 	if s.followed {
-		cpuRatio, p99Ratio = s.ratio(plain, cpuMicros), s.ratio(plain, p99Micros)
-		inFollower, peak = report.Figure(s.median(followerMicros))+" us", report.Bytes(s.peakBytes)
+		cpuRatio, p99Ratio = ratio(result.CPUPerOp), ratio(result.P99)
+		inFollower, peak = runner.FormatCPU(median(followerMicros)), report.Bytes(s.peakBytes)
 	}
 	return []string{
-		strconv.Itoa(s.shards), s.backup(), report.Count(s.median(perSecond)), report.Figure(s.median(cpuMicros)) + " us", cpuRatio, inFollower,
-		report.Micros(int64(s.median(p99Micros))), p99Ratio, peak,
+		strconv.Itoa(s.shards), s.backup(), report.Count(median(result.OpsPerSecond)), runner.FormatCPU(median(result.CPUPerOp)), cpuRatio, inFollower,
+		runner.FormatLatency(median(result.P99)), p99Ratio, peak,
 	}
-}
-
-func (s *side) median(figure func(*result.Run) float64) float64 {
-	var values []float64
-	for _, puts := range s.runs {
-		values = append(values, figure(puts))
-	}
-	return result.SpreadOf(values).Median
-}
-
-func (s *side) ratio(base *side, figure func(*result.Run) float64) string {
-	var ratios []float64
-	for round, puts := range s.runs {
-		if by := figure(base.runs[round]); by > 0 {
-			ratios = append(ratios, figure(puts)/by)
-		}
-	}
-	return report.Ratio(result.SpreadOf(ratios))
 }

@@ -9,63 +9,62 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"slices"
 	"time"
 
 	"github.com/miruvor/miruvor/tools/miruload/result"
 	"github.com/miruvor/miruvor/tools/miruload/runner"
 )
 
-// Tables are the names for Config.Only.
-var Tables = []string{"puts", "standby", "restore"}
-
-// Config describes a run.
-type Config struct {
-	*runner.Runner
-	Only    runner.Only
-	Shards  []int
-	Every   time.Duration // between two deltas
-	Deltas  int           // in one measurement
-	Rounds  int
-	Callers int
-	Rate    float64 // of the puts; 0 is a closed loop
-	// Keys are those that the puts write, and ManyKeys those that are backed up and restored.
-	Keys, ManyKeys uint64
-}
-
-// The load, the playground and the follower check the rest.
-func (c Config) validate() error {
-	switch {
-	case len(c.Shards) == 0 || slices.Min(c.Shards) < 1:
-		return fmt.Errorf("--shards is %v: give positive numbers", c.Shards)
-	case c.Every <= 0 || c.Deltas < 1 || c.Rounds < 1:
-		return fmt.Errorf("--every is %v, --deltas is %d and --rounds is %d: give positive values", c.Every, c.Deltas, c.Rounds)
-	case c.Keys == 0 || c.ManyKeys == 0:
-		return fmt.Errorf("--keys is %d and --many-keys is %d: give positive numbers", c.Keys, c.ManyKeys)
+// Study declares miruload backup.
+func Study(base *runner.Runner) runner.Study {
+	r := &run{Runner: base}
+	return runner.Study{
+		Name:  "backup",
+		Short: "Measure continuous backup, a standby's lag, and a large restore",
+		Long: `Measures CPU per put and p99 with and without miructl backup follow, and the
+follower's memory. Then the lag of a standby under the same load, and the rates
+at which many keys are backed up and restored.`,
+		Flags: func(f *runner.Flags) {
+			runner.Numbers(f, &r.Shards, "shards", []int{16, 256}, "numbers of shards; the restore uses the first")
+			runner.Number(f, &r.Every, "every", 10*time.Second, "interval of the deltas")
+			runner.Number(f, &r.Deltas, "deltas", 2, "intervals that each measurement lasts")
+			runner.Number(f, &r.Rounds, "rounds", 2, "measurements of the puts, with and without the backup")
+			f.IntVar(&r.Callers, "callers", 256, "concurrent clients")
+			f.Float64Var(&r.Rate, "rate", 0, "puts per second (default as many as the clients can)")
+			runner.Number(f, &r.Keys, "keys", 100_000, "keys that the puts write")
+			runner.Number(f, &r.ManyKeys, "many-keys", 10_000_000, "keys that are backed up and restored")
+		},
+		Run: r.setUp,
+		Tables: []runner.Table{
+			{Name: "puts", Measure: r.putsTable},
+			{Name: "standby", Measure: r.standbyTable},
+			{Name: "restore", Measure: r.restoreTable},
+		},
 	}
-	return c.Only.Check(Tables)
 }
 
-// run is the state of Run.
+// run holds the flags and the state of the study.
 type run struct {
-	Config
-	dir string // holds the backups
+	*runner.Runner
+	Shards          []int
+	Every           time.Duration
+	Deltas, Callers int
+	Rate            float64
+	Keys, ManyKeys  uint64
+
+	// dir holds the backups.
+	dir string
 }
 
-// Run measures the selected tables.
-func Run(ctx context.Context, c Config) (*result.Study, error) {
-	if err := c.validate(); err != nil {
-		return nil, err
-	}
+func (r *run) setUp(context.Context) (*result.Study, error) {
 	dir, err := os.MkdirTemp("", "miruload-backups-")
 	if err != nil {
 		return nil, err
 	}
-	defer os.RemoveAll(dir)
-	r := &run{Config: c, dir: dir}
-	s := &result.Study{Title: "Continuous backup", Intro: []string{
+	r.Defer(func() { _ = os.RemoveAll(dir) })
+	r.dir = dir
+	return &result.Study{Title: "Continuous backup", Intro: []string{
 		fmt.Sprintf("miructl backup follow writes a delta every %v to a directory, without encryption. Keys have 16 B and values 100 B. "+
-			"Each measurement has a new cluster of three stores.", c.Every),
-	}}
-	return c.Only.AddTables(ctx, s, Tables, r.putsTable, r.standbyTable, r.restoreTable)
+			"Each measurement has a new cluster of three stores.", r.Every),
+	}}, nil
 }

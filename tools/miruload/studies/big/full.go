@@ -15,60 +15,71 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/runner"
 )
 
-// FullConfig describes the stores that RunFull measures, one after another.
-type FullConfig struct {
+// FullStudy declares miruload full.
+func FullStudy(r *runner.Runner) runner.Study {
+	s := &fullStudy{Runner: r}
+	return runner.Study{
+		Name:  "full",
+		Short: "Measure overwrites, gets from disk and restarts of a full store beside Kvrocks",
+		Long: `Fills one store below the directory for temporary files (TMPDIR, which needs room
+for twice the data), overwrites as many random keys as it holds, reads from disk,
+and restarts it. Kvrocks gets the same puts and gets if it is installed.`,
+		Flags: func(f *runner.Flags) {
+			runner.Number(f, &s.Keys, "keys", 3_000_000, "keys to load").AtLeast(keysPerColdGet)
+			runner.Number(f, &s.ValueBytes, "value-size", 1024, "`bytes` of a value")
+			f.IntSliceVar(&s.Shards, "shards", []int{16, 64, 256}, "measure a store with each of these `numbers` of shards")
+			f.Int64Var(&s.MemoryBytes, "memory", 4<<30, "`bytes` of the store's memory")
+			f.StringVar(&s.Kvrocks, "kvrocks", "kvrocks", "`program` of Kvrocks")
+		},
+		Run: s.run,
+	}
+}
+
+// fullStudy holds the flags.
+type fullStudy struct {
 	*runner.Runner
 	Keys, ValueBytes int
-	Shards           []int  // one store for each
-	MemoryBytes      int64  // of a store
-	Kvrocks          string // its program
+	Shards           []int
+	MemoryBytes      int64
+	Kvrocks          string
 }
 
-// Validate checks what the playground does not.
-func (c FullConfig) Validate() error {
-	if c.Keys < keysPerColdGet || c.ValueBytes < 1 {
-		return fmt.Errorf("--keys is %d and --value-size %d: give at least %d and 1", c.Keys, c.ValueBytes, keysPerColdGet)
-	}
-	return nil
-}
-
-// RunFull measures overwrites, gets from disk and restarts of a single store, beside Kvrocks.
-// After an error it returns the rows that were complete.
-func RunFull(ctx context.Context, c FullConfig) (*result.Study, error) {
-	s := &result.Study{
+// run measures one store after another. After an error it returns the rows that were complete.
+func (s *fullStudy) run(ctx context.Context) (*result.Study, error) {
+	all := &result.Study{
 		Title: "A full store",
 		Intro: []string{
 			fmt.Sprintf("One store with --memory=%dMiB gets %s keys in key order, with %d random bytes each, then as many overwrites of random keys. "+
 				"Their cost includes the compactions that they cause. Gets and starts follow, each with the page cache dropped.",
-				c.MemoryBytes>>20, report.Count(float64(c.Keys)), c.ValueBytes),
+				s.MemoryBytes>>20, report.Count(float64(s.Keys)), s.ValueBytes),
 			"CPU is that of the store without the router. Both have their default settings and no replica, so only Miruvor syncs each write.",
 		},
 		Tables: []result.Table{{Title: "Overwrites, gets and restarts", Numbers: 1, Header: []string{
 			"store", "bytes written per byte put", "us per put", "us per get", "read per get", "disk", "peak memory", "start after a kill", "after a stop",
 		}}},
 	}
-	table := &s.Tables[0]
-	if _, err := exec.LookPath(c.Kvrocks); err != nil {
-		table.Intro = fmt.Sprintf("Kvrocks is skipped, because %q was not found: install it from conda-forge, or give --kvrocks.", c.Kvrocks)
+	table := &all.Tables[0]
+	if _, err := exec.LookPath(s.Kvrocks); err != nil {
+		table.Intro = fmt.Sprintf("Kvrocks is skipped, because %q was not found: install it from conda-forge, or give --kvrocks.", s.Kvrocks)
 	} else {
-		row, err := c.kvrocksRow(ctx)
+		row, err := s.kvrocksRow(ctx)
 		if err != nil {
-			return nil, fmt.Errorf("%s: %w", c.Kvrocks, err)
+			return nil, fmt.Errorf("%s: %w", s.Kvrocks, err)
 		}
 		table.Rows = append(table.Rows, row)
 	}
-	for _, shards := range c.Shards {
-		row, err := c.miruvorRow(ctx, shards)
+	for _, shards := range s.Shards {
+		row, err := s.miruvorRow(ctx, shards)
 		if err != nil {
-			return s, fmt.Errorf("%s: %w", plural.Of(shards, "shard"), err)
+			return all, fmt.Errorf("%s: %w", plural.Of(shards, "shard"), err)
 		}
 		table.Rows = append(table.Rows, row)
 	}
-	return s, nil
+	return all, nil
 }
 
-func (c FullConfig) miruvorRow(ctx context.Context, shards int) ([]string, error) {
-	running, err := c.StartMiruvor(ctx, "--stores=1", fmt.Sprint("--shards=", shards), fmt.Sprint("--store-flag=--memory=", c.MemoryBytes))
+func (s *fullStudy) miruvorRow(ctx context.Context, shards int) ([]string, error) {
+	running, err := s.StartMiruvor(ctx, "--stores=1", fmt.Sprint("--shards=", shards), fmt.Sprint("--store-flag=--memory=", s.MemoryBytes))
 	if err != nil {
 		return nil, err
 	}
@@ -78,13 +89,13 @@ func (c FullConfig) miruvorRow(ctx context.Context, shards int) ([]string, error
 		return nil, err
 	}
 	store := ready.Stores[0]
-	f := c.connect(running, store.PID, store.DataDir)
+	f := s.connect(running, store.PID, store.DataDir)
 	defer f.client.Close()
 	row, err := f.measure(ctx, plural.Of(shards, "shard"))
 	if err != nil {
 		return nil, err
 	}
-	c.Say("%s; restarting", strings.Join(row, ", "))
+	s.Say("%s; restarting", strings.Join(row, ", "))
 	for _, end := range []func(context.Context, uint64) error{running.Kill, running.Terminate} {
 		if err := errors.Join(end(ctx, store.ID), dropPageCache(store.DataDir)); err != nil {
 			return nil, err
@@ -102,13 +113,13 @@ func (c FullConfig) miruvorRow(ctx context.Context, shards int) ([]string, error
 	return row, nil
 }
 
-func (c FullConfig) kvrocksRow(ctx context.Context) ([]string, error) {
-	running, err := c.Own(cluster.SingleKvrocks(ctx, c.Kvrocks))
+func (s *fullStudy) kvrocksRow(ctx context.Context) ([]string, error) {
+	running, err := s.Own(cluster.SingleKvrocks(ctx, s.Kvrocks))
 	if err != nil {
 		return nil, err
 	}
 	defer running.Stop()
-	f := c.connect(running, running.Processes[0].PID, running.Dir())
+	f := s.connect(running, running.Processes[0].PID, running.Dir())
 	defer f.client.Close()
 	row, err := f.measure(ctx, "Kvrocks")
 	return append(row, "", ""), err

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"sync/atomic"
 	"time"
 
@@ -30,16 +29,16 @@ const (
 
 // fullStore is one process that stores keys, and a Redis client that reaches it.
 type fullStore struct {
-	FullConfig
+	*fullStudy
 	cluster *cluster.Cluster
 	client  *redis.Client
 	process usage.Process
 	dir     string
 }
 
-func (c FullConfig) connect(to *cluster.Cluster, pid int, dir string) *fullStore {
+func (s *fullStudy) connect(to *cluster.Cluster, pid int, dir string) *fullStore {
 	client := redis.NewClient(runner.RedisOptions(to.Endpoints("miruvor-redis")[0], fullConnections))
-	return &fullStore{FullConfig: c, cluster: to, client: client, process: usage.Process{Kind: "store", PID: pid}, dir: dir}
+	return &fullStore{fullStudy: s, cluster: to, client: client, process: usage.Process{Kind: "store", PID: pid}, dir: dir}
 }
 
 // measure fills the store, and returns its row up to the peak memory.
@@ -63,14 +62,10 @@ func (f *fullStore) measure(ctx context.Context, name string) ([]string, error) 
 	if err != nil {
 		return nil, fmt.Errorf("get: %w", err)
 	}
-	disk, err := f.diskBytes()
-	if err != nil {
-		return nil, err
-	}
 	peak, err := usage.PeakRSSBytes(f.process)
 	return []string{
 		name, report.Figure(written / float64(len(fullKey(0))+f.ValueBytes)), report.Figure(putMicros),
-		report.Figure(getMicros), report.Bytes(int64(read)), report.Bytes(disk), report.Bytes(peak),
+		report.Figure(getMicros), report.Bytes(int64(read)), report.Bytes(bytesBelow(f.dir)), report.Bytes(peak),
 	}, err
 }
 
@@ -125,17 +120,6 @@ func (f *fullStore) pipelined(ctx context.Context, count int, add func(p redis.P
 		})
 	}
 	return group.Wait()
-}
-
-func (f *fullStore) diskBytes() (total int64, err error) {
-	err = eachFile(f.dir, func(file *os.File) error {
-		info, err := file.Stat()
-		if err == nil {
-			total += info.Size()
-		}
-		return err
-	})
-	return total, err
 }
 
 func fullKey(n int) string { return fmt.Sprintf("key:%012d", n) }

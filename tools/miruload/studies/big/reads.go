@@ -13,6 +13,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/cluster"
 	"github.com/miruvor/miruvor/tools/miruload/report"
 	"github.com/miruvor/miruvor/tools/miruload/result"
+	"github.com/miruvor/miruvor/tools/miruload/runner"
 )
 
 // Reads are random reads with the stores' files in the page cache, and without.
@@ -26,20 +27,15 @@ type Reads struct {
 
 // RunReads loads the keys in key order, waits for the compactions, and measures only reads.
 // The stores keep running, so their own caches are warm in every round.
-func RunReads(ctx context.Context, c Config, rounds int) (*Reads, error) {
-	c = c.withDefaults()
-	if err := c.validate(); err != nil {
+func RunReads(ctx context.Context, base *runner.Runner, keys uint64) (_ *Reads, err error) {
+	r := &run{Runner: base, Keys: keys, KeyBytes: defaultKeyBytes, ValueBytes: defaultValueBytes, Callers: defaultCallers}
+	if err := r.checkSpace(); err != nil {
 		return nil, err
 	}
-	if err := c.checkSpace(); err != nil {
+	if r.cluster, err = r.StartMiruvor(ctx); err != nil {
 		return nil, err
 	}
-	running, err := c.StartMiruvor(ctx)
-	if err != nil {
-		return nil, err
-	}
-	defer running.Stop()
-	r := &run{Config: c, cluster: running}
+	defer r.cluster.Stop()
 	if err := r.loadBy(ctx, r.loadSorted); err != nil {
 		return nil, err
 	}
@@ -58,15 +54,15 @@ func RunReads(ctx context.Context, c Config, rounds int) (*Reads, error) {
 	r.Say("page cache warm:")
 	warming, cancel := context.WithTimeout(ctx, warmingTimeout)
 	defer cancel()
-	warm, err := r.readRounds(ctx, &reads.Warm, rounds, func(dir string) error { return warmPageCache(warming, dir) })
+	warm, err := r.readRounds(ctx, &reads.Warm, func(dir string) error { return warmPageCache(warming, dir) })
 	if err != nil {
 		return nil, err
 	}
 	reads.Evicted = warm > mostWarmBytes
 	r.Say("page cache dropped:")
-	cold, err := r.readRounds(ctx, &reads.Cold, rounds, dropPageCache)
+	cold, err := r.readRounds(ctx, &reads.Cold, dropPageCache)
 	reads.Notes = append(reads.Notes, fmt.Sprintf("%s keys were loaded in %v. A get read %s from disk with the page cache warm, and %s with it dropped.",
-		report.Count(float64(c.Keys)), r.loading.Round(time.Second), report.Bytes(warm), report.Bytes(cold)))
+		report.Count(float64(r.Keys)), r.loading.Round(time.Second), report.Bytes(warm), report.Bytes(cold)))
 	return reads, err
 }
 
@@ -82,13 +78,13 @@ const (
 )
 
 // checkSpace refuses a load that would fill the disk minutes later.
-func (c Config) checkSpace() error {
+func (r *run) checkSpace() error {
 	var disk unix.Statfs_t
 	if err := unix.Statfs(os.TempDir(), &disk); err != nil {
 		return fmt.Errorf("%s: %w", os.TempDir(), err)
 	}
 	const copies = 4 // three replicas, and room to compact
-	need, free := copies*int64(c.Keys)*int64(c.KeyBytes+c.ValueBytes), int64(disk.Bavail)*disk.Bsize
+	need, free := copies*int64(r.Keys)*int64(r.KeyBytes+r.ValueBytes), int64(disk.Bavail)*disk.Bsize
 	if need > free {
 		return fmt.Errorf("the keys need %s, and %s has %s: set TMPDIR or load fewer", report.Bytes(need), os.TempDir(), report.Bytes(free))
 	}
@@ -110,23 +106,21 @@ func (r *run) awaitIdle(ctx context.Context) (idle bool, err error) {
 			return true, nil
 		}
 		before = used
-		select {
-		case <-time.After(time.Second):
-		case <-ctx.Done():
-			return false, ctx.Err()
+		if err := runner.Sleep(ctx, time.Second); err != nil {
+			return false, err
 		}
 	}
 	return false, nil
 }
 
 // readRounds prepares each store's directory before each round.
-func (r *run) readRounds(ctx context.Context, into *result.Cell, rounds int, prepare func(dir string) error) (diskBytesPerGet int64, err error) {
+func (r *run) readRounds(ctx context.Context, into *result.Cell, prepare func(dir string) error) (diskBytesPerGet int64, err error) {
 	ready, err := r.cluster.Ready()
 	if err != nil {
 		return 0, err
 	}
 	before, gets := diskReads(ready), int64(0)
-	for range rounds {
+	for range r.Rounds {
 		for _, s := range ready.Stores {
 			if err := prepare(s.DataDir); err != nil {
 				return 0, err

@@ -17,17 +17,39 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/target"
 )
 
-// Run does all phases on a cluster of three stores, and stops it.
-func Run(ctx context.Context, c Config) (*result.Study, error) {
-	c = c.withDefaults()
-	if err := c.validate(); err != nil {
+// Study declares miruload big.
+func Study(base *runner.Runner) runner.Study {
+	r := &run{Runner: base}
+	return runner.Study{
+		Name:  "big",
+		Short: "Measure a store with more keys than its caches hold",
+		Long: `Starts a cluster of three stores below the directory for temporary files (TMPDIR;
+10,000,000 keys take about 6 GB there), loads keys, kills and restarts all
+stores, reads at random and scans. The report shows memory and disk over time.`,
+		Flags: func(f *runner.Flags) {
+			f.ZeroMeansDefault = true
+			runner.Number(f, &r.Keys, "keys", 10_000_000, "keys to load")
+			runner.Number(f, &r.KeyBytes, "key-size", defaultKeyBytes, "`bytes` of a key")
+			runner.Number(f, &r.ValueBytes, "value-size", defaultValueBytes, "`bytes` of a value")
+			runner.Number(f, &r.Callers, "callers", defaultCallers, "callers that load and read")
+			runner.Number(f, &r.Window, "window", 30*time.Second, "how long reads and scans are measured").AtLeast(100 * time.Millisecond)
+		},
+		Run: r.measure,
+	}
+}
+
+const (
+	defaultKeyBytes   = 16
+	defaultValueBytes = 100
+	defaultCallers    = 256
+)
+
+// measure runs all phases on a cluster of three stores.
+func (r *run) measure(ctx context.Context) (_ *result.Study, err error) {
+	if r.cluster, err = r.StartMiruvor(ctx); err != nil {
 		return nil, err
 	}
-	running, err := c.StartMiruvor(ctx)
-	if err != nil {
-		return nil, err
-	}
-	r := &run{Config: c, cluster: running, watcher: &watcher{cluster: running, began: time.Now()}}
+	r.watcher = &watcher{cluster: r.cluster, began: time.Now()}
 	watched, stop := context.WithCancel(ctx)
 	var watching sync.WaitGroup
 	watching.Go(func() { r.watcher.run(watched) })
@@ -45,16 +67,19 @@ func Run(ctx context.Context, c Config) (*result.Study, error) {
 		}
 		r.phases = append(r.phases, span{phase.name, begin, r.since()})
 	}
-	return r.study(), nil
+	return r.report(), nil
 }
 
-// run holds the state and results of Run.
+// run holds the flags and the measurements.
 type run struct {
-	Config
+	*runner.Runner
+	Keys                          uint64
+	KeyBytes, ValueBytes, Callers int
+
 	cluster *cluster.Cluster
 	watcher *watcher
 	phases  []span
-	seed    uint64 // of the last reads
+	seed    uint64 // Each window of reads has a new seed.
 
 	loading  time.Duration
 	loadCost float64       // server CPU us per key
@@ -64,7 +89,7 @@ type run struct {
 	scanning time.Duration
 }
 
-// span is when a phase was.
+// span is the start and the end of a phase.
 type span struct {
 	name       string
 	begin, end time.Duration
@@ -87,7 +112,7 @@ func (r *run) config(kv target.KV, ready cluster.Ready) load.Config {
 	}
 }
 
-// with does something with a load on a connection of its own.
+// with passes a load on a new connection to do, and closes the connection afterwards.
 func (r *run) with(ctx context.Context, do func(*load.Load, cluster.Ready) error) error {
 	ready, err := r.cluster.Ready()
 	if err != nil {
@@ -123,8 +148,7 @@ func (r *run) loadBy(ctx context.Context, fill func(context.Context, *load.Load)
 	})
 }
 
-// restart kills all stores at once, right behind the load, and starts them
-// again: all that was not flushed has to be read back.
+// restart kills all stores right after the load, and starts them again. They must replay all that was not flushed.
 func (r *run) restart(ctx context.Context) error {
 	ready, err := r.cluster.Ready()
 	if err != nil {
@@ -154,8 +178,7 @@ func (r *run) restart(ctx context.Context) error {
 // everyShard is enough keys to reach all shards.
 const everyShard = 512
 
-// answered waits until reads all over the key space are answered: the router
-// tries each again until its shard is led.
+// answered waits until reads of all shards succeed. The router retries each until its shard has a leader.
 func (r *run) answered(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()

@@ -15,10 +15,10 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/workload"
 	"github.com/miruvor/miruvor/tools/miruload/load"
 	"github.com/miruvor/miruvor/tools/miruload/report"
+	"github.com/miruvor/miruvor/tools/miruload/runner"
 )
 
 const (
-	shards          = 16   // of a playground, which divides the hashes evenly
 	sortedBatch     = 1024 // the most that a batch may hold
 	batchesInFlight = 4
 	// batchTimeout outlasts a write stall.
@@ -42,7 +42,7 @@ func (r *run) loadSorted(ctx context.Context, l *load.Load) error {
 	group.SetLimit(batchesInFlight)
 	var batch []client.Op
 	begin, count := time.Now(), uint64(0)
-	for key := range keys.Sorted(r.Keys, shards, shardOf) {
+	for key := range keys.Sorted(r.Keys, runner.Shards, shardOf) {
 		// Consecutive indexes would make neighbouring values compress better than after load.
 		batch = append(batch, client.PutOp(key, l.FirstValue(rand.Uint64N(r.Keys))))
 		if count++; count%sayEvery == 0 {
@@ -61,17 +61,15 @@ func (r *run) loadSorted(ctx context.Context, l *load.Load) error {
 	return group.Wait()
 }
 
-func shardOf(key []byte) int { return int(uint64(partition.Of(key)) * shards >> 32) }
+// shardOf relies on a playground dividing the hashes evenly among its shards.
+func shardOf(key []byte) int { return int(uint64(partition.Of(key)) * runner.Shards >> 32) }
 
 // writeBatch retries after an unknown outcome. The client retries refusals itself.
 func writeBatch(ctx context.Context, kv *client.Client, batch []client.Op) error {
 	ctx, cancel := context.WithTimeout(ctx, batchTimeout)
 	defer cancel()
 	for {
-		outcomes, err := kv.BatchWrite(ctx, batch...)
-		for i := 0; err == nil && i < len(outcomes); i++ {
-			err = outcomes[i].Err
-		}
+		err := runner.WriteBatch(ctx, kv, batch)
 		if err == nil {
 			return nil
 		}

@@ -11,24 +11,67 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/runner"
 )
 
-// Config describes a run.
-type Config struct {
-	*runner.Runner
-	Stores []int // the sizes; ratios refer to the first
+// Study declares miruload capacity.
+func Study(r *runner.Runner) runner.Study {
+	s := &study{Runner: r}
+	return runner.Study{
+		Name:  "capacity",
+		Short: "Show how puts, gets and transfers per second grow with the stores",
+		Long: `Starts clusters of several sizes, with routers, shards and callers in proportion.
 
-	StoresPerRouter, ShardsPerStore, CallersPerStore int
-	KeysPerStore                                     uint64
+On one machine, cgroups hold each process to the same share of a core. Where none
+can be made, only the bound that follows from the busiest process's CPU counts.
 
-	Window    time.Duration // of each measurement
-	Rounds    int
-	Only      runner.Only // names of loads
-	NoCgroups bool
-	// Layout has the flags and machines. The study sets its numbers.
-	Layout cluster.Layout
+With --hosts, each store gets a machine that ssh reaches without a prompt. Miruvor
+must be installed there. The daemons listen without TLS or users on the address
+that ssh connects to. They are killed, and their data is removed, when the
+connection closes. The load comes from this machine.`,
+		Example: "  miruload capacity --stores 3,6 --hosts db1,db2,db3,db4,db5,db6 --router-hosts app1,app2",
+		Flags: func(f *runner.Flags) {
+			runner.Numbers(f, &s.Stores, "stores", []int{3, 6, 9, 12}, "`numbers` of stores; ratios refer to the first").AtLeast(minStores).AtMost(maxStores)
+			runner.Number(f, &s.StoresPerRouter, "stores-per-router", 3, "stores for which there is one router")
+			runner.Number(f, &s.ShardsPerStore, "shards-per-store", 4, "shards for each store")
+			runner.Number(f, &s.CallersPerStore, "callers-per-store", 256, "concurrent callers for each store")
+			runner.Number(f, &s.KeysPerStore, "keys-per-store", 10_000, "keys for each store")
+			f.Only("measure only these `loads`", loadNames)
+			runner.Number(f, &s.Window, "window", 10*time.Second, "time of each measurement")
+			runner.Number(f, &s.Rounds, "rounds", 3, "clusters of each size")
+			f.BoolVar(&s.NoCgroups, "no-cgroups", false, "do not limit the CPU of the processes on this machine")
+			f.StringArrayVar(&s.Layout.StoreFlags, "store-flag", nil, "further `flag` for each store; repeatable")
+			f.StringArrayVar(&s.Layout.RouterFlags, "router-flag", nil, "further `flag` for each router; repeatable")
+
+			ssh := &s.Layout.SSH
+			f.StringSliceVar(&ssh.Hosts, "hosts", nil, "`machines` for the stores, as host or user@host; the first also runs the placement driver")
+			f.StringSliceVar(&ssh.RouterHosts, "router-hosts", nil, "`machines` for the routers (default --hosts)")
+			f.StringVar(&ssh.Config, "ssh-config", "", "configuration `file` of ssh (default the user's)")
+			f.StringVar(&ssh.BinDir, "remote-bin-dir", "", "`directory` of the daemons on the machines (default their PATH); ~ and variables are expanded here")
+			f.StringVar(&ssh.Dir, "remote-dir", "/var/tmp", "`directory` on a disk of the machines, for temporary data; ~ and variables are expanded here")
+			f.IntVar(&ssh.PortBase, "port-base", 17400, "first of the ports on the machines: 4, and 2 for each store and 3 for each router")
+			f.BoolVar(&ssh.Insecure, "insecure", false, "let the daemons listen on addresses that are not private")
+		},
+		Validate: s.validate,
+		Run:      s.run,
+	}
 }
 
-// Loads names what Run measures, in its order. Gets are first, so that they meet no compactions.
-var Loads = []string{"gets", "puts", "transfers"}
+// study holds the flags and the measurements.
+type study struct {
+	*runner.Runner
+	Stores                                           []int
+	StoresPerRouter, ShardsPerStore, CallersPerStore int
+	KeysPerStore                                     uint64
+	NoCgroups                                        bool
+	// Layout has the daemons' flags and machines. The study sets its numbers for each size.
+	Layout cluster.Layout
+
+	sizes []*size
+	// unlimited says why the processes on this machine have no cgroups. It is nil if they have.
+	unlimited error
+	machines  []string
+}
+
+// loadNames lists the loads in the order of measurement. Gets are first, so that they meet no compactions.
+var loadNames = []string{"gets", "puts", "transfers"}
 
 const (
 	minStores = 3
@@ -48,30 +91,23 @@ const (
 	saturated = 0.85
 )
 
-// Validate refuses what Run cannot measure.
-func (c Config) Validate() error {
+func (s *study) validate() error {
 	switch {
-	case len(c.Stores) == 0 || slices.Min(c.Stores) < minStores || slices.Max(c.Stores) > maxStores:
-		return fmt.Errorf("--stores is %v: give numbers from %d to %d", c.Stores, minStores, maxStores)
-	case min(c.StoresPerRouter, c.ShardsPerStore, c.CallersPerStore, c.Rounds) < 1 || c.KeysPerStore < 1 || c.Window <= 0:
-		return errors.New("--stores-per-router, --shards-per-store, --callers-per-store, --keys-per-store, --rounds and --window must be positive")
-	case c.routers(slices.Max(c.Stores)) > maxRouters:
+	case s.routers(slices.Max(s.Stores)) > maxRouters:
 		return fmt.Errorf("a client connects to at most %d routers: raise --stores-per-router", maxRouters)
-	case c.Layout.Remote():
-		if err := c.Layout.SSH.Validate(slices.Max(c.Stores)); err != nil {
-			return err
-		}
-	case len(c.Layout.SSH.RouterHosts) > 0:
+	case s.Layout.Remote():
+		return s.Layout.SSH.Validate(slices.Max(s.Stores))
+	case len(s.Layout.SSH.RouterHosts) > 0:
 		return errors.New("--router-hosts needs --hosts")
 	}
-	return c.Only.Check(Loads)
+	return nil
 }
 
-func (c Config) routers(stores int) int { return (stores + c.StoresPerRouter - 1) / c.StoresPerRouter }
+func (s *study) routers(stores int) int { return (stores + s.StoresPerRouter - 1) / s.StoresPerRouter }
 
 // coresPerProcess divides this machine among the stores and routers of the largest cluster. The
 // placement driver is nearly idle.
-func (c Config) coresPerProcess() float64 {
-	most := slices.Max(c.Stores)
-	return serverCores * float64(runtime.GOMAXPROCS(0)) / float64(most+c.routers(most))
+func (s *study) coresPerProcess() float64 {
+	most := slices.Max(s.Stores)
+	return serverCores * float64(runtime.GOMAXPROCS(0)) / float64(most+s.routers(most))
 }

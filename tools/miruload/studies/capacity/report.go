@@ -37,13 +37,13 @@ func (s *study) report() *result.Study {
 		all.Intro = append(all.Intro, "Machines: "+strings.Join(s.machines, ", ")+".")
 	}
 	chart := result.Chart{Title: "Operations per second", X: "stores", Y: "per second"}
-	for _, name := range Loads {
+	for _, name := range loadNames {
 		if !s.Only.Has(name) {
 			continue
 		}
 		all.Tables = append(all.Tables, s.table(name))
 		for _, z := range s.sizes {
-			chart.Add(name, float64(z.stores), z.samples[name].Median(runner.Sample.PerSecond))
+			chart.Add(name, float64(z.stores), runner.Rate.Median(z.samples[name].Samples))
 		}
 	}
 	if s.unlimited == nil {
@@ -54,35 +54,40 @@ func (s *study) report() *result.Study {
 
 func (s *study) table(name string) result.Table {
 	title := "Capacity for " + name
-	table := result.Table{Title: title, Header: []string{
-		"stores", "routers", "per second", "p99", "CPU of all", "gain", "busiest store", "busiest router", "bound", "cores: busiest", "cores: load",
-	}}
+	table := result.Table{Title: title}
 	first := s.sizes[0].samples[name]
 	for _, z := range s.sizes {
 		l := z.samples[name]
-		gain := l.Ratio(first, runner.Sample.PerSecond)
-		cores := l.Median(func(t runner.Sample) float64 { return busiest(t, "").Seconds() / t.Took.Seconds() })
+		gain := l.Ratio("gain", runner.Rate, first)
 		switch {
 		case s.unlimited != nil:
-			gain = "-"
-		case !s.Layout.Remote() && cores < saturated*s.coresPerProcess():
-			gain += " *"
+			gain.Text = "-"
+		case !s.Layout.Remote() && busiestCores.Median(l.Samples) < saturated*s.coresPerProcess():
+			gain.Text += " *"
 			table.Title = title + " (*: no process used up its share, so the machine was busy or the callers too few)"
 		}
-		cost := func(kind string) string {
-			return report.Figure(l.Median(func(t runner.Sample) float64 { return busiestMicros(t, kind) })) + " us"
-		}
-		row := append([]string{fmt.Sprint(z.stores), fmt.Sprint(s.routers(z.stores))}, l.Cells()...)
-		table.Rows = append(table.Rows, append(row, gain, cost("kvnode"), cost("router"),
-			first.Ratio(l, func(t runner.Sample) float64 { return busiestMicros(t, "") }),
-			report.Figure(cores), report.Figure(z.clientCores[name])))
+		runner.AddRow(&table, runner.Text("stores", fmt.Sprint(z.stores)), runner.Text("routers", fmt.Sprint(s.routers(z.stores))),
+			l.Cell(runner.Rate), l.Cell(runner.P99), l.Cell(runner.CPU.As("CPU of all")), gain,
+			l.Cell(busiestCPU("kvnode").As("busiest store")), l.Cell(busiestCPU("router").As("busiest router")), first.Ratio("bound", busiestCPU(""), l),
+			l.Cell(busiestCores), runner.Text("cores: load", report.Figure(z.clientCores[name])))
 	}
 	return table
 }
 
-// busiestMicros is the CPU time per operation of the busiest process.
-func busiestMicros(t runner.Sample, kind string) float64 {
-	return float64(busiest(t, kind).Microseconds()) / float64(max(1, t.Calls))
+// busiestCores is the number of cores that the busiest process has used.
+var busiestCores = runner.Column[runner.Sample]{
+	Title: "cores: busiest", Format: report.Figure,
+	Of: func(t runner.Sample) float64 { return busiest(t, "").Seconds() / t.Took.Seconds() },
+}
+
+// busiestCPU is the CPU time per operation of the busiest process of a kind.
+func busiestCPU(kind string) runner.Column[runner.Sample] {
+	return runner.Column[runner.Sample]{
+		Format: runner.FormatCPU,
+		Of: func(t runner.Sample) float64 {
+			return float64(busiest(t, kind).Microseconds()) / float64(max(1, t.Calls))
+		},
+	}
 }
 
 // busiest returns the most CPU time that one process of a kind has used. An empty kind stands for all.

@@ -25,8 +25,8 @@ func measured(stores, calls int, cpuMs ...int) *size {
 
 func TestTheBusiestProcessSetsTheBound(t *testing.T) {
 	s := &study{
-		Config: Config{Stores: []int{3, 6}, StoresPerRouter: 3, Only: runner.Only{"puts"}},
-		sizes:  []*size{measured(3, 1000, 50, 80, 90, 70), measured(6, 2000, 120, 60, 100)},
+		Runner: &runner.Runner{Only: runner.Only{"puts"}}, Stores: []int{3, 6}, StoresPerRouter: 3,
+		sizes: []*size{measured(3, 1000, 50, 80, 90, 70), measured(6, 2000, 120, 60, 100)},
 	}
 	const gain = 5 // the column, which those of the busiest store, the busiest router and the bound follow
 	got := s.report().Tables[0].Rows[1][gain : gain+4]

@@ -24,15 +24,6 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/target"
 )
 
-// study is one run.
-type study struct {
-	Config
-	sizes []*size
-	// unlimited says why the processes on this machine have no cgroups. It is nil if they have.
-	unlimited error
-	machines  []string
-}
-
 // size holds what was measured with one number of stores.
 type size struct {
 	stores  int
@@ -43,31 +34,30 @@ type size struct {
 
 func (z *size) String() string { return fmt.Sprint(z.stores, " stores") }
 
-// Run measures a new cluster of each size in each round.
-func Run(ctx context.Context, c Config) (*result.Study, error) {
-	s := &study{Config: c}
-	for _, stores := range c.Stores {
+// run measures a new cluster of each size in each round.
+func (s *study) run(ctx context.Context) (*result.Study, error) {
+	for _, stores := range s.Stores {
 		z := &size{stores: stores, samples: map[string]*runner.Load{}, clientCores: map[string]float64{}}
-		for _, name := range Loads {
+		for _, name := range loadNames {
 			z.samples[name] = &runner.Load{Name: name}
 		}
 		s.sizes = append(s.sizes, z)
 	}
-	if !c.Layout.Remote() {
-		s.unlimited = c.checkCgroups()
+	if !s.Layout.Remote() {
+		s.unlimited = s.checkCgroups()
 	}
-	c.Say("%s", s.method())
-	if err := runner.Rounds(c.Runner, c.Rounds, s.sizes, func(_ int, z *size) error { return s.measure(ctx, z) }); err != nil {
+	s.Say("%s", s.method())
+	if err := runner.Rounds(s.Runner, s.sizes, func(z *size) error { return s.measure(ctx, z) }); err != nil {
 		return nil, err
 	}
 	return s.report(), nil
 }
 
-func (c Config) checkCgroups() error {
-	if c.NoCgroups {
+func (s *study) checkCgroups() error {
+	if s.NoCgroups {
 		return errors.New("--no-cgroups")
 	}
-	group, err := cgroup.LimitCPU(c.coresPerProcess())
+	group, err := cgroup.LimitCPU(s.coresPerProcess())
 	if err != nil {
 		return err
 	}
@@ -189,6 +179,6 @@ func (s *study) record(ctx context.Context, z *size, l *runner.Load) error {
 	z.clientCores[l.Name] = max(z.clientCores[l.Name], client.CPU.Seconds()/time.Since(began).Seconds())
 	all := z.samples[l.Name]
 	all.Samples = append(all.Samples, l.Samples...)
-	s.Say("  %s: %s per second", l.Name, l.Cells()[0])
+	s.Say("  %s: %s per second", l.Name, l.Cell(runner.Rate).Text)
 	return nil
 }

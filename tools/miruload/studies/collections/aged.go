@@ -2,7 +2,6 @@ package collections
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/miruvor/miruvor/tools/miruload/report"
@@ -15,7 +14,7 @@ const backlog = 1000
 // aged compares a queue through which many elements have passed with a new one in the same shard.
 func (s *study) aged(ctx context.Context) (result.Table, error) {
 	table := result.Table{
-		Title: "Queues after many pops", Numbers: 1, Header: header("new"),
+		Title: "Queues after many pops", Numbers: 1,
 		Intro: fmt.Sprintf("All connections add to one queue of %s elements and pop from it. %s elements have passed through it before, in order. "+
 			"The new queue is created for each turn.", report.Count(backlog), report.Count(float64(s.Elements))),
 	}
@@ -25,22 +24,17 @@ func (s *study) aged(ctx context.Context) (result.Table, error) {
 		if err := s.age(ctx, c.kind, agedKey); err != nil {
 			return table, fmt.Errorf("age a %s: %w", c.kind.name, err)
 		}
-		aged, checkAged := s.load(c.name+", aged", s.ours, c, backlog, agedKey)
-		fresh, checkFresh := s.load(c.name+", new", s.ours, c, backlog, newKey)
+		aged := s.load(c.name+", aged", s.ours, c, backlog, agedKey)
+		fresh := s.load(c.name+", new", s.ours, c, backlog, newKey)
 		fresh.Prepare = func(ctx context.Context) error {
 			if err := s.ours.client.Del(ctx, newKey).Err(); err != nil {
 				return err
 			}
 			return s.ours.fill(ctx, c.kind, backlog, newKey)
 		}
-		row, err := s.compare(ctx, c.name, aged, fresh)
-		if err != nil {
+		if err := s.addRow(ctx, &table, c, aged, "new", fresh); err != nil {
 			return table, err
 		}
-		if err := errors.Join(checkAged(ctx), checkFresh(ctx)); err != nil {
-			return table, err
-		}
-		table.Rows = append(table.Rows, row)
 	}
 	return table, nil
 }

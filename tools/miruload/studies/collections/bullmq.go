@@ -8,8 +8,6 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/tools/internal/bullmq"
 	"github.com/miruvor/miruvor/tools/miruload/report"
@@ -20,7 +18,7 @@ import (
 // namespace has one shard.
 const namespace = "jobs"
 
-// fewerAlone divides the jobs of a worker with a concurrency of 1.
+// A worker with a concurrency of 1 is slow, so it gets only one in fewerAlone of the jobs.
 const fewerAlone = 4
 
 type phase struct {
@@ -52,13 +50,11 @@ func (j *jobSystem) String() string {
 	return fmt.Sprintf("BullMQ, %s, concurrency %d", j.name, j.concurrency)
 }
 
-// row compares a phase with that of a base.
-func (j *jobSystem) row(p phase, base *jobSystem) []string {
+// addRow compares the rate of a phase with that on Redis.
+func (j *jobSystem) addRow(table *result.Table, p phase, onRedis *jobSystem) {
 	l := j.loads[p.mode]
-	return []string{
-		p.name, strconv.Itoa(j.concurrency), j.name, report.Count(l.Median(runner.Sample.PerSecond)), l.CPUCell(),
-		l.Ratio(base.loads[p.mode], runner.Sample.PerSecond),
-	}
+	runner.AddRow(table, runner.Text("phase", p.name), runner.Text("concurrency", strconv.Itoa(j.concurrency)), runner.Text("system", j.name),
+		l.Cell(runner.Rate.As("jobs per second")), l.Cell(runner.CPU.As("CPU per job")), l.Ratio("rate / Redis", runner.Rate, onRedis.loads[p.mode]))
 }
 
 // bullMQ compares the rate of one queue on Redis with that in a namespace, and with spread keys on one router and on two.
@@ -68,7 +64,6 @@ func (s *study) bullMQ(ctx context.Context) (result.Table, error) {
 		Intro: fmt.Sprintf("One queue with default key names and %s empty jobs, or 1/%d of them with a concurrency of 1. One process of Node.js adds them "+
 			"through one router, and has a worker on each. The namespace has one shard. On Redis, WAIT 1 follows the reply of each script.",
 			report.Count(float64(s.Jobs)), fewerAlone),
-		Header: []string{"phase", "concurrency", "system", "jobs per second", "CPU per job", "rate / Redis"},
 	}
 	dir, err := os.MkdirTemp("", "miruload-bullmq-")
 	if err != nil {
@@ -87,7 +82,6 @@ func (s *study) bullMQ(ctx context.Context) (result.Table, error) {
 	if err != nil {
 		return table, err
 	}
-	defer namespaced.client.Close()
 	systems := func(concurrency int) []*jobSystem {
 		return []*jobSystem{
 			newJobSystem("Redis", concurrency, s.theirs), newJobSystem("in a namespace", concurrency, namespaced), newJobSystem("spread keys", concurrency, s.ours),
@@ -95,7 +89,7 @@ func (s *study) bullMQ(ctx context.Context) (result.Table, error) {
 	}
 	many, alone := append(systems(bullmq.InFlight), newJobSystem("spread keys, two routers", bullmq.InFlight, s.ours, second.Redis)), systems(1)
 	queues := 0
-	err = runner.Rounds(s.Runner, s.Rounds, slices.Concat(many, alone), func(_ int, j *jobSystem) error {
+	err = runner.Rounds(s.Runner, slices.Concat(many, alone), func(j *jobSystem) error {
 		queues++
 		if j.concurrency == 1 {
 			return j.measure(ctx, programs, fmt.Sprint("queue-", queues), max(1, s.Jobs/fewerAlone), phases[:2])
@@ -108,12 +102,12 @@ func (s *study) bullMQ(ctx context.Context) (result.Table, error) {
 	for _, phase := range phases {
 		for _, j := range many {
 			if phase.mode != bullmq.Add || len(j.addrs) == 1 { // the producer uses one router
-				table.Rows = append(table.Rows, j.row(phase, many[0]))
+				j.addRow(&table, phase, many[0])
 			}
 		}
 	}
 	for _, j := range alone {
-		table.Rows = append(table.Rows, j.row(phases[1], alone[0]))
+		j.addRow(&table, phases[1], alone[0])
 	}
 	return table, nil
 }
@@ -136,7 +130,7 @@ func (s *study) inNamespace(ctx context.Context) (*server, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &server{cluster: ours, client: redis.NewClient(runner.RedisOptions(router.Redis, fillers))}, nil
+	return &server{cluster: ours, client: s.ConnectRedis(runner.RedisOptions(router.Redis, fillers))}, nil
 }
 
 // measure runs each phase once. Without a failure, each job must run exactly once.

@@ -40,7 +40,7 @@ var (
 // large compares writes to one large collection with those to one small collection in the same shard.
 func (s *study) large(ctx context.Context) (result.Table, error) {
 	table := result.Table{
-		Title: "Large collections", Numbers: 1, Header: header("small"),
+		Title: "Large collections", Numbers: 1,
 		Intro: fmt.Sprintf("All connections write one collection of %s elements, or one of %d. Each call keeps that size; some have two commands.",
 			report.Count(float64(s.Elements)), smallSize),
 	}
@@ -57,16 +57,11 @@ func (s *study) large(ctx context.Context) (result.Table, error) {
 			s.Say("filled in %v", time.Since(began).Round(time.Millisecond))
 			filled = c.kind
 		}
-		large, checkLarge := s.load(c.name+", large", s.ours, c, s.Elements, largeKey)
-		small, checkSmall := s.load(c.name+", small", s.ours, c, smallSize, smallKey)
-		row, err := s.compare(ctx, c.name, large, small)
-		if err != nil {
+		large := s.load(c.name+", large", s.ours, c, s.Elements, largeKey)
+		small := s.load(c.name+", small", s.ours, c, smallSize, smallKey)
+		if err := s.addRow(ctx, &table, c, large, "small", small); err != nil {
 			return table, err
 		}
-		if err := errors.Join(checkLarge(ctx), checkSmall(ctx)); err != nil {
-			return table, err
-		}
-		table.Rows = append(table.Rows, row)
 	}
 	return table, nil
 }

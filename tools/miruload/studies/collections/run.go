@@ -6,79 +6,82 @@ package collections
 import (
 	"context"
 	"fmt"
-	"slices"
+	"os/exec"
 	"time"
 
 	"github.com/miruvor/miruvor/internal/text/plural"
+	"github.com/miruvor/miruvor/tools/miruload/cluster"
 	"github.com/miruvor/miruvor/tools/miruload/result"
 	"github.com/miruvor/miruvor/tools/miruload/runner"
 )
 
-// Config describes a run.
-type Config struct {
-	*runner.Runner
-	Redis    string // the program redis-server
-	Callers  int    // each makes one call at a time
-	Keys     int    // small collections of each type
-	Elements int    // of a large collection; also the pops that age a queue
-	Jobs     int    // of each measurement of BullMQ
-	Window   time.Duration
-	Rounds   int
-	Only     runner.Only // names of tables
+// Study declares miruload collections.
+func Study(r *runner.Runner) runner.Study {
+	s := &study{Runner: r}
+	return runner.Study{
+		Name:  "collections",
+		Short: "Measure hashes, lists, sorted sets, streams and BullMQ beside Redis",
+		Long: `Starts a cluster, and a Redis with two replicas. Measures writes to small
+collections and the job queue BullMQ on both; then a queue after many pops beside
+a new one, and large collections beside small ones. Fails if a call fails, or an
+element or a job is lost. BullMQ needs Node.js, and is fetched with npm.`,
+		Flags: func(f *runner.Flags) {
+			f.StringVar(&s.Redis, "redis", "redis-server", "`program` of Redis")
+			runner.Number(f, &s.Callers, "callers", 64, "connections, each with one call at a time")
+			runner.Number(f, &s.Keys, "keys", 10_000, "small collections of each type")
+			runner.Number(f, &s.Elements, "elements", 1_000_000, "elements of a large collection, and pops that age a queue")
+			runner.Number(f, &s.Jobs, "jobs", 4000, "jobs in each measurement of BullMQ")
+			runner.Number(f, &s.Window, "window", 1500*time.Millisecond, "time of each other measurement")
+			runner.Number(f, &s.Rounds, "rounds", 3, "measurements of each load")
+		},
+		Run: s.setUp,
+		// The large collections are last, because the compactions after their filling would count for the others.
+		Tables: []runner.Table{
+			{Name: "small", Measure: s.small},
+			{Name: "bullmq", Measure: s.bullMQ},
+			{Name: "aged", Measure: s.aged},
+			{Name: "large", Measure: s.large},
+		},
+	}
 }
 
-// Tables names what Run measures, in its order. The large collections are last, because the
-// compactions after their filling would count for the others.
-var Tables = []string{"small", "bullmq", "aged", "large"}
-
-// study is one run.
+// study holds the flags, and the two clusters that all tables use.
 type study struct {
-	Config
+	*runner.Runner
+	Redis                         string
+	Callers, Keys, Elements, Jobs int
+
 	ours, theirs *server
 }
 
-// Run starts the clusters, measures each table, and stops them. After an error it returns the
-// tables that were complete.
-func Run(ctx context.Context, c Config) (*result.Study, error) {
-	if err := c.validate(); err != nil {
-		return nil, err
+func (s *study) setUp(ctx context.Context) (*result.Study, error) {
+	if _, err := exec.LookPath("npm"); err != nil && s.Only.Has("bullmq") {
+		return nil, fmt.Errorf("install npm, or leave BullMQ out with --only: %w", err)
 	}
-	ours, theirs, err := c.StartBesideRedis(ctx, c.Redis)
+	ours, theirs, err := s.StartBesideRedis(ctx, s.Redis)
 	if err != nil {
 		return nil, err
 	}
-	s := &study{Config: c, ours: connect(ours, "miruvor-redis", c.Callers), theirs: connect(theirs, "redis", c.Callers)}
+	s.ours, s.theirs = s.connect(ours, "miruvor-redis"), s.connect(theirs, "redis")
 	s.theirs.wait = true
-	defer s.ours.client.Close()
-	defer s.theirs.client.Close()
-
-	report := &result.Study{Title: "Collections", Intro: []string{fmt.Sprintf(
+	return &result.Study{Title: "Collections", Intro: []string{fmt.Sprintf(
 		"Three stores with 16 shards and default settings, and a Redis with two replicas and appendfsync everysec. "+
 			"The loads of a row take turns of %v, for %s, "+
 			"with %d connections and values of %d bytes. CPU is that of all servers. "+
 			"Figures are medians of the rounds, and ratios have the lowest and the highest in brackets.",
-		c.Window, plural.Of(c.Rounds, "round"), c.Callers, valueSize)}}
-	return c.Only.AddTables(ctx, report, Tables, s.small, s.bullMQ, s.aged, s.large)
+		s.Window, plural.Of(s.Rounds, "round"), s.Callers, valueSize)}}, nil
 }
 
-func (c Config) validate() error {
-	if min(c.Callers, c.Keys, c.Elements, c.Jobs, c.Rounds) < 1 || c.Window <= 0 {
-		return fmt.Errorf("--callers is %d, --keys %d, --elements %d, --jobs %d, --rounds %d and --window %v: give positive values",
-			c.Callers, c.Keys, c.Elements, c.Jobs, c.Rounds, c.Window)
+func (s *study) connect(c *cluster.Cluster, protocol string) *server {
+	return &server{cluster: c, client: s.ConnectRedis(runner.RedisOptions(c.Endpoints(protocol)[0], max(s.Callers, fillers)))}
+}
+
+// addRow measures a call beside a base, which the titles of its columns call baseName.
+func (s *study) addRow(ctx context.Context, table *result.Table, c call, l *runner.Load, baseName string, base *runner.Load) error {
+	if err := s.Compare(ctx, l, base); err != nil {
+		return err
 	}
-	return c.Only.Check(Tables)
-}
-
-// compare lets two loads take turns, and returns their row: the rate, p99 and CPU time of the first,
-// the rate and CPU time of the base, and the ratio of the CPU times.
-func (s *study) compare(ctx context.Context, name string, l, base *runner.Load) ([]string, error) {
-	if err := s.Compare(ctx, s.Rounds, s.Window, l, base); err != nil {
-		return nil, err
-	}
-	return slices.Concat([]string{name}, l.Cells(), []string{base.Cells()[0], base.CPUCell(), l.Ratio(base, runner.Sample.CPUMicros)}), nil
-}
-
-// header names the columns of compare.
-func header(base string) []string {
-	return []string{"call", "per second", "p99", "CPU", base + ": per second", base + ": CPU", "CPU / " + base}
+	runner.AddRow(table, runner.Text("call", c.name), l.Cell(runner.Rate), l.Cell(runner.P99), l.Cell(runner.CPU),
+		base.Cell(runner.Rate.As(baseName+": per second")), base.Cell(runner.CPU.As(baseName+": CPU")), l.Ratio("CPU / "+baseName, runner.CPU, base))
+	return nil
 }

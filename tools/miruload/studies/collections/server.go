@@ -10,7 +10,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/miruvor/miruvor/tools/miruload/cluster"
-	"github.com/miruvor/miruvor/tools/miruload/runner"
 )
 
 const (
@@ -27,10 +26,6 @@ type server struct {
 	client  *redis.Client
 	wait    bool // each write is followed by WAIT 1
 	serial  atomic.Int64
-}
-
-func connect(c *cluster.Cluster, target string, callers int) *server {
-	return &server{cluster: c, client: redis.NewClient(runner.RedisOptions(c.Endpoints(target)[0], max(callers, fillers)))}
 }
 
 // write sends one command, and WAIT in the same round trip.

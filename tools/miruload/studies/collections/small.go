@@ -39,7 +39,7 @@ var (
 // small compares writes to many small collections with those of Redis.
 func (s *study) small(ctx context.Context) (result.Table, error) {
 	table := result.Table{
-		Title: "Small collections", Numbers: 1, Header: header("Redis"),
+		Title: "Small collections", Numbers: 1,
 		Intro: fmt.Sprintf("Each call writes one of %s collections that start with %d elements. HSET and ZADD change an element, and the others add one. "+
 			"Redis gets WAIT 1 in the same round trip.", report.Count(float64(s.Keys)), smallSize),
 	}
@@ -51,31 +51,26 @@ func (s *study) small(ctx context.Context) (result.Table, error) {
 		if err := errors.Join(s.ours.fill(ctx, c.kind, smallSize, keys...), s.theirs.fill(ctx, c.kind, smallSize, keys...)); err != nil {
 			return table, fmt.Errorf("fill the collections for %s: %w", c.name, err)
 		}
-		ours, checkOurs := s.load(c.name, s.ours, c, smallSize, keys...)
-		theirs, checkTheirs := s.load(c.name+" on Redis", s.theirs, c, smallSize, keys...)
-		row, err := s.compare(ctx, c.name, ours, theirs)
-		if err != nil {
+		ours := s.load(c.name, s.ours, c, smallSize, keys...)
+		theirs := s.load(c.name+" on Redis", s.theirs, c, smallSize, keys...)
+		if err := s.addRow(ctx, &table, c, ours, "Redis", theirs); err != nil {
 			return table, err
 		}
-		if err := errors.Join(checkOurs(ctx), checkTheirs(ctx)); err != nil {
-			return table, err
-		}
-		table.Rows = append(table.Rows, row)
 	}
 	return table, nil
 }
 
-// load repeats a call on random keys. The returned function checks the number of elements afterwards.
-func (s *study) load(name string, on *server, c call, size int, keys ...string) (*runner.Load, func(context.Context) error) {
+// load repeats a call on random keys, and checks their number of elements afterwards.
+func (s *study) load(name string, on *server, c call, size int, keys ...string) *runner.Load {
 	var calls atomic.Int64
-	l := &runner.Load{Name: name, Cluster: on.cluster, Callers: s.Callers, Call: func(ctx context.Context, _ int) error {
-		calls.Add(1)
-		return c.run(ctx, on, keys[rand.N(len(keys))], size)
-	}}
-	return l, func(ctx context.Context) error {
-		if err := on.checkElements(ctx, c.kind, size*len(keys)+c.grows*int(calls.Load()), keys...); err != nil {
-			return fmt.Errorf("%s: %w", name, err)
-		}
-		return nil
+	return &runner.Load{
+		Name: name, Cluster: on.cluster, Callers: s.Callers,
+		Call: func(ctx context.Context, _ int) error {
+			calls.Add(1)
+			return c.run(ctx, on, keys[rand.N(len(keys))], size)
+		},
+		Check: func(ctx context.Context) error {
+			return on.checkElements(ctx, c.kind, size*len(keys)+c.grows*int(calls.Load()), keys...)
+		},
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -33,7 +32,7 @@ type mode struct {
 	// Set by start.
 	cluster *cluster.Cluster
 	kv      target.KV
-	keys    int // that puts choose from; the readKeys follow them
+	keys    int // Puts choose among this many keys. The readKeys follow them.
 	value   []byte
 }
 
@@ -45,19 +44,15 @@ func modesOf(l cluster.Layout) []*mode {
 	return []*mode{{name: "wal.sync=interval", layout: interval}, {name: "wal.sync=always", layout: always}, {name: "raft.log=disk", layout: disk}}
 }
 
-// start also writes all keys.
-func (m *mode) start(ctx context.Context, c Config) (err error) {
-	if m.cluster, err = c.StartSmall(ctx, m.layout); err != nil {
+// start starts the cluster, connects to it, and writes all keys.
+func (m *mode) start(ctx context.Context, s *study) (err error) {
+	if m.cluster, err = s.StartSmall(ctx, m.layout); err != nil {
 		return err
 	}
-	credentials, err := m.cluster.TLS().Client()
-	if err != nil {
+	if m.kv, err = s.ConnectGo(ctx, m.cluster); err != nil {
 		return err
 	}
-	if m.kv, err = target.Open(ctx, "miruvor", target.Options{Endpoints: m.cluster.Endpoints("miruvor"), Credentials: credentials}); err != nil {
-		return err
-	}
-	m.keys = c.Keys
+	m.keys = s.Keys
 	m.value = make([]byte, valueBytes)
 	workload.Filler(m.value, 1)
 
@@ -67,11 +62,6 @@ func (m *mode) start(ctx context.Context, c Config) (err error) {
 		group.Go(func() error { return m.kv.Put(ctx, key(n), m.value) })
 	}
 	return group.Wait()
-}
-
-func (m *mode) stop() {
-	_ = m.kv.Close() // its connection ends anyway
-	m.cluster.Stop()
 }
 
 func key(n int) []byte { return fmt.Appendf(nil, "key:%012d", n) }
@@ -94,11 +84,11 @@ type work struct {
 	name    string
 	call    func(*mode, context.Context, int) error
 	callers int
-	writers int // run beside the callers, and are not measured
+	writers int // These write beside the callers, and are not measured.
 }
 
-func (c Config) works() (all []work) {
-	for _, n := range c.Callers {
+func (s *study) works() (all []work) {
+	for _, n := range s.Callers {
 		all = append(all, work{"put, " + plural.Of(n, "caller"), (*mode).put, n, 0})
 	}
 	return append(all,
@@ -106,31 +96,13 @@ func (c Config) works() (all []work) {
 		work{fmt.Sprintf("get, 1 caller beside %d writers", besideWriters), (*mode).get, 1, besideWriters})
 }
 
-// turn is a work on one mode.
-type turn struct {
-	*runner.Load
-	beside *runner.Load // nil without writers
-}
-
-func (m *mode) turn(w work) turn {
-	t := turn{Load: &runner.Load{
+func (m *mode) load(w work) *runner.Load {
+	l := &runner.Load{
 		Name: w.name + ", " + m.name, Cluster: m.cluster, Callers: w.callers,
 		Call: func(ctx context.Context, caller int) error { return w.call(m, ctx, caller) },
-	}}
+	}
 	if w.writers > 0 {
-		t.beside = &runner.Load{Callers: w.writers, Call: m.put}
+		l.Beside = &runner.Load{Callers: w.writers, Call: m.put}
 	}
-	return t
-}
-
-func (t turn) measure(ctx context.Context, window time.Duration) error {
-	group, ctx := errgroup.WithContext(ctx)
-	if t.beside != nil {
-		group.Go(func() error {
-			_, err := t.beside.Run(ctx, runner.WarmUp(window)+window)
-			return err
-		})
-	}
-	group.Go(func() error { return t.Measure(ctx, window) })
-	return group.Wait()
+	return l
 }

@@ -17,61 +17,72 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/runner"
 )
 
-// Config describes a run.
-type Config struct {
-	*runner.Runner
-	Callers []int // of the puts; a row for each
-	Keys    int
-	Window  time.Duration // of each measurement
-	Rounds  int
-	Only    runner.Only // names of tables
+// Study declares miruload durability.
+func Study(r *runner.Runner) runner.Study {
+	s := &study{Runner: r}
+	return runner.Study{
+		Name:  "durability",
+		Short: "Measure what wal.sync=always and raft.log=disk cost beside wal.sync=interval",
+		Long: `Measures puts, and gets beside writers of other keys, in each mode of durability:
+on loopback, with TLS, and as in three zones of a cloud. There a round trip to a
+store takes 1 ms longer and a sync 2 ms, which needs strace. The directory for
+temporary files (TMPDIR) must be on a disk.`,
+		Flags: func(f *runner.Flags) {
+			runner.Numbers(f, &s.Callers, "callers", []int{1, 64, 256}, "measure puts with each of these `numbers` of callers")
+			runner.Number(f, &s.Keys, "keys", 100_000, "keys that the puts choose from")
+			runner.Number(f, &s.Window, "window", 3*time.Second, "time of each measurement")
+			runner.Number(f, &s.Rounds, "rounds", 3, "measurements of each load")
+		},
+		Run: s.introduce,
+		Tables: []runner.Table{
+			{Name: "loopback", Measure: s.loopback},
+			{Name: "tls", Measure: s.withTLS},
+			{Name: "zones", Measure: s.zones},
+		},
+	}
 }
 
-// Tables names what Run measures, in its order.
-var Tables = []string{"loopback", "tls", "zones"}
+// study holds the flags.
+type study struct {
+	*runner.Runner
+	Callers []int
+	Keys    int
+}
 
 // zoneDelays are usual for three zones of a cloud's region, with disks on the network.
 var zoneDelays = cluster.Delays{RoundTrip: time.Millisecond, Sync: 2 * time.Millisecond}
 
-// Validate refuses what Run cannot measure.
-func (c Config) Validate() error {
-	least := min(c.Keys, c.Rounds)
-	for _, n := range c.Callers {
-		least = min(least, n)
-	}
-	if least < 1 || c.Window <= 0 {
-		return fmt.Errorf("--callers is %v, --keys %d, --rounds %d and --window %v: give positive values", c.Callers, c.Keys, c.Rounds, c.Window)
-	}
-	return c.Only.Check(Tables)
-}
-
-// Run measures each table. After an error it returns the tables that were complete.
-func Run(ctx context.Context, c Config) (*result.Study, error) {
-	s := &result.Study{Title: "The cost of durability", Intro: []string{fmt.Sprintf(
+func (s *study) introduce(context.Context) (*result.Study, error) {
+	return &result.Study{Title: "The cost of durability", Intro: []string{fmt.Sprintf(
 		"Three stores with %d shards share the disk of TMPDIR. Callers of one Go client write %s keys with values of %d bytes, and read other keys. "+
 			"The modes take turns of %v, for %s. CPU is that of all servers for one call. "+
 			"Figures are medians of the rounds. Ratios divide by wal.sync=interval, and have the lowest and the highest in brackets.",
-		runner.Shards, report.Count(float64(c.Keys)), valueBytes, c.Window, plural.Of(c.Rounds, "round"))}}
-	return c.Only.AddTables(ctx, s, Tables, c.loopback, c.withTLS, c.zones)
+		runner.Shards, report.Count(float64(s.Keys)), valueBytes, s.Window, plural.Of(s.Rounds, "round"))}}, nil
 }
 
-func (c Config) loopback(ctx context.Context) (result.Table, error) {
-	return c.compare(ctx, "On loopback", modesOf(cluster.Layout{}), nil)
+func (s *study) loopback(ctx context.Context) (result.Table, error) {
+	return s.compare(ctx, "On loopback", modesOf(cluster.Layout{}))
 }
 
-func (c Config) withTLS(ctx context.Context) (result.Table, error) {
+func (s *study) withTLS(ctx context.Context) (result.Table, error) {
 	plain := &mode{name: "wal.sync=always, without TLS", layout: cluster.Layout{WALSync: "always"}}
-	return c.compare(ctx, "With mutual TLS on every connection", append(modesOf(cluster.Layout{TLS: true}), plain), nil)
+	return s.compare(ctx, "With mutual TLS on every connection", append(modesOf(cluster.Layout{TLS: true}), plain))
 }
 
-func (c Config) zones(ctx context.Context) (result.Table, error) {
+func (s *study) zones(ctx context.Context) (result.Table, error) {
 	const title = "As in three zones"
 	if err := delay.CheckTracer(ctx); err != nil {
 		note := fmt.Sprintf("The table zones is skipped, because %v.", err)
-		c.Say("%s", note)
+		s.Say("%s", note)
 		return result.Table{Title: title, Intro: note}, nil
 	}
-	return c.compare(ctx, title, modesOf(cluster.Layout{Delays: zoneDelays}), describeDelays)
+	modes := modesOf(cluster.Layout{Delays: zoneDelays})
+	table, err := s.compare(ctx, title, modes)
+	if err != nil {
+		return table, err
+	}
+	table.Intro, err = describeDelays(modes[1].cluster)
+	return table, err
 }
 
 // describeDelays gives the delays that the machine has really achieved.
@@ -86,53 +97,31 @@ func describeDelays(on *cluster.Cluster) (string, error) {
 		zoneDelays.RoundTrip, zoneDelays.Sync, report.Micros(roundTrip.Microseconds()), report.Micros(sync.Microseconds())), err
 }
 
-// compare divides by the first mode. If describe is set, it writes the introduction after the loads.
-func (c Config) compare(ctx context.Context, title string, modes []*mode, describe func(*cluster.Cluster) (string, error)) (result.Table, error) {
-	table := result.Table{
-		Title: title, Numbers: 2, Header: []string{"work", "mode", "per second", "p50", "p99", "CPU", "ratio of CPU", "ratio of p50"},
-	}
+// compare starts a cluster for each mode, and measures each work on all of them. Ratios divide by the first mode.
+func (s *study) compare(ctx context.Context, title string, modes []*mode) (result.Table, error) {
+	table := result.Table{Title: title, Numbers: 2}
 	for _, m := range modes {
-		c.Say("%s: starting %s", title, m.name)
-		if err := m.start(ctx, c); err != nil {
+		s.Say("%s: starting %s", title, m.name)
+		if err := m.start(ctx, s); err != nil {
 			return table, fmt.Errorf("%s: %w", m.name, err)
 		}
-		defer m.stop()
 	}
-	for _, w := range c.works() {
-		rows, err := c.measure(ctx, w, modes)
-		if err != nil {
+	for _, w := range s.works() {
+		var loads []*runner.Load
+		for _, m := range modes {
+			loads = append(loads, m.load(w))
+		}
+		if err := s.Compare(ctx, loads...); err != nil {
 			return table, err
 		}
-		table.Rows = append(table.Rows, rows...)
-	}
-	if describe == nil {
-		return table, nil
-	}
-	var err error
-	table.Intro, err = describe(modes[1].cluster)
-	return table, err
-}
-
-// measure returns a row for each mode.
-func (c Config) measure(ctx context.Context, w work, modes []*mode) (rows [][]string, _ error) {
-	var turns []turn
-	for _, m := range modes {
-		turns = append(turns, m.turn(w))
-	}
-	if err := runner.Rounds(c.Runner, c.Rounds, turns, func(_ int, t turn) error { return t.measure(ctx, c.Window) }); err != nil {
-		return nil, err
-	}
-	base := turns[0].Load
-	for i, t := range turns {
-		cpu, cpuRatio := t.CPUCell(), t.Ratio(base, runner.Sample.CPUMicros)
-		if t.beside != nil { // most of it is the writers'
-			cpu, cpuRatio = "-", "-"
+		for i, l := range loads {
+			cpu, cpuRatio := l.Cell(runner.CPU), l.Ratio("ratio of CPU", runner.CPU, loads[0])
+			if l.Beside != nil { // The writers cause most of the CPU time.
+				cpu.Text, cpuRatio.Text = "-", "-"
+			}
+			runner.AddRow(&table, runner.Text("work", w.name), runner.Text("mode", modes[i].name),
+				l.Cell(runner.Rate), l.Cell(runner.P50), l.Cell(runner.P99), cpu, cpuRatio, l.Ratio("ratio of p50", runner.P50, loads[0]))
 		}
-		rows = append(rows, []string{
-			w.name, modes[i].name, report.Count(t.Median(runner.Sample.PerSecond)),
-			report.Micros(int64(t.Median(runner.Sample.P50Micros))), report.Micros(int64(t.Median(runner.Sample.P99Micros))),
-			cpu, cpuRatio, t.Ratio(base, runner.Sample.P50Micros),
-		})
 	}
-	return rows, nil
+	return table, nil
 }

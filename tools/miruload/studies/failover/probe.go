@@ -9,17 +9,20 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/shard/partition"
+	"github.com/miruvor/miruvor/tools/miruload/runner"
 	"github.com/miruvor/miruvor/tools/miruload/target"
 )
 
-// outage is what the probers note while a store is away.
+// outage collects the results of the probers' writes while a store is down.
 type outage struct {
 	mu sync.Mutex
 	// began is when the store was signalled. dead is when its exit was seen, or zero.
 	began, dead time.Time
-	first       map[ident.ShardID]time.Duration // until a write that began when it was dead
-	slowest     map[ident.ShardID]time.Duration // write under way since it began
-	errors      map[string]int64
+	// first is the time from the signal to the end of each shard's first write that began after the exit.
+	first map[ident.ShardID]time.Duration
+	// slowest is the latency of each shard's slowest write that ended after the signal.
+	slowest map[ident.ShardID]time.Duration
+	errors  map[string]int64
 }
 
 func newOutage() *outage {
@@ -83,8 +86,6 @@ func (o *outage) end(store ident.StoreID, led []ident.ShardID, planned bool) rou
 
 // probe writes to one shard until ctx ends.
 func (r *run) probe(ctx context.Context, kv target.KV, shard ident.ShardID, key []byte) {
-	timer := time.NewTimer(time.Hour)
-	defer timer.Stop()
 	for n := 0; ctx.Err() == nil; n++ {
 		began := time.Now()
 		err := put(ctx, kv, key, fmt.Appendf(nil, "%d", n))
@@ -100,7 +101,7 @@ func (r *run) probe(ctx context.Context, kv target.KV, shard ident.ShardID, key 
 		default:
 			o.failed(kv.Explain(err).Reason)
 		}
-		if err != nil && !pause(ctx, timer, afterError) {
+		if err != nil && runner.Sleep(ctx, afterError) != nil {
 			return
 		}
 	}
@@ -113,16 +114,6 @@ func put(ctx context.Context, kv target.KV, key, value []byte) error {
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
 	return kv.Put(ctx, key, value)
-}
-
-func pause(ctx context.Context, timer *time.Timer, d time.Duration) bool {
-	timer.Reset(d)
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }
 
 // keyOf finds a key that belongs to a range.

@@ -1,3 +1,9 @@
+// Package failover measures how long shards cannot be written when a store dies
+// or is stopped under load.
+//
+// One prober per shard writes continuously (probe.go). After a kill, the outage lasts until
+// the first acknowledged write that began after the exit. For a graceful stop, it is the
+// latency of the slowest concurrent write.
 package failover
 
 import (
@@ -19,48 +25,53 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/cluster"
 	"github.com/miruvor/miruvor/tools/miruload/load"
 	"github.com/miruvor/miruvor/tools/miruload/result"
+	"github.com/miruvor/miruvor/tools/miruload/runner"
 	"github.com/miruvor/miruvor/tools/miruload/target"
 )
 
-// Run starts a cluster of three stores, measures the failovers, and stops it.
-func Run(ctx context.Context, c Config) (*result.Study, error) {
-	r, err := runRounds(ctx, c)
-	if err != nil {
-		return nil, err
+// Study declares miruload failover.
+func Study(base *runner.Runner) runner.Study {
+	r := &run{Runner: base}
+	return runner.Study{
+		Name:  "failover",
+		Short: "Measure how long shards cannot be written when a leader dies",
+		Long: `Starts a cluster of three stores under write load. Each round kills the store that
+leads most shards (or stops it gracefully, with --planned) and restarts it. The
+report shows how long each of its shards was unavailable.`,
+		Flags: func(f *runner.Flags) {
+			f.ZeroMeansDefault = true
+			runner.Number(f, &r.Kills, "rounds", 100, "number of failovers").AtMost(maxKills)
+			f.BoolVar(&r.Planned, "planned", false, "stop the store gracefully instead of killing it")
+			runner.Number(f, &r.Callers, "callers", defaultCallers, "number of background writers").AtMost(maxCallers)
+		},
+		Run: func(ctx context.Context) (*result.Study, error) {
+			if err := r.measure(ctx); err != nil {
+				return nil, err
+			}
+			return r.report(), nil
+		},
 	}
-	return r.study(), nil
 }
 
-func runRounds(ctx context.Context, c Config) (*run, error) {
-	c = c.withDefaults()
-	if err := c.validate(); err != nil {
-		return nil, err
-	}
-	victim, err := c.StartMiruvor(ctx)
-	if err != nil {
-		return nil, err
-	}
-	defer victim.Stop()
-	r := &run{Config: c, cluster: victim}
-	defer r.close()
-	if err := r.begin(ctx); err != nil {
-		return nil, err
-	}
-	for n := range c.Rounds {
-		one, err := r.round(ctx)
-		if err != nil {
-			return nil, fmt.Errorf("round %d: %w", n+1, err)
-		}
-		r.rounds = append(r.rounds, one)
-		c.Say("round %d of %d: store %v led %s, back after %v at the latest, %s",
-			n+1, c.Rounds, one.store, plural.Of(len(one.away), "shard"), one.longest().Round(time.Millisecond), plural.Of(one.failures(), "error"))
-	}
-	return r, nil
-}
+const (
+	defaultCallers = 64
+	maxCallers     = 4096
+	maxKills       = 10_000
 
-// run holds the state of Run.
+	// The probers must write each shard within backTimeout after its leader has gone.
+	backTimeout = 30 * time.Second
+	// All replicas must be up to date within settleTimeout after a restart.
+	settleTimeout = 60 * time.Second
+	writeTimeout  = 10 * time.Second
+	lookEvery     = 20 * time.Millisecond
+)
+
+// run holds the flags and the state of the study.
 type run struct {
-	Config
+	*runner.Runner
+	Kills, Callers int
+	Planned        bool
+
 	cluster *cluster.Cluster
 	pd      *pd.Client
 	kv      []target.KV
@@ -74,10 +85,32 @@ type run struct {
 	stopProbers context.CancelFunc
 }
 
+// measure starts a cluster, runs all rounds on it, and stops it.
+func (r *run) measure(ctx context.Context) (err error) {
+	if r.cluster, err = r.StartMiruvor(ctx); err != nil {
+		return err
+	}
+	defer r.cluster.Stop()
+	defer r.close()
+	if err := r.begin(ctx); err != nil {
+		return err
+	}
+	for n := range r.Kills {
+		one, err := r.round(ctx)
+		if err != nil {
+			return fmt.Errorf("round %d: %w", n+1, err)
+		}
+		r.rounds = append(r.rounds, one)
+		r.Say("round %d of %d: store %v led %s, back after %v at the latest, %s",
+			n+1, r.Kills, one.store, plural.Of(len(one.away), "shard"), one.longest().Round(time.Millisecond), plural.Of(one.failures(), "error"))
+	}
+	return nil
+}
+
 // round is the result of one outage.
 type round struct {
 	store  ident.StoreID
-	away   map[ident.ShardID]time.Duration // of the shards that the store led
+	away   map[ident.ShardID]time.Duration // The outage of each shard that the store led.
 	errors map[string]int64
 }
 
@@ -90,7 +123,7 @@ func (r *round) failures() (n int64) {
 	return n
 }
 
-// begin sets the load and the probers going.
+// begin starts the probers and the background load.
 func (r *run) begin(ctx context.Context) error {
 	ready, err := r.cluster.Ready()
 	if err != nil {
@@ -135,7 +168,7 @@ func (r *run) probeAll(ctx context.Context, shards map[ident.ShardID]known) {
 	}
 }
 
-// load has callers write until ctx ends.
+// load writes random keys in the background until ctx ends.
 func (r *run) load(ctx context.Context) error {
 	l, err := load.New(load.Config{
 		Target: "miruvor", Connections: r.kv[1:], Mix: "put", Callers: r.Callers, Warmup: -1, Duration: 365 * 24 * time.Hour,
@@ -161,7 +194,7 @@ func (r *run) close() {
 	}
 }
 
-// round takes the store that leads most shards away and brings it back.
+// round kills or stops the store that leads most shards, waits until they are written again, and restarts it.
 func (r *run) round(ctx context.Context) (round, error) {
 	shards, err := r.awaitStable(ctx)
 	if err != nil {
@@ -195,7 +228,7 @@ func (r *run) takeAway(ctx context.Context, store ident.StoreID) error {
 	return r.cluster.Kill(ctx, uint64(store))
 }
 
-// known is what the placement driver says of a shard.
+// known is the range and the leader of a shard, as the placement driver reports them.
 type known struct {
 	owns   partition.Range
 	leader ident.StoreID
@@ -222,7 +255,7 @@ func (r *run) awaitStable(ctx context.Context) (map[ident.ShardID]known, error) 
 // reportAge bounds how old a store's report to the placement driver is.
 const reportAge = time.Second
 
-// look asks the placement driver once.
+// look returns the shards with their leaders, or an error unless the cluster has fully recovered.
 func (r *run) look(ctx context.Context) (map[ident.ShardID]known, error) {
 	status, err := r.pd.ClusterStatus(ctx)
 	if err != nil {
@@ -261,7 +294,7 @@ func agreed(replicas []*pdpb.ReplicaStatus) (leader ident.PeerID) {
 	return leader
 }
 
-// busiest is the store that leads most shards, and which these are.
+// busiest returns the store that leads most shards, and those shards.
 func busiest(shards map[ident.ShardID]known) (ident.StoreID, []ident.ShardID) {
 	by := map[ident.StoreID][]ident.ShardID{}
 	for id, s := range shards {

@@ -22,25 +22,40 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/runner"
 )
 
-// Config describes a run.
-type Config struct {
+// Study declares miruload fairness.
+func Study(r *runner.Runner) runner.Study {
+	s := &study{Runner: r}
+	return runner.Study{
+		Name:  "fairness",
+		Short: "Measure one user's small commands beside a heavy user",
+		Long: `Starts three stores with a router and users. One user sends small commands at a
+fixed rate. Another searches a long list, reads a large one from many clients, or
+runs endless scripts, with and without a quota.`,
+		Flags: func(f *runner.Flags) {
+			f.StringVar(&s.Match, "only", "", "run only the cases whose name contains this `text`")
+			runner.Number(f, &s.Elements, "elements", 1_000_000, "length of the long list")
+			runner.Number(f, &s.Clients, "clients", 300, "connections of the heavy user, in the cases with many")
+			runner.Number(f, &s.Window, "duration", 6*time.Second, "time of each case")
+			f.StringArrayVar(&s.PlaygroundFlags, "playground-flag", nil, "further `flag` for the playground, such as --shards=64; repeatable")
+		},
+		Run: s.run,
+	}
+}
+
+// study holds the flags.
+type study struct {
 	*runner.Runner
-	PlaygroundFlags []string
-	Only            string // a part of the names of the cases to run
-	Elements        int    // of the long list
-	Clients         int    // of a heavy user with many
-	Duration        time.Duration
+	PlaygroundFlags   []string
+	Match             string
+	Elements, Clients int
 }
 
 // aimMicros is the p99 that each small command should stay below.
 const aimMicros = 100_000
 
-// Run starts a cluster, measures each case on it, and stops it.
-func Run(ctx context.Context, c Config) (*result.Study, error) {
-	if c.Elements < 1 || c.Clients < 1 || c.Duration <= 0 {
-		return nil, fmt.Errorf("--elements is %d, --clients %d and --duration %v: give positive values", c.Elements, c.Clients, c.Duration)
-	}
-	running, err := c.StartMiruvor(ctx, c.PlaygroundFlags...)
+// run measures each selected case on one cluster.
+func (s *study) run(ctx context.Context) (*result.Study, error) {
+	running, err := s.StartMiruvor(ctx, s.PlaygroundFlags...)
 	if err != nil {
 		return nil, err
 	}
@@ -48,7 +63,7 @@ func Run(ctx context.Context, c Config) (*result.Study, error) {
 		return nil, fmt.Errorf("add the users: %w", err)
 	}
 	addr := running.Endpoints("miruvor-redis")[0]
-	if err := fill(ctx, addr, c.Elements); err != nil {
+	if err := fill(ctx, addr, s.Elements); err != nil {
 		return nil, fmt.Errorf("fill the lists: %w", err)
 	}
 	table := result.Table{Title: "Small commands", Header: []string{"heavy user", "served", "refused", "failed small"}, Numbers: 1}
@@ -56,21 +71,20 @@ func Run(ctx context.Context, c Config) (*result.Study, error) {
 		table.Header = append(table.Header, command.name+" p99")
 	}
 	table.Header = append(table.Header, "slowest", "aim")
-	for _, h := range heavyUsers(c.Clients) {
-		if strings.Contains(h.name, c.Only) {
-			fmt.Fprintln(c.Out, h.name)
-			heavy, small := measure(ctx, addr, h, c.Duration)
-			table.Rows = append(table.Rows, row(c.Out, h.name, heavy, small))
+	for _, h := range heavyUsers(s.Clients) {
+		if strings.Contains(h.name, s.Match) {
+			s.Say("%s", h.name)
+			heavy, small := measure(ctx, addr, h, s.Window)
+			table.Rows = append(table.Rows, row(s.Out, h.name, heavy, small))
 		}
 	}
-	s := &result.Study{Title: "Fairness", Tables: []result.Table{table}, Intro: []string{fmt.Sprintf(
+	return &result.Study{Title: "Fairness", Tables: []result.Table{table}, Intro: []string{fmt.Sprintf(
 		"For %v a case, one user starts each small command %d times a second on random keys, whether or not earlier ones have ended. "+
 			"The long list has %s elements, the large one 7 MB. The quota is 20 requests and 100 KiB a second. "+
-			"The aim is that no small command fails, and each has a p99 below 100 ms.", c.Duration, smallPerSecond, report.Count(float64(c.Elements)))}}
-	return s, ctx.Err()
+			"The aim is that no small command fails, and each has a p99 below 100 ms.", s.Window, smallPerSecond, report.Count(float64(s.Elements)))}}, ctx.Err()
 }
 
-// row also prints one error of each tally.
+// row returns the cells of a case. It also prints the last error of each command.
 func row(out io.Writer, name string, heavy *tally, small []*tally) []string {
 	if heavy.lastErr != nil {
 		fmt.Fprintln(out, "  heavy:", heavy.lastErr)
@@ -96,7 +110,7 @@ func row(out io.Writer, name string, heavy *tally, small []*tally) []string {
 	return slices.Concat(counts, p99s, []string{report.Micros(slowest), aim})
 }
 
-// The users. The two with a quota are apart, so that neither inherits a debt.
+// These are the users. Each case with a quota has its own, so that it does not pay for what an earlier case has used.
 const (
 	admin           = "admin"
 	light           = "light"
@@ -136,7 +150,7 @@ func addUsers(ctx context.Context, running *cluster.Cluster) error {
 	return err
 }
 
-// connect returns a client that never retries. Its first login, which is slow, has been tried.
+// connect returns a client that never retries. It logs in once, because the first login is slow.
 func connect(ctx context.Context, addr, user string) *redis.Client {
 	options := runner.RedisOptions(addr, 2000)
 	options.Username, options.Password = user, password

@@ -13,7 +13,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -34,29 +33,34 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/target"
 )
 
-// Config describes a run.
-type Config struct {
+// Study declares miruload recording.
+func Study(r *runner.Runner) runner.Study {
+	s := &study{Runner: r}
+	return runner.Study{
+		Name:  "recording",
+		Short: "Measure what a put costs more while shards record changes for watches",
+		Long: `Starts four equal clusters, which take short turns under puts. Two record their
+changes, one of them for a watch. Shows the CPU per put of stores and router,
+and the difference of the two clusters that do not record as the noise.`,
+		Flags: func(f *runner.Flags) {
+			runner.Numbers(f, &s.ValueBytes, "value-sizes", []int{4096, 1024, 100}, "size of the values in `bytes`; repeat it to measure several, in that order").AtMost(command.MaxValue)
+			runner.Numbers(f, &s.Callers, "callers", []int{64, 256}, "numbers of concurrent clients").AtMost(maxCallers)
+			runner.Number(f, &s.Keys, "keys", 20_000, "keys that are written")
+			runner.Number(f, &s.Window, "turn", 200*time.Millisecond, "time of load on one cluster in one round")
+			runner.Number(f, &s.Rounds, "rounds", 48, "rounds for each size and number of callers")
+		},
+		Run: s.run,
+	}
+}
+
+// study holds the flags.
+type study struct {
 	*runner.Runner
-	ValueBytes []int // in this order
-	Callers    []int
-	Keys       int
-	Turn       time.Duration // of one cluster in one round
-	Rounds     int           // for each size and number of callers, after one as warm-up
+	ValueBytes, Callers []int
+	Keys                int
 }
 
 const maxCallers = 1 << 16
-
-func (c Config) validate() error {
-	switch {
-	case len(c.ValueBytes) == 0 || slices.Min(c.ValueBytes) < 1 || slices.Max(c.ValueBytes) > command.MaxValue:
-		return fmt.Errorf("--value-sizes is %v: give sizes of 1 to %d bytes", c.ValueBytes, command.MaxValue)
-	case len(c.Callers) == 0 || slices.Min(c.Callers) < 1 || slices.Max(c.Callers) > maxCallers:
-		return fmt.Errorf("--callers is %v: give numbers of 1 to %d", c.Callers, maxCallers)
-	case c.Keys < 1 || c.Rounds < 1 || c.Turn <= 0:
-		return fmt.Errorf("--keys is %d, --rounds is %d and --turn is %v: give positive values", c.Keys, c.Rounds, c.Turn)
-	}
-	return nil
-}
 
 // The roles of the clusters.
 const (
@@ -79,36 +83,33 @@ type cell struct {
 	rounds              [][roles]cost
 }
 
-// Run starts the clusters, measures each cell, and stops them.
-func Run(ctx context.Context, c Config) (*result.Study, error) {
-	if err := c.validate(); err != nil {
-		return nil, err
-	}
+// run starts the clusters and measures each cell. The first round of a cell is a warm-up.
+func (s *study) run(ctx context.Context) (*result.Study, error) {
 	var sides [roles]*side
 	for role := range sides {
-		s, err := startSide(ctx, c.Runner)
+		each, err := startSide(ctx, s.Runner)
 		if err != nil {
 			return nil, err
 		}
-		defer s.stop()
-		sides[role] = s
+		defer each.stop()
+		sides[role] = each
 	}
 	if err := sides[watched].watch(); err != nil {
 		return nil, err
 	}
-	recorder := unwatched{cluster: sides[recording].cluster, binDir: c.BinDir}
+	recorder := unwatched{cluster: sides[recording].cluster, binDir: s.BinDir}
 	var cells []cell
-	for _, size := range c.ValueBytes {
-		for _, callers := range c.Callers {
-			c.Say("%d B, %d callers", size, callers)
+	for _, size := range s.ValueBytes {
+		for _, callers := range s.Callers {
+			s.Say("%d B, %d callers", size, callers)
 			one := cell{valueBytes: size, callers: callers}
-			for n := range 1 + c.Rounds {
+			for n := range 1 + s.Rounds {
 				if time.Since(recorder.renewed) > renewEvery {
 					if err := recorder.renew(ctx); err != nil {
 						return nil, err
 					}
 				}
-				costs, err := runRound(ctx, c, sides, one, orders[n%len(orders)])
+				costs, err := s.runRound(ctx, sides, one, orders[n%len(orders)])
 				if err != nil {
 					return nil, err
 				}
@@ -121,24 +122,24 @@ func Run(ctx context.Context, c Config) (*result.Study, error) {
 	if err := errors.Join(sides[watched].checkWatch(ctx), recorder.renew(ctx)); err != nil {
 		return nil, err
 	}
-	return study(c, cells), nil
+	return s.report(cells), nil
 }
 
-func runRound(ctx context.Context, c Config, sides [roles]*side, one cell, order [roles]int) (costs [roles]cost, err error) {
+func (s *study) runRound(ctx context.Context, sides [roles]*side, one cell, order [roles]int) (costs [roles]cost, err error) {
 	var before [roles][]usage.Sample
-	for role, s := range sides {
-		if before[role], err = usage.Take(s.cluster.Processes); err != nil {
+	for role, each := range sides {
+		if before[role], err = usage.Take(each.cluster.Processes); err != nil {
 			return costs, err
 		}
 	}
 	var runs [roles]result.Run
 	for _, role := range order {
-		if runs[role].Operations, err = sides[role].load(ctx, c, one); err != nil {
+		if runs[role].Operations, err = sides[role].load(ctx, one, s.Keys, s.Window); err != nil {
 			return costs, err
 		}
 	}
-	for role, s := range sides {
-		after, err := usage.Take(s.cluster.Processes)
+	for role, each := range sides {
+		after, err := usage.Take(each.cluster.Processes)
 		spent, differs := usage.Between(before[role], after)
 		if err := errors.Join(err, differs); err != nil {
 			return costs, err
@@ -222,16 +223,16 @@ func (s *side) awaitWatch() error {
 }
 
 // load puts random keys in a closed loop for one turn, and returns the number of puts.
-func (s *side) load(ctx context.Context, c Config, one cell) (int64, error) {
+func (s *side) load(ctx context.Context, one cell, keys int, turn time.Duration) (int64, error) {
 	values := make([][]byte, one.callers)
 	for i := range values {
 		values[i] = make([]byte, one.valueBytes)
 	}
 	l := runner.Load{Callers: one.callers, Call: func(ctx context.Context, caller int) error {
 		workload.Filler(values[caller], rand.Uint64())
-		return s.kv.Put(ctx, fmt.Appendf(nil, "key/%012d", rand.N(c.Keys)), values[caller])
+		return s.kv.Put(ctx, fmt.Appendf(nil, "key/%012d", rand.N(keys)), values[caller])
 	}}
-	sample, err := l.Run(ctx, c.Turn)
+	sample, err := l.Run(ctx, turn)
 	return int64(sample.Calls), err
 }
 
@@ -244,7 +245,7 @@ type unwatched struct {
 	cluster *cluster.Cluster
 	binDir  string
 	renewed time.Time
-	token   []byte // of that moment
+	token   []byte // The resume token of the last renewal.
 }
 
 // renew makes the shards record for another feedRetain. It fails if they have not recorded all
@@ -293,11 +294,11 @@ func firstToken(ctx context.Context, kv kvpb.KVClient, resume []byte) ([]byte, e
 // parts are the servers whose cost is shown.
 var parts = []struct{ title, kind string }{{"All servers", result.Total}, {"Stores", "kvnode"}, {"Router", "router"}}
 
-func study(c Config, cells []cell) *result.Study {
-	s := &result.Study{Title: "CPU per put while shards record their changes", Intro: []string{
+func (s *study) report(cells []cell) *result.Study {
+	all := &result.Study{Title: "CPU per put while shards record their changes", Intro: []string{
 		fmt.Sprintf("Four equal clusters take turns of %v under puts of %s random keys, for %s in each row. The shards of two record every change. "+
 			"One of these has a watch on other keys, so its router also fetches the changes. The control does not record, so its ratio shows the noise.",
-			c.Turn, report.Count(float64(c.Keys)), plural.Of(c.Rounds, "round")),
+			s.Window, report.Count(float64(s.Keys)), plural.Of(s.Rounds, "round")),
 		"Ratios are to the first cluster, which does not record: the median of the rounds, with the lowest and the highest. " +
 			"The stores keep changes for " + feedRetain + ", so rows that are measured before that time has passed include no trimming.",
 	}}
@@ -309,9 +310,9 @@ func study(c Config, cells []cell) *result.Study {
 				one.mean(plain, part.kind), one.mean(recording, part.kind), one.ratio(recording, part.kind), one.ratio(watched, part.kind), one.ratio(control, part.kind),
 			})
 		}
-		s.Tables = append(s.Tables, table)
+		all.Tables = append(all.Tables, table)
 	}
-	return s
+	return all
 }
 
 // mean includes the rare rounds with a compaction, which a median leaves out.
@@ -320,7 +321,7 @@ func (c cell) mean(role int, kind string) string {
 	for _, round := range c.rounds {
 		sum += round[role][kind]
 	}
-	return report.Figure(sum/float64(len(c.rounds))) + " us"
+	return runner.FormatCPU(sum / float64(len(c.rounds)))
 }
 
 func (c cell) ratio(role int, kind string) string {

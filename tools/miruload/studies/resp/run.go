@@ -15,34 +15,47 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/runner"
 )
 
-// Config describes a run.
-type Config struct {
-	*runner.Runner
-	Kvrocks, Valkey string // programs; a peer whose program is missing is skipped
-	Callers         int    // of all rows but those of one client
-	Keys            int
-	Window          time.Duration // of each measurement
-	Rounds          int
-	Only            runner.Only // names of tables
-}
-
-// Tables names what Run measures, in its order.
-var Tables = []string{"peers", "synced-peers", "timer-slack", "leases", "wal-sync"}
-
-// Validate refuses what Run cannot measure.
-func (c Config) Validate() error {
-	if min(c.Callers, c.Keys, c.Rounds) < 1 || c.Window <= 0 {
-		return fmt.Errorf("--callers is %d, --keys %d, --rounds %d and --window %v: give positive values", c.Callers, c.Keys, c.Rounds, c.Window)
+// Study declares miruload redis.
+func Study(r *runner.Runner) runner.Study {
+	s := &study{Runner: r}
+	return runner.Study{
+		Name:  "redis",
+		Short: "Measure Redis commands beside Kvrocks and Valkey, and what three settings cost",
+		Long: `Measures Redis commands of many connections, in pipelines and of one client,
+beside Kvrocks and Valkey with two replicas each: first with wal.sync=interval,
+then while all three sync each write. A peer that is not installed is skipped;
+conda-forge has both. Then measures the effect of --timer-slack=0, of
+--reads-lease, and of --wal-sync=always beside interval.`,
+		Flags: func(f *runner.Flags) {
+			f.StringVar(&s.Kvrocks, "kvrocks", "kvrocks", "`program` of Kvrocks")
+			f.StringVar(&s.Valkey, "valkey", "valkey-server", "`program` of Valkey")
+			runner.Number(f, &s.Callers, "callers", 64, "connections, each with one call at a time")
+			runner.Number(f, &s.Keys, "keys", 100_000, "keys that the commands choose from")
+			runner.Number(f, &s.Window, "window", 3*time.Second, "time of each measurement")
+			runner.Number(f, &s.Rounds, "rounds", 3, "measurements of each load")
+		},
+		Run: s.introduce,
+		Tables: []runner.Table{
+			{Name: "peers", Measure: s.peers},
+			{Name: "synced-peers", Measure: s.syncedPeers},
+			{Name: "timer-slack", Measure: s.timerSlack},
+			{Name: "leases", Measure: s.leases},
+			{Name: "wal-sync", Measure: s.walSync},
+		},
 	}
-	return c.Only.Check(Tables)
 }
 
-// Run measures each table. After an error it returns the tables that were complete.
-func Run(ctx context.Context, c Config) (*result.Study, error) {
-	s := &result.Study{Title: "Redis commands", Intro: []string{fmt.Sprintf(
+// study holds the flags.
+type study struct {
+	*runner.Runner
+	Kvrocks, Valkey string
+	Callers, Keys   int
+}
+
+func (s *study) introduce(context.Context) (*result.Study, error) {
+	return &result.Study{Title: "Redis commands", Intro: []string{fmt.Sprintf(
 		"Three stores with %d shards, and one router. Unless a row says otherwise, %s make one call at a time, on %s keys with values of %d bytes. "+
 			"The loads of a row take turns of %v, for %s. CPU is that of all servers for one command. "+
 			"Figures are medians of the rounds, and ratios have the lowest and the highest in brackets.",
-		runner.Shards, plural.Of(c.Callers, "connection"), report.Count(float64(c.Keys)), valueBytes, c.Window, plural.Of(c.Rounds, "round"))}}
-	return c.Only.AddTables(ctx, s, Tables, c.peers, c.syncedPeers, c.timerSlack, c.leases, c.walSync)
+		runner.Shards, plural.Of(s.Callers, "connection"), report.Count(float64(s.Keys)), valueBytes, s.Window, plural.Of(s.Rounds, "round"))}}, nil
 }

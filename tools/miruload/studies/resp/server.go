@@ -26,47 +26,47 @@ const (
 // server is a cluster and a pool of connections to it, without retries.
 type server struct {
 	name    string
+	product string // A peer's name without its version.
 	cluster *cluster.Cluster
 	client  *redis.Client
-	keys    int // all exist
+	keys    int // All these keys exist.
 	value   string
 }
 
-func (c Config) startMiruvor(ctx context.Context, name string, l cluster.Layout) (*server, error) {
-	running, err := c.StartSmall(ctx, l)
+func (s *study) startMiruvor(ctx context.Context, name string, l cluster.Layout) (*server, error) {
+	running, err := s.StartSmall(ctx, l)
 	if err != nil {
 		return nil, err
 	}
-	return c.connect(ctx, name, running, access.Credentials{})
+	return s.connect(ctx, name, running, access.Credentials{})
 }
 
-// connect also writes the keys.
-func (c Config) connect(ctx context.Context, name string, to *cluster.Cluster, login access.Credentials) (*server, error) {
-	options := runner.RedisOptions(to.Endpoints("miruvor-redis")[0], c.Callers)
+// connect opens a pool of connections, and writes all keys.
+func (s *study) connect(ctx context.Context, name string, to *cluster.Cluster, login access.Credentials) (*server, error) {
+	options := runner.RedisOptions(to.Endpoints("miruvor-redis")[0], s.Callers)
 	options.Protocol = 2
 	options.Username, options.Password = login.User, login.Secret
 	value := make([]byte, valueBytes)
 	workload.Filler(value, 1)
-	s := &server{name: name, cluster: to, client: redis.NewClient(options), keys: c.Keys, value: string(value)}
+	srv := &server{name: name, cluster: to, client: s.ConnectRedis(options), keys: s.Keys, value: string(value)}
 
-	c.Say("%s: writing the keys", name)
+	s.Say("%s: writing the keys", name)
 	var err error
-	for first := 0; first < s.keys && err == nil; first += fillBatch {
-		pipe := s.client.Pipeline()
-		for n := first; n < min(s.keys, first+fillBatch); n++ {
-			pipe.Set(ctx, key(n), s.value, 0)
+	for first := 0; first < srv.keys && err == nil; first += fillBatch {
+		pipe := srv.client.Pipeline()
+		for n := first; n < min(srv.keys, first+fillBatch); n++ {
+			pipe.Set(ctx, key(n), srv.value, 0)
 		}
 		_, err = pipe.Exec(ctx)
 	}
 	if err != nil {
-		s.stop()
 		return nil, fmt.Errorf("%s: write the keys: %w", name, err)
 	}
-	return s, nil
+	return srv, nil
 }
 
 // inNamespace connects to a new namespace of one shard, through the same router.
-func (c Config) inNamespace(ctx context.Context, root *server) (*server, error) {
+func (s *study) inNamespace(ctx context.Context, root *server) (*server, error) {
 	pd, err := root.cluster.OpenPD()
 	if err != nil {
 		return nil, err
@@ -84,7 +84,7 @@ func (c Config) inNamespace(ctx context.Context, root *server) (*server, error) 
 	if err := root.cluster.Await(ctx, time.Minute, func(ctx context.Context) error { return checkApart(ctx, root, token) }); err != nil {
 		return nil, err
 	}
-	return c.connect(ctx, "in a namespace", root.cluster, access.Credentials{User: namespace, Secret: token})
+	return s.connect(ctx, "in a namespace", root.cluster, access.Credentials{User: namespace, Secret: token})
 }
 
 // checkApart succeeds if a new connection with the token does not see the keys of the root.
@@ -110,9 +110,4 @@ func (s *server) checkValue(reply *redis.StringCmd) error {
 		return fmt.Errorf("safety violation: %v returned %q, not what was written", reply.Args(), got)
 	}
 	return err
-}
-
-func (s *server) stop() {
-	_ = s.client.Close() // its connections end anyway
-	s.cluster.Stop()
 }

@@ -94,9 +94,9 @@ func alone(w work) work {
 	return w
 }
 
-func (c Config) load(w work, on *server) *runner.Load {
+func (s *study) load(w work, on *server) *runner.Load {
 	l := &runner.Load{
-		Name: fmt.Sprintf("%s, %s", w.name, on.name), Cluster: on.cluster, Callers: c.Callers, Pipelined: w.pipelined,
+		Name: fmt.Sprintf("%s, %s", w.name, on.name), Cluster: on.cluster, Callers: s.Callers, Pipelined: w.pipelined,
 		Call: func(ctx context.Context, _ int) error { return w.call(ctx, on) },
 	}
 	if w.alone {

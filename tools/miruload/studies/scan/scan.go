@@ -1,15 +1,12 @@
-// Package scan shows that a scan holds the router's memory flat, however many
-// keys it passes: it loads keys, goes through all of them by each protocol, and
-// looks at what the router has resident meanwhile.
+// Package scan shows that the router's memory stays flat during a scan, however many keys it passes. It
+// loads keys, scans all of them by each protocol, and samples the router's resident memory meanwhile.
 //
-// It starts the cluster that it measures. Every scan must find every key, once
-// and in order.
+// Every scan must find every key, once and in order.
 package scan
 
 import (
 	"bufio"
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -21,7 +18,6 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
-	"github.com/redis/go-redis/v9/maintnotifications"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/miruvor/miruvor/internal/text/plural"
@@ -34,51 +30,47 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/runner"
 )
 
-// Config says how much there is to be scanned, and what a scan may take.
-type Config struct {
+// Study declares miruload scan.
+func Study(base *runner.Runner) runner.Study {
+	r := &run{Runner: base}
+	return runner.Study{
+		Name:  "scan",
+		Short: "Show that scans hold the router's memory flat",
+		Long: `Starts a cluster of three stores below the directory for temporary files (TMPDIR;
+5,000,000 keys take about 2 GB there), loads keys, and scans all of them by gRPC,
+HTTP and the Redis protocol while it looks at the router's memory. Exit code 6 if
+that grows by more than --most-growth.`,
+		Flags: func(f *runner.Flags) {
+			f.ZeroMeansDefault = true
+			runner.Number(f, &r.Keys, "keys", 5_000_000, "keys to load")
+			runner.Number(f, &r.KeyBytes, "key-size", 16, "`bytes` of a key")
+			runner.Number(f, &r.ValueBytes, "value-size", 32, "`bytes` of a value")
+			runner.Number(f, &r.MostGrowth, "most-growth", 64<<20, "`bytes` by which the router may grow during a scan")
+		},
+		Run: r.measure,
+	}
+}
+
+// run holds the flags and the measurements.
+type run struct {
 	*runner.Runner
-	// Keys to load. Default 5,000,000.
-	Keys uint64
-	// KeyBytes and ValueBytes are the sizes. Default 16 and 32.
+	Keys                 uint64
 	KeyBytes, ValueBytes int
-	// MostGrowth is by how many bytes the router's memory may grow during a scan.
-	// Default 64 MiB: the garbage collector's slack and one scan's window.
+	// MostGrowth must allow for the garbage collector's slack and for the window of one scan.
 	MostGrowth int64
+
+	cluster *cluster.Cluster
+	stored  uint64 // The number of keys that every scan must find.
+	loading time.Duration
+	passes  []*pass
 }
 
-func (c Config) withDefaults() Config {
-	c.Keys = cmp.Or(c.Keys, 5_000_000)
-	c.KeyBytes = cmp.Or(c.KeyBytes, 16)
-	c.ValueBytes = cmp.Or(c.ValueBytes, 32)
-	c.MostGrowth = cmp.Or(c.MostGrowth, 64<<20)
-	return c
-}
-
-func (c Config) validate() error {
-	if c.ValueBytes < 0 || c.MostGrowth < 0 {
-		return fmt.Errorf("values of %d bytes and a growth of %d: neither can be negative", c.ValueBytes, c.MostGrowth)
-	}
-	return nil
-}
-
-// Report is the result of Run.
-type Report struct {
-	Study *result.Study
-	// Grown says which scans took more memory than they may, nil if none did.
-	Grown error
-}
-
-// Run loads a cluster of three stores, scans it by each protocol, and stops it.
-func Run(ctx context.Context, c Config) (*Report, error) {
-	c = c.withDefaults()
-	if err := c.validate(); err != nil {
+// measure loads a cluster and scans it by each protocol. If the router has grown too much, it returns the
+// report together with a [runner.CheckError].
+func (r *run) measure(ctx context.Context) (_ *result.Study, err error) {
+	if r.cluster, err = r.StartMiruvor(ctx); err != nil {
 		return nil, err
 	}
-	running, err := c.StartMiruvor(ctx)
-	if err != nil {
-		return nil, err
-	}
-	r := &run{Config: c, cluster: running}
 	if err := r.load(ctx); err != nil {
 		return nil, fmt.Errorf("load: %w", err)
 	}
@@ -88,22 +80,16 @@ func Run(ctx context.Context, c Config) (*Report, error) {
 		if err != nil {
 			return nil, fmt.Errorf("scan by %s: %w", w.name, err)
 		}
-		if p.growth() > c.MostGrowth {
+		if p.growth() > r.MostGrowth {
 			grown = append(grown, fmt.Errorf("the router grew by %s during the scan by %s, more than %s",
-				report.Bytes(p.growth()), w.name, report.Bytes(c.MostGrowth)))
+				report.Bytes(p.growth()), w.name, report.Bytes(r.MostGrowth)))
 		}
 		r.passes = append(r.passes, p)
 	}
-	return &Report{r.study(), errors.Join(grown...)}, nil
-}
-
-// run holds the state and results of Run.
-type run struct {
-	Config
-	cluster *cluster.Cluster
-	there   uint64 // keys that every scan must find
-	loading time.Duration
-	passes  []*pass
+	if len(grown) > 0 {
+		return r.report(), runner.CheckError{Err: errors.Join(grown...)}
+	}
+	return r.report(), nil
 }
 
 const (
@@ -126,7 +112,7 @@ func (r *run) load(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		r.there++ // what a playground has from the beginning
+		r.stored++ // A playground starts with sample keys.
 	}
 	begin := time.Now()
 	var next atomic.Uint64
@@ -147,7 +133,7 @@ func (r *run) load(ctx context.Context) error {
 	if err := group.Wait(); err != nil {
 		return err
 	}
-	r.loading, r.there = time.Since(begin), r.there+r.Keys
+	r.loading, r.stored = time.Since(begin), r.stored+r.Keys
 	r.Say("loaded %s keys in %v: %s per second", report.Count(float64(r.Keys)), r.loading.Round(time.Second), report.Count(float64(r.Keys)/r.loading.Seconds()))
 	return nil
 }
@@ -160,7 +146,7 @@ func (r *run) write(ctx context.Context, kv *client.Client, keys workload.Keys, 
 		puts = append(puts, client.PutOp(keys.Key(index), value))
 	}
 	for attempt := 0; ; attempt++ {
-		err := all(kv.BatchWrite(ctx, puts...))
+		err := runner.WriteBatch(ctx, kv, puts)
 		if err == nil || ctx.Err() != nil || attempt == loadAttempts {
 			return err
 		}
@@ -174,17 +160,6 @@ const (
 	loadPause    = 50 * time.Millisecond
 )
 
-// all is nil if every write of a batch was done.
-func all(outcomes []client.Outcome, err error) error {
-	for _, o := range outcomes {
-		err = errors.Join(err, o.Err)
-		if err != nil {
-			return err
-		}
-	}
-	return err
-}
-
 // pass is one scan of everything, and what the router had resident meanwhile.
 type pass struct {
 	name   string
@@ -196,13 +171,13 @@ type pass struct {
 
 // sample is one measurement of the router.
 type sample struct {
-	keys     uint64 // that had passed
+	keys     uint64 // The keys that had been scanned by then.
 	resident int64
 }
 
 const lookEvery = 100 * time.Millisecond
 
-// scan goes through all keys one way.
+// scan reads all keys by one protocol, and samples the router meanwhile.
 func (r *run) scan(ctx context.Context, w walk) (*pass, error) {
 	ready, err := r.cluster.Ready()
 	if err != nil {
@@ -232,8 +207,8 @@ func (r *run) scan(ctx context.Context, w walk) (*pass, error) {
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("after %s: %w", plural.Of(p.keys, "key"), err)
-	case p.keys != r.there:
-		return nil, fmt.Errorf("found %d of %s", p.keys, plural.Of(r.there, "key"))
+	case p.keys != r.stored:
+		return nil, fmt.Errorf("found %d of %s", p.keys, plural.Of(r.stored, "key"))
 	}
 	r.Say("scanned %s keys by %s in %v: the router grew by %s", report.Count(float64(p.keys)), p.name, p.took.Round(time.Second), report.Bytes(p.growth()))
 	return p, nil
@@ -252,7 +227,7 @@ func ascending(passed *atomic.Uint64) func(key []byte) error {
 	}
 }
 
-// watch looks at the router until ctx ends.
+// watch samples the router's memory until ctx ends.
 func (p *pass) watch(ctx context.Context, router []usage.Process, passed *atomic.Uint64) {
 	look := time.NewTicker(lookEvery)
 	defer look.Stop()
@@ -290,7 +265,7 @@ func (p *pass) peak(first, end uint64) int64 {
 // growth is by how much the router grew at most.
 func (p *pass) growth() int64 { return p.peak(0, p.keys+1) - p.before }
 
-// walk goes through all keys of a store and shows each to see.
+// walk is a protocol for a scan. Its function passes each key to see.
 type walk struct {
 	name, target string
 	do           func(ctx context.Context, addr string, see func(key []byte) error) error
@@ -320,7 +295,7 @@ func byGRPC(ctx context.Context, addr string, see func([]byte) error) error {
 	return nil
 }
 
-// byHTTP is one request, answered in lines.
+// byHTTP sends one request, whose response has a line of JSON for each record.
 func byHTTP(ctx context.Context, addr string, see func([]byte) error) error {
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+addr+"/v1/scan", nil)
 	if err != nil {
@@ -334,7 +309,7 @@ func byHTTP(ctx context.Context, addr string, see func([]byte) error) error {
 	}
 	defer answer.Body.Close()
 	if answer.StatusCode != http.StatusOK {
-		said, _ := io.ReadAll(io.LimitReader(answer.Body, maxLine)) // what can be had of it
+		said, _ := io.ReadAll(io.LimitReader(answer.Body, maxLine)) // A part of the body is enough for the message.
 		return fmt.Errorf("%s: %s", answer.Status, said)
 	}
 	lines := bufio.NewScanner(answer.Body)
@@ -366,12 +341,9 @@ const maxLine = 16 << 20
 // scanCount is the COUNT of each SCAN.
 const scanCount = 1000
 
-// byRedis is a SCAN after another.
+// byRedis repeats SCAN until the cursor is 0.
 func byRedis(ctx context.Context, addr string, see func([]byte) error) (err error) {
-	c := redis.NewClient(&redis.Options{
-		Addr: addr, MaxRetries: -1, DisableIdentity: true,
-		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
-	})
+	c := redis.NewClient(runner.RedisOptions(addr, 1))
 	defer func() { err = errors.Join(err, c.Close()) }()
 	cursor := uint64(0)
 	for {
@@ -391,8 +363,8 @@ func byRedis(ctx context.Context, addr string, see func([]byte) error) (err erro
 	}
 }
 
-// study builds the report of the scans.
-func (r *run) study() *result.Study {
+// report builds the report of the scans.
+func (r *run) report() *result.Study {
 	memory := result.Chart{Title: "Memory of the router over keys scanned", X: "keys", Y: "MiB resident"}
 	figures := result.Table{
 		Title: "The router during each scan",
@@ -411,7 +383,7 @@ func (r *run) study() *result.Study {
 			memory.Add(p.name, float64(m.keys), float64(m.resident)/(1<<20))
 		}
 	}
-	s := &result.Study{
+	return &result.Study{
 		Title: "Scans of " + report.Count(float64(r.Keys)) + " keys",
 		Intro: []string{
 			fmt.Sprintf("Keys of %d B with values of %d B on three stores with 16 shards, loaded in %v in batches of %d.", r.KeyBytes, r.ValueBytes, r.loading.Round(time.Second), loadBatch),
@@ -421,5 +393,4 @@ func (r *run) study() *result.Study {
 		Tables: []result.Table{figures},
 		Charts: []result.Chart{memory},
 	}
-	return s
 }

@@ -79,11 +79,7 @@ func writeAll(ctx context.Context, kv *client.Client, count int, op func(n int) 
 		for n := first; n < min(first+batchWrites, count); n++ {
 			ops = append(ops, op(n))
 		}
-		outcomes, err := kv.BatchWrite(ctx, ops...)
-		for i := 0; err == nil && i < len(outcomes); i++ {
-			err = outcomes[i].Err
-		}
-		if err != nil {
+		if err := runner.WriteBatch(ctx, kv, ops); err != nil {
 			return err
 		}
 	}

@@ -1,3 +1,8 @@
+// Package scorecard measures all performance targets in one run, and puts them in one table.
+//
+// peers.go lists the rows that compare with peers, and studies.go the others. The packages bench,
+// sweep, scripts, big and failover do most of the measuring. Studies run one after another, and
+// one that fails does not stop the rest.
 package scorecard
 
 import (
@@ -10,26 +15,71 @@ import (
 
 	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/tools/miruload/result"
+	"github.com/miruvor/miruvor/tools/miruload/runner"
 )
 
-// Run measures the selected rows. It returns the table so far even with an error.
-// The configuration must be valid.
-func Run(ctx context.Context, c Config) (*result.Study, error) {
-	r := &run{Config: c}
+// Study declares miruload targets. The defaults are the scale that the targets are set for.
+func Study(base *runner.Runner) runner.Study {
+	r := &run{Runner: base}
+	return runner.Study{
+		Name:  "targets",
+		Short: "Measure every performance target, and show which are met",
+		Long: `Compares Miruvor with etcd, Redis and Oxia, then measures many shards, expiring
+keys, scripts, large values, a scan after deletions, failovers and reads from
+disk. The report is rewritten as rows arrive. Rows of a peer whose server is not
+found are skipped. The directory for temporary files (TMPDIR) must be on a disk,
+and the row "disk" needs 22 GiB in it.`,
+		Flags: func(f *runner.Flags) {
+			f.StringVar(&r.Etcd, "etcd", "etcd", "etcd's server `binary`")
+			f.StringVar(&r.Redis, "redis", "redis-server", "Redis's server `binary`")
+			f.StringVar(&r.Oxia, "oxia", "oxia", "Oxia's `binary`")
+			f.Only("measure only these rows", rowNames())
+			runner.Number(f, &r.Rounds, "rounds", 3, "how often each load is measured")
+			runner.Number(f, &r.Window, "window", 3*time.Second, "how long each load is measured").AtLeast(100 * time.Millisecond)
+			runner.Number(f, &r.Keys, "keys", 100_000, "keys for the comparisons with peers")
+			runner.Number(f, &r.ManyKeys, "many-keys", 50_000_000, "keys for the reads from disk").AtMost(maxKeys)
+			runner.Number(f, &r.FewKeys, "few-keys", 1_000_000, "keys for the reads that those are compared with").AtMost(maxKeys)
+			runner.Number(f, &r.Deletions, "deletions", 200_000, "keys deleted at the start of a range")
+			runner.Number(f, &r.Kills, "kills", 25, "number of failovers")
+		},
+		Run: r.measureAll,
+	}
+}
+
+// maxKeys is the most keys that can be sorted in memory.
+const maxKeys = 1_000_000_000
+
+// rowNames lists the choices of --only, in the order of measurement.
+func rowNames() (names []string) {
+	for _, c := range comparisons() {
+		names = append(names, c.name)
+	}
+	for _, s := range studies() {
+		names = append(names, s.name)
+	}
+	return slices.Compact(names)
+}
+
+// run holds the flags, and the rows that have been measured.
+type run struct {
+	*runner.Runner
+	Etcd, Redis, Oxia       string
+	Keys, ManyKeys, FewKeys uint64
+	Deletions, Kills        int
+
+	rows  []row
+	notes []string
+}
+
+// measureAll measures the selected rows. It returns the table so far even with an error.
+func (r *run) measureAll(ctx context.Context) (*result.Study, error) {
 	err := r.measure(ctx, study{"peers", (*run).peers})
 	for _, s := range studies() {
-		if c.Only.Has(s.name) && ctx.Err() == nil {
+		if r.Only.Has(s.name) && ctx.Err() == nil {
 			err = errors.Join(err, r.measure(ctx, s))
 		}
 	}
 	return r.table(), cmp.Or(err, ctx.Err())
-}
-
-// run holds the results of Run.
-type run struct {
-	Config
-	rows  []row
-	notes []string
 }
 
 func (r *run) measure(ctx context.Context, s study) error {

@@ -51,25 +51,16 @@ func TestTheCostOfANewReplicaExcludesTheRestOfAStart(t *testing.T) {
 }
 
 func TestAFailedStudyIsSavedAndTheNextOneRuns(t *testing.T) {
-	c := Defaults()
-	c.Runner, c.Only = &runner.Runner{BinDir: t.TempDir(), Out: io.Discard, Began: time.Now()}, []string{"failover", "large"}
+	r := &run{Runner: &runner.Runner{BinDir: t.TempDir(), Out: io.Discard, Rounds: 1, Window: time.Second, Only: runner.Only{"failover", "large"}}, Kills: 1}
 	var saved []string
-	c.Save = func(s *result.Study) error {
+	r.Save = func(s *result.Study) error {
 		if rows := s.Tables[0].Rows; len(rows) > 0 {
 			last := rows[len(rows)-1]
 			saved = append(saved, last[0]+" "+last[len(last)-1])
 		}
 		return nil
 	}
-	if _, err := Run(t.Context(), c); err == nil || strings.Join(saved, ", ") != "large failed, failover failed" {
+	if _, err := r.measureAll(t.Context()); err == nil || strings.Join(saved, ", ") != "large failed, failover failed" {
 		t.Errorf("saved %q, error %v", saved, err)
-	}
-}
-
-func TestAnUnknownRowIsRefusedWithTheChoices(t *testing.T) {
-	c := Defaults()
-	c.Only = []string{"puts"}
-	if err := c.Validate(); err == nil || !strings.Contains(err.Error(), "redis-get, oxia, memory, lone, shards") {
-		t.Errorf("got %v", err)
 	}
 }

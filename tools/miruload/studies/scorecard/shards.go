@@ -18,7 +18,6 @@ const fewShards, manyShards = 16, 256
 func (r *run) shards(ctx context.Context) error {
 	cells, err := sweep.Measure(ctx, sweep.Config{
 		Runner: r.Runner, Points: []int{fewShards, manyShards}, Mixes: []string{"put", "ycsb-e"}, Callers: 48,
-		Rounds: r.Rounds, Window: r.Window,
 	}, "shards")
 	if err != nil {
 		return err

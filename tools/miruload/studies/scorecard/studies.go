@@ -42,7 +42,7 @@ func (r *run) limiter(ctx context.Context) error {
 		r.rows = append(r.rows, limiter.compare(cpu, nil, nil))
 		return nil
 	}
-	ours, theirs, err := scripts.Limiter(ctx, scripts.Config{Runner: r.Runner, Redis: r.Redis, Callers: 64, Duration: r.Window}, r.Rounds)
+	ours, theirs, err := scripts.Limiter(ctx, r.Runner, r.Redis, 64)
 	if err != nil {
 		return err
 	}
@@ -71,7 +71,7 @@ func (r *run) large(ctx context.Context) error {
 }
 
 func (r *run) failover(ctx context.Context) error {
-	outages, err := failover.Measure(ctx, failover.Config{Runner: r.Runner, Rounds: r.Kills})
+	outages, err := failover.Measure(ctx, r.Runner, r.Kills)
 	if err != nil {
 		return err
 	}
@@ -89,7 +89,7 @@ func (r *run) failover(ctx context.Context) error {
 func (r *run) disk(ctx context.Context) error {
 	var sides []*big.Reads
 	for _, keys := range []uint64{r.FewKeys, r.ManyKeys} {
-		reads, err := big.RunReads(ctx, big.Config{Runner: r.Runner, Keys: keys, Window: r.Window}, r.Rounds)
+		reads, err := big.RunReads(ctx, r.Runner, keys)
 		if err != nil {
 			return err
 		}

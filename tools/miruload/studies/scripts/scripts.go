@@ -10,17 +10,34 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/miruvor/miruvor/tools/miruload/cluster"
-	"github.com/miruvor/miruvor/tools/miruload/report"
 	"github.com/miruvor/miruvor/tools/miruload/result"
 	"github.com/miruvor/miruvor/tools/miruload/runner"
 )
 
-// Config describes a run. All fields are required.
-type Config struct {
+// Study declares miruload scripts.
+func Study(r *runner.Runner) runner.Study {
+	s := &study{Runner: r}
+	return runner.Study{
+		Name:  "scripts",
+		Short: "Measure EVAL and MULTI beside Redis",
+		Long: `Starts three stores with two routers, and a Redis with two replicas. Measures a
+rate limiter in Lua, on many keys and on one, and a MULTI of two writes. Fails if
+a call fails or an increment is lost.`,
+		Flags: func(f *runner.Flags) {
+			f.StringVar(&s.Redis, "redis", "redis-server", "`program` of Redis")
+			runner.Number(f, &s.Callers, "callers", 64, "connections, each with one call at a time")
+			runner.Number(f, &s.Window, "duration", 10*time.Second, "time of each of the nine measurements")
+		},
+		Run:    s.introduce,
+		Tables: []runner.Table{{Name: "calls", Measure: s.calls}},
+	}
+}
+
+// study holds the flags.
+type study struct {
 	*runner.Runner
-	Redis    string // the program redis-server
-	Callers  int
-	Duration time.Duration // of each measurement
+	Redis   string
+	Callers int
 }
 
 // system is a running cluster and the addresses over which the callers are spread.
@@ -33,18 +50,22 @@ type system struct {
 
 func (s system) String() string { return s.name }
 
-// Run starts both clusters, measures each workload on them in turn, and stops them.
-func Run(ctx context.Context, c Config) (*result.Study, error) {
-	if c.Callers < 1 || c.Duration <= 0 {
-		return nil, fmt.Errorf("--callers is %d and --duration is %v: give positive values", c.Callers, c.Duration)
-	}
-	ours, theirs, err := c.StartBesideRedis(ctx, c.Redis)
+func (s *study) introduce(context.Context) (*result.Study, error) {
+	return &result.Study{Title: "Scripts and transactions", Intro: []string{fmt.Sprintf(
+		"%d connections with one call at a time, for %v each. Both systems have three replicas. Miruvor has its defaults; "+
+			"Redis has appendfsync everysec and gets WAIT 1 in the same round trip. No call failed, and the counters add up to the calls.", s.Callers, s.Window)}}, nil
+}
+
+// calls measures each workload once on each system.
+func (s *study) calls(ctx context.Context) (result.Table, error) {
+	table := result.Table{Title: "Calls", Numbers: 2}
+	ours, theirs, err := s.StartBesideRedis(ctx, s.Redis)
 	if err != nil {
-		return nil, err
+		return table, err
 	}
-	second, err := ours.AddRouter(ctx, c.BinDir)
+	second, err := ours.AddRouter(ctx, s.BinDir)
 	if err != nil {
-		return nil, err
+		return table, err
 	}
 	routers := append(ours.Endpoints("miruvor-redis"), second.Redis)
 	systems := []system{
@@ -52,33 +73,25 @@ func Run(ctx context.Context, c Config) (*result.Study, error) {
 		{"Miruvor, 2 routers", ours, routers, false},
 		{"Redis, WAIT 1", theirs, theirs.Endpoints("redis"), true},
 	}
-	table := result.Table{
-		Title: "Calls", Header: []string{"workload", "system", "per second", "p50", "p99", "server CPU per call"}, Numbers: 2,
-	}
+	cpu := runner.CPU.As("server CPU per call")
+	cpu.Format = runner.FormatLatency
 	for _, w := range workloads {
-		for _, s := range systems {
-			c.Say("%s: %s", w.name, s.name)
-			m, err := measure(ctx, c, s, w)
+		for _, on := range systems {
+			s.Say("%s: %s", w.name, on.name)
+			l, err := measure(ctx, on, w, s.Callers, s.Window)
 			if err != nil {
-				return nil, fmt.Errorf("%s on %s: %w", w.name, s.name, err)
+				return table, fmt.Errorf("%s on %s: %w", w.name, on.name, err)
 			}
-			table.Rows = append(table.Rows, []string{
-				w.name, s.name, report.Count(m.PerSecond()),
-				report.Micros(int64(m.P50Micros())), report.Micros(int64(m.P99Micros())), report.Micros(int64(m.CPUMicros())),
-			})
+			runner.AddRow(&table, runner.Text("workload", w.name), runner.Text("system", on.name),
+				l.Cell(runner.Rate), l.Cell(runner.P50), l.Cell(runner.P99), l.Cell(cpu))
 		}
 	}
-	s := &result.Study{
-		Title: "Scripts and transactions", Tables: []result.Table{table},
-		Intro: []string{fmt.Sprintf("%d connections with one call at a time, for %v each. Both systems have three replicas. Miruvor has its defaults; "+
-			"Redis has appendfsync everysec and gets WAIT 1 in the same round trip. No call failed, and the counters add up to the calls.", c.Callers, c.Duration)},
-	}
-	return s, nil
+	return table, nil
 }
 
 // Limiter measures only the cost of the rate limiter on many keys. One router and Redis take turns.
-func Limiter(ctx context.Context, c Config, rounds int) (ours, theirs *result.Cell, _ error) {
-	miruvor, peer, err := c.StartBesideRedis(ctx, c.Redis)
+func Limiter(ctx context.Context, r *runner.Runner, redisProgram string, callers int) (ours, theirs *result.Cell, _ error) {
+	miruvor, peer, err := r.StartBesideRedis(ctx, redisProgram)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -89,10 +102,13 @@ func Limiter(ctx context.Context, c Config, rounds int) (ours, theirs *result.Ce
 		{"Redis, WAIT 1", peer, peer.Endpoints("redis"), true},
 	}
 	cells := map[*cluster.Cluster]*result.Cell{miruvor: {}, peer: {}}
-	err = runner.Rounds(c.Runner, rounds, systems, func(_ int, s system) error {
-		m, err := measure(ctx, c, s, limiterOnManyKeys)
-		cells[s.cluster].AddCost(m.CPUMicros())
-		return err
+	err = runner.Rounds(r, systems, func(s system) error {
+		l, err := measure(ctx, s, limiterOnManyKeys, callers, r.Window)
+		if err != nil {
+			return err
+		}
+		cells[s.cluster].AddCost(l.Samples[0].CPUMicros())
+		return nil
 	})
 	return cells[miruvor], cells[peer], err
 }
@@ -132,20 +148,20 @@ func multi(ctx context.Context, p redis.Pipeliner, key string) {
 }
 
 // measure runs a workload on new keys, without a warm-up, and checks that no increment is lost.
-func measure(ctx context.Context, c Config, s system, w workload) (m runner.Sample, _ error) {
+func measure(ctx context.Context, s system, w workload, callers int, window time.Duration) (*runner.Load, error) {
 	keys, prefix := make([]string, w.keys), rand.Uint32()
 	for i := range keys {
 		keys[i] = fmt.Sprintf("%08x:%07d", prefix, i)
 	}
-	clients := make([]*redis.Client, c.Callers)
+	clients := make([]*redis.Client, callers)
 	for i := range clients {
 		clients[i] = redis.NewClient(runner.RedisOptions(s.addrs[i%len(s.addrs)], 1))
 		defer clients[i].Close()
 		if err := RateLimiter.Load(ctx, clients[i]).Err(); err != nil {
-			return m, err
+			return nil, err
 		}
 	}
-	l := runner.Load{Cluster: s.cluster, Callers: c.Callers, Call: func(ctx context.Context, caller int) error {
+	l := &runner.Load{Cluster: s.cluster, Callers: callers, Call: func(ctx context.Context, caller int) error {
 		p := clients[caller].Pipeline()
 		w.call(ctx, p, keys[rand.N(len(keys))])
 		if s.wait {
@@ -154,8 +170,8 @@ func measure(ctx context.Context, c Config, s system, w workload) (m runner.Samp
 		_, err := p.Exec(ctx)
 		return err
 	}}
-	if err := l.Record(func() (runner.Sample, error) { return l.Run(ctx, c.Duration) }); err != nil {
-		return m, err
+	if err := l.Record(func() (runner.Sample, error) { return l.Run(ctx, window) }); err != nil {
+		return nil, err
 	}
-	return l.Samples[0], runner.CheckSum(ctx, clients[0], keys, l.Samples[0].Calls)
+	return l, runner.CheckSum(ctx, clients[0], keys, l.Samples[0].Calls)
 }

@@ -1,9 +1,7 @@
-// Package sweep shows how cost grows: server CPU per operation as one thing is
-// varied (callers, shards, the size of a value, the number of keys) and all
-// others stay.
+// Package sweep shows how the servers' CPU time per operation grows along one axis at a time: callers,
+// shards, the size of a value, or the number of keys.
 //
-// It starts the clusters that it measures. Whole passes are repeated, and the
-// median of a point counts, because a machine's noise comes and goes.
+// Each round measures all points of an axis, and the median of a point counts, because a machine's noise varies.
 package sweep
 
 import (
@@ -12,7 +10,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/miruvor/miruvor/internal/text/plural"
@@ -25,39 +22,58 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/target"
 )
 
-// Config says what to vary and how long to look.
+// Study declares miruload sweep.
+func Study(r *runner.Runner) runner.Study {
+	s := &study{Config: Config{Runner: r}}
+	var names []string
+	var tables []runner.Table
+	for _, a := range axes() {
+		names = append(names, a.name)
+		tables = append(tables, runner.Table{Name: a.name, Measure: func(ctx context.Context) (result.Table, error) { return s.vary(ctx, a) }})
+	}
+	return runner.Study{
+		Name:  "sweep",
+		Short: "Show how the cost of an operation grows",
+		Long: `Starts clusters of three stores and measures puts and gets with 1 to 4,096
+callers, 1 to 256 shards, values of 16 B to 64 KiB, and 10,000 to 1,000,000
+keys, one of these at a time.`,
+		Flags: func(f *runner.Flags) {
+			f.ZeroMeansDefault = true
+			f.Only("vary only these", names)
+			runner.Numbers(f, &s.Points, "points", nil, "measure at these `numbers` instead; --only must name one thing")
+			f.StringSliceVar(&s.Mixes, "mixes", defaultMixes, "`workloads` at each point: put, get, ycsb-a to ycsb-f")
+			runner.Number(f, &s.Callers, "callers", 0, "concurrent callers (default 256, or 1,024 where shards are varied)").AtLeast(0)
+			runner.Number(f, &s.Most, "most", 0, "skip points above this `number`; 0 skips none").AtLeast(0)
+			runner.Number(f, &s.Rounds, "rounds", 1, "how often each point is measured").AtMost(maxRounds)
+			runner.Number(f, &s.Window, "window", 4*time.Second, "how long each point is measured").AtLeast(100 * time.Millisecond)
+		},
+		Validate: s.validate,
+		Run:      s.introduce,
+		Tables:   tables,
+	}
+}
+
+// Config says where on an axis to measure, and what.
 type Config struct {
 	*runner.Runner
-	// Only names what is varied. Empty means everything.
-	Only []string
-	// Points replaces the usual points of the one thing that is varied.
+	// Points, if set, replace the usual points of the axis.
 	Points []int
-	// Mixes are the workloads at each point, in this order. Default put and get.
+	// Mixes are the workloads at each point, in this order.
 	Mixes []string
-	// Callers, if set, replaces the usual number of callers, unless that is what is varied.
+	// Callers, if set, replaces the usual number of callers, unless the axis varies them.
 	Callers int
-	// Most leaves out the points beyond it; 0 leaves out none.
+	// Most, if set, leaves out the points above it.
 	Most int
-	// Rounds is how often each point is measured. Default 1.
-	Rounds int
-	// Window is how long a point is measured. Default 4 s.
-	Window time.Duration
 }
 
 const maxRounds = 20
 
-func (c Config) withDefaults() Config {
-	if len(c.Only) == 0 {
-		c.Only = Names()
-	}
-	if len(c.Mixes) == 0 {
-		c.Mixes = []string{"put", "get"}
-	}
-	c.Mixes = distinct(c.Mixes)
-	c.Points = distinct(c.Points)
-	c.Rounds = cmp.Or(c.Rounds, 1)
-	c.Window = cmp.Or(c.Window, 4*time.Second)
-	return c
+var defaultMixes = []string{"put", "get"}
+
+// study holds the flags, and the report to which each axis adds its charts.
+type study struct {
+	Config
+	report *result.Study
 }
 
 // distinct keeps the first of equal values.
@@ -70,55 +86,38 @@ func distinct[T comparable](all []T) (kept []T) {
 	return kept
 }
 
-func (c Config) validate() error {
-	for _, mix := range c.Mixes {
+func (s *study) validate() error {
+	for _, mix := range s.Mixes {
 		if _, err := workload.ParseMix(mix); err != nil {
 			return err
 		}
 	}
-	for _, name := range c.Only {
-		if !slices.Contains(Names(), name) {
-			return fmt.Errorf("%q: choose of %s", name, strings.Join(Names(), ", "))
-		}
-	}
-	switch {
-	case len(c.Points) > 0 && len(c.Only) != 1:
+	if len(s.Points) > 0 && len(s.Only) != 1 {
 		return errors.New("--points needs one thing to vary: name it with --only")
-	case len(c.Points) > 0 && slices.Min(c.Points) < 1:
-		return fmt.Errorf("points %v: choose positive numbers", c.Points)
-	case c.Callers < 0:
-		return fmt.Errorf("%d callers: choose a positive number", c.Callers)
-	case c.Rounds < 1 || c.Rounds > maxRounds:
-		return fmt.Errorf("%d rounds: choose 1 to %d", c.Rounds, maxRounds)
-	case c.Window < 100*time.Millisecond:
-		return fmt.Errorf("a window of %v: choose 100ms at least", c.Window)
-	case c.Most < 0:
-		return fmt.Errorf("at most %d: choose a positive number", c.Most)
 	}
 	return nil
 }
 
-// Run varies one thing after the other.
-func Run(ctx context.Context, c Config) (*result.Study, error) {
-	all, err := measureAxes(ctx, c)
-	if err != nil {
-		return nil, err
-	}
-	c = c.withDefaults()
-	s := &result.Study{
+func (s *study) introduce(context.Context) (*result.Study, error) {
+	s.report = &result.Study{
 		Title: "How cost grows",
 		Intro: []string{
 			fmt.Sprintf("One thing is varied at a time; else there are %s keys with values of %d B, the Go client, 16 shards, three stores and a router. ",
 				report.Count(keys), valueBytes) + "Cost is user and system CPU time of all server processes per operation.",
 			fmt.Sprintf("Each point was measured for %v, %s; medians count. Ratios are taken round by round. The client runs on the same cores.",
-				c.Window, plural.Of(c.Rounds, "time")),
+				s.Window, plural.Of(s.Rounds, "time")),
 		},
 	}
-	for _, m := range all {
-		s.Tables = append(s.Tables, m.table())
-		s.Charts = append(s.Charts, m.charts()...)
+	return s.report, nil
+}
+
+func (s *study) vary(ctx context.Context, a axis) (result.Table, error) {
+	m := newMeasurement(s.Config, a)
+	if err := m.measure(ctx); err != nil {
+		return result.Table{}, err
 	}
-	return s, nil
+	s.report.Charts = append(s.report.Charts, m.charts()...)
+	return m.table(), nil
 }
 
 // Cells holds the rounds of each workload at each point.
@@ -130,35 +129,18 @@ type At struct {
 	Point int
 }
 
-// Measure varies one thing, and returns the figures instead of a report.
+// Measure varies the axis with this name, and returns the figures instead of a report.
 func Measure(ctx context.Context, c Config, varied string) (Cells, error) {
-	c.Only = []string{varied}
-	all, err := measureAxes(ctx, c)
-	if err != nil {
-		return nil, err
-	}
-	return all[0].cells, nil
-}
-
-func measureAxes(ctx context.Context, c Config) (all []*measurement, _ error) {
-	c = c.withDefaults()
-	if err := c.validate(); err != nil {
-		return nil, err
-	}
 	for _, a := range axes() {
-		if !slices.Contains(c.Only, a.name) {
-			continue
+		if a.name == varied {
+			m := newMeasurement(c, a)
+			return m.cells, m.measure(ctx)
 		}
-		m := newMeasurement(c, a)
-		if err := m.measure(ctx); err != nil {
-			return nil, err
-		}
-		all = append(all, m)
 	}
-	return all, nil
+	return nil, fmt.Errorf("there is no axis %q", varied)
 }
 
-// measurement is one axis under way.
+// measurement holds the results of one axis.
 type measurement struct {
 	Config
 	axis  axis
@@ -166,8 +148,12 @@ type measurement struct {
 }
 
 func newMeasurement(c Config, a axis) *measurement {
+	c.Mixes = distinct(c.Mixes)
+	if len(c.Mixes) == 0 {
+		c.Mixes = defaultMixes
+	}
 	if len(c.Points) > 0 {
-		a.points = slices.Sorted(slices.Values(c.Points))
+		a.points = slices.Sorted(slices.Values(distinct(c.Points)))
 	}
 	if c.Most > 0 {
 		a.points = slices.DeleteFunc(a.points, func(n int) bool { return n > c.Most })
@@ -281,7 +267,7 @@ func (m *measurement) table() result.Table {
 	return t
 }
 
-// verdict compares the cost at the two points that are asked about.
+// verdict says whether the cost has grown by more than the axis allows.
 func (m *measurement) verdict() string {
 	asked := m.axis.asked
 	if asked == nil {
@@ -328,7 +314,7 @@ type axis struct {
 	callers    int                     // 0 if they are varied
 	load       func(*load.Config, int) // nil: the load stays
 	flags      func(int) []string      // nil: one cluster serves all points
-	// asked compares the cost at two points; nil if nothing is asked of it.
+	// asked, if set, is the target for the growth of the cost.
 	asked *growth
 }
 
@@ -361,7 +347,7 @@ func axes() []axis {
 			name: "value", unit: "bytes of a value", points: []int{16, 128, 1 << 10, 8 << 10, 64 << 10}, callers: callers,
 			load: func(c *load.Config, n int) {
 				c.ValueBytes = n
-				// The same bytes for every size: a fifth of a gigabyte.
+				// Large values get fewer keys, so that the data stays within 200 MiB.
 				c.Keys = uint64(min(keys, 200<<20/n))
 			},
 		},
@@ -373,13 +359,4 @@ func axes() []axis {
 			asked: &growth{10_000, 1_000_000, 2},
 		},
 	}
-}
-
-// Names lists what can be varied.
-func Names() []string {
-	var names []string
-	for _, a := range axes() {
-		names = append(names, a.name)
-	}
-	return names
 }

@@ -1,15 +1,12 @@
 package sweep
 
 import (
-	"io"
 	"maps"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/miruvor/miruvor/tools/miruload/result"
-	"github.com/miruvor/miruvor/tools/miruload/runner"
 )
 
 // measured is a measurement of puts that cost as much as told at each point.
@@ -48,17 +45,5 @@ func TestGrowthComparesTheTwoSelectedPoints(t *testing.T) {
 	}
 	if said := measured("callers", map[int]float64{1: 30, 64: 50}).verdict(); said != "" {
 		t.Errorf("nothing is asked of callers, yet: %s", said)
-	}
-}
-
-func TestInvalidSweepsAreRefused(t *testing.T) {
-	for what, c := range map[string]Config{
-		"weather": {Only: []string{"weather"}}, "rounds": {Rounds: 21}, "window": {Window: time.Microsecond}, "at most": {Most: -1},
-		"--only": {Points: []int{16}}, "points": {Only: []string{"shards"}, Points: []int{0}}, "ycsb-a": {Mixes: []string{"fly"}},
-	} {
-		c.Runner = &runner.Runner{Out: io.Discard}
-		if _, err := Run(t.Context(), c); err == nil || !strings.Contains(err.Error(), what) {
-			t.Errorf("%s: %v", what, err)
-		}
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"slices"
 	"strings"
 
 	"github.com/redis/go-redis/v9"
@@ -40,8 +39,6 @@ func (s *study) hotKeys(ctx context.Context) (table result.Table, _ error) {
 		return result.Table{}, err
 	}
 	clients := []*redis.Client{s.openRedis(s.routers[0]), s.openRedis(s.routers[1])}
-	defer clients[0].Close()
-	defer clients[1].Close()
 	accounts, draw := numbered("hot/", hotAccounts), zipfian(s.HotCallers, hotAccounts)
 	newLoad := func(name string, routers int, transfer func(context.Context, *redis.Client, string, string) error) *runner.Load {
 		return &runner.Load{Name: name, Cluster: s.ours, Callers: s.HotCallers, Call: func(ctx context.Context, caller int) error {
@@ -54,26 +51,25 @@ func (s *study) hotKeys(ctx context.Context) (table result.Table, _ error) {
 	}
 	script, multi := newLoad("script, one router", 1, transferByScript), newLoad("MULTI, one router", 1, transferByMulti)
 	script2, multi2 := newLoad("script, two routers", 2, transferByScript), newLoad("MULTI, two routers", 2, transferByMulti)
-	if err := s.Compare(ctx, s.Rounds, s.Window, script, multi, script2, multi2); err != nil {
+	if err := s.Compare(ctx, script, multi, script2, multi2); err != nil {
 		return table, err
 	}
 	table = result.Table{
 		Title: "Transfers on hot keys", Numbers: 1,
 		Intro: fmt.Sprintf("%d Redis connections. A transfer is DECR and INCR of two of %s accounts without tags, with a zipfian distribution.",
 			s.HotCallers, report.Count(hotAccounts)),
-		Header: []string{"transfer", "per second", "p99", "CPU", "TRYAGAIN", "rate / script", "rate / one router"},
 	}
 	for _, row := range []struct{ of, script, oneRouter *runner.Load }{{script, nil, nil}, {multi, script, nil}, {script2, nil, script}, {multi2, script2, multi}} {
 		l := row.of
-		table.Rows = append(table.Rows, slices.Concat([]string{l.Name}, l.Cells(),
-			[]string{l.RefusedCell(), l.Ratio(row.script, runner.Sample.PerSecond), l.Ratio(row.oneRouter, runner.Sample.PerSecond)}))
+		runner.AddRow(&table, runner.Text("transfer", l.Name), l.Cell(runner.Rate), l.Cell(runner.P99), l.Cell(runner.CPU), l.Refusals(),
+			l.Ratio("rate / script", runner.Rate, row.script), l.Ratio("rate / one router", runner.Rate, row.oneRouter))
 	}
 	return table, runner.CheckSum(ctx, clients[0], accounts, 0)
 }
 
 // openRedis returns a pool with a connection for each caller, and without retries.
 func (s *study) openRedis(r cluster.Router) *redis.Client {
-	return redis.NewClient(runner.RedisOptions(r.Redis, max(s.Callers, s.HotCallers)))
+	return s.ConnectRedis(runner.RedisOptions(r.Redis, max(s.Callers, s.HotCallers)))
 }
 
 func markTryAgain(err error) error {

@@ -39,11 +39,8 @@ func (s *study) multiKey(ctx context.Context) (result.Table, error) {
 		Title: "MGET and MSET", Numbers: 1,
 		Intro: fmt.Sprintf("%d Redis connections, values of %d bytes, no conflicts. Half of the keys of an MGET are absent. "+
 			"The last columns compare with a router with --redis-multi-key=per-key.", s.Callers, len(value)),
-		Header: []string{"command", "per second", "p99", "CPU", "CPU with per-key", "CPU / per-key"},
 	}
 	atomically, perKey := s.openRedis(s.routers[0]), s.openRedis(s.perKey)
-	defer atomically.Close()
-	defer perKey.Close()
 	for i := 0; i < readKeys; i += 1000 {
 		if err := perKey.MSet(ctx, withValues(everySecond(toRead[i:i+1000]))...).Err(); err != nil {
 			return table, err
@@ -53,10 +50,11 @@ func (s *study) multiKey(ctx context.Context) (result.Table, error) {
 		for _, n := range keyCounts {
 			whole, parts := newLoad(atomically, n), newLoad(perKey, n)
 			parts.Name += ", per key"
-			if err := s.Compare(ctx, s.Rounds, s.Window, whole, parts); err != nil {
+			if err := s.Compare(ctx, whole, parts); err != nil {
 				return table, err
 			}
-			table.Rows = append(table.Rows, slices.Concat([]string{whole.Name}, whole.Cells(), []string{parts.CPUCell(), whole.Ratio(parts, runner.Sample.CPUMicros)}))
+			runner.AddRow(&table, runner.Text("command", whole.Name), whole.Cell(runner.Rate), whole.Cell(runner.P99), whole.Cell(runner.CPU),
+				parts.Cell(runner.CPU.As("CPU with per-key")), whole.Ratio("CPU / per-key", runner.CPU, parts))
 		}
 	}
 	return table, nil
@@ -89,7 +87,7 @@ func withValues(keys []string) (pairs []any) {
 	return pairs
 }
 
-// lockedReads counts the MGETs that take locks because writes have defeated their plain reads.
+// lockedReads counts the MGETs that take locks because their reads without locks have conflicted with writes.
 func (s *study) lockedReads(ctx context.Context) (result.Table, error) {
 	if err := s.startRouters(ctx); err != nil {
 		return result.Table{}, err
@@ -98,10 +96,8 @@ func (s *study) lockedReads(ctx context.Context) (result.Table, error) {
 		Title: "MGET beside writes", Numbers: 1,
 		Intro: "Half of the connections send the same MGETs. The others write single keys of the same set, with a zipfian distribution: " +
 			"of ten writes, one is a DEL, and one a SET that expires after 100 ms. Each row is one turn.",
-		Header: []string{"command", "per second", "writes per second", "took locks"},
 	}
 	c := s.openRedis(s.routers[0])
-	defer c.Close()
 	draw := zipfian(s.Callers, readKeys)
 	for _, n := range keyCounts {
 		var reads atomic.Int64
@@ -128,9 +124,9 @@ func (s *study) lockedReads(ctx context.Context) (result.Table, error) {
 			return table, err
 		}
 		mgets, seconds := float64(reads.Load()), t.Took.Seconds()
-		table.Rows = append(table.Rows, []string{
-			l.Name, report.Count(mgets / seconds), report.Count((float64(t.Calls) - mgets) / seconds), fmt.Sprintf("%.1f %%", 100*(after-before)/mgets),
-		})
+		runner.AddRow(&table, runner.Text("command", l.Name), runner.Text("per second", report.Count(mgets/seconds)),
+			runner.Text("writes per second", report.Count((float64(t.Calls)-mgets)/seconds)),
+			runner.Text("took locks", fmt.Sprintf("%.1f %%", 100*(after-before)/mgets)))
 	}
 	return table, nil
 }

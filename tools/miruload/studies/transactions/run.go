@@ -15,48 +15,54 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/runner"
 )
 
-// Config describes a run.
-type Config struct {
-	*runner.Runner
-	Etcd string // the program; empty leaves etcd out
-	// Callers each make one call at a time. HotCallers do so on hot keys.
-	Callers, HotCallers int
-	Window              time.Duration // of each measurement
-	Rounds              int
-	Only                runner.Only // names of tables
+// Study declares miruload transactions.
+func Study(r *runner.Runner) runner.Study {
+	s := &study{Runner: r}
+	return runner.Study{
+		Name:  "transactions",
+		Short: "Measure transactions over shards, beside those within a tag and beside etcd",
+		Long: `Starts a cluster and an etcd. Measures a transfer within a tag, over two shards
+and on etcd; MULTI and scripts on hot keys, by one router and by two; and atomic
+MGET and MSET beside those per key. Fails if a transfer is lost or half applied.`,
+		Flags: func(f *runner.Flags) {
+			f.StringVar(&s.Etcd, "etcd", "etcd", "`program` of etcd; empty leaves it out")
+			runner.Number(f, &s.Callers, "callers", 64, "concurrent clients").AtLeast(2)
+			runner.Number(f, &s.HotCallers, "hot-callers", 256, "concurrent clients on hot keys").AtLeast(2)
+			runner.Number(f, &s.Window, "window", 2500*time.Millisecond, "time of each measurement")
+			runner.Number(f, &s.Rounds, "rounds", 3, "measurements of each load")
+		},
+		Run: s.setUp,
+		Tables: []runner.Table{
+			{Name: "transfers", Measure: s.transfers},
+			{Name: "hot-keys", Measure: s.hotKeys},
+			{Name: "multi-key", Measure: s.multiKey},
+			{Name: "locked-reads", Measure: s.lockedReads},
+		},
+	}
 }
 
-// Tables names what Run measures, in its order.
-var Tables = []string{"transfers", "hot-keys", "multi-key", "locked-reads"}
-
-// study is one run.
+// study holds the flags, and the cluster that all tables use.
 type study struct {
-	Config
+	*runner.Runner
+	Etcd                string
+	Callers, HotCallers int
+
 	ours *cluster.Cluster
-	// Two routers with default flags, and one with --redis-multi-key=per-key.
+	// routers have default flags, and perKey has --redis-multi-key=per-key.
 	routers [2]cluster.Router
 	perKey  cluster.Router
 }
 
-// Run starts the clusters, measures each table, and stops them. After an error it returns the
-// tables that were complete.
-func Run(ctx context.Context, c Config) (*result.Study, error) {
-	if c.Callers < 2 || c.HotCallers < 2 || c.Rounds < 1 || c.Window <= 0 {
-		return nil, fmt.Errorf("--callers is %d, --hot-callers %d, --rounds %d and --window %v: give at least two callers, and positive values",
-			c.Callers, c.HotCallers, c.Rounds, c.Window)
-	}
-	if err := c.Only.Check(Tables); err != nil {
+func (s *study) setUp(ctx context.Context) (_ *result.Study, err error) {
+	if err := runner.CheckEtcd(s.Etcd); err != nil {
 		return nil, err
 	}
-	ours, err := c.StartMiruvor(ctx)
-	if err != nil {
+	if s.ours, err = s.StartMiruvor(ctx); err != nil {
 		return nil, err
 	}
-	s := &study{Config: c, ours: ours}
-	report := &result.Study{Title: "Transactions over shards", Intro: []string{fmt.Sprintf(
+	return &result.Study{Title: "Transactions over shards", Intro: []string{fmt.Sprintf(
 		"Three stores with 16 shards. The loads of a table take turns of %v, for %s. CPU is that of all servers. "+
-			"Figures are medians of the rounds, and ratios have the lowest and the highest in brackets.", c.Window, plural.Of(c.Rounds, "round"))}}
-	return c.Only.AddTables(ctx, report, Tables, s.transfers, s.hotKeys, s.multiKey, s.lockedReads)
+			"Figures are medians of the rounds, and ratios have the lowest and the highest in brackets.", s.Window, plural.Of(s.Rounds, "round"))}}, nil
 }
 
 // startRouters adds the routers for Redis clients, once. They start late, so that their idle CPU time

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"slices"
 	"strconv"
 	"time"
 
@@ -27,11 +26,10 @@ type pair struct {
 
 // transfers compares a Txn within a tag, over two shards, and on etcd.
 func (s *study) transfers(ctx context.Context) (table result.Table, _ error) {
-	kv, err := target.Open(ctx, "miruvor", target.Options{Endpoints: s.ours.Endpoints("miruvor")})
+	kv, err := s.ConnectGo(ctx, s.ours)
 	if err != nil {
 		return table, err
 	}
-	defer kv.Close()
 	tagged := transferLoad("within a tag", s.ours, kv, s.Callers, withinTag)
 
 	// With wal.sync=always, txn.sync has no effect.
@@ -39,16 +37,14 @@ func (s *study) transfers(ctx context.Context) (table result.Table, _ error) {
 	if err != nil {
 		return table, err
 	}
-	defer weak.Stop()
 	if err := weak.Set(ctx, "txn.sync", "off"); err != nil {
 		return table, err
 	}
-	time.Sleep(settingTakes) // stores do not report that they follow it
-	weakKV, err := target.Open(ctx, "miruvor", target.Options{Endpoints: weak.Endpoints("miruvor")})
+	time.Sleep(settingTakes) // Stores do not report that they have applied a setting.
+	weakKV, err := s.ConnectGo(ctx, weak)
 	if err != nil {
 		return table, err
 	}
-	defer weakKV.Close()
 	loads := []*runner.Load{
 		tagged, Transfers("over two shards", s.ours, kv, s.Callers),
 		Transfers("over two shards, wal.sync=interval and txn.sync off", weak, weakKV, s.Callers),
@@ -60,26 +56,24 @@ func (s *study) transfers(ctx context.Context) (table result.Table, _ error) {
 		if err != nil {
 			return table, err
 		}
-		defer theirs.Stop()
-		kv, err := target.Open(ctx, "etcd", target.Options{Endpoints: theirs.Endpoints("etcd")[:1]})
+		kv, err := s.Connect(ctx, "etcd", target.Options{Endpoints: theirs.Endpoints("etcd")[:1]})
 		if err != nil {
 			return table, err
 		}
-		defer kv.Close()
 		etcd = Transfers("etcd", theirs, kv, s.Callers)
 		loads = append(loads, etcd)
 	}
-	if err := s.Compare(ctx, s.Rounds, s.Window, loads...); err != nil {
+	if err := s.Compare(ctx, loads...); err != nil {
 		return table, err
 	}
 	table = result.Table{
 		Title: "Transfers without conflicts", Numbers: 1,
 		Intro: fmt.Sprintf("%d callers of a Go client. A transfer is one Txn that compares the values of two keys and replaces both. "+
 			"etcd's client talks to its leader.", s.Callers),
-		Header: []string{"transfer", "per second", "p99", "CPU", "CPU / within a tag", "CPU / etcd"},
 	}
 	for _, l := range loads {
-		table.Rows = append(table.Rows, slices.Concat([]string{l.Name}, l.Cells(), []string{l.Ratio(tagged, runner.Sample.CPUMicros), l.Ratio(etcd, runner.Sample.CPUMicros)}))
+		runner.AddRow(&table, runner.Text("transfer", l.Name), l.Cell(runner.Rate), l.Cell(runner.P99), l.Cell(runner.CPU),
+			l.Ratio("CPU / within a tag", runner.CPU, tagged), l.Ratio("CPU / etcd", runner.CPU, etcd))
 	}
 	return table, nil
 }
@@ -88,7 +82,7 @@ func withinTag(name string) pair {
 	return pair{from: []byte("{" + name + "}/0"), to: []byte("{" + name + "}/1")}
 }
 
-// overShards returns keys from both halves of the hashes.
+// overShards returns one key from each half of the hash space, so that the two are in different shards.
 func overShards(name string) pair {
 	p := pair{from: []byte(name + "/0")}
 	for n := 1; p.to == nil || partition.Of(p.from)>>31 == partition.Of(p.to)>>31; n++ {

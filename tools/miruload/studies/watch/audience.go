@@ -10,13 +10,14 @@ import (
 
 	hdr "github.com/HdrHistogram/hdrhistogram-go"
 
+	"github.com/miruvor/miruvor/tools/miruload/runner"
 	"github.com/miruvor/miruvor/tools/miruload/target"
 )
 
-// WrongEvents says that a watcher has missed an event, or got one twice or out of order.
-type WrongEvents struct{ what string }
-
-func (e WrongEvents) Error() string { return "safety violation: " + e.what }
+// wrongEvents says that a watcher has missed an event, or got one twice or out of order.
+func wrongEvents(format string, args ...any) error {
+	return runner.CheckError{Err: fmt.Errorf("safety violation: %s", fmt.Sprintf(format, args...))}
+}
 
 const (
 	// opening bounds the watches that are being established at once.
@@ -32,8 +33,8 @@ type audience struct {
 	scenario scenario
 	watchers int
 	origin   time.Time
-	written  []uint32      // by key, before the watches began
-	timeout  time.Duration // for a watch to begin, and for events after their put
+	written  []uint32      // The number of puts that each key had before the watches began.
+	timeout  time.Duration // A watch must begin, and an event must arrive, within this time.
 
 	expected int64
 	received atomic.Int64
@@ -94,11 +95,11 @@ func (a *audience) watch(kv target.Watcher, n int, ready chan<- struct{}) {
 		s, ok := stampOf(value)
 		at := s.key - first
 		if !ok || at < 0 || at >= keys {
-			a.fail(WrongEvents{fmt.Sprintf("watcher %d got a value that is not of its keys: %x", n, value)})
+			a.fail(wrongEvents("watcher %d got a value that is not of its keys: %x", n, value))
 			return
 		}
 		if s.number != seen[at]+1 {
-			a.fail(WrongEvents{fmt.Sprintf("watcher %d got put %d of %s after put %d", n, s.number, keyOf(s.key), seen[at])})
+			a.fail(wrongEvents("watcher %d got put %d of %s after put %d", n, s.number, keyOf(s.key), seen[at]))
 			return
 		}
 		seen[at]++
@@ -122,7 +123,7 @@ func (a *audience) await(ctx context.Context, puts int) error {
 		select {
 		case <-look.C:
 		case <-late:
-			return WrongEvents{fmt.Sprintf("%d of %d events have not arrived after %v", a.expected-a.received.Load(), a.expected, a.timeout)}
+			return wrongEvents("%d of %d events have not arrived after %v", a.expected-a.received.Load(), a.expected, a.timeout)
 		case <-a.ctx.Done():
 			return a.failure()
 		case <-ctx.Done():

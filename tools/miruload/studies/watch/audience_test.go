@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/miruvor/miruvor/tools/miruload/runner"
 	"github.com/miruvor/miruvor/tools/miruload/target"
 )
 
@@ -74,7 +75,7 @@ func TestWatchersFindPlantedLossesAndRepeats(t *testing.T) {
 			if c.says == "" && (err != nil || a.takeDelays().TotalCount() != a.expected) {
 				t.Errorf("%s, without a bug: %v", sc.name, err)
 			}
-			if c.says != "" && (!errors.As(err, new(WrongEvents)) || !strings.Contains(err.Error(), c.says)) {
+			if c.says != "" && (!errors.As(err, new(runner.CheckError)) || !strings.Contains(err.Error(), c.says)) {
 				t.Errorf("%s, %d copies of put %d: got %v, want %q", sc.name, c.copies, c.put, err, c.says)
 			}
 		}

@@ -30,15 +30,15 @@ const (
 	warmupDivisor = 5
 )
 
-func measure(ctx context.Context, c Config, s system, sc scenario) (m measurement, err error) {
-	running, err := s.start(ctx)
+func (s *study) measure(ctx context.Context, sys system, sc scenario) (m measurement, err error) {
+	running, err := sys.start(ctx)
 	if err != nil {
 		return m, err
 	}
 	defer running.Stop()
 	var connections []target.Watcher
-	for range 1 + min(c.Connections, c.Watchers) {
-		kv, err := target.Open(ctx, s.target, target.Options{Endpoints: running.Endpoints(s.target)[:1]})
+	for range 1 + min(s.Connections, s.Watchers) {
+		kv, err := target.Open(ctx, sys.target, target.Options{Endpoints: running.Endpoints(sys.target)[:1]})
 		if err != nil {
 			return m, err
 		}
@@ -46,14 +46,14 @@ func measure(ctx context.Context, c Config, s system, sc scenario) (m measuremen
 		connections = append(connections, kv.(target.Watcher))
 	}
 	w := newWriter(connections[0], sc)
-	if _, err := w.write(ctx, c.Window/warmupDivisor); err != nil {
+	if _, err := w.write(ctx, s.Window/warmupDivisor); err != nil {
 		return m, err
 	}
-	if m.alone, err = charge(running.Processes, func() (int, error) { return w.write(ctx, c.Window/aloneDivisor) }); err != nil {
+	if m.alone, err = charge(running.Processes, func() (int, error) { return w.write(ctx, s.Window/aloneDivisor) }); err != nil {
 		return m, err
 	}
 
-	a := newAudience(sc, c.Watchers, w)
+	a := newAudience(sc, s.Watchers, w)
 	defer a.stop()
 	if err := a.start(ctx, connections[1:]); err != nil {
 		return m, err
@@ -65,11 +65,11 @@ func measure(ctx context.Context, c Config, s system, sc scenario) (m measuremen
 		}
 		return puts, a.await(ctx, puts)
 	}
-	if _, err := deliver(c.Window / warmupDivisor); err != nil {
+	if _, err := deliver(s.Window / warmupDivisor); err != nil {
 		return m, err
 	}
 	a.takeDelays()
-	if m.watched, err = charge(running.Processes, func() (int, error) { return deliver(c.Window) }); err != nil {
+	if m.watched, err = charge(running.Processes, func() (int, error) { return deliver(s.Window) }); err != nil {
 		return m, err
 	}
 	m.delay = result.LatencyOf(a.takeDelays())

@@ -1,3 +1,8 @@
+// Package watch measures many watchers on one router, and on one server of etcd, in one run.
+//
+// A measurement starts a cluster and writes at a constant rate, first without watchers and then
+// with them. Each value names its key, its number among that key's puts, and when it was due. So
+// each watcher can tell the delay of an event, and whether one is missing or out of order.
 package watch
 
 import (
@@ -11,19 +16,37 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/runner"
 )
 
-// Config describes a run.
-type Config struct {
-	*runner.Runner
-	Etcd string // the program; empty leaves etcd out
+// Study declares miruload watch.
+func Study(r *runner.Runner) runner.Study {
+	s := &study{Runner: r}
+	return runner.Study{
+		Name:  "watch",
+		Short: "Measure many watchers on one router beside etcd",
+		Long: `Starts three stores with a router, and three servers of etcd, in turn. Measures
+the servers' CPU per event, their memory and the delay of events, with a key for
+each watcher and with one prefix for all. Exit code 6 if an event is missing,
+repeated or out of order.`,
+		Flags: func(f *runner.Flags) {
+			f.StringVar(&s.Etcd, "etcd", "etcd", "`program` of etcd; empty leaves it out")
+			runner.Number(f, &s.Watchers, "watchers", 10_000, "watches that are open at once").AtMost(maxWatchers)
+			runner.Number(f, &s.Connections, "connections", 100, "clients over which the watchers are spread")
+			runner.Number(f, &s.Rate, "rate", 2000, "puts per second when each watcher has its own key").AtMost(maxRate)
+			runner.Number(f, &s.PrefixRate, "prefix-rate", 2, "puts per second when all watchers follow one prefix").AtMost(maxRate)
+			f.DurationVar(&s.WriteInterval, "write-interval", 5*time.Millisecond, "also measure a router with this --write-interval; 0 leaves it out")
+			runner.Number(f, &s.Window, "window", 5*time.Second, "time of each measurement")
+			runner.Number(f, &s.Rounds, "rounds", 2, "measurements of each system and scenario")
+		},
+		Run: s.run,
+	}
+}
 
-	Watchers    int
-	Connections int // over which the watchers are spread
-	// Rate and PrefixRate are the puts per second with a key for each watcher, and with one prefix.
-	Rate, PrefixRate int
-	// WriteInterval, unless it is zero, adds a cluster whose router has that --write-interval.
-	WriteInterval time.Duration
-	Window        time.Duration
-	Rounds        int
+// study holds the flags.
+type study struct {
+	*runner.Runner
+	Etcd                  string
+	Watchers, Connections int
+	Rate, PrefixRate      int
+	WriteInterval         time.Duration
 }
 
 const (
@@ -33,36 +56,24 @@ const (
 	prefixKeys = 64
 )
 
-func (c Config) validate() error {
-	switch {
-	case c.Watchers < 1 || c.Watchers > maxWatchers:
-		return fmt.Errorf("--watchers is %d: give 1 to %d", c.Watchers, maxWatchers)
-	case min(c.Rate, c.PrefixRate) < 1 || max(c.Rate, c.PrefixRate) > maxRate:
-		return fmt.Errorf("--rate is %d and --prefix-rate is %d: give 1 to %d", c.Rate, c.PrefixRate, maxRate)
-	case c.Connections < 1 || c.Rounds < 1 || c.Window <= 0:
-		return fmt.Errorf("--connections is %d, --rounds is %d and --window is %v: give positive values", c.Connections, c.Rounds, c.Window)
-	}
-	return nil
-}
-
 // system is what is measured. Its clients use its first endpoint: the router, or etcd's leader.
 type system struct {
 	name, target string
 	start        func(context.Context) (*cluster.Cluster, error)
 }
 
-func (c Config) systems() []system {
+func (s *study) systems() []system {
 	ours := func(name string, flags ...string) system {
-		flags = append(flags, fmt.Sprint("--router-flag=--max-watches=", c.Watchers))
-		return system{name, "miruvor", func(ctx context.Context) (*cluster.Cluster, error) { return c.StartMiruvor(ctx, flags...) }}
+		flags = append(flags, fmt.Sprint("--router-flag=--max-watches=", s.Watchers))
+		return system{name, "miruvor", func(ctx context.Context) (*cluster.Cluster, error) { return s.StartMiruvor(ctx, flags...) }}
 	}
 	all := []system{ours("Miruvor")}
-	if c.WriteInterval != 0 {
-		flag := fmt.Sprint("--write-interval=", c.WriteInterval)
+	if s.WriteInterval != 0 {
+		flag := fmt.Sprint("--write-interval=", s.WriteInterval)
 		all = append(all, ours("Miruvor, "+flag, "--router-flag="+flag))
 	}
-	if c.Etcd != "" {
-		all = append(all, system{"etcd", "etcd", func(ctx context.Context) (*cluster.Cluster, error) { return c.StartEtcd(ctx, c.Etcd) }})
+	if s.Etcd != "" {
+		all = append(all, system{"etcd", "etcd", func(ctx context.Context) (*cluster.Cluster, error) { return s.StartEtcd(ctx, s.Etcd) }})
 	}
 	return all
 }
@@ -76,8 +87,8 @@ type scenario struct {
 	rate   int
 }
 
-func (c Config) scenarios() []scenario {
-	return []scenario{{"a key each", c.Watchers, false, c.Rate}, {"one prefix", prefixKeys, true, c.PrefixRate}}
+func (s *study) scenarios() []scenario {
+	return []scenario{{"a key each", s.Watchers, false, s.Rate}, {"one prefix", prefixKeys, true, s.PrefixRate}}
 }
 
 // cell is one scenario on one system, with a measurement for each round.
@@ -85,26 +96,26 @@ type cell struct {
 	scenario, system string
 }
 
-// Run measures each scenario on each system, on a new cluster each time. It fails with a
-// [WrongEvents] if a watcher does not get exactly its events.
-func Run(ctx context.Context, c Config) (*result.Study, error) {
-	if err := c.validate(); err != nil {
+// run measures each scenario on each system, on a new cluster each time. It fails with a
+// [runner.CheckError] if a watcher does not get exactly its events.
+func (s *study) run(ctx context.Context) (*result.Study, error) {
+	if err := runner.CheckEtcd(s.Etcd); err != nil {
 		return nil, err
 	}
 	cells := map[cell][]measurement{}
-	systems := c.systems()
-	for round := range c.Rounds {
-		for _, sc := range c.scenarios() {
-			for _, s := range systems {
-				c.Say("round %d of %d: %s: %s", round+1, c.Rounds, sc.name, s.name)
-				m, err := measure(ctx, c, s, sc)
+	systems := s.systems()
+	for round := range s.Rounds {
+		for _, sc := range s.scenarios() {
+			for _, sys := range systems {
+				s.Say("round %d of %d: %s: %s", round+1, s.Rounds, sc.name, sys.name)
+				m, err := s.measure(ctx, sys, sc)
 				if err != nil {
-					return nil, fmt.Errorf("%s on %s: %w", sc.name, s.name, err)
+					return nil, fmt.Errorf("%s on %s: %w", sc.name, sys.name, err)
 				}
-				cells[cell{sc.name, s.name}] = append(cells[cell{sc.name, s.name}], m)
+				cells[cell{sc.name, sys.name}] = append(cells[cell{sc.name, sys.name}], m)
 			}
 		}
 		slices.Reverse(systems)
 	}
-	return study(c, cells), nil
+	return s.report(cells), nil
 }

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/miruvor/miruvor/tools/miruload/runner"
 	"github.com/miruvor/miruvor/tools/miruload/target"
 )
 
@@ -21,11 +22,11 @@ const (
 
 func keyOf(index int) []byte { return fmt.Appendf(nil, "%s%08d", keyPrefix, index) }
 
-// stamp is what a value says.
+// stamp is the content of a value. It lets a watcher check the order and the delay of an event.
 type stamp struct {
 	key    int
-	number uint32        // of the put among those of its key, from 1
-	due    time.Duration // since writer.origin
+	number uint32        // The puts of each key are numbered from 1.
+	due    time.Duration // When the put was due, counted from writer.origin.
 }
 
 func (s stamp) value() []byte {
@@ -89,10 +90,8 @@ func (w *writer) write(ctx context.Context, window time.Duration) (int, error) {
 // put waits until due. If an earlier put has made it late, that counts as delay; a late timer does not.
 func (w *writer) put(ctx context.Context, key int, due time.Time) error {
 	if wait := time.Until(due); wait > 0 {
-		select {
-		case <-time.After(wait):
-		case <-ctx.Done():
-			return ctx.Err()
+		if err := runner.Sleep(ctx, wait); err != nil {
+			return err
 		}
 		due = time.Now()
 	}

@@ -1,6 +1,7 @@
 package failover
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"math"
@@ -10,6 +11,7 @@ import (
 	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/tools/miruload/report"
 	"github.com/miruvor/miruvor/tools/miruload/result"
+	"github.com/miruvor/miruvor/tools/miruload/runner"
 )
 
 // Targets for the 99th percentile over all shards.
@@ -18,8 +20,8 @@ const (
 	wantedPlanned = 50 * time.Millisecond
 )
 
-// study builds the report of the rounds.
-func (r *run) study() *result.Study {
+// report builds the report of the rounds.
+func (r *run) report() *result.Study {
 	s := &result.Study{}
 	what, wanted := "Time to the first acknowledged write", wantedKilled
 	if r.Planned {
@@ -40,7 +42,7 @@ func (r *run) study() *result.Study {
 	return s
 }
 
-// sorted are the figures of all shards of all rounds.
+// sorted returns the outages of all shards of all rounds.
 func (r *run) sorted() []time.Duration {
 	var all []time.Duration
 	for _, one := range r.rounds {
@@ -107,3 +109,24 @@ func at(sorted []time.Duration, share float64) time.Duration {
 func inMillis(d time.Duration) float64 { return d.Seconds() * 1e3 }
 
 func millis(d time.Duration) string { return report.Micros(d.Microseconds()) }
+
+// Outages sums up how long shards could not be written.
+type Outages struct {
+	Count         int
+	P50, P99, Max time.Duration
+	Errors        int64 // The number of failed writes of the probers.
+}
+
+// Measure kills a leader this many times under the default load, and returns figures instead of a report.
+func Measure(ctx context.Context, base *runner.Runner, kills int) (Outages, error) {
+	r := &run{Runner: base, Kills: kills, Callers: defaultCallers}
+	if err := r.measure(ctx); err != nil {
+		return Outages{}, err
+	}
+	all := r.sorted()
+	o := Outages{Count: len(all), P50: at(all, 0.5), P99: at(all, 0.99), Max: at(all, 1)}
+	for _, one := range r.rounds {
+		o.Errors += one.failures()
+	}
+	return o, nil
+}

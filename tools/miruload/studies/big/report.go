@@ -10,10 +10,10 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/result"
 )
 
-// study builds the report of the phases.
-func (r *run) study() *result.Study {
+// report builds the report of the phases.
+func (r *run) report() *result.Study {
 	seen := r.watcher.samples()
-	s := &result.Study{
+	return &result.Study{
 		Title: report.Count(float64(r.Keys)) + " keys on three stores",
 		Intro: []string{
 			fmt.Sprintf("Keys of %d B with values of %d B, 16 shards, %s of the Go client. Each key is kept three times.", r.KeyBytes, r.ValueBytes, plural.Of(r.Callers, "caller")),
@@ -24,7 +24,6 @@ func (r *run) study() *result.Study {
 		Tables: []result.Table{r.figures(seen)},
 		Charts: charts(seen),
 	}
-	return s
 }
 
 func (r *run) when() string {
@@ -64,7 +63,7 @@ func (r *run) figures(seen []sample) result.Table {
 	return t
 }
 
-// charts draw what the watcher saw. Rates are of ten seconds.
+// charts draws the watcher's samples. A rate is the mean of the last ten seconds.
 func charts(seen []sample) []result.Chart {
 	const mib = 1 << 20
 	rate := result.Chart{Title: "Keys loaded per second, over time", X: "seconds", Y: "keys per second"}

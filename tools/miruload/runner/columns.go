@@ -1,0 +1,93 @@
+package runner
+
+import (
+	"fmt"
+
+	"github.com/miruvor/miruvor/tools/miruload/report"
+	"github.com/miruvor/miruvor/tools/miruload/result"
+)
+
+// Cell is the text of a row in one column. It carries the column's title, so that a table's header
+// always matches its rows.
+type Cell struct{ Column, Text string }
+
+// Text returns a cell that shows no measurement, such as the name of a row.
+func Text(column, text string) Cell { return Cell{column, text} }
+
+// AddRow appends a row to a table, and takes the header from its cells.
+func AddRow(t *result.Table, cells ...Cell) {
+	t.Header = nil
+	var row []string
+	for _, c := range cells {
+		t.Header = append(t.Header, c.Column)
+		row = append(row, c.Text)
+	}
+	t.Rows = append(t.Rows, row)
+}
+
+// Column is a figure that each round yields. T is the measurement of one round.
+type Column[T any] struct {
+	Title  string
+	Of     func(T) float64
+	Format func(float64) string
+}
+
+// The columns of a Load.
+var (
+	Rate = Column[Sample]{"per second", Sample.PerSecond, report.Count}
+	P50  = Column[Sample]{"p50", func(s Sample) float64 { return float64(s.p50.Microseconds()) }, FormatLatency}
+	P99  = Column[Sample]{"p99", func(s Sample) float64 { return float64(s.p99.Microseconds()) }, FormatLatency}
+	CPU  = Column[Sample]{"CPU", Sample.CPUMicros, FormatCPU}
+)
+
+// FormatLatency writes microseconds in the unit that fits them.
+func FormatLatency(micros float64) string { return report.Micros(int64(micros)) }
+
+// FormatCPU writes microseconds with three digits.
+func FormatCPU(micros float64) string { return report.Figure(micros) + " us" }
+
+// As returns the column with another title.
+func (c Column[T]) As(title string) Column[T] {
+	c.Title = title
+	return c
+}
+
+// Median returns the median of the rounds.
+func (c Column[T]) Median(rounds []T) float64 {
+	var values []float64
+	for _, round := range rounds {
+		values = append(values, c.Of(round))
+	}
+	return result.SpreadOf(values).Median
+}
+
+// Cell shows the median of the rounds.
+func (c Column[T]) Cell(rounds []T) Cell { return Cell{c.Title, c.Format(c.Median(rounds))} }
+
+// Cell shows the median of the load's samples.
+func (l *Load) Cell(c Column[Sample]) Cell { return c.Cell(l.Samples) }
+
+// Ratio divides a figure by that of another load, round by round, so that a machine whose speed varies
+// affects both alike. The cell shows the median and the range, or a dash if there is no other load.
+func (l *Load) Ratio(title string, c Column[Sample], base *Load) Cell {
+	if base == nil || base == l {
+		return Cell{title, "-"}
+	}
+	var ratios []float64
+	for round, sample := range l.Samples {
+		if by := c.Of(base.Samples[round]); by > 0 {
+			ratios = append(ratios, c.Of(sample)/by)
+		}
+	}
+	s := result.SpreadOf(ratios)
+	return Cell{title, fmt.Sprintf("%.2f (%.2f to %.2f)", s.Median, s.Min, s.Max)}
+}
+
+// Refusals shows how many calls returned ErrTryAgain in all rounds.
+func (l *Load) Refusals() Cell {
+	refused := 0
+	for _, sample := range l.Samples {
+		refused += sample.refused
+	}
+	return Cell{"TRYAGAIN", fmt.Sprint(refused)}
+}
