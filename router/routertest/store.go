@@ -72,8 +72,12 @@ func (s *Store) Kill() {
 	}
 }
 
-// Serve answers each message with one message, without those answers that the
-// script keeps back.
+// fullMessageBytes ends a message of answers. The answers to many gets of large values could otherwise
+// exceed the limit of a message, which breaks the stream at each retry.
+const fullMessageBytes = 1 << 20
+
+// Serve answers each message with one message, or with several if the answers are large. It leaves out
+// those answers that the script keeps back.
 func (s *Store) Serve(stream grpc.BidiStreamingServer[kvpb.Requests, kvpb.Responses]) error {
 	var sending sync.Mutex
 	send := func(answers *kvpb.Responses) error {
@@ -88,7 +92,7 @@ func (s *Store) Serve(stream grpc.BidiStreamingServer[kvpb.Requests, kvpb.Respon
 			return err
 		}
 		s.cluster.messages.Add(1)
-		answers := &kvpb.Responses{}
+		var answers []*kvpb.Response
 		for _, r := range message.Requests {
 			if r.GetFeedPage() != nil {
 				go s.servePage(stream.Context(), r, send)
@@ -102,14 +106,25 @@ func (s *Store) Serve(stream grpc.BidiStreamingServer[kvpb.Requests, kvpb.Respon
 			}
 			if answer := s.cluster.Answer(s.ID, r); answer != nil {
 				answer.Id = r.Id
-				answers.Responses = append(answers.Responses, answer)
+				answers = append(answers, answer)
 			}
 		}
-		if len(answers.Responses) == 0 {
-			continue
-		}
-		if err := send(answers); err != nil {
+		if err := sendInMessages(answers, send); err != nil {
 			return err
 		}
 	}
+}
+
+func sendInMessages(answers []*kvpb.Response, send func(*kvpb.Responses) error) error {
+	for len(answers) > 0 {
+		n := 0
+		for size := 0; n < len(answers) && size < fullMessageBytes; n++ {
+			size += answers[n].SizeVT()
+		}
+		if err := send(&kvpb.Responses{Responses: answers[:n]}); err != nil {
+			return err
+		}
+		answers = answers[n:]
+	}
+	return nil
 }
