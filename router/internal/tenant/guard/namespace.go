@@ -80,14 +80,20 @@ func (g *Guard) Throttles(namespace string) bool {
 }
 
 // openView returns the view of a caller while authentication is off. Users then have no rights, but
-// their namespaces hold: applications must not fall together into the root. It needs c.mu.
+// their namespaces hold: applications must not fall together into the root. For that reason it refuses
+// wrong credentials if a selection leaves the namespace to them. It needs c.mu.
 func (c *Caller) openView(s *state) *view {
-	if len(s.policy.Record().Namespaces) == 0 {
+	credentialsSelect := c.credentials != nil && c.selection != nil && c.selection.Namespace == ""
+	if len(s.policy.Record().Namespaces) == 0 && !credentialsSelect {
 		return s.open
 	}
 	known := c.guard.identify(s, c.credentials, c.certificate)
 	switch {
 	case errors.Is(known.err, access.ErrBusy):
+		return known
+	case known.err != nil && credentialsSelect:
+		known.err = fmt.Errorf("%w; they choose the namespace of the database, also while authentication is off: "+
+			"correct them, name the namespace, or send none for the root", known.err)
 		return known
 	case known.err != nil || known.namespace == nil:
 		return s.open

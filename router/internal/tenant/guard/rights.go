@@ -23,7 +23,7 @@ func (c *Caller) Authorize(action string, r *kvpb.Request) *kvpb.ErrorDetail {
 func (c *Caller) AuthorizePart(action string, r *kvpb.Request, part Part) *kvpb.ErrorDetail {
 	k := c.begin(action)
 	k.part = part
-	if k.err == nil && k.user == nil && len(k.accounts) == 0 && !k.needsFullKeys() {
+	if k.err == nil && k.user == nil && len(k.accounts) == 0 {
 		return nil
 	}
 	if d := rightsByKind[request.KindOf(r)](k, r); d != nil {
@@ -228,21 +228,21 @@ func reveals(w *write.Write) bool {
 }
 
 func (k check) key(need access.Right, key []byte) *kvpb.ErrorDetail {
-	if k.forgotSelection(key) {
-		return k.refuseWithoutSelection(describeKey(key))
-	}
 	if k.allows(func(u *access.User) bool { return u.Key(need, key) }) {
 		return nil
+	}
+	if k.forgotSelection(key) {
+		return k.refuseWithoutSelection(describeKey(key))
 	}
 	return k.denyKey(need, key)
 }
 
 func (k check) span(need access.Right, s Span) *kvpb.ErrorDetail {
-	if k.forgotSelection(s.Start) {
-		return k.refuseWithoutSelection(s.String())
-	}
 	if k.allows(func(u *access.User) bool { return s.coveredBy(spansOf(u, need)) }) {
 		return nil
+	}
+	if k.forgotSelection(s.Start) {
+		return k.refuseWithoutSelection(s.String())
 	}
 	start, end := k.keys.PlainRange(s.Start, s.End)
 	return k.denyShowing(need, s.String(), Span{start, end}.String())

@@ -90,17 +90,14 @@ func (s *selection) keysIn(namespace *pdpb.Namespace, policy *access.Policy) *pl
 	return plainkeys.New(access.NamespaceOf(namespace).Database(s.Database), policy.HasKeyspaces())
 }
 
-// needsFullKeys reports whether a user of a namespace uses gRPC or HTTP without a selection.
-func (k check) needsFullKeys() bool {
-	if k.namespace == nil || k.keys != nil || k.caller.defaultNamespace != "" {
+// forgotSelection reports whether a user of a namespace has sent a key of the root's database 0 by gRPC
+// or HTTP without a selection. It only chooses the message of a refusal.
+func (k check) forgotSelection(key []byte) bool {
+	if k.namespace == nil || k.keys != nil || keyspace.Reserved(key) {
 		return false
 	}
 	return k.caller.listener == "grpc" || k.caller.listener == "http"
 }
-
-// forgotSelection reports whether such a user has sent a key of the root's database 0. The router
-// refuses it also while authentication is off, because the application would silently work in the root.
-func (k check) forgotSelection(key []byte) bool { return k.needsFullKeys() && !keyspace.Reserved(key) }
 
 func (k check) refuseWithoutSelection(target string) *kvpb.ErrorDetail {
 	name := k.namespace.Name
