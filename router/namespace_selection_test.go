@@ -16,6 +16,8 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/encoding/prototext"
 
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/keyspace/plainkeys"
 	"github.com/miruvor/miruvor/internal/security/access"
 	pd "github.com/miruvor/miruvor/pd/client"
@@ -170,14 +172,14 @@ func TestASelectionGrantsNothingAndRefusalsNamePlainKeys(t *testing.T) {
 	}
 }
 
-func TestAUserOfANamespaceCannotUseTheRootWhileAuthenticationIsOff(t *testing.T) {
+func TestAUserOfANamespaceCanUseAllKeysWhileAuthenticationIsOff(t *testing.T) {
 	token, secret := access.NewToken("t")
 	h := openWith(t, &pdpb.AccessPolicy{
 		Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED, Namespaces: []*pdpb.Namespace{{Name: "shop", Id: 1}},
 		Users: []*pdpb.User{{Name: "tenant", Namespace: "shop", Tokens: []*pdpb.Secret{secret}}},
 	})
-	if _, err := h.kv.Put(withToken(t, token), &kvpb.PutRequest{Key: []byte("k")}); !strings.Contains(fmt.Sprint(err), "--namespace shop") {
-		t.Errorf("a plain key: %v", err)
+	if _, err := h.kv.Put(withToken(t, token), &kvpb.PutRequest{Key: []byte("root")}); err != nil {
+		t.Errorf("a key of the root: %v", err)
 	}
 	if _, err := h.kv.Put(withToken(t, token), &kvpb.PutRequest{Key: []byte(ownKey), Value: []byte("v")}); err != nil {
 		t.Errorf("a full key: %v", err)
@@ -185,6 +187,76 @@ func TestAUserOfANamespaceCannotUseTheRootWhileAuthenticationIsOff(t *testing.T)
 	if got := scannedKeys(t, h.clientWith(t, client.Options{Token: token, Database: 3}), client.Range{}); !slices.Equal(got, []string{"k"}) {
 		t.Errorf("database 3 has %q", got)
 	}
+	if got := scannedKeys(t, h.clientWith(t, client.Options{Token: token}), client.Range{}); !slices.Equal(got, []string{"root", ownKey}) {
+		t.Errorf("the cluster has %q", got)
+	}
+}
+
+func TestWrongCredentialsDoNotSelectTheRootWhileAuthenticationIsOff(t *testing.T) {
+	removed, _ := access.NewToken("t")
+	root, secret := access.NewToken("t")
+	for _, namespaces := range [][]*pdpb.Namespace{{{Name: "shop", Id: 1}}, nil} {
+		h := openWith(t, &pdpb.AccessPolicy{
+			Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED, Namespaces: namespaces,
+			Users: []*pdpb.User{{Name: "root", Tokens: []*pdpb.Secret{secret}}},
+		})
+		get := &kvpb.GetRequest{Key: []byte("k")}
+		if _, err := h.kv.Get(selecting(withToken(t, removed), "", "0"), get); reasonOf(t, err) != kvpb.Reason_REASON_UNAUTHENTICATED {
+			t.Errorf("a wrong token and a database: %v", err)
+		}
+		allowed := map[string]context.Context{
+			"a right token and a database": selecting(withToken(t, root), "", "0"),
+			"only a database":              selecting(t.Context(), "", "0"),
+			"only a wrong token":           withToken(t, removed),
+		}
+		if namespaces != nil {
+			allowed["a wrong token and a namespace"] = selecting(withToken(t, removed), "shop", "0")
+		}
+		for name, ctx := range allowed {
+			if _, err := h.kv.Get(ctx, get); err != nil {
+				t.Errorf("%s: %v", name, err)
+			}
+		}
+	}
+}
+
+func TestACompleteScanOfTheRootHasNoPageToken(t *testing.T) {
+	h := openWith(t, &pdpb.AccessPolicy{Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED})
+	h.put(t, "a", "v")
+	h.put(t, "b", "v")
+	for _, query := range []string{"", "&reverse", "&limit=3"} {
+		if p := getPage(t, h, "/v1/scan?database=0"+query); len(p.Records) != 2 || p.Token != "" {
+			t.Errorf("%q: %+v", query, p)
+		}
+	}
+	if got := scannedKeys(t, h.clientWith(t, client.Options{PlainKeys: true}), client.Range{}); !slices.Equal(got, []string{"a", "b"}) {
+		t.Errorf("by gRPC: %q", got)
+	}
+}
+
+func TestAWatchOfTheRootReadsNoKeyOfANamespace(t *testing.T) {
+	h := openWith(t, &pdpb.AccessPolicy{Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED, Namespaces: []*pdpb.Namespace{{Name: "shop", Id: 1}}})
+	large := strings.Repeat("v", 100_000) // a watch reads such a value with a get
+	h.put(t, ownKey, large)
+	h.put(t, "a", "v")
+	h.Play(func(_ ident.StoreID, r *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {
+		page := r.GetScanPage()
+		scanned := page != nil && keyspace.Range{Start: page.Start, End: page.End}.Contains([]byte(ownKey))
+		if scanned || string(r.GetGet().GetKey()) == ownKey {
+			t.Errorf("the router has sent %v", r)
+		}
+		return nil, false
+	})
+	ctx := selecting(t.Context(), "", "0")
+	live := h.beginWatch(ctx, t, &kvpb.WatchRequest{WithState: true})
+	live.want("a=v")
+	live.awaitToken()
+	token := live.token
+	h.put(t, ownKey, large)
+	neighbour := "x" + ownKey // it has the same tag, so its change follows in the same shard
+	h.put(t, neighbour, "v")
+	live.want(neighbour + "=v")
+	h.beginWatch(ctx, t, &kvpb.WatchRequest{ResumeToken: token}).want(neighbour + "=v")
 }
 
 func TestOpenRangesStayInsideTheirDatabase(t *testing.T) {

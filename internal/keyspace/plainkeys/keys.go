@@ -177,7 +177,8 @@ func (k *Keyspace) removeFromPrevious(w writeResponse) {
 	}
 }
 
-// FullWatch returns the request for the full keys. It does not change its argument.
+// FullWatch returns the request for the full keys. It does not change its argument. The watch must
+// leave out the keys of other databases, as Divide says.
 func (k *Keyspace) FullWatch(r *kvpb.WatchRequest) (full *kvpb.WatchRequest, d *kvpb.ErrorDetail) {
 	if k == nil {
 		return r, nil
@@ -190,14 +191,11 @@ func (k *Keyspace) FullWatch(r *kvpb.WatchRequest) (full *kvpb.WatchRequest, d *
 	return full, d
 }
 
-// PlainChanges returns the changes of this database with plain keys. It reuses the slice, but copies
+// PlainChanges gives changes of this database their plain keys. It reuses the slice, but copies
 // each change, because all watches of a key share it.
 func (k *Keyspace) PlainChanges(changes []*kvpb.Change) []*kvpb.Change {
-	if k == nil {
+	if k == nil || len(k.prefix) == 0 {
 		return changes
-	}
-	if len(k.prefix) == 0 {
-		return slices.DeleteFunc(changes, func(c *kvpb.Change) bool { return k.hides(c.Key) })
 	}
 	for i, c := range changes {
 		changes[i] = &kvpb.Change{

@@ -19,7 +19,7 @@ func (k *Keyspace) Scan(r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error
 	if k == nil {
 		return scan(r, send)
 	}
-	if parts, divided := k.divide(r.Prefix, r.Start, r.End); divided {
+	if parts, divided := k.Divide(r.Prefix, r.Start, r.End); divided {
 		return scanParts(parts, r, send, scan)
 	}
 	r.Prefix, r.Start, r.End = k.fullBounds(r.Prefix, r.Start, r.End)
@@ -43,7 +43,7 @@ func (k *Keyspace) DeleteRange(r *kvpb.DeleteRangeRequest, report func(*kvpb.Del
 	if k == nil {
 		return remove(r, report)
 	}
-	if parts, divided := k.divide(r.Prefix, r.Start, r.End); divided {
+	if parts, divided := k.Divide(r.Prefix, r.Start, r.End); divided {
 		return deleteParts(parts, r, report, remove)
 	}
 	r.Prefix, r.Start, r.End = k.fullBounds(r.Prefix, r.Start, r.End)
@@ -72,12 +72,12 @@ func (k *Keyspace) PlainRange(start, end []byte) (plainStart, plainEnd []byte) {
 	return k.PlainKey(start), k.PlainKey(end)
 }
 
-// divide returns the parts of a range of the root's database 0 that lie between the keys of other
+// Divide returns the parts of a range of the root's database 0 that lie between the keys of other
 // databases. It reports false if the range needs no division.
 //
-// A call runs the parts in turn. Its page token is the index of a part, followed by that part's token.
-func (k *Keyspace) divide(prefix, start, end []byte) (parts []keyspace.Range, divided bool) {
-	if !k.hidesReserved || len(prefix) > 0 && len(start)+len(end) > 0 {
+// A scan or deletion runs the parts in turn. Its page token is the index of a part, followed by that part's token.
+func (k *Keyspace) Divide(prefix, start, end []byte) (parts []keyspace.Range, divided bool) {
+	if k == nil || !k.hidesReserved || len(prefix) > 0 && len(start)+len(end) > 0 {
 		return nil, false
 	}
 	whole := keyspace.Range{Start: start, End: end}
@@ -115,7 +115,8 @@ func scanParts(parts []keyspace.Range, r *kvpb.ScanRequest, send func(*kvpb.Scan
 		return err
 	}
 	var sent uint64
-	for i := first; i < len(parts) && (r.Limit == 0 || sent < r.Limit); i++ {
+	var lastToken []byte
+	for i := first; i < len(parts); i++ {
 		part := proto.CloneOf(r)
 		part.Prefix, part.Start, part.End, part.PageToken = nil, parts[i].Start, parts[i].End, token
 		if r.Limit > 0 {
@@ -124,12 +125,16 @@ func scanParts(parts []keyspace.Range, r *kvpb.ScanRequest, send func(*kvpb.Scan
 		err := scan(part, func(m *kvpb.ScanResponse) error {
 			sent += uint64(len(m.Records))
 			m.NextPageToken = joinToken(i, m.NextPageToken, len(parts))
+			lastToken = m.NextPageToken
 			return send(m)
 		})
-		if err != nil {
+		if err != nil || r.Limit > 0 && sent >= r.Limit {
 			return err
 		}
 		token = nil
+	}
+	if len(lastToken) > 0 { // the parts after the last record were empty
+		return send(&kvpb.ScanResponse{})
 	}
 	return nil
 }

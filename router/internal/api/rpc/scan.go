@@ -41,7 +41,10 @@ func (s *service) streamScan(stream grpc.ServerStream, run func(send func(*kvpb.
 
 // sendScanned charges a message with a large record: gRPC may keep it after the scan has ended.
 func (s *service) sendScanned(stream grpc.ServerStream, m *kvpb.ScanResponse) error {
-	size := len(m.Records[len(m.Records)-1].Value) // a large one ends its message
+	size := 0
+	if n := len(m.Records); n > 0 {
+		size = len(m.Records[n-1].Value) // a large one ends its message
+	}
 	if size <= scan.MessageBytes {
 		return stream.SendMsg(m)
 	}

@@ -15,7 +15,7 @@ import (
 
 // idleMember returns a live watch of all keys, as start leaves it.
 func idleMember(s *shared, cursors []*cursor) *member {
-	all, _ := selectionOf(&kvpb.WatchRequest{})
+	all, _ := selectionOf(&kvpb.WatchRequest{}, nil)
 	w := s.hub.newWatch(s.hub.trusted, all, Sink{Budget: s.stream.Budget}, s)
 	var ranges []partition.Range
 	for _, c := range cursors {

@@ -5,6 +5,8 @@ import (
 	"encoding/binary"
 	"hash/crc32"
 
+	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/internal/keyspace/plainkeys"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 	"github.com/miruvor/miruvor/shard/command"
@@ -17,10 +19,13 @@ type selection struct {
 	// prefix begins all its keys. If exact, it is the only one. If whole, all that begin so are selected.
 	prefix       []byte
 	exact, whole bool
-	hashes       partition.Range
+	// skipsReserved is set for a watch of the root's database 0 whose span includes other databases.
+	skipsReserved bool
+	hashes        partition.Range
 }
 
-func selectionOf(r *kvpb.WatchRequest) (selection, *kvpb.ErrorDetail) {
+// selectionOf takes a request with full keys, and the keyspace that its client has selected, if any.
+func selectionOf(r *kvpb.WatchRequest, keys *plainkeys.Keyspace) (selection, *kvpb.ErrorDetail) {
 	ways := min(1, len(r.Key)) + min(1, len(r.Prefix)) + min(1, len(r.Start)+len(r.End))
 	longest := max(len(r.Key), len(r.Prefix), len(r.Start), len(r.End))
 	switch {
@@ -43,7 +48,8 @@ func selectionOf(r *kvpb.WatchRequest) (selection, *kvpb.ErrorDetail) {
 		s.span = guard.Span{Start: r.Start, End: r.End}
 		s.prefix = commonPrefix(r.Start, r.End)
 	}
-	s.whole = bytes.Equal(s.span.Start, s.prefix) && bytes.Equal(s.span.End, kvpb.PrefixEnd(s.prefix))
+	_, s.skipsReserved = keys.Divide(nil, s.span.Start, s.span.End)
+	s.whole = !s.skipsReserved && bytes.Equal(s.span.Start, s.prefix) && bytes.Equal(s.span.End, kvpb.PrefixEnd(s.prefix))
 	if s.exact || len(partition.Tag(s.prefix)) < len(s.prefix) { // all its keys have one hash
 		hash := partition.Of(s.prefix)
 		s.hashes = partition.Range{First: hash, Last: hash}
@@ -60,6 +66,9 @@ func commonPrefix(a, b []byte) []byte {
 }
 
 func (s *selection) holds(key []byte) bool {
+	if s.skipsReserved && keyspace.Reserved(key) {
+		return false
+	}
 	return bytes.Compare(key, s.span.Start) >= 0 && (len(s.span.End) == 0 || bytes.Compare(key, s.span.End) < 0)
 }
 

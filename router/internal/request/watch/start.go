@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 	"github.com/miruvor/miruvor/shard/partition"
@@ -138,11 +139,7 @@ func markOf(marks []mark, hash partition.Hash) mark {
 func (w *watch) readState(send func(*kvpb.ScanResponse) error) error {
 	s, c := &w.selection, &w.hub.config
 	if !s.exact {
-		scan := &kvpb.ScanRequest{Start: s.span.Start, End: s.span.End, KeysOnly: w.keysOnly, WithTypes: true}
-		if len(s.prefix) > 0 && s.whole {
-			scan = &kvpb.ScanRequest{Prefix: s.prefix, KeysOnly: w.keysOnly, WithTypes: true} // with a whole tag it asks one shard
-		}
-		return c.Scan(w.ctx, scan, send)
+		return w.scanState(send)
 	}
 	responses := make(chan *kvpb.Response, 1)
 	get := &kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: s.prefix, OmitValue: w.keysOnly, WithTypes: true}}}
@@ -156,4 +153,22 @@ func (w *watch) readState(send func(*kvpb.ScanResponse) error) error {
 		return nil
 	}
 	return send(&kvpb.ScanResponse{Records: []*kvpb.Record{{Key: s.prefix, Value: got.Value, Version: got.Version, ExpiryMs: got.ExpiryMs, Type: got.Type}}})
+}
+
+// scanState is readState for a prefix or a range.
+func (w *watch) scanState(send func(*kvpb.ScanResponse) error) error {
+	s, scan := &w.selection, w.hub.config.Scan
+	if len(s.prefix) > 0 && s.whole { // with a whole tag, a scan of a prefix asks one shard
+		return scan(w.ctx, &kvpb.ScanRequest{Prefix: s.prefix, KeysOnly: w.keysOnly, WithTypes: true}, send)
+	}
+	ranges, divided := w.keys.Divide(nil, s.span.Start, s.span.End)
+	if !divided {
+		ranges = []keyspace.Range{keyspace.Range(s.span)}
+	}
+	for _, r := range ranges {
+		if err := scan(w.ctx, &kvpb.ScanRequest{Start: r.Start, End: r.End, KeysOnly: w.keysOnly, WithTypes: true}, send); err != nil {
+			return err
+		}
+	}
+	return nil
 }

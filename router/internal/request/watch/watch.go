@@ -100,7 +100,7 @@ func (h *Hub) open(ctx context.Context, r *kvpb.WatchRequest, sink Sink, stream 
 	if d != nil {
 		return nil, d
 	}
-	selected, d := selectionOf(r)
+	selected, d := selectionOf(r, keys)
 	if d != nil {
 		return nil, d
 	}
