@@ -98,6 +98,8 @@ type Client struct {
 	warned  sync.Map         // the warnings that were logged
 	hotKeys hotKeys          // of Transact
 	closed  atomic.Bool
+	// selection is nil if the client uses full keys.
+	selection *selection
 	// metCollection makes scans ask for types, which a router of release 0.2 refuses. No such router runs
 	// in a cluster that has collections.
 	metCollection atomic.Bool
@@ -131,7 +133,7 @@ func Open(ctx context.Context, routers string, o Options) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &Client{options: o, tokens: tokens, window: budget.NewWindow(writeWindowBytes)}
+	c := &Client{options: o, tokens: tokens, selection: selection, window: budget.NewWindow(writeWindowBytes)}
 	if !o.NoSession {
 		c.session = session.New(rand.Uint64())
 	}
@@ -143,7 +145,7 @@ func Open(ctx context.Context, routers string, o Options) (*Client, error) {
 		}
 		c.routers = append(c.routers, e)
 	}
-	if err := c.connect(ctx, selection); err != nil {
+	if err := c.connect(ctx); err != nil {
 		c.Close()
 		return nil, err
 	}
@@ -166,11 +168,11 @@ func split(routers string) ([]string, error) {
 
 // connect reaches a router and tries the credentials, if there are any. Other failures are
 // left to the first call, which retries them.
-func (c *Client) connect(ctx context.Context, selection *selection) error {
+func (c *Client) connect(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, c.options.Timeout)
 	defer cancel()
 	e, err := c.reach(ctx)
-	if err == nil && selection != nil {
+	if err == nil && c.selection != nil {
 		return c.confirmSelection(ctx)
 	}
 	if err != nil || c.options.authorization() == "" && c.options.TokenSource == nil {

@@ -34,7 +34,10 @@ type fake struct {
 func newData() *fsmtest.Store { return fsmtest.NewStore(fsmtest.Options{}) }
 
 // serve starts a fake router on the address, a free one if it is empty.
-func serve(d *fsmtest.Store, addr string) *fake {
+func serve(d *fsmtest.Store, addr string) *fake { return serveWith(d, addr, func(*fake) {}) }
+
+// serveWith lets register add services to the router.
+func serveWith(d *fsmtest.Store, addr string, register func(*fake)) *fake {
 	if addr == "" {
 		addr = "127.0.0.1:0"
 	}
@@ -48,6 +51,7 @@ func serve(d *fsmtest.Store, addr string) *fake {
 	}
 	kvpb.RegisterKVServer(f.server, f)
 	healthpb.RegisterHealthServer(f.server, health.NewServer())
+	register(f)
 	go func() { _ = f.server.Serve(f.pausable) }()
 	return f
 }

@@ -93,6 +93,15 @@ func (s *selection) checkRouter(ctx context.Context, router kvpb.KVClient) error
 	return nil
 }
 
+// skipOldRouter returns the error of a failed attempt. Once any router has confirmed the selection, one
+// that is too old for it counts as unreachable, so that the call waits for the others.
+func (s *selection) skipOldRouter(failed *Error, router *endpoint) *Error {
+	if s == nil || s.confirmed.Load() == nil || !isOldRouter(failed.cause) {
+		return failed
+	}
+	return failure(nil, kvpb.Reason_REASON_SHUTTING_DOWN, "router %s is unavailable: %s", router.addr, tooOldMessage)
+}
+
 // confirmSelection returns once a router has accepted the credentials and the selection.
 func (c *Client) confirmSelection(ctx context.Context) error {
 	err := c.callUnary(ctx, "connect", resumable, probe)
@@ -107,6 +116,8 @@ func probe(ctx context.Context, router kvpb.KVClient) error {
 	return err
 }
 
+const tooOldMessage = "the router is too old for the options Namespace and Database: upgrade it, or use full keys"
+
 func tooOldForSelection(cause error) error {
-	return failure(cause, kvpb.Reason_REASON_UNIMPLEMENTED, "the router is too old for the options Namespace and Database: upgrade it, or use full keys")
+	return failure(cause, kvpb.Reason_REASON_UNIMPLEMENTED, "%s", tooOldMessage)
 }

@@ -93,7 +93,7 @@ func (c *Client) Watch(ctx context.Context, w Watch) iter.Seq2[Event, error] {
 			if err == nil {
 				return
 			}
-			failed := explainWatch(ctx, err)
+			failed := c.selection.skipOldRouter(explainWatch(ctx, err), s.router)
 			c.tokens.replaceRefused(ctx, failed, s.token, time.Now().Add(c.options.Timeout))
 			if !s.mayRetry(ctx, failed) {
 				yield(Event{}, failed)

@@ -53,7 +53,7 @@ func (p *watchdog) begin(ctx context.Context) (_ context.Context, router kvpb.KV
 
 // attemptFailed returns the error of the last attempt, and replaces its token if that was refused.
 func (p *watchdog) attemptFailed(ctx context.Context, err error) *Error {
-	failed := explain(ctx, err)
+	failed := p.client.selection.skipOldRouter(explain(ctx, err), p.router)
 	p.client.tokens.replaceRefused(ctx, failed, p.token, p.deadline(ctx))
 	return failed
 }
