@@ -207,9 +207,16 @@ func TestGetsOfACollectionFailAloneOrShowItsType(t *testing.T) {
 	h.put(t, "s", "v")
 	mustLoad(t, c, "h", hashPiece(0, 1, true))
 	both := [][]byte{[]byte("s"), []byte("h")}
+	selected := h.clientWith(t, client.Options{PlainKeys: true})
 	for _, options := range [][]client.ReadOption{nil, {client.OneMoment()}} {
-		if got := c.BatchGet(t.Context(), both, options...); string(got[0].Record.Value) != "v" || !got[1].Found || got[1].Record.Type != client.TypeHash {
+		if got := c.BatchGet(t.Context(), both, options...); string(got[0].Record.Value) != "v" || !errors.Is(got[1].Err, client.ErrWrongType) {
 			t.Errorf("got %+v", got)
+		}
+		if got := c.BatchGet(t.Context(), both, append(options, client.WithTypes())...); !got[1].Found || got[1].Record.Type != client.TypeHash {
+			t.Errorf("with types: %+v", got)
+		}
+		if got := selected.BatchGet(t.Context(), both, options...); !got[1].Found || got[1].Record.Type != client.TypeHash {
+			t.Errorf("with a selection: %+v", got)
 		}
 		got, err := h.kv.BatchGet(t.Context(), &kvpb.BatchGetRequest{Keys: both, OneMoment: options != nil})
 		if err != nil || !got.Answers[0].GetValue().GetFound() || !got.Answers[1].GetError().GetWrongType() {
@@ -219,6 +226,22 @@ func TestGetsOfACollectionFailAloneOrShowItsType(t *testing.T) {
 	empty := client.Txn{If: []client.Comparison{client.Compare(both[0], client.IfPresent()), client.Compare(both[1], client.IfValue(nil))}}
 	if got, err := c.Txn(t.Context(), empty); err != nil || got.Succeeded {
 		t.Errorf("a collection equals the empty string: %+v, %v", got, err)
+	}
+}
+
+func TestAnHTTPBatchGetsACollectionOnlyWithTypesOrASelection(t *testing.T) {
+	h := open(t, 2, router.Config{})
+	mustLoad(t, h.goClient(t), "h", hashPiece(0, 1, true))
+	for _, c := range []struct{ query, field, want string }{
+		{"", "", `"wrong_type":true`},
+		{"", `"with_types":true,`, `"type":"hash"`},
+		{"?database=0", "", `"type":"hash"`},
+		{"?database=0", `"with_types":false,`, `"wrong_type":true`},
+	} {
+		status, body := h.web(t, "POST", "/v1/batch"+c.query, `{`+c.field+`"operations":[{"op":"get","key":"h"}]}`)
+		if status != http.StatusOK || !strings.Contains(body, c.want) {
+			t.Errorf("%+v: %d %s", c, status, body)
+		}
 	}
 }
 

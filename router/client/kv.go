@@ -83,7 +83,7 @@ func OmitValue() ReadOption { return func(o *readOptions) { o.omitValue = true }
 
 // OneMoment makes [Client.BatchGet] read all keys at the same moment, so that it never sees a part
 // of a transaction. It is then a [Txn] of gets: it has that call's limits, cannot be stale, and
-// fails as a whole.
+// fails as a whole, except with [ErrWrongType].
 func OneMoment() ReadOption { return func(o *readOptions) { o.oneMoment = true } }
 
 // Get reads a key. Unless Stale is given, it sees every write acknowledged before the call.
@@ -110,19 +110,20 @@ func foundRecord(key []byte, got *kvpb.GetResponse) Record {
 const batchWidth = 256
 
 // BatchGet returns one answer per key, in order. Each read is linearizable, but together they
-// are a snapshot only with [OneMoment]. A collection is found with its [Record.Type] and a nil Value.
+// are a snapshot only with [OneMoment].
+//
+// The answer for a collection is [ErrWrongType]. With [WithTypes], or if the client has selected a
+// namespace or a database, a collection is found with its [Record.Type] and a nil Value.
 func (c *Client) BatchGet(ctx context.Context, keys [][]byte, options ...ReadOption) []Answer {
 	var o readOptions
 	for _, option := range options {
 		option(&o)
 	}
-	withTypes := append(slices.Clip(options), WithTypes()) // only if needed: a router of release 0.2 refuses it
+	if c.selection != nil {
+		options = append(slices.Clip(options), WithTypes())
+	}
 	if o.oneMoment && len(keys) > 0 {
-		answers := c.getAtOneMoment(ctx, keys, options)
-		if errors.Is(answers[0].Err, ErrWrongType) {
-			return c.getAtOneMoment(ctx, keys, withTypes)
-		}
-		return answers
+		return c.getAtOneMoment(ctx, keys, options)
 	}
 	answers := make([]Answer, len(keys))
 	var group errgroup.Group
@@ -131,9 +132,6 @@ func (c *Client) BatchGet(ctx context.Context, keys [][]byte, options ...ReadOpt
 		group.Go(func() error {
 			a := &answers[i]
 			a.Record, a.Found, a.Err = c.Get(ctx, key, options...)
-			if errors.Is(a.Err, ErrWrongType) {
-				a.Record, a.Found, a.Err = c.Get(ctx, key, withTypes...)
-			}
 			return nil // errors are reported per key
 		})
 	}
@@ -148,7 +146,9 @@ func (c *Client) getAtOneMoment(ctx context.Context, keys [][]byte, options []Re
 	}
 	result, err := c.Txn(ctx, Txn{Then: gets})
 	for _, got := range result.Outcomes {
-		err = cmp.Or(err, got.Err)
+		if !errors.Is(got.Err, ErrWrongType) {
+			err = cmp.Or(err, got.Err)
+		}
 	}
 	answers := make([]Answer, len(keys))
 	for i := range answers {
@@ -157,7 +157,7 @@ func (c *Client) getAtOneMoment(ctx context.Context, keys [][]byte, options []Re
 			continue
 		}
 		got := result.Outcomes[i]
-		answers[i] = Answer{Record: got.Record, Found: got.Found}
+		answers[i] = Answer{Record: got.Record, Found: got.Found, Err: got.Err}
 	}
 	return answers
 }

@@ -189,7 +189,7 @@ func (d *goDriver) batchGet(ctx context.Context, s sdkStep) (sdkResult, error) {
 	for _, key := range s.Keys {
 		keys = append(keys, []byte(key))
 	}
-	var options []client.ReadOption
+	options := []client.ReadOption{client.WithTypes()}
 	if s.OneMoment {
 		options = append(options, client.OneMoment())
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 
+	"github.com/miruvor/miruvor/internal/keyspace/plainkeys"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
@@ -34,9 +35,17 @@ func (h *handler) batch(w http.ResponseWriter, r *http.Request) {
 }
 
 func (h *handler) executeBatch(ctx context.Context, w http.ResponseWriter, b *batch) {
-	if d := b.authorizeReads(guard.From(ctx)); d != nil { // before the writes run
+	caller := guard.From(ctx)
+	keys, d := caller.Keyspace("batch_get")
+	if d == nil {
+		d = b.authorizeReads(caller, keys) // before the writes run
+	}
+	if d != nil {
 		refuse(w, d)
 		return
+	}
+	if !b.hasWithTypes {
+		b.withTypes = keys != nil // programs with full keys rely on the error for a collection
 	}
 	response, err := b.execute(ctx, h.config.KV)
 	if err != nil {
@@ -67,6 +76,8 @@ type batch struct {
 	writesAt  []int
 	reads     [][]byte
 	readsAt   []int
+
+	hasWithTypes bool // the body has the field with_types
 }
 
 // parseBatch refuses the whole body if any part of it is invalid.
@@ -74,7 +85,7 @@ func parseBatch(body []byte, maxValueBytes int64) (*batch, *kvpb.ErrorDetail) {
 	if d := checkJSON(body, "batch"); d != nil {
 		return nil, d
 	}
-	b := &batch{withTypes: true}
+	b := &batch{}
 	var operations jsonValue
 	err := jsonValue(bytes.TrimSpace(body)).fields(func(name string, v jsonValue) (err error) {
 		switch name {
@@ -83,6 +94,7 @@ func parseBatch(body []byte, maxValueBytes int64) (*batch, *kvpb.ErrorDetail) {
 		case "one_moment":
 			b.oneMoment, err = v.bool()
 		case "with_types":
+			b.hasWithTypes = true
 			b.withTypes, err = v.bool()
 		case "operations":
 			operations = v
@@ -134,11 +146,7 @@ func (b *batch) add(i int, v jsonValue, maxValueBytes int64) *kvpb.ErrorDetail {
 	return nil
 }
 
-func (b *batch) authorizeReads(caller *guard.Caller) *kvpb.ErrorDetail {
-	keys, d := caller.Keyspace("batch_get")
-	if d != nil {
-		return d
-	}
+func (b *batch) authorizeReads(caller *guard.Caller, keys *plainkeys.Keyspace) *kvpb.ErrorDetail {
 	reads, d := keys.FullKeys(b.reads)
 	if d != nil {
 		return d
