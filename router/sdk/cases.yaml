@@ -430,7 +430,7 @@
     - {call: scan, prefix: __db}
     - {call: next, count: 1, want: {items: []}}
 
-- name: collections are read, and never pass for strings
+- name: collections are read, and their records have a type
   steps:
     - {call: load, key: "@h", type: hash, elements: [[f, größe], [g, ""]], by: go}
     - {call: load, key: "@l", type: list, elements: [[b], [a], [b]], by: go}

@@ -6,7 +6,7 @@ import type * as pb from "./kv_pb.js";
 import { encodeStale, encodeTxn, encodeWrite, type Get, type Txn, toBytes, type Write } from "./ops.js";
 import {
   BatchError,
-  decodeValue,
+  decodeGet,
   decodeWrite,
   failed,
   type KeyValue,
@@ -29,7 +29,7 @@ export async function get(
     deadline,
   );
   if (answer.case !== "get") throw mismatch();
-  return answer.value.found ? decodeValue(key, answer.value) : undefined;
+  return decodeGet(key, answer.value);
 }
 
 /** Reads keys of any type in one transaction. */
@@ -101,7 +101,7 @@ function decodeTxnAnswer(op: Get | Write, answer: pb.TxnAnswer["is"] | undefined
       return withJSON({
         applied: false,
         version: 0n,
-        record: answer.value.found ? decodeValue(toBytes(op.key), answer.value) : undefined,
+        record: decodeGet(toBytes(op.key), answer.value),
       });
     default:
       throw mismatch();

@@ -134,7 +134,7 @@ export class Contender {
   async #attempt(): Promise<Claim | undefined> {
     let sent = startStopwatch();
     let put = await this.#put("absent");
-    if (!put.applied && put.previous?.type === "string" && put.previous.value.equals(this.owner)) {
+    if (!put.applied && put.previous?.value.equals(this.owner)) {
       // An earlier attempt has created the key, at a time that is not known.
       this.#uncertain = true;
       sent = startStopwatch();

@@ -5,7 +5,10 @@ import * as pb from "./kv_pb.js";
 
 /** A key's value at one version. */
 export class KeyValue {
-  /** "string", or the type of a Redis collection, whose value and text throw a RefusedError with wrongType. */
+  /**
+   * "string", or the type of a Redis collection. Its value is empty, and in the result of batchGet its value and text
+   * throw a RefusedError with wrongType.
+   */
   type = "string";
   /** The value was left out: a previous one for its size, that of an event because a later one follows. */
   valueOmitted = false;
@@ -88,11 +91,17 @@ export function failed(error: MiruvorError): Outcome {
 }
 
 /** Copies the value, which would otherwise keep its whole message in memory. */
-export function decodeValue(key: Buffer, r: pb.GetResponse | pb.Record | pb.Change, isRemoval = false): KeyValue {
+function decodeValue(key: Buffer, r: pb.GetResponse | pb.Record | pb.Change): KeyValue {
   const record = new KeyValue(key, Buffer.from(r.value), r.version, decodeExpiry(r.expiryMs));
-  if (r.type === pb.ValueType.STRING) return record;
   record.type = decodeType(r.type);
-  return isRemoval ? record : Object.defineProperty(record, "value", { enumerable: false, get: refuseValue });
+  return record;
+}
+
+export function decodeGet(key: Buffer, got: pb.GetResponse): KeyValue | undefined {
+  if (!got.found) return undefined;
+  const record = decodeValue(key, got);
+  if (record.type === "string") return record;
+  return Object.defineProperty(record, "value", { enumerable: false, get: refuseValue });
 }
 
 /** Keeps a collection from passing for an empty string. */
@@ -108,8 +117,8 @@ export function decodeExpiry(ms: bigint): Date | undefined {
   return ms ? new Date(Number(ms)) : undefined;
 }
 
-export function decodeRecord(r: pb.Record | pb.Change, isRemoval = false): KeyValue {
-  const record = decodeValue(Buffer.from(r.key), r, isRemoval);
+export function decodeRecord(r: pb.Record | pb.Change): KeyValue {
+  const record = decodeValue(Buffer.from(r.key), r);
   record.valueOmitted = r.valueOmitted;
   return record;
 }

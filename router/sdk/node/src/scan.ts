@@ -34,7 +34,7 @@ export async function* scan(cluster: Cluster, options: ScanOptions): AsyncGenera
         const encoded = toBinary(pb.ScanRequestSchema, request);
         for await (const message of cluster.stream("Scan", encoded, span.traceparent, options.signal)) {
           const { records, nextPageToken } = fromBinary(pb.ScanResponseSchema, message);
-          yield* records.map((record) => decodeRecord(record));
+          yield* records.map(decodeRecord);
           if (nextPageToken.length === 0 || (request.limit && request.limit <= records.length)) return;
           request.pageToken = nextPageToken;
           if (request.limit) request.limit -= BigInt(records.length);

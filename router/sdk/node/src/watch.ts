@@ -116,7 +116,7 @@ export class Watch {
     for (const change of message.changes) {
       const kind =
         change.kind === pb.ChangeKind.DELETE ? "delete" : change.kind === pb.ChangeKind.EXPIRE ? "expire" : "put";
-      const record = decodeRecord(change, kind !== "put");
+      const record = decodeRecord(change);
       if (!this.#isRepeat(record)) events.push({ kind, record });
     }
     if (message.resumeToken.length === 0) return events;

@@ -59,7 +59,13 @@ function recordResult(record: miruvor.KeyValue | undefined): object {
   return { found: true, value: text.slice(0, 100), length: value.length, version, expires: !!expiry };
 }
 
+/** For scans and watches, in which the value of a collection is empty. */
 function describeValue(record: miruvor.KeyValue): string {
+  return record.type === "string" ? record.text : `<${record.type}>${record.text}`;
+}
+
+/** For batchGet, in which the value of a collection throws an error. */
+function describeBatchValue(record: miruvor.KeyValue): string {
   try {
     return record.text;
   } catch {
@@ -137,7 +143,7 @@ const calls: Record<string, (step: Step) => Promise<unknown>> = {
   expire: async (s) => outcomeResult(await kv.expire(s.key, s.ttl_ms ?? null)),
   increment: async (s) => ({ sum: await kv.increment(s.key, BigInt(s.delta), options(s)) }),
   batch_get: async (s) => ({
-    values: (await kv.batchGet(s.keys, { oneMoment: s.one_moment })).map((r) => r && describeValue(r)),
+    values: (await kv.batchGet(s.keys, { oneMoment: s.one_moment })).map((r) => r && describeBatchValue(r)),
   }),
   async get_collection(s) {
     const collection = await kv.getCollection(s.key);

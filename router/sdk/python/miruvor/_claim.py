@@ -73,7 +73,7 @@ class Contender:
     async def _attempt(self) -> "AsyncClaim | None":
         sent = _Stopwatch()
         put = await self._put(Absent())
-        if not put.applied and put.previous and put.previous.type == "string" and put.previous.value == self.owner:
+        if not put.applied and put.previous and put.previous.value == self.owner:
             # An earlier attempt has created the key, at a time that is not known.
             sent = _Stopwatch()
             put = await self._put(Value(self.owner))

@@ -20,7 +20,8 @@ class Record:
     # Grows with every change of the key.
     version: int
     expiry: datetime | None = None
-    # "string", or the type of a Redis collection, whose value and text raise a RefusedError with wrong_type.
+    # "string", or the type of a Redis collection. Its value is empty, and in the result of batch_get
+    # its value and text raise a RefusedError with wrong_type.
     type: str = "string"
     # The value was left out: a previous one for its size, that of an event because a later one follows.
     value_omitted: bool = False
@@ -32,7 +33,7 @@ class Record:
 
 
 class _CollectionRecord(Record):
-    """The record of a collection, which must not pass for an empty string."""
+    """The record of a collection in the result of batch_get, which must not pass for an empty string."""
 
     __slots__ = ()
 
@@ -115,9 +116,8 @@ def decode_type(number: int) -> str:
     return _TYPES.get(number, "unknown")
 
 
-def decode_record(r: pb.Record | pb.Change, is_removal: bool = False) -> Record:
-    kind = Record if r.type == pb.VALUE_TYPE_STRING or is_removal else _CollectionRecord
-    return kind(r.key, r.value, r.version, decode_expiry(r.expiry_ms), decode_type(r.type), r.value_omitted)
+def decode_record(r: pb.Record | pb.Change) -> Record:
+    return Record(r.key, r.value, r.version, decode_expiry(r.expiry_ms), decode_type(r.type), r.value_omitted)
 
 
 def decode_get(key: bytes, got: pb.GetResponse) -> Record | None:

@@ -82,8 +82,7 @@ class Watch:
             events.append(Event("reset"))
         for change in message.changes:
             if not self._is_repeat(change):
-                record = decode_record(change, change.kind in _REMOVALS)
-                events.append(Event(_REMOVALS.get(change.kind, "put"), record))
+                events.append(Event(_REMOVALS.get(change.kind, "put"), decode_record(change)))
         if not message.resume_token:
             return events
         self._request.resume_token = message.resume_token

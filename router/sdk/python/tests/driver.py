@@ -66,6 +66,12 @@ def record_result(record: miruvor.Record | None) -> Json:
 
 
 def describe_value(record: miruvor.Record) -> str:
+    """For scans and watches, in which the value of a collection is empty."""
+    return record.text if record.type == "string" else f"<{record.type}>{record.text}"
+
+
+def describe_batch_value(record: miruvor.Record) -> str:
+    """For batch_get, in which the value of a collection raises an error."""
     try:
         return record.text
     except miruvor.RefusedError:
@@ -155,7 +161,7 @@ class Driver:
 
     def batch_get(self, step: Json) -> Json:
         records = self.kv.batch_get(step["keys"], one_moment="one_moment" in step)
-        return {"values": [record and describe_value(record) for record in records]}
+        return {"values": [record and describe_batch_value(record) for record in records]}
 
     def get_collection(self, step: Json) -> Json:
         collection = self.kv.get_collection(step["key"])
