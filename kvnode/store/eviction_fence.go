@@ -11,14 +11,16 @@ import "sync"
 //
 //   - an earlier revision;
 //   - a revision that the driver has had before its records were restored from an older copy;
-//   - every revision until the driver has named one, because a restarted store may have missed a change.
+//   - until the driver has named a revision to a restarted store, one that is earlier than another router's.
 //
-// An outage of the driver thus stops no eviction on a running store. It is safe for concurrent use.
+// An outage of the driver thus stops no eviction. It is safe for concurrent use.
 type EvictionFence struct {
 	mu sync.Mutex
 	// current is the revision that the driver has named last, and highest is the highest that it has named.
 	// Both are zero before the first.
 	current, highest uint64
+	// highestAsked is the highest revision that routers have sent before the driver has named one.
+	highestAsked uint64
 }
 
 // SetRevision records the driver's revision of the access policy. It ignores zero, which a response without a
@@ -36,5 +38,9 @@ func (f *EvictionFence) SetRevision(revision uint64) {
 func (f *EvictionFence) admits(revision uint64) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.current != 0 && (revision == f.current || revision > f.highest)
+	if f.current == 0 {
+		f.highestAsked = max(f.highestAsked, revision)
+		return revision == f.highestAsked
+	}
+	return revision == f.current || revision > f.highest
 }

@@ -85,8 +85,12 @@ func storeData(t *testing.T, target, raftLog string) {
 	}
 }
 
-// storedCacheFields makes the hash of the stored cache large enough to have nodes.
-const storedCacheFields = 2000
+const (
+	// storedCacheFields makes the hash of the stored cache large enough to have nodes.
+	storedCacheFields = 2000
+	// storedCacheBytes is the size of that hash, with its key and the overhead of its elements.
+	storedCacheBytes = 41899
+)
 
 // storeCache leaves a namespace with an eviction policy, keyspace events and counters.
 func (c *cluster) storeCache() {
@@ -108,9 +112,8 @@ func (c *cluster) storeCache() {
 // expectStoredCache checks what storeCache has left.
 func (c *cluster) expectStoredCache() {
 	c.t.Helper()
-	expectText(c.t, c.ctl("namespace", "show", "stored-cache"), "volatile-lru", "xE")
-	bytes := len("{__ns:stored-cache__}0:hash") + storedCacheFields*len("0000value!")
-	c.expectCounters("stored-cache", bytes)
+	expectText(c.t, c.ctl("namespace", "show", "stored-cache"), "volatile-lru", "events      Ex")
+	c.expectCounters("stored-cache", storedCacheBytes)
 }
 
 // storeChain follows further writes: new, changed and deleted keys, and an edit of a large collection.
