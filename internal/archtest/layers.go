@@ -52,14 +52,15 @@ var neighbours = map[string][]string{
 	"router/internal/tenant/keycount":  {"router/internal/tenant/guard", "router/routing/routes"},
 	"router/internal/tenant/load":      {"router/internal/tenant/keycount", "router/internal/tenant/guard", "router/routing/routes"},
 	"router/routing/parts":             {"router/routing/routes"},
-	"router/internal/redis/resp":       {"router/internal/redis/commands", "router/internal/redis/wire", "router/internal/tenant/keycount", "router/internal/redis/execute", "router/internal/redis/optimistic", "router/internal/redis/pubsub", "router/internal/tenant/guard", "router/internal/tenant/load", "router/internal/redis/script", "router/internal/redis/tracking", "router/routing/transact"},
 	"router/internal/redis/optimistic": {"router/internal/redis/readahead", "router/internal/redis/scheduler", "router/routing/transact"},
+	"router/internal/redis/resp":       {"router/internal/redis/eval", "router/internal/tenant/fairlru", "router/internal/redis/commands", "router/internal/redis/wire", "router/internal/tenant/keycount", "router/internal/redis/execute", "router/internal/redis/optimistic", "router/internal/redis/pubsub", "router/internal/tenant/guard", "router/internal/tenant/load", "router/internal/redis/script", "router/internal/redis/tracking", "router/routing/transact"},
 	"router/internal/api/rest":         {"router/internal/tenant/guard", "router/internal/tenant/load", "router/internal/request/tracing", "router/internal/request/watch"},
 	"router/routing/retry":             {"router/routing/parts", "router/routing/routes"},
 	"router/routing/transact":          {"router/routing/parts", "router/routing/routes"},
 	"router/internal/request/watch":    {"router/internal/request/dispatch", "router/internal/tenant/guard"},
 
 	"router/internal/redis/commands": {"router/internal/redis/wire", "router/internal/redis/optimistic", "router/internal/tenant/guard"},
+	"router/internal/redis/eval":     {"router/internal/redis/wire", "router/internal/redis/commands", "router/internal/redis/optimistic", "router/internal/redis/pubsub", "router/internal/redis/script", "router/internal/tenant/fairlru", "router/internal/tenant/guard"},
 	"router/internal/redis/sentinel": {"router/internal/redis/wire", "router/internal/redis/commands", "router/internal/redis/pubsub", "router/internal/tenant/guard", "router/internal/tenant/load"},
 
 	"internal/backup":   {"internal/backup", "internal/bulk"},

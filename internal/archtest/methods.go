@@ -17,7 +17,7 @@ var largeTypes = map[string]int{
 	"pd/cluster.View":                 225,
 	"shard.Replica":                   135,
 	"kvnode/store.Store":              130,
-	"router/internal/redis/resp.conn": 130,
+	"router/internal/redis/resp.conn": 124,
 }
 
 // Methods finds types that have more than one job.

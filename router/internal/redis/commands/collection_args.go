@@ -58,6 +58,11 @@ func ArgBytes(args [][]byte) (n int) {
 	return n
 }
 
+// QueuedBytes returns roughly the memory that a command takes while it is kept to run later.
+func QueuedBytes(args [][]byte) int {
+	return queuedCommandOverhead + ArgBytes(args) + len(args)*wire.ArgOverhead
+}
+
 func ParseCountedKeys(args [][]byte) (keys [][]byte, errText string) {
 	switch n, ok := wire.ParseInt(args[2]); {
 	case !ok:

@@ -16,6 +16,8 @@ const (
 
 	// maxKeptRequests is the most requests for which a planner keeps room between commands.
 	maxKeptRequests = 256
+	// queuedCommandOverhead is roughly what a command that runs later takes beside its arguments.
+	queuedCommandOverhead = 256
 )
 
 // Single commands.

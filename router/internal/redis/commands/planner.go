@@ -147,3 +147,14 @@ func (req *KeyRequest) AppendKeys(keys [][]byte) [][]byte {
 	}
 	return append(keys, req.Key)
 }
+
+// Authorize checks the permissions and quotas for all requests of the named command, and returns the error
+// reply or "". guard.Part explains margin and wait.
+func Authorize(caller *guard.Caller, name string, requests []KeyRequest, margin bool, wait *guard.Wait) string {
+	for i := range requests {
+		if d := caller.AuthorizePart(name, requests[i].Request, guard.Part{Move: requests[i].Move, Margin: margin, Wait: wait}); d != nil {
+			return RefusalText(d)
+		}
+	}
+	return ""
+}

@@ -72,3 +72,24 @@ func (s *Summary) writeFailure() string {
 	}
 	return fmt.Sprintf("UNKNOWN %d of %d keys were written, for the others: %s", s.keys-s.Failed, s.keys, TextOf(cmp.Or(s.unknown, s.First)))
 }
+
+// Lookups counts the reads that have found their key, and those that have not, for INFO.
+type Lookups struct{ Hits, Misses int64 }
+
+// Count counts the reads in a response. It ignores errors, and the responses to writes.
+func (l *Lookups) Count(r *kvpb.Response) {
+	l.countGet(r.GetGet())
+	for _, answer := range r.GetTxn().GetAnswers() {
+		l.countGet(answer.GetGet())
+	}
+}
+
+func (l *Lookups) countGet(got *kvpb.GetResponse) {
+	switch {
+	case got == nil:
+	case got.Found:
+		l.Hits++
+	default:
+		l.Misses++
+	}
+}

@@ -122,9 +122,9 @@ func (m *meter) accept(c *conn, cmd *command, args [][]byte) {
 func (m *meter) beginReply(c *call, took time.Duration, responses []*kvpb.Response) {
 	m.replying = c.cmd
 	if countsLookups(c.cmd) {
-		var found lookups
+		var found commands.Lookups
 		for _, r := range responses {
-			found.count(r)
+			found.Count(r)
 		}
 		m.lookups.add(found)
 	}

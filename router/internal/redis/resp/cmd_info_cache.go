@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 
 	"github.com/miruvor/miruvor/internal/security/access"
-	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
@@ -34,7 +34,7 @@ func infoMemory(c *conn, named bool) []string {
 	size("used_memory_peak", c.meter.notePeak(used))
 	size("maxmemory", quota.GetStorageBytes())
 	return append(rows, "maxmemory_policy", access.EvictionName(quota.GetEviction()),
-		"held_bytes", itoa(s.budget.Used()), "max_held_bytes", itoa(s.budget.Max), "number_of_cached_scripts", itoa(s.scripts.count()))
+		"held_bytes", itoa(s.budget.Used()), "max_held_bytes", itoa(s.budget.Max), "number_of_cached_scripts", itoa(s.evaluator.CachedScripts()))
 }
 
 func namespaceBytes(c *conn, named bool) uint64 {
@@ -86,36 +86,15 @@ func infoRemovals(c *conn, named bool) []string {
 	return []string{"expired_keys", fmt.Sprint(expired), "evicted_keys", fmt.Sprint(evicted)}
 }
 
-// lookups counts the reads that have found their key, and those that have not.
-type lookups struct{ hits, misses int64 }
-
-// count ignores errors, and the responses to writes.
-func (l *lookups) count(r *kvpb.Response) {
-	l.countGet(r.GetGet())
-	for _, answer := range r.GetTxn().GetAnswers() {
-		l.countGet(answer.GetGet())
-	}
-}
-
-func (l *lookups) countGet(got *kvpb.GetResponse) {
-	switch {
-	case got == nil:
-	case got.Found:
-		l.hits++
-	default:
-		l.misses++
-	}
-}
-
 // lookupTotals is a sum of lookups. It is safe for concurrent use.
 type lookupTotals struct{ hits, misses atomic.Int64 }
 
-func (t *lookupTotals) add(l lookups) {
-	if l.hits > 0 {
-		t.hits.Add(l.hits)
+func (t *lookupTotals) add(l commands.Lookups) {
+	if l.Hits > 0 {
+		t.hits.Add(l.Hits)
 	}
-	if l.misses > 0 {
-		t.misses.Add(l.misses)
+	if l.Misses > 0 {
+		t.misses.Add(l.Misses)
 	}
 }
 

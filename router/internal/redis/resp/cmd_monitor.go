@@ -39,6 +39,9 @@ type monitorLine struct {
 	channel  []byte
 }
 
+// Bytes implements eval.MonitorLine.
+func (l *monitorLine) Bytes() int { return l.bytes }
+
 func monitorCommand() command {
 	return command{
 		Row: commands.Row{
@@ -120,7 +123,7 @@ func newMonitorLine(n namespace, db *commands.Database, client string, in invoca
 			line.keys = append(line.keys, slices.Clone(key))
 		}
 	}
-	line.bytes = monitorLineBytes + len(line.text) + len(line.channel) + sizeOf(line.keys)
+	line.bytes = monitorLineBytes + len(line.text) + len(line.channel) + commands.QueuedBytes(line.keys)
 	return line
 }
 

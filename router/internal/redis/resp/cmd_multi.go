@@ -10,6 +10,7 @@ import (
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
+	"github.com/miruvor/miruvor/router/internal/redis/eval"
 	"github.com/miruvor/miruvor/router/internal/redis/optimistic"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 	"github.com/miruvor/miruvor/shard/write"
@@ -46,9 +47,8 @@ type invocation struct {
 }
 
 const (
-	abortedBecause = "EXECABORT Transaction discarded because of: "
-	errAborted     = "EXECABORT Transaction discarded because of previous errors."
-	errNotInMulti  = "ERR Command not allowed inside a transaction"
+	errAborted    = "EXECABORT Transaction discarded because of previous errors."
+	errNotInMulti = "ERR Command not allowed inside a transaction"
 )
 
 var errMultiTooLarge = fmt.Sprintf("ERR the transaction has more than %d bytes, the maximum: split it", wire.MaxCommandBytes)
@@ -165,7 +165,7 @@ func (c *conn) noticeKey(key []byte) {
 func (c *conn) noticeResponse(req *batchRequest, response *kvpb.Response) {
 	switch batch := response.GetBatchWrite(); {
 	case req.job != nil:
-		for key := range req.job.found {
+		for key := range req.job.FoundKeys() {
 			c.noticeKey([]byte(key))
 		}
 	case batch != nil: // MSETNX
@@ -202,21 +202,13 @@ func (c *conn) enqueue(cmd *command, q wire.Command) {
 		return
 	}
 	if !c.tx.aborted {
-		if errText := c.growTransaction(sizeOf(q.Args)); errText != "" {
+		if errText := c.growTransaction(commands.QueuedBytes(q.Args)); errText != "" {
 			c.reject(q, errText)
 			return
 		}
 		c.tx.queue = append(c.tx.queue, invocation{cmd, q.Args})
 	}
 	c.addReply(replyQueued, 0)
-}
-
-func sizeOf(args [][]byte) int {
-	size := entryOverhead
-	for _, arg := range args {
-		size += len(arg) + wire.ArgOverhead
-	}
-	return size
 }
 
 func (c *conn) growTransaction(n int) (errText string) {
@@ -262,7 +254,7 @@ func (c *conn) reject(q wire.Command, why string) {
 	switch {
 	case is("exec"):
 		c.endTransaction()
-		why = abortedBecause + strings.TrimPrefix(why, "ERR ")
+		why = eval.AbortedBecause + strings.TrimPrefix(why, "ERR ")
 	case c.tx.open:
 		c.endTransaction()
 		c.tx.open, c.tx.aborted = true, true

@@ -21,7 +21,7 @@ func (x *execution) tryAppends(c *conn) (done bool) {
 	if len(keys) == 0 {
 		return false
 	}
-	form := c.server.executor.FormOfExec(execute.Exec{Keys: slices.Concat(x.keys, keys), Watches: true})
+	form := c.server.executor.FormOfExec(execute.Exec{Keys: slices.Concat(x.Keys, keys), Watches: true})
 	if form == execute.Function {
 		return false
 	}
@@ -30,7 +30,7 @@ func (x *execution) tryAppends(c *conn) (done bool) {
 		return false
 	}
 	guarded := *x
-	guarded.watched = slices.Concat(x.watched, unchanged)
+	guarded.Watched = slices.Concat(x.Watched, unchanged)
 	p := guarded.asTxns(c, form == execute.TxnOverAnyKeys)
 	reply := p.reply
 	p.reply = func(w *wire.Writer, results []*kvpb.Response) {
@@ -47,11 +47,11 @@ func (x *execution) tryAppends(c *conn) (done bool) {
 // appends returns the key of each APPEND, and the bytes that all writes may add. It returns no keys if another
 // command may exceed a limit, or if the user may not compare one of them.
 func (x *execution) appends(c *conn) (keys [][]byte, addedBytes int) {
-	for _, s := range x.steps {
-		if s.overLimit != "" {
+	for _, s := range x.Steps {
+		if s.OverLimit != "" {
 			return nil, 0
 		}
-		for _, req := range s.requests {
+		for _, req := range s.Requests {
 			if req.MayExceed && (req.Ops || !c.caller.MayRead(req.Key)) {
 				return nil, 0
 			}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
+	"github.com/miruvor/miruvor/router/internal/redis/eval"
 	"github.com/miruvor/miruvor/router/internal/redis/execute"
 	"github.com/miruvor/miruvor/router/internal/redis/script"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
@@ -16,50 +17,13 @@ import (
 )
 
 // execution is the plan of one EXEC. Usually its commands become one Txn, which cannot conflict.
-// With a command that a Txn cannot hold, such as a script, it becomes a job (script_job.go). So it does
+// With a command that a Txn cannot hold, such as a script, it becomes a job of package eval. So it does
 // if a limit could refuse one command, because a Txn would still apply the others (X31).
 type execution struct {
-	watched  []*kvpb.Compare
+	eval.Transaction
 	database *commands.Database // of the next step
-	steps    []step
-	keys     [][]byte // watched, or of requests
 	needJob  bool
 	local    bool // a step may change the connection
-	// monitored has the command of each step, if the namespace has a monitor.
-	monitored []monitoredStep
-}
-
-type monitoredStep struct {
-	invocation
-	database *commands.Database
-}
-
-// step is one command of an execution. One without requests runs when its reply is written:
-// after the commit, and once.
-type step struct {
-	requests  []commands.KeyRequest
-	script    *scriptCall
-	listing   *queuedListing
-	responses []*kvpb.Response
-	reply     commands.Reply
-	overLimit string // its error reply, if a limit has refused it when it was planned
-	publishes bool
-}
-
-func refusedStep(errText string, overLimit bool) step {
-	s := step{reply: commands.Fails(errText)}
-	if overLimit {
-		s.overLimit = errText
-	}
-	return s
-}
-
-func (s *step) hasEffects() bool {
-	return s.publishes || slices.ContainsFunc(s.requests, func(req commands.KeyRequest) bool { return req.Write })
-}
-
-func (s *step) mayExceedLimits() bool {
-	return s.overLimit != "" || slices.ContainsFunc(s.requests, func(req commands.KeyRequest) bool { return req.MayExceed })
 }
 
 // runExec shows monitors the commands that have run and then the EXEC, as Redis does.
@@ -84,7 +48,8 @@ func startExec(c *conn, q wire.Command) {
 		tx := c.tx
 		c.server.lasting.Release(tx.owner, tx.lasting)
 		c.tx = transaction{} // the batch releases its bytes
-		x := &execution{watched: slices.Collect(maps.Values(tx.watched)), database: c.database}
+		x := &execution{database: c.database}
+		x.Watched = slices.Collect(maps.Values(tx.watched))
 		c.addPlan(x.plan(c, tx.queue), tx.bytes)
 		if x.local {
 			c.executeBatch()
@@ -94,89 +59,63 @@ func startExec(c *conn, q wire.Command) {
 }
 
 func (x *execution) plan(c *conn, queue []invocation) commandPlan {
-	for _, compare := range x.watched {
-		x.keys = append(x.keys, compare.Key)
+	for _, compare := range x.Watched {
+		x.Keys = append(x.Keys, compare.Key)
 	}
 	monitored := c.meter.monitors.Load() != nil
 	for _, in := range queue {
 		if errText := c.permit(in.cmd, in.args); errText != "" { // rights may have changed
-			return commandPlan{reply: commands.Fails(abortedBecause + errText)}
+			return commandPlan{reply: commands.Fails(eval.AbortedBecause + errText)}
 		}
 		if monitored {
-			x.monitored = append(x.monitored, monitoredStep{in, x.database})
+			x.Monitored = append(x.Monitored, eval.MonitoredStep{Invocation: in.inJob(), Database: x.database})
 		}
-		x.steps = append(x.steps, x.planStep(c, in))
+		x.Steps = append(x.Steps, x.planStep(c, in))
 	}
-	form := c.server.executor.FormOfExec(execute.Exec{Keys: x.keys, Watches: len(x.watched) > 0, NeedsFunction: x.needJob, MayBeCut: x.mayBeCut()})
+	form := c.server.executor.FormOfExec(execute.Exec{Keys: x.Keys, Watches: len(x.Watched) > 0, NeedsFunction: x.needJob, MayBeCut: x.MayBeCut()})
 	if form != execute.Function {
 		return x.asTxns(c, form == execute.TxnOverAnyKeys)
 	}
 	if !x.needJob && x.tryAppends(c) {
 		return commandPlan{reply: func(*wire.Writer, []*kvpb.Response) {}} // it only releases the queued commands
 	}
-	return x.asJob(c)
+	return c.planJob(c.jobs.TransactionJob(&x.Transaction))
 }
 
-func (x *execution) planStep(c *conn, in invocation) (s step) {
+func (x *execution) planStep(c *conn, in invocation) (s eval.Step) {
 	switch {
 	case in.cmd.Plan != nil:
-		s = in.plan(&commands.Planner{Caller: c.caller, Database: x.database})
-		for _, req := range s.requests {
-			x.keys = req.AppendKeys(x.keys)
+		s = eval.PlanStep(&commands.Planner{Caller: c.caller, Database: x.database}, in.inJob())
+		for _, req := range s.Requests {
+			x.Keys = req.AppendKeys(x.Keys)
 			x.needJob = x.needJob || req.Derive != nil || req.Request.GetBatchWrite() != nil || req.Request.GetTxn() != nil
 		}
 		if c.tracker != nil {
-			s.reply = c.track(in.cmd, s.requests, s.reply)
+			s.Reply = c.track(in.cmd, s.Requests, s.Reply)
 		}
 	case in.cmd.selects:
 		s = x.planSelect(c, in)
 	case in.cmd.lists != nil:
-		s.listing = &queuedListing{invocation: in, database: x.database, proto: c.writer.Proto}
-		s.reply = s.listing.reply
+		s = eval.ListingStep(in.inJob(), x.database, c.writer.Proto)
 		x.needJob = true
 	case in.cmd.configure != nil:
-		s.reply = commands.OKUnless(in.cmd.configure(c, in.args))
+		s.Reply = commands.OKUnless(in.cmd.configure(c, in.args))
 	case in.cmd.runsScript:
-		call, errText := c.parseEval(in, x.database)
+		call, errText := parseEval(c, in, x.database)
 		if errText != "" {
-			return refusedStep(errText, strings.HasPrefix(errText, script.NotCompiled))
+			return eval.RefusedStep(errText, strings.HasPrefix(errText, script.NotCompiled))
 		}
-		s.script = call
-		s.reply = call.reply
+		s = eval.ScriptStep(call)
 		x.needJob = true
 	default:
 		if in.cmd.loadsScript { // for an EVALSHA that follows
-			_, _ = c.server.scripts.add(c.caller.Owner(), in.args[2], false) // the command itself reports an error
+			_ = c.server.evaluator.Compile(c.caller.Owner(), in.args[2]) // the command itself reports an error
 		}
-		s.reply = func(w *wire.Writer, _ []*kvpb.Response) { in.run(c, w) }
-		s.publishes = in.cmd.preview != nil
+		s.Reply = func(w *wire.Writer, _ []*kvpb.Response) { in.run(c, w) }
+		s.Publishes = in.cmd.preview != nil
 		x.local = true
 	}
 	return s
-}
-
-// mayBeCut reports whether one step may exceed a limit while another has effects.
-func (x *execution) mayBeCut() bool {
-	var effectsBefore, limitBefore bool
-	for i := range x.steps {
-		effects, limit := x.steps[i].hasEffects(), x.steps[i].mayExceedLimits()
-		if effects && limitBefore || limit && effectsBefore {
-			return true
-		}
-		effectsBefore = effectsBefore || effects
-		limitBefore = limitBefore || limit
-	}
-	return false
-}
-
-// plan plans the command with a planner that has no requests.
-func (in invocation) plan(p *commands.Planner) step {
-	p.Name, p.Refusal = in.cmd.Name, ""
-	r := in.cmd.Plan(p, in.args)
-	if p.Refusal != "" {
-		return refusedStep(p.Refusal, p.OverLimit)
-	}
-	return step{requests: p.Requests, reply: r}
 }
 
 // run runs a command that has no plan.
@@ -213,28 +152,28 @@ func (x *execution) asTxns(c *conn, anyKeys bool) commandPlan {
 		}
 		if _, ok := index[hash]; !ok {
 			index[hash] = len(txns)
-			txns = append(txns, commands.TxnRequest(key, &kvpb.TxnRequest{Compare: x.watched, NonAtomic: true}))
+			txns = append(txns, commands.TxnRequest(key, &kvpb.TxnRequest{Compare: x.Watched, NonAtomic: true}))
 			txns[index[hash]].AnyKeys = anyKeys
 		}
 		return index[hash]
 	}
-	if len(x.watched) > 0 {
-		txnOf(x.watched[0].Key)
+	if len(x.Watched) > 0 {
+		txnOf(x.Watched[0].Key)
 	}
 	type position struct {
 		txn, op  int
 		response **kvpb.Response
 	}
-	positions := make([]position, 0, len(x.keys))
-	for i := range x.steps {
-		s := &x.steps[i]
-		s.responses = make([]*kvpb.Response, len(s.requests))
-		for j, req := range s.requests {
-			s.responses[j] = req.Known
+	positions := make([]position, 0, len(x.Keys))
+	for i := range x.Steps {
+		s := &x.Steps[i]
+		s.Responses = make([]*kvpb.Response, len(s.Requests))
+		for j, req := range s.Requests {
+			s.Responses[j] = req.Known
 			if req.Known == nil {
 				n := txnOf(req.Key)
 				txn := txns[n].Request.GetTxn()
-				positions = append(positions, position{n, len(txn.ThenOps), &s.responses[j]})
+				positions = append(positions, position{n, len(txn.ThenOps), &s.Responses[j]})
 				txn.ThenOps = append(txn.ThenOps, write.ToTxn(req.Request))
 				txns[n].Write = txns[n].Write || req.Write
 				txns[n].Ops = txns[n].Ops || req.Ops
@@ -244,26 +183,26 @@ func (x *execution) asTxns(c *conn, anyKeys bool) commandPlan {
 	r := func(w *wire.Writer, results []*kvpb.Response) {
 		d := commands.Failure(results)
 		if reason := d.GetReason(); anyKeys && (reason == kvpb.Reason_REASON_CROSS_SHARD || reason == kvpb.Reason_REASON_UNIMPLEMENTED && !txns[0].Ops) {
-			w.Fail(errCrossSlot(x.keys, len(x.watched) == 0))
+			w.Fail(errCrossSlot(x.Keys, len(x.Watched) == 0))
 			return
 		}
 		if len(results) == 0 || slices.ContainsFunc(results, mayHaveRun) {
-			for _, s := range x.monitored {
-				feedMonitors(c, s.database, s.invocation)
+			for _, s := range x.Monitored {
+				feedMonitors(c, s.Database, c.server.table.invocationOf(s.Invocation))
 			}
 		}
 		if d != nil && len(results) == 1 {
 			w.Fail(commands.TextOf(d))
 			return
 		}
-		unchanged := len(x.watched) == 0 || results[0].GetTxn().GetSucceeded()
+		unchanged := len(x.Watched) == 0 || results[0].GetTxn().GetSucceeded()
 		for _, p := range positions {
 			*p.response = results[p.txn]
 			if results[p.txn].GetTxn().GetSucceeded() {
 				*p.response = write.FromTxn(results[p.txn].GetTxn().Answers[p.op])
 			}
 		}
-		x.reply(w, unchanged)
+		x.Reply(w, unchanged)
 	}
 	return commandPlan{requests: txns, reply: r}
 }
@@ -274,51 +213,4 @@ func mayHaveRun(result *kvpb.Response) bool {
 		return d.Kind != kvpb.Kind_KIND_REFUSED
 	}
 	return result.GetTxn().GetSucceeded()
-}
-
-func (x *execution) asJob(c *conn) commandPlan {
-	keys, unchanged := x.keys, false
-	for _, s := range x.steps {
-		if s.script != nil {
-			keys = append(keys, s.script.fullKeys...)
-		}
-	}
-	p := c.planJob(keys, x.steps, func(j *job) (err error) {
-		unchanged, err = j.tx.Holds(x.watched)
-		if !unchanged {
-			return err
-		}
-		return x.runSteps(j)
-	}, func(w *wire.Writer, _ []*kvpb.Response) { x.reply(w, unchanged) })
-	p.job.isExec = true
-	return p
-}
-
-func (x *execution) runSteps(j *job) error {
-	for i := range x.steps {
-		if x.monitored != nil {
-			j.called.show(j.conn, x.monitored[i].database, j.conn.net.RemoteAddr().String(), x.monitored[i].invocation)
-		}
-		s := &x.steps[i]
-		if err := j.runStep(s); err != nil {
-			return err
-		}
-		j.limits.publishes = j.limits.publishes || s.publishes
-		if err := j.checkLimits(); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// reply writes the replies of all steps, or nil if a watched key has changed.
-func (x *execution) reply(w *wire.Writer, unchanged bool) {
-	if !unchanged {
-		w.NullArray()
-		return
-	}
-	w.Array(len(x.steps))
-	for _, s := range x.steps {
-		s.reply(w, s.responses)
-	}
 }

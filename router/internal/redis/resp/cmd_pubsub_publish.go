@@ -4,6 +4,7 @@ import (
 	"bytes"
 
 	"github.com/miruvor/miruvor/proto/relaypb"
+	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/router/internal/redis/pubsub"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 )
@@ -30,7 +31,7 @@ func (f family) publish(c *conn, w *wire.Writer, args [][]byte) {
 		p.at = len(w.Buf)
 	}
 	c.publishing.calls = append(c.publishing.calls, p)
-	c.publishing.bytes += sizeOf(args)
+	c.publishing.bytes += commands.QueuedBytes(args)
 	if c.publishing.bytes >= maxPublishingBytes {
 		c.completePublishing()
 	}

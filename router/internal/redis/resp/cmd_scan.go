@@ -55,7 +55,7 @@ func (l *listing) findCursor(id uint64) (after []byte, err error) {
 	if l.job == nil || cursors.isOwn(id) {
 		find()
 	} else {
-		l.job.tx.Blocked(find)
+		l.job.Tx().Blocked(find)
 	}
 	return after, err
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/miruvor/miruvor/proto/relaypb"
 	"github.com/miruvor/miruvor/router/internal/redis/pubsub"
+	"github.com/miruvor/miruvor/router/internal/tenant/fairlru"
 )
 
 // cursors maps SCAN cursors to keys. A Redis cursor is a number, too small to hold the key at
@@ -28,8 +29,8 @@ type cursors struct {
 	maxBytes int
 
 	mu    sync.Mutex
-	byID  map[uint64]*lruItem[position]
-	order sharedLRU[position]
+	byID  map[uint64]*fairlru.Item[position]
+	order fairlru.List[position]
 	bytes int
 }
 
@@ -48,7 +49,7 @@ var (
 )
 
 func newCursors(mesh *pubsub.Mesh, most, maxBytes int) *cursors {
-	return &cursors{mesh: mesh, tag: cursorTagOf(mesh.ID()), max: most, maxBytes: maxBytes, byID: map[uint64]*lruItem[position]{}}
+	return &cursors{mesh: mesh, tag: cursorTagOf(mesh.ID()), max: most, maxBytes: maxBytes, byID: map[uint64]*fairlru.Item[position]{}}
 }
 
 // cursorTagOf is part of the protocol between routers. Two routers may have the same tag.
@@ -69,13 +70,13 @@ func (c *cursors) add(owner string, p position) uint64 {
 	defer c.mu.Unlock()
 	p.id = c.draw()
 	weight := max(1, len(p.after), c.maxBytes/c.max) // its part of the limit of which it takes more
-	c.byID[p.id] = c.order.push(owner, p, weight)
+	c.byID[p.id] = c.order.Push(owner, p, weight)
 	c.bytes += len(p.after)
 	for len(c.byID) > c.max || c.bytes > c.maxBytes && len(c.byID) > 1 {
-		victim := c.order.victim()
-		c.order.remove(victim)
-		delete(c.byID, victim.value.id)
-		c.bytes -= len(victim.value.after)
+		victim := c.order.Victim()
+		c.order.Remove(victim)
+		delete(c.byID, victim.Value.id)
+		c.bytes -= len(victim.Value.after)
 	}
 	return p.id
 }
@@ -122,12 +123,12 @@ func (c *cursors) serve(op *relaypb.Op) *relaypb.Result {
 func (c *cursors) use(id, namespace uint64) (after []byte, ok bool) {
 	c.mu.Lock()
 	e := c.byID[id]
-	if e == nil || e.value.namespace != namespace {
+	if e == nil || e.Value.namespace != namespace {
 		c.mu.Unlock()
 		return nil, false
 	}
-	c.order.moveToFront(e)
-	p := e.value
+	c.order.MoveToFront(e)
+	p := e.Value
 	c.mu.Unlock()
 	if p.from != 0 && !c.retire(p.from) {
 		c.mesh.Notify(&relaypb.Op{Verb: relaypb.Verb_VERB_RETIRE_CURSOR, Cursor: p.from}, holdersOf(p.from))
@@ -141,7 +142,7 @@ func (c *cursors) retire(id uint64) (held bool) {
 	defer c.mu.Unlock()
 	e, held := c.byID[id]
 	if held {
-		c.order.moveToBack(e)
+		c.order.MoveToBack(e)
 	}
 	return held
 }

@@ -2,8 +2,55 @@ package resp
 
 import (
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
+	"github.com/miruvor/miruvor/router/internal/redis/eval"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 )
+
+// This file has the commands about scripts. Package eval runs and caches the scripts.
+
+func evalCommands() []command {
+	rows := []command{
+		{Row: commands.Row{Name: "eval", Since: "2.6.0", Summary: "Run a Lua script"}},
+		{Row: commands.Row{Name: "evalsha", Since: "2.6.0", Summary: "Run a stored script"}, bySHA: true},
+		{Row: commands.Row{Name: "eval_ro", Since: "7.0.0", Flags: "readonly ", Summary: "Run a Lua script that only reads"}},
+		{Row: commands.Row{Name: "evalsha_ro", Since: "7.0.0", Flags: "readonly ", Summary: "Run a stored script that only reads"}, bySHA: true},
+	}
+	for i := range rows {
+		row := &rows[i]
+		row.Arity = -3
+		row.Keys = commands.NumKeysAt(2)
+		row.runsScript = true
+		row.Flags += "noscript stale skip_monitor no_mandatory_keys movablekeys"
+		row.Group = "scripting"
+		row.Categories = "scripting"
+		row.Complexity = "Depends on the script."
+		row.control = func(c *conn, q wire.Command) { runEval(c, row, q) }
+	}
+	return rows
+}
+
+func runEval(c *conn, cmd *command, q wire.Command) {
+	call, errText := parseEval(c, invocation{cmd, q.Args}, c.database)
+	if errText != "" {
+		c.addReply(commands.Fails(errText), q.Bytes)
+		return
+	}
+	if c.batch.tags.unclassified == call.Script() {
+		c.executeBatch() // its first call shows whether the others may run concurrently
+	}
+	c.addPlan(c.planJob(c.jobs.ScriptJob(call)), q.Bytes)
+}
+
+// parseEval returns the call of a script that begins in a database, or the error reply.
+func parseEval(c *conn, in invocation, db *commands.Database) (call *eval.Call, errText string) {
+	call, errText = c.jobs.ParseCall(eval.Request{
+		Args: in.args, BySHA: in.cmd.bySHA, ReadOnly: in.cmd.HasFlag("readonly"), Database: db, Proto: c.writer.Proto,
+	})
+	if errText == "" && c.tracker != nil {
+		call.SetTracker(newScriptTracking(c))
+	}
+	return call, errText
+}
 
 func scriptCommand() command {
 	const everywhere = "request_policy:all_nodes response_policy:all_succeeded"
@@ -93,18 +140,18 @@ func functionCommand() command {
 }
 
 func runScriptLoad(c *conn, w *wire.Writer, args [][]byte) {
-	s, err := c.server.scripts.add(c.caller.Owner(), args[2], true)
+	sha, err := c.server.evaluator.Load(c.caller.Owner(), args[2])
 	if err != nil {
 		w.Fail(err.Error())
 		return
 	}
-	w.Text(s.SHA)
+	w.Text(sha)
 }
 
 func runScriptExists(c *conn, w *wire.Writer, args [][]byte) {
 	w.Array(len(args) - 2)
 	for _, sha := range args[2:] {
-		w.Truth(len(sha) == shaLength && c.server.scripts.exists(wire.Lower(sha)))
+		w.Truth(c.server.evaluator.Exists(sha))
 	}
 }
 
@@ -113,13 +160,13 @@ func runScriptFlush(c *conn, w *wire.Writer, args [][]byte) {
 		w.Fail("ERR SCRIPT FLUSH only support SYNC|ASYNC option")
 		return
 	}
-	c.server.scripts.flush()
+	c.server.evaluator.Flush()
 	c.caller.Audit("script|flush", "", nil)
 	w.OK()
 }
 
 func runScriptKill(c *conn, w *wire.Writer, _ [][]byte) {
-	killed := c.server.engine.Kill(killAfter)
+	killed := c.server.evaluator.KillSlow()
 	if !killed {
 		w.Fail("NOTBUSY No scripts in execution right now.")
 		return

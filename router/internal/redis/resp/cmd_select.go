@@ -3,6 +3,7 @@ package resp
 import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
+	"github.com/miruvor/miruvor/router/internal/redis/eval"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
@@ -49,28 +50,14 @@ func (c *conn) selectingCaller() *guard.Caller {
 }
 
 // planSelect changes the database of the later steps at once, and that of the connection if the transaction runs.
-func (x *execution) planSelect(c *conn, in invocation) step {
+func (x *execution) planSelect(c *conn, in invocation) eval.Step {
 	db, errText := x.database.Select(c.caller, in.cmd.Name, in.args[1])
 	if errText != "" {
-		return refusedStep(errText, commands.IsDatabase(in.args[1]))
+		return eval.RefusedStep(errText, commands.IsDatabase(in.args[1]))
 	}
 	x.database, x.local = db, true
-	return step{reply: func(w *wire.Writer, _ []*kvpb.Response) {
+	return eval.Step{Reply: func(w *wire.Writer, _ []*kvpb.Response) {
 		c.use(db)
 		w.OK()
 	}}
-}
-
-// selectDatabase is SELECT in a script. It lasts until the end of the run.
-func (s *scriptCall) selectDatabase(j *job, w *wire.Writer, args [][]byte) {
-	db, errText := s.selected.Select(s.conn.caller, "select", args[1])
-	if errText != "" {
-		if commands.IsDatabase(args[1]) {
-			j.limits.note(errText)
-		}
-		w.Fail(errText)
-		return
-	}
-	s.selected = db
-	w.OK()
 }

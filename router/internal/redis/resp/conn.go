@@ -14,6 +14,7 @@ import (
 	"github.com/miruvor/miruvor/internal/net/listen"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
+	"github.com/miruvor/miruvor/router/internal/redis/eval"
 	"github.com/miruvor/miruvor/router/internal/redis/execute"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
@@ -53,7 +54,7 @@ import (
 //
 //	goroutine           uses               while the connection waits for
 //	response callbacks  one slot each      the batch (conn_batch.go)
-//	the job runner      the job, caller    the batch (script_job.go)
+//	the job runner      the job, caller    the batch (conn_job.go)
 //	the stall timer     readAhead          a write or a scan (conn_disconnect.go)
 //	the pusher          writer, tracker    a command or a wakeup, if it gets pushes (conn_push.go)
 //	the hang-up watcher the read deadline  the end of a blocking command (conn_hangup.go)
@@ -64,6 +65,8 @@ type conn struct {
 	created time.Time
 	caller  *guard.Caller
 	slot    *listen.Slot
+	// jobs creates the scripts and other jobs of the connection.
+	jobs *eval.Session
 	// quotaWait lets one count of a quota serve all commands of a batch.
 	quotaWait guard.Wait
 	// replicaOf is set on the port of ServeAsReplica.
@@ -126,6 +129,7 @@ func newConn(ctx context.Context, s *Server, nc net.Conn, id int64) *conn {
 	caller.SetDefaultNamespace(s.config.Namespace)
 	ctx = guard.With(ctx, caller)
 	c := &conn{id: id, server: s, net: nc, caller: caller, created: time.Now(), ctx: ctx}
+	c.jobs = s.evaluator.NewSession(caller, jobConn{c})
 	socket, from := wire.InputOf(nc)
 	c.readAhead = readAhead{from: countingReader{from, &s.stats.bytesIn}, budget: &s.budget}
 	c.reader = wire.NewReader(&c.readAhead, &s.budget)
@@ -359,7 +363,8 @@ func (c *conn) plan(cmd *command, q wire.Command, group *keyGroup) {
 	}
 	p := commandPlan{requests: c.planner.Requests, group: group, reply: r}
 	if c.planner.NeedsJob && c.planner.Refusal == "" {
-		p = c.stepAsJob(c.database.Keys(cmd.keysOf(q.Args)), step{requests: c.planner.Requests, reply: r})
+		step := eval.Step{Requests: c.planner.Requests, Reply: r}
+		p = c.planJob(c.jobs.CommandJob(c.database.Keys(cmd.keysOf(q.Args)), step))
 		c.planner.Requests = nil // the step keeps them
 	}
 	c.addPlan(p, q.Bytes)

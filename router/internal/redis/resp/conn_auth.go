@@ -12,7 +12,6 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
-	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
 // The texts of Redis. Clients compare them.
@@ -175,17 +174,7 @@ func (c *conn) permitRequests(name string, requests []commands.KeyRequest) strin
 	if c.quotaWait.Arrived.IsZero() {
 		c.quotaWait.Arrived = time.Now()
 	}
-	return authorize(c.caller, name, requests, false, &c.quotaWait)
-}
-
-// authorize is permitRequests with a choice of the Margin and the Wait of guard.Part.
-func authorize(caller *guard.Caller, name string, requests []commands.KeyRequest, margin bool, wait *guard.Wait) string {
-	for i := range requests {
-		if d := caller.AuthorizePart(name, requests[i].Request, guard.Part{Move: requests[i].Move, Margin: margin, Wait: wait}); d != nil {
-			return commands.RefusalText(d)
-		}
-	}
-	return ""
+	return commands.Authorize(c.caller, name, requests, false, &c.quotaWait)
 }
 
 func runAuth(c *conn, w *wire.Writer, args [][]byte) {

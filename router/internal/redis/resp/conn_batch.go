@@ -124,7 +124,7 @@ func (b *batch) add(p commandPlan, c call) bool {
 	}
 	b.reserve(min(len(p.requests), maxBatchRequests)) // a first command runs even without room
 	if p.job != nil {
-		p.job.describe(&c)
+		c.describeTo(p.job)
 	}
 	for i := range p.requests {
 		b.refs = append(b.refs, b.place(p.request(i)))

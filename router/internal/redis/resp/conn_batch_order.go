@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/eval"
 	"github.com/miruvor/miruvor/shard/partition"
 	"github.com/miruvor/miruvor/shard/write"
 )
@@ -21,11 +22,11 @@ import (
 //
 // A batch of plain commands computes no hashes.
 type tagOrder struct {
-	active        bool            // the batch has a WholeTag request
-	unknown       bool            // and the tag of one is unknown
-	user          string          // of the jobs; a new policy can change it between two commands
-	lastExclusive *job            // if set, the batch has only exclusive jobs
-	trying        *compiledScript // the first script that is exclusive only because it has never run
+	active        bool         // the batch has a WholeTag request
+	unknown       bool         // and the tag of one is unknown
+	user          string       // of the jobs; a new policy can change it between two commands
+	lastExclusive *eval.Job    // if set, the batch has only exclusive jobs
+	unclassified  *eval.Script // the first script that is exclusive only because it has never run
 	uses          map[partition.Hash]tagUse
 	indexed       int // slots in uses
 }
@@ -50,7 +51,7 @@ func (req *batchRequest) tagUse() tagUse {
 
 func (req *batchRequest) tagUnknown() bool { return req.WholeTag && len(req.Key) == 0 }
 
-func (req *batchRequest) exclusive() bool { return req.job != nil && req.job.exclusive }
+func (req *batchRequest) exclusive() bool { return req.job != nil && req.job.Exclusive() }
 
 // keys yields a key for each hash that a request other than an exclusive job declares.
 func (req *batchRequest) keys() iter.Seq[[]byte] {
@@ -72,7 +73,7 @@ func (o *tagOrder) admits(slots []*slot, req *batchRequest) bool {
 	switch {
 	case !o.active && !req.WholeTag, len(slots) == 0:
 		return true
-	case o.unknown, req.tagUnknown(), req.job != nil && o.user != "" && req.job.user != o.user:
+	case o.unknown, req.tagUnknown(), req.job != nil && o.user != "" && req.job.User() != o.user:
 		return false
 	case o.lastExclusive != nil, req.exclusive():
 		return o.lastExclusive != nil && req.exclusive()
@@ -101,16 +102,16 @@ func (o *tagOrder) add(req *batchRequest) {
 	if j == nil {
 		return
 	}
-	o.user = j.user
-	if !j.exclusive {
+	o.user = j.User()
+	if !j.Exclusive() {
 		return
 	}
 	if o.lastExclusive != nil {
-		j.submission.After = &o.lastExclusive.submission
+		j.RunAfter(o.lastExclusive)
 	}
 	o.lastExclusive = j
-	if o.trying == nil {
-		o.trying = j.untried
+	if o.unclassified == nil {
+		o.unclassified = j.UnclassifiedScript()
 	}
 }
 

@@ -81,7 +81,7 @@ func (b *batch) addInOrder(p commandPlan, c call) bool {
 	o.closed = o.closed || acts || len(p.requests) > 0 && !shares
 	b.reserve(min(len(p.requests), maxBatchRequests)) // a first command runs even without room
 	if p.job != nil {
-		p.job.describe(&c)
+		c.describeTo(p.job)
 	}
 	for i := range p.requests {
 		req := p.request(i)
@@ -277,7 +277,7 @@ func (o *totalOrder) end(slots []*slot) {
 func (s *slot) inDoubt() bool {
 	d := s.response.Load().GetError()
 	if s.job != nil {
-		d = kvpb.DetailOf(s.job.err)
+		d = kvpb.DetailOf(s.job.Err())
 	}
 	return d != nil && d.Kind != kvpb.Kind_KIND_REFUSED && (s.Write || s.job != nil)
 }

@@ -2,13 +2,14 @@ package resp
 
 import (
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
+	"github.com/miruvor/miruvor/router/internal/redis/eval"
 	"github.com/miruvor/miruvor/router/internal/redis/execute"
 )
 
 // commandPlan is a command that is ready to join a batch.
 type commandPlan struct {
 	requests []commands.KeyRequest
-	job      *job      // if set, it runs in place of the only request
+	job      *eval.Job // if set, it runs in place of the only request
 	group    *keyGroup // if set, the requests take effect together
 	reply    commands.Reply
 }
@@ -16,7 +17,7 @@ type commandPlan struct {
 // batchRequest is one request of a commandPlan.
 type batchRequest struct {
 	commands.KeyRequest
-	job   *job
+	job   *eval.Job
 	group *keyGroup
 }
 
@@ -26,7 +27,7 @@ func (p *commandPlan) request(i int) batchRequest { return batchRequest{p.reques
 func (s *slot) command(needsVersions bool) execute.Command {
 	switch {
 	case s.job != nil:
-		return execute.Command{Function: s.job.prepare(s.respond)}
+		return execute.Command{Function: s.job.Prepare(s.respond)}
 	case s.group != nil:
 		requests := make([]execute.Request, len(s.group.slots))
 		for i, member := range s.group.slots {

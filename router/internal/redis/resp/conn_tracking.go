@@ -7,6 +7,7 @@ import (
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
+	"github.com/miruvor/miruvor/router/internal/redis/eval"
 	"github.com/miruvor/miruvor/router/internal/redis/tracking"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
@@ -139,6 +140,7 @@ func (t *tracker) wrote(key []byte, version uint64) {
 // scriptTracking collects the keys that a run of a script uses. Scripts share their reads and may
 // use keys that they have not declared, so a read may have been sent before the script asks for it.
 type scriptTracking struct {
+	table       *table
 	tracker     *tracker
 	since       tracking.Moment // before the job was submitted
 	tracksReads bool
@@ -146,31 +148,29 @@ type scriptTracking struct {
 	read, written map[string]bool
 }
 
-// trackScript returns nil without tracking.
-func (c *conn) trackScript() *scriptTracking {
-	if c.tracker == nil {
-		return nil
-	}
+// newScriptTracking returns the eval.Tracker for one call of a script. The connection must have a tracker.
+func newScriptTracking(c *conn) *scriptTracking {
 	c.checkTrackingPolicy()
-	return &scriptTracking{tracker: c.tracker, since: c.tracker.Now(), tracksReads: c.tracker.tracksReads()}
+	return &scriptTracking{table: &c.server.table, tracker: c.tracker, since: c.tracker.Now(), tracksReads: c.tracker.tracksReads()}
 }
 
-func (s *scriptTracking) beginRun() { s.read, s.written = map[string]bool{}, map[string]bool{} }
+func (s *scriptTracking) BeginRun() { s.read, s.written = map[string]bool{}, map[string]bool{} }
 
-// record notes the keys of a command, and charges them to the job.
-func (s *scriptTracking) record(j *job, db *commands.Database, cmd *command, args [][]byte) error {
+// Record notes the keys of a command, and charges them to the job.
+func (s *scriptTracking) Record(j *eval.Job, db *commands.Database, in eval.Invocation) error {
+	cmd := s.table.rows[in.Command.Index]
 	keys := s.read
 	if cmd.HasFlag("write") {
 		keys = s.written
 	} else if !s.tracksReads {
 		return nil
 	}
-	for _, key := range cmd.keysOf(args) {
+	for _, key := range cmd.keysOf(in.Args) {
 		invalid, key := db.Invalid(key), db.Key(key)
 		if invalid || keys[string(key)] {
 			continue
 		}
-		if err := j.hold(len(key) + entryOverhead); err != nil {
+		if err := j.Hold(len(key) + entryOverhead); err != nil {
 			return err
 		}
 		keys[string(key)] = true
@@ -178,8 +178,8 @@ func (s *scriptTracking) record(j *job, db *commands.Database, cmd *command, arg
 	return nil
 }
 
-// commit runs before the script's reply is written.
-func (s *scriptTracking) commit() {
+// Commit runs before the script's reply is written.
+func (s *scriptTracking) Commit() {
 	for key := range s.read {
 		s.tracker.HasRead([]byte(key), s.since)
 	}

@@ -2,8 +2,8 @@
 // router only through Store. Error texts match Redis's where Redis has the same error.
 //
 // Package wire parses commands and encodes replies. Package commands plans the commands on data. Package
-// execute chooses how they commit. This package has the connections, and the commands that need one. The
-// comment of conn describes the path of a command from the socket to its reply.
+// execute chooses how they commit. Package eval runs scripts and other jobs. This package has the connections,
+// and the commands that need one. The comment of conn describes the path of a command from the socket to its reply.
 //
 //	files        hold                                          state belongs to
 //	server.go    listener, connection list, memory budgets     the Server
@@ -13,13 +13,12 @@
 //	listing*.go  SCAN, KEYS and flushes over a database        one call
 //	feed.go      the changes of keys, for tracking and events  the follower
 //	events*.go   keyspace events, and their setting            the Server
-//	script_*.go  EVAL, the script cache, optimistic jobs       a job: see job
 //
 // To add a command, add a row to the file of its group, a row to docs/reference/redis.md, and, unless
 // it has keys, its largest form to conn_memory_commands_test.go. A new group is listed in newTable.
 //
 //	to change                                   edit
-//	a default, limit or timeout                 limits.go, here or in wire, commands or execute
+//	a default, limit or timeout                 limits.go, here or in wire, commands, eval or execute
 //	a setting; a metric                         server.go (Config); metrics.go
 //	default connections and memory limit        internal/process/memory/plans.go
 //	how many SCAN cursors are kept              router/config.go
@@ -42,13 +41,13 @@
 //	MGET, MSET and DEL per key, in chunks       conn_multikey.go
 //	MULTI and WATCH; what EXEC sends            cmd_multi.go; cmd_multi_exec.go
 //	how much a MULTI may queue: bytes only      wire/limits.go (MaxCommandBytes)
-//	what a script may call; how it commits      script_eval.go; script_job.go
-//	which scripts of a pipeline run together    script_reach.go, conn_batch_order.go
-//	what a script may do on trial               script_trial.go
+//	the commands EVAL and SCRIPT                cmd_script.go
+//	how a script runs; what it may call         package eval; conn_job.go
+//	which scripts of a pipeline run together    conn_batch_order.go; eval/job_order.go
 //	a script's retries; for how long            package optimistic; limits.go
-//	a script's limit on keys; on reply bytes    limits.go of optimistic, and of this package
+//	a script's limit on keys; on reply bytes    limits.go of optimistic; of eval
 //	Lua itself; the time limit of a job         package script; limits.go
-//	how messages reach a subscriber; its queue  conn_push.go; router/internal/redis/pubsub/subscriber.go
+//	how messages reach a subscriber; its queue  conn_push.go; pubsub/subscriber.go
 //	CLIENT TRACKING: options; what is tracked   cmd_tracking.go; conn_tracking.go, package tracking
 //	the names of keyspace events; their rights  events.go
 //	a field of INFO; a setting of CONFIG GET    cmd_info.go; cmd_config.go

@@ -44,7 +44,7 @@ const (
 	window = 256
 	// Requests per batch. A command with more keys runs in chunks, or gets its own batch.
 	maxBatchRequests = 1024
-	// Commands without requests count too.
+	// Commands without requests count too. Each may be a job, which holds 1 KiB without a charge (package eval).
 	maxBatchCalls = 1024
 	// Size limit for merging consecutive writes to one key.
 	maxMergedBytes = 256 << 10
@@ -59,33 +59,13 @@ const (
 	ownRequests = 32
 	// maxFreeBytes of a batch's small values need no room in the budget for commands.
 	maxFreeBytes = 1 << 20
-	// entryOverhead is roughly what a watched key or a queued command takes beside its arguments.
+	// entryOverhead is roughly what a watched or tracked key takes beside its name.
 	entryOverhead = 256
 )
 
-// Scripts and other jobs. Package optimistic limits their keys, and package script the interpreter.
-const (
-	// maxJobReplyBytes bounds what one job reads and returns.
-	maxJobReplyBytes = 64 << 20
-	// maxAppendedBytes bounds the strings that an EXEC appends to without a job. The other half of a value
-	// is room for what its commands add beyond their arguments, such as the digits of a sum.
-	maxAppendedBytes = commands.MaxValueBytes / 2
-	// freeJobBytes are not charged to the budget. A batch has at most maxBatchCalls jobs.
-	freeJobBytes = maxFreeBytes / maxBatchCalls
-	// A composed command offers to give way after paceBytes, of which each op counts opBytes.
-	paceBytes, opBytes = 64 << 10, 4 << 10
-	// maxScriptBytes bounds each of the two lists of a scriptCache.
-	maxScriptBytes = 32 << 20
-	// maxScratchBytes bounds the reply buffer of a callScratch that is reused.
-	maxScratchBytes = 4 << 10
-	// trustedRuns must have written in a row before a script is expected to write (X23). A wrong guess
-	// costs a log entry, and a right one saves a read round.
-	trustedRuns = 8
-	// maxFlushTime ends a flush whose router has died.
-	maxFlushTime = 5 * time.Second
-	// killAfter spares the ordinary scripts that run beside a stuck one.
-	killAfter = 100 * time.Millisecond
-)
+// maxAppendedBytes bounds the strings that an EXEC appends to without a job. The other half of a value
+// is left for what its commands add beyond their arguments, such as the digits of a sum.
+const maxAppendedBytes = commands.MaxValueBytes / 2
 
 // Blocking commands.
 const (

@@ -8,6 +8,7 @@ import (
 	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
+	"github.com/miruvor/miruvor/router/internal/redis/eval"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 	"github.com/miruvor/miruvor/shard/collection"
 )
@@ -19,7 +20,7 @@ type listing struct {
 	database *commands.Database
 	name     string // of the command
 	// job is nil outside MULTI and scripts; see listing_job.go.
-	job     *job
+	job     *eval.Job
 	err     error  // of the job's transaction or of its scan, which ends the run
 	refusal string // the reply to a flush that is not allowed
 }

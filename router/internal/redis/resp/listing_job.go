@@ -22,61 +22,10 @@ import (
 // has used. The keys in its reply become reads of the transaction, so they exist for the later commands.
 // A commit compares no ranges, so the listing may miss a key that another client creates meanwhile.
 
-// list runs a listing command, and returns listing.refusal. An error ends the run of the job.
-func (j *job) list(db *commands.Database, w *wire.Writer, in invocation) (refusal string, err error) {
-	l := &listing{conn: j.conn, database: db, name: in.cmd.Name, job: j}
-	if len(j.keys) == 0 { // such a job is queued by the first key that it uses
-		l.exists(db.Key([]byte{0}))
-	}
-	if l.err == nil {
-		in.cmd.lists(l, w, in.args)
-	}
-	j.moved += len(w.Buf)
-	return l.refusal, l.err
-}
-
-// list is a listing command in a script.
-func (s *scriptCall) list(j *job, w *wire.Writer, in invocation) error {
-	if !s.selected.Namespace.OneShard() {
-		if err := j.enterAll(); err != nil {
-			return err
-		}
-	}
-	refusal, err := j.list(s.selected, w, in)
-	if err != nil {
-		return err
-	}
-	j.noteDenial(refusal)
-	return s.buffer(j, len(w.Buf))
-}
-
-// queuedListing is a listing command in MULTI.
-type queuedListing struct {
-	invocation
-	database *commands.Database
-	proto    int
-	output   []byte // of the last run
-}
-
-func (q *queuedListing) run(j *job) error {
-	w := wire.Writer{Proto: q.proto}
-	refusal, err := j.list(q.database, &w, q.invocation)
-	if err != nil {
-		return err
-	}
-	if refusal != "" { // it depends on the database, so it could not be refused when it was queued
-		return script.Error(abortedBecause + refusal)
-	}
-	q.output = w.Buf
-	return j.hold(len(q.output))
-}
-
-func (q *queuedListing) reply(w *wire.Writer, _ []*kvpb.Response) { w.Raw(q.output) }
-
 // exceed writes the reply of a listing that a limit refuses.
 func (l *listing) exceed(w *wire.Writer, errText string) {
 	if l.job != nil {
-		l.job.limits.note(errText)
+		l.job.NoteLimit(errText)
 	}
 	w.Fail(errText)
 }
@@ -88,7 +37,7 @@ func (l *listing) scanInJob(spans guard.Spans, reverse bool, visit visitFunc) er
 		compare = func(a, b []byte) int { return bytes.Compare(b, a) }
 	}
 	var used []optimistic.UsedKey
-	for u := range l.job.tx.Used() {
+	for u := range l.job.Tx().Used() {
 		if spans.Contains(u.Key) && !l.database.Hides(u.Key) {
 			used = append(used, u)
 		}
@@ -119,13 +68,13 @@ func (l *listing) scanInJob(spans guard.Spans, reverse bool, visit visitFunc) er
 // its other commands must not commit without this one.
 func (l *listing) scanStores(spans []guard.Span, reverse bool, visit visitFunc) (err error) {
 	j, limit := l.job, l.conn.server.config.RunTime
-	ctx, cancel := context.WithTimeout(j.ctx, limit)
+	ctx, cancel := context.WithTimeout(j.Context(), limit)
 	defer cancel()
-	j.tx.Blocked(func() { err = l.scanSpans(ctx, slices.Clone(spans), keyRange{reverse: reverse}, visit) })
+	j.Tx().Blocked(func() { err = l.scanSpans(ctx, slices.Clone(spans), keyRange{reverse: reverse}, visit) })
 	switch {
 	case err == nil:
-	case j.ctx.Err() != nil:
-		l.err = context.Cause(j.ctx)
+	case j.Context().Err() != nil:
+		l.err = context.Cause(j.Context())
 	case errors.Is(ctx.Err(), context.DeadlineExceeded):
 		l.err = script.Error(fmt.Sprintf("ERR '%s' exceeded the time limit of %v; nothing was written: send it outside MULTI and scripts", l.name, limit))
 	default:
@@ -139,7 +88,7 @@ func (l *listing) confirm(keys [][]byte) [][]byte {
 	if l.job == nil || l.err != nil {
 		return keys
 	}
-	l.err = l.job.tx.Prefetch(l.database.Keys(keys))
+	l.err = l.job.Tx().Prefetch(l.database.Keys(keys))
 	return slices.DeleteFunc(keys, func(key []byte) bool { return !l.exists(l.database.Key(key)) })
 }
 
@@ -148,7 +97,7 @@ func (l *listing) exists(full []byte) bool {
 		return false
 	}
 	var response *kvpb.Response
-	response, l.err = l.job.tx.Do(&kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: full, OmitValue: true}}})
+	response, l.err = l.job.Tx().Do(&kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: full, OmitValue: true}}})
 	return response.GetGet().GetFound()
 }
 
@@ -166,14 +115,14 @@ func (l *listing) deleteInJob(spans []guard.Span) error {
 		return err
 	}
 	if len(keys) > optimistic.MaxKeys { // a wide job could delete these, and would leave the rest
-		l.err = l.job.tx.TooManyKeys(optimistic.MaxKeys)
+		l.err = l.job.Tx().TooManyKeys(optimistic.MaxKeys)
 		return l.err
 	}
-	l.err = l.job.tx.Prefetch(keys)
+	l.err = l.job.Tx().Prefetch(keys)
 	for ; l.err == nil && len(keys) > 0; keys = keys[1:] {
 		deletion := write.Write{Op: shardcmd.Delete, Key: keys[0]}
-		_, l.err = l.job.do(&commands.KeyRequest{Request: deletion.Request(), Key: keys[0], Write: true})
-		l.job.unpaid++
+		_, l.err = l.job.Do(commands.KeyRequest{Request: deletion.Request(), Key: keys[0], Write: true})
+		l.job.ChargeRequests(1)
 	}
 	return l.err
 }

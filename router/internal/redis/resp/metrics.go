@@ -35,7 +35,7 @@ func (s *Server) Register(r prometheus.Registerer) {
 		counter("wait_failures", "Times that the router could not wait for a key at its leader, and polled instead.", s.waits.failures.Load),
 		counter("abandoned_pops", "Blocking commands that took an element while their client left. BLMOVE and XREADGROUP keep it; after others it is lost.", s.waits.abandoned.Load),
 		gauge("pending_scripts", "Scripts that wait or run.", s.runner.Jobs),
-		gauge("cached_scripts", "Scripts in this router's cache.", s.scripts.count),
+		gauge("cached_scripts", "Scripts in this router's cache.", s.evaluator.CachedScripts),
 		gauge("clients", "Redis clients that are connected.", func() int64 { return int64(s.Clients()) }),
 		gauge("buffer_bytes", "Bytes that Redis connections have borrowed for pipelines and replies.", s.buffers.Used),
 		gauge("held_bytes", "Bytes of large commands and answers that Redis clients hold here.", s.budget.Used),

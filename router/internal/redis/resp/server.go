@@ -20,10 +20,10 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/proto/relaypb"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
+	"github.com/miruvor/miruvor/router/internal/redis/eval"
 	"github.com/miruvor/miruvor/router/internal/redis/execute"
 	"github.com/miruvor/miruvor/router/internal/redis/optimistic"
 	"github.com/miruvor/miruvor/router/internal/redis/pubsub"
-	"github.com/miruvor/miruvor/router/internal/redis/script"
 	"github.com/miruvor/miruvor/router/internal/redis/tracking"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
@@ -171,8 +171,7 @@ type Server struct {
 	activities activities
 	executor   *execute.Executor
 	runner     *optimistic.Runner
-	engine     *script.Engine
-	scripts    *sharedScripts
+	evaluator  *eval.Evaluator
 	tracking   *tracking.Table
 	events     eventSetting
 	eventStore eventStore
@@ -221,15 +220,19 @@ func New(c Config) (*Server, error) {
 	s.runID = newRunID()
 	s.runner = optimistic.New(optimistic.Config{
 		Start: c.Store.StartInternal, StartTxn: c.Store.StartTxnInternal, ShardOf: c.ShardOf,
-		Announce: s.announce, Budget: &s.budget, CacheBytes: int(c.MaxHeldBytes / 8), RetryTime: c.RetryTime,
+		Announce: func(claim optimistic.Claim) { eval.AnnounceClaim(c.Mesh, claim) },
+		Budget:   &s.budget, CacheBytes: int(c.MaxHeldBytes / 8), RetryTime: c.RetryTime,
 		WideAfterKeys: c.WideAfterKeys,
 	})
 	s.executor = execute.New(execute.Config{
 		Store: c.Store, Runner: s.runner, Sample: s.sampleInJob, RetryTime: c.RetryTime,
 		PerKey: c.MultiKey == MultiKeyPerKey, SplitMulti: c.SplitMulti,
 	})
-	s.engine = script.NewEngine(script.Config{Log: c.Log, Timeout: c.RunTime, MaxBytes: script.MaxBytesWithin(c.MaxHeldBytes)})
-	s.scripts = newSharedScripts(c.Mesh)
+	s.evaluator = eval.New(eval.Config{
+		Mesh: c.Mesh, Runner: s.runner, Budget: &s.budget, Buffers: &s.buffers, MaxMonitorBytes: maxMonitorBytes,
+		RunTime: c.RunTime, RetryTime: c.RetryTime, RequestTimeout: c.Store.Timeout, Sample: s.sampleInJob,
+		LimitErrors: []string{errTooManyNames, errTooManyCommandNames}, Log: c.Log,
+	})
 	s.tracking = tracking.NewTable(int(c.MaxHeldBytes / 4))
 	s.events.value, _ = parseEventClasses(c.KeyspaceEvents) // validate has checked it
 	s.eventStore = eventStore{turn: make(chan struct{}, 1), fullAt: map[uint64]time.Time{}}
@@ -247,7 +250,7 @@ func (s *Server) runRelayedOp(op *relaypb.Op) *relaypb.Result {
 	case relaypb.Verb_VERB_GET_CURSOR, relaypb.Verb_VERB_RETIRE_CURSOR:
 		return s.cursors.serve(op)
 	default:
-		return s.runScriptOp(op)
+		return s.evaluator.Serve(op)
 	}
 }
 
@@ -380,7 +383,7 @@ func (s *Server) Stop(ctx context.Context) {
 	select {
 	case <-done:
 	case <-ctx.Done():
-		s.engine.Kill(0)
+		s.evaluator.KillAll()
 		for _, c := range s.list() {
 			_ = c.net.Close()
 		}

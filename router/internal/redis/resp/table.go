@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
+	"github.com/miruvor/miruvor/router/internal/redis/eval"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 )
 
@@ -18,6 +19,8 @@ type command struct {
 	commands.Row
 	subs  []command // if it has subcommands
 	index int       // in table.rows
+	// inJob is the row as scripts and other jobs see it.
+	inJob eval.Command
 
 	// Rights and quotas follow from the flags. Those must equal the flags of Redis, so a row that
 	// needs something else sets one of these.
@@ -82,6 +85,7 @@ func newTable() table {
 
 func (t *table) addRows(cmd *command) {
 	cmd.index = len(t.rows)
+	cmd.inJob = eval.Command{Row: &cmd.Row, Index: cmd.index, Kind: cmd.kindInScript(), NeedsAdmin: cmd.needs.admin}
 	t.rows = append(t.rows, cmd)
 	for i := range cmd.subs {
 		t.addRows(&cmd.subs[i])

@@ -26,7 +26,7 @@
 //	conversion between Lua values and RESP       replies.go
 //	Lua patterns; numbers as text; tables        patterns.go; numbers.go; tables.go
 //	a form that gopher-lua gets wrong            rewrite.go or source.go, and testdata/same.txt
-//	which commands a script may call             package resp
+//	which commands a script may call             package eval
 //	keys per script; how long it is retried      router/internal/redis/optimistic/limits.go; router/internal/redis/resp/server.go
-//	the size of the script cache                 router/internal/redis/resp/script_cache.go
+//	the size of the script cache                 router/internal/redis/eval/limits.go
 package script

@@ -1,4 +1,4 @@
-package resp
+package eval
 
 import (
 	"bytes"
@@ -9,27 +9,28 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/optimistic"
 	"github.com/miruvor/miruvor/router/internal/redis/pubsub"
 	"github.com/miruvor/miruvor/router/internal/redis/script"
+	"github.com/miruvor/miruvor/router/internal/tenant/fairlru"
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-const (
-	shaLength = 40
-)
-
-// sharedScripts joins the script caches of all routers. SCRIPT LOAD sends the source to all, and
-// a router that misses a script asks the others. A call of a cached script sends nothing.
+// sharedScripts makes the script caches of all routers act as one, because a client may load a script through
+// one router and call it through another. Scripts are not stored in the shards. Instead SCRIPT LOAD sends
+// the source to all routers, and a router that lacks a script asks the others for it. A call of a script
+// that the router has cached sends no message.
 type sharedScripts struct {
 	scriptCache
-	mesh     *pubsub.Mesh
-	fetching chan struct{} // semaphore: callers that miss one script fetch it once
+	mesh *pubsub.Mesh
+	// fetching is a semaphore that allows one fetch at a time. If many calls miss the same script, the first
+	// fetches it and the others find it in the cache.
+	fetching chan struct{}
 }
 
 func newSharedScripts(mesh *pubsub.Mesh) *sharedScripts {
-	return &sharedScripts{scriptCache: scriptCache{bySHA: map[string]*lruItem[cachedScript]{}}, mesh: mesh, fetching: make(chan struct{}, 1)}
+	return &sharedScripts{scriptCache: scriptCache{bySHA: map[string]*fairlru.Item[cachedScript]{}}, mesh: mesh, fetching: make(chan struct{}, 1)}
 }
 
-// add compiles a source, unless it is cached. load is set for SCRIPT LOAD.
-func (c *sharedScripts) add(owner string, source []byte, load bool) (*compiledScript, error) {
+// add returns the compiled form of a source, and caches it. If load is set, it also sends the source to all routers.
+func (c *sharedScripts) add(owner string, source []byte, load bool) (*Script, error) {
 	s, found := c.get(script.SHA(source))
 	if !found {
 		s.source, s.owner = bytes.Clone(source), owner
@@ -41,8 +42,9 @@ func (c *sharedScripts) add(owner string, source []byte, load bool) (*compiledSc
 	return compiled, err
 }
 
-// find returns nil if no router that answers has the script.
-func (c *sharedScripts) find(owner, sha string) (*compiledScript, error) {
+// find returns the script with a SHA-1, and fetches it if necessary. It returns nil if none of the routers
+// that answer has the script.
+func (c *sharedScripts) find(owner, sha string) (*Script, error) {
 	s, found := c.get(sha)
 	if !found && c.exists(sha) {
 		s, found = c.fetch(owner, sha)
@@ -53,7 +55,8 @@ func (c *sharedScripts) find(owner, sha string) (*compiledScript, error) {
 	return c.compile(s)
 }
 
-func (c *sharedScripts) compile(s cachedScript) (*compiledScript, error) {
+// compile returns the compiled form of an entry. The first call compiles the source and caches the result.
+func (c *sharedScripts) compile(s cachedScript) (*Script, error) {
 	if s.compiled != nil {
 		return s.compiled, nil
 	}
@@ -61,16 +64,18 @@ func (c *sharedScripts) compile(s cachedScript) (*compiledScript, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.compiled = &compiledScript{Script: compiled}
+	s.compiled = &Script{Script: compiled}
 	c.put(s)
 	return s.compiled, nil
 }
 
+// exists reports whether any router has a script. During a flush it does not ask the others.
 func (c *sharedScripts) exists(sha string) bool {
 	_, found := c.get(sha)
 	return found || !c.flushing() && c.mesh.Do(&relaypb.Op{Verb: relaypb.Verb_VERB_HAS_SCRIPT, Name: []byte(sha)}).Count > 0
 }
 
+// fetch copies a script from another router into the cache, after it has checked the source against the SHA-1.
 func (c *sharedScripts) fetch(owner, sha string) (s cachedScript, found bool) {
 	c.fetching <- struct{}{}
 	defer func() { <-c.fetching }()
@@ -88,20 +93,24 @@ func (c *sharedScripts) fetch(owner, sha string) (s cachedScript, found bool) {
 	return s, false
 }
 
-// flush has two steps, so that no router fetches a script back from one that has not flushed yet.
+// flush empties the caches of all routers. They fetch nothing between its two steps, or one of them could
+// get a script back from a router that has not flushed yet.
 func (c *sharedScripts) flush() {
 	c.mesh.Do(&relaypb.Op{Verb: relaypb.Verb_VERB_BEGIN_FLUSH})
 	c.mesh.Do(&relaypb.Op{Verb: relaypb.Verb_VERB_END_FLUSH})
 }
 
-func (s *Server) announce(c optimistic.Claim) {
+// AnnounceClaim asks all routers to hold back their writes to some hashes for a short time, so that a job
+// which keeps losing conflicts can commit.
+func AnnounceClaim(mesh *pubsub.Mesh, c optimistic.Claim) {
 	op := &relaypb.Op{Verb: relaypb.Verb_VERB_CLAIM_TURN, Name: []byte(c.ID), Hash: uint32(c.Hashes[0]), DurationUs: c.For.Microseconds()}
 	for _, hash := range c.Hashes[1:] {
 		op.Payload = binary.LittleEndian.AppendUint32(op.Payload, uint32(hash))
 	}
-	s.config.Mesh.Do(op)
+	mesh.Do(op)
 }
 
+// claimOf decodes the operation that AnnounceClaim has sent.
 func claimOf(op *relaypb.Op) optimistic.Claim {
 	c := optimistic.Claim{Hashes: []partition.Hash{partition.Hash(op.Hash)}, ID: string(op.Name), For: time.Duration(op.DurationUs) * time.Microsecond}
 	for rest := op.Payload; len(rest) >= 4; rest = rest[4:] {
@@ -110,30 +119,31 @@ func claimOf(op *relaypb.Op) optimistic.Claim {
 	return c
 }
 
-// runScriptOp serves all routers, this one too. It compiles nothing, which would delay their messages.
-func (s *Server) runScriptOp(op *relaypb.Op) *relaypb.Result {
+// Serve answers an operation on scripts or claims that a router has sent to all routers, itself included.
+// It never compiles a script, because the sender's published messages wait behind the operation.
+func (e *Evaluator) Serve(op *relaypb.Op) *relaypb.Result {
 	switch op.Verb {
 	case relaypb.Verb_VERB_LOAD_SCRIPT:
-		if cached, _ := s.scripts.get(script.SHA(op.Payload)); !cached.loaded {
+		if cached, _ := e.scripts.get(script.SHA(op.Payload)); !cached.loaded {
 			cached.source = bytes.Clone(op.Payload)
 			cached.loaded, cached.owner = true, op.Owner
-			s.scripts.put(cached)
+			e.scripts.put(cached)
 		}
 	case relaypb.Verb_VERB_HAS_SCRIPT:
-		if _, found := s.scripts.get(string(op.Name)); found {
+		if _, found := e.scripts.get(string(op.Name)); found {
 			return &relaypb.Result{Count: 1}
 		}
 	case relaypb.Verb_VERB_GET_SCRIPT:
-		if cached, found := s.scripts.get(string(op.Name)); found {
+		if cached, found := e.scripts.get(string(op.Name)); found {
 			return &relaypb.Result{Names: [][]byte{cached.source}}
 		}
 	case relaypb.Verb_VERB_BEGIN_FLUSH:
-		s.scripts.beginFlush(maxFlushTime)
+		e.scripts.beginFlush(maxFlushTime)
 	case relaypb.Verb_VERB_END_FLUSH:
-		s.scripts.endFlush()
+		e.scripts.endFlush()
 	case relaypb.Verb_VERB_CLAIM_TURN:
-		s.runner.Accept(claimOf(op))
-	default: // not an operation on scripts
+		e.config.Runner.Accept(claimOf(op))
+	default: // Any other operation gets an empty result.
 	}
 	return &relaypb.Result{}
 }

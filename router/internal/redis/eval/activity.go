@@ -1,0 +1,90 @@
+package eval
+
+import (
+	"slices"
+
+	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/router/internal/redis/commands"
+)
+
+// Activity is what one run of a job has done, for INFO and MONITOR. A job may run several times, but a client
+// has sent it once. So each run collects its activity here, and only that of the last run is reported.
+type Activity struct {
+	// Calls has one entry for each command that the run's scripts have called.
+	Calls []CallCounts
+	// inlineCalls backs Calls at first. Most scripts use few commands, and so need no allocation for them.
+	inlineCalls [4]CallCounts
+	// Lookups counts the hits and misses of the run's reads.
+	Lookups commands.Lookups
+
+	// Lines has the run's commands for MONITOR. It is empty unless a client is running MONITOR.
+	Lines []MonitorLine
+	// lineBytes is the memory of Lines, which is charged to Config.Buffers.
+	lineBytes int
+	// SkippedLines counts the commands after the last of Lines, for which there was no memory.
+	SkippedLines int
+}
+
+// CallCounts is what one run adds to a command's line of INFO commandstats.
+type CallCounts struct {
+	// Index is the Command.Index of the command.
+	Index int32
+	// Calls counts the calls that ran, and Failed counts those of them that replied with an error.
+	Calls, Failed int32
+	// Rejected counts the calls that were refused before they ran.
+	Rejected int32
+}
+
+// countCall counts a command that has run and has written this reply.
+func (a *Activity) countCall(cmd *Command, reply []byte) {
+	counts := a.countsOf(cmd)
+	counts.Calls++
+	if len(reply) > 0 && reply[0] == '-' {
+		counts.Failed++
+	}
+}
+
+// countRejected counts a command that was refused before it ran.
+func (a *Activity) countRejected(cmd *Command) { a.countsOf(cmd).Rejected++ }
+
+func (a *Activity) countsOf(cmd *Command) *CallCounts {
+	index := int32(cmd.Index)
+	if i := slices.IndexFunc(a.Calls, func(c CallCounts) bool { return c.Index == index }); i >= 0 {
+		return &a.Calls[i]
+	}
+	if a.Calls == nil {
+		a.Calls = a.inlineCalls[:0]
+	}
+	a.Calls = append(a.Calls, CallCounts{Index: index})
+	return &a.Calls[len(a.Calls)-1]
+}
+
+// keepMonitorLine keeps a command for MONITOR until the job has ended. Once a line does not fit, all later
+// ones are skipped too, so that a monitor sees one gap at the end.
+func (j *Job) keepMonitorLine(db *commands.Database, in Invocation, inScript bool) {
+	a, conn := &j.activity, j.session.conn
+	if !conn.Monitored(in.Command) {
+		return
+	}
+	if a.SkippedLines > 0 {
+		a.SkippedLines++
+		return
+	}
+	line := conn.MonitorLine(db, in, inScript)
+	if a.lineBytes+line.Bytes() > j.config().MaxMonitorBytes || !j.config().Buffers.TryAcquire(line.Bytes()) {
+		a.SkippedLines++
+		return
+	}
+	a.Lines = append(a.Lines, line)
+	a.lineBytes += line.Bytes()
+}
+
+// reset forgets the last run, and releases the memory of its lines.
+func (a *Activity) reset(buffers *budget.Budget) {
+	if a.lineBytes > 0 {
+		buffers.Release(a.lineBytes)
+	}
+	a.Calls, a.Lines = a.Calls[:0], nil
+	a.lineBytes, a.SkippedLines = 0, 0
+	a.Lookups = commands.Lookups{}
+}

@@ -1,0 +1,123 @@
+package eval
+
+import (
+	"sync"
+	"time"
+
+	"github.com/miruvor/miruvor/router/internal/tenant/fairlru"
+)
+
+// scriptCache holds the scripts of one router. It is safe for concurrent use.
+//
+// Compiling a script or fetching it from another router takes long, so no lock is held meanwhile. A caller
+// takes a copy of the entry with get, completes it, and stores it with put. If a SCRIPT FLUSH has come
+// between the two, put drops the entry, so that a flushed script cannot return.
+type scriptCache struct {
+	mu    sync.Mutex
+	bySHA map[string]*fairlru.Item[cachedScript]
+	// loaded orders the scripts of SCRIPT LOAD for eviction, and others orders the rest. With one list, an
+	// application that generates a new script for each EVAL would evict the loaded ones.
+	loaded, others fairlru.List[cachedScript]
+	// flushes counts how often the cache has been emptied.
+	flushes uint64
+	// flushingUntil lies in the future while a flush is under way. Other routers may then still have the
+	// flushed scripts, so this one must not fetch any.
+	flushingUntil time.Time
+}
+
+// cachedScript is an entry of a scriptCache.
+type cachedScript struct {
+	sha    string
+	source []byte
+	// owner is the user towards whose share of the cache the script counts.
+	owner string
+	// compiled is nil until a client of this router loads or calls the script.
+	compiled *Script
+	// loaded is set if the script has come from SCRIPT LOAD.
+	loaded bool
+	// flushes is the value that scriptCache.flushes had when get returned this entry.
+	flushes uint64
+}
+
+func (s *cachedScript) bytes() int {
+	if s.compiled == nil {
+		return cacheEntryBytes + len(s.source)
+	}
+	return cacheEntryBytes + len(s.source) + s.compiled.Size
+}
+
+// get returns a copy of a script's entry, and marks the script as recently used. After a miss it returns an
+// entry without a source. In both cases the caller may complete the entry and pass it to put.
+func (c *scriptCache) get(sha string) (_ cachedScript, found bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	item := c.bySHA[sha]
+	if item == nil {
+		return cachedScript{sha: sha, flushes: c.flushes}, false
+	}
+	c.listOf(&item.Value).MoveToFront(item)
+	return item.Value, true
+}
+
+// put stores an entry, and evicts others to make space. It does nothing if the cache was flushed since get
+// returned the entry. A script that was loaded stays loaded, and keeps its owner.
+func (c *scriptCache) put(s cachedScript) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if s.flushes != c.flushes {
+		return
+	}
+	if old := c.bySHA[s.sha]; old != nil {
+		c.remove(old)
+		if old.Value.loaded {
+			s.loaded, s.owner = true, old.Value.owner
+		}
+	}
+	l := c.listOf(&s)
+	for l.Weight() > 0 && l.Weight()+s.bytes() > maxScriptBytes {
+		c.remove(l.Victim())
+	}
+	c.bySHA[s.sha] = l.Push(s.owner, s, s.bytes())
+}
+
+func (c *scriptCache) listOf(s *cachedScript) *fairlru.List[cachedScript] {
+	if s.loaded {
+		return &c.loaded
+	}
+	return &c.others
+}
+
+// remove deletes an entry. The caller holds c.mu.
+func (c *scriptCache) remove(item *fairlru.Item[cachedScript]) {
+	delete(c.bySHA, item.Value.sha)
+	c.listOf(&item.Value).Remove(item)
+}
+
+// beginFlush empties the cache. The flush is under way until endFlush is called or limit has passed.
+func (c *scriptCache) beginFlush(limit time.Duration) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.bySHA = map[string]*fairlru.Item[cachedScript]{}
+	c.loaded = fairlru.List[cachedScript]{}
+	c.others = fairlru.List[cachedScript]{}
+	c.flushes++
+	c.flushingUntil = time.Now().Add(limit)
+}
+
+func (c *scriptCache) endFlush() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.flushingUntil = time.Time{}
+}
+
+func (c *scriptCache) flushing() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return time.Now().Before(c.flushingUntil)
+}
+
+func (c *scriptCache) count() int64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return int64(len(c.bySHA))
+}

@@ -1,0 +1,191 @@
+package eval
+
+import (
+	"errors"
+
+	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/commands"
+	"github.com/miruvor/miruvor/router/internal/redis/script"
+	"github.com/miruvor/miruvor/router/internal/redis/wire"
+)
+
+const errNoScript = "NOSCRIPT No matching script. Please use EVAL."
+
+// Request is an EVAL, an EVALSHA or one of their read-only forms, as the client has sent it.
+type Request struct {
+	// Args holds the command's name, the script, the number of keys, the keys, and the other arguments.
+	Args [][]byte
+	// BySHA is set if the script is given by its SHA-1 instead of its source.
+	BySHA bool
+	// ReadOnly is set for EVAL_RO and EVALSHA_RO.
+	ReadOnly bool
+	// Database is the one in which the script begins.
+	Database *commands.Database
+	// Proto is the version of RESP that the client speaks.
+	Proto int
+}
+
+// Call is one call of a script with its keys and arguments. It is a whole job, or one step of a transaction.
+//
+// Each run of the job runs the script from its start. The script's commands go to the job's transaction
+// (call_command.go), and its return value is kept as an encoded reply. Messages that it publishes are kept
+// too. After the commit, reply publishes the messages of the last run and writes its return value.
+//
+// A Call belongs to the goroutine that owns its job.
+type Call struct {
+	session *Session
+	script  *Script
+	// keys and args are what the script sees as KEYS and ARGV.
+	keys, args [][]byte
+	// fullKeys are the keys with the prefix of their namespace and database, as the stores know them.
+	fullKeys [][]byte
+	// database is the one in which each run begins.
+	database *commands.Database
+	// proto is the version of RESP in which the script's return value is encoded.
+	proto int
+	// readOnly forbids writes and messages. The command or the script's flag no-writes sets it.
+	readOnly bool
+	// tracker is nil unless the client has turned on CLIENT TRACKING.
+	tracker Tracker
+	// killed is set once SCRIPT KILL has aborted a run. A conflict must not start the script again after that.
+	killed bool
+
+	// selected is the database that the running script uses now. SELECT changes it until the run ends.
+	selected *commands.Database
+	// bufferedBytes is the size of the run's largest reply to redis.call, which is charged to the memory budget.
+	bufferedBytes int
+	// usedKeys has the keys that the run has used, each of which costs one request of the user's quota. It is
+	// nil if the user has no such quota.
+	usedKeys map[string]bool
+
+	// output is the encoded return value of the last run.
+	output []byte
+	// afterCommit has the Publishing commands of the last run, which take effect once it has committed.
+	afterCommit []Invocation
+	// wrote is set if the transaction had writes when the script's last run ended.
+	wrote bool
+}
+
+// ParseCall finds or compiles the script of a request, which may mean waiting for other routers. It returns
+// either the call or the error reply.
+func (s *Session) ParseCall(r Request) (call *Call, errText string) {
+	if r.BySHA && len(r.Args[1]) != shaLength {
+		return nil, errNoScript
+	}
+	keys, errText := commands.ParseCountedKeys(r.Args)
+	if errText != "" {
+		return nil, errText
+	}
+	var found *Script
+	var err error
+	if r.BySHA {
+		found, err = s.evaluator.scripts.find(s.caller.Owner(), wire.Lower(r.Args[1]))
+	} else {
+		found, err = s.evaluator.scripts.add(s.caller.Owner(), r.Args[1], false)
+	}
+	switch {
+	case err != nil:
+		return nil, err.Error()
+	case found == nil:
+		return nil, errNoScript
+	case r.ReadOnly && found.Shebang && !found.NoWrites:
+		return nil, "ERR Can not execute a script with write flag using *_ro command."
+	}
+	return &Call{
+		session: s, script: found, keys: keys, args: r.Args[3+len(keys):], fullKeys: r.Database.Keys(keys),
+		database: r.Database, proto: r.Proto, readOnly: r.ReadOnly || found.NoWrites,
+	}, ""
+}
+
+// Script returns the script that is called.
+func (c *Call) Script() *Script { return c.script }
+
+// SetTracker makes the call report its keys for CLIENT TRACKING.
+func (c *Call) SetTracker(t Tracker) { c.tracker = t }
+
+// Function identifies the script to the runner, which predicts a call's keys from earlier calls of the same script.
+func (c *Call) Function() any { return c.script }
+
+// Args returns the script's ARGV, from which the runner predicts undeclared keys.
+func (c *Call) Args() [][]byte { return c.args }
+
+// MayRead reports whether the runner may read a predicted key for this call. A prediction may change any
+// part of a full key, so the key could even belong to another namespace.
+func (c *Call) MayRead(key []byte) bool {
+	return c.database.Has(key) && c.session.caller.MayRead(key)
+}
+
+// run runs the script once in the job's transaction, and keeps its results.
+func (c *Call) run(j *Job) (err error) {
+	if c.killed {
+		return script.ErrKilled
+	}
+	if j.Caller().Metered() {
+		c.usedKeys = map[string]bool{}
+	}
+	if c.tracker != nil {
+		c.tracker.BeginRun()
+	}
+	if err := c.checkQuotaAtStart(j); err != nil {
+		return err
+	}
+	scratch := callScratches.Get().(*callScratch)
+	defer scratch.release()
+	c.afterCommit, c.selected = nil, c.database
+	j.script = c.script
+	allowed := c.allowed
+	if j.dryRun {
+		allowed = nil // A check of permissions may leave an audit record.
+	}
+	c.output, err = c.session.evaluator.engine.Run(j.ctx, c.script.Script, script.Request{
+		Keys: c.keys, Args: c.args, Proto: c.proto, Allowed: allowed, Quiet: j.dryRun,
+		Pacer: j.tx, Wide: j.tx.Wide, OnLimit: j.NoteLimit, Owner: j.Caller().Owner(),
+		Call: func(args [][]byte, proto int) ([]byte, error) {
+			w := &scratch.writer
+			w.Buf, w.Proto = w.Buf[:0], proto
+			err := c.callCommand(j, scratch, args)
+			return w.Buf, err
+		},
+	}, nil)
+	j.config().Budget.Release(budget.Cost(c.bufferedBytes))
+	chargedAtAdmission := max(1, len(c.keys))
+	j.ChargeRequests(max(0, len(c.usedKeys)+len(c.afterCommit)-chargedAtAdmission))
+	c.bufferedBytes = 0
+	c.usedKeys = nil
+	c.killed = errors.Is(err, script.ErrKilled)
+	j.limits.mayExceedQuota = false
+	if err == nil {
+		err = j.checkLimits()
+	}
+	if err == nil && !j.dryRun {
+		c.script.noteRun(j)
+		c.wrote = j.tx.Wrote()
+		err = j.Hold(len(c.output))
+	}
+	if err != nil {
+		c.output, c.afterCommit = nil, nil
+	}
+	return err
+}
+
+// allowed is redis.acl_check_cmd. It reports whether the user may run a command, and whether that exists.
+func (c *Call) allowed(args [][]byte) (allowed, known bool) {
+	cmd, errText := c.session.conn.Find(args)
+	return errText == "" && c.session.conn.Permit(Invocation{cmd, args}) == "", errText == ""
+}
+
+// reply publishes the script's messages and writes its return value. It runs after the commit, on the
+// connection's goroutine.
+func (c *Call) reply(w *wire.Writer, _ []*kvpb.Response) {
+	if c.wrote {
+		c.script.hasWritten.Store(true)
+	}
+	for _, in := range c.afterCommit {
+		c.session.conn.Run(wire.MemoryWriter(), in)
+	}
+	if c.tracker != nil {
+		c.tracker.Commit()
+	}
+	w.Raw(c.output)
+}

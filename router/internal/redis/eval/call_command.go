@@ -1,0 +1,258 @@
+package eval
+
+import (
+	"strconv"
+	"strings"
+	"sync"
+
+	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/router/internal/redis/commands"
+	"github.com/miruvor/miruvor/router/internal/redis/optimistic"
+	"github.com/miruvor/miruvor/router/internal/redis/wire"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+	"github.com/miruvor/miruvor/shard/write"
+)
+
+// callCommand is redis.call and redis.pcall. It writes the command's reply, which may be an error reply, to
+// the scratch's writer for the script to read. It returns an error only to end the whole run.
+func (c *Call) callCommand(j *Job, scratch *callScratch, args [][]byte) error {
+	w := &scratch.writer
+	cmd, errText := c.find(args)
+	in, db := Invocation{cmd, args}, c.selected
+	if errText == "" && !j.dryRun {
+		errText = c.permit(in)
+		j.noteDenial(errText)
+	}
+	var err error
+	if errText == "" {
+		errText, err = c.execute(j, scratch, in)
+	}
+	if errText != "" {
+		w.Fail(errText)
+	}
+	switch {
+	case j.dryRun, cmd == nil:
+	case errText != "":
+		j.activity.countRejected(cmd)
+	default:
+		j.activity.countCall(cmd, w.Buf)
+		j.keepMonitorLine(db, in, true)
+	}
+	if err != nil {
+		return err
+	}
+	if !j.limits.mayExceedQuota && w.Buf[0] != '-' && cmd.HasFlag("write") {
+		j.limits.mayExceedQuota = true
+	}
+	return j.checkLimits()
+}
+
+// find returns the command if this script may call it, and otherwise the error reply.
+func (c *Call) find(args [][]byte) (cmd *Command, errText string) {
+	cmd, errText = c.session.conn.Find(args)
+	switch {
+	case strings.HasPrefix(errText, "ERR unknown subcommand"):
+		return nil, errUnknownInScript(commands.Shown(args[0], 64) + " " + commands.Shown(args[1], 64))
+	case strings.HasPrefix(errText, "ERR unknown"):
+		return nil, errUnknownInScript(commands.Shown(args[0], 64))
+	case errText != "":
+		return nil, "ERR Wrong number of args calling Redis command from script"
+	case cmd.Kind == Forbidden:
+		return nil, "ERR This Redis command is not allowed from script"
+	case c.readOnly && (cmd.HasFlag("write") || cmd.Kind == Publishing):
+		return nil, "ERR Write commands are not allowed from read-only scripts."
+	}
+	return cmd, ""
+}
+
+// errUnknownInScript adds the command's name to Redis's error text, because the users of a library do not
+// see its scripts.
+func errUnknownInScript(name string) string {
+	return "ERR Unknown Redis command called from script: " + strconv.Quote(name)
+}
+
+// permit checks the user's permissions for a command, and returns the error reply or "". It leaves the keys
+// of a Planned command to executePlanned, so that the command is planned only once.
+func (c *Call) permit(in Invocation) string {
+	if in.Command.Kind == Planned {
+		return c.session.conn.PermitCommand(in.Command)
+	}
+	return c.session.conn.Permit(in)
+}
+
+// execute runs a command and writes its reply. If the user may not use the command's keys, it writes
+// nothing and returns the error reply.
+func (c *Call) execute(j *Job, scratch *callScratch, in Invocation) (refusal string, err error) {
+	w := &scratch.writer
+	switch kind := in.Command.Kind; {
+	case kind == Planned:
+		return c.executePlanned(j, scratch, in)
+	case kind == Selecting:
+		c.selectDatabase(j, w, in.Args[1])
+	case j.dryRun:
+		return "", c.executeDry(w, in)
+	case kind == Listing:
+		return "", c.list(j, w, in)
+	case kind == Publishing:
+		return "", c.publishAfterCommit(j, w, in)
+	default:
+		c.session.conn.Run(w, in)
+		j.noteLocalReply(w.Buf)
+	}
+	return "", nil
+}
+
+// executePlanned runs a command on data in the job's transaction.
+func (c *Call) executePlanned(j *Job, scratch *callScratch, in Invocation) (refusal string, err error) {
+	step := scratch.plan(j.Caller(), c.selected, in)
+	if errText := j.permit(in.Command.Name, step.Requests); errText != "" {
+		return errText, nil
+	}
+	size, err := j.execute(step)
+	if err == nil && c.tracker != nil {
+		err = c.tracker.Record(j, c.selected, in)
+	}
+	if err != nil {
+		return "", err
+	}
+	if in.Command.ReadsTTL {
+		j.tx.SawTTL(step.Requests[0].Key)
+	}
+	c.recordUsedKeys(j, step.Requests)
+	if err := c.chargeReply(j, size); err != nil {
+		return "", err
+	}
+	step.Reply(&scratch.writer, step.Responses)
+	return "", nil
+}
+
+// recordUsedKeys notes the keys of a command's requests, if the user has a quota of requests.
+func (c *Call) recordUsedKeys(j *Job, requests []commands.KeyRequest) {
+	if c.usedKeys == nil {
+		return
+	}
+	for _, req := range requests {
+		if req.Known == nil {
+			c.recordUsedKey(j, req.Key)
+		}
+		for _, w := range req.Request.GetBatchWrite().GetWrites() {
+			c.recordUsedKey(j, write.Of(w).Key)
+		}
+	}
+}
+
+// recordUsedKey adds a key to usedKeys. Once that is full, each use of a further key is charged as a request.
+func (c *Call) recordUsedKey(j *Job, key []byte) {
+	switch {
+	case c.usedKeys[string(key)]:
+	case len(c.usedKeys) < optimistic.MaxKeys:
+		c.usedKeys[string(key)] = true
+	default:
+		j.ChargeRequests(1)
+	}
+}
+
+// chargeReply charges the memory budget for a reply to redis.call. All replies of a run share one buffer,
+// so only the largest counts.
+func (c *Call) chargeReply(j *Job, size int) error {
+	size = max(size, c.bufferedBytes)
+	if !j.config().Budget.TryGrow(c.bufferedBytes, size) {
+		return j.tx.NoMemory(budget.Cost(size))
+	}
+	c.bufferedBytes = size
+	return nil
+}
+
+// selectDatabase is SELECT in a script. The choice lasts until the end of the run.
+func (c *Call) selectDatabase(j *Job, w *wire.Writer, number []byte) {
+	db, errText := c.selected.Select(j.Caller(), "select", number)
+	if errText != "" {
+		if commands.IsDatabase(number) { // Redis would have accepted it.
+			j.NoteLimit(errText)
+		}
+		w.Fail(errText)
+		return
+	}
+	c.selected = db
+	w.OK()
+}
+
+// executeDry runs a Local, Publishing or Listing command in a dry run. It ends the dry run at a command that
+// would be audited or would scan the stores, and pretends that a message has no receivers.
+func (c *Call) executeDry(w *wire.Writer, in Invocation) error {
+	switch {
+	case in.Command.NeedsAdmin, in.Command.Kind == Listing:
+		return errStopDryRun
+	case in.Command.Kind == Publishing:
+		w.Int(0)
+	default:
+		c.session.conn.Run(w, in)
+	}
+	return nil
+}
+
+// list runs a Listing command. It may see keys of any hash, so the pipeline must allow that first, unless
+// the whole namespace lies in one shard.
+func (c *Call) list(j *Job, w *wire.Writer, in Invocation) error {
+	if !c.selected.Namespace.OneShard() {
+		if err := j.enterAllHashes(); err != nil {
+			return err
+		}
+	}
+	refusal, err := j.list(c.selected, w, in)
+	if err != nil {
+		return err
+	}
+	j.noteDenial(refusal)
+	return c.chargeReply(j, len(w.Buf))
+}
+
+// publishAfterCommit gives the script the reply that a Publishing command would have now, and keeps the
+// command until the run has committed.
+func (c *Call) publishAfterCommit(j *Job, w *wire.Writer, in Invocation) error {
+	c.session.conn.Preview(w, in)
+	c.afterCommit = append(c.afterCommit, in)
+	j.limits.publishes = true
+	j.trafficBytes += commands.ArgBytes(in.Args)
+	return j.Hold(commands.QueuedBytes(in.Args))
+}
+
+// callScratch is the memory that one redis.call needs until the script has read its reply. All commands of
+// a run reuse it, and a pool passes it on to later runs.
+type callScratch struct {
+	writer  wire.Writer
+	planner commands.Planner
+	step    Step
+}
+
+var callScratches = sync.Pool{New: func() any { return &callScratch{} }}
+
+// plan is PlanStep in reused memory. The step is valid until the next call of plan.
+func (s *callScratch) plan(caller *guard.Caller, db *commands.Database, in Invocation) *Step {
+	s.reset()
+	s.planner.Caller, s.planner.Database = caller, db
+	planned := PlanStep(&s.planner, in)
+	s.step.Requests, s.step.Reply = planned.Requests, planned.Reply
+	s.step.OverLimit = planned.OverLimit
+	return &s.step
+}
+
+// reset drops all references to the last command, so that the pool does not keep its values alive.
+func (s *callScratch) reset() {
+	s.planner.Reset()
+	s.planner.Caller = nil
+	responses := s.step.Responses
+	if cap(responses) > maxScratchResponses {
+		responses = nil
+	}
+	clear(responses)
+	s.step = Step{Responses: responses[:0]}
+}
+
+// release returns the scratch to the pool, unless its reply buffer has grown large.
+func (s *callScratch) release() {
+	s.reset()
+	if cap(s.writer.Buf) <= maxScratchBytes {
+		callScratches.Put(s)
+	}
+}

@@ -1,0 +1,255 @@
+package eval
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/commands"
+	"github.com/miruvor/miruvor/router/internal/redis/optimistic"
+	"github.com/miruvor/miruvor/router/internal/redis/script"
+	"github.com/miruvor/miruvor/router/internal/redis/wire"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+)
+
+// jobDone is the response that tells the connection that a job has ended. The results stay in the Job.
+var jobDone = &kvpb.Response{}
+
+// Job is an EVAL, an EXEC or a composed command that runs as an optimistic transaction (T8).
+//
+// What these commands write depends on what they read, so they cannot be planned as requests. Instead the
+// runner of package optimistic calls the job's body with a transaction that records reads and buffers
+// writes. The runner commits the writes if nothing that was read has changed, and otherwise calls the body
+// again. One such call is a run.
+//
+// A job goes through these steps:
+//
+//  1. The connection creates it with Session.ScriptJob, TransactionJob or CommandJob. Each also returns the
+//     function that will write the reply.
+//  2. The connection places the job in its pipeline (job_order.go), and submits the result of Prepare.
+//  3. The runner may do dry runs, which show it the keys to read ahead. Real runs follow until one commits,
+//     one fails, or the deadline passes.
+//  4. The connection calls the reply function.
+//
+// Invariants:
+//
+//   - A run has no effect outside its transaction, and first drops the results of the previous run.
+//   - Whatever must happen exactly once waits for step 4: writing the reply, charging the quotas of rates,
+//     publishing a script's messages, and reporting to INFO and MONITOR.
+//   - A dry run sees a state that may never have existed (C18), so it leaves no trace at all: no log line,
+//     no audit record, no sample of the load, and nothing that the router learns about a script.
+//   - A goroutine of the runner owns the job during step 3. The connection's goroutine owns it before and
+//     after that, so the job needs no lock.
+type Job struct {
+	session *Session
+	// user is the name that the connection's user had when the job was created.
+	user string
+	// keys are the full keys that the job has declared. It may use others too.
+	keys [][]byte
+	// body executes the job's commands once.
+	body func(*Job) error
+	// commandBytes is the size of the job's command, which the connection has charged to the memory budget.
+	commandBytes int
+	// submission is the job as the runner sees it.
+	submission optimistic.Job
+	// isExec is set for a transaction, whose errors are worded differently from those of a script.
+	isExec bool
+
+	// oneHash is set if the job has declared keys, and all of them have the same hash.
+	oneHash bool
+	// exclusive is set if the job may use any key, so that other commands of its pipeline must not overlap it.
+	exclusive bool
+	// unclassified is a script of the job whose scope this router does not know yet, or nil.
+	unclassified *Script
+
+	// The remaining fields describe the current run, or the last one after the job has ended.
+
+	// dryRun is set if the run only serves to find the keys that the job will read.
+	dryRun bool
+	ctx    context.Context
+	tx     *optimistic.Tx
+	// script is the script that is running, or that ran last. It is nil before the first one.
+	script *Script
+	// heldBytes is the memory of the replies that the run keeps; see Hold.
+	heldBytes int
+	// trafficBytes counts the bytes that the run has read and written, for the user's quota of bytes.
+	trafficBytes int
+	// extraRequests counts the requests beyond those that the user's quota was charged for at admission.
+	extraRequests int
+	// found collects the keys that the run has seen to exist. It is nil unless RecordFoundKeys was called.
+	found map[string]bool
+	// unpacedBytes is the work that composed commands have done since they last let other jobs run.
+	unpacedBytes int
+	limits       runLimits
+	storage      storageCharge
+	// quotaWait says how the run waits when the usage of a quota must be counted first.
+	quotaWait guard.Wait
+	activity  Activity
+	// err is the error with which the job has ended, or nil after its commit.
+	err error
+}
+
+// ScriptJob returns the job of an EVAL or EVALSHA, and the function that writes its reply.
+func (s *Session) ScriptJob(call *Call) (*Job, commands.Reply) {
+	return s.newJob(call.fullKeys, []Step{{script: call}}, call.run, call.reply)
+}
+
+// CommandJob returns the job of a single command with these full keys, and the function that writes its reply.
+func (s *Session) CommandJob(keys [][]byte, step Step) (*Job, commands.Reply) {
+	body := func(j *Job) error { return j.runStep(&step) }
+	committed := func(w *wire.Writer, _ []*kvpb.Response) { step.Reply(w, step.Responses) }
+	return s.newJob(keys, []Step{step}, body, committed)
+}
+
+// newJob returns a job whose body runs these steps. committed writes the reply of a job that has succeeded.
+func (s *Session) newJob(keys [][]byte, steps []Step, body func(*Job) error, committed commands.Reply) (*Job, commands.Reply) {
+	j := &Job{session: s, user: s.caller.Name(), keys: keys, body: body}
+	j.classify(steps)
+	j.submission.Writes = slices.ContainsFunc(steps, func(step Step) bool { return step.script != nil && step.script.script.usuallyWrites() })
+	if len(steps) == 1 && steps[0].script != nil {
+		j.submission.Call = steps[0].script
+	}
+	return j, func(w *wire.Writer, _ []*kvpb.Response) { j.reply(w, committed) }
+}
+
+// Request returns the placeholder that stands for the job among the requests of its pipeline.
+func (j *Job) Request() commands.KeyRequest {
+	req := commands.KeyRequest{WholeTag: true}
+	if len(j.keys) > 0 {
+		req.Key = j.keys[0]
+	}
+	return req
+}
+
+// DeclaresKeys reports whether the job's commands have named any key in advance.
+func (j *Job) DeclaresKeys() bool { return len(j.keys) > 0 }
+
+// SetName sets the name of the job's command, which appears in error replies.
+func (j *Job) SetName(name string) { j.submission.Name = name }
+
+// SetCommandBytes tells the job how much memory the connection holds for its command.
+func (j *Job) SetCommandBytes(n int) { j.commandBytes = n }
+
+// RecordFoundKeys makes the job collect the keys that it sees to exist. A connection needs them while it
+// watches a key that was missing.
+func (j *Job) RecordFoundKeys() { j.found = map[string]bool{} }
+
+// FoundKeys returns the full keys that the last run has seen to exist; see RecordFoundKeys.
+func (j *Job) FoundKeys() map[string]bool { return j.found }
+
+// Prepare returns what the runner needs to start the job now. respond is called once, when the job has ended.
+func (j *Job) Prepare(respond func(*kvpb.Response)) *optimistic.Job {
+	s := &j.submission
+	s.User, s.Keys = j.user, j.keys
+	config := j.config()
+	s.Deadline = time.Now().Add(max(config.RequestTimeout(), config.RunTime+config.RetryTime))
+	s.Run, s.Trial = j.run, j.runDry
+	s.Held = j.chargedBytes
+	s.Done = func(err error) {
+		j.ctx = nil
+		j.tx = nil
+		j.quotaWait = guard.Wait{}
+		// The runner may keep the job after the reply, when the arguments are no longer charged to the budget.
+		j.body, j.keys, s.Keys, s.Call = nil, nil, nil, nil
+		j.storage.settle()
+		j.err = err
+		respond(jobDone)
+	}
+	return s
+}
+
+func (j *Job) config() *Config { return &j.session.evaluator.config }
+
+// run drops the results of the previous run, and calls the body.
+func (j *Job) run(ctx context.Context, tx *optimistic.Tx) error {
+	j.release()
+	clear(j.found)
+	j.ctx = ctx
+	j.tx = tx
+	j.quotaWait = guard.Wait{Arrived: time.Now(), Context: ctx, Deadline: j.submission.Deadline, Pacer: tx}
+	tx.Found = j.found
+	j.trafficBytes, j.extraRequests = 0, 0
+	j.limits = runLimits{}
+	j.storage.settle()
+	if err := j.body(j); err != nil || j.dryRun {
+		return err
+	}
+	return j.storage.reserve(j.Caller(), &j.quotaWait)
+}
+
+// errStopDryRun ends a dry run at a command that would leave a trace. No client sees it.
+var errStopDryRun = errors.New("the command cannot be part of a dry run")
+
+// runDry does a dry run. The next run drops its results like those of any other run.
+func (j *Job) runDry(ctx context.Context, tx *optimistic.Tx) error {
+	if j.Caller().Err() != nil {
+		return errStopDryRun
+	}
+	j.dryRun = true
+	err := j.run(ctx, tx)
+	j.dryRun = false
+	j.trafficBytes, j.extraRequests = 0, 0 // The job may end without another run, and a dry run is not charged.
+	return err
+}
+
+// reply does what must happen once for a job that has ended, and writes its reply.
+func (j *Job) reply(w *wire.Writer, committed commands.Reply) {
+	defer j.release()
+	j.session.conn.Report(&j.activity, j.discarded())
+	if caller := j.Caller(); caller.Metered() {
+		caller.ChargeMore(j.extraRequests, j.trafficBytes)
+	}
+	switch {
+	case j.err == nil:
+		committed(w, nil)
+	case errors.As(j.err, new(script.Error)):
+		w.Fail(j.err.Error())
+	default:
+		w.Fail(commands.TextOfError(j.err))
+	}
+}
+
+// Err returns the error with which the job has ended, or nil if it has committed.
+func (j *Job) Err() error { return j.err }
+
+// discarded reports whether a job that has ended is known to have had no effect.
+func (j *Job) discarded() bool {
+	return errors.As(j.err, new(script.Error)) || j.err != nil && kvpb.DetailOf(j.err).GetKind() == kvpb.Kind_KIND_REFUSED
+}
+
+// Hold charges n more bytes to the memory budget, until the next run begins or the reply has been written.
+func (j *Job) Hold(n int) error {
+	if j.heldBytes+n > maxJobReplyBytes {
+		return j.errRepliesTooLarge()
+	}
+	cost := costOf(j.heldBytes+n) - costOf(j.heldBytes)
+	if !j.config().Budget.TryAcquire(cost) {
+		return j.tx.NoMemory(cost)
+	}
+	j.heldBytes += n
+	return nil
+}
+
+// Held returns the sum of the bytes that the run has passed to Hold and not released.
+func (j *Job) Held() int { return j.heldBytes }
+
+// ReleaseTo releases the bytes that the run has taken since Held returned held.
+func (j *Job) ReleaseTo(held int) {
+	j.config().Budget.Release(costOf(j.heldBytes) - costOf(held))
+	j.heldBytes = held
+}
+
+// release frees all memory that the last run holds outside its transaction.
+func (j *Job) release() {
+	j.ReleaseTo(0)
+	j.activity.reset(j.config().Buffers)
+}
+
+// chargedBytes returns how much of the memory budget the job's command and its replies take.
+func (j *Job) chargedBytes() int { return budget.Cost(j.commandBytes) + costOf(j.heldBytes) }
+
+// costOf returns how much the memory budget is charged for a job that holds so many bytes.
+func costOf(heldBytes int) int { return max(0, heldBytes-freeJobBytes) }

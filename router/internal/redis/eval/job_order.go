@@ -1,0 +1,123 @@
+package eval
+
+import (
+	"slices"
+	"sync/atomic"
+
+	"github.com/miruvor/miruvor/router/internal/redis/commands"
+	"github.com/miruvor/miruvor/router/internal/redis/optimistic"
+	"github.com/miruvor/miruvor/router/internal/redis/script"
+	"github.com/miruvor/miruvor/shard/partition"
+)
+
+// Script is a compiled script, together with what this router has learned from its runs. It is safe for
+// concurrent use.
+//
+// A pipeline runs commands concurrently only if they use different hashes (X19), so it must know the hashes
+// of a job in advance. But a script may use keys that it has not declared, and its source does not tell
+// whether it will. Most scripts never do, and their calls should run concurrently.
+//
+// So the router judges a script by its earlier calls that declared keys of one hash. The first such call
+// is exclusive: it overlaps no other command of its pipeline. If it keeps to its hash, later calls run
+// concurrently. If one of those then needs another hash, it asks the Pipeline, which refuses if the order
+// of the commands could break. From then on all calls of the script are exclusive.
+type Script struct {
+	*script.Script
+	// scope is one of the constants below. It only grows.
+	scope atomic.Uint32
+	// writingRuns counts how many of the latest runs in a row have written. It stops at trustedRuns.
+	writingRuns atomic.Uint32
+	// hasWritten is set once a run that wrote has committed, which proves that the cluster's feature level
+	// allows transactions. Until then no call may commit as a conditional put, which a lower level accepts:
+	// the put might take an application's lock that no script could release afterwards.
+	hasWritten atomic.Bool
+}
+
+// The scope of a script says which keys its calls have used on this router.
+const (
+	// scopeUnknown means that no call which declared one hash has finished a run yet.
+	scopeUnknown = iota
+	// scopeOneHash means that each such call has used only keys of the hash that it declared.
+	scopeOneHash
+	// scopeAnyHash means that a call has used another hash, or has listed keys.
+	scopeAnyHash
+)
+
+// usuallyWrites reports whether the next run of the script is expected to write (X23).
+func (s *Script) usuallyWrites() bool {
+	return s.hasWritten.Load() && s.writingRuns.Load() >= trustedRuns
+}
+
+// noteRun learns from a run of the script that has finished without an error.
+func (s *Script) noteRun(j *Job) {
+	if j.oneHash && s.scope.Load() == scopeUnknown {
+		s.scope.CompareAndSwap(scopeUnknown, scopeOneHash)
+	}
+	switch {
+	case !j.tx.Wrote():
+		s.writingRuns.Store(0)
+	case s.writingRuns.Load() < trustedRuns:
+		s.writingRuns.Add(1)
+	}
+}
+
+// classify decides whether a new job is exclusive. It is, unless it declares one hash and all its steps are
+// expected to keep to that.
+func (j *Job) classify(steps []Step) {
+	_, j.oneHash = optimistic.HashOf(j.keys)
+	j.exclusive = !j.oneHash
+	if !j.oneHash {
+		return
+	}
+	for i := range steps {
+		j.classifyStep(&steps[i])
+	}
+}
+
+func (j *Job) classifyStep(s *Step) {
+	if s.script == nil {
+		j.exclusive = j.exclusive || s.listing != nil || slices.ContainsFunc(s.Requests, func(req commands.KeyRequest) bool { return req.DerivesKeys })
+		return
+	}
+	j.submission.Enter = j.enterHash
+	switch called := s.script.script; called.scope.Load() {
+	case scopeUnknown:
+		j.exclusive, j.unclassified = true, called
+	case scopeAnyHash:
+		j.exclusive = true
+	}
+}
+
+// Exclusive reports whether the job may use any key, so that it must keep its order with every other
+// command of its pipeline.
+func (j *Job) Exclusive() bool { return j.exclusive }
+
+// UnclassifiedScript returns a script that makes the job exclusive because its scope is not known yet, or nil.
+// After this job, further calls of that script can probably run concurrently.
+func (j *Job) UnclassifiedScript() *Script { return j.unclassified }
+
+// User returns the name of the job's user. The runner keeps jobs in order only if they have the same user.
+func (j *Job) User() string { return j.user }
+
+// RunAfter makes the job take effect after another one, which must be submitted first.
+func (j *Job) RunAfter(earlier *Job) { j.submission.After = &earlier.submission }
+
+// enterHash is called by the runner before the job uses a hash that it has not declared. An error forbids that.
+func (j *Job) enterHash(hash partition.Hash) error {
+	if j.script != nil {
+		j.script.scope.Store(scopeAnyHash)
+	}
+	if j.exclusive {
+		return nil
+	}
+	return j.session.conn.EnterHash(partition.Of(j.keys[0]), hash)
+}
+
+// enterAllHashes is enterHash for every hash. It is called before the running script lists keys.
+func (j *Job) enterAllHashes() error {
+	j.script.scope.Store(scopeAnyHash)
+	if j.exclusive {
+		return nil
+	}
+	return j.session.conn.EnterAllHashes(partition.Of(j.keys[0]))
+}

@@ -1,0 +1,166 @@
+package eval
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/commands"
+	"github.com/miruvor/miruvor/router/internal/redis/optimistic"
+	"github.com/miruvor/miruvor/router/internal/redis/script"
+	"github.com/miruvor/miruvor/router/internal/redis/wire"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+)
+
+// This file runs the requests of commands inside a job's transaction. Its exported methods are valid only
+// during a run. Composed commands use them through commands.Job, and listing commands use them directly.
+
+// Tx returns the transaction of the current run. Its methods check no permissions.
+func (j *Job) Tx() *optimistic.Tx { return j.tx }
+
+// Context returns the context of the current run.
+func (j *Job) Context() context.Context { return j.ctx }
+
+// Caller returns the user on whose behalf the job runs.
+func (j *Job) Caller() *guard.Caller { return j.session.caller }
+
+// DryRun reports whether the current run only serves to find keys, and so must leave no trace.
+func (j *Job) DryRun() bool { return j.dryRun }
+
+// ChargeRequests counts n more requests towards the user's quota.
+func (j *Job) ChargeRequests(n int) { j.extraRequests += n }
+
+// runStep runs one command of the job, and keeps what its reply will need.
+func (j *Job) runStep(s *Step) error {
+	if s.script != nil {
+		return s.script.run(j)
+	}
+	if s.listing != nil {
+		return s.listing.run(j)
+	}
+	size, err := j.execute(s)
+	if err != nil {
+		return err
+	}
+	return j.Hold(size)
+}
+
+// execute runs the requests of a step, stores their responses in it, and returns the size of these.
+func (j *Job) execute(s *Step) (size int, err error) {
+	j.NoteLimit(s.OverLimit)
+	if err := j.prefetch(s.Requests); err != nil {
+		return 0, err
+	}
+	s.Responses = s.Responses[:0]
+	for _, req := range s.Requests {
+		response := req.Known
+		switch {
+		case response != nil:
+		case req.Derive != nil:
+			response, err = req.Derive(j)
+		default:
+			response, err = j.do(&req)
+		}
+		if err != nil {
+			return 0, err
+		}
+		size += response.SizeVT()
+		if size > maxJobReplyBytes {
+			return 0, j.errRepliesTooLarge()
+		}
+		s.Responses = append(s.Responses, response)
+	}
+	j.trafficBytes += size
+	return size, nil
+}
+
+func (j *Job) errRepliesTooLarge() error {
+	return script.Error(fmt.Sprintf("ERR '%s' reads or returns more than %d bytes; nothing was written: ask for less at once", j.submission.Name, maxJobReplyBytes))
+}
+
+// prefetch reads all keys of a command with several keys in one round trip. It leaves out those that the
+// command only overwrites, as MSET does.
+func (j *Job) prefetch(requests []commands.KeyRequest) error {
+	if len(requests) == 0 || len(requests) == 1 && requests[0].Request.GetBatchWrite() == nil {
+		return nil
+	}
+	var keys [][]byte
+	for i := range requests {
+		if req := &requests[i]; req.Request.GetPut() == nil || req.HasPrevious {
+			keys = req.AppendKeys(keys)
+		}
+	}
+	return j.tx.Prefetch(keys)
+}
+
+// Do runs one request in the job's transaction. The caller has checked the permissions for it.
+func (j *Job) Do(req commands.KeyRequest) (*kvpb.Response, error) { return j.do(&req) }
+
+func (j *Job) do(req *commands.KeyRequest) (*kvpb.Response, error) {
+	response, err := j.tx.Do(req.Request)
+	if err != nil {
+		return nil, err
+	}
+	j.noteResponse(req, response)
+	j.activity.Lookups.Count(response)
+	if !j.dryRun {
+		j.config().Sample(j.Caller(), req.Key, req.Request, response)
+	}
+	if req.Write {
+		j.trafficBytes += req.Request.SizeVT()
+		j.storage.add(j.Caller(), req, response)
+	}
+	return response, nil
+}
+
+// Permit checks the permissions and quotas for one request of the named command. It returns the error reply or "".
+func (j *Job) Permit(name string, req commands.KeyRequest) string {
+	return j.permit(name, []commands.KeyRequest{req})
+}
+
+// permit is Permit for all requests of a command. A dry run writes nothing, so it needs only the permission
+// to read, whose check leaves no audit record.
+func (j *Job) permit(name string, requests []commands.KeyRequest) string {
+	if !j.dryRun {
+		errText := commands.Authorize(j.Caller(), name, requests, j.limits.mayExceedQuota, &j.quotaWait)
+		j.noteDenial(errText)
+		return errText
+	}
+	for i := range requests {
+		for _, key := range requests[i].AppendKeys(nil) {
+			if !j.Caller().MayRead(key) {
+				return "NOPERM " + errStopDryRun.Error()
+			}
+		}
+	}
+	return ""
+}
+
+// list runs a Listing command, and counts its reply towards the user's quota of bytes.
+func (j *Job) list(db *commands.Database, w *wire.Writer, in Invocation) (refusal string, err error) {
+	refusal, err = j.session.conn.List(j, db, w, in)
+	j.trafficBytes += len(w.Buf)
+	return refusal, err
+}
+
+// Pace counts a response of so many bytes that a composed command has read. After every paceBytes of work
+// it lets other jobs use the CPU.
+func (j *Job) Pace(bytes int) error {
+	j.trafficBytes += bytes
+	j.unpacedBytes += opBytes + bytes
+	if j.unpacedBytes < paceBytes {
+		return nil
+	}
+	j.unpacedBytes = 0
+	return j.tx.Pace(nil)
+}
+
+// CheckTime returns an error if the run was canceled, or if the named command has run longer than a script
+// may. Nothing else bounds a command that names one large key many times, and other jobs wait for it.
+func (j *Job) CheckTime(name string, began time.Time) error {
+	if limit := j.config().RunTime; time.Since(began) > limit {
+		return script.Error(fmt.Sprintf("ERR '%s' exceeded the time limit of %v; nothing was written: use fewer or smaller keys", name, limit))
+	}
+	return context.Cause(j.ctx)
+}

@@ -1,0 +1,42 @@
+package eval
+
+import "time"
+
+// Jobs. Package optimistic limits their keys, and package script limits the interpreter.
+const (
+	// maxJobReplyBytes bounds the responses to one command of a job, and also all replies that the job holds.
+	maxJobReplyBytes = 64 << 20
+	// freeJobBytes is how much a job may hold without a charge to the memory budget. A connection has at
+	// most 1,024 jobs in flight, so it holds at most 1 MiB without a charge.
+	freeJobBytes = 1 << 10
+	// paceBytes is how much work a composed command does before it lets other jobs use the CPU.
+	paceBytes = 64 << 10
+	// opBytes is how much work one request counts for towards paceBytes, in addition to its response.
+	opBytes = 4 << 10
+)
+
+// Calls of scripts.
+const (
+	// maxScratchBytes is the largest reply buffer with which a callScratch returns to its pool.
+	maxScratchBytes = 4 << 10
+	// maxScratchResponses is the largest slice of responses that a callScratch keeps for the next command.
+	maxScratchResponses = 256
+	// trustedRuns is how many runs of a script must have written in a row before the router expects the next
+	// one to write (X23). A wrong expectation costs a log entry, and a right one saves a round of reads.
+	trustedRuns = 8
+	// killAfter is how long a script must have run before SCRIPT KILL stops it. The delay spares the ordinary
+	// scripts that run beside a stuck one.
+	killAfter = 100 * time.Millisecond
+)
+
+// The script cache.
+const (
+	// shaLength is the length of a script's name, which is the SHA-1 of its source in hexadecimal.
+	shaLength = 40
+	// maxScriptBytes bounds each of the two lists of a scriptCache.
+	maxScriptBytes = 32 << 20
+	// cacheEntryBytes is roughly what a cached script takes in addition to its source and its compiled code.
+	cacheEntryBytes = 256
+	// maxFlushTime is when a SCRIPT FLUSH counts as finished if the router that began it has died.
+	maxFlushTime = 5 * time.Second
+)

@@ -1,0 +1,151 @@
+package resp
+
+import (
+	"github.com/miruvor/miruvor/router/internal/redis/commands"
+	"github.com/miruvor/miruvor/router/internal/redis/eval"
+	"github.com/miruvor/miruvor/router/internal/redis/wire"
+	"github.com/miruvor/miruvor/shard/partition"
+)
+
+// planJob returns the plan of a command that runs as a job of package eval.
+func (c *conn) planJob(j *eval.Job, reply commands.Reply) commandPlan {
+	if c.batch.observe != nil {
+		j.RecordFoundKeys()
+	}
+	return commandPlan{requests: []commands.KeyRequest{j.Request()}, job: j, reply: reply}
+}
+
+// describeTo tells a job the name and the size of its command, when the job joins a batch.
+func (c *call) describeTo(j *eval.Job) {
+	j.SetCommandBytes(c.held)
+	if c.cmd != nil {
+		j.SetName(c.cmd.Name)
+	}
+}
+
+// yieldToScripts delays the batch, at most once, if it writes to a tag whose scripts keep conflicting.
+func (c *conn) yieldToScripts() {
+	if !c.server.runner.Starving() {
+		return
+	}
+	for _, s := range c.batch.slots[:c.batch.used] {
+		for key := range s.keys() {
+			if s.Write && c.server.runner.Yield(key) {
+				return
+			}
+		}
+	}
+}
+
+// kindInScript says how a script runs the command.
+func (c *command) kindInScript() eval.Kind {
+	switch {
+	case c.selects:
+		return eval.Selecting
+	case c.lists != nil:
+		return eval.Listing
+	case c.preview != nil:
+		return eval.Publishing
+	case c.Plan != nil:
+		return eval.Planned
+	case c.local != nil && !c.HasFlag("noscript"):
+		return eval.Local
+	}
+	return eval.Forbidden
+}
+
+// inJob returns the invocation as package eval takes it.
+func (in invocation) inJob() eval.Invocation {
+	return eval.Invocation{Command: &in.cmd.inJob, Args: in.args}
+}
+
+// invocationOf is the reverse of invocation.inJob.
+func (t *table) invocationOf(in eval.Invocation) invocation {
+	return invocation{t.rows[in.Command.Index], in.Args}
+}
+
+// jobConn is the part of a connection that its jobs use. It implements eval.Conn, which documents the methods.
+type jobConn struct{ conn *conn }
+
+func (jc jobConn) Find(args [][]byte) (*eval.Command, string) {
+	cmd, errText := jc.conn.server.table.find(args)
+	if errText != "" {
+		return nil, errText
+	}
+	return &cmd.inJob, ""
+}
+
+func (jc jobConn) row(cmd *eval.Command) *command { return jc.conn.server.table.rows[cmd.Index] }
+
+func (jc jobConn) Permit(in eval.Invocation) string {
+	return jc.conn.permit(jc.row(in.Command), in.Args)
+}
+
+func (jc jobConn) PermitCommand(cmd *eval.Command) string { return jc.conn.permitCommand(jc.row(cmd)) }
+
+func (jc jobConn) Run(w *wire.Writer, in eval.Invocation) {
+	jc.conn.server.table.invocationOf(in).run(jc.conn, w)
+}
+
+func (jc jobConn) Preview(w *wire.Writer, in eval.Invocation) {
+	jc.row(in.Command).preview(jc.conn, w, in.Args)
+}
+
+func (jc jobConn) List(j *eval.Job, db *commands.Database, w *wire.Writer, in eval.Invocation) (refusal string, err error) {
+	l := &listing{conn: jc.conn, database: db, name: in.Command.Name, job: j}
+	if !j.DeclaresKeys() { // such a job is queued by the first key that it uses
+		l.exists(db.Key([]byte{0}))
+	}
+	if l.err == nil {
+		jc.row(in.Command).lists(l, w, in.Args)
+	}
+	return l.refusal, l.err
+}
+
+func (jc jobConn) EnterHash(home, hash partition.Hash) error {
+	b := jc.conn.batch
+	return b.owners.enter(b.slots[:b.used], home, hash)
+}
+
+func (jc jobConn) EnterAllHashes(home partition.Hash) error {
+	if b := jc.conn.batch; hasOtherHash(b.slots[:b.used], home) {
+		return errOutOfOrder
+	}
+	return nil
+}
+
+func (jc jobConn) Monitored(cmd *eval.Command) bool {
+	return jc.conn.meter.monitors.Load() != nil && !cmd.HasFlag("admin")
+}
+
+func (jc jobConn) MonitorLine(db *commands.Database, in eval.Invocation, inScript bool) eval.MonitorLine {
+	c, client := jc.conn, "lua"
+	if !inScript {
+		client = c.net.RemoteAddr().String()
+	}
+	return newMonitorLine(c.namespace, db, client, c.server.table.invocationOf(in))
+}
+
+func (jc jobConn) Report(a *eval.Activity, discarded bool) {
+	to := jc.conn.meter.activity
+	to.lookups.add(a.Lookups)
+	for _, counts := range a.Calls {
+		total := &to.commands[counts.Index]
+		total.calls.Add(int64(counts.Calls))
+		if counts.Rejected+counts.Failed > 0 {
+			total.rejected.Add(int64(counts.Rejected))
+			total.failed.Add(int64(counts.Failed))
+		}
+	}
+	monitors := to.monitors.Load()
+	if monitors == nil || discarded {
+		return
+	}
+	lines := make([]*monitorLine, len(a.Lines))
+	for i, line := range a.Lines {
+		lines[i] = line.(*monitorLine)
+	}
+	for _, m := range *monitors {
+		m.add(a.SkippedLines, lines...)
+	}
+}
