@@ -8,12 +8,13 @@
 // The package knows neither the Redis protocol nor users: its caller checks rights.
 //
 //	to change                                       edit
-//	the largest name or message; matching           hub.go
+//	the largest name, message or queue; timeouts    limits.go
+//	subscriptions and matching                      hub.go
 //	a subscriber's queue; evicting slow ones        subscriber.go; hub.go (evictSlowest)
 //	how long a call waits for other routers         mesh.go (Config)
 //	batches and retries to another router           peer.go
 //	which routers may forward; how they are dialed  receive.go; router/peers.go
-//	when Sentinel takes a router for down           sentinels.go
+//	how Sentinel finds a router to be down          sentinels.go
 //	the commands and their replies                  router/internal/redis/resp/cmd_pubsub*.go
 //	a metric                                        metrics.go
 package pubsub

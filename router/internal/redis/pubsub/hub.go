@@ -22,15 +22,6 @@ const (
 	kinds        = ShardChannel + 1
 )
 
-const (
-	// MaxNameBytes bounds channels and patterns, and so the time of one match.
-	MaxNameBytes = 4 << 10
-	// MaxPayloadBytes bounds a message. It must fit into one call between routers.
-	MaxPayloadBytes = 4 << 20
-	// MaxListBytes bounds the names that one router lists.
-	MaxListBytes = 4 << 20
-)
-
 // Hub holds the subscriptions of one router. It is safe for concurrent use.
 type Hub struct {
 	match      func(pattern, channel []byte) bool

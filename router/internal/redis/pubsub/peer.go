@@ -9,14 +9,6 @@ import (
 	"github.com/miruvor/miruvor/proto/relaypb"
 )
 
-const (
-	// maxBatchBytes bounds a request with several operations.
-	maxBatchBytes = 1 << 20
-	// maxLagBytes bounds the queue to a lagging router.
-	maxLagBytes = 16 << 20
-	retryPause  = 100 * time.Millisecond
-)
-
 const cannotReach = "cannot forward published messages, cursors and the use of quotas to a router"
 
 // peer is another router. One goroutine sends it one request at a time; the next one fills

@@ -14,14 +14,6 @@ import (
 // Routers with a Sentinel port describe it in each response, and probe the others more often. So each
 // knows which of them serve, without the placement driver.
 
-const (
-	sentinelProbeInterval = 500 * time.Millisecond
-	// sentinelDownAfter is how long a router may take to answer. A refused connection counts at once.
-	sentinelDownAfter = 3 * time.Second
-	// sentinelPause is the gap between two calls of Sentinels which shows that this process was frozen.
-	sentinelPause = sentinelDownAfter / 2
-)
-
 // sentinelOffer is this router's side. Its functions are nil without a Sentinel port.
 type sentinelOffer struct {
 	describe func() *relaypb.Sentinel

@@ -9,16 +9,6 @@ import (
 	"github.com/miruvor/miruvor/proto/relaypb"
 )
 
-const (
-	// maxQueueBytes bounds the backlog of one subscriber, as Redis does by default.
-	maxQueueBytes = 32 << 20
-
-	// Approximate bytes beside names and payloads.
-	opOverhead           = 128
-	deliveryOverhead     = 32
-	subscriptionOverhead = 256
-)
-
 // message is shared by its deliveries, and charged once while any is queued.
 type message struct {
 	op     *relaypb.Op

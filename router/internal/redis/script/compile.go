@@ -14,23 +14,11 @@ import (
 	"github.com/yuin/gopher-lua/parse"
 )
 
-// MaxSourceBytes is the size of the largest script.
-const MaxSourceBytes = 1 << 20
+// chunkName is what error messages call a script.
+const chunkName = "user_script"
 
 // NotCompiled begins the error for a source that is malformed or exceeds a limit.
 const NotCompiled = "ERR Error compiling script (new function): "
-
-// The compiler cannot be interrupted, so its input is bounded.
-const (
-	maxTokens    = 50_000
-	tokenBytes   = 1024 // the most that the parser needs for one
-	maxConstants = 5000 // the compiler searches them linearly
-	maxFunctions = 1000 // each takes 18 KiB while it is compiled
-	maxNesting   = 500
-
-	smallSourceBytes = 8 << 10
-	chunkName        = "user_script"
-)
 
 // largeCompilation lets one source above smallSourceBytes be compiled at a time.
 var largeCompilation sync.Mutex

@@ -16,11 +16,11 @@
 // Commands go to a callback. The package imports nothing else of the router.
 //
 //	to change                                    edit
-//	the time limit, the memory limit, Kill       engine.go
-//	what a value costs; how many runs are large  memory.go; large.go
-//	how often a run offers to give way           pace.go
-//	the limits on source code; shebang flags     compile.go
-//	the limits on call depth and stack           state.go
+//	a limit on time, memory, source or depth     limits.go
+//	how a run starts and ends; Kill              engine.go
+//	what a value costs; how large runs wait      memory.go; large.go
+//	how a run offers to give way                 pace.go
+//	the checks of source code; shebang flags     compile.go
 //	redis.call and the other redis functions     lib_redis.go
 //	a function of another library                lib_*.go; its arguments: call.go
 //	conversion between Lua values and RESP       replies.go

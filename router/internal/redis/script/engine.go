@@ -13,15 +13,6 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// Defaults of Config.
-const (
-	DefaultTimeout  = 5 * time.Second
-	DefaultMaxBytes = 64 << 20
-)
-
-// wideTimeouts is how many times Config.Timeout a run has from the moment at which it is wide.
-const wideTimeouts = 6
-
 // MaxBytesWithin returns the Config.MaxBytes at which all large runs together fit a budget. It
 // always leaves room for a few copies of the largest value.
 func MaxBytesWithin(budget int64) int64 {

@@ -6,9 +6,6 @@ import (
 	lua "github.com/yuin/gopher-lua"
 )
 
-// maxPackDepth is the depth from which cmsgpack packs tables as nil.
-const maxPackDepth = 16
-
 // The first bytes of MessagePack values. Each sized type is followed by the same
 // type with twice the width.
 const (

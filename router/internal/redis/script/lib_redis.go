@@ -7,13 +7,6 @@ import (
 	lua "github.com/yuin/gopher-lua"
 )
 
-const (
-	logLinesPerSecond = 100
-	maxLogLineBytes   = 1024
-	// The short arguments of a command share an allocation. It is small, because any of them keeps it alive.
-	sharedArgBytes = 64
-)
-
 func redisLibrary() *lua.LTable {
 	t := library(functions{
 		"call":          redisCall,

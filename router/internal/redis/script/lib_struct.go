@@ -13,8 +13,6 @@ type byteOrder bool
 const (
 	littleEndian byteOrder = false
 	bigEndian    byteOrder = true
-
-	maxIntegerBytes = 32
 )
 
 var fieldSizes = map[byte]int{'x': 1, 'b': 1, 'B': 1, 'h': 2, 'H': 2, 'l': 8, 'L': 8, 'T': 8, 'f': 4, 'd': 8, 's': 0}

@@ -8,13 +8,6 @@ import (
 	lua "github.com/yuin/gopher-lua"
 )
 
-// Only maxLargeRuns runs of an engine hold more than smallRunBytes at a time. The
-// others wait, so many connections cannot each take Config.MaxBytes.
-const (
-	smallRunBytes = 1 << 20
-	maxLargeRuns  = 4
-)
-
 // What gopher-lua's values take on the Go heap, rounded up.
 const (
 	slotBytes      = 16

@@ -23,8 +23,6 @@ var operators = library(functions{
 	"arg":       packVarargs,
 })
 
-const maxMetatableChain = 100
-
 func (c call) index(object, key lua.LValue) lua.LValue {
 	for range maxMetatableChain {
 		t, isTable := object.(*lua.LTable)

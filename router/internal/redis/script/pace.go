@@ -9,14 +9,6 @@ type Pacer interface {
 	Blocked(wait func())
 }
 
-// The work between two calls of Pace is counted in steps, which take about as long as an instruction.
-const (
-	stepsPerPace = 1024
-	pollSteps    = 8
-	commandSteps = 128
-	bytesPerStep = 256
-)
-
 // step counts work, and lets the Pacer wait or stop the run.
 func (s *state) step(steps int) {
 	s.steps += steps

@@ -6,11 +6,8 @@ import (
 	lua "github.com/yuin/gopher-lua"
 )
 
+// Values of capture.end.
 const (
-	maxCaptures   = 32
-	maxMatchDepth = 1000
-
-	// Values of capture.end.
 	openCapture     = -1
 	positionCapture = -2
 )

@@ -8,9 +8,8 @@ import (
 )
 
 const (
-	maxDataDepth = 1000 // of replies, JSON and MessagePack
-	headerBytes  = 32   // enough for a number with its framing
-	crlf         = "\r\n"
+	headerBytes = 32 // enough for a number with its framing
+	crlf        = "\r\n"
 )
 
 // replyReader converts the reply of a command to a Lua value. The reply is the

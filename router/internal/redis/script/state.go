@@ -12,15 +12,6 @@ import (
 	lua "github.com/yuin/gopher-lua"
 )
 
-const (
-	maxCallDepth   = 1024 // of one thread; the frames are allocated at once
-	minStackSlots  = 256
-	maxStackSlots  = 1 << 16
-	maxPcallDepth  = 64
-	maxIdleThreads = 3
-	maxResults     = 8000 // of unpack and its like, as in Redis
-)
-
 // state is an interpreter. Creating one allocates its call frames and copies the globals, so the
 // Engine keeps states in a pool, and runs of different users follow each other in one state.
 //

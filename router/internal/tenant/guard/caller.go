@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -62,9 +61,6 @@ type view struct {
 }
 
 var errNoPolicy = errors.New("this router has no routes yet: is a placement driver running?")
-
-// busyPause is how long a Caller refuses requests after the hash queue was full.
-const busyPause = 100 * time.Millisecond
 
 // NewCaller returns a caller without credentials.
 func (g *Guard) NewCaller(listener string, remote fmt.Stringer) *Caller {

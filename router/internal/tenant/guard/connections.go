@@ -1,15 +1,10 @@
 package guard
 
 import (
-	"time"
-
 	"github.com/miruvor/miruvor/internal/net/listen"
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
-
-// connectionRetryAfter is how long a client waits before it asks for a connection again.
-const connectionRetryAfter = time.Second
 
 // NewShares returns the limit of a port, whose tenants are the namespaces and the root. The flag sets it.
 //

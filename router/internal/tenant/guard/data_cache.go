@@ -11,16 +11,6 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-const (
-	// All routers together admit 1/cacheAllowancePart of a cache's quota between two counts, while the last
-	// has found it at most that far above. So it stays within twice that part.
-	cacheAllowancePart = 24
-	// maxEvictionWait bounds how long a write waits for room. It outlasts the election of a leader.
-	maxEvictionWait = 10 * time.Second
-	// evictionPause follows a step that has freed nothing, as when another router's step was under way.
-	evictionPause = 2 * time.Millisecond
-)
-
 // Shrink returns the size of a cache, after one step of eviction if it was over its quota. The size includes
 // every write that had ended before the call.
 type Shrink func(ctx context.Context, cache *pdpb.Namespace) (CacheSize, error)

@@ -12,29 +12,6 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-const (
-	// countInterval is the least time between two routine counts for one quota.
-	countInterval = time.Second
-	// idleInterval is the time between two reads of counters for a quota that gets no writes through this router.
-	// Other routers may fill it, the console shows its usage, and stores would forget an idle cache.
-	idleInterval = 10 * time.Second
-	// fullPause is the least time between two reads of counters for a quota that refuses writes.
-	fullPause = 2 * time.Millisecond
-	// maxCountWait bounds how long a write waits for counts. It waits for a scan only if the last took at most
-	// maxAwaitedScan, because a running scan and a pause may come first.
-	maxCountWait   = 2 * time.Second
-	maxAwaitedScan = maxCountWait / 4
-
-	// pausePerScan is the ratio of pauses to routine scans, over all quotas that need scans.
-	pausePerScan = 20
-	// pausePerScanAtLimit is that ratio for one quota that refuses writes. Data may have been deleted.
-	pausePerScanAtLimit = 4
-	// failedCountPause follows a failed count. It also stands for its duration, which was mostly waiting.
-	failedCountPause = time.Second
-	// maxScans run at once, so that a long scan does not hold up the writes that wait for a short one.
-	maxScans = 4
-)
-
 // Scan calls visit for each key of a span, until visit returns false. With sized it also passes
 // the bytes that the key takes.
 type Scan func(ctx context.Context, s Span, sized bool, visit func(key []byte, bytes uint64) bool) error

@@ -12,17 +12,6 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-const (
-	// All routers together admit between two counts the room that the last one has left, up to
-	// maxTrustedRoom, but at least 1/allowancePart of the quota. That also bounds the excess.
-	allowancePart  = 8
-	maxTrustedRoom = 64 << 20
-	// countRetryAfter is how long a refused client should wait.
-	countRetryAfter = 50 * time.Millisecond
-	// maxLengths bounds the strings whose lengths one quota remembers.
-	maxLengths = 16 << 10
-)
-
 // uncounted bounds what this router's writes may have added since the last count of a quota of storage.
 //
 // The router cannot know whether a write adds its bytes or replaces others, so it assumes the worst.

@@ -9,6 +9,7 @@
 // connections. Checks take no lock while the policy stays the same.
 //
 //	to change                                       edit
+//	a limit, an interval or a timeout               limits.go
 //	the rights that a kind of request needs         rights.go (rightsByKind)
 //	which writes also need the right to read        rights.go (reveals)
 //	rights for scans; for channels                  span.go; rights.go
@@ -33,7 +34,7 @@
 //	who may set notify-keyspace-events              events.go
 //	what a new policy keeps of a quota's usage      account.go
 //	the refusal of an outdated policy; its age      age.go; router/config.go (MaxAccessAge)
-//	which keys a client is told of                readable.go
+//	which keys a client is told of                  readable.go
 //	who may see which load and users                load.go
 //	a metric                                        guard.go
 //	which events are audited                        caller.go (refuse, Audit)

@@ -135,9 +135,6 @@ func (c *Caller) AuditAlways(action, target string) {
 	}
 }
 
-// throttledFor is how long an account counts as throttled after a refusal.
-const throttledFor = 10 * time.Second
-
 // QuotaUsage is the state of a quota at this router. A limit of zero is not set.
 type QuotaUsage struct {
 	MaxRequestsPerSecond, MaxBytesPerSecond, MaxKeys, MaxStorageBytes uint64

@@ -9,11 +9,6 @@ import (
 	"github.com/miruvor/miruvor/internal/security/access"
 )
 
-const (
-	maxLogins    = 4096
-	maxNameBytes = 256 // longer than any user's name
-)
-
 // logins remembers the outcomes of authentication under one policy, failures too. Otherwise
 // one connection pool with an outdated password would keep the hash queue full for all users.
 type logins struct {

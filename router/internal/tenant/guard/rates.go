@@ -10,13 +10,6 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-const (
-	// burst is how much unused rate a bucket saves up.
-	burst = time.Second
-	// maxDebt bounds how long large responses can lock an account.
-	maxDebt = time.Minute
-)
-
 // bucket is a token bucket that can go into debt, because the size of a response is not known
 // in advance and a batch may exceed any burst. A nil bucket has no limit.
 type bucket struct {

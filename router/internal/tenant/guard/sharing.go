@@ -10,20 +10,6 @@ import (
 	"github.com/miruvor/miruvor/proto/relaypb"
 )
 
-const (
-	// reportInterval is the time between two reports of a router on which a quota is in use.
-	reportInterval = 250 * time.Millisecond
-	// idleReportInterval applies while none is.
-	idleReportInterval = time.Second
-	// silentAfter is the age at which a report no longer counts.
-	silentAfter = 3 * time.Second
-	// usageMemory is the time constant of the average of a rate. It exceeds burst, or clients that pause
-	// between bursts would find a whole burst on every router.
-	usageMemory = 2 * time.Second
-	// minUsage is the smallest part of a rate that is reported.
-	minUsage = 0.001
-)
-
 // sharing divides the quotas of rates and watches among the routers, by demand.
 //
 // No request may wait for another process. So each router enforces limits of its own, tells the others

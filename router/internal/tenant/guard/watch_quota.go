@@ -8,15 +8,6 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-const (
-	// watchRetryAfter is how long a client waits before it asks for a watch again.
-	watchRetryAfter = time.Second
-	// wantTime is how long a router wants more watches after it has refused one. It outlasts a retry.
-	wantTime = 2 * watchRetryAfter
-	// noticeTime is how long the other routers need to learn of that, and to answer with their counts.
-	noticeTime = 2 * reportInterval
-)
-
 // openWatches counts watches by account. It also counts those without a quota, so that a new quota
 // includes the watches that are already open.
 type openWatches struct {

@@ -2,15 +2,6 @@ package guard
 
 import "time"
 
-// Work is charged in units, each as one further request of unitBytes. Every kind of quota of a rate
-// thus bounds it. What is less than a unit is part of the request that causes it.
-const (
-	unitTime = time.Millisecond
-	// unitWork is the work of a store (C11) that takes about unitTime.
-	unitWork  = 64 << 10
-	unitBytes = 1 << 10
-)
-
 // ChargeWork charges the work that a store has reported for an admitted call. It does not block.
 func (c *Caller) ChargeWork(work int) { c.chargeUnits(work / unitWork) }
 
