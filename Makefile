@@ -18,7 +18,7 @@ CGO_PACKAGES := /kvnode/rocks|/kvnode/cmd/
 NO_RACE := /internal/archtest|/router/internal/redis/hyperloglog|/shard/collection|/tools/lab/simulator/sim
 RACE = $(shell $(GO) list ./internal/... ./shard/... ./kvnode/... ./router/... ./pd/... ./tools/... | grep -vE '$(NO_RACE)')
 # What `make race-short` leaves out as well. router/simtest runs the Redis server under the race detector.
-SLOW_RACE := /miruvor/(pd|shard|tools|internal/(backup|bulk|importer))(/|$$)|/kvnode/(rocks|cmd)|/router(/internal/redis/(resp|script)|/cmd/.*)?$$
+SLOW_RACE := /miruvor/(pd|shard|tools|internal/(backup|bulk|importer))(/|$$)|/kvnode/(rocks|cmd)|/router(/internal/redis/(commands|eval|resp|script)|/cmd/.*)?$$
 
 # The RocksDB to build with: the system's if empty, else a directory with include/ and lib/,
 # or a version that micromamba fetches from conda-forge.

@@ -52,7 +52,7 @@ func fillStream(t failer, n int64, value []byte) *modelKey {
 	return k
 }
 
-// streamModel is a stream whose IDs are "ms-0". The differential test of router/internal/redis/resp covers errors,
+// streamModel is a stream whose IDs are "ms-0". The differential test of router/internal/redis/commands covers errors,
 // lag and the forms of XINFO.
 type streamModel struct {
 	key     *modelKey

@@ -13,6 +13,7 @@ import (
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
+	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 	"github.com/miruvor/miruvor/router/internal/tenant/keycount"
 )
@@ -34,10 +35,10 @@ func expectRows(t *testing.T, c *redistest.Conn, section string, want ...string)
 func TestStatisticsCountTheCommandsOfTheirNamespace(t *testing.T) {
 	s := serveTenants(t, true)
 	shop, clerk, wiki := s.dial("shop"), s.dial("clerk"), s.dial("wiki")
-	run(wiki, "set secret 1; lpush secret 1")
-	run(shop, "set k v; get k; get k; incr k; nonsense; lpop k; scan x; blpop k 1")
+	resptest.Run(wiki, "set secret 1; lpush secret 1")
+	resptest.Run(shop, "set k v; get k; get k; incr k; nonsense; lpop k; scan x; blpop k 1")
 	shop.Do("eval", `return {err = "a:b c"}`, "0")
-	run(clerk, "ping; acl list")
+	resptest.Run(clerk, "ping; acl list")
 
 	expectRows(t, shop, "errorstats", "errorstat_ERR:count=4", "errorstat_NOPERM:count=1", "errorstat_WRONGTYPE:count=2")
 	got := strings.Join(infoRows(shop, "commandstats"), " ")
@@ -59,9 +60,9 @@ func TestStatisticsCountTheCommandsOfTheirNamespace(t *testing.T) {
 func TestInfoCountsHitsAndMissesAsRedisDoes(t *testing.T) {
 	s := serveTenants(t, true)
 	shop, wiki := s.dial("shop"), s.dial("wiki")
-	run(wiki, "get other")
-	run(shop, "set k v; hset h f v; incr n; watch k; unwatch")
-	run(shop, "get k; hget h absent; mget k absent; exists absent; smembers absent; multi; get k; get absent; set k w; exec")
+	resptest.Run(wiki, "get other")
+	resptest.Run(shop, "set k v; hset h f v; incr n; watch k; unwatch")
+	resptest.Run(shop, "get k; hget h absent; mget k absent; exists absent; smembers absent; multi; get k; get absent; set k w; exec")
 	shop.Do("eval", `redis.call("get", "k"); redis.call("hget", "h", "f"); return redis.call("get", "absent")`, "0")
 	got := shop.Do("info")
 	for _, row := range []string{"keyspace_hits:6", "keyspace_misses:5", "total_connections_received:1", "maxmemory_human:0B", "maxmemory_policy:noeviction"} {
@@ -86,7 +87,7 @@ func TestScriptsCannotMakeUpManyErrorCodes(t *testing.T) {
 
 func TestInfoKeyspaceShowsWhatTheUserMayRead(t *testing.T) {
 	s := &tenants{fakeFeed: newFakeFeed(), t: t, guard: guard.Open()}
-	s.guard.Enforce(namespacePolicy(true))
+	s.guard.Enforce(resptest.NamespacePolicy(true))
 	s.server, s.addr = s.serve(t, func(c *resp.Config) {
 		c.Guard = s.guard
 		c.Size = func(_ context.Context, n guard.Namespace) (size keycount.Size) {
@@ -106,8 +107,8 @@ func TestLatencyShowsTheSlowCommandsOfItsNamespace(t *testing.T) {
 		shop.Do("eval", "for i = 1, 1e6 do end", "1", "k")
 		return strings.Contains(shop.Do("latency", "latest"), "command")
 	})
-	exchange(t, s.dial("wiki"), "latency latest; latency reset", "*0 :0")
-	exchange(t, shop, "latency reset other; latency reset; latency latest", ":0 :1 *0")
+	resptest.Exchange(t, s.dial("wiki"), "latency latest; latency reset", "*0 :0")
+	resptest.Exchange(t, shop, "latency reset other; latency reset; latency latest", ":0 :1 *0")
 }
 
 var monitorHead = regexp.MustCompile(`^\+\d+\.\d{6} \[(\d+) 127\.0\.0\.1:\d+\] `)
@@ -125,13 +126,13 @@ func TestMonitorShowsWhatTheUserMayReadAndNoPasswords(t *testing.T) {
 	shop, wiki, root := s.dial("shop"), s.dial("wiki"), s.dial("root")
 	all, own, ofRoot := s.dial("shop"), s.dial("clerk"), s.dial("root")
 	for _, c := range []*redistest.Conn{all, own, ofRoot} {
-		exchange(t, c, "monitor", "+OK")
+		resptest.Exchange(t, c, "monitor", "+OK")
 	}
-	run(wiki, "set own:secret 1; publish own:secret 1")
-	run(shop, "auth shop pw; hello 2 auth shop pw; config get save; select 3; mset own:a 1 b 2; publish news 1; publish own:news 1")
+	resptest.Run(wiki, "set own:secret 1; publish own:secret 1")
+	resptest.Run(shop, "auth shop pw; hello 2 auth shop pw; config get save; select 3; mset own:a 1 b 2; publish news 1; publish own:news 1")
 	shop.Do("set", "own:k", "\"\\\r\n\x1b\xff"+strings.Repeat("x", 300))
-	run(shop, "set own:end 1")
-	run(root, "multi; acl setuser ann >pw2; discard; set own:end 1")
+	resptest.Run(shop, "set own:end 1")
+	resptest.Run(root, "multi; acl setuser ann >pw2; discard; set own:end 1")
 
 	long := `3 "set" "own:k" "\"\\\r\n\x1b\xff` + strings.Repeat("x", 250) + `... (50 more bytes)"`
 	for c, want := range map[*redistest.Conn][]string{
@@ -147,10 +148,10 @@ func TestMonitorShowsWhatTheUserMayReadAndNoPasswords(t *testing.T) {
 		}
 	}
 
-	policy := namespacePolicy(true)
+	policy := resptest.NamespacePolicy(true)
 	policy.Users = policy.Users[:3]
 	s.guard.Enforce(policy)
-	run(shop, "set own:k 1")
+	resptest.Run(shop, "set own:k 1")
 	if line, err := own.Read(); err == nil {
 		t.Errorf("a removed user got %q", line)
 	}
@@ -162,7 +163,7 @@ func TestASlowMonitorSkipsCommandsAndDelaysNoClient(t *testing.T) {
 	}
 	s := serveTenants(t, true)
 	slow, c := s.dial("shop"), s.dial("shop")
-	exchange(t, slow, "monitor", "+OK")
+	resptest.Exchange(t, slow, "monitor", "+OK")
 	exists := append([]string{"exists"}, strings.Fields(strings.Repeat(strings.Repeat("\xff", 250)+" ", 30))...)
 	for range 600 { // 18 MB of lines, more than sockets hold
 		c.Do(exists...)
@@ -175,26 +176,26 @@ func TestASlowMonitorSkipsCommandsAndDelaysNoClient(t *testing.T) {
 	}
 
 	for range 15 {
-		exchange(t, s.dial("shop"), "monitor", "+OK")
+		resptest.Exchange(t, s.dial("shop"), "monitor", "+OK")
 	}
-	exchange(t, c, "monitor", "-ERR")
+	resptest.Exchange(t, c, "monitor", "-ERR")
 	slow.Close()
 	waittest.Until(t, "a monitor's place is free", func() bool { return c.Do("monitor") == "+OK\r\n" })
 }
 
 func TestMonitorAndStatisticsShowTheCallsOfTheLastRunOfAScript(t *testing.T) {
 	var defeated atomic.Bool
-	s := serveTenantsWithHold(t, func(s *fakeStore, _ func()) bool {
+	s := serveTenantsWithHold(t, func(s *resptest.Store, _ func()) bool {
 		if !defeated.Swap(true) {
-			s.data.Put("{__ns:shop__}0:k", "text")
+			s.Data.Put("{__ns:shop__}0:k", "text")
 		}
 		return false
 	})
 	shop, all, own := s.dial("shop"), s.dial("shop"), s.dial("clerk")
-	exchange(t, all, "monitor", "+OK")
-	exchange(t, own, "monitor", "+OK")
+	resptest.Exchange(t, all, "monitor", "+OK")
+	resptest.Exchange(t, own, "monitor", "+OK")
 	shop.Do("eval", "redis.call('get','k') redis.pcall('incr','k') redis.call('select',2) redis.call('lpush','own:l',1)", "1", "k")
-	run(shop, "set own:end 1")
+	resptest.Run(shop, "set own:end 1")
 
 	calls := []string{`[0 lua] "get" "k"`, `[0 lua] "incr" "k"`, `[0 lua] "select" "2"`, `[2 lua] "lpush" "own:l" "1"`}
 	for got, want := range map[*[]string][]string{new(monitored(all)[1:]): calls, new(monitored(own)): calls[3:]} {
@@ -214,7 +215,7 @@ func TestMonitorAndStatisticsShowTheCallsOfTheLastRunOfAScript(t *testing.T) {
 func TestMonitorShowsTheCommandsOfATransactionOnlyIfTheyRun(t *testing.T) {
 	s := serveTenants(t, true)
 	monitor := s.dial("shop")
-	exchange(t, monitor, "monitor", "+OK")
+	resptest.Exchange(t, monitor, "monitor", "+OK")
 	const get, discarded = "eval redis.call('get','a') 0", "eval redis.call('incr','n')redis.call('incr','') 0"
 	for sent, want := range map[string]string{
 		"multi; set never 1; discard":                     "0 multi; 0 discard",
@@ -226,7 +227,7 @@ func TestMonitorShowsTheCommandsOfATransactionOnlyIfTheyRun(t *testing.T) {
 		"multi; select 3; " + get + "; get b; exec; ping": "0 multi; 0 select 3; 3 " + get + "; 3 lua get a; 3 get b; 3 exec; 3 ping",
 		"multi; " + discarded + "; exec":                  "0 multi; 0 exec",
 	} {
-		s.dial("shop").Send(script(sent + "; get own:end"))
+		s.dial("shop").Send(resptest.Commands(sent + "; get own:end"))
 		lines := strings.Join(monitored(monitor), "; ")
 		if got := regexp.MustCompile(`\+[\d.]+ \[|[]"]`).ReplaceAllString(lines, ""); got != want {
 			t.Errorf("%s:\n got %s\nwant %s", sent, got, want)

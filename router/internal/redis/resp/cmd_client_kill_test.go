@@ -15,6 +15,7 @@ import (
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
+	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
@@ -32,13 +33,13 @@ func killOutcome(t *testing.T, addr, commands string) (outcome []string) {
 		"$ownid", clientField(self, "id"), "$ownaddr", clientField(self, "addr"),
 	).Replace(commands)
 	subscriber.Do("subscribe", "news")
-	self.Send(script(commands))
+	self.Send(resptest.Commands(commands))
 	for range strings.SplitSeq(commands, "; ") {
 		reply, _ := self.Read()
 		outcome = append(outcome, reply)
 	}
 	for _, c := range []*redistest.Conn{self, plain, subscriber} {
-		c.Send(script("ping"))
+		c.Send(resptest.Commands("ping"))
 		if _, err := c.Read(); err != nil {
 			outcome = append(outcome, "closed")
 		} else {
@@ -51,7 +52,7 @@ func killOutcome(t *testing.T, addr, commands string) (outcome []string) {
 
 func TestClientKillMatchesRedis(t *testing.T) {
 	redis := redistest.Redis(t)
-	_, addr := serve(t, newFakeStore(), func(c *resp.Config) { c.OpenKill = true })
+	_, addr := resptest.Serve(t, resptest.NewStore(), func(c *resp.Config) { c.OpenKill = true })
 	cases := []string{"multi; client kill id $id; exec", "multi; client kill id $ownid skipme no; exec", "client kill $ownaddr; ping"}
 	for _, options := range []string{
 		"", "$addr", "127.0.0.1:1", "id", "id $id", "ID $id; client kill id $id", "id 0", "id -1", "id x", "id 999999", "id 999999 id $id",
@@ -69,7 +70,7 @@ func TestClientKillMatchesRedis(t *testing.T) {
 }
 
 func TestWithoutUsersAClientClosesOnlyItsOwnConnection(t *testing.T) {
-	_, addr := serve(t, newFakeStore(), nil)
+	_, addr := resptest.Serve(t, resptest.NewStore(), nil)
 	const refused = `-NOPERM .*--admin-actions\r\n`
 	for commands, want := range map[string]string{
 		"client kill $addr":               `^` + refused + ` open open open$`,
@@ -90,16 +91,16 @@ func TestWithoutUsersAKillThatClosesNoOtherClientIsNotAudited(t *testing.T) {
 	audit, _ := access.OpenAudit(file, slog.New(slog.DiscardHandler))
 	g := guard.New(audit, time.Now)
 	g.Enforce(&pdpb.AccessPolicy{})
-	_, addr := serve(t, newFakeStore(), func(c *resp.Config) { c.Guard, c.OpenKill = g, true })
+	_, addr := resptest.Serve(t, resptest.NewStore(), func(c *resp.Config) { c.Guard, c.OpenKill = g, true })
 	self, other := redistest.Dial(t, addr), redistest.Dial(t, addr)
-	exchange(t, self, "client kill id 999999; client kill id "+clientField(other, "id"), ":0 :1")
+	resptest.Exchange(t, self, "client kill id 999999; client kill id "+clientField(other, "id"), ":0 :1")
 	if logged, _ := os.ReadFile(file); strings.Count(string(logged), "\n") != 1 || !strings.Contains(string(logged), ": 1 connection") {
 		t.Errorf("%s", logged)
 	}
 }
 
 func TestClientListShowsOpenTransactionsAsRedisDoes(t *testing.T) {
-	_, ours := serve(t, newFakeStore(), nil)
+	_, ours := resptest.Serve(t, resptest.NewStore(), nil)
 	for _, addr := range []string{redistest.Redis(t), ours} {
 		c, other := redistest.Dial(t, addr), redistest.Dial(t, addr)
 		id := clientField(c, "id")
@@ -121,11 +122,11 @@ func TestClientKillNeedsAnAdministratorAndIsAudited(t *testing.T) {
 		{Name: "admin", Passwords: []*pdpb.Secret{secret}, Roles: []string{access.RoleAdmin}},
 		{Name: "ann", Passwords: []*pdpb.Secret{secret}, Roles: []string{access.RoleReadWrite}},
 	}})
-	_, addr := serve(t, newFakeStore(), func(c *resp.Config) { c.Guard = g })
+	_, addr := resptest.Serve(t, resptest.NewStore(), func(c *resp.Config) { c.Guard = g })
 	admin, ann := redistest.Dial(t, addr), redistest.Dial(t, addr)
-	exchange(t, admin, "client kill user ann; auth admin secret", "-NOAUTH +OK")
-	exchange(t, ann, "auth ann secret; client kill user admin; multi; set a 1", "+OK -NOPERM +OK +QUEUED")
-	exchange(t, admin, "client kill user ann; get a", ":1 $-1")
+	resptest.Exchange(t, admin, "client kill user ann; auth admin secret", "-NOAUTH +OK")
+	resptest.Exchange(t, ann, "auth ann secret; client kill user admin; multi; set a 1", "+OK -NOPERM +OK +QUEUED")
+	resptest.Exchange(t, admin, "client kill user ann; get a", ":1 $-1")
 	if _, err := ann.Read(); err == nil {
 		t.Error("the connection is open")
 	}

@@ -12,16 +12,17 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
+	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 )
 
 func TestHelloChoosesTheProtocol(t *testing.T) {
-	_, addr := serve(t, newFakeStore(), nil)
+	_, addr := resptest.Serve(t, resptest.NewStore(), nil)
 	c := redistest.Dial(t, addr)
 	if got := c.Do("get", "a"); got != "$-1\r\n" {
 		t.Fatal(got)
 	}
 	// The answers before HELLO are of the old version, also in one pipeline.
-	c.Send(pipeline("get a", "hello 3 auth default x setname me", "get a", "client getname"))
+	c.Send(resptest.Pipeline("get a", "hello 3 auth default x setname me", "get a", "client getname"))
 	if got := c.Answer(); got != "$-1\r\n" {
 		t.Fatal(got)
 	}
@@ -49,9 +50,9 @@ func TestHelloChoosesTheProtocol(t *testing.T) {
 }
 
 func TestQuitWaitsForEarlierCommands(t *testing.T) {
-	_, addr := serve(t, newFakeStore(), nil)
+	_, addr := resptest.Serve(t, resptest.NewStore(), nil)
 	c := redistest.Dial(t, addr)
-	c.Send(pipeline("set a 1", "quit", "set a 2"))
+	c.Send(resptest.Pipeline("set a 1", "quit", "set a 2"))
 	if got := c.Answer() + c.Answer(); got != "+OK\r\n+OK\r\n" {
 		t.Fatalf("%q", got)
 	}
@@ -64,7 +65,7 @@ func TestQuitWaitsForEarlierCommands(t *testing.T) {
 }
 
 func TestClientsAreListed(t *testing.T) {
-	_, addr := serve(t, newFakeStore(), nil)
+	_, addr := resptest.Serve(t, resptest.NewStore(), nil)
 	a, b := redistest.Dial(t, addr), redistest.Dial(t, addr)
 	a.Do("client", "setname", "first")
 	a.Do("client", "setinfo", "lib-name", "by-hand")
@@ -88,8 +89,8 @@ func TestClientsAreListed(t *testing.T) {
 func TestCommandOutputMatchesRedis(t *testing.T) {
 	theirs := redis.NewClient(&redis.Options{Addr: redistest.Redis(t), Protocol: 2})
 	defer theirs.Close()
-	_, addr := serve(t, newFakeStore(), nil)
-	ours := client(t, addr, 2)
+	_, addr := resptest.Serve(t, resptest.NewStore(), nil)
+	ours := resptest.GoRedis(t, addr, 2)
 	ctx := context.Background()
 	all, err := ours.Do(ctx, "command").Slice()
 	if err != nil || len(all) < 50 {
@@ -100,14 +101,14 @@ func TestCommandOutputMatchesRedis(t *testing.T) {
 		name := here[0].(string)
 		answer, err := theirs.Do(ctx, "command", "info", name).Slice()
 		if err != nil || answer[0] == nil {
-			afterRedis70 := append([]string{"client|setinfo", "client|no-touch", "delex", "delifeq"}, fieldExpiryCommands...)
+			afterRedis70 := append([]string{"client|setinfo", "client|no-touch", "delex", "delifeq"}, resptest.FieldExpiryCommands...)
 			if !slices.Contains(afterRedis70, name) {
 				t.Errorf("redis knows no %s: %v", name, err)
 			}
 			return
 		}
 		there := answer[0].([]any)
-		if slices.Contains(notInScriptsOfRedis70, name) {
+		if slices.Contains(resptest.NotInScriptsOfRedis70, name) {
 			there[2] = slices.DeleteFunc(there[2].([]any), func(flag any) bool { return flag == "noscript" })
 		}
 		if name == "zrank" || name == "zrevrank" { // Redis 7.2 has added WITHSCORE
@@ -130,7 +131,7 @@ func TestCommandOutputMatchesRedis(t *testing.T) {
 func TestGoRedisConnectsAndWorks(t *testing.T) {
 	for _, proto := range []int{2, 3} {
 		t.Run(fmt.Sprintf("RESP%d", proto), func(t *testing.T) {
-			_, addr := serve(t, newFakeStore(), nil)
+			_, addr := resptest.Serve(t, resptest.NewStore(), nil)
 			c := redis.NewClient(&redis.Options{Addr: addr, Protocol: proto, ClientName: "test", Username: "default", Password: "none"})
 			defer c.Close()
 			ctx := context.Background()
@@ -184,8 +185,8 @@ func TestCrossSiteHTTPRequestCannotWrite(t *testing.T) {
 		if got := replies(t, request); strings.Contains(got, "+OK") {
 			t.Errorf("%q is answered %q", request, got)
 		}
-		m := newFakeStore()
-		_, addr := serve(t, m, nil)
+		m := resptest.NewStore()
+		_, addr := resptest.Serve(t, m, nil)
 		page := redistest.Dial(t, addr)
 		page.Send(request)
 		for err := error(nil); err == nil; { // until the connection is closed

@@ -8,11 +8,12 @@ import (
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 )
 
 // walks counts walks, and holds the first of them back.
 type walks struct {
-	*fakeStore
+	*resptest.Store
 	begun   atomic.Int64
 	reached chan struct{}
 	release chan struct{}
@@ -23,21 +24,21 @@ func (w *walks) Scan(ctx context.Context, r *kvpb.ScanRequest, yield func(*kvpb.
 		close(w.reached)
 		<-w.release
 	}
-	return w.fakeStore.Scan(ctx, r, yield)
+	return w.Store.Scan(ctx, r, yield)
 }
 
 // One scan runs at a time, and no count is older than its request.
 func TestConcurrentKeyCountsShareAScan(t *testing.T) {
-	m := &walks{fakeStore: newFakeStore(), reached: make(chan struct{}), release: make(chan struct{})}
-	s, addr := serve(t, m, nil)
+	m := &walks{Store: resptest.NewStore(), reached: make(chan struct{}), release: make(chan struct{})}
+	s, addr := resptest.Serve(t, m, nil)
 	first := redistest.Dial(t, addr)
-	first.Send(pipeline("dbsize"))
+	first.Send(resptest.Pipeline("dbsize"))
 	<-m.reached
 	var others []*redistest.Conn
 	for range 20 {
 		c := redistest.Dial(t, addr)
 		c.Do("ping")
-		c.Send(pipeline("dbsize"))
+		c.Send(resptest.Pipeline("dbsize"))
 		others = append(others, c)
 	}
 	waittest.Until(t, "all of them wait", func() bool { return s.Counting() == 20 })

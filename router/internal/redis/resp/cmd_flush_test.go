@@ -10,10 +10,11 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/optimistic"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
+	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 )
 
 // withoutRanges is a store whose scans and range deletions fail.
-type withoutRanges struct{ *fakeStore }
+type withoutRanges struct{ *resptest.Store }
 
 func (withoutRanges) Scan(context.Context, *kvpb.ScanRequest, func(*kvpb.Record) bool) error {
 	return kvpb.Errorf(kvpb.Reason_REASON_BUSY, "too many scans")
@@ -29,52 +30,52 @@ func TestATransactionWhoseScanFailsWritesNothing(t *testing.T) {
 		"eval redis.call('set','a',1)redis.call('dbsize') 0":   "-TRYAGAIN",
 		"eval redis.pcall('flushdb')redis.call('set','a',1) 0": "-TRYAGAIN",
 	} {
-		m := newFakeStore()
-		exchange(t, dialNew(t, withoutRanges{m}, inShop), commands, want)
-		if got := m.keys(); len(got) > 0 {
+		m := resptest.NewStore()
+		resptest.Exchange(t, resptest.Dial(t, withoutRanges{m}, resptest.InShop), commands, want)
+		if got := m.Keys(); len(got) > 0 {
 			t.Errorf("%s writes %q", commands, got)
 		}
 	}
 }
 
 func TestARefusedFlushFailsItsTransaction(t *testing.T) {
-	m := newFakeStore()
-	c := dialNew(t, m, func(c *resp.Config) { c.AllowFlush = false })
-	exchange(t, c, "set old 1; multi; set a 1; flushdb; set b 1; exec", "+OK +OK +QUEUED +QUEUED +QUEUED -EXECABORT")
-	if got := m.keys(); !slices.Equal(got, []string{"old"}) {
+	m := resptest.NewStore()
+	c := resptest.Dial(t, m, func(c *resp.Config) { c.AllowFlush = false })
+	resptest.Exchange(t, c, "set old 1; multi; set a 1; flushdb; set b 1; exec", "+OK +OK +QUEUED +QUEUED +QUEUED -EXECABORT")
+	if got := m.Keys(); !slices.Equal(got, []string{"old"}) {
 		t.Errorf("the keys are %q", got)
 	}
-	exchange(t, c, "multi; select 1; flushdb; exec", "+OK +QUEUED +QUEUED *2 +OK +OK")
+	resptest.Exchange(t, c, "multi; select 1; flushdb; exec", "+OK +QUEUED +QUEUED *2 +OK +OK")
 }
 
 func TestAFlushInAScriptDeletesAllKeysOrNone(t *testing.T) {
 	const keys = optimistic.MaxKeys + 2
-	m := newFakeStore()
-	c := dialNew(t, m, inShop)
+	m := resptest.NewStore()
+	c := resptest.Dial(t, m, resptest.InShop)
 	if got := c.Do("eval", "for i = 1, ARGV[1] do redis.call('set', i, '') end return 1", "0", strconv.Itoa(keys)); !strings.HasPrefix(got, ":1") {
 		t.Fatal(got)
 	}
-	if got := c.Do("eval", "return redis.call('flushdb')", "0"); !strings.Contains(got, "more than 16384 keys") || len(m.keys()) != keys {
-		t.Errorf("%s, and %d keys are left", got, len(m.keys()))
+	if got := c.Do("eval", "return redis.call('flushdb')", "0"); !strings.Contains(got, "more than 16384 keys") || len(m.Keys()) != keys {
+		t.Errorf("%s, and %d keys are left", got, len(m.Keys()))
 	}
 }
 
 // A step of the flush could still arrive, and delete an acknowledged write.
 func TestNoOrderedCommandFollowsAFlushInDoubt(t *testing.T) {
-	m := newFakeStore()
-	c := dialNew(t, withoutRanges{m}, inShop)
-	c.Send(script("flushdb; set a 1"))
-	if got := briefReplies(c.Answer()); got != "-UNKNOWN" {
+	m := resptest.NewStore()
+	c := resptest.Dial(t, withoutRanges{m}, resptest.InShop)
+	c.Send(resptest.Commands("flushdb; set a 1"))
+	if got := resptest.Brief(c.Answer()); got != "-UNKNOWN" {
 		t.Errorf("the flush gets %s", got)
 	}
 	expectClosed(t, c)
-	if got := m.keys(); len(got) > 0 {
+	if got := m.Keys(); len(got) > 0 {
 		t.Errorf("the keys are %q", got)
 	}
 }
 
 func TestAScriptListsTheKeysThatItsUserMayRead(t *testing.T) {
 	s := serveTenants(t, true)
-	run(s.dial("shop"), "mset own:a 1 other 1")
-	exchange(t, s.dial("clerk"), "eval return(redis.call('keys','*')) 0", "*1 own:a")
+	resptest.Run(s.dial("shop"), "mset own:a 1 other 1")
+	resptest.Exchange(t, s.dial("clerk"), "eval return(redis.call('keys','*')) 0", "*1 own:a")
 }

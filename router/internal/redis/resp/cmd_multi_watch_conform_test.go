@@ -5,10 +5,11 @@ import (
 	"testing"
 
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
+	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 )
 
 func TestWatchIgnoresTheWritesThatRedisIgnores(t *testing.T) {
-	_, addr := serve(t, newFakeStore(), nil)
+	_, addr := resptest.Serve(t, resptest.NewStore(), nil)
 	theirs, ours := redistest.Dial(t, redistest.Redis(t)), redistest.Dial(t, addr)
 	for _, command := range []string{
 		"getex a", "getex a persist", "getex a exat 9000000000", "persist a", "expire a 99 nx", "expire a 99 xx", "expire a 99 gt",

@@ -3,17 +3,16 @@ package resp_test
 import (
 	"fmt"
 	"math/rand/v2"
-	"regexp"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
+	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 )
 
 // Four clients on two routers must receive what four clients of one Redis do.
 func TestPublishAndSubscribeMatchRedis(t *testing.T) {
-	redis, routers := redistest.Redis(t), serveMesh(t, 2)
+	redis, routers := redistest.Redis(t), resptest.ServeMesh(t, 2)
 	seeds := uint64(5)
 	if testing.Short() {
 		seeds = 2
@@ -31,7 +30,7 @@ func TestPublishAndSubscribeMatchRedis(t *testing.T) {
 			ours[sender].Send(commands)
 			for n := range ours {
 				i := (sender + n) % len(ours)
-				if want, got := received(theirs[i], commands), received(ours[i], commands); !slices.Equal(got, want) {
+				if want, got := resptest.Received(theirs[i], commands), resptest.Received(ours[i], commands); !slices.Equal(got, want) {
 					t.Fatalf("seed %d, step %d: after %q of client %d, client %d got\n%q, want\n%q", seed, step, commands, sender, i, got, want)
 				}
 			}
@@ -67,26 +66,4 @@ func randomChannelCommands(random *rand.Rand, maySubscribe bool) string {
 		choices = append(choices, "multi\n"+publish()+"\nset a 1\n"+publish()+"\n"+pick("exec", "exec", "discard"))
 	}
 	return pick(choices...) + "\n"
-}
-
-var messagePush = regexp.MustCompile(`^[*>]\d\r\n\$\d\r\n[ps]?message\r\n`)
-
-// received returns the replies, then the messages, up to the reply to a PING. It sorts what Redis
-// takes from hash tables.
-func received(c *redistest.Conn, commands string) []string {
-	var replies, messages []string
-	for range 2 { // a client's own message may follow the replies of its pipeline
-		for r := c.Do("ping", "end"); !strings.HasSuffix(r, "\r\nend\r\n"); r = c.Answer() {
-			if messagePush.MatchString(r) {
-				messages = append(messages, r)
-			} else if !strings.Contains(r, "standalone") { // HELLO names the version and the connection
-				replies = append(replies, r)
-			}
-		}
-	}
-	if strings.Contains(commands, "channels") || strings.HasSuffix(commands, "unsubscribe\n") {
-		replies = slices.Sorted(strings.Lines(strings.Join(replies, "")))
-	}
-	slices.Sort(messages)
-	return append(replies, messages...)
 }

@@ -1,80 +1,24 @@
 package resp_test
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
-	"net"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
-
-	"github.com/miruvor/miruvor/internal/net/callstream"
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
-	"github.com/miruvor/miruvor/proto/relaypb"
 	"github.com/miruvor/miruvor/router/internal/redis/pubsub"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
+	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
-
-// serveMesh starts connected servers over one store.
-func serveMesh(t *testing.T, n int) (addrs []string) {
-	store := newFakeStore()
-	for _, p := range newMesh(t, n) {
-		_, addr := serve(t, store, func(c *resp.Config) { c.Mesh = p.Mesh })
-		addrs = append(addrs, addr)
-	}
-	return addrs
-}
-
-type meshPeer struct {
-	*pubsub.Mesh
-	stop func() // closes its port
-}
-
-func newMesh(t *testing.T, n int) (peers []meshPeer) {
-	var routers []*pdpb.RouterReport
-	for range n {
-		m := pubsub.NewMesh(resp.NewHub(0), pubsub.Config{
-			Dial: func(addr string) (*grpc.ClientConn, error) {
-				return grpc.NewClient(addr, callstream.DialOptions(insecure.NewCredentials())...)
-			},
-			IsNode: func(context.Context) bool { return true }, MaxWait: time.Minute, Log: slog.New(slog.DiscardHandler),
-		})
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		server := grpc.NewServer(callstream.ServerOptions()...)
-		relaypb.RegisterRelayServer(server, m)
-		go server.Serve(l)
-		t.Cleanup(server.Stop)
-		t.Cleanup(m.Close)
-		peers = append(peers, meshPeer{m, server.Stop})
-		routers = append(routers, &pdpb.RouterReport{RedisAddr: "redis:1", PeerAddr: l.Addr().String(), PeerId: m.ID()})
-	}
-	for _, p := range peers {
-		p.SetRouters(1, routers)
-	}
-	return peers
-}
-
-func subscribeTo(t *testing.T, addr, channel string) *redistest.Conn {
-	t.Helper()
-	c := redistest.Dial(t, addr)
-	exchange(t, c, "subscribe "+channel, "*3 subscribe "+channel+" :1")
-	return c
-}
 
 func expectMessages(t *testing.T, c *redistest.Conn, channel string, payloads ...string) {
 	t.Helper()
@@ -86,8 +30,8 @@ func expectMessages(t *testing.T, c *redistest.Conn, channel string, payloads ..
 }
 
 func TestPipelinedMessagesKeepTheirOrderAndTheirReplies(t *testing.T) {
-	routers := serveMesh(t, 2)
-	near, far, publisher := subscribeTo(t, routers[0], "c"), subscribeTo(t, routers[1], "c"), redistest.Dial(t, routers[0])
+	routers := resptest.ServeMesh(t, 2)
+	near, far, publisher := resptest.SubscribeTo(t, routers[0], "c"), resptest.SubscribeTo(t, routers[1], "c"), redistest.Dial(t, routers[0])
 	payloads := make([]string, 1000)
 	var pipeline strings.Builder
 	for i := range payloads {
@@ -108,68 +52,68 @@ func TestPipelinedMessagesKeepTheirOrderAndTheirReplies(t *testing.T) {
 	if got := publisher.Do("publish", "c", payloads[500]+"x"); !strings.HasPrefix(got, "-ERR the message") {
 		t.Errorf("an oversized message: %q", got)
 	}
-	exchange(t, near, "subscribe d "+strings.Repeat("x", pubsub.MaxNameBytes+1)+"; unsubscribe c", "-ERR *3 unsubscribe c :0")
+	resptest.Exchange(t, near, "subscribe d "+strings.Repeat("x", pubsub.MaxNameBytes+1)+"; unsubscribe c", "-ERR *3 unsubscribe c :0")
 }
 
 func TestAMessageWaitsForTheEarlierWritesOfItsPipeline(t *testing.T) {
-	m, held := newFakeStore(), make(chan func(), 1)
-	m.hold = func(_ *kvpb.Request, carryOut func()) bool {
+	m, held := resptest.NewStore(), make(chan func(), 1)
+	m.Hold = func(_ *kvpb.Request, carryOut func()) bool {
 		held <- carryOut
 		return true
 	}
-	_, addr := serve(t, m, nil)
-	subscriber := subscribeTo(t, addr, "c")
+	_, addr := resptest.Serve(t, m, nil)
+	subscriber := resptest.SubscribeTo(t, addr, "c")
 	redistest.Dial(t, addr).Send("set a 1\npublish c written\n")
 	write := <-held
-	exchange(t, redistest.Dial(t, addr), "publish c before", ":1")
+	resptest.Exchange(t, redistest.Dial(t, addr), "publish c before", ":1")
 	write()
 	expectMessages(t, subscriber, "c", "before", "written")
 }
 
 func TestOnlyACommitPublishesAndOnlyOnce(t *testing.T) {
-	m := newFakeStore()
+	m := resptest.NewStore()
 	var conflicts atomic.Int64
-	_, addr := serve(t, intercepted{m, func(r *kvpb.Request) *kvpb.Response {
-		if isCommit(r) && conflicts.Add(-1) >= 0 {
-			m.data.Put("a", "10")
+	_, addr := resptest.Serve(t, resptest.Intercept(m, func(r *kvpb.Request) *kvpb.Response {
+		if resptest.IsCommit(r) && conflicts.Add(-1) >= 0 {
+			m.Data.Put("a", "10")
 		}
 		return nil
-	}}, func(c *resp.Config) { c.RetryTime = time.Millisecond })
-	subscriber, c := subscribeTo(t, addr, "c"), redistest.Dial(t, addr)
+	}), func(c *resp.Config) { c.RetryTime = time.Millisecond })
+	subscriber, c := resptest.SubscribeTo(t, addr, "c"), redistest.Dial(t, addr)
 	const script = "eval return(redis.call('publish','c',redis.call('incr','a'))+redis.call('publish','c','next')) 1 a"
 	conflicts.Store(2)
-	exchange(t, c, script, ":2")
+	resptest.Exchange(t, c, script, ":2")
 	conflicts.Store(1 << 60)
-	exchange(t, c, script, "-TRYAGAIN")
+	resptest.Exchange(t, c, script, "-TRYAGAIN")
 	conflicts.Store(0)
-	exchange(t, c, "watch a; incr a; multi; publish c aborted; exec", "+OK :11 +OK +QUEUED *-1")
-	exchange(t, c, "multi; publish c first; "+script+"; publish c last; exec", "+OK +QUEUED +QUEUED +QUEUED *3 :1 :2 :1")
+	resptest.Exchange(t, c, "watch a; incr a; multi; publish c aborted; exec", "+OK :11 +OK +QUEUED *-1")
+	resptest.Exchange(t, c, "multi; publish c first; "+script+"; publish c last; exec", "+OK +QUEUED +QUEUED +QUEUED *3 :1 :2 :1")
 	expectMessages(t, subscriber, "c", "11", "next", "first", "12", "next", "last")
 }
 
 func TestAClientsOwnMessageFollowsTheReplyOfExec(t *testing.T) {
-	c := dialNew(t, newFakeStore(), nil)
+	c := resptest.Dial(t, resptest.NewStore(), nil)
 	c.Do("hello", "3")
 	c.Do("subscribe", "c")
-	exchange(t, c, "multi; publish c own; unsubscribe c; exec", "+OK +QUEUED +QUEUED *2 :1 >3 unsubscribe c :0")
+	resptest.Exchange(t, c, "multi; publish c own; unsubscribe c; exec", "+OK +QUEUED +QUEUED *2 :1 >3 unsubscribe c :0")
 	expectMessages(t, c, "c", "own")
 }
 
 func TestClientReplyOffDoesNotSilencePushes(t *testing.T) {
-	c := dialNew(t, newFakeStore(), nil)
+	c := resptest.Dial(t, resptest.NewStore(), nil)
 	c.Do("hello", "3")
 	c.Send("client reply off\nping\n")
-	exchange(t, c, "subscribe c", ">3 subscribe c :1")
+	resptest.Exchange(t, c, "subscribe c", ">3 subscribe c :1")
 	c.Send("publish c own\n")
 	expectMessages(t, c, "c", "own")
-	exchange(t, c, "client reply on", "+OK")
+	resptest.Exchange(t, c, "client reply on", "+OK")
 }
 
 func TestASlowSubscriberIsDisconnectedAndOthersMissNothing(t *testing.T) {
 	for limit, held := range map[string]int64{"of one subscriber": 1 << 30, "of all": 16 << 20} {
-		s, addr := serve(t, newFakeStore(), func(c *resp.Config) { c.MaxHeldBytes, c.WriteTimeout = held, time.Hour })
-		subscribeTo(t, addr, "c")
-		fast, publisher, payload := subscribeTo(t, addr, "c"), redistest.Dial(t, addr), strings.Repeat("x", 1<<20)
+		s, addr := resptest.Serve(t, resptest.NewStore(), func(c *resp.Config) { c.MaxHeldBytes, c.WriteTimeout = held, time.Hour })
+		resptest.SubscribeTo(t, addr, "c")
+		fast, publisher, payload := resptest.SubscribeTo(t, addr, "c"), redistest.Dial(t, addr), strings.Repeat("x", 1<<20)
 		for sent := 0; publisher.Do("publish", "c", payload) == ":2\r\n"; sent++ {
 			if expectMessages(t, fast, "c", payload); sent > 100 {
 				t.Fatalf("the limit %s does not hold", limit)
@@ -177,7 +121,7 @@ func TestASlowSubscriberIsDisconnectedAndOthersMissNothing(t *testing.T) {
 		}
 		expectMessages(t, fast, "c", payload)
 		waittest.Until(t, "the slow subscriber is gone", func() bool { return s.Clients() == 2 })
-		exchange(t, publisher, "pubsub numsub c", "*2 c :1")
+		resptest.Exchange(t, publisher, "pubsub numsub c", "*2 c :1")
 	}
 }
 
@@ -190,15 +134,15 @@ func TestChannelsNeedRightsAlsoAfterSubscribing(t *testing.T) {
 		}}})
 	}
 	grant("")
-	_, addr := serve(t, newFakeStore(), func(c *resp.Config) { c.Guard = g })
-	kept, revoked, c := subscribeTo(t, addr, "own"), subscribeTo(t, addr, "other"), redistest.Dial(t, addr)
+	_, addr := resptest.Serve(t, resptest.NewStore(), func(c *resp.Config) { c.Guard = g })
+	kept, revoked, c := resptest.SubscribeTo(t, addr, "own"), resptest.SubscribeTo(t, addr, "other"), redistest.Dial(t, addr)
 	grant("own")
 	if got, err := revoked.Read(); !errors.Is(err, io.EOF) {
 		t.Errorf("a revoked subscriber read %q, %v", got, err)
 	}
 	for _, denied := range []string{"subscribe own other", "ssubscribe other", "psubscribe ow*", "psubscribe [o]wn", "publish other x", "spublish other x"} {
-		exchange(t, c, denied+"; multi; publish own x; "+denied+"; exec", "-NOPERM +OK +QUEUED -NOPERM -EXECABORT")
+		resptest.Exchange(t, c, denied+"; multi; publish own x; "+denied+"; exec", "-NOPERM +OK +QUEUED -NOPERM -EXECABORT")
 	}
-	exchange(t, c, "eval return(redis.call('publish','other','x')) 0; publish own y; psubscribe own*", "-NOPERM :1 *3 psubscribe own* :1")
+	resptest.Exchange(t, c, "eval return(redis.call('publish','other','x')) 0; publish own y; psubscribe own*", "-NOPERM :1 *3 psubscribe own* :1")
 	expectMessages(t, kept, "own", "y")
 }

@@ -8,23 +8,15 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
+	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 )
-
-func client(t *testing.T, addr string, proto int) *redis.Client {
-	t.Helper()
-	c := redis.NewClient(&redis.Options{Addr: addr, Protocol: proto, MaxRetries: -1})
-	t.Cleanup(func() { _ = c.Close() })
-	return c
-}
 
 // Other keys are written and deleted during the scan.
 func TestAScanReturnsEveryStableKey(t *testing.T) {
-	_, addr := serve(t, newFakeStore(), nil)
-	c := client(t, addr, 3)
+	_, addr := resptest.Serve(t, resptest.NewStore(), nil)
+	c := resptest.GoRedis(t, addr, 3)
 	ctx := context.Background()
 	r := rand.New(rand.NewPCG(7, 7))
 	for i := range 500 {
@@ -58,7 +50,7 @@ func TestAScanReturnsEveryStableKey(t *testing.T) {
 }
 
 func TestAPrefixScanReadsOnlyItsRange(t *testing.T) {
-	_, addr := serve(t, newFakeStore(), nil)
+	_, addr := resptest.Serve(t, resptest.NewStore(), nil)
 	c := redistest.Dial(t, addr)
 	for i := range 100 {
 		c.Do("set", fmt.Sprintf("other:%d", i), "v")
@@ -71,8 +63,8 @@ func TestAPrefixScanReadsOnlyItsRange(t *testing.T) {
 }
 
 func TestAnUnknownCursorIsAnError(t *testing.T) {
-	_, addr := serve(t, newFakeStore(), func(c *resp.Config) { c.MaxCursors = 2 })
-	c := client(t, addr, 2)
+	_, addr := resptest.Serve(t, resptest.NewStore(), func(c *resp.Config) { c.MaxCursors = 2 })
+	c := resptest.GoRedis(t, addr, 2)
 	ctx := context.Background()
 	for i := range 10 {
 		c.Set(ctx, fmt.Sprint(i), "v", 0)
@@ -100,8 +92,8 @@ func TestAnUnknownCursorIsAnError(t *testing.T) {
 
 // Every step of a scan leaves a used cursor in the cache.
 func TestAFastScanDoesNotEvictOtherCursors(t *testing.T) {
-	_, addr := serve(t, newFakeStore(), func(c *resp.Config) { c.MaxCursors = 5 })
-	c := client(t, addr, 2)
+	_, addr := resptest.Serve(t, resptest.NewStore(), func(c *resp.Config) { c.MaxCursors = 5 })
+	c := resptest.GoRedis(t, addr, 2)
 	ctx := context.Background()
 	for i := range 100 {
 		c.Set(ctx, fmt.Sprintf("%02d", i), "v", 0)
@@ -134,10 +126,10 @@ func scanOne(c *redistest.Conn, cursor string) (next, key string) {
 }
 
 func TestACursorWorksOnEveryRouterAndOnlyInItsNamespace(t *testing.T) {
-	store, peers, g := newFakeStore(), newMesh(t, 3), guardWithNamespaces()
+	store, peers, g := resptest.NewStore(), resptest.NewMesh(t, 3), resptest.GuardWithNamespaces()
 	var shops, wikis []*redistest.Conn
 	for _, peer := range peers {
-		_, addr := serve(t, store, func(c *resp.Config) { c.Mesh, c.Guard, c.MaxCursors = peer.Mesh, g, 8 })
+		_, addr := resptest.Serve(t, store, func(c *resp.Config) { c.Mesh, c.Guard, c.MaxCursors = peer.Mesh, g, 8 })
 		shops, wikis = append(shops, dialNamespace(t, addr, "shop")), append(wikis, dialNamespace(t, addr, "wiki"))
 	}
 	const keys = 100
@@ -168,12 +160,12 @@ func TestACursorWorksOnEveryRouterAndOnlyInItsNamespace(t *testing.T) {
 
 func dialNamespace(t *testing.T, addr, user string) *redistest.Conn {
 	c := redistest.Dial(t, addr)
-	exchange(t, c, "auth "+user+" pw", "+OK")
+	resptest.Exchange(t, c, "auth "+user+" pw", "+OK")
 	return c
 }
 
 func TestRandomKeyCanReturnAnyKey(t *testing.T) {
-	_, addr := serve(t, newFakeStore(), nil)
+	_, addr := resptest.Serve(t, resptest.NewStore(), nil)
 	c := redistest.Dial(t, addr)
 	if got := c.Do("randomkey"); got != "$-1\r\n" {
 		t.Fatal(got)
@@ -197,7 +189,7 @@ func TestRandomKeyCanReturnAnyKey(t *testing.T) {
 }
 
 func TestFlushMustBeEnabled(t *testing.T) {
-	_, addr := serve(t, newFakeStore(), func(c *resp.Config) { c.AllowFlush = false })
+	_, addr := resptest.Serve(t, resptest.NewStore(), func(c *resp.Config) { c.AllowFlush = false })
 	c := redistest.Dial(t, addr)
 	c.Do("set", "a", "1")
 	if got := c.Do("flushall"); !strings.HasPrefix(got, "-ERR flushing is disabled") {

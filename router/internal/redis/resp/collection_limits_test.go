@@ -6,42 +6,42 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
+	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/write"
 )
 
 func TestSortKeepsItsOrderWithWritesToTheKeysOfItsPatterns(t *testing.T) {
-	c := dialNew(t, newFakeStore(), nil)
-	exchange(t, c, "rpush l a b; set wb 5", ":2 +OK")
+	c := resptest.Dial(t, resptest.NewStore(), nil)
+	resptest.Exchange(t, c, "rpush l a b; set wb 5", ":2 +OK")
 	for range 20 {
-		exchange(t, c, "set wa 1; sort l by w*; set wa 9; sort_ro l by nosort get w*; set wa 2", "+OK *2 a b +OK *2 9 5 +OK")
-		exchange(t, c, "multi; sort l by w*; exec; set wa 9", "+OK +QUEUED *1 *2 a b +OK")
+		resptest.Exchange(t, c, "set wa 1; sort l by w*; set wa 9; sort_ro l by nosort get w*; set wa 2", "+OK *2 a b +OK *2 9 5 +OK")
+		resptest.Exchange(t, c, "multi; sort l by w*; exec; set wa 9", "+OK +QUEUED *1 *2 a b +OK")
 	}
 }
 
 func TestReadsThatRunOneByOneAreCharged(t *testing.T) {
-	s, addr := serve(t, newFakeStore(), nil)
+	s, addr := resptest.Serve(t, resptest.NewStore(), nil)
 	c := redistest.Dial(t, addr)
-	exchange(t, c, "hset h a "+strings.Repeat("v", 3<<20), ":1")
+	resptest.Exchange(t, c, "hset h a "+strings.Repeat("v", 3<<20), ":1")
 	waittest.Until(t, "the write is released", func() bool { return s.Held() == 0 })
-	c.Send(script(strings.Repeat("hget h a; ", 20) + "hlen h"))
+	c.Send(resptest.Commands(strings.Repeat("hget h a; ", 20) + "hlen h"))
 	waittest.Until(t, "the reply that the client does not read is charged", func() bool { return s.Held() >= 3<<20 })
 	c.Close()
 	waittest.Until(t, "all is released", func() bool { return s.Held() == 0 })
 }
 
 // repliesWith answers every write with one reply of an op.
-func repliesWith(r collection.Reply) intercepted {
+func repliesWith(r collection.Reply) resptest.Intercepted {
 	response := (&write.Result{Op: command.Collection, Applied: true, Text: string(r)}).Response()
-	return intercepted{newFakeStore(), func(*kvpb.Request) *kvpb.Response { return response }}
+	return resptest.Intercept(resptest.NewStore(), func(*kvpb.Request) *kvpb.Response { return response })
 }
 
 func TestAPopOfManyElementsIsNotDecoded(t *testing.T) {
@@ -52,10 +52,10 @@ func TestAPopOfManyElementsIsNotDecoded(t *testing.T) {
 		items[i].Kind = collection.KindBulk
 	}
 	b.Value(collection.Value{Kind: collection.KindArray, Len: elements, Items: items})
-	s, addr := serve(t, repliesWith(b.Reply()), nil)
+	s, addr := resptest.Serve(t, repliesWith(b.Reply()), nil)
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
-	redistest.Dial(t, addr).Send(script(fmt.Sprint("lmpop 1 l left count ", elements)))
+	redistest.Dial(t, addr).Send(resptest.Commands(fmt.Sprint("lmpop 1 l left count ", elements)))
 	waittest.Until(t, "the reply has begun", func() bool { return s.BytesOut() > 0 })
 	runtime.ReadMemStats(&after)
 	if taken := after.TotalAlloc - before.TotalAlloc; taken > 32*elements {
@@ -65,9 +65,9 @@ func TestAPopOfManyElementsIsNotDecoded(t *testing.T) {
 
 // Their responses cannot be refused, so a new connection may have only few in flight.
 func TestPopsThatFollowPushesStartFewAtOnce(t *testing.T) {
-	m := newFakeStore()
+	m := resptest.NewStore()
 	var waiting atomic.Int64
-	m.hold = func(_ *kvpb.Request, carryOut func()) bool {
+	m.Hold = func(_ *kvpb.Request, carryOut func()) bool {
 		waiting.Add(1)
 		t.Cleanup(carryOut)
 		return true
@@ -76,34 +76,21 @@ func TestPopsThatFollowPushesStartFewAtOnce(t *testing.T) {
 	for i := range 50 {
 		fmt.Fprintf(&commands, "rpush l%d a; lpop l%d 1000; ", i, i)
 	}
-	c := dialNew(t, m, nil)
-	c.Send(script("ping; " + commands.String() + "ping"))
-	expectPushes(t, c, "+PONG") // it is sent once all requests of the batch have started
+	c := resptest.Dial(t, m, nil)
+	c.Send(resptest.Commands("ping; " + commands.String() + "ping"))
+	resptest.ExpectPushes(t, c, "+PONG") // it is sent once all requests of the batch have started
 	if n := waiting.Load(); n > 5 {
 		t.Errorf("%d requests are in flight", n)
 	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.hold = nil
-}
-
-func TestACommandWithSeveralKeysHasTheTimeLimitOfAScript(t *testing.T) {
-	const limit = 20 * time.Millisecond
-	c := dialNew(t, newFakeStore(), func(c *resp.Config) { c.RunTime = limit })
-	exchange(t, c, "sadd s "+numbered("m", 2000), ":2000")
-	union := "zunionstore out 2000 " + strings.Repeat("s ", 1999) + "s"
-	for _, command := range []string{union, callArgs + union} {
-		if got := c.Do(strings.Fields(command)...); !strings.Contains(got, "time limit of "+limit.String()) {
-			t.Errorf("%.30s: %q", command, got)
-		}
-	}
-	exchange(t, c, "exists out", ":0")
+	m.Mu.Lock()
+	defer m.Mu.Unlock()
+	m.Hold = nil
 }
 
 func TestABlockingCommandIsChargedOnce(t *testing.T) {
 	const quota = 20
 	for command, keys := range map[string]int{"blpop q 0": 1, "blpop q r 0": 2, "blmove q r left left 0": 2} {
-		s := newBlockScene(t, func(c *resp.Config) { c.Guard = guardWithQuota(&pdpb.Quota{RequestsPerSecond: quota}) })
+		s := newBlockScene(t, func(c *resp.Config) { c.Guard = resptest.GuardWithQuota(&pdpb.Quota{RequestsPerSecond: quota}) })
 		c := s.block(command)
 		for range 3 {
 			tried := s.server.EmptyTries()

@@ -1,17 +1,13 @@
 package resp_test
 
 import (
-	"context"
 	"fmt"
-	"log/slog"
 	"strings"
-	"sync"
 	"testing"
 
-	"github.com/miruvor/miruvor/internal/testutil/redistest"
-	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
+	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
@@ -22,33 +18,11 @@ type quotaScene struct {
 }
 
 func newQuotaScene(t *testing.T) *quotaScene {
-	g := guard.Open()
-	var counting sync.WaitGroup
-	t.Cleanup(counting.Wait)
-	counting.Go(func() {
-		g.CountData(t.Context(), guard.Sources{Scan: func(_ context.Context, _ guard.Span, _ bool, visit func([]byte, uint64) bool) error {
-			for n := 0; n < 10 && visit(nil, 10); n++ {
-			}
-			return nil
-		}}, slog.New(slog.DiscardHandler))
-	})
+	g := resptest.CountingGuard(t)
 	return &quotaScene{newBlockScene(t, func(c *resp.Config) { c.Guard = g }), g}
 }
 
-func (s *quotaScene) limit(q *pdpb.Quota) {
-	s.guard.Enforce(&pdpb.AccessPolicy{Quota: q, Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED})
-	waittest.Until(s.t, "the data is counted", func() bool {
-		return q == nil || s.guard.QuotaUsage()[""].Keys+s.guard.QuotaUsage()[""].StorageBytes > 0
-	})
-}
-
-// run sends commands, and returns the last reply.
-func run(c *redistest.Conn, commands string) (reply string) {
-	for command := range strings.SplitSeq(commands, "; ") {
-		reply = c.Do(strings.Fields(command)...)
-	}
-	return reply
-}
+func (s *quotaScene) limit(q *pdpb.Quota) { resptest.Limit(s.t, s.guard, q) }
 
 const (
 	quotaData = "flushall; set s 1; hset h f 1; rpush l a b; rpush l2 c; sadd e a b; sadd e2 b; zadd z 1 a 2 b; pfadd p a; " +
@@ -80,11 +54,11 @@ func TestAtAQuotaEachCommandIsRefusedOrRepliesAsWithoutOne(t *testing.T) {
 	s := newQuotaScene(t)
 	for _, q := range []*pdpb.Quota{{Keys: 10}, {StorageBytes: 100}} {
 		s.limit(nil)
-		run(s.other, quotaData)
+		resptest.Run(s.other, quotaData)
 		s.limit(q)
 		for command := range strings.SplitSeq(refusedAtQuota, "; ") {
-			for _, form := range []string{command, callArgs + command} {
-				if got := run(s.other, form); !strings.HasPrefix(got, "-OOM") {
+			for _, form := range []string{command, resptest.CallArgs + command} {
+				if got := resptest.Run(s.other, form); !strings.HasPrefix(got, "-OOM") {
 					t.Errorf("%v, %s: %q", q, form, got)
 				}
 			}
@@ -95,9 +69,9 @@ func TestAtAQuotaEachCommandIsRefusedOrRepliesAsWithoutOne(t *testing.T) {
 			var replies []string
 			for _, q := range []*pdpb.Quota{nil, {Keys: 10, StorageBytes: 100}} {
 				s.limit(nil)
-				run(s.other, quotaData)
+				resptest.Run(s.other, quotaData)
 				s.limit(q)
-				replies = append(replies, run(s.other, form))
+				replies = append(replies, resptest.Run(s.other, form))
 			}
 			if replies[0] != replies[1] || replies[0][0] == '-' {
 				t.Errorf("%s: %q", form, replies)
@@ -108,29 +82,29 @@ func TestAtAQuotaEachCommandIsRefusedOrRepliesAsWithoutOne(t *testing.T) {
 
 func TestAtAQuotaALargeGroupGetsNoNewConsumer(t *testing.T) {
 	s := newQuotaScene(t)
-	run(s.other, quotaData)
+	resptest.Run(s.other, quotaData)
 	s.limit(&pdpb.Quota{Keys: 10})
 	for i := range 200 {
-		run(s.other, fmt.Sprintf("xreadgroup group g worker%d streams x 0", i))
+		resptest.Run(s.other, fmt.Sprintf("xreadgroup group g worker%d streams x 0", i))
 	}
 	for _, command := range []string{"xreadgroup group g n streams x >", "xreadgroup group g n streams x x 0 0", "xclaim x g n 0 1", "xautoclaim x g n 0 0"} {
-		for _, form := range []string{command, callArgs + command, "multi; " + command + "; exec"} {
-			if got := run(s.other, form); !strings.Contains(got, "-OOM") {
+		for _, form := range []string{command, resptest.CallArgs + command, "multi; " + command + "; exec"} {
+			if got := resptest.Run(s.other, form); !strings.Contains(got, "-OOM") {
 				t.Errorf("%s: %q", form, got)
 			}
 		}
 	}
-	if got := run(s.other, "xinfo consumers x g"); !strings.HasPrefix(got, "*128\r\n") {
+	if got := resptest.Run(s.other, "xinfo consumers x g"); !strings.HasPrefix(got, "*128\r\n") {
 		t.Errorf("the consumers are %.20q", got)
 	}
-	if got := run(s.other, "xreadgroup group g worker0 streams x >"); !strings.Contains(got, "2-0") {
+	if got := resptest.Run(s.other, "xreadgroup group g worker0 streams x >"); !strings.Contains(got, "2-0") {
 		t.Errorf("a known consumer got %q", got)
 	}
 }
 
 func TestAtTwiceTheQuotaElementsMoveOnlyToKeysThatExist(t *testing.T) {
 	s := newQuotaScene(t)
-	run(s.other, quotaData)
+	resptest.Run(s.other, quotaData)
 	worker := s.block("blmove empty l2 left left 0")
 	s.limit(&pdpb.Quota{Keys: 5})
 	s.do("lmove l n left left; smove e n a; rename s n; smove e e2 a; blmove l l2 left left 0", "-OOM -OOM -OOM :1 a")

@@ -15,6 +15,7 @@ import (
 	"github.com/miruvor/miruvor/internal/testutil/tlstest"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
+	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
@@ -23,12 +24,12 @@ func TestALoginSurvivesEnablingAndEndsWithItsUser(t *testing.T) {
 	users := []*pdpb.User{{Name: "ann", Passwords: []*pdpb.Secret{secret}, Grants: []*pdpb.Grant{{Prefix: []byte("a"), Read: true, Write: true}}}}
 	g := guard.Open()
 	g.Enforce(&pdpb.AccessPolicy{Users: users})
-	c := dialNew(t, newFakeStore(), func(c *resp.Config) { c.Guard = g })
-	exchange(t, c, "auth ann wrong; auth ann secret; set b 1; acl setuser eve on", "-WRONGPASS +OK +OK -ERR")
+	c := resptest.Dial(t, resptest.NewStore(), func(c *resp.Config) { c.Guard = g })
+	resptest.Exchange(t, c, "auth ann wrong; auth ann secret; set b 1; acl setuser eve on", "-WRONGPASS +OK +OK -ERR")
 	g.Enforce(&pdpb.AccessPolicy{Enabled: true, Users: users})
-	exchange(t, c, "mset a 1 b 2; get a; reset; get a; auth ann secret; incr a", "-NOPERM $-1 +RESET -NOAUTH +OK :1")
+	resptest.Exchange(t, c, "mset a 1 b 2; get a; reset; get a; auth ann secret; incr a", "-NOPERM $-1 +RESET -NOAUTH +OK :1")
 	g.Enforce(&pdpb.AccessPolicy{Enabled: true, Users: []*pdpb.User{{Name: "ann", Passwords: users[0].Passwords, Disabled: true}}})
-	exchange(t, c, "get a", "-NOAUTH")
+	resptest.Exchange(t, c, "get a", "-NOAUTH")
 	if _, err := c.Read(); !errors.Is(err, io.EOF) {
 		t.Errorf("the connection stays open: %v", err)
 	}
@@ -51,13 +52,13 @@ func TestTheFirstPolicyChecksAnEarlierLogin(t *testing.T) {
 	} {
 		for _, login := range []string{"auth ", "auth default ", "hello 2 auth default "} {
 			g := guard.New(audit, time.Now)
-			c := dialNew(t, newFakeStore(), func(c *resp.Config) { c.Guard = g })
+			c := resptest.Dial(t, resptest.NewStore(), func(c *resp.Config) { c.Guard = g })
 			if got := c.Do(strings.Fields(login + test.password)...); got[0] == '-' {
 				t.Fatalf("%s: %q", login, got)
 			}
-			exchange(t, c, "get a; subscribe a; client list; auth ann secret", "-LOADING -LOADING -LOADING -LOADING")
+			resptest.Exchange(t, c, "get a; subscribe a; client list; auth ann secret", "-LOADING -LOADING -LOADING -LOADING")
 			g.Enforce(&pdpb.AccessPolicy{Enabled: test.users != nil, Users: test.users})
-			exchange(t, c, "get a; get b", test.want)
+			resptest.Exchange(t, c, "get a; get b", test.want)
 		}
 	}
 }
@@ -65,28 +66,20 @@ func TestTheFirstPolicyChecksAnEarlierLogin(t *testing.T) {
 func TestARateQuotaAdmitsATransactionWhole(t *testing.T) {
 	g := guard.Open()
 	g.Enforce(&pdpb.AccessPolicy{Quota: &pdpb.Quota{BytesPerSecond: 1}})
-	c := dialNew(t, newFakeStore(), func(c *resp.Config) { c.Guard = g })
-	exchange(t, c, "multi; set a 1; set a "+strings.Repeat("x", 60)+"; exec", "+OK +QUEUED +QUEUED *2 +OK +OK")
-	exchange(t, c, "multi; del a; exec; ping", "+OK -TRYAGAIN -EXECABORT +PONG")
-}
-
-// guardWithQuota has a quota that never refills.
-func guardWithQuota(quota *pdpb.Quota) *guard.Guard {
-	audit, _ := access.OpenAudit("", slog.New(slog.DiscardHandler))
-	g := guard.New(audit, func() time.Time { return time.Unix(1, 0) })
-	g.Enforce(&pdpb.AccessPolicy{Quota: quota})
-	return g
+	c := resptest.Dial(t, resptest.NewStore(), func(c *resp.Config) { c.Guard = g })
+	resptest.Exchange(t, c, "multi; set a 1; set a "+strings.Repeat("x", 60)+"; exec", "+OK +QUEUED +QUEUED *2 +OK +OK")
+	resptest.Exchange(t, c, "multi; del a; exec; ping", "+OK -TRYAGAIN -EXECABORT +PONG")
 }
 
 func limitedTo(t *testing.T, quota *pdpb.Quota) *redistest.Conn {
-	return dialNew(t, newFakeStore(), func(c *resp.Config) { c.Guard = guardWithQuota(quota) })
+	return resptest.Dial(t, resptest.NewStore(), func(c *resp.Config) { c.Guard = resptest.GuardWithQuota(quota) })
 }
 
 func TestAFreeCommandDoesNotAdmitATransaction(t *testing.T) {
 	c := limitedTo(t, &pdpb.Quota{RequestsPerSecond: 1})
-	exchange(t, c, "multi; ping; set a 1; ping; incr a; exec", "+OK +QUEUED +QUEUED +QUEUED +QUEUED *4 +PONG +OK +PONG :2")
+	resptest.Exchange(t, c, "multi; ping; set a 1; ping; incr a; exec", "+OK +QUEUED +QUEUED +QUEUED +QUEUED *4 +PONG +OK +PONG :2")
 	for _, free := range []string{"ping", "select 0", "unwatch", "client getname"} {
-		exchange(t, c, "multi; "+free+"; set a 1; exec", "+OK +QUEUED -TRYAGAIN -EXECABORT")
+		resptest.Exchange(t, c, "multi; "+free+"; set a 1; exec", "+OK +QUEUED -TRYAGAIN -EXECABORT")
 	}
 }
 
@@ -137,15 +130,15 @@ func TestAScriptIsChargedForTheBytesOfEveryWrite(t *testing.T) {
 
 func TestLargeCommandsWaitForTheFirstPolicy(t *testing.T) {
 	g := guard.New(nil, time.Now)
-	c := dialNew(t, newFakeStore(), func(c *resp.Config) { c.Guard = g })
+	c := resptest.Dial(t, resptest.NewStore(), func(c *resp.Config) { c.Guard = g })
 	large := "set a " + strings.Repeat("x", 1<<20)
-	exchange(t, c, "client setname a; "+large, "+OK -LOADING")
+	resptest.Exchange(t, c, "client setname a; "+large, "+OK -LOADING")
 	g.Enforce(&pdpb.AccessPolicy{})
-	exchange(t, c, large, "+OK")
+	resptest.Exchange(t, c, large, "+OK")
 }
 
 func TestAClientWithoutAHandshakeIsDisconnected(t *testing.T) {
-	_, addr := serveOver(t, newFakeStore(), func(c *resp.Config) { c.CommandTimeout = time.Millisecond },
+	_, addr := resptest.ServeOver(t, resptest.NewStore(), func(c *resp.Config) { c.CommandTimeout = time.Millisecond },
 		func(l net.Listener) net.Listener { return tls.NewListener(l, tlstest.Certificate(t)) })
 	if _, err := redistest.Dial(t, addr).Read(); !errors.Is(err, io.EOF) {
 		t.Errorf("the connection stays open: %v", err)
@@ -155,12 +148,12 @@ func TestAClientWithoutAHandshakeIsDisconnected(t *testing.T) {
 func TestARouterThatGetsNoUsersSaysSo(t *testing.T) {
 	g := guard.Open()
 	g.Enforce(&pdpb.AccessPolicy{UsersWithheld: true})
-	c := dialNew(t, newFakeStore(), func(c *resp.Config) { c.Guard = g })
+	c := resptest.Dial(t, resptest.NewStore(), func(c *resp.Config) { c.Guard = g })
 	token := "mvt_" + strings.Repeat("A", 26)
 	for _, line := range []string{"auth " + token, "auth default " + token, "auth ann secret", "hello 2 auth ann secret"} {
 		if got := c.Do(strings.Fields(line)...); !strings.Contains(got, "node certificate") {
 			t.Errorf("%s: %q", line, got)
 		}
 	}
-	exchange(t, c, "auth secret; auth default secret", "-ERR +OK")
+	resptest.Exchange(t, c, "auth secret; auth default secret", "-ERR +OK")
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
+	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 )
 
 // orderedShards keeps the order in a cluster in which the first letter of a key names its shard.
@@ -18,16 +19,14 @@ func orderedShards(c *resp.Config) {
 	c.ShardOf = func(key []byte) ident.ShardID { return ident.ShardID(key[0]) }
 }
 
-func inShop(c *resp.Config) { c.Guard, c.Namespace = guardWithNamespaces(), shop.Name }
-
 func TestAnOrderedPipelinePublishesBeforeItsNextWrite(t *testing.T) {
-	m := newFakeStore()
-	_, addr := serve(t, m, orderedShards)
+	m := resptest.NewStore()
+	_, addr := resptest.Serve(t, m, orderedShards)
 	c, subscriber := redistest.Dial(t, addr), redistest.Dial(t, addr)
 	subscriber.Do("subscribe", "news")
 	g := closeGate(m, "a")
 	defer g.open("a")
-	c.Send(pipeline("publish news first", "set a 1"))
+	c.Send(resptest.Pipeline("publish news first", "set a 1"))
 	g.await(t, "a")
 	if got := subscriber.Answer(); !strings.Contains(got, "first") {
 		t.Errorf("the subscriber gets %q", got)
@@ -40,30 +39,30 @@ func TestAnOrderedPipelineLetsNoCommandPass(t *testing.T) {
 		{"set b 2"}, {"mset b 2 c 3"}, {"multi", "set b 2", "exec"}, {"eval redis.call('set','b',2) 1 b"},
 	} {
 		t.Run(fmt.Sprint(later), func(t *testing.T) {
-			m := newFakeStore()
-			_, addr := serve(t, m, orderedShards)
+			m := resptest.NewStore()
+			_, addr := resptest.Serve(t, m, orderedShards)
 			c, other := redistest.Dial(t, addr), redistest.Dial(t, addr)
 			g := closeGate(m, "a")
-			m.mu.Lock()
-			holdsA := m.hold
-			m.hold = func(r *kvpb.Request, carryOut func()) bool {
-				if len(keysOfRequest(r)) > 1 && string(keysOfRequest(r)[0]) == "a" {
+			m.Mu.Lock()
+			holdsA := m.Hold
+			m.Hold = func(r *kvpb.Request, carryOut func()) bool {
+				if len(resptest.KeysOfRequest(r)) > 1 && string(resptest.KeysOfRequest(r)[0]) == "a" {
 					t.Errorf("commands for two shards share a request: %v", r)
 					r = &kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: []byte("a")}}}
 				}
 				return holdsA(r, carryOut)
 			}
-			m.mu.Unlock()
-			c.Send(pipeline(append([]string{"set a 1"}, later...)...))
+			m.Mu.Unlock()
+			c.Send(resptest.Pipeline(append([]string{"set a 1"}, later...)...))
 			g.await(t, "a")
 			for range 20 {
-				exchange(t, other, "get b", "$-1")
+				resptest.Exchange(t, other, "get b", "$-1")
 			}
 			g.open("a")
 			for range 1 + len(later) {
 				c.Answer()
 			}
-			exchange(t, other, "get b", "2")
+			resptest.Exchange(t, other, "get b", "2")
 		})
 	}
 }
@@ -76,26 +75,26 @@ func TestConsecutiveCommandsForOneShardShareARequest(t *testing.T) {
 		requests       int
 	}{
 		{
-			"one shard", inShop, "hset job f 1; lpush queue 1; get job; multi; incr n; incr n; exec; ping; mset a 1 b 2; mget a b n; del a",
+			"one shard", resptest.InShop, "hset job f 1; lpush queue 1; get job; multi; incr n; incr n; exec; ping; mset a 1 b 2; mget a b n; del a",
 			":1 :1 -WRONGTYPE +OK +QUEUED +QUEUED *2 :1 :2 +PONG +OK *3 1 2 2 :1", 1,
 		},
-		{"reads", inShop, "get a; hlen b; exists c d", "$-1 :0 :0", 1},
+		{"reads", resptest.InShop, "get a; hlen b; exists c d", "$-1 :0 :0", 1},
 		{"spread", orderedShards, "set a1 1; incr a2; get a1; set b1 1; get b2; get a2", "+OK :1 1 +OK $-1 1", 3},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			m := newFakeStore()
-			exchange(t, dialNew(t, m, test.change), test.commands, test.want)
-			if m.count() != test.requests {
-				t.Errorf("%d requests, want %d", m.count(), test.requests)
+			m := resptest.NewStore()
+			resptest.Exchange(t, resptest.Dial(t, m, test.change), test.commands, test.want)
+			if m.Count() != test.requests {
+				t.Errorf("%d requests, want %d", m.Count(), test.requests)
 			}
 		})
 	}
 }
 
 func TestARunThatIsTooLargeRunsOneCommandAfterTheOther(t *testing.T) {
-	c := dialNew(t, newFakeStore(), inShop)
-	exchange(t, c, "setrange large 4000000 x", ":4000001")
-	c.Send(script("incr n; get large; get large; mget large n; incr n"))
+	c := resptest.Dial(t, resptest.NewStore(), resptest.InShop)
+	resptest.Exchange(t, c, "setrange large 4000000 x", ":4000001")
+	c.Send(resptest.Commands("incr n; get large; get large; mget large n; incr n"))
 	for _, want := range []string{":1\r\n", "$4000001", "$4000001", "*2\r\n$4000001", ":2\r\n"} {
 		if got := c.Answer(); !strings.HasPrefix(got, want) {
 			t.Errorf("%.100q, want %q", got, want)
@@ -108,19 +107,19 @@ func TestNoCommandFollowsAWriteInDoubt(t *testing.T) {
 	for _, first := range []string{"set a 1", "eval redis.call('set','a',1) 1 a"} {
 		for _, later := range []string{"set b 1", "eval redis.call('set','b',1) 0", "publish news 1", "flushall", "blpop b 0"} {
 			var failed atomic.Bool
-			m := newFakeStore()
-			c := dialNew(t, intercepted{m, func(r *kvpb.Request) *kvpb.Response {
+			m := resptest.NewStore()
+			c := resptest.Dial(t, resptest.Intercept(m, func(r *kvpb.Request) *kvpb.Response {
 				if r.GetGet() == nil && !failed.Swap(true) {
-					return refuse(kvpb.Reason_REASON_DEADLINE_PASSED, "")
+					return resptest.Refuse(kvpb.Reason_REASON_DEADLINE_PASSED, "")
 				}
 				return nil
-			}}, orderedShards)
-			c.Send(script(first + "; " + later + "; set c 1"))
-			if got := briefReplies(c.Answer() + c.Answer()); got != "-UNKNOWN -TRYAGAIN" {
+			}), orderedShards)
+			c.Send(resptest.Commands(first + "; " + later + "; set c 1"))
+			if got := resptest.Brief(c.Answer() + c.Answer()); got != "-UNKNOWN -TRYAGAIN" {
 				t.Errorf("%s; %s: %s", first, later, got)
 			}
 			expectClosed(t, c)
-			if got := m.keys(); len(got) > 0 {
+			if got := m.Keys(); len(got) > 0 {
 				t.Errorf("%s; %s writes %q", first, later, got)
 			}
 		}

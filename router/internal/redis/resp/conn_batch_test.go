@@ -17,6 +17,7 @@ import (
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
+	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 	"github.com/miruvor/miruvor/shard/write"
 )
 
@@ -27,11 +28,11 @@ type gate struct {
 }
 
 // close keeps back what concerns the keys from now on.
-func closeGate(m *fakeStore, keys ...string) *gate {
+func closeGate(m *resptest.Store, keys ...string) *gate {
 	g := &gate{held: map[string][]func(){}}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.hold = func(r *kvpb.Request, carryOut func()) bool {
+	m.Mu.Lock()
+	defer m.Mu.Unlock()
+	m.Hold = func(r *kvpb.Request, carryOut func()) bool {
 		key := keyOf(r)
 		if !slices.Contains(keys, key) {
 			return false
@@ -78,20 +79,12 @@ func (g *gate) open(key string) {
 	}
 }
 
-func pipeline(commands ...string) string {
-	var b strings.Builder
-	for _, c := range commands {
-		b.WriteString(redistest.Encode(strings.Fields(c)...))
-	}
-	return b.String()
-}
-
 func TestAPipelineRunsConcurrentlyAndRepliesInOrder(t *testing.T) {
-	m := newFakeStore()
-	_, addr := serve(t, m, nil)
+	m := resptest.NewStore()
+	_, addr := resptest.Serve(t, m, nil)
 	c := redistest.Dial(t, addr)
 	g := closeGate(m, "a", "b", "c")
-	c.Send(pipeline("set a 1", "set b 2", "set c 3", "ping"))
+	c.Send(resptest.Pipeline("set a 1", "set b 2", "set c 3", "ping"))
 	for _, key := range []string{"a", "b", "c"} {
 		g.await(t, key) // all are in flight although none was answered
 	}
@@ -106,18 +99,18 @@ func TestAPipelineRunsConcurrentlyAndRepliesInOrder(t *testing.T) {
 }
 
 func TestCommandsOnOneKeyRunInOrder(t *testing.T) {
-	m := newFakeStore()
-	_, addr := serve(t, m, nil)
+	m := resptest.NewStore()
+	_, addr := resptest.Serve(t, m, nil)
 	c := redistest.Dial(t, addr)
 	g := closeGate(m, "a")
-	c.Send(pipeline("set a 1", "get a", "append a 2", "get a", "mget b a"))
+	c.Send(resptest.Pipeline("set a 1", "get a", "append a 2", "get a", "mget b a"))
 	g.await(t, "a")
-	if n := m.count(); n != 1 {
+	if n := m.Count(); n != 1 {
 		t.Fatalf("%d requests were started before the first was answered", n)
 	}
-	m.mu.Lock()
-	m.hold = nil
-	m.mu.Unlock()
+	m.Mu.Lock()
+	m.Hold = nil
+	m.Mu.Unlock()
 	g.open("a")
 	for _, want := range []string{"+OK\r\n", "$1\r\n1\r\n", ":2\r\n", "$2\r\n12\r\n", "*2\r\n$-1\r\n$2\r\n12\r\n"} {
 		if got := c.Answer(); got != want {
@@ -127,37 +120,37 @@ func TestCommandsOnOneKeyRunInOrder(t *testing.T) {
 }
 
 func TestConsecutiveWritesOfOneKeyAreMerged(t *testing.T) {
-	m := newFakeStore()
-	_, addr := serve(t, m, nil)
+	m := resptest.NewStore()
+	_, addr := resptest.Serve(t, m, nil)
 	c := redistest.Dial(t, addr)
 	// The gate makes sure that the rest arrives as one: it is read while the
 	// first is in flight.
 	g := closeGate(m, "gate")
-	c.Send(pipeline("set gate 1"))
+	c.Send(resptest.Pipeline("set gate 1"))
 	g.await(t, "gate")
-	c.Send(pipeline("incr n", "incr n", "incrby n x", "set n 7 get", "incr n", "get n"))
+	c.Send(resptest.Pipeline("incr n", "incr n", "incrby n x", "set n 7 get", "incr n", "get n"))
 	g.open("gate")
 	for _, want := range []string{"+OK\r\n", ":1\r\n", ":2\r\n", "-ERR value is not an integer or out of range\r\n", "$1\r\n2\r\n", ":8\r\n", "$1\r\n8\r\n"} {
 		if got := c.Answer(); got != want {
 			t.Fatalf("%q, want %q", got, want)
 		}
 	}
-	if n := m.count(); n != 3 { // the gate, the writes, the read
+	if n := m.Count(); n != 3 { // the gate, the writes, the read
 		t.Errorf("%d requests for the pipeline, want 3", n)
 	}
 }
 
 // This holds for any number of such commands in a pipeline.
 func TestLargePreviousValuesAreReturnedInFull(t *testing.T) {
-	m := newFakeStore()
-	_, addr := serve(t, m, nil)
+	m := resptest.NewStore()
+	_, addr := resptest.Serve(t, m, nil)
 	c := redistest.Dial(t, addr)
 	value := strings.Repeat("x", 4<<20)
 	c.Do("set", "large", value)
 	g := closeGate(m, "gate")
-	c.Send(pipeline("set gate 1"))
+	c.Send(resptest.Pipeline("set gate 1"))
 	g.await(t, "gate")
-	c.Send(pipeline("setnx large 1", "setnx large 1", "getex large ex 100", "getex large ex 100", "set large 1 get"))
+	c.Send(resptest.Pipeline("setnx large 1", "setnx large 1", "getex large ex 100", "getex large ex 100", "set large 1 get"))
 	g.open("gate")
 	for range 3 {
 		c.Answer()
@@ -170,29 +163,29 @@ func TestLargePreviousValuesAreReturnedInFull(t *testing.T) {
 }
 
 func TestReadsOfOneKeyShareARequest(t *testing.T) {
-	m := newFakeStore()
-	_, addr := serve(t, m, nil)
+	m := resptest.NewStore()
+	_, addr := resptest.Serve(t, m, nil)
 	c := redistest.Dial(t, addr)
 	g := closeGate(m, "gate")
-	c.Send(pipeline("set gate 1"))
+	c.Send(resptest.Pipeline("set gate 1"))
 	g.await(t, "gate")
-	c.Send(pipeline("get a", "get a", "get b", "get a"))
+	c.Send(resptest.Pipeline("get a", "get a", "get b", "get a"))
 	g.open("gate")
 	c.Answer()
 	for range 4 {
 		c.Answer()
 	}
-	if n := m.count(); n != 3 { // the gate, a, b
+	if n := m.Count(); n != 3 { // the gate, a, b
 		t.Errorf("%d requests for the pipeline, want 3", n)
 	}
 }
 
 func TestASlowReplyDelaysOnlyLaterReplies(t *testing.T) {
-	m := newFakeStore()
-	_, addr := serve(t, m, nil)
+	m := resptest.NewStore()
+	_, addr := resptest.Serve(t, m, nil)
 	c := redistest.Dial(t, addr)
 	g := closeGate(m, "slow")
-	c.Send(pipeline("set quick 1", "set slow 2", "set quick2 3"))
+	c.Send(resptest.Pipeline("set quick 1", "set slow 2", "set quick2 3"))
 	if got := c.Answer(); got != "+OK\r\n" { // although the second has none
 		t.Fatal(got)
 	}
@@ -203,8 +196,8 @@ func TestASlowReplyDelaysOnlyLaterReplies(t *testing.T) {
 }
 
 func TestAMultiKeyCommandRunsInChunks(t *testing.T) {
-	m := newFakeStore()
-	_, addr := serve(t, m, nil)
+	m := resptest.NewStore()
+	_, addr := resptest.Serve(t, m, nil)
 	c := redistest.Dial(t, addr)
 	args := []string{"mset"}
 	get := []string{"mget"}
@@ -233,7 +226,7 @@ func TestAPipelineIsSentBeforeItsAnswersAreRead(t *testing.T) {
 	defer certified.Close()
 	for name, secure := range map[string]bool{"plain": false, "TLS": true} {
 		t.Run(name, func(t *testing.T) {
-			s, addr := serve(t, newFakeStore(), func(c *resp.Config) {
+			s, addr := resptest.Serve(t, resptest.NewStore(), func(c *resp.Config) {
 				if secure {
 					c.TLS = &tls.Config{Certificates: certified.TLS.Certificates, MinVersion: tls.VersionTLS12}
 				}
@@ -260,5 +253,27 @@ func TestAPipelineIsSentBeforeItsAnswersAreRead(t *testing.T) {
 			}
 			waittest.Until(t, "nothing is held any more", func() bool { return s.Held() == 0 })
 		})
+	}
+}
+
+// A shard at level 1 refuses a batch with a SETBIT as a whole.
+func TestWritesOfDifferentLevelsAreNotMerged(t *testing.T) {
+	m := resptest.NewStore()
+	m.Hold = func(r *kvpb.Request, _ func()) bool {
+		writes := r.GetBatchWrite().GetWrites()
+		for _, w := range writes {
+			if write.Of(w).Op.Level() != write.Of(writes[0]).Op.Level() {
+				t.Errorf("merged: %v", r)
+			}
+		}
+		return false
+	}
+	_, addr := resptest.Serve(t, m, nil)
+	c := redistest.Dial(t, addr)
+	c.Send(resptest.Pipeline("set k a", "setbit k 6 1", "setbit k 7 0", "append k c", "get k"))
+	for _, want := range []string{"+OK\r\n", ":0\r\n", ":1\r\n", ":2\r\n", "$2\r\nbc\r\n"} {
+		if got := c.Answer(); got != want {
+			t.Errorf("%q, want %q", got, want)
+		}
 	}
 }

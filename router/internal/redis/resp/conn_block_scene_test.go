@@ -10,13 +10,14 @@ import (
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
+	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 	"github.com/miruvor/miruvor/router/routing/transact"
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
 // waitingStore holds a Wait until a write has changed its key, and lets a test intercept tries.
 type waitingStore struct {
-	*fakeStore
+	*resptest.Store
 	waitErr atomic.Pointer[kvpb.ErrorDetail]
 	// intercept, if set, gets each op that pops and each commit of a job, and calls run or not.
 	intercept atomic.Pointer[interceptor]
@@ -37,10 +38,10 @@ type heldWait struct {
 func (s *waitingStore) Start(ctx context.Context, r *kvpb.Request, respond func(*kvpb.Response)) {
 	run := func() *kvpb.Response {
 		defer s.answerWaits()
-		return s.do(r)
+		return s.Do(r)
 	}
 	w := r.GetGeneric()
-	if txnOf(r) == nil && (w == nil || !collection.CodeOf(w.Value).Reads()) {
+	if resptest.TxnOf(r) == nil && (w == nil || !collection.CodeOf(w.Value).Reads()) {
 		respond(run())
 		return
 	}
@@ -56,12 +57,12 @@ func (s *waitingStore) StartInternal(r *kvpb.Request, _ transact.Options, respon
 	s.Start(context.Background(), r, respond)
 }
 
-func (s *waitingStore) StartTxn(_ context.Context, r *kvpb.Request, o transact.Options, respond respondFunc) {
+func (s *waitingStore) StartTxn(_ context.Context, r *kvpb.Request, o transact.Options, respond resptest.RespondFunc) {
 	s.StartTxnInternal(r, o, respond)
 }
 
-func (s *waitingStore) StartTxnInternal(r *kvpb.Request, o transact.Options, respond respondFunc) {
-	s.coordinate(s.StartInternal, r, o, respond)
+func (s *waitingStore) StartTxnInternal(r *kvpb.Request, o transact.Options, respond resptest.RespondFunc) {
+	s.Coordinate(s.StartInternal, r, o, respond)
 }
 
 func (s *waitingStore) StartWait(ctx context.Context, key []byte, after uint64, respond func(bool, uint64, *kvpb.ErrorDetail)) {
@@ -100,7 +101,7 @@ func (s *waitingStore) endWaits(decide func(*heldWait) (end, changed bool, versi
 }
 
 func (s *waitingStore) version(key string) uint64 {
-	return s.data.Do(&kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: []byte(key), OmitValue: true}}}).GetGet().GetVersion()
+	return s.Data.Do(&kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: []byte(key), OmitValue: true}}}).GetGet().GetVersion()
 }
 
 func (s *waitingStore) countWaits() int {
@@ -119,8 +120,8 @@ type blockScene struct {
 }
 
 func newBlockScene(t *testing.T, change func(*resp.Config)) *blockScene {
-	s := &blockScene{t: t, store: &waitingStore{fakeStore: newFakeStore(), waits: map[*heldWait]bool{}}}
-	s.server, s.addr = serve(t, s.store, change)
+	s := &blockScene{t: t, store: &waitingStore{Store: resptest.NewStore(), waits: map[*heldWait]bool{}}}
+	s.server, s.addr = resptest.Serve(t, s.store, change)
 	s.other = redistest.Dial(t, s.addr)
 	return s
 }
@@ -129,7 +130,7 @@ func newBlockScene(t *testing.T, change func(*resp.Config)) *blockScene {
 func (s *blockScene) block(commands string) *redistest.Conn {
 	s.t.Helper()
 	c, before := redistest.Dial(s.t, s.addr), s.server.Blocked()
-	c.Send(script(commands))
+	c.Send(resptest.Commands(commands))
 	s.until("the client is blocked", func() bool { return s.server.Blocked() == before+1 && s.store.countWaits() > 0 })
 	return c
 }
@@ -141,7 +142,7 @@ func (s *blockScene) until(what string, holds func() bool) {
 
 func (s *blockScene) do(commands, want string) {
 	s.t.Helper()
-	exchange(s.t, s.other, commands, want)
+	resptest.Exchange(s.t, s.other, commands, want)
 }
 
 // settle waits until so many clients are blocked, and none has a turn.
@@ -162,7 +163,7 @@ func (s *blockScene) holdTry(ran bool) (awaitHeld, release func()) {
 		held.Store(true)
 		select {
 		case <-ctx.Done():
-			return refuse(kvpb.Reason_REASON_DEADLINE, "the client canceled the request")
+			return resptest.Refuse(kvpb.Reason_REASON_DEADLINE, "the client canceled the request")
 		case <-released:
 		}
 		if !ran {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 )
 
 func TestBlockedClientsAreServedInOrderByOneWait(t *testing.T) {
@@ -16,11 +17,11 @@ func TestBlockedClientsAreServedInOrderByOneWait(t *testing.T) {
 	first, second, third := s.block("blpop q 0"), s.block("brpoplpush q done 0"), s.block("blmpop 0 2 none q left")
 	s.until("each key has one Wait", func() bool { return s.store.countWaits() == 2 })
 	s.do("rpush q a b", ":2")
-	expectPushes(t, first, "*2 q a")
-	expectPushes(t, second, "b")
+	resptest.ExpectPushes(t, first, "*2 q a")
+	resptest.ExpectPushes(t, second, "b")
 	s.settle(1)
 	s.do("rpush q c d", ":2")
-	expectPushes(t, third, "*2 q *1 c")
+	resptest.ExpectPushes(t, third, "*2 q *1 c")
 	s.until("all is released", func() bool { return s.store.countWaits() == 0 && s.server.Held() == 0 && s.server.AwaitedKeys() == 0 })
 	s.do("lrange q 0 -1; lrange done 0 -1", "*1 d *1 b")
 }
@@ -47,11 +48,11 @@ func TestAWriteDuringTheFirstTryIsNotMissed(t *testing.T) {
 	s := newBlockScene(t, nil)
 	awaitHeld, release := s.holdTry(true)
 	c := redistest.Dial(t, s.addr)
-	c.Send(script("blpop q 0"))
+	c.Send(resptest.Commands("blpop q 0"))
 	awaitHeld()
 	s.do("rpush q a", ":1")
 	release()
-	expectPushes(t, c, "*2 q a")
+	resptest.ExpectPushes(t, c, "*2 q a")
 }
 
 func TestSeveralKeysBeginWithAPlainPopOfTheFirst(t *testing.T) {
@@ -72,8 +73,8 @@ func TestTwoKeysThatWakeTogetherGiveOneElement(t *testing.T) {
 	awaitHeld()
 	s.do("rpush b 2; llen b", ":1 :1") // the queue of b waits for the try in flight
 	release()
-	expectPushes(t, both, "*2 a 1", "+PONG")
-	expectPushes(t, next, "*2 b 2")
+	resptest.ExpectPushes(t, both, "*2 a 1", "+PONG")
+	resptest.ExpectPushes(t, next, "*2 b 2")
 }
 
 func TestAClientWokenByOneKeyOvertakesNoneOnAnother(t *testing.T) {
@@ -85,12 +86,12 @@ func TestAClientWokenByOneKeyOvertakesNoneOnAnother(t *testing.T) {
 		earlier, later := s.block("blpop a 0"), s.block("blpop a b 0")
 		s.settle(2)
 		s.until("each key has its Wait", func() bool { return s.store.countWaits() == 2 })
-		exchange(t, dialNew(t, s.store.fakeStore, nil), test.pushes, test.replies) // this ends no Wait
+		resptest.Exchange(t, resptest.Dial(t, s.store.Store, nil), test.pushes, test.replies) // this ends no Wait
 		s.store.endWaits(func(w *heldWait) (end, changed bool, version uint64) {
 			return w.key == "b", true, s.store.version(w.key)
 		})
-		expectPushes(t, later, test.later)
-		expectPushes(t, earlier, "*2 a 1")
+		resptest.ExpectPushes(t, later, test.later)
+		resptest.ExpectPushes(t, earlier, "*2 a 1")
 	}
 }
 
@@ -98,9 +99,9 @@ func TestAClientYieldsOnlyUntilAnEarlierOneFindsNothing(t *testing.T) {
 	s := newBlockScene(t, nil)
 	earlier, later := s.block("blpop a 0"), s.block("blpop a b 0")
 	s.do("rpush b 2", ":1")
-	expectPushes(t, later, "*2 b 2")
+	resptest.ExpectPushes(t, later, "*2 b 2")
 	s.do("rpush a 1", ":1")
-	expectPushes(t, earlier, "*2 a 1")
+	resptest.ExpectPushes(t, earlier, "*2 a 1")
 }
 
 func TestAnUnknownOutcomeEndsTheCommand(t *testing.T) {
@@ -109,19 +110,19 @@ func TestAnUnknownOutcomeEndsTheCommand(t *testing.T) {
 	s.store.intercept.Store(new(func(_ context.Context, run func() *kvpb.Response) *kvpb.Response {
 		s.store.intercept.Store(nil)
 		run()
-		return refuse(kvpb.Reason_REASON_DEADLINE_PASSED, "no answer")
+		return resptest.Refuse(kvpb.Reason_REASON_DEADLINE_PASSED, "no answer")
 	}))
 	s.do("rpush q a b", ":2")
-	expectPushes(t, c, "-UNKNOWN")
+	resptest.ExpectPushes(t, c, "-UNKNOWN")
 	s.do("lrange q 0 -1", "*1 b")
 }
 
 func TestLaterCommandsWaitAndEarlierOnesAreAnswered(t *testing.T) {
 	s := newBlockScene(t, nil)
 	c := s.block("set k 1; blpop q 0; set k 2")
-	expectPushes(t, c, "+OK")
+	resptest.ExpectPushes(t, c, "+OK")
 	s.do("get k; rpush q a", "1 :1")
-	expectPushes(t, c, "*2 q a", "+OK")
+	resptest.ExpectPushes(t, c, "*2 q a", "+OK")
 }
 
 func TestNothingBlocksInATransactionOrAScript(t *testing.T) {
@@ -156,10 +157,10 @@ func TestEveryReaderGetsTheEntriesAfterItsFirstTry(t *testing.T) {
 		t.Fatalf("safety violation: %d readers are blocked", blocked)
 	}
 	for _, c := range readers {
-		expectPushes(t, c, "*1 *2 s *1 *2 2-0 *2 f new")
+		resptest.ExpectPushes(t, c, "*1 *2 s *1 *2 2-0 *2 f new")
 	}
 	s.do("xadd s 3 f later", "3-0")
-	expectPushes(t, late, "*1 *2 s *1 *2 3-0 *2 f later")
+	resptest.ExpectPushes(t, late, "*1 *2 s *1 *2 3-0 *2 f later")
 }
 
 func TestReadersThatFindNothingDoNotWakeEachOther(t *testing.T) {
@@ -175,7 +176,7 @@ func TestReadersThatFindNothingDoNotWakeEachOther(t *testing.T) {
 		}
 		return response
 	}))
-	redistest.Dial(t, s.addr).Send(script("xreadgroup group h c block 0 streams s >"))
+	redistest.Dial(t, s.addr).Send(resptest.Commands("xreadgroup group h c block 0 streams s >"))
 	s.until("the second reader has woken the first", func() bool { return s.store.tries.Load() >= 3 && s.server.Turns() == 0 || writes.Load() > 2 })
 	if writes.Load() > 2 {
 		t.Fatal("safety violation: tries that find nothing write to the stream")
@@ -188,13 +189,13 @@ func TestAnotherTypeEndsOnlyTheWaitOfAGroup(t *testing.T) {
 	pop, read, move := s.block("blpop q 0"), s.block("xread block 0 streams s $"), s.block("blmove r text left left 0")
 	replaced, destroyed := s.block("xreadgroup group g c block 0 streams s >"), s.block("xreadgroup group g c block 0 streams t >")
 	s.do("set q 1; set s 1; xgroup destroy t g; rpush r a", "+OK +OK :1 :1")
-	expectPushes(t, replaced, "-WRONGTYPE")
-	expectPushes(t, destroyed, "-NOGROUP")
-	expectPushes(t, move, "-WRONGTYPE")
+	resptest.ExpectPushes(t, replaced, "-WRONGTYPE")
+	resptest.ExpectPushes(t, destroyed, "-NOGROUP")
+	resptest.ExpectPushes(t, move, "-WRONGTYPE")
 	s.settle(2)
 	s.do("del q s; rpush q a; xadd s 1 f v; llen r", ":2 :1 1-0 :1")
-	expectPushes(t, pop, "*2 q a")
-	expectPushes(t, read, "*1 *2 s *1 *2 1-0 *2 f v")
+	resptest.ExpectPushes(t, pop, "*2 q a")
+	resptest.ExpectPushes(t, read, "*1 *2 s *1 *2 1-0 *2 f v")
 }
 
 func TestAWaitThatRunsOutIsRenewedAndOneThatFailsBecomesPolling(t *testing.T) {
@@ -209,7 +210,7 @@ func TestAWaitThatRunsOutIsRenewedAndOneThatFailsBecomesPolling(t *testing.T) {
 	s.store.waitErr.Store(kvpb.Detail(kvpb.Reason_REASON_BUSY, "too many"))
 	s.store.endWaits(runOut)
 	s.do("rpush q a", ":1")
-	expectPushes(t, c, "*2 q a")
+	resptest.ExpectPushes(t, c, "*2 q a")
 }
 
 func TestManyConsumersGetEachElementOnce(t *testing.T) {

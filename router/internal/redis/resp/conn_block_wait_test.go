@@ -12,6 +12,7 @@ import (
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
+	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
@@ -27,9 +28,9 @@ func TestAClientThatLeavesStopsWaitingAtOnce(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer nc.Close()
-		io.WriteString(nc, script("blpop q 0; set behind 1"))
+		io.WriteString(nc, resptest.Commands("blpop q 0; set behind 1"))
 		s.settle(1)
-		io.WriteString(nc, script("set behind 2")) // unread input does not hide the end
+		io.WriteString(nc, resptest.Commands("set behind 2")) // unread input does not hide the end
 		leave(nc.(*net.TCPConn))
 		s.until("the connection has ended", func() bool { return s.server.Clients() == 1 && s.store.countWaits() == 0 })
 	}
@@ -46,7 +47,7 @@ func TestAPopThatWaitsInTheRouterEndsWithItsClient(t *testing.T) {
 	s.do("rpush q a", ":1")
 	awaitHeld()
 	gone.Close()
-	expectPushes(t, next, "*2 q a")
+	resptest.ExpectPushes(t, next, "*2 q a")
 	if s.server.AbandonedPops() != 0 {
 		t.Error("a pop counts as lost")
 	}
@@ -56,10 +57,10 @@ func TestAJobDoesNotPopForAClientThatHasLeft(t *testing.T) {
 	s := newBlockScene(t, nil)
 	s.do("rpush q a", ":1")
 	awaitHeld, release := s.holdTry(true)
-	redistest.Dial(t, s.addr).Send(script("eval redis.call('rpush','q','b') 1 q"))
+	redistest.Dial(t, s.addr).Send(resptest.Commands("eval redis.call('rpush','q','b') 1 q"))
 	awaitHeld()
 	gone := redistest.Dial(t, s.addr)
-	gone.Send(script("blmove q r left left 0"))
+	gone.Send(resptest.Commands("blmove q r left left 0"))
 	s.until("the pop waits behind the script", func() bool { return s.server.Jobs() == 2 })
 	gone.Close()
 	s.until("the router has noticed", func() bool { return s.server.HungUp() == 1 })
@@ -85,11 +86,11 @@ func TestATimeoutWaitsForThePopInFlight(t *testing.T) {
 	s.do("rpush q a", ":1")
 	awaitHeld, release := s.holdTry(true)
 	c := redistest.Dial(t, s.addr)
-	c.Send(script("blpop q 0.001"))
+	c.Send(resptest.Commands("blpop q 0.001"))
 	awaitHeld()
 	s.do("blpop other 0.01", "*-1") // so the first timeout has passed
 	release()
-	expectPushes(t, c, "*2 q a")
+	resptest.ExpectPushes(t, c, "*2 q a")
 }
 
 func TestAShutdownWaitsForThePopInFlightAndClosesTheOthers(t *testing.T) {
@@ -105,7 +106,7 @@ func TestAShutdownWaitsForThePopInFlightAndClosesTheOthers(t *testing.T) {
 	}()
 	expectClosed(t, idle)
 	release()
-	expectPushes(t, served, "*2 q a")
+	resptest.ExpectPushes(t, served, "*2 q a")
 	<-stopped
 }
 
@@ -122,7 +123,7 @@ func TestClientCommandsSeeAndEndABlockedClient(t *testing.T) {
 	s.do("client unblock x; client unblock 1 later; client unblock 99; client unblock "+clientID(s.other), "-ERR -ERR :0 :0")
 	for _, step := range [][2]string{{"", "*-1"}, {" error", "-UNBLOCKED"}} {
 		s.do("client unblock "+id+step[0], ":1")
-		expectPushes(t, c, step[1])
+		resptest.ExpectPushes(t, c, step[1])
 		s.settle(1)
 	}
 	s.do("client kill id "+id+"; rpush q a", ":1 :1")
@@ -138,21 +139,21 @@ func TestUnblockReportsFailureIfThePopInFlightSucceeds(t *testing.T) {
 	awaitHeld, release := s.holdTry(true)
 	s.do("rpush q a", ":1")
 	awaitHeld()
-	s.other.Send(script("client unblock " + id))
+	s.other.Send(resptest.Commands("client unblock " + id))
 	s.until("the router has the command", func() bool { return s.server.Unblocking() == 1 })
 	release()
-	expectPushes(t, s.other, ":0")
-	expectPushes(t, c, "*2 q a")
+	resptest.ExpectPushes(t, s.other, ":0")
+	resptest.ExpectPushes(t, c, "*2 q a")
 }
 
 func TestNoTimeoutOfTheConnectionEndsABlockedClient(t *testing.T) {
 	const timeout = 100 * time.Millisecond
 	s := newBlockScene(t, func(c *resp.Config) { c.CommandTimeout = timeout })
 	c := redistest.Dial(t, s.addr)
-	c.Send(script("ping") + "*3\r\n$5\r\nblpop\r\n") // the rest has a deadline
-	expectPushes(t, c, "+PONG")
-	c.Send("$1\r\nq\r\n$4\r\n0.25\r\n" + script("ping"))
-	expectPushes(t, c, "*-1", "+PONG")
+	c.Send(resptest.Commands("ping") + "*3\r\n$5\r\nblpop\r\n") // the rest has a deadline
+	resptest.ExpectPushes(t, c, "+PONG")
+	c.Send("$1\r\nq\r\n$4\r\n0.25\r\n" + resptest.Commands("ping"))
+	resptest.ExpectPushes(t, c, "*-1", "+PONG")
 }
 
 func TestABlockedClientNeedsItsRightsThroughout(t *testing.T) {
@@ -169,9 +170,9 @@ func TestABlockedClientNeedsItsRightsThroughout(t *testing.T) {
 	s.do("rpush a 1; blpop a secret 0; lpop a; client unblock 1", ":1 -NOPERM 1 -NOPERM")
 	revoked, allowed := s.block("blpop a b 0"), s.block("blpop a 0")
 	grant("a")
-	expectPushes(t, revoked, "-NOPERM")
+	resptest.ExpectPushes(t, revoked, "-NOPERM")
 	s.do("rpush a 1", ":1")
-	expectPushes(t, allowed, "*2 a 1")
+	resptest.ExpectPushes(t, allowed, "*2 a 1")
 }
 
 func TestBlockedClientsGetAQuarterOfTheMemory(t *testing.T) {
@@ -179,7 +180,7 @@ func TestBlockedClientsGetAQuarterOfTheMemory(t *testing.T) {
 	command := "blpop " + strings.Repeat("q ", 1500) + "0"
 	c := s.block(command)
 	s.do(command+"; rpush q a; ping", "-TRYAGAIN :1 +PONG")
-	expectPushes(t, c, "*2 q a")
+	resptest.ExpectPushes(t, c, "*2 q a")
 	s.until("all is released", func() bool { return s.server.Held() == 0 && s.store.countWaits() == 0 })
 }
 
@@ -187,11 +188,11 @@ func TestABlockedClientGetsItsPushes(t *testing.T) {
 	s := newBlockScene(t, nil)
 	c := s.block("hello 3; subscribe news; blpop q 0")
 	c.Answer()
-	expectPushes(t, c, ">3 subscribe news :1")
+	resptest.ExpectPushes(t, c, ">3 subscribe news :1")
 	s.do("publish news hello", ":1")
-	expectPushes(t, c, ">3 message news hello")
+	resptest.ExpectPushes(t, c, ">3 message news hello")
 	s.do("rpush q a", ":1")
-	expectPushes(t, c, "*2 q a")
+	resptest.ExpectPushes(t, c, "*2 q a")
 }
 
 func TestAClientThatDoesNotReadHoldsUpNoOther(t *testing.T) {
@@ -202,7 +203,7 @@ func TestAClientThatDoesNotReadHoldsUpNoOther(t *testing.T) {
 	}
 	s.until("the socket is full", func() bool { return s.server.BytesOut() > 1<<20 })
 	s.do("rpush q a b", ":2")
-	if got := brief(next.Answer()); got != "*2 q a" && got != "*2 q b" {
+	if got := resptest.Brief(next.Answer()); got != "*2 q a" && got != "*2 q b" {
 		t.Error(got)
 	}
 	deaf.Close()

@@ -9,12 +9,13 @@ import (
 
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 )
 
 func TestTransactionsThatBecomeJobsMatchRedis(t *testing.T) {
-	m := newFakeStore()
-	m.locked.Store(true)
-	s, addr := serve(t, m, nil)
+	m := resptest.NewStore()
+	m.Locked.Store(true)
+	s, addr := resptest.Serve(t, m, nil)
 	theirs, ours := redistest.Dial(t, redistest.Redis(t)), redistest.Dial(t, addr)
 	redistest.Run(t, theirs, ours, redistest.Sequence(1, 1000))
 	if s.Commits() == 0 {
@@ -28,27 +29,27 @@ func TestWritesToTheKeysOfAQueueShareItsCommit(t *testing.T) {
 	for i := range 10 {
 		calls = append(calls, fmt.Sprintf("mset {t}a %d b %[1]d", i), "multi; incr {t}a; incr b; exec")
 	}
-	m := newFakeStore()
-	got, commits := inOneRound(t, m, append(calls, "del {t}a none")...)
-	if want := "[" + strings.Repeat("+OK *2 ", 10) + ":1]"; fmt.Sprint(got) != want || commits > 10 || string(m.data.Get("b").Value) != "10" {
-		t.Errorf("%v in %d commits, and b is %v", got, commits, m.data.Get("b"))
+	m := resptest.NewStore()
+	got, commits := resptest.InOneRound(t, m, append(calls, "del {t}a none")...)
+	if want := "[" + strings.Repeat("+OK *2 ", 10) + ":1]"; fmt.Sprint(got) != want || commits > 10 || string(m.Data.Get("b").Value) != "10" {
+		t.Errorf("%v in %d commits, and b is %v", got, commits, m.Data.Get("b"))
 	}
 }
 
 func TestBelowItsLevelAWriteToTheKeysOfAQueueRunsAsUsual(t *testing.T) {
-	m := newFakeStore()
-	m.old.Store(true)
-	if got, _ := inOneRound(t, m, "mset {t}a 1 b 1", "msetnx {t}c 1 d 1"); fmt.Sprint(got) != "[+OK :1]" || m.data.Len() != 4 {
-		t.Errorf("%v, with %d keys", got, m.data.Len())
+	m := resptest.NewStore()
+	m.Old.Store(true)
+	if got, _ := resptest.InOneRound(t, m, "mset {t}a 1 b 1", "msetnx {t}c 1 d 1"); fmt.Sprint(got) != "[+OK :1]" || m.Data.Len() != 4 {
+		t.Errorf("%v, with %d keys", got, m.Data.Len())
 	}
 }
 
 func TestATransactionThatBecomesAJobReportsTTLsByTheTimeOfTheShard(t *testing.T) {
-	m := newFakeStore()
-	m.skew = time.Hour
-	m.locked.Store(true)
-	c := dialNew(t, m, nil)
-	exchange(t, c, "set a 1 ex 100; multi", "+OK +OK")
+	m := resptest.NewStore()
+	m.Skew = time.Hour
+	m.Locked.Store(true)
+	c := resptest.Dial(t, m, nil)
+	resptest.Exchange(t, c, "set a 1 ex 100; multi", "+OK +OK")
 	c.Do("ttl", "a")
 	c.Do("incr", "b")
 	var ttl int
@@ -60,24 +61,24 @@ func TestATransactionThatBecomesAJobReportsTTLsByTheTimeOfTheShard(t *testing.T)
 }
 
 func TestATransactionThatIsTooLargeForAJobStaysAtomic(t *testing.T) {
-	m := newFakeStore()
-	m.locked.Store(true)
-	s, addr := serve(t, m, nil)
+	m := resptest.NewStore()
+	m.Locked.Store(true)
+	s, addr := resptest.Serve(t, m, nil)
 	value := strings.Repeat("v", 4<<20-1000)
-	if exchange(t, redistest.Dial(t, addr), "mset a "+value+" b "+value, "+OK"); s.Oversized() != 0 || m.data.Len() != 2 {
-		t.Errorf("%d commands ran per key, and there are %d keys", s.Oversized(), m.data.Len())
+	if resptest.Exchange(t, redistest.Dial(t, addr), "mset a "+value+" b "+value, "+OK"); s.Oversized() != 0 || m.Data.Len() != 2 {
+		t.Errorf("%d commands ran per key, and there are %d keys", s.Oversized(), m.Data.Len())
 	}
 }
 
 // dialLockedOnce connects to a store at which a lock aborts transactions until a job has read a key.
-func dialLockedOnce(t *testing.T, m *fakeStore, before func(*kvpb.Request) *kvpb.Response) *redistest.Conn {
-	m.locked.Store(true)
-	return dialNew(t, intercepted{m, func(r *kvpb.Request) *kvpb.Response {
+func dialLockedOnce(t *testing.T, m *resptest.Store, before func(*kvpb.Request) *kvpb.Response) *redistest.Conn {
+	m.Locked.Store(true)
+	return resptest.Dial(t, resptest.Intercept(m, func(r *kvpb.Request) *kvpb.Response {
 		if r.GetGet() != nil {
-			m.locked.Store(false)
+			m.Locked.Store(false)
 		}
 		return before(r)
-	}}, nil)
+	}), nil)
 }
 
 func TestPlainWritesDoNotDefeatATransactionThatBecameAJob(t *testing.T) {
@@ -87,16 +88,16 @@ func TestPlainWritesDoNotDefeatATransactionThatBecameAJob(t *testing.T) {
 		"multi; incr a; incr b; exec": "+OK +QUEUED +QUEUED *2 :6 :1",
 	} {
 		t.Run(commands, func(t *testing.T) {
-			m := newFakeStore()
+			m := resptest.NewStore()
 			var defeats atomic.Int64
 			c := dialLockedOnce(t, m, func(r *kvpb.Request) *kvpb.Response {
-				if len(txnOf(r).GetCompare()) > 0 {
+				if len(resptest.TxnOf(r).GetCompare()) > 0 {
 					defeats.Add(1)
-					m.data.Put("a", "5")
+					m.Data.Put("a", "5")
 				}
 				return nil
 			})
-			if exchange(t, c, commands, want); defeats.Load() > 10 {
+			if resptest.Exchange(t, c, commands, want); defeats.Load() > 10 {
 				t.Errorf("it ran %d times as a job", defeats.Load())
 			}
 		})
@@ -105,13 +106,13 @@ func TestPlainWritesDoNotDefeatATransactionThatBecameAJob(t *testing.T) {
 
 // A job reads the values that it deletes, and shares its commit with writes that a low disk refuses.
 func TestATransactionDoesNotFailForLackOfRoomForItsJob(t *testing.T) {
-	m := newFakeStore()
-	m.data.Put("a", "1")
+	m := resptest.NewStore()
+	m.Data.Put("a", "1")
 	c := dialLockedOnce(t, m, func(r *kvpb.Request) *kvpb.Response {
 		if r.GetGet() != nil {
-			return refuse(kvpb.Reason_REASON_BUSY, "")
+			return resptest.Refuse(kvpb.Reason_REASON_BUSY, "")
 		}
 		return nil
 	})
-	exchange(t, c, "del a b", ":1")
+	resptest.Exchange(t, c, "del a b", ":1")
 }

@@ -10,11 +10,12 @@ import (
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 )
 
 // endless never comes to the end of a scan, unless it is released.
 type endless struct {
-	*fakeStore
+	*resptest.Store
 	under   atomic.Int64
 	release chan struct{}
 }
@@ -26,14 +27,14 @@ func (e *endless) Scan(ctx context.Context, r *kvpb.ScanRequest, yield func(*kvp
 	case <-ctx.Done():
 		return ctx.Err()
 	case <-e.release:
-		return e.fakeStore.Scan(ctx, r, yield)
+		return e.Store.Scan(ctx, r, yield)
 	}
 }
 
 // A client that times out and reconnects must not leak one of the router's few scan slots.
 func TestAScanEndsWhenItsClientDisconnects(t *testing.T) {
-	m := &endless{fakeStore: newFakeStore(), release: make(chan struct{})}
-	s, addr := serve(t, m, nil)
+	m := &endless{Store: resptest.NewStore(), release: make(chan struct{})}
+	s, addr := resptest.Serve(t, m, nil)
 	for _, command := range []string{"keys *", "scan 0", "dbsize", "randomkey"} {
 		for how, linger := range map[string]int{"closes": -1, "breaks off": 0} {
 			nc, err := net.Dial("tcp", addr)
@@ -42,7 +43,7 @@ func TestAScanEndsWhenItsClientDisconnects(t *testing.T) {
 			}
 			_ = nc.(*net.TCPConn).SetLinger(linger)
 			// What it sent behind is not begun either.
-			_, _ = io.WriteString(nc, pipeline(command, command, command))
+			_, _ = io.WriteString(nc, resptest.Pipeline(command, command, command))
 			waittest.Until(t, command+" is in flight", func() bool { return m.under.Load() == 1 })
 			nc.Close()
 			waittest.Until(t, command+" has ended when its client "+how, func() bool { return m.under.Load() == 0 && s.Clients() == 0 })
@@ -52,15 +53,15 @@ func TestAScanEndsWhenItsClientDisconnects(t *testing.T) {
 
 // Some clients close their sending side after the last command, as "printf ... | nc -N" does.
 func TestAHalfClosedConnectionGetsItsReplies(t *testing.T) {
-	m := &endless{fakeStore: newFakeStore(), release: make(chan struct{})}
-	_, addr := serve(t, m, nil)
+	m := &endless{Store: resptest.NewStore(), release: make(chan struct{})}
+	_, addr := resptest.Serve(t, m, nil)
 	for _, want := range []string{"-ERR the client ended its side of the connection, and the answer did not come within 1s: keep it open\r\n", "*0\r\n"} {
 		nc, err := net.Dial("tcp", addr)
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer nc.Close()
-		_, _ = io.WriteString(nc, pipeline("keys *"))
+		_, _ = io.WriteString(nc, resptest.Pipeline("keys *"))
 		_ = nc.(*net.TCPConn).CloseWrite()
 		if got, _ := io.ReadAll(nc); string(got) != want {
 			t.Errorf("%q, want %q", got, want)
@@ -73,12 +74,12 @@ func TestAHalfClosedConnectionGetsItsReplies(t *testing.T) {
 
 // Concurrent key counts share one scan.
 func TestAKeyCountContinuesWhileAnyClientWaits(t *testing.T) {
-	m := &endless{fakeStore: newFakeStore(), release: make(chan struct{})}
-	s, addr := serve(t, m, nil)
+	m := &endless{Store: resptest.NewStore(), release: make(chan struct{})}
+	s, addr := resptest.Serve(t, m, nil)
 	var all []*redistest.Conn
 	for i := range 4 { // the first walks, the second leads those who wait
 		c := redistest.Dial(t, addr)
-		c.Send(pipeline("dbsize"))
+		c.Send(resptest.Pipeline("dbsize"))
 		waittest.Until(t, "it walks or waits", func() bool { return m.under.Load() == 1 && s.Counting() == i })
 		all = append(all, c)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
+	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 	"github.com/miruvor/miruvor/shard/write"
 )
 
@@ -84,15 +85,15 @@ func FuzzConversation(f *testing.F) {
 		"INFO everything", "FLUSHALL ASYNC", "KEYS *", "RANDOMKEY", "OBJECT HELP", "COMMAND INFO get", "RESET", "SELECT 99999999999", "MGET", "MULTI",
 		"WATCH a", "EVAL return(redis.call('incr',KEYS[1])) 1 a", "DELEX a IFNE 1", "CLIENT REPLY SKIP",
 	} {
-		f.Add([]byte(pipeline("set a 41", commands, "get a")))
+		f.Add([]byte(resptest.Pipeline("set a 41", commands, "get a")))
 	}
 	f.Fuzz(func(t *testing.T, stream []byte) {
-		m := newFakeStore()
+		m := resptest.NewStore()
 		heard := converse(t, m, bytes.NewReader(stream))
 		if err := redistest.WellFormed(strings.NewReader(heard)); err != nil {
 			t.Fatalf("%q is answered with what is no answer: %v", stream, err)
 		}
-		for _, r := range m.started {
+		for _, r := range m.Started {
 			withinLimits(t, r)
 		}
 	})

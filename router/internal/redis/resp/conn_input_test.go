@@ -15,6 +15,7 @@ import (
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
+	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 )
 
 // A client that shares one connection writes each command by itself, which TLS keeps as a record. Together
@@ -23,14 +24,14 @@ func TestCommandsThatArriveWhileOneRunsStartTogether(t *testing.T) {
 	for name, secure := range map[string]bool{"plain": false, "TLS": true} {
 		t.Run(name, func(t *testing.T) {
 			const commands = 40
-			m, started := newFakeStore(), make(chan func(), 1+commands)
-			m.hold = func(_ *kvpb.Request, carryOut func()) bool {
+			m, started := resptest.NewStore(), make(chan func(), 1+commands)
+			m.Hold = func(_ *kvpb.Request, carryOut func()) bool {
 				started <- carryOut
 				return true
 			}
 			encryption := tlstest.Certificate(t)
 			encryption.ServerName = "127.0.0.1"
-			_, addr := serve(t, m, func(c *resp.Config) {
+			_, addr := resptest.Serve(t, m, func(c *resp.Config) {
 				if secure {
 					c.TLS = encryption
 				}

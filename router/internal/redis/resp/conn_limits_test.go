@@ -19,10 +19,12 @@ import (
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
+	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
+	"github.com/miruvor/miruvor/router/routing/transact"
 )
 
 func TestExcessClientIsRejected(t *testing.T) {
-	s, addr := serve(t, newFakeStore(), func(c *resp.Config) { c.MaxClients = 2 })
+	s, addr := resptest.Serve(t, resptest.NewStore(), func(c *resp.Config) { c.MaxClients = 2 })
 	first := redistest.Dial(t, addr)
 	first.Do("ping")
 	redistest.Dial(t, addr).Do("ping")
@@ -39,7 +41,7 @@ func TestExcessClientIsRejected(t *testing.T) {
 }
 
 func TestAnOversizedCommandIsSkippedAndRefused(t *testing.T) {
-	_, addr := serve(t, newFakeStore(), nil)
+	_, addr := resptest.Serve(t, resptest.NewStore(), nil)
 	c := redistest.Dial(t, addr)
 	large := strings.Repeat("v", 17<<20)
 	if got := c.Do("set", "a", large); !strings.HasPrefix(got, "-ERR the command has more than 16777216 bytes") {
@@ -63,8 +65,8 @@ func TestAnOversizedCommandIsSkippedAndRefused(t *testing.T) {
 }
 
 func TestTotalClientMemoryIsBounded(t *testing.T) {
-	m := newFakeStore()
-	_, addr := serve(t, m, func(c *resp.Config) { c.MaxHeldBytes = 16 << 20 })
+	m := resptest.NewStore()
+	_, addr := resptest.Serve(t, m, func(c *resp.Config) { c.MaxHeldBytes = 16 << 20 })
 	value := strings.Repeat("v", 4<<20)
 	var holders []*redistest.Conn
 	for range 4 { // each sends all but the end of a command
@@ -96,7 +98,7 @@ func TestTotalClientMemoryIsBounded(t *testing.T) {
 }
 
 func TestAnnouncedLengthAllocatesNothing(t *testing.T) {
-	_, addr := serve(t, newFakeStore(), func(c *resp.Config) { c.MaxHeldBytes = 16 << 20 })
+	_, addr := resptest.Serve(t, resptest.NewStore(), func(c *resp.Config) { c.MaxHeldBytes = 16 << 20 })
 	for range 50 {
 		c := redistest.Dial(t, addr)
 		c.Send("*2147483647\r\n$16000000\r\nabc")
@@ -107,8 +109,8 @@ func TestAnnouncedLengthAllocatesNothing(t *testing.T) {
 }
 
 func TestClientThatDoesNotReadIsDisconnected(t *testing.T) {
-	m := newFakeStore()
-	s, addr := serve(t, m, func(c *resp.Config) { c.WriteTimeout = 100 * time.Millisecond })
+	m := resptest.NewStore()
+	s, addr := resptest.Serve(t, m, func(c *resp.Config) { c.WriteTimeout = 100 * time.Millisecond })
 	redistest.Dial(t, addr).Do("set", "a", strings.Repeat("v", 1<<20))
 	nc, err := net.Dial("tcp", addr)
 	if err != nil {
@@ -126,7 +128,7 @@ func TestClientThatDoesNotReadIsDisconnected(t *testing.T) {
 // The reply to a multi-key command is never buffered whole in addition to its values.
 func TestALargeReplyIsStreamed(t *testing.T) {
 	const value, keys = 1 << 20, 20
-	c := play(t, generous{newFakeStore(), make([]byte, value)}, strings.NewReader(script("mget"+strings.Repeat(" a", keys))))
+	c := play(t, generous{resptest.NewStore(), make([]byte, value)}, strings.NewReader(resptest.Commands("mget"+strings.Repeat(" a", keys))))
 	if c.heard.Len() < keys*value || c.largest > 3*value {
 		t.Errorf("an answer of %d bytes was written from a buffer of %d", c.heard.Len(), c.largest)
 	}
@@ -135,7 +137,7 @@ func TestALargeReplyIsStreamed(t *testing.T) {
 // The write timeout applies to each part of a reply, not to the whole.
 func TestSlowReaderStaysConnected(t *testing.T) {
 	const patience = time.Second // less than the whole takes
-	_, addr := serve(t, newFakeStore(), func(c *resp.Config) { c.WriteTimeout = patience })
+	_, addr := resptest.Serve(t, resptest.NewStore(), func(c *resp.Config) { c.WriteTimeout = patience })
 	redistest.Dial(t, addr).Do("set", "a", strings.Repeat("v", 4<<20))
 	nc, err := net.Dial("tcp", addr)
 	if err != nil {
@@ -157,7 +159,7 @@ func TestSlowReaderStaysConnected(t *testing.T) {
 }
 
 func TestClientDisconnectsMidRequest(t *testing.T) {
-	s, addr := serve(t, newFakeStore(), nil)
+	s, addr := resptest.Serve(t, resptest.NewStore(), nil)
 	for _, half := range []string{"*", "*3\r\n$3\r\nset\r\n$1", "*3\r\n$3\r\nset\r\n$1\r\na\r\n$100000\r\nabc", "PIN", `set a "`} {
 		c := redistest.Dial(t, addr)
 		c.Send(half)
@@ -168,10 +170,10 @@ func TestClientDisconnectsMidRequest(t *testing.T) {
 
 // A partial command must make progress. An idle connection never times out.
 func TestAPartialCommandTimesOut(t *testing.T) {
-	s, addr := serve(t, newFakeStore(), func(c *resp.Config) { c.CommandTimeout = 100 * time.Millisecond })
+	s, addr := resptest.Serve(t, resptest.NewStore(), func(c *resp.Config) { c.CommandTimeout = 100 * time.Millisecond })
 	silent := redistest.Dial(t, addr)
 	silent.Do("ping")
-	for _, half := range []string{"*", "*3\r\n$3\r\nset\r\n$1\r\na\r\n$4000000\r\nabc", pipeline("set a 1") + "PIN"} {
+	for _, half := range []string{"*", "*3\r\n$3\r\nset\r\n$1\r\na\r\n$4000000\r\nabc", resptest.Pipeline("set a 1") + "PIN"} {
 		c := redistest.Dial(t, addr)
 		c.Send(half)
 		answer := c.Answer()
@@ -199,7 +201,7 @@ func TestAPartialCommandTimesOut(t *testing.T) {
 // A client is served as long as it makes progress.
 func TestASlowClientIsServed(t *testing.T) {
 	t.Parallel()
-	_, addr := serve(t, newFakeStore(), func(c *resp.Config) { c.CommandTimeout = 3 * time.Second })
+	_, addr := resptest.Serve(t, resptest.NewStore(), func(c *resp.Config) { c.CommandTimeout = 3 * time.Second })
 	c := redistest.Dial(t, addr)
 	whole := redistest.Encode("set", "a", strings.Repeat("v", 1<<20)) + redistest.Encode("get", "b")
 	for len(whole) > 0 { // takes longer than one timeout, in parts that do not
@@ -214,12 +216,12 @@ func TestASlowClientIsServed(t *testing.T) {
 }
 
 func TestShutdownDrainsCommands(t *testing.T) {
-	m := newFakeStore()
-	s, addr := serve(t, m, nil)
+	m := resptest.NewStore()
+	s, addr := resptest.Serve(t, m, nil)
 	idle, busy := redistest.Dial(t, addr), redistest.Dial(t, addr)
 	idle.Do("ping")
 	g := closeGate(m, "a")
-	busy.Send(pipeline("set a 1"))
+	busy.Send(resptest.Pipeline("set a 1"))
 	g.await(t, "a")
 	stopped := make(chan struct{})
 	go func() {
@@ -239,7 +241,7 @@ func TestShutdownDrainsCommands(t *testing.T) {
 // Both servers get the same raw input.
 func TestProtocolErrorsMatchRedis(t *testing.T) {
 	redis := redistest.Redis(t)
-	_, addr := serve(t, newFakeStore(), nil)
+	_, addr := resptest.Serve(t, resptest.NewStore(), nil)
 	for _, input := range []string{
 		"*1\r\n+PING\r\n", "*x\r\n", "*3000000000\r\n", "*01\r\n$4\r\nPING\r\n", "*1\r\n$x\r\n", "*1\r\n$-1\r\n", "*1\r\n$536870913\r\n",
 		"*" + strings.Repeat("1", 70_000), "*1\r\n$" + strings.Repeat("1", 70_000), strings.Repeat("a", 70_000),
@@ -271,7 +273,7 @@ func TestProtocolErrorsMatchRedis(t *testing.T) {
 func TestSilentRejectedClientDoesNotBlockAccept(t *testing.T) {
 	certified := httptest.NewTLSServer(http.NotFoundHandler())
 	defer certified.Close()
-	s, err := resp.New(resp.Config{Store: newFakeStore(), MaxClients: 1})
+	s, err := resp.New(resp.Config{Store: resptest.NewStore(), MaxClients: 1})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -314,7 +316,7 @@ func TestSilentRejectedClientDoesNotBlockAccept(t *testing.T) {
 }
 
 // forgetful takes whatever it is given, and has nothing.
-type forgetful struct{ *fakeStore }
+type forgetful struct{ *resptest.Store }
 
 func (forgetful) Start(_ context.Context, r *kvpb.Request, respond func(*kvpb.Response)) {
 	if r.GetPut() != nil {
@@ -327,7 +329,7 @@ func (forgetful) Start(_ context.Context, r *kvpb.Request, respond func(*kvpb.Re
 // Pooled connections are mostly idle, so they must release the memory of their last command.
 func TestAnIdleClientHoldsNoBuffers(t *testing.T) {
 	const clients = 20
-	_, addr := serve(t, forgetful{newFakeStore()}, nil)
+	_, addr := resptest.Serve(t, forgetful{resptest.NewStore()}, nil)
 	var keys []string
 	for i := range 50_000 {
 		keys = append(keys, strconv.Itoa(i))
@@ -362,7 +364,7 @@ func inUse() int64 {
 
 // generous has the same value under every key.
 type generous struct {
-	*fakeStore
+	*resptest.Store
 	value []byte
 }
 
@@ -377,7 +379,7 @@ func (g generous) Start(_ context.Context, r *kvpb.Request, respond func(*kvpb.R
 
 // Many small values count as much as one large value.
 func TestMemoryPerCommandIsBounded(t *testing.T) {
-	_, addr := serve(t, generous{newFakeStore(), make([]byte, 30<<10)}, func(c *resp.Config) { c.MaxHeldBytes = 16 << 20 })
+	_, addr := resptest.Serve(t, generous{resptest.NewStore(), make([]byte, 30<<10)}, func(c *resp.Config) { c.MaxHeldBytes = 16 << 20 })
 	c := redistest.Dial(t, addr)
 	mget := []string{"mget"}
 	for i := range 2000 {
@@ -396,13 +398,13 @@ func TestMemoryPerCommandIsBounded(t *testing.T) {
 
 // GETDEL returns the deleted value even when the budget is exhausted.
 func TestPreviousValuesCountTowardTheBudget(t *testing.T) {
-	_, addr := serve(t, generous{newFakeStore(), make([]byte, 4<<20)}, func(c *resp.Config) { c.MaxHeldBytes = 16 << 20 })
+	_, addr := resptest.Serve(t, generous{resptest.NewStore(), make([]byte, 4<<20)}, func(c *resp.Config) { c.MaxHeldBytes = 16 << 20 })
 	greedy, other := redistest.Dial(t, addr), redistest.Dial(t, addr)
 	var commands []string
 	for i := range 20 {
 		commands = append(commands, "getdel "+strconv.Itoa(i))
 	}
-	greedy.Send(pipeline(commands...)) // and reads nothing for now
+	greedy.Send(resptest.Pipeline(commands...)) // and reads nothing for now
 	waittest.Until(t, "others have to wait", func() bool { return strings.HasPrefix(other.Do("get", "a"), "-TRYAGAIN this router") })
 	for range commands {
 		if got := greedy.Answer(); !strings.HasPrefix(got, "$4194304\r\n") {
@@ -410,4 +412,12 @@ func TestPreviousValuesCountTowardTheBudget(t *testing.T) {
 		}
 	}
 	waittest.Until(t, "there is room again", func() bool { return strings.HasPrefix(other.Do("get", "a"), "$4194304\r\n") })
+}
+
+func (g generous) StartTxn(_ context.Context, r *kvpb.Request, _ transact.Options, respond resptest.RespondFunc) {
+	resptest.ReadEach(g, r, respond)
+}
+
+func (s forgetful) StartTxn(_ context.Context, r *kvpb.Request, _ transact.Options, respond resptest.RespondFunc) {
+	resptest.ReadEach(s, r, respond)
 }

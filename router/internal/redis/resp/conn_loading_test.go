@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
+	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 )
 
 // listed is a command or subcommand as COMMAND describes it.
@@ -18,8 +19,8 @@ type listed struct {
 
 func allCommands(t *testing.T) []listed {
 	t.Helper()
-	_, addr := serve(t, newFakeStore(), nil)
-	rest, err := client(t, addr, 2).Do(t.Context(), "command").Slice()
+	_, addr := resptest.Serve(t, resptest.NewStore(), nil)
+	rest, err := resptest.GoRedis(t, addr, 2).Do(t.Context(), "command").Slice()
 	if err != nil || len(rest) == 0 {
 		t.Fatal(rest, err)
 	}
@@ -39,7 +40,7 @@ func allCommands(t *testing.T) []listed {
 
 // starting is a router that has no routes until the test gives it some.
 type starting struct {
-	*fakeStore
+	*resptest.Store
 	routes atomic.Bool
 }
 
@@ -48,7 +49,7 @@ func (s *starting) Ready() bool { return s.routes.Load() }
 // TestCommandOutputMatchesRedis checks that the flags are those of Redis.
 func TestWithoutRoutesOnlyCommandsWithTheLoadingFlagRun(t *testing.T) {
 	for _, c := range allCommands(t) {
-		got := converse(t, &starting{fakeStore: newFakeStore()}, byteByByte(redistest.Encode(c.args...)))
+		got := converse(t, &starting{Store: resptest.NewStore()}, byteByByte(redistest.Encode(c.args...)))
 		if strings.HasPrefix(got, "-LOADING ") == slices.Contains(c.flags, "loading") {
 			t.Errorf("%s with the flags %v: %.80q", c.name, c.flags, got)
 		}
@@ -56,8 +57,8 @@ func TestWithoutRoutesOnlyCommandsWithTheLoadingFlagRun(t *testing.T) {
 }
 
 func TestLoadingEndsWithTheFirstRoutes(t *testing.T) {
-	store := &starting{fakeStore: newFakeStore()}
-	_, addr := serve(t, store, nil)
+	store := &starting{Store: resptest.NewStore()}
+	_, addr := resptest.Serve(t, store, nil)
 	c := redistest.Dial(t, addr)
 	if ping, info := c.Do("ping"), c.Do("info"); !strings.HasPrefix(ping, "-LOADING ") || !strings.Contains(info, "\nloading:1\r\nloading_eta_seconds:1\r") {
 		t.Errorf("without routes: %q, %q", ping, info)
@@ -69,7 +70,7 @@ func TestLoadingEndsWithTheFirstRoutes(t *testing.T) {
 }
 
 func TestCommandListIncludesSubcommands(t *testing.T) {
-	got := converse(t, newFakeStore(), strings.NewReader(script("command list")))
+	got := converse(t, resptest.NewStore(), strings.NewReader(resptest.Commands("command list")))
 	for _, c := range allCommands(t) {
 		if !strings.Contains(got, "\n"+c.name+"\r") {
 			t.Errorf("COMMAND LIST lacks %s", c.name)

@@ -18,6 +18,7 @@ import (
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
+	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 	"github.com/miruvor/miruvor/router/routing/transact"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/write"
@@ -120,28 +121,20 @@ func checkDerivedForm(t *testing.T, row resp.Row) {
 
 // The largest forms of these are refused before they are planned.
 func TestPlansThatFitAreCharged(t *testing.T) {
-	keys := numbered("{t}", 20_000)
+	keys := resptest.Numbered("{t}", 20_000)
 	for name, commands := range map[string]string{
-		"watch":         script("watch " + keys),
-		"msetnx":        script("msetnx " + keys),
-		"many keys":     script("multi; mget " + keys + "; exec"),
-		"atomic mget":   script("mget " + numbered("k", 16_000)),
-		"atomic mset":   script("mset " + numbered("k", 32_000)),
-		"large job":     script("msetnx " + numbered("k", 16_000)),
-		"union":         script("zunion 16000 " + numbered("k", 16_000)),
-		"pop":           script("lmpop 16000 " + numbered("k", 16_000) + " left"),
-		"many commands": script("multi; " + strings.Repeat("incr a; ", 20_000) + "exec"),
+		"watch":         resptest.Commands("watch " + keys),
+		"msetnx":        resptest.Commands("msetnx " + keys),
+		"many keys":     resptest.Commands("multi; mget " + keys + "; exec"),
+		"atomic mget":   resptest.Commands("mget " + resptest.Numbered("k", 16_000)),
+		"atomic mset":   resptest.Commands("mset " + resptest.Numbered("k", 32_000)),
+		"large job":     resptest.Commands("msetnx " + resptest.Numbered("k", 16_000)),
+		"union":         resptest.Commands("zunion 16000 " + resptest.Numbered("k", 16_000)),
+		"pop":           resptest.Commands("lmpop 16000 " + resptest.Numbered("k", 16_000) + " left"),
+		"many commands": resptest.Commands("multi; " + strings.Repeat("incr a; ", 20_000) + "exec"),
 	} {
 		t.Run(name, func(t *testing.T) { checkCharges(t, "", commands) })
 	}
-}
-
-func numbered(prefix string, n int) string {
-	words := make([]string, n)
-	for i := range words {
-		words[i] = prefix + strconv.Itoa(i)
-	}
-	return strings.Join(words, " ")
 }
 
 const echoScript = "return(ARGV)"
@@ -194,12 +187,12 @@ func checkCharges(t *testing.T, head, rest string) {
 // measureCharges sends commands to a server with the budgets of the smallest router.
 func measureCharges(t *testing.T, head, rest string) (reply string) {
 	const maxHeld = 32 << 20
-	store := &probedStore{fakeStore: newFakeStore()}
+	store := &probedStore{Store: resptest.NewStore()}
 	s, err := resp.New(resp.Config{Store: store, MaxHeldBytes: maxHeld, AllowFlush: true})
 	if err != nil {
 		t.Fatal(err)
 	}
-	head = script("client reply skip; script load "+echoScript) + head
+	head = resptest.Commands("client reply skip; script load "+echoScript) + head
 	c := &probedConn{scripted: scripted{says: io.MultiReader(strings.NewReader(head), strings.NewReader(rest)), closed: make(chan struct{})}}
 	c.probe = heaptest.Start(s.Charged)
 	store.probe = c.probe
@@ -242,7 +235,7 @@ func (c *probedConn) Write(b []byte) (int, error) {
 
 // probedStore keeps nothing. Only the longest keys exist.
 type probedStore struct {
-	*fakeStore
+	*resptest.Store
 	probe *heaptest.Probe
 }
 
@@ -266,9 +259,17 @@ func (s *probedStore) StartInternal(r *kvpb.Request, _ transact.Options, respond
 		}
 		respond(result.Response())
 	default:
-		if txn := txnOf(r); txn != nil {
+		if txn := resptest.TxnOf(r); txn != nil {
 			txn.Compare = nil // they would fail in an empty store
 		}
-		newFakeStore().StartInternal(r, transact.Options{}, respond)
+		resptest.NewStore().StartInternal(r, transact.Options{}, respond)
 	}
+}
+
+func (s *probedStore) StartTxn(_ context.Context, r *kvpb.Request, o transact.Options, respond resptest.RespondFunc) {
+	s.StartTxnInternal(r, o, respond)
+}
+
+func (s *probedStore) StartTxnInternal(r *kvpb.Request, o transact.Options, respond resptest.RespondFunc) {
+	s.Coordinate(s.StartInternal, r, o, respond)
 }

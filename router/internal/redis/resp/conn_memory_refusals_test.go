@@ -10,10 +10,11 @@ import (
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
+	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 )
 
 func TestWhatCanNeverFitGetsERRWithItsCommandAndItsLimit(t *testing.T) {
-	m := newFakeStore()
+	m := resptest.NewStore()
 	numbered := func(n int) (keys []string) {
 		for i := range n {
 			keys = append(keys, fmt.Sprint("k", i))
@@ -21,9 +22,9 @@ func TestWhatCanNeverFitGetsERRWithItsCommandAndItsLimit(t *testing.T) {
 		return keys
 	}
 	for _, key := range numbered(20) {
-		m.data.Put(key, strings.Repeat("x", 1<<20))
+		m.Data.Put(key, strings.Repeat("x", 1<<20))
 	}
-	server, addr := serve(t, m, func(c *resp.Config) { c.MaxHeldBytes, c.RunTime, c.RetryTime = 16<<20, time.Minute, time.Minute })
+	server, addr := resptest.Serve(t, m, func(c *resp.Config) { c.MaxHeldBytes, c.RunTime, c.RetryTime = 16<<20, time.Minute, time.Minute })
 	c := redistest.Dial(t, addr)
 	for range 10 {
 		c.Do(slices.Concat([]string{"rpush", "long"}, numbered(20_000))...)
@@ -52,5 +53,5 @@ func TestWhatCanNeverFitGetsERRWithItsCommandAndItsLimit(t *testing.T) {
 	for range 4 {
 		other.Do("set", "a", strings.Repeat("x", 3<<20))
 	}
-	exchange(t, c, "mget k0 k1 k2 k3 k4 k5; eval return(#redis.call('mget',unpack(KEYS))) 6 k0 k1 k2 k3 k4 k5", "-TRYAGAIN -TRYAGAIN")
+	resptest.Exchange(t, c, "mget k0 k1 k2 k3 k4 k5; eval return(#redis.call('mget',unpack(KEYS))) 6 k0 k1 k2 k3 k4 k5", "-TRYAGAIN -TRYAGAIN")
 }

@@ -12,19 +12,20 @@ import (
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
+	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 )
 
 func TestCommandsInPartsMatchRedis(t *testing.T) {
 	redis := redistest.Redis(t)
-	keys := numbered("k", 3000)
-	input := redistest.Encode("set", "empty", "") + script(strings.ReplaceAll(
+	keys := resptest.Numbered("k", 3000)
+	input := redistest.Encode("set", "empty", "") + resptest.Commands(strings.ReplaceAll(
 		"mset KEYS k0 last; mget KEYS empty k0; exists KEYS k0; mset KEYS odd; get k0; del KEYS k0; touch KEYS empty", "KEYS", keys))
 	want := repliesOf(t, redis, input)
 	for _, test := range []struct {
 		mode   string
 		scarce bool
 	}{{resp.MultiKeyPerKey, false}, {resp.MultiKeyPerKey, true}, {resp.MultiKeyAtomic, true}} {
-		s, addr := serve(t, newFakeStore(), func(c *resp.Config) { c.MultiKey = test.mode })
+		s, addr := resptest.Serve(t, resptest.NewStore(), func(c *resp.Config) { c.MultiKey = test.mode })
 		release := func() {}
 		if test.scarce {
 			release = s.TakeBuffers()
@@ -37,7 +38,7 @@ func TestCommandsInPartsMatchRedis(t *testing.T) {
 }
 
 func TestABadKeyInTheLastPartRefusesTheWholeCommand(t *testing.T) {
-	got := converse(t, newFakeStore(), strings.NewReader(script("mset "+numbered("k", 34_000)+" "+strings.Repeat("k", 5000)+" v; exists k0")))
+	got := converse(t, resptest.NewStore(), strings.NewReader(resptest.Commands("mset "+resptest.Numbered("k", 34_000)+" "+strings.Repeat("k", 5000)+" v; exists k0")))
 	if got != "-ERR the key has more than 4096 bytes, the maximum\r\n:0\r\n" {
 		t.Errorf("%q", got)
 	}
@@ -45,7 +46,7 @@ func TestABadKeyInTheLastPartRefusesTheWholeCommand(t *testing.T) {
 
 func TestIdleConnectionsKeepNoBuffersOfMessagesOrPipelines(t *testing.T) {
 	const clients = 100
-	_, addr := serve(t, forgetful{newFakeStore()}, nil)
+	_, addr := resptest.Serve(t, forgetful{resptest.NewStore()}, nil)
 	var idle []*redistest.Conn
 	for range clients {
 		c := redistest.Dial(t, addr)
@@ -57,7 +58,7 @@ func TestIdleConnectionsKeepNoBuffersOfMessagesOrPipelines(t *testing.T) {
 	redistest.Dial(t, addr).Do("publish", "news", strings.Repeat("m", 60_000))
 	for _, c := range idle {
 		c.Answer()
-		c.Send(script("mget " + numbered(strings.Repeat("k", 100), 1000)))
+		c.Send(resptest.Commands("mget " + resptest.Numbered(strings.Repeat("k", 100), 1000)))
 		c.Answer()
 	}
 	waittest.Until(t, "each holds little more than before", func() bool { return (inUse()-before)/clients < 12<<10 })
@@ -67,7 +68,7 @@ func TestIdleConnectionsKeepNoBuffersOfMessagesOrPipelines(t *testing.T) {
 }
 
 func TestAnIdleTransactionLosesScarceMemoryAndHasNoEffect(t *testing.T) {
-	s, addr := serve(t, newFakeStore(), func(c *resp.Config) { c.MaxHeldBytes, c.CommandTimeout = 16<<20, time.Second })
+	s, addr := resptest.Serve(t, resptest.NewStore(), func(c *resp.Config) { c.MaxHeldBytes, c.CommandTimeout = 16<<20, time.Second })
 	c := redistest.Dial(t, addr)
 	c.Do("multi")
 	for range 3 {
@@ -100,11 +101,11 @@ func TestAPipelineFetchesFewLargePreviousValuesAtOnce(t *testing.T) {
 	const commands, maxHeld = 60, 16 << 20
 	var server atomic.Pointer[resp.Server]
 	var most atomic.Int64
-	store := &observed{generous{newFakeStore(), make([]byte, 1<<20)}, func() { most.Store(max(most.Load(), server.Load().Held())) }}
-	s, addr := serve(t, store, func(c *resp.Config) { c.MaxHeldBytes = maxHeld })
+	store := &observed{generous{resptest.NewStore(), make([]byte, 1<<20)}, func() { most.Store(max(most.Load(), server.Load().Held())) }}
+	s, addr := resptest.Serve(t, store, func(c *resp.Config) { c.MaxHeldBytes = maxHeld })
 	server.Store(s)
 	c := redistest.Dial(t, addr)
-	c.Send(script("getdel " + strings.ReplaceAll(numbered("k", commands), " ", "; getdel ")))
+	c.Send(resptest.Commands("getdel " + strings.ReplaceAll(resptest.Numbered("k", commands), " ", "; getdel ")))
 	for range commands {
 		c.Answer()
 	}
@@ -114,7 +115,7 @@ func TestAPipelineFetchesFewLargePreviousValuesAtOnce(t *testing.T) {
 }
 
 func TestClientInfoHasTheFieldsOfRedis(t *testing.T) {
-	_, addr := serve(t, newFakeStore(), nil)
+	_, addr := resptest.Serve(t, resptest.NewStore(), nil)
 	c := redistest.Dial(t, addr)
 	ours := c.Do("client", "info")
 	const ofRedis7 = "addr laddr fd name age idle flags db sub psub ssub multi qbuf qbuf-free argv-mem multi-mem rbs rbp obl oll omem tot-mem events cmd user redir resp"

@@ -9,45 +9,14 @@ import (
 	"testing"
 
 	"github.com/miruvor/miruvor/internal/keyspace"
-	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
+	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
-	"github.com/miruvor/miruvor/shard/request"
-	"github.com/miruvor/miruvor/shard/write"
 )
-
-var (
-	shop = keyspace.Namespace{Name: "shop"}
-	wiki = keyspace.Namespace{Name: "wiki", Spread: true}
-)
-
-// namespacePolicy has a user with all rights for the root and each namespace, and in shop one for the
-// keys and channels that begin with "own:". Each password is "pw".
-func namespacePolicy(enabled bool) *pdpb.AccessPolicy {
-	secret, _ := access.HashPassword("pw", 1)
-	user := func(name, namespace string, roles []string, grants ...*pdpb.Grant) *pdpb.User {
-		return &pdpb.User{Name: name, Namespace: namespace, Roles: roles, Grants: grants, Passwords: []*pdpb.Secret{secret}}
-	}
-	admin, own := []string{access.RoleAdmin}, []byte("own:")
-	return &pdpb.AccessPolicy{
-		Enabled: enabled, Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED,
-		Namespaces: []*pdpb.Namespace{{Name: shop.Name, Id: 1}, {Name: wiki.Name, Id: 2, Spread: true}},
-		Users: []*pdpb.User{
-			user("root", "", admin), user("shop", shop.Name, admin), user("wiki", wiki.Name, admin),
-			user("clerk", shop.Name, nil, &pdpb.Grant{Prefix: own, Read: true, Write: true}, &pdpb.Grant{Prefix: own, Channel: true, Read: true}),
-		},
-	}
-}
-
-func guardWithNamespaces() *guard.Guard {
-	g := guard.Open()
-	g.Enforce(namespacePolicy(false))
-	return g
-}
 
 // tenants is a server with the users of namespacePolicy.
 type tenants struct {
@@ -60,91 +29,55 @@ type tenants struct {
 
 func serveTenants(t *testing.T, enabled bool) *tenants {
 	s := &tenants{fakeFeed: newFakeFeed(), t: t, guard: guard.Open()}
-	s.guard.Enforce(namespacePolicy(enabled))
+	s.guard.Enforce(resptest.NamespacePolicy(enabled))
 	s.server, s.addr = s.serve(t, func(c *resp.Config) { c.Guard, c.KeyspaceEvents, c.AllowFlush = s.guard, "KEA", false })
 	return s
 }
 
 // serveTenantsWithHold is serveTenants without a feed. hold is that of fakeStore, and sees only writes.
-func serveTenantsWithHold(t *testing.T, hold func(s *fakeStore, carryOut func()) bool) *tenants {
+func serveTenantsWithHold(t *testing.T, hold func(s *resptest.Store, carryOut func()) bool) *tenants {
 	s := &tenants{fakeFeed: newFakeFeed(), t: t, guard: guard.Open()}
-	s.guard.Enforce(namespacePolicy(true))
-	s.hold = func(r *kvpb.Request, carryOut func()) bool {
-		writes := slices.ContainsFunc(txnOf(r).GetThenOps(), func(op *kvpb.TxnOp) bool { return op.GetWrite() != nil })
-		return (writes || r.GetPut() != nil) && hold(s.fakeStore, carryOut)
+	s.guard.Enforce(resptest.NamespacePolicy(true))
+	s.Hold = func(r *kvpb.Request, carryOut func()) bool {
+		writes := slices.ContainsFunc(resptest.TxnOf(r).GetThenOps(), func(op *kvpb.TxnOp) bool { return op.GetWrite() != nil })
+		return (writes || r.GetPut() != nil) && hold(s.Store, carryOut)
 	}
-	s.server, s.addr = serve(t, s.fakeStore, func(c *resp.Config) { c.Guard = s.guard })
+	s.server, s.addr = resptest.Serve(t, s.Store, func(c *resp.Config) { c.Guard = s.guard })
 	return s
 }
 
 func (s *tenants) dial(user string) *redistest.Conn {
 	c := redistest.Dial(s.t, s.addr)
-	exchange(s.t, c, "auth "+user+" pw", "+OK")
+	resptest.Exchange(s.t, c, "auth "+user+" pw", "+OK")
 	return c
-}
-
-// keys lists the full keys of the store.
-func (s *fakeStore) keys() (keys []string) {
-	for _, record := range s.data.Scan(&kvpb.ScanRequest{KeysOnly: true}) {
-		keys = append(keys, string(record.Key))
-	}
-	return keys
-}
-
-func keysOfRequest(r *kvpb.Request) (keys [][]byte) {
-	for key := range write.TxnKeys(txnOf(r)) {
-		keys = append(keys, key)
-	}
-	for _, w := range r.GetBatchWrite().GetWrites() {
-		keys = append(keys, write.Of(w).Key)
-	}
-	if keys == nil {
-		keys = append(keys, request.Key(r))
-	}
-	return keys
-}
-
-// expectOnlyKeysOf checks and forgets the requests so far.
-func expectOnlyKeysOf(t *testing.T, s *fakeStore, n keyspace.Namespace) {
-	t.Helper()
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, r := range s.started {
-		for _, key := range keysOfRequest(r) {
-			if _, _, ok := n.Split(key); !ok {
-				t.Fatalf("a request of namespace %q has the key %q: %v", n.Name, key, r)
-			}
-		}
-	}
-	s.started = nil
 }
 
 // Every row of the table runs alone, in MULTI and in a script, with names that point at the neighbours.
 // While authentication is off, no check of rights hides a key that was not translated.
 func TestNoCommandCrossesTheBorderOfItsNamespace(t *testing.T) {
-	for n, enabled := range map[keyspace.Namespace]bool{shop: false, wiki: true} {
+	for n, enabled := range map[keyspace.Namespace]bool{resptest.Shop: false, resptest.Wiki: true} {
 		t.Run(fmt.Sprintf("%s, authentication %v", n.Name, enabled), func(t *testing.T) {
 			s := serveTenants(t, enabled)
-			other := map[keyspace.Namespace]keyspace.Namespace{shop: wiki, wiki: shop}[n]
+			other := map[keyspace.Namespace]keyspace.Namespace{resptest.Shop: resptest.Wiki, resptest.Wiki: resptest.Shop}[n]
 			var listeners []*redistest.Conn
 			for _, user := range []string{"root", other.Name} {
-				run(s.dial(user), "client setname secret; mset k secret secret 1; select 1; mset k secret secret 1")
+				resptest.Run(s.dial(user), "client setname secret; mset k secret secret 1; select 1; mset k secret secret 1")
 				listeners = append(listeners, s.dial(user))
-				run(listeners[len(listeners)-1], "subscribe secret; psubscribe *; ssubscribe secret")
+				resptest.Run(listeners[len(listeners)-1], "subscribe secret; psubscribe *; ssubscribe secret")
 			}
-			before := s.data.Scan(&kvpb.ScanRequest{})
-			s.started = nil
+			before := s.Data.Scan(&kvpb.ScanRequest{})
+			s.Started = nil
 			names := []string{"k", "*", string(other.Database(0).Key([]byte("k")))}
 			for _, args := range formsOfEveryRow(names, enabled) {
 				tryEveryWay(t, s.dial(n.Name), args, string(n.Prefix()))
 			}
-			expectOnlyKeysOf(t, s.fakeStore, n)
-			after := slices.DeleteFunc(s.data.Scan(&kvpb.ScanRequest{}), func(r *kvpb.Record) bool { return n.Ranges()[0].Contains(r.Key) })
+			resptest.ExpectOnlyKeysOf(t, s.Store, n)
+			after := slices.DeleteFunc(s.Data.Scan(&kvpb.ScanRequest{}), func(r *kvpb.Record) bool { return n.Ranges()[0].Contains(r.Key) })
 			if !slices.EqualFunc(before, after, func(a, b *kvpb.Record) bool { return bytes.Equal(a.Key, b.Key) && a.Version == b.Version }) {
 				t.Errorf("the other keys were %v, and are %v", before, after)
 			}
 			for _, c := range listeners {
-				exchange(t, c, "ping", "*2 pong")
+				resptest.Exchange(t, c, "ping", "*2 pong")
 			}
 		})
 	}
@@ -187,9 +120,9 @@ func tryEveryWay(t *testing.T, c *redistest.Conn, args []string, prefix string) 
 	if args[0] == "queued" {
 		args, ways = args[1:], ways[:1]
 	}
-	ways[0] = script("del k; rpush k k; multi") + redistest.Encode(args...) + script("exec") +
+	ways[0] = resptest.Commands("del k; rpush k k; multi") + redistest.Encode(args...) + resptest.Commands("exec") +
 		redistest.Encode(append([]string{"eval", "return redis.pcall(unpack(ARGV))", "0"}, args...)...)
-	c.Send(strings.Join(ways, "") + script("quit"))
+	c.Send(strings.Join(ways, "") + resptest.Commands("quit"))
 	for {
 		reply, err := c.Read()
 		if err != nil {
@@ -202,22 +135,22 @@ func tryEveryWay(t *testing.T, c *redistest.Conn, args []string, prefix string) 
 }
 
 func TestDatabase0OfTheRootHidesTheOtherKeyspaces(t *testing.T) {
-	store := newFakeStore()
-	g := guardWithNamespaces()
-	_, addr := serve(t, store, func(c *resp.Config) { c.Guard = g })
+	store := resptest.NewStore()
+	g := resptest.GuardWithNamespaces()
+	_, addr := resptest.Serve(t, store, func(c *resp.Config) { c.Guard = g })
 	c := redistest.Dial(t, addr)
 	for _, user := range []string{"shop", "wiki"} {
-		run(redistest.Dial(t, addr), "auth "+user+" pw; mset a 1 b 1")
+		resptest.Run(redistest.Dial(t, addr), "auth "+user+" pw; mset a 1 b 1")
 	}
-	exchange(t, c, "select 3; mset a 1 b 1; select 0; randomkey; dbsize", "+OK +OK +OK $-1 :0")
-	exchange(t, c, "get __db:3__:a; del __db:3__:a; set __db:3__:a 2; rpush {__ns:shop__}0:l a; watch __db:3__:a", "$-1 :0 -ERR -ERR +OK")
-	exchange(t, c, "mset A 1 __e 1 a 1 ~ 1; keys *; keys __*; dbsize", "+OK *4 A __e a ~ *1 __e :4")
-	exchange(t, c, "eval return(#redis.call('keys','*')) 0; flushdb; dbsize", ":4 +OK :0")
-	if got := store.keys(); len(got) != 6 {
+	resptest.Exchange(t, c, "select 3; mset a 1 b 1; select 0; randomkey; dbsize", "+OK +OK +OK $-1 :0")
+	resptest.Exchange(t, c, "get __db:3__:a; del __db:3__:a; set __db:3__:a 2; rpush {__ns:shop__}0:l a; watch __db:3__:a", "$-1 :0 -ERR -ERR +OK")
+	resptest.Exchange(t, c, "mset A 1 __e 1 a 1 ~ 1; keys *; keys __*; dbsize", "+OK *4 A __e a ~ *1 __e :4")
+	resptest.Exchange(t, c, "eval return(#redis.call('keys','*')) 0; flushdb; dbsize", ":4 +OK :0")
+	if got := store.Keys(); len(got) != 6 {
 		t.Errorf("FLUSHDB leaves %q", got)
 	}
-	exchange(t, c, "flushall", "+OK")
-	if got, want := store.keys(), []string{"__ns:wiki__:0:a", "__ns:wiki__:0:b", "{__ns:shop__}0:a", "{__ns:shop__}0:b"}; !slices.Equal(got, want) {
+	resptest.Exchange(t, c, "flushall", "+OK")
+	if got, want := store.Keys(), []string{"__ns:wiki__:0:a", "__ns:wiki__:0:b", "{__ns:shop__}0:a", "{__ns:shop__}0:b"}; !slices.Equal(got, want) {
 		t.Errorf("FLUSHALL leaves %q", got)
 	}
 }
@@ -225,30 +158,30 @@ func TestDatabase0OfTheRootHidesTheOtherKeyspaces(t *testing.T) {
 func TestUntilThePrefixesAreReservedDatabase0HasEveryKey(t *testing.T) {
 	g := guard.Open()
 	g.Enforce(&pdpb.AccessPolicy{})
-	c := dialNew(t, newFakeStore(), func(c *resp.Config) { c.Guard = g })
-	exchange(t, c, "set __db:1__:a old; keys *; select 1; move a 1; copy a b db 1; select 0", "+OK *1 __db:1__:a -ERR -ERR -ERR +OK")
+	c := resptest.Dial(t, resptest.NewStore(), func(c *resp.Config) { c.Guard = g })
+	resptest.Exchange(t, c, "set __db:1__:a old; keys *; select 1; move a 1; copy a b db 1; select 0", "+OK *1 __db:1__:a -ERR -ERR -ERR +OK")
 
 	// A SELECT that cannot be judged yet must not leave its client in database 0.
 	g.Enforce(&pdpb.AccessPolicy{Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_CHECKING})
-	exchange(t, c, "select 2; set a 1", "+OK -LOADING")
+	resptest.Exchange(t, c, "select 2; set a 1", "+OK -LOADING")
 	g.Enforce(&pdpb.AccessPolicy{Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED})
-	exchange(t, c, "set a 1; select 0; keys *", "+OK +OK *0")
+	resptest.Exchange(t, c, "set a 1; select 0; keys *", "+OK +OK *0")
 }
 
 func TestRightsApplyToTheKeyThatTheClientSends(t *testing.T) {
 	s := serveTenants(t, true)
-	run(s.dial("shop"), "select 4; mset own:a 1 other 1")
+	resptest.Run(s.dial("shop"), "select 4; mset own:a 1 other 1")
 	c := s.dial("clerk")
-	exchange(t, c, "select 4; keys *; dbsize; move own:a 5; select 5; get own:a", "+OK *1 own:a :1 :1 +OK 1")
-	exchange(t, c, "flushdb; flushall; eval return(redis.pcall('flushdb')) 0; subscribe other", "-NOPERM -NOPERM -NOPERM -NOPERM")
+	resptest.Exchange(t, c, "select 4; keys *; dbsize; move own:a 5; select 5; get own:a", "+OK *1 own:a :1 :1 +OK 1")
+	resptest.Exchange(t, c, "flushdb; flushall; eval return(redis.pcall('flushdb')) 0; subscribe other", "-NOPERM -NOPERM -NOPERM -NOPERM")
 	if got := c.Do("get", "other"); !strings.Contains(got, `on key "other"`) {
 		t.Errorf("the refusal is %q", got)
 	}
-	exchange(t, c, "psubscribe own:*", "*3 psubscribe own:* :1")
+	resptest.Exchange(t, c, "psubscribe own:*", "*3 psubscribe own:* :1")
 
 	// Only the root's database 0 needs the flag.
-	exchange(t, s.dial("root"), "flushdb; flushall; select 1; flushdb", "-ERR -ERR +OK +OK")
-	exchange(t, s.dial("shop"), "flushall; select 4; dbsize", "+OK +OK :0")
+	resptest.Exchange(t, s.dial("root"), "flushdb; flushall; select 1; flushdb", "-ERR -ERR +OK +OK")
+	resptest.Exchange(t, s.dial("shop"), "flushall; select 4; dbsize", "+OK +OK :0")
 }
 
 func TestEachNamespaceHasItsOwnChannels(t *testing.T) {
@@ -256,16 +189,16 @@ func TestEachNamespaceHasItsOwnChannels(t *testing.T) {
 	listeners := map[string]*redistest.Conn{}
 	for _, user := range []string{"root", "shop", "wiki"} {
 		listeners[user] = s.dial(user)
-		run(listeners[user], "subscribe "+user+"; psubscribe *")
+		resptest.Run(listeners[user], "subscribe "+user+"; psubscribe *")
 	}
 	for user, listener := range listeners {
-		exchange(t, s.dial(user), "select 2; publish news "+user+"; pubsub channels; pubsub numpat; pubsub numsub "+user,
+		resptest.Exchange(t, s.dial(user), "select 2; publish news "+user+"; pubsub channels; pubsub numpat; pubsub numsub "+user,
 			fmt.Sprintf("+OK :1 *1 %s :1 *2 %s :1", user, user))
-		expectPushes(t, listener, "*4 pmessage * news "+user)
+		resptest.ExpectPushes(t, listener, "*4 pmessage * news "+user)
 	}
-	listeners["shop"].Send(script("unsubscribe"))
-	expectPushes(t, listeners["shop"], "*3 unsubscribe shop :1")
-	exchange(t, s.dial("root"), "publish {__ns:shop__}news x; psubscribe __ns:*; pubsub channels *shop*", "-ERR -ERR *0")
+	listeners["shop"].Send(resptest.Commands("unsubscribe"))
+	resptest.ExpectPushes(t, listeners["shop"], "*3 unsubscribe shop :1")
+	resptest.Exchange(t, s.dial("root"), "publish {__ns:shop__}news x; psubscribe __ns:*; pubsub channels *shop*", "-ERR -ERR *0")
 }
 
 func TestEventsAndInvalidationsNameTheClientsKeys(t *testing.T) {
@@ -273,27 +206,27 @@ func TestEventsAndInvalidationsNameTheClientsKeys(t *testing.T) {
 	events, caches := map[string]*redistest.Conn{}, map[string]*redistest.Conn{}
 	for _, user := range []string{"root", "shop"} {
 		events[user], caches[user] = s.dial(user), s.dial(user)
-		run(events[user], "psubscribe __keyspace@*")
-		run(caches[user], "hello 3; client tracking on bcast")
+		resptest.Run(events[user], "psubscribe __keyspace@*")
+		resptest.Run(caches[user], "hello 3; client tracking on bcast")
 	}
 	reader := s.dial("shop")
-	run(reader, "hello 3; select 3; client tracking on; get a")
+	resptest.Run(reader, "hello 3; select 3; client tracking on; get a")
 	s.put("__ns:wiki__:0:w", "{__ns:shop__}3:a", "__db:12__:r")
-	expectPushes(t, events["shop"], "*4 pmessage __keyspace@* __keyspace@3__:a set")
-	expectPushes(t, events["root"], "*4 pmessage __keyspace@* __keyspace@12__:r set")
-	expectPushes(t, caches["shop"], invalidation("a"))
-	expectPushes(t, caches["root"], invalidation("r"))
-	expectPushes(t, reader, invalidation("a"))
+	resptest.ExpectPushes(t, events["shop"], "*4 pmessage __keyspace@* __keyspace@3__:a set")
+	resptest.ExpectPushes(t, events["root"], "*4 pmessage __keyspace@* __keyspace@12__:r set")
+	resptest.ExpectPushes(t, caches["shop"], invalidation("a"))
+	resptest.ExpectPushes(t, caches["root"], invalidation("r"))
+	resptest.ExpectPushes(t, reader, invalidation("a"))
 }
 
 func TestABlockedClientWaitsInItsOwnDatabase(t *testing.T) {
-	s := newBlockScene(t, func(c *resp.Config) { c.Guard, c.Namespace = guardWithNamespaces(), shop.Name })
+	s := newBlockScene(t, func(c *resp.Config) { c.Guard, c.Namespace = resptest.GuardWithNamespaces(), resptest.Shop.Name })
 	waiter, pusher := redistest.Dial(t, s.addr), redistest.Dial(t, s.addr)
 	waiter.Do("select", "2")
-	waiter.Send(script("blpop none jobs 0"))
+	waiter.Send(resptest.Commands("blpop none jobs 0"))
 	waittest.Until(t, "the client is blocked", func() bool { return strings.Contains(pusher.Do("client", "list"), "flags=b db=2") })
-	exchange(t, pusher, "rpush jobs zero; select 2; rpush jobs two", ":1 +OK :1")
-	if got := brief(waiter.Answer()); got != "*2 jobs two" {
+	resptest.Exchange(t, pusher, "rpush jobs zero; select 2; rpush jobs two", ":1 +OK :1")
+	if got := resptest.Brief(waiter.Answer()); got != "*2 jobs two" {
 		t.Errorf("the waiter gets %q", got)
 	}
 }
@@ -301,40 +234,40 @@ func TestABlockedClientWaitsInItsOwnDatabase(t *testing.T) {
 func TestOnlyALoginOfAnUnusedConnectionChangesItsNamespace(t *testing.T) {
 	s := serveTenants(t, true)
 	c := s.dial("shop")
-	exchange(t, c, "select 1; set a shop; auth wiki pw; get a; watch a; auth shop pw; multi", "+OK +OK +OK $-1 +OK +OK -ERR")
+	resptest.Exchange(t, c, "select 1; set a shop; auth wiki pw; get a; watch a; auth shop pw; multi", "+OK +OK +OK $-1 +OK +OK -ERR")
 	expectClosed(t, c)
 
-	moved, policy := s.dial("shop"), namespacePolicy(true)
-	exchange(t, moved, "get a", "$-1")
-	policy.Users[1].Namespace = wiki.Name
+	moved, policy := s.dial("shop"), resptest.NamespacePolicy(true)
+	resptest.Exchange(t, moved, "get a", "$-1")
+	policy.Users[1].Namespace = resptest.Wiki.Name
 	policy.Users[1].Passwords = s.guard.Policy().User("shop").Record().Passwords
 	s.guard.Enforce(policy)
-	exchange(t, moved, "set a 1", "-ERR")
+	resptest.Exchange(t, moved, "set a 1", "-ERR")
 	expectClosed(t, moved)
 }
 
 func TestAMissingDefaultNamespaceIsNotTheRoot(t *testing.T) {
-	store := newFakeStore()
-	exchange(t, dialNew(t, store, func(c *resp.Config) { c.Namespace = "absent" }), "set a 1", "-NOPERM")
+	store := resptest.NewStore()
+	resptest.Exchange(t, resptest.Dial(t, store, func(c *resp.Config) { c.Namespace = "absent" }), "set a 1", "-NOPERM")
 }
 
 // withoutShop is the policy that follows namespacePolicy when shop is being removed.
 func withoutShop(enabled bool) *pdpb.AccessPolicy {
-	policy := namespacePolicy(enabled)
+	policy := resptest.NamespacePolicy(enabled)
 	policy.Revision, policy.Namespaces[0].Removing = 1, true
-	policy.Users = slices.DeleteFunc(policy.Users, func(u *pdpb.User) bool { return u.Namespace == shop.Name })
+	policy.Users = slices.DeleteFunc(policy.Users, func(u *pdpb.User) bool { return u.Namespace == resptest.Shop.Name })
 	return policy
 }
 
 func TestARemovalIsNotConfirmedWhileACommandIsUnderWay(t *testing.T) {
-	for _, command := range []string{"set k v", callArgs + "set k v"} {
+	for _, command := range []string{"set k v", resptest.CallArgs + "set k v"} {
 		held := make(chan func(), 1)
-		s := serveTenantsWithHold(t, func(_ *fakeStore, carryOut func()) bool {
+		s := serveTenantsWithHold(t, func(_ *resptest.Store, carryOut func()) bool {
 			held <- carryOut
 			return true
 		})
-		exchange(t, s.dial("shop"), "get idle", "$-1")
-		s.dial("shop").Send(script(command))
+		resptest.Exchange(t, s.dial("shop"), "get idle", "$-1")
+		s.dial("shop").Send(resptest.Commands(command))
 		waittest.Until(t, "the write has reached the store", func() bool { return len(held) > 0 })
 		carryOut := <-held
 		s.guard.Enforce(withoutShop(true))
@@ -347,11 +280,11 @@ func TestARemovalIsNotConfirmedWhileACommandIsUnderWay(t *testing.T) {
 }
 
 func TestARemovalEndsABlockedCommandWhileAuthenticationIsOff(t *testing.T) {
-	g := guardWithNamespaces()
+	g := resptest.GuardWithNamespaces()
 	s := newBlockScene(t, func(c *resp.Config) { c.Guard = g })
 	waiter, other := redistest.Dial(t, s.addr), redistest.Dial(t, s.addr)
 	waiter.Do("auth", "shop", "pw")
-	waiter.Send(script("blpop jobs 0"))
+	waiter.Send(resptest.Commands("blpop jobs 0"))
 	waittest.Until(t, "the client is blocked", func() bool { return strings.Contains(other.Do("client", "list"), "flags=b") })
 	g.Enforce(withoutShop(false))
 	if got := waiter.Answer(); !strings.Contains(got, "namespace has changed") {
@@ -363,17 +296,17 @@ func TestARemovalEndsABlockedCommandWhileAuthenticationIsOff(t *testing.T) {
 // A guess of the predecessor's value would cost a second commit, and MONITOR could show it.
 func TestAScriptGuessesNothingFromAnEarlierNamespaceWithItsName(t *testing.T) {
 	var commits atomic.Int64
-	s := serveTenantsWithHold(t, func(*fakeStore, func()) bool {
+	s := serveTenantsWithHold(t, func(*resptest.Store, func()) bool {
 		commits.Add(1)
 		return false
 	})
-	exchange(t, s.dial("shop"), callArgs+"incr k", ":1")
-	exchange(t, s.dial("shop"), "del k", ":1")
-	policy := namespacePolicy(true)
+	resptest.Exchange(t, s.dial("shop"), resptest.CallArgs+"incr k", ":1")
+	resptest.Exchange(t, s.dial("shop"), "del k", ":1")
+	policy := resptest.NamespacePolicy(true)
 	policy.Revision, policy.Namespaces[0].Id = 1, 3
 	s.guard.Enforce(policy)
 	commits.Store(0)
-	exchange(t, s.dial("shop"), callArgs+"incr k", ":1")
+	resptest.Exchange(t, s.dial("shop"), resptest.CallArgs+"incr k", ":1")
 	if got := commits.Load(); got != 1 {
 		t.Errorf("%d commits", got)
 	}

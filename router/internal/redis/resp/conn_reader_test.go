@@ -7,6 +7,7 @@ import (
 	"testing/iotest"
 
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
+	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 )
 
 // replies returns what a new server answers to input. It fails the test unless
@@ -14,13 +15,13 @@ import (
 // by byte.
 func replies(t *testing.T, input string) string {
 	t.Helper()
-	whole := converse(t, newFakeStore(), strings.NewReader(input))
+	whole := converse(t, resptest.NewStore(), strings.NewReader(input))
 	for at := 1; at < len(input); at++ {
-		if got := converse(t, newFakeStore(), cutAt(input, at)); got != whole {
+		if got := converse(t, resptest.NewStore(), cutAt(input, at)); got != whole {
 			t.Fatalf("%q, then %q:\n%q\nin one piece:\n%q", input[:at], input[at:], got, whole)
 		}
 	}
-	if got := converse(t, newFakeStore(), byteByByte(input)); got != whole {
+	if got := converse(t, resptest.NewStore(), byteByByte(input)); got != whole {
 		t.Fatalf("%q byte by byte:\n%q\nin one piece:\n%q", input, got, whole)
 	}
 	return whole
@@ -32,16 +33,13 @@ func cutAt(input string, at int) io.Reader {
 
 func byteByByte(input string) io.Reader { return iotest.OneByteReader(strings.NewReader(input)) }
 
-// script encodes commands that are separated by "; ".
-func script(commands string) string { return pipeline(strings.Split(commands, "; ")...) }
-
 // repliesOf returns all that the server at addr answers to input and QUIT.
 func repliesOf(t *testing.T, addr, input string) string {
 	t.Helper()
 	c := redistest.Dial(t, addr)
 	defer c.Close()
 	c.Do("flushall")
-	c.Send(input + script("quit"))
+	c.Send(input + resptest.Commands("quit"))
 	var all strings.Builder
 	for {
 		answer, err := c.Read()
@@ -77,8 +75,8 @@ func TestRepliesMatchRedisForAnyInputSplit(t *testing.T) {
 		"set a 1 ex 1000; persist a; ttl a; setrange a 2 x; strlen a; expire a -1; get a",
 		"cluster; cluster info; cluster slots; cluster nodes; readonly; readwrite; asking; role",
 	} {
-		input := script(commands)
-		if got, want := replies(t, input+script("quit")), repliesOf(t, redis, input); got != want {
+		input := resptest.Commands(commands)
+		if got, want := replies(t, input+resptest.Commands("quit")), repliesOf(t, redis, input); got != want {
 			t.Errorf("%s:\n%q\nRedis answers\n%q", commands, got, want)
 		}
 	}
@@ -99,8 +97,8 @@ func TestRandomPipelinesDoNotDependOnInputSplits(t *testing.T) {
 				input.WriteString(redistest.Encode(step.Args...))
 			}
 		}
-		whole := converse(t, newFakeStore(), strings.NewReader(input.String()))
-		if whole == "" || whole != converse(t, newFakeStore(), byteByByte(input.String())) {
+		whole := converse(t, resptest.NewStore(), strings.NewReader(input.String()))
+		if whole == "" || whole != converse(t, resptest.NewStore(), byteByByte(input.String())) {
 			t.Errorf("seed %d: the replies differ when the input arrives byte by byte", seed)
 		}
 	}
@@ -112,7 +110,7 @@ func TestTheLineLimitDoesNotDependOnInputSplits(t *testing.T) {
 		for _, length := range []int{limit, limit + 1, limit + 1000} {
 			input := line.before + line.start + strings.Repeat("1", length-len(line.start)) + line.end
 			for at := len(input) - 4; at <= len(input); at++ {
-				if got := converse(t, newFakeStore(), cutAt(input, at)); strings.Contains(got, "too big") != (length > limit) {
+				if got := converse(t, resptest.NewStore(), cutAt(input, at)); strings.Contains(got, "too big") != (length > limit) {
 					t.Errorf("%q with %d bytes, cut at %d: %.60q", line.start, length, at, got)
 				}
 			}

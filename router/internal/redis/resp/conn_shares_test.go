@@ -9,6 +9,7 @@ import (
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
+	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 	lua "github.com/miruvor/miruvor/router/internal/redis/script"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
@@ -29,7 +30,7 @@ func twoUsers(c *resp.Config) {
 func dialAs(t *testing.T, addr, user string) *redistest.Conn {
 	t.Helper()
 	c := redistest.Dial(t, addr)
-	exchange(t, c, "auth "+user+" secret", "+OK")
+	resptest.Exchange(t, c, "auth "+user+" secret", "+OK")
 	return c
 }
 
@@ -86,12 +87,12 @@ func TestOneUserCannotTakeAllOfARoutersRoom(t *testing.T) {
 }
 
 func TestAUserEvictsOnlyItsOwnCursors(t *testing.T) {
-	_, addr := serve(t, newFakeStore(), func(c *resp.Config) {
+	_, addr := resptest.Serve(t, resptest.NewStore(), func(c *resp.Config) {
 		twoUsers(c)
 		c.MaxCursors = 8
 	})
 	ann, bob := dialAs(t, addr, "ann"), dialAs(t, addr, "bob")
-	exchange(t, bob, "mset a 1 b 2 c 3", "+OK")
+	resptest.Exchange(t, bob, "mset a 1 b 2 c 3", "+OK")
 	begin := func(c *redistest.Conn) string { return strings.Split(c.Do("scan", "0", "count", "1"), "\r\n")[2] }
 	bobs, anns := begin(bob), begin(ann)
 	for range 20 {
@@ -103,7 +104,7 @@ func TestAUserEvictsOnlyItsOwnCursors(t *testing.T) {
 }
 
 func TestAUserEvictsOnlyItsOwnScripts(t *testing.T) {
-	_, addr := serve(t, newFakeStore(), twoUsers)
+	_, addr := resptest.Serve(t, resptest.NewStore(), twoUsers)
 	ann, bob := dialAs(t, addr, "ann"), dialAs(t, addr, "bob")
 	for _, add := range []func(source string) []string{
 		func(source string) []string { return []string{"eval", source, "0"} },
@@ -115,14 +116,14 @@ func TestAUserEvictsOnlyItsOwnScripts(t *testing.T) {
 		for i := range 70 {
 			ann.Do(add(fmt.Sprint("return ", i, " --", add("")[0], strings.Repeat("x", 500<<10)))...)
 		}
-		exchange(t, bob, "script exists "+lua.SHA([]byte(bobs))+" "+lua.SHA([]byte(anns)), "*2 :1 :0")
+		resptest.Exchange(t, bob, "script exists "+lua.SHA([]byte(bobs))+" "+lua.SHA([]byte(anns)), "*2 :1 :0")
 	}
 }
 
 func TestALoginBeyondTheShareKeepsTheUser(t *testing.T) {
 	const maxClients = 64
 	s := &tenants{fakeFeed: newFakeFeed(), t: t, guard: guard.Open()}
-	s.guard.Enforce(namespacePolicy(true))
+	s.guard.Enforce(resptest.NamespacePolicy(true))
 	s.server, s.addr = s.serve(t, func(c *resp.Config) { c.Guard, c.MaxClients = s.guard, maxClients })
 	c := s.dial("clerk")
 	for range maxClients {

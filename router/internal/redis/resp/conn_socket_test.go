@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 )
 
 // deadlineListener counts the write deadlines of its connections, whose send buffers are small.
@@ -39,7 +41,7 @@ func (c deadlineConn) SetWriteDeadline(at time.Time) error {
 
 func TestOnlyRepliesThatFillTheSocketSetADeadline(t *testing.T) {
 	var deadlines atomic.Int64
-	_, addr := serveOver(t, newFakeStore(), nil, func(l net.Listener) net.Listener { return deadlineListener{l, &deadlines} })
+	_, addr := resptest.ServeOver(t, resptest.NewStore(), nil, func(l net.Listener) net.Listener { return deadlineListener{l, &deadlines} })
 	nc, err := net.Dial("tcp", addr)
 	if err != nil {
 		t.Fatal(err)

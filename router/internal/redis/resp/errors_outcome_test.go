@@ -7,22 +7,23 @@ import (
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
+	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 	shardrequest "github.com/miruvor/miruvor/shard/request"
 )
 
 // failingWrites answers all writes with an error, and serves reads.
 type failingWrites struct {
-	intercepted
+	resptest.Intercepted
 	reason kvpb.Reason
 }
 
 func newFailingWrites(reason kvpb.Reason) failingWrites {
-	return failingWrites{intercepted{newFakeStore(), func(r *kvpb.Request) *kvpb.Response {
+	return failingWrites{resptest.Intercept(resptest.NewStore(), func(r *kvpb.Request) *kvpb.Response {
 		if shardrequest.Writes(r) {
-			return refuse(reason, "planned")
+			return resptest.Refuse(reason, "planned")
 		}
 		return nil
-	}}, reason}
+	}), reason}
 }
 
 func (f failingWrites) DeleteRange(context.Context, *kvpb.DeleteRangeRequest) error {
@@ -40,10 +41,10 @@ func TestAWriteGetsUNKNOWNExactlyIfItMayHaveTakenEffect(t *testing.T) {
 	for _, row := range append(kvpb.Rows(), kvpb.Row{Reason: 999, Kind: kvpb.Kind_KIND_UNKNOWN}) {
 		for _, mode := range []string{resp.MultiKeyAtomic, resp.MultiKeyPerKey} {
 			store := newFailingWrites(row.Reason)
-			exchange(t, dialNew(t, store.fakeStore, nil), "set s 1; rpush l a b", "+OK :2")
-			c := dialNew(t, store, func(c *resp.Config) { c.MultiKey = mode })
+			resptest.Exchange(t, resptest.Dial(t, store.Store, nil), "set s 1; rpush l a b", "+OK :2")
+			c := resptest.Dial(t, store, func(c *resp.Config) { c.MultiKey = mode })
 			for _, commands := range writes {
-				c.Send(script(commands))
+				c.Send(resptest.Commands(commands))
 				var got string
 				for range strings.SplitSeq(commands, "; ") {
 					got = c.Answer()
@@ -57,5 +58,5 @@ func TestAWriteGetsUNKNOWNExactlyIfItMayHaveTakenEffect(t *testing.T) {
 }
 
 func TestAFlushThatEndsEarlyIsUNKNOWN(t *testing.T) {
-	exchange(t, dialNew(t, newFailingWrites(kvpb.Reason_REASON_NO_QUORUM), nil), "flushall; select 1; flushdb", "-UNKNOWN +OK -UNKNOWN")
+	resptest.Exchange(t, resptest.Dial(t, newFailingWrites(kvpb.Reason_REASON_NO_QUORUM), nil), "flushall; select 1; flushdb", "-UNKNOWN +OK -UNKNOWN")
 }

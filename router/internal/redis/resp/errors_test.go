@@ -7,28 +7,29 @@ import (
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
+	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 )
 
 // failing answers the requests of some keys with a reason.
 type failing struct {
-	*fakeStore
+	*resptest.Store
 	reasons map[string]kvpb.Reason
 }
 
 func (f failing) Start(ctx context.Context, r *kvpb.Request, respond func(*kvpb.Response)) {
 	if reason, fails := f.reasons[keyOf(r)]; fails {
-		respond(refuse(reason, "shard 3\r\nhas no quorum"))
+		respond(resptest.Refuse(reason, "shard 3\r\nhas no quorum"))
 		return
 	}
-	f.fakeStore.Start(ctx, r, respond)
+	f.Store.Start(ctx, r, respond)
 }
 
 func TestErrorsStateTheOutcome(t *testing.T) {
-	f := failing{newFakeStore(), map[string]kvpb.Reason{
+	f := failing{resptest.NewStore(), map[string]kvpb.Reason{
 		"down": kvpb.Reason_REASON_NO_QUORUM, "lost": kvpb.Reason_REASON_CONNECTION_LOST,
 		"busy": kvpb.Reason_REASON_BUSY, "early": kvpb.Reason_REASON_NOT_READY,
 	}}
-	_, addr := serve(t, f, func(c *resp.Config) { c.MultiKey = resp.MultiKeyPerKey })
+	_, addr := resptest.Serve(t, f, func(c *resp.Config) { c.MultiKey = resp.MultiKeyPerKey })
 	c := redistest.Dial(t, addr)
 	const why = " shard 3  has no quorum\r\n" // line breaks would end the answer
 	for _, step := range []struct {

@@ -13,6 +13,7 @@ import (
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
+	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
@@ -29,19 +30,19 @@ func TestEventsReachOnlyPatternsThatAskForThem(t *testing.T) {
 	all.Do("psubscribe", "*")
 	events.Do("psubscribe", "__key*__:*")
 	f.put("a")
-	expectPushes(t, events, "*4 pmessage __key*__:* __keyspace@0__:a set", "*4 pmessage __key*__:* __keyevent@0__:set a")
-	exchange(t, redistest.Dial(t, addr), "publish __keyspace@0__:a own", ":2")
-	expectPushes(t, all, "*4 pmessage * __keyspace@0__:a own")
+	resptest.ExpectPushes(t, events, "*4 pmessage __key*__:* __keyspace@0__:a set", "*4 pmessage __key*__:* __keyevent@0__:set a")
+	resptest.Exchange(t, redistest.Dial(t, addr), "publish __keyspace@0__:a own", ":2")
+	resptest.ExpectPushes(t, all, "*4 pmessage * __keyspace@0__:a own")
 }
 
 func TestAnEventNeedsTheRightToItsKey(t *testing.T) {
 	f := newFakeFeed()
 	g, grant := guardWithReadable("own:")
 	_, addr := f.serve(t, func(c *resp.Config) { c.Guard, c.KeyspaceEvents = g, "KEA" })
-	byEvent, byKey := subscribeTo(t, addr, setChannel), subscribeTo(t, addr, "__keyspace@0__:other:1")
+	byEvent, byKey := resptest.SubscribeTo(t, addr, setChannel), resptest.SubscribeTo(t, addr, "__keyspace@0__:other:1")
 	f.put("other:1", "own:1")
 	expectMessages(t, byEvent, setChannel, "own:1")
-	exchange(t, redistest.Dial(t, addr), "publish __keyspace@0__:other:1 published", ":1")
+	resptest.Exchange(t, redistest.Dial(t, addr), "publish __keyspace@0__:other:1 published", ":1")
 	expectMessages(t, byKey, "__keyspace@0__:other:1", "published")
 
 	grant("own:", "other:")
@@ -56,16 +57,16 @@ func TestAnEventNeedsTheRightToItsKey(t *testing.T) {
 func TestAGapEndsTheConnectionsThatGetEvents(t *testing.T) {
 	f := newFakeFeed()
 	_, addr := f.serve(t, withEvents("KEA"))
-	listener, other := subscribeTo(t, addr, setChannel), subscribeTo(t, addr, "news")
+	listener, other := resptest.SubscribeTo(t, addr, setChannel), resptest.SubscribeTo(t, addr, "news")
 	f.refuse(errShardDown)
 	expectClosed(t, listener)
-	expectNoPush(t, other)
+	resptest.ExpectNoPush(t, other)
 
 	// The confirmation waits for the feed, so no event after it is missed.
 	again := redistest.Dial(t, addr)
 	again.Send("subscribe " + setChannel + "\n")
 	f.refuse(nil)
-	expectPushes(t, again, "*3 subscribe "+setChannel+" :1")
+	resptest.ExpectPushes(t, again, "*3 subscribe "+setChannel+" :1")
 	f.put("a")
 	expectMessages(t, again, setChannel, "a")
 }
@@ -73,47 +74,47 @@ func TestAGapEndsTheConnectionsThatGetEvents(t *testing.T) {
 func TestWithoutEventsAGapEndsNoConnection(t *testing.T) {
 	f := newFakeFeed()
 	_, addr := f.serve(t, nil)
-	listener, cache := subscribeTo(t, addr, setChannel), dialTracking(t, addr)
+	listener, cache := resptest.SubscribeTo(t, addr, setChannel), dialTracking(t, addr)
 	f.put("a")
 	f.refuse(errShardDown)
-	expectPushes(t, cache, flushPush)
+	resptest.ExpectPushes(t, cache, flushPush)
 	f.refuse(nil)
-	expectPushes(t, cache, flushPush)
-	expectNoPush(t, listener)
+	resptest.ExpectPushes(t, cache, flushPush)
+	resptest.ExpectNoPush(t, listener)
 }
 
 func TestTheSettingReachesEveryRouter(t *testing.T) {
-	f, peers := newFakeFeed(), newMesh(t, 3)
+	f, peers := newFakeFeed(), resptest.NewMesh(t, 3)
 	start := func(i int) string {
 		_, addr := f.serve(t, func(c *resp.Config) { c.Mesh = peers[i].Mesh })
 		return addr
 	}
 	first, second := redistest.Dial(t, start(0)), start(1)
-	early := subscribeTo(t, second, setChannel)
-	exchange(t, first, "config set notify-keyspace-events E$", "+OK")
-	late := subscribeTo(t, start(2), setChannel) // this router has missed the command
+	early := resptest.SubscribeTo(t, second, setChannel)
+	resptest.Exchange(t, first, "config set notify-keyspace-events E$", "+OK")
+	late := resptest.SubscribeTo(t, start(2), setChannel) // this router has missed the command
 	f.put("a")
 	expectMessages(t, early, setChannel, "a")
 	expectMessages(t, late, setChannel, "a")
 
-	exchange(t, redistest.Dial(t, second), "config set notify-keyspace-events Ex", "+OK")
-	exchange(t, first, "config get notify*", "*2 notify-keyspace-events xE")
+	resptest.Exchange(t, redistest.Dial(t, second), "config set notify-keyspace-events Ex", "+OK")
+	resptest.Exchange(t, first, "config get notify*", "*2 notify-keyspace-events xE")
 	f.put("a")
-	expectNoPush(t, late)
+	resptest.ExpectNoPush(t, late)
 }
 
 func TestOnlyAnAdministratorChangesTheSetting(t *testing.T) {
 	g, _ := guardWithReadable("")
 	_, addr := newFakeFeed().serve(t, func(c *resp.Config) { c.Guard, c.KeyspaceEvents = g, "Egx" })
 	const set = "config set notify-keyspace-events "
-	exchange(t, redistest.Dial(t, addr), set+"Ex; "+set+"KEA; config get notify*; config set save 1",
+	resptest.Exchange(t, redistest.Dial(t, addr), set+"Ex; "+set+"KEA; config get notify*; config set save 1",
 		"+OK -NOPERM *2 notify-keyspace-events gxE -ERR")
 }
 
 // serveStoredEvents serves tenants whose policy stores the setting, unless driverDown is set.
 func serveStoredEvents(t *testing.T, enabled bool) (s *tenants, driverDown *atomic.Bool) {
 	s, driverDown = &tenants{fakeFeed: newFakeFeed(), t: t, guard: guard.Open()}, &atomic.Bool{}
-	policy := namespacePolicy(enabled)
+	policy := resptest.NamespacePolicy(enabled)
 	policy.StoresKeyspaceEvents = true
 	s.guard.Enforce(policy)
 	s.server, s.addr = s.serve(t, func(c *resp.Config) {
@@ -136,29 +137,29 @@ const setEvents, getEvents = "config set notify-keyspace-events ", "config get n
 func TestEachNamespaceHasItsOwnEvents(t *testing.T) {
 	for _, enabled := range []bool{false, true} {
 		s, _ := serveStoredEvents(t, enabled)
-		exchange(t, s.dial("shop"), setEvents+"E$", "+OK")
-		exchange(t, s.dial("wiki"), getEvents+"; "+setEvents+"Ex", "*2 notify-keyspace-events gE +OK")
-		exchange(t, s.dial("root"), getEvents+"; "+setEvents+"Kg", "*2 notify-keyspace-events gE +OK")
-		exchange(t, s.dial("shop"), getEvents, "*2 notify-keyspace-events $E")
+		resptest.Exchange(t, s.dial("shop"), setEvents+"E$", "+OK")
+		resptest.Exchange(t, s.dial("wiki"), getEvents+"; "+setEvents+"Ex", "*2 notify-keyspace-events gE +OK")
+		resptest.Exchange(t, s.dial("root"), getEvents+"; "+setEvents+"Kg", "*2 notify-keyspace-events gE +OK")
+		resptest.Exchange(t, s.dial("shop"), getEvents, "*2 notify-keyspace-events $E")
 		inShop, inWiki := s.dial("shop"), s.dial("wiki")
 		inShop.Do("subscribe", setChannel)
 		inWiki.Do("subscribe", setChannel)
-		s.put(string(wiki.Database(0).Key([]byte("a"))), string(shop.Database(0).Key([]byte("b"))))
+		s.put(string(resptest.Wiki.Database(0).Key([]byte("a"))), string(resptest.Shop.Database(0).Key([]byte("b"))))
 		expectMessages(t, inShop, setChannel, "b")
-		expectNoPush(t, inWiki)
+		resptest.ExpectNoPush(t, inWiki)
 	}
 }
 
 func TestWhoMayStoreTheEventsOfANamespace(t *testing.T) {
-	exchange(t, serveTenants(t, true).dial("shop"), setEvents+"m", "-NOPERM") // below the level all share one value
+	resptest.Exchange(t, serveTenants(t, true).dial("shop"), setEvents+"m", "-NOPERM") // below the level all share one value
 
 	s, driverDown := serveStoredEvents(t, true)
 	c := s.dial("shop")
-	exchange(t, c, setEvents+"E; "+getEvents, "+OK *2 notify-keyspace-events gE") // it does not narrow the flag
-	exchange(t, c, setEvents+"KEA", "+OK")
-	exchange(t, s.dial("clerk"), setEvents+"Ex; "+setEvents+"m; "+getEvents, "+OK -NOPERM *2 notify-keyspace-events AKE")
+	resptest.Exchange(t, c, setEvents+"E; "+getEvents, "+OK *2 notify-keyspace-events gE") // it does not narrow the flag
+	resptest.Exchange(t, c, setEvents+"KEA", "+OK")
+	resptest.Exchange(t, s.dial("clerk"), setEvents+"Ex; "+setEvents+"m; "+getEvents, "+OK -NOPERM *2 notify-keyspace-events AKE")
 	driverDown.Store(true)
-	exchange(t, c, setEvents+"AKE; "+setEvents+"Ex", "+OK -ERR")
+	resptest.Exchange(t, c, setEvents+"AKE; "+setEvents+"Ex", "+OK -ERR")
 	driverDown.Store(false)
 
 	for i := 0; !strings.HasPrefix(c.Do("config", "set", "notify-keyspace-events", "KE"[i%2:]), "-TRYAGAIN"); i++ {
@@ -166,7 +167,7 @@ func TestWhoMayStoreTheEventsOfANamespace(t *testing.T) {
 			t.Fatal("the changes have no limit")
 		}
 	}
-	exchange(t, s.dial("wiki"), setEvents+"Ex", "+OK")
+	resptest.Exchange(t, s.dial("wiki"), setEvents+"Ex", "+OK")
 }
 
 func TestALateSettingEndsTheSubscribersThatMissedEvents(t *testing.T) {
@@ -175,10 +176,10 @@ func TestALateSettingEndsTheSubscribersThatMissedEvents(t *testing.T) {
 	inShop.Do("subscribe", setChannel)
 	inWiki.Do("subscribe", setChannel)
 	old := s.guard.Policy()
-	exchange(t, s.dial("shop"), setEvents+"E$", "+OK")
+	resptest.Exchange(t, s.dial("shop"), setEvents+"E$", "+OK")
 	s.server.NoticePolicy(old, time.Second)
-	expectNoPush(t, inShop)
+	resptest.ExpectNoPush(t, inShop)
 	s.server.NoticePolicy(old, time.Minute)
 	expectClosed(t, inShop)
-	expectNoPush(t, inWiki)
+	resptest.ExpectNoPush(t, inWiki)
 }

@@ -104,9 +104,3 @@ func shortestForm(cmd *command) (form []string) {
 
 // Conflicts counts the attempts of jobs that had to be repeated.
 func (s *Server) Conflicts() int64 { return s.runner.Conflicts.Load() }
-
-// Predictions counts those that found IDs.
-func (s *Server) Predictions() int64 { return s.runner.Predictions.Load() }
-
-// Trials counts the trials that found something to read.
-func (s *Server) Trials() int64 { return s.runner.Trials.Load() }

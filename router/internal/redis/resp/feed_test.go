@@ -14,13 +14,14 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
+	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 	"github.com/miruvor/miruvor/router/routing/transact"
 )
 
 // fakeFeed is a store whose changes arrive when the test says so.
 type fakeFeed struct {
-	*fakeStore
+	*resptest.Store
 	// afterRead, if set, runs between a read and its response.
 	afterRead func(key string)
 
@@ -30,12 +31,12 @@ type fakeFeed struct {
 }
 
 func newFakeFeed() *fakeFeed {
-	return &fakeFeed{fakeStore: newFakeStore(), followers: map[chan error]func([]*kvpb.Change){}}
+	return &fakeFeed{Store: resptest.NewStore(), followers: map[chan error]func([]*kvpb.Change){}}
 }
 
 // serve starts a server on the feed.
 func (f *fakeFeed) serve(t *testing.T, change func(*resp.Config)) (*resp.Server, string) {
-	return serve(t, f, func(c *resp.Config) {
+	return resptest.Serve(t, f, func(c *resp.Config) {
 		c.Feed = f.follow
 		if change != nil {
 			change(c)
@@ -48,8 +49,8 @@ func (f *fakeFeed) Start(_ context.Context, r *kvpb.Request, respond func(*kvpb.
 }
 
 func (f *fakeFeed) StartInternal(r *kvpb.Request, _ transact.Options, respond func(*kvpb.Response)) {
-	response, gets := f.do(r), []*kvpb.GetRequest{r.GetGet()}
-	for _, op := range txnOf(r).GetThenOps() {
+	response, gets := f.Do(r), []*kvpb.GetRequest{r.GetGet()}
+	for _, op := range resptest.TxnOf(r).GetThenOps() {
 		gets = append(gets, op.GetGet())
 	}
 	for _, get := range gets {
@@ -102,7 +103,7 @@ func (f *fakeFeed) countFollowers() int {
 
 // change returns the last write of a key.
 func (f *fakeFeed) change(key string) *kvpb.Change {
-	got := f.do(&kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: []byte(key)}}}).GetGet()
+	got := f.Do(&kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: []byte(key)}}}).GetGet()
 	return &kvpb.Change{Kind: kvpb.ChangeKind_CHANGE_KIND_PUT, Cause: kvpb.ChangeCause_CHANGE_CAUSE_PUT, Key: []byte(key), Version: got.Version}
 }
 
@@ -118,7 +119,7 @@ func (f *fakeFeed) deliver(changes ...*kvpb.Change) {
 func (f *fakeFeed) put(keys ...string) {
 	var changes []*kvpb.Change
 	for _, key := range keys {
-		f.data.Put(key, "new")
+		f.Data.Put(key, "new")
 		changes = append(changes, f.change(key))
 	}
 	f.deliver(changes...)
@@ -128,29 +129,6 @@ var (
 	errShardDown = kvpb.Errorf(kvpb.Reason_REASON_NO_QUORUM, "shard 1 has no quorum")
 	errOldLevel  = kvpb.Errorf(kvpb.Reason_REASON_UNIMPLEMENTED, "shard 1 is at level 3")
 )
-
-// brief puts replies on one line, as exchange does.
-func brief(raw string) string {
-	return strings.Join(strings.Fields(replyDetails.ReplaceAllString(raw, "$1")), " ")
-}
-
-// expectPushes reads the next answers.
-func expectPushes(t *testing.T, c *redistest.Conn, want ...string) {
-	t.Helper()
-	for _, push := range want {
-		if got, err := c.Read(); brief(got) != push {
-			t.Fatalf("safety violation: got %q, %v; want %q", brief(got), err, push)
-		}
-	}
-}
-
-// expectNoPush relies on this: what is due before a command precedes its reply.
-func expectNoPush(t *testing.T, c *redistest.Conn) {
-	t.Helper()
-	if got := c.Do("ping", "quiet"); !strings.HasSuffix(got, "\r\nquiet\r\n") {
-		t.Fatalf("safety violation: got %q, want no push", brief(got))
-	}
-}
 
 func expectClosed(t *testing.T, c *redistest.Conn) {
 	t.Helper()
@@ -186,7 +164,7 @@ func TestTheFeedRunsOnlyWhileAConnectionNeedsIt(t *testing.T) {
 		waittest.Until(t, "the feed starts or ends", func() bool { return f.countFollowers() == want })
 	}
 	c := redistest.Dial(t, addr)
-	exchange(t, c, "get a; psubscribe *; subscribe __key; ssubscribe __keyspace@0__:a; reset",
+	resptest.Exchange(t, c, "get a; psubscribe *; subscribe __key; ssubscribe __keyspace@0__:a; reset",
 		"$-1 *3 psubscribe * :1 *3 subscribe __key :2 *3 ssubscribe __keyspace@0__:a :1 +RESET")
 	for _, use := range [][2]string{
 		{"client tracking on", "client tracking off"},
@@ -199,7 +177,7 @@ func TestTheFeedRunsOnlyWhileAConnectionNeedsIt(t *testing.T) {
 		expectFollowers(1)
 		c.Do(strings.Fields(use[1])...)
 	}
-	exchange(t, c, "client tracking on; get a; subscribe __keyspace@0__:a", "+OK $-1 *3 subscribe __keyspace@0__:a :1")
+	resptest.Exchange(t, c, "client tracking on; get a; subscribe __keyspace@0__:a", "+OK $-1 *3 subscribe __keyspace@0__:a :1")
 	c.Close()
 	expectFollowers(0)
 	if got := s.Tracked(); got.Clients+got.Prefixes+got.Keys+got.Bytes != 0 {
@@ -212,13 +190,21 @@ func TestBelowTheLevelOnlyWhatWasRefusedBeforeIsRefused(t *testing.T) {
 	f.refuse(errOldLevel)
 	for _, classes := range []string{"", "KEA"} {
 		_, addr := f.serve(t, withEvents(classes))
-		subscriber, c := subscribeTo(t, addr, "__keyevent@0__:expired"), redistest.Dial(t, addr)
+		subscriber, c := resptest.SubscribeTo(t, addr, "__keyevent@0__:expired"), redistest.Dial(t, addr)
 		for _, command := range []string{"client tracking on", "config set notify-keyspace-events Ex"} {
 			if got := c.Do(strings.Fields(command)...); !strings.Contains(got, "needs feature level 5") {
 				t.Errorf("%s: %q", command, got)
 			}
 		}
-		exchange(t, c, "publish __keyevent@0__:expired a", ":1")
+		resptest.Exchange(t, c, "publish __keyevent@0__:expired a", ":1")
 		expectMessages(t, subscriber, "__keyevent@0__:expired", "a")
 	}
+}
+
+func (f *fakeFeed) StartTxn(_ context.Context, r *kvpb.Request, o transact.Options, respond resptest.RespondFunc) {
+	f.StartTxnInternal(r, o, respond)
+}
+
+func (f *fakeFeed) StartTxnInternal(r *kvpb.Request, o transact.Options, respond resptest.RespondFunc) {
+	f.Coordinate(f.StartInternal, r, o, respond)
 }

@@ -1,17 +1,18 @@
-package resp_test
+package commands_test
 
 import (
 	"fmt"
 	"testing"
 
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
+	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 )
 
 // Random command sequences run here and on a redis-server. Replies must match byte for byte,
 // except where docs/reference/redis.md lists a difference.
 func TestRepliesMatchRedis(t *testing.T) {
 	redis := redistest.Redis(t)
-	_, addr := serve(t, newFakeStore(), nil)
+	_, addr := resptest.Serve(t, resptest.NewStore(), nil)
 	seeds, steps := 40, 500
 	if testing.Short() {
 		seeds = 5

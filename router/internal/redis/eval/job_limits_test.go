@@ -1,4 +1,4 @@
-package resp_test
+package eval_test
 
 import (
 	"cmp"
@@ -15,6 +15,8 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/router/internal/redis/optimistic"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
+	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
+	"github.com/miruvor/miruvor/router/internal/redis/wire"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/request"
 	"github.com/miruvor/miruvor/shard/write"
@@ -35,33 +37,34 @@ const (
 
 func withData(data string, change func(*resp.Config)) func(*testing.T) *redistest.Conn {
 	return func(t *testing.T) *redistest.Conn {
-		c := dialNew(t, newFakeStore(), func(c *resp.Config) {
+		c := resptest.Dial(t, resptest.NewStore(), func(c *resp.Config) {
 			c.RunTime = time.Minute // on a slow machine it must not come before the limit under test
 			if change != nil {
 				change(c)
 			}
 		})
-		run(c, queuedJob+data)
+		resptest.Run(c, queuedJob+data)
 		return c
 	}
 }
 
 func atQuota(q *pdpb.Quota) func(*testing.T) *redistest.Conn {
 	return func(t *testing.T) *redistest.Conn {
-		s := newQuotaScene(t)
-		run(s.other, queuedJob)
-		s.limit(q)
-		return s.other
+		g := resptest.CountingGuard(t)
+		c := resptest.Dial(t, resptest.NewStore(), func(c *resp.Config) { c.Guard = g })
+		resptest.Run(c, queuedJob)
+		resptest.Limit(t, g, q)
+		return c
 	}
 }
 
 // afterRequest gives the shard a request that no Redis client can send.
 func afterRequest(r *kvpb.Request) func(*testing.T) *redistest.Conn {
 	return func(t *testing.T) *redistest.Conn {
-		m := newFakeStore()
-		c := dialNew(t, m, nil)
-		run(c, queuedJob)
-		if d := m.data.Do(r).GetError(); d != nil {
+		m := resptest.NewStore()
+		c := resptest.Dial(t, m, nil)
+		resptest.Run(c, queuedJob)
+		if d := m.Data.Do(r).GetError(); d != nil {
 			t.Fatal(d)
 		}
 		return c
@@ -71,13 +74,13 @@ func afterRequest(r *kvpb.Request) func(*testing.T) *redistest.Conn {
 // onLowDisk refuses what a store would, and so accepts the pop alone.
 func onLowDisk(t *testing.T) *redistest.Conn {
 	var low atomic.Bool
-	c := dialNew(t, intercepted{newFakeStore(), func(r *kvpb.Request) *kvpb.Response {
+	c := resptest.Dial(t, resptest.Intercept(resptest.NewStore(), func(r *kvpb.Request) *kvpb.Response {
 		if low.Load() && len(slices.Collect(request.GrowingWrites(r))) > 0 {
-			return refuse(kvpb.Reason_REASON_QUOTA_EXCEEDED, "the disk is low")
+			return resptest.Refuse(kvpb.Reason_REASON_QUOTA_EXCEEDED, "the disk is low")
 		}
 		return nil
-	}}, nil)
-	run(c, queuedJob)
+	}), nil)
+	resptest.Run(c, queuedJob)
 	low.Store(true)
 	return c
 }
@@ -97,8 +100,8 @@ func limitCases() []limitCase {
 	value, longName := strings.Repeat("v", commands.MaxValueBytes), strings.Repeat("n", collection.MaxName+1)
 	largeList := withData("; rpush l "+value+"; rpush l "+value, nil)
 	largeString := "; set large " + value
-	littleMemory := func(c *resp.Config) { c.MaxHeldBytes = resp.MaxCommandBytes }
-	oldLevel := withData("", func(c *resp.Config) { c.Guard = guardWithQuota(nil) })
+	littleMemory := func(c *resp.Config) { c.MaxHeldBytes = wire.MaxCommandBytes }
+	oldLevel := withData("", func(c *resp.Config) { c.Guard = resptest.GuardWithQuota(nil) })
 	readOnly := &kvpb.SetModeRequest{Mode: &kvpb.Mode{Kind: kvpb.ModeKind_MODE_KIND_READ_ONLY, Epoch: 1}}
 	load := collection.LoadOp(collection.AppendPiece(nil, &collection.Piece{Type: collection.List, Elements: []collection.Element{{[]byte("a")}}}))
 	return []limitCase{
@@ -202,10 +205,10 @@ func TestAtAQuotaAScriptRunsAsInRedisAboveMaxmemory(t *testing.T) {
 			{"#!lua flags=allow-oom\n" + add + popJob, "$-1", ":0 :1"},
 		} {
 			c := atQuota(q)(t)
-			if got := briefReplies(c.Do("eval", test.source, "0")); got != test.reply {
+			if got := resptest.Brief(c.Do("eval", test.source, "0")); got != test.reply {
 				t.Errorf("%v, %q: %s, want %s", q, test.source, got, test.reply)
 			}
-			exchange(t, c, "llen q; zcard z", test.lengths)
+			resptest.Exchange(t, c, "llen q; zcard z", test.lengths)
 		}
 	}
 }
@@ -213,10 +216,10 @@ func TestAtAQuotaAScriptRunsAsInRedisAboveMaxmemory(t *testing.T) {
 func TestAQuotaOfARateAdmitsAScriptOrATransactionWhole(t *testing.T) {
 	for _, q := range []*pdpb.Quota{{RequestsPerSecond: 1}, {BytesPerSecond: 1}} {
 		for _, form := range []string{"multi; incr a; incr b; exec", "eval redis.call('incr','a')redis.call('incr','b') 0"} {
-			m := newFakeStore()
-			c := dialNew(t, m, func(c *resp.Config) { c.Guard = guardWithQuota(q) })
-			first, second := run(c, form), run(c, form)
-			if first[0] == '-' || second[0] != '-' || m.data.WritesOf("a") != 1 || m.data.WritesOf("b") != 1 {
+			m := resptest.NewStore()
+			c := resptest.Dial(t, m, func(c *resp.Config) { c.Guard = resptest.GuardWithQuota(q) })
+			first, second := resptest.Run(c, form), resptest.Run(c, form)
+			if first[0] == '-' || second[0] != '-' || m.Data.WritesOf("a") != 1 || m.Data.WritesOf("b") != 1 {
 				t.Errorf("%v, %s: %q, then %q", q, form, first, second)
 			}
 		}
@@ -224,40 +227,40 @@ func TestAQuotaOfARateAdmitsAScriptOrATransactionWhole(t *testing.T) {
 }
 
 func TestALimitDiscardsMessagesToo(t *testing.T) {
-	_, addr := serve(t, newFakeStore(), nil)
+	_, addr := resptest.Serve(t, resptest.NewStore(), nil)
 	c, subscriber := redistest.Dial(t, addr), redistest.Dial(t, addr)
 	subscriber.Do("subscribe", "c")
-	exchange(t, c, "multi; setrange n 5000000 v; publish c lost; exec", "+OK +QUEUED +QUEUED -EXECABORT")
-	exchange(t, c, "eval redis.call('publish','c','lost')redis.pcall('set','',1) 0; publish c end", "-ERR :1")
-	expectPushes(t, subscriber, "*3 message c end")
+	resptest.Exchange(t, c, "multi; setrange n 5000000 v; publish c lost; exec", "+OK +QUEUED +QUEUED -EXECABORT")
+	resptest.Exchange(t, c, "eval redis.call('publish','c','lost')redis.pcall('set','',1) 0; publish c end", "-ERR :1")
+	resptest.ExpectPushes(t, subscriber, "*3 message c end")
 }
 
 func TestAScriptThatIsTooLargeToCompileDiscardsItsTransaction(t *testing.T) {
 	c := withData("", nil)(t)
-	exchange(t, c, "multi; lpop q; eval --"+strings.Repeat("x", 1<<20)+" 0; exec; llen q", "+OK +QUEUED +QUEUED -EXECABORT :1")
+	resptest.Exchange(t, c, "multi; lpop q; eval --"+strings.Repeat("x", 1<<20)+" 0; exec; llen q", "+OK +QUEUED +QUEUED -EXECABORT :1")
 }
 
 func TestAStringThatGrowsAfterItsLengthWasReadCutsNoTransaction(t *testing.T) {
 	large := strings.Repeat("v", commands.MaxValueBytes)
 	for value, want := range map[string]string{large: "-EXECABORT :1", "short": "*2 job :6 :0"} {
-		m := newFakeStore()
+		m := resptest.NewStore()
 		var changed atomic.Bool
-		c := dialNew(t, intercepted{m, func(r *kvpb.Request) *kvpb.Response {
-			if txnOf(r) != nil && !changed.Swap(true) {
-				m.data.Put("s", value)
+		c := resptest.Dial(t, resptest.Intercept(m, func(r *kvpb.Request) *kvpb.Response {
+			if resptest.TxnOf(r) != nil && !changed.Swap(true) {
+				m.Data.Put("s", value)
 			}
 			return nil
-		}}, nil)
-		run(c, queuedJob)
-		exchange(t, c, "multi; lpop q; append s v; exec; llen q", "+OK +QUEUED +QUEUED "+want)
-		exchange(t, c, "multi; set n "+large+"; append n v; exec; exists n", "+OK +QUEUED +QUEUED -EXECABORT :0")
+		}), nil)
+		resptest.Run(c, queuedJob)
+		resptest.Exchange(t, c, "multi; lpop q; append s v; exec; llen q", "+OK +QUEUED +QUEUED "+want)
+		resptest.Exchange(t, c, "multi; set n "+large+"; append n v; exec; exists n", "+OK +QUEUED +QUEUED -EXECABORT :0")
 	}
 }
 
 func TestOtherErrorsDiscardNothing(t *testing.T) {
 	c := withData("; rpush q job", nil)(t)
-	exchange(t, c, "multi; lpop q; lrange s 0 -1; select 99; exec", "+OK +QUEUED +QUEUED +QUEUED *3 job -WRONGTYPE -ERR")
-	exchange(t, c, "eval redis.call('lpop','q')redis.call('lpop','s') 0; llen q", "-WRONGTYPE :0")
+	resptest.Exchange(t, c, "multi; lpop q; lrange s 0 -1; select 99; exec", "+OK +QUEUED +QUEUED +QUEUED *3 job -WRONGTYPE -ERR")
+	resptest.Exchange(t, c, "eval redis.call('lpop','q')redis.call('lpop','s') 0; llen q", "-WRONGTYPE :0")
 	// Without a write there is nothing to discard.
-	exchange(t, c, "multi; getbit s 40000000; get s; exec; eval redis.pcall('set','',1)return(7) 0", "+OK +QUEUED +QUEUED *2 -ERR 1 :7")
+	resptest.Exchange(t, c, "multi; getbit s 40000000; get s; exec; eval redis.pcall('set','',1)return(7) 0", "+OK +QUEUED +QUEUED *2 -ERR 1 :7")
 }

@@ -1,4 +1,4 @@
-package resp_test
+package commands_test
 
 import (
 	"testing"
@@ -6,6 +6,7 @@ import (
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
+	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
@@ -25,26 +26,26 @@ func sortGenerator() generator {
 }
 
 func TestSortKeepsTheOrderOfItsInputWhereNothingElseDecides(t *testing.T) {
-	c := dialNew(t, newFakeStore(), nil)
-	exchange(t, c, "rpush l c a d b; mset wc y wa y wb x; sort l by w* alpha", ":4 +OK *4 d b c a")
-	exchange(t, c, "zadd z 3 a 1 b 2 c; sort z by nosort; sort z by nosort desc limit 0 2", ":3 *3 b c a *2 a c")
-	exchange(t, c, "rpush long "+numbered("e", 5000)+"; sort long by nosort limit 4000 2; sort long alpha desc limit 0 1", ":5000 *2 e4000 e4001 *1 e999")
-	exchange(t, c, "command getkeys sort l get store store a store b", "*2 l b")
+	c := resptest.Dial(t, resptest.NewStore(), nil)
+	resptest.Exchange(t, c, "rpush l c a d b; mset wc y wa y wb x; sort l by w* alpha", ":4 +OK *4 d b c a")
+	resptest.Exchange(t, c, "zadd z 3 a 1 b 2 c; sort z by nosort; sort z by nosort desc limit 0 2", ":3 *3 b c a *2 a c")
+	resptest.Exchange(t, c, "rpush long "+resptest.Numbered("e", 5000)+"; sort long by nosort limit 4000 2; sort long alpha desc limit 0 1", ":5000 *2 e4000 e4001 *1 e999")
+	resptest.Exchange(t, c, "command getkeys sort l get store store a store b", "*2 l b")
 }
 
 func TestSortNeedsTheRightToReadEachDerivedKey(t *testing.T) {
-	store, g := newFakeStore(), guard.Open()
+	store, g := resptest.NewStore(), guard.Open()
 	g.Enforce(&pdpb.AccessPolicy{Revision: 1, Enabled: true, Users: []*pdpb.User{{
 		Name: access.DefaultUser, Anonymous: true,
 		Grants: []*pdpb.Grant{{Prefix: []byte("own"), Read: true, Write: true}, {Prefix: []byte("public"), Read: true}},
 	}}})
-	store.data.Put("public1", "shown")
-	store.data.Put("secret1", "hidden")
-	c := dialNew(t, store, func(c *resp.Config) { c.Guard = g })
-	exchange(t, c, "sadd own 1; sort own get public*", ":1 *1 shown")
+	store.Data.Put("public1", "shown")
+	store.Data.Put("secret1", "hidden")
+	c := resptest.Dial(t, store, func(c *resp.Config) { c.Guard = g })
+	resptest.Exchange(t, c, "sadd own 1; sort own get public*", ":1 *1 shown")
 	for _, denied := range []string{"get secret*", "by secret*", "get secret*->f", "get missing*", "get secret* store own2", "store public2"} {
-		exchange(t, c, "sort own "+denied, "-NOPERM")
-		exchange(t, c, "eval return(redis.call(unpack(ARGV))) 0 sort own "+denied, "-NOPERM")
+		resptest.Exchange(t, c, "sort own "+denied, "-NOPERM")
+		resptest.Exchange(t, c, "eval return(redis.call(unpack(ARGV))) 0 sort own "+denied, "-NOPERM")
 	}
-	exchange(t, c, "exists own2 public2", ":0")
+	resptest.Exchange(t, c, "exists own2 public2", ":0")
 }

@@ -1,4 +1,4 @@
-package resp_test
+package commands_test
 
 import (
 	"fmt"
@@ -9,6 +9,7 @@ import (
 	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
+	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 )
 
 // The sequences that compare database 0 with Redis also run in the other kinds of keyspaces, and in
@@ -19,22 +20,22 @@ func TestEveryKindOfKeyspaceMatchesRedis(t *testing.T) {
 	if testing.Short() {
 		seeds = 1
 	}
-	for n, k := range []keyspace.Keyspace{{DB: 5}, shop.Database(0), wiki.Database(3)} {
+	for n, k := range []keyspace.Keyspace{{DB: 5}, resptest.Shop.Database(0), resptest.Wiki.Database(3)} {
 		t.Run(string(k.Prefix()), func(t *testing.T) {
-			store := newFakeStore()
-			_, addr := serve(t, store, func(c *resp.Config) { c.Guard, c.Namespace = guardWithNamespaces(), k.Namespace.Name })
+			store := resptest.NewStore()
+			_, addr := resptest.Serve(t, store, func(c *resp.Config) { c.Guard, c.Namespace = resptest.GuardWithNamespaces(), k.Namespace.Name })
 			for seed := range uint64(seeds) {
 				for i, steps := range sequencesOf(10*seed + uint64(n)) {
 					theirs, ours := redistest.Dial(t, redis), redistest.Dial(t, addr)
 					for _, c := range []*redistest.Conn{theirs, ours} {
-						run(c, fmt.Sprintf("hello %d; flushall; select %d", 2+seed%2, k.DB))
+						resptest.Run(c, fmt.Sprintf("hello %d; flushall; select %d", 2+seed%2, k.DB))
 					}
 					if steps = redistest.InDatabase(k.DB, steps); (i+n+int(seed))%2 == 0 || k.Namespace.OneShard() && seed == 0 {
 						redistest.RunPipelined(t, theirs, ours, steps)
 					} else {
 						redistest.Run(t, theirs, ours, steps)
 					}
-					expectOnlyKeysOf(t, store, k.Namespace)
+					resptest.ExpectOnlyKeysOf(t, store, k.Namespace)
 				}
 			}
 		})
@@ -47,7 +48,7 @@ func sequencesOf(seed uint64) [][]redistest.Step {
 	}
 	for _, name := range slices.Sorted(maps.Keys(generators)) {
 		g := generators[name]()
-		all = append(all, redistest.ThreeWays(seed, 120, g.keys, g.draw, notInScriptsOfRedis70...))
+		all = append(all, redistest.ThreeWays(seed, 120, g.keys, g.draw, resptest.NotInScriptsOfRedis70...))
 	}
 	return all
 }

@@ -1,4 +1,4 @@
-package resp_test
+package commands_test
 
 import (
 	"fmt"
@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 )
 
 var sortedSetKeys = []string{"z1", "z2", "z3", "{t}z"}
@@ -70,8 +71,8 @@ func sortedSetAlgebraGenerator() generator {
 
 // Redis 7.0 lacks WITHSCORE, and writes 0.1 with 17 digits.
 func TestRanksWithScoresAreAsInRedis72(t *testing.T) {
-	c := dialNew(t, newFakeStore(), nil)
-	exchange(t, c, "zadd z 0.1 a 2 b", ":2")
+	c := resptest.Dial(t, resptest.NewStore(), nil)
+	resptest.Exchange(t, c, "zadd z 0.1 a 2 b", ":2")
 	for _, step := range [][2]string{
 		{"zrank z a withscore", "*2\r\n:0\r\n$3\r\n0.1\r\n"},
 		{"zrank z c withscore", "*-1\r\n"},
@@ -96,32 +97,32 @@ func scoredMembers(prefix string, n int) string {
 }
 
 func TestAlgebraReadsLittleOfALargeSortedSet(t *testing.T) {
-	store := newFakeStore()
+	store := resptest.NewStore()
 	var received atomic.Int64
-	c := dialNew(t, intercepted{store, func(r *kvpb.Request) *kvpb.Response {
-		response := store.do(r)
+	c := resptest.Dial(t, resptest.Intercept(store, func(r *kvpb.Request) *kvpb.Response {
+		response := store.Do(r)
 		received.Add(int64(response.SizeVT()))
 		return response
-	}}, nil)
-	exchange(t, c, "zadd large"+scoredMembers("m", 10_000)+"; sadd small m7 other", ":10000 :2")
+	}), nil)
+	resptest.Exchange(t, c, "zadd large"+scoredMembers("m", 10_000)+"; sadd small m7 other", ":10000 :2")
 	for command, want := range map[string]string{
 		"zinter 2 large small withscores": "*2 m7 8", "zdiff 2 small large": "*1 other", "zinterstore both 2 large small": ":1",
 		"zintercard 3 large missing small": ":0", "zrangestore part large 5000 5002": ":3",
 	} {
 		received.Store(0)
-		exchange(t, c, command, want)
+		resptest.Exchange(t, c, command, want)
 		if n := received.Load(); n == 0 || n > 20<<10 {
 			t.Errorf("%s has read %d bytes", command, n)
 		}
 	}
-	exchange(t, c, "zunionstore all 2 large small; zscore all m7; zintercard 2 all large; zintercard 2 all large limit 5000; zdiff 2 all large",
+	resptest.Exchange(t, c, "zunionstore all 2 large small; zscore all m7; zintercard 2 all large; zintercard 2 all large limit 5000; zdiff 2 all large",
 		":10001 8 :10000 :5000 *1 other")
 }
 
 func TestASortedResultAboveTheLimitChangesNothing(t *testing.T) {
-	c := dialNew(t, newFakeStore(), nil)
+	c := resptest.Dial(t, resptest.NewStore(), nil)
 	for _, key := range []string{"a", "b"} {
-		exchange(t, c, "zadd "+key+scoredMembers(strings.Repeat(key, 60_000), 75), ":75")
+		resptest.Exchange(t, c, "zadd "+key+scoredMembers(strings.Repeat(key, 60_000), 75), ":75")
 	}
-	exchange(t, c, "set result old; zunionstore result 2 a b; get result", "+OK -ERR old")
+	resptest.Exchange(t, c, "set result old; zunionstore result 2 a b; get result", "+OK -ERR old")
 }

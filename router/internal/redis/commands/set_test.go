@@ -1,4 +1,4 @@
-package resp_test
+package commands_test
 
 import (
 	"strings"
@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 )
 
 func setGenerator() generator {
@@ -24,31 +25,31 @@ func setGenerator() generator {
 }
 
 func TestSetAlgebraReadsLittleOfALargeSet(t *testing.T) {
-	store := newFakeStore()
+	store := resptest.NewStore()
 	var received atomic.Int64
-	c := dialNew(t, intercepted{store, func(r *kvpb.Request) *kvpb.Response {
-		response := store.do(r)
+	c := resptest.Dial(t, resptest.Intercept(store, func(r *kvpb.Request) *kvpb.Response {
+		response := store.Do(r)
 		received.Add(int64(response.SizeVT()))
 		return response
-	}}, nil)
-	exchange(t, c, "sadd large "+numbered("member", 20_000)+"; sadd small member7 other", ":20000 :2")
+	}), nil)
+	resptest.Exchange(t, c, "sadd large "+resptest.Numbered("member", 20_000)+"; sadd small member7 other", ":20000 :2")
 	for command, want := range map[string]string{
 		"sinter large small": "*1 member7", "sdiff small large": "*1 other", "sinterstore both large small": ":1",
 		"sintercard 3 large missing small": ":0",
 	} {
 		received.Store(0)
-		exchange(t, c, command, want)
+		resptest.Exchange(t, c, command, want)
 		if n := received.Load(); n == 0 || n > 20<<10 {
 			t.Errorf("%s has read %d bytes", command, n)
 		}
 	}
-	exchange(t, c, "sunionstore all large small; sintercard 2 all large; sintercard 2 all large limit 3000; sdiff all large", ":20001 :20000 :3000 *1 other")
+	resptest.Exchange(t, c, "sunionstore all large small; sintercard 2 all large; sintercard 2 all large limit 3000; sdiff all large", ":20001 :20000 :3000 *1 other")
 }
 
 func TestSetResultsAboveTheLimitChangeNothing(t *testing.T) {
-	c := dialNew(t, newFakeStore(), nil)
+	c := resptest.Dial(t, resptest.NewStore(), nil)
 	for _, key := range []string{"a", "b"} {
-		exchange(t, c, "sadd "+key+" "+numbered(strings.Repeat(key, 60_000), 75), ":75")
+		resptest.Exchange(t, c, "sadd "+key+" "+resptest.Numbered(strings.Repeat(key, 60_000), 75), ":75")
 	}
-	exchange(t, c, "set result old; sunionstore result a b; sunion a b; get result", "+OK -ERR -ERR old")
+	resptest.Exchange(t, c, "set result old; sunionstore result a b; sunion a b; get result", "+OK -ERR -ERR old")
 }

@@ -1,9 +1,11 @@
-package resp_test
+package commands_test
 
 import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 )
 
 // Replies that are random are compared where the count leaves no choice.
@@ -23,8 +25,8 @@ func hashGenerator() generator {
 }
 
 func TestHashIncrementsStayInRange(t *testing.T) {
-	c := dialNew(t, newFakeStore(), nil)
-	exchange(t, c, "hset h max 9223372036854775807 inf inf huge 1e4932", ":3")
+	c := resptest.Dial(t, resptest.NewStore(), nil)
+	resptest.Exchange(t, c, "hset h max 9223372036854775807 inf inf huge 1e4932", ":3")
 	for command, want := range map[string]string{
 		"hincrby h max 1":            "increment or decrement would overflow",
 		"hincrbyfloat h max inf":     "value is NaN or Infinity",
@@ -39,12 +41,12 @@ func TestHashIncrementsStayInRange(t *testing.T) {
 }
 
 func TestHScanCursorWorksOnAnotherRouter(t *testing.T) {
-	store := newFakeStore()
-	first, second := dialNew(t, store, nil), dialNew(t, store, nil)
-	exchange(t, first, "hset h "+numbered("f", 1000), ":500")
+	store := resptest.NewStore()
+	first, second := resptest.Dial(t, store, nil), resptest.Dial(t, store, nil)
+	resptest.Exchange(t, first, "hset h "+resptest.Numbered("f", 1000), ":500")
 	fields, steps := map[string]int{}, 0
 	for cursor := "0"; cursor != "0" || steps == 0; steps++ {
-		words := strings.Fields(briefReplies(first.Do("hscan", "h", cursor, "count", "50", "match", "f*0")))
+		words := strings.Fields(resptest.Brief(first.Do("hscan", "h", cursor, "count", "50", "match", "f*0")))
 		cursor = words[1]
 		for i := 3; i < len(words); i += 2 {
 			fields[words[i]]++

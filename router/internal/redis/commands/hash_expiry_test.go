@@ -1,4 +1,4 @@
-package resp_test
+package commands_test
 
 import (
 	"fmt"
@@ -7,10 +7,8 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
+	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 )
-
-// fieldExpiryCommands have a test of their own, because Redis has them only since 7.4 or 8.0.
-var fieldExpiryCommands = strings.Fields("hexpire hpexpire hexpireat hpexpireat hpersist httl hpttl hexpiretime hpexpiretime hsetex hgetex hgetdel")
 
 // The times are absolute or zero, so that no reply depends on a clock.
 func TestExpiryOfFieldsEqualsThatOfRedis(t *testing.T) {
@@ -18,7 +16,7 @@ func TestExpiryOfFieldsEqualsThatOfRedis(t *testing.T) {
 	if strings.HasPrefix(redistest.Dial(t, redis).Do("httl", "h", "fields", "1", "f"), "-") {
 		t.Skip("the redis-server in PATH is older than 7.4")
 	}
-	_, addr := serve(t, newFakeStore(), nil)
+	_, addr := resptest.Serve(t, resptest.NewStore(), nil)
 	keys := []string{"h1", "h2", "{t}h"}
 	draw := formsOf(`hset K F 1 F 2; hset K F 1 F 2; hsetnx K F 3; hdel K F; hincrby K F 1; hlen K; hmget K F...; exists K; copy K K replace; rename K K
 		hexpireat K SECONDS FIELDS; hexpireat K SECONDS IF FIELDS; hpexpireat K MS FIELDS; hpexpireat K MS IF FIELDS; hexpire K 0 IF FIELDS; hpexpire K 0 FIELDS
@@ -41,8 +39,8 @@ func TestAnExpiredFieldIsAbsentForEveryCommand(t *testing.T) {
 		"hsetex h fnx fields 1 a 1": ":1", "hsetex h fxx keepttl fields 1 a 1": ":0", "hsetex all xx fields 1 a 1": ":0",
 		"hgetex h persist fields 1 a": "*1\r\n$-1", "hgetdel h fields 1 a": "*1\r\n$-1",
 	} {
-		store := newFakeStore()
-		c := dialNew(t, store, nil)
+		store := resptest.NewStore()
+		c := resptest.Dial(t, store, nil)
 		for _, key := range []string{"h", "all"} {
 			c.Do("hset", key, "a", "7")
 			c.Do("hexpire", key, "3600", "fields", "1", "a")
@@ -52,9 +50,9 @@ func TestAnExpiredFieldIsAbsentForEveryCommand(t *testing.T) {
 		if _, err := fmt.Sscanf(c.Do("httl", "h", "fields", "1", "a"), "*1\r\n:%d", &ttl); err != nil || ttl < 3000 || ttl > 3600 {
 			t.Fatalf("the TTL is %d, %v", ttl, err)
 		}
-		store.mu.Lock()
-		store.skew += 2 * time.Hour
-		store.mu.Unlock()
+		store.Mu.Lock()
+		store.Skew += 2 * time.Hour
+		store.Mu.Unlock()
 		if got := c.Do(strings.Fields(command)...); got != want+"\r\n" {
 			t.Errorf("%s: got %q, want %q", command, got, want)
 		}

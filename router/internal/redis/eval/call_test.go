@@ -1,4 +1,4 @@
-package resp_test
+package eval_test
 
 import (
 	"context"
@@ -12,61 +12,27 @@ import (
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
+	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 	"github.com/miruvor/miruvor/router/routing/transact"
 )
-
-const increment = "return(redis.call('incr',KEYS[1]))"
-
-func isCommit(r *kvpb.Request) bool { return txnOf(r) != nil }
-
-// inOneRound sends each pipeline on its own connection, in order, while the queue of tag t is
-// blocked. It returns the last reply to each, and the number of commits.
-func inOneRound(t *testing.T, m *fakeStore, pipelines ...string) (last []string, commits int64) {
-	t.Helper()
-	blocked, open := make(chan struct{}), make(chan struct{})
-	s, addr := serve(t, intercepted{m, func(r *kvpb.Request) *kvpb.Response {
-		if string(r.GetGet().GetKey()) == "{t}gate" {
-			close(blocked)
-			<-open
-		}
-		return nil
-	}}, func(c *resp.Config) { c.RetryTime = time.Minute })
-	redistest.Dial(t, addr).Send(script("eval return(1) 1 {t}gate"))
-	<-blocked
-	var conns []*redistest.Conn
-	for i, commands := range pipelines {
-		conns = append(conns, redistest.Dial(t, addr))
-		conns[i].Send(script(commands))
-		waittest.Until(t, "the script is queued", func() bool { return s.Jobs() == i+2 })
-	}
-	close(open)
-	for i, c := range conns {
-		for range strings.Count(pipelines[i], "; ") {
-			c.Answer()
-		}
-		last = append(last, strings.Fields(c.Answer())[0])
-	}
-	waittest.Until(t, "all memory is released", func() bool { return s.Held() == 0 })
-	return last, s.Commits()
-}
 
 func TestScriptsThatWaitForOneKeyShareCommits(t *testing.T) {
 	var calls, want []string
 	for i := range 32 {
-		calls, want = append(calls, "eval "+increment+" 1 {t}a"), append(want, fmt.Sprint(":", i+1))
+		calls, want = append(calls, "eval "+resptest.Increment+" 1 {t}a"), append(want, fmt.Sprint(":", i+1))
 	}
-	if got, commits := inOneRound(t, newFakeStore(), calls...); fmt.Sprint(got) != fmt.Sprint(want) || commits > 16 {
+	if got, commits := resptest.InOneRound(t, resptest.NewStore(), calls...); fmt.Sprint(got) != fmt.Sprint(want) || commits > 16 {
 		t.Errorf("%v in %d commits", got, commits)
 	}
 }
 
 // The cluster's level is too low for several tags and many keys.
 func TestScriptsOfOneRoundFailAlone(t *testing.T) {
-	m := newFakeStore()
-	m.old.Store(true)
-	m.data.Put("{t}a", "0")
-	const count, large = "eval " + increment + " 1 {t}a", "eval return(redis.call('setrange',KEYS[1],2999999,'x')) 1 "
-	got, _ := inOneRound(t, m, count,
+	m := resptest.NewStore()
+	m.Old.Store(true)
+	m.Data.Put("{t}a", "0")
+	const count, large = "eval " + resptest.Increment + " 1 {t}a", "eval return(redis.call('setrange',KEYS[1],2999999,'x')) 1 "
+	got, _ := resptest.InOneRound(t, m, count,
 		"eval redis.call('incr',KEYS[1])redis.pcall('get','other') 1 {t}a",
 		"watch {t}a; multi; "+count+"; exec",
 		"eval for--[[]]i=1,(501)do--[[]]redis.call('incr',KEYS[1])redis.call('incr','{t}'..i)end 1 {t}a",
@@ -77,42 +43,42 @@ func TestScriptsOfOneRoundFailAlone(t *testing.T) {
 }
 
 func TestAScriptRunsAgainAfterAConflict(t *testing.T) {
-	m := newFakeStore()
+	m := resptest.NewStore()
 	var conflicts atomic.Int64
-	c := dialNew(t, intercepted{m, func(r *kvpb.Request) *kvpb.Response {
-		if isCommit(r) && conflicts.Add(-1) >= 0 {
-			m.data.Put("a", "10")
+	c := resptest.Dial(t, resptest.Intercept(m, func(r *kvpb.Request) *kvpb.Response {
+		if resptest.IsCommit(r) && conflicts.Add(-1) >= 0 {
+			m.Data.Put("a", "10")
 		}
 		return nil
-	}}, func(c *resp.Config) { c.RetryTime = time.Millisecond })
+	}), func(c *resp.Config) { c.RetryTime = time.Millisecond })
 	conflicts.Store(2)
-	exchange(t, c, "eval "+increment+" 1 a; get a", ":11 11")
+	resptest.Exchange(t, c, "eval "+resptest.Increment+" 1 a; get a", ":11 11")
 	conflicts.Store(1 << 60)
-	exchange(t, c, "eval "+increment+" 1 a; get a", "-TRYAGAIN 10")
+	resptest.Exchange(t, c, "eval "+resptest.Increment+" 1 a; get a", "-TRYAGAIN 10")
 }
 
 func TestAScriptThatOnlyReadsSeesOneMoment(t *testing.T) {
-	m := newFakeStore()
-	c := dialNew(t, intercepted{m, func(r *kvpb.Request) *kvpb.Response {
+	m := resptest.NewStore()
+	c := resptest.Dial(t, resptest.Intercept(m, func(r *kvpb.Request) *kvpb.Response {
 		if string(r.GetGet().GetKey()) == "{t}b" {
-			m.data.Put("{t}a", "new")
-			m.data.Put("{t}b", "new")
+			m.Data.Put("{t}a", "new")
+			m.Data.Put("{t}b", "new")
 		}
 		return nil
-	}}, nil)
-	exchange(t, c, "eval_ro return(redis.call('mget','{t}a','{t}b')) 0", "*2 new new")
+	}), nil)
+	resptest.Exchange(t, c, "eval_ro return(redis.call('mget','{t}a','{t}b')) 0", "*2 new new")
 }
 
 func TestAScriptIsNotRepeatedAfterAnUnknownOutcome(t *testing.T) {
-	m := newFakeStore()
-	c := dialNew(t, intercepted{m, func(r *kvpb.Request) *kvpb.Response {
-		if !isCommit(r) {
+	m := resptest.NewStore()
+	c := resptest.Dial(t, resptest.Intercept(m, func(r *kvpb.Request) *kvpb.Response {
+		if !resptest.IsCommit(r) {
 			return nil
 		}
 		m.StartInternal(r, transact.Options{}, func(*kvpb.Response) {})
-		return refuse(kvpb.Reason_REASON_DEADLINE_PASSED, "")
-	}}, nil)
-	exchange(t, c, "eval "+increment+" 1 a; get a", "-UNKNOWN 1")
+		return resptest.Refuse(kvpb.Reason_REASON_DEADLINE_PASSED, "")
+	}), nil)
+	resptest.Exchange(t, c, "eval "+resptest.Increment+" 1 a; get a", "-UNKNOWN 1")
 }
 
 // Another router is sent a plain write before each commit, which waits a while for its reply.
@@ -120,9 +86,9 @@ func TestPlainWritesYieldToAScriptThatKeepsConflicting(t *testing.T) {
 	const writes = 20
 	send, answered := make(chan struct{}, writes), make(chan struct{}, writes)
 	var commits atomic.Int64
-	m, peers := newFakeStore(), newMesh(t, 2)
-	c := peers[0].dial(t, intercepted{m, func(r *kvpb.Request) *kvpb.Response {
-		if isCommit(r) && commits.Add(1) <= writes {
+	m, peers := resptest.NewStore(), resptest.NewMesh(t, 2)
+	c := dialPeer(t, peers[0], resptest.Intercept(m, func(r *kvpb.Request) *kvpb.Response {
+		if resptest.IsCommit(r) && commits.Add(1) <= writes {
 			send <- struct{}{}
 			select {
 			case <-answered:
@@ -130,8 +96,8 @@ func TestPlainWritesYieldToAScriptThatKeepsConflicting(t *testing.T) {
 			}
 		}
 		return nil
-	}}, time.Hour)
-	plain, ended := peers[1].dial(t, m, time.Hour), make(chan struct{})
+	}), time.Hour)
+	plain, ended := dialPeer(t, peers[1], m, time.Hour), make(chan struct{})
 	go func() {
 		defer close(ended)
 		for range send {
@@ -139,7 +105,7 @@ func TestPlainWritesYieldToAScriptThatKeepsConflicting(t *testing.T) {
 			answered <- struct{}{}
 		}
 	}()
-	got := c.Do("eval", increment, "1", "a")
+	got := c.Do("eval", resptest.Increment, "1", "a")
 	close(send)
 	<-ended
 	if got[0] != ':' || commits.Load() > writes {
@@ -153,13 +119,13 @@ func TestScriptsThatWaitForAShardLeaveRoomForOthers(t *testing.T) {
 	var waiting atomic.Int64
 	outage, end := context.WithCancel(t.Context())
 	defer end()
-	_, addr := serve(t, intercepted{newFakeStore(), func(r *kvpb.Request) *kvpb.Response {
+	_, addr := resptest.Serve(t, resptest.Intercept(resptest.NewStore(), func(r *kvpb.Request) *kvpb.Response {
 		if strings.HasSuffix(string(r.GetGet().GetKey()), "undeclared") {
 			waiting.Add(1)
 			<-outage.Done()
 		}
 		return nil
-	}}, func(c *resp.Config) { c.RetryTime = time.Minute })
+	}), func(c *resp.Config) { c.RetryTime = time.Minute })
 	conns := make([]*redistest.Conn, scripts)
 	for i := range conns {
 		conns[i] = redistest.Dial(t, addr)
@@ -168,7 +134,7 @@ func TestScriptsThatWaitForAShardLeaveRoomForOthers(t *testing.T) {
 		c.Send(redistest.Encode("eval", "return redis.call('incr', KEYS[1]) + redis.call('incr', KEYS[1] .. 'undeclared')", "1", fmt.Sprintf("{%d}", i)))
 	}
 	waittest.Until(t, "all scripts wait", func() bool { return waiting.Load() == scripts })
-	exchange(t, redistest.Dial(t, addr), "eval "+increment+" 1 a", ":1")
+	resptest.Exchange(t, redistest.Dial(t, addr), "eval "+resptest.Increment+" 1 a", ":1")
 	end()
 	for _, c := range conns {
 		if got := c.Answer(); got != ":2\r\n" && !strings.Contains(got, "time limit") { // on a busy machine
@@ -178,19 +144,19 @@ func TestScriptsThatWaitForAShardLeaveRoomForOthers(t *testing.T) {
 }
 
 func TestScriptKillDiscardsTheWrites(t *testing.T) {
-	_, addr := serve(t, newFakeStore(), nil)
+	_, addr := resptest.Serve(t, resptest.NewStore(), nil)
 	stuck, other := redistest.Dial(t, addr), redistest.Dial(t, addr)
 	stuck.Send(redistest.Encode("eval", "redis.call('set', KEYS[1], 1) while true do end", "1", "a"))
 	waittest.Until(t, "the script is killed", func() bool { return other.Do("script", "kill") == "+OK\r\n" })
 	if got := stuck.Answer(); !strings.Contains(got, "killed") {
 		t.Error(got)
 	}
-	exchange(t, other, "get a; script kill", "$-1 -NOTBUSY")
+	resptest.Exchange(t, other, "get a; script kill", "$-1 -NOTBUSY")
 }
 
 func TestScriptsOfASmallRouterGetLessMemory(t *testing.T) {
 	for held, want := range map[int64]string{32 << 20: "memory limit of 16 MiB", 256 << 20: ":25000000"} {
-		c := dialNew(t, newFakeStore(), func(c *resp.Config) { c.MaxHeldBytes = held })
+		c := resptest.Dial(t, resptest.NewStore(), func(c *resp.Config) { c.MaxHeldBytes = held })
 		if got := c.Do("eval", "return #string.rep('x', 25e6)", "0"); !strings.Contains(got, want) {
 			t.Errorf("with a budget of %d: %q, want %q", held, got, want)
 		}
@@ -198,7 +164,7 @@ func TestScriptsOfASmallRouterGetLessMemory(t *testing.T) {
 }
 
 func TestAScriptNamesItsUnknownCommand(t *testing.T) {
-	c := dialNew(t, newFakeStore(), nil)
+	c := resptest.Dial(t, resptest.NewStore(), nil)
 	for args, name := range map[string]string{`'GEOPOS', 'a', 'b'`: `"GEOPOS"`, `'config', 'rewrite'`: `"config rewrite"`, `'a\r\n'`: `"a\r\n"`} {
 		if got := c.Do("eval", "redis.call("+args+")", "0"); !strings.HasPrefix(got, "-ERR Unknown Redis command called from script: "+name) {
 			t.Errorf("%s: %q", args, got)
@@ -208,8 +174,24 @@ func TestAScriptNamesItsUnknownCommand(t *testing.T) {
 
 // Redis 7.0 refuses it.
 func TestAScriptMayCallWait(t *testing.T) {
-	c := dialNew(t, newFakeStore(), nil)
+	c := resptest.Dial(t, resptest.NewStore(), nil)
 	if got, want := c.Do("eval", "return redis.call('wait', 1, 0)", "0"), c.Do("wait", "1", "0"); got != want || got[0] != ':' {
 		t.Errorf("%q in a script, %q outside", got, want)
+	}
+}
+
+// BenchmarkRateLimiter includes the client and the fake store.
+func BenchmarkRateLimiter(b *testing.B) {
+	const source = `local count = redis.call('INCR', KEYS[1])
+		if count == 1 then redis.call('PEXPIRE', KEYS[1], ARGV[1]) end
+		return {count, redis.call('PTTL', KEYS[1])}`
+	_, addr := resptest.Serve(b, resptest.NewStore(), nil)
+	c := redistest.Dial(b, addr)
+	sha := strings.Fields(c.Do("script", "load", source))[1]
+	b.ReportAllocs()
+	for b.Loop() {
+		if got := c.Do("evalsha", sha, "1", "user:1", "86400000"); got[0] != '*' {
+			b.Fatal(got)
+		}
 	}
 }

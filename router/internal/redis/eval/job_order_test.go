@@ -1,4 +1,4 @@
-package resp_test
+package eval_test
 
 import (
 	"fmt"
@@ -9,22 +9,23 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 )
 
 // incrementArgs declares one key, and uses the one in its argument too.
 const incrementArgs = "if(ARGV[1])then--[[]]redis.call('incr',ARGV[1])end--[[]]return(redis.call('incr',KEYS[1]))"
 
 func TestAScriptThatMayLeaveItsTagKeepsItsPlaceInAPipeline(t *testing.T) {
-	c := dialNew(t, intercepted{newFakeStore(), func(r *kvpb.Request) *kvpb.Response {
+	c := resptest.Dial(t, resptest.Intercept(resptest.NewStore(), func(r *kvpb.Request) *kvpb.Response {
 		if string(r.GetGet().GetKey()) == "slow" {
 			time.Sleep(20 * time.Millisecond) // lets concurrent requests overtake this one
 		}
 		return nil
-	}}, nil)
+	}), nil)
 	for i := range 2 { // it has never run, and then it is known to leave
-		exchange(t, c, "set b 10; eval "+incrementArgs+" 1 slow b; get b", fmt.Sprintf("+OK :%d 11", i+1))
+		resptest.Exchange(t, c, "set b 10; eval "+incrementArgs+" 1 slow b; get b", fmt.Sprintf("+OK :%d 11", i+1))
 	}
-	exchange(t, c, "eval "+incrementArgs+" 1 slow b; eval "+incrementArgs+" 1 b; rename b c; get c", ":3 :13 +OK 13")
+	resptest.Exchange(t, c, "eval "+incrementArgs+" 1 slow b; eval "+incrementArgs+" 1 b; rename b c; get c", ":3 :13 +OK 13")
 }
 
 func TestAScriptThatLeavesItsTagUnexpectedlyIsNeverOutOfOrder(t *testing.T) {
@@ -37,18 +38,18 @@ func TestAScriptThatLeavesItsTagUnexpectedlyIsNeverOutOfOrder(t *testing.T) {
 	} {
 		var writes atomic.Int64
 		overtaken := make(chan struct{})
-		c := dialNew(t, intercepted{newFakeStore(), func(r *kvpb.Request) *kvpb.Response {
+		c := resptest.Dial(t, resptest.Intercept(resptest.NewStore(), func(r *kvpb.Request) *kvpb.Response {
 			if string(r.GetGet().GetKey()) == "slow" {
 				<-overtaken
 			} else if r.GetGet() == nil && writes.Add(1) == 2 { // the first of the pipeline
 				close(overtaken)
 			}
 			return nil
-		}}, nil)
-		exchange(t, c, call+"a", ":1") // so far it keeps to its tag
-		exchange(t, c, pipeline, want)
-		exchange(t, c, "del slow", fmt.Sprint(":", 1-strings.Count(want, "TRYAGAIN")))
-		exchange(t, c, call+"slow b; set b 20; get b", ":1 +OK 20")
+		}), nil)
+		resptest.Exchange(t, c, call+"a", ":1") // so far it keeps to its tag
+		resptest.Exchange(t, c, pipeline, want)
+		resptest.Exchange(t, c, "del slow", fmt.Sprint(":", 1-strings.Count(want, "TRYAGAIN")))
+		resptest.Exchange(t, c, call+"slow b; set b 20; get b", ":1 +OK 20")
 	}
 }
 
@@ -57,25 +58,25 @@ func TestScriptsThatKeepToTheirTagsRunConcurrently(t *testing.T) {
 	const calls = 10
 	var commits sync.WaitGroup
 	commits.Add(calls)
-	c := dialNew(t, intercepted{newFakeStore(), func(r *kvpb.Request) *kvpb.Response {
+	c := resptest.Dial(t, resptest.Intercept(resptest.NewStore(), func(r *kvpb.Request) *kvpb.Response {
 		switch {
 		case r.GetLargeTxn() != nil:
-			return refuse(kvpb.Reason_REASON_FAULT, "a commit over several tags")
-		case isCommit(r) && string(r.GetTxn().Compare[0].Key) != "first":
+			return resptest.Refuse(kvpb.Reason_REASON_FAULT, "a commit over several tags")
+		case resptest.IsCommit(r) && string(r.GetTxn().Compare[0].Key) != "first":
 			commits.Done()
 			commits.Wait()
 		}
 		return nil
-	}}, nil)
-	pipeline := "eval " + increment + " 1 first"
+	}), nil)
+	pipeline := "eval " + resptest.Increment + " 1 first"
 	for i := range calls {
-		pipeline += fmt.Sprintf("; eval %s 1 k%d", increment, i)
+		pipeline += fmt.Sprintf("; eval %s 1 k%d", resptest.Increment, i)
 	}
-	exchange(t, c, pipeline, strings.TrimSpace(strings.Repeat(":1 ", calls+1)))
+	resptest.Exchange(t, c, pipeline, strings.TrimSpace(strings.Repeat(":1 ", calls+1)))
 }
 
 func TestAScriptMayUseThousandsOfKeysWithoutTags(t *testing.T) {
-	c := dialNew(t, newFakeStore(), nil)
+	c := resptest.Dial(t, resptest.NewStore(), nil)
 	const fill = "for i = 1, tonumber(ARGV[1]) do redis.call('set', 'k' .. i, i) end return redis.call('exists', 'k1', 'k2')"
 	if got := c.Do("eval", fill, "0", "16385"); !strings.Contains(got, "more than 16384 keys") || c.Do("dbsize") != ":0\r\n" {
 		t.Errorf("%q", got)
@@ -90,13 +91,13 @@ func TestACommandOfAScriptReadsItsKeysInOneStep(t *testing.T) {
 	for command, want := range map[string]string{"'exists','a','b','c'": ":0", "'del','a','b','c'": ":0", "'msetnx','a',1,'b',1,'c',1": ":1"} {
 		var reads sync.WaitGroup
 		reads.Add(3)
-		c := dialNew(t, intercepted{newFakeStore(), func(r *kvpb.Request) *kvpb.Response {
+		c := resptest.Dial(t, resptest.Intercept(resptest.NewStore(), func(r *kvpb.Request) *kvpb.Response {
 			if get := r.GetGet(); get != nil && string(get.Key) != "d" {
 				reads.Done()
 				reads.Wait()
 			}
 			return nil
-		}}, nil)
-		exchange(t, c, "eval return(redis.call("+command+")) 1 d", want)
+		}), nil)
+		resptest.Exchange(t, c, "eval return(redis.call("+command+")) 1 d", want)
 	}
 }

@@ -1,4 +1,4 @@
-package resp_test
+package commands_test
 
 import (
 	"strconv"
@@ -6,18 +6,19 @@ import (
 	"testing"
 
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
+	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 )
 
 func hyperLogLogGenerator() generator {
 	keys := []string{"p1", "p2", "{t}p"}
 	return generator{keys, formsOf("pfadd K; pfadd K E...; pfadd K E...; pfcount K; pfcount K...; pfmerge K...; sadd K E", map[string][]string{
-		"K": keys, "E": append(strings.Fields(numbered("element:", 30)), "''"),
+		"K": keys, "E": append(strings.Fields(resptest.Numbered("element:", 30)), "''"),
 	})}
 }
 
 // The sizes cover the sparse encoding, the change to the dense one, and full registers.
 func TestHyperLogLogsMoveBetweenRedisAndHere(t *testing.T) {
-	theirs, ours := redistest.Dial(t, redistest.Redis(t)), dialNew(t, newFakeStore(), nil)
+	theirs, ours := redistest.Dial(t, redistest.Redis(t)), resptest.Dial(t, resptest.NewStore(), nil)
 	both := func(args ...string) {
 		t.Helper()
 		if want, got := theirs.Do(args...), ours.Do(args...); got != want {
@@ -30,7 +31,7 @@ func TestHyperLogLogsMoveBetweenRedisAndHere(t *testing.T) {
 	}
 	for _, size := range []int{0, 1, 100, 1000, 2500, 80_000} {
 		key := strconv.Itoa(size)
-		both(strings.Fields("pfadd " + key + " " + numbered(key, size))...)
+		both(strings.Fields("pfadd " + key + " " + resptest.Numbered(key, size))...)
 		both("strlen", key)
 		both("pfcount", key)
 		ours.Do("set", "moved", value(theirs, key))

@@ -1,4 +1,4 @@
-package resp_test
+package commands_test
 
 import (
 	"fmt"
@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
+	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 )
 
 // streamForms are commands with placeholders in capitals; see streamDrawer.fill. A form that stands
@@ -97,19 +98,19 @@ func streamGenerator() generator {
 }
 
 func TestBadStreamArgumentsMatchRedis(t *testing.T) {
-	theirs, ours := redistest.Dial(t, redistest.Redis(t)), dialNew(t, newFakeStore(), nil)
+	theirs, ours := redistest.Dial(t, redistest.Redis(t)), resptest.Dial(t, resptest.NewStore(), nil)
 	const last = "18446744073709551615"
 	for command := range strings.SplitSeq("xread block -1 streams s 0; xread block 0.5 streams s 0; "+
 		"xgroup other s; xinfo other s; xadd s 5 f v; xsetid s 4; xsetid s x; xadd s 5-"+last+" f v; xadd s "+last+"-"+last+" f v; xadd s * f v; "+
 		"xread streams s "+last+"-"+last+"; xgroup create s g 0 mkstream mkstream mkstream mkstream; xread block 1 streams s $", "; ") {
 		redistest.Run(t, theirs, ours, []redistest.Step{{Args: strings.Fields(command)}})
 	}
-	exchange(t, ours, "xadd t 5 f v; xdel t 5; xsetid t 4; xsetid t 5", "5-0 :1 -ERR +OK")
+	resptest.Exchange(t, ours, "xadd t 5 f v; xdel t 5; xsetid t 4; xsetid t 5", "5-0 :1 -ERR +OK")
 }
 
 // The numbers are those of Redis 7.2; Redis 7.0 has others.
 func TestLagIsKnownUnlessAnEntryAheadWasDeleted(t *testing.T) {
-	c := dialNew(t, newFakeStore(), nil)
+	c := resptest.Dial(t, resptest.NewStore(), nil)
 	for _, step := range [][2]string{
 		{"xgroup create s g $ mkstream", "$-1 lag :0"},
 		{"xadd s 1 f v; xadd s 2 f v; xadd s 3 f v; xadd s 4 f v; xadd s 5 f v; xadd s 6 f v", "$-1 lag :6"},
@@ -122,16 +123,16 @@ func TestLagIsKnownUnlessAnEntryAheadWasDeleted(t *testing.T) {
 		for command := range strings.SplitSeq(step[0], "; ") {
 			c.Do(strings.Fields(command)...)
 		}
-		if got := brief(c.Do("xinfo", "groups", "s")); !strings.HasSuffix(got, "entries-read "+step[1]) {
+		if got := resptest.Brief(c.Do("xinfo", "groups", "s")); !strings.HasSuffix(got, "entries-read "+step[1]) {
 			t.Fatalf("after %s: %s", step[0], got)
 		}
 	}
 }
 
 func TestAnAutomaticIDHasTheTime(t *testing.T) {
-	c := dialNew(t, newFakeStore(), nil)
+	c := resptest.Dial(t, resptest.NewStore(), nil)
 	for _, command := range []string{"xadd s * f v", "eval return(redis.call('xadd','t','*','f','v')) 1 t"} {
-		ms, _, _ := strings.Cut(strings.TrimSpace(brief(c.Do(strings.Fields(command)...))), "-")
+		ms, _, _ := strings.Cut(strings.TrimSpace(resptest.Brief(c.Do(strings.Fields(command)...))), "-")
 		if n, err := strconv.ParseInt(ms, 10, 64); err != nil || time.Since(time.UnixMilli(n)).Abs() > time.Minute {
 			t.Errorf("%s: the ID begins with %q", command, ms)
 		}
@@ -140,23 +141,23 @@ func TestAnAutomaticIDHasTheTime(t *testing.T) {
 
 // Redis 7.0 cannot show this.
 func TestAConsumerExistsOnceItHasAsked(t *testing.T) {
-	c := dialNew(t, newFakeStore(), nil)
-	exchange(t, c, "xgroup create s g $ mkstream; xreadgroup group g ann streams s >; xclaim s g bob 0 1; xautoclaim s g eve 0 0; xinfo groups s",
+	c := resptest.Dial(t, resptest.NewStore(), nil)
+	resptest.Exchange(t, c, "xgroup create s g $ mkstream; xreadgroup group g ann streams s >; xclaim s g bob 0 1; xautoclaim s g eve 0 0; xinfo groups s",
 		"+OK *-1 *0 *3 0-0 *0 *0 *1 *12 name g consumers :3 pending :0 last-delivered-id 0-0 entries-read $-1 lag :0")
-	if got := brief(c.Do("xinfo", "consumers", "s", "g")); strings.Count(got, "inactive :-1") != 3 {
+	if got := resptest.Brief(c.Do("xinfo", "consumers", "s", "g")); strings.Count(got, "inactive :-1") != 3 {
 		t.Error(got)
 	}
 }
 
 // Redis sends this form to its replicas, and refuses it from clients.
 func TestExactTrimmingIgnoresALimit(t *testing.T) {
-	c := dialNew(t, newFakeStore(), nil)
+	c := resptest.Dial(t, resptest.NewStore(), nil)
 	c.Do("eval", "for i = 1, 9 do redis.call('xadd', 's', i, 'f', i) end", "1", "s")
-	exchange(t, c, "xtrim s minid = 4 limit 1; xadd s maxlen = 2 limit 1 10 f v; xlen s", ":3 10-0 :2")
+	resptest.Exchange(t, c, "xtrim s minid = 4 limit 1; xadd s maxlen = 2 limit 1 10 f v; xlen s", ":3 10-0 :2")
 }
 
 func TestRoughTrimmingKeepsUpToAHundredMore(t *testing.T) {
-	c := dialNew(t, newFakeStore(), nil)
+	c := resptest.Dial(t, resptest.NewStore(), nil)
 	c.Do("eval", "for i = 1, 250 do redis.call('xadd', 's', 'maxlen', '~', 20, '*', 'f', i) end", "1", "s")
-	exchange(t, c, "xlen s; xtrim s maxlen ~ 0", ":50 :50")
+	resptest.Exchange(t, c, "xlen s; xtrim s maxlen ~ 0", ":50 :50")
 }

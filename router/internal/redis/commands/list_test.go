@@ -1,9 +1,11 @@
-package resp_test
+package commands_test
 
 import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 )
 
 func listGenerator() generator {
@@ -27,30 +29,30 @@ func listGenerator() generator {
 }
 
 func TestAMoveWithinAListKeepsItsExpiry(t *testing.T) {
-	c := dialNew(t, newFakeStore(), nil)
-	exchange(t, c, "rpush l a; expire l 1000; rpoplpush l l; lmove l l left left; persist l", ":1 :1 a a :1")
+	c := resptest.Dial(t, resptest.NewStore(), nil)
+	resptest.Exchange(t, c, "rpush l a; expire l 1000; rpoplpush l l; lmove l l left left; persist l", ":1 :1 a a :1")
 }
 
 func TestAMoveThatFailsLeavesTheElement(t *testing.T) {
-	c := dialNew(t, newFakeStore(), nil)
-	exchange(t, c, "rpush l a; set s x; rpoplpush l s; rpoplpush l "+strings.Repeat("k", 5000)+"; lrange l 0 -1", ":1 +OK -WRONGTYPE -ERR *1 a")
+	c := resptest.Dial(t, resptest.NewStore(), nil)
+	resptest.Exchange(t, c, "rpush l a; set s x; rpoplpush l s; rpoplpush l "+strings.Repeat("k", 5000)+"; lrange l 0 -1", ":1 +OK -WRONGTYPE -ERR *1 a")
 }
 
 func TestEveryPopReturnsALargeElement(t *testing.T) {
-	c, large := dialNew(t, newFakeStore(), nil), strings.Repeat("v", 200<<10)
+	c, large := resptest.Dial(t, resptest.NewStore(), nil), strings.Repeat("v", 200<<10)
 	for _, pop := range []string{"lpop l", "rpop l 2", "blpop l 1", "brpop none l 1", "lmpop 1 l left", "lmove l other left left"} {
 		c.Do("rpush", "l", large)
 		if got := c.Do(strings.Fields(pop)...); strings.Count(got, large) != 1 {
 			t.Errorf("%s replies %.100q", pop, got)
 		}
-		exchange(t, c, "exists l", ":0")
+		resptest.Exchange(t, c, "exists l", ":0")
 	}
 }
 
 // Redis 7.0 refuses these in scripts, so the replies are those of 7.2.
 func TestBlockingPopsReturnAtOnceInAScript(t *testing.T) {
-	c := dialNew(t, newFakeStore(), nil)
-	exchange(t, c, "rpush l a b c d; zadd z 1 a 2 b", ":4 :2")
+	c := resptest.Dial(t, resptest.NewStore(), nil)
+	resptest.Exchange(t, c, "rpush l a b c d; zadd z 1 a 2 b", ":4 :2")
 	for _, step := range [][2]string{
 		{"blpop none l 0", "*2 l a"},
 		{"brpop l 0", "*2 l d"},
@@ -60,7 +62,7 @@ func TestBlockingPopsReturnAtOnceInAScript(t *testing.T) {
 		{"bzpopmin none z 0", "*3 z a 1"},
 	} {
 		call := append([]string{"eval", "return redis.call(unpack(ARGV))", "0"}, strings.Fields(step[0])...)
-		if got := briefReplies(c.Do(call...)); got != step[1] {
+		if got := resptest.Brief(c.Do(call...)); got != step[1] {
 			t.Errorf("%s replies %q, want %q", step[0], got, step[1])
 		}
 		call[slices.IndexFunc(call, func(arg string) bool { return arg == "l" || arg == "z" })] = "none"

@@ -1,4 +1,4 @@
-package resp_test
+package commands_test
 
 import (
 	"fmt"
@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
+	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 )
 
 // generator draws random commands on a few keys.
@@ -26,17 +27,14 @@ var generators = map[string]func() generator{
 // The ACL categories of the commands that need a generator. SORT has those of its inputs.
 var collectionCategories = []string{"hash", "set", "sortedset", "list", "stream", "bitmap", "hyperloglog"}
 
-// Scripts may call these since Redis 7.2.
-var notInScriptsOfRedis70 = []string{"blmove", "blpop", "brpop", "brpoplpush", "bzpopmax", "bzpopmin", "wait"}
-
 // Each sequence runs one by one, in transactions and in scripts. Every command of the table must
 // succeed in each of these ways, so a new one fails this test until a generator draws it.
 func TestCollectionsMatchRedis(t *testing.T) {
 	redis := redistest.Redis(t)
-	_, addr := serve(t, newFakeStore(), nil)
+	_, addr := resptest.Serve(t, resptest.NewStore(), nil)
 	var notInScripts []string
 	if strings.Contains(redistest.Dial(t, redis).Do("command", "info", "blpop"), "noscript") {
-		notInScripts = notInScriptsOfRedis70
+		notInScripts = resptest.NotInScriptsOfRedis70
 	}
 	seeds := 4
 	if testing.Short() {
@@ -62,7 +60,7 @@ func TestCollectionsMatchRedis(t *testing.T) {
 	}
 	for _, name := range collectionCommands(t, addr) {
 		for _, way := range []string{"plain", "exec", "eval"} {
-			exempt := strings.HasSuffix(name, "|help") || slices.Contains(fieldExpiryCommands, name) || way == "eval" && slices.Contains(notInScripts, name)
+			exempt := strings.HasSuffix(name, "|help") || slices.Contains(resptest.FieldExpiryCommands, name) || way == "eval" && slices.Contains(notInScripts, name)
 			if !exempt && !compared[[2]string{name, way}] {
 				t.Errorf("no generator has drawn a %s that succeeds (%s)", name, way)
 			}
@@ -90,7 +88,7 @@ func (c comparedCommands) add(steps []redistest.Step, answers []string) {
 
 // TestCommandOutputMatchesRedis compares their arity, flags and keys.
 func TestEveryCollectionCommandOfRedisIsServed(t *testing.T) {
-	_, addr := serve(t, newFakeStore(), nil)
+	_, addr := resptest.Serve(t, resptest.NewStore(), nil)
 	served := collectionCommands(t, addr)
 	for _, name := range collectionCommands(t, redistest.Redis(t)) {
 		if !slices.Contains(served, name) && name != "pfdebug" && name != "pfselftest" { // those test Redis itself
@@ -101,7 +99,7 @@ func TestEveryCollectionCommandOfRedisIsServed(t *testing.T) {
 
 func collectionCommands(t *testing.T, addr string) (names []string) {
 	t.Helper()
-	c := client(t, addr, 2)
+	c := resptest.GoRedis(t, addr, 2)
 	for _, category := range collectionCategories {
 		found, err := c.Do(t.Context(), "command", "list", "filterby", "aclcat", category).StringSlice()
 		if err != nil || len(found) == 0 {

@@ -1,4 +1,4 @@
-package resp_test
+package commands_test
 
 import (
 	"fmt"
@@ -14,6 +14,7 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
+	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 )
 
 func TestCombinedHashCommandsReplyAsValkeyDoes(t *testing.T) {
@@ -26,8 +27,8 @@ func TestCombinedHashCommandsReplyAsValkeyDoes(t *testing.T) {
 		{"%s", ""}, {"multi; %s; exec", "*1 "}, {"eval return(redis.pcall(unpack(ARGV))) 0 %s", ""},
 	} {
 		for proto, null := range map[string]string{"2": "$-1", "3": "_"} {
-			for _, place := range []func(*resp.Config){nil, inShop} {
-				c := dialNew(t, newFakeStore(), place)
+			for _, place := range []func(*resp.Config){nil, resptest.InShop} {
+				c := resptest.Dial(t, resptest.NewStore(), place)
 				c.Do("hello", proto)
 				for line := range strings.Lines(string(recorded)) {
 					command, want, isCommand := strings.Cut(strings.TrimSpace(line), " => ")
@@ -35,7 +36,7 @@ func TestCombinedHashCommandsReplyAsValkeyDoes(t *testing.T) {
 						continue
 					}
 					command, want = fmt.Sprintf(way.form, command), way.before+strings.ReplaceAll(want, "$-1", null)
-					if got := strings.Join(strings.Fields(lengths.ReplaceAllString(run(c, command), "")), " "); got != want {
+					if got := strings.Join(strings.Fields(lengths.ReplaceAllString(resptest.Run(c, command), "")), " "); got != want {
 						t.Errorf("RESP%s, %s: got %q, want %q", proto, command, got, want)
 					}
 				}
@@ -50,7 +51,7 @@ func TestRandomCombinedHashCommandsEqualThoseOfValkey(t *testing.T) {
 	if redistest.Dial(t, valkey).Do("hsetex", "h", "xx", "fields", "1", "f", "v") != ":0\r\n" {
 		t.Skip("the redis-server in PATH is not Valkey 9.1 or newer")
 	}
-	_, addr := serve(t, newFakeStore(), nil)
+	_, addr := resptest.Serve(t, resptest.NewStore(), nil)
 	keys := []string{"h1", "h2", "{t}h"}
 	draw := formsOf(`hsetex K PAIRS; hsetex K TIME PAIRS; hsetex K IF TIME PAIRS; hsetex K keepttl PAIRS; hsetex K keepttl IF PAIRS; hsetex K IF IF PAIRS
 		hgetex K FIELDS; hgetex K TIME FIELDS; hgetex K persist FIELDS; hgetdel K FIELDS; hpexpiretime K FIELDS; hlen K; exists K`, map[string][]string{
@@ -64,11 +65,11 @@ func TestRandomCombinedHashCommandsEqualThoseOfValkey(t *testing.T) {
 }
 
 func TestHSETEXAndHGETEXCountByTheTimeOfTheShard(t *testing.T) {
-	for _, place := range []func(*resp.Config){nil, inShop} {
-		m := newFakeStore()
-		m.skew = time.Hour
-		c := dialNew(t, m, place)
-		exchange(t, c, "hsetex h ex 1000 fields 2 a 1 b 2; hsetex h px 1000000 fields 1 c 3; hgetex h ex 1000 fields 1 b", ":1 :1 *1 2")
+	for _, place := range []func(*resp.Config){nil, resptest.InShop} {
+		m := resptest.NewStore()
+		m.Skew = time.Hour
+		c := resptest.Dial(t, m, place)
+		resptest.Exchange(t, c, "hsetex h ex 1000 fields 2 a 1 b 2; hsetex h px 1000000 fields 1 c 3; hgetex h ex 1000 fields 1 b", ":1 :1 *1 2")
 		for _, field := range []string{"a", "b", "c"} {
 			var ttl int
 			if _, err := fmt.Sscanf(c.Do("httl", "h", "fields", "1", field), "*1\r\n:%d", &ttl); err != nil || ttl < 900 || ttl > 1000 {
@@ -80,10 +81,10 @@ func TestHSETEXAndHGETEXCountByTheTimeOfTheShard(t *testing.T) {
 
 func TestOfConcurrentClientsOneSetsAFieldAndOneTakesIt(t *testing.T) {
 	const clients, fields = 4, 50
-	m := newFakeStore()
+	m := resptest.NewStore()
 	var addrs [2]string // of two routers
 	for i := range addrs {
-		_, addrs[i] = serve(t, m, nil)
+		_, addrs[i] = resptest.Serve(t, m, nil)
 	}
 	for _, step := range []struct{ form, success string }{
 		{"hsetex h fnx ex 1000 fields 1 f%d v", ":1"}, {"hgetdel h fields 1 f%d", "*1 v"},
@@ -94,7 +95,7 @@ func TestOfConcurrentClientsOneSetsAFieldAndOneTakesIt(t *testing.T) {
 			c := redistest.Dial(t, addrs[i%len(addrs)])
 			running.Go(func() {
 				for field := range fields {
-					if briefReplies(run(c, fmt.Sprintf(step.form, field))) == step.success {
+					if resptest.Brief(resptest.Run(c, fmt.Sprintf(step.form, field))) == step.success {
 						successes <- field
 					}
 				}
@@ -108,24 +109,24 @@ func TestOfConcurrentClientsOneSetsAFieldAndOneTakesIt(t *testing.T) {
 }
 
 func TestCombinedHashCommandsNeedTheRightsForWhatTheyReveal(t *testing.T) {
-	m := newFakeStore()
-	exchange(t, dialNew(t, m, nil), "hset in f 1; hset out f 1", ":1 :1")
-	c := dialNew(t, m, func(c *resp.Config) {
-		c.Guard = guardWith(&pdpb.Grant{Prefix: []byte("in"), Write: true}, &pdpb.Grant{Prefix: []byte("out"), Read: true})
+	m := resptest.NewStore()
+	resptest.Exchange(t, resptest.Dial(t, m, nil), "hset in f 1; hset out f 1", ":1 :1")
+	c := resptest.Dial(t, m, func(c *resp.Config) {
+		c.Guard = resptest.GuardWith(&pdpb.Grant{Prefix: []byte("in"), Write: true}, &pdpb.Grant{Prefix: []byte("out"), Read: true})
 	})
-	exchange(t, c, "hsetex in fields 1 f 2; hsetex in ex 1000 fields 1 f 3; hgetex out fields 1 f", ":1 :1 *1 1")
+	resptest.Exchange(t, c, "hsetex in fields 1 f 2; hsetex in ex 1000 fields 1 f 3; hgetex out fields 1 f", ":1 :1 *1 1")
 	for _, denied := range []string{
 		"hsetex in fnx fields 1 g 1", "hsetex in xx fields 1 g 1", "hsetex in keepttl fields 1 g 1", "hgetex in fields 1 f",
 		"hgetex in persist fields 1 f", "hgetdel in fields 1 f",
 		"hsetex out fields 1 g 1", "hsetex out ex 9 fields 1 g 1", "hgetex out ex 0 fields 1 f", "hgetdel out fields 1 f",
 	} {
-		exchange(t, c, denied+"; "+callArgs+denied+"; multi; "+denied+"; exec", "-NOPERM -NOPERM +OK -NOPERM -EXECABORT")
+		resptest.Exchange(t, c, denied+"; "+resptest.CallArgs+denied+"; multi; "+denied+"; exec", "-NOPERM -NOPERM +OK -NOPERM -EXECABORT")
 	}
 }
 
 func TestProbesOfBrowsersNeedNoAdministrator(t *testing.T) {
-	c := dialNew(t, newFakeStore(), func(c *resp.Config) { c.Guard = guardWith(&pdpb.Grant{Prefix: []byte("own"), Read: true}) })
-	exchange(t, c, "module list; module load x; "+callArgs+"module list", "*0 -ERR -ERR")
+	c := resptest.Dial(t, resptest.NewStore(), func(c *resp.Config) { c.Guard = resptest.GuardWith(&pdpb.Grant{Prefix: []byte("own"), Read: true}) })
+	resptest.Exchange(t, c, "module list; module load x; "+resptest.CallArgs+"module list", "*0 -ERR -ERR")
 	before := time.Now().Unix()
 	saved, err := strconv.ParseInt(strings.Trim(c.Do("lastsave"), ":\r\n"), 10, 64)
 	if err != nil || saved < before || saved > time.Now().Unix() {
@@ -144,25 +145,25 @@ func TestAResultThatCannotBeKeptIsNeverProposed(t *testing.T) {
 		"exec":      "multi; hexpire h 1000 " + fields(many) + "; exec",
 		"small ops": "multi; " + strings.Repeat("hexpire h 1000 "+fields(1000)+"; ", many/1000) + "incr other; exec",
 	} {
-		for _, place := range []func(*resp.Config){nil, inShop} {
-			store := withSessions()
-			execute := store.before
-			store.before = func(r *kvpb.Request) *kvpb.Response {
+		for _, place := range []func(*resp.Config){nil, resptest.InShop} {
+			store := resptest.WithSessions()
+			execute := store.Before
+			store.Before = func(r *kvpb.Request) *kvpb.Response {
 				response := execute(r)
 				if response.GetError().GetResultNotKept() {
 					t.Errorf("%s: the shard has discarded a result", name)
 				}
 				return response
 			}
-			c := dialNew(t, store, place)
-			exchange(t, c, "hset h a 1", ":1")
-			c.Send(script(commands))
+			c := resptest.Dial(t, store, place)
+			resptest.Exchange(t, c, "hset h a 1", ":1")
+			c.Send(resptest.Commands(commands))
 			for range strings.SplitSeq(commands, "; ") {
 				if reply := c.Answer(); reply[0] == '-' {
 					t.Errorf("%s: %q", name, reply)
 				}
 			}
-			exchange(t, c, "hpersist h fields 1 a", "*1 :1")
+			resptest.Exchange(t, c, "hpersist h fields 1 a", "*1 :1")
 		}
 	}
 }

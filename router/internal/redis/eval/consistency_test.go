@@ -1,4 +1,4 @@
-package resp_test
+package eval_test
 
 import (
 	"strings"
@@ -9,19 +9,20 @@ import (
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 )
 
 // dialSlowShard connects to a shard whose clock advances by an hour before each request. It starts
 // far ahead of the router's, so an expiry by the router's clock has always passed.
 func dialSlowShard(t *testing.T) *redistest.Conn {
-	m := newFakeStore()
-	m.skew = 1000 * time.Hour
-	return dialNew(t, intercepted{m, func(*kvpb.Request) *kvpb.Response {
-		m.mu.Lock()
-		defer m.mu.Unlock()
-		m.skew += time.Hour
+	m := resptest.NewStore()
+	m.Skew = 1000 * time.Hour
+	return resptest.Dial(t, resptest.Intercept(m, func(*kvpb.Request) *kvpb.Response {
+		m.Mu.Lock()
+		defer m.Mu.Unlock()
+		m.Skew += time.Hour
 		return nil
-	}}, nil)
+	}), nil)
 }
 
 func TestAScriptThatWritesBackATTLKeepsTheExpiry(t *testing.T) {
@@ -35,7 +36,7 @@ func TestAScriptThatWritesBackATTLKeepsTheExpiry(t *testing.T) {
 		{"redis.call('rename', 'a', '{a}b') redis.call('set', 'a', 1, 'px', redis.call('pttl', '{a}b'))", "a"},
 	} {
 		c := dialSlowShard(t)
-		exchange(t, c, "set a 0 ex 360000; set {a}b 0 ex 720000", "+OK +OK")
+		resptest.Exchange(t, c, "set a 0 ex 360000; set {a}b 0 ex 720000", "+OK +OK")
 		want := c.Do("pexpiretime", "a")
 		reply := c.Do("eval", test.source, "0")
 		if got := c.Do("pexpiretime", test.key); got != want || reply[0] == '-' {
@@ -53,7 +54,7 @@ func TestATTLStartsAtTheCommitUnlessTheScriptHasReadOne(t *testing.T) {
 		"redis.call('set', KEYS[1], 1, 'exat', 9e9) redis.call('pttl', KEYS[1])", // by the router's clock
 	} {
 		c := dialSlowShard(t)
-		exchange(t, c, "set a 0 ex 360000", "+OK")
+		resptest.Exchange(t, c, "set a 0 ex 360000", "+OK")
 		c.Do("eval", before+" redis.call('set', KEYS[1], 1, 'ex', 5400)", "1", "{a}lock")
 		if got := c.Do("exists", "{a}lock"); got != ":1\r\n" {
 			t.Errorf("safety violation: after %s the lock ended early", before)
@@ -64,12 +65,12 @@ func TestATTLStartsAtTheCommitUnlessTheScriptHasReadOne(t *testing.T) {
 // X23.
 func TestAScriptReadsUnconfirmedOnlyWhileItKeepsWriting(t *testing.T) {
 	var unconfirmed atomic.Int64
-	c := dialNew(t, intercepted{newFakeStore(), func(r *kvpb.Request) *kvpb.Response {
+	c := resptest.Dial(t, resptest.Intercept(resptest.NewStore(), func(r *kvpb.Request) *kvpb.Response {
 		if r.GetGet().GetUnconfirmed() {
 			unconfirmed.Add(1)
 		}
 		return nil
-	}}, nil)
+	}), nil)
 	for range 20 {
 		c.Do("eval", "if tonumber(redis.call('get', KEYS[1]) or 0) < 10 then redis.call('incr', KEYS[1]) end", "1", "k")
 	}
@@ -86,15 +87,15 @@ func TestAScriptDoesNotFailOnAStateThatNeverExisted(t *testing.T) {
 		"for i = 1, 16385 do redis.call('set', '{t}' .. i, 1) end",
 		"error('unequal')",
 	} {
-		m := newFakeStore()
+		m := resptest.NewStore()
 		var changed atomic.Bool
-		c := dialNew(t, intercepted{m, func(r *kvpb.Request) *kvpb.Response {
+		c := resptest.Dial(t, resptest.Intercept(m, func(r *kvpb.Request) *kvpb.Response {
 			if string(r.GetGet().GetKey()) == "{t}b" && !changed.Swap(true) {
-				m.data.Put("{t}a", "1")
-				m.data.Put("{t}b", "1")
+				m.Data.Put("{t}a", "1")
+				m.Data.Put("{t}b", "1")
 			}
 			return nil
-		}}, nil)
+		}), nil)
 		source := "if redis.call('get', '{t}a') ~= redis.call('get', '{t}b') then " + mishap + " end return redis.call('incr', '{t}runs')"
 		if got := c.Do("eval", source, "0"); got != ":1\r\n" {
 			t.Errorf("%s: %q", mishap, got)
@@ -104,18 +105,18 @@ func TestAScriptDoesNotFailOnAStateThatNeverExisted(t *testing.T) {
 
 // The validation of the running script gets no answer, and that of its failure finds a change.
 func TestAKilledScriptDoesNotRunAgain(t *testing.T) {
-	m := newFakeStore()
+	m := resptest.NewStore()
 	var validations atomic.Int64
-	_, addr := serve(t, intercepted{m, func(r *kvpb.Request) *kvpb.Response {
-		if isCommit(r) && validations.Add(1) == 1 {
+	_, addr := resptest.Serve(t, resptest.Intercept(m, func(r *kvpb.Request) *kvpb.Response {
+		if resptest.IsCommit(r) && validations.Add(1) == 1 {
 			<-t.Context().Done()
 		}
 		return nil
-	}}, nil)
+	}), nil)
 	stuck, other := redistest.Dial(t, addr), redistest.Dial(t, addr)
 	stuck.Send(redistest.Encode("eval", "while redis.call('exists', 'a', '{a}b') == 0 do end", "1", "a"))
 	waittest.Until(t, "the script is validated", func() bool { return validations.Load() == 1 })
-	m.data.Put("a", "1")
+	m.Data.Put("a", "1")
 	waittest.Until(t, "the script is killed", func() bool { return other.Do("script", "kill") == "+OK\r\n" })
 	if got := stuck.Answer(); !strings.Contains(got, "killed") {
 		t.Error(got)
@@ -124,12 +125,12 @@ func TestAKilledScriptDoesNotRunAgain(t *testing.T) {
 
 // X23. Below level 3 stores take a conditional put, but no Txn. A script could then take a lock that none can release.
 func TestAScriptWhoseCommitsAreRefusedNeverCommitsAsAPut(t *testing.T) {
-	c := dialNew(t, intercepted{newFakeStore(), func(r *kvpb.Request) *kvpb.Response {
+	c := resptest.Dial(t, resptest.Intercept(resptest.NewStore(), func(r *kvpb.Request) *kvpb.Response {
 		if r.GetTxn() == nil {
 			return nil
 		}
 		return kvpb.ErrorResponse(kvpb.Detail(kvpb.Reason_REASON_UNIMPLEMENTED, "transactions need feature level 3"))
-	}}, nil)
+	}), nil)
 	call := func() string { return c.Do("eval", "return redis.call('incr', KEYS[1])", "1", "k") }
 	refusal := call()
 	for i := range 20 {

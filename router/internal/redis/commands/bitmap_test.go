@@ -1,6 +1,23 @@
-package resp_test
+package commands_test
 
-import "testing"
+import (
+	"strings"
+	"testing"
+
+	"github.com/miruvor/miruvor/internal/testutil/redistest"
+	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
+)
+
+func TestBitOffsetsAreLimitedByTheValueSize(t *testing.T) {
+	_, addr := resptest.Serve(t, resptest.NewStore(), nil)
+	c := redistest.Dial(t, addr)
+	c.Send(resptest.Pipeline("setbit k 33554431 1", "getbit k 33554431", "strlen k", "setbit k 33554432 1", "getbit k 33554432"))
+	for _, want := range []string{":0\r", ":1\r", ":4194304\r", "-ERR bit offset", "-ERR bit offset"} {
+		if got := c.Answer(); !strings.HasPrefix(got, want) {
+			t.Errorf("%q, want %q", got, want)
+		}
+	}
+}
 
 func bitmapGenerator() generator {
 	keys := []string{"b1", "b2", "{t}b"}
@@ -28,9 +45,9 @@ func bitmapGenerator() generator {
 // Lua cannot hold these numbers, so the random sequences leave them out.
 func TestWidestBitFieldsOverflow(t *testing.T) {
 	const high, low = "9223372036854775807", "-9223372036854775808"
-	c := dialNew(t, newFakeStore(), nil)
-	exchange(t, c, "bitfield k set i64 3 "+high+" incrby i64 3 1", "*2 :0 :"+low)
-	exchange(t, c, "bitfield k overflow sat incrby i64 3 -1 overflow fail incrby i64 3 "+low, "*2 :"+low+" $-1")
-	exchange(t, c, "bitfield u overflow sat incrby u63 0 "+high+" incrby u63 0 "+high+" incrby u63 0 "+low, "*3 :"+high+" :"+high+" :0")
-	exchange(t, c, "bitfield k set u8 33554424 1; bitfield k set u8 33554425 1; strlen k", "*1 :0 -ERR :4194304")
+	c := resptest.Dial(t, resptest.NewStore(), nil)
+	resptest.Exchange(t, c, "bitfield k set i64 3 "+high+" incrby i64 3 1", "*2 :0 :"+low)
+	resptest.Exchange(t, c, "bitfield k overflow sat incrby i64 3 -1 overflow fail incrby i64 3 "+low, "*2 :"+low+" $-1")
+	resptest.Exchange(t, c, "bitfield u overflow sat incrby u63 0 "+high+" incrby u63 0 "+high+" incrby u63 0 "+low, "*3 :"+high+" :"+high+" :0")
+	resptest.Exchange(t, c, "bitfield k set u8 33554424 1; bitfield k set u8 33554425 1; strlen k", "*1 :0 -ERR :4194304")
 }

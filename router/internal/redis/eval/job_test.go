@@ -1,0 +1,122 @@
+package eval_test
+
+import (
+	"fmt"
+	"log/slog"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/testutil/redistest"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/router/internal/redis/resp"
+	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
+)
+
+func TestRenameKeepsTheTTLWhateverTheClockOfTheRouter(t *testing.T) {
+	for _, skew := range []time.Duration{-time.Hour, time.Hour} {
+		t.Run(skew.String(), func(t *testing.T) {
+			m := resptest.NewStore()
+			m.Skew = skew
+			c := resptest.Dial(t, m, nil)
+			resptest.Exchange(t, c, "set a v ex 600; rename a {a}b; copy {a}b {a}c; mget a {a}b {a}c", "+OK +OK :1 *3 $-1 v v")
+			resptest.Exchange(t, c, "multi; set a v ex 600; rename a {a}d; exec; get {a}d", "+OK +QUEUED +QUEUED *2 +OK +OK v")
+			resptest.Exchange(t, c, "expire {a}c 601 gt; expire {a}d 601 gt", ":1 :1")
+		})
+	}
+}
+
+func TestTheRepliesThatAScriptReadsAreCharged(t *testing.T) {
+	m := resptest.NewStore()
+	m.Data.Put("a", strings.Repeat("x", 1<<20))
+	s, addr := resptest.Serve(t, m, func(c *resp.Config) { c.MaxHeldBytes = 16 << 20 })
+	c := redistest.Dial(t, addr)
+	const read = "eval return(#redis.call('mget',unpack(ARGV))) 1 a"
+	resptest.Exchange(t, c, read+" a a; "+read+strings.Repeat(" a", 17), ":2 -ERR")
+	waittest.Until(t, "all memory is released", func() bool { return resptest.Metric(s, "held_bytes") == 0 })
+}
+
+// A shard refuses a whole Txn whose reads return too much.
+func TestAScriptRunsAgainIfItsKeysHaveGrownLarge(t *testing.T) {
+	m := resptest.NewStore()
+	var grown atomic.Bool
+	c := resptest.Dial(t, resptest.Intercept(m, func(r *kvpb.Request) *kvpb.Response {
+		if !resptest.IsCommit(r) || len(r.GetTxn().ElseOps) == 0 || grown.Swap(true) {
+			return nil
+		}
+		for _, key := range []string{"a", "{a}b", "{a}c"} {
+			m.Data.Put(key, strings.Repeat("x", 3<<20))
+		}
+		return resptest.Refuse(kvpb.Reason_REASON_TOO_LARGE, "")
+	}), nil)
+	resptest.Exchange(t, c, "eval return(redis.call('exists',unpack(KEYS))) 3 a {a}b {a}c", ":3")
+}
+
+func TestAnExtremeExpiryDoesNotFailTheOtherScriptsOfItsRound(t *testing.T) {
+	const count = "eval " + resptest.Increment + " 1 {t}a"
+	got, _ := resptest.InOneRound(t, resptest.NewStore(), count, "set {t}b v px 9000000000000000000; eval redis.call('rename',KEYS[1],'{t}c') 1 {t}b", count)
+	if fmt.Sprint(got) != "[:1 $-1 :2]" {
+		t.Error(got)
+	}
+}
+
+// In a dry run the derived key counts as absent, so the script takes a branch that no real run takes.
+func TestADryRunLeavesNoTrace(t *testing.T) {
+	const jobs = 20
+	const source = `local v = redis.call('get', 'job' .. redis.call('incr', KEYS[1]))
+		if v then return v end
+		redis.call('publish', 'lost', 'x') redis.call('set', 'lost', 'x') redis.log(redis.LOG_WARNING, 'lost')
+		return redis.call('get', 'secret')`
+	m := resptest.NewStore()
+	for i := range jobs + 1 {
+		m.Data.Put(fmt.Sprint("job", i+1), "found")
+	}
+	var log strings.Builder
+	s, addr := resptest.Serve(t, m, func(c *resp.Config) { c.Log = slog.New(slog.NewTextHandler(&log, nil)) })
+	c, subscriber := redistest.Dial(t, addr), resptest.SubscribeTo(t, addr, "lost")
+	call := redistest.Encode("eval", source, "1", "next")
+	c.Send(strings.Repeat(call, jobs+1))
+	for range jobs + 1 {
+		if got := resptest.Brief(c.Answer()); got != "found" {
+			t.Fatal(got)
+		}
+	}
+	resptest.Exchange(t, c, "exists lost; get next", fmt.Sprint(":0 ", jobs+1))
+	resptest.ExpectNoPush(t, subscriber)
+	if resptest.Metric(s, "script_scouting_passes_total") == 0 || strings.Contains(log.String(), "lost") {
+		t.Errorf("%d dry runs, and the log has %q", resptest.Metric(s, "script_scouting_passes_total"), log.String())
+	}
+}
+
+func TestACommandWithSeveralKeysHasTheTimeLimitOfAScript(t *testing.T) {
+	const limit = 20 * time.Millisecond
+	c := resptest.Dial(t, resptest.NewStore(), func(c *resp.Config) { c.RunTime = limit })
+	resptest.Exchange(t, c, "sadd s "+resptest.Numbered("m", 2000), ":2000")
+	union := "zunionstore out 2000 " + strings.Repeat("s ", 1999) + "s"
+	for _, command := range []string{union, resptest.CallArgs + union} {
+		if got := c.Do(strings.Fields(command)...); !strings.Contains(got, "time limit of "+limit.String()) {
+			t.Errorf("%.30s: %q", command, got)
+		}
+	}
+	resptest.Exchange(t, c, "exists out", ":0")
+}
+
+func TestTheTimeOfAScriptIsChargedToTheQuota(t *testing.T) {
+	c := resptest.Dial(t, resptest.NewStore(), func(c *resp.Config) {
+		c.Guard = resptest.GuardWithQuota(&pdpb.Quota{RequestsPerSecond: 20})
+		c.RunTime = 500 * time.Millisecond
+	})
+	resptest.Exchange(t, c, "eval return(1) 1 a; eval while(true)do(type)(1)end 1 a", ":1 -ERR")
+	resptest.Exchange(t, c, "get a", "-TRYAGAIN")
+}
+
+func TestWhatStoresReadForAScriptIsChargedToTheQuota(t *testing.T) {
+	store := resptest.NewStore()
+	store.Data.Put("large", strings.Repeat("x", 4<<20))
+	c := resptest.Dial(t, store, func(c *resp.Config) { c.Guard = resptest.GuardWithQuota(&pdpb.Quota{RequestsPerSecond: 5}) })
+	resptest.Exchange(t, c, "eval return(redis.call('strlen',KEYS[1])) 1 large", ":4194304")
+	resptest.Exchange(t, c, "get a", "-TRYAGAIN")
+}

@@ -1,0 +1,130 @@
+package resptest
+
+import (
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/miruvor/miruvor/internal/testutil/redistest"
+)
+
+// Increment is a script without spaces that increments its first key.
+const Increment = "return(redis.call('incr',KEYS[1]))"
+
+// CallArgs makes a script call the command that follows it.
+const CallArgs = "eval return(redis.call(unpack(ARGV))) 0 "
+
+// FieldExpiryCommands have a test of their own, because Redis has them only since 7.4 or 8.0.
+var FieldExpiryCommands = strings.Fields("hexpire hpexpire hexpireat hpexpireat hpersist httl hpttl hexpiretime hpexpiretime hsetex hgetex hgetdel")
+
+// NotInScriptsOfRedis70 are the commands that scripts may call only since Redis 7.2.
+var NotInScriptsOfRedis70 = []string{"blmove", "blpop", "brpop", "brpoplpush", "bzpopmax", "bzpopmin", "wait"}
+
+// Exchange sends a pipeline. want has the brief replies.
+func Exchange(t *testing.T, c *redistest.Conn, commands, want string) {
+	t.Helper()
+	c.Send(Commands(commands))
+	var got []string
+	for range strings.SplitSeq(commands, "; ") {
+		got = append(got, c.Answer())
+	}
+	if Brief(strings.Join(got, "")) != want {
+		t.Fatalf("%.300s:\n%.200q\nwant %s", commands, got, want)
+	}
+}
+
+var replyDetails = regexp.MustCompile(`(?m)^\$\d+\r\n|^(-\w+)[^\r]*`)
+
+// Brief puts replies on one line, without lengths and error messages.
+func Brief(replies string) string {
+	return strings.Join(strings.Fields(replyDetails.ReplaceAllString(replies, "$1")), " ")
+}
+
+// Run sends commands, and returns the last reply.
+func Run(c *redistest.Conn, commands string) (reply string) {
+	for command := range strings.SplitSeq(commands, "; ") {
+		reply = c.Do(strings.Fields(command)...)
+	}
+	return reply
+}
+
+// Commands encodes commands that are separated by "; ".
+func Commands(commands string) string { return Pipeline(strings.Split(commands, "; ")...) }
+
+// Pipeline encodes commands whose arguments are separated by spaces.
+func Pipeline(commands ...string) string {
+	var b strings.Builder
+	for _, c := range commands {
+		b.WriteString(redistest.Encode(strings.Fields(c)...))
+	}
+	return b.String()
+}
+
+// Numbered returns n words that begin with prefix and end with a number, separated by spaces.
+func Numbered(prefix string, n int) string {
+	words := make([]string, n)
+	for i := range words {
+		words[i] = prefix + strconv.Itoa(i)
+	}
+	return strings.Join(words, " ")
+}
+
+// SubscribeTo returns a new connection that has subscribed to a channel.
+func SubscribeTo(t *testing.T, addr, channel string) *redistest.Conn {
+	t.Helper()
+	c := redistest.Dial(t, addr)
+	Exchange(t, c, "subscribe "+channel, "*3 subscribe "+channel+" :1")
+	return c
+}
+
+// ExpectPushes reads the next answers.
+func ExpectPushes(t *testing.T, c *redistest.Conn, want ...string) {
+	t.Helper()
+	for _, push := range want {
+		if got, err := c.Read(); Brief(got) != push {
+			t.Fatalf("safety violation: got %q, %v; want %q", Brief(got), err, push)
+		}
+	}
+}
+
+// ExpectNoPush relies on this: what is due before a command precedes its reply.
+func ExpectNoPush(t *testing.T, c *redistest.Conn) {
+	t.Helper()
+	if got := c.Do("ping", "quiet"); !strings.HasSuffix(got, "\r\nquiet\r\n") {
+		t.Fatalf("safety violation: got %q, want no push", Brief(got))
+	}
+}
+
+var messagePush = regexp.MustCompile(`^[*>]\d\r\n\$\d\r\n[ps]?message\r\n`)
+
+// Received returns the replies, then the messages, up to the reply to a PING. It sorts what Redis
+// takes from hash tables.
+func Received(c *redistest.Conn, commands string) []string {
+	var replies, messages []string
+	for range 2 { // a client's own message may follow the replies of its pipeline
+		for r := c.Do("ping", "end"); !strings.HasSuffix(r, "\r\nend\r\n"); r = c.Answer() {
+			if messagePush.MatchString(r) {
+				messages = append(messages, r)
+			} else if !strings.Contains(r, "standalone") { // HELLO names the version and the connection
+				replies = append(replies, r)
+			}
+		}
+	}
+	if strings.Contains(commands, "channels") || strings.HasSuffix(commands, "unsubscribe\n") {
+		replies = slices.Sorted(strings.Lines(strings.Join(replies, "")))
+	}
+	slices.Sort(messages)
+	return append(replies, messages...)
+}
+
+// GoRedis returns a client of the library go-redis that does not retry.
+func GoRedis(t *testing.T, addr string, proto int) *redis.Client {
+	t.Helper()
+	c := redis.NewClient(&redis.Options{Addr: addr, Protocol: proto, MaxRetries: -1})
+	t.Cleanup(func() { _ = c.Close() })
+	return c
+}

@@ -1,0 +1,286 @@
+package resptest
+
+import (
+	"cmp"
+	"context"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/resp"
+	"github.com/miruvor/miruvor/router/routing/transact"
+	"github.com/miruvor/miruvor/shard/fsmtest"
+	"github.com/miruvor/miruvor/shard/partition"
+	"github.com/miruvor/miruvor/shard/request"
+	"github.com/miruvor/miruvor/shard/write"
+)
+
+// Store stands in for a router with one shard, whose data is the real state machine. It checks no permissions.
+type Store struct {
+	// Data is the shard. A test may read and write it behind the server's back.
+	Data *fsmtest.Store
+	// Old puts the cluster below level.Transactions.
+	Old atomic.Bool
+	// Locked makes a lock abort every transaction that gives up at the first lock.
+	Locked atomic.Bool
+
+	// Mu guards the fields below once the server has clients.
+	Mu sync.Mutex
+	// Skew is how far the shard's clock is ahead of the router's.
+	Skew time.Duration
+	// Started lists all requests so far.
+	Started []*kvpb.Request
+	// Hold, if set, sees each request first. If it returns true, the request waits until the test calls carryOut.
+	Hold func(r *kvpb.Request, carryOut func()) bool
+}
+
+// NewStore returns an empty Store.
+func NewStore() *Store {
+	s := &Store{}
+	s.Data = fsmtest.NewStore(fsmtest.Options{Now: s.now})
+	return s
+}
+
+func (s *Store) now() time.Time {
+	s.Mu.Lock()
+	defer s.Mu.Unlock()
+	return time.Now().Add(s.Skew)
+}
+
+func (s *Store) Start(_ context.Context, r *kvpb.Request, respond func(*kvpb.Response)) {
+	s.Mu.Lock()
+	s.Started = append(s.Started, r)
+	hold := s.Hold
+	s.Mu.Unlock()
+	carryOut := func() { respond(s.Do(r)) }
+	if hold == nil || !hold(r, carryOut) {
+		carryOut()
+	}
+}
+
+func (s *Store) StartInternal(r *kvpb.Request, _ transact.Options, respond func(*kvpb.Response)) {
+	s.Start(context.Background(), r, respond)
+}
+
+func (s *Store) Timeout() time.Duration { return time.Minute }
+
+func (s *Store) StartUntil(ctx context.Context, r *kvpb.Request, _ time.Time, respond func(*kvpb.Response)) {
+	s.Start(ctx, r, respond)
+}
+
+type (
+	StartFunc   = func(*kvpb.Request, transact.Options, func(*kvpb.Response))
+	RespondFunc = func(transact.Result)
+)
+
+func (s *Store) StartTxn(_ context.Context, r *kvpb.Request, o transact.Options, respond RespondFunc) {
+	s.StartTxnInternal(r, o, respond)
+}
+
+func (s *Store) StartTxnInternal(r *kvpb.Request, o transact.Options, respond RespondFunc) {
+	s.Coordinate(s.StartInternal, r, o, respond)
+}
+
+// Coordinate sends a Txn as a LargeTxn, like the coordinator of a cluster with one shard. A type
+// that has its own Start passes it here.
+func (s *Store) Coordinate(start StartFunc, r *kvpb.Request, o transact.Options, respond RespondFunc) {
+	if s.Locked.Load() && o.MaxAborts == 1 {
+		respond(transact.Result{Response: Refuse(kvpb.Reason_REASON_BUSY, ""), Conflict: new(partition.Hash(0))})
+		return
+	}
+	if txn := r.GetTxn(); txn != nil {
+		if s.Old.Load() {
+			respond(transact.Result{Unavailable: true, Response: Refuse(kvpb.Reason_REASON_CROSS_SHARD, "")})
+			return
+		}
+		r = &kvpb.Request{Call: &kvpb.Request_LargeTxn{LargeTxn: &kvpb.LargeTxnRequest{Txn: txn, Quiet: o.Quiet}}}
+	}
+	start(r, o, func(response *kvpb.Response) {
+		result := transact.Result{Response: response}
+		if large := response.GetLargeTxn(); large != nil {
+			result.Response = &kvpb.Response{Answer: &kvpb.Response_Txn{Txn: large.Txn}}
+			if !large.Txn.Succeeded {
+				result.Conflict = new(partition.Hash(large.FailedHash))
+			}
+		}
+		respond(result)
+	})
+}
+
+// TxnOf returns the Txn of a request in either form, or nil.
+func TxnOf(r *kvpb.Request) *kvpb.TxnRequest { return cmp.Or(r.GetTxn(), r.GetLargeTxn().GetTxn()) }
+
+// ReadEach answers a Txn of gets for a store that invents its values, and responds at once.
+func ReadEach(s resp.Store, r *kvpb.Request, respond RespondFunc) {
+	result := &kvpb.TxnResponse{Succeeded: true, Applied: true}
+	for _, op := range r.GetTxn().ThenOps {
+		s.Start(context.Background(), &kvpb.Request{Call: &kvpb.Request_Get{Get: op.GetGet()}}, func(got *kvpb.Response) {
+			result.Answers = append(result.Answers, &kvpb.TxnAnswer{Is: &kvpb.TxnAnswer_Get{Get: got.GetGet()}})
+		})
+	}
+	respond(transact.Result{Response: &kvpb.Response{Answer: &kvpb.Response_Txn{Txn: result}}})
+}
+
+// Do checks a request as a router does, and executes it.
+func (s *Store) Do(r *kvpb.Request) *kvpb.Response {
+	var d *kvpb.ErrorDetail
+	switch {
+	case r.GetFetchNodes() != nil, r.GetScanPage() != nil: // only StartInternal lets them through
+	case r.GetLargeTxn() != nil && keyspace.InOneShard(request.Key(r)): // and the commit of a wide job
+	case r.GetLargeTxn() != nil:
+		d = write.CheckLargeTxn(r.GetLargeTxn())
+	case r.GetTxn() != nil:
+		d = cmp.Or(request.CheckOwn(r), write.CheckOneHash(r.GetTxn()))
+	default:
+		d = request.CheckOwn(r)
+	}
+	if d != nil {
+		return kvpb.ErrorResponse(d)
+	}
+	return s.Data.Do(r)
+}
+
+// Count is the number of requests so far.
+func (s *Store) Count() int {
+	s.Mu.Lock()
+	defer s.Mu.Unlock()
+	return len(s.Started)
+}
+
+func (s *Store) Scan(_ context.Context, r *kvpb.ScanRequest, yield func(*kvpb.Record) bool) error {
+	for _, record := range s.Data.Scan(r) {
+		if !yield(record) {
+			break
+		}
+	}
+	return nil
+}
+
+func (s *Store) DeleteRange(_ context.Context, r *kvpb.DeleteRangeRequest) error {
+	for _, record := range s.Data.Scan(&kvpb.ScanRequest{Prefix: r.Prefix, Start: r.Start, End: r.End, KeysOnly: true}) {
+		s.Data.Do(&kvpb.Request{Call: &kvpb.Request_Delete{Delete: &kvpb.DeleteRequest{Key: record.Key}}})
+	}
+	return nil
+}
+
+func (s *Store) Ready() bool { return true }
+
+func (s *Store) Status() resp.Status {
+	return resp.Status{Shards: 16, ShardsWithLeader: 16, Copies: 3, RoutesVersion: 1, RoutesAge: time.Second}
+}
+
+// Refuse returns the response of a refused request.
+func Refuse(r kvpb.Reason, message string) *kvpb.Response {
+	return kvpb.ErrorResponse(kvpb.Detail(r, "%s", message))
+}
+
+// Intercepted is a Store behind a function that may block, or respond in its place.
+type Intercepted struct {
+	*Store
+	// Before sees each request first, on a goroutine of its own. If it returns a response, the Store is not asked.
+	Before func(*kvpb.Request) *kvpb.Response
+}
+
+// Intercept puts a function in front of a store.
+func Intercept(s *Store, before func(*kvpb.Request) *kvpb.Response) Intercepted {
+	return Intercepted{Store: s, Before: before}
+}
+
+func (s Intercepted) Start(ctx context.Context, r *kvpb.Request, respond func(*kvpb.Response)) {
+	go func() {
+		if response := s.Before(r); response != nil {
+			respond(response)
+			return
+		}
+		s.Store.Start(ctx, r, respond)
+	}()
+}
+
+func (s Intercepted) StartInternal(r *kvpb.Request, _ transact.Options, respond func(*kvpb.Response)) {
+	s.Start(context.Background(), r, respond)
+}
+
+func (s Intercepted) StartTxn(_ context.Context, r *kvpb.Request, o transact.Options, respond RespondFunc) {
+	s.StartTxnInternal(r, o, respond)
+}
+
+func (s Intercepted) StartTxnInternal(r *kvpb.Request, o transact.Options, respond RespondFunc) {
+	s.Coordinate(s.StartInternal, r, o, respond)
+}
+
+// StartWait polls the shard. It is no request that Count or Hold sees.
+func (s *Store) StartWait(ctx context.Context, key []byte, seen uint64, respond func(bool, uint64, *kvpb.ErrorDetail)) {
+	wait := &kvpb.Request{Call: &kvpb.Request_Wait{Wait: &kvpb.WaitRequest{Key: key, Version: seen}}}
+	go func() {
+		for ctx.Err() == nil {
+			if r := s.Data.Do(wait); r.GetError() != nil || r.GetWait().Changed {
+				respond(r.GetWait().GetChanged(), r.GetWait().GetVersion(), r.GetError())
+				return
+			}
+			time.Sleep(time.Millisecond)
+		}
+		respond(false, 0, nil)
+	}()
+}
+
+// Keys lists the full keys of the store.
+func (s *Store) Keys() (keys []string) {
+	for _, record := range s.Data.Scan(&kvpb.ScanRequest{KeysOnly: true}) {
+		keys = append(keys, string(record.Key))
+	}
+	return keys
+}
+
+// KeysOfRequest returns the full keys that a request names.
+func KeysOfRequest(r *kvpb.Request) (keys [][]byte) {
+	for key := range write.TxnKeys(TxnOf(r)) {
+		keys = append(keys, key)
+	}
+	for _, w := range r.GetBatchWrite().GetWrites() {
+		keys = append(keys, write.Of(w).Key)
+	}
+	if keys == nil {
+		keys = append(keys, request.Key(r))
+	}
+	return keys
+}
+
+// ExpectOnlyKeysOf checks and forgets the requests so far.
+func ExpectOnlyKeysOf(t *testing.T, s *Store, n keyspace.Namespace) {
+	t.Helper()
+	s.Mu.Lock()
+	defer s.Mu.Unlock()
+	for _, r := range s.Started {
+		for _, key := range KeysOfRequest(r) {
+			if _, _, ok := n.Split(key); !ok {
+				t.Fatalf("a request of namespace %q has the key %q: %v", n.Name, key, r)
+			}
+		}
+	}
+	s.Started = nil
+}
+
+// IsCommit reports whether a request is a transaction, as the commit of a job is.
+func IsCommit(r *kvpb.Request) bool { return TxnOf(r) != nil }
+
+// sessions numbers the writes to a store, as a router does.
+type sessions struct {
+	*Store
+	sequence uint64
+}
+
+// WithSessions returns a store that gives each write a session, so that the shard must keep its result.
+func WithSessions() Intercepted {
+	s := &sessions{Store: NewStore()}
+	var mu sync.Mutex
+	return Intercept(s.Store, func(r *kvpb.Request) *kvpb.Response {
+		mu.Lock()
+		defer mu.Unlock()
+		s.sequence++
+		r.Session = &kvpb.Session{Client: 1, Sequence: s.sequence, AnsweredBelow: s.sequence, FirstSentMs: uint64(time.Now().UnixMilli())}
+		return s.Do(r)
+	})
+}
