@@ -146,7 +146,7 @@ func (j *Job) Prepare(respond func(*kvpb.Response)) *optimistic.Job {
 	s.User, s.Keys = j.user, j.keys
 	config := j.config()
 	s.Deadline = time.Now().Add(max(config.RequestTimeout(), config.RunTime+config.RetryTime))
-	s.Run, s.Trial = j.run, j.runDry
+	s.Run, s.DryRun = j.run, j.runDry
 	s.Held = j.chargedBytes
 	s.Done = func(err error) {
 		j.ctx = nil

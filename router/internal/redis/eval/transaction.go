@@ -81,9 +81,9 @@ func (t *Transaction) Reply(w *wire.Writer, unchanged bool) {
 	}
 }
 
-// MayBeCut reports whether a limit may refuse one step while another has effects. Such a transaction must
+// MayPartlyFail reports whether a limit may refuse one step while another has effects. Such a transaction must
 // run as a job, because a store would still apply the other steps (X31).
-func (t *Transaction) MayBeCut() bool {
+func (t *Transaction) MayPartlyFail() bool {
 	var effectsBefore, limitBefore bool
 	for i := range t.Steps {
 		effects, limit := t.Steps[i].hasEffects(), t.Steps[i].mayExceedLimits()

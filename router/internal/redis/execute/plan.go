@@ -46,9 +46,9 @@ type Exec struct {
 	Watches bool
 	// NeedsFunction is true if one of the commands, such as a script, cannot be part of a Txn.
 	NeedsFunction bool
-	// MayBeCut is true if, in a Txn, a store could refuse one command for a limit while another takes effect
+	// MayPartlyFail is true if, in a Txn, a store could refuse one command for a limit while another takes effect
 	// (X31).
-	MayBeCut bool
+	MayPartlyFail bool
 }
 
 // FormOfExec chooses the cheapest form that keeps the guarantees of an EXEC.
@@ -59,7 +59,7 @@ func (e *Executor) FormOfExec(x Exec) ExecForm {
 		return Function
 	case !oneHash && e.config.SplitMulti && !x.Watches:
 		return TxnPerHash
-	case x.MayBeCut:
+	case x.MayPartlyFail:
 		return Function
 	case oneHash:
 		return TxnPerHash

@@ -22,7 +22,7 @@ var errTooManyConflicts = kvpb.Errorf(kvpb.Reason_REASON_BUSY, "other writes kep
 // become a job at once. It is false for a request on strings of one hash, which takes no locks.
 func (x *execution) writesQueuedKeys() bool {
 	runner, txn := x.executor.config.Runner, x.request.GetTxn()
-	if runner.Jobs() == 0 && !runner.Starving() || txn != nil && !write.TxnWrites(txn) {
+	if runner.Jobs() == 0 && !runner.HasClaims() || txn != nil && !write.TxnWrites(txn) {
 		return false
 	}
 	keys, _ := keysOf(x.request)

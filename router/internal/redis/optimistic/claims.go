@@ -164,8 +164,8 @@ func ticketOf(id string) uint64 {
 	return ticket
 }
 
-// Starving reports whether any router holds a claim. If not, Yield returns at once. It costs one atomic load.
-func (r *Runner) Starving() bool { return r.claims.count.Load() > 0 }
+// HasClaims reports whether any router holds a claim. If not, Yield returns at once. It costs one atomic load.
+func (r *Runner) HasClaims() bool { return r.claims.count.Load() > 0 }
 
 // Yield delays a plain write of the key while a round claims the key's hash, but only briefly. It reports whether there
 // was such a claim.
@@ -276,7 +276,7 @@ func (c *ownClaim) end() {
 // awaitClaims waits for the earlier claims on all hashes that the round writes. If the round's time runs out first, it
 // returns the hash that is still claimed, and false. The round holds no lock while it waits.
 func (r *round) awaitClaims(tx *Tx) (claimed partition.Hash, ok bool) {
-	if !r.runner.Starving() {
+	if !r.runner.HasClaims() {
 		return 0, true
 	}
 	deadline := r.deadline

@@ -286,7 +286,7 @@ func TestARoundReadsTheDerivedKeysOfAllJobsInAFewSteps(t *testing.T) {
 		began, done := time.Now().Add(time.Second), make(chan error, jobs)
 		for range jobs {
 			c.Submit(&Job{
-				Context: t.Context(), Keys: [][]byte{[]byte("a"), []byte("c")}, Run: takeNext, Trial: takeNext,
+				Context: t.Context(), Keys: [][]byte{[]byte("a"), []byte("c")}, Run: takeNext, DryRun: takeNext,
 				Abandoned: func() bool { return false }, Done: func(err error) { done <- err },
 			})
 		}

@@ -70,11 +70,11 @@ func (tx *Tx) prefetchByDryRun(jobs []*Job) {
 		s.runs = maxDryRuns
 		return
 	}
-	tx.runner.Trials.Add(1)
+	tx.runner.DryRuns.Add(1)
 	tx.fetchBestEffort(&fetch{unsent: s.missed})
 }
 
-// dryRunJobs calls Job.Trial of each job in order. It stops when several jobs in a row have missed nothing, at a limit
+// dryRunJobs calls Job.DryRun of each job in order. It stops when several jobs in a row have missed nothing, at a limit
 // on size or time, or at a conflict.
 func (tx *Tx) dryRunJobs(jobs []*Job) {
 	ctx, cancel := context.WithCancel(context.Background())
@@ -83,13 +83,13 @@ func (tx *Tx) dryRunJobs(jobs []*Job) {
 	defer timeout.Stop()
 	began, withoutMiss := time.Now(), 0
 	for i, j := range jobs {
-		if j.Trial == nil {
+		if j.DryRun == nil {
 			continue
 		}
 		timeout.Reset(runTime(i) - time.Since(began))
 		before := len(tx.dryRun.missed)
 		tx.job, tx.Found = j, nil
-		err := tx.runner.runPaced(ctx, tx, j, j.Trial)
+		err := tx.runner.runPaced(ctx, tx, j, j.DryRun)
 		withoutMiss++
 		if len(tx.dryRun.missed) > before {
 			withoutMiss = 0

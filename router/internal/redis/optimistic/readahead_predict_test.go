@@ -41,7 +41,7 @@ func (c *cluster) runCalls(call func(n int) testCall, run func(tx *Tx, n int) er
 	for n := range predictedJobs {
 		runJob := func(_ context.Context, tx *Tx) error { return run(tx, n) }
 		c.Submit(&Job{
-			Context: c.t.Context(), Keys: [][]byte{[]byte("a")}, Call: call(n), Run: runJob, Trial: runJob,
+			Context: c.t.Context(), Keys: [][]byte{[]byte("a")}, Call: call(n), Run: runJob, DryRun: runJob,
 			Abandoned: func() bool { return false }, Done: func(err error) { done <- err },
 		})
 	}
@@ -79,9 +79,9 @@ func newClusterWithRecords(t *testing.T, id func(n int) string) *cluster {
 
 func (c *cluster) expectReadInFewSteps(steps, keys int) {
 	c.t.Helper()
-	if steps > fewSteps || len(c.reads) != keys || c.Predictions.Load() != 1 || c.Trials.Load() != 0 {
+	if steps > fewSteps || len(c.reads) != keys || c.Predictions.Load() != 1 || c.DryRuns.Load() != 0 {
 		c.t.Errorf("%d round trips, %d reads of keys, %d predictions and %d dry runs; want at most %d, %d, 1 and 0",
-			steps, len(c.reads), c.Predictions.Load(), c.Trials.Load(), fewSteps, keys)
+			steps, len(c.reads), c.Predictions.Load(), c.DryRuns.Load(), fewSteps, keys)
 	}
 }
 
@@ -203,8 +203,8 @@ func TestADryRunFindsWhatThePredictionHasMissed(t *testing.T) {
 		steps := c.runCalls(withID, func(tx *Tx, n int) error {
 			return errors.Join(expectRecord(tx, idOf(n)), sends(getRequest([]byte("c"+idOf(n))))(tx))
 		})
-		if steps > fewSteps || c.Predictions.Load() != 1 || c.Trials.Load() != 1 {
-			t.Errorf("%d round trips, %d predictions and %d dry runs", steps, c.Predictions.Load(), c.Trials.Load())
+		if steps > fewSteps || c.Predictions.Load() != 1 || c.DryRuns.Load() != 1 {
+			t.Errorf("%d round trips, %d predictions and %d dry runs", steps, c.Predictions.Load(), c.DryRuns.Load())
 		}
 	})
 }

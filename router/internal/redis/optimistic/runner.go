@@ -61,8 +61,8 @@ type Runner struct {
 	Conflicts atomic.Int64
 	// Predictions counts the predictions that have found something to read.
 	Predictions atomic.Int64
-	// Trials counts the dry runs that have found something to read.
-	Trials atomic.Int64
+	// DryRuns counts the dry runs that have found something to read.
+	DryRuns atomic.Int64
 
 	config Config
 	// scheduler admits jobs and shares the CPU between their runs.

@@ -72,7 +72,7 @@ func (x *execution) plan(c *conn, queue []invocation) commandPlan {
 		}
 		x.Steps = append(x.Steps, x.planStep(c, in))
 	}
-	form := c.server.executor.FormOfExec(execute.Exec{Keys: x.Keys, Watches: len(x.Watched) > 0, NeedsFunction: x.needJob, MayBeCut: x.MayBeCut()})
+	form := c.server.executor.FormOfExec(execute.Exec{Keys: x.Keys, Watches: len(x.Watched) > 0, NeedsFunction: x.needJob, MayPartlyFail: x.MayPartlyFail()})
 	if form != execute.Function {
 		return x.asTxns(c, form == execute.TxnOverAnyKeys)
 	}

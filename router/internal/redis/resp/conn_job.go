@@ -25,7 +25,7 @@ func (c *call) describeTo(j *eval.Job) {
 
 // yieldToScripts delays the batch, at most once, if it writes to a tag whose scripts keep conflicting.
 func (c *conn) yieldToScripts() {
-	if !c.server.runner.Starving() {
+	if !c.server.runner.HasClaims() {
 		return
 	}
 	for _, s := range c.batch.slots[:c.batch.used] {
