@@ -131,7 +131,7 @@ func (s Settings) Restore(ctx context.Context, to SettingsTarget) []Change {
 	}
 }
 
-// apply changes one setting in the cluster unless there is an objection, and updates current if that succeeds.
+// apply sets one saved setting in the cluster and in current, unless [SettingsTarget.objection] gives a reason not to.
 func (to SettingsTarget) apply(ctx context.Context, s Setting, current map[string]Setting) Change {
 	what := fmt.Sprintf("setting %s=%s", s.Name, s.Value)
 	if why := to.objection(s, current); why != "" {

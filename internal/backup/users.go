@@ -195,7 +195,8 @@ func evictsMore(next, current *pdpb.Quota) bool {
 	return widens || lowers(next.StorageBytes, current.GetStorageBytes()) || lowers(next.Keys, current.GetKeys())
 }
 
-// mergeEvents merges the setting notify-keyspace-events of the root or of a namespace into own.
+// mergeEvents copies the saved notify-keyspace-events of the root or of a namespace into own. It replaces an
+// existing value only with Overwrite.
 func (m *merge) mergeEvents(of string, own **string, saved *string) {
 	if saved == nil || *own != nil && **own == *saved {
 		return

@@ -8,7 +8,7 @@ import (
 )
 
 // A round sends its requests under the router's identity, because its jobs may belong to several users. So the round
-// itself charges each job for its work in the stores (docs/operations/security.md):
+// itself charges each job for its work in the stores (docs/operations/quotas.md):
 //
 //   - A read costs its bytes and the work that the store reports. The job that first requests it pays, even if that job
 //     fails.

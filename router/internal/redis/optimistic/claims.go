@@ -226,8 +226,8 @@ func (c *ownClaim) waitBeforeReading(jobs []*Job, withWaiting func([]*Job) []*Jo
 	return jobs
 }
 
-// renew starts or extends the claim after a conflict on the given hash (X18). The claim lasts long enough for two
-// attempts.
+// renew claims the contested hash and the hashes of the jobs after a conflict (X18). The claim lasts for its minimum
+// duration plus the time of two attempts.
 func (c *ownClaim) renew(contested partition.Hash, jobs []*Job, attemptTime time.Duration) {
 	if c.id == "" {
 		c.begin(contested)

@@ -9,7 +9,7 @@ import (
 	"github.com/miruvor/miruvor/router/routing/transact"
 )
 
-// throttle keeps costly writes from crowding out others (docs/operations/security.md).
+// throttle keeps costly writes from crowding out others (docs/operations/quotas.md).
 //
 // A write of a few bytes can occupy every replica of its shard for a second. Once it is in the log, all
 // later writes of that shard wait for it, so it must be held back before. But only running it shows its
