@@ -29,7 +29,7 @@ import (
 // caller must call Close to remove the temporary file.
 type Point struct {
 	Base Base
-	// Last is the delta whose cut is restored.
+	// Last is the delta whose cut is restored. It may be older than the chain's last delta.
 	Last *Delta
 	// ShiftMs is added to all expiries.
 	ShiftMs uint64

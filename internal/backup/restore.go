@@ -80,7 +80,8 @@ func (o RestoreOptions) surveys() bool { return o.DryRun || o.Existing == Fail }
 // compares reports whether existing keys are compared with the backup.
 func (o RestoreOptions) compares() bool { return o.Differs != nil && o.Existing == Skip }
 
-// Passes returns how many times Restore reads the whole backup.
+// Passes returns how many times Restore reads the whole backup: once to verify it, once for a survey if it needs
+// one, and once to write unless DryRun is set.
 func (o RestoreOptions) Passes() int64 {
 	passes := int64(1)
 	if o.surveys() {

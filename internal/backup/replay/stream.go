@@ -7,7 +7,7 @@ import (
 // streamChange builds the ops that apply an edit to a stream. It adds the new entries first, then changes the consumer
 // groups, and removes entries last, because only an existing entry can be made pending.
 type streamChange struct {
-	// removed and inserted are the parsed elements that the edit removes and inserts.
+	// removed and inserted are the entries, consumer groups and counters that the edit removes and inserts.
 	removed, inserted *streamPart
 	// oldest holds the stream's first entry before the edit. It is empty if the stream had no entries.
 	oldest []entry
