@@ -79,7 +79,7 @@ func (a *admission) release(bytes int) {
 	a.bytes.Release(bytes)
 }
 
-// beginWait admits a request to its first backoff. A shard can stay unavailable until the
+// beginWait admits a request to its first backoff, or to a wait for its quota. A shard can stay unavailable until the
 // deadline, so waiting requests get at most 7/8 of the slots of the router and of their
 // queue. A write with an unknown outcome and a step that releases locks (must) are always admitted.
 func (a *admission) beginWait(ctx context.Context, must bool) *kvpb.ErrorDetail {
@@ -89,7 +89,7 @@ func (a *admission) beginWait(ctx context.Context, must bool) *kvpb.ErrorDetail 
 		}
 		a.waiting.Release(1)
 	}
-	return a.reject(causeWaiting, SlowRetryMS, "too many requests wait for shards that do not answer: send less at once")
+	return a.reject(causeWaiting, SlowRetryMS, "too many requests wait for a quota, or for shards that do not answer: send less at once")
 }
 
 // endWait undoes a successful beginWait.

@@ -203,7 +203,7 @@ func (d *Dispatcher) launch(f *flight) {
 	}
 	f.admitted = true
 	if mustWait {
-		go f.awaitQuota() // transfers ownership
+		f.beginQuotaWait()
 		return
 	}
 	f.attemptWithPermit()

@@ -32,6 +32,12 @@ type fixture struct {
 
 func open(t *testing.T, shards int) *fixture {
 	t.Helper()
+	return openWithSlots(t, shards, 1<<14)
+}
+
+// openWithSlots is open for a dispatcher that admits so many requests at once.
+func openWithSlots(t *testing.T, shards, slots int) *fixture {
+	t.Helper()
 	cluster := routertest.New(t, 3, shards)
 	log := slog.New(slog.DiscardHandler)
 	cache := &routes.Cache{}
@@ -40,7 +46,7 @@ func open(t *testing.T, shards int) *fixture {
 		t.Fatal(err)
 	}
 	d := dispatch.New(dispatch.Config{
-		Routes: cache, Stores: pool, MaxInflight: 1 << 14, MaxInflightBytes: 256 << 20,
+		Routes: cache, Stores: pool, MaxInflight: slots, MaxInflightBytes: 256 << 20,
 		UnreadResponses: &budget.Budget{Max: 256 << 20},
 		QueueOf:         func(context.Context) *budget.Budget { return nil },
 		Log:             log, Metrics: prometheus.NewRegistry(),

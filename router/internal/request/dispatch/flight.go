@@ -61,7 +61,7 @@ type flight struct {
 	keys        int32 // as load.CountKeys counts them
 
 	attempts retry.Attempts
-	// waiting is set once admission counts the flight among those in a backoff.
+	// waiting is set once admission counts the flight among those that wait, in a backoff or for a quota.
 	waiting bool
 	// urgent is set if it releases locks. It then passes the limits that their waiters may fill (X8).
 	urgent bool
@@ -296,7 +296,8 @@ func (f *flight) follow(next retry.Decision) {
 // backOff makes the next attempt after a wait, which ends at the deadline at the latest.
 func (f *flight) backOff(wait time.Duration) {
 	if !f.waiting && f.attempts.Kind != retry.KeyWait { // those have a budget of their own
-		if d := f.dispatcher.admission.beginWait(f.ctx, f.attempts.Doubt != nil || f.urgent); d != nil {
+		frees := f.urgent || f.req.GetEvict() != nil // other waiting requests may wait for this one
+		if d := f.dispatcher.admission.beginWait(f.ctx, f.attempts.Doubt != nil || frees); d != nil {
 			f.fail(d)
 			return
 		}

@@ -10,7 +10,8 @@ import (
 )
 
 // A write may have to wait for a count of its quota, or for eviction. The goroutine that starts it may be the
-// reader of a stream, so the write takes an admission slot and waits on a goroutine of its own.
+// reader of a stream, so the write takes an admission slot and waits on a goroutine of its own. It counts among the
+// waiting requests, which leave an eighth of the slots to others, including the eviction that they wait for.
 
 // authorize checks the rights and the quotas of a flight, and reserves what it may add. A part that
 // inherits an unknown outcome reserves nothing, because only its response can settle the write.
@@ -22,7 +23,16 @@ func (f *flight) authorize(wait *guard.Wait) *kvpb.ErrorDetail {
 	return denied
 }
 
-// awaitQuota continues an admitted flight whose check has returned guard.ErrMustWait.
+// beginQuotaWait continues an admitted flight whose check has returned guard.ErrMustWait.
+func (f *flight) beginQuotaWait() {
+	if busy := f.dispatcher.admission.beginWait(f.ctx, f.attempts.Doubt != nil); busy != nil {
+		f.fail(busy)
+		return
+	}
+	f.waiting = true
+	go f.awaitQuota() // transfers ownership
+}
+
 func (f *flight) awaitQuota() {
 	if denied := f.authorize(&guard.Wait{Arrived: f.began, Context: f.ctx, Deadline: f.deadline}); denied != nil {
 		f.fail(denied)
@@ -44,9 +54,15 @@ func (d *Dispatcher) authorizeBatch(ctx context.Context, req *kvpb.Request, dead
 		next(busy)
 		return
 	}
+	if busy := d.admission.beginWait(ctx, false); busy != nil {
+		d.admission.release(memory)
+		next(busy)
+		return
+	}
 	wait := &guard.Wait{Arrived: time.Now(), Context: ctx, Deadline: deadline}
 	go func() {
 		denied := caller.AuthorizePart(name, req, guard.Part{Wait: wait})
+		d.admission.endWait(ctx)
 		d.admission.release(memory)
 		next(denied)
 	}()

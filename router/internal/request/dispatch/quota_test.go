@@ -19,7 +19,8 @@ import (
 )
 
 func TestWritesWaitForACountWithoutBlockingStart(t *testing.T) {
-	h := open(t, 1)
+	const slots, writes = 128, 128 * 7 / 8
+	h := openWithSlots(t, 1, slots)
 	g := guard.Open()
 	g.Enforce(&pdpb.AccessPolicy{
 		Keyspaces:  pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED,
@@ -43,9 +44,8 @@ func TestWritesWaitForACountWithoutBlockingStart(t *testing.T) {
 	caller.SetDefaultNamespace("shop")
 	waittest.Until(t, "the quota is reached", func() bool { return caller.Err() == nil && caller.AtQuota() })
 
-	const writes = 100
-	responses := make(chan *kvpb.Response, writes)
-	for i := range writes {
+	responses := make(chan *kvpb.Response, slots)
+	for i := range slots {
 		put := write.Write{Op: command.Put, Key: []byte("{__ns:shop__}k")}
 		req := put.Request()
 		if i%2 == 0 {
@@ -55,6 +55,11 @@ func TestWritesWaitForACountWithoutBlockingStart(t *testing.T) {
 	}
 	if waiting := h.kv.dispatcher.Inflight(); waiting != writes {
 		t.Errorf("%d writes wait with an admission slot", waiting)
+	}
+	for range len(responses) {
+		if d := (<-responses).GetError(); d.GetReason() != kvpb.Reason_REASON_BUSY {
+			t.Fatalf("a write beyond the share of waiting requests has got %v", d)
+		}
 	}
 	close(emptied)
 	for range writes {
