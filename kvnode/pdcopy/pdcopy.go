@@ -1,5 +1,5 @@
 // Package pdcopy keeps a store's copy of the placement driver's records, from which the drivers can
-// be rebuilt (R51). The records are opaque to the store.
+// be rebuilt (R51). The store itself reads only the revision of the access policy from them.
 //
 // The copy is a file beside the database, so that saving it syncs no shard data. The heartbeat's
 // goroutine applies updates in memory, and Run writes the latest state. A hung disk therefore delays

@@ -10,17 +10,15 @@ import "sync"
 // than any the store has heard of, because a router may learn of a change first. It refuses:
 //
 //   - an earlier revision;
-//   - a revision that the driver has had before its records were restored from an older copy;
-//   - until the driver has named a revision to a restarted store, one that is earlier than another router's.
+//   - until the store restarts, a revision that the driver has had before its records were restored from an older copy.
 //
-// An outage of the driver thus stops no eviction. It is safe for concurrent use.
+// A restarted store begins with the revision in its copy of the driver's records, so an outage of the driver stops
+// no eviction. The fence is safe for concurrent use.
 type EvictionFence struct {
 	mu sync.Mutex
 	// current is the revision that the driver has named last, and highest is the highest that it has named.
 	// Both are zero before the first.
 	current, highest uint64
-	// highestAsked is the highest revision that routers have sent before the driver has named one.
-	highestAsked uint64
 }
 
 // SetRevision records the driver's revision of the access policy. It ignores zero, which a response without a
@@ -38,9 +36,5 @@ func (f *EvictionFence) SetRevision(revision uint64) {
 func (f *EvictionFence) admits(revision uint64) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.current == 0 {
-		f.highestAsked = max(f.highestAsked, revision)
-		return revision == f.highestAsked
-	}
 	return revision == f.current || revision > f.highest
 }

@@ -207,7 +207,7 @@ func TestOnlyARouterWithTheCurrentPolicyEvicts(t *testing.T) {
 		"a response without a revision":           {[]uint64{5, 0}, 5, true},
 		"a router that is ahead of the store":     {[]uint64{5}, 6, true},
 		"a router that has lost the driver":       {[]uint64{5, 6}, 5, false},
-		"a restarted store":                       {nil, 5, true},
+		"a store that knows no revision":          {nil, 5, true},
 		"a restored driver":                       {[]uint64{9, 5}, 5, true},
 		"a router with the policy before restore": {[]uint64{9, 5}, 9, false},
 	} {
@@ -231,14 +231,6 @@ func TestOnlyARouterWithTheCurrentPolicyEvicts(t *testing.T) {
 			x.wantRefusal(x.send(step), kvpb.Reason_REASON_INVALID_ARGUMENT, "evicts nothing for revision")
 			x.wantKeys("a")
 		})
-	}
-}
-
-func TestARestartedStoreWithoutADriverFollowsTheNewestRouter(t *testing.T) {
-	var fence EvictionFence
-	got := []bool{fence.admits(5), fence.admits(6), fence.admits(5), fence.admits(6)}
-	if want := []bool{true, true, false, true}; !slices.Equal(got, want) {
-		t.Errorf("the fence admits %v, and should admit %v", got, want)
 	}
 }
 
