@@ -423,11 +423,12 @@ RELEASE_STEPS := dist-restarts dist-e2e race soak router-seeds model-large mutan
 # by them, so that a shortened run does not count as the full one.
 settings = $(strip $(foreach v,$1,$(if $(and $(filter command environment,$(origin $v)),$($v)),$v=$($v))))
 
-release-check release-status: export STEP_SETTINGS = \
+release-check release-status: export STEP_SETTINGS = DIST_ROCKSDB=$(DIST_ROCKSDB) \
 	$(call settings,ROCKSDB SEEDS FROM MUTANTS MUTANT_SEEDS CHAOS_MUTANTS ROUNDS STORAGE_ROUNDS INCREMENTS BEFORE UPGRADES RACE)
 
 # With MAKE in place of MAKE_COMMAND, `make -n` would run the script, which would record every step as passed.
 release-check: dist build ## Run the checks that are too slow for CI; needs FUSE and some hours. Skips what has passed with this source, unless FRESH=1.
+	$(if $(findstring i,$(firstword -$(MAKEFLAGS))),$(error make -i would record failed steps as passed: run release-check without it))
 	@scripts/run-steps release-check '$(RELEASE_STEPS)' $(MAKE_COMMAND) --no-print-directory --assume-old=dist --assume-old=build
 
 release-status: ## Show which steps of release-check have passed with this source, and how long each took.
