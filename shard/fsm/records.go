@@ -44,7 +44,7 @@ func (s records) Write(c effect.Change) (uint64, error) {
 	if s.m.observer != nil {
 		s.m.observer.Observe(s.m.state.Sequence+1, s.Version()+1, c)
 	}
-	if err := (counting{s.m}).write(&c); err != nil {
+	if err := counting(s).write(&c); err != nil {
 		return 0, err
 	}
 	if c.Record.IsHead() || c.Replaced.IsHead() && !c.Renamed {

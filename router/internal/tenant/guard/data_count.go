@@ -117,13 +117,13 @@ func pauseAfterCounters(ctx context.Context, q *dataQuota, last countResult, wri
 
 // pauseAfterScan spaces the scans. If writes need a count, the pause is only as long as the last one took.
 func (c *counting) pauseAfterScan(ctx context.Context, rounds *countRounds, last countResult) {
-	quotas := time.Duration(c.scanning.Add(1))
+	quotas := c.scanning.Add(1)
 	defer c.scanning.Add(-1)
 	took, least := last.took, last.took
 	if last.err != nil {
 		took, least = min(took, failedCountPause), failedCountPause
 	}
-	routine := time.After(max(countInterval, took*pausePerScan*quotas))
+	routine := time.After(max(countInterval, took*pausePerScan*time.Duration(quotas)))
 	atLimit := time.Now().Add(max(countInterval, took*pausePerScanAtLimit))
 	pause(ctx, least, nil)
 	if needed := pause(ctx, time.Until(atLimit), rounds.needed); needed {
