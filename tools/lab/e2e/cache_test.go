@@ -264,8 +264,9 @@ func (c console) expectFullVolatileCache(volatile *cacheLoad) {
 	t, o := c.t, redis.Options{Addr: c.router.redis, Password: volatile.servers[0].Options().Password}
 	c.run(fmt.Sprint("quota set --namespace volatile --keys ", lastingKeys))
 	expectRedis(t, o, "info keyspace", fmt.Sprintf("keys=%d,expires=0", lastingKeys))
-	expectRedis(t, o, "set one more ex 100", "OOM")
+	// The key has no TTL. Otherwise each attempt that precedes the router's next count would be a new victim.
+	expectRedis(t, o, "set one more", "OOM")
 	c.expect("cluster health", 0, "has reached its quota")
-	volatile.must("del", "lasting:0")
+	volatile.must("del", "lasting:0", "one")
 	expectRedis(t, o, "set one more", "OK")
 }

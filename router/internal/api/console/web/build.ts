@@ -11,7 +11,9 @@ const { metafile } = buildSync({
   target: "es2022",
   lineLimit: 500,
   metafile: true,
-  banner: { js: "/* Built from router/internal/api/console/web. The licenses of bundled packages are in licenses.txt. */" },
+  banner: {
+    js: "/* Built from router/internal/api/console/web. The licenses of bundled packages are in licenses.txt. */",
+  },
 });
 copyFileSync("src/index.html", "out/static/index.html");
 copyFileSync("src/icon.svg", "out/static/icon.svg");
