@@ -52,7 +52,7 @@ func TestEndToEndAnApplicationMovesFromRedisIntoANamespace(t *testing.T) {
 	c.expect("import redis "+addr+" --namespace shop", 0, "1 in database 0, 1 in database 3")
 	expectRedis(t, in(shop, 0), "get k", "zero")
 	expectRedis(t, in(shop, 3), "hget k f", "three")
-	c.expect("kv get k --token-file @shop", 3, "no permissions")
+	c.expect("kv get k --token-file @shop", 3, "belong to namespace shop")
 	c.expect("cluster status --token-file @shop", 3, "needs the role monitor")
 	c.expect("namespace show shop --token-file @shop", 0, "2 keys")
 
@@ -102,7 +102,10 @@ func TestEndToEndReleasedDataStaysInDatabase0(t *testing.T) {
 			database := func(db int) redis.Options { return redis.Options{Addr: c.router.redis, DB: db} }
 			expectRedis(t, database(1), "dbsize", "feature level 8")
 
-			expectRedis(t, database(0), "config set notify-keyspace-events Ex", "OK") // routers keep it in memory
+			hasEvents := c.featureLevel().Level >= 5
+			if hasEvents {
+				expectRedis(t, database(0), "config set notify-keyspace-events Ex", "OK") // routers keep it in memory
+			}
 			os.WriteFile(filepath.Join(c.dir, "events"), []byte(`{"keyspaceEvents": "Ex"}`), 0o600)
 			c.expect("auth import @events", 3, "feature level")
 			c.run("kv put __db:old mine")
@@ -113,7 +116,9 @@ func TestEndToEndReleasedDataStaysInDatabase0(t *testing.T) {
 			c.run("kv del __db:old")
 			c.expect("namespace create shop", 0, "created")
 
-			expectRedis(t, database(0), "config get notify-keyspace-events", "xE")
+			if hasEvents {
+				expectRedis(t, database(0), "config get notify-keyspace-events", "xE")
+			}
 			expectRedis(t, database(0), "config set notify-keyspace-events Kg", "OK")
 			c.expect("auth export", 0, `"keyspaceEvents": "gK"`)
 
