@@ -39,6 +39,8 @@ type fakePD struct {
 	hint    string
 	refusal error
 	calls   int
+	// logins counts the calls of Discover that came with a password.
+	logins int
 	// ended is closed when leadership ends, and with it all streams.
 	ended   chan struct{}
 	reports []*pdpb.StoreReport
@@ -119,9 +121,10 @@ func (p *fakePD) ClusterStatus(ctx context.Context, _ *pdpb.ClusterStatusRequest
 	return &pdpb.ClusterStatusResponse{PdLeader: p.addr}, nil
 }
 
-func (p *fakePD) Discover(context.Context, *pdpb.DiscoverRequest) (*pdpb.DiscoverResponse, error) {
+func (p *fakePD) Discover(ctx context.Context, _ *pdpb.DiscoverRequest) (*pdpb.DiscoverResponse, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.logins += len(metadata.ValueFromIncomingContext(ctx, AuthorizationKey))
 	if len(p.others) > 0 {
 		return &pdpb.DiscoverResponse{Pds: p.others}, nil
 	}
@@ -359,6 +362,25 @@ func TestFindWorksThroughAnyEndpoint(t *testing.T) {
 	defer c.Close()
 	if resp, err := c.ClusterStatus(t.Context()); err != nil || resp.PdLeader != pd.addr {
 		t.Errorf("%v, %v", resp, err)
+	}
+}
+
+// A server hashes a password before it answers the call that carries it.
+func TestFindSendsThePasswordOnlyAfterTheDiscovery(t *testing.T) {
+	pd := startPD(t, "127.0.0.1:0")
+	pd.setLeads(true, pd.addr)
+	c, err := Find(t.Context(), []string{pd.addr}, Options{User: "ann", Secret: "secret"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	if _, err := c.Discover(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	pd.mu.Lock()
+	defer pd.mu.Unlock()
+	if pd.logins != 1 {
+		t.Errorf("%d calls had the password, want only the one after Find", pd.logins)
 	}
 }
 

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -30,6 +31,9 @@ func Find(ctx context.Context, endpoints []string, o Options) (*Client, error) {
 	}
 	if len(found.Pds) == 0 {
 		return nil, errors.New("no placement driver is known yet: is one running, and does it have a quorum?")
+	}
+	if o.Secret != "" {
+		o.CallTimeout = cmp.Or(o.CallTimeout, loginTimeout)
 	}
 	c, err := Open(append([]string{found.addr}, found.Pds...), o)
 	if err != nil {
@@ -90,7 +94,11 @@ func (c contact) routers(given []string) (addrs []string) {
 
 // explore asks the endpoints in turn until accept returns nil for one. It skips those of another cluster
 // than o.Cluster.
+//
+// It sends no user. Discovery needs none, and a server that hashes a password first would look
+// unreachable to a caller who waits only briefly for the first contact.
 func explore(ctx context.Context, endpoints []string, o Options, accept func(contact) error) error {
+	o.User, o.Secret = "", ""
 	o.MaxBackoff = explorePause
 	c, err := Open(endpoints, o)
 	if err != nil {

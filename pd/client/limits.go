@@ -22,6 +22,9 @@ const (
 	// explorePause bounds the wait for one connection and the pause between two rounds. A tool has a few
 	// seconds for all endpoints, of which several may be on dead machines.
 	explorePause = 300 * time.Millisecond
+	// loginTimeout bounds one attempt of a tool that presents a password. The server hashes it at the
+	// first call, which takes seconds on a busy machine.
+	loginTimeout = 5 * time.Second
 )
 
 // For leader.go.
