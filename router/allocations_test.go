@@ -11,6 +11,7 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router"
+	"github.com/miruvor/miruvor/router/routertest/livetest"
 )
 
 // These tests count the allocations of router, client and fake store together. Requests travel in
@@ -18,8 +19,8 @@ import (
 const bulk = 250
 
 // openAnswering returns a fixture whose stores find every key and apply every put.
-func openAnswering(t *testing.T) *fixture {
-	h := open(t, 1, router.Config{})
+func openAnswering(t *testing.T) *livetest.Fixture {
+	h := livetest.Open(t, 1, router.Config{})
 	put := &kvpb.Response_Put{Put: &kvpb.PutResponse{Applied: true}}
 	get := &kvpb.Response_Get{Get: &kvpb.GetResponse{Found: true, Value: []byte("v")}}
 	h.Play(func(_ ident.StoreID, r *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {
@@ -39,7 +40,7 @@ func checkAllocations(t *testing.T, what string, most int, sendBulk func()) {
 }
 
 func TestAllocationsOfStreamedGets(t *testing.T) {
-	stream, err := openAnswering(t).kv.Stream(within(t, time.Minute))
+	stream, err := openAnswering(t).KV.Stream(livetest.Within(t, time.Minute))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -63,7 +64,7 @@ func TestAllocationsOfStreamedGets(t *testing.T) {
 }
 
 func TestAllocationsOfRedisCommands(t *testing.T) {
-	nc, err := net.Dial("tcp", openAnswering(t).router.RedisAddr())
+	nc, err := net.Dial("tcp", openAnswering(t).Router.RedisAddr())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,12 +13,13 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router"
 	"github.com/miruvor/miruvor/router/routertest"
+	"github.com/miruvor/miruvor/router/routertest/livetest"
 )
 
 // Some shards apply their part but lose the response, and others refuse theirs. Each write
 // must take effect once and return its original result.
 func TestARetriedBatchIsAppliedOnce(t *testing.T) {
-	h := open(t, 4, router.Config{})
+	h := livetest.Open(t, 4, router.Config{})
 	const done, unheard, refused = 0, 1, 2
 	var fates [5]atomic.Int32 // of the shards
 	h.Play(func(_ ident.StoreID, r *kvpb.Request, apply func() *kvpb.Response) (*kvpb.Response, bool) {
@@ -31,7 +32,7 @@ func TestARetriedBatchIsAppliedOnce(t *testing.T) {
 		}
 		return apply(), true
 	})
-	stream, id := h.stream(t), uint64(0)
+	stream, id := h.Stream(t), uint64(0)
 	rapid.Check(t, func(rt *rapid.T) {
 		written, own := map[string]int64{}, id // keys of its own
 		batch, want := &kvpb.BatchWriteRequest{}, []int64(nil)
@@ -57,7 +58,7 @@ func TestARetriedBatchIsAppliedOnce(t *testing.T) {
 			}}}); err != nil {
 				rt.Fatal(err)
 			}
-			answers := collect(t, stream, 1)[id].GetBatchWrite().GetAnswers()
+			answers := livetest.CollectResponses(t, stream, 1)[id].GetBatchWrite().GetAnswers()
 			if len(answers) != len(want) {
 				rt.Fatalf("%d answers to %d writes", len(answers), len(want))
 			}
@@ -71,16 +72,12 @@ func TestARetriedBatchIsAppliedOnce(t *testing.T) {
 }
 
 func TestBatchesHaveTheirOwnMetrics(t *testing.T) {
-	h := open(t, 1, router.Config{})
+	h := livetest.Open(t, 1, router.Config{})
 	write := &kvpb.Write{Is: &kvpb.Write_Put{Put: &kvpb.PutRequest{Key: []byte("k")}}}
-	if _, err := h.kv.BatchWrite(within(t, 10*time.Second), &kvpb.BatchWriteRequest{Writes: []*kvpb.Write{write}}); err != nil {
+	if _, err := h.KV.BatchWrite(livetest.Within(t, 10*time.Second), &kvpb.BatchWriteRequest{Writes: []*kvpb.Write{write}}); err != nil {
 		t.Fatal(err)
 	}
-	if _, body := page(t, h, "/metrics"); !strings.Contains(body, `miruvor_router_requests_total{call="batch_write",outcome="ok"} 1`) {
+	if _, body := livetest.StatusPage(t, h, "/metrics"); !strings.Contains(body, `miruvor_router_requests_total{call="batch_write",outcome="ok"} 1`) {
 		t.Error("the metrics do not know the batch")
 	}
-}
-
-func putOf(key, value string) *kvpb.Write {
-	return &kvpb.Write{Is: &kvpb.Write_Put{Put: &kvpb.PutRequest{Key: []byte(key), Value: []byte(value)}}}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router"
 	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/router/routertest/livetest"
 )
 
 // BenchmarkGet measures the way client, router, store and back over two real
@@ -40,11 +41,11 @@ func BenchmarkPut(b *testing.B) {
 func benchmarkCall(b *testing.B, answer func() *kvpb.Response, call func(kv *client.Client, key []byte) error) {
 	for _, callers := range []int{1, 64, 256} {
 		b.Run(fmt.Sprintf("callers=%d", callers), func(b *testing.B) {
-			h := open(b, 16, router.Config{})
+			h := livetest.Open(b, 16, router.Config{})
 			h.Play(func(ident.StoreID, *kvpb.Request, func() *kvpb.Response) (*kvpb.Response, bool) {
 				return answer(), true
 			})
-			kv, err := client.Open(context.Background(), h.router.Addr(), client.Options{})
+			kv, err := client.Open(context.Background(), h.Router.Addr(), client.Options{})
 			if err != nil {
 				b.Fatal(err)
 			}

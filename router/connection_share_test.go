@@ -11,6 +11,7 @@ import (
 	"github.com/miruvor/miruvor/router"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/router/routertest"
+	"github.com/miruvor/miruvor/router/routertest/livetest"
 )
 
 func TestAGoClientBeyondTheShareOfConnectionsGetsBusy(t *testing.T) {
@@ -21,11 +22,11 @@ func TestAGoClientBeyondTheShareOfConnectionsGetsBusy(t *testing.T) {
 		Namespaces: []*pdpb.Namespace{{Name: "shop", Id: 1}, {Name: "wiki", Id: 2}},
 		Users:      []*pdpb.User{{Name: "tenant", Namespace: "shop", Roles: []string{access.RoleAdmin}, Tokens: []*pdpb.Secret{secret}}},
 	}
-	h := &fixture{Cluster: routertest.New(t, 3, 1)}
-	h.serve(t, router.Config{MaxClients: maxClients, Placement: fixedPolicy{routertest.Placement{Cluster: h.Cluster}, policy}})
-	waittest.Until(t, "the router is ready", func() bool { return h.router.Ready() == nil })
+	h := &livetest.Fixture{Cluster: routertest.New(t, 3, 1)}
+	h.Serve(t, router.Config{MaxClients: maxClients, Placement: livetest.FixedPolicy{Placement: routertest.Placement{Cluster: h.Cluster}, Policy: policy}})
+	waittest.Until(t, "the router is ready", func() bool { return h.Router.Ready() == nil })
 	for range maxClients {
-		_, err := h.clientWith(t, client.Options{Token: token, Timeout: time.Second}).Put(within(t, 2*time.Second), []byte(ownKey), nil)
+		_, err := h.Client(t, client.Options{Token: token, Timeout: time.Second}).Put(livetest.Within(t, 2*time.Second), []byte(ownKey), nil)
 		if err == nil {
 			continue
 		}

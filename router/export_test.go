@@ -16,15 +16,5 @@ func (r *Router) CountKeys(ctx context.Context, limit uint64) (n uint64, err err
 	return n, err
 }
 
-// Methods lists the full names of all gRPC methods.
-func (r *Router) Methods() (names []string) {
-	for service, info := range r.grpc.ServiceInfo() {
-		for _, m := range info.Methods {
-			names = append(names, "/"+service+"/"+m.Name)
-		}
-	}
-	return names
-}
-
 // Watches lets tests watch with a sink of their own.
 func (r *Router) Watches() *watch.Hub { return r.watches }

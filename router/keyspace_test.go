@@ -6,11 +6,12 @@ import (
 
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
 	"github.com/miruvor/miruvor/router"
+	"github.com/miruvor/miruvor/router/routertest/livetest"
 )
 
 func TestEveryKeyBelongsToClients(t *testing.T) {
-	h := open(t, 1, router.Config{RedisAllowFlush: true})
-	c := redistest.Dial(t, h.router.RedisAddr())
+	h := livetest.Open(t, 1, router.Config{RedisAllowFlush: true})
+	c := redistest.Dial(t, h.Router.RedisAddr())
 	sha := strings.Fields(c.Do("script", "load", "return redis.call('get', KEYS[1])"))[1]
 	key := "\xff\xfe\x00miruvor/{scripts}" + sha
 	for _, step := range [][2]string{

@@ -22,6 +22,7 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/loadpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/router/routertest/livetest"
 )
 
 const ownKey = "{__ns:shop__}3:k"
@@ -30,10 +31,10 @@ const ownKey = "{__ns:shop__}3:k"
 var foreignKeys = []string{"k", "__db:3__:k", "{__ns:wiki__}3:k", "__ns:shop__:3:k", "{__ns:shop2__}3:k"}
 
 // openTenants returns a router, the token of a user with every role in shop, and that of an administrator.
-func openTenants(t *testing.T) (h *fixture, tenant, admin string) {
+func openTenants(t *testing.T) (h *livetest.Fixture, tenant, admin string) {
 	tenant, tenantSecret := access.NewToken("t")
 	admin, adminSecret := access.NewToken("t")
-	h = openWith(t, &pdpb.AccessPolicy{
+	h = livetest.OpenWithPolicy(t, &pdpb.AccessPolicy{
 		Enabled: true, Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED,
 		Namespaces: []*pdpb.Namespace{{Name: "shop", Id: 1}, {Name: "wiki", Id: 2}},
 		Users: []*pdpb.User{
@@ -45,7 +46,7 @@ func openTenants(t *testing.T) (h *fixture, tenant, admin string) {
 }
 
 func withToken(t *testing.T, token string) context.Context {
-	return metadata.AppendToOutgoingContext(within(t, time.Minute), "authorization", "Bearer "+token)
+	return metadata.AppendToOutgoingContext(livetest.Within(t, time.Minute), "authorization", "Bearer "+token)
 }
 
 // borderCalls has a request for each call of the router's services. KEY stands for a key, and CUT for
@@ -82,7 +83,7 @@ var borderCalls = map[string]string{
 }
 
 // isDenied sends one request, and looks for a refusal in the status or in the first response.
-func isDenied(ctx context.Context, t *testing.T, h *fixture, method, text string) bool {
+func isDenied(ctx context.Context, t *testing.T, h *livetest.Fixture, method, text string) bool {
 	t.Helper()
 	newRequest, newResponse, _ := pd.Messages(method)
 	request, response := newRequest(), newResponse()
@@ -91,7 +92,7 @@ func isDenied(ctx context.Context, t *testing.T, h *fixture, method, text string
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	stream, err := h.conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, method)
+	stream, err := h.Conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, method)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -108,7 +109,7 @@ func isDenied(ctx context.Context, t *testing.T, h *fixture, method, text string
 
 func TestNoCallCrossesTheBorderOfANamespace(t *testing.T) {
 	h, tenant, admin := openTenants(t)
-	cut, err := h.kv.CreateCut(withToken(t, admin), &kvpb.CreateCutRequest{HoldHistory: true})
+	cut, err := h.KV.CreateCut(withToken(t, admin), &kvpb.CreateCutRequest{HoldHistory: true})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -167,7 +168,7 @@ var borderRoutes = map[string][2]string{
 func TestNoRouteCrossesTheBorderOfANamespace(t *testing.T) {
 	h, tenant, _ := openTenants(t)
 	send := func(method, target, body string) *http.Response {
-		request, _ := http.NewRequestWithContext(within(t, time.Minute), method, "http://"+h.router.HTTPAddr()+target, strings.NewReader(body))
+		request, _ := http.NewRequestWithContext(livetest.Within(t, time.Minute), method, "http://"+h.Router.HTTPAddr()+target, strings.NewReader(body))
 		request.Header.Set("Authorization", "Bearer "+tenant)
 		request.Close = true
 		response, err := (&http.Client{Transport: &http.Transport{}}).Do(request)
@@ -204,11 +205,11 @@ func TestNoRouteCrossesTheBorderOfANamespace(t *testing.T) {
 func TestTheLoadAndSizeOfOtherNamespacesAreHidden(t *testing.T) {
 	h, tenant, admin := openTenants(t)
 	for key, token := range map[string]string{ownKey: tenant, "{__ns:shop__}0:a": admin, "{__ns:shop__}other": admin, "{__ns:wiki__}0:secret": admin, "secret": admin} {
-		if _, err := h.kv.Put(withToken(t, token), &kvpb.PutRequest{Key: []byte(key), Value: []byte("12345")}); err != nil {
+		if _, err := h.KV.Put(withToken(t, token), &kvpb.PutRequest{Key: []byte(key), Value: []byte("12345")}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	router := loadpb.NewLoadClient(h.conn)
+	router := loadpb.NewLoadClient(h.Conn)
 	load, err := router.GetLoad(withToken(t, tenant), &loadpb.GetLoadRequest{})
 	if text := prototext.Format(load); err != nil || !strings.Contains(text, ownKey) || strings.Contains(text, "secret") || strings.Contains(text, "admin") {
 		t.Errorf("the tenant sees %s, %v", text, err)

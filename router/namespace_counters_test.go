@@ -14,25 +14,26 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/routertest"
+	"github.com/miruvor/miruvor/router/routertest/livetest"
 )
 
 // openNamespace returns a router, and a function that connects to its namespace shop.
-func openNamespace(t *testing.T, shop *pdpb.Namespace) (*fixture, func() *redistest.Conn) {
+func openNamespace(t *testing.T, shop *pdpb.Namespace) (*livetest.Fixture, func() *redistest.Conn) {
 	token, secret := access.NewToken("t")
 	shop.Name, shop.Id = "shop", 1
-	h := openWith(t, &pdpb.AccessPolicy{
+	h := livetest.OpenWithPolicy(t, &pdpb.AccessPolicy{
 		Enabled: true, Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED, Namespaces: []*pdpb.Namespace{shop},
 		Users: []*pdpb.User{{Name: "tenant", Namespace: "shop", Roles: []string{access.RoleAdmin}, Tokens: []*pdpb.Secret{secret}}},
 	})
 	return h, func() *redistest.Conn {
-		c := redistest.Dial(t, h.router.RedisAddr())
+		c := redistest.Dial(t, h.Router.RedisAddr())
 		c.Do("auth", token)
 		return c
 	}
 }
 
 // countScans counts the pages of scans. With a refusal, that answers each read of counters.
-func (h *fixture) countScans(refusal *kvpb.Response) *atomic.Int64 {
+func countScans(h *livetest.Fixture, refusal *kvpb.Response) *atomic.Int64 {
 	var pages atomic.Int64
 	h.Play(func(_ ident.StoreID, r *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {
 		if r.GetScanPage() != nil {
@@ -52,12 +53,12 @@ func TestTheSizeOfANamespaceTakesAScanOnlyWithoutCounters(t *testing.T) {
 		for _, spread := range []bool{false, true} {
 			t.Run(fmt.Sprint(name, ", spread ", spread), func(t *testing.T) {
 				h, connect := openNamespace(t, &pdpb.Namespace{Spread: spread})
-				pages, c := h.countScans(refusal), connect()
+				pages, c := countScans(h, refusal), connect()
 				for i := range 20 {
 					c.Do("set", fmt.Sprint(i), "v")
 				}
 				c.Do("expire", "7", "1000")
-				h.split(1) // the router learns of it from the refusal of its read
+				splitAndLead(h, 1) // the router learns of it from the refusal of its read
 				if got := c.Do("dbsize"); got != ":20\r\n" {
 					t.Errorf("DBSIZE: %q", got)
 				}
@@ -78,7 +79,7 @@ func TestTheSizeOfANamespaceTakesAScanOnlyWithoutCounters(t *testing.T) {
 
 func TestANamespaceAtItsQuotaTakesWritesRightAfterAFlush(t *testing.T) {
 	h, connect := openNamespace(t, &pdpb.Namespace{Spread: true, Quota: &pdpb.Quota{StorageBytes: 100 << 10}})
-	pages, c, value := h.countScans(nil), connect(), strings.Repeat("x", 10<<10)
+	pages, c, value := countScans(h, nil), connect(), strings.Repeat("x", 10<<10)
 	for i := range 200 {
 		if got := c.Do("set", fmt.Sprint(i%9), value); got != "+OK\r\n" {
 			t.Fatalf("overwrite %d below the quota: %q", i, got)

@@ -17,22 +17,23 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router"
 	"github.com/miruvor/miruvor/router/routertest"
+	"github.com/miruvor/miruvor/router/routertest/livetest"
 )
 
 // tenancy is a router whose namespace shop can be removed and created again.
 type tenancy struct {
-	*fixture
-	changingPolicy
+	*livetest.Fixture
+	livetest.ChangingPolicy
 	t     *testing.T
 	state atomic.Pointer[pd.RouterState]
 }
 
 func openTenancy(t *testing.T) *tenancy {
-	s := &tenancy{fixture: &fixture{Cluster: routertest.New(t, 3, 1)}, t: t}
-	s.changingPolicy = changingPolicy{fixedPolicy{routertest.Placement{Cluster: s.fixture.Cluster}, &pdpb.AccessPolicy{}}, make(chan *pdpb.AccessPolicy)}
-	t.Cleanup(func() { close(s.next) })
-	s.serve(t, router.Config{Placement: s})
-	waittest.Until(t, "the router is ready", func() bool { return s.router.Ready() == nil && s.state.Load() != nil })
+	s := &tenancy{Fixture: &livetest.Fixture{Cluster: routertest.New(t, 3, 1)}, t: t}
+	s.ChangingPolicy = livetest.ChangingPolicy{FixedPolicy: livetest.FixedPolicy{Placement: routertest.Placement{Cluster: s.Fixture.Cluster}, Policy: &pdpb.AccessPolicy{}}, Next: make(chan *pdpb.AccessPolicy)}
+	t.Cleanup(func() { close(s.Next) })
+	s.Serve(t, router.Config{Placement: s})
+	waittest.Until(t, "the router is ready", func() bool { return s.Router.Ready() == nil && s.state.Load() != nil })
 	return s
 }
 
@@ -50,42 +51,42 @@ func (s *tenancy) confirmed() uint64 {
 // create replaces shop, and returns the context of its user. The ID is also the policy's revision.
 func (s *tenancy) create(id uint64) context.Context {
 	token, secret := access.NewToken("t")
-	s.next <- &pdpb.AccessPolicy{
+	s.Next <- &pdpb.AccessPolicy{
 		Revision: id, Enabled: true, Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED, WatchKey: []byte("secret"),
 		Namespaces: []*pdpb.Namespace{{Name: "shop", Id: id}},
 		Users:      []*pdpb.User{{Name: "tenant", Namespace: "shop", Roles: []string{access.RoleAdmin}, Tokens: []*pdpb.Secret{secret}}},
 	}
-	waittest.Until(s.t, "the policy is in force", func() bool { return s.metric(s.t, "miruvor_router_access_revision") == float64(id) })
+	waittest.Until(s.t, "the policy is in force", func() bool { return s.Metric(s.t, "miruvor_router_access_revision") == float64(id) })
 	return withToken(s.t, token)
 }
 
 func (s *tenancy) write(ctx context.Context, value string) {
-	if _, err := s.kv.Put(ctx, &kvpb.PutRequest{Key: []byte(ownKey), Value: []byte(value)}); err != nil {
+	if _, err := s.KV.Put(ctx, &kvpb.PutRequest{Key: []byte(ownKey), Value: []byte(value)}); err != nil {
 		s.t.Error(err)
 	}
 }
 
 func TestANamespaceCannotWatchTheHistoryOfItsPredecessor(t *testing.T) {
 	s := openTenancy(t)
-	resume := func(ctx context.Context, token []byte) *watching {
-		return s.beginWatch(ctx, t, &kvpb.WatchRequest{Prefix: []byte("{__ns:shop__}"), ResumeToken: token})
+	resume := func(ctx context.Context, token []byte) *livetest.Watch {
+		return s.BeginWatch(ctx, t, &kvpb.WatchRequest{Prefix: []byte("{__ns:shop__}"), ResumeToken: token})
 	}
 	var tokens [][]byte
 	var tenant context.Context
 	for id, value := range []string{"old", "new"} {
 		tenant = s.create(uint64(id + 1))
 		w := resume(tenant, nil)
-		w.awaitToken()
-		tokens = append(tokens, w.token)
+		w.AwaitToken()
+		tokens = append(tokens, w.Token)
 		s.write(tenant, value)
 	}
-	resume(tenant, tokens[1]).want(ownKey + "=new")
+	resume(tenant, tokens[1]).Want(ownKey + "=new")
 
 	const head, checksum = 13, 4
 	rewound := slices.Concat(tokens[1][:head], tokens[0][head:len(tokens[0])-checksum])
 	rewound = binary.BigEndian.AppendUint32(rewound, crc32.ChecksumIEEE(rewound))
 	for _, token := range [][]byte{tokens[0], rewound} {
-		if m, err := resume(tenant, token).receive(); kvpb.DetailOf(err).GetReason() != kvpb.Reason_REASON_HISTORY_GONE {
+		if m, err := resume(tenant, token).Receive(); kvpb.DetailOf(err).GetReason() != kvpb.Reason_REASON_HISTORY_GONE {
 			t.Errorf("a position of the predecessor gets %v, %v", m, err)
 		}
 	}
@@ -96,7 +97,7 @@ func TestARouterConfirmsARemovalAfterTheRequestsInFlight(t *testing.T) {
 	tenant := s.create(1)
 	arrived, proceed := make(chan struct{}), make(chan struct{})
 	arrive := sync.OnceFunc(func() { close(arrived) })
-	s.fixture.Play(func(_ ident.StoreID, r *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {
+	s.Fixture.Play(func(_ ident.StoreID, r *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {
 		if r.GetPut() != nil {
 			arrive()
 			<-proceed

@@ -25,6 +25,7 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router"
 	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/router/routertest/livetest"
 )
 
 func selecting(ctx context.Context, namespace, database string) context.Context {
@@ -32,16 +33,6 @@ func selecting(ctx context.Context, namespace, database string) context.Context 
 		ctx = metadata.AppendToOutgoingContext(ctx, plainkeys.NamespaceHeader, namespace)
 	}
 	return metadata.AppendToOutgoingContext(ctx, plainkeys.DatabaseHeader, database)
-}
-
-func (h *fixture) clientWith(t *testing.T, o client.Options) *client.Client {
-	t.Helper()
-	c, err := client.Open(t.Context(), h.router.Addr(), o)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { c.Close() })
-	return c
 }
 
 func scannedKeys(t *testing.T, c *client.Client, r client.Range) (keys []string) {
@@ -59,10 +50,10 @@ func scannedKeys(t *testing.T, c *client.Client, r client.Range) (keys []string)
 func TestEveryCallUsesPlainKeys(t *testing.T) {
 	h, tenant, admin := openTenants(t)
 	put := &kvpb.PutRequest{Key: []byte(ownKey), Value: []byte("1")}
-	if _, err := h.kv.Put(withToken(t, admin), put); err != nil {
+	if _, err := h.KV.Put(withToken(t, admin), put); err != nil {
 		t.Fatal(err)
 	}
-	cut, err := h.kv.CreateCut(withToken(t, admin), &kvpb.CreateCutRequest{HoldHistory: true})
+	cut, err := h.KV.CreateCut(withToken(t, admin), &kvpb.CreateCutRequest{HoldHistory: true})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -73,7 +64,7 @@ func TestEveryCallUsesPlainKeys(t *testing.T) {
 		if name == "CutChanges" || name == "StandbyWrite" { // they have keys, and not even an administrator may select
 			token = admin
 		}
-		if _, err := h.kv.Put(withToken(t, admin), put); err != nil {
+		if _, err := h.KV.Put(withToken(t, admin), put); err != nil {
 			t.Fatal(err)
 		}
 		text := strings.NewReplacer("KEY", "k", ownKey, "k", "CUT", fmt.Sprintf("%+q", cut.Token)).Replace(borderCalls[name])
@@ -85,7 +76,7 @@ func TestEveryCallUsesPlainKeys(t *testing.T) {
 }
 
 // firstPlainResponse returns the response or the error of a call of KV as text without blanks.
-func firstPlainResponse(ctx context.Context, t *testing.T, h *fixture, name, text string) string {
+func firstPlainResponse(ctx context.Context, t *testing.T, h *livetest.Fixture, name, text string) string {
 	t.Helper()
 	newRequest, newResponse, _ := pd.Messages("/" + kvpb.KV_ServiceDesc.ServiceName + "/" + name)
 	request, response := newRequest(), newResponse()
@@ -94,7 +85,7 @@ func firstPlainResponse(ctx context.Context, t *testing.T, h *fixture, name, tex
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	stream, err := h.conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, "/"+plainkeys.Service+"/"+name)
+	stream, err := h.Conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, "/"+plainkeys.Service+"/"+name)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -120,8 +111,8 @@ func TestEveryRouteUsesPlainKeys(t *testing.T) {
 			target += "?"
 		}
 		for selection, denied := range map[string]bool{"": true, "&namespace=wiki": true, "&namespace=shop&database=3": false, "&database=3": false} {
-			url, body := "http://"+h.router.HTTPAddr()+target+selection, strings.NewReader(strings.ReplaceAll(example[1], "KEY", "k"))
-			request, _ := http.NewRequestWithContext(within(t, time.Minute), method, url, body)
+			url, body := "http://"+h.Router.HTTPAddr()+target+selection, strings.NewReader(strings.ReplaceAll(example[1], "KEY", "k"))
+			request, _ := http.NewRequestWithContext(livetest.Within(t, time.Minute), method, url, body)
 			request.Header.Set("Authorization", "Bearer "+tenant)
 			response, err := (&http.Client{Transport: &http.Transport{DisableKeepAlives: true}}).Do(request)
 			if err != nil {
@@ -144,7 +135,7 @@ func TestASelectionGrantsNothingAndRefusalsNamePlainKeys(t *testing.T) {
 	root, rootSecret := access.NewToken("t")
 	tenant, tenantSecret := access.NewToken("t")
 	grants := []*pdpb.Grant{{Prefix: []byte("app/"), Read: true}}
-	h := openWith(t, &pdpb.AccessPolicy{
+	h := livetest.OpenWithPolicy(t, &pdpb.AccessPolicy{
 		Enabled: true, Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED, Namespaces: []*pdpb.Namespace{{Name: "shop", Id: 1, Spread: true}},
 		Users: []*pdpb.User{
 			{Name: "root", Grants: grants, Tokens: []*pdpb.Secret{rootSecret}},
@@ -158,7 +149,7 @@ func TestASelectionGrantsNothingAndRefusalsNamePlainKeys(t *testing.T) {
 		{tenant, "shop", "app/k", ""},
 		{tenant, "shop", "k", `needs read on key "k"`},
 	} {
-		_, err := h.kv.Get(selecting(withToken(t, c.token), c.namespace, "2"), &kvpb.GetRequest{Key: []byte(c.key)})
+		_, err := h.KV.Get(selecting(withToken(t, c.token), c.namespace, "2"), &kvpb.GetRequest{Key: []byte(c.key)})
 		if (err == nil) != (c.refusal == "") || !strings.Contains(fmt.Sprint(err), c.refusal) {
 			t.Errorf("%q in %q: got %v, want %q", c.key, c.namespace, err, c.refusal)
 		}
@@ -174,20 +165,20 @@ func TestASelectionGrantsNothingAndRefusalsNamePlainKeys(t *testing.T) {
 
 func TestAUserOfANamespaceCanUseAllKeysWhileAuthenticationIsOff(t *testing.T) {
 	token, secret := access.NewToken("t")
-	h := openWith(t, &pdpb.AccessPolicy{
+	h := livetest.OpenWithPolicy(t, &pdpb.AccessPolicy{
 		Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED, Namespaces: []*pdpb.Namespace{{Name: "shop", Id: 1}},
 		Users: []*pdpb.User{{Name: "tenant", Namespace: "shop", Tokens: []*pdpb.Secret{secret}}},
 	})
-	if _, err := h.kv.Put(withToken(t, token), &kvpb.PutRequest{Key: []byte("root")}); err != nil {
+	if _, err := h.KV.Put(withToken(t, token), &kvpb.PutRequest{Key: []byte("root")}); err != nil {
 		t.Errorf("a key of the root: %v", err)
 	}
-	if _, err := h.kv.Put(withToken(t, token), &kvpb.PutRequest{Key: []byte(ownKey), Value: []byte("v")}); err != nil {
+	if _, err := h.KV.Put(withToken(t, token), &kvpb.PutRequest{Key: []byte(ownKey), Value: []byte("v")}); err != nil {
 		t.Errorf("a full key: %v", err)
 	}
-	if got := scannedKeys(t, h.clientWith(t, client.Options{Token: token, Database: 3}), client.Range{}); !slices.Equal(got, []string{"k"}) {
+	if got := scannedKeys(t, h.Client(t, client.Options{Token: token, Database: 3}), client.Range{}); !slices.Equal(got, []string{"k"}) {
 		t.Errorf("database 3 has %q", got)
 	}
-	if got := scannedKeys(t, h.clientWith(t, client.Options{Token: token}), client.Range{}); !slices.Equal(got, []string{"root", ownKey}) {
+	if got := scannedKeys(t, h.Client(t, client.Options{Token: token}), client.Range{}); !slices.Equal(got, []string{"root", ownKey}) {
 		t.Errorf("the cluster has %q", got)
 	}
 }
@@ -196,12 +187,12 @@ func TestWrongCredentialsDoNotSelectTheRootWhileAuthenticationIsOff(t *testing.T
 	removed, _ := access.NewToken("t")
 	root, secret := access.NewToken("t")
 	for _, namespaces := range [][]*pdpb.Namespace{{{Name: "shop", Id: 1}}, nil} {
-		h := openWith(t, &pdpb.AccessPolicy{
+		h := livetest.OpenWithPolicy(t, &pdpb.AccessPolicy{
 			Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED, Namespaces: namespaces,
 			Users: []*pdpb.User{{Name: "root", Tokens: []*pdpb.Secret{secret}}},
 		})
 		get := &kvpb.GetRequest{Key: []byte("k")}
-		if _, err := h.kv.Get(selecting(withToken(t, removed), "", "0"), get); reasonOf(t, err) != kvpb.Reason_REASON_UNAUTHENTICATED {
+		if _, err := h.KV.Get(selecting(withToken(t, removed), "", "0"), get); livetest.ReasonOf(t, err) != kvpb.Reason_REASON_UNAUTHENTICATED {
 			t.Errorf("a wrong token and a database: %v", err)
 		}
 		allowed := map[string]context.Context{
@@ -213,7 +204,7 @@ func TestWrongCredentialsDoNotSelectTheRootWhileAuthenticationIsOff(t *testing.T
 			allowed["a wrong token and a namespace"] = selecting(withToken(t, removed), "shop", "0")
 		}
 		for name, ctx := range allowed {
-			if _, err := h.kv.Get(ctx, get); err != nil {
+			if _, err := h.KV.Get(ctx, get); err != nil {
 				t.Errorf("%s: %v", name, err)
 			}
 		}
@@ -221,24 +212,24 @@ func TestWrongCredentialsDoNotSelectTheRootWhileAuthenticationIsOff(t *testing.T
 }
 
 func TestACompleteScanOfTheRootHasNoPageToken(t *testing.T) {
-	h := openWith(t, &pdpb.AccessPolicy{Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED})
-	h.put(t, "a", "v")
-	h.put(t, "b", "v")
+	h := livetest.OpenWithPolicy(t, &pdpb.AccessPolicy{Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED})
+	h.Put(t, "a", "v")
+	h.Put(t, "b", "v")
 	for _, query := range []string{"", "&reverse", "&limit=3"} {
 		if p := getPage(t, h, "/v1/scan?database=0"+query); len(p.Records) != 2 || p.Token != "" {
 			t.Errorf("%q: %+v", query, p)
 		}
 	}
-	if got := scannedKeys(t, h.clientWith(t, client.Options{PlainKeys: true}), client.Range{}); !slices.Equal(got, []string{"a", "b"}) {
+	if got := scannedKeys(t, h.Client(t, client.Options{PlainKeys: true}), client.Range{}); !slices.Equal(got, []string{"a", "b"}) {
 		t.Errorf("by gRPC: %q", got)
 	}
 }
 
 func TestAWatchOfTheRootReadsNoKeyOfANamespace(t *testing.T) {
-	h := openWith(t, &pdpb.AccessPolicy{Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED, Namespaces: []*pdpb.Namespace{{Name: "shop", Id: 1}}})
+	h := livetest.OpenWithPolicy(t, &pdpb.AccessPolicy{Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED, Namespaces: []*pdpb.Namespace{{Name: "shop", Id: 1}}})
 	large := strings.Repeat("v", 100_000) // a watch reads such a value with a get
-	h.put(t, ownKey, large)
-	h.put(t, "a", "v")
+	h.Put(t, ownKey, large)
+	h.Put(t, "a", "v")
 	h.Play(func(_ ident.StoreID, r *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {
 		page := r.GetScanPage()
 		scanned := page != nil && keyspace.Range{Start: page.Start, End: page.End}.Contains([]byte(ownKey))
@@ -248,25 +239,25 @@ func TestAWatchOfTheRootReadsNoKeyOfANamespace(t *testing.T) {
 		return nil, false
 	})
 	ctx := selecting(t.Context(), "", "0")
-	live := h.beginWatch(ctx, t, &kvpb.WatchRequest{WithState: true})
-	live.want("a=v")
-	live.awaitToken()
-	token := live.token
-	h.put(t, ownKey, large)
+	live := h.BeginWatch(ctx, t, &kvpb.WatchRequest{WithState: true})
+	live.Want("a=v")
+	live.AwaitToken()
+	token := live.Token
+	h.Put(t, ownKey, large)
 	neighbour := "x" + ownKey // it has the same tag, so its change follows in the same shard
-	h.put(t, neighbour, "v")
-	live.want(neighbour + "=v")
-	h.beginWatch(ctx, t, &kvpb.WatchRequest{ResumeToken: token}).want(neighbour + "=v")
+	h.Put(t, neighbour, "v")
+	live.Want(neighbour + "=v")
+	h.BeginWatch(ctx, t, &kvpb.WatchRequest{ResumeToken: token}).Want(neighbour + "=v")
 }
 
 func TestOpenRangesStayInsideTheirDatabase(t *testing.T) {
-	h := openWith(t, &pdpb.AccessPolicy{
+	h := livetest.OpenWithPolicy(t, &pdpb.AccessPolicy{
 		Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED, Namespaces: []*pdpb.Namespace{{Name: "one", Id: 1}, {Name: "many", Id: 2, Spread: true}},
 	})
 	keys := []string{"A", "B", "__e", "a", "b", "~"} // on all sides of the reserved prefixes
 	var clients []*client.Client
 	for _, o := range []client.Options{{PlainKeys: true}, {Database: 1}, {Database: 10}, {Namespace: "one"}, {Namespace: "one", Database: 1}, {Namespace: "many"}} {
-		c := h.clientWith(t, o)
+		c := h.Client(t, o)
 		clients = append(clients, c)
 		for _, key := range keys {
 			if _, err := c.Put(t.Context(), []byte(key), nil); err != nil {
@@ -289,7 +280,7 @@ func TestOpenRangesStayInsideTheirDatabase(t *testing.T) {
 	if got := pagedKeys(t, h, "database=0"); !slices.Equal(got, keys) {
 		t.Errorf("page by page: %q", got)
 	}
-	all := h.goClient(t)
+	all := h.Client(t, client.Options{})
 	for i, c := range clients {
 		deleted, err := c.DeleteFrom(t.Context(), []byte{0}, nil)
 		if left := len(scannedKeys(t, all, client.Range{})); err != nil || int(deleted) != len(keys) || left != (len(clients)-i-1)*len(keys) {
@@ -299,7 +290,7 @@ func TestOpenRangesStayInsideTheirDatabase(t *testing.T) {
 }
 
 func watchedState(t *testing.T, c *client.Client) (keys []string) {
-	for event, err := range c.Watch(within(t, time.Minute), client.Watch{WithState: true}) {
+	for event, err := range c.Watch(livetest.Within(t, time.Minute), client.Watch{WithState: true}) {
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -320,16 +311,16 @@ type httpPage struct {
 	Token    string `json:"next_page_token"`
 }
 
-func getPage(t *testing.T, h *fixture, path string) (p httpPage) {
+func getPage(t *testing.T, h *livetest.Fixture, path string) (p httpPage) {
 	t.Helper()
-	status, body := h.web(t, "GET", path, "")
+	status, body := h.HTTP(t, "GET", path, "")
 	if err := json.Unmarshal([]byte(body), &p); err != nil || status != http.StatusOK {
 		t.Fatalf("%s: %d %s", path, status, body)
 	}
 	return p
 }
 
-func pagedKeys(t *testing.T, h *fixture, selection string) (keys []string) {
+func pagedKeys(t *testing.T, h *livetest.Fixture, selection string) (keys []string) {
 	for token := ""; ; {
 		p := getPage(t, h, "/v1/scan?limit=1&"+selection+"&page_token="+token)
 		for _, r := range p.Records {
@@ -342,8 +333,8 @@ func pagedKeys(t *testing.T, h *fixture, selection string) (keys []string) {
 }
 
 func TestHTTPReadsCollections(t *testing.T) {
-	h := open(t, 2, router.Config{})
-	c := h.goClient(t)
+	h := livetest.Open(t, 2, router.Config{})
+	c := h.Client(t, client.Options{})
 	for _, one := range []struct {
 		kind           client.Type
 		elements, want string
@@ -358,22 +349,22 @@ func TestHTTPReadsCollections(t *testing.T) {
 		for words := range strings.SplitSeq(one.elements, ",") {
 			piece.Elements = append(piece.Elements, bytes.Split([]byte(words), []byte(" ")))
 		}
-		mustLoad(t, c, "k", piece)
-		if status, body := h.web(t, "GET", "/v1/collection/k", ""); status != http.StatusOK || !strings.Contains(body, `"elements":[`+one.want+`]}`) {
+		livetest.MustLoad(t, c, "k", piece)
+		if status, body := h.HTTP(t, "GET", "/v1/collection/k", ""); status != http.StatusOK || !strings.Contains(body, `"elements":[`+one.want+`]}`) {
 			t.Errorf("%v: %d %s", one.kind, status, body)
 		}
 	}
-	mustLoad(t, c, "k", hashPiece(0, 2000, false))
-	mustLoad(t, c, "k", hashPiece(2000, 3000, true))
+	livetest.MustLoad(t, c, "k", livetest.HashPiece(0, 2000, false))
+	livetest.MustLoad(t, c, "k", livetest.HashPiece(2000, 3000, true))
 	first := getPage(t, h, "/v1/collection/k")
 	second := getPage(t, h, "/v1/collection/k?page_token="+first.Token)
 	if len(first.Elements)+len(second.Elements) != 3000 || second.Token != "" {
 		t.Errorf("the pieces have %d and %d elements", len(first.Elements), len(second.Elements))
 	}
-	mustLoad(t, c, "k", hashPiece(0, 1, true))
-	h.put(t, "s", "v")
+	livetest.MustLoad(t, c, "k", livetest.HashPiece(0, 1, true))
+	h.Put(t, "s", "v")
 	for path, want := range map[string]int{"k?page_token=" + first.Token: 412, "k?page_token=AA": 400, "s": 400, "none": 404} {
-		if status, body := h.web(t, "GET", "/v1/collection/"+path, ""); status != want {
+		if status, body := h.HTTP(t, "GET", "/v1/collection/"+path, ""); status != want {
 			t.Errorf("%s: %d %s", path, status, body)
 		}
 	}

@@ -12,11 +12,12 @@ import (
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router"
+	"github.com/miruvor/miruvor/router/routertest/livetest"
 )
 
 // A put that exceeds the limit is refused at once, unless it is the only one in flight.
 func TestInFlightBytesAreBounded(t *testing.T) {
-	h := open(t, 4, router.Config{MaxInflightBytes: 10_000})
+	h := livetest.Open(t, 4, router.Config{MaxInflightBytes: 10_000})
 	reached, release := make(chan struct{}, 1), make(chan struct{})
 	h.Play(func(_ ident.StoreID, _ *kvpb.Request, apply func() *kvpb.Response) (*kvpb.Response, bool) {
 		reached <- struct{}{}
@@ -24,7 +25,7 @@ func TestInFlightBytesAreBounded(t *testing.T) {
 		return apply(), true
 	})
 	put := func(key string, size int) error {
-		_, err := h.kv.Put(within(t, 10*time.Second), &kvpb.PutRequest{Key: []byte(key), Value: make([]byte, size)})
+		_, err := h.KV.Put(livetest.Within(t, 10*time.Second), &kvpb.PutRequest{Key: []byte(key), Value: make([]byte, size)})
 		return err
 	}
 	first := make(chan error, 1)
@@ -32,7 +33,7 @@ func TestInFlightBytesAreBounded(t *testing.T) {
 	<-reached
 	began := time.Now()
 	err := put("second", 1)
-	if reasonOf(t, err) != kvpb.Reason_REASON_BUSY || !strings.Contains(err.Error(), "MiB") {
+	if livetest.ReasonOf(t, err) != kvpb.Reason_REASON_BUSY || !strings.Contains(err.Error(), "MiB") {
 		t.Errorf("%v", err)
 	}
 	if took := time.Since(began); took > 5*time.Second {
@@ -46,16 +47,16 @@ func TestInFlightBytesAreBounded(t *testing.T) {
 	if err := put("second", 9000); err != nil {
 		t.Error(err)
 	}
-	if _, body := page(t, h, "/metrics"); !strings.Contains(body, `miruvor_router_turned_away_total{cause="bytes"} 1`) {
+	if _, body := livetest.StatusPage(t, h, "/metrics"); !strings.Contains(body, `miruvor_router_turned_away_total{cause="bytes"} 1`) {
 		t.Error("the metrics do not know the refusal")
 	}
 }
 
 // Requests for a store with a backlog are refused at once. Those for other stores are served.
 func TestRequestsDoNotQueueForSlowStore(t *testing.T) {
-	h := open(t, 4, router.Config{MaxQueueDelay: 20 * time.Millisecond})
-	keys := keysOfStores(h, 2)
-	h.get(t, keys[0]) // the connections are there
+	h := livetest.Open(t, 4, router.Config{MaxQueueDelay: 20 * time.Millisecond})
+	keys := livetest.KeysOfStores(h, 2)
+	h.Get(t, keys[0]) // the connections are there
 	release := make(chan struct{})
 	h.Play(func(store ident.StoreID, _ *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {
 		if store == 1 {
@@ -71,10 +72,10 @@ func TestRequestsDoNotQueueForSlowStore(t *testing.T) {
 	var turnedAway atomic.Bool
 	waittest.Until(t, "a request is turned away", func() bool {
 		waiting.Go(func() { // one more each time, until the buffers of the connection are full
-			_, _ = h.kv.Put(ctx, &kvpb.PutRequest{Key: []byte(keys[0]), Value: make([]byte, 1<<20)})
+			_, _ = h.KV.Put(ctx, &kvpb.PutRequest{Key: []byte(keys[0]), Value: make([]byte, 1<<20)})
 		})
 		waiting.Go(func() { // without a deadline, because a busy machine delays the refusal too
-			_, err := h.kv.Get(ctx, &kvpb.GetRequest{Key: []byte(keys[0])})
+			_, err := h.KV.Get(ctx, &kvpb.GetRequest{Key: []byte(keys[0])})
 			if d := kvpb.DetailOf(err); d.GetReason() == kvpb.Reason_REASON_BUSY && d.Store == 1 && d.RetryAfterMs > 0 {
 				turnedAway.Store(true)
 			}
@@ -82,17 +83,17 @@ func TestRequestsDoNotQueueForSlowStore(t *testing.T) {
 		return turnedAway.Load()
 	})
 	waittest.UntilNil(t, "another store is asked", func() error { // this machine itself may be too slow at times
-		_, err := h.kv.Put(within(t, 10*time.Second), &kvpb.PutRequest{Key: []byte(keys[1])})
+		_, err := h.KV.Put(livetest.Within(t, 10*time.Second), &kvpb.PutRequest{Key: []byte(keys[1])})
 		return err
 	})
-	if _, body := page(t, h, "/metrics"); !strings.Contains(body, `miruvor_router_turned_away_total{cause="queue_delay"}`) {
+	if _, body := livetest.StatusPage(t, h, "/metrics"); !strings.Contains(body, `miruvor_router_turned_away_total{cause="queue_delay"}`) {
 		t.Error("the metrics do not know the refusal")
 	}
 }
 
 func TestLeaderlessShardDoesNotBlockOtherShards(t *testing.T) {
-	h := open(t, 2, router.Config{MaxInflight: 100})
-	keys := keysOfStores(h, 2)
+	h := livetest.Open(t, 2, router.Config{MaxInflight: 100})
+	keys := livetest.KeysOfStores(h, 2)
 	h.Lead(h.ShardOf(keys[0]), 0)
 	var waiting sync.WaitGroup
 	defer waiting.Wait()
@@ -100,13 +101,13 @@ func TestLeaderlessShardDoesNotBlockOtherShards(t *testing.T) {
 	defer leave()
 	for range 200 {
 		waiting.Go(func() {
-			_, _ = h.kv.Put(ctx, &kvpb.PutRequest{Key: []byte(keys[0])})
+			_, _ = h.KV.Put(ctx, &kvpb.PutRequest{Key: []byte(keys[0])})
 		})
 	}
 	waittest.Until(t, "requests wait", func() bool { return h.Asked(1) > 100 })
 	err, began := error(nil), time.Now()
 	for again := true; again; again = err != nil && time.Since(began) < 5*time.Second { // those beyond the bound are on their way out
-		_, err = h.kv.Put(within(t, 10*time.Second), &kvpb.PutRequest{Key: []byte(keys[1])})
+		_, err = h.KV.Put(livetest.Within(t, 10*time.Second), &kvpb.PutRequest{Key: []byte(keys[1])})
 	}
 	if err != nil {
 		t.Errorf("a shard that has a leader: %v", err)
@@ -114,7 +115,7 @@ func TestLeaderlessShardDoesNotBlockOtherShards(t *testing.T) {
 }
 
 func TestRouterInflightIsBounded(t *testing.T) {
-	h := open(t, 1, router.Config{MaxInflight: 1})
+	h := livetest.Open(t, 1, router.Config{MaxInflight: 1})
 	arrived := make(chan struct{}, 10)
 	h.Play(func(ident.StoreID, *kvpb.Request, func() *kvpb.Response) (*kvpb.Response, bool) {
 		arrived <- struct{}{}
@@ -123,12 +124,12 @@ func TestRouterInflightIsBounded(t *testing.T) {
 	ctx, cancel := context.WithCancel(context.Background())
 	first := make(chan error, 1)
 	go func() { // it is in flight until the second is answered
-		_, err := h.kv.Get(ctx, &kvpb.GetRequest{Key: []byte("a")})
+		_, err := h.KV.Get(ctx, &kvpb.GetRequest{Key: []byte("a")})
 		first <- err
 	}()
 	<-arrived
-	_, err := h.kv.Get(within(t, 5*time.Second), &kvpb.GetRequest{Key: []byte("b")})
-	if reasonOf(t, err) != kvpb.Reason_REASON_BUSY {
+	_, err := h.KV.Get(livetest.Within(t, 5*time.Second), &kvpb.GetRequest{Key: []byte("b")})
+	if livetest.ReasonOf(t, err) != kvpb.Reason_REASON_BUSY {
 		t.Error(err)
 	}
 	cancel()

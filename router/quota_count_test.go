@@ -13,18 +13,19 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router"
+	"github.com/miruvor/miruvor/router/routertest/livetest"
 )
 
 const storageQuota = 1 << 20
 
 // openWithStorageQuota returns two routers with the user eve, who may store storageQuota under "eve".
-func openWithStorageQuota(t *testing.T) *twoRouters {
+func openWithStorageQuota(t *testing.T) *livetest.TwoRouters {
 	token, secret := access.NewToken("test")
-	two := openTwo(t, router.Config{}, &pdpb.User{
+	two := livetest.OpenTwo(t, router.Config{}, &pdpb.User{
 		Name: "eve", Tokens: []*pdpb.Secret{secret}, Quota: &pdpb.Quota{StorageBytes: storageQuota},
 		Grants: []*pdpb.Grant{{Prefix: []byte("eve"), Read: true, Write: true}},
 	})
-	two.tokens["eve"] = token
+	two.Tokens["eve"] = token
 	return two
 }
 
@@ -60,7 +61,7 @@ func TestConcurrentWritesExceedAQuotaOfStorageByLittle(t *testing.T) {
 			var clients sync.WaitGroup
 			var written [8]int
 			for i := range written {
-				c := two.redis(two.a, "eve")
+				c := two.Redis(two.A, "eve")
 				clients.Go(func() { written[i] = fill(t, c, i, command) })
 			}
 			clients.Wait()
@@ -77,21 +78,21 @@ func TestConcurrentWritesExceedAQuotaOfStorageByLittle(t *testing.T) {
 
 func TestAQuotaOfStorageRefusesOnEveryProtocolUntilDataIsDeleted(t *testing.T) {
 	two := openWithStorageQuota(t)
-	admin, eve := two.redis(two.a, "admin"), two.redis(two.b, "eve")
+	admin, eve := two.Redis(two.A, "admin"), two.Redis(two.B, "eve")
 	admin.Do("set", "other", strings.Repeat("x", storageQuota))
 	admin.Do("set", "eve:string", strings.Repeat("x", storageQuota/2))
 	admin.Do("rpush", "eve:list", "small", strings.Repeat("x", storageQuota/2))
-	for _, h := range []*fixture{two.a, two.b} {
+	for _, h := range []*livetest.Fixture{two.A, two.B} {
 		waittest.Until(t, "gRPC refuses a put", func() bool {
-			_, err := h.kv.Put(two.as("eve"), &kvpb.PutRequest{Key: []byte("eve:new")})
-			return err != nil && reasonOf(t, err) == kvpb.Reason_REASON_QUOTA_EXCEEDED
+			_, err := h.KV.Put(two.As("eve"), &kvpb.PutRequest{Key: []byte("eve:new")})
+			return err != nil && livetest.ReasonOf(t, err) == kvpb.Reason_REASON_QUOTA_EXCEEDED
 		})
 	}
 	if got := eve.Do("set", "eve:string", "x", "xx"); !strings.HasPrefix(got, "-OOM user eve has reached its quota of 1048576 stored bytes") {
 		t.Errorf("Redis: %q", got)
 	}
-	put, _ := http.NewRequestWithContext(t.Context(), http.MethodPut, "http://"+two.a.router.HTTPAddr()+"/v1/kv/eve:new", http.NoBody)
-	put.Header.Set("Authorization", "Bearer "+two.tokens["eve"])
+	put, _ := http.NewRequestWithContext(t.Context(), http.MethodPut, "http://"+two.A.Router.HTTPAddr()+"/v1/kv/eve:new", http.NoBody)
+	put.Header.Set("Authorization", "Bearer "+two.Tokens["eve"])
 	put.Close = true
 	response, err := new(http.Client).Do(put)
 	if err != nil {
@@ -101,10 +102,10 @@ func TestAQuotaOfStorageRefusesOnEveryProtocolUntilDataIsDeleted(t *testing.T) {
 	if response.StatusCode != http.StatusInsufficientStorage {
 		t.Errorf("HTTP: %s", response.Status)
 	}
-	if u := two.load("eve").Users[0]; u.QuotaStorageBytes != storageQuota || u.StorageBytes < storageQuota || u.StorageBytes > storageQuota+100 {
+	if u := two.Load("eve").Users[0]; u.QuotaStorageBytes != storageQuota || u.StorageBytes < storageQuota || u.StorageBytes > storageQuota+100 {
 		t.Errorf("the usage is %v", u)
 	}
-	waittest.Until(t, "the audit log has a refusal", func() bool { return strings.Contains(two.audited(), "stored bytes") })
+	waittest.Until(t, "the audit log has a refusal", func() bool { return strings.Contains(two.Audited(), "stored bytes") })
 
 	eve.Do("rpop", "eve:list")
 	waittest.Until(t, "a write passes", func() bool { return eve.Do("set", "eve:new", "x") == "+OK\r\n" })

@@ -12,14 +12,15 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/router"
 	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/router/routertest/livetest"
 )
 
 // Stores restart, leaders move and routes lag. Acknowledged writes must be applied once,
 // refused ones never, unknown ones at most once. The test runs until an applied write has been
 // retried.
 func TestOutcomesAreCorrectUnderRandomFaults(t *testing.T) {
-	h := open(t, 4, router.Config{DefaultTimeout: 2 * time.Second})
-	kv, err := client.Open(context.Background(), h.router.Addr(), client.Options{Timeout: 2 * time.Second})
+	h := livetest.Open(t, 4, router.Config{DefaultTimeout: 2 * time.Second})
+	kv, err := client.Open(context.Background(), h.Router.Addr(), client.Options{Timeout: 2 * time.Second})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -27,7 +28,7 @@ func TestOutcomesAreCorrectUnderRandomFaults(t *testing.T) {
 	calm, end := context.WithTimeout(context.Background(), time.Minute)
 	defer end()
 	var weather, callers sync.WaitGroup
-	weather.Go(func() { h.storm(calm) })
+	weather.Go(func() { storm(calm, h) })
 
 	var mu sync.Mutex
 	told := map[string]error{}
@@ -76,7 +77,7 @@ func TestOutcomesAreCorrectUnderRandomFaults(t *testing.T) {
 }
 
 // storm lets no store rest until ctx ends, and leaves all of them alive.
-func (h *fixture) storm(ctx context.Context) {
+func storm(ctx context.Context, h *livetest.Fixture) {
 	gust := time.NewTicker(20 * time.Millisecond)
 	defer gust.Stop()
 	for n := 0; ctx.Err() == nil; n++ {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
 	"github.com/miruvor/miruvor/router"
+	"github.com/miruvor/miruvor/router/routertest/livetest"
 )
 
 // sumOf adds the values in a reply.
@@ -24,7 +25,7 @@ func sumOf(reply string) (sum int) {
 // Transfers by MULTI and by scripts compete for few accounts in several shards.
 func TestRedisClientsNeverSeeAPartOfATransfer(t *testing.T) {
 	const transfer = "redis.call('decr', KEYS[1]) redis.call('incr', KEYS[2] or ARGV[1]) return 1"
-	h := open(t, 8, router.Config{})
+	h := livetest.Open(t, 8, router.Config{})
 	accounts := strings.Fields("a b c d e f")
 	transfers := []func(c *redistest.Conn, from, to string) string{
 		func(c *redistest.Conn, from, to string) string {
@@ -41,7 +42,7 @@ func TestRedisClientsNeverSeeAPartOfATransfer(t *testing.T) {
 	want := map[string]int{}
 	var clients sync.WaitGroup
 	for i := range 2 * len(transfers) {
-		c := redistest.Dial(t, h.router.RedisAddr())
+		c := redistest.Dial(t, h.Router.RedisAddr())
 		clients.Go(func() {
 			for range 30 {
 				order := rand.Perm(len(accounts))
@@ -63,16 +64,16 @@ func TestRedisClientsNeverSeeAPartOfATransfer(t *testing.T) {
 	}
 	clients.Wait()
 	for account, balance := range want {
-		if got := h.get(t, account); got != fmt.Sprint(balance) {
+		if got := h.Get(t, account); got != fmt.Sprint(balance) {
 			t.Errorf("safety violation: %s holds %s, want %d", account, got, balance)
 		}
 	}
 }
 
 func TestRedisCommandsNeedTagsBelowTheLevelOfTransactions(t *testing.T) {
-	h := open(t, 8, router.Config{})
+	h := livetest.Open(t, 8, router.Config{})
 	h.WithoutTransactions()
-	c := redistest.Dial(t, h.router.RedisAddr())
+	c := redistest.Dial(t, h.Router.RedisAddr())
 	for _, step := range []struct{ commands, want string }{
 		{"eval redis.call('incr','a')redis.call('incr','b') 0", "-CROSSSLOT"},
 		{"multi; incr a; incr b; exec", "-CROSSSLOT"},

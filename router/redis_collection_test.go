@@ -10,10 +10,11 @@ import (
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router"
+	"github.com/miruvor/miruvor/router/routertest/livetest"
 )
 
 func TestAJobFetchesNodesAndCommitsOpsOverShards(t *testing.T) {
-	c := redistest.Dial(t, open(t, 8, router.Config{}).router.RedisAddr())
+	c := redistest.Dial(t, livetest.Open(t, 8, router.Config{}).Router.RedisAddr())
 	push := []string{"rpush", "wait"}
 	for i := range 2000 {
 		push = append(push, fmt.Sprint("job", i))
@@ -27,8 +28,8 @@ func TestAJobFetchesNodesAndCommitsOpsOverShards(t *testing.T) {
 }
 
 func TestPipelinedReadsOfOneCollectionTakeNoLogEntry(t *testing.T) {
-	h := open(t, 2, router.Config{})
-	c := redistest.Dial(t, h.router.RedisAddr())
+	h := livetest.Open(t, 2, router.Config{})
+	c := redistest.Dial(t, h.Router.RedisAddr())
 	c.Do("hset", "h", "a", "1", "b", "2")
 	var logged atomic.Int64
 	h.Play(func(_ ident.StoreID, r *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {

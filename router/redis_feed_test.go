@@ -14,15 +14,16 @@ import (
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/router"
 	"github.com/miruvor/miruvor/router/routertest"
+	"github.com/miruvor/miruvor/router/routertest/livetest"
 )
 
 // twoRedisRouters returns the Redis addresses of two routers of one cluster.
 func twoRedisRouters(t *testing.T) (first, second string) {
-	a := open(t, 4, router.Config{})
-	b := &fixture{Cluster: a.Cluster}
-	b.serve(t, router.Config{Placement: routertest.Placement{Cluster: a.Cluster}})
-	waittest.Until(t, "the second router is ready", func() bool { return b.router.Ready() == nil })
-	return a.router.RedisAddr(), b.router.RedisAddr()
+	a := livetest.Open(t, 4, router.Config{})
+	b := &livetest.Fixture{Cluster: a.Cluster}
+	b.Serve(t, router.Config{Placement: routertest.Placement{Cluster: a.Cluster}})
+	waittest.Until(t, "the second router is ready", func() bool { return b.Router.Ready() == nil })
+	return a.Router.RedisAddr(), b.Router.RedisAddr()
 }
 
 type chooser struct{ *rand.Rand }
@@ -169,7 +170,7 @@ func TestInvalidationsMatchRedis(t *testing.T) {
 }
 
 func TestTrackingOptionsAndTheSettingMatchRedis(t *testing.T) {
-	conns := []*redistest.Conn{redistest.Dial(t, redistest.Redis(t)), redistest.Dial(t, open(t, 1, router.Config{}).router.RedisAddr())}
+	conns := []*redistest.Conn{redistest.Dial(t, redistest.Redis(t)), redistest.Dial(t, livetest.Open(t, 1, router.Config{}).Router.RedisAddr())}
 	random := chooser{rand.New(rand.NewPCG(1, 0))}
 	flags := regexp.MustCompile(` flags=\w+| redir=-?\d+`)
 	for range 1500 {

@@ -22,11 +22,12 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router"
 	"github.com/miruvor/miruvor/router/routertest"
+	"github.com/miruvor/miruvor/router/routertest/livetest"
 )
 
 func TestRedisClientsReachEveryShard(t *testing.T) {
-	h := open(t, 8, router.Config{RedisAllowFlush: true})
-	c := redistest.Dial(t, h.router.RedisAddr())
+	h := livetest.Open(t, 8, router.Config{RedisAllowFlush: true})
+	c := redistest.Dial(t, h.Router.RedisAddr())
 	for _, step := range []struct{ command, want string }{
 		{"mset a 1 b 2 c 3 d 4 e 5 f 6", "+OK\r\n"},
 		{"mget a f none", "*3\r\n$1\r\n1\r\n$1\r\n6\r\n$-1\r\n"},
@@ -43,10 +44,10 @@ func TestRedisClientsReachEveryShard(t *testing.T) {
 			t.Errorf("%s: %q, want %q", step.command, got, step.want)
 		}
 	}
-	if h.get(t, "a") != "" {
+	if h.Get(t, "a") != "" {
 		t.Error("a is still there")
 	}
-	h.put(t, "shared", "by gRPC")
+	h.Put(t, "shared", "by gRPC")
 	if got := c.Do("get", "shared"); got != "$7\r\nby gRPC\r\n" {
 		t.Error(got)
 	}
@@ -57,10 +58,10 @@ func TestRedisClientsReachEveryShard(t *testing.T) {
 }
 
 func TestRedisScanResumesAfterTheLongestKeys(t *testing.T) {
-	h := open(t, 8, router.Config{})
-	c := redistest.Dial(t, h.router.RedisAddr())
+	h := livetest.Open(t, 8, router.Config{})
+	c := redistest.Dial(t, h.Router.RedisAddr())
 	for i := range 5 {
-		h.put(t, strings.Repeat("k", 4095)+string(rune('a'+i)), "v")
+		h.Put(t, strings.Repeat("k", 4095)+string(rune('a'+i)), "v")
 	}
 	walked, cursor := 0, "0"
 	for ended := false; !ended; ended = cursor == "0" {
@@ -82,8 +83,8 @@ func TestRedisScanResumesAfterTheLongestKeys(t *testing.T) {
 
 // Batch sizes depend on timing, so the test takes the best of several pipelines.
 func TestAPipelineIsBatched(t *testing.T) {
-	h := open(t, 8, router.Config{})
-	c := redistest.Dial(t, h.router.RedisAddr())
+	h := livetest.Open(t, 8, router.Config{})
+	c := redistest.Dial(t, h.Router.RedisAddr())
 	var pipeline strings.Builder
 	const n = 200
 	for i := range n {
@@ -106,8 +107,8 @@ func TestAPipelineIsBatched(t *testing.T) {
 }
 
 func TestShutdownAnswersPendingRedisCommands(t *testing.T) {
-	h := open(t, 1, router.Config{})
-	c := redistest.Dial(t, h.router.RedisAddr())
+	h := livetest.Open(t, 1, router.Config{})
+	c := redistest.Dial(t, h.Router.RedisAddr())
 	c.Do("set", "a", "1")
 	asked, answer := make(chan struct{}), make(chan struct{})
 	h.Play(func(_ ident.StoreID, _ *kvpb.Request, apply func() *kvpb.Response) (*kvpb.Response, bool) {
@@ -118,7 +119,7 @@ func TestShutdownAnswersPendingRedisCommands(t *testing.T) {
 	c.Send(redistest.Encode("get", "a"))
 	<-asked
 	stopped := make(chan error, 1)
-	go func() { stopped <- h.stop() }()
+	go func() { stopped <- h.Stop() }()
 	close(answer)
 	if got := c.Answer(); got != "$1\r\n1\r\n" {
 		t.Error(got)
@@ -131,9 +132,9 @@ func TestShutdownAnswersPendingRedisCommands(t *testing.T) {
 
 func TestTheRedisFrontendSpeaksTLS(t *testing.T) {
 	cert, key := selfSigned(t)
-	h := open(t, 1, router.Config{TLS: tlsconfig.Files{Cert: cert, Key: key}})
+	h := livetest.Open(t, 1, router.Config{TLS: tlsconfig.Files{Cert: cert, Key: key}})
 	// The host name is not verified: this only tests for encryption.
-	c, err := tls.Dial("tcp", h.router.RedisAddr(), &tls.Config{InsecureSkipVerify: true})
+	c, err := tls.Dial("tcp", h.Router.RedisAddr(), &tls.Config{InsecureSkipVerify: true})
 	if err != nil {
 		t.Fatal(err)
 	}

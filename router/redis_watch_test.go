@@ -9,6 +9,7 @@ import (
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router"
+	"github.com/miruvor/miruvor/router/routertest/livetest"
 )
 
 func TestWatchesAndSubscribersGetEachWriteThatSharesACommit(t *testing.T) {
@@ -24,14 +25,14 @@ func TestWatchesAndSubscribersGetEachWriteThatSharesACommit(t *testing.T) {
 		"collection":         {"eval redis.call('del','k')redis.call('rpush','k','x') 1 k", 2},
 	} {
 		t.Run(name, func(t *testing.T) {
-			h := open(t, 8, router.Config{RedisKeyspaceEvents: "KA"})
-			h.put(t, "k", "0")
-			w := h.watch(t, &kvpb.WatchRequest{Key: []byte("k")})
-			subscriber := redistest.Dial(t, h.router.RedisAddr())
+			h := livetest.Open(t, 8, router.Config{RedisKeyspaceEvents: "KA"})
+			h.Put(t, "k", "0")
+			w := h.Watch(t, &kvpb.WatchRequest{Key: []byte("k")})
+			subscriber := redistest.Dial(t, h.Router.RedisAddr())
 			subscriber.Do("subscribe", "__keyspace@0__:k")
 			var writers sync.WaitGroup
 			for range clients {
-				c := redistest.Dial(t, h.router.RedisAddr())
+				c := redistest.Dial(t, h.Router.RedisAddr())
 				writers.Go(func() {
 					for range calls {
 						for command := range strings.SplitSeq(test.commands, "; ") {
@@ -43,17 +44,17 @@ func TestWatchesAndSubscribersGetEachWriteThatSharesACommit(t *testing.T) {
 				})
 			}
 			writers.Wait()
-			redistest.Dial(t, h.router.RedisAddr()).Do("expire", "k", "1000")
+			redistest.Dial(t, h.Router.RedisAddr()).Do("expire", "k", "1000")
 
-			w.until(func() bool { return len(w.changes) > 0 && w.changes[len(w.changes)-1].ExpiryMs != 0 })
+			w.Until(func() bool { return len(w.Changes) > 0 && w.Changes[len(w.Changes)-1].ExpiryMs != 0 })
 			events := 0
 			for !strings.Contains(subscriber.Answer(), "expire") {
 				events++
 			}
-			if want := clients * calls * test.changes; len(w.changes)-1 != want || events != want {
-				t.Fatalf("%d changes and %d events, want %d", len(w.changes)-1, events, want)
+			if want := clients * calls * test.changes; len(w.Changes)-1 != want || events != want {
+				t.Fatalf("%d changes and %d events, want %d", len(w.Changes)-1, events, want)
 			}
-			for i, change := range w.changes[:clients*calls] {
+			for i, change := range w.Changes[:clients*calls] {
 				if strings.Contains(test.commands, "incr") && string(change.Value) != fmt.Sprint(i+1) {
 					t.Fatalf("change %d has the value %q", i+1, change.Value)
 				}

@@ -14,6 +14,7 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router"
+	"github.com/miruvor/miruvor/router/routertest/livetest"
 )
 
 // journal is a log that a test reads.
@@ -55,7 +56,7 @@ func (j *journal) slow(t *testing.T) (lines []map[string]any) {
 // logged.
 func TestSlowRequestsAreLogged(t *testing.T) {
 	var j journal
-	h := open(t, 4, router.Config{SlowRequest: 50 * time.Millisecond, Log: slog.New(slog.NewJSONHandler(&j, nil))})
+	h := livetest.Open(t, 4, router.Config{SlowRequest: 50 * time.Millisecond, Log: slog.New(slog.NewJSONHandler(&j, nil))})
 	h.Play(func(_ ident.StoreID, r *kvpb.Request, apply func() *kvpb.Response) (*kvpb.Response, bool) {
 		if string(r.GetPut().GetKey()) != "slow\n" {
 			return nil, false
@@ -68,10 +69,10 @@ func TestSlowRequestsAreLogged(t *testing.T) {
 	for slow := true; slow; { // until one was fast, as its client saw it
 		j.clear()
 		began := time.Now()
-		h.put(t, "fast", "v")
+		h.Put(t, "fast", "v")
 		slow = time.Since(began) >= 50*time.Millisecond
 	}
-	h.put(t, "slow\n", "v")
+	h.Put(t, "slow\n", "v")
 	lines := j.slow(t)
 	if len(lines) != 1 {
 		t.Fatalf("%d lines: %v", len(lines), lines)
@@ -90,17 +91,17 @@ func TestSlowRequestsAreLogged(t *testing.T) {
 // A store that slows every request does not flood the log.
 func TestTheSlowLogIsBounded(t *testing.T) {
 	var j journal
-	h := open(t, 4, router.Config{SlowRequest: time.Nanosecond, Log: slog.New(slog.NewJSONHandler(&j, nil))})
+	h := livetest.Open(t, 4, router.Config{SlowRequest: time.Nanosecond, Log: slog.New(slog.NewJSONHandler(&j, nil))})
 	const all = 500
 	began := time.Now()
 	for i := range all {
-		h.put(t, fmt.Sprint("key", i), "v")
+		h.Put(t, fmt.Sprint("key", i), "v")
 	}
 	took := time.Since(began)
 	if n := len(j.slow(t)); n < 20 || n > 21+int(5*took.Seconds()) {
 		t.Errorf("%d lines in %v: 20 may come at once, and 5 every second", n, took)
 	}
-	status, body := page(t, h, "/metrics")
+	status, body := livetest.StatusPage(t, h, "/metrics")
 	if status != http.StatusOK || !strings.Contains(body, fmt.Sprintf("miruvor_router_slow_requests_total %d", all)) {
 		t.Error("the metrics do not count what the log leaves out")
 	}

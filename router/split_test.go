@@ -19,12 +19,13 @@ import (
 	"github.com/miruvor/miruvor/router"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/router/routertest"
+	"github.com/miruvor/miruvor/router/routertest/livetest"
 )
 
 // splitter splits shards under the requests that they serve. It loses responses, starts children
 // late, lets parents return, and has the placement driver send current and outdated tables.
 type splitter struct {
-	*fixture
+	*livetest.Fixture
 	mu      sync.Mutex
 	random  *rand.Rand
 	pending map[ident.ShardID][2]ident.ShardID // by parent, the children that do not run yet
@@ -34,13 +35,13 @@ type splitter struct {
 const splitsPerSeed = 10
 
 // underSplits runs a test on several clusters that hold the keys, and whose shards then split.
-func underSplits(t *testing.T, keys []string, test func(*testing.T, *fixture)) {
+func underSplits(t *testing.T, keys []string, test func(*testing.T, *livetest.Fixture)) {
 	splits := 0
 	for seed := range uint64(12) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			h := open(t, int(1+seed%2), router.Config{ScanWindowBytes: 1, RedisAllowFlush: true})
-			h.putAll(t, keys)
-			s := &splitter{fixture: h, random: rand.New(rand.NewPCG(seed, 1)), pending: map[ident.ShardID][2]ident.ShardID{}, left: splitsPerSeed}
+			h := livetest.Open(t, int(1+seed%2), router.Config{ScanWindowBytes: 1, RedisAllowFlush: true})
+			putAll(t, h, keys)
+			s := &splitter{Fixture: h, random: rand.New(rand.NewPCG(seed, 1)), pending: map[ident.ShardID][2]ident.ShardID{}, left: splitsPerSeed}
 			h.Play(s.play)
 			test(t, h)
 			s.mu.Lock()
@@ -102,21 +103,21 @@ func (s *splitter) resolve(parent ident.ShardID, children [2]ident.ShardID) {
 }
 
 // putAll gives each key itself as its value.
-func (h *fixture) putAll(t *testing.T, keys []string) {
+func putAll(t *testing.T, h *livetest.Fixture, keys []string) {
 	t.Helper()
 	for chunk := range slices.Chunk(keys, 1000) {
 		batch := &kvpb.BatchWriteRequest{}
 		for _, key := range chunk {
-			batch.Writes = append(batch.Writes, putOf(key, key))
+			batch.Writes = append(batch.Writes, livetest.PutOf(key, key))
 		}
-		if _, err := h.kv.BatchWrite(within(t, 20*time.Second), batch); err != nil {
+		if _, err := h.KV.BatchWrite(livetest.Within(t, 20*time.Second), batch); err != nil {
 			t.Fatal(err)
 		}
 	}
 }
 
-// split splits a shard and starts its children. The placement driver stays silent.
-func (h *fixture) split(id ident.ShardID) {
+// splitAndLead splits a shard and starts its children. The placement driver stays silent.
+func splitAndLead(h *livetest.Fixture, id ident.ShardID) {
 	first, second := h.Split(id)
 	h.Lead(first, 2)
 	h.Lead(second, 3)
@@ -130,13 +131,13 @@ func numberedKeys(n int) (keys []string) {
 }
 
 func TestWritesTakeEffectOnceAcrossSplits(t *testing.T) {
-	underSplits(t, nil, func(t *testing.T, h *fixture) {
-		kv, err := client.Open(t.Context(), h.router.Addr(), client.Options{})
+	underSplits(t, nil, func(t *testing.T, h *livetest.Fixture) {
+		kv, err := client.Open(t.Context(), h.Router.Addr(), client.Options{})
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer kv.Close()
-		ctx, version := within(t, 20*time.Second), uint64(0)
+		ctx, version := livetest.Within(t, 20*time.Second), uint64(0)
 		var ops []client.Op // in the client's session
 		plain := &kvpb.BatchWriteRequest{}
 		for i := range 16 {
@@ -145,7 +146,7 @@ func TestWritesTakeEffectOnceAcrossSplits(t *testing.T) {
 			plain.Writes = append(plain.Writes, &kvpb.Write{Is: &kvpb.Write_Increment{Increment: &kvpb.IncrementRequest{Key: key, Delta: int64(i)}}})
 		}
 		for round := range int64(4) {
-			first, err := h.kv.BatchWrite(ctx, plain)
+			first, err := h.KV.BatchWrite(ctx, plain)
 			second, err2 := kv.BatchWrite(ctx, ops...)
 			if err != nil || err2 != nil {
 				t.Fatal(err, err2)
@@ -155,7 +156,7 @@ func TestWritesTakeEffectOnceAcrossSplits(t *testing.T) {
 					t.Fatalf("round %d, write %d: %v, then %+v", round, i, first.Answers[i], second[i])
 				}
 			}
-			sum, err := h.kv.Increment(ctx, &kvpb.IncrementRequest{Key: []byte("single"), Delta: 1})
+			sum, err := h.KV.Increment(ctx, &kvpb.IncrementRequest{Key: []byte("single"), Delta: 1})
 			if err != nil || sum.Value != round+1 || sum.Version <= version {
 				t.Fatalf("round %d, after version %d: %v, %v", round, version, sum, err)
 			}
@@ -166,12 +167,12 @@ func TestWritesTakeEffectOnceAcrossSplits(t *testing.T) {
 
 func TestScansAreCompleteAcrossSplits(t *testing.T) {
 	keys, n := numberedKeys(500), 0
-	underSplits(t, keys, func(t *testing.T, h *fixture) {
+	underSplits(t, keys, func(t *testing.T, h *livetest.Fixture) {
 		n++
 		r := &kvpb.ScanRequest{Reverse: n%3 == 0, Limit: uint64(n / 7 * 90)}
 		var got []string
 		for more := true; more; more = len(r.PageToken) > 0 {
-			page, next, err := h.page(t, r)
+			page, next, err := h.ScanPage(t, r)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -190,8 +191,8 @@ func TestScansAreCompleteAcrossSplits(t *testing.T) {
 }
 
 // deleteRange returns all reports of a range deletion.
-func (h *fixture) deleteRange(t *testing.T, r *kvpb.DeleteRangeRequest) (reports []*kvpb.DeleteRangeResponse, err error) {
-	stream, err := h.kv.DeleteRange(within(t, 20*time.Second), r)
+func deleteRange(t *testing.T, h *livetest.Fixture, r *kvpb.DeleteRangeRequest) (reports []*kvpb.DeleteRangeResponse, err error) {
+	stream, err := h.KV.DeleteRange(livetest.Within(t, 20*time.Second), r)
 	for err == nil {
 		var report *kvpb.DeleteRangeResponse
 		if report, err = stream.Recv(); err == nil {
@@ -207,17 +208,17 @@ func (h *fixture) deleteRange(t *testing.T, r *kvpb.DeleteRangeRequest) (reports
 func TestARangeDeletionCountsEachKeyOnceAcrossSplits(t *testing.T) {
 	const keys = 2200
 	n := 0
-	underSplits(t, append(numberedKeys(keys), "other"), func(t *testing.T, h *fixture) {
+	underSplits(t, append(numberedKeys(keys), "other"), func(t *testing.T, h *livetest.Fixture) {
 		n++
 		r := &kvpb.DeleteRangeRequest{Prefix: []byte("k")}
 		if n%3 == 0 {
 			r.Session = &kvpb.Session{Client: 7, Sequence: 1, FirstSentMs: uint64(time.Now().UnixMilli())}
 		}
-		reports, err := h.deleteRange(t, r)
+		reports, err := deleteRange(t, h, r)
 		if err != nil || reports[len(reports)-1].Deleted != keys {
 			t.Fatal(reports, err)
 		}
-		if left, err := h.scan(t, &kvpb.ScanRequest{}); err != nil || len(left) != 1 {
+		if left, err := h.Scan(t, &kvpb.ScanRequest{}); err != nil || len(left) != 1 {
 			t.Errorf("%d keys are left, %v", len(left), err)
 		}
 	})
@@ -225,35 +226,35 @@ func TestARangeDeletionCountsEachKeyOnceAcrossSplits(t *testing.T) {
 
 // A token of a first shard starts the deletion over, and one of a child resumes at its key.
 func TestARangeDeletionResumesAfterItsShardHasSplit(t *testing.T) {
-	h := open(t, 1, router.Config{})
+	h := livetest.Open(t, 1, router.Config{})
 	keys := numberedKeys(2000)
 	for _, startsOver := range []bool{true, false} {
-		h.putAll(t, keys)
+		putAll(t, h, keys)
 		r := &kvpb.DeleteRangeRequest{Prefix: []byte("k")}
-		reports, err := h.deleteRange(t, r)
+		reports, err := deleteRange(t, h, r)
 		if err != nil {
 			t.Fatal(err)
 		}
-		h.putAll(t, keys)
+		putAll(t, h, keys)
 		for _, id := range h.Shards() {
-			h.split(id)
+			splitAndLead(h, id)
 		}
 		h.Publish()
-		waittest.Until(t, "the router has the children", func() bool { return int(h.metric(t, "miruvor_router_shards")) == len(h.Shards()) })
+		waittest.Until(t, "the router has the children", func() bool { return int(h.Metric(t, "miruvor_router_shards")) == len(h.Shards()) })
 		r.PageToken = reports[0].NextPageToken
-		if _, err := h.deleteRange(t, r); err != nil {
+		if _, err := deleteRange(t, h, r); err != nil {
 			t.Fatal(err)
 		}
 		want := int(reports[0].Deleted) // written again behind the deletion
 		if startsOver {
 			want = 0
 		}
-		if left, err := h.scan(t, &kvpb.ScanRequest{}); err != nil || len(left) != want {
+		if left, err := h.Scan(t, &kvpb.ScanRequest{}); err != nil || len(left) != want {
 			t.Fatalf("%d keys are left, want %d; %v", len(left), want, err)
 		}
 		for _, damaged := range [][]byte{r.PageToken[:7], bytes.ReplaceAll(r.PageToken, []byte("k0"), []byte("a0"))} {
 			r.PageToken = damaged
-			if _, err := h.deleteRange(t, r); reasonOf(t, err) != kvpb.Reason_REASON_INVALID_ARGUMENT {
+			if _, err := deleteRange(t, h, r); livetest.ReasonOf(t, err) != kvpb.Reason_REASON_INVALID_ARGUMENT {
 				t.Errorf("the token %q: %v", damaged, err)
 			}
 		}
@@ -261,8 +262,8 @@ func TestARangeDeletionResumesAfterItsShardHasSplit(t *testing.T) {
 }
 
 func TestRedisCommandsGoOnAcrossSplits(t *testing.T) {
-	underSplits(t, numberedKeys(100), func(t *testing.T, h *fixture) {
-		c := redistest.Dial(t, h.router.RedisAddr())
+	underSplits(t, numberedKeys(100), func(t *testing.T, h *livetest.Fixture) {
+		c := redistest.Dial(t, h.Router.RedisAddr())
 		for _, step := range [][2]string{
 			{"mset a 1 b 2 c 3 {t}n 0", "+OK"},
 			{"watch {t}n", "+OK"},
@@ -288,8 +289,8 @@ func TestRedisCommandsGoOnAcrossSplits(t *testing.T) {
 
 func TestBatchGetAndRedisCursorsGoOnAcrossSplits(t *testing.T) {
 	keys := numberedKeys(60)
-	underSplits(t, keys, func(t *testing.T, h *fixture) {
-		c := redistest.Dial(t, h.router.RedisAddr())
+	underSplits(t, keys, func(t *testing.T, h *livetest.Fixture) {
+		c := redistest.Dial(t, h.Router.RedisAddr())
 		seen := 0
 		for cursor := "0"; cursor != "0" || seen == 0; {
 			reply := strings.Fields(c.Do("scan", cursor, "count", "20"))
@@ -298,7 +299,7 @@ func TestBatchGetAndRedisCursorsGoOnAcrossSplits(t *testing.T) {
 			}
 			cursor = reply[2]
 			for pair := range slices.Chunk(reply[4:], 2) {
-				got, err := h.kv.BatchGet(within(t, 20*time.Second), &kvpb.BatchGetRequest{Keys: [][]byte{[]byte(pair[1])}})
+				got, err := h.KV.BatchGet(livetest.Within(t, 20*time.Second), &kvpb.BatchGetRequest{Keys: [][]byte{[]byte(pair[1])}})
 				if err != nil || string(got.Answers[0].GetValue().GetValue()) != keys[seen] {
 					t.Fatalf("key %d is %s: %v, %v", seen, pair[1], got, err)
 				}
@@ -313,9 +314,9 @@ func TestBatchGetAndRedisCursorsGoOnAcrossSplits(t *testing.T) {
 
 func TestQuotasCountEachKeyOnceAcrossSplits(t *testing.T) {
 	const keys = 300
-	underSplits(t, numberedKeys(keys), func(t *testing.T, h *fixture) {
+	underSplits(t, numberedKeys(keys), func(t *testing.T, h *livetest.Fixture) {
 		for _, limit := range []uint64{keys + 1, keys, keys / 2} {
-			if n, err := h.router.CountKeys(within(t, 20*time.Second), limit); err != nil || n != min(limit, keys) {
+			if n, err := h.Router.CountKeys(livetest.Within(t, 20*time.Second), limit); err != nil || n != min(limit, keys) {
 				t.Errorf("%d keys up to a limit of %d, %v", n, limit, err)
 			}
 		}
@@ -324,8 +325,8 @@ func TestQuotasCountEachKeyOnceAcrossSplits(t *testing.T) {
 
 // Most children are empty, so a scan that missed one would find no key.
 func TestRandomKeyFindsTheOnlyKeyAcrossSplits(t *testing.T) {
-	underSplits(t, []string{"only"}, func(t *testing.T, h *fixture) {
-		c := redistest.Dial(t, h.router.RedisAddr())
+	underSplits(t, []string{"only"}, func(t *testing.T, h *livetest.Fixture) {
+		c := redistest.Dial(t, h.Router.RedisAddr())
 		for range 3 {
 			if got := strings.Fields(c.Do("randomkey")); !slices.Equal(got, []string{"$4", "only"}) {
 				t.Fatal(got)
@@ -335,23 +336,23 @@ func TestRandomKeyFindsTheOnlyKeyAcrossSplits(t *testing.T) {
 }
 
 func TestFlushAllLeavesNoKeyAcrossSplits(t *testing.T) {
-	underSplits(t, numberedKeys(1100), func(t *testing.T, h *fixture) {
-		if got := redistest.Dial(t, h.router.RedisAddr()).Do("flushall"); strings.TrimSpace(got) != "+OK" {
+	underSplits(t, numberedKeys(1100), func(t *testing.T, h *livetest.Fixture) {
+		if got := redistest.Dial(t, h.Router.RedisAddr()).Do("flushall"); strings.TrimSpace(got) != "+OK" {
 			t.Fatal(got)
 		}
-		if left, err := h.scan(t, &kvpb.ScanRequest{}); err != nil || len(left) > 0 {
+		if left, err := h.Scan(t, &kvpb.ScanRequest{}); err != nil || len(left) > 0 {
 			t.Errorf("%d keys are left, %v", len(left), err)
 		}
 	})
 }
 
 func TestAtomicBatchesOfSeveralHashesAreCounted(t *testing.T) {
-	h := open(t, 1, router.Config{})
-	c := redistest.Dial(t, h.router.RedisAddr())
+	h := livetest.Open(t, 1, router.Config{})
+	c := redistest.Dial(t, h.Router.RedisAddr())
 	c.Do("msetnx", "{t}a", "1", "{t}b", "1")
 	c.Do("msetnx", "a", "1", "b", "1")
-	h.putAll(t, []string{"c", "d"})
-	if n := h.metric(t, "miruvor_router_multi_hash_atomic_batches_total"); n != 1 {
+	putAll(t, h, []string{"c", "d"})
+	if n := h.Metric(t, "miruvor_router_multi_hash_atomic_batches_total"); n != 1 {
 		t.Errorf("%v were counted", n)
 	}
 }

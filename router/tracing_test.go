@@ -28,6 +28,7 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router"
 	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/router/routertest/livetest"
 )
 
 const (
@@ -47,7 +48,7 @@ type collector struct {
 	spans []*tracepb.Span
 }
 
-func openTraced(t *testing.T, shards int) (*fixture, *collector) {
+func openTraced(t *testing.T, shards int) (*livetest.Fixture, *collector) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -57,7 +58,7 @@ func openTraced(t *testing.T, shards int) (*fixture, *collector) {
 	collectorpb.RegisterTraceServiceServer(c.server, c)
 	go c.server.Serve(l)
 	t.Cleanup(c.server.Stop)
-	return open(t, shards, router.Config{OTLPEndpoint: c.addr}), c
+	return livetest.Open(t, shards, router.Config{OTLPEndpoint: c.addr}), c
 }
 
 func (c *collector) Export(ctx context.Context, r *collectorpb.ExportTraceServiceRequest) (*collectorpb.ExportTraceServiceResponse, error) {
@@ -110,12 +111,12 @@ func describe(s *tracepb.Span, keys ...string) string {
 }
 
 // openTracedClient sets a global provider until the test ends.
-func openTracedClient(t *testing.T, h *fixture) (*client.Client, *tracetest.SpanRecorder) {
+func openTracedClient(t *testing.T, h *livetest.Fixture) (*client.Client, *tracetest.SpanRecorder) {
 	t.Helper()
 	recorder, previous := tracetest.NewSpanRecorder(), otel.GetTracerProvider()
 	otel.SetTracerProvider(sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(recorder), sdktrace.WithSampler(sdktrace.ParentBased(sdktrace.AlwaysSample()))))
 	t.Cleanup(func() { otel.SetTracerProvider(previous) })
-	kv, err := client.Open(t.Context(), h.router.Addr(), client.Options{Timeout: time.Minute})
+	kv, err := client.Open(t.Context(), h.Router.Addr(), client.Options{Timeout: time.Minute})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -176,10 +177,10 @@ func TestTracesContinueInScansTransactionsAndUnaryCalls(t *testing.T) {
 	}
 
 	batch := &kvpb.BatchWriteRequest{Atomic: true}
-	for _, key := range keysOfStores(h, 2) {
+	for _, key := range livetest.KeysOfStores(h, 2) {
 		batch.Writes = append(batch.Writes, &kvpb.Write{Is: &kvpb.Write_Put{Put: &kvpb.PutRequest{Key: []byte(key)}}})
 	}
-	if _, err := h.kv.BatchWrite(metadata.AppendToOutgoingContext(t.Context(), "traceparent", sampledParent), batch); err != nil {
+	if _, err := h.KV.BatchWrite(metadata.AppendToOutgoingContext(t.Context(), "traceparent", sampledParent), batch); err != nil {
 		t.Fatal(err)
 	}
 	if _, steps := spans.await(t, parentID, "batch_write"); !strings.Contains(fmt.Sprint(steps), "txn_prepare") {
@@ -207,7 +208,7 @@ func TestTracesOfFailuresHaveTheReasonOnly(t *testing.T) {
 
 func TestTraceContinuesOverHTTP(t *testing.T) {
 	h, spans := openTraced(t, 1)
-	request, err := http.NewRequestWithContext(t.Context(), http.MethodPut, "http://"+h.router.HTTPAddr()+"/v1/kv/secret", strings.NewReader("secret"))
+	request, err := http.NewRequestWithContext(t.Context(), http.MethodPut, "http://"+h.Router.HTTPAddr()+"/v1/kv/secret", strings.NewReader("secret"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -226,7 +227,7 @@ func TestTracesAreDroppedAndRequestsGoOnWithoutACollector(t *testing.T) {
 	kv, _ := openTracedClient(t, h)
 	spans.silent.Store(true)
 	waittest.Until(t, "an export hangs", func() bool {
-		if _, err := h.kv.Get(metadata.AppendToOutgoingContext(t.Context(), "traceparent", sampledParent), &kvpb.GetRequest{Key: []byte("k")}); err != nil {
+		if _, err := h.KV.Get(metadata.AppendToOutgoingContext(t.Context(), "traceparent", sampledParent), &kvpb.GetRequest{Key: []byte("k")}); err != nil {
 			t.Fatal(err)
 		}
 		return len(spans.childrenOf(parentID)) > 0
@@ -236,6 +237,6 @@ func TestTracesAreDroppedAndRequestsGoOnWithoutACollector(t *testing.T) {
 	}
 	spans.server.Stop()
 	waittest.Until(t, "the drops are counted", func() bool {
-		return h.metric(t, `miruvor_router_spans_dropped_total{cause="export_failed"}`) > 0
+		return h.Metric(t, `miruvor_router_spans_dropped_total{cause="export_failed"}`) > 0
 	})
 }

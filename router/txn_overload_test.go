@@ -13,6 +13,7 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router"
 	"github.com/miruvor/miruvor/router/routertest"
+	"github.com/miruvor/miruvor/router/routertest/livetest"
 )
 
 // inBackground runs calls until the test ends.
@@ -30,24 +31,24 @@ func inBackground(t *testing.T, n int, call func(context.Context)) {
 func TestTransactionsThatWaitLeaveRoomForOtherRequests(t *testing.T) {
 	const slots = 16
 	b := openBank(t, router.Config{MaxInflight: slots})
-	b.put(t, b.from, "0") // the connection is there
+	b.Put(t, b.from, "0") // the connection is there
 	b.Play(func(_ ident.StoreID, r *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {
 		return routertest.Refuse(kvpb.Detail(kvpb.Reason_REASON_BUSY, "a key is locked")), r.GetTxnPrepare() != nil
 	})
 	var refused atomic.Int64
 	inBackground(t, slots, func(ctx context.Context) {
-		if _, err := b.kv.Txn(ctx, transferOf(b.from, b.to)); kvpb.DetailOf(err).GetReason() == kvpb.Reason_REASON_BUSY {
+		if _, err := b.KV.Txn(ctx, transferOf(b.from, b.to)); kvpb.DetailOf(err).GetReason() == kvpb.Reason_REASON_BUSY {
 			refused.Add(1)
 		}
 	})
 	waittest.Until(t, "an eighth is refused", func() bool { return refused.Load() >= slots/8 })
-	b.put(t, b.from, "1")
+	b.Put(t, b.from, "1")
 }
 
 func TestTheValuesOfAbortedAttemptsAreNotCharged(t *testing.T) {
 	const length = 100 << 10
 	b := openBank(t, router.Config{})
-	b.put(t, b.to, strings.Repeat("v", length))
+	b.Put(t, b.to, strings.Repeat("v", length))
 	var decides atomic.Int64
 	b.Play(func(_ ident.StoreID, r *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {
 		if r.GetTxnDecide() == nil {
@@ -58,10 +59,10 @@ func TestTheValuesOfAbortedAttemptsAreNotCharged(t *testing.T) {
 	})
 	read := &kvpb.TxnOp{Is: &kvpb.TxnOp_Get{Get: &kvpb.GetRequest{Key: []byte(b.to)}}}
 	inBackground(t, 1, func(ctx context.Context) {
-		b.kv.Txn(ctx, &kvpb.TxnRequest{ThenOps: []*kvpb.TxnOp{incrementOf(b.from, 1), read}})
+		b.KV.Txn(ctx, &kvpb.TxnRequest{ThenOps: []*kvpb.TxnOp{incrementOf(b.from, 1), read}})
 	})
 	waittest.Until(t, "three attempts have read the value", func() bool { return decides.Load() >= 3 })
-	if charged := b.metric(t, "miruvor_router_inflight_bytes"); charged >= 2*length {
+	if charged := b.Metric(t, "miruvor_router_inflight_bytes"); charged >= 2*length {
 		t.Errorf("%v bytes are charged for a value of %d", charged, length)
 	}
 }
@@ -80,9 +81,9 @@ func TestLargeAtomicBatchesForAnUnavailableShardHoldUpNoOtherLargeWrite(t *testi
 	for range 5 {
 		half.Writes = append(half.Writes, &kvpb.Write{Is: &kvpb.Write_Put{Put: &kvpb.PutRequest{Key: []byte(b.from), Value: make([]byte, 1<<20)}}})
 	}
-	inBackground(t, 2, func(ctx context.Context) { b.kv.BatchWrite(ctx, half) })
+	inBackground(t, 2, func(ctx context.Context) { b.KV.BatchWrite(ctx, half) })
 	waittest.Until(t, "both have paused", func() bool { return tries[1].Load() > 1 && tries[2].Load() > 1 })
-	_, err := b.kv.Put(within(t, 500*time.Millisecond), &kvpb.PutRequest{Key: []byte(b.to), Value: make([]byte, 40<<10)})
+	_, err := b.KV.Put(livetest.Within(t, 500*time.Millisecond), &kvpb.PutRequest{Key: []byte(b.to), Value: make([]byte, 40<<10)})
 	if strings.Contains(kvpb.DetailOf(err).GetMessage(), "behind other large writes") {
 		t.Error(err)
 	}

@@ -22,25 +22,26 @@ import (
 	"github.com/miruvor/miruvor/router"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/router/routertest"
+	"github.com/miruvor/miruvor/router/routertest/livetest"
 	"github.com/miruvor/miruvor/shard/request"
 )
 
 // bank is a router, a Go client and two accounts in different shards. from is at the home.
 type bank struct {
-	*fixture
+	*livetest.Fixture
 	client   *client.Client
 	from, to string
 }
 
 func openBank(t *testing.T, c router.Config) *bank {
 	t.Helper()
-	h := open(t, 3, c)
-	kv, err := client.Open(t.Context(), h.router.Addr(), client.Options{})
+	h := livetest.Open(t, 3, c)
+	kv, err := client.Open(t.Context(), h.Router.Addr(), client.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = kv.Close() })
-	keys := keysOfStores(h, 2)
+	keys := livetest.KeysOfStores(h, 2)
 	return &bank{h, kv, keys[0], keys[1]}
 }
 
@@ -53,7 +54,7 @@ func transferOf(from, to string) *kvpb.TxnRequest {
 	return &kvpb.TxnRequest{ThenOps: []*kvpb.TxnOp{incrementOf(from, -1), incrementOf(to, 1)}}
 }
 
-func (h *fixture) awaitNoOpenTxn(t *testing.T) {
+func awaitNoOpenTxn(t *testing.T, h *livetest.Fixture) {
 	t.Helper()
 	waittest.Until(t, "all transactions are finished and forgotten", func() bool {
 		parts, commits := h.OpenTxns()
@@ -64,9 +65,9 @@ func (h *fixture) awaitNoOpenTxn(t *testing.T) {
 // abandon lets a second router begin a transfer, and stops it without the given step.
 func (b *bank) abandon(t *testing.T, before request.Kind) {
 	t.Helper()
-	dying := &fixture{Cluster: b.Cluster}
-	dying.serve(t, router.Config{Placement: routertest.Placement{Cluster: b.Cluster}, StopTimeout: time.Millisecond})
-	waittest.Until(t, "the second router is ready", func() bool { return dying.router.Ready() == nil })
+	dying := &livetest.Fixture{Cluster: b.Cluster}
+	dying.Serve(t, router.Config{Placement: routertest.Placement{Cluster: b.Cluster}, StopTimeout: time.Millisecond})
+	waittest.Until(t, "the second router is ready", func() bool { return dying.Router.Ready() == nil })
 	var reached atomic.Bool
 	b.Play(func(_ ident.StoreID, r *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {
 		if request.KindOf(r) == before {
@@ -75,20 +76,20 @@ func (b *bank) abandon(t *testing.T, before request.Kind) {
 		return nil, reached.Load()
 	})
 	var caller sync.WaitGroup
-	caller.Go(func() { dying.kv.Txn(t.Context(), transferOf(b.from, b.to)) })
+	caller.Go(func() { dying.KV.Txn(t.Context(), transferOf(b.from, b.to)) })
 	waittest.Until(t, "the step is sent", reached.Load)
-	dying.stop()
+	dying.Stop()
 	caller.Wait()
 	b.Play(nil)
 }
 
 func TestATransactionOverShardsCountsAsOneRequest(t *testing.T) {
 	b := openBank(t, router.Config{})
-	got, err := b.kv.Txn(t.Context(), transferOf(b.from, b.to))
+	got, err := b.KV.Txn(t.Context(), transferOf(b.from, b.to))
 	if err != nil || !got.Applied || got.Answers[1].GetWrite().GetIncrement().GetVersion() == 0 {
 		t.Fatalf("%v, %v", got, err)
 	}
-	b.awaitNoOpenTxn(t)
+	awaitNoOpenTxn(t, b.Fixture)
 	for name, want := range map[string]float64{
 		`miruvor_router_requests_total{call="txn",outcome="ok"}`: 1,
 		`miruvor_router_transactions_total{outcome="committed"}`: 1,
@@ -96,7 +97,7 @@ func TestATransactionOverShardsCountsAsOneRequest(t *testing.T) {
 		`miruvor_router_inflight_requests`:                       0,
 		`miruvor_router_inflight_bytes`:                          0,
 	} {
-		if got := b.metric(t, name); got != want {
+		if got := b.Metric(t, name); got != want {
 			t.Errorf("%s is %v", name, got)
 		}
 	}
@@ -120,10 +121,10 @@ func TestStepsAreSentAlthoughManyOtherTransactionsAreNeverAnswered(t *testing.T)
 	defer callers.Wait()
 	defer cancel()
 	for i := range stuck {
-		callers.Go(func() { b.kv.Txn(ctx, transferOf(fmt.Sprintf("{%s}%d", b.from, i), fmt.Sprintf("{%s}%d", b.to, i))) })
+		callers.Go(func() { b.KV.Txn(ctx, transferOf(fmt.Sprintf("{%s}%d", b.from, i), fmt.Sprintf("{%s}%d", b.to, i))) })
 	}
 	waittest.Until(t, "all prepares have arrived", func() bool { return reached.Load() >= stuck })
-	if got, err := b.kv.Txn(t.Context(), transferOf(b.from, b.to)); err != nil || !got.Applied {
+	if got, err := b.KV.Txn(t.Context(), transferOf(b.from, b.to)); err != nil || !got.Applied {
 		t.Errorf("%v, %v", got, err)
 	}
 }
@@ -150,7 +151,7 @@ func TestTheSixteenthTransactionWaitsForTheOthers(t *testing.T) {
 		var took time.Duration
 		for range 16 {
 			began := time.Now()
-			callers.Go(func() { b.kv.Txn(ctx, transferOf(b.from, b.to)) })
+			callers.Go(func() { b.KV.Txn(ctx, transferOf(b.from, b.to)) })
 			took = (<-arrived).Sub(began)
 		}
 		return took >= 5*time.Millisecond
@@ -171,16 +172,16 @@ func TestBatchGetReadsAtOneMoment(t *testing.T) {
 			return nil, false
 		}
 		response := apply()
-		once.Do(func() { b.put(t, b.to, "changed") }) // at another store
+		once.Do(func() { b.Put(t, b.to, "changed") }) // at another store
 		return response, true
 	})
 	keys := [][]byte{[]byte(b.from), []byte(b.to)}
-	got, err := b.kv.BatchGet(t.Context(), &kvpb.BatchGetRequest{Keys: keys, OneMoment: true})
+	got, err := b.KV.BatchGet(t.Context(), &kvpb.BatchGetRequest{Keys: keys, OneMoment: true})
 	if err != nil || !got.OneMoment || string(got.Answers[1].GetValue().GetValue()) != "changed" {
 		t.Errorf("%v, %v", got, err)
 	}
-	_, err = b.kv.BatchGet(t.Context(), &kvpb.BatchGetRequest{Keys: keys, OneMoment: true, Stale: &kvpb.Stale{}})
-	if reasonOf(t, err) != kvpb.Reason_REASON_INVALID_ARGUMENT {
+	_, err = b.KV.BatchGet(t.Context(), &kvpb.BatchGetRequest{Keys: keys, OneMoment: true, Stale: &kvpb.Stale{}})
+	if livetest.ReasonOf(t, err) != kvpb.Reason_REASON_INVALID_ARGUMENT {
 		t.Error(err)
 	}
 }
@@ -193,11 +194,11 @@ func TestARequestAtALockCompletesTheTransactionOfADeadRouter(t *testing.T) {
 			t.Parallel()
 			b := openBank(t, router.Config{})
 			b.abandon(t, before)
-			if got := b.get(t, b.to); got != want.value {
+			if got := b.Get(t, b.to); got != want.value {
 				t.Errorf("read %q", got)
 			}
 			waittest.Until(t, "it is counted", func() bool {
-				return b.metric(t, `miruvor_router_transactions_resolved_total{cause="lock",outcome="`+want.outcome+`"}`) == 1
+				return b.Metric(t, `miruvor_router_transactions_resolved_total{cause="lock",outcome="`+want.outcome+`"}`) == 1
 			})
 		})
 	}
@@ -213,7 +214,7 @@ func TestListedTransactionsAreCompletedWithoutARequest(t *testing.T) {
 			return parts == 0
 		})
 		b.ListAbandoned()
-		b.awaitNoOpenTxn(t)
+		awaitNoOpenTxn(t, b.Fixture)
 		if from, to := b.Applied(b.from), b.Applied(b.to); from != want || to != want {
 			t.Errorf("the writes were applied %d and %d times, want %d", from, to, want)
 		}
@@ -224,12 +225,12 @@ func TestAHomeWithoutALeaderBlocksOnlyTheLockedKeysAndShowsNoLock(t *testing.T) 
 	b := openBank(t, router.Config{})
 	b.abandon(t, request.TxnFinish)
 	b.Lead(b.ShardOf(b.from), 0)
-	b.put(t, "{"+b.to+"}", "beside the locked key")
+	b.Put(t, "{"+b.to+"}", "beside the locked key")
 
 	var read, txn error
 	waittest.Until(t, "the router answers before the client gives up", func() bool {
-		_, read = b.kv.Get(within(t, 200*time.Millisecond), &kvpb.GetRequest{Key: []byte(b.to)})
-		_, txn = b.kv.Txn(within(t, 200*time.Millisecond), transferOf(keysOfStores(b.fixture, 3)[2], b.to))
+		_, read = b.KV.Get(livetest.Within(t, 200*time.Millisecond), &kvpb.GetRequest{Key: []byte(b.to)})
+		_, txn = b.KV.Txn(livetest.Within(t, 200*time.Millisecond), transferOf(livetest.KeysOfStores(b.Fixture, 3)[2], b.to))
 		return kvpb.DetailOf(read) != nil && kvpb.DetailOf(txn) != nil
 	})
 	for _, err := range []error{read, txn} {
@@ -238,18 +239,18 @@ func TestAHomeWithoutALeaderBlocksOnlyTheLockedKeysAndShowsNoLock(t *testing.T) 
 		}
 	}
 	b.Lead(b.ShardOf(b.from), 2)
-	if got := b.get(t, b.to); got != "1" {
+	if got := b.Get(t, b.to); got != "1" {
 		t.Errorf("read %q", got)
 	}
 }
 
 func TestAStoppingRouterLeavesNoOpenTransaction(t *testing.T) {
 	b := openBank(t, router.Config{})
-	if _, err := b.kv.Txn(t.Context(), transferOf(b.from, b.to)); err != nil {
+	if _, err := b.KV.Txn(t.Context(), transferOf(b.from, b.to)); err != nil {
 		t.Fatal(err)
 	}
 	b.client.Close()
-	b.stop()
+	b.Stop()
 	if parts, commits := b.OpenTxns(); parts+commits > 0 {
 		t.Errorf("%d parts and %d commits", parts, commits)
 	}
@@ -259,7 +260,7 @@ func TestBelowLevel6ATransactionNeedsOneTag(t *testing.T) {
 	b := openBank(t, router.Config{})
 	b.WithoutTransactions()
 	for _, to := range []string{b.to, "{" + b.from + "}"} {
-		_, err := b.kv.Txn(t.Context(), transferOf(b.from, to))
+		_, err := b.KV.Txn(t.Context(), transferOf(b.from, to))
 		if apart := to == b.to; apart != (kvpb.DetailOf(err).GetReason() == kvpb.Reason_REASON_CROSS_SHARD) || apart == (b.Applied(to) == 1) {
 			t.Errorf("to %s: %v", to, err)
 		}
@@ -269,17 +270,17 @@ func TestBelowLevel6ATransactionNeedsOneTag(t *testing.T) {
 func TestRightsAreCheckedForAllKeysBeforeTheFirstStep(t *testing.T) {
 	token, secret := access.NewToken("ci")
 	ann := &pdpb.User{Name: "ann", Tokens: []*pdpb.Secret{secret}, Grants: []*pdpb.Grant{{Prefix: []byte("key"), Read: true, Write: true}}}
-	h := &fixture{Cluster: routertest.New(t, 3, 3)}
-	h.serve(t, router.Config{Placement: fixedPolicy{routertest.Placement{Cluster: h.Cluster}, &pdpb.AccessPolicy{Enabled: true, Users: []*pdpb.User{ann}}}})
-	waittest.Until(t, "the router is ready", func() bool { return h.router.Ready() == nil })
-	ctx, keys := metadata.AppendToOutgoingContext(t.Context(), "authorization", "Bearer "+token), keysOfStores(h, 2)
+	h := &livetest.Fixture{Cluster: routertest.New(t, 3, 3)}
+	h.Serve(t, router.Config{Placement: livetest.FixedPolicy{Placement: routertest.Placement{Cluster: h.Cluster}, Policy: &pdpb.AccessPolicy{Enabled: true, Users: []*pdpb.User{ann}}}})
+	waittest.Until(t, "the router is ready", func() bool { return h.Router.Ready() == nil })
+	ctx, keys := metadata.AppendToOutgoingContext(t.Context(), "authorization", "Bearer "+token), livetest.KeysOfStores(h, 2)
 
 	txn := transferOf(keys[0], keys[1])
 	txn.ElseOps = []*kvpb.TxnOp{incrementOf("other", 1)}
-	if _, err := h.kv.Txn(ctx, txn); reasonOf(t, err) != kvpb.Reason_REASON_PERMISSION_DENIED || h.Messages() > 0 {
+	if _, err := h.KV.Txn(ctx, txn); livetest.ReasonOf(t, err) != kvpb.Reason_REASON_PERMISSION_DENIED || h.Messages() > 0 {
 		t.Errorf("%v after %d messages", err, h.Messages())
 	}
-	if _, err := h.kv.Txn(ctx, transferOf(keys[0], keys[1])); err != nil {
+	if _, err := h.KV.Txn(ctx, transferOf(keys[0], keys[1])); err != nil {
 		t.Errorf("the steps need rights of their own: %v", err)
 	}
 }
@@ -327,7 +328,7 @@ func TestTransfersAreAtomicUnderRandomFaults(t *testing.T) {
 	})
 	for round := range int64(8) {
 		waittest.Until(t, "there is progress", func() bool { return acknowledged.Load() > 20*round && read.Load() > round && lost.Load() > round })
-		b.disturb(round%2 == 0)
+		disturb(b.Fixture, round%2 == 0)
 	}
 	stop()
 	callers.Wait()
@@ -337,7 +338,7 @@ func TestTransfersAreAtomicUnderRandomFaults(t *testing.T) {
 	}
 	outcomes.Range(func(receipt, outcome any) bool {
 		err, _ := outcome.(error)
-		if n := b.get(t, receipt.(string)); err == nil && n != "1" || errors.Is(err, client.ErrRefused) && n != "" || n != "" && n != "1" {
+		if n := b.Get(t, receipt.(string)); err == nil && n != "1" || errors.Is(err, client.ErrRefused) && n != "" || n != "" && n != "1" {
 			t.Errorf("safety violation: %s ended with %v and was applied %q times", receipt, err, n)
 		}
 		return true
@@ -345,7 +346,7 @@ func TestTransfersAreAtomicUnderRandomFaults(t *testing.T) {
 }
 
 // disturb restarts a store, and splits a shard or moves its leader.
-func (h *fixture) disturb(split bool) {
+func disturb(h *livetest.Fixture, split bool) {
 	store := h.Stores[rand.N(3)]
 	store.Kill()
 	store.Start()

@@ -14,14 +14,15 @@ import (
 	"github.com/miruvor/miruvor/router"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/router/routertest"
+	"github.com/miruvor/miruvor/router/routertest/livetest"
 )
 
 var taggedA, taggedB = []byte("{t}a"), []byte("{t}b")
 
-func openForTxn(t *testing.T) (*fixture, *client.Client) {
+func openForTxn(t *testing.T) (*livetest.Fixture, *client.Client) {
 	t.Helper()
-	h := open(t, 1, router.Config{})
-	kv, err := client.Open(t.Context(), h.router.Addr(), client.Options{Timeout: time.Minute})
+	h := livetest.Open(t, 1, router.Config{})
+	kv, err := client.Open(t.Context(), h.Router.Addr(), client.Options{Timeout: time.Minute})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -54,7 +55,7 @@ func TestInvalidTransactionsAreRefusedByTheRouter(t *testing.T) {
 }
 
 func TestATransactionWithALostAnswerReturnsItsFirstOutcome(t *testing.T) {
-	h := open(t, 4, router.Config{})
+	h := livetest.Open(t, 4, router.Config{})
 	var lost atomic.Bool
 	h.Play(func(_ ident.StoreID, _ *kvpb.Request, apply func() *kvpb.Response) (*kvpb.Response, bool) {
 		if lost.Swap(true) {
@@ -64,11 +65,11 @@ func TestATransactionWithALostAnswerReturnsItsFirstOutcome(t *testing.T) {
 		return routertest.Refuse(kvpb.Detail(kvpb.Reason_REASON_LEADERSHIP_LOST, "deposed")), true
 	})
 	increment := &kvpb.Write{Is: &kvpb.Write_Increment{Increment: &kvpb.IncrementRequest{Key: taggedA, Delta: 1}}}
-	got, err := h.kv.Txn(t.Context(), &kvpb.TxnRequest{
+	got, err := h.KV.Txn(t.Context(), &kvpb.TxnRequest{
 		Compare: []*kvpb.Compare{{Key: taggedA, Condition: &kvpb.Condition{Is: &kvpb.Condition_Absent{Absent: true}}}},
 		ThenOps: []*kvpb.TxnOp{{Is: &kvpb.TxnOp_Write{Write: increment}}},
 	})
-	if err != nil || !got.Succeeded || h.get(t, "{t}a") != "1" {
+	if err != nil || !got.Succeeded || h.Get(t, "{t}a") != "1" {
 		t.Errorf("%v, %v", got, err)
 	}
 }
@@ -79,7 +80,7 @@ func TestTransactRunsAgainAfterAConflict(t *testing.T) {
 	err := kv.Transact(t.Context(), func(tx *client.Tx) error {
 		a, _, err := tx.Get(taggedA)
 		if len(interfering) > 0 {
-			h.put(t, "{t}a", interfering[0])
+			h.Put(t, "{t}a", interfering[0])
 			interfering = interfering[1:]
 		}
 		again, _, _ := tx.Get(taggedA)
@@ -91,7 +92,7 @@ func TestTransactRunsAgainAfterAConflict(t *testing.T) {
 		}
 		return err
 	})
-	if a, b := h.get(t, "{t}a"), h.get(t, "{t}b"); err != nil || a != "" || b != "changed" {
+	if a, b := h.Get(t, "{t}a"), h.Get(t, "{t}b"); err != nil || a != "" || b != "changed" {
 		t.Errorf("%q, %q, %v", a, b, err)
 	}
 }
@@ -102,8 +103,8 @@ func TestTransactReturnsAnErrorOnlyFromConsistentReads(t *testing.T) {
 	err := kv.Transact(t.Context(), func(tx *client.Tx) error {
 		_, hasA, _ := tx.Get(taggedA)
 		if !hasA {
-			h.put(t, "{t}a", "1")
-			h.put(t, "{t}b", "1")
+			h.Put(t, "{t}a", "1")
+			h.Put(t, "{t}b", "1")
 		}
 		tx.Delete(taggedA)
 		if _, hasB, _ := tx.Get(taggedB); hasB && !hasA {
@@ -111,7 +112,7 @@ func TestTransactReturnsAnErrorOnlyFromConsistentReads(t *testing.T) {
 		}
 		return declined
 	})
-	if a := h.get(t, "{t}a"); !errors.Is(err, declined) || a != "1" {
+	if a := h.Get(t, "{t}a"); !errors.Is(err, declined) || a != "1" {
 		t.Errorf("%q, %v", a, err)
 	}
 }
@@ -130,8 +131,25 @@ func TestTransactWritesNothingAfterAFailure(t *testing.T) {
 			return nil
 		})
 		cancel()
-		if a := h.get(t, "{t}a"); !errors.Is(err, client.ErrRefused) || a != "" {
+		if a := h.Get(t, "{t}a"); !errors.Is(err, client.ErrRefused) || a != "" {
 			t.Errorf("%s: %q, %v", name, a, err)
 		}
+	}
+}
+
+func TestTransactionsThatOnlyReadAreCountedApart(t *testing.T) {
+	h := livetest.Open(t, 4, router.Config{})
+	get := func(key string) *kvpb.TxnOp {
+		return &kvpb.TxnOp{Is: &kvpb.TxnOp_Get{Get: &kvpb.GetRequest{Key: []byte(key)}}}
+	}
+	put := &kvpb.TxnOp{Is: &kvpb.TxnOp_Write{Write: &kvpb.Write{Is: &kvpb.Write_Put{Put: &kvpb.PutRequest{Key: []byte("a")}}}}}
+	for _, ops := range [][]*kvpb.TxnOp{{get("a")}, {get("a"), get("b"), get("c")}, {get("a"), put}} {
+		if _, err := h.KV.Txn(t.Context(), &kvpb.TxnRequest{ThenOps: ops}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	all, readOnly := h.Metric(t, `miruvor_router_requests_total{call="txn",outcome="ok"}`), h.Metric(t, "miruvor_router_read_only_txns_total")
+	if all != 3 || readOnly != 2 {
+		t.Errorf("%v of %v transactions have only read", readOnly, all)
 	}
 }

@@ -59,6 +59,8 @@ var neighbours = map[string][]string{
 	"router/routing/transact":          {"router/routing/parts", "router/routing/routes"},
 	"router/internal/request/watch":    {"router/internal/request/dispatch", "router/internal/tenant/guard"},
 
+	"router/routertest/livetest": {"router"},
+
 	"router/internal/redis/commands": {"router/internal/redis/wire", "router/internal/redis/optimistic", "router/internal/tenant/guard"},
 	"router/internal/redis/eval":     {"router/internal/redis/wire", "router/internal/redis/commands", "router/internal/redis/optimistic", "router/internal/redis/pubsub", "router/internal/redis/script", "router/internal/tenant/fairlru", "router/internal/tenant/guard"},
 	"router/internal/redis/sentinel": {"router/internal/redis/wire", "router/internal/redis/commands", "router/internal/redis/pubsub", "router/internal/tenant/guard", "router/internal/tenant/load"},

@@ -108,11 +108,6 @@ func (f *Server) KV() KV { return f.kv }
 // Services registers further services behind the gate. It must be used before Serve.
 func (f *Server) Services() grpc.ServiceRegistrar { return f.services }
 
-// ServiceInfo lists the registered services.
-func (f *Server) ServiceInfo() map[string]grpc.ServiceInfo {
-	return describedServices{f.server}.GetServiceInfo()
-}
-
 // SetReady makes health checks succeed, unless SetLeaving was called.
 func (f *Server) SetReady() { f.setHealth(healthpb.HealthCheckResponse_SERVING) }
 

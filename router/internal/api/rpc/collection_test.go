@@ -1,9 +1,8 @@
-package router_test
+package rpc_test
 
 import (
 	"errors"
 	"fmt"
-	"net/http"
 	"reflect"
 	"strings"
 	"sync/atomic"
@@ -15,35 +14,8 @@ import (
 	"github.com/miruvor/miruvor/router"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/router/routertest"
+	"github.com/miruvor/miruvor/router/routertest/livetest"
 )
-
-func (h *fixture) goClient(t *testing.T) *client.Client {
-	t.Helper()
-	c, err := client.Open(t.Context(), h.router.Addr(), client.Options{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { c.Close() })
-	return c
-}
-
-// hashPiece has the fields from offset to end.
-func hashPiece(offset, end int, last bool) client.Piece {
-	p := client.Piece{Type: client.TypeHash, Offset: uint64(offset), Last: last}
-	for i := offset; i < end; i++ {
-		p.Elements = append(p.Elements, client.Element{fmt.Append(nil, "field", i), fmt.Append(nil, i)})
-	}
-	return p
-}
-
-func mustLoad(t *testing.T, c *client.Client, key string, p client.Piece, options ...client.WriteOption) client.Write {
-	t.Helper()
-	w, err := c.Load(t.Context(), []byte(key), p, options...)
-	if err != nil || !w.Applied {
-		t.Fatalf("load %s at %d: %+v, %v", key, p.Offset, w, err)
-	}
-	return w
-}
 
 func dumpFields(t *testing.T, c *client.Client, key string, from client.Source) (fields map[string]string, pieces []client.Piece) {
 	t.Helper()
@@ -67,21 +39,21 @@ func dumpError(t *testing.T, c *client.Client, key string, from client.Source) (
 }
 
 func TestACollectionIsCopiedByDumpAndLoad(t *testing.T) {
-	h := open(t, 4, router.Config{})
-	c, expiry := h.goClient(t), time.Now().Add(time.Hour).Truncate(time.Millisecond)
-	h.put(t, "from", "a string")
-	first := mustLoad(t, c, "from", hashPiece(0, 2000, false))
+	h := livetest.Open(t, 4, router.Config{})
+	c, expiry := h.Client(t, client.Options{}), time.Now().Add(time.Hour).Truncate(time.Millisecond)
+	h.Put(t, "from", "a string")
+	first := livetest.MustLoad(t, c, "from", livetest.HashPiece(0, 2000, false))
 	if _, pieces := dumpFields(t, c, "from", client.Source{}); len(pieces) != 0 {
 		t.Errorf("half a collection has %d pieces", len(pieces))
 	}
-	last := mustLoad(t, c, "from", hashPiece(2000, 3000, true), client.IfVersion(first.Version), client.ExpireAt(expiry))
+	last := livetest.MustLoad(t, c, "from", livetest.HashPiece(2000, 3000, true), client.IfVersion(first.Version), client.ExpireAt(expiry))
 
 	fields, pieces := dumpFields(t, c, "from", client.Source{})
 	if len(fields) != 3000 || fields["field2999"] != "2999" || len(pieces) != 2 || pieces[1].Version != last.Version || !pieces[1].Expiry.Equal(expiry) {
 		t.Fatalf("got %d fields in %d pieces", len(fields), len(pieces))
 	}
 	for _, p := range pieces {
-		mustLoad(t, c, "to", p)
+		livetest.MustLoad(t, c, "to", p)
 	}
 	if copied, _ := dumpFields(t, c, "to", client.Source{}); !reflect.DeepEqual(copied, fields) {
 		t.Errorf("the copy has %d fields", len(copied))
@@ -89,7 +61,7 @@ func TestACollectionIsCopiedByDumpAndLoad(t *testing.T) {
 
 	var err error
 	for _, err = range c.Dump(t.Context(), []byte("to"), client.Source{}) {
-		mustLoad(t, c, "to", hashPiece(0, 1, true))
+		livetest.MustLoad(t, c, "to", livetest.HashPiece(0, 1, true))
 	}
 	if !errors.Is(err, client.ErrChanged) {
 		t.Errorf("after a write between two pieces: %v", err)
@@ -97,31 +69,31 @@ func TestACollectionIsCopiedByDumpAndLoad(t *testing.T) {
 }
 
 func TestBadPiecesAreRefusedWithoutAnEffect(t *testing.T) {
-	h := open(t, 1, router.Config{})
-	c := h.goClient(t)
-	h.put(t, "k", "stays")
+	h := livetest.Open(t, 1, router.Config{})
+	c := h.Client(t, client.Options{})
+	h.Put(t, "k", "stays")
 	for text, p := range map[string]client.Piece{
 		"no collection": {Last: true},
-		"split it":      hashPiece(0, 3000, true),
-		"may be empty":  hashPiece(0, 0, false),
-		"wrong kind":    hashPiece(5, 6, true),
+		"split it":      livetest.HashPiece(0, 3000, true),
+		"may be empty":  livetest.HashPiece(0, 0, false),
+		"wrong kind":    livetest.HashPiece(5, 6, true),
 	} {
 		if _, err := c.Load(t.Context(), []byte("k"), p, client.TTL(time.Millisecond)); !errors.Is(err, client.ErrRefused) || !strings.Contains(err.Error(), text) {
 			t.Errorf("got %v, want %q", err, text)
 		}
 	}
-	if w, err := c.Load(t.Context(), []byte("k"), hashPiece(0, 1, true), client.IfAbsent()); w.Applied || err != nil {
+	if w, err := c.Load(t.Context(), []byte("k"), livetest.HashPiece(0, 1, true), client.IfAbsent()); w.Applied || err != nil {
 		t.Errorf("with a condition that fails: %+v, %v", w, err)
 	}
-	if err := dumpError(t, c, "k", client.Source{}); !errors.Is(err, client.ErrWrongType) || h.get(t, "k") != "stays" {
+	if err := dumpError(t, c, "k", client.Source{}); !errors.Is(err, client.ErrWrongType) || h.Get(t, "k") != "stays" {
 		t.Errorf("the dump of a string: %v", err)
 	}
 }
 
 func TestALoadWhoseResponseIsLostTakesEffectOnce(t *testing.T) {
-	h := open(t, 1, router.Config{})
-	c := h.goClient(t)
-	mustLoad(t, c, "k", hashPiece(0, 5, false))
+	h := livetest.Open(t, 1, router.Config{})
+	c := h.Client(t, client.Options{})
+	livetest.MustLoad(t, c, "k", livetest.HashPiece(0, 5, false))
 	var lost atomic.Bool
 	h.Play(func(_ ident.StoreID, _ *kvpb.Request, apply func() *kvpb.Response) (*kvpb.Response, bool) {
 		if lost.Swap(true) {
@@ -130,16 +102,16 @@ func TestALoadWhoseResponseIsLostTakesEffectOnce(t *testing.T) {
 		apply()
 		return routertest.Refuse(kvpb.Detail(kvpb.Reason_REASON_LEADERSHIP_LOST, "planted")), true
 	})
-	mustLoad(t, c, "k", hashPiece(5, 9, true))
+	livetest.MustLoad(t, c, "k", livetest.HashPiece(5, 9, true))
 	if fields, _ := dumpFields(t, c, "k", client.Source{}); len(fields) != 9 || h.Replayed() != 1 {
 		t.Errorf("%d fields after %d replays", len(fields), h.Replayed())
 	}
 }
 
 func TestADumpOfACutAsksThePinOfItsKeyAndRenewsTheOthers(t *testing.T) {
-	h := open(t, 4, router.Config{})
-	c := h.goClient(t)
-	mustLoad(t, c, "k", hashPiece(0, 5, true))
+	h := livetest.Open(t, 4, router.Config{})
+	c := h.Client(t, client.Options{})
+	livetest.MustLoad(t, c, "k", livetest.HashPiece(0, 5, true))
 	playPins(h.Cluster)
 	made, err := c.CreateCut(t.Context())
 	if err != nil {
@@ -168,12 +140,12 @@ func TestADumpOfACutAsksThePinOfItsKeyAndRenewsTheOthers(t *testing.T) {
 }
 
 func TestAScanListsCollectionsWithTheirType(t *testing.T) {
-	h := open(t, 8, router.Config{})
-	c := h.goClient(t)
+	h := livetest.Open(t, 8, router.Config{})
+	c := h.Client(t, client.Options{})
 	for _, key := range []string{"a", "b", "c", "e"} {
-		h.put(t, key, "v")
+		h.Put(t, key, "v")
 	}
-	mustLoad(t, c, "d", hashPiece(0, 1, true))
+	livetest.MustLoad(t, c, "d", livetest.HashPiece(0, 1, true))
 	for want, r := range map[string]client.Range{
 		"e=v d=<hash> c=v b=v a=v ": {Reverse: true},
 		"a=v b=v c=v ":              {Limit: 3},
@@ -195,19 +167,19 @@ func TestAScanListsCollectionsWithTheirType(t *testing.T) {
 			t.Errorf("%+v: got %q, want %q", r, got, want)
 		}
 	}
-	_, body := h.web(t, "GET", "/v1/scan?with_types=false", "")
+	_, body := h.HTTP(t, "GET", "/v1/scan?with_types=false", "")
 	if strings.Count(body, `"key"`) != 3 || !strings.Contains(body, `"wrong_type":true`) {
 		t.Errorf("without types, the scan must end exactly at the collection: %s", body)
 	}
 }
 
 func TestGetsOfACollectionFailAloneOrShowItsType(t *testing.T) {
-	h := open(t, 8, router.Config{})
-	c := h.goClient(t)
-	h.put(t, "s", "v")
-	mustLoad(t, c, "h", hashPiece(0, 1, true))
+	h := livetest.Open(t, 8, router.Config{})
+	c := h.Client(t, client.Options{})
+	h.Put(t, "s", "v")
+	livetest.MustLoad(t, c, "h", livetest.HashPiece(0, 1, true))
 	both := [][]byte{[]byte("s"), []byte("h")}
-	selected := h.clientWith(t, client.Options{PlainKeys: true})
+	selected := h.Client(t, client.Options{PlainKeys: true})
 	for _, options := range [][]client.ReadOption{nil, {client.OneMoment()}} {
 		if got := c.BatchGet(t.Context(), both, options...); string(got[0].Record.Value) != "v" || !errors.Is(got[1].Err, client.ErrWrongType) {
 			t.Errorf("got %+v", got)
@@ -218,7 +190,7 @@ func TestGetsOfACollectionFailAloneOrShowItsType(t *testing.T) {
 		if got := selected.BatchGet(t.Context(), both, options...); !got[1].Found || got[1].Record.Type != client.TypeHash {
 			t.Errorf("with a selection: %+v", got)
 		}
-		got, err := h.kv.BatchGet(t.Context(), &kvpb.BatchGetRequest{Keys: both, OneMoment: options != nil})
+		got, err := h.KV.BatchGet(t.Context(), &kvpb.BatchGetRequest{Keys: both, OneMoment: options != nil})
 		if err != nil || !got.Answers[0].GetValue().GetFound() || !got.Answers[1].GetError().GetWrongType() {
 			t.Errorf("by gRPC: %v, %v", got, err)
 		}
@@ -226,66 +198,5 @@ func TestGetsOfACollectionFailAloneOrShowItsType(t *testing.T) {
 	empty := client.Txn{If: []client.Comparison{client.Compare(both[0], client.IfPresent()), client.Compare(both[1], client.IfValue(nil))}}
 	if got, err := c.Txn(t.Context(), empty); err != nil || got.Succeeded {
 		t.Errorf("a collection equals the empty string: %+v, %v", got, err)
-	}
-}
-
-func TestAnHTTPBatchGetsACollectionOnlyWithTypesOrASelection(t *testing.T) {
-	h := open(t, 2, router.Config{})
-	mustLoad(t, h.goClient(t), "h", hashPiece(0, 1, true))
-	for _, c := range []struct{ query, field, want string }{
-		{"", "", `"wrong_type":true`},
-		{"", `"with_types":true,`, `"type":"hash"`},
-		{"?database=0", "", `"type":"hash"`},
-		{"?database=0", `"with_types":false,`, `"wrong_type":true`},
-	} {
-		status, body := h.web(t, "POST", "/v1/batch"+c.query, `{`+c.field+`"operations":[{"op":"get","key":"h"}]}`)
-		if status != http.StatusOK || !strings.Contains(body, c.want) {
-			t.Errorf("%+v: %d %s", c, status, body)
-		}
-	}
-}
-
-func TestHTTPShowsTheTypeOfACollection(t *testing.T) {
-	h := open(t, 2, router.Config{})
-	mustLoad(t, h.goClient(t), "h", hashPiece(0, 1, true))
-	for _, step := range []struct {
-		method, path string
-		status       int
-		body         string
-	}{
-		{"GET", "/v1/kv/h", http.StatusBadRequest, `"wrong_type":true`},
-		{"GET", "/v1/kv/h?with_types", http.StatusOK, ""},
-		{"HEAD", "/v1/kv/h", http.StatusOK, ""},
-		{"GET", "/v1/scan?with_types=false", http.StatusBadRequest, "with_types"},
-		{"GET", "/v1/scan", http.StatusOK, `"type":"hash"`},
-		{"DELETE", "/v1/kv/h", http.StatusOK, `"existed":true`},
-	} {
-		if status, body := h.web(t, step.method, step.path, ""); status != step.status || !strings.Contains(body, step.body) || strings.Contains(body, `"value"`) {
-			t.Errorf("%s %s: %d %s", step.method, step.path, status, body)
-		}
-	}
-}
-
-func TestAWatchNamesTheTypeAndTheCommandOfACollection(t *testing.T) {
-	h := open(t, 2, router.Config{})
-	c := h.goClient(t)
-	for _, watch := range []client.Watch{{Key: []byte("h"), WithState: true}, {WithState: true}} {
-		mustLoad(t, c, "h", hashPiece(0, 1, true))
-		var got []string
-		for e, err := range c.Watch(within(t, time.Minute), watch) {
-			if err != nil {
-				t.Fatal(err)
-			}
-			if e.Kind == client.EventPut {
-				got = append(got, fmt.Sprintf("%v %q %q", e.Type, e.Command, e.Value))
-				mustLoad(t, c, "h", hashPiece(0, 2, true))
-			}
-			if len(got) == 2 {
-				break
-			}
-		}
-		if want := []string{`hash "" ""`, `hash "restore" ""`}; !reflect.DeepEqual(got, want) {
-			t.Errorf("%+v: got %q", watch, got)
-		}
 	}
 }

@@ -1,4 +1,4 @@
-package router_test
+package rest_test
 
 import (
 	"bufio"
@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/router"
+	"github.com/miruvor/miruvor/router/routertest/livetest"
 	"github.com/miruvor/miruvor/shard/command"
 )
 
@@ -20,9 +21,9 @@ type eventSource struct {
 	lastID string
 }
 
-func (h *fixture) eventSource(t *testing.T, query, lastID string) *eventSource {
+func watchOverHTTP(t *testing.T, h *livetest.Fixture, query, lastID string) *eventSource {
 	t.Helper()
-	return openEventSource(t, new(http.Client), "http://"+h.router.HTTPAddr()+"/v1/watch?"+query, lastID)
+	return openEventSource(t, new(http.Client), "http://"+h.Router.HTTPAddr()+"/v1/watch?"+query, lastID)
 }
 
 func openEventSource(t *testing.T, client *http.Client, url, lastID string) *eventSource {
@@ -76,17 +77,17 @@ func (s *eventSource) want(event, part string) {
 }
 
 func TestAnEventSourceGetsTheStateAndResumes(t *testing.T) {
-	h := open(t, 1, router.Config{})
-	h.put(t, "k1", "a\n\nevent: delete")
+	h := livetest.Open(t, 1, router.Config{})
+	h.Put(t, "k1", "a\n\nevent: delete")
 	const query = "prefix=k&with_state"
-	s := h.eventSource(t, query, "")
+	s := watchOverHTTP(t, h, query, "")
 	s.want("reset", "")
 	s.want("put", `"value":"a\n\nevent: delete"`)
 	s.want("ready", "")
-	h.put(t, "k\xff", "\xfe")
+	h.Put(t, "k\xff", "\xfe")
 	s.want("put", `"value_base64":"/g=="`)
 
-	s = h.eventSource(t, query, s.lastID)
+	s = watchOverHTTP(t, h, query, s.lastID)
 	for s.lines.Scan() && !strings.Contains(s.lines.Text(), "value_base64") {
 		if s.lines.Text() == "event: reset" {
 			t.Fatal("a resumed watch sends the state")
@@ -99,48 +100,48 @@ func TestAnEventSourceGetsTheStateAndResumes(t *testing.T) {
 }
 
 func TestAnEventSourceIsNotRefusedForGoodByABusyOrStoppingRouter(t *testing.T) {
-	h := open(t, 1, router.Config{MaxWatches: 1})
-	s := h.eventSource(t, "", "")
+	h := livetest.Open(t, 1, router.Config{MaxWatches: 1})
+	s := watchOverHTTP(t, h, "", "")
 	s.want("ready", "")
-	h.eventSource(t, "", "").want("failure", "BUSY")
-	h.stop()
+	watchOverHTTP(t, h, "", "").want("failure", "BUSY")
+	h.Stop()
 	s.want("failure", "SHUTTING_DOWN")
 }
 
 func TestAnHTTPWatchWithBadParametersGetsAStatus(t *testing.T) {
-	h := open(t, 1, router.Config{})
+	h := livetest.Open(t, 1, router.Config{})
 	for _, query := range []string{"resume_token=*", "resume_token=AAAA", "key=", "key=a&prefix=b", "prefx=a"} {
-		if status, body := h.web(t, http.MethodGet, "/v1/watch?"+query, ""); status != http.StatusBadRequest {
+		if status, body := h.HTTP(t, http.MethodGet, "/v1/watch?"+query, ""); status != http.StatusBadRequest {
 			t.Errorf("%s: %d %s", query, status, body)
 		}
 	}
 }
 
 func TestAnEventSourceWithAnOldTokenInItsURLGetsTheState(t *testing.T) {
-	h := open(t, 1, router.Config{})
-	s := h.eventSource(t, "key=k", "")
+	h := livetest.Open(t, 1, router.Config{})
+	s := watchOverHTTP(t, h, "key=k", "")
 	s.want("ready", "")
 	h.ForgetHistory("k", "1")
 	s.want("failure", "HISTORY_GONE")
 
-	s = h.eventSource(t, "key=k&with_state&resume_token="+s.lastID, "")
+	s = watchOverHTTP(t, h, "key=k&with_state&resume_token="+s.lastID, "")
 	s.want("reset", "")
 	s.want("put", `"value":"1"`)
 	s.want("ready", "")
 }
 
 func TestAnEventSourceGetsEachTokenWithDataAndLearnsWhenItHasCaughtUp(t *testing.T) {
-	h := open(t, 1, router.Config{})
-	s := h.eventSource(t, "", "")
+	h := livetest.Open(t, 1, router.Config{})
+	s := watchOverHTTP(t, h, "", "")
 	s.want("ready", "{}")
 	first := s.lastID
-	h.put(t, "k", "1")
+	h.Put(t, "k", "1")
 	s.want("put", "")
 	if token := s.next(); token["event"] != "" || s.lastID == first {
 		t.Errorf("after a change comes %v", token)
 	}
 
-	s = h.eventSource(t, "", first)
+	s = watchOverHTTP(t, h, "", first)
 	s.want("ready", `{"catching_up":true}`)
 	s.want("put", "")
 	for token := s.next(); token["data"] != "{}"; token = s.next() {
@@ -151,11 +152,11 @@ func TestAnEventSourceGetsEachTokenWithDataAndLearnsWhenItHasCaughtUp(t *testing
 }
 
 func TestTheLongestTokenAndBoundsFitTheHeadOfARequest(t *testing.T) {
-	h := open(t, 1, router.Config{})
+	h := livetest.Open(t, 1, router.Config{})
 	const shards, bytesPerShard = 4096, 16
 	token := base64.RawURLEncoding.EncodeToString(make([]byte, 17+shards*bytesPerShard))
 	query := "start=" + strings.Repeat("%FE", command.MaxKey) + "&end=" + strings.Repeat("%FF", command.MaxKey) + "&resume_token=" + token
-	if status, body := h.web(t, http.MethodGet, "/v1/watch?"+query, ""); !strings.Contains(body, "the resume token is malformed") {
+	if status, body := h.HTTP(t, http.MethodGet, "/v1/watch?"+query, ""); !strings.Contains(body, "the resume token is malformed") {
 		t.Errorf("the token was not read: %d %s", status, body)
 	}
 }

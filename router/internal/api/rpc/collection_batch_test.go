@@ -1,4 +1,4 @@
-package router_test
+package rpc_test
 
 import (
 	"errors"
@@ -9,14 +9,15 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router"
 	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/router/routertest/livetest"
 )
 
 func TestScansAndBatchesReturnOnlyWholeSmallCollections(t *testing.T) {
-	h := open(t, 4, router.Config{})
-	c := h.goClient(t)
-	mustLoad(t, c, "half", hashPiece(0, 2, false))
-	mustLoad(t, c, "large", hashPiece(0, 1000, true))
-	mustLoad(t, c, "small", hashPiece(0, 20, true), client.TTL(time.Hour))
+	h := livetest.Open(t, 4, router.Config{})
+	c := h.Client(t, client.Options{})
+	livetest.MustLoad(t, c, "half", livetest.HashPiece(0, 2, false))
+	livetest.MustLoad(t, c, "large", livetest.HashPiece(0, 1000, true))
+	livetest.MustLoad(t, c, "small", livetest.HashPiece(0, 20, true), client.TTL(time.Hour))
 	if _, err := c.Put(t.Context(), []byte("text"), []byte("v")); err != nil {
 		t.Fatal(err)
 	}
@@ -45,7 +46,7 @@ func TestScansAndBatchesReturnOnlyWholeSmallCollections(t *testing.T) {
 	}
 
 	// The Go client would hide a head, or a field that is for routers.
-	raw, err := kvpb.NewKVClient(h.conn).BatchGet(t.Context(), &kvpb.BatchGetRequest{Keys: keys[:2], WithPieces: true})
+	raw, err := kvpb.NewKVClient(h.Conn).BatchGet(t.Context(), &kvpb.BatchGetRequest{Keys: keys[:2], WithPieces: true})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -57,13 +58,13 @@ func TestScansAndBatchesReturnOnlyWholeSmallCollections(t *testing.T) {
 }
 
 func TestEachLoadOfABatchHasItsOwnOutcome(t *testing.T) {
-	c := open(t, 4, router.Config{}).goClient(t)
-	mustLoad(t, c, "kept", hashPiece(0, 1, true))
+	c := livetest.Open(t, 4, router.Config{}).Client(t, client.Options{})
+	livetest.MustLoad(t, c, "kept", livetest.HashPiece(0, 1, true))
 	options := []client.WriteOption{client.IfAbsent(), client.TTL(time.Hour)}
 	got, err := c.BatchLoad(t.Context(),
-		client.LoadOp{Key: []byte("new"), Piece: hashPiece(0, 2, true), Options: options},
-		client.LoadOp{Key: []byte("kept"), Piece: hashPiece(0, 2, true), Options: options},
-		client.LoadOp{Key: []byte("gap"), Piece: hashPiece(1, 2, true)},
+		client.LoadOp{Key: []byte("new"), Piece: livetest.HashPiece(0, 2, true), Options: options},
+		client.LoadOp{Key: []byte("kept"), Piece: livetest.HashPiece(0, 2, true), Options: options},
+		client.LoadOp{Key: []byte("gap"), Piece: livetest.HashPiece(1, 2, true)},
 	)
 	if err != nil || !got[0].Applied || got[1].Applied || got[1].Err != nil || !errors.Is(got[2].Err, client.ErrRefused) {
 		t.Fatalf("%+v, %v", got, err)
@@ -80,15 +81,15 @@ func TestEachLoadOfABatchHasItsOwnOutcome(t *testing.T) {
 	for _, neighbour := range []string{"kept", "{a}text"} {
 		key := "{a}beside " + neighbour
 		got, err = c.BatchLoad(t.Context(),
-			client.LoadOp{Key: []byte(neighbour), Piece: hashPiece(0, 2, true), Options: options[:1]},
-			client.LoadOp{Key: []byte(key), Piece: hashPiece(0, 2, true)},
+			client.LoadOp{Key: []byte(neighbour), Piece: livetest.HashPiece(0, 2, true), Options: options[:1]},
+			client.LoadOp{Key: []byte(key), Piece: livetest.HashPiece(0, 2, true)},
 		)
 		if _, pieces := dumpFields(t, c, key, client.Source{}); err != nil || got[0].Applied || got[0].Err != nil || len(pieces) != 1 || got[1].Version != pieces[0].Version {
 			t.Errorf("%s: %+v, %v", key, got, err)
 		}
 	}
 
-	valid := client.LoadOp{Key: []byte("first"), Piece: hashPiece(0, 1, true)}
+	valid := client.LoadOp{Key: []byte("first"), Piece: livetest.HashPiece(0, 1, true)}
 	for name, loads := range map[string][]client.LoadOp{"none": nil, "no key": {valid, {Piece: valid.Piece}}, "no piece": {valid, {Key: valid.Key}}} {
 		if _, err := c.BatchLoad(t.Context(), loads...); !errors.Is(err, client.ErrRefused) {
 			t.Errorf("%s: %v", name, err)

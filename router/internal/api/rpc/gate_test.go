@@ -1,4 +1,4 @@
-package router_test
+package rpc_test
 
 import (
 	"bytes"
@@ -17,7 +17,10 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	reflectionpb "google.golang.org/grpc/reflection/grpc_reflection_v1"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/reflect/protoregistry"
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/net/callstream"
@@ -27,6 +30,7 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router"
 	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/router/routertest/livetest"
 	"github.com/miruvor/miruvor/shard/command"
 )
 
@@ -64,13 +68,43 @@ func largestRequests() map[string]proto.Message {
 	}
 }
 
+// methods returns the full names of the methods of all services that the router lists by reflection.
+func methods(t *testing.T, h *livetest.Fixture) (names []string) {
+	t.Helper()
+	stream, err := reflectionpb.NewServerReflectionClient(h.Conn).ServerReflectionInfo(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	stream.Send(&reflectionpb.ServerReflectionRequest{MessageRequest: &reflectionpb.ServerReflectionRequest_ListServices{}})
+	stream.CloseSend()
+	list, err := stream.Recv()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, service := range list.GetListServicesResponse().GetService() {
+		found, err := protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(service.Name))
+		if err != nil {
+			t.Fatalf("%s: %v", service.Name, err)
+		}
+		all := found.(protoreflect.ServiceDescriptor).Methods()
+		for i := range all.Len() {
+			names = append(names, "/"+service.Name+"/"+string(all.Get(i).Name()))
+		}
+	}
+	if !slices.Contains(names, kvpb.KV_Put_FullMethodName) {
+		t.Fatalf("the router lists only %q", names)
+	}
+	waittest.Until(t, "the reflection call has ended", func() bool { return h.ChargedBytes(t) == 0 })
+	return names
+}
+
 // The stores are down, so the router alone holds each request while it retries.
 func TestEveryKVCallIsChargedForItsLargestRequest(t *testing.T) {
-	h, largest := open(t, 1, smallest), largestRequests()
+	h, largest := livetest.Open(t, 1, smallest), largestRequests()
 	for _, store := range h.Stores {
 		store.Kill()
 	}
-	for _, method := range h.router.Methods() {
+	for _, method := range methods(t, h) {
 		name, isKV := strings.CutPrefix(method, kvMethods)
 		if !isKV || strings.HasPrefix(name, "Watch") { // the request of a watch is small, and takes a slot of its own
 			continue
@@ -84,30 +118,26 @@ func TestEveryKVCallIsChargedForItsLargestRequest(t *testing.T) {
 			}
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
-			probe := heaptest.Start(func() int64 { return h.charged(t) })
-			stream, err := h.conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, method, grpc.MaxRetryRPCBufferSize(0))
+			probe := heaptest.Start(func() int64 { return h.ChargedBytes(t) })
+			stream, err := h.Conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, method, grpc.MaxRetryRPCBufferSize(0))
 			if err != nil {
 				t.Fatal(err)
 			}
 			stream.SendMsg(largest[name])
 			want := max(1, float64(proto.Size(largest[name]))*0.99)
-			waittest.Until(t, "the request is admitted", func() bool { return h.metric(t, "miruvor_router_inflight_bytes") >= want })
+			waittest.Until(t, "the request is admitted", func() bool { return h.Metric(t, "miruvor_router_inflight_bytes") >= want })
 			probe.Sample("while waiting for a store")
 			probe.Check(t, 2<<20)
 			cancel()
-			waittest.Until(t, "nothing is charged", func() bool { return h.charged(t) == 0 })
+			waittest.Until(t, "nothing is charged", func() bool { return h.ChargedBytes(t) == 0 })
 		})
 	}
 	runtime.KeepAlive(largest)
 }
 
-func (h *fixture) charged(t *testing.T) int64 {
-	return int64(h.metric(t, "miruvor_router_grpc_receiving_bytes") + h.metric(t, "miruvor_router_inflight_bytes"))
-}
-
 // beginCall announces the largest message and sends only its beginning. It returns the status of
 // the call, or Canceled when ctx ends.
-func (h *fixture) beginCall(ctx context.Context, method string, beginning []byte) codes.Code {
+func beginCall(ctx context.Context, h *livetest.Fixture, method string, beginning []byte) codes.Code {
 	transport := &http.Transport{Protocols: new(http.Protocols)}
 	transport.Protocols.SetUnencryptedHTTP2(true)
 	defer transport.CloseIdleConnections()
@@ -115,7 +145,7 @@ func (h *fixture) beginCall(ctx context.Context, method string, beginning []byte
 	defer body.Close()
 	header := binary.BigEndian.AppendUint32([]byte{0}, callstream.MaxMessageBytes)
 	go io.Copy(sender, io.MultiReader(bytes.NewReader(header), bytes.NewReader(beginning)))
-	request, _ := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+h.router.Addr()+method, body)
+	request, _ := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+h.Router.Addr()+method, body)
 	request.Header.Set("Content-Type", "application/grpc")
 	response, err := transport.RoundTrip(request)
 	if err != nil {
@@ -127,39 +157,39 @@ func (h *fixture) beginCall(ctx context.Context, method string, beginning []byte
 }
 
 func TestEveryMethodIsChargedForAnUnfinishedMessage(t *testing.T) {
-	h, beginning := open(t, 1, smallest), make([]byte, callstream.MaxMessageBytes-1)
-	for _, method := range h.router.Methods() {
+	h, beginning := livetest.Open(t, 1, smallest), make([]byte, callstream.MaxMessageBytes-1)
+	for _, method := range methods(t, h) {
 		t.Run(method, func(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
-			probe := heaptest.Start(func() int64 { return h.charged(t) })
-			go h.beginCall(ctx, method, beginning)
-			waittest.Until(t, "the bytes are charged", func() bool { return h.charged(t) > 15<<20 })
+			probe := heaptest.Start(func() int64 { return h.ChargedBytes(t) })
+			go beginCall(ctx, h, method, beginning)
+			waittest.Until(t, "the bytes are charged", func() bool { return h.ChargedBytes(t) > 15<<20 })
 			probe.Sample("while receiving")
 			probe.Check(t, 0)
 			if method == kvpb.KV_Put_FullMethodName {
-				if code := h.beginCall(ctx, method, beginning); code != codes.ResourceExhausted {
+				if code := beginCall(ctx, h, method, beginning); code != codes.ResourceExhausted {
 					t.Errorf("a message without room: %v", code)
 				}
-				h.served(t)
+				h.WantServed(t)
 			}
 			cancel()
-			waittest.Until(t, "nothing is charged", func() bool { return h.charged(t) == 0 })
+			waittest.Until(t, "nothing is charged", func() bool { return h.ChargedBytes(t) == 0 })
 		})
 	}
 }
 
 func TestKVCallsWithoutCredentialsEndAtTheirHeaders(t *testing.T) {
-	h := openWith(t, &pdpb.AccessPolicy{Enabled: true})
+	h := livetest.OpenWithPolicy(t, &pdpb.AccessPolicy{Enabled: true})
 	for name := range largestRequests() {
 		if name == "Stream" {
 			continue
 		}
-		if code := h.beginCall(t.Context(), kvMethods+name, nil); code != codes.Unauthenticated {
+		if code := beginCall(t.Context(), h, kvMethods+name, nil); code != codes.Unauthenticated {
 			t.Errorf("%s: %v", name, code)
 		}
 	}
-	kv, err := client.Open(t.Context(), h.router.Addr(), client.Options{})
+	kv, err := client.Open(t.Context(), h.Router.Addr(), client.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -172,8 +202,8 @@ func TestKVCallsWithoutCredentialsEndAtTheirHeaders(t *testing.T) {
 
 func TestAStreamServesAMessageThatOnlyDecodesInParts(t *testing.T) {
 	const requests = 150_000
-	h := open(t, 1, smallest)
-	stream, err := h.kv.Stream(t.Context())
+	h := livetest.Open(t, 1, smallest)
+	stream, err := h.KV.Stream(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -190,14 +220,14 @@ func TestAStreamServesAMessageThatOnlyDecodesInParts(t *testing.T) {
 // A scan whose client pauses keeps a record of every shard.
 func TestScansOfLargeRecordsShareABudgetAndOneAlwaysFits(t *testing.T) {
 	const shards = 6
-	h := open(t, shards, router.Config{MaxHeldBytes: 16 << 20, DefaultTimeout: time.Minute})
+	h := livetest.Open(t, shards, router.Config{MaxHeldBytes: 16 << 20, DefaultTimeout: time.Minute})
 	var asked atomic.Int64
 	h.Play(func(_ ident.StoreID, r *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {
 		record := &kvpb.Record{Key: strconv.AppendInt(nil, asked.Add(1), 10), Value: make([]byte, command.MaxValue)}
 		return &kvpb.Response{Answer: &kvpb.Response_ScanPage{ScanPage: &kvpb.ScanPageResponse{Records: []*kvpb.Record{record}}}}, true
 	})
 	begin := func(ctx context.Context) (grpc.ServerStreamingClient[kvpb.ScanResponse], error) {
-		scan, err := h.kv.Scan(ctx, &kvpb.ScanRequest{})
+		scan, err := h.KV.Scan(ctx, &kvpb.ScanRequest{})
 		if err == nil {
 			_, err = scan.Recv()
 		}
@@ -208,7 +238,7 @@ func TestScansOfLargeRecordsShareABudgetAndOneAlwaysFits(t *testing.T) {
 		if err != nil {
 			t.Fatalf("a scan alone: %v", err)
 		}
-		if _, err := begin(t.Context()); reasonOf(t, err) != kvpb.Reason_REASON_BUSY {
+		if _, err := begin(t.Context()); livetest.ReasonOf(t, err) != kvpb.Reason_REASON_BUSY {
 			t.Fatalf("a second scan: %v", err)
 		}
 		for err == nil {

@@ -1,4 +1,4 @@
-package router_test
+package scan_test
 
 import (
 	"context"
@@ -14,22 +14,23 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/router"
 	"github.com/miruvor/miruvor/router/internal/request/scan"
+	"github.com/miruvor/miruvor/router/routertest/livetest"
 	"github.com/miruvor/miruvor/router/routing/routes"
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
 func TestARangeDeletionWithATokenOfAnotherClusterLeavesNoKeys(t *testing.T) {
 	for _, foreign := range []bool{false, true} {
-		h := open(t, 4, router.Config{})
+		h := livetest.Open(t, 4, router.Config{})
 		for i := range 40 {
-			h.put(t, fmt.Sprint("k", i), "v")
+			h.Put(t, fmt.Sprint("k", i), "v")
 		}
 		ask := &kvpb.DeleteRangeRequest{Prefix: []byte("k")}
 		ask.PageToken = tokenInLastQuarter(ask, 7, "k5")
 		if foreign {
 			ask.PageToken = tokenInLastQuarter(ask, 8, "k5")
 		}
-		stream, err := h.kv.DeleteRange(t.Context(), ask)
+		stream, err := h.KV.DeleteRange(t.Context(), ask)
 		for err == nil {
 			_, err = stream.Recv()
 		}
@@ -37,7 +38,7 @@ func TestARangeDeletionWithATokenOfAnotherClusterLeavesNoKeys(t *testing.T) {
 			t.Fatal(err)
 		}
 		// The cluster's own token skips the keys that it says are done.
-		if left, err := h.scan(t, &kvpb.ScanRequest{}); err != nil || foreign != (len(left) == 0) {
+		if left, err := h.Scan(t, &kvpb.ScanRequest{}); err != nil || foreign != (len(left) == 0) {
 			t.Errorf("foreign token %v: %d keys are left, %v", foreign, len(left), err)
 		}
 	}
@@ -45,15 +46,15 @@ func TestARangeDeletionWithATokenOfAnotherClusterLeavesNoKeys(t *testing.T) {
 
 // A range deletion resumes at any step on any router, and deletes nothing outside the range.
 func TestDeleteRangeCanBeResumed(t *testing.T) {
-	h := open(t, 4, router.Config{})
+	h := livetest.Open(t, 4, router.Config{})
 	for i := range 3000 {
-		h.put(t, fmt.Sprintf("k%04d", i), "v")
+		h.Put(t, fmt.Sprintf("k%04d", i), "v")
 	}
-	h.put(t, "other", "v")
+	h.Put(t, "other", "v")
 	ask := &kvpb.DeleteRangeRequest{Prefix: []byte("k")}
 	total, calls := uint64(0), 0
 	for done := false; !done; calls++ {
-		stream, err := h.kv.DeleteRange(within(t, 10*time.Second), ask)
+		stream, err := h.KV.DeleteRange(livetest.Within(t, 10*time.Second), ask)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -73,16 +74,16 @@ func TestDeleteRangeCanBeResumed(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	left, err := h.scan(t, &kvpb.ScanRequest{})
+	left, err := h.Scan(t, &kvpb.ScanRequest{})
 	if err != nil || len(left) != 1 || string(left[0].Key) != "other" {
 		t.Fatalf("%d keys are left, %v", len(left), err)
 	}
 	ask.Prefix, ask.PageToken = []byte("o"), []byte{1, 2, 3, 4, 5, 6, 7, 8, 9}
-	stream, err := h.kv.DeleteRange(within(t, 10*time.Second), ask)
+	stream, err := h.KV.DeleteRange(livetest.Within(t, 10*time.Second), ask)
 	if err == nil {
 		_, err = stream.Recv()
 	}
-	if reasonOf(t, err) != kvpb.Reason_REASON_INVALID_ARGUMENT {
+	if livetest.ReasonOf(t, err) != kvpb.Reason_REASON_INVALID_ARGUMENT {
 		t.Fatalf("an invalid token: %v", err)
 	}
 }
@@ -90,8 +91,8 @@ func TestDeleteRangeCanBeResumed(t *testing.T) {
 // A step is retried after its connection breaks. The first attempt may still arrive and must
 // not delete newer writes.
 func TestALateDeleteRangeStepDeletesNothing(t *testing.T) {
-	h := open(t, 1, router.Config{})
-	h.put(t, "k", "old")
+	h := livetest.Open(t, 1, router.Config{})
+	h.Put(t, "k", "old")
 	arrives := make(chan func() *kvpb.Response, 1)
 	h.Play(func(store ident.StoreID, r *kvpb.Request, apply func() *kvpb.Response) (*kvpb.Response, bool) {
 		if store != 1 || r.GetDeletePage() == nil {
@@ -102,16 +103,16 @@ func TestALateDeleteRangeStepDeletesNothing(t *testing.T) {
 		go h.Stores[0].Kill()
 		return nil, true
 	})
-	stream, err := h.kv.DeleteRange(within(t, 10*time.Second), &kvpb.DeleteRangeRequest{Prefix: []byte("k")})
+	stream, err := h.KV.DeleteRange(livetest.Within(t, 10*time.Second), &kvpb.DeleteRangeRequest{Prefix: []byte("k")})
 	for err == nil {
 		_, err = stream.Recv()
 	}
 	if !errors.Is(err, io.EOF) {
 		t.Fatal(err)
 	}
-	h.put(t, "k", "new")
+	h.Put(t, "k", "new")
 	(<-arrives)()
-	if got := h.get(t, "k"); got != "new" {
+	if got := h.Get(t, "k"); got != "new" {
 		t.Fatalf("read %q, written was %q", got, "new")
 	}
 }
@@ -119,8 +120,8 @@ func TestALateDeleteRangeStepDeletesNothing(t *testing.T) {
 // After a client fails over from an unresponsive router, that router's late steps must not
 // delete newer writes.
 func TestAnAbandonedDeleteRangeCallDeletesNothing(t *testing.T) {
-	h := open(t, 1, router.Config{})
-	h.put(t, "k", "old")
+	h := livetest.Open(t, 1, router.Config{})
+	h.Put(t, "k", "old")
 	arrives := make(chan func() *kvpb.Response, 1)
 	h.Play(func(_ ident.StoreID, r *kvpb.Request, apply func() *kvpb.Response) (*kvpb.Response, bool) {
 		if r.GetDeletePage() == nil || r.Session.Sequence>>32 != 1 {
@@ -130,7 +131,7 @@ func TestAnAbandonedDeleteRangeCallDeletesNothing(t *testing.T) {
 		return nil, true
 	})
 	deletion := func(ctx context.Context, call uint64) error {
-		stream, err := h.kv.DeleteRange(ctx, &kvpb.DeleteRangeRequest{Prefix: []byte("k"), Session: &kvpb.Session{
+		stream, err := h.KV.DeleteRange(ctx, &kvpb.DeleteRangeRequest{Prefix: []byte("k"), Session: &kvpb.Session{
 			Client: 7, Sequence: call, FirstSentMs: uint64(time.Now().UnixMilli()),
 		}})
 		for err == nil {
@@ -144,15 +145,15 @@ func TestAnAbandonedDeleteRangeCallDeletesNothing(t *testing.T) {
 	late := <-arrives
 	leave()
 	<-ended
-	if err := deletion(within(t, 10*time.Second), 2); !errors.Is(err, io.EOF) {
+	if err := deletion(livetest.Within(t, 10*time.Second), 2); !errors.Is(err, io.EOF) {
 		t.Fatal(err)
 	}
-	h.put(t, "k", "new")
+	h.Put(t, "k", "new")
 	late()
-	if got := h.get(t, "k"); got != "new" {
+	if got := h.Get(t, "k"); got != "new" {
 		t.Fatalf("read %q, written was %q", got, "new")
 	}
-	if err := deletion(within(t, 10*time.Second), 1<<32); reasonOf(t, err) != kvpb.Reason_REASON_INVALID_ARGUMENT {
+	if err := deletion(livetest.Within(t, 10*time.Second), 1<<32); livetest.ReasonOf(t, err) != kvpb.Reason_REASON_INVALID_ARGUMENT {
 		t.Errorf("a sequence that has no room for steps: %v", err)
 	}
 }

@@ -1,4 +1,4 @@
-package router_test
+package scan_test
 
 import (
 	"bytes"
@@ -21,35 +21,17 @@ import (
 	"github.com/miruvor/miruvor/router"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/router/routertest"
+	"github.com/miruvor/miruvor/router/routertest/livetest"
 )
-
-func (h *fixture) scan(t testing.TB, r *kvpb.ScanRequest) ([]*kvpb.Record, error) {
-	t.Helper()
-	s, err := h.kv.Scan(within(t, 20*time.Second), r)
-	if err != nil {
-		return nil, err
-	}
-	var all []*kvpb.Record
-	for {
-		m, err := s.Recv()
-		if errors.Is(err, io.EOF) {
-			return all, nil
-		}
-		if err != nil {
-			return all, err
-		}
-		all = append(all, m.Records...)
-	}
-}
 
 // Leaders change and stores are busy during the scans.
 func TestScanMatchesASortedModel(t *testing.T) {
-	h := open(t, 7, router.Config{ScanWindowBytes: 1}) // the smallest pages there are
-	model := h.fill(t)
-	h.trouble()
+	h := livetest.Open(t, 7, router.Config{ScanWindowBytes: 1}) // the smallest pages there are
+	model := fill(t, h)
+	trouble(h)
 	rapid.Check(t, func(rt *rapid.T) {
 		r := anyScan(rt)
-		got, err := h.scan(t, r)
+		got, err := h.Scan(t, r)
 		if err != nil {
 			rt.Fatal(err)
 		}
@@ -59,16 +41,16 @@ func TestScanMatchesASortedModel(t *testing.T) {
 
 // During concurrent writes, every unchanged key is returned once and in order.
 func TestScanMissesNoStableKey(t *testing.T) {
-	h := open(t, 7, router.Config{ScanWindowBytes: 1})
-	model := h.fill(t)
-	h.trouble()
-	written, stop := h.writePassing(t)
+	h := livetest.Open(t, 7, router.Config{ScanWindowBytes: 1})
+	model := fill(t, h)
+	trouble(h)
+	written, stop := writePassing(t, h)
 	defer stop()
 	met := 0
 	rapid.Check(t, func(rt *rapid.T) {
 		r := anyScan(rt)
 		before := written.Load()
-		got, err := h.scan(t, r)
+		got, err := h.Scan(t, r)
 		if err != nil {
 			rt.Fatal(err)
 		}
@@ -91,14 +73,14 @@ func TestScanMissesNoStableKey(t *testing.T) {
 }
 
 // fill writes keys that stay, and returns them in order.
-func (h *fixture) fill(t *testing.T) (model []*kvpb.Record) {
+func fill(t *testing.T, h *livetest.Fixture) (model []*kvpb.Record) {
 	for i := range 600 {
 		key := fmt.Sprintf("%c%03d", 'a'+i%3, i)
 		if i%50 == 0 {
 			key = fmt.Sprintf("{t%d}%d", i%100, i)
 		}
 		value := bytes.Repeat([]byte{byte(i)}, i*7%300)
-		h.put(t, key, string(value))
+		h.Put(t, key, string(value))
 		model = append(model, &kvpb.Record{Key: []byte(key), Value: value})
 	}
 	slices.SortFunc(model, func(a, b *kvpb.Record) int { return bytes.Compare(a.Key, b.Key) })
@@ -106,7 +88,7 @@ func (h *fixture) fill(t *testing.T) (model []*kvpb.Record) {
 }
 
 // trouble has leaders change and stores be busy all the time.
-func (h *fixture) trouble() {
+func trouble(h *livetest.Fixture) {
 	var turn atomic.Uint64
 	h.Play(func(_ ident.StoreID, r *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {
 		n := turn.Add(1)
@@ -126,16 +108,16 @@ var passing = []byte("~")
 func isPassing(r *kvpb.Record) bool { return bytes.HasSuffix(r.Key, passing) }
 
 // writePassing puts and removes keys among those that stay, and counts them.
-func (h *fixture) writePassing(t *testing.T) (written *atomic.Int64, stop func()) {
+func writePassing(t *testing.T, h *livetest.Fixture) (written *atomic.Int64, stop func()) {
 	ctx, cancel := context.WithCancel(t.Context())
 	written = new(atomic.Int64)
 	var writer sync.WaitGroup
 	writer.Go(func() {
 		key := func(i int) []byte { return fmt.Appendf(nil, "%c%03d%s", 'a'+i%3, i%600, passing) }
 		for i := 0; ctx.Err() == nil; i++ {
-			_, err := h.kv.Put(ctx, &kvpb.PutRequest{Key: key(i)})
+			_, err := h.KV.Put(ctx, &kvpb.PutRequest{Key: key(i)})
 			if err == nil {
-				_, err = h.kv.Delete(ctx, &kvpb.DeleteRequest{Key: key(i + 300)})
+				_, err = h.KV.Delete(ctx, &kvpb.DeleteRequest{Key: key(i + 300)})
 			}
 			if err != nil && ctx.Err() == nil {
 				t.Error(err)
@@ -205,9 +187,9 @@ func compare(t *rapid.T, got, want []*kvpb.Record) {
 
 // A prefix that contains a whole tag maps to one shard.
 func TestScanOfATagReadsOneShard(t *testing.T) {
-	h := open(t, 16, router.Config{})
-	h.put(t, "{u1}a", "1")
-	h.put(t, "{u1}b", "2")
+	h := livetest.Open(t, 16, router.Config{})
+	h.Put(t, "{u1}a", "1")
+	h.Put(t, "{u1}b", "2")
 	var asked atomic.Int32
 	h.Play(func(ident.StoreID, *kvpb.Request, func() *kvpb.Response) (*kvpb.Response, bool) {
 		asked.Add(1)
@@ -215,7 +197,7 @@ func TestScanOfATagReadsOneShard(t *testing.T) {
 	})
 	for _, r := range []*kvpb.ScanRequest{{Prefix: []byte("{u1}")}, {Start: []byte("{u1}a"), End: []byte("{u1}c")}} {
 		asked.Store(0)
-		got, err := h.scan(t, r)
+		got, err := h.Scan(t, r)
 		if err != nil || len(got) != 2 || asked.Load() != 1 {
 			t.Fatalf("%v: %d records, %d pages, %v", r, len(got), asked.Load(), err)
 		}
@@ -223,9 +205,9 @@ func TestScanOfATagReadsOneShard(t *testing.T) {
 }
 
 func TestOnlyTheFirstPagesOfAScanOverAllShardsAreMarked(t *testing.T) {
-	h := open(t, 2, router.Config{})
+	h := livetest.Open(t, 2, router.Config{})
 	for i := range 20 {
-		h.put(t, fmt.Sprint("{u1}", i), string(make([]byte, 4000)))
+		h.Put(t, fmt.Sprint("{u1}", i), string(make([]byte, 4000)))
 	}
 	for prefix, want := range map[string]int32{"": 2, "{u1}": 0} {
 		var pages, marked atomic.Int32
@@ -236,16 +218,16 @@ func TestOnlyTheFirstPagesOfAScanOverAllShardsAreMarked(t *testing.T) {
 			}
 			return nil, false
 		})
-		if _, err := h.scan(t, &kvpb.ScanRequest{Prefix: []byte(prefix)}); err != nil || marked.Load() != want || pages.Load() <= want {
+		if _, err := h.Scan(t, &kvpb.ScanRequest{Prefix: []byte(prefix)}); err != nil || marked.Load() != want || pages.Load() <= want {
 			t.Errorf("prefix %q: %d of %d pages are marked, %v", prefix, marked.Load(), pages.Load(), err)
 		}
 	}
 }
 
 func TestScanGoesOnWhenARangeVersionChanges(t *testing.T) {
-	h := open(t, 2, router.Config{})
+	h := livetest.Open(t, 2, router.Config{})
 	for i := range 100 {
-		h.put(t, fmt.Sprint("key", i), string(make([]byte, 4000)))
+		h.Put(t, fmt.Sprint("key", i), string(make([]byte, 4000)))
 	}
 	var pages atomic.Int32
 	h.Play(func(_ ident.StoreID, _ *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {
@@ -255,7 +237,7 @@ func TestScanGoesOnWhenARangeVersionChanges(t *testing.T) {
 		}
 		return nil, false
 	})
-	got, err := h.scan(t, &kvpb.ScanRequest{})
+	got, err := h.Scan(t, &kvpb.ScanRequest{})
 	if err != nil || len(got) != 100 {
 		t.Fatalf("%d records, %v", len(got), err)
 	}
@@ -263,7 +245,7 @@ func TestScanGoesOnWhenARangeVersionChanges(t *testing.T) {
 
 // An invalid page from a store never reaches the client.
 func TestScanVerifiesPages(t *testing.T) {
-	h := open(t, 1, router.Config{})
+	h := livetest.Open(t, 1, router.Config{})
 	record := func(key string) *kvpb.Record { return &kvpb.Record{Key: []byte(key)} }
 	for name, p := range map[string]*kvpb.ScanPageResponse{
 		"out of order":      {Records: []*kvpb.Record{record("b"), record("a")}},
@@ -279,8 +261,8 @@ func TestScanVerifiesPages(t *testing.T) {
 			}
 			return &kvpb.Response{Answer: &kvpb.Response_ScanPage{ScanPage: p}}, true
 		})
-		ctx := within(t, 300*time.Millisecond)
-		s, err := h.kv.Scan(ctx, &kvpb.ScanRequest{Start: []byte("a"), End: []byte("m")})
+		ctx := livetest.Within(t, 300*time.Millisecond)
+		s, err := h.KV.Scan(ctx, &kvpb.ScanRequest{Start: []byte("a"), End: []byte("m")})
 		if err == nil {
 			_, err = s.Recv()
 		}
@@ -291,7 +273,7 @@ func TestScanVerifiesPages(t *testing.T) {
 }
 
 func TestScansAreBounded(t *testing.T) {
-	h := open(t, 1, router.Config{MaxScans: 1})
+	h := livetest.Open(t, 1, router.Config{MaxScans: 1})
 	release := make(chan struct{})
 	arrived := make(chan struct{}, 4)
 	h.Play(func(ident.StoreID, *kvpb.Request, func() *kvpb.Response) (*kvpb.Response, bool) {
@@ -301,11 +283,11 @@ func TestScansAreBounded(t *testing.T) {
 	})
 	first := make(chan error, 1)
 	go func() {
-		_, err := h.scan(t, &kvpb.ScanRequest{})
+		_, err := h.Scan(t, &kvpb.ScanRequest{})
 		first <- err
 	}()
 	<-arrived
-	if _, err := h.scan(t, &kvpb.ScanRequest{}); reasonOf(t, err) != kvpb.Reason_REASON_BUSY {
+	if _, err := h.Scan(t, &kvpb.ScanRequest{}); livetest.ReasonOf(t, err) != kvpb.Reason_REASON_BUSY {
 		t.Error(err)
 	}
 	close(release)
@@ -318,7 +300,7 @@ func TestScansAreBounded(t *testing.T) {
 // the share, the page size doubles.
 func TestAPageReadsLittleMoreThanItReturns(t *testing.T) {
 	const shards, keys = 16, 3000
-	h := open(t, shards, router.Config{})
+	h := livetest.Open(t, shards, router.Config{})
 	var rows, asked atomic.Int64
 	h.Play(func(_ ident.StoreID, r *kvpb.Request, apply func() *kvpb.Response) (*kvpb.Response, bool) {
 		if r.GetScanPage() == nil {
@@ -330,8 +312,8 @@ func TestAPageReadsLittleMoreThanItReturns(t *testing.T) {
 		return answer, true
 	})
 	for i := range keys {
-		h.put(t, fmt.Sprintf("spread/%04d", i), "")
-		h.put(t, fmt.Sprintf("together/{tag}%04d", i), "")
+		h.Put(t, fmt.Sprintf("spread/%04d", i), "")
+		h.Put(t, fmt.Sprintf("together/{tag}%04d", i), "")
 	}
 	for _, test := range []struct {
 		prefix     string
@@ -348,7 +330,7 @@ func TestAPageReadsLittleMoreThanItReturns(t *testing.T) {
 		returned, pages := 0, 0
 		r := &kvpb.ScanRequest{Start: []byte(test.prefix), End: []byte(test.prefix + "~"), Limit: uint64(test.limit), KeysOnly: true}
 		for returned < keys && pages < 50 {
-			got, err := h.scan(t, r)
+			got, err := h.Scan(t, r)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -365,18 +347,18 @@ func TestAPageReadsLittleMoreThanItReturns(t *testing.T) {
 
 // A slow reader must not block other scans. It resumes after its last record.
 func TestUnreadScanLosesItsSlot(t *testing.T) {
-	h := open(t, 4, router.Config{MaxScans: 1, ScanSendTimeout: 50 * time.Millisecond})
+	h := livetest.Open(t, 4, router.Config{MaxScans: 1, ScanSendTimeout: 50 * time.Millisecond})
 	const records = 6
 	for i := range records {
-		h.put(t, fmt.Sprint(i), strings.Repeat("v", 1<<20)) // together more than lies on the way
+		h.Put(t, fmt.Sprint(i), strings.Repeat("v", 1<<20)) // together more than lies on the way
 	}
-	kv, err := client.Open(t.Context(), h.router.Addr(), client.Options{})
+	kv, err := client.Open(t.Context(), h.Router.Addr(), client.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer kv.Close()
 	var got []string
-	for record, err := range kv.Scan(within(t, 20*time.Second), client.Range{}) {
+	for record, err := range kv.Scan(livetest.Within(t, 20*time.Second), client.Range{}) {
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -384,7 +366,7 @@ func TestUnreadScanLosesItsSlot(t *testing.T) {
 			continue
 		}
 		waittest.Until(t, "another one scans", func() bool {
-			_, err := h.scan(t, &kvpb.ScanRequest{Limit: 1})
+			_, err := h.Scan(t, &kvpb.ScanRequest{Limit: 1})
 			return err == nil
 		})
 	}

@@ -1,4 +1,4 @@
-package router_test
+package rpc_test
 
 import (
 	"bytes"
@@ -12,11 +12,12 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router"
 	"github.com/miruvor/miruvor/router/routertest"
+	"github.com/miruvor/miruvor/router/routertest/livetest"
 )
 
 func TestAnUnreadableKeyFailsAloneAndNamesItsStore(t *testing.T) {
-	h := open(t, 1, router.Config{})
-	h.put(t, "good", "v")
+	h := livetest.Open(t, 1, router.Config{})
+	h.Put(t, "good", "v")
 	leader := h.Stores[0].ID
 	h.Play(func(store ident.StoreID, r *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {
 		if store != leader || string(r.GetGet().GetKey()) != "bad" {
@@ -24,7 +25,7 @@ func TestAnUnreadableKeyFailsAloneAndNamesItsStore(t *testing.T) {
 		}
 		return routertest.Refuse(kvpb.Detail(kvpb.Reason_REASON_FAULT, "block checksum mismatch")), true
 	})
-	got, err := h.kv.BatchGet(within(t, 30*time.Second), &kvpb.BatchGetRequest{Keys: [][]byte{[]byte("good"), []byte("bad")}})
+	got, err := h.KV.BatchGet(livetest.Within(t, 30*time.Second), &kvpb.BatchGetRequest{Keys: [][]byte{[]byte("good"), []byte("bad")}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -36,12 +37,12 @@ func TestAnUnreadableKeyFailsAloneAndNamesItsStore(t *testing.T) {
 
 // Results are in request order, duplicates and missing keys included. Keys fail independently.
 func TestBatchGet(t *testing.T) {
-	h := open(t, 16, router.Config{})
+	h := livetest.Open(t, 16, router.Config{})
 	r := &kvpb.BatchGetRequest{}
 	for i := range 200 {
 		key := fmt.Sprint("key", i%150)
 		if i%2 == 0 {
-			h.put(t, key, "of "+key)
+			h.Put(t, key, "of "+key)
 		}
 		r.Keys = append(r.Keys, []byte(key))
 	}
@@ -51,7 +52,7 @@ func TestBatchGet(t *testing.T) {
 		}
 		return routertest.Refuse(kvpb.Detail(kvpb.Reason_REASON_WRONG_CLUSTER, "as the test says")), true
 	})
-	got, err := h.kv.BatchGet(within(t, 10*time.Second), r)
+	got, err := h.KV.BatchGet(livetest.Within(t, 10*time.Second), r)
 	if err != nil || len(got.Answers) != 200 {
 		t.Fatalf("%d answers, %v", len(got.GetAnswers()), err)
 	}
@@ -72,10 +73,10 @@ func TestBatchGet(t *testing.T) {
 
 // Each value that does not fit the response gets an error. The others are returned.
 func TestBatchGetOfLargeValues(t *testing.T) {
-	h := open(t, 4, router.Config{})
-	h.put(t, "big", string(bytes.Repeat([]byte("x"), 4<<20)))
+	h := livetest.Open(t, 4, router.Config{})
+	h.Put(t, "big", string(bytes.Repeat([]byte("x"), 4<<20)))
 	keys := [][]byte{[]byte("big"), []byte("big"), []byte("big"), []byte("big"), []byte("big")}
-	got, err := h.kv.BatchGet(within(t, 20*time.Second), &kvpb.BatchGetRequest{Keys: keys})
+	got, err := h.KV.BatchGet(livetest.Within(t, 20*time.Second), &kvpb.BatchGetRequest{Keys: keys})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -98,8 +99,8 @@ func TestABatchOfLargeValuesStopsWhenItIsFull(t *testing.T) {
 		t.Skip("the race detector looks at them for so long that stores seem to be silent, and are asked again")
 	}
 	const length = 300 << 10
-	h := open(t, 4, router.Config{})
-	h.put(t, "large", strings.Repeat("v", length))
+	h := livetest.Open(t, 4, router.Config{})
+	h.Put(t, "large", strings.Repeat("v", length))
 	var fetched atomic.Int64
 	h.Play(func(_ ident.StoreID, r *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {
 		if r.LongestValue == 0 {
@@ -111,7 +112,7 @@ func TestABatchOfLargeValuesStopsWhenItIsFull(t *testing.T) {
 	for i := range keys {
 		keys[i] = []byte("large")
 	}
-	got, err := h.kv.BatchGet(within(t, 30*time.Second), &kvpb.BatchGetRequest{Keys: keys})
+	got, err := h.KV.BatchGet(livetest.Within(t, 30*time.Second), &kvpb.BatchGetRequest{Keys: keys})
 	if err != nil {
 		t.Fatal(err)
 	}

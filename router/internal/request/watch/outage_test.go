@@ -1,4 +1,4 @@
-package router_test
+package watch_test
 
 import (
 	"context"
@@ -15,6 +15,7 @@ import (
 	"github.com/miruvor/miruvor/router"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/router/routertest"
+	"github.com/miruvor/miruvor/router/routertest/livetest"
 )
 
 // clientWatch records the events and the log of a watch of the Go client.
@@ -26,10 +27,10 @@ type clientWatch struct {
 	log    strings.Builder
 }
 
-func (h *fixture) clientWatch(t *testing.T, request client.Watch) *clientWatch {
+func startClientWatch(t *testing.T, h *livetest.Fixture, request client.Watch) *clientWatch {
 	t.Helper()
 	w := &clientWatch{t: t}
-	kv, err := client.Open(t.Context(), h.router.Addr(), client.Options{Log: slog.New(slog.NewTextHandler(w, nil))})
+	kv, err := client.Open(t.Context(), h.Router.Addr(), client.Options{Log: slog.New(slog.NewTextHandler(w, nil))})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -104,7 +105,7 @@ func (w *clientWatch) wantSilence() {
 
 // refusePages makes the shard of a key unavailable for watches, until Play(nil). A router gives up at once
 // at DEADLINE, and tries for seconds at NOT_LEADER.
-func (h *fixture) refusePages(key string, reason kvpb.Reason) {
+func refusePages(h *livetest.Fixture, key string, reason kvpb.Reason) {
 	shard := h.ShardOf(key)
 	h.Play(func(_ ident.StoreID, r *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {
 		refused := r.GetFeedPage() != nil && ident.ShardID(r.Target.Shard) == shard
@@ -112,29 +113,29 @@ func (h *fixture) refusePages(key string, reason kvpb.Reason) {
 	})
 }
 
-func (h *fixture) awaitEndedWatches(t *testing.T, more float64) {
+func awaitEndedWatches(t *testing.T, h *livetest.Fixture, more float64) {
 	t.Helper()
 	const ended = `miruvor_router_watches_ended_total{outcome="deadline"}`
 	waittest.Until(t, "a watch has failed", func() bool {
-		_, metrics := page(t, h, "/metrics")
+		_, metrics := livetest.StatusPage(t, h, "/metrics")
 		return strings.Contains(metrics, ended)
 	})
-	before := h.metric(t, ended)
-	waittest.Until(t, "watches have failed", func() bool { return h.metric(t, ended) >= before+more })
+	before := h.Metric(t, ended)
+	waittest.Until(t, "watches have failed", func() bool { return h.Metric(t, ended) >= before+more })
 }
 
 func TestTheClientReportsAnOutageOnceAndThenCatchesUp(t *testing.T) {
 	t.Parallel()
-	h := open(t, 4, router.Config{})
-	w := h.clientWatch(t, client.Watch{ReportOutages: true})
+	h := livetest.Open(t, 4, router.Config{})
+	w := startClientWatch(t, h, client.Watch{ReportOutages: true})
 	w.want(client.EventReady)
 	for outage := 1; outage <= 2; outage++ {
-		h.refusePages("k", kvpb.Reason_REASON_DEADLINE)
+		refusePages(h, "k", kvpb.Reason_REASON_DEADLINE)
 		if e := w.want(client.EventInterrupted); !errors.Is(e.Cause, client.ErrTemporary) {
 			t.Errorf("the cause is %v", e.Cause)
 		}
-		h.put(t, "k", "missed")
-		h.awaitEndedWatches(t, 3)
+		h.Put(t, "k", "missed")
+		awaitEndedWatches(t, h, 3)
 		w.wantSilence()
 
 		h.Play(nil)
@@ -147,29 +148,29 @@ func TestTheClientReportsAnOutageOnceAndThenCatchesUp(t *testing.T) {
 
 func TestAWatchThatDidNotAskGetsNoEventsOfAnOutage(t *testing.T) {
 	t.Parallel()
-	h := open(t, 1, router.Config{})
-	w := h.clientWatch(t, client.Watch{})
+	h := livetest.Open(t, 1, router.Config{})
+	w := startClientWatch(t, h, client.Watch{})
 	w.want(client.EventReady)
-	h.refusePages("k", kvpb.Reason_REASON_DEADLINE)
-	h.awaitEndedWatches(t, 2)
+	refusePages(h, "k", kvpb.Reason_REASON_DEADLINE)
+	awaitEndedWatches(t, h, 2)
 	h.Play(nil)
 	waittest.Until(t, "the watch has caught up", func() bool { return w.logged("caught up") > 0 })
-	h.put(t, "k", "1")
+	h.Put(t, "k", "1")
 	w.want(client.EventPut)
 }
 
 func TestAWatchHasCaughtUpOnlyAfterTheChangesThatItMissed(t *testing.T) {
-	h := open(t, 4, router.Config{})
-	token := h.watch(t, &kvpb.WatchRequest{}).token
-	missed := h.putMany(t, "k", 3000, strings.Repeat("v", 30))
-	w := h.clientWatch(t, client.Watch{ResumeToken: token, ReportOutages: true})
+	h := livetest.Open(t, 4, router.Config{})
+	token := h.Watch(t, &kvpb.WatchRequest{}).Token
+	missed := h.PutMany(t, "k", 3000, strings.Repeat("v", 30))
+	w := startClientWatch(t, h, client.Watch{ResumeToken: token, ReportOutages: true})
 	w.want(client.EventReady)
 	w.want(append(slices.Repeat([]client.EventKind{client.EventPut}, len(missed)), client.EventCaughtUp)...)
 }
 
 func TestAnOutageThatLosesTheHistoryEndsAfterTheState(t *testing.T) {
-	h := open(t, 1, router.Config{})
-	w := h.clientWatch(t, client.Watch{WithState: true, ReportOutages: true})
+	h := livetest.Open(t, 1, router.Config{})
+	w := startClientWatch(t, h, client.Watch{WithState: true, ReportOutages: true})
 	w.want(client.EventReset, client.EventReady)
 	h.ForgetHistory("k", "1")
 	w.want(client.EventInterrupted, client.EventReset, client.EventPut, client.EventReady, client.EventCaughtUp)
@@ -177,17 +178,17 @@ func TestAnOutageThatLosesTheHistoryEndsAfterTheState(t *testing.T) {
 
 func TestAResumedWatchGetsTheChangesOfTheAvailableShards(t *testing.T) {
 	t.Parallel()
-	h := open(t, 4, router.Config{})
-	token := h.watch(t, &kvpb.WatchRequest{}).token
+	h := livetest.Open(t, 4, router.Config{})
+	token := h.Watch(t, &kvpb.WatchRequest{}).Token
 	other := "a"
 	for h.ShardOf(other) == h.ShardOf("k") {
 		other += "a"
 	}
-	h.refusePages("k", kvpb.Reason_REASON_NOT_LEADER)
-	h.put(t, other, "1")
-	w := h.beginWatch(t.Context(), t, &kvpb.WatchRequest{ResumeToken: token})
-	for len(w.changes) == 0 {
-		if m, err := w.receive(); !m.GetCatchingUp() {
+	refusePages(h, "k", kvpb.Reason_REASON_NOT_LEADER)
+	h.Put(t, other, "1")
+	w := h.BeginWatch(t.Context(), t, &kvpb.WatchRequest{ResumeToken: token})
+	for len(w.Changes) == 0 {
+		if m, err := w.Receive(); !m.GetCatchingUp() {
 			t.Fatalf("a message %v while a shard is unavailable: %v", m, err)
 		}
 	}

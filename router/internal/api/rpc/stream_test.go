@@ -1,4 +1,4 @@
-package router_test
+package rpc_test
 
 import (
 	"context"
@@ -10,59 +10,17 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/grpc"
-
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router"
 	"github.com/miruvor/miruvor/router/routertest"
+	"github.com/miruvor/miruvor/router/routertest/livetest"
 )
-
-type kvStream = grpc.BidiStreamingClient[kvpb.Requests, kvpb.Responses]
-
-func (h *fixture) stream(t testing.TB) kvStream {
-	t.Helper()
-	s, err := h.kv.Stream(within(t, 30*time.Second))
-	if err != nil {
-		t.Fatal(err)
-	}
-	return s
-}
-
-func gets(first, n int) *kvpb.Requests {
-	m := &kvpb.Requests{}
-	for i := range n {
-		id := uint64(first + i)
-		m.Requests = append(m.Requests, &kvpb.Request{
-			Id: id, Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: fmt.Append(nil, "key", id)}},
-		})
-	}
-	return m
-}
-
-// collect reads n answers, by id.
-func collect(t testing.TB, s kvStream, n int) map[uint64]*kvpb.Response {
-	t.Helper()
-	answers := map[uint64]*kvpb.Response{}
-	for len(answers) < n {
-		m, err := s.Recv()
-		if err != nil {
-			t.Fatalf("after %d answers of %d: %v", len(answers), n, err)
-		}
-		for _, r := range m.Responses {
-			if answers[r.Id] != nil {
-				t.Fatalf("two answers to request %d", r.Id)
-			}
-			answers[r.Id] = r
-		}
-	}
-	return answers
-}
 
 // A waiting request does not block later ones.
 func TestStreamAnswersOutOfOrder(t *testing.T) {
-	h := open(t, 4, router.Config{})
+	h := livetest.Open(t, 4, router.Config{})
 	release := make(chan struct{})
 	var held atomic.Bool
 	h.Play(func(_ ident.StoreID, r *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {
@@ -77,16 +35,16 @@ func TestStreamAnswersOutOfOrder(t *testing.T) {
 			return routertest.Refuse(kvpb.Detail(kvpb.Reason_REASON_BUSY, "not yet")), true
 		}
 	})
-	s := h.stream(t)
-	if err := s.Send(gets(1, 100)); err != nil {
+	s := h.Stream(t)
+	if err := s.Send(livetest.NumberedGets(1, 100)); err != nil {
 		t.Fatal(err)
 	}
-	answers := collect(t, s, 99)
+	answers := livetest.CollectResponses(t, s, 99)
 	if answers[1] != nil || !held.Load() {
 		t.Fatal("the request that was held is answered")
 	}
 	close(release)
-	if got := collect(t, s, 1)[1]; got.GetGet() == nil {
+	if got := livetest.CollectResponses(t, s, 1)[1]; got.GetGet() == nil {
 		t.Fatal(got)
 	}
 	_ = s.CloseSend()
@@ -96,9 +54,9 @@ func TestStreamAnswersOutOfOrder(t *testing.T) {
 }
 
 func TestStreamRequestsFailIndependently(t *testing.T) {
-	h := open(t, 4, router.Config{})
-	s := h.stream(t)
-	m := gets(1, 1)
+	h := livetest.Open(t, 4, router.Config{})
+	s := h.Stream(t)
+	m := livetest.NumberedGets(1, 1)
 	m.Requests = append(m.Requests,
 		&kvpb.Request{Id: 2},
 		&kvpb.Request{Id: 3, Call: &kvpb.Request_Put{Put: &kvpb.PutRequest{}}},
@@ -112,7 +70,7 @@ func TestStreamRequestsFailIndependently(t *testing.T) {
 	if err := s.Send(m); err != nil {
 		t.Fatal(err)
 	}
-	answers := collect(t, s, 6)
+	answers := livetest.CollectResponses(t, s, 6)
 	for id, want := range map[uint64]kvpb.Reason{
 		0: kvpb.Reason_REASON_INVALID_ARGUMENT, 1: 0, 2: kvpb.Reason_REASON_INVALID_ARGUMENT,
 		3: kvpb.Reason_REASON_INVALID_ARGUMENT, 4: kvpb.Reason_REASON_UNIMPLEMENTED, 5: kvpb.Reason_REASON_DEADLINE,
@@ -124,10 +82,10 @@ func TestStreamRequestsFailIndependently(t *testing.T) {
 }
 
 func TestLeaderlessShardDoesNotBlockAStream(t *testing.T) {
-	h := open(t, 2, router.Config{MaxInflightPerStream: 100})
-	keys := keysOfStores(h, 2)
+	h := livetest.Open(t, 2, router.Config{MaxInflightPerStream: 100})
+	keys := livetest.KeysOfStores(h, 2)
 	h.Lead(h.ShardOf(keys[0]), 0)
-	s := h.stream(t)
+	s := h.Stream(t)
 	for id := range 200 {
 		get := &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: []byte(keys[id/199])}} // the last one of the other shard
 		if err := s.Send(&kvpb.Requests{Requests: []*kvpb.Request{{Id: uint64(id + 1), Call: get, TimeoutMs: 5000}}}); err != nil {
@@ -135,7 +93,7 @@ func TestLeaderlessShardDoesNotBlockAStream(t *testing.T) {
 		}
 	}
 	for began := time.Now(); ; {
-		if answer := collect(t, s, 1)[200]; answer != nil {
+		if answer := livetest.CollectResponses(t, s, 1)[200]; answer != nil {
 			if took := time.Since(began); answer.GetGet() == nil || took > 3*time.Second {
 				t.Errorf("after %v: %v", took, answer)
 			}
@@ -146,21 +104,21 @@ func TestLeaderlessShardDoesNotBlockAStream(t *testing.T) {
 
 // While the stores do not respond, the router stops reading from a client at its limit.
 func TestStreamLimitsRequestsInFlight(t *testing.T) {
-	h := open(t, 4, router.Config{MaxInflightPerStream: 50})
+	h := livetest.Open(t, 4, router.Config{MaxInflightPerStream: 50})
 	var seen atomic.Int32
 	h.Play(func(ident.StoreID, *kvpb.Request, func() *kvpb.Response) (*kvpb.Response, bool) {
 		seen.Add(1)
 		return nil, true
 	})
 	ctx, cancel := context.WithCancel(context.Background())
-	s, err := h.kv.Stream(ctx)
+	s, err := h.KV.Stream(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
 	var client sync.WaitGroup
 	var sent atomic.Int32
 	client.Go(func() {
-		for i := 0; s.Send(gets(1+i*100, 100)) == nil; i++ {
+		for i := 0; s.Send(livetest.NumberedGets(1+i*100, 100)) == nil; i++ {
 			sent.Add(100)
 		}
 	})
@@ -178,14 +136,14 @@ func TestStreamLimitsRequestsInFlight(t *testing.T) {
 
 // Large requests reach the byte limit long before the count limit.
 func TestStreamLimitsBytesInFlight(t *testing.T) {
-	h := open(t, 16, router.Config{})
+	h := livetest.Open(t, 16, router.Config{})
 	var seen atomic.Int32
 	h.Play(func(ident.StoreID, *kvpb.Request, func() *kvpb.Response) (*kvpb.Response, bool) {
 		seen.Add(1)
 		return nil, true
 	})
 	ctx, cancel := context.WithCancel(context.Background())
-	s, err := h.kv.Stream(ctx)
+	s, err := h.KV.Stream(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -217,7 +175,7 @@ func TestStreamLimitsUnreadResponses(t *testing.T) {
 	// gRPC buffers two messages of at most 4 MiB. All answers together are below the
 	// bound on bytes, so only the bound on requests can hold them back.
 	const limit, buffered, requests = 8, 8, 30
-	h := open(t, 1, router.Config{MaxInflightPerStream: limit})
+	h := livetest.Open(t, 1, router.Config{MaxInflightPerStream: limit})
 	value := make([]byte, 1<<20)
 	var keys sync.Map // a retry counts once
 	var reached atomic.Int32
@@ -231,13 +189,13 @@ func TestStreamLimitsUnreadResponses(t *testing.T) {
 		}
 		return &kvpb.Response{Answer: &kvpb.Response_Get{Get: &kvpb.GetResponse{Found: true, Value: value}}}, true
 	})
-	s := h.stream(t)
-	if err := s.Send(gets(1, requests)); err != nil {
+	s := h.Stream(t)
+	if err := s.Send(livetest.NumberedGets(1, requests)); err != nil {
 		t.Fatal(err)
 	}
 	for read := 0; read < requests; {
 		waittest.Until(t, "the free places are used", func() bool { return int(reached.Load()) >= min(requests, read+limit) })
-		h.get(t, "barrier") // reaches the store after the requests that have been started
+		h.Get(t, "barrier") // reaches the store after the requests that have been started
 		if n := int(reached.Load()); n > read+limit+buffered {
 			t.Fatalf("%d requests reached the store, and the client has read %d answers", n, read)
 		}
@@ -246,57 +204,5 @@ func TestStreamLimitsUnreadResponses(t *testing.T) {
 			t.Fatal(err)
 		}
 		read += len(m.Responses)
-	}
-}
-
-// A stopping router answers requests in flight, announces the shutdown, refuses new requests
-// and exits in time.
-func TestGracefulStop(t *testing.T) {
-	const patience = 20 * time.Second // of the router, with what does not end
-	h := open(t, 4, router.Config{StopTimeout: patience})
-	release := make(chan struct{})
-	h.Play(func(_ ident.StoreID, r *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {
-		<-release
-		return nil, false
-	})
-	s := h.stream(t)
-	if err := s.Send(gets(1, 1)); err != nil {
-		t.Fatal(err)
-	}
-	waittest.Until(t, "the request arrived", func() bool { return h.Asked(1)+h.Asked(2)+h.Asked(3) > 0 })
-	stopped := make(chan error, 1)
-	began := time.Now()
-	go func() { stopped <- h.stop() }()
-
-	if got := collect(t, s, 1)[0]; got.GetError().GetReason() != kvpb.Reason_REASON_SHUTTING_DOWN {
-		t.Fatalf("no shutdown notice: %v", got)
-	}
-	if err := s.Send(gets(2, 1)); err != nil {
-		t.Fatal(err)
-	}
-	if got := collect(t, s, 1)[2]; got.GetError().GetReason() != kvpb.Reason_REASON_SHUTTING_DOWN {
-		t.Fatalf("what comes too late: %v", got)
-	}
-	close(release)
-	if got := collect(t, s, 1)[1]; got.GetGet() == nil {
-		t.Fatalf("what was in flight: %v", got)
-	}
-	if err := <-stopped; err != nil || time.Since(began) >= patience {
-		t.Fatalf("stopped with %v after %v", err, time.Since(began))
-	}
-}
-
-// Requests that never end do not keep a router from stopping.
-func TestStopIsBounded(t *testing.T) {
-	h := open(t, 1, router.Config{StopTimeout: 200 * time.Millisecond})
-	h.Play(func(ident.StoreID, *kvpb.Request, func() *kvpb.Response) (*kvpb.Response, bool) { return nil, true })
-	s := h.stream(t)
-	if err := s.Send(gets(1, 1)); err != nil {
-		t.Fatal(err)
-	}
-	waittest.Until(t, "the request arrived", func() bool { return h.Asked(1) > 0 })
-	began := time.Now()
-	if err := h.stop(); err != nil || time.Since(began) > 3*time.Second {
-		t.Fatalf("stopped with %v after %v", err, time.Since(began))
 	}
 }

@@ -1,4 +1,4 @@
-package router_test
+package scan_test
 
 import (
 	"context"
@@ -15,31 +15,16 @@ import (
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router"
+	"github.com/miruvor/miruvor/router/routertest/livetest"
 )
-
-// page reads one page, and where the next one begins.
-func (h *fixture) page(t testing.TB, r *kvpb.ScanRequest) (all []*kvpb.Record, next []byte, err error) {
-	t.Helper()
-	s, err := h.kv.Scan(within(t, 20*time.Second), r)
-	for err == nil {
-		var m *kvpb.ScanResponse
-		if m, err = s.Recv(); err == nil {
-			all, next = append(all, m.Records...), m.NextPageToken
-		}
-	}
-	if errors.Is(err, io.EOF) {
-		err = nil
-	}
-	return all, next, err
-}
 
 // Pages of any size return every unchanged key once and in order, during writes, range
 // deletions and leader changes.
 func TestPagesMissNoStableKey(t *testing.T) {
-	h := open(t, 5, router.Config{ScanWindowBytes: 1})
-	model := h.fill(t)
-	h.trouble()
-	swept, stop := h.sweepPassing(t)
+	h := livetest.Open(t, 5, router.Config{ScanWindowBytes: 1})
+	model := fill(t, h)
+	trouble(h)
+	swept, stop := sweepPassing(t, h)
 	defer stop()
 	met := 0
 	rapid.Check(t, func(rt *rapid.T) {
@@ -48,7 +33,7 @@ func TestPagesMissNoStableKey(t *testing.T) {
 		before := swept.Load()
 		for more := true; more; more = len(r.PageToken) > 0 {
 			r.Limit = rapid.SampledFrom([]uint64{30, 100, 0}).Draw(rt, "limit")
-			page, next, err := h.page(t, r)
+			page, next, err := h.ScanPage(t, r)
 			if err != nil || r.Limit > 0 && len(page) > int(r.Limit) {
 				rt.Fatalf("a page of %d has %d records, %v", r.Limit, len(page), err)
 			}
@@ -68,18 +53,18 @@ func TestPagesMissNoStableKey(t *testing.T) {
 
 // sweepPassing fills ranges between the keys that stay and deletes them again, and
 // counts them.
-func (h *fixture) sweepPassing(t *testing.T) (swept *atomic.Int64, stop func()) {
+func sweepPassing(t *testing.T, h *livetest.Fixture) (swept *atomic.Int64, stop func()) {
 	ctx, cancel := context.WithCancel(t.Context())
 	swept = new(atomic.Int64)
 	sweep := func(prefix string) error {
 		batch := &kvpb.BatchWriteRequest{}
 		for i := range 50 {
-			batch.Writes = append(batch.Writes, putOf(fmt.Sprintf("%s%d%s", prefix, i, passing), "v"))
+			batch.Writes = append(batch.Writes, livetest.PutOf(fmt.Sprintf("%s%d%s", prefix, i, passing), "v"))
 		}
-		if _, err := h.kv.BatchWrite(ctx, batch); err != nil {
+		if _, err := h.KV.BatchWrite(ctx, batch); err != nil {
 			return err
 		}
-		s, err := h.kv.DeleteRange(ctx, &kvpb.DeleteRangeRequest{Prefix: []byte(prefix)})
+		s, err := h.KV.DeleteRange(ctx, &kvpb.DeleteRangeRequest{Prefix: []byte(prefix)})
 		for err == nil {
 			_, err = s.Recv()
 		}
@@ -104,18 +89,18 @@ func (h *fixture) sweepPassing(t *testing.T) (swept *atomic.Int64, stop func()) 
 
 // Pages of one record add up to a full scan, in both directions.
 func TestPagesResumeFromTheirToken(t *testing.T) {
-	h := open(t, 4, router.Config{})
+	h := livetest.Open(t, 4, router.Config{})
 	for i := range 30 {
-		h.put(t, fmt.Sprintf("k%02d", i), "v")
+		h.Put(t, fmt.Sprintf("k%02d", i), "v")
 	}
 	for _, reverse := range []bool{false, true} {
-		all, err := h.scan(t, &kvpb.ScanRequest{Prefix: []byte("k"), Reverse: reverse})
+		all, err := h.Scan(t, &kvpb.ScanRequest{Prefix: []byte("k"), Reverse: reverse})
 		if err != nil || len(all) != 30 {
 			t.Fatal(len(all), err)
 		}
 		page := &kvpb.ScanRequest{Prefix: []byte("k"), Reverse: reverse, Limit: 1}
 		for i := 0; ; i++ {
-			stream, err := h.kv.Scan(within(t, 10*time.Second), page)
+			stream, err := h.KV.Scan(livetest.Within(t, 10*time.Second), page)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -137,7 +122,7 @@ func TestPagesResumeFromTheirToken(t *testing.T) {
 			}
 		}
 		page.Reverse = !reverse
-		if _, err := h.scan(t, page); len(page.PageToken) > 0 && reasonOf(t, err) != kvpb.Reason_REASON_INVALID_ARGUMENT {
+		if _, err := h.Scan(t, page); len(page.PageToken) > 0 && livetest.ReasonOf(t, err) != kvpb.Reason_REASON_INVALID_ARGUMENT {
 			t.Fatalf("a token of the other direction: %v", err)
 		}
 	}

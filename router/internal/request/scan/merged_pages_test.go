@@ -1,4 +1,4 @@
-package router_test
+package scan_test
 
 import (
 	"fmt"
@@ -9,22 +9,23 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router"
+	"github.com/miruvor/miruvor/router/routertest/livetest"
 )
 
 // withKeys returns a router over 12 shards, and the sorted keys that they hold.
-func withKeys(t *testing.T, valueBytes int) (*fixture, []string) {
-	h := open(t, 12, router.Config{})
+func withKeys(t *testing.T, valueBytes int) (*livetest.Fixture, []string) {
+	h := livetest.Open(t, 12, router.Config{})
 	keys := make([]string, 200)
 	for i := range keys {
 		keys[i] = fmt.Sprintf("key%03d", i)
-		h.put(t, keys[i], string(make([]byte, valueBytes)))
+		h.Put(t, keys[i], string(make([]byte, valueBytes)))
 	}
 	return h, keys
 }
 
-func (h *fixture) wantScan(t *testing.T, r *kvpb.ScanRequest, want []string) {
+func wantScan(t *testing.T, h *livetest.Fixture, r *kvpb.ScanRequest, want []string) {
 	t.Helper()
-	records, err := h.scan(t, r)
+	records, err := h.Scan(t, r)
 	var got []string
 	for _, record := range records {
 		got = append(got, string(record.Key))
@@ -35,7 +36,7 @@ func (h *fixture) wantScan(t *testing.T, r *kvpb.ScanRequest, want []string) {
 }
 
 // countPages counts the requests for merged and for single pages. The stores see each after change.
-func (h *fixture) countPages(change func(*kvpb.ScanPageRequest)) (merged, single *atomic.Int32) {
+func countPages(h *livetest.Fixture, change func(*kvpb.ScanPageRequest)) (merged, single *atomic.Int32) {
 	merged, single = &atomic.Int32{}, &atomic.Int32{}
 	h.Play(func(_ ident.StoreID, r *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {
 		if r.GetScanPage().GetOthers() != nil {
@@ -52,8 +53,8 @@ func (h *fixture) countPages(change func(*kvpb.ScanPageRequest)) (merged, single
 func TestAShortScanAsksEachStoreOnce(t *testing.T) {
 	h, keys := withKeys(t, 1)
 	for _, stale := range []*kvpb.Stale{nil, {MaxAgeMs: 1000}} {
-		merged, single := h.countPages(func(*kvpb.ScanPageRequest) {})
-		h.wantScan(t, &kvpb.ScanRequest{Start: []byte(keys[50]), Limit: 30, Stale: stale}, keys[50:80])
+		merged, single := countPages(h, func(*kvpb.ScanPageRequest) {})
+		wantScan(t, h, &kvpb.ScanRequest{Start: []byte(keys[50]), Limit: 30, Stale: stale}, keys[50:80])
 		if int(merged.Load()) != len(h.Stores) || single.Load() != 0 {
 			t.Errorf("stale %v: %d merged and %d single pages", stale, merged.Load(), single.Load())
 		}
@@ -62,8 +63,8 @@ func TestAShortScanAsksEachStoreOnce(t *testing.T) {
 
 func TestAScanAsksSinglyWhereStoresDoNotMerge(t *testing.T) {
 	h, keys := withKeys(t, 1)
-	_, single := h.countPages(func(r *kvpb.ScanPageRequest) { r.Others = nil })
-	h.wantScan(t, &kvpb.ScanRequest{}, keys)
+	_, single := countPages(h, func(r *kvpb.ScanPageRequest) { r.Others = nil })
+	wantScan(t, h, &kvpb.ScanRequest{}, keys)
 	if want := 12 - len(h.Stores); int(single.Load()) != want {
 		t.Errorf("%d single pages, want %d", single.Load(), want)
 	}
@@ -80,7 +81,7 @@ func TestAShardThatIsLeftOutContinuesWhereItWas(t *testing.T) {
 			}
 			return nil, false
 		})
-		h.wantScan(t, &kvpb.ScanRequest{}, keys)
+		wantScan(t, h, &kvpb.ScanRequest{}, keys)
 		if pages.Load() != page+1 {
 			t.Errorf("store 1 was asked for %d merged pages, and left out a shard in page %d", pages.Load(), page+1)
 		}
@@ -90,13 +91,13 @@ func TestAShardThatIsLeftOutContinuesWhereItWas(t *testing.T) {
 func TestALongScanGoesOnWithSingleShards(t *testing.T) {
 	h, keys := withKeys(t, 16<<10)
 	var first atomic.Int32
-	merged, single := h.countPages(func(r *kvpb.ScanPageRequest) {
+	merged, single := countPages(h, func(r *kvpb.ScanPageRequest) {
 		if r.FirstOfAll {
 			first.Add(1)
 		}
 	})
 	slices.Reverse(keys)
-	h.wantScan(t, &kvpb.ScanRequest{Reverse: true}, keys)
+	wantScan(t, h, &kvpb.ScanRequest{Reverse: true}, keys)
 	if int(merged.Load()) != 3*len(h.Stores) || single.Load() < 12 || int(first.Load()) != len(h.Stores) {
 		t.Errorf("%d merged and %d single pages, %d marked as first", merged.Load(), single.Load(), first.Load())
 	}

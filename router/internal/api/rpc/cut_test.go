@@ -1,4 +1,4 @@
-package router_test
+package rpc_test
 
 import (
 	"bytes"
@@ -22,6 +22,7 @@ import (
 	"github.com/miruvor/miruvor/router"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/router/routertest"
+	"github.com/miruvor/miruvor/router/routertest/livetest"
 	"github.com/miruvor/miruvor/router/routing/cut"
 )
 
@@ -89,15 +90,6 @@ func (f *fakePins) held() int {
 	return len(f.pins)
 }
 
-func (h *fixture) cutClient(t *testing.T, o client.Options) *client.Client {
-	kv, err := client.Open(t.Context(), h.router.Addr(), o)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { kv.Close() })
-	return kv
-}
-
 func scanPairs(t *testing.T, kv *client.Client, r client.Range) (pairs []string, _ error) {
 	for record, err := range kv.Scan(t.Context(), r) {
 		if err != nil {
@@ -109,28 +101,28 @@ func scanPairs(t *testing.T, kv *client.Client, r client.Range) (pairs []string,
 }
 
 func TestACutIsReadThroughAnyRouterAfterWritesElectionsAndSplits(t *testing.T) {
-	h := open(t, 4, router.Config{})
+	h := livetest.Open(t, 4, router.Config{})
 	pins := playPins(h.Cluster, kvpb.Reason_REASON_CUT_LOST) // the first attempt fails
 	var want []string
 	for i := range 40 {
-		h.put(t, fmt.Sprintf("{%02d}", i), "old")
+		h.Put(t, fmt.Sprintf("{%02d}", i), "old")
 		want = append(want, fmt.Sprintf("{%02d}=old", i))
 	}
-	made, err := h.cutClient(t, client.Options{}).CreateCut(t.Context())
-	if err != nil || pins.held() != 4 || h.metric(t, `miruvor_router_cuts_total{result="ok"}`) != 1 {
+	made, err := h.Client(t, client.Options{}).CreateCut(t.Context())
+	if err != nil || pins.held() != 4 || h.Metric(t, `miruvor_router_cuts_total{result="ok"}`) != 1 {
 		t.Fatalf("%d pins are held: %v", pins.held(), err)
 	}
 
-	h.put(t, "{07}", "new")
+	h.Put(t, "{07}", "new")
 	h.Lead(1, 3)
 	first, second := h.Split(2)
 	h.Lead(first, 1)
 	h.Lead(second, 1)
 	h.Publish()
-	other := &fixture{Cluster: h.Cluster}
-	other.serve(t, router.Config{Placement: routertest.Placement{Cluster: h.Cluster}})
-	waittest.Until(t, "the other router is ready", func() bool { return other.router.Ready() == nil })
-	kv := other.cutClient(t, client.Options{})
+	other := &livetest.Fixture{Cluster: h.Cluster}
+	other.Serve(t, router.Config{Placement: routertest.Placement{Cluster: h.Cluster}})
+	waittest.Until(t, "the other router is ready", func() bool { return other.Router.Ready() == nil })
+	kv := other.Client(t, client.Options{})
 	if got, err := scanPairs(t, kv, client.Range{Cut: made.Token}); !slices.Equal(got, want) {
 		t.Errorf("got %q: %v", got, err)
 	}
@@ -147,9 +139,9 @@ func TestACutIsReadThroughAnyRouterAfterWritesElectionsAndSplits(t *testing.T) {
 }
 
 func TestAScanOfACutNamesItsFault(t *testing.T) {
-	h := open(t, 3, router.Config{DefaultTimeout: 300 * time.Millisecond})
+	h := livetest.Open(t, 3, router.Config{DefaultTimeout: 300 * time.Millisecond})
 	playPins(h.Cluster)
-	kv := h.cutClient(t, client.Options{})
+	kv := h.Client(t, client.Options{})
 	made, err := kv.CreateCut(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -170,12 +162,12 @@ func TestAScanOfACutNamesItsFault(t *testing.T) {
 }
 
 func TestAnOldStoreEndsACutAtOnce(t *testing.T) {
-	h := open(t, 3, router.Config{})
+	h := livetest.Open(t, 3, router.Config{})
 	h.Play(func(ident.StoreID, *kvpb.Request, func() *kvpb.Response) (*kvpb.Response, bool) {
 		return routertest.Refuse(kvpb.Detail(kvpb.Reason_REASON_UNIMPLEMENTED, "this store does not know the call")), true
 	})
-	_, err := h.kv.CreateCut(t.Context(), &kvpb.CreateCutRequest{})
-	if reasonOf(t, err) != kvpb.Reason_REASON_UNIMPLEMENTED || h.Asked(1) != 1 {
+	_, err := h.KV.CreateCut(t.Context(), &kvpb.CreateCutRequest{})
+	if livetest.ReasonOf(t, err) != kvpb.Reason_REASON_UNIMPLEMENTED || h.Asked(1) != 1 {
 		t.Errorf("after %d requests to store 1: %v", h.Asked(1), err)
 	}
 }
@@ -190,11 +182,11 @@ func TestACutNeedsAdminAndItsTokenGrantsNothing(t *testing.T) {
 		}
 		policy.Users, tokens[role] = append(policy.Users, user), token
 	}
-	h, audit := &fixture{Cluster: routertest.New(t, 3, 2)}, filepath.Join(t.TempDir(), "audit")
-	h.serve(t, router.Config{Placement: fixedPolicy{routertest.Placement{Cluster: h.Cluster}, policy}, AuditLog: audit})
-	waittest.Until(t, "the router is ready", func() bool { return h.router.Ready() == nil })
+	h, audit := &livetest.Fixture{Cluster: routertest.New(t, 3, 2)}, filepath.Join(t.TempDir(), "audit")
+	h.Serve(t, router.Config{Placement: livetest.FixedPolicy{Placement: routertest.Placement{Cluster: h.Cluster}, Policy: policy}, AuditLog: audit})
+	waittest.Until(t, "the router is ready", func() bool { return h.Router.Ready() == nil })
 	playPins(h.Cluster)
-	as := func(role string) *client.Client { return h.cutClient(t, client.Options{Token: tokens[role]}) }
+	as := func(role string) *client.Client { return h.Client(t, client.Options{Token: tokens[role]}) }
 
 	made, err := as("admin").CreateCut(t.Context())
 	if err != nil {

@@ -1,4 +1,4 @@
-package router_test
+package load_test
 
 import (
 	"context"
@@ -19,6 +19,7 @@ import (
 	"github.com/miruvor/miruvor/proto/loadpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router"
+	"github.com/miruvor/miruvor/router/routertest/livetest"
 )
 
 // foreignRouter belongs to another cluster, which is open.
@@ -57,11 +58,11 @@ func (f *foreignRouter) KillClients(context.Context, *loadpb.KillClientsRequest)
 }
 
 func TestARouterOfAnotherClusterGetsNoCredentialsAndNoCall(t *testing.T) {
-	two, foreign := openTwo(t, router.Config{}), &foreignRouter{}
-	two.placement.list(&pdpb.RouterReport{PeerAddr: foreign.serve(t)})
-	two.awaitRouters(3)
+	two, foreign := livetest.OpenTwo(t, router.Config{}), &foreignRouter{}
+	two.Placement.List(&pdpb.RouterReport{PeerAddr: foreign.serve(t)})
+	two.AwaitRouters(3)
 
-	r, err := two.service().KillClients(two.as("admin"), &loadpb.KillClientsRequest{Filter: &loadpb.ClientFilter{Protocol: "redis"}})
+	r, err := two.LoadClient().KillClients(two.As("admin"), &loadpb.KillClientsRequest{Filter: &loadpb.ClientFilter{Protocol: "redis"}})
 	if missing := r.GetCoverage().GetMissing(); len(missing) != 1 || !strings.Contains(missing[0].Why, "another cluster") {
 		t.Errorf("%v, %v", r, err)
 	}
@@ -71,23 +72,23 @@ func TestARouterOfAnotherClusterGetsNoCredentialsAndNoCall(t *testing.T) {
 }
 
 func TestTheCallerIsSparedIfTwoRoutersAdvertiseOneAddress(t *testing.T) {
-	two := openTwo(t, router.Config{})
-	two.placement.list(&pdpb.RouterReport{PeerAddr: two.a.router.Addr()})
-	two.awaitRouters(3)
+	two := livetest.OpenTwo(t, router.Config{})
+	two.Placement.List(&pdpb.RouterReport{PeerAddr: two.A.Router.Addr()})
+	two.AwaitRouters(3)
 
-	r, err := two.service().KillClients(two.as("admin"), &loadpb.KillClientsRequest{Filter: &loadpb.ClientFilter{User: "admin"}})
+	r, err := two.LoadClient().KillClients(two.As("admin"), &loadpb.KillClientsRequest{Filter: &loadpb.ClientFilter{User: "admin"}})
 	if missing := r.GetCoverage().GetMissing(); len(missing) != 1 || !strings.Contains(missing[0].Why, "its own --advertise-peer-addr") {
 		t.Errorf("%v, %v", r, err)
 	}
 }
 
 func TestAFilterOfANewerReleaseClosesNothing(t *testing.T) {
-	two := openTwo(t, router.Config{})
-	redis := two.redis(two.a, "ann")
+	two := livetest.OpenTwo(t, router.Config{})
+	redis := two.Redis(two.A, "ann")
 	newer := &loadpb.ClientFilter{}
 	newer.ProtoReflect().SetUnknown(protowire.AppendString(protowire.AppendTag(nil, 100, protowire.BytesType), "value"))
 
-	r, err := two.service().KillClients(two.as("admin"), &loadpb.KillClientsRequest{Filter: newer})
+	r, err := two.LoadClient().KillClients(two.As("admin"), &loadpb.KillClientsRequest{Filter: newer})
 	if kvpb.DetailOf(err).GetReason() != kvpb.Reason_REASON_INVALID_ARGUMENT {
 		t.Fatalf("%v, %v", r, err)
 	}
@@ -99,12 +100,12 @@ func TestAFilterOfANewerReleaseClosesNothing(t *testing.T) {
 func TestAUserThatOnlyANodeMayNameDoesNotBecomeTheAnonymousOne(t *testing.T) {
 	ca := tlstest.NewAuthority(t)
 	anonymous := &pdpb.User{Name: access.DefaultUser, Anonymous: true, Roles: []string{access.RoleReadWrite}}
-	two := openTwo(t, router.Config{TLS: ca.Node(t)}, anonymous)
+	two := livetest.OpenTwo(t, router.Config{TLS: ca.Node(t)}, anonymous)
 	creds, err := ca.Client(t, "router").Client()
 	if err != nil {
 		t.Fatal(err)
 	}
-	conn, err := grpc.NewClient(two.a.router.Addr(), callstream.DialOptions(creds)...)
+	conn, err := grpc.NewClient(two.A.Router.Addr(), callstream.DialOptions(creds)...)
 	if err != nil {
 		t.Fatal(err)
 	}

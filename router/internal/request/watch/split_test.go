@@ -1,4 +1,4 @@
-package router_test
+package watch_test
 
 import (
 	"fmt"
@@ -9,22 +9,23 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router"
+	"github.com/miruvor/miruvor/router/routertest/livetest"
 )
 
 // S21, S18: the router has divided the watch between two children that then vanish. The next
 // attempt cuts elsewhere.
 func TestAWatchFollowsAParentThatReturnsAndSplitsAgain(t *testing.T) {
-	h := open(t, 1, router.Config{})
-	w := h.watch(t, &kvpb.WatchRequest{})
-	oldest := w.token
+	h := livetest.Open(t, 1, router.Config{})
+	w := h.Watch(t, &kvpb.WatchRequest{})
+	oldest := w.Token
 	var all []string
 	writeAndSee := func(value string) {
 		var changes []string
 		for i := range 32 {
-			h.put(t, fmt.Sprint("k", i), value)
+			h.Put(t, fmt.Sprint("k", i), value)
 			changes = append(changes, fmt.Sprint("k", i, "=", value))
 		}
-		w.want(changes...)
+		w.Want(changes...)
 		all = append(all, changes...)
 	}
 	writeAndSee("before")
@@ -47,14 +48,14 @@ func TestAWatchFollowsAParentThatReturnsAndSplitsAgain(t *testing.T) {
 	h.Return(parent)
 	h.Publish()
 	writeAndSee("returned")
-	w.awaitToken()
-	divided, seen := w.token, len(all)
+	w.AwaitToken()
+	divided, seen := w.Token, len(all)
 
 	first, second := h.Split(parent)
 	h.Lead(first, 1)
 	h.Lead(second, 2)
 	writeAndSee("after")
 
-	h.beginWatch(t.Context(), t, &kvpb.WatchRequest{ResumeToken: oldest}).want(all...)
-	h.beginWatch(t.Context(), t, &kvpb.WatchRequest{ResumeToken: divided}).want(all[seen:]...)
+	h.BeginWatch(t.Context(), t, &kvpb.WatchRequest{ResumeToken: oldest}).Want(all...)
+	h.BeginWatch(t.Context(), t, &kvpb.WatchRequest{ResumeToken: divided}).Want(all[seen:]...)
 }

@@ -1,4 +1,4 @@
-package router_test
+package watch_test
 
 import (
 	"context"
@@ -10,16 +10,12 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/grpc"
-
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router"
 	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/router/routertest/livetest"
 )
-
-// onSharedStream makes beginWatch use KV.Watches in the subtests of that test.
-const onSharedStream = "TestWatchesBehaveAlikeOnASharedStream/"
 
 func TestWatchesBehaveAlikeOnASharedStream(t *testing.T) {
 	for name, test := range map[string]func(*testing.T){
@@ -32,67 +28,22 @@ func TestWatchesBehaveAlikeOnASharedStream(t *testing.T) {
 	}
 }
 
-// sharedStream is a call of KV.Watches.
-type sharedStream struct {
-	wire    grpc.BidiStreamingClient[kvpb.WatchesRequest, kvpb.WatchesResponse]
-	pending []*kvpb.WatchMessage
-}
-
-func (h *fixture) openShared(ctx context.Context, t *testing.T, controls ...*kvpb.WatchControl) *sharedStream {
-	t.Helper()
-	wire, err := h.kv.Watches(ctx)
-	if err == nil {
-		err = wire.Send(&kvpb.WatchesRequest{Controls: controls})
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	return &sharedStream{wire: wire}
-}
-
-func (s *sharedStream) next() (*kvpb.WatchMessage, error) {
-	for len(s.pending) == 0 {
-		response, err := s.wire.Recv()
-		if err != nil {
-			return nil, err
-		}
-		s.pending = response.Messages
-	}
-	m := s.pending[0]
-	s.pending = s.pending[1:]
-	if m.End != nil {
-		return m, kvpb.Error(m.End)
-	}
-	return m, nil
-}
-
-// Recv returns and acknowledges the next response.
-func (s *sharedStream) Recv() (*kvpb.WatchResponse, error) {
-	m, err := s.next()
-	if err != nil {
-		return nil, err
-	}
-	read := &kvpb.WatchControl{Id: m.Id, ReadBytes: uint32(m.Response.SizeVT())}
-	s.wire.Send(&kvpb.WatchesRequest{Controls: []*kvpb.WatchControl{read}})
-	return m.Response, nil
-}
-
 func TestAWatchThatIsNotAcknowledgedStopsAloneOnItsStream(t *testing.T) {
-	h := open(t, 1, router.Config{})
-	s := h.openShared(t.Context(), t,
+	h := livetest.Open(t, 1, router.Config{})
+	s := h.OpenShared(t.Context(), t,
 		&kvpb.WatchControl{Id: 1, Start: &kvpb.WatchRequest{Prefix: []byte("k")}}, &kvpb.WatchControl{Id: 2, Start: &kvpb.WatchRequest{}})
 	var bytes, changes [3]int
 	for bytes[1] == 0 || bytes[2] == 0 {
-		m, err := s.next()
+		m, err := s.Next()
 		if err != nil {
 			t.Fatal(err)
 		}
 		bytes[m.Id] += m.Response.SizeVT()
 	}
-	all := len(h.putMany(t, "k", 5000, strings.Repeat("v", 250)))
+	all := len(h.PutMany(t, "k", 5000, strings.Repeat("v", 250)))
 	readUntilAll := func(acknowledged uint64) {
 		for changes[acknowledged] < all {
-			m, err := s.next()
+			m, err := s.Next()
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -100,29 +51,29 @@ func TestAWatchThatIsNotAcknowledgedStopsAloneOnItsStream(t *testing.T) {
 			changes[m.Id] += len(m.Response.Changes)
 			read := &kvpb.WatchControl{Id: acknowledged, ReadBytes: uint32(bytes[acknowledged])}
 			bytes[acknowledged] = 0
-			s.wire.Send(&kvpb.WatchesRequest{Controls: []*kvpb.WatchControl{read}})
+			s.Wire.Send(&kvpb.WatchesRequest{Controls: []*kvpb.WatchControl{read}})
 		}
 	}
 	readUntilAll(2)
 	if limit := kvpb.WatchWindowBytes + 80<<10; bytes[1] > limit {
 		t.Fatalf("%d bytes were sent without an acknowledgement, want at most %d", bytes[1], limit)
 	}
-	s.wire.Send(&kvpb.WatchesRequest{Controls: []*kvpb.WatchControl{{Id: 1, ReadBytes: uint32(bytes[1])}}})
+	s.Wire.Send(&kvpb.WatchesRequest{Controls: []*kvpb.WatchControl{{Id: 1, ReadBytes: uint32(bytes[1])}}})
 	bytes[1] = 0
 	readUntilAll(1)
 }
 
 func TestASharedStreamEndsAtARepeatedID(t *testing.T) {
-	h := open(t, 1, router.Config{})
+	h := livetest.Open(t, 1, router.Config{})
 	start := &kvpb.WatchControl{Id: 1, Start: &kvpb.WatchRequest{}}
-	w := &watching{t: t, stream: h.openShared(t.Context(), t, start, start)}
-	w.wantEnd(kvpb.Reason_REASON_INVALID_ARGUMENT, "upwards")
-	waittest.Until(t, "the watch has ended", func() bool { return h.metric(t, "miruvor_router_watches") == 0 })
+	w := &livetest.Watch{T: t, Stream: h.OpenShared(t.Context(), t, start, start)}
+	w.WantEnd(kvpb.Reason_REASON_INVALID_ARGUMENT, "upwards")
+	waittest.Until(t, "the watch has ended", func() bool { return h.Metric(t, "miruvor_router_watches") == 0 })
 }
 
 func TestIdleWatchesOfAStreamHaveNoGoroutinesAndEndWithIt(t *testing.T) {
 	const watches = 1000
-	h := open(t, 2, router.Config{MaxWatches: watches})
+	h := livetest.Open(t, 2, router.Config{MaxWatches: watches})
 	var starts []*kvpb.WatchControl
 	for id := range uint64(watches) {
 		starts = append(starts, &kvpb.WatchControl{Id: id + 1, Start: &kvpb.WatchRequest{Key: []byte("k")}})
@@ -130,26 +81,26 @@ func TestIdleWatchesOfAStreamHaveNoGoroutinesAndEndWithIt(t *testing.T) {
 	before := runtime.NumGoroutine()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	s := h.openShared(ctx, t, starts...)
+	s := h.OpenShared(ctx, t, starts...)
 	for range watches {
-		if _, err := s.next(); err != nil {
+		if _, err := s.Next(); err != nil {
 			t.Fatal(err)
 		}
 	}
 	waittest.Until(t, "the goroutines have ended", func() bool { return runtime.NumGoroutine() < before+watches/10 })
 
-	h.put(t, "k", strings.Repeat("v", 100<<10))
-	waittest.Until(t, "unread values are charged", func() bool { return h.charged(t) > 0 })
+	h.Put(t, "k", strings.Repeat("v", 100<<10))
+	waittest.Until(t, "unread values are charged", func() bool { return h.ChargedBytes(t) > 0 })
 	cancel()
 	waittest.Until(t, "nothing is left", func() bool {
 		runtime.GC() // frees what gRPC had queued
-		return h.metric(t, "miruvor_router_watches") == 0 && h.charged(t) == 0
+		return h.Metric(t, "miruvor_router_watches") == 0 && h.ChargedBytes(t) == 0
 	})
 }
 
 func TestTheWatchesOfAClientDoNotWaitForEachOther(t *testing.T) {
-	h := open(t, 2, router.Config{})
-	kv, err := client.Open(t.Context(), h.router.Addr(), client.Options{})
+	h := livetest.Open(t, 2, router.Config{})
+	kv, err := client.Open(t.Context(), h.Router.Addr(), client.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -175,28 +126,28 @@ func TestTheWatchesOfAClientDoNotWaitForEachOther(t *testing.T) {
 	quick, stopQuick := begin()
 	const rounds, keys = 4, 5000 // more than the windows of gRPC
 	for round := range rounds {
-		h.putMany(t, fmt.Sprint(round), keys, strings.Repeat("v", 250))
+		h.PutMany(t, fmt.Sprint(round), keys, strings.Repeat("v", 250))
 		quick(client.EventPut, keys)
 	}
 	stopQuick()
-	waittest.Until(t, "one watch has ended", func() bool { return h.metric(t, "miruvor_router_watches") == 1 })
+	waittest.Until(t, "one watch has ended", func() bool { return h.Metric(t, "miruvor_router_watches") == 1 })
 	slow(client.EventPut, rounds*keys)
 }
 
 func TestAWatchAtItsWindowDoesNotDelayTheRoutersStop(t *testing.T) {
-	h := open(t, 1, router.Config{StopTimeout: time.Hour})
-	s := h.openShared(within(t, 10*time.Second), t, &kvpb.WatchControl{Id: 1, Start: &kvpb.WatchRequest{}})
-	if _, err := s.next(); err != nil {
+	h := livetest.Open(t, 1, router.Config{StopTimeout: time.Hour})
+	s := h.OpenShared(livetest.Within(t, 10*time.Second), t, &kvpb.WatchControl{Id: 1, Start: &kvpb.WatchRequest{}})
+	if _, err := s.Next(); err != nil {
 		t.Fatal(err)
 	}
-	h.put(t, "k", strings.Repeat("v", kvpb.WatchWindowBytes))
-	if _, err := s.next(); err != nil {
+	h.Put(t, "k", strings.Repeat("v", kvpb.WatchWindowBytes))
+	if _, err := s.Next(); err != nil {
 		t.Fatal(err)
 	}
 	var stopped sync.WaitGroup
 	defer stopped.Wait()
-	stopped.Go(func() { h.stop() })
-	if _, err := s.next(); kvpb.DetailOf(err).GetReason() != kvpb.Reason_REASON_SHUTTING_DOWN {
+	stopped.Go(func() { h.Stop() })
+	if _, err := s.Next(); kvpb.DetailOf(err).GetReason() != kvpb.Reason_REASON_SHUTTING_DOWN {
 		t.Errorf("the watch ended with %v", err)
 	}
 }

@@ -1,4 +1,4 @@
-package router_test
+package rest_test
 
 import (
 	"context"
@@ -22,6 +22,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/router"
+	"github.com/miruvor/miruvor/router/routertest/livetest"
 )
 
 // findProgram returns the first of the programs that is installed, or skips the test.
@@ -87,9 +88,9 @@ type site struct {
 	cancelWatch context.CancelFunc
 }
 
-func newSite(t *testing.T, h *fixture) *site {
+func newSite(t *testing.T, h *livetest.Fixture) *site {
 	s := &site{reports: make(chan string, 100)}
-	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: h.router.HTTPAddr()})
+	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: h.Router.HTTPAddr()})
 	proxy.ErrorLog = slog.NewLogLogger(slog.DiscardHandler, slog.LevelError)
 	mux := http.NewServeMux()
 	mux.HandleFunc("/page", func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, watchPage) })
@@ -179,7 +180,7 @@ user_pref("dom.ipc.processPrelaunch.enabled", false);
 func TestFirefoxResumesAfterTheLastChange(t *testing.T) {
 	firefox := findProgram(t, "firefox-esr", "firefox")
 	t.Parallel()
-	h := open(t, 1, router.Config{})
+	h := livetest.Open(t, 1, router.Config{})
 	s := newSite(t, h)
 	profile := t.TempDir()
 	writeFile(t, profile, "user.js", fmt.Sprintf(firefoxPreferences, s.Listener.Addr().(*net.TCPAddr).Port))
@@ -189,11 +190,11 @@ func TestFirefoxResumesAfterTheLastChange(t *testing.T) {
 
 	s.want(t, "reset", "ready")
 	for _, value := range []string{"v1", "v2", "v3"} {
-		h.put(t, "k", value)
+		h.Put(t, "k", value)
 		s.want(t, value)
 	}
 	s.breakWatch()
-	h.put(t, "k", "v4")
+	h.Put(t, "k", "v4")
 	s.want(t, "ready", "v4")
 
 	h.ForgetHistory("k", "v5")
@@ -218,10 +219,10 @@ http {
 func TestAWatchOfManyShardsResumesThroughNginx(t *testing.T) {
 	nginx := findProgram(t, "nginx", "/usr/sbin/nginx")
 	t.Parallel()
-	h := open(t, 1000, router.Config{})
+	h := livetest.Open(t, 1000, router.Config{})
 	dir := t.TempDir()
 	socket := filepath.Join(dir, "s")
-	runProgram(t, exec.Command(nginx, "-p", dir, "-e", "stderr", "-c", writeFile(t, dir, "nginx.conf", fmt.Sprintf(nginxConfig, socket, h.router.HTTPAddr()))))
+	runProgram(t, exec.Command(nginx, "-p", dir, "-e", "stderr", "-c", writeFile(t, dir, "nginx.conf", fmt.Sprintf(nginxConfig, socket, h.Router.HTTPAddr()))))
 	dial := func(context.Context, string, string) (net.Conn, error) { return net.Dial("unix", socket) }
 	waittest.Until(t, "nginx listens", func() bool {
 		conn, err := dial(t.Context(), "", "")
@@ -231,7 +232,7 @@ func TestAWatchOfManyShardsResumesThroughNginx(t *testing.T) {
 
 	first := openEventSource(t, proxied, "http://localhost/v1/watch?prefix=k", "")
 	first.want("ready", "")
-	h.put(t, "k1", "missed")
+	h.Put(t, "k1", "missed")
 	for _, s := range []*eventSource{
 		openEventSource(t, proxied, "http://localhost/v1/watch?prefix=k", first.lastID),
 		openEventSource(t, proxied, "http://localhost/v1/watch?prefix=k&resume_token="+first.lastID, ""),

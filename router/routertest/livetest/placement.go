@@ -1,0 +1,86 @@
+package livetest
+
+import (
+	"context"
+	"slices"
+	"sync"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/router/routertest"
+)
+
+// FixedPolicy is a placement driver whose access policy never changes.
+type FixedPolicy struct {
+	routertest.Placement
+	Policy *pdpb.AccessPolicy
+}
+
+// WatchRoutesAndAccess sends the policy and then the routes.
+func (p FixedPolicy) WatchRoutesAndAccess(ctx context.Context, apply func(*pdpb.RouteUpdate), enforce func(*pdpb.AccessPolicy)) error {
+	enforce(p.Policy)
+	return p.WatchRoutes(ctx, apply)
+}
+
+// EditAccess refuses every edit.
+func (FixedPolicy) EditAccess(context.Context, func(*pdpb.AccessPolicy) error) (uint64, error) {
+	return 0, status.Error(codes.Unimplemented, "the policy is fixed")
+}
+
+// ListingPlacement lists the routers that attach to it.
+type ListingPlacement struct {
+	routertest.Placement
+	Policy *pdpb.AccessPolicy
+
+	mu      sync.Mutex
+	routers []*pdpb.RouterReport
+}
+
+// List adds a router to the list and publishes it.
+func (p *ListingPlacement) List(r *pdpb.RouterReport) {
+	p.mu.Lock()
+	p.routers = append(p.routers, r)
+	p.mu.Unlock()
+	p.Publish()
+}
+
+// AttachRouter lists the router.
+func (p *ListingPlacement) AttachRouter(ctx context.Context, self *pdpb.RouterReport) error {
+	p.List(self)
+	return p.Placement.AttachRouter(ctx, self)
+}
+
+// WatchRoutesAndAccess sends the policy, and the routers with each table of routes.
+func (p *ListingPlacement) WatchRoutesAndAccess(ctx context.Context, apply func(*pdpb.RouteUpdate), enforce func(*pdpb.AccessPolicy)) error {
+	enforce(p.Policy)
+	return p.WatchRoutes(ctx, func(u *pdpb.RouteUpdate) {
+		p.mu.Lock()
+		u.Routers = slices.Clone(p.routers)
+		p.mu.Unlock()
+		apply(u)
+	})
+}
+
+// EditAccess refuses every edit.
+func (p *ListingPlacement) EditAccess(ctx context.Context, edit func(*pdpb.AccessPolicy) error) (uint64, error) {
+	return FixedPolicy{}.EditAccess(ctx, edit)
+}
+
+// ChangingPolicy enforces each policy that is sent to it.
+type ChangingPolicy struct {
+	FixedPolicy
+	Next chan *pdpb.AccessPolicy
+}
+
+// WatchRoutesAndAccess sends the first policy, and each further one until Next is closed.
+func (p ChangingPolicy) WatchRoutesAndAccess(ctx context.Context, apply func(*pdpb.RouteUpdate), enforce func(*pdpb.AccessPolicy)) error {
+	enforce(p.Policy)
+	go func() {
+		for policy := range p.Next {
+			enforce(policy)
+		}
+	}()
+	return p.WatchRoutes(ctx, apply)
+}

@@ -1,0 +1,94 @@
+package livetest
+
+import (
+	"io"
+	"net/http"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/miruvor/miruvor/internal/testutil/redistest"
+	"github.com/miruvor/miruvor/router/client"
+)
+
+// StatusPage returns the status and the body of a page of the metrics listener.
+func StatusPage(t *testing.T, h *Fixture, path string) (int, string) {
+	t.Helper()
+	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
+	resp, err := client.Get("http://" + h.Router.MetricsAddr() + path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	body, err := io.ReadAll(resp.Body)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return resp.StatusCode, string(body)
+}
+
+// Metric returns the value of a metric of the router. The name includes the labels.
+func (h *Fixture) Metric(t *testing.T, name string) float64 {
+	t.Helper()
+	_, body := StatusPage(t, h, "/metrics")
+	_, value, found := strings.Cut(body, "\n"+name+" ")
+	if !found {
+		t.Fatalf("there is no %s", name)
+	}
+	value, _, _ = strings.Cut(value, "\n")
+	f, err := strconv.ParseFloat(value, 64)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return f
+}
+
+// WantServed checks that every frontend still serves other clients.
+func (h *Fixture) WantServed(t *testing.T) {
+	t.Helper()
+	h.Put(t, "k", "v")
+	if status, body := h.HTTP(t, "GET", "/v1/kv/k", ""); status != http.StatusOK || body != "v" {
+		t.Errorf("over HTTP: %d %s", status, body)
+	}
+	c := redistest.Dial(t, h.Router.RedisAddr())
+	defer c.Close()
+	if got := c.Do("get", "k"); got != "$1\r\nv\r\n" {
+		t.Errorf("over Redis: %q", got)
+	}
+}
+
+// ChargedBytes returns the bytes that the router has charged for the requests that it receives or runs.
+func (h *Fixture) ChargedBytes(t *testing.T) int64 {
+	return int64(h.Metric(t, "miruvor_router_grpc_receiving_bytes") + h.Metric(t, "miruvor_router_inflight_bytes"))
+}
+
+// HTTP sends a request to the HTTP listener, and returns the status and the body.
+func (h *Fixture) HTTP(t testing.TB, method, path, body string) (int, string) {
+	t.Helper()
+	r, err := http.NewRequest(method, "http://"+h.Router.HTTPAddr()+path, strings.NewReader(body))
+	if err != nil {
+		t.Fatal(err)
+	}
+	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
+	answer, err := client.Do(r)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer answer.Body.Close()
+	read, err := io.ReadAll(answer.Body)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return answer.StatusCode, string(read)
+}
+
+// Client opens a Go client, which is closed when the test ends.
+func (h *Fixture) Client(t *testing.T, o client.Options) *client.Client {
+	t.Helper()
+	c, err := client.Open(t.Context(), h.Router.Addr(), o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { c.Close() })
+	return c
+}
