@@ -47,9 +47,7 @@ func TestARangeDeletionWithATokenOfAnotherClusterLeavesNoKeys(t *testing.T) {
 // A range deletion resumes at any step on any router, and deletes nothing outside the range.
 func TestDeleteRangeCanBeResumed(t *testing.T) {
 	h := livetest.Open(t, 4, router.Config{})
-	for i := range 3000 {
-		h.Put(t, fmt.Sprintf("k%04d", i), "v")
-	}
+	h.PutMany(t, "k", 3000, "v")
 	h.Put(t, "other", "v")
 	ask := &kvpb.DeleteRangeRequest{Prefix: []byte("k")}
 	total, calls := uint64(0), 0

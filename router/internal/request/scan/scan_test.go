@@ -311,10 +311,8 @@ func TestAPageReadsLittleMoreThanItReturns(t *testing.T) {
 		rows.Add(int64(len(answer.GetScanPage().Records)))
 		return answer, true
 	})
-	for i := range keys {
-		h.Put(t, fmt.Sprintf("spread/%04d", i), "")
-		h.Put(t, fmt.Sprintf("together/{tag}%04d", i), "")
-	}
+	h.PutMany(t, "spread/", keys, "")
+	h.PutMany(t, "together/{tag}", keys, "")
 	for _, test := range []struct {
 		prefix     string
 		limit      int

@@ -97,6 +97,10 @@ func TestTheReadsOfResumedWatchesLeaveRoomForClients(t *testing.T) {
 	if gets.Load() != 512 {
 		t.Errorf("%d gets run at once", gets.Load())
 	}
+	// Another store answers the reads, so that the router's stop does not wait for their deadline.
+	h.Play(nil)
+	h.Lead(1, 2)
+	h.Stores[0].Kill()
 }
 
 func TestAResumedWatchGetsItsValuesFromARouterThatAdmitsFewRequests(t *testing.T) {
