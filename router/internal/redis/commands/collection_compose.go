@@ -35,8 +35,6 @@ type Job interface {
 	// Tx is the transaction. Its methods check no rights.
 	Tx() *optimistic.Tx
 	Caller() *guard.Caller
-	// DryRun reports whether the run only serves to find keys, and so must leave no trace.
-	DryRun() bool
 	// Permit checks the rights for a request of the named command, and returns the error reply or "".
 	Permit(name string, req KeyRequest) string
 	// NoteLimit takes an error reply that a limit has caused (X31). Permit and Do note their own.
@@ -208,9 +206,6 @@ func (k *composer) del(key []byte) error {
 
 // prefetch reads in one step keys that the function has derived.
 func (k *composer) prefetch(keys [][]byte) error {
-	if k.job.DryRun() {
-		return nil
-	}
 	keys = k.db.Keys(keys)
 	if d := k.job.Caller().AuthorizeReads(k.name, keys); d != nil {
 		return commandError(RefusalText(d))

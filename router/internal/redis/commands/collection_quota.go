@@ -40,7 +40,7 @@ func (k *composer) permitConsumer(key []byte, delivery *collection.Op) error {
 // moveTo declares that the function stores in a key only what it removes from another.
 func (k *composer) moveTo(destination []byte) error {
 	k.move = guard.MoveToNewKey
-	if k.job.DryRun() || k.db.Invalid(destination) || !k.job.Caller().AtQuota() {
+	if k.db.Invalid(destination) || !k.job.Caller().AtQuota() {
 		return nil
 	}
 	head, err := k.job.Tx().Do(noWrite(k.db.Key(destination))) // the user needs no right to read it

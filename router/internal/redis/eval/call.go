@@ -134,12 +134,8 @@ func (c *Call) run(j *Job) (err error) {
 	defer scratch.release()
 	c.afterCommit, c.selected = nil, c.database
 	j.script = c.script
-	allowed := c.allowed
-	if j.dryRun {
-		allowed = nil // A check of permissions may leave an audit record.
-	}
 	c.output, err = c.session.evaluator.engine.Run(j.ctx, c.script.Script, script.Request{
-		Keys: c.keys, Args: c.args, Proto: c.proto, Allowed: allowed, Quiet: j.dryRun,
+		Keys: c.keys, Args: c.args, Proto: c.proto, Allowed: c.allowed,
 		Pacer: j.tx, Wide: j.tx.Wide, OnLimit: j.NoteLimit, Owner: j.Caller().Owner(),
 		Call: func(args [][]byte, proto int) ([]byte, error) {
 			w := &scratch.writer
@@ -158,7 +154,7 @@ func (c *Call) run(j *Job) (err error) {
 	if err == nil {
 		err = j.checkLimits()
 	}
-	if err == nil && !j.dryRun {
+	if err == nil {
 		c.script.noteRun(j)
 		c.wrote = j.tx.Wrote()
 		err = j.Hold(len(c.output))

@@ -19,7 +19,7 @@ func (c *Call) callCommand(j *Job, scratch *callScratch, args [][]byte) error {
 	w := &scratch.writer
 	cmd, errText := c.find(args)
 	in, db := Invocation{cmd, args}, c.selected
-	if errText == "" && !j.dryRun {
+	if errText == "" {
 		errText = c.permit(in)
 		j.noteDenial(errText)
 	}
@@ -31,7 +31,7 @@ func (c *Call) callCommand(j *Job, scratch *callScratch, args [][]byte) error {
 		w.Fail(errText)
 	}
 	switch {
-	case j.dryRun, cmd == nil:
+	case cmd == nil:
 	case errText != "":
 		j.activity.countRejected(cmd)
 	default:
@@ -84,16 +84,14 @@ func (c *Call) permit(in Invocation) string {
 // nothing and returns the error reply.
 func (c *Call) execute(j *Job, scratch *callScratch, in Invocation) (refusal string, err error) {
 	w := &scratch.writer
-	switch kind := in.Command.Kind; {
-	case kind == Planned:
+	switch in.Command.Kind {
+	case Planned:
 		return c.executePlanned(j, scratch, in)
-	case kind == Selecting:
+	case Selecting:
 		c.selectDatabase(j, w, in.Args[1])
-	case j.dryRun:
-		return "", c.executeDry(w, in)
-	case kind == Listing:
+	case Listing:
 		return "", c.list(j, w, in)
-	case kind == Publishing:
+	case Publishing:
 		return "", c.publishAfterCommit(j, w, in)
 	default:
 		c.session.conn.Run(w, in)
@@ -175,20 +173,6 @@ func (c *Call) selectDatabase(j *Job, w *wire.Writer, number []byte) {
 	}
 	c.selected = db
 	w.OK()
-}
-
-// executeDry runs a Local, Publishing or Listing command in a dry run. It ends the dry run at a command that
-// would be audited or would scan the stores, and pretends that a message has no receivers.
-func (c *Call) executeDry(w *wire.Writer, in Invocation) error {
-	switch {
-	case in.Command.NeedsAdmin, in.Command.Kind == Listing:
-		return errStopDryRun
-	case in.Command.Kind == Publishing:
-		w.Int(0)
-	default:
-		c.session.conn.Run(w, in)
-	}
-	return nil
 }
 
 // list runs a Listing command. It may see keys of any hash, so the pipeline must allow that first, unless

@@ -76,8 +76,6 @@ type Command struct {
 	Index int
 	// Kind says how a script runs the command.
 	Kind Kind
-	// NeedsAdmin is set if the command is for administrators. Its check is audited, so a dry run stops at it.
-	NeedsAdmin bool
 }
 
 // Kind says how a script runs a command.

@@ -17,7 +17,7 @@
 //	which errors discard a whole job               job_limits.go
 //	which jobs of a pipeline run concurrently      job_order.go; conn_batch_order.go of package resp
 //	the arguments of EVAL; one run of a script     call.go
-//	what a script may call, also in a dry run      call_command.go
+//	what a script may call                         call_command.go
 //	how EXEC runs as a job                         transaction.go
 //	what INFO and MONITOR show of a job            activity.go
 //	which script is evicted; SCRIPT LOAD, FLUSH    cache.go; cache_shared.go

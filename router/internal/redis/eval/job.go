@@ -30,8 +30,7 @@ var jobDone = &kvpb.Response{}
 //  1. The connection creates it with Session.ScriptJob, TransactionJob or CommandJob. Each also returns the
 //     function that will write the reply.
 //  2. The connection places the job in its pipeline (job_order.go), and submits the result of Prepare.
-//  3. The runner may do dry runs, which show it the keys to read ahead. Real runs follow until one commits,
-//     one fails, or the deadline passes.
+//  3. The runner runs the job until a run commits, a run fails, or the deadline passes.
 //  4. The connection calls the reply function.
 //
 // Invariants:
@@ -39,8 +38,6 @@ var jobDone = &kvpb.Response{}
 //   - A run has no effect outside its transaction, and first drops the results of the previous run.
 //   - Whatever must happen exactly once waits for step 4: writing the reply, charging the quotas of rates,
 //     publishing a script's messages, and reporting to INFO and MONITOR.
-//   - A dry run sees a state that may never have existed (C18), so it leaves no trace at all: no log line,
-//     no audit record, no sample of the load, and nothing that the router learns about a script.
 //   - A goroutine of the runner owns the job during step 3. The connection's goroutine owns it before and
 //     after that, so the job needs no lock.
 type Job struct {
@@ -67,10 +64,8 @@ type Job struct {
 
 	// The remaining fields describe the current run, or the last one after the job has ended.
 
-	// dryRun is set if the run only serves to find the keys that the job will read.
-	dryRun bool
-	ctx    context.Context
-	tx     *optimistic.Tx
+	ctx context.Context
+	tx  *optimistic.Tx
 	// script is the script that is running, or that ran last. It is nil before the first one.
 	script *Script
 	// heldBytes is the memory of the replies that the run keeps; see Hold.
@@ -146,7 +141,7 @@ func (j *Job) Prepare(respond func(*kvpb.Response)) *optimistic.Job {
 	s.User, s.Keys = j.user, j.keys
 	config := j.config()
 	s.Deadline = time.Now().Add(max(config.RequestTimeout(), config.RunTime+config.RetryTime))
-	s.Run, s.DryRun = j.run, j.runDry
+	s.Run = j.run
 	s.Held = j.chargedBytes
 	s.Done = func(err error) {
 		j.ctx = nil
@@ -174,25 +169,10 @@ func (j *Job) run(ctx context.Context, tx *optimistic.Tx) error {
 	j.trafficBytes, j.extraRequests = 0, 0
 	j.limits = runLimits{}
 	j.storage.settle()
-	if err := j.body(j); err != nil || j.dryRun {
+	if err := j.body(j); err != nil {
 		return err
 	}
 	return j.storage.reserve(j.Caller(), &j.quotaWait)
-}
-
-// errStopDryRun ends a dry run at a command that would leave a trace. No client sees it.
-var errStopDryRun = errors.New("the command cannot be part of a dry run")
-
-// runDry does a dry run. The next run drops its results like those of any other run.
-func (j *Job) runDry(ctx context.Context, tx *optimistic.Tx) error {
-	if j.Caller().Err() != nil {
-		return errStopDryRun
-	}
-	j.dryRun = true
-	err := j.run(ctx, tx)
-	j.dryRun = false
-	j.trafficBytes, j.extraRequests = 0, 0 // The job may end without another run, and a dry run is not charged.
-	return err
 }
 
 // reply does what must happen once for a job that has ended, and writes its reply.

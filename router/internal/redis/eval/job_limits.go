@@ -91,7 +91,7 @@ func (j *Job) errDiscarded(refusal string) error {
 // checkQuotaAtStart refuses a script with a shebang if the user's quota is full. As in Redis, such a script
 // is checked before it starts instead of at its first write, and the flag allow-oom skips that check.
 func (c *Call) checkQuotaAtStart(j *Job) error {
-	if c.script.Shebang && !c.script.AllowOOM && !c.readOnly && !j.dryRun {
+	if c.script.Shebang && !c.script.AllowOOM && !c.readOnly {
 		if d := j.Caller().AuthorizeGrowth(j.submission.Name, &j.quotaWait); d != nil {
 			return j.errDiscarded(commands.TextOf(d))
 		}

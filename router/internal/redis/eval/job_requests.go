@@ -25,9 +25,6 @@ func (j *Job) Context() context.Context { return j.ctx }
 // Caller returns the user on whose behalf the job runs.
 func (j *Job) Caller() *guard.Caller { return j.session.caller }
 
-// DryRun reports whether the current run only serves to find keys, and so must leave no trace.
-func (j *Job) DryRun() bool { return j.dryRun }
-
 // ChargeRequests counts n more requests towards the user's quota.
 func (j *Job) ChargeRequests(n int) { j.extraRequests += n }
 
@@ -104,9 +101,7 @@ func (j *Job) do(req *commands.KeyRequest) (*kvpb.Response, error) {
 	}
 	j.noteResponse(req, response)
 	j.activity.Lookups.Count(response)
-	if !j.dryRun {
-		j.config().Sample(j.Caller(), req.Key, req.Request, response)
-	}
+	j.config().Sample(j.Caller(), req.Key, req.Request, response)
 	if req.Write {
 		j.trafficBytes += req.Request.SizeVT()
 		j.storage.add(j.Caller(), req, response)
@@ -119,22 +114,11 @@ func (j *Job) Permit(name string, req commands.KeyRequest) string {
 	return j.permit(name, []commands.KeyRequest{req})
 }
 
-// permit is Permit for all requests of a command. A dry run writes nothing, so it needs only the permission
-// to read, whose check leaves no audit record.
+// permit is Permit for all requests of a command.
 func (j *Job) permit(name string, requests []commands.KeyRequest) string {
-	if !j.dryRun {
-		errText := commands.Authorize(j.Caller(), name, requests, j.limits.mayExceedQuota, &j.quotaWait)
-		j.noteDenial(errText)
-		return errText
-	}
-	for i := range requests {
-		for _, key := range requests[i].AppendKeys(nil) {
-			if !j.Caller().MayRead(key) {
-				return "NOPERM " + errStopDryRun.Error()
-			}
-		}
-	}
-	return ""
+	errText := commands.Authorize(j.Caller(), name, requests, j.limits.mayExceedQuota, &j.quotaWait)
+	j.noteDenial(errText)
+	return errText
 }
 
 // list runs a Listing command, and counts its reply towards the user's quota of bytes.

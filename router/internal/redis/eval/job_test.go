@@ -2,7 +2,7 @@ package eval_test
 
 import (
 	"fmt"
-	"log/slog"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -63,31 +63,17 @@ func TestAnExtremeExpiryDoesNotFailTheOtherScriptsOfItsRound(t *testing.T) {
 	}
 }
 
-// In a dry run the derived key counts as absent, so the script takes a branch that no real run takes.
-func TestADryRunLeavesNoTrace(t *testing.T) {
-	const jobs = 20
-	const source = `local v = redis.call('get', 'job' .. redis.call('incr', KEYS[1]))
-		if v then return v end
-		redis.call('publish', 'lost', 'x') redis.call('set', 'lost', 'x') redis.log(redis.LOG_WARNING, 'lost')
-		return redis.call('get', 'secret')`
+// A prediction assumes that each call adds one to the counter, so it finds some of these keys and misses the others.
+func TestEachScriptOfARoundReadsTheKeyThatItDerives(t *testing.T) {
+	const calls = 8
+	const call = "eval return(tonumber(redis.call('get','{t}job:'..redis.call('incrby',KEYS[1],2)))) 1 {t}next"
 	m := resptest.NewStore()
-	for i := range jobs + 1 {
-		m.Data.Put(fmt.Sprint("job", i+1), "found")
+	for id := range 2*calls + 1 {
+		m.Data.Put(fmt.Sprint("{t}job:", id), fmt.Sprint(100+id))
 	}
-	var log strings.Builder
-	s, addr := resptest.Serve(t, m, func(c *resp.Config) { c.Log = slog.New(slog.NewTextHandler(&log, nil)) })
-	c, subscriber := redistest.Dial(t, addr), resptest.SubscribeTo(t, addr, "lost")
-	call := redistest.Encode("eval", source, "1", "next")
-	c.Send(strings.Repeat(call, jobs+1))
-	for range jobs + 1 {
-		if got := resptest.Brief(c.Answer()); got != "found" {
-			t.Fatal(got)
-		}
-	}
-	resptest.Exchange(t, c, "exists lost; get next", fmt.Sprint(":0 ", jobs+1))
-	resptest.ExpectNoPush(t, subscriber)
-	if resptest.Metric(s, "script_scouting_passes_total") == 0 || strings.Contains(log.String(), "lost") {
-		t.Errorf("%d dry runs, and the log has %q", resptest.Metric(s, "script_scouting_passes_total"), log.String())
+	got, _ := resptest.InOneRound(t, m, slices.Repeat([]string{call}, calls)...)
+	if fmt.Sprint(got) != "[:102 :104 :106 :108 :110 :112 :114 :116]" {
+		t.Error(got)
 	}
 }
 

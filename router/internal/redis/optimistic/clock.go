@@ -100,7 +100,7 @@ func needsTime(c *command.Command) bool {
 // ensureShardTime fetches the time of an entry's shard if the entry has an expiry that may come from a speculative
 // read. A real read shows the shard's time, but a cached record does not.
 func (tx *Tx) ensureShardTime(e *entry) error {
-	if !tx.speculative || tx.dryRun.active || e.expiryMs == 0 || e.newExpiry.GetTtlMs() != 0 || tx.clock.shardMs(e.hash) != 0 {
+	if !tx.speculative || e.expiryMs == 0 || e.newExpiry.GetTtlMs() != 0 || tx.clock.shardMs(e.hash) != 0 {
 		return nil
 	}
 	return tx.fetchShardTime(e)

@@ -30,7 +30,7 @@ func usesFieldTTL(c *command.Command) bool {
 // The commit sends each op with the time at which it ran here. So a field's TTL cannot start at the commit, and it must
 // not count by the router's clock.
 func (tx *Tx) ensureShardTimeForFields(e *entry) error {
-	if tx.dryRun.active || tx.clock.shardMs(e.hash) != 0 {
+	if tx.clock.shardMs(e.hash) != 0 {
 		return nil
 	}
 	nowMs := tx.reads[string(e.key)].GetNowMs()

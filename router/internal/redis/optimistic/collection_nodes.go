@@ -1,8 +1,6 @@
 package optimistic
 
 import (
-	"errors"
-
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/collection/tree"
@@ -139,9 +137,6 @@ func (r *nodeReader) Node(number uint64) ([]byte, error) {
 		return data, nil
 	}
 	missing := lookup{key: []byte(id.storedAt), node: number, op: r.op, job: tx.job}
-	if tx.dryRun.defers(missing) {
-		return nil, errDeferred
-	}
 	if err := tx.fetchOne(missing, partition.Of(r.key)); err != nil {
 		return nil, err
 	}
@@ -150,9 +145,6 @@ func (r *nodeReader) Node(number uint64) ([]byte, error) {
 	}
 	return nil, kvpb.Errorf(kvpb.Reason_REASON_FAULT, "the collection %.64q lacks its node %d", r.key, number)
 }
-
-// errDeferred stops an op that needs a node which a dry run or a prediction does not wait for.
-var errDeferred = errors.New("the node is fetched after the dry run")
 
 // addNodes stores fetched nodes. It returns a conflict if they belong to another version of the key than the one that
 // the attempt has read.

@@ -270,7 +270,8 @@ func takeNext(_ context.Context, tx *Tx) error {
 	return errors.Join(err, sends(opOn("c", collection.HSet, key, "done"))(tx))
 }
 
-func TestARoundReadsTheDerivedKeysOfAllJobsInAFewSteps(t *testing.T) {
+// Each job waits for its two keys. A round therefore runs out of time, and postpones its remaining jobs.
+func TestJobsThatWaitForDerivedKeysEachTakeEffectOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const jobs, roundTrip = 50, 10 * time.Millisecond
 		c := newCluster(t)
@@ -286,7 +287,7 @@ func TestARoundReadsTheDerivedKeysOfAllJobsInAFewSteps(t *testing.T) {
 		began, done := time.Now().Add(time.Second), make(chan error, jobs)
 		for range jobs {
 			c.Submit(&Job{
-				Context: t.Context(), Keys: [][]byte{[]byte("a"), []byte("c")}, Run: takeNext, DryRun: takeNext,
+				Context: t.Context(), Keys: [][]byte{[]byte("a"), []byte("c")}, Run: takeNext,
 				Abandoned: func() bool { return false }, Done: func(err error) { done <- err },
 			})
 		}
@@ -297,7 +298,7 @@ func TestARoundReadsTheDerivedKeysOfAllJobsInAFewSteps(t *testing.T) {
 		}
 		steps := int(time.Since(began) / roundTrip)
 		left, finished := valueOf(c.data.Do(opOn("a", collection.LLen))).Int, valueOf(c.data.Do(opOn("c", collection.HLen))).Int
-		if steps > 20 || c.Commits.Load() != 1 || left != 1 || finished != jobs {
+		if steps > 3*jobs || c.Commits.Load() < 2 || left != 1 || finished != jobs {
 			t.Errorf("%d round trips, %d commits, %d IDs left, %d finished", steps, c.Commits.Load(), left, finished)
 		}
 	})

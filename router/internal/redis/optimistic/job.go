@@ -51,10 +51,6 @@ type Job struct {
 	// Run is the function of the job. If it returns an error, its writes are discarded. It must return the errors of
 	// Tx, and the cause of its context, unchanged.
 	Run func(context.Context, *Tx) error
-	// DryRun, if set, is a variant of Run that shows which keys the job will read (C18). In it, keys that the round has
-	// not fetched appear to be absent. It may be cancelled early, must leave no trace outside the Tx, and must use only
-	// keys that the user may read. Run is called later in any case.
-	DryRun func(context.Context, *Tx) error
 	// Call, if set, describes the job as a call of a script. The round can then predict the job's undeclared keys from
 	// another call of that script (C25).
 	Call Call

@@ -134,12 +134,7 @@ const (
 const (
 	// maxPredictions bounds the predictions of one attempt. Each is for a different script.
 	maxPredictions = 8
-	// maxDryRuns bounds the dry runs of one attempt.
-	maxDryRuns = 3
-	// minDryRunJobs is how many jobs must remain in a round for a dry run to start. A dry run also ends after that
-	// many jobs in a row have missed nothing.
-	minDryRunJobs = 4
-	// maxPrefetchedReads bounds the keys and nodes that one prediction or dry run reads.
+	// maxPrefetchedReads bounds the keys that one prediction reads.
 	maxPrefetchedReads = 1024
 	// maxRequestedVersions bounds the versions that a commit returns for the cache, so that the shard can keep the
 	// commit's result for retries (T4).

@@ -60,7 +60,7 @@ func (p *pageReader) open(tx *Tx, key []byte) bool {
 // keys.
 func (p *pageReader) shouldUse(tx *Tx, key []byte) bool {
 	many := tx.wide || len(tx.undo) >= min(pagesAfterKeys, tx.runner.config.WideAfterKeys/2)
-	return many && !tx.dryRun.active && p.open(tx, key)
+	return many && p.open(tx, key)
 }
 
 // replacePrefetch reports whether the keys of a command should come from pages instead of a prefetch. Many keys are

@@ -1,6 +1,7 @@
 package optimistic
 
 import (
+	"errors"
 	"slices"
 	"time"
 
@@ -19,28 +20,26 @@ type Call interface {
 	MayRead(key []byte) bool
 }
 
-// predict prefetches what the waiting jobs will probably miss, judging by the example job, which has just run. It
-// considers only calls of the same script by the same user, and each script once per attempt. It reports whether it
-// found anything to read.
-func (tx *Tx) predict(example *Job, waiting []*Job) bool {
+// predict prefetches what the waiting jobs will probably miss, judging by the example job, which has just had to wait
+// for a read. It considers only calls of the same script by the same user, and each script once per attempt.
+func (tx *Tx) predict(example *Job, waiting []*Job) {
 	if example.Call == nil || tx.confined || len(tx.predicted) == maxPredictions || slices.Contains(tx.predicted, example.Call.Function()) {
-		return false
+		return
 	}
 	tx.predicted = append(tx.predicted, example.Call.Function())
 	calls := slices.DeleteFunc(slices.Clone(waiting), func(j *Job) bool {
 		return j.Call == nil || j.Call.Function() != example.Call.Function() || j.User != example.User
 	})
 	if len(calls) == 0 {
-		return false
+		return
 	}
 	p := &prediction{tx: tx, calls: calls}
 	predictedNodes := tx.example.Predict(example.arguments(), p, time.Now().Add(slowRead))
 	if !predictedNodes && len(p.records.unsent) == 0 {
-		return false
+		return
 	}
 	tx.runner.Predictions.Add(1)
 	tx.fetchBestEffort(&p.records)
-	return true
 }
 
 func (j *Job) arguments() readahead.Arguments {
@@ -88,6 +87,9 @@ type bestEffortNodes struct {
 	fetched bool
 }
 
+// errNodeNotFetched stops an op of a prediction that needs a node which its one fetch has not returned.
+var errNodeNotFetched = errors.New("the prediction has not fetched the node")
+
 func (n *bestEffortNodes) Node(number uint64) ([]byte, error) {
 	id := nodeID{n.tree, number}
 	if !n.fetched && n.tx.findNode(id) == nil {
@@ -97,5 +99,5 @@ func (n *bestEffortNodes) Node(number uint64) ([]byte, error) {
 	if data := n.tx.findNode(id); data != nil {
 		return data, nil
 	}
-	return nil, errDeferred
+	return nil, errNodeNotFetched
 }

@@ -41,7 +41,7 @@ func (c *cluster) runCalls(call func(n int) testCall, run func(tx *Tx, n int) er
 	for n := range predictedJobs {
 		runJob := func(_ context.Context, tx *Tx) error { return run(tx, n) }
 		c.Submit(&Job{
-			Context: c.t.Context(), Keys: [][]byte{[]byte("a")}, Call: call(n), Run: runJob, DryRun: runJob,
+			Context: c.t.Context(), Keys: [][]byte{[]byte("a")}, Call: call(n), Run: runJob,
 			Abandoned: func() bool { return false }, Done: func(err error) { done <- err },
 		})
 	}
@@ -79,9 +79,9 @@ func newClusterWithRecords(t *testing.T, id func(n int) string) *cluster {
 
 func (c *cluster) expectReadInFewSteps(steps, keys int) {
 	c.t.Helper()
-	if steps > fewSteps || len(c.reads) != keys || c.Predictions.Load() != 1 || c.DryRuns.Load() != 0 {
-		c.t.Errorf("%d round trips, %d reads of keys, %d predictions and %d dry runs; want at most %d, %d, 1 and 0",
-			steps, len(c.reads), c.Predictions.Load(), c.DryRuns.Load(), fewSteps, keys)
+	if steps > fewSteps || len(c.reads) != keys || c.Predictions.Load() != 1 {
+		c.t.Errorf("%d round trips, %d reads of keys and %d predictions; want at most %d, %d and 1",
+			steps, len(c.reads), c.Predictions.Load(), fewSteps, keys)
 	}
 }
 
@@ -197,14 +197,15 @@ func TestAPredictedReadThatFailsFailsNoJob(t *testing.T) {
 	})
 }
 
-func TestADryRunFindsWhatThePredictionHasMissed(t *testing.T) {
+// No separator marks the ID in the second key, so only the first key of each job is predicted.
+func TestAJobWaitsOnlyForTheKeyThatThePredictionHasMissed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newClusterWithRecords(t, idOf)
 		steps := c.runCalls(withID, func(tx *Tx, n int) error {
 			return errors.Join(expectRecord(tx, idOf(n)), sends(getRequest([]byte("c"+idOf(n))))(tx))
 		})
-		if steps > fewSteps || c.Predictions.Load() != 1 || c.DryRuns.Load() != 1 {
-			t.Errorf("%d round trips, %d predictions and %d dry runs", steps, c.Predictions.Load(), c.DryRuns.Load())
+		if steps > predictedJobs+fewSteps || len(c.reads) != 2*predictedJobs+2 || c.Predictions.Load() != 1 {
+			t.Errorf("%d round trips, %d reads of keys and %d predictions", steps, len(c.reads), c.Predictions.Load())
 		}
 	})
 }

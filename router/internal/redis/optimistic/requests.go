@@ -2,7 +2,6 @@ package optimistic
 
 import (
 	"cmp"
-	"errors"
 	"iter"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -20,14 +19,6 @@ import (
 //     limits.
 //   - Only a get that omits the value is sure to count the key's TTL by the shard's time.
 func (tx *Tx) Do(r *kvpb.Request) (*kvpb.Response, error) {
-	response, err := tx.do(r)
-	if errors.Is(err, errDeferred) {
-		return replyAsIfAbsent(r)
-	}
-	return response, err
-}
-
-func (tx *Tx) do(r *kvpb.Request) (*kvpb.Response, error) {
 	if get := r.GetGet(); get != nil {
 		return tx.get(get)
 	}

@@ -220,8 +220,10 @@ func (r *round) runJobs(tx *Tx) error {
 		if len(r.jobs) > 0 && (j.alone || r.jobs[0].alone || r.jobs[0].uncontested && !j.uncontested) {
 			break
 		}
-		if tx.waits > waits && !j.alone {
-			began = began.Add(tx.prefetchForLaterJobs(last, rest))
+		if last != nil && tx.waits > waits && !j.alone {
+			predictionBegan := time.Now()
+			tx.predict(last, rest)
+			began = began.Add(time.Since(predictionBegan)) // A prediction does not count toward the round's time.
 		}
 		waits, last = tx.waits, nil
 		tx.limit = tx.limitAfter(len(r.jobs))

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"time"
-
-	"github.com/miruvor/miruvor/router/internal/redis/scheduler"
 )
 
 // suspended is the error that aborts a run which waits for a slow read while run slots are scarce. The job then waits
@@ -38,7 +36,7 @@ func (tx *Tx) runOnce(j *Job) error {
 	}
 	ctx, cancel := context.WithCancelCause(j.Context)
 	validation := time.AfterFunc(validateEvery, func() { tx.validateDuring(ctx, cancel) })
-	err := tx.runner.runPaced(ctx, tx, j, j.run)
+	err := tx.runner.runPaced(ctx, tx, j)
 	validation.Stop()
 	tx.mu.Lock()
 	defer tx.mu.Unlock()
@@ -47,20 +45,16 @@ func (tx *Tx) runOnce(j *Job) error {
 	return err
 }
 
-// runPaced waits for a run slot of the scheduler and calls one of the job's functions in it. It returns errLate if no
-// slot becomes free in time. The time of a dry run is not charged.
-func (r *Runner) runPaced(ctx context.Context, tx *Tx, j *Job, run func(context.Context, *Tx) error) (err error) {
-	var payer scheduler.Payer
-	if !tx.dryRun.active {
-		payer = j.Payer
-	}
-	pacer, ok := r.scheduler.Start(j.user, payer, ctx.Done(), tx.lastStart)
+// runPaced waits for a run slot of the scheduler and calls the job's function in it. It returns errLate if no slot
+// becomes free in time.
+func (r *Runner) runPaced(ctx context.Context, tx *Tx, j *Job) (err error) {
+	pacer, ok := r.scheduler.Start(j.user, j.Payer, ctx.Done(), tx.lastStart)
 	if !ok {
 		return errLate
 	}
 	tx.pacer = pacer
 	defer func() { tx.pacer.End(err) }()
-	return run(ctx, tx)
+	return j.run(ctx, tx)
 }
 
 // Pace must be called by a job after about every tenth of a millisecond of computing (X27). It may wait for the job's

@@ -61,8 +61,6 @@ type Runner struct {
 	Conflicts atomic.Int64
 	// Predictions counts the predictions that have found something to read.
 	Predictions atomic.Int64
-	// DryRuns counts the dry runs that have found something to read.
-	DryRuns atomic.Int64
 
 	config Config
 	// scheduler admits jobs and shares the CPU between their runs.
@@ -163,7 +161,7 @@ var errLocated = errors.New("the job has shown its first key")
 func (r *Runner) locate(j *Job) {
 	tx := &Tx{tables: &tables{}, lastStart: j.lastStart()}
 	ctx, cancel := context.WithDeadlineCause(j.Context, tx.lastStart, errLate)
-	err := r.runPaced(ctx, tx, j, j.run)
+	err := r.runPaced(ctx, tx, j)
 	cancel()
 	if errors.Is(err, errLate) {
 		err = j.errOverdue()

@@ -60,8 +60,6 @@ type Tx struct {
 	accepted changes
 	// nodes holds the tree nodes of collections that this attempt has fetched or changed.
 	nodes nodes
-	// dryRun is the state of this attempt's dry runs.
-	dryRun dryRun
 	// pages holds the key ranges that this attempt has read by scans.
 	pages pageReader
 	// predicted holds the Call.Function of each script for which this attempt has tried a prediction.
@@ -225,9 +223,6 @@ func (tx *Tx) lookUp(key []byte) (e entry, used bool, err error) {
 	if !used {
 		e = entry{key: key, hash: partition.Of(key)}
 	}
-	if tx.dryRun.active {
-		return e, used, nil
-	}
 	if tx.confined {
 		return e, used, tx.checkConfined(key, e.hash)
 	}
@@ -255,9 +250,6 @@ func (tx *Tx) load(key []byte) (entry, error) {
 		return e, err
 	}
 	if tx.reads[string(key)].GetResponse == nil && !tx.speculate(tx.job, key) {
-		if tx.dryRun.defers(lookup{key: key, job: tx.job}) {
-			return e, tx.store(e)
-		}
 		if err := tx.fetchOne(lookup{key: key, job: tx.job}, e.hash); err != nil {
 			return entry{}, err
 		}

@@ -22,10 +22,6 @@ func (tx *Tx) begin(j *Job) {
 	tx.ttlFromRead = false
 	tx.validated = 0
 	tx.example.Reset()
-	tx.clearUndo()
-}
-
-func (tx *Tx) clearUndo() {
 	clear(tx.undo)
 	clear(tx.nodes.undo)
 }
@@ -75,7 +71,6 @@ func (tx *Tx) reset() {
 	tx.accepted = changes{}
 	tx.renames = nil
 	tx.nodes = nodes{}
-	tx.dryRun = dryRun{}
 	tx.pages = pageReader{}
 	tx.wide = false
 	tx.predicted = nil

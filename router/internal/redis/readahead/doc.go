@@ -2,14 +2,16 @@
 //
 // A script runs in the router and its keys are in the stores, so every key that the router lacks costs a
 // round trip. Package optimistic runs jobs, such as scripts, in groups called rounds, and the whole round waits
-// for that read. Five mechanisms avoid the wait:
+// for that read. Four mechanisms avoid the wait:
 //
 //	mechanism          supplies                                    applies               here
 //	declared keys      the keys in KEYS, before the round runs     everywhere            -
 //	prediction         keys that contain the IDs of waiting calls  everywhere            Example
-//	dry run            keys that waiting calls ask for when tried  everywhere            -
 //	speculative read   a cached record, in place of a read         one-shard namespaces  Cache
 //	pages              the neighbours of a job's many keys         one-shard namespaces  Pages
+//
+// The gain of each mechanism is stated beside its code. It is the CPU time of the router and the stores, in pairs
+// of runs with and without that one mechanism, on two virtual cores of an Intel Xeon.
 //
 // This package holds the heuristics and data structures that need no transaction. It sends no request and
 // must not import package optimistic, which does the reading.

@@ -22,8 +22,8 @@ import (
 //  2. It looks for those IDs in the keys, fields and members that the example call has missed.
 //  3. It substitutes the IDs of each waiting call, and has the round read all results in one round trip.
 //
-// That costs far less than a dry run of the waiting calls, which remains for all other cases. With 64 plain
-// BullMQ jobs at once, a job takes about one round trip for reads.
+// A call waits for each key that no prediction has found. Without predictions, BullMQ outside a namespace takes
+// 34 % more CPU with 64 jobs at once (medians of five pairs).
 type Example struct {
 	misses  []miss
 	sources []idSource

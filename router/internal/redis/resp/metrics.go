@@ -28,7 +28,8 @@ func (s *Server) Register(r prometheus.Registerer) {
 		counter("script_commits", "Commits of scripts. Scripts that wait for the same tag share one.", s.runner.Commits.Load),
 		counter("script_conflicts", "Commits of scripts that failed because another write came first.", s.runner.Conflicts.Load),
 		counter("script_predictions", "Times that the undeclared keys of waiting scripts were derived from an earlier call, and read in one step.", s.runner.Predictions.Load),
-		counter("script_scouting_passes", "Trial runs of waiting scripts that found undeclared keys, which were then read in one step.", s.runner.DryRuns.Load),
+		// A released metric must keep its name, because dashboards may query it.
+		counter("script_scouting_passes", "Deprecated: always 0. Use miruvor_router_redis_script_predictions_total.", func() int64 { return 0 }),
 		gauge("blocked_clients", "Clients that wait in a blocking command.", s.waits.blocked.Load),
 		gauge("blocking_keys", "Keys for which clients wait in a blocking command.", s.waits.countKeys),
 		counter("empty_tries", "Times that a blocked client was woken and found nothing.", s.waits.emptyTries.Load),

@@ -85,7 +85,7 @@ func newTable() table {
 
 func (t *table) addRows(cmd *command) {
 	cmd.index = len(t.rows)
-	cmd.inJob = eval.Command{Row: &cmd.Row, Index: cmd.index, Kind: cmd.kindInScript(), NeedsAdmin: cmd.needs.admin}
+	cmd.inJob = eval.Command{Row: &cmd.Row, Index: cmd.index, Kind: cmd.kindInScript()}
 	t.rows = append(t.rows, cmd)
 	for i := range cmd.subs {
 		t.addRows(&cmd.subs[i])

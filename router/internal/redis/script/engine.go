@@ -49,8 +49,6 @@ type Request struct {
 	// OnLimit, if set, gets each Lua error that a limit on depth raises, even if the script catches it.
 	// Redis's limits are higher.
 	OnLimit func(errText string)
-	// Quiet makes redis.log write nothing.
-	Quiet bool
 	// Pacer may be nil.
 	Pacer Pacer
 	// Owner is the user, or "" if there are no users.

@@ -129,7 +129,7 @@ func redisLog(c call) int {
 	c.insist(ok, "First argument must be a number (log level).")
 	c.insist(n >= 0 && n < float64(len(levels)), "Invalid debug level.")
 	logger, level := c.engine.cfg.Log, levels[int(n)]
-	if c.req.Quiet || !logger.Enabled(c.ctx, level) || !c.engine.logRate.Allow() {
+	if !logger.Enabled(c.ctx, level) || !c.engine.logRate.Allow() {
 		return 0
 	}
 	var line []byte
