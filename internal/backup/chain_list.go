@@ -23,7 +23,7 @@ const (
 )
 
 // errListAll says that a partial listing has found no readable delta, so the caller must list the whole epoch.
-var errListAll = errors.New("the term must be listed whole")
+var errListAll = errors.New("the epoch must be listed whole")
 
 // epochFiles has the numbers of the deltas and bases in one epoch's directory, in ascending order.
 type epochFiles struct {

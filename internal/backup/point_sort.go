@@ -169,7 +169,7 @@ func writeFrame(to *bulk.Spool, body []byte) error {
 	return err
 }
 
-// readFrame reads what writeFrame has written.
+// readFrame reads a varint length, and returns that many bytes. It returns io.EOF after the last frame.
 func readFrame(from *bufio.Reader) ([]byte, error) {
 	size, err := binary.ReadUvarint(from)
 	if err != nil {

@@ -170,7 +170,7 @@ const (
 	batchBytes   = 1 << 20
 	// batchesInflight bounds the batches that run concurrently.
 	batchesInflight = 8
-	// hashGroups is the number of ranges of hashes, for each of which a batcher fills a batch.
+	// hashGroups is the number of ranges of hashes. A batcher fills one batch per range, so that a batch touches few shards.
 	hashGroups = 16
 )
 

@@ -25,7 +25,8 @@ import (
 //
 // A sync is put off briefly while further writes that will need one are in a log. That saves syncs, and the
 // clients' next requests then share messages and entries: with 64 and 256 callers, a put takes 0.88 and 0.93
-// of the CPU (medians of seven pairs). A lone write never waits.
+// of the CPU on an AMD EPYC, and 0.96 and 0.99 on a slower Intel Xeon (medians of seven and of nine pairs). A lone
+// write never waits.
 type responseSyncer struct {
 	store *Store
 	held  mailbox[heldResponse] // bounded by the store's unanswered requests

@@ -37,6 +37,7 @@ const (
 	maxScriptBytes = 32 << 20
 	// cacheEntryBytes is roughly what a cached script takes in addition to its source and its compiled code.
 	cacheEntryBytes = 256
-	// maxFlushTime is when a SCRIPT FLUSH counts as finished if the router that began it has died.
+	// maxFlushTime bounds how long a router fetches no scripts from other routers after a SCRIPT FLUSH has begun. It
+	// matters only if the end of the flush never arrives, for example because the router that began it has died.
 	maxFlushTime = 5 * time.Second
 )

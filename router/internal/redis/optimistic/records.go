@@ -21,7 +21,8 @@ type records struct {
 	// changedBy classifies the ops with which the command has changed collections.
 	changedBy changedBy
 
-	// needsTime is true if the command's result can depend on the TTL of a key.
+	// needsTime is true if the command's result can depend on the TTL of a key. Get then makes sure that the shard's
+	// time is known, which a cached record does not show.
 	needsTime bool
 	// usesFieldTTL is true if the command sets or reads the TTL of a field of a hash.
 	usesFieldTTL bool
