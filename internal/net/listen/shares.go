@@ -104,6 +104,13 @@ func (t *Slot) Shares() *Shares { return t.shares }
 // Claimed reports whether the connection counts for a tenant, or for the routers.
 func (t *Slot) Claimed() bool { return t.claimed.Load() }
 
+// Released reports whether the connection has been closed or evicted.
+func (t *Slot) Released() bool {
+	t.shares.mu.Lock()
+	defer t.shares.mu.Unlock()
+	return t.released
+}
+
 // Claim counts the connection for a tenant. If the tenant has its share already, the slot is left
 // unclaimed, and held says how many connections the tenant has. A tenant keeps a slot that it has.
 func (t *Slot) Claim(tenant Tenant) (held int, ok bool) {

@@ -24,6 +24,7 @@ func TestEndToEndAProtectedClusterIsCheckedAndItsStoresStopInTurn(t *testing.T) 
 		s.spec.Args = append(s.spec.Args, fmt.Sprint("--label=zone=z", i), "--memory=512MiB")
 	}
 	c.startAll()
+	c.expect("kv put k v", 0, "") // The follower gives up if its first login is slow.
 	c.newFollower("@backup").start()
 
 	// These cannot pass on one machine. The command itself waits for the others.

@@ -46,6 +46,10 @@ func (c *Caller) claim(slot *listen.Slot, v *view, administers bool) *kvpb.Error
 		return nil
 	}
 	c.claimed.Store(nil)
+	if slot.Released() {
+		// The client has left, for example while its password was hashed. That is no refusal to audit.
+		return kvpb.Detail(kvpb.Reason_REASON_BUSY, "the connection is closed: connect again")
+	}
 	port := slot.Shares()
 	d := kvpb.Detail(kvpb.Reason_REASON_BUSY, "%s has its share of this port, %d of %d connections, and the rest is for other namespaces and administrators: "+
 		"close some, or raise the router's %s", owner, held, port.Max, port.Flag)
