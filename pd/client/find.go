@@ -32,12 +32,12 @@ func Find(ctx context.Context, endpoints []string, o Options) (*Client, error) {
 	if len(found.Pds) == 0 {
 		return nil, errors.New("no placement driver is known yet: is one running, and does it have a quorum?")
 	}
-	if o.Secret != "" {
-		o.CallTimeout = cmp.Or(o.CallTimeout, loginTimeout)
-	}
 	c, err := Open(append([]string{found.addr}, found.Pds...), o)
 	if err != nil {
 		return nil, err
+	}
+	if o.Secret != "" {
+		c.options.CallTimeout = cmp.Or(o.CallTimeout, loginTimeout) // the wait for a connection stays short
 	}
 	if found.isRouter {
 		c.router = found.addr

@@ -20,7 +20,7 @@ type Payer interface {
 type Pacer struct {
 	scheduler *Scheduler
 	user      *User
-	// payer is nil if the run is free of charge.
+	// payer is charged for the time of the run. It may be nil.
 	payer Payer
 	// done is closed when the run is cancelled.
 	done <-chan struct{}
