@@ -18,7 +18,7 @@ CGO_PACKAGES := /kvnode/rocks|/kvnode/cmd/
 NO_RACE := /internal/archtest|/router/internal/redis/hyperloglog|/shard/collection|/tools/lab/simulator/sim
 RACE = $(shell $(GO) list ./internal/... ./shard/... ./kvnode/... ./router/... ./pd/... ./tools/... | grep -vE '$(NO_RACE)')
 # What `make race-short` leaves out as well. router/simtest runs the Redis server under the race detector.
-SLOW_RACE := /miruvor/(pd|shard|tools|internal/(backup|bulk|importer))(/|$$)|/kvnode/(rocks|cmd)|/router(/internal/redis/(commands|eval|resp|script)|/cmd/.*)?$$
+SLOW_RACE := /miruvor/(pd|shard|tools|internal/(backup|bulk|importer))(/|$$)|/kvnode/(rocks|cmd)|/router(/internal/(api/.*|redis/(commands|eval|resp|script)|request/(scan|watch)|tenant/load)|/cmd/.*)?$$
 
 # The RocksDB to build with: the system's if empty, else a directory with include/ and lib/,
 # or a version that micromamba fetches from conda-forge.
@@ -58,6 +58,8 @@ UPGRADES ?= TwoReleases
 # Many tests wait for timers and disks, so more packages run at once than there are cores.
 TEST_PACKAGES_AT_ONCE ?= $(shell echo $$(($$(nproc) + 2)))
 PKG      ?= ./...
+# SHORT=-short leaves the longest tests out of `make e2e` and the tests of RocksDB.
+SHORT    ?=
 SEEDS    ?= 200
 # Seeds within which a planted bug must be found.
 MUTANT_SEEDS ?= 600
@@ -71,7 +73,7 @@ CHAOS_MUTANTS ?= same-name-after-log-loss,log-tail-not-kept,refused-though-in-lo
 # E2E_FULL=1 loads all words, E2E_ROUNDS=200 injects 200 faults instead of 10.
 E2E_TIMEOUT ?= 45m
 E2E_PACKAGES = $(shell grep -rl --include='*_test.go' '^func TestEndToEnd' ./tools | xargs dirname | sort -u)
-RUN_E2E = env GRPCURL="$(GRPCURL)" $(GOTEST) -count=1 -p 2 -parallel 4 -timeout $(E2E_TIMEOUT) -run 'EndToEnd' $(E2E_PACKAGES)
+RUN_E2E = env GRPCURL="$(GRPCURL)" $(GOTEST) $(SHORT) -count=1 -p 2 -parallel 4 -timeout $(E2E_TIMEOUT) -run 'EndToEnd' $(E2E_PACKAGES)
 RUN_RESTARTS = $(GO) test -count=1 -v -timeout $(E2E_TIMEOUT) -run FilledStoresKeepEveryKey ./tools/lab/e2e
 # The miruload command that `make bench` runs (docs/internals/benchmarks.md), and further flags for it.
 STUDY       ?= bench
@@ -213,13 +215,13 @@ retest-tools: $(GOTESTSUM) ## Build what scripts/retest needs to judge failed te
 	$(GO) build -o $(TOOLS)/ ./tools/lab/ci/testgate
 
 ##@ Test
-.PHONY: test test-rocksdb test-newest-rocksdb race race-short sanitize fuzz e2e console-test sdk-test sdk-faults sdk-bench scenarios memory-limit grow queue-faults queue-backlog applications ssh-test two-releases two-releases-short dist-test endurance endurance-short dist-restarts dist-e2e word-list package-test chart-test
+.PHONY: test test-rocksdb test-newest-rocksdb race race-short sanitize fuzz e2e e2e-short console-test sdk-test sdk-faults sdk-bench scenarios memory-limit grow queue-faults queue-backlog applications ssh-test two-releases two-releases-short dist-test endurance endurance-short dist-restarts dist-e2e word-list package-test chart-test
 
 test: deps ## Run all tests of the module.
 	$(WITH_ROCKSDB) $(GOTEST) -p $(TEST_PACKAGES_AT_ONCE) ./...
 
 test-rocksdb: deps ## Run only the tests that use RocksDB; ROCKSDB selects another than the system's.
-	$(WITH_ROCKSDB) $(GOTEST) ./kvnode/rocks/... ./kvnode/cmd/...
+	$(WITH_ROCKSDB) $(GOTEST) $(SHORT) ./kvnode/rocks/... ./kvnode/cmd/...
 
 test-newest-rocksdb: deps ## The same with the newest supported RocksDB, and move data between the two; skipped without micromamba.
 	@set -e; if [ -n '$(NEWEST_IF_AVAILABLE)' ]; then \
@@ -242,6 +244,9 @@ fuzz: deps ## Run each fuzz target of PKG (./...) for FUZZTIME (100000x) inputs.
 
 e2e: build $(GRPCURL) ## Run the end-to-end tests against the built binaries.
 	MIRUVOR_BIN="$(CURDIR)/bin" $(RUN_E2E)
+
+e2e-short: SHORT = -short
+e2e-short: e2e ## The same without the longest; CI runs this.
 
 console-test: build ## Test the console and GET /v1/watch in headless Chromium; skipped without it.
 	MIRUVOR_BIN="$(CURDIR)/bin" scripts/console test
@@ -415,7 +420,7 @@ bad-disks: dist build ## Harm each kind of file and the disk of one of the tarba
 ##@ Release
 .PHONY: release-check release-status
 
-RELEASE_STEPS := dist-restarts dist-e2e race soak router-seeds model-large mutants scenarios chaos chaos-mutants \
+RELEASE_STEPS := dist-restarts dist-e2e race sanitize test-newest-rocksdb soak router-seeds model-large mutants scenarios chaos chaos-mutants \
 	split-faults link-faults bank backup-faults queues queue-backlog pipelines power-cuts disk-faults bad-disks \
 	sdk-faults applications ssh-test two-releases endurance
 

@@ -27,6 +27,7 @@ const sequentialWriters = 2
 // shard splits during the first, and a store is killed during the second. Each is of one moment.
 // Then cuts without a break must let a split and a move end.
 func TestEndToEndABackupUnderLoadIsOfOneMoment(t *testing.T) {
+	skipIfShort(t)
 	t.Parallel()
 	from, to := startCluster(t, 3, 4, "--max-replicas=16"), startCluster(t, 1, 3, fewReplicas)
 	from.writeBallast()

@@ -14,6 +14,7 @@ import (
 // logs, without snapshots, and apply about as many bytes as it missed. The bytes that it receives have
 // no such bound: a leader repeats an append until it is acknowledged, so a slow store gets several copies.
 func TestEndToEndALostLogCatchesUpWithoutSnapshots(t *testing.T) {
+	skipIfShort(t)
 	t.Parallel()
 	c := startCluster(t, 3, 64)
 	before, missed := smallInput(t, 20_000), smallInput(t, 4_000)

@@ -39,6 +39,7 @@ type tlsCluster struct {
 // A certificate that is about to expire is reported and renewed, then the authority is rotated.
 // No request may fail, on old connections or new ones.
 func TestEndToEndCertificatesAreReplacedUnderLoad(t *testing.T) {
+	skipIfShort(t)
 	c := startWithExpiringCertificate(t)
 	c.checkMetric("miruvor_tls_issues 1")
 	c.checkInternalPorts(c.node, true)

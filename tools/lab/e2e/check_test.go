@@ -17,6 +17,7 @@ import (
 
 // One cluster serves both parts, because a start costs more than they do.
 func TestEndToEndAProtectedClusterIsCheckedAndItsStoresStopInTurn(t *testing.T) {
+	skipIfShort(t)
 	c, _ := planProtectedStores(t, tlstest.NewAuthority(t), 3)
 	c.pd.spec.Args = append(c.pd.spec.Args, "--memory=128MiB")
 	c.router.spec.Args = append(c.router.spec.Args, "--memory=256MiB")

@@ -52,6 +52,14 @@ func built(t *testing.T, name string) string {
 	return filepath.Join(dir, name)
 }
 
+// skipIfShort leaves a test to make e2e. CI runs make e2e-short, which has no time for it.
+func skipIfShort(t *testing.T) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("too long for -short: make e2e runs it")
+	}
+}
+
 // startCluster starts a cluster and waits until it is healthy.
 func startCluster(t *testing.T, stores, shards int, storeFlags ...string) *cluster {
 	t.Helper()

@@ -16,6 +16,7 @@ import (
 // All processes are killed during a load and restart, the placement driver last. No data is
 // lost and the load completes.
 func TestEndToEndEveryProcessDiesAndThePlacementDriverComesBackLast(t *testing.T) {
+	skipIfShort(t)
 	t.Parallel()
 	c := startCluster(t, 3, 16)
 	input := smallInput(t, 5_000)
@@ -105,6 +106,7 @@ func (p *process) ready() error {
 // Each store in turn loses its Raft log, as in a machine crash, and rejoins with new replica
 // IDs. No data is lost.
 func TestEndToEndEachStoreInTurnLosesItsLog(t *testing.T) {
+	skipIfShort(t)
 	t.Parallel()
 	c := startCluster(t, 3, 16)
 	input := smallInput(t, 5_000)

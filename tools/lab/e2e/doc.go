@@ -8,6 +8,8 @@
 //	records_test.go  input: Debian's largest word list, and long keys
 //	proxy_test.go    a proxy that keeps breaking connections
 //
+// A test that takes over about 15 s of CPU calls skipIfShort, unless nothing shorter covers its feature.
+//
 // Each test cleans up its own processes and directories. make e2e builds the binaries
 // and runs the tests, which read these variables:
 //

@@ -16,6 +16,7 @@ import (
 // The steps of docs/operations/enable-tls.md, after the mistake that it warns of, and with a
 // placement driver that is down at first.
 func TestEndToEndAPlainClusterMovesToTLS(t *testing.T) {
+	skipIfShort(t)
 	plain, drivers := planDrivers(t)
 	ca := tlstest.NewAuthority(t)
 	c := console{plain, string(ca.Dir)}

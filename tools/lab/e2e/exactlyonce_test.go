@@ -26,6 +26,7 @@ const (
 // crashes and broken connections. No call may fail, each must return a distinct sum, and every
 // counter must end at the exact total.
 func TestEndToEndIncrementsOfASessionCountOnce(t *testing.T) {
+	skipIfShort(t)
 	t.Parallel()
 	c := startCluster(t, 3, 16)
 	second := c.secondRouter()

@@ -18,6 +18,7 @@ import (
 // programs of testdata/libraries, each over two routers. They run on Redis too, so
 // that a mistake in a program is not taken for one of the cluster.
 func TestEndToEndRedisLibrariesRunUnchanged(t *testing.T) {
+	skipIfShort(t)
 	t.Parallel()
 	c := startCluster(t, 3, 8)
 	second := c.startSecondRedisRouter()

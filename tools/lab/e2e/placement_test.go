@@ -16,6 +16,7 @@ const placedShards = 32
 // first one is drained at full replication and removed, a fifth joins, and one
 // dies for good and is rebuilt elsewhere.
 func TestEndToEndStoresComeAndGoUnderLoad(t *testing.T) {
+	skipIfShort(t)
 	t.Parallel()
 	c := startCluster(t, 3, placedShards)
 	c.ctl("config", "set", "store.down-after", "8s")

@@ -20,6 +20,7 @@ const election = 500 * time.Millisecond
 // Each store in turn stops gracefully under load, loses its tmpfs as in a reboot, and returns
 // with the same replica IDs. No client sees an error or waits for an election.
 func TestEndToEndPlannedRestartsOfMachinesAreNotNoticed(t *testing.T) {
+	skipIfShort(t)
 	t.Parallel()
 	c := planCluster(t, 3, 16)
 	// Without leases, an election after the exit would be too fast to tell from a transfer.

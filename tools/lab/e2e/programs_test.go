@@ -23,6 +23,7 @@ var exampleLanguages = map[string]string{"go": "bin/%s", "python": "python3 pyth
 
 // The programs of docs/examples run as a user with permissions on their prefixes only.
 func TestEndToEndExamplePrograms(t *testing.T) {
+	skipIfShort(t)
 	built(t, "miructl")
 	dir := buildExamples(t)
 	c, ca, _ := protectedConsole(t)

@@ -59,6 +59,9 @@ func TestEndToEndJobQueues(t *testing.T) {
 			checkQueue(t, routers, "results delayed retried flow administration", pythonWith(t, "celery"), "with_celery.py")
 		})
 	})
+	if testing.Short() {
+		return // make e2e also runs the jobs under faults
+	}
 	programs := installBullMQ(t)
 	t.Run("planted loss", func(t *testing.T) { findPlantedLoss(t, programs, routers) })
 	c.loseNoJob(programs, routers)

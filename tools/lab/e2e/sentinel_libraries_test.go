@@ -12,6 +12,7 @@ import (
 // Five libraries share one namespace. Each increments a counter on the master, which its ledger calls
 // "added", and reads it from a replica, which it calls "ran".
 func TestEndToEndLibrariesFollowSentinel(t *testing.T) {
+	skipIfShort(t)
 	commands := buildSentinelClients(t)
 	c := startSentinelCluster(t, 1, 3)
 	shop := c.newApplication("shop")

@@ -18,6 +18,7 @@ import (
 // One shard becomes four, and namespaces are isolated, while clients count, write, read and scan. None sees
 // an error, and records keep their versions and expiries. Backups of before and after hold the same records.
 func TestEndToEndClientsDoNotNoticeSplits(t *testing.T) {
+	skipIfShort(t)
 	t.Parallel()
 	c := startCluster(t, 3, 1, "--max-replicas=24")
 	c.writeSamples("before")

@@ -113,6 +113,7 @@ func (r *region) version(key string) uint64 {
 // The test follows the runbooks: the first region is lost, and the second hands over to a third. Then the
 // first returns, passes a gap, and takes over again.
 func TestEndToEndAStandbyTakesOver(t *testing.T) {
+	skipIfShort(t)
 	authority := tlstest.NewAuthority(t)
 	third, second, first := startRegion(t, authority), startRegion(t, authority), startRegion(t, authority)
 	first.write(0, 3000)

@@ -22,8 +22,11 @@ func TestEndToEndStoredDataOpens(t *testing.T) {
 	t.Parallel()
 	for _, dir := range storedBuilds(t) {
 		t.Run(filepath.Base(dir), func(t *testing.T) {
+			commit, raftLog, _ := strings.Cut(filepath.Base(dir), "-")
+			if !slices.Contains(releases(t), commit) {
+				skipIfShort(t)
+			}
 			t.Parallel()
-			_, raftLog, _ := strings.Cut(filepath.Base(dir), "-")
 			c := planWithLog(t, 4, raftLog)
 			output(t, "tar", "--extract", "--no-same-owner", "--file", filepath.Join(dir, "data.tar.gz"), "--directory", filepath.Dir(c.pd.dataDir))
 			c.startAgain()
@@ -89,11 +92,20 @@ func (c *cluster) expectCounters(namespace string, bytes int) {
 	})
 }
 
-func TestEveryReleaseHasAStoredBackup(t *testing.T) {
+// releases returns the released commits, shortened as in the names of the stored directories.
+func releases(t *testing.T) (commits []string) {
+	t.Helper()
 	_, rest, _ := strings.Cut(deployed(t, "../Makefile"), "\nRELEASED := ")
 	line, _, _ := strings.Cut(rest, "\n")
 	for commit := range strings.SplitSeq(line, " ") {
-		if found, _ := filepath.Glob(fmt.Sprintf("%s/%.7s-*/backup", storedDir, commit)); len(found) == 0 {
+		commits = append(commits, fmt.Sprintf("%.7s", commit))
+	}
+	return commits
+}
+
+func TestEveryReleaseHasAStoredBackup(t *testing.T) {
+	for _, commit := range releases(t) {
+		if found, _ := filepath.Glob(fmt.Sprintf("%s/%s-*/backup", storedDir, commit)); len(found) == 0 {
 			t.Errorf("%s has no backup of the release %q: run scripts/store-data with it", storedDir, commit)
 		}
 	}

@@ -60,10 +60,7 @@ func TestMissingBinariesAreReported(t *testing.T) {
 }
 
 func TestEndToEndHistoriesUnderFaultsAreLinearizable(t *testing.T) {
-	bin := os.Getenv("MIRUVOR_BIN")
-	if bin == "" {
-		t.Skip("runs with make e2e")
-	}
+	bin := binaries(t)
 	rounds := "10"
 	if more := os.Getenv("E2E_ROUNDS"); more != "" {
 		rounds = more
@@ -75,10 +72,8 @@ func TestEndToEndHistoriesUnderFaultsAreLinearizable(t *testing.T) {
 
 // The short form of make split-faults.
 func TestEndToEndSplitsBesideFaultsLoseNothing(t *testing.T) {
-	bin := os.Getenv("MIRUVOR_BIN")
-	if bin == "" {
-		t.Skip("runs with make e2e")
-	}
+	skipIfShort(t)
+	bin := binaries(t)
 	code, out, said := miruchaos(t.Context(), "--bin", bin, patient, "--shards=1", "--splits",
 		"--in-order", "--faults=split,kill,machine,blackout", "--rounds=4")
 	t.Log(out)
@@ -87,16 +82,16 @@ func TestEndToEndSplitsBesideFaultsLoseNothing(t *testing.T) {
 
 // The short form of make power-cuts and make disk-faults: each fault once.
 func TestEndToEndFaultsOfStorageLoseNothing(t *testing.T) {
-	bin := os.Getenv("MIRUVOR_BIN")
-	if bin == "" {
-		t.Skip("runs with make e2e")
-	}
-	for _, c := range []struct{ raftLog, faults string }{
+	bin := binaries(t)
+	for i, c := range []struct{ raftLog, faults string }{
 		{"disk", "power-cut,torn-writes"},
 		{"memory", "log-gap,disk-fills,disk-full"},
 		{"memory", "log-vanishes,damaged-table"},
 	} {
 		t.Run(c.faults, func(t *testing.T) {
+			if i > 0 {
+				skipIfShort(t)
+			}
 			code, out, said := miruchaos(t.Context(), "--bin", bin, patient, "--shards=4", "--raft-log", c.raftLog,
 				"--in-order", "--faults", c.faults, fmt.Sprint("--rounds=", strings.Count(c.faults, ",")+1))
 			t.Log(out)
@@ -110,12 +105,12 @@ func TestEndToEndFaultsOfStorageLoseNothing(t *testing.T) {
 
 // The short form of make bad-disks: one fault for each way to heal.
 func TestEndToEndAStoreWithABadDiskHeals(t *testing.T) {
-	bin := os.Getenv("MIRUVOR_BIN")
-	if bin == "" {
-		t.Skip("runs with make e2e")
-	}
-	for _, fault := range []string{"flip:table:running", "truncate:manifest:stopped", "flip:raft-log:stopped", "hang:all:running"} {
+	bin := binaries(t)
+	for i, fault := range []string{"flip:table:running", "truncate:manifest:stopped", "flip:raft-log:stopped", "hang:all:running"} {
 		t.Run(fault, func(t *testing.T) {
+			if i > 0 {
+				skipIfShort(t)
+			}
 			t.Parallel()
 			code, out, said := miruchaos(t.Context(), "bad-disks", "--bin", bin, patient, "--logs", t.ArtifactDir(),
 				"--passes=1", "--only", fault+":leader:memory")
@@ -130,10 +125,8 @@ func TestEndToEndAStoreWithABadDiskHeals(t *testing.T) {
 
 // The short form of make link-faults.
 func TestEndToEndHealthNamesBrokenLinksAndHungProcesses(t *testing.T) {
-	bin := os.Getenv("MIRUVOR_BIN")
-	if bin == "" {
-		t.Skip("runs with make e2e")
-	}
+	skipIfShort(t)
+	bin := binaries(t)
 	code, out, said := miruchaos(t.Context(), "--bin", bin, patient, "--shards=4",
 		"--in-order", "--faults=cut-store,cut-router,hang", "--rounds=3")
 	t.Log(out)
@@ -142,10 +135,7 @@ func TestEndToEndHealthNamesBrokenLinksAndHungProcesses(t *testing.T) {
 
 // The short form of make bank.
 func TestEndToEndTheBankKeepsItsSum(t *testing.T) {
-	bin := os.Getenv("MIRUVOR_BIN")
-	if bin == "" {
-		t.Skip("runs with make e2e")
-	}
+	bin := binaries(t)
 	code, out, said := miruchaos(t.Context(), "--bin", bin, patient, "--bank", "--shards=4", "--in-order", "--faults=router,split", "--rounds=2")
 	t.Log(out)
 	expectSuccess(t, code, said)
@@ -153,10 +143,7 @@ func TestEndToEndTheBankKeepsItsSum(t *testing.T) {
 
 // The short form of make queues.
 func TestEndToEndEachElementOfAQueueComesOutOnce(t *testing.T) {
-	bin := os.Getenv("MIRUVOR_BIN")
-	if bin == "" {
-		t.Skip("runs with make e2e")
-	}
+	bin := binaries(t)
 	code, out, said := miruchaos(t.Context(), "--bin", bin, patient, "--queues", "--shards=4", "--in-order", "--faults=router,kill", "--rounds=2")
 	t.Log(out)
 	expectSuccess(t, code, said)
@@ -164,13 +151,28 @@ func TestEndToEndEachElementOfAQueueComesOutOnce(t *testing.T) {
 
 // The short form of make pipelines.
 func TestEndToEndPipelinesKeepTheirOrder(t *testing.T) {
+	skipIfShort(t)
+	bin := binaries(t)
+	code, out, said := miruchaos(t.Context(), "--bin", bin, patient, "--pipelines", "--shards=4", "--faults=kill", "--rounds=1")
+	t.Log(out)
+	expectSuccess(t, code, said)
+}
+
+// binaries returns the directory of the built binaries, and skips the test if there is none.
+func binaries(t *testing.T) string {
+	t.Helper()
 	bin := os.Getenv("MIRUVOR_BIN")
 	if bin == "" {
 		t.Skip("runs with make e2e")
 	}
-	code, out, said := miruchaos(t.Context(), "--bin", bin, patient, "--pipelines", "--shards=4", "--faults=kill", "--rounds=1")
-	t.Log(out)
-	expectSuccess(t, code, said)
+	return bin
+}
+
+func skipIfShort(t *testing.T) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("too long for -short: make e2e runs it")
+	}
 }
 
 func expectSuccess(t *testing.T, code int, said string) {

@@ -129,6 +129,9 @@ func TestEndToEndStudiesOfRealClusters(t *testing.T) {
 		}, "get, 20,000 keys, page cache dropped"},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if testing.Short() && name != "scripts" { // One study is enough to test their runner.
+				t.Skip("too long for -short: make e2e runs it")
+			}
 			dir := t.TempDir()
 			code, out, errOut := miruload(append(c.args, "--bin-dir="+bin, "--dir="+dir)...)
 			if code != 0 || !strings.Contains(out, c.says) {
