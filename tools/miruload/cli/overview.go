@@ -36,7 +36,7 @@ for temporary files (TMPDIR) must be on a disk.`,
 	c, s := &f.bench, cmd.Flags()
 	s.StringVar(&f.dir, "dir", "bench", "`directory` that the report is written to")
 	s.BoolVar(&f.resume, "resume", false, "keep the results in --dir, and measure only the rounds that they lack")
-	s.BoolVar(&f.chartOnly, "chart-only", false, "measure only what the chart shows: puts and gets of 256 clients")
+	s.BoolVar(&f.chartOnly, "chart-only", false, "measure only what the README shows: puts and gets of 1 and of 256 clients")
 	s.StringVar(&c.BinDir, "bin-dir", "", "`directory` of miructl and the daemons (default that of miruload)")
 	s.StringVar(&c.Etcd, "etcd", "etcd", "etcd's server `binary`")
 	s.StringVar(&c.Redis, "redis", "redis-server", "Redis's server `binary`")

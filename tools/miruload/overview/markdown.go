@@ -55,7 +55,7 @@ func rows(b *result.Bench, heading string, callers int, works ...string) (lines 
 			}
 			measured = true
 			millis := func(m result.Metric) string { return rounded(c.Of(m).Median / 1e3) }
-			cells = append(cells, rounded(c.Of(result.OpsPerSecond).Median), millis(result.P50), millis(result.P99), rounded(c.Of(result.CPUPerOp).Median))
+			cells = append(cells, withRange(c.Of(result.OpsPerSecond)), millis(result.P50), millis(result.P99), withRange(c.Of(result.CPUPerOp)))
 		}
 		if measured {
 			lines = append(lines, "| "+strings.Join(cells, " | ")+" |")
@@ -63,6 +63,14 @@ func rows(b *result.Bench, heading string, callers int, works ...string) (lines 
 		}
 	}
 	return lines
+}
+
+// withRange writes the median, and the range if the rounds differ.
+func withRange(s result.Spread) string {
+	if s.Min == s.Max {
+		return rounded(s.Median)
+	}
+	return fmt.Sprintf("%s (%s to %s)", rounded(s.Median), rounded(s.Min), rounded(s.Max))
 }
 
 // rounded writes three significant digits, with thousands apart.
@@ -98,7 +106,7 @@ func remarks(b *result.Bench) []string {
 			failures = append(failures, fmt.Sprintf("%s: %d found no key.", load, n))
 		}
 	}
-	text := fmt.Sprintf("Figures are medians of rounds of %g s. CPU is the time of all servers per operation. YCSB has its own distributions of keys.", window)
+	text := fmt.Sprintf("Figures are medians of rounds of %g s, with their range in brackets. CPU is the time of all servers per operation. YCSB has its own distributions of keys.", window)
 	if len(deviations) > 0 {
 		d := result.SpreadOf(deviations)
 		text += fmt.Sprintf(" A load's CPU differs from its median by up to %.0f %%, and typically by %.0f %%.", d.Max, d.Median)

@@ -46,9 +46,11 @@ var ycsb = []struct{ mix, label string }{
 	{"ycsb-f", "F: read-modify-write"},
 }
 
-// ChartLoads lists the loads that the chart shows.
+// ChartLoads lists the loads that the chart shows, and those of a lone client, which the README puts beside them.
 func ChartLoads() []bench.Load {
-	return slices.DeleteFunc(Loads(), func(l bench.Load) bool { return l.Callers != chartCallers || !slices.Contains(works, l.Work) })
+	return slices.DeleteFunc(Loads(), func(l bench.Load) bool {
+		return l.Callers != chartCallers && l.Callers != 1 || !slices.Contains(works, l.Work)
+	})
 }
 
 // Loads lists what the overview measures, in order. YCSB comes last, because it adds keys to the

@@ -47,8 +47,8 @@ func markdown(t *testing.T, b *result.Bench, wanted ...string) string {
 
 func TestTheTablesShowTheMediansOfEveryLoad(t *testing.T) {
 	text := markdown(t, measured(),
-		"| 64 | Miruvor, Go client | 12,300 | 0.900 | 12.3 | 300 | 12,300 | 0.900 | 12.3 | 300 |",
-		"| etcd, at its leader | 12,300 | 0.900 | 12.3 | 1,200 |\n| F: ", // E has no row for Redis
+		"| 64 | Miruvor, Go client | 12,300 | 0.900 | 12.3 | 300 (290 to 330) | 12,300 | 0.900 | 12.3 | 300 (290 to 330) |",
+		"| etcd, at its leader | 12,300 | 0.900 | 12.3 | 1,200 (1,160 to 1,320) |\n| F: ", // E has no row for Redis
 		"by up to 10 %")
 	if got, want := strings.Count(text, "12,300"), len(overview.Loads()); got != want || strings.Contains(text, "Incomplete") {
 		t.Errorf("%d of %d loads in\n%s", got, want, text)
@@ -73,7 +73,7 @@ func TestTheLoadsOfTheChartSufficeToDrawIt(t *testing.T) {
 	if err := errors.Join(overview.SVG(&got, few), overview.SVG(&want, measured())); err != nil {
 		t.Fatal(err)
 	}
-	if got.String() != want.String() || len(few.Cells) != 12 {
+	if got.String() != want.String() || len(few.Cells) != 20 {
 		t.Errorf("%d loads draw\n%s", len(few.Cells), got.String())
 	}
 }
