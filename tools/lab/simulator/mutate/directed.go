@@ -26,7 +26,7 @@ func directedBy(patch []byte) *directed {
 // runTest expects the test to pass without the patch, and to build and fail with it.
 func (m *mutant) runTest(overlay string) error {
 	began := time.Now()
-	args := []string{"test", "-vet=off", "-count=1", "-timeout=2m", "-run", "^" + m.test.name + "$"}
+	args := []string{"test", withoutInlining, "-vet=off", "-count=1", "-timeout=2m", "-run", "^" + m.test.name + "$"}
 	if out, err := exec.Command("go", append(args, "-v", m.test.pkg)...).CombinedOutput(); err != nil || !ran(m.test.name).Match(out) {
 		return fmt.Errorf("%s does not pass without the bug: %s", m.test.name, out)
 	}
@@ -46,7 +46,7 @@ var byRouterSeeds = regexp.MustCompile(`(?m)^Found by the router's seeds too\.$`
 
 // runRouterSeeds takes more seeds than go test does. They end at the first violation.
 func (m *mutant) runRouterSeeds(overlay string) error {
-	out, _ := exec.Command("go", "test", "-vet=off", "-count=1", "-overlay", overlay, "./router/simtest", "-seeds=140").CombinedOutput()
+	out, _ := exec.Command("go", "test", withoutInlining, "-vet=off", "-count=1", "-overlay", overlay, "./router/simtest", "-seeds=140").CombinedOutput()
 	if !bytes.Contains(out, []byte("safety violation")) {
 		return fmt.Errorf("the router's seeds find no violation: %.2000s", out)
 	}

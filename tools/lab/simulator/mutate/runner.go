@@ -186,12 +186,17 @@ func (m *mutant) overlay(files []string) (string, error) {
 	return path, os.WriteFile(path, overlay, 0o600)
 }
 
-// withoutSymbols shortens each link. A panic still names its functions and lines.
-const withoutSymbols = "-ldflags=-s -w"
+// A mutant takes longer to build than to catch, so these flags trade the speed of its code for that of its build.
+const (
+	// withoutSymbols shortens each link. A panic still names its functions and lines.
+	withoutSymbols = "-ldflags=-s -w"
+	// withoutInlining compiles kvnode/store in a little over half the time.
+	withoutInlining = "-gcflags=github.com/miruvor/miruvor/...=-l -dwarf=false"
+)
 
 // build builds a main package over the patched files.
 func (m *mutant) build(overlay, binary, pkg string) error {
-	build := exec.Command("go", "build", withoutSymbols, "-overlay", overlay, "-o", binary, pkg)
+	build := exec.Command("go", "build", withoutSymbols, withoutInlining, "-overlay", overlay, "-o", binary, pkg)
 	if out, err := build.CombinedOutput(); err != nil {
 		return fmt.Errorf("it does not build: %s", out)
 	}
