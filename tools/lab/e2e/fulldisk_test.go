@@ -18,11 +18,14 @@ func TestEndToEndDeletingEverySecondKeyFreesAFullDisk(t *testing.T) {
 	conn, value := redistest.Dial(t, c.router.redis), make([]byte, 128<<10)
 	rand.Read(value)
 
+	// A store that has refused a write accepts none until 160 MiB are free. Its own files take 1.5 MiB, so a refusal
+	// can last from 138.5 MiB of values on.
+	const lastingBytes = 137 << 20
 	keys := 0
 	eventually(t, 2*time.Minute, "the data to fill the disk", func() error {
 		for range 64 {
 			if reply := conn.Do("SET", fmt.Sprint(keys), string(value)); !strings.HasPrefix(reply, "+OK") {
-				if keys*len(value) < 140<<20 { // a compaction has taken the space for a moment
+				if keys*len(value) < lastingBytes { // a compaction has taken the space for a moment
 					break
 				}
 				return lacksText(reply, "-OOM the disk of store 1 is almost full")
