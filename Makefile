@@ -17,8 +17,9 @@ CGO_PACKAGES := /kvnode/rocks|/kvnode/cmd/
 # Packages tested with the race detector: all but some slow ones that run no goroutines.
 NO_RACE := /internal/archtest|/router/internal/redis/hyperloglog|/shard/collection|/tools/lab/simulator/sim
 RACE = $(shell $(GO) list ./internal/... ./shard/... ./kvnode/... ./router/... ./pd/... ./tools/... | grep -vE '$(NO_RACE)')
-# What `make race-short` leaves out as well. router/simtest runs the Redis server under the race detector.
-SLOW_RACE := /miruvor/(pd|shard|tools|internal/(backup|bulk|importer))(/|$$)|/kvnode/(rocks|cmd)|/router(/internal/(api/.*|redis/(commands|eval|resp|script)|request/(scan|watch)|tenant/load)|/cmd/.*)?$$
+# What `make race-short` leaves out as well. Under the race detector, router/simtest still runs the Redis server with its scripts,
+# and kvnode/store the log files.
+SLOW_RACE := /miruvor/(pd|shard|tools|internal/(backup|bulk|importer))(/|$$)|/kvnode/(rocks|cmd|segment)|/router(/internal/(api/.*|redis/(commands|eval|optimistic|resp|script)|request/(scan|watch)|tenant/load)|/cmd/.*)?$$
 
 # The RocksDB to build with: the system's if empty, else a directory with include/ and lib/,
 # or a version that micromamba fetches from conda-forge.
