@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -185,6 +186,29 @@ func TestADamagedEntryHasNoEffect(t *testing.T) {
 	}
 	if s := m.State(); s.Applied.Index != 4 || s.Sequence != 0 {
 		t.Fatalf("the machine stands at %+v", s)
+	}
+}
+
+// A rebuild goes on from the machine's position, so that must not cover writes that were dropped (R45).
+func TestAStoppedMachineStandsAtItsLastCommit(t *testing.T) {
+	m, _ := emptyMachine(t)
+	apply := func(index uint64) error {
+		return m.Apply(&Run{Entries: []raftpb.Entry{{Index: index, Term: 1}}})
+	}
+	if err := apply(2); err != nil {
+		t.Fatal(err)
+	}
+	m.Committed()
+	if err := apply(3); err != nil {
+		t.Fatal(err)
+	}
+	damage := errors.New("a damaged block")
+	m.Stop(damage)
+	if got := m.State().Applied.Index; got != 2 {
+		t.Errorf("the machine stands at entry %d, want 2", got)
+	}
+	if err := apply(3); !errors.Is(err, damage) {
+		t.Errorf("a further entry gives %v, want the cause of the stop", err)
 	}
 }
 

@@ -36,6 +36,8 @@ func TestAJobSeesNoFieldThatHasExpiredBeforeIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const key = shop + "h"
 		c := newCluster(t)
+		// The shard's clock is ahead, so the router cannot tell from its own that the field has expired.
+		c.data = fsmtest.NewStore(fsmtest.Options{Now: func() time.Time { return time.Now().Add(time.Hour) }})
 		c.must(sends(opOn(key, collection.HSet, "lock", "a", "other", "v"), opOn(key, collection.HExpire, 10, "lock")))
 		time.Sleep(10 * time.Millisecond) // on the fake clock
 		if got := c.replyInJob(opOn(key, collection.HSet, "other", "w"), opOn(key, collection.HLen)).Int; got != 1 {
