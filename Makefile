@@ -292,7 +292,9 @@ applications: build ## Run rspamd, Laravel, Sidekiq, Celery and BullMQ on one cl
 	@command -v npm >/dev/null || scripts/system-packages npm
 	MIRUVOR_BIN="$(CURDIR)/bin" E2E_APPLICATIONS=1 $(GO) test -count=1 -v -timeout $(E2E_TIMEOUT) -run ApplicationsShare ./tools/lab/e2e
 
-ssh-test: build ## Run miruload capacity over ssh on twelve network namespaces; skipped without root and sshd.
+ssh-test: build ## Run miruload capacity over ssh on twelve network namespaces; needs root, and installs OpenSSH.
+	@[ -x /usr/sbin/sshd ] && command -v ssh >/dev/null && command -v ip >/dev/null || \
+		scripts/system-packages --no-start openssh-server openssh-client iproute2
 	MIRUVOR_BIN="$(CURDIR)/bin" SSH_STORES=3,6,9,12 $(GO) test -count=1 -v -run CapacityOverSSH ./tools/miruload/cli
 
 two-releases: build ## Upgrade clusters of each commit in BEFORE (the releases) under load, in every order, and back.

@@ -66,16 +66,20 @@ func inNamespaces(t *testing.T) string {
 	if os.Getenv("MIRUVOR_BIN") == "" {
 		t.Skip("runs with make e2e")
 	}
+	cannotRun := t.Skipf
+	if os.Getenv("SSH_STORES") != "" { // make release-check would count a skipped test as passed
+		cannotRun = t.Fatalf
+	}
 	for _, program := range []string{"ssh", "ssh-keygen", sshd} {
 		if _, err := exec.LookPath(program); err != nil {
-			t.Skipf("needs OpenSSH's client and server: %v", err)
+			cannotRun("needs OpenSSH's client and server: %v", err)
 		}
 	}
 	unshare := func(args ...string) *exec.Cmd {
 		return exec.Command("unshare", append([]string{"--mount", "--net", "--pid", "--kill-child", "--mount-proc"}, args...)...)
 	}
 	if out, err := unshare("sh", "-ec", "ip link add type bridge; ip link add type veth").CombinedOutput(); err != nil {
-		t.Skipf("needs iproute2, and root with the right to make namespaces: %v: %s", err, out)
+		cannotRun("needs iproute2, and root with the right to make namespaces: %v: %s", err, out)
 	}
 	cmd := unshare(os.Args[0], "-test.timeout=9m", "-test.run=^"+t.Name()+"$")
 	cmd.Env = append(os.Environ(), "SSH_TEST_DIR="+t.TempDir())
