@@ -151,6 +151,8 @@ func (c *cluster) expectNoLocks(ctx context.Context) error {
 		return err
 	}
 	defer pd.Close()
+	resume := c.promise.pauseTransactions()
+	defer resume()
 	return c.expect(ctx, "a transaction does not end", func(ctx context.Context) error {
 		list, err := pd.Placement().ListTransactions(ctx)
 		for _, s := range list.GetShards() {

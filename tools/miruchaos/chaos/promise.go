@@ -20,6 +20,8 @@ const (
 	probePrefix  = "probe/"
 	probeEvery   = 300 * time.Millisecond
 	probeTimeout = 4 * time.Second
+	// transactionProbe is the name of the probe that locks keys.
+	transactionProbe = "transactions"
 )
 
 // probes are requests to all shards. No workload checks their keys.
@@ -37,7 +39,7 @@ var probes = map[string]func(context.Context, *client.Client, [][]byte) error{
 		}
 		return err
 	},
-	"transactions": func(ctx context.Context, kv *client.Client, keys [][]byte) error {
+	transactionProbe: func(ctx context.Context, kv *client.Client, keys [][]byte) error {
 		_, err := kv.Txn(ctx, client.Txn{Then: puts(keys)})
 		return err
 	},
@@ -62,6 +64,8 @@ type promise struct {
 	routes  []*pdpb.Route
 	outages map[string]*verdict.Outage // by probe
 	broken  error
+	// transactionsPaused is set between pauseTransactions and its resume.
+	transactionsPaused bool
 }
 
 func startPromise(ctx context.Context, c *cluster) (_ *promise, err error) {
@@ -100,7 +104,29 @@ func (p *promise) stop() {
 	_ = p.pd.Close()
 }
 
+// pauseTransactions stops the probe of transactions, whose commits would otherwise keep a decision
+// in their home nearly all the time.
+func (p *promise) pauseTransactions() (resume func()) {
+	set := func(paused bool) {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.transactionsPaused = paused
+	}
+	set(true)
+	return func() { set(false) }
+}
+
+// isPaused lets a probe that fails go on until it succeeds, or the pause would count as an outage.
+func (p *promise) isPaused(name string) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return name == transactionProbe && p.transactionsPaused && !p.outages[name].Ongoing()
+}
+
 func (p *promise) probe(ctx context.Context, name string) {
+	if p.isPaused(name) {
+		return
+	}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	var keys [][]byte

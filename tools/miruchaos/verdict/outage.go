@@ -28,10 +28,13 @@ type Outage struct {
 
 // Healthy records that health said so, in answer to a question that was asked at a time.
 func (o *Outage) Healthy(asked, answered time.Time) {
-	if !o.since.IsZero() && asked.Sub(o.since) >= o.Limit && o.healthyAt.IsZero() {
+	if o.Ongoing() && asked.Sub(o.since) >= o.Limit && o.healthyAt.IsZero() {
 		o.healthyAt = answered
 	}
 }
+
+// Ongoing reports whether the latest attempt has failed.
+func (o *Outage) Ongoing() bool { return !o.since.IsZero() }
 
 // Attempt records a result, and returns an error if it proves a verdict wrong.
 func (o *Outage) Attempt(began, ended time.Time, result error) error {
