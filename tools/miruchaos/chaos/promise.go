@@ -116,7 +116,8 @@ func (p *promise) pauseTransactions() (resume func()) {
 	return func() { set(false) }
 }
 
-// isPaused lets a probe that fails go on until it succeeds, or the pause would count as an outage.
+// isPaused reports whether a probe must leave out its next attempt. A probe that fails goes on until
+// it succeeds, because the pause would otherwise count as part of its outage.
 func (p *promise) isPaused(name string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
