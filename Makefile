@@ -285,6 +285,7 @@ queue-faults: build ## Run JOBS (20000) jobs of BullMQ while stores are killed a
 	MIRUVOR_BIN="$(CURDIR)/bin" E2E_JOBS=$(JOBS) $(GO) test -count=1 -v -timeout $(E2E_TIMEOUT) -run 'EndToEndJobQueues/planted' ./tools/lab/e2e
 
 queue-backlog: build ## Clean and drain 100,000 jobs of BullMQ in a namespace of one shard; a drain of 140,000 must be refused.
+	@command -v npm >/dev/null || scripts/system-packages npm
 	MIRUVOR_BIN="$(CURDIR)/bin" E2E_BACKLOG=1 $(GO) test -count=1 -v -timeout $(E2E_TIMEOUT) -run 'EndToEndJobQueues/planted' ./tools/lab/e2e
 
 applications: build ## Run rspamd, Laravel, Sidekiq, Celery and BullMQ on one cluster while routers and stores are killed; installs them.
