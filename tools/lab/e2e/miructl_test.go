@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -9,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/miruvor/miruvor/tools/internal/launch"
 )
 
 // answer is the output and exit code of a command.
@@ -17,8 +20,27 @@ type answer struct {
 	code     int
 }
 
-// miructl runs one command line to its end.
-func miructl(t *testing.T, input, endpoint string, args ...string) answer {
+// refusedForTheBalancer reports whether a change of a shard was refused because the scheduler of
+// leaders was moving its leader, which it may do at any moment.
+func (a answer) refusedForTheBalancer() bool {
+	return a.code != 0 && strings.Contains(a.err, " of leaders is running for shard ")
+}
+
+// miructl runs one command line to its end. If it must wait for the scheduler of leaders, it runs
+// the line again, as the refusal advises.
+func miructl(t *testing.T, input, endpoint string, args ...string) (got answer) {
+	t.Helper()
+	// After the timeout, the caller judges the last refusal.
+	_ = launch.Await(context.Background(), time.Minute, func(context.Context) error {
+		if got = miructlOnce(t, input, endpoint, args...); got.refusedForTheBalancer() {
+			return errors.New(got.err)
+		}
+		return nil
+	})
+	return got
+}
+
+func miructlOnce(t *testing.T, input, endpoint string, args ...string) answer {
 	t.Helper()
 	cmd := exec.Command(built(t, "miructl"), append(args, "--endpoints", endpoint)...)
 	var out, errOut bytes.Buffer
