@@ -224,9 +224,12 @@ func TestCollectionsRoundTripDespiteABrokenDump(t *testing.T) {
 func TestSmallCollectionsTakeNoCallOfTheirOwn(t *testing.T) {
 	const keys, probes = 600, 64
 	from := newTroubled(t)
-	from.do("eval", `for i = 1, ARGV[1] / 3 do
-		redis.call('hset', 'h'..i, 'name', i) redis.call('rpush', 'l'..i, i, 'x') redis.call('expire', 'l'..i, 3600) redis.call('set', 's'..i, i)
-		end return 1`, 0, keys)
+	for i := range keys / 3 {
+		from.do("hset", fmt.Sprint("h", i), "name", i)
+		from.do("rpush", fmt.Sprint("l", i), i, "x")
+		from.do("expire", fmt.Sprint("l", i), 3600)
+		from.do("set", fmt.Sprint("s", i), i)
+	}
 	var files [][]File
 	for _, released := range []bool{false, true} {
 		to := newTroubled(t)

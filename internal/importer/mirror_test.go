@@ -57,10 +57,11 @@ func TestAMirrorFindsAndRepairsEveryKindOfDifference(t *testing.T) {
 	for _, change := range []string{
 		"del list string1", "set string2 other keepttl", "persist string3", "expire string4 7200", "expire set 3600", "move string5 3",
 		"zincrby zset 0.0000001 m9", "xack stream workers 2-1", "xgroup createconsumer empty g ann", "set small/set text", "rpush new\n a",
-		"set string6 6 px 3600500", // within the tolerance
 	} {
 		s.do(argsOf(change)...)
 	}
+	// Half a second later is within the tolerance.
+	s.do("eval", `return redis.call('pexpire', 'string6', redis.call('pttl', 'string6') + 500)`, 0)
 	found := check[[]Mismatch](t)(m.CompareAll(t.Context()))
 	expectMismatches(t, found,
 		"0 empty holds a stream", "0 list is not in Redis", "0 new\n is missing", "0 set expires never", "0 small/set holds a set, in Redis text",
