@@ -16,8 +16,9 @@ import (
 type modelObserver struct {
 	world  *World
 	trace  *modelTrace
-	record *metapb.Shard
-	stores []observedStore
+	// records are those that the model has been told of, the newest last.
+	records []shardRecord
+	stores  []observedStore
 }
 
 // observedStore is what the model has been told of a store.
@@ -33,7 +34,10 @@ type observedStore struct {
 }
 
 func observe(w *World) *modelObserver {
-	o := &modelObserver{world: w, trace: newModelTrace(len(w.nodes)), record: &metapb.Shard{}, stores: make([]observedStore, len(w.nodes))}
+	o := &modelObserver{
+		world: w, trace: newModelTrace(len(w.nodes)),
+		records: []shardRecord{{Shard: &metapb.Shard{}}}, stores: make([]observedStore, len(w.nodes)),
+	}
 	w.observer = o
 	return o
 }
@@ -49,8 +53,16 @@ func (o *modelObserver) sent(from *node, e *transport.Envelope) {
 	}
 }
 
+// rebuilt takes the writes that were lost with etcd out of the trace. The model has no such loss,
+// because no store has acted on them (R51). If one has, its step now lacks a cause and the replay fails.
+func (o *modelObserver) rebuilt(from []shardRecord) {
+	kept := from[targetShard-1].revision
+	o.records = slices.DeleteFunc(o.records, func(r shardRecord) bool { return r.revision > kept })
+	o.trace.forgetWritesAfter(kept)
+}
+
 func (o *modelObserver) afterEvent() {
-	o.observeRecord(o.world.pd.records[targetShard-1].Shard)
+	o.observeRecord(o.world.pd.records[targetShard-1])
 	for _, n := range o.world.nodes {
 		if n.up() && !n.rowsInDoubt {
 			o.observeStore(n)
@@ -58,13 +70,21 @@ func (o *modelObserver) afterEvent() {
 	}
 }
 
-func (o *modelObserver) observeRecord(now *metapb.Shard) {
-	was, t := o.record, o.trace
-	if now == was || now.Generation == 0 {
+func (o *modelObserver) newestRecord() shardRecord { return o.records[len(o.records)-1] }
+
+func (o *modelObserver) observeRecord(now shardRecord) {
+	was := o.newestRecord()
+	if now.Shard == was.Shard || now.Generation == 0 {
 		return
 	}
-	o.record = now
+	o.records = append(o.records, now)
 	o.flushAll()
+	o.trace.addWrite(now.revision, func() { o.addChange(was.Shard, now.Shard) })
+}
+
+// addChange adds the steps of the placement driver that lead from one record to the next.
+func (o *modelObserver) addChange(was, now *metapb.Shard) {
+	t := o.trace
 	sealing := func(s *metapb.Shard) bool { return shardRecord{Shard: s}.sealing() }
 	switch f := now.Formation; {
 	case was.Generation == 0:
@@ -107,7 +127,7 @@ func (o *modelObserver) observeStore(n *node) {
 		sealed = row.Seal.GetGeneration()
 	}
 	switch {
-	case p.generation == 0 && (s.generation != 0 || sealed == 0 && s.sealed != 0 && s.sealed < o.record.Generation):
+	case p.generation == 0 && (s.generation != 0 || sealed == 0 && s.sealed != 0 && s.sealed < o.newestRecord().Generation):
 		o.flush(n.id)
 		o.trace.add("DISCARD", number(n.id-1))
 		*s = observedStore{powerLosses: s.powerLosses}

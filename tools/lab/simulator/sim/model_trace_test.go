@@ -28,6 +28,7 @@ type modelStep struct {
 	name       string
 	arguments  []any  // each a number, a logIndex or a term
 	generation uint32 // of an APPLY
+	revision   uint64 // of the shard's record, if the step is a write to etcd
 }
 
 type (
@@ -65,6 +66,20 @@ func (t *modelTrace) add(name string, arguments ...any) {
 	t.steps = append(t.steps, modelStep{name: name, arguments: arguments})
 }
 
+// addWrite notes that the steps which addSteps adds are one write to etcd.
+func (t *modelTrace) addWrite(revision uint64, addSteps func()) {
+	first := len(t.steps)
+	addSteps()
+	for i := first; i < len(t.steps); i++ {
+		t.steps[i].revision = revision
+	}
+}
+
+// forgetWritesAfter removes the steps of the writes to etcd that followed a revision.
+func (t *modelTrace) forgetWritesAfter(revision uint64) {
+	t.steps = slices.DeleteFunc(t.steps, func(s modelStep) bool { return s.revision > revision })
+}
+
 func (t *modelTrace) lead(id ident.StoreID, in uint64) {
 	if !t.led[term(in)] {
 		t.led[term(in)] = true
@@ -90,7 +105,7 @@ func (t *modelTrace) note(p position, index uint64) logIndex {
 }
 
 func (t *modelTrace) apply(id ident.StoreID, p position) {
-	t.steps = append(t.steps, modelStep{"APPLY", []any{number(id - 1), t.note(p, p.index)}, p.generation})
+	t.steps = append(t.steps, modelStep{name: "APPLY", arguments: []any{number(id - 1), t.note(p, p.index)}, generation: p.generation})
 }
 
 // rows returns the steps in Promela. Each entry is committed just before it is first applied.

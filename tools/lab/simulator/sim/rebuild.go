@@ -91,6 +91,9 @@ func (l *etcdLoss) rebuild() {
 	plan := rebuild.Make(in)
 	switch {
 	case len(in.Stores) > 0 && len(plan.Obstacles) == 0:
+		if w.observer != nil {
+			w.observer.rebuilt(l.states[rebuild.Newest(in.Offers).Copy.Version-1].records)
+		}
 		l.install(plan)
 	case len(in.Offers) == len(w.nodes):
 		w.fail("all stores run, and the placement drivers cannot be rebuilt: %q", plan.Obstacles)

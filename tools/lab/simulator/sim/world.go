@@ -56,6 +56,8 @@ type World struct {
 type observer interface {
 	afterEvent()
 	sent(from *node, e *transport.Envelope)
+	// rebuilt is called with the records of the copy from which etcd is rebuilt.
+	rebuilt(from []shardRecord)
 }
 
 // newWorld makes the cluster of a seed. Its stores are not started yet.
