@@ -18,7 +18,7 @@ func logVanishes(ctx context.Context, c *cluster, r *rand.Rand) (string, error) 
 	if err := launch.Await(ctx, mendTakes, func(context.Context) error { return victim.loseLog() }); err != nil {
 		return said, err
 	}
-	if err := c.expectIssueAbout(ctx, victim.logDir); err != nil {
+	if err := c.expectIssueAbout(ctx, "its Raft log is gone: files in "+victim.logDir); err != nil {
 		return said, err
 	}
 	return said, victim.restart()
