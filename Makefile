@@ -321,7 +321,10 @@ dist-restarts: dist build word-list ## Restart each process of the Debian packag
 		E2E_FULL=1 E2E_RESTART_MB=1000 E2E_RESTART_ROUNDS=3 scripts/with-package $$package $(RUN_RESTARTS); \
 	done
 
-dist-e2e: dist build $(GRPCURL) ## Run the end-to-end tests against the binaries of the tarball.
+dist-e2e: private GOTEST = $(GOTESTSUM) --format=pkgname --
+dist-e2e: dist build $(GRPCURL) $(GOTESTSUM) ## Run the end-to-end tests against the binaries of the tarball, and list those skipped; installs their tools.
+	scripts/redis-tools
+	scripts/e2e-tools
 	scripts/with-package tar $(RUN_E2E)
 
 endurance: dist build ## Load the tarball's stores, of 8 GB each, for an hour of repairs (plots: bench/endurance); needs 56 GB of disk.

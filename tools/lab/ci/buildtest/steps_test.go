@@ -62,6 +62,23 @@ func TestStepsContinueAfterAFailureAndRememberIt(t *testing.T) {
 	c.expect("true", "abc", true, "FRESH=1")
 }
 
+func TestAStepThatLeavesOutWorkHasNotPassed(t *testing.T) {
+	for _, notice := range []string{"b: SKIPPED: a tool is missing", "backups are NOT tested", "THE DASHBOARD IS NOT TESTED"} {
+		c := newCheckout(t)
+		if out := c.expect("echo "+notice+" >&2", "abc", false); !strings.Contains(out, "2 passed, 0 failed, 1 incomplete, 0 not run") {
+			t.Error(out)
+		}
+		c.expect("true", "b", true)
+	}
+}
+
+func TestTheSummaryCountsSkippedTests(t *testing.T) {
+	const twoSkips = `printf '%s\n' '    --- SKIP: TestA/part (0.00s)' '=== SKIP: pkg TestB (0.00s)' '--- PASS: TestC (0.00s)'`
+	if out := newCheckout(t).expect(twoSkips, "abc", true); strings.Count(out, "skipped tests") != 1 || !strings.Contains(out, "skipped tests: 2,") {
+		t.Error(out)
+	}
+}
+
 func TestStepsContinueAfterAnInterruption(t *testing.T) {
 	c := newCheckout(t)
 	if out := c.expect("kill -TERM $PPID", "ab", false); !strings.Contains(out, "1 passed, 0 failed, 2 not run") {
