@@ -151,7 +151,7 @@ type Config struct {
 	Stalled func() bool
 	// CacheFull says whether iterators hold too much of the engine's memory. Nil: they never do.
 	CacheFull func() bool
-	// Suspect is why the engine may have lost synced data. If set, every replica gets a new ID
+	// Suspect is why the engine or the log may have lost synced data. If set, every replica gets a new ID
 	// (R39).
 	Suspect error
 

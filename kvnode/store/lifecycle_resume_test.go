@@ -56,6 +56,69 @@ func TestReplicaRejoinsWithANewIDAfterLogLoss(t *testing.T) {
 	c.ask(1, putCall("later", "v"))
 }
 
+// A disk that loses synced writes leaves intact files, so the store starts with its old replica IDs.
+func TestAStoreRejoinsAfterItsLogHasLostAcknowledgedEntries(t *testing.T) {
+	faults := make(chan error, 3)
+	c := newClusterWith(t, 1, func(c *cluster) {
+		c.disk = true
+		c.fault = func(_ ident.StoreID, err error) { faults <- err }
+		// The leader must stay: a new one does not know what its followers have acknowledged.
+		c.config = func(s *Config) { s.Raft.ElectionTicks = 200 }
+	})
+	c.ask(1, putCall("first", "v"))
+	leader := c.leader()
+	victim, other := leader%3+1, (leader+1)%3+1
+	former := c.stores[victim].Report()[0].Peer
+
+	oldLog := c.readLogFiles(victim)
+	c.isolate(other) // so that the next write needs the victim
+	c.mu.Lock()
+	c.cut = map[ident.StoreID]uint64{victim: 0} // it must not apply the write
+	c.mu.Unlock()
+	c.ask(1, putCall("second", "v"))
+	c.isolate(0)
+	e := c.stop(victim).ProcessCrash()
+	for path, content := range oldLog {
+		c.must(os.WriteFile(path, content, 0o600))
+	}
+	c.mu.Lock()
+	c.cut = nil
+	c.mu.Unlock()
+	c.start(victim, e)
+
+	c.eventually("the store to stop", func() bool { return len(faults) > 0 })
+	if err := <-faults; !strings.Contains(err.Error(), "but this store has acknowledged entry") {
+		t.Fatal(err)
+	}
+	c.restart(victim)
+	renamed := c.stores[victim].Report()[0].Peer
+	if renamed == former {
+		t.Fatalf("the replica has kept the ID %v", ident.PeerID(former))
+	}
+	c.awaitVoters()
+	c.restart(victim)
+	if now := c.stores[victim].Report()[0].Peer; now != renamed {
+		t.Errorf("a later start has changed the ID %v to %v", ident.PeerID(renamed), ident.PeerID(now))
+	}
+	c.stop(leader)
+	if a := c.ask(1, getCall("second")); string(a.GetGet().GetValue()) != "v" || len(faults) > 0 {
+		t.Errorf("got %v, with %d further faults", a, len(faults))
+	}
+}
+
+// readLogFiles returns the content of a store's log files by path.
+func (c *cluster) readLogFiles(id ident.StoreID) map[string][]byte {
+	c.t.Helper()
+	paths, err := filepath.Glob(filepath.Join(c.dir, fmt.Sprint(id), "*.segment"))
+	c.must(err)
+	files := map[string][]byte{}
+	for _, path := range paths {
+		files[path], err = os.ReadFile(path)
+		c.must(err)
+	}
+	return files
+}
+
 // awaitVoters waits until every replica runs as a voter of a configuration of
 // three that names no dead one.
 func (c *cluster) awaitVoters() {

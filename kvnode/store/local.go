@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"sync"
 
 	"google.golang.org/protobuf/proto"
 
@@ -61,6 +62,8 @@ type Local struct {
 	Former *localpb.Boot
 	// plan is the durability record at this start, nil if there is none.
 	plan *metapb.DurabilityPlan
+	// bootRecord orders the changes that a running store makes to its boot record.
+	bootRecord sync.Mutex
 }
 
 // OpenLocal reads the local space, creates an identity if there is none, and syncs a new boot

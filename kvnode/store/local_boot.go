@@ -130,9 +130,24 @@ func (l *Local) putResumed(b engine.Batch, log metapb.RaftLog) {
 	put(b, formerKey, resumed)
 }
 
+// recordSuspect persists that the running store has found a loss of synced data. The next boot
+// then gives up all replica IDs.
+func (l *Local) recordSuspect(why error) error {
+	l.bootRecord.Lock()
+	defer l.bootRecord.Unlock()
+	boot := &localpb.Boot{}
+	if _, err := l.read(bootKey, boot); err != nil {
+		return err
+	}
+	boot.Suspect = why.Error()
+	return l.save(bootKey, boot, true)
+}
+
 // RecordRefusal persists that a witness has recognised this directory as an old copy. Later starts
 // then fail even if that witness is down (R1).
 func (l *Local) RecordRefusal(refusal *metapb.OldCopy) error {
+	l.bootRecord.Lock()
+	defer l.bootRecord.Unlock()
 	refused := proto.CloneOf(l.Boot)
 	refused.Refusal = &metapb.OldCopy{SeenBoot: max(refusal.SeenBoot, l.Boot.Boot), Cause: refusal.Cause}
 	refused.Boot = ident.MaxBoot // releases up to 0.4 ignore the refusal, but do not start after this boot

@@ -209,6 +209,10 @@ func (w *worker) step(messages []transport.Envelope) {
 			w.serveSnapshotRequest(h, m)
 			continue
 		}
+		if lost := h.raft.CheckAcknowledged(m.Generation, &m.Message); lost != nil {
+			w.store.stopForLostEntries(lost)
+			continue
+		}
 		if m.Join {
 			h.handleJoin(m)
 		} else if !h.raft.Step(m.Generation, m.Message) {
