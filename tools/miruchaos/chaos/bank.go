@@ -155,6 +155,9 @@ func (c *cluster) expectNoLocks(ctx context.Context) error {
 	defer resume()
 	return c.expect(ctx, "a transaction does not end", func(ctx context.Context) error {
 		list, err := pd.Placement().ListTransactions(ctx)
+		if unknown := list.GetLeaderless(); len(unknown) > 0 {
+			return fmt.Errorf("shards %v have no leader, so their transactions are unknown", unknown)
+		}
 		for _, s := range list.GetShards() {
 			if s.Open > 0 || s.Decisions > 0 {
 				return fmt.Errorf("shard %d has %d open, the oldest for %d ms, and keeps %d decisions", s.Shard, s.Open, s.OldestAgeMs, s.Decisions)
