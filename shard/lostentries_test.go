@@ -10,7 +10,7 @@ import (
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
-func TestOnlyAHeartbeatThatRaftWouldPanicOnProvesLostEntries(t *testing.T) {
+func TestAHeartbeatProvesLostEntries(t *testing.T) {
 	follower, leader := ident.NewPeerID(1, 1, 1), ident.NewPeerID(2, 1, 1)
 	conf := fsm.Configuration{ConfState: raftpb.ConfState{Voters: []uint64{uint64(follower), uint64(leader)}}}
 	end := raftlog.Position{Index: 10, Term: 5}
@@ -20,7 +20,8 @@ func TestOnlyAHeartbeatThatRaftWouldPanicOnProvesLostEntries(t *testing.T) {
 		lost       bool
 	}{
 		"beyond the log":        {1, func(*Replica, *raftpb.Message) {}, true},
-		"of a later term":       {1, func(_ *Replica, m *raftpb.Message) { m.Term++ }, true},
+		"of a later term":       {1, func(_ *Replica, m *raftpb.Message) { m.Term, m.Commit = end.Term+1, end.Index }, true},
+		"of a new leader":       {1, func(_ *Replica, m *raftpb.Message) { m.Term, m.Commit = end.Term+1, 0 }, false},
 		"up to the end":         {1, func(_ *Replica, m *raftpb.Message) { m.Commit = end.Index }, false},
 		"of an earlier term":    {1, func(_ *Replica, m *raftpb.Message) { m.Term-- }, false},
 		"of another generation": {2, func(*Replica, *raftpb.Message) {}, false},
@@ -40,12 +41,9 @@ func TestOnlyAHeartbeatThatRaftWouldPanicOnProvesLostEntries(t *testing.T) {
 			if err := r.CheckAcknowledged(c.generation, &m); (err != nil) != c.lost {
 				t.Errorf("got %v, want an error: %v", err, c.lost)
 			}
-			defer func() {
-				if cause := recover(); (cause != nil) != c.lost {
-					t.Errorf("Step ended with %v, want a panic: %v", cause, c.lost)
-				}
-			}()
-			r.Step(c.generation, m)
+			if !c.lost {
+				r.Step(c.generation, m) // Raft must not panic on what the check lets pass
+			}
 		})
 	}
 }

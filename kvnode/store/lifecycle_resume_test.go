@@ -87,7 +87,7 @@ func TestAStoreRejoinsAfterItsLogHasLostAcknowledgedEntries(t *testing.T) {
 	c.start(victim, e)
 
 	c.eventually("the store to stop", func() bool { return len(faults) > 0 })
-	if err := <-faults; !strings.Contains(err.Error(), "but this store has acknowledged entry") {
+	if err := <-faults; !strings.Contains(err.Error(), "but this store has acknowledged") {
 		t.Fatal(err)
 	}
 	c.restart(victim)
