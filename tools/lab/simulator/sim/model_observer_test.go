@@ -14,8 +14,8 @@ import (
 // modelObserver turns what happens to targetShard into steps of the model. It reads the stores'
 // engines, their messages and etcd, and never their reports, so the model checks those too.
 type modelObserver struct {
-	world  *World
-	trace  *modelTrace
+	world *World
+	trace *modelTrace
 	// records are those that the model has been told of, the newest last.
 	records []shardRecord
 	stores  []observedStore
