@@ -193,7 +193,7 @@ func (a *attempt) arrive(try int, n *node, target *kvpb.Target) {
 func (a *attempt) checkResponse(n *node, from ident.ShardID, r *kvpb.Response) {
 	if c := a.operation.call; c != nil {
 		if r.GetError() == nil {
-			c.unsynced = append(c.unsynced, unsyncedResponse{n, from, n.reached(from).index, n.world.now})
+			c.unsynced = append(c.unsynced, unsyncedResponse{n, from, n.respondsFrom(from).index, n.world.now})
 		}
 		return
 	}

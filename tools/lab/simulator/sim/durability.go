@@ -174,7 +174,7 @@ func (x *Checker) checkDurable(n *node, o *operation) {
 	if x.world.certain().WalSync != metapb.WalSync_WAL_SYNC_ALWAYS {
 		return
 	}
-	if s, p := o.observed(), n.reached(o.shard); x.sequence(o.shard, s.version) > p.durable {
+	if s, p := o.observed(), n.respondsFrom(o.shard); x.sequence(o.shard, s.version) > p.durable {
 		x.world.fail("store %v shows sequence %d to %v, and has synced %d", n.id, x.sequence(o.shard, s.version), o, p.durable)
 	}
 }

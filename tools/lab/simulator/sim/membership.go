@@ -219,12 +219,15 @@ func (n *node) shardIn(s engine.Space) ident.ShardID {
 	return 0
 }
 
-// DropSpace forgets what was known of a space.
+// DropSpace forgets what was known of a space, except how far its replica had come.
 func (t tap) DropSpace(s engine.Space) error {
 	delete(t.node.badBlocks, s)
-	err := t.Engine.DropSpace(s)
-	if err == nil {
-		delete(t.node.spaces, uint32(s))
+	if err := t.Engine.DropSpace(s); err != nil {
+		return err
 	}
-	return err
+	if p := t.node.spaces[uint32(s)]; p != nil {
+		t.node.discarded[p.shard] = p
+	}
+	delete(t.node.spaces, uint32(s))
+	return nil
 }

@@ -39,6 +39,7 @@ type node struct {
 	osBoot     int    // counts reboots
 	logOnDisk  bool   // at its last start
 	spaces     map[uint32]*progress
+	discarded  map[ident.ShardID]*progress        // the last state of the replicas that this process has dropped
 	rows       map[ident.ShardID]*localpb.Replica // the catalog
 	leftAt     map[ident.PeerID]Time              // when its replicas applied their removal
 	replicaIDs map[ident.PeerID]bool              // of its replicas since the last start
@@ -96,7 +97,7 @@ var errInjected = errors.New("injected fault")
 func newNode(w *World, id int, dir string) *node {
 	return &node{
 		world: w, id: ident.StoreID(id), engine: mem.New(mem.Options{}),
-		dir: filepath.Join(dir, fmt.Sprint(id)), spaces: map[uint32]*progress{},
+		dir: filepath.Join(dir, fmt.Sprint(id)), spaces: map[uint32]*progress{}, discarded: map[ident.ShardID]*progress{},
 		rows: map[ident.ShardID]*localpb.Replica{}, leftAt: map[ident.PeerID]Time{}, observed: map[writeID]*effect{},
 	}
 }

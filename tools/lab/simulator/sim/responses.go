@@ -124,7 +124,7 @@ func (x *Checker) claim(o *operation, h *history, k *keyHistory, previous uint64
 // checkApplied checks that a store has applied what it returns to a client (R13).
 func (x *Checker) checkApplied(n *node, o *operation) {
 	s := o.observed()
-	if p := n.reached(o.shard); x.sequence(o.shard, s.version) > p.sequence {
+	if p := n.respondsFrom(o.shard); x.sequence(o.shard, s.version) > p.sequence {
 		x.world.fail("store %v shows sequence %d to %v, and has applied %d", n.id, x.sequence(o.shard, s.version), o, p.sequence)
 	}
 }

@@ -155,6 +155,7 @@ func (n *node) load(s engine.Space) (fsm.State, fsm.Configuration, error) {
 // loadProgress reads the applied state of all spaces after a start.
 func (n *node) loadProgress() {
 	clear(n.spaces)
+	clear(n.discarded)
 	n.rowsInDoubt = false
 	for _, s := range n.engine.Spaces() {
 		if s == engine.Local {
@@ -183,6 +184,16 @@ func (n *node) reached(id ident.ShardID) *progress {
 		}
 	}
 	return &progress{}
+}
+
+// respondsFrom returns the state that covers the node's responses for a shard. A response that
+// waits for a sync can outlast its replica, which a move or a split discards.
+func (n *node) respondsFrom(id ident.ShardID) *progress {
+	p := n.reached(id)
+	if last := n.discarded[id]; p.index == 0 && last != nil {
+		return last
+	}
+	return p
 }
 
 // learn records the shard of each reported replica ID.

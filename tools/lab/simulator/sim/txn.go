@@ -209,7 +209,7 @@ func (b *bank) served(f *flight, n *node, sent *kvpb.Request) {
 		b.onStep(kind, n)
 	}
 	if !synced && f.call != nil {
-		f.call.unsynced = append(f.call.unsynced, unsyncedResponse{n, id, n.reached(id).index, b.now})
+		f.call.unsynced = append(f.call.unsynced, unsyncedResponse{n, id, n.respondsFrom(id).index, b.now})
 	}
 }
 
