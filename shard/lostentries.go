@@ -8,11 +8,11 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-// CheckAcknowledged returns an error if m proves that the log has lost entries which this replica
+// CheckAcknowledged returns an error if m proves that the log has lost entries which the replica
 // has acknowledged (R39d). A heartbeat commits only what its recipient has acknowledged in the
 // heartbeat's term. Such a message must not be passed to Step: Raft would panic (P-2), or commit
 // entries that the leader has overwritten.
-func (r *Replica) CheckAcknowledged(generation uint32, m *raftpb.Message) error {
+func CheckAcknowledged(r *Replica, generation uint32, m *raftpb.Message) error {
 	if m.Type != raftpb.MsgHeartbeat || m.Commit == 0 {
 		return nil
 	}

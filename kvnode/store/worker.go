@@ -209,7 +209,7 @@ func (w *worker) step(messages []transport.Envelope) {
 			w.serveSnapshotRequest(h, m)
 			continue
 		}
-		if lost := h.raft.CheckAcknowledged(m.Generation, &m.Message); lost != nil {
+		if lost := shard.CheckAcknowledged(h.raft, m.Generation, &m.Message); lost != nil {
 			w.store.stopForLostEntries(lost)
 			continue
 		}
