@@ -13,8 +13,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/status"
 
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/net/address"
@@ -180,16 +182,29 @@ func (c *Client) connect(ctx context.Context) error {
 	}
 	deadline, _ := ctx.Deadline()
 	for attempt := 0; ; attempt++ {
-		d := kvpb.DetailOf(probe(ctx, kvpb.NewKVClient(e.conn)))
+		err := probe(ctx, kvpb.NewKVClient(e.conn))
+		d := kvpb.DetailOf(err)
 		if d.GetReason() == kvpb.Reason_REASON_UNAUTHENTICATED {
 			return fromDetail(d)
 		}
 		pause := max(pauseAfter(attempt), time.Duration(d.GetRetryAfterMs())*time.Millisecond)
-		// A router with too many passwords to hash has not checked this one.
-		if d.GetReason() != kvpb.Reason_REASON_BUSY || !sleep(ctx, pause, deadline) {
+		if !leavesUnchecked(err) || !sleep(ctx, pause, deadline) {
 			return nil
 		}
+		if e, err = c.reach(ctx); err != nil {
+			return err
+		}
 	}
+}
+
+// leavesUnchecked reports whether a test of the credentials has failed before they were checked:
+// the router has too many passwords to hash, is stopping, or cannot be reached.
+func leavesUnchecked(err error) bool {
+	d := kvpb.DetailOf(err)
+	if d == nil {
+		return status.Code(err) == codes.Unavailable
+	}
+	return d.Reason == kvpb.Reason_REASON_BUSY || d.Reason == kvpb.Reason_REASON_SHUTTING_DOWN
 }
 
 // reach returns the first router that answers.

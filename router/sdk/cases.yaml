@@ -258,6 +258,15 @@
     - {fault: busy-probes, count: 4}
     - {call: connect}
 
+- name: a wrong password fails also if a test of it gets no answer
+  steps:
+    - {fault: busy-probes, count: 2}
+    - {fault: lose-probes, count: 2}
+    - {call: connect, password: wrong, want: {error: refused UNAUTHENTICATED}}
+    - {fault: busy-probes, count: 2}
+    - {fault: lose-probes, count: 2}
+    - {call: connect}
+
 - name: wrong credentials and addresses fail at once
   steps:
     - {call: connect, user: "", password: "", bearer: mvt_wrong, want: {error: refused UNAUTHENTICATED}}

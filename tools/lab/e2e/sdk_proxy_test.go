@@ -36,6 +36,7 @@ type faultyRouters struct {
 	stopNext     bool
 	busyRequests int
 	busyProbes   int
+	lostProbes   int
 	busyLast     bool
 	oldRouters   int
 	skewMs       int64
@@ -87,6 +88,8 @@ func (p *faultyRouters) arm(fault string, count int) bool {
 		p.busyRequests = count
 	case "busy-probes": // count tests of the credentials are refused
 		p.busyProbes = count
+	case "lose-probes": // count tests of the credentials get no answer from the router, after those that are refused
+		p.lostProbes = count
 	case "busy-last-write": // of the next batch
 		p.busyLast = true
 	case "old-routers": // count routers are of a release that cannot select a namespace
@@ -226,6 +229,10 @@ func (c *proxiedCall) editRequests(m proto.Message) (proto.Message, error) {
 		if len(m.Keys) == 0 && c.busyProbes > 0 {
 			c.busyProbes--
 			return nil, kvpb.Errorf(kvpb.Reason_REASON_BUSY, "injected")
+		}
+		if len(m.Keys) == 0 && c.lostProbes > 0 {
+			c.lostProbes--
+			return nil, grpcstatus.Error(codes.Unavailable, "injected")
 		}
 	case *kvpb.WatchRequest:
 		if c.losesHistory(m) {

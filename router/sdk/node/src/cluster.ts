@@ -67,7 +67,7 @@ export class Cluster {
     });
     for (const router of routers) {
       const { isUp } = router;
-      const failure = isUp ? await probeWhileBusy(router, deadline) : router.failure;
+      const failure = isUp ? await this.#testCredentials(router, deadline) : router.failure;
       if (failure?.reason === "UNAUTHENTICATED" || failure?.reason === "PERMISSION_DENIED") throw failure;
       if (isUp) return;
     }
@@ -77,6 +77,16 @@ export class Cluster {
       throw new RefusedError("INVALID_ARGUMENT", `check the addresses and the TLS settings: ${causes}`);
     }
     throw new RefusedError("DEADLINE", `no router answers; check that one runs, and whether it needs TLS: ${causes}`);
+  }
+
+  /** Asks the routers in turn until one has checked the credentials, and returns the last failure. */
+  async #testCredentials(first: Router, deadline: number): Promise<MiruvorError | undefined> {
+    let { failure } = first;
+    for (let attempt = 0; failure && leavesUnchecked(failure); attempt++) {
+      if (!(await pause(attempt, deadline, failure.retryAfterMs))) break;
+      failure = await this.pick().probe();
+    }
+    return failure;
   }
 
   close(): void {
@@ -219,14 +229,9 @@ export async function pause(attempt: number, deadline: number, atLeastMs = 0): P
   return true;
 }
 
-/** Returns a router's last answer to the credentials. With too many passwords to hash, it has not checked them. */
-async function probeWhileBusy(router: Router, deadline: number): Promise<MiruvorError | undefined> {
-  let { failure } = router;
-  for (let attempt = 0; failure?.reason === "BUSY"; attempt++) {
-    if (!(await pause(attempt, deadline, failure.retryAfterMs))) break;
-    failure = await router.probe();
-  }
-  return failure;
+/** A router with too many passwords to hash refuses a test of the credentials, or answers it too late. */
+function leavesUnchecked(failure: MiruvorError): boolean {
+  return ["BUSY", "CONNECTION_LOST", "SHUTTING_DOWN"].includes(failure.reason);
 }
 
 function parseAddresses(routers: string | readonly string[]): string[] {

@@ -61,7 +61,7 @@ class Cluster:
                     await self._changed.wait()
         for router in self._routers:
             is_up = router.is_up
-            failure = await _probe_while_busy(router, deadline) if is_up else router.failure
+            failure = await self._test_credentials(router, deadline) if is_up else router.failure
             if failure and failure.reason in ("UNAUTHENTICATED", "PERMISSION_DENIED"):
                 raise failure
             if is_up:
@@ -73,6 +73,14 @@ class Cluster:
         if all(map(_is_hopeless, self._routers)):
             raise RefusedError("INVALID_ARGUMENT", f"check the addresses and the TLS settings: {causes}")
         raise RefusedError("DEADLINE", f"no router answers; check that one runs, and whether it needs TLS: {causes}")
+
+    async def _test_credentials(self, first: Router, deadline: float) -> Error | None:
+        """Asks the routers in turn until one has checked the credentials, and returns the last failure."""
+        failure, attempt = first.failure, 0
+        while failure and _leaves_unchecked(failure) and await pause(attempt, deadline, failure.retry_after):
+            failure = await self.pick().probe()
+            attempt += 1
+        return failure
 
     async def close(self) -> None:
         if self.refuse_calls():
@@ -226,13 +234,9 @@ def _parse_addresses(routers: str | Sequence[str]) -> list[str]:
     return addresses
 
 
-async def _probe_while_busy(router: Router, deadline: float) -> Error | None:
-    """Returns a router's last answer to the credentials. With too many passwords to hash, it has not checked them."""
-    failure, attempt = router.failure, 0
-    while failure and failure.reason == "BUSY" and await pause(attempt, deadline, failure.retry_after):
-        failure = await router.probe()
-        attempt += 1
-    return failure
+def _leaves_unchecked(failure: Error) -> bool:
+    """A router with too many passwords to hash refuses a test of the credentials, or answers it too late."""
+    return failure.reason in ("BUSY", "CONNECTION_LOST", "SHUTTING_DOWN")
 
 
 def _is_hopeless(router: Router) -> bool:
