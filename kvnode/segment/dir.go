@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"sort"
+	"sync"
 
 	"golang.org/x/sys/unix"
 
@@ -17,7 +18,9 @@ import (
 // process can open it.
 type Dir struct {
 	options Options
-	lock    *os.File
+	// restoring guards lock while the writers run: each may have to make the directory again.
+	restoring sync.Mutex
+	lock      *os.File
 }
 
 // Open makes the directory if it is missing, locks it, and fails if its file

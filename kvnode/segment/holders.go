@@ -17,29 +17,42 @@ type Holder struct {
 // maxHolders is how many replicas one turn is asked to move.
 const maxHolders = 8
 
-// Holders returns up to maxHolders replicas that hold the oldest file, if the files exceed
-// CrowdedBytes. To release the file, compact the log up to Last or write its image. Holders
-// returns none while most of the data is live, because copying would free nothing. The result
-// is valid until the next call.
+// Holders returns up to maxHolders replicas that hold the oldest file, if that file should be
+// freed. To release it, compact the log up to Last or write its image. The result is valid until
+// the next call.
 func (w *Writer) Holders() []Holder {
-	w.holders = w.holders[:0]
-	total := w.total - w.obsoleteBytes()
-	if w.oldestNeeded == w.current.name.number || total <= w.dir.options.CrowdedBytes {
+	if !w.oldestIsMissing() && !w.crowded() {
 		return nil
 	}
-	needed := int64(0)
+	w.holders = w.holders[:0]
 	for p, t := range w.tracks {
-		needed += t.bytes()
 		if t.heldFile == w.oldestNeeded {
 			w.holders = append(w.holders, Holder{p, t.lastIn(w.oldestNeeded)})
 		}
 	}
-	// Up to one file's worth of obsolete data is in the current file, where images cannot free it.
-	if total-needed < 2*w.dir.options.FileBytes {
-		return nil
-	}
 	slices.SortFunc(w.holders, func(a, b Holder) int { return cmp.Compare(a.Peer, b.Peer) })
 	return w.holders[:min(len(w.holders), maxHolders)]
+}
+
+// oldestIsMissing reports whether the oldest file must be replaced, and the current one can take
+// the images.
+func (w *Writer) oldestIsMissing() bool {
+	return w.mustReplace(w.oldestNeeded) && !w.mustReplace(w.current.name.number)
+}
+
+// crowded reports whether the files exceed CrowdedBytes. It is false while most of the data is
+// live, because copying would free nothing.
+func (w *Writer) crowded() bool {
+	total := w.total - w.obsoleteBytes()
+	if w.oldestNeeded == w.current.name.number || total <= w.dir.options.CrowdedBytes {
+		return false
+	}
+	needed := int64(0)
+	for _, t := range w.tracks {
+		needed += t.bytes()
+	}
+	// Up to one file's worth of obsolete data is in the current file, where images cannot free it.
+	return total-needed >= 2*w.dir.options.FileBytes
 }
 
 // Holds reports whether a replica still holds the oldest file.

@@ -72,7 +72,7 @@ type machine struct {
 	logs      []map[ident.PeerID]*modelLog // by worker
 	minted    uint64
 
-	full, restarts, images, sheds int // how often, to see that it happens
+	full, restarts, images, sheds, removals int // how often, to see that it happens
 }
 
 func newMachine(t *rapid.T, path string) *machine {
@@ -174,7 +174,7 @@ func (m *machine) turn() {
 		m.logs[worker] = draft
 	}
 	m.compact(worker)
-	m.tend(worker)
+	m.tend(worker, func(step string) bool { return rapid.Bool().Draw(m.t, step) })
 }
 
 // shed lets a log forget what holds a file, if all of that is committed. It reports
@@ -271,21 +271,58 @@ func (m *machine) compact(worker int) {
 
 // tend lets the record follow a writer at its own pace: asked for, written,
 // confirmed for are three moments, and a crash may come between them.
-func (m *machine) tend(worker int) {
+func (m *machine) tend(worker int, takes func(step string) bool) {
 	w := m.writers[worker]
 	if span, changed, err := w.PrepareRotation(); err != nil {
 		m.ok(err)
 	} else if changed {
 		m.requested[worker] = span
 	}
-	if m.requested[worker] != (Span{}) && rapid.Bool().Draw(m.t, "write the record") {
+	if m.requested[worker] != (Span{}) && takes("write the record") {
 		m.record.Sequences[worker], m.written[worker] = m.requested[worker], true
 		m.requested[worker] = Span{}
 	}
-	if m.written[worker] && rapid.Bool().Draw(m.t, "manifest") {
+	if m.written[worker] && takes("manifest") {
 		m.ok(w.ConfirmSpan(m.record.Sequences[worker]))
 		m.written[worker] = false
 	}
+}
+
+// removeFiles removes one file or the directory, and works on until the writers have replaced what
+// they need. A crash before that would lose the logs.
+func (m *machine) removeFiles() {
+	m.removals++
+	paths, err := filepath.Glob(filepath.Join(m.options.Path, "*.segment"))
+	m.ok(err)
+	m.ok(os.RemoveAll(rapid.SampledFrom(append(paths, m.options.Path)).Draw(m.t, "removed")))
+	for _, w := range m.writers {
+		m.ok(w.Check())
+	}
+	for range rapid.IntRange(0, 10).Draw(m.t, "turns at their own pace") {
+		m.turn()
+	}
+	for worker, w := range m.writers {
+		for turns := 0; w.Missing(); turns++ {
+			if turns == 100 {
+				m.t.Fatalf("worker %d has not replaced its files: %+v", worker, w.files)
+			}
+			m.quietTurn(worker)
+		}
+	}
+}
+
+// quietTurn writes only the images that were asked for, and lets the record follow at once. It lifts
+// the budget, which the headers of the model's tiny files can use up.
+func (m *machine) quietTurn(worker int) {
+	w := m.writers[worker]
+	w.limit = maxBudgetBytes
+	for _, hold := range w.Holders() {
+		log := m.logs[worker][hold.Peer]
+		f := imageFrom(log, log.needed)
+		m.ok(w.Write([]raftlog.Frame{f}))
+		log.take(f)
+	}
+	m.tend(worker, func(string) bool { return true })
 }
 
 // restart kills the process, perhaps within a write, and perhaps again within
@@ -351,7 +388,7 @@ func (m *machine) check() {
 }
 
 func TestRecoveryMatchesTheModel(t *testing.T) {
-	turns, restarts, full, images, sheds := 0, 0, 0, 0, 0
+	turns, restarts, full, images, sheds, removals := 0, 0, 0, 0, 0, 0
 	rapid.Check(t, func(t *rapid.T) {
 		dir, err := os.MkdirTemp("", "segment")
 		if err != nil {
@@ -366,18 +403,22 @@ func TestRecoveryMatchesTheModel(t *testing.T) {
 			m.dir.Close()
 		}()
 		for range rapid.IntRange(1, 150).Draw(t, "steps") {
-			if rapid.IntRange(0, 24).Draw(t, "crash") == 0 {
+			switch rapid.IntRange(0, 24).Draw(t, "fault") {
+			case 0:
 				m.restart()
-			} else {
+			case 24:
+				m.removeFiles()
+			default:
 				m.turn()
 				turns++
 			}
 		}
 		m.restart()
 		restarts, full, images, sheds = restarts+m.restarts, full+m.full, images+m.images, sheds+m.sheds
+		removals += m.removals
 	})
 	t.Logf("%d turns, %d restarts, %d turns refused, %d images, and %d logs that forgot instead", turns, restarts, full, images, sheds)
-	if restarts == 0 || images == 0 || sheds == 0 {
-		t.Fatal("the property did not reach restarts, images and logs that forget")
+	if restarts == 0 || images == 0 || sheds == 0 || removals == 0 {
+		t.Fatal("the property did not reach restarts, images, logs that forget and removed files")
 	}
 }

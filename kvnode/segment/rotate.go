@@ -9,17 +9,18 @@ import (
 )
 
 // PrepareRotation runs after a turn. It creates the next file once the current one is half
-// full, and finds obsolete files. If the manifest must change, it returns the new span and
-// true, then does nothing until ConfirmSpan. Meanwhile the current file may exceed FileBytes.
+// full or missing, and finds obsolete files. If the manifest must change, it returns the new span
+// and true, then does nothing until ConfirmSpan. Meanwhile the current file may exceed FileBytes.
 func (w *Writer) PrepareRotation() (Span, bool, error) {
 	if w.spanPending {
 		return Span{}, false, nil
 	}
-	if w.spare == nil && int64(w.current.length) >= w.dir.options.FileBytes/2 {
-		// Write reports a full file system.
-		if err := w.addSpare(); err != nil && !errors.Is(err, ErrFull) {
-			return Span{}, false, err
-		}
+	if w.mustReplace(w.current.name.number) {
+		w.RotateIfDue() // an idle worker does not call Write
+	}
+	// Write reports a full file system.
+	if err := w.addSpareIfDue(); err != nil && !errors.Is(err, ErrFull) {
+		return Span{}, false, err
 	}
 	for w.oldestNeeded < w.current.name.number && w.fileInfo(w.oldestNeeded).holders == 0 {
 		w.oldestNeeded++
@@ -54,6 +55,21 @@ func (w *Writer) ConfirmSpan(s Span) error {
 // full says that the current file has reached its size.
 func (w *Writer) full() bool { return int64(w.current.length) >= w.dir.options.FileBytes }
 
+// addSpareIfDue makes the next file if the current one is half full or must be replaced.
+func (w *Writer) addSpareIfDue() error {
+	halfFull := int64(w.current.length) >= w.dir.options.FileBytes/2
+	if w.spare != nil || !halfFull && !w.mustReplace(w.current.name.number) {
+		return nil
+	}
+	// A busy worker could otherwise replace the missing files without a word in the store's log.
+	// The periodic call reports an error.
+	_ = w.Check()
+	if err := w.dir.restore(); err != nil {
+		return err
+	}
+	return w.addSpare()
+}
+
 // addSpare makes the next file.
 func (w *Writer) addSpare() error {
 	number := uint64(1)
@@ -71,16 +87,17 @@ func (w *Writer) addSpare() error {
 		return fmt.Errorf("make the next file of the raft log: %w", err)
 	}
 	w.spare = f
-	w.files = append(w.files, fileInfo{number: number, bytes: f.size()})
+	w.files = append(w.files, fileInfo{number: number, inode: f.inode, bytes: f.size()})
 	w.total += f.size()
 	w.dirDirty = w.dir.options.Disk
 	return nil
 }
 
-// RotateIfDue switches to the next file if the current one is full and the manifest lists the
-// next. Write calls it too.
+// RotateIfDue switches to the next file if the current one is full or must be replaced, and the
+// manifest lists the next. Write calls it too.
 func (w *Writer) RotateIfDue() {
-	if w.full() && w.spare != nil && w.spare.name.number <= w.confirmed.Newest {
+	due := w.full() || w.mustReplace(w.current.name.number)
+	if due && w.spare != nil && w.spare.name.number <= w.confirmed.Newest {
 		w.rotate()
 	}
 }
@@ -92,22 +109,6 @@ func (w *Writer) rotate() {
 		w.retire(w.current)
 	}
 	w.current, w.spare = w.spare, nil
-}
-
-// Check verifies that the files still exist. Call it periodically: logind removes a user's
-// shared memory at logout (RemoveIPC), and an administrator may delete them by mistake.
-func (w *Writer) Check() error {
-	for _, h := range w.files {
-		info, err := os.Lstat(w.path(h.number))
-		if err != nil && !errors.Is(err, os.ErrNotExist) {
-			return fmt.Errorf("look for the files of the raft log: %w", err)
-		}
-		if err != nil || h.number == w.current.name.number && inodeOf(info) != w.current.inode {
-			return fmt.Errorf("%w: %s was removed or replaced under the running store; keep others from cleaning %s (systemd: RuntimeDirectory, or RemoveIPC=no) and restart the store, one at a time",
-				ErrVanished, w.path(h.number), w.dir.options.Path)
-		}
-	}
-	return nil
 }
 
 func (w *Writer) path(number uint64) string {

@@ -30,6 +30,8 @@ type Writer struct {
 	oldestNeeded uint64 // the oldest file that is needed
 	confirmed    Span   // as in the manifest
 	spanPending  bool   // PrepareRotation returned a span, and ConfirmSpan has not been called
+	// newestMissing is the number of the newest file that was found removed or replaced, or 0.
+	newestMissing uint64
 
 	tracks  map[ident.PeerID]*track
 	turn    uint64 // counts writes, also those that fail
@@ -40,6 +42,7 @@ type Writer struct {
 // fileInfo is a file in the directory.
 type fileInfo struct {
 	number  uint64
+	inode   uint64
 	bytes   int64
 	holders int // replicas whose oldest needed record it holds
 }

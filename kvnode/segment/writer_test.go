@@ -216,34 +216,8 @@ func TestFirstFrameMustBeAnImage(t *testing.T) {
 	_ = s.writer.Write([]raftlog.Frame{newLog(1).Append(hardState(term1, 0, 10), nil)})
 }
 
-func TestVanishedFilesAreNoticed(t *testing.T) {
-	s := newStore(t, 8<<10, 64<<10)
-	s.write(newLog(1).Image())
-	s.ok(s.writer.Check())
-	s.ok(os.RemoveAll(s.options.Path))
-	if err := s.writer.Check(); !errors.Is(err, ErrVanished) {
-		t.Fatalf("the directory was removed, and Check says %v", err)
-	}
-	// The store goes on, as long as the current file lasts.
-	s.ok(s.writer.Write([]raftlog.Frame{newLog(1).Image()}))
-	log := newLog(2)
-	s.ok(s.writer.Write([]raftlog.Frame{log.Image(), log.Append(hardState(term1, 0, 10), entries(11, 8, term1, 1000))}))
-	if _, _, err := s.writer.PrepareRotation(); !errors.Is(err, ErrVanished) {
-		t.Fatalf("the next file has nowhere to lie, and PrepareRotation says %v", err)
-	}
-}
-
-func TestAReplacedFileIsNoticed(t *testing.T) {
-	s := newStore(t, 8<<10, 64<<10)
-	path := s.files()[0]
-	copyOver(t, path)
-	if err := s.writer.Check(); !errors.Is(err, ErrVanished) {
-		t.Fatalf("the file was replaced by a copy, and Check says %v", err)
-	}
-}
-
 // copyOver puts a copy of a file in its place.
-func copyOver(t *testing.T, path string) {
+func copyOver(t testing.TB, path string) {
 	t.Helper()
 	content, err := os.ReadFile(path)
 	if err != nil {

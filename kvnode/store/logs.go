@@ -31,7 +31,10 @@ type logs struct {
 	tombstones []raftlog.Frame
 	// lowRoomTicks counts how long the room has been below minRoomBytes.
 	lowRoomTicks int
-	errors       logErrors
+	// replacing is set while files are missing, and replacingTicks counts how long.
+	replacing      bool
+	replacingTicks int
+	errors         logErrors
 }
 
 func (l *logs) write(frames []raftlog.Frame) error {
@@ -76,6 +79,7 @@ func (w *worker) maintainLogs() {
 	w.freeOldest()
 	span, changed, err := w.logs.writer.PrepareRotation()
 	w.logs.errors.set(addFile, err)
+	w.noteMissingFiles()
 	if changed {
 		w.whenPersisted(spanWritten{span})
 	}

@@ -21,6 +21,7 @@ const (
 	admitEntries
 	addFile
 	removeFiles
+	replaceFiles
 	logSteps
 )
 
@@ -55,7 +56,34 @@ func (w *worker) checkLogs() {
 	if w.ticks%checkTicks == 0 {
 		l.errors.set(checkFiles, l.writer.Check())
 	}
+	w.noteMissingFiles()
+	if l.replacing {
+		l.replacingTicks++
+	}
+	if l.replacingTicks == backpressureTicks {
+		l.errors.set(replaceFiles, segment.ErrVanished)
+	}
 }
+
+// noteMissingFiles logs when the writer begins and ends to replace missing files (R29b). They are
+// a problem only if that fails or takes long.
+func (w *worker) noteMissingFiles() {
+	l := &w.logs
+	if l.replacing == l.writer.Missing() {
+		return
+	}
+	l.replacing = !l.replacing
+	l.replacingTicks = 0
+	l.errors.set(replaceFiles, nil)
+	if l.replacing {
+		w.store.log.Warn("files of the Raft log were removed or replaced; writing them again",
+			"dir", w.store.config.LogDir, "worker", w.index, "todo", stopCleaning)
+	} else {
+		w.store.log.Info("the Raft log is complete again", "dir", w.store.config.LogDir, "worker", w.index)
+	}
+}
+
+const stopCleaning = "stop what cleans that directory (systemd: RemoveIPC=no)"
 
 // logStuck reports whether a worker cannot write its frames.
 func (s *Store) logStuck() bool {
@@ -148,8 +176,8 @@ func logProblem(dir string, err error) *pdpb.StoreProblem {
 	case errors.Is(err, segment.ErrVanished):
 		return &pdpb.StoreProblem{
 			Kind: pdpb.ProblemLogMissing,
-			What: "its Raft log is gone: files in " + dir + " were removed or replaced",
-			Todo: "stop what cleans that directory (systemd: RemoveIPC=no), then restart the store with SIGTERM, one store at a time",
+			What: "its Raft log is gone: files in " + dir + " were removed or replaced (" + err.Error() + ")",
+			Todo: stopCleaning + " and check its file system; if the problem stays, restart the store with SIGTERM",
 		}
 	case errors.Is(err, segment.ErrFull):
 		return &pdpb.StoreProblem{

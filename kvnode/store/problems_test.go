@@ -1,11 +1,14 @@
 package store
 
 import (
+	"errors"
+	"log/slog"
 	"os"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/miruvor/miruvor/kvnode/segment"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -27,10 +30,53 @@ func (a *singleStore) wantProblemsAfter(ticks int, want ...string) {
 	}
 }
 
-func TestAMissingLogIsReportedUntilItIsBack(t *testing.T) {
+func TestAnIdleStoreWritesARemovedLogAgain(t *testing.T) {
+	var logged strings.Builder
+	a := newSingleStore(t, 20, 66<<20, 8<<20, func(c *Config) { c.Log = slog.New(slog.NewTextHandler(&logged, nil)) })
+	a.put(1, "k", 10)
+	a.runUntilIdle()
+	if err := os.RemoveAll(a.config.LogDir); err != nil {
+		t.Fatal(err)
+	}
+	for range checkTicks + 10 {
+		a.wantProblemsAfter(1)
+	}
+	a.wantLogsInFiles(20)
+	for _, line := range []string{"files of the Raft log were removed", "the Raft log is complete again"} {
+		if n := strings.Count(logged.String(), line); n != 1 {
+			t.Errorf("%d lines say %q:\n%s", n, line, &logged)
+		}
+	}
+}
+
+// wantLogsInFiles ends the store as a crash would, and counts the logs that a start finds.
+func (a *singleStore) wantLogsInFiles(want int) {
+	a.t.Helper()
+	a.driver.Crash()
+	a.closed = true
+	a.config.Segments.Close()
+	manifest, err := a.config.Local.manifest()
+	if err != nil {
+		a.t.Fatal(err)
+	}
+	files, err := segment.Open(segment.Options{
+		Path: a.config.LogDir, Boot: 2, Workers: 1, BudgetBytes: 66 << 20,
+		Owner: segment.Owner{Cluster: 7, Store: 1, OSBoot: "boot"},
+	})
+	if err != nil {
+		a.t.Fatal(err)
+	}
+	defer files.Close()
+	found, err := files.Recover(manifest)
+	if err != nil || len(found.Persisted) != want {
+		a.t.Fatalf("a start finds %+v, and the error %v; want %d logs", found, err, want)
+	}
+}
+
+func TestALogThatCannotBeWrittenAgainIsReportedUntilItCan(t *testing.T) {
 	a := newSingleStore(t, 1, 66<<20, 8<<20)
 	dir := a.config.LogDir
-	if err := os.Rename(dir, dir+".away"); err != nil {
+	if err := errors.Join(os.RemoveAll(dir), os.Symlink("nowhere", dir)); err != nil {
 		t.Fatal(err)
 	}
 	a.wantProblemsAfter(checkTicks, pdpb.ProblemLogMissing)
@@ -47,12 +93,13 @@ func TestAMissingLogIsReportedUntilItIsBack(t *testing.T) {
 		a.runUntilIdle()
 		a.driver.Sync()
 	}
-	a.wantProblemsAfter(backpressureTicks, pdpb.ProblemLogMissing, pdpb.ProblemLogFull)
+	a.wantProblemsAfter(backpressureTicks, pdpb.ProblemLogFull, pdpb.ProblemLogMissing)
 
-	if err := os.Rename(dir+".away", dir); err != nil {
+	if err := os.Remove(dir); err != nil {
 		t.Fatal(err)
 	}
 	a.wantProblemsAfter(checkTicks)
+	a.wantLogsInFiles(1)
 }
 
 func TestOnlyALongStallIsAProblem(t *testing.T) {

@@ -15,20 +15,38 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/proc"
 )
 
-func TestEndToEndARemovedRaftLogIsReported(t *testing.T) {
+func TestEndToEndARemovedRaftLogIsReportedUntilItIsWrittenAgain(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, 1, 1)
+	c := startCluster(t, 1, 1, "--workers=1")
 	s := c.stores[0]
 	c.ctl("kv", "put", "k", "v")
-	if err := os.RemoveAll(s.logDir); err != nil {
+	// A link that leads nowhere takes the directory's place, so that the store cannot make a new one.
+	blocker := s.logDir + ".blocker"
+	if err := os.Symlink("nowhere", blocker); err != nil {
+		t.Fatal(err)
+	}
+	if err := unix.Renameat2(unix.AT_FDCWD, blocker, unix.AT_FDCWD, s.logDir, unix.RENAME_EXCHANGE); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.RemoveAll(blocker); err != nil {
 		t.Fatal(err)
 	}
 	c.reportsProblem(s, "log_missing", "its Raft log is gone: files in "+s.logDir)
 
-	s.stop() // the remedy that cluster health suggests
+	if err := os.Remove(s.logDir); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, time.Minute, "the store to write its log again", func() error {
+		return lacksText(proc.Tail(s.spec.Log, 100), "the Raft log is complete again")
+	})
+	c.awaitHealthy()
+	s.kill()
 	s.start()
 	c.awaitHealthy()
 	c.stillHolds("k", "v")
+	if logged := proc.Tail(s.spec.Log, 200); strings.Contains(logged, "log lost") {
+		t.Errorf("the restart has not found the log:\n%s", logged)
+	}
 }
 
 func TestEndToEndAFullRaftLogIsReported(t *testing.T) {

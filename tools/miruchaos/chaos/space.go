@@ -9,21 +9,6 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/launch"
 )
 
-// logVanishes removes the log directory of a running store. Cluster health must
-// name it, and a restart must mend it.
-func logVanishes(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
-	victim, _ := oneOf(r, c.stores)
-	said := "removed the log directory under " + victim.name
-	// The removal fails if the store adds a file meanwhile.
-	if err := launch.Await(ctx, mendTakes, func(context.Context) error { return victim.loseLog() }); err != nil {
-		return said, err
-	}
-	if err := c.expectIssueAbout(ctx, "its Raft log is gone: files in "+victim.logDir); err != nil {
-		return said, err
-	}
-	return said, victim.restart()
-}
-
 // diskFills takes the free space of a store's disk in two steps. Cluster health
 // must name the directory at the first. At the second the store must stop and say
 // why, before a write fails.

@@ -1,0 +1,111 @@
+package segment
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"syscall"
+
+	"github.com/miruvor/miruvor/internal/disk/durable"
+)
+
+// Files can disappear under a running store: logind removes a user's shared memory at logout
+// (RemoveIPC), and an administrator may delete them by mistake. The logs are still in the
+// replicas' memory, so the writer replaces the files as it frees any old one (R29b). It rotates
+// until the current file is newer than all missing ones, and Holders names the replicas whose
+// images must then be written. The sequence is invalid while the manifest lists a missing file, so
+// a start never uses a part of a log.
+
+// Check looks for files that were removed or replaced. Call it periodically. An error means that
+// it could not look; Missing reports what it has found.
+func (w *Writer) Check() error {
+	for _, f := range slices.Backward(w.files) {
+		if w.mustReplace(f.number) {
+			break
+		}
+		info, err := os.Lstat(w.path(f.number))
+		if err != nil && !errors.Is(err, os.ErrNotExist) {
+			return fmt.Errorf("look for the files of the raft log: %w", err)
+		}
+		if err != nil || inodeOf(info) != f.inode {
+			w.newestMissing = f.number
+		}
+	}
+	return nil
+}
+
+// Missing reports whether the log depends on a file that is known to be gone.
+func (w *Writer) Missing() bool { return w.mustReplace(w.files[0].number) }
+
+// mustReplace reports whether a file is missing, or is useless because a later one is.
+func (w *Writer) mustReplace(number uint64) bool { return number <= w.newestMissing }
+
+// restore makes and locks the directory again if it was removed or replaced.
+func (d *Dir) restore() error {
+	d.restoring.Lock()
+	defer d.restoring.Unlock()
+	locked, err := d.lock.Stat()
+	if err != nil {
+		return fmt.Errorf("the raft log directory: %w", err)
+	}
+	found, err := os.Stat(d.options.Path)
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return fmt.Errorf("the raft log directory: %w", err)
+	}
+	if err == nil && os.SameFile(locked, found) {
+		return nil
+	}
+	if err := d.makeAgain(deviceOf(locked)); err != nil {
+		return fmt.Errorf("%w: %w", ErrVanished, err)
+	}
+	return nil
+}
+
+// makeAgain makes the directory on the device that held it, and moves the lock there.
+func (d *Dir) makeAgain(device uint64) error {
+	path := d.options.Path
+	if err := d.checkSamePlace(device); err != nil {
+		return err
+	}
+	if err := makePrivate(path); err != nil {
+		return err
+	}
+	if d.options.Disk {
+		if err := durable.SyncParents(path); err != nil {
+			return fmt.Errorf("persist the name of the new raft log directory: %w", err)
+		}
+	}
+	lock, err := lockDir(path)
+	if err != nil {
+		return err
+	}
+	_ = d.lock.Close() // nothing was written through it
+	d.lock = lock
+	return nil
+}
+
+// checkSamePlace refuses to move the log to the file system that lies under an unmounted one. On
+// a disk it also refuses to make the parent, which may be a data directory that was moved away.
+func (d *Dir) checkSamePlace(device uint64) error {
+	if d.options.Disk {
+		if _, err := os.Stat(filepath.Dir(filepath.Clean(d.options.Path))); err != nil {
+			return fmt.Errorf("the directory above it: %w", err)
+		}
+	}
+	place, err := existing(d.options.Path)
+	if err != nil {
+		return err
+	}
+	info, err := os.Stat(place)
+	if err != nil {
+		return err
+	}
+	if deviceOf(info) != device {
+		return fmt.Errorf("%s now lies on another file system, %s", d.options.Path, mountOf(place))
+	}
+	return nil
+}
+
+func deviceOf(info os.FileInfo) uint64 { return info.Sys().(*syscall.Stat_t).Dev }
