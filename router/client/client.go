@@ -191,18 +191,19 @@ func (c *Client) connect(ctx context.Context) error {
 		if !leavesUnchecked(err) || !sleep(ctx, pause, deadline) {
 			return nil
 		}
-		if e, err = c.reach(ctx); err != nil {
-			return err
+		if next, err := c.reach(ctx); err == nil {
+			e = next
 		}
 	}
 }
 
 // leavesUnchecked reports whether a test of the credentials has failed before they were checked:
-// the router has too many passwords to hash, is stopping, or cannot be reached.
+// the router has too many passwords to hash, is stopping, or has not answered.
 func leavesUnchecked(err error) bool {
 	d := kvpb.DetailOf(err)
 	if d == nil {
-		return status.Code(err) == codes.Unavailable
+		answers := []codes.Code{codes.OK, codes.Unimplemented, codes.Unauthenticated, codes.PermissionDenied}
+		return !slices.Contains(answers, status.Code(err))
 	}
 	return d.Reason == kvpb.Reason_REASON_BUSY || d.Reason == kvpb.Reason_REASON_SHUTTING_DOWN
 }

@@ -232,7 +232,7 @@ func (c *proxiedCall) editRequests(m proto.Message) (proto.Message, error) {
 		}
 		if len(m.Keys) == 0 && c.lostProbes > 0 {
 			c.lostProbes--
-			return nil, grpcstatus.Error(codes.Unavailable, "injected")
+			return nil, grpcstatus.Error([]codes.Code{codes.Unavailable, codes.DeadlineExceeded}[c.lostProbes%2], "injected")
 		}
 	case *kvpb.WatchRequest:
 		if c.losesHistory(m) {
