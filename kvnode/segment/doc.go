@@ -53,6 +53,6 @@
 //	the default directory; checks of it          place.go
 //	when a new file begins                       rotate.go
 //	which replicas hold the oldest file          holders.go
-//	how missing files are found and replaced     missing.go
+//	what happens when files are missing          missing.go
 //	when a log is truncated; the bytes retained  kvnode/store/logs.go; internal/process/memory/plans.go
 package segment

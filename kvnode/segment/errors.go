@@ -11,9 +11,9 @@ var (
 	// same frames may be written again when there is room.
 	ErrFull = errors.New("the raft log is full")
 
-	// ErrVanished means that files were removed under a running store and are not yet replaced. It
-	// keeps running, but after a crash its replicas would have to rejoin with new IDs.
-	ErrVanished = errors.New("the missing files of the raft log are not replaced")
+	// ErrVanished means that files were removed under a running store, and the log is not yet in new
+	// ones. The store keeps running, but after a crash its replicas would have to rejoin with new IDs.
+	ErrVanished = errors.New("the raft log cannot be written again")
 
 	// ErrNewerFormat says that a newer version wrote this.
 	ErrNewerFormat = errors.New("written by a newer version of miruvor")

@@ -34,10 +34,10 @@ func (w *Writer) Holders() []Holder {
 	return w.holders[:min(len(w.holders), maxHolders)]
 }
 
-// oldestIsMissing reports whether the oldest file must be replaced, and the current one can take
+// oldestIsMissing reports whether the oldest file is abandoned, and the current one can take
 // the images.
 func (w *Writer) oldestIsMissing() bool {
-	return w.mustReplace(w.oldestNeeded) && !w.mustReplace(w.current.name.number)
+	return w.abandoned(w.oldestNeeded) && !w.abandoned(w.current.name.number)
 }
 
 // crowded reports whether the files exceed CrowdedBytes. It is false while most of the data is

@@ -13,7 +13,7 @@ import (
 
 // Files can disappear under a running store: logind removes a user's shared memory at logout
 // (RemoveIPC), and an administrator may delete them by mistake. The logs are still in the
-// replicas' memory, so the writer replaces the files as it frees any old one (R29b). It rotates
+// replicas' memory, so the writer frees the missing files like any old one (R29b). It rotates
 // until the current file is newer than all missing ones, and Holders names the replicas whose
 // images must then be written. The sequence is invalid while the manifest lists a missing file, so
 // a start never uses a part of a log.
@@ -21,8 +21,9 @@ import (
 // Check looks for files that were removed or replaced. Call it periodically. An error means that
 // it could not look; Missing reports what it has found.
 func (w *Writer) Check() error {
+	w.restoreFailure = nil
 	for _, f := range slices.Backward(w.files) {
-		if w.mustReplace(f.number) {
+		if w.abandoned(f.number) {
 			break
 		}
 		info, err := os.Lstat(w.path(f.number))
@@ -37,10 +38,10 @@ func (w *Writer) Check() error {
 }
 
 // Missing reports whether the log depends on a file that is known to be gone.
-func (w *Writer) Missing() bool { return w.mustReplace(w.files[0].number) }
+func (w *Writer) Missing() bool { return w.abandoned(w.files[0].number) }
 
-// mustReplace reports whether a file is missing, or is useless because a later one is.
-func (w *Writer) mustReplace(number uint64) bool { return number <= w.newestMissing }
+// abandoned reports whether a file is missing, or is useless because a later one is missing.
+func (w *Writer) abandoned(number uint64) bool { return number <= w.newestMissing }
 
 // restore makes and locks the directory again if it was removed or replaced.
 func (d *Dir) restore() error {
@@ -72,14 +73,15 @@ func (d *Dir) makeAgain(device uint64) error {
 	if err := makePrivate(path); err != nil {
 		return err
 	}
-	if d.options.Disk {
-		if err := durable.SyncParents(path); err != nil {
-			return fmt.Errorf("persist the name of the new raft log directory: %w", err)
-		}
-	}
 	lock, err := lockDir(path)
 	if err != nil {
 		return err
+	}
+	// This is the only sync for which a worker waits. No other may use the directory before it.
+	if d.options.Disk {
+		if err := durable.SyncParents(path); err != nil {
+			return errors.Join(fmt.Errorf("persist the name of the new raft log directory: %w", err), lock.Close())
+		}
 	}
 	_ = d.lock.Close() // nothing was written through it
 	d.lock = lock

@@ -21,9 +21,9 @@ func storeWithThreeFiles(t *testing.T) (*store, *raftlog.Log) {
 	return s, log
 }
 
-// replaceMissing does what a worker does until no file is missing. After each step, a crash must
+// writeAgain does what a worker does until no file is missing. After each step, a crash must
 // leave all of the log or nothing.
-func (s *store) replaceMissing(log *raftlog.Log) {
+func (s *store) writeAgain(log *raftlog.Log) {
 	s.t.Helper()
 	for turns := 0; s.writer.Missing(); turns++ {
 		if found := s.peek(); len(found.Persisted) > 0 || len(found.Void) == 0 || turns == 10 {
@@ -47,7 +47,7 @@ func (s *store) peek() *Recovery {
 	return found
 }
 
-func TestMissingFilesAreReplaced(t *testing.T) {
+func TestALogWithMissingFilesIsWrittenAgain(t *testing.T) {
 	for name, harm := range map[string]func(s *store){
 		"the old file is removed":       func(s *store) { s.ok(os.Remove(s.files()[0])) },
 		"the current file is removed":   func(s *store) { s.ok(os.Remove(s.files()[1])) },
@@ -67,7 +67,7 @@ func TestMissingFilesAreReplaced(t *testing.T) {
 			if s.ok(s.writer.Check()); !s.writer.Missing() {
 				t.Fatal("the harm is not noticed")
 			}
-			s.replaceMissing(log)
+			s.writeAgain(log)
 			if _, err := Open(s.options); !errors.Is(err, ErrInUse) {
 				t.Fatalf("a second store opens the directory with the error %v", err)
 			}
@@ -80,6 +80,18 @@ func TestMissingFilesAreReplaced(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestASyncSurvivesTheRemovalOfTheDirectory(t *testing.T) {
+	s, log := newStore(t, 8<<10, 64<<10), newLog(1)
+	s.dir.options.Disk = true
+	s.write(log.Image(), log.Append(hardState(term1, 0, 10), entries(11, 5, term1, 1000)))
+	pending := s.writer.PendingSync()
+	if pending.dir == nil {
+		t.Fatal("the sync does not cover the name of the spare file")
+	}
+	s.ok(os.RemoveAll(s.options.Path))
+	s.ok(pending.Sync())
 }
 
 func TestTheDirectoryIsMadeAgainOnlyWhereItWas(t *testing.T) {

@@ -15,7 +15,7 @@ func (w *Writer) PrepareRotation() (Span, bool, error) {
 	if w.spanPending {
 		return Span{}, false, nil
 	}
-	if w.mustReplace(w.current.name.number) {
+	if w.abandoned(w.current.name.number) {
 		w.RotateIfDue() // an idle worker does not call Write
 	}
 	// Write reports a full file system.
@@ -55,17 +55,20 @@ func (w *Writer) ConfirmSpan(s Span) error {
 // full says that the current file has reached its size.
 func (w *Writer) full() bool { return int64(w.current.length) >= w.dir.options.FileBytes }
 
-// addSpareIfDue makes the next file if the current one is half full or must be replaced.
+// addSpareIfDue makes the next file if the current one is half full or abandoned.
 func (w *Writer) addSpareIfDue() error {
 	halfFull := int64(w.current.length) >= w.dir.options.FileBytes/2
-	if w.spare != nil || !halfFull && !w.mustReplace(w.current.name.number) {
+	if w.spare != nil || !halfFull && !w.abandoned(w.current.name.number) {
 		return nil
 	}
-	// A busy worker could otherwise replace the missing files without a word in the store's log.
-	// The periodic call reports an error.
-	_ = w.Check()
-	if err := w.dir.restore(); err != nil {
-		return err
+	if w.restoreFailure == nil {
+		// A busy worker could otherwise leave the missing files behind without a warning. The
+		// periodic call reports an error.
+		_ = w.Check()
+		w.restoreFailure = w.dir.restore()
+	}
+	if w.restoreFailure != nil {
+		return w.restoreFailure
 	}
 	return w.addSpare()
 }
@@ -76,7 +79,7 @@ func (w *Writer) addSpare() error {
 	if n := len(w.files); n > 0 {
 		number = w.files[n-1].number + 1
 	}
-	f, err := createFile(w.dir.options.Path, w.dir.header(w.sequence, number))
+	f, err := w.create(number)
 	if noSpace(err) {
 		return fmt.Errorf("%w: %w", ErrFull, err)
 	}
@@ -89,14 +92,26 @@ func (w *Writer) addSpare() error {
 	w.spare = f
 	w.files = append(w.files, fileInfo{number: number, inode: f.inode, bytes: f.size()})
 	w.total += f.size()
-	w.dirDirty = w.dir.options.Disk
 	return nil
 }
 
-// RotateIfDue switches to the next file if the current one is full or must be replaced, and the
+// create makes an empty file, whose name the next sync covers. On an error there is none.
+func (w *Writer) create(number uint64) (*file, error) {
+	f, err := createFile(w.dir.options.Path, w.dir.header(w.sequence, number))
+	if err != nil {
+		return nil, err
+	}
+	if err := w.noteNewFile(); err != nil {
+		f.close()
+		return nil, errors.Join(err, removeFile(w.path(number)))
+	}
+	return f, nil
+}
+
+// RotateIfDue switches to the next file if the current one is full or abandoned, and the
 // manifest lists the next. Write calls it too.
 func (w *Writer) RotateIfDue() {
-	due := w.full() || w.mustReplace(w.current.name.number)
+	due := w.full() || w.abandoned(w.current.name.number)
 	if due && w.spare != nil && w.spare.name.number <= w.confirmed.Newest {
 		w.rotate()
 	}

@@ -2,10 +2,9 @@ package segment
 
 import (
 	"fmt"
+	"os"
 
 	"golang.org/x/sys/unix"
-
-	"github.com/miruvor/miruvor/internal/disk/durable"
 )
 
 // On disk, the published length covers the synced records. The length itself is persisted by a
@@ -16,7 +15,7 @@ import (
 
 // PendingSync is a set of unsynced writes. The syncing goroutine owns it until MarkSynced.
 type PendingSync struct {
-	dir     string // to sync as well; "" if no file was created
+	dir     *os.File // to sync as well; nil if no file was created
 	files   []*file
 	lengths []uint32 // how far each was written
 }
@@ -30,8 +29,8 @@ func (w *Writer) PendingSync() *PendingSync {
 			u.files, u.lengths = append(u.files, f), append(u.lengths, f.length)
 		}
 	}
-	if w.dirDirty {
-		u.dir, w.dirDirty = w.dir.options.Path, false
+	if w.unsyncedDir != nil {
+		u.dir, w.unsyncedDir = w.unsyncedDir, nil
 		if w.spare != nil {
 			u.files, u.lengths = append(u.files, w.spare), append(u.lengths, 0)
 		}
@@ -47,12 +46,28 @@ func (u *PendingSync) Sync() error {
 			return fmt.Errorf("sync %s of the raft log: %w", f.name, err)
 		}
 	}
-	if u.dir == "" {
+	if u.dir == nil {
 		return nil
 	}
-	if err := durable.SyncDir(u.dir); err != nil {
+	defer u.dir.Close()
+	if err := u.dir.Sync(); err != nil {
 		return fmt.Errorf("sync the raft log directory: %w", err)
 	}
+	return nil
+}
+
+// noteNewFile makes the next sync cover the name of a file that was just created. It opens the
+// directory now, so that the sync does not fail if the directory is removed meanwhile.
+func (w *Writer) noteNewFile() error {
+	if !w.dir.options.Disk {
+		return nil
+	}
+	dir, err := os.Open(w.dir.options.Path)
+	if err != nil {
+		return err
+	}
+	_ = w.unsyncedDir.Close() // only Begin makes two files before a sync
+	w.unsyncedDir = dir
 	return nil
 }
 

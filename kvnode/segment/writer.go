@@ -2,6 +2,7 @@ package segment
 
 import (
 	"fmt"
+	"os"
 
 	"go.etcd.io/raft/v3"
 
@@ -20,18 +21,20 @@ type Writer struct {
 	files   []fileInfo
 	current *file
 	spare   *file // made ahead; nil: none
-	// On disk only: unsynced are rotated files with unsynced records, and dirDirty means that
-	// files were created since the last directory sync.
-	unsynced []*file
-	dirDirty bool
-	before   Mark  // the end of the previous file
-	total    int64 // bytes of all files
+	// On disk only: unsynced are rotated files with unsynced records, and unsyncedDir is the
+	// directory if files were created since its last sync.
+	unsynced    []*file
+	unsyncedDir *os.File
+	before      Mark  // the end of the previous file
+	total       int64 // bytes of all files
 
 	oldestNeeded uint64 // the oldest file that is needed
 	confirmed    Span   // as in the manifest
 	spanPending  bool   // PrepareRotation returned a span, and ConfirmSpan has not been called
 	// newestMissing is the number of the newest file that was found removed or replaced, or 0.
 	newestMissing uint64
+	// restoreFailure is why the directory could not be made again. The next Check allows another attempt.
+	restoreFailure error
 
 	tracks  map[ident.PeerID]*track
 	turn    uint64 // counts writes, also those that fail
@@ -257,7 +260,8 @@ func (w *Writer) Close() {
 			f.close()
 		}
 	}
-	w.unsynced, w.current, w.spare = nil, nil, nil
+	_ = w.unsyncedDir.Close() // it may be nil
+	w.unsynced, w.unsyncedDir, w.current, w.spare = nil, nil, nil, nil
 }
 
 // hasHard says whether a frame carries a hard state.

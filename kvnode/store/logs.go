@@ -31,9 +31,9 @@ type logs struct {
 	tombstones []raftlog.Frame
 	// lowRoomTicks counts how long the room has been below minRoomBytes.
 	lowRoomTicks int
-	// replacing is set while files are missing, and replacingTicks counts how long.
-	replacing      bool
-	replacingTicks int
+	// rewriting is set while files are missing, and rewritingTicks counts how long.
+	rewriting      bool
+	rewritingTicks int
 	errors         logErrors
 }
 

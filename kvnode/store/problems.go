@@ -21,7 +21,7 @@ const (
 	admitEntries
 	addFile
 	removeFiles
-	replaceFiles
+	rewriteFiles
 	logSteps
 )
 
@@ -57,25 +57,25 @@ func (w *worker) checkLogs() {
 		l.errors.set(checkFiles, l.writer.Check())
 	}
 	w.noteMissingFiles()
-	if l.replacing {
-		l.replacingTicks++
+	if l.rewriting {
+		l.rewritingTicks++
 	}
-	if l.replacingTicks == backpressureTicks {
-		l.errors.set(replaceFiles, segment.ErrVanished)
+	if l.rewritingTicks == backpressureTicks {
+		l.errors.set(rewriteFiles, fmt.Errorf("%w in time", segment.ErrVanished))
 	}
 }
 
-// noteMissingFiles logs when the writer begins and ends to replace missing files (R29b). They are
-// a problem only if that fails or takes long.
+// noteMissingFiles logs when the writer finds files missing, and when the log is in new ones (R29b).
+// Missing files are a problem only if that fails or takes long.
 func (w *worker) noteMissingFiles() {
 	l := &w.logs
-	if l.replacing == l.writer.Missing() {
+	if l.rewriting == l.writer.Missing() {
 		return
 	}
-	l.replacing = !l.replacing
-	l.replacingTicks = 0
-	l.errors.set(replaceFiles, nil)
-	if l.replacing {
+	l.rewriting = !l.rewriting
+	l.rewritingTicks = 0
+	l.errors.set(rewriteFiles, nil)
+	if l.rewriting {
 		w.store.log.Warn("files of the Raft log were removed or replaced; writing them again",
 			"dir", w.store.config.LogDir, "worker", w.index, "todo", stopCleaning)
 	} else {
@@ -176,7 +176,7 @@ func logProblem(dir string, err error) *pdpb.StoreProblem {
 	case errors.Is(err, segment.ErrVanished):
 		return &pdpb.StoreProblem{
 			Kind: pdpb.ProblemLogMissing,
-			What: "its Raft log is gone: files in " + dir + " were removed or replaced (" + err.Error() + ")",
+			What: "its Raft log is gone: files in " + dir + " were removed or replaced, and " + err.Error(),
 			Todo: stopCleaning + " and check its file system; if the problem stays, restart the store with SIGTERM",
 		}
 	case errors.Is(err, segment.ErrFull):

@@ -98,8 +98,21 @@ func TestALogThatCannotBeWrittenAgainIsReportedUntilItCan(t *testing.T) {
 	if err := os.Remove(dir); err != nil {
 		t.Fatal(err)
 	}
-	a.wantProblemsAfter(checkTicks)
+	a.wantProblemsAfter(checkTicks + 10)
 	a.wantLogsInFiles(1)
+}
+
+func TestALogThatTakesLongToWriteAgainIsReported(t *testing.T) {
+	a := newSingleStore(t, 1, 66<<20, 8<<20)
+	if err := os.RemoveAll(a.config.LogDir); err != nil {
+		t.Fatal(err)
+	}
+	for range checkTicks + backpressureTicks { // the recorder does not run, so no new file is listed
+		a.driver.Tick()
+		a.driver.Work(0)
+	}
+	a.wantProblemsAfter(0, pdpb.ProblemLogMissing)
+	a.wantProblemsAfter(10)
 }
 
 func TestOnlyALongStallIsAProblem(t *testing.T) {

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// replaceTimeout allows for a store's check of its files, once in 100 ticks, and for writing new ones.
-const replaceTimeout = 150 * tick
+// rewriteTimeout allows for a store's check of its files, once in 100 ticks, and for writing new ones.
+const rewriteTimeout = 150 * tick
 
 // Every store loses its log while it runs, and then all crash. No replica may need a new ID (R29b).
 func TestLogsThatAreRemovedUnderRunningStoresSurviveACrash(t *testing.T) {
@@ -16,7 +16,7 @@ func TestLogsThatAreRemovedUnderRunningStoresSurviveACrash(t *testing.T) {
 				w.fail("remove %s: %v", n.dir, err)
 			}
 		}
-		w.advance(replaceTimeout)
+		w.advance(rewriteTimeout)
 		for _, n := range w.nodes {
 			if n.logOnDisk {
 				w.powerCut(n)
@@ -31,21 +31,29 @@ func TestLogsThatAreRemovedUnderRunningStoresSurviveACrash(t *testing.T) {
 }
 
 // The replicas of the store then have their whole log, or rejoin with new IDs.
-func TestAStoreMayCrashWhileItReplacesItsLog(t *testing.T) {
+func TestAStoreMayCrashWhileItWritesItsLogAgain(t *testing.T) {
+	crashes := 0
 	onPlainWorlds(t, func(w *World) {
 		victim := pick(w, w.nodes...)
 		if !w.canLoseLog(victim) {
 			return
 		}
 		victim.loseLog()
-		w.until(replaceTimeout, func() bool {
+		begun := w.until(rewriteTimeout, func() bool {
 			files, _ := os.ReadDir(victim.dir)
 			return len(files) > 0
 		})
-		w.advance(w.between(0, 4*tick))
+		if !begun {
+			w.fail("store %v has made no new file", victim.id)
+		}
+		w.advance(w.between(0, 2*tick))
 		victim.crash()
 		victim.start()
+		crashes++
 	})
+	if crashes == 0 {
+		t.Error("no seed has reached the crash")
+	}
 }
 
 // onPlainWorlds runs a script under load, on three seeds with the log in memory and three with the log on disk.
