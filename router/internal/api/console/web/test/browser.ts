@@ -11,6 +11,8 @@ import { type Browser, chromium, type Page } from "playwright-core";
 /** A name that is not localhost. The browser resolves it to loopback, and no other name at all. */
 export const otherName = "other.test";
 
+const scriptTimeoutMs = 120_000;
+
 export function launch(): Promise<Browser> {
   return chromium.launch({
     executablePath: process.env.CHROMIUM,
@@ -40,6 +42,7 @@ export async function newPage(t: TestContext, browser: Browser): Promise<Page> {
 
 /** Checks the page as it is, wide and light, then dark on a phone: no serious finding of axe, and nothing too wide. */
 export async function inspect(page: Page, name: string) {
+  await page.bringToFront(); // a window behind another may get no animation frames
   const devtools = await page.context().newCDPSession(page);
   await devtools.send("Runtime.evaluate", { expression: `window.axe || eval(${JSON.stringify(axe.source)})` });
   for (const [width, colorScheme] of [
@@ -48,8 +51,9 @@ export async function inspect(page: Page, name: string) {
   ] as const) {
     await page.setViewportSize({ width, height: 800 });
     await page.emulateMedia({ colorScheme });
-    const { violations, excess, cutOff } = await page.evaluate(async () => {
-      await new Promise((resolve) => requestAnimationFrame(() => requestAnimationFrame(resolve)));
+    const drawn = page.evaluate(() => new Promise((done) => requestAnimationFrame(() => requestAnimationFrame(done))));
+    await bounded(drawn, `Chromium to draw ${name} at ${width}`);
+    const findings = page.evaluate(async () => {
       const { violations } = await (window as unknown as { axe: typeof axe }).axe.run({
         resultTypes: ["violations"],
         preload: false,
@@ -60,6 +64,7 @@ export async function inspect(page: Page, name: string) {
       const cutOff = tables.map((frame) => frame.firstElementChild?.ariaLabel);
       return { violations, cutOff, excess: document.documentElement.scrollWidth - innerWidth };
     });
+    const { violations, excess, cutOff } = await bounded(findings, `axe to check ${name} at ${width}`);
     const directory = process.env.CONSOLE_SCREENSHOTS;
     if (directory) await page.screenshot({ path: join(directory, `${name}-${width}.png`), fullPage: true });
     const serious = violations.filter((v) => v.impact === "serious" || v.impact === "critical");
@@ -70,6 +75,14 @@ export async function inspect(page: Page, name: string) {
     assert.ok(excess <= 0, `${name} is ${excess} pixels wider than ${width}`);
     if (width === 390) assert.deepEqual(cutOff, [], `${name} has tables that a phone does not show whole`);
   }
+}
+
+/** Fails if a script in the page does not end. Playwright has no timeout for that. */
+function bounded<T>(script: Promise<T>, awaited: string): Promise<T> {
+  return new Promise((resolve, reject) => {
+    const timer = setTimeout(() => reject(new Error(`timed out waiting for ${awaited}`)), scriptTimeoutMs);
+    script.then(resolve, reject).finally(() => clearTimeout(timer));
+  });
 }
 
 /** Serves a site on a free port of loopback until the test ends, and returns its address. */

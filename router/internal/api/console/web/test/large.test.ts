@@ -186,6 +186,7 @@ it("redraws 50 stores and 2,000 shards about as fast as a plain list of their re
   const update = await medianCPU(page, () => page.waitForRequest("**/api/cluster"));
   const blank = await browser.newPage();
   const plain = await medianCPU(blank, () => blank.evaluate(layOutTexts, replicas));
+  await blank.close();
   t.diagnostic(`an update took ${update} ms, and the layout of ${replicas} texts ${plain} ms`);
   assert.ok(update > 0 && update < maxLayouts * plain);
 
