@@ -1,6 +1,9 @@
 package store
 
-import "github.com/miruvor/miruvor/internal/ident"
+import (
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/shard"
+)
 
 // StepDriver runs the loops of a store that was not started, one turn at a time, for the
 // simulator and tests. A step reports whether its loop had work.
@@ -66,6 +69,14 @@ func (h StepDriver) Spill() bool { return runIfSignaled(h.s.spiller.jobs.signal,
 func (h StepDriver) Quiesced(id ident.ShardID) bool {
 	r := h.s.workerOf(id).replicas[id]
 	return r != nil && r.quiescence.quiesced
+}
+
+// Persisting reports whether the store's replica of a shard may have entries that it can neither
+// acknowledge nor apply yet, because it waits for a sync of the log, a vote's record or a snapshot.
+func (h StepDriver) Persisting(id ident.ShardID) bool {
+	w := h.s.workerOf(id)
+	r := w.replicas[id]
+	return r != nil && (w.logs.syncing || len(w.logs.afterSync) > 0 || !shard.CanRestart(r.raft))
 }
 
 // Sync makes the applied state durable.

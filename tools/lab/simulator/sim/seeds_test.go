@@ -20,6 +20,8 @@ func TestSeedsOfRareSituations(t *testing.T) {
 	}{
 		{"the only candidate has a shorter log than its voter", func(s *shape) bool { return s.moves && s.quorumLoss }, candidateWithShorterLog},
 		{"a skewed leader looks for a successor at each quorum check", func(s *shape) bool { return !s.moves }, successorSoughtAtQuorumChecks},
+		{"a store stops while committed entries wait for its vote's record", func(s *shape) bool { return !s.moves }, stopBeforeTheVoteIsRecorded},
+		{"a store stops while committed entries wait for its applier", func(s *shape) bool { return !s.moves }, stopWithAStalledApplier},
 	} {
 		t.Run(c.situation, func(t *testing.T) {
 			w := newWorld(1, memoryDir(t), nil)
@@ -116,4 +118,51 @@ func successorSoughtAtQuorumChecks(w *World) bool {
 	}
 	w.mustYield(stray, sane)
 	return hidden > 0
+}
+
+// stopBeforeTheVoteIsRecorded stops a follower that could not apply committed entries, because it
+// could not record its vote. It forgets the commit index, which is allowed (R29).
+func stopBeforeTheVoteIsRecorded(w *World) bool {
+	before, after := restartBehindCommit(w, recorderLoop)
+	return after < before
+}
+
+// stopWithAStalledApplier stops a follower whose committed entries are queued. The stop applies them (R9).
+func stopWithAStalledApplier(w *World) bool {
+	before, after := restartBehindCommit(w, applierLoop)
+	return after == before && before > 0
+}
+
+// restartBehindCommit pauses a loop of a follower, and lets it learn that a new leader's entries are
+// committed, from a message that gets no frame. It returns the commit index before and after a
+// clean restart, or zeros if the follower has learned nothing.
+func restartBehindCommit(w *World, paused loopKind) (before, after uint64) {
+	w.advance(100 * millisecond)
+	leader, followers := w.roles()
+	follower := followers[0]
+	commit := func() uint64 { return follower.reportOf(targetShard).GetCommit() }
+	w.clientsPaused = true
+	defer func() { w.clientsPaused = false }()
+	w.advance(100 * millisecond)
+	oldCommit, received := commit(), uint64(0)
+	follower.pause(paused)
+	w.network.filter = func(l link, e *transport.Envelope) verdict {
+		m := &e.Message
+		if l.from == follower.id && m.Type == raftpb.MsgPreVote {
+			return drop
+		}
+		if last := m.Index + uint64(len(m.Entries)); e.Shard == targetShard && l.to == follower.id && m.Type == raftpb.MsgApp && last > received {
+			received, m.Commit = last, oldCommit
+		}
+		return deliver
+	}
+	leader.crash()
+	leader.start()
+	if !w.until(3*second, func() bool { return commit() > oldCommit && commit() == received }) {
+		return 0, 0
+	}
+	before = commit()
+	follower.stopNow(false)
+	follower.start()
+	return before, commit()
 }
