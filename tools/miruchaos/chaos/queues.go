@@ -64,6 +64,9 @@ func (q *queues) runRound(ctx context.Context, fault namedFault, r *rand.Rand) (
 		err = workers.awaitDrained(ctx)
 	}
 	workers.stopCalls()
+	if err == nil && c.config.InNamespace {
+		err = workers.outdateCache(ctx, r)
+	}
 	if err := cmp.Or(workers.violation(), err); err != nil {
 		return said, err
 	}

@@ -57,6 +57,8 @@ const (
 	mostPadding = 400
 	// shortWaitMs bounds the wait of hasty and leaving consumers.
 	shortWaitMs = 60
+	// readsUntilTrusted is more reads of an unchanged key than a router needs to trust its cache (X29).
+	readsUntilTrusted = 40
 )
 
 func startWorkers(ctx context.Context, c *cluster, r *rand.Rand) (*workerGroup, error) {
@@ -217,17 +219,44 @@ func (g *workerGroup) writeHash(ctx context.Context, r *rand.Rand) error {
 	if r.IntN(2) == 0 {
 		how = protocols.Overwrite
 	}
+	return g.writeHashBy(ctx, g.routers[r.IntN(len(g.routers))], how)
+}
+
+func (g *workerGroup) writeHashBy(ctx context.Context, router protocols.Redis, how protocols.HashWrite) error {
 	return in("a write of the hash", g.hashVerdict.Write(how.Deletes(), func(number int) error {
-		return g.hash.Write(ctx, g.routers[r.IntN(len(g.routers))], how, fmt.Sprintf("%-100d", number))
+		return g.hash.Write(ctx, router, how, fmt.Sprintf("%-100d", number))
 	}))
 }
 
 func (g *workerGroup) readHash(ctx context.Context, r *rand.Rand, router protocols.Redis) error {
-	fields, read := protocols.HashFields, g.hash.Values
 	if r.IntN(2) == 0 {
-		fields, read = protocols.SampledFields, g.hash.Sample
+		return g.sampleHash(ctx, router)
 	}
-	return in("a read of the hash", g.hashVerdict.Read(fields, func() ([]string, error) { return read(ctx, router) }))
+	return in("a read of the hash", g.hashVerdict.Read(protocols.HashFields, func() ([]string, error) { return g.hash.Values(ctx, router) }))
+}
+
+func (g *workerGroup) sampleHash(ctx context.Context, router protocols.Redis) error {
+	return in("a read of the hash", g.hashVerdict.Read(protocols.SampledFields, func() ([]string, error) { return g.hash.Sample(ctx, router) }))
+}
+
+// outdateCache lets one router learn to read the hash from its cache, and reads it there again after a
+// write through another. The workers change the hash too often for a router to rely on its cache.
+// It runs after stopCalls, and violation reports a stale read.
+func (g *workerGroup) outdateCache(ctx context.Context, r *rand.Rand) error {
+	reader := r.IntN(len(g.routers))
+	writer := (reader + 1) % len(g.routers)
+	write := func(ctx context.Context) error { return g.writeHashBy(ctx, g.routers[writer], protocols.Overwrite) }
+	read := func(ctx context.Context) error { return g.sampleHash(ctx, g.routers[reader]) }
+	calls := []func(context.Context) error{write}
+	for range readsUntilTrusted {
+		calls = append(calls, read)
+	}
+	for _, call := range append(calls, write, read) {
+		if err := g.cluster.expect(ctx, "the hash cannot be used", call); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // violation returns the first that a call has shown.
