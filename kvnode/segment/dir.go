@@ -11,7 +11,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/miruvor/miruvor/internal/disk/durable"
-	"github.com/miruvor/miruvor/internal/ident"
 )
 
 // Dir is a store's directory of segment files. While it is open no other
@@ -119,8 +118,14 @@ func (d *Dir) quarantine(cause string) error {
 
 // SweepAborted removes all files but those of this boot and of the boot in the manifest. They
 // are left by failed starts, and a crash loop would fill the file system with them.
-func (d *Dir) SweepAborted(named ident.Boot) error {
-	return d.remove(func(n fileName) bool { return n.boot != named && n.boot != d.options.Boot })
+//
+// If the manifest lists no file, it removes all. A new store counts its boots from 1, so the files
+// that another store left in its directory can have names that it will need.
+func (d *Dir) SweepAborted(v Manifest) error {
+	if v.None() {
+		return d.Clear()
+	}
+	return d.remove(func(n fileName) bool { return n.boot != v.Boot && n.boot != d.options.Boot })
 }
 
 // Sweep removes the files of earlier boots. Call it after syncing a manifest that lists only
@@ -129,7 +134,7 @@ func (d *Dir) Sweep() error {
 	return d.remove(func(n fileName) bool { return n.boot != d.options.Boot })
 }
 
-// Clear removes all files. Call it after closing the writers and syncing an empty manifest.
+// Clear removes all files. Call it only while no writer is open and the synced manifest is empty.
 func (d *Dir) Clear() error {
 	return d.remove(func(fileName) bool { return true })
 }

@@ -24,10 +24,11 @@
 //	dir := Open(options)              locks the directory, checks its size
 //	recovery := dir.Recover(manifest) the logs of the previous boot
 //	dir.Quarantine(cause)             if some of them cannot be used
+//	dir.SweepAborted(manifest)        the files that it does not list go
 //	writer := dir.Begin(i, images)    for each worker, into new files
 //	                                  sync Manifest{boot, spans of the writers}
 //	writer.ConfirmSpan(span)          from here on messages may leave
-//	dir.Sweep(manifest)               the old files go
+//	dir.Sweep()                       the old files go
 //
 // # A worker's turn
 //

@@ -249,6 +249,24 @@ func TestABootIsNeverWrittenTwice(t *testing.T) {
 	}
 }
 
+func TestANewStoreCanUseTheNamesOfFilesThatAnotherLeft(t *testing.T) {
+	s, _ := storeWithThreeFiles(t)
+	s.kill()
+	s.ok(os.Remove(s.files()[0])) // so the names collide only after the start
+
+	s.options.Boot = 0
+	s.start()
+	s.ok(s.dir.SweepAborted(Manifest{}))
+	s.begin(nil)
+	if len(s.files()) != 1 {
+		t.Errorf("the new store starts with the files %v", s.files())
+	}
+	s.write(newLog(1).Image(), newLog(1).Append(hardState(term1, 0, 10), entries(11, 5, term1, 1000)))
+	if span := s.writer.Span(); span.Newest != 2 {
+		t.Errorf("the first file is half full, and the log has the files %d to %d", span.Oldest, span.Newest)
+	}
+}
+
 func TestAStartThatFailsLeavesNoFiles(t *testing.T) {
 	s := newStore(t, 8<<10, 64<<10)
 	s.kill()

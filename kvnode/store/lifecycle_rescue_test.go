@@ -77,6 +77,9 @@ func TestDiscardedLogsAreQuarantined(t *testing.T) {
 			local.Close()
 			return e
 		},
+		"of another data directory with the same boot": func(*cluster, *mem.Engine) *mem.Engine {
+			return mem.New(mem.Options{})
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := newUnsyncedCluster(t)

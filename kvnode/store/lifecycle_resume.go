@@ -60,7 +60,7 @@ func (s *Store) resume() error {
 	if err := s.quarantineLogs(former, recovery, renamed); err != nil {
 		return err
 	}
-	if err := s.config.Segments.SweepAborted(former.Boot); err != nil {
+	if err := s.config.Segments.SweepAborted(former); err != nil {
 		return fmt.Errorf("make room for the log in %s: %w", s.config.LogDir, err)
 	}
 	if err := s.recordResumed(renamed, kept); err != nil {
