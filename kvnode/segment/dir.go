@@ -101,7 +101,7 @@ func (d *Dir) former() *Dir {
 	return &Dir{options: o}
 }
 
-// Quarantine keeps a copy of all files of earlier boots. Call it before a sweep that removes unused logs.
+// Quarantine keeps a copy of all segment files that the start has found. Call it before a sweep that removes unused logs.
 func (d *Dir) Quarantine(cause string) error { return d.former().quarantine(cause) }
 
 func (d *Dir) quarantine(cause string) error {

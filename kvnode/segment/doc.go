@@ -24,7 +24,7 @@
 //	dir := Open(options)              locks the directory, checks its size
 //	recovery := dir.Recover(manifest) the logs of the previous boot
 //	dir.Quarantine(cause)             if some of them cannot be used
-//	dir.SweepAborted(manifest)        the files that it does not list go
+//	dir.SweepAborted(manifest)        the files of failed starts and of other stores go
 //	writer := dir.Begin(i, images)    for each worker, into new files
 //	                                  sync Manifest{boot, spans of the writers}
 //	writer.ConfirmSpan(span)          from here on messages may leave

@@ -9,8 +9,8 @@ import (
 )
 
 // Manifest is the list of valid files, stored in RocksDB's local space. It alone
-// decides which files are valid (R29a). The zero Manifest lists none, so the store ignores all
-// files.
+// decides which files are valid (R29a). The zero Manifest lists none, so the store quarantines and
+// removes all files.
 type Manifest struct {
 	Boot      ident.Boot // the boot that wrote the files
 	Sequences []Span     // by worker
