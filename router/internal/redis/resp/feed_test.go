@@ -48,8 +48,16 @@ func (f *fakeFeed) Start(_ context.Context, r *kvpb.Request, respond func(*kvpb.
 	f.StartInternal(r, transact.Options{}, respond)
 }
 
-func (f *fakeFeed) StartInternal(r *kvpb.Request, _ transact.Options, respond func(*kvpb.Response)) {
-	response, gets := f.Do(r), []*kvpb.GetRequest{r.GetGet()}
+func (f *fakeFeed) StartInternal(r *kvpb.Request, o transact.Options, respond func(*kvpb.Response)) {
+	f.Store.StartInternal(r, o, func(response *kvpb.Response) {
+		f.reportReads(r)
+		respond(response)
+	})
+}
+
+// reportReads calls afterRead for each key that a request has read.
+func (f *fakeFeed) reportReads(r *kvpb.Request) {
+	gets := []*kvpb.GetRequest{r.GetGet()}
 	for _, op := range resptest.TxnOf(r).GetThenOps() {
 		gets = append(gets, op.GetGet())
 	}
@@ -58,7 +66,6 @@ func (f *fakeFeed) StartInternal(r *kvpb.Request, _ transact.Options, respond fu
 			f.afterRead(string(get.Key))
 		}
 	}
-	respond(response)
 }
 
 func (f *fakeFeed) follow(ctx context.Context, send func([]*kvpb.Change)) error {

@@ -248,11 +248,15 @@ func KeysOfRequest(r *kvpb.Request) (keys [][]byte) {
 	return keys
 }
 
-// ExpectOnlyKeysOf checks and forgets the requests so far.
+// ExpectOnlyKeysOf checks that all requests so far stay in a namespace, and forgets them. There must be
+// some, because a type that wraps the Store could keep them from being listed.
 func ExpectOnlyKeysOf(t *testing.T, s *Store, n keyspace.Namespace) {
 	t.Helper()
 	s.Mu.Lock()
 	defer s.Mu.Unlock()
+	if len(s.Started) == 0 {
+		t.Fatal("the store has listed no request")
+	}
 	for _, r := range s.Started {
 		for _, key := range KeysOfRequest(r) {
 			if _, _, ok := n.Split(key); !ok {
