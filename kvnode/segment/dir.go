@@ -116,8 +116,8 @@ func (d *Dir) quarantine(cause string) error {
 	return d.options.Quarantine.Keep("raft", cause, paths)
 }
 
-// SweepAborted removes all files but those of this boot and of the boot in the manifest. They
-// are left by failed starts, and a crash loop would fill the file system with them.
+// SweepAborted removes the files that failed starts or another store have left. It keeps only those
+// of this boot and of the boot in the manifest, because a crash loop would fill the file system.
 //
 // If the manifest lists no file, it removes all. A new store counts its boots from 1, so the files
 // that another store left in its directory can have names that it will need.

@@ -225,7 +225,7 @@ func TestDefaultDirectoryIsInMemoryAndPerUser(t *testing.T) {
 	}
 }
 
-func TestCleanStopFreesAllLogMemory(t *testing.T) {
+func TestClearRemovesAllFiles(t *testing.T) {
 	s := newStore(t, 8<<10, 64<<10)
 	s.write(newLog(1).Image())
 	s.writer.Close()
