@@ -25,7 +25,7 @@ type Firewall struct {
 	server   string
 	running  sync.WaitGroup
 
-	// mu is held while /proc is read, so that no connection misses a rule.
+	// mu is held while a connection's owner is looked up, so that no connection misses a rule.
 	mu      sync.Mutex
 	conns   map[*conn]struct{}
 	action  Action
@@ -124,14 +124,14 @@ func (f *Firewall) remove(c *conn) {
 	delete(f.conns, c)
 }
 
-// applyRule also resets a connection whose owner is unknown. Its client connects again.
+// applyRule also resets a connection that its client has closed, because its owner is unknown.
 func (f *Firewall) applyRule(c *conn) error {
 	if len(f.blocked) == 0 {
 		return nil
 	}
 	blocked, err := openedBy(c.client, f.blocked)
 	switch {
-	case errors.Is(err, errSocketNotListed):
+	case errors.Is(err, errClientClosed):
 		c.reset()
 	case err != nil:
 		return err

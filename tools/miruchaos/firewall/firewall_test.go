@@ -11,7 +11,6 @@ import (
 
 	"go.uber.org/goleak"
 
-	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/tools/miruchaos/firewall"
 )
 
@@ -54,8 +53,9 @@ func TestOtherProcessesPass(t *testing.T) {
 	if err := f.Block(firewall.Reset, other.Process.Pid); err != nil {
 		t.Fatal(err)
 	}
-	// A single attempt is reset if the kernel's list of sockets changes while it is read.
-	waittest.Until(t, "a connection passes", func() bool { return dialAndEcho(f, time.Minute) == nil })
+	if err := dialAndEcho(f, time.Minute); err != nil {
+		t.Errorf("a process that is not blocked: %v", err)
+	}
 }
 
 func beforeEchoServer(t *testing.T) *firewall.Firewall {
