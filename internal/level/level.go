@@ -50,9 +50,11 @@ const (
 	Eviction Level = 9
 	// Settings adds notify-keyspace-events to the records of the namespaces and of the root.
 	Settings Level = 9
+	// Repair adds the records with which recoveries and replacements keep the data that they cannot judge.
+	Repair Level = 10
 
 	// Newest is the highest level that this build reads and writes.
-	Newest = Verify
+	Newest = Repair
 )
 
 // Of reads a level from a message or a record. A process that reports none
