@@ -10,6 +10,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/miruvor/miruvor/internal/net/dial"
 	"github.com/miruvor/miruvor/internal/net/listen"
 	"github.com/miruvor/miruvor/internal/process/memory"
 	"github.com/miruvor/miruvor/internal/process/telemetry"
@@ -66,6 +67,9 @@ type Config struct {
 	Now func() time.Time
 	// OSBoot replaces the boot ID of the operating system, for tests.
 	OSBoot string
+	// Listen and Dial replace TCP, for the simulator.
+	Listen listen.Func
+	Dial   dial.Func
 	// FeedRetain is how long changes are kept for watches: 10 min.
 	FeedRetain time.Duration
 	// Labels place the node, such as zone=a.

@@ -30,7 +30,7 @@ func (n *Node) openPD() error {
 	if _, err := n.config.TLS.Server(); err != nil {
 		return err
 	}
-	n.pd, err = client.Open(n.config.PDs, client.Options{Credentials: creds, Log: n.config.Log, Member: "store at " + n.Addr(), TLS: n.config.TLS})
+	n.pd, err = client.Open(n.config.PDs, client.Options{Credentials: creds, Dial: n.config.Dial, Log: n.config.Log, Member: "store at " + n.Addr(), TLS: n.config.TLS})
 	return err
 }
 
@@ -192,7 +192,7 @@ func (n *Node) openTransport() error {
 		Ancestors: n.local.Boot.Ancestors, Synced: n.engine.SyncedSequence,
 		// The store is open before the first handshake.
 		ClusterLevel: func() level.Level { return n.store.ClusterLevel() },
-		Host:         host{n}, Known: known, Credentials: creds, Log: n.config.Log, Metrics: n.config.Metrics,
+		Host:         host{n}, Known: known, Credentials: creds, Dial: n.config.Dial, Log: n.config.Log, Metrics: n.config.Metrics,
 	})
 	return err
 }

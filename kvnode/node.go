@@ -78,10 +78,10 @@ func New(c Config) (*Node, error) {
 		return nil, err
 	}
 	var err error
-	if n.listener, err = listen.TCP(c.Addr, "addr"); err != nil {
+	if n.listener, err = c.Listen.On(c.Addr, "addr"); err != nil {
 		return nil, err
 	}
-	n.telemetry, err = telemetry.Listen(c.MetricsAddr, telemetry.Options{Registry: c.Metrics, Ready: n.ready, Log: c.Log, Reach: c.MetricsReach, TLS: c.TLS})
+	n.telemetry, err = telemetry.Listen(c.MetricsAddr, telemetry.Options{Registry: c.Metrics, Ready: n.ready, Log: c.Log, Reach: c.MetricsReach, TLS: c.TLS, Listen: c.Listen})
 	if err != nil {
 		return nil, errors.Join(err, n.listener.Close())
 	}

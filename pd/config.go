@@ -11,6 +11,10 @@ import (
 	"strings"
 	"time"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/miruvor/miruvor/internal/net/dial"
+	"github.com/miruvor/miruvor/internal/net/listen"
 	"github.com/miruvor/miruvor/internal/process/telemetry"
 	"github.com/miruvor/miruvor/internal/security/tlsconfig"
 	"github.com/miruvor/miruvor/pd/cluster"
@@ -83,6 +87,11 @@ type Config struct {
 	TLS tlsconfig.Files
 	// Log defaults to none.
 	Log *slog.Logger
+
+	// Listen and Dial replace TCP, and Etcd replaces the embedded etcd, for the simulator.
+	Listen listen.Func
+	Dial   dial.Func
+	Etcd   *clientv3.Client
 
 	// timing lets tests shorten the view's timeouts.
 	timing cluster.Timing

@@ -64,6 +64,7 @@ func (f *forwarder) leader() (*grpc.ClientConn, error) {
 	}
 	conn, err := dial.GRPC("passthrough:///"+f.addr,
 		grpc.WithTransportCredentials(f.credentials),
+		f.server.config.Dial.Option(),
 		dial.Reconnect(50*time.Millisecond, 2*time.Second),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 3 * time.Second}),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessageBytes), grpc.MaxCallSendMsgSize(maxMessageBytes)))

@@ -75,7 +75,7 @@ func New(c Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Server{config: c, log: c.Log.With("pd", c.Name), authenticator: access.NewAuthenticator()}
+	s := &Server{config: c, etcd: c.Etcd, log: c.Log.With("pd", c.Name), authenticator: access.NewAuthenticator()}
 	s.audit, err = access.OpenAudit(c.AuditLog, s.log)
 	if err != nil {
 		return nil, err
@@ -86,7 +86,7 @@ func New(c Config) (*Server, error) {
 	if err := registry.Register(s.metrics); err != nil {
 		return nil, fmt.Errorf("register metrics: %w", err)
 	}
-	s.listener, err = listen.TCP(c.Addr, "addr")
+	s.listener, err = c.Listen.On(c.Addr, "addr")
 	if err != nil {
 		return nil, err
 	}
@@ -94,7 +94,7 @@ func New(c Config) (*Server, error) {
 		_ = s.listener.Close()
 		return nil, fmt.Errorf("--admin-password-file: %w", err)
 	}
-	s.telemetry, err = telemetry.Listen(c.MetricsAddr, telemetry.Options{Registry: registry, Ready: s.ready, Log: s.log, Reach: c.MetricsReach, TLS: c.TLS})
+	s.telemetry, err = telemetry.Listen(c.MetricsAddr, telemetry.Options{Registry: registry, Ready: s.ready, Log: s.log, Reach: c.MetricsReach, TLS: c.TLS, Listen: c.Listen})
 	if err != nil {
 		_ = s.listener.Close()
 		return nil, err

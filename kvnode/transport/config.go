@@ -66,6 +66,8 @@ type Config struct {
 
 	// Credentials protect the streams that this store opens; nil is plain TCP.
 	Credentials credentials.TransportCredentials
+	// Dial replaces TCP.
+	Dial dial.Func
 	// Log may be nil.
 	Log *slog.Logger
 	// Metrics may be nil.

@@ -54,7 +54,7 @@ func (s *sender) session() (welcomed bool, err error) {
 
 // peers calls the store on a connection that ends with the call.
 func (s *sender) peers() peerpb.PeersClient {
-	return peerpb.NewPeersClient(hop.Caller{Address: s.address, Credentials: s.transport.config.Credentials})
+	return peerpb.NewPeersClient(hop.Caller{Address: s.address, Credentials: s.transport.config.Credentials, Dial: s.transport.config.Dial})
 }
 
 // handshake exchanges hello and welcome within the handshake timeout.

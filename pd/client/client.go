@@ -25,6 +25,8 @@ import (
 type Options struct {
 	// Credentials secure the connections. Nil means none: plain text.
 	Credentials credentials.TransportCredentials
+	// Dial replaces TCP.
+	Dial dial.Func
 	// User and Secret, a password or a token, identify the user of a tool.
 	User, Secret string
 	// Cluster, unless it is zero, binds the client from the start; see Bind.
@@ -173,6 +175,7 @@ func (c *Client) awaitConn(ctx context.Context, conn *grpc.ClientConn) error {
 func (c *Client) dialOptions() []grpc.DialOption {
 	return []grpc.DialOption{
 		grpc.WithTransportCredentials(c.options.Credentials),
+		c.options.Dial.Option(),
 		dial.Authorization(c.options.User, c.options.Secret, ""),
 		dial.Reconnect(firstPause, c.options.MaxBackoff),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{

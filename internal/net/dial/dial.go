@@ -3,6 +3,8 @@
 package dial
 
 import (
+	"context"
+	"net"
 	"time"
 
 	"google.golang.org/grpc"
@@ -13,6 +15,17 @@ import (
 // a server to which all clients reconnect at once. Calls that have another server
 // to try must not wait this long; the attempt goes on without them.
 const Timeout = 10 * time.Second
+
+// Func connects over a simulated network. Nil means TCP.
+type Func func(ctx context.Context, addr string) (net.Conn, error)
+
+// Option makes gRPC connect with f.
+func (f Func) Option() grpc.DialOption {
+	if f == nil {
+		return grpc.EmptyDialOption{}
+	}
+	return grpc.WithContextDialer(f)
+}
 
 // GRPC is grpc.NewClient without the search for a service config. That search asks DNS for a TXT
 // record, so even a name in /etc/hosts would need a name server. The record could also turn on

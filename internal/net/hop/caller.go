@@ -30,6 +30,8 @@ type Caller struct {
 	Cluster ident.ClusterID
 	// Via, if not nil, makes the connection go through another store.
 	Via *Relay
+	// Dial replaces TCP for a direct connection.
+	Dial dial.Func
 }
 
 // clusterKey is the metadata key of Caller.Cluster.
@@ -102,6 +104,9 @@ func (c Caller) connect(ctx context.Context) (*watchedConn, error) {
 func (c Caller) dial(ctx context.Context) (net.Conn, error) {
 	if c.Via != nil {
 		return c.dialRelay(ctx)
+	}
+	if c.Dial != nil {
+		return c.Dial(ctx, c.Address)
 	}
 	return dialTCP(ctx, c.Address)
 }

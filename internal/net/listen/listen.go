@@ -22,6 +22,17 @@ func TCP(addr, flag string) (net.Listener, error) {
 	return l, nil
 }
 
+// Func listens on a simulated network. Nil means TCP.
+type Func func(addr string) (net.Listener, error)
+
+// On listens on addr. flag is as for TCP.
+func (f Func) On(addr, flag string) (net.Listener, error) {
+	if f == nil {
+		return TCP(addr, flag)
+	}
+	return f(addr)
+}
+
 // Check reports, as TCP would, whether addr can be listened on now.
 func Check(addr, flag string) error {
 	l, err := TCP(addr, flag)

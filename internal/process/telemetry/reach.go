@@ -4,8 +4,6 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
-
-	"github.com/miruvor/miruvor/internal/net/listen"
 )
 
 // Reach says from where a Server can be used.
@@ -19,7 +17,7 @@ type Reach struct {
 // openListeners returns at least one listener, or an error.
 func openListeners(addr string, o Options) ([]net.Listener, error) {
 	var listeners []net.Listener
-	first, err := listen.TCP(addr, "metrics-addr")
+	first, err := o.Listen.On(addr, "metrics-addr")
 	if err == nil {
 		listeners, addr = append(listeners, first), first.Addr().String()
 	}
@@ -27,7 +25,7 @@ func openListeners(addr string, o Options) ([]net.Listener, error) {
 	if !o.Reach.AlsoLoopback || host == "127.0.0.1" || net.ParseIP(host).IsUnspecified() {
 		return listeners, err
 	}
-	switch second, secondErr := listen.TCP(net.JoinHostPort("127.0.0.1", port), "metrics-addr"); {
+	switch second, secondErr := o.Listen.On(net.JoinHostPort("127.0.0.1", port), "metrics-addr"); {
 	case secondErr == nil:
 		listeners = append(listeners, second)
 	case err != nil:

@@ -16,6 +16,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"github.com/miruvor/miruvor/internal/net/listen"
 	"github.com/miruvor/miruvor/internal/security/tlsconfig"
 	"github.com/miruvor/miruvor/internal/version"
 )
@@ -34,6 +35,8 @@ type Options struct {
 	Reach Reach
 	// TLS are the files whose expiry is reported. This port does not use them.
 	TLS tlsconfig.Files
+	// Listen replaces TCP.
+	Listen listen.Func
 }
 
 func (o Options) withDefaults() Options {

@@ -42,7 +42,7 @@ func (e *env) findPD(ctx context.Context) (*pdclient.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	pd, err := pdclient.Find(ctx, e.endpoints, pdclient.Options{Cluster: e.clusterID(), Credentials: credentials, User: user.User, Secret: user.Secret})
+	pd, err := pdclient.Find(ctx, e.endpoints, pdclient.Options{Cluster: e.clusterID(), Credentials: credentials, Dial: e.dial, User: user.User, Secret: user.Secret})
 	if err != nil {
 		return nil, e.explain(err)
 	}
@@ -62,7 +62,7 @@ func (e *env) findRouters(ctx context.Context) (ident.ClusterID, []string, error
 	if err != nil {
 		return 0, nil, err
 	}
-	cluster, routers, err := pdclient.FindRouters(ctx, e.endpoints, pdclient.Options{Cluster: e.clusterID(), Credentials: credentials})
+	cluster, routers, err := pdclient.FindRouters(ctx, e.endpoints, pdclient.Options{Cluster: e.clusterID(), Credentials: credentials, Dial: e.dial})
 	switch {
 	case err == nil:
 		e.cluster.CompareAndSwap(0, uint64(cluster))

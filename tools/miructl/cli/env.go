@@ -12,6 +12,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/keyspace/plainkeys"
 	"github.com/miruvor/miruvor/internal/net/address"
+	"github.com/miruvor/miruvor/internal/net/dial"
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/internal/security/tlsconfig"
 	"github.com/miruvor/miruvor/tools/internal/login"
@@ -25,6 +26,7 @@ type env struct {
 	timeout   time.Duration
 	output    string
 	tls       tlsconfig.Files
+	dial      dial.Func
 
 	login, profileLogin login.Source
 	// credentials reads or prompts once, when a command first needs the cluster. Only a token file is read each time.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/miruvor/miruvor/internal/net/dial"
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/internal/text/input"
 	"github.com/miruvor/miruvor/internal/version"
@@ -21,12 +22,16 @@ import (
 // Run runs one command line and returns the exit code. SIGINT and SIGTERM end
 // the command.
 func Run(ctx context.Context, args []string, in io.Reader, out, errOut io.Writer) int {
-	out, errOut = escaping{out}, escaping{errOut}
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
+	return RunOver(ctx, nil, args, in, out, errOut)
+}
 
+// RunOver is Run without signals. The simulator gives it a network to the placement drivers.
+func RunOver(ctx context.Context, network dial.Func, args []string, in io.Reader, out, errOut io.Writer) int {
+	out, errOut = escaping{out}, escaping{errOut}
 	var began bool
-	root := newRoot(&began)
+	root := newRoot(&began, network)
 	root.SetArgs(args)
 	root.SetIn(in)
 	root.SetOut(out)
@@ -54,8 +59,8 @@ func Run(ctx context.Context, args []string, in io.Reader, out, errOut io.Writer
 
 // newRoot builds the command tree. began becomes true once the flags and
 // arguments of a command were accepted: an error before is one of usage.
-func newRoot(began *bool) *cobra.Command {
-	var e env
+func newRoot(began *bool, network dial.Func) *cobra.Command {
+	e := env{dial: network}
 	root := &cobra.Command{
 		Use:   "miructl",
 		Short: "Manage a Miruvor cluster, read and write its keys, or run one locally",
