@@ -38,7 +38,7 @@ import (
 // Format 1 had Put, Delete, Increment and RaiseFence.
 const (
 	// Format is the newest format.
-	Format = 10
+	Format = 11
 
 	firstFlagsFormat = 3
 	boundaryBit      = 0b0000_0001
