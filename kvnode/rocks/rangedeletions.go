@@ -20,8 +20,7 @@ func (f *family) purgeRangeDeletions() error {
 	for attempt := 0; ; attempt++ {
 		n, err := f.rangeDeletions()
 		if err != nil {
-			f.engine.noteDamage(f.number, err)
-			return nil
+			return f.explainMissingProperties(err)
 		}
 		if n == 0 {
 			return nil
@@ -48,4 +47,20 @@ func (f *family) rangeDeletions() (int, error) {
 		return 0, fmt.Errorf("a table file of column family %s has no readable properties", name(f.number))
 	}
 	return n, nil
+}
+
+// explainMissingProperties reads the table files to find the cause, which RocksDB does not report. Damage
+// costs only this family, so it returns nil then. Another cause, such as a denied permission, fails the start.
+func (f *family) explainMissingProperties(missing error) error {
+	var cause error
+	if !f.isDamaged() {
+		cause = f.CheckFiles(nil, nil)
+	}
+	switch {
+	case f.isDamaged():
+		return nil
+	case cause != nil:
+		return fmt.Errorf("%w: make the file readable, and start the store again", cause)
+	}
+	return fmt.Errorf("rocks: %w, but its files are intact: start the store again", missing)
 }
