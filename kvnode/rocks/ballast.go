@@ -1,7 +1,9 @@
 package rocks
 
 import (
+	"crypto/rand"
 	"errors"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -12,11 +14,13 @@ import (
 // ballast is a file that holds disk space for the case that another program takes the reserve.
 // It grows with the data, so a small store has none. Its content is never read.
 type ballast struct {
-	config *Config
+	config    *Config
+	fallocate func(fd int, mode uint32, offset, length int64) error
 	// breachedChecks counts the checks in a row that found the reserve breached.
 	breachedChecks int
-	// unsupported is set if the file system cannot allocate space in advance.
-	unsupported bool
+	// mustWrite is set if the file system cannot allocate space in advance. ZFS reports success, and
+	// makes a sparse file.
+	mustWrite bool
 }
 
 func (b *ballast) path() string { return filepath.Join(b.config.Dir, "BALLAST") }
@@ -26,7 +30,7 @@ func (b *ballast) path() string { return filepath.Join(b.config.Dir, "BALLAST") 
 func (b *ballast) adjust(tableBytes uint64) {
 	c := b.config
 	space, err := c.measure(c.Dir)
-	if err != nil || b.unsupported {
+	if err != nil {
 		return
 	}
 	if space.Below(c.reserve.Breached()) {
@@ -41,20 +45,23 @@ func (b *ballast) adjust(tableBytes uint64) {
 	case target < size/2:
 		err = os.Truncate(b.path(), int64(target))
 	case target > size && space.FreeBytes >= c.reserve.Tight()+target-size:
-		err = b.allocate(target)
+		err = b.grow(size, target)
 	}
 	if err != nil {
-		b.unsupported = errors.Is(err, errors.ErrUnsupported)
 		c.Log.Warn("cannot resize the ballast file; the store may not start on a full disk", "file", b.path(), "cause", err)
 	}
 }
 
+// size returns the space that a release would free.
 func (b *ballast) size() uint64 {
-	info, err := os.Stat(b.path())
-	if err != nil {
+	var stat unix.Stat_t
+	if unix.Stat(b.path(), &stat) != nil {
 		return 0
 	}
-	return uint64(info.Size())
+	if b.mustWrite { // ZFS counts written blocks only after some seconds
+		return uint64(stat.Size)
+	}
+	return uint64(min(stat.Size, stat.Blocks*512))
 }
 
 func (b *ballast) targetBytes(tableBytes uint64) uint64 {
@@ -64,16 +71,30 @@ func (b *ballast) targetBytes(tableBytes uint64) uint64 {
 	return min(max(tableBytes/tablesPerBallastByte, minBallastBytes), uint64(b.config.reserve))
 }
 
-func (b *ballast) allocate(bytes uint64) error {
-	f, err := os.OpenFile(b.path(), os.O_WRONLY|os.O_CREATE, 0o600)
+// grow extends the file toward the target. The next check goes on if it ends earlier.
+func (b *ballast) grow(size, target uint64) error {
+	f, err := os.OpenFile(b.path(), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
 	if err != nil {
 		return err
 	}
-	err = unix.Fallocate(int(f.Fd()), 0, 0, int64(bytes))
-	if errors.Is(err, unix.EINTR) {
-		err = nil // the next check goes on
+	defer f.Close()
+	if !b.mustWrite {
+		switch err := b.fallocate(int(f.Fd()), 0, 0, int64(target)); {
+		case errors.Is(err, unix.EINTR), err == nil && b.size() == target:
+			return nil
+		case err != nil && !errors.Is(err, errors.ErrUnsupported):
+			return err
+		}
+		if err := f.Truncate(int64(size)); err != nil {
+			return err
+		}
+		b.mustWrite = true
 	}
-	return errors.Join(err, f.Close())
+	// The file system may compress any other content.
+	if _, err := io.CopyN(f, rand.Reader, int64(min(target-size, ballastWriteBytes))); err != nil {
+		return err
+	}
+	return f.Sync()
 }
 
 func (b *ballast) release() {

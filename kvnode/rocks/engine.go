@@ -50,9 +50,9 @@ type Engine struct {
 	closing chan struct{} // ends the loops
 	loop    sync.WaitGroup
 
-	imports       atomic.Uint64 // counts them, for the names of their directories
-	runsCompacted atomic.Uint64 // of tombstones
-	level0Need    atomic.Uint64 // see measureLevel0
+	imports        atomic.Uint64 // counts them, for the names of their directories
+	runsCompacted  atomic.Uint64 // of tombstones
+	compactionNeed atomic.Uint64 // see measureCompactions
 
 	held   atomic.Int64          // views, iterators and batches not yet released
 	broken atomic.Pointer[error] // the fault that ended writing, if there was one

@@ -8,6 +8,8 @@ const (
 	ballastFromBytes, tablesPerBallastByte = 32 << 20, 4
 	// minBallastBytes suffice to open a small store and to compact one piece.
 	minBallastBytes = 96 << 20
+	// ballastWriteBytes are added each second if the ballast must be written, which is too little to delay syncs.
+	ballastWriteBytes = 4 << 20
 	// ballastReleaseChecks are a second apart.
 	ballastReleaseChecks = 5
 )
@@ -117,7 +119,7 @@ const (
 const (
 	// manifestRoomBytes hold the MANIFEST and OPTIONS of 256 families.
 	manifestRoomBytes = 16 << 20
-	// With more free space than this, RocksDB stops writes before a level 0 outgrows it.
+	// With more free space than this for each compaction, RocksDB stops writes before a level 0 outgrows it.
 	measureBelowReserves = 16
 )
 

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/linxGnu/grocksdb"
+	"golang.org/x/sys/unix"
 
 	"github.com/miruvor/miruvor/internal/disk/diskspace"
 )
@@ -103,7 +104,7 @@ func TestAnImportDoesNotFillTheDisk(t *testing.T) {
 func TestTheBallastGrowsWithTheDataAndMakesRoomOnAFullDisk(t *testing.T) {
 	disk := new(modelDisk)
 	c := Config{Dir: t.TempDir(), measure: disk.measure}.withDefaults()
-	b := ballast{config: &c}
+	b := ballast{config: &c, fallocate: unix.Fallocate}
 	for name, makeRoom := range map[string]func(){
 		"at a start": func() { check(t, checkRoom(c)) },
 		"in service": func() {
@@ -118,7 +119,7 @@ func TestTheBallastGrowsWithTheDataAndMakesRoomOnAFullDisk(t *testing.T) {
 			t.Fatal("a small store has a ballast")
 		}
 		b.adjust(ballastFromBytes)
-		if b.unsupported {
+		if b.mustWrite {
 			t.Skip("the file system cannot allocate space in advance")
 		}
 		disk.capacity.Store(usedIn(c.Dir))
@@ -133,16 +134,38 @@ func TestTheBallastGrowsWithTheDataAndMakesRoomOnAFullDisk(t *testing.T) {
 	}
 }
 
-func TestTheReserveCoversTheCompactionOfLevel0(t *testing.T) {
-	e, f := withSpace(t)
-	e.config.reserve, e.config.measure = 1<<20, largeDiskWith(8<<20)
-	value := make([]byte, 2<<20)
-	rand.Read(value)
-	check(t, e.db.PutCF(e.options.write, f.handle, dataKey(1), value))
-	flushed(t, f)
-	e.measureLevel0()
-	if got := e.DiskReserve(); got != 3<<20 {
-		t.Errorf("the reserve is %d bytes, want 3 MiB", got)
+func TestTheReserveCoversTheCompactionsThatCanRunAtOnce(t *testing.T) {
+	e, _ := withSpace(t)
+	e.config.reserve, e.config.measure = 1<<20, largeDiskWith(1<<30)
+	for _, bytes := range []int{2 << 20, 6 << 20, 4 << 20} {
+		f, value := e.spaces[created(t, e)], make([]byte, bytes)
+		rand.Read(value)
+		check(t, e.db.PutCF(e.options.write, f.handle, dataKey(1), value))
+		flushed(t, f)
+	}
+	e.config.measure = largeDiskWith(8 << 20)
+	for jobs, want := range map[int]diskspace.Reserve{1: 9 << 20, 2: 9 << 20, 3: 15 << 20, 7: 18 << 20} {
+		e.config.BackgroundJobs = jobs
+		e.measureCompactions()
+		if got := e.DiskReserve(); got != want {
+			t.Errorf("with %d jobs the reserve is %d bytes, want %d", jobs, got, want)
+		}
+	}
+}
+
+func TestTheBallastHoldsBlocksWhereFallocateDoesNot(t *testing.T) {
+	for name, fallocate := range map[string]func(int, uint32, int64, int64) error{
+		"makes a sparse file": func(fd int, _ uint32, _, length int64) error { return unix.Ftruncate(fd, length) },
+		"is not supported":    func(int, uint32, int64, int64) error { return unix.EOPNOTSUPP },
+	} {
+		c := Config{Dir: t.TempDir(), measure: largeDiskWith(1 << 40)}.withDefaults()
+		b := ballast{config: &c, fallocate: fallocate}
+		check(t, errors.Join(os.WriteFile(b.path(), nil, 0o600), os.Truncate(b.path(), minBallastBytes)))
+		b.adjust(ballastFromBytes)
+		b.adjust(ballastFromBytes)
+		if held := (&ballast{config: &c}).size(); held != 2*ballastWriteBytes {
+			t.Errorf("fallocate %s, and the ballast holds %d bytes after two checks", name, held)
+		}
 	}
 }
 

@@ -2,6 +2,7 @@ package rocks
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/miruvor/miruvor/internal/disk/diskspace"
@@ -9,17 +10,37 @@ import (
 
 // DiskReserve returns the free space that the engine needs to return the space of deleted data.
 func (e *Engine) DiskReserve() diskspace.Reserve {
-	return max(e.config.reserve, diskspace.Reserve(e.level0Need.Load()*3/2))
+	return max(e.config.reserve, diskspace.Reserve(e.compactionNeed.Load()*3/2))
 }
 
-// measureLevel0 notes the largest compaction of a level 0. It cannot run in pieces, and outgrows
-// the usual reserve when writes are faster than compactions.
-func (e *Engine) measureLevel0() {
-	var largest uint64
-	if e.freeBelow(measureBelowReserves * uint64(e.config.reserve)) {
-		e.eachSpace(func(f *family) { largest = max(largest, f.level0CompactionBytes()) })
+// measureCompactions notes the sum of the largest compactions that can run at once. RocksDB's own
+// cannot be cancelled, and they outgrow the usual reserve when writes are faster than compactions.
+func (e *Engine) measureCompactions() {
+	atOnce := max(1, e.config.BackgroundJobs-1)
+	var sizes []uint64
+	if e.freeBelow(measureBelowReserves * uint64(atOnce) * uint64(e.config.reserve)) {
+		e.eachSpace(func(f *family) { sizes = append(sizes, f.nextCompactions(atOnce)...) })
 	}
-	e.level0Need.Store(largest)
+	slices.Sort(sizes)
+	var sum uint64
+	for _, bytes := range sizes[max(0, len(sizes)-atOnce):] {
+		sum += bytes
+	}
+	e.compactionNeed.Store(sum)
+}
+
+// nextCompactions returns the size of the compaction of level 0, which cannot run in pieces, and
+// those of the first pieces that are due in the levels below.
+func (f *family) nextCompactions(maxPieces int) []uint64 {
+	level0 := f.level0CompactionBytes()
+	due := max(level0, f.property("rocksdb.estimate-pending-compaction-bytes")) - level0
+	sizes := []uint64{level0}
+	for due > 0 && len(sizes) <= maxPieces {
+		piece := min(due, 2*f.engine.config.pieceBytes()) // see tablesPerPiece
+		sizes = append(sizes, piece)
+		due -= piece
+	}
+	return sizes
 }
 
 // level0CompactionBytes is the size of level 0 and of the level into which it is compacted.

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
@@ -16,9 +18,9 @@ func (e *Engine) startUpkeep() {
 	e.every(time.Second, func() { e.compactTombstones(&compacting) })
 	e.every(recordManifestEvery, e.recordManifest)
 	e.every(walCheckEvery, e.fitWALToDisk)
-	e.every(walCheckEvery, e.measureLevel0)
+	e.every(walCheckEvery, e.measureCompactions)
 	e.every(time.Second, (&reclaimer{engine: e}).step)
-	held := ballast{config: &e.config}
+	held := ballast{config: &e.config, fallocate: unix.Fallocate}
 	e.every(time.Second, func() {
 		var tableBytes uint64
 		open := false
