@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"sort"
 	"sync"
 
@@ -116,27 +117,23 @@ func (d *Dir) quarantine(cause string) error {
 	return d.options.Quarantine.Keep("raft", cause, paths)
 }
 
-// SweepAborted removes the files that failed starts or another store have left. It keeps only those
-// of this boot and of the boot in the manifest, because a crash loop would fill the file system.
-//
-// If the manifest lists no file, it removes all. A new store counts its boots from 1, so the files
-// that another store left in its directory can have names that it will need.
+// HasLaterFiles reports whether a file is of this boot or a later one. Before Begin, such a file shows that
+// another data directory has used the log, or that this one was restored from an old copy.
+func (d *Dir) HasLaterFiles() (bool, error) {
+	names, err := d.list()
+	return slices.ContainsFunc(names, func(n fileName) bool { return n.boot >= d.options.Boot }), err
+}
+
+// SweepAborted removes all files but those of the boot in the manifest. Call it before Begin. The files
+// of failed starts would fill the file system, and later files can have names that this boot will need.
 func (d *Dir) SweepAborted(v Manifest) error {
-	if v.None() {
-		return d.Clear()
-	}
-	return d.remove(func(n fileName) bool { return n.boot != v.Boot && n.boot != d.options.Boot })
+	return d.remove(func(n fileName) bool { return n.boot != v.Boot })
 }
 
 // Sweep removes the files of earlier boots. Call it after syncing a manifest that lists only
 // this boot's files.
 func (d *Dir) Sweep() error {
 	return d.remove(func(n fileName) bool { return n.boot != d.options.Boot })
-}
-
-// Clear removes all files. Call it only while no writer is open and the synced manifest is empty.
-func (d *Dir) Clear() error {
-	return d.remove(func(fileName) bool { return true })
 }
 
 // RemoveFiles removes the log of a store that will never run again.
@@ -146,7 +143,7 @@ func RemoveFiles(path string) error {
 		return err
 	}
 	d := &Dir{options: Options{Path: path}, lock: lock}
-	return errors.Join(d.Clear(), d.Close())
+	return errors.Join(d.SweepAborted(Manifest{}), d.Close())
 }
 
 func (d *Dir) remove(goes func(fileName) bool) error {

@@ -229,7 +229,7 @@ func TestClearRemovesAllFiles(t *testing.T) {
 	s := newStore(t, 8<<10, 64<<10)
 	s.write(newLog(1).Image())
 	s.writer.Close()
-	s.ok(s.dir.Clear())
+	s.ok(s.dir.SweepAborted(Manifest{}))
 	if len(s.files()) > 0 {
 		t.Fatalf("these files are left: %v", s.files())
 	}

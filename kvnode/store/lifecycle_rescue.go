@@ -44,12 +44,18 @@ func (s *Store) checkCopiedLogs(recovery *segment.Recovery, rows []*localpb.Repl
 // quarantineLogs keeps a copy of the old segments unless the new ones will hold all their logs
 // (R39c).
 func (s *Store) quarantineLogs(former segment.Manifest, recovery *segment.Recovery, renamed []*localpb.Replica) error {
+	later, err := s.config.Segments.HasLaterFiles()
+	if err != nil {
+		return err
+	}
 	var cause string
 	switch {
 	case s.config.Suspect != nil:
 		cause = s.config.Suspect.Error()
 	case former.None():
 		cause = "the data directory has no record of these files"
+	case later:
+		cause = "these files are newer than the data directory"
 	case len(recovery.Void) > 0:
 		first := slices.Min(slices.Collect(maps.Keys(recovery.Void)))
 		cause = recovery.Void[first].Error()

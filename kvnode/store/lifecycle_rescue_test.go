@@ -77,6 +77,11 @@ func TestDiscardedLogsAreQuarantined(t *testing.T) {
 			local.Close()
 			return e
 		},
+		"of the boot that an old copy repeats": func(c *cluster, e *mem.Engine) *mem.Engine {
+			old := e.Copy()
+			c.must(c.resumeOnly(1, e, segment.DiscardCopies))
+			return old
+		},
 		"of another data directory with the same boot": func(*cluster, *mem.Engine) *mem.Engine {
 			return mem.New(mem.Options{})
 		},
