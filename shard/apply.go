@@ -43,3 +43,6 @@ func (a *Apply) AbandonRest() {
 	}
 	a.Beyond = nil
 }
+
+// Applicable returns the index up to which the replica has handed out runs, or applied a snapshot.
+func Applicable(r *Replica) uint64 { return max(r.applicable, r.applied) }

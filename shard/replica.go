@@ -89,6 +89,8 @@ type Replica struct {
 	spill     Spilling
 	catchUps  CatchUps
 
+	// applicable ends the entries that are committed and persisted, and so were passed on to be applied.
+	applicable uint64
 	// applied trails the commit index. Invariant: the machine has committed it to the engine, so
 	// every view includes it.
 	applied uint64

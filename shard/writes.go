@@ -118,6 +118,7 @@ func (r *Replica) bind(m *raftpb.Message, runs []Apply) []Apply {
 	for rest := m.Entries; len(rest) > 0; {
 		n := r.lengthOfRun(rest)
 		runs = append(runs, r.bindRun(rest[:n:n], m.Responses))
+		r.applicable = rest[n-1].Index
 		rest = rest[n:]
 	}
 	return runs

@@ -1,6 +1,8 @@
 package store
 
 import (
+	"math"
+
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/shard"
 )
@@ -71,12 +73,14 @@ func (h StepDriver) Quiesced(id ident.ShardID) bool {
 	return r != nil && r.quiescence.quiesced
 }
 
-// Persisting reports whether the store's replica of a shard may have entries that it can neither
-// acknowledge nor apply yet, because it waits for a sync of the log, a vote's record or a snapshot.
-func (h StepDriver) Persisting(id ident.ShardID) bool {
+// Applicable returns the index up to which the store's replica of a shard can apply committed entries.
+// It has a limit only while the replica waits for a sync of the log, a vote's record or a snapshot.
+func (h StepDriver) Applicable(id ident.ShardID) uint64 {
 	w := h.s.workerOf(id)
-	r := w.replicas[id]
-	return r != nil && (w.logs.syncing || len(w.logs.afterSync) > 0 || !shard.CanRestart(r.raft))
+	if r := w.replicas[id]; r != nil && (w.logs.syncing || len(w.logs.afterSync) > 0 || !shard.CanRestart(r.raft)) {
+		return shard.Applicable(r.raft)
+	}
+	return math.MaxUint64
 }
 
 // Sync makes the applied state durable.

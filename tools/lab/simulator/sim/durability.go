@@ -103,7 +103,7 @@ type raftState struct {
 	term, commit uint64
 	left         bool
 	suspended    bool
-	persisting   bool
+	applicable   uint64
 }
 
 func (n *node) raftState() map[ident.PeerID]raftState {
@@ -115,7 +115,7 @@ func (n *node) raftState() map[ident.PeerID]raftState {
 		}
 		all[ident.PeerID(r.Peer)] = raftState{
 			term: r.Term, commit: r.Commit, left: r.State == pdpb.ReplicaState_REPLICA_STATE_REMOVED,
-			suspended: r.Suspended != "", persisting: n.stepper.Persisting(ident.ShardID(r.Shard)),
+			suspended: r.Suspended != "", applicable: n.stepper.Applicable(ident.ShardID(r.Shard)),
 		}
 	}
 	return all
@@ -131,10 +131,10 @@ func (n *node) checkRestart() {
 		if !ok || now.left && n.lost {
 			continue
 		}
-		// A commit index alone is not written (R29). A stop applies up to it, unless the copy is damaged
-		// or the entries do not count as persisted yet.
-		mayForgetCommit := now.left || was.suspended || was.persisting || len(n.badBlocks) > 0
-		if now.term < was.term || now.commit < was.commit && !mayForgetCommit {
+		// A commit index alone is not written (R29). A stop applies all persisted entries up to it, unless
+		// the copy is damaged.
+		mayForgetCommit := now.left || was.suspended || len(n.badBlocks) > 0
+		if now.term < was.term || now.commit < min(was.commit, was.applicable) && !mayForgetCommit {
 			n.world.fail("store %v stopped with %v at %+v and starts at %+v", n.id, peer, was, now)
 		}
 	}
