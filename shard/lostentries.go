@@ -6,6 +6,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
 // CheckAcknowledged returns an error if m proves that the log has lost entries which the replica
@@ -16,8 +17,7 @@ func CheckAcknowledged(r *Replica, generation uint32, m *raftpb.Message) error {
 	if m.Type != raftpb.MsgHeartbeat || m.Commit == 0 {
 		return nil
 	}
-	// Step drops these heartbeats, or caps their commit index if the replica was removed.
-	if generation != r.generation || m.To != uint64(r.id) || r.retired || r.removed || r.conf.Left(ident.PeerID(m.From)) {
+	if !heeds(r, generation, m) {
 		return nil
 	}
 	term, last := r.node.BasicStatus().Term, r.log.Last().Index
@@ -27,5 +27,42 @@ func CheckAcknowledged(r *Replica, generation uint32, m *raftpb.Message) error {
 	case m.Term == term && m.Commit > last:
 		return fmt.Errorf("the Raft log of shard %v ends at entry %d, but this store has acknowledged entry %d", r.shard, last, m.Commit)
 	}
+	// A leader that has compacted the entry, or runs release 0.5 or older, names no term.
+	if own, err := r.log.Term(m.Commit); err == nil && m.Term == term && m.LogTerm != 0 && own != m.LogTerm {
+		return fmt.Errorf("entry %d of the Raft log of shard %v is of term %d, but this store has acknowledged one of term %d", m.Commit, r.shard, own, m.LogTerm)
+	}
 	return nil
+}
+
+// CheckCommitted reports whether m comes from a leader whose log contradicts what the replica has
+// committed. Such a message must not be passed to Step, because Raft would answer that the logs match.
+//
+// The error is set if the leader has committed its version too. It was then elected by a replica
+// that had lost acknowledged entries, and this replica may have their only copy (R39d).
+func CheckCommitted(r *Replica, generation uint32, m *raftpb.Message) (contradicts bool, forked error) {
+	hard := r.log.HardState()
+	theirs := raftlog.Position{Index: m.Index, Term: m.LogTerm}
+	switch {
+	case m.Type == raftpb.MsgHeartbeat:
+		theirs.Index = m.Commit
+	case m.Type != raftpb.MsgApp:
+		return false, nil
+	case m.Index < hard.Commit && len(m.Entries) > 0:
+		e := &m.Entries[min(hard.Commit-m.Index, uint64(len(m.Entries)))-1]
+		theirs = raftlog.Position{Index: e.Index, Term: e.Term}
+	}
+	// Terms never fall along a log.
+	own, err := r.log.Term(hard.Commit)
+	if err != nil || theirs.Index > hard.Commit || theirs.Term <= own || m.Term < hard.Term || !heeds(r, generation, m) {
+		return false, nil
+	}
+	if m.Commit < theirs.Index {
+		return true, nil
+	}
+	return true, fmt.Errorf("it has committed entry %d, which its leader lacks because another store's disk has lost synced writes", hard.Commit)
+}
+
+// heeds is false if Step drops the message, or caps its commit index because the replica was removed.
+func heeds(r *Replica, generation uint32, m *raftpb.Message) bool {
+	return generation == r.generation && m.To == uint64(r.id) && !r.retired && !r.removed && !r.conf.Left(ident.PeerID(m.From))
 }

@@ -19,16 +19,18 @@ func TestAHeartbeatProvesLostEntries(t *testing.T) {
 		change     func(*Replica, *raftpb.Message)
 		lost       bool
 	}{
-		"beyond the log":        {1, func(*Replica, *raftpb.Message) {}, true},
-		"of a later term":       {1, func(_ *Replica, m *raftpb.Message) { m.Term, m.Commit = end.Term+1, end.Index }, true},
-		"of a new leader":       {1, func(_ *Replica, m *raftpb.Message) { m.Term, m.Commit = end.Term+1, 0 }, false},
-		"up to the end":         {1, func(_ *Replica, m *raftpb.Message) { m.Commit = end.Index }, false},
-		"of an earlier term":    {1, func(_ *Replica, m *raftpb.Message) { m.Term-- }, false},
-		"of another generation": {2, func(*Replica, *raftpb.Message) {}, false},
-		"for a dead ID":         {1, func(_ *Replica, m *raftpb.Message) { m.To++ }, false},
-		"an append":             {1, func(_ *Replica, m *raftpb.Message) { m.Type = raftpb.MsgApp }, false},
-		"to a removed replica":  {1, func(r *Replica, _ *raftpb.Message) { r.removed = true }, false},
-		"to a retired replica":  {1, func(r *Replica, _ *raftpb.Message) { r.Retire(nil) }, false},
+		"beyond the log":          {1, func(*Replica, *raftpb.Message) {}, true},
+		"of a later term":         {1, func(_ *Replica, m *raftpb.Message) { m.Term, m.Commit = end.Term+1, end.Index }, true},
+		"of a new leader":         {1, func(_ *Replica, m *raftpb.Message) { m.Term, m.Commit = end.Term+1, 0 }, false},
+		"up to the end":           {1, func(_ *Replica, m *raftpb.Message) { m.Commit = end.Index }, false},
+		"of an overwritten entry": {1, func(_ *Replica, m *raftpb.Message) { m.Commit, m.LogTerm = end.Index, end.Term-1 }, true},
+		"of the same entry":       {1, func(_ *Replica, m *raftpb.Message) { m.Commit, m.LogTerm = end.Index, end.Term }, false},
+		"of an earlier term":      {1, func(_ *Replica, m *raftpb.Message) { m.Term-- }, false},
+		"of another generation":   {2, func(*Replica, *raftpb.Message) {}, false},
+		"for a dead ID":           {1, func(_ *Replica, m *raftpb.Message) { m.To++ }, false},
+		"an append":               {1, func(_ *Replica, m *raftpb.Message) { m.Type = raftpb.MsgApp }, false},
+		"to a removed replica":    {1, func(r *Replica, _ *raftpb.Message) { r.removed = true }, false},
+		"to a retired replica":    {1, func(r *Replica, _ *raftpb.Message) { r.Retire(nil) }, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			log := raftlog.New(1, 1, follower, end, conf.ConfState, end.Term)

@@ -165,6 +165,9 @@ func (r *Replica) send(m raftpb.Message, out *Outbox) {
 	if m.Type == raftpb.MsgTimeoutNow {
 		r.lease.end() // its receiver may be elected at once (R16)
 	}
+	if m.Type == raftpb.MsgHeartbeat {
+		message.Message.LogTerm, _ = r.log.Term(m.Commit) // Raft does not use the field; see CheckAcknowledged
+	}
 	if !r.commitIsUrgent() && r.commitUpdates.hold(message) {
 		return
 	}

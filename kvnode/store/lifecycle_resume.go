@@ -215,16 +215,6 @@ func (s *Store) restoreLog(peer ident.PeerID, recovery *segment.Recovery, state 
 	return log, nil
 }
 
-// stopForLostEntries stops a store whose log has lost acknowledged entries without a trace in its
-// files. Its other logs may have too, so the next start gives all replicas new IDs (R39d).
-func (s *Store) stopForLostEntries(lost error) {
-	if s.Failed() {
-		return
-	}
-	cause := fmt.Errorf("%w; check its disk and start it again, and its replicas rejoin with new IDs", lost)
-	s.fault("trust its Raft log", errors.Join(cause, s.config.Local.recordSuspect(lost)))
-}
-
 // whyLost says what became of a replica's log.
 func whyLost(r *segment.Recovery, peer ident.PeerID) error {
 	if err := r.Lost[peer]; err != nil {

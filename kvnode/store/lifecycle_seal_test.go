@@ -157,8 +157,11 @@ func (c *cluster) cutCommits(id ident.StoreID) {
 
 // limitCommit takes from a message what would let a store commit more than it may.
 func (c *cluster) limitCommit(to ident.StoreID, e *transport.Envelope) {
-	if limit, cut := c.cut[to]; cut {
-		e.Message.Commit = min(e.Message.Commit, limit)
+	if limit, cut := c.cut[to]; cut && e.Message.Commit > limit {
+		e.Message.Commit = limit
+		if e.Message.Type == raftpb.MsgHeartbeat {
+			e.Message.LogTerm = 0 // that of the entry at Commit
+		}
 	}
 }
 

@@ -177,6 +177,9 @@ func (s *Store) beginReceiving(r *incomingSnapshot) error {
 		s.incomingCount++
 		return nil
 	}
+	if suspension := running.status.Load().suspension; suspension.differs && !suspension.rebuild {
+		return fmt.Errorf("the replica of shard %v on store %v differs from the others, and is replaced only by `miructl shard rebuild`", h.Shard, s.config.Store)
+	}
 	id := running.status.Load().Identity
 	if id.Peer != h.To || id.Generation != h.Generation {
 		return fmt.Errorf("the snapshot is for %v in generation %d; store %v hosts %v in generation %d of shard %v",

@@ -209,8 +209,7 @@ func (w *worker) step(messages []transport.Envelope) {
 			w.serveSnapshotRequest(h, m)
 			continue
 		}
-		if lost := shard.CheckAcknowledged(h.raft, m.Generation, &m.Message); lost != nil {
-			w.store.stopForLostEntries(lost)
+		if w.showsLostEntries(h, m) {
 			continue
 		}
 		if m.Join {

@@ -1,0 +1,37 @@
+package store
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/miruvor/miruvor/kvnode/transport"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/shard"
+)
+
+// showsLostEntries acts on a message which shows that a disk has lost acknowledged entries, here or
+// on another store (R39d). Raft must not see such a message.
+func (w *worker) showsLostEntries(h *replicaHandle, m *transport.Envelope) bool {
+	contradicts, forked := shard.CheckCommitted(h.raft, m.Generation, &m.Message)
+	if forked != nil {
+		w.repairs.obey(h, &pdpb.Suspend{Copy: uint32(h.view.Space()), Reason: forked.Error()})
+	}
+	if contradicts {
+		return true
+	}
+	lost := shard.CheckAcknowledged(h.raft, m.Generation, &m.Message)
+	if lost != nil {
+		w.store.stopForLostEntries(lost)
+	}
+	return lost != nil
+}
+
+// stopForLostEntries stops a store whose log has lost acknowledged entries without a trace in its
+// files. Its other logs may have too, so the next start gives all replicas new IDs (R39d).
+func (s *Store) stopForLostEntries(lost error) {
+	if s.Failed() {
+		return
+	}
+	cause := fmt.Errorf("%w; check its disk and start it again, and its replicas rejoin with new IDs", lost)
+	s.fault("trust its Raft log", errors.Join(cause, s.config.Local.recordSuspect(lost)))
+}
