@@ -595,6 +595,9 @@ type Store struct {
 	Weight *float64 `protobuf:"fixed64,20,opt,name=weight,proto3,oneof" json:"weight,omitempty"`
 	// Labels set by an administrator. They override the store's own.
 	GivenLabels map[string]string `protobuf:"bytes,21,rep,name=given_labels,json=givenLabels,proto3" json:"given_labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// Set if it began empty at the address of another store: the ID of the first store in that line of
+	// succession. Stored from feature level 10 on.
+	Line uint64 `protobuf:"varint,75,opt,name=line,proto3" json:"line,omitempty"`
 	// It was removed at its own request, because its data directory was unusable.
 	Replaced      bool `protobuf:"varint,47,opt,name=replaced,proto3" json:"replaced,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -699,6 +702,13 @@ func (x *Store) GetGivenLabels() map[string]string {
 		return x.GivenLabels
 	}
 	return nil
+}
+
+func (x *Store) GetLine() uint64 {
+	if x != nil {
+		return x.Line
+	}
+	return 0
 }
 
 func (x *Store) GetReplaced() bool {
@@ -1124,7 +1134,9 @@ type Shard struct {
 	// ended, and for ever if it is void, a child has generation zero and no stores.
 	Parent uint64 `protobuf:"varint,8,opt,name=parent,proto3" json:"parent,omitempty"`
 	// The latest attempt to split this shard. Stored from feature level 4 on.
-	Split         *Split `protobuf:"bytes,9,opt,name=split,proto3" json:"split,omitempty"`
+	Split *Split `protobuf:"bytes,9,opt,name=split,proto3" json:"split,omitempty"`
+	// The recent losses of earlier formations, oldest first. Stored from feature level 10 on.
+	EarlierLosses []*Loss `protobuf:"bytes,75,rep,name=earlier_losses,json=earlierLosses,proto3" json:"earlier_losses,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1222,6 +1234,82 @@ func (x *Shard) GetSplit() *Split {
 	return nil
 }
 
+func (x *Shard) GetEarlierLosses() []*Loss {
+	if x != nil {
+		return x.EarlierLosses
+	}
+	return nil
+}
+
+// Loss is a recovery that may have lost acknowledged writes. Its fields are those of the Formation.
+type Loss struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Generation    uint32                 `protobuf:"varint,1,opt,name=generation,proto3" json:"generation,omitempty"`
+	BaseIndex     uint64                 `protobuf:"varint,2,opt,name=base_index,json=baseIndex,proto3" json:"base_index,omitempty"`
+	AtMs          uint64                 `protobuf:"varint,3,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
+	What          string                 `protobuf:"bytes,4,opt,name=what,proto3" json:"what,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Loss) Reset() {
+	*x = Loss{}
+	mi := &file_metapb_meta_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Loss) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Loss) ProtoMessage() {}
+
+func (x *Loss) ProtoReflect() protoreflect.Message {
+	mi := &file_metapb_meta_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Loss.ProtoReflect.Descriptor instead.
+func (*Loss) Descriptor() ([]byte, []int) {
+	return file_metapb_meta_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *Loss) GetGeneration() uint32 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *Loss) GetBaseIndex() uint64 {
+	if x != nil {
+		return x.BaseIndex
+	}
+	return 0
+}
+
+func (x *Loss) GetAtMs() uint64 {
+	if x != nil {
+		return x.AtMs
+	}
+	return 0
+}
+
+func (x *Loss) GetWhat() string {
+	if x != nil {
+		return x.What
+	}
+	return ""
+}
+
 // Split is one attempt to replace a shard, the parent, by two children.
 type Split struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1256,7 +1344,7 @@ type Split struct {
 
 func (x *Split) Reset() {
 	*x = Split{}
-	mi := &file_metapb_meta_proto_msgTypes[11]
+	mi := &file_metapb_meta_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1268,7 +1356,7 @@ func (x *Split) String() string {
 func (*Split) ProtoMessage() {}
 
 func (x *Split) ProtoReflect() protoreflect.Message {
-	mi := &file_metapb_meta_proto_msgTypes[11]
+	mi := &file_metapb_meta_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1281,7 +1369,7 @@ func (x *Split) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Split.ProtoReflect.Descriptor instead.
 func (*Split) Descriptor() ([]byte, []int) {
-	return file_metapb_meta_proto_rawDescGZIP(), []int{11}
+	return file_metapb_meta_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Split) GetAttempt() uint64 {
@@ -1402,7 +1490,7 @@ type SplitChild struct {
 
 func (x *SplitChild) Reset() {
 	*x = SplitChild{}
-	mi := &file_metapb_meta_proto_msgTypes[12]
+	mi := &file_metapb_meta_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1414,7 +1502,7 @@ func (x *SplitChild) String() string {
 func (*SplitChild) ProtoMessage() {}
 
 func (x *SplitChild) ProtoReflect() protoreflect.Message {
-	mi := &file_metapb_meta_proto_msgTypes[12]
+	mi := &file_metapb_meta_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1427,7 +1515,7 @@ func (x *SplitChild) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitChild.ProtoReflect.Descriptor instead.
 func (*SplitChild) Descriptor() ([]byte, []int) {
-	return file_metapb_meta_proto_rawDescGZIP(), []int{12}
+	return file_metapb_meta_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *SplitChild) GetShard() uint64 {
@@ -1464,7 +1552,7 @@ type Durability struct {
 
 func (x *Durability) Reset() {
 	*x = Durability{}
-	mi := &file_metapb_meta_proto_msgTypes[13]
+	mi := &file_metapb_meta_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1476,7 +1564,7 @@ func (x *Durability) String() string {
 func (*Durability) ProtoMessage() {}
 
 func (x *Durability) ProtoReflect() protoreflect.Message {
-	mi := &file_metapb_meta_proto_msgTypes[13]
+	mi := &file_metapb_meta_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1489,7 +1577,7 @@ func (x *Durability) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Durability.ProtoReflect.Descriptor instead.
 func (*Durability) Descriptor() ([]byte, []int) {
-	return file_metapb_meta_proto_rawDescGZIP(), []int{13}
+	return file_metapb_meta_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Durability) GetRaftLog() RaftLog {
@@ -1533,7 +1621,7 @@ type DurabilityPlan struct {
 
 func (x *DurabilityPlan) Reset() {
 	*x = DurabilityPlan{}
-	mi := &file_metapb_meta_proto_msgTypes[14]
+	mi := &file_metapb_meta_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1545,7 +1633,7 @@ func (x *DurabilityPlan) String() string {
 func (*DurabilityPlan) ProtoMessage() {}
 
 func (x *DurabilityPlan) ProtoReflect() protoreflect.Message {
-	mi := &file_metapb_meta_proto_msgTypes[14]
+	mi := &file_metapb_meta_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1558,7 +1646,7 @@ func (x *DurabilityPlan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DurabilityPlan.ProtoReflect.Descriptor instead.
 func (*DurabilityPlan) Descriptor() ([]byte, []int) {
-	return file_metapb_meta_proto_rawDescGZIP(), []int{14}
+	return file_metapb_meta_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *DurabilityPlan) GetRevision() uint64 {
@@ -1608,7 +1696,7 @@ type Reads struct {
 
 func (x *Reads) Reset() {
 	*x = Reads{}
-	mi := &file_metapb_meta_proto_msgTypes[15]
+	mi := &file_metapb_meta_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1620,7 +1708,7 @@ func (x *Reads) String() string {
 func (*Reads) ProtoMessage() {}
 
 func (x *Reads) ProtoReflect() protoreflect.Message {
-	mi := &file_metapb_meta_proto_msgTypes[15]
+	mi := &file_metapb_meta_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1633,7 +1721,7 @@ func (x *Reads) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reads.ProtoReflect.Descriptor instead.
 func (*Reads) Descriptor() ([]byte, []int) {
-	return file_metapb_meta_proto_rawDescGZIP(), []int{15}
+	return file_metapb_meta_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Reads) GetLease() bool {
@@ -1659,7 +1747,7 @@ const file_metapb_meta_proto_rawDesc = "" +
 	"\x04Peer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05store\x18\x02 \x01(\x04R\x05store\x12-\n" +
-	"\x04role\x18\x03 \x01(\x0e2\x19.miruvor.meta.v1.PeerRoleR\x04role\"\x95\x04\n" +
+	"\x04role\x18\x03 \x01(\x0e2\x19.miruvor.meta.v1.PeerRoleR\x04role\"\xa9\x04\n" +
 	"\x05Store\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04addr\x18\x02 \x01(\tR\x04addr\x12!\n" +
@@ -1670,7 +1758,8 @@ const file_metapb_meta_proto_rawDesc = "" +
 	"\fdirectory_id\x18\a \x01(\tR\vdirectoryId\x12\x14\n" +
 	"\x05nonce\x18\b \x01(\x04R\x05nonce\x12\x1b\n" +
 	"\x06weight\x18\x14 \x01(\x01H\x00R\x06weight\x88\x01\x01\x12J\n" +
-	"\fgiven_labels\x18\x15 \x03(\v2'.miruvor.meta.v1.Store.GivenLabelsEntryR\vgivenLabels\x12\x1a\n" +
+	"\fgiven_labels\x18\x15 \x03(\v2'.miruvor.meta.v1.Store.GivenLabelsEntryR\vgivenLabels\x12\x12\n" +
+	"\x04line\x18K \x01(\x04R\x04line\x12\x1a\n" +
 	"\breplaced\x18/ \x01(\bR\breplaced\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
@@ -1708,7 +1797,7 @@ const file_metapb_meta_proto_rawDesc = "" +
 	"\brecovery\x18\x03 \x01(\v2\x19.miruvor.meta.v1.RecoveryR\brecovery\"+\n" +
 	"\bRecovery\x12\x1f\n" +
 	"\vdead_stores\x18\x01 \x03(\x04R\n" +
-	"deadStores\"\xc6\x02\n" +
+	"deadStores\"\x84\x03\n" +
 	"\x05Shard\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x120\n" +
 	"\x05range\x18\x02 \x01(\v2\x1a.miruvor.meta.v1.HashRangeR\x05range\x12\x18\n" +
@@ -1720,7 +1809,16 @@ const file_metapb_meta_proto_rawDesc = "" +
 	"\tformation\x18\x06 \x01(\v2\x1a.miruvor.meta.v1.FormationR\tformation\x12)\n" +
 	"\x04seal\x18\a \x01(\v2\x15.miruvor.meta.v1.SealR\x04seal\x12\x16\n" +
 	"\x06parent\x18\b \x01(\x04R\x06parent\x12,\n" +
-	"\x05split\x18\t \x01(\v2\x16.miruvor.meta.v1.SplitR\x05split\"\xd6\x03\n" +
+	"\x05split\x18\t \x01(\v2\x16.miruvor.meta.v1.SplitR\x05split\x12<\n" +
+	"\x0eearlier_losses\x18K \x03(\v2\x15.miruvor.meta.v1.LossR\rearlierLosses\"n\n" +
+	"\x04Loss\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x01 \x01(\rR\n" +
+	"generation\x12\x1d\n" +
+	"\n" +
+	"base_index\x18\x02 \x01(\x04R\tbaseIndex\x12\x13\n" +
+	"\x05at_ms\x18\x03 \x01(\x04R\x04atMs\x12\x12\n" +
+	"\x04what\x18\x04 \x01(\tR\x04what\"\xd6\x03\n" +
 	"\x05Split\x12\x18\n" +
 	"\aattempt\x18\x01 \x01(\x04R\aattempt\x121\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x1b.miruvor.meta.v1.SplitStateR\x05state\x127\n" +
@@ -1808,7 +1906,7 @@ func file_metapb_meta_proto_rawDescGZIP() []byte {
 }
 
 var file_metapb_meta_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_metapb_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_metapb_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
 var file_metapb_meta_proto_goTypes = []any{
 	(PeerRole)(0),          // 0: miruvor.meta.v1.PeerRole
 	(StoreState)(0),        // 1: miruvor.meta.v1.StoreState
@@ -1828,42 +1926,44 @@ var file_metapb_meta_proto_goTypes = []any{
 	(*Seal)(nil),           // 15: miruvor.meta.v1.Seal
 	(*Recovery)(nil),       // 16: miruvor.meta.v1.Recovery
 	(*Shard)(nil),          // 17: miruvor.meta.v1.Shard
-	(*Split)(nil),          // 18: miruvor.meta.v1.Split
-	(*SplitChild)(nil),     // 19: miruvor.meta.v1.SplitChild
-	(*Durability)(nil),     // 20: miruvor.meta.v1.Durability
-	(*DurabilityPlan)(nil), // 21: miruvor.meta.v1.DurabilityPlan
-	(*Reads)(nil),          // 22: miruvor.meta.v1.Reads
-	nil,                    // 23: miruvor.meta.v1.Store.LabelsEntry
-	nil,                    // 24: miruvor.meta.v1.Store.GivenLabelsEntry
+	(*Loss)(nil),           // 18: miruvor.meta.v1.Loss
+	(*Split)(nil),          // 19: miruvor.meta.v1.Split
+	(*SplitChild)(nil),     // 20: miruvor.meta.v1.SplitChild
+	(*Durability)(nil),     // 21: miruvor.meta.v1.Durability
+	(*DurabilityPlan)(nil), // 22: miruvor.meta.v1.DurabilityPlan
+	(*Reads)(nil),          // 23: miruvor.meta.v1.Reads
+	nil,                    // 24: miruvor.meta.v1.Store.LabelsEntry
+	nil,                    // 25: miruvor.meta.v1.Store.GivenLabelsEntry
 }
 var file_metapb_meta_proto_depIdxs = []int32{
 	0,  // 0: miruvor.meta.v1.Peer.role:type_name -> miruvor.meta.v1.PeerRole
 	1,  // 1: miruvor.meta.v1.Store.state:type_name -> miruvor.meta.v1.StoreState
-	23, // 2: miruvor.meta.v1.Store.labels:type_name -> miruvor.meta.v1.Store.LabelsEntry
-	24, // 3: miruvor.meta.v1.Store.given_labels:type_name -> miruvor.meta.v1.Store.GivenLabelsEntry
+	24, // 2: miruvor.meta.v1.Store.labels:type_name -> miruvor.meta.v1.Store.LabelsEntry
+	25, // 3: miruvor.meta.v1.Store.given_labels:type_name -> miruvor.meta.v1.Store.GivenLabelsEntry
 	9,  // 4: miruvor.meta.v1.Formation.members:type_name -> miruvor.meta.v1.Peer
 	2,  // 5: miruvor.meta.v1.Seal.state:type_name -> miruvor.meta.v1.SealState
 	16, // 6: miruvor.meta.v1.Seal.recovery:type_name -> miruvor.meta.v1.Recovery
 	7,  // 7: miruvor.meta.v1.Shard.range:type_name -> miruvor.meta.v1.HashRange
 	14, // 8: miruvor.meta.v1.Shard.formation:type_name -> miruvor.meta.v1.Formation
 	15, // 9: miruvor.meta.v1.Shard.seal:type_name -> miruvor.meta.v1.Seal
-	18, // 10: miruvor.meta.v1.Shard.split:type_name -> miruvor.meta.v1.Split
-	3,  // 11: miruvor.meta.v1.Split.state:type_name -> miruvor.meta.v1.SplitState
-	19, // 12: miruvor.meta.v1.Split.children:type_name -> miruvor.meta.v1.SplitChild
-	13, // 13: miruvor.meta.v1.Split.fence:type_name -> miruvor.meta.v1.Fence
-	7,  // 14: miruvor.meta.v1.SplitChild.range:type_name -> miruvor.meta.v1.HashRange
-	9,  // 15: miruvor.meta.v1.SplitChild.members:type_name -> miruvor.meta.v1.Peer
-	4,  // 16: miruvor.meta.v1.Durability.raft_log:type_name -> miruvor.meta.v1.RaftLog
-	5,  // 17: miruvor.meta.v1.Durability.wal_sync:type_name -> miruvor.meta.v1.WalSync
-	20, // 18: miruvor.meta.v1.DurabilityPlan.target:type_name -> miruvor.meta.v1.Durability
-	20, // 19: miruvor.meta.v1.DurabilityPlan.assigned:type_name -> miruvor.meta.v1.Durability
-	20, // 20: miruvor.meta.v1.DurabilityPlan.certain:type_name -> miruvor.meta.v1.Durability
-	6,  // 21: miruvor.meta.v1.DurabilityPlan.change:type_name -> miruvor.meta.v1.DurabilityChange
-	22, // [22:22] is the sub-list for method output_type
-	22, // [22:22] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	19, // 10: miruvor.meta.v1.Shard.split:type_name -> miruvor.meta.v1.Split
+	18, // 11: miruvor.meta.v1.Shard.earlier_losses:type_name -> miruvor.meta.v1.Loss
+	3,  // 12: miruvor.meta.v1.Split.state:type_name -> miruvor.meta.v1.SplitState
+	20, // 13: miruvor.meta.v1.Split.children:type_name -> miruvor.meta.v1.SplitChild
+	13, // 14: miruvor.meta.v1.Split.fence:type_name -> miruvor.meta.v1.Fence
+	7,  // 15: miruvor.meta.v1.SplitChild.range:type_name -> miruvor.meta.v1.HashRange
+	9,  // 16: miruvor.meta.v1.SplitChild.members:type_name -> miruvor.meta.v1.Peer
+	4,  // 17: miruvor.meta.v1.Durability.raft_log:type_name -> miruvor.meta.v1.RaftLog
+	5,  // 18: miruvor.meta.v1.Durability.wal_sync:type_name -> miruvor.meta.v1.WalSync
+	21, // 19: miruvor.meta.v1.DurabilityPlan.target:type_name -> miruvor.meta.v1.Durability
+	21, // 20: miruvor.meta.v1.DurabilityPlan.assigned:type_name -> miruvor.meta.v1.Durability
+	21, // 21: miruvor.meta.v1.DurabilityPlan.certain:type_name -> miruvor.meta.v1.Durability
+	6,  // 22: miruvor.meta.v1.DurabilityPlan.change:type_name -> miruvor.meta.v1.DurabilityChange
+	23, // [23:23] is the sub-list for method output_type
+	23, // [23:23] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_metapb_meta_proto_init() }
@@ -1878,7 +1978,7 @@ func file_metapb_meta_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metapb_meta_proto_rawDesc), len(file_metapb_meta_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   18,
+			NumMessages:   19,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -6,6 +6,7 @@ const (
 	FindingRouterLink        = "router_link"
 	FindingLinksPending      = "links_pending"
 	FindingStoreMissing      = "store_missing"
+	FindingStoreSucceeded    = "store_succeeded"
 	FindingRouterLost        = "router_lost"
 	FindingReplicaRebuilding = "replica_rebuilding"
 	FindingTxnStuck          = "txn_stuck"

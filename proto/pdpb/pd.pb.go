@@ -850,6 +850,70 @@ func (x *CheckRebuiltResponse) GetRebuilt() bool {
 	return false
 }
 
+// StoreReadiness says whether a store does its part in its shards, so that another store may stop.
+type StoreReadiness struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Unset while the placement driver lacks the reports to tell.
+	Known bool `protobuf:"varint,1,opt,name=known,proto3" json:"known,omitempty"`
+	// Why the store is not ready; empty if it is.
+	Obstacle string `protobuf:"bytes,2,opt,name=obstacle,proto3" json:"obstacle,omitempty"`
+	// The replicas of an earlier store at its address have yet to be rebuilt.
+	Filling       bool `protobuf:"varint,3,opt,name=filling,proto3" json:"filling,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StoreReadiness) Reset() {
+	*x = StoreReadiness{}
+	mi := &file_pdpb_pd_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StoreReadiness) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StoreReadiness) ProtoMessage() {}
+
+func (x *StoreReadiness) ProtoReflect() protoreflect.Message {
+	mi := &file_pdpb_pd_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StoreReadiness.ProtoReflect.Descriptor instead.
+func (*StoreReadiness) Descriptor() ([]byte, []int) {
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *StoreReadiness) GetKnown() bool {
+	if x != nil {
+		return x.Known
+	}
+	return false
+}
+
+func (x *StoreReadiness) GetObstacle() string {
+	if x != nil {
+		return x.Obstacle
+	}
+	return ""
+}
+
+func (x *StoreReadiness) GetFilling() bool {
+	if x != nil {
+		return x.Filling
+	}
+	return false
+}
+
 type RegisterResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Cluster  uint64                 `protobuf:"varint,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
@@ -864,7 +928,7 @@ type RegisterResponse struct {
 
 func (x *RegisterResponse) Reset() {
 	*x = RegisterResponse{}
-	mi := &file_pdpb_pd_proto_msgTypes[10]
+	mi := &file_pdpb_pd_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -876,7 +940,7 @@ func (x *RegisterResponse) String() string {
 func (*RegisterResponse) ProtoMessage() {}
 
 func (x *RegisterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[10]
+	mi := &file_pdpb_pd_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -889,7 +953,7 @@ func (x *RegisterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterResponse.ProtoReflect.Descriptor instead.
 func (*RegisterResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{10}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *RegisterResponse) GetCluster() uint64 {
@@ -998,7 +1062,7 @@ type ReplicaReport struct {
 
 func (x *ReplicaReport) Reset() {
 	*x = ReplicaReport{}
-	mi := &file_pdpb_pd_proto_msgTypes[11]
+	mi := &file_pdpb_pd_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1010,7 +1074,7 @@ func (x *ReplicaReport) String() string {
 func (*ReplicaReport) ProtoMessage() {}
 
 func (x *ReplicaReport) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[11]
+	mi := &file_pdpb_pd_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1023,7 +1087,7 @@ func (x *ReplicaReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaReport.ProtoReflect.Descriptor instead.
 func (*ReplicaReport) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{11}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ReplicaReport) GetShard() uint64 {
@@ -1301,7 +1365,7 @@ type TxnReport struct {
 
 func (x *TxnReport) Reset() {
 	*x = TxnReport{}
-	mi := &file_pdpb_pd_proto_msgTypes[12]
+	mi := &file_pdpb_pd_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1313,7 +1377,7 @@ func (x *TxnReport) String() string {
 func (*TxnReport) ProtoMessage() {}
 
 func (x *TxnReport) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[12]
+	mi := &file_pdpb_pd_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1326,7 +1390,7 @@ func (x *TxnReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnReport.ProtoReflect.Descriptor instead.
 func (*TxnReport) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{12}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *TxnReport) GetOpen() uint32 {
@@ -1408,7 +1472,7 @@ type SplitReport struct {
 
 func (x *SplitReport) Reset() {
 	*x = SplitReport{}
-	mi := &file_pdpb_pd_proto_msgTypes[13]
+	mi := &file_pdpb_pd_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1420,7 +1484,7 @@ func (x *SplitReport) String() string {
 func (*SplitReport) ProtoMessage() {}
 
 func (x *SplitReport) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[13]
+	mi := &file_pdpb_pd_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1433,7 +1497,7 @@ func (x *SplitReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitReport.ProtoReflect.Descriptor instead.
 func (*SplitReport) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{13}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SplitReport) GetChild() uint64 {
@@ -1505,7 +1569,7 @@ type CopySummary struct {
 
 func (x *CopySummary) Reset() {
 	*x = CopySummary{}
-	mi := &file_pdpb_pd_proto_msgTypes[14]
+	mi := &file_pdpb_pd_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1517,7 +1581,7 @@ func (x *CopySummary) String() string {
 func (*CopySummary) ProtoMessage() {}
 
 func (x *CopySummary) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[14]
+	mi := &file_pdpb_pd_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1530,7 +1594,7 @@ func (x *CopySummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopySummary.ProtoReflect.Descriptor instead.
 func (*CopySummary) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{14}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *CopySummary) GetRecords() uint64 {
@@ -1571,7 +1635,7 @@ type EndProof struct {
 
 func (x *EndProof) Reset() {
 	*x = EndProof{}
-	mi := &file_pdpb_pd_proto_msgTypes[15]
+	mi := &file_pdpb_pd_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1583,7 +1647,7 @@ func (x *EndProof) String() string {
 func (*EndProof) ProtoMessage() {}
 
 func (x *EndProof) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[15]
+	mi := &file_pdpb_pd_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1596,7 +1660,7 @@ func (x *EndProof) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndProof.ProtoReflect.Descriptor instead.
 func (*EndProof) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{15}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *EndProof) GetParent() uint64 {
@@ -1649,7 +1713,7 @@ type FollowerProgress struct {
 
 func (x *FollowerProgress) Reset() {
 	*x = FollowerProgress{}
-	mi := &file_pdpb_pd_proto_msgTypes[16]
+	mi := &file_pdpb_pd_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1661,7 +1725,7 @@ func (x *FollowerProgress) String() string {
 func (*FollowerProgress) ProtoMessage() {}
 
 func (x *FollowerProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[16]
+	mi := &file_pdpb_pd_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1674,7 +1738,7 @@ func (x *FollowerProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowerProgress.ProtoReflect.Descriptor instead.
 func (*FollowerProgress) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{16}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *FollowerProgress) GetPeer() uint64 {
@@ -1731,7 +1795,7 @@ type SealReport struct {
 
 func (x *SealReport) Reset() {
 	*x = SealReport{}
-	mi := &file_pdpb_pd_proto_msgTypes[17]
+	mi := &file_pdpb_pd_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1743,7 +1807,7 @@ func (x *SealReport) String() string {
 func (*SealReport) ProtoMessage() {}
 
 func (x *SealReport) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[17]
+	mi := &file_pdpb_pd_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1756,7 +1820,7 @@ func (x *SealReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealReport.ProtoReflect.Descriptor instead.
 func (*SealReport) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{17}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *SealReport) GetGeneration() uint32 {
@@ -1835,7 +1899,7 @@ type SnapshotProgress struct {
 
 func (x *SnapshotProgress) Reset() {
 	*x = SnapshotProgress{}
-	mi := &file_pdpb_pd_proto_msgTypes[18]
+	mi := &file_pdpb_pd_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1847,7 +1911,7 @@ func (x *SnapshotProgress) String() string {
 func (*SnapshotProgress) ProtoMessage() {}
 
 func (x *SnapshotProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[18]
+	mi := &file_pdpb_pd_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1860,7 +1924,7 @@ func (x *SnapshotProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotProgress.ProtoReflect.Descriptor instead.
 func (*SnapshotProgress) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{18}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *SnapshotProgress) GetPeer() uint64 {
@@ -1914,7 +1978,7 @@ type StoreStats struct {
 
 func (x *StoreStats) Reset() {
 	*x = StoreStats{}
-	mi := &file_pdpb_pd_proto_msgTypes[19]
+	mi := &file_pdpb_pd_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1926,7 +1990,7 @@ func (x *StoreStats) String() string {
 func (*StoreStats) ProtoMessage() {}
 
 func (x *StoreStats) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[19]
+	mi := &file_pdpb_pd_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1939,7 +2003,7 @@ func (x *StoreStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreStats.ProtoReflect.Descriptor instead.
 func (*StoreStats) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{19}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *StoreStats) GetCapacityBytes() uint64 {
@@ -2057,7 +2121,7 @@ type DurabilityReport struct {
 
 func (x *DurabilityReport) Reset() {
 	*x = DurabilityReport{}
-	mi := &file_pdpb_pd_proto_msgTypes[20]
+	mi := &file_pdpb_pd_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2069,7 +2133,7 @@ func (x *DurabilityReport) String() string {
 func (*DurabilityReport) ProtoMessage() {}
 
 func (x *DurabilityReport) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[20]
+	mi := &file_pdpb_pd_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2082,7 +2146,7 @@ func (x *DurabilityReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DurabilityReport.ProtoReflect.Descriptor instead.
 func (*DurabilityReport) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{20}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *DurabilityReport) GetRevision() uint64 {
@@ -2130,7 +2194,7 @@ type BrokenLink struct {
 
 func (x *BrokenLink) Reset() {
 	*x = BrokenLink{}
-	mi := &file_pdpb_pd_proto_msgTypes[21]
+	mi := &file_pdpb_pd_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2142,7 +2206,7 @@ func (x *BrokenLink) String() string {
 func (*BrokenLink) ProtoMessage() {}
 
 func (x *BrokenLink) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[21]
+	mi := &file_pdpb_pd_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2155,7 +2219,7 @@ func (x *BrokenLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BrokenLink.ProtoReflect.Descriptor instead.
 func (*BrokenLink) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{21}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *BrokenLink) GetStore() uint64 {
@@ -2206,7 +2270,7 @@ type StoreProblem struct {
 
 func (x *StoreProblem) Reset() {
 	*x = StoreProblem{}
-	mi := &file_pdpb_pd_proto_msgTypes[22]
+	mi := &file_pdpb_pd_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2218,7 +2282,7 @@ func (x *StoreProblem) String() string {
 func (*StoreProblem) ProtoMessage() {}
 
 func (x *StoreProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[22]
+	mi := &file_pdpb_pd_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2231,7 +2295,7 @@ func (x *StoreProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreProblem.ProtoReflect.Descriptor instead.
 func (*StoreProblem) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{22}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *StoreProblem) GetKind() string {
@@ -2278,7 +2342,7 @@ type StoreReport struct {
 
 func (x *StoreReport) Reset() {
 	*x = StoreReport{}
-	mi := &file_pdpb_pd_proto_msgTypes[23]
+	mi := &file_pdpb_pd_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2290,7 +2354,7 @@ func (x *StoreReport) String() string {
 func (*StoreReport) ProtoMessage() {}
 
 func (x *StoreReport) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[23]
+	mi := &file_pdpb_pd_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2303,7 +2367,7 @@ func (x *StoreReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreReport.ProtoReflect.Descriptor instead.
 func (*StoreReport) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{23}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *StoreReport) GetIdentity() *RegisterRequest {
@@ -2372,6 +2436,8 @@ type Orders struct {
 	// The placement driver's term. A store ignores instructions of a lower term than it has seen,
 	// because they may be stale.
 	Term uint64 `protobuf:"varint,4,opt,name=term,proto3" json:"term,omitempty"`
+	// Unset by releases up to 0.5.
+	Readiness *StoreReadiness `protobuf:"bytes,75,opt,name=readiness,proto3" json:"readiness,omitempty"`
 	// The cluster's feature level; unset means 1.
 	Level uint32 `protobuf:"varint,30,opt,name=level,proto3" json:"level,omitempty"`
 	// The setting txn.sync is off: the steps of transactions are answered without a sync.
@@ -2388,7 +2454,7 @@ type Orders struct {
 
 func (x *Orders) Reset() {
 	*x = Orders{}
-	mi := &file_pdpb_pd_proto_msgTypes[24]
+	mi := &file_pdpb_pd_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2400,7 +2466,7 @@ func (x *Orders) String() string {
 func (*Orders) ProtoMessage() {}
 
 func (x *Orders) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[24]
+	mi := &file_pdpb_pd_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2413,7 +2479,7 @@ func (x *Orders) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Orders.ProtoReflect.Descriptor instead.
 func (*Orders) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{24}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Orders) GetOrders() []*Order {
@@ -2442,6 +2508,13 @@ func (x *Orders) GetTerm() uint64 {
 		return x.Term
 	}
 	return 0
+}
+
+func (x *Orders) GetReadiness() *StoreReadiness {
+	if x != nil {
+		return x.Readiness
+	}
+	return nil
 }
 
 func (x *Orders) GetLevel() uint32 {
@@ -2507,7 +2580,7 @@ type Order struct {
 
 func (x *Order) Reset() {
 	*x = Order{}
-	mi := &file_pdpb_pd_proto_msgTypes[25]
+	mi := &file_pdpb_pd_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2519,7 +2592,7 @@ func (x *Order) String() string {
 func (*Order) ProtoMessage() {}
 
 func (x *Order) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[25]
+	mi := &file_pdpb_pd_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2532,7 +2605,7 @@ func (x *Order) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Order.ProtoReflect.Descriptor instead.
 func (*Order) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{25}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Order) GetShard() *metapb.Shard {
@@ -2823,7 +2896,7 @@ type Suspend struct {
 
 func (x *Suspend) Reset() {
 	*x = Suspend{}
-	mi := &file_pdpb_pd_proto_msgTypes[26]
+	mi := &file_pdpb_pd_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2835,7 +2908,7 @@ func (x *Suspend) String() string {
 func (*Suspend) ProtoMessage() {}
 
 func (x *Suspend) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[26]
+	mi := &file_pdpb_pd_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2848,7 +2921,7 @@ func (x *Suspend) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Suspend.ProtoReflect.Descriptor instead.
 func (*Suspend) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{26}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Suspend) GetCopy() uint32 {
@@ -2880,7 +2953,7 @@ type Reserve struct {
 
 func (x *Reserve) Reset() {
 	*x = Reserve{}
-	mi := &file_pdpb_pd_proto_msgTypes[27]
+	mi := &file_pdpb_pd_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2892,7 +2965,7 @@ func (x *Reserve) String() string {
 func (*Reserve) ProtoMessage() {}
 
 func (x *Reserve) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[27]
+	mi := &file_pdpb_pd_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2905,7 +2978,7 @@ func (x *Reserve) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reserve.ProtoReflect.Descriptor instead.
 func (*Reserve) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{27}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{28}
 }
 
 type Form struct {
@@ -2916,7 +2989,7 @@ type Form struct {
 
 func (x *Form) Reset() {
 	*x = Form{}
-	mi := &file_pdpb_pd_proto_msgTypes[28]
+	mi := &file_pdpb_pd_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2928,7 +3001,7 @@ func (x *Form) String() string {
 func (*Form) ProtoMessage() {}
 
 func (x *Form) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[28]
+	mi := &file_pdpb_pd_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2941,7 +3014,7 @@ func (x *Form) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Form.ProtoReflect.Descriptor instead.
 func (*Form) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{28}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{29}
 }
 
 type Create struct {
@@ -2952,7 +3025,7 @@ type Create struct {
 
 func (x *Create) Reset() {
 	*x = Create{}
-	mi := &file_pdpb_pd_proto_msgTypes[29]
+	mi := &file_pdpb_pd_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2964,7 +3037,7 @@ func (x *Create) String() string {
 func (*Create) ProtoMessage() {}
 
 func (x *Create) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[29]
+	mi := &file_pdpb_pd_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2977,7 +3050,7 @@ func (x *Create) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Create.ProtoReflect.Descriptor instead.
 func (*Create) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{29}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{30}
 }
 
 // Change is an atomic membership change. With several parts it goes through a joint
@@ -2996,7 +3069,7 @@ type Change struct {
 
 func (x *Change) Reset() {
 	*x = Change{}
-	mi := &file_pdpb_pd_proto_msgTypes[30]
+	mi := &file_pdpb_pd_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3008,7 +3081,7 @@ func (x *Change) String() string {
 func (*Change) ProtoMessage() {}
 
 func (x *Change) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[30]
+	mi := &file_pdpb_pd_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3021,7 +3094,7 @@ func (x *Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change.ProtoReflect.Descriptor instead.
 func (*Change) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{30}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Change) GetConfIndex() uint64 {
@@ -3055,7 +3128,7 @@ type PeerChange struct {
 
 func (x *PeerChange) Reset() {
 	*x = PeerChange{}
-	mi := &file_pdpb_pd_proto_msgTypes[31]
+	mi := &file_pdpb_pd_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3067,7 +3140,7 @@ func (x *PeerChange) String() string {
 func (*PeerChange) ProtoMessage() {}
 
 func (x *PeerChange) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[31]
+	mi := &file_pdpb_pd_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3080,7 +3153,7 @@ func (x *PeerChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerChange.ProtoReflect.Descriptor instead.
 func (*PeerChange) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{31}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *PeerChange) GetKind() PeerChangeKind {
@@ -3106,7 +3179,7 @@ type RaiseFence struct {
 
 func (x *RaiseFence) Reset() {
 	*x = RaiseFence{}
-	mi := &file_pdpb_pd_proto_msgTypes[32]
+	mi := &file_pdpb_pd_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3118,7 +3191,7 @@ func (x *RaiseFence) String() string {
 func (*RaiseFence) ProtoMessage() {}
 
 func (x *RaiseFence) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[32]
+	mi := &file_pdpb_pd_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3131,7 +3204,7 @@ func (x *RaiseFence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseFence.ProtoReflect.Descriptor instead.
 func (*RaiseFence) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{32}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *RaiseFence) GetFence() *metapb.Fence {
@@ -3153,7 +3226,7 @@ type Transfer struct {
 
 func (x *Transfer) Reset() {
 	*x = Transfer{}
-	mi := &file_pdpb_pd_proto_msgTypes[33]
+	mi := &file_pdpb_pd_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3165,7 +3238,7 @@ func (x *Transfer) String() string {
 func (*Transfer) ProtoMessage() {}
 
 func (x *Transfer) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[33]
+	mi := &file_pdpb_pd_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3178,7 +3251,7 @@ func (x *Transfer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Transfer.ProtoReflect.Descriptor instead.
 func (*Transfer) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{33}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Transfer) GetTo() uint64 {
@@ -3206,7 +3279,7 @@ type Admit struct {
 
 func (x *Admit) Reset() {
 	*x = Admit{}
-	mi := &file_pdpb_pd_proto_msgTypes[34]
+	mi := &file_pdpb_pd_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3218,7 +3291,7 @@ func (x *Admit) String() string {
 func (*Admit) ProtoMessage() {}
 
 func (x *Admit) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[34]
+	mi := &file_pdpb_pd_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3231,7 +3304,7 @@ func (x *Admit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Admit.ProtoReflect.Descriptor instead.
 func (*Admit) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{34}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Admit) GetPeer() uint64 {
@@ -3251,7 +3324,7 @@ type Discard struct {
 
 func (x *Discard) Reset() {
 	*x = Discard{}
-	mi := &file_pdpb_pd_proto_msgTypes[35]
+	mi := &file_pdpb_pd_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3263,7 +3336,7 @@ func (x *Discard) String() string {
 func (*Discard) ProtoMessage() {}
 
 func (x *Discard) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[35]
+	mi := &file_pdpb_pd_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3276,7 +3349,7 @@ func (x *Discard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Discard.ProtoReflect.Descriptor instead.
 func (*Discard) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{35}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Discard) GetPeer() uint64 {
@@ -3296,7 +3369,7 @@ type Seal struct {
 
 func (x *Seal) Reset() {
 	*x = Seal{}
-	mi := &file_pdpb_pd_proto_msgTypes[36]
+	mi := &file_pdpb_pd_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3308,7 +3381,7 @@ func (x *Seal) String() string {
 func (*Seal) ProtoMessage() {}
 
 func (x *Seal) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[36]
+	mi := &file_pdpb_pd_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3321,7 +3394,7 @@ func (x *Seal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Seal.ProtoReflect.Descriptor instead.
 func (*Seal) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{36}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Seal) GetGeneration() uint32 {
@@ -3347,7 +3420,7 @@ type Unseal struct {
 
 func (x *Unseal) Reset() {
 	*x = Unseal{}
-	mi := &file_pdpb_pd_proto_msgTypes[37]
+	mi := &file_pdpb_pd_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3359,7 +3432,7 @@ func (x *Unseal) String() string {
 func (*Unseal) ProtoMessage() {}
 
 func (x *Unseal) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[37]
+	mi := &file_pdpb_pd_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3372,7 +3445,7 @@ func (x *Unseal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unseal.ProtoReflect.Descriptor instead.
 func (*Unseal) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{37}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Unseal) GetAttempt() uint64 {
@@ -3390,7 +3463,7 @@ type PrepareSplit struct {
 
 func (x *PrepareSplit) Reset() {
 	*x = PrepareSplit{}
-	mi := &file_pdpb_pd_proto_msgTypes[38]
+	mi := &file_pdpb_pd_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3402,7 +3475,7 @@ func (x *PrepareSplit) String() string {
 func (*PrepareSplit) ProtoMessage() {}
 
 func (x *PrepareSplit) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[38]
+	mi := &file_pdpb_pd_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3415,7 +3488,7 @@ func (x *PrepareSplit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrepareSplit.ProtoReflect.Descriptor instead.
 func (*PrepareSplit) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{38}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{39}
 }
 
 // Mark has no effect if the applied configuration is another one, or if the shard's fence is above
@@ -3429,7 +3502,7 @@ type Mark struct {
 
 func (x *Mark) Reset() {
 	*x = Mark{}
-	mi := &file_pdpb_pd_proto_msgTypes[39]
+	mi := &file_pdpb_pd_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3441,7 +3514,7 @@ func (x *Mark) String() string {
 func (*Mark) ProtoMessage() {}
 
 func (x *Mark) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[39]
+	mi := &file_pdpb_pd_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3454,7 +3527,7 @@ func (x *Mark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mark.ProtoReflect.Descriptor instead.
 func (*Mark) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{39}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Mark) GetConfIndex() uint64 {
@@ -3474,7 +3547,7 @@ type EndShard struct {
 
 func (x *EndShard) Reset() {
 	*x = EndShard{}
-	mi := &file_pdpb_pd_proto_msgTypes[40]
+	mi := &file_pdpb_pd_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3486,7 +3559,7 @@ func (x *EndShard) String() string {
 func (*EndShard) ProtoMessage() {}
 
 func (x *EndShard) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[40]
+	mi := &file_pdpb_pd_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3499,7 +3572,7 @@ func (x *EndShard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndShard.ProtoReflect.Descriptor instead.
 func (*EndShard) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{40}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *EndShard) GetConfIndex() uint64 {
@@ -3518,7 +3591,7 @@ type CopyParent struct {
 
 func (x *CopyParent) Reset() {
 	*x = CopyParent{}
-	mi := &file_pdpb_pd_proto_msgTypes[41]
+	mi := &file_pdpb_pd_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3530,7 +3603,7 @@ func (x *CopyParent) String() string {
 func (*CopyParent) ProtoMessage() {}
 
 func (x *CopyParent) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[41]
+	mi := &file_pdpb_pd_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3543,7 +3616,7 @@ func (x *CopyParent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyParent.ProtoReflect.Descriptor instead.
 func (*CopyParent) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{41}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{42}
 }
 
 // RouteVersion orders the states of the route table. After a change of revision only a full
@@ -3558,7 +3631,7 @@ type RouteVersion struct {
 
 func (x *RouteVersion) Reset() {
 	*x = RouteVersion{}
-	mi := &file_pdpb_pd_proto_msgTypes[42]
+	mi := &file_pdpb_pd_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3570,7 +3643,7 @@ func (x *RouteVersion) String() string {
 func (*RouteVersion) ProtoMessage() {}
 
 func (x *RouteVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[42]
+	mi := &file_pdpb_pd_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3583,7 +3656,7 @@ func (x *RouteVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RouteVersion.ProtoReflect.Descriptor instead.
 func (*RouteVersion) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{42}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *RouteVersion) GetRevision() uint64 {
@@ -3615,7 +3688,7 @@ type Route struct {
 
 func (x *Route) Reset() {
 	*x = Route{}
-	mi := &file_pdpb_pd_proto_msgTypes[43]
+	mi := &file_pdpb_pd_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3627,7 +3700,7 @@ func (x *Route) String() string {
 func (*Route) ProtoMessage() {}
 
 func (x *Route) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[43]
+	mi := &file_pdpb_pd_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3640,7 +3713,7 @@ func (x *Route) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Route.ProtoReflect.Descriptor instead.
 func (*Route) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{43}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Route) GetShard() uint64 {
@@ -3698,7 +3771,7 @@ type WatchRoutesRequest struct {
 
 func (x *WatchRoutesRequest) Reset() {
 	*x = WatchRoutesRequest{}
-	mi := &file_pdpb_pd_proto_msgTypes[44]
+	mi := &file_pdpb_pd_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3710,7 +3783,7 @@ func (x *WatchRoutesRequest) String() string {
 func (*WatchRoutesRequest) ProtoMessage() {}
 
 func (x *WatchRoutesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[44]
+	mi := &file_pdpb_pd_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3723,7 +3796,7 @@ func (x *WatchRoutesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRoutesRequest.ProtoReflect.Descriptor instead.
 func (*WatchRoutesRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{44}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *WatchRoutesRequest) GetFrom() *RouteVersion {
@@ -3769,7 +3842,7 @@ type RouteUpdate struct {
 
 func (x *RouteUpdate) Reset() {
 	*x = RouteUpdate{}
-	mi := &file_pdpb_pd_proto_msgTypes[45]
+	mi := &file_pdpb_pd_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3781,7 +3854,7 @@ func (x *RouteUpdate) String() string {
 func (*RouteUpdate) ProtoMessage() {}
 
 func (x *RouteUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[45]
+	mi := &file_pdpb_pd_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3794,7 +3867,7 @@ func (x *RouteUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RouteUpdate.ProtoReflect.Descriptor instead.
 func (*RouteUpdate) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{45}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *RouteUpdate) GetVersion() *RouteVersion {
@@ -3882,7 +3955,7 @@ type RouterReport struct {
 
 func (x *RouterReport) Reset() {
 	*x = RouterReport{}
-	mi := &file_pdpb_pd_proto_msgTypes[46]
+	mi := &file_pdpb_pd_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3894,7 +3967,7 @@ func (x *RouterReport) String() string {
 func (*RouterReport) ProtoMessage() {}
 
 func (x *RouterReport) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[46]
+	mi := &file_pdpb_pd_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3907,7 +3980,7 @@ func (x *RouterReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RouterReport.ProtoReflect.Descriptor instead.
 func (*RouterReport) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{46}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *RouterReport) GetGrpcAddr() string {
@@ -3997,7 +4070,7 @@ type RouterState struct {
 
 func (x *RouterState) Reset() {
 	*x = RouterState{}
-	mi := &file_pdpb_pd_proto_msgTypes[47]
+	mi := &file_pdpb_pd_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4009,7 +4082,7 @@ func (x *RouterState) String() string {
 func (*RouterState) ProtoMessage() {}
 
 func (x *RouterState) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[47]
+	mi := &file_pdpb_pd_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4022,7 +4095,7 @@ func (x *RouterState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RouterState.ProtoReflect.Descriptor instead.
 func (*RouterState) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{47}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *RouterState) GetInstance() string {
@@ -4094,7 +4167,7 @@ type ObservedMode struct {
 
 func (x *ObservedMode) Reset() {
 	*x = ObservedMode{}
-	mi := &file_pdpb_pd_proto_msgTypes[48]
+	mi := &file_pdpb_pd_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4106,7 +4179,7 @@ func (x *ObservedMode) String() string {
 func (*ObservedMode) ProtoMessage() {}
 
 func (x *ObservedMode) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[48]
+	mi := &file_pdpb_pd_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4119,7 +4192,7 @@ func (x *ObservedMode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObservedMode.ProtoReflect.Descriptor instead.
 func (*ObservedMode) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{48}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ObservedMode) GetName() string {
@@ -4146,7 +4219,7 @@ type RouterAck struct {
 
 func (x *RouterAck) Reset() {
 	*x = RouterAck{}
-	mi := &file_pdpb_pd_proto_msgTypes[49]
+	mi := &file_pdpb_pd_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4158,7 +4231,7 @@ func (x *RouterAck) String() string {
 func (*RouterAck) ProtoMessage() {}
 
 func (x *RouterAck) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[49]
+	mi := &file_pdpb_pd_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4171,7 +4244,7 @@ func (x *RouterAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RouterAck.ProtoReflect.Descriptor instead.
 func (*RouterAck) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{49}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *RouterAck) GetWantsState() bool {
@@ -4189,7 +4262,7 @@ type ClusterStatusRequest struct {
 
 func (x *ClusterStatusRequest) Reset() {
 	*x = ClusterStatusRequest{}
-	mi := &file_pdpb_pd_proto_msgTypes[50]
+	mi := &file_pdpb_pd_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4201,7 +4274,7 @@ func (x *ClusterStatusRequest) String() string {
 func (*ClusterStatusRequest) ProtoMessage() {}
 
 func (x *ClusterStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[50]
+	mi := &file_pdpb_pd_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4214,7 +4287,7 @@ func (x *ClusterStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatusRequest.ProtoReflect.Descriptor instead.
 func (*ClusterStatusRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{50}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{51}
 }
 
 type ClusterStatusResponse struct {
@@ -4263,7 +4336,7 @@ type ClusterStatusResponse struct {
 
 func (x *ClusterStatusResponse) Reset() {
 	*x = ClusterStatusResponse{}
-	mi := &file_pdpb_pd_proto_msgTypes[51]
+	mi := &file_pdpb_pd_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4275,7 +4348,7 @@ func (x *ClusterStatusResponse) String() string {
 func (*ClusterStatusResponse) ProtoMessage() {}
 
 func (x *ClusterStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[51]
+	mi := &file_pdpb_pd_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4288,7 +4361,7 @@ func (x *ClusterStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatusResponse.ProtoReflect.Descriptor instead.
 func (*ClusterStatusResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{51}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ClusterStatusResponse) GetCluster() uint64 {
@@ -4475,7 +4548,7 @@ type Finding struct {
 
 func (x *Finding) Reset() {
 	*x = Finding{}
-	mi := &file_pdpb_pd_proto_msgTypes[52]
+	mi := &file_pdpb_pd_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4487,7 +4560,7 @@ func (x *Finding) String() string {
 func (*Finding) ProtoMessage() {}
 
 func (x *Finding) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[52]
+	mi := &file_pdpb_pd_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4500,7 +4573,7 @@ func (x *Finding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Finding.ProtoReflect.Descriptor instead.
 func (*Finding) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{52}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Finding) GetWhat() string {
@@ -4567,7 +4640,7 @@ type ListStoresRequest struct {
 
 func (x *ListStoresRequest) Reset() {
 	*x = ListStoresRequest{}
-	mi := &file_pdpb_pd_proto_msgTypes[53]
+	mi := &file_pdpb_pd_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4579,7 +4652,7 @@ func (x *ListStoresRequest) String() string {
 func (*ListStoresRequest) ProtoMessage() {}
 
 func (x *ListStoresRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[53]
+	mi := &file_pdpb_pd_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4592,7 +4665,7 @@ func (x *ListStoresRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListStoresRequest.ProtoReflect.Descriptor instead.
 func (*ListStoresRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{53}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{54}
 }
 
 type ListStoresResponse struct {
@@ -4604,7 +4677,7 @@ type ListStoresResponse struct {
 
 func (x *ListStoresResponse) Reset() {
 	*x = ListStoresResponse{}
-	mi := &file_pdpb_pd_proto_msgTypes[54]
+	mi := &file_pdpb_pd_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4616,7 +4689,7 @@ func (x *ListStoresResponse) String() string {
 func (*ListStoresResponse) ProtoMessage() {}
 
 func (x *ListStoresResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[54]
+	mi := &file_pdpb_pd_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4629,7 +4702,7 @@ func (x *ListStoresResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListStoresResponse.ProtoReflect.Descriptor instead.
 func (*ListStoresResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{54}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ListStoresResponse) GetStores() []*StoreStatus {
@@ -4652,7 +4725,7 @@ type StoreStatus struct {
 
 func (x *StoreStatus) Reset() {
 	*x = StoreStatus{}
-	mi := &file_pdpb_pd_proto_msgTypes[55]
+	mi := &file_pdpb_pd_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4664,7 +4737,7 @@ func (x *StoreStatus) String() string {
 func (*StoreStatus) ProtoMessage() {}
 
 func (x *StoreStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[55]
+	mi := &file_pdpb_pd_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4677,7 +4750,7 @@ func (x *StoreStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreStatus.ProtoReflect.Descriptor instead.
 func (*StoreStatus) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{55}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *StoreStatus) GetStore() *metapb.Store {
@@ -4726,7 +4799,7 @@ type ListShardsRequest struct {
 
 func (x *ListShardsRequest) Reset() {
 	*x = ListShardsRequest{}
-	mi := &file_pdpb_pd_proto_msgTypes[56]
+	mi := &file_pdpb_pd_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4738,7 +4811,7 @@ func (x *ListShardsRequest) String() string {
 func (*ListShardsRequest) ProtoMessage() {}
 
 func (x *ListShardsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[56]
+	mi := &file_pdpb_pd_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4751,7 +4824,7 @@ func (x *ListShardsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListShardsRequest.ProtoReflect.Descriptor instead.
 func (*ListShardsRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{56}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ListShardsRequest) GetShards() []uint64 {
@@ -4770,7 +4843,7 @@ type ListShardsResponse struct {
 
 func (x *ListShardsResponse) Reset() {
 	*x = ListShardsResponse{}
-	mi := &file_pdpb_pd_proto_msgTypes[57]
+	mi := &file_pdpb_pd_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4782,7 +4855,7 @@ func (x *ListShardsResponse) String() string {
 func (*ListShardsResponse) ProtoMessage() {}
 
 func (x *ListShardsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[57]
+	mi := &file_pdpb_pd_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4795,7 +4868,7 @@ func (x *ListShardsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListShardsResponse.ProtoReflect.Descriptor instead.
 func (*ListShardsResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{57}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ListShardsResponse) GetShards() []*ShardStatus {
@@ -4821,7 +4894,7 @@ type ShardStatus struct {
 
 func (x *ShardStatus) Reset() {
 	*x = ShardStatus{}
-	mi := &file_pdpb_pd_proto_msgTypes[58]
+	mi := &file_pdpb_pd_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4833,7 +4906,7 @@ func (x *ShardStatus) String() string {
 func (*ShardStatus) ProtoMessage() {}
 
 func (x *ShardStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[58]
+	mi := &file_pdpb_pd_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4846,7 +4919,7 @@ func (x *ShardStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardStatus.ProtoReflect.Descriptor instead.
 func (*ShardStatus) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{58}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ShardStatus) GetShard() *metapb.Shard {
@@ -4901,7 +4974,7 @@ type SplitProgress struct {
 
 func (x *SplitProgress) Reset() {
 	*x = SplitProgress{}
-	mi := &file_pdpb_pd_proto_msgTypes[59]
+	mi := &file_pdpb_pd_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4913,7 +4986,7 @@ func (x *SplitProgress) String() string {
 func (*SplitProgress) ProtoMessage() {}
 
 func (x *SplitProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[59]
+	mi := &file_pdpb_pd_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4926,7 +4999,7 @@ func (x *SplitProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitProgress.ProtoReflect.Descriptor instead.
 func (*SplitProgress) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{59}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *SplitProgress) GetSteps() []string {
@@ -4989,7 +5062,7 @@ type ReplicaStatus struct {
 
 func (x *ReplicaStatus) Reset() {
 	*x = ReplicaStatus{}
-	mi := &file_pdpb_pd_proto_msgTypes[60]
+	mi := &file_pdpb_pd_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5001,7 +5074,7 @@ func (x *ReplicaStatus) String() string {
 func (*ReplicaStatus) ProtoMessage() {}
 
 func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[60]
+	mi := &file_pdpb_pd_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5014,7 +5087,7 @@ func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaStatus.ProtoReflect.Descriptor instead.
 func (*ReplicaStatus) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{60}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ReplicaStatus) GetStore() uint64 {
@@ -5055,7 +5128,7 @@ type RecoverShardRequest struct {
 
 func (x *RecoverShardRequest) Reset() {
 	*x = RecoverShardRequest{}
-	mi := &file_pdpb_pd_proto_msgTypes[61]
+	mi := &file_pdpb_pd_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5067,7 +5140,7 @@ func (x *RecoverShardRequest) String() string {
 func (*RecoverShardRequest) ProtoMessage() {}
 
 func (x *RecoverShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[61]
+	mi := &file_pdpb_pd_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5080,7 +5153,7 @@ func (x *RecoverShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverShardRequest.ProtoReflect.Descriptor instead.
 func (*RecoverShardRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{61}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *RecoverShardRequest) GetShard() uint64 {
@@ -5137,7 +5210,7 @@ type RecoverShardResponse struct {
 
 func (x *RecoverShardResponse) Reset() {
 	*x = RecoverShardResponse{}
-	mi := &file_pdpb_pd_proto_msgTypes[62]
+	mi := &file_pdpb_pd_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5149,7 +5222,7 @@ func (x *RecoverShardResponse) String() string {
 func (*RecoverShardResponse) ProtoMessage() {}
 
 func (x *RecoverShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[62]
+	mi := &file_pdpb_pd_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5162,7 +5235,7 @@ func (x *RecoverShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverShardResponse.ProtoReflect.Descriptor instead.
 func (*RecoverShardResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{62}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *RecoverShardResponse) GetShard() uint64 {
@@ -5232,7 +5305,7 @@ type LevelStatus struct {
 
 func (x *LevelStatus) Reset() {
 	*x = LevelStatus{}
-	mi := &file_pdpb_pd_proto_msgTypes[63]
+	mi := &file_pdpb_pd_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5244,7 +5317,7 @@ func (x *LevelStatus) String() string {
 func (*LevelStatus) ProtoMessage() {}
 
 func (x *LevelStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[63]
+	mi := &file_pdpb_pd_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5257,7 +5330,7 @@ func (x *LevelStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LevelStatus.ProtoReflect.Descriptor instead.
 func (*LevelStatus) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{63}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *LevelStatus) GetLevel() uint32 {
@@ -5314,7 +5387,7 @@ type RecordsCopy struct {
 
 func (x *RecordsCopy) Reset() {
 	*x = RecordsCopy{}
-	mi := &file_pdpb_pd_proto_msgTypes[64]
+	mi := &file_pdpb_pd_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5326,7 +5399,7 @@ func (x *RecordsCopy) String() string {
 func (*RecordsCopy) ProtoMessage() {}
 
 func (x *RecordsCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[64]
+	mi := &file_pdpb_pd_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5339,7 +5412,7 @@ func (x *RecordsCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordsCopy.ProtoReflect.Descriptor instead.
 func (*RecordsCopy) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{64}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *RecordsCopy) GetTerm() uint64 {
@@ -5391,7 +5464,7 @@ type OfferRecordsRequest struct {
 
 func (x *OfferRecordsRequest) Reset() {
 	*x = OfferRecordsRequest{}
-	mi := &file_pdpb_pd_proto_msgTypes[65]
+	mi := &file_pdpb_pd_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5403,7 +5476,7 @@ func (x *OfferRecordsRequest) String() string {
 func (*OfferRecordsRequest) ProtoMessage() {}
 
 func (x *OfferRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[65]
+	mi := &file_pdpb_pd_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5416,7 +5489,7 @@ func (x *OfferRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OfferRecordsRequest.ProtoReflect.Descriptor instead.
 func (*OfferRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{65}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *OfferRecordsRequest) GetIdentity() *RegisterRequest {
@@ -5456,7 +5529,7 @@ type OfferRecordsResponse struct {
 
 func (x *OfferRecordsResponse) Reset() {
 	*x = OfferRecordsResponse{}
-	mi := &file_pdpb_pd_proto_msgTypes[66]
+	mi := &file_pdpb_pd_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5468,7 +5541,7 @@ func (x *OfferRecordsResponse) String() string {
 func (*OfferRecordsResponse) ProtoMessage() {}
 
 func (x *OfferRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[66]
+	mi := &file_pdpb_pd_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5481,7 +5554,7 @@ func (x *OfferRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OfferRecordsResponse.ProtoReflect.Descriptor instead.
 func (*OfferRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{66}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *OfferRecordsResponse) GetWantsRecords() bool {
@@ -5544,7 +5617,11 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\x13CheckRebuiltRequest\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\x04R\x05store\"0\n" +
 	"\x14CheckRebuiltResponse\x12\x18\n" +
-	"\arebuilt\x18\x01 \x01(\bR\arebuilt\"\xef\x01\n" +
+	"\arebuilt\x18\x01 \x01(\bR\arebuilt\"\\\n" +
+	"\x0eStoreReadiness\x12\x14\n" +
+	"\x05known\x18\x01 \x01(\bR\x05known\x12\x1a\n" +
+	"\bobstacle\x18\x02 \x01(\tR\bobstacle\x12\x18\n" +
+	"\afilling\x18\x03 \x01(\bR\afilling\"\xef\x01\n" +
 	"\x10RegisterResponse\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\x04R\acluster\x12\x14\n" +
 	"\x05store\x18\x02 \x01(\x04R\x05store\x12:\n" +
@@ -5697,12 +5774,13 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\x0estores_version\x18\x05 \x01(\x04R\rstoresVersion\x12\x1c\n" +
 	"\tdiscarded\x18\x06 \x03(\x04R\tdiscarded\x12.\n" +
 	"\x04copy\x183 \x01(\v2\x1a.miruvor.pd.v1.RecordsCopyR\x04copy\x123\n" +
-	"\x06verify\x182 \x01(\v2\x1b.miruvor.pd.v1.VerifyReportR\x06verify\"\xf3\x02\n" +
+	"\x06verify\x182 \x01(\v2\x1b.miruvor.pd.v1.VerifyReportR\x06verify\"\xb0\x03\n" +
 	"\x06Orders\x12,\n" +
 	"\x06orders\x18\x01 \x03(\v2\x14.miruvor.pd.v1.OrderR\x06orders\x12%\n" +
 	"\x0estores_version\x18\x02 \x01(\x04R\rstoresVersion\x12.\n" +
 	"\x06stores\x18\x03 \x03(\v2\x16.miruvor.meta.v1.StoreR\x06stores\x12\x12\n" +
-	"\x04term\x18\x04 \x01(\x04R\x04term\x12\x14\n" +
+	"\x04term\x18\x04 \x01(\x04R\x04term\x12;\n" +
+	"\treadiness\x18K \x01(\v2\x1d.miruvor.pd.v1.StoreReadinessR\treadiness\x12\x14\n" +
 	"\x05level\x18\x1e \x01(\rR\x05level\x12 \n" +
 	"\ftxn_sync_off\x18\x1f \x01(\bR\n" +
 	"txnSyncOff\x12?\n" +
@@ -5997,7 +6075,7 @@ func file_pdpb_pd_proto_rawDescGZIP() []byte {
 }
 
 var file_pdpb_pd_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_pdpb_pd_proto_msgTypes = make([]protoimpl.MessageInfo, 69)
+var file_pdpb_pd_proto_msgTypes = make([]protoimpl.MessageInfo, 70)
 var file_pdpb_pd_proto_goTypes = []any{
 	(ReplicaState)(0),             // 0: miruvor.pd.v1.ReplicaState
 	(SplitStage)(0),               // 1: miruvor.pd.v1.SplitStage
@@ -6012,211 +6090,213 @@ var file_pdpb_pd_proto_goTypes = []any{
 	(*ReplaceStoreResponse)(nil),  // 10: miruvor.pd.v1.ReplaceStoreResponse
 	(*CheckRebuiltRequest)(nil),   // 11: miruvor.pd.v1.CheckRebuiltRequest
 	(*CheckRebuiltResponse)(nil),  // 12: miruvor.pd.v1.CheckRebuiltResponse
-	(*RegisterResponse)(nil),      // 13: miruvor.pd.v1.RegisterResponse
-	(*ReplicaReport)(nil),         // 14: miruvor.pd.v1.ReplicaReport
-	(*TxnReport)(nil),             // 15: miruvor.pd.v1.TxnReport
-	(*SplitReport)(nil),           // 16: miruvor.pd.v1.SplitReport
-	(*CopySummary)(nil),           // 17: miruvor.pd.v1.CopySummary
-	(*EndProof)(nil),              // 18: miruvor.pd.v1.EndProof
-	(*FollowerProgress)(nil),      // 19: miruvor.pd.v1.FollowerProgress
-	(*SealReport)(nil),            // 20: miruvor.pd.v1.SealReport
-	(*SnapshotProgress)(nil),      // 21: miruvor.pd.v1.SnapshotProgress
-	(*StoreStats)(nil),            // 22: miruvor.pd.v1.StoreStats
-	(*DurabilityReport)(nil),      // 23: miruvor.pd.v1.DurabilityReport
-	(*BrokenLink)(nil),            // 24: miruvor.pd.v1.BrokenLink
-	(*StoreProblem)(nil),          // 25: miruvor.pd.v1.StoreProblem
-	(*StoreReport)(nil),           // 26: miruvor.pd.v1.StoreReport
-	(*Orders)(nil),                // 27: miruvor.pd.v1.Orders
-	(*Order)(nil),                 // 28: miruvor.pd.v1.Order
-	(*Suspend)(nil),               // 29: miruvor.pd.v1.Suspend
-	(*Reserve)(nil),               // 30: miruvor.pd.v1.Reserve
-	(*Form)(nil),                  // 31: miruvor.pd.v1.Form
-	(*Create)(nil),                // 32: miruvor.pd.v1.Create
-	(*Change)(nil),                // 33: miruvor.pd.v1.Change
-	(*PeerChange)(nil),            // 34: miruvor.pd.v1.PeerChange
-	(*RaiseFence)(nil),            // 35: miruvor.pd.v1.RaiseFence
-	(*Transfer)(nil),              // 36: miruvor.pd.v1.Transfer
-	(*Admit)(nil),                 // 37: miruvor.pd.v1.Admit
-	(*Discard)(nil),               // 38: miruvor.pd.v1.Discard
-	(*Seal)(nil),                  // 39: miruvor.pd.v1.Seal
-	(*Unseal)(nil),                // 40: miruvor.pd.v1.Unseal
-	(*PrepareSplit)(nil),          // 41: miruvor.pd.v1.PrepareSplit
-	(*Mark)(nil),                  // 42: miruvor.pd.v1.Mark
-	(*EndShard)(nil),              // 43: miruvor.pd.v1.EndShard
-	(*CopyParent)(nil),            // 44: miruvor.pd.v1.CopyParent
-	(*RouteVersion)(nil),          // 45: miruvor.pd.v1.RouteVersion
-	(*Route)(nil),                 // 46: miruvor.pd.v1.Route
-	(*WatchRoutesRequest)(nil),    // 47: miruvor.pd.v1.WatchRoutesRequest
-	(*RouteUpdate)(nil),           // 48: miruvor.pd.v1.RouteUpdate
-	(*RouterReport)(nil),          // 49: miruvor.pd.v1.RouterReport
-	(*RouterState)(nil),           // 50: miruvor.pd.v1.RouterState
-	(*ObservedMode)(nil),          // 51: miruvor.pd.v1.ObservedMode
-	(*RouterAck)(nil),             // 52: miruvor.pd.v1.RouterAck
-	(*ClusterStatusRequest)(nil),  // 53: miruvor.pd.v1.ClusterStatusRequest
-	(*ClusterStatusResponse)(nil), // 54: miruvor.pd.v1.ClusterStatusResponse
-	(*Finding)(nil),               // 55: miruvor.pd.v1.Finding
-	(*ListStoresRequest)(nil),     // 56: miruvor.pd.v1.ListStoresRequest
-	(*ListStoresResponse)(nil),    // 57: miruvor.pd.v1.ListStoresResponse
-	(*StoreStatus)(nil),           // 58: miruvor.pd.v1.StoreStatus
-	(*ListShardsRequest)(nil),     // 59: miruvor.pd.v1.ListShardsRequest
-	(*ListShardsResponse)(nil),    // 60: miruvor.pd.v1.ListShardsResponse
-	(*ShardStatus)(nil),           // 61: miruvor.pd.v1.ShardStatus
-	(*SplitProgress)(nil),         // 62: miruvor.pd.v1.SplitProgress
-	(*ReplicaStatus)(nil),         // 63: miruvor.pd.v1.ReplicaStatus
-	(*RecoverShardRequest)(nil),   // 64: miruvor.pd.v1.RecoverShardRequest
-	(*RecoverShardResponse)(nil),  // 65: miruvor.pd.v1.RecoverShardResponse
-	(*LevelStatus)(nil),           // 66: miruvor.pd.v1.LevelStatus
-	(*RecordsCopy)(nil),           // 67: miruvor.pd.v1.RecordsCopy
-	(*OfferRecordsRequest)(nil),   // 68: miruvor.pd.v1.OfferRecordsRequest
-	(*OfferRecordsResponse)(nil),  // 69: miruvor.pd.v1.OfferRecordsResponse
-	nil,                           // 70: miruvor.pd.v1.RegisterRequest.LabelsEntry
-	nil,                           // 71: miruvor.pd.v1.RecordsCopy.RecordsEntry
-	(*ProcessReport)(nil),         // 72: miruvor.pd.v1.ProcessReport
-	(*metapb.Durability)(nil),     // 73: miruvor.meta.v1.Durability
-	(*metapb.Reads)(nil),          // 74: miruvor.meta.v1.Reads
-	(*metapb.BootMark)(nil),       // 75: miruvor.meta.v1.BootMark
-	(*metapb.Store)(nil),          // 76: miruvor.meta.v1.Store
-	(*metapb.DurabilityPlan)(nil), // 77: miruvor.meta.v1.DurabilityPlan
-	(*metapb.Epoch)(nil),          // 78: miruvor.meta.v1.Epoch
-	(*metapb.Peer)(nil),           // 79: miruvor.meta.v1.Peer
-	(*metapb.Fence)(nil),          // 80: miruvor.meta.v1.Fence
-	(*VerifyReport)(nil),          // 81: miruvor.pd.v1.VerifyReport
-	(*metapb.Shard)(nil),          // 82: miruvor.meta.v1.Shard
-	(*Verify)(nil),                // 83: miruvor.pd.v1.Verify
-	(*metapb.HashRange)(nil),      // 84: miruvor.meta.v1.HashRange
-	(*AccessPolicy)(nil),          // 85: miruvor.pd.v1.AccessPolicy
-	(*NamespaceUsage)(nil),        // 86: miruvor.pd.v1.NamespaceUsage
-	(*BackupStatus)(nil),          // 87: miruvor.pd.v1.BackupStatus
-	(*ProcessStatus)(nil),         // 88: miruvor.pd.v1.ProcessStatus
-	(Authentication)(0),           // 89: miruvor.pd.v1.Authentication
+	(*StoreReadiness)(nil),        // 13: miruvor.pd.v1.StoreReadiness
+	(*RegisterResponse)(nil),      // 14: miruvor.pd.v1.RegisterResponse
+	(*ReplicaReport)(nil),         // 15: miruvor.pd.v1.ReplicaReport
+	(*TxnReport)(nil),             // 16: miruvor.pd.v1.TxnReport
+	(*SplitReport)(nil),           // 17: miruvor.pd.v1.SplitReport
+	(*CopySummary)(nil),           // 18: miruvor.pd.v1.CopySummary
+	(*EndProof)(nil),              // 19: miruvor.pd.v1.EndProof
+	(*FollowerProgress)(nil),      // 20: miruvor.pd.v1.FollowerProgress
+	(*SealReport)(nil),            // 21: miruvor.pd.v1.SealReport
+	(*SnapshotProgress)(nil),      // 22: miruvor.pd.v1.SnapshotProgress
+	(*StoreStats)(nil),            // 23: miruvor.pd.v1.StoreStats
+	(*DurabilityReport)(nil),      // 24: miruvor.pd.v1.DurabilityReport
+	(*BrokenLink)(nil),            // 25: miruvor.pd.v1.BrokenLink
+	(*StoreProblem)(nil),          // 26: miruvor.pd.v1.StoreProblem
+	(*StoreReport)(nil),           // 27: miruvor.pd.v1.StoreReport
+	(*Orders)(nil),                // 28: miruvor.pd.v1.Orders
+	(*Order)(nil),                 // 29: miruvor.pd.v1.Order
+	(*Suspend)(nil),               // 30: miruvor.pd.v1.Suspend
+	(*Reserve)(nil),               // 31: miruvor.pd.v1.Reserve
+	(*Form)(nil),                  // 32: miruvor.pd.v1.Form
+	(*Create)(nil),                // 33: miruvor.pd.v1.Create
+	(*Change)(nil),                // 34: miruvor.pd.v1.Change
+	(*PeerChange)(nil),            // 35: miruvor.pd.v1.PeerChange
+	(*RaiseFence)(nil),            // 36: miruvor.pd.v1.RaiseFence
+	(*Transfer)(nil),              // 37: miruvor.pd.v1.Transfer
+	(*Admit)(nil),                 // 38: miruvor.pd.v1.Admit
+	(*Discard)(nil),               // 39: miruvor.pd.v1.Discard
+	(*Seal)(nil),                  // 40: miruvor.pd.v1.Seal
+	(*Unseal)(nil),                // 41: miruvor.pd.v1.Unseal
+	(*PrepareSplit)(nil),          // 42: miruvor.pd.v1.PrepareSplit
+	(*Mark)(nil),                  // 43: miruvor.pd.v1.Mark
+	(*EndShard)(nil),              // 44: miruvor.pd.v1.EndShard
+	(*CopyParent)(nil),            // 45: miruvor.pd.v1.CopyParent
+	(*RouteVersion)(nil),          // 46: miruvor.pd.v1.RouteVersion
+	(*Route)(nil),                 // 47: miruvor.pd.v1.Route
+	(*WatchRoutesRequest)(nil),    // 48: miruvor.pd.v1.WatchRoutesRequest
+	(*RouteUpdate)(nil),           // 49: miruvor.pd.v1.RouteUpdate
+	(*RouterReport)(nil),          // 50: miruvor.pd.v1.RouterReport
+	(*RouterState)(nil),           // 51: miruvor.pd.v1.RouterState
+	(*ObservedMode)(nil),          // 52: miruvor.pd.v1.ObservedMode
+	(*RouterAck)(nil),             // 53: miruvor.pd.v1.RouterAck
+	(*ClusterStatusRequest)(nil),  // 54: miruvor.pd.v1.ClusterStatusRequest
+	(*ClusterStatusResponse)(nil), // 55: miruvor.pd.v1.ClusterStatusResponse
+	(*Finding)(nil),               // 56: miruvor.pd.v1.Finding
+	(*ListStoresRequest)(nil),     // 57: miruvor.pd.v1.ListStoresRequest
+	(*ListStoresResponse)(nil),    // 58: miruvor.pd.v1.ListStoresResponse
+	(*StoreStatus)(nil),           // 59: miruvor.pd.v1.StoreStatus
+	(*ListShardsRequest)(nil),     // 60: miruvor.pd.v1.ListShardsRequest
+	(*ListShardsResponse)(nil),    // 61: miruvor.pd.v1.ListShardsResponse
+	(*ShardStatus)(nil),           // 62: miruvor.pd.v1.ShardStatus
+	(*SplitProgress)(nil),         // 63: miruvor.pd.v1.SplitProgress
+	(*ReplicaStatus)(nil),         // 64: miruvor.pd.v1.ReplicaStatus
+	(*RecoverShardRequest)(nil),   // 65: miruvor.pd.v1.RecoverShardRequest
+	(*RecoverShardResponse)(nil),  // 66: miruvor.pd.v1.RecoverShardResponse
+	(*LevelStatus)(nil),           // 67: miruvor.pd.v1.LevelStatus
+	(*RecordsCopy)(nil),           // 68: miruvor.pd.v1.RecordsCopy
+	(*OfferRecordsRequest)(nil),   // 69: miruvor.pd.v1.OfferRecordsRequest
+	(*OfferRecordsResponse)(nil),  // 70: miruvor.pd.v1.OfferRecordsResponse
+	nil,                           // 71: miruvor.pd.v1.RegisterRequest.LabelsEntry
+	nil,                           // 72: miruvor.pd.v1.RecordsCopy.RecordsEntry
+	(*ProcessReport)(nil),         // 73: miruvor.pd.v1.ProcessReport
+	(*metapb.Durability)(nil),     // 74: miruvor.meta.v1.Durability
+	(*metapb.Reads)(nil),          // 75: miruvor.meta.v1.Reads
+	(*metapb.BootMark)(nil),       // 76: miruvor.meta.v1.BootMark
+	(*metapb.Store)(nil),          // 77: miruvor.meta.v1.Store
+	(*metapb.DurabilityPlan)(nil), // 78: miruvor.meta.v1.DurabilityPlan
+	(*metapb.Epoch)(nil),          // 79: miruvor.meta.v1.Epoch
+	(*metapb.Peer)(nil),           // 80: miruvor.meta.v1.Peer
+	(*metapb.Fence)(nil),          // 81: miruvor.meta.v1.Fence
+	(*VerifyReport)(nil),          // 82: miruvor.pd.v1.VerifyReport
+	(*metapb.Shard)(nil),          // 83: miruvor.meta.v1.Shard
+	(*Verify)(nil),                // 84: miruvor.pd.v1.Verify
+	(*metapb.HashRange)(nil),      // 85: miruvor.meta.v1.HashRange
+	(*AccessPolicy)(nil),          // 86: miruvor.pd.v1.AccessPolicy
+	(*NamespaceUsage)(nil),        // 87: miruvor.pd.v1.NamespaceUsage
+	(*BackupStatus)(nil),          // 88: miruvor.pd.v1.BackupStatus
+	(*ProcessStatus)(nil),         // 89: miruvor.pd.v1.ProcessStatus
+	(Authentication)(0),           // 90: miruvor.pd.v1.Authentication
 }
 var file_pdpb_pd_proto_depIdxs = []int32{
 	4,   // 0: miruvor.pd.v1.DiscoverRequest.foreign_drivers:type_name -> miruvor.pd.v1.ForeignDriver
-	55,  // 1: miruvor.pd.v1.DiscoverRequest.certificate_issues:type_name -> miruvor.pd.v1.Finding
-	72,  // 2: miruvor.pd.v1.DiscoverRequest.process:type_name -> miruvor.pd.v1.ProcessReport
-	49,  // 3: miruvor.pd.v1.DiscoverResponse.routers:type_name -> miruvor.pd.v1.RouterReport
-	73,  // 4: miruvor.pd.v1.ClusterSettings.durability:type_name -> miruvor.meta.v1.Durability
-	74,  // 5: miruvor.pd.v1.ClusterSettings.reads:type_name -> miruvor.meta.v1.Reads
-	70,  // 6: miruvor.pd.v1.RegisterRequest.labels:type_name -> miruvor.pd.v1.RegisterRequest.LabelsEntry
-	75,  // 7: miruvor.pd.v1.RegisterRequest.ancestors:type_name -> miruvor.meta.v1.BootMark
+	56,  // 1: miruvor.pd.v1.DiscoverRequest.certificate_issues:type_name -> miruvor.pd.v1.Finding
+	73,  // 2: miruvor.pd.v1.DiscoverRequest.process:type_name -> miruvor.pd.v1.ProcessReport
+	50,  // 3: miruvor.pd.v1.DiscoverResponse.routers:type_name -> miruvor.pd.v1.RouterReport
+	74,  // 4: miruvor.pd.v1.ClusterSettings.durability:type_name -> miruvor.meta.v1.Durability
+	75,  // 5: miruvor.pd.v1.ClusterSettings.reads:type_name -> miruvor.meta.v1.Reads
+	71,  // 6: miruvor.pd.v1.RegisterRequest.labels:type_name -> miruvor.pd.v1.RegisterRequest.LabelsEntry
+	76,  // 7: miruvor.pd.v1.RegisterRequest.ancestors:type_name -> miruvor.meta.v1.BootMark
 	7,   // 8: miruvor.pd.v1.RegisterResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
-	76,  // 9: miruvor.pd.v1.RegisterResponse.stores:type_name -> miruvor.meta.v1.Store
-	77,  // 10: miruvor.pd.v1.RegisterResponse.durability:type_name -> miruvor.meta.v1.DurabilityPlan
+	77,  // 9: miruvor.pd.v1.RegisterResponse.stores:type_name -> miruvor.meta.v1.Store
+	78,  // 10: miruvor.pd.v1.RegisterResponse.durability:type_name -> miruvor.meta.v1.DurabilityPlan
 	0,   // 11: miruvor.pd.v1.ReplicaReport.state:type_name -> miruvor.pd.v1.ReplicaState
-	78,  // 12: miruvor.pd.v1.ReplicaReport.epoch:type_name -> miruvor.meta.v1.Epoch
-	79,  // 13: miruvor.pd.v1.ReplicaReport.peers:type_name -> miruvor.meta.v1.Peer
-	21,  // 14: miruvor.pd.v1.ReplicaReport.sending:type_name -> miruvor.pd.v1.SnapshotProgress
-	21,  // 15: miruvor.pd.v1.ReplicaReport.receiving:type_name -> miruvor.pd.v1.SnapshotProgress
-	80,  // 16: miruvor.pd.v1.ReplicaReport.fence:type_name -> miruvor.meta.v1.Fence
-	19,  // 17: miruvor.pd.v1.ReplicaReport.followers:type_name -> miruvor.pd.v1.FollowerProgress
-	20,  // 18: miruvor.pd.v1.ReplicaReport.sealed:type_name -> miruvor.pd.v1.SealReport
-	16,  // 19: miruvor.pd.v1.ReplicaReport.split:type_name -> miruvor.pd.v1.SplitReport
-	18,  // 20: miruvor.pd.v1.ReplicaReport.end:type_name -> miruvor.pd.v1.EndProof
-	15,  // 21: miruvor.pd.v1.ReplicaReport.txns:type_name -> miruvor.pd.v1.TxnReport
+	79,  // 12: miruvor.pd.v1.ReplicaReport.epoch:type_name -> miruvor.meta.v1.Epoch
+	80,  // 13: miruvor.pd.v1.ReplicaReport.peers:type_name -> miruvor.meta.v1.Peer
+	22,  // 14: miruvor.pd.v1.ReplicaReport.sending:type_name -> miruvor.pd.v1.SnapshotProgress
+	22,  // 15: miruvor.pd.v1.ReplicaReport.receiving:type_name -> miruvor.pd.v1.SnapshotProgress
+	81,  // 16: miruvor.pd.v1.ReplicaReport.fence:type_name -> miruvor.meta.v1.Fence
+	20,  // 17: miruvor.pd.v1.ReplicaReport.followers:type_name -> miruvor.pd.v1.FollowerProgress
+	21,  // 18: miruvor.pd.v1.ReplicaReport.sealed:type_name -> miruvor.pd.v1.SealReport
+	17,  // 19: miruvor.pd.v1.ReplicaReport.split:type_name -> miruvor.pd.v1.SplitReport
+	19,  // 20: miruvor.pd.v1.ReplicaReport.end:type_name -> miruvor.pd.v1.EndProof
+	16,  // 21: miruvor.pd.v1.ReplicaReport.txns:type_name -> miruvor.pd.v1.TxnReport
 	1,   // 22: miruvor.pd.v1.SplitReport.stage:type_name -> miruvor.pd.v1.SplitStage
-	17,  // 23: miruvor.pd.v1.SplitReport.copies:type_name -> miruvor.pd.v1.CopySummary
-	25,  // 24: miruvor.pd.v1.StoreStats.problems:type_name -> miruvor.pd.v1.StoreProblem
-	24,  // 25: miruvor.pd.v1.StoreStats.broken_links:type_name -> miruvor.pd.v1.BrokenLink
-	23,  // 26: miruvor.pd.v1.StoreStats.durability:type_name -> miruvor.pd.v1.DurabilityReport
-	73,  // 27: miruvor.pd.v1.DurabilityReport.running:type_name -> miruvor.meta.v1.Durability
+	18,  // 23: miruvor.pd.v1.SplitReport.copies:type_name -> miruvor.pd.v1.CopySummary
+	26,  // 24: miruvor.pd.v1.StoreStats.problems:type_name -> miruvor.pd.v1.StoreProblem
+	25,  // 25: miruvor.pd.v1.StoreStats.broken_links:type_name -> miruvor.pd.v1.BrokenLink
+	24,  // 26: miruvor.pd.v1.StoreStats.durability:type_name -> miruvor.pd.v1.DurabilityReport
+	74,  // 27: miruvor.pd.v1.DurabilityReport.running:type_name -> miruvor.meta.v1.Durability
 	8,   // 28: miruvor.pd.v1.StoreReport.identity:type_name -> miruvor.pd.v1.RegisterRequest
-	14,  // 29: miruvor.pd.v1.StoreReport.replicas:type_name -> miruvor.pd.v1.ReplicaReport
-	22,  // 30: miruvor.pd.v1.StoreReport.stats:type_name -> miruvor.pd.v1.StoreStats
-	67,  // 31: miruvor.pd.v1.StoreReport.copy:type_name -> miruvor.pd.v1.RecordsCopy
-	81,  // 32: miruvor.pd.v1.StoreReport.verify:type_name -> miruvor.pd.v1.VerifyReport
-	28,  // 33: miruvor.pd.v1.Orders.orders:type_name -> miruvor.pd.v1.Order
-	76,  // 34: miruvor.pd.v1.Orders.stores:type_name -> miruvor.meta.v1.Store
-	77,  // 35: miruvor.pd.v1.Orders.durability:type_name -> miruvor.meta.v1.DurabilityPlan
-	67,  // 36: miruvor.pd.v1.Orders.copy:type_name -> miruvor.pd.v1.RecordsCopy
-	82,  // 37: miruvor.pd.v1.Order.shard:type_name -> miruvor.meta.v1.Shard
-	30,  // 38: miruvor.pd.v1.Order.reserve:type_name -> miruvor.pd.v1.Reserve
-	31,  // 39: miruvor.pd.v1.Order.form:type_name -> miruvor.pd.v1.Form
-	32,  // 40: miruvor.pd.v1.Order.create:type_name -> miruvor.pd.v1.Create
-	33,  // 41: miruvor.pd.v1.Order.change:type_name -> miruvor.pd.v1.Change
-	35,  // 42: miruvor.pd.v1.Order.raise_fence:type_name -> miruvor.pd.v1.RaiseFence
-	36,  // 43: miruvor.pd.v1.Order.transfer:type_name -> miruvor.pd.v1.Transfer
-	38,  // 44: miruvor.pd.v1.Order.discard:type_name -> miruvor.pd.v1.Discard
-	37,  // 45: miruvor.pd.v1.Order.admit:type_name -> miruvor.pd.v1.Admit
-	83,  // 46: miruvor.pd.v1.Order.verify:type_name -> miruvor.pd.v1.Verify
-	39,  // 47: miruvor.pd.v1.Order.seal:type_name -> miruvor.pd.v1.Seal
-	40,  // 48: miruvor.pd.v1.Order.unseal:type_name -> miruvor.pd.v1.Unseal
-	41,  // 49: miruvor.pd.v1.Order.prepare_split:type_name -> miruvor.pd.v1.PrepareSplit
-	42,  // 50: miruvor.pd.v1.Order.mark:type_name -> miruvor.pd.v1.Mark
-	43,  // 51: miruvor.pd.v1.Order.end_shard:type_name -> miruvor.pd.v1.EndShard
-	44,  // 52: miruvor.pd.v1.Order.copy_parent:type_name -> miruvor.pd.v1.CopyParent
-	29,  // 53: miruvor.pd.v1.Order.suspend:type_name -> miruvor.pd.v1.Suspend
-	80,  // 54: miruvor.pd.v1.Change.fence:type_name -> miruvor.meta.v1.Fence
-	34,  // 55: miruvor.pd.v1.Change.changes:type_name -> miruvor.pd.v1.PeerChange
-	2,   // 56: miruvor.pd.v1.PeerChange.kind:type_name -> miruvor.pd.v1.PeerChangeKind
-	80,  // 57: miruvor.pd.v1.RaiseFence.fence:type_name -> miruvor.meta.v1.Fence
-	84,  // 58: miruvor.pd.v1.Route.range:type_name -> miruvor.meta.v1.HashRange
-	78,  // 59: miruvor.pd.v1.Route.epoch:type_name -> miruvor.meta.v1.Epoch
-	79,  // 60: miruvor.pd.v1.Route.peers:type_name -> miruvor.meta.v1.Peer
-	45,  // 61: miruvor.pd.v1.WatchRoutesRequest.from:type_name -> miruvor.pd.v1.RouteVersion
-	45,  // 62: miruvor.pd.v1.RouteUpdate.version:type_name -> miruvor.pd.v1.RouteVersion
-	46,  // 63: miruvor.pd.v1.RouteUpdate.routes:type_name -> miruvor.pd.v1.Route
-	76,  // 64: miruvor.pd.v1.RouteUpdate.stores:type_name -> miruvor.meta.v1.Store
-	49,  // 65: miruvor.pd.v1.RouteUpdate.routers:type_name -> miruvor.pd.v1.RouterReport
-	85,  // 66: miruvor.pd.v1.RouteUpdate.access:type_name -> miruvor.pd.v1.AccessPolicy
-	50,  // 67: miruvor.pd.v1.RouterReport.state:type_name -> miruvor.pd.v1.RouterState
-	24,  // 68: miruvor.pd.v1.RouterState.broken_links:type_name -> miruvor.pd.v1.BrokenLink
-	86,  // 69: miruvor.pd.v1.RouterState.namespaces:type_name -> miruvor.pd.v1.NamespaceUsage
-	51,  // 70: miruvor.pd.v1.RouterState.mode:type_name -> miruvor.pd.v1.ObservedMode
-	7,   // 71: miruvor.pd.v1.ClusterStatusResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
-	77,  // 72: miruvor.pd.v1.ClusterStatusResponse.durability:type_name -> miruvor.meta.v1.DurabilityPlan
-	49,  // 73: miruvor.pd.v1.ClusterStatusResponse.routers:type_name -> miruvor.pd.v1.RouterReport
-	55,  // 74: miruvor.pd.v1.ClusterStatusResponse.details:type_name -> miruvor.pd.v1.Finding
-	66,  // 75: miruvor.pd.v1.ClusterStatusResponse.level:type_name -> miruvor.pd.v1.LevelStatus
-	55,  // 76: miruvor.pd.v1.ClusterStatusResponse.warnings:type_name -> miruvor.pd.v1.Finding
-	55,  // 77: miruvor.pd.v1.ClusterStatusResponse.notices:type_name -> miruvor.pd.v1.Finding
-	87,  // 78: miruvor.pd.v1.ClusterStatusResponse.backups:type_name -> miruvor.pd.v1.BackupStatus
-	88,  // 79: miruvor.pd.v1.ClusterStatusResponse.processes:type_name -> miruvor.pd.v1.ProcessStatus
-	89,  // 80: miruvor.pd.v1.ClusterStatusResponse.authentication:type_name -> miruvor.pd.v1.Authentication
-	58,  // 81: miruvor.pd.v1.ListStoresResponse.stores:type_name -> miruvor.pd.v1.StoreStatus
-	76,  // 82: miruvor.pd.v1.StoreStatus.store:type_name -> miruvor.meta.v1.Store
-	22,  // 83: miruvor.pd.v1.StoreStatus.stats:type_name -> miruvor.pd.v1.StoreStats
-	61,  // 84: miruvor.pd.v1.ListShardsResponse.shards:type_name -> miruvor.pd.v1.ShardStatus
-	82,  // 85: miruvor.pd.v1.ShardStatus.shard:type_name -> miruvor.meta.v1.Shard
-	46,  // 86: miruvor.pd.v1.ShardStatus.route:type_name -> miruvor.pd.v1.Route
-	63,  // 87: miruvor.pd.v1.ShardStatus.replicas:type_name -> miruvor.pd.v1.ReplicaStatus
-	62,  // 88: miruvor.pd.v1.ShardStatus.split:type_name -> miruvor.pd.v1.SplitProgress
-	14,  // 89: miruvor.pd.v1.ReplicaStatus.report:type_name -> miruvor.pd.v1.ReplicaReport
-	55,  // 90: miruvor.pd.v1.LevelStatus.blockers:type_name -> miruvor.pd.v1.Finding
-	71,  // 91: miruvor.pd.v1.RecordsCopy.records:type_name -> miruvor.pd.v1.RecordsCopy.RecordsEntry
-	8,   // 92: miruvor.pd.v1.OfferRecordsRequest.identity:type_name -> miruvor.pd.v1.RegisterRequest
-	67,  // 93: miruvor.pd.v1.OfferRecordsRequest.copy:type_name -> miruvor.pd.v1.RecordsCopy
-	14,  // 94: miruvor.pd.v1.OfferRecordsRequest.replicas:type_name -> miruvor.pd.v1.ReplicaReport
-	3,   // 95: miruvor.pd.v1.PD.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
-	8,   // 96: miruvor.pd.v1.PD.Register:input_type -> miruvor.pd.v1.RegisterRequest
-	9,   // 97: miruvor.pd.v1.PD.ReplaceStore:input_type -> miruvor.pd.v1.ReplaceStoreRequest
-	11,  // 98: miruvor.pd.v1.PD.CheckRebuilt:input_type -> miruvor.pd.v1.CheckRebuiltRequest
-	26,  // 99: miruvor.pd.v1.PD.Heartbeat:input_type -> miruvor.pd.v1.StoreReport
-	47,  // 100: miruvor.pd.v1.PD.WatchRoutes:input_type -> miruvor.pd.v1.WatchRoutesRequest
-	49,  // 101: miruvor.pd.v1.PD.AttachRouter:input_type -> miruvor.pd.v1.RouterReport
-	68,  // 102: miruvor.pd.v1.PD.OfferRecords:input_type -> miruvor.pd.v1.OfferRecordsRequest
-	53,  // 103: miruvor.pd.v1.PD.ClusterStatus:input_type -> miruvor.pd.v1.ClusterStatusRequest
-	56,  // 104: miruvor.pd.v1.PD.ListStores:input_type -> miruvor.pd.v1.ListStoresRequest
-	59,  // 105: miruvor.pd.v1.PD.ListShards:input_type -> miruvor.pd.v1.ListShardsRequest
-	64,  // 106: miruvor.pd.v1.PD.RecoverShard:input_type -> miruvor.pd.v1.RecoverShardRequest
-	3,   // 107: miruvor.pd.v1.Discovery.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
-	5,   // 108: miruvor.pd.v1.PD.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
-	13,  // 109: miruvor.pd.v1.PD.Register:output_type -> miruvor.pd.v1.RegisterResponse
-	10,  // 110: miruvor.pd.v1.PD.ReplaceStore:output_type -> miruvor.pd.v1.ReplaceStoreResponse
-	12,  // 111: miruvor.pd.v1.PD.CheckRebuilt:output_type -> miruvor.pd.v1.CheckRebuiltResponse
-	27,  // 112: miruvor.pd.v1.PD.Heartbeat:output_type -> miruvor.pd.v1.Orders
-	48,  // 113: miruvor.pd.v1.PD.WatchRoutes:output_type -> miruvor.pd.v1.RouteUpdate
-	52,  // 114: miruvor.pd.v1.PD.AttachRouter:output_type -> miruvor.pd.v1.RouterAck
-	69,  // 115: miruvor.pd.v1.PD.OfferRecords:output_type -> miruvor.pd.v1.OfferRecordsResponse
-	54,  // 116: miruvor.pd.v1.PD.ClusterStatus:output_type -> miruvor.pd.v1.ClusterStatusResponse
-	57,  // 117: miruvor.pd.v1.PD.ListStores:output_type -> miruvor.pd.v1.ListStoresResponse
-	60,  // 118: miruvor.pd.v1.PD.ListShards:output_type -> miruvor.pd.v1.ListShardsResponse
-	65,  // 119: miruvor.pd.v1.PD.RecoverShard:output_type -> miruvor.pd.v1.RecoverShardResponse
-	5,   // 120: miruvor.pd.v1.Discovery.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
-	108, // [108:121] is the sub-list for method output_type
-	95,  // [95:108] is the sub-list for method input_type
-	95,  // [95:95] is the sub-list for extension type_name
-	95,  // [95:95] is the sub-list for extension extendee
-	0,   // [0:95] is the sub-list for field type_name
+	15,  // 29: miruvor.pd.v1.StoreReport.replicas:type_name -> miruvor.pd.v1.ReplicaReport
+	23,  // 30: miruvor.pd.v1.StoreReport.stats:type_name -> miruvor.pd.v1.StoreStats
+	68,  // 31: miruvor.pd.v1.StoreReport.copy:type_name -> miruvor.pd.v1.RecordsCopy
+	82,  // 32: miruvor.pd.v1.StoreReport.verify:type_name -> miruvor.pd.v1.VerifyReport
+	29,  // 33: miruvor.pd.v1.Orders.orders:type_name -> miruvor.pd.v1.Order
+	77,  // 34: miruvor.pd.v1.Orders.stores:type_name -> miruvor.meta.v1.Store
+	13,  // 35: miruvor.pd.v1.Orders.readiness:type_name -> miruvor.pd.v1.StoreReadiness
+	78,  // 36: miruvor.pd.v1.Orders.durability:type_name -> miruvor.meta.v1.DurabilityPlan
+	68,  // 37: miruvor.pd.v1.Orders.copy:type_name -> miruvor.pd.v1.RecordsCopy
+	83,  // 38: miruvor.pd.v1.Order.shard:type_name -> miruvor.meta.v1.Shard
+	31,  // 39: miruvor.pd.v1.Order.reserve:type_name -> miruvor.pd.v1.Reserve
+	32,  // 40: miruvor.pd.v1.Order.form:type_name -> miruvor.pd.v1.Form
+	33,  // 41: miruvor.pd.v1.Order.create:type_name -> miruvor.pd.v1.Create
+	34,  // 42: miruvor.pd.v1.Order.change:type_name -> miruvor.pd.v1.Change
+	36,  // 43: miruvor.pd.v1.Order.raise_fence:type_name -> miruvor.pd.v1.RaiseFence
+	37,  // 44: miruvor.pd.v1.Order.transfer:type_name -> miruvor.pd.v1.Transfer
+	39,  // 45: miruvor.pd.v1.Order.discard:type_name -> miruvor.pd.v1.Discard
+	38,  // 46: miruvor.pd.v1.Order.admit:type_name -> miruvor.pd.v1.Admit
+	84,  // 47: miruvor.pd.v1.Order.verify:type_name -> miruvor.pd.v1.Verify
+	40,  // 48: miruvor.pd.v1.Order.seal:type_name -> miruvor.pd.v1.Seal
+	41,  // 49: miruvor.pd.v1.Order.unseal:type_name -> miruvor.pd.v1.Unseal
+	42,  // 50: miruvor.pd.v1.Order.prepare_split:type_name -> miruvor.pd.v1.PrepareSplit
+	43,  // 51: miruvor.pd.v1.Order.mark:type_name -> miruvor.pd.v1.Mark
+	44,  // 52: miruvor.pd.v1.Order.end_shard:type_name -> miruvor.pd.v1.EndShard
+	45,  // 53: miruvor.pd.v1.Order.copy_parent:type_name -> miruvor.pd.v1.CopyParent
+	30,  // 54: miruvor.pd.v1.Order.suspend:type_name -> miruvor.pd.v1.Suspend
+	81,  // 55: miruvor.pd.v1.Change.fence:type_name -> miruvor.meta.v1.Fence
+	35,  // 56: miruvor.pd.v1.Change.changes:type_name -> miruvor.pd.v1.PeerChange
+	2,   // 57: miruvor.pd.v1.PeerChange.kind:type_name -> miruvor.pd.v1.PeerChangeKind
+	81,  // 58: miruvor.pd.v1.RaiseFence.fence:type_name -> miruvor.meta.v1.Fence
+	85,  // 59: miruvor.pd.v1.Route.range:type_name -> miruvor.meta.v1.HashRange
+	79,  // 60: miruvor.pd.v1.Route.epoch:type_name -> miruvor.meta.v1.Epoch
+	80,  // 61: miruvor.pd.v1.Route.peers:type_name -> miruvor.meta.v1.Peer
+	46,  // 62: miruvor.pd.v1.WatchRoutesRequest.from:type_name -> miruvor.pd.v1.RouteVersion
+	46,  // 63: miruvor.pd.v1.RouteUpdate.version:type_name -> miruvor.pd.v1.RouteVersion
+	47,  // 64: miruvor.pd.v1.RouteUpdate.routes:type_name -> miruvor.pd.v1.Route
+	77,  // 65: miruvor.pd.v1.RouteUpdate.stores:type_name -> miruvor.meta.v1.Store
+	50,  // 66: miruvor.pd.v1.RouteUpdate.routers:type_name -> miruvor.pd.v1.RouterReport
+	86,  // 67: miruvor.pd.v1.RouteUpdate.access:type_name -> miruvor.pd.v1.AccessPolicy
+	51,  // 68: miruvor.pd.v1.RouterReport.state:type_name -> miruvor.pd.v1.RouterState
+	25,  // 69: miruvor.pd.v1.RouterState.broken_links:type_name -> miruvor.pd.v1.BrokenLink
+	87,  // 70: miruvor.pd.v1.RouterState.namespaces:type_name -> miruvor.pd.v1.NamespaceUsage
+	52,  // 71: miruvor.pd.v1.RouterState.mode:type_name -> miruvor.pd.v1.ObservedMode
+	7,   // 72: miruvor.pd.v1.ClusterStatusResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
+	78,  // 73: miruvor.pd.v1.ClusterStatusResponse.durability:type_name -> miruvor.meta.v1.DurabilityPlan
+	50,  // 74: miruvor.pd.v1.ClusterStatusResponse.routers:type_name -> miruvor.pd.v1.RouterReport
+	56,  // 75: miruvor.pd.v1.ClusterStatusResponse.details:type_name -> miruvor.pd.v1.Finding
+	67,  // 76: miruvor.pd.v1.ClusterStatusResponse.level:type_name -> miruvor.pd.v1.LevelStatus
+	56,  // 77: miruvor.pd.v1.ClusterStatusResponse.warnings:type_name -> miruvor.pd.v1.Finding
+	56,  // 78: miruvor.pd.v1.ClusterStatusResponse.notices:type_name -> miruvor.pd.v1.Finding
+	88,  // 79: miruvor.pd.v1.ClusterStatusResponse.backups:type_name -> miruvor.pd.v1.BackupStatus
+	89,  // 80: miruvor.pd.v1.ClusterStatusResponse.processes:type_name -> miruvor.pd.v1.ProcessStatus
+	90,  // 81: miruvor.pd.v1.ClusterStatusResponse.authentication:type_name -> miruvor.pd.v1.Authentication
+	59,  // 82: miruvor.pd.v1.ListStoresResponse.stores:type_name -> miruvor.pd.v1.StoreStatus
+	77,  // 83: miruvor.pd.v1.StoreStatus.store:type_name -> miruvor.meta.v1.Store
+	23,  // 84: miruvor.pd.v1.StoreStatus.stats:type_name -> miruvor.pd.v1.StoreStats
+	62,  // 85: miruvor.pd.v1.ListShardsResponse.shards:type_name -> miruvor.pd.v1.ShardStatus
+	83,  // 86: miruvor.pd.v1.ShardStatus.shard:type_name -> miruvor.meta.v1.Shard
+	47,  // 87: miruvor.pd.v1.ShardStatus.route:type_name -> miruvor.pd.v1.Route
+	64,  // 88: miruvor.pd.v1.ShardStatus.replicas:type_name -> miruvor.pd.v1.ReplicaStatus
+	63,  // 89: miruvor.pd.v1.ShardStatus.split:type_name -> miruvor.pd.v1.SplitProgress
+	15,  // 90: miruvor.pd.v1.ReplicaStatus.report:type_name -> miruvor.pd.v1.ReplicaReport
+	56,  // 91: miruvor.pd.v1.LevelStatus.blockers:type_name -> miruvor.pd.v1.Finding
+	72,  // 92: miruvor.pd.v1.RecordsCopy.records:type_name -> miruvor.pd.v1.RecordsCopy.RecordsEntry
+	8,   // 93: miruvor.pd.v1.OfferRecordsRequest.identity:type_name -> miruvor.pd.v1.RegisterRequest
+	68,  // 94: miruvor.pd.v1.OfferRecordsRequest.copy:type_name -> miruvor.pd.v1.RecordsCopy
+	15,  // 95: miruvor.pd.v1.OfferRecordsRequest.replicas:type_name -> miruvor.pd.v1.ReplicaReport
+	3,   // 96: miruvor.pd.v1.PD.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
+	8,   // 97: miruvor.pd.v1.PD.Register:input_type -> miruvor.pd.v1.RegisterRequest
+	9,   // 98: miruvor.pd.v1.PD.ReplaceStore:input_type -> miruvor.pd.v1.ReplaceStoreRequest
+	11,  // 99: miruvor.pd.v1.PD.CheckRebuilt:input_type -> miruvor.pd.v1.CheckRebuiltRequest
+	27,  // 100: miruvor.pd.v1.PD.Heartbeat:input_type -> miruvor.pd.v1.StoreReport
+	48,  // 101: miruvor.pd.v1.PD.WatchRoutes:input_type -> miruvor.pd.v1.WatchRoutesRequest
+	50,  // 102: miruvor.pd.v1.PD.AttachRouter:input_type -> miruvor.pd.v1.RouterReport
+	69,  // 103: miruvor.pd.v1.PD.OfferRecords:input_type -> miruvor.pd.v1.OfferRecordsRequest
+	54,  // 104: miruvor.pd.v1.PD.ClusterStatus:input_type -> miruvor.pd.v1.ClusterStatusRequest
+	57,  // 105: miruvor.pd.v1.PD.ListStores:input_type -> miruvor.pd.v1.ListStoresRequest
+	60,  // 106: miruvor.pd.v1.PD.ListShards:input_type -> miruvor.pd.v1.ListShardsRequest
+	65,  // 107: miruvor.pd.v1.PD.RecoverShard:input_type -> miruvor.pd.v1.RecoverShardRequest
+	3,   // 108: miruvor.pd.v1.Discovery.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
+	5,   // 109: miruvor.pd.v1.PD.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
+	14,  // 110: miruvor.pd.v1.PD.Register:output_type -> miruvor.pd.v1.RegisterResponse
+	10,  // 111: miruvor.pd.v1.PD.ReplaceStore:output_type -> miruvor.pd.v1.ReplaceStoreResponse
+	12,  // 112: miruvor.pd.v1.PD.CheckRebuilt:output_type -> miruvor.pd.v1.CheckRebuiltResponse
+	28,  // 113: miruvor.pd.v1.PD.Heartbeat:output_type -> miruvor.pd.v1.Orders
+	49,  // 114: miruvor.pd.v1.PD.WatchRoutes:output_type -> miruvor.pd.v1.RouteUpdate
+	53,  // 115: miruvor.pd.v1.PD.AttachRouter:output_type -> miruvor.pd.v1.RouterAck
+	70,  // 116: miruvor.pd.v1.PD.OfferRecords:output_type -> miruvor.pd.v1.OfferRecordsResponse
+	55,  // 117: miruvor.pd.v1.PD.ClusterStatus:output_type -> miruvor.pd.v1.ClusterStatusResponse
+	58,  // 118: miruvor.pd.v1.PD.ListStores:output_type -> miruvor.pd.v1.ListStoresResponse
+	61,  // 119: miruvor.pd.v1.PD.ListShards:output_type -> miruvor.pd.v1.ListShardsResponse
+	66,  // 120: miruvor.pd.v1.PD.RecoverShard:output_type -> miruvor.pd.v1.RecoverShardResponse
+	5,   // 121: miruvor.pd.v1.Discovery.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
+	109, // [109:122] is the sub-list for method output_type
+	96,  // [96:109] is the sub-list for method input_type
+	96,  // [96:96] is the sub-list for extension type_name
+	96,  // [96:96] is the sub-list for extension extendee
+	0,   // [0:96] is the sub-list for field type_name
 }
 
 func init() { file_pdpb_pd_proto_init() }
@@ -6228,7 +6308,7 @@ func file_pdpb_pd_proto_init() {
 	file_pdpb_backup_proto_init()
 	file_pdpb_process_proto_init()
 	file_pdpb_verify_proto_init()
-	file_pdpb_pd_proto_msgTypes[25].OneofWrappers = []any{
+	file_pdpb_pd_proto_msgTypes[26].OneofWrappers = []any{
 		(*Order_Reserve)(nil),
 		(*Order_Form)(nil),
 		(*Order_Create)(nil),
@@ -6252,7 +6332,7 @@ func file_pdpb_pd_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pdpb_pd_proto_rawDesc), len(file_pdpb_pd_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   69,
+			NumMessages:   70,
 			NumExtensions: 0,
 			NumServices:   2,
 		},
