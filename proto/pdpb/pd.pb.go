@@ -329,10 +329,13 @@ func (x *ForeignDriver) GetCluster() uint64 {
 }
 
 type DiscoverResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Cluster       uint64                 `protobuf:"varint,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
-	Pds           []string               `protobuf:"bytes,2,rep,name=pds,proto3" json:"pds,omitempty"`
-	Routers       []*RouterReport        `protobuf:"bytes,3,rep,name=routers,proto3" json:"routers,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Cluster uint64                 `protobuf:"varint,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	Pds     []string               `protobuf:"bytes,2,rep,name=pds,proto3" json:"pds,omitempty"`
+	Routers []*RouterReport        `protobuf:"bytes,3,rep,name=routers,proto3" json:"routers,omitempty"`
+	// If set, it names the cluster in backups. A cluster whose processes all have new addresses may be a
+	// clone, and must not continue the backup of its original.
+	BackupId      uint64 `protobuf:"varint,4,opt,name=backup_id,json=backupId,proto3" json:"backup_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -386,6 +389,13 @@ func (x *DiscoverResponse) GetRouters() []*RouterReport {
 		return x.Routers
 	}
 	return nil
+}
+
+func (x *DiscoverResponse) GetBackupId() uint64 {
+	if x != nil {
+		return x.BackupId
+	}
+	return 0
 }
 
 type LeaderHint struct {
@@ -523,6 +533,8 @@ type RegisterRequest struct {
 	Labels      map[string]string `protobuf:"bytes,8,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The earlier boots of the data directory, oldest first.
 	Ancestors []*metapb.BootMark `protobuf:"bytes,9,rep,name=ancestors,proto3" json:"ancestors,omitempty"`
+	// The store's copy of the placement driver's records, without the records; unset up to release 0.5.
+	Copy *RecordsCopy `protobuf:"bytes,10,opt,name=copy,proto3" json:"copy,omitempty"`
 	// The highest feature level that the store supports; unset means 1.
 	NewestLevel uint32 `protobuf:"varint,30,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"`
 	// From a new store: the replaced store whose weight and given labels it inherits.
@@ -620,6 +632,13 @@ func (x *RegisterRequest) GetLabels() map[string]string {
 func (x *RegisterRequest) GetAncestors() []*metapb.BootMark {
 	if x != nil {
 		return x.Ancestors
+	}
+	return nil
+}
+
+func (x *RegisterRequest) GetCopy() *RecordsCopy {
+	if x != nil {
+		return x.Copy
 	}
 	return nil
 }
@@ -3832,6 +3851,8 @@ type RouteUpdate struct {
 	Cluster uint64          `protobuf:"varint,5,opt,name=cluster,proto3" json:"cluster,omitempty"`
 	Pds     []string        `protobuf:"bytes,6,rep,name=pds,proto3" json:"pds,omitempty"`
 	Routers []*RouterReport `protobuf:"bytes,7,rep,name=routers,proto3" json:"routers,omitempty"`
+	// See DiscoverResponse.backup_id.
+	BackupId uint64 `protobuf:"varint,8,opt,name=backup_id,json=backupId,proto3" json:"backup_id,omitempty"`
 	// For with_access: set in a stream's first update, and after each change.
 	Access *AccessPolicy `protobuf:"bytes,75,opt,name=access,proto3" json:"access,omitempty"`
 	// The update only confirms that the access policy is current, or replaces it.
@@ -3917,6 +3938,13 @@ func (x *RouteUpdate) GetRouters() []*RouterReport {
 		return x.Routers
 	}
 	return nil
+}
+
+func (x *RouteUpdate) GetBackupId() uint64 {
+	if x != nil {
+		return x.BackupId
+	}
+	return 0
 }
 
 func (x *RouteUpdate) GetAccess() *AccessPolicy {
@@ -4063,7 +4091,9 @@ type RouterState struct {
 	KeyspacesBlockedBy []byte            `protobuf:"bytes,21,opt,name=keyspaces_blocked_by,json=keyspacesBlockedBy,proto3" json:"keyspaces_blocked_by,omitempty"`
 	Namespaces         []*NamespaceUsage `protobuf:"bytes,22,rep,name=namespaces,proto3" json:"namespaces,omitempty"`
 	// The newest mode that shards have returned to a SetMode through this router.
-	Mode          *ObservedMode `protobuf:"bytes,23,opt,name=mode,proto3" json:"mode,omitempty"`
+	Mode *ObservedMode `protobuf:"bytes,23,opt,name=mode,proto3" json:"mode,omitempty"`
+	// Why the router refuses the access policy and the routes of the placement driver.
+	Refusal       string `protobuf:"bytes,24,opt,name=refusal,proto3" json:"refusal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4152,6 +4182,13 @@ func (x *RouterState) GetMode() *ObservedMode {
 		return x.Mode
 	}
 	return nil
+}
+
+func (x *RouterState) GetRefusal() string {
+	if x != nil {
+		return x.Refusal
+	}
+	return ""
 }
 
 // ObservedMode is the mode of a cluster. It is "read-write" only if all shards are.
@@ -5380,7 +5417,9 @@ type RecordsCopy struct {
 	// By their keys in etcd.
 	Records map[string][]byte `protobuf:"bytes,4,rep,name=records,proto3" json:"records,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The store has since followed a driver of a release that sends no copies.
-	Abandoned     bool `protobuf:"varint,5,opt,name=abandoned,proto3" json:"abandoned,omitempty"`
+	Abandoned bool `protobuf:"varint,5,opt,name=abandoned,proto3" json:"abandoned,omitempty"`
+	// Random. It tells the term from one with the same number on a copy of the driver's directory.
+	TermNonce     uint64 `protobuf:"fixed64,6,opt,name=term_nonce,json=termNonce,proto3" json:"term_nonce,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5448,6 +5487,13 @@ func (x *RecordsCopy) GetAbandoned() bool {
 		return x.Abandoned
 	}
 	return false
+}
+
+func (x *RecordsCopy) GetTermNonce() uint64 {
+	if x != nil {
+		return x.TermNonce
+	}
+	return 0
 }
 
 type OfferRecordsRequest struct {
@@ -5575,11 +5621,12 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\aprocess\x18G \x01(\v2\x1c.miruvor.pd.v1.ProcessReportR\aprocess\"=\n" +
 	"\rForeignDriver\x12\x12\n" +
 	"\x04addr\x18\x01 \x01(\tR\x04addr\x12\x18\n" +
-	"\acluster\x18\x02 \x01(\x04R\acluster\"u\n" +
+	"\acluster\x18\x02 \x01(\x04R\acluster\"\x92\x01\n" +
 	"\x10DiscoverResponse\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\x04R\acluster\x12\x10\n" +
 	"\x03pds\x18\x02 \x03(\tR\x03pds\x125\n" +
-	"\arouters\x18\x03 \x03(\v2\x1b.miruvor.pd.v1.RouterReportR\arouters\" \n" +
+	"\arouters\x18\x03 \x03(\v2\x1b.miruvor.pd.v1.RouterReportR\arouters\x12\x1b\n" +
+	"\tbackup_id\x18\x04 \x01(\x04R\bbackupId\" \n" +
 	"\n" +
 	"LeaderHint\x12\x12\n" +
 	"\x04addr\x18\x01 \x01(\tR\x04addr\"\xea\x01\n" +
@@ -5590,7 +5637,7 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\n" +
 	"durability\x18\x04 \x01(\v2\x1b.miruvor.meta.v1.DurabilityR\n" +
 	"durability\x12,\n" +
-	"\x05reads\x18\x05 \x01(\v2\x16.miruvor.meta.v1.ReadsR\x05reads\"\xbc\x03\n" +
+	"\x05reads\x18\x05 \x01(\v2\x16.miruvor.meta.v1.ReadsR\x05reads\"\xec\x03\n" +
 	"\x0fRegisterRequest\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\x04R\acluster\x12\x14\n" +
 	"\x05store\x18\x02 \x01(\x04R\x05store\x12!\n" +
@@ -5600,7 +5647,9 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\x04addr\x18\x06 \x01(\tR\x04addr\x12!\n" +
 	"\fmetrics_addr\x18\a \x01(\tR\vmetricsAddr\x12B\n" +
 	"\x06labels\x18\b \x03(\v2*.miruvor.pd.v1.RegisterRequest.LabelsEntryR\x06labels\x127\n" +
-	"\tancestors\x18\t \x03(\v2\x19.miruvor.meta.v1.BootMarkR\tancestors\x12!\n" +
+	"\tancestors\x18\t \x03(\v2\x19.miruvor.meta.v1.BootMarkR\tancestors\x12.\n" +
+	"\x04copy\x18\n" +
+	" \x01(\v2\x1a.miruvor.pd.v1.RecordsCopyR\x04copy\x12!\n" +
 	"\fnewest_level\x18\x1e \x01(\rR\vnewestLevel\x12\x1a\n" +
 	"\breplaces\x18/ \x01(\x04R\breplaces\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
@@ -5868,7 +5917,7 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\x04from\x18\x01 \x01(\v2\x1b.miruvor.pd.v1.RouteVersionR\x04from\x12\x1f\n" +
 	"\vwith_access\x18K \x01(\bR\n" +
 	"withAccess\x12)\n" +
-	"\x10knows_namespaces\x18L \x01(\bR\x0fknowsNamespaces\"\xef\x02\n" +
+	"\x10knows_namespaces\x18L \x01(\bR\x0fknowsNamespaces\"\x8c\x03\n" +
 	"\vRouteUpdate\x125\n" +
 	"\aversion\x18\x01 \x01(\v2\x1b.miruvor.pd.v1.RouteVersionR\aversion\x12\x12\n" +
 	"\x04full\x18\x02 \x01(\bR\x04full\x12,\n" +
@@ -5876,7 +5925,8 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\x06stores\x18\x04 \x03(\v2\x16.miruvor.meta.v1.StoreR\x06stores\x12\x18\n" +
 	"\acluster\x18\x05 \x01(\x04R\acluster\x12\x10\n" +
 	"\x03pds\x18\x06 \x03(\tR\x03pds\x125\n" +
-	"\arouters\x18\a \x03(\v2\x1b.miruvor.pd.v1.RouterReportR\arouters\x123\n" +
+	"\arouters\x18\a \x03(\v2\x1b.miruvor.pd.v1.RouterReportR\arouters\x12\x1b\n" +
+	"\tbackup_id\x18\b \x01(\x04R\bbackupId\x123\n" +
 	"\x06access\x18K \x01(\v2\x1b.miruvor.pd.v1.AccessPolicyR\x06access\x12\x1f\n" +
 	"\vaccess_only\x18L \x01(\bR\n" +
 	"accessOnly\"\xc7\x02\n" +
@@ -5890,7 +5940,7 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\tpeer_addr\x18_ \x01(\tR\bpeerAddr\x12\x17\n" +
 	"\apeer_id\x18` \x01(\tR\x06peerId\x120\n" +
 	"\x05state\x18a \x01(\v2\x1a.miruvor.pd.v1.RouterStateR\x05state\x120\n" +
-	"\x14knows_storage_quotas\x18b \x01(\bR\x12knowsStorageQuotas\"\xf5\x02\n" +
+	"\x14knows_storage_quotas\x18b \x01(\bR\x12knowsStorageQuotas\"\x8f\x03\n" +
 	"\vRouterState\x12\x1a\n" +
 	"\binstance\x18\x01 \x01(\tR\binstance\x12<\n" +
 	"\fbroken_links\x18\x02 \x03(\v2\x19.miruvor.pd.v1.BrokenLinkR\vbrokenLinks\x12'\n" +
@@ -5901,7 +5951,8 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\n" +
 	"namespaces\x18\x16 \x03(\v2\x1d.miruvor.pd.v1.NamespaceUsageR\n" +
 	"namespaces\x12/\n" +
-	"\x04mode\x18\x17 \x01(\v2\x1b.miruvor.pd.v1.ObservedModeR\x04mode\"8\n" +
+	"\x04mode\x18\x17 \x01(\v2\x1b.miruvor.pd.v1.ObservedModeR\x04mode\x12\x18\n" +
+	"\arefusal\x18\x18 \x01(\tR\arefusal\"8\n" +
 	"\fObservedMode\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\",\n" +
@@ -6005,13 +6056,15 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\fnewest_level\x18\x02 \x01(\rR\vnewestLevel\x122\n" +
 	"\bblockers\x18\x03 \x03(\v2\x16.miruvor.pd.v1.FindingR\bblockers\x12\x1e\n" +
 	"\vraise_in_ms\x18\x04 \x01(\x04R\traiseInMs\x12#\n" +
-	"\rshards_behind\x18\x05 \x01(\rR\fshardsBehind\"\xee\x01\n" +
+	"\rshards_behind\x18\x05 \x01(\rR\fshardsBehind\"\x8d\x02\n" +
 	"\vRecordsCopy\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x14\n" +
 	"\x05since\x18\x03 \x01(\x04R\x05since\x12A\n" +
 	"\arecords\x18\x04 \x03(\v2'.miruvor.pd.v1.RecordsCopy.RecordsEntryR\arecords\x12\x1c\n" +
-	"\tabandoned\x18\x05 \x01(\bR\tabandoned\x1a:\n" +
+	"\tabandoned\x18\x05 \x01(\bR\tabandoned\x12\x1d\n" +
+	"\n" +
+	"term_nonce\x18\x06 \x01(\x06R\ttermNonce\x1a:\n" +
 	"\fRecordsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value:\x028\x01\"\xd8\x01\n" +
@@ -6178,125 +6231,126 @@ var file_pdpb_pd_proto_depIdxs = []int32{
 	75,  // 5: miruvor.pd.v1.ClusterSettings.reads:type_name -> miruvor.meta.v1.Reads
 	71,  // 6: miruvor.pd.v1.RegisterRequest.labels:type_name -> miruvor.pd.v1.RegisterRequest.LabelsEntry
 	76,  // 7: miruvor.pd.v1.RegisterRequest.ancestors:type_name -> miruvor.meta.v1.BootMark
-	7,   // 8: miruvor.pd.v1.RegisterResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
-	77,  // 9: miruvor.pd.v1.RegisterResponse.stores:type_name -> miruvor.meta.v1.Store
-	78,  // 10: miruvor.pd.v1.RegisterResponse.durability:type_name -> miruvor.meta.v1.DurabilityPlan
-	0,   // 11: miruvor.pd.v1.ReplicaReport.state:type_name -> miruvor.pd.v1.ReplicaState
-	79,  // 12: miruvor.pd.v1.ReplicaReport.epoch:type_name -> miruvor.meta.v1.Epoch
-	80,  // 13: miruvor.pd.v1.ReplicaReport.peers:type_name -> miruvor.meta.v1.Peer
-	22,  // 14: miruvor.pd.v1.ReplicaReport.sending:type_name -> miruvor.pd.v1.SnapshotProgress
-	22,  // 15: miruvor.pd.v1.ReplicaReport.receiving:type_name -> miruvor.pd.v1.SnapshotProgress
-	81,  // 16: miruvor.pd.v1.ReplicaReport.fence:type_name -> miruvor.meta.v1.Fence
-	20,  // 17: miruvor.pd.v1.ReplicaReport.followers:type_name -> miruvor.pd.v1.FollowerProgress
-	21,  // 18: miruvor.pd.v1.ReplicaReport.sealed:type_name -> miruvor.pd.v1.SealReport
-	17,  // 19: miruvor.pd.v1.ReplicaReport.split:type_name -> miruvor.pd.v1.SplitReport
-	19,  // 20: miruvor.pd.v1.ReplicaReport.end:type_name -> miruvor.pd.v1.EndProof
-	16,  // 21: miruvor.pd.v1.ReplicaReport.txns:type_name -> miruvor.pd.v1.TxnReport
-	1,   // 22: miruvor.pd.v1.SplitReport.stage:type_name -> miruvor.pd.v1.SplitStage
-	18,  // 23: miruvor.pd.v1.SplitReport.copies:type_name -> miruvor.pd.v1.CopySummary
-	26,  // 24: miruvor.pd.v1.StoreStats.problems:type_name -> miruvor.pd.v1.StoreProblem
-	25,  // 25: miruvor.pd.v1.StoreStats.broken_links:type_name -> miruvor.pd.v1.BrokenLink
-	24,  // 26: miruvor.pd.v1.StoreStats.durability:type_name -> miruvor.pd.v1.DurabilityReport
-	74,  // 27: miruvor.pd.v1.DurabilityReport.running:type_name -> miruvor.meta.v1.Durability
-	8,   // 28: miruvor.pd.v1.StoreReport.identity:type_name -> miruvor.pd.v1.RegisterRequest
-	15,  // 29: miruvor.pd.v1.StoreReport.replicas:type_name -> miruvor.pd.v1.ReplicaReport
-	23,  // 30: miruvor.pd.v1.StoreReport.stats:type_name -> miruvor.pd.v1.StoreStats
-	68,  // 31: miruvor.pd.v1.StoreReport.copy:type_name -> miruvor.pd.v1.RecordsCopy
-	82,  // 32: miruvor.pd.v1.StoreReport.verify:type_name -> miruvor.pd.v1.VerifyReport
-	29,  // 33: miruvor.pd.v1.Orders.orders:type_name -> miruvor.pd.v1.Order
-	77,  // 34: miruvor.pd.v1.Orders.stores:type_name -> miruvor.meta.v1.Store
-	13,  // 35: miruvor.pd.v1.Orders.readiness:type_name -> miruvor.pd.v1.StoreReadiness
-	78,  // 36: miruvor.pd.v1.Orders.durability:type_name -> miruvor.meta.v1.DurabilityPlan
-	68,  // 37: miruvor.pd.v1.Orders.copy:type_name -> miruvor.pd.v1.RecordsCopy
-	83,  // 38: miruvor.pd.v1.Order.shard:type_name -> miruvor.meta.v1.Shard
-	31,  // 39: miruvor.pd.v1.Order.reserve:type_name -> miruvor.pd.v1.Reserve
-	32,  // 40: miruvor.pd.v1.Order.form:type_name -> miruvor.pd.v1.Form
-	33,  // 41: miruvor.pd.v1.Order.create:type_name -> miruvor.pd.v1.Create
-	34,  // 42: miruvor.pd.v1.Order.change:type_name -> miruvor.pd.v1.Change
-	36,  // 43: miruvor.pd.v1.Order.raise_fence:type_name -> miruvor.pd.v1.RaiseFence
-	37,  // 44: miruvor.pd.v1.Order.transfer:type_name -> miruvor.pd.v1.Transfer
-	39,  // 45: miruvor.pd.v1.Order.discard:type_name -> miruvor.pd.v1.Discard
-	38,  // 46: miruvor.pd.v1.Order.admit:type_name -> miruvor.pd.v1.Admit
-	84,  // 47: miruvor.pd.v1.Order.verify:type_name -> miruvor.pd.v1.Verify
-	40,  // 48: miruvor.pd.v1.Order.seal:type_name -> miruvor.pd.v1.Seal
-	41,  // 49: miruvor.pd.v1.Order.unseal:type_name -> miruvor.pd.v1.Unseal
-	42,  // 50: miruvor.pd.v1.Order.prepare_split:type_name -> miruvor.pd.v1.PrepareSplit
-	43,  // 51: miruvor.pd.v1.Order.mark:type_name -> miruvor.pd.v1.Mark
-	44,  // 52: miruvor.pd.v1.Order.end_shard:type_name -> miruvor.pd.v1.EndShard
-	45,  // 53: miruvor.pd.v1.Order.copy_parent:type_name -> miruvor.pd.v1.CopyParent
-	30,  // 54: miruvor.pd.v1.Order.suspend:type_name -> miruvor.pd.v1.Suspend
-	81,  // 55: miruvor.pd.v1.Change.fence:type_name -> miruvor.meta.v1.Fence
-	35,  // 56: miruvor.pd.v1.Change.changes:type_name -> miruvor.pd.v1.PeerChange
-	2,   // 57: miruvor.pd.v1.PeerChange.kind:type_name -> miruvor.pd.v1.PeerChangeKind
-	81,  // 58: miruvor.pd.v1.RaiseFence.fence:type_name -> miruvor.meta.v1.Fence
-	85,  // 59: miruvor.pd.v1.Route.range:type_name -> miruvor.meta.v1.HashRange
-	79,  // 60: miruvor.pd.v1.Route.epoch:type_name -> miruvor.meta.v1.Epoch
-	80,  // 61: miruvor.pd.v1.Route.peers:type_name -> miruvor.meta.v1.Peer
-	46,  // 62: miruvor.pd.v1.WatchRoutesRequest.from:type_name -> miruvor.pd.v1.RouteVersion
-	46,  // 63: miruvor.pd.v1.RouteUpdate.version:type_name -> miruvor.pd.v1.RouteVersion
-	47,  // 64: miruvor.pd.v1.RouteUpdate.routes:type_name -> miruvor.pd.v1.Route
-	77,  // 65: miruvor.pd.v1.RouteUpdate.stores:type_name -> miruvor.meta.v1.Store
-	50,  // 66: miruvor.pd.v1.RouteUpdate.routers:type_name -> miruvor.pd.v1.RouterReport
-	86,  // 67: miruvor.pd.v1.RouteUpdate.access:type_name -> miruvor.pd.v1.AccessPolicy
-	51,  // 68: miruvor.pd.v1.RouterReport.state:type_name -> miruvor.pd.v1.RouterState
-	25,  // 69: miruvor.pd.v1.RouterState.broken_links:type_name -> miruvor.pd.v1.BrokenLink
-	87,  // 70: miruvor.pd.v1.RouterState.namespaces:type_name -> miruvor.pd.v1.NamespaceUsage
-	52,  // 71: miruvor.pd.v1.RouterState.mode:type_name -> miruvor.pd.v1.ObservedMode
-	7,   // 72: miruvor.pd.v1.ClusterStatusResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
-	78,  // 73: miruvor.pd.v1.ClusterStatusResponse.durability:type_name -> miruvor.meta.v1.DurabilityPlan
-	50,  // 74: miruvor.pd.v1.ClusterStatusResponse.routers:type_name -> miruvor.pd.v1.RouterReport
-	56,  // 75: miruvor.pd.v1.ClusterStatusResponse.details:type_name -> miruvor.pd.v1.Finding
-	67,  // 76: miruvor.pd.v1.ClusterStatusResponse.level:type_name -> miruvor.pd.v1.LevelStatus
-	56,  // 77: miruvor.pd.v1.ClusterStatusResponse.warnings:type_name -> miruvor.pd.v1.Finding
-	56,  // 78: miruvor.pd.v1.ClusterStatusResponse.notices:type_name -> miruvor.pd.v1.Finding
-	88,  // 79: miruvor.pd.v1.ClusterStatusResponse.backups:type_name -> miruvor.pd.v1.BackupStatus
-	89,  // 80: miruvor.pd.v1.ClusterStatusResponse.processes:type_name -> miruvor.pd.v1.ProcessStatus
-	90,  // 81: miruvor.pd.v1.ClusterStatusResponse.authentication:type_name -> miruvor.pd.v1.Authentication
-	59,  // 82: miruvor.pd.v1.ListStoresResponse.stores:type_name -> miruvor.pd.v1.StoreStatus
-	77,  // 83: miruvor.pd.v1.StoreStatus.store:type_name -> miruvor.meta.v1.Store
-	23,  // 84: miruvor.pd.v1.StoreStatus.stats:type_name -> miruvor.pd.v1.StoreStats
-	62,  // 85: miruvor.pd.v1.ListShardsResponse.shards:type_name -> miruvor.pd.v1.ShardStatus
-	83,  // 86: miruvor.pd.v1.ShardStatus.shard:type_name -> miruvor.meta.v1.Shard
-	47,  // 87: miruvor.pd.v1.ShardStatus.route:type_name -> miruvor.pd.v1.Route
-	64,  // 88: miruvor.pd.v1.ShardStatus.replicas:type_name -> miruvor.pd.v1.ReplicaStatus
-	63,  // 89: miruvor.pd.v1.ShardStatus.split:type_name -> miruvor.pd.v1.SplitProgress
-	15,  // 90: miruvor.pd.v1.ReplicaStatus.report:type_name -> miruvor.pd.v1.ReplicaReport
-	56,  // 91: miruvor.pd.v1.LevelStatus.blockers:type_name -> miruvor.pd.v1.Finding
-	72,  // 92: miruvor.pd.v1.RecordsCopy.records:type_name -> miruvor.pd.v1.RecordsCopy.RecordsEntry
-	8,   // 93: miruvor.pd.v1.OfferRecordsRequest.identity:type_name -> miruvor.pd.v1.RegisterRequest
-	68,  // 94: miruvor.pd.v1.OfferRecordsRequest.copy:type_name -> miruvor.pd.v1.RecordsCopy
-	15,  // 95: miruvor.pd.v1.OfferRecordsRequest.replicas:type_name -> miruvor.pd.v1.ReplicaReport
-	3,   // 96: miruvor.pd.v1.PD.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
-	8,   // 97: miruvor.pd.v1.PD.Register:input_type -> miruvor.pd.v1.RegisterRequest
-	9,   // 98: miruvor.pd.v1.PD.ReplaceStore:input_type -> miruvor.pd.v1.ReplaceStoreRequest
-	11,  // 99: miruvor.pd.v1.PD.CheckRebuilt:input_type -> miruvor.pd.v1.CheckRebuiltRequest
-	27,  // 100: miruvor.pd.v1.PD.Heartbeat:input_type -> miruvor.pd.v1.StoreReport
-	48,  // 101: miruvor.pd.v1.PD.WatchRoutes:input_type -> miruvor.pd.v1.WatchRoutesRequest
-	50,  // 102: miruvor.pd.v1.PD.AttachRouter:input_type -> miruvor.pd.v1.RouterReport
-	69,  // 103: miruvor.pd.v1.PD.OfferRecords:input_type -> miruvor.pd.v1.OfferRecordsRequest
-	54,  // 104: miruvor.pd.v1.PD.ClusterStatus:input_type -> miruvor.pd.v1.ClusterStatusRequest
-	57,  // 105: miruvor.pd.v1.PD.ListStores:input_type -> miruvor.pd.v1.ListStoresRequest
-	60,  // 106: miruvor.pd.v1.PD.ListShards:input_type -> miruvor.pd.v1.ListShardsRequest
-	65,  // 107: miruvor.pd.v1.PD.RecoverShard:input_type -> miruvor.pd.v1.RecoverShardRequest
-	3,   // 108: miruvor.pd.v1.Discovery.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
-	5,   // 109: miruvor.pd.v1.PD.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
-	14,  // 110: miruvor.pd.v1.PD.Register:output_type -> miruvor.pd.v1.RegisterResponse
-	10,  // 111: miruvor.pd.v1.PD.ReplaceStore:output_type -> miruvor.pd.v1.ReplaceStoreResponse
-	12,  // 112: miruvor.pd.v1.PD.CheckRebuilt:output_type -> miruvor.pd.v1.CheckRebuiltResponse
-	28,  // 113: miruvor.pd.v1.PD.Heartbeat:output_type -> miruvor.pd.v1.Orders
-	49,  // 114: miruvor.pd.v1.PD.WatchRoutes:output_type -> miruvor.pd.v1.RouteUpdate
-	53,  // 115: miruvor.pd.v1.PD.AttachRouter:output_type -> miruvor.pd.v1.RouterAck
-	70,  // 116: miruvor.pd.v1.PD.OfferRecords:output_type -> miruvor.pd.v1.OfferRecordsResponse
-	55,  // 117: miruvor.pd.v1.PD.ClusterStatus:output_type -> miruvor.pd.v1.ClusterStatusResponse
-	58,  // 118: miruvor.pd.v1.PD.ListStores:output_type -> miruvor.pd.v1.ListStoresResponse
-	61,  // 119: miruvor.pd.v1.PD.ListShards:output_type -> miruvor.pd.v1.ListShardsResponse
-	66,  // 120: miruvor.pd.v1.PD.RecoverShard:output_type -> miruvor.pd.v1.RecoverShardResponse
-	5,   // 121: miruvor.pd.v1.Discovery.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
-	109, // [109:122] is the sub-list for method output_type
-	96,  // [96:109] is the sub-list for method input_type
-	96,  // [96:96] is the sub-list for extension type_name
-	96,  // [96:96] is the sub-list for extension extendee
-	0,   // [0:96] is the sub-list for field type_name
+	68,  // 8: miruvor.pd.v1.RegisterRequest.copy:type_name -> miruvor.pd.v1.RecordsCopy
+	7,   // 9: miruvor.pd.v1.RegisterResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
+	77,  // 10: miruvor.pd.v1.RegisterResponse.stores:type_name -> miruvor.meta.v1.Store
+	78,  // 11: miruvor.pd.v1.RegisterResponse.durability:type_name -> miruvor.meta.v1.DurabilityPlan
+	0,   // 12: miruvor.pd.v1.ReplicaReport.state:type_name -> miruvor.pd.v1.ReplicaState
+	79,  // 13: miruvor.pd.v1.ReplicaReport.epoch:type_name -> miruvor.meta.v1.Epoch
+	80,  // 14: miruvor.pd.v1.ReplicaReport.peers:type_name -> miruvor.meta.v1.Peer
+	22,  // 15: miruvor.pd.v1.ReplicaReport.sending:type_name -> miruvor.pd.v1.SnapshotProgress
+	22,  // 16: miruvor.pd.v1.ReplicaReport.receiving:type_name -> miruvor.pd.v1.SnapshotProgress
+	81,  // 17: miruvor.pd.v1.ReplicaReport.fence:type_name -> miruvor.meta.v1.Fence
+	20,  // 18: miruvor.pd.v1.ReplicaReport.followers:type_name -> miruvor.pd.v1.FollowerProgress
+	21,  // 19: miruvor.pd.v1.ReplicaReport.sealed:type_name -> miruvor.pd.v1.SealReport
+	17,  // 20: miruvor.pd.v1.ReplicaReport.split:type_name -> miruvor.pd.v1.SplitReport
+	19,  // 21: miruvor.pd.v1.ReplicaReport.end:type_name -> miruvor.pd.v1.EndProof
+	16,  // 22: miruvor.pd.v1.ReplicaReport.txns:type_name -> miruvor.pd.v1.TxnReport
+	1,   // 23: miruvor.pd.v1.SplitReport.stage:type_name -> miruvor.pd.v1.SplitStage
+	18,  // 24: miruvor.pd.v1.SplitReport.copies:type_name -> miruvor.pd.v1.CopySummary
+	26,  // 25: miruvor.pd.v1.StoreStats.problems:type_name -> miruvor.pd.v1.StoreProblem
+	25,  // 26: miruvor.pd.v1.StoreStats.broken_links:type_name -> miruvor.pd.v1.BrokenLink
+	24,  // 27: miruvor.pd.v1.StoreStats.durability:type_name -> miruvor.pd.v1.DurabilityReport
+	74,  // 28: miruvor.pd.v1.DurabilityReport.running:type_name -> miruvor.meta.v1.Durability
+	8,   // 29: miruvor.pd.v1.StoreReport.identity:type_name -> miruvor.pd.v1.RegisterRequest
+	15,  // 30: miruvor.pd.v1.StoreReport.replicas:type_name -> miruvor.pd.v1.ReplicaReport
+	23,  // 31: miruvor.pd.v1.StoreReport.stats:type_name -> miruvor.pd.v1.StoreStats
+	68,  // 32: miruvor.pd.v1.StoreReport.copy:type_name -> miruvor.pd.v1.RecordsCopy
+	82,  // 33: miruvor.pd.v1.StoreReport.verify:type_name -> miruvor.pd.v1.VerifyReport
+	29,  // 34: miruvor.pd.v1.Orders.orders:type_name -> miruvor.pd.v1.Order
+	77,  // 35: miruvor.pd.v1.Orders.stores:type_name -> miruvor.meta.v1.Store
+	13,  // 36: miruvor.pd.v1.Orders.readiness:type_name -> miruvor.pd.v1.StoreReadiness
+	78,  // 37: miruvor.pd.v1.Orders.durability:type_name -> miruvor.meta.v1.DurabilityPlan
+	68,  // 38: miruvor.pd.v1.Orders.copy:type_name -> miruvor.pd.v1.RecordsCopy
+	83,  // 39: miruvor.pd.v1.Order.shard:type_name -> miruvor.meta.v1.Shard
+	31,  // 40: miruvor.pd.v1.Order.reserve:type_name -> miruvor.pd.v1.Reserve
+	32,  // 41: miruvor.pd.v1.Order.form:type_name -> miruvor.pd.v1.Form
+	33,  // 42: miruvor.pd.v1.Order.create:type_name -> miruvor.pd.v1.Create
+	34,  // 43: miruvor.pd.v1.Order.change:type_name -> miruvor.pd.v1.Change
+	36,  // 44: miruvor.pd.v1.Order.raise_fence:type_name -> miruvor.pd.v1.RaiseFence
+	37,  // 45: miruvor.pd.v1.Order.transfer:type_name -> miruvor.pd.v1.Transfer
+	39,  // 46: miruvor.pd.v1.Order.discard:type_name -> miruvor.pd.v1.Discard
+	38,  // 47: miruvor.pd.v1.Order.admit:type_name -> miruvor.pd.v1.Admit
+	84,  // 48: miruvor.pd.v1.Order.verify:type_name -> miruvor.pd.v1.Verify
+	40,  // 49: miruvor.pd.v1.Order.seal:type_name -> miruvor.pd.v1.Seal
+	41,  // 50: miruvor.pd.v1.Order.unseal:type_name -> miruvor.pd.v1.Unseal
+	42,  // 51: miruvor.pd.v1.Order.prepare_split:type_name -> miruvor.pd.v1.PrepareSplit
+	43,  // 52: miruvor.pd.v1.Order.mark:type_name -> miruvor.pd.v1.Mark
+	44,  // 53: miruvor.pd.v1.Order.end_shard:type_name -> miruvor.pd.v1.EndShard
+	45,  // 54: miruvor.pd.v1.Order.copy_parent:type_name -> miruvor.pd.v1.CopyParent
+	30,  // 55: miruvor.pd.v1.Order.suspend:type_name -> miruvor.pd.v1.Suspend
+	81,  // 56: miruvor.pd.v1.Change.fence:type_name -> miruvor.meta.v1.Fence
+	35,  // 57: miruvor.pd.v1.Change.changes:type_name -> miruvor.pd.v1.PeerChange
+	2,   // 58: miruvor.pd.v1.PeerChange.kind:type_name -> miruvor.pd.v1.PeerChangeKind
+	81,  // 59: miruvor.pd.v1.RaiseFence.fence:type_name -> miruvor.meta.v1.Fence
+	85,  // 60: miruvor.pd.v1.Route.range:type_name -> miruvor.meta.v1.HashRange
+	79,  // 61: miruvor.pd.v1.Route.epoch:type_name -> miruvor.meta.v1.Epoch
+	80,  // 62: miruvor.pd.v1.Route.peers:type_name -> miruvor.meta.v1.Peer
+	46,  // 63: miruvor.pd.v1.WatchRoutesRequest.from:type_name -> miruvor.pd.v1.RouteVersion
+	46,  // 64: miruvor.pd.v1.RouteUpdate.version:type_name -> miruvor.pd.v1.RouteVersion
+	47,  // 65: miruvor.pd.v1.RouteUpdate.routes:type_name -> miruvor.pd.v1.Route
+	77,  // 66: miruvor.pd.v1.RouteUpdate.stores:type_name -> miruvor.meta.v1.Store
+	50,  // 67: miruvor.pd.v1.RouteUpdate.routers:type_name -> miruvor.pd.v1.RouterReport
+	86,  // 68: miruvor.pd.v1.RouteUpdate.access:type_name -> miruvor.pd.v1.AccessPolicy
+	51,  // 69: miruvor.pd.v1.RouterReport.state:type_name -> miruvor.pd.v1.RouterState
+	25,  // 70: miruvor.pd.v1.RouterState.broken_links:type_name -> miruvor.pd.v1.BrokenLink
+	87,  // 71: miruvor.pd.v1.RouterState.namespaces:type_name -> miruvor.pd.v1.NamespaceUsage
+	52,  // 72: miruvor.pd.v1.RouterState.mode:type_name -> miruvor.pd.v1.ObservedMode
+	7,   // 73: miruvor.pd.v1.ClusterStatusResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
+	78,  // 74: miruvor.pd.v1.ClusterStatusResponse.durability:type_name -> miruvor.meta.v1.DurabilityPlan
+	50,  // 75: miruvor.pd.v1.ClusterStatusResponse.routers:type_name -> miruvor.pd.v1.RouterReport
+	56,  // 76: miruvor.pd.v1.ClusterStatusResponse.details:type_name -> miruvor.pd.v1.Finding
+	67,  // 77: miruvor.pd.v1.ClusterStatusResponse.level:type_name -> miruvor.pd.v1.LevelStatus
+	56,  // 78: miruvor.pd.v1.ClusterStatusResponse.warnings:type_name -> miruvor.pd.v1.Finding
+	56,  // 79: miruvor.pd.v1.ClusterStatusResponse.notices:type_name -> miruvor.pd.v1.Finding
+	88,  // 80: miruvor.pd.v1.ClusterStatusResponse.backups:type_name -> miruvor.pd.v1.BackupStatus
+	89,  // 81: miruvor.pd.v1.ClusterStatusResponse.processes:type_name -> miruvor.pd.v1.ProcessStatus
+	90,  // 82: miruvor.pd.v1.ClusterStatusResponse.authentication:type_name -> miruvor.pd.v1.Authentication
+	59,  // 83: miruvor.pd.v1.ListStoresResponse.stores:type_name -> miruvor.pd.v1.StoreStatus
+	77,  // 84: miruvor.pd.v1.StoreStatus.store:type_name -> miruvor.meta.v1.Store
+	23,  // 85: miruvor.pd.v1.StoreStatus.stats:type_name -> miruvor.pd.v1.StoreStats
+	62,  // 86: miruvor.pd.v1.ListShardsResponse.shards:type_name -> miruvor.pd.v1.ShardStatus
+	83,  // 87: miruvor.pd.v1.ShardStatus.shard:type_name -> miruvor.meta.v1.Shard
+	47,  // 88: miruvor.pd.v1.ShardStatus.route:type_name -> miruvor.pd.v1.Route
+	64,  // 89: miruvor.pd.v1.ShardStatus.replicas:type_name -> miruvor.pd.v1.ReplicaStatus
+	63,  // 90: miruvor.pd.v1.ShardStatus.split:type_name -> miruvor.pd.v1.SplitProgress
+	15,  // 91: miruvor.pd.v1.ReplicaStatus.report:type_name -> miruvor.pd.v1.ReplicaReport
+	56,  // 92: miruvor.pd.v1.LevelStatus.blockers:type_name -> miruvor.pd.v1.Finding
+	72,  // 93: miruvor.pd.v1.RecordsCopy.records:type_name -> miruvor.pd.v1.RecordsCopy.RecordsEntry
+	8,   // 94: miruvor.pd.v1.OfferRecordsRequest.identity:type_name -> miruvor.pd.v1.RegisterRequest
+	68,  // 95: miruvor.pd.v1.OfferRecordsRequest.copy:type_name -> miruvor.pd.v1.RecordsCopy
+	15,  // 96: miruvor.pd.v1.OfferRecordsRequest.replicas:type_name -> miruvor.pd.v1.ReplicaReport
+	3,   // 97: miruvor.pd.v1.PD.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
+	8,   // 98: miruvor.pd.v1.PD.Register:input_type -> miruvor.pd.v1.RegisterRequest
+	9,   // 99: miruvor.pd.v1.PD.ReplaceStore:input_type -> miruvor.pd.v1.ReplaceStoreRequest
+	11,  // 100: miruvor.pd.v1.PD.CheckRebuilt:input_type -> miruvor.pd.v1.CheckRebuiltRequest
+	27,  // 101: miruvor.pd.v1.PD.Heartbeat:input_type -> miruvor.pd.v1.StoreReport
+	48,  // 102: miruvor.pd.v1.PD.WatchRoutes:input_type -> miruvor.pd.v1.WatchRoutesRequest
+	50,  // 103: miruvor.pd.v1.PD.AttachRouter:input_type -> miruvor.pd.v1.RouterReport
+	69,  // 104: miruvor.pd.v1.PD.OfferRecords:input_type -> miruvor.pd.v1.OfferRecordsRequest
+	54,  // 105: miruvor.pd.v1.PD.ClusterStatus:input_type -> miruvor.pd.v1.ClusterStatusRequest
+	57,  // 106: miruvor.pd.v1.PD.ListStores:input_type -> miruvor.pd.v1.ListStoresRequest
+	60,  // 107: miruvor.pd.v1.PD.ListShards:input_type -> miruvor.pd.v1.ListShardsRequest
+	65,  // 108: miruvor.pd.v1.PD.RecoverShard:input_type -> miruvor.pd.v1.RecoverShardRequest
+	3,   // 109: miruvor.pd.v1.Discovery.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
+	5,   // 110: miruvor.pd.v1.PD.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
+	14,  // 111: miruvor.pd.v1.PD.Register:output_type -> miruvor.pd.v1.RegisterResponse
+	10,  // 112: miruvor.pd.v1.PD.ReplaceStore:output_type -> miruvor.pd.v1.ReplaceStoreResponse
+	12,  // 113: miruvor.pd.v1.PD.CheckRebuilt:output_type -> miruvor.pd.v1.CheckRebuiltResponse
+	28,  // 114: miruvor.pd.v1.PD.Heartbeat:output_type -> miruvor.pd.v1.Orders
+	49,  // 115: miruvor.pd.v1.PD.WatchRoutes:output_type -> miruvor.pd.v1.RouteUpdate
+	53,  // 116: miruvor.pd.v1.PD.AttachRouter:output_type -> miruvor.pd.v1.RouterAck
+	70,  // 117: miruvor.pd.v1.PD.OfferRecords:output_type -> miruvor.pd.v1.OfferRecordsResponse
+	55,  // 118: miruvor.pd.v1.PD.ClusterStatus:output_type -> miruvor.pd.v1.ClusterStatusResponse
+	58,  // 119: miruvor.pd.v1.PD.ListStores:output_type -> miruvor.pd.v1.ListStoresResponse
+	61,  // 120: miruvor.pd.v1.PD.ListShards:output_type -> miruvor.pd.v1.ListShardsResponse
+	66,  // 121: miruvor.pd.v1.PD.RecoverShard:output_type -> miruvor.pd.v1.RecoverShardResponse
+	5,   // 122: miruvor.pd.v1.Discovery.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
+	110, // [110:123] is the sub-list for method output_type
+	97,  // [97:110] is the sub-list for method input_type
+	97,  // [97:97] is the sub-list for extension type_name
+	97,  // [97:97] is the sub-list for extension extendee
+	0,   // [0:97] is the sub-list for field type_name
 }
 
 func init() { file_pdpb_pd_proto_init() }

@@ -169,6 +169,11 @@ func (m *DiscoverResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.BackupId != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.BackupId))
+		i--
+		dAtA[i] = 0x20
+	}
 	if len(m.Routers) > 0 {
 		for iNdEx := len(m.Routers) - 1; iNdEx >= 0; iNdEx-- {
 			size, err := m.Routers[iNdEx].MarshalToSizedBufferVT(dAtA[:i])
@@ -373,6 +378,16 @@ func (m *RegisterRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x1
 		i--
 		dAtA[i] = 0xf0
+	}
+	if m.Copy != nil {
+		size, err := m.Copy.MarshalToSizedBufferVT(dAtA[:i])
+		if err != nil {
+			return 0, err
+		}
+		i -= size
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i--
+		dAtA[i] = 0x52
 	}
 	if len(m.Ancestors) > 0 {
 		for iNdEx := len(m.Ancestors) - 1; iNdEx >= 0; iNdEx-- {
@@ -3686,6 +3701,11 @@ func (m *RouteUpdate) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i--
 		dAtA[i] = 0xda
 	}
+	if m.BackupId != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.BackupId))
+		i--
+		dAtA[i] = 0x40
+	}
 	if len(m.Routers) > 0 {
 		for iNdEx := len(m.Routers) - 1; iNdEx >= 0; iNdEx-- {
 			size, err := m.Routers[iNdEx].MarshalToSizedBufferVT(dAtA[:i])
@@ -3910,6 +3930,15 @@ func (m *RouterState) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if len(m.Refusal) > 0 {
+		i -= len(m.Refusal)
+		copy(dAtA[i:], m.Refusal)
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Refusal)))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xc2
 	}
 	if m.Mode != nil {
 		size, err := m.Mode.MarshalToSizedBufferVT(dAtA[:i])
@@ -5187,6 +5216,12 @@ func (m *RecordsCopy) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.TermNonce != 0 {
+		i -= 8
+		binary.LittleEndian.PutUint64(dAtA[i:], uint64(m.TermNonce))
+		i--
+		dAtA[i] = 0x31
+	}
 	if m.Abandoned {
 		i--
 		if m.Abandoned {
@@ -5411,6 +5446,9 @@ func (m *DiscoverResponse) SizeVT() (n int) {
 			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 		}
 	}
+	if m.BackupId != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.BackupId))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -5517,6 +5555,10 @@ func (m *RegisterRequest) SizeVT() (n int) {
 			}
 			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 		}
+	}
+	if m.Copy != nil {
+		l = m.Copy.SizeVT()
+		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
 	if m.NewestLevel != 0 {
 		n += 2 + protohelpers.SizeOfVarint(uint64(m.NewestLevel))
@@ -6872,6 +6914,9 @@ func (m *RouteUpdate) SizeVT() (n int) {
 			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 		}
 	}
+	if m.BackupId != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.BackupId))
+	}
 	if m.Access != nil {
 		l = m.Access.SizeVT()
 		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
@@ -6964,6 +7009,10 @@ func (m *RouterState) SizeVT() (n int) {
 	}
 	if m.Mode != nil {
 		l = m.Mode.SizeVT()
+		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	l = len(m.Refusal)
+	if l > 0 {
 		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
 	n += len(m.unknownFields)
@@ -7470,6 +7519,9 @@ func (m *RecordsCopy) SizeVT() (n int) {
 	if m.Abandoned {
 		n += 2
 	}
+	if m.TermNonce != 0 {
+		n += 9
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -7885,6 +7937,25 @@ func (m *DiscoverResponse) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = postIndex
+		case 4:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field BackupId", wireType)
+			}
+			m.BackupId = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.BackupId |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -8554,6 +8625,42 @@ func (m *RegisterRequest) UnmarshalVT(dAtA []byte) error {
 				if err := proto.Unmarshal(dAtA[iNdEx:postIndex], m.Ancestors[len(m.Ancestors)-1]); err != nil {
 					return err
 				}
+			}
+			iNdEx = postIndex
+		case 10:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Copy", wireType)
+			}
+			var msglen int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				msglen |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			if msglen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + msglen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			if m.Copy == nil {
+				m.Copy = &RecordsCopy{}
+			}
+			if err := m.Copy.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
+				return err
 			}
 			iNdEx = postIndex
 		case 30:
@@ -15805,6 +15912,25 @@ func (m *RouteUpdate) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = postIndex
+		case 8:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field BackupId", wireType)
+			}
+			m.BackupId = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.BackupId |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		case 75:
 			if wireType != 2 {
 				return fmt.Errorf("proto: wrong wireType = %d for field Access", wireType)
@@ -16458,6 +16584,38 @@ func (m *RouterState) UnmarshalVT(dAtA []byte) error {
 			if err := m.Mode.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
 			}
+			iNdEx = postIndex
+		case 24:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Refusal", wireType)
+			}
+			var stringLen uint64
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				stringLen |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			intStringLen := int(stringLen)
+			if intStringLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + intStringLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.Refusal = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		default:
 			iNdEx = preIndex
@@ -19591,6 +19749,16 @@ func (m *RecordsCopy) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.Abandoned = bool(v != 0)
+		case 6:
+			if wireType != 1 {
+				return fmt.Errorf("proto: wrong wireType = %d for field TermNonce", wireType)
+			}
+			m.TermNonce = 0
+			if (iNdEx + 8) > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.TermNonce = uint64(binary.LittleEndian.Uint64(dAtA[iNdEx:]))
+			iNdEx += 8
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

@@ -31,8 +31,8 @@ const (
 	// The sender speaks a format that the receiver does not know.
 	Refusal_REFUSAL_NEWER_FORMAT  Refusal = 1
 	Refusal_REFUSAL_WRONG_CLUSTER Refusal = 2
-	// The receiver is not the store that the sender means, or the sender is the
-	// receiver itself.
+	// The receiver is not the store that the sender means, or the sender is not
+	// the process that the receiver knows as that store.
 	Refusal_REFUSAL_WRONG_STORE Refusal = 3
 	// A later state of the sender's store has been seen.
 	Refusal_REFUSAL_STALE_BOOT Refusal = 4
@@ -211,6 +211,8 @@ type Hello struct {
 	Ancestors []*metapb.BootMark `protobuf:"bytes,7,rep,name=ancestors,proto3" json:"ancestors,omitempty"`
 	// The last sequence number that this boot has synced; unset in a snapshot.
 	SyncedSequence uint64 `protobuf:"varint,8,opt,name=synced_sequence,json=syncedSequence,proto3" json:"synced_sequence,omitempty"`
+	// The address that the sender advertises; unset up to release 0.5.
+	Addr string `protobuf:"bytes,9,opt,name=addr,proto3" json:"addr,omitempty"`
 	// The highest feature level that the store supports; unset means 1.
 	NewestLevel   uint32 `protobuf:"varint,30,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -303,6 +305,13 @@ func (x *Hello) GetSyncedSequence() uint64 {
 	return 0
 }
 
+func (x *Hello) GetAddr() string {
+	if x != nil {
+		return x.Addr
+	}
+	return ""
+}
+
 func (x *Hello) GetNewestLevel() uint32 {
 	if x != nil {
 		return x.NewestLevel
@@ -393,7 +402,9 @@ type Refused struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Refusal Refusal                `protobuf:"varint,1,opt,name=refusal,proto3,enum=miruvor.peer.v1.Refusal" json:"refusal,omitempty"`
 	// Set with REFUSAL_STALE_BOOT and REFUSAL_SECOND_NONCE.
-	OldCopy       *metapb.OldCopy `protobuf:"bytes,2,opt,name=old_copy,json=oldCopy,proto3" json:"old_copy,omitempty"`
+	OldCopy *metapb.OldCopy `protobuf:"bytes,2,opt,name=old_copy,json=oldCopy,proto3" json:"old_copy,omitempty"`
+	// With old_copy: the refusing process, whose own directory may be the copy.
+	Witness       *Welcome `protobuf:"bytes,3,opt,name=witness,proto3" json:"witness,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -438,6 +449,13 @@ func (x *Refused) GetRefusal() Refusal {
 func (x *Refused) GetOldCopy() *metapb.OldCopy {
 	if x != nil {
 		return x.OldCopy
+	}
+	return nil
+}
+
+func (x *Refused) GetWitness() *Welcome {
+	if x != nil {
+		return x.Witness
 	}
 	return nil
 }
@@ -1068,7 +1086,7 @@ var File_peerpb_peer_proto protoreflect.FileDescriptor
 
 const file_peerpb_peer_proto_rawDesc = "" +
 	"\n" +
-	"\x11peerpb/peer.proto\x12\x0fmiruvor.peer.v1\x1a\x11metapb/meta.proto\"\x99\x02\n" +
+	"\x11peerpb/peer.proto\x12\x0fmiruvor.peer.v1\x1a\x11metapb/meta.proto\"\xad\x02\n" +
 	"\x05Hello\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12\x18\n" +
 	"\acluster\x18\x02 \x01(\x04R\acluster\x12\x14\n" +
@@ -1077,17 +1095,19 @@ const file_peerpb_peer_proto_rawDesc = "" +
 	"\x05nonce\x18\x05 \x01(\x04R\x05nonce\x12\x19\n" +
 	"\bto_store\x18\x06 \x01(\x04R\atoStore\x127\n" +
 	"\tancestors\x18\a \x03(\v2\x19.miruvor.meta.v1.BootMarkR\tancestors\x12'\n" +
-	"\x0fsynced_sequence\x18\b \x01(\x04R\x0esyncedSequence\x12!\n" +
+	"\x0fsynced_sequence\x18\b \x01(\x04R\x0esyncedSequence\x12\x12\n" +
+	"\x04addr\x18\t \x01(\tR\x04addr\x12!\n" +
 	"\fnewest_level\x18\x1e \x01(\rR\vnewestLevel\"\xa5\x01\n" +
 	"\aWelcome\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\x04R\x05store\x12\x12\n" +
 	"\x04boot\x18\x02 \x01(\x04R\x04boot\x12\x14\n" +
 	"\x05nonce\x18\x03 \x01(\x04R\x05nonce\x127\n" +
 	"\tancestors\x18\x04 \x03(\v2\x19.miruvor.meta.v1.BootMarkR\tancestors\x12!\n" +
-	"\fnewest_level\x18\x1e \x01(\rR\vnewestLevel\"r\n" +
+	"\fnewest_level\x18\x1e \x01(\rR\vnewestLevel\"\xa6\x01\n" +
 	"\aRefused\x122\n" +
 	"\arefusal\x18\x01 \x01(\x0e2\x18.miruvor.peer.v1.RefusalR\arefusal\x123\n" +
-	"\bold_copy\x18\x02 \x01(\v2\x18.miruvor.meta.v1.OldCopyR\aoldCopy\"\xe6\x03\n" +
+	"\bold_copy\x18\x02 \x01(\v2\x18.miruvor.meta.v1.OldCopyR\aoldCopy\x122\n" +
+	"\awitness\x18\x03 \x01(\v2\x18.miruvor.peer.v1.WelcomeR\awitness\"\xe6\x03\n" +
 	"\bEnvelope\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12\x1e\n" +
 	"\n" +
@@ -1199,23 +1219,24 @@ var file_peerpb_peer_proto_depIdxs = []int32{
 	13, // 1: miruvor.peer.v1.Welcome.ancestors:type_name -> miruvor.meta.v1.BootMark
 	0,  // 2: miruvor.peer.v1.Refused.refusal:type_name -> miruvor.peer.v1.Refusal
 	14, // 3: miruvor.peer.v1.Refused.old_copy:type_name -> miruvor.meta.v1.OldCopy
-	7,  // 4: miruvor.peer.v1.Envelope.term_check:type_name -> miruvor.peer.v1.TermCheck
-	2,  // 5: miruvor.peer.v1.Envelope.disk:type_name -> miruvor.peer.v1.DiskState
-	1,  // 6: miruvor.peer.v1.Envelope.room:type_name -> miruvor.peer.v1.DiskRoom
-	3,  // 7: miruvor.peer.v1.Frame.hello:type_name -> miruvor.peer.v1.Hello
-	6,  // 8: miruvor.peer.v1.Frame.envelopes:type_name -> miruvor.peer.v1.Envelope
-	10, // 9: miruvor.peer.v1.SnapshotChunk.header:type_name -> miruvor.peer.v1.SnapshotHeader
-	11, // 10: miruvor.peer.v1.SnapshotChunk.end:type_name -> miruvor.peer.v1.SnapshotEnd
-	3,  // 11: miruvor.peer.v1.SnapshotHeader.hello:type_name -> miruvor.peer.v1.Hello
-	8,  // 12: miruvor.peer.v1.Peers.Deliver:input_type -> miruvor.peer.v1.Frame
-	9,  // 13: miruvor.peer.v1.Peers.Snapshot:input_type -> miruvor.peer.v1.SnapshotChunk
-	4,  // 14: miruvor.peer.v1.Peers.Deliver:output_type -> miruvor.peer.v1.Welcome
-	12, // 15: miruvor.peer.v1.Peers.Snapshot:output_type -> miruvor.peer.v1.SnapshotReceived
-	14, // [14:16] is the sub-list for method output_type
-	12, // [12:14] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	4,  // 4: miruvor.peer.v1.Refused.witness:type_name -> miruvor.peer.v1.Welcome
+	7,  // 5: miruvor.peer.v1.Envelope.term_check:type_name -> miruvor.peer.v1.TermCheck
+	2,  // 6: miruvor.peer.v1.Envelope.disk:type_name -> miruvor.peer.v1.DiskState
+	1,  // 7: miruvor.peer.v1.Envelope.room:type_name -> miruvor.peer.v1.DiskRoom
+	3,  // 8: miruvor.peer.v1.Frame.hello:type_name -> miruvor.peer.v1.Hello
+	6,  // 9: miruvor.peer.v1.Frame.envelopes:type_name -> miruvor.peer.v1.Envelope
+	10, // 10: miruvor.peer.v1.SnapshotChunk.header:type_name -> miruvor.peer.v1.SnapshotHeader
+	11, // 11: miruvor.peer.v1.SnapshotChunk.end:type_name -> miruvor.peer.v1.SnapshotEnd
+	3,  // 12: miruvor.peer.v1.SnapshotHeader.hello:type_name -> miruvor.peer.v1.Hello
+	8,  // 13: miruvor.peer.v1.Peers.Deliver:input_type -> miruvor.peer.v1.Frame
+	9,  // 14: miruvor.peer.v1.Peers.Snapshot:input_type -> miruvor.peer.v1.SnapshotChunk
+	4,  // 15: miruvor.peer.v1.Peers.Deliver:output_type -> miruvor.peer.v1.Welcome
+	12, // 16: miruvor.peer.v1.Peers.Snapshot:output_type -> miruvor.peer.v1.SnapshotReceived
+	15, // [15:17] is the sub-list for method output_type
+	13, // [13:15] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_peerpb_peer_proto_init() }
