@@ -599,7 +599,13 @@ type Store struct {
 	// succession. Stored from feature level 10 on.
 	Line uint64 `protobuf:"varint,75,opt,name=line,proto3" json:"line,omitempty"`
 	// It was removed at its own request, because its data directory was unusable.
-	Replaced      bool `protobuf:"varint,47,opt,name=replaced,proto3" json:"replaced,omitempty"`
+	// It was removed in favour of a new store, after the others were confirmed to hold its writes.
+	Replaced bool `protobuf:"varint,47,opt,name=replaced,proto3" json:"replaced,omitempty"`
+	// The last boots before the registered one, oldest first. Stored from feature level 10 on.
+	Ancestors []*BootMark `protobuf:"bytes,48,rep,name=ancestors,proto3" json:"ancestors,omitempty"`
+	// When it was replaced at its own request, by the wall clock of the placement driver. Stored from
+	// feature level 10 on.
+	ReplacedAtMs  int64 `protobuf:"varint,49,opt,name=replaced_at_ms,json=replacedAtMs,proto3" json:"replaced_at_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -718,6 +724,20 @@ func (x *Store) GetReplaced() bool {
 	return false
 }
 
+func (x *Store) GetAncestors() []*BootMark {
+	if x != nil {
+		return x.Ancestors
+	}
+	return nil
+}
+
+func (x *Store) GetReplacedAtMs() int64 {
+	if x != nil {
+		return x.ReplacedAtMs
+	}
+	return 0
+}
+
 // BootMark is one run of a store's process, and how far its database had come.
 type BootMark struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -780,6 +800,99 @@ func (x *BootMark) GetSequence() uint64 {
 	return 0
 }
 
+// DirectorySummary says which history a data directory holds. A store keeps it outside its
+// database, so that it remains when the database is unreadable.
+type DirectorySummary struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The last boots that may have acted, oldest first. The sequence number of one whose end is
+	// unknown is the highest possible.
+	Boots []*BootMark `protobuf:"bytes,1,rep,name=boots,proto3" json:"boots,omitempty"`
+	// The latest boot, if it has ended and no replica has acted since those boots.
+	PassiveBoot *BootMark `protobuf:"bytes,2,opt,name=passive_boot,json=passiveBoot,proto3" json:"passive_boot,omitempty"`
+	// What the store has seen of the other stores, by their IDs.
+	Witnessed map[uint64]*BootMark `protobuf:"bytes,3,rep,name=witnessed,proto3" json:"witnessed,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The generations of its replicas, by shard.
+	Generations map[uint64]uint32 `protobuf:"bytes,4,rep,name=generations,proto3" json:"generations,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	// The database holds copies of shards that wait for an administrator.
+	HasKeptCopies bool `protobuf:"varint,5,opt,name=has_kept_copies,json=hasKeptCopies,proto3" json:"has_kept_copies,omitempty"`
+	// The Raft log is on disk, and may hold acknowledged writes that the database has not synced.
+	ReliesOnLog   bool `protobuf:"varint,6,opt,name=relies_on_log,json=reliesOnLog,proto3" json:"relies_on_log,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DirectorySummary) Reset() {
+	*x = DirectorySummary{}
+	mi := &file_metapb_meta_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DirectorySummary) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DirectorySummary) ProtoMessage() {}
+
+func (x *DirectorySummary) ProtoReflect() protoreflect.Message {
+	mi := &file_metapb_meta_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DirectorySummary.ProtoReflect.Descriptor instead.
+func (*DirectorySummary) Descriptor() ([]byte, []int) {
+	return file_metapb_meta_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *DirectorySummary) GetBoots() []*BootMark {
+	if x != nil {
+		return x.Boots
+	}
+	return nil
+}
+
+func (x *DirectorySummary) GetPassiveBoot() *BootMark {
+	if x != nil {
+		return x.PassiveBoot
+	}
+	return nil
+}
+
+func (x *DirectorySummary) GetWitnessed() map[uint64]*BootMark {
+	if x != nil {
+		return x.Witnessed
+	}
+	return nil
+}
+
+func (x *DirectorySummary) GetGenerations() map[uint64]uint32 {
+	if x != nil {
+		return x.Generations
+	}
+	return nil
+}
+
+func (x *DirectorySummary) GetHasKeptCopies() bool {
+	if x != nil {
+		return x.HasKeptCopies
+	}
+	return false
+}
+
+func (x *DirectorySummary) GetReliesOnLog() bool {
+	if x != nil {
+		return x.ReliesOnLog
+	}
+	return false
+}
+
 // OldCopy refuses a store whose data directory lacks what the refusing process has seen of it.
 type OldCopy struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -792,7 +905,7 @@ type OldCopy struct {
 
 func (x *OldCopy) Reset() {
 	*x = OldCopy{}
-	mi := &file_metapb_meta_proto_msgTypes[5]
+	mi := &file_metapb_meta_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -804,7 +917,7 @@ func (x *OldCopy) String() string {
 func (*OldCopy) ProtoMessage() {}
 
 func (x *OldCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_metapb_meta_proto_msgTypes[5]
+	mi := &file_metapb_meta_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -817,7 +930,7 @@ func (x *OldCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OldCopy.ProtoReflect.Descriptor instead.
 func (*OldCopy) Descriptor() ([]byte, []int) {
-	return file_metapb_meta_proto_rawDescGZIP(), []int{5}
+	return file_metapb_meta_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *OldCopy) GetSeenBoot() uint64 {
@@ -846,7 +959,7 @@ type Fence struct {
 
 func (x *Fence) Reset() {
 	*x = Fence{}
-	mi := &file_metapb_meta_proto_msgTypes[6]
+	mi := &file_metapb_meta_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -858,7 +971,7 @@ func (x *Fence) String() string {
 func (*Fence) ProtoMessage() {}
 
 func (x *Fence) ProtoReflect() protoreflect.Message {
-	mi := &file_metapb_meta_proto_msgTypes[6]
+	mi := &file_metapb_meta_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -871,7 +984,7 @@ func (x *Fence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fence.ProtoReflect.Descriptor instead.
 func (*Fence) Descriptor() ([]byte, []int) {
-	return file_metapb_meta_proto_rawDescGZIP(), []int{6}
+	return file_metapb_meta_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Fence) GetTerm() uint64 {
@@ -916,7 +1029,7 @@ type Formation struct {
 
 func (x *Formation) Reset() {
 	*x = Formation{}
-	mi := &file_metapb_meta_proto_msgTypes[7]
+	mi := &file_metapb_meta_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -928,7 +1041,7 @@ func (x *Formation) String() string {
 func (*Formation) ProtoMessage() {}
 
 func (x *Formation) ProtoReflect() protoreflect.Message {
-	mi := &file_metapb_meta_proto_msgTypes[7]
+	mi := &file_metapb_meta_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -941,7 +1054,7 @@ func (x *Formation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Formation.ProtoReflect.Descriptor instead.
 func (*Formation) Descriptor() ([]byte, []int) {
-	return file_metapb_meta_proto_rawDescGZIP(), []int{7}
+	return file_metapb_meta_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Formation) GetGeneration() uint32 {
@@ -1022,7 +1135,7 @@ type Seal struct {
 
 func (x *Seal) Reset() {
 	*x = Seal{}
-	mi := &file_metapb_meta_proto_msgTypes[8]
+	mi := &file_metapb_meta_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1034,7 +1147,7 @@ func (x *Seal) String() string {
 func (*Seal) ProtoMessage() {}
 
 func (x *Seal) ProtoReflect() protoreflect.Message {
-	mi := &file_metapb_meta_proto_msgTypes[8]
+	mi := &file_metapb_meta_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1047,7 +1160,7 @@ func (x *Seal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Seal.ProtoReflect.Descriptor instead.
 func (*Seal) Descriptor() ([]byte, []int) {
-	return file_metapb_meta_proto_rawDescGZIP(), []int{8}
+	return file_metapb_meta_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Seal) GetState() SealState {
@@ -1083,7 +1196,7 @@ type Recovery struct {
 
 func (x *Recovery) Reset() {
 	*x = Recovery{}
-	mi := &file_metapb_meta_proto_msgTypes[9]
+	mi := &file_metapb_meta_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1095,7 +1208,7 @@ func (x *Recovery) String() string {
 func (*Recovery) ProtoMessage() {}
 
 func (x *Recovery) ProtoReflect() protoreflect.Message {
-	mi := &file_metapb_meta_proto_msgTypes[9]
+	mi := &file_metapb_meta_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1108,7 +1221,7 @@ func (x *Recovery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recovery.ProtoReflect.Descriptor instead.
 func (*Recovery) Descriptor() ([]byte, []int) {
-	return file_metapb_meta_proto_rawDescGZIP(), []int{9}
+	return file_metapb_meta_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Recovery) GetDeadStores() []uint64 {
@@ -1143,7 +1256,7 @@ type Shard struct {
 
 func (x *Shard) Reset() {
 	*x = Shard{}
-	mi := &file_metapb_meta_proto_msgTypes[10]
+	mi := &file_metapb_meta_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1155,7 +1268,7 @@ func (x *Shard) String() string {
 func (*Shard) ProtoMessage() {}
 
 func (x *Shard) ProtoReflect() protoreflect.Message {
-	mi := &file_metapb_meta_proto_msgTypes[10]
+	mi := &file_metapb_meta_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1168,7 +1281,7 @@ func (x *Shard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Shard.ProtoReflect.Descriptor instead.
 func (*Shard) Descriptor() ([]byte, []int) {
-	return file_metapb_meta_proto_rawDescGZIP(), []int{10}
+	return file_metapb_meta_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Shard) GetId() uint64 {
@@ -1254,7 +1367,7 @@ type Loss struct {
 
 func (x *Loss) Reset() {
 	*x = Loss{}
-	mi := &file_metapb_meta_proto_msgTypes[11]
+	mi := &file_metapb_meta_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1266,7 +1379,7 @@ func (x *Loss) String() string {
 func (*Loss) ProtoMessage() {}
 
 func (x *Loss) ProtoReflect() protoreflect.Message {
-	mi := &file_metapb_meta_proto_msgTypes[11]
+	mi := &file_metapb_meta_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1279,7 +1392,7 @@ func (x *Loss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Loss.ProtoReflect.Descriptor instead.
 func (*Loss) Descriptor() ([]byte, []int) {
-	return file_metapb_meta_proto_rawDescGZIP(), []int{11}
+	return file_metapb_meta_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Loss) GetGeneration() uint32 {
@@ -1344,7 +1457,7 @@ type Split struct {
 
 func (x *Split) Reset() {
 	*x = Split{}
-	mi := &file_metapb_meta_proto_msgTypes[12]
+	mi := &file_metapb_meta_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1356,7 +1469,7 @@ func (x *Split) String() string {
 func (*Split) ProtoMessage() {}
 
 func (x *Split) ProtoReflect() protoreflect.Message {
-	mi := &file_metapb_meta_proto_msgTypes[12]
+	mi := &file_metapb_meta_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1369,7 +1482,7 @@ func (x *Split) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Split.ProtoReflect.Descriptor instead.
 func (*Split) Descriptor() ([]byte, []int) {
-	return file_metapb_meta_proto_rawDescGZIP(), []int{12}
+	return file_metapb_meta_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Split) GetAttempt() uint64 {
@@ -1490,7 +1603,7 @@ type SplitChild struct {
 
 func (x *SplitChild) Reset() {
 	*x = SplitChild{}
-	mi := &file_metapb_meta_proto_msgTypes[13]
+	mi := &file_metapb_meta_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1502,7 +1615,7 @@ func (x *SplitChild) String() string {
 func (*SplitChild) ProtoMessage() {}
 
 func (x *SplitChild) ProtoReflect() protoreflect.Message {
-	mi := &file_metapb_meta_proto_msgTypes[13]
+	mi := &file_metapb_meta_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1515,7 +1628,7 @@ func (x *SplitChild) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitChild.ProtoReflect.Descriptor instead.
 func (*SplitChild) Descriptor() ([]byte, []int) {
-	return file_metapb_meta_proto_rawDescGZIP(), []int{13}
+	return file_metapb_meta_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SplitChild) GetShard() uint64 {
@@ -1552,7 +1665,7 @@ type Durability struct {
 
 func (x *Durability) Reset() {
 	*x = Durability{}
-	mi := &file_metapb_meta_proto_msgTypes[14]
+	mi := &file_metapb_meta_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1564,7 +1677,7 @@ func (x *Durability) String() string {
 func (*Durability) ProtoMessage() {}
 
 func (x *Durability) ProtoReflect() protoreflect.Message {
-	mi := &file_metapb_meta_proto_msgTypes[14]
+	mi := &file_metapb_meta_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1577,7 +1690,7 @@ func (x *Durability) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Durability.ProtoReflect.Descriptor instead.
 func (*Durability) Descriptor() ([]byte, []int) {
-	return file_metapb_meta_proto_rawDescGZIP(), []int{14}
+	return file_metapb_meta_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Durability) GetRaftLog() RaftLog {
@@ -1621,7 +1734,7 @@ type DurabilityPlan struct {
 
 func (x *DurabilityPlan) Reset() {
 	*x = DurabilityPlan{}
-	mi := &file_metapb_meta_proto_msgTypes[15]
+	mi := &file_metapb_meta_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1633,7 +1746,7 @@ func (x *DurabilityPlan) String() string {
 func (*DurabilityPlan) ProtoMessage() {}
 
 func (x *DurabilityPlan) ProtoReflect() protoreflect.Message {
-	mi := &file_metapb_meta_proto_msgTypes[15]
+	mi := &file_metapb_meta_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1646,7 +1759,7 @@ func (x *DurabilityPlan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DurabilityPlan.ProtoReflect.Descriptor instead.
 func (*DurabilityPlan) Descriptor() ([]byte, []int) {
-	return file_metapb_meta_proto_rawDescGZIP(), []int{15}
+	return file_metapb_meta_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *DurabilityPlan) GetRevision() uint64 {
@@ -1696,7 +1809,7 @@ type Reads struct {
 
 func (x *Reads) Reset() {
 	*x = Reads{}
-	mi := &file_metapb_meta_proto_msgTypes[16]
+	mi := &file_metapb_meta_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1708,7 +1821,7 @@ func (x *Reads) String() string {
 func (*Reads) ProtoMessage() {}
 
 func (x *Reads) ProtoReflect() protoreflect.Message {
-	mi := &file_metapb_meta_proto_msgTypes[16]
+	mi := &file_metapb_meta_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1721,7 +1834,7 @@ func (x *Reads) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reads.ProtoReflect.Descriptor instead.
 func (*Reads) Descriptor() ([]byte, []int) {
-	return file_metapb_meta_proto_rawDescGZIP(), []int{16}
+	return file_metapb_meta_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Reads) GetLease() bool {
@@ -1747,7 +1860,7 @@ const file_metapb_meta_proto_rawDesc = "" +
 	"\x04Peer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05store\x18\x02 \x01(\x04R\x05store\x12-\n" +
-	"\x04role\x18\x03 \x01(\x0e2\x19.miruvor.meta.v1.PeerRoleR\x04role\"\xa9\x04\n" +
+	"\x04role\x18\x03 \x01(\x0e2\x19.miruvor.meta.v1.PeerRoleR\x04role\"\x88\x05\n" +
 	"\x05Store\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04addr\x18\x02 \x01(\tR\x04addr\x12!\n" +
@@ -1760,7 +1873,9 @@ const file_metapb_meta_proto_rawDesc = "" +
 	"\x06weight\x18\x14 \x01(\x01H\x00R\x06weight\x88\x01\x01\x12J\n" +
 	"\fgiven_labels\x18\x15 \x03(\v2'.miruvor.meta.v1.Store.GivenLabelsEntryR\vgivenLabels\x12\x12\n" +
 	"\x04line\x18K \x01(\x04R\x04line\x12\x1a\n" +
-	"\breplaced\x18/ \x01(\bR\breplaced\x1a9\n" +
+	"\breplaced\x18/ \x01(\bR\breplaced\x127\n" +
+	"\tancestors\x180 \x03(\v2\x19.miruvor.meta.v1.BootMarkR\tancestors\x12$\n" +
+	"\x0ereplaced_at_ms\x181 \x01(\x03R\freplacedAtMs\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a>\n" +
@@ -1771,7 +1886,20 @@ const file_metapb_meta_proto_rawDesc = "" +
 	"\bBootMark\x12\x12\n" +
 	"\x04boot\x18\x01 \x01(\x04R\x04boot\x12\x14\n" +
 	"\x05nonce\x18\x02 \x01(\x06R\x05nonce\x12\x1a\n" +
-	"\bsequence\x18\x03 \x01(\x04R\bsequence\"<\n" +
+	"\bsequence\x18\x03 \x01(\x04R\bsequence\"\x8c\x04\n" +
+	"\x10DirectorySummary\x12/\n" +
+	"\x05boots\x18\x01 \x03(\v2\x19.miruvor.meta.v1.BootMarkR\x05boots\x12<\n" +
+	"\fpassive_boot\x18\x02 \x01(\v2\x19.miruvor.meta.v1.BootMarkR\vpassiveBoot\x12N\n" +
+	"\twitnessed\x18\x03 \x03(\v20.miruvor.meta.v1.DirectorySummary.WitnessedEntryR\twitnessed\x12T\n" +
+	"\vgenerations\x18\x04 \x03(\v22.miruvor.meta.v1.DirectorySummary.GenerationsEntryR\vgenerations\x12&\n" +
+	"\x0fhas_kept_copies\x18\x05 \x01(\bR\rhasKeptCopies\x12\"\n" +
+	"\rrelies_on_log\x18\x06 \x01(\bR\vreliesOnLog\x1aW\n" +
+	"\x0eWitnessedEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x04R\x03key\x12/\n" +
+	"\x05value\x18\x02 \x01(\v2\x19.miruvor.meta.v1.BootMarkR\x05value:\x028\x01\x1a>\n" +
+	"\x10GenerationsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"<\n" +
 	"\aOldCopy\x12\x1b\n" +
 	"\tseen_boot\x18\x01 \x01(\x04R\bseenBoot\x12\x14\n" +
 	"\x05cause\x18\x02 \x01(\tR\x05cause\"3\n" +
@@ -1906,64 +2034,73 @@ func file_metapb_meta_proto_rawDescGZIP() []byte {
 }
 
 var file_metapb_meta_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_metapb_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_metapb_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_metapb_meta_proto_goTypes = []any{
-	(PeerRole)(0),          // 0: miruvor.meta.v1.PeerRole
-	(StoreState)(0),        // 1: miruvor.meta.v1.StoreState
-	(SealState)(0),         // 2: miruvor.meta.v1.SealState
-	(SplitState)(0),        // 3: miruvor.meta.v1.SplitState
-	(RaftLog)(0),           // 4: miruvor.meta.v1.RaftLog
-	(WalSync)(0),           // 5: miruvor.meta.v1.WalSync
-	(DurabilityChange)(0),  // 6: miruvor.meta.v1.DurabilityChange
-	(*HashRange)(nil),      // 7: miruvor.meta.v1.HashRange
-	(*Epoch)(nil),          // 8: miruvor.meta.v1.Epoch
-	(*Peer)(nil),           // 9: miruvor.meta.v1.Peer
-	(*Store)(nil),          // 10: miruvor.meta.v1.Store
-	(*BootMark)(nil),       // 11: miruvor.meta.v1.BootMark
-	(*OldCopy)(nil),        // 12: miruvor.meta.v1.OldCopy
-	(*Fence)(nil),          // 13: miruvor.meta.v1.Fence
-	(*Formation)(nil),      // 14: miruvor.meta.v1.Formation
-	(*Seal)(nil),           // 15: miruvor.meta.v1.Seal
-	(*Recovery)(nil),       // 16: miruvor.meta.v1.Recovery
-	(*Shard)(nil),          // 17: miruvor.meta.v1.Shard
-	(*Loss)(nil),           // 18: miruvor.meta.v1.Loss
-	(*Split)(nil),          // 19: miruvor.meta.v1.Split
-	(*SplitChild)(nil),     // 20: miruvor.meta.v1.SplitChild
-	(*Durability)(nil),     // 21: miruvor.meta.v1.Durability
-	(*DurabilityPlan)(nil), // 22: miruvor.meta.v1.DurabilityPlan
-	(*Reads)(nil),          // 23: miruvor.meta.v1.Reads
-	nil,                    // 24: miruvor.meta.v1.Store.LabelsEntry
-	nil,                    // 25: miruvor.meta.v1.Store.GivenLabelsEntry
+	(PeerRole)(0),            // 0: miruvor.meta.v1.PeerRole
+	(StoreState)(0),          // 1: miruvor.meta.v1.StoreState
+	(SealState)(0),           // 2: miruvor.meta.v1.SealState
+	(SplitState)(0),          // 3: miruvor.meta.v1.SplitState
+	(RaftLog)(0),             // 4: miruvor.meta.v1.RaftLog
+	(WalSync)(0),             // 5: miruvor.meta.v1.WalSync
+	(DurabilityChange)(0),    // 6: miruvor.meta.v1.DurabilityChange
+	(*HashRange)(nil),        // 7: miruvor.meta.v1.HashRange
+	(*Epoch)(nil),            // 8: miruvor.meta.v1.Epoch
+	(*Peer)(nil),             // 9: miruvor.meta.v1.Peer
+	(*Store)(nil),            // 10: miruvor.meta.v1.Store
+	(*BootMark)(nil),         // 11: miruvor.meta.v1.BootMark
+	(*DirectorySummary)(nil), // 12: miruvor.meta.v1.DirectorySummary
+	(*OldCopy)(nil),          // 13: miruvor.meta.v1.OldCopy
+	(*Fence)(nil),            // 14: miruvor.meta.v1.Fence
+	(*Formation)(nil),        // 15: miruvor.meta.v1.Formation
+	(*Seal)(nil),             // 16: miruvor.meta.v1.Seal
+	(*Recovery)(nil),         // 17: miruvor.meta.v1.Recovery
+	(*Shard)(nil),            // 18: miruvor.meta.v1.Shard
+	(*Loss)(nil),             // 19: miruvor.meta.v1.Loss
+	(*Split)(nil),            // 20: miruvor.meta.v1.Split
+	(*SplitChild)(nil),       // 21: miruvor.meta.v1.SplitChild
+	(*Durability)(nil),       // 22: miruvor.meta.v1.Durability
+	(*DurabilityPlan)(nil),   // 23: miruvor.meta.v1.DurabilityPlan
+	(*Reads)(nil),            // 24: miruvor.meta.v1.Reads
+	nil,                      // 25: miruvor.meta.v1.Store.LabelsEntry
+	nil,                      // 26: miruvor.meta.v1.Store.GivenLabelsEntry
+	nil,                      // 27: miruvor.meta.v1.DirectorySummary.WitnessedEntry
+	nil,                      // 28: miruvor.meta.v1.DirectorySummary.GenerationsEntry
 }
 var file_metapb_meta_proto_depIdxs = []int32{
 	0,  // 0: miruvor.meta.v1.Peer.role:type_name -> miruvor.meta.v1.PeerRole
 	1,  // 1: miruvor.meta.v1.Store.state:type_name -> miruvor.meta.v1.StoreState
-	24, // 2: miruvor.meta.v1.Store.labels:type_name -> miruvor.meta.v1.Store.LabelsEntry
-	25, // 3: miruvor.meta.v1.Store.given_labels:type_name -> miruvor.meta.v1.Store.GivenLabelsEntry
-	9,  // 4: miruvor.meta.v1.Formation.members:type_name -> miruvor.meta.v1.Peer
-	2,  // 5: miruvor.meta.v1.Seal.state:type_name -> miruvor.meta.v1.SealState
-	16, // 6: miruvor.meta.v1.Seal.recovery:type_name -> miruvor.meta.v1.Recovery
-	7,  // 7: miruvor.meta.v1.Shard.range:type_name -> miruvor.meta.v1.HashRange
-	14, // 8: miruvor.meta.v1.Shard.formation:type_name -> miruvor.meta.v1.Formation
-	15, // 9: miruvor.meta.v1.Shard.seal:type_name -> miruvor.meta.v1.Seal
-	19, // 10: miruvor.meta.v1.Shard.split:type_name -> miruvor.meta.v1.Split
-	18, // 11: miruvor.meta.v1.Shard.earlier_losses:type_name -> miruvor.meta.v1.Loss
-	3,  // 12: miruvor.meta.v1.Split.state:type_name -> miruvor.meta.v1.SplitState
-	20, // 13: miruvor.meta.v1.Split.children:type_name -> miruvor.meta.v1.SplitChild
-	13, // 14: miruvor.meta.v1.Split.fence:type_name -> miruvor.meta.v1.Fence
-	7,  // 15: miruvor.meta.v1.SplitChild.range:type_name -> miruvor.meta.v1.HashRange
-	9,  // 16: miruvor.meta.v1.SplitChild.members:type_name -> miruvor.meta.v1.Peer
-	4,  // 17: miruvor.meta.v1.Durability.raft_log:type_name -> miruvor.meta.v1.RaftLog
-	5,  // 18: miruvor.meta.v1.Durability.wal_sync:type_name -> miruvor.meta.v1.WalSync
-	21, // 19: miruvor.meta.v1.DurabilityPlan.target:type_name -> miruvor.meta.v1.Durability
-	21, // 20: miruvor.meta.v1.DurabilityPlan.assigned:type_name -> miruvor.meta.v1.Durability
-	21, // 21: miruvor.meta.v1.DurabilityPlan.certain:type_name -> miruvor.meta.v1.Durability
-	6,  // 22: miruvor.meta.v1.DurabilityPlan.change:type_name -> miruvor.meta.v1.DurabilityChange
-	23, // [23:23] is the sub-list for method output_type
-	23, // [23:23] is the sub-list for method input_type
-	23, // [23:23] is the sub-list for extension type_name
-	23, // [23:23] is the sub-list for extension extendee
-	0,  // [0:23] is the sub-list for field type_name
+	25, // 2: miruvor.meta.v1.Store.labels:type_name -> miruvor.meta.v1.Store.LabelsEntry
+	26, // 3: miruvor.meta.v1.Store.given_labels:type_name -> miruvor.meta.v1.Store.GivenLabelsEntry
+	11, // 4: miruvor.meta.v1.Store.ancestors:type_name -> miruvor.meta.v1.BootMark
+	11, // 5: miruvor.meta.v1.DirectorySummary.boots:type_name -> miruvor.meta.v1.BootMark
+	11, // 6: miruvor.meta.v1.DirectorySummary.passive_boot:type_name -> miruvor.meta.v1.BootMark
+	27, // 7: miruvor.meta.v1.DirectorySummary.witnessed:type_name -> miruvor.meta.v1.DirectorySummary.WitnessedEntry
+	28, // 8: miruvor.meta.v1.DirectorySummary.generations:type_name -> miruvor.meta.v1.DirectorySummary.GenerationsEntry
+	9,  // 9: miruvor.meta.v1.Formation.members:type_name -> miruvor.meta.v1.Peer
+	2,  // 10: miruvor.meta.v1.Seal.state:type_name -> miruvor.meta.v1.SealState
+	17, // 11: miruvor.meta.v1.Seal.recovery:type_name -> miruvor.meta.v1.Recovery
+	7,  // 12: miruvor.meta.v1.Shard.range:type_name -> miruvor.meta.v1.HashRange
+	15, // 13: miruvor.meta.v1.Shard.formation:type_name -> miruvor.meta.v1.Formation
+	16, // 14: miruvor.meta.v1.Shard.seal:type_name -> miruvor.meta.v1.Seal
+	20, // 15: miruvor.meta.v1.Shard.split:type_name -> miruvor.meta.v1.Split
+	19, // 16: miruvor.meta.v1.Shard.earlier_losses:type_name -> miruvor.meta.v1.Loss
+	3,  // 17: miruvor.meta.v1.Split.state:type_name -> miruvor.meta.v1.SplitState
+	21, // 18: miruvor.meta.v1.Split.children:type_name -> miruvor.meta.v1.SplitChild
+	14, // 19: miruvor.meta.v1.Split.fence:type_name -> miruvor.meta.v1.Fence
+	7,  // 20: miruvor.meta.v1.SplitChild.range:type_name -> miruvor.meta.v1.HashRange
+	9,  // 21: miruvor.meta.v1.SplitChild.members:type_name -> miruvor.meta.v1.Peer
+	4,  // 22: miruvor.meta.v1.Durability.raft_log:type_name -> miruvor.meta.v1.RaftLog
+	5,  // 23: miruvor.meta.v1.Durability.wal_sync:type_name -> miruvor.meta.v1.WalSync
+	22, // 24: miruvor.meta.v1.DurabilityPlan.target:type_name -> miruvor.meta.v1.Durability
+	22, // 25: miruvor.meta.v1.DurabilityPlan.assigned:type_name -> miruvor.meta.v1.Durability
+	22, // 26: miruvor.meta.v1.DurabilityPlan.certain:type_name -> miruvor.meta.v1.Durability
+	6,  // 27: miruvor.meta.v1.DurabilityPlan.change:type_name -> miruvor.meta.v1.DurabilityChange
+	11, // 28: miruvor.meta.v1.DirectorySummary.WitnessedEntry.value:type_name -> miruvor.meta.v1.BootMark
+	29, // [29:29] is the sub-list for method output_type
+	29, // [29:29] is the sub-list for method input_type
+	29, // [29:29] is the sub-list for extension type_name
+	29, // [29:29] is the sub-list for extension extendee
+	0,  // [0:29] is the sub-list for field type_name
 }
 
 func init() { file_metapb_meta_proto_init() }
@@ -1978,7 +2115,7 @@ func file_metapb_meta_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metapb_meta_proto_rawDesc), len(file_metapb_meta_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   19,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -33,6 +33,8 @@ const (
 	StoreAction_STORE_ACTION_REMOVE StoreAction = 3
 	StoreAction_STORE_ACTION_LABEL  StoreAction = 4
 	StoreAction_STORE_ACTION_WEIGH  StoreAction = 5
+	// Approves the replacement of a store that has asked for it soon after another one.
+	StoreAction_STORE_ACTION_REPLACE StoreAction = 6
 )
 
 // Enum value maps for StoreAction.
@@ -44,6 +46,7 @@ var (
 		3: "STORE_ACTION_REMOVE",
 		4: "STORE_ACTION_LABEL",
 		5: "STORE_ACTION_WEIGH",
+		6: "STORE_ACTION_REPLACE",
 	}
 	StoreAction_value = map[string]int32{
 		"STORE_ACTION_UNSPECIFIED": 0,
@@ -52,6 +55,7 @@ var (
 		"STORE_ACTION_REMOVE":      3,
 		"STORE_ACTION_LABEL":       4,
 		"STORE_ACTION_WEIGH":       5,
+		"STORE_ACTION_REPLACE":     6,
 	}
 )
 
@@ -3415,14 +3419,15 @@ const file_pdpb_admin_proto_rawDesc = "" +
 	"\awaiting\x18\t \x01(\rR\awaiting\x120\n" +
 	"\x14conflicts_per_second\x18\n" +
 	" \x01(\x01R\x12conflictsPerSecond\x121\n" +
-	"\x15lock_waits_per_second\x18\v \x01(\x01R\x12lockWaitsPerSecond*\xa6\x01\n" +
+	"\x15lock_waits_per_second\x18\v \x01(\x01R\x12lockWaitsPerSecond*\xc0\x01\n" +
 	"\vStoreAction\x12\x1c\n" +
 	"\x18STORE_ACTION_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12STORE_ACTION_DRAIN\x10\x01\x12\x18\n" +
 	"\x14STORE_ACTION_UNDRAIN\x10\x02\x12\x17\n" +
 	"\x13STORE_ACTION_REMOVE\x10\x03\x12\x16\n" +
 	"\x12STORE_ACTION_LABEL\x10\x04\x12\x16\n" +
-	"\x12STORE_ACTION_WEIGH\x10\x05*\xa3\x01\n" +
+	"\x12STORE_ACTION_WEIGH\x10\x05\x12\x18\n" +
+	"\x14STORE_ACTION_REPLACE\x10\x06*\xa3\x01\n" +
 	"\vShardAction\x12\x1c\n" +
 	"\x18SHARD_ACTION_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11SHARD_ACTION_MOVE\x10\x01\x12 \n" +

@@ -783,7 +783,13 @@ func (x *ReplaceStoreResponse) GetObstacle() string {
 type CheckRebuiltRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The replaced store.
-	Store         uint64 `protobuf:"varint,1,opt,name=store,proto3" json:"store,omitempty"`
+	Store uint64 `protobuf:"varint,1,opt,name=store,proto3" json:"store,omitempty"`
+	// Of its files; unset if they have none that is readable.
+	Summary *metapb.DirectorySummary `protobuf:"bytes,2,opt,name=summary,proto3" json:"summary,omitempty"`
+	// The calling store, on whose disk the files lie.
+	Holder uint64 `protobuf:"varint,3,opt,name=holder,proto3" json:"holder,omitempty"`
+	// The free space below which that store takes no more data.
+	ReserveBytes  uint64 `protobuf:"varint,4,opt,name=reserve_bytes,json=reserveBytes,proto3" json:"reserve_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -825,9 +831,35 @@ func (x *CheckRebuiltRequest) GetStore() uint64 {
 	return 0
 }
 
+func (x *CheckRebuiltRequest) GetSummary() *metapb.DirectorySummary {
+	if x != nil {
+		return x.Summary
+	}
+	return nil
+}
+
+func (x *CheckRebuiltRequest) GetHolder() uint64 {
+	if x != nil {
+		return x.Holder
+	}
+	return 0
+}
+
+func (x *CheckRebuiltRequest) GetReserveBytes() uint64 {
+	if x != nil {
+		return x.ReserveBytes
+	}
+	return 0
+}
+
 type CheckRebuiltResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Rebuilt       bool                   `protobuf:"varint,1,opt,name=rebuilt,proto3" json:"rebuilt,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Never set: releases up to 0.5 would delete the files on it, whatever they hold.
+	Rebuilt bool `protobuf:"varint,1,opt,name=rebuilt,proto3" json:"rebuilt,omitempty"`
+	// Why the files are to be deleted now, or why they wait for an administrator. With neither, they
+	// wait for the rebuild.
+	DeleteReason  string `protobuf:"bytes,2,opt,name=delete_reason,json=deleteReason,proto3" json:"delete_reason,omitempty"`
+	KeepReason    string `protobuf:"bytes,3,opt,name=keep_reason,json=keepReason,proto3" json:"keep_reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -867,6 +899,20 @@ func (x *CheckRebuiltResponse) GetRebuilt() bool {
 		return x.Rebuilt
 	}
 	return false
+}
+
+func (x *CheckRebuiltResponse) GetDeleteReason() string {
+	if x != nil {
+		return x.DeleteReason
+	}
+	return ""
+}
+
+func (x *CheckRebuiltResponse) GetKeepReason() string {
+	if x != nil {
+		return x.KeepReason
+	}
+	return ""
 }
 
 // StoreReadiness says whether a store does its part in its shards, so that another store may stop.
@@ -5662,11 +5708,17 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\x05nonce\x18\x04 \x01(\x04R\x05nonce\x12\x14\n" +
 	"\x05cause\x18\x05 \x01(\tR\x05cause\"2\n" +
 	"\x14ReplaceStoreResponse\x12\x1a\n" +
-	"\bobstacle\x18\x01 \x01(\tR\bobstacle\"+\n" +
+	"\bobstacle\x18\x01 \x01(\tR\bobstacle\"\xa5\x01\n" +
 	"\x13CheckRebuiltRequest\x12\x14\n" +
-	"\x05store\x18\x01 \x01(\x04R\x05store\"0\n" +
+	"\x05store\x18\x01 \x01(\x04R\x05store\x12;\n" +
+	"\asummary\x18\x02 \x01(\v2!.miruvor.meta.v1.DirectorySummaryR\asummary\x12\x16\n" +
+	"\x06holder\x18\x03 \x01(\x04R\x06holder\x12#\n" +
+	"\rreserve_bytes\x18\x04 \x01(\x04R\freserveBytes\"v\n" +
 	"\x14CheckRebuiltResponse\x12\x18\n" +
-	"\arebuilt\x18\x01 \x01(\bR\arebuilt\"\\\n" +
+	"\arebuilt\x18\x01 \x01(\bR\arebuilt\x12#\n" +
+	"\rdelete_reason\x18\x02 \x01(\tR\fdeleteReason\x12\x1f\n" +
+	"\vkeep_reason\x18\x03 \x01(\tR\n" +
+	"keepReason\"\\\n" +
 	"\x0eStoreReadiness\x12\x14\n" +
 	"\x05known\x18\x01 \x01(\bR\x05known\x12\x1a\n" +
 	"\bobstacle\x18\x02 \x01(\tR\bobstacle\x12\x18\n" +
@@ -6130,97 +6182,98 @@ func file_pdpb_pd_proto_rawDescGZIP() []byte {
 var file_pdpb_pd_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
 var file_pdpb_pd_proto_msgTypes = make([]protoimpl.MessageInfo, 70)
 var file_pdpb_pd_proto_goTypes = []any{
-	(ReplicaState)(0),             // 0: miruvor.pd.v1.ReplicaState
-	(SplitStage)(0),               // 1: miruvor.pd.v1.SplitStage
-	(PeerChangeKind)(0),           // 2: miruvor.pd.v1.PeerChangeKind
-	(*DiscoverRequest)(nil),       // 3: miruvor.pd.v1.DiscoverRequest
-	(*ForeignDriver)(nil),         // 4: miruvor.pd.v1.ForeignDriver
-	(*DiscoverResponse)(nil),      // 5: miruvor.pd.v1.DiscoverResponse
-	(*LeaderHint)(nil),            // 6: miruvor.pd.v1.LeaderHint
-	(*ClusterSettings)(nil),       // 7: miruvor.pd.v1.ClusterSettings
-	(*RegisterRequest)(nil),       // 8: miruvor.pd.v1.RegisterRequest
-	(*ReplaceStoreRequest)(nil),   // 9: miruvor.pd.v1.ReplaceStoreRequest
-	(*ReplaceStoreResponse)(nil),  // 10: miruvor.pd.v1.ReplaceStoreResponse
-	(*CheckRebuiltRequest)(nil),   // 11: miruvor.pd.v1.CheckRebuiltRequest
-	(*CheckRebuiltResponse)(nil),  // 12: miruvor.pd.v1.CheckRebuiltResponse
-	(*StoreReadiness)(nil),        // 13: miruvor.pd.v1.StoreReadiness
-	(*RegisterResponse)(nil),      // 14: miruvor.pd.v1.RegisterResponse
-	(*ReplicaReport)(nil),         // 15: miruvor.pd.v1.ReplicaReport
-	(*TxnReport)(nil),             // 16: miruvor.pd.v1.TxnReport
-	(*SplitReport)(nil),           // 17: miruvor.pd.v1.SplitReport
-	(*CopySummary)(nil),           // 18: miruvor.pd.v1.CopySummary
-	(*EndProof)(nil),              // 19: miruvor.pd.v1.EndProof
-	(*FollowerProgress)(nil),      // 20: miruvor.pd.v1.FollowerProgress
-	(*SealReport)(nil),            // 21: miruvor.pd.v1.SealReport
-	(*SnapshotProgress)(nil),      // 22: miruvor.pd.v1.SnapshotProgress
-	(*StoreStats)(nil),            // 23: miruvor.pd.v1.StoreStats
-	(*DurabilityReport)(nil),      // 24: miruvor.pd.v1.DurabilityReport
-	(*BrokenLink)(nil),            // 25: miruvor.pd.v1.BrokenLink
-	(*StoreProblem)(nil),          // 26: miruvor.pd.v1.StoreProblem
-	(*StoreReport)(nil),           // 27: miruvor.pd.v1.StoreReport
-	(*Orders)(nil),                // 28: miruvor.pd.v1.Orders
-	(*Order)(nil),                 // 29: miruvor.pd.v1.Order
-	(*Suspend)(nil),               // 30: miruvor.pd.v1.Suspend
-	(*Reserve)(nil),               // 31: miruvor.pd.v1.Reserve
-	(*Form)(nil),                  // 32: miruvor.pd.v1.Form
-	(*Create)(nil),                // 33: miruvor.pd.v1.Create
-	(*Change)(nil),                // 34: miruvor.pd.v1.Change
-	(*PeerChange)(nil),            // 35: miruvor.pd.v1.PeerChange
-	(*RaiseFence)(nil),            // 36: miruvor.pd.v1.RaiseFence
-	(*Transfer)(nil),              // 37: miruvor.pd.v1.Transfer
-	(*Admit)(nil),                 // 38: miruvor.pd.v1.Admit
-	(*Discard)(nil),               // 39: miruvor.pd.v1.Discard
-	(*Seal)(nil),                  // 40: miruvor.pd.v1.Seal
-	(*Unseal)(nil),                // 41: miruvor.pd.v1.Unseal
-	(*PrepareSplit)(nil),          // 42: miruvor.pd.v1.PrepareSplit
-	(*Mark)(nil),                  // 43: miruvor.pd.v1.Mark
-	(*EndShard)(nil),              // 44: miruvor.pd.v1.EndShard
-	(*CopyParent)(nil),            // 45: miruvor.pd.v1.CopyParent
-	(*RouteVersion)(nil),          // 46: miruvor.pd.v1.RouteVersion
-	(*Route)(nil),                 // 47: miruvor.pd.v1.Route
-	(*WatchRoutesRequest)(nil),    // 48: miruvor.pd.v1.WatchRoutesRequest
-	(*RouteUpdate)(nil),           // 49: miruvor.pd.v1.RouteUpdate
-	(*RouterReport)(nil),          // 50: miruvor.pd.v1.RouterReport
-	(*RouterState)(nil),           // 51: miruvor.pd.v1.RouterState
-	(*ObservedMode)(nil),          // 52: miruvor.pd.v1.ObservedMode
-	(*RouterAck)(nil),             // 53: miruvor.pd.v1.RouterAck
-	(*ClusterStatusRequest)(nil),  // 54: miruvor.pd.v1.ClusterStatusRequest
-	(*ClusterStatusResponse)(nil), // 55: miruvor.pd.v1.ClusterStatusResponse
-	(*Finding)(nil),               // 56: miruvor.pd.v1.Finding
-	(*ListStoresRequest)(nil),     // 57: miruvor.pd.v1.ListStoresRequest
-	(*ListStoresResponse)(nil),    // 58: miruvor.pd.v1.ListStoresResponse
-	(*StoreStatus)(nil),           // 59: miruvor.pd.v1.StoreStatus
-	(*ListShardsRequest)(nil),     // 60: miruvor.pd.v1.ListShardsRequest
-	(*ListShardsResponse)(nil),    // 61: miruvor.pd.v1.ListShardsResponse
-	(*ShardStatus)(nil),           // 62: miruvor.pd.v1.ShardStatus
-	(*SplitProgress)(nil),         // 63: miruvor.pd.v1.SplitProgress
-	(*ReplicaStatus)(nil),         // 64: miruvor.pd.v1.ReplicaStatus
-	(*RecoverShardRequest)(nil),   // 65: miruvor.pd.v1.RecoverShardRequest
-	(*RecoverShardResponse)(nil),  // 66: miruvor.pd.v1.RecoverShardResponse
-	(*LevelStatus)(nil),           // 67: miruvor.pd.v1.LevelStatus
-	(*RecordsCopy)(nil),           // 68: miruvor.pd.v1.RecordsCopy
-	(*OfferRecordsRequest)(nil),   // 69: miruvor.pd.v1.OfferRecordsRequest
-	(*OfferRecordsResponse)(nil),  // 70: miruvor.pd.v1.OfferRecordsResponse
-	nil,                           // 71: miruvor.pd.v1.RegisterRequest.LabelsEntry
-	nil,                           // 72: miruvor.pd.v1.RecordsCopy.RecordsEntry
-	(*ProcessReport)(nil),         // 73: miruvor.pd.v1.ProcessReport
-	(*metapb.Durability)(nil),     // 74: miruvor.meta.v1.Durability
-	(*metapb.Reads)(nil),          // 75: miruvor.meta.v1.Reads
-	(*metapb.BootMark)(nil),       // 76: miruvor.meta.v1.BootMark
-	(*metapb.Store)(nil),          // 77: miruvor.meta.v1.Store
-	(*metapb.DurabilityPlan)(nil), // 78: miruvor.meta.v1.DurabilityPlan
-	(*metapb.Epoch)(nil),          // 79: miruvor.meta.v1.Epoch
-	(*metapb.Peer)(nil),           // 80: miruvor.meta.v1.Peer
-	(*metapb.Fence)(nil),          // 81: miruvor.meta.v1.Fence
-	(*VerifyReport)(nil),          // 82: miruvor.pd.v1.VerifyReport
-	(*metapb.Shard)(nil),          // 83: miruvor.meta.v1.Shard
-	(*Verify)(nil),                // 84: miruvor.pd.v1.Verify
-	(*metapb.HashRange)(nil),      // 85: miruvor.meta.v1.HashRange
-	(*AccessPolicy)(nil),          // 86: miruvor.pd.v1.AccessPolicy
-	(*NamespaceUsage)(nil),        // 87: miruvor.pd.v1.NamespaceUsage
-	(*BackupStatus)(nil),          // 88: miruvor.pd.v1.BackupStatus
-	(*ProcessStatus)(nil),         // 89: miruvor.pd.v1.ProcessStatus
-	(Authentication)(0),           // 90: miruvor.pd.v1.Authentication
+	(ReplicaState)(0),               // 0: miruvor.pd.v1.ReplicaState
+	(SplitStage)(0),                 // 1: miruvor.pd.v1.SplitStage
+	(PeerChangeKind)(0),             // 2: miruvor.pd.v1.PeerChangeKind
+	(*DiscoverRequest)(nil),         // 3: miruvor.pd.v1.DiscoverRequest
+	(*ForeignDriver)(nil),           // 4: miruvor.pd.v1.ForeignDriver
+	(*DiscoverResponse)(nil),        // 5: miruvor.pd.v1.DiscoverResponse
+	(*LeaderHint)(nil),              // 6: miruvor.pd.v1.LeaderHint
+	(*ClusterSettings)(nil),         // 7: miruvor.pd.v1.ClusterSettings
+	(*RegisterRequest)(nil),         // 8: miruvor.pd.v1.RegisterRequest
+	(*ReplaceStoreRequest)(nil),     // 9: miruvor.pd.v1.ReplaceStoreRequest
+	(*ReplaceStoreResponse)(nil),    // 10: miruvor.pd.v1.ReplaceStoreResponse
+	(*CheckRebuiltRequest)(nil),     // 11: miruvor.pd.v1.CheckRebuiltRequest
+	(*CheckRebuiltResponse)(nil),    // 12: miruvor.pd.v1.CheckRebuiltResponse
+	(*StoreReadiness)(nil),          // 13: miruvor.pd.v1.StoreReadiness
+	(*RegisterResponse)(nil),        // 14: miruvor.pd.v1.RegisterResponse
+	(*ReplicaReport)(nil),           // 15: miruvor.pd.v1.ReplicaReport
+	(*TxnReport)(nil),               // 16: miruvor.pd.v1.TxnReport
+	(*SplitReport)(nil),             // 17: miruvor.pd.v1.SplitReport
+	(*CopySummary)(nil),             // 18: miruvor.pd.v1.CopySummary
+	(*EndProof)(nil),                // 19: miruvor.pd.v1.EndProof
+	(*FollowerProgress)(nil),        // 20: miruvor.pd.v1.FollowerProgress
+	(*SealReport)(nil),              // 21: miruvor.pd.v1.SealReport
+	(*SnapshotProgress)(nil),        // 22: miruvor.pd.v1.SnapshotProgress
+	(*StoreStats)(nil),              // 23: miruvor.pd.v1.StoreStats
+	(*DurabilityReport)(nil),        // 24: miruvor.pd.v1.DurabilityReport
+	(*BrokenLink)(nil),              // 25: miruvor.pd.v1.BrokenLink
+	(*StoreProblem)(nil),            // 26: miruvor.pd.v1.StoreProblem
+	(*StoreReport)(nil),             // 27: miruvor.pd.v1.StoreReport
+	(*Orders)(nil),                  // 28: miruvor.pd.v1.Orders
+	(*Order)(nil),                   // 29: miruvor.pd.v1.Order
+	(*Suspend)(nil),                 // 30: miruvor.pd.v1.Suspend
+	(*Reserve)(nil),                 // 31: miruvor.pd.v1.Reserve
+	(*Form)(nil),                    // 32: miruvor.pd.v1.Form
+	(*Create)(nil),                  // 33: miruvor.pd.v1.Create
+	(*Change)(nil),                  // 34: miruvor.pd.v1.Change
+	(*PeerChange)(nil),              // 35: miruvor.pd.v1.PeerChange
+	(*RaiseFence)(nil),              // 36: miruvor.pd.v1.RaiseFence
+	(*Transfer)(nil),                // 37: miruvor.pd.v1.Transfer
+	(*Admit)(nil),                   // 38: miruvor.pd.v1.Admit
+	(*Discard)(nil),                 // 39: miruvor.pd.v1.Discard
+	(*Seal)(nil),                    // 40: miruvor.pd.v1.Seal
+	(*Unseal)(nil),                  // 41: miruvor.pd.v1.Unseal
+	(*PrepareSplit)(nil),            // 42: miruvor.pd.v1.PrepareSplit
+	(*Mark)(nil),                    // 43: miruvor.pd.v1.Mark
+	(*EndShard)(nil),                // 44: miruvor.pd.v1.EndShard
+	(*CopyParent)(nil),              // 45: miruvor.pd.v1.CopyParent
+	(*RouteVersion)(nil),            // 46: miruvor.pd.v1.RouteVersion
+	(*Route)(nil),                   // 47: miruvor.pd.v1.Route
+	(*WatchRoutesRequest)(nil),      // 48: miruvor.pd.v1.WatchRoutesRequest
+	(*RouteUpdate)(nil),             // 49: miruvor.pd.v1.RouteUpdate
+	(*RouterReport)(nil),            // 50: miruvor.pd.v1.RouterReport
+	(*RouterState)(nil),             // 51: miruvor.pd.v1.RouterState
+	(*ObservedMode)(nil),            // 52: miruvor.pd.v1.ObservedMode
+	(*RouterAck)(nil),               // 53: miruvor.pd.v1.RouterAck
+	(*ClusterStatusRequest)(nil),    // 54: miruvor.pd.v1.ClusterStatusRequest
+	(*ClusterStatusResponse)(nil),   // 55: miruvor.pd.v1.ClusterStatusResponse
+	(*Finding)(nil),                 // 56: miruvor.pd.v1.Finding
+	(*ListStoresRequest)(nil),       // 57: miruvor.pd.v1.ListStoresRequest
+	(*ListStoresResponse)(nil),      // 58: miruvor.pd.v1.ListStoresResponse
+	(*StoreStatus)(nil),             // 59: miruvor.pd.v1.StoreStatus
+	(*ListShardsRequest)(nil),       // 60: miruvor.pd.v1.ListShardsRequest
+	(*ListShardsResponse)(nil),      // 61: miruvor.pd.v1.ListShardsResponse
+	(*ShardStatus)(nil),             // 62: miruvor.pd.v1.ShardStatus
+	(*SplitProgress)(nil),           // 63: miruvor.pd.v1.SplitProgress
+	(*ReplicaStatus)(nil),           // 64: miruvor.pd.v1.ReplicaStatus
+	(*RecoverShardRequest)(nil),     // 65: miruvor.pd.v1.RecoverShardRequest
+	(*RecoverShardResponse)(nil),    // 66: miruvor.pd.v1.RecoverShardResponse
+	(*LevelStatus)(nil),             // 67: miruvor.pd.v1.LevelStatus
+	(*RecordsCopy)(nil),             // 68: miruvor.pd.v1.RecordsCopy
+	(*OfferRecordsRequest)(nil),     // 69: miruvor.pd.v1.OfferRecordsRequest
+	(*OfferRecordsResponse)(nil),    // 70: miruvor.pd.v1.OfferRecordsResponse
+	nil,                             // 71: miruvor.pd.v1.RegisterRequest.LabelsEntry
+	nil,                             // 72: miruvor.pd.v1.RecordsCopy.RecordsEntry
+	(*ProcessReport)(nil),           // 73: miruvor.pd.v1.ProcessReport
+	(*metapb.Durability)(nil),       // 74: miruvor.meta.v1.Durability
+	(*metapb.Reads)(nil),            // 75: miruvor.meta.v1.Reads
+	(*metapb.BootMark)(nil),         // 76: miruvor.meta.v1.BootMark
+	(*metapb.DirectorySummary)(nil), // 77: miruvor.meta.v1.DirectorySummary
+	(*metapb.Store)(nil),            // 78: miruvor.meta.v1.Store
+	(*metapb.DurabilityPlan)(nil),   // 79: miruvor.meta.v1.DurabilityPlan
+	(*metapb.Epoch)(nil),            // 80: miruvor.meta.v1.Epoch
+	(*metapb.Peer)(nil),             // 81: miruvor.meta.v1.Peer
+	(*metapb.Fence)(nil),            // 82: miruvor.meta.v1.Fence
+	(*VerifyReport)(nil),            // 83: miruvor.pd.v1.VerifyReport
+	(*metapb.Shard)(nil),            // 84: miruvor.meta.v1.Shard
+	(*Verify)(nil),                  // 85: miruvor.pd.v1.Verify
+	(*metapb.HashRange)(nil),        // 86: miruvor.meta.v1.HashRange
+	(*AccessPolicy)(nil),            // 87: miruvor.pd.v1.AccessPolicy
+	(*NamespaceUsage)(nil),          // 88: miruvor.pd.v1.NamespaceUsage
+	(*BackupStatus)(nil),            // 89: miruvor.pd.v1.BackupStatus
+	(*ProcessStatus)(nil),           // 90: miruvor.pd.v1.ProcessStatus
+	(Authentication)(0),             // 91: miruvor.pd.v1.Authentication
 }
 var file_pdpb_pd_proto_depIdxs = []int32{
 	4,   // 0: miruvor.pd.v1.DiscoverRequest.foreign_drivers:type_name -> miruvor.pd.v1.ForeignDriver
@@ -6232,125 +6285,126 @@ var file_pdpb_pd_proto_depIdxs = []int32{
 	71,  // 6: miruvor.pd.v1.RegisterRequest.labels:type_name -> miruvor.pd.v1.RegisterRequest.LabelsEntry
 	76,  // 7: miruvor.pd.v1.RegisterRequest.ancestors:type_name -> miruvor.meta.v1.BootMark
 	68,  // 8: miruvor.pd.v1.RegisterRequest.copy:type_name -> miruvor.pd.v1.RecordsCopy
-	7,   // 9: miruvor.pd.v1.RegisterResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
-	77,  // 10: miruvor.pd.v1.RegisterResponse.stores:type_name -> miruvor.meta.v1.Store
-	78,  // 11: miruvor.pd.v1.RegisterResponse.durability:type_name -> miruvor.meta.v1.DurabilityPlan
-	0,   // 12: miruvor.pd.v1.ReplicaReport.state:type_name -> miruvor.pd.v1.ReplicaState
-	79,  // 13: miruvor.pd.v1.ReplicaReport.epoch:type_name -> miruvor.meta.v1.Epoch
-	80,  // 14: miruvor.pd.v1.ReplicaReport.peers:type_name -> miruvor.meta.v1.Peer
-	22,  // 15: miruvor.pd.v1.ReplicaReport.sending:type_name -> miruvor.pd.v1.SnapshotProgress
-	22,  // 16: miruvor.pd.v1.ReplicaReport.receiving:type_name -> miruvor.pd.v1.SnapshotProgress
-	81,  // 17: miruvor.pd.v1.ReplicaReport.fence:type_name -> miruvor.meta.v1.Fence
-	20,  // 18: miruvor.pd.v1.ReplicaReport.followers:type_name -> miruvor.pd.v1.FollowerProgress
-	21,  // 19: miruvor.pd.v1.ReplicaReport.sealed:type_name -> miruvor.pd.v1.SealReport
-	17,  // 20: miruvor.pd.v1.ReplicaReport.split:type_name -> miruvor.pd.v1.SplitReport
-	19,  // 21: miruvor.pd.v1.ReplicaReport.end:type_name -> miruvor.pd.v1.EndProof
-	16,  // 22: miruvor.pd.v1.ReplicaReport.txns:type_name -> miruvor.pd.v1.TxnReport
-	1,   // 23: miruvor.pd.v1.SplitReport.stage:type_name -> miruvor.pd.v1.SplitStage
-	18,  // 24: miruvor.pd.v1.SplitReport.copies:type_name -> miruvor.pd.v1.CopySummary
-	26,  // 25: miruvor.pd.v1.StoreStats.problems:type_name -> miruvor.pd.v1.StoreProblem
-	25,  // 26: miruvor.pd.v1.StoreStats.broken_links:type_name -> miruvor.pd.v1.BrokenLink
-	24,  // 27: miruvor.pd.v1.StoreStats.durability:type_name -> miruvor.pd.v1.DurabilityReport
-	74,  // 28: miruvor.pd.v1.DurabilityReport.running:type_name -> miruvor.meta.v1.Durability
-	8,   // 29: miruvor.pd.v1.StoreReport.identity:type_name -> miruvor.pd.v1.RegisterRequest
-	15,  // 30: miruvor.pd.v1.StoreReport.replicas:type_name -> miruvor.pd.v1.ReplicaReport
-	23,  // 31: miruvor.pd.v1.StoreReport.stats:type_name -> miruvor.pd.v1.StoreStats
-	68,  // 32: miruvor.pd.v1.StoreReport.copy:type_name -> miruvor.pd.v1.RecordsCopy
-	82,  // 33: miruvor.pd.v1.StoreReport.verify:type_name -> miruvor.pd.v1.VerifyReport
-	29,  // 34: miruvor.pd.v1.Orders.orders:type_name -> miruvor.pd.v1.Order
-	77,  // 35: miruvor.pd.v1.Orders.stores:type_name -> miruvor.meta.v1.Store
-	13,  // 36: miruvor.pd.v1.Orders.readiness:type_name -> miruvor.pd.v1.StoreReadiness
-	78,  // 37: miruvor.pd.v1.Orders.durability:type_name -> miruvor.meta.v1.DurabilityPlan
-	68,  // 38: miruvor.pd.v1.Orders.copy:type_name -> miruvor.pd.v1.RecordsCopy
-	83,  // 39: miruvor.pd.v1.Order.shard:type_name -> miruvor.meta.v1.Shard
-	31,  // 40: miruvor.pd.v1.Order.reserve:type_name -> miruvor.pd.v1.Reserve
-	32,  // 41: miruvor.pd.v1.Order.form:type_name -> miruvor.pd.v1.Form
-	33,  // 42: miruvor.pd.v1.Order.create:type_name -> miruvor.pd.v1.Create
-	34,  // 43: miruvor.pd.v1.Order.change:type_name -> miruvor.pd.v1.Change
-	36,  // 44: miruvor.pd.v1.Order.raise_fence:type_name -> miruvor.pd.v1.RaiseFence
-	37,  // 45: miruvor.pd.v1.Order.transfer:type_name -> miruvor.pd.v1.Transfer
-	39,  // 46: miruvor.pd.v1.Order.discard:type_name -> miruvor.pd.v1.Discard
-	38,  // 47: miruvor.pd.v1.Order.admit:type_name -> miruvor.pd.v1.Admit
-	84,  // 48: miruvor.pd.v1.Order.verify:type_name -> miruvor.pd.v1.Verify
-	40,  // 49: miruvor.pd.v1.Order.seal:type_name -> miruvor.pd.v1.Seal
-	41,  // 50: miruvor.pd.v1.Order.unseal:type_name -> miruvor.pd.v1.Unseal
-	42,  // 51: miruvor.pd.v1.Order.prepare_split:type_name -> miruvor.pd.v1.PrepareSplit
-	43,  // 52: miruvor.pd.v1.Order.mark:type_name -> miruvor.pd.v1.Mark
-	44,  // 53: miruvor.pd.v1.Order.end_shard:type_name -> miruvor.pd.v1.EndShard
-	45,  // 54: miruvor.pd.v1.Order.copy_parent:type_name -> miruvor.pd.v1.CopyParent
-	30,  // 55: miruvor.pd.v1.Order.suspend:type_name -> miruvor.pd.v1.Suspend
-	81,  // 56: miruvor.pd.v1.Change.fence:type_name -> miruvor.meta.v1.Fence
-	35,  // 57: miruvor.pd.v1.Change.changes:type_name -> miruvor.pd.v1.PeerChange
-	2,   // 58: miruvor.pd.v1.PeerChange.kind:type_name -> miruvor.pd.v1.PeerChangeKind
-	81,  // 59: miruvor.pd.v1.RaiseFence.fence:type_name -> miruvor.meta.v1.Fence
-	85,  // 60: miruvor.pd.v1.Route.range:type_name -> miruvor.meta.v1.HashRange
-	79,  // 61: miruvor.pd.v1.Route.epoch:type_name -> miruvor.meta.v1.Epoch
-	80,  // 62: miruvor.pd.v1.Route.peers:type_name -> miruvor.meta.v1.Peer
-	46,  // 63: miruvor.pd.v1.WatchRoutesRequest.from:type_name -> miruvor.pd.v1.RouteVersion
-	46,  // 64: miruvor.pd.v1.RouteUpdate.version:type_name -> miruvor.pd.v1.RouteVersion
-	47,  // 65: miruvor.pd.v1.RouteUpdate.routes:type_name -> miruvor.pd.v1.Route
-	77,  // 66: miruvor.pd.v1.RouteUpdate.stores:type_name -> miruvor.meta.v1.Store
-	50,  // 67: miruvor.pd.v1.RouteUpdate.routers:type_name -> miruvor.pd.v1.RouterReport
-	86,  // 68: miruvor.pd.v1.RouteUpdate.access:type_name -> miruvor.pd.v1.AccessPolicy
-	51,  // 69: miruvor.pd.v1.RouterReport.state:type_name -> miruvor.pd.v1.RouterState
-	25,  // 70: miruvor.pd.v1.RouterState.broken_links:type_name -> miruvor.pd.v1.BrokenLink
-	87,  // 71: miruvor.pd.v1.RouterState.namespaces:type_name -> miruvor.pd.v1.NamespaceUsage
-	52,  // 72: miruvor.pd.v1.RouterState.mode:type_name -> miruvor.pd.v1.ObservedMode
-	7,   // 73: miruvor.pd.v1.ClusterStatusResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
-	78,  // 74: miruvor.pd.v1.ClusterStatusResponse.durability:type_name -> miruvor.meta.v1.DurabilityPlan
-	50,  // 75: miruvor.pd.v1.ClusterStatusResponse.routers:type_name -> miruvor.pd.v1.RouterReport
-	56,  // 76: miruvor.pd.v1.ClusterStatusResponse.details:type_name -> miruvor.pd.v1.Finding
-	67,  // 77: miruvor.pd.v1.ClusterStatusResponse.level:type_name -> miruvor.pd.v1.LevelStatus
-	56,  // 78: miruvor.pd.v1.ClusterStatusResponse.warnings:type_name -> miruvor.pd.v1.Finding
-	56,  // 79: miruvor.pd.v1.ClusterStatusResponse.notices:type_name -> miruvor.pd.v1.Finding
-	88,  // 80: miruvor.pd.v1.ClusterStatusResponse.backups:type_name -> miruvor.pd.v1.BackupStatus
-	89,  // 81: miruvor.pd.v1.ClusterStatusResponse.processes:type_name -> miruvor.pd.v1.ProcessStatus
-	90,  // 82: miruvor.pd.v1.ClusterStatusResponse.authentication:type_name -> miruvor.pd.v1.Authentication
-	59,  // 83: miruvor.pd.v1.ListStoresResponse.stores:type_name -> miruvor.pd.v1.StoreStatus
-	77,  // 84: miruvor.pd.v1.StoreStatus.store:type_name -> miruvor.meta.v1.Store
-	23,  // 85: miruvor.pd.v1.StoreStatus.stats:type_name -> miruvor.pd.v1.StoreStats
-	62,  // 86: miruvor.pd.v1.ListShardsResponse.shards:type_name -> miruvor.pd.v1.ShardStatus
-	83,  // 87: miruvor.pd.v1.ShardStatus.shard:type_name -> miruvor.meta.v1.Shard
-	47,  // 88: miruvor.pd.v1.ShardStatus.route:type_name -> miruvor.pd.v1.Route
-	64,  // 89: miruvor.pd.v1.ShardStatus.replicas:type_name -> miruvor.pd.v1.ReplicaStatus
-	63,  // 90: miruvor.pd.v1.ShardStatus.split:type_name -> miruvor.pd.v1.SplitProgress
-	15,  // 91: miruvor.pd.v1.ReplicaStatus.report:type_name -> miruvor.pd.v1.ReplicaReport
-	56,  // 92: miruvor.pd.v1.LevelStatus.blockers:type_name -> miruvor.pd.v1.Finding
-	72,  // 93: miruvor.pd.v1.RecordsCopy.records:type_name -> miruvor.pd.v1.RecordsCopy.RecordsEntry
-	8,   // 94: miruvor.pd.v1.OfferRecordsRequest.identity:type_name -> miruvor.pd.v1.RegisterRequest
-	68,  // 95: miruvor.pd.v1.OfferRecordsRequest.copy:type_name -> miruvor.pd.v1.RecordsCopy
-	15,  // 96: miruvor.pd.v1.OfferRecordsRequest.replicas:type_name -> miruvor.pd.v1.ReplicaReport
-	3,   // 97: miruvor.pd.v1.PD.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
-	8,   // 98: miruvor.pd.v1.PD.Register:input_type -> miruvor.pd.v1.RegisterRequest
-	9,   // 99: miruvor.pd.v1.PD.ReplaceStore:input_type -> miruvor.pd.v1.ReplaceStoreRequest
-	11,  // 100: miruvor.pd.v1.PD.CheckRebuilt:input_type -> miruvor.pd.v1.CheckRebuiltRequest
-	27,  // 101: miruvor.pd.v1.PD.Heartbeat:input_type -> miruvor.pd.v1.StoreReport
-	48,  // 102: miruvor.pd.v1.PD.WatchRoutes:input_type -> miruvor.pd.v1.WatchRoutesRequest
-	50,  // 103: miruvor.pd.v1.PD.AttachRouter:input_type -> miruvor.pd.v1.RouterReport
-	69,  // 104: miruvor.pd.v1.PD.OfferRecords:input_type -> miruvor.pd.v1.OfferRecordsRequest
-	54,  // 105: miruvor.pd.v1.PD.ClusterStatus:input_type -> miruvor.pd.v1.ClusterStatusRequest
-	57,  // 106: miruvor.pd.v1.PD.ListStores:input_type -> miruvor.pd.v1.ListStoresRequest
-	60,  // 107: miruvor.pd.v1.PD.ListShards:input_type -> miruvor.pd.v1.ListShardsRequest
-	65,  // 108: miruvor.pd.v1.PD.RecoverShard:input_type -> miruvor.pd.v1.RecoverShardRequest
-	3,   // 109: miruvor.pd.v1.Discovery.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
-	5,   // 110: miruvor.pd.v1.PD.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
-	14,  // 111: miruvor.pd.v1.PD.Register:output_type -> miruvor.pd.v1.RegisterResponse
-	10,  // 112: miruvor.pd.v1.PD.ReplaceStore:output_type -> miruvor.pd.v1.ReplaceStoreResponse
-	12,  // 113: miruvor.pd.v1.PD.CheckRebuilt:output_type -> miruvor.pd.v1.CheckRebuiltResponse
-	28,  // 114: miruvor.pd.v1.PD.Heartbeat:output_type -> miruvor.pd.v1.Orders
-	49,  // 115: miruvor.pd.v1.PD.WatchRoutes:output_type -> miruvor.pd.v1.RouteUpdate
-	53,  // 116: miruvor.pd.v1.PD.AttachRouter:output_type -> miruvor.pd.v1.RouterAck
-	70,  // 117: miruvor.pd.v1.PD.OfferRecords:output_type -> miruvor.pd.v1.OfferRecordsResponse
-	55,  // 118: miruvor.pd.v1.PD.ClusterStatus:output_type -> miruvor.pd.v1.ClusterStatusResponse
-	58,  // 119: miruvor.pd.v1.PD.ListStores:output_type -> miruvor.pd.v1.ListStoresResponse
-	61,  // 120: miruvor.pd.v1.PD.ListShards:output_type -> miruvor.pd.v1.ListShardsResponse
-	66,  // 121: miruvor.pd.v1.PD.RecoverShard:output_type -> miruvor.pd.v1.RecoverShardResponse
-	5,   // 122: miruvor.pd.v1.Discovery.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
-	110, // [110:123] is the sub-list for method output_type
-	97,  // [97:110] is the sub-list for method input_type
-	97,  // [97:97] is the sub-list for extension type_name
-	97,  // [97:97] is the sub-list for extension extendee
-	0,   // [0:97] is the sub-list for field type_name
+	77,  // 9: miruvor.pd.v1.CheckRebuiltRequest.summary:type_name -> miruvor.meta.v1.DirectorySummary
+	7,   // 10: miruvor.pd.v1.RegisterResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
+	78,  // 11: miruvor.pd.v1.RegisterResponse.stores:type_name -> miruvor.meta.v1.Store
+	79,  // 12: miruvor.pd.v1.RegisterResponse.durability:type_name -> miruvor.meta.v1.DurabilityPlan
+	0,   // 13: miruvor.pd.v1.ReplicaReport.state:type_name -> miruvor.pd.v1.ReplicaState
+	80,  // 14: miruvor.pd.v1.ReplicaReport.epoch:type_name -> miruvor.meta.v1.Epoch
+	81,  // 15: miruvor.pd.v1.ReplicaReport.peers:type_name -> miruvor.meta.v1.Peer
+	22,  // 16: miruvor.pd.v1.ReplicaReport.sending:type_name -> miruvor.pd.v1.SnapshotProgress
+	22,  // 17: miruvor.pd.v1.ReplicaReport.receiving:type_name -> miruvor.pd.v1.SnapshotProgress
+	82,  // 18: miruvor.pd.v1.ReplicaReport.fence:type_name -> miruvor.meta.v1.Fence
+	20,  // 19: miruvor.pd.v1.ReplicaReport.followers:type_name -> miruvor.pd.v1.FollowerProgress
+	21,  // 20: miruvor.pd.v1.ReplicaReport.sealed:type_name -> miruvor.pd.v1.SealReport
+	17,  // 21: miruvor.pd.v1.ReplicaReport.split:type_name -> miruvor.pd.v1.SplitReport
+	19,  // 22: miruvor.pd.v1.ReplicaReport.end:type_name -> miruvor.pd.v1.EndProof
+	16,  // 23: miruvor.pd.v1.ReplicaReport.txns:type_name -> miruvor.pd.v1.TxnReport
+	1,   // 24: miruvor.pd.v1.SplitReport.stage:type_name -> miruvor.pd.v1.SplitStage
+	18,  // 25: miruvor.pd.v1.SplitReport.copies:type_name -> miruvor.pd.v1.CopySummary
+	26,  // 26: miruvor.pd.v1.StoreStats.problems:type_name -> miruvor.pd.v1.StoreProblem
+	25,  // 27: miruvor.pd.v1.StoreStats.broken_links:type_name -> miruvor.pd.v1.BrokenLink
+	24,  // 28: miruvor.pd.v1.StoreStats.durability:type_name -> miruvor.pd.v1.DurabilityReport
+	74,  // 29: miruvor.pd.v1.DurabilityReport.running:type_name -> miruvor.meta.v1.Durability
+	8,   // 30: miruvor.pd.v1.StoreReport.identity:type_name -> miruvor.pd.v1.RegisterRequest
+	15,  // 31: miruvor.pd.v1.StoreReport.replicas:type_name -> miruvor.pd.v1.ReplicaReport
+	23,  // 32: miruvor.pd.v1.StoreReport.stats:type_name -> miruvor.pd.v1.StoreStats
+	68,  // 33: miruvor.pd.v1.StoreReport.copy:type_name -> miruvor.pd.v1.RecordsCopy
+	83,  // 34: miruvor.pd.v1.StoreReport.verify:type_name -> miruvor.pd.v1.VerifyReport
+	29,  // 35: miruvor.pd.v1.Orders.orders:type_name -> miruvor.pd.v1.Order
+	78,  // 36: miruvor.pd.v1.Orders.stores:type_name -> miruvor.meta.v1.Store
+	13,  // 37: miruvor.pd.v1.Orders.readiness:type_name -> miruvor.pd.v1.StoreReadiness
+	79,  // 38: miruvor.pd.v1.Orders.durability:type_name -> miruvor.meta.v1.DurabilityPlan
+	68,  // 39: miruvor.pd.v1.Orders.copy:type_name -> miruvor.pd.v1.RecordsCopy
+	84,  // 40: miruvor.pd.v1.Order.shard:type_name -> miruvor.meta.v1.Shard
+	31,  // 41: miruvor.pd.v1.Order.reserve:type_name -> miruvor.pd.v1.Reserve
+	32,  // 42: miruvor.pd.v1.Order.form:type_name -> miruvor.pd.v1.Form
+	33,  // 43: miruvor.pd.v1.Order.create:type_name -> miruvor.pd.v1.Create
+	34,  // 44: miruvor.pd.v1.Order.change:type_name -> miruvor.pd.v1.Change
+	36,  // 45: miruvor.pd.v1.Order.raise_fence:type_name -> miruvor.pd.v1.RaiseFence
+	37,  // 46: miruvor.pd.v1.Order.transfer:type_name -> miruvor.pd.v1.Transfer
+	39,  // 47: miruvor.pd.v1.Order.discard:type_name -> miruvor.pd.v1.Discard
+	38,  // 48: miruvor.pd.v1.Order.admit:type_name -> miruvor.pd.v1.Admit
+	85,  // 49: miruvor.pd.v1.Order.verify:type_name -> miruvor.pd.v1.Verify
+	40,  // 50: miruvor.pd.v1.Order.seal:type_name -> miruvor.pd.v1.Seal
+	41,  // 51: miruvor.pd.v1.Order.unseal:type_name -> miruvor.pd.v1.Unseal
+	42,  // 52: miruvor.pd.v1.Order.prepare_split:type_name -> miruvor.pd.v1.PrepareSplit
+	43,  // 53: miruvor.pd.v1.Order.mark:type_name -> miruvor.pd.v1.Mark
+	44,  // 54: miruvor.pd.v1.Order.end_shard:type_name -> miruvor.pd.v1.EndShard
+	45,  // 55: miruvor.pd.v1.Order.copy_parent:type_name -> miruvor.pd.v1.CopyParent
+	30,  // 56: miruvor.pd.v1.Order.suspend:type_name -> miruvor.pd.v1.Suspend
+	82,  // 57: miruvor.pd.v1.Change.fence:type_name -> miruvor.meta.v1.Fence
+	35,  // 58: miruvor.pd.v1.Change.changes:type_name -> miruvor.pd.v1.PeerChange
+	2,   // 59: miruvor.pd.v1.PeerChange.kind:type_name -> miruvor.pd.v1.PeerChangeKind
+	82,  // 60: miruvor.pd.v1.RaiseFence.fence:type_name -> miruvor.meta.v1.Fence
+	86,  // 61: miruvor.pd.v1.Route.range:type_name -> miruvor.meta.v1.HashRange
+	80,  // 62: miruvor.pd.v1.Route.epoch:type_name -> miruvor.meta.v1.Epoch
+	81,  // 63: miruvor.pd.v1.Route.peers:type_name -> miruvor.meta.v1.Peer
+	46,  // 64: miruvor.pd.v1.WatchRoutesRequest.from:type_name -> miruvor.pd.v1.RouteVersion
+	46,  // 65: miruvor.pd.v1.RouteUpdate.version:type_name -> miruvor.pd.v1.RouteVersion
+	47,  // 66: miruvor.pd.v1.RouteUpdate.routes:type_name -> miruvor.pd.v1.Route
+	78,  // 67: miruvor.pd.v1.RouteUpdate.stores:type_name -> miruvor.meta.v1.Store
+	50,  // 68: miruvor.pd.v1.RouteUpdate.routers:type_name -> miruvor.pd.v1.RouterReport
+	87,  // 69: miruvor.pd.v1.RouteUpdate.access:type_name -> miruvor.pd.v1.AccessPolicy
+	51,  // 70: miruvor.pd.v1.RouterReport.state:type_name -> miruvor.pd.v1.RouterState
+	25,  // 71: miruvor.pd.v1.RouterState.broken_links:type_name -> miruvor.pd.v1.BrokenLink
+	88,  // 72: miruvor.pd.v1.RouterState.namespaces:type_name -> miruvor.pd.v1.NamespaceUsage
+	52,  // 73: miruvor.pd.v1.RouterState.mode:type_name -> miruvor.pd.v1.ObservedMode
+	7,   // 74: miruvor.pd.v1.ClusterStatusResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
+	79,  // 75: miruvor.pd.v1.ClusterStatusResponse.durability:type_name -> miruvor.meta.v1.DurabilityPlan
+	50,  // 76: miruvor.pd.v1.ClusterStatusResponse.routers:type_name -> miruvor.pd.v1.RouterReport
+	56,  // 77: miruvor.pd.v1.ClusterStatusResponse.details:type_name -> miruvor.pd.v1.Finding
+	67,  // 78: miruvor.pd.v1.ClusterStatusResponse.level:type_name -> miruvor.pd.v1.LevelStatus
+	56,  // 79: miruvor.pd.v1.ClusterStatusResponse.warnings:type_name -> miruvor.pd.v1.Finding
+	56,  // 80: miruvor.pd.v1.ClusterStatusResponse.notices:type_name -> miruvor.pd.v1.Finding
+	89,  // 81: miruvor.pd.v1.ClusterStatusResponse.backups:type_name -> miruvor.pd.v1.BackupStatus
+	90,  // 82: miruvor.pd.v1.ClusterStatusResponse.processes:type_name -> miruvor.pd.v1.ProcessStatus
+	91,  // 83: miruvor.pd.v1.ClusterStatusResponse.authentication:type_name -> miruvor.pd.v1.Authentication
+	59,  // 84: miruvor.pd.v1.ListStoresResponse.stores:type_name -> miruvor.pd.v1.StoreStatus
+	78,  // 85: miruvor.pd.v1.StoreStatus.store:type_name -> miruvor.meta.v1.Store
+	23,  // 86: miruvor.pd.v1.StoreStatus.stats:type_name -> miruvor.pd.v1.StoreStats
+	62,  // 87: miruvor.pd.v1.ListShardsResponse.shards:type_name -> miruvor.pd.v1.ShardStatus
+	84,  // 88: miruvor.pd.v1.ShardStatus.shard:type_name -> miruvor.meta.v1.Shard
+	47,  // 89: miruvor.pd.v1.ShardStatus.route:type_name -> miruvor.pd.v1.Route
+	64,  // 90: miruvor.pd.v1.ShardStatus.replicas:type_name -> miruvor.pd.v1.ReplicaStatus
+	63,  // 91: miruvor.pd.v1.ShardStatus.split:type_name -> miruvor.pd.v1.SplitProgress
+	15,  // 92: miruvor.pd.v1.ReplicaStatus.report:type_name -> miruvor.pd.v1.ReplicaReport
+	56,  // 93: miruvor.pd.v1.LevelStatus.blockers:type_name -> miruvor.pd.v1.Finding
+	72,  // 94: miruvor.pd.v1.RecordsCopy.records:type_name -> miruvor.pd.v1.RecordsCopy.RecordsEntry
+	8,   // 95: miruvor.pd.v1.OfferRecordsRequest.identity:type_name -> miruvor.pd.v1.RegisterRequest
+	68,  // 96: miruvor.pd.v1.OfferRecordsRequest.copy:type_name -> miruvor.pd.v1.RecordsCopy
+	15,  // 97: miruvor.pd.v1.OfferRecordsRequest.replicas:type_name -> miruvor.pd.v1.ReplicaReport
+	3,   // 98: miruvor.pd.v1.PD.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
+	8,   // 99: miruvor.pd.v1.PD.Register:input_type -> miruvor.pd.v1.RegisterRequest
+	9,   // 100: miruvor.pd.v1.PD.ReplaceStore:input_type -> miruvor.pd.v1.ReplaceStoreRequest
+	11,  // 101: miruvor.pd.v1.PD.CheckRebuilt:input_type -> miruvor.pd.v1.CheckRebuiltRequest
+	27,  // 102: miruvor.pd.v1.PD.Heartbeat:input_type -> miruvor.pd.v1.StoreReport
+	48,  // 103: miruvor.pd.v1.PD.WatchRoutes:input_type -> miruvor.pd.v1.WatchRoutesRequest
+	50,  // 104: miruvor.pd.v1.PD.AttachRouter:input_type -> miruvor.pd.v1.RouterReport
+	69,  // 105: miruvor.pd.v1.PD.OfferRecords:input_type -> miruvor.pd.v1.OfferRecordsRequest
+	54,  // 106: miruvor.pd.v1.PD.ClusterStatus:input_type -> miruvor.pd.v1.ClusterStatusRequest
+	57,  // 107: miruvor.pd.v1.PD.ListStores:input_type -> miruvor.pd.v1.ListStoresRequest
+	60,  // 108: miruvor.pd.v1.PD.ListShards:input_type -> miruvor.pd.v1.ListShardsRequest
+	65,  // 109: miruvor.pd.v1.PD.RecoverShard:input_type -> miruvor.pd.v1.RecoverShardRequest
+	3,   // 110: miruvor.pd.v1.Discovery.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
+	5,   // 111: miruvor.pd.v1.PD.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
+	14,  // 112: miruvor.pd.v1.PD.Register:output_type -> miruvor.pd.v1.RegisterResponse
+	10,  // 113: miruvor.pd.v1.PD.ReplaceStore:output_type -> miruvor.pd.v1.ReplaceStoreResponse
+	12,  // 114: miruvor.pd.v1.PD.CheckRebuilt:output_type -> miruvor.pd.v1.CheckRebuiltResponse
+	28,  // 115: miruvor.pd.v1.PD.Heartbeat:output_type -> miruvor.pd.v1.Orders
+	49,  // 116: miruvor.pd.v1.PD.WatchRoutes:output_type -> miruvor.pd.v1.RouteUpdate
+	53,  // 117: miruvor.pd.v1.PD.AttachRouter:output_type -> miruvor.pd.v1.RouterAck
+	70,  // 118: miruvor.pd.v1.PD.OfferRecords:output_type -> miruvor.pd.v1.OfferRecordsResponse
+	55,  // 119: miruvor.pd.v1.PD.ClusterStatus:output_type -> miruvor.pd.v1.ClusterStatusResponse
+	58,  // 120: miruvor.pd.v1.PD.ListStores:output_type -> miruvor.pd.v1.ListStoresResponse
+	61,  // 121: miruvor.pd.v1.PD.ListShards:output_type -> miruvor.pd.v1.ListShardsResponse
+	66,  // 122: miruvor.pd.v1.PD.RecoverShard:output_type -> miruvor.pd.v1.RecoverShardResponse
+	5,   // 123: miruvor.pd.v1.Discovery.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
+	111, // [111:124] is the sub-list for method output_type
+	98,  // [98:111] is the sub-list for method input_type
+	98,  // [98:98] is the sub-list for extension type_name
+	98,  // [98:98] is the sub-list for extension extendee
+	0,   // [0:98] is the sub-list for field type_name
 }
 
 func init() { file_pdpb_pd_proto_init() }
