@@ -598,7 +598,6 @@ type Store struct {
 	// Set if it began empty at the address of another store: the ID of the first store in that line of
 	// succession. Stored from feature level 10 on.
 	Line uint64 `protobuf:"varint,75,opt,name=line,proto3" json:"line,omitempty"`
-	// It was removed at its own request, because its data directory was unusable.
 	// It was removed in favour of a new store, after the others were confirmed to hold its writes.
 	Replaced bool `protobuf:"varint,47,opt,name=replaced,proto3" json:"replaced,omitempty"`
 	// The last boots before the registered one, oldest first. Stored from feature level 10 on.
