@@ -49,6 +49,8 @@ var audiences = map[string]Audience{
 	pdpb.PD_AttachRouter_FullMethodName: ForProcesses,
 	pdpb.PD_OfferRecords_FullMethodName: ForProcesses,
 
+	pdpb.PD_AnswerKeptCall_FullMethodName: ForProcesses,
+
 	pdpb.Access_WhoAmI_FullMethodName:      ForUsers,
 	pdpb.Access_SetPassword_FullMethodName: ForUsers,
 

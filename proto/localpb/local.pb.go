@@ -914,6 +914,152 @@ func (x *Suspension) GetRebuild() bool {
 	return false
 }
 
+// Kept is the space of a former replica that may hold writes which its shard lacks.
+type Kept struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Format        uint32                 `protobuf:"varint,1,opt,name=format,proto3" json:"format,omitempty"`
+	Space         uint32                 `protobuf:"varint,2,opt,name=space,proto3" json:"space,omitempty"`
+	State         *metapb.CopyState      `protobuf:"bytes,3,opt,name=state,proto3" json:"state,omitempty"`
+	Reason        string                 `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	SinceMs       int64                  `protobuf:"varint,5,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
+	Bytes         uint64                 `protobuf:"varint,6,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Kept) Reset() {
+	*x = Kept{}
+	mi := &file_localpb_local_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Kept) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Kept) ProtoMessage() {}
+
+func (x *Kept) ProtoReflect() protoreflect.Message {
+	mi := &file_localpb_local_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Kept.ProtoReflect.Descriptor instead.
+func (*Kept) Descriptor() ([]byte, []int) {
+	return file_localpb_local_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *Kept) GetFormat() uint32 {
+	if x != nil {
+		return x.Format
+	}
+	return 0
+}
+
+func (x *Kept) GetSpace() uint32 {
+	if x != nil {
+		return x.Space
+	}
+	return 0
+}
+
+func (x *Kept) GetState() *metapb.CopyState {
+	if x != nil {
+		return x.State
+	}
+	return nil
+}
+
+func (x *Kept) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *Kept) GetSinceMs() int64 {
+	if x != nil {
+		return x.SinceMs
+	}
+	return 0
+}
+
+func (x *Kept) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+// Acknowledged is the highest index of a generation that a leader has reported as synced.
+type Acknowledged struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Format        uint32                 `protobuf:"varint,1,opt,name=format,proto3" json:"format,omitempty"`
+	Generation    uint32                 `protobuf:"varint,2,opt,name=generation,proto3" json:"generation,omitempty"`
+	Index         uint64                 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Acknowledged) Reset() {
+	*x = Acknowledged{}
+	mi := &file_localpb_local_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Acknowledged) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Acknowledged) ProtoMessage() {}
+
+func (x *Acknowledged) ProtoReflect() protoreflect.Message {
+	mi := &file_localpb_local_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Acknowledged.ProtoReflect.Descriptor instead.
+func (*Acknowledged) Descriptor() ([]byte, []int) {
+	return file_localpb_local_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *Acknowledged) GetFormat() uint32 {
+	if x != nil {
+		return x.Format
+	}
+	return 0
+}
+
+func (x *Acknowledged) GetGeneration() uint32 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *Acknowledged) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
 // Vote is the newest vote that a replica of the store cast.
 type Vote struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -929,7 +1075,7 @@ type Vote struct {
 
 func (x *Vote) Reset() {
 	*x = Vote{}
-	mi := &file_localpb_local_proto_msgTypes[11]
+	mi := &file_localpb_local_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -941,7 +1087,7 @@ func (x *Vote) String() string {
 func (*Vote) ProtoMessage() {}
 
 func (x *Vote) ProtoReflect() protoreflect.Message {
-	mi := &file_localpb_local_proto_msgTypes[11]
+	mi := &file_localpb_local_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -954,7 +1100,7 @@ func (x *Vote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Vote.ProtoReflect.Descriptor instead.
 func (*Vote) Descriptor() ([]byte, []int) {
-	return file_localpb_local_proto_rawDescGZIP(), []int{11}
+	return file_localpb_local_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Vote) GetFormat() uint32 {
@@ -1014,7 +1160,7 @@ type Tail struct {
 
 func (x *Tail) Reset() {
 	*x = Tail{}
-	mi := &file_localpb_local_proto_msgTypes[12]
+	mi := &file_localpb_local_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1026,7 +1172,7 @@ func (x *Tail) String() string {
 func (*Tail) ProtoMessage() {}
 
 func (x *Tail) ProtoReflect() protoreflect.Message {
-	mi := &file_localpb_local_proto_msgTypes[12]
+	mi := &file_localpb_local_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1039,7 +1185,7 @@ func (x *Tail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tail.ProtoReflect.Descriptor instead.
 func (*Tail) Descriptor() ([]byte, []int) {
-	return file_localpb_local_proto_rawDescGZIP(), []int{12}
+	return file_localpb_local_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Tail) GetFormat() uint32 {
@@ -1124,7 +1270,7 @@ type Entry struct {
 
 func (x *Entry) Reset() {
 	*x = Entry{}
-	mi := &file_localpb_local_proto_msgTypes[13]
+	mi := &file_localpb_local_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1136,7 +1282,7 @@ func (x *Entry) String() string {
 func (*Entry) ProtoMessage() {}
 
 func (x *Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_localpb_local_proto_msgTypes[13]
+	mi := &file_localpb_local_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1149,7 +1295,7 @@ func (x *Entry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Entry.ProtoReflect.Descriptor instead.
 func (*Entry) Descriptor() ([]byte, []int) {
-	return file_localpb_local_proto_rawDescGZIP(), []int{13}
+	return file_localpb_local_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Entry) GetTerm() uint64 {
@@ -1248,7 +1394,20 @@ const file_localpb_local_proto_rawDesc = "" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12\x14\n" +
 	"\x05space\x18\x02 \x01(\rR\x05space\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x18\n" +
-	"\arebuild\x18\x04 \x01(\bR\arebuild\"u\n" +
+	"\arebuild\x18\x04 \x01(\bR\arebuild\"\xaf\x01\n" +
+	"\x04Kept\x12\x16\n" +
+	"\x06format\x18\x01 \x01(\rR\x06format\x12\x14\n" +
+	"\x05space\x18\x02 \x01(\rR\x05space\x120\n" +
+	"\x05state\x18\x03 \x01(\v2\x1a.miruvor.meta.v1.CopyStateR\x05state\x12\x16\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\x12\x19\n" +
+	"\bsince_ms\x18\x05 \x01(\x03R\asinceMs\x12\x14\n" +
+	"\x05bytes\x18\x06 \x01(\x04R\x05bytes\"\\\n" +
+	"\fAcknowledged\x12\x16\n" +
+	"\x06format\x18\x01 \x01(\rR\x06format\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x02 \x01(\rR\n" +
+	"generation\x12\x14\n" +
+	"\x05index\x18\x03 \x01(\x04R\x05index\"u\n" +
 	"\x04Vote\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12\x12\n" +
 	"\x04peer\x18\x02 \x01(\x04R\x04peer\x12\x12\n" +
@@ -1293,7 +1452,7 @@ func file_localpb_local_proto_rawDescGZIP() []byte {
 }
 
 var file_localpb_local_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_localpb_local_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_localpb_local_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_localpb_local_proto_goTypes = []any{
 	(ReplicaState)(0),             // 0: miruvor.local.v1.ReplicaState
 	(*Identity)(nil),              // 1: miruvor.local.v1.Identity
@@ -1307,37 +1466,41 @@ var file_localpb_local_proto_goTypes = []any{
 	(*Seal)(nil),                  // 9: miruvor.local.v1.Seal
 	(*Damage)(nil),                // 10: miruvor.local.v1.Damage
 	(*Suspension)(nil),            // 11: miruvor.local.v1.Suspension
-	(*Vote)(nil),                  // 12: miruvor.local.v1.Vote
-	(*Tail)(nil),                  // 13: miruvor.local.v1.Tail
-	(*Entry)(nil),                 // 14: miruvor.local.v1.Entry
-	(*metapb.Durability)(nil),     // 15: miruvor.meta.v1.Durability
-	(*metapb.Reads)(nil),          // 16: miruvor.meta.v1.Reads
-	(*metapb.BootMark)(nil),       // 17: miruvor.meta.v1.BootMark
-	(*metapb.OldCopy)(nil),        // 18: miruvor.meta.v1.OldCopy
-	(metapb.RaftLog)(0),           // 19: miruvor.meta.v1.RaftLog
-	(*metapb.DurabilityPlan)(nil), // 20: miruvor.meta.v1.DurabilityPlan
-	(*metapb.Store)(nil),          // 21: miruvor.meta.v1.Store
-	(*metapb.Shard)(nil),          // 22: miruvor.meta.v1.Shard
+	(*Kept)(nil),                  // 12: miruvor.local.v1.Kept
+	(*Acknowledged)(nil),          // 13: miruvor.local.v1.Acknowledged
+	(*Vote)(nil),                  // 14: miruvor.local.v1.Vote
+	(*Tail)(nil),                  // 15: miruvor.local.v1.Tail
+	(*Entry)(nil),                 // 16: miruvor.local.v1.Entry
+	(*metapb.Durability)(nil),     // 17: miruvor.meta.v1.Durability
+	(*metapb.Reads)(nil),          // 18: miruvor.meta.v1.Reads
+	(*metapb.BootMark)(nil),       // 19: miruvor.meta.v1.BootMark
+	(*metapb.OldCopy)(nil),        // 20: miruvor.meta.v1.OldCopy
+	(metapb.RaftLog)(0),           // 21: miruvor.meta.v1.RaftLog
+	(*metapb.DurabilityPlan)(nil), // 22: miruvor.meta.v1.DurabilityPlan
+	(*metapb.Store)(nil),          // 23: miruvor.meta.v1.Store
+	(*metapb.Shard)(nil),          // 24: miruvor.meta.v1.Shard
+	(*metapb.CopyState)(nil),      // 25: miruvor.meta.v1.CopyState
 }
 var file_localpb_local_proto_depIdxs = []int32{
-	15, // 0: miruvor.local.v1.Identity.durability:type_name -> miruvor.meta.v1.Durability
-	16, // 1: miruvor.local.v1.Identity.reads:type_name -> miruvor.meta.v1.Reads
-	17, // 2: miruvor.local.v1.Boot.ancestors:type_name -> miruvor.meta.v1.BootMark
-	18, // 3: miruvor.local.v1.Boot.refusal:type_name -> miruvor.meta.v1.OldCopy
-	19, // 4: miruvor.local.v1.Boot.raft_log:type_name -> miruvor.meta.v1.RaftLog
-	20, // 5: miruvor.local.v1.Durability.plan:type_name -> miruvor.meta.v1.DurabilityPlan
-	21, // 6: miruvor.local.v1.Addresses.stores:type_name -> miruvor.meta.v1.Store
-	22, // 7: miruvor.local.v1.Replica.shard:type_name -> miruvor.meta.v1.Shard
+	17, // 0: miruvor.local.v1.Identity.durability:type_name -> miruvor.meta.v1.Durability
+	18, // 1: miruvor.local.v1.Identity.reads:type_name -> miruvor.meta.v1.Reads
+	19, // 2: miruvor.local.v1.Boot.ancestors:type_name -> miruvor.meta.v1.BootMark
+	20, // 3: miruvor.local.v1.Boot.refusal:type_name -> miruvor.meta.v1.OldCopy
+	21, // 4: miruvor.local.v1.Boot.raft_log:type_name -> miruvor.meta.v1.RaftLog
+	22, // 5: miruvor.local.v1.Durability.plan:type_name -> miruvor.meta.v1.DurabilityPlan
+	23, // 6: miruvor.local.v1.Addresses.stores:type_name -> miruvor.meta.v1.Store
+	24, // 7: miruvor.local.v1.Replica.shard:type_name -> miruvor.meta.v1.Shard
 	0,  // 8: miruvor.local.v1.Replica.state:type_name -> miruvor.local.v1.ReplicaState
 	9,  // 9: miruvor.local.v1.Replica.seal:type_name -> miruvor.local.v1.Seal
-	22, // 10: miruvor.local.v1.Split.parent:type_name -> miruvor.meta.v1.Shard
+	24, // 10: miruvor.local.v1.Split.parent:type_name -> miruvor.meta.v1.Shard
 	8,  // 11: miruvor.local.v1.Split.copies:type_name -> miruvor.local.v1.SplitCopy
-	14, // 12: miruvor.local.v1.Tail.entries:type_name -> miruvor.local.v1.Entry
-	13, // [13:13] is the sub-list for method output_type
-	13, // [13:13] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	25, // 12: miruvor.local.v1.Kept.state:type_name -> miruvor.meta.v1.CopyState
+	16, // 13: miruvor.local.v1.Tail.entries:type_name -> miruvor.local.v1.Entry
+	14, // [14:14] is the sub-list for method output_type
+	14, // [14:14] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_localpb_local_proto_init() }
@@ -1351,7 +1514,7 @@ func file_localpb_local_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_localpb_local_proto_rawDesc), len(file_localpb_local_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   14,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

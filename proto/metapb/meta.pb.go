@@ -1022,8 +1022,10 @@ type Formation struct {
 	// The newest earlier generation that began with a loss; zero if none. Recoveries set it from
 	// level 5 on, and the children of a split inherit it.
 	LossyGeneration uint32 `protobuf:"varint,31,opt,name=lossy_generation,json=lossyGeneration,proto3" json:"lossy_generation,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Where up to 16 earlier generations began, oldest first. Recoveries set it from level 10 on.
+	Earlier       []*Base `protobuf:"bytes,63,rep,name=earlier,proto3" json:"earlier,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Formation) Reset() {
@@ -1119,6 +1121,199 @@ func (x *Formation) GetLossyGeneration() uint32 {
 	return 0
 }
 
+func (x *Formation) GetEarlier() []*Base {
+	if x != nil {
+		return x.Earlier
+	}
+	return nil
+}
+
+// Base is the applied state with which a generation began.
+type Base struct {
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Generation uint32                 `protobuf:"varint,1,opt,name=generation,proto3" json:"generation,omitempty"`
+	Index      uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	Term       uint64                 `protobuf:"varint,3,opt,name=term,proto3" json:"term,omitempty"`
+	// That of the formation. It tells apart two formations of one generation.
+	AtMs uint64 `protobuf:"varint,4,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
+	// The state may lack acknowledged writes.
+	Lossy         bool `protobuf:"varint,5,opt,name=lossy,proto3" json:"lossy,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Base) Reset() {
+	*x = Base{}
+	mi := &file_metapb_meta_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Base) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Base) ProtoMessage() {}
+
+func (x *Base) ProtoReflect() protoreflect.Message {
+	mi := &file_metapb_meta_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Base.ProtoReflect.Descriptor instead.
+func (*Base) Descriptor() ([]byte, []int) {
+	return file_metapb_meta_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *Base) GetGeneration() uint32 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *Base) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *Base) GetTerm() uint64 {
+	if x != nil {
+		return x.Term
+	}
+	return 0
+}
+
+func (x *Base) GetAtMs() uint64 {
+	if x != nil {
+		return x.AtMs
+	}
+	return 0
+}
+
+func (x *Base) GetLossy() bool {
+	if x != nil {
+		return x.Lossy
+	}
+	return false
+}
+
+// CopyState places one copy of a shard's data in the shard's history.
+type CopyState struct {
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Shard      uint64                 `protobuf:"varint,1,opt,name=shard,proto3" json:"shard,omitempty"`
+	Generation uint32                 `protobuf:"varint,2,opt,name=generation,proto3" json:"generation,omitempty"`
+	// The position of its last applied entry.
+	Index uint64 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
+	Term  uint64 `protobuf:"varint,4,opt,name=term,proto3" json:"term,omitempty"`
+	// How far clients may have been answered, as far as its store knows: the index that its leader
+	// said it had synced. It equals index if the store led, or if its leaders did not say.
+	Acknowledged uint64 `protobuf:"varint,5,opt,name=acknowledged,proto3" json:"acknowledged,omitempty"`
+	// Where its generation began; unset if its store does not know.
+	Base *Base `protobuf:"bytes,6,opt,name=base,proto3" json:"base,omitempty"`
+	// No key was ever written to it.
+	Empty bool `protobuf:"varint,7,opt,name=empty,proto3" json:"empty,omitempty"`
+	// Its position is unknown.
+	Unreadable    bool `protobuf:"varint,8,opt,name=unreadable,proto3" json:"unreadable,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CopyState) Reset() {
+	*x = CopyState{}
+	mi := &file_metapb_meta_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CopyState) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CopyState) ProtoMessage() {}
+
+func (x *CopyState) ProtoReflect() protoreflect.Message {
+	mi := &file_metapb_meta_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CopyState.ProtoReflect.Descriptor instead.
+func (*CopyState) Descriptor() ([]byte, []int) {
+	return file_metapb_meta_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *CopyState) GetShard() uint64 {
+	if x != nil {
+		return x.Shard
+	}
+	return 0
+}
+
+func (x *CopyState) GetGeneration() uint32 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *CopyState) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *CopyState) GetTerm() uint64 {
+	if x != nil {
+		return x.Term
+	}
+	return 0
+}
+
+func (x *CopyState) GetAcknowledged() uint64 {
+	if x != nil {
+		return x.Acknowledged
+	}
+	return 0
+}
+
+func (x *CopyState) GetBase() *Base {
+	if x != nil {
+		return x.Base
+	}
+	return nil
+}
+
+func (x *CopyState) GetEmpty() bool {
+	if x != nil {
+		return x.Empty
+	}
+	return false
+}
+
+func (x *CopyState) GetUnreadable() bool {
+	if x != nil {
+		return x.Unreadable
+	}
+	return false
+}
+
 // Seal is how a generation of a shard ends.
 type Seal struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1134,7 +1329,7 @@ type Seal struct {
 
 func (x *Seal) Reset() {
 	*x = Seal{}
-	mi := &file_metapb_meta_proto_msgTypes[9]
+	mi := &file_metapb_meta_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1146,7 +1341,7 @@ func (x *Seal) String() string {
 func (*Seal) ProtoMessage() {}
 
 func (x *Seal) ProtoReflect() protoreflect.Message {
-	mi := &file_metapb_meta_proto_msgTypes[9]
+	mi := &file_metapb_meta_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1159,7 +1354,7 @@ func (x *Seal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Seal.ProtoReflect.Descriptor instead.
 func (*Seal) Descriptor() ([]byte, []int) {
-	return file_metapb_meta_proto_rawDescGZIP(), []int{9}
+	return file_metapb_meta_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Seal) GetState() SealState {
@@ -1195,7 +1390,7 @@ type Recovery struct {
 
 func (x *Recovery) Reset() {
 	*x = Recovery{}
-	mi := &file_metapb_meta_proto_msgTypes[10]
+	mi := &file_metapb_meta_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1207,7 +1402,7 @@ func (x *Recovery) String() string {
 func (*Recovery) ProtoMessage() {}
 
 func (x *Recovery) ProtoReflect() protoreflect.Message {
-	mi := &file_metapb_meta_proto_msgTypes[10]
+	mi := &file_metapb_meta_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1220,7 +1415,7 @@ func (x *Recovery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recovery.ProtoReflect.Descriptor instead.
 func (*Recovery) Descriptor() ([]byte, []int) {
-	return file_metapb_meta_proto_rawDescGZIP(), []int{10}
+	return file_metapb_meta_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Recovery) GetDeadStores() []uint64 {
@@ -1255,7 +1450,7 @@ type Shard struct {
 
 func (x *Shard) Reset() {
 	*x = Shard{}
-	mi := &file_metapb_meta_proto_msgTypes[11]
+	mi := &file_metapb_meta_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1267,7 +1462,7 @@ func (x *Shard) String() string {
 func (*Shard) ProtoMessage() {}
 
 func (x *Shard) ProtoReflect() protoreflect.Message {
-	mi := &file_metapb_meta_proto_msgTypes[11]
+	mi := &file_metapb_meta_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1280,7 +1475,7 @@ func (x *Shard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Shard.ProtoReflect.Descriptor instead.
 func (*Shard) Descriptor() ([]byte, []int) {
-	return file_metapb_meta_proto_rawDescGZIP(), []int{11}
+	return file_metapb_meta_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Shard) GetId() uint64 {
@@ -1366,7 +1561,7 @@ type Loss struct {
 
 func (x *Loss) Reset() {
 	*x = Loss{}
-	mi := &file_metapb_meta_proto_msgTypes[12]
+	mi := &file_metapb_meta_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1378,7 +1573,7 @@ func (x *Loss) String() string {
 func (*Loss) ProtoMessage() {}
 
 func (x *Loss) ProtoReflect() protoreflect.Message {
-	mi := &file_metapb_meta_proto_msgTypes[12]
+	mi := &file_metapb_meta_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1391,7 +1586,7 @@ func (x *Loss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Loss.ProtoReflect.Descriptor instead.
 func (*Loss) Descriptor() ([]byte, []int) {
-	return file_metapb_meta_proto_rawDescGZIP(), []int{12}
+	return file_metapb_meta_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Loss) GetGeneration() uint32 {
@@ -1456,7 +1651,7 @@ type Split struct {
 
 func (x *Split) Reset() {
 	*x = Split{}
-	mi := &file_metapb_meta_proto_msgTypes[13]
+	mi := &file_metapb_meta_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1468,7 +1663,7 @@ func (x *Split) String() string {
 func (*Split) ProtoMessage() {}
 
 func (x *Split) ProtoReflect() protoreflect.Message {
-	mi := &file_metapb_meta_proto_msgTypes[13]
+	mi := &file_metapb_meta_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1481,7 +1676,7 @@ func (x *Split) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Split.ProtoReflect.Descriptor instead.
 func (*Split) Descriptor() ([]byte, []int) {
-	return file_metapb_meta_proto_rawDescGZIP(), []int{13}
+	return file_metapb_meta_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Split) GetAttempt() uint64 {
@@ -1602,7 +1797,7 @@ type SplitChild struct {
 
 func (x *SplitChild) Reset() {
 	*x = SplitChild{}
-	mi := &file_metapb_meta_proto_msgTypes[14]
+	mi := &file_metapb_meta_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1614,7 +1809,7 @@ func (x *SplitChild) String() string {
 func (*SplitChild) ProtoMessage() {}
 
 func (x *SplitChild) ProtoReflect() protoreflect.Message {
-	mi := &file_metapb_meta_proto_msgTypes[14]
+	mi := &file_metapb_meta_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1627,7 +1822,7 @@ func (x *SplitChild) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitChild.ProtoReflect.Descriptor instead.
 func (*SplitChild) Descriptor() ([]byte, []int) {
-	return file_metapb_meta_proto_rawDescGZIP(), []int{14}
+	return file_metapb_meta_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *SplitChild) GetShard() uint64 {
@@ -1664,7 +1859,7 @@ type Durability struct {
 
 func (x *Durability) Reset() {
 	*x = Durability{}
-	mi := &file_metapb_meta_proto_msgTypes[15]
+	mi := &file_metapb_meta_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1676,7 +1871,7 @@ func (x *Durability) String() string {
 func (*Durability) ProtoMessage() {}
 
 func (x *Durability) ProtoReflect() protoreflect.Message {
-	mi := &file_metapb_meta_proto_msgTypes[15]
+	mi := &file_metapb_meta_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1689,7 +1884,7 @@ func (x *Durability) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Durability.ProtoReflect.Descriptor instead.
 func (*Durability) Descriptor() ([]byte, []int) {
-	return file_metapb_meta_proto_rawDescGZIP(), []int{15}
+	return file_metapb_meta_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Durability) GetRaftLog() RaftLog {
@@ -1733,7 +1928,7 @@ type DurabilityPlan struct {
 
 func (x *DurabilityPlan) Reset() {
 	*x = DurabilityPlan{}
-	mi := &file_metapb_meta_proto_msgTypes[16]
+	mi := &file_metapb_meta_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1745,7 +1940,7 @@ func (x *DurabilityPlan) String() string {
 func (*DurabilityPlan) ProtoMessage() {}
 
 func (x *DurabilityPlan) ProtoReflect() protoreflect.Message {
-	mi := &file_metapb_meta_proto_msgTypes[16]
+	mi := &file_metapb_meta_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1758,7 +1953,7 @@ func (x *DurabilityPlan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DurabilityPlan.ProtoReflect.Descriptor instead.
 func (*DurabilityPlan) Descriptor() ([]byte, []int) {
-	return file_metapb_meta_proto_rawDescGZIP(), []int{16}
+	return file_metapb_meta_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *DurabilityPlan) GetRevision() uint64 {
@@ -1808,7 +2003,7 @@ type Reads struct {
 
 func (x *Reads) Reset() {
 	*x = Reads{}
-	mi := &file_metapb_meta_proto_msgTypes[17]
+	mi := &file_metapb_meta_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1820,7 +2015,7 @@ func (x *Reads) String() string {
 func (*Reads) ProtoMessage() {}
 
 func (x *Reads) ProtoReflect() protoreflect.Message {
-	mi := &file_metapb_meta_proto_msgTypes[17]
+	mi := &file_metapb_meta_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1833,7 +2028,7 @@ func (x *Reads) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reads.ProtoReflect.Descriptor instead.
 func (*Reads) Descriptor() ([]byte, []int) {
-	return file_metapb_meta_proto_rawDescGZIP(), []int{17}
+	return file_metapb_meta_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Reads) GetLease() bool {
@@ -1904,7 +2099,7 @@ const file_metapb_meta_proto_rawDesc = "" +
 	"\x05cause\x18\x02 \x01(\tR\x05cause\"3\n" +
 	"\x05Fence\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x16\n" +
-	"\x06number\x18\x02 \x01(\x04R\x06number\"\x9a\x02\n" +
+	"\x06number\x18\x02 \x01(\x04R\x06number\"\xcb\x02\n" +
 	"\tFormation\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x01 \x01(\rR\n" +
@@ -1917,7 +2112,29 @@ const file_metapb_meta_proto_rawDesc = "" +
 	"\x04loss\x18\x06 \x01(\tR\x04loss\x12\x13\n" +
 	"\x05at_ms\x18\a \x01(\x04R\x04atMs\x12\x14\n" +
 	"\x05level\x18\x1e \x01(\rR\x05level\x12)\n" +
-	"\x10lossy_generation\x18\x1f \x01(\rR\x0flossyGeneration\"\x89\x01\n" +
+	"\x10lossy_generation\x18\x1f \x01(\rR\x0flossyGeneration\x12/\n" +
+	"\aearlier\x18? \x03(\v2\x15.miruvor.meta.v1.BaseR\aearlier\"{\n" +
+	"\x04Base\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x01 \x01(\rR\n" +
+	"generation\x12\x14\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x12\n" +
+	"\x04term\x18\x03 \x01(\x04R\x04term\x12\x13\n" +
+	"\x05at_ms\x18\x04 \x01(\x04R\x04atMs\x12\x14\n" +
+	"\x05lossy\x18\x05 \x01(\bR\x05lossy\"\xf0\x01\n" +
+	"\tCopyState\x12\x14\n" +
+	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x02 \x01(\rR\n" +
+	"generation\x12\x14\n" +
+	"\x05index\x18\x03 \x01(\x04R\x05index\x12\x12\n" +
+	"\x04term\x18\x04 \x01(\x04R\x04term\x12\"\n" +
+	"\facknowledged\x18\x05 \x01(\x04R\facknowledged\x12)\n" +
+	"\x04base\x18\x06 \x01(\v2\x15.miruvor.meta.v1.BaseR\x04base\x12\x14\n" +
+	"\x05empty\x18\a \x01(\bR\x05empty\x12\x1e\n" +
+	"\n" +
+	"unreadable\x18\b \x01(\bR\n" +
+	"unreadable\"\x89\x01\n" +
 	"\x04Seal\x120\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x1a.miruvor.meta.v1.SealStateR\x05state\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\x04R\aattempt\x125\n" +
@@ -2033,7 +2250,7 @@ func file_metapb_meta_proto_rawDescGZIP() []byte {
 }
 
 var file_metapb_meta_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_metapb_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
+var file_metapb_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_metapb_meta_proto_goTypes = []any{
 	(PeerRole)(0),            // 0: miruvor.meta.v1.PeerRole
 	(StoreState)(0),          // 1: miruvor.meta.v1.StoreState
@@ -2051,55 +2268,59 @@ var file_metapb_meta_proto_goTypes = []any{
 	(*OldCopy)(nil),          // 13: miruvor.meta.v1.OldCopy
 	(*Fence)(nil),            // 14: miruvor.meta.v1.Fence
 	(*Formation)(nil),        // 15: miruvor.meta.v1.Formation
-	(*Seal)(nil),             // 16: miruvor.meta.v1.Seal
-	(*Recovery)(nil),         // 17: miruvor.meta.v1.Recovery
-	(*Shard)(nil),            // 18: miruvor.meta.v1.Shard
-	(*Loss)(nil),             // 19: miruvor.meta.v1.Loss
-	(*Split)(nil),            // 20: miruvor.meta.v1.Split
-	(*SplitChild)(nil),       // 21: miruvor.meta.v1.SplitChild
-	(*Durability)(nil),       // 22: miruvor.meta.v1.Durability
-	(*DurabilityPlan)(nil),   // 23: miruvor.meta.v1.DurabilityPlan
-	(*Reads)(nil),            // 24: miruvor.meta.v1.Reads
-	nil,                      // 25: miruvor.meta.v1.Store.LabelsEntry
-	nil,                      // 26: miruvor.meta.v1.Store.GivenLabelsEntry
-	nil,                      // 27: miruvor.meta.v1.DirectorySummary.WitnessedEntry
-	nil,                      // 28: miruvor.meta.v1.DirectorySummary.GenerationsEntry
+	(*Base)(nil),             // 16: miruvor.meta.v1.Base
+	(*CopyState)(nil),        // 17: miruvor.meta.v1.CopyState
+	(*Seal)(nil),             // 18: miruvor.meta.v1.Seal
+	(*Recovery)(nil),         // 19: miruvor.meta.v1.Recovery
+	(*Shard)(nil),            // 20: miruvor.meta.v1.Shard
+	(*Loss)(nil),             // 21: miruvor.meta.v1.Loss
+	(*Split)(nil),            // 22: miruvor.meta.v1.Split
+	(*SplitChild)(nil),       // 23: miruvor.meta.v1.SplitChild
+	(*Durability)(nil),       // 24: miruvor.meta.v1.Durability
+	(*DurabilityPlan)(nil),   // 25: miruvor.meta.v1.DurabilityPlan
+	(*Reads)(nil),            // 26: miruvor.meta.v1.Reads
+	nil,                      // 27: miruvor.meta.v1.Store.LabelsEntry
+	nil,                      // 28: miruvor.meta.v1.Store.GivenLabelsEntry
+	nil,                      // 29: miruvor.meta.v1.DirectorySummary.WitnessedEntry
+	nil,                      // 30: miruvor.meta.v1.DirectorySummary.GenerationsEntry
 }
 var file_metapb_meta_proto_depIdxs = []int32{
 	0,  // 0: miruvor.meta.v1.Peer.role:type_name -> miruvor.meta.v1.PeerRole
 	1,  // 1: miruvor.meta.v1.Store.state:type_name -> miruvor.meta.v1.StoreState
-	25, // 2: miruvor.meta.v1.Store.labels:type_name -> miruvor.meta.v1.Store.LabelsEntry
-	26, // 3: miruvor.meta.v1.Store.given_labels:type_name -> miruvor.meta.v1.Store.GivenLabelsEntry
+	27, // 2: miruvor.meta.v1.Store.labels:type_name -> miruvor.meta.v1.Store.LabelsEntry
+	28, // 3: miruvor.meta.v1.Store.given_labels:type_name -> miruvor.meta.v1.Store.GivenLabelsEntry
 	11, // 4: miruvor.meta.v1.Store.ancestors:type_name -> miruvor.meta.v1.BootMark
 	11, // 5: miruvor.meta.v1.DirectorySummary.boots:type_name -> miruvor.meta.v1.BootMark
 	11, // 6: miruvor.meta.v1.DirectorySummary.passive_boot:type_name -> miruvor.meta.v1.BootMark
-	27, // 7: miruvor.meta.v1.DirectorySummary.witnessed:type_name -> miruvor.meta.v1.DirectorySummary.WitnessedEntry
-	28, // 8: miruvor.meta.v1.DirectorySummary.generations:type_name -> miruvor.meta.v1.DirectorySummary.GenerationsEntry
+	29, // 7: miruvor.meta.v1.DirectorySummary.witnessed:type_name -> miruvor.meta.v1.DirectorySummary.WitnessedEntry
+	30, // 8: miruvor.meta.v1.DirectorySummary.generations:type_name -> miruvor.meta.v1.DirectorySummary.GenerationsEntry
 	9,  // 9: miruvor.meta.v1.Formation.members:type_name -> miruvor.meta.v1.Peer
-	2,  // 10: miruvor.meta.v1.Seal.state:type_name -> miruvor.meta.v1.SealState
-	17, // 11: miruvor.meta.v1.Seal.recovery:type_name -> miruvor.meta.v1.Recovery
-	7,  // 12: miruvor.meta.v1.Shard.range:type_name -> miruvor.meta.v1.HashRange
-	15, // 13: miruvor.meta.v1.Shard.formation:type_name -> miruvor.meta.v1.Formation
-	16, // 14: miruvor.meta.v1.Shard.seal:type_name -> miruvor.meta.v1.Seal
-	20, // 15: miruvor.meta.v1.Shard.split:type_name -> miruvor.meta.v1.Split
-	19, // 16: miruvor.meta.v1.Shard.earlier_losses:type_name -> miruvor.meta.v1.Loss
-	3,  // 17: miruvor.meta.v1.Split.state:type_name -> miruvor.meta.v1.SplitState
-	21, // 18: miruvor.meta.v1.Split.children:type_name -> miruvor.meta.v1.SplitChild
-	14, // 19: miruvor.meta.v1.Split.fence:type_name -> miruvor.meta.v1.Fence
-	7,  // 20: miruvor.meta.v1.SplitChild.range:type_name -> miruvor.meta.v1.HashRange
-	9,  // 21: miruvor.meta.v1.SplitChild.members:type_name -> miruvor.meta.v1.Peer
-	4,  // 22: miruvor.meta.v1.Durability.raft_log:type_name -> miruvor.meta.v1.RaftLog
-	5,  // 23: miruvor.meta.v1.Durability.wal_sync:type_name -> miruvor.meta.v1.WalSync
-	22, // 24: miruvor.meta.v1.DurabilityPlan.target:type_name -> miruvor.meta.v1.Durability
-	22, // 25: miruvor.meta.v1.DurabilityPlan.assigned:type_name -> miruvor.meta.v1.Durability
-	22, // 26: miruvor.meta.v1.DurabilityPlan.certain:type_name -> miruvor.meta.v1.Durability
-	6,  // 27: miruvor.meta.v1.DurabilityPlan.change:type_name -> miruvor.meta.v1.DurabilityChange
-	11, // 28: miruvor.meta.v1.DirectorySummary.WitnessedEntry.value:type_name -> miruvor.meta.v1.BootMark
-	29, // [29:29] is the sub-list for method output_type
-	29, // [29:29] is the sub-list for method input_type
-	29, // [29:29] is the sub-list for extension type_name
-	29, // [29:29] is the sub-list for extension extendee
-	0,  // [0:29] is the sub-list for field type_name
+	16, // 10: miruvor.meta.v1.Formation.earlier:type_name -> miruvor.meta.v1.Base
+	16, // 11: miruvor.meta.v1.CopyState.base:type_name -> miruvor.meta.v1.Base
+	2,  // 12: miruvor.meta.v1.Seal.state:type_name -> miruvor.meta.v1.SealState
+	19, // 13: miruvor.meta.v1.Seal.recovery:type_name -> miruvor.meta.v1.Recovery
+	7,  // 14: miruvor.meta.v1.Shard.range:type_name -> miruvor.meta.v1.HashRange
+	15, // 15: miruvor.meta.v1.Shard.formation:type_name -> miruvor.meta.v1.Formation
+	18, // 16: miruvor.meta.v1.Shard.seal:type_name -> miruvor.meta.v1.Seal
+	22, // 17: miruvor.meta.v1.Shard.split:type_name -> miruvor.meta.v1.Split
+	21, // 18: miruvor.meta.v1.Shard.earlier_losses:type_name -> miruvor.meta.v1.Loss
+	3,  // 19: miruvor.meta.v1.Split.state:type_name -> miruvor.meta.v1.SplitState
+	23, // 20: miruvor.meta.v1.Split.children:type_name -> miruvor.meta.v1.SplitChild
+	14, // 21: miruvor.meta.v1.Split.fence:type_name -> miruvor.meta.v1.Fence
+	7,  // 22: miruvor.meta.v1.SplitChild.range:type_name -> miruvor.meta.v1.HashRange
+	9,  // 23: miruvor.meta.v1.SplitChild.members:type_name -> miruvor.meta.v1.Peer
+	4,  // 24: miruvor.meta.v1.Durability.raft_log:type_name -> miruvor.meta.v1.RaftLog
+	5,  // 25: miruvor.meta.v1.Durability.wal_sync:type_name -> miruvor.meta.v1.WalSync
+	24, // 26: miruvor.meta.v1.DurabilityPlan.target:type_name -> miruvor.meta.v1.Durability
+	24, // 27: miruvor.meta.v1.DurabilityPlan.assigned:type_name -> miruvor.meta.v1.Durability
+	24, // 28: miruvor.meta.v1.DurabilityPlan.certain:type_name -> miruvor.meta.v1.Durability
+	6,  // 29: miruvor.meta.v1.DurabilityPlan.change:type_name -> miruvor.meta.v1.DurabilityChange
+	11, // 30: miruvor.meta.v1.DirectorySummary.WitnessedEntry.value:type_name -> miruvor.meta.v1.BootMark
+	31, // [31:31] is the sub-list for method output_type
+	31, // [31:31] is the sub-list for method input_type
+	31, // [31:31] is the sub-list for extension type_name
+	31, // [31:31] is the sub-list for extension extendee
+	0,  // [0:31] is the sub-list for field type_name
 }
 
 func init() { file_metapb_meta_proto_init() }
@@ -2114,7 +2335,7 @@ func file_metapb_meta_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metapb_meta_proto_rawDesc), len(file_metapb_meta_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   22,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

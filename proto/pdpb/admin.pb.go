@@ -3198,7 +3198,7 @@ var File_pdpb_admin_proto protoreflect.FileDescriptor
 
 const file_pdpb_admin_proto_rawDesc = "" +
 	"\n" +
-	"\x10pdpb/admin.proto\x12\rmiruvor.pd.v1\x1a\x11pdpb/backup.proto\x1a\x11pdpb/verify.proto\"\x8f\x02\n" +
+	"\x10pdpb/admin.proto\x12\rmiruvor.pd.v1\x1a\x11pdpb/backup.proto\x1a\x0fpdpb/kept.proto\x1a\x11pdpb/verify.proto\"\x8f\x02\n" +
 	"\x11SteerStoreRequest\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\x04R\x05store\x122\n" +
 	"\x06action\x18\x02 \x01(\x0e2\x1a.miruvor.pd.v1.StoreActionR\x06action\x12D\n" +
@@ -3433,7 +3433,7 @@ const file_pdpb_admin_proto_rawDesc = "" +
 	"\x11SHARD_ACTION_MOVE\x10\x01\x12 \n" +
 	"\x1cSHARD_ACTION_TRANSFER_LEADER\x10\x02\x12\x1c\n" +
 	"\x18SHARD_ACTION_ADD_REPLICA\x10\x03\x12\x1f\n" +
-	"\x1bSHARD_ACTION_REMOVE_REPLICA\x10\x042\xce\x10\n" +
+	"\x1bSHARD_ACTION_REMOVE_REPLICA\x10\x042\x89\x12\n" +
 	"\tPlacement\x12Q\n" +
 	"\n" +
 	"SteerStore\x12 .miruvor.pd.v1.SteerStoreRequest\x1a!.miruvor.pd.v1.SteerStoreResponse\x12T\n" +
@@ -3442,7 +3442,9 @@ const file_pdpb_admin_proto_rawDesc = "" +
 	"SplitShard\x12 .miruvor.pd.v1.SplitShardRequest\x1a!.miruvor.pd.v1.SplitShardResponse\x12c\n" +
 	"\x10IsolateNamespace\x12&.miruvor.pd.v1.IsolateNamespaceRequest\x1a'.miruvor.pd.v1.IsolateNamespaceResponse\x12W\n" +
 	"\fVerifyShards\x12\".miruvor.pd.v1.VerifyShardsRequest\x1a#.miruvor.pd.v1.VerifyShardsResponse\x12]\n" +
-	"\x0eRebuildReplica\x12$.miruvor.pd.v1.RebuildReplicaRequest\x1a%.miruvor.pd.v1.RebuildReplicaResponse\x12T\n" +
+	"\x0eRebuildReplica\x12$.miruvor.pd.v1.RebuildReplicaRequest\x1a%.miruvor.pd.v1.RebuildReplicaResponse\x12W\n" +
+	"\fReadKeptCopy\x12\".miruvor.pd.v1.ReadKeptCopyRequest\x1a#.miruvor.pd.v1.ReadKeptCopyResponse\x12`\n" +
+	"\x0fDiscardKeptCopy\x12%.miruvor.pd.v1.DiscardKeptCopyRequest\x1a&.miruvor.pd.v1.DiscardKeptCopyResponse\x12T\n" +
 	"\vPlanBalance\x12!.miruvor.pd.v1.PlanBalanceRequest\x1a\".miruvor.pd.v1.PlanBalanceResponse\x12Z\n" +
 	"\rListOperators\x12#.miruvor.pd.v1.ListOperatorsRequest\x1a$.miruvor.pd.v1.ListOperatorsResponse\x12]\n" +
 	"\x0eCancelOperator\x12$.miruvor.pd.v1.CancelOperatorRequest\x1a%.miruvor.pd.v1.CancelOperatorResponse\x12]\n" +
@@ -3536,12 +3538,16 @@ var file_pdpb_admin_proto_goTypes = []any{
 	nil,                              // 55: miruvor.pd.v1.Steering.PausedEntry
 	(*VerifyShardsRequest)(nil),      // 56: miruvor.pd.v1.VerifyShardsRequest
 	(*RebuildReplicaRequest)(nil),    // 57: miruvor.pd.v1.RebuildReplicaRequest
-	(*ReportBackupRequest)(nil),      // 58: miruvor.pd.v1.ReportBackupRequest
-	(*ForgetBackupRequest)(nil),      // 59: miruvor.pd.v1.ForgetBackupRequest
-	(*VerifyShardsResponse)(nil),     // 60: miruvor.pd.v1.VerifyShardsResponse
-	(*RebuildReplicaResponse)(nil),   // 61: miruvor.pd.v1.RebuildReplicaResponse
-	(*ReportBackupResponse)(nil),     // 62: miruvor.pd.v1.ReportBackupResponse
-	(*ForgetBackupResponse)(nil),     // 63: miruvor.pd.v1.ForgetBackupResponse
+	(*ReadKeptCopyRequest)(nil),      // 58: miruvor.pd.v1.ReadKeptCopyRequest
+	(*DiscardKeptCopyRequest)(nil),   // 59: miruvor.pd.v1.DiscardKeptCopyRequest
+	(*ReportBackupRequest)(nil),      // 60: miruvor.pd.v1.ReportBackupRequest
+	(*ForgetBackupRequest)(nil),      // 61: miruvor.pd.v1.ForgetBackupRequest
+	(*VerifyShardsResponse)(nil),     // 62: miruvor.pd.v1.VerifyShardsResponse
+	(*RebuildReplicaResponse)(nil),   // 63: miruvor.pd.v1.RebuildReplicaResponse
+	(*ReadKeptCopyResponse)(nil),     // 64: miruvor.pd.v1.ReadKeptCopyResponse
+	(*DiscardKeptCopyResponse)(nil),  // 65: miruvor.pd.v1.DiscardKeptCopyResponse
+	(*ReportBackupResponse)(nil),     // 66: miruvor.pd.v1.ReportBackupResponse
+	(*ForgetBackupResponse)(nil),     // 67: miruvor.pd.v1.ForgetBackupResponse
 }
 var file_pdpb_admin_proto_depIdxs = []int32{
 	0,  // 0: miruvor.pd.v1.SteerStoreRequest.action:type_name -> miruvor.pd.v1.StoreAction
@@ -3573,50 +3579,54 @@ var file_pdpb_admin_proto_depIdxs = []int32{
 	8,  // 26: miruvor.pd.v1.Placement.IsolateNamespace:input_type -> miruvor.pd.v1.IsolateNamespaceRequest
 	56, // 27: miruvor.pd.v1.Placement.VerifyShards:input_type -> miruvor.pd.v1.VerifyShardsRequest
 	57, // 28: miruvor.pd.v1.Placement.RebuildReplica:input_type -> miruvor.pd.v1.RebuildReplicaRequest
-	10, // 29: miruvor.pd.v1.Placement.PlanBalance:input_type -> miruvor.pd.v1.PlanBalanceRequest
-	15, // 30: miruvor.pd.v1.Placement.ListOperators:input_type -> miruvor.pd.v1.ListOperatorsRequest
-	19, // 31: miruvor.pd.v1.Placement.CancelOperator:input_type -> miruvor.pd.v1.CancelOperatorRequest
-	21, // 32: miruvor.pd.v1.Placement.ListSchedulers:input_type -> miruvor.pd.v1.ListSchedulersRequest
-	24, // 33: miruvor.pd.v1.Placement.SteerScheduler:input_type -> miruvor.pd.v1.SteerSchedulerRequest
-	26, // 34: miruvor.pd.v1.Placement.Why:input_type -> miruvor.pd.v1.WhyRequest
-	30, // 35: miruvor.pd.v1.Placement.GetConfig:input_type -> miruvor.pd.v1.GetConfigRequest
-	33, // 36: miruvor.pd.v1.Placement.SetConfig:input_type -> miruvor.pd.v1.SetConfigRequest
-	36, // 37: miruvor.pd.v1.Placement.RaiseLevel:input_type -> miruvor.pd.v1.RaiseLevelRequest
-	38, // 38: miruvor.pd.v1.Placement.GrantStop:input_type -> miruvor.pd.v1.GrantStopRequest
-	40, // 39: miruvor.pd.v1.Placement.ReleaseStop:input_type -> miruvor.pd.v1.ReleaseStopRequest
-	42, // 40: miruvor.pd.v1.Placement.ForgetRouter:input_type -> miruvor.pd.v1.ForgetRouterRequest
-	44, // 41: miruvor.pd.v1.Placement.AcceptDrivers:input_type -> miruvor.pd.v1.AcceptDriversRequest
-	46, // 42: miruvor.pd.v1.Placement.RemoveDriver:input_type -> miruvor.pd.v1.RemoveDriverRequest
-	48, // 43: miruvor.pd.v1.Placement.RecoverDrivers:input_type -> miruvor.pd.v1.RecoverDriversRequest
-	58, // 44: miruvor.pd.v1.Placement.ReportBackup:input_type -> miruvor.pd.v1.ReportBackupRequest
-	59, // 45: miruvor.pd.v1.Placement.ForgetBackup:input_type -> miruvor.pd.v1.ForgetBackupRequest
-	50, // 46: miruvor.pd.v1.Placement.ListTransactions:input_type -> miruvor.pd.v1.ListTransactionsRequest
-	3,  // 47: miruvor.pd.v1.Placement.SteerStore:output_type -> miruvor.pd.v1.SteerStoreResponse
-	5,  // 48: miruvor.pd.v1.Placement.ChangeShard:output_type -> miruvor.pd.v1.ChangeShardResponse
-	7,  // 49: miruvor.pd.v1.Placement.SplitShard:output_type -> miruvor.pd.v1.SplitShardResponse
-	9,  // 50: miruvor.pd.v1.Placement.IsolateNamespace:output_type -> miruvor.pd.v1.IsolateNamespaceResponse
-	60, // 51: miruvor.pd.v1.Placement.VerifyShards:output_type -> miruvor.pd.v1.VerifyShardsResponse
-	61, // 52: miruvor.pd.v1.Placement.RebuildReplica:output_type -> miruvor.pd.v1.RebuildReplicaResponse
-	11, // 53: miruvor.pd.v1.Placement.PlanBalance:output_type -> miruvor.pd.v1.PlanBalanceResponse
-	16, // 54: miruvor.pd.v1.Placement.ListOperators:output_type -> miruvor.pd.v1.ListOperatorsResponse
-	20, // 55: miruvor.pd.v1.Placement.CancelOperator:output_type -> miruvor.pd.v1.CancelOperatorResponse
-	22, // 56: miruvor.pd.v1.Placement.ListSchedulers:output_type -> miruvor.pd.v1.ListSchedulersResponse
-	25, // 57: miruvor.pd.v1.Placement.SteerScheduler:output_type -> miruvor.pd.v1.SteerSchedulerResponse
-	27, // 58: miruvor.pd.v1.Placement.Why:output_type -> miruvor.pd.v1.WhyResponse
-	31, // 59: miruvor.pd.v1.Placement.GetConfig:output_type -> miruvor.pd.v1.GetConfigResponse
-	34, // 60: miruvor.pd.v1.Placement.SetConfig:output_type -> miruvor.pd.v1.SetConfigResponse
-	37, // 61: miruvor.pd.v1.Placement.RaiseLevel:output_type -> miruvor.pd.v1.RaiseLevelResponse
-	39, // 62: miruvor.pd.v1.Placement.GrantStop:output_type -> miruvor.pd.v1.GrantStopResponse
-	41, // 63: miruvor.pd.v1.Placement.ReleaseStop:output_type -> miruvor.pd.v1.ReleaseStopResponse
-	43, // 64: miruvor.pd.v1.Placement.ForgetRouter:output_type -> miruvor.pd.v1.ForgetRouterResponse
-	45, // 65: miruvor.pd.v1.Placement.AcceptDrivers:output_type -> miruvor.pd.v1.AcceptDriversResponse
-	47, // 66: miruvor.pd.v1.Placement.RemoveDriver:output_type -> miruvor.pd.v1.RemoveDriverResponse
-	49, // 67: miruvor.pd.v1.Placement.RecoverDrivers:output_type -> miruvor.pd.v1.RecoverDriversResponse
-	62, // 68: miruvor.pd.v1.Placement.ReportBackup:output_type -> miruvor.pd.v1.ReportBackupResponse
-	63, // 69: miruvor.pd.v1.Placement.ForgetBackup:output_type -> miruvor.pd.v1.ForgetBackupResponse
-	51, // 70: miruvor.pd.v1.Placement.ListTransactions:output_type -> miruvor.pd.v1.ListTransactionsResponse
-	47, // [47:71] is the sub-list for method output_type
-	23, // [23:47] is the sub-list for method input_type
+	58, // 29: miruvor.pd.v1.Placement.ReadKeptCopy:input_type -> miruvor.pd.v1.ReadKeptCopyRequest
+	59, // 30: miruvor.pd.v1.Placement.DiscardKeptCopy:input_type -> miruvor.pd.v1.DiscardKeptCopyRequest
+	10, // 31: miruvor.pd.v1.Placement.PlanBalance:input_type -> miruvor.pd.v1.PlanBalanceRequest
+	15, // 32: miruvor.pd.v1.Placement.ListOperators:input_type -> miruvor.pd.v1.ListOperatorsRequest
+	19, // 33: miruvor.pd.v1.Placement.CancelOperator:input_type -> miruvor.pd.v1.CancelOperatorRequest
+	21, // 34: miruvor.pd.v1.Placement.ListSchedulers:input_type -> miruvor.pd.v1.ListSchedulersRequest
+	24, // 35: miruvor.pd.v1.Placement.SteerScheduler:input_type -> miruvor.pd.v1.SteerSchedulerRequest
+	26, // 36: miruvor.pd.v1.Placement.Why:input_type -> miruvor.pd.v1.WhyRequest
+	30, // 37: miruvor.pd.v1.Placement.GetConfig:input_type -> miruvor.pd.v1.GetConfigRequest
+	33, // 38: miruvor.pd.v1.Placement.SetConfig:input_type -> miruvor.pd.v1.SetConfigRequest
+	36, // 39: miruvor.pd.v1.Placement.RaiseLevel:input_type -> miruvor.pd.v1.RaiseLevelRequest
+	38, // 40: miruvor.pd.v1.Placement.GrantStop:input_type -> miruvor.pd.v1.GrantStopRequest
+	40, // 41: miruvor.pd.v1.Placement.ReleaseStop:input_type -> miruvor.pd.v1.ReleaseStopRequest
+	42, // 42: miruvor.pd.v1.Placement.ForgetRouter:input_type -> miruvor.pd.v1.ForgetRouterRequest
+	44, // 43: miruvor.pd.v1.Placement.AcceptDrivers:input_type -> miruvor.pd.v1.AcceptDriversRequest
+	46, // 44: miruvor.pd.v1.Placement.RemoveDriver:input_type -> miruvor.pd.v1.RemoveDriverRequest
+	48, // 45: miruvor.pd.v1.Placement.RecoverDrivers:input_type -> miruvor.pd.v1.RecoverDriversRequest
+	60, // 46: miruvor.pd.v1.Placement.ReportBackup:input_type -> miruvor.pd.v1.ReportBackupRequest
+	61, // 47: miruvor.pd.v1.Placement.ForgetBackup:input_type -> miruvor.pd.v1.ForgetBackupRequest
+	50, // 48: miruvor.pd.v1.Placement.ListTransactions:input_type -> miruvor.pd.v1.ListTransactionsRequest
+	3,  // 49: miruvor.pd.v1.Placement.SteerStore:output_type -> miruvor.pd.v1.SteerStoreResponse
+	5,  // 50: miruvor.pd.v1.Placement.ChangeShard:output_type -> miruvor.pd.v1.ChangeShardResponse
+	7,  // 51: miruvor.pd.v1.Placement.SplitShard:output_type -> miruvor.pd.v1.SplitShardResponse
+	9,  // 52: miruvor.pd.v1.Placement.IsolateNamespace:output_type -> miruvor.pd.v1.IsolateNamespaceResponse
+	62, // 53: miruvor.pd.v1.Placement.VerifyShards:output_type -> miruvor.pd.v1.VerifyShardsResponse
+	63, // 54: miruvor.pd.v1.Placement.RebuildReplica:output_type -> miruvor.pd.v1.RebuildReplicaResponse
+	64, // 55: miruvor.pd.v1.Placement.ReadKeptCopy:output_type -> miruvor.pd.v1.ReadKeptCopyResponse
+	65, // 56: miruvor.pd.v1.Placement.DiscardKeptCopy:output_type -> miruvor.pd.v1.DiscardKeptCopyResponse
+	11, // 57: miruvor.pd.v1.Placement.PlanBalance:output_type -> miruvor.pd.v1.PlanBalanceResponse
+	16, // 58: miruvor.pd.v1.Placement.ListOperators:output_type -> miruvor.pd.v1.ListOperatorsResponse
+	20, // 59: miruvor.pd.v1.Placement.CancelOperator:output_type -> miruvor.pd.v1.CancelOperatorResponse
+	22, // 60: miruvor.pd.v1.Placement.ListSchedulers:output_type -> miruvor.pd.v1.ListSchedulersResponse
+	25, // 61: miruvor.pd.v1.Placement.SteerScheduler:output_type -> miruvor.pd.v1.SteerSchedulerResponse
+	27, // 62: miruvor.pd.v1.Placement.Why:output_type -> miruvor.pd.v1.WhyResponse
+	31, // 63: miruvor.pd.v1.Placement.GetConfig:output_type -> miruvor.pd.v1.GetConfigResponse
+	34, // 64: miruvor.pd.v1.Placement.SetConfig:output_type -> miruvor.pd.v1.SetConfigResponse
+	37, // 65: miruvor.pd.v1.Placement.RaiseLevel:output_type -> miruvor.pd.v1.RaiseLevelResponse
+	39, // 66: miruvor.pd.v1.Placement.GrantStop:output_type -> miruvor.pd.v1.GrantStopResponse
+	41, // 67: miruvor.pd.v1.Placement.ReleaseStop:output_type -> miruvor.pd.v1.ReleaseStopResponse
+	43, // 68: miruvor.pd.v1.Placement.ForgetRouter:output_type -> miruvor.pd.v1.ForgetRouterResponse
+	45, // 69: miruvor.pd.v1.Placement.AcceptDrivers:output_type -> miruvor.pd.v1.AcceptDriversResponse
+	47, // 70: miruvor.pd.v1.Placement.RemoveDriver:output_type -> miruvor.pd.v1.RemoveDriverResponse
+	49, // 71: miruvor.pd.v1.Placement.RecoverDrivers:output_type -> miruvor.pd.v1.RecoverDriversResponse
+	66, // 72: miruvor.pd.v1.Placement.ReportBackup:output_type -> miruvor.pd.v1.ReportBackupResponse
+	67, // 73: miruvor.pd.v1.Placement.ForgetBackup:output_type -> miruvor.pd.v1.ForgetBackupResponse
+	51, // 74: miruvor.pd.v1.Placement.ListTransactions:output_type -> miruvor.pd.v1.ListTransactionsResponse
+	49, // [49:75] is the sub-list for method output_type
+	23, // [23:49] is the sub-list for method input_type
 	23, // [23:23] is the sub-list for extension type_name
 	23, // [23:23] is the sub-list for extension extendee
 	0,  // [0:23] is the sub-list for field type_name
@@ -3628,6 +3638,7 @@ func file_pdpb_admin_proto_init() {
 		return
 	}
 	file_pdpb_backup_proto_init()
+	file_pdpb_kept_proto_init()
 	file_pdpb_verify_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{

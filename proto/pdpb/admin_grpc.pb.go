@@ -27,6 +27,8 @@ const (
 	Placement_IsolateNamespace_FullMethodName = "/miruvor.pd.v1.Placement/IsolateNamespace"
 	Placement_VerifyShards_FullMethodName     = "/miruvor.pd.v1.Placement/VerifyShards"
 	Placement_RebuildReplica_FullMethodName   = "/miruvor.pd.v1.Placement/RebuildReplica"
+	Placement_ReadKeptCopy_FullMethodName     = "/miruvor.pd.v1.Placement/ReadKeptCopy"
+	Placement_DiscardKeptCopy_FullMethodName  = "/miruvor.pd.v1.Placement/DiscardKeptCopy"
 	Placement_PlanBalance_FullMethodName      = "/miruvor.pd.v1.Placement/PlanBalance"
 	Placement_ListOperators_FullMethodName    = "/miruvor.pd.v1.Placement/ListOperators"
 	Placement_CancelOperator_FullMethodName   = "/miruvor.pd.v1.Placement/CancelOperator"
@@ -70,6 +72,10 @@ type PlacementClient interface {
 	VerifyShards(ctx context.Context, in *VerifyShardsRequest, opts ...grpc.CallOption) (*VerifyShardsResponse, error)
 	// Replace a replica's data by a snapshot of another replica. Repeat the call until it is done.
 	RebuildReplica(ctx context.Context, in *RebuildReplicaRequest, opts ...grpc.CallOption) (*RebuildReplicaResponse, error)
+	// Read one page of the keys of a copy that a store keeps. ListStores shows these copies.
+	ReadKeptCopy(ctx context.Context, in *ReadKeptCopyRequest, opts ...grpc.CallOption) (*ReadKeptCopyResponse, error)
+	// Delete such a copy for good. The call also succeeds if the store no longer has it.
+	DiscardKeptCopy(ctx context.Context, in *DiscardKeptCopyRequest, opts ...grpc.CallOption) (*DiscardKeptCopyResponse, error)
 	// What balancing would do, or all schedulers under another setting.
 	PlanBalance(ctx context.Context, in *PlanBalanceRequest, opts ...grpc.CallOption) (*PlanBalanceResponse, error)
 	ListOperators(ctx context.Context, in *ListOperatorsRequest, opts ...grpc.CallOption) (*ListOperatorsResponse, error)
@@ -167,6 +173,26 @@ func (c *placementClient) RebuildReplica(ctx context.Context, in *RebuildReplica
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(RebuildReplicaResponse)
 	err := c.cc.Invoke(ctx, Placement_RebuildReplica_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *placementClient) ReadKeptCopy(ctx context.Context, in *ReadKeptCopyRequest, opts ...grpc.CallOption) (*ReadKeptCopyResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReadKeptCopyResponse)
+	err := c.cc.Invoke(ctx, Placement_ReadKeptCopy_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *placementClient) DiscardKeptCopy(ctx context.Context, in *DiscardKeptCopyRequest, opts ...grpc.CallOption) (*DiscardKeptCopyResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DiscardKeptCopyResponse)
+	err := c.cc.Invoke(ctx, Placement_DiscardKeptCopy_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -376,6 +402,10 @@ type PlacementServer interface {
 	VerifyShards(context.Context, *VerifyShardsRequest) (*VerifyShardsResponse, error)
 	// Replace a replica's data by a snapshot of another replica. Repeat the call until it is done.
 	RebuildReplica(context.Context, *RebuildReplicaRequest) (*RebuildReplicaResponse, error)
+	// Read one page of the keys of a copy that a store keeps. ListStores shows these copies.
+	ReadKeptCopy(context.Context, *ReadKeptCopyRequest) (*ReadKeptCopyResponse, error)
+	// Delete such a copy for good. The call also succeeds if the store no longer has it.
+	DiscardKeptCopy(context.Context, *DiscardKeptCopyRequest) (*DiscardKeptCopyResponse, error)
 	// What balancing would do, or all schedulers under another setting.
 	PlanBalance(context.Context, *PlanBalanceRequest) (*PlanBalanceResponse, error)
 	ListOperators(context.Context, *ListOperatorsRequest) (*ListOperatorsResponse, error)
@@ -436,6 +466,12 @@ func (UnimplementedPlacementServer) VerifyShards(context.Context, *VerifyShardsR
 }
 func (UnimplementedPlacementServer) RebuildReplica(context.Context, *RebuildReplicaRequest) (*RebuildReplicaResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RebuildReplica not implemented")
+}
+func (UnimplementedPlacementServer) ReadKeptCopy(context.Context, *ReadKeptCopyRequest) (*ReadKeptCopyResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReadKeptCopy not implemented")
+}
+func (UnimplementedPlacementServer) DiscardKeptCopy(context.Context, *DiscardKeptCopyRequest) (*DiscardKeptCopyResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method DiscardKeptCopy not implemented")
 }
 func (UnimplementedPlacementServer) PlanBalance(context.Context, *PlanBalanceRequest) (*PlanBalanceResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method PlanBalance not implemented")
@@ -616,6 +652,42 @@ func _Placement_RebuildReplica_Handler(srv interface{}, ctx context.Context, dec
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(PlacementServer).RebuildReplica(ctx, req.(*RebuildReplicaRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Placement_ReadKeptCopy_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReadKeptCopyRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PlacementServer).ReadKeptCopy(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Placement_ReadKeptCopy_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PlacementServer).ReadKeptCopy(ctx, req.(*ReadKeptCopyRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Placement_DiscardKeptCopy_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DiscardKeptCopyRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PlacementServer).DiscardKeptCopy(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Placement_DiscardKeptCopy_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PlacementServer).DiscardKeptCopy(ctx, req.(*DiscardKeptCopyRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -974,6 +1046,14 @@ var Placement_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RebuildReplica",
 			Handler:    _Placement_RebuildReplica_Handler,
+		},
+		{
+			MethodName: "ReadKeptCopy",
+			Handler:    _Placement_ReadKeptCopy_Handler,
+		},
+		{
+			MethodName: "DiscardKeptCopy",
+			Handler:    _Placement_DiscardKeptCopy_Handler,
 		},
 		{
 			MethodName: "PlanBalance",

@@ -25,6 +25,7 @@ const (
 
 	FindingReplicaDiffers   = "replica_differs"
 	FindingReplicasDisagree = "replicas_disagree"
+	FindingKeptCopy         = "kept_copy"
 
 	FindingReadOnly       = "read_only"
 	NoticeStandby         = "standby"

@@ -2036,7 +2036,9 @@ type StoreStats struct {
 	// The last sequence number of the database that this boot has synced.
 	SyncedSequence uint64 `protobuf:"varint,82,opt,name=synced_sequence,json=syncedSequence,proto3" json:"synced_sequence,omitempty"`
 	// Unset by a store that cannot change its durability.
-	Durability    *DurabilityReport `protobuf:"bytes,21,opt,name=durability,proto3" json:"durability,omitempty"`
+	Durability *DurabilityReport `protobuf:"bytes,21,opt,name=durability,proto3" json:"durability,omitempty"`
+	// The copies that wait for an administrator's decision.
+	Kept          []*KeptCopy `protobuf:"bytes,63,rep,name=kept,proto3" json:"kept,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2165,6 +2167,13 @@ func (x *StoreStats) GetSyncedSequence() uint64 {
 func (x *StoreStats) GetDurability() *DurabilityReport {
 	if x != nil {
 		return x.Durability
+	}
+	return nil
+}
+
+func (x *StoreStats) GetKept() []*KeptCopy {
+	if x != nil {
+		return x.Kept
 	}
 	return nil
 }
@@ -2513,8 +2522,10 @@ type Orders struct {
 	Copy *RecordsCopy `protobuf:"bytes,51,opt,name=copy,proto3" json:"copy,omitempty"`
 	// The revision of the access policy. The store evicts no key for a router that has an earlier one.
 	AccessRevision uint64 `protobuf:"varint,45,opt,name=access_revision,json=accessRevision,proto3" json:"access_revision,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Unlike instructions, these are not repeated.
+	KeptCalls     []*KeptCall `protobuf:"bytes,63,rep,name=kept_calls,json=keptCalls,proto3" json:"kept_calls,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Orders) Reset() {
@@ -2615,6 +2626,13 @@ func (x *Orders) GetAccessRevision() uint64 {
 		return x.AccessRevision
 	}
 	return 0
+}
+
+func (x *Orders) GetKeptCalls() []*KeptCall {
+	if x != nil {
+		return x.KeptCalls
+	}
+	return nil
 }
 
 type Order struct {
@@ -3381,8 +3399,11 @@ func (x *Admit) GetPeer() uint64 {
 
 // Discard carries the replica ID, so that it never removes a later replica.
 type Discard struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Peer          uint64                 `protobuf:"varint,1,opt,name=peer,proto3" json:"peer,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Peer  uint64                 `protobuf:"varint,1,opt,name=peer,proto3" json:"peer,omitempty"`
+	// How far other replicas hold the shard's generation. The store keeps a copy that has applied more.
+	// Unset by placement drivers up to release 0.5.
+	HeldIndex     *uint64 `protobuf:"varint,2,opt,name=held_index,json=heldIndex,proto3,oneof" json:"held_index,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3420,6 +3441,13 @@ func (*Discard) Descriptor() ([]byte, []int) {
 func (x *Discard) GetPeer() uint64 {
 	if x != nil {
 		return x.Peer
+	}
+	return 0
+}
+
+func (x *Discard) GetHeldIndex() uint64 {
+	if x != nil && x.HeldIndex != nil {
+		return *x.HeldIndex
 	}
 	return 0
 }
@@ -5660,7 +5688,7 @@ var File_pdpb_pd_proto protoreflect.FileDescriptor
 
 const file_pdpb_pd_proto_rawDesc = "" +
 	"\n" +
-	"\rpdpb/pd.proto\x12\rmiruvor.pd.v1\x1a\x11metapb/meta.proto\x1a\x11pdpb/access.proto\x1a\x11pdpb/backup.proto\x1a\x12pdpb/process.proto\x1a\x11pdpb/verify.proto\"\xd7\x01\n" +
+	"\rpdpb/pd.proto\x12\rmiruvor.pd.v1\x1a\x11metapb/meta.proto\x1a\x11pdpb/access.proto\x1a\x11pdpb/backup.proto\x1a\x0fpdpb/kept.proto\x1a\x12pdpb/process.proto\x1a\x11pdpb/verify.proto\"\xd7\x01\n" +
 	"\x0fDiscoverRequest\x12E\n" +
 	"\x0fforeign_drivers\x18( \x03(\v2\x1c.miruvor.pd.v1.ForeignDriverR\x0eforeignDrivers\x12E\n" +
 	"\x12certificate_issues\x18F \x03(\v2\x16.miruvor.pd.v1.FindingR\x11certificateIssues\x126\n" +
@@ -5832,7 +5860,7 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\x04peer\x18\x01 \x01(\x04R\x04peer\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12\x1f\n" +
 	"\vtotal_bytes\x18\x03 \x01(\x04R\n" +
-	"totalBytes\"\xd7\x04\n" +
+	"totalBytes\"\x84\x05\n" +
 	"\n" +
 	"StoreStats\x12%\n" +
 	"\x0ecapacity_bytes\x18\x01 \x01(\x04R\rcapacityBytes\x12'\n" +
@@ -5850,7 +5878,8 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\x0fsynced_sequence\x18R \x01(\x04R\x0esyncedSequence\x12?\n" +
 	"\n" +
 	"durability\x18\x15 \x01(\v2\x1f.miruvor.pd.v1.DurabilityReportR\n" +
-	"durability\"\xa9\x01\n" +
+	"durability\x12+\n" +
+	"\x04kept\x18? \x03(\v2\x17.miruvor.pd.v1.KeptCopyR\x04kept\"\xa9\x01\n" +
 	"\x10DurabilityReport\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x125\n" +
 	"\arunning\x18\x02 \x01(\v2\x1b.miruvor.meta.v1.DurabilityR\arunning\x12\x1a\n" +
@@ -5875,7 +5904,7 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\x0estores_version\x18\x05 \x01(\x04R\rstoresVersion\x12\x1c\n" +
 	"\tdiscarded\x18\x06 \x03(\x04R\tdiscarded\x12.\n" +
 	"\x04copy\x183 \x01(\v2\x1a.miruvor.pd.v1.RecordsCopyR\x04copy\x123\n" +
-	"\x06verify\x182 \x01(\v2\x1b.miruvor.pd.v1.VerifyReportR\x06verify\"\xb0\x03\n" +
+	"\x06verify\x182 \x01(\v2\x1b.miruvor.pd.v1.VerifyReportR\x06verify\"\xe8\x03\n" +
 	"\x06Orders\x12,\n" +
 	"\x06orders\x18\x01 \x03(\v2\x14.miruvor.pd.v1.OrderR\x06orders\x12%\n" +
 	"\x0estores_version\x18\x02 \x01(\x04R\rstoresVersion\x12.\n" +
@@ -5889,7 +5918,9 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"durability\x18  \x01(\v2\x1f.miruvor.meta.v1.DurabilityPlanR\n" +
 	"durability\x12.\n" +
 	"\x04copy\x183 \x01(\v2\x1a.miruvor.pd.v1.RecordsCopyR\x04copy\x12'\n" +
-	"\x0faccess_revision\x18- \x01(\x04R\x0eaccessRevision\"\xfb\x06\n" +
+	"\x0faccess_revision\x18- \x01(\x04R\x0eaccessRevision\x126\n" +
+	"\n" +
+	"kept_calls\x18? \x03(\v2\x17.miruvor.pd.v1.KeptCallR\tkeptCalls\"\xfb\x06\n" +
 	"\x05Order\x12,\n" +
 	"\x05shard\x18\x01 \x01(\v2\x16.miruvor.meta.v1.ShardR\x05shard\x122\n" +
 	"\areserve\x18\x02 \x01(\v2\x16.miruvor.pd.v1.ReserveH\x00R\areserve\x12)\n" +
@@ -5936,9 +5967,12 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\n" +
 	"conf_index\x18\x02 \x01(\x04R\tconfIndex\"\x1b\n" +
 	"\x05Admit\x12\x12\n" +
-	"\x04peer\x18\x01 \x01(\x04R\x04peer\"\x1d\n" +
+	"\x04peer\x18\x01 \x01(\x04R\x04peer\"P\n" +
 	"\aDiscard\x12\x12\n" +
-	"\x04peer\x18\x01 \x01(\x04R\x04peer\"@\n" +
+	"\x04peer\x18\x01 \x01(\x04R\x04peer\x12\"\n" +
+	"\n" +
+	"held_index\x18\x02 \x01(\x04H\x00R\theldIndex\x88\x01\x01B\r\n" +
+	"\v_held_index\"@\n" +
 	"\x04Seal\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x01 \x01(\rR\n" +
@@ -6148,7 +6182,7 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\x1cPEER_CHANGE_KIND_UNSPECIFIED\x10\x00\x12\x1e\n" +
 	"\x1aPEER_CHANGE_KIND_ADD_VOTER\x10\x01\x12 \n" +
 	"\x1cPEER_CHANGE_KIND_ADD_LEARNER\x10\x02\x12\x1b\n" +
-	"\x17PEER_CHANGE_KIND_REMOVE\x10\x032\xe3\a\n" +
+	"\x17PEER_CHANGE_KIND_REMOVE\x10\x032\xc2\b\n" +
 	"\x02PD\x12K\n" +
 	"\bDiscover\x12\x1e.miruvor.pd.v1.DiscoverRequest\x1a\x1f.miruvor.pd.v1.DiscoverResponse\x12K\n" +
 	"\bRegister\x12\x1e.miruvor.pd.v1.RegisterRequest\x1a\x1f.miruvor.pd.v1.RegisterResponse\x12W\n" +
@@ -6157,7 +6191,8 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\tHeartbeat\x12\x1a.miruvor.pd.v1.StoreReport\x1a\x15.miruvor.pd.v1.Orders(\x010\x01\x12N\n" +
 	"\vWatchRoutes\x12!.miruvor.pd.v1.WatchRoutesRequest\x1a\x1a.miruvor.pd.v1.RouteUpdate0\x01\x12I\n" +
 	"\fAttachRouter\x12\x1b.miruvor.pd.v1.RouterReport\x1a\x18.miruvor.pd.v1.RouterAck(\x010\x01\x12W\n" +
-	"\fOfferRecords\x12\".miruvor.pd.v1.OfferRecordsRequest\x1a#.miruvor.pd.v1.OfferRecordsResponse\x12Z\n" +
+	"\fOfferRecords\x12\".miruvor.pd.v1.OfferRecordsRequest\x1a#.miruvor.pd.v1.OfferRecordsResponse\x12]\n" +
+	"\x0eAnswerKeptCall\x12$.miruvor.pd.v1.AnswerKeptCallRequest\x1a%.miruvor.pd.v1.AnswerKeptCallResponse\x12Z\n" +
 	"\rClusterStatus\x12#.miruvor.pd.v1.ClusterStatusRequest\x1a$.miruvor.pd.v1.ClusterStatusResponse\x12Q\n" +
 	"\n" +
 	"ListStores\x12 .miruvor.pd.v1.ListStoresRequest\x1a!.miruvor.pd.v1.ListStoresResponse\x12Q\n" +
@@ -6265,15 +6300,19 @@ var file_pdpb_pd_proto_goTypes = []any{
 	(*metapb.Epoch)(nil),            // 80: miruvor.meta.v1.Epoch
 	(*metapb.Peer)(nil),             // 81: miruvor.meta.v1.Peer
 	(*metapb.Fence)(nil),            // 82: miruvor.meta.v1.Fence
-	(*VerifyReport)(nil),            // 83: miruvor.pd.v1.VerifyReport
-	(*metapb.Shard)(nil),            // 84: miruvor.meta.v1.Shard
-	(*Verify)(nil),                  // 85: miruvor.pd.v1.Verify
-	(*metapb.HashRange)(nil),        // 86: miruvor.meta.v1.HashRange
-	(*AccessPolicy)(nil),            // 87: miruvor.pd.v1.AccessPolicy
-	(*NamespaceUsage)(nil),          // 88: miruvor.pd.v1.NamespaceUsage
-	(*BackupStatus)(nil),            // 89: miruvor.pd.v1.BackupStatus
-	(*ProcessStatus)(nil),           // 90: miruvor.pd.v1.ProcessStatus
-	(Authentication)(0),             // 91: miruvor.pd.v1.Authentication
+	(*KeptCopy)(nil),                // 83: miruvor.pd.v1.KeptCopy
+	(*VerifyReport)(nil),            // 84: miruvor.pd.v1.VerifyReport
+	(*KeptCall)(nil),                // 85: miruvor.pd.v1.KeptCall
+	(*metapb.Shard)(nil),            // 86: miruvor.meta.v1.Shard
+	(*Verify)(nil),                  // 87: miruvor.pd.v1.Verify
+	(*metapb.HashRange)(nil),        // 88: miruvor.meta.v1.HashRange
+	(*AccessPolicy)(nil),            // 89: miruvor.pd.v1.AccessPolicy
+	(*NamespaceUsage)(nil),          // 90: miruvor.pd.v1.NamespaceUsage
+	(*BackupStatus)(nil),            // 91: miruvor.pd.v1.BackupStatus
+	(*ProcessStatus)(nil),           // 92: miruvor.pd.v1.ProcessStatus
+	(Authentication)(0),             // 93: miruvor.pd.v1.Authentication
+	(*AnswerKeptCallRequest)(nil),   // 94: miruvor.pd.v1.AnswerKeptCallRequest
+	(*AnswerKeptCallResponse)(nil),  // 95: miruvor.pd.v1.AnswerKeptCallResponse
 }
 var file_pdpb_pd_proto_depIdxs = []int32{
 	4,   // 0: miruvor.pd.v1.DiscoverRequest.foreign_drivers:type_name -> miruvor.pd.v1.ForeignDriver
@@ -6305,106 +6344,110 @@ var file_pdpb_pd_proto_depIdxs = []int32{
 	26,  // 26: miruvor.pd.v1.StoreStats.problems:type_name -> miruvor.pd.v1.StoreProblem
 	25,  // 27: miruvor.pd.v1.StoreStats.broken_links:type_name -> miruvor.pd.v1.BrokenLink
 	24,  // 28: miruvor.pd.v1.StoreStats.durability:type_name -> miruvor.pd.v1.DurabilityReport
-	74,  // 29: miruvor.pd.v1.DurabilityReport.running:type_name -> miruvor.meta.v1.Durability
-	8,   // 30: miruvor.pd.v1.StoreReport.identity:type_name -> miruvor.pd.v1.RegisterRequest
-	15,  // 31: miruvor.pd.v1.StoreReport.replicas:type_name -> miruvor.pd.v1.ReplicaReport
-	23,  // 32: miruvor.pd.v1.StoreReport.stats:type_name -> miruvor.pd.v1.StoreStats
-	68,  // 33: miruvor.pd.v1.StoreReport.copy:type_name -> miruvor.pd.v1.RecordsCopy
-	83,  // 34: miruvor.pd.v1.StoreReport.verify:type_name -> miruvor.pd.v1.VerifyReport
-	29,  // 35: miruvor.pd.v1.Orders.orders:type_name -> miruvor.pd.v1.Order
-	78,  // 36: miruvor.pd.v1.Orders.stores:type_name -> miruvor.meta.v1.Store
-	13,  // 37: miruvor.pd.v1.Orders.readiness:type_name -> miruvor.pd.v1.StoreReadiness
-	79,  // 38: miruvor.pd.v1.Orders.durability:type_name -> miruvor.meta.v1.DurabilityPlan
-	68,  // 39: miruvor.pd.v1.Orders.copy:type_name -> miruvor.pd.v1.RecordsCopy
-	84,  // 40: miruvor.pd.v1.Order.shard:type_name -> miruvor.meta.v1.Shard
-	31,  // 41: miruvor.pd.v1.Order.reserve:type_name -> miruvor.pd.v1.Reserve
-	32,  // 42: miruvor.pd.v1.Order.form:type_name -> miruvor.pd.v1.Form
-	33,  // 43: miruvor.pd.v1.Order.create:type_name -> miruvor.pd.v1.Create
-	34,  // 44: miruvor.pd.v1.Order.change:type_name -> miruvor.pd.v1.Change
-	36,  // 45: miruvor.pd.v1.Order.raise_fence:type_name -> miruvor.pd.v1.RaiseFence
-	37,  // 46: miruvor.pd.v1.Order.transfer:type_name -> miruvor.pd.v1.Transfer
-	39,  // 47: miruvor.pd.v1.Order.discard:type_name -> miruvor.pd.v1.Discard
-	38,  // 48: miruvor.pd.v1.Order.admit:type_name -> miruvor.pd.v1.Admit
-	85,  // 49: miruvor.pd.v1.Order.verify:type_name -> miruvor.pd.v1.Verify
-	40,  // 50: miruvor.pd.v1.Order.seal:type_name -> miruvor.pd.v1.Seal
-	41,  // 51: miruvor.pd.v1.Order.unseal:type_name -> miruvor.pd.v1.Unseal
-	42,  // 52: miruvor.pd.v1.Order.prepare_split:type_name -> miruvor.pd.v1.PrepareSplit
-	43,  // 53: miruvor.pd.v1.Order.mark:type_name -> miruvor.pd.v1.Mark
-	44,  // 54: miruvor.pd.v1.Order.end_shard:type_name -> miruvor.pd.v1.EndShard
-	45,  // 55: miruvor.pd.v1.Order.copy_parent:type_name -> miruvor.pd.v1.CopyParent
-	30,  // 56: miruvor.pd.v1.Order.suspend:type_name -> miruvor.pd.v1.Suspend
-	82,  // 57: miruvor.pd.v1.Change.fence:type_name -> miruvor.meta.v1.Fence
-	35,  // 58: miruvor.pd.v1.Change.changes:type_name -> miruvor.pd.v1.PeerChange
-	2,   // 59: miruvor.pd.v1.PeerChange.kind:type_name -> miruvor.pd.v1.PeerChangeKind
-	82,  // 60: miruvor.pd.v1.RaiseFence.fence:type_name -> miruvor.meta.v1.Fence
-	86,  // 61: miruvor.pd.v1.Route.range:type_name -> miruvor.meta.v1.HashRange
-	80,  // 62: miruvor.pd.v1.Route.epoch:type_name -> miruvor.meta.v1.Epoch
-	81,  // 63: miruvor.pd.v1.Route.peers:type_name -> miruvor.meta.v1.Peer
-	46,  // 64: miruvor.pd.v1.WatchRoutesRequest.from:type_name -> miruvor.pd.v1.RouteVersion
-	46,  // 65: miruvor.pd.v1.RouteUpdate.version:type_name -> miruvor.pd.v1.RouteVersion
-	47,  // 66: miruvor.pd.v1.RouteUpdate.routes:type_name -> miruvor.pd.v1.Route
-	78,  // 67: miruvor.pd.v1.RouteUpdate.stores:type_name -> miruvor.meta.v1.Store
-	50,  // 68: miruvor.pd.v1.RouteUpdate.routers:type_name -> miruvor.pd.v1.RouterReport
-	87,  // 69: miruvor.pd.v1.RouteUpdate.access:type_name -> miruvor.pd.v1.AccessPolicy
-	51,  // 70: miruvor.pd.v1.RouterReport.state:type_name -> miruvor.pd.v1.RouterState
-	25,  // 71: miruvor.pd.v1.RouterState.broken_links:type_name -> miruvor.pd.v1.BrokenLink
-	88,  // 72: miruvor.pd.v1.RouterState.namespaces:type_name -> miruvor.pd.v1.NamespaceUsage
-	52,  // 73: miruvor.pd.v1.RouterState.mode:type_name -> miruvor.pd.v1.ObservedMode
-	7,   // 74: miruvor.pd.v1.ClusterStatusResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
-	79,  // 75: miruvor.pd.v1.ClusterStatusResponse.durability:type_name -> miruvor.meta.v1.DurabilityPlan
-	50,  // 76: miruvor.pd.v1.ClusterStatusResponse.routers:type_name -> miruvor.pd.v1.RouterReport
-	56,  // 77: miruvor.pd.v1.ClusterStatusResponse.details:type_name -> miruvor.pd.v1.Finding
-	67,  // 78: miruvor.pd.v1.ClusterStatusResponse.level:type_name -> miruvor.pd.v1.LevelStatus
-	56,  // 79: miruvor.pd.v1.ClusterStatusResponse.warnings:type_name -> miruvor.pd.v1.Finding
-	56,  // 80: miruvor.pd.v1.ClusterStatusResponse.notices:type_name -> miruvor.pd.v1.Finding
-	89,  // 81: miruvor.pd.v1.ClusterStatusResponse.backups:type_name -> miruvor.pd.v1.BackupStatus
-	90,  // 82: miruvor.pd.v1.ClusterStatusResponse.processes:type_name -> miruvor.pd.v1.ProcessStatus
-	91,  // 83: miruvor.pd.v1.ClusterStatusResponse.authentication:type_name -> miruvor.pd.v1.Authentication
-	59,  // 84: miruvor.pd.v1.ListStoresResponse.stores:type_name -> miruvor.pd.v1.StoreStatus
-	78,  // 85: miruvor.pd.v1.StoreStatus.store:type_name -> miruvor.meta.v1.Store
-	23,  // 86: miruvor.pd.v1.StoreStatus.stats:type_name -> miruvor.pd.v1.StoreStats
-	62,  // 87: miruvor.pd.v1.ListShardsResponse.shards:type_name -> miruvor.pd.v1.ShardStatus
-	84,  // 88: miruvor.pd.v1.ShardStatus.shard:type_name -> miruvor.meta.v1.Shard
-	47,  // 89: miruvor.pd.v1.ShardStatus.route:type_name -> miruvor.pd.v1.Route
-	64,  // 90: miruvor.pd.v1.ShardStatus.replicas:type_name -> miruvor.pd.v1.ReplicaStatus
-	63,  // 91: miruvor.pd.v1.ShardStatus.split:type_name -> miruvor.pd.v1.SplitProgress
-	15,  // 92: miruvor.pd.v1.ReplicaStatus.report:type_name -> miruvor.pd.v1.ReplicaReport
-	56,  // 93: miruvor.pd.v1.LevelStatus.blockers:type_name -> miruvor.pd.v1.Finding
-	72,  // 94: miruvor.pd.v1.RecordsCopy.records:type_name -> miruvor.pd.v1.RecordsCopy.RecordsEntry
-	8,   // 95: miruvor.pd.v1.OfferRecordsRequest.identity:type_name -> miruvor.pd.v1.RegisterRequest
-	68,  // 96: miruvor.pd.v1.OfferRecordsRequest.copy:type_name -> miruvor.pd.v1.RecordsCopy
-	15,  // 97: miruvor.pd.v1.OfferRecordsRequest.replicas:type_name -> miruvor.pd.v1.ReplicaReport
-	3,   // 98: miruvor.pd.v1.PD.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
-	8,   // 99: miruvor.pd.v1.PD.Register:input_type -> miruvor.pd.v1.RegisterRequest
-	9,   // 100: miruvor.pd.v1.PD.ReplaceStore:input_type -> miruvor.pd.v1.ReplaceStoreRequest
-	11,  // 101: miruvor.pd.v1.PD.CheckRebuilt:input_type -> miruvor.pd.v1.CheckRebuiltRequest
-	27,  // 102: miruvor.pd.v1.PD.Heartbeat:input_type -> miruvor.pd.v1.StoreReport
-	48,  // 103: miruvor.pd.v1.PD.WatchRoutes:input_type -> miruvor.pd.v1.WatchRoutesRequest
-	50,  // 104: miruvor.pd.v1.PD.AttachRouter:input_type -> miruvor.pd.v1.RouterReport
-	69,  // 105: miruvor.pd.v1.PD.OfferRecords:input_type -> miruvor.pd.v1.OfferRecordsRequest
-	54,  // 106: miruvor.pd.v1.PD.ClusterStatus:input_type -> miruvor.pd.v1.ClusterStatusRequest
-	57,  // 107: miruvor.pd.v1.PD.ListStores:input_type -> miruvor.pd.v1.ListStoresRequest
-	60,  // 108: miruvor.pd.v1.PD.ListShards:input_type -> miruvor.pd.v1.ListShardsRequest
-	65,  // 109: miruvor.pd.v1.PD.RecoverShard:input_type -> miruvor.pd.v1.RecoverShardRequest
-	3,   // 110: miruvor.pd.v1.Discovery.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
-	5,   // 111: miruvor.pd.v1.PD.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
-	14,  // 112: miruvor.pd.v1.PD.Register:output_type -> miruvor.pd.v1.RegisterResponse
-	10,  // 113: miruvor.pd.v1.PD.ReplaceStore:output_type -> miruvor.pd.v1.ReplaceStoreResponse
-	12,  // 114: miruvor.pd.v1.PD.CheckRebuilt:output_type -> miruvor.pd.v1.CheckRebuiltResponse
-	28,  // 115: miruvor.pd.v1.PD.Heartbeat:output_type -> miruvor.pd.v1.Orders
-	49,  // 116: miruvor.pd.v1.PD.WatchRoutes:output_type -> miruvor.pd.v1.RouteUpdate
-	53,  // 117: miruvor.pd.v1.PD.AttachRouter:output_type -> miruvor.pd.v1.RouterAck
-	70,  // 118: miruvor.pd.v1.PD.OfferRecords:output_type -> miruvor.pd.v1.OfferRecordsResponse
-	55,  // 119: miruvor.pd.v1.PD.ClusterStatus:output_type -> miruvor.pd.v1.ClusterStatusResponse
-	58,  // 120: miruvor.pd.v1.PD.ListStores:output_type -> miruvor.pd.v1.ListStoresResponse
-	61,  // 121: miruvor.pd.v1.PD.ListShards:output_type -> miruvor.pd.v1.ListShardsResponse
-	66,  // 122: miruvor.pd.v1.PD.RecoverShard:output_type -> miruvor.pd.v1.RecoverShardResponse
-	5,   // 123: miruvor.pd.v1.Discovery.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
-	111, // [111:124] is the sub-list for method output_type
-	98,  // [98:111] is the sub-list for method input_type
-	98,  // [98:98] is the sub-list for extension type_name
-	98,  // [98:98] is the sub-list for extension extendee
-	0,   // [0:98] is the sub-list for field type_name
+	83,  // 29: miruvor.pd.v1.StoreStats.kept:type_name -> miruvor.pd.v1.KeptCopy
+	74,  // 30: miruvor.pd.v1.DurabilityReport.running:type_name -> miruvor.meta.v1.Durability
+	8,   // 31: miruvor.pd.v1.StoreReport.identity:type_name -> miruvor.pd.v1.RegisterRequest
+	15,  // 32: miruvor.pd.v1.StoreReport.replicas:type_name -> miruvor.pd.v1.ReplicaReport
+	23,  // 33: miruvor.pd.v1.StoreReport.stats:type_name -> miruvor.pd.v1.StoreStats
+	68,  // 34: miruvor.pd.v1.StoreReport.copy:type_name -> miruvor.pd.v1.RecordsCopy
+	84,  // 35: miruvor.pd.v1.StoreReport.verify:type_name -> miruvor.pd.v1.VerifyReport
+	29,  // 36: miruvor.pd.v1.Orders.orders:type_name -> miruvor.pd.v1.Order
+	78,  // 37: miruvor.pd.v1.Orders.stores:type_name -> miruvor.meta.v1.Store
+	13,  // 38: miruvor.pd.v1.Orders.readiness:type_name -> miruvor.pd.v1.StoreReadiness
+	79,  // 39: miruvor.pd.v1.Orders.durability:type_name -> miruvor.meta.v1.DurabilityPlan
+	68,  // 40: miruvor.pd.v1.Orders.copy:type_name -> miruvor.pd.v1.RecordsCopy
+	85,  // 41: miruvor.pd.v1.Orders.kept_calls:type_name -> miruvor.pd.v1.KeptCall
+	86,  // 42: miruvor.pd.v1.Order.shard:type_name -> miruvor.meta.v1.Shard
+	31,  // 43: miruvor.pd.v1.Order.reserve:type_name -> miruvor.pd.v1.Reserve
+	32,  // 44: miruvor.pd.v1.Order.form:type_name -> miruvor.pd.v1.Form
+	33,  // 45: miruvor.pd.v1.Order.create:type_name -> miruvor.pd.v1.Create
+	34,  // 46: miruvor.pd.v1.Order.change:type_name -> miruvor.pd.v1.Change
+	36,  // 47: miruvor.pd.v1.Order.raise_fence:type_name -> miruvor.pd.v1.RaiseFence
+	37,  // 48: miruvor.pd.v1.Order.transfer:type_name -> miruvor.pd.v1.Transfer
+	39,  // 49: miruvor.pd.v1.Order.discard:type_name -> miruvor.pd.v1.Discard
+	38,  // 50: miruvor.pd.v1.Order.admit:type_name -> miruvor.pd.v1.Admit
+	87,  // 51: miruvor.pd.v1.Order.verify:type_name -> miruvor.pd.v1.Verify
+	40,  // 52: miruvor.pd.v1.Order.seal:type_name -> miruvor.pd.v1.Seal
+	41,  // 53: miruvor.pd.v1.Order.unseal:type_name -> miruvor.pd.v1.Unseal
+	42,  // 54: miruvor.pd.v1.Order.prepare_split:type_name -> miruvor.pd.v1.PrepareSplit
+	43,  // 55: miruvor.pd.v1.Order.mark:type_name -> miruvor.pd.v1.Mark
+	44,  // 56: miruvor.pd.v1.Order.end_shard:type_name -> miruvor.pd.v1.EndShard
+	45,  // 57: miruvor.pd.v1.Order.copy_parent:type_name -> miruvor.pd.v1.CopyParent
+	30,  // 58: miruvor.pd.v1.Order.suspend:type_name -> miruvor.pd.v1.Suspend
+	82,  // 59: miruvor.pd.v1.Change.fence:type_name -> miruvor.meta.v1.Fence
+	35,  // 60: miruvor.pd.v1.Change.changes:type_name -> miruvor.pd.v1.PeerChange
+	2,   // 61: miruvor.pd.v1.PeerChange.kind:type_name -> miruvor.pd.v1.PeerChangeKind
+	82,  // 62: miruvor.pd.v1.RaiseFence.fence:type_name -> miruvor.meta.v1.Fence
+	88,  // 63: miruvor.pd.v1.Route.range:type_name -> miruvor.meta.v1.HashRange
+	80,  // 64: miruvor.pd.v1.Route.epoch:type_name -> miruvor.meta.v1.Epoch
+	81,  // 65: miruvor.pd.v1.Route.peers:type_name -> miruvor.meta.v1.Peer
+	46,  // 66: miruvor.pd.v1.WatchRoutesRequest.from:type_name -> miruvor.pd.v1.RouteVersion
+	46,  // 67: miruvor.pd.v1.RouteUpdate.version:type_name -> miruvor.pd.v1.RouteVersion
+	47,  // 68: miruvor.pd.v1.RouteUpdate.routes:type_name -> miruvor.pd.v1.Route
+	78,  // 69: miruvor.pd.v1.RouteUpdate.stores:type_name -> miruvor.meta.v1.Store
+	50,  // 70: miruvor.pd.v1.RouteUpdate.routers:type_name -> miruvor.pd.v1.RouterReport
+	89,  // 71: miruvor.pd.v1.RouteUpdate.access:type_name -> miruvor.pd.v1.AccessPolicy
+	51,  // 72: miruvor.pd.v1.RouterReport.state:type_name -> miruvor.pd.v1.RouterState
+	25,  // 73: miruvor.pd.v1.RouterState.broken_links:type_name -> miruvor.pd.v1.BrokenLink
+	90,  // 74: miruvor.pd.v1.RouterState.namespaces:type_name -> miruvor.pd.v1.NamespaceUsage
+	52,  // 75: miruvor.pd.v1.RouterState.mode:type_name -> miruvor.pd.v1.ObservedMode
+	7,   // 76: miruvor.pd.v1.ClusterStatusResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
+	79,  // 77: miruvor.pd.v1.ClusterStatusResponse.durability:type_name -> miruvor.meta.v1.DurabilityPlan
+	50,  // 78: miruvor.pd.v1.ClusterStatusResponse.routers:type_name -> miruvor.pd.v1.RouterReport
+	56,  // 79: miruvor.pd.v1.ClusterStatusResponse.details:type_name -> miruvor.pd.v1.Finding
+	67,  // 80: miruvor.pd.v1.ClusterStatusResponse.level:type_name -> miruvor.pd.v1.LevelStatus
+	56,  // 81: miruvor.pd.v1.ClusterStatusResponse.warnings:type_name -> miruvor.pd.v1.Finding
+	56,  // 82: miruvor.pd.v1.ClusterStatusResponse.notices:type_name -> miruvor.pd.v1.Finding
+	91,  // 83: miruvor.pd.v1.ClusterStatusResponse.backups:type_name -> miruvor.pd.v1.BackupStatus
+	92,  // 84: miruvor.pd.v1.ClusterStatusResponse.processes:type_name -> miruvor.pd.v1.ProcessStatus
+	93,  // 85: miruvor.pd.v1.ClusterStatusResponse.authentication:type_name -> miruvor.pd.v1.Authentication
+	59,  // 86: miruvor.pd.v1.ListStoresResponse.stores:type_name -> miruvor.pd.v1.StoreStatus
+	78,  // 87: miruvor.pd.v1.StoreStatus.store:type_name -> miruvor.meta.v1.Store
+	23,  // 88: miruvor.pd.v1.StoreStatus.stats:type_name -> miruvor.pd.v1.StoreStats
+	62,  // 89: miruvor.pd.v1.ListShardsResponse.shards:type_name -> miruvor.pd.v1.ShardStatus
+	86,  // 90: miruvor.pd.v1.ShardStatus.shard:type_name -> miruvor.meta.v1.Shard
+	47,  // 91: miruvor.pd.v1.ShardStatus.route:type_name -> miruvor.pd.v1.Route
+	64,  // 92: miruvor.pd.v1.ShardStatus.replicas:type_name -> miruvor.pd.v1.ReplicaStatus
+	63,  // 93: miruvor.pd.v1.ShardStatus.split:type_name -> miruvor.pd.v1.SplitProgress
+	15,  // 94: miruvor.pd.v1.ReplicaStatus.report:type_name -> miruvor.pd.v1.ReplicaReport
+	56,  // 95: miruvor.pd.v1.LevelStatus.blockers:type_name -> miruvor.pd.v1.Finding
+	72,  // 96: miruvor.pd.v1.RecordsCopy.records:type_name -> miruvor.pd.v1.RecordsCopy.RecordsEntry
+	8,   // 97: miruvor.pd.v1.OfferRecordsRequest.identity:type_name -> miruvor.pd.v1.RegisterRequest
+	68,  // 98: miruvor.pd.v1.OfferRecordsRequest.copy:type_name -> miruvor.pd.v1.RecordsCopy
+	15,  // 99: miruvor.pd.v1.OfferRecordsRequest.replicas:type_name -> miruvor.pd.v1.ReplicaReport
+	3,   // 100: miruvor.pd.v1.PD.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
+	8,   // 101: miruvor.pd.v1.PD.Register:input_type -> miruvor.pd.v1.RegisterRequest
+	9,   // 102: miruvor.pd.v1.PD.ReplaceStore:input_type -> miruvor.pd.v1.ReplaceStoreRequest
+	11,  // 103: miruvor.pd.v1.PD.CheckRebuilt:input_type -> miruvor.pd.v1.CheckRebuiltRequest
+	27,  // 104: miruvor.pd.v1.PD.Heartbeat:input_type -> miruvor.pd.v1.StoreReport
+	48,  // 105: miruvor.pd.v1.PD.WatchRoutes:input_type -> miruvor.pd.v1.WatchRoutesRequest
+	50,  // 106: miruvor.pd.v1.PD.AttachRouter:input_type -> miruvor.pd.v1.RouterReport
+	69,  // 107: miruvor.pd.v1.PD.OfferRecords:input_type -> miruvor.pd.v1.OfferRecordsRequest
+	94,  // 108: miruvor.pd.v1.PD.AnswerKeptCall:input_type -> miruvor.pd.v1.AnswerKeptCallRequest
+	54,  // 109: miruvor.pd.v1.PD.ClusterStatus:input_type -> miruvor.pd.v1.ClusterStatusRequest
+	57,  // 110: miruvor.pd.v1.PD.ListStores:input_type -> miruvor.pd.v1.ListStoresRequest
+	60,  // 111: miruvor.pd.v1.PD.ListShards:input_type -> miruvor.pd.v1.ListShardsRequest
+	65,  // 112: miruvor.pd.v1.PD.RecoverShard:input_type -> miruvor.pd.v1.RecoverShardRequest
+	3,   // 113: miruvor.pd.v1.Discovery.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
+	5,   // 114: miruvor.pd.v1.PD.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
+	14,  // 115: miruvor.pd.v1.PD.Register:output_type -> miruvor.pd.v1.RegisterResponse
+	10,  // 116: miruvor.pd.v1.PD.ReplaceStore:output_type -> miruvor.pd.v1.ReplaceStoreResponse
+	12,  // 117: miruvor.pd.v1.PD.CheckRebuilt:output_type -> miruvor.pd.v1.CheckRebuiltResponse
+	28,  // 118: miruvor.pd.v1.PD.Heartbeat:output_type -> miruvor.pd.v1.Orders
+	49,  // 119: miruvor.pd.v1.PD.WatchRoutes:output_type -> miruvor.pd.v1.RouteUpdate
+	53,  // 120: miruvor.pd.v1.PD.AttachRouter:output_type -> miruvor.pd.v1.RouterAck
+	70,  // 121: miruvor.pd.v1.PD.OfferRecords:output_type -> miruvor.pd.v1.OfferRecordsResponse
+	95,  // 122: miruvor.pd.v1.PD.AnswerKeptCall:output_type -> miruvor.pd.v1.AnswerKeptCallResponse
+	55,  // 123: miruvor.pd.v1.PD.ClusterStatus:output_type -> miruvor.pd.v1.ClusterStatusResponse
+	58,  // 124: miruvor.pd.v1.PD.ListStores:output_type -> miruvor.pd.v1.ListStoresResponse
+	61,  // 125: miruvor.pd.v1.PD.ListShards:output_type -> miruvor.pd.v1.ListShardsResponse
+	66,  // 126: miruvor.pd.v1.PD.RecoverShard:output_type -> miruvor.pd.v1.RecoverShardResponse
+	5,   // 127: miruvor.pd.v1.Discovery.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
+	114, // [114:128] is the sub-list for method output_type
+	100, // [100:114] is the sub-list for method input_type
+	100, // [100:100] is the sub-list for extension type_name
+	100, // [100:100] is the sub-list for extension extendee
+	0,   // [0:100] is the sub-list for field type_name
 }
 
 func init() { file_pdpb_pd_proto_init() }
@@ -6414,6 +6457,7 @@ func file_pdpb_pd_proto_init() {
 	}
 	file_pdpb_access_proto_init()
 	file_pdpb_backup_proto_init()
+	file_pdpb_kept_proto_init()
 	file_pdpb_process_proto_init()
 	file_pdpb_verify_proto_init()
 	file_pdpb_pd_proto_msgTypes[26].OneofWrappers = []any{
@@ -6434,6 +6478,7 @@ func file_pdpb_pd_proto_init() {
 		(*Order_CopyParent)(nil),
 		(*Order_Suspend)(nil),
 	}
+	file_pdpb_pd_proto_msgTypes[36].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

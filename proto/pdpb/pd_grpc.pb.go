@@ -21,18 +21,19 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	PD_Discover_FullMethodName      = "/miruvor.pd.v1.PD/Discover"
-	PD_Register_FullMethodName      = "/miruvor.pd.v1.PD/Register"
-	PD_ReplaceStore_FullMethodName  = "/miruvor.pd.v1.PD/ReplaceStore"
-	PD_CheckRebuilt_FullMethodName  = "/miruvor.pd.v1.PD/CheckRebuilt"
-	PD_Heartbeat_FullMethodName     = "/miruvor.pd.v1.PD/Heartbeat"
-	PD_WatchRoutes_FullMethodName   = "/miruvor.pd.v1.PD/WatchRoutes"
-	PD_AttachRouter_FullMethodName  = "/miruvor.pd.v1.PD/AttachRouter"
-	PD_OfferRecords_FullMethodName  = "/miruvor.pd.v1.PD/OfferRecords"
-	PD_ClusterStatus_FullMethodName = "/miruvor.pd.v1.PD/ClusterStatus"
-	PD_ListStores_FullMethodName    = "/miruvor.pd.v1.PD/ListStores"
-	PD_ListShards_FullMethodName    = "/miruvor.pd.v1.PD/ListShards"
-	PD_RecoverShard_FullMethodName  = "/miruvor.pd.v1.PD/RecoverShard"
+	PD_Discover_FullMethodName       = "/miruvor.pd.v1.PD/Discover"
+	PD_Register_FullMethodName       = "/miruvor.pd.v1.PD/Register"
+	PD_ReplaceStore_FullMethodName   = "/miruvor.pd.v1.PD/ReplaceStore"
+	PD_CheckRebuilt_FullMethodName   = "/miruvor.pd.v1.PD/CheckRebuilt"
+	PD_Heartbeat_FullMethodName      = "/miruvor.pd.v1.PD/Heartbeat"
+	PD_WatchRoutes_FullMethodName    = "/miruvor.pd.v1.PD/WatchRoutes"
+	PD_AttachRouter_FullMethodName   = "/miruvor.pd.v1.PD/AttachRouter"
+	PD_OfferRecords_FullMethodName   = "/miruvor.pd.v1.PD/OfferRecords"
+	PD_AnswerKeptCall_FullMethodName = "/miruvor.pd.v1.PD/AnswerKeptCall"
+	PD_ClusterStatus_FullMethodName  = "/miruvor.pd.v1.PD/ClusterStatus"
+	PD_ListStores_FullMethodName     = "/miruvor.pd.v1.PD/ListStores"
+	PD_ListShards_FullMethodName     = "/miruvor.pd.v1.PD/ListShards"
+	PD_RecoverShard_FullMethodName   = "/miruvor.pd.v1.PD/RecoverShard"
 )
 
 // PDClient is the client API for PD service.
@@ -61,6 +62,8 @@ type PDClient interface {
 	// A store that finds no placement driver of its cluster offers its copy of their records. Only a
 	// driver without stores takes the offer.
 	OfferRecords(ctx context.Context, in *OfferRecordsRequest, opts ...grpc.CallOption) (*OfferRecordsResponse, error)
+	// A store answers a call that came with its instructions.
+	AnswerKeptCall(ctx context.Context, in *AnswerKeptCallRequest, opts ...grpc.CallOption) (*AnswerKeptCallResponse, error)
 	ClusterStatus(ctx context.Context, in *ClusterStatusRequest, opts ...grpc.CallOption) (*ClusterStatusResponse, error)
 	ListStores(ctx context.Context, in *ListStoresRequest, opts ...grpc.CallOption) (*ListStoresResponse, error)
 	ListShards(ctx context.Context, in *ListShardsRequest, opts ...grpc.CallOption) (*ListShardsResponse, error)
@@ -172,6 +175,16 @@ func (c *pDClient) OfferRecords(ctx context.Context, in *OfferRecordsRequest, op
 	return out, nil
 }
 
+func (c *pDClient) AnswerKeptCall(ctx context.Context, in *AnswerKeptCallRequest, opts ...grpc.CallOption) (*AnswerKeptCallResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AnswerKeptCallResponse)
+	err := c.cc.Invoke(ctx, PD_AnswerKeptCall_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *pDClient) ClusterStatus(ctx context.Context, in *ClusterStatusRequest, opts ...grpc.CallOption) (*ClusterStatusResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ClusterStatusResponse)
@@ -238,6 +251,8 @@ type PDServer interface {
 	// A store that finds no placement driver of its cluster offers its copy of their records. Only a
 	// driver without stores takes the offer.
 	OfferRecords(context.Context, *OfferRecordsRequest) (*OfferRecordsResponse, error)
+	// A store answers a call that came with its instructions.
+	AnswerKeptCall(context.Context, *AnswerKeptCallRequest) (*AnswerKeptCallResponse, error)
 	ClusterStatus(context.Context, *ClusterStatusRequest) (*ClusterStatusResponse, error)
 	ListStores(context.Context, *ListStoresRequest) (*ListStoresResponse, error)
 	ListShards(context.Context, *ListShardsRequest) (*ListShardsResponse, error)
@@ -277,6 +292,9 @@ func (UnimplementedPDServer) AttachRouter(grpc.BidiStreamingServer[RouterReport,
 }
 func (UnimplementedPDServer) OfferRecords(context.Context, *OfferRecordsRequest) (*OfferRecordsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method OfferRecords not implemented")
+}
+func (UnimplementedPDServer) AnswerKeptCall(context.Context, *AnswerKeptCallRequest) (*AnswerKeptCallResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method AnswerKeptCall not implemented")
 }
 func (UnimplementedPDServer) ClusterStatus(context.Context, *ClusterStatusRequest) (*ClusterStatusResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ClusterStatus not implemented")
@@ -426,6 +444,24 @@ func _PD_OfferRecords_Handler(srv interface{}, ctx context.Context, dec func(int
 	return interceptor(ctx, in, info, handler)
 }
 
+func _PD_AnswerKeptCall_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AnswerKeptCallRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PDServer).AnswerKeptCall(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: PD_AnswerKeptCall_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PDServer).AnswerKeptCall(ctx, req.(*AnswerKeptCallRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _PD_ClusterStatus_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ClusterStatusRequest)
 	if err := dec(in); err != nil {
@@ -524,6 +560,10 @@ var PD_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "OfferRecords",
 			Handler:    _PD_OfferRecords_Handler,
+		},
+		{
+			MethodName: "AnswerKeptCall",
+			Handler:    _PD_AnswerKeptCall_Handler,
 		},
 		{
 			MethodName: "ClusterStatus",

@@ -1782,6 +1782,20 @@ func (m *StoreStats) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i--
 		dAtA[i] = 0x80
 	}
+	if len(m.Kept) > 0 {
+		for iNdEx := len(m.Kept) - 1; iNdEx >= 0; iNdEx-- {
+			size, err := m.Kept[iNdEx].MarshalToSizedBufferVT(dAtA[:i])
+			if err != nil {
+				return 0, err
+			}
+			i -= size
+			i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+			i--
+			dAtA[i] = 0x3
+			i--
+			dAtA[i] = 0xfa
+		}
+	}
 	if m.Durability != nil {
 		size, err := m.Durability.MarshalToSizedBufferVT(dAtA[:i])
 		if err != nil {
@@ -2233,6 +2247,20 @@ func (m *Orders) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x4
 		i--
 		dAtA[i] = 0xda
+	}
+	if len(m.KeptCalls) > 0 {
+		for iNdEx := len(m.KeptCalls) - 1; iNdEx >= 0; iNdEx-- {
+			size, err := m.KeptCalls[iNdEx].MarshalToSizedBufferVT(dAtA[:i])
+			if err != nil {
+				return 0, err
+			}
+			i -= size
+			i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+			i--
+			dAtA[i] = 0x3
+			i--
+			dAtA[i] = 0xfa
+		}
 	}
 	if m.Copy != nil {
 		size, err := m.Copy.MarshalToSizedBufferVT(dAtA[:i])
@@ -3235,6 +3263,11 @@ func (m *Discard) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if m.HeldIndex != nil {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(*m.HeldIndex))
+		i--
+		dAtA[i] = 0x10
 	}
 	if m.Peer != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Peer))
@@ -6174,6 +6207,12 @@ func (m *StoreStats) SizeVT() (n int) {
 		l = m.Durability.SizeVT()
 		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
+	if len(m.Kept) > 0 {
+		for _, e := range m.Kept {
+			l = e.SizeVT()
+			n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
+		}
+	}
 	if m.FirstScanPages != 0 {
 		n += 2 + protohelpers.SizeOfVarint(uint64(m.FirstScanPages))
 	}
@@ -6363,6 +6402,12 @@ func (m *Orders) SizeVT() (n int) {
 	if m.Copy != nil {
 		l = m.Copy.SizeVT()
 		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	if len(m.KeptCalls) > 0 {
+		for _, e := range m.KeptCalls {
+			l = e.SizeVT()
+			n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
+		}
 	}
 	if m.Readiness != nil {
 		l = m.Readiness.SizeVT()
@@ -6771,6 +6816,9 @@ func (m *Discard) SizeVT() (n int) {
 	_ = l
 	if m.Peer != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.Peer))
+	}
+	if m.HeldIndex != nil {
+		n += 1 + protohelpers.SizeOfVarint(uint64(*m.HeldIndex))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -12192,6 +12240,40 @@ func (m *StoreStats) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = postIndex
+		case 63:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Kept", wireType)
+			}
+			var msglen int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				msglen |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			if msglen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + msglen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.Kept = append(m.Kept, &KeptCopy{})
+			if err := m.Kept[len(m.Kept)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
+				return err
+			}
+			iNdEx = postIndex
 		case 80:
 			if wireType != 0 {
 				return fmt.Errorf("proto: wrong wireType = %d for field FirstScanPages", wireType)
@@ -13379,6 +13461,40 @@ func (m *Orders) UnmarshalVT(dAtA []byte) error {
 				m.Copy = &RecordsCopy{}
 			}
 			if err := m.Copy.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
+				return err
+			}
+			iNdEx = postIndex
+		case 63:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field KeptCalls", wireType)
+			}
+			var msglen int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				msglen |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			if msglen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + msglen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.KeptCalls = append(m.KeptCalls, &KeptCall{})
+			if err := m.KeptCalls[len(m.KeptCalls)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
 			}
 			iNdEx = postIndex
@@ -15005,6 +15121,26 @@ func (m *Discard) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
+		case 2:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field HeldIndex", wireType)
+			}
+			var v uint64
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.HeldIndex = &v
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

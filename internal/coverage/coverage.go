@@ -1,0 +1,99 @@
+// Package coverage decides whether a copy of a shard's data may be deleted (R63). Every automatic
+// deletion of a replica or of a data directory asks Judge.
+//
+// The package has no state and does no I/O, so stores and the placement driver share it.
+package coverage
+
+import (
+	"fmt"
+
+	"github.com/miruvor/miruvor/proto/metapb"
+)
+
+// Others describes the copies that go on serving a shard.
+type Others struct {
+	// Shard is the shard's current record. Its formation says where the earlier generations ended.
+	Shard *metapb.Shard
+	// Index is how far they are known to hold the current generation durably.
+	Index uint64
+	// Diverged says that they are known to continue another history of the copy's store, in which
+	// equal positions need not mean equal entries.
+	Diverged bool
+}
+
+// Verdict is the decision on one copy. The zero value keeps it.
+type Verdict struct {
+	// Covered says that the others hold every acknowledged write of the copy, so it may be deleted.
+	Covered bool
+	// Reason says why the copy must be kept, in a sentence whose subject is "it".
+	Reason string
+}
+
+func keep(format string, args ...any) Verdict { return Verdict{Reason: fmt.Sprintf(format, args...)} }
+
+// Judge decides whether a copy may be deleted. It keeps whatever it cannot prove to be covered.
+//
+// The applied states of one generation are prefixes of one log (R3), and each generation continues
+// an earlier one from its base (R20). A copy is covered if its last entry lies on that path.
+func Judge(c *metapb.CopyState, others Others) Verdict {
+	current := others.Shard.GetGeneration()
+	switch {
+	case c == nil || others.Shard == nil:
+		return keep("it belongs to no shard that the cluster knows")
+	case c.Empty:
+		return Verdict{Covered: true}
+	case others.Diverged || beganElsewhere(c, others.Shard.Formation):
+		return keep("it belongs to another branch of the shard's history")
+	case c.Unreadable && c.Generation == current:
+		return Verdict{Covered: true} // no recovery has ended its generation, so Raft has kept all its entries
+	case c.Unreadable:
+		return keep("it has an unreadable state, and the shard was recovered without it")
+	case current == 0 && others.Shard.Parent != 0 && generationOf(c.Term) < c.Generation:
+		return Verdict{Covered: true} // the child of a void split, with nothing but its parent's entries (S18)
+	case c.Generation > current:
+		return keep("it is of generation %d, and the shard has reached only generation %d", c.Generation, current)
+	case c.Generation < current:
+		return judgeEnded(c, others.Shard.Formation)
+	case c.Index > others.Index:
+		return keep("it has applied up to %d, and the other replicas are known to hold only up to %d", c.Index, others.Index)
+	}
+	return Verdict{Covered: true}
+}
+
+// generationOf returns the generation in which an entry was written (R20).
+func generationOf(term uint64) uint32 { return uint32(term >> 32) }
+
+// beganElsewhere reports whether the copy's generation was formed twice, as after a restore of the
+// placement driver.
+func beganElsewhere(c *metapb.CopyState, f *metapb.Formation) bool {
+	own, recorded := c.Base, f.BaseOf(c.Base.GetGeneration())
+	return own != nil && recorded != nil && (own.Index != recorded.Index || own.Term != recorded.Term || own.AtMs != recorded.AtMs)
+}
+
+// judgeEnded decides on a copy of a generation that has ended. It follows the
+// bases back from the current one, because a forced recovery can skip generations.
+func judgeEnded(c *metapb.CopyState, f *metapb.Formation) Verdict {
+	written, base := generationOf(c.Term), f.BaseOf(f.GetGeneration())
+	// The two generations differ if the copy has applied nothing since its own base.
+	continuesCopy := func(b *metapb.Base) bool {
+		return generationOf(b.Term) == c.Generation || generationOf(b.Term) == written
+	}
+	for base != nil && !continuesCopy(base) && written < generationOf(base.Term) && generationOf(base.Term) < base.Generation {
+		base = f.BaseOf(generationOf(base.Term))
+	}
+	switch {
+	case base == nil:
+		return keep("it is of generation %d, and the shard's record does not say where that ended", written)
+	case !continuesCopy(base):
+		return keep("it has writes of generation %d, and generation %d began without them", written, base.Generation)
+	case c.Index < base.Index && c.Term <= base.Term, c.Index == base.Index && c.Term == base.Term:
+		return Verdict{Covered: true}
+	case c.Index <= base.Index:
+		return keep("it belongs to another branch of the shard's history")
+	case !base.Lossy && c.Term == base.Term && c.Acknowledged <= base.Index:
+		// A follower can apply entries before its leader does. That leader took part in the recovery
+		// (R22), so it has acknowledged none of them, unless its disk went back in time (R64).
+		return Verdict{Covered: true}
+	}
+	return keep("it has applied up to %d, and generation %d began with only %d", c.Index, base.Generation, base.Index)
+}
