@@ -135,7 +135,7 @@ func (c *cluster) restoreStored(dir, name string) {
 	c.expectRestored(storedRecords(c.t, dir))
 	c.deleteSamples("")
 	formats := readLines(c.t, filepath.Join(dir, "formats.txt"))
-	if slices.Contains(formats, "feature level 8") || slices.Contains(formats, "feature level 9") {
+	if slices.Contains(formats, "applied state format 4") { // it came with the databases
 		c.inDatabase3("$5\r\nvalue\r\n", "getdel", "stored")
 	}
 }
