@@ -216,7 +216,7 @@ retest-tools: $(GOTESTSUM) ## Build what scripts/retest needs to judge failed te
 	$(GO) build -o $(TOOLS)/ ./tools/lab/ci/testgate
 
 ##@ Test
-.PHONY: test test-rocksdb test-newest-rocksdb race race-short sanitize fuzz e2e e2e-short console-test sdk-test sdk-faults sdk-bench scenarios memory-limit grow queue-faults queue-backlog applications ssh-test two-releases two-releases-short dist-test endurance endurance-short dist-restarts dist-e2e word-list package-test chart-test
+.PHONY: test test-rocksdb test-newest-rocksdb race race-short sanitize fuzz e2e e2e-short console-test sdk-test sdk-faults sdk-bench scenarios memory-limit grow queue-faults queue-backlog applications ssh-test two-releases two-releases-short dist-test blackouts endurance endurance-short dist-restarts dist-e2e word-list package-test chart-test
 
 test: deps ## Run all tests of the module.
 	$(WITH_ROCKSDB) $(GOTEST) -p $(TEST_PACKAGES_AT_ONCE) ./...
@@ -330,6 +330,9 @@ dist-e2e: dist build $(GRPCURL) $(GOTESTSUM) ## Run the end-to-end tests against
 endurance: dist build ## Load the tarball's stores, of 8 GB each, for an hour of repairs (plots: bench/endurance); needs 56 GB of disk.
 	scripts/with-package tar sh -c '"$$MIRUVOR_BIN/miruchaos" endurance --report bench/endurance'
 
+blackouts: dist build word-list ## Cut the power of the tarball's stores, of 8 GB each, ten times under load; needs root and 41 GB of disk.
+	scripts/with-package tar sh -c '"$$MIRUVOR_BIN/miruchaos" blackouts'
+
 endurance-short: dist build ## The same with 66 MB, in two minutes.
 	scripts/with-package tar sh -c '"$$MIRUVOR_BIN/miruchaos" endurance --short --report bench/endurance-short'
 
@@ -429,7 +432,7 @@ bad-disks: dist build ## Harm each kind of file and the disk of one of the tarba
 
 RELEASE_STEPS := dist-restarts dist-e2e race sanitize test-newest-rocksdb soak router-seeds model-large mutants scenarios chaos chaos-mutants \
 	split-faults link-faults bank backup-faults queues queue-backlog pipelines power-cuts disk-faults bad-disks \
-	sdk-faults applications ssh-test two-releases endurance
+	sdk-faults applications ssh-test two-releases blackouts endurance
 
 # settings lists those of some variables that the user has set. scripts/run-steps keeps results apart
 # by them, so that a shortened run does not count as the full one.

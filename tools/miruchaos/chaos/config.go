@@ -40,6 +40,8 @@ type Config struct {
 	logRoot string
 	// storesOnFUSE gives the stores such disks although no fault in Faults needs them.
 	storesOnFUSE bool
+	// loopBytes, if set, gives the stores and the placement driver ext4 disks of that size.
+	loopBytes uint64
 	// plainData keeps the data directories off those disks, which saves CPU.
 	plainData bool
 }

@@ -87,8 +87,8 @@ func (e *endurance) open(ctx context.Context, c EnduranceConfig) (err error) {
 		return err
 	}
 	err = e.startCluster(ctx, Config{
-		BinDir: c.BinDir, Stores: replicas, Shards: enduranceShards, RaftLog: "memory", WALSync: "always", Out: c.Out,
-		storeFlags: e.scale.storeFlags, logRoot: e.logRoot,
+		BinDir: c.BinDir, Stores: replicas, Shards: cmp.Or(e.scale.shards, enduranceShards), RaftLog: "memory", WALSync: "always", Out: c.Out,
+		storeFlags: e.scale.storeFlags, logRoot: e.logRoot, loopBytes: e.scale.loopBytes,
 	})
 	if err != nil {
 		return err

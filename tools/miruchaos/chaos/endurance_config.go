@@ -34,6 +34,9 @@ const (
 // enduranceScale holds all that differs between the full and the short form.
 type enduranceScale struct {
 	keys uint64
+	// Only the test of blackouts sets these two.
+	shards    int
+	loopBytes uint64
 	// storeFlags must make the log in memory smaller than the writes of the absence.
 	storeFlags []string
 

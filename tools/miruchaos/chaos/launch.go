@@ -130,6 +130,11 @@ func (c *cluster) process(name, binary, addr, metricsAddr string) *process {
 
 func (c *cluster) startProcesses(ctx context.Context) (err error) {
 	for _, p := range c.stateful() {
+		if c.config.loopBytes > 0 {
+			if p.loop, err = disk.MountLoop(p.home, c.config.loopBytes); err != nil {
+				return err
+			}
+		}
 		if c.config.needsFUSE() || c.config.storesOnFUSE && p != c.pd {
 			server := exec.Command(filepath.Join(c.config.BinDir, "miruchaos"), "serve-disk", p.home)
 			if p.disk, err = disk.Mount(p.home, server); err != nil {
@@ -229,6 +234,9 @@ func (c *cluster) stop() {
 		err := p.powerOff()
 		if p.disk != nil {
 			err = errors.Join(err, p.disk.Close())
+		}
+		if p.loop != nil {
+			err = errors.Join(err, p.loop.Close())
 		}
 		if p.firewall != nil {
 			err = errors.Join(err, p.firewall.Close())

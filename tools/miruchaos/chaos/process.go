@@ -24,6 +24,7 @@ type process struct {
 
 	home    string     // the machine's disk
 	disk    *disk.Disk // mounted at home if a fault needs it
+	loop    *disk.Loop // mounted there instead, if the data is large
 	dataDir string
 
 	entry protocols.Addrs // of a router only

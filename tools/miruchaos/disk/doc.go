@@ -8,4 +8,6 @@
 // Serve runs in a process of its own, which Disk controls over standard input and
 // output. A Go process that serves a mount can deadlock if it also uses the mount
 // or forks: the thread that waits for the answer may block the one that gives it.
+//
+// Loop is a real file system that can lose power, for gigabytes of data.
 package disk
