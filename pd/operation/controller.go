@@ -231,9 +231,34 @@ func (op *Operation) act(snap *cluster.Snapshot, sh *cluster.ShardInfo) *Act {
 		op.waits = "the shard has no leader"
 		return nil
 	}
+	if transfer, ok := unplannedTransfer(step, snap, sh); ok {
+		step = transfer
+	}
 	op.waits = step.Blocker(snap, sh)
 	if op.waits != "" {
 		return nil
 	}
 	return step.Act(sh)
+}
+
+// unplannedTransfer takes the leadership from a store that is to leave, if a fault has outdated the
+// plan: that store has won an election since, or the planned target is down.
+func unplannedTransfer(step Step, snap *cluster.Snapshot, sh *cluster.ShardInfo) (transfer TransferLeader, ok bool) {
+	switch s := step.(type) {
+	case Change:
+		transfer.Away = s.Remove
+	case TransferLeader:
+		if p := sh.Peer(s.To); p == nil || !p.Live {
+			transfer.Away = s.Away
+		}
+	}
+	if !slices.Contains(transfer.Away, sh.Leader.Store()) {
+		return transfer, false
+	}
+	for _, transfer.To = range minus(sh.LiveVoters(), transfer.Away) {
+		if transfer.Blocker(snap, sh) == "" {
+			return transfer, true
+		}
+	}
+	return transfer, false
 }

@@ -187,3 +187,23 @@ func TestAnOperationEndsWithAReason(t *testing.T) {
 		t.Error("cancelled twice")
 	}
 }
+
+func TestAMoveGoesOnAfterAFaultHasOutdatedItsTransfer(t *testing.T) {
+	// Store 2 dies. It was the leader, or the target of the transfer.
+	for _, planned := range []string{"1 2* 3", "1* 2 3"} {
+		snap := stores(4)
+		op, err := New(snap, shardOf(planned), parse("2 3 4"), "test", "why not")
+		if err != nil {
+			t.Fatal(err)
+		}
+		c := NewController()
+		if err := c.Take(op, snap.At); err != nil {
+			t.Fatal(err)
+		}
+		snap.Shards = []cluster.ShardInfo{*shardOf("1* 2 3 (4)", 2)}
+		acts, _ := c.Advance(snap)
+		if len(acts) != 1 || ident.PeerID(acts[0].Instruction.GetTransfer().GetTo()).Store() != 3 {
+			t.Errorf("planned for %s: %v, want a transfer to store 3", planned, acts)
+		}
+	}
+}
