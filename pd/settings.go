@@ -198,7 +198,7 @@ func (c *coordinator) settingIssues() []cluster.Issue {
 		})
 	}
 	if stored[placement.ReplicasSetting] == "" || ignored[placement.ReplicasSetting] != nil {
-		return issues
+		return append(issues, findShrunk(c.placing.snapshot, int(c.cluster.Settings.GetReplicationFactor()))...)
 	}
 	n := c.placing.rules.Replicas
 	if n%2 == 0 {
@@ -214,6 +214,19 @@ func (c *coordinator) settingIssues() []cluster.Issue {
 		})
 	}
 	return issues
+}
+
+// findShrunk reports that too few stores are left for the replicas with which the cluster was
+// created, as after a forced recovery that has banned some.
+func findShrunk(snap *cluster.Snapshot, replicas int) []cluster.Issue {
+	short := func(sh cluster.ShardInfo) bool { return sh.Leader != 0 && len(sh.Peers) < replicas }
+	if snap.Hosts() >= replicas || !slices.ContainsFunc(snap.Shards, short) {
+		return nil
+	}
+	return []cluster.Issue{{
+		What: fmt.Sprintf("shards should have %d replicas, and only %s can hold one", replicas, plural.Of(snap.Hosts(), "store")),
+		Todo: "add a store, or lower the number (miructl config set placement.replicas)",
+	}}
 }
 
 // pauseIssues reports paused schedulers.

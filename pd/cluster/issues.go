@@ -148,8 +148,12 @@ func (v *View) whyLeaderless(sh *shard, links BrokenLinks, now time.Time) (why, 
 		return link.String(), "repair the links between its stores"
 	case len(causes) == 0:
 		return "all its stores are connected", "look at their logs"
+	case len(away[metapb.StoreState_STORE_STATE_DOWN]) > 0:
+		todo = startOrForce(start, sh)
 	case len(start) > 0:
 		todo = "start " + storesInWords(start) + " again"
+	case len(away) > 0: // the recovery of another shard has banned them
+		todo = fmt.Sprintf("miructl shard recover %v shows the options", sh.id())
 	}
 	return strings.Join(causes, ", "), todo
 }

@@ -270,10 +270,15 @@ func (v *View) whyDown(sh *shard, now time.Time) (why, todo string) {
 	slices.Sort(away)
 	switch {
 	case len(away) > 0:
-		todo = fmt.Sprintf("start %s again; if that is impossible, miructl shard recover %v shows what a forced recovery would lose",
-			storesInWords(away), sh.id())
+		todo = startOrForce(away, sh)
 	case c.formation == nil && len(missing) == 0:
 		todo = fmt.Sprintf("miructl shard recover %v shows the options", sh.id())
 	}
 	return why, todo
+}
+
+// startOrForce is the remedy for a shard that waits for stores which may never return.
+func startOrForce(away []ident.StoreID, sh *shard) string {
+	return fmt.Sprintf("start %s again; if that is impossible, miructl shard recover %v shows what a forced recovery would lose",
+		storesInWords(away), sh.id())
 }
