@@ -74,8 +74,9 @@ func ledAlone(b *testing.B) (*Replica, *fsm.Machine) {
 // nowhere is a batch that forgets.
 type nowhere struct{ engine.Batch }
 
-func (nowhere) Put(engine.Space, []byte, []byte) {}
-func (nowhere) Delete(engine.Space, []byte)      {}
+func (nowhere) Journal(engine.JournalKey, [][]byte) {}
+func (nowhere) Put(engine.Space, []byte, []byte)    {}
+func (nowhere) Delete(engine.Space, []byte)         {}
 
 // turn does what a worker, its files and its applier do.
 func turn(b *testing.B, r *Replica, m *fsm.Machine, out *Outbox) {

@@ -21,6 +21,7 @@ type batch struct {
 	err      error     // set by a write to an unknown space
 	writes   int
 	bytes    int
+	journal  journalWriter
 
 	changes  []keyChange  // of data keys
 	suspects []deletedKey // a sample of the deleted data keys and nodes
@@ -133,7 +134,7 @@ func (b *batch) Len() int  { return b.writes }
 func (b *batch) Size() int { return b.bytes }
 
 func (b *batch) Reset() {
-	if b.bytes > maxReusedBytes {
+	if max(b.bytes, b.journal.end) > maxReusedBytes {
 		b.image.Destroy()
 		b.image = grocksdb.NewWriteBatch()
 	} else {
@@ -145,7 +146,7 @@ func (b *batch) Reset() {
 	clear(b.families)
 	b.counted, b.changes, b.suspects = b.counted[:0], b.changes[:0], nil
 	b.last, b.err = nil, nil
-	b.writes, b.bytes = 0, 0
+	b.writes, b.bytes, b.journal.end = 0, 0, 0
 }
 
 func (b *batch) Release() {

@@ -42,6 +42,7 @@
 //	the compaction of deleted keys               tombstones.go, rangedeletions.go
 //	detecting a write stall; ending an idle one  health.go; stall.go
 //	damaged tables; writes lost in a power cut   damage.go; gaps.go, mark.go
+//	reading the journal; how long it is kept     journal.go; journal_archive.go
 //	how a full disk gets space back              reclaim.go, ballast.go
 //	the free space needed to open; open errors   room.go; errors.go
 //	a metric                                     collector.go

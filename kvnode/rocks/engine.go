@@ -25,6 +25,10 @@ type Engine struct {
 	hot     *hot
 	damaged *damageList
 
+	// These two implement engine.Journal.
+	journalIndex
+	archive
+
 	compacting sync.Mutex // see compactWithinRoom
 
 	manifest manifestRecorder

@@ -175,6 +175,21 @@ const (
 	budgetShare = 20
 )
 
+// For journal.go and journal_archive.go.
+const (
+	// journalSpanBytes is the part of a log that one read of the journal scans. The index takes 32 bytes
+	// for each shard that has written to such a part: at most 16 MiB for 256 shards and 1 GiB of logs.
+	journalSpanBytes = 512 << 10
+	journalIndexLife = 30 * time.Second
+	// maxJournalScratchBytes is the largest record whose memory serves the next one.
+	maxJournalScratchBytes = 2 << 20
+	// archiveAge exceeds the 30 s after which Linux writes back what a member has not synced. On a tight
+	// disk it still exceeds the 2 s by which a majority may lag (R52).
+	archiveAge, tightArchiveAge = time.Minute, 3 * time.Second
+	// inheritedAge is for a member whose machine starts later than the others.
+	inheritedAge, tightInheritedAge = 10 * time.Minute, 15 * time.Second
+)
+
 // For walsize.go.
 const (
 	// walCheckEvery is short enough for the log not to outgrow the smallest reserve meanwhile.

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/linxGnu/grocksdb"
 
@@ -72,6 +73,8 @@ func openWithoutLoops(c Config) (*Engine, error) {
 		config: c, options: newOptions(c), spaces: map[engine.Space]*family{},
 		closing: make(chan struct{}), hot: newHot(c.HotBytes), gap: gap, damaged: loadDamageList(c.Dir, names),
 	}
+	e.journalIndex.dir = c.Dir
+	e.archive.inherit(&e.config)
 	if err := e.open(names); err != nil {
 		e.options.destroy()
 		return nil, err
@@ -145,6 +148,7 @@ func (e *Engine) open(names []string) error {
 		return openError(e.config.Dir, err)
 	}
 	e.db = db
+	e.archive.prune(time.Now()) // RocksDB has not synced the new names of the logs
 	e.spaces[engine.Local] = newFamily(e, 0, handles[0])
 	e.own = newFamily(e, 0, handles[1])
 	for i, name := range names[2:] {

@@ -1,6 +1,8 @@
 package rocks
 
 import (
+	"math"
+
 	"github.com/linxGnu/grocksdb"
 
 	"github.com/miruvor/miruvor/internal/process/invariant"
@@ -54,6 +56,7 @@ func (o *options) durability(c Config) {
 	o.db.SetManualWALFlush(false)
 	o.db.SetWALRecoveryMode(grocksdb.PointInTimeRecovery)
 	o.db.SetMaxTotalWalSize(c.MaxTotalWALBytes)
+	o.db.SetWALTtlSeconds(math.MaxInt64) // RocksDB moves old logs to the archive, and leaves their deletion to it
 	o.db.SetDbWriteBufferSize(c.DBWriteBufferBytes)
 }
 

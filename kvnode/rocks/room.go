@@ -63,6 +63,7 @@ func checkRoom(c Config) error {
 	space, err := c.measure(c.Dir)
 	if err == nil && space.Below(logBytes+smallWALBytes) { // a torn log is copied to the quarantine first
 		(&ballast{config: &c}).release()
+		releaseArchive(&c, logBytes+smallWALBytes)
 		space, err = c.measure(c.Dir)
 	}
 	if err != nil {

@@ -18,6 +18,8 @@ func (e *Engine) startUpkeep() {
 	e.every(time.Second, func() { e.compactTombstones(&compacting) })
 	e.every(recordManifestEvery, e.recordManifest)
 	e.every(walCheckEvery, e.fitWALToDisk)
+	e.every(walCheckEvery, func() { e.archive.prune(time.Now()) })
+	e.every(journalIndexLife, e.journalIndex.expire)
 	e.every(walCheckEvery, e.measureCompactions)
 	e.every(time.Second, (&reclaimer{engine: e}).step)
 	held := ballast{config: &e.config, fallocate: unix.Fallocate}

@@ -13,6 +13,7 @@
 //	copier        split_copier.go  copies for splits           exports of parents
 //	verifier      verify.go        digests, checks of files    the export of one replica
 //	spiller       spiller.go    entries on the data disk       appends, trims and reads (spill.go)
+//	journal reader  journal_send.go  nothing                   other stores' requests for entries
 //	state syncer  store.go      fsync of the engine            a timer, syncNow
 //	response syncer  response_sync.go  fsync before responses  responses that depend on unsynced state
 //	ticker        ticks.go      Raft's time                    a timer
@@ -57,6 +58,7 @@
 //	what is refused when disks are almost full      room.go
 //	which entries are spilled; how they are sent    shard/spill.go, spill.go; shard/catchup.go
 //	accepting snapshots, and how many at once       snapshots.go, limits.go
+//	the entries that a recovery fetches             journal_fetch.go, shard/fsm/journal.go
 //	a snapshot's chunks and timeouts                see package kvnode/snapshot
 //	idle time before quiescing; whether it is safe  quiesce.go; shard/quiesce.go
 //	how clock skew is detected                      clocks.go

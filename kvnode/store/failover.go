@@ -23,3 +23,17 @@ func (e suspected) handle(w *worker) {
 		}
 	}
 }
+
+// unreachable says that messages to a store are being lost.
+type unreachable struct{ store ident.StoreID }
+
+func (e unreachable) handle(w *worker) {
+	for _, h := range w.byShard {
+		conf := h.raft.Configuration()
+		for _, id := range conf.Members() {
+			if id.Store() == e.store {
+				h.raft.Unreachable(id)
+			}
+		}
+	}
+}

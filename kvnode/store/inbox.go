@@ -19,7 +19,7 @@ import (
 //	Store.Execute creation, discard, instruction, sealRequest
 //	Store         depart, suspected, unreachable
 //	applier       applied, created, dropped, expiredFound, garbageFound, keysWritten, pinTaken,
-//	              locksLoaded, queueHasRoom, snapshotInstalled, trimPlanned
+//	              excerptApply, locksLoaded, queueHasRoom, snapshotInstalled, trimPlanned
 //	recorder      damageCleared, spanRecorded, voteRecorded
 //	both of them  phaseReached, sealWritten
 //	log syncer    logSync, and after it imagePersisted, replies, spanWritten

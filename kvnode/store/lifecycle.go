@@ -18,7 +18,7 @@ const (
 	phaseBuilding  phase = "building"  // likewise, and a split copies its parent for it (S6)
 	phaseForming   phase = "forming"   // its log and its space are being created
 	phaseRunning   phase = "running"   // a worker drives it
-	phaseSealing   phase = "sealing"   // its seal is being written (R19)
+	phaseSealing   phase = "sealing"   // its seal, or more of its state, is being written (R19, R61)
 	phaseSealed    phase = "sealed"    // it is stopped, and may wait for a snapshot (R20)
 	phaseDropping  phase = "dropping"  // its catalogue row and its space are being removed
 )

@@ -20,23 +20,29 @@ import (
 
 // A sealed replica starts the next generation exactly at the base of its formation (R20). Two
 // replicas that started below the base could elect each other and lose the entries in between.
-// A replica whose state differs from the base, older or newer, requests a snapshot from the
-// members of the new generation.
+// A replica that is behind the base fetches the entries up to it (journal_fetch.go). If no store has
+// them, or its state is no prefix of the base, it gets a snapshot from a member of the new generation.
 
-// snapshotRequest is a sealed replica's wait for the snapshot that starts its next generation.
+// snapshotRequest is a sealed replica's wait for the entries or the snapshot that start its next generation.
 // Store.mu guards it.
 type snapshotRequest struct {
 	sealed   *sealedReplica
 	promised *metapb.Shard
 	ticks    int // since the first request; selects when and which member to ask
+	// entriesFailed says that only a snapshot will do.
+	entriesFailed bool
 }
 
-// adopt starts a generation from a sealed replica's state, or requests a snapshot.
+func newSnapshotRequest(d *sealedReplica, promised *metapb.Shard) *snapshotRequest {
+	return &snapshotRequest{sealed: d, promised: proto.CloneOf(promised)}
+}
+
+// adopt starts a generation from a sealed replica's state, or requests what it lacks.
 func (s *Store) adopt(l *lifecycle, promised *metapb.Shard) {
 	f, d := promised.Formation, l.sealed
 	if d.state.Applied != basePosition(f) || d.row.Space == 0 && f.BaseIndex > 0 {
 		if l.request == nil || l.request.promised.Generation < promised.Generation {
-			s.setRequest(l, &snapshotRequest{sealed: d, promised: proto.CloneOf(promised)})
+			s.setRequest(l, newSnapshotRequest(d, promised))
 		}
 		return
 	}
@@ -51,6 +57,7 @@ func (s *Store) adopt(l *lifecycle, promised *metapb.Shard) {
 	begin.state = state
 	begin.space = engine.Space(d.row.Space)
 	begin.writeState = true
+	begin.late = d.caughtUp
 	s.beginForming(begin)
 }
 
@@ -80,21 +87,30 @@ func (w *worker) requestSnapshots() {
 	}
 	var wants []*snapshotRequest
 	for id, l := range w.store.replicas {
-		if l.request != nil && w.store.workerOf(id) == w {
+		if l.request != nil && !l.busy() && l.incoming == nil && w.store.workerOf(id) == w {
 			wants = append(wants, l.request)
 		}
 	}
 	slices.SortFunc(wants, func(a, b *snapshotRequest) int { return cmp.Compare(a.sealed.shard(), b.sealed.shard()) })
 	for _, each := range wants {
 		if to := each.nextSource(w.store.config.Store); to != 0 {
-			own := ident.PeerID(each.sealed.row.Peer)
-			o := w.outgoing(to.Store())
-			o.envelopes = append(o.envelopes, transport.Envelope{
-				Shard: each.sealed.shard(), Generation: each.promised.Generation, From: own, To: to, Want: true,
-				Message: raftpb.Message{From: uint64(own), To: uint64(to)},
-			})
+			each.send(w, to)
 		}
 	}
+}
+
+// send queues the request for one member.
+func (x *snapshotRequest) send(w *worker, to ident.PeerID) {
+	own := ident.PeerID(x.sealed.row.Peer)
+	m := transport.Envelope{
+		Shard: x.sealed.shard(), Generation: x.promised.Generation, From: own, To: to, Want: true,
+		Message: raftpb.Message{From: uint64(own), To: uint64(to)},
+	}
+	if x.wantsEntries() {
+		x.addRequest(&m)
+	}
+	o := w.outgoing(to.Store())
+	o.envelopes = append(o.envelopes, m)
 }
 
 // nextSource returns the member to ask at this tick, or zero.

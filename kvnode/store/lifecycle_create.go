@@ -127,6 +127,7 @@ type creation struct {
 	rejoinReason  string            // see replicaHandle
 	damage        *localpb.Damage
 	maxVote       uint64
+	late          bool // the first member has campaigned before this one could vote
 
 	log               *raftlog.Log // the worker's
 	view, machineView engine.View  // made by the applier
@@ -276,8 +277,9 @@ func (e *created) handle(w *worker) {
 		w.splits.childBegun(h)
 		return
 	}
-	// The first member campaigns at once, which saves a new group an election timeout.
-	if len(e.conf.Voters) > 0 && e.conf.Voters[0] == uint64(id.Peer) && w.checkPermit(h) {
+	// The first member campaigns at once, which saves a new group an election timeout. So does one
+	// that has missed that campaign.
+	if e.conf.Votes(id.Peer) && (e.late || e.conf.Voters[0] == uint64(id.Peer)) && w.checkPermit(h) {
 		h.raft.Campaign()
 		w.touch(h)
 	}

@@ -33,6 +33,8 @@ type sealedReplica struct {
 	state  fsm.State // zero if it has no data
 	conf   fsm.Configuration
 	damage *localpb.Damage
+	// caughtUp says that it has fetched entries to reach the base, so the source has started before it.
+	caughtUp bool
 }
 
 func (d *sealedReplica) shard() ident.ShardID { return ident.ShardID(d.row.Shard.Id) }

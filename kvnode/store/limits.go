@@ -138,6 +138,18 @@ const (
 	requestEveryTicks = 4
 )
 
+// For journal_fetch.go and journal_send.go.
+const (
+	// journalOnlyTicks is how long a replica asks the members in turn for entries, before it accepts a
+	// snapshot from one that lacks them.
+	journalOnlyTicks = 8 * requestEveryTicks
+	// excerptBatches bounds the entries of one response in TurnBytes, and maxQueuedExcerptBytes those that wait for an applier.
+	excerptBatches        = 4
+	maxQueuedExcerptBytes = 8 << 20
+	maxJournalRequests    = 1024
+	holdJournalEveryTicks = 20
+)
+
 // For lifecycle_stop.go.
 const (
 	// Bounds of the saved tails. A replica with a longer one gets a new ID after a reboot.

@@ -99,12 +99,18 @@ func (s *Store) holdsCopy(l *lifecycle, promised *metapb.Shard) bool {
 		!x.parent.Split.HasChild(promised.Id) {
 		return false
 	}
-	if parent.running == nil {
-		return parent.busy() || parent.sealed != nil && parent.sealed.conf.End != nil
+	fetchEnd(s, parent, promised)
+	applied, ended, now := uint64(0), false, s.config.Raft.Elapsed()
+	switch h, d := parent.running, parent.sealed; {
+	case h != nil:
+		applied, ended = h.appliedIndex.Load(), h.end.Load() != nil
+	case d != nil:
+		applied, ended = d.state.Applied.Index, d.conf.End != nil
+	default:
+		return parent.busy()
 	}
-	applied, now := parent.running.appliedIndex.Load(), s.config.Raft.Elapsed()
 	if !l.hold.begun || l.hold.applied != applied {
 		l.hold = copyHold{applied: applied, sinceMs: now, begun: true}
 	}
-	return parent.running.end.Load() != nil || time.Duration(now-l.hold.sinceMs)*time.Millisecond < s.config.CopyHold
+	return ended || time.Duration(now-l.hold.sinceMs)*time.Millisecond < s.config.CopyHold
 }

@@ -50,10 +50,11 @@ func (h StepDriver) Record() bool {
 	return runIfSignaled(h.s.recorder.records.signal, h.s.recorder.runOnce)
 }
 
-// Read steps a reader.
+// Read steps a reader, or else the reader of the journal.
 func (h StepDriver) Read() bool {
 	p := h.s.readers
-	return runIfSignaled(p.jobs.signal, func() { p.serve(p.nextBatch(nil), &p.steps[0]) })
+	return runIfSignaled(p.jobs.signal, func() { p.serve(p.nextBatch(nil), &p.steps[0]) }) ||
+		runIfSignaled(h.s.journal.requests.signal, h.s.journal.runOnce)
 }
 
 // Copy steps the copier.

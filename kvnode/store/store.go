@@ -69,6 +69,7 @@ type Store struct {
 	readers  *readers
 	copier   *copier
 	spiller  *spiller
+	journal  *journalReader
 	replies  *replyBudget
 	watchdog *watchdog
 
@@ -140,6 +141,7 @@ func Open(c Config) (*Store, error) {
 	s.metrics.pins = newPinMetrics(c.Metrics)
 	s.metrics.collections = newCollectionMetrics(s)
 	s.spiller = newSpiller(s)
+	s.journal = newJournalReader(s)
 	s.Verifier = newVerifier(s)
 	s.runs.Store(1)
 	s.recorder = &recorder{store: s, records: newMailbox[record]()}
@@ -178,7 +180,7 @@ func (s *Store) Start() {
 	for i := range s.readers.steps {
 		loops = append(loops, func(ctx context.Context) { s.readers.run(ctx, &s.readers.steps[i]) })
 	}
-	loops = append(loops, s.watchdog.run)
+	loops = append(loops, s.journal.run, s.watchdog.run)
 	for _, loop := range loops {
 		s.loops.Go(func() { loop(ctx) })
 	}

@@ -59,6 +59,7 @@ type worker struct {
 	counts     workerCounts
 	repairs    workerRepairs
 	eviction   workerEviction
+	journal    workerJournal
 
 	// leaderships counts those that remain to be transferred.
 	leaderships atomic.Int64
@@ -92,7 +93,7 @@ func newWorker(s *Store, index int) *worker {
 	w.scans, w.termChecks = workerScans{f}, termChecks{feature: f}
 	w.txns, w.drains, w.locks = workerTxns{f}, workerDrains{f}, workerLocks{f}
 	w.splits, w.garbage = workerSplits{f}, workerGarbage{feature: f}
-	w.counts = workerCounts{feature: f}
+	w.counts, w.journal = workerCounts{feature: f}, workerJournal{feature: f}
 	w.eligibility = workerEligibility{feature: f}
 	return w
 }
@@ -159,6 +160,7 @@ func (w *worker) tick() {
 	w.tickReplicas()
 	w.flushDeferred(w.staysDeferred)
 	w.requestSnapshots()
+	w.journal.tick()
 	w.raiseLevels()
 	w.splits.review()
 	w.feed.tick()
@@ -186,6 +188,10 @@ func (w *worker) step(messages []transport.Envelope) {
 		}
 		if m.TermCheck != nil {
 			w.termChecks.receive(m)
+			continue
+		}
+		if m.Journal != nil {
+			w.journal.receive(m)
 			continue
 		}
 		h := w.replicas[m.Shard]
@@ -430,17 +436,3 @@ func (e *applied) handle(w *worker) {
 }
 
 func (e *applied) abandon() { e.run.AbandonRest() }
-
-// unreachable says that messages to a store are being lost.
-type unreachable struct{ store ident.StoreID }
-
-func (e unreachable) handle(w *worker) {
-	for _, h := range w.byShard {
-		conf := h.raft.Configuration()
-		for _, id := range conf.Members() {
-			if id.Store() == e.store {
-				h.raft.Unreachable(id)
-			}
-		}
-	}
-}

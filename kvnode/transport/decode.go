@@ -76,6 +76,9 @@ func readEnvelope(from []byte, e *Envelope) error {
 		case envelopeTermCheck:
 			e.TermCheck = &peerpb.TermCheck{}
 			return readTermCheck(v.bytes, e.TermCheck)
+		case envelopeJournal:
+			e.Journal = &peerpb.Journal{}
+			return e.Journal.UnmarshalVT(v.bytes)
 		case envelopeChecksTerms:
 			e.ChecksTerms = v.number != 0
 		}

@@ -31,15 +31,18 @@ const (
 	envelopeDisk        = 15<<3 | uint64(protowire.VarintType)
 )
 
-// envelopeRoom is the only tag that takes two bytes.
-const envelopeRoom = 16<<3 | uint64(protowire.VarintType)
+// These tags take two bytes.
+const (
+	envelopeRoom    = 16<<3 | uint64(protowire.VarintType)
+	envelopeJournal = 20<<3 | uint64(protowire.BytesType)
+)
 
 // frameOverhead is more than a frame adds to the size of its only envelope.
 const frameOverhead = 16
 
 // sendable tells which envelopes cross the wire.
 func sendable(e *Envelope) bool {
-	return e.Join || e.Want || e.Quiesce || e.Nonce != 0 || e.TermCheck != nil || sendableType(e.Message.Type)
+	return e.Join || e.Want || e.Quiesce || e.Nonce != 0 || e.TermCheck != nil || e.Journal != nil || sendableType(e.Message.Type)
 }
 
 // sendableType tells which messages cross the wire. The rest is local to a store or
@@ -94,6 +97,14 @@ func putEnvelope(to []byte, end int, e *Envelope) (start int, err error) {
 	if e.Room != 0 {
 		at = protohelpers.EncodeVarint(to, at, uint64(e.Room))
 		at = protohelpers.EncodeVarint(to, at, envelopeRoom)
+	}
+	if e.Journal != nil {
+		n, err := e.Journal.MarshalToSizedBufferVT(to[:at])
+		if err != nil {
+			return 0, err
+		}
+		at = protohelpers.EncodeVarint(to, at-n, uint64(n))
+		at = protohelpers.EncodeVarint(to, at, envelopeJournal)
 	}
 	if e.TermCheck != nil {
 		n, err := e.TermCheck.MarshalToSizedBufferVT(to[:at])
@@ -167,6 +178,9 @@ func sizeOf(e *Envelope) int {
 	if e.TermCheck != nil {
 		check := e.TermCheck.SizeVT()
 		inner += 1 + sizeVarint(uint64(check)) + check
+	}
+	if e.Journal != nil {
+		inner += sizeVarint(envelopeJournal) + protowire.SizeBytes(e.Journal.SizeVT())
 	}
 	inner += sizeNumber(e.Nonce) + sizeNumber(e.Clock) + sizeNumber(e.Synced) + sizeNumber(uint64(e.Disk))
 	return 1 + sizeVarint(uint64(inner)) + inner

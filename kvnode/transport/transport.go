@@ -43,6 +43,9 @@ type Envelope struct {
 	Room peerpb.DiskRoom
 	// Want means that From needs an initial snapshot of the generation. There is no message.
 	Want bool
+	// Journal asks, with Want, for the entries after Message's index instead. Without Want, Message has those
+	// entries (R61). It must not change after Send.
+	Journal *peerpb.Journal
 	// ChecksTerms says that a heartbeat's sender answers term checks.
 	ChecksTerms bool
 	// TermCheck is a question about many replicas or its answer, instead of a message. It must not

@@ -496,7 +496,9 @@ type Envelope struct {
 	// With nonce: the worst that the sender has lately seen of its disk.
 	Disk DiskState `protobuf:"varint,15,opt,name=disk,proto3,enum=miruvor.peer.v1.DiskState" json:"disk,omitempty"`
 	// With nonce: how much room the sender's data disk has.
-	Room          DiskRoom `protobuf:"varint,16,opt,name=room,proto3,enum=miruvor.peer.v1.DiskRoom" json:"room,omitempty"`
+	Room DiskRoom `protobuf:"varint,16,opt,name=room,proto3,enum=miruvor.peer.v1.DiskRoom" json:"room,omitempty"`
+	// With want: entries would do instead of a snapshot. Without: the response, with those entries.
+	Journal       *Journal `protobuf:"bytes,20,opt,name=journal,proto3" json:"journal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -643,6 +645,13 @@ func (x *Envelope) GetRoom() DiskRoom {
 	return DiskRoom_DISK_ROOM_UNSPECIFIED
 }
 
+func (x *Envelope) GetJournal() *Journal {
+	if x != nil {
+		return x.Journal
+	}
+	return nil
+}
+
 // TermCheck confirms the leaders of many shards at once, for reads. A question lists replicas of
 // the receiver. Each of its workers answers for its own shards.
 type TermCheck struct {
@@ -740,6 +749,88 @@ func (x *TermCheck) GetDenied() []uint64 {
 	return nil
 }
 
+// Journal asks for the committed entries that a sealed replica lacks, or accompanies them. The envelope's
+// message has the entries, and the index and log term that they follow.
+type Journal struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The request: the position that the replica must reach.
+	GoalIndex uint64 `protobuf:"varint,1,opt,name=goal_index,json=goalIndex,proto3" json:"goal_index,omitempty"`
+	GoalTerm  uint64 `protobuf:"varint,2,opt,name=goal_term,json=goalTerm,proto3" json:"goal_term,omitempty"`
+	// The request: a store that lacks the entries sends a snapshot. Otherwise it does not respond.
+	OrSnapshot bool `protobuf:"varint,3,opt,name=or_snapshot,json=orSnapshot,proto3" json:"or_snapshot,omitempty"`
+	// The response: the shard's time before the entries.
+	Time uint64 `protobuf:"varint,4,opt,name=time,proto3" json:"time,omitempty"`
+	// The response, if the entries are the first of a generation: the voters with which it began.
+	Voters        []uint64 `protobuf:"varint,5,rep,packed,name=voters,proto3" json:"voters,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Journal) Reset() {
+	*x = Journal{}
+	mi := &file_peerpb_peer_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Journal) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Journal) ProtoMessage() {}
+
+func (x *Journal) ProtoReflect() protoreflect.Message {
+	mi := &file_peerpb_peer_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Journal.ProtoReflect.Descriptor instead.
+func (*Journal) Descriptor() ([]byte, []int) {
+	return file_peerpb_peer_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *Journal) GetGoalIndex() uint64 {
+	if x != nil {
+		return x.GoalIndex
+	}
+	return 0
+}
+
+func (x *Journal) GetGoalTerm() uint64 {
+	if x != nil {
+		return x.GoalTerm
+	}
+	return 0
+}
+
+func (x *Journal) GetOrSnapshot() bool {
+	if x != nil {
+		return x.OrSnapshot
+	}
+	return false
+}
+
+func (x *Journal) GetTime() uint64 {
+	if x != nil {
+		return x.Time
+	}
+	return 0
+}
+
+func (x *Journal) GetVoters() []uint64 {
+	if x != nil {
+		return x.Voters
+	}
+	return nil
+}
+
 type Frame struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Hello         *Hello                 `protobuf:"bytes,1,opt,name=hello,proto3" json:"hello,omitempty"`
@@ -750,7 +841,7 @@ type Frame struct {
 
 func (x *Frame) Reset() {
 	*x = Frame{}
-	mi := &file_peerpb_peer_proto_msgTypes[5]
+	mi := &file_peerpb_peer_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -762,7 +853,7 @@ func (x *Frame) String() string {
 func (*Frame) ProtoMessage() {}
 
 func (x *Frame) ProtoReflect() protoreflect.Message {
-	mi := &file_peerpb_peer_proto_msgTypes[5]
+	mi := &file_peerpb_peer_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -775,7 +866,7 @@ func (x *Frame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Frame.ProtoReflect.Descriptor instead.
 func (*Frame) Descriptor() ([]byte, []int) {
-	return file_peerpb_peer_proto_rawDescGZIP(), []int{5}
+	return file_peerpb_peer_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Frame) GetHello() *Hello {
@@ -807,7 +898,7 @@ type SnapshotChunk struct {
 
 func (x *SnapshotChunk) Reset() {
 	*x = SnapshotChunk{}
-	mi := &file_peerpb_peer_proto_msgTypes[6]
+	mi := &file_peerpb_peer_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -819,7 +910,7 @@ func (x *SnapshotChunk) String() string {
 func (*SnapshotChunk) ProtoMessage() {}
 
 func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_peerpb_peer_proto_msgTypes[6]
+	mi := &file_peerpb_peer_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -832,7 +923,7 @@ func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChunk.ProtoReflect.Descriptor instead.
 func (*SnapshotChunk) Descriptor() ([]byte, []int) {
-	return file_peerpb_peer_proto_rawDescGZIP(), []int{6}
+	return file_peerpb_peer_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *SnapshotChunk) GetHeader() *SnapshotHeader {
@@ -884,7 +975,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_peerpb_peer_proto_msgTypes[7]
+	mi := &file_peerpb_peer_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -896,7 +987,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_peerpb_peer_proto_msgTypes[7]
+	mi := &file_peerpb_peer_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -909,7 +1000,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_peerpb_peer_proto_rawDescGZIP(), []int{7}
+	return file_peerpb_peer_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *SnapshotHeader) GetHello() *Hello {
@@ -988,7 +1079,7 @@ type SnapshotEnd struct {
 
 func (x *SnapshotEnd) Reset() {
 	*x = SnapshotEnd{}
-	mi := &file_peerpb_peer_proto_msgTypes[8]
+	mi := &file_peerpb_peer_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1000,7 +1091,7 @@ func (x *SnapshotEnd) String() string {
 func (*SnapshotEnd) ProtoMessage() {}
 
 func (x *SnapshotEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_peerpb_peer_proto_msgTypes[8]
+	mi := &file_peerpb_peer_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1013,7 +1104,7 @@ func (x *SnapshotEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotEnd.ProtoReflect.Descriptor instead.
 func (*SnapshotEnd) Descriptor() ([]byte, []int) {
-	return file_peerpb_peer_proto_rawDescGZIP(), []int{8}
+	return file_peerpb_peer_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *SnapshotEnd) GetPairs() uint64 {
@@ -1047,7 +1138,7 @@ type SnapshotReceived struct {
 
 func (x *SnapshotReceived) Reset() {
 	*x = SnapshotReceived{}
-	mi := &file_peerpb_peer_proto_msgTypes[9]
+	mi := &file_peerpb_peer_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1059,7 +1150,7 @@ func (x *SnapshotReceived) String() string {
 func (*SnapshotReceived) ProtoMessage() {}
 
 func (x *SnapshotReceived) ProtoReflect() protoreflect.Message {
-	mi := &file_peerpb_peer_proto_msgTypes[9]
+	mi := &file_peerpb_peer_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1072,7 +1163,7 @@ func (x *SnapshotReceived) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotReceived.ProtoReflect.Descriptor instead.
 func (*SnapshotReceived) Descriptor() ([]byte, []int) {
-	return file_peerpb_peer_proto_rawDescGZIP(), []int{9}
+	return file_peerpb_peer_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *SnapshotReceived) GetInstalled() bool {
@@ -1107,7 +1198,7 @@ const file_peerpb_peer_proto_rawDesc = "" +
 	"\aRefused\x122\n" +
 	"\arefusal\x18\x01 \x01(\x0e2\x18.miruvor.peer.v1.RefusalR\arefusal\x123\n" +
 	"\bold_copy\x18\x02 \x01(\v2\x18.miruvor.meta.v1.OldCopyR\aoldCopy\x122\n" +
-	"\awitness\x18\x03 \x01(\v2\x18.miruvor.peer.v1.WelcomeR\awitness\"\xe6\x03\n" +
+	"\awitness\x18\x03 \x01(\v2\x18.miruvor.peer.v1.WelcomeR\awitness\"\x9a\x04\n" +
 	"\bEnvelope\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12\x1e\n" +
 	"\n" +
@@ -1128,7 +1219,8 @@ const file_peerpb_peer_proto_rawDesc = "" +
 	"\fchecks_terms\x18\r \x01(\bR\vchecksTerms\x12'\n" +
 	"\x0fsynced_sequence\x18\x0e \x01(\x04R\x0esyncedSequence\x12.\n" +
 	"\x04disk\x18\x0f \x01(\x0e2\x1a.miruvor.peer.v1.DiskStateR\x04disk\x12-\n" +
-	"\x04room\x18\x10 \x01(\x0e2\x19.miruvor.peer.v1.DiskRoomR\x04room\"\xc3\x01\n" +
+	"\x04room\x18\x10 \x01(\x0e2\x19.miruvor.peer.v1.DiskRoomR\x04room\x122\n" +
+	"\ajournal\x18\x14 \x01(\v2\x18.miruvor.peer.v1.JournalR\ajournal\"\xc3\x01\n" +
 	"\tTermCheck\x12\x14\n" +
 	"\x05round\x18\x01 \x01(\x04R\x05round\x12\x16\n" +
 	"\x06shards\x18\x02 \x03(\x04R\x06shards\x12 \n" +
@@ -1136,7 +1228,15 @@ const file_peerpb_peer_proto_rawDesc = "" +
 	"\breplicas\x18\x04 \x03(\x06R\breplicas\x12\x14\n" +
 	"\x05terms\x18\x05 \x03(\x06R\x05terms\x12\x1c\n" +
 	"\tconfirmed\x18\x06 \x03(\x04R\tconfirmed\x12\x16\n" +
-	"\x06denied\x18\a \x03(\x04R\x06denied\"n\n" +
+	"\x06denied\x18\a \x03(\x04R\x06denied\"\x92\x01\n" +
+	"\aJournal\x12\x1d\n" +
+	"\n" +
+	"goal_index\x18\x01 \x01(\x04R\tgoalIndex\x12\x1b\n" +
+	"\tgoal_term\x18\x02 \x01(\x04R\bgoalTerm\x12\x1f\n" +
+	"\vor_snapshot\x18\x03 \x01(\bR\n" +
+	"orSnapshot\x12\x12\n" +
+	"\x04time\x18\x04 \x01(\x04R\x04time\x12\x16\n" +
+	"\x06voters\x18\x05 \x03(\x04R\x06voters\"n\n" +
 	"\x05Frame\x12,\n" +
 	"\x05hello\x18\x01 \x01(\v2\x16.miruvor.peer.v1.HelloR\x05hello\x127\n" +
 	"\tenvelopes\x18\x02 \x03(\v2\x19.miruvor.peer.v1.EnvelopeR\tenvelopes\"\xa0\x01\n" +
@@ -1196,7 +1296,7 @@ func file_peerpb_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_peerpb_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_peerpb_peer_proto_goTypes = []any{
 	(Refusal)(0),             // 0: miruvor.peer.v1.Refusal
 	(DiskRoom)(0),            // 1: miruvor.peer.v1.DiskRoom
@@ -1206,37 +1306,39 @@ var file_peerpb_peer_proto_goTypes = []any{
 	(*Refused)(nil),          // 5: miruvor.peer.v1.Refused
 	(*Envelope)(nil),         // 6: miruvor.peer.v1.Envelope
 	(*TermCheck)(nil),        // 7: miruvor.peer.v1.TermCheck
-	(*Frame)(nil),            // 8: miruvor.peer.v1.Frame
-	(*SnapshotChunk)(nil),    // 9: miruvor.peer.v1.SnapshotChunk
-	(*SnapshotHeader)(nil),   // 10: miruvor.peer.v1.SnapshotHeader
-	(*SnapshotEnd)(nil),      // 11: miruvor.peer.v1.SnapshotEnd
-	(*SnapshotReceived)(nil), // 12: miruvor.peer.v1.SnapshotReceived
-	(*metapb.BootMark)(nil),  // 13: miruvor.meta.v1.BootMark
-	(*metapb.OldCopy)(nil),   // 14: miruvor.meta.v1.OldCopy
+	(*Journal)(nil),          // 8: miruvor.peer.v1.Journal
+	(*Frame)(nil),            // 9: miruvor.peer.v1.Frame
+	(*SnapshotChunk)(nil),    // 10: miruvor.peer.v1.SnapshotChunk
+	(*SnapshotHeader)(nil),   // 11: miruvor.peer.v1.SnapshotHeader
+	(*SnapshotEnd)(nil),      // 12: miruvor.peer.v1.SnapshotEnd
+	(*SnapshotReceived)(nil), // 13: miruvor.peer.v1.SnapshotReceived
+	(*metapb.BootMark)(nil),  // 14: miruvor.meta.v1.BootMark
+	(*metapb.OldCopy)(nil),   // 15: miruvor.meta.v1.OldCopy
 }
 var file_peerpb_peer_proto_depIdxs = []int32{
-	13, // 0: miruvor.peer.v1.Hello.ancestors:type_name -> miruvor.meta.v1.BootMark
-	13, // 1: miruvor.peer.v1.Welcome.ancestors:type_name -> miruvor.meta.v1.BootMark
+	14, // 0: miruvor.peer.v1.Hello.ancestors:type_name -> miruvor.meta.v1.BootMark
+	14, // 1: miruvor.peer.v1.Welcome.ancestors:type_name -> miruvor.meta.v1.BootMark
 	0,  // 2: miruvor.peer.v1.Refused.refusal:type_name -> miruvor.peer.v1.Refusal
-	14, // 3: miruvor.peer.v1.Refused.old_copy:type_name -> miruvor.meta.v1.OldCopy
+	15, // 3: miruvor.peer.v1.Refused.old_copy:type_name -> miruvor.meta.v1.OldCopy
 	4,  // 4: miruvor.peer.v1.Refused.witness:type_name -> miruvor.peer.v1.Welcome
 	7,  // 5: miruvor.peer.v1.Envelope.term_check:type_name -> miruvor.peer.v1.TermCheck
 	2,  // 6: miruvor.peer.v1.Envelope.disk:type_name -> miruvor.peer.v1.DiskState
 	1,  // 7: miruvor.peer.v1.Envelope.room:type_name -> miruvor.peer.v1.DiskRoom
-	3,  // 8: miruvor.peer.v1.Frame.hello:type_name -> miruvor.peer.v1.Hello
-	6,  // 9: miruvor.peer.v1.Frame.envelopes:type_name -> miruvor.peer.v1.Envelope
-	10, // 10: miruvor.peer.v1.SnapshotChunk.header:type_name -> miruvor.peer.v1.SnapshotHeader
-	11, // 11: miruvor.peer.v1.SnapshotChunk.end:type_name -> miruvor.peer.v1.SnapshotEnd
-	3,  // 12: miruvor.peer.v1.SnapshotHeader.hello:type_name -> miruvor.peer.v1.Hello
-	8,  // 13: miruvor.peer.v1.Peers.Deliver:input_type -> miruvor.peer.v1.Frame
-	9,  // 14: miruvor.peer.v1.Peers.Snapshot:input_type -> miruvor.peer.v1.SnapshotChunk
-	4,  // 15: miruvor.peer.v1.Peers.Deliver:output_type -> miruvor.peer.v1.Welcome
-	12, // 16: miruvor.peer.v1.Peers.Snapshot:output_type -> miruvor.peer.v1.SnapshotReceived
-	15, // [15:17] is the sub-list for method output_type
-	13, // [13:15] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	8,  // 8: miruvor.peer.v1.Envelope.journal:type_name -> miruvor.peer.v1.Journal
+	3,  // 9: miruvor.peer.v1.Frame.hello:type_name -> miruvor.peer.v1.Hello
+	6,  // 10: miruvor.peer.v1.Frame.envelopes:type_name -> miruvor.peer.v1.Envelope
+	11, // 11: miruvor.peer.v1.SnapshotChunk.header:type_name -> miruvor.peer.v1.SnapshotHeader
+	12, // 12: miruvor.peer.v1.SnapshotChunk.end:type_name -> miruvor.peer.v1.SnapshotEnd
+	3,  // 13: miruvor.peer.v1.SnapshotHeader.hello:type_name -> miruvor.peer.v1.Hello
+	9,  // 14: miruvor.peer.v1.Peers.Deliver:input_type -> miruvor.peer.v1.Frame
+	10, // 15: miruvor.peer.v1.Peers.Snapshot:input_type -> miruvor.peer.v1.SnapshotChunk
+	4,  // 16: miruvor.peer.v1.Peers.Deliver:output_type -> miruvor.peer.v1.Welcome
+	13, // 17: miruvor.peer.v1.Peers.Snapshot:output_type -> miruvor.peer.v1.SnapshotReceived
+	16, // [16:18] is the sub-list for method output_type
+	14, // [14:16] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_peerpb_peer_proto_init() }
@@ -1250,7 +1352,7 @@ func file_peerpb_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_peerpb_peer_proto_rawDesc), len(file_peerpb_peer_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   10,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

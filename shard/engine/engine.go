@@ -73,6 +73,8 @@ type Engine interface {
 	// engine below it. It never waits for the disk.
 	SyncedSequence() uint64
 
+	Journal
+
 	// Close releases the engine. It makes nothing durable. It refuses, and
 	// leaves the engine open, while a view, a snapshot, an iterator or a batch is held.
 	Close() error
@@ -95,6 +97,9 @@ type Importer interface {
 type Batch interface {
 	Put(s Space, key, value []byte)
 	Delete(s Space, key []byte)
+	// Journal adds a record, the concatenation of parts, to a batch that has writes. It takes less room
+	// if it follows the puts whose values it contains.
+	Journal(key JournalKey, parts [][]byte)
 	// Len is the number of writes, Size their bytes.
 	Len() int
 	Size() int

@@ -202,6 +202,8 @@ type countingBatch struct {
 	writes, bytes int
 }
 
+func (b *countingBatch) Journal(engine.JournalKey, [][]byte) {}
+
 func (b *countingBatch) Put(_ engine.Space, key, value []byte) {
 	b.writes++
 	b.bytes += len(key) + len(value)

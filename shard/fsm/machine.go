@@ -25,7 +25,7 @@ import (
 // applier calls, in this order:
 //
 //  1. Apply, for each run. It evaluates the commands and sets the outcomes of their proposals.
-//  2. Flush, which adds the overlay, the sessions and the applied state to the batch.
+//  2. Flush, which adds the overlay, the journal, the sessions and the applied state to the batch.
 //  3. The engine's Commit.
 //  4. Committed, which empties the overlay and releases locks. Before the commit, that would hide
 //     the batch's writes from the next command and from readers.
@@ -64,6 +64,7 @@ type Machine struct {
 	sessions      sessions
 	feed          feed
 	txns          txns
+	journal       journal
 	evaluator     effect.Evaluator // on records; it counts the work of the current entry
 	savepoint     savepoint
 	bytesReturned int     // of previous values in the current entry's outcomes
@@ -139,6 +140,7 @@ func (m *Machine) Apply(run *Run) error {
 		if len(bound) > 0 && bound[0].Index == e.Index {
 			proposals, bound = bound[0].Proposals, bound[1:]
 		}
+		m.journal.add(e, &m.state, &m.conf)
 		written := len(m.overlay.written)
 		if err := m.applyEntry(e, run, proposals); err != nil {
 			return fmt.Errorf("shard %v, entry %d of term %d: %w", m.shard, e.Index, e.Term, err)
@@ -147,7 +149,8 @@ func (m *Machine) Apply(run *Run) error {
 			m.record(m.overlay.written[written:])
 		}
 		m.state.Applied = raftlog.Position{Index: e.Index, Term: e.Term}
-		if run.Flusher != nil && m.overlay.bytes+m.trees.bytes >= MaxEffects {
+		run.Full = m.overlay.bytes+m.trees.bytes >= MaxEffects
+		if run.Flusher != nil && run.Full {
 			if err := run.Flusher.FlushEarly(m); err != nil {
 				return err
 			}
@@ -162,6 +165,7 @@ func (m *Machine) Apply(run *Run) error {
 func (m *Machine) Flush(b engine.Batch) error {
 	m.txns.table.lastWrite.Store(m.state.Version()) // before a reader can see the batch (X12)
 	m.flushAll(b)
+	m.journal.flush(b, m.shard)
 	m.flushTrees(b)
 	b.Put(m.view.Space(), keys.State, m.state.encode())
 	m.flushExpiryCount(b)

@@ -27,6 +27,8 @@ type Run struct {
 	// never learns their outcome.
 	Beyond []Bound
 	Time   uint64 // the shard's time after the run
+	// Full tells a caller without a Flusher to commit before the next run.
+	Full bool
 	// Marked is the value of a Mark that was not rejected. Such an entry is a run of its own.
 	Marked []byte
 	// Verify is the value of a Verify, which is a run of its own too.

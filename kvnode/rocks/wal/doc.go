@@ -1,4 +1,5 @@
-// Package wal finds and removes gaps in the write-ahead logs of a closed RocksDB.
+// Package wal finds and removes gaps in the write-ahead logs of a closed RocksDB. It also
+// encodes the records of the journal, and reads them from the logs of an open one (journal.go).
 //
 // A store relies on a power cut leaving a prefix of its commits. A disk may write
 // unsynced pages in any order, and RocksDB 7.8 replays across two kinds of gap

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
+	"math"
 	"math/bits"
 	"os"
 )
@@ -42,35 +43,43 @@ type recordReader struct {
 	record  []byte
 	partial bool  // record lacks its last fragment
 	intact  int64 // offset behind the last complete record
+	next    int64 // offset behind the record that is being visited
 }
 
 // readRecords visits the records of a file up to the first damage, and returns
 // the offset behind the last one. A record is valid only during its visit.
 func readRecords(path string, visit func(record []byte) error) (int64, ending, error) {
+	r := recordReader{visit: visit}
+	end, err := r.readFile(path, math.MaxInt64)
+	return r.intact, end, err
+}
+
+// readFile reads from r.intact to the end of the block in which the bytes before an offset end.
+func (r *recordReader) readFile(path string, to int64) (ending, error) {
 	f, err := os.Open(path)
 	if err != nil {
-		return 0, 0, err
+		return 0, err
 	}
 	defer f.Close()
-	r := recordReader{visit: visit}
 	block := make([]byte, blockBytes)
-	for offset := int64(0); ; offset += blockBytes {
+	for offset := r.intact - r.intact%blockBytes; offset < to; offset += blockBytes {
 		n, err := f.ReadAt(block, offset)
 		if err != nil && !errors.Is(err, io.EOF) {
-			return 0, 0, err
+			return 0, err
 		}
 		end, err := r.readBlock(block[:n], offset)
 		if err != nil {
-			return 0, 0, fmt.Errorf("%s at offset %d: %w", path, r.intact, err)
+			return 0, fmt.Errorf("%s at offset %d: %w", path, r.intact, err)
 		}
 		if end != endOfFile || n < blockBytes {
-			return r.intact, end, nil
+			return end, nil
 		}
 	}
+	return endOfFile, nil
 }
 
 func (r *recordReader) readBlock(block []byte, offset int64) (ending, error) {
-	at := 0
+	at := int(max(r.intact-offset, 0))
 	for len(block)-at >= headerBytes { // fewer bytes pad a full block
 		length, kind := int(binary.LittleEndian.Uint16(block[at+4:])), block[at+6]
 		next := at + headerBytes + length
@@ -89,10 +98,11 @@ func (r *recordReader) readBlock(block []byte, offset int64) (ending, error) {
 		if r.partial {
 			continue
 		}
+		r.next = offset + int64(at)
 		if err := r.visit(r.record); err != nil {
 			return 0, err
 		}
-		r.record, r.intact = r.record[:0], offset+int64(at)
+		r.record, r.intact = r.record[:0], r.next
 	}
 	if len(block) < blockBytes && (at < len(block) || r.partial) {
 		return corrupt, nil

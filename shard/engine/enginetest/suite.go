@@ -49,6 +49,7 @@ func Run(t *testing.T, empty func(t *testing.T) Opener) {
 		{"an import that is given up leaves nothing", importAborted},
 		{"an import copies an export", importCopies},
 		{"what was committed is there after reopening", reopenKeeps},
+		{"the journal is there after reopening", journalKeeps},
 		{"any history answers as the model does", historyModel},
 		{"close waits for the last holder", closeHeld},
 		{"a closed engine says so", closedSays},

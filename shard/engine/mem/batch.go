@@ -6,6 +6,7 @@ import "github.com/miruvor/miruvor/shard/engine"
 type batch struct {
 	engine   *Engine
 	writes   []write
+	journal  []journalRecord
 	bytes    int
 	released bool
 }
@@ -31,6 +32,7 @@ func (b *batch) Size() int { return b.bytes }
 
 func (b *batch) Reset() {
 	clear(b.writes)
+	b.journal = nil
 	b.writes, b.bytes = b.writes[:0], 0
 }
 

@@ -80,6 +80,7 @@ func (e *Engine) Copy() *Engine {
 	defer e.mu.Unlock()
 	d := newDisk(e.disk.options)
 	d.next, d.sequence = e.disk.next, e.disk.sequence
+	d.journal.add(e.disk.journal.records, d.sequence)
 	for serial, sp := range e.disk.spaces {
 		d.spaces[serial] = &space{serial: serial, keys: *sp.keys.Copy()}
 	}

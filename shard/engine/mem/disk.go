@@ -22,6 +22,7 @@ type disk struct {
 	unsynced []undo
 	// sequence counts the batches that the disk holds.
 	sequence uint64
+	journal  journal
 }
 
 // space is one key space. Its keys and values are strings because nothing may
@@ -133,6 +134,7 @@ func (d *disk) rollback(keep int) {
 		u.run()
 		d.sequence--
 	}
+	d.journal.truncate(d.sequence)
 	d.sync()
 }
 

@@ -130,6 +130,7 @@ func (e *Engine) Commit(b engine.Batch, sync bool) error {
 	fault := e.ask(Commit)
 	if fault.strikes() {
 		e.disk.apply(writes)
+		e.disk.journal.add(b.(*batch).journal, e.disk.sequence)
 	}
 	if fault.Err == nil && sync {
 		e.sync()

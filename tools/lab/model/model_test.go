@@ -8,7 +8,7 @@ import (
 )
 
 var defaultBounds = map[string]string{
-	"recovery":   "STORES=3 FIRST=7 TARGET=7 WRITES=1 ELECTIONS=0 LOSSES=2 POWER=0 SEALS=0 CANCELS=0 MOVES=0 DEPOSED=0 FORCED=0",
+	"recovery":   "STORES=3 FIRST=7 TARGET=7 WRITES=1 ELECTIONS=0 LOSSES=2 POWER=0 SEALS=0 CANCELS=0 MOVES=0 DEPOSED=0 FORCED=0 JOURNALS=0",
 	"split":      "WRITES=1 LOSSES=2 POWER=0 COPIES=0 SEALS=0 CANCELS=0",
 	"commit":     "ATTEMPTS=1 FAILURES=1 RESTARTS=1",
 	"copies":     "BOOTS=4 SYNCS=1",
@@ -22,6 +22,9 @@ const (
 	shrinkToOne = "MOVES=1 TARGET=4 "
 )
 
+// twoRecoveries lets a member fetch entries of a generation that it has never begun.
+const twoRecoveries = "LOSSES=0 SEALS=2 JOURNALS=1 "
+
 var smallSearches = []search{
 	{spec: "recovery", bounds: "ELECTIONS=1 POWER=1"},
 	{spec: "recovery", bounds: "LOSSES=0 SEALS=2 CANCELS=1"},
@@ -29,6 +32,8 @@ var smallSearches = []search{
 	{spec: "recovery", bounds: moveOfOne + "POWER=1"},
 	{spec: "recovery", bounds: shrinkToOne + "LOSSES=0 SEALS=1"},
 	{spec: "recovery", bounds: "POWER=1", progress: true},
+	{spec: "recovery", bounds: twoRecoveries + "WRITES=2"},
+	{spec: "recovery", bounds: twoRecoveries, progress: true},
 	{spec: "split", bounds: "POWER=1"},
 	{spec: "split", bounds: "LOSSES=0 COPIES=1 SEALS=1 CANCELS=1"},
 	{spec: "split", bounds: "WRITES=0 LOSSES=1 COPIES=2", progress: true},
@@ -72,6 +77,9 @@ var counterexampleBounds = map[string]search{
 	"R23_LEAVE_WHEN_SYNCED":  {bounds: moveOfOne + "POWER=1"},
 	"R24_LOSS_REPORTED":      {bounds: "POWER=1"},
 	"R24_FORCE_BY_MAJORITY":  {bounds: "SEALS=1 LOSSES=0 FORCED=1"},
+	"R61_CHECK_JOINT":        {bounds: twoRecoveries + "WRITES=3"},
+	"R61_STAYS_SEALED":       {bounds: twoRecoveries},
+	"R61_ACROSS_GENERATIONS": {bounds: twoRecoveries, progress: true},
 
 	"S11_READY_BEFORE_END":       {bounds: "CANCELS=1 LOSSES=0"},
 	"S12_FENCE_BEFORE_VOID":      {bounds: "CANCELS=1 LOSSES=0"},

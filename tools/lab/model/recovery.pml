@@ -7,6 +7,7 @@
  *   LOSSES, POWER          lost logs; whether the power fails with them
  *   SEALS, CANCELS         attempts that begin without need; attempts that are given up
  *   MOVES, DEPOSED, FORCED instructions to move; late decisions; recoveries by an administrator
+ *   JOURNALS               whether journals are never lost, so that a member that is only behind gets no snapshot
  */
 
 #define ATTEMPTS    (1 + LOSSES + SEALS + CANCELS + MOVES)
@@ -100,7 +101,9 @@ end:	do
 	:: d_step { sealing && has(S, self) && me(self).attempt < attempt -> seal(self, gen, attempt) }
 	:: d_step { mayUnseal(self) -> unseal(self) }
 	:: d_step { mayRecover(sealedStores) -> decide(plan, sealedStores); form(plan); ordered = false }
-	:: d_step { has(peers(last(gen)), self) && mayBegin(self) -> begin(self) }
+	:: d_step { JOURNALS && has(peers(last(gen)), self) && runs(self) && me(self).gen < gen -> seal(self, gen - 1, me(self).attempt) } /* R21 */
+	:: d_step { has(peers(last(gen)), self) && mayFetch(self, gen) -> fetch(self, gen) }
+	:: d_step { has(peers(last(gen)), self) && mayBegin(self) && !(JOURNALS && isBehind(self, gen)) -> begin(self) }
 
 	/* Moves. A leader leaves a joint configuration only after it has applied it. */
 	:: d_step {

@@ -37,6 +37,19 @@ inline replayFormation() {
 	form(plan)
 }
 
+/* Store a reaches index c of generation b, on the way to the newest base that includes this entry. */
+inline replayFetch() {
+	q = gen;
+	do
+	:: c > generation[q].base || generation[q].log[c].origin != b -> assert(q > 1); q--
+	:: else -> break
+	od;
+	do
+	:: store[a].applied < c -> assert(mayFetch(a, q)); fetch(a, q)
+	:: else -> break
+	od
+}
+
 init {
 	int row;
 	countSizes();
@@ -60,6 +73,7 @@ init {
 		:: steps[5 * row] == POWER  -> assert(b >= store[a].synced && b <= store[a].applied); losePower(a, b)
 		:: steps[5 * row] == SEAL   -> assert(c <= attempt && c > store[a].attempt); seal(a, b, c)
 		:: steps[5 * row] == UNSEAL -> assert(mayUnseal(a)); unseal(a)
+		:: steps[5 * row] == FETCH  -> replayFetch()
 		:: steps[5 * row] == BEGIN  -> assert(b == gen && (gen == 1 || mayBegin(a))); begin(a)
 		:: steps[5 * row] == DISCARD -> assert(mayDiscard(a)); discard(a)
 		:: steps[5 * row] == ATTEMPT -> assert(!sealing); beginAttempt(); assert(attempt == a)

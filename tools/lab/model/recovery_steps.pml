@@ -30,13 +30,19 @@
 #define R23_LEAVE_WHEN_SYNCED  19
 #define R24_LOSS_REPORTED      20
 #define R24_FORCE_BY_MAJORITY  21
+#define R61_CHECK_JOINT        22
+#define R61_STAYS_SEALED       23
+#define R61_ACROSS_GENERATIONS 24
 
 #ifndef Index
 #define Index byte
 #endif
 
-/* An entry has the configuration that holds after it. outgoing is empty unless that is joint. */
-typedef Entry { byte term; byte voters; byte outgoing }
+/*
+ * An entry has the configuration that holds after it. outgoing is empty unless that is joint. origin is
+ * the generation that committed it, which the code reads off the term. It is also set below the base.
+ */
+typedef Entry { byte term; byte voters; byte outgoing; byte origin }
 
 typedef Generation {
 	Entry log[ENTRIES + 1];
@@ -76,6 +82,7 @@ byte canceledGen; byte canceledAttempt;
 byte forcedUpTo; /* an administrator has accepted the loss of any part of these generations */
 
 hidden byte g;
+hidden short i;
 
 #define me(s)       store[s]
 #define group(s)    generation[store[s].gen]
@@ -112,6 +119,7 @@ inline append(g0, newTerm, newVoters, newOutgoing) {
 	generation[g0].log[generation[g0].end + 1].term = newTerm;
 	generation[g0].log[generation[g0].end + 1].voters = newVoters;
 	generation[g0].log[generation[g0].end + 1].outgoing = newOutgoing;
+	generation[g0].log[generation[g0].end + 1].origin = g0;
 	generation[g0].end++
 }
 
@@ -180,6 +188,28 @@ inline seal(s, inGen, inAttempt) {
 #define mayUnseal(s) (me(s).sealed != 0 && me(s).sealed == canceledGen && me(s).attempt <= canceledAttempt)
 
 inline unseal(s) { me(s).sealed-- }
+
+/* R61: a sealed member applies and syncs the next entry on the way to the base of generation p. */
+#define nextOrigin(s, p) generation[p].log[me(s).applied + 1].origin
+#define joins(s, p)      (state(s).origin == generation[p].log[me(s).applied].origin && me(s).gen <= nextOrigin(s, p))
+#define isBehind(s, p)   (me(s).gen != 0 && me(s).applied < generation[p].base && (joins(s, p) || !rule(R61_CHECK_JOINT)))
+#define mayFetch(s, p)   (me(s).gen <= me(s).sealed && me(s).sealed < p && isBehind(s, p) && \
+	(nextOrigin(s, p) == me(s).gen || rule(R61_ACROSS_GENERATIONS)))
+
+inline fetch(s, p) {
+	/* The state has no entry that a recovery has left out. */
+	assert(p < gen || me(s).applied <= max(group(s).kept, group(s).base));
+	if
+	:: nextOrigin(s, p) != me(s).gen ->
+		group(s).promised = max(group(s).promised, me(s).shown);
+		me(s).shown = 0;
+		me(s).gen = nextOrigin(s, p);
+		me(s).sealed = (rule(R61_STAYS_SEALED) -> max(me(s).sealed, me(s).gen) : me(s).gen - 1)
+	:: else
+	fi;
+	me(s).applied++;
+	me(s).synced = me(s).applied
+}
 
 /* R20, R21: a member starts at the base, which it has or gets by a snapshot. */
 #define hasBase(s)  (store[s].gen == gen || store[s].gen == generation[gen].from && store[s].applied == generation[gen].base)
@@ -251,6 +281,9 @@ inline form(plan) {
 	generation[gen].leader = NONE;
 	generation[gen].ids = plan.ids;
 	last(gen).voters = plan.members;
+	for (i : 1 .. plan.base) {
+		generation[gen].log[i].origin = generation[plan.from].log[i].origin
+	}
 	plan.attempt = 0; plan.from = 0; plan.base = 0; plan.members = 0; plan.stores = 0; plan.ids = 0; plan.loss = false;
 	checkPromises()
 }

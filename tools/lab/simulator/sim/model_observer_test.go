@@ -131,6 +131,9 @@ func (o *modelObserver) observeStore(n *node) {
 		o.flush(n.id)
 		o.trace.add("DISCARD", number(n.id-1))
 		*s = observedStore{powerLosses: s.powerLosses}
+	case sealed != 0 && row.Seal.Attempt == s.attempt && s.generation != 0 && p.index > s.applied:
+		o.trace.add("FETCH", number(n.id-1), number(p.generation), o.trace.note(o.positionOf(p), p.index))
+		s.generation, s.applied, s.synced = p.generation, p.index, p.index
 	case p.generation > s.generation:
 		o.flush(n.id)
 		o.trace.add("BEGIN", number(n.id-1), number(p.generation))

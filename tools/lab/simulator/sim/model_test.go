@@ -22,7 +22,7 @@ func TestModelAllowsTheRecoveriesOfRuns(t *testing.T) {
 	}
 	const withoutAStore = "FORM without a store" // R22
 	seen := map[string]int{}
-	needed := []string{"POWER", "SEAL", "UNSEAL", "CANCEL", "FORM", "JOINED", "LEAVE", "DISCARD", withoutAStore}
+	needed := []string{"POWER", "SEAL", "UNSEAL", "CANCEL", "FORM", "FETCH", "JOINED", "LEAVE", "DISCARD", withoutAStore}
 	unseen := func(name string) bool { return seen[name] == 0 }
 	// Any change of the messages changes all runs, so it goes on until the rare steps have occurred.
 	const maxFurtherRuns = 200

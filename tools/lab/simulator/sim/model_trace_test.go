@@ -48,7 +48,7 @@ type position struct {
 	entry      modelEntry
 }
 
-var modelSteps = strings.Fields("FOUND VOTE LEAD COMMIT APPLY SYNC JOINED POWER SEAL UNSEAL BEGIN DISCARD ATTEMPT CANCEL FORM ENTER LEAVE STORESET")
+var modelSteps = strings.Fields("FOUND VOTE LEAD COMMIT APPLY SYNC JOINED POWER SEAL UNSEAL FETCH BEGIN DISCARD ATTEMPT CANCEL FORM ENTER LEAVE STORESET")
 
 func newModelTrace(stores int) *modelTrace {
 	return &modelTrace{

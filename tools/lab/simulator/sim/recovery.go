@@ -243,6 +243,9 @@ func (w *World) takeDown(n *node, losesLog, absent bool) {
 	case w.odds(0.5):
 		n.crash()
 	}
+	if losesLog && w.odds(0.2) {
+		n.engine.LoseJournal()
+	}
 	back := w.between(5*millisecond, 150*millisecond)
 	if absent {
 		if !losesLog {

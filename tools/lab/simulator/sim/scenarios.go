@@ -62,6 +62,9 @@ func (w *World) scenario() scenario {
 			scenario{name: "without leader", act: withoutLeader}, scenario{name: "without later leader", act: withoutLaterLeader},
 			scenario{name: "without fast follower", act: withoutFastFollower})
 		p.chaos = p.act != nil && w.odds(0.3)
+		if w.odds(0.2) {
+			p = scenario{name: "power fails again", act: powerFailsAgain}
+		}
 		if p.act != nil && !w.shape.early {
 			return p
 		}

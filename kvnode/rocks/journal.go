@@ -1,0 +1,136 @@
+package rocks
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"math"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/miruvor/miruvor/kvnode/rocks/wal"
+	"github.com/miruvor/miruvor/shard/engine"
+)
+
+// journalWriter is the part of a batch that writes records of the journal.
+type journalWriter struct {
+	end          int    // of the last record in the batch's image
+	record, blob []byte // scratch
+}
+
+// Journal adds a record that reaches the write-ahead log, but no memtable and no table file.
+func (b *batch) Journal(key engine.JournalKey, parts [][]byte) {
+	j := &b.journal
+	j.record = j.record[:0]
+	for _, part := range parts {
+		j.record = append(j.record, part...)
+	}
+	j.blob = wal.AppendJournal(j.blob[:0], key, j.record, b.image.Data()[max(j.end, wal.BatchHeaderBytes):])
+	b.image.PutLogData(j.blob)
+	j.end = len(b.image.Data())
+	if cap(j.record) > maxJournalScratchBytes {
+		j.record, j.blob = nil, nil
+	}
+}
+
+// journalIndex finds records in the write-ahead logs, live or archived. Only a recovery reads the
+// journal, and it wants the newest records. So writes maintain no index: a read scans the logs from the
+// newest backwards until it has its record, and remembers what it saw for the reads of other shards.
+type journalIndex struct {
+	dir string
+
+	mu       sync.Mutex // serializes reads; nothing else waits for it
+	logs     map[string]*logIndex
+	lastRead time.Time
+}
+
+// logIndex describes the first scanned bytes of a log.
+type logIndex struct {
+	scanned int64
+	spans   map[engine.JournalStream][]journalSpan
+}
+
+// journalSpan is a part of a log in which the records of one stream continue each other.
+type journalSpan struct {
+	first, last uint64
+	from, to    int64
+}
+
+// ReadJournal implements engine.Journal. A log that cannot be read does not hide the others.
+func (x *journalIndex) ReadJournal(s engine.JournalStream, index uint64) ([][]byte, error) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	logs := listWALs(x.dir)
+	x.keepOnly(logs)
+	x.lastRead = time.Now()
+	var failure error
+	for _, l := range logs {
+		records, err := x.logs[l.name].read(l, s, index)
+		if errors.Is(err, os.ErrNotExist) { // it has just been archived, or deleted
+			l.path = filepath.Join(x.dir, archiveDir, l.name)
+			records, err = x.logs[l.name].read(l, s, index)
+		}
+		if len(records) > 0 {
+			return records, nil
+		}
+		if err != nil && !errors.Is(err, os.ErrNotExist) {
+			failure = fmt.Errorf("rocks: read the journal: %w", err)
+		}
+	}
+	return nil, failure
+}
+
+// keepOnly leaves exactly one index for each log.
+func (x *journalIndex) keepOnly(logs []walFile) {
+	next := make(map[string]*logIndex, len(logs))
+	for _, l := range logs {
+		next[l.name] = cmp.Or(x.logs[l.name], &logIndex{spans: map[engine.JournalStream][]journalSpan{}})
+	}
+	x.logs = next
+}
+
+// expire frees an index that is no longer used.
+func (x *journalIndex) expire() {
+	if !x.mu.TryLock() {
+		return
+	}
+	defer x.mu.Unlock()
+	if time.Since(x.lastRead) > journalIndexLife {
+		x.logs = nil
+	}
+}
+
+// read returns the records from index on, in the newest span that has it.
+func (x *logIndex) read(l walFile, s engine.JournalStream, index uint64) (records [][]byte, err error) {
+	if x.scanned < int64(l.bytes) {
+		x.scanned, err = wal.ScanJournal(l.path, x.scanned, math.MaxInt64, x.add)
+	}
+	for _, span := range slices.Backward(x.spans[s]) {
+		if index < span.first || index > span.last {
+			continue
+		}
+		_, err = wal.ScanJournal(l.path, span.from, span.to, func(r *wal.JournalRecord) {
+			if !r.Covers(s, index) {
+				return
+			}
+			if data := r.Data(); data != nil {
+				records = append(records, data)
+				index = r.Last + 1
+			}
+		})
+		break
+	}
+	return records, err
+}
+
+func (x *logIndex) add(r *wal.JournalRecord) {
+	spans := x.spans[r.JournalStream]
+	if n := len(spans); n > 0 && r.First == spans[n-1].last+1 && r.To-spans[n-1].from <= journalSpanBytes {
+		spans[n-1].last, spans[n-1].to = r.Last, r.To
+		return
+	}
+	x.spans[r.JournalStream] = append(spans, journalSpan{r.First, r.Last, r.From, r.To})
+}

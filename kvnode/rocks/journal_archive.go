@@ -1,0 +1,143 @@
+package rocks
+
+import (
+	"cmp"
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/disk/durable"
+)
+
+// archiveDir is where RocksDB moves the write-ahead logs that it no longer needs.
+const archiveDir = "archive"
+
+// archive deletes those logs once the journal in them is of no more use (R62). RocksDB gives up a log at
+// any time by a flush, and all of them when it opens.
+//
+// The logs from before the open are inherited. A recovery reads these, perhaps long after the start and
+// while other shards write. So they have a budget of their own, and age only while the store does not
+// hold them.
+type archive struct {
+	config *Config
+	held   atomic.Bool
+
+	// Owned by the loop that prunes.
+	inherited map[string]bool
+	// since has the time from which each archived log ages.
+	since map[string]time.Time
+}
+
+// walFile is a write-ahead log.
+type walFile struct {
+	name, path string
+	bytes      uint64
+	archived   bool
+}
+
+// listWALs lists the live and the archived logs, newest first. It skips what it cannot read.
+func listWALs(dir string) (logs []walFile) {
+	for _, sub := range []string{"", archiveDir} { // in the direction in which they move
+		entries, _ := os.ReadDir(filepath.Join(dir, sub))
+		for _, entry := range entries {
+			if !strings.HasSuffix(entry.Name(), ".log") {
+				continue
+			}
+			if info, err := entry.Info(); err == nil {
+				logs = append(logs, walFile{entry.Name(), filepath.Join(dir, sub, entry.Name()), uint64(info.Size()), sub != ""})
+			}
+		}
+	}
+	slices.Reverse(logs) // a log that was seen twice counts as archived
+	slices.SortStableFunc(logs, func(a, b walFile) int {
+		return cmp.Or(cmp.Compare(len(b.name), len(a.name)), cmp.Compare(b.name, a.name))
+	})
+	return slices.CompactFunc(logs, func(a, b walFile) bool { return a.name == b.name })
+}
+
+// inherit runs before the database is opened. After a crash of the process, that makes the effects of
+// unsynced batches durable, so their journal must be durable first.
+func (a *archive) inherit(c *Config) {
+	a.config, a.inherited = c, map[string]bool{}
+	for _, l := range listWALs(c.Dir) {
+		a.inherited[l.name] = true
+		f, err := os.Open(l.path)
+		if err == nil {
+			err = errors.Join(f.Sync(), f.Close())
+		}
+		a.warn(err)
+	}
+}
+
+// HoldJournal implements engine.Journal.
+func (a *archive) HoldJournal() { a.held.Store(true) }
+
+// retention limits the logs of one kind.
+type retention struct {
+	age time.Duration
+	// bytes is how much of the newest logs is enough. The oldest of them may reach beyond it.
+	bytes uint64
+}
+
+// retentions follow the free space.
+func (a *archive) retentions() (own, inherited retention) {
+	c := a.config
+	space, err := c.measure(c.Dir)
+	switch {
+	case err == nil && space.Below(c.reserve.Floor()):
+		return retention{}, retention{}
+	case err == nil && space.Below(c.reserve.Tight()):
+		return retention{tightArchiveAge, c.MaxTotalWALBytes / 2}, retention{tightInheritedAge, c.MaxTotalWALBytes}
+	}
+	return retention{archiveAge, c.MaxTotalWALBytes}, retention{inheritedAge, c.MaxTotalWALBytes}
+}
+
+// prune deletes the archived logs beyond their retention, and makes the names of the others durable.
+func (a *archive) prune(now time.Time) {
+	own, inherited := a.retentions()
+	held, arrived := a.held.Swap(false), false
+	kept := map[string]time.Time{}
+	for _, l := range listWALs(a.config.Dir) {
+		left := &own
+		if a.inherited[l.name] {
+			left = &inherited
+		}
+		since, known := a.since[l.name]
+		if !known || held && a.inherited[l.name] {
+			since = now
+		}
+		switch {
+		case !l.archived:
+		case left.bytes == 0 || now.Sub(since) >= left.age:
+			a.warn(os.Remove(l.path))
+		default:
+			kept[l.name] = since
+			arrived = arrived || !known
+		}
+		left.bytes -= min(left.bytes, l.bytes)
+	}
+	a.since = kept
+	if arrived {
+		a.warn(durable.SyncDir(filepath.Join(a.config.Dir, archiveDir)))
+	}
+}
+
+// warn only logs, because no data depends on the archive.
+func (a *archive) warn(err error) {
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		a.config.Log.Warn("cannot maintain the archive of write-ahead logs; check the disk", "cause", err)
+	}
+}
+
+// releaseArchive deletes the oldest archived logs until enough is free to open the database.
+func releaseArchive(c *Config, neededBytes uint64) {
+	for _, l := range slices.Backward(listWALs(c.Dir)) {
+		if space, err := c.measure(c.Dir); err == nil && space.Below(neededBytes) && l.archived {
+			_ = os.Remove(l.path) // the caller reports the lack of room
+		}
+	}
+}

@@ -1,0 +1,172 @@
+package wal
+
+import (
+	"bytes"
+	"encoding/binary"
+
+	"github.com/miruvor/miruvor/shard/engine"
+)
+
+// A record of the journal is the blob of a PutLogData, which RocksDB logs with its batch and
+// otherwise ignores. Most bytes of a record are values that the batch has just put. Writing them
+// twice would double the log, so the blob refers to them:
+//
+//	blob   u8 format; uvarints for shard, generation, first and last; pieces
+//	piece  uvarint length and literal bytes; uvarint distance and length of bytes in the batch
+//
+// A distance counts back from the blob's tag, because RocksDB joins concurrent batches into one.
+const journalFormat = 1
+
+const (
+	// valueHeadBytes is more than a stored value has before the bytes of its command.
+	valueHeadBytes = 32
+	// probeBytes of a value are searched for.
+	probeBytes = 32
+	// BatchHeaderBytes precede the first operation of a batch.
+	BatchHeaderBytes = 12
+)
+
+// Tags of the operations in a batch.
+const (
+	tagDelete              = 0x0
+	tagPut                 = 0x1
+	tagLogData             = 0x3
+	tagDeleteInFamily      = 0x4
+	tagPutInFamily         = 0x5
+	tagDeleteRangeInFamily = 0xe
+	tagDeleteRange         = 0xf
+)
+
+// AppendJournal appends the blob of a record that will directly follow operations in their batch.
+// It finds the values that they put in the order of the record, in linear time.
+func AppendJournal(blob []byte, key engine.JournalKey, record, operations []byte) []byte {
+	blob = append(blob, journalFormat)
+	for _, v := range [...]uint64{key.Shard, uint64(key.Generation), key.First, key.Last} {
+		blob = binary.AppendUvarint(blob, v)
+	}
+	budget := 4 * len(record) // for searches that fail
+	for d := (decoder{rest: operations}); len(d.rest) > 0 && len(record) >= probeBytes && budget > 0; {
+		tag, value := d.operation()
+		if tag != tagPutInFamily || len(value) < valueHeadBytes+probeBytes {
+			continue
+		}
+		at, length := findSuffix(record, value)
+		if length == 0 {
+			budget -= len(record)
+			continue
+		}
+		blob = appendPiece(blob, record[:at], len(d.rest)+length, length)
+		record = record[at+length:]
+	}
+	return appendPiece(blob, record, 0, 0)
+}
+
+// findSuffix returns where record has all of value but a part of its head, or a length of zero.
+func findSuffix(record, value []byte) (at, length int) {
+	head := valueHeadBytes
+	at = bytes.Index(record, value[head:head+probeBytes])
+	if at < 0 || !bytes.HasPrefix(record[at:], value[head:]) {
+		return 0, 0
+	}
+	for at > 0 && head > 0 && record[at-1] == value[head-1] {
+		at--
+		head--
+	}
+	return at, len(value) - head
+}
+
+func appendPiece(blob, literal []byte, distance, length int) []byte {
+	blob = append(binary.AppendUvarint(blob, uint64(len(literal))), literal...)
+	return binary.AppendUvarint(binary.AppendUvarint(blob, uint64(distance)), uint64(length))
+}
+
+// JournalRecord is a record in a log. It is valid only during its visit.
+type JournalRecord struct {
+	engine.JournalKey
+	// From and To are the offsets of its batch in the file.
+	From, To       int64
+	before, pieces []byte
+}
+
+// Data returns a copy of the record, or nil if it is malformed.
+func (r *JournalRecord) Data() (data []byte) {
+	for d := (decoder{rest: r.pieces}); len(d.rest) > 0; {
+		literal, distance, length := d.slice(), d.uvarint(), d.uvarint()
+		if d.failed || distance > uint64(len(r.before)) || length > distance {
+			return nil
+		}
+		data = append(data, literal...)
+		data = append(data, r.before[len(r.before)-int(distance):][:length]...)
+	}
+	return data
+}
+
+// ScanJournal visits the records of the batches between two offsets of a log, up to the first damage.
+// It returns the offset from which a later scan can go on. The log may be growing.
+func ScanJournal(path string, from, to int64, visit func(*JournalRecord)) (int64, error) {
+	var record JournalRecord
+	r := recordReader{intact: from}
+	r.visit = func(batch []byte) error {
+		for d := (decoder{rest: batch[min(BatchHeaderBytes, len(batch)):]}); len(d.rest) > 0 && r.next <= to; {
+			before := batch[:len(batch)-len(d.rest)]
+			tag, blob := d.operation()
+			if tag != tagLogData || len(blob) == 0 || blob[0] != journalFormat {
+				continue
+			}
+			b := decoder{rest: blob[1:]}
+			record.Shard, record.Generation, record.First, record.Last = b.uvarint(), uint32(b.uvarint()), b.uvarint(), b.uvarint()
+			record.From, record.To, record.before, record.pieces = r.intact, r.next, before, b.rest
+			if !b.failed {
+				visit(&record)
+			}
+		}
+		return nil
+	}
+	_, err := r.readFile(path, to)
+	return r.intact, err
+}
+
+// decoder reads a batch or a blob. After a failure nothing is left of it.
+type decoder struct {
+	rest   []byte
+	failed bool
+}
+
+// operation returns the tag and the last field of the next operation.
+func (d *decoder) operation() (tag uint64, last []byte) {
+	tag = d.uvarint()
+	switch tag {
+	case tagDelete, tagLogData:
+	case tagDeleteInFamily:
+		d.uvarint()
+	case tagPut, tagDeleteRange:
+		d.slice()
+	case tagPutInFamily, tagDeleteRangeInFamily:
+		d.uvarint()
+		d.slice()
+	default:
+		*d = decoder{failed: true}
+	}
+	return tag, d.slice()
+}
+
+func (d *decoder) uvarint() uint64 {
+	v, n := binary.Uvarint(d.rest)
+	if n <= 0 {
+		*d = decoder{failed: true}
+		return 0
+	}
+	d.rest = d.rest[n:]
+	return v
+}
+
+func (d *decoder) slice() []byte {
+	n := d.uvarint()
+	if n > uint64(len(d.rest)) {
+		*d = decoder{failed: true}
+		return nil
+	}
+	b := d.rest[:n]
+	d.rest = d.rest[n:]
+	return b
+}

@@ -1,0 +1,175 @@
+package fsm
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/engine"
+	"github.com/miruvor/miruvor/shard/keys"
+	"github.com/miruvor/miruvor/shard/raftlog"
+)
+
+// A machine writes the entries that it has applied to the engine's journal, in the batch with their
+// effects (R60). So a state that survives a power failure comes with the entries that led to it, and
+// a recovery sends those instead of the state.
+//
+// A record holds one Excerpt: u8 format; uvarints for the index, term and time of its joint, the count
+// and IDs of its voters, the count of its entries, and the term, type and length of each; their data.
+// The first record of a generation also covers all lower indexes, so that index 0 finds it.
+const journalFormat = 1
+
+// Excerpt is a series of committed entries of one generation.
+type Excerpt struct {
+	// After and Time are the joint: the position and time of the state that the entries continue.
+	After raftlog.Position
+	Time  uint64
+	// Voters are those with which the generation began. They are set if the entries are its first.
+	Voters  []uint64
+	Entries []raftpb.Entry
+}
+
+// generationOf returns the generation of a term (R20).
+func generationOf(term uint64) uint32 { return uint32(term >> 32) }
+
+// journal collects the entries that a machine has applied since its last Flush.
+type journal struct {
+	pending Excerpt
+	head    []byte   // scratch
+	parts   [][]byte // scratch
+}
+
+// add notes an entry that is about to be applied to a state.
+func (j *journal) add(e *raftpb.Entry, s *State, c *Configuration) {
+	x := &j.pending
+	if len(x.Entries) == 0 {
+		x.After, x.Time, x.Voters = s.Applied, s.Time, nil
+		if generationOf(s.Applied.Term) < generationOf(e.Term) {
+			x.Voters = c.Voters
+		}
+	}
+	x.Entries = append(x.Entries, *e)
+}
+
+// flush follows the writes of the entries, so that the engine can store their values only once.
+func (j *journal) flush(b engine.Batch, shard ident.ShardID) {
+	x := &j.pending
+	if len(x.Entries) == 0 {
+		return
+	}
+	key := engine.JournalKey{JournalStream: streamOf(shard, x.end()), First: x.After.Index + 1, Last: x.end().Index}
+	if x.Voters != nil {
+		key.First = 0
+	}
+	j.head = appendUvarints(append(j.head[:0], journalFormat), x.After.Index, x.After.Term, x.Time, uint64(len(x.Voters)))
+	j.head = appendUvarints(j.head, x.Voters...)
+	j.head = appendUvarints(j.head, uint64(len(x.Entries)))
+	j.parts = append(j.parts[:0], nil)
+	for i := range x.Entries {
+		e := &x.Entries[i]
+		j.head = appendUvarints(j.head, e.Term, uint64(e.Type), uint64(len(e.Data)))
+		j.parts = append(j.parts, e.Data)
+	}
+	j.parts[0] = j.head
+	b.Journal(key, j.parts)
+	clear(j.parts)
+	clear(x.Entries)
+	x.Entries = x.Entries[:0]
+	if cap(x.Entries) > usualWrites {
+		*j = journal{}
+	}
+}
+
+func appendUvarints(b []byte, values ...uint64) []byte {
+	for _, v := range values {
+		b = binary.AppendUvarint(b, v)
+	}
+	return b
+}
+
+// streamOf returns the stream with the entry at a position.
+func streamOf(shard ident.ShardID, at raftlog.Position) engine.JournalStream {
+	return engine.JournalStream{Shard: uint64(shard), Generation: generationOf(at.Term)}
+}
+
+func parseExcerpt(record []byte) (Excerpt, error) {
+	if err := keys.CheckFormat(record, journalFormat); err != nil {
+		return Excerpt{}, fmt.Errorf("a record of the journal: %w", err)
+	}
+	rest, ended := record[1:], false
+	uvarint := func() uint64 {
+		v, n := binary.Uvarint(rest)
+		ended = ended || n <= 0
+		rest = rest[max(n, 0):]
+		return v
+	}
+	x := Excerpt{After: raftlog.Position{Index: uvarint(), Term: uvarint()}, Time: uvarint()}
+	for left := uvarint(); left > 0 && !ended; left-- {
+		x.Voters = append(x.Voters, uvarint())
+	}
+	var lengths []uint64
+	for left := uvarint(); left > 0 && !ended; left-- {
+		x.Entries = append(x.Entries, raftpb.Entry{Index: x.end().Index + 1, Term: uvarint(), Type: raftpb.EntryType(uvarint())})
+		lengths = append(lengths, uvarint())
+	}
+	for i, n := range lengths {
+		if n > uint64(len(rest)) {
+			return Excerpt{}, errMalformedJournal
+		}
+		x.Entries[i].Data, rest = rest[:n:n], rest[n:]
+	}
+	if ended || len(rest) > 0 || len(x.Entries) == 0 {
+		return Excerpt{}, errMalformedJournal
+	}
+	return x, nil
+}
+
+var errMalformedJournal = errors.New("a record of the journal is malformed")
+
+// end is the position after the entries.
+func (x *Excerpt) end() raftlog.Position {
+	if len(x.Entries) == 0 {
+		return x.After
+	}
+	last := &x.Entries[len(x.Entries)-1]
+	return raftlog.Position{Index: last.Index, Term: last.Term}
+}
+
+// skipTo moves the joint forward to an index.
+func (x *Excerpt) skipTo(index uint64) {
+	for len(x.Entries) > 0 && x.After.Index < index {
+		e := &x.Entries[0]
+		if h, _, err := command.Decode(e.Data); err == nil && e.Type == raftpb.EntryNormal {
+			x.Time = max(x.Time, h.Time)
+		}
+		x.After, x.Voters, x.Entries = raftlog.Position{Index: e.Index, Term: e.Term}, nil, x.Entries[1:]
+	}
+}
+
+// Join returns the state and configuration to which the entries apply, or why they do not lead from s
+// towards goal (R61). The results differ from s and c if the entries begin a generation that s has not.
+//
+// Index and term identify an entry within one history. A cluster that was restored from copies of its
+// directories uses them a second time, but at another time.
+func (x *Excerpt) Join(s State, c Configuration, goal raftlog.Position) (State, Configuration, error) {
+	end, generation := x.end(), generationOf(x.end().Term)
+	switch {
+	case x.After != s.Applied || x.Time != s.Time:
+		return s, c, fmt.Errorf("they follow %v at time %d, and the state is %v at time %d", x.After, x.Time, s.Applied, s.Time)
+	case end.Index >= goal.Index && end != goal:
+		return s, c, fmt.Errorf("they lead to %v instead of %v", end, goal)
+	case generation < s.Generation, generation > s.Generation && len(x.Voters) == 0:
+		return s, c, fmt.Errorf("they are of generation %d, and the state is of generation %d", generation, s.Generation)
+	case c.End != nil:
+		return s, c, errors.New("the state has ended in a split")
+	case generation > s.Generation:
+		begun := Configuration{Index: s.Applied.Index, Fence: c.Fence, Departed: c.Departed}
+		begun.Voters = x.Voters
+		return s.InGeneration(generation), begun, nil
+	}
+	return s, c, nil
+}

@@ -1,0 +1,73 @@
+package fsm
+
+import (
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/shard/engine"
+	"github.com/miruvor/miruvor/shard/raftlog"
+)
+
+// ReadExcerpt returns the next entries on the way from one position to a later one, or none if the journal
+// lacks them. It exceeds maxBytes only with a single entry.
+func ReadExcerpt(j engine.Journal, shard ident.ShardID, after, goal raftlog.Position, maxBytes int) (Excerpt, error) {
+	goal, err := nextGoal(j, shard, after, goal)
+	if err != nil {
+		return Excerpt{}, err
+	}
+	x := Excerpt{After: after}
+	for x.end().Index < goal.Index {
+		records, err := j.ReadJournal(streamOf(shard, goal), x.end().Index+1)
+		if err != nil || len(records) == 0 {
+			return x, err
+		}
+		for _, record := range records {
+			next, err := parseExcerpt(record)
+			if err != nil || !x.extend(next, goal.Index, &maxBytes) {
+				return x, err
+			}
+		}
+	}
+	return x, nil
+}
+
+// nextGoal returns how far the way to goal follows the first generation that has entries after a position,
+// or zero if the journal cannot tell.
+//
+// A journal may have entries that a recovery has left out. So the way is found backwards: the first
+// record of each generation says where the one before it ended.
+func nextGoal(j engine.Journal, shard ident.ShardID, after, goal raftlog.Position) (raftlog.Position, error) {
+	for generationOf(goal.Term) > generationOf(after.Term) {
+		records, err := j.ReadJournal(streamOf(shard, goal), 0)
+		if err != nil || len(records) == 0 {
+			return raftlog.Position{}, err
+		}
+		first, err := parseExcerpt(records[0])
+		if err != nil || generationOf(first.After.Term) >= generationOf(goal.Term) {
+			return raftlog.Position{}, err
+		}
+		if first.After == after {
+			break
+		}
+		goal = first.After
+	}
+	return goal, nil
+}
+
+// extend appends the new entries of next up to an index, as far as roomBytes allows. It reports
+// whether more may follow.
+func (x *Excerpt) extend(next Excerpt, last uint64, roomBytes *int) bool {
+	next.skipTo(x.end().Index)
+	if next.After != x.end() || len(next.Entries) == 0 {
+		return false
+	}
+	if len(x.Entries) == 0 {
+		x.Time, x.Voters = next.Time, next.Voters
+	}
+	for _, e := range next.Entries {
+		*roomBytes -= e.Size()
+		if e.Index > last || *roomBytes < 0 && len(x.Entries) > 0 {
+			return false
+		}
+		x.Entries = append(x.Entries, e)
+	}
+	return true
+}
