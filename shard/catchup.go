@@ -221,7 +221,11 @@ func (u *CatchUps) noteProgress(c *catchUp) {
 }
 
 // FeedsFollower reports whether a follower is receiving a snapshot or is catching up.
-func (u *CatchUps) FeedsFollower() bool {
-	advances := func(c *catchUp) bool { return c.stalledTicks < paceWindowTicks }
-	return len(u.replica.sending) > 0 || slices.ContainsFunc(u.all, advances)
+func (u *CatchUps) FeedsFollower() bool { return u.FeedsOtherThan(0) }
+
+// FeedsOtherThan is FeedsFollower for all followers but one.
+func (u *CatchUps) FeedsOtherThan(peer ident.PeerID) bool {
+	receives := func(s outgoingSnapshot) bool { return s.to != peer }
+	advances := func(c *catchUp) bool { return ident.PeerID(c.request.To) != peer && c.stalledTicks < paceWindowTicks }
+	return slices.ContainsFunc(u.replica.sending, receives) || slices.ContainsFunc(u.all, advances)
 }

@@ -6,6 +6,8 @@ import (
 
 	"go.etcd.io/raft/v3"
 
+	"github.com/miruvor/miruvor/internal/fitness"
+	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/level"
 )
 
@@ -32,8 +34,10 @@ type Config struct {
 	Newest level.Level
 	// Quickest belongs to the replica's worker. Without it, each read round goes to all followers.
 	Quickest *QuickestStores
-	Lease    LeaseConfig
-	Log      raft.Logger
+	// StoreConditions returns what is known to be wrong with another store. It may be nil.
+	StoreConditions func(ident.StoreID) fitness.Conditions
+	Lease           LeaseConfig
+	Log             raft.Logger
 }
 
 func (c Config) withDefaults() Config {

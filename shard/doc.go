@@ -29,7 +29,7 @@
 //	granting a vote; an early election              votes.go; failover.go
 //	storing a vote; what prompts an early election  kvnode/store/votes.go; kvnode/store/failover.go
 //	the entries of a split; a child's election      split.go
-//	leader transfers; who must not lead             transfer.go; ineligible.go
+//	leader transfers; who must not lead             transfer.go; fitness.go
 //	whether a group may quiesce; its idle time      quiesce.go; kvnode/store/quiesce.go
 //	when the log is truncated, and how far          kvnode/store/logs.go
 //	how many bytes of log are retained              internal/process/memory/plans.go

@@ -69,7 +69,7 @@ func (r *Replica) advanceSuspicion() {
 
 // maySucceed reports whether the replica should compete for the leadership.
 func (r *Replica) maySucceed() bool {
-	return r.conf.Votes(r.id) && !r.ineligible.on && !r.departure.begun
+	return r.conf.Votes(r.id) && !r.fitness.declines() && !r.departure.begun
 }
 
 // preempts reports whether the replica ignores a pre-vote because it is the better candidate

@@ -5,6 +5,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/miruvor/miruvor/internal/fitness"
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/shard/fsm"
 	"github.com/miruvor/miruvor/shard/raftlog"
@@ -114,7 +115,7 @@ func TestSuspicionPreventsASplitVote(t *testing.T) {
 func TestSuspicionSkipsAnIneligibleReplica(t *testing.T) {
 	for skewed := range 2 {
 		s := newSurvivors(t, 1, 3, LeaseConfig{})
-		s[skewed].SetIneligible(true)
+		s[skewed].Fitness().Set(fitness.ClockSkew)
 		s.suspect()
 		if s.elect(staggerTicks) != s[1-skewed] {
 			t.Errorf("%v does not lead", s[1-skewed].id)

@@ -48,6 +48,7 @@ func (r *Replica) stepDown() {
 	r.leaderTerm = 0
 	r.commitUpdates = commitUpdates{}
 	r.heartbeats = heartbeats{}
+	r.fitness.followers = nil
 	r.receivers = roundReceivers{}
 	r.splitting = splitting{}
 	r.lease.end()

@@ -5,6 +5,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/miruvor/miruvor/internal/fitness"
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/fsm"
@@ -53,7 +54,7 @@ func TestATransfereeHintHasNoTerm(t *testing.T) {
 		}
 	}
 	x.Propose(&fsm.Proposal{Done: func(*fsm.Proposal) {}})
-	x.Depart()
+	x.Fitness().Set(fitness.Stopping)
 	refused("while another is open")
 	x.turn()
 	x.hear(raftpb.Message{Type: raftpb.MsgAppResp, From: uint64(x.c), Term: 6, Index: 13})

@@ -6,6 +6,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/miruvor/miruvor/internal/fitness"
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/shard/fsm"
 	"github.com/miruvor/miruvor/shard/raftlog"
@@ -155,7 +156,7 @@ func TestLeaderTransferEndsTheLeasePermanently(t *testing.T) {
 	_, round := x.read()
 	x.confirm(round)
 	q, _ := x.read()
-	x.Depart()
+	x.Fitness().Set(fitness.Stopping)
 	x.turn()
 	if q.Lease.Holds(x.now) {
 		t.Error("what another may be elected against is shown")

@@ -30,9 +30,9 @@ const (
 	keptHeartbeatEvery = 5
 )
 
-// For ineligible.go.
+// For fitness.go.
 const (
-	// leaderlessTimeouts is how many election timeouts an ineligible replica waits. It must exceed
+	// leaderlessTimeouts is how many election timeouts an unfit replica waits. It must exceed
 	// 2, the longest randomized timeout, so that the others campaign first.
 	leaderlessTimeouts = 3
 )

@@ -159,7 +159,7 @@ func (r *Replica) send(m raftpb.Message, out *Outbox) {
 		r.catchUps.begin(m, out)
 		return
 	}
-	if m.Type == raftpb.MsgPreVote && r.mustNotCampaign() {
+	if m.Type == raftpb.MsgPreVote && r.fitness.mustNotCampaign() {
 		return
 	}
 	if m.Type == raftpb.MsgTimeoutNow {
@@ -173,6 +173,7 @@ func (r *Replica) send(m raftpb.Message, out *Outbox) {
 	}
 	r.replicated.send(&message.Message)
 	r.syncLag.send(&message.Message)
+	r.fitness.send(&message.Message)
 	out.Sends = append(out.Sends, message)
 }
 

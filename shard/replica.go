@@ -79,7 +79,7 @@ type Replica struct {
 	replicated    replicated
 	syncLag       SyncLag
 	departure     departure
-	ineligible    ineligibility
+	fitness       Fitness
 	suspicion     suspicion
 	splitting     splitting
 	idle          int // ticks since there was anything to do
@@ -119,6 +119,7 @@ func NewReplica(id Identity, log *raftlog.Log, applied raftlog.Position, conf fs
 	r.writes = newWrites(first, c.RoundsInFlight, leaderClock{wall: c.Clock, elapsed: c.Elapsed, latest: c.Latest})
 	r.spill = Spilling{replica: r}
 	r.catchUps = CatchUps{replica: r}
+	r.fitness = Fitness{replica: r}
 	r.syncLag = SyncLag{replica: r, synced: map[uint64]uint64{}}
 	r.reads = newReads(first, c.ElectionTicks)
 	r.lease = newLeasing(c.Lease, c.ElectionTicks)
@@ -181,7 +182,7 @@ func (r *Replica) Tick() {
 	r.catchUps.tick()
 	r.maybeLeaveJoint()
 	r.departure.tick(r.config.ElectionTicks)
-	r.ineligible.tick(r.leader != 0)
+	r.fitness.tick()
 	r.maybeTransfer()
 	r.node.Tick()
 	r.reviewFollowers()
@@ -203,7 +204,7 @@ func (r *Replica) Step(generation uint32, m raftpb.Message) bool {
 	}
 	defer r.catchUps.noteResponse(&m) // also for the response of an empty follower, which Raft must not see
 	if r.retired || r.conf.Left(ident.PeerID(m.From)) || r.refusesVote(&m) || r.isTermOnlyResponse(&m) ||
-		m.Type == raftpb.MsgTimeoutNow && r.ineligible.on || r.preempts(&m) {
+		m.Type == raftpb.MsgTimeoutNow && r.fitness.declines() || r.preempts(&m) {
 		return true
 	}
 	r.clampCommit(&m)
@@ -214,6 +215,7 @@ func (r *Replica) Step(generation uint32, m raftpb.Message) bool {
 	r.wakeOn(m.Type)
 	r.replicated.receive(&m)
 	r.syncLag.receive(&m)
+	r.fitness.receive(&m)
 	return true
 }
 

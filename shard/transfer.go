@@ -7,6 +7,7 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/tracker"
 
+	"github.com/miruvor/miruvor/internal/fitness"
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
@@ -48,18 +49,14 @@ func (r *Replica) Transfer(to ident.PeerID, confIndex uint64) error {
 		return fmt.Errorf("a transfer to replica %v is in progress", r.departure.target)
 	case r.departure.pauseTicks > 0:
 		return errors.New("the last transfer has just failed")
-	}
-	return r.beginTransfer(to, confIndex)
-}
-
-func (r *Replica) beginTransfer(to ident.PeerID, confIndex uint64) error {
-	switch {
 	case r.leaderTerm == 0 || to == r.id:
 		return nil
 	case r.conf.Joint() || r.changing():
 		return errors.New("a membership change is in progress")
 	case r.conf.Index != confIndex || !r.conf.Votes(to):
 		return fmt.Errorf("it was planned on configuration %d, and %d is applied", confIndex, r.conf.Index)
+	case r.fitness.of(to).Blocks(fitness.LeadUrgently): // writes would wait for a transfer that cannot finish
+		return fmt.Errorf("store %v %v", to.Store(), r.fitness.of(to).Obstacle(fitness.LeadUrgently))
 	case !r.caughtUp(to):
 		return fmt.Errorf("replica %v is unresponsive or lags too far behind", to)
 	}
@@ -79,16 +76,9 @@ func (r *Replica) caughtUp(follower ident.PeerID) bool {
 	return err == nil && near
 }
 
-// Depart makes the replica transfer its leadership, now and after any later election. It
-// refuses new writes and completes pending ones first.
-func (r *Replica) Depart() {
-	r.departure.begun = true
-	r.maybeTransfer()
-}
-
 // Departing reports whether a departing replica still leads and has a transferee.
 func (r *Replica) Departing() bool {
-	return r.departure.begun && r.leaderTerm != 0 && r.chooseTransferee(anyPeer) != 0
+	return r.departure.begun && r.leaderTerm != 0 && r.chooseTransferee() != 0
 }
 
 // maybeTransfer asks a transferee to lead, and another one if raft aborts the transfer after
@@ -101,7 +91,7 @@ func (r *Replica) maybeTransfer() {
 	if now := r.node.BasicStatus(); now.RaftState != raft.StateLeader || now.LeadTransferee != raft.None {
 		return
 	}
-	r.departure.transferee = r.chooseTransferee(anyPeer)
+	r.departure.transferee = r.chooseTransferee()
 	if r.departure.transferee != 0 {
 		r.node.TransferLeader(uint64(r.departure.transferee))
 	}
@@ -111,20 +101,28 @@ func (r *Replica) maybeTransfer() {
 // without a transfer.
 func (r *Replica) transferee() ident.PeerID {
 	if r.departure.transferee == 0 && r.leaderTerm != 0 && r.departure.transferring() {
-		return r.chooseTransferee(anyPeer)
+		return r.chooseTransferee()
 	}
 	return r.departure.transferee
 }
 
-func anyPeer(ident.PeerID) bool { return true }
+// chooseTransferee prefers a voter without any flaw. A replica that leaves because of its disk accepts no
+// other, so that no leader moves between disks that suffer alike (R50).
+func (r *Replica) chooseTransferee() ident.PeerID {
+	best := r.bestVoterTo(fitness.Lead)
+	if best != 0 || r.fitness.own.Has(fitness.DiskSlow|fitness.DiskHung) && !r.departure.begun {
+		return best
+	}
+	return r.bestVoterTo(fitness.LeadUrgently)
+}
 
-// chooseTransferee picks the target, or else the voter with the longest log. It avoids the
+// bestVoterTo picks the target, or else the voter with the longest log. It avoids the
 // previous transferee if it can.
-func (r *Replica) chooseTransferee(may func(ident.PeerID) bool) ident.PeerID {
+func (r *Replica) bestVoterTo(purpose fitness.Purpose) ident.PeerID {
 	best, most := ident.PeerID(0), uint64(0)
 	r.node.WithProgress(func(id uint64, kind raft.ProgressType, p tracker.Progress) {
 		peer := ident.PeerID(id)
-		if peer == r.id || kind != raft.ProgressTypePeer || !p.RecentActive || !r.conf.Votes(peer) || !may(peer) ||
+		if peer == r.id || kind != raft.ProgressTypePeer || !p.RecentActive || !r.conf.Votes(peer) || r.fitness.of(peer).Blocks(purpose) ||
 			r.departure.target != 0 && peer != r.departure.target {
 			return
 		}

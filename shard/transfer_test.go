@@ -31,7 +31,7 @@ func TestOmittedHeartbeatsLeaveATransferee(t *testing.T) {
 		x.put()
 		x.acknowledge(x.b, x.c)
 		x.answeredTick()
-		if x.chooseTransferee(anyPeer) == 0 {
+		if x.chooseTransferee() == 0 {
 			t.Fatalf("after tick %d no follower counts as active", tick)
 		}
 	}

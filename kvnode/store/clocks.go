@@ -19,8 +19,8 @@ type clockStatus struct {
 	own    int64
 	// skewed is set if this store's clock is too far from the median.
 	skewed bool
-	// inSync lists the other stores whose clocks are near the median.
-	inSync []ident.StoreID
+	// skewedStores lists the other stores whose clocks are too far from it.
+	skewedStores []ident.StoreID
 }
 
 // clockSamples holds the latest offsets of another store's clock, one per tick.
@@ -66,11 +66,11 @@ func compareClocks(own int64, others map[ident.StoreID]int64, maxSkew int64) *cl
 	near := func(ahead int64) bool { return ahead-t.median <= maxSkew && t.median-ahead <= maxSkew }
 	t.skewed = !near(own)
 	for store, ahead := range others {
-		if near(ahead) {
-			t.inSync = append(t.inSync, store)
+		if !near(ahead) {
+			t.skewedStores = append(t.skewedStores, store)
 		}
 	}
-	slices.Sort(t.inSync)
+	slices.Sort(t.skewedStores)
 	return t
 }
 

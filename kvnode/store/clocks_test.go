@@ -12,24 +12,24 @@ import (
 
 func TestCompareClocksFindsTheSkewedOne(t *testing.T) {
 	for name, c := range map[string]struct {
-		own    int64
-		others map[ident.StoreID]int64
-		median int64
-		skewed bool
-		fit    []ident.StoreID
+		own          int64
+		others       map[ident.StoreID]int64
+		median       int64
+		skewed       bool
+		skewedStores []ident.StoreID
 	}{
-		"all agree":             {10, map[ident.StoreID]int64{2: 0, 3: 20}, 10, false, []ident.StoreID{2, 3}},
-		"the own one is fast":   {9000, map[ident.StoreID]int64{2: 0, 3: 20}, 20, true, []ident.StoreID{2, 3}},
-		"the own one is slow":   {-9000, map[ident.StoreID]int64{2: 0, 3: 20}, 0, true, []ident.StoreID{2, 3}},
-		"another one is fast":   {10, map[ident.StoreID]int64{2: 0, 3: 9000}, 10, false, []ident.StoreID{2}},
-		"at the bound":          {520, map[ident.StoreID]int64{2: 0, 3: 20}, 20, false, []ident.StoreID{2, 3}},
-		"beyond it":             {521, map[ident.StoreID]int64{2: 0, 3: 20}, 20, true, []ident.StoreID{2, 3}},
-		"two against two: fast": {9000, map[ident.StoreID]int64{2: 0, 3: 20, 4: 9000}, 20, true, []ident.StoreID{2, 3}},
-		"two against two: slow": {0, map[ident.StoreID]int64{2: 20, 3: 9000, 4: 9000}, 20, false, []ident.StoreID{2}},
-		"no two clocks agree":   {0, map[ident.StoreID]int64{2: 9000, 3: -9000}, 0, false, nil},
+		"all agree":             {10, map[ident.StoreID]int64{2: 0, 3: 20}, 10, false, nil},
+		"the own one is fast":   {9000, map[ident.StoreID]int64{2: 0, 3: 20}, 20, true, nil},
+		"the own one is slow":   {-9000, map[ident.StoreID]int64{2: 0, 3: 20}, 0, true, nil},
+		"another one is fast":   {10, map[ident.StoreID]int64{2: 0, 3: 9000}, 10, false, []ident.StoreID{3}},
+		"at the bound":          {520, map[ident.StoreID]int64{2: 0, 3: 20}, 20, false, nil},
+		"beyond it":             {521, map[ident.StoreID]int64{2: 0, 3: 20}, 20, true, nil},
+		"two against two: fast": {9000, map[ident.StoreID]int64{2: 0, 3: 20, 4: 9000}, 20, true, []ident.StoreID{4}},
+		"two against two: slow": {0, map[ident.StoreID]int64{2: 20, 3: 9000, 4: 9000}, 20, false, []ident.StoreID{3, 4}},
+		"no two clocks agree":   {0, map[ident.StoreID]int64{2: 9000, 3: -9000}, 0, false, []ident.StoreID{2, 3}},
 	} {
 		got := compareClocks(c.own, c.others, 500)
-		if got.median != c.median || got.skewed != c.skewed || !slices.Equal(got.inSync, c.fit) {
+		if got.median != c.median || got.skewed != c.skewed || !slices.Equal(got.skewedStores, c.skewedStores) {
 			t.Errorf("%s: %+v", name, *got)
 		}
 	}

@@ -48,7 +48,7 @@ type workerGarbage struct {
 // reclaim starts a search. It runs at each tick, so that one entry takes much new garbage, and at
 // once after a Reclaim that has left some.
 func (wg *workerGarbage) reclaim(h *replicaHandle) {
-	if h.garbage.busy || !h.mayHaveGarbage() || wg.worker.departing || wg.store.stalledTicks.Load() > 0 {
+	if h.garbage.busy || !h.mayHaveGarbage() || !wg.worker.eligibility.allowsUpkeep(h) {
 		return
 	}
 	h.garbage.busy = true

@@ -29,12 +29,13 @@ func (wc *workerCounts) noteApplied(h *replicaHandle, state *fsm.State, counted 
 // advance proposes the next step of the first shard that needs one.
 func (wc *workerCounts) advance() {
 	w := wc.worker
-	if !wc.due || wc.busy || w.departing || wc.store.stalledTicks.Load() > 0 {
+	if !wc.due || wc.busy {
 		return
 	}
-	at := slices.IndexFunc(w.byShard, func(h *replicaHandle) bool { return h.uncounted && h.raft.Leads() && !h.raft.Ended() })
+	needsCount := func(h *replicaHandle) bool { return h.uncounted && h.raft.Leads() && !h.raft.Ended() }
+	at := slices.IndexFunc(w.byShard, func(h *replicaHandle) bool { return needsCount(h) && w.eligibility.allowsUpkeep(h) })
 	if at < 0 {
-		wc.due = false
+		wc.due = slices.ContainsFunc(w.byShard, needsCount)
 		return
 	}
 	h := w.byShard[at]

@@ -7,6 +7,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
@@ -50,5 +51,45 @@ func TestALeaderCountsOlderKeysOneStepInEachTick(t *testing.T) {
 	x.pass(3 * time.Second)
 	if !x.driver.Quiesced(1) {
 		t.Error("the group stays awake")
+	}
+}
+
+// badBlockEngine has a block that scans meet while damaged is set.
+type badBlockEngine struct {
+	engine.Engine
+	damaged *bool
+}
+
+type badBlockView struct {
+	engine.View
+	damaged *bool
+}
+
+func (e badBlockEngine) View(space engine.Space) (engine.View, error) {
+	view, err := e.Engine.View(space)
+	return badBlockView{view, e.damaged}, err
+}
+
+func (v badBlockView) Iterate(lower, upper []byte) (engine.Iterator, error) {
+	if *v.damaged {
+		return nil, engine.ErrDamaged
+	}
+	return v.View.Iterate(lower, upper)
+}
+
+// A Count that meets the damage stays in the log, and no later entry could ever be applied.
+func TestADamagedOnlyCopyIsNotCountedAndKeepsServing(t *testing.T) {
+	damaged := false
+	x := newTxnRig(t, func(c *Config) { c.Engine = badBlockEngine{c.Engine, &damaged}; c.CountStepBytes = 1 })
+	for i := range 40 {
+		x.must(putCall(fmt.Sprint(shopPrefix, "3:", 10+i), "value"))
+	}
+	x.raiseToCounters()
+	damaged = true
+	x.noteDamagedSpace(x.handle().view.Space(), engine.ErrDamaged)
+	for range 5 {
+		x.pass(time.Second)
+		x.must(putCall("key", "value"))
+		x.must(getCall("key"))
 	}
 }

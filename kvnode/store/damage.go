@@ -80,7 +80,7 @@ func (wr *workerRepairs) suspend(h *replicaHandle, s suspension) {
 		wr.byShard[h.shard] = h.repair
 	}
 	h.repair.suspension = s
-	h.raft.SetIneligible(true)
+	wr.worker.eligibility.update(h)
 	h.publishStatus()
 	wr.worker.wake(h)
 	wr.store.changed()
@@ -94,7 +94,6 @@ func (wr *workerRepairs) attach(h *replicaHandle) {
 	case r.space == h.view.Space():
 		r.attempt = nil
 		h.repair = r
-		h.raft.SetIneligible(true)
 	default:
 		delete(wr.byShard, h.shard)
 		wr.store.metrics.repairs.rebuilt.Inc()

@@ -28,8 +28,8 @@ import (
 type repair struct {
 	suspension
 	// attempt is set while the replica is frozen.
-	attempt             *rebuildAttempt
-	attempts, transfers backoff
+	attempt  *rebuildAttempt
+	attempts backoff
 }
 
 type rebuildAttempt struct {
@@ -51,8 +51,6 @@ func (wr *workerRepairs) tick(h *replicaHandle) {
 		return
 	}
 	r, conf := h.repair, h.raft.Configuration()
-	h.raft.SetIneligible(true)
-	wr.transferLeadership(h)
 	switch {
 	case r.attempt != nil:
 		wr.continueAttempt(h)
@@ -68,15 +66,6 @@ func (wr *workerRepairs) tick(h *replicaHandle) {
 // sends after it has rejoined is sure to hold all that it had.
 func (h *replicaHandle) mayRequestCopy() bool {
 	return h.repair.rebuild && h.appliedIndex.Load() > 0 && len(h.joinTargets()) > 0
-}
-
-// transferLeadership backs off because each try holds up writes, and the other replicas may be suspended too.
-func (wr *workerRepairs) transferLeadership(h *replicaHandle) {
-	w := wr.worker
-	if h.raft.Leads() && h.repair.transfers.isOver(w.ticks) && h.raft.Yield(w.isLive) {
-		h.repair.transfers.extend(w.ticks, wr.store.config.Raft.ElectionTicks, maxRepairPauseTicks)
-		w.touch(h)
-	}
 }
 
 // freeze begins an attempt. It drops the runs that the applier does not have yet, and queueJob drops the later ones.

@@ -33,7 +33,7 @@ type depart struct{}
 func (depart) handle(w *worker) {
 	w.departing = true
 	for _, h := range w.byShard {
-		h.raft.Depart()
+		w.eligibility.update(h)
 		w.touch(h)
 	}
 }

@@ -5,15 +5,16 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/miruvor/miruvor/internal/fitness"
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/peerpb"
 	"github.com/miruvor/miruvor/shard"
 )
 
-// workerEligibility keeps replicas from leading while the store's clock is skewed (R34a), or its disk
-// is worse than those of a majority of their voters (R50). Such a replica does not campaign, and
-// transfers its leadership. The placement driver takes no part.
+// workerEligibility derives the conditions of the worker's replicas and of the other stores, on which
+// shard.Fitness acts (R72). The placement driver takes no part. A replica's disk counts against it only
+// while it is worse than those of a majority of its voters (R50).
 //
 // A hung disk needs two more steps. A transfer waits for pending writes and changes of the members,
 // which may never end, so after an election timeout the leader falls silent and its followers elect
@@ -29,7 +30,6 @@ type workerEligibility struct {
 
 // replicaEligibility is the state of a leader that should not lead.
 type replicaEligibility struct {
-	nextTransferTick uint64
 	// hungTicks counts how long it has led although others could replace its hung disk.
 	hungTicks int
 }
@@ -64,25 +64,45 @@ func (e *workerEligibility) tick() {
 
 func (e *workerEligibility) keepsLeadersAwake() bool { return e.store.skewed() || len(e.better) > 0 }
 
-// tickReplica stops the campaigns of a replica that should not lead, and transfers its leadership.
+// tickReplica updates a replica's conditions, and counts how long it leads on a hung disk.
 func (e *workerEligibility) tickReplica(h *replicaHandle) {
-	w, state := e.worker, &h.eligibility
-	ineligible := e.store.skewed() || e.hasBetterMajority(h)
-	h.raft.SetIneligible(ineligible)
+	e.update(h)
 	if h.raft.Leads() && e.hasWithdrawn(h) {
-		state.hungTicks++
+		h.eligibility.hungTicks++
 	} else {
-		state.hungTicks = 0
+		h.eligibility.hungTicks = 0
 	}
-	if !ineligible || !h.raft.Leads() || w.ticks < state.nextTransferTick {
-		return
+}
+
+// update passes a replica its conditions. A change that must not wait for the next tick calls it too.
+func (e *workerEligibility) update(h *replicaHandle) { h.raft.Fitness().Set(e.of(h)) }
+
+// allowsUpkeep reports whether a leader may propose background work.
+func (e *workerEligibility) allowsUpkeep(h *replicaHandle) bool {
+	return !e.of(h).Blocks(fitness.Upkeep)
+}
+
+// of returns the conditions of one of the worker's replicas.
+func (e *workerEligibility) of(h *replicaHandle) fitness.Conditions {
+	return fitness.ClockSkew.If(e.store.skewed()) |
+		fitness.DiskSlow.If(e.hasBetterMajority(h)) |
+		fitness.DiskHung.If(e.hasWithdrawn(h)) |
+		fitness.WritesStalled.If(e.store.stalledTicks.Load() > 0) |
+		fitness.Stopping.If(e.worker.departing) |
+		fitness.Suspended.If(h.suspended()) |
+		fitness.Frozen.If(h.isFrozen())
+}
+
+// ofStore returns the conditions that the heartbeats of another store show.
+func (e *workerEligibility) ofStore(store ident.StoreID) fitness.Conditions {
+	if !e.worker.isLive(store) {
+		return fitness.Unresponsive
 	}
-	// Only a transfer that has begun counts. Raft forgets which followers are active once per election
-	// timeout, and attempts at a multiple of that could all fall on this moment.
-	if h.raft.Yield(e.mayLead) {
-		state.nextTransferTick = w.ticks + uint64(transferEvery*e.store.config.Raft.ElectionTicks)
-		w.touch(h)
-	}
+	peer, clocks := e.worker.liveness.of(store), e.store.clocks.Load()
+	return fitness.ClockSkew.If(clocks != nil && slices.Contains(clocks.skewedStores, store)) |
+		fitness.SlowWarning.If(peer.disk == diskSlow && e.disk != diskHung) |
+		fitness.HangWarning.If(peer.disk == diskHung) |
+		fitness.DiskLow.If(peer.room >= roomScarce)
 }
 
 // hasBetterMajority reports whether the voters with better disks could run the shard alone.
@@ -102,17 +122,6 @@ func (e *workerEligibility) hasBetterMajority(h *replicaHandle) bool {
 // hasWithdrawn reports whether a replica leaves all requests to the others, because its disk hangs.
 func (e *workerEligibility) hasWithdrawn(h *replicaHandle) bool {
 	return e.disk == diskHung && e.hasBetterMajority(h)
-}
-
-// mayLead reports whether another store is a good target for a transfer.
-func (e *workerEligibility) mayLead(store ident.StoreID) bool {
-	if clocks := e.store.clocks.Load(); clocks != nil && !slices.Contains(clocks.inSync, store) {
-		return false
-	}
-	if len(e.better) > 0 {
-		return slices.Contains(e.better, store)
-	}
-	return e.worker.isLive(store) && e.worker.liveness.of(store).disk != diskHung
 }
 
 // suppresses reports whether a message would keep followers loyal to a leader that could not transfer.

@@ -158,7 +158,7 @@ func (w *worker) hasExpired(h *replicaHandle) bool {
 // follows at once, because records may expire as fast as they are written. Otherwise it waits
 // for a tick, so that one entry removes many.
 func (w *worker) reap(h *replicaHandle) {
-	if h.reaping || !w.hasExpired(h) || w.departing || w.store.stalledTicks.Load() > 0 {
+	if h.reaping || !w.hasExpired(h) || !w.eligibility.allowsUpkeep(h) {
 		return
 	}
 	h.reaping = true

@@ -108,10 +108,10 @@ func (e recordingSet) handle(w *worker) {
 func (wf *workerFeed) trim(h *replicaHandle) {
 	f, now := &h.feed, h.raft.Now()
 	history := f.history
-	if f.trimming || history == nil || history.TrimLimit() == history.First || wf.store.stalledTicks.Load() > 0 {
+	if f.trimming || history == nil || history.TrimLimit() == history.First || !wf.worker.eligibility.allowsUpkeep(h) {
 		return
 	}
-	if h.end.Load() != nil || h.suspended() { // it would refuse the trim or fail, and be asked again at once
+	if h.end.Load() != nil { // it would refuse the trim, and be asked again at once
 		return
 	}
 	if history.Recording && now < f.trimDueMs && history.Bytes() <= wf.shardBytes {

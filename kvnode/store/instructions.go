@@ -97,11 +97,7 @@ func (w *worker) execute(h *replicaHandle, instr *pdpb.Order) error {
 	case *pdpb.Order_Admit:
 		h.raft.Join(ident.PeerID(step.Admit.Peer))
 	case *pdpb.Order_Transfer:
-		to := ident.PeerID(step.Transfer.To)
-		if !w.isLive(to.Store()) { // writes would wait for a transfer that cannot finish
-			return fmt.Errorf("store %v is unresponsive", to.Store())
-		}
-		return h.raft.Transfer(to, step.Transfer.ConfIndex)
+		return h.raft.Transfer(ident.PeerID(step.Transfer.To), step.Transfer.ConfIndex)
 	}
 	return nil
 }

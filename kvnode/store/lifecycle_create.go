@@ -307,8 +307,6 @@ func (w *worker) addReplica(h *replicaHandle) {
 	w.byShard = slices.Insert(w.byShard, at, h)
 	w.wake(h)
 	w.liveness.stale = true
-	if w.departing {
-		h.raft.Depart()
-	}
+	w.eligibility.update(h)
 	h.publishStatus()
 }

@@ -41,12 +41,6 @@ const (
 	minClocks = 3
 )
 
-// For eligibility.go.
-const (
-	// transferEvery spaces transfer attempts, in election timeouts: each one blocks writes.
-	transferEvery = 4
-)
-
 // For collection_fetch.go.
 const (
 	// maxFetchBytes bounds the nodes of a FetchNodes beside the one that it names.
@@ -342,7 +336,7 @@ const (
 const (
 	// rebuildRequestTicks is how long a frozen replica asks for a snapshot before it goes on with its old copy.
 	rebuildRequestTicks = 40
-	// maxRepairPauseTicks bounds the pause between two such attempts, and between two tries to transfer its leadership.
+	// maxRepairPauseTicks bounds the pause between two such attempts.
 	maxRepairPauseTicks = 200
 	// minFrozenEntries is how far a frozen replica's log may be ahead of its state, whatever the size of the entries.
 	minFrozenEntries = 8

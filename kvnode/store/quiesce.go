@@ -153,10 +153,8 @@ func (w *worker) tickOne(h *replicaHandle) bool {
 		w.repairs.tick(h)
 		h.raft.Tick()
 		w.requestJoin(h)
-		if !h.suspended() { // these could meet the damage again, and stop an only copy that still serves
-			w.reap(h)
-			w.garbage.reclaim(h)
-		}
+		w.reap(h)
+		w.garbage.reclaim(h)
 		if h.raft.HasWork() || h.txns.waiting() {
 			w.touch(h)
 		}

@@ -102,6 +102,7 @@ func newWorker(s *Store, index int) *worker {
 func (w *worker) raftConfig() shard.Config {
 	c := w.store.config.Raft
 	c.Quickest = &w.quickest
+	c.StoreConditions = w.eligibility.ofStore
 	return c
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/miruvor/miruvor/internal/fitness"
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/proto/metapb"
@@ -92,7 +93,7 @@ func (v *View) present(s *store, now time.Time) bool {
 func (s *store) sendsHeartbeats(to ident.StoreID) bool {
 	for _, r := range s.replicas {
 		if r.State == pdpb.ReplicaState_REPLICA_STATE_RUNNING && peerOn(r.Peers, to) != nil {
-			return !s.absent && !s.stats.HasProblem(pdpb.ProblemLogFull, pdpb.ProblemFailed, pdpb.ProblemDiskHung)
+			return !s.absent && !fitness.FromStats(s.stats).Blocks(fitness.Heartbeat)
 		}
 	}
 	return false

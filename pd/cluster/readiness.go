@@ -5,14 +5,15 @@ import (
 	"slices"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/fitness"
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// readiness is the one definition of a replica that can take over now: if another store stopped, it
-// could vote, acknowledge writes, lead and serve without delay. A cluster is healthy only if all
+// readiness derives the conditions of replicas, and so tells which are ready (R72): if another store
+// stopped, they could vote and acknowledge writes without delay. A cluster is healthy only if all
 // voters are ready, and a store may stop only if a majority of ready voters stays.
 type readiness struct {
 	view  *View
@@ -20,54 +21,37 @@ type readiness struct {
 	now   time.Time
 }
 
-// obstacle says why a replica is not ready. It continues the words "store 3".
-type obstacle string
-
-// The obstacles, in the order in which they are checked.
-const (
-	noObstacle   obstacle = ""
-	notReporting obstacle = "does not report"
-	hungDisk     obstacle = "has a disk that hangs"
-	cannotWrite  obstacle = "cannot write"
-	notVoting    obstacle = "has no running voter"
-	isSuspended  obstacle = "has suspended its replica"
-	needsLog     obstacle = "has not caught up"
-	cutOff       obstacle = "is cut off from the leader"
-	appliesLate  obstacle = "has not applied what was committed seconds ago"
-	slowDisk     obstacle = "has a slow disk"
-	fullDisk     obstacle = "has an almost full disk"
-)
+// noObstacle is the obstacle of a ready replica.
+const noObstacle fitness.Conditions = 0
 
 func readinessAt(v *View, now time.Time) readiness { return readiness{v, v.brokenLinks(now), now} }
 
 // obstacleOf judges a member of a shard. The store that stops, if any, need not be reachable.
-func (c readiness) obstacleOf(sh *shard, p *metapb.Peer, stops ident.StoreID) obstacle {
+func (c readiness) obstacleOf(sh *shard, p *metapb.Peer, stops ident.StoreID) fitness.Conditions {
 	s := c.view.stores[ident.StoreID(p.Store)]
 	if !c.view.present(s, c.now) || c.view.silence(s, c.now) > unresponsiveAfter {
-		return notReporting
+		return fitness.Unresponsive
 	}
 	r, leader := s.replicas[sh.id()], sh.leaderView.leader.Store()
-	switch {
-	case s.stats.HasProblem(pdpb.ProblemDiskHung):
-		return hungDisk
-	case s.stats.HasProblem(pdpb.ProblemLogFull, pdpb.ProblemFailed, pdpb.ProblemWritesStalled, pdpb.ProblemDataMissing):
-		return cannotWrite
-	case p.Role != metapb.PeerRole_PEER_ROLE_VOTER || !c.view.runs(sh, p, c.now):
-		return notVoting
-	case r.Suspended != "":
-		return isSuspended
-	case r.Receiving != nil || c.lacksEntries(sh, p):
-		return needsLog
-	case leader != stops && c.links.Separate(leader, s.id()):
-		return cutOff
-	case sh.commits.isOverdue(r):
-		return appliesLate
-	case s.stats.HasProblem(pdpb.ProblemDiskSlow):
-		return slowDisk
-	case s.stats.GetDiskLow():
-		return fullDisk
-	}
-	return noObstacle
+	all := s.conditions(c.now) |
+		fitness.NotVoting.If(p.Role != metapb.PeerRole_PEER_ROLE_VOTER || !c.view.runs(sh, p, c.now)) |
+		fitness.Suspended.If(r.GetSuspended() != "") |
+		fitness.Lagging.If(r.GetReceiving() != nil || c.lacksEntries(sh, p)) |
+		fitness.CutOff.If(leader != stops && c.links.Separate(leader, s.id())) |
+		fitness.AppliesLate.If(sh.commits.isOverdue(r))
+	return all.Obstacle(fitness.Count)
+}
+
+// conditions returns those that hold for all replicas of the store.
+func (s *store) conditions(now time.Time) fitness.Conditions {
+	return fitness.FromStats(s.stats) |
+		fitness.Unsteady.If(s.storeHealth.unsteady(now)) |
+		fitness.SlowerThanOthers.If(s.storeHealth.slow(now)) |
+		fitness.Backlog.If(s.catchingUp(now))
+}
+
+func lags(f *pdpb.FollowerProgress, leader *pdpb.ReplicaReport) bool {
+	return f.Match+caughtUpEntries < leader.Commit
 }
 
 // lacksEntries reports whether a follower needs a snapshot or much of the log, as its leader sees it.
@@ -77,8 +61,8 @@ func (c readiness) lacksEntries(sh *shard, p *metapb.Peer) bool {
 		return false
 	}
 	r := c.view.stores[sh.leaderView.leader.Store()].replicas[sh.id()]
-	lags := func(f *pdpb.FollowerProgress) bool { return f.Peer == p.Id && f.Match+caughtUpEntries < r.Commit }
-	return slices.Contains(r.NeedsSnapshot, p.Id) || slices.ContainsFunc(r.Followers, lags)
+	behind := func(f *pdpb.FollowerProgress) bool { return f.Peer == p.Id && lags(f, r) }
+	return slices.Contains(r.NeedsSnapshot, p.Id) || slices.ContainsFunc(r.Followers, behind)
 }
 
 // fullyReplicated reports whether the shard has a leader and the target number of voters, all ready.
@@ -101,16 +85,18 @@ func (c readiness) issues() []Issue {
 		if !c.view.led(sh, c.now) {
 			continue
 		}
-		voters, counts := votersAmong(sh.leaderView.peers), map[obstacle]int{}
+		voters, failed, hung := votersAmong(sh.leaderView.peers), 0, false
 		for _, p := range voters {
 			why, store := c.obstacleOf(sh, p, 0), ident.StoreID(p.Store)
-			counts[why]++
-			if why == appliesLate {
+			hung = hung || why == fitness.DiskHung
+			if why.Blocks(fitness.Commit) {
+				failed++
+			}
+			if why == fitness.AppliesLate {
 				late[store] = append(late[store], sh.id())
 			}
 		}
-		failed := counts[hungDisk] + counts[notReporting] + counts[cannotWrite] + counts[notVoting] + counts[cutOff]
-		if counts[hungDisk] > 0 && 2*failed >= len(voters) {
+		if hung && 2*failed >= len(voters) {
 			blocked++
 		}
 	}
@@ -118,7 +104,7 @@ func (c readiness) issues() []Issue {
 		all = append(all, Issue{What: plural.Choose(blocked, "shard has", "shards have") + " no majority without a disk that hangs", Outage: true})
 	}
 	for _, id := range slices.Sorted(maps.Keys(late)) {
-		all = append(all, issuef("store %v %s, in %s", id, appliesLate, replicasInWords(late[id])))
+		all = append(all, issuef("store %v %s, in %s", id, fitness.AppliesLate, replicasInWords(late[id])))
 	}
 	return all
 }
@@ -144,5 +130,5 @@ func (m *commitMarks) observe(r *pdpb.ReplicaReport, now time.Time) {
 }
 
 func (m *commitMarks) isOverdue(r *pdpb.ReplicaReport) bool {
-	return r.GetEpoch().GetGeneration() == m.generation && r.Applied < m.due
+	return r.GetEpoch().GetGeneration() == m.generation && r.GetApplied() < m.due
 }

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/fitness"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
@@ -30,26 +31,26 @@ func TestHealthAndStopsAgreeOnWhichReplicasAreReady(t *testing.T) {
 		change(r)
 		return func(w *world) { w.report(3, false, r) }
 	}
-	for why, harm := range map[obstacle]func(*world){
-		notReporting: func(w *world) { w.passWithLinks(3, reportedLinks{1: nil, 2: nil}) },
-		hungDisk:     func(w *world) { w.reportStats(3, withProblem(pdpb.ProblemDiskHung)) },
-		slowDisk:     func(w *world) { w.reportStats(3, withProblem(pdpb.ProblemDiskSlow)) },
-		cannotWrite:  func(w *world) { w.reportStats(3, withProblem(pdpb.ProblemWritesStalled)) },
-		fullDisk:     func(w *world) { w.reportStats(3, &pdpb.StoreStats{DiskLow: true}) },
-		notVoting:    replica(func(r *pdpb.ReplicaReport) { r.State = pdpb.ReplicaState_REPLICA_STATE_JOINING }),
-		isSuspended:  replica(func(r *pdpb.ReplicaReport) { r.Suspended = "damaged" }),
-		needsLog:     replica(func(r *pdpb.ReplicaReport) { r.Receiving = &pdpb.SnapshotProgress{} }),
-		appliesLate: func(w *world) {
+	for why, harm := range map[fitness.Conditions]func(*world){
+		fitness.Unresponsive:  func(w *world) { w.passWithLinks(3, reportedLinks{1: nil, 2: nil}) },
+		fitness.DiskHung:      func(w *world) { w.reportStats(3, withProblem(pdpb.ProblemDiskHung)) },
+		fitness.DiskSlow:      func(w *world) { w.reportStats(3, withProblem(pdpb.ProblemDiskSlow)) },
+		fitness.WritesStalled: func(w *world) { w.reportStats(3, withProblem(pdpb.ProblemWritesStalled)) },
+		fitness.DiskLow:       func(w *world) { w.reportStats(3, &pdpb.StoreStats{DiskLow: true}) },
+		fitness.NotVoting:     replica(func(r *pdpb.ReplicaReport) { r.State = pdpb.ReplicaState_REPLICA_STATE_JOINING }),
+		fitness.Suspended:     replica(func(r *pdpb.ReplicaReport) { r.Suspended = "damaged" }),
+		fitness.Lagging:       replica(func(r *pdpb.ReplicaReport) { r.Receiving = &pdpb.SnapshotProgress{} }),
+		fitness.AppliesLate: func(w *world) {
 			w.commitAt(2, 1, 2)
 			w.passHealthy(7)
 		},
 	} {
-		t.Run(string(why), func(t *testing.T) {
+		t.Run(why.String(), func(t *testing.T) {
 			w := formed(t)
 			harm(w)
 			w.wants(w.Status(w.now).ShardsFullyReplicated < 2, true)
 			_, err := w.GrantStop(1, w.now)
-			w.wantsText(err, "would stay; store 3 "+string(why))
+			w.wantsText(err, "would stay; store 3 "+why.String())
 			w.wants(w.SafeToStop(3, w.now), nil)
 
 			w.commitAt(2, 1, 2, 3)
@@ -85,7 +86,7 @@ func TestAMajorityThatNeedsAHungDiskIsAnOutage(t *testing.T) {
 	w := formed(t)
 	w.reportStats(3, withProblem(pdpb.ProblemDiskHung))
 	w.wants(w.Status(w.now).Details[0].Outage, false)
-	w.wants(w.Snapshot(w.now).Store(3).Slow, true)
+	w.wants(w.Snapshot(w.now).Store(3).Conditions, fitness.DiskHung)
 	w.reportStats(2, withProblem(pdpb.ProblemDiskHung))
 	w.wants(w.Status(w.now).Details[0].Outage, true)
 }

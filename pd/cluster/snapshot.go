@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/fitness"
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/metapb"
 )
@@ -47,14 +48,12 @@ type StoreInfo struct {
 	// MaxReplicas is the store's own limit, zero if it reports none.
 	Replicas, MaxReplicas int
 
-	// Unsteady: it is flapping. Slow: its writes take far longer than the others'. Absent: its
-	// stream has ended, so it may be stopping.
-	Unsteady, Slow, Absent bool
-	// CatchingUp says that one of its replicas was lately far behind in receiving or applying entries.
-	CatchingUp bool
-	// DiskLow: as a leader it refuses writes that add data. LogBroken: its Raft log
-	// is full or gone.
-	DiskLow, LogBroken bool
+	// Conditions decide whether it may lead and host.
+	Conditions fitness.Conditions
+	// Absent says that its stream has ended, so it may be stopping.
+	Absent bool
+	// DiskLow says that its leaders refuse writes that add data.
+	DiskLow bool
 
 	// SteadyFor is how long it has reported without a break.
 	SteadyFor time.Duration

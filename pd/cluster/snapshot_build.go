@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/fitness"
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -58,12 +59,9 @@ func (v *View) storeInfo(s *store, now time.Time) StoreInfo {
 		AvailableBytes: s.stats.GetAvailableBytes(),
 		Replicas:       len(s.replicas),
 		MaxReplicas:    int(s.stats.GetMaxReplicas()),
-		Unsteady:       s.storeHealth.unsteady(now),
-		CatchingUp:     s.catchingUp(now),
-		Slow:           s.storeHealth.slow(now) || s.stats.HasProblem(pdpb.ProblemDiskHung, pdpb.ProblemDiskSlow),
+		Conditions:     s.conditions(now),
 		Absent:         s.absent || !s.hasFullReport,
 		DiskLow:        s.stats.GetDiskLow(),
-		LogBroken:      s.stats.HasProblem(pdpb.ProblemLogFull, pdpb.ProblemLogMissing),
 		FirstPages:     s.stats.GetFirstScanPages(),
 		Overloads:      s.stats.GetOverloadRefusals(),
 	}
@@ -145,7 +143,8 @@ func (v *View) peerInfos(sh *shard, leader *pdpb.ReplicaReport, links BrokenLink
 		behind := slices.Contains(leader.GetNeedsSnapshot(), p.Id)
 		cutOff := links.Separate(ident.PeerID(leader.GetPeer()).Store(), info.Store())
 		info.Live = report.GetState() == pdpb.ReplicaState_REPLICA_STATE_RUNNING && !behind && !cutOff
-		info.CaughtUp = info.Live && report.Suspended == "" && caughtUp(leader, p.Id)
+		conditions := fitness.Suspended.If(report.GetSuspended() != "") | fitness.Lagging.If(!caughtUp(leader, p.Id))
+		info.CaughtUp = info.Live && !conditions.Blocks(fitness.LeadUrgently)
 		missed := report == nil && v.connected(v.stores[info.ID.Store()], now)
 		info.Away = sh.awayFor(info.ID, missed, now)
 		if r := report.GetReceiving(); r != nil {
@@ -177,7 +176,7 @@ func caughtUp(leader *pdpb.ReplicaReport, peer uint64) bool {
 	}
 	for _, f := range leader.GetFollowers() {
 		if f.Peer == peer {
-			return f.Match+caughtUpEntries >= leader.Commit
+			return !lags(f, leader)
 		}
 	}
 	return false

@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/miruvor/miruvor/internal/fitness"
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -164,18 +165,18 @@ func TestAdminLabelsOverrideStoreLabels(t *testing.T) {
 func TestAFlappingStoreIsTemporarilyUnsteady(t *testing.T) {
 	w := newWorld(t)
 	for range 2 {
-		if w.Snapshot(w.now).Store(2).Unsteady {
+		if w.Snapshot(w.now).Store(2).Conditions.Has(fitness.Unsteady) {
 			t.Fatal("unsteady after a restart or two")
 		}
 		w.pass(3 * time.Second)
 		w.connect(2, 1)
 		w.report(2, true)
 	}
-	if !w.Snapshot(w.now).Store(2).Unsteady {
+	if !w.Snapshot(w.now).Store(2).Conditions.Has(fitness.Unsteady) {
 		t.Error("steady, though it came three times in 6 s")
 	}
 	w.pass(flapTime)
-	if w.Snapshot(w.now).Store(2).Unsteady {
+	if w.Snapshot(w.now).Store(2).Conditions.Has(fitness.Unsteady) {
 		t.Error("unsteady for ever")
 	}
 }
@@ -188,7 +189,7 @@ func TestARepeatedlyUnresponsiveStoreIsUnsteady(t *testing.T) {
 			w.pass(time.Second)
 			w.report(2, false)
 		}
-		return w.Snapshot(w.now).Store(2).Unsteady
+		return w.Snapshot(w.now).Store(2).Conditions.Has(fitness.Unsteady)
 	}
 	runs(61)
 	for range 3 {
@@ -250,7 +251,7 @@ func TestASlowStoreIsDetectedAndRecovers(t *testing.T) {
 			}
 			w.Snapshot(w.now)
 		}
-		return w.Snapshot(w.now).Store(3).Slow
+		return w.Snapshot(w.now).Store(3).Conditions.Has(fitness.SlowerThanOthers)
 	}
 	for _, c := range []struct {
 		micros [3]uint64

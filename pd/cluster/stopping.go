@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/fitness"
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -67,9 +68,9 @@ func (c readiness) checkMajority(sh *shard, stops *store, voters []*metapb.Peer)
 		id := ident.StoreID(p.Store)
 		switch why := c.obstacleOf(sh, p, stops.id()); {
 		case id == stops.id():
-		case why == noObstacle, why == fullDisk && stops.stats.GetDiskLow(): // or no store of a full cluster could get a larger disk
+		case why == noObstacle, why == fitness.DiskLow && stops.stats.GetDiskLow(): // or no store of a full cluster could get a larger disk
 			sound = append(sound, id)
-		case why == cutOff:
+		case why == fitness.CutOff:
 			link, _ := c.links.Between(sh.leaderView.leader.Store(), id)
 			fmt.Fprintf(&causes, "; %v", link)
 		default:

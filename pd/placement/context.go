@@ -53,9 +53,9 @@ func (pc *PlanContext) AdmitsLeader(q *Question, at int) bool {
 	return pc.passes(leading, q, at)
 }
 
-func (pc *PlanContext) passes(chain []filter, q *Question, at int) bool {
+func (pc *PlanContext) passes(chain []check, q *Question, at int) bool {
 	for i := range chain {
-		if chain[i].refuses(pc, q, at) {
+		if chain[i].refusal(pc, q, at) != "" {
 			return false
 		}
 	}
@@ -149,10 +149,10 @@ func (pc *PlanContext) LeaderVerdicts(q *Question) []Verdict {
 	return sorted(all)
 }
 
-func (pc *PlanContext) verdict(chain []filter, q *Question, at int) Verdict {
+func (pc *PlanContext) verdict(chain []check, q *Question, at int) Verdict {
 	for i := range chain {
-		if f := &chain[i]; f.refuses(pc, q, at) {
-			return Verdict{Store: pc.Stores[at].ID, Filter: f.name, Why: f.why(pc, q, at)}
+		if name := chain[i].refusal(pc, q, at); name != "" {
+			return Verdict{Store: pc.Stores[at].ID, Filter: name, Why: chain[i].explain(pc, q, at)}
 		}
 	}
 	return Verdict{Store: pc.Stores[at].ID}
@@ -183,8 +183,8 @@ func (pc *PlanContext) HostVerdict(q *Question, at int) Verdict { return pc.verd
 // HostRefusal names the filter that rejects a store, if any, without formatting a reason.
 func (pc *PlanContext) HostRefusal(q *Question, at int) string {
 	for i := range hosting {
-		if hosting[i].refuses(pc, q, at) {
-			return hosting[i].name
+		if name := hosting[i].refusal(pc, q, at); name != "" {
+			return name
 		}
 	}
 	return ""

@@ -7,25 +7,41 @@ import (
 
 	"github.com/dustin/go-humanize"
 
+	"github.com/miruvor/miruvor/internal/fitness"
 	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// filter rejects candidates. The reason is formatted only for explanations, not in a normal
-// pass.
+// check rejects candidates. The reason is formatted only for explanations, not in a normal pass.
+type check interface {
+	// refusal returns the name under which it rejects a store, or "".
+	refusal(pc *PlanContext, q *Question, at int) string
+	explain(pc *PlanContext, q *Question, at int) string
+}
+
+// filter is a check with one name.
 type filter struct {
 	name    string
 	refuses func(pc *PlanContext, q *Question, at int) bool
 	why     func(pc *PlanContext, q *Question, at int) string
 }
 
+func (f filter) refusal(pc *PlanContext, q *Question, at int) string {
+	if f.refuses(pc, q, at) {
+		return f.name
+	}
+	return ""
+}
+
+func (f filter) explain(pc *PlanContext, q *Question, at int) string { return f.why(pc, q, at) }
+
 // hosting is the chain that a store must pass to take a replica. The cheap and
 // telling ones come first.
-var hosting = []filter{stateFilter, holdsFilter, linkFilter, steadyFilter, reachFilter, slowFilter, logFilter, weightFilter, replicasFilter, diskFilter, incomingFilter, isolationFilter}
+var hosting = []check{stateFilter, holdsFilter, linkFilter, fitToHost, reachFilter, weightFilter, replicasFilter, diskFilter, incomingFilter, isolationFilter}
 
 // leading is the chain that a store must pass to be given a leadership.
-var leading = []filter{stateFilter, linkFilter, voterFilter, backlogFilter, steadyFilter, reachFilter, slowFilter, logFilter, lowDiskFilter, weightFilter, transfersFilter}
+var leading = []check{stateFilter, linkFilter, voterFilter, fitToLead, reachFilter, lowDiskFilter, weightFilter, transfersFilter}
 
 var stateFilter = filter{
 	"state",
@@ -59,12 +75,31 @@ var holdsFilter = filter{
 	},
 }
 
-var steadyFilter = filter{
-	"steady",
-	func(pc *PlanContext, _ *Question, at int) bool { return pc.Stores[at].Unsteady },
-	func(*PlanContext, *Question, int) string {
-		return "it reconnected or was unresponsive several times lately; it must be stable for a while first"
-	},
+// fitFilter refuses a store whose conditions block a purpose, which depends on the urgency (R72).
+type fitFilter struct{ usual, urgent fitness.Purpose }
+
+var (
+	fitToLead  = fitFilter{fitness.Lead, fitness.LeadUrgently}
+	fitToHost  = fitFilter{fitness.Host, fitness.Host}
+	fitToSplit = fitFilter{fitness.Split, fitness.Split}
+)
+
+func (f fitFilter) purpose(q *Question) fitness.Purpose {
+	if q.Urgent {
+		return f.urgent
+	}
+	return f.usual
+}
+
+func (f fitFilter) refusal(pc *PlanContext, q *Question, at int) string {
+	if c := pc.Stores[at].Conditions; c != 0 {
+		return c.Obstacle(f.purpose(q)).Reason().Filter
+	}
+	return ""
+}
+
+func (f fitFilter) explain(pc *PlanContext, q *Question, at int) string {
+	return "it " + pc.Stores[at].Conditions.Obstacle(f.purpose(q)).String()
 }
 
 var reachFilter = filter{
@@ -93,20 +128,6 @@ func (pc *PlanContext) brokenLink(q *Question, at int) (cluster.Link, bool) {
 		return cluster.Link{}, false // usually, and without an allocation
 	}
 	return pc.BrokenLinks.Between(pc.Stores[at].ID, q.Shard.LiveVoters()...)
-}
-
-var slowFilter = filter{
-	"slow",
-	func(pc *PlanContext, _ *Question, at int) bool { return pc.Stores[at].Slow },
-	func(*PlanContext, *Question, int) string {
-		return "its writes take far longer than those of other stores"
-	},
-}
-
-var logFilter = filter{
-	"log",
-	func(pc *PlanContext, _ *Question, at int) bool { return pc.Stores[at].LogBroken },
-	func(*PlanContext, *Question, int) string { return "its Raft log is full or gone" },
 }
 
 var lowDiskFilter = filter{
@@ -227,16 +248,6 @@ var voterFilter = filter{
 		default:
 			return "its replica has not caught up with the leader"
 		}
-	},
-}
-
-// backlogFilter keeps leaders away from a store that has received entries but not applied them.
-// Each request to such a leader would wait for the whole backlog, which can take seconds.
-var backlogFilter = filter{
-	"backlog",
-	func(pc *PlanContext, q *Question, at int) bool { return pc.Stores[at].CatchingUp && !q.Urgent },
-	func(*PlanContext, *Question, int) string {
-		return "it is still receiving or applying writes that it has missed"
 	},
 }
 

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/miruvor/miruvor/internal/fitness"
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/proto/metapb"
@@ -39,9 +40,9 @@ func TestEachFilterRejectsWithAReason(t *testing.T) {
 		{"link", "store 2 cannot reach store 1", func(pc *PlanContext, _ *cluster.StoreInfo) {
 			pc.BrokenLinks = cluster.BrokenLinks{{From: 2, To: 1}: {}}
 		}},
-		{"steady", "it reconnected or was unresponsive several times", func(_ *PlanContext, s *cluster.StoreInfo) { s.Unsteady = true }},
+		{"steady", "it reconnected or was unresponsive several times", func(_ *PlanContext, s *cluster.StoreInfo) { s.Conditions |= fitness.Unsteady }},
 		{"reach", "timed out 3 times in a row", func(pc *PlanContext, _ *cluster.StoreInfo) { pc.Accounts[1].Misses, pc.Accounts[1].Shunned = 3, true }},
-		{"slow", "its writes take far longer", func(_ *PlanContext, s *cluster.StoreInfo) { s.Slow = true }},
+		{"slow", "its writes take far longer", func(_ *PlanContext, s *cluster.StoreInfo) { s.Conditions |= fitness.SlowerThanOthers }},
 		{"weight", "its weight is 0", func(_ *PlanContext, s *cluster.StoreInfo) { s.Weight = 0 }},
 		{"replicas", "it has 256 replicas, and placement.store-replicas is 256", func(_ *PlanContext, s *cluster.StoreInfo) { s.Replicas = 256 }},
 		{"replicas", "it has 16 replicas and takes at most 16 (miruvor-kvnode --max-replicas)", func(_ *PlanContext, s *cluster.StoreInfo) { s.Replicas, s.MaxReplicas = 16, 16 }},

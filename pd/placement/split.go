@@ -12,10 +12,10 @@ import (
 
 // splitRoom is the chain that each store of a shard must pass for an automatic split, and that
 // waiting does not change (S26).
-var splitRoom = []filter{splitReplicasFilter, splitDiskFilter}
+var splitRoom = []check{splitReplicasFilter, splitDiskFilter}
 
 // splitting is the whole chain.
-var splitting = []filter{splitReplicasFilter, splitDiskFilter, stateFilter, restartFilter, slowFilter, logFilter, copyFilter}
+var splitting = []check{splitReplicasFilter, splitDiskFilter, stateFilter, restartFilter, fitToSplit, copyFilter}
 
 // SplitVerdict returns the verdict of the first store of a shard that stands against an automatic
 // split, and whether there is one.
@@ -30,12 +30,12 @@ func (pc *PlanContext) SplitRoomVerdict(sh *cluster.ShardInfo) (Verdict, bool) {
 
 // SplitReplicasVerdict is SplitVerdict for the lack of replica slots alone.
 func (pc *PlanContext) SplitReplicasVerdict(sh *cluster.ShardInfo) (Verdict, bool) {
-	return pc.firstRefusal([]filter{splitReplicasFilter}, sh)
+	return pc.firstRefusal([]check{splitReplicasFilter}, sh)
 }
 
 // SeparationVerdict is the further verdict for a split whose only reason is to separate namespaces (S31).
 func (pc *PlanContext) SeparationVerdict(sh *cluster.ShardInfo) (Verdict, bool) {
-	return pc.firstRefusal([]filter{separationFilter}, sh)
+	return pc.firstRefusal([]check{separationFilter}, sh)
 }
 
 // StoreSplitVerdict returns one store's verdict for an automatic split of a shard.
@@ -43,7 +43,7 @@ func (pc *PlanContext) StoreSplitVerdict(sh *cluster.ShardInfo, at int) Verdict 
 	return pc.verdict(splitting, &Question{Shard: sh}, at)
 }
 
-func (pc *PlanContext) firstRefusal(chain []filter, sh *cluster.ShardInfo) (Verdict, bool) {
+func (pc *PlanContext) firstRefusal(chain []check, sh *cluster.ShardInfo) (Verdict, bool) {
 	q := &Question{Shard: sh}
 	for i := range sh.Peers {
 		if at := pc.Place(sh.Peers[i].Store()); at >= 0 && !pc.passes(chain, q, at) {

@@ -3,6 +3,7 @@ package schedule
 import (
 	"slices"
 
+	"github.com/miruvor/miruvor/internal/fitness"
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/pd/cluster"
@@ -45,14 +46,14 @@ func (ps *pass) leadsMost(spent []bool) int {
 
 // receives reports whether a store may be given anything for balance.
 func receives(s *cluster.StoreInfo) bool {
-	return s.Connected() && s.Weight > 0 && !s.Slow && !s.Absent && !s.Draining && !s.Unsteady
+	return s.Connected() && s.Weight > 0 && !s.Absent && !s.Draining && !s.Conditions.Blocks(fitness.Host)
 }
 
 // freeUnfit takes leaderships away from stores that should not have them.
 func (ps *pass) freeUnfit() {
 	for at := range ps.Stores {
 		store := &ps.Stores[at]
-		if !store.Connected() || !store.Slow && !store.LogBroken && !ps.AnyDiskLow {
+		if !store.Connected() || !store.Conditions.Blocks(fitness.KeepLeading) && !ps.AnyDiskLow {
 			continue
 		}
 		_, led := ps.shardsOf()
@@ -70,10 +71,8 @@ func (ps *pass) freeUnfit() {
 // whyUnfit says why a store should not lead a shard, "" if it may.
 func (ps *pass) whyUnfit(store *cluster.StoreInfo, sh *cluster.ShardInfo) string {
 	switch {
-	case store.Slow:
-		return "is slow"
-	case store.LogBroken:
-		return "has a full or missing Raft log"
+	case store.Conditions.Blocks(fitness.KeepLeading):
+		return store.Conditions.Obstacle(fitness.KeepLeading).String()
 	case store.DiskLow == ps.OutOfSpace(sh):
 		return ""
 	case store.DiskLow:

@@ -1,11 +1,15 @@
 package schedule
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/miruvor/miruvor/internal/fitness"
+)
 
 func TestLeadersReturnToAStoreOnlyAfterItHasCaughtUp(t *testing.T) {
 	m := newModel(4, 64)
 	settle(t, m)
-	m.store(3).CatchingUp = true
+	m.store(3).Conditions |= fitness.Backlog
 	m.kill(3)
 	for second := range 60 {
 		if second == 10 {
@@ -21,7 +25,7 @@ func TestLeadersReturnToAStoreOnlyAfterItHasCaughtUp(t *testing.T) {
 	if within(m.leaders(), 1) {
 		t.Fatalf("the leaders are even too early: %v", m.leaders())
 	}
-	m.store(3).CatchingUp = false
+	m.store(3).Conditions &^= fitness.Backlog
 	settle(t, m)
 	if !within(m.leaders(), 1) {
 		t.Errorf("the leaders stay uneven: %v", m.leaders())

@@ -5,6 +5,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/miruvor/miruvor/internal/fitness"
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/pd/operation"
 	"github.com/miruvor/miruvor/proto/metapb"
@@ -68,7 +69,7 @@ func (m *model) disturb(t *rapid.T) {
 	case 4:
 		m.store(id).Draining = !m.store(id).Draining
 	case 5:
-		m.store(id).Slow = !m.store(id).Slow
+		m.store(id).Conditions ^= fitness.SlowerThanOthers
 	case 6:
 		if len(m.stores) < 9 {
 			m.join(m.store(id).Labels)
@@ -88,7 +89,7 @@ func (m *model) disturb(t *rapid.T) {
 
 func (m *model) heal() {
 	for _, s := range m.stores {
-		s.up, s.Draining, s.Slow, s.Unsteady = true, false, false, false
+		s.up, s.Draining, s.Conditions = true, false, 0
 	}
 	m.bytesPerTick, m.rules.Replicas = 1<<40, 3
 }

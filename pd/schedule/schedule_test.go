@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/fitness"
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/pd/operation"
 )
@@ -189,7 +190,7 @@ func TestAFlappingStoreMovesNothing(t *testing.T) {
 	m := newModel(4, 64)
 	settle(t, m)
 	before := m.moved
-	m.store(3).Unsteady = true
+	m.store(3).Conditions |= fitness.Unsteady
 	for second := range 600 {
 		switch second % 6 {
 		case 0:
@@ -207,7 +208,7 @@ func TestAFlappingStoreMovesNothing(t *testing.T) {
 	if m.moved != before || m.planned["repair"] > 0 {
 		t.Errorf("%d moves, planned %v", m.moved-before, m.planned)
 	}
-	m.store(3).Unsteady = false
+	m.store(3).Conditions &^= fitness.Unsteady
 	settle(t, m)
 	if !within(m.leaders(), 1) {
 		t.Errorf("leaders %v", m.leaders())
@@ -218,12 +219,12 @@ func TestASlowStoreLeadsNothingAndKeepsItsReplicas(t *testing.T) {
 	m := newModel(4, 64)
 	settle(t, m)
 	before := m.moved
-	m.store(2).Slow = true
+	m.store(2).Conditions |= fitness.SlowerThanOthers
 	settle(t, m)
 	if l := m.leaders(); l[1] != 0 || !within(slices.Delete(l, 1, 2), 1) || m.moved != before {
 		t.Errorf("leaders %v, %d moves", m.leaders(), m.moved-before)
 	}
-	m.store(2).Slow = false
+	m.store(2).Conditions &^= fitness.SlowerThanOthers
 	settle(t, m)
 	if !within(m.leaders(), 1) {
 		t.Errorf("leaders %v", m.leaders())

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/fitness"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
@@ -129,7 +130,7 @@ func TestALargeShardSplitsUnlessSomethingStandsAgainstIt(t *testing.T) {
 		"short scans":   {func(m *model) { m.firstPages, m.shards[1].Writes = 400, 4000 }, "short scans were 10 %", pdpb.NoticeSplitUnderScans},
 		"overload":      {func(m *model) { m.overloads = 1 }, "store 1: it was overloaded", ""},
 		"a restart":     {func(m *model) { m.store(2).downSince = m.now.Add(50 * time.Second) }, "store 2: it started", ""},
-		"a slow store":  {func(m *model) { m.store(2).Slow = true }, "store 2: its writes take", ""},
+		"a slow store":  {func(m *model) { m.store(2).Conditions |= fitness.SlowerThanOthers }, "store 2: it is slow: its writes take", ""},
 		"a dead store":  {func(m *model) { m.kill(3) }, "all live and caught up", ""},
 		"max-replicas":  {func(m *model) { m.rules.SplitMaxReplicas = 12 }, "split.max-replicas is 12", pdpb.NoticeSplitNeedsStores},
 		"replica limit": {func(m *model) { m.store(3).MaxReplicas = 16 }, "splits stop at 12", pdpb.NoticeSplitNeedsStores},

@@ -1,11 +1,15 @@
 package schedule
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/miruvor/miruvor/internal/fitness"
+)
 
 func TestAStoreWithABrokenLogLeadsNothing(t *testing.T) {
 	m := newModel(3, 12)
 	settle(t, m)
-	m.store(2).LogBroken = true
+	m.store(2).Conditions |= fitness.LogMissing
 	if settle(t, m); m.leaders()[1] != 0 {
 		t.Errorf("leaders %v", m.leaders())
 	}

@@ -5,6 +5,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/miruvor/miruvor/internal/fitness"
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
@@ -25,7 +26,7 @@ func (x *alone) voteRequests(ticks int) (n int) {
 // stays leaderless.
 func TestAnIneligibleReplicaLetsOthersLead(t *testing.T) {
 	x := newAlone(t)
-	x.SetIneligible(true)
+	x.Fitness().Set(fitness.ClockSkew)
 	x.hear(raftpb.Message{Type: raftpb.MsgHeartbeat, From: uint64(x.b), Term: 6, Commit: 10})
 	x.hear(raftpb.Message{Type: raftpb.MsgTimeoutNow, From: uint64(x.b), Term: 6})
 	if x.voteRequests(1) > 0 {
@@ -41,7 +42,7 @@ func TestAnIneligibleReplicaLetsOthersLead(t *testing.T) {
 	if n := x.voteRequests(leaderlessTimeouts * 10); n > 0 {
 		t.Fatal("its leaderless timer was not reset")
 	}
-	x.SetIneligible(false)
+	x.Fitness().Set(0)
 	if x.voteRequests(3*10) == 0 {
 		t.Fatal("its clock is right again, and it does not stand for election")
 	}
@@ -52,13 +53,16 @@ func TestALeaderYieldsToAnEligibleReplica(t *testing.T) {
 	x := newAlone(t)
 	x.lead()
 	x.hear(raftpb.Message{Type: raftpb.MsgAppResp, From: uint64(x.b), Term: 6, Index: 12})
-	x.Yield(func(ident.StoreID) bool { return false })
+	x.config.StoreConditions = func(ident.StoreID) fitness.Conditions { return fitness.ClockSkew }
+	x.Fitness().Set(fitness.Suspended)
+	x.Tick()
 	for _, m := range x.turn() {
 		if m.Type == raftpb.MsgTimeoutNow {
 			t.Fatalf("%v is asked to lead", ident.PeerID(m.To))
 		}
 	}
-	x.Yield(func(s ident.StoreID) bool { return s == x.b.Store() })
+	x.config.StoreConditions = func(s ident.StoreID) fitness.Conditions { return fitness.ClockSkew.If(s != x.b.Store()) }
+	x.Tick()
 	transferee := ident.PeerID(0)
 	for _, m := range x.turn() {
 		if m.Type == raftpb.MsgTimeoutNow {
@@ -95,5 +99,26 @@ func TestALeadersTimeIsBoundByOtherClocks(t *testing.T) {
 	latest = 10_000
 	if now := c.now(); now != 5100 {
 		t.Errorf("it is %d, and nothing binds it", now)
+	}
+}
+
+func TestOnlyAMajorityThatNeedsAFrozenVoterIsExcusedFromSyncing(t *testing.T) {
+	for name, c := range map[string]struct {
+		hint  uint64
+		third fitness.Conditions
+		want  bool
+	}{
+		"beside a sound voter":             {hintDeclines | hintFrozen, 0, false},
+		"beside a slow disk":               {hintDeclines | hintFrozen, fitness.SlowWarning, false},
+		"beside a hung disk":               {hintDeclines | hintFrozen, fitness.HangWarning, true},
+		"beside a stopped store":           {hintDeclines | hintFrozen, fitness.Unresponsive, true},
+		"a damaged voter that still syncs": {hintDeclines, fitness.Unresponsive, false},
+	} {
+		x := newReplicating(t)
+		x.config.StoreConditions = func(s ident.StoreID) fitness.Conditions { return c.third.If(s == x.c.Store()) }
+		x.hear(raftpb.Message{Type: raftpb.MsgHeartbeatResp, From: uint64(x.b), Term: 6, Vote: c.hint})
+		if got := x.Fitness().NeedsFrozenVoter(); got != c.want {
+			t.Errorf("%s: got %v", name, got)
+		}
 	}
 }

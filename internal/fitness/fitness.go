@@ -1,0 +1,117 @@
+// Package fitness has the one table that says which replica may lead, host or count (R72).
+//
+// A store and the placement driver observe different things, so each derives the conditions that it
+// can see. Neither decides what follows from them: both ask this package. It is pure, and holds no state.
+package fitness
+
+import "github.com/miruvor/miruvor/proto/pdpb"
+
+// Conditions is a set of things that are wrong with a replica or its store. The values are neither stored nor sent.
+type Conditions uint32
+
+// The table describes each condition.
+const (
+	Unresponsive Conditions = 1 << iota
+	Unsteady
+	DiskHung
+	LogFull
+	Failed
+	DataMissing
+	WritesStalled
+	NotVoting
+	Suspended
+	Frozen
+	Lagging
+	CutOff
+	AppliesLate
+	DiskSlow
+	DiskLow
+	SlowerThanOthers
+	LogMissing
+	ClockSkew
+	Backlog
+	Stopping
+	Declines
+	SlowWarning
+	HangWarning
+)
+
+// Purpose is something that a replica or its store is needed for.
+type Purpose uint16
+
+const (
+	// Lead is to be given a leadership.
+	Lead Purpose = 1 << iota
+	// LeadUrgently is to be given one that must leave its store.
+	LeadUrgently
+	// KeepLeading is to stay the leader although another replica could lead, and to campaign.
+	KeepLeading
+	// Host is to be given a new replica.
+	Host
+	// Split is to copy a shard for an automatic split.
+	Split
+	// Count is to count as ready, for health and for the majority that must stay when a store stops.
+	Count
+	// Commit is to acknowledge writes at all, however slowly.
+	Commit
+	// Sync is to sync new writes soon, so that a leader has reason to wait for it (R73).
+	Sync
+	// Upkeep is to propose background work that reads the data: expiry, reclaiming, trimming and counting.
+	Upkeep
+	// Heartbeat is to send heartbeats to other stores, so that silence means a broken link.
+	Heartbeat
+)
+
+// Reason explains one condition.
+type Reason struct {
+	// Filter is the name under which placement lists a store that it has passed over.
+	Filter string
+	// Text continues the words "store 3".
+	Text string
+}
+
+// FromStats returns the conditions that a store reports of itself. The stats may be nil.
+func FromStats(stats *pdpb.StoreStats) Conditions {
+	c := DiskLow.If(stats.GetDiskLow())
+	for _, p := range stats.GetProblems() {
+		c |= ofProblem[p.Kind]
+	}
+	return c
+}
+
+// If returns c if it holds, and otherwise no condition.
+func (c Conditions) If(holds bool) Conditions {
+	if holds {
+		return c
+	}
+	return 0
+}
+
+// Has reports whether c has any of the others.
+func (c Conditions) Has(others Conditions) bool { return c&others != 0 }
+
+// Blocks reports whether any of the conditions stands against a purpose.
+func (c Conditions) Blocks(p Purpose) bool { return c != 0 && c.Obstacle(p) != 0 }
+
+// Obstacle returns the first of the conditions that stands against a purpose, or none.
+func (c Conditions) Obstacle(p Purpose) Conditions {
+	for i := range table {
+		if r := &table[i]; c.Has(r.condition) && r.blocks&p != 0 {
+			return r.condition
+		}
+	}
+	return 0
+}
+
+// Reason explains the first of the conditions.
+func (c Conditions) Reason() Reason {
+	for i := range table {
+		if c.Has(table[i].condition) {
+			return table[i].reason
+		}
+	}
+	return Reason{}
+}
+
+// String returns the text of the Reason.
+func (c Conditions) String() string { return c.Reason().Text }

@@ -1,0 +1,63 @@
+package fitness
+
+import "github.com/miruvor/miruvor/proto/pdpb"
+
+const (
+	takeOver = Lead | LeadUrgently
+	leading  = takeOver | KeepLeading
+	copying  = Host | Split
+)
+
+// table lists what each condition blocks. Of several conditions, messages name the first.
+var table = [...]struct {
+	condition Conditions
+	blocks    Purpose
+	reason    Reason
+}{
+	{Unresponsive, takeOver | copying | Count | Commit | Sync, Reason{"state", "does not report"}},
+	// It works at the moment, so it keeps what it has. Splits have a longer window of their own.
+	{Unsteady, takeOver | Host, Reason{"steady", "reconnected or was unresponsive several times lately; it must be stable for a while first"}},
+	{DiskHung, leading | copying | Count | Commit | Heartbeat, Reason{"slow", "has a disk that hangs"}},
+	{LogFull, leading | copying | Count | Commit | Heartbeat, Reason{"log", "cannot write its full Raft log"}},
+	{Failed, takeOver | copying | Count | Commit | Heartbeat, Reason{"writes", "cannot write"}},
+	{DataMissing, takeOver | copying | Count | Commit, Reason{"writes", "cannot write"}},
+	// Its leaders stay, because their refusals slow the writers that cause the stall.
+	{WritesStalled, takeOver | copying | Count | Commit | Upkeep, Reason{"writes", "cannot write"}},
+	{NotVoting, takeOver | Count | Commit, Reason{"voter", "has no running voter"}},
+	// Upkeep could meet the damage again, and stop an only copy that still serves.
+	{Suspended, leading | Count | Upkeep, Reason{"voter", "has suspended its replica"}},
+	{Frozen, leading | Count | Sync | Upkeep, Reason{"voter", "applies nothing while it rebuilds its replica"}},
+	{Lagging, takeOver | Count | Sync, Reason{"voter", "has not caught up"}},
+	{CutOff, takeOver | Count | Commit, Reason{"link", "is cut off from the leader"}},
+	{AppliesLate, Lead | Count, Reason{"backlog", "has not applied what was committed seconds ago"}},
+	{DiskSlow, leading | copying | Count, Reason{"slow", "has a slow disk"}},
+	// Whether it should lead or host depends on the shard's size and on its other stores, which placement weighs.
+	{DiskLow, Count | Sync, Reason{"disk", "has an almost full disk"}},
+	// It is fast enough to serve if another store stops.
+	{SlowerThanOthers, leading | copying, Reason{"slow", "is slow: its writes take far longer than those of other stores"}},
+	// It counts, because its log is still in memory, and the remedy may be to restart each store in turn.
+	{LogMissing, leading | copying, Reason{"log", "has lost the files of its Raft log"}},
+	// Only a leader's clock matters, and it still leads if no other store can (R34a).
+	{ClockSkew, leading, Reason{"clock", "has a clock that differs from those of the other stores"}},
+	// Each request to such a leader would wait for the whole backlog, which can take seconds.
+	{Backlog, Lead, Reason{"backlog", "is still receiving or applying writes that it has missed"}},
+	// It may still be elected, because it can have the only complete log. It then transfers at once (R9).
+	{Stopping, takeOver | Upkeep, Reason{"state", "is stopping"}},
+	// A follower tells its leader only that something blocks KeepLeading.
+	{Declines, takeOver, Reason{"voter", "avoids leading"}},
+	// One slow write causes a warning (R50), which is too little evidence to rule a store out.
+	{SlowWarning, Lead, Reason{"slow", "may have a slow disk"}},
+	{HangWarning, Lead | Sync, Reason{"slow", "may have a disk that hangs"}},
+}
+
+// ofProblem has the kinds of problems that block something.
+var ofProblem = map[string]Conditions{
+	pdpb.ProblemDiskHung:      DiskHung,
+	pdpb.ProblemDiskSlow:      DiskSlow,
+	pdpb.ProblemLogFull:       LogFull,
+	pdpb.ProblemLogMissing:    LogMissing,
+	pdpb.ProblemFailed:        Failed,
+	pdpb.ProblemDataMissing:   DataMissing,
+	pdpb.ProblemWritesStalled: WritesStalled,
+	pdpb.ProblemClockSkew:     ClockSkew,
+}

@@ -1,0 +1,136 @@
+package shard
+
+import (
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+	"go.etcd.io/raft/v3/tracker"
+
+	"github.com/miruvor/miruvor/internal/fitness"
+	"github.com/miruvor/miruvor/internal/ident"
+)
+
+// Fitness acts on the conditions of a replica and of its followers (R72).
+//
+// A replica that should not lead transfers its leadership, and neither campaigns nor accepts a transfer.
+// If the group stays leaderless it campaigns anyway, because a poor leader is better than none.
+//
+// A leader knows the conditions of other stores from their heartbeats. Those of single replicas travel as
+// hints in the Vote field of appends, heartbeats and their responses, which Raft does not use there. Releases
+// up to 0.5 neither send nor read them.
+type Fitness struct {
+	replica         *Replica
+	own             fitness.Conditions
+	leaderlessTicks int
+	// followers has the conditions that followers have reported to this leader, if any.
+	followers map[ident.PeerID]fitness.Conditions
+	// waitTicks counts down from the last hintWait.
+	waitTicks int
+}
+
+// The hints are part of the protocol between stores.
+const (
+	hintDeclines = 1 << iota // the follower would ignore a transfer
+	hintFrozen               // it applies nothing
+	hintWait                 // the leader feeds another member, so the follower should not freeze (R73)
+)
+
+// Fitness returns the part of the replica that decides who should lead.
+func (r *Replica) Fitness() *Fitness { return &r.fitness }
+
+// Set replaces the replica's own conditions. One that is stopping refuses new writes, completes the
+// pending ones and transfers its leadership, now and after any later election.
+func (f *Fitness) Set(own fitness.Conditions) {
+	f.own = own
+	f.replica.departure.begun = own.Has(fitness.Stopping)
+	f.replica.maybeTransfer()
+}
+
+func (f *Fitness) declines() bool { return f.own.Blocks(fitness.KeepLeading) }
+
+// tick begins a transfer if the replica should not lead. It tries at each tick until one has begun, because
+// Raft forgets which followers are active once per election timeout.
+func (f *Fitness) tick() {
+	r := f.replica
+	f.waitTicks = max(f.waitTicks-1, 0)
+	f.leaderlessTicks++
+	if r.leader != 0 || !f.declines() {
+		f.leaderlessTicks = 0
+	}
+	if !f.declines() || r.leaderTerm == 0 || r.departure.transferring() {
+		return
+	}
+	if to := r.chooseTransferee(); to != 0 {
+		_ = r.Transfer(to, r.conf.Index)
+	}
+}
+
+// mustNotCampaign reports whether the replica's pre-votes are suppressed.
+func (f *Fitness) mustNotCampaign() bool {
+	return f.declines() && f.leaderlessTicks < leaderlessTimeouts*f.replica.config.ElectionTicks
+}
+
+// of returns the conditions of a follower and its store.
+func (f *Fitness) of(follower ident.PeerID) fitness.Conditions {
+	c := f.followers[follower]
+	if ofStore := f.replica.config.StoreConditions; ofStore != nil {
+		c |= ofStore(follower.Store())
+	}
+	return c
+}
+
+// NeedsFrozenVoter reports whether this leader has a majority only with a voter that applies nothing until it
+// is rebuilt. Waiting for a majority to sync would then stop all writes for that time (R73).
+func (f *Fitness) NeedsFrozenVoter() bool {
+	r := f.replica
+	if len(f.followers) == 0 {
+		return false
+	}
+	syncing, frozen := 1, 0
+	r.node.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
+		peer := ident.PeerID(id)
+		if peer == r.id || !r.conf.Votes(peer) {
+			return
+		}
+		switch c := f.of(peer) | fitness.Lagging.If(p.State != tracker.StateReplicate || r.catchUps.of(id) != nil); {
+		case !c.Blocks(fitness.Sync):
+			syncing++
+		case c.Obstacle(fitness.Sync) == fitness.Frozen:
+			frozen++
+		}
+	})
+	majority := len(r.conf.Voters)/2 + 1
+	return syncing < majority && syncing+frozen >= majority
+}
+
+// RebuildShouldWait reports whether the leader has lately said that it feeds another member.
+func (f *Fitness) RebuildShouldWait() bool { return f.waitTicks > 0 }
+
+func isFromLeader(m *raftpb.Message) bool {
+	return m.Type == raftpb.MsgApp || m.Type == raftpb.MsgHeartbeat
+}
+
+func (f *Fitness) send(m *raftpb.Message) {
+	switch to := ident.PeerID(m.To); {
+	case isResponseToLeader(m) && f.own.Has(fitness.Frozen):
+		m.Vote = hintDeclines | hintFrozen
+	case isResponseToLeader(m) && f.declines():
+		m.Vote = hintDeclines
+	case isFromLeader(m) && f.followers[to] != 0 && f.replica.catchUps.FeedsOtherThan(to):
+		m.Vote = hintWait
+	}
+}
+
+func (f *Fitness) receive(m *raftpb.Message) {
+	switch from := ident.PeerID(m.From); {
+	case isFromLeader(m) && m.Vote&hintWait != 0:
+		f.waitTicks = f.replica.config.ElectionTicks
+	case !isResponseToLeader(m) || f.replica.leaderTerm == 0:
+	case m.Vote&hintDeclines == 0:
+		delete(f.followers, from)
+	default:
+		if f.followers == nil {
+			f.followers = map[ident.PeerID]fitness.Conditions{}
+		}
+		f.followers[from] = fitness.Declines | fitness.Frozen.If(m.Vote&hintFrozen != 0)
+	}
+}
