@@ -60,6 +60,7 @@ func (e machineStopped) handle(w *worker) {
 		w.repairs.suspend(h, suspension{space: e.space, reason: e.err.Error(), rebuild: true})
 	}
 	w.repairs.freeze(h)
+	h.repair.attempt.forced = true
 }
 
 // failSplitOnDamage gives up the copy of a split if err says that one of its spaces is damaged. It returns other errors.

@@ -25,6 +25,9 @@ import (
 //  4. The worker restarts the replica with its ID and log. Raft hands out the entries after the state again.
 //
 // If no snapshot comes, the replica restarts on its old copy, and tries again after a growing pause.
+//
+// A frozen replica syncs no new write, and acknowledges only as many as fit into memory. So one that can still
+// apply does not freeze while its leader feeds another member, and the group keeps a working majority (R73).
 type repair struct {
 	suspension
 	// attempt is set while the replica is frozen.
@@ -35,6 +38,8 @@ type repair struct {
 type rebuildAttempt struct {
 	// ticks counts those without an incoming snapshot.
 	ticks int
+	// forced says that the old copy cannot apply the next entry, so that waiting gains nothing.
+	forced bool
 	// ending is set from step 3 on. The replica then accepts no further snapshot.
 	ending bool
 	// settled is the result of step 3, while the restart waits.
@@ -57,6 +62,7 @@ func (wr *workerRepairs) tick(h *replicaHandle) {
 	case r.space != h.view.Space(): // Raft has installed a snapshot
 		wr.freeze(h)
 	case conf.Left(h.raft.Identity().Peer), h.raft.Ended(): // it will be discarded
+	case h.raft.Fitness().RebuildShouldWait():
 	case r.rebuild && h.mayRequestCopy() && !h.raft.Leads() && r.attempts.isOver(wr.worker.ticks):
 		wr.freeze(h)
 	}
@@ -98,7 +104,8 @@ func (wr *workerRepairs) continueAttempt(h *replicaHandle) {
 	if a.ending || wr.isReceiving(h) {
 		return
 	}
-	if a.ticks >= rebuildRequestTicks || h.repair.space != h.view.Space() {
+	yields := !a.forced && h.raft.Fitness().RebuildShouldWait()
+	if yields || a.ticks >= rebuildRequestTicks || h.repair.space != h.view.Space() {
 		wr.endAttempt(h, nil)
 		return
 	}
@@ -119,11 +126,22 @@ func (wr *workerRepairs) requestCopy(h *replicaHandle, turn int) {
 	id, sources := h.raft.Identity(), h.joinTargets()
 	leader := max(0, slices.Index(sources, h.status.Load().Leader.Store()))
 	to := ident.NewPeerID(sources[(leader+turn)%len(sources)], 1, 1) // only the store matters
+	m := raftpb.Message{From: uint64(id.Peer), To: uint64(to)}
+	if !h.repair.attempt.forced {
+		m.Vote = requestCanWait
+	}
 	o := wr.worker.outgoing(to.Store())
 	o.envelopes = append(o.envelopes, transport.Envelope{
-		Shard: id.Shard, Generation: id.Generation, From: id.Peer, To: to, Want: true,
-		Message: raftpb.Message{From: uint64(id.Peer), To: uint64(to)},
+		Shard: id.Shard, Generation: id.Generation, From: id.Peer, To: to, Want: true, Message: m,
 	})
+}
+
+// requestCanWait marks a request for a snapshot, in a field that earlier releases ignore.
+const requestCanWait = 1
+
+// postpones reports whether a request must wait for its turn. Two replicas can freeze before either hears of the other.
+func (h *replicaHandle) postpones(request *transport.Envelope) bool {
+	return request.Message.Vote == requestCanWait && h.raft.CatchUps().FeedsOtherThan(request.From)
 }
 
 // accept takes a staged snapshot that the replica has requested, and reports whether it still wants it.

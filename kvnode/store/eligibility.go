@@ -28,10 +28,12 @@ type workerEligibility struct {
 	better []ident.StoreID
 }
 
-// replicaEligibility is the state of a leader that should not lead.
+// replicaEligibility is the state of workerEligibility for a leader.
 type replicaEligibility struct {
 	// hungTicks counts how long it has led although others could replace its hung disk.
 	hungTicks int
+	// syncLagWaived is set from the first write beyond the bound of R52 until no frozen voter is needed.
+	syncLagWaived bool
 }
 
 // tick compares the disks, and wakes the leaders that must act.
@@ -67,6 +69,7 @@ func (e *workerEligibility) keepsLeadersAwake() bool { return e.store.skewed() |
 // tickReplica updates a replica's conditions, and counts how long it leads on a hung disk.
 func (e *workerEligibility) tickReplica(h *replicaHandle) {
 	e.update(h)
+	h.eligibility.syncLagWaived = h.eligibility.syncLagWaived && h.raft.Fitness().NeedsFrozenVoter()
 	if h.raft.Leads() && e.hasWithdrawn(h) {
 		h.eligibility.hungTicks++
 	} else {
@@ -80,6 +83,18 @@ func (e *workerEligibility) update(h *replicaHandle) { h.raft.Fitness().Set(e.of
 // allowsUpkeep reports whether a leader may propose background work.
 func (e *workerEligibility) allowsUpkeep(h *replicaHandle) bool {
 	return !e.of(h).Blocks(fitness.Upkeep)
+}
+
+// waivesSyncLag reports whether a leader accepts a write beyond the bound of R52, which only the end of
+// a rebuild could restore. Its log and its reports then say so (R73).
+func (e *workerEligibility) waivesSyncLag(h *replicaHandle) bool {
+	if !h.eligibility.syncLagWaived && h.raft.Fitness().NeedsFrozenVoter() {
+		h.eligibility.syncLagWaived = true
+		e.store.log.Warn("new writes reach the disks of only a minority until a damaged replica is rebuilt", "shard", h.shard)
+		h.publishStatus()
+		e.store.changed()
+	}
+	return h.eligibility.syncLagWaived
 }
 
 // of returns the conditions of one of the worker's replicas.

@@ -81,13 +81,14 @@ type replicaHandle struct {
 // replicaStatus is a copy of a replica's state for reports.
 type replicaStatus struct {
 	shard.Status
-	rejoinReason string
-	suspension   suspension // zero unless it is suspended
-	frozen       bool
+	rejoinReason  string
+	suspension    suspension // zero unless it is suspended
+	frozen        bool
+	syncLagWaived bool
 }
 
 func (h *replicaHandle) publishStatus() {
-	status := &replicaStatus{Status: h.raft.Status(), rejoinReason: h.rejoinReason, frozen: h.isFrozen()}
+	status := &replicaStatus{Status: h.raft.Status(), rejoinReason: h.rejoinReason, frozen: h.isFrozen(), syncLagWaived: h.eligibility.syncLagWaived}
 	if h.suspended() {
 		status.suspension = h.repair.suspension
 	}

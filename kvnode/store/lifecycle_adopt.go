@@ -148,7 +148,7 @@ func (x *snapshotRequest) nextSource(own ident.StoreID) ident.PeerID {
 // Any replica of the generation may serve it: none is below the base.
 func (w *worker) serveSnapshotRequest(h *replicaHandle, m *transport.Envelope) {
 	id := h.raft.Identity()
-	if m.Generation != id.Generation || m.From.Store() == id.Peer.Store() || h.raft.Switching() {
+	if m.Generation != id.Generation || m.From.Store() == id.Peer.Store() || h.raft.Switching() || h.postpones(m) {
 		return
 	}
 	w.startSnapshot(h, snapshot.Header{

@@ -53,7 +53,7 @@ func (w *worker) checkSyncLag(h *replicaHandle, r *Request, nowMs uint64) *kvpb.
 	if !s.Durability.rules.Load().boundsLag || r.isRead() {
 		return nil
 	}
-	if !h.raft.SyncLag().Exceeds(uint64(s.config.MaxSyncLag.Milliseconds()), nowMs) || r.useReserve() {
+	if !h.raft.SyncLag().Exceeds(uint64(s.config.MaxSyncLag.Milliseconds()), nowMs) || w.eligibility.waivesSyncLag(h) || r.useReserve() {
 		return nil
 	}
 	w.touch(h) // it may have quiesced before the lag was bounded

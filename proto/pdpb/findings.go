@@ -9,6 +9,8 @@ const (
 	FindingStoreSucceeded    = "store_succeeded"
 	FindingRouterLost        = "router_lost"
 	FindingReplicaRebuilding = "replica_rebuilding"
+	FindingSyncLagWaived     = "sync_lag_waived"
+	FindingRoomNeeded        = "room_needed"
 	FindingTxnStuck          = "txn_stuck"
 	FindingQuotaIgnored      = "quota_ignored"
 

@@ -14,7 +14,7 @@ type damageScene struct {
 }
 
 // runDamageScenes plays a scene in several worlds. Damage lasts throughout it.
-func runDamageScenes(t *testing.T, play func(damageScene)) {
+func runDamageScenes(t *testing.T, play func(damageScene), changes ...func(*shape)) {
 	t.Helper()
 	for seed, runs := uint64(1), 0; runs < 4; seed++ {
 		w := newWorld(seed, memoryDir(t), nil)
@@ -24,6 +24,9 @@ func runDamageScenes(t *testing.T, play func(damageScene)) {
 		}
 		runs++
 		s.speedUp()
+		for _, change := range changes {
+			change(s)
+		}
 		act := func(w *World) {
 			w.focusClients()
 			w.awaitWrites(20, 5*second)

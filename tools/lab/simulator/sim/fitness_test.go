@@ -5,6 +5,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/miruvor/miruvor/kvnode/store"
 	"github.com/miruvor/miruvor/kvnode/transport"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -51,3 +52,32 @@ func TestNoTransferGoesToAReplicaThatAvoidsLeading(t *testing.T) {
 		}
 	}
 }
+
+func TestWritesGoOnDuringSlowRebuilds(t *testing.T) {
+	for name, stopped := range map[string]bool{"two damaged followers": false, "beside a stopped store": true} {
+		t.Run(name, func(t *testing.T) {
+			waived := false
+			runDamageScenes(t, func(s damageScene) {
+				s.snapshotsStall = true
+				s.suspend(s.second, true)
+				if stopped {
+					s.third.crash()
+				} else {
+					s.suspend(s.third, true)
+				}
+				s.advance(3 * maxSyncLag)
+				before := s.reportOf(s.first).Applied
+				s.expect("writes go on", func() bool { return s.reportOf(s.first).Applied > before+20 })
+				waived = waived || s.reportOf(s.first).SyncLagWaived
+				s.snapshotsStall = false
+				s.awaitRebuilds()
+				s.expect("the bound holds again", func() bool { return !s.reportOf(s.first).SyncLagWaived })
+			}, withDefaultDurability)
+			if waived != stopped {
+				t.Errorf("the bound on the followers' syncs was waived: %v", waived)
+			}
+		})
+	}
+}
+
+func withDefaultDurability(s *shape) { s.sync, s.disk, s.retain = store.SyncAlways, false, 1<<20 }

@@ -114,6 +114,10 @@ func (s *snapshotStream) sendHeader() {
 }
 
 func (s *snapshotStream) chunk() {
+	if s.world.snapshotsStall {
+		s.world.after(10*millisecond, func() { s.next(s.chunk) })
+		return
+	}
 	c, err := s.source.Next()
 	if errors.Is(err, io.EOF) || s.cutShort() {
 		s.finish()

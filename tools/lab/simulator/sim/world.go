@@ -19,17 +19,18 @@ type World struct {
 	events  queue
 	planned uint64 // events so far
 
-	shape         shape
-	nodes         []*node // store n at n-1
-	network       *network
-	clients       []*client
-	consumers     []*consumer
-	clientsPaused bool // the clients pause
-	pd            *pd
-	checker       *Checker
-	membership    *membership
-	bank          *bank        // nil in a run without transactions over shards
-	collections   *collections // nil in a run without them
+	shape          shape
+	nodes          []*node // store n at n-1
+	network        *network
+	clients        []*client
+	consumers      []*consumer
+	clientsPaused  bool // the clients pause
+	snapshotsStall bool // no snapshot advances
+	pd             *pd
+	checker        *Checker
+	membership     *membership
+	bank           *bank        // nil in a run without transactions over shards
+	collections    *collections // nil in a run without them
 
 	observer observer // nil unless the run is replayed against the model
 
