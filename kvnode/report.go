@@ -18,6 +18,7 @@ type reporter struct {
 	node    *Node
 	links   *linkWatcher
 	records *driverRecords
+	kept    keptCalls
 	// reported is the last report sent for each replica.
 	reported map[uint64]*pdpb.ReplicaReport
 	// verified is the last answer to a verification that was sent.
@@ -40,7 +41,7 @@ func (n *Node) report(ctx context.Context) {
 			signal(n.reportNow)
 		}
 	})
-	r := &reporter{node: n, links: n.watchLinks(ctx), records: records}
+	r := &reporter{node: n, links: n.watchLinks(ctx), records: records, kept: n.answerKeptCalls(ctx)}
 	err := n.pd.Heartbeat(ctx, client.Heartbeat{
 		Identity: n.registration(), Interval: time.Second, Wake: n.reportNow,
 		Report: r.report, Obey: r.handleInstructions,
@@ -117,6 +118,7 @@ func (r *reporter) handleInstructions(o *pdpb.Orders) {
 		r.node.saveAddresses(o.StoresVersion, o.Stores)
 		r.node.setPeerAddresses(o.Stores)
 	}
+	r.kept.add(o.KeptCalls)
 	instructions, saved := r.records.admit(o)
 	if saved {
 		r.node.store.Durability.Follow(o.Durability)
@@ -134,5 +136,6 @@ func (n *Node) stats() *pdpb.StoreStats {
 	s.FirstScanPages, s.OverloadRefusals = n.store.FirstScanPages(), n.store.OverloadRefusals()
 	s.SyncedSequence = n.engine.SyncedSequence()
 	s.Durability = n.durabilityReport()
+	s.Kept = n.keptSources().List()
 	return s
 }

@@ -46,6 +46,9 @@ func (s *Server) authorizeUnary(ctx context.Context, req any, info *grpc.UnarySe
 	if info.FullMethod == pdpb.Placement_ReportBackup_FullMethodName { // it comes with each delta, and is no action
 		return resp, err
 	}
+	if read, ok := req.(*pdpb.ReadKeptCopyRequest); ok { // its cursor holds a key, and would give each page a line
+		req = &pdpb.ReadKeptCopyRequest{Store: read.Store, Name: read.Name}
+	}
 	// Requests of the Access service hold hashes. It records its changes itself.
 	if _, secret := info.Server.(*accessService); !secret && client.AudienceOf(info.FullMethod) == client.ForAdministrators {
 		s.record(p, prototext.MarshalOptions{}.Format(req.(proto.Message)), err)

@@ -126,7 +126,7 @@ func (h *heartbeatStream) respond(received <-chan error) error {
 		if reported || sentRevision > 0 { // only a report shows that this driver's records are not outdated
 			resp.AccessRevision = h.policy.Load().Record().Revision
 		}
-		if !reported && len(resp.Orders) == 0 && len(resp.Stores) == 0 && resp.Copy.Version == 0 && resp.AccessRevision == sentRevision {
+		if !reported && len(resp.Orders)+len(resp.KeptCalls) == 0 && len(resp.Stores) == 0 && resp.Copy.Version == 0 && resp.AccessRevision == sentRevision {
 			continue
 		}
 		if err := h.stream.Send(resp); err != nil {
@@ -138,7 +138,7 @@ func (h *heartbeatStream) respond(received <-chan error) error {
 }
 
 func (h *heartbeatStream) due(known uint64) *pdpb.Orders {
-	resp := &pdpb.Orders{}
+	resp := &pdpb.Orders{KeptCalls: h.keptCalls.takeUnsent(h.feed.store)}
 	h.withView(func(v *cluster.View) {
 		resp.Term = v.RouteVersion().Revision
 		resp.Orders = append(v.Instructions(h.session), h.verifier.Instructions(h.session, time.Now())...)

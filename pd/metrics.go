@@ -26,7 +26,7 @@ type metrics struct {
 	namespaces                              namespaceMetrics
 	verify                                  verifyMetrics
 
-	leader, stores, shards, routers, issues, actions, warnings, links, lost, readOnly *prometheus.Desc
+	leader, stores, shards, routers, issues, actions, warnings, links, lost, kept, readOnly *prometheus.Desc
 }
 
 func newMetrics(s *Server) *metrics {
@@ -72,6 +72,7 @@ func newMetrics(s *Server) *metrics {
 		routers:  desc("routers", "Attached routers."),
 		lost:     desc("lost_routers", "Routers that fell silent without announcing a stop."),
 		links:    desc("broken_links", "Broken links to running stores, from a store or a router.", "from"),
+		kept:     desc("kept_copies", "Copies that stores keep for an administrator, because they may hold writes that the cluster lacks."),
 		issues:   desc("findings", "Issues that cluster health reports."),
 		readOnly: desc("read_only", "1 while the cluster is in the mode read-only; 0 in a standby."),
 		warnings: desc("security_warnings", "Ways in which the cluster is open, as cluster health lists them; 0 with --insecure."),
@@ -90,7 +91,7 @@ func (m *metrics) Describe(ch chan<- *prometheus.Desc) {
 	for _, c := range m.counted() {
 		c.Describe(ch)
 	}
-	for _, d := range []*prometheus.Desc{m.leader, m.stores, m.shards, m.routers, m.issues, m.actions, m.warnings, m.links, m.lost, m.readOnly} {
+	for _, d := range []*prometheus.Desc{m.leader, m.stores, m.shards, m.routers, m.issues, m.actions, m.warnings, m.links, m.lost, m.kept, m.readOnly} {
 		ch <- d
 	}
 	ch <- m.splits.running
@@ -114,11 +115,12 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 	}
 	status := m.server.clusterStatus(t.ctx, t)
 	var stores []*pdpb.StoreStatus
-	var storeLinks, routerLinks, lost int
+	var storeLinks, routerLinks, lost, kept int
 	t.withView(func(v *cluster.View) {
 		now := time.Now()
 		stores, lost = v.StoreStatuses(now), v.CountLostRouters(now)
 		storeLinks, routerLinks = v.CountBrokenLinks(now)
+		kept = cluster.KeptIn(v).Count()
 	})
 	ch <- gauge(m.leader, 1)
 	ch <- gauge(m.shards, int(status.ShardsTotal), "all")
@@ -126,6 +128,7 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 	ch <- gauge(m.shards, int(status.ShardsFullyReplicated), "fully_replicated")
 	ch <- gauge(m.routers, len(status.Routers))
 	ch <- gauge(m.lost, lost)
+	ch <- gauge(m.kept, kept)
 	ch <- gauge(m.links, storeLinks, "store")
 	ch <- gauge(m.links, routerLinks, "router")
 	ch <- gauge(m.issues, len(status.Findings))

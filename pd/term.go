@@ -39,6 +39,7 @@ type term struct {
 	placementIssues atomic.Pointer[[]cluster.Issue]
 	backups         backupReports
 	mode            reportedMode
+	keptCalls       keptCalls
 	copies          storeCopies
 	offers          storeOffers
 

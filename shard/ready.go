@@ -171,6 +171,7 @@ func (r *Replica) send(m raftpb.Message, out *Outbox) {
 	if !r.commitIsUrgent() && r.commitUpdates.hold(message) {
 		return
 	}
+	r.leaderSyncs.send(&message.Message, r.durable)
 	r.replicated.send(&message.Message)
 	r.syncLag.send(&message.Message)
 	r.fitness.send(&message.Message)

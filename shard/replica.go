@@ -78,6 +78,7 @@ type Replica struct {
 	ends          logEnds
 	replicated    replicated
 	syncLag       SyncLag
+	leaderSyncs   leaderSyncs
 	departure     departure
 	fitness       Fitness
 	suspicion     suspicion
@@ -213,6 +214,7 @@ func (r *Replica) Step(generation uint32, m raftpb.Message) bool {
 	r.heard(&m)
 	r.noteResponder(&m)
 	r.wakeOn(m.Type)
+	r.leaderSyncs.receive(&m)
 	r.replicated.receive(&m)
 	r.syncLag.receive(&m)
 	r.fitness.receive(&m)

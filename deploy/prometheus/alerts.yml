@@ -58,6 +58,10 @@ groups:
         expr: max(miruvor_pd_verify_replicas{verdict=~"differs|disputed"}) > 0
         annotations:
           summary: "the replicas of a shard hold different data: run miructl cluster health"
+      - alert: MiruvorCopyKept
+        expr: max(miruvor_pd_kept_copies) > 0
+        annotations:
+          summary: "a store keeps a copy that may hold writes which the cluster lacks: run miructl kept ls"
       - alert: MiruvorVerificationLate
         expr: max(miruvor_pd_verify_age_seconds / miruvor_pd_verify_interval_seconds) > 3
         for: 1h

@@ -15,7 +15,7 @@ var layers = [][]string{
 	{"router/internal/redis/hyperloglog", "kvnode/quarantine", "kvnode/lru", "shard/partition", "shard/number", "shard/collection", "shard/command", "shard/keys", "shard/effect", "shard/engine", "shard/raftlog", "shard/fsm"},
 	{"shard"},
 	{
-		"kvnode/store", "kvnode/segment", "kvnode/spill", "kvnode/transport", "kvnode/snapshot", "kvnode/rocks", "kvnode/pdcopy",
+		"kvnode/store", "kvnode/segment", "kvnode/spill", "kvnode/transport", "kvnode/snapshot", "kvnode/rocks", "kvnode/pdcopy", "kvnode/kept",
 		"router/routing", "router/internal", "router/client",
 		"pd/client", "pd/cluster", "pd/placement", "pd/operation", "pd/schedule", "pd/meta", "pd/rebuild",
 	},

@@ -76,8 +76,13 @@ func (o Options) withDefaults(to Location) Options {
 // between Started and Ended, and a key that existed throughout appears exactly once. A collection is
 // always of one moment.
 func Create(ctx context.Context, from Source, to Location, o Options, done *bulk.Progress) (Manifest, error) {
+	return createWith(ctx, to, o, done, func(c *creation) error { return c.scanCut(ctx, from) })
+}
+
+// createWith writes a backup of the records that fill passes to writeRecord.
+func createWith(ctx context.Context, to Location, o Options, done *bulk.Progress, fill func(*creation) error) (Manifest, error) {
 	c := &creation{to: to, options: o.withDefaults(to), rateLimiter: newRateLimiter(o.Rate), done: done}
-	err := c.run(ctx, from)
+	err := c.run(ctx, fill)
 	if err == nil {
 		return c.manifest, nil
 	}
@@ -136,12 +141,12 @@ type attempt struct {
 	advanced time.Time
 }
 
-func (c *creation) run(ctx context.Context, from Source) error {
+func (c *creation) run(ctx context.Context, fill func(*creation) error) error {
 	if err := c.claim(ctx); err != nil {
 		return err
 	}
 	for restarts := 0; ; restarts++ {
-		err := c.writeParts(ctx, from)
+		err := c.writeParts(ctx, fill)
 		if err == nil {
 			return c.complete(ctx)
 		}
@@ -160,13 +165,13 @@ func (c *creation) run(ctx context.Context, from Source) error {
 	}
 }
 
-func (c *creation) writeParts(ctx context.Context, from Source) error {
+func (c *creation) writeParts(ctx context.Context, fill func(*creation) error) error {
 	began := time.Now()
 	c.attempt = attempt{advanced: began, manifest: Manifest{
 		Cluster: c.options.Cluster, Shards: c.options.Shards, Started: began.UTC(), Files: []File{}, EncryptedFor: c.options.Recipients.fingerprint(),
 		Excluded: c.options.Excluded,
 	}}
-	if err := c.scanCut(ctx, from); err != nil {
+	if err := fill(c); err != nil {
 		return err
 	}
 	if err := c.order.end(); err != nil {

@@ -185,14 +185,9 @@ func (t settleCopy) replace(a *applier) bool {
 		a.store.log.Warn("a snapshot cannot replace a suspended replica's copy", "shard", h.shard, "from", in.header.From, "cause", err)
 		return dropSnapshot{in}.execute(a)
 	}
-	former := h.machine.Space()
 	h.machine.Close()
 	h.machine = machine
-	err = a.commitSwitch(h, in)
-	if err == nil {
-		err = a.store.config.Engine.DropSpace(former)
-	}
-	if err != nil {
+	if err := a.commitSwitch(h, in); err != nil {
 		a.store.fault("rebuild a replica", err)
 		return false
 	}

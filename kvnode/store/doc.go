@@ -72,4 +72,5 @@
 //	which responses wait for a sync                 response_sync.go, response_unsynced.go
 //	a change of wal.sync; followers' lag in syncs   durability.go; shard/synclag.go
 //	the store's own records                         local.go
+//	which copies are deleted; how others are kept   internal/coverage; kept.go
 package store

@@ -258,7 +258,7 @@ func TestAQueuedStepOfADiscardedReplicaIsRefusedAsMisrouted(t *testing.T) {
 	r, p := x.evictionRequest()
 	h := x.handle()
 	h.unapplied = append(h.unapplied, job{replica: h, task: &evictionStep{request: r, replica: h}})
-	discard{h.shard, h.raft.Identity().Peer}.handle(x.workers[0])
+	discard{id: h.shard, peer: h.raft.Identity().Peer}.handle(x.workers[0])
 	x.settle()
 	x.wantRefusal(p, kvpb.Reason_REASON_NO_SHARD, "hosts no replica")
 }

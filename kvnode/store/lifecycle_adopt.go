@@ -170,7 +170,7 @@ func (s *Store) checkRequested(l *lifecycle, h *snapshot.Header) (*snapshotReque
 	return x, nil
 }
 
-// startGeneration starts the waiting replica from the staged snapshot and drops its old data.
+// startGeneration starts the waiting replica from the staged snapshot and releases its old data (R63).
 func (r *incomingSnapshot) startGeneration() error {
 	s, x := r.store, r.request
 	f, err := r.loadCreation()

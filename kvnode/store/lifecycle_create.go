@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/miruvor/miruvor/internal/coverage"
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/process/invariant"
@@ -213,12 +214,8 @@ func (a *applier) prepareSpace(f *creation) error {
 	f.machineView, err = e.View(space)
 	if err != nil {
 		f.view.Release()
-		return err
 	}
-	if f.former != 0 {
-		return e.DropSpace(f.former)
-	}
-	return nil
+	return err
 }
 
 // commitCreation writes the initial state and the catalogue row in one synced batch.
@@ -233,11 +230,12 @@ func (a *applier) commitCreation(f *creation, space engine.Space) error {
 	if f.damage == nil {
 		dropDamage(b, f.identity().Shard)
 	}
-	if f.former != 0 {
-		dropSuspension(b, f.identity().Shard)
-	}
 	f.catalogue.Space = uint32(space)
 	putReplica(b, f.catalogue)
+	if f.former != 0 {
+		dropSuspension(b, f.identity().Shard)
+		return a.store.Kept.release(b, f.identity().Shard, coverage.Others{Shard: f.row, Index: f.state.Applied.Index})
+	}
 	return a.store.config.Engine.Commit(b, true)
 }
 

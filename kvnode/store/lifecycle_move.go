@@ -1,10 +1,12 @@
 package store
 
 import (
+	"math"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/miruvor/miruvor/internal/coverage"
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/localpb"
 	"github.com/miruvor/miruvor/proto/metapb"
@@ -18,8 +20,8 @@ import (
 // store, Discard drops the replica in steps, and a crash may follow any of them:
 //
 //	discard      the worker stops the replica
-//	dropRunning  the applier deletes its row in one synced batch, and then its space;
-//	             a start drops any space without a row
+//	dropRunning  the applier deletes its row in one synced batch, and then its space,
+//	             unless that must be kept (R63); a start drops any space without a record
 //	dropped      the worker frees its log, and the store stops reporting it
 //
 // A sealed replica is dropped the same way, without the first step.
@@ -27,11 +29,12 @@ import (
 // create makes an empty replica that is in no configuration. Its ID is in the catalogue before
 // it is reported. A replica of an earlier generation is dropped first.
 func (s *Store) create(l *lifecycle, promised *metapb.Shard) {
+	others := coverage.Others{Shard: proto.CloneOf(promised)}
 	switch h, d := l.running, l.sealed; {
 	case h != nil && h.row.Generation < promised.Generation:
-		s.workerOf(l.shard).inbox.post(discard{l.shard, h.raft.Identity().Peer})
+		s.workerOf(l.shard).inbox.post(discard{l.shard, h.raft.Identity().Peer, others})
 	case d != nil && d.row.Seal.GetGeneration() < promised.Generation:
-		s.removeSealed(l)
+		s.removeSealed(l, others)
 	case l.reserved != nil:
 		s.removeReserved(l)
 	case l.phase == phaseAbsent:
@@ -55,21 +58,25 @@ func (s *Store) discard(l *lifecycle, instr *pdpb.Order, peer ident.PeerID) {
 		s.log.Error("Discard instruction ignored: the shard still lists this store", "shard", id, "replica", peer)
 		return
 	}
+	others := coverage.Others{Shard: proto.CloneOf(instr.Shard), Index: instr.GetDiscard().GetHeldIndex()}
+	if instr.GetDiscard().HeldIndex == nil { // an earlier release vouches for the whole generation (R23)
+		others.Index = math.MaxUint64
+	}
 	switch {
 	case l.reserved != nil && ident.PeerID(l.reserved.Peer) == peer:
 		s.removeReserved(l)
 	case l.phase == phaseSealed && ident.PeerID(l.sealed.row.Peer) == peer:
-		s.removeSealed(l)
+		s.removeSealed(l, others)
 	default:
-		s.workerOf(id).inbox.post(discard{id, peer})
+		s.workerOf(id).inbox.post(discard{id, peer, others})
 	}
 }
 
 // removeSealed starts to drop a sealed replica whose shard continued without it.
-func (s *Store) removeSealed(l *lifecycle) {
+func (s *Store) removeSealed(l *lifecycle, others coverage.Others) {
 	s.become(l, phaseDropping)
 	s.setRequest(l, nil)
-	s.workerOf(l.shard).applier.jobs.post(job{task: dropSealed{l.sealed}})
+	s.workerOf(l.shard).applier.jobs.post(job{task: dropSealed{l.sealed, others}})
 }
 
 // removeReserved deletes a replica ID that never acted.
@@ -83,8 +90,9 @@ func (s *Store) removeReserved(l *lifecycle) {
 }
 
 type discard struct {
-	id   ident.ShardID
-	peer ident.PeerID
+	id     ident.ShardID
+	peer   ident.PeerID
+	others coverage.Others
 }
 
 // handle stops the replica and abandons its queued jobs. It does nothing during a snapshot
@@ -103,7 +111,7 @@ func (e discard) handle(w *worker) {
 	w.byShard = without(w.byShard, h)
 	abandon(w.eviction.refuseSteps(w.drainQueue(h)))
 	w.txns.closeReplica(h, w.store.noReplica(e.id))
-	w.applier.jobs.post(job{task: dropRunning{h}})
+	w.applier.jobs.post(job{task: dropRunning{h, e.others}})
 }
 
 func without(list []*replicaHandle, h *replicaHandle) []*replicaHandle {
@@ -111,46 +119,39 @@ func without(list []*replicaHandle, h *replicaHandle) []*replicaHandle {
 }
 
 // dropRunning deletes a replica that its worker has stopped.
-type dropRunning struct{ replica *replicaHandle }
+type dropRunning struct {
+	replica *replicaHandle
+	others  coverage.Others
+}
 
 func (t dropRunning) execute(a *applier) bool {
-	if err := a.dropSpace(t.replica); err != nil {
+	if err := a.deleteRow(t.replica.shard, t.others); err != nil {
 		a.store.fault("drop a discarded replica", err)
 		return false
 	}
-	a.worker.inbox.post(dropped(t))
+	t.replica.machine.Close()
+	a.worker.inbox.post(dropped{t.replica})
 	return true
 }
 
-func (a *applier) dropSpace(h *replicaHandle) error {
-	if err := a.deleteRow(h.shard); err != nil {
-		return err
-	}
-	space := h.machine.Space()
-	h.machine.Close()
-	// Reads that retained the state finish on it.
-	return a.store.config.Engine.DropSpace(space)
-}
-
-// deleteRow removes a replica and its records from the catalogue.
-func (a *applier) deleteRow(id ident.ShardID) error {
+// deleteRow removes a replica and its records from the catalogue, and releases its data.
+func (a *applier) deleteRow(id ident.ShardID, others coverage.Others) error {
 	b := a.store.config.Engine.NewBatch()
 	defer b.Release()
 	dropReplica(b, id)
 	dropDamage(b, id)
 	dropSuspension(b, id)
-	return a.store.config.Engine.Commit(b, true)
+	return a.store.Kept.release(b, id, others)
 }
 
-// dropSealed deletes a sealed replica. One without data has no space.
-type dropSealed struct{ *sealedReplica }
+// dropSealed deletes a sealed replica.
+type dropSealed struct {
+	*sealedReplica
+	others coverage.Others
+}
 
 func (d dropSealed) execute(a *applier) bool {
-	err := a.deleteRow(d.shard())
-	if space := engine.Space(d.row.Space); err == nil && space != 0 {
-		err = a.store.config.Engine.DropSpace(space)
-	}
-	if err != nil {
+	if err := a.deleteRow(d.shard(), d.others); err != nil {
 		a.store.fault("drop a sealed replica", err)
 		return false
 	}

@@ -70,12 +70,11 @@ func (s *Store) resume() error {
 	if err != nil {
 		return err
 	}
-	for _, space := range s.config.Engine.Spaces() {
-		if space != engine.Local && !inCatalogue(rows, space) && !slices.Contains(ofSplits, space) {
-			if err := s.config.Engine.DropSpace(space); err != nil {
-				return fmt.Errorf("drop a space that no replica uses: %w", err)
-			}
-		}
+	if err := s.Kept.resume(); err != nil {
+		return err
+	}
+	if err := s.Kept.dropLeftovers(rows, ofSplits); err != nil {
+		return err
 	}
 	return s.beginSegments()
 }

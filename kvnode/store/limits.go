@@ -205,6 +205,9 @@ const (
 	// statusTicks is the interval at which a replica publishes its progress, for reports that are
 	// a second apart. A new leader or configuration is published at the next tick.
 	statusTicks = 4
+	// acknowledgedEveryTicks is the interval at which followers record their leaders' syncs (R64). Under
+	// load these arrive with every fifth heartbeat, so a shorter one gains little.
+	acknowledgedEveryTicks = 4
 )
 
 // For reader.go.

@@ -190,9 +190,9 @@ func putReplica(b engine.Batch, row *localpb.Replica) {
 	put(b, numberedKey(replicaPrefix, row.Shard.Id), row)
 }
 
-// dropReplica deletes a replica's catalogue row, vote and tail.
+// dropReplica deletes a replica's catalogue row and the records that belong to it.
 func dropReplica(b engine.Batch, shard ident.ShardID) {
-	for _, prefix := range []string{replicaPrefix, votePrefix, tailPrefix} {
+	for _, prefix := range []string{replicaPrefix, votePrefix, tailPrefix, acknowledgedPrefix} {
 		b.Delete(engine.Local, numberedKey(prefix, uint64(shard)))
 	}
 }

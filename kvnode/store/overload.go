@@ -63,8 +63,9 @@ func (w *worker) checkSyncLag(h *replicaHandle, r *Request, nowMs uint64) *kvpb.
 }
 
 // awaitsFollowerSyncs keeps a leader awake, because only the responses to its heartbeats report them.
+// Likewise, only its heartbeats report its own (R64).
 func (w *worker) awaitsFollowerSyncs(h *replicaHandle) bool {
-	return w.store.Durability.rules.Load().boundsLag && h.raft.SyncLag().Pending()
+	return w.store.Durability.rules.Load().boundsLag && (h.raft.SyncLag().Pending() || h.raft.SyncLag().Unannounced())
 }
 
 // useReserve reports whether a request may pass a bound that refuses others. The steps that end a

@@ -21,7 +21,7 @@ type recorder struct {
 	spare    []record
 }
 
-// record is one write and the event that follows it.
+// record is one write and the event that follows it, if any.
 type record struct {
 	write func(*recorder, engine.Batch)
 	// sync makes the write durable before done is posted.
@@ -61,7 +61,9 @@ func (c *recorder) runOnce() {
 		return
 	}
 	for _, r := range records {
-		r.worker.inbox.post(r.done)
+		if r.done != nil {
+			r.worker.inbox.post(r.done)
+		}
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"sync/atomic"
 
+	"github.com/miruvor/miruvor/internal/coverage"
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/kvnode/snapshot"
@@ -308,12 +309,11 @@ func (a *applier) switchTo(h *replicaHandle, r *incomingSnapshot, staged *shard.
 	former := h.machine
 	view.Retain() // one holder is the machine, the other h
 	h.machine = fsm.NewMachine(h.shard, r.header.To, view, state, conf)
-	space := former.Space()
 	former.Close()
 	// Reads that retained the former state finish on it.
 	return &snapshotInstalled{
 		replica: h, incoming: r, view: view, conf: conf, state: state, nextDue: h.machine.NextDue(), locks: h.machine.Txns(),
-	}, e.DropSpace(space)
+	}, nil
 }
 
 // checkStaged verifies that the staged data is the snapshot that Raft accepted.
@@ -333,7 +333,7 @@ func checkStaged(h *replicaHandle, state fsm.State, conf fsm.Configuration, stag
 	return nil
 }
 
-// commitSwitch points the replica's catalogue row at the staged space.
+// commitSwitch points the replica's catalogue row at the staged space, and releases the former one (R63).
 func (a *applier) commitSwitch(h *replicaHandle, r *incomingSnapshot) error {
 	b := a.store.config.Engine.NewBatch()
 	defer b.Release()
@@ -342,7 +342,7 @@ func (a *applier) commitSwitch(h *replicaHandle, r *incomingSnapshot) error {
 		Shard: h.row, Peer: uint64(r.header.To),
 		State: localpb.ReplicaState_REPLICA_STATE_RUNNING, Space: uint32(r.space),
 	})
-	return a.store.config.Engine.Commit(b, true)
+	return a.store.Kept.release(b, h.shard, coverage.Others{Shard: h.row, Index: r.header.Message.Snapshot.Metadata.Index})
 }
 
 // dropSnapshot drops the space of an unused snapshot.

@@ -59,6 +59,8 @@ type Store struct {
 	Durability *Durability
 	// EvictionFence follows the placement driver's revision of the access policy.
 	EvictionFence EvictionFence
+	// Kept has the copies that wait for an administrator.
+	Kept *KeptCopies
 
 	config   Config
 	log      *slog.Logger
@@ -143,6 +145,7 @@ func Open(c Config) (*Store, error) {
 	s.spiller = newSpiller(s)
 	s.journal = newJournalReader(s)
 	s.Verifier = newVerifier(s)
+	s.Kept = &KeptCopies{store: s}
 	s.runs.Store(1)
 	s.recorder = &recorder{store: s, records: newMailbox[record]()}
 	s.readers = &readers{jobs: newMailbox[*Request](), steps: make([]watchedStep, c.Readers)}

@@ -60,6 +60,7 @@ type worker struct {
 	repairs    workerRepairs
 	eviction   workerEviction
 	journal    workerJournal
+	acks       workerAcknowledgements
 
 	// leaderships counts those that remain to be transferred.
 	leaderships atomic.Int64
@@ -94,6 +95,7 @@ func newWorker(s *Store, index int) *worker {
 	w.txns, w.drains, w.locks = workerTxns{f}, workerDrains{f}, workerLocks{f}
 	w.splits, w.garbage = workerSplits{f}, workerGarbage{feature: f}
 	w.counts, w.journal = workerCounts{feature: f}, workerJournal{feature: f}
+	w.acks = workerAcknowledgements{feature: f}
 	w.eligibility = workerEligibility{feature: f}
 	return w
 }
@@ -170,6 +172,7 @@ func (w *worker) tick() {
 	w.garbage.measure()
 	w.counts.advance()
 	w.eviction.tick()
+	w.acks.tick()
 	w.txns.announceAbandoned()
 }
 
@@ -225,6 +228,7 @@ func (w *worker) step(messages []transport.Envelope) {
 			w.store.metrics.strayMessages.Inc()
 			continue
 		}
+		w.acks.note(h)
 		w.touch(h)
 	}
 }

@@ -18,6 +18,7 @@ func (v *View) Issues(now time.Time) []Issue {
 	var all []Issue
 	all = append(all, v.findForeign(now)...)
 	all = append(all, v.findUnheard(now)...)
+	all = append(all, KeptIn(v).issues()...)
 	all = append(all, v.findAhead()...)
 	all = append(all, v.findLeaderless(now)...)
 	all = append(all, v.findStuckTransactions(now)...)

@@ -50,7 +50,7 @@ func (sh *shard) moveInstruction(s *store, r *pdpb.ReplicaReport) *pdpb.Order {
 	case sh.mayHost(s.id()) && (r == nil || !sh.entered(r)):
 		return &pdpb.Order{Shard: sh.record, Step: &pdpb.Order_Create{Create: &pdpb.Create{}}}
 	case !sh.mayHost(s.id()) && r != nil:
-		return &pdpb.Order{Shard: sh.record, Step: &pdpb.Order_Discard{Discard: &pdpb.Discard{Peer: r.Peer}}}
+		return discardInstruction(sh, r.Peer, sh.leaderView.conf.index) // a replica applies nothing after its removal
 	}
 	return nil
 }

@@ -169,6 +169,9 @@ func (v *View) formAt(sh *shard, base sealReport, sealed []sealReport, dead []id
 	if f.BaseIndex == 0 {
 		v.startEmpty(f, now)
 	}
+	if v.Level() >= level.Repair {
+		f.Earlier = sh.record.Formation.Bases() // R63
+	}
 	if v.Level() >= level.Watch {
 		f.LossyGeneration = sh.record.Formation.NewestLoss() // F5
 	}

@@ -52,7 +52,7 @@ func (v *View) discards(s *store) (all []*pdpb.Order) {
 		}
 	}
 	for _, sh := range sortShards(leftOver) {
-		all = append(all, &pdpb.Order{Shard: sh.record, Step: &pdpb.Order_Discard{Discard: &pdpb.Discard{Peer: s.replicas[sh.id()].Peer}}})
+		all = append(all, discardInstruction(sh, s.replicas[sh.id()].Peer, KeptIn(v).heldByChildren(sh)))
 	}
 	return all
 }

@@ -13,7 +13,7 @@ import (
 // keys, users or settings. Routers and placement drivers spell their actions differently.
 var routineActions = map[string]bool{
 	"create_cut": true, "release_cut": true, "export_access": true, "report_backup": true, "ExportAccess": true,
-	"VerifyShards": true, "RebuildReplica": true, "IsolateNamespace": true, // miructl repeats these until they are done
+	"VerifyShards": true, "RebuildReplica": true, "IsolateNamespace": true, "ReadKeptCopy": true, // miructl repeats these until they are done
 }
 
 // remotePort matches the ports in "HOST:PORT" and "HOST:PORT via HOST:PORT", which change with each connection.

@@ -13,6 +13,7 @@ var defaultBounds = map[string]string{
 	"commit":     "ATTEMPTS=1 FAILURES=1 RESTARTS=1",
 	"copies":     "BOOTS=4 SYNCS=1",
 	"durability": "CHANGES=2",
+	"kept":       "WRITES=3 ELECTIONS=2 RECOVERIES=2",
 }
 
 // Moves, as sets of stores.
@@ -42,6 +43,7 @@ var smallSearches = []search{
 	{spec: "commit", progress: true},
 	{spec: "copies"},
 	{spec: "durability"},
+	{spec: "kept"},
 }
 
 var largeSearches = []search{

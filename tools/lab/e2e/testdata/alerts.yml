@@ -93,3 +93,14 @@ tests:
         eval_time: 95m
         exp_alerts:
           - exp_annotations: {summary: "the replicas of a shard have not been found good for three times verify.interval: run miructl cluster verify"}
+
+  - name: a store keeps a copy until it is discarded
+    interval: 1m
+    input_series:
+      - {series: 'miruvor_pd_kept_copies{instance="a"}', values: 0 1 0}
+    alert_rule_test:
+      - alertname: MiruvorCopyKept
+        eval_time: 1m
+        exp_alerts:
+          - exp_annotations: {summary: "a store keeps a copy that may hold writes which the cluster lacks: run miructl kept ls"}
+      - {alertname: MiruvorCopyKept, eval_time: 2m}

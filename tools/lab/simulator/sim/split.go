@@ -285,7 +285,7 @@ func (w *World) unfinishedSplit() string {
 			}
 		}
 		for _, s := range n.engine.Spaces() {
-			if s != engine.Local && n.shardIn(s) == 0 {
+			if s != engine.Local && n.shardIn(s) == 0 && !w.kept.spaces[keptSpace{n.id, s}] {
 				return fmt.Sprintf("store %v has space %d, which belongs to no replica", n.id, s)
 			}
 		}

@@ -67,6 +67,7 @@ func proofOnTheLeader(s *scene) {
 func (s *scene) forceRecovery(id ident.ShardID) {
 	d, before := s.pd.newest(), s.pd.generation(id)
 	s.awaitReported(fmt.Sprintf("shard %v may be recovered", id), func() bool { return d.view.Recovery(id, nil, s.wallTime()).Obstacle == "" })
+	s.kept.forced = true
 	d.write(d.view.Recovered(id, nil, s.wallTime()))
 	s.await(fmt.Sprintf("shard %v is recovered", id), func() bool { return s.pd.generation(id) > before })
 }

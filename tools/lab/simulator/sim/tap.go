@@ -65,6 +65,9 @@ func (t tap) Commit(b engine.Batch, sync bool) error {
 			t.node.noteRow(ident.ShardID(row.Shard.Id), row)
 			t.node.world.pd.shards[ident.PeerID(row.Peer)] = ident.ShardID(row.Shard.Id)
 		}
+		if h.kept != nil {
+			t.node.world.kept.check(t.node, h.kept)
+		}
 		for _, id := range h.deletedRows {
 			t.node.noteRow(id, nil)
 		}
@@ -94,6 +97,7 @@ type tappedBatch struct {
 	rows    []*localpb.Replica // of the catalog
 	// deletedRows lists the shards deleted from the catalog.
 	deletedRows []ident.ShardID
+	kept        *localpb.Kept
 }
 
 // dataPrefix is the prefix of user keys in the engine.
@@ -108,6 +112,7 @@ func (b *tappedBatch) Put(s engine.Space, key, value []byte) {
 	b.Batch.Put(s, key, value)
 	if s == engine.Local {
 		b.recordRow(key, value)
+		b.recordKept(key, value)
 	}
 	if t := b.touch(s); t != nil && isTapped(key) {
 		t.effects = append(t.effects, effect{key: string(keys.UserKey(key)), value: string(value)})
@@ -126,7 +131,7 @@ func (b *tappedBatch) Delete(s engine.Space, key []byte) {
 
 func (b *tappedBatch) Reset() {
 	b.Batch.Reset()
-	b.touched, b.rows, b.deletedRows = b.touched[:0], nil, nil
+	b.touched, b.rows, b.deletedRows, b.kept = b.touched[:0], nil, nil, nil
 }
 
 func (b *tappedBatch) touch(s engine.Space) *touched {

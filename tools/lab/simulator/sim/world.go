@@ -28,6 +28,7 @@ type World struct {
 	snapshotsStall bool // no snapshot advances
 	pd             *pd
 	checker        *Checker
+	kept           keptChecker
 	membership     *membership
 	bank           *bank        // nil in a run without transactions over shards
 	collections    *collections // nil in a run without them

@@ -1,0 +1,79 @@
+// Package kept lets an administrator list, read and discard the copies that a store keeps (R65): former
+// replicas, and data directories that were set aside. Package coverage decides which are kept.
+//
+// The package has no state. Each Source owns its copies, and page.go turns their keys into the records
+// of a backup.
+package kept
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/shard/engine"
+)
+
+// Source holds one kind of kept copies. List may run beside the other methods, which run one at a time.
+type Source interface {
+	// List describes the copies. Each heartbeat calls it, so it must not wait for the disk.
+	List() []*pdpb.KeptCopy
+	// Read calls read with the spaces of a copy, once for each page. If several have a key, the first wins.
+	Read(name string, read func([]engine.View) error) error
+	// Discard deletes a copy for good.
+	Discard(name string) error
+}
+
+// Sources are all sources of a store. The names of their copies differ.
+type Sources []Source
+
+// List describes all copies.
+func (all Sources) List() (copies []*pdpb.KeptCopy) {
+	for _, s := range all {
+		copies = append(copies, s.List()...)
+	}
+	return copies
+}
+
+// Answer carries out an administrator's call.
+func (all Sources) Answer(call *pdpb.KeptCall) *pdpb.AnswerKeptCallRequest {
+	answer := &pdpb.AnswerKeptCallRequest{Id: call.Id}
+	var err error
+	switch request := call.Request.(type) {
+	case *pdpb.KeptCall_Read:
+		answer.Page, err = all.read(request.Read)
+	case *pdpb.KeptCall_Discard:
+		if s := all.holderOf(request.Discard.Name); s != nil { // or else the call is a retry
+			err = s.Discard(request.Discard.Name)
+		}
+	default:
+		err = errors.New("it does not know this call: upgrade it")
+	}
+	if err != nil {
+		answer.Failure = strings.ToValidUTF8(err.Error(), "?")
+	}
+	return answer
+}
+
+func (all Sources) read(req *pdpb.ReadKeptCopyRequest) (page *pdpb.ReadKeptCopyResponse, err error) {
+	s := all.holderOf(req.Name)
+	if s == nil {
+		return nil, fmt.Errorf("it keeps no copy %q: see miructl kept ls", req.Name)
+	}
+	err = s.Read(req.Name, func(views []engine.View) (err error) {
+		page, err = readPage(views, req.From)
+		return err
+	})
+	return page, err
+}
+
+// holderOf returns nil unless a source lists the name, so no source sees a name that a caller has made up.
+func (all Sources) holderOf(name string) Source {
+	for _, s := range all {
+		if slices.ContainsFunc(s.List(), func(c *pdpb.KeptCopy) bool { return c.Name == name }) {
+			return s
+		}
+	}
+	return nil
+}

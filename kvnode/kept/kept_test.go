@@ -1,0 +1,100 @@
+package kept
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/shard/collection"
+	"github.com/miruvor/miruvor/shard/engine"
+	"github.com/miruvor/miruvor/shard/engine/mem"
+	"github.com/miruvor/miruvor/shard/keys"
+)
+
+// oneCopy is a source with the copy "only".
+type oneCopy struct {
+	views     []engine.View
+	discarded []string
+}
+
+func (*oneCopy) List() []*pdpb.KeptCopy { return []*pdpb.KeptCopy{{Name: "only"}} }
+
+func (c *oneCopy) Read(_ string, read func([]engine.View) error) error { return read(c.views) }
+
+func (c *oneCopy) Discard(name string) error {
+	c.discarded = append(c.discarded, name)
+	return nil
+}
+
+// addSpace adds a space in which all keys have one stored value.
+func (c *oneCopy) addSpace(t *testing.T, stored []byte, userKeys ...string) {
+	e := mem.New(mem.Options{})
+	space, _ := e.CreateSpace()
+	b := e.NewBatch()
+	defer b.Release()
+	for _, key := range userKeys {
+		b.Put(space, keys.AppendData(nil, []byte(key)), stored)
+	}
+	if err := e.Commit(b, false); err != nil {
+		t.Fatal(err)
+	}
+	view, _ := e.View(space)
+	c.views = append(c.views, view)
+}
+
+func (c *oneCopy) read(name string, from *pdpb.KeptCursor) *pdpb.AnswerKeptCallRequest {
+	return Sources{c}.Answer(&pdpb.KeptCall{Request: &pdpb.KeptCall_Read{Read: &pdpb.ReadKeptCopyRequest{Name: name, From: from}}})
+}
+
+func TestPagesMergeTheSpacesInTheOrderOfKeys(t *testing.T) {
+	c, large := &oneCopy{}, make([]byte, pageBytes/2)
+	c.addSpace(t, keys.AppendRecord(nil, keys.Record{Version: 1, Value: large}), "b", "c", "e")
+	c.addSpace(t, keys.AppendRecord(nil, keys.Record{Version: 2, Value: large}), "a", "c", "d")
+	c.addSpace(t, nil)
+	var got []string
+	for from := new(pdpb.KeptCursor); from != nil; {
+		answer := c.read("only", from)
+		for _, r := range answer.Page.GetRecords() {
+			got = append(got, fmt.Sprint(string(r.Key), r.Version))
+		}
+		got, from = append(got, "|"+answer.Failure), answer.Page.GetNext()
+	}
+	if text := strings.Join(got, " "); text != "a2 b1 | c1 d2 | e1 |" {
+		t.Errorf("got %s", text)
+	}
+}
+
+func TestAHalfLoadedCollectionIsLeftOutAndNamed(t *testing.T) {
+	op := collection.LoadOp(collection.AppendPiece(nil, &collection.Piece{Type: collection.List, Elements: []collection.Element{{[]byte("first")}}}))
+	loaded, err := collection.Run(&op, collection.Stored{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := &oneCopy{}
+	c.addSpace(t, keys.AppendRecord(nil, keys.Record{Version: 1, Type: loaded.Type, Collection: 1, Value: loaded.Body}), "half")
+	if answer := c.read("only", nil); len(answer.Page.GetRecords()) > 0 || len(answer.Page.GetIncomplete()) != 1 {
+		t.Errorf("got %v", answer)
+	}
+}
+
+func TestAnUnreadableRecordFailsItsPage(t *testing.T) {
+	c := &oneCopy{}
+	c.addSpace(t, []byte{0xff}, "broken")
+	if answer := c.read("only", nil); !strings.Contains(answer.Failure, `"broken"`) {
+		t.Errorf("got %v", answer)
+	}
+}
+
+func TestASourceSeesOnlyTheNamesThatItLists(t *testing.T) {
+	c := &oneCopy{}
+	for _, name := range []string{"other", "only"} {
+		if answer := (Sources{c}).Answer(&pdpb.KeptCall{Request: &pdpb.KeptCall_Discard{Discard: &pdpb.DiscardKeptCopyRequest{Name: name}}}); answer.Failure != "" {
+			t.Error(answer.Failure)
+		}
+	}
+	if answer := c.read("other", nil); answer.Failure == "" || !slices.Equal(c.discarded, []string{"only"}) {
+		t.Errorf("got %v, and it has discarded %v", answer, c.discarded)
+	}
+}

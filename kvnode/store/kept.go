@@ -1,0 +1,191 @@
+package store
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/miruvor/miruvor/internal/coverage"
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/localpb"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/shard/engine"
+)
+
+// keptPrefix precedes the number of a space in the key of its localpb.Kept.
+const keptPrefix = "kept/"
+
+// KeptCopies decides what becomes of the data that a replica gives up, and owns the copies that must
+// not be deleted (R63). It is safe for concurrent use.
+//
+// A space leaves the catalogue only through release. If package coverage cannot prove that others hold
+// its writes, the same batch records it as kept, so no crash leaves it without a record. A kept space
+// belongs to no replica: nothing writes to it, and only an administrator reads or discards it (R65).
+type KeptCopies struct {
+	store *Store
+
+	mu      sync.Mutex
+	records []*localpb.Kept // each is immutable
+}
+
+// resume loads the records. It forgets those whose spaces are gone, because Discard was interrupted or
+// a release that knows no kept copies has run here.
+func (k *KeptCopies) resume() error {
+	records, err := k.store.config.Local.keptRecords()
+	if err != nil {
+		return fmt.Errorf("read the list of kept copies: %w", err)
+	}
+	spaces := k.store.config.Engine.Spaces()
+	for _, r := range records {
+		if slices.Contains(spaces, engine.Space(r.Space)) {
+			k.records = append(k.records, r)
+			continue
+		}
+		k.store.log.Warn("a kept copy was deleted before this start", "copy", keptName(r))
+		if err := k.deleteRecord(r); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// dropLeftovers drops the spaces that no record names at a start. They were being staged, or release had
+// found them covered.
+func (k *KeptCopies) dropLeftovers(rows []*localpb.Replica, ofSplits []engine.Space) error {
+	for _, space := range k.store.config.Engine.Spaces() {
+		if space == engine.Local || inCatalogue(rows, space) || slices.Contains(ofSplits, space) || k.holds(space) {
+			continue
+		}
+		if err := k.store.config.Engine.DropSpace(space); err != nil {
+			return fmt.Errorf("drop a space that no replica uses: %w", err)
+		}
+	}
+	return nil
+}
+
+// release commits and syncs a batch that removes a replica's row or points it at another space. It then
+// drops the former space if the others cover it, and keeps it otherwise. It runs on the shard's applier.
+// Reads that have retained the former space finish on it.
+func (k *KeptCopies) release(b engine.Batch, id ident.ShardID, others coverage.Others) error {
+	e, local := k.store.config.Engine, k.store.config.Local
+	row := &localpb.Replica{}
+	if _, err := local.read(numberedKey(replicaPrefix, uint64(id)), row); err != nil {
+		return err
+	}
+	if row.Space == 0 {
+		return e.Commit(b, true)
+	}
+	former, err := local.describeCopy(row)
+	if err != nil {
+		return err
+	}
+	if verdict := coverage.Judge(former.State, others); !verdict.Covered {
+		return k.keep(b, former, verdict.Reason)
+	}
+	if err := e.Commit(b, true); err != nil {
+		return err
+	}
+	return e.DropSpace(former.Space)
+}
+
+func (k *KeptCopies) keep(b engine.Batch, c Copy, reason string) error {
+	r := &localpb.Kept{
+		Format: localFormat, Space: uint32(c.Space), State: c.State, Reason: reason,
+		SinceMs: int64(k.store.config.Raft.Clock()), Bytes: c.Bytes,
+	}
+	put(b, numberedKey(keptPrefix, uint64(r.Space)), r)
+	if err := k.store.config.Engine.Commit(b, true); err != nil {
+		return err
+	}
+	k.store.log.Error("keeping a copy that may hold writes which its shard lacks; see miructl kept ls",
+		"shard", c.State.Shard, "copy", keptName(r), "cause", reason)
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.records = append(k.records, r)
+	return nil
+}
+
+// keptName is never used twice on a store, because the numbers of spaces are not.
+func keptName(r *localpb.Kept) string { return fmt.Sprintf("shard-%d.%d", r.State.GetShard(), r.Space) }
+
+// holds reports whether a space is kept.
+func (k *KeptCopies) holds(space engine.Space) bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return slices.ContainsFunc(k.records, func(r *localpb.Kept) bool { return engine.Space(r.Space) == space })
+}
+
+// List describes the kept copies, by shard.
+func (k *KeptCopies) List() (all []*pdpb.KeptCopy) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for _, r := range k.records {
+		all = append(all, &pdpb.KeptCopy{
+			Name: keptName(r), Shards: []uint64{r.State.GetShard()}, Reason: r.Reason, Bytes: r.Bytes, SinceMs: r.SinceMs,
+		})
+	}
+	slices.SortStableFunc(all, func(a, b *pdpb.KeptCopy) int { return cmp.Compare(a.Shards[0], b.Shards[0]) })
+	return all
+}
+
+// Read calls read with the one view of a kept copy.
+func (k *KeptCopies) Read(name string, read func([]engine.View) error) error {
+	k.mu.Lock()
+	r := k.find(name)
+	k.mu.Unlock()
+	if r == nil {
+		return fmt.Errorf("there is no kept copy %q", name)
+	}
+	view, err := k.store.config.Engine.View(engine.Space(r.Space))
+	if err != nil {
+		return err
+	}
+	defer view.Release()
+	return read([]engine.View{view})
+}
+
+// Discard deletes a kept copy for good, if it still exists. Only an administrator's command leads here.
+func (k *KeptCopies) Discard(name string) error {
+	k.mu.Lock()
+	r := k.find(name)
+	k.records = slices.DeleteFunc(k.records, func(each *localpb.Kept) bool { return each == r })
+	k.mu.Unlock()
+	if r == nil {
+		return nil
+	}
+	err := k.store.config.Engine.DropSpace(engine.Space(r.Space))
+	if err == nil {
+		err = k.deleteRecord(r)
+	}
+	if err != nil {
+		k.store.fault("discard a kept copy", err)
+	}
+	return err
+}
+
+// find returns nil for an unknown name. The caller holds k.mu.
+func (k *KeptCopies) find(name string) *localpb.Kept {
+	for _, r := range k.records {
+		if keptName(r) == name {
+			return r
+		}
+	}
+	return nil
+}
+
+func (k *KeptCopies) deleteRecord(r *localpb.Kept) error {
+	b := k.store.config.Engine.NewBatch()
+	defer b.Release()
+	b.Delete(engine.Local, numberedKey(keptPrefix, uint64(r.Space)))
+	return k.store.config.Engine.Commit(b, true)
+}
+
+func (l *Local) keptRecords() (all []*localpb.Kept, err error) {
+	err = l.each(keptPrefix, func(_ uint64, value []byte) error {
+		r := &localpb.Kept{}
+		all = append(all, r)
+		return parse(value, r)
+	})
+	return all, err
+}

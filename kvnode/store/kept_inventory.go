@@ -1,0 +1,102 @@
+package store
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/proto/localpb"
+	"github.com/miruvor/miruvor/proto/metapb"
+	"github.com/miruvor/miruvor/shard/engine"
+	"github.com/miruvor/miruvor/shard/fsm"
+)
+
+// Copy is the data of one shard in a store's database.
+type Copy struct {
+	// State is what package coverage judges.
+	State *metapb.CopyState
+	Space engine.Space
+	Bytes uint64
+	// Kept says that it belongs to no replica, and waits for an administrator.
+	Kept bool
+	// Ended says that its shard has split.
+	Ended bool
+}
+
+// Inventory lists the copies in a database that no store runs on: those of replicas first, and then the
+// kept ones. It writes nothing.
+func Inventory(e engine.Engine) ([]Copy, error) {
+	view, err := e.View(engine.Local)
+	if err != nil {
+		return nil, fmt.Errorf("open the local space: %w", err)
+	}
+	l := &Local{engine: e, view: view}
+	defer l.Close()
+	rows, err := l.replicas()
+	if err != nil {
+		return nil, fmt.Errorf("read the catalogue: %w", err)
+	}
+	var all []Copy
+	for _, row := range rows {
+		if row.Space == 0 {
+			continue
+		}
+		c, err := l.describeCopy(row)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, c)
+	}
+	kept, err := l.keptRecords()
+	for _, r := range kept {
+		if space := engine.Space(r.Space); slices.Contains(e.Spaces(), space) {
+			all = append(all, Copy{State: r.State, Space: space, Bytes: r.Bytes, Kept: true})
+		}
+	}
+	return all, err
+}
+
+// describeCopy reads where a replica's data stands in the history of its shard.
+func (l *Local) describeCopy(row *localpb.Replica) (Copy, error) {
+	view, err := l.engine.View(engine.Space(row.Space))
+	if err != nil {
+		return Copy{}, fmt.Errorf("open the space of shard %d: %w", row.Shard.Id, err)
+	}
+	defer view.Release()
+	c := Copy{Space: view.Space(), Bytes: view.Size().Bytes}
+	state, conf, err := fsm.Load(view)
+	if errors.Is(err, engine.ErrDamaged) {
+		c.State = &metapb.CopyState{Shard: row.Shard.Id, Generation: cmp.Or(row.Seal.GetGeneration(), row.Shard.Generation), Unreadable: true}
+		return c, nil
+	}
+	if err != nil {
+		return Copy{}, fmt.Errorf("shard %d: %w", row.Shard.Id, err)
+	}
+	last := state.Applied
+	if conf.End != nil { // later entries have no effect
+		c.Ended, last = true, conf.End.At
+	}
+	acknowledged, err := l.acknowledgedIndex(row, &state)
+	c.State = &metapb.CopyState{
+		Shard: row.Shard.Id, Generation: state.Generation, Index: last.Index, Term: last.Term,
+		Acknowledged: min(acknowledged, last.Index), Base: row.Shard.Formation.BaseOf(state.Generation), Empty: state.Sequence == 0,
+	}
+	return c, err
+}
+
+// acknowledgedIndex returns how far clients may have been answered (R64). That is all that the replica has
+// applied, unless it followed a leader that reports its syncs.
+func (l *Local) acknowledgedIndex(row *localpb.Replica, state *fsm.State) (uint64, error) {
+	followed := state.LastLeader.Term == state.Applied.Term && state.LastLeader.Leader.Store() != ident.PeerID(row.Peer).Store()
+	if !followed || state.Level < level.Repair {
+		return state.Applied.Index, nil
+	}
+	record := &localpb.Acknowledged{}
+	if _, err := l.read(numberedKey(acknowledgedPrefix, row.Shard.Id), record); err != nil || record.Generation != state.Generation {
+		return 0, err
+	}
+	return record.Index, nil
+}

@@ -1,0 +1,40 @@
+package shard
+
+import "go.etcd.io/raft/v3/raftpb"
+
+// leaderSyncs tells followers how far their leader has synced, and so may have answered clients (R64).
+// The index travels in the RejectHint of heartbeats, which Raft does not use.
+type leaderSyncs struct {
+	// sent is the index in this replica's last heartbeat.
+	sent uint64
+	// received is the highest index from any leader, and taken the one that the store has fetched.
+	received, taken uint64
+}
+
+func (s *leaderSyncs) send(m *raftpb.Message, durable uint64) {
+	if m.Type == raftpb.MsgHeartbeat {
+		m.RejectHint, s.sent = durable, durable
+	}
+}
+
+func (s *leaderSyncs) receive(m *raftpb.Message) {
+	if m.Type == raftpb.MsgHeartbeat {
+		s.received = max(s.received, m.RejectHint)
+	}
+}
+
+// TakeLeaderSynced returns the highest index that a leader has reported as synced, and whether it has
+// risen since the last call.
+func (l *SyncLag) TakeLeaderSynced() (index uint64, risen bool) {
+	s := &l.replica.leaderSyncs
+	risen = s.received > s.taken
+	s.taken = s.received
+	return s.received, risen
+}
+
+// Unannounced reports whether the replica has followers, and has yet to tell them that it has synced all
+// that it has applied.
+func (l *SyncLag) Unannounced() bool {
+	r := l.replica
+	return len(r.conf.Voters) > 1 && r.leaderSyncs.sent < r.applied
+}

@@ -1,0 +1,46 @@
+package sim
+
+import (
+	"bytes"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/proto/localpb"
+	"github.com/miruvor/miruvor/shard/engine"
+)
+
+// keptChecker fails a run in which a store keeps a copy without need (R63). Each kept copy calls for an
+// administrator, so crashes, power failures, partitions, moves and splits must leave none.
+type keptChecker struct {
+	// forced says that an administrator has forced a recovery.
+	forced bool
+	spaces map[keptSpace]bool
+}
+
+type keptSpace struct {
+	store ident.StoreID
+	space engine.Space
+}
+
+// recordKept notes a write to the local space, if it keeps a copy.
+func (b *tappedBatch) recordKept(key, value []byte) {
+	if record := new(localpb.Kept); bytes.HasPrefix(key, []byte("kept/")) && proto.Unmarshal(value, record) == nil {
+		b.kept = record
+	}
+}
+
+func (k *keptChecker) check(n *node, record *localpb.Kept) {
+	w := n.world
+	w.tracef("store %v keeps %v", n.id, record)
+	// A recovery leaves no proof for an unreadable copy, nor at a level that records too little.
+	unprovable := w.recovered > 0 && (record.State.Unreadable || newReleases(w.seed).level < level.Repair)
+	if !k.forced && !unprovable {
+		w.fail("store %v keeps its copy of shard %d after ordinary faults, because %s", n.id, record.State.Shard, record.Reason)
+	}
+	if k.spaces == nil {
+		k.spaces = map[keptSpace]bool{}
+	}
+	k.spaces[keptSpace{n.id, engine.Space(record.Space)}] = true
+}

@@ -1,0 +1,182 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jedib0t/go-pretty/v6/table"
+	"github.com/spf13/cobra"
+
+	pdclient "github.com/miruvor/miruvor/pd/client"
+	"github.com/miruvor/miruvor/proto/metapb"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+func newKept(e *env) *cobra.Command {
+	return group("kept", "List, save and discard copies that may hold writes which the cluster lacks",
+		newKeptLs(e), newKeptBackup(e), newKeptDiscard(e))
+}
+
+func newKeptLs(e *env) *cobra.Command {
+	return &cobra.Command{
+		Use:   "ls",
+		Short: "List the kept copies",
+		Long: `List the former replicas and data directories that stores keep, because no proof
+exists that the cluster has all their writes. Such a copy never serves, and stays
+until it is discarded.`,
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return e.askPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
+				view, err := listKept(ctx, e, pd)
+				if err != nil {
+					return err
+				}
+				return e.show(cmd, view, view.show)
+			})
+		},
+	}
+}
+
+func newKeptDiscard(e *env) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "discard STORE COPY...",
+		Short: "Delete kept copies for good",
+		Long: `Delete copies that a store keeps. The writes that only they hold are then lost,
+unless miructl kept backup has saved them.`,
+		Example: "  miructl kept discard 2 shard-1.7",
+		Args:    cobra.MinimumNArgs(2),
+	}
+	yes := cmd.Flags().Bool("yes", false, "do not ask for confirmation")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		copies, err := findKept(cmd.Context(), e, args[0], args[1:]...)
+		if err != nil {
+			return err
+		}
+		if !*yes {
+			keptView{Copies: copies}.show(cmd.ErrOrStderr())
+			words := fmt.Sprintf("discard on store %d", copies[0].Store)
+			if err := confirmRisk(cmd, "Writes that exist nowhere else are lost for good.", words); err != nil {
+				return err
+			}
+		}
+		for i, c := range copies {
+			if err := discardKept(e, cmd, c); err != nil {
+				return afterEffect(fmt.Errorf("discard %s: %w", c.Name, err), i > 0)
+			}
+		}
+		return e.show(cmd, map[string][]keptCopyView{"discarded": copies}, func(out io.Writer) {
+			for _, c := range copies {
+				fmt.Fprintf(out, "store %d has discarded %s\n", c.Store, c.Name)
+			}
+		})
+	}
+	return cmd
+}
+
+// discardKept returns once the store's report lacks the copy, so that health is up to date.
+func discardKept(e *env, cmd *cobra.Command, c keptCopyView) error {
+	discarded := false
+	return e.poll(cmd, func(ctx context.Context, pd *pdclient.Client) (bool, error) {
+		if !discarded {
+			if err := pd.Placement().DiscardKeptCopy(ctx, &pdpb.DiscardKeptCopyRequest{Store: c.Store, Name: c.Name}); err != nil {
+				return false, e.explain(err)
+			}
+			discarded = true
+		}
+		view, err := listKept(ctx, e, pd)
+		return view.index(c.Store, c.Name) < 0, afterEffect(err, true)
+	})
+}
+
+// findKept returns the named copies of a store, and fails unless it has them all.
+func findKept(ctx context.Context, e *env, store string, names ...string) (found []keptCopyView, err error) {
+	id, err := idOf(store, "store")
+	if err != nil {
+		return nil, err
+	}
+	var view keptView
+	err = e.askPD(ctx, func(ctx context.Context, pd *pdclient.Client) (err error) {
+		view, err = listKept(ctx, e, pd)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range names {
+		i := view.index(id, name)
+		if i < 0 {
+			return nil, refusal{fmt.Errorf("store %d has reported no kept copy %q: see miructl kept ls", id, name)}
+		}
+		found = append(found, view.Copies[i])
+	}
+	return found, nil
+}
+
+func listKept(ctx context.Context, e *env, pd *pdclient.Client) (keptView, error) {
+	view := keptView{Copies: []keptCopyView{}, Unreported: []uint64{}}
+	answer, err := pd.ListStores(ctx)
+	if err != nil {
+		return view, e.explain(err)
+	}
+	for _, s := range answer.Stores {
+		if s.Store.State == metapb.StoreState_STORE_STATE_REMOVED {
+			continue
+		}
+		if s.Stats == nil {
+			view.Unreported = append(view.Unreported, s.Store.Id)
+		}
+		for _, c := range s.Stats.GetKept() {
+			view.Copies = append(view.Copies, keptCopyView{
+				Store: s.Store.Id, Name: c.Name, Shards: append([]uint64{}, c.Shards...), Bytes: c.Bytes,
+				Since: time.UnixMilli(c.SinceMs).UTC(), Reason: c.Reason, Directory: c.Directory,
+			})
+		}
+	}
+	return view, nil
+}
+
+type keptView struct {
+	Copies []keptCopyView `json:"copies"`
+	// Unreported lists the stores whose copies the placement driver does not know.
+	Unreported []uint64 `json:"unreported_stores"`
+}
+
+type keptCopyView struct {
+	Store     uint64    `json:"store"`
+	Name      string    `json:"name"`
+	Shards    []uint64  `json:"shards"`
+	Bytes     uint64    `json:"bytes"`
+	Since     time.Time `json:"since"`
+	Reason    string    `json:"reason"`
+	Directory string    `json:"directory,omitempty"`
+}
+
+func (v keptView) index(store uint64, name string) int {
+	return slices.IndexFunc(v.Copies, func(c keptCopyView) bool { return c.Store == store && c.Name == name })
+}
+
+func (v keptView) show(out io.Writer) {
+	if len(v.Copies) == 0 {
+		fmt.Fprintln(out, "no store reports a kept copy")
+	} else {
+		grid(out, table.Row{"store", "copy", "shards", "size", "since", "reason"}, viewEach(v.Copies, keptCopyView.row), "size")
+	}
+	for _, id := range v.Unreported {
+		fmt.Fprintf(out, "store %d has not reported, so its copies are unknown\n", id)
+	}
+}
+
+func (c keptCopyView) row() table.Row {
+	shards := "unknown"
+	if len(c.Shards) > 0 {
+		shards = strings.Join(viewEach(c.Shards, func(id uint64) string { return fmt.Sprint(id) }), ",")
+	}
+	if c.Directory != "" {
+		c.Reason += "; its files are in " + c.Directory
+	}
+	return table.Row{c.Store, c.Name, shards, bytesText(c.Bytes), c.Since.Format(time.RFC3339), c.Reason}
+}
