@@ -97,6 +97,8 @@ type Config struct {
 	// such a member gets a snapshot. FreeBytes, which it requires, returns the free space of its disk.
 	SpillDir  string
 	FreeBytes func() uint64
+	// WatchedDirs hold the files of compactions, snapshots and other background work (R50).
+	WatchedDirs []string
 	// TurnBytes bounds how much one shard delays the others of its worker: 256 KiB. It limits the
 	// catch-up messages of a turn, the bytes copied to free a log file, and an apply batch. A
 	// single entry may be larger.

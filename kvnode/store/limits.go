@@ -301,6 +301,10 @@ const (
 	// Warnings last longer than verdicts, so that disks which recover together move no leader.
 	hungVerdictLasts, hungWarningLasts = hungChecks + 5, 70
 	slowVerdictLasts, slowWarningLasts = 200, 250
+	// All threads are examined once a second. That is less than the lead of a warning over a verdict.
+	backgroundScanChecks = 20
+	// A background call moves megabytes and delays no client, so it may take twice as long as a step.
+	backgroundAllowanceChecks = hungChecks
 )
 
 // For worker.go.

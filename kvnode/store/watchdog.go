@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
+	"github.com/miruvor/miruvor/internal/disk/stuckio"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/proto/peerpb"
 )
@@ -26,6 +27,7 @@ const (
 // uses the disk marks its steps in a watchedStep, and the watchdog counts for how many checks it sees
 // the same step. It counts checks and not time, so a process that was paused does not blame its disk.
 // It has its own goroutine, takes no lock and writes no log, because any of these may wait for the disk.
+// Work that cannot mark its steps is watched through the kernel (watchdog_background.go).
 //
 // It publishes two states:
 //
@@ -49,8 +51,9 @@ type watchdog struct {
 	hangs         prometheus.Counter
 
 	// Owned by the loop.
-	loops    []watchedLoop
-	evidence diskEvidence
+	loops      []watchedLoop
+	background backgroundWatch
+	evidence   diskEvidence
 }
 
 // diskStatus is the result of a check; immutable.
@@ -106,7 +109,7 @@ type watchedLoop struct {
 
 // newWatchdog needs all other loops of the store.
 func newWatchdog(s *Store) *watchdog {
-	d := &watchdog{store: s}
+	d := &watchdog{store: s, background: backgroundWatch{detector: stuckio.New(s.config.WatchedDirs...)}}
 	d.status.Store(&diskStatus{})
 	for _, w := range s.workers {
 		d.watch(&w.applier.committing.step, foregroundWrite, "a write to its database")
@@ -157,7 +160,11 @@ func (d *watchdog) check() {
 	before := d.status.Load()
 	next := *before
 	var ages [stepKinds]int64
-	longest := int64(0)
+	longest, doing := d.background.sample()
+	if longest >= hungChecks {
+		next.doing = doing
+	}
+	ages[mixedStep] = longest
 	for i := range d.loops {
 		l := &d.loops[i]
 		age := l.sample()

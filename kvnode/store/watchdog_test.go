@@ -1,12 +1,19 @@
 package store
 
 import (
+	"os"
+	"path/filepath"
+	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
+	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"pgregory.net/rapid"
 
+	"github.com/miruvor/miruvor/internal/disk/stuckio"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -181,5 +188,44 @@ func BenchmarkWatchedStep(b *testing.B) {
 	for b.Loop() {
 		s.begin()
 		s.end()
+	}
+}
+
+// A read of an empty pipe stands in for a compaction or a snapshot whose disk does not answer.
+func TestStuckBackgroundWorkIsAHungDisk(t *testing.T) {
+	dir := t.TempDir()
+	file := filepath.Join(dir, "000007.sst")
+	if err := syscall.Mkfifo(file, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := os.ReadFile("/proc/self/syscall"); err != nil {
+		t.Skip(err)
+	}
+	fd, err := syscall.Open(file, syscall.O_RDWR, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer syscall.Close(fd)
+	s := &Store{}
+	s.watchdog = &watchdog{store: s, background: backgroundWatch{detector: stuckio.New(dir)}, hangs: prometheus.NewCounter(prometheus.CounterOpts{})}
+	s.watchdog.status.Store(&diskStatus{})
+	var reader sync.WaitGroup
+	reader.Go(func() { syscall.Read(fd, make([]byte, 1)) })
+
+	checks := 0
+	for deadline := time.Now().Add(10 * time.Second); s.DiskProblem() == nil && time.Now().Before(deadline); checks++ {
+		s.watchdog.check()
+	}
+	if p := s.DiskProblem(); p.GetKind() != pdpb.ProblemDiskHung || !strings.Contains(p.What, "000007.sst") || checks < 2*hungChecks {
+		t.Errorf("after %d checks: %v", checks, p)
+	}
+
+	syscall.Write(fd, []byte{0})
+	reader.Wait()
+	for range slowVerdictLasts {
+		s.watchdog.check()
+	}
+	if p := s.DiskProblem(); p != nil {
+		t.Errorf("after the read: %v", p)
 	}
 }

@@ -1,0 +1,145 @@
+// Package stuckio finds the threads of this process that wait for a file without making progress.
+//
+// The duration of background work proves nothing: it may be large, limited to a rate, or short of CPU.
+// And RocksDB's threads cannot mark their steps. So the package asks the kernel. A thread is stuck while
+// it sleeps in one read, write or sync, and is never woken. A long sync wakes it as its pages complete.
+//
+// The package reads only /proc, and so never waits for the disk itself. Where /proc does not show the
+// system calls of threads, it finds nothing. A Detector belongs to one goroutine.
+package stuckio
+
+import (
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"golang.org/x/sys/unix"
+)
+
+const threadsDir = "/proc/self/task/"
+
+// Detector watches the files below some directories.
+type Detector struct {
+	dirs []string
+	// waits has the threads that slept on a watched file at the last look, by their IDs.
+	waits map[string]Wait
+}
+
+// Wait is one uninterrupted sleep of a thread.
+type Wait struct {
+	// Call is "read", "write" or "sync".
+	Call, File string
+	// Checks is how often Check has found it again.
+	Checks int64
+	// sleeps is the kernel's count for the thread, which tells one sleep from the next.
+	sleeps string
+}
+
+// New returns a detector for those of the directories that exist.
+func New(dirs ...string) *Detector {
+	d := &Detector{waits: map[string]Wait{}}
+	for _, dir := range dirs {
+		// The kernel names files by absolute paths without symbolic links.
+		path, err := filepath.Abs(dir)
+		if err == nil {
+			path, err = filepath.EvalSymlinks(path)
+		}
+		if err == nil {
+			d.dirs = append(d.dirs, path+"/")
+		}
+	}
+	return d
+}
+
+// Scan looks at all threads for new waits.
+func (d *Detector) Scan() {
+	if len(d.dirs) == 0 {
+		return
+	}
+	threads, _ := os.ReadDir(threadsDir) // without /proc there is nothing to find
+	for _, entry := range threads {
+		thread := entry.Name()
+		if _, known := d.waits[thread]; known {
+			continue
+		}
+		if w, ok := d.waitOf(thread); ok {
+			d.waits[thread] = w
+		}
+	}
+}
+
+// Check forgets the waits that have ended, and returns the longest other one, or zero. It looks only at
+// the threads that Scan has found, so it usually costs nothing.
+func (d *Detector) Check() (longest Wait) {
+	for thread, w := range d.waits {
+		if now, ok := d.waitOf(thread); !ok || now.sleeps != w.sleeps {
+			delete(d.waits, thread)
+			continue
+		}
+		w.Checks++
+		d.waits[thread] = w
+		if w.Checks > longest.Checks {
+			longest = w
+		}
+	}
+	return longest
+}
+
+func (d *Detector) waitOf(thread string) (Wait, bool) {
+	call, fd := sleepsIn(thread)
+	if call == "" {
+		return Wait{}, false
+	}
+	file, err := os.Readlink("/proc/self/fd/" + strconv.FormatUint(fd, 10))
+	if err != nil || !d.watches(file) {
+		return Wait{}, false
+	}
+	status, _ := os.ReadFile(threadsDir + thread + "/status") // the thread may have ended
+	_, rest, found := strings.Cut(string(status), "\nvoluntary_ctxt_switches:")
+	sleeps, _, _ := strings.Cut(rest, "\n")
+	return Wait{Call: call, File: file, sleeps: sleeps}, found
+}
+
+func (d *Detector) watches(file string) bool {
+	for _, dir := range d.dirs {
+		if strings.HasPrefix(file+"/", dir) {
+			return true
+		}
+	}
+	return false
+}
+
+// sleepsIn returns the call on a file descriptor in which a thread sleeps, or "". For a thread that runs
+// or waits for a core, the kernel shows only the word "running".
+func sleepsIn(thread string) (call string, fd uint64) {
+	file, err := unix.Open(threadsDir+thread+"/syscall", unix.O_RDONLY|unix.O_CLOEXEC, 0) // an os.File takes twice the calls
+	if err != nil {
+		return "", 0
+	}
+	var buffer [32]byte
+	n, _ := unix.Read(file, buffer[:])
+	_ = unix.Close(file) // nothing was written
+	fields := strings.Fields(string(buffer[:max(n, 0)]))
+	if len(fields) < 2 {
+		return "", 0
+	}
+	number, badNumber := strconv.Atoi(fields[0])
+	fd, badFD := strconv.ParseUint(fields[1], 0, 32)
+	if badNumber != nil || badFD != nil {
+		return "", 0
+	}
+	return callNamed(number), fd
+}
+
+func callNamed(number int) string {
+	switch number {
+	case unix.SYS_READ, unix.SYS_PREAD64, unix.SYS_READAHEAD:
+		return "read"
+	case unix.SYS_WRITE, unix.SYS_PWRITE64, unix.SYS_FALLOCATE, unix.SYS_FTRUNCATE:
+		return "write"
+	case unix.SYS_FSYNC, unix.SYS_FDATASYNC, unix.SYS_SYNC_FILE_RANGE:
+		return "sync"
+	}
+	return ""
+}
