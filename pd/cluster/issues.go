@@ -172,20 +172,6 @@ func (v *View) withoutLog(sh *shard) []ident.StoreID {
 	return stores
 }
 
-func (v *View) findLosses(now time.Time) []Issue {
-	var all []Issue
-	for _, sh := range v.sortedShards() {
-		f := sh.record.GetFormation()
-		ago := now.Sub(time.UnixMilli(int64(f.GetAtMs())))
-		if f.GetLoss() == "" || ago > lossShown {
-			continue
-		}
-		all = append(all, issuef("shard %v was recovered %s ago, in generation %d from index %d: %s",
-			sh.id(), inWords(ago), f.Generation, f.BaseIndex, f.Loss).do("check that the last writes of your applications are present"))
-	}
-	return all
-}
-
 func (v *View) findWaiting(now time.Time) []Issue {
 	if v.bootstrapped {
 		return nil

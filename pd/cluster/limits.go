@@ -29,6 +29,8 @@ const (
 	maxIssues = 50
 	// lossShown is how long a formation that may have lost writes is an issue.
 	lossShown = 24 * time.Hour
+	// maxEarlierLosses bounds a shard's record, which every instruction carries.
+	maxEarlierLosses = 8
 )
 
 // For links.go.

@@ -71,7 +71,9 @@ func (v *View) resolve(sh *shard, now time.Time) *metapb.Shard {
 		return voidBuilding(sh.sealed(nil), now)
 	}
 	if c := v.choose(sh, now); c.formation != nil {
-		return voidReady(sh.reformed(c.formation), now)
+		next := sh.reformed(c.formation)
+		next.EarlierLosses = carriedLosses(sh.record, v.Level(), now)
+		return voidReady(next, now)
 	}
 	if v.shouldAbandon(sh, now) {
 		return sh.retired()
