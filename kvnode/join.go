@@ -37,6 +37,9 @@ func (n *Node) openPD() error {
 // join waits until the placement driver has given a new store its ID.
 func (n *Node) join(ctx context.Context) error {
 	n.setPhase("waiting for a placement driver to admit this new store")
+	if err := n.readiness.markFilling(); err != nil {
+		return err
+	}
 	if err := n.checkLogPlace(ctx); err != nil {
 		return err
 	}
@@ -162,8 +165,8 @@ func (n *Node) openStore() error {
 		MaxInFlightBytes: n.config.RequestBytes, MaxShardBytes: n.config.RequestBytes / 4, FeedRetain: n.config.FeedRetain,
 		ReplyBytes:  n.config.RequestBytes,
 		MaxReplicas: n.config.MaxReplicas, CopyBytesPerSecond: n.config.SnapshotBytesPerSecond, CollectionCacheBytes: n.config.CollectionCacheBytes,
-		RecencyBytes: n.config.RecencyBytes,
-		Announce:     n.announcer.announce, Log: n.config.Log, Metrics: n.config.Metrics,
+		RecencyBytes: n.config.RecencyBytes, WatchedDirs: []string{n.config.DataDir, n.dir.path("db")},
+		Announce: n.announcer.announce, Log: n.config.Log, Metrics: n.config.Metrics,
 	})
 	if err != nil {
 		return err

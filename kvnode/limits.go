@@ -39,6 +39,14 @@ const (
 	roomRetryInterval = time.Second
 )
 
+// For readiness.go.
+const (
+	// firstVerdictTimeout is how long a restarted store waits for a placement driver before it is ready without one.
+	firstVerdictTimeout = 5 * time.Second
+	// unreadyAfter keeps a ready store ready through an election or a burst of writes.
+	unreadyAfter = 5 * time.Second
+)
+
 // For replace.go.
 const (
 	// replaceTimeout covers an election and the reports after it. A start then exits, and the next

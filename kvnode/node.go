@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/health"
@@ -47,6 +48,7 @@ type Node struct {
 	snapshots *snapshot.Sender
 	store     *store.Store
 	announcer announcer
+	readiness readiness
 	monitor   *monitor // set before phase becomes ""
 
 	// admitted is closed when the placement driver has accepted this boot.
@@ -73,6 +75,7 @@ func New(c Config) (*Node, error) {
 		drainer: newDrainer(), fatal: make(chan error, 1), health: health.NewServer(),
 		reportNow: make(chan struct{}, 1), answered: make(chan struct{}),
 	}
+	n.readiness = readiness{dir: n.dir, log: c.Log}
 	n.setPhase("starting")
 	if err := listen.CheckAdvertised(c.Addr, c.AdvertiseAddr); err != nil {
 		return nil, err
@@ -106,7 +109,7 @@ func (n *Node) ready() error {
 	if phase := *n.phase.Load(); phase != "" {
 		return errors.New(phase)
 	}
-	return n.monitor.ready()
+	return errors.Join(n.monitor.ready(), n.readiness.check(time.Now()))
 }
 
 // Run serves until ctx ends or the node must stop, and returns why.
@@ -193,6 +196,7 @@ func (n *Node) openEngine() error {
 // serve runs the node until ctx ends or a fatal error occurs.
 func (n *Node) serve(ctx context.Context) error {
 	n.startMonitor(ctx)
+	n.readiness.start(time.Now())
 	n.listenAndServe()
 	n.loops.Go(func() { n.report(ctx) })
 	n.loops.Go(func() { n.deleteSetAside(ctx) })

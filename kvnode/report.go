@@ -111,6 +111,7 @@ func (r *reporter) handleInstructions(o *pdpb.Orders) {
 		return
 	}
 	r.node.store.NoteClusterLevel(level.Of(o.Level))
+	r.node.readiness.observe(o.Readiness, time.Now())
 	r.node.store.SetTxnSync(!o.TxnSyncOff)
 	r.node.store.EvictionFence.SetRevision(o.AccessRevision)
 	if len(o.Stores) > 0 && o.StoresVersion != r.stores {

@@ -28,6 +28,7 @@ import (
 //  3. advanceSplits advances the splits, and resolve the recovery of shards that cannot elect.
 //  4. raiseLevel raises the feature level, and reserveDueKeyspaces and advanceDurability follow it.
 //  5. place advances the running operations, then lets the schedulers start new ones.
+//     completeSuccessions removes the stores that this has made needless.
 //  6. advanceVerification has replicas compared, and storeRoster saves the list of routers.
 //
 // Step 1 must be first. Because step 5 follows 2 and 3, its snapshot shows their records, and it
@@ -132,6 +133,9 @@ func (c *coordinator) runOnce(ctx context.Context) error {
 		return err
 	}
 	if err := c.place(ctx, time.Now()); err != nil {
+		return err
+	}
+	if err := c.completeSuccessions(ctx); err != nil {
 		return err
 	}
 	if err := c.advanceVerification(ctx); err != nil {

@@ -44,7 +44,7 @@ func (s *service) Heartbeat(stream pdpb.PD_HeartbeatServer) error {
 	}
 	defer t.withView(func(v *cluster.View) { v.Hangup(h.session) })
 	// The store must ignore earlier drivers before it reports anything to act on.
-	if err := stream.Send(&pdpb.Orders{Term: t.metaTerm.Number(), Copy: &pdpb.RecordsCopy{}}); err != nil {
+	if err := stream.Send(&pdpb.Orders{Term: t.metaTerm.Number(), Copy: &pdpb.RecordsCopy{}, Readiness: &pdpb.StoreReadiness{}}); err != nil {
 		return err
 	}
 	received := make(chan error, 1)
@@ -143,6 +143,7 @@ func (h *heartbeatStream) due(known uint64) *pdpb.Orders {
 		resp.Term = v.RouteVersion().Revision
 		resp.Orders = append(v.Instructions(h.session), h.verifier.Instructions(h.session, time.Now())...)
 		resp.Level = uint32(v.Level())
+		resp.Readiness = cluster.StoreReadiness(v, h.session, time.Now())
 		resp.TxnSyncOff = v.TxnSyncOff()
 		resp.Durability = v.Durability().Stored()
 		if v.StoresVersion() > known {

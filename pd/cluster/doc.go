@@ -26,6 +26,9 @@
 //	when the feature level rises; the delay         levels.go; pd/placement/rules.go (RaiseAfter)
 //	when replicas are compared; the verdicts        verify.go; verify_round.go, verify_pass.go
 //	whether a store may stop                        stopping.go, stopping_grant.go
+//	whether a store's /readyz passes                stopping_probe.go
+//	a new store at the address of a silent one      succession.go; pd/meta/succession.go
+//	for how long lost writes are reported           issues_loss.go
 //	broken links; members of other clusters         links.go; foreign.go
 //	when a store; a router finds a link broken      kvnode/links.go; router/internal/request/backend/links.go
 //	an issue of cluster health; status and lists    issues.go, issues_store.go; status.go

@@ -113,8 +113,15 @@ func (v *View) leaderless(sh *shard, now time.Time) bool {
 	if sh.record.Generation == 0 || now.Sub(sh.lastLed) <= reportAfter || v.led(sh, now) {
 		return false
 	}
-	unheard := func(id uint64) bool { s := v.stores[ident.StoreID(id)]; return s != nil && v.unheard(s, now) }
-	return !slices.ContainsFunc(sh.record.Stores, unheard)
+	return !sh.awaitsReports(v, now)
+}
+
+// awaitsReports reports whether a new placement driver may have yet to hear from a store of the shard.
+func (sh *shard) awaitsReports(v *View, now time.Time) bool {
+	return slices.ContainsFunc(sh.record.Stores, func(id uint64) bool {
+		s := v.stores[ident.StoreID(id)]
+		return s != nil && v.unheard(s, now)
+	})
 }
 
 // whyLeaderless returns the cause and the remedy.
@@ -261,9 +268,9 @@ func (v *View) findSharedAddresses() []Issue {
 	}
 	var all []Issue
 	for _, addr := range slices.Sorted(maps.Keys(at)) {
-		if ids := at[addr]; len(ids) > 1 {
-			all = append(all, issuef("%s share the address %s: all but the newest have lost their data directory, or an address is wrong",
-				storesInWords(ids), addr).do("remove those that will not come back (miructl store remove), or correct the address"))
+		if ids := at[addr]; len(ids) > 1 && !SuccessionsIn(v).isUnderWay(ids) {
+			all = append(all, issuef("%s share the address %s: a data directory was lost or is not mounted, or an address is wrong",
+				storesInWords(ids), addr).do("mount the right disk, remove those that will not come back (miructl store remove), or correct the address"))
 		}
 	}
 	return all

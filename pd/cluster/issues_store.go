@@ -18,6 +18,8 @@ func (v *View) findStores(now time.Time) []Issue {
 		case s.record.Replaced:
 			all = append(all, s.findRebuilding()...)
 		case s.record.State == metapb.StoreState_STORE_STATE_REMOVED:
+		case SuccessionsIn(v).successorOf(s, now) != nil:
+			all = append(all, SuccessionsIn(v).issue(s, now))
 		case s.lastReport.IsZero() && !s.joined.IsZero():
 			all = append(all, v.findStarting(s, now)...)
 		case v.unheard(s, now):
@@ -82,18 +84,19 @@ func (v *View) missing(s *store, now time.Time) Issue {
 	return issue
 }
 
-// findOrphans reports shards whose leader has disconnected, until one reports or
-// findLeaderless takes over. Other changes of leader get no issue that early,
-// because each planned transfer would raise one.
+// findOrphans reports shards whose leader has disconnected or is not known yet, until one reports or
+// findLeaderless takes over (R77). Other changes of leader get no issue that early, because each
+// planned transfer would raise one.
 func (v *View) findOrphans(now time.Time) []Issue {
 	n := 0
 	for _, sh := range v.shards {
-		if sh.orphaned && !v.leaderless(sh, now) {
+		unknown := sh.orphaned || sh.record.Generation > 0 && !v.led(sh, now) && sh.awaitsReports(v, now)
+		if unknown && !v.leaderless(sh, now) {
 			n++
 		}
 	}
 	if n == 0 {
 		return nil
 	}
-	return []Issue{{What: plural.Choose(n, "shard has", "shards have") + " reported no leader since a store disconnected", Outage: true}}
+	return []Issue{{What: plural.Choose(n, "shard has", "shards have") + " no known leader", Outage: true}}
 }

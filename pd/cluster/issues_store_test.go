@@ -59,7 +59,7 @@ func TestAStoreThatCannotVoteMakesStoppingAnotherUnsafe(t *testing.T) {
 }
 
 func TestADeadLeaderIsReportedUntilTheNextElection(t *testing.T) {
-	const orphan = "1 shard has reported no leader since a store disconnected"
+	const orphan = "1 shard has no known leader"
 	w := newWorld(t)
 	w.form()
 	w.Hangup(w.sessions[1])

@@ -47,6 +47,9 @@ func (v *View) StopHolder(now time.Time) ident.StoreID {
 	if s == nil || s.record.Boot != g.Boot || s.record.State == metapb.StoreState_STORE_STATE_REMOVED || !now.Before(g.Until) {
 		return 0
 	}
+	if SuccessionsIn(v).successorOf(s, now) != nil {
+		return 0 // its process is back, as another store
+	}
 	return g.Store
 }
 

@@ -20,7 +20,7 @@ func TestANewTermWaitsForTheFirstReports(t *testing.T) {
 		status := w.Status(w.now)
 		w.wants(status.Phase, phase)
 		w.wants(status.StoresReported, reported)
-		w.wants(status.Findings, issues)
+		w.wants(status.Findings, append([]string{"2 shards have no known leader"}, issues...))
 	}
 	w.pass(3 * time.Second)
 	says(PhaseTakingOver, 0, "this placement driver took over 3 s ago and waits for the first reports of the stores: 0 of 3 have come")

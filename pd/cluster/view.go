@@ -148,7 +148,8 @@ type shard struct {
 	commits    commitMarks
 	// updatedAt is when this term last heard of a change of the record.
 	updatedAt time.Time
-	// orphaned: the stream of its leader has ended, and no leader has reported since.
+	// orphaned: no leader has reported since this term began, since a recovery, or since the stream
+	// of the last leader ended.
 	orphaned bool
 	// lastLed is when a leader last said that it leads, or, if none has, when this
 	// term heard of the generation.
@@ -242,6 +243,7 @@ func (v *View) ApplyShard(record *metapb.Shard, now time.Time) {
 	was := sh.record
 	if sh.record == nil || sh.record.Generation < record.Generation {
 		sh.lastLed = now
+		sh.orphaned = record.Generation > 0 && (was == nil || was.Generation > 0)
 	}
 	if sh.record.GetSeal().GetAttempt() < record.GetSeal().GetAttempt() {
 		sh.sealingSince, sh.lastSeal = now, now
@@ -360,7 +362,7 @@ func (v *View) state(s *store, now time.Time) metapb.StoreState {
 		return s.record.State
 	}
 	switch silence := v.silence(s, now); {
-	case silence > v.downAfter:
+	case silence > v.downAfter, SuccessionsIn(v).successorOf(s, now) != nil:
 		return metapb.StoreState_STORE_STATE_DOWN
 	case silence > v.timing.Disconnected || s.lastReport.IsZero():
 		return metapb.StoreState_STORE_STATE_DISCONNECTED

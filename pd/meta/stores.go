@@ -155,20 +155,6 @@ func (t *Term) addStore(ctx context.Context, req *pdpb.RegisterRequest) (Store, 
 		[]clientv3.Op{last.put(uint64(id)), clientv3.OpPut(directory, encodeNumber(uint64(id)))})
 }
 
-// inherit gives a new store what an administrator had set for the store that it replaces (R48).
-func (t *Term) inherit(ctx context.Context, s *metapb.Store, replaced ident.StoreID) error {
-	if replaced == 0 {
-		return nil
-	}
-	former, err := t.readStore(ctx, replaced)
-	if err != nil || former == nil || !former.Replaced {
-		return err
-	}
-	s.Weight = former.Weight
-	s.GivenLabels = former.GivenLabels
-	return nil
-}
-
 // updateStore writes the record even if it is unchanged. An earlier response was lost in that
 // case, and other stores may have received a later store list without this record. Only a new
 // revision reaches them.

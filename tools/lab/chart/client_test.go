@@ -1,12 +1,14 @@
 package chart
 
 import (
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
 	"io"
 	"net/http"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 )
@@ -49,6 +51,30 @@ func (c client) do(method, url, body string) (string, error) {
 func (c client) put(router, key string) error {
 	_, err := c.do(http.MethodPut, "https://"+router+"/v1/kv/"+key, key)
 	return err
+}
+
+// keepWriting fails the test if a put fails. Its result stops it, and returns the keys.
+func (c client) keepWriting(t *testing.T, router string) (stop func() []string) {
+	ctx, cancel := context.WithCancel(t.Context())
+	var writer sync.WaitGroup
+	var keys []string
+	var slowest time.Duration
+	writer.Go(func() {
+		for pace := time.Tick(50 * time.Millisecond); ctx.Err() == nil; <-pace {
+			key, began := fmt.Sprint("key-", len(keys)), time.Now()
+			if err := c.put(router, key); err != nil {
+				t.Error(err)
+				return
+			}
+			keys, slowest = append(keys, key), max(slowest, time.Since(began))
+		}
+		t.Logf("%d writes, the slowest in %v", len(keys), slowest)
+	})
+	return func() []string {
+		cancel()
+		writer.Wait()
+		return keys
+	}
 }
 
 func (c client) expectKey(t *testing.T, router, key string) {

@@ -2,17 +2,14 @@ package chart
 
 import (
 	"bufio"
-	"context"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"os"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
-	"time"
 )
 
 // Go caches /etc/hosts for 5 s, which stands in for the cache of a cluster's DNS.
@@ -59,22 +56,8 @@ func TestARollingUpdateFailsNoWrite(t *testing.T) {
 		router := k.endpoint("miruvor-router-0")
 		app.expectPasswordRequired(t, router)
 		check(t, k.pods["miruvor-pd-0"].prints("shop", "miructl", "user", "add", "shop", "--role", "readwrite", "--generate-password", "--timeout=1m"))
-		ctx, stop := context.WithCancel(t.Context())
-		var writer sync.WaitGroup
-		defer writer.Wait()
-		defer stop()
-		var keys []string
-		var slowest time.Duration
-		writer.Go(func() {
-			for pace := time.Tick(50 * time.Millisecond); ctx.Err() == nil; <-pace {
-				key, began := fmt.Sprint("key-", len(keys)), time.Now()
-				if err := app.put(router, key); err != nil {
-					t.Error(err)
-					return
-				}
-				keys, slowest = append(keys, key), max(slowest, time.Since(began))
-			}
-		})
+		stopWriting := app.keepWriting(t, router)
+		defer stopWriting()
 
 		k.deletePod("miruvor-router-1")
 		for _, ordinal := range []string{"2", "1", "0"} {
@@ -82,8 +65,7 @@ func TestARollingUpdateFailsNoWrite(t *testing.T) {
 			k.deletePod("miruvor-store-" + ordinal)
 			k.startMissing()
 		}
-		stop()
-		writer.Wait()
+		keys := stopWriting()
 		k.pods["miruvor-pd-0"].awaitHealth()
 		for _, key := range keys {
 			app.expectKey(t, k.endpoint("miruvor-router-1"), key)
@@ -94,7 +76,6 @@ func TestARollingUpdateFailsNoWrite(t *testing.T) {
 			}
 		}
 		awaitRouterPeers(k)
-		t.Logf("%d writes, the slowest in %v", len(keys), slowest)
 	})
 }
 
@@ -199,20 +180,5 @@ func TestADriverWithAnEmptyVolumeJoins(t *testing.T) {
 		k.deletePod("miruvor-pd-2")
 		k.startMissing()
 		k.pods["miruvor-pd-0"].awaitHealth()
-	})
-}
-
-func TestAStoreWithAnEmptyVolumeReplacesItsPredecessor(t *testing.T) {
-	isolated(t, func(h *host) {
-		k, app := install(h, "--set=pd.replicas=1")
-		driver := k.pods["miruvor-pd-0"]
-		id := k.storeID("miruvor-store-2")
-		k.signalPod("miruvor-store-2", syscall.SIGKILL)
-		check(t, os.RemoveAll(h.volume("miruvor-store-2")))
-		k.startMissing()
-		h.until("the old store is removed", func() error { return driver.prints("", "miructl", "store", "remove", id, "--yes") })
-		driver.awaitHealth()
-		k.deletePod("miruvor-store-1")
-		app.expectKey(t, k.endpoint("miruvor-router-0"), "greeting")
 	})
 }

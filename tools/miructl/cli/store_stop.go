@@ -140,8 +140,8 @@ func (e *env) releaseStop(cmd *cobra.Command, store string) error {
 	})
 }
 
-// resolveStore takes an ID or an address. Of several stores at one address, the newest has
-// replaced the others.
+// resolveStore takes an ID or an address. Of several stores at one address, it returns the one that
+// reported last, which may be the older one if its disk has been mounted again.
 func (e *env) resolveStore(ctx context.Context, pd *pdclient.Client, store string) (uint64, error) {
 	if !strings.Contains(store, ":") {
 		return storeID(store)
@@ -150,12 +150,13 @@ func (e *env) resolveStore(ctx context.Context, pd *pdclient.Client, store strin
 	if err != nil {
 		return 0, e.explain(err)
 	}
-	var id uint64
-	for _, s := range answer.Stores {
-		if s.GetStore().GetAddr() == store {
-			id = max(id, s.GetStore().GetId())
+	var last *pdpb.StoreStatus
+	for _, s := range answer.Stores { // by ascending ID
+		if s.GetStore().GetAddr() == store && (last == nil || s.LastReportMsAgo <= last.LastReportMsAgo) {
+			last = s
 		}
 	}
+	id := last.GetStore().GetId()
 	if id == 0 {
 		return 0, misuse{fmt.Errorf("no store has the address %s: miructl store ls shows them", store)}
 	}

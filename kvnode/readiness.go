@@ -1,0 +1,99 @@
+package kvnode
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"sync/atomic"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/disk/durable"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// fillingName is an empty file in the data directory of a store that may still lack the replicas of
+// an earlier store at its address.
+const fillingName = "FILLING"
+
+// readiness holds the placement driver's verdict on whether the store's shards can count on it (R76).
+// It affects only /readyz: the store serves in any case.
+//
+// Without a placement driver the last verdict holds. A process that has had none is ready after a
+// moment, unless it is being filled. A restart must not hide that, so it is recorded.
+type readiness struct {
+	dir dataDir
+	log *slog.Logger
+
+	// hold is nil while the store is ready.
+	hold atomic.Pointer[readinessHold]
+
+	// Owned by the heartbeat loop, once that runs.
+	filling bool
+	readyAt time.Time // of the last verdict without an obstacle
+}
+
+// readinessHold is why a store is not ready; immutable.
+type readinessHold struct {
+	why string
+	// until is zero if only a verdict ends the hold.
+	until time.Time
+}
+
+// markFilling must precede the registration of a new store, which cannot know yet whether it is a successor.
+func (r *readiness) markFilling() error {
+	if err := durable.WriteFile(r.dir.path(fillingName), nil, 0o600); err != nil {
+		return fmt.Errorf("record that the store is empty: %w", err)
+	}
+	return nil
+}
+
+// start begins the wait for the first verdict.
+func (r *readiness) start(now time.Time) {
+	_, err := os.Stat(r.dir.path(fillingName))
+	r.filling = !errors.Is(err, os.ErrNotExist)
+	if r.filling {
+		r.hold.Store(&readinessHold{why: "it began empty, and no placement driver has confirmed that it has its replicas"})
+		return
+	}
+	r.hold.Store(&readinessHold{why: "no placement driver has confirmed yet that it has caught up", until: now.Add(firstVerdictTimeout)})
+}
+
+// observe takes the verdict of a heartbeat response. Releases up to 0.5 send none, and hold no store back.
+func (r *readiness) observe(verdict *pdpb.StoreReadiness, now time.Time) {
+	switch {
+	case verdict != nil && !verdict.Known:
+		return
+	case verdict.GetObstacle() == "":
+		r.readyAt = now
+		r.hold.Store(nil)
+	case verdict.Filling || now.Sub(r.readyAt) >= unreadyAfter:
+		r.hold.Store(&readinessHold{why: verdict.Obstacle})
+	}
+	r.recordFilling(verdict.GetFilling())
+}
+
+func (r *readiness) recordFilling(filling bool) {
+	if filling == r.filling {
+		return
+	}
+	r.filling = filling
+	var err error
+	if filling {
+		err = r.markFilling()
+	} else {
+		err = errors.Join(ignoreMissing(os.Remove(r.dir.path(fillingName))), durable.SyncDir(string(r.dir)))
+	}
+	if err != nil {
+		r.log.Warn("cannot record whether this store has its replicas; check the disk", "cause", err)
+	}
+}
+
+// check returns why the store is not ready, or nil.
+func (r *readiness) check(now time.Time) error {
+	hold := r.hold.Load()
+	if hold == nil || !hold.until.IsZero() && now.After(hold.until) {
+		return nil
+	}
+	return fmt.Errorf("the store serves, but %s; to do: stop no other store, and see miructl cluster health", hold.why)
+}

@@ -1,0 +1,76 @@
+package e2e
+
+import (
+	"errors"
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/miruvor/miruvor/tools/miruchaos/disk"
+)
+
+// Only the files of one kind of work suffer, so no loop of the store meets the trouble.
+func TestEndToEndTheWatchdogSeesBackgroundWork(t *testing.T) {
+	skipIfShort(t)
+	const staged = "data/db/staged/*/*"
+	split := func(c *cluster) { c.ctl("shard", "split", "1", "--yes") }
+	for name, test := range map[string]struct {
+		trouble disk.Trouble
+		provoke func(*cluster)
+	}{
+		"a table hangs":    {disk.Trouble{Calls: disk.Syncs, Files: "data/db/*.sst", Hang: true}, func(c *cluster) { c.writeIncompressible(24) }},
+		"a snapshot hangs": {disk.Trouble{Calls: disk.Writes, Files: staged, Hang: true}, func(c *cluster) { c.ctl("store", "drain", "1") }},
+		"a split hangs":    {disk.Trouble{Calls: disk.Writes, Files: staged, Hang: true}, split},
+		"a split is slow":  {disk.Trouble{Calls: disk.Writes, Files: staged, Delay: time.Second}, split},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := planCluster(t, 3, 1, "--memtable-bytes=33554432")
+			victim := c.stores[2]
+			if name == "a snapshot hangs" {
+				victim = c.anotherStore(t, t.TempDir())
+			}
+			d := victim.mountFaultyDisk()
+			c.begin()
+			c.writeIncompressible(4)
+			if err := d.SetTrouble(test.trouble); err != nil {
+				t.Fatal(err)
+			}
+			defer d.SetTrouble(disk.Trouble{}) // a process that hangs cannot be killed
+			if victim.child == nil {
+				victim.start()
+				eventually(t, time.Minute, "the added store to be ready", victim.ready)
+			}
+			test.provoke(c)
+
+			if test.trouble.Hang {
+				c.healthNames(`.sst" has taken`)
+				d.SetTrouble(disk.Trouble{})
+				eventually(t, time.Minute, "the store to recover", victim.ready)
+				return
+			}
+			began := time.Now()
+			eventually(t, 2*time.Minute, "the split", func() error { return lacksText(fmt.Sprint(len(c.shardList())), "2") })
+			if hangs := victim.metric(t, "miruvor_store_disk_hangs_total", ""); hangs > 0 || time.Since(began) < 7*time.Second {
+				t.Errorf("%v hangs in a copy of %v", hangs, time.Since(began))
+			}
+		})
+	}
+}
+
+// mountFaultyDisk puts the data directory of a store that has not started on a disk of miruchaos.
+func (p *process) mountFaultyDisk() *disk.Disk {
+	dir := p.t.TempDir()
+	d, err := disk.Mount(dir, exec.Command(built(p.t, "miruchaos"), "serve-disk", dir))
+	if errors.Is(err, disk.ErrNoFUSE) {
+		p.t.Skip(err)
+	}
+	if err != nil {
+		p.t.Fatal(err)
+	}
+	p.t.Cleanup(func() { d.Close() })
+	p.dataDir = filepath.Join(dir, "data")
+	p.replaceFlag("--data-dir", p.dataDir)
+	return d
+}
