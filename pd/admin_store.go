@@ -116,11 +116,9 @@ func (c *coordinator) remove(info *cluster.StoreInfo) ([]string, func(*metapb.St
 	if info.Connected() && !left.Empty {
 		return nil, nil, meta.Refuse("store %v runs and has %s: drain it first (miructl store drain %v)", info.ID, plural.Of(left.ReplicasLeft, "replica"), info.ID)
 	}
-	var kept int
-	c.withView(func(v *cluster.View) { kept = len(cluster.KeptIn(v).On(info.ID)) })
-	if info.Connected() && kept > 0 { // no command reaches a removed store
+	if info.Connected() && info.KeptCopies > 0 { // no command reaches a removed store
 		return nil, nil, meta.Refuse("store %v keeps %s that may hold writes which the cluster lacks: see `miructl kept ls`, and discard what it lists first",
-			info.ID, plural.Choose(kept, "copy", "copies"))
+			info.ID, plural.Choose(info.KeptCopies, "copy", "copies"))
 	}
 	// A driver that has just taken over knows nothing of a store that runs.
 	if why := c.placing.snapshot.Obstacle; why != "" && !left.Empty {

@@ -93,7 +93,7 @@ func TestEveryCallIsAuthorizedAtTheLeaderAndThroughAFollower(t *testing.T) {
 	editAccess(t, admin, addUser("ops", access.RoleMonitor))
 
 	const (
-		internal = " Register Heartbeat WatchRoutes AttachRouter OfferRecords ReplaceStore CheckRebuilt"
+		internal = " Register Heartbeat WatchRoutes AttachRouter OfferRecords AnswerKeptCall ReplaceStore CheckRebuilt"
 		view     = " WhoAmI ListNamespaces ClusterStatus ListStores ListShards PlanBalance ListOperators ListSchedulers Why GetConfig"
 	)
 	basic := func(user, password string) []string {

@@ -98,3 +98,48 @@ func TestASourceSeesOnlyTheNamesThatItLists(t *testing.T) {
 		t.Errorf("got %v, and it has discarded %v", answer, c.discarded)
 	}
 }
+
+// damagedView cannot read the keys from first to last.
+type damagedView struct {
+	engine.View
+	first, last string
+}
+
+func (v damagedView) Iterate(lower, upper []byte) (engine.Iterator, error) {
+	rows, err := v.View.Iterate(lower, upper)
+	return damagedRows{rows, v}, err
+}
+
+type damagedRows struct {
+	engine.Iterator
+	view damagedView
+}
+
+func (r damagedRows) Valid() bool { return r.Iterator.Valid() && r.Err() == nil }
+
+func (r damagedRows) Err() error {
+	if r.Iterator.Valid() && r.view.first <= string(keys.UserKey(r.Key())) && string(keys.UserKey(r.Key())) <= r.view.last {
+		return engine.ErrDamaged
+	}
+	return nil
+}
+
+func TestDamageCostsOnlyTheKeysInIt(t *testing.T) {
+	for damaged, want := range map[[2]string]string{
+		{"a", "a"}:    "b1 b10 b2 b21 other z, gaps at [\"\"]",
+		{"b10", "b2"}: "a b1 b21 other z, gaps at [\"b1\"]",
+		{"b21", "z"}:  "a b1 b10 b2 other, gaps at [\"b2\"]",
+	} {
+		c, stored := &oneCopy{}, keys.AppendRecord(nil, keys.Record{Version: 1})
+		c.addSpace(t, stored, "a", "b1", "b10", "b2", "b21", "z")
+		c.addSpace(t, stored, "other")
+		c.views[0] = damagedView{c.views[0], damaged[0], damaged[1]}
+		answer, read := c.read("only", nil), []string{}
+		for _, r := range answer.Page.GetRecords() {
+			read = append(read, string(r.Key))
+		}
+		if got := fmt.Sprintf("%s, gaps at %q", strings.Join(read, " "), answer.Page.GetIncomplete()); got != want {
+			t.Errorf("with damage in %v: got %s %s", damaged, got, answer.Failure)
+		}
+	}
+}

@@ -2,6 +2,7 @@ package kept
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -22,6 +23,8 @@ const (
 type space struct {
 	view engine.View
 	rows engine.Iterator
+	// lost says that damage hides all its further keys.
+	lost bool
 }
 
 // pageBuilder fills one page.
@@ -33,19 +36,19 @@ type pageBuilder struct {
 
 // readPage reads the keys of all views in ascending order, from a cursor on. Nothing writes to a kept copy,
 // so its pages fit together without a snapshot. They include expired keys, which a restore skips.
+// The copy may be the last one, so damage costs only the keys that it hides.
 func readPage(views []engine.View, from *pdpb.KeptCursor) (*pdpb.ReadKeptCopyResponse, error) {
 	b := &pageBuilder{page: &pdpb.ReadKeptCopyResponse{}}
+	defer b.close()
 	for _, view := range views {
-		rows, err := view.Iterate(keys.DataBounds(from.GetKey(), nil))
+		rows, err := seek(view, from.GetKey())
 		if err != nil {
 			return nil, err
 		}
-		defer rows.Close()
-		rows.First()
-		b.spaces = append(b.spaces, space{view, rows})
+		b.spaces = append(b.spaces, space{view: view, rows: rows})
 	}
 	for key, offset := from.GetKey(), from.GetOffset(); ; {
-		s, err := b.lowest()
+		s, err := b.lowest(key)
 		if err != nil {
 			return nil, fmt.Errorf("read behind key %.80q: %w", key, err)
 		}
@@ -66,19 +69,46 @@ func readPage(views []engine.View, from *pdpb.KeptCursor) (*pdpb.ReadKeptCopyRes
 	}
 }
 
+func (b *pageBuilder) close() {
+	for _, s := range b.spaces {
+		s.rows.Close()
+	}
+}
+
 // lowest returns the first space that has the next key, or nil at the end.
-func (b *pageBuilder) lowest() (lowest *space, err error) {
+func (b *pageBuilder) lowest(reached []byte) (lowest *space, err error) {
 	for i := range b.spaces {
-		switch s := &b.spaces[i]; {
-		case !s.rows.Valid():
-			if err := s.rows.Err(); err != nil {
+		s := &b.spaces[i]
+		if !s.rows.Valid() && !s.lost {
+			if err := b.skipDamage(s, reached); err != nil {
 				return nil, err
 			}
-		case lowest == nil || bytes.Compare(s.rows.Key(), lowest.rows.Key()) < 0:
+		}
+		if s.rows.Valid() && (lowest == nil || bytes.Compare(s.rows.Key(), lowest.rows.Key()) < 0) {
 			lowest = s
 		}
 	}
 	return lowest, nil
+}
+
+// skipDamage moves a space on, if damage has stopped it behind the key that the page has reached.
+func (b *pageBuilder) skipDamage(s *space, reached []byte) error {
+	if err := s.rows.Err(); !errors.Is(err, engine.ErrDamaged) {
+		return err
+	}
+	b.page.Incomplete = append(b.page.Incomplete, reached)
+	next := behindDamage(s.view, reached)
+	if next == nil {
+		s.lost = true
+		return nil
+	}
+	rows, err := seek(s.view, next)
+	if err != nil {
+		return err
+	}
+	s.rows.Close()
+	s.rows = rows
+	return rows.Err()
 }
 
 // add appends a string, or the piece of a collection at an offset. It returns the offset of the next
@@ -91,12 +121,13 @@ func (b *pageBuilder) add(s *space, key []byte, offset uint64) (next uint64, err
 	b.bytes += recordOverheadBytes + len(key)
 	value := head.Value
 	if head.Type != collection.String {
-		if value, err = dumpPiece(s.view, key, &head, offset); err != nil {
-			return 0, err
-		}
-		if value == nil {
+		value, err = dumpPiece(s.view, key, &head, offset)
+		if errors.Is(err, engine.ErrDamaged) || errors.Is(err, errLoading) {
 			b.page.Incomplete = append(b.page.Incomplete, key)
 			return 0, nil
+		}
+		if err != nil {
+			return 0, err
 		}
 		if extent := collection.ExtentOf(value); !extent.Last {
 			next = extent.End
@@ -118,7 +149,9 @@ func (b *pageBuilder) pass(key []byte) {
 	}
 }
 
-// dumpPiece returns an encoded piece, or nil if the collection was still being loaded.
+var errLoading = errors.New("the collection was still being loaded")
+
+// dumpPiece returns an encoded piece.
 func dumpPiece(view engine.View, key []byte, head *keys.Record, offset uint64) ([]byte, error) {
 	op := collection.DumpOp(offset)
 	result, err := collection.Run(&op, collection.Stored{
@@ -131,7 +164,7 @@ func dumpPiece(view engine.View, key []byte, head *keys.Record, offset uint64) (
 	case reply.Kind != collection.KindError:
 		return reply.Bytes, nil
 	case string(reply.Bytes) == collection.LoadingText:
-		return nil, nil
+		return nil, errLoading
 	default:
 		return nil, fmt.Errorf("dump its elements: %s", reply.Bytes)
 	}

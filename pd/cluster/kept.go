@@ -21,8 +21,8 @@ type Kept struct{ view *View }
 // KeptIn returns the kept copies of a view.
 func KeptIn(v *View) Kept { return Kept{v} }
 
-// On lists the copies that a store has last reported. A removed store has none.
-func (k Kept) On(id ident.StoreID) []*pdpb.KeptCopy {
+// on lists the copies that a store has last reported. A removed store has none.
+func (k Kept) on(id ident.StoreID) []*pdpb.KeptCopy {
 	s := k.view.stores[id]
 	if s == nil || s.record.State == metapb.StoreState_STORE_STATE_REMOVED {
 		return nil
@@ -33,7 +33,7 @@ func (k Kept) On(id ident.StoreID) []*pdpb.KeptCopy {
 // Count returns the number of copies on all stores.
 func (k Kept) Count() (n int) {
 	for id := range k.view.stores {
-		n += len(k.On(id))
+		n += len(k.on(id))
 	}
 	return n
 }
@@ -52,7 +52,7 @@ func (k Kept) CheckReachable(id ident.StoreID, now time.Time) error {
 // issues has one issue for each store, because one incident can leave a copy of each of its shards.
 func (k Kept) issues() (all []Issue) {
 	for _, s := range k.view.sortedStores() {
-		copies := k.On(s.id())
+		copies := k.on(s.id())
 		if len(copies) == 0 {
 			continue
 		}

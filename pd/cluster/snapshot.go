@@ -54,6 +54,8 @@ type StoreInfo struct {
 	Absent bool
 	// DiskLow says that its leaders refuse writes that add data.
 	DiskLow bool
+	// KeptCopies counts the copies that wait there for an administrator (R65).
+	KeptCopies int
 
 	// SteadyFor is how long it has reported without a break.
 	SteadyFor time.Duration

@@ -62,6 +62,7 @@ func (v *View) storeInfo(s *store, now time.Time) StoreInfo {
 		Conditions:     s.conditions(now),
 		Absent:         s.absent || !s.hasFullReport,
 		DiskLow:        s.stats.GetDiskLow(),
+		KeptCopies:     len(s.stats.GetKept()),
 		FirstPages:     s.stats.GetFirstScanPages(),
 		Overloads:      s.stats.GetOverloadRefusals(),
 	}

@@ -236,7 +236,7 @@ type ReadKeptCopyResponse struct {
 	Records []*KeptRecord `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
 	// Unset in the last page.
 	Next *KeptCursor `protobuf:"bytes,2,opt,name=next,proto3" json:"next,omitempty"`
-	// The keys of collections that are left out, because only a part of them had been loaded.
+	// The keys at or behind which data is left out, because it is damaged or was only partly loaded.
 	Incomplete    [][]byte `protobuf:"bytes,3,rep,name=incomplete,proto3" json:"incomplete,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"crypto/rand"
 	"crypto/sha256"
 	"fmt"
 	"os"
@@ -24,14 +25,14 @@ func TestEndToEndTheRunbookRestoresTheWritesOfAKeptCopy(t *testing.T) {
 	c.save("ann", "user add ann --role monitor --role readwrite --generate-password")
 	const asAnn = " --user ann --password-file @ann"
 	c.expect("kv put before v"+asAnn, 0, "")
-	c.leadAllFromStore1()
+	c.leadAllFrom(1)
 	c.stores[2].kill()
 	c.loseWritesBySnapshots(c.stores[:1], func() {
 		c.loadNumbered(keys)
 		c.run("kv put cart apple --namespace shop", "kv put before changed")
 	})
 
-	copies := c.awaitKeptOnStore2(2)
+	copies := c.startStore2AfterRecovery(2)
 	c.healthNames("store 2 keeps 2 copies of shards 1 and 2")
 	c.expect("kv get k00000", 6, "")
 	c.expect("kept ls"+asAnn, 0, "generation 2 began with only")
@@ -62,7 +63,7 @@ func TestEndToEndAKeptCopyHasEveryKindOfKey(t *testing.T) {
 	skipIfShort(t)
 	t.Parallel()
 	c := startCluster(t, 3, 1, fewReplicas)
-	c.leadAllFromStore1()
+	c.leadAllFrom(1)
 	var written string
 	c.loseWritesBySnapshots([]*process{c.stores[0], c.stores[2]}, func() {
 		c.writeCollections("first")
@@ -75,7 +76,7 @@ func TestEndToEndAKeptCopyHasEveryKindOfKey(t *testing.T) {
 		}
 		written = c.allValues()
 	})
-	c.awaitKeptOnStore2(1)
+	c.startStore2AfterRecovery(1)
 	killAll(c.stores[1], c.pd)
 	c.stores[1].start()
 	c.pd.start()
@@ -90,17 +91,41 @@ func TestEndToEndAKeptCopyHasEveryKindOfKey(t *testing.T) {
 	}
 }
 
-func (c *cluster) leadAllFromStore1() {
+func TestEndToEndAKeptCopyOutlastsAForcedRecoveryAndADamagedBlock(t *testing.T) {
+	skipIfShort(t)
+	t.Parallel()
+	const keys = 5000
+	c, marker := console{startCluster(t, 3, 1, fewReplicas), t.TempDir()}, rand.Text()+rand.Text()+rand.Text()
+	c.leadAllFrom(2)
+	c.loseWritesBySnapshots([]*process{c.stores[0], c.stores[2]}, func() {
+		c.loadNumbered(keys)
+		c.ctl("kv", "put", "k02500", marker)
+	})
+	c.healthNames("store 2 led last")
+	c.ctl("shard", "recover", "1", "--commit", "--confirm", "lose writes of shard 1")
+	name := c.startStore2AfterRecovery(1)[0]
+	c.stores[1].stop()
+	c.stores[1].flipBitOf(marker)
+	c.stores[1].start()
+
+	c.expect("kept backup 2 "+name+" @saved", 7, `data is left out at or behind key "k0`)
+	c.run("backup restore @saved", "kv get k00000", "kv get k04999", "kept discard --yes 2 "+name)
+	if found := strings.Count(c.ctl("kv", "scan"), "\tv\n"); found < keys*3/4 {
+		t.Errorf("one damaged block has cost %d keys", keys-found)
+	}
+}
+
+func (c *cluster) leadAllFrom(store uint64) {
 	c.t.Helper()
 	c.ctl("halt")
 	for _, s := range c.shardList() {
-		if s.LeaderStore != 1 {
-			c.ctl("shard", "transfer-leader", fmt.Sprint(s.ID), "1")
+		if s.LeaderStore != store {
+			c.ctl("shard", "transfer-leader", fmt.Sprint(s.ID), "--to", fmt.Sprint(store))
 		}
 	}
-	eventually(c.t, time.Minute, "store 1 to lead, and the others to follow", func() error {
+	eventually(c.t, time.Minute, "the store to lead, and the others to follow", func() error {
 		for _, s := range c.shardList() {
-			if r := s.Replicas; s.LeaderStore != 1 || r[0].Applied != r[1].Applied || r[1].Applied != r[2].Applied {
+			if r := s.Replicas; s.LeaderStore != store || r[0].Applied != r[1].Applied || r[1].Applied != r[2].Applied {
 				return fmt.Errorf("%+v", s)
 			}
 		}
@@ -108,8 +133,8 @@ func (c *cluster) leadAllFromStore1() {
 	})
 }
 
-// loseWritesBySnapshots takes snapshots of stores, writes, and cuts the power. Stores 1 and 3 then recover
-// the shards without those writes, and the intact store 2 starts last. No witness refuses the snapshots,
+// loseWritesBySnapshots takes snapshots of stores, writes, and cuts the power. Stores 1 and 3 then start
+// without those writes, and the intact store 2 stays down. No witness refuses the snapshots,
 // because the placement driver was down during the writes.
 func (c *cluster) loseWritesBySnapshots(restored []*process, write func()) {
 	c.t.Helper()
@@ -141,13 +166,19 @@ func (c *cluster) loseWritesBySnapshots(restored []*process, write func()) {
 	c.pd.start()
 	c.stores[0].start()
 	c.stores[2].start()
+}
+
+// startStore2AfterRecovery returns the names of the copies that the store then keeps.
+func (c *cluster) startStore2AfterRecovery(shards int) []string {
+	c.t.Helper()
 	eventually(c.t, time.Minute, "the recovery without store 2", func() error {
 		if s, err := c.status(); err != nil || s.ShardsWithLeader < shards {
 			return fmt.Errorf("%+v, %v", s, err)
 		}
 		return nil
 	})
-	intact.start()
+	c.stores[1].start()
+	return c.awaitKeptOnStore2(shards)
 }
 
 // awaitKeptOnStore2 waits until the store has fresh replicas beside its kept copies, and returns their names.

@@ -27,6 +27,9 @@ type keptBackup struct {
 	source  keptCopyView
 	options backup.Options
 	pd      *pdclient.Client
+
+	// incomplete says that a page has left something out.
+	incomplete bool
 }
 
 func newKeptBackup(e *env) *cobra.Command {
@@ -37,13 +40,15 @@ func newKeptBackup(e *env) *cobra.Command {
 cluster's namespaces as an ordinary backup. miructl backup restore --merge then adds
 the keys that the cluster lacks, and lists those that differ.
 
-The copy stays on its store. A failed or interrupted backup removes its files.` + locationHelp,
+The copy stays on its store. A failed or interrupted backup removes its files.
+Exit code 7: the backup was made, but lacks what the copy holds in damaged blocks.` + locationHelp,
 		Example: "  miructl kept backup 2 shard-1.7 /backups/kept",
 		Args: cobra.MatchAll(cobra.ExactArgs(3), func(cmd *cobra.Command, args []string) error {
 			return noPipe(cmd, args[2:])
 		}),
 	}
 	s3, recipients := addS3Flags(cmd), addRecipientFlags(cmd)
+	lacks := addShortfallFlag(cmd, "parts of the copy are unreadable")
 	rate := cmd.Flags().String("rate", "", "maximum `bytes` of keys and values to read per second, such as 20MiB (default unlimited)")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		b := &keptBackup{env: e, cmd: cmd}
@@ -62,7 +67,13 @@ The copy stays on its store. A failed or interrupted backup removes its files.` 
 			return err
 		}
 		b.source = found[0]
-		return b.run(cmd.Context(), to)
+		if err := b.run(cmd.Context(), to); err != nil {
+			return err
+		}
+		if b.incomplete {
+			lacks.addf("the backup lacks the unreadable parts of the copy")
+		}
+		return lacks.err("the readable keys are saved")
 	}
 	return cmd
 }
@@ -121,7 +132,8 @@ func (b *keptBackup) records(yield func(*kvpb.Record, error) bool) {
 			return
 		}
 		for _, key := range page.Incomplete {
-			warnf(b.cmd, "key %.80q is left out, because a restore or an import had loaded only a part of it", key)
+			warnf(b.cmd, "data is left out at or behind key %.80q, because the copy is damaged there or had loaded only a part of that key", key)
+			b.incomplete = true
 		}
 		for _, r := range page.Records {
 			if !yield(&kvpb.Record{Key: r.Key, Value: r.Value, Version: r.Version, ExpiryMs: r.ExpiryMs, Type: kvpb.ValueType(r.Type)}, nil) {

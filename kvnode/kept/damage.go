@@ -1,0 +1,59 @@
+package kept
+
+import (
+	"errors"
+	"math/big"
+
+	"github.com/miruvor/miruvor/shard/engine"
+	"github.com/miruvor/miruvor/shard/keys"
+)
+
+// probeExtraBytes is how much longer than the last readable key a probe is. Keys that differ from an
+// unreadable one only beyond that length are skipped with it.
+const probeExtraBytes = 64
+
+// seek returns an iterator at the first user key from key on.
+func seek(view engine.View, key []byte) (engine.Iterator, error) {
+	rows, err := view.Iterate(keys.DataBounds(key, nil))
+	if err == nil {
+		rows.First()
+	}
+	return rows, err
+}
+
+// behindDamage returns where reading can go on, after it has met damage just behind a key. It returns nil
+// if nothing more is readable.
+//
+// An iterator never passes a damaged block, and does not say where that ends. But a seek fails only if it
+// lands in the block. So this takes keys as numbers, doubles its step until a seek succeeds, and then bisects.
+func behindDamage(view engine.View, key []byte) []byte {
+	width := len(key) + probeExtraBytes
+	asKey := func(n *big.Int) []byte { return n.FillBytes(make([]byte, width)) }
+	fails := func(n *big.Int) bool {
+		if n.BitLen() > 8*width { // beyond all keys
+			return false
+		}
+		rows, err := seek(view, asKey(n))
+		if err == nil {
+			err = rows.Err()
+			rows.Close()
+		}
+		return errors.Is(err, engine.ErrDamaged)
+	}
+	bad, step, probe := new(big.Int).SetBytes(key), big.NewInt(1), new(big.Int)
+	bad.Lsh(bad, 8*probeExtraBytes)
+	for fails(probe.Add(bad, step)) {
+		bad.Set(probe)
+		step.Lsh(step, 1)
+	}
+	for step.BitLen() > 1 {
+		step.Rsh(step, 1)
+		if fails(probe.Add(bad, step)) {
+			bad.Set(probe)
+		}
+	}
+	if probe.Add(bad, step).BitLen() > 8*width {
+		return nil
+	}
+	return asKey(probe)
+}
