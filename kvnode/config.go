@@ -76,7 +76,8 @@ type Config struct {
 	Labels map[string]string
 	TLS    tlsconfig.Files
 
-	// OpenEngine opens the engine in a directory. Required.
+	// OpenEngine opens the engine in a directory. Required. Without metrics it is that of a kept
+	// directory, which is only read, and must take little memory.
 	OpenEngine func(dir string, metrics prometheus.Registerer) (engine.Engine, error)
 	// MaxReplicas is the engine's capacity, reported to the placement driver unless zero.
 	MaxReplicas int

@@ -21,6 +21,7 @@
 //	how a setting reaches the store; registration  join.go
 //	default sizes: caches, retained log, requests  internal/process/memory/plans.go
 //	start and stop; the timeout of a stop          node.go; config.go
+//	an unusable directory; its files afterwards    replace.go; replace_aside.go, replace_summary.go
 //	the place of the Raft log, and its move        logplace.go
 //	the settings; leader transfers at a stop       durability.go
 //	the default durability                         proto/pdpb/durability.go

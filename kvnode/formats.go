@@ -18,5 +18,6 @@ func Formats() []version.Format {
 		{Name: "store records", Version: store.Format},
 		{Name: "applied state", Version: fsm.StateFormat},
 		{Name: "driver records", Version: pdcopy.Format},
+		{Name: "directory summary", Version: summaryFormat},
 	}
 }

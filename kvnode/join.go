@@ -158,7 +158,7 @@ func (n *Node) openStore() error {
 		Cluster: ident.ClusterID(id.Cluster), Store: ident.StoreID(id.Store), Boot: ident.Boot(n.local.Boot.Boot),
 		Local: n.local, Engine: n.engine, Network: n.transport,
 		Segments: n.segments, LogDir: n.log.dir, SpillDir: filepath.Join(n.config.DataDir, "spill"), FreeBytes: n.freeBytes,
-		Permit: n.permit, Fault: n.fail, Snapshots: n.snapshots, PeerLevel: n.transport.PeerLevel, RetryRequests: n.drainer.abort,
+		Permit: n.summary.observe(n.permit), Fault: n.fail, Snapshots: n.snapshots, PeerLevel: n.transport.PeerLevel, RetryRequests: n.drainer.abort,
 		Sync: sync, SyncEvery: syncEvery, Stalled: n.stalled, CacheFull: n.cacheFull, Suspect: n.local.Suspect(),
 		Leases: n.local.Leases(), Now: n.config.Now, QuiesceAfter: n.quiesceAfter(), NoReadBoost: n.config.NoReadBoost,
 		Workers: n.workers(), Readers: n.readers(), RetainBytes: n.config.RetainBytes, MaxClockSkew: n.config.MaxClockSkew,

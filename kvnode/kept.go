@@ -16,7 +16,7 @@ const (
 )
 
 // keptSources lists what holds the store's kept copies.
-func (n *Node) keptSources() kept.Sources { return kept.Sources{n.store.Kept} }
+func (n *Node) keptSources() kept.Sources { return kept.Sources{n.store.Kept, n.aside} }
 
 // keptCalls queues the administrator's calls for kept copies. They arrive with the instructions, and
 // must not delay those.

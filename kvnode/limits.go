@@ -47,13 +47,20 @@ const (
 	unreadyAfter = 5 * time.Second
 )
 
-// For replace.go.
+// For replace*.go.
 const (
 	// replaceTimeout covers an election and the reports after it. A start then exits, and the next
 	// one tries the files again.
 	replaceTimeout  = 10 * time.Second
 	replaceInterval = 250 * time.Millisecond
+	// rebuiltInterval is how often the directories that are set aside are judged.
 	rebuiltInterval = 2 * time.Second
+	// summaryInterval is how far the summary of a directory lags behind its database.
+	summaryInterval = 2 * time.Second
+	// exportIdleTimeout is how long the database of a kept directory stays open after a read.
+	exportIdleTimeout = 30 * time.Second
+	// maxReasonBytes bounds what a heartbeat takes from a file.
+	maxReasonBytes = 512
 )
 
 // For serve.go.

@@ -34,6 +34,8 @@ import (
 type Node struct {
 	config    Config
 	dir       dataDir
+	summary   summaryWriter
+	aside     *asideDirs
 	telemetry *telemetry.Server
 	listener  net.Listener
 	server    *grpc.Server
@@ -76,6 +78,7 @@ func New(c Config) (*Node, error) {
 		reportNow: make(chan struct{}, 1), answered: make(chan struct{}),
 	}
 	n.readiness = readiness{dir: n.dir, log: c.Log}
+	n.summary.dir = n.dir
 	n.setPhase("starting")
 	if err := listen.CheckAdvertised(c.Addr, c.AdvertiseAddr); err != nil {
 		return nil, err
@@ -165,6 +168,9 @@ func (n *Node) open(ctx context.Context) error {
 	if err := n.openStore(); err != nil {
 		return err
 	}
+	if err := n.beginSummary(); err != nil {
+		return err
+	}
 	if !isNew {
 		n.registerInBackground(ctx)
 	}
@@ -197,9 +203,11 @@ func (n *Node) openEngine() error {
 func (n *Node) serve(ctx context.Context) error {
 	n.startMonitor(ctx)
 	n.readiness.start(time.Now())
+	n.openAsideDirs()
 	n.listenAndServe()
 	n.loops.Go(func() { n.report(ctx) })
-	n.loops.Go(func() { n.deleteSetAside(ctx) })
+	n.loops.Go(func() { n.aside.run(ctx) })
+	n.loops.Go(func() { n.updateSummary(ctx) })
 	n.store.Start()
 	n.setPhase("")
 	id := n.local.Identity
@@ -267,6 +275,7 @@ func (n *Node) close() error {
 		err = errors.Join(err, n.pd.Close())
 	}
 	n.loops.Wait()
+	err = errors.Join(err, n.summary.end())
 	if n.segments != nil {
 		err = errors.Join(err, n.segments.Close())
 	}

@@ -25,7 +25,8 @@ import (
 //  1. The start that fails asks the placement driver to remove the store. It records an agreement,
 //     and exits in any case. So each attempt tries the files again, and a passing error needs no one.
 //  2. The next start sets the files aside and joins as a new store, which repair then fills.
-//  3. The new store deletes the files when all shards have their replicas again.
+//  3. The new store deletes the files if the others are proven to hold their writes, and otherwise
+//     keeps them for an administrator (replace_aside.go).
 //
 // If a crash loses the agreement, the next start fails too, at the latest when the placement driver
 // refuses it, and gets the same response.
@@ -44,18 +45,18 @@ func isUnusable(err error) bool {
 func (n *Node) requestReplacement(ctx context.Context, cause error) error {
 	if err := n.dir.checkMovable(); err != nil {
 		return fmt.Errorf("%w; the store was not replaced: %w; if its shards work without it, start it on an empty data directory "+
-			"and remove the old store (docs/operations/disasters.md)", cause, err)
+			"(docs/operations/disasters.md)", cause, err)
 	}
 	n.setPhase("asking the placement driver to replace this store: " + cause.Error())
 	n.config.Log.Error("the data directory is unusable; asking the placement driver to replace this store", "cause", cause)
 	if err := n.awaitRemoval(ctx, cause); err != nil {
-		return fmt.Errorf("%w; the store was not replaced: %w; it asks again at each start, so keep its files and start the other stores "+
+		return fmt.Errorf("%w; the store was not replaced: %w; it asks again at each start, so keep its files, and see miructl cluster health "+
 			"(docs/operations/disasters.md)", cause, err)
 	}
 	if err := n.dir.beginSetAside(); err != nil {
 		return fmt.Errorf("%w; record that the store is replaced: %w", cause, err)
 	}
-	return fmt.Errorf("%w; the other stores have all its data: start it again, and it joins as a new store", cause)
+	return fmt.Errorf("%w; its shards work without it: start it again, and it joins as a new store with these files set aside", cause)
 }
 
 // awaitRemoval returns nil once the placement driver has removed this store.
@@ -92,34 +93,14 @@ func (n *Node) awaitRemoval(ctx context.Context, cause error) error {
 	}
 }
 
-// predecessor returns the store whose files are set aside here, zero if there is none.
+// predecessor returns the store whose files were set aside here last, zero if that is unknown.
 func (n *Node) predecessor() dirOwner {
-	owner, _ := n.dir.setAside().owner() // files of an unknown store are left to the administrator
+	all, _ := n.dir.setAside()
+	if len(all) == 0 {
+		return dirOwner{}
+	}
+	owner, _ := all[len(all)-1].owner()
 	return owner
-}
-
-// deleteSetAside deletes the files of the replaced store once no shard can need them.
-func (n *Node) deleteSetAside(ctx context.Context) {
-	former := n.predecessor()
-	if former.Cluster != n.local.Identity.Cluster {
-		return
-	}
-	for {
-		resp, err := n.pd.CheckRebuilt(ctx, &pdpb.CheckRebuiltRequest{Store: former.Store})
-		if err == nil && resp.Rebuilt {
-			break
-		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(rebuiltInterval):
-		}
-	}
-	if err := n.dir.setAside().delete(); err != nil {
-		n.config.Log.Warn("cannot delete the files of the replaced store; delete them by hand", "cause", err)
-		return
-	}
-	n.config.Log.Info("all replicas are rebuilt; deleted the files of the replaced store", "replaced", former.Store)
 }
 
 // prepareDir completes a replacement before the engine is opened.
@@ -127,15 +108,17 @@ func (n *Node) prepareDir() error {
 	if err := os.MkdirAll(n.config.DataDir, 0o750); err != nil {
 		return fmt.Errorf("make the data directory: %w", err)
 	}
+	if err := n.dir.emptyTrash(); err != nil {
+		n.config.Log.Warn("cannot finish deleting the files of a replaced store; delete them by hand", "cause", err)
+	}
 	if n.dir.settingAside() {
 		logDir := func(o dirOwner) string {
 			return logPlaces{config: &n.config, cluster: ident.ClusterID(o.Cluster), store: ident.StoreID(o.Store)}.dir(false)
 		}
-		if err := n.dir.completeSetAside(logDir); err != nil {
-			return fmt.Errorf("set the files of the replaced store aside: %w; check the disk, or start on an empty data directory", err)
+		if err := n.dir.completeSetAside(logDir, n.config.Log); err != nil {
+			return fmt.Errorf("set the files of the replaced store aside: %w; check the disk, and start again", err)
 		}
-		n.config.Log.Warn("joining as a new store; the old files are kept until all replicas are rebuilt",
-			"replaced", n.predecessor().Store, "files", string(n.dir.setAside()))
+		n.config.Log.Warn("joining as a new store; the old files are set aside in the data directory", "replaced", n.predecessor().Store)
 	}
 	return n.dir.forgetOwnerIfEmptied()
 }

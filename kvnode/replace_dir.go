@@ -1,31 +1,39 @@
 package kvnode
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io/fs"
+	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/miruvor/miruvor/internal/disk/durable"
+	"github.com/miruvor/miruvor/kvnode/quarantine"
 	"github.com/miruvor/miruvor/kvnode/segment"
 )
 
 const (
 	// ownerName is a copy of the store's identity, for a start that cannot read the database.
 	ownerName = "STORE"
-	// setAsideName holds the files of the last replaced store. It lies within the data directory,
-	// which is often a mount point.
+	// setAsideName, with a dot and a number, holds the files of a replaced store. It lies within the data
+	// directory, which is often a mount point. Releases up to 0.5 use the bare name, and delete only that.
 	setAsideName = "set-aside"
-	// partialName becomes setAsideName. Its existence records that the store was removed.
+	// partialName gets its number when it is complete. Its existence records that the store was removed.
 	partialName = "set-aside.partial"
+	// trashName holds files while they are deleted, so that a crash leaves no half of a directory.
+	trashName = "set-aside.deleted"
 )
 
-// storeFiles are the entries of a data directory that belong to one store ID. The owner is deleted
-// last, so that the next start can go on with an interrupted deletion.
-var storeFiles = []string{"db", "db.synced", "raft", ownerName}
+// storeFiles are the entries of a data directory that belong to one store ID.
+var storeFiles = []string{"db", "db.synced", "raft", "quarantine", summaryName, ownerName}
 
 // dataDir is the path of a data directory. Each change of it can be repeated after a crash.
 type dataDir string
@@ -39,7 +47,28 @@ type dirOwner struct {
 
 func (d dataDir) path(name string) string { return filepath.Join(string(d), name) }
 
-func (d dataDir) setAside() dataDir { return dataDir(d.path(setAsideName)) }
+// setAside lists the directories of replaced stores, oldest first.
+func (d dataDir) setAside() (all []dataDir, err error) {
+	entries, err := os.ReadDir(string(d))
+	for _, entry := range entries {
+		if dir := dataDir(d.path(entry.Name())); entry.IsDir() && (entry.Name() == setAsideName || dir.number() > 0) {
+			all = append(all, dir)
+		}
+	}
+	slices.SortFunc(all, func(a, b dataDir) int { return cmp.Compare(a.number(), b.number()) })
+	return all, err
+}
+
+func (d dataDir) name() string { return filepath.Base(string(d)) }
+
+// number is zero unless the directory is one that was set aside.
+func (d dataDir) number() int {
+	digits, found := strings.CutPrefix(d.name(), setAsideName+".")
+	if n, err := strconv.Atoi(digits); found && err == nil {
+		return n
+	}
+	return 0
+}
 
 func (d dataDir) owner() (dirOwner, error) {
 	text, err := os.ReadFile(d.path(ownerName))
@@ -64,7 +93,7 @@ func (d dataDir) writeOwner(owner dirOwner) error {
 // forgetOwnerIfEmptied lets a directory join as a new store if its database was deleted as a whole.
 func (d dataDir) forgetOwnerIfEmptied() error {
 	if files, err := os.ReadDir(d.path("db")); len(files) == 0 && ignoreMissing(err) == nil {
-		return ignoreMissing(os.Remove(d.path(ownerName)))
+		return errors.Join(ignoreMissing(os.Remove(d.path(summaryName))), ignoreMissing(os.Remove(d.path(ownerName))))
 	}
 	return nil
 }
@@ -91,9 +120,9 @@ func (d dataDir) settingAside() bool {
 	return err == nil
 }
 
-// completeSetAside moves the store's files, which needs no disk space. They take the place of an
-// earlier store's. A Raft log outside of the data directory is deleted: it usually holds memory.
-func (d dataDir) completeSetAside(logDir func(dirOwner) string) error {
+// completeSetAside moves the store's files, which needs no disk space. A Raft log outside of the data
+// directory is copied to them, because the new store needs its place.
+func (d dataDir) completeSetAside(logDir func(dirOwner) string, log *slog.Logger) error {
 	partial := dataDir(d.path(partialName))
 	for _, name := range storeFiles {
 		err := os.Rename(d.path(name), partial.path(name))
@@ -105,26 +134,51 @@ func (d dataDir) completeSetAside(logDir func(dirOwner) string) error {
 		return err
 	}
 	if owner, err := partial.owner(); err == nil {
-		if err := ignoreMissing(segment.RemoveFiles(logDir(owner))); err != nil {
+		// It is not the store's own quarantine, in which a new copy displaces an old one.
+		copies := quarantine.In(partial.path("raft"), log)
+		if err := ignoreMissing(segment.MoveFiles(logDir(owner), copies, "the store was replaced")); err != nil {
 			return err
 		}
 	}
-	if err := d.setAside().delete(); err != nil {
+	earlier, err := d.setAside()
+	if err != nil {
 		return err
 	}
-	if err := os.Rename(string(partial), string(d.setAside())); err != nil {
+	number := 1
+	if len(earlier) > 0 {
+		number = earlier[len(earlier)-1].number() + 1
+	}
+	if err := os.Rename(string(partial), d.path(fmt.Sprintf("%s.%d", setAsideName, number))); err != nil {
 		return err
 	}
 	return durable.SyncDir(string(d))
 }
 
-func (d dataDir) delete() error {
-	for _, name := range storeFiles {
-		if err := os.RemoveAll(d.path(name)); err != nil {
-			return err
-		}
+// deleteSetAside deletes one of the directories that setAside lists.
+func (d dataDir) deleteSetAside(dir dataDir) error {
+	if err := d.emptyTrash(); err != nil {
+		return err
 	}
-	return os.RemoveAll(string(d))
+	if err := os.Rename(string(dir), d.path(trashName)); err != nil {
+		return err
+	}
+	if err := durable.SyncDir(string(d)); err != nil {
+		return err
+	}
+	return d.emptyTrash()
+}
+
+func (d dataDir) emptyTrash() error { return os.RemoveAll(d.path(trashName)) }
+
+// sizeBytes leaves out what cannot be read.
+func (d dataDir) sizeBytes() (total uint64) {
+	_ = filepath.Walk(string(d), func(_ string, info fs.FileInfo, err error) error {
+		if err == nil && info.Mode().IsRegular() {
+			total += uint64(info.Size())
+		}
+		return nil
+	})
+	return total
 }
 
 func ignoreMissing(err error) error {

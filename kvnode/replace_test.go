@@ -1,6 +1,7 @@
 package kvnode
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -9,9 +10,12 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/lineage"
 	"github.com/miruvor/miruvor/kvnode/store"
 	"github.com/miruvor/miruvor/proto/localpb"
+	"github.com/miruvor/miruvor/proto/metapb"
+	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
@@ -36,7 +40,7 @@ func TestOnlyUnusableFilesLeadToAReplacement(t *testing.T) {
 func TestSettingAsideGoesOnAfterACrashAtAnyStep(t *testing.T) {
 	for moved := range len(storeFiles) + 1 {
 		n := nodeOfStore3(t)
-		err := errors.Join(n.dir.beginSetAside(), os.MkdirAll(n.dir.setAside().path("db/earlier"), 0o700))
+		err := errors.Join(n.dir.beginSetAside(), os.MkdirAll(n.dir.path("set-aside.9/db/earlier"), 0o700))
 		for _, name := range storeFiles[:moved] {
 			err = errors.Join(err, os.Rename(n.dir.path(name), n.dir.path(partialName+"/"+name)))
 		}
@@ -44,8 +48,8 @@ func TestSettingAsideGoesOnAfterACrashAtAnyStep(t *testing.T) {
 			t.Fatal(err)
 		}
 		top, _ := fs.Glob(os.DirFS(string(n.dir)), "*")
-		kept, _ := fs.Glob(os.DirFS(string(n.dir.setAside())), "*/*")
-		if got := fmt.Sprint(top, kept, n.predecessor().Store); got != "[set-aside] [db/old db.synced/old raft/old] 3" {
+		kept, _ := fs.Glob(os.DirFS(string(n.dir)), "*/db/*")
+		if got := fmt.Sprint(top, kept, n.predecessor().Store); got != "[set-aside.10 set-aside.9] [set-aside.10/db/old set-aside.9/db/earlier] 3" {
 			t.Errorf("after %d moves: %s", moved, got)
 		}
 	}
@@ -73,12 +77,74 @@ func TestAStoreWhoseDatabaseIsLinkedToAnotherDiskIsNotReplaced(t *testing.T) {
 	}
 }
 
+func TestADirectoryGoesOnlyByAVerdictOrACommand(t *testing.T) {
+	n := nodeOfStore3(t)
+	if err := errors.Join(n.dir.beginSetAside(), n.prepareDir()); err != nil {
+		t.Fatal(err)
+	}
+	a := &asideDirs{dir: n.dir, cluster: 1, log: n.config.Log}
+	expect := func(verdict *pdpb.CheckRebuiltResponse, dirs, kept int) {
+		t.Helper()
+		a.ask = func(context.Context, *pdpb.CheckRebuiltRequest) (*pdpb.CheckRebuiltResponse, error) {
+			return verdict, nil
+		}
+		a.runOnce(t.Context())
+		if all, _ := n.dir.setAside(); len(all) != dirs || len(a.List()) != kept {
+			t.Fatalf("after %v: %v, of which %v are kept; want %d and %d", verdict, all, a.List(), dirs, kept)
+		}
+	}
+	expect(&pdpb.CheckRebuiltResponse{Rebuilt: true}, 1, 0) // from a placement driver of release 0.5
+	for _, name := range []string{"set-aside.1", "db", "."} {
+		if a.Discard(name) == nil {
+			t.Fatalf("%q was discarded, although it is not kept", name)
+		}
+	}
+	expect(&pdpb.CheckRebuiltResponse{KeepReason: "it has diverged"}, 1, 1)
+	if err := errors.Join(n.dir.writeOwner(dirOwner{Cluster: 1, Store: 4}), n.dir.beginSetAside(), n.prepareDir()); err != nil {
+		t.Fatal(err)
+	}
+	expect(nil, 2, 1)
+	expect(&pdpb.CheckRebuiltResponse{DeleteReason: "all is rebuilt"}, 1, 1)
+	if err := a.Discard("set-aside.1"); err != nil {
+		t.Fatal(err)
+	}
+	expect(nil, 0, 0)
+}
+
+func TestASummaryListsTheBootsThatMayHaveActed(t *testing.T) {
+	dir := dataDir(t.TempDir())
+	var ancestors []*metapb.BootMark
+	for i, run := range []struct {
+		acts, crashes bool
+		lastBoot      uint64
+	}{{acts: true, lastBoot: 1}, {lastBoot: 1}, {lastBoot: 1}, {crashes: true, lastBoot: 4}, {lastBoot: 4}, {acts: true, lastBoot: 6}} {
+		w, boot := &summaryWriter{dir: dir}, uint64(i+1)
+		err := w.begin(&localpb.Boot{Boot: boot, Ancestors: ancestors}, &metapb.DirectorySummary{})
+		w.observe(func([]ident.StoreID) bool { return run.acts })(nil)
+		if !run.crashes {
+			err = errors.Join(err, w.end())
+		}
+		if boots := dir.summary().GetBoots(); err != nil || len(boots) == 0 || boots[len(boots)-1].Boot != run.lastBoot {
+			t.Fatalf("after boot %d: %v, %v; want boot %d last", boot, boots, err, run.lastBoot)
+		}
+		ancestors = append(ancestors, &metapb.BootMark{Boot: boot, Sequence: 10 * boot})
+	}
+	data, _ := os.ReadFile(dir.path(summaryName))
+	for i := range data {
+		data[i] ^= 1
+		if os.WriteFile(dir.path(summaryName), data, 0o600); dir.summary() != nil {
+			t.Errorf("a flipped bit in byte %d goes unnoticed", i)
+		}
+		data[i] ^= 1
+	}
+}
+
 // nodeOfStore3 has the files of store 3, and a database without an identity.
 func nodeOfStore3(t *testing.T) *Node {
 	c := Config{DataDir: t.TempDir(), RaftLogDir: t.TempDir()}.withDefaults()
 	n := &Node{config: c, dir: dataDir(c.DataDir), local: &store.Local{Identity: &localpb.Identity{}}}
-	err := n.dir.writeOwner(dirOwner{Cluster: 1, Store: 3})
-	for _, name := range []string{"db", "db.synced", "raft"} {
+	err := errors.Join(n.dir.writeOwner(dirOwner{Cluster: 1, Store: 3}), os.WriteFile(n.dir.path(summaryName), nil, 0o600))
+	for _, name := range []string{"db", "db.synced", "raft", "quarantine"} {
 		err = errors.Join(err, os.MkdirAll(n.dir.path(name+"/old"), 0o700))
 	}
 	if err != nil {

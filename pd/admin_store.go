@@ -40,6 +40,9 @@ func (a *admin) SteerStore(ctx context.Context, req *pdpb.SteerStoreRequest) (*p
 			resp.Statement, change = relabel(info, c.placing.rules, req.Labels)
 		case pdpb.StoreAction_STORE_ACTION_WEIGH:
 			resp.Statement, change, err = weigh(info, req.Weight)
+		case pdpb.StoreAction_STORE_ACTION_REPLACE:
+			resp.Statement, err = c.approveReplacement(id, req.DryRun)
+			return err
 		default:
 			return meta.Refuse("this version does not know the action %v", req.Action)
 		}

@@ -2,9 +2,11 @@ package pd
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/pd/meta"
 	"github.com/miruvor/miruvor/proto/metapb"
@@ -17,7 +19,9 @@ func (s *service) ReplaceStore(ctx context.Context, req *pdpb.ReplaceStoreReques
 	resp := &pdpb.ReplaceStoreResponse{}
 	return resp, (&admin{service: s}).do(ctx, func(c *coordinator) error {
 		var refusal, obstacle error
+		var current level.Level
 		c.withView(func(v *cluster.View) {
+			current = v.Level()
 			replacements := cluster.ReplacementsIn(v)
 			if refusal = replacements.CheckCaller(req); refusal == nil {
 				obstacle = replacements.Obstacle(req, time.Now())
@@ -32,22 +36,34 @@ func (s *service) ReplaceStore(ctx context.Context, req *pdpb.ReplaceStoreReques
 		}
 		c.log.Warn("replacing a store whose data directory is unusable", "store", req.Store, "addr", req.Addr, "cause", req.Cause)
 		return c.changeStore(ctx, ident.StoreID(req.Store), func(record *metapb.Store) error {
-			record.State = metapb.StoreState_STORE_STATE_REMOVED
-			record.Replaced = true
+			cluster.MarkReplaced(record, current, time.Now())
 			return nil
 		})
 	})
 }
 
-// CheckRebuilt implements pdpb.PDServer.
-func (s *service) CheckRebuilt(_ context.Context, req *pdpb.CheckRebuiltRequest) (*pdpb.CheckRebuiltResponse, error) {
-	t, err := s.leading()
+// approveReplacement lifts the pause between two replacements for one store (R67).
+func (c *coordinator) approveReplacement(id ident.StoreID, dryRun bool) (statement []string, err error) {
+	c.withView(func(v *cluster.View) { err = cluster.ReplacementsIn(v).Approve(id, dryRun) })
 	if err != nil {
-		return nil, err
+		return nil, meta.Refuse("%v", err)
 	}
+	if !dryRun {
+		c.log.Warn("an administrator approves the replacement of a store", "store", id)
+	}
+	return []string{
+		fmt.Sprintf("store %v will be replaced by a new store at its address, once its shards are safe without it; keep it starting", id),
+		"its files are set aside, and deleted only if the other stores are proven to hold their writes",
+	}, nil
+}
+
+// CheckRebuilt implements pdpb.PDServer.
+func (s *service) CheckRebuilt(ctx context.Context, req *pdpb.CheckRebuiltRequest) (*pdpb.CheckRebuiltResponse, error) {
 	resp := &pdpb.CheckRebuiltResponse{}
-	t.withView(func(v *cluster.View) {
-		resp.Rebuilt = cluster.ReplacementsIn(v).Rebuilt(ident.StoreID(req.Store), time.Now())
+	return resp, (&admin{service: s}).do(ctx, func(c *coordinator) error {
+		c.withView(func(v *cluster.View) {
+			resp.DeleteReason, resp.KeepReason = cluster.ReplacementsIn(v).JudgeFiles(req, c.placing.rules.DiskStop, time.Now())
+		})
+		return nil
 	})
-	return resp, nil
 }

@@ -16,9 +16,9 @@ type Others struct {
 	Shard *metapb.Shard
 	// Index is how far they are known to hold the current generation durably.
 	Index uint64
-	// Diverged says that they are known to continue another history of the copy's store, in which
-	// equal positions need not mean equal entries.
-	Diverged bool
+	// Continuous says that no store has gone back in time since the copy last acted (R66). A recovery
+	// that reports no loss then has all that the copy has acknowledged, whatever its position.
+	Continuous bool
 }
 
 // Verdict is the decision on one copy. The zero value keeps it.
@@ -42,10 +42,12 @@ func Judge(c *metapb.CopyState, others Others) Verdict {
 		return keep("it belongs to no shard that the cluster knows")
 	case c.Empty:
 		return Verdict{Covered: true}
-	case others.Diverged || beganElsewhere(c, others.Shard.Formation):
+	case beganElsewhere(c, others.Shard.Formation):
 		return keep("it belongs to another branch of the shard's history")
 	case c.Unreadable && c.Generation == current:
 		return Verdict{Covered: true} // no recovery has ended its generation, so Raft has kept all its entries
+	case c.Unreadable && others.Continuous && others.Shard.Formation.NewestLoss() <= c.Generation && c.Generation < current:
+		return Verdict{Covered: true}
 	case c.Unreadable:
 		return keep("it has an unreadable state, and the shard was recovered without it")
 	case current == 0 && others.Shard.Parent != 0 && generationOf(c.Term) < c.Generation:

@@ -56,7 +56,6 @@ func TestOnlyAProvenCopyIsCovered(t *testing.T) {
 		"between a base and a lower one":    {state(1, 45, first, 45), skipped, "generation 3 began with only 40"},
 		"of a generation yet to come":       {state(3, 60, term(3, 1), 0), once, "only generation 2"},
 		"of a generation formed twice":      {formedAgain, once, "another branch"},
-		"of a store that has diverged":      {state(1, 49, first, 49), Others{Shard: once.Shard, Diverged: true}, "another branch"},
 		"never written":                     {&metapb.CopyState{Generation: 9, Empty: true}, once, ""},
 		"unreadable in a running group":     {&metapb.CopyState{Generation: 2, Unreadable: true}, once, ""},
 		"unreadable and left out":           {&metapb.CopyState{Generation: 1, Unreadable: true}, once, "unreadable"},

@@ -21,7 +21,7 @@ import (
 const MaxAncestors = 256
 
 // Remedy says what an operator does about an old copy.
-const Remedy = "start the store on its current data directory; on this copy it is replaced once the other stores have all its data, " +
+const Remedy = "start the store on its current data directory; on this copy it is replaced once its shards are safe without it, " +
 	"or rejoins with --copied-raft-log=discard (docs/operations/disasters.md)"
 
 // Claim is what a running store says about itself.

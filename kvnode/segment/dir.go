@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/miruvor/miruvor/internal/disk/durable"
+	"github.com/miruvor/miruvor/kvnode/quarantine"
 )
 
 // Dir is a store's directory of segment files. While it is open no other
@@ -144,6 +145,15 @@ func RemoveFiles(path string) error {
 	}
 	d := &Dir{options: Options{Path: path}, lock: lock}
 	return errors.Join(d.SweepAborted(Manifest{}), d.Close())
+}
+
+// MoveFiles is RemoveFiles after a copy to a quarantine.
+func MoveFiles(path string, to *quarantine.Dir, cause string) error {
+	d := &Dir{options: Options{Path: path, Quarantine: to}}
+	if err := d.quarantine(cause); err != nil {
+		return err
+	}
+	return RemoveFiles(path)
 }
 
 func (d *Dir) remove(goes func(fileName) bool) error {

@@ -73,7 +73,7 @@ func (v *View) missing(s *store, now time.Time) Issue {
 	}
 	if r := s.replace; r != nil && r.obstacle != nil {
 		issue.What += fmt.Sprintf("; it cannot start (%s), and is not replaced yet because %v", r.cause, r.obstacle)
-		issue.Todo, separator = "keep its files, and keep it and the other stores starting (docs/operations/disasters.md)", "; "
+		issue.Todo, separator = r.remedy(s.id()), "; "
 	} else if s.oldCopy != nil {
 		issue.What += fmt.Sprintf("; its last start was refused because %v", s.oldCopy)
 		issue.Todo, separator = lineage.Remedy, "; "

@@ -47,6 +47,13 @@ const (
 	applyWithin = 3 * time.Second
 )
 
+// For replace.go.
+const (
+	// replacementPause is how long after a replacement the next one needs an approval. It outlasts the
+	// rebuild of a large store, after which an administrator who mounts wrong volumes turns to the next one.
+	replacementPause = 6 * time.Hour
+)
+
 // For routers.go.
 const (
 	// lostRouterShown is how long a silent router stays on the roster.

@@ -124,13 +124,14 @@ func (v *View) outage(sh *shard, now time.Time) bool {
 	if v.led(sh, now) || now.Sub(sh.lastLed) < v.timing.Leaderless {
 		return false
 	}
+	needed := sh.neededStores(v.stores)
 	responding := 0
-	for _, id := range sh.record.Stores {
-		if s := v.stores[ident.StoreID(id)]; v.connected(s, now) && s.hasFullReport {
+	for _, id := range needed {
+		if s := v.stores[id]; v.connected(s, now) && s.hasFullReport {
 			responding++
 		}
 	}
-	return 2*responding > len(sh.record.Stores) && v.leaderImpossible(sh, now)
+	return 2*responding > len(needed) && v.leaderImpossible(sh, now)
 }
 
 // leaderImpossible reports whether no applied configuration can elect a leader.
@@ -249,7 +250,7 @@ func (v *View) shouldAbandon(sh *shard, now time.Time) bool {
 		return false
 	}
 	sealed, missing := v.collect(sh)
-	if 2*len(sealed) > len(sh.record.Stores) {
+	if len(sealed) > len(missing) {
 		return false
 	}
 	return slices.ContainsFunc(missing, func(id ident.StoreID) bool { return !v.connected(v.stores[id], now) })

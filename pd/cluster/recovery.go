@@ -46,9 +46,9 @@ func (v *View) whyNotForced(sh *shard, sealed []sealReport, missing, dead []iden
 	living := slices.DeleteFunc(slices.Clone(missing), func(id ident.StoreID) bool { return slices.Contains(dead, id) })
 	data := slices.ContainsFunc(sealed, func(t sealReport) bool { return t.Applied > 0 })
 	switch wait := v.timing.Grace - now.Sub(sh.lastSeal); {
-	case 2*len(sealed) <= len(sh.record.Stores) && len(living) > 0:
+	case len(sealed) <= len(missing) && len(living) > 0:
 		return fmt.Sprintf("only %d of %d stores have stopped: the others may still act, unless they will never come back; then declare %s dead",
-			len(sealed), len(sh.record.Stores), storesInWords(living))
+			len(sealed), len(sealed)+len(missing), storesInWords(living))
 	case !data:
 		return "no store that answers has any state of the shard"
 	case wait > 0:
@@ -77,7 +77,7 @@ func (v *View) Recovery(id ident.ShardID, dead []ident.StoreID, now time.Time) *
 		id, sh.record.Generation, inWords(now.Sub(sh.lastLed))))
 	var base *pdpb.ReplicaReport
 	var absent []ident.StoreID
-	for _, store := range storeIDs(sh.record.Stores) {
+	for _, store := range sh.neededStores(v.stores) {
 		s := v.stores[store]
 		reported := s != nil && s.hasFullReport && v.connected(s, now)
 		if !reported || slices.Contains(dead, store) || s.replicas[id].GetEpoch().GetGeneration() == 0 {
@@ -130,14 +130,15 @@ func (v *View) recoveryObstacle(sh *shard, dead []ident.StoreID, now time.Time) 
 	case now.Sub(sh.lastLed) < v.timing.Leaderless:
 		return "it had a leader a moment ago: wait"
 	}
+	needed := sh.neededStores(v.stores)
 	responding := 0
-	for _, id := range storeIDs(sh.record.Stores) {
+	for _, id := range needed {
 		if s := v.stores[id]; v.connected(s, now) && s.hasFullReport && !slices.Contains(dead, id) {
 			responding++
 		}
 	}
 	var silent []ident.StoreID
-	for _, id := range storeIDs(sh.record.Stores) {
+	for _, id := range needed {
 		if s := v.stores[id]; !slices.Contains(dead, id) && (!v.connected(s, now) || !s.hasFullReport) {
 			silent = append(silent, id)
 		}
@@ -151,9 +152,9 @@ func (v *View) recoveryObstacle(sh *shard, dead []ident.StoreID, now time.Time) 
 			return fmt.Sprintf("store %v is declared dead, but may be running and not have reported yet: this placement driver has just taken over", id)
 		}
 	}
-	if 2*responding <= len(sh.record.Stores) && len(silent) > 0 {
+	if 2*responding <= len(needed) && len(silent) > 0 {
 		return fmt.Sprintf("only %d of %d stores answer, and the others may still act: start them, or, if they will never come back, declare %s dead",
-			responding, len(sh.record.Stores), storesInWords(silent))
+			responding, len(needed), storesInWords(silent))
 	}
 	if responding == 0 {
 		return "none of its stores answers"

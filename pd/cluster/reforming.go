@@ -32,16 +32,22 @@ func (t sealReport) compare(other sealReport) int {
 		cmp.Compare(t.Sealed.AppliedTerm, other.Sealed.AppliedTerm))
 }
 
-// collect splits a shard's stores into those sealed by the current attempt and the rest. A
-// store that has gone silent since its report still counts: it stays sealed until the attempt
+// neededStores returns the stores of a shard that a recovery must consider. A replaced store is not
+// among them: it has stopped for good, and the others were confirmed to hold its writes (R68).
+func (sh *shard) neededStores(stores map[ident.StoreID]*store) []ident.StoreID {
+	return slices.DeleteFunc(storeIDs(sh.record.Stores), func(id ident.StoreID) bool { return stores[id].wasReplaced() })
+}
+
+// collect splits a shard's needed stores into those sealed by the current attempt and the rest.
+// A store that has gone silent since its report still counts: it stays sealed until the attempt
 // is retired.
 func (v *View) collect(sh *shard) (sealed []sealReport, missing []ident.StoreID) {
-	for _, id := range sh.record.Stores {
-		s := v.stores[ident.StoreID(id)]
+	for _, id := range sh.neededStores(v.stores) {
+		s := v.stores[id]
 		if s != nil && s.hasFullReport && sh.isSealed(s.replicas[sh.id()]) {
 			sealed = append(sealed, sealReport{s.id(), s.replicas[sh.id()]})
 		} else {
-			missing = append(missing, ident.StoreID(id))
+			missing = append(missing, id)
 		}
 	}
 	return sealed, missing
@@ -61,6 +67,11 @@ func (v *View) choose(sh *shard, now time.Time) choice {
 	base := slices.MaxFunc(sealed, sealReport.compare)
 	if why := findInconsistency(sh, base, sealed); why != "" {
 		return choice{why: why}
+	}
+	// A replacement follows a term of another leader. If the store has led since, peers that had not
+	// heard of its removal have accepted it. Only a loss of unsynced data also leads back to its term.
+	if last := ident.PeerID(base.Sealed.EpochLeader).Store(); v.stores[last].wasReplaced() && sh.mayHost(last) && powerLoss(sealed) == "" {
+		return choice{why: fmt.Sprintf("store %v has led after its replacement, and may have acknowledged writes that no other store has applied", last)}
 	}
 	if len(missing) > 0 {
 		if why := v.uncovered(sh, base, sealed, now); why != "" {
@@ -156,8 +167,8 @@ func (sh *shard) moving(sealed []sealReport) string {
 }
 
 // formAt builds the formation at a base. An unsealed member keeps its old replica ID, which
-// never acts again, and rejoins with a new one when its store is back. Stores declared dead
-// are left out.
+// never acts again, and rejoins with a new one when its store is back. Stores that were
+// replaced or declared dead are left out.
 func (v *View) formAt(sh *shard, base sealReport, sealed []sealReport, dead []ident.StoreID, now time.Time) (*metapb.Formation, string) {
 	if base.Applied == 0 && sh.record.Parent != 0 {
 		return nil, "it comes from a split, and no sealed store has its state"
@@ -185,7 +196,7 @@ func (v *View) formAt(sh *shard, base sealReport, sealed []sealReport, dead []id
 	}
 	for _, p := range voters {
 		store := ident.StoreID(p.Store)
-		if slices.Contains(dead, store) {
+		if slices.Contains(dead, store) || v.stores[store].wasReplaced() {
 			continue
 		}
 		if !sh.mayHost(store) {
@@ -268,13 +279,16 @@ func (v *View) whyDown(sh *shard, now time.Time) (why, todo string) {
 		next = fmt.Sprintf("generation %d is about to begin", c.formation.Generation)
 	}
 	why = fmt.Sprintf("most of its replicas have lost their logs; %d of %d stores have stopped and reported their state; %s",
-		len(sealed), len(sh.record.Stores), next)
-	away := slices.DeleteFunc(slices.Clone(missing), func(id ident.StoreID) bool { return v.connected(v.stores[id], now) })
+		len(sealed), len(sealed)+len(missing), next)
+	removed := slices.DeleteFunc(slices.Clone(missing), func(id ident.StoreID) bool { return !v.stores[id].wasRemoved() })
+	away := slices.DeleteFunc(slices.Clone(missing), func(id ident.StoreID) bool {
+		return v.connected(v.stores[id], now) || slices.Contains(removed, id)
+	})
 	slices.Sort(away)
 	switch {
 	case len(away) > 0:
 		todo = startOrForce(away, sh)
-	case c.formation == nil && len(missing) == 0:
+	case c.formation == nil && len(missing) == len(removed):
 		todo = fmt.Sprintf("miructl shard recover %v shows the options", sh.id())
 	}
 	return why, todo

@@ -1,12 +1,14 @@
 package cluster
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -29,6 +31,8 @@ type replaceRequest struct {
 	cause    string
 	since    time.Time
 	obstacle error
+	// approved passes to the request of the store's next start, so that it lasts until the store runs again.
+	approved bool
 	// logEnds are fixed when they are first seen, or a busy shard would never reach them.
 	logEnds map[ident.ShardID]logEnd
 }
@@ -63,10 +67,61 @@ func (r Replacements) Obstacle(req *pdpb.ReplaceStoreRequest, now time.Time) err
 		return fmt.Errorf("store %d is still connected", req.Store)
 	}
 	if s.replace == nil || s.replace.nonce != req.Nonce {
-		s.replace = &replaceRequest{nonce: req.Nonce, cause: req.Cause, since: now, logEnds: map[ident.ShardID]logEnd{}}
+		approved := s.replace != nil && s.replace.approved
+		s.replace = &replaceRequest{nonce: req.Nonce, cause: req.Cause, since: now, approved: approved, logEnds: map[ident.ShardID]logEnd{}}
 	}
-	s.replace.obstacle = r.checkShards(s, now)
+	s.replace.obstacle = cmp.Or(r.checkRecent(s, now), r.checkShards(s, now))
 	return s.replace.obstacle
+}
+
+var errNeedsApproval = errors.New("a second replacement so soon needs an administrator's approval")
+
+// checkRecent holds back a replacement that follows another one (R67). Disks rarely fail together, so
+// the cause is probably a mistake that would take one store after the other.
+func (r Replacements) checkRecent(s *store, now time.Time) error {
+	if s.replace.approved {
+		return nil
+	}
+	for _, other := range slices.Backward(r.view.sortedStores()) {
+		ago := now.Sub(time.UnixMilli(other.record.ReplacedAtMs))
+		if other.record.ReplacedAtMs != 0 && ago < replacementPause {
+			return fmt.Errorf("store %v was replaced %s ago, and %w", other.id(), inWords(max(0, ago)), errNeedsApproval)
+		}
+	}
+	return nil
+}
+
+// Approve lets a store be replaced soon after another one. Its shards must still be safe without it.
+// The approval is not recorded, so health asks again after a change of the placement driver's leader.
+func (r Replacements) Approve(id ident.StoreID, dryRun bool) error {
+	s := r.view.stores[id]
+	switch {
+	case s.wasReplaced():
+		return nil // a retry
+	case s == nil || s.replace == nil || s.wasRemoved():
+		return fmt.Errorf("store %v has not asked to be replaced; a store asks when it starts on an unusable data directory", id)
+	case !dryRun:
+		s.replace.approved = true
+	}
+	return nil
+}
+
+// MarkReplaced changes the record of a store whose request has no obstacle.
+func MarkReplaced(record *metapb.Store, at level.Level, now time.Time) {
+	if !record.Replaced && at >= level.Repair {
+		record.ReplacedAtMs = now.UnixMilli()
+	}
+	record.State = metapb.StoreState_STORE_STATE_REMOVED
+	record.Replaced = true
+}
+
+// remedy says what an administrator does about the request's obstacle.
+func (q *replaceRequest) remedy(id ident.StoreID) string {
+	if errors.Is(q.obstacle, errNeedsApproval) && !q.approved {
+		return fmt.Sprintf("look for a common cause, such as wrong volumes, and start it on the right directory if there is one; "+
+			"otherwise `miructl store replace %v` (docs/operations/disasters.md)", id)
+	}
+	return "keep its files, and keep it and the other stores starting (docs/operations/disasters.md)"
 }
 
 // checkShards returns the first obstacle. It visits all shards, to fix their log ends at once.
@@ -162,24 +217,16 @@ func (r Replacements) countComplete(sh *shard, req *replaceRequest, leader *pdpb
 	return complete
 }
 
-// Rebuilt reports whether no shard counts on a replaced store any more, and all have their
-// voters. It asks that of every shard, because no record says which ones the store had.
-func (r Replacements) Rebuilt(id ident.StoreID, now time.Time) bool {
-	wanted := min(r.view.targetVoters(), len(r.view.StoreIDs()))
-	return r.view.unsettled(now) == "" && !slices.ContainsFunc(r.view.sortedShards(), func(sh *shard) bool {
-		leader := r.leaderOf(sh, now)
-		if leader == nil || involves(sh, id) {
-			return true
-		}
-		return len(r.goodVoters(leader, now)) < wanted
-	})
-}
-
 // findRebuilding reports a replaced store for as long as shards count on it.
 func (s *store) findRebuilding() []Issue {
 	if len(s.hosts) == 0 {
 		return nil
 	}
-	return []Issue{issuef("store %v at %s had an unusable data directory, and is replaced by a new store there (replicas left to rebuild: %d); "+
-		"if that lacks disk space, move set-aside/ out of its data directory", s.id(), s.record.Addr, len(s.hosts))}
+	return []Issue{issuef("store %v at %s had an unusable data directory, and is replaced by a new store there (replicas left to rebuild: %d)",
+		s.id(), s.record.Addr, len(s.hosts))}
 }
+
+// wasReplaced and wasRemoved are false for a store that the view does not know.
+func (s *store) wasReplaced() bool { return s != nil && s.record.Replaced }
+
+func (s *store) wasRemoved() bool { return s != nil && isRemoved(s.record) }

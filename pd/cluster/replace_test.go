@@ -5,10 +5,12 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/lineage"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -124,14 +126,58 @@ func TestAStoreThatMissedTheAgreementGetsItAgain(t *testing.T) {
 	w.wantsObstacle(replaceStore3(), "<nil>")
 }
 
-func TestTheFilesOfAReplacedStoreStayUntilAllShardsAreWhole(t *testing.T) {
-	w := newWorld(t)
-	w.form()
+func TestASecondReplacementSoonAfterTheFirstNeedsAnApproval(t *testing.T) {
+	w := newReplacingWorld(t)
 	r := ReplacementsIn(w.View)
-	w.wants(r.Rebuilt(3, w.now), false)
-	w.wants(r.Rebuilt(4, w.now), true)
-	damaged := running(2, 3, 2, 1)
-	damaged.Suspended = "damaged"
-	w.report(3, false, damaged)
-	w.wants(r.Rebuilt(4, w.now), false)
+	w.register(4, 1)
+	MarkReplaced(w.stores[4].record, level.Repair, w.now.Add(time.Minute-replacementPause))
+	confirm := func() {
+		w.pass(unresponsiveAfter)
+		w.report(1, false)
+		w.report(2, false)
+	}
+	confirm()
+	w.wants(r.Approve(3, true), nil)
+	w.wantsObstacle(replaceStore3(), "store 4 was replaced 5 h ago")
+	w.wants(strings.Contains(w.missing(w.stores[3], w.now).Todo, "`miructl store replace 3`"), true)
+	w.wants(r.checkRecent(w.stores[3], w.now.Add(time.Minute)), nil)
+	w.wants(r.Approve(2, false) != nil, true)
+
+	w.wants(r.Approve(3, false), nil)
+	nextStart := replaceStore3()
+	nextStart.Nonce++
+	w.wantsObstacle(nextStart, "yet to confirm")
+	confirm()
+	w.wantsObstacle(nextStart, "<nil>")
+}
+
+func TestARecoveryDoesNotWaitForAReplacedStore(t *testing.T) {
+	for name, c := range map[string]struct {
+		replaced   bool
+		lastLeader int
+		waits      string
+	}{
+		"replaced":                    {true, 1, ""},
+		"removed without a check":     {false, 1, "store 3 has not reported"},
+		"replaced, and has led since": {true, 3, "store 3 has led after its replacement"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := sealedWorld(t)
+			w.removeStore(3, c.replaced)
+			for s := 1; s <= 2; s++ {
+				r := told(s, 10, 5)
+				r.Sealed.MaxTerm = 6 // rules out R22
+				r.Sealed.EpochLeader = reserved(1, c.lastLeader).Peer
+				w.report(s, false, r)
+			}
+			why, todo := w.whyDown(w.shards[1], w.now)
+			next := w.resolveOnce()
+			if c.waits == "" {
+				w.wants(next.GetStores(), []uint64{1, 2})
+				w.wants(next.GetFormation().GetLoss(), "")
+			} else if next != nil || !strings.Contains(why, c.waits) || !strings.HasPrefix(todo, "miructl shard recover 1") {
+				t.Errorf("%v: %s; to do: %s", next, why, todo)
+			}
+		})
+	}
 }

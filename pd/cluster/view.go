@@ -217,6 +217,9 @@ func (v *View) ApplyStore(record *metapb.Store, version uint64) {
 		s.synced = 0
 	}
 	s.record, s.version = record, version
+	if s.wasRemoved() {
+		clear(s.replicas) // no later report would end them
+	}
 	v.storesVersion = max(v.storesVersion, version)
 	v.touchDirectory()
 }

@@ -1,6 +1,10 @@
 package main
 
 import (
+	"fmt"
+	"os"
+	"path/filepath"
+
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/spf13/pflag"
 
@@ -20,6 +24,9 @@ type options struct {
 }
 
 func (o *options) openEngine(dir string, metrics prometheus.Registerer) (engine.Engine, error) {
+	if metrics == nil {
+		return o.openKeptEngine(dir)
+	}
 	o.rocks.Dir, o.rocks.MaxFamilies = dir, o.config.MaxReplicas
 	o.rocks.Log = o.config.Log
 	o.rocks.Quarantine = quarantine.In(o.config.DataDir, o.config.Log)
@@ -30,6 +37,23 @@ func (o *options) openEngine(dir string, metrics prometheus.Registerer) (engine.
 		return nil, err
 	}
 	return e, metrics.Register(e.Collector())
+}
+
+// openKeptEngine opens a second engine beside the store's own, with budgets for one scan.
+func (o *options) openKeptEngine(dir string) (engine.Engine, error) {
+	if files, _ := os.ReadDir(dir); len(files) == 0 { // RocksDB would create a database
+		return nil, fmt.Errorf("%s is missing or empty", dir)
+	}
+	c := o.rocks
+	c.Dir, c.Quarantine = dir, quarantine.In(filepath.Dir(dir), o.config.Log)
+	c.BlockCacheBytes, c.HotBytes = 8<<20, 32<<20
+	c.DBWriteBufferBytes, c.FamilyWriteBufferBytes = 16<<20, 4<<20
+	c.NoCompactions, c.SpareFamilies, c.MaxOpenFiles = true, 1, 64
+	e, err := rocks.Open(c)
+	if err != nil {
+		return nil, err
+	}
+	return e, nil
 }
 
 func (o *options) check(daemon.Common) error {

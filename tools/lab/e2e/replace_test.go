@@ -41,10 +41,7 @@ func TestEndToEndDamagedFilesHealOnceThatIsSafe(t *testing.T) {
 	c.awaitHealthy()
 
 	other.kill()
-	victim.kill()
-	if err := os.Remove(filepath.Join(victim.dataDir, "db", "CURRENT")); err != nil {
-		t.Fatal(err)
-	}
+	victim.makeUnusable()
 	expectText(t, victim.refuses(time.Minute), "no CURRENT file", "the store was not replaced", "shard 1")
 	c.healthNames("is not replaced yet because shard 1")
 
@@ -58,12 +55,18 @@ func TestEndToEndDamagedFilesHealOnceThatIsSafe(t *testing.T) {
 // awaitReplacement restarts a store as a supervisor does, until a new one has all its replicas.
 func (c *cluster) awaitReplacement(p *process) {
 	c.t.Helper()
-	eventually(c.t, 2*time.Minute, "the placement driver to agree", func() error {
+	p.startSuccessor()
+	c.awaitHealthy()
+	awaitNoFile(c.t, filepath.Join(p.dataDir, "set-aside*"))
+}
+
+// startSuccessor restarts a store with an unusable directory until it runs as a new store.
+func (p *process) startSuccessor() {
+	p.t.Helper()
+	eventually(p.t, 2*time.Minute, "the placement driver to agree", func() error {
 		return lacksText(p.refuses(time.Minute), "it joins as a new store")
 	})
 	p.start()
-	c.awaitHealthy()
-	awaitNoFile(c.t, filepath.Join(p.dataDir, "set-aside*"))
 }
 
 func awaitNoFile(t *testing.T, pattern string) {

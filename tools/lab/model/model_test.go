@@ -8,12 +8,13 @@ import (
 )
 
 var defaultBounds = map[string]string{
-	"recovery":   "STORES=3 FIRST=7 TARGET=7 WRITES=1 ELECTIONS=0 LOSSES=2 POWER=0 SEALS=0 CANCELS=0 MOVES=0 DEPOSED=0 FORCED=0 JOURNALS=0",
-	"split":      "WRITES=1 LOSSES=2 POWER=0 COPIES=0 SEALS=0 CANCELS=0",
-	"commit":     "ATTEMPTS=1 FAILURES=1 RESTARTS=1",
-	"copies":     "BOOTS=4 SYNCS=1",
-	"durability": "CHANGES=2",
-	"kept":       "WRITES=3 ELECTIONS=2 RECOVERIES=2",
+	"recovery":    "STORES=3 FIRST=7 TARGET=7 WRITES=1 ELECTIONS=0 LOSSES=2 POWER=0 SEALS=0 CANCELS=0 MOVES=0 DEPOSED=0 FORCED=0 JOURNALS=0",
+	"split":       "WRITES=1 LOSSES=2 POWER=0 COPIES=0 SEALS=0 CANCELS=0",
+	"commit":      "ATTEMPTS=1 FAILURES=1 RESTARTS=1",
+	"copies":      "BOOTS=4 SYNCS=1",
+	"directories": "BOOTS=4 WRITES=2",
+	"durability":  "CHANGES=2",
+	"kept":        "WRITES=3 ELECTIONS=2 RECOVERIES=2",
 }
 
 // Moves, as sets of stores.
@@ -42,6 +43,7 @@ var smallSearches = []search{
 	{spec: "commit", bounds: "ATTEMPTS=2 FAILURES=0 RESTARTS=0"},
 	{spec: "commit", progress: true},
 	{spec: "copies"},
+	{spec: "directories"},
 	{spec: "durability"},
 	{spec: "kept"},
 }

@@ -62,10 +62,11 @@ func fileKinds() []fileKind {
 		{name: "info-log", pattern: `db/LOG(\.old\.\d+)?`, harms: damage[1:3], when: whileStopped},
 		{name: "lock", pattern: `db/LOCK`, harms: damage[2:3]}, // it is empty
 		{name: "store-id", pattern: `STORE`, harms: damage, when: whileStopped},
+		{name: "summary", pattern: `SUMMARY`, harms: damage, when: whileStopped},
 		{name: "pd-records", pattern: `pd-records`, harms: and(old), when: whileStopped, changesAtStart: true},
 		{name: "checksum", pattern: `db/CHECKSUM`, harms: and(old), when: whileStopped, changesAtStart: true},
 		{name: "ballast", pattern: `db/BALLAST`, harms: garbageIn("db/BALLAST")},
-		{name: "set-aside", pattern: `set-aside.*`, harms: garbageIn("set-aside/db/CURRENT")},
+		{name: "set-aside", pattern: `set-aside.*`, harms: garbageIn("set-aside.deleted/db/CURRENT")},
 		{name: "damage-list", pattern: `db/DAMAGED`, harms: garbageIn("db/DAMAGED")},
 		{name: "quarantine", pattern: `quarantine/.*`, harms: garbageIn("quarantine/incomplete/CAUSE")},
 		{name: "temporary", pattern: `.*\.(db)?tmp`, harms: garbageIn("db/000001.dbtmp")},

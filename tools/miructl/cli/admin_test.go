@@ -168,6 +168,7 @@ func TestPlacementCommandsAsText(t *testing.T) {
 func TestPlacementCommandsSendTheRightRequests(t *testing.T) {
 	pd := twoShards().start(t)
 	for args, want := range map[string]string{
+		"store replace 3":                       "store:3 action:STORE_ACTION_REPLACE",
 		"store undrain 3":                       "store:3 action:STORE_ACTION_UNDRAIN",
 		"store remove 3 --yes":                  "store:3 action:STORE_ACTION_REMOVE",
 		"store weight 3 0":                      "store:3 action:STORE_ACTION_WEIGH",

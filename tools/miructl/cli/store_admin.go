@@ -21,6 +21,7 @@ func storeAdminCommands(e *env) []*cobra.Command {
 	drain := &cobra.Command{Use: "drain ID", Short: "Move everything off a store, so that it can be switched off"}
 	undrain := &cobra.Command{Use: "undrain ID", Short: "Cancel a drain"}
 	remove := &cobra.Command{Use: "remove ID", Short: "Permanently remove an empty or lost store"}
+	replace := &cobra.Command{Use: "replace ID", Short: "Approve the replacement of a store whose data directory is unusable"}
 	label := &cobra.Command{
 		Use: "label ID NAME=VALUE...", Short: "Set the labels of a store; NAME= removes a label",
 		Args: cobra.MinimumNArgs(2),
@@ -32,7 +33,7 @@ func storeAdminCommands(e *env) []*cobra.Command {
 	for c, action := range map[*cobra.Command]pdpb.StoreAction{
 		drain: pdpb.StoreAction_STORE_ACTION_DRAIN, undrain: pdpb.StoreAction_STORE_ACTION_UNDRAIN,
 		remove: pdpb.StoreAction_STORE_ACTION_REMOVE, label: pdpb.StoreAction_STORE_ACTION_LABEL,
-		weight: pdpb.StoreAction_STORE_ACTION_WEIGH,
+		weight: pdpb.StoreAction_STORE_ACTION_WEIGH, replace: pdpb.StoreAction_STORE_ACTION_REPLACE,
 	} {
 		if c.Args == nil {
 			c.Args = cobra.ExactArgs(1)
@@ -62,7 +63,7 @@ func storeAdminCommands(e *env) []*cobra.Command {
 			})
 		}
 	}
-	return []*cobra.Command{drain, undrain, remove, label, weight, getStore(e), okToStop(e), beforeStop(e)}
+	return []*cobra.Command{drain, undrain, remove, replace, label, weight, getStore(e), okToStop(e), beforeStop(e)}
 }
 
 func steerRequest(action pdpb.StoreAction, args []string) (*pdpb.SteerStoreRequest, error) {

@@ -1,0 +1,74 @@
+package kvnode
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/miruvor/miruvor/kvnode/store"
+	"github.com/miruvor/miruvor/shard/engine"
+)
+
+// asideReader holds the database of one kept directory open between the pages of an export.
+type asideReader struct {
+	openEngine func(dir string) (engine.Engine, error)
+
+	dir    dataDir
+	engine engine.Engine
+	views  []engine.View
+	usedAt time.Time
+}
+
+func (r *asideReader) read(dir dataDir, read func([]engine.View) error) error {
+	if r.dir != dir {
+		r.close()
+		if err := r.open(dir); err != nil {
+			r.close()
+			return fmt.Errorf("open the database in %s, whose files stay there: %w", dir, err)
+		}
+	}
+	r.usedAt = time.Now()
+	return read(r.views)
+}
+
+func (r *asideReader) open(dir dataDir) (err error) {
+	if r.engine, err = r.openEngine(dir.path("db")); err != nil {
+		return err
+	}
+	copies, err := store.Inventory(r.engine)
+	if err != nil {
+		return err
+	}
+	// For equal keys the first view wins. A copy that was kept before is known to have what the cluster
+	// lacks, and the parent of a split is older than its children.
+	rank := func(c store.Copy) int {
+		switch {
+		case c.Kept:
+			return 0
+		case c.Ended:
+			return 2
+		}
+		return 1
+	}
+	slices.SortStableFunc(copies, func(a, b store.Copy) int { return cmp.Compare(rank(a), rank(b)) })
+	for _, c := range copies {
+		view, err := r.engine.View(c.Space)
+		if err != nil {
+			return err
+		}
+		r.views = append(r.views, view)
+	}
+	r.dir = dir
+	return nil
+}
+
+func (r *asideReader) close() {
+	for _, view := range r.views {
+		view.Release()
+	}
+	if r.engine != nil {
+		_ = r.engine.Close() // no data was written
+	}
+	*r = asideReader{openEngine: r.openEngine}
+}

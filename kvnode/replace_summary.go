@@ -1,0 +1,163 @@
+package kvnode
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+	"hash/crc32"
+	"os"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/miruvor/miruvor/internal/disk/durable"
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/lineage"
+	"github.com/miruvor/miruvor/proto/localpb"
+	"github.com/miruvor/miruvor/proto/metapb"
+)
+
+// The file summaryName has a CRC-32 of its rest, one byte with its format, and a metapb.DirectorySummary.
+const (
+	summaryName   = "SUMMARY"
+	summaryFormat = 1
+)
+
+// summaryWriter keeps the file from which a directory is judged after its store was replaced (R66).
+// The database cannot serve for that, because it is often unreadable by then.
+//
+// The file lists a boot before any replica acts in it. A boot that ends without having acted is taken
+// back, since an old copy must start once to be refused, and would otherwise look like another branch.
+//
+// Begin, the updates and end run one after the other.
+type summaryWriter struct {
+	dir dataDir
+	// written is the content of the file, nil before begin.
+	written *metapb.DirectorySummary
+	// passive is what the file says in the end unless a replica has acted.
+	passive *metapb.DirectorySummary
+	acted   atomic.Bool
+}
+
+// observe wraps the function that lets replicas act.
+func (w *summaryWriter) observe(permit func([]ident.StoreID) bool) func([]ident.StoreID) bool {
+	return func(others []ident.StoreID) bool {
+		permitted := permit(others)
+		if permitted {
+			w.acted.Store(true)
+		}
+		return permitted
+	}
+}
+
+// begin records a boot, with the contents that it has found.
+func (w *summaryWriter) begin(boot *localpb.Boot, contents *metapb.DirectorySummary) error {
+	this := &metapb.BootMark{Boot: boot.Boot, Nonce: boot.Nonce, Sequence: lineage.UnknownSequence}
+	w.passive = proto.CloneOf(contents)
+	w.passive.Boots, w.passive.PassiveBoot = lineage.Recent(boot.Ancestors), this
+	if n, former := len(boot.Ancestors), w.dir.summary(); n > 0 && lineage.SameBoot(former.GetPassiveBoot(), boot.Ancestors[n-1]) {
+		w.passive.Boots = former.GetBoots()
+	}
+	contents.Boots = lineage.Recent(lineage.Extend(boot.Ancestors, this))
+	return w.write(contents)
+}
+
+func (w *summaryWriter) update(contents *metapb.DirectorySummary) error {
+	contents.Boots = w.written.Boots
+	if proto.Equal(contents, w.written) {
+		return nil
+	}
+	return w.write(contents)
+}
+
+// end is called when all replicas have stopped.
+func (w *summaryWriter) end() error {
+	if w.written == nil || w.acted.Load() {
+		return nil
+	}
+	w.passive.HasKeptCopies = w.written.HasKeptCopies
+	return w.write(w.passive)
+}
+
+func (w *summaryWriter) write(s *metapb.DirectorySummary) error {
+	data, err := proto.MarshalOptions{Deterministic: true}.MarshalAppend([]byte{crc32.Size: summaryFormat}, s)
+	if err != nil {
+		return err
+	}
+	binary.LittleEndian.PutUint32(data, crc32.ChecksumIEEE(data[crc32.Size:]))
+	if err := durable.WriteFile(w.dir.path(summaryName), data, 0o600); err != nil {
+		return fmt.Errorf("write the summary of the data directory: %w; check the disk", err)
+	}
+	w.written = s
+	return nil
+}
+
+// summary returns nil if the file is missing, damaged or of a later format.
+func (d dataDir) summary() *metapb.DirectorySummary {
+	data, err := os.ReadFile(d.path(summaryName))
+	if err != nil || len(data) <= crc32.Size {
+		return nil
+	}
+	s, rest := &metapb.DirectorySummary{}, data[crc32.Size:]
+	if binary.LittleEndian.Uint32(data) != crc32.ChecksumIEEE(rest) || rest[0] != summaryFormat || proto.Unmarshal(rest[1:], s) != nil {
+		return nil
+	}
+	return s
+}
+
+// beginSummary must return before the store starts.
+func (n *Node) beginSummary() error {
+	contents, err := n.contents()
+	if err != nil {
+		return err
+	}
+	return n.summary.begin(n.local.Boot, contents)
+}
+
+// updateSummary follows the store until ctx ends. It removes a summary that it cannot update, because a
+// directory without one is kept.
+func (n *Node) updateSummary(ctx context.Context) {
+	tick := time.NewTicker(summaryInterval)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+		contents, err := n.contents()
+		if contents != nil {
+			err = n.summary.update(contents)
+		}
+		if err != nil && os.Remove(n.dir.path(summaryName)) == nil {
+			n.config.Log.Warn("removed the outdated summary of the data directory", "cause", err)
+		}
+	}
+}
+
+// contents returns a summary without boots, or nil if the store is stopping.
+func (n *Node) contents() (*metapb.DirectorySummary, error) {
+	replicas := n.store.Report()
+	if replicas == nil {
+		return nil, nil
+	}
+	lives, err := n.local.Lives()
+	if err != nil {
+		return nil, err
+	}
+	s := &metapb.DirectorySummary{
+		Witnessed: map[uint64]*metapb.BootMark{}, Generations: map[uint64]uint32{},
+		HasKeptCopies: len(n.store.Kept.List()) > 0, // after the report: a copy is kept before its successor runs
+		ReliesOnLog:   (n.log.disk || n.local.LogWasOnDisk()) && n.durabilityReport().GetRunning().GetWalSync() != metapb.WalSync_WAL_SYNC_ALWAYS,
+	}
+	for id, seen := range lives {
+		s.Witnessed[uint64(id)] = seen
+	}
+	for _, r := range replicas {
+		if generation := r.GetEpoch().GetGeneration(); generation != 0 {
+			s.Generations[r.Shard] = generation
+		}
+	}
+	return s, nil
+}
