@@ -94,6 +94,9 @@ func (wr *workerRepairs) attach(h *replicaHandle) {
 	case r.space == h.view.Space():
 		r.attempt = nil
 		h.repair = r
+	case h.appliedIndex.Load() == 0: // the copy has made room, and its snapshot is yet to come (R74)
+		*r = repair{suspension: suspension{space: h.view.Space(), reason: r.reason, rebuild: true}}
+		h.repair = r
 	default:
 		delete(wr.byShard, h.shard)
 		wr.store.metrics.repairs.rebuilt.Inc()

@@ -56,6 +56,7 @@
 //	an instruction of the driver; the report        instructions.go; report.go
 //	when the Raft log is truncated, and how far     logs.go; shard/retention.go only says what is safe
 //	what is refused when disks are almost full      room.go
+//	a snapshot that does not fit beside its copy    room_rebuild.go
 //	which entries are spilled; how they are sent    shard/spill.go, spill.go; shard/catchup.go
 //	accepting snapshots, and how many at once       snapshots.go, limits.go
 //	the entries that a recovery fetches             journal_fetch.go, shard/fsm/journal.go

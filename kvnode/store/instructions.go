@@ -55,6 +55,8 @@ func (s *Store) Execute(instr *pdpb.Order) {
 		s.discard(l, instr, ident.PeerID(step.Discard.Peer))
 	case *pdpb.Order_Seal:
 		s.seal(l, instr.Shard, step.Seal.GetGeneration(), step.Seal.GetAttempt())
+	case *pdpb.Order_MakeRoom:
+		s.makeRoom(l, instr.Shard, step.MakeRoom)
 	case *pdpb.Order_Unseal:
 		s.unseal(l, step.Unseal.GetAttempt())
 	default:

@@ -46,6 +46,7 @@ type lifecycle struct {
 	request *snapshotRequest
 	// incoming is the snapshot being received. It may outlast the replica.
 	incoming *incomingSnapshot
+	shortage shortage
 	// hold is used while a child is building. Rescuing is set while it is copied from its parent.
 	hold     copyHold
 	rescuing bool

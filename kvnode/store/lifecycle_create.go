@@ -123,6 +123,7 @@ type creation struct {
 	// state and conf are written into it.
 	space, former engine.Space
 	writeState    bool
+	heldIndex     uint64            // how far others hold the shard, if former gives way to an empty space (R74)
 	incoming      *incomingSnapshot // the snapshot that supplied the space, if any
 	origin        *splitChild       // the split that supplied it, if any
 	rejoinReason  string            // see replicaHandle
@@ -234,7 +235,7 @@ func (a *applier) commitCreation(f *creation, space engine.Space) error {
 	putReplica(b, f.catalogue)
 	if f.former != 0 {
 		dropSuspension(b, f.identity().Shard)
-		return a.store.Kept.release(b, f.identity().Shard, coverage.Others{Shard: f.row, Index: f.state.Applied.Index})
+		return a.store.Kept.release(b, f.identity().Shard, coverage.Others{Shard: f.row, Index: max(f.state.Applied.Index, f.heldIndex)})
 	}
 	return a.store.config.Engine.Commit(b, true)
 }

@@ -318,6 +318,16 @@ const (
 	checkTicks = 100
 )
 
+// For room_rebuild.go.
+const (
+	// shortageReportedMs is well above the pause between two offers of a snapshot.
+	shortageReportedMs = 60_000
+	// shortageRetryMs is when a snapshot is tried again, in case that it is smaller than estimated.
+	shortageRetryMs = 600_000
+	// A snapshot may exceed its estimate by one part in snapshotErrorParts.
+	snapshotErrorParts = 4
+)
+
 // For room.go.
 const (
 	// roomReviewTicks is how long a follower with scarce space may lag before it is offered a snapshot.

@@ -35,6 +35,7 @@ func (s *Store) Report() []*pdpb.ReplicaReport {
 			report := l.running.report(s.config.Raft.Clock())
 			l.reportSnapshots(report)
 			s.reportSplit(l, report)
+			report.RoomNeeded = l.roomNeeded(s.config.Raft.Elapsed())
 			reports = append(reports, report)
 		case l.reserved != nil:
 			report := &pdpb.ReplicaReport{Shard: uint64(l.shard), Peer: l.reserved.Peer, State: pdpb.ReplicaState_REPLICA_STATE_RESERVED}
@@ -45,6 +46,7 @@ func (s *Store) Report() []*pdpb.ReplicaReport {
 		case l.sealed != nil:
 			report := l.sealed.report()
 			s.reportSplit(l, report)
+			report.RoomNeeded = l.roomNeeded(s.config.Raft.Elapsed())
 			reports = append(reports, report)
 		}
 	}

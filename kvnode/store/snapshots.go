@@ -128,6 +128,7 @@ type incomingSnapshot struct {
 	bytes   atomic.Uint64
 	// beganScarce says that the store's disk space was scarce at the first chunk.
 	beganScarce bool
+	shortage    shortage // as estimated at that time
 
 	space engine.Space // set once it is fully staged
 	done  func(installed bool)
@@ -142,8 +143,10 @@ func (s *Store) Receive(h snapshot.Header) (snapshot.Reception, error) {
 	if err := s.beginReceiving(r); err != nil {
 		return nil, err
 	}
-	var err error
-	r.stage, err = snapshot.Begin(s.config.Engine, h)
+	err := r.checkShortage()
+	if err == nil {
+		r.stage, err = snapshot.Begin(s.config.Engine, h)
+	}
 	if err != nil {
 		r.releaseSlot()
 		return nil, err
@@ -227,6 +230,7 @@ func (r *incomingSnapshot) Take(c *peerpb.SnapshotChunk) error {
 	err := r.stage.Take(c)
 	r.bytes.Store(r.stage.Bytes())
 	if err != nil {
+		r.noteFailure(err)
 		return err
 	}
 	return r.checkRoom()

@@ -34,7 +34,7 @@ func findRebuilds(v *View, now time.Time) (all []Issue) {
 			case !s.replicas[id].Rebuilding:
 			case sh.hasGoodCopy(v, now):
 				healing = append(healing, id)
-				queued = queued || sh.feedsOtherThan(v, s, now)
+				queued = queued || s.replicas[id].RoomNeeded > 0 || sh.feedsOtherThan(v, s, now)
 			default:
 				stuck = append(stuck, id)
 			}

@@ -20,7 +20,10 @@ func (v *View) Instructions(to Session) []*pdpb.Order {
 	}
 	var instructions []*pdpb.Order
 	for _, sh := range v.shardsOf(s) {
-		instr := cmp.Or(v.rescue(sh, s), sh.instruction(s), v.admission(sh, s), v.splitInstruction(sh, s))
+		instr, decided := roomMaker{v, sh, s.lastReport}.instruction(s)
+		if !decided {
+			instr = cmp.Or(v.rescue(sh, s), sh.instruction(s), v.admission(sh, s), v.splitInstruction(sh, s))
+		}
 		if instr != nil {
 			instructions = append(instructions, instr)
 		}

@@ -25,6 +25,7 @@ func (v *View) Issues(now time.Time) []Issue {
 	all = append(all, v.findOrphans(now)...)
 	all = append(all, readinessAt(v, now).issues()...)
 	all = append(all, findRebuilds(v, now)...)
+	all = append(all, findShortages(v, now)...)
 	all = append(all, v.findLosses(now)...)
 	all = append(all, v.findSplits(now)...)
 	all = append(all, v.findWaiting(now)...)

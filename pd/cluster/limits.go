@@ -165,3 +165,9 @@ const (
 	verifyRequestLife = 10 * time.Second
 	maxDifferingKeys  = 5
 )
+
+// For room.go.
+const (
+	// roomVerifyAgainAfter spaces the passes for a replica that lacks room, if the last one proved too little.
+	roomVerifyAgainAfter = time.Minute
+)

@@ -84,6 +84,7 @@ func (x *Verifier) Step(now time.Time) (instructs bool) {
 		if s.round != nil && s.round.isOver(x.view, now) {
 			x.concludeRound(sh, s, now)
 		}
+		roomMaker{x.view, sh, now}.verify(s)
 		if s.round == nil && (s.isRequested(now) || s.isDue(x.Interval, now)) {
 			due = append(due, sh)
 		}

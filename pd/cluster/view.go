@@ -146,6 +146,7 @@ type shard struct {
 	leaderView leaderView
 	catchUps   []*catchUp
 	commits    commitMarks
+	room       roomVerification
 	// updatedAt is when this term last heard of a change of the record.
 	updatedAt time.Time
 	// orphaned: no leader has reported since this term began, since a recovery, or since the stream

@@ -3,6 +3,7 @@ package e2e
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -10,6 +11,9 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
+	"github.com/miruvor/miruvor/internal/disk/diskspace"
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
 )
 
@@ -117,4 +121,65 @@ func TestEndToEndWritesGoOnDuringRebuilds(t *testing.T) {
 func (p *process) logText() string {
 	text, _ := os.ReadFile(p.spec.Log)
 	return string(text)
+}
+
+// The disk holds a store's reserve and one copy of the shard, but not two.
+func TestEndToEndACopyMakesRoomForItsRebuild(t *testing.T) {
+	skipIfShort(t)
+	t.Parallel()
+	const coldMiB, givesUp = 280, "giving up a copy to make room"
+	c := planCluster(t, 3, 1, fewReplicas, "--snapshot-bytes-per-second=33554432", "--memtable-bytes=33554432")
+	small, other := c.stores[0], c.stores[1]
+	small.dataDir = smallDisk(t, 900<<20)
+	small.replaceFlag("--data-dir", small.dataDir)
+	s := beginRebuildScene(c, coldMiB)
+	space, err := diskspace.Of(small.dataDir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	size := fmt.Sprint("size=", space.CapacityBytes-space.FreeBytes+190<<20)
+	if err := unix.Mount("", small.dataDir, "", unix.MS_REMOUNT, size); err != nil {
+		t.Fatal(err)
+	}
+
+	other.stop()
+	s.damage(small)
+	c.healthNames("keeps its old one because the shard has no majority of ready voters without it")
+	conn := redistest.Dial(t, c.router.redis)
+	eventually(t, time.Minute, "the failed snapshot to free its space", func() error { return lacksText(conn.Do("SET", "before", "1"), "+OK") })
+	other.start()
+	eventually(t, 2*time.Minute, "the copy to make room", func() error { return lacksText(small.logText(), givesUp) })
+	c.ctl("kv", "put", "during", "2")
+	killAll(c.stores...)
+	for _, p := range c.stores {
+		if err := os.RemoveAll(p.logDir); err != nil {
+			t.Fatal(err)
+		}
+		p.start()
+	}
+	c.awaitHealthy()
+	c.awaitVerdict(0, "good replicas: 3 of 3")
+
+	// The store misses a write that no log has any more, so it needs a snapshot.
+	small.stop()
+	c.ctl("kv", "put", "missed", "3")
+	for _, p := range c.stores[1:] {
+		p.stop()
+		if err := os.RemoveAll(p.logDir); err != nil {
+			t.Fatal(err)
+		}
+		p.start()
+	}
+	before := strings.Count(small.logText(), givesUp)
+	small.start()
+	eventually(t, 2*time.Minute, "the outdated copy to make room", func() error {
+		if strings.Count(small.logText(), givesUp) == before {
+			return errors.New(miructl(t, "", c.pd.addr, "cluster", "health").out)
+		}
+		return nil
+	})
+	c.awaitHealthy()
+	c.awaitVerdict(0, "good replicas: 3 of 3")
+	conn = redistest.Dial(t, c.router.redis)
+	expectText(t, conn.Do("EXISTS", "before", "during", "missed", "cold0", fmt.Sprint("cold", 4*coldMiB-1)), ":5")
 }

@@ -38,7 +38,9 @@ func (n *node) damageCopy(id ident.ShardID, b badBlocks) {
 func (p *injector) damageSomeCopy() {
 	w := p.world
 	if w.seed%3 == 1 && w.pd.formed && w.odds(0.2) {
-		p.someLeader().damageCopy(pick(w, w.shardIDs()...), badBlocks{odds: pick(w, 0.02, 0.2, 1)})
+		n := p.someLeader()
+		n.smallDisk.on = w.shape.quorumLoss && w.seed%2 == 0 // making room costs a replica its ID
+		n.damageCopy(pick(w, w.shardIDs()...), badBlocks{odds: pick(w, 0.02, 0.2, 1)})
 	}
 }
 
@@ -48,6 +50,7 @@ func (n *node) endDamage() {
 		n.crash()
 	}
 	clear(n.badBlocks)
+	n.smallDisk.on = false
 }
 
 // awaitRebuilds fails the run unless all suspensions end.

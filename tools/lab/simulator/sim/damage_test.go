@@ -16,7 +16,12 @@ type damageScene struct {
 // runDamageScenes plays a scene in several worlds. Damage lasts throughout it.
 func runDamageScenes(t *testing.T, play func(damageScene), changes ...func(*shape)) {
 	t.Helper()
-	for seed, runs := uint64(1), 0; runs < 4; seed++ {
+	runDamageScenesIn(t, 4, play, changes...)
+}
+
+func runDamageScenesIn(t *testing.T, worlds int, play func(damageScene), changes ...func(*shape)) {
+	t.Helper()
+	for seed, runs := uint64(1), 0; runs < worlds; seed++ {
 		w := newWorld(seed, memoryDir(t), nil)
 		s := &w.shape
 		if s.stores != 3 || s.replicas != 3 || s.moves || s.splits || s.quorumLoss || s.early || s.lazy || s.largeValues {

@@ -44,6 +44,7 @@ type node struct {
 	leftAt     map[ident.PeerID]Time              // when its replicas applied their removal
 	replicaIDs map[ident.PeerID]bool              // of its replicas since the last start
 	badBlocks  map[engine.Space]badBlocks
+	smallDisk  smallDisk
 	// stoppedAt is the replicas' state at the last clean stop.
 	stoppedAt map[ident.PeerID]raftState
 
@@ -189,6 +190,7 @@ func (n *node) open() error {
 		MaxClockSkew: time.Duration(maxSkew) * time.Microsecond, QuiesceAfter: w.shape.quiesceAfter, Leases: w.shape.leases, Boottime: n.boottime,
 	}
 	n.configureSpill(&config)
+	n.smallDisk.configure(&config)
 	if w.bank != nil {
 		w.bank.configure(&config)
 	}

@@ -98,6 +98,7 @@ func (s *snapshotStream) open() {
 }
 
 func (s *snapshotStream) sendHeader() {
+	defer s.crowd()()
 	if !s.to.up() {
 		s.fail(errLost)
 		return
@@ -118,6 +119,7 @@ func (s *snapshotStream) chunk() {
 		s.world.after(10*millisecond, func() { s.next(s.chunk) })
 		return
 	}
+	defer s.crowd()()
 	c, err := s.source.Next()
 	if errors.Is(err, io.EOF) || s.cutShort() {
 		s.finish()

@@ -1,0 +1,130 @@
+package store
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/dustin/go-humanize"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/miruvor/miruvor/internal/disk/diskspace"
+	"github.com/miruvor/miruvor/proto/localpb"
+	"github.com/miruvor/miruvor/proto/metapb"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/shard/engine"
+	"github.com/miruvor/miruvor/shard/fsm"
+)
+
+// A snapshot is staged beside the copy that it replaces. If the disk cannot hold both, the copy goes
+// first (R74). A crash may follow any of the steps:
+//
+//	noteFailure  a snapshot runs out of space, and the replica reports its shortage
+//	seal         the placement driver has the other copies verified, and then stops the replica;
+//	             it unseals the replica again if the shortage or the proof is gone
+//	makeRoom     one synced batch replaces it by an empty replica with a new ID, which rejoins (R7)
+
+// shortage says that a snapshot would fit only in place of a replica's copy. Sizes are estimates, so
+// it counts only once a snapshot has really failed. Times are those of the store's Elapsed.
+type shortage struct {
+	space               engine.Space
+	bytes               uint64
+	failedMs, offeredMs uint64
+}
+
+// copySpace returns the space of the replica's data, zero if it has none. The caller holds Store.mu.
+func (l *lifecycle) copySpace() engine.Space {
+	switch {
+	case l.running != nil:
+		return l.running.view.Space()
+	case l.sealed != nil:
+		return engine.Space(l.sealed.row.Space)
+	}
+	return 0
+}
+
+// roomNeeded returns the bytes of a shortage for as long as snapshots are offered. The caller holds Store.mu.
+func (l *lifecycle) roomNeeded(nowMs uint64) uint64 {
+	if l.shortage.space != l.copySpace() || l.incoming == nil && nowMs > l.shortage.offeredMs+shortageReportedMs {
+		return 0
+	}
+	return l.shortage.bytes
+}
+
+// checkShortage refuses a snapshot that would fill the disk in vain again, which harms the store's other replicas.
+func (r *incomingSnapshot) checkShortage() (err error) {
+	s, now := r.store, r.store.config.Raft.Elapsed()
+	s.update(r.header.Shard, func(l *lifecycle) { r.shortage.space = l.copySpace() })
+	r.shortage.bytes = r.missingBytes()
+	s.update(r.header.Shard, func(l *lifecycle) {
+		if l.shortage.space != r.shortage.space || r.shortage.bytes == 0 {
+			l.shortage = shortage{}
+			return
+		}
+		l.shortage.bytes, l.shortage.offeredMs = r.shortage.bytes, now
+		if now < l.shortage.failedMs+shortageRetryMs {
+			err = fmt.Errorf("store %v lacks %s for a second copy of shard %v; see miructl cluster health",
+				s.config.Store, humanize.IBytes(r.shortage.bytes), r.header.Shard)
+		}
+	})
+	return err
+}
+
+// missingBytes estimates what the disk lacks to hold both copies. It is zero if dropping the old one would not help.
+func (r *incomingSnapshot) missingBytes() uint64 {
+	c := &r.store.config
+	if c.FreeBytes == nil || r.shortage.space == 0 {
+		return 0
+	}
+	var reserve diskspace.Reserve
+	if e, ok := c.Engine.(interface{ DiskReserve() diskspace.Reserve }); ok {
+		reserve = e.DiskReserve()
+	}
+	free, ample := c.FreeBytes(), r.header.Bytes+r.header.Bytes/snapshotErrorParts+reserve.Low()
+	if free >= ample {
+		return 0
+	}
+	view, err := c.Engine.View(r.shortage.space)
+	if err != nil {
+		return 0 // it has just been replaced
+	}
+	defer view.Release()
+	if state, _, err := fsm.Load(view); err == nil && state.Applied.Index == 0 {
+		return 0 // it is empty already
+	}
+	if free+view.Size().Bytes < r.header.Bytes+reserve.Floor() {
+		return 0
+	}
+	return ample - free
+}
+
+// noteFailure confirms the shortage if the snapshot has run out of space.
+func (r *incomingSnapshot) noteFailure(err error) {
+	if !errors.Is(err, diskspace.ErrFull) || r.shortage.bytes == 0 {
+		return
+	}
+	now := r.store.config.Raft.Elapsed()
+	r.shortage.failedMs, r.shortage.offeredMs = now, now
+	r.store.update(r.header.Shard, func(l *lifecycle) { l.shortage = r.shortage })
+	r.store.changed()
+}
+
+// makeRoom replaces a sealed replica by an empty one. Whether its data is deleted or kept is decided as for any
+// other copy (R63). An instruction from before a recovery must not undo that recovery's seal (R19).
+func (s *Store) makeRoom(l *lifecycle, promised *metapb.Shard, instr *pdpb.MakeRoom) {
+	d := l.sealed
+	if d == nil || d.row.Peer != instr.Peer || d.row.Space == 0 {
+		return
+	}
+	if d.row.Seal.GetAttempt() > promised.GetSeal().GetAttempt() || d.row.Seal.GetGeneration() > promised.Generation {
+		return
+	}
+	s.log.Warn("giving up a copy to make room for its snapshot", "shard", l.shard, "applied", d.state.Applied.Index, "others", instr.HeldIndex)
+	row := proto.CloneOf(promised)
+	s.beginForming(&creation{
+		row: row, writeState: true, state: fsm.State{Generation: promised.Generation},
+		// A formation may list the sealed ID as a member, and no member may start below the base (R20).
+		catalogue: &localpb.Replica{Shard: row, Peer: uint64(s.newReplicaID()), State: localpb.ReplicaState_REPLICA_STATE_RUNNING},
+		former:    engine.Space(d.row.Space), heldIndex: instr.HeldIndex,
+		damage: d.damage, maxVote: d.row.Seal.GetMaxTerm(),
+	})
+}

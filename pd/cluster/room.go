@@ -1,0 +1,178 @@
+package cluster
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/dustin/go-humanize"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/proto/metapb"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// roomMaker lets a replica give up its copy before it has a snapshot, if its disk cannot hold both (R74).
+//
+// A damaged or outdated copy may still be all that is left of some keys, because damage in the other copies
+// shows only when they are read. So a majority of the voters must be ready without the replica, and must have
+// passed a verification since it ran out of space. The replica is then sealed, which fixes its state, and gives
+// that up once the majority has synced as much. All steps follow from reports, so a new driver just starts over.
+type roomMaker struct {
+	view  *View
+	shard *shard
+	now   time.Time
+}
+
+// roomVerification is the pass that a shard needs for that.
+type roomVerification struct {
+	since time.Time
+	pass  *pdpb.VerifyPass // nil until it has ended
+}
+
+var errVerifying = errors.New("the other copies are being verified")
+
+// instruction returns the next step for a store, and whether that takes the place of all others.
+func (m roomMaker) instruction(s *store) (instr *pdpb.Order, decided bool) {
+	if !m.isShort(s) {
+		return nil, false
+	}
+	held, err := m.heldWithout(s)
+	switch r, record := s.reportOf(m.shard), m.shard.record; {
+	case err != nil:
+		return nil, false
+	case r.Sealed == nil:
+		seal := &pdpb.Seal{Generation: record.Generation, Attempt: record.GetSeal().GetAttempt()}
+		return &pdpb.Order{Shard: record, Step: &pdpb.Order_Seal{Seal: seal}}, true
+	case r.GetEpoch().GetGeneration() == record.Generation && r.Applied > held:
+		return nil, true // the store would keep the copy, although the next syncs cover it
+	default:
+		return &pdpb.Order{Shard: record, Step: &pdpb.Order_MakeRoom{MakeRoom: &pdpb.MakeRoom{Peer: r.Peer, HeldIndex: held}}}, true
+	}
+}
+
+// isShort reports whether the store's replica lacks room for a snapshot that it still needs.
+func (m roomMaker) isShort(s *store) bool {
+	r := s.reportOf(m.shard)
+	if r.GetRoomNeeded() == 0 || !m.view.present(s, m.now) {
+		return false
+	}
+	return r.Rebuilding || r.Sealed != nil || slices.Contains(m.leader().GetNeedsSnapshot(), r.Peer)
+}
+
+func (m roomMaker) leader() *pdpb.ReplicaReport {
+	return m.view.stores[m.shard.leaderView.leader.Store()].reportOf(m.shard)
+}
+
+func (m roomMaker) majority() int { return len(votersAmong(m.shard.leaderView.peers))/2 + 1 }
+
+// heldWithout returns how far a majority of verified voters on other stores has synced the shard.
+func (m roomMaker) heldWithout(s *store) (uint64, error) {
+	others, err := m.readyWithout(s)
+	if err != nil {
+		return 0, err
+	}
+	if m.shard.room.pass == nil {
+		return 0, errVerifying
+	}
+	var held []uint64
+	for _, id := range others {
+		switch r, found := m.view.stores[id].reportOf(m.shard), verdictIn(m.shard.room.pass, id); {
+		case found.GetVerdict() != verdictGood || found.Copy != r.Copy:
+		case m.view.Durability().Plan().Certain.GetWalSync() == metapb.WalSync_WAL_SYNC_NEVER:
+			held = append(held, r.Applied)
+		default:
+			held = append(held, r.Durable)
+		}
+	}
+	if len(held) < m.majority() {
+		return 0, errors.New("too few of the other copies have passed a verification")
+	}
+	slices.Sort(held)
+	return held[len(held)-m.majority()], nil
+}
+
+// readyWithout returns the other stores with ready voters, if these can run the shard and admit a new replica ID.
+func (m roomMaker) readyWithout(s *store) (others []ident.StoreID, err error) {
+	v, sh := m.view, m.shard
+	switch {
+	case v.Level() < level.Verify:
+		return nil, fmt.Errorf("a verification needs feature level %d", level.Verify)
+	case sh.whyBlocked() != "":
+		return nil, errors.New("the shard is being split or recovered")
+	case !v.led(sh, m.now) || sh.leaderView.leader.Store() == s.id():
+		return nil, errors.New("no other store leads the shard")
+	case joint(sh.leaderView.peers) || m.leader().GetConfPending() || peerOn(sh.leaderView.peers, s.id()) == nil:
+		return nil, errors.New("the shard is changing its members")
+	}
+	ready := readinessAt(v, m.now)
+	for _, p := range votersAmong(sh.leaderView.peers) {
+		if id := ident.StoreID(p.Store); id != s.id() && ready.obstacleOf(sh, p, 0) == noObstacle {
+			others = append(others, id)
+		}
+	}
+	if len(others) < m.majority() {
+		return nil, errors.New("the shard has no majority of ready voters without it")
+	}
+	return others, nil
+}
+
+// verify has the shard verified without rests while a replica waits for that, and notes the result.
+func (m roomMaker) verify(state *verification) {
+	room, short := &m.shard.room, m.firstShort()
+	if short == nil {
+		*room = roomVerification{}
+		return
+	}
+	if _, err := m.readyWithout(short); err != nil {
+		if state.record.Running == nil { // a result would be outdated when the others are back
+			*room = roomVerification{}
+		}
+		return
+	}
+	_, err := m.heldWithout(short)
+	if room.since.IsZero() || room.pass != nil && err != nil && m.now.Sub(room.since) > roomVerifyAgainAfter {
+		*room = roomVerification{since: m.now}
+	}
+	state.request(room.since.UnixMilli(), m.now)
+	if state.record.Last.GetBeganMs() >= room.since.UnixMilli() {
+		room.pass = state.record.Last
+	}
+}
+
+func (m roomMaker) firstShort() *store {
+	for _, id := range m.shard.record.Stores {
+		if s := m.view.stores[ident.StoreID(id)]; m.isShort(s) {
+			return s
+		}
+	}
+	return nil
+}
+
+// findShortages reports the replicas that lack room for their snapshots.
+func findShortages(v *View, now time.Time) (all []Issue) {
+	for _, sh := range v.sortedShards() {
+		m := roomMaker{v, sh, now}
+		for _, id := range sh.record.Stores {
+			if s := v.stores[ident.StoreID(id)]; m.isShort(s) {
+				all = append(all, m.issue(s))
+			}
+		}
+	}
+	return all
+}
+
+func (m roomMaker) issue(s *store) Issue {
+	issue := issuef("store %v has no room for a second copy of shard %v", s.id(), m.shard.id())
+	issue.Kind, issue.Store, issue.Shard = pdpb.FindingRoomNeeded, s.id(), m.shard.id()
+	_, err := m.heldWithout(s)
+	if err == nil || errors.Is(err, errVerifying) {
+		issue.What += ", and drops its old one once the other copies are verified"
+		return issue
+	}
+	issue.What += fmt.Sprintf(", and keeps its old one because %v", err)
+	return issue.do("start the shard's other stores if they are down, or free %s on the disk of store %v",
+		humanize.IBytes(s.reportOf(m.shard).RoomNeeded), s.id())
+}
