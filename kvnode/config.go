@@ -2,6 +2,8 @@ package kvnode
 
 import (
 	"cmp"
+	"crypto/sha256"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -10,6 +12,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/net/dial"
 	"github.com/miruvor/miruvor/internal/net/listen"
 	"github.com/miruvor/miruvor/internal/process/memory"
@@ -41,8 +44,13 @@ type Config struct {
 	// cluster and store, so that the log survives a process crash. With raft.log=disk the default
 	// is DataDir/raft, and a tmpfs is refused, or ignored if the cluster has changed to raft.log=disk.
 	RaftLogDir string
+	// logSuffix keeps that default apart from the original's, if DataDir is a clone. The start sets it.
+	logSuffix string
 	// CopiedRaftLog says what to do if the files of a log on disk were copied.
 	CopiedRaftLog segment.CopyPolicy
+	// RestoreAs makes a data directory from a volume snapshot part of a new cluster, whose ID derives from
+	// this name. It has no effect on an empty directory, or on one that belongs to that cluster already.
+	RestoreAs string
 	// RetainBytes bounds the log entries kept for followers to catch up from. The daemon derives
 	// it from --memory (internal/process/memory/plans.go); zero means 256 MiB. The files in RaftLogDir
 	// take up to twice as much and 64 MiB.
@@ -124,6 +132,9 @@ func (c Config) Check() error {
 }
 
 func (c Config) validate() error {
+	if c.RestoreAs != "" && c.CopiedRaftLog == segment.UseCopies {
+		return errors.New("--restore-as discards the Raft log: remove --copied-raft-log=use")
+	}
 	switch {
 	case c.DataDir == "":
 		return errors.New("no data directory given: set --data-dir")
@@ -150,3 +161,12 @@ func (c Config) validate() error {
 
 // segmentBytes is the budget of the log files.
 func (c *Config) segmentBytes() int64 { return int64(memory.LogFiles(memory.Size(c.RetainBytes))) }
+
+// restoredCluster returns the ID for RestoreAs, on which all stores agree without a placement driver.
+func (c Config) restoredCluster() ident.ClusterID {
+	if c.RestoreAs == "" {
+		return 0
+	}
+	sum := sha256.Sum256([]byte(c.RestoreAs))
+	return ident.ClusterID(binary.BigEndian.Uint64(sum[:]) | 1)
+}

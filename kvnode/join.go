@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"path/filepath"
 	"runtime"
+	"slices"
+	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/level"
@@ -79,6 +81,7 @@ func (n *Node) register(ctx context.Context) error {
 		}
 	}
 	close(n.admitted)
+	n.refusals.noteServing(time.Now())
 	n.loops.Go(func() { n.warnOfUnreadLabels(ctx) })
 	n.config.Log.Info("admitted by the placement driver", "store", r.Store, "boot", n.local.Boot.Boot)
 	return nil
@@ -89,7 +92,7 @@ func (n *Node) registration() *pdpb.RegisterRequest {
 		Cluster: n.local.Identity.Cluster, Store: n.local.Identity.Store,
 		DirectoryId: n.local.Identity.DirectoryId,
 		Boot:        n.local.Boot.Boot, Nonce: n.local.Boot.Nonce, Ancestors: n.local.Boot.Ancestors,
-		Addr: n.Addr(), MetricsAddr: n.MetricsAddr(), Labels: n.config.Labels,
+		Addr: n.Addr(), MetricsAddr: n.MetricsAddr(), Labels: n.config.Labels, Copy: n.records.Saved(),
 		NewestLevel: uint32(level.Newest), Replaces: n.predecessor().Store,
 	}
 }
@@ -110,6 +113,9 @@ func (n *Node) openSegments() error {
 	}
 	if n.config.CopiedRaftLog != segment.RefuseCopies {
 		n.config.Log.Warn("--copied-raft-log is meant for one start; remove it once the store serves", "value", n.config.CopiedRaftLog.String())
+	}
+	if n.config.RestoreAs != "" {
+		n.config.Log.Warn("--restore-as is meant for one start; remove it before you mount another volume", "cluster", cluster)
 	}
 	owner := segment.Owner{Cluster: cluster, Store: self, OSBoot: n.local.Boot.OsBootId}
 	if raw, err := hex.DecodeString(id.DirectoryId); err != nil || copy(owner.Directory[:], raw) != len(owner.Directory) {
@@ -176,6 +182,11 @@ func (n *Node) openStore() error {
 	if err != nil {
 		return err
 	}
+	// A store at a new address may be a clone, and the saved addresses those of its original (R69).
+	if slices.ContainsFunc(known.Stores, func(s *metapb.Store) bool { return s.Id == id.Store && s.Addr != n.Addr() }) {
+		n.config.Log.Info("this store has a new address; it calls no other store until its placement driver has listed them")
+		return nil
+	}
 	n.setPeerAddresses(known.Stores)
 	return nil
 }
@@ -185,6 +196,9 @@ func (n *Node) openTransport() error {
 	if err != nil {
 		return err
 	}
+	if err := n.witnessFile().addTo(known); err != nil {
+		n.config.Log.Warn("ignoring the record of what the other stores have synced; check the disk", "cause", err)
+	}
 	creds, err := n.config.TLS.Client()
 	if err != nil {
 		return err
@@ -192,7 +206,7 @@ func (n *Node) openTransport() error {
 	n.transport, err = transport.New(transport.Config{
 		Cluster: ident.ClusterID(n.local.Identity.Cluster), Store: ident.StoreID(n.local.Identity.Store),
 		Life:      transport.Life{Boot: ident.Boot(n.local.Boot.Boot), Nonce: n.local.Boot.Nonce},
-		Ancestors: n.local.Boot.Ancestors, Synced: n.engine.SyncedSequence,
+		Ancestors: n.local.Boot.Ancestors, Synced: n.engine.SyncedSequence, Addr: n.Addr(),
 		// The store is open before the first handshake.
 		ClusterLevel: func() level.Level { return n.store.ClusterLevel() },
 		Host:         host{n}, Known: known, Credentials: creds, Dial: n.config.Dial, Log: n.config.Log, Metrics: n.config.Metrics,
@@ -225,7 +239,11 @@ func (n *Node) permit(others []ident.StoreID) bool {
 			welcomes++
 		}
 	}
-	return welcomes >= len(others)/2+1 || len(others) == 0
+	if welcomes <= len(others)/2 {
+		return len(others) == 0
+	}
+	n.refusals.noteServing(time.Now())
+	return true
 }
 
 // host is what the transport sees of the node.
@@ -239,17 +257,17 @@ func (h host) Remember(id ident.StoreID, seen *metapb.BootMark) error {
 	return h.local.SaveLife(id, seen)
 }
 
-// Answered implements transport.Host. If a peer has seen a later boot of this store, this
-// process runs on an old copy of the data directory.
+// Answered implements transport.Host.
 func (h host) Answered(id ident.StoreID, err error) {
-	var refused *transport.Refused
-	switch {
-	case !errors.As(err, &refused):
-	case refused.Reason == peerpb.Refusal_REFUSAL_TOO_OLD:
-		h.fail(fmt.Errorf("refused by store %v: %w", id, err))
-	case verdictOfPeer(refused) != nil:
-		h.fail(h.refusedAsOldCopy("store "+id.String(), verdictOfPeer(refused)))
+	refused, _ := errors.AsType[*transport.Refused](err)
+	if !h.refusals.mustStop(id, refused, h.local.Boot.Boot, len(h.transport.Peers()), time.Now()) {
+		return
 	}
+	if verdict := verdictOfPeer(refused); verdict != nil {
+		h.fail(h.refusedAsOldCopy("store "+id.String(), verdict))
+		return
+	}
+	h.fail(fmt.Errorf("refused by store %v: %w", id, err))
 }
 
 // Unreachable implements transport.Host.

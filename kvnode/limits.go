@@ -31,6 +31,21 @@ const (
 	monitorInterval = 250 * time.Millisecond
 )
 
+// For oldcopy_refusals.go.
+const (
+	// servingAfter is how long one peer can still stop a store that has been accepted. It exceeds the longest
+	// pause between two handshakes, 3 s, so every peer that runs at the start has answered by then.
+	servingAfter = 5 * time.Second
+	// refusalLifetime is how long a refusal counts. A peer that runs repeats it at each handshake.
+	refusalLifetime = 10 * time.Second
+)
+
+// For oldcopy_witness.go.
+const (
+	// witnessInterval bounds what a witness forgets in a power failure. A write takes two syncs.
+	witnessInterval = 2 * time.Second
+)
+
 // For preflight.go.
 const (
 	// preflightTimeout bounds the questions that a start can do without.

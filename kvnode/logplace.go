@@ -26,7 +26,7 @@ func (p logPlaces) dir(disk bool) string {
 	case disk:
 		return filepath.Join(p.config.DataDir, "raft")
 	}
-	return segment.DefaultPath(p.cluster, p.store)
+	return segment.DefaultPath(p.cluster, p.store) + p.config.logSuffix
 }
 
 // ignoresFlag reports whether --raft-log-dir names a tmpfs that a change to raft.log=disk has outdated.

@@ -44,7 +44,7 @@ type monitor struct {
 // startMonitor makes the first check, and goes on checking until ctx ends.
 func (n *Node) startMonitor(ctx context.Context) {
 	n.monitor = &monitor{
-		store: n.store, log: n.config.Log, changed: func() { signal(n.reportNow) },
+		store: withConflicts{n.store, &n.refusals}, log: n.config.Log, changed: func() { signal(n.reportNow) },
 		disk: diskGuard{dataDir: filepath.Join(n.config.DataDir, "db"), logDir: n.log.dir, measure: diskspace.Of},
 	}
 	if e, ok := n.engine.(interface{ DiskReserve() diskspace.Reserve }); ok {

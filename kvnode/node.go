@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"os"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -21,6 +22,7 @@ import (
 	"github.com/miruvor/miruvor/internal/net/hop"
 	"github.com/miruvor/miruvor/internal/net/listen"
 	"github.com/miruvor/miruvor/internal/process/telemetry"
+	"github.com/miruvor/miruvor/kvnode/pdcopy"
 	"github.com/miruvor/miruvor/kvnode/segment"
 	"github.com/miruvor/miruvor/kvnode/snapshot"
 	"github.com/miruvor/miruvor/kvnode/store"
@@ -51,6 +53,8 @@ type Node struct {
 	store     *store.Store
 	announcer announcer
 	readiness readiness
+	records   *pdcopy.Copy
+	refusals  peerRefusals
 	monitor   *monitor // set before phase becomes ""
 
 	// admitted is closed when the placement driver has accepted this boot.
@@ -156,6 +160,7 @@ func (n *Node) open(ctx context.Context) error {
 	if err := n.checkOwner(); err != nil {
 		return err
 	}
+	n.records = pdcopy.Open(n.config.DataDir, n.local.Identity.DirectoryId, n.config.Log)
 	isNew := n.local.Identity.Store == 0
 	if isNew {
 		if err := n.join(ctx); err != nil {
@@ -177,7 +182,11 @@ func (n *Node) open(ctx context.Context) error {
 	return nil
 }
 
-func (n *Node) openEngine() error {
+func (n *Node) openEngine() (err error) {
+	_ = os.MkdirAll(n.config.DataDir, 0o750) // prepareDir reports a failure
+	if n.config.logSuffix, err = n.dir.logSuffix(); err != nil {
+		n.config.Log.Warn("cannot record the path of the data directory; check the disk", "cause", err)
+	}
 	if err := n.prepareDir(); err != nil {
 		return err
 	}
@@ -193,7 +202,7 @@ func (n *Node) openEngine() error {
 		return fmt.Errorf("learn the machine's boot id: %w", err)
 	}
 	n.local, err = store.OpenLocal(n.engine, store.Start{
-		OSBoot: cmp.Or(n.config.OSBoot, osBoot), Random: rand.Uint64,
+		OSBoot: cmp.Or(n.config.OSBoot, osBoot), Random: rand.Uint64, RestoreAs: n.config.restoredCluster(),
 		Suspect: n.checkDataLoss(), RejoinOldCopy: n.config.CopiedRaftLog == segment.DiscardCopies,
 	})
 	return err
@@ -208,6 +217,7 @@ func (n *Node) serve(ctx context.Context) error {
 	n.loops.Go(func() { n.report(ctx) })
 	n.loops.Go(func() { n.aside.run(ctx) })
 	n.loops.Go(func() { n.updateSummary(ctx) })
+	n.loops.Go(func() { n.saveWitnessed(ctx) })
 	n.store.Start()
 	n.setPhase("")
 	id := n.local.Identity

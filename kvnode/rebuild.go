@@ -27,7 +27,7 @@ type driverRecords struct {
 }
 
 func (n *Node) keepDriverRecords(ctx context.Context) *driverRecords {
-	d := &driverRecords{Copy: pdcopy.Open(n.config.DataDir, n.local.Identity.DirectoryId, n.config.Log)}
+	d := &driverRecords{Copy: n.records}
 	n.store.EvictionFence.SetRevision(pdcopy.AccessRevision(d.Latest()))
 	n.loops.Go(func() { d.Run(ctx, func() { signal(n.reportNow) }) })
 	n.loops.Go(func() { d.offer(ctx, n) })

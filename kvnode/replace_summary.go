@@ -108,11 +108,7 @@ func (d dataDir) summary() *metapb.DirectorySummary {
 
 // beginSummary must return before the store starts.
 func (n *Node) beginSummary() error {
-	contents, err := n.contents()
-	if err != nil {
-		return err
-	}
-	return n.summary.begin(n.local.Boot, contents)
+	return n.summary.begin(n.local.Boot, n.contents())
 }
 
 // updateSummary follows the store until ctx ends. It removes a summary that it cannot update, because a
@@ -126,32 +122,28 @@ func (n *Node) updateSummary(ctx context.Context) {
 			return
 		case <-tick.C:
 		}
-		contents, err := n.contents()
-		if contents != nil {
-			err = n.summary.update(contents)
+		contents := n.contents()
+		if contents == nil {
+			continue
 		}
-		if err != nil && os.Remove(n.dir.path(summaryName)) == nil {
+		if err := n.summary.update(contents); err != nil && os.Remove(n.dir.path(summaryName)) == nil {
 			n.config.Log.Warn("removed the outdated summary of the data directory", "cause", err)
 		}
 	}
 }
 
 // contents returns a summary without boots, or nil if the store is stopping.
-func (n *Node) contents() (*metapb.DirectorySummary, error) {
+func (n *Node) contents() *metapb.DirectorySummary {
 	replicas := n.store.Report()
 	if replicas == nil {
-		return nil, nil
-	}
-	lives, err := n.local.Lives()
-	if err != nil {
-		return nil, err
+		return nil
 	}
 	s := &metapb.DirectorySummary{
 		Witnessed: map[uint64]*metapb.BootMark{}, Generations: map[uint64]uint32{},
 		HasKeptCopies: len(n.store.Kept.List()) > 0, // after the report: a copy is kept before its successor runs
 		ReliesOnLog:   (n.log.disk || n.local.LogWasOnDisk()) && n.durabilityReport().GetRunning().GetWalSync() != metapb.WalSync_WAL_SYNC_ALWAYS,
 	}
-	for id, seen := range lives {
+	for id, seen := range n.transport.Witnessed() {
 		s.Witnessed[uint64(id)] = seen
 	}
 	for _, r := range replicas {
@@ -159,5 +151,5 @@ func (n *Node) contents() (*metapb.DirectorySummary, error) {
 			s.Generations[r.Shard] = generation
 		}
 	}
-	return s, nil
+	return s
 }

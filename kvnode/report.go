@@ -43,7 +43,7 @@ func (n *Node) report(ctx context.Context) {
 	})
 	r := &reporter{node: n, links: n.watchLinks(ctx), records: records, kept: n.answerKeptCalls(ctx)}
 	err := n.pd.Heartbeat(ctx, client.Heartbeat{
-		Identity: n.registration(), Interval: time.Second, Wake: n.reportNow,
+		Identity: n.registration(), Copy: n.records.Saved, Interval: time.Second, Wake: n.reportNow,
 		Report: r.report, Obey: r.handleInstructions,
 	})
 	if err != nil && ctx.Err() == nil {

@@ -57,7 +57,7 @@ func (f *accessFeed) complete(t *term, update *pdpb.RouteUpdate) (*pdpb.RouteUpd
 // withoutUsers is the policy for a process that may not read hashes.
 func withoutUsers(p *pdpb.AccessPolicy) *pdpb.AccessPolicy {
 	return &pdpb.AccessPolicy{
-		Revision: p.Revision, Enabled: p.Enabled, Quota: p.Quota, KeyspaceEvents: p.KeyspaceEvents,
+		Revision: p.Revision, Nonces: p.Nonces, Enabled: p.Enabled, Quota: p.Quota, KeyspaceEvents: p.KeyspaceEvents,
 		Namespaces: p.Namespaces, Keyspaces: p.Keyspaces, UsersWithheld: len(p.Users) > 0,
 	}
 }

@@ -59,6 +59,7 @@ type coordinator struct {
 	// roster is the list of routers in etcd, unless the last write of it failed.
 	roster        []meta.Router
 	rosterUnknown bool
+	synced        storedSynced
 }
 
 // run works until the term is over and returns why.
@@ -142,6 +143,9 @@ func (c *coordinator) runOnce(ctx context.Context) error {
 		return err
 	}
 	if err := c.mode.store(ctx, c.metaTerm); err != nil {
+		return err
+	}
+	if err := c.storeSynced(ctx, time.Now()); err != nil {
 		return err
 	}
 	return c.storeRoster(ctx)

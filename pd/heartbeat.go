@@ -35,8 +35,11 @@ func (s *service) Heartbeat(stream pdpb.PD_HeartbeatServer) error {
 	if err := t.checkStore(first.Identity); err != nil {
 		return err
 	}
+	if err := t.checkHeartbeat(first.Identity); err != nil {
+		return s.statusOf(t, err)
+	}
 	h := &heartbeatStream{term: t, stream: stream, heard: make(chan uint64, 1)}
-	h.feed = &copyFeed{term: t, store: first.Identity.GetStore(), trusted: s.server.originOf(stream.Context()).Trusted}
+	h.feed = &copyFeed{term: t, store: first.Identity, trusted: s.server.originOf(stream.Context()).Trusted}
 	t.withView(func(v *cluster.View) { h.session, err = v.Connect(first.Identity) })
 	if err != nil {
 		t.log.Warn("refused a heartbeat", "addr", first.GetIdentity().GetAddr(), "cause", err)
@@ -138,7 +141,7 @@ func (h *heartbeatStream) respond(received <-chan error) error {
 }
 
 func (h *heartbeatStream) due(known uint64) *pdpb.Orders {
-	resp := &pdpb.Orders{KeptCalls: h.keptCalls.takeUnsent(h.feed.store)}
+	resp := &pdpb.Orders{KeptCalls: h.keptCalls.takeUnsent(h.feed.store.Store)}
 	h.withView(func(v *cluster.View) {
 		resp.Term = v.RouteVersion().Revision
 		resp.Orders = append(v.Instructions(h.session), h.verifier.Instructions(h.session, time.Now())...)
@@ -148,6 +151,7 @@ func (h *heartbeatStream) due(known uint64) *pdpb.Orders {
 		resp.Durability = v.Durability().Stored()
 		if v.StoresVersion() > known {
 			resp.StoresVersion, resp.Stores = v.Stores()
+			resp.Stores = h.relocation.Confirmed(resp.Stores)
 		}
 	})
 	return resp

@@ -52,7 +52,7 @@ func (s *Server) leadOnce(ctx context.Context) error {
 		return err
 	}
 	c := &coordinator{term: t, placing: newPlacing()}
-	for _, load := range []func(context.Context) error{c.loadRecords, c.loadStopGrant, c.loadRoster} {
+	for _, load := range []func(context.Context) error{c.loadRecords, c.loadStopGrant, c.loadRoster, c.loadSynced} {
 		if err := load(ctx); err != nil {
 			return err
 		}

@@ -119,3 +119,12 @@ const (
 	maxOffers     = 4096
 	maxOfferBytes = 32 << 20
 )
+
+// For oldcopy.go.
+const (
+	// witnessInterval bounds what the drivers forget of the stores' syncs in a power failure or failover.
+	witnessInterval = 3 * time.Second
+	// servingAfter is how long one store can still mark records as outdated for which others have vouched.
+	// Every store that runs calls a new leader within this time.
+	servingAfter = 5 * time.Second
+)

@@ -47,6 +47,9 @@ func (s *Server) startMember(ctx context.Context) error {
 // only when it starts, so it is restarted when they change. The driver's own ports stay open.
 func (s *Server) useEtcd(ctx context.Context) error {
 	for {
+		if err := s.dropFormerCandidates(ctx); err != nil && ctx.Err() == nil {
+			return err
+		}
 		group, running := errgroup.WithContext(ctx)
 		for _, run := range []func(context.Context) error{s.follow, s.lead, s.watchMember, s.watchDrivers, s.watchAuthorities} {
 			group.Go(func() error { return run(running) })

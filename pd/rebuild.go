@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -14,6 +16,7 @@ import (
 	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/pd/meta"
 	"github.com/miruvor/miruvor/pd/rebuild"
+	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
@@ -88,7 +91,7 @@ func planRebuild(from *storeOffers, dead []uint64) (*plannedRebuild, error) {
 	offers, records := from.get(time.Now())
 	for _, o := range offers {
 		if a, b := offers[0].Identity, o.Identity; a.Cluster != b.Cluster {
-			return nil, fmt.Errorf("the store at %s belongs to cluster %v, and that at %s to cluster %v: correct --pd of the wrong one",
+			return nil, fmt.Errorf("the store at %s belongs to cluster %v, and that at %s to cluster %v: correct --pd or --restore-as of the wrong one",
 				a.Addr, ident.ClusterID(a.Cluster), b.Addr, ident.ClusterID(b.Cluster))
 		}
 	}
@@ -101,7 +104,24 @@ func planRebuild(from *storeOffers, dead []uint64) (*plannedRebuild, error) {
 		return nil, fmt.Errorf("the newest copy cannot be used: %w", err)
 	}
 	plan := rebuild.Make(rebuild.Input{Offers: offers, Stores: contents.Stores, Shards: contents.Shards, Dead: dead})
-	return &plannedRebuild{contents, records, offers, plan}, nil
+	r := &plannedRebuild{contents, maps.Clone(records), offers, plan}
+	return r, r.separateFromOriginal()
+}
+
+// separateFromOriginal adapts the records if the stores run on copies of the recorded ones, or may do so.
+func (r *plannedRebuild) separateFromOriginal() error {
+	if restored := ident.ClusterID(r.offers[0].Identity.Cluster); restored != r.Cluster.ID {
+		r.plan.Notes = append(r.plan.Notes, fmt.Sprintf("it is restored from volumes of cluster %v, and needs a backup location of its own", r.Cluster.ID))
+		r.Cluster.ID = restored
+		return r.image.RestoreAs(r.Cluster)
+	}
+	for _, o := range r.offers {
+		if slices.ContainsFunc(r.Stores, func(s *metapb.Store) bool { return s.Id == o.Identity.Store && s.Addr == o.Identity.Addr }) {
+			return nil
+		}
+	}
+	r.plan.Notes = append(r.plan.Notes, "all stores have new addresses, so it may be a clone, and needs a backup location of its own")
+	return r.image.Relocate()
 }
 
 // commit ends the term. It goes on if the caller leaves.

@@ -2,7 +2,6 @@ package pd
 
 import (
 	"context"
-	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -10,6 +9,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/pd/meta"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -22,28 +22,26 @@ var outdatedIssue = cluster.Issue{
 
 // storeCopies follows the copies of the records that stores keep, in one term (R51).
 type storeCopies struct {
-	// first is the version with which the term began. outdated: an earlier term has met a newer copy.
-	// Both are constant.
-	first    uint64
+	// history and outdated are constant. outdated: an earlier term has met a newer copy.
+	history  meta.History
 	outdated bool
-	// vouched: a store has reported in this term, and had no newer copy.
-	vouched atomic.Bool
+	// vouched is when enough stores had reported in this term without a newer copy, nil before.
+	vouched atomic.Pointer[time.Time]
 
 	mu sync.Mutex
 	// saved has the version that the store of each stream has synced, if it keeps a copy.
 	saved   map[*copyFeed]uint64
 	changed notifier
-	// checked has the stores whose copy was no newer than first. Their later copies are of this term.
+	// checked has the stores whose copy the history covers, and whether they had one to vouch with. Their
+	// later copies are of this term.
 	checked map[uint64]bool
 }
 
-func (c *storeCopies) load(ctx context.Context, from *meta.Term) error {
-	snapshot, err := from.Snapshot(ctx)
-	if err != nil {
+func (c *storeCopies) load(ctx context.Context, from *meta.Term) (err error) {
+	if c.history, err = from.ExtendHistory(ctx); err != nil {
 		return err
 	}
-	c.first, c.saved = snapshot.Version(), map[*copyFeed]uint64{}
-	c.checked = map[uint64]bool{}
+	c.saved, c.checked = map[*copyFeed]uint64{}, map[uint64]bool{}
 	c.outdated, err = from.Outdated(ctx)
 	return err
 }
@@ -56,14 +54,14 @@ func (c *storeCopies) checkCurrent() error {
 	return nil
 }
 
-// awaitVouched holds an open policy back from a router until a store has reported. The records may be
-// from before authentication was enabled, and only a store's copy can show that.
+// awaitVouched holds the policy back from a router until enough stores have reported. The records may be
+// from before authentication was enabled or a password was revoked, and only a store's copy can show that.
 func (c *storeCopies) awaitVouched(ctx context.Context, t *term) error {
 	for {
 		changed := t.routes.listen()
 		var hasShards bool
 		t.withView(func(v *cluster.View) { hasShards = v.Bootstrapped() })
-		if !hasShards || c.outdated || c.vouched.Load() || t.policy.Load().Enabled() {
+		if !hasShards || c.outdated || c.vouched.Load() != nil {
 			return nil // checkCurrent refuses outdated records
 		}
 		select {
@@ -113,22 +111,40 @@ func (c *storeCopies) allHave(version uint64) bool {
 	return true
 }
 
-// note records a store's copy, unless it comes from a history that etcd lacks. The copy's term cannot
-// vouch for it: an old directory of etcd repeats the numbers of terms.
-func (c *storeCopies) note(f *copyFeed, saved *pdpb.RecordsCopy) bool {
+// covers reports whether etcd has all that a store's copy has.
+func (c *storeCopies) covers(store uint64, saved *pdpb.RecordsCopy) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.checked[f.store] && (saved.Version > c.first || saved.Term > f.term.metaTerm.Number()) {
-		return false
+	_, checked := c.checked[store]
+	return checked && saved.GetTermNonce() == 0 || c.history.Covers(saved)
+}
+
+// note records a copy that is covered.
+func (c *storeCopies) note(f *copyFeed, saved *pdpb.RecordsCopy) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if saved != nil {
+		c.saved[f] = saved.Version
 	}
-	c.checked[f.store] = true
-	c.saved[f] = saved.Version
-	return true
+	_, checked := c.checked[f.store.Store]
+	if checked && c.vouched.Load() != nil {
+		return
+	}
+	t := f.term
+	t.withView(func(v *cluster.View) {
+		if !checked { // up to release 0.4, no store has a copy
+			c.checked[f.store.Store] = saved == nil || saved.Version != 0 || v.Level() <= level.Namespaces
+		}
+		if c.vouched.Load() == nil && cluster.WitnessIn(v).Vouched(c.checked, !t.policy.Load().Enabled()) {
+			c.vouched.Store(new(time.Now()))
+			t.routes.notify()
+		}
+	})
 }
 
 // copyFeed adds the records to one heartbeat stream.
 type copyFeed struct {
-	store   uint64
+	store   *pdpb.RegisterRequest
 	term    *term
 	trusted bool        // the store may read hashes
 	sent    uint64      // the responding goroutine owns it
@@ -139,16 +155,11 @@ type copyFeed struct {
 // leaves without its records, and outdated records replace no copy.
 func (f *copyFeed) observe(saved *pdpb.RecordsCopy) error {
 	t, c := f.term, &f.term.copies
-	if saved != nil && !c.note(f, saved) {
-		// The write fails if this driver is merely deposed. The next term begins with the mark.
-		err := errors.Join(errors.New("a store has newer records than this placement driver"), t.metaTerm.MarkOutdated(t.ctx))
-		t.end(err)
-		return err
+	if !c.covers(f.store.Store, saved) {
+		return t.refuseNewerRecords(f.store)
 	}
+	c.note(f, saved)
 	f.wanted.Store(saved != nil)
-	if !c.vouched.Swap(true) {
-		t.routes.notify()
-	}
 	c.changed.notify()
 	return nil
 }

@@ -29,6 +29,10 @@ func (s *service) OfferRecords(_ context.Context, offer *pdpb.OfferRecordsReques
 	case !t.needsRecords(), t.copies.outdated && id.Cluster != uint64(t.cluster.ID):
 		return nil, status.Error(codes.Unavailable, "this placement driver does not need these records")
 	}
+	if t.copies.outdated && len(offer.Replicas) == 0 && t.copies.history.Covers(offer.Copy) {
+		// A new store has its copy from the outdated records, whose version may have passed the lost ones.
+		offer.Copy = &pdpb.RecordsCopy{Term: offer.Copy.Term}
+	}
 	wanted, err := t.offers.add(offer, time.Now())
 	return &pdpb.OfferRecordsResponse{WantsRecords: wanted}, err
 }

@@ -80,6 +80,7 @@ func (s *service) Register(ctx context.Context, req *pdpb.RegisterRequest) (*pdp
 	resp := &pdpb.RegisterResponse{Cluster: uint64(t.cluster.ID), Store: store.Id, Settings: t.cluster.Settings}
 	t.withView(func(v *cluster.View) {
 		_, resp.Stores = v.Stores()
+		resp.Stores = t.relocation.Confirmed(resp.Stores)
 		resp.Durability = v.Durability().Stored() // the view has the store by now, so any later step waits for it
 	})
 	return resp, nil
@@ -94,6 +95,9 @@ func (t *term) register(ctx context.Context, req *pdpb.RegisterRequest) (meta.St
 	t.withView(func(v *cluster.View) { err = v.CheckLineage(req) })
 	if err != nil {
 		t.log.Warn("refused a store", "addr", req.Addr, "cause", err)
+		return meta.Store{}, err
+	}
+	if err := t.checkRegistration(req); err != nil {
 		return meta.Store{}, err
 	}
 	store, err := t.metaTerm.Admit(ctx, t.cluster.ID, req)
@@ -153,7 +157,7 @@ func (s *service) Discover(ctx context.Context, req *pdpb.DiscoverRequest) (*pdp
 	if t, err := s.leading(); err == nil {
 		s.server.noteCertificates(ctx, req.GetCertificateIssues())
 		s.server.noteProcess(ctx, req)
-		resp := &pdpb.DiscoverResponse{Cluster: uint64(t.cluster.ID)}
+		resp := &pdpb.DiscoverResponse{Cluster: uint64(t.cluster.ID), BackupId: uint64(t.relocation.BackupID)}
 		t.withView(func(v *cluster.View) {
 			if member := s.server.memberOf(ctx).Member; member != "" {
 				v.NoteForeignDrivers(member, req.GetForeignDrivers(), time.Now())
@@ -168,7 +172,7 @@ func (s *service) Discover(ctx context.Context, req *pdpb.DiscoverRequest) (*pdp
 	}
 	resp := &pdpb.DiscoverResponse{Pds: e.Addrs()}
 	if known, err := s.askLeader(ctx); err == nil {
-		resp.Cluster, resp.Routers = known.Cluster, known.Routers
+		resp.Cluster, resp.BackupId, resp.Routers = known.Cluster, known.BackupId, known.Routers
 		s.server.passReportOn(ctx, req, ident.ClusterID(known.Cluster))
 	}
 	return resp, nil

@@ -20,8 +20,10 @@ type term struct {
 
 	metaTerm *meta.Term
 	cluster  meta.Cluster
-	log      *slog.Logger
-	metrics  *metrics
+	// relocation is constant: its cancellation ends the term.
+	relocation meta.Relocation
+	log        *slog.Logger
+	metrics    *metrics
 
 	// registry serialises changes of store records, which the view must get in order. It is a
 	// channel and not a mutex because it is held while writing to etcd.
@@ -60,6 +62,9 @@ func openTerm(ctx context.Context, end context.CancelCauseFunc, s *Server, metaT
 	if err := metaTerm.Prepare(ctx); err != nil {
 		return nil, err
 	}
+	if err := s.importFormerEtcd(ctx, metaTerm); err != nil {
+		return nil, err
+	}
 	c, err := s.ensureCluster(ctx, metaTerm)
 	if err != nil {
 		return nil, err
@@ -80,13 +85,16 @@ func openTerm(ctx context.Context, end context.CancelCauseFunc, s *Server, metaT
 		calls:    make(chan func(*coordinator)),
 		view:     cluster.New(c.ID, c.Settings, metaTerm.Number(), time.Now()),
 	}
+	if err := t.copies.load(ctx, metaTerm); err != nil {
+		return nil, err
+	}
+	if t.relocation, err = s.recordRelocation(ctx, metaTerm); err != nil {
+		return nil, err
+	}
 	if err := t.backups.load(ctx, metaTerm); err != nil {
 		return nil, err
 	}
 	if err := t.mode.load(ctx, metaTerm); err != nil {
-		return nil, err
-	}
-	if err := t.copies.load(ctx, metaTerm); err != nil {
 		return nil, err
 	}
 	verifications, err := metaTerm.ReadVerifications(ctx)

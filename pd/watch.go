@@ -18,8 +18,7 @@ func (s *service) WatchRoutes(req *pdpb.WatchRoutesRequest, stream pdpb.PD_Watch
 		if err := t.copies.awaitVouched(stream.Context(), t); err != nil {
 			return s.statusOf(t, err)
 		}
-		// A successor may have changed the policy. Routers cannot tell by its revision: a new
-		// router knows none, and a restore of etcd lowers it.
+		// A successor may have changed the policy. A new router cannot tell by its revision.
 		if err := t.metaTerm.Confirm(stream.Context()); err != nil {
 			return s.statusOf(t, err)
 		}
@@ -42,6 +41,7 @@ func (s *service) WatchRoutes(req *pdpb.WatchRoutesRequest, stream pdpb.PD_Watch
 		}
 		if update != nil {
 			seen = update.Version
+			update.Stores, update.BackupId = t.relocation.Confirmed(update.Stores), uint64(t.relocation.BackupID)
 		}
 		update, err = feed.complete(t, update)
 		if update != nil {

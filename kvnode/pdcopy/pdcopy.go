@@ -95,13 +95,13 @@ func (c *Copy) apply(update *pdpb.RecordsCopy) (settled <-chan struct{}, overdue
 func updated(was, update *pdpb.RecordsCopy) *pdpb.RecordsCopy {
 	switch {
 	case update == nil && was.Version != 0 && !was.Abandoned:
-		return &pdpb.RecordsCopy{Term: was.Term, Version: was.Version, Records: was.Records, Abandoned: true}
+		return &pdpb.RecordsCopy{Term: was.Term, TermNonce: was.TermNonce, Version: was.Version, Records: was.Records, Abandoned: true}
 	case update.GetVersion() == 0:
 		return was
 	case update.Since == 0:
 		return update
 	}
-	next := &pdpb.RecordsCopy{Term: update.Term, Version: update.Version, Records: map[string][]byte{}}
+	next := &pdpb.RecordsCopy{Term: update.Term, TermNonce: update.TermNonce, Version: update.Version, Records: map[string][]byte{}}
 	maps.Copy(next.Records, was.Records)
 	maps.Copy(next.Records, update.Records)
 	return next
@@ -168,5 +168,5 @@ func (c *Copy) save() error {
 
 // Header returns a copy without its records.
 func Header(c *pdpb.RecordsCopy) *pdpb.RecordsCopy {
-	return &pdpb.RecordsCopy{Term: c.Term, Version: c.Version, Abandoned: c.Abandoned}
+	return &pdpb.RecordsCopy{Term: c.Term, TermNonce: c.TermNonce, Version: c.Version, Abandoned: c.Abandoned}
 }

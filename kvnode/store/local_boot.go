@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -26,6 +27,8 @@ type Start struct {
 	Suspect error
 	// RejoinOldCopy lets a directory that was refused as an old copy start, with new replica IDs.
 	RejoinOldCopy bool
+	// RestoreAs, if not zero, is the cluster that the store belongs to from this boot on (R71).
+	RestoreAs ident.ClusterID
 }
 
 // skippedBoots is how far an old copy that rejoins jumps beyond the boot that its witness had seen.
@@ -59,6 +62,11 @@ func (l *Local) begin(start Start) error {
 		l.Identity = &localpb.Identity{Format: localFormat, DirectoryId: fmt.Sprintf("%016x%016x", start.Random(), start.Random())}
 		put(b, identityKey, l.Identity)
 	}
+	if start.RestoreAs != 0 && l.Identity.Store != 0 && l.Identity.Cluster != uint64(start.RestoreAs) {
+		if previous, err = l.restoreAs(b, start.RestoreAs, previous); err != nil {
+			return err
+		}
+	}
 	if l.Boot, err = l.bootAfter(previous, start); err != nil {
 		return err
 	}
@@ -78,6 +86,22 @@ func (l *Local) readFormer(b engine.Batch, previous *localpb.Boot) error {
 		put(b, formerKey, l.Former)
 	}
 	return err
+}
+
+// restoreAs moves the store to another cluster, and returns the record from which its boots go on there.
+//
+// The other stores may have been copied later, and know of votes, entries and boots that this directory
+// lacks. So no replica keeps its ID: the tails are dropped, and the log files name the former cluster. A
+// witness then has nothing to protect, and accepts the store because it lists no ancestors.
+func (l *Local) restoreAs(b engine.Batch, cluster ident.ClusterID, previous *localpb.Boot) (*localpb.Boot, error) {
+	l.Identity.Cluster = uint64(cluster)
+	put(b, identityKey, l.Identity)
+	b.Delete(engine.Local, addressesKey)
+	if err := l.dropTails(b); err != nil {
+		return nil, fmt.Errorf("delete the saved log tails: %w", err)
+	}
+	last := cmp.Or(previous.Refusal.GetSeenBoot(), previous.Boot)
+	return &localpb.Boot{Boot: last + skippedBoots, Suspect: previous.Suspect, Unannounced: true}, nil
 }
 
 // bootAfter returns the record of this boot. Previous is empty in a new directory.
@@ -149,7 +173,8 @@ func (l *Local) RecordRefusal(refusal *metapb.OldCopy) error {
 	l.bootRecord.Lock()
 	defer l.bootRecord.Unlock()
 	refused := proto.CloneOf(l.Boot)
-	refused.Refusal = &metapb.OldCopy{SeenBoot: max(refusal.SeenBoot, l.Boot.Boot), Cause: refusal.Cause}
+	refused.Refusal = proto.CloneOf(refusal)
+	refused.Refusal.SeenBoot = max(refusal.SeenBoot, l.Boot.Boot)
 	refused.Boot = ident.MaxBoot // releases up to 0.4 ignore the refusal, but do not start after this boot
 	return l.save(bootKey, refused, true)
 }

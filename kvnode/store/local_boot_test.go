@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/miruvor/miruvor/internal/lineage"
+	"github.com/miruvor/miruvor/proto/localpb"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/shard/engine/mem"
 )
@@ -99,5 +100,28 @@ func TestAFailedStartDoesNotForgetALossOfSyncedData(t *testing.T) {
 	}
 	if err := lineage.Check(seen, claimOf(l)); err != nil {
 		t.Errorf("a store that gives up its replica IDs is refused: %v", err)
+	}
+}
+
+func TestARestoredStoreJoinsItsNewClusterOnceAndWithoutItsTails(t *testing.T) {
+	e := mem.New()
+	l := completeStart(t, e, Start{})
+	tail := numberedKey(tailPrefix, 1)
+	if err := errors.Join(l.save(tail, &localpb.Tail{Format: localFormat}, true), l.RecordRefusal(&metapb.OldCopy{SeenBoot: 3})); err != nil {
+		t.Fatal(err)
+	}
+	for start := range uint64(2) {
+		l, err := OpenLocal(e, Start{Random: rand.Uint64, RestoreAs: 9})
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(l.Close)
+		hasTail, _ := l.read(tail, &localpb.Tail{})
+		if l.Identity.Cluster != 9 || l.Boot.Boot != 4+skippedBoots+start || hasTail {
+			t.Errorf("cluster %d, boot %d, has its tail: %v", l.Identity.Cluster, l.Boot.Boot, hasTail)
+		}
+		if err := lineage.Check(&metapb.BootMark{Boot: 5, Sequence: 99}, claimOf(l)); err != nil {
+			t.Errorf("a store that was copied later refuses it: %v", err)
+		}
 	}
 }

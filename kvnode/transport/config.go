@@ -37,6 +37,8 @@ type Config struct {
 	Store   ident.StoreID
 	Life    Life
 	Host    Host
+	// Addr is the address that this store advertises.
+	Addr string
 
 	// Known holds the peers' boots that Host.Remember persisted in earlier runs.
 	Known map[ident.StoreID]*metapb.BootMark

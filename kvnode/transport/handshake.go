@@ -23,6 +23,11 @@ type Refused struct {
 	Text   string
 	// OldCopy is set if the refused process runs on an old copy of its data directory.
 	OldCopy *metapb.OldCopy
+	// Mutual says that this store takes the refusing process for an old copy too.
+	Mutual bool
+
+	// witness is the refusing process. Releases up to 0.5 do not describe it.
+	witness *peerpb.Welcome
 }
 
 func (r *Refused) Error() string { return r.Text }
@@ -30,7 +35,7 @@ func (r *Refused) Error() string { return r.Text }
 // GRPCStatus makes the refusal travel in the status details of a stream.
 func (r *Refused) GRPCStatus() *status.Status {
 	plain := status.New(codes.FailedPrecondition, r.Text)
-	detailed, err := plain.WithDetails(&peerpb.Refused{Refusal: r.Reason, OldCopy: r.OldCopy})
+	detailed, err := plain.WithDetails(&peerpb.Refused{Refusal: r.Reason, OldCopy: r.OldCopy, Witness: r.witness})
 	if err != nil {
 		return plain
 	}
@@ -48,7 +53,7 @@ func refusedOf(err error) (*Refused, bool) {
 	}
 	for _, detail := range s.Details() {
 		if d, ok := detail.(*peerpb.Refused); ok {
-			return &Refused{Reason: d.GetRefusal(), Text: s.Message(), OldCopy: d.GetOldCopy()}, true
+			return &Refused{Reason: d.GetRefusal(), Text: s.Message(), OldCopy: d.GetOldCopy(), witness: d.GetWitness()}, true
 		}
 	}
 	return nil, false
@@ -63,7 +68,7 @@ func (c *Config) hello(to ident.StoreID) *peerpb.Hello {
 	return &peerpb.Hello{
 		Format: format, Cluster: uint64(c.Cluster),
 		Store: uint64(c.Store), Boot: uint64(c.Life.Boot), Nonce: c.Life.Nonce, Ancestors: c.Ancestors,
-		ToStore: uint64(to), NewestLevel: uint32(c.Newest),
+		Addr: c.Addr, ToStore: uint64(to), NewestLevel: uint32(c.Newest),
 	}
 }
 
@@ -125,4 +130,8 @@ func lifeOf(boot, nonce uint64) Life { return Life{Boot: ident.Boot(boot), Nonce
 
 func claimOf(h *peerpb.Hello) lineage.Claim {
 	return lineage.Claim{Boot: h.GetBoot(), Nonce: h.GetNonce(), Synced: h.GetSyncedSequence(), Ancestors: h.GetAncestors()}
+}
+
+func claimOfWelcome(w *peerpb.Welcome) lineage.Claim {
+	return lineage.Claim{Boot: w.GetBoot(), Nonce: w.GetNonce(), Ancestors: w.GetAncestors()}
 }

@@ -66,7 +66,7 @@ func (l *lives) admit(ctx context.Context, store ident.StoreID, claim lineage.Cl
 }
 
 // persist saves what an admitted store has synced. It is called when a stream ends, which happens
-// before the store's directory can be replaced. So heartbeats cost no writes.
+// before the store's directory can be replaced. For a power failure, the host saves Witnessed.
 func (l *lives) persist(store ident.StoreID) error {
 	<-l.lock
 	defer func() { l.lock <- struct{}{} }()
@@ -80,6 +80,18 @@ func (l *lives) persist(store ident.StoreID) error {
 	}
 	known.persisted = mark
 	return nil
+}
+
+// Witnessed returns the newest accepted boot of each store, and what that boot is known to have synced.
+func (t *Transport) Witnessed() map[ident.StoreID]*metapb.BootMark {
+	l := t.lives
+	<-l.lock
+	defer func() { l.lock <- struct{}{} }()
+	marks := make(map[ident.StoreID]*metapb.BootMark, len(l.known))
+	for store, known := range l.known {
+		marks[store] = known.mark()
+	}
+	return marks
 }
 
 func (k *knownLife) mark() *metapb.BootMark {

@@ -40,3 +40,24 @@ func TestAStoreThatLacksWhatItsHeartbeatsReportedIsRefused(t *testing.T) {
 		t.Errorf("the current directory is refused: %v", err)
 	}
 }
+
+func TestACloneDoesNotDisplaceItsOriginal(t *testing.T) {
+	one, two := start(t, 1), start(t, 2)
+	two.knows(one)
+	life := two.welcomed(t, one)
+	clone := hello(1, 2)
+	clone.Boot = uint64(life.Boot) + 1
+	_, err := talk(t, two, clone).Recv() // an older release names no address
+	wantRefusal(t, err, peerpb.Refusal_REFUSAL_WRONG_STORE)
+
+	one.stop()
+	two.host.until(t, "the end of the stream", func() bool { return two.host.unreachable[1] > 0 })
+	clone.Addr = "elsewhere:7610"
+	_, err = talk(t, two, clone).Recv()
+	wantRefusal(t, err, peerpb.Refusal_REFUSAL_WRONG_STORE)
+
+	clone.Addr = one.address
+	if _, err := talk(t, two, clone).Recv(); err != nil {
+		t.Errorf("a restart at the listed address is refused: %v", err)
+	}
+}

@@ -1,6 +1,8 @@
 package transport
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"sync/atomic"
 	"time"
@@ -114,16 +116,44 @@ func (t *Transport) endStream(in *incoming) {
 }
 
 // admit answers a hello with nil or the reason to end the stream.
-func (t *Transport) admit(stream serverStream, h *peerpb.Hello, in *incoming) error {
-	err := t.config.checkHello(h)
-	if err == nil {
-		in.known, err = t.lives.admit(stream.Context(), in.from, claimOf(h))
-	}
+func (t *Transport) admit(stream serverStream, h *peerpb.Hello, in *incoming) (err error) {
+	in.known, err = t.admitHello(stream.Context(), h)
 	if err == nil {
 		err = t.replaceStream(in)
 	}
 	t.noteRefusal(in.from, err)
 	return err
+}
+
+// admitHello accepts the sender of a stream or snapshot as the current process of its store.
+func (t *Transport) admitHello(ctx context.Context, h *peerpb.Hello) (*knownLife, error) {
+	if err := cmp.Or(t.config.checkHello(h), t.checkAddress(h)); err != nil {
+		return nil, err
+	}
+	known, err := t.lives.admit(ctx, ident.StoreID(h.GetStore()), claimOf(h))
+	if refused, ok := errors.AsType[*Refused](err); ok {
+		refused.witness = t.config.welcome()
+	}
+	return known, err
+}
+
+// checkAddress keeps a clone from displacing its original, whose later boot it seems to be (R69). Only
+// this store's placement driver can give another store a new address. The refusal is not final: a store
+// that has really moved or restarted tries again.
+func (t *Transport) checkAddress(h *peerpb.Hello) error {
+	from := ident.StoreID(h.GetStore())
+	s := (*t.senders.Load())[from]
+	if s == nil {
+		return nil // a new store, which the next list of the placement driver has
+	}
+	if h.GetAddr() != "" && h.GetAddr() != s.address {
+		return refuse(peerpb.Refusal_REFUSAL_WRONG_STORE,
+			"store %d calls from %.100q, but the placement driver of store %d lists it at %s", from, h.GetAddr(), t.config.Store, s.address)
+	}
+	if running, _ := t.Handshaken(from); s.seen.Load().Connected && ident.Boot(h.GetBoot()) > running.Boot {
+		return refuse(peerpb.Refusal_REFUSAL_WRONG_STORE, "another process is still connected as store %d, at %s", from, s.address)
+	}
+	return nil
 }
 
 // noteRefusal logs a refusal once, until the store is refused for another

@@ -12,6 +12,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/internal/lineage"
 )
 
 // sender keeps a stream to one store at one address open and empties the queue
@@ -112,7 +113,9 @@ func (s *sender) markDisconnected(err error) {
 	}
 	host := s.transport.config.Host
 	if refused, ok := errors.AsType[*peerRefusal](err); ok {
-		host.Answered(s.store, refused.Refused)
+		answer := *refused.Refused
+		answer.Mutual = answer.witness != nil && lineage.Check(s.transport.Witnessed()[s.store], claimOfWelcome(answer.witness)) != nil
+		host.Answered(s.store, &answer)
 	}
 	host.Unreachable(s.store)
 	if errors.Is(err, syscall.ECONNREFUSED) {

@@ -11,7 +11,6 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/miruvor/miruvor/internal/level"
-	"github.com/miruvor/miruvor/internal/lineage"
 	"github.com/miruvor/miruvor/internal/net/hop"
 	"github.com/miruvor/miruvor/proto/peerpb"
 )
@@ -72,8 +71,7 @@ func (s *sender) handshake(ctx context.Context, cancel context.CancelFunc) (stre
 		return nil, err
 	}
 	life := lifeOf(welcome.GetBoot(), welcome.GetNonce())
-	claim := lineage.Claim{Boot: welcome.GetBoot(), Nonce: welcome.GetNonce(), Ancestors: welcome.GetAncestors()}
-	if _, err := t.lives.admit(ctx, s.store, claim); err != nil {
+	if _, err := t.lives.admit(ctx, s.store, claimOfWelcome(welcome)); err != nil {
 		return nil, err
 	}
 	s.markConnected(life, level.Of(welcome.GetNewestLevel()))

@@ -135,10 +135,7 @@ func (t *Transport) receiveSnapshot(stream snapshotServerStream, chunks *atomic.
 		return status.Error(codes.InvalidArgument, "a snapshot begins with a header and nothing else")
 	}
 	from := ident.StoreID(header.Hello.GetStore())
-	err = t.config.checkHello(header.Hello)
-	if err == nil {
-		_, err = t.lives.admit(stream.Context(), from, claimOf(header.Hello))
-	}
+	_, err = t.admitHello(stream.Context(), header.Hello)
 	t.noteRefusal(from, err)
 	if err != nil {
 		return err

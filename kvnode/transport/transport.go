@@ -63,8 +63,8 @@ type Host interface {
 	// Remember persists a peer's newer boot for Config.Known. The handshake waits for it, and
 	// fails if it fails.
 	Remember(store ident.StoreID, seen *metapb.BootMark) error
-	// Answered reports a peer's reply to this store's hello: nil or a *Refused. A refused boot
-	// means that this process runs on a stale or copied data directory.
+	// Answered reports a peer's reply to this store's hello: nil or a *Refused. The host decides
+	// whether a refusal ends this process.
 	Answered(store ident.StoreID, err error)
 	// Unreachable reports that the stream to a store broke or could not be opened. Messages in
 	// flight may be lost, which Raft needs to know.

@@ -19,9 +19,9 @@ func (p policyPD) WatchRoutes(_ *pdpb.WatchRoutesRequest, stream pdpb.PD_WatchRo
 	return stream.Send(&pdpb.RouteUpdate{Access: <-p.policies})
 }
 
-func TestARestoreLowersThePolicyButAnOlderDriverDoesNotRemoveIt(t *testing.T) {
-	pd := policyPD{policies: make(chan *pdpb.AccessPolicy, 4)}
-	for _, p := range []*pdpb.AccessPolicy{nil, {Revision: 7, Enabled: true}, nil, {Revision: 3, Enabled: true}} {
+func TestAWatchSkipsDriversWithOlderUsersOrNone(t *testing.T) {
+	pd := policyPD{policies: make(chan *pdpb.AccessPolicy, 5)}
+	for _, p := range []*pdpb.AccessPolicy{nil, {Revision: 7, Enabled: true}, nil, {Revision: 3, Enabled: true}, {Revision: 8}} {
 		pd.policies <- p
 	}
 	close(pd.policies)
@@ -33,7 +33,7 @@ func TestARestoreLowersThePolicyButAnOlderDriverDoesNotRemoveIt(t *testing.T) {
 			cancel()
 		}
 	})
-	if !slices.Equal(got, []uint64{0, 7, 3}) {
+	if !slices.Equal(got, []uint64{0, 7, 8}) {
 		t.Errorf("enforced the revisions %v", got)
 	}
 }

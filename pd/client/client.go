@@ -75,6 +75,7 @@ type Client struct {
 
 	cluster atomic.Uint64 // zero before Bind
 	bound   chan struct{} // closed by Bind
+	policy  accessFence
 
 	mu sync.Mutex
 	// learned are the discovered drivers, the most recent first.

@@ -49,18 +49,22 @@ func Find(ctx context.Context, endpoints []string, o Options) (*Client, error) {
 // ErrNoRouter means that the endpoints which answered are placement drivers and list no router.
 var ErrNoRouter = errors.New("it lists no router")
 
+// ClusterIDs name a cluster. They differ if it may be a clone; see pdpb.DiscoverResponse.
+type ClusterIDs struct{ Cluster, Backup ident.ClusterID }
+
 // FindRouters returns the cluster and its routers for a tool: those among the endpoints if a router
 // answers first, else those that a placement driver lists. It asks until ctx ends, because routers
 // need a moment to reach a new leader.
-func FindRouters(ctx context.Context, endpoints []string, o Options) (cluster ident.ClusterID, addrs []string, err error) {
+func FindRouters(ctx context.Context, endpoints []string, o Options) (ids ClusterIDs, addrs []string, err error) {
 	answered := false
 	err = explore(ctx, endpoints, o, func(found contact) error {
 		answered = true
-		cluster, addrs = ident.ClusterID(found.Cluster), found.routers(endpoints)
+		ids = ClusterIDs{ident.ClusterID(found.Cluster), ident.ClusterID(cmp.Or(found.BackupId, found.Cluster))}
+		addrs = found.routers(endpoints)
 		switch {
 		case len(addrs) > 0:
 			return nil
-		case cluster == 0: // only the leader knows it
+		case ids.Cluster == 0: // only the leader knows it
 			return NotLeader("", "it knows no leader, and so no router")
 		}
 		return ErrNoRouter
@@ -68,7 +72,7 @@ func FindRouters(ctx context.Context, endpoints []string, o Options) (cluster id
 	if err != nil && answered && !Answered(err) {
 		err = ErrNoRouter
 	}
-	return cluster, addrs, err
+	return ids, addrs, err
 }
 
 // contact is an endpoint that has answered, and what it knows of the cluster.

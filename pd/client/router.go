@@ -42,7 +42,7 @@ func (c *Client) ReportRouter(ctx context.Context, self *pdpb.RouterReport, stat
 		ended := make(chan error, 1)
 		go func() { ended <- discardAcks(stream) }()
 		if state != nil && ack.WantsState {
-			return sendStates(ctx, stream, self, state, ended)
+			return c.sendStates(ctx, stream, self, state, ended)
 		}
 		defer context.AfterFunc(attempt, cancel)()
 		return <-ended
@@ -65,10 +65,11 @@ func discardAcks(stream pdpb.PD_AttachRouterClient) error {
 }
 
 // sendStates reports until the stream has ended, and returns why it did.
-func sendStates(ctx context.Context, stream pdpb.PD_AttachRouterClient, self *pdpb.RouterReport, state RouterState, ended <-chan error) error {
+func (c *Client) sendStates(ctx context.Context, stream pdpb.PD_AttachRouterClient, self *pdpb.RouterReport, state RouterState, ended <-chan error) error {
 	for tick := time.Tick(routerReportInterval); ; {
 		current, changed := state()
 		current.Stopping = ctx.Err() != nil
+		current.Refusal = c.policy.lastRefusal()
 		report := proto.CloneOf(self)
 		report.State = current
 		if err := stream.Send(report); err != nil || current.Stopping {

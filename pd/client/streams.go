@@ -4,6 +4,8 @@ import (
 	"context"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -12,6 +14,8 @@ import (
 type Heartbeat struct {
 	// Identity opens every stream. It must be as registered, boot and nonce too.
 	Identity *pdpb.RegisterRequest
+	// Copy, if not nil, returns the current value of Identity.Copy.
+	Copy func() *pdpb.RecordsCopy
 	// Interval between reports. Default 1 s; a store that is silent for 5 s
 	// counts as disconnected.
 	Interval time.Duration
@@ -76,7 +80,11 @@ func (in inbound) end() error {
 // ended. It reports replicas only after the first response, which carries the driver's term:
 // by then the store ignores earlier drivers.
 func (h *Heartbeat) runStream(stream pdpb.PD_HeartbeatClient, in inbound, alive func()) error {
-	if stream.Send(&pdpb.StoreReport{Identity: h.Identity}) != nil {
+	identity := proto.CloneOf(h.Identity)
+	if h.Copy != nil {
+		identity.Copy = h.Copy()
+	}
+	if stream.Send(&pdpb.StoreReport{Identity: identity}) != nil {
 		return in.end()
 	}
 	select {
@@ -124,11 +132,10 @@ func (c *Client) WatchRoutes(ctx context.Context, apply func(*pdpb.RouteUpdate))
 
 // WatchRoutesAndAccess is WatchRoutes for a router. It calls enforce before apply, so a router
 // never has routes without their policy. The argument is a new policy, or nil about once per
-// second while the last one is current. A driver of an older release has the empty policy,
-// which never replaces one that requires authentication.
+// second while the last one is current. A driver of an older release has the empty policy.
+// A driver whose policy would undo changes of the authentication is skipped (access_fence.go).
 func (c *Client) WatchRoutesAndAccess(ctx context.Context, apply func(*pdpb.RouteUpdate), enforce func(*pdpb.AccessPolicy)) error {
 	var seen *pdpb.RouteVersion
-	var protected bool
 	return c.runStream(ctx, "watch routes", func(ctx context.Context, at endpoint, alive func()) error {
 		stream, err := pdpb.NewPDClient(at.conn).WatchRoutes(ctx, &pdpb.WatchRoutesRequest{From: seen, WithAccess: enforce != nil, KnowsNamespaces: true})
 		if err != nil {
@@ -142,10 +149,10 @@ func (c *Client) WatchRoutesAndAccess(ctx context.Context, apply func(*pdpb.Rout
 			if err := c.caller().checkResponse(update); err != nil {
 				return err
 			}
-			if update.Access != nil {
-				protected = update.Access.Enabled
-			} else if first && protected {
-				return errNoUsers
+			if enforce != nil && (first || update.Access != nil) {
+				if err := c.policy.advance(update); err != nil {
+					return err
+				}
 			}
 			if update.Full && len(update.Routes) > 0 {
 				c.Bind(ident.ClusterID(update.Cluster))

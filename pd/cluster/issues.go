@@ -36,6 +36,7 @@ func (v *View) Issues(now time.Time) []Issue {
 	all = append(all, v.findCatchUps(now)...)
 	all = append(all, v.findSharedAddresses()...)
 	all = append(all, v.findLostRouters(now)...)
+	all = append(all, WitnessIn(v).findConflicts(now)...)
 	all = append(all, v.findIgnoredQuotas()...)
 	all = append(all, v.findRouterLinks(now)...)
 	all = append(all, v.findStoreLinks(now)...)

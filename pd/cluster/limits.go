@@ -171,3 +171,10 @@ const (
 	// roomVerifyAgainAfter spaces the passes for a replica that lacks room, if the last one proved too little.
 	roomVerifyAgainAfter = time.Minute
 )
+
+// For oldcopy_witness.go.
+const (
+	// conflictShown spans several attempts of a refused store.
+	conflictShown = 10 * time.Second
+	maxConflicts  = 64
+)

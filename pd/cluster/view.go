@@ -93,6 +93,8 @@ type View struct {
 	namespaces       namespaces
 	// contacts holds the time of the latest contact of each kind with other clusters.
 	contacts map[contact]time.Time
+	// conflicts holds the latest refusal of each process that may be a copy, by its address.
+	conflicts map[string]conflict
 
 	// changes counts what watchers of routes must hear of; each shard and the
 	// directory (stores, drivers, routers) keep the count of their last change.

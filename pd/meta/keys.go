@@ -52,6 +52,12 @@ const (
 	stagedPrefix  = rebuildPrefix + "records"
 	// The election's keys, one per candidate, under the candidate's lease.
 	electionPrefix = root + "election"
+	// The last terms (rebuild_history.go), and what stores have synced (witness.go). Candidates have a slash after
+	// the prefix. No release sends a key with this prefix to the stores.
+	historyKey = electionPrefix + "-history"
+	syncedKey  = electionPrefix + "-witness"
+	// the last change of the drivers' addresses
+	relocationKey = root + "relocation"
 )
 
 // Ids are written with leading zeros so that etcd's order is that of numbers.

@@ -15,6 +15,20 @@ const (
 	maxShardStores = 32
 )
 
+// For rebuild_history.go.
+const (
+	// maxHistory bounds the terms that etcd remembers. Of a store's copy from an earlier one, only the
+	// version is compared.
+	maxHistory = 256
+)
+
+// For relocation.go.
+const (
+	// relocatedTerms lifts the terms of a new etcd above any that the former one can have reached since
+	// its files were copied.
+	relocatedTerms = 1 << 32
+)
+
 // For rebuild_image.go.
 const (
 	// skippedIDs exceeds the stores that register, and the shards that splits plan, within one heartbeat.

@@ -54,7 +54,7 @@ func (t *Term) install(ctx context.Context) error {
 	for _, kv := range all.Kvs {
 		if key, staged := strings.CutPrefix(string(kv.Key), stagedPrefix); staged {
 			puts = append(puts, clientv3.OpPut(key, string(kv.Value)))
-		} else if isRecord(key) || strings.HasPrefix(key, verifyPrefix) {
+		} else if isRecord(key) || strings.HasPrefix(key, verifyPrefix) || key == historyKey || key == syncedKey {
 			deletes = append(deletes, clientv3.OpDelete(key))
 		}
 	}

@@ -17,7 +17,7 @@ import (
 // Snapshot is all records as of one moment of a term, for the copies that stores keep (R51). It is
 // immutable. A record is never deleted, so an update lists only the changed ones.
 type Snapshot struct {
-	term, base uint64
+	term, nonce, base uint64
 	// revision is that of the last change of a record.
 	revision int64
 	records  map[string]*mvccpb.KeyValue
@@ -28,7 +28,7 @@ func (s *Snapshot) Version() uint64 { return s.base + uint64(s.revision) }
 
 // Since returns the update for a copy at a version of this term, or the whole copy for zero.
 func (s *Snapshot) Since(version uint64) *pdpb.RecordsCopy {
-	update := &pdpb.RecordsCopy{Term: s.term, Version: s.Version(), Since: version, Records: map[string][]byte{}}
+	update := &pdpb.RecordsCopy{Term: s.term, TermNonce: s.nonce, Version: s.Version(), Since: version, Records: map[string][]byte{}}
 	for key, kv := range s.records {
 		if s.base+uint64(kv.ModRevision) > version {
 			update.Records[key] = kv.Value
@@ -71,7 +71,7 @@ func (t *Term) Snapshot(ctx context.Context) (*Snapshot, error) {
 
 // readChanges fails after the term, so no copy of a term is newer than the start of the next.
 func (t *Term) readChanges(ctx context.Context, was *Snapshot) (*Snapshot, error) {
-	next := &Snapshot{term: t.Number(), base: t.base, records: map[string]*mvccpb.KeyValue{}}
+	next := &Snapshot{term: t.Number(), nonce: t.nonce, base: t.base, records: map[string]*mvccpb.KeyValue{}}
 	if was != nil {
 		next.revision = was.revision
 		maps.Copy(next.records, was.records)

@@ -30,7 +30,9 @@ type Term struct {
 	key      string
 	revision int64
 	// base lifts the term above those of an etcd that was lost. Prepare reads it.
-	base      uint64
+	base uint64
+	// nonce tells the term from those on copies of this etcd. ExtendHistory draws it.
+	nonce     uint64
 	snapshots snapshotCache
 }
 

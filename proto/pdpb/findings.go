@@ -11,6 +11,7 @@ const (
 	FindingReplicaRebuilding = "replica_rebuilding"
 	FindingSyncLagWaived     = "sync_lag_waived"
 	FindingRoomNeeded        = "room_needed"
+	FindingConflict          = "conflict"
 	FindingTxnStuck          = "txn_stuck"
 	FindingQuotaIgnored      = "quota_ignored"
 

@@ -18,6 +18,7 @@ const (
 	ProblemWritesStalled = "writes_stalled"
 	ProblemClockSkew     = "clock_skew"
 	ProblemGarbageStuck  = "garbage_stuck"
+	ProblemConflict      = "conflict"
 	ProblemFailed        = "failed"
 )
 
@@ -26,7 +27,7 @@ func ProblemKinds() []string {
 	return []string{
 		ProblemLogFull, ProblemLogMissing, ProblemLogError, ProblemLogSpaceLow, ProblemDiskHung, ProblemDiskSlow,
 		ProblemDiskLow, ProblemDataMissing, ProblemDataDamaged, ProblemNoCompactions,
-		ProblemWritesSlow, ProblemWritesStalled, ProblemClockSkew, ProblemGarbageStuck, ProblemFailed,
+		ProblemWritesSlow, ProblemWritesStalled, ProblemClockSkew, ProblemGarbageStuck, ProblemConflict, ProblemFailed,
 	}
 }
 

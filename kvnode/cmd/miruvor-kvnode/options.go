@@ -104,5 +104,6 @@ func (o *options) flags(f *pflag.FlagSet) {
 	f.IntVar(&c.MaxReplicas, "max-replicas", 256, "`replicas` that this node hosts at most")
 	f.BoolVar(&o.rocks.NoCompactions, "no-compactions", false, "do not compact table files, so that a store with a damaged one stays up while you save its data")
 	f.Var(&c.CopiedRaftLog, "copied-raft-log", "`action` if a Raft log on disk is a copy with entries that the database lacks: refuse to start, use it (only if it was copied after the store last ran), or discard it; discard also lets a data directory that was refused as an old copy rejoin")
+	f.StringVar(&c.RestoreAs, "restore-as", "", "make this data directory, a volume snapshot, part of a new cluster; give all stores the same `name`, which no earlier restore has used; this cannot be undone")
 	f.Bool("malloc-tuning", false, "has no effect; accepted for configurations of release 0.2")
 }

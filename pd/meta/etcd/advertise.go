@@ -67,6 +67,9 @@ func (s *Server) updatePeerURL(ctx context.Context, c Config) error {
 	}
 	for _, m := range list.Members {
 		urls := c.peerURLs(m)
+		if len(list.Members) == 1 { // it may have moved, and a driver that joins must not call the former address
+			urls = []string{s.etcd.Config().AdvertisePeerUrls[0].String()}
+		}
 		if m.ID != uint64(s.etcd.Server.MemberID()) || slices.Equal(urls, m.PeerURLs) {
 			continue
 		}

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -81,6 +82,8 @@ type Server struct {
 	place  *os.File // locked
 	close  sync.Once
 
+	relocation atomic.Pointer[Relocation]
+
 	files       tlsconfig.Files
 	authorities string // as they were before etcd read them
 }
@@ -103,6 +106,11 @@ func Start(ctx context.Context, c Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
+	relocation, err := c.relocate()
+	if err != nil {
+		place.Close()
+		return nil, err
+	}
 	authorities, _ := c.TLS.Authorities() // etcd reports unreadable files
 	e, err := c.start(ctx, log)
 	if err != nil {
@@ -110,6 +118,7 @@ func Start(ctx context.Context, c Config) (*Server, error) {
 		return nil, err
 	}
 	s := &Server{etcd: e, client: v3client.New(e.Server), log: log, place: place, files: c.TLS, authorities: authorities}
+	s.relocation.Store(relocation)
 	if err := syncFileNames(c.Dir); err != nil {
 		return nil, errors.Join(err, s.Close(ctx))
 	}

@@ -21,6 +21,8 @@ type Table struct {
 	Cluster ident.ClusterID
 	PDs     []string
 	Routers []*pdpb.RouterReport
+	// BackupID is passed on to tools; see pdpb.DiscoverResponse.
+	BackupID uint64
 
 	cover     *partition.Table
 	routes    []*Route // in the order of the cover
@@ -76,7 +78,7 @@ func (t *Table) Addrs() map[ident.StoreID]string { return t.addrs }
 // with returns the table after an update from the placement driver. The
 // receiver is nil at first.
 func (t *Table) with(u *pdpb.RouteUpdate, now time.Time) (*Table, error) {
-	next := &Table{Version: u.Version, Learned: now, Cluster: ident.ClusterID(u.Cluster), PDs: u.Pds, Routers: u.Routers}
+	next := &Table{Version: u.Version, Learned: now, Cluster: ident.ClusterID(u.Cluster), PDs: u.Pds, Routers: u.Routers, BackupID: u.BackupId}
 	if t != nil && t.Cluster.Conflicts(next.Cluster) {
 		return nil, fmt.Errorf("the routes belong to cluster %v, this router to cluster %v", next.Cluster, t.Cluster)
 	}

@@ -12,6 +12,7 @@ var defaultBounds = map[string]string{
 	"split":       "WRITES=1 LOSSES=2 POWER=0 COPIES=0 SEALS=0 CANCELS=0",
 	"commit":      "ATTEMPTS=1 FAILURES=1 RESTARTS=1",
 	"copies":      "BOOTS=4 SYNCS=1",
+	"clones":      "CHANGES=3",
 	"directories": "BOOTS=4 WRITES=2",
 	"durability":  "CHANGES=2",
 	"kept":        "WRITES=3 ELECTIONS=2 RECOVERIES=2",
@@ -44,6 +45,7 @@ var smallSearches = []search{
 	{spec: "commit", progress: true},
 	{spec: "copies"},
 	{spec: "directories"},
+	{spec: "clones"},
 	{spec: "durability"},
 	{spec: "kept"},
 }

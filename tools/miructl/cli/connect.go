@@ -55,6 +55,7 @@ func (e *env) clusterID() ident.ClusterID { return ident.ClusterID(e.cluster.Loa
 
 // findRouters returns the cluster's ID and the routers to use. It needs no placement driver if a
 // router is among the endpoints.
+// The ID is the one that names the cluster in backups.
 func (e *env) findRouters(ctx context.Context) (ident.ClusterID, []string, error) {
 	ctx, cancel := context.WithTimeout(ctx, min(e.findTimeout(), e.timeout))
 	defer cancel()
@@ -62,11 +63,11 @@ func (e *env) findRouters(ctx context.Context) (ident.ClusterID, []string, error
 	if err != nil {
 		return 0, nil, err
 	}
-	cluster, routers, err := pdclient.FindRouters(ctx, e.endpoints, pdclient.Options{Cluster: e.clusterID(), Credentials: credentials, Dial: e.dial})
+	ids, routers, err := pdclient.FindRouters(ctx, e.endpoints, pdclient.Options{Cluster: e.clusterID(), Credentials: credentials, Dial: e.dial})
 	switch {
 	case err == nil:
-		e.cluster.CompareAndSwap(0, uint64(cluster))
-		return cluster, routers, nil
+		e.cluster.CompareAndSwap(0, uint64(ids.Cluster))
+		return ids.Backup, routers, nil
 	case errors.Is(err, pdclient.ErrNoRouter):
 		return 0, nil, unreachable{errors.New("the cluster knows no router: start one with miruvor-router --pd HOST:PORT")}
 	case pdclient.Answered(err):

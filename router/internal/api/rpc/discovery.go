@@ -22,5 +22,5 @@ func (d *discovery) Discover(context.Context, *pdpb.DiscoverRequest) (*pdpb.Disc
 	if t == nil {
 		return nil, status.Error(codes.Unavailable, "this router has not heard from a placement driver yet: is one running?")
 	}
-	return &pdpb.DiscoverResponse{Cluster: uint64(t.Cluster), Pds: t.PDs, Routers: t.Routers}, nil
+	return &pdpb.DiscoverResponse{Cluster: uint64(t.Cluster), Pds: t.PDs, Routers: t.Routers, BackupId: t.BackupID}, nil
 }

@@ -1,0 +1,94 @@
+package kvnode
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/kvnode/store"
+	"github.com/miruvor/miruvor/kvnode/transport"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/proto/peerpb"
+)
+
+// peerRefusals decides which refusals by other stores end this one (R70).
+//
+// A peer refuses a store if it has seen another history of it. Either of the two may be the copy: the
+// peer may have met a clone, or run on a volume from before the cluster was restored. A store that is
+// starting gives way, because no client depends on it yet. One that serves goes on without that peer,
+// and reports the conflict.
+type peerRefusals struct {
+	mu sync.Mutex
+	// accepted is when the placement driver or enough peers first accepted this boot, zero before.
+	accepted time.Time
+	byPeer   map[ident.StoreID]peerRefusal
+}
+
+type peerRefusal struct {
+	text string
+	at   time.Time
+}
+
+func (p *peerRefusals) noteServing(now time.Time) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.accepted.IsZero() {
+		p.accepted = now
+	}
+}
+
+// mustStop records the answer of one of the store's peers to this boot. A welcome is nil.
+func (p *peerRefusals) mustStop(from ident.StoreID, r *transport.Refused, boot uint64, peers int, now time.Time) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if r == nil || verdictOfPeer(r) == nil && r.Reason != peerpb.Refusal_REFUSAL_TOO_OLD {
+		delete(p.byPeer, from)
+		return false
+	}
+	if p.byPeer == nil {
+		p.byPeer = map[ident.StoreID]peerRefusal{}
+	}
+	p.byPeer[from] = peerRefusal{r.Text, now}
+	p.expire(now)
+
+	starting := p.accepted.IsZero() || now.Sub(p.accepted) < servingAfter
+	outvoted := len(p.byPeer) > max(1, peers/2)
+	// The peer has heard more from this very process, which no copy of the peer's directory can explain.
+	reverted := r.Reason == peerpb.Refusal_REFUSAL_STALE_BOOT && r.OldCopy.GetSeenBoot() == boot
+	return starting && !r.Mutual || outvoted || reverted
+}
+
+// expire needs mu.
+func (p *peerRefusals) expire(now time.Time) {
+	maps.DeleteFunc(p.byPeer, func(_ ident.StoreID, r peerRefusal) bool { return now.Sub(r.at) > refusalLifetime })
+}
+
+// problems names the first peer that refuses this store, if any.
+func (p *peerRefusals) problems(now time.Time) []*pdpb.StoreProblem {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.expire(now)
+	if len(p.byPeer) == 0 {
+		return nil
+	}
+	peer := slices.Min(slices.Collect(maps.Keys(p.byPeer)))
+	return []*pdpb.StoreProblem{{
+		Kind: pdpb.ProblemConflict,
+		What: fmt.Sprintf("it serves without store %v, which has seen another history of it: %.300q", peer, p.byPeer[peer].text),
+		Todo: fmt.Sprintf("stop store %v and keep its directory, which may hold writes that the others lack (docs/operations/volume-snapshots.md)", peer),
+	}}
+}
+
+// withConflicts adds the refusals to the problems that the monitor finds in a store.
+type withConflicts struct {
+	*store.Store
+	refusals *peerRefusals
+}
+
+// Problems implements monitored.
+func (s withConflicts) Problems() []*pdpb.StoreProblem {
+	return append(s.Store.Problems(), s.refusals.problems(time.Now())...)
+}

@@ -1,0 +1,91 @@
+package kvnode
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"fmt"
+	"hash/crc32"
+	"maps"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/disk/durable"
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/metapb"
+)
+
+// witnessFile keeps what the other stores have reported as synced, so that a power failure does not make
+// this witness forget it (R1). The database has their boots. It cannot take these frequent writes: each
+// would raise this store's own sequence number, and the stores of an idle cluster would never come to rest.
+//
+// The file has a label, one witnessEntry for each store, and a CRC-32 of both. The label includes the
+// address, so a clone ignores the file. Its stores were copied at different moments, and would otherwise
+// refuse each other.
+type witnessFile struct{ path, label string }
+
+type witnessEntry struct{ Store, Boot, Nonce, Sequence uint64 }
+
+func (n *Node) witnessFile() witnessFile {
+	return witnessFile{n.dir.path("witnessed"), fmt.Sprintf("format 1 of directory %s at %s\n", n.local.Identity.DirectoryId, n.Addr())}
+}
+
+// saveWitnessed keeps the file current until ctx ends.
+func (n *Node) saveWitnessed(ctx context.Context) {
+	file := n.witnessFile()
+	saved, failing := file.encode(nil), false
+	for tick := time.Tick(witnessInterval); ; {
+		select {
+		case <-tick:
+		case <-ctx.Done():
+			return
+		}
+		content := file.encode(n.transport.Witnessed())
+		if bytes.Equal(content, saved) {
+			continue
+		}
+		err := durable.WriteFile(file.path, content, 0o600)
+		if err == nil {
+			saved = content
+		} else if !failing {
+			n.config.Log.Warn("cannot record what the other stores have synced; check the disk", "cause", err)
+		}
+		failing = err != nil
+	}
+}
+
+func (f witnessFile) encode(marks map[ident.StoreID]*metapb.BootMark) []byte {
+	content := []byte(f.label)
+	for _, id := range slices.Sorted(maps.Keys(marks)) {
+		m := marks[id]
+		content, _ = binary.Append(content, binary.LittleEndian, witnessEntry{uint64(id), m.Boot, m.Nonce, m.Sequence}) // its size is fixed
+	}
+	return binary.LittleEndian.AppendUint32(content, crc32.ChecksumIEEE(content))
+}
+
+// addTo raises the sequence numbers of the boots that the database knows.
+func (f witnessFile) addTo(known map[ident.StoreID]*metapb.BootMark) error {
+	content, err := os.ReadFile(f.path)
+	if err != nil {
+		return ignoreMissing(err)
+	}
+	end := len(content) - crc32.Size
+	if end < 0 || crc32.ChecksumIEEE(content[:end]) != binary.LittleEndian.Uint32(content[end:]) {
+		return fmt.Errorf("%s has a wrong checksum", f.path)
+	}
+	encoded, own := bytes.CutPrefix(content[:end], []byte(f.label))
+	if !own {
+		return nil
+	}
+	entries := make([]witnessEntry, len(encoded)/binary.Size(witnessEntry{}))
+	if _, err := binary.Decode(encoded, binary.LittleEndian, entries); err != nil {
+		return err
+	}
+	for _, e := range entries {
+		if m := known[ident.StoreID(e.Store)]; m != nil && m.Boot == e.Boot && m.Nonce == e.Nonce {
+			m.Sequence = max(m.Sequence, e.Sequence)
+		}
+	}
+	return nil
+}

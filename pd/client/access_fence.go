@@ -1,0 +1,57 @@
+package client
+
+import (
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// accessFence keeps a router that requires authentication from following a placement driver with old
+// records, which may have revoked passwords or no users at all (R70). It outlasts streams and watches.
+type accessFence struct {
+	mu       sync.Mutex
+	cluster  uint64
+	enforced *pdpb.AccessPolicy
+	// refusal is why the last policy was refused, or empty if it was accepted.
+	refusal string
+}
+
+// advance accepts the policy of an update, or returns why the router must skip its sender.
+func (f *accessFence) advance(update *pdpb.RouteUpdate) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if update.Cluster == f.cluster { // a router can change its cluster only before it has routes
+		if err := checkSuccessor(f.enforced, update.Access); err != nil {
+			f.refusal = err.Error()
+			return err
+		}
+	}
+	f.cluster, f.enforced, f.refusal = update.Cluster, update.Access, ""
+	return nil
+}
+
+func (f *accessFence) lastRefusal() string {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.refusal
+}
+
+// checkSuccessor lets authentication end only by a later revision of the same policy. Edits of an old
+// policy reach any revision, but lack the nonce of the last change that the router has seen.
+func checkSuccessor(enforced, next *pdpb.AccessPolicy) error {
+	switch {
+	case !enforced.GetEnabled():
+		return nil
+	case next == nil:
+		return errNoUsers
+	case next.Revision < enforced.Revision:
+		return fmt.Errorf("the placement driver has revision %d of the users, and the router revision %d", next.Revision, enforced.Revision)
+	case next.Enabled:
+		return nil
+	case next.Revision == enforced.Revision, len(enforced.Nonces) > 0 && !slices.Contains(next.Nonces, enforced.Nonces[0]):
+		return fmt.Errorf("the placement driver would turn authentication off, but does not know the router's revision %d of the users", enforced.Revision)
+	}
+	return nil
+}

@@ -1,0 +1,31 @@
+package client
+
+import (
+	"testing"
+
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+func TestAuthenticationEndsOnlyByALaterRevisionOfTheSamePolicy(t *testing.T) {
+	enforced := &pdpb.AccessPolicy{Revision: 5, Enabled: true, Nonces: []uint64{55, 44}}
+	for name, c := range map[string]struct {
+		next     *pdpb.AccessPolicy
+		accepted bool
+	}{
+		"the same":                   {enforced, true},
+		"turned off":                 {&pdpb.AccessPolicy{Revision: 6, Nonces: []uint64{66, 55, 44}}, true},
+		"from before it was on":      {&pdpb.AccessPolicy{Revision: 4, Nonces: []uint64{44}}, false},
+		"old, and edited since":      {&pdpb.AccessPolicy{Revision: 6, Nonces: []uint64{2, 1, 44}}, false},
+		"with earlier passwords":     {&pdpb.AccessPolicy{Revision: 4, Enabled: true}, false},
+		"of a release without users": {nil, false},
+	} {
+		var f accessFence
+		f.advance(&pdpb.RouteUpdate{Cluster: 1, Access: enforced})
+		for range 2 {
+			err := f.advance(&pdpb.RouteUpdate{Cluster: 1, Access: c.next})
+			if (err == nil) != c.accepted || (f.lastRefusal() == "") != c.accepted {
+				t.Errorf("%s: %v; the router reports %q", name, err, f.lastRefusal())
+			}
+		}
+	}
+}

@@ -1,0 +1,139 @@
+package etcd
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/membership"
+	"go.etcd.io/etcd/server/v3/storage/datadir"
+
+	"github.com/miruvor/miruvor/internal/disk/durable"
+)
+
+// etcd stores the addresses of its members, and ignores the configured ones after its first start. A copy of a
+// member's directory would therefore call the original's peers, and take the place of that member (R69). So a
+// start first compares the addresses:
+//
+//   - The only member of an etcd keeps its data.
+//   - Members that all have new addresses begin a new etcd. Its first leader imports the former keys.
+//   - Any other member with a new address does not start.
+
+const (
+	// relocationName is the file of a Relocation. It exists until the driver has recorded that in etcd.
+	relocationName = "relocation.json"
+	// formerName keeps the files of the former etcd, in case the new addresses were a mistake.
+	formerName = "member.former"
+)
+
+// Relocation says that the member's directory was last used at another address.
+type Relocation struct {
+	// NewEtcd says that the member has begun anew. Keys are then those of the former etcd.
+	NewEtcd bool               `json:"new_etcd,omitempty"`
+	Keys    []*mvccpb.KeyValue `json:"keys,omitempty"`
+}
+
+// Relocation returns the relocation that the driver has yet to record, or nil.
+func (s *Server) Relocation() *Relocation { return s.relocation.Load() }
+
+// FinishRelocation is called once etcd has the record.
+func (s *Server) FinishRelocation() error {
+	if err := os.Remove(filepath.Join(s.place.Name(), relocationName)); err != nil {
+		return err
+	}
+	s.relocation.Store(nil)
+	return s.place.Sync()
+}
+
+// relocate prepares the locked directory for the configured addresses, and returns the pending relocation, if
+// any. Each step can be repeated after a crash.
+func (c Config) relocate() (*Relocation, error) {
+	pending, err := c.readRelocation()
+	if err != nil || c.isNew() {
+		return pending, err
+	}
+	self, members, err := readMembers(c.Dir)
+	if err != nil {
+		c.Log.Warn("cannot tell whether this placement driver has a new address", "cause", err) // etcd names any damage
+	}
+	if self == nil || hasAddr(self.PeerURLs, c.advertised(c.PeerAddr)) || hasAddr(self.ClientURLs, c.advertised(c.ClientAddr)) {
+		return pending, nil
+	}
+	next := &Relocation{NewEtcd: len(members) > 1}
+	if next.NewEtcd {
+		if err := c.checkAllNew(self, members); err != nil {
+			return nil, err
+		}
+		if next.Keys, err = readKeys(c.Dir); err != nil {
+			return nil, fmt.Errorf("read the former etcd in %s: %w", c.Dir, err)
+		}
+	}
+	c.Log.Warn("this placement driver has a new address, and may be a clone; it uses no recorded address of another process", "former", self.PeerURLs)
+	return next, c.beginRelocation(next)
+}
+
+func (c Config) readRelocation() (r *Relocation, err error) {
+	path := filepath.Join(c.Dir, relocationName)
+	text, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	if err == nil {
+		err = json.Unmarshal(text, &r)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read %s: %w; replace this placement driver (docs/operations/placement-driver.md)", path, err)
+	}
+	return r, nil
+}
+
+// hasAddr reports whether one of a member's stored URLs may mean the address.
+func hasAddr(urls []string, addr string) bool {
+	host, port, _ := net.SplitHostPort(addr)
+	return slices.ContainsFunc(urls, func(text string) bool {
+		u, err := url.Parse(text)
+		return err == nil && u.Port() == port && (u.Hostname() == host || isWildcard(u.Hostname()))
+	})
+}
+
+// checkAllNew refuses a member that would call the former ones, or split from them unasked.
+func (c Config) checkAllNew(self *membership.Member, former []*membership.Member) error {
+	configured, err := c.members()
+	if err != nil {
+		return err
+	}
+	isFormer := func(m member) bool {
+		return slices.ContainsFunc(former, func(f *membership.Member) bool { return hasAddr(f.PeerURLs, m.addr) })
+	}
+	if c.Alone == (len(configured) == 1) && !slices.ContainsFunc(configured, isFormer) {
+		return nil
+	}
+	return fmt.Errorf("%s belongs to the placement driver at %v, one of %d, and this one is at %s: to move one driver, start it with an empty directory and --join; "+
+		"for a copy of the whole cluster, list only new addresses in --initial-cluster, or give --initial-cluster= --alone (docs/operations/volume-snapshots.md)",
+		c.Dir, self.PeerURLs, len(former), c.advertised(c.PeerAddr))
+}
+
+func (c Config) beginRelocation(r *Relocation) error {
+	text, err := json.Marshal(r)
+	if err != nil {
+		return err
+	}
+	if err := durable.WriteFile(filepath.Join(c.Dir, relocationName), text, 0o600); err != nil || !r.NewEtcd {
+		return err
+	}
+	former := filepath.Join(c.Dir, formerName)
+	if err := os.RemoveAll(former); err != nil {
+		return err
+	}
+	if err := os.Rename(datadir.ToMemberDir(c.Dir), former); err != nil {
+		return err
+	}
+	return durable.MkdirAll(datadir.ToSnapDir(c.Dir), 0o700)
+}

@@ -1,0 +1,104 @@
+package etcd
+
+import (
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"go.etcd.io/bbolt"
+	"go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/client/pkg/v3/fileutil"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/membership"
+	"go.etcd.io/etcd/server/v3/storage/datadir"
+	"go.etcd.io/etcd/server/v3/storage/mvcc"
+	"go.etcd.io/etcd/server/v3/storage/schema"
+	"go.etcd.io/etcd/server/v3/storage/wal"
+	"go.etcd.io/etcd/server/v3/storage/wal/walpb"
+)
+
+// This file reads the files of a member that does not run. After a crash, the database may lack the last
+// 100 ms of the log. If a store has seen those changes, its copy of the records shows that (R51).
+
+// readMembers returns the members that a directory knows. Self is nil if it does not know its own yet.
+func readMembers(dir string) (self *membership.Member, all []*membership.Member, err error) {
+	id, err := readMemberID(dir)
+	if err != nil {
+		return nil, nil, err
+	}
+	err = eachInBucket(dir, schema.Members.Name(), func(_, value []byte) error {
+		m := &membership.Member{}
+		all = append(all, m)
+		return json.Unmarshal(value, m)
+	})
+	// A member that has never served has published no URL for clients.
+	i := slices.IndexFunc(all, func(m *membership.Member) bool { return uint64(m.ID) == id && len(m.ClientURLs) > 0 })
+	if i < 0 || err != nil {
+		return nil, nil, err
+	}
+	return all[i], all, nil
+}
+
+// readMemberID reads the metadata with which each file of the log begins.
+func readMemberID(dir string) (uint64, error) {
+	logDir := datadir.ToWALDir(dir)
+	names, _ := fs.Glob(os.DirFS(logDir), "*.wal") // the pattern is valid
+	if len(names) == 0 {
+		return 0, errors.New("etcd has no log")
+	}
+	f, err := os.Open(filepath.Join(logDir, names[0]))
+	if err != nil {
+		return 0, err
+	}
+	defer f.Close()
+	decoder := wal.NewDecoder(fileutil.NewFileReader(f))
+	var record walpb.Record
+	for record.Type != wal.MetadataType {
+		if err := decoder.Decode(&record); err != nil {
+			return 0, err
+		}
+		if record.Type == wal.CrcType {
+			decoder.UpdateCRC(record.Crc)
+		}
+	}
+	var metadata etcdserverpb.Metadata
+	err = metadata.Unmarshal(record.Data)
+	return metadata.NodeID, err
+}
+
+// readKeys returns the last revision of each key.
+func readKeys(dir string) ([]*mvccpb.KeyValue, error) {
+	latest := map[string]*mvccpb.KeyValue{}
+	err := eachInBucket(dir, schema.Key.Name(), func(revision, value []byte) error {
+		kv := &mvccpb.KeyValue{}
+		if err := kv.Unmarshal(value); err != nil {
+			return err
+		}
+		if mvcc.IsTombstone(revision) {
+			delete(latest, string(kv.Key))
+		} else {
+			latest[string(kv.Key)] = kv
+		}
+		return nil
+	})
+	return slices.Collect(maps.Values(latest)), err
+}
+
+func eachInBucket(dir string, bucket []byte, visit func(key, value []byte) error) error {
+	db, err := bbolt.Open(datadir.ToBackendFileName(dir), 0o600, &bbolt.Options{ReadOnly: true, Timeout: time.Second})
+	if err != nil {
+		return err
+	}
+	defer db.Close()
+	return db.View(func(tx *bbolt.Tx) error {
+		if b := tx.Bucket(bucket); b != nil {
+			return b.ForEach(visit)
+		}
+		return nil
+	})
+}

@@ -1,0 +1,55 @@
+package meta
+
+import (
+	"context"
+	"math/rand/v2"
+	"slices"
+
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// History lists the last terms of this etcd, and ends with the present one. It shows whether a store's
+// copy of the records comes from them (R51). Versions alone cannot: a driver on an old directory repeats
+// the numbers of terms and versions, and in time passes those that it has lost.
+type History []PastTerm
+
+// PastTerm is one term of a History.
+type PastTerm struct {
+	Term  uint64 `json:"term"`
+	Nonce uint64 `json:"nonce"`
+	// First is the version of the records when the term began.
+	First uint64 `json:"first"`
+}
+
+// ExtendHistory adds this term to the history. It precedes the term's first Snapshot.
+func (t *Term) ExtendHistory(ctx context.Context) (History, error) {
+	t.nonce = rand.Uint64() | 1
+	snapshot, err := t.Snapshot(ctx)
+	if err != nil {
+		return nil, err
+	}
+	var h History
+	if err := t.readJSON(ctx, historyKey, &h); err != nil {
+		return nil, err
+	}
+	h = append(h, PastTerm{Term: t.Number(), Nonce: t.nonce, First: snapshot.Version()})
+	h = h[max(0, len(h)-maxHistory):]
+	return h, t.writeJSON(ctx, historyKey, h)
+}
+
+// Covers reports whether etcd has all that a store's copy has. Stores and drivers up to release 0.5 know no
+// nonces. A copy without one is not covered if it has changes of what seems to be the present term.
+func (h History) Covers(c *pdpb.RecordsCopy) bool {
+	if c.GetVersion() == 0 {
+		return true
+	}
+	known := slices.ContainsFunc(h, func(p PastTerm) bool { return p.Term == c.Term && p.Nonce == c.TermNonce })
+	if !known && c.TermNonce != 0 && c.Term >= h[0].Term {
+		return false
+	}
+	if next := slices.IndexFunc(h, func(p PastTerm) bool { return p.Term > c.Term }); next >= 0 {
+		return c.Version <= h[next].First
+	}
+	present := h[len(h)-1]
+	return known || c.Term == present.Term && c.Version <= present.First
+}

@@ -1,0 +1,151 @@
+package meta
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/metapb"
+)
+
+// Relocation records that the drivers have found their records at new addresses (R69). They may be a clone,
+// and the recorded addresses of the stores those of its original. It needs no feature level, because a driver
+// that does not know its key never reads it.
+type Relocation struct {
+	// Boots are those that the stores had then.
+	Boots map[uint64]uint64 `json:"boots,omitempty"`
+	// BackupID, if not zero, names the cluster in backups. FormerBackupID did so before.
+	BackupID       ident.ClusterID `json:"backup_id,omitempty"`
+	FormerBackupID ident.ClusterID `json:"former_backup_id,omitempty"`
+}
+
+// Doubts reports whether a store has not registered since the relocation.
+func (r Relocation) Doubts(s *metapb.Store) bool {
+	boot, listed := r.Boots[s.GetId()]
+	return listed && boot == s.GetBoot()
+}
+
+// Confirmed returns the stores whose addresses may be given out. It modifies its argument.
+func (r Relocation) Confirmed(stores []*metapb.Store) []*metapb.Store {
+	return slices.DeleteFunc(stores, r.Doubts)
+}
+
+// ReadRelocation returns the last relocation, zero if there was none.
+func (t *Term) ReadRelocation(ctx context.Context) (r Relocation, err error) {
+	err = t.readJSON(ctx, relocationKey, &r)
+	return r, err
+}
+
+// CancelRelocation records that only the drivers have moved, so that the cluster is no clone.
+func (t *Term) CancelRelocation(ctx context.Context, r Relocation) error {
+	return t.writeJSON(ctx, relocationKey, Relocation{BackupID: r.FormerBackupID})
+}
+
+// Relocate records a relocation of an etcd that has kept its data.
+func (t *Term) Relocate(ctx context.Context) error {
+	snapshot, err := t.Snapshot(ctx)
+	if err != nil {
+		return err
+	}
+	image := Image(snapshot.Since(0).Records)
+	if err := image.Relocate(); err != nil {
+		return err
+	}
+	writes := []clientv3.Op{clientv3.OpDelete(syncedKey)} // the stores may have been copied before the driver
+	for _, key := range append(keysOfProcesses(), relocationKey) {
+		writes = append(writes, clientv3.OpPut(key, string(image[key])))
+	}
+	_, err = t.commit(ctx, nil, writes)
+	return err
+}
+
+// keysOfProcesses describe processes that a copy of the cluster lacks. Those that still run report again.
+func keysOfProcesses() []string { return []string{routersKey, backupsKey, driversKey, stopGrantKey} }
+
+// Import gives a new etcd the keys of the former one, and records a relocation. It follows Prepare, and does
+// nothing if etcd has a cluster.
+func (t *Term) Import(ctx context.Context, former []*mvccpb.KeyValue) error {
+	if _, exists, err := ReadCluster(ctx, t.etcd); exists || err != nil {
+		return err
+	}
+	image, revision := Image{}, int64(0)
+	var history History
+	for _, kv := range former {
+		if key := string(kv.Key); isRecord(key) {
+			image[key] = kv.Value
+			revision = max(revision, kv.ModRevision)
+		} else if key == historyKey {
+			if err := decodeJSON(kv.Key, kv.Value, &history); err != nil {
+				return err
+			}
+		}
+	}
+	base, err := parseNumber(image[termBaseKey])
+	version := base + uint64(revision)
+	base = version + relocatedTerms
+	image[termBaseKey] = []byte(encodeNumber(base))
+	// The added term ends the former etcd's last one, so that a store with a later copy is noticed.
+	history = append(history, PastTerm{Term: base, First: version})
+	if err := errors.Join(err, image.putJSON(historyKey, history), image.Relocate()); err != nil {
+		return err
+	}
+	if err := t.Stage(ctx, image); err != nil {
+		return err
+	}
+	return t.Prepare(ctx)
+}
+
+// Relocate records a relocation in the image.
+func (m Image) Relocate() error {
+	var last Relocation
+	if value := m[relocationKey]; value != nil {
+		if err := decodeJSON([]byte(relocationKey), value, &last); err != nil {
+			return err
+		}
+	}
+	next := Relocation{Boots: map[uint64]uint64{}, BackupID: randomCluster(), FormerBackupID: last.BackupID}
+	for _, kv := range m.under(storePrefix) {
+		s, err := decodeStore(kv)
+		if err != nil {
+			return err
+		}
+		next.Boots[s.Id] = s.Boot
+	}
+	if maps.Equal(next.Boots, last.Boots) { // no store has confirmed the last one
+		next.FormerBackupID = last.FormerBackupID
+	}
+	return m.putRelocation(next)
+}
+
+// RestoreAs gives the image to another cluster, whose stores run on copies of the recorded ones (R71).
+func (m Image) RestoreAs(c Cluster) error {
+	return errors.Join(m.putJSON(clusterKey, c), m.putRelocation(Relocation{}))
+}
+
+func (m Image) putRelocation(r Relocation) error {
+	for _, key := range keysOfProcesses() {
+		m[key] = []byte("null") // a record is never deleted
+	}
+	return m.putJSON(relocationKey, r)
+}
+
+func (m Image) putJSON(key string, v any) error {
+	value, err := encodeJSON(v)
+	m[key] = []byte(value)
+	return err
+}
+
+// DropCandidates ends all candidacies. In a copy of an etcd they name the drivers of the original, to which
+// callers would be sent until the leases expire.
+func DropCandidates(ctx context.Context, etcd *clientv3.Client) error {
+	if _, err := etcd.Delete(ctx, electionPrefix+"/", clientv3.WithPrefix()); err != nil {
+		return fmt.Errorf("remove the former candidates from etcd: %w", err)
+	}
+	return nil
+}

@@ -1,0 +1,26 @@
+package meta
+
+import (
+	"context"
+
+	"github.com/miruvor/miruvor/internal/ident"
+)
+
+// Synced is what a boot of a store has reported as synced (R1). It is not part of the store's record, each
+// change of which goes to all stores and routers.
+type Synced struct {
+	Store    ident.StoreID `json:"store"`
+	Boot     uint64        `json:"boot"`
+	Sequence uint64        `json:"sequence"`
+}
+
+// ReadSynced returns what WriteSynced has stored last.
+func (t *Term) ReadSynced(ctx context.Context) (all []Synced, err error) {
+	err = t.readJSON(ctx, syncedKey, &all)
+	return all, err
+}
+
+// WriteSynced replaces the reports of all stores.
+func (t *Term) WriteSynced(ctx context.Context, all []Synced) error {
+	return t.writeJSON(ctx, syncedKey, all)
+}
