@@ -90,7 +90,7 @@ func (v *View) missing(s *store, now time.Time) Issue {
 func (v *View) findOrphans(now time.Time) []Issue {
 	n := 0
 	for _, sh := range v.shards {
-		unknown := sh.orphaned || sh.record.Generation > 0 && !v.led(sh, now) && sh.awaitsReports(v, now)
+		unknown := sh.orphaned || sh.record.Generation > 0 && sh.awaitsReports(v, now) && !sh.hasConfirmedLeader(v, now)
 		if unknown && !v.leaderless(sh, now) {
 			n++
 		}
@@ -99,4 +99,14 @@ func (v *View) findOrphans(now time.Time) []Issue {
 		return nil
 	}
 	return []Issue{{What: plural.Choose(n, "shard has", "shards have") + " no known leader", Outage: true}}
+}
+
+// hasConfirmedLeader also needs reports from most voters: a quiesced leader does not notice that its
+// followers are gone.
+func (sh *shard) hasConfirmedLeader(v *View, now time.Time) bool {
+	var voters tally
+	for _, p := range votersOf(sh.leaderView.peers) {
+		voters.count(v.runs(sh, p, now))
+	}
+	return v.led(sh, now) && voters.majority()
 }

@@ -162,6 +162,9 @@ func TestAShardWithoutAKnownLeaderIsAnOutage(t *testing.T) {
 	w.succeed()
 	w.connect(1, 1)
 	w.report(1, true, running(1, 1, 1, 2), running(2, 1, 1, 2))
+	w.wants(w.hasOutage(), true) // it may be quiesced, and alone
+	w.connect(2, 1)
+	w.report(2, true, running(1, 2, 1, 2), running(2, 2, 1, 2))
 	w.wants(w.hasOutage(), false)
 	for range 20 { // it steps down, because the other stores are dead
 		w.report(1, false, running(1, 1, 0, 2))
