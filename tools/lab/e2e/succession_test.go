@@ -58,7 +58,7 @@ func TestEndToEndAnEmptyStoreSucceedsTheOneAtItsAddress(t *testing.T) {
 	c := startSlowToRebuild(t)
 	admin, successor := console{c, t.TempDir()}, c.stores[2]
 	admin.run("store label 3 zone=inherited", "store label 2 zone=b", "store label 1 zone=a", "store weight 3 1.75")
-	successor.bootWithoutDisk()
+	mount := successor.bootWithoutDisk()
 	successor.awaitUnready("in place of store 3")
 	admin.expect("cluster health", 0, "is only not mounted")
 
@@ -78,6 +78,18 @@ func TestEndToEndAnEmptyStoreSucceedsTheOneAtItsAddress(t *testing.T) {
 	c.awaitHealthy()
 	_, record, _ := strings.Cut(c.ctl("store", "ls", "-o", "json"), `"id": 4`)
 	expectText(t, record, "inherited", "1.75")
+
+	// The old disk returns after its store was removed. A service manager restarts the process.
+	mount()
+	eventually(t, time.Minute, "a third store at that address", func() error {
+		if _, ended := successor.child.Ended(); ended {
+			successor.start()
+		}
+		return lacksText(fmt.Sprint(successor.ready()), "in place of store 4")
+	})
+	eventually(t, 2*time.Minute, "it to be ready", successor.ready)
+	c.awaitHealthy()
+	c.expectNumbered(100)
 }
 
 func TestEndToEndADiskThatWasNotMountedReturnsDuringTheRebuild(t *testing.T) {
