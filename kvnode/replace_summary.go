@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"os"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -51,16 +52,32 @@ func (w *summaryWriter) observe(permit func([]ident.StoreID) bool) func([]ident.
 	}
 }
 
-// begin records a boot, with the contents that it has found.
-func (w *summaryWriter) begin(boot *localpb.Boot, contents *metapb.DirectorySummary) error {
+// begin records a boot, with the state and the contents in which it has found the database.
+func (w *summaryWriter) begin(boot *localpb.Boot, found *metapb.BootMark, contents *metapb.DirectorySummary) error {
 	this := &metapb.BootMark{Boot: boot.Boot, Nonce: boot.Nonce, Sequence: lineage.UnknownSequence}
-	w.passive = proto.CloneOf(contents)
-	w.passive.Boots, w.passive.PassiveBoot = lineage.Recent(boot.Ancestors), this
-	if n, former := len(boot.Ancestors), w.dir.summary(); n > 0 && lineage.SameBoot(former.GetPassiveBoot(), boot.Ancestors[n-1]) {
-		w.passive.Boots = former.GetBoots()
+	w.passive = w.dir.summary()
+	if !knowsBetter(w.passive, boot.Ancestors, found) {
+		w.passive = proto.CloneOf(contents)
+		w.passive.Boots = lineage.Recent(boot.Ancestors)
 	}
+	w.passive.PassiveBoot = this
 	contents.Boots = lineage.Recent(lineage.Extend(boot.Ancestors, this))
 	return w.write(contents)
+}
+
+// knowsBetter reports whether the file describes the directory's past better than the database does. The
+// database does not know that its last boot was passive, and damage can take whole boots from it (R39).
+func knowsBetter(file *metapb.DirectorySummary, ancestors []*metapb.BootMark, found *metapb.BootMark) bool {
+	if len(file.GetBoots()) == 0 || len(ancestors) == 0 {
+		return false
+	}
+	parent := ancestors[len(ancestors)-1]
+	if lineage.SameBoot(file.PassiveBoot, parent) {
+		return true
+	}
+	return file.Boots[len(file.Boots)-1].Boot > parent.Boot && slices.ContainsFunc(file.Boots, func(b *metapb.BootMark) bool {
+		return lineage.SameBoot(b, found) && b.Sequence >= found.Sequence // else the database is from another directory
+	})
 }
 
 func (w *summaryWriter) update(contents *metapb.DirectorySummary) error {
@@ -76,7 +93,7 @@ func (w *summaryWriter) end() error {
 	if w.written == nil || w.acted.Load() {
 		return nil
 	}
-	w.passive.HasKeptCopies = w.written.HasKeptCopies
+	w.passive.HasKeptCopies = w.passive.HasKeptCopies || w.written.HasKeptCopies
 	return w.write(w.passive)
 }
 
@@ -108,7 +125,7 @@ func (d dataDir) summary() *metapb.DirectorySummary {
 
 // beginSummary must return before the store starts.
 func (n *Node) beginSummary() error {
-	return n.summary.begin(n.local.Boot, n.contents())
+	return n.summary.begin(n.local.Boot, n.local.Found, n.contents())
 }
 
 // updateSummary follows the store until ctx ends. It removes a summary that it cannot update, because a

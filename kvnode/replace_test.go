@@ -119,7 +119,7 @@ func TestASummaryListsTheBootsThatMayHaveActed(t *testing.T) {
 		lastBoot      uint64
 	}{{acts: true, lastBoot: 1}, {lastBoot: 1}, {lastBoot: 1}, {crashes: true, lastBoot: 4}, {lastBoot: 4}, {acts: true, lastBoot: 6}} {
 		w, boot := &summaryWriter{dir: dir}, uint64(i+1)
-		err := w.begin(&localpb.Boot{Boot: boot, Ancestors: ancestors}, &metapb.DirectorySummary{})
+		err := w.begin(&localpb.Boot{Boot: boot, Ancestors: ancestors}, &metapb.BootMark{Boot: boot - 1}, &metapb.DirectorySummary{})
 		w.observe(func([]ident.StoreID) bool { return run.acts })(nil)
 		if !run.crashes {
 			err = errors.Join(err, w.end())
@@ -136,6 +136,16 @@ func TestASummaryListsTheBootsThatMayHaveActed(t *testing.T) {
 			t.Errorf("a flipped bit in byte %d goes unnoticed", i)
 		}
 		data[i] ^= 1
+	}
+}
+
+func TestASummaryOutlivesTheBootsThatItsDatabaseLoses(t *testing.T) {
+	file := &metapb.DirectorySummary{Boots: []*metapb.BootMark{{Boot: 1, Sequence: 50}, {Boot: 2, Sequence: lineage.UnknownSequence}}}
+	for sequence, want := range map[uint64]bool{50: true, 51: false} {
+		found := &metapb.BootMark{Boot: 1, Sequence: sequence}
+		if got := knowsBetter(file, lineage.WithoutSequences([]*metapb.BootMark{found}), found); got != want {
+			t.Errorf("with a database at %v, the file is believed: %v", found, got)
+		}
 	}
 }
 

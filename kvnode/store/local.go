@@ -60,6 +60,8 @@ type Local struct {
 	// Former is the last boot that resumed the logs, nil if none did. A boot that ended earlier
 	// has not recorded the damage of a power loss.
 	Former *localpb.Boot
+	// Found is the boot record and the sequence number with which this start found the database.
+	Found *metapb.BootMark
 	// plan is the durability record at this start, nil if there is none.
 	plan *metapb.DurabilityPlan
 	// bootRecord orders the changes that a running store makes to its boot record.

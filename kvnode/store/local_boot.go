@@ -51,6 +51,7 @@ func (l *Local) begin(start Start) error {
 	if err != nil {
 		return err
 	}
+	l.Found = &metapb.BootMark{Boot: previous.Boot, Nonce: previous.Nonce, Sequence: l.engine.Sequence()}
 	b := l.engine.NewBatch()
 	defer b.Release()
 	if booted {

@@ -94,6 +94,25 @@ func TestEndToEndTheSameOldCopyHealsTwice(t *testing.T) {
 	c.expectNumbered(keys)
 }
 
+// A store that has lost its write-ahead log has forgotten its last boot, and looks like an old copy.
+func TestEndToEndAStoreThatForgetsABootIsNotKept(t *testing.T) {
+	t.Parallel()
+	skipIfShort(t)
+	c := startCluster(t, 3, 1, fewReplicas)
+	victim := c.stores[2]
+	victim.kill()
+	victim.start()
+	eventually(t, time.Minute, "the restart", victim.ready)
+	c.awaitHealthy()
+	victim.kill()
+	logs, _ := filepath.Glob(filepath.Join(victim.dataDir, "db", "*.log"))
+	if err := os.Truncate(slices.Max(logs), 0); err != nil {
+		t.Fatal(err)
+	}
+	expectText(t, victim.refuses(time.Minute), "old copy")
+	c.awaitReplacement(victim)
+}
+
 func TestEndToEndAShardRecoversDuringAReplacement(t *testing.T) {
 	t.Parallel()
 	skipIfShort(t)
