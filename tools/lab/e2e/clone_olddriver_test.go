@@ -91,6 +91,45 @@ func (c console) awaitOneStoreAndTwoRouters() {
 	})
 }
 
+// The driver and two stores serve from snapshots when the third returns on its own volume.
+func TestEndToEndOneStoreWithAnotherHistoryStopsNoOther(t *testing.T) {
+	skipIfShort(t)
+	t.Parallel()
+	c, _ := planWithDrivers(t, 1)
+	c.begin()
+	withData := append([]*process{c.pd}, c.stores...)
+	restored, late := withData[:3], withData[3]
+	var restores []func()
+	for _, p := range withData {
+		p.stop()
+		restores = append(restores, p.copyDataDir())
+	}
+	for _, p := range withData {
+		p.start()
+	}
+	c.awaitHealthy()
+	killAll(c.all()...)
+	for i, p := range restored {
+		restores[i]()
+		p.start()
+	}
+	c.router.start()
+	c.expect("kv put k before", 0, "")
+	c.writeFor(6 * time.Second) // until then, they would give way
+
+	late.start()
+	c.healthNames("serves without store 3")
+	c.healthNames("has seen records that the placement drivers lack")
+	c.run("kv put k after")
+	expectRunning(t, restored...)
+
+	late.kill()
+	late.replaceFlag("--data-dir", filepath.Join(c.dir, "empty"))
+	late.start()
+	c.awaitHealthy()
+	c.awaitValue("k", "after")
+}
+
 // Each witness alone remembers a sync across a power failure.
 func TestEndToEndWitnessesRememberAcrossAPowerFailure(t *testing.T) {
 	skipIfShort(t)
