@@ -104,7 +104,7 @@ func TestAFailedStartDoesNotForgetALossOfSyncedData(t *testing.T) {
 }
 
 func TestARestoredStoreJoinsItsNewClusterOnceAndWithoutItsTails(t *testing.T) {
-	e := mem.New()
+	e := mem.New(mem.Options{})
 	l := completeStart(t, e, Start{})
 	tail := numberedKey(tailPrefix, 1)
 	if err := errors.Join(l.save(tail, &localpb.Tail{Format: localFormat}, true), l.RecordRefusal(&metapb.OldCopy{SeenBoot: 3})); err != nil {
