@@ -90,6 +90,8 @@ func (a *archive) retentions() (own, inherited retention) {
 	switch {
 	case err == nil && space.Below(c.reserve.Floor()):
 		return retention{}, retention{}
+	case err == nil && space.Below(c.reserve.Breached()): // a compaction may need the room
+		return retention{}, retention{tightInheritedAge, c.MaxTotalWALBytes}
 	case err == nil && space.Below(c.reserve.Tight()):
 		return retention{tightArchiveAge, c.MaxTotalWALBytes / 2}, retention{tightInheritedAge, c.MaxTotalWALBytes}
 	}

@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"os"
 	"strings"
@@ -99,9 +100,12 @@ func (c *cluster) loseLogsAfterIncrements(n int) *process {
 		c.t.Fatal(err)
 	}
 	for range n {
-		if reply := conn.Do("INCR", "zz-counter"); !strings.HasPrefix(reply, ":") {
-			c.t.Fatal(reply)
-		}
+		eventually(c.t, time.Minute, "an increment", func() error {
+			if reply := conn.Do("INCR", "zz-counter"); strings.HasPrefix(reply, "-OOM") { // a compaction has taken the room
+				return errors.New(reply)
+			}
+			return nil
+		})
 	}
 	c.loseAllLogs()
 	return c.stores[leader-1]

@@ -31,8 +31,7 @@
 #define R24_LOSS_REPORTED      20
 #define R24_FORCE_BY_MAJORITY  21
 #define R61_CHECK_JOINT        22
-#define R61_STAYS_SEALED       23
-#define R61_ACROSS_GENERATIONS 24
+#define R61_ACROSS_GENERATIONS 23
 
 #ifndef Index
 #define Index byte
@@ -204,7 +203,7 @@ inline fetch(s, p) {
 		group(s).promised = max(group(s).promised, me(s).shown);
 		me(s).shown = 0;
 		me(s).gen = nextOrigin(s, p);
-		me(s).sealed = (rule(R61_STAYS_SEALED) -> max(me(s).sealed, me(s).gen) : me(s).gen - 1)
+		me(s).sealed = max(me(s).sealed, me(s).gen)
 	:: else
 	fi;
 	me(s).applied++;
