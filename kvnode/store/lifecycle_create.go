@@ -269,6 +269,7 @@ func (e *created) handle(w *worker) {
 	}
 	phaseReached{id.Shard, phaseRunning, reported{running: h}}.handle(w)
 	if e.incoming != nil {
+		w.store.metrics.snapshotReceived(e.incoming.bytes.Load())
 		e.incoming.releaseSlot()
 		e.incoming.done(true)
 	}
