@@ -83,7 +83,7 @@ var counterexampleBounds = map[string]search{
 	"R23_LEAVE_WHEN_SYNCED":  {bounds: moveOfOne + "POWER=1"},
 	"R24_LOSS_REPORTED":      {bounds: "POWER=1"},
 	"R24_FORCE_BY_MAJORITY":  {bounds: "SEALS=1 LOSSES=0 FORCED=1"},
-	"R61_CHECK_JOINT":        {bounds: twoRecoveries + "WRITES=3 FORCED=1"},
+	"R61_WAY_TO_BASE":        {bounds: twoRecoveries + "WRITES=2"},
 	"R61_ACROSS_GENERATIONS": {bounds: twoRecoveries, progress: true},
 
 	"S11_READY_BEFORE_END":       {bounds: "CANCELS=1 LOSSES=0"},

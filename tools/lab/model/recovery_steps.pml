@@ -30,7 +30,7 @@
 #define R23_LEAVE_WHEN_SYNCED  19
 #define R24_LOSS_REPORTED      20
 #define R24_FORCE_BY_MAJORITY  21
-#define R61_CHECK_JOINT        22
+#define R61_WAY_TO_BASE        22
 #define R61_ACROSS_GENERATIONS 23
 
 #ifndef Index
@@ -189,15 +189,17 @@ inline seal(s, inGen, inAttempt) {
 inline unseal(s) { me(s).sealed-- }
 
 /* R61: a sealed member applies and syncs the next entry on the way to the base of generation p. */
-#define nextOrigin(s, p) generation[p].log[me(s).applied + 1].origin
+#define nextOrigin(s, p) (rule(R61_WAY_TO_BASE) || me(s).applied == group(s).end -> generation[p].log[me(s).applied + 1].origin : me(s).gen)
 #define joins(s, p)      (state(s).origin == generation[p].log[me(s).applied].origin && me(s).gen <= nextOrigin(s, p))
-#define isBehind(s, p)   (me(s).gen != 0 && me(s).applied < generation[p].base && (joins(s, p) || !rule(R61_CHECK_JOINT)))
+#define isBehind(s, p)   (me(s).gen != 0 && me(s).applied < generation[p].base && joins(s, p))
 #define mayFetch(s, p)   (me(s).gen <= me(s).sealed && me(s).sealed < p && isBehind(s, p) && \
 	(nextOrigin(s, p) == me(s).gen || rule(R61_ACROSS_GENERATIONS)))
 
+/* The state has no entry that a recovery has left out. */
+#define isOnTheWay(s) (me(s).applied <= max(group(s).kept, group(s).base))
+
 inline fetch(s, p) {
-	/* The state has no entry that a recovery has left out. */
-	assert(p < gen || me(s).applied <= max(group(s).kept, group(s).base));
+	assert(p < gen || isOnTheWay(s));
 	if
 	:: nextOrigin(s, p) != me(s).gen ->
 		group(s).promised = max(group(s).promised, me(s).shown);
@@ -207,6 +209,7 @@ inline fetch(s, p) {
 	:: else
 	fi;
 	me(s).applied++;
+	assert(p < gen || isOnTheWay(s));
 	me(s).synced = me(s).applied
 }
 
