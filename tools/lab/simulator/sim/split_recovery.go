@@ -155,6 +155,7 @@ func childWithoutState(s *scene) {
 	s.quiet()
 	s.endOnlyOn(s.leader)
 	s.awaitEnded()
+	s.leader.engine.LoseJournal() // or the followers would fetch the end, and begin both children
 	i := s.rng.IntN(len(s.children))
 	sent, missing := s.children[i], s.children[1-i]
 	s.network.filter = func(_ link, m *transport.Envelope) verdict {
