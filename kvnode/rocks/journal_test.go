@@ -52,6 +52,14 @@ func (j *journaled) add(from, to uint64) {
 	}
 }
 
+// addAndFlush archives a log after every 100 records, before RocksDB would begin a flush of its own.
+func (j *journaled) addAndFlush(from, to uint64) {
+	for ; from < to; from += 100 {
+		j.add(from, from+100)
+		j.flushAll()
+	}
+}
+
 func (j *journaled) flushAll() {
 	for _, f := range j.writtenFamilies() {
 		flushed(j.t, f)
@@ -85,10 +93,7 @@ func TestTheJournalDoesNotWriteValuesTwice(t *testing.T) {
 
 func TestTheJournalOutlivesFlushesWithinItsBounds(t *testing.T) {
 	j, now := newJournaled(t), time.Now()
-	for i := range uint64(4) {
-		j.add(100*i, 100*i+100)
-		j.flushAll()
-	}
+	j.addAndFlush(0, 400)
 	j.archive.prune(now)
 	j.expect(99, false)
 	j.expect(100, true)
@@ -102,8 +107,7 @@ func TestAHeldJournalOutlivesStartsAndLaterWrites(t *testing.T) {
 	j.add(0, 1)
 	j.restart()
 	j.restart()
-	j.add(1, 400)
-	j.flushAll()
+	j.addAndFlush(100, 500)
 	j.config.measure = largeDiskWith(j.config.reserve.Scarce())
 	later := time.Now().Add(time.Hour)
 	j.HoldJournal()

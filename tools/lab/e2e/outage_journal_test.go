@@ -81,6 +81,31 @@ func TestEndToEndARecoveryNeedsNeitherSnapshotsNorRoom(t *testing.T) {
 	}
 }
 
+// Stores of both releases recover a shard together, and the old release replays logs that hold a journal.
+func TestTwoReleasesRecoverFromAPowerFailure(t *testing.T) {
+	oldBin, newBin := os.Getenv("MIRUVOR_BIN_BEFORE"), built(t, "")
+	if oldBin == "" {
+		t.Skip("needs the binaries of an earlier commit: make two-releases")
+	}
+	t.Parallel()
+	c := planCluster(t, 3, 1, fewReplicas)
+	for _, p := range c.all() {
+		p.install(oldBin)
+	}
+	c.beginAsOldRelease()
+	for i, next := range []struct{ leader, followers string }{{newBin, newBin}, {oldBin, newBin}, {newBin, oldBin}} {
+		leader := c.loseLogsAfterIncrements(10)
+		for _, s := range c.stores {
+			s.install(next.followers)
+		}
+		leader.install(next.leader)
+		startEach(c.stores)
+		c.awaitCounter(10 * (i + 1))
+		c.awaitReplicated()
+		c.awaitCaughtUp()
+	}
+}
+
 // putRandom writes values of 128 KiB that do not compress.
 func (c *cluster) putRandom(prefix string, keys int) {
 	c.t.Helper()
