@@ -59,12 +59,21 @@ func TestWritesGoOnDuringSlowRebuilds(t *testing.T) {
 			waived := false
 			runDamageScenes(t, func(s damageScene) {
 				s.snapshotsStall = true
+				// The requests cross: both followers freeze and ask before either hears that it should wait.
+				s.network.filter = func(l link, m *transport.Envelope) verdict {
+					if l.from == s.first.id {
+						m.Message.Vote = 0
+					}
+					return deliver
+				}
 				s.suspend(s.second, true)
 				if stopped {
 					s.third.crash()
 				} else {
 					s.suspend(s.third, true)
 				}
+				s.advance(maxSyncLag / 4)
+				s.network.filter = nil
 				s.advance(3 * maxSyncLag)
 				before := s.reportOf(s.first).Applied
 				s.expect("writes go on", func() bool { return s.reportOf(s.first).Applied > before+20 })
