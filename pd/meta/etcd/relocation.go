@@ -35,7 +35,7 @@ const (
 
 // Relocation says that the member's directory was last used at another address.
 type Relocation struct {
-	// NewEtcd says that the member has begun anew. Keys are then those of the former etcd.
+	// NewEtcd says that the member has started without its data. Keys are then those of the former etcd.
 	NewEtcd bool               `json:"new_etcd,omitempty"`
 	Keys    []*mvccpb.KeyValue `json:"keys,omitempty"`
 }
