@@ -78,7 +78,8 @@ func (p *peerRefusals) problems(now time.Time) []*pdpb.StoreProblem {
 	return []*pdpb.StoreProblem{{
 		Kind: pdpb.ProblemConflict,
 		What: fmt.Sprintf("it serves without store %v, which has seen another history of it: %.300q", peer, p.byPeer[peer].text),
-		Todo: fmt.Sprintf("stop store %v and keep its directory, which may hold writes that the others lack (docs/operations/volume-snapshots.md)", peer),
+		Todo: fmt.Sprintf("stop store %v and keep its directory, which may hold writes that the others lack; "+
+			"to get those as kept copies, delete only its file witnessed, and start it (docs/operations/volume-snapshots.md)", peer),
 	}}
 }
 

@@ -59,6 +59,7 @@ func TestEndToEndTheRunbookRestoresTheWritesOfAKeptCopy(t *testing.T) {
 	c.expect("kv get cart --namespace shop", 0, "apple")
 }
 
+// Two stores return from snapshots. The intact one refuses them at first, and health names the remedy.
 func TestEndToEndAKeptCopyHasEveryKindOfKey(t *testing.T) {
 	skipIfShort(t)
 	t.Parallel()
@@ -74,8 +75,20 @@ func TestEndToEndAKeptCopyHasEveryKindOfKey(t *testing.T) {
 		for i := range 12 { // a list of several pages
 			conn.Do("rpush", "paged", strings.Repeat(fmt.Sprint(i%10), 300<<10))
 		}
+		since := time.Now()
+		eventually(t, time.Minute, "store 2 to record the syncs of the others", func() error {
+			conn.Do("incr", "counter")
+			if info, err := os.Stat(filepath.Join(c.stores[1].dataDir, "witnessed")); err != nil || info.ModTime().Before(since) {
+				return fmt.Errorf("not yet: %v", err)
+			}
+			return nil
+		})
 		written = c.allValues()
 	})
+	c.awaitRecoveryWithoutStore2(1)
+	c.stores[1].start()
+	c.healthNames("delete only its file witnessed")
+	c.stores[1].stop()
 	c.startStore2AfterRecovery(1)
 	killAll(c.stores[1], c.pd)
 	c.stores[1].start()
@@ -162,14 +175,12 @@ func (c *cluster) loseWritesBySnapshots(restored []*process, write func()) {
 	for _, s := range c.stores {
 		os.RemoveAll(s.logDir)
 	}
-	os.Remove(filepath.Join(intact.dataDir, "witnessed")) // as if the power had failed before it was written
 	c.pd.start()
 	c.stores[0].start()
 	c.stores[2].start()
 }
 
-// startStore2AfterRecovery returns the names of the copies that the store then keeps.
-func (c *cluster) startStore2AfterRecovery(shards int) []string {
+func (c *cluster) awaitRecoveryWithoutStore2(shards int) {
 	c.t.Helper()
 	eventually(c.t, time.Minute, "the recovery without store 2", func() error {
 		if s, err := c.status(); err != nil || s.ShardsWithLeader < shards {
@@ -177,6 +188,14 @@ func (c *cluster) startStore2AfterRecovery(shards int) []string {
 		}
 		return nil
 	})
+}
+
+// startStore2AfterRecovery starts the store without its memory of the others' syncs, so that it accepts
+// them. It returns the names of the copies that the store then keeps.
+func (c *cluster) startStore2AfterRecovery(shards int) []string {
+	c.t.Helper()
+	c.awaitRecoveryWithoutStore2(shards)
+	os.Remove(filepath.Join(c.stores[1].dataDir, "witnessed"))
 	c.stores[1].start()
 	return c.awaitKeptOnStore2(shards)
 }
@@ -203,6 +222,7 @@ func (c *cluster) awaitKeptOnStore2(copies int) (names []string) {
 func (c *cluster) allValues() string {
 	c.t.Helper()
 	kv := c.open()
+	defer kv.Close()
 	var lines strings.Builder
 	for r, err := range kv.Scan(c.t.Context(), client.Range{WithTypes: true}) {
 		if err != nil {
