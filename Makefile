@@ -15,7 +15,7 @@ MAINS := $(patsubst %/main.go,./%,$(wildcard */cmd/*/main.go tools/*/main.go too
 # What must build without cgo: all but RocksDB and the one binary that uses it.
 CGO_PACKAGES := /kvnode/rocks|/kvnode/cmd/
 # Packages tested with the race detector: all but some slow ones that run no goroutines.
-NO_RACE := /internal/archtest|/router/internal/redis/hyperloglog|/shard/collection|/tools/lab/simulator/sim
+NO_RACE := /internal/archtest|/router/internal/redis/hyperloglog|/shard/collection|/tools/lab/simulator/sim|/tools/lab/simulator/daemons
 RACE = $(shell $(GO) list ./internal/... ./shard/... ./kvnode/... ./router/... ./pd/... ./tools/... | grep -vE '$(NO_RACE)')
 # What `make race-short` leaves out as well. Under the race detector, router/simtest still runs the Redis server with its scripts,
 # and kvnode/store the log files.
@@ -346,7 +346,7 @@ chart-test: build $(HELM) ## Check the Helm chart; as root, also run its pods an
 	cd tools/lab/chart && HELM="$(HELM)" MIRUVOR_BIN="$(CURDIR)/bin" $(GOTEST) -count=1 -v -parallel 4 -timeout 20m ./...
 
 ##@ Inject faults
-.PHONY: router-seeds model model-large sim soak mutants chaos chaos-mutants bank backup-faults queues pipelines split-faults link-faults power-cuts disk-faults bad-disks
+.PHONY: router-seeds model model-large sim soak mutants chaos chaos-mutants bank backup-faults queues pipelines split-faults link-faults power-cuts disk-faults bad-disks pairs real-pairs
 
 sim: ## Run the deterministic simulator over SEEDS seeds (200).
 	$(GO) run ./tools/lab/simulator -seeds $(SEEDS)
@@ -427,11 +427,18 @@ disk-faults: build ## Fill disks, remove logs and damage tables of a real cluste
 bad-disks: dist build ## Harm each kind of file and the disk of one of the tarball's stores, over 200 times; the cluster must heal. Needs FUSE.
 	scripts/with-package tar sh -c '"$$MIRUVOR_BIN/miruchaos" bad-disks'
 
+pairs: ## Simulate every ordered pair of faults, or those that match PAIRS, with PAIR_SEEDS (4) seeds from FROM (1) on.
+	$(GO) test -count=1 -v -timeout 0 -run '^TestPairs$$' ./tools/lab/simulator/daemons \
+		-pairs '$(or $(PAIRS),.*)' -seeds $(or $(PAIR_SEEDS),4) -from $(or $(FROM),1) -logs '$(CURDIR)/bench/pairs'
+
+real-pairs: build ## Inject the pairs that depend on RocksDB's files, or those that match PAIRS, into real clusters.
+	bin/miruchaos pairs --only '$(PAIRS)' --seeds $(or $(PAIR_SEEDS),1) --seed $(or $(FROM),1)
+
 ##@ Release
 .PHONY: release-check release-status
 
 RELEASE_STEPS := dist-restarts dist-e2e race sanitize test-newest-rocksdb soak router-seeds model-large mutants scenarios chaos chaos-mutants \
-	split-faults link-faults bank backup-faults queues queue-backlog pipelines power-cuts disk-faults bad-disks \
+	split-faults link-faults bank backup-faults queues queue-backlog pipelines power-cuts disk-faults bad-disks pairs real-pairs \
 	sdk-faults applications ssh-test two-releases blackouts endurance
 
 # settings lists those of some variables that the user has set. scripts/run-steps keeps results apart
@@ -439,7 +446,7 @@ RELEASE_STEPS := dist-restarts dist-e2e race sanitize test-newest-rocksdb soak r
 settings = $(strip $(foreach v,$1,$(if $(and $(filter command environment,$(origin $v)),$($v)),$v=$($v))))
 
 release-check release-status: export STEP_SETTINGS = DIST_ROCKSDB=$(DIST_ROCKSDB) \
-	$(call settings,ROCKSDB SEEDS FROM MUTANTS MUTANT_SEEDS CHAOS_MUTANTS ROUNDS STORAGE_ROUNDS INCREMENTS BEFORE UPGRADES RACE)
+	$(call settings,ROCKSDB SEEDS FROM MUTANTS MUTANT_SEEDS CHAOS_MUTANTS ROUNDS STORAGE_ROUNDS PAIRS PAIR_SEEDS INCREMENTS BEFORE UPGRADES RACE)
 
 # With MAKE in place of MAKE_COMMAND, `make -n` would run the script, which would record every step as passed.
 release-check: dist build ## Run the checks that are too slow for CI; needs FUSE and some hours. Skips what has passed with this source, unless FRESH=1.

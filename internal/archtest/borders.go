@@ -33,7 +33,7 @@ var borders = []border{
 	},
 	{
 		imported: "go.etcd.io/etcd",
-		only:     []string{"pd", "pd/meta", "pd/cmd", "tools/miruload/target", "internal/importer"},
+		only:     []string{"pd", "pd/meta", "pd/cmd", "tools/miruload/target", "internal/importer", "tools/lab/simulator/daemons"}, // the last simulates it
 		why:      "only what the placement driver promises lies in etcd (miruload measures etcd as a peer, and miructl imports from it)",
 	},
 	{

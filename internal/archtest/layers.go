@@ -71,6 +71,8 @@ var neighbours = map[string][]string{
 
 	"tools/miruchaos": {"tools/miruload/load", "tools/miruload/report", "tools/miruload/result", "tools/miruload/target"},
 
+	"tools/lab/simulator/daemons": {"tools/miructl/cli"},
+
 	"docs/examples": {"docs/examples/go/connect"},
 
 	"pd/placement": {"pd/cluster"},

@@ -11,6 +11,7 @@
 // pipelines that must keep their order (pipelines.go). Config.Backups checks a continuous backup and its
 // standby (chain.go). RunEndurance has no rounds: it keeps full stores under load for long (endurance.go).
 // RunBadDisks harms one store of a new cluster for each fault, which must heal by itself (baddisk.go).
+// RunPairs provides real processes for the pairs of faults in tools/internal/pairs (pairs.go).
 //
 // For power cuts and full disks each process has a FUSE file system of its own
 // (package disk). For broken links each store is behind a proxy (package firewall).

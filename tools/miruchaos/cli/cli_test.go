@@ -123,6 +123,15 @@ func TestEndToEndAStoreWithABadDiskHeals(t *testing.T) {
 	}
 }
 
+// The short form of make real-pairs.
+func TestEndToEndAClusterHealsAfterDamageAndAPowerFailure(t *testing.T) {
+	skipIfShort(t)
+	t.Parallel()
+	code, out, said := miruchaos(t.Context(), "pairs", "--bin", binaries(t), "--logs", t.ArtifactDir(), "--only=damaged-copy,power-loss-all")
+	t.Log(out)
+	expectSuccess(t, code, said)
+}
+
 // The short form of make link-faults.
 func TestEndToEndHealthNamesBrokenLinksAndHungProcesses(t *testing.T) {
 	skipIfShort(t)

@@ -1,0 +1,115 @@
+package pairs
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
+)
+
+// Case is an ordered pair with a seed, which chooses the victims and the times.
+type Case struct {
+	first, second kind
+	Seed          uint64
+}
+
+// Pair returns a name such as kill,split.
+func (c Case) Pair() string { return c.first.name + "," + c.second.name }
+
+func (c Case) String() string { return fmt.Sprint(c.Pair(), ",", c.Seed) }
+
+// Campaign selects cases and runs them.
+type Campaign struct {
+	// Only is a regular expression for the whole name of a pair. Empty means all pairs in the
+	// simulator, and with real processes those of two kinds that depend on RocksDB's files.
+	Only        string
+	Real        bool
+	From, Seeds uint64
+	Parallel    int
+	Out         io.Writer
+}
+
+// Cases lists the selected cases, and fails if there is none.
+func (c Campaign) Cases() (all []Case, err error) {
+	only, err := regexp.Compile("^(?:" + c.Only + ")$")
+	if err != nil {
+		return nil, err
+	}
+	for i := range c.Seeds {
+		for _, first := range kinds() {
+			for _, second := range kinds() {
+				next := Case{first, second, c.From + i}
+				runs := !c.Real || !first.simulatedOnly && !second.simulatedOnly
+				usual := !c.Real || first.onFiles && second.onFiles
+				if runs && (c.Only == "" && usual || only.MatchString(next.Pair())) {
+					all = append(all, next)
+				}
+			}
+		}
+	}
+	if len(all) == 0 {
+		return nil, fmt.Errorf("%q with %d seeds selects no pair that can run here; a name looks like kill,split (docs/internals/pairs.md)", c.Only, c.Seeds)
+	}
+	return all, nil
+}
+
+// Run prints a line for each case, and then a summary. A case that fails does not end it.
+func (c Campaign) Run(ctx context.Context, run func(Case) (Outcome, error)) error {
+	cases, err := c.Cases()
+	if err != nil {
+		return err
+	}
+	var (
+		running errgroup.Group
+		mu      sync.Mutex // guards the output and what follows
+		failed  []string
+		counts  = map[string]int{}
+	)
+	running.SetLimit(max(1, c.Parallel))
+	for i, next := range cases {
+		if ctx.Err() != nil {
+			break
+		}
+		running.Go(func() error {
+			outcome, err := run(next)
+			if ctx.Err() != nil {
+				return nil
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			result, class := outcome.String(), outcome.class()
+			if err != nil {
+				failed = append(failed, next.String())
+				result, class = fmt.Sprintf("FAILED after the remedies %q: %v", outcome.Remedies, err), "fails"
+			}
+			counts[class]++
+			fmt.Fprintf(c.Out, "%d of %d: %v: %s\n", i+1, len(cases), next, result)
+			return nil
+		})
+	}
+	err = errors.Join(running.Wait(), ctx.Err())
+	for _, class := range slices.Sorted(maps.Keys(counts)) {
+		fmt.Fprintf(c.Out, "%5d  %s\n", counts[class], class)
+	}
+	if len(failed) > 0 {
+		return Violation("these cases have failed: " + strings.Join(failed, " "))
+	}
+	return err
+}
+
+// Sample returns a value for Campaign.Only in which every kind occurs.
+func Sample() string {
+	var names []string
+	all := kinds()
+	for i := range (len(all) + 1) / 2 {
+		names = append(names, Case{first: all[len(all)-1-i], second: all[i]}.Pair())
+	}
+	return strings.Join(names, "|")
+}

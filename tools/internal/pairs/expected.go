@@ -1,0 +1,55 @@
+package pairs
+
+import "slices"
+
+// expectations lists every pair that may need an administrator or lose data. All others must heal.
+// A row states a limit of the design, never a bug, and docs/internals/pairs.md repeats it for users.
+func expectations() []expectation {
+	var (
+		// destroys a store's data for good.
+		destroys = []string{"lost-disk", "lost-machine", "unusable-directory", "replacement"}
+		// unmounts leaves a store's data intact, but out of reach.
+		unmounts = []string{"old-copy", "empty-volume", "remount"}
+		losesLog = []string{"power-loss", "power-loss-all", "recovery", "restore-all"}
+		replaces = []string{"unusable-directory", "replacement", "old-copy", "remount"}
+	)
+	return []expectation{
+		{
+			one: []string{"lost-machine"}, remedies: []string{newStore, removeStore},
+			why: "Three replicas need three stores.",
+		},
+		{
+			one: []string{"lost-driver", "old-driver"}, remedies: []string{recoverDriver},
+			why: "The only placement driver lacks the current records.",
+		},
+		{
+			one: []string{"lost-driver", "old-driver"}, other: slices.Concat(destroys, unmounts), remedies: []string{mountVolume, newStore, discardCopy},
+			why: "`pd recover` needs every store, or bans it. Old records may not prove that a copy is covered.",
+		},
+		{
+			one: replaces, other: replaces, remedies: []string{approveReplace},
+			why: "A second replacement suggests a common cause.",
+		},
+		{
+			one: unmounts, other: slices.Concat(unmounts, destroys, losesLog), remedies: []string{mountVolume},
+			why: "A majority has lost its logs, and the unmounted volume may have the newest writes.",
+		},
+		{
+			one: destroys, other: slices.Concat(destroys, unmounts, losesLog), remedies: []string{forceRecovery, checkWrites, newStore, discardCopy}, loss: reportedLoss,
+			why: "A majority has lost its logs, and only the lost disk may have had the last 2 s of writes.",
+		},
+		{
+			one: []string{"durability"}, other: []string{"power-loss-all", "recovery"}, remedies: []string{checkWrites}, loss: reportedLoss,
+			why: "`wal.sync=interval` loses the writes since the last sync.",
+		},
+		{
+			one: []string{"restore-all"}, loss: silentLoss,
+			why: "No process knows of the writes after the snapshots. They remain on the original volumes.",
+		},
+		{
+			one: []string{"restore-all"}, other: slices.Concat(unmounts, destroys), loss: reportedLoss,
+			remedies: []string{mountVolume, approveReplace, recoverDriver, forceRecovery, checkWrites, newStore, discardCopy},
+			why:      "Once an original volume returns, the cluster has two histories, and serves one. The other stays on the disks.",
+		},
+	}
+}

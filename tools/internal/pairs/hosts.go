@@ -1,0 +1,175 @@
+package pairs
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/miruvor/miruvor/tools/internal/launch"
+)
+
+// host is a machine with its volumes and its supervisor.
+type host struct {
+	Machine
+	name string
+	dir  string // where its volume is mounted
+	// snapshot is a copy of dir from before the faults, "" if the machine is younger.
+	snapshot string
+	// unmounted are its former volumes, the oldest first.
+	unmounted []string
+	remounted bool // it has got its original volume back
+
+	down       int  // the number of faults that keep it from starting
+	gone       bool // it never starts again
+	parked     bool // the administrator has stopped it
+	discardLog bool
+	started    time.Time
+}
+
+// newHost adds a store of the given placement driver, or a placement driver if there is none.
+func (t *trial) newHost(role, driverAddr string) (h *host, err error) {
+	h = &host{name: fmt.Sprint(role, "-", len(t.supervised))}
+	h.dir = filepath.Join(t.dir, h.name)
+	if driverAddr == "" {
+		h.Machine, err = t.site.NewDriver(h.name, h.dir)
+	} else {
+		h.Machine, err = t.site.NewStore(h.name, h.dir, driverAddr)
+	}
+	if err != nil {
+		return nil, err
+	}
+	t.supervised = append(t.supervised, h)
+	return h, os.Mkdir(h.dir, 0o700)
+}
+
+func (t *trial) addStore() error {
+	h, err := t.newHost("machine", t.driver.Addr())
+	if err != nil {
+		return err
+	}
+	t.stores = append(t.stores, h)
+	t.load.addStore(h.Addr())
+	t.ledger.volumes = append(t.ledger.volumes, h.dir)
+	return nil
+}
+
+// hosts lists the placement driver, and then its stores.
+func (t *trial) hosts() []*host { return append([]*host{t.driver}, t.stores...) }
+
+// supervise starts the process whenever it has ended, as systemd or Kubernetes does.
+func (h *host) supervise() error {
+	if h.gone || h.parked || h.down > 0 || h.Running() || time.Since(h.started) < restartInterval {
+		return nil
+	}
+	h.started = time.Now()
+	return h.Start(h.discardLog)
+}
+
+func (h *host) ended() error {
+	if h.Running() {
+		return fmt.Errorf("the process on %s does not end", h.name)
+	}
+	return nil
+}
+
+// kill ends the processes at one instant. They start again as soon as the trial waits.
+func (t *trial) kill(hosts ...*host) error {
+	for _, h := range hosts {
+		h.Kill()
+	}
+	for _, h := range hosts {
+		if err := launch.Await(t.ctx, stepTimeout, ignoringContext(h.ended)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (t *trial) keepDown(hosts ...*host) error {
+	for _, h := range hosts {
+		h.down++
+		t.lasts(func() { h.down-- })
+	}
+	return t.kill(hosts...)
+}
+
+func (t *trial) reboot(hosts ...*host) error {
+	if err := t.kill(hosts...); err != nil {
+		return err
+	}
+	return t.ledger.losePower(func() (err error) {
+		for _, h := range hosts {
+			err = errors.Join(err, h.Reboot())
+		}
+		return err
+	})
+}
+
+func (t *trial) cutPower(hosts ...*host) error {
+	return errors.Join(t.keepDown(hosts...), t.reboot(hosts...))
+}
+
+// wipe destroys the mounted volume.
+func (t *trial) wipe(h *host) error {
+	if err := t.reboot(h); err != nil {
+		return err
+	}
+	return t.ledger.destroy(func() error { return errors.Join(os.RemoveAll(h.dir), os.Mkdir(h.dir, 0o700)) })
+}
+
+// mount reboots a machine with another volume, or an empty one for "". The present one stays intact.
+func (t *trial) mount(h *host, volume string) error {
+	if err := t.reboot(h); err != nil {
+		return err
+	}
+	shelf := fmt.Sprint(h.dir, "-unmounted-", t.mounts)
+	t.mounts++
+	t.logf("%s unmounts its volume as %s, and mounts %q", h.name, shelf, volume)
+	if err := os.Rename(h.dir, shelf); err != nil {
+		return err
+	}
+	h.unmounted = append(slices.DeleteFunc(h.unmounted, func(v string) bool { return v == volume }), shelf)
+	t.ledger.volumes = append(t.ledger.volumes, shelf)
+	if volume == "" {
+		return os.Mkdir(h.dir, 0o700)
+	}
+	return os.Rename(volume, h.dir)
+}
+
+// restore mounts volumes that are made from the snapshots.
+func (t *trial) restore(hosts ...*host) error {
+	if err := t.kill(hosts...); err != nil {
+		return err
+	}
+	for _, h := range hosts {
+		if err := t.mount(h, ""); err != nil {
+			return err
+		}
+		if h.snapshot == "" {
+			continue
+		}
+		if err := os.CopyFS(h.dir, os.DirFS(h.snapshot)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// owner is the file STORE of a data directory.
+type owner struct {
+	Cluster, Store uint64
+}
+
+func ownerOf(volume string) (o owner) {
+	if text, err := os.ReadFile(filepath.Join(volume, "STORE")); err != nil || json.Unmarshal(text, &o) != nil {
+		return owner{}
+	}
+	return o
+}
+
+// storeOn returns the ID of the store that a volume belongs to, 0 if there is none.
+func storeOn(volume string) uint64 { return ownerOf(volume).Store }

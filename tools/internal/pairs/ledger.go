@@ -1,0 +1,80 @@
+package pairs
+
+import (
+	"bytes"
+	"fmt"
+	"maps"
+	"slices"
+)
+
+// ledger checks that no acknowledged write leaves its last disk without a command.
+//
+// It searches all volumes, mounted or not, before and after each fault that destroys data. What
+// vanishes between these two searches is excused. What vanishes at any other time, the cluster has
+// deleted. Snapshots and clones do not count as disks.
+type ledger struct {
+	search       func(dir string, visit func([]byte)) error
+	acknowledged func() []string
+	volumes      []string
+	// unsyncedMayVanish says that the guarantees allow a power failure to lose writes.
+	unsyncedMayVanish bool
+	// destroyed keys are excused until they reappear, as from a Raft log. discarded ones stay excused.
+	destroyed, discarded []string
+}
+
+func (l *ledger) check() error {
+	missing, err := l.missing()
+	if err != nil {
+		return err
+	}
+	if deleted := without(missing, slices.Concat(l.destroyed, l.discarded)); len(deleted) > 0 {
+		return Violation(fmt.Sprintf("acknowledged writes have left their last disk without a command: %d, such as %s", len(deleted), deleted[0]))
+	}
+	l.destroyed = missing
+	return nil
+}
+
+// destroy runs a fault that may take the last copy of a write.
+func (l *ledger) destroy(fault func() error) (err error) {
+	if err := l.check(); err != nil {
+		return err
+	}
+	if err := fault(); err != nil {
+		return err
+	}
+	l.destroyed, err = l.missing()
+	return err
+}
+
+func (l *ledger) losePower(fault func() error) error {
+	if l.unsyncedMayVanish {
+		return l.destroy(fault)
+	}
+	return fault()
+}
+
+// missing searches a second time for what it has not found, because files move meanwhile.
+func (l *ledger) missing() ([]string, error) {
+	missing := map[string]bool{}
+	for _, key := range l.acknowledged() {
+		missing[key] = true
+	}
+	for _, volume := range slices.Concat(l.volumes, l.volumes) {
+		if len(missing) == 0 {
+			break
+		}
+		err := l.search(volume, func(data []byte) {
+			for _, rest := range bytes.Split(data, []byte(keyPrefix))[1:] {
+				delete(missing, keyPrefix+string(rest[:min(len(rest), keyDigits)]))
+			}
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return slices.Sorted(maps.Keys(missing)), nil
+}
+
+func without(all, these []string) []string {
+	return slices.DeleteFunc(slices.Clone(all), func(s string) bool { return slices.Contains(these, s) })
+}

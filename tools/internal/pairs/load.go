@@ -1,0 +1,234 @@
+package pairs
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/miruvor/miruvor/internal/net/dial"
+	"github.com/miruvor/miruvor/internal/net/hop"
+	pdclient "github.com/miruvor/miruvor/pd/client"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/shard/partition"
+)
+
+const (
+	keyPrefix = "pair/"
+	keyDigits = 6
+	// valueBytes keeps RocksDB from compressing a block, so that the ledger finds the keys in the values.
+	valueBytes = 1 << 10
+)
+
+// load writes each key once, directly to the stores. It is safe for concurrent use.
+type load struct {
+	ctx  context.Context
+	dial dial.Func
+	pd   *pdclient.Client
+
+	mu      sync.Mutex
+	addrs   []string
+	routes  []*pdpb.Route      // the last complete ones
+	idle    map[uint64]*stream // to the last leader of each shard
+	begun   int
+	written []string // acknowledged
+}
+
+type stream struct {
+	kvpb.Shards_ServeClient
+	close context.CancelFunc
+}
+
+func (l *load) addStore(addr string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.addrs = append(l.addrs, addr)
+}
+
+func (l *load) acknowledged() []string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.Clone(l.written)
+}
+
+func (l *load) knownRoutes() []*pdpb.Route {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.routes
+}
+
+func (l *load) firstShard() string { return fmt.Sprint(l.knownRoutes()[0].Shard) }
+
+// shards asks the placement driver, and keeps the routes.
+func (l *load) shards() ([]*pdpb.ShardStatus, error) {
+	ctx, cancel := context.WithTimeout(l.ctx, callTimeout)
+	defer cancel()
+	list, err := l.pd.ListShards(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if len(list.Shards) == 0 {
+		return nil, errors.New("the placement driver knows no shard")
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.routes = nil
+	for _, s := range list.Shards {
+		l.routes = append(l.routes, s.Route)
+	}
+	return list.Shards, nil
+}
+
+func (l *load) run() {
+	for {
+		select {
+		case <-l.ctx.Done():
+			return
+		case <-time.After(writeInterval):
+		}
+		routes := l.knownRoutes()
+		if l.write(routes[rand.IntN(len(routes))], valueBytes) != nil {
+			_, _ = l.shards() // without an answer the old routes stay
+		}
+	}
+}
+
+func (l *load) writeToEveryShard(size int) (err error) {
+	for _, route := range l.knownRoutes() {
+		err = errors.Join(err, l.write(route, size))
+	}
+	return err
+}
+
+func (l *load) write(route *pdpb.Route, size int) error {
+	key := l.nextKey(route)
+	put := &kvpb.PutRequest{Key: []byte(key), Value: valueOf(key, size)}
+	if _, err := l.call(route, &kvpb.Request{Call: &kvpb.Request_Put{Put: put}}); err != nil {
+		return err
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.written = append(l.written, key)
+	return nil
+}
+
+func (l *load) nextKey(route *pdpb.Route) string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for {
+		l.begun++
+		key := fmt.Sprintf("%s%0*d", keyPrefix, keyDigits, l.begun)
+		if hash := uint32(partition.Of([]byte(key))); route.Range.GetFirst() <= hash && hash <= route.Range.GetLast() {
+			return key
+		}
+	}
+}
+
+// valueOf returns random bytes that begin and end with the key. A block boundary in a file cuts at most one of the two.
+func valueOf(key string, size int) []byte {
+	value := make([]byte, max(size, valueBytes))
+	_, _ = rand.NewChaCha8(sha256.Sum256([]byte(key))).Read(value) // never fails
+	copy(value, key)
+	copy(value[len(value)-len(key):], key)
+	return value
+}
+
+// unserved returns the acknowledged keys that a linearizable scan lacks.
+func (l *load) unserved() ([]string, error) {
+	if _, err := l.shards(); err != nil {
+		return nil, err
+	}
+	acknowledged := l.acknowledged()
+	var served []string
+	for _, route := range l.knownRoutes() {
+		scan := &kvpb.ScanPageRequest{Start: []byte(keyPrefix), End: kvpb.PrefixEnd([]byte(keyPrefix))}
+		for more := true; more; {
+			resp, err := l.call(route, &kvpb.Request{Call: &kvpb.Request_ScanPage{ScanPage: scan}})
+			if err != nil {
+				return nil, err
+			}
+			page := resp.GetScanPage()
+			for _, r := range page.Records {
+				if !bytes.Equal(r.Value, valueOf(string(r.Key), len(r.Value))) {
+					return nil, Violation(fmt.Sprintf("%s has a wrong value", r.Key))
+				}
+				served = append(served, string(r.Key))
+			}
+			scan.Start, more = append(slices.Clone(page.Last), 0), page.More
+		}
+	}
+	return without(acknowledged, served), nil
+}
+
+// call tries the shard's last leader, and then every store.
+func (l *load) call(route *pdpb.Route, req *kvpb.Request) (*kvpb.Response, error) {
+	req.Id, req.Target, req.TimeoutMs = 1, &kvpb.Target{Shard: route.Shard, Epoch: route.Epoch}, uint32(callTimeout.Milliseconds())
+	l.mu.Lock()
+	last, addrs := l.idle[route.Shard], l.addrs
+	delete(l.idle, route.Shard)
+	l.mu.Unlock()
+	if last != nil {
+		if resp, err := l.exchange(last, req); err == nil {
+			return resp, nil
+		}
+	}
+	var errs []error
+	for _, addr := range addrs {
+		resp, err := l.callAt(addr, req)
+		if err == nil {
+			return resp, nil
+		}
+		errs = append(errs, err)
+	}
+	return nil, fmt.Errorf("no store serves shard %d: %q", route.Shard, errs)
+}
+
+func (l *load) callAt(addr string, req *kvpb.Request) (*kvpb.Response, error) {
+	ctx, cancel := context.WithCancel(l.ctx)
+	timeout := time.AfterFunc(callTimeout, cancel)
+	s, err := kvpb.NewShardsClient(hop.Caller{Address: addr, Credentials: insecure.NewCredentials(), Dial: l.dial}).Serve(ctx)
+	timeout.Stop()
+	if err != nil {
+		cancel()
+		return nil, err
+	}
+	return l.exchange(&stream{s, cancel}, req)
+}
+
+// exchange keeps the stream for the next call if this one succeeds.
+func (l *load) exchange(s *stream, req *kvpb.Request) (*kvpb.Response, error) {
+	resp, err := s.roundTrip(req)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err == nil && l.idle[req.Target.Shard] == nil {
+		l.idle[req.Target.Shard] = s
+	} else {
+		s.close()
+	}
+	return resp, err
+}
+
+func (s *stream) roundTrip(req *kvpb.Request) (*kvpb.Response, error) {
+	defer time.AfterFunc(callTimeout, s.close).Stop()
+	if err := s.Send(&kvpb.Requests{Requests: []*kvpb.Request{req}}); err != nil {
+		return nil, err
+	}
+	answer, err := s.Recv()
+	switch {
+	case err != nil:
+		return nil, err
+	case len(answer.Responses) != 1 || answer.Responses[0].Id != req.Id:
+		return nil, fmt.Errorf("%v does not answer the request", answer)
+	case answer.Responses[0].GetError() != nil:
+		return nil, errors.New(answer.Responses[0].GetError().Message)
+	}
+	return answer.Responses[0], nil
+}

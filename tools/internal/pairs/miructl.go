@@ -1,0 +1,33 @@
+package pairs
+
+import (
+	"context"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+var prompt = regexp.MustCompile(`Type "([^"]+)" to go on`)
+
+// miructl runs a command. If that asks for a confirmation, it runs again and gets one.
+func (t *trial) miructl(args ...string) error {
+	out, err := t.miructlWith("", args)
+	if words := prompt.FindStringSubmatch(out); err != nil && words != nil {
+		_, err = t.miructlWith(words[1]+"\n", args)
+	}
+	return err
+}
+
+func (t *trial) miructlWith(input string, args []string) (string, error) {
+	ctx, cancel := context.WithTimeout(t.ctx, remedyTakes)
+	defer cancel()
+	var out strings.Builder
+	err := t.site.Miructl(ctx, slices.Concat(args, []string{"--endpoints", t.driver.Addr()}), strings.NewReader(input), &out)
+	said := fmt.Sprintf("miructl %s: %s", strings.Join(args, " "), strings.TrimSpace(out.String()))
+	t.logf("%s", said)
+	if err != nil {
+		err = fmt.Errorf("%s: %w", said, err)
+	}
+	return out.String(), err
+}

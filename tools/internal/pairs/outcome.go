@@ -1,0 +1,93 @@
+package pairs
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// Outcome is how a cluster has come through a case.
+type Outcome struct {
+	// Remedies are those that the administrator has followed.
+	Remedies []string
+	// Lost counts the acknowledged writes that the cluster no longer serves.
+	Lost int
+	// Refused says that the second kind is an operation which the cluster did not accept.
+	Refused bool
+}
+
+func (o *Outcome) note(remedy string) {
+	if !slices.Contains(o.Remedies, remedy) {
+		o.Remedies = append(o.Remedies, remedy)
+	}
+}
+
+func (o *Outcome) class() string {
+	switch {
+	case o.Lost > 0:
+		return "loses data"
+	case len(o.Remedies) > 0:
+		return "needs an administrator"
+	}
+	return "heals"
+}
+
+func (o *Outcome) String() string {
+	text := o.class()
+	if o.Lost > 0 {
+		text += fmt.Sprintf(" (writes: %d)", o.Lost)
+	}
+	if len(o.Remedies) > 0 {
+		text += ": " + strings.Join(o.Remedies, ", ")
+	}
+	if o.Refused {
+		text += "; the operation was refused"
+	}
+	return text
+}
+
+func (o *Outcome) loss() loss {
+	switch {
+	case o.Lost == 0:
+		return noLoss
+	case slices.Contains(o.Remedies, checkWrites) || slices.Contains(o.Remedies, discardCopy):
+		return reportedLoss
+	}
+	return silentLoss
+}
+
+type loss int
+
+const (
+	noLoss       loss = iota
+	reportedLoss      // health names it
+	silentLoss
+)
+
+// expectation is the worst that a kind of one list may do together with a kind of the other, in
+// either order. An empty list means every kind.
+type expectation struct {
+	one, other []string
+	remedies   []string
+	loss       loss
+	why        string
+}
+
+func (e expectation) covers(c Case) bool {
+	has := func(names []string, k kind) bool { return len(names) == 0 || slices.Contains(names, k.name) }
+	return has(e.one, c.first) && has(e.other, c.second) || has(e.one, c.second) && has(e.other, c.first)
+}
+
+// judge fails if the outcome is worse than the expectations that cover the case. Without one, it must heal.
+func (c Case) judge(o Outcome) error {
+	unexpected, allowed := o.Remedies, noLoss
+	for _, e := range expectations() {
+		if e.covers(c) {
+			unexpected, allowed = without(unexpected, e.remedies), max(allowed, e.loss)
+		}
+	}
+	if len(unexpected) > 0 || o.loss() > allowed {
+		return Violation("the outcome is worse than expected: " + o.String())
+	}
+	return nil
+}

@@ -1,0 +1,203 @@
+package pairs
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/miruvor/miruvor/proto/metapb"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// The remedies, as the manual lists them.
+const (
+	mountVolume    = "mount the volume"
+	recoverDriver  = "pd recover"
+	approveReplace = "store replace"
+	discardLog     = "--copied-raft-log=discard"
+	forceRecovery  = "shard recover"
+	removeStore    = "store remove"
+	newStore       = "add a store"
+	discardCopy    = "kept discard"
+	checkWrites    = "check the last writes"
+)
+
+// remedy is something that the administrator understands in health's text. The administrator
+// knows the machines and their volumes, but not which faults have struck.
+type remedy struct {
+	name string
+	// pattern matches an issue in the form "what => to do". follow gets its first group.
+	pattern string
+	follow  func(t *trial, text string) error
+}
+
+// remedies lists the harmless ones first.
+func remedies() []remedy {
+	return []remedy{
+		{recoverDriver, "=> .*`miructl (pd recover)`", recoverRecords},
+		{mountVolume, `=> .*start stores? (` + idList + `)`, mountStores},
+		{mountVolume, `^store (\d+) .*=> .*(?:is it running|its current data directory)`, mountStores},
+		{approveReplace, "=> .*`miructl (store replace \\d+)`", command},
+		{newStore, `=> .*(add a store)`, addMissingStore},
+		{discardLog, `^store (\d+) .*=> .*--copied-raft-log=discard`, startWithoutLog},
+		{forceRecovery, `=> .*miructl (shard recover \d+)`, commit},
+		{removeStore, "=> .*`miructl (store remove \\d+)`", command},
+		{discardCopy, "=> .*`miructl (kept backup .*`miructl kept discard [^`]+)`", saveAndDiscard},
+	}
+}
+
+const idList = `\d+(?:(?:, ?| and )\d+)*`
+
+var (
+	number     = regexp.MustCompile(`\d+`)
+	newCluster = regexp.MustCompile(`of cluster (\w+), .* stop its stores, and start the drivers with empty directories`)
+	// deadStores finds the stores that a command asks to have declared dead.
+	deadStores = regexp.MustCompile(`(?:declare stores?|--dead) (` + idList + `)`)
+)
+
+var errMounted = errors.New("a store that the command misses has got its volume back instead")
+
+// followHealth follows the first remedy that works, for all issues that name it.
+func (t *trial) followHealth() (followed bool) {
+	status, err := t.status()
+	if err != nil {
+		return false
+	}
+	for _, r := range remedies() {
+		pattern := regexp.MustCompile("(?s)" + r.pattern)
+		for _, issue := range status.Details {
+			match := pattern.FindStringSubmatch(issue.What + " => " + issue.Todo)
+			if match == nil {
+				continue
+			}
+			err := r.follow(t, match[1])
+			t.logf("the administrator tries %q (%s): %v", r.name, match[1], err)
+			if errors.Is(err, errMounted) {
+				return true
+			}
+			followed = followed || err == nil
+		}
+		if followed {
+			t.outcome.note(r.name)
+			return true
+		}
+	}
+	return false
+}
+
+func command(t *trial, line string) error { return t.miructl(strings.Fields(line)...) }
+
+// recoverRecords also follows the command's advice if a store with an empty volume has joined the empty placement driver.
+func recoverRecords(t *trial, line string) error {
+	preview, _ := t.miructlWith("", strings.Fields(line)) // it fails if it names an obstacle
+	match := newCluster.FindStringSubmatch(preview)
+	if match == nil {
+		return commit(t, line)
+	}
+	for _, h := range t.stores {
+		if fmt.Sprintf("%016x", ownerOf(h.dir).Cluster) != match[1] {
+			continue
+		}
+		if err := t.mount(h, ""); err != nil {
+			return err
+		}
+		h.unmounted = h.unmounted[:len(h.unmounted)-1] // that volume is of no use to this cluster
+		h.parked = true
+		defer func() { h.parked = false }()
+	}
+	if err := t.mount(t.driver, ""); err != nil {
+		return err
+	}
+	for {
+		t.pass(remedyTakes)
+		if err := commit(t, line); !errors.Is(err, errMounted) {
+			return err
+		}
+	}
+}
+
+// commit runs a recovery with the flags that its preview asks for.
+func commit(t *trial, line string) error {
+	preview, _ := t.miructlWith("", strings.Fields(line)) // it fails if it names an obstacle
+	var dead []string
+	for _, match := range deadStores.FindAllStringSubmatch(preview, -1) {
+		dead = append(dead, number.FindAllString(match[1], -1)...)
+	}
+	if ids := strings.Join(dead, ","); ids != "" {
+		if mountStores(t, ids) == nil {
+			t.outcome.note(mountVolume)
+			return errMounted
+		}
+		line += " --dead " + ids
+		preview, _ = t.miructlWith("", strings.Fields(line)) // the commit fails likewise
+	}
+	if strings.Contains(preview, "--allow-open") {
+		line += " --allow-open"
+	}
+	return command(t, line+" --commit")
+}
+
+// mountStores mounts the oldest unmounted volume of each store, which is its original. It does so once on a machine.
+func mountStores(t *trial, ids string) error {
+	err := errors.New("no such volume is unmounted")
+	for _, h := range t.stores {
+		if h.gone || h.remounted || len(h.unmounted) == 0 || !slices.Contains(number.FindAllString(ids, -1), fmt.Sprint(storeOn(h.unmounted[0]))) {
+			continue
+		}
+		h.remounted, h.parked = true, false
+		if err = t.mount(h, h.unmounted[0]); err != nil {
+			break
+		}
+	}
+	return err
+}
+
+// addMissingStore adds a machine only in place of one that is lost, or whose store is banned.
+func addMissingStore(t *trial, _ string) error {
+	ctx, cancel := context.WithTimeout(t.ctx, callTimeout)
+	defer cancel()
+	list, err := t.load.pd.ListStores(ctx)
+	if err != nil {
+		return err
+	}
+	lost := func(h *host) bool {
+		return h.gone || slices.ContainsFunc(list.Stores, func(s *pdpb.StoreStatus) bool {
+			return s.Store.Id == storeOn(h.dir) && s.Store.State == metapb.StoreState_STORE_STATE_REMOVED && !s.Store.Replaced
+		})
+	}
+	if left := slices.DeleteFunc(slices.Clone(t.stores), lost); len(left) >= Stores {
+		return errors.New("no machine is missing")
+	}
+	return t.addStore()
+}
+
+func startWithoutLog(t *trial, id string) error {
+	for _, h := range t.stores {
+		if fmt.Sprint(storeOn(h.dir)) == id && !h.discardLog {
+			h.discardLog = true
+			return t.kill(h)
+		}
+	}
+	return errors.New("no such store lacks the flag")
+}
+
+// saveAndDiscard runs the first and the last command of a text.
+// A discard is the one command after which writes may leave their last disk: those that the cluster does not serve.
+func saveAndDiscard(t *trial, text string) (err error) {
+	quoted := strings.Split(text, "`")
+	save, line := strings.Fields(quoted[0]), strings.TrimPrefix(quoted[len(quoted)-1], "miructl ")
+	if t.ledger.discarded, err = t.load.unserved(); err != nil {
+		return err
+	}
+	if save[len(save)-1], err = os.MkdirTemp(t.dir, "backup-"); err != nil {
+		return err
+	}
+	if err := t.miructl(save...); err != nil && !strings.Contains(err.Error(), "damaged") { // then there is no more to save
+		return err
+	}
+	return command(t, line)
+}

@@ -1,0 +1,65 @@
+package pairs
+
+import (
+	"context"
+	"io"
+
+	"github.com/miruvor/miruvor/internal/net/dial"
+)
+
+// The size of a new cluster.
+const (
+	Stores = 3
+	Shards = 2
+)
+
+// Site provides the machines of one trial.
+type Site interface {
+	// NewDriver and NewStore return a machine with an address of its own. Its process is not started.
+	NewDriver(name, dataDir string) (Machine, error)
+	NewStore(name, dataDir, driverAddr string) (Machine, error)
+	// Dial is the network of clients.
+	Dial() dial.Func
+	// Miructl runs a command, and fails unless it exits with 0.
+	Miructl(ctx context.Context, args []string, in io.Reader, out io.Writer) error
+	// Search passes to visit all that is stored below a directory, whether or not a replica uses it.
+	Search(dir string, visit func(data []byte)) error
+	// BallastBytes is the data that makes a snapshot take a few seconds.
+	BallastBytes() int
+}
+
+// Machine runs one daemon on a data directory.
+type Machine interface {
+	Addr() string
+	// Start starts the process. discardLog stands for --copied-raft-log=discard.
+	Start(discardLog bool) error
+	Running() bool
+	// Kill and Terminate send SIGKILL and SIGTERM, and do not wait.
+	Kill()
+	Terminate()
+	// Reboot loses what a power failure does. The process has ended.
+	Reboot() error
+	// Snapshot copies the data directory at one instant.
+	Snapshot(to string) error
+	// DamageCopies spoils a block of old data in each replica.
+	DamageCopies() error
+	// DamageDatabase makes the database impossible to open. The process has ended.
+	DamageDatabase() error
+}
+
+// Trouble is a state of a machine that passes.
+type Trouble int
+
+// The troubles.
+const (
+	HungDisk Trouble = iota
+	FullDisk
+	CutOff // from the other stores and the placement driver, but not from clients
+	SkewedClock
+	Troubles // their number
+)
+
+// Simulated is a Machine that can have troubles.
+type Simulated interface {
+	Begin(Trouble) (end func())
+}

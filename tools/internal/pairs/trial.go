@@ -1,0 +1,227 @@
+package pairs
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	pdclient "github.com/miruvor/miruvor/pd/client"
+	"github.com/miruvor/miruvor/tools/internal/launch"
+)
+
+// trial runs one case on a new cluster.
+//
+//  1. The cluster gets data, and all volumes get a snapshot, which further writes make old.
+//  2. The first kind strikes. The second follows while the first is in effect or under repair.
+//  3. The faults that pass by themselves end.
+//  4. The cluster must settle, if necessary with the remedies that health names (settle.go).
+type trial struct {
+	ctx    context.Context
+	site   Site
+	dir    string
+	log    io.Writer
+	random *rand.Rand
+
+	driver     *host
+	stores     []*host
+	supervised []*host // with the clones
+	mounts     int
+
+	load       *load
+	ledger     ledger
+	background sync.WaitGroup
+
+	ends        []func()       // of the faults that pass
+	requests    []func() error // of operations that the cluster has not yet accepted
+	lastRequest time.Time
+	startErr    error
+
+	outcome Outcome
+}
+
+// Violation is the failure of a check, and not of the test's own steps.
+type Violation string
+
+func (v Violation) Error() string { return string(v) }
+
+// Run runs the case with volumes in an empty directory. The caller ends the site's processes afterwards.
+func (c Case) Run(ctx context.Context, site Site, dir string, log io.Writer) (Outcome, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	t := &trial{ctx: ctx, site: site, dir: dir, log: log, random: rand.New(rand.NewChaCha8(sha256.Sum256([]byte(c.String()))))}
+	defer t.background.Wait()
+	defer cancel()
+	if err := t.start(); err != nil {
+		return Outcome{}, fmt.Errorf("start a cluster: %w", err)
+	}
+	err := t.strikeBoth(c)
+	if err == nil {
+		err = t.settle()
+	}
+	return t.outcome, cmp.Or(t.startErr, t.ledger.check(), err, c.judge(t.outcome))
+}
+
+func (t *trial) start() (err error) {
+	if t.driver, err = t.newHost("driver", ""); err != nil {
+		return err
+	}
+	pd, err := pdclient.Open([]string{t.driver.Addr()}, pdclient.Options{Dial: t.site.Dial()})
+	if err != nil {
+		return err
+	}
+	context.AfterFunc(t.ctx, func() { _ = pd.Close() })
+	t.load = &load{ctx: t.ctx, dial: t.site.Dial(), pd: pd, idle: map[uint64]*stream{}}
+	t.ledger = ledger{search: t.site.Search, acknowledged: t.load.acknowledged}
+	for range Stores {
+		if err := t.addStore(); err != nil {
+			return err
+		}
+	}
+	configure := func() error { return t.miructl("config", "set", "store.down-after", downAfter.String()) }
+	// The restart moves the cold data into table files.
+	restart := func() error { return t.kill(t.hosts()...) }
+	for _, step := range []func() error{t.serves, configure, t.writeCold, t.serves, restart, t.serves} {
+		if err := t.await(stepTimeout, step); err != nil {
+			return err
+		}
+	}
+	for _, h := range t.hosts() {
+		h.snapshot = h.dir + "-snapshot"
+		if err := h.Snapshot(h.snapshot); err != nil {
+			return err
+		}
+	}
+	t.background.Go(t.load.run)
+	t.pass(snapshotAge)
+	return t.await(stepTimeout, t.serves)
+}
+
+func (t *trial) writeCold() error {
+	for len(t.load.acknowledged()) < coldKeys {
+		if err := t.load.writeToEveryShard(t.site.BallastBytes() / coldKeys); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (t *trial) strikeBoth(c Case) error {
+	first, second := t.victims(c.Seed)
+	if err := t.strike(c.first, first); err != nil {
+		return err
+	}
+	if err := t.await(stepTimeout, func() error { return t.underWay(c.first) }); err != nil {
+		return fmt.Errorf("%s does not begin: %w", c.first.name, err)
+	}
+	switch {
+	case c.first.underWay != nil:
+	case len(t.ends) == 0:
+		t.pass(pick(t, 0, 300*time.Millisecond, 2*time.Second))
+	default:
+		t.pass(pick(t, 0, 2*time.Second, 8*time.Second))
+		if underRepair := pick(t, false, false, true); underRepair {
+			t.endFaults()
+			t.pass(pick(t, 50*time.Millisecond, 300*time.Millisecond))
+		}
+	}
+	if err := t.strike(c.second, second); err != nil {
+		return err
+	}
+	if len(t.ends) > 0 {
+		t.pass(pick(t, shortFault, shortFault, longFault))
+		t.endFaults()
+	}
+	t.outcome.Refused = t.await(remedyTakes, t.accepted) != nil
+	t.requests = nil
+	return nil
+}
+
+// victims chooses by the roles in the first shard. Four seeds in a row cover all choices.
+func (t *trial) victims(seed uint64) (first, second *host) {
+	leads := uint64(ident.PeerID(t.load.knownRoutes()[0].Leader).Store())
+	i := max(0, slices.IndexFunc(t.stores, func(h *host) bool { return storeOn(h.dir) == leads }))
+	leader, follower, other := t.stores[i], t.stores[(i+1)%Stores], t.stores[(i+2)%Stores]
+	choice := [][2]*host{{leader, leader}, {leader, follower}, {follower, leader}, {follower, other}}[seed%4]
+	return choice[0], choice[1]
+}
+
+// strike comes just after writes that only the leaders have applied, if the shards serve.
+func (t *trial) strike(k kind, victim *host) error {
+	written := make(chan error, 1)
+	t.background.Go(func() { written <- t.load.writeToEveryShard(valueBytes) })
+	select {
+	case <-written:
+	case <-time.After(launch.PollInterval):
+	}
+	t.logf("%s strikes; the victim is store %d on %s", k.name, storeOn(victim.dir), victim.name)
+	return k.strike(t, victim)
+}
+
+func (t *trial) underWay(k kind) error {
+	if err := t.accepted(); err != nil || k.underWay == nil {
+		return err
+	}
+	if shards, err := t.load.shards(); !slices.ContainsFunc(shards, k.underWay) {
+		return cmp.Or(err, errors.New("no shard shows it"))
+	}
+	return nil
+}
+
+// lasts notes how a fault ends.
+func (t *trial) lasts(end func()) { t.ends = append(t.ends, end) }
+
+func (t *trial) endFaults() {
+	t.logf("the faults that pass by themselves end")
+	for _, end := range t.ends {
+		end()
+	}
+	t.ends = nil
+}
+
+// request repeats a command until the cluster accepts it, so that an operation begins as early as it can.
+func (t *trial) request(command func() error) {
+	t.requests = append(t.requests, command)
+	t.lastRequest = time.Time{}
+}
+
+func (t *trial) accepted() error {
+	if len(t.requests) > 0 {
+		return errors.New("the cluster refuses the command")
+	}
+	return nil
+}
+
+// await waits for a condition, and meanwhile restarts processes and repeats requests.
+func (t *trial) await(limit time.Duration, holds func() error) error {
+	return launch.Await(t.ctx, limit, func(context.Context) error {
+		for _, h := range t.supervised {
+			t.startErr = cmp.Or(t.startErr, h.supervise())
+		}
+		if time.Since(t.lastRequest) >= healthInterval {
+			t.requests = slices.DeleteFunc(t.requests, func(command func() error) bool { return command() == nil })
+			t.lastRequest = time.Now()
+		}
+		return holds()
+	})
+}
+
+func (t *trial) pass(d time.Duration) {
+	_ = t.await(d, func() error { return context.DeadlineExceeded })
+}
+
+func (t *trial) logf(format string, args ...any) {
+	fmt.Fprintf(t.log, "%s TRIAL %s\n", time.Now().Format("15:04:05.000"), fmt.Sprintf(format, args...))
+}
+
+func pick[T any](t *trial, choices ...T) T { return choices[t.random.IntN(len(choices))] }
+
+func ignoringContext(f func() error) func(context.Context) error {
+	return func(context.Context) error { return f() }
+}

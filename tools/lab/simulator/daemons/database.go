@@ -1,0 +1,188 @@
+package daemons
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"sync"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/disk/diskspace"
+	"github.com/miruvor/miruvor/shard/engine"
+	"github.com/miruvor/miruvor/shard/engine/mem"
+	"github.com/miruvor/miruvor/shard/keys"
+	"github.com/miruvor/miruvor/tools/internal/pairs"
+)
+
+// importTakes keeps a snapshot or a split under way for long enough to be struck.
+const importTakes = 2 * time.Second
+
+// database stands for the files of RocksDB in one directory.
+type database struct {
+	mu       sync.Mutex
+	engine   *mem.Engine
+	unusable bool
+	// badKeys has the key of each space that lies in a damaged block.
+	badKeys map[engine.Space]string
+}
+
+func newDatabase() *database {
+	return &database{engine: mem.New(mem.Options{}), badKeys: map[engine.Space]string{}}
+}
+
+func (d *database) clone() *database {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return &database{engine: d.engine.Copy(), unusable: d.unusable, badKeys: maps.Clone(d.badKeys)}
+}
+
+func (d *database) open(life context.Context, m *machine) (engine.Engine, error) {
+	e := &openDatabase{database: d, life: life, machine: m}
+	if err := e.awaitDisk(); err != nil {
+		return nil, err
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.unusable {
+		return nil, fmt.Errorf("%w: a simulated loss of its manifest", engine.ErrUnusable)
+	}
+	d.engine = d.engine.ProcessCrash()
+	e.Engine = d.engine
+	return e, d.engine.Sync() // RocksDB flushes what it recovers
+}
+
+func (d *database) losePower() error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.engine = d.engine.MachineCrash(0)
+	return nil
+}
+
+func (d *database) makeUnusable() error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.unusable = true
+	return nil
+}
+
+// damageSpaces spoils the lowest key of users in each space, which is the oldest.
+func (d *database) damageSpaces() error {
+	return d.eachRecord(func(s engine.Space, key, _ []byte) {
+		if d.badKeys[s] == "" {
+			d.badKeys[s] = string(key)
+		}
+	})
+}
+
+func (d *database) badKey(s engine.Space) string {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.badKeys[s]
+}
+
+func (d *database) search(visit func([]byte)) error {
+	return d.eachRecord(func(_ engine.Space, _, value []byte) { visit(value) })
+}
+
+// eachRecord visits the records of users, with mu held.
+func (d *database) eachRecord(visit func(s engine.Space, key, value []byte)) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, s := range d.engine.Spaces()[1:] {
+		view, err := d.engine.View(s)
+		if err != nil {
+			return err
+		}
+		it, err := view.Iterate(keys.DataBounds(nil, nil))
+		view.Release()
+		if err != nil {
+			return err
+		}
+		for ok := it.First(); ok; ok = it.Next() {
+			visit(s, it.Key(), it.Value())
+		}
+		it.Close()
+	}
+	return nil
+}
+
+// openDatabase is the engine of one process. Its writes meet the troubles of the machine.
+type openDatabase struct {
+	*mem.Engine
+	database *database
+	life     context.Context
+	machine  *machine
+}
+
+var errKilled = errors.New("the process was killed")
+
+func (e *openDatabase) awaitDisk() error {
+	for e.machine.has(pairs.HungDisk) && e.life.Err() == nil {
+		time.Sleep(troubleInterval) // in virtual time
+	}
+	switch {
+	case e.life.Err() != nil:
+		return errKilled
+	case e.machine.has(pairs.FullDisk):
+		return diskspace.ErrFull
+	}
+	return nil
+}
+
+func (e *openDatabase) Commit(b engine.Batch, sync bool) error {
+	if err := e.awaitDisk(); err != nil {
+		return err
+	}
+	return e.Engine.Commit(b, sync)
+}
+
+func (e *openDatabase) Sync() error {
+	if err := e.awaitDisk(); err != nil {
+		return err
+	}
+	return e.Engine.Sync()
+}
+
+func (e *openDatabase) CreateSpace() (engine.Space, error) {
+	if err := e.awaitDisk(); err != nil {
+		return 0, err
+	}
+	return e.Engine.CreateSpace()
+}
+
+func (e *openDatabase) DropSpace(s engine.Space) error {
+	if err := e.awaitDisk(); err != nil {
+		return err
+	}
+	return e.Engine.DropSpace(s)
+}
+
+func (e *openDatabase) Import() (engine.Importer, error) {
+	importer, err := e.Engine.Import()
+	return &slowImporter{Importer: importer, engine: e}, err
+}
+
+// Close leaves the engine readable for the search of the disks. The next open ends it.
+func (e *openDatabase) Close() error { return nil }
+
+type slowImporter struct {
+	engine.Importer
+	engine *openDatabase
+	begun  bool
+}
+
+func (i *slowImporter) Add(key, value []byte) error {
+	if !i.begun && pause(i.engine.life, importTakes) != nil {
+		return errKilled
+	}
+	i.begun = true
+	return i.Importer.Add(key, value)
+}
+
+func (i *slowImporter) Finish() (engine.Space, error) {
+	if err := i.engine.awaitDisk(); err != nil {
+		return 0, err
+	}
+	return i.Importer.Finish()
+}

@@ -1,0 +1,88 @@
+package daemons
+
+import (
+	"fmt"
+
+	"github.com/miruvor/miruvor/shard/engine"
+)
+
+// Only iterators and checks of files meet a bad block, because the load gets no old key.
+
+var errBadBlock = fmt.Errorf("%w: a simulated bad block", engine.ErrDamaged)
+
+func (e *openDatabase) View(s engine.Space) (engine.View, error) {
+	v, err := e.Engine.View(s)
+	if err != nil {
+		return nil, err
+	}
+	return view{v, blocks{e.database, s}}, nil
+}
+
+func (e *openDatabase) Snapshot(s engine.Space) (engine.Snapshot, error) {
+	fixed, err := e.Engine.Snapshot(s)
+	if err != nil {
+		return nil, err
+	}
+	return snapshot{fixed, blocks{e.database, s}}, nil
+}
+
+// blocks are those of one space.
+type blocks struct {
+	database *database
+	space    engine.Space
+}
+
+func (b blocks) wrap(it engine.Iterator, err error) (engine.Iterator, error) {
+	if bad := b.database.badKey(b.space); err == nil && bad != "" {
+		return &iterator{Iterator: it, badKey: bad}, nil
+	}
+	return it, err
+}
+
+type view struct {
+	engine.View
+	blocks
+}
+
+func (v view) Iterate(lower, upper []byte) (engine.Iterator, error) {
+	return v.wrap(v.View.Iterate(lower, upper))
+}
+
+func (v view) Export() (engine.Iterator, error) { return v.wrap(v.View.Export()) }
+
+func (v view) CheckFiles(_, _ []byte) error {
+	if v.database.badKey(v.space) != "" {
+		return errBadBlock
+	}
+	return nil
+}
+
+type snapshot struct {
+	engine.Snapshot
+	blocks
+}
+
+func (s snapshot) Iterate(lower, upper []byte) (engine.Iterator, error) {
+	return s.wrap(s.Snapshot.Iterate(lower, upper))
+}
+
+// iterator stops at the bad key.
+type iterator struct {
+	engine.Iterator
+	badKey string
+}
+
+func (i *iterator) First() bool            { return i.Iterator.First() && i.Valid() }
+func (i *iterator) Last() bool             { return i.Iterator.Last() && i.Valid() }
+func (i *iterator) SeekGE(key []byte) bool { return i.Iterator.SeekGE(key) && i.Valid() }
+func (i *iterator) SeekLT(key []byte) bool { return i.Iterator.SeekLT(key) && i.Valid() }
+func (i *iterator) Next() bool             { return i.Valid() && i.Iterator.Next() && i.Valid() }
+func (i *iterator) Prev() bool             { return i.Valid() && i.Iterator.Prev() && i.Valid() }
+func (i *iterator) Valid() bool            { return i.Iterator.Valid() && string(i.Key()) != i.badKey }
+
+func (i *iterator) Err() error {
+	if i.Iterator.Valid() && !i.Valid() {
+		return errBadBlock
+	}
+	return i.Iterator.Err()
+}

@@ -1,0 +1,159 @@
+package daemons
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"testing/synctest"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/miruvor/miruvor/kvnode"
+	"github.com/miruvor/miruvor/kvnode/segment"
+	"github.com/miruvor/miruvor/pd"
+	"github.com/miruvor/miruvor/shard/engine"
+	"github.com/miruvor/miruvor/tools/internal/pairs"
+)
+
+const (
+	clockSkew = 5 * time.Second
+	// troubleInterval is how often a call that a trouble blocks looks for its end.
+	troubleInterval = 200 * time.Millisecond
+)
+
+// machine implements pairs.Machine and pairs.Simulated.
+type machine struct {
+	site       *Site
+	host       string
+	dir        string
+	driverAddr string // "" on a placement driver
+	log        *slog.Logger
+
+	boots           int
+	kill, terminate context.CancelFunc
+
+	running  atomic.Bool
+	troubles [pairs.Troubles]atomic.Int32
+}
+
+type daemon interface{ Run(context.Context) error }
+
+func (m *machine) Addr() string { return m.host + ":1" }
+
+func (m *machine) Running() bool { return m.running.Load() }
+
+// Start gives the process a life, with which its connections, its engine and its etcd end. Goroutines
+// cannot be killed, so a killed daemon shuts down, but no longer reaches any of these.
+func (m *machine) Start(discardLog bool) error {
+	life, kill := context.WithCancel(context.Background())
+	ctx, terminate := context.WithCancel(life)
+	m.kill, m.terminate = kill, terminate
+	d, err := m.newDaemon(life, discardLog)
+	if err != nil {
+		return err
+	}
+	m.running.Store(true)
+	go func() {
+		err := d.Run(ctx)
+		m.log.Info("the process has ended", "killed", life.Err() != nil, "cause", err)
+		kill()
+		m.running.Store(false)
+	}()
+	return nil
+}
+
+func (m *machine) newDaemon(life context.Context, discardLog bool) (daemon, error) {
+	network := m.site.network.attach(life, m)
+	if m.driverAddr == "" {
+		records, err := m.site.etcds.open(m.dir)
+		if err == nil {
+			err = records.startAt(life, m.Addr())
+		}
+		if err != nil {
+			return nil, err
+		}
+		return pd.New(pd.Config{
+			DataDir: m.dir, Addr: m.Addr(), InitialStores: pairs.Stores, Shards: pairs.Shards, Log: m.log,
+			Listen: network.listen, Dial: network.dial, Etcd: records.connect(life),
+		})
+	}
+	config := kvnode.Config{
+		DataDir: m.dir, RaftLogDir: m.logDir(), Addr: m.Addr(), MetricsAddr: m.host + ":2", PDs: []string{m.driverAddr}, Log: m.log,
+		RetainBytes: kvnode.WorkerLogBytes, RecencyBytes: 1 << 10, Workers: 1, Readers: 2, NoReadBoost: true,
+		StopTimeout: 400 * time.Millisecond, // a killed store takes half of it to end
+		Listen:      network.listen, Dial: network.dial, Now: m.now, OSBoot: fmt.Sprint(m.host, "-", m.boots),
+		OpenEngine: func(dir string, _ prometheus.Registerer) (engine.Engine, error) {
+			d, err := m.site.databases.open(dir)
+			if err != nil {
+				return nil, err
+			}
+			return d.open(life, m)
+		},
+	}
+	if discardLog {
+		config.CopiedRaftLog = segment.DiscardCopies
+	}
+	return kvnode.New(config)
+}
+
+func (m *machine) logDir() string { return m.dir + "-memory" }
+
+func (m *machine) now() time.Time {
+	if m.has(pairs.SkewedClock) {
+		return time.Now().Add(clockSkew)
+	}
+	return time.Now()
+}
+
+func (m *machine) Kill() {
+	if m.Running() {
+		m.kill()
+	}
+}
+
+func (m *machine) Terminate() {
+	if m.Running() {
+		m.terminate()
+	}
+}
+
+func (m *machine) Reboot() error {
+	m.boots++
+	return errors.Join(os.RemoveAll(m.logDir()), m.withDatabase((*database).losePower))
+}
+
+func (m *machine) Snapshot(to string) error {
+	synctest.Wait()
+	return errors.Join(os.CopyFS(to, os.DirFS(m.dir)), m.site.databases.freeze(to), m.site.etcds.freeze(to))
+}
+
+func (m *machine) DamageCopies() error { return m.withDatabase((*database).damageSpaces) }
+
+func (m *machine) DamageDatabase() error { return m.withDatabase((*database).makeUnusable) }
+
+// withDatabase does nothing on an empty volume.
+func (m *machine) withDatabase(do func(*database) error) error {
+	synctest.Wait()
+	return m.site.databases.walk(filepath.Join(m.dir, "db"), func(_ string, d *database) error { return do(d) })
+}
+
+func (m *machine) Begin(t pairs.Trouble) (end func()) {
+	m.troubles[t].Add(1)
+	return func() { m.troubles[t].Add(-1) }
+}
+
+func (m *machine) has(t pairs.Trouble) bool { return m.troubles[t].Load() > 0 }
+
+// pause waits for d, unless ctx ends first.
+func pause(ctx context.Context, d time.Duration) error {
+	select {
+	case <-ctx.Done():
+	case <-time.After(d):
+	}
+	return ctx.Err()
+}

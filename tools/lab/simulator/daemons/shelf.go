@@ -1,0 +1,80 @@
+package daemons
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strconv"
+	"sync"
+)
+
+// shelf ties state in memory to real directories. A marker file holds the state's number, so the
+// state moves and vanishes with its directory, whatever the product does to that.
+type shelf[T interface{ clone() T }] struct {
+	marker string
+	create func() T
+
+	mu    sync.Mutex
+	items []T
+	// frozen items belong to snapshots. Each directory that is made from one gets its own clone.
+	frozen []bool
+}
+
+// open returns the state of a directory, which it creates if there is none.
+func (s *shelf[T]) open(dir string) (T, error) {
+	item, frozen, err := s.read(dir)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		item = s.create()
+	case frozen:
+		item = item.clone()
+	default:
+		return item, err
+	}
+	return item, s.put(dir, item, false)
+}
+
+func (s *shelf[T]) read(dir string) (item T, frozen bool, err error) {
+	text, err := os.ReadFile(filepath.Join(dir, s.marker))
+	if err != nil {
+		return item, false, err
+	}
+	i, err := strconv.Atoi(string(text))
+	if err != nil {
+		return item, false, err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.items[i], s.frozen[i], nil
+}
+
+func (s *shelf[T]) put(dir string, item T, frozen bool) error {
+	s.mu.Lock()
+	number := strconv.Itoa(len(s.items))
+	s.items, s.frozen = append(s.items, item), append(s.frozen, frozen)
+	s.mu.Unlock()
+	return errors.Join(os.MkdirAll(dir, 0o700), os.WriteFile(filepath.Join(dir, s.marker), []byte(number), 0o600))
+}
+
+// walk visits the states below a directory, which need not exist.
+func (s *shelf[T]) walk(root string, visit func(dir string, item T) error) error {
+	return filepath.WalkDir(root, func(path string, entry fs.DirEntry, err error) error {
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil
+		}
+		if err != nil || entry.Name() != s.marker {
+			return err
+		}
+		item, err := s.open(filepath.Dir(path))
+		if err != nil {
+			return err
+		}
+		return visit(filepath.Dir(path), item)
+	})
+}
+
+// freeze detaches a copied directory from the states of its original.
+func (s *shelf[T]) freeze(root string) error {
+	return s.walk(root, func(dir string, item T) error { return s.put(dir, item.clone(), true) })
+}

@@ -1,0 +1,200 @@
+package chaos
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"syscall"
+
+	"github.com/miruvor/miruvor/internal/net/dial"
+	"github.com/miruvor/miruvor/tools/internal/launch"
+	"github.com/miruvor/miruvor/tools/internal/pairs"
+	"github.com/miruvor/miruvor/tools/internal/proc"
+)
+
+// PairsConfig says which pairs of faults RunPairs injects.
+type PairsConfig struct {
+	pairs.Campaign
+	BinDir string
+	LogDir string // gets the logs of the cases that fail
+}
+
+// RunPairs gives each case of package pairs a cluster of real processes.
+func RunPairs(ctx context.Context, c PairsConfig) error {
+	err := c.Run(ctx, func(next pairs.Case) (pairs.Outcome, error) { return runPair(ctx, c, next) })
+	if errors.As(err, new(pairs.Violation)) {
+		return Found{fmt.Sprintf("%v; their logs are in %s", err, c.LogDir)}
+	}
+	return err
+}
+
+func runPair(ctx context.Context, config PairsConfig, c pairs.Case) (pairs.Outcome, error) {
+	dir, err := os.MkdirTemp("", "miruchaos-")
+	if err != nil {
+		return pairs.Outcome{}, err
+	}
+	defer os.RemoveAll(dir)
+	site := &pairSite{binDir: config.BinDir, logDir: filepath.Join(dir, "logs")}
+	if err := os.Mkdir(site.logDir, 0o700); err != nil {
+		return pairs.Outcome{}, err
+	}
+	log, err := os.Create(filepath.Join(site.logDir, "trial.log"))
+	if err != nil {
+		return pairs.Outcome{}, err
+	}
+	defer log.Close()
+	outcome, err := c.Run(ctx, site, dir, log)
+	for _, m := range site.machines {
+		err = errors.Join(err, m.powerOff())
+	}
+	if err != nil && ctx.Err() == nil {
+		saved := filepath.Join(config.LogDir, c.String())
+		err = errors.Join(err, os.RemoveAll(saved), os.CopyFS(saved, os.DirFS(site.logDir)))
+	}
+	return outcome, err
+}
+
+// pairSite implements pairs.Site.
+type pairSite struct {
+	binDir, logDir string
+	machines       []*pairMachine
+}
+
+// slowSnapshots is the lowest rate that a store accepts, in bytes per second.
+const slowSnapshots = 1 << 20
+
+func (s *pairSite) BallastBytes() int { return 4 * slowSnapshots }
+
+func (s *pairSite) Dial() dial.Func { return nil }
+
+func (s *pairSite) NewDriver(name, dataDir string) (pairs.Machine, error) {
+	addrs, err := launch.FreeAddrs(4)
+	if err != nil {
+		return nil, err
+	}
+	m := s.newMachine(name, launch.DriverBinary, addrs[0], dataDir)
+	driver := launch.Driver{
+		DataDir: dataDir, Addr: m.addr, MetricsAddr: addrs[1], EtcdClientAddr: addrs[2], EtcdPeerAddr: addrs[3],
+		InitialStores: pairs.Stores, Shards: pairs.Shards,
+	}
+	m.flags(driver.Args()...)
+	return m, nil
+}
+
+func (s *pairSite) NewStore(name, dataDir, driverAddr string) (pairs.Machine, error) {
+	addrs, err := launch.FreeAddrs(2)
+	if err != nil {
+		return nil, err
+	}
+	m := s.newMachine(name, launch.StoreBinary, addrs[0], dataDir)
+	m.logDir = dataDir + "-memory"
+	store := launch.Store{DataDir: dataDir, RaftLogDir: m.logDir, Addr: m.addr, MetricsAddr: addrs[1], PD: driverAddr}
+	m.flags(store.Args("--memory=1GiB", fmt.Sprint("--log-retain-bytes=", 8<<20), fmt.Sprint("--snapshot-bytes-per-second=", slowSnapshots))...)
+	return m, nil
+}
+
+func (s *pairSite) newMachine(name, binary, addr, dataDir string) *pairMachine {
+	m := &pairMachine{process{name: name, addr: addr, dataDir: dataDir, spec: proc.Spec{
+		Name: name, Path: filepath.Join(s.binDir, binary), Log: filepath.Join(s.logDir, name+".log"), Args: []string{launch.CoresFlag(pairs.Stores)},
+	}}}
+	s.machines = append(s.machines, m)
+	return m
+}
+
+func (s *pairSite) Miructl(ctx context.Context, args []string, in io.Reader, out io.Writer) error {
+	cmd := exec.CommandContext(ctx, filepath.Join(s.binDir, "miructl"), args...)
+	cmd.Env = []string{"HOME=" + s.logDir} // the user's profile and variables are for other clusters
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = in, out, out
+	return cmd.Run()
+}
+
+// Search reads tables and write-ahead logs. It also finds a dropped replica's writes until RocksDB deletes their log.
+func (s *pairSite) Search(dir string, visit func([]byte)) error {
+	return filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
+		if ext := filepath.Ext(path); err == nil && (ext == ".sst" || ext == ".log") {
+			var data []byte
+			data, err = os.ReadFile(path)
+			visit(data)
+		}
+		return unlessMissing(err)
+	})
+}
+
+// pairMachine implements pairs.Machine.
+type pairMachine struct{ process }
+
+func (m *pairMachine) Addr() string { return m.addr }
+
+func (m *pairMachine) Start(discardLog bool) (err error) {
+	spec := m.spec
+	if discardLog && m.logDir != "" {
+		spec.Args = append(slices.Clone(spec.Args), "--copied-raft-log=discard")
+	}
+	m.child, err = proc.Start(spec)
+	return err
+}
+
+func (m *pairMachine) Running() bool {
+	if m.child == nil {
+		return false
+	}
+	_, ended := m.child.Ended()
+	return !ended
+}
+
+func (m *pairMachine) Kill()      { m.signalIfRunning(syscall.SIGKILL) }
+func (m *pairMachine) Terminate() { m.signalIfRunning(syscall.SIGTERM) }
+
+func (m *pairMachine) signalIfRunning(s syscall.Signal) { _ = m.signal(s) }
+
+// Reboot loses only the Raft log. The simulator and power.go lose unsynced data too.
+func (m *pairMachine) Reboot() error { return m.loseLog() }
+
+func (m *pairMachine) Snapshot(to string) error {
+	m.signalIfRunning(syscall.SIGSTOP)
+	defer m.signalIfRunning(syscall.SIGCONT)
+	// A rename that was under way at the signal can fail the first attempt.
+	return launch.Await(context.Background(), startTakes, func(context.Context) error {
+		return errors.Join(os.RemoveAll(to), os.CopyFS(to, os.DirFS(m.dataDir)))
+	})
+}
+
+// DamageCopies overwrites a few bytes in each table that is large enough to hold cold data.
+func (m *pairMachine) DamageCopies() error {
+	const coldTableBytes = slowSnapshots / 4
+	tables, err := filepath.Glob(filepath.Join(m.dataDir, "db", "*.sst"))
+	for _, path := range tables {
+		if info, missing := os.Stat(path); missing == nil && info.Size() >= coldTableBytes {
+			err = errors.Join(err, unlessMissing(overwrite(path, info.Size()/3)))
+		}
+	}
+	return err
+}
+
+func overwrite(path string, offset int64) error {
+	f, err := os.OpenFile(path, os.O_WRONLY, 0)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	_, err = f.WriteAt(bytes.Repeat([]byte{'X'}, 8), offset)
+	return err
+}
+
+func (m *pairMachine) DamageDatabase() error {
+	return unlessMissing(os.Remove(filepath.Join(m.dataDir, "db", "CURRENT")))
+}
+
+func unlessMissing(err error) error {
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return err
+}
