@@ -46,6 +46,11 @@ func TestVolumesThatReturnAfterARestoreAreKept(t *testing.T) {
 	run(t, pairs.Campaign{Only: "restore-all,remount", From: 1, Seeds: 2})
 }
 
+// With most seeds the victim leads a shard, and only its disk has the last write.
+func TestTheLastDiskOfAWriteOutlivesAForcedRecovery(t *testing.T) {
+	run(t, pairs.Campaign{Only: "power-loss-all,unusable-directory", From: 1, Seeds: 4})
+}
+
 func TestHealthLeadsOutOfTheLossOfTwoMachines(t *testing.T) {
 	run(t, pairs.Campaign{Only: "lost-machine,lost-machine", From: 1, Seeds: 1})
 }
