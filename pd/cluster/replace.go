@@ -155,8 +155,10 @@ func (r Replacements) checkShard(sh *shard, s *store, now time.Time) error {
 		return errors.New("has a leader of an earlier release")
 	}
 	voters := votersOf(leader.Peers)
+	// A learner may be the very rebuild that it would wait for.
+	learns := peerOn(leader.Peers, s.id()).GetRole() == metapb.PeerRole_PEER_ROLE_LEARNER
 	for _, p := range voters {
-		if other := r.view.stores[ident.StoreID(p.Store)]; other != nil && other.record.Replaced {
+		if other := r.view.stores[ident.StoreID(p.Store)]; !learns && other != nil && other.record.Replaced {
 			return fmt.Errorf("has not yet rebuilt the replica of store %d", p.Store)
 		}
 	}

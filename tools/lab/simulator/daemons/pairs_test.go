@@ -51,6 +51,10 @@ func TestTheLastDiskOfAWriteOutlivesAForcedRecovery(t *testing.T) {
 	run(t, pairs.Campaign{Only: "power-loss-all,unusable-directory", From: 1, Seeds: 4})
 }
 
+func TestANewStoreCanBeReplacedBeforeItIsFilled(t *testing.T) {
+	run(t, pairs.Campaign{Only: "replacement,replacement", From: 4, Seeds: 1})
+}
+
 func TestHealthLeadsOutOfTheLossOfTwoMachines(t *testing.T) {
 	run(t, pairs.Campaign{Only: "lost-machine,lost-machine", From: 1, Seeds: 1})
 }
