@@ -27,7 +27,7 @@ type BlackoutsConfig struct {
 	BinDir, ReportDir string
 	Words             string // the path of a word list
 	Rounds            int
-	Megabytes         uint64 // in each store
+	DataBytes         uint64 // in each store
 	Out               io.Writer
 }
 
@@ -56,11 +56,11 @@ func RunBlackouts(ctx context.Context, c BlackoutsConfig) error {
 		return fmt.Errorf("%w: install wamerican-huge, or name another list with --words", err)
 	}
 	scale := enduranceScale{
-		keys: c.Megabytes * 1e6 / enduranceValueBytes, shards: blackoutShards, loopBytes: c.Megabytes*1e6/4*5 + blackoutSlackBytes,
+		keys: c.DataBytes / enduranceValueBytes, shards: blackoutShards, loopBytes: c.DataBytes/4*5 + blackoutSlackBytes,
 		storeFlags: []string{"--memory=2GiB", "--workers=4"}, sampleEvery: time.Second,
 	}
 	if space, err := diskspace.Of(os.TempDir()); err == nil && space.Below(replicas*scale.loopBytes) {
-		return fmt.Errorf("the disk is too small: set TMPDIR to one with %s free, or lower --megabytes", humanize.Bytes(replicas*scale.loopBytes))
+		return fmt.Errorf("the disk is too small: set TMPDIR to one with %s free, or lower --data-bytes", humanize.Bytes(replicas*scale.loopBytes))
 	}
 	if err := os.MkdirAll(c.ReportDir, 0o755); err != nil {
 		return err
