@@ -198,7 +198,7 @@ func (c *tlsCluster) checkInternalCallsRefused(files tlsconfig.Files) {
 		conn, err := grpc.NewClient(d.addr, grpc.WithTransportCredentials(creds))
 		c.must(err)
 		defer conn.Close()
-		for _, method := range []string{"Register", "ReplaceStore", "CheckRebuilt", "Heartbeat", "WatchRoutes", "AttachRouter"} {
+		for _, method := range []string{"Register", "ReplaceStore", "CheckRebuilt", "AnswerKeptCall", "Heartbeat", "WatchRoutes", "AttachRouter"} {
 			err := conn.Invoke(ctx, "/miruvor.pd.v1.PD/"+method, &pdpb.RouterAck{}, &pdpb.RouterAck{})
 			if !strings.Contains(fmt.Sprint(err), "needs a node certificate") {
 				c.t.Errorf("%s at %s with %q: %v", method, d.spec.Name, files.Cert, err)

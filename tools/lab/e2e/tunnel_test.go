@@ -122,7 +122,7 @@ func (f forwardingCase) check(t *testing.T, router string) {
 	defer conn.Close()
 	ctx, cancel := context.WithTimeout(metadata.AppendToOutgoingContext(t.Context(), f.headers...), time.Minute)
 	defer cancel()
-	never := strings.Fields("Discover Register Heartbeat WatchRoutes AttachRouter OfferRecords ReplaceStore CheckRebuilt " + f.except)
+	never := strings.Fields("Discover Register Heartbeat WatchRoutes AttachRouter OfferRecords ReplaceStore CheckRebuilt AnswerKeptCall " + f.except)
 	for _, method := range driverMethods() {
 		newRequest, newResponse, _ := pdclient.Messages(method)
 		err := conn.Invoke(ctx, method, newRequest(), newResponse())
