@@ -100,7 +100,9 @@ func (s *Store) holdsCopy(l *lifecycle, promised *metapb.Shard) bool {
 		return false
 	}
 	fetchEnd(s, parent, promised)
-	applied, ended, now := uint64(0), false, s.config.Raft.Elapsed()
+	var applied uint64
+	var ended bool
+	now := s.config.Raft.Elapsed()
 	switch h, d := parent.running, parent.sealed; {
 	case h != nil:
 		applied, ended = h.appliedIndex.Load(), h.end.Load() != nil

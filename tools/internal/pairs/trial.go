@@ -154,8 +154,11 @@ func (t *trial) victims(seed uint64) (first, second *host) {
 
 // strike comes just after writes that only the leaders have applied, if the shards serve.
 func (t *trial) strike(k kind, victim *host) error {
-	written := make(chan error, 1)
-	t.background.Go(func() { written <- t.load.writeToEveryShard(valueBytes) })
+	written := make(chan struct{})
+	t.background.Go(func() {
+		defer close(written)
+		_ = t.load.writeToEveryShard(valueBytes) // the first fault may have stopped a shard
+	})
 	select {
 	case <-written:
 	case <-time.After(launch.PollInterval):

@@ -31,7 +31,7 @@ func newDatabase() *database {
 	return &database{engine: mem.New(mem.Options{}), badKeys: map[engine.Space]string{}}
 }
 
-func (d *database) clone() *database {
+func (d *database) Clone() *database {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return &database{engine: d.engine.Copy(), unusable: d.unusable, badKeys: maps.Clone(d.badKeys)}

@@ -27,7 +27,7 @@ type records map[string]*mvccpb.KeyValue
 
 func newEtcd() *etcd { return &etcd{revisions: []records{{}}, changed: make(chan struct{})} }
 
-func (e *etcd) clone() *etcd {
+func (e *etcd) Clone() *etcd {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return &etcd{addr: e.addr, revisions: slices.Clone(e.revisions), changed: make(chan struct{})}

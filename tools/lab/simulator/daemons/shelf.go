@@ -11,7 +11,7 @@ import (
 
 // shelf ties state in memory to real directories. A marker file holds the state's number, so the
 // state moves and vanishes with its directory, whatever the product does to that.
-type shelf[T interface{ clone() T }] struct {
+type shelf[T interface{ Clone() T }] struct {
 	marker string
 	create func() T
 
@@ -28,7 +28,7 @@ func (s *shelf[T]) open(dir string) (T, error) {
 	case errors.Is(err, fs.ErrNotExist):
 		item = s.create()
 	case frozen:
-		item = item.clone()
+		item = item.Clone()
 	default:
 		return item, err
 	}
@@ -76,5 +76,5 @@ func (s *shelf[T]) walk(root string, visit func(dir string, item T) error) error
 
 // freeze detaches a copied directory from the states of its original.
 func (s *shelf[T]) freeze(root string) error {
-	return s.walk(root, func(dir string, item T) error { return s.put(dir, item.clone(), true) })
+	return s.walk(root, func(dir string, item T) error { return s.put(dir, item.Clone(), true) })
 }
