@@ -173,7 +173,7 @@ func diesWhileMoving(t *testing.T, n int, takesEffect bool) {
 	first.stop(t)
 
 	etcd := member.Client(t)
-	deadly := doom(etcd, n+2, takesEffect) // two writes begin its term
+	deadly := doom(etcd, n+3, takesEffect) // three writes begin its term
 	doomed := startOn(t, etcd, config)
 	m.join()
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
