@@ -23,12 +23,6 @@ const (
 	crashLoop = 10
 )
 
-// manualRepairs has the kinds of fault that may need an administrator, and why. Health must ask for one.
-var manualRepairs = map[string]string{
-	"delete:all": "an empty directory may be a volume that is not mounted, so the old store stays until miructl store remove, " +
-		"and its replicas are rebuilt only after store.down-after",
-}
-
 var errNeedsPerson error = Found{"the cluster asks for an administrator"}
 
 // heal lets the cluster meet the damage, and waits for three good replicas of each shard.

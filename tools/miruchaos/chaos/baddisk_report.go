@@ -63,11 +63,6 @@ func reportBadDisks(out io.Writer, results []diskResult) error {
 		return err
 	}
 	fmt.Fprintf(out, "\n%s acknowledged; ok-to-stop allowed %s and refused %d\n", plural.Of(writes, "key"), plural.Of(allowed, "stop"), refused)
-	for _, kind := range kinds {
-		if slices.ContainsFunc(byKind[kind], func(r diskResult) bool { return r.needsPerson }) {
-			fmt.Fprintf(out, "%s needs an administrator: %s\n", kind, cmp.Or(manualRepairs[kind], "this is not intended"))
-		}
-	}
 	return nil
 }
 

@@ -96,12 +96,7 @@ func (t *diskTrial) run(ctx context.Context) (err error) {
 	err = t.harmAndHeal(ctx)
 	stopLoad()
 	load.Wait()
-	if errors.Is(err, errNeedsPerson) {
-		t.needsPerson = true
-		if manualRepairs[t.kind()] != "" {
-			err = nil
-		}
-	}
+	t.needsPerson = errors.Is(err, errNeedsPerson)
 	err = errors.Join(err, c.expect(ctx, "acknowledged keys cannot be read", t.load.readAll), t.supervisor.stop())
 	t.restarts = int(t.supervisor.restarts.Load())
 	t.outage = c.promise.longestOutage()
