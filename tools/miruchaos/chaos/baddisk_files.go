@@ -63,6 +63,10 @@ func fileKinds() []fileKind {
 		{name: "lock", pattern: `db/LOCK`, harms: damage[2:3]}, // it is empty
 		{name: "store-id", pattern: `STORE`, harms: damage, when: whileStopped},
 		{name: "summary", pattern: `SUMMARY`, harms: damage, when: whileStopped},
+		{name: "journal", pattern: `db/archive/\d+\.log`, harms: damage, when: whileStopped},
+		{name: "witnessed", pattern: `witnessed`, harms: garbageIn("witnessed")},
+		{name: "place", pattern: `place`, harms: damage, when: whileStopped},
+		{name: "filling", pattern: `FILLING`, harms: garbageIn("FILLING")},
 		{name: "pd-records", pattern: `pd-records`, harms: and(old), when: whileStopped, changesAtStart: true},
 		{name: "checksum", pattern: `db/CHECKSUM`, harms: and(old), when: whileStopped, changesAtStart: true},
 		{name: "ballast", pattern: `db/BALLAST`, harms: garbageIn("db/BALLAST")},
