@@ -30,6 +30,8 @@ type peerRefusals struct {
 type peerRefusal struct {
 	text string
 	at   time.Time
+	// mutual says that this store takes the peer for an old copy too.
+	mutual bool
 }
 
 func (p *peerRefusals) noteServing(now time.Time) {
@@ -51,14 +53,25 @@ func (p *peerRefusals) mustStop(from ident.StoreID, r *transport.Refused, boot u
 	if p.byPeer == nil {
 		p.byPeer = map[ident.StoreID]peerRefusal{}
 	}
-	p.byPeer[from] = peerRefusal{r.Text, now}
+	p.byPeer[from] = peerRefusal{r.Text, now, r.Mutual}
 	p.expire(now)
 
 	starting := p.accepted.IsZero() || now.Sub(p.accepted) < servingAfter
-	outvoted := len(p.byPeer) > max(1, peers/2)
+	outvoted := p.credible() > max(1, peers/2)
 	// The peer has heard more from this very process, which no copy of the peer's directory can explain.
 	reverted := r.Reason == peerpb.Refusal_REFUSAL_STALE_BOOT && r.OldCopy.GetSeenBoot() == boot
 	return starting && !r.Mutual || outvoted || reverted
+}
+
+// credible counts the refusals of the peers that this store accepts. Copies that are mounted one after
+// the other must not add up to a majority. It needs mu.
+func (p *peerRefusals) credible() (n int) {
+	for _, r := range p.byPeer {
+		if !r.mutual {
+			n++
+		}
+	}
+	return n
 }
 
 // expire needs mu.

@@ -24,15 +24,16 @@ func TestOnePeerStopsOnlyAStoreThatIsStarting(t *testing.T) {
 		refusing, peers int
 		stops           bool
 	}{
-		"starting":                         {time.Second, stale(5, false), 1, 2, true},
-		"starting, and the peer is a copy": {time.Second, stale(5, true), 1, 2, false},
-		"starting below the level":         {time.Second, tooOld, 1, 2, true},
-		"serving":                          {time.Minute, stale(5, false), 1, 2, false},
-		"serving with one peer":            {time.Minute, stale(5, false), 1, 1, false},
-		"serving below the peer's level":   {time.Minute, tooOld, 1, 2, false},
-		"refused by half":                  {time.Minute, stale(5, false), 2, 4, false},
-		"refused by most":                  {time.Minute, stale(5, true), 2, 2, true},
-		"reverted with its memory":         {time.Minute, stale(boot, false), 1, 2, true},
+		"starting":                          {time.Second, stale(5, false), 1, 2, true},
+		"starting, and the peer is a copy":  {time.Second, stale(5, true), 1, 2, false},
+		"starting below the level":          {time.Second, tooOld, 1, 2, true},
+		"serving":                           {time.Minute, stale(5, false), 1, 2, false},
+		"serving with one peer":             {time.Minute, stale(5, false), 1, 1, false},
+		"serving below the peer's level":    {time.Minute, tooOld, 1, 2, false},
+		"refused by half":                   {time.Minute, stale(5, false), 2, 4, false},
+		"refused by most":                   {time.Minute, stale(5, false), 2, 2, true},
+		"refused by most, which are copies": {time.Minute, stale(5, true), 2, 2, false},
+		"reverted with its memory":          {time.Minute, stale(boot, false), 1, 2, true},
 	} {
 		var p peerRefusals
 		now, stops := time.Now(), false
