@@ -44,8 +44,9 @@ func TestWhatCanNeverFitGetsERRWithItsCommandAndItsLimit(t *testing.T) {
 		if got := c.Do(test.args...); !strings.HasPrefix(got, test.want) {
 			t.Errorf("%.60s: %.200q, want %q", strings.Join(test.args, " "), got, test.want)
 		}
+		// A reply can precede the release of what its command has read, and the next case needs an idle router.
+		waittest.Until(t, "all memory is released", func() bool { return server.Held() == 0 })
 	}
-	waittest.Until(t, "all memory is released", func() bool { return server.Held() == 0 })
 
 	// What would fit an idle router may be tried again.
 	other := redistest.Dial(t, addr)
