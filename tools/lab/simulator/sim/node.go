@@ -42,9 +42,11 @@ type node struct {
 	discarded  map[ident.ShardID]*progress        // the last state of the replicas that this process has dropped
 	rows       map[ident.ShardID]*localpb.Replica // the catalog
 	leftAt     map[ident.PeerID]Time              // when its replicas applied their removal
-	replicaIDs map[ident.PeerID]bool              // of its replicas since the last start
-	badBlocks  map[engine.Space]badBlocks
-	smallDisk  smallDisk
+	// rejoiningAtCrash counts the replicas that had a new ID already, so that the next start is not its cause.
+	rejoiningAtCrash int
+	replicaIDs       map[ident.PeerID]bool // of its replicas since the last start
+	badBlocks        map[engine.Space]badBlocks
+	smallDisk        smallDisk
 	// stoppedAt is the replicas' state at the last clean stop.
 	stoppedAt map[ident.PeerID]raftState
 
@@ -130,7 +132,7 @@ func (n *node) start() {
 	}
 	n.world.mark('S', uint64(n.id), uint64(n.incarnation))
 	n.world.tracef("store %v starts incarnation %d", n.id, n.incarnation)
-	if u := n.store.Rejoining(); len(u) > 0 && !n.lost && !n.world.sealedEver() && !n.world.shape.splits {
+	if u := n.store.Rejoining(); len(u) > n.rejoiningAtCrash && !n.lost && !n.world.sealedEver() && !n.world.shape.splits {
 		n.world.fail("store %v kept its log and cannot resume from it: %v", n.id, u)
 	}
 	n.world.pd.register(n)
@@ -229,6 +231,7 @@ func (n *node) crash() {
 	}
 	n.world.mark('C', uint64(n.id))
 	n.world.tracef("store %v dies", n.id)
+	n.rejoiningAtCrash = len(n.store.Rejoining())
 	n.stepper.Crash()
 	n.files.Close()
 	n.engine = n.engine.ProcessCrash()
