@@ -1,0 +1,38 @@
+package diagpb
+
+import "fmt"
+
+const (
+	// MaxPageBytes bounds a page, so that it fits into a gRPC message of the default size.
+	MaxPageBytes = 4<<20 - 1<<10
+	// MaxProfileSeconds bounds the length of a CPU profile.
+	MaxProfileSeconds = 30
+)
+
+// IsProfile reports whether the page is only for authenticated callers. An unknown page is.
+func (p Page) IsProfile() bool { return p >= Page_PAGE_GOROUTINE_PROFILE }
+
+// Path returns where the metrics port serves the page, or "" if the request is invalid.
+func (r *GetPageRequest) Path() string {
+	switch r.Page {
+	case Page_PAGE_VERSION:
+		return "/version"
+	case Page_PAGE_READINESS:
+		return "/readyz"
+	case Page_PAGE_FLAGS:
+		return "/flags"
+	case Page_PAGE_METRICS:
+		return "/metrics"
+	case Page_PAGE_GOROUTINE_PROFILE:
+		return "/debug/pprof/goroutine" // debug=2 would show arguments, which can be parts of keys
+	case Page_PAGE_HEAP_PROFILE:
+		return "/debug/pprof/heap"
+	case Page_PAGE_CPU_PROFILE:
+		if r.Seconds < 1 || r.Seconds > MaxProfileSeconds {
+			return ""
+		}
+		return fmt.Sprintf("/debug/pprof/profile?seconds=%d", r.Seconds)
+	default:
+		return ""
+	}
+}
