@@ -34,6 +34,8 @@ type record struct {
 	Delivered map[string]string `json:"delivered,omitempty"`
 	// Started lists the units that were started once. If one is stopped, an administrator did that.
 	Started []string `json:"started,omitempty"`
+	// Recipient is the public key of the backup in the plan.
+	Recipient string `json:"recipient,omitempty"`
 }
 
 func (r record) isFor(b *Bundle) bool { return r.Cluster == b.Plan.ID && r.Host == b.Host }
@@ -246,6 +248,9 @@ func (in *installation) writeFiles(files []file) error {
 		in.record.Started = slices.DeleteFunc(in.record.Started, func(unit string) bool { return unit == backupUnit })
 	}
 	in.record.Delivered = delivered
+	if in.bundle.Backup != nil {
+		in.record.Recipient = in.bundle.Backup.Recipient
+	}
 	in.linkProfile()
 	return in.saveRecord()
 }
