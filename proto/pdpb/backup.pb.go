@@ -43,7 +43,9 @@ type BackupStatus struct {
 	Late bool `protobuf:"varint,9,opt,name=late,proto3" json:"late,omitempty"`
 	// The cluster is a standby that reads the location. Then newest_ms is of the delta that it has applied,
 	// lacks_base says that it is loading (again, if newest_ms is set), and broken_by why it has stopped.
-	Standby       bool `protobuf:"varint,10,opt,name=standby,proto3" json:"standby,omitempty"`
+	Standby bool `protobuf:"varint,10,opt,name=standby,proto3" json:"standby,omitempty"`
+	// Set by the placement driver: the processes that have recently reported for the location.
+	Processes     []*BackupProcess `protobuf:"bytes,11,rep,name=processes,proto3" json:"processes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -148,16 +150,124 @@ func (x *BackupStatus) GetStandby() bool {
 	return false
 }
 
+func (x *BackupStatus) GetProcesses() []*BackupProcess {
+	if x != nil {
+		return x.Processes
+	}
+	return nil
+}
+
+// BackupProcess describes a running miructl backup follow, which may be a spare. It is not stored.
+type BackupProcess struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Location string                 `protobuf:"bytes,1,opt,name=location,proto3" json:"location,omitempty"`
+	// Its process ID and host name.
+	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// A hash of each public key for which it encrypts.
+	KeyIds []string `protobuf:"bytes,3,rep,name=key_ids,json=keyIds,proto3" json:"key_ids,omitempty"`
+	// The moment of the newest delta that this process has written; 0 if there is none.
+	WrittenMs uint64 `protobuf:"varint,4,opt,name=written_ms,json=writtenMs,proto3" json:"written_ms,omitempty"`
+	// A restore of that delta also needs files that were written for other keys.
+	NeedsFormerKey bool `protobuf:"varint,5,opt,name=needs_former_key,json=needsFormerKey,proto3" json:"needs_former_key,omitempty"`
+	SavesUsers     bool `protobuf:"varint,6,opt,name=saves_users,json=savesUsers,proto3" json:"saves_users,omitempty"`
+	// Set by the placement driver: when the report arrived.
+	ReceivedMs    uint64 `protobuf:"varint,7,opt,name=received_ms,json=receivedMs,proto3" json:"received_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BackupProcess) Reset() {
+	*x = BackupProcess{}
+	mi := &file_pdpb_backup_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BackupProcess) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BackupProcess) ProtoMessage() {}
+
+func (x *BackupProcess) ProtoReflect() protoreflect.Message {
+	mi := &file_pdpb_backup_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BackupProcess.ProtoReflect.Descriptor instead.
+func (*BackupProcess) Descriptor() ([]byte, []int) {
+	return file_pdpb_backup_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *BackupProcess) GetLocation() string {
+	if x != nil {
+		return x.Location
+	}
+	return ""
+}
+
+func (x *BackupProcess) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *BackupProcess) GetKeyIds() []string {
+	if x != nil {
+		return x.KeyIds
+	}
+	return nil
+}
+
+func (x *BackupProcess) GetWrittenMs() uint64 {
+	if x != nil {
+		return x.WrittenMs
+	}
+	return 0
+}
+
+func (x *BackupProcess) GetNeedsFormerKey() bool {
+	if x != nil {
+		return x.NeedsFormerKey
+	}
+	return false
+}
+
+func (x *BackupProcess) GetSavesUsers() bool {
+	if x != nil {
+		return x.SavesUsers
+	}
+	return false
+}
+
+func (x *BackupProcess) GetReceivedMs() uint64 {
+	if x != nil {
+		return x.ReceivedMs
+	}
+	return 0
+}
+
 type ReportBackupRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Backup        *BackupStatus          `protobuf:"bytes,1,opt,name=backup,proto3" json:"backup,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Unset between two deltas, and from a spare.
+	Backup *BackupStatus `protobuf:"bytes,1,opt,name=backup,proto3" json:"backup,omitempty"`
+	// Unset from a standby, and up to release 0.5.
+	Process       *BackupProcess `protobuf:"bytes,2,opt,name=process,proto3" json:"process,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReportBackupRequest) Reset() {
 	*x = ReportBackupRequest{}
-	mi := &file_pdpb_backup_proto_msgTypes[1]
+	mi := &file_pdpb_backup_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -169,7 +279,7 @@ func (x *ReportBackupRequest) String() string {
 func (*ReportBackupRequest) ProtoMessage() {}
 
 func (x *ReportBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_backup_proto_msgTypes[1]
+	mi := &file_pdpb_backup_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -182,12 +292,19 @@ func (x *ReportBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportBackupRequest.ProtoReflect.Descriptor instead.
 func (*ReportBackupRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_backup_proto_rawDescGZIP(), []int{1}
+	return file_pdpb_backup_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *ReportBackupRequest) GetBackup() *BackupStatus {
 	if x != nil {
 		return x.Backup
+	}
+	return nil
+}
+
+func (x *ReportBackupRequest) GetProcess() *BackupProcess {
+	if x != nil {
+		return x.Process
 	}
 	return nil
 }
@@ -200,7 +317,7 @@ type ReportBackupResponse struct {
 
 func (x *ReportBackupResponse) Reset() {
 	*x = ReportBackupResponse{}
-	mi := &file_pdpb_backup_proto_msgTypes[2]
+	mi := &file_pdpb_backup_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -212,7 +329,7 @@ func (x *ReportBackupResponse) String() string {
 func (*ReportBackupResponse) ProtoMessage() {}
 
 func (x *ReportBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_backup_proto_msgTypes[2]
+	mi := &file_pdpb_backup_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -225,7 +342,7 @@ func (x *ReportBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportBackupResponse.ProtoReflect.Descriptor instead.
 func (*ReportBackupResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_backup_proto_rawDescGZIP(), []int{2}
+	return file_pdpb_backup_proto_rawDescGZIP(), []int{3}
 }
 
 type ForgetBackupRequest struct {
@@ -237,7 +354,7 @@ type ForgetBackupRequest struct {
 
 func (x *ForgetBackupRequest) Reset() {
 	*x = ForgetBackupRequest{}
-	mi := &file_pdpb_backup_proto_msgTypes[3]
+	mi := &file_pdpb_backup_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -249,7 +366,7 @@ func (x *ForgetBackupRequest) String() string {
 func (*ForgetBackupRequest) ProtoMessage() {}
 
 func (x *ForgetBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_backup_proto_msgTypes[3]
+	mi := &file_pdpb_backup_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -262,7 +379,7 @@ func (x *ForgetBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetBackupRequest.ProtoReflect.Descriptor instead.
 func (*ForgetBackupRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_backup_proto_rawDescGZIP(), []int{3}
+	return file_pdpb_backup_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ForgetBackupRequest) GetLocation() string {
@@ -280,7 +397,7 @@ type ForgetBackupResponse struct {
 
 func (x *ForgetBackupResponse) Reset() {
 	*x = ForgetBackupResponse{}
-	mi := &file_pdpb_backup_proto_msgTypes[4]
+	mi := &file_pdpb_backup_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -292,7 +409,7 @@ func (x *ForgetBackupResponse) String() string {
 func (*ForgetBackupResponse) ProtoMessage() {}
 
 func (x *ForgetBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_backup_proto_msgTypes[4]
+	mi := &file_pdpb_backup_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -305,14 +422,14 @@ func (x *ForgetBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetBackupResponse.ProtoReflect.Descriptor instead.
 func (*ForgetBackupResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_backup_proto_rawDescGZIP(), []int{4}
+	return file_pdpb_backup_proto_rawDescGZIP(), []int{5}
 }
 
 var File_pdpb_backup_proto protoreflect.FileDescriptor
 
 const file_pdpb_backup_proto_rawDesc = "" +
 	"\n" +
-	"\x11pdpb/backup.proto\x12\rmiruvor.pd.v1\"\x9c\x02\n" +
+	"\x11pdpb/backup.proto\x12\rmiruvor.pd.v1\"\xd8\x02\n" +
 	"\fBackupStatus\x12\x1a\n" +
 	"\blocation\x18\x01 \x01(\tR\blocation\x12\x1f\n" +
 	"\vinterval_ms\x18\x02 \x01(\x04R\n" +
@@ -326,9 +443,22 @@ const file_pdpb_backup_proto_rawDesc = "" +
 	"\x06age_ms\x18\b \x01(\x04R\x05ageMs\x12\x12\n" +
 	"\x04late\x18\t \x01(\bR\x04late\x12\x18\n" +
 	"\astandby\x18\n" +
-	" \x01(\bR\astandby\"J\n" +
+	" \x01(\bR\astandby\x12:\n" +
+	"\tprocesses\x18\v \x03(\v2\x1c.miruvor.pd.v1.BackupProcessR\tprocesses\"\xe3\x01\n" +
+	"\rBackupProcess\x12\x1a\n" +
+	"\blocation\x18\x01 \x01(\tR\blocation\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x17\n" +
+	"\akey_ids\x18\x03 \x03(\tR\x06keyIds\x12\x1d\n" +
+	"\n" +
+	"written_ms\x18\x04 \x01(\x04R\twrittenMs\x12(\n" +
+	"\x10needs_former_key\x18\x05 \x01(\bR\x0eneedsFormerKey\x12\x1f\n" +
+	"\vsaves_users\x18\x06 \x01(\bR\n" +
+	"savesUsers\x12\x1f\n" +
+	"\vreceived_ms\x18\a \x01(\x04R\n" +
+	"receivedMs\"\x82\x01\n" +
 	"\x13ReportBackupRequest\x123\n" +
-	"\x06backup\x18\x01 \x01(\v2\x1b.miruvor.pd.v1.BackupStatusR\x06backup\"\x16\n" +
+	"\x06backup\x18\x01 \x01(\v2\x1b.miruvor.pd.v1.BackupStatusR\x06backup\x126\n" +
+	"\aprocess\x18\x02 \x01(\v2\x1c.miruvor.pd.v1.BackupProcessR\aprocess\"\x16\n" +
 	"\x14ReportBackupResponse\"1\n" +
 	"\x13ForgetBackupRequest\x12\x1a\n" +
 	"\blocation\x18\x01 \x01(\tR\blocation\"\x16\n" +
@@ -346,21 +476,24 @@ func file_pdpb_backup_proto_rawDescGZIP() []byte {
 	return file_pdpb_backup_proto_rawDescData
 }
 
-var file_pdpb_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_pdpb_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
 var file_pdpb_backup_proto_goTypes = []any{
 	(*BackupStatus)(nil),         // 0: miruvor.pd.v1.BackupStatus
-	(*ReportBackupRequest)(nil),  // 1: miruvor.pd.v1.ReportBackupRequest
-	(*ReportBackupResponse)(nil), // 2: miruvor.pd.v1.ReportBackupResponse
-	(*ForgetBackupRequest)(nil),  // 3: miruvor.pd.v1.ForgetBackupRequest
-	(*ForgetBackupResponse)(nil), // 4: miruvor.pd.v1.ForgetBackupResponse
+	(*BackupProcess)(nil),        // 1: miruvor.pd.v1.BackupProcess
+	(*ReportBackupRequest)(nil),  // 2: miruvor.pd.v1.ReportBackupRequest
+	(*ReportBackupResponse)(nil), // 3: miruvor.pd.v1.ReportBackupResponse
+	(*ForgetBackupRequest)(nil),  // 4: miruvor.pd.v1.ForgetBackupRequest
+	(*ForgetBackupResponse)(nil), // 5: miruvor.pd.v1.ForgetBackupResponse
 }
 var file_pdpb_backup_proto_depIdxs = []int32{
-	0, // 0: miruvor.pd.v1.ReportBackupRequest.backup:type_name -> miruvor.pd.v1.BackupStatus
-	1, // [1:1] is the sub-list for method output_type
-	1, // [1:1] is the sub-list for method input_type
-	1, // [1:1] is the sub-list for extension type_name
-	1, // [1:1] is the sub-list for extension extendee
-	0, // [0:1] is the sub-list for field type_name
+	1, // 0: miruvor.pd.v1.BackupStatus.processes:type_name -> miruvor.pd.v1.BackupProcess
+	0, // 1: miruvor.pd.v1.ReportBackupRequest.backup:type_name -> miruvor.pd.v1.BackupStatus
+	1, // 2: miruvor.pd.v1.ReportBackupRequest.process:type_name -> miruvor.pd.v1.BackupProcess
+	3, // [3:3] is the sub-list for method output_type
+	3, // [3:3] is the sub-list for method input_type
+	3, // [3:3] is the sub-list for extension type_name
+	3, // [3:3] is the sub-list for extension extendee
+	0, // [0:3] is the sub-list for field type_name
 }
 
 func init() { file_pdpb_backup_proto_init() }
@@ -374,7 +507,7 @@ func file_pdpb_backup_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pdpb_backup_proto_rawDesc), len(file_pdpb_backup_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   5,
+			NumMessages:   6,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

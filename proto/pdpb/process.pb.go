@@ -97,7 +97,13 @@ type ProcessReport struct {
 	// When its certificate expires, in ms since 1970. Zero without TLS.
 	CertificateExpiresMs int64 `protobuf:"varint,9,opt,name=certificate_expires_ms,json=certificateExpiresMs,proto3" json:"certificate_expires_ms,omitempty"`
 	// It runs with --tls-require-role.
-	RequiresRole  bool `protobuf:"varint,10,opt,name=requires_role,json=requiresRole,proto3" json:"requires_role,omitempty"`
+	RequiresRole bool `protobuf:"varint,10,opt,name=requires_role,json=requiresRole,proto3" json:"requires_role,omitempty"`
+	// Equal for all processes on one running kernel, also in different containers. Empty up to release 0.5.
+	Kernel string `protobuf:"bytes,11,opt,name=kernel,proto3" json:"kernel,omitempty"`
+	// Unset without TLS, and up to release 0.5.
+	Authorities *Authorities `protobuf:"bytes,12,opt,name=authorities,proto3" json:"authorities,omitempty"`
+	// Set by a placement driver once it has tested its connections to the others. Release 0.5 leaves it unset.
+	DriverLinks   *DriverLinks `protobuf:"bytes,20,opt,name=driver_links,json=driverLinks,proto3" json:"driver_links,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -202,6 +208,206 @@ func (x *ProcessReport) GetRequiresRole() bool {
 	return false
 }
 
+func (x *ProcessReport) GetKernel() string {
+	if x != nil {
+		return x.Kernel
+	}
+	return ""
+}
+
+func (x *ProcessReport) GetAuthorities() *Authorities {
+	if x != nil {
+		return x.Authorities
+	}
+	return nil
+}
+
+func (x *ProcessReport) GetDriverLinks() *DriverLinks {
+	if x != nil {
+		return x.DriverLinks
+	}
+	return nil
+}
+
+// DriverLinks is the result of a placement driver's last test of its connections.
+type DriverLinks struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Failed []*DriverLink          `protobuf:"bytes,1,rep,name=failed,proto3" json:"failed,omitempty"`
+	// The number of members, including those that do not run. Zero with an external etcd.
+	Members       uint32 `protobuf:"varint,2,opt,name=members,proto3" json:"members,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DriverLinks) Reset() {
+	*x = DriverLinks{}
+	mi := &file_pdpb_process_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DriverLinks) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DriverLinks) ProtoMessage() {}
+
+func (x *DriverLinks) ProtoReflect() protoreflect.Message {
+	mi := &file_pdpb_process_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DriverLinks.ProtoReflect.Descriptor instead.
+func (*DriverLinks) Descriptor() ([]byte, []int) {
+	return file_pdpb_process_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *DriverLinks) GetFailed() []*DriverLink {
+	if x != nil {
+		return x.Failed
+	}
+	return nil
+}
+
+func (x *DriverLinks) GetMembers() uint32 {
+	if x != nil {
+		return x.Members
+	}
+	return 0
+}
+
+// DriverLink is a running driver to which a new connection at a published address has failed.
+type DriverLink struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Addr          string                 `protobuf:"bytes,2,opt,name=addr,proto3" json:"addr,omitempty"`
+	Cause         string                 `protobuf:"bytes,3,opt,name=cause,proto3" json:"cause,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DriverLink) Reset() {
+	*x = DriverLink{}
+	mi := &file_pdpb_process_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DriverLink) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DriverLink) ProtoMessage() {}
+
+func (x *DriverLink) ProtoReflect() protoreflect.Message {
+	mi := &file_pdpb_process_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DriverLink.ProtoReflect.Descriptor instead.
+func (*DriverLink) Descriptor() ([]byte, []int) {
+	return file_pdpb_process_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *DriverLink) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *DriverLink) GetAddr() string {
+	if x != nil {
+		return x.Addr
+	}
+	return ""
+}
+
+func (x *DriverLink) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
+}
+
+// Authorities describes the CAs of a process. A CA is identified by a hash of its name and key ID.
+type Authorities struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// When the first CA in the chain of its certificate expires, in ms since 1970. Zero if none is known.
+	ExpiresMs int64 `protobuf:"varint,1,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"`
+	// A peer accepts its certificate if it trusts one of these.
+	Chain []uint64 `protobuf:"fixed64,2,rep,packed,name=chain,proto3" json:"chain,omitempty"`
+	// Those of --tls-ca. Empty if they are too many to report.
+	Trusted       []uint64 `protobuf:"fixed64,3,rep,packed,name=trusted,proto3" json:"trusted,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Authorities) Reset() {
+	*x = Authorities{}
+	mi := &file_pdpb_process_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Authorities) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Authorities) ProtoMessage() {}
+
+func (x *Authorities) ProtoReflect() protoreflect.Message {
+	mi := &file_pdpb_process_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Authorities.ProtoReflect.Descriptor instead.
+func (*Authorities) Descriptor() ([]byte, []int) {
+	return file_pdpb_process_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *Authorities) GetExpiresMs() int64 {
+	if x != nil {
+		return x.ExpiresMs
+	}
+	return 0
+}
+
+func (x *Authorities) GetChain() []uint64 {
+	if x != nil {
+		return x.Chain
+	}
+	return nil
+}
+
+func (x *Authorities) GetTrusted() []uint64 {
+	if x != nil {
+		return x.Trusted
+	}
+	return nil
+}
+
 // ProcessStatus is the last report of a process.
 type ProcessStatus struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -217,7 +423,7 @@ type ProcessStatus struct {
 
 func (x *ProcessStatus) Reset() {
 	*x = ProcessStatus{}
-	mi := &file_pdpb_process_proto_msgTypes[1]
+	mi := &file_pdpb_process_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -229,7 +435,7 @@ func (x *ProcessStatus) String() string {
 func (*ProcessStatus) ProtoMessage() {}
 
 func (x *ProcessStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_process_proto_msgTypes[1]
+	mi := &file_pdpb_process_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -242,7 +448,7 @@ func (x *ProcessStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProcessStatus.ProtoReflect.Descriptor instead.
 func (*ProcessStatus) Descriptor() ([]byte, []int) {
-	return file_pdpb_process_proto_rawDescGZIP(), []int{1}
+	return file_pdpb_process_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ProcessStatus) GetReport() *ProcessReport {
@@ -277,7 +483,7 @@ var File_pdpb_process_proto protoreflect.FileDescriptor
 
 const file_pdpb_process_proto_rawDesc = "" +
 	"\n" +
-	"\x12pdpb/process.proto\x12\rmiruvor.pd.v1\"\xed\x02\n" +
+	"\x12pdpb/process.proto\x12\rmiruvor.pd.v1\"\x82\x04\n" +
 	"\rProcessReport\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\amachine\x18\x02 \x01(\tR\amachine\x12\x1b\n" +
@@ -289,7 +495,23 @@ const file_pdpb_process_proto_rawDesc = "" +
 	"\x06cgroup\x18\b \x01(\tR\x06cgroup\x124\n" +
 	"\x16certificate_expires_ms\x18\t \x01(\x03R\x14certificateExpiresMs\x12#\n" +
 	"\rrequires_role\x18\n" +
-	" \x01(\bR\frequiresRole\"\xdb\x01\n" +
+	" \x01(\bR\frequiresRole\x12\x16\n" +
+	"\x06kernel\x18\v \x01(\tR\x06kernel\x12<\n" +
+	"\vauthorities\x18\f \x01(\v2\x1a.miruvor.pd.v1.AuthoritiesR\vauthorities\x12=\n" +
+	"\fdriver_links\x18\x14 \x01(\v2\x1a.miruvor.pd.v1.DriverLinksR\vdriverLinks\"Z\n" +
+	"\vDriverLinks\x121\n" +
+	"\x06failed\x18\x01 \x03(\v2\x19.miruvor.pd.v1.DriverLinkR\x06failed\x12\x18\n" +
+	"\amembers\x18\x02 \x01(\rR\amembers\"J\n" +
+	"\n" +
+	"DriverLink\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
+	"\x04addr\x18\x02 \x01(\tR\x04addr\x12\x14\n" +
+	"\x05cause\x18\x03 \x01(\tR\x05cause\"\\\n" +
+	"\vAuthorities\x12\x1d\n" +
+	"\n" +
+	"expires_ms\x18\x01 \x01(\x03R\texpiresMs\x12\x14\n" +
+	"\x05chain\x18\x02 \x03(\x06R\x05chain\x12\x18\n" +
+	"\atrusted\x18\x03 \x03(\x06R\atrusted\"\xdb\x01\n" +
 	"\rProcessStatus\x124\n" +
 	"\x06report\x18\x01 \x01(\v2\x1c.miruvor.pd.v1.ProcessReportR\x06report\x12)\n" +
 	"\x0eclock_ahead_ms\x18\x02 \x01(\x12H\x00R\fclockAheadMs\x88\x01\x01\x12+\n" +
@@ -315,19 +537,25 @@ func file_pdpb_process_proto_rawDescGZIP() []byte {
 }
 
 var file_pdpb_process_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_pdpb_process_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
+var file_pdpb_process_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
 var file_pdpb_process_proto_goTypes = []any{
 	(Authentication)(0),   // 0: miruvor.pd.v1.Authentication
 	(*ProcessReport)(nil), // 1: miruvor.pd.v1.ProcessReport
-	(*ProcessStatus)(nil), // 2: miruvor.pd.v1.ProcessStatus
+	(*DriverLinks)(nil),   // 2: miruvor.pd.v1.DriverLinks
+	(*DriverLink)(nil),    // 3: miruvor.pd.v1.DriverLink
+	(*Authorities)(nil),   // 4: miruvor.pd.v1.Authorities
+	(*ProcessStatus)(nil), // 5: miruvor.pd.v1.ProcessStatus
 }
 var file_pdpb_process_proto_depIdxs = []int32{
-	1, // 0: miruvor.pd.v1.ProcessStatus.report:type_name -> miruvor.pd.v1.ProcessReport
-	1, // [1:1] is the sub-list for method output_type
-	1, // [1:1] is the sub-list for method input_type
-	1, // [1:1] is the sub-list for extension type_name
-	1, // [1:1] is the sub-list for extension extendee
-	0, // [0:1] is the sub-list for field type_name
+	4, // 0: miruvor.pd.v1.ProcessReport.authorities:type_name -> miruvor.pd.v1.Authorities
+	2, // 1: miruvor.pd.v1.ProcessReport.driver_links:type_name -> miruvor.pd.v1.DriverLinks
+	3, // 2: miruvor.pd.v1.DriverLinks.failed:type_name -> miruvor.pd.v1.DriverLink
+	1, // 3: miruvor.pd.v1.ProcessStatus.report:type_name -> miruvor.pd.v1.ProcessReport
+	4, // [4:4] is the sub-list for method output_type
+	4, // [4:4] is the sub-list for method input_type
+	4, // [4:4] is the sub-list for extension type_name
+	4, // [4:4] is the sub-list for extension extendee
+	0, // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_pdpb_process_proto_init() }
@@ -335,14 +563,14 @@ func file_pdpb_process_proto_init() {
 	if File_pdpb_process_proto != nil {
 		return
 	}
-	file_pdpb_process_proto_msgTypes[1].OneofWrappers = []any{}
+	file_pdpb_process_proto_msgTypes[4].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pdpb_process_proto_rawDesc), len(file_pdpb_process_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   2,
+			NumMessages:   5,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
