@@ -38,9 +38,21 @@ type Use struct {
 // Report describes a certificate.
 type Report struct {
 	Cert *x509.Certificate
-	// Authority is the first to expire among those that Cert depends on; nil if unknown.
-	Authority *x509.Certificate
-	Issues    []Issue // the most severe first
+	Ancestry
+	Issues []Issue // the most severe first
+}
+
+// Expires returns the earliest expiry in the certificate's chain.
+func (r Report) Expires() time.Time {
+	if r.endsWithAuthority() {
+		return r.Authority.NotAfter
+	}
+	return r.Cert.NotAfter
+}
+
+// endsWithAuthority reports whether a renewal by the same CA would gain no time.
+func (r Report) endsWithAuthority() bool {
+	return r.Authority != nil && !r.Authority.NotAfter.After(r.Cert.NotAfter)
 }
 
 // Worst returns the most severe issue, zero if there is none.
@@ -82,21 +94,27 @@ func (f Files) Check(use Use, now time.Time) (Report, error) {
 func (f Files) check(c *contents, use Use, now time.Time) Report {
 	const (
 		renew   = "renew it (miructl cluster renew, or miructl certs issue)"
+		rotate  = "rotate the authority (miructl cluster rotate-ca, or miructl certs init --rotate)"
 		reissue = "issue one that has (miructl certs issue)"
 	)
 	cert := c.chain[0]
-	r := Report{Cert: cert}
+	r := Report{Cert: cert, Ancestry: c.ancestry}
 	add := func(s Severity, todo, format string, args ...any) {
 		r.Issues = append(r.Issues, Issue{s, "certificate " + f.Cert + " " + fmt.Sprintf(format, args...), todo})
 	}
+	authorityExpired := r.Authority != nil && now.After(r.Authority.NotAfter)
 	switch {
 	case now.After(cert.NotAfter):
 		add(Unusable, renew, "expired on %s", date(cert.NotAfter))
 	case now.Before(cert.NotBefore):
 		add(Doubtful, "check the clocks of this machine and of the issuer", "is not valid before %s", date(cert.NotBefore))
 	case c.roots != nil:
-		var err error
-		if r.Authority, err = c.verify(now); err != nil {
+		switch err := c.verify(now); {
+		case authorityExpired && err == nil: // the file also trusts a CA below the expired one, but clients may not
+			add(Expiring, rotate, "has an authority that expired on %s", date(r.Authority.NotAfter))
+		case authorityExpired:
+			add(Doubtful, rotate, "has an authority that expired on %s", date(r.Authority.NotAfter))
+		case err != nil:
 			add(Doubtful, "add its authority to that file, or issue it again", "is not trusted by %s (%v)", f.CA, err)
 		}
 	}
@@ -118,32 +136,22 @@ func (f Files) check(c *contents, use Use, now time.Time) Report {
 	if c.damaged {
 		add(Doubtful, "copy the files again", "or its authority's file has a damaged PEM block or a byte order mark")
 	}
-	if expiresSoon(cert, now) {
+	if expiresSoon(cert, now) && !r.endsWithAuthority() {
 		add(Expiring, renew, "expires on %s", date(cert.NotAfter))
 	}
-	if r.Authority != nil && expiresSoon(r.Authority, now) {
-		add(Expiring, "rotate the authority (miructl certs init --rotate)", "has an authority that expires on %s", date(r.Authority.NotAfter))
+	if r.Authority != nil && !authorityExpired && (expiresSoon(r.Authority, now) || expiresSoon(cert, now) && r.endsWithAuthority()) {
+		add(Expiring, rotate, "has an authority that expires on %s", date(r.Authority.NotAfter))
 	}
 	slices.SortStableFunc(r.Issues, func(a, b Issue) int { return int(b.Severity - a.Severity) })
 	return r
 }
 
-// verify returns the authority that ends the longest-lived chain; nil for a certificate that is
-// its own authority.
-func (c *contents) verify(now time.Time) (authority *x509.Certificate, err error) {
-	chains, err := c.chain[0].Verify(x509.VerifyOptions{
+// verify checks the certificate as a peer with the same CAs does.
+func (c *contents) verify(now time.Time) error {
+	_, err := c.chain[0].Verify(x509.VerifyOptions{
 		Roots: c.roots, Intermediates: poolOf(c.chain[1:]), CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny},
 	})
-	for _, chain := range chains {
-		if len(chain) == 1 {
-			continue
-		}
-		first := slices.MinFunc(chain[1:], func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) })
-		if authority == nil || first.NotAfter.After(authority.NotAfter) {
-			authority = first
-		}
-	}
-	return authority, err
+	return err
 }
 
 // expiresSoon is true in the last 30 days, or the last quarter of a shorter life. Automatic issuers

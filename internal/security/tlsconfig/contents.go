@@ -21,6 +21,8 @@ type contents struct {
 	pair  tls.Certificate
 	chain []*x509.Certificate // of Cert, the leaf first
 	roots *x509.CertPool      // nil without CA
+	// ancestry is zero without Cert.
+	ancestry Ancestry
 	// damaged is set if a certificate in Cert or CA was skipped, as in a partly written file.
 	damaged bool
 }
@@ -64,6 +66,9 @@ func (f Files) parse(t texts) (c *contents, err error) {
 			return nil, fmt.Errorf("tls: %s (--tls-ca) holds no PEM certificate", f.CA)
 		}
 		c.roots = poolOf(authorities)
+	}
+	if len(c.chain) > 0 {
+		c.ancestry = ancestryOf(c.chain, authorities)
 	}
 	c.damaged = strings.Count(t.cert+t.ca, "-----BEGIN CERTIFICATE-----") > len(c.chain)+len(authorities)
 	return c, nil

@@ -2,6 +2,12 @@ package tlsconfig
 
 import "time"
 
+// For ancestry.go.
+const (
+	// maxAncestors bounds the search among CAs that have signed each other.
+	maxAncestors = 16
+)
+
 // For contents.go.
 const (
 	// maxFileBytes is many times a bundle of all public authorities.

@@ -1,0 +1,77 @@
+package tlsconfig
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"crypto/x509"
+	"encoding/binary"
+	"slices"
+)
+
+// Ancestry describes the CAs on which a certificate depends. It does not depend on the time, so it
+// also names a CA that has expired.
+type Ancestry struct {
+	// Authority is the first CA to expire in the longest-lived chain; nil if unknown. The chain goes
+	// on past a trusted intermediate, because clients may trust only its root.
+	Authority *x509.Certificate
+	// ChainIDs identify the certificates of which a peer must trust one, and TrustedIDs those in CA.
+	ChainIDs, TrustedIDs []uint64
+}
+
+// ancestryOf takes the certificates of Cert, the leaf first, and those of CA.
+func ancestryOf(presented, trusted []*x509.Certificate) (a Ancestry) {
+	for _, ca := range trusted {
+		a.TrustedIDs = append(a.TrustedIDs, idOf(ca.RawSubject, ca.SubjectKeyId))
+	}
+	for _, cert := range presented {
+		a.ChainIDs = append(a.ChainIDs, idOf(cert.RawSubject, cert.SubjectKeyId), idOf(cert.RawIssuer, cert.AuthorityKeyId))
+		for _, ca := range issuersOf(cert, trusted) { // a certificate need not name its issuer's key
+			a.ChainIDs = append(a.ChainIDs, idOf(ca.RawSubject, ca.SubjectKeyId))
+		}
+	}
+	a.ChainIDs = slices.Compact(slices.Sorted(slices.Values(a.ChainIDs)))
+	for _, chain := range chainsOf(presented[0], slices.Concat(trusted, presented[1:])) {
+		isTrusted := slices.ContainsFunc(chain, func(c *x509.Certificate) bool { return slices.ContainsFunc(trusted, c.Equal) })
+		if len(chain) == 1 || len(trusted) > 0 && !isTrusted {
+			continue
+		}
+		first := slices.MinFunc(chain[1:], func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) })
+		if a.Authority == nil || first.NotAfter.After(a.Authority.NotAfter) {
+			a.Authority = first
+		}
+	}
+	return a
+}
+
+// chainsOf returns the paths that lead from a certificate as far up as the CAs allow.
+func chainsOf(leaf *x509.Certificate, cas []*x509.Certificate) (chains [][]*x509.Certificate) {
+	paths := [][]*x509.Certificate{{leaf}}
+	for i := 0; i < len(paths); i++ {
+		path := paths[i]
+		issuers := slices.DeleteFunc(issuersOf(path[len(path)-1], cas), func(ca *x509.Certificate) bool {
+			return slices.ContainsFunc(path, func(c *x509.Certificate) bool {
+				return bytes.Equal(c.RawSubjectPublicKeyInfo, ca.RawSubjectPublicKeyInfo)
+			})
+		})
+		if len(issuers) == 0 || len(paths) > maxAncestors {
+			chains = append(chains, path)
+			continue
+		}
+		for _, ca := range issuers {
+			paths = append(paths, append(slices.Clone(path), ca))
+		}
+	}
+	return chains
+}
+
+func issuersOf(cert *x509.Certificate, cas []*x509.Certificate) []*x509.Certificate {
+	return slices.DeleteFunc(slices.Clone(cas), func(ca *x509.Certificate) bool {
+		return !bytes.Equal(cert.RawIssuer, ca.RawSubject) || cert.CheckSignatureFrom(ca) != nil
+	})
+}
+
+// idOf gives a CA an ID that outlasts a renewal with the same key. It serves diagnosis, not authentication.
+func idOf(name, keyID []byte) uint64 {
+	sum := sha256.Sum256(slices.Concat(name, keyID))
+	return binary.BigEndian.Uint64(sum[:])
+}
