@@ -131,14 +131,17 @@ func TestEndToEndAKeptCopyOutlastsAForcedRecoveryAndADamagedBlock(t *testing.T) 
 func (c *cluster) leadAllFrom(store uint64) {
 	c.t.Helper()
 	c.ctl("halt")
-	for _, s := range c.shardList() {
-		if s.LeaderStore != store {
-			c.ctl("shard", "transfer-leader", fmt.Sprint(s.ID), "--to", fmt.Sprint(store))
-		}
-	}
 	eventually(c.t, time.Minute, "the store to lead, and the others to follow", func() error {
+		// A halt lets an operation that has begun finish, which can move a leader away.
+		var ops struct{ Running []struct{ Number uint64 } }
+		if err := c.queryJSON(&ops, "op", "ls"); err != nil || len(ops.Running) > 0 {
+			return fmt.Errorf("operations: %+v, %v", ops, err)
+		}
 		for _, s := range c.shardList() {
-			if r := s.Replicas; s.LeaderStore != store || r[0].Applied != r[1].Applied || r[1].Applied != r[2].Applied {
+			if s.LeaderStore != store {
+				return fmt.Errorf("shard %d: %v", s.ID, c.queryJSON(new(any), "shard", "transfer-leader", fmt.Sprint(s.ID), "--to", fmt.Sprint(store)))
+			}
+			if r := s.Replicas; r[0].Applied != r[1].Applied || r[1].Applied != r[2].Applied {
 				return fmt.Errorf("%+v", s)
 			}
 		}
