@@ -69,7 +69,7 @@ func (l *Loader) apply(e input.Entry) error {
 	if source := l.sources[f.Name]; !strings.HasPrefix(source, l.file+":") {
 		l.ignored = append(l.ignored, fmt.Sprintf("%s overrides %s of %s", source, e.Key, e.Where()))
 	}
-	return nil
+	return l.checkUnitDir(f, e.Where(), strings.Join(values, ","))
 }
 
 // arguments converts an entry to arguments of its flag. A flag that can be repeated takes a

@@ -47,6 +47,8 @@ type Loader struct {
 	// doubts are the values that may not mean what the user intended.
 	doubts []doubt
 	others []string
+	// unitDir is the directory that systemd gives the daemon for its data, if it runs as a unit.
+	unitDir string
 }
 
 type doubt struct{ flag, warning string }
@@ -121,6 +123,7 @@ func (l *Loader) loadEnvironment(environ []string) error {
 			values[name] = value
 		}
 	}
+	l.unitDir = values["STATE_DIRECTORY"]
 	var errs []error
 	for _, f := range append(l.keys(), l.flags.Lookup("config")) {
 		names := []string{variable(l.section + "-" + f.Name)}
@@ -130,6 +133,8 @@ func (l *Loader) loadEnvironment(environ []string) error {
 		for _, name := range names {
 			if value, ok := values[name]; ok && !f.Changed {
 				errs = append(errs, l.set(f, "$"+name, unquote(value)))
+			} else if ok {
+				errs = append(errs, l.checkUnitDir(f, "$"+name, unquote(value)))
 			}
 			delete(values, name)
 		}

@@ -1,0 +1,37 @@
+package flagconfig
+
+import (
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/spf13/pflag"
+)
+
+// checkUnitDir refuses a directory that the command line of the systemd unit overrides. The user has
+// not seen that command line, and the daemon would begin to store data on another disk than intended.
+//
+// A daemon that already has data in the unit's directory keeps starting, so that no restart ends in an outage.
+func (l *Loader) checkUnitDir(f *pflag.Flag, source, overridden string) error {
+	if l.unitDir == "" || l.sources[f.Name] != commandLine || f.Value.String() != l.unitDir {
+		return nil
+	}
+	if sameDir(os.ExpandEnv(overridden), l.unitDir) || hasData(l.unitDir) {
+		return nil
+	}
+	return fmt.Errorf("%s: %s is %q, but the systemd unit keeps the data in %s: mount the disk there and remove this setting, "+
+		"or change ExecStart and ReadWritePaths with systemctl edit", source, f.Name, overridden, l.unitDir)
+}
+
+func sameDir(a, b string) bool {
+	a, errA := filepath.EvalSymlinks(a)
+	b, errB := filepath.EvalSymlinks(b)
+	return errA == nil && errB == nil && a == b
+}
+
+func hasData(dir string) bool {
+	entries, _ := os.ReadDir(dir) // a directory that cannot be read has nothing to start from
+	return slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() != "lost+found" })
+}
