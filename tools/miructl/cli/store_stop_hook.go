@@ -31,7 +31,10 @@ have with the given flags.
 
 A service manager cannot cancel a stop. So the exit code is 0 also if the store
 is still needed after --wait, or if the check cannot be made. Scripts should
-use ok-to-stop.`,
+use ok-to-stop.
+
+While systemd powers the machine off, the wait ends after 5 seconds, because a
+cloud cuts the power of a machine that takes too long.`,
 		Args: cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, storeFlags []string) error {
 			if wait < 0 {
@@ -39,6 +42,8 @@ use ok-to-stop.`,
 			}
 			ctx, cancel := whileStoreRuns(cmd.Context())
 			defer cancel()
+			ctx, stopWatching := untilPowerOff(ctx, systemdJobs)
+			defer stopWatching()
 			cmd.SetContext(ctx)
 			err := e.awaitOwnStore(cmd, storeFlags, wait)
 			switch {

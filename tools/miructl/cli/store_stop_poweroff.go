@@ -1,0 +1,49 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"os"
+	"os/exec"
+	"regexp"
+	"time"
+)
+
+// powerOffWait leaves the daemons time to stop within 30 seconds, after which Compute Engine cuts the
+// power of a Spot machine. A store that stops out of turn saves its logs; one that loses power cannot.
+const powerOffWait = 5 * time.Second
+
+var (
+	errPowerOff = errors.New("the machine powers off")
+	powerOffJob = regexp.MustCompile(`\s(poweroff|halt)\.target\s+start\s`)
+)
+
+// untilPowerOff returns a context that ends within powerOffWait once systemd powers the machine off.
+// It asks repeatedly, because a power-off can begin while the store already waits for a restart.
+func untilPowerOff(parent context.Context, jobs func(context.Context) string) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancelCause(parent)
+	go func() {
+		for tick := time.Tick(powerOffWait); ; {
+			select {
+			case <-tick:
+			case <-ctx.Done():
+				return
+			}
+			if powerOffJob.MatchString(jobs(ctx)) {
+				cancel(errPowerOff)
+			}
+		}
+	}()
+	return ctx, func() { cancel(nil) }
+}
+
+// systemdJobs lists what systemd is about to do. It returns nothing unless systemd runs this process to stop a unit.
+func systemdJobs(ctx context.Context) string {
+	if os.Getenv("SERVICE_RESULT") == "" {
+		return ""
+	}
+	ctx, cancel := context.WithTimeout(ctx, powerOffWait)
+	defer cancel()
+	jobs, _ := exec.CommandContext(ctx, "systemctl", "list-jobs", "--full", "--no-legend").Output() // in doubt, the store keeps waiting
+	return string(jobs)
+}
