@@ -30,8 +30,12 @@ const (
 	brokenChainNotice = 24 * time.Hour
 )
 
-// backupReports are those in etcd. The coordinator changes them.
-type backupReports struct{ all atomic.Pointer[[]meta.Backup] }
+// backupReports are the last reports of the continuous backups.
+type backupReports struct {
+	// all are those in etcd. The coordinator changes them.
+	all       atomic.Pointer[[]meta.Backup]
+	processes backupProcesses
+}
 
 func (b *backupReports) load(ctx context.Context, from *meta.Term) error {
 	all, err := from.ReadBackups(ctx)
@@ -50,6 +54,12 @@ func (b *backupReports) store(t *term, all []meta.Backup) error {
 // ReportBackup implements pdpb.PlacementServer.
 func (a *admin) ReportBackup(ctx context.Context, req *pdpb.ReportBackupRequest) (*pdpb.ReportBackupResponse, error) {
 	return &pdpb.ReportBackupResponse{}, a.do(ctx, func(c *coordinator) error {
+		if req.Process != nil {
+			c.backups.processes.note(req.Process, time.Now())
+			if req.Backup == nil {
+				return nil
+			}
+		}
 		all, err := withReport(*c.backups.all.Load(), req.Backup, time.Now())
 		if err != nil {
 			return err

@@ -74,3 +74,21 @@ func TestABackupThatNeedsActionForItsBaseCountsAsUnrestorable(t *testing.T) {
 		t.Errorf("%s, %v", text, err)
 	}
 }
+
+func TestOnlyBackupProcessesThatStillReportAreListed(t *testing.T) {
+	var processes backupProcesses
+	now := time.Now()
+	for i := range 2 * maxBackupProcesses {
+		processes.note(&pdpb.BackupProcess{Location: "d", Name: strings.Repeat("dead", i)}, now.Add(-time.Minute))
+	}
+	processes.note(&pdpb.BackupProcess{Location: "other", Name: "elsewhere"}, now)
+	processes.note(&pdpb.BackupProcess{Location: "d", Name: "writer", WrittenMs: 1}, now)
+	processes.note(&pdpb.BackupProcess{Location: "d", Name: "writer", WrittenMs: 2}, now)
+	processes.note(&pdpb.BackupProcess{Location: "d", Name: "a\x1bspare"}, now)
+	status := &pdpb.ClusterStatusResponse{Backups: []*pdpb.BackupStatus{{Location: "d"}}}
+	processes.addTo(status, now)
+	got := status.Backups[0].Processes
+	if len(got) != 2 || got[0].WrittenMs != 2 || got[1].Name != "a spare" || len(processes.all) > maxBackupProcesses {
+		t.Errorf("of %d processes, %v are listed", len(processes.all), got)
+	}
+}

@@ -1,0 +1,54 @@
+package pd
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+const (
+	// backupProcessShown covers two reports of a backup process.
+	backupProcessShown    = 25 * time.Second
+	maxBackupProcesses    = 4 * maxBackups
+	maxBackupProcessBytes = 8 << 10
+)
+
+// backupProcesses holds the recent reports of backup processes, including spares. They show what runs now, so they
+// are not stored. A report does not change once it is in the list.
+type backupProcesses struct {
+	mu  sync.Mutex
+	all []*pdpb.BackupProcess // the oldest first
+}
+
+// note replaces the report of a process.
+func (b *backupProcesses) note(p *pdpb.BackupProcess, now time.Time) {
+	if proto.Size(p) > maxBackupProcessBytes {
+		return
+	}
+	p.Name, p.ReceivedMs = plainText(p.Name), uint64(now.UnixMilli())
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.all = slices.DeleteFunc(b.all, func(known *pdpb.BackupProcess) bool {
+		// Containers can share a process ID and a host name, and one must not hide the keys of another.
+		return known.Location == p.Location && known.Name == p.Name && slices.Equal(known.KeyIds, p.KeyIds) && known.WrittenMs <= p.WrittenMs
+	})
+	b.all = append(b.all, p)
+	b.all = b.all[max(0, len(b.all)-maxBackupProcesses):]
+}
+
+// addTo adds the processes to the backups of a status.
+func (b *backupProcesses) addTo(status *pdpb.ClusterStatusResponse, now time.Time) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, backup := range status.Backups {
+		for _, p := range b.all {
+			if p.Location == backup.Location && now.Sub(time.UnixMilli(int64(p.ReceivedMs))) <= backupProcessShown {
+				backup.Processes = append(backup.Processes, p)
+			}
+		}
+	}
+}
