@@ -83,8 +83,12 @@ It needs the role admin. cluster health shows the lag.` + locationHelp,
 			r.forget(cmd.Context())
 			return nil
 		}
+		if err != nil && r.last.Stopped {
+			return awaitsOperator{standbyError(err)}
+		}
 		return standbyError(err)
 	}
+	addKeepRunning(cmd)
 	return cmd
 }
 
