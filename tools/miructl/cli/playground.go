@@ -29,8 +29,8 @@ from the binaries beside miructl. Ctrl-C stops it within 5 seconds, a second
 Ctrl-C at once. Data is kept between runs in --data-dir, or in
 ~/.local/state/miruvor/playground if its default cannot be written.
 
-A process that dies is not started again; the playground prints the command
-that does. Processes started that way are stopped with the rest.`,
+Without --restart, a process that dies is not started again; the playground prints
+the command that does. Processes started that way are stopped with the rest.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			self, err := os.Executable()
@@ -55,7 +55,7 @@ that does. Processes started that way are stopped with the rest.`,
 	}
 	addPlaygroundFlags(cmd, &c)
 	cmd.Flags().Var(&total, "memory", "memory of all processes together, such as 2GiB or 50% (default enough for 1GiB per store, or what is available)")
-	cmd.Flags().StringVar(&password.file, "admin-password-file", "", "enable authentication, and give the user admin the password in this `file`, - for standard input")
+	cmd.Flags().StringVar(&password.file, "admin-password-file", "", "enable authentication, and give the administrators admin and default the password in this `file`, - for standard input")
 	cmd.MarkFlagsMutuallyExclusive("admin-password-file", "no-password")
 	return cmd
 }
@@ -71,6 +71,7 @@ func addPlaygroundFlags(cmd *cobra.Command, c *playground.Config) {
 	flags.TextVar(&c.Listen, "listen", netip.MustParseAddr("127.0.0.1"), "IP `address` of the ports for gRPC, Redis and HTTP; 0.0.0.0 for all")
 	flags.BoolVar(&c.NoPassword, "no-password", false, "let everyone who reaches --listen read, write and administer everything")
 	flags.BoolVar(&c.Ephemeral, "ephemeral", false, "use a temporary directory and free ports, remove all at the end")
+	flags.BoolVar(&c.Restart, "restart", false, "restart a process that dies, and exit if one keeps dying")
 	flags.StringVar(&c.ReadyFile, "ready-file", "", "write addresses and pids to this `file` (JSON) when ready")
 	flags.StringArrayVar(&c.StoreFlags, "store-flag", nil, "further `flag` for each store, such as --feed-retain=1m; repeatable")
 	flags.StringArrayVar(&c.RouterFlags, "router-flag", nil, "further `flag` for the router, such as --max-watches=10000; repeatable")

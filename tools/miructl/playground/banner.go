@@ -42,7 +42,7 @@ func (p *Playground) banner(took time.Duration) {
 		p.say("Other machines reach the ports for gRPC, Redis, Sentinel and HTTP too, without encryption.")
 	}
 	if p.config.AdminPassword != "" {
-		p.say("Log in as admin: add --user admin to miructl and curl, and --user admin --askpass to redis-cli.")
+		p.say("Log in as admin: add --user admin to miructl and curl, and --askpass to redis-cli.")
 	}
 	p.say("Try, in another terminal:\n")
 	p.say("  %s kv get hello\n      world", ctl)

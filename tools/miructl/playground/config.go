@@ -35,12 +35,14 @@ type Config struct {
 	// Listen is the IP address of the router's ports for clients. Default 127.0.0.1. All other ports
 	// stay on loopback. Any other address needs AdminPassword or NoPassword.
 	Listen netip.Addr
-	// AdminPassword, if not empty, becomes the password of the user admin, and enables authentication.
+	// AdminPassword, if not empty, becomes the password of the users admin and default, and enables authentication.
 	AdminPassword string
 	// NoPassword accepts that other machines reach an open cluster.
 	NoPassword bool
 	// Ephemeral takes free ports and removes the data at the end.
 	Ephemeral bool
+	// Restart starts a process again when it ends.
+	Restart bool
 	// ReadyFile is written when the cluster is ready, removed at the end.
 	// Empty means none.
 	ReadyFile string
@@ -61,6 +63,9 @@ const (
 	// maxReplicas on each store of a new cluster take about ten minutes to create.
 	maxReplicas = 1024
 	copies      = 3
+	// A process is restarted at most maxRestarts times within restartWindow.
+	maxRestarts   = 5
+	restartWindow = time.Minute
 )
 
 func (c Config) withDefaults() Config {

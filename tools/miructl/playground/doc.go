@@ -4,7 +4,7 @@
 //	plan      which processes there are: binaries, flags, ports, directories
 //	preflight what could go wrong is found before anything is started
 //	run       start, wait until every shard has a leader, write first keys
-//	watch     say when a process died and how to start it again; never do it
+//	watch     say when a process died and how to start it again, or restart it
 //	stop      router, stores, placement driver; also those restarted by hand
 //
 // A Playground is used by one goroutine. Its data directory belongs to one
@@ -19,6 +19,7 @@
 //	ports and the children's flags; memory        plan.go; memory.go
 //	what is printed at the start; the ready file  banner.go, progress.go; tools/internal/launch/readyfile.go
 //	waiting for the start; for a stop             start.go; stop.go
+//	a process that has died; its restart          watch.go; restart.go
 //	the sample keys; the sample namespace         firstkeys.go; demo.go
 //	the administrator's password                  protect.go
 //	where Raft logs are kept                      raftlogs.go

@@ -83,8 +83,7 @@ func (p *Playground) Run(ctx context.Context) error {
 		return err
 	}
 	p.banner(time.Since(begin))
-	p.watch(ctx)
-	return nil
+	return p.watch(ctx)
 }
 
 func (p *Playground) start(n node) error {

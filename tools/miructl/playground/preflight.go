@@ -99,6 +99,10 @@ func (p plan) checkPorts() error {
 // the process, however that ends.
 func lock(dir string) (*os.File, error) {
 	f, err := os.OpenFile(filepath.Join(dir, "lock"), os.O_CREATE|os.O_RDWR, 0o644)
+	if errors.Is(err, os.ErrPermission) {
+		return nil, fmt.Errorf("user %[1]d (group %[2]d) cannot write the data directory: %[3]w. Run as its owner, or run chown -R %[1]d:%[2]d on %[4]s; "+
+			"for a container, on the host's directory that is mounted there", os.Getuid(), os.Getgid(), err, dir)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("lock the data directory: %w", err)
 	}

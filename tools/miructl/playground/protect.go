@@ -3,6 +3,7 @@ package playground
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"google.golang.org/grpc/metadata"
 
@@ -25,11 +26,25 @@ func (p *Playground) protect(ctx context.Context, pd *pdclient.Client) error {
 	return p.await(ctx, func() (bool, stage) {
 		_, err := pd.EditAccess(ctx, func(policy *pdpb.AccessPolicy) error {
 			access.ResetAdministrator(policy, secret)
+			shareWithDefaultUser(policy, secret)
 			policy.Enabled = true
 			return nil
 		})
 		return err == nil, stage{text: fmt.Sprintf("the password could not be set: %v", err)}
 	})
+}
+
+// shareWithDefaultUser lets Redis clients log in with the password alone. It leaves a user of that
+// name alone that was set up for another purpose.
+func shareWithDefaultUser(policy *pdpb.AccessPolicy, password *pdpb.Secret) {
+	u := access.Find(policy.Users, access.DefaultUser)
+	if u == nil {
+		u = &pdpb.User{Name: access.DefaultUser, Roles: []string{access.RoleAdmin}}
+		policy.Users = append(policy.Users, u)
+	}
+	if slices.Contains(u.Roles, access.RoleAdmin) && !u.Anonymous && u.Namespace == "" {
+		u.Passwords = []*pdpb.Secret{password}
+	}
 }
 
 // asAdministrator adds the password, if there is one, to the calls of a context.

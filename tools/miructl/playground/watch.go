@@ -7,20 +7,24 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/proc"
 )
 
-// watch reports exits and restarts, and prints the restart command. It restarts nothing, so
-// that the user can observe the degraded cluster.
-func (p *Playground) watch(ctx context.Context) {
+// watch reports exits and restarts, and prints the restart command. Without Config.Restart it
+// restarts nothing, so that the user can observe the degraded cluster.
+func (p *Playground) watch(ctx context.Context) error {
 	look := time.NewTicker(250 * time.Millisecond)
 	defer look.Stop()
-	gone := make(map[string]bool)
+	gone, restarts := make(map[string]bool), make(map[string][]time.Time)
 	for {
 		for _, n := range p.plan.nodes() {
-			p.observe(n, gone)
+			if !p.config.Restart {
+				p.observe(n, gone)
+			} else if err := p.restart(n, restarts); err != nil {
+				return err
+			}
 		}
 		select {
 		case <-look.C:
 		case <-ctx.Done():
-			return
+			return nil
 		}
 	}
 }
