@@ -27,7 +27,8 @@ func newKubernetesSecrets(e *env) *cobra.Command {
 		Short: "Create the missing secrets of the Helm chart, from a pod",
 		Long: `Create the missing secrets of the Helm chart, from a pod. The chart's job runs
 this command. An existing password or authority is kept. The certificate covers
-the given hosts, and is renewed if they change or half of its lifetime is over.`,
+the given hosts, and is renewed if they change or half of its lifetime is over.
+After a success it deletes the role binding that $MIRUVOR_ROLE_BINDING names, if any.`,
 		Args: cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, hosts []string) (err error) {
 			if r.certificate.Template, err = authority.Node(hosts...); err != nil {
@@ -74,9 +75,16 @@ func (r secretsRequest) ensure(ctx context.Context) (done []string, err error) {
 			return nil, err
 		}
 	}
-	if r.passwordSecret == "" {
-		return done, nil
+	if r.passwordSecret != "" {
+		more, err := secrets.EnsurePassword(ctx, r.passwordSecret)
+		if err != nil {
+			return nil, err
+		}
+		done = append(done, more...)
 	}
-	more, err := secrets.EnsurePassword(ctx, r.passwordSecret)
-	return append(done, more...), err
+	// This is no flag, because the chart's job must also start with an older image.
+	if binding := os.Getenv("MIRUVOR_ROLE_BINDING"); binding != "" {
+		return append(done, "deleted the role binding "+binding), api.DeleteRoleBinding(ctx, binding)
+	}
+	return done, nil
 }

@@ -21,11 +21,11 @@ const maxResponseBytes = 4 << 20
 
 var errNotFound = errors.New("not found")
 
-// API reaches the secrets of one namespace. Its three kinds of calls do not justify linking
+// API reaches the secrets and role bindings of one namespace. Its four kinds of calls do not justify linking
 // the client library of Kubernetes.
 type API struct {
-	secretsURL, token string
-	client            *http.Client
+	secretsURL, bindingsURL, token string
+	client                         *http.Client
 }
 
 // secret has the fields that this package uses. Only those that are set appear in a patch.
@@ -57,16 +57,18 @@ func Open(addr, accountDir string) (*API, error) {
 		return nil, fmt.Errorf("%s holds no PEM certificate", filepath.Join(accountDir, "ca.crt"))
 	}
 	transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12}, DisableKeepAlives: true}
+	namespace := "/namespaces/" + url.PathEscape(files["namespace"])
 	return &API{
-		secretsURL: "https://" + addr + "/api/v1/namespaces/" + url.PathEscape(files["namespace"]) + "/secrets",
-		token:      files["token"],
-		client:     &http.Client{Transport: transport},
+		secretsURL:  "https://" + addr + "/api/v1" + namespace + "/secrets",
+		bindingsURL: "https://" + addr + "/apis/rbac.authorization.k8s.io/v1" + namespace + "/rolebindings",
+		token:       files["token"],
+		client:      &http.Client{Transport: transport},
 	}, nil
 }
 
 // get returns nil only if the server says that the secret does not exist.
 func (a *API) get(ctx context.Context, name string) (*secret, error) {
-	text, err := a.call(ctx, http.MethodGet, "/"+url.PathEscape(name), "", nil)
+	text, err := a.call(ctx, http.MethodGet, a.secretsURL+"/"+url.PathEscape(name), "", nil)
 	if errors.Is(err, errNotFound) {
 		return nil, nil
 	}
@@ -82,7 +84,7 @@ func (a *API) get(ctx context.Context, name string) (*secret, error) {
 
 // create fails if the secret exists.
 func (a *API) create(ctx context.Context, s *secret) error {
-	if _, err := a.call(ctx, http.MethodPost, "", "application/json", s); err != nil {
+	if _, err := a.call(ctx, http.MethodPost, a.secretsURL, "application/json", s); err != nil {
 		return fmt.Errorf("create the secret %s: %w", s.Metadata.Name, err)
 	}
 	return nil
@@ -90,20 +92,28 @@ func (a *API) create(ctx context.Context, s *secret) error {
 
 // patch sets the given keys and annotations. It fails if the secret no longer has the given version.
 func (a *API) patch(ctx context.Context, s *secret) error {
-	if _, err := a.call(ctx, http.MethodPatch, "/"+url.PathEscape(s.Metadata.Name), "application/merge-patch+json", s); err != nil {
+	if _, err := a.call(ctx, http.MethodPatch, a.secretsURL+"/"+url.PathEscape(s.Metadata.Name), "application/merge-patch+json", s); err != nil {
 		return fmt.Errorf("update the secret %s: %w", s.Metadata.Name, err)
 	}
 	return nil
 }
 
-func (a *API) call(ctx context.Context, method, path, contentType string, s *secret) ([]byte, error) {
+// DeleteRoleBinding lets a job give up its permissions, which kubectl apply would leave for ever.
+func (a *API) DeleteRoleBinding(ctx context.Context, name string) error {
+	if _, err := a.call(ctx, http.MethodDelete, a.bindingsURL+"/"+url.PathEscape(name), "", nil); err != nil && !errors.Is(err, errNotFound) {
+		return fmt.Errorf("delete the role binding %s: %w", name, err)
+	}
+	return nil
+}
+
+func (a *API) call(ctx context.Context, method, target, contentType string, s *secret) ([]byte, error) {
 	var body bytes.Buffer
 	if s != nil {
 		if err := json.NewEncoder(&body).Encode(s); err != nil {
 			return nil, err
 		}
 	}
-	req, err := http.NewRequestWithContext(ctx, method, a.secretsURL+path, &body)
+	req, err := http.NewRequestWithContext(ctx, method, target, &body)
 	if err != nil {
 		return nil, err
 	}
