@@ -18,6 +18,7 @@ import (
 	"github.com/miruvor/miruvor/internal/process/telemetry"
 	"github.com/miruvor/miruvor/internal/security/tlsconfig"
 	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/pd/meta"
 	"github.com/miruvor/miruvor/pd/meta/etcd"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -43,7 +44,7 @@ type Config struct {
 	MetricsReach telemetry.Reach
 	// InitialCluster lists the drivers of a cluster of several, as
 	// name=host:port of their etcd peer addresses, separated by commas. Empty
-	// means one.
+	// means one. A driver with an empty directory joins them if they serve a cluster.
 	InitialCluster string
 	// Join are the etcd client addresses of running drivers. The driver joins them, replacing a
 	// dead member of its name. Ignored unless the directory is empty.
@@ -200,5 +201,6 @@ func (c Config) embedded() etcd.Config {
 		Alone:          c.Alone,
 		TLS:            c.TLS,
 		Log:            c.Log,
+		HoldsLease:     meta.IsCandidate,
 	}
 }

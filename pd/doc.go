@@ -36,6 +36,7 @@
 //	an issue of cluster health                         cluster/issues.go, schedule/issues.go; health.go collects all
 //	when the driver's own disk is low                  diskguard.go
 //	`miructl pd recover`; `pd remove`                  rebuild*.go, rebuild/; drivers_remove.go
+//	the tests of the drivers' connections              drivers_links.go
 //	a metric                                           metrics.go
 //	a key or record in etcd                            meta/keys.go
 //	the election; the embedded etcd                    lead.go, meta/election.go; member.go, meta/etcd/

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -99,10 +98,10 @@ func (s *Server) findDrivers() (issues []cluster.Issue) {
 	}
 	all := s.member.Load().Members()
 	for _, name := range all {
-		if !slices.ContainsFunc(e.All, func(c meta.Candidate) bool { return c.Name == name }) {
+		if !e.Has(name) {
 			issues = append(issues, cluster.Issue{
 				What: fmt.Sprintf("placement driver %s does not run; %d of %d do", cmp.Or(name, "(not started yet)"), len(e.All), len(all)),
-				Todo: "start it again, or a new one in its place (miruvor-pd --join)",
+				Todo: "start it again, or one of that name with an empty directory (docs/operations/placement-driver.md)",
 			})
 		}
 	}
@@ -124,6 +123,6 @@ func driverCountIssues(members, expected int) []cluster.Issue {
 	}
 	return []cluster.Issue{{
 		What: what,
-		Todo: fmt.Sprintf("start a new one (miruvor-pd --join), or if this is intended, `miructl cluster accept-drivers %d`", members),
+		Todo: fmt.Sprintf("start a new one (docs/operations/placement-driver.md), or if this is intended, `miructl cluster accept-drivers %d`", members),
 	}}
 }

@@ -37,6 +37,7 @@ func (s *Server) clusterStatus(ctx context.Context, t *term) *pdpb.ClusterStatus
 	status.Warnings = s.securityWarnings(t.policy.Load())
 	status.Authentication = authenticationOf(t.policy.Load())
 	status.Processes = s.processes.list(s.ownReport(), time.Now())
+	cluster.AddIssues(status, s.links.issues(status))
 	return status
 }
 

@@ -47,7 +47,7 @@ const (
 	// passReportTimeout leaves the reporting process time to get its answer.
 	passReportTimeout     = 500 * time.Millisecond
 	maxProcessReports     = 1024
-	maxProcessReportBytes = 1024
+	maxProcessReportBytes = 4096
 )
 
 // For coordinator.go.
@@ -63,6 +63,15 @@ const (
 	diskFullBytes = 8 << 20
 	// diskLowBytes is room for two files of etcd's log.
 	diskLowBytes = 128 << 20
+)
+
+// For drivers_links.go.
+const (
+	// A link that works is tested every linkTestInterval, and a new or failing one every linkRetryInterval.
+	linkTestInterval  = 5 * time.Second
+	linkRetryInterval = time.Second
+	// linkFailedAfter outlasts the candidacy of a dead driver, which is an issue of its own.
+	linkFailedAfter = 10 * time.Second
 )
 
 // For health.go.

@@ -12,7 +12,11 @@ import (
 	"github.com/miruvor/miruvor/pd/meta/etcd"
 )
 
-var errNewAuthorities = errors.New("--tls-ca has changed")
+// The reasons to restart the embedded etcd.
+var (
+	errNewAuthorities = errors.New("--tls-ca has changed")
+	errSuperseded     = errors.New("this placement driver has run on another directory since it used this one, and joins again")
+)
 
 func (s *Server) openEtcd(ctx context.Context) (err error) {
 	if s.etcd != nil {
@@ -31,7 +35,10 @@ func (s *Server) startMember(ctx context.Context) error {
 	if err := s.config.checkRoleKept(); err != nil {
 		return err
 	}
-	member, err := etcd.Start(ctx, s.config.embedded())
+	config := s.config.embedded()
+	config.Waiting = func(cause error) { s.entryErr.Store(&cause) }
+	defer s.entryErr.Store(nil)
+	member, err := etcd.Start(ctx, config)
 	if err != nil {
 		return err
 	}
@@ -51,17 +58,23 @@ func (s *Server) useEtcd(ctx context.Context) error {
 			return err
 		}
 		group, running := errgroup.WithContext(ctx)
-		for _, run := range []func(context.Context) error{s.follow, s.lead, s.watchMember, s.watchDrivers, s.watchAuthorities} {
+		for _, run := range []func(context.Context) error{s.follow, s.lead, s.watchMember, s.watchDrivers, s.watchLinks, s.watchAuthorities} {
 			group.Go(func() error { return run(running) })
 		}
-		if err := group.Wait(); !errors.Is(err, errNewAuthorities) {
-			return err
+		cause := group.Wait()
+		switch {
+		case errors.Is(cause, errSuperseded):
+			if err := s.member.Load().SetAside(ctx); err != nil {
+				return fmt.Errorf("set the outdated files of the embedded etcd aside: %w", err)
+			}
+		case !errors.Is(cause, errNewAuthorities):
+			return cause
 		}
-		s.log.Info("restarting the embedded etcd", "cause", errNewAuthorities)
+		s.log.Info("restarting the embedded etcd", "cause", cause)
 		if err := s.restartMember(ctx); ctx.Err() != nil {
 			return s.closeEtcd() // stop may have missed the new member
 		} else if err != nil {
-			return fmt.Errorf("restart the embedded etcd with new authorities: %w", err)
+			return fmt.Errorf("restart the embedded etcd (%w): %w", cause, err)
 		}
 	}
 }
@@ -74,10 +87,14 @@ func (s *Server) watchMember(ctx context.Context) error {
 		}
 		return nil
 	}
-	if err := member.Failure(ctx); err != nil {
+	switch err := member.Failure(ctx); {
+	case err == nil:
+		return nil
+	case member.Superseded(ctx, s.config.embedded()):
+		return errSuperseded
+	default:
 		return fmt.Errorf("the embedded etcd stopped: %w", err)
 	}
-	return nil
 }
 
 func (s *Server) watchAuthorities(ctx context.Context) error {

@@ -71,6 +71,18 @@ func (p *processReports) list(own *pdpb.DiscoverRequest, now time.Time) []*pdpb.
 	return all
 }
 
+// reportedSince reports whether a process of this name has reported after a time.
+func (p *processReports) reportedSince(name string, since time.Time) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for key, r := range p.all {
+		if key.name == name && r.at.After(since) {
+			return true
+		}
+	}
+	return false
+}
+
 // expire needs mu.
 func (p *processReports) expire(now time.Time) {
 	maps.DeleteFunc(p.all, func(_ processKey, r processReport) bool { return now.Sub(r.at) > certificateReportShown })
@@ -109,17 +121,18 @@ func (s *Server) fromProcess(ctx context.Context) bool {
 	return s.config.TLS.AdmitsAsNode(tlsconfig.PeerFrom(ctx)) && s.memberOf(ctx).Member != ""
 }
 
+// driverPrefix and its address name a driver in a report.
+const driverPrefix = "placement driver at "
+
 // ownReport describes this driver.
 func (s *Server) ownReport() *pdpb.DiscoverRequest {
-	return &pdpb.DiscoverRequest{
-		Process:           client.DescribeProcess("placement driver at "+s.Addr(), s.share, s.config.TLS, s.started),
-		CertificateIssues: client.CertificateIssues(s.config.TLS),
-	}
+	report := client.DescribeProcess(driverPrefix+s.Addr(), s.share, s.config.TLS, s.started)
+	report.DriverLinks = s.links.report.Load()
+	return &pdpb.DiscoverRequest{Process: report, CertificateIssues: client.CertificateIssues(s.config.TLS)}
 }
 
 // reportToLeader sends a follower's reports until ctx ends.
 func (s *Server) reportToLeader(ctx context.Context) error {
-	self := client.Caller{Member: s.memberName()} // counts once a response has named the cluster
 	for tick := time.Tick(followerReportInterval); ; {
 		select {
 		case <-tick:
@@ -130,9 +143,13 @@ func (s *Server) reportToLeader(ctx context.Context) error {
 		if conn == nil {
 			continue
 		}
-		call, cancel := context.WithTimeout(self.Outgoing(ctx), followerReportTimeout)
-		if resp, err := pdpb.NewDiscoveryClient(conn).Discover(call, s.ownReport()); err == nil {
-			self.Cluster = ident.ClusterID(resp.Cluster)
+		// The cluster's ID changes when the drivers are recovered, and a report with the former one
+		// would count as a call from another cluster.
+		leader := pdpb.NewDiscoveryClient(conn)
+		call, cancel := context.WithTimeout(ctx, followerReportTimeout)
+		if resp, err := leader.Discover(call, &pdpb.DiscoverRequest{}); err == nil {
+			self := client.Caller{Cluster: ident.ClusterID(resp.Cluster), Member: s.memberName()}
+			_, _ = leader.Discover(self.Outgoing(call), s.ownReport()) // the next tick reports again
 		}
 		cancel()
 	}

@@ -1,6 +1,7 @@
 package pd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -40,6 +41,9 @@ type Server struct {
 	member atomic.Pointer[etcd.Server] // nil if etcd runs elsewhere
 	etcd   *clientv3.Client            // replaced with member, so only for what useEtcd runs
 
+	// entryErr is why the embedded etcd waits for its peers before its start, nil if it does not.
+	entryErr atomic.Pointer[error]
+
 	// term is the leadership of this server, nil while it does not lead.
 	term atomic.Pointer[term]
 	// campaignErr is why this server could not lead when it last tried, nil if it
@@ -56,6 +60,7 @@ type Server struct {
 	share   memory.Share
 	started time.Time
 	drivers driverCount
+	links   driverLinks
 }
 
 // New opens the ports of a placement driver. Nothing runs before Run.
@@ -116,17 +121,23 @@ func (s *Server) MetricsAddr() string { return s.telemetry.Addr() }
 // cannot go on.
 func (s *Server) Run(ctx context.Context) error {
 	s.share, s.started = memory.ShareFrom(ctx), time.Now()
+	// The ports answer first, because a driver with an empty directory may wait long for its peers.
+	group, ctx := errgroup.WithContext(ctx)
+	group.Go(func() error { return s.grpc.Serve(s.listener) })
+	group.Go(s.telemetry.Serve)
 	if err := s.openEtcd(ctx); err != nil {
-		_ = s.listener.Close()
-		_ = s.telemetry.Close(ctx)
+		if ctx.Err() != nil {
+			err = nil // it was told to stop
+		}
+		s.closePorts()
+		if failure := group.Wait(); !errors.Is(failure, grpc.ErrServerStopped) {
+			err = cmp.Or(err, failure)
+		}
 		return err
 	}
 	s.log.Info("placement driver serves", "addr", s.Addr(), "metrics", s.MetricsAddr())
-	group, ctx := errgroup.WithContext(ctx)
 	var atEtcd sync.WaitGroup // goroutines that use etcd
 	atEtcd.Add(1)
-	group.Go(func() error { return s.grpc.Serve(s.listener) })
-	group.Go(s.telemetry.Serve)
 	group.Go(func() error {
 		defer atEtcd.Done()
 		return s.useEtcd(ctx)
@@ -145,6 +156,14 @@ func (s *Server) Run(ctx context.Context) error {
 // at once, then the calls, then etcd, on which both rest.
 func (s *Server) stop(atEtcd *sync.WaitGroup) {
 	within(1500*time.Millisecond, atEtcd.Wait)
+	s.closePorts()
+	if err := s.closeEtcd(); err != nil {
+		s.log.Warn("stopping", "cause", err)
+	}
+	s.log.Info("placement driver stopped")
+}
+
+func (s *Server) closePorts() {
 	if !within(500*time.Millisecond, s.grpc.GracefulStop) {
 		s.grpc.Stop()
 	}
@@ -152,10 +171,6 @@ func (s *Server) stop(atEtcd *sync.WaitGroup) {
 	ctx, cancel := context.WithTimeout(context.Background(), 500*time.Millisecond)
 	defer cancel()
 	_ = s.telemetry.Close(ctx)
-	if err := s.closeEtcd(); err != nil {
-		s.log.Warn("stopping", "cause", err)
-	}
-	s.log.Info("placement driver stopped")
 }
 
 // within reports whether do returned in time. If not, do keeps running.
@@ -175,9 +190,12 @@ func within(d time.Duration, do func()) bool {
 
 // ready returns why the server is not ready, or nil.
 func (s *Server) ready() error {
+	if cause := s.entryErr.Load(); cause != nil {
+		return fmt.Errorf("this placement driver waits for the others: %w", *cause)
+	}
 	e := s.election.Load()
 	switch campaignErr := s.campaignErr.Load(); {
-	case e == nil && s.member.Load() != nil:
+	case e == nil && len(s.config.EtcdEndpoints) == 0:
 		return errors.New("the embedded etcd does not serve yet: it may be starting, or lack a quorum of placement drivers")
 	case s.withoutQuorum():
 		return errNoQuorum

@@ -45,6 +45,11 @@ func (e Election) Ended(term uint64) bool {
 // Began returns the revision at which the candidacy of All[i] began.
 func (e Election) Began(i int) uint64 { return uint64(e.begun[i]) }
 
+// Has reports whether a driver of this name is live.
+func (e Election) Has(name string) bool {
+	return slices.ContainsFunc(e.All, func(c Candidate) bool { return c.Name == name })
+}
+
 // Addrs lists where they serve.
 func (e Election) Addrs() []string {
 	var addrs []string
@@ -149,6 +154,16 @@ func Follow(ctx context.Context, etcd *clientv3.Client, publish func(Election)) 
 			return err
 		}
 	}
+}
+
+// IsCandidate reports whether a driver of this name takes part in the election.
+func IsCandidate(ctx context.Context, etcd *clientv3.Client, name string) (bool, error) {
+	resp, err := etcd.Get(ctx, electionPrefix+"/", clientv3.WithPrefix())
+	if err != nil {
+		return false, fmt.Errorf("read the election from etcd: %w", err)
+	}
+	e, err := decodeElection(resp)
+	return e.Has(name), err
 }
 
 func decodeElection(resp *clientv3.GetResponse) (Election, error) {

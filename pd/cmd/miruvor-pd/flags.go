@@ -15,7 +15,7 @@ func flags(f *pflag.FlagSet, c *pd.Config) {
 	f.StringVar(&c.EtcdClientAddr, "etcd-client-addr", "", "`address` of the embedded etcd, for --join (default --addr + 1)")
 	f.StringVar(&c.EtcdPeerAddr, "etcd-peer-addr", "", "`address` for the other members of the embedded etcd (default --addr + 2)")
 	f.StringVar(&c.MetricsAddr, "metrics-addr", "", "serve /metrics, /healthz, /readyz and /debug/pprof on this `address` (default --addr + 3, and that port on 127.0.0.1)")
-	f.StringVar(&c.InitialCluster, "initial-cluster", "", "all placement drivers, `name=address` of their --etcd-peer-addr, with commas between (default: this one alone)")
+	f.StringVar(&c.InitialCluster, "initial-cluster", "", "all placement drivers, `name=address` of their --etcd-peer-addr, with commas between; with an empty directory, this one joins them if they serve (default: this one alone)")
 	f.StringSliceVar(&c.Join, "join", nil, "etcd client `addresses` of running placement drivers to join; needs an empty directory, and replaces a dead driver of the same name")
 	f.BoolVar(&c.Alone, "alone", false, "remove all other placement drivers, which must be permanently lost; applies once, until a start without this flag")
 	f.StringSliceVar(&c.EtcdEndpoints, "etcd-endpoints", nil, "use the etcd at these `addresses` instead of an embedded one")

@@ -67,7 +67,7 @@ func (s *Server) updatePeerURL(ctx context.Context, c Config) error {
 	}
 	for _, m := range list.Members {
 		urls := c.peerURLs(m)
-		if len(list.Members) == 1 { // it may have moved, and a driver that joins must not call the former address
+		if len(list.Members) == 1 || c.listsOwnAddr() { // it may have moved, and the others must not call the former address
 			urls = []string{s.etcd.Config().AdvertisePeerUrls[0].String()}
 		}
 		if m.ID != uint64(s.etcd.Server.MemberID()) || slices.Equal(urls, m.PeerURLs) {
@@ -79,6 +79,12 @@ func (s *Server) updatePeerURL(ctx context.Context, c Config) error {
 		c.Log.Info("changed the etcd peer address", "from", m.PeerURLs, "to", urls)
 	}
 	return nil
+}
+
+// listsOwnAddr reports whether a list of several members has the address that this one advertises.
+func (c Config) listsOwnAddr() bool {
+	listed, _ := c.members() // none after an error, which the start reports
+	return len(listed) > 1 && c.listedAddr(listed) == c.advertised(c.PeerAddr)
 }
 
 // peerURLs returns a member's URLs with the configured scheme. It replaces a wildcard host, which

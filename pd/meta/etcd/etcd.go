@@ -36,8 +36,8 @@ type Config struct {
 	ClientAddr, PeerAddr string
 	// AdvertiseHost replaces a wildcard host in the advertised addresses.
 	AdvertiseHost string
-	// InitialCluster lists all members as name=host:port,... It counts at the
-	// first start only. Empty means that the member is alone.
+	// InitialCluster lists all members as name=host:port,... It counts only with an empty
+	// directory or a new address. Empty means that the member is alone.
 	InitialCluster string
 	// Join are client addresses of running members. A new member joins them, replacing a dead
 	// member of its name.
@@ -47,7 +47,18 @@ type Config struct {
 	Alone bool
 	TLS   tlsconfig.Files
 	Log   *slog.Logger
+	// HoldsLease, if set, reports whether a process of this name keeps a lease alive in a cluster. It
+	// reveals a member that the others reach, and this machine does not.
+	HoldsLease func(context.Context, *clientv3.Client, string) (bool, error)
+	// Waiting, if set, is told why Start has not returned yet.
+	Waiting func(cause error)
+
+	// grace lets tests shorten restartGrace.
+	grace time.Duration
 }
+
+// clusterToken and the founders' addresses determine the IDs of a cluster and its first members.
+const clusterToken = "miruvor"
 
 // members splits InitialCluster, or makes up the cluster of one.
 func (c Config) members() ([]member, error) {
@@ -88,10 +99,11 @@ type Server struct {
 	authorities string // as they were before etcd read them
 }
 
-// Start starts the member; ctx bounds only the join. It returns before the member has a
-// quorum, see Ready.
+// Start starts the member. With an empty directory or a new address it first waits for its peers, which
+// ctx bounds. It returns before the member has a quorum, see Ready.
 func Start(ctx context.Context, c Config) (*Server, error) {
 	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler))
+	c.grace = cmp.Or(c.grace, restartGrace)
 	log := newLogCore(c.Log.With("part", "etcd"))
 	if address.Collide(c.ClientAddr, c.PeerAddr) {
 		return nil, &address.Error{Source: "--etcd-peer-addr", Addr: c.PeerAddr, Cause: errors.New("--etcd-client-addr has the same port: give each flag its own")}
@@ -106,7 +118,7 @@ func Start(ctx context.Context, c Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	relocation, err := c.relocate()
+	relocation, err := c.relocate(ctx)
 	if err != nil {
 		place.Close()
 		return nil, err
@@ -152,17 +164,23 @@ func (c Config) start(ctx context.Context, log logCore) (*embed.Etcd, error) {
 		return nil, err
 	}
 	members, err := c.members()
-	if len(c.Join) > 0 && c.isNew() {
+	if err != nil {
+		return nil, err
+	}
+	if c.isNew() {
 		// An added member counts for the quorum at once, so all checks that could fail its start come
 		// first.
 		if err := conf.Validate(); err != nil {
 			return nil, fmt.Errorf("start etcd in %s: %w", c.Dir, err)
 		}
-		members, err = c.join(ctx)
-		conf.ClusterState = embed.ClusterStateFlagExisting
-	}
-	if err != nil {
-		return nil, err
+		found, err := c.enter(ctx, members)
+		if err != nil {
+			return nil, err
+		}
+		members = found.members
+		if found.existing {
+			conf.ClusterState = embed.ClusterStateFlagExisting
+		}
 	}
 	var initial []string
 	for _, m := range members {
@@ -189,7 +207,7 @@ func (c Config) embedded(log logCore) (*embed.Config, error) {
 	}
 	conf.Name = c.Name
 	conf.Dir = c.Dir
-	conf.InitialClusterToken = "miruvor"
+	conf.InitialClusterToken = clusterToken
 	conf.ListenClientUrls = c.urls(c.ClientAddr)
 	conf.AdvertiseClientUrls = c.urls(c.advertised(c.ClientAddr))
 	conf.ListenPeerUrls = c.urls(c.PeerAddr)
@@ -267,7 +285,7 @@ func (s *Server) Failure(ctx context.Context) error {
 	}
 }
 
-var errStopped = errors.New("it was told to stop, or the other members removed it: to have it back, start it on an empty directory with --join")
+var errStopped = errors.New("it was told to stop, or the other members removed it: to have it back, start it on an empty directory (docs/operations/placement-driver.md)")
 
 // Client returns an in-process client.
 func (s *Server) Client() *clientv3.Client { return s.client }

@@ -19,10 +19,10 @@ import (
 
 // One of two members has no quorum and never serves.
 func TestAMemberThatNeverServedStops(t *testing.T) {
-	addrs := etcdtest.FreeAddrs(t, 3)
-	s, err := etcd.Start(t.Context(), etcd.Config{
-		Name: "a", Dir: t.TempDir(), ClientAddr: addrs[0], PeerAddr: addrs[1], InitialCluster: "a=" + addrs[1] + ",b=" + addrs[2],
-	})
+	t.Parallel()
+	configs := listed(t, 2)
+	closeAll(t, startAll(t, configs...)...)
+	s, err := etcd.Start(t.Context(), configs[0])
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -35,6 +35,7 @@ func TestAMemberThatNeverServedStops(t *testing.T) {
 
 // Members listen on all interfaces, as in containers, and advertise reachable addresses.
 func TestMembersOnWildcardAddressesFindEachOther(t *testing.T) {
+	t.Parallel()
 	addrs := etcdtest.FreeAddrs(t, 4)
 	var first *etcd.Server
 	for i, name := range []string{"a", "b"} {
@@ -74,28 +75,10 @@ func wildcardAddr(addr string) string { return strings.Replace(addr, "127.0.0.1"
 
 // A running member can be removed. It must not appear healthy afterwards.
 func TestARemovedMemberReportsItsRemoval(t *testing.T) {
-	addrs := etcdtest.FreeAddrs(t, 4)
-	initial := "a=" + addrs[1] + ",b=" + addrs[3]
-	var members []*etcd.Server
-	for i, name := range []string{"a", "b"} {
-		s, err := etcd.Start(t.Context(), etcd.Config{
-			Name: name, Dir: t.TempDir(), ClientAddr: addrs[2*i], PeerAddr: addrs[2*i+1], InitialCluster: initial,
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer s.Close(context.Background())
-		members = append(members, s)
-	}
+	t.Parallel()
+	members := startAll(t, listed(t, 2)...)
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
-	for _, s := range members {
-		select {
-		case <-s.Ready():
-		case <-ctx.Done():
-			t.Fatal("the members found no quorum")
-		}
-	}
 	remove(ctx, t, members[0].Client(), "b")
 	if err := members[1].Failure(ctx); err == nil {
 		t.Error("the removed member says nothing")
@@ -127,6 +110,7 @@ func remove(ctx context.Context, t *testing.T, c *clientv3.Client, name string) 
 
 // A quorum of two needs both, so a failed join would stop the running member.
 func TestAMemberThatCannotStartDoesNotJoin(t *testing.T) {
+	t.Parallel()
 	addrs := etcdtest.FreeAddrs(t, 4)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -156,6 +140,7 @@ func TestAMemberThatCannotStartDoesNotJoin(t *testing.T) {
 
 // The member first advertises a wildcard address, and a reachable one after a restart.
 func TestAMemberUpdatesItsAdvertisedAddress(t *testing.T) {
+	t.Parallel()
 	addrs := etcdtest.FreeAddrs(t, 4)
 	c := etcd.Config{Name: "a", Dir: t.TempDir(), ClientAddr: wildcardAddr(addrs[0]), PeerAddr: wildcardAddr(addrs[1])}
 	for _, host := range []string{"", "127.0.0.1"} {
@@ -196,6 +181,7 @@ func TestAMemberUpdatesItsAdvertisedAddress(t *testing.T) {
 // A member that was forced to continue alone restarts with the same flags. It must not remove
 // a member that joined since.
 func TestANewClusterIsForcedOnlyOnce(t *testing.T) {
+	t.Parallel()
 	addrs := etcdtest.FreeAddrs(t, 4)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

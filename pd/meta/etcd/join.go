@@ -14,6 +14,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"go.etcd.io/etcd/client/pkg/v3/types"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
@@ -25,19 +26,19 @@ var ErrTaken = errors.New("the name is in use")
 //
 // After a crash between its addition and its first start, the member is already listed, with
 // its address and no name.
-func (c Config) join(ctx context.Context) (members []member, err error) {
-	client, err := Dial(c.Join, c.TLS, c.Log)
+func (c Config) join(ctx context.Context, endpoints []string, peerAddr string) (members []member, err error) {
+	client, err := Dial(endpoints, c.TLS, c.Log)
 	if err != nil {
 		return nil, err
 	}
 	defer client.Close()
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
-	self := c.url(c.advertised(c.PeerAddr))
+	self := c.url(peerAddr)
 	list, err := client.MemberList(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("ask %s for the members of the cluster: %w; name the etcd client addresses of placement drivers that run with --join",
-			strings.Join(c.Join, ","), err)
+			strings.Join(endpoints, ","), err)
 	}
 	all := list.Members
 	for _, m := range list.Members {
@@ -48,7 +49,7 @@ func (c Config) join(ctx context.Context) (members []member, err error) {
 	added := slices.ContainsFunc(all, func(m *etcdserverpb.Member) bool { return isAdded(m, self) })
 	// A replacement is always safe: a majority without the former member has just listed the members.
 	if i := slices.IndexFunc(all, func(m *etcdserverpb.Member) bool { return m.Name == c.Name }); i >= 0 {
-		all, err = c.remove(ctx, client, all[i])
+		all, err = c.remove(ctx, client, list.Header.ClusterId, all[i])
 	} else if !added {
 		err = c.checkGrowth(ctx, all)
 	}
@@ -83,20 +84,45 @@ func isAdded(m *etcdserverpb.Member, url string) bool {
 }
 
 // remove removes the member of the same name, unless it is running.
-func (c Config) remove(ctx context.Context, client *clientv3.Client, old *etcdserverpb.Member) ([]*etcdserverpb.Member, error) {
-	for _, url := range old.ClientURLs {
-		ctx, cancel := context.WithTimeout(ctx, aliveTimeout)
-		_, err := client.Status(ctx, url)
-		cancel()
-		if err == nil {
-			return nil, fmt.Errorf("%w: %s is running at %s: stop it first, or choose another --name", ErrTaken, c.Name, url)
-		}
+func (c Config) remove(ctx context.Context, client *clientv3.Client, cluster uint64, old *etcdserverpb.Member) ([]*etcdserverpb.Member, error) {
+	if err := c.checkDead(ctx, client, cluster, old); err != nil {
+		return nil, err
 	}
 	resp, err := client.MemberRemove(ctx, old.ID)
 	if err != nil {
 		return nil, fmt.Errorf("remove the former %s from the cluster: %w", c.Name, err)
 	}
+	c.Log.Info("replacing the stopped placement driver of this name", "former", old.PeerURLs)
 	return resp.Members, nil
+}
+
+// checkDead returns ErrTaken if a member answers or keeps its lease. One at another address gets the
+// time of a restart to do so.
+func (c Config) checkDead(ctx context.Context, client *clientv3.Client, cluster uint64, old *etcdserverpb.Member) (err error) {
+	addr := firstAddr(old.PeerURLs)
+	taken := fmt.Errorf("%w: %s is running at %s: stop it first, or choose another --name", ErrTaken, c.Name, addr)
+	for began := time.Now(); ; {
+		if c.askPeer(ctx, cmp.Or(old.PeerURLs...)).cluster == types.ID(cluster).String() {
+			return taken
+		}
+		leased := false
+		if c.HoldsLease != nil {
+			if leased, err = c.HoldsLease(ctx, client, old.Name); err != nil {
+				return err
+			}
+		}
+		switch waited := time.Since(began); {
+		case leased && waited > 3*c.grace:
+			return taken
+		case !leased && (waited > c.grace || addr == c.advertised(c.PeerAddr)):
+			return nil
+		}
+		select {
+		case <-time.After(maxEntryPause):
+		case <-ctx.Done():
+			return fmt.Errorf("find out whether the former %s runs: %w", c.Name, ctx.Err())
+		}
+	}
 }
 
 // checkGrowth fails if the quorum would depend on a member that has not started yet. Only an odd
@@ -109,7 +135,7 @@ func (c Config) checkGrowth(ctx context.Context, members []*etcdserverpb.Member)
 	var probes sync.WaitGroup
 	for i, m := range members {
 		probes.Go(func() {
-			if !c.serves(ctx, m) {
+			if !c.serves(ctx, m.ClientURLs) {
 				absent[i] = cmp.Or(m.Name, "one that has never started")
 			}
 		})
@@ -123,9 +149,9 @@ func (c Config) checkGrowth(ctx context.Context, members []*etcdserverpb.Member)
 	return nil
 }
 
-// serves reports whether a member answers a request that needs the quorum.
-func (c Config) serves(ctx context.Context, m *etcdserverpb.Member) bool {
-	client, err := Dial(m.ClientURLs, c.TLS, c.Log)
+// serves reports whether a member at one of the URLs answers a request that needs the quorum.
+func (c Config) serves(ctx context.Context, clientURLs []string) bool {
+	client, err := Dial(clientURLs, c.TLS, c.Log)
 	if err != nil {
 		return false
 	}

@@ -10,6 +10,17 @@ const (
 	peerURLAttempts = 12
 )
 
+// For entry.go.
+const (
+	// The pause between two questions to the peers grows from firstEntryPause to maxEntryPause.
+	firstEntryPause  = 20 * time.Millisecond
+	maxEntryPause    = 500 * time.Millisecond
+	entryLogInterval = time.Minute
+	// restartGrace is how long a silent member may only be restarting. Founders wait so long for the rest,
+	// and a member at another address is replaced after it. A dead driver's lease lasts about as long.
+	restartGrace = 5 * time.Second
+)
+
 // For etcd.go.
 const (
 	// quorumExpectedAfter is when a member should have found the others, if they run. etcd repeats a
@@ -32,4 +43,11 @@ const (
 	// joinTimeout bounds the join, aliveTimeout the probe of a member.
 	joinTimeout  = 25 * time.Second
 	aliveTimeout = 5 * time.Second
+)
+
+// For peers.go.
+const (
+	// askTimeout bounds a connection, its handshake and one request.
+	askTimeout     = 3 * time.Second
+	maxAnswerBytes = 1 << 20
 )

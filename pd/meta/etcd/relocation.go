@@ -1,6 +1,7 @@
 package etcd
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -24,6 +25,7 @@ import (
 //
 //   - The only member of an etcd keeps its data.
 //   - Members that all have new addresses begin a new etcd. Its first leader imports the former keys.
+//   - One of several, whose list has its new address, gives up its data and joins, if its original is dead.
 //   - Any other member with a new address does not start.
 
 const (
@@ -31,6 +33,9 @@ const (
 	relocationName = "relocation.json"
 	// formerName keeps the files of the former etcd, in case the new addresses were a mistake.
 	formerName = "member.former"
+	// copyName marks a directory whose original was seen running. A supervisor starts a refused copy again and
+	// again, and it must not take the original's place at that one's next reboot.
+	copyName = "copy"
 )
 
 // Relocation says that the member's directory was last used at another address.
@@ -54,7 +59,7 @@ func (s *Server) FinishRelocation() error {
 
 // relocate prepares the locked directory for the configured addresses, and returns the pending relocation, if
 // any. Each step can be repeated after a crash.
-func (c Config) relocate() (*Relocation, error) {
+func (c Config) relocate(ctx context.Context) (*Relocation, error) {
 	pending, err := c.readRelocation()
 	if err != nil || c.isNew() {
 		return pending, err
@@ -69,7 +74,10 @@ func (c Config) relocate() (*Relocation, error) {
 	next := &Relocation{NewEtcd: len(members) > 1}
 	if next.NewEtcd {
 		if err := c.checkAllNew(self, members); err != nil {
-			return nil, err
+			if c.Alone || !c.listsOwnAddr() {
+				return nil, err
+			}
+			return nil, c.moveOne(ctx, self)
 		}
 		if next.Keys, err = readKeys(c.Dir); err != nil {
 			return nil, fmt.Errorf("read the former etcd in %s: %w", c.Dir, err)
@@ -115,9 +123,60 @@ func (c Config) checkAllNew(self *membership.Member, former []*membership.Member
 	if c.Alone == (len(configured) == 1) && !slices.ContainsFunc(configured, isFormer) {
 		return nil
 	}
-	return fmt.Errorf("%s belongs to the placement driver at %v, one of %d, and this one is at %s: to move one driver, start it with an empty directory and --join; "+
+	return fmt.Errorf("%s belongs to the placement driver at %v, one of %d, and this one is at %s: to move one driver, put its new address into --initial-cluster; "+
 		"for a copy of the whole cluster, list only new addresses in --initial-cluster, or give --initial-cluster= --alone (docs/operations/volume-snapshots.md)",
 		c.Dir, self.PeerURLs, len(former), c.advertised(c.PeerAddr))
+}
+
+// moveOne empties the directory of one of several members, so that it joins at its new address. It does so only
+// if the others serve without it, and so have all its data.
+func (c Config) moveOne(ctx context.Context, self *membership.Member) error {
+	mark := filepath.Join(c.Dir, copyName)
+	isCopy := fmt.Errorf("%w: %s is a copy of the placement driver that was running at %s: to replace that one, stop it and empty this directory; "+
+		"for a copy of the whole cluster, list only new addresses in --initial-cluster (docs/operations/volume-snapshots.md)", ErrTaken, c.Dir, firstAddr(self.PeerURLs))
+	if _, err := os.Stat(mark); err == nil {
+		return isCopy
+	}
+	switch err := c.await(ctx, func() error { return c.checkReplaceable(ctx, self.Name) }); {
+	case errors.Is(err, ErrTaken):
+		return errors.Join(isCopy, durable.WriteFile(mark, nil, 0o600))
+	case err != nil:
+		return fmt.Errorf("move this placement driver from %s to %s: %w", firstAddr(self.PeerURLs), c.advertised(c.PeerAddr), err)
+	}
+	c.Log.Info("this placement driver has a new address, and joins the others again", "former", self.PeerURLs)
+	if err := os.RemoveAll(filepath.Join(c.Dir, relocationName)); err != nil {
+		return err
+	}
+	return c.setAside()
+}
+
+// checkReplaceable fails unless the listed peers serve a cluster in which no member of the name runs.
+func (c Config) checkReplaceable(ctx context.Context, name string) error {
+	listed, err := c.members()
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
+	defer cancel()
+	endpoints, err := c.findServing(ctx, c.askPeers(ctx, listed))
+	if err != nil {
+		return err
+	}
+	client, err := Dial(endpoints, c.TLS, c.Log)
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	list, err := client.MemberList(ctx)
+	if err != nil {
+		return err
+	}
+	for _, m := range list.Members {
+		if m.Name == name {
+			return c.checkDead(ctx, client, list.Header.ClusterId, m)
+		}
+	}
+	return nil
 }
 
 func (c Config) beginRelocation(r *Relocation) error {
@@ -128,8 +187,13 @@ func (c Config) beginRelocation(r *Relocation) error {
 	if err := durable.WriteFile(filepath.Join(c.Dir, relocationName), text, 0o600); err != nil || !r.NewEtcd {
 		return err
 	}
+	return c.setAside()
+}
+
+// setAside makes the directory that of a new member.
+func (c Config) setAside() error {
 	former := filepath.Join(c.Dir, formerName)
-	if err := os.RemoveAll(former); err != nil {
+	if err := errors.Join(os.RemoveAll(former), os.RemoveAll(filepath.Join(c.Dir, copyName))); err != nil {
 		return err
 	}
 	if err := os.Rename(datadir.ToMemberDir(c.Dir), former); err != nil {

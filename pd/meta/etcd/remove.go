@@ -36,7 +36,7 @@ func (s *Server) Probe(ctx context.Context) ([]Member, error) {
 	var probes sync.WaitGroup
 	for i, m := range list.Members {
 		probes.Go(func() {
-			members[i] = Member{m.ID, cmp.Or(m.Name, firstAddr(m.PeerURLs)), firstAddr(m.ClientURLs), Config{TLS: s.files}.serves(ctx, m)}
+			members[i] = Member{m.ID, cmp.Or(m.Name, firstAddr(m.PeerURLs)), firstAddr(m.ClientURLs), Config{TLS: s.files}.serves(ctx, m.ClientURLs)}
 		})
 	}
 	probes.Wait()

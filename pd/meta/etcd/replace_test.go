@@ -14,38 +14,23 @@ import (
 // Member a cannot dial b, and so takes it for inactive, as after a late dial to a former address.
 // Both serve over the connections that b has opened.
 func TestAMemberIsReplacedWhileEtcdTakesAnotherForInactive(t *testing.T) {
+	t.Parallel()
 	addrs := etcdtest.FreeAddrs(t, 9)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	config := func(i int) etcd.Config {
 		return etcd.Config{Name: string(rune('a' + i)), Dir: t.TempDir(), ClientAddr: addrs[2*i], PeerAddr: addrs[2*i+1]}
 	}
-	start := func(c etcd.Config) *etcd.Server {
-		t.Helper()
-		s, err := etcd.Start(ctx, c)
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { s.Close(context.Background()) })
-		return s
-	}
-	await := func(members ...*etcd.Server) {
-		t.Helper()
-		for _, s := range members {
-			select {
-			case <-s.Ready():
-			case <-ctx.Done():
-				t.Fatal("a member does not serve")
-			}
-		}
-	}
-	var members []*etcd.Server
+	var configs []etcd.Config
 	for i := range 3 {
 		c := config(i)
 		c.InitialCluster = "a=" + addrs[1] + ",b=" + addrs[8] + ",c=" + addrs[5]
-		members = append(members, start(c))
+		configs = append(configs, c)
 	}
-	await(members...)
+	members := startAll(t, configs...)
+	if err := members[0].Reach(ctx, members[1].PortsOf("b")[0]); err == nil {
+		t.Error("a new connection has reached b at an address where nothing listens")
+	}
 	if err := members[2].Close(ctx); err != nil {
 		t.Fatal(err)
 	}
@@ -57,8 +42,7 @@ func TestAMemberIsReplacedWhileEtcdTakesAnotherForInactive(t *testing.T) {
 	}
 	replacement := config(2)
 	replacement.Join = addrs[:1]
-	replaced := start(replacement)
-	await(replaced)
+	replaced := startAll(t, replacement)[0]
 	if names := replaced.Members(); !slices.Equal(slices.Sorted(slices.Values(names)), []string{"a", "b", "c"}) {
 		t.Errorf("the members are %q", names)
 	}

@@ -1,0 +1,188 @@
+package pd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/grpc/status"
+
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/internal/net/dial"
+	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/pd/meta/etcd"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// driverLinks tests that this driver can connect to each address that the other running drivers have
+// published. A quorum does not prove that: two drivers that cannot reach each other both serve as
+// long as the third one does. The results travel to the leader in the driver's report.
+type driverLinks struct {
+	// states belongs to the goroutine of watchLinks.
+	states map[link]*linkState
+	// report is nil while a link has neither passed nor failed for long enough.
+	report atomic.Pointer[pdpb.DriverLinks]
+	// silent names the drivers whose reports do not reach this one, while it leads.
+	silent atomic.Pointer[[]string]
+}
+
+// link is one thing to test about another driver.
+type link struct {
+	name string
+	kind linkKind
+	port etcd.Port
+	// candidacy differs after that driver's restart, so that no old result counts.
+	candidacy uint64
+}
+
+type linkKind int
+
+const (
+	toEtcd linkKind = iota
+	toDriver
+	// fromDriver is the arrival of its reports. A driver that cannot reach the leader cannot say so.
+	fromDriver
+)
+
+type linkState struct {
+	tested, failingSince time.Time
+	err                  error
+}
+
+// watchLinks keeps the results current until ctx ends.
+func (s *Server) watchLinks(ctx context.Context) error {
+	member := s.member.Load()
+	if member == nil {
+		s.links.report.Store(&pdpb.DriverLinks{}) // the quorum is that of the external etcd
+		return nil
+	}
+	for tick := time.Tick(linkRetryInterval); ; {
+		select {
+		case <-tick:
+		case <-ctx.Done():
+			return nil
+		}
+		if s.election.Load() != nil {
+			s.links.update(s.listLinks(member), len(member.Members()), time.Now(), func(l link) error { return s.testLink(ctx, member, l) })
+		}
+	}
+}
+
+func (s *Server) listLinks(member *etcd.Server) (links []link) {
+	e := s.election.Load()
+	for i, c := range e.All {
+		ports := member.PortsOf(c.Name)
+		if c.Name == s.config.Name || len(ports) == 0 {
+			continue
+		}
+		for _, port := range ports {
+			links = append(links, link{c.Name, toEtcd, port, e.Began(i)})
+		}
+		links = append(links, link{c.Name, toDriver, etcd.Port{Addr: c.Addr}, e.Began(i)})
+		if s.leading() != nil && c.Newest >= level.Repair { // an older release may send no reports
+			links = append(links, link{c.Name, fromDriver, etcd.Port{Addr: c.Addr}, e.Began(i)})
+		}
+	}
+	return links
+}
+
+func (s *Server) testLink(ctx context.Context, member *etcd.Server, l link) error {
+	switch l.kind {
+	case toEtcd:
+		return member.Reach(ctx, l.port)
+	case toDriver:
+		return s.reachDriver(ctx, l.port.Addr)
+	case fromDriver:
+		if !s.processes.reportedSince(driverPrefix+l.port.Addr, time.Now().Add(-linkTestInterval)) {
+			return errors.New("no report")
+		}
+	}
+	return nil
+}
+
+func (s *Server) reachDriver(ctx context.Context, addr string) error {
+	conn, err := dial.GRPC("passthrough:///"+addr, grpc.WithTransportCredentials(s.forward.credentials))
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	ctx, cancel := context.WithTimeout(ctx, followerReportTimeout)
+	defer cancel()
+	if _, err := healthpb.NewHealthClient(conn).Check(ctx, &healthpb.HealthCheckRequest{}); err != nil {
+		return errors.New(dial.Explain(status.Convert(err).Message()))
+	}
+	return nil
+}
+
+// update tests the links that are due, and publishes the results.
+func (d *driverLinks) update(links []link, members int, now time.Time, test func(link) error) {
+	states := map[link]*linkState{}
+	var tests sync.WaitGroup
+	for _, l := range links {
+		state := cmp.Or(d.states[l], &linkState{})
+		states[l] = state
+		if state.err == nil && now.Sub(state.tested) < linkTestInterval {
+			continue
+		}
+		if state.err == nil {
+			state.failingSince = now
+		}
+		state.tested = now
+		tests.Go(func() { state.err = test(l) })
+	}
+	tests.Wait()
+	d.states = states
+	d.publish(links, members, now)
+}
+
+func (d *driverLinks) publish(links []link, members int, now time.Time) {
+	report, undecided := &pdpb.DriverLinks{Members: uint32(members)}, false
+	var silent []string
+	for _, l := range links {
+		switch state := d.states[l]; {
+		case state.err == nil:
+		case now.Sub(state.failingSince) < linkFailedAfter:
+			undecided = undecided || l.kind != fromDriver
+		case l.kind == fromDriver:
+			silent = append(silent, l.name)
+		case !slices.ContainsFunc(report.Failed, func(f *pdpb.DriverLink) bool { return f.Name == l.name }):
+			cause := strings.ToValidUTF8(fmt.Sprintf("%.160v", state.err), "?")
+			report.Failed = append(report.Failed, &pdpb.DriverLink{Name: l.name, Addr: l.port.Addr, Cause: cause})
+		}
+	}
+	if undecided && len(report.Failed) == 0 {
+		report = nil
+	}
+	d.report.Store(report)
+	d.silent.Store(&silent)
+}
+
+// issues returns one issue for each address that a running driver cannot reach.
+func (d *driverLinks) issues(status *pdpb.ClusterStatusResponse) (issues []cluster.Issue) {
+	for _, p := range status.Processes {
+		if !slices.Contains(status.Pds, strings.TrimPrefix(p.Report.Name, driverPrefix)) {
+			continue
+		}
+		for _, f := range p.Report.DriverLinks.GetFailed() {
+			issues = append(issues, cluster.Issue{
+				What: fmt.Sprintf("the %s cannot connect to %s at %s, so the drivers may not survive a failure: %s", p.Report.Name, f.Name, f.Addr, f.Cause),
+				Todo: fmt.Sprintf("check the firewall and the certificates; if %s has a new address, put that into its --initial-cluster and restart it", f.Name),
+			})
+		}
+	}
+	for _, name := range *cmp.Or(d.silent.Load(), new([]string)) {
+		issues = append(issues, cluster.Issue{
+			What: fmt.Sprintf("placement driver %s runs, but its reports do not reach the leading one at %s", name, status.PdLeader),
+			Todo: "check the firewall, the certificates and the leader's --advertise-addr",
+		})
+	}
+	return issues
+}

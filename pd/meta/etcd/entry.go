@@ -1,0 +1,229 @@
+package etcd
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"go.etcd.io/etcd/client/pkg/v3/types"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/membership"
+	"go.uber.org/zap"
+)
+
+// founderHeader is "true" in the answers of a process that is ready to found a cluster.
+const founderHeader = "X-Miruvor-Founder"
+
+// entry says how a member with an empty directory starts.
+type entry struct {
+	members []member
+	// existing says that the cluster has other founders than these members.
+	existing bool
+}
+
+// entrant decides whether a member with an empty directory founds a cluster or joins one (R78).
+//
+// The flags cannot tell a first start from a lost disk, and a wrong guess lasts: a founder writes a
+// log under an ID that derives from its address, so it either votes as a member whose votes it has
+// forgotten, or never finds the others. The entrant therefore writes nothing until its peers have
+// given one of three answers:
+//
+//   - Their cluster has a member at this address that has never started. It becomes that member.
+//   - They serve a cluster. It joins with a new ID, in place of a dead member of its name.
+//   - A majority is empty too, and none of those has found a cluster. It founds one.
+//
+// For the last answer, the entrant itself answers at its peer address while it waits.
+type entrant struct {
+	config Config
+	listed []member
+	// founder is what the peers are told.
+	founder atomic.Bool
+	// majoritySince is when the founders became a majority, zero while they are none.
+	majoritySince time.Time
+}
+
+// enter waits until the member can start, or ctx ends.
+func (c Config) enter(ctx context.Context, listed []member) (entry, error) {
+	if len(c.Join) > 0 {
+		members, err := c.join(ctx, c.Join, c.advertised(c.PeerAddr))
+		return entry{members, true}, err
+	}
+	if len(listed) == 1 || c.Alone {
+		return entry{members: listed}, nil
+	}
+	e := &entrant{config: c, listed: listed}
+	stop, err := e.answerPeers()
+	if err != nil {
+		return entry{}, fmt.Errorf("listen on --etcd-peer-addr: %w", err)
+	}
+	defer stop()
+	var found entry
+	err = c.await(ctx, func() (err error) {
+		found, err = e.try(ctx)
+		return err
+	})
+	return found, err
+}
+
+// await repeats a step that depends on the peers, until it succeeds or needs an administrator.
+func (c Config) await(ctx context.Context, try func() error) error {
+	nextLog := time.Now().Add(quorumExpectedAfter)
+	for pause := firstEntryPause; ; pause = min(pause+firstEntryPause, maxEntryPause) {
+		err := try()
+		if err == nil || errors.Is(err, ErrTaken) || errors.Is(err, errNotListed) {
+			return err
+		}
+		if c.Waiting != nil {
+			c.Waiting(err)
+		}
+		if time.Now().After(nextLog) {
+			c.Log.Warn("this placement driver waits for the others", "cause", err)
+			nextLog = time.Now().Add(entryLogInterval)
+		}
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+			return errors.Join(ctx.Err(), err)
+		}
+	}
+}
+
+// answerPeers serves the peer address until stop, which frees it for etcd.
+func (e *entrant) answerPeers() (stop func(), err error) {
+	secure, err := e.config.TLS.ServerConfig()
+	if err != nil {
+		return nil, err
+	}
+	listener, err := net.Listen("tcp", e.config.PeerAddr)
+	if err != nil {
+		return nil, err
+	}
+	if secure != nil {
+		listener = tls.NewListener(listener, secure)
+	}
+	server := &http.Server{
+		ReadTimeout: askTimeout,
+		ErrorLog:    slog.NewLogLogger(e.config.Log.Handler(), slog.LevelDebug),
+		Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set(founderHeader, strconv.FormatBool(e.founder.Load()))
+			http.Error(w, "this placement driver is not a member yet", http.StatusServiceUnavailable)
+		}),
+	}
+	stopped := make(chan struct{})
+	go func() {
+		defer close(stopped)
+		_ = server.Serve(listener) // the peers report an address that does not answer
+	}()
+	return func() {
+		_ = server.Close()
+		<-stopped
+	}, nil
+}
+
+// try asks the peers once. Its error says what the member waits for.
+func (e *entrant) try(ctx context.Context) (entry, error) {
+	c := e.config
+	answers := c.askPeers(ctx, e.listed)
+	known := slices.DeleteFunc(slices.Clone(answers), func(a peerAnswer) bool { return a.err != nil })
+	e.founder.Store(len(known) == 0)
+	if len(known) == 0 {
+		return entry{members: e.listed}, e.checkFounders(answers, time.Now())
+	}
+	e.majoritySince = time.Time{}
+	if !slices.ContainsFunc(known, func(a peerAnswer) bool { return !slices.ContainsFunc(a.members, e.isVacant) }) {
+		return e.takeVacancy(known[0]), nil
+	}
+	endpoints, err := c.findServing(ctx, known)
+	if err != nil {
+		return entry{}, err
+	}
+	if err := c.checkListed(ctx, e.listed); err != nil {
+		return entry{}, err
+	}
+	members, err := c.join(ctx, endpoints, c.listedAddr(e.listed))
+	return entry{members, true}, err
+}
+
+// checkFounders fails unless enough peers are founders. A silent peer may serve a smaller cluster
+// that is to grow, so a mere majority first gives it time to answer.
+func (e *entrant) checkFounders(answers []peerAnswer, now time.Time) error {
+	var missing []string
+	for _, a := range answers {
+		if !a.founder {
+			missing = append(missing, fmt.Sprintf("%s (%v)", a.addr, a.err))
+		}
+	}
+	switch {
+	case len(missing) == 0:
+		return nil
+	case 2*len(missing) >= len(e.listed):
+		e.majoritySince = time.Time{}
+	case e.majoritySince.IsZero():
+		e.majoritySince = now
+	case now.Sub(e.majoritySince) >= e.config.grace:
+		return nil
+	}
+	return fmt.Errorf("no quorum of placement drivers answers: start those at %s, or correct --initial-cluster", strings.Join(missing, " and "))
+}
+
+// isVacant reports whether m is meant for this process and has never started. It is a founder that
+// comes late, or this process has added it before a crash.
+func (e *entrant) isVacant(m *membership.Member) bool {
+	return len(m.ClientURLs) == 0 && e.config.hasPlaceOf(m, e.listed)
+}
+
+// hasPlaceOf reports whether m has this member's address, and its name or none yet.
+func (c Config) hasPlaceOf(m *membership.Member, listed []member) bool {
+	return cmp.Or(m.Name, c.Name) == c.Name && slices.Contains(m.PeerURLs, c.url(c.listedAddr(listed)))
+}
+
+func (e *entrant) takeVacancy(a peerAnswer) entry {
+	urls := types.URLsMap{}
+	for _, m := range e.listed {
+		urls[m.name] = e.config.urls(m.addr)
+	}
+	vacant := a.members[slices.IndexFunc(a.members, e.isVacant)]
+	founded, err := membership.NewClusterFromURLsMap(zap.NewNop(), clusterToken, urls)
+	if err == nil && founded.ID().String() == a.cluster && founded.Member(vacant.ID) != nil {
+		return entry{members: e.listed}
+	}
+	found := entry{existing: true}
+	for _, m := range a.members {
+		name := m.ID.String() // etcd matches the others by their addresses
+		if m == vacant {
+			name = e.config.Name
+		}
+		found.members = append(found.members, member{name, firstAddr(m.PeerURLs)})
+	}
+	return found
+}
+
+var errNotListed = errors.New("--initial-cluster lists this placement driver at another address")
+
+// checkListed fails if the member's own entry does not lead to it. The list is then outdated, or
+// copied from another cluster, and must not cost a member its place.
+func (c Config) checkListed(ctx context.Context, listed []member) error {
+	at, own := c.listedAddr(listed), c.advertised(c.PeerAddr)
+	if at == own {
+		return nil
+	}
+	// A host name, or an address that is translated, must lead to an entrant.
+	if header, _, _ := c.get(ctx, c.url(at)); header.Get(founderHeader) != "" {
+		return nil
+	}
+	return fmt.Errorf("%w, %s: change its entry to %s=%s", errNotListed, at, c.Name, own)
+}
+
+// listedAddr returns the member's own address in a list from Config.members.
+func (c Config) listedAddr(listed []member) string {
+	return listed[slices.IndexFunc(listed, func(m member) bool { return m.name == c.Name })].addr
+}

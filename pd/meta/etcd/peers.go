@@ -1,0 +1,150 @@
+package etcd
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"sync"
+
+	"go.etcd.io/etcd/server/v3/etcdserver/api/membership"
+)
+
+// peerAnswer is what the process at a peer address has said. etcd answers there even without a quorum.
+type peerAnswer struct {
+	addr string
+	// cluster and members are set if the process is a member of an etcd.
+	cluster string
+	members []*membership.Member
+	// founder says that the process has an empty directory, and has found no cluster.
+	founder bool
+	// err says why there are no members.
+	err error
+}
+
+// askPeers asks all listed members but this one.
+func (c Config) askPeers(ctx context.Context, listed []member) []peerAnswer {
+	others := slices.DeleteFunc(slices.Clone(listed), func(m member) bool { return m.name == c.Name })
+	answers := make([]peerAnswer, len(others))
+	var calls sync.WaitGroup
+	for i, m := range others {
+		calls.Go(func() { answers[i] = c.askPeer(ctx, c.url(m.addr)) })
+	}
+	calls.Wait()
+	return answers
+}
+
+func (c Config) askPeer(ctx context.Context, peerURL string) peerAnswer {
+	header, body, err := c.get(ctx, peerURL+"/members")
+	answer := peerAnswer{addr: firstAddr([]string{peerURL}), founder: header.Get(founderHeader) == "true", err: err}
+	if err != nil {
+		return answer
+	}
+	var members []*membership.Member
+	if json.Unmarshal(body, &members) != nil || len(members) == 0 || slices.Contains(members, nil) {
+		answer.err = errors.New("it is not a member of a cluster")
+		return answer
+	}
+	answer.cluster, answer.members = header.Get("X-Etcd-Cluster-ID"), members
+	return answer
+}
+
+// get makes one request on a new connection, with the credentials of etcd's own connections.
+func (c Config) get(ctx context.Context, target string) (_ http.Header, body []byte, err error) {
+	transport := &http.Transport{DisableKeepAlives: true}
+	if c.TLS.Enabled() {
+		if transport.TLSClientConfig, err = c.TLS.ClientConfig(); err != nil {
+			return nil, nil, err
+		}
+	}
+	defer transport.CloseIdleConnections() // this also ends a dial that has outlasted the request
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, target, nil)
+	if err != nil {
+		return nil, nil, err
+	}
+	resp, err := transport.RoundTrip(req)
+	if errors.Is(err, context.DeadlineExceeded) {
+		return nil, nil, fmt.Errorf("no answer in %v", askTimeout)
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	defer resp.Body.Close()
+	body, err = io.ReadAll(io.LimitReader(resp.Body, maxAnswerBytes))
+	return resp.Header, body, err
+}
+
+// findServing returns the client addresses of the cluster that the peers serve. It fails if they
+// serve none, or several.
+func (c Config) findServing(ctx context.Context, answers []peerAnswer) ([]string, error) {
+	serving := make([][]string, len(answers))
+	var probes sync.WaitGroup
+	for i, a := range answers {
+		probes.Go(func() {
+			if urls := c.clientURLs(a); c.serves(ctx, urls) {
+				serving[i] = urls
+			}
+		})
+	}
+	probes.Wait()
+	first := slices.IndexFunc(serving, func(urls []string) bool { return urls != nil })
+	if first < 0 {
+		return nil, errors.New("the other placement drivers have no quorum, or their etcd client addresses are unreachable: " +
+			"start them, or if most have new addresses or empty directories, recover from the stores (docs/operations/placement-driver.md)")
+	}
+	for i, a := range answers {
+		if serving[i] != nil && a.cluster != answers[first].cluster {
+			return nil, fmt.Errorf("the placement drivers at %s and %s serve different clusters: stop the wrong one, or correct --initial-cluster",
+				answers[first].addr, a.addr)
+		}
+	}
+	return serving[first], nil
+}
+
+// clientURLs returns where the members in an answer serve clients, without the one of this name.
+func (c Config) clientURLs(a peerAnswer) (urls []string) {
+	for _, m := range a.members {
+		if m.Name != c.Name {
+			urls = append(urls, m.ClientURLs...)
+		}
+	}
+	return urls
+}
+
+// Port is an address that a member has published.
+type Port struct {
+	Addr string
+	// Peer tells the address for Raft from the one for clients, which a join needs.
+	Peer bool
+}
+
+// PortsOf returns the published addresses of a member. It returns none while only one of the two
+// members has turned TLS on.
+func (s *Server) PortsOf(name string) []Port {
+	for _, m := range s.etcd.Server.Cluster().Members() {
+		if m.Name == name && hasScheme(m.ClientURLs, Config{TLS: s.files}.url("")) {
+			return []Port{{firstAddr(m.PeerURLs), true}, {firstAddr(m.ClientURLs), false}}
+		}
+	}
+	return nil
+}
+
+// Reach opens a new connection to a port. etcd's own connections prove too little: those that one
+// member has opened carry both directions, and they outlive a change of an address or a certificate.
+func (s *Server) Reach(ctx context.Context, p Port) error {
+	c := Config{TLS: s.files}
+	if !p.Peer {
+		_, _, err := c.get(ctx, c.url(p.Addr)+"/version")
+		return err
+	}
+	answer := c.askPeer(ctx, c.url(p.Addr))
+	if answer.err == nil && answer.cluster != s.etcd.Server.Cluster().ID().String() {
+		return errors.New("a member of another cluster answers there")
+	}
+	return answer.err
+}

@@ -1,0 +1,41 @@
+package etcd
+
+import (
+	"context"
+	"slices"
+
+	"go.etcd.io/etcd/server/v3/etcdserver/api/membership"
+)
+
+// A machine that boots without its data disk joins with an empty directory, which removes the member on
+// that disk. When the disk is back, the others refuse that member, and it has to join once more (R78).
+
+// Superseded reports whether the others serve with a later member in the place of this stopped one. A member
+// that an administrator has removed, or whose name has passed to another address, stays out.
+func (s *Server) Superseded(ctx context.Context, c Config) bool {
+	listed, err := c.members()
+	if err != nil {
+		return false
+	}
+	isSuccessor := func(m *membership.Member) bool {
+		return m.ID != s.etcd.Server.MemberID() && c.hasPlaceOf(m, listed)
+	}
+	answers := slices.DeleteFunc(c.askPeers(ctx, listed), func(a peerAnswer) bool {
+		return a.cluster != s.etcd.Server.Cluster().ID().String() || !slices.ContainsFunc(a.members, isSuccessor)
+	})
+	_, err = c.findServing(ctx, answers)
+	return err == nil
+}
+
+// SetAside closes the member, and moves its files away so that the next start joins.
+func (s *Server) SetAside(ctx context.Context) error {
+	if err := s.Close(ctx); err != nil {
+		return err
+	}
+	place, err := lockDir(s.place.Name())
+	if err != nil {
+		return err
+	}
+	defer place.Close()
+	return Config{Dir: place.Name()}.setAside()
+}
