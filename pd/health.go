@@ -32,6 +32,7 @@ func (s *Server) clusterStatus(ctx context.Context, t *term) *pdpb.ClusterStatus
 	}
 	cluster.AddIssues(status, t.findDifferences(principalOf(ctx)))
 	addBackups(status, *t.backups.all.Load(), time.Now())
+	t.backups.processes.addTo(status, time.Now())
 	addMode(status, t.modeName())
 	status.PdLeader = s.Addr()
 	status.Warnings = s.securityWarnings(t.policy.Load())

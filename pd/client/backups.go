@@ -8,7 +8,12 @@ import (
 
 // ReportBackup tells how far a continuous backup has got.
 func (p Placement) ReportBackup(ctx context.Context, status *pdpb.BackupStatus) error {
-	_, err := placement(ctx, p, "report backup", pdpb.PlacementClient.ReportBackup, &pdpb.ReportBackupRequest{Backup: status})
+	return p.ReportBackupProcess(ctx, nil, status)
+}
+
+// ReportBackupProcess also describes the sender. The status is nil if that has nothing new.
+func (p Placement) ReportBackupProcess(ctx context.Context, process *pdpb.BackupProcess, status *pdpb.BackupStatus) error {
+	_, err := placement(ctx, p, "report backup", pdpb.PlacementClient.ReportBackup, &pdpb.ReportBackupRequest{Backup: status, Process: process})
 	return err
 }
 

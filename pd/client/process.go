@@ -16,7 +16,6 @@ import (
 func DescribeProcess(name string, share memory.Share, files tlsconfig.Files, started time.Time) *pdpb.ProcessReport {
 	report := &pdpb.ProcessReport{
 		Name:               name,
-		Machine:            machineID(),
 		UptimeMs:           uint64(time.Since(started).Milliseconds()),
 		ClockMs:            time.Now().UnixMilli(),
 		MemoryBytes:        uint64(share.Size),
@@ -25,20 +24,39 @@ func DescribeProcess(name string, share memory.Share, files tlsconfig.Files, sta
 		Cgroup:             strings.ToValidUTF8(share.Cgroup, "?"),
 		RequiresRole:       files.RequireRole,
 	}
-	if cert := files.Report().Cert; cert != nil {
-		report.CertificateExpiresMs = cert.NotAfter.UnixMilli()
+	report.Kernel, report.Machine = machineIDs()
+	if tls := files.Report(); tls.Cert != nil {
+		report.CertificateExpiresMs = tls.Cert.NotAfter.UnixMilli()
+		report.Authorities = describeAuthorities(tls.Ancestry)
 	}
 	return report
 }
 
-// machineID identifies the running kernel and the network namespace, so a container counts as a
-// machine. Host names and /etc/machine-id would not do: machines cloned from one image share them.
-func machineID() string {
+// maxReportedAuthorities keeps a report small also with a bundle of public CAs.
+const maxReportedAuthorities = 12
+
+func describeAuthorities(a tlsconfig.Ancestry) *pdpb.Authorities {
+	described := &pdpb.Authorities{}
+	if a.Authority != nil {
+		described.ExpiresMs = a.Authority.NotAfter.UnixMilli()
+	}
+	if len(a.ChainIDs) <= maxReportedAuthorities {
+		described.Chain = a.ChainIDs
+	}
+	if len(a.TrustedIDs) <= maxReportedAuthorities {
+		described.Trusted = a.TrustedIDs
+	}
+	return described
+}
+
+// machineIDs identify the running kernel, and the network namespace in it, which tells containers apart.
+// Host names and /etc/machine-id would not do: machines cloned from one image share them.
+func machineIDs() (kernel, container string) {
 	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {
-		return ""
+		return "", ""
 	}
 	network, _ := os.Readlink("/proc/self/ns/net") // some sandboxes hide it
-	sum := sha256.Sum256(append(boot, network...))
-	return hex.EncodeToString(sum[:8])
+	ofKernel, ofContainer := sha256.Sum256(boot), sha256.Sum256(append(boot, network...))
+	return hex.EncodeToString(ofKernel[:8]), hex.EncodeToString(ofContainer[:8])
 }
