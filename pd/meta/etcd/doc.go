@@ -8,7 +8,7 @@
 //	to change                                  edit
 //	a fixed limit, timeout or interval         limits.go
 //	the options of the embedded member         etcd.go
-//	whether to found a cluster or join one     entry.go
+//	whether to bootstrap a cluster or join one     entry.go
 //	questions to other members                 peers.go
 //	a directory at a new address               relocation.go
 //	a directory whose member was replaced      superseded.go

@@ -20,34 +20,34 @@ import (
 	"go.uber.org/zap"
 )
 
-// founderHeader is "true" in the answers of a process that is ready to found a cluster.
-const founderHeader = "X-Miruvor-Founder"
+// willingHeader is "true" in the answers of a process that is ready to bootstrap a cluster.
+const willingHeader = "X-Miruvor-Bootstrap"
 
 // entry says how a member with an empty directory starts.
 type entry struct {
 	members []member
-	// existing says that the cluster has other founders than these members.
+	// existing says that the cluster was not bootstrapped with these members.
 	existing bool
 }
 
-// entrant decides whether a member with an empty directory founds a cluster or joins one (R78).
+// entrant decides whether a member with an empty directory bootstraps a cluster or joins one (R78).
 //
-// The flags cannot tell a first start from a lost disk, and a wrong guess lasts: a founder writes a
-// log under an ID that derives from its address, so it either votes as a member whose votes it has
+// The flags cannot tell a first start from a lost disk, and a wrong guess lasts: a bootstrap writes a
+// log under an ID that derives from the address, so the member either votes as a member whose votes it has
 // forgotten, or never finds the others. The entrant therefore writes nothing until its peers have
 // given one of three answers:
 //
 //   - Their cluster has a member at this address that has never started. It becomes that member.
 //   - They serve a cluster. It joins with a new ID, in place of a dead member of its name.
-//   - A majority is empty too, and none of those has found a cluster. It founds one.
+//   - A majority is empty too, and none of those has found a cluster. It bootstraps one.
 //
 // For the last answer, the entrant itself answers at its peer address while it waits.
 type entrant struct {
 	config Config
 	listed []member
-	// founder is what the peers are told.
-	founder atomic.Bool
-	// majoritySince is when the founders became a majority, zero while they are none.
+	// willing is what the peers are told.
+	willing atomic.Bool
+	// majoritySince is when the willing peers became a majority, zero while they are none.
 	majoritySince time.Time
 }
 
@@ -114,7 +114,7 @@ func (e *entrant) answerPeers() (stop func(), err error) {
 		ReadTimeout: askTimeout,
 		ErrorLog:    slog.NewLogLogger(e.config.Log.Handler(), slog.LevelDebug),
 		Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-			w.Header().Set(founderHeader, strconv.FormatBool(e.founder.Load()))
+			w.Header().Set(willingHeader, strconv.FormatBool(e.willing.Load()))
 			http.Error(w, "this placement driver is not a member yet", http.StatusServiceUnavailable)
 		}),
 	}
@@ -134,9 +134,9 @@ func (e *entrant) try(ctx context.Context) (entry, error) {
 	c := e.config
 	answers := c.askPeers(ctx, e.listed)
 	known := slices.DeleteFunc(slices.Clone(answers), func(a peerAnswer) bool { return a.err != nil })
-	e.founder.Store(len(known) == 0)
+	e.willing.Store(len(known) == 0)
 	if len(known) == 0 {
-		return entry{members: e.listed}, e.checkFounders(answers, time.Now())
+		return entry{members: e.listed}, e.checkMajority(answers, time.Now())
 	}
 	e.majoritySince = time.Time{}
 	if !slices.ContainsFunc(known, func(a peerAnswer) bool { return !slices.ContainsFunc(a.members, e.isVacant) }) {
@@ -153,12 +153,12 @@ func (e *entrant) try(ctx context.Context) (entry, error) {
 	return entry{members, true}, err
 }
 
-// checkFounders fails unless enough peers are founders. A silent peer may serve a smaller cluster
+// checkMajority fails unless enough peers are willing to bootstrap. A silent peer may serve a smaller cluster
 // that is to grow, so a mere majority first gives it time to answer.
-func (e *entrant) checkFounders(answers []peerAnswer, now time.Time) error {
+func (e *entrant) checkMajority(answers []peerAnswer, now time.Time) error {
 	var missing []string
 	for _, a := range answers {
-		if !a.founder {
+		if !a.willing {
 			missing = append(missing, fmt.Sprintf("%s (%v)", a.addr, a.err))
 		}
 	}
@@ -175,7 +175,7 @@ func (e *entrant) checkFounders(answers []peerAnswer, now time.Time) error {
 	return fmt.Errorf("no quorum of placement drivers answers: start those at %s, or correct --initial-cluster", strings.Join(missing, " and "))
 }
 
-// isVacant reports whether m is meant for this process and has never started. It is a founder that
+// isVacant reports whether m is meant for this process and has never started. It is an initial member that
 // comes late, or this process has added it before a crash.
 func (e *entrant) isVacant(m *membership.Member) bool {
 	return len(m.ClientURLs) == 0 && e.config.hasPlaceOf(m, e.listed)
@@ -192,8 +192,8 @@ func (e *entrant) takeVacancy(a peerAnswer) entry {
 		urls[m.name] = e.config.urls(m.addr)
 	}
 	vacant := a.members[slices.IndexFunc(a.members, e.isVacant)]
-	founded, err := membership.NewClusterFromURLsMap(zap.NewNop(), clusterToken, urls)
-	if err == nil && founded.ID().String() == a.cluster && founded.Member(vacant.ID) != nil {
+	initial, err := membership.NewClusterFromURLsMap(zap.NewNop(), clusterToken, urls)
+	if err == nil && initial.ID().String() == a.cluster && initial.Member(vacant.ID) != nil {
 		return entry{members: e.listed}
 	}
 	found := entry{existing: true}
@@ -217,7 +217,7 @@ func (c Config) checkListed(ctx context.Context, listed []member) error {
 		return nil
 	}
 	// A host name, or an address that is translated, must lead to an entrant.
-	if header, _, _ := c.get(ctx, c.url(at)); header.Get(founderHeader) != "" {
+	if header, _, _ := c.get(ctx, c.url(at)); header.Get(willingHeader) != "" {
 		return nil
 	}
 	return fmt.Errorf("%w, %s: change its entry to %s=%s", errNotListed, at, c.Name, own)

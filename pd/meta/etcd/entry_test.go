@@ -20,7 +20,7 @@ import (
 
 func TestAnEmptyMemberWaitsForItsPeersAndJoinsThem(t *testing.T) {
 	t.Parallel()
-	configs, members := foundThree(t)
+	configs, members := bootstrapThree(t)
 	closeAll(t, members...)
 	configs[2].Dir = t.TempDir()
 	empty := begin(t, configs[2])
@@ -29,9 +29,9 @@ func TestAnEmptyMemberWaitsForItsPeersAndJoinsThem(t *testing.T) {
 	expectMember(t, empty.serving())
 }
 
-func TestTwoEmptyMembersFoundNothingBesideOneWithData(t *testing.T) {
+func TestTwoEmptyMembersBootstrapNothingBesideOneWithData(t *testing.T) {
 	t.Parallel()
-	configs, members := foundThree(t)
+	configs, members := bootstrapThree(t)
 	closeAll(t, members[1:]...)
 	configs[1].Dir, configs[2].Dir = t.TempDir(), t.TempDir()
 	for _, empty := range []*starting{begin(t, configs[1]), begin(t, configs[2])} {
@@ -53,7 +53,7 @@ func TestAClusterOfOneGrowsByItsList(t *testing.T) {
 	expectMember(t, startAll(t, configs[2])[0])
 }
 
-func TestAMajorityFoundsAClusterAndTheLastFounderFollows(t *testing.T) {
+func TestAMajorityBootstrapsAClusterAndTheLastMemberFollows(t *testing.T) {
 	t.Parallel()
 	configs := listed(t, 3)
 	members := startAll(t, configs[:2]...)
@@ -64,7 +64,7 @@ func TestAMajorityFoundsAClusterAndTheLastFounderFollows(t *testing.T) {
 
 func TestAMemberMovesOnlyIfItsOriginalIsDead(t *testing.T) {
 	t.Parallel()
-	configs, members := foundThree(t)
+	configs, members := bootstrapThree(t)
 	original := configs[2]
 	expectRefusal := func(c etcd.Config, want string) {
 		t.Helper()
@@ -124,7 +124,7 @@ func moved(t *testing.T, c etcd.Config, dir string) etcd.Config {
 	return c
 }
 
-func foundThree(t *testing.T) ([]etcd.Config, []*etcd.Server) {
+func bootstrapThree(t *testing.T) ([]etcd.Config, []*etcd.Server) {
 	configs := listed(t, 3)
 	members := startAll(t, configs...)
 	for _, s := range members {

@@ -57,7 +57,7 @@ type Config struct {
 	grace time.Duration
 }
 
-// clusterToken and the founders' addresses determine the IDs of a cluster and its first members.
+// clusterToken and the addresses of the initial members determine their IDs and the cluster's.
 const clusterToken = "miruvor"
 
 // members splits InitialCluster, or makes up the cluster of one.

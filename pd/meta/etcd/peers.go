@@ -19,8 +19,8 @@ type peerAnswer struct {
 	// cluster and members are set if the process is a member of an etcd.
 	cluster string
 	members []*membership.Member
-	// founder says that the process has an empty directory, and has found no cluster.
-	founder bool
+	// willing says that the process has an empty directory, and has found no cluster.
+	willing bool
 	// err says why there are no members.
 	err error
 }
@@ -39,7 +39,7 @@ func (c Config) askPeers(ctx context.Context, listed []member) []peerAnswer {
 
 func (c Config) askPeer(ctx context.Context, peerURL string) peerAnswer {
 	header, body, err := c.get(ctx, peerURL+"/members")
-	answer := peerAnswer{addr: firstAddr([]string{peerURL}), founder: header.Get(founderHeader) == "true", err: err}
+	answer := peerAnswer{addr: firstAddr([]string{peerURL}), willing: header.Get(willingHeader) == "true", err: err}
 	if err != nil {
 		return answer
 	}
