@@ -34,7 +34,7 @@ type Options struct {
 	// CA is the path of a PEM file whose certificates replace the system's CAs.
 	CA string
 	// InstanceRole takes the credentials from the role of this machine, container or pod.
-	// Without it no metadata service is contacted.
+	// Without it or roleVariable, no metadata service is contacted.
 	InstanceRole bool
 	// Timeout bounds the opening of a connection. A request fails if no byte is transferred for three times as long.
 	// The default is 10 s.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"strconv"
 	"strings"
 	"time"
 
@@ -15,6 +16,10 @@ import (
 
 // throughCLI is the advice for a profile that uses a feature which the library lacks.
 const throughCLI = `use a second profile with "credential_process = aws configure export-credentials --profile %s"`
+
+// roleVariable selects the instance role for all commands in a pod. Keys in the environment come first, as they do in
+// Amazon's tools.
+const roleVariable = "MIRUVOR_S3_INSTANCE_ROLE"
 
 // findCredentials chooses one source of credentials: the instance role, the environment, or the profile. It never
 // falls back to anonymous requests.
@@ -27,6 +32,12 @@ func findCredentials(instanceRole bool, config *ini.Section) (*credentials.Crede
 		return credentials.NewStaticV4(id, secret, os.Getenv("AWS_SESSION_TOKEN")), nil
 	case id != "" || secret != "":
 		return nil, errors.New("set both AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or neither")
+	}
+	switch wanted, err := strconv.ParseBool(cmp.Or(strings.TrimSpace(os.Getenv(roleVariable)), "false")); {
+	case err != nil:
+		return nil, errors.New("set " + roleVariable + " to true or false")
+	case wanted:
+		return roleCredentials()
 	}
 	return profileCredentials(config)
 }

@@ -25,7 +25,7 @@ const secret = "very-secret"
 // isolate hides this machine's AWS configuration, and returns the directory for the test's own.
 func isolate(t *testing.T) string {
 	for _, entry := range os.Environ() {
-		if name, _, _ := strings.Cut(entry, "="); strings.HasPrefix(name, "AWS_") {
+		if name, _, _ := strings.Cut(entry, "="); strings.HasPrefix(name, "AWS_") || name == roleVariable {
 			t.Setenv(name, "")
 		}
 	}
@@ -170,6 +170,21 @@ func TestARoleIsUsedOnlyOnRequest(t *testing.T) {
 	}
 	if value, _ := found.GetWithContext(nil); value.AccessKeyID != "of-role" {
 		t.Errorf("the access key is %q", value.AccessKeyID)
+	}
+	t.Setenv(roleVariable, "perhaps")
+	if _, err := findCredentials(false, noProfile); !strings.Contains(fmt.Sprint(err), "true or false") {
+		t.Errorf("with an invalid variable: %v", err)
+	}
+	t.Setenv(roleVariable, "true")
+	for key, want := range map[string]string{"": "of-role", "own": "own"} {
+		t.Setenv("AWS_ACCESS_KEY_ID", key)
+		t.Setenv("AWS_SECRET_ACCESS_KEY", key)
+		if found, err = findCredentials(false, noProfile); err != nil {
+			t.Fatal(err)
+		}
+		if value, _ := found.GetWithContext(nil); value.AccessKeyID != want {
+			t.Errorf("with the variable, the access key is %q, want %q", value.AccessKeyID, want)
+		}
 	}
 }
 
