@@ -31,6 +31,10 @@ type Chain struct {
 
 	// epochs lists the files of each epoch of the chain, the oldest first.
 	epochs []epochFiles
+	// ended says that the location has a newer chain.
+	ended bool
+	// sameKeysFrom is the number from which all deltas have the recipients of Last. It is zero if they all do.
+	sameKeysFrom uint64
 	// damagedEnd is the error of the unreadable manifests that follow Last, or nil.
 	damagedEnd error
 	at         Location
@@ -87,7 +91,7 @@ func readChains(ctx context.Context, at Location, ids Identities,
 	}
 	var unplaced []error // the damage of epochs that have no readable delta
 	for len(epochs) > 0 {
-		c := &Chain{at: at, identities: ids, Damage: unplaced}
+		c := &Chain{at: at, identities: ids, Damage: unplaced, ended: len(chains) > 0}
 		if epochs, err = c.read(ctx, epochs); err != nil {
 			return nil, err
 		}
@@ -124,6 +128,9 @@ func (c *Chain) read(ctx context.Context, epochs []epochFiles) (earlier []epochF
 		}
 		if first == nil {
 			break
+		}
+		if first.EncryptedFor != c.Last.EncryptedFor { // the recipients change only with the epoch
+			c.sameKeysFrom = max(c.sameKeysFrom, c.First.Number)
 		}
 		t.deltas = t.deltas[slices.Index(t.deltas, first.Number):]
 		c.First, c.epochs = first, slices.Insert(c.epochs, 0, t)

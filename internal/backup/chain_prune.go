@@ -12,14 +12,17 @@ import (
 )
 
 // Prune removes the files that no restore to oldest or a later time needs, which are all files before the last base at
-// or before that time. It also removes the incomplete bases of epochs before the given one. It returns the number of
-// removed files.
+// or before that time. It also removes the incomplete bases of epochs before the given one. It keeps the files that a
+// restore holds, and returns the number of removed files.
 //
 // It removes a base before the deltas that follow it, and a base's manifest before its parts. So whatever an
 // interruption leaves behind either can be restored or is ignored.
 func Prune(ctx context.Context, at Location, oldest time.Time, epoch string) (removed int, err error) {
 	chains, err := ReadChains(ctx, at, nil)
 	if err != nil {
+		return 0, err
+	}
+	if oldest, err = oldestHeld(ctx, at, oldest, time.Now()); err != nil {
 		return 0, err
 	}
 	p := &pruning{at: at, current: epoch}

@@ -37,6 +37,27 @@ func (r Recipients) fingerprint() string {
 	return sumOf([]byte(strings.Join(slices.Compact(names), " ")))[:16]
 }
 
+// KeyIDs returns a short hash of each recipient.
+func (r Recipients) KeyIDs() (ids []string) {
+	for _, recipient := range r {
+		ids = append(ids, Recipients{recipient}.fingerprint())
+	}
+	return ids
+}
+
+// Recipients returns the public keys of the identities.
+func (ids Identities) Recipients() (r Recipients) {
+	for _, id := range ids {
+		switch id := id.(type) {
+		case *age.X25519Identity:
+			r = append(r, id.Recipient())
+		case *age.HybridIdentity:
+			r = append(r, id.Recipient())
+		}
+	}
+	return r
+}
+
 // writer returns a writer that encrypts its input and writes it to another writer. Its Close completes the encryption,
 // and does not close the other writer.
 func (r Recipients) writer(to io.Writer) (io.WriteCloser, error) {

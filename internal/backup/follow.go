@@ -47,14 +47,15 @@ func Follow(ctx context.Context, from FollowSource, to Location, o FollowOptions
 		case errors.Is(err, errSuperseded):
 			p.becomeSpare()
 			continue
-		case err != nil && !p.hasWritten && !bulk.Retryable(err) && !errors.Is(err, client.ErrCutLost):
+		case err != nil && p.written.IsZero() && !bulk.Retryable(err) && !errors.Is(err, client.ErrCutLost):
 			return err
 		case err != nil:
 			pause = min(p.options.Every, maxRetryPause)
 			p.options.Warn(fmt.Sprintf("no delta was written, and the next attempt is in %v: %v", pause, err))
 		}
 		p.options.Report(ctx, p.status(err))
-		sleep(ctx, pause)
+		p.reported = time.Now()
+		p.idle(ctx, pause)
 	}
 }
 
@@ -90,8 +91,10 @@ type backupProcess struct {
 
 	// began is when the last step began.
 	began time.Time
-	// hasWritten is set once this process has written a delta.
-	hasWritten bool
+	// written is the time of the last delta that this process has written, or zero.
+	written time.Time
+	// reported is when Report or Idle was last called.
+	reported time.Time
 	// mayHavePredecessor says that another backup process may still be writing the location, so this one must wait
 	// before it claims an epoch.
 	mayHavePredecessor bool
@@ -102,7 +105,22 @@ type backupProcess struct {
 // status returns the status to report after a step that has ended with err.
 func (p *backupProcess) status(err error) Status {
 	m := &p.maintenance
-	return Status{Newest: p.head, HasBase: m.hasBase(), Err: cmp.Or(err, m.err, m.damage, m.checkErr), Gap: m.gap}
+	return Status{
+		Newest: p.head, HasBase: m.hasBase(), Written: p.written, NeedsFormerKey: m.stale,
+		Err: cmp.Or(err, m.err, m.damage, m.checkErr), Gap: m.gap,
+	}
+}
+
+// idle waits for a duration, or until ctx ends, and shows meanwhile that the process runs.
+func (p *backupProcess) idle(ctx context.Context, d time.Duration) {
+	for end := time.Now().Add(d); ctx.Err() == nil && time.Now().Before(end); {
+		if time.Since(p.reported) >= idleInterval {
+			p.maintenance.collect()
+			p.options.Idle(ctx, p.status(nil))
+			p.reported = time.Now()
+		}
+		sleep(ctx, min(time.Until(end), idleInterval-time.Since(p.reported)))
+	}
 }
 
 // step writes one delta.
@@ -207,7 +225,7 @@ func (p *backupProcess) writeDelta(ctx context.Context, cut client.Cut, attached
 		return err
 	}
 	maps.Copy(p.attached, changed)
-	p.head, p.hasWritten = d, true
+	p.head, p.written = d, d.Time
 	if d.Previous == (Link{}) {
 		p.maintenance.adopt(&Chain{First: d, Last: d})
 	}

@@ -18,6 +18,9 @@ const (
 	// maxEvery is the longest interval of deltas. It is well within the time for which shards keep their history (B8).
 	maxEvery = time.Hour
 
+	// idleInterval is the longest time for which a backup process waits without calling Report or Idle.
+	idleInterval = DefaultEvery
+
 	// maxRetryPause bounds the time between a failed delta and the next attempt.
 	maxRetryPause = 10 * time.Second
 	// maxBasePause bounds the time between a failed base and the next attempt. That pause starts at the interval of
@@ -62,6 +65,8 @@ type FollowOptions struct {
 	AccessRevision func() uint64
 	// Report, if set, is called after each delta and each failure.
 	Report func(context.Context, Status)
+	// Idle, if set, is called every 10 s while the process waits as a spare, or for the time of its next delta.
+	Idle func(context.Context, Status)
 	// Log, if set, gets a message for each base, pruning and takeover. Like Warn, it is called from two goroutines.
 	Log func(message string)
 }
@@ -73,6 +78,10 @@ type Status struct {
 	Newest *Delta
 	// HasBase says that a complete base precedes Newest, so that it can be restored.
 	HasBase bool
+	// Written is the time of the last delta that the process has written itself, or zero.
+	Written time.Time
+	// NeedsFormerKey says that a restore of Newest reads files that were written for other recipients.
+	NeedsFormerKey bool
 	// Err is the error of the last delta, base or check, or nil.
 	Err error
 	// Gap is the newest gap that the process knows of. It is zero if there is none.
@@ -98,6 +107,9 @@ func (o FollowOptions) withDefaults() FollowOptions {
 	}
 	if o.Report == nil {
 		o.Report = func(context.Context, Status) {}
+	}
+	if o.Idle == nil {
+		o.Idle = func(context.Context, Status) {}
 	}
 	if o.Log == nil {
 		o.Log = func(string) {}

@@ -32,7 +32,9 @@ type maintenance struct {
 	// inventory and baseTime belong to the newest base. Both are zero while the present cannot be restored.
 	inventory *inventory
 	baseTime  time.Time
-	// stale says that the newest base is encrypted for other recipients, so a new one is due.
+	// ownKeysFrom is the number from which all deltas are encrypted for the recipients of this process.
+	ownKeysFrom uint64
+	// stale says that the newest base, or a delta after it, is encrypted for other recipients. A new base is then due.
 	stale bool
 	// err is the error of the last base, or nil.
 	err error
@@ -68,17 +70,19 @@ func (m *maintenance) adopt(c *Chain) {
 	if c.First.BrokenBy != "" && c.First.Time.After(m.gap.End) {
 		m.gap = Gap{c.First.Time, c.First.BrokenBy}
 	}
+	m.ownKeysFrom = c.sameKeysFrom
+	if c.Last.EncryptedFor != m.options.Recipients.fingerprint() {
+		m.ownKeysFrom = c.Last.Number + 1
+	}
 	if n := len(c.Bases); n > 0 {
-		newest := c.Bases[n-1]
-		m.useBase(newest)
-		m.stale = newest.Manifest.EncryptedFor != m.options.Recipients.fingerprint()
+		m.useBase(c.Bases[n-1])
 	}
 }
 
 // useBase makes a base the newest one, and starts a new inventory from it.
 func (m *maintenance) useBase(b Base) {
 	m.inventory, m.baseTime = newInventory(m.to, b), b.Time
-	m.stale, m.damage = false, nil
+	m.stale, m.damage = b.Number < m.ownKeysFrom, nil
 }
 
 func (m *maintenance) hasBase() bool { return m.inventory != nil }

@@ -95,7 +95,7 @@ func (p *backupProcess) awaitPredecessor(ctx context.Context) error {
 	}
 	tail := &Tail{At: p.to, After: c.Last.link, Final: true, chain: c}
 	for ; ; wait = patience {
-		sleep(ctx, wait)
+		p.idle(ctx, wait)
 		newer, err := tail.skipAll(ctx)
 		if errors.Is(err, ErrChainEnded) || errors.Is(err, ErrDamaged) {
 			return p.awaitPredecessor(ctx)

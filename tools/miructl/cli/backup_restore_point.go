@@ -20,6 +20,7 @@ type restoreSource struct {
 	bytes    int64
 	excluded backup.Excluded
 	point    *backup.Point // nil for a single backup
+	release  func()        // ends the hold on the point's files; may be nil
 }
 
 // open checks the files, and returns the attachments.
@@ -61,6 +62,9 @@ func (s *restoreSource) openPoint(ctx context.Context, r *restoreRun, ids backup
 		return nil, err
 	}
 	s.point.Warn = func(message string) { warnf(r.cmd, "%s", message) }
+	if !r.options.DryRun {
+		s.release = s.point.Hold(ctx)
+	}
 	s.contents, s.bytes, s.excluded = s.point, s.point.Bytes(), last.Excluded
 	if s.shiftExpiries {
 		s.point.ShiftMs = uint64(max(0, time.Since(last.Time).Milliseconds()))
@@ -93,6 +97,9 @@ func (s *restoreSource) moment() time.Time {
 }
 
 func (s *restoreSource) close() {
+	if s.release != nil {
+		s.release()
+	}
 	if s.point != nil {
 		s.point.Close()
 	}

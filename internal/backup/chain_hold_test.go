@@ -1,0 +1,67 @@
+package backup
+
+import (
+	"context"
+	"io/fs"
+	"os"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// readOnly refuses small files, which permissions would not do for root.
+type readOnly struct{ Location }
+
+func (readOnly) WriteFile(context.Context, string, []byte) error { return fs.ErrPermission }
+
+func TestARestoreHoldsItsFilesAgainstPruning(t *testing.T) {
+	x := newFollowed(t)
+	f := x.backupProcess(FollowOptions{})
+	var deltas []*Delta
+	for i := range 5 {
+		f.maintenance.stale = i%2 == 0
+		x.do(words("SET", i, i))
+		deltas = append(deltas, x.step(f))
+	}
+	warnings := 0
+	hold := func(d *Delta, at Location) (release func()) {
+		p, err := PointAt(t.Context(), x.chains(), d.Time)
+		if err != nil {
+			t.Fatal(err)
+		}
+		p.chain.at, p.Warn = at, func(string) { warnings++ }
+		return p.Hold(t.Context())
+	}
+	prune := func(first *Delta) {
+		t.Helper()
+		if _, err := Prune(t.Context(), x.at, deltas[4].Time, f.epoch); err != nil || x.chains()[0].First.link != first.link {
+			t.Fatalf("the chain begins with delta %d, want %d: %v", x.chains()[0].First.Number, first.Number, err)
+		}
+	}
+	for want, d := range []*Delta{deltas[4], deltas[3]} {
+		if hold(d, readOnly{x.at})(); warnings != want {
+			t.Errorf("%d warnings for delta %d in a read-only location", warnings, d.Number)
+		}
+	}
+	release := hold(deltas[3], x.at)
+	prune(deltas[2])
+	x.mustRestore(deltas[3])
+	release()
+	prune(deltas[4])
+}
+
+func TestAHoldLastsOnlyWhileItIsRenewed(t *testing.T) {
+	at := Directory(t.TempDir())
+	synctest.Test(t, func(t *testing.T) {
+		p := &Point{Base: Base{Time: time.Now()}, chain: &Chain{at: at}}
+		defer p.Hold(t.Context())()
+		for _, end := range []time.Duration{holdLife, 2 * maxHold} { // a killed restore, and one with a wrong clock
+			at.WriteFile(t.Context(), holdName(time.UnixMilli(1), time.Now().Add(end)), nil)
+		}
+		time.Sleep(holdLife + time.Minute)
+		held, err := oldestHeld(t.Context(), at, time.Now(), time.Now())
+		if files, _ := os.ReadDir(at.String()); err != nil || !held.Equal(p.Base.Time) || len(files) != 1 {
+			t.Errorf("%v is held by %v: %v", held, files, err)
+		}
+	})
+}

@@ -1,0 +1,51 @@
+package backup
+
+import (
+	"context"
+	"os"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestANewKeyAloneRestoresOnceTheStatusSaysSo(t *testing.T) {
+	x := newFollowed(t)
+	x.step(x.backupProcess(FollowOptions{Options: Options{Recipients: x.newKey()}}))
+	f := x.backupProcess(FollowOptions{Options: Options{Recipients: x.newKey()}})
+	if err := f.takeOver(t.Context()); err != nil || !f.status(nil).NeedsFormerKey {
+		t.Fatalf("before the new base, the status is %+v: %v", f.status(nil), err)
+	}
+	x.do(words("SET", "key", 1))
+	x.mustRestore(x.step(f))
+	if f.status(nil).NeedsFormerKey {
+		t.Error("the former key is still needed after the new base")
+	}
+}
+
+func TestDeltasOfASpareWithAnotherKeyMakeABaseDue(t *testing.T) {
+	x := newFollowed(t)
+	discarded, current := x.newKey(), x.newKey()
+	start := func(r Recipients) *Delta {
+		x.do(words("INCR", "key"))
+		return x.step(x.backupProcess(FollowOptions{Options: Options{Recipients: r}}))
+	}
+	start(current)
+	for _, r := range []Recipients{discarded, current} { // both stop before their base is complete
+		d := start(r)
+		os.RemoveAll(d.at.Sub(baseName(d.Number)).String())
+	}
+	x.mustRestore(start(current))
+	if start(current); len(x.chains()[0].Bases) != 2 {
+		t.Errorf("after a restart with the same key, there are %d bases", len(x.chains()[0].Bases))
+	}
+}
+
+func TestAWaitingProcessShowsThatItRuns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		calls := 0
+		p := &backupProcess{options: FollowOptions{Idle: func(context.Context, Status) { calls++ }}}
+		if p.idle(t.Context(), time.Minute); calls != 6 {
+			t.Errorf("%d reports in a minute", calls)
+		}
+	})
+}
