@@ -58,7 +58,7 @@ func TestAHoldLastsOnlyWhileItIsRenewed(t *testing.T) {
 		for _, end := range []time.Duration{holdLife, 2 * maxHold} { // a killed restore, and one with a wrong clock
 			at.WriteFile(t.Context(), holdName(time.UnixMilli(1), time.Now().Add(end)), nil)
 		}
-		time.Sleep(holdLife + time.Minute)
+		time.Sleep(holdLife + time.Minute) // the clock is that of synctest
 		held, err := oldestHeld(t.Context(), at, time.Now(), time.Now())
 		if files, _ := os.ReadDir(at.String()); err != nil || !held.Equal(p.Base.Time) || len(files) != 1 {
 			t.Errorf("%v is held by %v: %v", held, files, err)

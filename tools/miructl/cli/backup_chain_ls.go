@@ -53,6 +53,9 @@ func describeChains(ctx context.Context, progress io.Writer, at backup.Location,
 			v.Behind = whyBehind(c, began)
 		}
 		err := c.Check()
+		if err == nil && len(c.Bases) == 0 && i+1 < len(chains) {
+			continue // it ended before its first base, so it never restored anything
+		}
 		if err == nil && verify {
 			var p bulk.Progress
 			finish := draw(progress, int64(v.Deltas), p.Records.Load, inKeys...)
@@ -107,7 +110,8 @@ func showChains(out io.Writer, chains []chainView) {
 		}
 		rows = append(rows, row)
 	}
-	grid(out, table.Row{"dir", "state", "cluster", "restores from", "to", "age", "bases", "deltas", "keys"}, rows, "age", "bases", "deltas", "keys")
+	const keys = "keys in last base" // only a merge of the deltas would tell how many there are now
+	grid(out, table.Row{"dir", "state", "cluster", "restores from", "to", "age", "bases", "deltas", keys}, rows, "age", "bases", "deltas", keys)
 	for _, c := range chains {
 		if c.To.IsZero() {
 			continue

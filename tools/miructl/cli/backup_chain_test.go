@@ -73,3 +73,19 @@ func TestLessThanWasAskedForFailsUnlessItIsAccepted(t *testing.T) {
 	os.RemoveAll(bases[0])
 	expect(6, 6, "nothing can be restored", "backup", "ls", "--verify")
 }
+
+func TestAChainThatEndedBeforeItsBaseIsNotListed(t *testing.T) {
+	dir := twoChains(t)
+	bases, _ := filepath.Glob(dir + "/*/base-*")
+	os.RemoveAll(bases[0])
+	if got := run("backup", "ls", dir); got.code != 0 || strings.Contains(got.out, "no base") || !strings.Contains(got.out, "KEYS IN LAST BASE") {
+		t.Errorf("got %+v", got)
+	}
+}
+
+func TestABackupProcessTriesItsLocationBeforeTheCluster(t *testing.T) {
+	got := run("backup", "follow", t.TempDir()+"/not/mounted", "--endpoints=127.0.0.1:1")
+	if got.code != 1 || !strings.Contains(got.err, "cannot write to") {
+		t.Errorf("got %+v", got)
+	}
+}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/backup"
 	"github.com/miruvor/miruvor/internal/backup/s3"
+	"github.com/miruvor/miruvor/internal/ident"
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/client"
@@ -23,6 +25,9 @@ import (
 const (
 	// followPDTimeout bounds each call to the placement driver, without which the deltas go on.
 	followPDTimeout = 2 * time.Second
+	// followStartTimeout bounds the wait for a cluster that does not answer, and followStartPause separates the attempts.
+	followStartTimeout = 10 * time.Minute
+	followStartPause   = 2 * time.Second
 	// findRoutersAfter is how long deltas fail before the follower asks whether the routers have changed.
 	findRoutersAfter = 30 * time.Second
 )
@@ -62,6 +67,9 @@ Started again with the same location, it goes on where it stopped. A second foll
 of a location waits, and takes over when the first has stopped. If changes are lost,
 as after a forced recovery or 6 hours without a delta, it begins a new chain.
 
+It exits at once if it cannot write to the location, and waits up to 10 minutes for a
+cluster that does not answer yet.
+
 It needs the role admin. cluster health reports a backup whose deltas have stopped,
 until backup forget.` + locationHelp,
 		Args: cobra.MatchAll(cobra.ExactArgs(1), noPipe),
@@ -94,8 +102,11 @@ until backup forget.` + locationHelp,
 }
 
 func (r *followRun) run(ctx context.Context) error {
+	if err := backup.CheckWritable(ctx, r.to); err != nil && ctx.Err() == nil {
+		return err
+	}
 	o := r.options
-	o.Attach, o.Report = r.attachments, r.report
+	o.Attach, o.Report, o.Idle = r.attachments, r.report, r.reportIdle
 	o.AccessRevision = func() uint64 { return r.revision }
 	o.ConfirmCluster = func(ctx context.Context) error {
 		_, _, err := r.env.findRouters(ctx) // it refuses those of another cluster
@@ -105,7 +116,10 @@ func (r *followRun) run(ctx context.Context) error {
 	o.Warn = func(message string) { r.log.Warn(message) }
 	r.env.warnOfUnknownExcluded(ctx, o.Excluded, o.Warn)
 	for ctx.Err() == nil {
-		cluster, routers, err := r.env.findRouters(ctx)
+		cluster, routers, err := r.awaitRouters(ctx)
+		if ctx.Err() != nil {
+			break
+		}
 		if err != nil {
 			return err
 		}
@@ -121,6 +135,25 @@ func (r *followRun) run(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// awaitRouters waits for the cluster, which may start later than this service.
+func (r *followRun) awaitRouters(ctx context.Context) (ident.ClusterID, []string, error) {
+	for deadline := time.Now().Add(followStartTimeout); ; {
+		cluster, routers, err := r.env.findRouters(ctx)
+		if err != nil && !errors.As(err, new(unreachable)) || time.Now().After(deadline) {
+			return cluster, routers, err
+		}
+		r.warnOnce(fmt.Sprintf("waiting up to %v for the cluster", followStartTimeout), err)
+		if err == nil {
+			return cluster, routers, nil
+		}
+		select {
+		case <-time.After(followStartPause):
+		case <-ctx.Done():
+			return 0, nil, ctx.Err()
+		}
+	}
 }
 
 func (r *followRun) attachments(ctx context.Context) backup.Attachments {
@@ -181,9 +214,28 @@ func (r *followRun) report(ctx context.Context, s backup.Status) {
 	asking, cancel := context.WithTimeout(ctx, followPDTimeout)
 	defer cancel()
 	r.warnOnce("cluster health does not learn of the deltas", r.env.askPD(asking, func(ctx context.Context, pd *pdclient.Client) error {
-		return pd.Placement().ReportBackup(ctx, status)
+		return pd.Placement().ReportBackupProcess(ctx, r.describe(s), status)
 	}))
 	r.checkRouters(ctx, s.Newest)
+}
+
+// reportIdle ignores a failure, because placement drivers up to release 0.5 refuse a report without a delta.
+func (r *followRun) reportIdle(ctx context.Context, s backup.Status) {
+	ctx, cancel := context.WithTimeout(ctx, followPDTimeout)
+	defer cancel()
+	_ = r.env.askPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
+		return pd.Placement().ReportBackupProcess(ctx, r.describe(s), nil)
+	})
+}
+
+// describe returns what cluster check needs to know about this process.
+func (r *followRun) describe(s backup.Status) *pdpb.BackupProcess {
+	host, _ := os.Hostname() // the name is only shown
+	return &pdpb.BackupProcess{
+		Location: reportedName(r.to.String()), Name: fmt.Sprintf("%d on %s", os.Getpid(), strings.ToValidUTF8(host, "?")),
+		KeyIds: r.options.Recipients.KeyIDs(), NeedsFormerKey: s.NeedsFormerKey,
+		WrittenMs: uint64(max(0, s.Written.UnixMilli())), SavesUsers: r.options.Users,
+	}
 }
 
 // checkRouters reconnects if the deltas have stopped and the routers have other addresses.
@@ -204,7 +256,8 @@ func (r *followRun) checkRouters(ctx context.Context, newest *backup.Delta) {
 // reportedName is the name under which the cluster knows a location.
 func reportedName(location string) string {
 	if s3.Names(location) {
-		return location
+		_, rest, _ := strings.Cut(location, "://")
+		return "s3://" + strings.TrimSuffix(rest, "/")
 	}
 	if path, err := filepath.Abs(location); err == nil {
 		return path
@@ -220,7 +273,7 @@ func newBackupForget(e *env) *cobra.Command {
 		Args:  cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return e.askPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
-				name := reportedName(strings.TrimSuffix(args[0], "/"))
+				name := reportedName(args[0])
 				if err := pd.Placement().ForgetBackup(ctx, name); err != nil {
 					return e.explain(err)
 				}
