@@ -36,10 +36,45 @@ func TestEndToEndAProtectedClusterIsCheckedAndItsStoresStopInTurn(t *testing.T) 
 	c.router.replaceFlag("--memory", "100%")
 	c.router.start()
 	c.run("user add default --no-password --role readwrite", "user set default --anonymous")
-	c.expect("cluster check --wait=0", 6, "FAILED    memory")
-	c.expect("cluster check --wait=0", 6, "FAILED    users")
+	c.expectVerdicts("cluster check -o json --wait=0", 6, map[string]string{"memory": "failed", "users": "failed"})
 
 	c.expectStoresToStopInTurn()
+}
+
+func TestEndToEndTheCheckNeedsABackupThatRunsAndItsKey(t *testing.T) {
+	skipIfShort(t)
+	c, _ := planProtectedStores(t, tlstest.NewAuthority(t), 1)
+	c.startAll()
+	c.expect("kv put k v", 0, "")
+	c.save("old.pub", "backup keygen @old.key")
+	c.save("new.pub", "backup keygen @new.key")
+	follower, spare := c.newFollower("@backup --recipients-file @old.pub"), c.newFollower("@backup --recipients-file @old.pub")
+	const check = "cluster check --accept=health,durability,zones,drivers,routers,tls,certificates,clocks,memory"
+
+	c.router.stop()
+	follower.start()
+	eventually(t, time.Minute, "the backup process waits", func() error {
+		log, _ := os.ReadFile(follower.spec.Log)
+		return lacksText(string(log), "for the cluster")
+	})
+	c.router.start()
+	c.expect(check+" --identity @old.key", 0, "old.key opens it")
+	c.expect(check+" --wait=0", 0, "not tested")
+	c.expect(check+" --identity @new.key", 6, "new.key does not open")
+
+	follower.kill()
+	c.expect(check+" --wait=0", 6, "FAILED    backup")
+
+	c.run("kv put later v")
+	c.newFollower("@backup --recipients-file @new.pub").start()
+	c.expect(check+" --identity @new.key", 0, "new.key opens it")
+	c.expect("backup restore @backup --identity @new.key --to-prefix restored/", 0, "2 keys written")
+
+	spare.start()
+	c.expectVerdicts(check+" --identity @new.key --wait=0 -o json", 6, map[string]string{"backup": "failed: " + c.dir + "/new.key does not open"})
+
+	c.stores[0].kill()
+	c.expect("cluster check --wait=0 --accept=backup", 6, "UNKNOWN   tls")
 }
 
 func (c console) expectVerdicts(line string, code int, want map[string]string) {

@@ -3,9 +3,11 @@
 //
 //	to change                              edit
 //	the checks and their order             checklist.go
-//	health, durability, users, backups     cluster.go
+//	which reports of processes count       reports.go
+//	health, durability, users              cluster.go
 //	zones, drivers, routers                redundancy.go
-//	TLS, certificates, clocks, memory      processes.go
+//	TLS, clocks, memory                    processes.go
+//	certificates; the backup               certificates.go; backup.go
 //	a threshold                            limits.go
 package checklist
 
@@ -19,12 +21,20 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Facts are the answers of the placement driver.
+// Facts are the answers of the placement driver, and the plan with which they are compared.
 type Facts struct {
 	Status   *pdpb.ClusterStatusResponse
 	Stores   []*pdpb.StoreStatus
 	Shards   []*pdpb.ShardStatus
 	Settings []*pdpb.Setting
+	// Began is the status when the check began. Only what has been reported since then shows that a process runs.
+	Began *pdpb.ClusterStatusResponse
+	Plan  BackupPlan
+
+	// processes are the reports that count, and withoutKernel names one that does not identify its kernel. Judge
+	// sets both.
+	processes     []*pdpb.ProcessStatus
+	withoutKernel string
 }
 
 // Verdict is the outcome of a check. Scripts match these values in the JSON output.
@@ -46,6 +56,8 @@ type Result struct {
 	Todo    string  `json:"todo,omitempty"`
 	// Pending says that the check may soon pass without any action.
 	Pending bool `json:"pending,omitempty"`
+	// AwaitsReport says that a pending check lacks only a report, which a sound cluster sends within ReportPeriod.
+	AwaitsReport bool `json:"-"`
 }
 
 // OK reports whether the check lets the cluster pass.
@@ -84,13 +96,17 @@ func Names() (names []string) {
 
 // Judge runs all checks. Those named in accepted do not have to pass.
 func Judge(f Facts, accepted []string) Report {
+	f.processes = f.newReports()
+	if old := f.namesWhere(func(p *pdpb.ProcessStatus) bool { return p.Report.GetKernel() == "" && p.Report.GetMachine() != "" }); len(old) > 0 {
+		f.withoutKernel = old[0]
+	}
 	report := Report{Passed: true}
 	for _, c := range checks {
 		r := c.judge(f)
 		r.Name = c.name
 		if !r.OK() && slices.Contains(accepted, c.name) {
 			r.Verdict = Accepted
-			r.Pending = false
+			r.Pending, r.AwaitsReport = false, false
 		}
 		report.Passed = report.Passed && r.OK()
 		report.Checks = append(report.Checks, r)

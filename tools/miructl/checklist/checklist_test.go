@@ -23,8 +23,12 @@ func sound() *scene {
 			Phase: "running", StoresUp: 3, StoresTotal: 3, ShardsTotal: 1, ShardsFullyReplicated: 1, ReplicasWanted: 3,
 			Settings:       &pdpb.ClusterSettings{Durability: &metapb.Durability{RaftLog: metapb.RaftLog_RAFT_LOG_MEMORY, WalSync: metapb.WalSync_WAL_SYNC_ALWAYS}},
 			Authentication: pdpb.Authentication_AUTHENTICATION_REQUIRED,
-			Backups:        []*pdpb.BackupStatus{{Location: "s3://b", NewestMs: 1, AgeMs: 4000}},
+			Backups: []*pdpb.BackupStatus{{
+				Location: "s3://b", NewestMs: 2, AgeMs: 4000, IntervalMs: 10_000,
+				Processes: []*pdpb.BackupProcess{{Name: "7 on m1", KeyIds: []string{"new"}, WrittenMs: 2, ReceivedMs: 2, SavesUsers: true}},
+			}},
 		},
+		Began:  &pdpb.ClusterStatusResponse{Backups: []*pdpb.BackupStatus{{Location: "s3://b", NewestMs: 1}}},
 		Shards: []*pdpb.ShardStatus{{Route: &pdpb.Route{Shard: 7}}},
 	}}
 	for id := uint64(1); id <= 3; id++ {
@@ -32,15 +36,20 @@ func sound() *scene {
 		s.Status.Pds = append(s.Status.Pds, host)
 		s.Status.Routers = append(s.Status.Routers, &pdpb.RouterReport{GrpcAddr: host})
 		s.Stores = append(s.Stores, &pdpb.StoreStatus{Store: &metapb.Store{Id: id, Addr: host, Labels: map[string]string{"zone": fmt.Sprint("z", id)}}})
-		s.Shards[0].Route.Peers = append(s.Shards[0].Route.Peers, &metapb.Peer{Store: id, Role: metapb.PeerRole_PEER_ROLE_VOTER})
+		s.Shards[0].Route.Peers = append(s.Shards[0].Route.Peers, &metapb.Peer{Id: id, Store: id, Role: metapb.PeerRole_PEER_ROLE_VOTER})
+		s.Shards[0].Replicas = append(s.Shards[0].Replicas, &pdpb.ReplicaStatus{
+			Store: id, Connected: true, Report: &pdpb.ReplicaReport{Peer: id, State: pdpb.ReplicaState_REPLICA_STATE_RUNNING},
+		})
 		for _, role := range []string{"placement driver", "store", "router"} {
 			s.Status.Processes = append(s.Status.Processes, &pdpb.ProcessStatus{
 				ClockAheadMs: new(int64(id)),
 				Report: &pdpb.ProcessReport{
-					Name: role + " at " + host, Machine: host, UptimeMs: 3600_000,
+					Name: role + " at " + host, Machine: host, Kernel: "kernel of " + host, UptimeMs: 3600_000, ClockMs: 2,
+					Authorities: &pdpb.Authorities{ExpiresMs: 2e12, Chain: []uint64{10 + id, 1}, Trusted: []uint64{1}}, DriverLinks: &pdpb.DriverLinks{Members: 3},
 					MemoryBytes: gib, MachineMemoryBytes: 4 * gib, CertificateExpiresMs: 2e12, RequiresRole: true,
 				},
 			})
+			s.Began.Processes = append(s.Began.Processes, &pdpb.ProcessStatus{Report: &pdpb.ProcessReport{Name: role + " at " + host, Machine: host, ClockMs: 1}})
 		}
 	}
 	return s
@@ -56,6 +65,10 @@ func (s *scene) silence(name string) {
 	s.Status.Processes = slices.DeleteFunc(s.Status.Processes, func(p *pdpb.ProcessStatus) bool { return p.Report.Name == name })
 }
 
+func (s *scene) move(name, host string) {
+	s.report(name).Machine, s.report(name).Kernel = host, "kernel of "+host
+}
+
 func (s *scene) limit(name, cgroup string, size uint64) {
 	s.report(name).Cgroup = cgroup
 	s.report(name).CgroupMemoryBytes = size
@@ -69,11 +82,13 @@ func (s *scene) result(check string, accepted ...string) checklist.Result {
 	return checklist.Judge(s.Facts, accepted).Checks[slices.Index(checklist.Names(), check)]
 }
 
-// cases expect a verdict, with "pending" if waiting may help, and a part of the cause or the remedy.
-var cases = []struct {
+// A testCase expects a verdict, with "pending" if waiting may help, and a part of the cause or the remedy.
+type testCase struct {
 	check, verdict, text string
 	change               func(*scene)
-}{
+}
+
+var cases = []testCase{
 	{"health", "failed", "start it", func(s *scene) { s.Status.Details = []*pdpb.Finding{{What: "store 3 is down", Todo: "start it"}} }},
 	{"health", "failed pending", "0 of 1 shard", func(s *scene) { s.Status.ShardsFullyReplicated = 0 }},
 	{"health", "unknown pending", "waiting for stores", func(s *scene) { s.Status.Phase = "waiting for stores" }},
@@ -95,7 +110,7 @@ var cases = []struct {
 
 	{"zones", "failed", "store label 2 zone=", func(s *scene) { s.Stores[1].Store.Labels = nil }},
 	{"zones", "failed", "in 2 zones", func(s *scene) { s.Stores[1].Store.GivenLabels = map[string]string{"zone": "z1"} }},
-	{"zones", "failed", "run on one machine", func(s *scene) { s.report("store at m2").Machine = "m1" }},
+	{"zones", "failed", "run on one machine", func(s *scene) { s.move("store at m2", "m1") }},
 	{"zones", "failed", "placement.replicas 3", func(s *scene) { s.Status.ReplicasWanted = 1 }},
 	{"zones", "failed pending", "shard 7 has 2 of its 3 voters in zone z1", func(s *scene) { s.Shards[0].Route.Peers[1].Store = 1 }},
 	{"zones", "unknown pending", "not running", func(s *scene) { s.Shards = nil }},
@@ -107,18 +122,18 @@ var cases = []struct {
 	{"drivers", "failed", "only 2 placement drivers", func(s *scene) { s.Status.Pds = s.Status.Pds[:2] }},
 	{"drivers", "failed", "share a zone", func(s *scene) { s.Stores[1].Store.Labels["zone"] = "z1" }},
 	{"drivers", "failed", "share a machine", func(s *scene) {
-		s.report("placement driver at m1").Machine = "m4"
-		s.report("placement driver at m2").Machine = "m4"
+		s.move("placement driver at m1", "m4")
+		s.move("placement driver at m2", "m4")
 	}},
 	{"drivers", "unknown pending", "driver at m2", func(s *scene) { s.silence("placement driver at m2") }},
 
 	{"routers", "failed", "1 router runs", func(s *scene) { s.Status.Routers = s.Status.Routers[:1] }},
 	{"routers", "failed", "one machine", func(s *scene) {
-		s.report("router at m2").Machine = "m1"
-		s.report("router at m3").Machine = "m1"
+		s.move("router at m2", "m1")
+		s.move("router at m3", "m1")
 	}},
 	{"routers", "unknown pending", "just stopped", func(s *scene) {
-		s.report("router at m2").Machine = "m1"
+		s.move("router at m2", "m1")
 		s.Status.Routers = s.Status.Routers[:2]
 	}},
 	{"routers", "passed", "2 routers on 2 machines", func(s *scene) { s.Status.Routers = s.Status.Routers[:2] }},
@@ -167,7 +182,8 @@ var cases = []struct {
 		s.Status.Backups = nil
 		s.report("store at m3").UptimeMs = 5000
 	}},
-	{"backup", "failed", "no delta for 4s", func(s *scene) { s.Status.Backups[0].Late = true }},
+	{"backup", "failed", "no delta for 4s", func(s *scene) { s.backup().Late, s.backup().Processes = true, nil }},
+	{"backup", "failed pending", "no delta for 4s", func(s *scene) { s.backup().Late = true }},
 	{"backup", "failed pending", "first base", func(s *scene) { s.Status.Backups[0].LacksBase = true }},
 	{"backup", "failed", "access denied", func(s *scene) { s.Status.Backups[0] = &pdpb.BackupStatus{Error: "access denied"} }},
 	{"backup", "passed", "s3://b", func(s *scene) { s.Status.Backups = append([]*pdpb.BackupStatus{{Late: true}}, s.Status.Backups...) }},
@@ -181,7 +197,7 @@ func TestASoundClusterPasses(t *testing.T) {
 
 func TestEveryCheckFindsItsFaultsAndNamesARemedy(t *testing.T) {
 	neverFailed := checklist.Names()
-	for _, c := range cases {
+	for _, c := range slices.Concat(cases, hiddenFaults) {
 		s := sound()
 		c.change(s)
 		got := s.result(c.check)

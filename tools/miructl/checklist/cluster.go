@@ -1,10 +1,8 @@
 package checklist
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/miruvor/miruvor/internal/adminview"
 	"github.com/miruvor/miruvor/internal/text/plural"
@@ -23,7 +21,8 @@ func checkHealth(f Facts) Result {
 			do("start the remaining stores; miructl cluster health shows what is missing").pendingIf(true)
 	}
 	if health.Health == adminview.Healthy {
-		return pass("%s on %s", plural.Of(f.Status.ShardsTotal, "shard"), plural.Of(f.Status.StoresUp, "store"))
+		// Health takes some seconds to notice a death.
+		return f.ifAllReported(pass("%s on %s", plural.Of(f.Status.ShardsTotal, "shard"), plural.Of(f.Status.StoresUp, "store")))
 	}
 	first := health.Findings[0]
 	if more := len(health.Findings) - 1; more > 0 {
@@ -63,6 +62,10 @@ func (f Facts) setting(name string) string {
 func checkUsers(f Facts) Result {
 	switch f.Status.Authentication {
 	case pdpb.Authentication_AUTHENTICATION_REQUIRED:
+		if i := slices.IndexFunc(f.Status.Details, func(d *pdpb.Finding) bool { return d.Kind == pdpb.FindingRouterLost }); i >= 0 {
+			lost := f.Status.Details[i]
+			return unknown("router %s does not report, and may serve with outdated users", lost.Router).do("%s", todoOr(lost.Todo)).pendingIf(f.starting())
+		}
 		return pass("every client must log in")
 	case pdpb.Authentication_AUTHENTICATION_OPTIONAL:
 		return fail("clients without credentials act as the user default").do("run miructl user set default --anonymous=false")
@@ -71,37 +74,4 @@ func checkUsers(f Facts) Result {
 	default:
 		return unknown("the placement driver does not report whether clients must log in").do(upgrade)
 	}
-}
-
-// checkBackup needs one continuous backup that can restore the present. Health reports others that are late.
-func checkBackup(f Facts) Result {
-	backups := slices.DeleteFunc(slices.Clone(f.Status.Backups), func(b *pdpb.BackupStatus) bool { return b.Standby })
-	if len(backups) == 0 {
-		return fail("no continuous backup has reported").
-			do("start miructl backup follow (docs/operations/continuous-backup.md), or read its log if it runs").pendingIf(f.starting())
-	}
-	var worst Result
-	for _, b := range backups {
-		r := judgeBackup(b, f.starting())
-		if r.OK() {
-			return r
-		}
-		if !worst.Pending {
-			worst = r
-		}
-	}
-	return worst
-}
-
-func judgeBackup(b *pdpb.BackupStatus, starting bool) Result {
-	const readLog = "read the log of miructl backup follow, and start it if it does not run"
-	age := milliseconds(b.AgeMs).Round(time.Second)
-	switch {
-	case b.Late:
-		return fail("the backup to %s has had no delta for %v", b.Location, age).do(readLog).pendingIf(starting)
-	case b.LacksBase, b.NewestMs == 0:
-		return fail("the backup to %s cannot be restored yet: %s", b.Location, cmp.Or(b.Error, "it is writing its first base")).
-			do(readLog).pendingIf(b.Error == "" || starting)
-	}
-	return pass("the newest delta in %s is %v old", b.Location, age)
 }

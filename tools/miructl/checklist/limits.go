@@ -14,5 +14,10 @@ const (
 	// several attempts of a backup process whose first ones came before the cluster was ready.
 	startPeriod = time.Minute
 
+	// ReportPeriod is the time within which every process of a sound cluster reports. They do so every 10 s.
+	ReportPeriod = 25 * time.Second
+	// maxAwaitedInterval is the longest interval of deltas for which the check insists on seeing the next one.
+	maxAwaitedInterval = 15 * time.Second
+
 	maxNamesShown = 3
 )

@@ -9,15 +9,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/process/memory"
-	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/proto/pdpb"
-)
-
-// The name of a process is one of these and its address.
-const (
-	driverPrefix = "placement driver at "
-	storePrefix  = "store at "
-	routerPrefix = "router at "
 )
 
 func checkTLS(f Facts) Result {
@@ -29,21 +21,6 @@ func checkTLS(f Facts) Result {
 			do("set --tls-require-role (docs/operations/certificates.md)")
 	}
 	return f.ifAllReported(pass("every process uses TLS and requires node certificates"))
-}
-
-func checkCertificates(f Facts) Result {
-	var first int64
-	for _, p := range f.Status.Processes {
-		expires := p.Report.GetCertificateExpiresMs()
-		switch {
-		case p.CertificateIssue != "":
-			return fail("%s: %s", p.Report.GetName(), p.CertificateIssue).do("%s", p.CertificateTodo)
-		case expires == 0:
-			return fail("%s has no certificate", p.Report.GetName()).do("set up TLS (docs/operations/enable-tls.md)")
-		}
-		first = min(cmp.Or(first, expires), expires)
-	}
-	return f.ifAllReported(pass("the first expires on %s", time.UnixMilli(first).UTC().Format(time.DateOnly)))
 }
 
 // checkClocks compares with the median, so that a wrong clock of the leading driver is blamed on it.
@@ -62,7 +39,7 @@ func checkClocks(f Facts) Result {
 	if unmeasured := f.namesWhere(func(p *pdpb.ProcessStatus) bool { return p.ClockAheadMs == nil }); len(unmeasured) > 0 {
 		return unknown("not measured yet: %s", some(unmeasured)).do("repeat the check in a few seconds").pendingIf(true)
 	}
-	all := slices.SortedFunc(slices.Values(f.Status.Processes), func(a, b *pdpb.ProcessStatus) int {
+	all := slices.SortedFunc(slices.Values(f.processes), func(a, b *pdpb.ProcessStatus) int {
 		return cmp.Compare(a.GetClockAheadMs(), b.GetClockAheadMs())
 	})
 	median := all[len(all)/2].GetClockAheadMs()
@@ -95,12 +72,12 @@ func checkMemory(f Facts) Result {
 		user := fmt.Sprintf("%s with %s", p.Name, mebibytes(p.MemoryBytes))
 		pools[pool] = poolUse{size, use.planned + p.MemoryBytes, append(use.users, user)}
 	}
-	for _, status := range f.Status.Processes {
+	for _, status := range f.processes {
 		p := status.Report
 		if p.GetMachine() == "" || p.MemoryBytes == 0 || p.MachineMemoryBytes == 0 {
 			return unknown("the %s does not know its memory", p.GetName()).do("let it read /proc")
 		}
-		add(memoryPool{machine: p.Machine}, p.MachineMemoryBytes, p)
+		add(memoryPool{machine: f.machine(p)}, p.MachineMemoryBytes, p)
 		if p.CgroupMemoryBytes > 0 {
 			add(memoryPool{p.Machine, cmp.Or(p.Cgroup, "/")}, p.CgroupMemoryBytes, p)
 		}
@@ -118,64 +95,7 @@ func checkMemory(f Facts) Result {
 		}
 		fullest = max(fullest, 100*use.planned/use.size)
 	}
-	return f.ifAllReported(pass("the daemons plan at most %d %% of a machine or cgroup", fullest))
+	return f.ifAllReported(f.ifMachinesKnown(pass("the daemons plan at most %d %% of a machine or cgroup", fullest)))
 }
 
 func mebibytes(bytes uint64) string { return fmt.Sprintf("%d MiB", bytes/memory.MiB) }
-
-// ifAllReported returns r, unless a process of the cluster has not described itself.
-func (f Facts) ifAllReported(r Result) Result {
-	var expected []string
-	for _, addr := range f.Status.Pds {
-		expected = append(expected, driverPrefix+addr)
-	}
-	for _, s := range f.stores() {
-		expected = append(expected, storePrefix+s.Addr)
-	}
-	missing := slices.DeleteFunc(expected, func(name string) bool { return f.reportOf(name) != nil })
-	// Routers are counted, because several may have one name, and that need not be the address in the status.
-	if n := len(f.Status.Routers) - len(f.routerReports()); n > 0 {
-		missing = append(missing, plural.Of(n, "router"))
-	}
-	switch {
-	case len(missing) > 0, len(f.Status.Processes) == 0:
-		return f.unreported(missing)
-	case f.Status.Phase != phaseRunning:
-		return unknown("some stores may not have started yet").do("%s", todoOr("")).pendingIf(true)
-	}
-	return r
-}
-
-// unreported is pending, because each process has to report again after a failover of the placement driver.
-func (f Facts) unreported(names []string) Result {
-	if len(f.Status.Processes) == 0 {
-		return unknown("the placement driver does not report how the processes run").do(upgrade)
-	}
-	return unknown("no report from: %s", some(names)).do("start what does not run, and upgrade what runs an older release").pendingIf(true)
-}
-
-func (f Facts) reportOf(name string) *pdpb.ProcessReport {
-	for _, p := range f.Status.Processes {
-		if p.Report.GetName() == name {
-			return p.Report
-		}
-	}
-	return nil
-}
-
-func (f Facts) machineOf(name string) string { return f.reportOf(name).GetMachine() }
-
-func (f Facts) routerReports() []*pdpb.ProcessStatus {
-	return slices.DeleteFunc(slices.Clone(f.Status.Processes), func(p *pdpb.ProcessStatus) bool {
-		return !strings.HasPrefix(p.Report.GetName(), routerPrefix)
-	})
-}
-
-func (f Facts) namesWhere(match func(*pdpb.ProcessStatus) bool) (names []string) {
-	for _, p := range f.Status.Processes {
-		if match(p) {
-			names = append(names, p.Report.GetName())
-		}
-	}
-	return names
-}

@@ -42,11 +42,11 @@ func checkZones(f Facts) Result {
 		return fail("each shard has only %s", plural.Of(f.Status.ReplicasWanted, "replica")).do("run miructl config set placement.replicas %d", minZones)
 	}
 	for _, shard := range f.Shards {
-		if r := checkZonesOfShard(shard.GetRoute(), zones); !r.OK() {
+		if r := checkZonesOfShard(shard, zones); !r.OK() {
 			return r
 		}
 	}
-	return pass("every shard survives the loss of one of the zones %s", some(names))
+	return f.ifMachinesKnown(pass("every shard survives the loss of one of the zones %s", some(names)))
 }
 
 // checkZonesOfMachines finds labels that promise more than the machines can keep.
@@ -66,11 +66,16 @@ func checkZonesOfMachines(f Facts) Result {
 	return pass("")
 }
 
-func checkZonesOfShard(route *pdpb.Route, zones map[uint64]string) Result {
-	var voters []string
+func checkZonesOfShard(shard *pdpb.ShardStatus, zones map[uint64]string) Result {
+	route := shard.GetRoute()
+	var voters, running []string
 	for _, p := range route.GetPeers() {
-		if p.Role == metapb.PeerRole_PEER_ROLE_VOTER {
-			voters = append(voters, zones[p.Store])
+		if p.Role != metapb.PeerRole_PEER_ROLE_VOTER {
+			continue
+		}
+		voters = append(voters, zones[p.Store])
+		if runs(shard, p) {
+			running = append(running, zones[p.Store])
 		}
 	}
 	if len(voters) == 0 {
@@ -80,7 +85,16 @@ func checkZonesOfShard(route *pdpb.Route, zones map[uint64]string) Result {
 		return fail("shard %d has %d of its %d voters in zone %s", route.GetShard(), n, len(voters), zone).
 			do("wait until replicas have moved; if none do, run miructl scheduler why shard %d", route.GetShard()).pendingIf(true)
 	}
+	if _, n := mostCommon(running); 2*(len(running)-n) <= len(voters) {
+		return fail("only %d of the %d voters of shard %d run", len(running), len(voters), route.GetShard()).do("%s", todoOr("")).pendingIf(true)
+	}
 	return pass("")
+}
+
+func runs(shard *pdpb.ShardStatus, p *metapb.Peer) bool {
+	return slices.ContainsFunc(shard.Replicas, func(r *pdpb.ReplicaStatus) bool {
+		return r.Connected && r.Report.GetPeer() == p.Id && r.Report.GetState() == pdpb.ReplicaState_REPLICA_STATE_RUNNING
+	})
 }
 
 // checkDrivers requires that the running drivers keep a majority when a machine or a zone is lost.
@@ -91,10 +105,7 @@ func checkDrivers(f Facts) Result {
 		return fail("only %s", plural.Choose(len(drivers), "placement driver runs", "placement drivers run")).
 			do("run %d, on different machines (docs/operations/placement-driver.md)", minDrivers).pendingIf(f.starting())
 	}
-	zones := map[string]string{}
-	for _, s := range f.stores() {
-		zones[f.machineOf(storePrefix+s.Addr)] = zoneOf(s)
-	}
+	zones, silent := f.zonesOfMachines()
 	var places []string
 	for _, addr := range drivers {
 		machine := f.machineOf(driverPrefix + addr)
@@ -107,12 +118,53 @@ func checkDrivers(f Facts) Result {
 			places = append(places, "zone "+zones[machine])
 		}
 	}
-	if place, n := mostCommon(places); 2*n >= len(drivers) {
+	place, n := mostCommon(places)
+	if 2*n >= len(drivers) {
 		kind, _, _ := strings.Cut(place, " ")
 		return fail("%d of the %d placement drivers share a %s", n, len(drivers), kind).
 			do("move one to another %s (docs/operations/placement-driver.md)", kind)
 	}
-	return pass("%s, and no machine is needed for their majority", plural.Of(len(drivers), "placement driver"))
+	for _, addr := range drivers {
+		if r := checkLinks(f, f.reportOf(driverPrefix+addr), len(drivers)-n); !r.OK() {
+			return r
+		}
+	}
+	if len(silent) > 0 {
+		return f.unreported(silent)
+	}
+	return f.ifMachinesKnown(pass("%s reach each other, and no machine is needed for their majority", plural.Of(len(drivers), "placement driver")))
+}
+
+// checkLinks requires that a driver reaches the others, and that those which survive a loss are a majority of all
+// members, including the stopped ones.
+func checkLinks(f Facts, driver *pdpb.ProcessReport, survivors int) Result {
+	switch links := driver.DriverLinks; {
+	case links == nil && driver.Kernel == "":
+		return tooOld(driver.Name, "whether it reaches the others")
+	case links == nil:
+		return unknown("the %s has not reached all others yet", driver.Name).do("repeat the check in a few seconds").pendingIf(true)
+	case len(links.Failed) > 0:
+		to := links.Failed[0]
+		return fail("the %s cannot reach %s at %s: %s", driver.Name, to.Name, to.Addr, to.Cause).
+			do("check that address and the firewall; see miructl cluster health").pendingIf(true)
+	case 2*survivors <= int(links.Members):
+		return fail("only %d of the %d placement drivers run", len(f.Status.Pds), links.Members).
+			do("start the others, or remove them with miructl pd remove").pendingIf(f.starting())
+	}
+	return pass("")
+}
+
+// zonesOfMachines returns the zone of each machine that has a store, and the stores whose machine is unknown.
+func (f Facts) zonesOfMachines() (zones map[string]string, silent []string) {
+	zones = map[string]string{}
+	for _, s := range f.stores() {
+		if machine := f.machineOf(storePrefix + s.Addr); machine != "" {
+			zones[machine] = zoneOf(s)
+		} else {
+			silent = append(silent, storePrefix+s.Addr)
+		}
+	}
+	return zones, silent
 }
 
 func checkRouters(f Facts) Result {
@@ -123,7 +175,7 @@ func checkRouters(f Facts) Result {
 	}
 	var machines []string
 	for _, p := range f.routerReports() {
-		machines = append(machines, p.Report.GetMachine())
+		machines = append(machines, f.machine(p.Report))
 	}
 	_, together := mostCommon(machines)
 	switch {
@@ -134,8 +186,25 @@ func checkRouters(f Facts) Result {
 	case together >= routers: // the report of a router outlasts it
 		return unknown("a router has just stopped, and the others may share a machine").do("repeat the check in a minute").pendingIf(true)
 	}
+	if r := checkZonesOfRouters(f, machines); !r.OK() {
+		return r
+	}
 	distinct := slices.Compact(slices.Sorted(slices.Values(machines)))
-	return pass("%d routers on %d machines", routers, min(routers, len(distinct)))
+	return f.ifMachinesKnown(pass("%d routers on %d machines", routers, min(routers, len(distinct))))
+}
+
+// checkZonesOfRouters fails if the stores would survive the loss of a zone, but no router would.
+func checkZonesOfRouters(f Facts, machines []string) Result {
+	zones, silent := f.zonesOfMachines()
+	if len(silent) > 0 {
+		return f.unreported(silent)
+	}
+	zone := zones[machines[0]]
+	elsewhere := func(machine string) bool { return zones[machine] != zone }
+	if zone != "" && !slices.ContainsFunc(machines, elsewhere) && slices.ContainsFunc(slices.Collect(maps.Keys(zones)), elsewhere) {
+		return fail("all routers run in zone %s", zone).do("run a router in another zone").pendingIf(f.starting())
+	}
+	return pass("")
 }
 
 // stores returns those that have not been removed.

@@ -114,7 +114,7 @@ func checkCertificate(files tlsconfig.Files, hosts []string) certificateView {
 		v.Issues = append(v.Issues, err.Error())
 		return v
 	}
-	v.Role, v.Name, v.Expires = "client", report.Cert.Subject.CommonName, report.Cert.NotAfter.UTC().Format(time.RFC3339)
+	v.Role, v.Name, v.Expires = "client", report.Cert.Subject.CommonName, report.Expires().UTC().Format(time.RFC3339)
 	if v.Name == tlsconfig.NodeName {
 		v.Role = "node"
 	}

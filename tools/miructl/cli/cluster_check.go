@@ -12,60 +12,82 @@ import (
 	"github.com/spf13/cobra"
 
 	pdclient "github.com/miruvor/miruvor/pd/client"
+	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/tools/miructl/checklist"
 )
 
 // checkProgressInterval is how often the check repeats that it still waits for the same thing.
 const checkProgressInterval = 15 * time.Second
 
+// checkRequest holds the choices of cluster check.
+type checkRequest struct {
+	plan     checklist.BackupPlan
+	accepted []string
+	wait     time.Duration
+}
+
 func newClusterCheck(e *env) *cobra.Command {
-	var wait time.Duration
-	var accepted []string
-	names := strings.Join(checklist.Names(), ", ")
 	c := &cobra.Command{
 		Use:   "check",
 		Short: "Check that the cluster is fit for production; exit code 6 if not",
 		Long: `Check that the cluster is fit for production, and show the remedy for each
-failure. Exit code 6: a check has failed, or its result is unknown. The command
-waits for a cluster that is still starting, and for its first backup.
+failure. Exit code 6: a check has failed, or its result is unknown.
 
-The checks: ` + names + ".",
+Only what the processes and the backup report after the check has begun counts, so
+it takes about 10 seconds. It also waits for a cluster that is still starting.
+The key in --dir or --identity must open the backup. Without either, the result
+says that the key was not tested.
+
+The checks: ` + strings.Join(checklist.Names(), ", ") + ".",
 		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if wait < 0 {
-				return misuse{fmt.Errorf("--wait %v: choose a positive duration, such as 5m, or 0", wait)}
-			}
-			for i, name := range accepted {
-				accepted[i] = strings.ToLower(strings.TrimSpace(name))
-				if !slices.Contains(checklist.Names(), accepted[i]) {
-					return misuse{fmt.Errorf("--accept %q: choose among %s", name, names)}
-				}
-			}
-			report, err := e.awaitChecks(cmd, accepted, wait)
-			if err != nil {
-				return err
-			}
-			if err := e.show(cmd, report, checkView(report).show); err != nil {
-				return err
-			}
-			if !report.Passed {
-				return silentError{negative{errors.New("not fit for production")}}
-			}
-			return nil
-		},
 	}
-	c.Flags().DurationVar(&wait, "wait", 2*time.Minute, "how long to wait for a cluster that is starting; 0 checks once")
-	c.Flags().StringSliceVar(&accepted, "accept", nil, "`names` of checks that do not apply to this cluster, and need not pass")
+	var r checkRequest
+	dir, keys := addClusterDirFlag(c), addIdentityFlag(c)
+	c.Flags().DurationVar(&r.wait, "wait", 2*time.Minute, "how long to wait for a cluster that is starting; 0 waits only for the next reports")
+	c.Flags().StringSliceVar(&r.accepted, "accept", nil, "`names` of checks that do not apply to this cluster, and need not pass")
+	c.RunE = func(cmd *cobra.Command, _ []string) (err error) {
+		if err := r.validate(); err != nil {
+			return misuse{err}
+		}
+		if r.plan, err = findBackupPlan(*dir, cmd.Flags().Changed("dir"), keys); err != nil {
+			return err
+		}
+		report, err := e.awaitChecks(cmd, r)
+		if err != nil {
+			return err
+		}
+		if err := e.show(cmd, report, checkView(report).show); err != nil {
+			return err
+		}
+		if !report.Passed {
+			return silentError{negative{errors.New("not fit for production")}}
+		}
+		return nil
+	}
 	return c
 }
 
+func (r *checkRequest) validate() error {
+	if r.wait < 0 {
+		return fmt.Errorf("--wait %v: choose a positive duration, such as 5m, or 0", r.wait)
+	}
+	for i, name := range r.accepted {
+		r.accepted[i] = strings.ToLower(strings.TrimSpace(name))
+		if !slices.Contains(checklist.Names(), r.accepted[i]) {
+			return fmt.Errorf("--accept %q: choose among %s", name, strings.Join(checklist.Names(), ", "))
+		}
+	}
+	return nil
+}
+
 // awaitChecks repeats the checks while the cluster does not answer, or a result may still change by itself.
-func (e *env) awaitChecks(cmd *cobra.Command, accepted []string, wait time.Duration) (checklist.Report, error) {
+func (e *env) awaitChecks(cmd *cobra.Command, r checkRequest) (checklist.Report, error) {
 	again := time.NewTicker(time.Second)
 	defer again.Stop()
-	deadline := time.Now().Add(wait)
+	deadline := time.Now().Add(r.wait)
+	var began *pdpb.ClusterStatusResponse
 	var shown string
-	var shownAt time.Time
+	var shownAt, reportsDue time.Time
 	for {
 		var report checklist.Report
 		err := e.askPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
@@ -73,11 +95,18 @@ func (e *env) awaitChecks(cmd *cobra.Command, accepted []string, wait time.Durat
 			if err != nil {
 				return e.explain(err)
 			}
-			report = checklist.Judge(facts, accepted)
+			if began == nil {
+				began, reportsDue = facts.Status, time.Now().Add(checklist.ReportPeriod)
+			}
+			facts.Began, facts.Plan = began, r.plan
+			report = checklist.Judge(facts, r.accepted)
 			return nil
 		})
 		subject, cause := awaited(report, err)
 		left := time.Until(deadline)
+		if time.Now().Before(reportsDue) && slices.ContainsFunc(report.Checks, func(r checklist.Result) bool { return r.AwaitsReport }) {
+			subject, cause, left = "new reports", "each process must show that it runs", time.Until(reportsDue)
+		}
 		if subject == "" || left <= 0 {
 			return report, err
 		}

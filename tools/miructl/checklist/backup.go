@@ -1,0 +1,146 @@
+package checklist
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// BackupPlan is what the administrator expects of the backup. An empty field is unknown. Keys are named by their
+// IDs, as in pdpb.BackupProcess.
+type BackupPlan struct {
+	// Source names the plan from which Location and Recipient come.
+	Source              string
+	Location, Recipient string
+	// SecretKeys are those in KeyFile.
+	KeyFile    string
+	SecretKeys []string
+	// Err says why the plan or its key could not be read.
+	Err error
+}
+
+const (
+	readLog        = "read the log of miructl backup follow, and start it if it does not run"
+	installBundles = "install the plan's bundles (miructl cluster install); if it is another cluster's plan, name the right one with --dir"
+	findKey        = "name the backup's key with --identity; if it is lost, run miructl cluster rotate-backup-key, or give backup follow a new --recipient"
+)
+
+// checkBackup needs one continuous backup that runs and can restore the present. Health reports others that are late.
+func checkBackup(f Facts) Result {
+	backups := slices.DeleteFunc(slices.Clone(f.Status.Backups), func(b *pdpb.BackupStatus) bool {
+		return b.Standby || f.Plan.Location != "" && b.Location != f.Plan.Location
+	})
+	switch {
+	case len(backups) == 0 && f.Plan.Location != "":
+		return fail("no continuous backup to %s has reported, which %s names", f.Plan.Location, f.Plan.Source).
+			do("read the log of the service miruvor-backup, or " + installBundles).pendingIf(true)
+	case len(backups) == 0:
+		return fail("no continuous backup has reported").
+			do("start miructl backup follow (docs/operations/continuous-backup.md), or read its log if it runs").pendingIf(f.starting())
+	}
+	var best Result
+	for _, b := range backups {
+		r := checkBackupRuns(f, b)
+		if r.OK() {
+			r = checkBackupKeys(f.Plan, b)
+		}
+		if r.OK() {
+			return r
+		}
+		if !best.Pending || r.AwaitsReport {
+			best = r
+		}
+	}
+	return best
+}
+
+func checkBackupRuns(f Facts, b *pdpb.BackupStatus) Result {
+	switch {
+	case b.Late:
+		return fail("the backup to %s has had no delta for %v", b.Location, ageOf(b)).do(readLog).pendingIf(f.starting() || len(b.Processes) > 0)
+	case b.LacksBase, b.NewestMs == 0:
+		return fail("the backup to %s cannot be restored yet: %s", b.Location, cmp.Or(b.Error, "it is writing its first base")).
+			do(readLog).pendingIf(b.Error == "" || f.starting())
+	case b.Error != "":
+		return fail("the backup to %s has an error: %s", b.Location, b.Error).do(readLog).pendingIf(true)
+	case !hasProgressed(f.Began, b):
+		r := fail("the backup to %s has written nothing since the check began", b.Location).do(readLog).pendingIf(true)
+		r.AwaitsReport = true
+		return r
+	}
+	return pass("")
+}
+
+// hasProgressed requires a new delta. If none is due for long, a new report from the writer of the last one must do.
+func hasProgressed(began *pdpb.ClusterStatusResponse, b *pdpb.BackupStatus) bool {
+	var before *pdpb.BackupStatus
+	for _, known := range began.GetBackups() {
+		if known.Location == b.Location {
+			before = known
+		}
+	}
+	if b.NewestMs > before.GetNewestMs() {
+		return true
+	}
+	return milliseconds(b.IntervalMs) > maxAwaitedInterval && b.AgeMs < b.IntervalMs && writerOf(b).GetReceivedMs() > writerOf(before).GetReceivedMs()
+}
+
+// writerOf returns the process that has written the newest delta, or nil if that does not report.
+func writerOf(b *pdpb.BackupStatus) *pdpb.BackupProcess {
+	for _, p := range slices.Backward(b.GetProcesses()) {
+		if p.WrittenMs >= b.NewestMs {
+			return p
+		}
+	}
+	return nil
+}
+
+// checkBackupKeys also judges the spares, which can take over at any time. With several processes a failure is
+// pending, because the report of one outlasts its restart with another key.
+func checkBackupKeys(plan BackupPlan, b *pdpb.BackupStatus) Result {
+	writer := writerOf(b)
+	switch {
+	case plan.Err != nil:
+		return unknown("the backup to %s runs, but its key was not tested: %v", b.Location, plan.Err).do(findKey)
+	case writer == nil:
+		return unknown("the process that writes to %s does not report its keys", b.Location).
+			do("start it if it has stopped; upgrade it and the placement drivers if they run an older release").pendingIf(true)
+	}
+	for _, p := range b.Processes {
+		opens := slices.ContainsFunc(p.KeyIds, func(id string) bool { return slices.Contains(plan.SecretKeys, id) })
+		switch {
+		case len(p.KeyIds) == 0 && (plan.KeyFile != "" || plan.Recipient != ""):
+			return fail("the backup process %s does not encrypt", p.Name).do("give it a --recipient, or " + installBundles).pendingIf(len(b.Processes) > 1)
+		case plan.KeyFile != "" && !opens:
+			return fail("%s does not open what the backup process %s writes", plan.KeyFile, p.Name).do(findKey).pendingIf(len(b.Processes) > 1)
+		case plan.Recipient != "" && !slices.Contains(p.KeyIds, plan.Recipient):
+			return fail("the backup process %s does not encrypt for the key that %s names", p.Name, plan.Source).do(installBundles).pendingIf(len(b.Processes) > 1)
+		}
+	}
+	if writer.NeedsFormerKey {
+		return fail("a restore from %s needs the former key until the new base is complete", b.Location).do("wait, and keep that key").pendingIf(true)
+	}
+	without := ""
+	if !writer.SavesUsers {
+		without = ", without users"
+	}
+	return pass("runs, and the newest delta in %s is %v old%s; %s", b.Location, ageOf(b), without, plan.tested(writer))
+}
+
+// tested says how much is known about the key of a backup that has passed.
+func (p BackupPlan) tested(writer *pdpb.BackupProcess) string {
+	const untested = "not tested: whether you have its secret key (give --dir or --identity)"
+	switch {
+	case len(writer.KeyIds) == 0:
+		return "it is not encrypted"
+	case p.KeyFile != "":
+		return p.KeyFile + " opens it"
+	case p.Recipient != "":
+		return "it is encrypted as " + p.Source + " says; " + untested
+	}
+	return untested
+}
+
+func ageOf(b *pdpb.BackupStatus) time.Duration { return milliseconds(b.AgeMs).Round(time.Second) }

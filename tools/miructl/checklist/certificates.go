@@ -1,0 +1,50 @@
+package checklist
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+func checkCertificates(f Facts) Result {
+	var first int64
+	for _, p := range f.processes {
+		name, expires, authority := p.Report.GetName(), p.Report.GetCertificateExpiresMs(), p.Report.GetAuthorities().GetExpiresMs()
+		switch {
+		case p.CertificateIssue != "":
+			return fail("%s: %s", name, p.CertificateIssue).do("%s", p.CertificateTodo)
+		case expires == 0:
+			return fail("%s has no certificate", name).do("set up TLS (docs/operations/enable-tls.md)")
+		case authority != 0 && authority < expires:
+			return fail("the certificate of the %s stops working on %s, when its CA expires, and not on %s", name, day(authority), day(expires)).
+				do("issue certificates that end before their CA, or use a CA that lasts longer (docs/operations/certificates.md)")
+		}
+		if r := checkTrust(f, p.Report); !r.OK() {
+			return r
+		}
+		first = min(cmp.Or(first, expires), expires)
+	}
+	if old := f.namesWhere(func(p *pdpb.ProcessStatus) bool { return p.Report.Authorities == nil }); len(old) > 0 {
+		return tooOld(old[0], "its CA")
+	}
+	return f.ifAllReported(pass("the first expires on %s, and no CA before that", day(first)))
+}
+
+// checkTrust requires that all processes accept the certificate of one. Open connections hide a missing CA until
+// the next restart. The result is pending, because the processes reload their files one after the other.
+func checkTrust(f Facts, of *pdpb.ProcessReport) Result {
+	chain := of.GetAuthorities().GetChain()
+	refusing := f.namesWhere(func(p *pdpb.ProcessStatus) bool {
+		trusted := p.Report.GetAuthorities().GetTrusted()
+		return len(trusted) > 0 && !slices.ContainsFunc(chain, func(id uint64) bool { return slices.Contains(trusted, id) })
+	})
+	if len(chain) == 0 || len(refusing) == 0 {
+		return pass("")
+	}
+	return fail("the CA of the %s is not trusted by: %s", of.Name, some(refusing)).
+		do("add that CA to their --tls-ca before anything restarts (docs/operations/certificates.md)").pendingIf(true)
+}
+
+func day(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.DateOnly) }

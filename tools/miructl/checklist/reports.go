@@ -1,0 +1,116 @@
+package checklist
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/miruvor/miruvor/internal/text/plural"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// The placement driver keeps the last report of a process for some time after that has died, or has restarted with
+// other flags. So a report counts only if it has arrived since the check began. Comparing two answers of the driver
+// shows that without any clock.
+
+// The name of a process is one of these and its address.
+const (
+	driverPrefix = "placement driver at "
+	storePrefix  = "store at "
+	routerPrefix = "router at "
+)
+
+// newReports returns the reports that are not in f.Began.
+func (f Facts) newReports() []*pdpb.ProcessStatus {
+	type identity struct {
+		name, machine string
+		clockMs       int64
+	}
+	identify := func(r *pdpb.ProcessReport) identity { return identity{r.GetName(), r.GetMachine(), r.GetClockMs()} }
+	old := map[identity]bool{}
+	for _, p := range f.Began.GetProcesses() {
+		old[identify(p.Report)] = true
+	}
+	return slices.DeleteFunc(slices.Clone(f.Status.Processes), func(p *pdpb.ProcessStatus) bool { return old[identify(p.Report)] })
+}
+
+// ifAllReported returns r, unless a process of the cluster has not described itself.
+func (f Facts) ifAllReported(r Result) Result {
+	var expected []string
+	for _, addr := range f.Status.Pds {
+		expected = append(expected, driverPrefix+addr)
+	}
+	for _, s := range f.stores() {
+		expected = append(expected, storePrefix+s.Addr)
+	}
+	missing := slices.DeleteFunc(expected, func(name string) bool { return f.reportOf(name) != nil })
+	// Routers are counted, because several may have one name, and that need not be the address in the status.
+	if n := len(f.Status.Routers) - len(f.routerReports()); n > 0 {
+		missing = append(missing, plural.Of(n, "router"))
+	}
+	switch {
+	case len(missing) > 0, len(f.processes) == 0:
+		return f.unreported(missing)
+	case f.Status.Phase != phaseRunning:
+		return unknown("some stores may not have started yet").do("%s", todoOr("")).pendingIf(true)
+	}
+	return r
+}
+
+// unreported is pending, because each process has to report again after a failover of the placement driver.
+func (f Facts) unreported(names []string) Result {
+	if len(f.Status.Processes) == 0 {
+		return unknown("the placement driver does not report how the processes run").do(upgrade)
+	}
+	r := unknown("no report since the check began from: %s", some(names)).
+		do("start what does not run, and upgrade what runs an older release").pendingIf(true)
+	r.AwaitsReport = len(f.processes) < len(f.Status.Processes)
+	return r
+}
+
+// tooOld is the result for a process whose release does not report a fact.
+func tooOld(name, fact string) Result {
+	return unknown("the %s does not report %s", name, fact).do("upgrade it to the release of this miructl (docs/operations/upgrade.md)")
+}
+
+// reportOf returns the newest report under a name. There are two for a while after a machine has rebooted.
+func (f Facts) reportOf(name string) (newest *pdpb.ProcessReport) {
+	for _, p := range f.processes {
+		if p.Report.GetName() == name && p.Report.ClockMs >= newest.GetClockMs() {
+			newest = p.Report
+		}
+	}
+	return newest
+}
+
+func (f Facts) machineOf(name string) string { return f.machine(f.reportOf(name)) }
+
+// machine is equal for processes that fail together, such as the containers of one host.
+func (f Facts) machine(r *pdpb.ProcessReport) string {
+	if f.withoutKernel != "" { // only identifiers of the same kind can be compared
+		return r.GetMachine()
+	}
+	return r.GetKernel()
+}
+
+// ifMachinesKnown returns r, unless processes that seem to be on different machines may be containers of one.
+func (f Facts) ifMachinesKnown(r Result) Result {
+	if f.withoutKernel != "" {
+		return tooOld(f.withoutKernel, "whether it shares a host with other containers")
+	}
+	return r
+}
+
+func (f Facts) routerReports() []*pdpb.ProcessStatus {
+	return slices.DeleteFunc(slices.Clone(f.processes), func(p *pdpb.ProcessStatus) bool {
+		return !strings.HasPrefix(p.Report.GetName(), routerPrefix)
+	})
+}
+
+func (f Facts) namesWhere(match func(*pdpb.ProcessStatus) bool) (names []string) {
+	for _, p := range f.processes {
+		if match(p) {
+			names = append(names, p.Report.GetName())
+		}
+	}
+	return names
+}

@@ -1,0 +1,63 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"strings"
+
+	"github.com/miruvor/miruvor/tools/miructl/bundle"
+	"github.com/miruvor/miruvor/tools/miructl/checklist"
+)
+
+// findBackupPlan returns what the backup is compared with. The flags come first, then the default directory, and
+// then the bundle that is installed on this machine.
+func findBackupPlan(dir bundle.Dir, dirGiven bool, keys *identityFlag) (plan checklist.BackupPlan, err error) {
+	keysGiven := len(keys.files) > 0
+	switch _, err := dir.Backup(); {
+	case dirGiven && err != nil:
+		return plan, misuse{fmt.Errorf("--dir must name the directory that miructl cluster init wrote: %w", err)}
+	case !dirGiven && keysGiven:
+	case errors.Is(err, fs.ErrNotExist), errors.Is(err, fs.ErrPermission):
+		plan = checklist.BackupPlan{Source: "this machine's bundle", Recipient: keyID(bundle.InstalledRecipient())}
+	default:
+		plan = planOf(dir)
+	}
+	if !keysGiven {
+		return plan, nil
+	}
+	plan = withSecretKeys(plan, keys)
+	if plan.Err == nil && len(plan.SecretKeys) == 0 {
+		return plan, misuse{errors.New("--identity is empty: name a file; is a variable empty?")}
+	}
+	return plan, plan.Err
+}
+
+// planOf reads the plan and the secret keys in a cluster's directory.
+func planOf(dir bundle.Dir) checklist.BackupPlan {
+	b, err := dir.Backup()
+	if b == nil || err != nil {
+		return checklist.BackupPlan{Err: err}
+	}
+	plan := checklist.BackupPlan{Source: "the plan in " + string(dir), Location: reportedName(b.Location), Recipient: keyID(b.Recipient)}
+	plan = withSecretKeys(plan, &identityFlag{files: fileList{dir.BackupKey()}})
+	if errors.Is(plan.Err, fs.ErrNotExist) {
+		plan.Err = fmt.Errorf("%s is missing", dir.BackupKey())
+	}
+	return plan
+}
+
+func withSecretKeys(plan checklist.BackupPlan, keys *identityFlag) checklist.BackupPlan {
+	ids, err := keys.read()
+	plan.KeyFile, plan.SecretKeys, plan.Err = strings.Join(keys.files, " or "), ids.Recipients().KeyIDs(), err
+	return plan
+}
+
+// keyID is empty unless the text is a public key.
+func keyID(recipient string) string {
+	parsed, err := parseRecipients("", recipient)
+	if err != nil {
+		return ""
+	}
+	return parsed.KeyIDs()[0]
+}
