@@ -12,6 +12,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/miruvor/miruvor/internal/disk/durable"
@@ -56,18 +57,53 @@ func (d Dir) Init(v Validity) error {
 // Rotate adds an authority that signs from now on. The former ones stay trusted. It works without
 // their keys.
 func (d Dir) Rotate(v Validity) error {
-	trusted, err := d.trusted()
+	trusted, err := d.prepareRotation()
 	if err != nil {
 		return err
 	}
-	key, err := os.ReadFile(d.Key())
-	if err == nil {
-		err = durable.WriteFile(d.oldKey(), key, 0o600)
-	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	return d.create(v, trusted)
+}
+
+// RotateTo is Rotate with the authority that signs in another directory.
+func (d Dir) RotateTo(other Dir) error {
+	signer, err := other.Signer()
+	if err != nil {
 		return err
 	}
-	return d.create(v, trusted)
+	key, err := os.ReadFile(other.Key())
+	if err != nil {
+		return err
+	}
+	trusted, err := d.prepareRotation()
+	if err != nil {
+		return err
+	}
+	return d.save(signer, key, slices.DeleteFunc(trusted, signer.Equal))
+}
+
+// prepareRotation keeps a copy of the key, and returns the trusted authorities.
+func (d Dir) prepareRotation() ([]*x509.Certificate, error) {
+	trusted, err := d.trusted()
+	if err != nil {
+		return nil, err
+	}
+	key, err := os.ReadFile(d.Key())
+	if errors.Is(err, fs.ErrNotExist) {
+		return trusted, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	return trusted, durable.WriteFile(d.oldKey(), key, 0o600)
+}
+
+// Signer returns the authority that signs.
+func (d Dir) Signer() (*x509.Certificate, error) {
+	signer, err := d.signer()
+	if err != nil {
+		return nil, err
+	}
+	return signer.Leaf, nil
 }
 
 // DropOld removes all authorities but the one that signs.
@@ -76,7 +112,7 @@ func (d Dir) DropOld() error {
 	if err != nil {
 		return err
 	}
-	if err := durable.WriteFile(d.CA(), encode(signer.Leaf), 0o644); err != nil {
+	if err := durable.WriteFile(d.CA(), Encode(signer.Leaf), 0o644); err != nil {
 		return err
 	}
 	if err := os.Remove(d.oldKey()); !errors.Is(err, fs.ErrNotExist) {
@@ -95,8 +131,12 @@ func (d Dir) create(v Validity, former []*x509.Certificate) error {
 	if err != nil {
 		return err
 	}
+	return d.save(cert, key, former)
+}
+
+func (d Dir) save(cert *x509.Certificate, key []byte, former []*x509.Certificate) error {
 	// The key comes last: after a crash in between, the former key still has its certificate.
-	if err := durable.WriteFile(d.CA(), append(encode(cert), encode(former...)...), 0o644); err != nil {
+	if err := durable.WriteFile(d.CA(), append(Encode(cert), Encode(former...)...), 0o644); err != nil {
 		return err
 	}
 	return durable.WriteFile(d.Key(), key, 0o600)
@@ -125,7 +165,7 @@ func (d Dir) signer() (*tls.Certificate, error) {
 		return nil, fmt.Errorf("read the authority's key: %w", err)
 	}
 	for _, cert := range trusted {
-		if pair, err := tls.X509KeyPair(encode(cert), key); err == nil && cert.IsCA {
+		if pair, err := tls.X509KeyPair(Encode(cert), key); err == nil && cert.IsCA {
 			return &pair, nil
 		}
 	}

@@ -1,6 +1,7 @@
 package authority
 
 import (
+	"bytes"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
@@ -72,7 +73,12 @@ func (d Dir) Issue(name string, template *x509.Certificate, v Validity) (tlsconf
 	if err != nil {
 		return files, err
 	}
-	if end := signer.Leaf.NotAfter; end.Before(time.Now()) {
+	trusted, err := d.trusted()
+	if err != nil {
+		return files, err
+	}
+	chain := chainOf(signer.Leaf, trusted)
+	if end := slices.MinFunc(chain, func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) }).NotAfter; end.Before(time.Now()) {
 		return files, fmt.Errorf("the authority expired on %s: add a new one with miructl certs init --rotate", end.Format(time.DateOnly))
 	} else if end.Before(v.Until) {
 		v.Until = end
@@ -87,8 +93,27 @@ func (d Dir) Issue(name string, template *x509.Certificate, v Validity) (tlsconf
 	if err := durable.WriteFile(files.Key, key, 0o600); err != nil {
 		return files, err
 	}
-	return files, durable.WriteFile(files.Cert, encode(cert), 0o644)
+	// A peer that knows only the root needs the intermediate authorities.
+	return files, durable.WriteFile(files.Cert, append(Encode(cert), Encode(slices.DeleteFunc(chain, isRoot)...)...), 0o644)
 }
+
+// chainOf returns a certificate and its issuers, as far as they are among the authorities.
+func chainOf(cert *x509.Certificate, authorities []*x509.Certificate) []*x509.Certificate {
+	chain := []*x509.Certificate{cert}
+	for !isRoot(cert) {
+		i := slices.IndexFunc(authorities, func(ca *x509.Certificate) bool {
+			return !slices.ContainsFunc(chain, ca.Equal) && cert.CheckSignatureFrom(ca) == nil
+		})
+		if i < 0 {
+			break
+		}
+		cert = authorities[i]
+		chain = append(chain, cert)
+	}
+	return chain
+}
+
+func isRoot(ca *x509.Certificate) bool { return bytes.Equal(ca.RawIssuer, ca.RawSubject) }
 
 // sign makes a key and its certificate, which is self-signed if signer is nil.
 func sign(template *x509.Certificate, signer *tls.Certificate) (cert *x509.Certificate, keyPEM []byte, err error) {
@@ -110,7 +135,8 @@ func sign(template *x509.Certificate, signer *tls.Certificate) (cert *x509.Certi
 	return cert, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}), err
 }
 
-func encode(certs ...*x509.Certificate) (text []byte) {
+// Encode returns certificates as PEM text.
+func Encode(certs ...*x509.Certificate) (text []byte) {
 	for _, cert := range certs {
 		text = append(text, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert.Raw})...)
 	}
