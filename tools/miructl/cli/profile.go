@@ -42,7 +42,24 @@ func readProfile(warn func(string)) (p profile, err error) {
 	for _, e := range entries {
 		err = errors.Join(err, p.set(e, func(warning string) { warn(e.Where() + ": " + warning) }))
 	}
+	for _, file := range []*string{&p.tls.CA, &p.tls.Cert, &p.tls.Key, &p.login.PasswordFile, &p.login.TokenFile} {
+		*file = besideProfile(path, *file)
+	}
 	return p, err
+}
+
+// besideProfile lets a profile move together with its files. A relative path that does not exist
+// there starts at the working directory.
+func besideProfile(profile, file string) string {
+	profile, err := filepath.EvalSymlinks(profile)
+	if err != nil || file == "" || filepath.IsAbs(file) {
+		return file
+	}
+	beside := filepath.Join(filepath.Dir(profile), file)
+	if _, err := os.Stat(beside); err != nil {
+		return file
+	}
+	return beside
 }
 
 func (p *profile) set(e input.Entry, warn func(string)) (err error) {
