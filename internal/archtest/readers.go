@@ -24,13 +24,16 @@ var applyReaders = []string{"input.Command", "input.Flags", "cmdline.Run"}
 // ownOutput parses only the JSON that it has just written, to print it as YAML.
 const ownOutput = "tools/miructl/cli/output.go"
 
+// editor writes YAML files back with their comments, for which it needs their syntax trees.
+const editor = "tools/miructl/yamledit"
+
 // Readers finds code that reads users' input without internal/text/input.
 func Readers(packages []Package) []Violation {
 	var found []Violation
 	for _, p := range packages {
 		var hasCommands, hasReaders bool
 		for _, f := range p.source() {
-			if p.Path == "internal/text/input" || f.Name == ownOutput {
+			if p.Path == "internal/text/input" || p.Path == editor || f.Name == ownOutput {
 				continue
 			}
 			hasCommands = hasCommands || slices.Contains(f.imports(), "github.com/spf13/cobra")

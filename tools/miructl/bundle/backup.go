@@ -1,10 +1,12 @@
 package bundle
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -59,10 +61,28 @@ func (b *Backup) validate() error {
 	return nil
 }
 
-// runsOn reports whether a machine runs the backup. A second process is a spare, but only in S3:
+// The roles of machines in the backup.
+const (
+	backupMain  = "main"
+	backupSpare = "spare"
+)
+
+// placeBackup gives each vacant role to the first placement driver's machine that has none.
+func (p *Plan) placeBackup() {
+	for _, role := range []string{backupMain, backupSpare} {
+		free := slices.DeleteFunc(p.drivers(), func(m Machine) bool { return m.Backup != "" })
+		if len(free) == 0 || slices.ContainsFunc(p.Machines, func(m Machine) bool { return m.Backup == role }) {
+			continue
+		}
+		first := slices.MinFunc(free, func(a, b Machine) int { return cmp.Compare(a.Driver, b.Driver) })
+		p.Machines[slices.Index(p.Machines, first)].Backup = role
+	}
+}
+
+// RunsOn reports whether a machine runs the backup. A second process is a spare, but only in S3:
 // the same path may be another directory on another machine.
-func (b *Backup) runsOn(m Machine) bool {
-	return b != nil && (m.Driver == "pd-1" || m.Driver == "pd-2" && b.S3 != nil)
+func (b *Backup) RunsOn(m Machine) bool {
+	return b != nil && (m.Backup == backupMain || m.Backup == backupSpare && b.S3 != nil)
 }
 
 // arguments are those of miructl backup follow.
@@ -71,7 +91,9 @@ func (b *Backup) arguments() []string {
 	if b.S3 == nil {
 		return args
 	}
-	args = append(args, "--s3-endpoint="+b.S3.Endpoint)
+	if b.S3.Endpoint != "" {
+		args = append(args, "--s3-endpoint="+b.S3.Endpoint)
+	}
 	if b.S3.Region != "" {
 		args = append(args, "--s3-region="+b.S3.Region)
 	}

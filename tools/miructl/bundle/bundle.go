@@ -13,7 +13,9 @@ import (
 
 const (
 	// format is the version of bundles and of cluster.json.
-	format = 1
+	format = 2
+	// firstFormat is that of release 0.5. A bundle has it if that release can install it correctly.
+	firstFormat = 1
 	// maxBundleBytes bounds a bundle after decompression. The CAs of an S3 server may take 300 KiB.
 	maxBundleBytes = 4 << 20
 )
@@ -21,9 +23,14 @@ const (
 // Bundle is all that one machine needs. As a file it is JSON in gzip, whose checksum and length
 // expose a copy that is damaged or incomplete.
 type Bundle struct {
-	Format int    `json:"format"`
-	Host   string `json:"host"`
-	Plan   Plan   `json:"plan"`
+	Format    int       `json:"format"`
+	Host      string    `json:"host"`
+	Plan      Plan      `json:"plan"`
+	Revisions Revisions `json:"revisions,omitempty"`
+	// Retired says that the machine has left the plan. Such a bundle has no secrets.
+	Retired bool `json:"retired,omitempty"`
+	// Stage is set during a rotation of the CA.
+	Stage Stage `json:"stage,omitempty"`
 
 	CA            string  `json:"ca"`
 	Node          KeyPair `json:"node"`
@@ -33,6 +40,8 @@ type Bundle struct {
 	// BackupClient, so that it outlasts a change of the administrator's password.
 	Backup       *Backup `json:"backup,omitempty"`
 	BackupClient KeyPair `json:"backup_client,omitzero"`
+	// Recipient is the public key of the backup, also for machines that do not run it.
+	Recipient string `json:"recipient,omitempty"`
 }
 
 // KeyPair is a certificate and its key, in PEM.
@@ -59,7 +68,7 @@ func Read(r io.Reader) (*Bundle, error) {
 	switch {
 	case b.Format > format:
 		return nil, errors.New("a newer miructl wrote the bundle: install that release on this machine")
-	case err != nil || b.Format != format:
+	case err != nil || b.Format < firstFormat:
 		return nil, errNoBundle
 	}
 	if err := b.validate(); err != nil {
@@ -71,7 +80,10 @@ func Read(r io.Reader) (*Bundle, error) {
 var errNoBundle = errors.New("this is no bundle: give the file HOST.bundle that miructl cluster init wrote")
 
 func (b *Bundle) validate() error {
-	if _, ok := b.Plan.machine(b.Host); !ok || b.Plan.ID == "" || b.AdminPassword == "" {
+	if b.Retired {
+		return b.Plan.validate()
+	}
+	if _, ok := b.Plan.Machine(b.Host); !ok || b.Plan.ID == "" || b.AdminPassword == "" {
 		return errors.New("it lacks its machine, the cluster's ID or the password")
 	}
 	_, err := b.Node.certificate()
@@ -82,7 +94,7 @@ func (b *Bundle) validate() error {
 }
 
 func (b *Bundle) machine() Machine {
-	m, _ := b.Plan.machine(b.Host)
+	m, _ := b.Plan.Machine(b.Host)
 	return m
 }
 

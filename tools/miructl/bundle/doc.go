@@ -1,16 +1,22 @@
-// Package bundle sets up the machines of a cluster. It contacts no host: the administrator carries
-// one file, the bundle, to each machine.
+// Package bundle holds the plan of a cluster's machines, and sets a machine up from it. All that a
+// machine needs is in one file, its bundle, which package rollout or the administrator carries there.
 //
 // A Dir holds the cluster's plan, authority and secrets, and writes the bundles. A Target is the
 // machine that installs one. Every step of both can be repeated, so the remedy for an interruption
-// is the same command again.
+// is the same command again. Neither calls the cluster.
 //
 //	to change                                       edit
 //	hosts, zones, where placement drivers run       plan.go
-//	the continuous backup                           backup.go
-//	init, add-machine, renew                        dir.go
+//	moving, replacing and retiring a machine        departure.go
+//	the continuous backup; its keys                 backup.go; backup_key.go
+//	init, add-machine, renew; what they write       dir.go; dir_write.go, issuer.go
+//	cluster.json and its revisions                  state.go
+//	the stages of a rotation of the CA              rotation.go, handshake.go
+//	adoption: the plan; what a machine tells        adopt.go; describe.go
 //	the format of a bundle                          bundle.go
 //	miruvor.yaml, shares of memory, profiles        render.go
-//	what an installation refuses; what it writes    install_check.go; install.go
+//	what an installation refuses; what it writes    install_check.go; install.go, install_backup.go
+//	what it starts and stops; what it remembers     install_services.go; record.go
+//	how it keeps an administrator's edits           edits.go, edits_config.go, edits_backup.go
 //	owners, addresses, systemd                      target.go
 package bundle

@@ -20,6 +20,13 @@ import (
 // flagsVariable replaces the configuration file in the systemd units.
 var flagsVariable = regexp.MustCompile(`(?m)^\s*MIRUVOR_FLAGS=.*`)
 
+// addressOverride matches a variable or a flag that takes precedence over an address in that file.
+var addressOverride = regexp.MustCompile(`(?m)^[^#\n]*(MIRUVOR_(PD|KVNODE|ROUTER)_(ADDR|ADVERTISE_ADDR|PD|INITIAL_CLUSTER|JOIN)|--(addr|advertise-addr|pd|initial-cluster|join))[= ]`)
+
+// ErrStale refuses a bundle that would undo a change.
+var ErrStale = errors.New("the machine has had a change that this plan lacks, so the bundle or the copy of its directory is outdated: " +
+	"use the current directory, or write a new one with miructl cluster adopt --dir NEW")
+
 // check refuses a bundle that would harm the machine or its cluster. It writes nothing.
 func (in *installation) check(ctx context.Context) error {
 	cert, err := in.bundle.Node.certificate()
@@ -40,6 +47,8 @@ func (in *installation) check(ctx context.Context) error {
 		return fmt.Errorf("the bundle's certificate is not valid before %s: correct the clock of this machine, or of the one that wrote it", cert.NotBefore.Format(time.RFC3339))
 	case in.first:
 		return in.checkUnused(ctx)
+	case in.bundle.Stage == TrustBoth:
+		return nil
 	}
 	return in.checkRenewal(cert)
 }
@@ -49,7 +58,7 @@ func (in *installation) checkHost(ctx context.Context) error {
 	if in.options.Listen != "" {
 		return in.checkListen(ctx)
 	}
-	if in.keptConfig != nil {
+	if in.keptConfig != nil && !in.moves() {
 		return nil
 	}
 	if err := in.Has(ctx, in.bundle.Host); err != nil {
@@ -59,11 +68,11 @@ func (in *installation) checkHost(ctx context.Context) error {
 }
 
 func (in *installation) checkListen(ctx context.Context) error {
-	listen := in.options.Listen
-	if in.keptConfig != nil && !strings.Contains(string(in.keptConfig), net.JoinHostPort(listen, "")) {
+	listen, kept := in.options.Listen, in.keptConfig != nil && !in.moves()
+	if kept && !strings.Contains(string(in.keptConfig), net.JoinHostPort(listen, "")) {
 		return fmt.Errorf("--listen %s would have no effect, because %s is kept: change the addresses there, or leave the flag out", listen, configFile)
 	}
-	if in.keptConfig != nil || netip.MustParseAddr(listen).IsUnspecified() {
+	if kept || netip.MustParseAddr(listen).IsUnspecified() {
 		return nil
 	}
 	if err := in.Has(ctx, listen); err != nil {
@@ -81,7 +90,7 @@ func (in *installation) checkData() error {
 	if owner.Cluster == "" { // the disk was replaced
 		owner = in.record
 	}
-	if owner.isFor(in.bundle) {
+	if owner.isFor(in.bundle) || in.adopting {
 		return nil
 	}
 	for _, dir := range []string{dataDir + "/pd", dataDir + "/kvnode"} {
@@ -89,10 +98,12 @@ func (in *installation) checkData() error {
 		switch {
 		case err != nil:
 			return err
+		case used && owner.Retired:
+			return fmt.Errorf("%s holds the data of a retired machine, which its cluster no longer accepts: empty %s", dir, dataDir)
 		case used && owner.Cluster == in.bundle.Plan.ID:
-			return fmt.Errorf("%s holds the data of %s, and the bundle is for %s: install the bundle of %[2]s", dir, owner.Host, in.bundle.Host)
+			return fmt.Errorf("%s holds the data of %s, and the bundle is for %s: install the bundle of %[2]s. If its address has changed, run miructl cluster move-machine", dir, owner.Host, in.bundle.Host)
 		case used:
-			return fmt.Errorf("%s holds the data of another cluster, or of one that was set up without bundles. "+
+			return fmt.Errorf("%s holds the data of another cluster, or of one that was set up without bundles, which miructl cluster adopt takes over. "+
 				"To give this machine to the new cluster, stop its services and move the content of %s away", dir, dataDir)
 		}
 	}
@@ -108,14 +119,22 @@ func (in *installation) checkUnused(ctx context.Context) error {
 	if len(active) > 0 {
 		return fmt.Errorf("services run with another configuration: if their cluster can do without them, run systemctl disable --now %s", strings.Join(active, " "))
 	}
+	return in.checkVariables()
+}
+
+// checkVariables refuses a machine whose daemons do not take their addresses from miruvor.yaml.
+func (t *Target) checkVariables() error {
 	for _, name := range []string{"pd", "kvnode", "router"} {
 		path := configDir + "/" + name + ".env"
-		text, err := os.ReadFile(in.Root + path)
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		text, err := t.read(path)
+		if err != nil {
 			return err
 		}
-		if flags := flagsVariable.Find(text); flags != nil && !strings.Contains(string(flags), configFile) {
-			return fmt.Errorf("MIRUVOR_FLAGS in %s would replace the bundle's configuration: remove that line", path)
+		if flags := flagsVariable.FindString(text); flags != "" && !strings.Contains(flags, configFile) {
+			return fmt.Errorf("MIRUVOR_FLAGS in %s would replace the bundle's configuration: move its flags to %s, and remove that line", path, configFile)
+		}
+		if found := addressOverride.FindStringSubmatch(text); found != nil {
+			return fmt.Errorf("%s in %s would override the addresses of the plan: move it to %s", found[1], path, configFile)
 		}
 	}
 	return nil
@@ -124,19 +143,37 @@ func (in *installation) checkUnused(ctx context.Context) error {
 // checkRenewal refuses a certificate that is a step back, or that the other machines cannot know yet.
 func (in *installation) checkRenewal(cert *x509.Certificate) error {
 	installed := in.certificates(nodeCertFile)
-	if len(installed) > 0 && cert.NotBefore.Before(installed[0].NotBefore) && installed[0].NotBefore.Before(in.Now) {
+	// Another issuer may date its certificates differently, so a rotation relies on the revisions alone.
+	if len(installed) > 0 && in.bundle.Stage == "" && cert.NotBefore.Before(installed[0].NotBefore) && installed[0].NotBefore.Before(in.Now) {
 		return errors.New("this machine has a newer certificate than the bundle: copy the current bundle, or write one with miructl cluster renew")
 	}
-	trusted := in.certificates(caFile)
-	if len(trusted) > 0 && !slices.ContainsFunc(trusted, func(ca *x509.Certificate) bool { return cert.CheckSignatureFrom(ca) == nil }) {
+	trusted, _ := in.read(caFile)
+	if in.verifies(installed, "", trusted) && !in.verifies(tlsconfig.Certificates([]byte(in.bundle.Node.Cert)), "", trusted) {
 		return fmt.Errorf("the bundle's certificate is from an authority that the cluster does not trust yet: first copy the new ca.pem to %s on all machines, and to all clients", caFile)
 	}
 	return nil
 }
 
+// verifies reports whether peers with the given authorities accept a chain. The host may be empty.
+func (in *installation) verifies(chain []*x509.Certificate, host, authorities string) bool {
+	if len(chain) == 0 {
+		return false
+	}
+	o := x509.VerifyOptions{
+		DNSName: host, Roots: x509.NewCertPool(), Intermediates: x509.NewCertPool(),
+		CurrentTime: in.Now, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny},
+	}
+	o.Roots.AppendCertsFromPEM([]byte(authorities))
+	for _, cert := range chain[1:] {
+		o.Intermediates.AddCert(cert)
+	}
+	_, err := chain[0].Verify(o)
+	return err == nil
+}
+
 // certificates returns none for a damaged file, which the bundle then repairs.
-func (in *installation) certificates(path string) []*x509.Certificate {
-	text, _ := os.ReadFile(in.Root + path)
+func (t *Target) certificates(path string) []*x509.Certificate {
+	text, _ := os.ReadFile(t.Root + path)
 	return tlsconfig.Certificates(text)
 }
 

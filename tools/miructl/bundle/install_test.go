@@ -3,6 +3,7 @@ package bundle_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"maps"
 	"os"
@@ -28,6 +29,8 @@ type machine struct {
 	running   map[string]bool
 	restarted []string
 	startErr  error
+	crashing  string
+	looks     int
 }
 
 func newMachine(t *testing.T, host string) *machine {
@@ -35,6 +38,7 @@ func newMachine(t *testing.T, host string) *machine {
 	m.Target = bundle.Target{
 		Root: t.TempDir(), UID: os.Getuid(), GID: os.Getgid(), Memory: 4096 * memory.MiB, Now: time.Now(),
 		DefaultProfile: "/root/.config/miruvor/profile.yaml", Systemctl: m.systemctl,
+		Pause: func(time.Duration) {}, Journal: func(context.Context, string) string { return "access denied" },
 		Has: func(_ context.Context, other string) error {
 			if other != host {
 				return errors.New("this machine is " + host)
@@ -58,8 +62,13 @@ func (m *machine) systemctl(_ context.Context, args ...string) (string, error) {
 	switch {
 	case args[0] == "show" && !m.running[unit]:
 		return "inactive", nil
+	case args[0] == "show" && unit == m.crashing:
+		m.looks++
+		return fmt.Sprint(m.looks / 6), nil // a new process every 3 s
 	case args[0] == "try-restart" && m.running[unit]:
-		m.restarted = append(m.restarted, unit)
+		m.restarted = append(m.restarted, args[1:]...)
+	case args[0] == "disable":
+		maps.DeleteFunc(m.running, func(unit string, _ bool) bool { return slices.Contains(args, unit) })
 	case args[0] == "enable" && m.startErr != nil:
 		return "", m.startErr
 	case args[0] == "enable":
@@ -288,8 +297,8 @@ func TestTheBackupMovesBetweenADirectoryAndS3(t *testing.T) {
 		t.Errorf("two new authorities of S3 restarted %v", spare.restarted)
 	}
 
-	if !moveTo(directory) {
-		t.Error("the spare goes on writing to S3 without a report")
+	if moveTo(directory) || spare.running["miruvor-backup"] {
+		t.Error("the spare goes on writing to S3")
 	}
 }
 
@@ -349,15 +358,6 @@ func TestABundleRestoresAMachineAfterAPurge(t *testing.T) {
 
 	if done := must(m.install(b)); m.text(config) != want || len(done.Started) != 3 {
 		t.Errorf("did %+v, and left\n%s", done, m.text(config))
-	}
-}
-
-func TestAReplacementJoinsTheOtherPlacementDrivers(t *testing.T) {
-	m := newMachine(t, "10.0.0.2")
-	must(m.Install(t.Context(), bundleOf(newCluster(t, threeHosts, bundle.Options{}), "10.0.0.2"), bundle.InstallOptions{Join: true}))
-	dropIn := m.text("/run/systemd/system/miruvor-pd.service.d/join.conf")
-	if !strings.Contains(dropIn, "--initial-cluster= --join=10.0.0.1:7511,10.0.0.3:7511") || !strings.Contains(m.text(config), "initial-cluster") {
-		t.Errorf("wrote\n%s\n%s", dropIn, m.text(config))
 	}
 }
 

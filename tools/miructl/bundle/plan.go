@@ -3,6 +3,7 @@ package bundle
 import (
 	"errors"
 	"fmt"
+	"net"
 	"net/netip"
 	"regexp"
 	"slices"
@@ -41,6 +42,8 @@ type Plan struct {
 	// CertHosts are in every machine's certificate, beside its own host.
 	CertHosts []string `json:"cert_hosts,omitempty"`
 	Creation  Creation `json:"creation"`
+	// Departures are the hosts that machines have left, the oldest first.
+	Departures []Departure `json:"departures,omitempty"`
 }
 
 // Machine runs a store and a router.
@@ -51,7 +54,24 @@ type Machine struct {
 	Driver string `json:"driver,omitempty"`
 	// Added is false for the machines that the cluster began with.
 	Added bool `json:"added,omitempty"`
+	// Backup is its role if the cluster has a backup: backupMain, backupSpare or none.
+	Backup string `json:"backup,omitempty"`
+	// Adopted is the fingerprint of the certificate that the machine had at its adoption. A bundle
+	// may take over the data and the services of the machine with that certificate.
+	Adopted string `json:"adopted,omitempty"`
 }
+
+// DriverAddr returns the address of the machine's placement driver.
+func (m Machine) DriverAddr() string { return net.JoinHostPort(m.Host, "7510") }
+
+// StoreAddr returns the address of the machine's store.
+func (m Machine) StoreAddr() string { return net.JoinHostPort(m.Host, "7610") }
+
+// RouterAddr returns the gRPC address of the machine's router.
+func (m Machine) RouterAddr() string { return net.JoinHostPort(m.Host, "7400") }
+
+// member is the machine's entry in initial-cluster.
+func (m Machine) member() string { return m.Driver + "=" + net.JoinHostPort(m.Host, "7512") }
 
 // Creation holds the flags that count only at the first start of the cluster.
 type Creation struct {
@@ -74,6 +94,7 @@ func newPlan(args []string, creation Creation) (Plan, error) {
 		p.Machines = append(p.Machines, m)
 	}
 	p.placeDrivers()
+	p.placeBackup()
 	if err := p.validate(); err != nil {
 		return Plan{}, InputError{err}
 	}
@@ -83,7 +104,7 @@ func newPlan(args []string, creation Creation) (Plan, error) {
 // parseMachine gives a machine without a zone one that no other has.
 func (p *Plan) parseMachine(arg string) (Machine, error) {
 	text, zone, named := strings.Cut(arg, "=")
-	host, err := parseHost(text)
+	host, err := ParseHost(text)
 	switch {
 	case err != nil:
 		return Machine{}, InputError{err}
@@ -92,7 +113,7 @@ func (p *Plan) parseMachine(arg string) (Machine, error) {
 	case !p.NamedZones && named:
 		return Machine{}, badInput("%s has a zone, but other machines have none: name the zones of all machines, or of none", host)
 	}
-	if known, ok := p.machine(host); ok && !named {
+	if known, ok := p.Machine(host); ok && !named {
 		zone = known.Zone
 	}
 	for n := len(p.Machines) + 1; zone == "" && !named; n++ {
@@ -103,8 +124,8 @@ func (p *Plan) parseMachine(arg string) (Machine, error) {
 	return Machine{Host: host, Zone: zone}, nil
 }
 
-// parseHost returns the one spelling of a host that files and comparisons use.
-func parseHost(text string) (string, error) {
+// ParseHost returns the one spelling of a host that files and comparisons use.
+func ParseHost(text string) (string, error) {
 	if ip, err := netip.ParseAddr(strings.Trim(text, "[]")); err == nil {
 		if ip = ip.Unmap(); !ip.IsGlobalUnicast() || ip.Zone() != "" {
 			return "", fmt.Errorf("other machines cannot connect to %q: give the machine's address in their network", text)
@@ -123,17 +144,23 @@ func parseHost(text string) (string, error) {
 
 // placeDrivers takes the first machines that spread the placement drivers over the most zones.
 func (p *Plan) placeDrivers() {
-	inZones := map[string]int{}
 	for n := 1; n <= drivers; n++ {
-		var best *Machine
-		for i := range p.Machines {
-			if m := &p.Machines[i]; m.Driver == "" && (best == nil || inZones[m.Zone] < inZones[best.Zone]) {
-				best = m
-			}
-		}
-		best.Driver = fmt.Sprint("pd-", n)
-		inZones[best.Zone]++
+		p.nextDriver().Driver = fmt.Sprint("pd-", n)
 	}
+}
+
+// nextDriver returns the best machine for a further placement driver, or nil if each has one.
+func (p *Plan) nextDriver() (best *Machine) {
+	inZones := map[string]int{}
+	for _, m := range p.drivers() {
+		inZones[m.Zone]++
+	}
+	for i := range p.Machines {
+		if m := &p.Machines[i]; m.Driver == "" && (best == nil || inZones[m.Zone] < inZones[best.Zone]) {
+			best = m
+		}
+	}
+	return best
 }
 
 // add returns the host of the machine. One that is in the plan already stays as it is.
@@ -142,7 +169,7 @@ func (p *Plan) add(arg string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	known, ok := p.machine(m.Host)
+	known, ok := p.Machine(m.Host)
 	if ok && known.Zone != m.Zone {
 		return "", badInput("%s is in the cluster already, in zone %s: miructl store label changes the zone of its store", m.Host, known.Zone)
 	}
@@ -162,7 +189,7 @@ func (p *Plan) validate() error {
 		return fmt.Errorf("give at most %d machines", maxMachines)
 	}
 	for i, m := range p.Machines {
-		host, err := parseHost(m.Host)
+		host, err := ParseHost(m.Host)
 		switch {
 		case err != nil:
 			return err
@@ -172,6 +199,11 @@ func (p *Plan) validate() error {
 			return fmt.Errorf("%s is named twice: give each machine once", host)
 		case !zoneName.MatchString(m.Zone):
 			return fmt.Errorf("zone %q of %s: give 1 to 63 letters, digits, dots, dashes and underscores", m.Zone, host)
+		}
+	}
+	for _, d := range p.Departures {
+		if _, err := ParseHost(d.Host); err != nil {
+			return err
 		}
 	}
 	if len(p.drivers()) == 0 {
@@ -184,7 +216,8 @@ func (p *Plan) validate() error {
 	return err
 }
 
-func (p *Plan) machine(host string) (Machine, bool) {
+// Machine returns the machine at a host.
+func (p *Plan) Machine(host string) (Machine, bool) {
 	if i := slices.IndexFunc(p.Machines, atHost(host)); i >= 0 {
 		return p.Machines[i], true
 	}
@@ -197,6 +230,18 @@ func (p *Plan) drivers() []Machine {
 
 func (p *Plan) initialMachines() []Machine {
 	return slices.DeleteFunc(slices.Clone(p.Machines), func(m Machine) bool { return m.Added })
+}
+
+// arguments returns machines as cluster init takes them, sorted.
+func (p *Plan) arguments(machines []Machine) string {
+	args := each(machines, func(m Machine) string {
+		if p.NamedZones {
+			return m.Host + "=" + m.Zone
+		}
+		return m.Host
+	})
+	slices.Sort(args)
+	return strings.Join(args, " ")
 }
 
 // SurvivesZone reports whether a majority of the placement drivers outlasts the loss of any zone.

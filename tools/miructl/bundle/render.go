@@ -3,7 +3,6 @@ package bundle
 import (
 	"fmt"
 	"net"
-	"slices"
 	"strings"
 
 	"github.com/miruvor/miruvor/internal/process/memory"
@@ -44,22 +43,18 @@ func (b *Bundle) config(listen string, shares Shares) string {
 			line("  advertise-addr: %q", net.JoinHostPort(b.Host, port))
 		}
 	}
-	m, pds := b.machine(), addresses(b.Plan.drivers(), "7510")
+	m, pds := b.machine(), each(b.Plan.drivers(), Machine.DriverAddr)
 
 	line("# Configuration of the machine %s. Each key is a flag: see `man miruvor-kvnode`.", b.Host)
-	line("# Restart a daemon after a change. Later bundles of this cluster leave this file as it is.\n")
+	line("# Restart a daemon after a change. Later bundles keep your edits, and update the addresses.\n")
 	line("tls-ca: %s\ntls-cert: %s\ntls-key: %s", caFile, nodeCertFile, nodeKeyFile)
 	line("tls-require-role: true\ntls-client-auth: optional")
 	if m.Driver != "" {
-		var members []string
-		for _, d := range b.Plan.drivers() {
-			members = append(members, d.Driver+"="+net.JoinHostPort(d.Host, "7512"))
-		}
 		line("\npd:\n  name: %q", m.Driver)
 		addr("7510")
 		line("  memory: %v", shares.Driver)
+		line("  initial-cluster: %s", yamlList(each(b.Plan.drivers(), Machine.member)))
 		line("  # The remaining keys apply only when the cluster is created.")
-		line("  initial-cluster: %s", yamlList(members))
 		line("  admin-password-file: %s", passwordFile)
 		line("  shards: %d", min(max(16, 4*len(b.Plan.initialMachines())), 256))
 		if b.Plan.Creation.RaftLog != "" {
@@ -81,31 +76,23 @@ func (b *Bundle) config(listen string, shares Shares) string {
 	return text.String()
 }
 
-// joinDropIn makes the placement driver replace its predecessor. It is for /run, because the
-// configuration must keep initial-cluster: placement drivers that have all lost their data need it.
-func (b *Bundle) joinDropIn() string {
-	others := slices.DeleteFunc(b.Plan.drivers(), atHost(b.Host))
-	return fmt.Sprintf("[Service]\nEnvironment=\"MIRUVOR_FLAGS=--config=%s --initial-cluster= --join=%s\"\n",
-		configFile, strings.Join(addresses(others, "7511"), ","))
-}
-
 func adminProfile(p *Plan, ca, password string) string {
-	return fmt.Sprintf("endpoints: %s\ntls_ca: %q\npassword_file: %q\n", endpoints(p), ca, password)
+	return fmt.Sprintf("endpoints: %s\ntls_ca: %q\npassword_file: %q\n", yamlList(p.endpoints()), ca, password)
 }
 
 func backupProfile(p *Plan) string {
-	return fmt.Sprintf("endpoints: %s\ntls_ca: %s\ntls_cert: %s\ntls_key: %s\n", endpoints(p), caFile, backupCertFile, backupKeyFile)
+	return fmt.Sprintf("endpoints: %s\ntls_ca: %s\ntls_cert: %s\ntls_key: %s\n", yamlList(p.endpoints()), caFile, backupCertFile, backupKeyFile)
 }
 
 // endpoints include routers, which serve while the placement drivers are down. Those of added
 // machines are left out, so that a new machine changes no profile.
-func endpoints(p *Plan) string {
-	return yamlList(append(addresses(p.drivers(), "7510"), addresses(p.drivers(), "7400")...))
+func (p *Plan) endpoints() []string {
+	return append(each(p.drivers(), Machine.DriverAddr), each(p.drivers(), Machine.RouterAddr)...)
 }
 
-func addresses(machines []Machine, port string) (all []string) {
-	for _, m := range machines {
-		all = append(all, net.JoinHostPort(m.Host, port))
+func each[T any](items []T, text func(T) string) (all []string) {
+	for _, item := range items {
+		all = append(all, text(item))
 	}
 	return all
 }

@@ -46,8 +46,8 @@ const (
 	backupUnit = "miruvor-backup"
 )
 
-// commandTimeout bounds a call of systemctl or of the resolver. A unit takes up to 90 s to stop.
-const commandTimeout = 2 * time.Minute
+// commandTimeout bounds a call of systemctl or of the resolver. A store may wait 6 minutes for its turn to stop.
+const commandTimeout = 8 * time.Minute
 
 // Target is a machine that installs a bundle.
 type Target struct {
@@ -63,12 +63,18 @@ type Target struct {
 	Has func(ctx context.Context, host string) error
 	// Systemctl runs that program and returns its output. It is nil where systemd does not run.
 	Systemctl func(ctx context.Context, args ...string) (string, error)
+	// Journal returns the last lines of a unit's log.
+	Journal func(ctx context.Context, unit string) string
+	// Pause waits between two looks at the services.
+	Pause func(time.Duration)
+	// Probe is the function of that name.
+	Probe func(ctx context.Context, addr string) (Handshake, error)
 }
 
 // ThisMachine returns the machine that the process runs on.
 func ThisMachine(ctx context.Context) (*Target, error) {
 	if os.Geteuid() != 0 {
-		return nil, errors.New("only root can install a bundle: run the command with sudo")
+		return nil, errors.New("only root can read and change this machine's setup: run the command with sudo")
 	}
 	// The static binaries of the package cannot look up users themselves.
 	uid, uidErr := accountID(ctx, "-u")
@@ -76,7 +82,7 @@ func ThisMachine(ctx context.Context) (*Target, error) {
 	if uidErr != nil || gidErr != nil || !exists(configDir) {
 		return nil, errors.New("the user miruvor or " + configDir + " is missing: install the package, or run share/miruvor/setup of the tarball")
 	}
-	t := &Target{UID: uid, GID: gid, Now: time.Now(), Has: isLocal}
+	t := &Target{UID: uid, GID: gid, Now: time.Now(), Has: IsLocal, Journal: journal, Pause: time.Sleep, Probe: Probe}
 	t.Memory, _ = memory.Available()
 	if dir, err := os.UserConfigDir(); err == nil {
 		t.DefaultProfile = filepath.Join(dir, "miruvor", "profile.yaml")
@@ -85,6 +91,14 @@ func ThisMachine(ctx context.Context) (*Target, error) {
 		t.Systemctl = func(ctx context.Context, args ...string) (string, error) { return run(ctx, "systemctl", args...) }
 	}
 	return t, nil
+}
+
+func journal(ctx context.Context, unit string) string {
+	lines, err := run(ctx, "journalctl", "--unit="+unit, "--lines=15", "--output=cat", "--no-pager")
+	if err != nil {
+		return err.Error()
+	}
+	return lines
 }
 
 func accountID(ctx context.Context, flag string) (int, error) {
@@ -108,8 +122,9 @@ func run(ctx context.Context, program string, args ...string) (string, error) {
 	return string(bytes.TrimSpace(out)), err
 }
 
-// isLocal accepts a name for a loopback address, because Debian resolves its own name to 127.0.1.1.
-func isLocal(ctx context.Context, host string) error {
+// IsLocal returns an error unless a host is this machine. It accepts a name for a loopback address,
+// because Debian resolves its own name to 127.0.1.1.
+func IsLocal(ctx context.Context, host string) error {
 	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
 	resolved, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
@@ -132,32 +147,25 @@ func isLocal(ctx context.Context, host string) error {
 	return fmt.Errorf("this machine has the addresses %v", own)
 }
 
-// active returns those of the units that run or are being restarted.
-func (t *Target) active(ctx context.Context, units ...string) ([]string, error) {
-	if t.Systemctl == nil {
-		return nil, nil
-	}
-	var active []string
-	for _, unit := range units {
-		state, err := t.Systemctl(ctx, "show", "--property=ActiveState", "--value", unit)
-		if err != nil {
-			return nil, err
-		}
-		if state != "inactive" && state != "failed" {
-			active = append(active, unit)
-		}
-	}
-	return active, nil
-}
-
 // file is a file to install.
 type file struct {
 	path, text string
 	mode       fs.FileMode
 	// forDaemons makes the daemons' user its owner, instead of root.
 	forDaemons bool
-	// editable keeps the administrator's changes until a bundle brings another version.
+	// editable keeps the administrator's changes.
 	editable bool
+	// merge combines them with the changes of a bundle. Without it, the two are a conflict.
+	merge func(versions) (string, error)
+}
+
+// read returns "" for a missing file.
+func (t *Target) read(path string) (string, error) {
+	text, err := os.ReadFile(t.Root + path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return "", nil
+	}
+	return string(text), err
 }
 
 // write replaces a file atomically. It never has its name without its owner and mode.
@@ -216,6 +224,13 @@ func lock(dir string) (*os.File, error) {
 func sameDevice(a, b string) bool {
 	var first, second syscall.Stat_t
 	return syscall.Stat(a, &first) == nil && syscall.Stat(b, &second) == nil && first.Dev == second.Dev
+}
+
+func removeIfPresent(path string) error {
+	if err := os.Remove(path); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
 }
 
 // exists is true in case of doubt, so that nothing is overwritten.

@@ -34,7 +34,9 @@ func newCluster(e *env) *cobra.Command {
 	}
 	return group("cluster", "Set up and inspect a cluster", status, newHealth(e), newClusterCheck(e), newClusterVerify(e),
 		newLevel(e), newMode(e), newForgetRouter(e), newAcceptDrivers(e),
-		newClusterInit(e), newClusterInstall(e), newClusterAddMachine(e), newClusterRenew(e))
+		newClusterInit(e), newClusterInstall(e), newDescribeMachine(e), newAdopt(e),
+		newAddMachine(e), newMoveMachine(e), newReplaceMachine(e), newRetireMachine(e),
+		newRenew(e), newRotateCA(e), newRotateBackupKey(e))
 }
 
 func newForgetRouter(e *env) *cobra.Command {

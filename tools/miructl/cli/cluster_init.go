@@ -3,13 +3,9 @@ package cli
 import (
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
-	"strings"
-	"time"
 
-	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/spf13/cobra"
 
 	"github.com/miruvor/miruvor/internal/backup/s3"
@@ -20,10 +16,11 @@ import (
 func newClusterInit(e *env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "init HOST[=ZONE] HOST[=ZONE] HOST[=ZONE]...",
-		Short: "Write a bundle for each machine of a new cluster; contacts no host",
+		Short: "Write a bundle for each machine of a new cluster",
 		Long: `Create a certificate authority and the administrator's password in --dir, and write
 a bundle for each machine, which cluster install sets up there. Each machine gets a
-store and a router, and three get a placement driver.
+store and a router, and three get a placement driver. Without --ssh, the command
+contacts no host.
 
 HOST is the IP address or DNS name at which the others reach a machine. Without
 zones, each machine counts as a zone of its own.
@@ -35,7 +32,7 @@ and AWS_SECRET_ACCESS_KEY.`,
 		Args:    cobra.ArbitraryArgs,
 	}
 	var o bundle.Options
-	dir, s3Options := addClusterDirFlag(cmd), addS3Flags(cmd)
+	c, s3Options := newPlanChange(e, cmd), addS3Flags(cmd)
 	location := cmd.Flags().String("backup", "", "keep a continuous backup at this `location`: s3://BUCKET/PREFIX, or a directory of the first machine")
 	cmd.Flags().StringSliceVar(&o.CertHosts, "cert-host", nil, "further `hosts` for all certificates, such as a load balancer")
 	cmd.Flags().StringVar(&o.Creation.RaftLog, "raft-log", "", "`where` stores keep the Raft log: memory or disk (default memory)")
@@ -49,20 +46,20 @@ and AWS_SECRET_ACCESS_KEY.`,
 				return misuse{err}
 			}
 		}
-		result, err := dir.Init(hosts, o)
+		result, err := c.rollout().Change(cmd.Context(), func() (bundle.Result, error) { return c.dir.Init(hosts, o) })
 		if err != nil {
 			return bundleError(err)
 		}
 		if !result.Plan.SurvivesZone() {
 			warnf(cmd, "the machines are in fewer than three zones, so the loss of one zone can stop the cluster")
 		}
-		advice := fmt.Sprintf("Then run miructl cluster check on one of them.\n\nKeep %s secret, and move it off the cluster's machines. New machines and renewals need it.\n", *dir)
-		if result.BackupLocation == "" {
-			advice += "The cluster has no backup. To add one, repeat this command with --backup.\n"
+		advice := fmt.Sprintf("Next, run miructl cluster check on one of the machines.\n\nKeep %s secret, and move it off the cluster's machines. All later changes need it.\n", *c.dir)
+		if result.Backup == nil {
+			advice += "The cluster has no backup. To add one, repeat this command with --backup."
 		} else {
-			advice += fmt.Sprintf("The backup in %s cannot be restored without %s.\n", result.BackupLocation, dir.BackupKey())
+			advice += fmt.Sprintf("The backup in %s cannot be restored without %s.", result.Backup.Location, c.dir.BackupKey())
 		}
-		return e.showBundles(cmd, *dir, result, advice)
+		return c.showBundles(result, advice)
 	}
 	return cmd
 }
@@ -96,45 +93,6 @@ func bundledBackup(location string, o s3.Options) (*bundle.Backup, error) {
 	return &bundle.Backup{Location: location, S3: bucket}, nil
 }
 
-func newClusterAddMachine(e *env) *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "add-machine HOST[=ZONE]...",
-		Short: "Write the bundle of a further machine with a store and a router; contacts no host",
-		Args:  cobra.MinimumNArgs(1),
-	}
-	dir := addClusterDirFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, hosts []string) error {
-		result, err := dir.Add(hosts)
-		if err != nil {
-			return bundleError(err)
-		}
-		return e.showBundles(cmd, *dir, result, "The other machines need no change.\n")
-	}
-	return cmd
-}
-
-func newClusterRenew(e *env) *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "renew",
-		Short: "Write all bundles again, with new certificates; contacts no host",
-		Args:  cobra.NoArgs,
-	}
-	dir := addClusterDirFlag(cmd)
-	days := cmd.Flags().Int("days", bundle.CertificateDays, "`days` until the certificates expire")
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		validity, err := validityOf(*days)
-		if err != nil {
-			return err
-		}
-		result, err := dir.Renew(validity)
-		if err != nil {
-			return bundleError(err)
-		}
-		return e.showBundles(cmd, *dir, result, "The daemons load the certificates without a restart.\n")
-	}
-	return cmd
-}
-
 func addClusterDirFlag(cmd *cobra.Command) *bundle.Dir {
 	dir := new(bundle.Dir)
 	cmd.Flags().StringVar((*string)(dir), "dir", "miruvor-cluster", "`directory` of the cluster's plan, authority, secrets and bundles")
@@ -152,23 +110,4 @@ func bundleError(err error) error {
 		return misuse{err}
 	}
 	return err
-}
-
-type bundlesView struct {
-	Bundles []bundle.Written `json:"bundles"`
-	Profile string           `json:"profile"`
-	Backup  string           `json:"backup"`
-}
-
-func (e *env) showBundles(cmd *cobra.Command, dir bundle.Dir, result bundle.Result, advice string) error {
-	view := bundlesView{Bundles: result.Bundles, Profile: dir.Profile(), Backup: result.BackupLocation}
-	return e.show(cmd, view, func(out io.Writer) {
-		var rows []table.Row
-		for _, b := range view.Bundles {
-			services := strings.ReplaceAll(strings.Join(b.Services, " "), "miruvor-", "")
-			rows = append(rows, table.Row{b.Host, b.Zone, services, b.Expires.Format(time.DateOnly), b.File})
-		}
-		grid(out, table.Row{"HOST", "ZONE", "SERVICES", "EXPIRES", "BUNDLE"}, rows)
-		fmt.Fprint(out, "\nInstall each bundle on its machine, as root: miructl cluster install BUNDLE\n"+advice)
-	})
 }

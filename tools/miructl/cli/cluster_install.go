@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"strings"
 	"time"
 
@@ -23,7 +24,8 @@ this machine's memory among the daemons, and enable and start their systemd unit
 It needs root. A BUNDLE of - is read from standard input.
 
 It refuses the bundle of another machine, and a machine with another cluster's data.
-A later bundle of the same cluster keeps miruvor.yaml, and restarts no daemon.`,
+It fails if a service that it starts does not stay up. A later bundle of the same
+cluster keeps your edits or is refused, and restarts daemons only for a new address.`,
 		Example: "  ssh root@10.0.0.2 miructl cluster install - <miruvor-cluster/10.0.0.2.bundle",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -39,6 +41,9 @@ A later bundle of the same cluster keeps miruvor.yaml, and restarts no daemon.`,
 			if err != nil {
 				return bundleError(err)
 			}
+			if b.Retired {
+				return e.show(cmd, installed, func(out io.Writer) { fmt.Fprintf(out, "%s: all services are stopped and disabled\n", b.Host) })
+			}
 			if installed.BackupIsLocal {
 				warnf(cmd, "%s is on this machine's own disk, so the backup would be lost with it: mount another file system there", b.Backup.Location)
 			}
@@ -49,7 +54,7 @@ A later bundle of the same cluster keeps miruvor.yaml, and restarts no daemon.`,
 		},
 	}
 	cmd.Flags().StringVar(&o.Listen, "listen", "", "IP `address` to listen on, as behind NAT (default the bundle's host, or all addresses if that is a name)")
-	cmd.Flags().BoolVar(&o.Join, "join", false, "this machine replaces a lost one: its placement driver joins those that run")
+	cmd.Flags().Bool("join", false, "has no effect: an empty placement driver joins those that run by itself")
 	cmd.Flags().BoolVar(&o.NoStart, "no-start", false, "write the files, but enable and start no service")
 	return cmd
 }
@@ -75,6 +80,13 @@ func readBundle(cmd *cobra.Command, path string) (*bundle.Bundle, error) {
 
 func showInstalled(out io.Writer, v bundle.Installed, hasSystemd bool) {
 	fmt.Fprintf(out, "%s: %s changed; the certificate expires on %s\n", v.Host, plural.Of(len(v.Written), "file"), v.Expires.Format(time.DateOnly))
+	showList := func(label string, items []string) {
+		if len(items) > 0 {
+			fmt.Fprintf(out, "%s: %s\n", label, strings.Join(items, " "))
+		}
+	}
+	showList("changed", viewEach(v.Written, filepath.Base))
+	showList("your edits are kept in", v.Edited)
 	if v.Replaced != "" {
 		fmt.Fprintf(out, "former files: %s\n", v.Replaced)
 	}
@@ -85,9 +97,8 @@ func showInstalled(out io.Writer, v bundle.Installed, hasSystemd bool) {
 		}
 		fmt.Fprintln(out)
 	}
-	if len(v.Started) > 0 {
-		fmt.Fprintf(out, "started: %s\n", strings.Join(v.Started, " "))
-	}
+	showList("started", v.Started)
+	showList("disabled", v.Disabled)
 	stopped := strings.Join(v.Stopped, " ")
 	if !hasSystemd {
 		fmt.Fprintf(out, "systemd does not run here. Have your supervisor run these as their unit files do: %s\n", stopped)

@@ -13,7 +13,8 @@
 //	the list of commands; global flags               root.go; env.go, profile.go
 //	exit codes; table style, sizes, JSON, YAML       exit.go; output.go
 //	`cluster status`; `cluster health`               cluster.go; health.go
-//	`cluster init`, `add-machine`, `renew`           cluster_init.go; their files: tools/miructl/bundle
+//	`cluster init`, `adopt`                          cluster_init.go, cluster_adopt.go; their files: tools/miructl/bundle
+//	changes of machines, certificates and keys       cluster_machines.go, cluster_rotate.go, cluster_plan.go; their steps: tools/miructl/rollout
 //	the table of `store ls`                          store.go
 //	`store get`, `drain`, `remove`, `label`          store_admin.go
 //	`store ok-to-stop`; `before-stop`                store_stop.go; store_stop_hook.go

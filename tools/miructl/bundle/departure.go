@@ -1,0 +1,171 @@
+package bundle
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// DepartureKind says why a machine leaves its host.
+type DepartureKind string
+
+// The kinds of departures.
+const (
+	// Move keeps the machine's disks.
+	Move DepartureKind = "move"
+	// Replace gives the roles of a lost machine to an empty one.
+	Replace DepartureKind = "replace"
+	// Retire gives them to a machine of the cluster.
+	Retire DepartureKind = "retire"
+)
+
+// Departure is a change after which a machine is no longer at its host.
+type Departure struct {
+	Kind DepartureKind `json:"kind"`
+	Host string        `json:"host"`
+	// To is the new host. It is empty for Retire, and may equal Host for Replace.
+	To string `json:"to,omitempty"`
+	// Zone is set if a replacement is in another zone.
+	Zone string `json:"zone,omitempty"`
+}
+
+// ParseDeparture takes the arguments OLD and, optionally, NEW or NEW=ZONE.
+func ParseDeparture(kind DepartureKind, args ...string) (d Departure, err error) {
+	d.Kind = kind
+	if d.Host, err = ParseHost(args[0]); err != nil {
+		return d, InputError{err}
+	}
+	if kind == Retire {
+		return d, nil
+	}
+	to, zone, named := strings.Cut(args[len(args)-1], "=")
+	d.Zone = zone
+	d.To, err = ParseHost(to)
+	switch {
+	case err != nil:
+		return d, InputError{err}
+	case named && kind == Move:
+		return d, badInput("a machine that moves keeps its zone: leave it out, and change it with miructl store label")
+	case named && zone == "":
+		return d, badInput("the zone of %s is empty: name it, or leave out the =", d.To)
+	case kind == Move && d.To == d.Host:
+		return d, badInput("the old and the new host are both %s: give the new one second", d.To)
+	}
+	return d, nil
+}
+
+// String returns the command that makes the change.
+func (d Departure) String() string {
+	return strings.TrimRight(fmt.Sprintf("miructl cluster %s-machine %s %s=%s", d.Kind, d.Host, d.To, d.Zone), " =")
+}
+
+// Depart changes the plan, and writes all bundles. The departure is unfinished until FinishDeparture.
+func (d Dir) Depart(departure Departure) (Result, error) {
+	return d.update(func(s *State) (err error) {
+		*s, err = s.After(departure)
+		return err
+	})
+}
+
+// FinishDeparture records that the cluster has followed the plan.
+func (d Dir) FinishDeparture(departure Departure) (Result, error) {
+	return d.update(func(s *State) error {
+		s.Unfinished = without(s.Unfinished, []Departure{departure})
+		return nil
+	})
+}
+
+// Has reports whether the plan shows a departure already.
+func (s State) Has(d Departure) bool {
+	_, stays := s.Plan.Machine(d.Host)
+	return slices.Contains(s.Unfinished, d) || !stays && slices.Contains(s.Plan.Departures, d)
+}
+
+// Hosts lists those that get a bundle: the machines of the plan, and those that are being retired.
+func (s State) Hosts() []string {
+	hosts := each(s.Plan.Machines, func(m Machine) string { return m.Host })
+	for _, d := range s.Unfinished {
+		if d.Kind == Retire {
+			hosts = append(hosts, d.Host)
+		}
+	}
+	return hosts
+}
+
+// After returns the state that follows a departure.
+func (s State) After(d Departure) (State, error) {
+	if s.Has(d) {
+		return s, nil
+	}
+	p := &s.Plan
+	at := slices.IndexFunc(p.Machines, atHost(d.Host))
+	_, taken := p.Machine(d.To)
+	switch {
+	case at < 0:
+		return s, badInput("%s is not in the plan, whose machines are %s", d.Host, p.arguments(p.Machines))
+	case taken && d.To != d.Host:
+		return s, badInput("%s is in the cluster already: give a new host, or run miructl cluster retire-machine %s", d.To, d.Host)
+	case d.Zone != "" && !p.NamedZones:
+		return s, badInput("%s has a zone, but other machines have none: leave it out", d.To)
+	}
+	if err := s.checkVacated(d.To); err != nil {
+		return s, err
+	}
+	p.Machines = slices.Clone(p.Machines)
+	if m := &p.Machines[at]; d.Kind != Retire {
+		m.Host, m.Zone = d.To, cmp.Or(d.Zone, m.Zone)
+	} else if err := p.retire(at); err != nil {
+		return s, err
+	}
+	if d.To != d.Host {
+		p.Departures = appendRecent(p.Departures, d)
+	}
+	s.Unfinished = append(slices.Clone(s.Unfinished), d)
+	if err := p.validate(); err != nil {
+		return s, InputError{err}
+	}
+	return s, nil
+}
+
+// checkVacated refuses a host whose former store has yet to be removed, because only the address
+// tells that store from others.
+func (s State) checkVacated(host string) error {
+	for _, d := range s.Unfinished {
+		if d.Host == host && d.Kind != Move && d.To != d.Host {
+			return fmt.Errorf("the former machine at %s is still leaving the cluster: first repeat %v", host, d)
+		}
+	}
+	return nil
+}
+
+// retire gives the machine's placement driver to one in the zone with the fewest. The driver keeps
+// its name, by which the new process takes the seat of the old one.
+func (p *Plan) retire(at int) error {
+	leaving, survived := p.Machines[at], p.SurvivesZone()
+	p.Machines = slices.Delete(p.Machines, at, at+1)
+	successor := p.nextDriver()
+	if len(p.Machines) < drivers || leaving.Driver != "" && successor == nil {
+		return fmt.Errorf("the cluster cannot spare %s, because too few machines would remain: first run miructl cluster add-machine", leaving.Host)
+	}
+	if leaving.Driver != "" {
+		successor.Driver = leaving.Driver
+	}
+	if survived && !p.SurvivesZone() {
+		return fmt.Errorf("the cluster cannot spare %s, because the loss of one zone could then stop it: first add a machine in zone %s", leaving.Host, leaving.Zone)
+	}
+	p.placeBackup()
+	return nil
+}
+
+// leadsTo reports whether the disks that were at one host may be at another now. A replacement
+// counts too, because the data disk of a lost machine may turn up.
+func (p *Plan) leadsTo(from, to string) bool {
+	hosts := []string{from}
+	for _, d := range p.Departures {
+		if d.Kind != Retire && slices.Contains(hosts, d.Host) {
+			hosts = append(hosts, d.To)
+		}
+	}
+	return slices.Contains(hosts, to)
+}

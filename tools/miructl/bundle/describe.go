@@ -1,0 +1,136 @@
+package bundle
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/miruvor/miruvor/internal/security/access"
+	"github.com/miruvor/miruvor/internal/security/authority"
+	"github.com/miruvor/miruvor/tools/miructl/yamledit"
+)
+
+// Description is what a machine says of itself.
+type Description struct {
+	// Cluster, Host and Revisions are those of its last bundle. They are empty if it has had none.
+	Cluster   string    `json:"cluster"`
+	Host      string    `json:"host"`
+	Revisions Revisions `json:"revisions,omitempty"`
+	// HasHost is false once the machine has lost that address.
+	HasHost bool `json:"has_host"`
+	// Setup is set only on request, because it has secrets.
+	Setup *Setup `json:"setup,omitempty"`
+}
+
+// Setup is what an adoption needs from a machine's files. It has no private key.
+type Setup struct {
+	// Host is the one that the daemons advertise.
+	Host   string `json:"host"`
+	Driver string `json:"driver,omitempty"`
+	// Members is the driver's initial-cluster.
+	Members     []string `json:"members,omitempty"`
+	Creation    Creation `json:"creation"`
+	Certificate string   `json:"certificate"`
+	Access      Access   `json:"access"`
+	Backup      *Backup  `json:"backup,omitempty"`
+}
+
+// Describe changes nothing. With setup, it fails for a machine that bundles could not manage.
+func (t *Target) Describe(ctx context.Context, setup bool) (Description, error) {
+	r, err := t.readRecord(recordFile)
+	d := Description{Cluster: r.Cluster, Host: r.Host, Revisions: r.Revisions, HasHost: r.Host != "" && t.Has(ctx, r.Host) == nil}
+	if err == nil && setup {
+		d.Setup, err = t.readSetup(ctx, r)
+	}
+	return d, err
+}
+
+func (t *Target) readSetup(ctx context.Context, r record) (*Setup, error) {
+	config, err := t.readConfig()
+	if err := cmp.Or(t.checkVariables(), err); err != nil {
+		return nil, err
+	}
+	active, err := t.active(ctx, driverUnit, backupUnit)
+	if err != nil {
+		return nil, err
+	}
+	runs := func(unit string) bool { return t.Systemctl == nil || slices.Contains(union(active, r.Started), unit) }
+	store, pd := config.Section("kvnode"), config.Section("pd")
+	s := &Setup{Access: Access{Endpoints: store.List("pd")}}
+	if s.Host, err = ParseHost(hostOf(advertised(store))); err != nil {
+		return nil, fmt.Errorf("%s is not that of a machine in a cluster: its store has the address %q", configFile, advertised(store))
+	}
+	m := Machine{Host: s.Host}
+	err = errors.Join(checkLayout(config, "kvnode", m.StoreAddr()), checkLayout(config, "router", m.RouterAddr()))
+	if len(pd.Keys()) > 0 && runs(driverUnit) {
+		s.Driver, s.Members = pd.Text("name"), pd.List("initial-cluster")
+		s.Creation = Creation{RaftLog: pd.Text("raft-log"), ReadsLease: pd.Text("reads-lease") == "true"}
+		err = errors.Join(err, checkLayout(config, "pd", m.DriverAddr()))
+		if peer := pd.Text("etcd-peer-addr"); s.Driver == "" || peer != "" && !strings.HasSuffix(peer, ":7512") || len(pd.List("etcd-endpoints")) > 0 {
+			err = errors.Join(err, errors.New("pd needs a name, and the embedded etcd with its default ports"))
+		}
+	}
+	if err != nil {
+		return nil, fmt.Errorf("a plan cannot describe this machine yet. Change %s, and restart the daemons:\n%w", configFile, err)
+	}
+	// Only certificates pass, even if a file holds a key too.
+	s.Certificate, s.Access.CA = string(authority.Encode(t.certificates(nodeCertFile)...)), string(authority.Encode(t.certificates(caFile)...))
+	s.Access.Password, _ = access.ReadSecretFile(t.Root + passwordFile) // the administrator can give it instead
+	if runs(backupUnit) {
+		s.Backup, err = t.readBackup()
+	}
+	return s, err
+}
+
+func advertised(daemon yamledit.Mapping) string {
+	return cmp.Or(daemon.Text("advertise-addr"), daemon.Text("addr"))
+}
+
+// checkLayout names each setting of a daemon that differs from what bundles assume.
+func checkLayout(config *yamledit.File, daemon, addr string) (err error) {
+	section := config.Section(daemon)
+	if advertised(section) != addr {
+		err = fmt.Errorf("%s needs addr or advertise-addr: %s", daemon, addr)
+	}
+	want := map[string]string{"tls-ca": caFile, "tls-cert": nodeCertFile, "tls-key": nodeKeyFile}
+	if daemon != "kvnode" {
+		want["tls-client-auth"] = "optional"
+	}
+	for _, key := range slices.Sorted(maps.Keys(want)) {
+		if cmp.Or(section.Text(key), config.Text(key)) != want[key] {
+			err = errors.Join(err, fmt.Errorf("%s needs %s: %s", daemon, key, want[key]))
+		}
+	}
+	return err
+}
+
+// readBackup returns nil without backup.env.
+func (t *Target) readBackup() (*Backup, error) {
+	text, err := t.read(backupEnvFile)
+	if text == "" {
+		return nil, err
+	}
+	env := parseBackupEnv(text)
+	b := &Backup{Location: env.value(locationSetting)}
+	if strings.HasPrefix(b.Location, "s3://") {
+		b.S3 = &S3{
+			Endpoint:    cmp.Or(env.value("--s3-endpoint"), env.value("AWS_ENDPOINT_URL_S3"), env.value("AWS_ENDPOINT_URL")),
+			Region:      cmp.Or(env.value("--s3-region"), env.value("AWS_REGION")),
+			AccessKeyID: env.value("AWS_ACCESS_KEY_ID"), SecretAccessKey: env.value("AWS_SECRET_ACCESS_KEY"),
+		}
+		if path := cmp.Or(env.value("--s3-ca"), env.value("AWS_CA_BUNDLE")); path != "" {
+			b.S3.CA, err = t.read(path)
+		}
+		if b.S3.AccessKeyID == "" && env.values["--s3-instance-role"] == nil {
+			err = errors.New("a plan needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY in this file, or --s3-instance-role")
+		}
+	}
+	if err := cmp.Or(err, b.validate()); err != nil {
+		return nil, fmt.Errorf("%s: %w", backupEnvFile, err)
+	}
+	return b, nil
+}

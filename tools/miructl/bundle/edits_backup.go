@@ -1,0 +1,119 @@
+package bundle
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+const (
+	backupVariable = "MIRUVOR_BACKUP"
+	// locationSetting names the one argument that is no flag.
+	locationSetting  = "the location"
+	recipientSetting = "--recipient"
+)
+
+// plannedSettings are the arguments and variables of backup.env that a plan can set.
+var plannedSettings = []string{
+	locationSetting, "--users", recipientSetting, "--s3-endpoint", "--s3-region", "--s3-ca", "--s3-instance-role",
+	"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY",
+}
+
+// backupEnv is the content of backup.env.
+type backupEnv struct {
+	// values has the planned settings and all variables. A flag without a value has "".
+	values map[string][]string
+	// otherFlags and otherLines are those that no plan sets, as they were written.
+	otherFlags, otherLines []string
+}
+
+// mergeBackupEnv merges setting by setting. A backup can have several recipients, so those never conflict.
+func mergeBackupEnv(v versions) (string, error) {
+	base, env, bundled := parseBackupEnv(v.base), parseBackupEnv(v.installed), parseBackupEnv(v.bundled)
+	if len(env.values[locationSetting]) != 1 {
+		return "", errors.New(backupVariable + " does not name exactly one location")
+	}
+	for _, name := range plannedSettings {
+		was, is, planned := base.values[name], env.values[name], bundled.values[name]
+		switch {
+		case slices.Equal(is, planned), v.base != "" && slices.Equal(was, planned):
+		case v.base != "" && (slices.Equal(was, is) || name == recipientSetting):
+			env.values[name] = mergeSets(was, is, planned)
+		case strings.HasPrefix(name, "AWS_"):
+			return "", fmt.Errorf("the bundle has another %s", name)
+		default:
+			return "", fmt.Errorf("%s is %q there, but %q in the bundle", name, is, planned)
+		}
+	}
+	return env.String(), nil
+}
+
+// adoptedBackupEnv returns the part of an installed file that an adoption takes into the plan. Further
+// recipients remain the administrator's.
+func adoptedBackupEnv(installed string) string {
+	env := parseBackupEnv(installed)
+	recipients := env.values[recipientSetting]
+	env.values[recipientSetting] = recipients[:min(1, len(recipients))]
+	return env.String()
+}
+
+// parseBackupEnv reads the syntax of systemd's EnvironmentFile.
+func parseBackupEnv(text string) backupEnv {
+	env := backupEnv{values: map[string][]string{}}
+	for line := range strings.Lines(strings.NewReplacer("\ufeff", "", "\\\r\n", "", "\\\n", "").Replace(text)) {
+		name, value, _ := strings.Cut(line, "=")
+		name = strings.TrimSpace(name)
+		env.values[name] = []string{unquote(strings.TrimSpace(value))}
+		if name != backupVariable && !slices.Contains(plannedSettings, name) {
+			env.otherLines = append(env.otherLines, strings.TrimSpace(line))
+		}
+	}
+	for args := strings.Fields(env.value(backupVariable)); len(args) > 0; args = args[1:] {
+		written := args[0]
+		name, value, hasValue := strings.Cut(written, "=")
+		switch isSwitch := name == "--users" || name == "--s3-instance-role"; {
+		case !strings.HasPrefix(name, "-"):
+			name, value = locationSetting, written
+		case !hasValue && !isSwitch && len(args) > 1 && !strings.HasPrefix(args[1], "-"):
+			args = args[1:]
+			value, written = args[0], written+" "+args[0]
+		}
+		if slices.Contains(plannedSettings, name) {
+			env.values[name] = append(env.values[name], unquote(value))
+		} else {
+			env.otherFlags = append(env.otherFlags, written)
+		}
+	}
+	return env
+}
+
+func (e backupEnv) value(name string) string { return cmp.Or(e.values[name]...) }
+
+func (e backupEnv) String() string {
+	var args, variables []string
+	for _, name := range plannedSettings {
+		for _, value := range e.values[name] {
+			switch {
+			case name == locationSetting:
+				args = append(args, value)
+			case !strings.HasPrefix(name, "-"):
+				variables = append(variables, name+"='"+value+"'")
+			case value == "":
+				args = append(args, name)
+			default:
+				args = append(args, name+"="+value)
+			}
+		}
+	}
+	command := backupVariable + "=" + strings.Join(append(args, e.otherFlags...), " ")
+	return strings.Join(slices.Concat(e.otherLines, []string{command}, variables), "\n") + "\n"
+}
+
+func unquote(text string) string {
+	if n := len(text); n >= 2 && text[0] == text[n-1] && strings.ContainsAny(text[:1], `"'`) {
+		return text[1 : n-1]
+	}
+	return text
+}

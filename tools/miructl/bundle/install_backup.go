@@ -1,0 +1,64 @@
+package bundle
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"syscall"
+)
+
+// prepareBackupDir gives the directory to the daemons' user, unless it holds something.
+func (in *installation) prepareBackupDir() error {
+	dir := in.Root + in.bundle.Backup.Location
+	if err := makeReadableDir(dir); err != nil {
+		return err
+	}
+	var stat syscall.Stat_t
+	if syscall.Stat(dir, &stat) == nil && int(stat.Uid) == in.UID { // root may have no rights on a network file system
+		return nil
+	}
+	used, err := holdsFiles(dir)
+	if err == nil && !used {
+		err = errors.Join(os.Chmod(dir, 0o700), os.Chown(dir, in.UID, in.GID))
+	}
+	if err != nil {
+		return fmt.Errorf("%w: make the user miruvor (ID %d) the owner of the backup's directory", err, in.UID)
+	}
+	return nil
+}
+
+// removeBackupDropIn frees a backup that has moved to S3 from its former directory. With the
+// drop-in, systemd would refuse to start it once that directory is gone.
+func (in *installation) removeBackupDropIn() error {
+	if backup := in.bundle.Backup; backup == nil || backup.S3 == nil || !exists(in.Root+backupDropInFile) {
+		return nil
+	}
+	former, err := os.ReadFile(in.Root + backupDropInFile)
+	if err != nil {
+		return err
+	}
+	if err := in.saveCopy(backupDropInFile, former); err != nil {
+		return err
+	}
+	return os.Remove(in.Root + backupDropInFile)
+}
+
+// backupIsLocal finds a directory whose file system was meant to be mounted, and is not.
+func (in *installation) backupIsLocal() bool {
+	backup := in.bundle.Backup
+	if backup == nil || backup.S3 != nil {
+		return false
+	}
+	return sameDevice(in.Root+backup.Location, in.Root+dataDir) || sameDevice(in.Root+backup.Location, in.Root+"/")
+}
+
+// backupOwnerHint explains a backup that fails in a directory of another user. The installation does
+// not take such a directory over, because it may hold anything.
+func (in *installation) backupOwnerHint() string {
+	var stat syscall.Stat_t
+	backup := in.bundle.Backup
+	if backup.S3 != nil || syscall.Stat(in.Root+backup.Location, &stat) != nil || int(stat.Uid) == in.UID {
+		return ""
+	}
+	return fmt.Sprintf("\n%s belongs to the user ID %d, and miruvor has %d here: run chown -R miruvor: %[1]s", backup.Location, stat.Uid, in.UID)
+}

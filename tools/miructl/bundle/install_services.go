@@ -1,0 +1,179 @@
+package bundle
+
+import (
+	"cmp"
+	"context"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+	"time"
+)
+
+const (
+	lookInterval = 500 * time.Millisecond
+	// stayUpTime is how long one process of a service must live. A daemon that cannot use its
+	// files, its ports or its backup's location exits within a second or two.
+	stayUpTime = 5 * time.Second
+	// startTimeout allows a few attempts, because systemd restarts the backup after 5 s.
+	startTimeout = 20 * time.Second
+	// reloadTimeout lets the embedded etcd wait for the restarts of the other members.
+	reloadTimeout = 2 * time.Minute
+)
+
+// updateServices makes the machine run the services of its bundle, with their current settings.
+func (in *installation) updateServices(ctx context.Context) error {
+	// Release 0.5 wrote this for --join. It names placement drivers that may be gone.
+	if err := removeIfPresent(in.Root + joinDropInFile); err != nil {
+		return err
+	}
+	if in.Systemctl != nil {
+		if _, err := in.Systemctl(ctx, "daemon-reload"); err != nil {
+			return err
+		}
+	}
+	if in.Systemctl != nil && !in.options.NoStart {
+		if err := in.stopFormerBackup(ctx); err != nil {
+			return err
+		}
+		if err := in.start(ctx, in.pendingUnits()); err != nil {
+			return err
+		}
+	}
+	active, err := in.active(ctx, driverUnit, storeUnit, routerUnit, backupUnit)
+	in.result.Stopped = without(in.bundle.services(), active)
+	in.result.BackupIsLeftOver = in.bundle.Backup == nil && slices.Contains(active, backupUnit)
+	if in.bundle.Stage != "" && slices.Contains(without(active, in.result.Started), driverUnit) {
+		return in.awaitAuthorities(ctx)
+	}
+	return err
+}
+
+// stopFormerBackup stops a backup that a bundle has started, if the plan now runs it elsewhere.
+func (in *installation) stopFormerBackup(ctx context.Context) error {
+	if b := in.bundle; b.Backup != nil || b.Recipient == "" || !slices.Contains(in.record.Started, backupUnit) {
+		return nil
+	}
+	return in.disable(ctx, backupUnit)
+}
+
+func (in *installation) disable(ctx context.Context, units ...string) error {
+	if _, err := in.Systemctl(ctx, append([]string{"disable", "--now"}, units...)...); err != nil {
+		return err
+	}
+	in.result.Disabled, in.record.Started = units, without(in.record.Started, units)
+	return in.saveRecord()
+}
+
+// pendingUnits are those to start or restart.
+func (in *installation) pendingUnits() []string {
+	return without(in.bundle.services(), without(in.record.Started, in.record.Outdated))
+}
+
+func (in *installation) start(ctx context.Context, units []string) error {
+	if len(units) == 0 {
+		return nil
+	}
+	if outdated := in.record.Outdated; len(outdated) > 0 {
+		if _, err := in.Systemctl(ctx, append([]string{"try-restart"}, outdated...)...); err != nil {
+			return err
+		}
+	}
+	if _, err := in.Systemctl(ctx, append([]string{"enable", "--now"}, units...)...); err != nil {
+		return err
+	}
+	failing, err := in.watch(ctx, units)
+	if err != nil {
+		return err
+	}
+	in.result.Started = units
+	in.record.Started, in.record.Outdated = without(union(in.record.Started, units), failing), nil
+	err = in.saveRecord()
+	for _, unit := range failing {
+		lines := "    " + strings.ReplaceAll(in.Journal(ctx, unit), "\n", "\n    ")
+		if unit == backupUnit {
+			lines += in.backupOwnerHint()
+		}
+		err = errors.Join(err, fmt.Errorf("%s does not stay up. Its log ends with:\n%s", unit, lines))
+	}
+	return err
+}
+
+// watch returns the units that do not stay up. Their state would not tell, because systemd restarts them.
+func (t *Target) watch(ctx context.Context, units []string) (failing []string, err error) {
+	pids, since := map[string]string{}, map[string]time.Duration{}
+	for waited := time.Duration(0); ; waited += lookInterval {
+		failing = nil
+		for _, unit := range units {
+			pid, err := t.Systemctl(ctx, "show", "--property=MainPID", "--value", unit)
+			if err != nil {
+				return nil, err
+			}
+			if pid == "0" || pid != pids[unit] {
+				pids[unit], since[unit] = pid, waited
+			}
+			if waited-since[unit] < stayUpTime {
+				failing = append(failing, unit)
+			}
+		}
+		if len(failing) == 0 || waited >= startTimeout {
+			return failing, nil
+		}
+		t.Pause(lookInterval)
+	}
+}
+
+// awaitAuthorities waits until the embedded etcd has restarted with ca.pem. All other ports follow
+// that file at once.
+func (in *installation) awaitAuthorities(ctx context.Context) error {
+	config, err := in.readConfig()
+	if err != nil {
+		return err
+	}
+	pd := config.Section("pd")
+	addr := cmp.Or(pd.Text("etcd-peer-addr"), net.JoinHostPort(hostOf(pd.Text("addr")), "7512"))
+	want := each(in.certificates(caFile), func(ca *x509.Certificate) string { return string(ca.RawSubject) })
+	for waited := time.Duration(0); waited < reloadTimeout && ctx.Err() == nil; waited += lookInterval {
+		h, err := in.Probe(ctx, addr)
+		if err == nil && sameItems(want, each(h.Authorities, func(subject []byte) string { return string(subject) })) {
+			return nil
+		}
+		in.Pause(lookInterval)
+	}
+	return cmp.Or(ctx.Err(), fmt.Errorf("%s has not loaded %s at %s. Its log ends with:\n%s", driverUnit, caFile, addr, in.Journal(ctx, driverUnit)))
+}
+
+// retire stops the services for good. It deletes nothing.
+func (in *installation) retire(ctx context.Context) error {
+	if in.first {
+		return fmt.Errorf("the bundle retires %s, and this machine has had no bundle for that host: on that machine, run systemctl disable --now for its services", in.bundle.Host)
+	}
+	if in.Systemctl == nil || in.options.NoStart {
+		return errors.New("the bundle only stops this machine's services, which needs systemd and excludes --no-start: stop and disable them yourself")
+	}
+	in.record.Retired, in.record.Revisions = true, in.bundle.Revisions
+	if err := in.saveDataOwner(); err != nil {
+		return err
+	}
+	return in.disable(ctx, backupUnit, routerUnit, storeUnit, driverUnit)
+}
+
+// active returns those of the units that run or are being restarted.
+func (t *Target) active(ctx context.Context, units ...string) ([]string, error) {
+	if t.Systemctl == nil {
+		return nil, nil
+	}
+	var active []string
+	for _, unit := range units {
+		state, err := t.Systemctl(ctx, "show", "--property=ActiveState", "--value", unit)
+		if err != nil {
+			return nil, err
+		}
+		if state != "inactive" && state != "failed" {
+			active = append(active, unit)
+		}
+	}
+	return active, nil
+}

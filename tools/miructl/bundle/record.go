@@ -1,0 +1,63 @@
+package bundle
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+)
+
+const (
+	recordFile = configDir + "/bundle.json"
+	// dataOwnerFile stays with the data when its disk moves, or the system is installed again.
+	dataOwnerFile = dataDir + "/bundle.json"
+)
+
+// record is what a machine remembers of its last bundle.
+type record struct {
+	Cluster   string    `json:"cluster"`
+	Host      string    `json:"host"`
+	Revisions Revisions `json:"revisions,omitempty"`
+	Retired   bool      `json:"retired,omitempty"`
+	// Drivers is the plan's initial-cluster.
+	Drivers []string `json:"drivers,omitempty"`
+	// Recipient is the public key of the backup in the plan.
+	Recipient string `json:"recipient,omitempty"`
+	// Delivered has the SHA-256 of each editable file, as the bundle had it.
+	Delivered map[string]string `json:"delivered,omitempty"`
+	// Bases has the text of those that can be merged. Release 0.5 did not record it.
+	Bases map[string]string `json:"bases,omitempty"`
+	// Started lists the units that have stayed up once. If one is stopped, an administrator did that.
+	Started []string `json:"started,omitempty"`
+	// Outdated lists the units that may run with former settings.
+	Outdated []string `json:"outdated,omitempty"`
+}
+
+func (r record) isFor(b *Bundle) bool {
+	return r.Cluster == b.Plan.ID && b.Plan.leadsTo(r.Host, b.Host) && (!r.Retired || b.Retired)
+}
+
+// readRecord returns a zero record if the file is missing.
+func (t *Target) readRecord(path string) (r record, err error) {
+	text, err := os.ReadFile(t.Root + path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return r, nil
+	}
+	if err == nil {
+		err = json.Unmarshal(text, &r)
+	}
+	if err != nil {
+		return r, fmt.Errorf("read %s: %w; restore the file, or remove it", path, err)
+	}
+	return r, nil
+}
+
+func (in *installation) saveRecord() error {
+	return in.write(file{path: recordFile, text: string(jsonOf(in.record)), mode: 0o600})
+}
+
+func (in *installation) saveDataOwner() error {
+	owner := record{Cluster: in.bundle.Plan.ID, Host: in.bundle.Host, Retired: in.bundle.Retired}
+	return in.write(file{path: dataOwnerFile, text: string(jsonOf(owner)), mode: 0o644})
+}

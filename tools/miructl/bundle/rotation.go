@@ -1,0 +1,114 @@
+package bundle
+
+import (
+	"bytes"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/security/authority"
+	"github.com/miruvor/miruvor/internal/security/tlsconfig"
+)
+
+// Stage is a round of a rotation of the CA. All machines must complete one before any begins the next.
+type Stage string
+
+// The stages, in their order.
+const (
+	// TrustBoth adds the new CA. The machines keep their certificates, so the former CA's key is not needed.
+	TrustBoth Stage = "trust-both"
+	// UseNew replaces the certificates.
+	UseNew Stage = "use-new"
+	// DropOld removes the former CAs.
+	DropOld Stage = "drop-old"
+)
+
+// Rotation is zero unless the CA is being rotated.
+type Rotation struct {
+	Stage Stage `json:"stage"`
+	// Former is ca.pem from before the rotation.
+	Former string `json:"former"`
+}
+
+func (r Rotation) former() []*x509.Certificate { return tlsconfig.Certificates([]byte(r.Former)) }
+
+// RotateCA begins a rotation unless one is under way, and writes the bundles of its stage. The new
+// CA is the one that signs in the directory from, or is created if from is empty.
+func (d Dir) RotateCA(from authority.Dir) (Result, error) {
+	return d.update(func(s *State) error { return d.rotate(s, from) })
+}
+
+// rotate saves the state before it adds the CA, so that a repetition adds no second one.
+func (d Dir) rotate(s *State, from authority.Dir) error {
+	if s.Rotation.Stage == "" {
+		former, err := tlsconfig.ReadPEM(d.CA())
+		if err != nil {
+			return err
+		}
+		s.Rotation = Rotation{Stage: TrustBoth, Former: string(former)}
+	}
+	ca := authority.Dir(d)
+	added := d.HasNewCA(s.Rotation)
+	if from != "" {
+		signer, _ := ca.Signer() // nil without the former key
+		switch given, err := from.Signer(); {
+		case err != nil:
+			return InputError{err}
+		case added && !given.Equal(signer):
+			return badInput("a rotation to another CA is under way: first finish it, without --from")
+		case slices.ContainsFunc(s.Rotation.former(), given.Equal) || given.NotAfter.Before(time.Now()):
+			return badInput("the CA in %s has expired, or is in %s already: give a new one", from, d.CA())
+		}
+	}
+	if added {
+		return nil
+	}
+	if err := d.save(s); err != nil {
+		return err
+	}
+	if from != "" {
+		return ca.RotateTo(from)
+	}
+	return ca.Rotate(authority.Days(authorityDays))
+}
+
+// HasNewCA is false if a rotation was interrupted at its very beginning.
+func (d Dir) HasNewCA(r Rotation) bool {
+	signer, err := authority.Dir(d).Signer()
+	return r.Stage != TrustBoth || err == nil && !slices.ContainsFunc(r.former(), signer.Equal)
+}
+
+// CompleteStage records that all machines have completed a stage, and writes the bundles of the next.
+func (d Dir) CompleteStage(completed Stage) (Result, error) {
+	return d.update(func(s *State) error {
+		if s.Rotation.Stage != completed {
+			return fmt.Errorf("another miructl is rotating the CA in %s: wait until it has ended", d)
+		}
+		switch completed {
+		case TrustBoth:
+			s.Rotation.Stage = UseNew
+		case UseNew:
+			s.Rotation.Stage = DropOld
+			return authority.Dir(d).DropOld()
+		case DropOld:
+			s.Rotation = Rotation{}
+		}
+		return nil
+	})
+}
+
+// Check returns an error unless a server has completed the stage of a rotation to the given CA.
+func (r Rotation) Check(h Handshake, ca *x509.Certificate) error {
+	stillTrusted := func(old *x509.Certificate) bool { return h.trusts(old) && !bytes.Equal(old.RawSubject, ca.RawSubject) }
+	switch {
+	case !h.trusts(ca):
+		return errors.New("does not trust the new CA yet")
+	case r.Stage != TrustBoth && h.Cert.CheckSignatureFrom(ca) != nil:
+		return errors.New("has no certificate of the new CA yet")
+	case r.Stage == DropOld && slices.ContainsFunc(r.former(), stillTrusted):
+		return errors.New("still trusts the former CA")
+	}
+	return nil
+}

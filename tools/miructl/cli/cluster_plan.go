@@ -1,0 +1,143 @@
+package cli
+
+import (
+	"context"
+	"crypto/x509"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/jedib0t/go-pretty/v6/table"
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc/credentials"
+
+	"github.com/miruvor/miruvor/internal/security/access"
+	pdclient "github.com/miruvor/miruvor/pd/client"
+	"github.com/miruvor/miruvor/tools/internal/login"
+	"github.com/miruvor/miruvor/tools/miructl/bundle"
+	"github.com/miruvor/miruvor/tools/miructl/rollout"
+)
+
+const planChangeHelp = `
+
+With --ssh, the command installs the bundles itself. Without, it says which to
+install, and when to repeat it. If it is interrupted, run it again.`
+
+// planChange has the flags and the output that all changes of the plan share.
+type planChange struct {
+	env *env
+	cmd *cobra.Command
+	dir *bundle.Dir
+	ssh bool
+}
+
+func newPlanChange(e *env, cmd *cobra.Command) *planChange {
+	c := &planChange{env: e, cmd: cmd, dir: addClusterDirFlag(cmd)}
+	cmd.Flags().BoolVar(&c.ssh, "ssh", false, "install the bundles through ssh, as root or with sudo")
+	return c
+}
+
+func (c *planChange) rollout() *rollout.Rollout {
+	r := &rollout.Rollout{Dir: *c.dir, Connect: c.connect, Probe: bundle.Probe, Progress: c.cmd.ErrOrStderr()}
+	if c.ssh {
+		r.Machines = rollout.Shell{Progress: r.Progress}
+	}
+	return r
+}
+
+// connect ignores the profile and the environment, which may be those of another cluster.
+func (c *planChange) connect(a bundle.Access) rollout.Cluster {
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM([]byte(a.CA))
+	if c.cmd.Flags().Changed("endpoints") {
+		a.Endpoints = c.env.endpoints
+	}
+	return rollout.Drivers(func(ctx context.Context, call func(context.Context, *pdclient.Client) error) error {
+		user, err := c.login(a.Password)
+		if err != nil {
+			return err
+		}
+		ctx, cancel := context.WithTimeout(ctx, c.env.timeout)
+		defer cancel()
+		pd, err := pdclient.Find(ctx, a.Endpoints, pdclient.Options{
+			Credentials: credentials.NewClientTLSFromCert(roots, ""), Dial: c.env.dial, User: user.User, Secret: user.Secret,
+		})
+		if err != nil && !pdclient.Refused(err) {
+			err = unreachable{fmt.Errorf("cannot reach the placement drivers: is a majority of them running? %w", err)}
+		}
+		if err != nil {
+			return err
+		}
+		defer pd.Close()
+		return call(ctx, pd)
+	})
+}
+
+// login prefers the flags to the administrator's password in the plan.
+func (c *planChange) login(password string) (access.Credentials, error) {
+	if c.env.login != (login.Source{}) {
+		return c.env.credentials()
+	}
+	return access.Credentials{User: "admin", Secret: password}, nil
+}
+
+type bundlesView struct {
+	Bundles []bundle.Written `json:"bundles"`
+	Profile string           `json:"profile"`
+	Backup  string           `json:"backup"`
+	// Next is what the administrator must do: one of the constants below, or "" for nothing.
+	Next      string `json:"next"`
+	Statement string `json:"statement"`
+}
+
+const (
+	nextInstall          = "install"
+	nextInstallAndRepeat = "install-and-repeat"
+	nextUpdateClients    = "update-clients"
+)
+
+// showBundles ends a change that is complete once its bundles are installed.
+func (c *planChange) showBundles(o rollout.Outcome, statement string) error {
+	if c.ssh {
+		return c.show(o, "", "The bundles are installed.\n"+statement)
+	}
+	return c.show(o, nextInstall, "Install each bundle on its machine, as root: miructl cluster install BUNDLE\n"+statement)
+}
+
+// showOutcome ends a change that can take several runs.
+func (c *planChange) showOutcome(o rollout.Outcome, done string) error {
+	if o.AwaitsBundles == "" {
+		return c.show(o, "", done)
+	}
+	return c.show(o, nextInstallAndRepeat, "The change is not finished: "+o.AwaitsBundles+".\n"+
+		"Install each bundle on its machine, one after the other in this order, as root: miructl cluster install BUNDLE\nThen repeat this command.")
+}
+
+func (c *planChange) show(o rollout.Outcome, next, statement string) error {
+	view := bundlesView{Bundles: append([]bundle.Written{}, o.Bundles...), Profile: c.dir.Profile(), Next: next, Statement: statement}
+	if o.Backup != nil {
+		view.Backup = o.Backup.Location
+	}
+	for _, d := range o.Unfinished {
+		if next != nextInstallAndRepeat {
+			warnf(c.cmd, "an earlier change is not finished: repeat %v", d)
+		}
+	}
+	return c.env.show(c.cmd, view, view.show)
+}
+
+func (v bundlesView) show(out io.Writer) {
+	rows := viewEach(v.Bundles, func(b bundle.Written) table.Row {
+		if b.Retired {
+			return table.Row{b.Host, "-", "none: it is retired", "-", b.File}
+		}
+		services := strings.ReplaceAll(strings.Join(b.Services, " "), "miruvor-", "")
+		return table.Row{b.Host, b.Zone, services, b.Expires.Format(time.DateOnly), b.File}
+	})
+	if len(rows) > 0 {
+		grid(out, table.Row{"HOST", "ZONE", "SERVICES", "EXPIRES", "BUNDLE"}, rows)
+		fmt.Fprintln(out)
+	}
+	fmt.Fprintln(out, v.Statement)
+}

@@ -1,0 +1,125 @@
+package cli
+
+import (
+	"fmt"
+	"os"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/term"
+
+	"github.com/miruvor/miruvor/internal/security/authority"
+	"github.com/miruvor/miruvor/tools/miructl/bundle"
+	"github.com/miruvor/miruvor/tools/miructl/rollout"
+)
+
+func newRenew(e *env) *cobra.Command {
+	cmd := &cobra.Command{Use: "renew", Short: "Give all machines new certificates", Args: cobra.NoArgs}
+	c := newPlanChange(e, cmd)
+	days := cmd.Flags().Int("days", bundle.CertificateDays, "`days` until the certificates expire")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		validity, err := validityOf(*days)
+		if err != nil {
+			return err
+		}
+		o, err := c.rollout().Change(cmd.Context(), func() (bundle.Result, error) { return c.dir.Renew(validity) })
+		if err != nil {
+			return bundleError(err)
+		}
+		return c.showBundles(o, "The daemons load the certificates without a restart.")
+	}
+	return cmd
+}
+
+func newRotateCA(e *env) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "rotate-ca",
+		Short: "Replace the certificate authority, while the cluster serves",
+		Long: `Make the machines trust a new CA, give them its certificates, and then remove the
+former CA. The former CA's key is not needed.
+
+After the first round, all clients need the new ca.pem. At a terminal the command
+waits for that. Otherwise it ends there, and --clients-ready continues it.` + planChangeHelp,
+		Args: cobra.NoArgs,
+	}
+	c, from := newPlanChange(e, cmd), addFromFlag(cmd)
+	ready := cmd.Flags().Bool("clients-ready", false, "all clients have the new ca.pem: finish the rotation")
+	cmd.MarkFlagsMutuallyExclusive("from", "clients-ready")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if *ready {
+			return c.finishRotation()
+		}
+		o, err := c.rollout().BeginRotation(cmd.Context(), *from)
+		if err != nil {
+			return bundleError(err)
+		}
+		return c.continueRotation(o)
+	}
+	return cmd
+}
+
+func addFromFlag(cmd *cobra.Command) *authority.Dir {
+	return (*authority.Dir)(cmd.Flags().String("from", "", "`directory` with ca.pem and ca.key of the new CA (default: create one)"))
+}
+
+// continueRotation asks for the clients at a terminal, and otherwise shows how far the rotation has come.
+func (c *planChange) continueRotation(o rollout.Outcome) error {
+	if !o.AwaitsClients {
+		return c.showOutcome(o, fmt.Sprintf("The machines use the new CA, and no longer trust the former one. Clients need only %s now.", c.dir.CA()))
+	}
+	task := fmt.Sprintf("The machines trust both CAs. Give %s to all clients now, and issue new certificates to those that have one.", c.dir.CA())
+	if in, ok := c.cmd.InOrStdin().(*os.File); ok && term.IsTerminal(int(in.Fd())) {
+		answer := make(chan error, 1) // a read from the terminal would not end with an interrupt
+		go func() { answer <- confirmRisk(c.cmd, task+"\nPress Enter to finish later.", "ready") }()
+		select {
+		case <-c.cmd.Context().Done():
+			return c.cmd.Context().Err()
+		case err := <-answer:
+			if err == nil {
+				return c.finishRotation()
+			}
+		}
+	}
+	finish := "miructl cluster rotate-ca --clients-ready"
+	if c.ssh {
+		finish += " --ssh"
+	}
+	if c.cmd.Flags().Changed("dir") {
+		finish += fmt.Sprintf(" --dir %q", *c.dir)
+	}
+	return c.show(o, nextUpdateClients, task+"\nThen finish the rotation: "+finish)
+}
+
+func (c *planChange) finishRotation() error {
+	o, err := c.rollout().FinishRotation(c.cmd.Context())
+	if err != nil {
+		return err
+	}
+	if len(o.Bundles) == 0 {
+		return c.show(o, "", "No rotation is under way, so nothing was changed. To begin one, leave out --clients-ready.")
+	}
+	return c.continueRotation(o)
+}
+
+func newRotateBackupKey(e *env) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "rotate-backup-key",
+		Short: "Encrypt the backup for a new key",
+		Long: `Add a new key to backup.key, and restart the backup with it. The backup then writes a
+new base. The former keys stay in that file, so it also restores earlier times.`,
+		Args: cobra.NoArgs,
+	}
+	c := newPlanChange(e, cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		o, err := c.rollout().Change(cmd.Context(), c.dir.RotateBackupKey)
+		if err != nil {
+			return bundleError(err)
+		}
+		return c.showBundles(o, c.newKeyAdvice())
+	}
+	return cmd
+}
+
+func (c *planChange) newKeyAdvice() string {
+	return c.dir.BackupKey() + " has a new key, which your copies lack: copy it to a safe place now, and keep any former keys.\n" +
+		"The backup writes a new base for it, and miructl cluster check passes once that is complete."
+}

@@ -1,0 +1,176 @@
+package rollout
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	pdclient "github.com/miruvor/miruvor/pd/client"
+	"github.com/miruvor/miruvor/proto/metapb"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/miructl/bundle"
+)
+
+// silentAfterMs is several intervals of a store's reports. The state of a draining store does not
+// say whether it runs.
+const silentAfterMs = 5000
+
+// Cluster is what a rollout asks of the placement drivers.
+type Cluster interface {
+	// Look fails while the placement drivers have an incomplete view.
+	Look(ctx context.Context) (View, error)
+	SteerStore(ctx context.Context, request *pdpb.SteerStoreRequest) error
+	// GrantStop fails unless every shard stays available without the store.
+	GrantStop(ctx context.Context, store uint64) error
+	// ForgetRouter succeeds also if no router is missing at that address.
+	ForgetRouter(ctx context.Context, addr string) error
+}
+
+// Drivers implements Cluster. It runs a call with a new client, because a rollout changes the drivers.
+type Drivers func(ctx context.Context, call func(context.Context, *pdclient.Client) error) error
+
+// Look implements Cluster.
+func (d Drivers) Look(ctx context.Context) (v View, err error) {
+	err = d(ctx, func(ctx context.Context, pd *pdclient.Client) (err error) {
+		if v.Status, err = pd.ClusterStatus(ctx); err != nil {
+			return err
+		}
+		if v.Status.Phase != "running" {
+			return fmt.Errorf("the placement drivers are in the phase %q", v.Status.Phase)
+		}
+		stores, err := pd.ListStores(ctx)
+		if err != nil {
+			return err
+		}
+		shards, err := pd.ListShards(ctx)
+		v.Shards = shards.GetShards()
+		v.Stores = slices.DeleteFunc(stores.Stores, func(s *pdpb.StoreStatus) bool { return s.Store.State == metapb.StoreState_STORE_STATE_REMOVED })
+		return err
+	})
+	return v, err
+}
+
+// SteerStore implements Cluster.
+func (d Drivers) SteerStore(ctx context.Context, request *pdpb.SteerStoreRequest) error {
+	return d(ctx, func(ctx context.Context, pd *pdclient.Client) error {
+		_, err := pd.Placement().SteerStore(ctx, request)
+		return err
+	})
+}
+
+// GrantStop implements Cluster.
+func (d Drivers) GrantStop(ctx context.Context, store uint64) error {
+	var grant *pdpb.GrantStopResponse
+	err := d(ctx, func(ctx context.Context, pd *pdclient.Client) (err error) {
+		grant, err = pd.Placement().GrantStop(ctx, store)
+		return err
+	})
+	if grant.GetObstacle() != "" {
+		return fmt.Errorf("store %d must not be stopped now: %s", store, grant.Obstacle)
+	}
+	return err
+}
+
+// ForgetRouter implements Cluster.
+func (d Drivers) ForgetRouter(ctx context.Context, addr string) error {
+	return d(ctx, func(ctx context.Context, pd *pdclient.Client) error {
+		if err := pd.Placement().ForgetRouter(ctx, addr); !pdclient.Refused(err) {
+			return err
+		}
+		return nil
+	})
+}
+
+// View is the cluster at one moment.
+type View struct {
+	Status *pdpb.ClusterStatusResponse
+	// Stores lacks those that were removed.
+	Stores []*pdpb.StoreStatus
+	Shards []*pdpb.ShardStatus
+}
+
+// storesOf returns the stores that are recorded at a machine's address.
+func (v View) storesOf(m bundle.Machine) (running, silent []*pdpb.StoreStatus) {
+	for _, s := range v.Stores {
+		switch state := s.Store.State; {
+		case s.Store.Addr != m.StoreAddr():
+		case state == metapb.StoreState_STORE_STATE_UP, state == metapb.StoreState_STORE_STATE_DRAINING && s.LastReportMsAgo < silentAfterMs:
+			running = append(running, s)
+		default:
+			silent = append(silent, s)
+		}
+	}
+	return running, silent
+}
+
+func (v View) hasStore(m bundle.Machine) bool {
+	running, _ := v.storesOf(m)
+	return len(running) > 0
+}
+
+func (v View) hasDriver(m bundle.Machine) bool { return slices.Contains(v.Status.Pds, m.DriverAddr()) }
+
+// checkDrivers names a placement driver of the plan that does not run.
+func (v View) checkDrivers(p bundle.Plan) error {
+	for _, m := range p.Machines {
+		if m.Driver != "" && !v.hasDriver(m) {
+			return fmt.Errorf("the placement driver of %s does not run", m.Host)
+		}
+	}
+	return nil
+}
+
+// checkStopped names a daemon of a machine that runs, of those that hold data.
+func (v View) checkStopped(m bundle.Machine) error {
+	switch {
+	case v.hasStore(m):
+		return fmt.Errorf("the store of %s still runs", m.Host)
+	case v.hasDriver(m):
+		return fmt.Errorf("the placement driver of %s still runs", m.Host)
+	}
+	return nil
+}
+
+// checkRebuilt counts the shards that lack a voter, or have one on a removed store.
+func (v View) checkRebuilt() error {
+	exists := map[uint64]bool{}
+	for _, s := range v.Stores {
+		exists[s.Store.Id] = true
+	}
+	left := remaining{what: "shards whose replicas are being rebuilt"}
+	for _, shard := range v.Shards {
+		var voters uint32
+		for _, p := range shard.GetRoute().GetPeers() {
+			if p.Role == metapb.PeerRole_PEER_ROLE_VOTER && exists[p.Store] {
+				voters++
+			}
+		}
+		if voters < v.Status.ReplicasWanted {
+			left.count++
+		}
+	}
+	if left.count > 0 {
+		return left
+	}
+	return nil
+}
+
+// looking returns a step that judges a new view each time.
+func looking(ctx context.Context, c Cluster, judge func(View) error) func() error {
+	return func() error {
+		v, err := c.Look(ctx)
+		if err != nil {
+			return err
+		}
+		return judge(v)
+	}
+}
+
+func steer(ctx context.Context, c Cluster, stores []*pdpb.StoreStatus, action pdpb.StoreAction, dryRun bool) error {
+	for _, s := range stores {
+		if err := c.SteerStore(ctx, &pdpb.SteerStoreRequest{Store: s.Store.Id, Action: action, DryRun: dryRun}); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,111 @@
+package rollout
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/miructl/bundle"
+)
+
+// Depart moves, replaces or retires a machine. It also finishes earlier departures.
+func (r *Rollout) Depart(ctx context.Context, d bundle.Departure) (o Outcome, err error) {
+	before, err := r.Dir.State()
+	if err != nil {
+		return o, err
+	}
+	after, err := before.After(d)
+	if err != nil {
+		return o, err
+	}
+	if err := r.inspect(ctx, after); err != nil {
+		return o, err
+	}
+	if err := r.unreachable[d.To]; err != nil {
+		return o, fmt.Errorf("%w\nGive the machine that address first", err)
+	}
+	if err := r.prepare(ctx, before, d); err != nil {
+		return o, err
+	}
+	if o.Result, err = r.Dir.Depart(d); err != nil {
+		return o, err
+	}
+	if err := r.install(ctx, o.Result); err != nil {
+		return o, err
+	}
+	err = r.finishDepartures(ctx, &o)
+	return o, cmp.Or(err, r.missed(o.State))
+}
+
+// prepare returns once the cluster can do without the machine at its former host.
+func (r *Rollout) prepare(ctx context.Context, s bundle.State, d bundle.Departure) error {
+	c, err := r.cluster(s)
+	if err != nil {
+		return err
+	}
+	old, moving := bundle.Machine{Host: d.Host}, r.described[d.To]
+	check := func(judge func(View) error) error { return r.retry(ctx, checkTimeout, looking(ctx, c, judge)) }
+	switch {
+	case d.Kind == bundle.Retire && slices.Contains(s.Unfinished, d):
+		return check(func(v View) error { return checkSpareDriver(v, s.Plan, old) })
+	case s.Has(d):
+		return nil
+	case d.Kind == bundle.Retire:
+		return r.drain(ctx, c, s.Plan, old)
+	case d.Kind == bundle.Replace:
+		return check(func(v View) error {
+			if err := v.checkStopped(old); err != nil && d.To != d.Host {
+				return fmt.Errorf("%w, so that machine is not lost: use add-machine and retire-machine, which keep all replicas", err)
+			}
+			return nil
+		})
+	case moving.Cluster == s.Plan.ID && moving.Host == d.Host && moving.HasHost: // it serves until its restart
+		return check(func(v View) error {
+			if err := checkSpareDriver(v, s.Plan, old); err != nil || !v.hasStore(old) {
+				return err
+			}
+			running, _ := v.storesOf(old)
+			return c.GrantStop(ctx, running[0].Store.Id)
+		})
+	}
+	return nil // the machine is out of service already
+}
+
+// checkSpareDriver fails if the machine's placement driver runs, and the majority needs it.
+func checkSpareDriver(v View, p bundle.Plan, m bundle.Machine) error {
+	seats := len(slices.DeleteFunc(slices.Clone(p.Machines), func(m bundle.Machine) bool { return m.Driver == "" }))
+	if running := len(v.Status.Pds); v.hasDriver(m) && 2*(running-1) <= seats {
+		return fmt.Errorf("the cluster cannot spare the placement driver of %s, because only %d of %d run: first start or replace the others", m.Host, running, seats)
+	}
+	return nil
+}
+
+// drain empties the machine's store before the plan changes, so store undrain cancels a retirement.
+// A store that is down cannot hand anything over, and its replicas are rebuilt after its removal.
+func (r *Rollout) drain(ctx context.Context, c Cluster, p bundle.Plan, m bundle.Machine) error {
+	err := r.retry(ctx, checkTimeout, looking(ctx, c, func(v View) error {
+		if err := v.checkStopped(m); err != nil && r.unreachable[m.Host] != nil {
+			return fmt.Errorf("%w, and ssh cannot log in to stop it: repair that, or leave out --ssh", err)
+		}
+		if err := checkSpareDriver(v, p, m); err != nil {
+			return err
+		}
+		return steer(ctx, c, slices.Concat(v.storesOf(m)), pdpb.StoreAction_STORE_ACTION_DRAIN, false)
+	}))
+	if err != nil {
+		return err
+	}
+	return r.await(ctx, looking(ctx, c, func(v View) error {
+		running, silent := v.storesOf(m)
+		for _, s := range running {
+			if s.Replicas > 0 {
+				return remaining{int(s.Replicas), fmt.Sprintf("replicas to move off store %d", s.Store.Id)}
+			}
+		}
+		// Only while a store runs can the placement driver tell that it keeps no copy with lost writes.
+		err := steer(ctx, c, slices.Concat(running, silent), pdpb.StoreAction_STORE_ACTION_REMOVE, true)
+		return cmp.Or(err, checkSpareDriver(v, p, m))
+	}))
+}

@@ -1,0 +1,77 @@
+package rollout
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/miructl/bundle"
+)
+
+// finishDepartures removes what the former hosts have left in the cluster, once their successors
+// run, and waits until the shards have all replicas again.
+func (r *Rollout) finishDepartures(ctx context.Context, o *Outcome) error {
+	c, err := r.cluster(o.State)
+	unfinished := slices.DeleteFunc(slices.Clone(o.Unfinished), func(d bundle.Departure) bool { return r.unreachable[d.To] != nil })
+	if err != nil || len(unfinished) == 0 {
+		return err
+	}
+	for _, d := range unfinished {
+		err := r.awaitEffect(ctx, o, looking(ctx, c, func(v View) error { return checkFollowed(v, o.Plan, d) }))
+		if err != nil || o.AwaitsBundles != "" {
+			return err
+		}
+		if err := r.await(ctx, looking(ctx, c, func(v View) error { return r.removeFormer(ctx, c, v, o.Plan, d) })); err != nil {
+			return err
+		}
+	}
+	if err := r.await(ctx, looking(ctx, c, View.checkRebuilt)); err != nil {
+		return err
+	}
+	for _, d := range unfinished {
+		if o.Result, err = r.Dir.FinishDeparture(d); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkFollowed fails until the daemons run at the new host, and no longer at the former one.
+func checkFollowed(v View, p bundle.Plan, d bundle.Departure) error {
+	switch m, planned := p.Machine(d.To); {
+	case !planned: // a retirement, or the machine has left that host too
+	case !v.hasStore(m):
+		return fmt.Errorf("the store of %s has not joined", m.Host)
+	case m.Driver != "" && !v.hasDriver(m):
+		return fmt.Errorf("the placement driver of %s has not joined", m.Host)
+	}
+	if _, inUse := p.Machine(d.Host); inUse {
+		return nil
+	}
+	if err := v.checkStopped(bundle.Machine{Host: d.Host}); err != nil || d.Kind != bundle.Retire {
+		return err
+	}
+	return v.checkDrivers(p)
+}
+
+// removeFormer relies on the placement driver, which refuses to remove a store that a shard may need.
+func (r *Rollout) removeFormer(ctx context.Context, c Cluster, v View, p bundle.Plan, d bundle.Departure) error {
+	old := bundle.Machine{Host: d.Host}
+	_, inUse := p.Machine(d.Host)
+	// In this view too the new store must run, or it might count among the silent ones at its address.
+	if err := checkFollowed(v, p, d); err != nil || inUse && d.Kind == bundle.Move {
+		return err
+	}
+	_, silent := v.storesOf(old)
+	if d.Kind == bundle.Move && len(silent) > 0 {
+		return fmt.Errorf("store %d has not moved to %s: mount its data disk there and restart the store, or if that is lost, run miructl store remove %[1]d", silent[0].Store.Id, d.To)
+	}
+	if err := steer(ctx, c, silent, pdpb.StoreAction_STORE_ACTION_REMOVE, false); err != nil {
+		return err
+	}
+	for _, s := range silent {
+		r.sayf("removed store %d of %s", s.Store.Id, d.Host)
+	}
+	return c.ForgetRouter(ctx, old.RouterAddr())
+}

@@ -1,0 +1,167 @@
+// Package yamledit changes single keys of a YAML file that an administrator may have edited. It
+// keeps the other keys, their order and the comments.
+package yamledit
+
+import (
+	"errors"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+)
+
+// sectionStart matches a top-level key without a value on its line, and the comments above it.
+var sectionStart = regexp.MustCompile(`(?m)\n+((#.*\n)*[\w-]+:$)`)
+
+// File is a parsed file. Its Mapping is the top level.
+type File struct {
+	Mapping
+	original string
+	document yaml.Node
+	changed  bool
+}
+
+// Mapping is the top level or a section. A missing section reads as empty, and appears with its first key.
+type Mapping struct {
+	file    *File
+	section string
+}
+
+// Parse takes the text of a file whose first document is a mapping.
+func Parse(text string) (*File, error) {
+	f := &File{original: text}
+	f.file = f
+	if err := yaml.Unmarshal([]byte(text), &f.document); err != nil {
+		return nil, err
+	}
+	if len(f.document.Content) == 0 || f.document.Content[0].Kind != yaml.MappingNode {
+		return nil, errors.New(`the file must begin with lines of the form "key: value"`)
+	}
+	return f, f.document.Decode(new(map[string]any)) // this finds repeated keys and cycles of aliases
+}
+
+// Section returns the mapping under a top-level key.
+func (f *File) Section(name string) Mapping { return Mapping{f, name} }
+
+// CopySection takes a section that another file has, with its comments.
+func (f *File) CopySection(from *File, name string) {
+	section := from.entries()[name]
+	f.put(name, &section)
+}
+
+// Encode returns the original text if no value has changed.
+func (f *File) Encode() (string, error) {
+	if !f.changed {
+		return f.original, nil
+	}
+	var text strings.Builder
+	encoder := yaml.NewEncoder(&text)
+	encoder.SetIndent(2)
+	if err := errors.Join(encoder.Encode(&f.document), encoder.Close()); err != nil {
+		return "", err
+	}
+	// The encoder drops empty lines, and spells out the tag of a merge key.
+	result := strings.ReplaceAll(sectionStart.ReplaceAllString(text.String(), "\n\n$1"), "!!merge <<", "<<")
+	_, err := Parse(result)
+	return result, err
+}
+
+// Keys are sorted, and include those that a merge key brings.
+func (m Mapping) Keys() []string { return slices.Sorted(maps.Keys(m.entries())) }
+
+// Text returns a single value, or "".
+func (m Mapping) Text(key string) string {
+	value := m.entries()[key]
+	return strings.TrimSpace(resolve(&value).Value)
+}
+
+// List returns the items of a list, or of a value with commas.
+func (m Mapping) List(key string) (items []string) {
+	value := m.entries()[key]
+	for _, n := range append([]*yaml.Node{&value}, resolve(&value).Content...) {
+		items = append(items, strings.Fields(strings.ReplaceAll(resolve(n).Value, ",", " "))...)
+	}
+	return items
+}
+
+// Set gives a key a single value.
+func (m Mapping) Set(key, value string) {
+	if m.Text(key) != value {
+		m.put(key, quoted(value))
+	}
+}
+
+// SetList gives a key a list.
+func (m Mapping) SetList(key string, items []string) {
+	if slices.Equal(m.List(key), items) {
+		return
+	}
+	list := &yaml.Node{Kind: yaml.SequenceNode, Style: yaml.FlowStyle}
+	for _, item := range items {
+		list.Content = append(list.Content, quoted(item))
+	}
+	m.put(key, list)
+}
+
+// Delete removes a key, unless a merge key brings it.
+func (m Mapping) Delete(key string) {
+	n := m.node()
+	if i := indexOf(n, key); i >= 0 {
+		n.Content, m.file.changed = slices.Delete(n.Content, i, i+2), true
+	}
+}
+
+func (m Mapping) entries() (all map[string]yaml.Node) {
+	_ = m.node().Decode(&all) // what is no mapping has no entries
+	return all
+}
+
+func (m Mapping) node() *yaml.Node {
+	root := m.file.document.Content[0]
+	if m.section == "" {
+		return root
+	}
+	if i := indexOf(root, m.section); i >= 0 {
+		return resolve(root.Content[i+1])
+	}
+	return &yaml.Node{}
+}
+
+// put changes a value in place, so that its aliases follow.
+func (m Mapping) put(key string, value *yaml.Node) {
+	m.file.changed = true
+	if m.node().Kind != yaml.MappingNode {
+		m.file.put(m.section, &yaml.Node{Kind: yaml.MappingNode})
+	}
+	n := m.node()
+	i := indexOf(n, key)
+	if i < 0 {
+		n.Content = append(n.Content, &yaml.Node{Kind: yaml.ScalarNode, Value: key}, value)
+		return
+	}
+	former := n.Content[i+1]
+	value.Anchor, value.LineComment = former.Anchor, former.LineComment
+	*former = *value
+}
+
+func indexOf(mapping *yaml.Node, key string) int {
+	for i := 0; i+1 < len(mapping.Content); i += 2 {
+		if mapping.Content[i].Value == key {
+			return i
+		}
+	}
+	return -1
+}
+
+func resolve(n *yaml.Node) *yaml.Node {
+	if n.Kind == yaml.AliasNode {
+		return n.Alias
+	}
+	return n
+}
+
+func quoted(text string) *yaml.Node {
+	return &yaml.Node{Kind: yaml.ScalarNode, Style: yaml.DoubleQuotedStyle, Value: text}
+}
