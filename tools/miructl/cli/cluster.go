@@ -90,8 +90,8 @@ func (v clusterView) show(out io.Writer) {
 		{"stores", fmt.Sprintf("%d of %d up", v.StoresUp, v.StoresTotal), v.missing()},
 		{"shards", fmt.Sprintf("%d of %d have a leader", v.ShardsWithLeader, v.ShardsTotal), ""},
 		{"", fmt.Sprintf("%d of %d fully replicated", v.ShardsFullyReplicated, v.ShardsTotal), plural.Of(v.ReplicasWanted, "replica") + " each"},
-		{"placement drivers", strings.Join(v.PDs, ", "), "leader " + v.PDLeader},
 	}
+	rows = append(rows, v.driverRows()...)
 	for _, r := range v.Routers {
 		rows = append(rows, table.Row{"router", r.GRPC, otherAddresses(r)})
 	}
@@ -136,11 +136,24 @@ func (v clusterView) missing() string {
 	return fmt.Sprintf("waiting for %d more before the first shards are made", v.InitialStores-v.StoresTotal)
 }
 
+// driverRows has a row for each driver, because host names can be long.
+func (v clusterView) driverRows() (rows []table.Row) {
+	rows = append(rows, table.Row{"placement drivers", v.PDLeader, "leader"})
+	for _, addr := range v.PDs {
+		if addr != v.PDLeader {
+			rows = append(rows, table.Row{"", addr, ""})
+		}
+	}
+	return rows
+}
+
+// otherAddresses leaves out the host where it is that of the gRPC address.
 func otherAddresses(r adminview.Router) string {
+	host := r.GRPC[:strings.LastIndexByte(r.GRPC, ':')+1]
 	var words []string
 	for _, w := range [][2]string{{"redis", r.Redis}, {"http", r.HTTP}, {"metrics", r.Metrics}} {
 		if w[1] != "" {
-			words = append(words, w[0]+" "+w[1])
+			words = append(words, w[0]+" "+strings.TrimPrefix(w[1], host))
 		}
 	}
 	return strings.Join(words, ", ")
