@@ -40,7 +40,7 @@ func (in *installation) updatedConfig() (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("update the addresses in %s: %w; write the file without anchors", configFile, err)
 	}
-	return text, nil
+	return strings.Replace(text, configTitle+in.record.Host+". ", configTitle+in.bundle.Host+". ", 1), nil
 }
 
 func (t *Target) readConfig() (*yamledit.File, error) {

@@ -33,6 +33,8 @@ func divide(total memory.Size, hasDriver bool) (Shares, error) {
 	return s, nil
 }
 
+const configTitle = "# Configuration of the machine "
+
 // config returns miruvor.yaml. The daemons listen on the given IP address.
 func (b *Bundle) config(listen string, shares Shares) string {
 	var text strings.Builder
@@ -45,7 +47,7 @@ func (b *Bundle) config(listen string, shares Shares) string {
 	}
 	m, pds := b.machine(), each(b.Plan.drivers(), Machine.DriverAddr)
 
-	line("# Configuration of the machine %s. Each key is a flag: see `man miruvor-kvnode`.", b.Host)
+	line(configTitle+"%s. Each key is a flag: see `man miruvor-kvnode`.", b.Host)
 	line("# Restart a daemon after a change. Later bundles keep your edits, and update the addresses.\n")
 	line("tls-ca: %s\ntls-cert: %s\ntls-key: %s", caFile, nodeCertFile, nodeKeyFile)
 	line("tls-require-role: true\ntls-client-auth: optional")

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/miruvor/miruvor/tools/internal/login"
+	"github.com/miruvor/miruvor/tools/miructl/bundle"
 )
 
 // withProfile returns the settings of a command line, in a home directory with a default profile
@@ -72,5 +73,17 @@ func TestACertificateOnTheCommandLineReplacesTheIdentityOfTheProfile(t *testing.
 		if got := e.tls.CA + " " + e.tls.Cert + " " + c.User; err != nil || got != want {
 			t.Errorf("%q: got %q (%v), want %q", args, got, err, want)
 		}
+	}
+}
+
+func TestTheProfileOfAPlanMovesWithItsDirectory(t *testing.T) {
+	t.Chdir(t.TempDir())
+	if _, err := bundle.Dir("first").Init([]string{"a", "b", "c"}, bundle.Options{}); err != nil {
+		t.Fatal(err)
+	}
+	os.Rename("first", "moved")
+	t.Setenv("MIRUVOR_PROFILE", "moved/profile.yaml")
+	if p, err := readProfile(func(string) {}); err != nil || p.tls.CA != "moved/ca.pem" || p.login.PasswordFile != "moved/admin-password" {
+		t.Errorf("got %+v, %v", p, err)
 	}
 }

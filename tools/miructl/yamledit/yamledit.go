@@ -33,7 +33,8 @@ type Mapping struct {
 func Parse(text string) (*File, error) {
 	f := &File{original: text}
 	f.file = f
-	if err := yaml.Unmarshal([]byte(text), &f.document); err != nil {
+	// With CRLF, the parser sees an empty line after each comment.
+	if err := yaml.Unmarshal([]byte(strings.ReplaceAll(text, "\r\n", "\n")), &f.document); err != nil {
 		return nil, err
 	}
 	if len(f.document.Content) == 0 || f.document.Content[0].Kind != yaml.MappingNode {

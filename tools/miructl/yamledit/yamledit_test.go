@@ -1,0 +1,37 @@
+package yamledit_test
+
+import (
+	"testing"
+
+	"github.com/miruvor/miruvor/tools/miructl/yamledit"
+)
+
+func TestAChangeKeepsTheRestOfTheFile(t *testing.T) {
+	for before, after := range map[string]string{
+		"# top\nrack: 010\n\n# store\ns:\n  pd: a, b # two\n":    "# top\nrack: 010\n\n# store\ns:\n  pd: [\"c\"] # two\n",
+		"\ufeffs:\r\n  # two\r\n  pd:\r\n    - a\r\n    - b\r\n": "s:\n  # two\n  pd: [\"c\"]\n",
+		"s: {pd: &all [a, b]}\nr: {pd: *all}\n":                  "s: {pd: &all [\"c\"]}\nr: {pd: *all}\n",
+		"x-a: &a {pd: [a, b]}\n\ns:\n  <<: *a\n":                 "x-a: &a {pd: [a, b]}\n\ns:\n  <<: *a\n  pd: [\"c\"]\n",
+	} {
+		f, err := yamledit.Parse(before)
+		if err != nil {
+			t.Fatal(err)
+		}
+		f.Section("s").SetList("pd", []string{"a", "b"})
+		if got, _ := f.Encode(); got != before {
+			t.Errorf("the same values made %q of %q", got, before)
+		}
+		f.Section("s").SetList("pd", []string{"c"})
+		if got, err := f.Encode(); got != after {
+			t.Errorf("got %q (%v), want %q", got, err, after)
+		}
+	}
+}
+
+func TestAnAmbiguousFileIsRefused(t *testing.T) {
+	for _, text := range []string{"", "words", "a: 1\na: 2", "a: &a {<<: *a}"} {
+		if _, err := yamledit.Parse(text); err == nil {
+			t.Errorf("%q was accepted", text)
+		}
+	}
+}
