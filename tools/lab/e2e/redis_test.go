@@ -157,8 +157,8 @@ func goRedis(t *testing.T, c *cluster) {
 			t.Error("safety violation: an MSETNX of a key that exists:", ok, err)
 		}
 	}
-	// cluster status lists the Redis address.
-	if out := c.ctl("cluster", "status"); !strings.Contains(out, "redis "+c.router.redis) {
+	// cluster status lists the Redis port.
+	if out := c.ctl("cluster", "status"); !strings.Contains(out, "redis "+strings.TrimPrefix(c.router.redis, "127.0.0.1:")) {
 		t.Errorf("cluster status does not name %s:\n%s", c.router.redis, out)
 	}
 }
