@@ -62,7 +62,8 @@ type installation struct {
 	record  record
 	// first is false if the machine has had a bundle of this cluster, for this host or a former one.
 	first bool
-	// adopting says that the plan was derived from this machine, which has had no bundle of it since.
+	// adopting says that the plan was derived from this machine, whose record is missing, is of
+	// release 0.5, or has a host that was changed by hand.
 	adopting bool
 	// keptConfig is the text of miruvor.yaml, or nil if the installation writes that file.
 	keptConfig []byte
@@ -117,7 +118,7 @@ func (t *Target) Install(ctx context.Context, b *Bundle, o InstallOptions) (Inst
 // recognize finds out what the machine is to the bundle. An adopted one gets the record that it lacks.
 func (in *installation) recognize(ctx context.Context) (err error) {
 	b, installed := in.bundle, in.certificates(nodeCertFile)
-	in.adopting = len(installed) > 0 && digest(installed[0].Raw) == b.machine().Adopted && in.record.Bases == nil
+	in.adopting = len(installed) > 0 && digest(installed[0].Raw) == b.machine().Adopted && (in.record.Bases == nil || !in.record.isFor(b))
 	if in.adopting && !in.record.isFor(b) {
 		in.record = record{Cluster: b.Plan.ID, Host: b.Host}
 		in.record.Started, err = in.active(ctx, b.services()...)

@@ -12,7 +12,6 @@ import (
 
 	"github.com/miruvor/miruvor/internal/adminview"
 	"github.com/miruvor/miruvor/internal/security/authority"
-	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/tools/miructl/bundle"
 )
 
@@ -57,9 +56,6 @@ func (r *Rollout) discover(ctx context.Context, a Adoption) (found []bundle.Foun
 		return nil, "", errors.New("the machine has no password of the user admin: give it with --password-file")
 	}
 	v, err := r.Connect(way).Look(ctx)
-	if pdclient.Refused(err) {
-		err = fmt.Errorf("%w; if the password of the user admin has changed, give it with --password-file", err)
-	}
 	if err != nil {
 		return nil, "", err
 	}

@@ -2,8 +2,12 @@ package rollout
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/metapb"
@@ -14,6 +18,9 @@ import (
 // silentAfterMs is several intervals of a store's reports. The state of a draining store does not
 // say whether it runs.
 const silentAfterMs = 5000
+
+// errLogin ends a wait, because no repetition would help.
+var errLogin = errors.New("if the password of the user admin has changed, give it with --password-file, or update admin-password in the directory")
 
 // Cluster is what a rollout asks of the placement drivers.
 type Cluster interface {
@@ -47,6 +54,9 @@ func (d Drivers) Look(ctx context.Context) (v View, err error) {
 		v.Stores = slices.DeleteFunc(stores.Stores, func(s *pdpb.StoreStatus) bool { return s.Store.State == metapb.StoreState_STORE_STATE_REMOVED })
 		return err
 	})
+	if status.Code(err) == codes.Unauthenticated {
+		err = fmt.Errorf("%s; %w", err.Error(), errLogin)
+	}
 	return v, err
 }
 

@@ -148,7 +148,11 @@ func (r *Rollout) awaitEffect(ctx context.Context, o *Outcome, effect func() err
 	if r.Machines != nil {
 		return r.await(ctx, effect)
 	}
-	if err := effect(); err != nil {
+	err := effect()
+	if errors.Is(err, errLogin) {
+		return err
+	}
+	if err != nil {
 		o.AwaitsBundles = err.Error()
 	}
 	return ctx.Err()
@@ -157,7 +161,7 @@ func (r *Rollout) awaitEffect(ctx context.Context, o *Outcome, effect func() err
 // await repeats a step until it succeeds, for as long as it makes progress.
 func (r *Rollout) await(ctx context.Context, step func() error) error {
 	err := r.retry(ctx, stallTimeout, step)
-	if err != nil && ctx.Err() == nil {
+	if err != nil && ctx.Err() == nil && !errors.Is(err, errLogin) {
 		// The text alone is passed on, because a refusal would promise that nothing has changed.
 		return fmt.Errorf("no progress for %v: %s\nSee miructl cluster health, and repeat the command to go on", stallTimeout, err.Error())
 	}
@@ -179,7 +183,7 @@ func (r *Rollout) retry(ctx context.Context, timeout time.Duration, step func() 
 		if left := new(remaining); errors.As(err, left) && (least == 0 || left.count < least) {
 			advanced, least = time.Now(), left.count
 		}
-		if err == nil || time.Since(advanced) >= timeout {
+		if err == nil || errors.Is(err, errLogin) || time.Since(advanced) >= timeout {
 			return err
 		}
 		if time.Since(shown) >= progressInterval {

@@ -188,12 +188,13 @@ func TestADirectoryIsRebuiltWhileAMachineIsLost(t *testing.T) {
 func TestAClusterThatWasSetUpByHandIsAdopted(t *testing.T) {
 	inWorld(t, "a b c", func(w *world) {
 		const backupEnv = "/etc/miruvor/backup.env"
-		for _, m := range w.machines {
+		a, c := w.machines["a"], w.machines["c"]
+		w.machines["b"].edit("/etc/miruvor/bundle.json", `"host": "b"`, `"host": "before-a-move-by-hand"`)
+		for _, m := range []*machine{a, c} {
 			check(errors.Join(os.Remove(m.Root+"/etc/miruvor/bundle.json"), os.Remove(m.Root+"/var/lib/miruvor/bundle.json")))
 			check(os.MkdirAll(m.Root+"/var/lib/miruvor/kvnode/db", 0o700))
 			m.edit(configFile, "kvnode:\n", "kvnode:\n  log-level: debug\n")
 		}
-		a, c := w.machines["a"], w.machines["c"]
 		a.edit(backupEnv, "--users", "--keep=720h")
 		w.dir = bundle.Dir(w.t.TempDir())
 
