@@ -1,7 +1,11 @@
 package e2e
 
 import (
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
 	"encoding/json"
+	"encoding/pem"
 	"fmt"
 	"os"
 	"os/exec"
@@ -75,6 +79,26 @@ func TestEndToEndTheCheckNeedsABackupThatRunsAndItsKey(t *testing.T) {
 
 	c.stores[0].kill()
 	c.expect("cluster check --wait=0 --accept=backup", 6, "UNKNOWN   tls")
+}
+
+func TestEndToEndTheCheckFindsACertificateThatOutlivesItsCA(t *testing.T) {
+	skipIfShort(t)
+	authority := tlstest.NewAuthority(t)
+	c, _ := planProtectedStores(t, authority, 1)
+	ca, err := tls.LoadX509KeyPair(authority.CA(), authority.Key())
+	if err != nil {
+		t.Fatal(err)
+	}
+	ca.Leaf.NotAfter = time.Now().UTC().Add(12 * time.Hour)
+	shortened, err := x509.CreateCertificate(rand.Reader, ca.Leaf, ca.Leaf, ca.Leaf.PublicKey, ca.PrivateKey)
+	if err == nil {
+		err = os.WriteFile(authority.CA(), pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: shortened}), 0o600)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.startAll()
+	c.expect("cluster check --wait=0", 6, "stops working on "+ca.Leaf.NotAfter.Format(time.DateOnly))
 }
 
 func (c console) expectVerdicts(line string, code int, want map[string]string) {
