@@ -16,7 +16,6 @@ import (
 
 	"github.com/miruvor/miruvor/internal/backup"
 	"github.com/miruvor/miruvor/internal/backup/s3"
-	"github.com/miruvor/miruvor/internal/ident"
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/client"
@@ -115,45 +114,39 @@ func (r *followRun) run(ctx context.Context) error {
 	o.Log = func(message string) { r.log.Info(message) }
 	o.Warn = func(message string) { r.log.Warn(message) }
 	r.env.warnOfUnknownExcluded(ctx, o.Excluded, o.Warn)
-	for ctx.Err() == nil {
-		cluster, routers, err := r.awaitRouters(ctx)
-		if ctx.Err() != nil {
-			break
-		}
-		if err != nil {
+	// The cluster may start later than this service.
+	waiting := fmt.Sprintf("waiting up to %v for the cluster", followStartTimeout)
+	for since := time.Now(); ctx.Err() == nil; {
+		switch err := r.follow(ctx, o); {
+		case err == nil, ctx.Err() != nil:
+			since = time.Now()
+		case !errors.As(err, new(unreachable)), time.Since(since) > followStartTimeout:
 			return err
-		}
-		o.Cluster, r.routers, r.advanced = cluster.String(), routers, time.Now()
-		r.log.Info("following", "cluster", o.Cluster, "location", r.to.String(), "every", o.Every)
-		err = r.env.withKV(ctx, func(ctx context.Context, kv *client.Client) error {
-			ctx, r.reconnect = context.WithCancel(ctx)
-			defer r.reconnect()
-			return backup.Follow(ctx, kv, r.to, o)
-		})
-		if err != nil {
-			return err
+		default:
+			r.warnOnce(waiting, err)
+			select {
+			case <-time.After(followStartPause):
+			case <-ctx.Done():
+			}
 		}
 	}
 	return nil
 }
 
-// awaitRouters waits for the cluster, which may start later than this service.
-func (r *followRun) awaitRouters(ctx context.Context) (ident.ClusterID, []string, error) {
-	for deadline := time.Now().Add(followStartTimeout); ; {
-		cluster, routers, err := r.env.findRouters(ctx)
-		if err != nil && !errors.As(err, new(unreachable)) || time.Now().After(deadline) {
-			return cluster, routers, err
-		}
-		r.warnOnce(fmt.Sprintf("waiting up to %v for the cluster", followStartTimeout), err)
-		if err == nil {
-			return cluster, routers, nil
-		}
-		select {
-		case <-time.After(followStartPause):
-		case <-ctx.Done():
-			return 0, nil, ctx.Err()
-		}
+// follow connects to the routers, and writes the backup until ctx ends or they have other addresses.
+func (r *followRun) follow(ctx context.Context, o backup.FollowOptions) error {
+	cluster, routers, err := r.env.findRouters(ctx)
+	if err != nil {
+		return err
 	}
+	o.Cluster, r.routers, r.advanced = cluster.String(), routers, time.Now()
+	return r.env.withKV(ctx, func(ctx context.Context, kv *client.Client) error {
+		r.log.Info("following", "cluster", o.Cluster, "location", r.to.String(), "every", o.Every)
+		clear(r.failing)
+		ctx, r.reconnect = context.WithCancel(ctx)
+		defer r.reconnect()
+		return backup.Follow(ctx, kv, r.to, o)
+	})
 }
 
 func (r *followRun) attachments(ctx context.Context) backup.Attachments {
