@@ -28,6 +28,7 @@ import (
 	"github.com/miruvor/miruvor/kvnode/store"
 	"github.com/miruvor/miruvor/kvnode/transport"
 	"github.com/miruvor/miruvor/pd/client"
+	"github.com/miruvor/miruvor/proto/diagpb"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/engine"
 )
@@ -246,6 +247,7 @@ func (n *Node) listenAndServe() {
 	kvpb.RegisterShardsServer(n.hops, &shardsServer{node: n})
 	n.server = grpc.NewServer(n.hops.WrapCredentials(creds))
 	grpc_health_v1.RegisterHealthServer(n.server, n.health)
+	diagpb.RegisterDiagnosticsServer(n.server, n.telemetry.Pages())
 	reflection.Register(n.server)
 	n.loops.Go(func() {
 		if err := n.server.Serve(n.listener); err != nil && !errors.Is(err, grpc.ErrServerStopped) {

@@ -22,6 +22,7 @@ import (
 	"github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/pd/meta"
+	"github.com/miruvor/miruvor/proto/diagpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
@@ -51,6 +52,7 @@ func newService(s *Server, creds credentials.TransportCredentials) *grpc.Server 
 	pdpb.RegisterDiscoveryServer(bounded, svc)
 	pdpb.RegisterPlacementServer(bounded, &admin{service: svc})
 	pdpb.RegisterAccessServer(bounded, &accessService{service: svc})
+	diagpb.RegisterDiagnosticsServer(bounded, s.telemetry.Pages())
 	healthpb.RegisterHealthServer(bounded, health.NewServer())
 	reflection.Register(g)
 	return g

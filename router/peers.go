@@ -14,6 +14,7 @@ import (
 	"github.com/miruvor/miruvor/internal/net/dial"
 	"github.com/miruvor/miruvor/internal/net/listen"
 	"github.com/miruvor/miruvor/internal/security/tlsconfig"
+	"github.com/miruvor/miruvor/proto/diagpb"
 	"github.com/miruvor/miruvor/proto/relaypb"
 	"github.com/miruvor/miruvor/router/internal/redis/pubsub"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
@@ -37,7 +38,12 @@ func (r *Router) joinRouters(*prometheus.Registry) error {
 		Log:       r.config.Log,
 	})
 	relaypb.RegisterRelayServer(r.grpc.Services(), relay{r.mesh})
+	r.grpc.RegisterDiagnostics(r.readPage, creds)
 	return nil
+}
+
+func (r *Router) readPage(ctx context.Context, req *diagpb.GetPageRequest) (*diagpb.GetPageResponse, error) {
+	return r.telemetry.Pages().Read(ctx, req)
 }
 
 // relay tells the links of other routers from the connections of clients.

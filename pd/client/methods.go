@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 
+	"github.com/miruvor/miruvor/proto/diagpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
@@ -40,6 +41,10 @@ var audiences = map[string]Audience{
 
 	reflectionpb.ServerReflection_ServerReflectionInfo_FullMethodName:    ForAll,
 	oldreflectionpb.ServerReflection_ServerReflectionInfo_FullMethodName: ForAll,
+
+	// They need no leader, and the service checks the certificate itself.
+	diagpb.Diagnostics_GetPage_FullMethodName:         ForAll,
+	diagpb.Diagnostics_ListKnownStores_FullMethodName: ForAll,
 
 	pdpb.PD_Register_FullMethodName:     ForProcesses,
 	pdpb.PD_ReplaceStore_FullMethodName: ForProcesses,

@@ -6,6 +6,7 @@
 //	checks of the configuration; of addresses    check.go; network.go
 //	variables and the configuration file         internal/process/flagconfig
 //	the default metrics address; what it serves  metrics.go; internal/process/telemetry/server.go
+//	which values /flags and bug reports show     public_flags.go
 //	the format of the log                        internal/process/telemetry/log.go
 //	the memory limit; how it is divided          memory.go; internal/process/memory/plans.go
 //	timer slack; its default                     reexec.go; config.go
@@ -168,6 +169,7 @@ func (o *options) run(cmd *cobra.Command, d Daemon) error {
 	if err := o.openTLS(ctx, flags); err != nil {
 		return err
 	}
+	o.common.MetricsReach.PublicFlags = publicFlags(flags)
 	runner, err := d.Start(o.common)
 	if err != nil {
 		return err

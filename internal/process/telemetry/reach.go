@@ -6,12 +6,14 @@ import (
 	"net/netip"
 )
 
-// Reach says from where a Server can be used.
+// Reach says from where a Server can be used, and what it reveals.
 type Reach struct {
 	// AlsoLoopback opens the same port on 127.0.0.1 too. One of the two is enough to start.
 	AlsoLoopback bool
 	// RemoteProfiles serves /debug/pprof/ to all clients, not only to those on loopback.
 	RemoteProfiles bool
+	// PublicFlags is the JSON of /flags, which every client may read.
+	PublicFlags string
 }
 
 // openListeners returns at least one listener, or an error.

@@ -1,6 +1,7 @@
 package telemetry
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,7 +34,7 @@ type Options struct {
 	// Log receives connection errors. Nil discards them.
 	Log   *slog.Logger
 	Reach Reach
-	// TLS are the files whose expiry is reported. This port does not use them.
+	// TLS are the files whose expiry is reported, and say which callers Pages admits. This port has no TLS.
 	TLS tlsconfig.Files
 	// Listen replaces TCP.
 	Listen listen.Func
@@ -52,10 +53,11 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// Server answers /metrics, /healthz, /readyz, /version and /debug/pprof/.
+// Server answers /metrics, /healthz, /readyz, /version, /flags and /debug/pprof/.
 type Server struct {
 	listeners []net.Listener
 	http      *http.Server
+	pages     *Pages
 }
 
 // Listen opens the port. Nothing is answered before Serve.
@@ -70,6 +72,7 @@ func Listen(addr string, o Options) (*Server, error) {
 	}
 	return &Server{
 		listeners: listeners,
+		pages:     newPages(o, listeners[0].Addr().String()),
 		http: &http.Server{
 			Handler:           newMux(o),
 			ReadHeaderTimeout: 5 * time.Second,
@@ -82,6 +85,9 @@ func Listen(addr string, o Options) (*Server, error) {
 // Addr is where the server listens, with the port that the system chose if
 // the address asked for port 0.
 func (s *Server) Addr() string { return s.listeners[0].Addr().String() }
+
+// Pages returns the service that has the same pages on the main port of the process.
+func (s *Server) Pages() *Pages { return s.pages }
 
 // Serve answers until Close, and then returns nil.
 func (s *Server) Serve() error {
@@ -123,6 +129,10 @@ func newMux(o Options) *http.ServeMux {
 	})
 	mux.HandleFunc("GET /version", func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprintln(w, version.String(filepath.Base(os.Args[0])))
+	})
+	mux.HandleFunc("GET /flags", func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		fmt.Fprintln(w, cmp.Or(o.Reach.PublicFlags, "{}"))
 	})
 	mux.HandleFunc("/debug/pprof/", o.Reach.guardProfile(pprof.Index))
 	mux.HandleFunc("/debug/pprof/cmdline", o.Reach.guardProfile(pprof.Cmdline))

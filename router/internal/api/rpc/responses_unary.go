@@ -6,6 +6,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/miruvor/miruvor/internal/net/vtcodec"
+	"github.com/miruvor/miruvor/proto/diagpb"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/loadpb"
 	"github.com/miruvor/miruvor/router/internal/api/calls"
@@ -30,6 +31,8 @@ func (l *responseLimiter) intercept(ctx context.Context, req any, _ *grpc.UnaryS
 		return l.charge(m, m.SizeVT())
 	case *loadpb.ListClientsResponse:
 		return l.charge(m, m.SizeVT())
+	case *diagpb.GetPageResponse:
+		return l.charge(m, len(m.Content))
 	case interface {
 		vtcodec.Message
 		GetPrevious() *kvpb.Record

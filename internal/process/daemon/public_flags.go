@@ -1,0 +1,49 @@
+package daemon
+
+import (
+	"encoding/json"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/spf13/pflag"
+)
+
+// The page /flags needs no authentication, and goes into bug reports. So it shows a value only if it is listed here.
+// Paths are not: a secret is easily given in place of its file.
+var (
+	// publicTypes cannot hold text.
+	publicTypes = strings.Fields("bool duration float64 int int32 int64 size uint uint32 uint64")
+	// publicChoices accept only a few fixed words, or a duration.
+	publicChoices = strings.Fields(`copied-raft-log log-format log-level raft-log redis-multi-key redis-notify-keyspace-events
+		redis-pipelines tls-client-auth wal-sync wal-sync-interval`)
+	// publicAddresses are shown if they are plainAddresses.
+	publicAddresses = strings.Fields(`addr advertise-addr advertise-peer-addr etcd-client-addr etcd-peer-addr http-addr initial-cluster
+		join metrics-addr name pd redis-addr sentinel-addr sentinel-replica-addr`)
+	// plainAddresses has no room for the credentials, path or query of a URL.
+	plainAddresses = regexp.MustCompile(`^[\w.:,=\[\] -]*$`)
+)
+
+// publicFlags returns the page /flags: the flags that were set and the others, each with its value by its name.
+func publicFlags(flags *pflag.FlagSet) string {
+	page := map[string]map[string]string{"set": {}, "default": {}}
+	flags.VisitAll(func(f *pflag.Flag) {
+		group := "default"
+		if f.Changed {
+			group = "set"
+		}
+		page[group][f.Name] = publicValue(f)
+	})
+	text, _ := json.MarshalIndent(page, "", "  ") // cannot fail for strings
+	return string(text)
+}
+
+func publicValue(f *pflag.Flag) string {
+	switch value := f.Value.String(); {
+	case value == "", value == "[]", slices.Contains(publicTypes, f.Value.Type()), slices.Contains(publicChoices, f.Name),
+		slices.Contains(publicAddresses, f.Name) && plainAddresses.MatchString(value):
+		return value
+	default:
+		return "(hidden)"
+	}
+}

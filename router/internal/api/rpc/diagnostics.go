@@ -1,0 +1,117 @@
+package rpc
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/status"
+
+	"github.com/miruvor/miruvor/internal/net/dial"
+	"github.com/miruvor/miruvor/internal/security/tlsconfig"
+	"github.com/miruvor/miruvor/proto/diagpb"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+)
+
+// pageTimeout bounds the wait for the page of another process.
+const pageTimeout = 2 * diagpb.MaxProfileSeconds * time.Second
+
+// PageReader returns a page of this router, and checks no permission.
+type PageReader func(context.Context, *diagpb.GetPageRequest) (*diagpb.GetPageResponse, error)
+
+// diagnostics gives administrators the pages of every process, for miructl cluster report. A router does this
+// because firewalls let it reach all processes, and it knows them and the users while the placement drivers are down.
+// It calls them with its own certificate, and never passes a client's credentials on.
+type diagnostics struct {
+	diagpb.UnimplementedDiagnosticsServer
+
+	config  *Config
+	own     PageReader
+	creds   credentials.TransportCredentials
+	fetches *semaphore.Weighted
+}
+
+// RegisterDiagnostics serves diagpb.Diagnostics. It must be called before Serve.
+func (f *Server) RegisterDiagnostics(own PageReader, creds credentials.TransportCredentials) {
+	diagpb.RegisterDiagnosticsServer(f.services, &diagnostics{config: &f.kv.config, own: own, creds: creds, fetches: semaphore.NewWeighted(maxAdminCalls)})
+}
+
+func (d *diagnostics) ListKnownStores(ctx context.Context, _ *diagpb.ListKnownStoresRequest) (*diagpb.ListKnownStoresResponse, error) {
+	if !isNode(ctx) {
+		if refusal := guard.From(ctx).AuthorizeMonitor("list_known_stores"); refusal != nil {
+			return nil, kvpb.Error(refusal)
+		}
+	}
+	resp := &diagpb.ListKnownStoresResponse{Addrs: map[uint64]string{}}
+	if t := d.config.Calls.Routes.Table(); t != nil {
+		for id, addr := range t.Addrs() {
+			resp.Addrs[uint64(id)] = addr
+		}
+	}
+	return resp, nil
+}
+
+func (d *diagnostics) GetPage(ctx context.Context, req *diagpb.GetPageRequest) (*diagpb.GetPageResponse, error) {
+	if err := d.authorize(ctx, req.Page); err != nil {
+		return nil, err
+	}
+	read := d.own
+	if req.Process != "" {
+		if !d.knows(req.Process) {
+			return nil, status.Error(codes.NotFound, "this router knows no process at that address")
+		}
+		read = d.fetch
+	}
+	resp, err := read(ctx, req)
+	if req.Page.IsProfile() {
+		guard.From(ctx).AuditAction("get_page", req.Path()+" of "+cmp.Or(req.Process, "this router"), err)
+	}
+	return resp, err
+}
+
+func (d *diagnostics) authorize(ctx context.Context, page diagpb.Page) error {
+	if isNode(ctx) {
+		return nil
+	}
+	caller := guard.From(ctx)
+	if refusal := caller.AuthorizeAdmin("get_page"); refusal != nil {
+		return kvpb.Error(refusal)
+	}
+	// Every client of an open cluster is an administrator.
+	if caller.Standing().Identified || d.config.AdminActions && (!page.IsProfile() || tlsconfig.PeerFrom(ctx).Verified) {
+		return nil
+	}
+	const cause = "this page needs the login of an administrator, or a node certificate"
+	caller.AuditRefusal("get_page", cause)
+	return kvpb.Errorf(kvpb.Reason_REASON_PERMISSION_DENIED, cause)
+}
+
+// knows keeps a client from making the router connect to an address of the client's choice.
+func (d *diagnostics) knows(addr string) bool {
+	t := d.config.Calls.Routes.Table()
+	return t != nil && (slices.Contains(t.PDs, addr) || slices.Contains(slices.Collect(maps.Values(t.Addrs())), addr) ||
+		slices.ContainsFunc(t.Routers, func(r *pdpb.RouterReport) bool { return cmp.Or(r.PeerAddr, r.GrpcAddr) == addr }))
+}
+
+func (d *diagnostics) fetch(ctx context.Context, req *diagpb.GetPageRequest) (*diagpb.GetPageResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, pageTimeout)
+	defer cancel()
+	if err := d.fetches.Acquire(ctx, 1); err != nil {
+		return nil, status.FromContextError(err).Err()
+	}
+	defer d.fetches.Release(1)
+	conn, err := dial.GRPC("passthrough:///"+req.Process, grpc.WithTransportCredentials(d.creds))
+	if err != nil {
+		return nil, err
+	}
+	defer conn.Close()
+	return diagpb.NewDiagnosticsClient(conn).GetPage(ctx, &diagpb.GetPageRequest{Page: req.Page, Seconds: req.Seconds})
+}
