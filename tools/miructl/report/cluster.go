@@ -1,0 +1,104 @@
+package report
+
+import (
+	"context"
+	"sync"
+
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/miruvor/miruvor/internal/adminview"
+	"github.com/miruvor/miruvor/internal/ident"
+	pdclient "github.com/miruvor/miruvor/pd/client"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// query is a call to the leading placement driver, whose response becomes a file.
+type query struct {
+	file string
+	ask  func(*pdclient.Client, context.Context) (proto.Message, error)
+	// returns has the type of the response, for the test of allowedFields.
+	returns proto.Message
+}
+
+var queries = []query{
+	newQuery("status.json", (*pdclient.Client).ClusterStatus),
+	newQuery("stores.json", (*pdclient.Client).ListStores),
+	newQuery("shards.json", func(pd *pdclient.Client, ctx context.Context) (*pdpb.ListShardsResponse, error) {
+		return pd.ListShards(ctx)
+	}),
+	newQuery("settings.json", func(pd *pdclient.Client, ctx context.Context) (*pdpb.GetConfigResponse, error) {
+		return pd.Placement().GetConfig(ctx)
+	}),
+	newQuery("operations.json", func(pd *pdclient.Client, ctx context.Context) (*pdpb.ListOperatorsResponse, error) {
+		return pd.Placement().ListOperators(ctx, maxOperations)
+	}),
+	newQuery("schedulers.json", func(pd *pdclient.Client, ctx context.Context) (*pdpb.ListSchedulersResponse, error) {
+		return pd.Placement().ListSchedulers(ctx)
+	}),
+}
+
+func newQuery[M proto.Message](file string, ask func(*pdclient.Client, context.Context) (M, error)) query {
+	var none M
+	return query{file, func(pd *pdclient.Client, ctx context.Context) (proto.Message, error) { return ask(pd, ctx) }, none}
+}
+
+// result is the outcome of the query with the same index.
+type result struct {
+	response proto.Message
+	err      error
+}
+
+// askDriver runs all queries at once, so that a cluster without a leader costs one timeout.
+func (c *collector) askDriver(ctx context.Context, endpoints []string) []result {
+	results := make([]result, len(queries))
+	ctx, cancel := context.WithTimeout(ctx, c.config.Timeout)
+	defer cancel()
+	pd, err := c.findDriver(ctx, endpoints)
+	if err != nil {
+		for i := range results {
+			results[i].err = err
+		}
+		return results
+	}
+	defer pd.Close()
+	var group sync.WaitGroup
+	for i, q := range queries {
+		group.Go(func() { results[i].response, results[i].err = q.ask(pd, ctx) })
+	}
+	group.Wait()
+	return results
+}
+
+func (c *collector) findDriver(ctx context.Context, endpoints []string) (*pdclient.Client, error) {
+	if len(endpoints) == 0 {
+		return nil, errNoEndpoint
+	}
+	login := c.config.Login
+	return pdclient.Find(ctx, endpoints, pdclient.Options{Cluster: ident.ClusterID(c.clusterID), Credentials: c.creds, User: login.User, Secret: login.Secret})
+}
+
+// saveState runs once the processes are known, because messages may show only their addresses.
+func (c *collector) saveState(results []result, summary *Summary) {
+	for i, r := range results {
+		file := queries[i].file
+		if r.err == nil {
+			r.err = c.saveResponse(file, r.response, summary)
+		}
+		if r.err != nil {
+			summary.Missing.add(file, c.explain(file, r.err))
+		}
+	}
+}
+
+func (c *collector) saveResponse(file string, response proto.Message, summary *Summary) error {
+	c.filter.fields(response.ProtoReflect())
+	if status, ok := response.(*pdpb.ClusterStatusResponse); ok {
+		summary.Health = new(adminview.HealthOf(status))
+	}
+	text, err := protojson.MarshalOptions{Multiline: true, UseProtoNames: true}.Marshal(response)
+	if err != nil {
+		return err
+	}
+	return c.archive.add("cluster/"+file, append(text, '\n'))
+}
