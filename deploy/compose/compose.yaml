@@ -17,6 +17,7 @@ x-process: &process
   image: miruvor
   restart: always
   stop_grace_period: 30s
+  healthcheck: {disable: true} # the image's check is for its default command
   depends_on:
     setup: {condition: service_completed_successfully}
   environment:

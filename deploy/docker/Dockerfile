@@ -12,17 +12,19 @@ RUN go mod download
 COPY . .
 RUN make build
 
-# The default command, the compose file's check and the chart's hooks need bash, coreutils and grep.
+# The default command, the health checks and the chart's hooks need bash, coreutils and grep.
 FROM docker.io/library/debian:bookworm-slim
 RUN apt-get update && apt-get install -y --no-install-recommends librocksdb7.8 ca-certificates \
     && rm -rf /var/lib/apt/lists/* \
     && groupadd --gid 7400 miruvor \
-    && useradd --uid 7400 --gid 7400 --no-create-home --shell /usr/sbin/nologin miruvor \
-    && install -d -o miruvor -g miruvor /data /etc/miruvor
+    && useradd --uid 7400 --gid 7400 --no-create-home --shell /usr/sbin/nologin miruvor
+# A container that is given another user ID has group 0.
+RUN install -d -o 7400 -g 0 -m 0775 /data /etc/miruvor
 COPY --from=build /src/bin/miruvor-pd /src/bin/miruvor-kvnode /src/bin/miruvor-router /src/bin/miructl /src/bin/miruload /usr/local/bin/
-COPY deploy/docker/miruvor-playground /usr/local/bin/
+COPY deploy/docker/miruvor-playground deploy/docker/miruvor-health /usr/local/bin/
 # Kubernetes can check runAsNonRoot only for a number.
 USER 7400:7400
 VOLUME /data
 EXPOSE 7400 7401 7402 7404 7405
+HEALTHCHECK --interval=5s --timeout=5s --start-period=2m CMD ["miruvor-health"]
 CMD ["miruvor-playground"]
