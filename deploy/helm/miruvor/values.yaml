@@ -29,7 +29,7 @@ antiAffinity:
 # Without existingSecret or issuerRef, the chart creates an authority and a certificate.
 tls:
   existingSecret: "" # with the keys ca.crt, tls.crt and tls.key
-  issuerRef: {} # of cert-manager, such as {kind: Issuer, name: miruvor}
+  issuerRef: {} # of cert-manager, such as {kind: Issuer, name: miruvor}; the manual shows one whose CA lasts
   days: 730
   # Further names and addresses that clients connect to.
   dnsNames: []
@@ -45,7 +45,7 @@ admin:
 preflight:
   enabled: true
 
-# With a location, a pod runs miructl backup follow --users. It is placed like a router.
+# With a location, two pods run miructl backup follow --users, one of them as a spare. They are placed like routers.
 backup:
   location: "" # s3://BUCKET/PREFIX
   existingSecret: "" # with AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, and AWS_ENDPOINT_URL or AWS_REGION
@@ -87,7 +87,7 @@ pd:
   cpu: 100m
   memory: 512Mi
   storage: {size: 4Gi, className: ""}
-  join: false # a driver with an empty volume joins the others; never for a new cluster
+  join: false # only for an image up to 0.5, whose driver does not join by itself if its volume is empty
   config: {}
 
 store:

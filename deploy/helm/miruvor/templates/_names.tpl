@@ -34,3 +34,17 @@ metadata:
     {{- include "miruvor.selector" (list $) | nindent 4 }}
     app.kubernetes.io/managed-by: {{ $.Release.Service }}
 {{- end }}
+
+{{/*
+Kubernetes refuses to change the pod of a job. Helm deletes the previous job first, but kubectl apply
+does not, so there each pod gets a job with another name. Takes (list $ suffix pod).
+*/}}
+{{- define "miruvor.jobMetadata" -}}
+{{- $ := first . }}
+{{- $suffix := index . 1 }}
+{{- if not (include "miruvor.seesCluster" $) }}
+  {{- /* The longest name then has the 63 characters that a job may have. */}}
+  {{- $suffix = print $suffix "-" (last . | sha256sum | trunc 7) }}
+{{- end }}
+{{- include "miruvor.metadata" (list $ $suffix) }}
+{{- end }}

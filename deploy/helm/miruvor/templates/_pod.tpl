@@ -134,16 +134,16 @@ securityContext:
 terminationMessagePolicy: FallbackToLogsOnError
 {{- end }}
 
-{{/* Takes (list $ component). Routers hold no replica, so they may always share a node. */}}
+{{/* Takes (list $ component). Routers and followers hold no replica, so they may always share a node. */}}
 {{- define "miruvor.antiAffinity" -}}
 {{- $strictness := (first .).Values.antiAffinity }}
-{{- $router := eq (last .) "router" }}
+{{- $hasData := has (last .) (list "pd" "store") }}
 {{- $selector := dict "matchLabels" (include "miruvor.selector" . | fromYaml) }}
 {{- $required := list }}
 {{- $preferred := list }}
 {{- range $level, $key := dict "node" "kubernetes.io/hostname" "zone" "topology.kubernetes.io/zone" }}
   {{- $term := dict "topologyKey" $key "labelSelector" $selector }}
-  {{- if and (eq (get $strictness $level) "required") (not $router) }}
+  {{- if and (eq (get $strictness $level) "required") $hasData }}
     {{- $required = append $required $term }}
   {{- else }}
     {{- $preferred = append $preferred (dict "weight" 100 "podAffinityTerm" $term) }}

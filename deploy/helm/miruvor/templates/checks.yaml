@@ -14,6 +14,22 @@
   {{- fail "tls.existingSecret and tls.issuerRef exclude each other: remove one" }}
 {{- end }}
 
+{{- /*
+cert-manager signs certificates that outlive their CA, which by default lasts 90 days. Only an Issuer
+is looked up, because Helm's user may lack the permission for a ClusterIssuer. An upgrade is never held up.
+*/}}
+{{- $ref := .Values.tls.issuerRef | default dict }}
+{{- if and .Release.IsInstall $ref.name (eq ($ref.kind | default "Issuer") "Issuer") (eq ($ref.group | default "cert-manager.io") "cert-manager.io") }}
+  {{- $caSecret := lookup "cert-manager.io/v1" "Issuer" .Release.Namespace $ref.name | dig "spec" "ca" "secretName" "" }}
+  {{- range (lookup "cert-manager.io/v1" "Certificate" .Release.Namespace "").items }}
+    {{- $now := now }}
+    {{- $days := div (sub (dateModify (.spec.duration | default "2160h") $now).Unix $now.Unix) 86400 }}
+    {{- if and (eq .spec.secretName $caSecret) (le $days (int64 $.Values.tls.days)) }}
+      {{- fail (printf "the CA of the issuer %s lasts %d days, and tls.days is %v: give the Certificate %s duration: 87600h and privateKey.rotationPolicy: Never, or lower tls.days" $ref.name $days $.Values.tls.days .metadata.name) }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+
 {{- range $component, $leastMi := dict "pd" 128 "store" 512 "router" 256 }}
   {{- $values := get $.Values $component }}
   {{- if and (hasSuffix "Mi" $values.memory) (lt (atoi (trimSuffix "Mi" $values.memory)) $leastMi) }}

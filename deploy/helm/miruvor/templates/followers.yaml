@@ -1,3 +1,12 @@
+{{- /*
+By default a pod stays on a dead node for five minutes. The followers have no data, so they leave
+sooner. Kubernetes uses the first toleration that matches a taint.
+*/}}
+{{- $settings := include "miruvor.podSettings" (list . "router") | fromYaml }}
+{{- range list "not-ready" "unreachable" }}
+  {{- $toleration := dict "key" (print "node.kubernetes.io/" .) "operator" "Exists" "effect" "NoExecute" "tolerationSeconds" 5 }}
+  {{- $_ := set $settings "tolerations" (prepend ($settings.tolerations | default list) $toleration) }}
+{{- end }}
 {{- range $verb := list "backup" "standby" }}
 {{- /* helm upgrade --reuse-values leaves out values that the previous chart did not have. */}}
 {{- $follower := get $.Values $verb | default dict }}
@@ -7,9 +16,11 @@ apiVersion: apps/v1
 kind: Deployment
 {{ include "miruvor.metadata" (list $ $verb) }}
 spec:
+  {{- /* A second backup follower is a spare, but two of a standby would take it from each other. */}}
+  {{- if eq $verb "backup" }}
+  replicas: 2
+  {{- else }}
   replicas: 1
-  {{- /* A second backup follower waits for the first, but two of a standby take it from each other. */}}
-  {{- if eq $verb "standby" }}
   strategy: {type: Recreate}
   {{- end }}
   selector:
@@ -21,14 +32,16 @@ spec:
         {{- merge (include "miruvor.selector" (list $ $verb) | fromYaml) ($.Values.router.podLabels | default dict) | toYaml | nindent 8 }}
       annotations: {{ toJson ($.Values.router.podAnnotations | default dict) }}
     spec:
-      {{- include "miruvor.podSettings" (list $ "router") | nindent 6 }}
+      {{- toYaml $settings | nindent 6 }}
       {{- with $follower.serviceAccountName }}
       serviceAccountName: {{ quote . }}
       {{- end }}
-      {{- with $.Values.router.nodeAffinity }}
       affinity:
+        {{- with $.Values.router.nodeAffinity }}
         nodeAffinity: {{ toJson . }}
-      {{- end }}
+        {{- end }}
+        podAntiAffinity:
+          {{- include "miruvor.antiAffinity" (list $ $verb) | nindent 10 }}
       containers:
         - name: {{ $verb }}
           {{- include "miruvor.containerSettings" $ | nindent 10 }}
@@ -53,8 +66,14 @@ spec:
             {{- end }}
           env:
             - {name: MIRUVOR_PROFILE, value: /etc/miruvor/config/profile.yaml}
+            {{- if eq $verb "standby" }}
+            - {name: MIRUVOR_KEEP_RUNNING, value: "true"}
+            {{- end }}
+            {{- /* Unlike flags, these variables also apply to kubectl exec, as for a promotion. */}}
+            {{- if $follower.serviceAccountName }}
+            - {name: MIRUVOR_S3_INSTANCE_ROLE, value: "true"}
+            {{- end }}
             {{- if $follower.caSecret }}
-            # Unlike a flag, the variable also applies to kubectl exec, as for a promotion.
             - {name: AWS_CA_BUNDLE, value: /etc/miruvor/s3-ca/ca.crt}
             {{- end }}
           {{- with $follower.existingSecret }}

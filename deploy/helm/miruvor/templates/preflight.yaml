@@ -22,7 +22,8 @@ data:
 ---
 apiVersion: batch/v1
 kind: Job
-{{ include "miruvor.metadata" (list . "preflight") }}
+{{- $pod := include "miruvor.preflightPod" (set (pick . "Values" "Release" "Files") "record" $record) }}
+{{ include "miruvor.jobMetadata" (list . "preflight" $pod) }}
   annotations:
     helm.sh/hook: pre-upgrade,pre-rollback
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -33,52 +34,58 @@ spec:
   activeDeadlineSeconds: 240
   ttlSecondsAfterFinished: 3600
   template:
-    metadata:
-      labels:
-        {{- merge (include "miruvor.selector" (list . "preflight") | fromYaml) (.Values.router.podLabels | default dict) | toYaml | nindent 8 }}
-      annotations: {{ toJson (.Values.router.podAnnotations | default dict) }}
-    spec:
-      restartPolicy: Never
-      {{- include "miruvor.podSettings" (list . "router") | nindent 6 }}
-      {{- with .Values.router.nodeAffinity }}
-      affinity:
-        nodeAffinity: {{ toJson . }}
-      {{- end }}
-      containers:
-        - name: preflight
-          {{- include "miruvor.containerSettings" . | nindent 10 }}
-          command:
-            - bash
-            - -c
-            - |
-              {{- .Files.Get "files/preflight" | nindent 14 }}
-          env:
-            - {name: RELEASE, value: {{ quote .Release.Name }}}
-            - {name: NAME, value: {{ quote $name }}}
-            - {name: DOMAIN, value: {{ include "miruvor.domain" . | quote }}}
-            - {name: MIRUVOR_PROFILE, value: /etc/miruvor/config/profile.yaml}
-            {{- range $key, $value := $record }}
-            - {name: {{ upper $key | replace "-" "_" }}, value: {{ quote $value }}}
-            {{- end }}
-            {{- if and (not (or .Values.tls.existingSecret .Values.tls.issuerRef)) (include "miruvor.seesCluster" .) }}
-            {{- $issued := include "miruvor.certificate" . | fromJson }}
-            - {name: CA_CHECKSUM, value: {{ get $issued.node "ca.crt" | b64dec | sha256sum | quote }}}
-            - {name: CERTIFICATE_CHECKSUM, value: {{ get $issued.node "tls.crt" | b64dec | sha256sum | quote }}}
-            - {name: RENEW_AFTER, value: {{ quote $issued.renewAfter }}}
-            {{- end }}
-          resources:
-            requests: {cpu: 50m, memory: 128Mi}
-            limits: {memory: 128Mi}
-          volumeMounts:
-            - {name: running, mountPath: /etc/miruvor/running, readOnly: true}
-            - {name: config, mountPath: /etc/miruvor/config, readOnly: true}
-            - {name: certs, mountPath: /etc/miruvor/certs, readOnly: true}
-      # Argo CD runs this job before the first installation too, when none of these exists.
-      volumes:
-        - name: running
-          configMap: {name: {{ $name }}-running, optional: true}
-        - name: config
-          configMap: {name: {{ $name }}-router, optional: true}
-        - name: certs
-          secret: {secretName: {{ include "miruvor.tlsSecret" . | quote }}, defaultMode: 0600, optional: true}
+    {{- $pod | nindent 4 }}
+{{- end }}
+
+{{- define "miruvor.preflightPod" }}
+{{- $name := include "miruvor.name" . -}}
+metadata:
+  labels:
+    {{- merge (include "miruvor.selector" (list . "preflight") | fromYaml) (.Values.router.podLabels | default dict) | toYaml | nindent 4 }}
+  annotations: {{ toJson (.Values.router.podAnnotations | default dict) }}
+spec:
+  restartPolicy: Never
+  {{- include "miruvor.podSettings" (list . "router") | nindent 2 }}
+  {{- with .Values.router.nodeAffinity }}
+  affinity:
+    nodeAffinity: {{ toJson . }}
+  {{- end }}
+  containers:
+    - name: preflight
+      {{- include "miruvor.containerSettings" . | nindent 6 }}
+      command:
+        - bash
+        - -c
+        - |
+          {{- .Files.Get "files/preflight" | nindent 10 }}
+      env:
+        - {name: RELEASE, value: {{ quote .Release.Name }}}
+        - {name: NAME, value: {{ quote $name }}}
+        - {name: DOMAIN, value: {{ include "miruvor.domain" . | quote }}}
+        - {name: OVERRIDE, value: {{ if include "miruvor.seesCluster" . }}--no-hooks{{ else }}preflight.enabled=false{{ end }}}
+        - {name: MIRUVOR_PROFILE, value: /etc/miruvor/config/profile.yaml}
+        {{- range $key, $value := .record }}
+        - {name: {{ upper $key | replace "-" "_" }}, value: {{ quote $value }}}
+        {{- end }}
+        {{- if and (not (or .Values.tls.existingSecret .Values.tls.issuerRef)) (include "miruvor.seesCluster" .) }}
+        {{- $issued := include "miruvor.certificate" . | fromJson }}
+        - {name: CA_CHECKSUM, value: {{ get $issued.node "ca.crt" | b64dec | sha256sum | quote }}}
+        - {name: CERTIFICATE_CHECKSUM, value: {{ get $issued.node "tls.crt" | b64dec | sha256sum | quote }}}
+        - {name: RENEW_AFTER, value: {{ quote $issued.renewAfter }}}
+        {{- end }}
+      resources:
+        requests: {cpu: 50m, memory: 128Mi}
+        limits: {memory: 128Mi}
+      volumeMounts:
+        - {name: running, mountPath: /etc/miruvor/running, readOnly: true}
+        - {name: config, mountPath: /etc/miruvor/config, readOnly: true}
+        - {name: certs, mountPath: /etc/miruvor/certs, readOnly: true}
+  # Argo CD runs this job before the first installation too, when none of these exists.
+  volumes:
+    - name: running
+      configMap: {name: {{ $name }}-running, optional: true}
+    - name: config
+      configMap: {name: {{ $name }}-router, optional: true}
+    - name: certs
+      secret: {secretName: {{ include "miruvor.tlsSecret" . | quote }}, defaultMode: 0600, optional: true}
 {{- end }}

@@ -28,6 +28,8 @@ rules:
   # Kubernetes cannot limit create to names.
   - {apiGroups: [""], resources: [secrets], verbs: [create]}
   - {apiGroups: [""], resources: [secrets], verbs: [get, patch], resourceNames: {{ toJson $secrets }}}
+  # The job's last step is to give up this role.
+  - {apiGroups: [rbac.authorization.k8s.io], resources: [rolebindings], verbs: [delete], resourceNames: [{{ $name }}-secrets]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
@@ -39,55 +41,63 @@ subjects:
 ---
 apiVersion: batch/v1
 kind: Job
-{{ include "miruvor.metadata" (list . "secrets") }}
+{{- $pod := include "miruvor.secretsPod" (set (pick . "Values" "Release" "Files") "ownTLS" $ownTLS) }}
+{{ include "miruvor.jobMetadata" (list . "secrets" $pod) }}
   annotations: {{ merge (dict "helm.sh/hook-weight" "-1") $hook | toJson }}
 spec:
   backoffLimit: 3
   activeDeadlineSeconds: 600
-  # kubectl apply can neither change a job nor run it again while it exists.
+  # kubectl apply cannot run a job again while it exists.
   ttlSecondsAfterFinished: 300
   template:
-    metadata:
-      labels:
-        {{- merge (include "miruvor.selector" (list . "secrets") | fromYaml) (.Values.router.podLabels | default dict) | toYaml | nindent 8 }}
-      annotations: {{ toJson (.Values.router.podAnnotations | default dict) }}
-    spec:
-      restartPolicy: Never
-      serviceAccountName: {{ $name }}-secrets
-      {{- set (include "miruvor.podSettings" (list . "router") | fromYaml) "automountServiceAccountToken" true | toYaml | nindent 6 }}
-      {{- with .Values.router.nodeAffinity }}
-      affinity:
-        nodeAffinity: {{ toJson . }}
-      {{- end }}
-      containers:
-        - name: secrets
-          {{- include "miruvor.containerSettings" . | nindent 10 }}
-          command:
-            - miructl
-            - kubernetes-secrets
-            - --timeout=1m
-            {{- range $key, $value := include "miruvor.selector" (list .) | fromYaml }}
-            - --label={{ $key }}={{ $value }}
-            {{- end }}
-            {{- if not .Values.admin.existingSecret }}
-            - --admin-secret={{ include "miruvor.adminSecret" . }}
-            {{- end }}
-            {{- if $ownTLS }}
-            - --authority-secret={{ $name }}-ca
-            - --certificate-secret={{ include "miruvor.tlsSecret" . }}
-            - --days={{ int .Values.tls.days }}
-            {{- $subjects := include "miruvor.subjects" . | fromJson }}
-            {{- range concat $subjects.dnsNames $subjects.ips }}
-            - {{ quote . }}
-            {{- end }}
-            {{- end }}
-          resources:
-            requests: {cpu: 50m, memory: 128Mi}
-            limits: {memory: 128Mi}
-          volumeMounts:
-            - {name: tmp, mountPath: /tmp}
-      # The authority's key never reaches a disk.
-      volumes:
-        - name: tmp
-          emptyDir: {medium: Memory, sizeLimit: 1Mi}
+    {{- $pod | nindent 4 }}
+{{- end }}
+
+{{- define "miruvor.secretsPod" }}
+{{- $name := include "miruvor.name" . -}}
+metadata:
+  labels:
+    {{- merge (include "miruvor.selector" (list . "secrets") | fromYaml) (.Values.router.podLabels | default dict) | toYaml | nindent 4 }}
+  annotations: {{ toJson (.Values.router.podAnnotations | default dict) }}
+spec:
+  restartPolicy: Never
+  serviceAccountName: {{ $name }}-secrets
+  {{- set (include "miruvor.podSettings" (list . "router") | fromYaml) "automountServiceAccountToken" true | toYaml | nindent 2 }}
+  {{- with .Values.router.nodeAffinity }}
+  affinity:
+    nodeAffinity: {{ toJson . }}
+  {{- end }}
+  containers:
+    - name: secrets
+      {{- include "miruvor.containerSettings" . | nindent 6 }}
+      command:
+        - miructl
+        - kubernetes-secrets
+        - --timeout=1m
+        {{- range $key, $value := include "miruvor.selector" (list .) | fromYaml }}
+        - --label={{ $key }}={{ $value }}
+        {{- end }}
+        {{- if not .Values.admin.existingSecret }}
+        - --admin-secret={{ include "miruvor.adminSecret" . }}
+        {{- end }}
+        {{- if .ownTLS }}
+        - --authority-secret={{ $name }}-ca
+        - --certificate-secret={{ include "miruvor.tlsSecret" . }}
+        - --days={{ int .Values.tls.days }}
+        {{- $subjects := include "miruvor.subjects" . | fromJson }}
+        {{- range concat $subjects.dnsNames $subjects.ips }}
+        - {{ quote . }}
+        {{- end }}
+        {{- end }}
+      env:
+        - {name: MIRUVOR_ROLE_BINDING, value: {{ $name }}-secrets}
+      resources:
+        requests: {cpu: 50m, memory: 128Mi}
+        limits: {memory: 128Mi}
+      volumeMounts:
+        - {name: tmp, mountPath: /tmp}
+  # The authority's key never reaches a disk.
+  volumes:
+    - name: tmp
+      emptyDir: {medium: Memory, sizeLimit: 1Mi}
 {{- end }}
