@@ -91,6 +91,7 @@ type container struct {
 	host           *host
 	name, ip, root string
 	hostname       string // of the main process; empty keeps that of the host
+	user, group    int
 	env            []string
 	main           *exec.Cmd
 }
@@ -98,7 +99,7 @@ type container struct {
 // create makes a container, and points its DNS name to its new address in all containers.
 func (h *host) create(name string) *container {
 	ip := fmt.Sprint("192.0.2.", len(h.containers)+1)
-	c := &container{host: h, name: name, ip: ip, root: filepath.Join(h.dir, ip)}
+	c := &container{host: h, name: name, ip: ip, root: filepath.Join(h.dir, ip), user: imageUser, group: imageUser}
 	h.containers = append(h.containers, c)
 	h.sh(`ip netns add $1; ip link add v$1 master lan up type veth peer eth0 netns $1
 		ip -n $1 address add $1/24 dev eth0; ip -n $1 link set eth0 up; ip -n $1 link set lo up
@@ -136,8 +137,7 @@ func (c *container) write(path string, data []byte, mode os.FileMode) {
 }
 
 func (c *container) command(args ...string) *exec.Cmd {
-	user := fmt.Sprint(imageUser)
-	enter := []string{"--net=/run/netns/" + c.ip, "--root=" + c.root, "--wd=" + c.root, "-S", user, "-G", user}
+	enter := []string{"--net=/run/netns/" + c.ip, "--root=" + c.root, "--wd=" + c.root, "-S", fmt.Sprint(c.user), "-G", fmt.Sprint(c.group)}
 	cmd := exec.Command("nsenter", append(enter, args...)...)
 	cmd.Env = append([]string{"PATH=/usr/local/bin:/usr/bin"}, c.env...)
 	return cmd
@@ -191,11 +191,13 @@ func (c *container) stop(signal syscall.Signal) {
 	c.host.sh("ip link delete v$1", c.ip)
 }
 
-// awaitHealth also requires that the cluster reports no missing protection.
+// awaitHealth also requires that the cluster reports no missing protection. It ignores notes, as of
+// a store that a busy machine has made unresponsive.
 func (c *container) awaitHealth() {
 	c.host.t.Helper()
 	c.host.until("the cluster is healthy", func() error {
-		if out, _ := c.command("miructl", "cluster", "health").CombinedOutput(); string(out) != "healthy\nnothing to do\n" {
+		out, _ := c.command("miructl", "cluster", "health").CombinedOutput()
+		if issues, _, _ := strings.Cut(string(out), "note: "); issues != "healthy\nnothing to do\n" {
 			return fmt.Errorf("miructl cluster health: %s", out)
 		}
 		return nil

@@ -33,7 +33,7 @@ func TestAllDisksAreReplacedInTurnWithoutACommand(t *testing.T) {
 				t.Errorf("all pods were ready, but the shards could not spare %s", name)
 			}
 			k.signalPod(name, syscall.SIGTERM)
-			check(t, os.RemoveAll(h.volume(name)))
+			check(t, os.RemoveAll(k.claim(name)))
 			k.startMissing()
 			took := time.Since(k.pods[name].started)
 			t.Logf("%s was ready after %v", name, took)

@@ -48,19 +48,27 @@ func (k *kubelet) startPod(setName string, ordinal int) *pod {
 	if s := k.services[set.ServiceName].Spec; s.ClusterIP != core.ClusterIPNone || !s.PublishNotReadyAddresses || !selects(s.Selector, set.Template.Labels) {
 		k.t.Fatalf("%s has no DNS name before it is ready", name)
 	}
-	p := &pod{k.create(name + "." + set.ServiceName + ".db.svc.cluster.local"), set.Template.Spec.Containers[0], time.Now()}
+	p := &pod{k.create(name + "." + set.ServiceName + "." + k.sets[setName].Namespace + ".svc.cluster.local"), set.Template.Spec.Containers[0], time.Now()}
 	for _, m := range p.spec.VolumeMounts {
 		if claims := set.VolumeClaimTemplates; len(claims) > 0 && claims[0].Name == m.Name {
-			p.mount(k.volume(name), m.MountPath, "bind")
+			p.mount(k.claim(name), m.MountPath, "bind")
 			continue
 		}
 		k.project(p, m.MountPath, volumeNamed(set.Template.Spec, m.Name))
 	}
+	// cluster check tells nodes apart by their kernels.
+	p.write("/boot_id", fmt.Appendf(nil, "00000000-0000-4000-8000-%012d\n", ordinal), 0o644)
+	k.sh(`mount --bind "$1/boot_id" "$1/proc/sys/kernel/random/boot_id"`, p.root)
 	env, args := expand(p.spec, name, fmt.Sprint("node-", ordinal))
 	p.env = env
 	p.start(args)
 	k.pods[name] = p
 	return p
+}
+
+// claim returns the directory of a pod's data volume.
+func (k *kubelet) claim(pod string) string {
+	return k.volume(pod + "." + k.services["miruvor"].Namespace)
 }
 
 // expand returns a container's environment and command, with each $(VARIABLE) replaced.
@@ -84,15 +92,19 @@ func expand(c core.Container, podName, nodeName string) (env, args []string) {
 
 // runJob runs a job among the objects of the running release, and returns its output.
 func (k *kubelet) runJob(job batch.Job) (string, error) {
-	spec := job.Spec.Template.Spec
-	p := &pod{k.create(job.Name), spec.Containers[0], time.Now()}
+	p, args := k.createPod(job.Name, job.Spec.Template.Spec)
+	out, err := p.command(args...).CombinedOutput()
+	return string(out), err
+}
+
+// createPod returns a pod without a volume claim, and the command that starts it.
+func (k *kubelet) createPod(name string, spec core.PodSpec) (p *pod, args []string) {
+	p = &pod{k.create(name), spec.Containers[0], time.Now()}
 	for _, m := range p.spec.VolumeMounts {
 		k.project(p, m.MountPath, volumeNamed(spec, m.Name))
 	}
-	env, args := expand(p.spec, job.Name, "node-0")
-	p.env = env
-	out, err := p.command(args...).CombinedOutput()
-	return string(out), err
+	p.env, args = expand(p.spec, name, "node-0")
+	return p, args
 }
 
 func volumeNamed(spec core.PodSpec, name string) core.Volume {
@@ -102,6 +114,8 @@ func volumeNamed(spec core.PodSpec, name string) core.Volume {
 // project fills a volume that ends with its pod.
 func (k *kubelet) project(p *pod, dir string, v core.Volume) {
 	switch {
+	case v.EmptyDir != nil && v.EmptyDir.SizeLimit == nil:
+		p.mount("tmpfs", dir, "rw")
 	case v.EmptyDir != nil:
 		p.mount("tmpfs", dir, fmt.Sprint("size=", v.EmptyDir.SizeLimit.Value()))
 	case v.ConfigMap != nil:

@@ -20,12 +20,14 @@ func selects(selector, of map[string]string) bool {
 }
 
 func TestHelmLintPasses(t *testing.T) {
+	t.Parallel()
 	if out, err := helm("lint", "--strict", chartDir); err != nil {
 		t.Fatal(err, out)
 	}
 }
 
 func TestEachComponentHasItsOwnBudgetAndSpreadsOverZones(t *testing.T) {
+	t.Parallel()
 	r := render(t)
 	for _, name := range setNames {
 		budget := r.budgets[name].Spec
@@ -45,6 +47,7 @@ func TestEachComponentHasItsOwnBudgetAndSpreadsOverZones(t *testing.T) {
 }
 
 func TestAStoreHasAMemoryVolumeBecauseItsLogCanMoveThere(t *testing.T) {
+	t.Parallel()
 	for _, log := range []string{"", "disk"} {
 		pod := render(t, "--set=store.memory=3Gi,raft.log="+log).sets["miruvor-store"].Spec.Template.Spec
 		got := slices.ContainsFunc(pod.Volumes, func(v core.Volume) bool {
@@ -57,6 +60,7 @@ func TestAStoreHasAMemoryVolumeBecauseItsLogCanMoveThere(t *testing.T) {
 }
 
 func TestDaemonsAcceptTheirConfiguration(t *testing.T) {
+	t.Parallel()
 	for _, r := range []release{render(t), render(t, custom)} {
 		for _, name := range setNames {
 			file := filepath.Join(t.TempDir(), "miruvor.yaml")
@@ -73,6 +77,7 @@ func TestDaemonsAcceptTheirConfiguration(t *testing.T) {
 }
 
 func TestALocationStartsAFollower(t *testing.T) {
+	t.Parallel()
 	if got := render(t).deployments; len(got) > 0 {
 		t.Errorf("without a location there are %d deployments", len(got))
 	}
@@ -96,6 +101,7 @@ func TestALocationStartsAFollower(t *testing.T) {
 }
 
 func TestSecretsAreRandomOrComeFromElsewhere(t *testing.T) {
+	t.Parallel()
 	password := func() string { return string(render(t).secrets["miruvor-admin"].Data["password"]) }
 	if a, b := password(), password(); a == b || len(a) < 32 {
 		t.Errorf("two installations have the passwords %q and %q", a, b)
@@ -118,6 +124,7 @@ func TestSecretsAreRandomOrComeFromElsewhere(t *testing.T) {
 }
 
 func TestBadValuesAreRefusedByName(t *testing.T) {
+	t.Parallel()
 	for values, want := range map[string]string{
 		"image.tag=":              "image.tag",
 		"store.replcas=4":         "replcas",

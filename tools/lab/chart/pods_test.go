@@ -53,6 +53,7 @@ func TestARollingUpdateFailsNoWrite(t *testing.T) {
 	isolated(t, func(h *host) {
 		k, app := install(h)
 		expectClusterCheckToPass(k)
+		check(t, k.pods["miruvor-pd-0"].prints("", "sh", "-ec", `status=$(miructl cluster status); ! echo "$status" | grep -E '^[^!].{150}'`))
 		router := k.endpoint("miruvor-router-0")
 		app.expectPasswordRequired(t, router)
 		check(t, k.pods["miruvor-pd-0"].prints("shop", "miructl", "user", "add", "shop", "--role", "readwrite", "--generate-password", "--timeout=1m"))
@@ -79,7 +80,6 @@ func TestARollingUpdateFailsNoWrite(t *testing.T) {
 	})
 }
 
-// Each pod has a network of its own, so it counts as a machine.
 func expectClusterCheckToPass(k *kubelet) {
 	driver := k.pods["miruvor-pd-0"]
 	for _, id := range []string{"1", "2", "3"} {
@@ -155,6 +155,7 @@ func startWaitingHook(t *testing.T, p *pod) (reason string, await func()) {
 }
 
 func TestDataSurvivesTheLossOfAllPods(t *testing.T) {
+	t.Parallel()
 	for _, log := range []string{"memory", "disk"} {
 		t.Run(log, func(t *testing.T) {
 			isolated(t, func(h *host) {
@@ -173,12 +174,13 @@ func TestDataSurvivesTheLossOfAllPods(t *testing.T) {
 func TestADriverWithAnEmptyVolumeJoins(t *testing.T) {
 	isolated(t, func(h *host) {
 		k, _ := install(h)
-		k.signalPod("miruvor-pd-0", syscall.SIGKILL)
-		check(t, os.RemoveAll(h.volume("miruvor-pd-0")))
-		k.configs = k.expectAllowed("--set=pd.join=true").configs
-		k.startMissing()
-		k.deletePod("miruvor-pd-2")
-		k.startMissing()
+		// The second driver can join only if the first one votes.
+		for _, step := range []struct{ pod, join string }{{"miruvor-pd-0", "false"}, {"miruvor-pd-2", "true"}} {
+			k.signalPod(step.pod, syscall.SIGKILL)
+			check(t, os.RemoveAll(k.claim(step.pod)))
+			k.configs = k.upgrade("--set=pd.join=" + step.join).configs
+			k.startMissing()
+		}
 		k.pods["miruvor-pd-0"].awaitHealth()
 	})
 }

@@ -10,7 +10,7 @@ import (
 	core "k8s.io/api/core/v1"
 )
 
-const preflightJob = "miruvor-preflight"
+const preflightJob = "preflight"
 
 // upgrade renders the next revision of a release that was installed with small.
 func (k *kubelet) upgrade(flags ...string) release {
@@ -36,6 +36,7 @@ func (k *kubelet) expectRefusals(target release, want ...string) {
 }
 
 func TestThePreflightJobGuardsUpgradesAndRollbacks(t *testing.T) {
+	t.Parallel()
 	r := render(t, custom)
 	job := r.jobs[preflightJob]
 	if events := job.Annotations["helm.sh/hook"]; events != "pre-upgrade,pre-rollback" {
@@ -73,6 +74,15 @@ func TestNoPodIsStoppedWhileAnEarlierOneIsDown(t *testing.T) {
 
 		delete(k.configs, "miruvor-running") // chart 0.1.0 leaves no record
 		k.expectRefusals(k.upgrade("--set=image.tag=next"), all...)
+	})
+}
+
+// No pod runs, which to the job looks like a network policy that hides them all.
+func TestNoPodIsStoppedIfTheJobReachesNone(t *testing.T) {
+	isolated(t, func(h *host) {
+		k := &kubelet{host: h, release: render(t, small)}
+		k.expectRefusals(k.upgrade("--set=image.tag=next"), "no pod of miruvor-pd answers", "no pod of miruvor-store answers", "reach their port 7403")
+		k.expectRefusals(k.upgrade("--set=router.replicas=1"), "no pod of miruvor-router answers")
 	})
 }
 

@@ -20,7 +20,7 @@ import (
 
 const chartDir = "../../../deploy/helm/miruvor"
 
-// release holds the rendered objects by name.
+// release holds the rendered objects by name, and the jobs by component.
 type release struct {
 	sets         map[string]apps.StatefulSet
 	deployments  map[string]apps.Deployment
@@ -30,6 +30,7 @@ type release struct {
 	configs      map[string]core.ConfigMap
 	budgets      map[string]policy.PodDisruptionBudget
 	certificates map[string]map[string]any // of cert-manager
+	issuers      map[string]map[string]any
 	accounts     map[string]core.ServiceAccount
 	roles        map[string]rbac.Role
 	bindings     map[string]rbac.RoleBinding
@@ -68,13 +69,18 @@ func render(t *testing.T, flags ...string) release {
 }
 
 // renderTemplate sees no cluster unless the flags name one, like Argo CD.
-func renderTemplate(t *testing.T, flags ...string) (r release) {
+func renderTemplate(t *testing.T, flags ...string) release {
 	t.Helper()
 	out, err := template(flags...)
 	if err != nil {
 		t.Fatalf("helm template: %v\n%s", err, out)
 	}
-	for _, text := range strings.Split("\n"+out, "\n---\n")[1:] {
+	return decode(t, out)
+}
+
+func decode(t *testing.T, manifest string) (r release) {
+	t.Helper()
+	for _, text := range strings.Split("\n"+manifest, "\n---\n")[1:] {
 		var head meta.PartialObjectMetadata
 		check(t, yaml.Unmarshal([]byte(text), &head))
 		switch head.APIVersion + " " + head.Kind {
@@ -83,7 +89,7 @@ func renderTemplate(t *testing.T, flags ...string) (r release) {
 		case "apps/v1 Deployment":
 			add(t, &r.deployments, head.Name, text)
 		case "batch/v1 Job":
-			add(t, &r.jobs, head.Name, text)
+			add(t, &r.jobs, strings.Split(head.Name, "-")[1], text)
 		case "v1 Service":
 			add(t, &r.services, head.Name, text)
 		case "v1 Secret":
@@ -94,6 +100,8 @@ func renderTemplate(t *testing.T, flags ...string) (r release) {
 			add(t, &r.budgets, head.Name, text)
 		case "cert-manager.io/v1 Certificate":
 			add(t, &r.certificates, head.Name, text)
+		case "cert-manager.io/v1 Issuer":
+			add(t, &r.issuers, head.Name, text)
 		case "v1 ServiceAccount":
 			add(t, &r.accounts, head.Name, text)
 		case "rbac.authorization.k8s.io/v1 Role":

@@ -23,7 +23,7 @@ import (
 	rbac "k8s.io/api/rbac/v1"
 )
 
-const secretsJob = "miruvor-secrets"
+const secretsJob, secretsRole = "secrets", "miruvor-secrets"
 
 // secretStore stands in for the API server. It allows what the job's role allows.
 type secretStore struct {
@@ -35,15 +35,20 @@ type secretStore struct {
 func (s *secretStore) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	name := strings.TrimPrefix(strings.TrimPrefix(req.URL.Path, "/api/v1/namespaces/db/secrets"), "/")
-	verb := map[string]string{http.MethodGet: "get", http.MethodPost: "create", http.MethodPatch: "patch"}[req.Method]
+	api, object, _ := strings.Cut(req.URL.Path, "/v1/namespaces/db/")
+	resource, name, _ := strings.Cut(object, "/")
+	group := strings.TrimPrefix(strings.TrimPrefix(api, "/apis/"), "/api")
+	verb := map[string]string{http.MethodGet: "get", http.MethodPost: "create", http.MethodPatch: "patch", http.MethodDelete: "delete"}[req.Method]
 	allowed := slices.ContainsFunc(s.role.Rules, func(r rbac.PolicyRule) bool {
-		return slices.Contains(r.Verbs, verb) && (len(r.ResourceNames) == 0 || slices.Contains(r.ResourceNames, name))
+		return slices.Contains(r.APIGroups, group) && slices.Contains(r.Resources, resource) && slices.Contains(r.Verbs, verb) &&
+			(len(r.ResourceNames) == 0 || slices.Contains(r.ResourceNames, name))
 	})
 	secret, exists := s.secrets[name]
 	switch {
 	case !allowed || req.Header.Get("Authorization") != "Bearer token":
 		http.Error(w, `{"message": "the role does not allow this"}`, http.StatusForbidden)
+	case verb == "delete" && object == "rolebindings/"+secretsRole:
+		s.role = rbac.Role{}
 	case !exists && verb != "create":
 		http.NotFound(w, req)
 	case verb == "get":
@@ -63,7 +68,7 @@ func (s *secretStore) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 func runSecretsJob(t *testing.T, r release, existing map[string]core.Secret) (map[string]core.Secret, string, error) {
 	t.Helper()
 	pod := r.jobs[secretsJob].Spec.Template.Spec
-	binding := r.bindings[secretsJob]
+	binding := r.bindings[secretsRole]
 	if !*pod.AutomountServiceAccountToken || r.accounts[pod.ServiceAccountName].Name != binding.Subjects[0].Name {
 		t.Fatal("the job has no token of the account that has the role")
 	}
@@ -76,11 +81,14 @@ func runSecretsJob(t *testing.T, r release, existing map[string]core.Secret) (ma
 		check(t, os.WriteFile(filepath.Join(dir, file), text, 0o600))
 	}
 	host, port, _ := net.SplitHostPort(server.Listener.Addr().String())
-	args := pod.Containers[0].Command
+	env, args := expand(pod.Containers[0], secretsJob, "node-0")
 	cmd := exec.Command(filepath.Join(os.Getenv("MIRUVOR_BIN"), args[0]), append(args[1:], "--service-account-dir="+dir)...)
-	cmd.Env = []string{"KUBERNETES_SERVICE_HOST=" + host, "KUBERNETES_SERVICE_PORT=" + port, "TMPDIR=" + dir}
+	cmd.Env = append(env, "KUBERNETES_SERVICE_HOST="+host, "KUBERNETES_SERVICE_PORT="+port, "TMPDIR="+dir)
 	out, err := cmd.CombinedOutput()
 	server.Close()
+	if hasRole := len(store.role.Rules) > 0; hasRole != (err != nil) {
+		t.Errorf("the job must keep its role only to try again; it has the role: %v, after: %v", hasRole, err)
+	}
 	return store.secrets, string(out), err
 }
 
@@ -118,6 +126,7 @@ func expectCertificateFor(t *testing.T, host string, secret core.Secret) {
 }
 
 func TestHelmTemplateRendersNoSecretAndTheSameEachTime(t *testing.T) {
+	t.Parallel()
 	first := renderTemplate(t)
 	if len(first.secrets) > 0 || !reflect.DeepEqual(first, renderTemplate(t)) {
 		t.Errorf("two runs differ, or render %d secrets", len(first.secrets))
@@ -131,6 +140,7 @@ func TestHelmTemplateRendersNoSecretAndTheSameEachTime(t *testing.T) {
 }
 
 func TestTheJobCreatesTheSecretsOnce(t *testing.T) {
+	t.Parallel()
 	created := afterSync(t, nil)
 	expectCertificateFor(t, "miruvor-pd-0.miruvor-pods.db.svc.cluster.local", created["miruvor-tls"])
 	if admin := created["miruvor-admin"]; len(admin.Data["password"]) < 24 || admin.Labels["app.kubernetes.io/instance"] != "miruvor" {
@@ -145,6 +155,7 @@ func TestTheJobCreatesTheSecretsOnce(t *testing.T) {
 }
 
 func TestTheJobKeepsTheSecretsOfARelease(t *testing.T) {
+	t.Parallel()
 	before := render(t).secrets
 	after := afterSync(t, before)
 	if changed := changedKeys(before, after); len(changed) > 0 {
@@ -164,11 +175,12 @@ func TestTheJobKeepsTheSecretsOfARelease(t *testing.T) {
 }
 
 func TestTheJobReplacesNothingThatIsInUse(t *testing.T) {
+	t.Parallel()
 	other := render(t).secrets
 	for want, damage := range map[string]func(*release, map[string]core.Secret){
 		"miruvor-ca is missing": func(_ *release, s map[string]core.Secret) { delete(s, "miruvor-ca") },
 		"does not trust":        func(_ *release, s map[string]core.Secret) { s["miruvor-ca"] = other["miruvor-ca"] },
-		"403 Forbidden":         func(r *release, _ map[string]core.Secret) { r.roles[secretsJob].Rules[1].Verbs = nil },
+		"403 Forbidden":         func(r *release, _ map[string]core.Secret) { r.roles[secretsRole].Rules[1].Verbs = nil },
 	} {
 		r, before := renderTemplate(t, "--set=tls.dnsNames={kv.example.com}"), render(t).secrets
 		damage(&r, before)

@@ -3,6 +3,7 @@ package chart
 import (
 	"bytes"
 	"encoding/json"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"reflect"
@@ -40,8 +41,10 @@ func serve(t *testing.T, r release) []string {
 		"/apis/batch/v1":  resources("batch/v1", "Job"),
 		"/apis/policy/v1": resources("policy/v1", "PodDisruptionBudget"),
 
-		"/apis/cert-manager.io/v1":      resources("cert-manager.io/v1", "Certificate"),
-		"/api/v1/namespaces/db/secrets": map[string]any{"apiVersion": "v1", "kind": "SecretList", "items": []any{}},
+		"/apis/cert-manager.io/v1": resources("cert-manager.io/v1", "Certificate", "Issuer"),
+	}
+	for _, namespace := range []string{"db", "second"} {
+		objects["/api/v1/namespaces/"+namespace+"/secrets"] = map[string]any{"apiVersion": "v1", "kind": "SecretList", "items": []any{}}
 	}
 	for name, secret := range r.secrets {
 		objects["/api/v1/namespaces/db/secrets/"+name] = secret
@@ -49,6 +52,11 @@ func serve(t *testing.T, r release) []string {
 	for name, set := range r.sets {
 		objects["/apis/apps/v1/namespaces/db/statefulsets/"+name] = set
 	}
+	const certManager = "/apis/cert-manager.io/v1/namespaces/db/"
+	for name, issuer := range r.issuers {
+		objects[certManager+"issuers/"+name] = issuer
+	}
+	objects[certManager+"certificates"] = map[string]any{"apiVersion": "cert-manager.io/v1", "kind": "CertificateList", "items": slices.Collect(maps.Values(r.certificates))}
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		object, ok := objects[req.URL.Path]
 		if !ok {
@@ -63,6 +71,7 @@ func serve(t *testing.T, r release) []string {
 }
 
 func TestAnUpgradeKeepsSecretsAndPods(t *testing.T) {
+	t.Parallel()
 	before := render(t)
 	after := render(t, installed(t, before, "--set=store.replicas=5,router.replicas=3,pd.join=true")...)
 	if !reflect.DeepEqual(before.secrets, after.secrets) {
@@ -76,6 +85,7 @@ func TestAnUpgradeKeepsSecretsAndPods(t *testing.T) {
 }
 
 func TestAnUpgradeRenewsTheCertificateWithTheSameAuthority(t *testing.T) {
+	t.Parallel()
 	before := render(t)
 	old := before.secrets["miruvor-tls"]
 	renews := func(flags ...string) bool {
@@ -92,6 +102,7 @@ func TestAnUpgradeRenewsTheCertificateWithTheSameAuthority(t *testing.T) {
 }
 
 func TestAnUpgradeOfAnOlderChartPassesOnlyTheDurabilityThatWasSet(t *testing.T) {
+	t.Parallel()
 	before := render(t)
 	annotations := before.sets["miruvor-store"].Annotations
 	clear(annotations)
@@ -111,6 +122,7 @@ func TestAnUpgradeOfAnOlderChartPassesOnlyTheDurabilityThatWasSet(t *testing.T) 
 }
 
 func TestHarmfulUpgradesAreRefused(t *testing.T) {
+	t.Parallel()
 	before := render(t, "--set=store.replicas=5")
 	refused := func(values, want string) {
 		if out, err := template(installed(t, before, "--set=store.replicas=5", "--set="+values)...); err == nil || !strings.Contains(out, want) {
