@@ -26,7 +26,7 @@ func TestReadsContinueDuringRecreationAndSnapshotInstall(t *testing.T) {
 		p.write() // until the logs are cut: no replica will hold less than the panel
 	}
 	victim := c.leader()%3 + 1
-	c.eventually("the victim has the panel", func() bool { return c.report(victim).Applied >= c.report(c.leader()).Applied })
+	p.awaitOn(victim)
 	reading := p.read(victim)
 	reading.lingerInSwitches()
 	fence := uint64(0)
@@ -74,11 +74,14 @@ func (c *cluster) fallBehind(id ident.StoreID, p *panel) {
 	for range 30 {
 		p.write() // more than a log may keep
 	}
-	c.eventually("the logs are cut", func() bool { return c.report(c.leaderBut(id)).LogBytes <= 4*keepLittle })
+	c.eventually("the logs are cut", func() bool {
+		l := c.report(c.leaderBut(id)) // one from before the writes would show a short log too
+		return l.Applied >= c.report(id).Applied+30 && l.LogBytes <= 4*keepLittle
+	})
 	time.Sleep(2 * fresh) // so that what it has is too old for a read that wants it fresh
 	p.write()             // and the snapshot is not
 	c.isolate(0)
-	c.eventually("it has caught up", func() bool { return c.report(id).Applied >= c.report(c.leaderBut(id)).Applied })
+	p.awaitOn(id)
 	if c.spaceOf(id) == former {
 		c.t.Error("the replica was brought up without a snapshot")
 	}
@@ -149,6 +152,17 @@ func (p *panel) write() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.acked = append(p.acked, time.Now())
+}
+
+// awaitOn waits until a store shows the last moment. Reports cannot tell, because the leader's may
+// be as old as the store's.
+func (p *panel) awaitOn(id ident.StoreID) {
+	p.cluster.t.Helper()
+	p.cluster.eventually("the store has the last moment", func() bool {
+		get := &kvpb.GetRequest{Key: panelKey(0), Stale: &kvpb.Stale{MaxAgeMs: uint32(time.Hour.Milliseconds())}}
+		resp := p.cluster.call(id, 1, &kvpb.Request{Call: &kvpb.Request_Get{Get: get}})
+		return bytes.Equal(resp.GetGet().GetValue(), panelValue(p.last.Load()))
+	})
 }
 
 // moment is the one that values show, or an error if they show none.
