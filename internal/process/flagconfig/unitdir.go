@@ -8,6 +8,8 @@ import (
 	"slices"
 
 	"github.com/spf13/pflag"
+
+	"github.com/miruvor/miruvor/internal/text/input"
 )
 
 // checkUnitDir refuses a directory that the command line of the systemd unit overrides. The user has
@@ -18,7 +20,7 @@ func (l *Loader) checkUnitDir(f *pflag.Flag, source, overridden string) error {
 	if l.unitDir == "" || l.sources[f.Name] != commandLine || f.Value.String() != l.unitDir {
 		return nil
 	}
-	if sameDir(os.ExpandEnv(overridden), l.unitDir) || hasData(l.unitDir) {
+	if dir, err := input.Path(overridden, func(string) {}); err == nil && sameDir(dir, l.unitDir) || hasData(l.unitDir) {
 		return nil
 	}
 	return fmt.Errorf("%s: %s is %q, but the systemd unit keeps the data in %s: mount the disk there and remove this setting, "+
