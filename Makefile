@@ -168,7 +168,7 @@ lint-go: deps $(GOLANGCI)
 	GOFLAGS="$$($(GO) env GOFLAGS) $(OWN_CGO_OUTPUT)" $(WITH_ROCKSDB) $(GOLANGCI) run
 	cd tools/lab/chart && $(GOLANGCI) run
 	$(GOLANGCI) fmt --diff
-	@for s in scripts/* deploy/package/setup deploy/package/p* deploy/helm/miruvor/files/* deploy/docker/miruvor-playground .ci/run; do $$(sed -n '1s/^#!//p' $$s) -n $$s || exit 1; done
+	@for s in scripts/* deploy/package/setup deploy/package/p* deploy/helm/miruvor/files/* deploy/docker/miruvor-* deploy/helm/apply .ci/run; do $$(sed -n '1s/^#!//p' $$s) -n $$s || exit 1; done
 
 lint-cpp: deps
 	$(WITH_ROCKSDB) scripts/lint-cpp
@@ -216,7 +216,7 @@ retest-tools: $(GOTESTSUM) ## Build what scripts/retest needs to judge failed te
 	$(GO) build -o $(TOOLS)/ ./tools/lab/ci/testgate
 
 ##@ Test
-.PHONY: test test-rocksdb test-newest-rocksdb race race-short sanitize fuzz e2e e2e-short console-test sdk-test sdk-faults sdk-bench scenarios memory-limit grow queue-faults queue-backlog applications ssh-test two-releases two-releases-short dist-test blackouts endurance endurance-short dist-restarts dist-e2e word-list package-test chart-test
+.PHONY: test test-rocksdb test-newest-rocksdb race race-short sanitize fuzz e2e e2e-short console-test sdk-test sdk-faults sdk-bench scenarios memory-limit grow queue-faults queue-backlog applications ssh-test two-releases two-releases-short dist-test blackouts endurance endurance-short dist-restarts dist-e2e word-list package-test years-test chart-test
 
 test: deps ## Run all tests of the module.
 	$(WITH_ROCKSDB) $(GOTEST) -p $(TEST_PACKAGES_AT_ONCE) ./...
@@ -342,6 +342,9 @@ word-list:
 package-test: dist ## Follow docs/operations/deploy.md on three fresh Debian 12 containers, then upgrade and purge; needs root.
 	scripts/package-test $(DEBIAN_ROOT)
 
+years-test: dist ## Take a cluster of the newest release through an upgrade, every change of its machines and a restore, on containers; needs root.
+	released=$$(scripts/build-commit $(lastword $(RELEASED)) dist) && scripts/years-test $(DEBIAN_ROOT) "$$released"
+
 chart-test: build $(HELM) ## Check the Helm chart; as root, also run its pods and the compose file's services in namespaces.
 	cd tools/lab/chart && HELM="$(HELM)" MIRUVOR_BIN="$(CURDIR)/bin" $(GOTEST) -count=1 -v -parallel 4 -timeout 20m ./...
 
@@ -439,7 +442,7 @@ real-pairs: build ## Inject the pairs that depend on RocksDB's files, or those t
 
 RELEASE_STEPS := dist-restarts dist-e2e race sanitize test-newest-rocksdb soak router-seeds model-large mutants scenarios chaos chaos-mutants \
 	split-faults link-faults bank backup-faults queues queue-backlog pipelines power-cuts disk-faults bad-disks pairs real-pairs \
-	sdk-faults applications ssh-test two-releases blackouts endurance
+	sdk-faults applications ssh-test two-releases package-test years-test blackouts endurance
 
 # settings lists those of some variables that the user has set. scripts/run-steps keeps results apart
 # by them, so that a shortened run does not count as the full one.
