@@ -95,7 +95,7 @@ func (d Dir) readBackupKeys() (text string, recipients []string, err error) {
 		}
 	}
 	if len(recipients) == 0 {
-		return "", nil, fmt.Errorf("%s is not a key as miructl backup keygen writes it: move it away", d.BackupKey())
+		return "", nil, fmt.Errorf("%s cannot be read: save it as UTF-8, with one key or # comment on each line. Do not delete it, because it may be the only key of a backup", d.BackupKey())
 	}
 	return text, recipients, nil
 }

@@ -22,6 +22,8 @@ type Description struct {
 	Revisions Revisions `json:"revisions,omitempty"`
 	// HasHost is false once the machine has lost that address.
 	HasHost bool `json:"has_host"`
+	// HasDriver says that a bundle has started a placement driver here.
+	HasDriver bool `json:"has_driver"`
 	// Setup is set only on request, because it has secrets.
 	Setup *Setup `json:"setup,omitempty"`
 }
@@ -43,6 +45,7 @@ type Setup struct {
 func (t *Target) Describe(ctx context.Context, setup bool) (Description, error) {
 	r, err := t.readRecord(recordFile)
 	d := Description{Cluster: r.Cluster, Host: r.Host, Revisions: r.Revisions, HasHost: r.Host != "" && t.Has(ctx, r.Host) == nil}
+	d.HasDriver = slices.Contains(r.Started, driverUnit)
 	if err == nil && setup {
 		d.Setup, err = t.readSetup(ctx, r)
 	}

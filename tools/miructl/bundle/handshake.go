@@ -1,10 +1,10 @@
 package bundle
 
 import (
-	"bytes"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"maps"
 	"slices"
 	"time"
 )
@@ -43,6 +43,16 @@ func Probe(ctx context.Context, addr string) (h Handshake, err error) {
 	return h, nil
 }
 
-func (h Handshake) trusts(ca *x509.Certificate) bool {
-	return slices.ContainsFunc(h.Authorities, func(subject []byte) bool { return bytes.Equal(subject, ca.RawSubject) })
+func (h Handshake) subjects() []string {
+	return slices.Sorted(slices.Values(each(h.Authorities, func(subject []byte) string { return string(subject) })))
+}
+
+// subjectsOf returns what a handshake shows of these authorities. A subject counts once for each
+// certificate, because a CA may keep its name when it gets a new key.
+func subjectsOf(authorities []*x509.Certificate) []string {
+	subjects := map[string]string{}
+	for _, ca := range authorities {
+		subjects[string(ca.Raw)] = string(ca.RawSubject)
+	}
+	return slices.Sorted(maps.Values(subjects))
 }

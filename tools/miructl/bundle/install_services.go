@@ -3,7 +3,6 @@ package bundle
 import (
 	"cmp"
 	"context"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
@@ -134,10 +133,10 @@ func (in *installation) awaitAuthorities(ctx context.Context) error {
 	}
 	pd := config.Section("pd")
 	addr := cmp.Or(pd.Text("etcd-peer-addr"), net.JoinHostPort(hostOf(pd.Text("addr")), "7512"))
-	want := each(in.certificates(caFile), func(ca *x509.Certificate) string { return string(ca.RawSubject) })
+	want := subjectsOf(in.certificates(caFile))
 	for waited := time.Duration(0); waited < reloadTimeout && ctx.Err() == nil; waited += lookInterval {
 		h, err := in.Probe(ctx, addr)
-		if err == nil && sameItems(want, each(h.Authorities, func(subject []byte) string { return string(subject) })) {
+		if err == nil && slices.Equal(want, h.subjects()) {
 			return nil
 		}
 		in.Pause(lookInterval)

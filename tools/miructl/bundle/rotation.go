@@ -1,7 +1,6 @@
 package bundle
 
 import (
-	"bytes"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -33,6 +32,11 @@ type Rotation struct {
 }
 
 func (r Rotation) former() []*x509.Certificate { return tlsconfig.Certificates([]byte(r.Former)) }
+
+// FormerNames names the authorities that the rotation removes.
+func (r Rotation) FormerNames() []string {
+	return each(r.former(), func(ca *x509.Certificate) string { return ca.Subject.String() })
+}
 
 // RotateCA begins a rotation unless one is under way, and writes the bundles of its stage. The new
 // CA is the one that signs in the directory from, or is created if from is empty.
@@ -101,13 +105,14 @@ func (d Dir) CompleteStage(completed Stage) (Result, error) {
 
 // Check returns an error unless a server has completed the stage of a rotation to the given CA.
 func (r Rotation) Check(h Handshake, ca *x509.Certificate) error {
-	stillTrusted := func(old *x509.Certificate) bool { return h.trusts(old) && !bytes.Equal(old.RawSubject, ca.RawSubject) }
+	trusted, former, name := h.subjects(), subjectsOf(r.former()), []string{string(ca.RawSubject)}
+	count := func(subjects, among []string) int { return len(subjects) - len(without(subjects, among)) }
 	switch {
-	case !h.trusts(ca):
+	case r.Stage == TrustBoth && count(trusted, name) <= count(former, name):
 		return errors.New("does not trust the new CA yet")
 	case r.Stage != TrustBoth && h.Cert.CheckSignatureFrom(ca) != nil:
 		return errors.New("has no certificate of the new CA yet")
-	case r.Stage == DropOld && slices.ContainsFunc(r.former(), stillTrusted):
+	case r.Stage == DropOld && count(trusted, union(former, name)) > 1:
 		return errors.New("still trusts the former CA")
 	}
 	return nil

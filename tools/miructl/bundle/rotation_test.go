@@ -52,7 +52,10 @@ func TestClientsOfAnIntermediateCANeedOnlyTheRoot(t *testing.T) {
 }
 
 func TestAHandshakeShowsTheStageThatAServerHasCompleted(t *testing.T) {
-	dir := newCluster(t, threeHosts, bundle.Options{})
+	first, _ := newIntermediate(t)
+	sameName, _ := newIntermediate(t)
+	dir := bundle.Dir(first)
+	must(dir.Init(strings.Fields(threeHosts), bundle.Options{}))
 	m := installed(t, dir, "10.0.0.1")
 	clear(m.running)
 	certs := m.Root + "/etc/miruvor/certs/"
@@ -68,7 +71,7 @@ func TestAHandshakeShowsTheStageThatAServerHasCompleted(t *testing.T) {
 		return must(bundle.Probe(t.Context(), listener.Addr().String()))
 	}
 
-	rotation := must(dir.RotateCA("")).Rotation
+	rotation := must(dir.RotateCA(sameName)).Rotation
 	ca := must(authority.Dir(dir).Signer())
 	for _, before := range []string{"does not trust the new CA", "no certificate of the new CA", "still trusts the former CA"} {
 		expectError(t, rotation.Check(probe(), ca), before)

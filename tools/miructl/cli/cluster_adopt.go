@@ -49,8 +49,6 @@ Without --ssh, give a --description of each machine.`,
 			return bundleError(err)
 		case len(o.Bundles) == 0:
 			return c.show(o, "", fmt.Sprintf("%s has a plan already, so nothing was changed. For a new plan, choose another --dir.", *c.dir))
-		case o.Backup != nil:
-			cmd.PrintErrln(c.newKeyAdvice())
 		}
 		return c.continueRotation(o)
 	}

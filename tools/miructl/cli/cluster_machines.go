@@ -14,7 +14,7 @@ func newAddMachine(e *env) *cobra.Command {
 	}
 	c := newPlanChange(e, cmd)
 	cmd.RunE = func(cmd *cobra.Command, hosts []string) error {
-		o, err := c.rollout().Change(cmd.Context(), func() (bundle.Result, error) { return c.dir.Add(hosts) })
+		o, err := c.rollout().Add(cmd.Context(), hosts)
 		if err != nil {
 			return bundleError(err)
 		}

@@ -67,6 +67,7 @@ func (c *planChange) continueRotation(o rollout.Outcome) error {
 		return c.showOutcome(o, fmt.Sprintf("The machines use the new CA, and no longer trust the former one. Clients need only %s now.", c.dir.CA()))
 	}
 	task := fmt.Sprintf("The machines trust both CAs. Give %s to all clients now, and issue new certificates to those that have one.", c.dir.CA())
+	task += fmt.Sprintf("\nThe rotation ends the trust in %q.", o.Rotation.FormerNames())
 	if in, ok := c.cmd.InOrStdin().(*os.File); ok && term.IsTerminal(int(in.Fd())) {
 		answer := make(chan error, 1) // a read from the terminal would not end with an interrupt
 		go func() { answer <- confirmRisk(c.cmd, task+"\nPress Enter to finish later.", "ready") }()
@@ -110,16 +111,11 @@ new base. The former keys stay in that file, so it also restores earlier times.`
 	}
 	c := newPlanChange(e, cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		o, err := c.rollout().Change(cmd.Context(), c.dir.RotateBackupKey)
+		o, err := c.rollout().RotateBackupKey(cmd.Context())
 		if err != nil {
 			return bundleError(err)
 		}
-		return c.showBundles(o, c.newKeyAdvice())
+		return c.showBundles(o, "The backup writes a base for the new key, and miructl cluster check passes once that is complete.")
 	}
 	return cmd
-}
-
-func (c *planChange) newKeyAdvice() string {
-	return c.dir.BackupKey() + " has a new key, which your copies lack: copy it to a safe place now, and keep any former keys.\n" +
-		"The backup writes a new base for it, and miructl cluster check passes once that is complete."
 }

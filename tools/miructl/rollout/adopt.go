@@ -35,8 +35,11 @@ func (r *Rollout) Adopt(ctx context.Context, a Adoption) (o Outcome, err error) 
 		if err != nil {
 			return o, err
 		}
-		if _, err := r.Dir.Adopt(found, password, a.From); err != nil {
+		if o.Result, err = r.Dir.Adopt(found, password, a.From); err != nil {
 			return o, err
+		}
+		if o.Backup != nil {
+			r.announceBackupKey(false)
 		}
 	}
 	if o.State, err = r.begin(ctx); err != nil || o.Rotation.Stage == "" {

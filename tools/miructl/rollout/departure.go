@@ -23,8 +23,8 @@ func (r *Rollout) Depart(ctx context.Context, d bundle.Departure) (o Outcome, er
 	if err := r.inspect(ctx, after); err != nil {
 		return o, err
 	}
-	if err := r.unreachable[d.To]; err != nil {
-		return o, fmt.Errorf("%w\nGive the machine that address first", err)
+	if err := r.checkSuccessors(before, after, d); err != nil {
+		return o, err
 	}
 	if err := r.prepare(ctx, before, d); err != nil {
 		return o, err
@@ -39,13 +39,27 @@ func (r *Rollout) Depart(ctx context.Context, d bundle.Departure) (o Outcome, er
 	return o, cmp.Or(err, r.missed(o.State))
 }
 
+// checkSuccessors fails if a machine that gets a role cannot get its bundle.
+func (r *Rollout) checkSuccessors(before, after bundle.State, d bundle.Departure) error {
+	if err := r.skipped[d.To]; err != nil {
+		return fmt.Errorf("%w\nGive the machine that address first. If ssh knows the key of a former machine there, run ssh-keygen -R %s", err, d.To)
+	}
+	for _, m := range after.Plan.Machines {
+		was, _ := before.Plan.Machine(m.Host)
+		if err := r.skipped[m.Host]; err != nil && (m.Driver != was.Driver || after.Backup.RunsOn(m) != before.Backup.RunsOn(was)) {
+			return fmt.Errorf("%w\nThat machine must take over from %s: first bring it back, or replace or retire it", err, d.Host)
+		}
+	}
+	return nil
+}
+
 // prepare returns once the cluster can do without the machine at its former host.
 func (r *Rollout) prepare(ctx context.Context, s bundle.State, d bundle.Departure) error {
 	c, err := r.cluster(s)
 	if err != nil {
 		return err
 	}
-	old, moving := bundle.Machine{Host: d.Host}, r.described[d.To]
+	old := bundle.Machine{Host: d.Host}
 	check := func(judge func(View) error) error { return r.retry(ctx, checkTimeout, looking(ctx, c, judge)) }
 	switch {
 	case d.Kind == bundle.Retire && slices.Contains(s.Unfinished, d):
@@ -61,16 +75,8 @@ func (r *Rollout) prepare(ctx context.Context, s bundle.State, d bundle.Departur
 			}
 			return nil
 		})
-	case moving.Cluster == s.Plan.ID && moving.Host == d.Host && moving.HasHost: // it serves until its restart
-		return check(func(v View) error {
-			if err := checkSpareDriver(v, s.Plan, old); err != nil || !v.hasStore(old) {
-				return err
-			}
-			running, _ := v.storesOf(old)
-			return c.GrantStop(ctx, running[0].Store.Id)
-		})
 	}
-	return nil // the machine is out of service already
+	return r.checkSpare(ctx, s, d.To, false)
 }
 
 // checkSpareDriver fails if the machine's placement driver runs, and the majority needs it.
@@ -86,7 +92,7 @@ func checkSpareDriver(v View, p bundle.Plan, m bundle.Machine) error {
 // A store that is down cannot hand anything over, and its replicas are rebuilt after its removal.
 func (r *Rollout) drain(ctx context.Context, c Cluster, p bundle.Plan, m bundle.Machine) error {
 	err := r.retry(ctx, checkTimeout, looking(ctx, c, func(v View) error {
-		if err := v.checkStopped(m); err != nil && r.unreachable[m.Host] != nil {
+		if err := v.checkStopped(m); err != nil && r.skipped[m.Host] != nil {
 			return fmt.Errorf("%w, and ssh cannot log in to stop it: repair that, or leave out --ssh", err)
 		}
 		if err := checkSpareDriver(v, p, m); err != nil {

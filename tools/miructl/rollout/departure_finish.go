@@ -13,7 +13,10 @@ import (
 // run, and waits until the shards have all replicas again.
 func (r *Rollout) finishDepartures(ctx context.Context, o *Outcome) error {
 	c, err := r.cluster(o.State)
-	unfinished := slices.DeleteFunc(slices.Clone(o.Unfinished), func(d bundle.Departure) bool { return r.unreachable[d.To] != nil })
+	unfinished := slices.DeleteFunc(slices.Clone(o.Unfinished), func(d bundle.Departure) bool {
+		_, answered := r.described[d.Host]
+		return r.skipped[d.To] != nil || d.Kind == bundle.Retire && answered && r.skipped[d.Host] != nil
+	})
 	if err != nil || len(unfinished) == 0 {
 		return err
 	}

@@ -5,10 +5,10 @@
 // unfinished and the cluster says how far it has come, so a repeated command continues.
 //
 //	to change                                  edit
-//	the order of installations; waiting        rollout.go
+//	the order of installations; waiting        install.go; rollout.go
 //	ssh                                        shell.go
 //	the calls to the placement drivers         cluster.go
 //	move, replace and retire: before; after    departure.go; departure_finish.go
-//	rotations of the CA and the backup's key   rotation.go
+//	rotations of the CA; of the backup's key   rotation.go; backup_key.go
 //	adoption                                   adopt.go
 package rollout

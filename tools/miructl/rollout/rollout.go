@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	"github.com/miruvor/miruvor/tools/miructl/bundle"
@@ -30,9 +31,9 @@ type Rollout struct {
 	Probe    func(ctx context.Context, addr string) (bundle.Handshake, error)
 	Progress io.Writer
 
-	// described and unreachable hold the answer of each host that was asked.
-	described   map[string]bundle.Description
-	unreachable map[string]error
+	// described has the answers of the hosts, and skipped the reason for each that gets no bundle in this run.
+	described map[string]bundle.Description
+	skipped   map[string]error
 }
 
 // Outcome says how far a change has come.
@@ -63,6 +64,21 @@ func (r *Rollout) Change(ctx context.Context, change func() (bundle.Result, erro
 	return Outcome{Result: result}, cmp.Or(err, r.missed(result.State))
 }
 
+// Add adds machines, each given as HOST or HOST=ZONE. A mistyped host does not get into the plan.
+func (r *Rollout) Add(ctx context.Context, machines []string) (Outcome, error) {
+	return r.Change(ctx, func() (bundle.Result, error) {
+		for _, arg := range machines {
+			text, _, _ := strings.Cut(arg, "=")
+			if host, err := bundle.ParseHost(text); err == nil && r.Machines != nil {
+				if _, err := r.Machines.Describe(ctx, host, false); err != nil {
+					return bundle.Result{}, err
+				}
+			}
+		}
+		return r.Dir.Add(machines)
+	})
+}
+
 // begin returns the directory's state, unless a machine shows that it is stale.
 func (r *Rollout) begin(ctx context.Context) (bundle.State, error) {
 	s, err := r.Dir.State()
@@ -70,76 +86,6 @@ func (r *Rollout) begin(ctx context.Context) (bundle.State, error) {
 		return s, err
 	}
 	return s, r.inspect(ctx, s)
-}
-
-// inspect asks the machines of a plan for their revisions. A machine that is down is left out, so
-// that it cannot prevent the repair of another.
-func (r *Rollout) inspect(ctx context.Context, s bundle.State) error {
-	if r.Machines == nil {
-		return nil
-	}
-	if r.described == nil {
-		r.described, r.unreachable = map[string]bundle.Description{}, map[string]error{}
-	}
-	for _, host := range s.Hosts() {
-		if _, known := r.described[host]; known || r.unreachable[host] != nil {
-			continue
-		}
-		switch d, err := r.Machines.Describe(ctx, host, false); {
-		case errors.Is(err, ErrUnreachable):
-			r.unreachable[host] = err
-			r.sayf("%v", err)
-		case err != nil:
-			return err
-		case d.Cluster == s.Plan.ID && !s.Revisions.Includes(d.Revisions):
-			return fmt.Errorf("%s: %w", host, bundle.ErrStale)
-		default:
-			r.described[host] = d
-		}
-	}
-	if len(r.described) == 0 {
-		return errors.New("ssh can log in to no machine: set the user and the key in ~/.ssh/config, or leave out --ssh")
-	}
-	return nil
-}
-
-// install stops at the first failure, so that a bad change harms one machine at most. The backup's
-// machines come late, because that service needs the others.
-func (r *Rollout) install(ctx context.Context, result bundle.Result) error {
-	if err := r.inspect(ctx, result.State); err != nil || r.Machines == nil {
-		return err
-	}
-	var first, last []bundle.Written
-	for _, b := range result.Bundles {
-		m, _ := result.Plan.Machine(b.Host)
-		switch {
-		case b.Retired && r.described[b.Host].Cluster != result.Plan.ID:
-			r.sayf("%s is down or has had no bundle: make sure that its services never start again", b.Host)
-		case r.unreachable[b.Host] != nil:
-		case result.Backup.RunsOn(m):
-			last = append(last, b)
-		default:
-			first = append(first, b)
-		}
-	}
-	for _, b := range append(first, last...) {
-		r.sayf("installing %s", b.File)
-		if err := r.Machines.Install(ctx, b); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// missed names the machines of the plan that have not got their bundles.
-func (r *Rollout) missed(s bundle.State) (err error) {
-	for _, m := range s.Plan.Machines {
-		err = errors.Join(err, r.unreachable[m.Host])
-	}
-	if err != nil {
-		return fmt.Errorf("%w\nThe change has not reached all machines. Bring them back, or replace or retire them, and repeat the command", err)
-	}
-	return nil
 }
 
 // awaitEffect waits for the effect of the bundles. If the administrator installs them, it looks

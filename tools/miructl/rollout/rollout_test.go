@@ -133,6 +133,11 @@ func TestMachinesAreRetiredMovedAndReplaced(t *testing.T) {
 func TestAnUnsafeDepartureIsRefused(t *testing.T) {
 	inWorld(t, "a b c d", func(w *world) {
 		w.expectRefusal(w.depart(bundle.Move, "a", "typo"), "Give the machine that address first")
+		w.expectRefusal(func(r *rollout.Rollout) (rollout.Outcome, error) { return r.Add(w.t.Context(), []string{"typo"}) }, "no route")
+		successor := w.machines["d"]
+		delete(w.machines, "d")
+		w.expectRefusal(w.depart(bundle.Retire, "a"), "must take over from a")
+		w.machines["d"] = successor
 		w.boot("e")
 		w.expectRefusal(w.depart(bundle.Replace, "a", "e"), "that machine is not lost")
 		w.machines["e"] = w.machines["a"]
@@ -144,6 +149,19 @@ func TestAnUnsafeDepartureIsRefused(t *testing.T) {
 		must(w.depart(bundle.Retire, "c")(w.overSSH()))
 		w.expectMachines("a", "b", "d")
 		w.expectRefusal(w.depart(bundle.Retire, "a"), "too few machines")
+	})
+}
+
+func TestAnUnfinishedRetirementWaitsForTheRepairOfAnotherMachine(t *testing.T) {
+	inWorld(t, "a b c d", func(w *world) {
+		must(w.depart(bundle.Retire, "c")(w.byHand()))
+		w.boot("b")
+		w.expectFailure(w.depart(bundle.Replace, "b"), "cannot spare the placement driver of c")
+		if !w.machines["c"].running["miruvor-pd"] || !w.machines["b"].running["miruvor-pd"] {
+			w.t.Error("the retirement went on, or the replacement did not")
+		}
+		must(w.depart(bundle.Retire, "c")(w.overSSH()))
+		w.expectMachines("a", "b", "d")
 	})
 }
 

@@ -10,6 +10,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"regexp"
 	"strings"
 	"time"
 
@@ -19,14 +20,15 @@ import (
 const (
 	// commandTimeout is above the longest installation, in which a store waits for its turn to stop.
 	commandTimeout = 15 * time.Minute
+	// describeTimeout leaves time to answer a question of ssh.
+	describeTimeout = time.Minute
 	// asRoot begins a command line. sudo must not ask for a password, because its input is a bundle.
 	asRoot = `$([ "$(id -u)" = 0 ] || echo sudo -n) `
-	// The exit codes of ssh without a connection, of a shell without the program, and of miructl without the verb.
-	codeNoConnection, codeNoProgram, codeUsage = 255, 127, 2
+	// codeUsage is the exit code of a miructl that lacks a verb.
+	codeUsage = 2
 )
 
-// ErrUnreachable means that no command could be run on a machine.
-var ErrUnreachable = errors.New("ssh cannot log in")
+var errOlderRelease = errors.New("upgrade that machine to the release of this miructl first")
 
 // Machines runs miructl on the machines of a cluster.
 type Machines interface {
@@ -43,9 +45,11 @@ type Shell struct {
 
 // Describe implements Machines.
 func (s Shell) Describe(ctx context.Context, host string, setup bool) (bundle.Description, error) {
+	ctx, cancel := context.WithTimeout(ctx, describeTimeout)
+	defer cancel()
 	out, _, err := s.run(ctx, host, fmt.Sprintf("cluster describe-machine --secrets=%t -o json", setup), nil)
-	if exit := new(exec.ExitError); errors.As(err, &exit) && (exit.ExitCode() == codeNoProgram || exit.ExitCode() == codeUsage) {
-		err = fmt.Errorf("%w\nInstall the package of this miructl's release there", err)
+	if exit := new(exec.ExitError); errors.As(err, &exit) && exit.ExitCode() == codeUsage {
+		err = fmt.Errorf("%w: %w", err, errOlderRelease)
 	}
 	if err != nil {
 		return bundle.Description{}, err
@@ -53,9 +57,11 @@ func (s Shell) Describe(ctx context.Context, host string, setup bool) (bundle.De
 	return parseDescription(host, out)
 }
 
-// parseDescription skips what a login script has printed before it.
+var descriptionStart = regexp.MustCompile(`(?s)\{\s*"cluster".*`)
+
+// parseDescription skips what a login script has printed around it.
 func parseDescription(source string, text []byte) (d bundle.Description, err error) {
-	if json.Unmarshal(text[max(0, bytes.IndexByte(text, '{')):], &d) != nil {
+	if json.NewDecoder(bytes.NewReader(descriptionStart.Find(text))).Decode(&d) != nil {
 		return d, fmt.Errorf("%s: expected the output of miructl cluster describe-machine -o json, in UTF-8", source)
 	}
 	return d, nil
@@ -78,7 +84,7 @@ func (s Shell) Install(ctx context.Context, b bundle.Written) error {
 func (Shell) run(ctx context.Context, host, args string, in io.Reader) (out []byte, warnings string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, "ssh", "-o", "ConnectTimeout=10", "-o", "ServerAliveInterval=15", host, asRoot+"miructl "+args)
+	cmd := exec.CommandContext(ctx, "ssh", "-o", "RequestTTY=no", "-o", "ConnectTimeout=10", "-o", "ServerAliveInterval=15", host, asRoot+"miructl "+args)
 	if host == "" || bundle.IsLocal(ctx, host) == nil {
 		self, err := os.Executable()
 		if err != nil {
@@ -92,8 +98,5 @@ func (Shell) run(ctx context.Context, host, args string, in io.Reader) (out []by
 	if out, err = cmd.Output(); err == nil || errors.Is(err, exec.ErrWaitDelay) {
 		return out, complaint.String(), nil
 	}
-	if cmd.ProcessState.ExitCode() == codeNoConnection {
-		err = ErrUnreachable
-	}
-	return nil, "", fmt.Errorf("%s: %w: %s", cmp.Or(host, "this machine"), err, strings.TrimSpace(complaint.String()))
+	return nil, "", fmt.Errorf("%s (%w): %s", cmp.Or(host, "this machine"), cmp.Or(ctx.Err(), err), strings.TrimSpace(complaint.String()))
 }

@@ -111,7 +111,7 @@ func (w *world) updateClients() { w.clientCA = string(must(os.ReadFile(w.dir.CA(
 
 func (w *world) Describe(ctx context.Context, host string, setup bool) (bundle.Description, error) {
 	if w.machines[host] == nil {
-		return bundle.Description{}, fmt.Errorf("%s: %w", host, rollout.ErrUnreachable)
+		return bundle.Description{}, fmt.Errorf("no route to %s", host)
 	}
 	return w.machines[host].Describe(ctx, setup)
 }

@@ -1,0 +1,28 @@
+package rollout
+
+import (
+	"context"
+	"os"
+
+	"github.com/miruvor/miruvor/tools/miructl/bundle"
+)
+
+// RotateBackupKey makes the backup encrypt for a new key.
+func (r *Rollout) RotateBackupKey(ctx context.Context) (Outcome, error) {
+	return r.Change(ctx, func() (bundle.Result, error) {
+		_, missing := os.Stat(r.Dir.BackupKey())
+		result, err := r.Dir.RotateBackupKey()
+		if err == nil {
+			r.announceBackupKey(missing == nil)
+		}
+		return result, err
+	})
+}
+
+// announceBackupKey precedes the installations, because the backup may use the key even if one fails.
+func (r *Rollout) announceBackupKey(hasFormerKeys bool) {
+	r.sayf("%s has a new key. Copy it to a safe place now, and to each standby cluster.", r.Dir.BackupKey())
+	if !hasFormerKeys {
+		r.sayf("It lacks the former keys, which earlier backups need: do not overwrite a copy that has them.")
+	}
+}
