@@ -39,6 +39,9 @@ func (in *installation) withEdits(f file) (string, error) {
 	}
 	installed, err := in.read(f.path)
 	v, delivered := versions{in.record.Bases[f.path], installed, f.text}, in.record.Delivered[f.path]
+	if v.base == "" && f.path == backupEnvFile { // the digest tells whether the edits were only additions
+		v.base = backupEnv{values: parseBackupEnv(installed).values}.String()
+	}
 	if digest(v.base) != delivered {
 		v.base = ""
 	}

@@ -83,10 +83,12 @@ func TestAReplacedBackupKeyIsNoticedAndARotationKeepsIt(t *testing.T) {
 	_, err := dir.Init(strings.Fields(threeHosts), bundle.Options{Backup: s3Backup("second")})
 	expectError(t, err, "backup.key cannot open the backup")
 
+	m.asOfRelease05()
+	m.edit(backupEnv, "--users", "--users --keep=720h")
 	must(dir.RotateBackupKey())
 	must(m.install(bundleOf(dir, "10.0.0.1")))
 	keys := must(age.ParseIdentities(bytes.NewReader(must(os.ReadFile(dir.BackupKey())))))
-	m.expect(t, backupEnv, keys[0].(*age.X25519Identity).Recipient().String(), "!"+former)
+	m.expect(t, backupEnv, keys[0].(*age.X25519Identity).Recipient().String(), "--keep=720h", "!"+former)
 	if len(keys) != 2 || fmt.Sprint(keys[1]) != mine.String() || !slices.Equal(m.restarted, []string{"miruvor-backup"}) {
 		t.Errorf("%d keys remain, and %v restarted", len(keys), m.restarted)
 	}
