@@ -90,7 +90,7 @@ var borders = []border{
 // closed lists packages that may import nothing of ours but what is named.
 var closed = map[string][]string{
 	// Other programs import it, so it must stay small.
-	"router/client": {"proto", "internal/net/address", "internal/net/backoff", "internal/budget", "internal/net/callstream", "internal/net/dial", "internal/keyspace/plainkeys", "internal/session", "internal/security/tlsconfig"},
+	"router/client": {"proto", "internal/net/address", "internal/net/backoff", "internal/budget", "internal/net/callstream", "internal/net/dial", "internal/net/hedge", "internal/keyspace/plainkeys", "internal/session", "internal/security/tlsconfig"},
 	"router/coord":  {"router/client"},
 	"pd/client":     {"pd/client", "proto", "shard/partition", "internal"},
 }

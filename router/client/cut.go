@@ -69,12 +69,7 @@ func (c *Client) callUnary(ctx context.Context, operation string, mayRepeat func
 			span.fail(closedClient())
 			return closedClient()
 		}
-		watched, router, end := p.begin(ctx)
-		err := call(watched, router)
-		if err != nil {
-			err = broken(watched, err)
-		}
-		end()
+		err := p.try(ctx, call)
 		if err == nil {
 			return nil
 		}

@@ -75,7 +75,7 @@ func (c *Client) deleteInSteps(ctx context.Context, request *kvpb.DeleteRangeReq
 		before := d.since
 		call := calls.Begin()
 		d.request.Session = call.Stamp()
-		err := d.run(ctx)
+		err := d.try(ctx, d.run)
 		call.End()
 		if err == nil {
 			return d.deleted, nil
@@ -119,12 +119,10 @@ func (d *deletion) finalError(failed *Error) *Error {
 }
 
 // run reads progress from one router until the end or an error.
-func (d *deletion) run(ctx context.Context) error {
-	ctx, router, end := d.begin(ctx)
-	defer end()
+func (d *deletion) run(ctx context.Context, router kvpb.KVClient) error {
 	stream, err := router.DeleteRange(ctx, d.request)
 	if err != nil {
-		return broken(ctx, err)
+		return err
 	}
 	before := d.deleted
 	for {
@@ -133,7 +131,7 @@ func (d *deletion) run(ctx context.Context) error {
 			return nil
 		}
 		if err != nil {
-			return broken(ctx, err)
+			return err
 		}
 		d.progressed()
 		d.deleted = before + step.Deleted

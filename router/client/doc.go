@@ -7,7 +7,7 @@
 //
 // A Client is safe for concurrent use. Concurrent calls are batched automatically, and a
 // single call is sent without delay. Given a comma-separated list of routers, the client
-// balances calls over the reachable ones.
+// balances calls over the reachable ones. An address may be that of a TCP load balancer.
 //
 // Writes are sent in a session. If a broken connection or a leader change leaves the outcome
 // of a write unknown, the client retries it until the deadline. The write takes effect once,
@@ -41,6 +41,7 @@ package client
 //	which errors are retried; the backoff           do.go
 //	the kinds of error and their texts              errors.go
 //	connecting to a router; its health check        endpoint.go
+//	replacing a silent connection                   internal/net/hedge
 //	batching, message size, keepalive               internal/net/callstream/config.go
 //	Get, BatchGet; a write and its options          kv.go; write.go, wire.go
 //	BatchWrite; Txn; Transact and its retries       batch.go; txn.go; transact.go

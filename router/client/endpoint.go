@@ -15,15 +15,18 @@ import (
 
 	"github.com/miruvor/miruvor/internal/net/callstream"
 	"github.com/miruvor/miruvor/internal/net/dial"
+	"github.com/miruvor/miruvor/internal/net/hedge"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// endpoint is one router.
+// endpoint is one address: that of a router, or of a load balancer before several.
 type endpoint struct {
 	addr   string
 	plain  bool // without TLS
-	conn   *grpc.ClientConn
+	conn   *hedge.Conn
 	stream *callstream.Stream
+	// streamChannel carries the stream. Only the callbacks of the stream use it, one at a time.
+	streamChannel *grpc.ClientConn
 	// streamToken is the token with which the stream was last opened.
 	streamToken atomic.Pointer[token]
 
@@ -37,7 +40,7 @@ func newEndpoint(addr string, o Options, tokens *tokens, selection *selection) (
 	}
 	options := append(callstream.DialOptions(o.Credentials), authorization)
 	options = append(options, selection.dialOptions()...)
-	newConn := func() (*grpc.ClientConn, error) { return dial.GRPC("dns:///"+addr, options...) }
+	newConn := func() (*hedge.Conn, error) { return hedge.New("dns:///"+addr, options...) }
 	conn, err := newConn()
 	if err != nil {
 		return nil, err
@@ -45,13 +48,8 @@ func newEndpoint(addr string, o Options, tokens *tokens, selection *selection) (
 	plain := o.Credentials.Info().SecurityProtocol == "insecure"
 	e := &endpoint{addr: addr, plain: plain, conn: conn, watches: watchStreams{dial: newConn, tokens: tokens}}
 	e.stream, err = callstream.New(callstream.Config{
-		Open: func(ctx context.Context) (callstream.Wire, error) {
-			if err := selection.checkRouter(ctx, kvpb.NewKVClient(conn)); err != nil {
-				return nil, err
-			}
-			return e.openStream(ctx, tokens.current.Load())
-		},
-		Alive:       func(ctx context.Context) error { return check(ctx, conn) },
+		Open:        func(ctx context.Context) (callstream.Wire, error) { return e.openStream(ctx, tokens, selection) },
+		Alive:       func(ctx context.Context) error { return healthCheck(conn, e.streamChannel)(ctx) },
 		Conn:        conn,
 		ConnectWait: time.Second,
 		MaxInflight: o.MaxInflight,
@@ -64,9 +62,22 @@ func newEndpoint(addr string, o Options, tokens *tokens, selection *selection) (
 	return e, nil
 }
 
-func (e *endpoint) openStream(ctx context.Context, t *token) (callstream.Wire, error) {
+func (e *endpoint) openStream(ctx context.Context, tokens *tokens, selection *selection) (callstream.Wire, error) {
+	channel, err := e.conn.Acquire(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if err := callstream.Probe(ctx, healthCheck(e.conn, channel)); err != nil {
+		return nil, err
+	}
+	router := kvpb.NewKVClient(channel)
+	if err := selection.checkRouter(ctx, router); err != nil {
+		return nil, err
+	}
+	t := tokens.current.Load()
 	e.streamToken.Store(t)
-	stream, err := kvpb.NewKVClient(e.conn).Stream(t.bind(ctx))
+	e.streamChannel = channel
+	stream, err := router.Stream(t.bind(ctx))
 	if err != nil {
 		return nil, err
 	}
@@ -104,8 +115,18 @@ func (e *endpoint) identify(ctx context.Context) error {
 	return check(ctx, e.conn)
 }
 
+// healthCheck returns the check for the calls on one channel of conn. Another channel may lead to
+// another router, and so says nothing about them.
+func healthCheck(conn *hedge.Conn, channel *grpc.ClientConn) func(context.Context) error {
+	return func(ctx context.Context) error {
+		err := check(ctx, channel)
+		conn.Report(channel, err)
+		return err
+	}
+}
+
 // check returns nil if the peer responds at all.
-func check(ctx context.Context, conn *grpc.ClientConn) error {
+func check(ctx context.Context, conn grpc.ClientConnInterface) error {
 	_, err := healthpb.NewHealthClient(conn).Check(ctx, &healthpb.HealthCheckRequest{})
 	return err
 }

@@ -59,7 +59,7 @@ func (c *Client) Scan(ctx context.Context, r Range) iter.Seq2[Record, error] {
 				return
 			}
 			before := s.yielded
-			err := s.run(ctx, yield)
+			err := s.try(ctx, func(ctx context.Context, router kvpb.KVClient) error { return s.run(ctx, router, yield) })
 			if err == nil {
 				return
 			}
@@ -91,12 +91,10 @@ type scan struct {
 }
 
 // run reads from one router until the end, an error, or yield returns false.
-func (s *scan) run(ctx context.Context, yield func(Record, error) bool) error {
-	ctx, router, end := s.begin(ctx)
-	defer end()
+func (s *scan) run(ctx context.Context, router kvpb.KVClient, yield func(Record, error) bool) error {
 	stream, err := s.open(ctx, router)
 	if err != nil {
-		return broken(ctx, err)
+		return err
 	}
 	for {
 		message, err := stream.Recv()
@@ -104,7 +102,7 @@ func (s *scan) run(ctx context.Context, yield func(Record, error) bool) error {
 			return nil
 		}
 		if err != nil {
-			return broken(ctx, err)
+			return err
 		}
 		for _, r := range message.Records {
 			done := s.skipPast(r.Key)

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/net/callstream"
+	"github.com/miruvor/miruvor/internal/net/hedge"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
@@ -24,12 +25,12 @@ const (
 // watchStreams carries all watches to one router on one stream, which lasts while it has watches.
 // It has a connection of its own, so no number of changes can make other calls wait.
 type watchStreams struct {
-	dial   func() (*grpc.ClientConn, error)
+	dial   func() (*hedge.Conn, error)
 	tokens *tokens
 
 	// mu also guards the streams and their subscriptions.
 	mu      sync.Mutex
-	conn    *grpc.ClientConn // nil before the first watch
+	conn    *hedge.Conn // nil before the first watch
 	current *watchStream
 	closed  bool
 }
@@ -38,7 +39,7 @@ type watchStreams struct {
 // router's health while it is silent.
 type watchStream struct {
 	owner  *watchStreams
-	conn   *grpc.ClientConn
+	conn   *hedge.Conn
 	token  *token // with which it was opened
 	cancel context.CancelFunc
 	heard  atomic.Bool   // a message since the last health check
@@ -96,7 +97,6 @@ func (p *watchStreams) open() (err error) {
 	s.token = p.tokens.current.Load()
 	p.current = s
 	go func() { s.fail(s.token.explainEnd(s.receive(ctx))) }()
-	go s.checkHealth(ctx)
 	return nil
 }
 
@@ -125,7 +125,12 @@ func notify(c chan struct{}) {
 type watchWire = grpc.BidiStreamingClient[kvpb.WatchesRequest, kvpb.WatchesResponse]
 
 func (s *watchStream) receive(ctx context.Context) error {
-	wire, err := kvpb.NewKVClient(s.conn).Watches(s.token.bind(ctx))
+	channel, err := s.conn.Acquire(ctx)
+	if err != nil {
+		return err
+	}
+	go s.checkHealth(ctx, channel)
+	wire, err := kvpb.NewKVClient(channel).Watches(s.token.bind(ctx))
 	if err != nil {
 		return err
 	}
@@ -141,19 +146,11 @@ func (s *watchStream) receive(ctx context.Context) error {
 }
 
 // checkHealth ends the stream when its router is unresponsive, which gRPC's keepalive would notice
-// only after 13 s. It also closes the connection, because a new one may get through.
-func (s *watchStream) checkHealth(ctx context.Context) {
-	alive := func(ctx context.Context) error { return check(ctx, s.conn) }
-	err := callstream.WatchHealth(ctx, alive, &s.heard, func() bool { return true })
-	s.owner.mu.Lock()
-	unresponsive := errors.Is(err, callstream.ErrStill) && s.owner.current == s
-	if unresponsive {
-		s.owner.conn, s.owner.current = nil, nil
-	}
-	s.owner.mu.Unlock()
-	if unresponsive {
+// only after 13 s.
+func (s *watchStream) checkHealth(ctx context.Context, channel *grpc.ClientConn) {
+	err := callstream.WatchHealth(ctx, healthCheck(s.conn, channel), &s.heard, func() bool { return true })
+	if errors.Is(err, callstream.ErrStill) {
 		s.fail(err)
-		_ = s.conn.Close() // it fails only if closed already
 	}
 }
 

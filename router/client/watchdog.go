@@ -39,16 +39,25 @@ func (p *watchdog) deadline(ctx context.Context) time.Time {
 	return until
 }
 
-// begin chooses a router for the next attempt, preferably a different one. The context ends
-// with the attempt or when the router is unresponsive, which gRPC detects too late.
-func (p *watchdog) begin(ctx context.Context) (_ context.Context, router kvpb.KVClient, end context.CancelFunc) {
+// try makes an attempt, preferably at another router than the last. Its context ends when the router
+// is unresponsive, which gRPC detects too late.
+func (p *watchdog) try(ctx context.Context, call func(context.Context, kvpb.KVClient) error) error {
 	e := p.client.pick(p.router)
 	p.router = e
 	p.token = p.client.tokens.current.Load()
 	ctx, cancel := context.WithCancelCause(ctx)
-	alive := func(ctx context.Context) error { return check(ctx, e.conn) }
+	defer cancel(nil)
+	channel, err := e.conn.Acquire(ctx)
+	if err != nil {
+		return err
+	}
+	alive := healthCheck(e.conn, channel)
 	go func() { cancel(callstream.WatchHealth(ctx, alive, &p.heard, func() bool { return true })) }()
-	return ctx, kvpb.NewKVClient(e.conn), func() { cancel(nil) }
+	err = call(ctx, kvpb.NewKVClient(channel))
+	if cause := context.Cause(ctx); err != nil && errors.Is(cause, callstream.ErrStill) {
+		return status.Error(codes.Unavailable, cause.Error())
+	}
+	return err
 }
 
 // attemptFailed returns the error of the last attempt, and replaces its token if that was refused.
@@ -65,14 +74,6 @@ func (p *watchdog) mayResume(ctx context.Context, failed *Error, attempt int) bo
 		return attempt < 2*(len(p.client.routers)-1)
 	}
 	return resumable(failed) && backOff(ctx, attempt, p.deadline(ctx))
-}
-
-// broken returns why a stream opened with ctx ended.
-func broken(ctx context.Context, err error) error {
-	if cause := context.Cause(ctx); errors.Is(cause, callstream.ErrStill) {
-		return status.Error(codes.Unavailable, cause.Error())
-	}
-	return err
 }
 
 func explain(ctx context.Context, err error) *Error {

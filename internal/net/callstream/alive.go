@@ -11,15 +11,8 @@ import (
 // ErrStill means that the server failed a health check.
 var ErrStill = errors.New("the server is unresponsive")
 
-// alive runs the health check, if there is one.
-func (s *Stream) alive(ctx context.Context) error {
-	if s.config.Alive == nil {
-		return nil
-	}
-	return probe(ctx, s.config.Alive)
-}
-
-func probe(ctx context.Context, alive func(context.Context) error) error {
+// Probe runs a health check within its time limit.
+func Probe(ctx context.Context, alive func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, aliveTimeout)
 	defer cancel()
 	return alive(ctx)
@@ -28,18 +21,24 @@ func probe(ctx context.Context, alive func(context.Context) error) error {
 // WatchHealth checks the server's health while calls wait and nothing is received. It returns
 // ErrStill when a check fails, or the error of ctx.
 func WatchHealth(ctx context.Context, alive func(context.Context) error, received *atomic.Bool, waits func() bool) error {
-	tick := time.NewTicker(probeAfter)
+	tick := time.NewTicker(probeAfter / probeTicks)
 	defer tick.Stop()
+	silentTicks := 0
 	for {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
 			return ctx.Err()
 		}
-		if received.Swap(false) || !waits() {
+		silentTicks++
+		if received.Swap(false) {
+			silentTicks = 0
+		}
+		if silentTicks < probeTicks || !waits() {
 			continue
 		}
-		if err := probe(ctx, alive); err != nil {
+		silentTicks = 0
+		if err := Probe(ctx, alive); err != nil {
 			return fmt.Errorf("%w: %w", ErrStill, plain(err))
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/keepalive"
 
@@ -28,16 +29,22 @@ type Wire interface {
 	Recv() (*kvpb.Responses, error)
 }
 
+// Conn is the state of a gRPC connection.
+type Conn interface {
+	GetState() connectivity.State
+	WaitForStateChange(ctx context.Context, from connectivity.State) bool
+}
+
 // Config says where calls go and how many may be under way.
 type Config struct {
 	// Open makes a new wire that lives until ctx ends.
 	Open func(ctx context.Context) (Wire, error)
-	// Alive checks the server's health before a wire is opened, and when calls get no response.
+	// Alive checks the health of the open wire's server when calls get no response.
 	// Nil: the wire detects failures itself.
 	Alive func(ctx context.Context) error
 	// Conn, if not nil, is the connection that wires are opened on. When it is back
 	// from an outage a wire is opened at once.
-	Conn *grpc.ClientConn
+	Conn Conn
 	// ConnectWait bounds how long calls wait for the first connection. Then they are
 	// refused, so that they can go elsewhere, while connecting continues. Default 3 s.
 	ConnectWait time.Duration
@@ -137,6 +144,8 @@ func ServerOptions() []grpc.ServerOption {
 const (
 	// probeAfter is how long calls wait in silence before a health check.
 	probeAfter = time.Second
+	// probeTicks is the number of steps in which that time is measured. The check is up to one step late.
+	probeTicks = 4
 	// aliveTimeout bounds the check, which may queue behind a large response on a slow link.
 	aliveTimeout = 3 * time.Second
 )

@@ -92,9 +92,6 @@ func (s *Stream) open(ctx context.Context, first bool) (Wire, error) {
 			}
 		}()
 	}
-	if err := s.alive(ctx); err != nil {
-		return nil, err
-	}
 	return s.config.Open(ctx)
 }
 

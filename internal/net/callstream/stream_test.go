@@ -209,11 +209,6 @@ func dropsUnresponsiveServer(t *testing.T) {
 	if slow.Fate != callstream.Lost || !strings.Contains(slow.Cause.Error(), "unresponsive") {
 		t.Errorf("fate %v, because %v", slow.Fate, slow.Cause)
 	}
-	time.Sleep(time.Minute) // of virtual time
-	if len(far.wires) > 0 || s.Err() == nil {
-		t.Errorf("%d connections to an unresponsive server", len(far.wires))
-	}
-	still.Store(false)
 	far.accept(t)
 }
 

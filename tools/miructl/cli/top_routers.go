@@ -12,6 +12,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/net/callstream"
 	"github.com/miruvor/miruvor/internal/net/dial"
+	"github.com/miruvor/miruvor/internal/net/hedge"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/loadpb"
 )
@@ -35,7 +36,7 @@ func askRouter[Resp any](cmd *cobra.Command, e *env,
 	}
 	options := append(callstream.DialOptions(credentials), dial.Authorization(user.User, user.Secret, ""))
 	try := func(addr string) error {
-		conn, err := dial.GRPC("dns:///"+addr, options...)
+		conn, err := hedge.New("dns:///"+addr, options...)
 		if err != nil {
 			return err
 		}

@@ -1,0 +1,260 @@
+// Package hedge connects to an address that may be a load balancer's. After a machine has died, its
+// connections stay open and silent, and the balancer sends new ones there until it notices. gRPC makes
+// one attempt at a time, so each of those would cost it dial.Timeout.
+//
+// A Conn owns its gRPC channels. The package imports no protocol.
+package hedge
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/connectivity"
+	"google.golang.org/grpc/status"
+
+	"github.com/miruvor/miruvor/internal/net/dial"
+)
+
+const (
+	// The pause before a spare channel is the age of the search, within these bounds. So there are at
+	// most seven, after 0.25, 0.5, 1, 2, 4, 6 and 8 s, and a server that is only slow gets few.
+	minPause = 250 * time.Millisecond
+	maxPause = 2 * time.Second
+	// connectWait bounds the wait of a call, which may have another address to try. The search goes on.
+	connectWait = 3 * time.Second
+)
+
+// Conn is a gRPC connection that replaces its channel with one that works.
+//
+// New calls use the current channel. While that is not ready, a search opens spare ones beside it, and
+// the first that is ready wins. No attempt is given up for a later one, so a slow server is still
+// reached. A call is sent on one channel only, and keeps it open after it has been replaced.
+type Conn struct {
+	open     func() (*grpc.ClientConn, error)
+	searches sync.WaitGroup
+
+	mu       sync.Mutex
+	current  *channel
+	channels map[*channel]bool // the current one, and earlier ones that have users
+	closed   bool
+}
+
+type channel struct {
+	*grpc.ClientConn
+
+	isCurrent context.Context // ends when the channel is replaced or closed
+	retire    context.CancelFunc
+
+	// Conn.mu guards these.
+	users     int
+	searching bool
+}
+
+// New returns a connection to the target, which connects when it is first used.
+func New(target string, options ...grpc.DialOption) (*Conn, error) {
+	open := func() (*grpc.ClientConn, error) { return dial.GRPC(target, options...) }
+	first, err := open()
+	if err != nil {
+		return nil, err
+	}
+	c := &Conn{open: open, channels: map[*channel]bool{}}
+	c.install(first)
+	return c, nil
+}
+
+// Acquire returns a channel that stays open until ctx ends, which it must. The channel is ready, or
+// else its calls fail at once with the cause.
+func (c *Conn) Acquire(ctx context.Context) (*grpc.ClientConn, error) {
+	waiting, cancel := context.WithTimeout(ctx, connectWait)
+	defer cancel()
+	for {
+		ch := c.use()
+		state := ch.GetState()
+		if state != connectivity.Ready {
+			c.Connect()
+		}
+		if state != connectivity.Idle && state != connectivity.Connecting {
+			context.AfterFunc(ctx, func() { c.release(ch) })
+			return ch.ClientConn, nil
+		}
+		c.release(ch)
+		if !c.WaitForStateChange(waiting, state) {
+			return nil, status.Error(codes.Unavailable, "still connecting")
+		}
+	}
+}
+
+// Report takes the result of a call that the server should have answered in time. After a timeout, new
+// calls get another channel.
+func (c *Conn) Report(used *grpc.ClientConn, result error) {
+	if status.Code(result) != codes.DeadlineExceeded || used.GetState() != connectivity.Ready {
+		return
+	}
+	if next, err := c.open(); err == nil { // New has shown that the options are valid
+		c.replace(used, next)
+	}
+}
+
+// Invoke implements grpc.ClientConnInterface, and reports the result.
+func (c *Conn) Invoke(ctx context.Context, method string, request, response any, options ...grpc.CallOption) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	conn, err := c.Acquire(ctx)
+	if err != nil {
+		return err
+	}
+	err = conn.Invoke(ctx, method, request, response, options...)
+	c.Report(conn, err)
+	return err
+}
+
+// NewStream implements grpc.ClientConnInterface. The caller must end ctx after the stream.
+func (c *Conn) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, options ...grpc.CallOption) (grpc.ClientStream, error) {
+	conn, err := c.Acquire(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return conn.NewStream(ctx, desc, method, options...)
+}
+
+// GetState returns the state of the current channel.
+func (c *Conn) GetState() connectivity.State {
+	ch := c.use()
+	defer c.release(ch)
+	return ch.GetState()
+}
+
+// WaitForStateChange returns true when the current channel has left a state or is replaced, and false
+// when ctx ends.
+func (c *Conn) WaitForStateChange(ctx context.Context, from connectivity.State) bool {
+	ch := c.use()
+	defer c.release(ch)
+	waiting, cancel := context.WithCancel(ctx)
+	defer cancel()
+	if from != connectivity.Shutdown { // nothing follows it
+		stop := context.AfterFunc(ch.isCurrent, cancel)
+		defer stop()
+	}
+	ch.WaitForStateChange(waiting, from)
+	return ctx.Err() == nil
+}
+
+// Connect starts a search, unless one is running.
+func (c *Conn) Connect() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	ch := c.current
+	ch.Connect() // a search that is just ending would not
+	if c.closed || ch.searching {
+		return
+	}
+	ch.searching = true
+	c.searches.Go(func() { c.search(ch) })
+}
+
+// Close closes all channels, and so ends their calls.
+func (c *Conn) Close() error {
+	c.mu.Lock()
+	channels := c.channels
+	c.channels, c.closed = nil, true
+	c.mu.Unlock()
+	var errs []error
+	for ch := range channels {
+		errs = append(errs, ch.Close())
+		ch.retire()
+	}
+	c.searches.Wait()
+	return errors.Join(errs...)
+}
+
+// search opens spare channels until ch is ready or replaced, for at most dial.Timeout. It goes on after
+// ch has failed, because gRPC does not tell when the next attempt of ch hangs.
+func (c *Conn) search(ch *channel) {
+	ctx, cancel := context.WithTimeout(ch.isCurrent, dial.Timeout)
+	defer cancel()
+	for age := minPause; age < dial.Timeout; age += min(age, maxPause) {
+		c.searches.Go(func() { c.trySpare(ctx, ch, age) })
+	}
+	for connect(ctx, ch.ClientConn) == connectivity.TransientFailure && ctx.Err() == nil {
+		ch.WaitForStateChange(ctx, connectivity.TransientFailure)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	ch.searching = false
+}
+
+// trySpare makes one attempt to connect after a delay, and replaces ch if that succeeds.
+func (c *Conn) trySpare(ctx context.Context, ch *channel, delay time.Duration) {
+	select {
+	case <-time.After(delay):
+	case <-ctx.Done():
+		return
+	}
+	spare, err := c.open()
+	if err != nil {
+		return // New has shown that the options are valid
+	}
+	if connect(ctx, spare) != connectivity.Ready || ctx.Err() != nil {
+		spare.Close()
+		return
+	}
+	c.replace(ch.ClientConn, spare)
+}
+
+// connect returns the state of a channel once it has connected or failed, or ctx has ended.
+func connect(ctx context.Context, conn *grpc.ClientConn) connectivity.State {
+	for {
+		conn.Connect()
+		state := conn.GetState()
+		if state != connectivity.Idle && state != connectivity.Connecting || !conn.WaitForStateChange(ctx, state) {
+			return state
+		}
+	}
+}
+
+// replace makes next the current channel if old still is, and otherwise closes it.
+func (c *Conn) replace(old, next *grpc.ClientConn) {
+	c.mu.Lock()
+	ch := c.current
+	if c.closed || ch.ClientConn != old {
+		c.mu.Unlock()
+		next.Close()
+		return
+	}
+	c.install(next)
+	c.mu.Unlock()
+	ch.retire()
+	c.release(ch)
+}
+
+// install needs mu. The Conn counts as a user of its current channel.
+func (c *Conn) install(conn *grpc.ClientConn) {
+	isCurrent, retire := context.WithCancel(context.Background())
+	c.current = &channel{ClientConn: conn, isCurrent: isCurrent, retire: retire, users: 1}
+	c.channels[c.current] = true
+}
+
+// use returns the current channel, which the caller must release.
+func (c *Conn) use() *channel {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.current.users++
+	return c.current
+}
+
+func (c *Conn) release(ch *channel) {
+	c.mu.Lock()
+	ch.users--
+	unused := ch.users == 0 && !c.closed
+	if unused {
+		delete(c.channels, ch)
+	}
+	c.mu.Unlock()
+	if unused {
+		go ch.Close() // it can wait seconds to say goodbye to a silent server
+	}
+}
