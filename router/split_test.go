@@ -23,7 +23,8 @@ import (
 )
 
 // splitter splits shards under the requests that they serve. It loses responses, starts children
-// late, lets parents return, and has the placement driver send current and outdated tables.
+// late, lets parents return, and has the placement driver send current and outdated tables, also
+// after a rebuild.
 type splitter struct {
 	*livetest.Fixture
 	mu      sync.Mutex
@@ -85,7 +86,7 @@ func (s *splitter) play(_ ident.StoreID, r *kvpb.Request, apply func() *kvpb.Res
 
 // resolve may end a pending split either way.
 func (s *splitter) resolve(parent ident.ShardID, children [2]ident.ShardID) {
-	switch s.random.IntN(8) {
+	switch s.random.IntN(10) {
 	case 0:
 		s.Return(parent)
 		s.Publish()
@@ -99,6 +100,11 @@ func (s *splitter) resolve(parent ident.ShardID, children [2]ident.ShardID) {
 		s.Publish()
 	case 4:
 		s.Republish()
+	case 5:
+		s.ReturnAfterRebuild(parent)
+		delete(s.pending, parent)
+	case 6:
+		s.Rebuild()
 	}
 }
 

@@ -22,7 +22,8 @@ import (
 )
 
 // skippedTerms lies between the highest known term and the next, for those that only routers or dead
-// stores have seen. Terms are revisions of etcd, so it stands for that many writes.
+// stores have seen. Terms are revisions of etcd, so it stands for that many writes. Routers
+// recognize a rebuild by this step (S19).
 const skippedTerms = 1 << 32
 
 // Offer is what one store knows.

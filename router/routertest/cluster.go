@@ -40,6 +40,7 @@ type Cluster struct {
 
 	// changed is closed and replaced when the placement driver has news.
 	changed chan struct{}
+	pdTerm  uint64
 	version uint64
 	routes  []*pdpb.Route // as last published
 }
@@ -72,7 +73,7 @@ func NewOffline(stores, shards int) *Cluster {
 
 func newCluster(stores, shards int, newStore func(*Cluster, ident.StoreID) *Store) *Cluster {
 	c := &Cluster{
-		shards: map[ident.ShardID]*shard{}, lastID: ident.ShardID(shards), hints: true,
+		shards: map[ident.ShardID]*shard{}, lastID: ident.ShardID(shards), hints: true, pdTerm: 1,
 		requests: map[ident.StoreID]int{}, waits: map[uint64]context.CancelFunc{}, changed: make(chan struct{}),
 	}
 	for n := range stores {
@@ -233,7 +234,7 @@ func (p Placement) update() (*pdpb.RouteUpdate, chan struct{}) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	u := &pdpb.RouteUpdate{
-		Version: &pdpb.RouteVersion{Revision: 1, Counter: p.version}, Full: true, Routes: p.routes,
+		Version: &pdpb.RouteVersion{Revision: p.pdTerm, Counter: p.version}, Full: true, Routes: p.routes,
 		Cluster: 7, Pds: []string{"127.0.0.1:7510"},
 	}
 	for _, s := range p.Stores {

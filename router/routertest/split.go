@@ -52,13 +52,36 @@ func (c *Cluster) split(parent *shard) (first, second ident.ShardID) {
 func (c *Cluster) Return(id ident.ShardID) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	parent := c.dropChildren(id)
+	parent.epoch.Generation += 2
+	parent.epoch.Version += 2
+}
+
+// ReturnAfterRebuild is Return by a placement driver that was rebuilt from records in which the split
+// was not ready yet. The range version therefore stays below that of the children.
+func (c *Cluster) ReturnAfterRebuild(id ident.ShardID) {
+	c.mu.Lock()
+	c.dropChildren(id).epoch.Generation++
+	c.mu.Unlock()
+	c.Publish()
+	c.Rebuild()
+}
+
+// Rebuild is Republish by a placement driver that was rebuilt from the stores.
+func (c *Cluster) Rebuild() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.pdTerm += 1 << 32 // R51
+	c.announce()
+}
+
+func (c *Cluster) dropChildren(id ident.ShardID) *shard {
 	parent := c.shards[id]
 	for _, child := range parent.children {
 		delete(c.shards, child.id)
 	}
 	parent.children = nil
-	parent.epoch.Generation += 2
-	parent.epoch.Version += 2
+	return parent
 }
 
 // Republish lets the placement driver send its last full table again, however outdated.

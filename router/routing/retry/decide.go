@@ -70,7 +70,7 @@ func (a *Attempts) afterSplit(c *Config, successors []*kvpb.Successor, age time.
 	if parts.PinOf(a.Route).Route(c.Routes.Table()) != nil {
 		return a.later(c, otherStore, 0, age) // the shard has returned, and this store is behind
 	}
-	a.fastRetries = 0 // range versions only rise, so this cannot loop
+	a.fastRetries = 0 // refusals only raise range versions, so this cannot loop
 	return a.now(Now)
 }
 

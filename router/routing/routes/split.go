@@ -39,7 +39,7 @@ func (t *Table) split(parent *Route, successors []*kvpb.Successor) (*Table, erro
 	}
 	for _, child := range children {
 		switch {
-		case child.Epoch.Version <= parent.Epoch.Version:
+		case !child.supersedes(parent):
 			return t, nil // the parent has returned since
 		case !parent.Range.Contains(child.Range.First), !parent.Range.Contains(child.Range.Last):
 			return nil, errors.New("one lies outside its range")
@@ -53,7 +53,7 @@ func (t *Table) split(parent *Route, successors []*kvpb.Successor) (*Table, erro
 
 // merge returns the table's routes with the offered ones in place of those that they overlap.
 //
-// It ignores an offered route if the table has a higher range version for any of its hashes. Stores
+// It ignores an offered route if the table has one that supersedes it for any of its hashes. Stores
 // name the children of a split before the placement driver knows of its end, so even a full table
 // can be outdated (S19).
 func (t *Table) merge(offered []*Route) []*Route {
@@ -61,7 +61,7 @@ func (t *Table) merge(offered []*Route) []*Route {
 	replaced := map[*Route]bool{}
 	for _, r := range offered {
 		cached := t.Overlapping(r.Range)
-		if slices.ContainsFunc(cached, func(c *Route) bool { return c.Epoch.Version > r.Epoch.Version }) {
+		if slices.ContainsFunc(cached, func(c *Route) bool { return c.supersedes(r) }) {
 			continue
 		}
 		routes = append(routes, r)
@@ -75,6 +75,13 @@ func (t *Table) merge(offered []*Route) []*Route {
 		}
 	}
 	return routes
+}
+
+// supersedes reports whether r has taken over hashes from other. Children begin one generation above
+// their parent, and a parent that has ended is never recovered. So one that has reached their generation
+// has returned, even if a rebuilt placement driver did not know that it had to raise the range version.
+func (r *Route) supersedes(other *Route) bool {
+	return r.Epoch.Version > other.Epoch.Version && (r.Shard == other.Shard || r.Epoch.Generation > other.Epoch.Generation)
 }
 
 // AwaitsFirstLeader reports whether no leader of the shard's generation has been heard of, as

@@ -1,6 +1,7 @@
 package routes_test
 
 import (
+	"errors"
 	"fmt"
 	"math"
 	"testing"
@@ -63,6 +64,49 @@ func TestARouteYieldsOnlyToAHigherRangeVersion(t *testing.T) {
 	}
 	if leader := c.Table().Shard(2).Leader; leader != 3 {
 		t.Errorf("the other routes of outdated tables were ignored too: shard 2 is led by %v", leader)
+	}
+}
+
+func TestOnlyARebuiltDriverTakesRoutesBack(t *testing.T) {
+	parent, recovered := successor(1, 1, 0, half), successor(1, 1, 0, half)
+	recovered.Epoch.Generation++
+	children := []*kvpb.Successor{successor(3, 2, 0, 99), successor(4, 2, 100, half)}
+	for name, forgotten := range map[string][]*kvpb.Successor{
+		"the end of a split":       children,
+		"the return of the parent": {successor(1, 3, 0, half)},
+		"a recovery":               {recovered},
+	} {
+		var c routes.Cache
+		generationAfter := func(term uint64, shards ...*kvpb.Successor) uint32 {
+			u := fullWith(shards...)
+			u.Version = &pdpb.RouteVersion{Revision: term}
+			if err := c.Apply(u); err != nil {
+				t.Fatal(err)
+			}
+			return c.Table().FindHash(0).Epoch.Generation
+		}
+		known := generationAfter(500, forgotten...)
+		if generationAfter(900, parent) != known {
+			t.Errorf("%s: a new leader has taken it back", name)
+		}
+		const rebuilt = 400 + 1<<32 // the stores knew an earlier term than the router
+		if generationAfter(rebuilt, parent) != 1 || shardsOf(&c) != "1@1 2@1 " {
+			t.Errorf("%s outlasts the rebuild: %s", name, shardsOf(&c))
+		}
+		if err := c.Split(1, children); err != nil || generationAfter(rebuilt, parent) != 2 {
+			t.Errorf("%s: a later split does not last: %s, %v", name, shardsOf(&c), err)
+		}
+	}
+}
+
+func TestARecoveredParentReplacesItsChildrenAtAnyVersion(t *testing.T) {
+	c, recovered := learn(t, leaderView{1, 5, 1}), successor(1, 1, 0, half)
+	recovered.Epoch.Generation++
+	children := []*kvpb.Successor{successor(3, 2, 0, 99), successor(4, 2, 100, half)}
+	// The second refusal is late.
+	err := errors.Join(c.Split(1, children), c.Apply(fullWith(recovered)), c.Split(1, children))
+	if err != nil || shardsOf(c) != "1@1 2@1 " {
+		t.Errorf("%s, %v", shardsOf(c), err)
 	}
 }
 

@@ -82,12 +82,16 @@ func (t *Table) with(u *pdpb.RouteUpdate, now time.Time) (*Table, error) {
 	if t != nil && t.Cluster.Conflicts(next.Cluster) {
 		return nil, fmt.Errorf("the routes belong to cluster %v, this router to cluster %v", next.Cluster, t.Cluster)
 	}
-	routes, err := t.parse(u)
+	known := t
+	if t != nil && t.precedesRebuild(u) {
+		known = nil
+	}
+	routes, err := known.parse(u)
 	if err != nil {
 		return nil, err
 	}
-	if t != nil {
-		routes = t.merge(routes)
+	if known != nil {
+		routes = known.merge(routes)
 	}
 	if err := next.setRoutes(routes); err != nil {
 		return nil, err
@@ -104,6 +108,16 @@ func (t *Table) with(u *pdpb.RouteUpdate, now time.Time) (*Table, error) {
 		next.addrs[ident.StoreID(s.Id)] = s.Addr
 	}
 	return next, nil
+}
+
+// precedesRebuild reports whether an update is the first of a placement driver whose records were
+// rebuilt or imported. Those may lack a split or a recovery that only lost stores knew, so no later
+// route would supersede the cached one. The router then starts from the update alone (S19).
+//
+// Such a driver skips 2^32 terms (R51). Terms are revisions of etcd, so elections hardly ever raise
+// the upper half of the number. If one does, the stores teach the router their splits again.
+func (t *Table) precedesRebuild(u *pdpb.RouteUpdate) bool {
+	return u.Full && u.Version.GetRevision()>>32 > t.Version.GetRevision()>>32
 }
 
 // carryOver copies what a delta does not mention.
