@@ -7,7 +7,8 @@
 #   fault  arms the proxies; tools/lab/e2e/sdk_proxy_test.go describes each
 #   ctl    runs miructl
 #   do     fill writes count keys, seen expects them from the calls of next, split splits a shard,
-#          save writes a value to $file
+#          save writes a value to $file, connections expects count open ones at $balancer (a TCP proxy),
+#          failed-over expects that the attempts to connect there did not wait for each other
 #
 # @ stands for a prefix of the case's own. $version, $token and $out are the last version, resume token and
 # output of miructl. Each case begins connected, as a user who may read and write.
@@ -135,6 +136,27 @@
     - {call: increment, key: "@n", delta: "1", want: {sum: "2"}}
     - {fault: hang}
     - {call: increment, key: "@n", delta: "1", timeout_ms: 500, want: {error: unknown DEADLINE_PASSED}}
+
+# The timeout ends before gRPC's keepalive would notice the silence.
+- name: a machine dies behind one address, which sends new connections to it too
+  steps:
+    - {call: connect, routers: $balancer}
+    - {call: watch, key: "@n"}
+    - {call: next, count: 1, want: {items: [ready]}}
+    - {fault: hang-machine, count: 3}
+    - {call: increment, key: "@n", delta: "1", timeout_ms: 12000, want: {sum: "1"}}
+    - {call: increment, key: "@n", delta: "1", want: {sum: "2"}}
+    - {call: next, count: 2, want: {items: [put @n 1, put @n 2]}}
+    - {do: failed-over}
+    - {do: connections, count: 2}
+
+- name: a router is slow to accept a connection and to check a password
+  steps:
+    - {fault: slow-connections, count: 600}
+    - {fault: slow-logins, count: 3200}
+    - {call: connect, routers: $balancer}
+    - {call: increment, key: "@n", delta: "1", want: {sum: "1"}}
+    - {do: connections, count: 1}
 
 - name: a router stops
   steps:

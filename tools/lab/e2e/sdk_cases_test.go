@@ -115,7 +115,7 @@ type caseRun struct {
 	join      func()   // of the step that was started
 }
 
-func (c *sdkCluster) runCase(t *testing.T, driver sdkDriver, steps []map[string]any) {
+func (c *sdkCluster) runCase(t *testing.T, driver sdkDriver, steps []map[string]any) *faultyRouters {
 	name := fresh()
 	r := &caseRun{
 		t: t, cluster: c, routers: newFaultyRouters(t, c.conn, c.serverCreds), driver: driver, direct: &goDriver{ctx: t.Context()},
@@ -123,6 +123,7 @@ func (c *sdkCluster) runCase(t *testing.T, driver sdkDriver, steps []map[string]
 	}
 	r.variables["user"] = "user-" + name
 	r.variables["file"] = t.TempDir() + "/token"
+	r.variables["balancer"] = r.routers.balancer.addr
 	defer r.direct.close()
 	r.run(sdkStep{Call: "connect", By: "go", Routers: c.router.addr})
 	r.run(sdkStep{Call: "connect"})
@@ -132,6 +133,7 @@ func (c *sdkCluster) runCase(t *testing.T, driver sdkDriver, steps []map[string]
 	if r.routers.locked(func() bool { return r.routers.onNextReply != nil || r.routers.busyLast || r.routers.stopNext }) {
 		t.Error("a fault has not struck")
 	}
+	return r.routers
 }
 
 func (r *caseRun) parse(step map[string]any) (s sdkStep) {
@@ -163,6 +165,12 @@ func (r *caseRun) run(s sdkStep) {
 		r.fill(s)
 	case s.Do == "seen":
 		r.expectSeen(s.Count)
+	case s.Do == "failed-over":
+		if err := r.routers.balancer.checkFailover(); err != nil {
+			r.t.Fatal(err)
+		}
+	case s.Do == "connections":
+		eventually(r.t, stepTimeout, "the end of spare connections", func() error { return r.routers.balancer.checkOpen(s.Count) })
 	case s.Do == "split":
 		r.cluster.splitting.Lock()
 		defer r.cluster.splitting.Unlock()

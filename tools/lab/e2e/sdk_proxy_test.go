@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -28,8 +29,9 @@ import (
 // faultyRouters are two gRPC proxies before one router. They share their faults, so a fault strikes
 // whichever one the client chooses.
 type faultyRouters struct {
-	router *grpc.ClientConn
-	fronts [2]*front
+	router   *grpc.ClientConn
+	fronts   [2]*front
+	balancer *tcpBalancer // before the first front
 
 	mu           sync.Mutex
 	onNextReply  func(*front) // replaces the reply to the next write; no other fault strikes before it
@@ -37,6 +39,7 @@ type faultyRouters struct {
 	busyRequests int
 	busyProbes   int
 	lostProbes   int
+	loginDelay   time.Duration
 	busyLast     bool
 	oldRouters   int
 	skewMs       int64
@@ -64,6 +67,7 @@ func newFaultyRouters(t *testing.T, router *grpc.ClientConn, creds credentials.T
 		})
 		p.fronts[i] = f
 	}
+	p.balancer = newTCPBalancer(t, p.fronts[0].Addr().String())
 	return p
 }
 
@@ -82,6 +86,15 @@ func (p *faultyRouters) arm(fault string, count int) bool {
 		p.onNextReply = func(f *front) { f.setState(dead) }
 	case "hang": // likewise, but its connections stay open and carry nothing
 		p.onNextReply = func(f *front) { f.setState(silent) }
+	case "hang-machine": // likewise for the connections through the balancer, and for count new ones
+		p.onNextReply = func(*front) { p.balancer.loseMachine(count) }
+	case "lose-machine": // the same at once
+		p.pauseStreams = false
+		p.balancer.loseMachine(count)
+	case "slow-connections": // those through the balancer begin after count ms
+		p.balancer.slowDown(time.Duration(count) * time.Millisecond)
+	case "slow-logins": // each test of the credentials takes count ms
+		p.loginDelay = time.Duration(count) * time.Millisecond
 	case "stop": // the router of the next request announces its stop, and refuses all from then on
 		p.stopNext = true
 	case "busy": // count requests are refused
@@ -153,6 +166,7 @@ func (p *faultyRouters) forward(f *front, client grpc.ServerStream) error {
 			return cmp.Or(context.Cause(ctx), err)
 		}
 		if _, isProbe := m.(*kvpb.BatchGetResponse); isProbe {
+			p.delayLogin()
 			header, _ := router.Header()
 			_ = client.SetHeader(header) // the send fails too
 		}
@@ -164,6 +178,13 @@ func (p *faultyRouters) forward(f *front, client grpc.ServerStream) error {
 			<-ctx.Done()
 		}
 	}
+}
+
+func (p *faultyRouters) delayLogin() {
+	p.mu.Lock()
+	delay := p.loginDelay
+	p.mu.Unlock()
+	time.Sleep(delay) // this is the fault
 }
 
 func newMessage(d protoreflect.MessageDescriptor) proto.Message {

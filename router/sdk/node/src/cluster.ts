@@ -84,7 +84,7 @@ export class Cluster {
     let { failure } = first;
     for (let attempt = 0; failure && leavesUnchecked(failure); attempt++) {
       if (!(await pause(attempt, deadline, failure.retryAfterMs))) break;
-      failure = await this.pick().probe();
+      failure = await this.pick().probe(Math.min(limits.loginTimeoutMs, deadline - performance.now()));
     }
     return failure;
   }
@@ -122,9 +122,10 @@ export class Cluster {
   ): AsyncGenerator<Buffer> {
     signal?.throwIfAborted();
     if (this.#closed) throw closedError();
-    const call = this.pick().start(method, request, traceparent);
+    const call = await this.pick().start(method, request, traceparent, signal);
     const cancel = () => call.cancel("the call was aborted");
     signal?.addEventListener("abort", cancel);
+    if (signal?.aborted) cancel();
     try {
       for await (const message of call.messages) {
         signal?.throwIfAborted();

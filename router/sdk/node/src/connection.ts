@@ -1,7 +1,7 @@
 // One gRPC connection and its health. No other module imports grpc-js.
 
 import { readFileSync } from "node:fs";
-import { isIP } from "node:net";
+import { isIP, type Socket } from "node:net";
 import { checkServerIdentity } from "node:tls";
 import { fromBinary } from "@bufbuild/protobuf";
 import * as grpc from "@grpc/grpc-js";
@@ -19,6 +19,7 @@ const channelOptions = {
   "grpc.use_local_subchannel_pool": 1,
   "grpc-node.flow_control_window": 1 << 20,
 };
+const healthCheck = "/grpc.health.v1.Health/Check";
 const encoded = (message: Buffer) => message;
 
 /** Names PEM files, which are read for each new connection. Without ca, Node's default CAs count. */
@@ -62,16 +63,27 @@ export interface Call {
  *
  * A connection is not used again after a failure. A new one reads the TLS files and resolves the name
  * again, and does not wait for gRPC's backoff.
+ *
+ * A load balancer may send a new channel to a dead machine. So until one has answered, spare ones are
+ * opened beside the first. No attempt is given up for a later one, so a slow router is still reached.
  */
 export class Connection {
-  readonly calls = new Set<Call>();
+  readonly calls = new Set<Omit<Call, "messages">>();
   /** It takes no new calls, and closes after the last one. */
   retired = false;
-  readonly #client: grpc.Client;
+  /** Calls can start. If the channel has failed, they report the cause. */
+  isDialed = false;
+  #client: Channel;
+  // These three are empty once dialing has ended.
+  readonly #attempts = new Map<Channel, grpc.ClientUnaryCall>();
+  readonly #dialTimers: NodeJS.Timeout[];
+  readonly #waiters = new Set<() => void>();
+  #cause?: string; // of the close
   readonly #login: string;
   readonly #watchdog: NodeJS.Timeout;
-  #heard = false; // a message since the last health check
-  #unary?: grpc.ClientUnaryCall; // the running probe or health check
+  #heard = false; // a message since the last tick
+  #silentTicks = 0;
+  #check?: grpc.ClientUnaryCall; // the running health check
 
   constructor(
     readonly address: string,
@@ -81,19 +93,47 @@ export class Connection {
     private readonly onClose: () => void,
   ) {
     this.#login = user || password ? Buffer.from(`${user ?? ""}:${password ?? ""}`).toString("base64") : "";
-    const host = hostOf(address);
-    const security = tls ? loadTLS(tls, host) : grpc.credentials.createInsecure();
-    // grpc-js would send an IP address as the server name, which Node deprecates. loadTLS checks the real one.
-    const serverName = tls && isIP(host) ? { "grpc.ssl_target_name_override": "miruvor.invalid" } : {};
-    const proxy = { "grpc.enable_http_proxy": isLoopback(host) ? 0 : 1 };
-    this.#client = new grpc.Client(`dns:///${address}`, security, { ...channelOptions, ...serverName, ...proxy });
-    this.#watchdog = setInterval(() => this.#checkHealth(), limits.probeAfterMs).unref();
+    this.#client = openChannel(address, tls);
+    this.#try(this.#client);
+    this.#dialTimers = limits.sparesAfterMs.map((ms) => setTimeout(() => this.#trySpare(tls), ms));
+    this.#dialTimers.push(setTimeout(() => this.close(noAnswer(address)), limits.connectTimeoutMs));
+    this.#watchdog = setInterval(() => this.#checkHealth(), limits.probeAfterMs / limits.probeTicks).unref();
+  }
+
+  /** Throws unless calls can start within that time. Dialing goes on. */
+  async waitDialed(ms: number, signal?: AbortSignal): Promise<void> {
+    if (this.#attempts.size > 0) {
+      await new Promise<void>((resolve) => {
+        const wake = () => {
+          clearTimeout(timer);
+          this.#waiters.delete(wake);
+          signal?.removeEventListener("abort", wake);
+          resolve();
+        };
+        const timer = setTimeout(wake, ms);
+        this.#waiters.add(wake);
+        signal?.addEventListener("abort", wake);
+      });
+    }
+    signal?.throwIfAborted();
+    if (!this.isDialed || this.#cause) throw this.#lost(this.#cause ?? noAnswer(this.address));
   }
 
   /** Returns an error unless a router answers and accepts the credentials and the selection. */
-  async probe(): Promise<MiruvorError | undefined> {
-    const status = await this.#ask(`${this.selection.service}BatchGet`, this.#metadata());
-    return status ? explain(this.address, status) : undefined;
+  probe(timeoutMs: number): Promise<MiruvorError | undefined> {
+    return new Promise((resolve) => {
+      const started = ask(this.#client, `${this.selection.service}BatchGet`, this.#metadata(), timeoutMs, (status) => {
+        this.calls.delete(call);
+        resolve(status ? explain(this.address, status) : undefined);
+      });
+      started.on("metadata", (headers) => this.selection.confirm(headers.get(prefixHeader)[0]));
+      const cancel = (cause: string) => {
+        resolve(this.#lost(cause));
+        started.cancel();
+      };
+      const call = { cancel, waits: () => true };
+      this.calls.add(call);
+    });
   }
 
   /** Opens KV.Stream. Its write calls back when the router can take more. */
@@ -119,13 +159,49 @@ export class Connection {
   close(cause = "the connection was closed"): void {
     this.retired = true;
     clearInterval(this.#watchdog);
-    this.#unary?.cancel();
+    this.#cause ??= cause;
+    this.#endDialing();
+    this.#check?.cancel();
     for (const call of this.calls) {
       this.calls.delete(call);
       call.cancel(cause);
     }
-    this.#client.close();
+    if (this.isDialed) this.#client.close();
     this.onClose();
+  }
+
+  #trySpare(tls?: TLS): void {
+    try {
+      this.#try(openChannel(this.address, tls));
+    } catch {
+      // The TLS files have changed since the first channel, which goes on.
+    }
+  }
+
+  /** A failure of a spare ends nothing, because the first channel may only be slow. */
+  #try(channel: Channel): void {
+    const check = ask(channel, healthCheck, new grpc.Metadata(), Infinity, (status) => {
+      if (!this.#attempts.delete(channel)) return;
+      if (status?.code === grpc.status.UNAVAILABLE && channel !== this.#client) return channel.close();
+      this.#client = channel;
+      this.isDialed = true;
+      this.#endDialing();
+    });
+    this.#attempts.set(channel, check);
+  }
+
+  #endDialing(): void {
+    for (const timer of this.#dialTimers.splice(0)) clearTimeout(timer);
+    for (const [channel, check] of this.#attempts) {
+      this.#attempts.delete(channel);
+      check.cancel();
+      channel.abandon();
+    }
+    for (const wake of this.#waiters) wake();
+  }
+
+  #lost(cause: string): MiruvorError {
+    return new UnknownOutcomeError("CONNECTION_LOST", `router ${this.address}: ${cause}`);
   }
 
   #metadata(): grpc.Metadata {
@@ -147,7 +223,7 @@ export class Connection {
       if (failure.reason === "CONNECTION_LOST") this.retired = true;
     });
     const cancel = (cause: string) => {
-      failure ??= new UnknownOutcomeError("CONNECTION_LOST", `router ${this.address}: ${cause}`);
+      failure ??= this.#lost(cause);
       end();
     };
     const end = () => {
@@ -174,34 +250,83 @@ export class Connection {
     if (late) throw late;
   }
 
-  async #checkHealth(): Promise<void> {
-    if (this.#unary) return;
-    const heard = this.#heard;
+  #checkHealth(): void {
+    if (this.#check) return;
+    this.#silentTicks = this.#heard ? 0 : this.#silentTicks + 1;
     this.#heard = false;
-    if (heard || ![...this.calls].some((call) => call.waits())) return;
-    const status = await this.#ask("/grpc.health.v1.Health/Check", new grpc.Metadata());
-    if (status?.code === grpc.status.DEADLINE_EXCEEDED && !this.#heard) this.close("it is unresponsive");
-  }
-
-  /** Makes a unary call with an empty request, and returns its error. */
-  #ask(method: string, metadata: grpc.Metadata): Promise<grpc.ServiceError | null> {
-    const options = { deadline: Date.now() + limits.probeTimeoutMs };
-    return new Promise((resolve) => {
-      this.#unary = this.#client.makeUnaryRequest(
-        method,
-        encoded,
-        encoded,
-        Buffer.alloc(0),
-        metadata,
-        options,
-        (status) => {
-          this.#unary = undefined;
-          resolve(status);
-        },
-      );
-      this.#unary.on("metadata", (headers) => this.selection.confirm(headers.get(prefixHeader)[0]));
+    if (this.#silentTicks < limits.probeTicks || ![...this.calls].some((call) => call.waits())) return;
+    this.#silentTicks = 0;
+    this.#check = ask(this.#client, healthCheck, new grpc.Metadata(), limits.probeTimeoutMs, (status) => {
+      this.#check = undefined;
+      if (status?.code === grpc.status.DEADLINE_EXCEEDED && !this.#heard) this.close("it is unresponsive");
     });
   }
+}
+
+interface Channel extends grpc.Client {
+  /** Closes a channel that may still be connecting. */
+  abandon(): void;
+}
+
+function openChannel(address: string, tls?: TLS): Channel {
+  const host = hostOf(address);
+  const security = tls ? loadTLS(tls, host) : grpc.credentials.createInsecure();
+  // grpc-js would send an IP address as the server name, which Node deprecates. loadTLS checks the real one.
+  const serverName = tls && isIP(host) ? { "grpc.ssl_target_name_override": "miruvor.invalid" } : {};
+  const proxy = { "grpc.enable_http_proxy": isLoopback(host) ? 0 : 1 };
+  const destroySockets = trackSockets(security);
+  const client = new grpc.Client(`dns:///${address}`, security, { ...channelOptions, ...serverName, ...proxy });
+  // grpc-js resolves an IP address in the next turn. A channel that was closed before would reconnect for ever.
+  const abandon = () =>
+    setImmediate(() => {
+      client.close();
+      destroySockets();
+    });
+  return Object.assign(client, { abandon });
+}
+
+/**
+ * Returns a function that destroys the sockets which use these credentials. grpc-js neither limits a handshake nor
+ * ends it with its channel, so a silent peer would keep the socket, and with it the process, for ever. Releases
+ * before 1.13 do not call this hook.
+ */
+function trackSockets(security: grpc.ChannelCredentials): () => void {
+  const sockets = new Map<Socket, Socket>(); // from each TCP socket to its outermost layer
+  let destroyed = false;
+  const createConnector = security._createSecureConnector;
+  security._createSecureConnector = (...settings) => {
+    const connector = createConnector.apply(security, settings);
+    const { connect } = connector;
+    connector.connect = async (socket) => {
+      if (destroyed) throw new Error("the channel is closed"); // grpc-js then destroys the socket
+      sockets.set(socket, socket);
+      socket.once("close", () => sockets.delete(socket));
+      const secured = await connect.call(connector, socket);
+      sockets.set(socket, secured.socket);
+      return secured;
+    };
+    return connector;
+  };
+  return () => {
+    destroyed = true;
+    for (const socket of sockets.values()) socket.destroy();
+  };
+}
+
+/** Makes a unary call with an empty request, and calls back with its error. */
+function ask(
+  channel: grpc.Client,
+  method: string,
+  metadata: grpc.Metadata,
+  timeoutMs: number,
+  done: (status: grpc.ServiceError | null) => void,
+): grpc.ClientUnaryCall {
+  const options = { deadline: Date.now() + timeoutMs };
+  return channel.makeUnaryRequest(method, encoded, encoded, Buffer.alloc(0), metadata, options, done);
+}
+
+function noAnswer(address: string): string {
+  return withProxyHint(address, "it has not answered");
 }
 
 function hostOf(address: string): string {

@@ -26,6 +26,13 @@ export const batchGetWidth = 256;
 export const maxStreams = 1000;
 export const probeAfterMs = 1000;
 export const probeTimeoutMs = 3000;
+// The steps in which probeAfterMs is measured. A health check is up to one step late.
+export const probeTicks = 4;
+// A router may queue the check of a password for 10 s.
+export const loginTimeoutMs = 15_000;
+export const connectTimeoutMs = 10_000;
+// When a connection without an answer opens spare channels.
+export const sparesAfterMs = [250, 500, 1000, 2000, 4000, 6000, 8000];
 // A stream that ends sooner does not reset the pause between reconnects.
 export const stableAfterMs = 1000;
 

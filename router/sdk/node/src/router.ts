@@ -67,16 +67,20 @@ export class Router {
   }
 
   /** Starts a scan or a watch, on another connection than that of the stream. */
-  start(method: string, request: Uint8Array, traceparent: string): Call {
-    if (!this.isUp) throw this.#unavailable();
+  async start(method: string, request: Uint8Array, traceparent: string, signal?: AbortSignal): Promise<Call> {
     const hasRoom = (c: Connection) => !c.retired && c.calls.size < limits.maxStreams && c !== this.#streamConnection;
-    return ([...this.#connections].find(hasRoom) ?? this.#connect()).start(method, request, traceparent);
+    while (this.isUp) {
+      const connection = [...this.#connections].find(hasRoom) ?? this.#connect();
+      if (connection.isDialed) return connection.start(method, request, traceparent);
+      await connection.waitDialed(limits.probeTimeoutMs, signal); // other calls may fill it meanwhile
+    }
+    throw this.#unavailable();
   }
 
   /** Tests the credentials again, and returns the failure. */
-  async probe(): Promise<MiruvorError | undefined> {
+  async probe(timeoutMs: number): Promise<MiruvorError | undefined> {
     const connection = this.#streamConnection;
-    return this.isUp && connection && !connection.retired ? await connection.probe() : this.#unavailable();
+    return this.isUp && connection && !connection.retired ? await connection.probe(timeoutMs) : this.#unavailable();
   }
 
   /** Ends a stream that was opened with an earlier token. Its calls are retried on the next one. */
@@ -112,8 +116,9 @@ export class Router {
     const connection = this.#connect();
     this.#streamConnection = connection;
     try {
+      await connection.waitDialed(limits.connectTimeoutMs);
       // After another refusal the router is there, and its stream refuses each call with the cause.
-      const refusal = await connection.probe();
+      const refusal = await connection.probe(limits.loginTimeoutMs);
       if (
         refusal &&
         (!(refusal instanceof RefusedError) || ["UNIMPLEMENTED", "SHUTTING_DOWN"].includes(refusal.reason))

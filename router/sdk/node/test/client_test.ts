@@ -128,7 +128,8 @@ test("a proxy is not used for this machine, and is named when it fails", async (
   (await connect(routers, { tls: { ca }, user, password })).close();
   const connection = new Connection("router.invalid:7400", {}, { value: "" }, new Selection({}), () => {});
   t.after(() => connection.close());
-  assert.match(String(await connection.probe()), /^(?!.*undefined).*http_proxy is set/);
+  await connection.waitDialed(30_000);
+  assert.match(String(await connection.probe(30_000)), /^(?!.*undefined).*http_proxy is set/);
 });
 
 test("the certificate must have the router's address", async () => {

@@ -77,9 +77,11 @@ class Cluster:
     async def _test_credentials(self, first: Router, deadline: float) -> Error | None:
         """Asks the routers in turn until one has checked the credentials, and returns the last failure."""
         failure, attempt = first.failure, 0
-        while failure and _leaves_unchecked(failure) and await pause(attempt, deadline, failure.retry_after):
-            failure = await self.pick().probe()
-            attempt += 1
+        with suppress(TimeoutError):
+            async with asyncio.timeout_at(deadline):
+                while failure and _leaves_unchecked(failure) and await pause(attempt, deadline, failure.retry_after):
+                    failure = await self.pick().probe()
+                    attempt += 1
         return failure
 
     async def close(self) -> None:

@@ -102,7 +102,7 @@ async def _dump(cluster: Cluster, request: pb.DumpRequest) -> pb.DumpResponse:
         while True:
             token = cluster.token.value
             try:
-                with closing(cluster.pick().start("Dump", request.SerializeToString(), span.traceparent)) as call:
+                with closing(await cluster.pick().start("Dump", request.SerializeToString(), span.traceparent)) as call:
                     if (message := await call.read()) is None:
                         raise FaultError("FAULT", "the router's response has no message")
                     return pb.DumpResponse.FromString(message)

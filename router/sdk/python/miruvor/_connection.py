@@ -5,7 +5,7 @@ import base64
 import ipaddress
 import os
 from collections.abc import Awaitable, Callable
-from contextlib import suppress
+from contextlib import closing, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -25,6 +25,7 @@ _CHANNEL_OPTIONS = [
     # Otherwise a new channel would share the connection that has just failed.
     ("grpc.use_local_subchannel_pool", 1),
 ]
+_HEALTH_CHECK = "/grpc.health.v1.Health/Check"
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,29 +114,40 @@ class Connection:
 
     A connection is not used again after a failure. A new one reads the TLS files and resolves the
     name again, and does not wait for gRPC's backoff.
+
+    A load balancer may send a new channel to a dead machine. So until one has answered, spare ones are
+    opened beside the first. No attempt is given up for a later one, so a slow router is still reached.
     """
 
     def __init__(self, address: str, credentials: Credentials) -> None:
         self.address = address
         self.calls: set[Call] = set()
-        self.heard = False  # a message since the last health check
+        self.is_dialed = False  # calls can start; if the channel has failed, they report the cause
+        self.heard = False  # a message since the last tick
         self.retired = False  # it takes no new calls, and closes after the last one
         self._credentials = credentials
         self._service = credentials.selection.service
         self._channel = credentials.open_channel(address)
         self._check: Any = None  # the last health check
+        self._dialing_ended = asyncio.Event()
         self._closing = asyncio.Event()
-        self.task = asyncio.create_task(self._watch_health())
+        self._cause = ""  # of the close
+        self.task = asyncio.create_task(self._run())
+
+    async def wait_dialed(self, seconds: float) -> None:
+        """Raises an error unless calls can start within that time. Dialing goes on."""
+        if not await _is_set_within(self._dialing_ended, seconds) or self._closing.is_set():
+            cause = self._cause or f"it has not answered{_proxy_hint(self.address)}"
+            raise UnknownOutcomeError("CONNECTION_LOST", f"router {self.address}: {cause}")
 
     async def probe(self) -> None:
         """Raises an error unless a router answers and accepts the credentials and the selection."""
-        batch_get = self._channel.unary_unary(self._service + "BatchGet")
-        try:
-            call = batch_get(b"", metadata=self._credentials.metadata(), timeout=_limits.PROBE_TIMEOUT)
-            await call
-            self._credentials.selection.confirm(await call.initial_metadata() or ())
-        except grpc.aio.AioRpcError as status:
-            raise _explain(self.address, status) from None
+        await self.wait_dialed(_limits.CONNECT_TIMEOUT)
+        batch_get = self._channel.unary_stream(self._service + "BatchGet")
+        started = batch_get(b"", metadata=self._credentials.metadata(), timeout=_limits.LOGIN_TIMEOUT)
+        with closing(Call(self, started, lambda: True)) as call:  # as a Call, it gets health checks
+            while await call.read() is not None:
+                self._credentials.selection.confirm(await started.initial_metadata() or ())
 
     def open_stream(self, waits: Callable[[], bool]) -> "Call":
         return Call(
@@ -150,34 +162,88 @@ class Connection:
     def close(self, cause: str = "the connection was closed") -> None:
         """Ends all calls. The task then closes the channel."""
         self.retired = True
+        self._cause = self._cause or cause
         self._closing.set()
+        self._dialing_ended.set()
         if self._check is not None:
             self._check.cancel()
         while self.calls:
             self.calls.pop().close(cause)
 
-    async def _watch_health(self) -> None:
-        check = self._channel.unary_unary("/grpc.health.v1.Health/Check")
+    async def _run(self) -> None:
         try:
-            while not await self._is_closed_within(_limits.PROBE_AFTER):
-                heard, self.heard = self.heard, False
-                if heard or not any(call.waits() for call in self.calls):
-                    continue
-                self._check = check(b"", timeout=_limits.PROBE_TIMEOUT)
-                code = await self._check.code()
-                if code == grpc.StatusCode.DEADLINE_EXCEEDED and not self.heard:
-                    self.close("it is unresponsive")
+            await self._dial()
+            await self._watch_health()
         finally:
             self.close()
             await self._channel.close()
             # gRPC reports the end of the calls from another thread, and logs errors if the loop is closed by then.
             await asyncio.sleep(0.01)
 
-    async def _is_closed_within(self, seconds: float) -> bool:
-        with suppress(TimeoutError):
-            async with asyncio.timeout(seconds):
-                await self._closing.wait()
-        return self._closing.is_set()
+    async def _dial(self) -> None:
+        first = self._channel
+        attempts = [asyncio.create_task(self._try_first())]
+        attempts += [asyncio.create_task(self._try_spare(delay)) for delay in _limits.SPARES_AFTER]
+        try:
+            if not await _is_set_within(self._dialing_ended, _limits.CONNECT_TIMEOUT):
+                self.close(f"it has not answered{_proxy_hint(self.address)}")
+        finally:
+            for attempt in attempts:
+                attempt.cancel()
+            await asyncio.wait(attempts)
+            if first is not self._channel:
+                await first.close()
+
+    async def _try_first(self) -> None:
+        await _answers(self._channel)
+        self._choose(self._channel)
+
+    async def _try_spare(self, delay: float) -> None:
+        """A failure of a spare ends nothing, because the first channel may only be slow."""
+        await asyncio.sleep(delay)
+        with suppress(Error):
+            spare = self._credentials.open_channel(self.address)
+            try:
+                if await _answers(spare):
+                    self._choose(spare)
+            finally:
+                if spare is not self._channel:
+                    await spare.close()
+
+    def _choose(self, channel: Any) -> None:
+        if not self._dialing_ended.is_set():
+            self._channel = channel
+            self.is_dialed = True
+            self._dialing_ended.set()
+
+    async def _watch_health(self) -> None:
+        silent_ticks = 0
+        while not await _is_set_within(self._closing, _limits.PROBE_AFTER / _limits.PROBE_TICKS):
+            silent_ticks = 0 if self.heard else silent_ticks + 1
+            self.heard = False
+            if silent_ticks < _limits.PROBE_TICKS or not any(call.waits() for call in self.calls):
+                continue
+            silent_ticks = 0
+            self._check = self._channel.unary_unary(_HEALTH_CHECK)(b"", timeout=_limits.PROBE_TIMEOUT)
+            code = await self._check.code()
+            if code == grpc.StatusCode.DEADLINE_EXCEEDED and not self.heard:
+                self.close("it is unresponsive")
+
+
+async def _answers(channel: Any) -> bool:
+    """Returns whether a server answers on a new channel, even with an error."""
+    try:
+        await channel.unary_unary(_HEALTH_CHECK)(b"")
+    except grpc.aio.AioRpcError as status:
+        return status.code() is not grpc.StatusCode.UNAVAILABLE
+    return True
+
+
+async def _is_set_within(event: asyncio.Event, seconds: float) -> bool:
+    with suppress(TimeoutError):
+        async with asyncio.timeout(seconds):
+            await event.wait()
+    return event.is_set()
 
 
 class Call:

@@ -32,6 +32,13 @@ BATCH_GET_WIDTH = 256
 MAX_STREAMS = 1000
 PROBE_AFTER = 1.0
 PROBE_TIMEOUT = 3.0
+# The steps in which PROBE_AFTER is measured. A health check is up to one step late.
+PROBE_TICKS = 4
+# A router may queue the check of a password for 10 s.
+LOGIN_TIMEOUT = 15.0
+CONNECT_TIMEOUT = 10.0
+# When a connection without an answer opens spare channels.
+SPARES_AFTER = (0.25, 0.5, 1.0, 2.0, 4.0, 6.0, 8.0)
 # A stream that ends sooner does not reset the pause between reconnects.
 STABLE_AFTER = 1.0
 

@@ -59,21 +59,23 @@ class Router:
             self._unanswered.pop(call_id, None)
             self._outbox.pop(call_id, None)
 
-    def start(self, method: str, request: bytes, traceparent: str) -> Call:
+    async def start(self, method: str, request: bytes, traceparent: str) -> Call:
         """Starts a scan or a watch, on another connection than that of the stream."""
-        if not self.is_up:
-            raise self._unavailable()
-        for connection in self._connections:
-            has_room = not connection.retired and len(connection.calls) < _limits.MAX_STREAMS
-            if has_room and connection is not self._stream_connection:
+        while self.is_up:
+            connection = next(filter(self._has_room, self._connections), None) or self._connect()
+            if connection.is_dialed:
                 return connection.start(method, request, traceparent)
-        return self._connect().start(method, request, traceparent)
+            await connection.wait_dialed(_limits.PROBE_TIMEOUT)  # other calls may fill it meanwhile
+        raise self._unavailable()
+
+    def _has_room(self, c: Connection) -> bool:
+        return not c.retired and len(c.calls) < _limits.MAX_STREAMS and c is not self._stream_connection
 
     async def probe(self) -> Error | None:
         """Tests the credentials again, and returns the failure."""
         if not self.is_up:
             return self._unavailable()
-        connection = self._connect()  # the end of the stream's connection would cancel the caller
+        connection = self._connect()  # a failure would retire the stream's connection
         try:
             await connection.probe()
         except Error as error:

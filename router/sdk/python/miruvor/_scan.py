@@ -36,7 +36,7 @@ async def pages(cluster: Cluster, request: pb.ScanRequest) -> AsyncGenerator[lis
         while True:
             token = cluster.token.value
             try:
-                with closing(cluster.pick().start("Scan", request.SerializeToString(), span.traceparent)) as call:
+                with closing(await cluster.pick().start("Scan", request.SerializeToString(), span.traceparent)) as call:
                     while (message := await call.read()) is not None:
                         page = pb.ScanResponse.FromString(message)
                         yield [decode_record(record) for record in page.records]

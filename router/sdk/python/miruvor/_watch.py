@@ -60,7 +60,7 @@ class Watch:
         while True:
             token = self._cluster.token.value
             try:
-                with closing(self._cluster.pick().start("Watch", self._request.SerializeToString(), "")) as call:
+                with closing(await self._cluster.pick().start("Watch", self._request.SerializeToString(), "")) as call:
                     while (message := await call.read()) is not None:
                         yield self._receive(pb.WatchResponse.FromString(message))
                 cause = Error("CONNECTION_LOST", "the router has ended the watch")
