@@ -11,6 +11,7 @@ import (
 	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/net/address"
 	"github.com/miruvor/miruvor/internal/net/callstream"
+	"github.com/miruvor/miruvor/internal/process/memory"
 	"github.com/miruvor/miruvor/internal/process/telemetry"
 	"github.com/miruvor/miruvor/internal/security/tlsconfig"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -38,11 +39,19 @@ const maxWriteInterval = 20 * time.Millisecond
 // clients learn of it and try another router.
 const maxWatchTimeout = 5 * time.Second
 
+// remeasureAfter is how long a router whose memory is full waits for a garbage collection before it starts one.
+const remeasureAfter = 2 * time.Second
+
+// memoryWarningEvery spaces the warnings of a router whose memory is full.
+const memoryWarningEvery = time.Minute
+
 // Config configures a Router.
 //
-// The daemon derives the fields marked "by memory" from --memory (internal/process/memory/plans.go). Their
+// The daemon derives the fields marked "by memory" from --memory (internal/process/memory/router.go). Their
 // stated defaults apply only to other callers, such as tests.
 type Config struct {
+	// Memory bounds the sum of the budgets below. DivideMemory sets it. Default: they are independent.
+	Memory *memory.Router
 	// Addr serves gRPC. Default 127.0.0.1:7400.
 	Addr string
 	// MaxClients bounds the connections of gRPC clients. By memory, or 10,000; the calls
@@ -208,6 +217,24 @@ func (c Config) withDefaults() Config {
 		c.Log = slog.New(slog.DiscardHandler)
 	}
 	return c
+}
+
+// DivideMemory sets Memory, and the fields marked "by memory" that are zero.
+func (c *Config) DivideMemory(total memory.Size) memory.Plan {
+	m := &memory.Router{
+		Requests: memory.Size(c.MaxInflightBytes), Responses: memory.Size(c.MaxHeldBytes),
+		Redis: memory.Size(c.RedisMaxHeldBytes), HTTP: memory.Size(c.HTTPMaxBodyBytes),
+		ScanWindow: memory.Size(c.ScanWindowBytes), WatchRing: memory.Size(c.WatchRingBytes),
+		GRPCClients: c.MaxClients, RedisClients: c.RedisMaxClients, HTTPClients: c.HTTPMaxClients,
+		Watches: c.MaxWatches, Scans: c.withDefaults().MaxScans,
+	}
+	plan := m.Divide(total)
+	c.MaxInflightBytes, c.MaxHeldBytes = int64(m.Requests), int64(m.Responses)
+	c.RedisMaxHeldBytes, c.HTTPMaxBodyBytes = int64(m.Redis), int64(m.HTTP)
+	c.ScanWindowBytes, c.WatchRingBytes = int(m.ScanWindow), int(m.WatchRing)
+	c.MaxClients, c.RedisMaxClients, c.HTTPMaxClients = m.GRPCClients, m.RedisClients, m.HTTPClients
+	c.MaxWatches, c.Memory = m.Watches, m
+	return plan
 }
 
 // Check returns the error that New would return for a setting, and opens nothing.

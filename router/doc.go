@@ -10,7 +10,8 @@
 //
 //	to change                                     edit
 //	a setting and its default; its flag           config.go; cmd/miruvor-router/flags.go
-//	default memory budgets and connection limits  internal/process/memory/plans.go
+//	default memory budgets and connection limits  internal/process/memory/router.go
+//	the memory ceiling: its metrics and warning   ceiling.go
 //	the order of start and stop; readiness        router.go
 //	what each listener is given                   grpc.go; redis.go, redis_store.go; http.go
 //	a gRPC call; the gRPC listener                package rpc

@@ -18,3 +18,6 @@ func (r *Router) CountKeys(ctx context.Context, limit uint64) (n uint64, err err
 
 // Watches lets tests watch with a sink of their own.
 func (r *Router) Watches() *watch.Hub { return r.watches }
+
+// HoldResponses stands in for gRPC clients that do not read.
+func (r *Router) HoldResponses(bytes int) { r.unread.ForceAcquire(bytes) }

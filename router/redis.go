@@ -33,7 +33,7 @@ func (r *Router) openRedis(registry *prometheus.Registry) error {
 		Store: store, MaxClients: r.config.RedisMaxClients, MaxHeldBytes: r.config.RedisMaxHeldBytes,
 		MaxCursors: r.config.RedisMaxCursors, AllowFlush: r.config.RedisAllowFlush, Version: version.Release(), Log: r.config.Log,
 		SplitMulti: r.config.RedisSplitMulti, MultiKey: r.config.RedisMultiKey, Pipelines: r.config.RedisPipelines, Namespace: r.config.RedisNamespace,
-		Guard: r.guard, EditAccess: r.editAccess, Mesh: r.mesh,
+		Guard: r.guard, EditAccess: r.editAccess, Mesh: r.mesh, Memory: r.accounts,
 		Recorder: r.recorder, ShardOf: store.shardOf, OpenKill: r.config.AdminActions, Feed: store.follow, KeyspaceEvents: r.config.RedisKeyspaceEvents,
 		TLS: encryption, Size: r.keyCounts.Size, Removals: r.evictor.Removals, Counters: r.scanner.ReadCounters,
 	})

@@ -15,6 +15,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/internal/process/memory"
 	"github.com/miruvor/miruvor/internal/process/telemetry"
 	pd "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -55,6 +56,8 @@ type Router struct {
 	cache     *routes.Cache
 	pool      *backend.Pool
 	guard     *guard.Guard
+	ceiling   *ceiling // nil without Config.Memory
+	accounts  memory.Accounts
 
 	dispatcher *dispatch.Dispatcher
 	calls      *calls.Runner
@@ -100,7 +103,10 @@ func New(c Config) (*Router, error) {
 	}
 	r := &Router{config: c, placement: c.Placement, cache: &routes.Cache{}, leaving: make(chan struct{}), stopping: make(chan struct{})}
 	registry := prometheus.NewRegistry()
-	for _, step := range []func(*prometheus.Registry) error{r.connectPD, r.openGuard, r.openKeyCounts, r.openLoad, r.connectStores, r.registerRoutes, r.registerLinks, r.openTracer, r.openCalls, r.listen} {
+	for _, step := range []func(*prometheus.Registry) error{
+		r.openCeiling, r.connectPD, r.openGuard, r.openKeyCounts, r.openLoad, r.connectStores, r.registerRoutes, r.registerLinks,
+		r.openTracer, r.openCalls, r.listen, r.registerCeiling,
+	} {
 		if err := step(registry); err != nil {
 			r.release()
 			return nil, err
@@ -157,6 +163,12 @@ func (r *Router) Run(ctx context.Context) error {
 		r.guard.ShareQuotas(r.stopping, r.mesh.ReportUsage)
 		return nil
 	})
+	if r.ceiling != nil {
+		g.Go(func() error {
+			r.ceiling.run(r.stopping)
+			return nil
+		})
+	}
 	if r.config.MaxAccessAge > 0 {
 		g.Go(func() error {
 			r.guard.LimitAge(ctx, r.config.MaxAccessAge, r.config.Log)
@@ -232,11 +244,13 @@ func (r *Router) openTracer(registry *prometheus.Registry) error {
 // openCalls creates what all listeners share to run the calls of their clients.
 func (r *Router) openCalls(registry *prometheus.Registry) error {
 	r.unread = &budget.Budget{Max: r.config.MaxHeldBytes}
+	r.unread.Join(r.accounts.GRPCResponses)
 	r.dispatcher = dispatch.New(dispatch.Config{
 		Routes:           r.cache,
 		Stores:           r.pool,
 		MaxInflight:      r.config.MaxInflight,
 		MaxInflightBytes: r.config.MaxInflightBytes,
+		Memory:           r.accounts,
 		UnreadResponses:  r.unread,
 		QueueOf:          rpc.NewQueues(r.config.MaxInflightBytes).Of,
 		SlowRequest:      r.config.SlowRequest,
@@ -249,10 +263,13 @@ func (r *Router) openCalls(registry *prometheus.Registry) error {
 	})
 	r.calls = &calls.Runner{Dispatcher: r.dispatcher, Routes: r.cache, DefaultTimeout: r.config.DefaultTimeout, Stopping: r.stopping}
 	r.gathered = calls.NewGatherLimiter(r.config.MaxHeldBytes, r.dispatcher)
-	r.scanner = scan.New(scan.Config{Calls: r.calls, Gathered: r.gathered, MaxScans: r.config.MaxScans, WindowBytes: r.config.ScanWindowBytes})
+	r.gathered.Join(r.accounts.Gathered)
+	r.scanner = scan.New(scan.Config{
+		Calls: r.calls, Gathered: r.gathered, MaxScans: r.config.MaxScans, WindowBytes: r.config.ScanWindowBytes, Account: r.accounts.Scans,
+	})
 	r.evictor = eviction.New(r.calls, r.guard, registry)
 	r.watches = watch.NewHub(watch.Config{
-		Dispatcher: r.dispatcher, Guard: r.guard, Scan: r.scanner.Send, Metrics: registry,
+		Dispatcher: r.dispatcher, Guard: r.guard, Scan: r.scanner.Send, Metrics: registry, Account: r.accounts.Watches,
 		MaxWatches: r.config.MaxWatches, RingBytes: r.config.WatchRingBytes, Timeout: min(r.config.DefaultTimeout, maxWatchTimeout),
 	})
 	return nil

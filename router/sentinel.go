@@ -43,6 +43,7 @@ func (r *Router) openSentinel(registry *prometheus.Registry) error {
 	s := sentinel.New(r.connections.Track(l, load.Sentinel), sentinel.Config{
 		Self: sentinelRouter(self), Routers: r.servingRouters, AwaitRouters: r.mesh.AwaitJoined,
 		Guard: r.guard, TLS: encryption, MaxClients: r.config.RedisMaxClients, NoPassword: r.config.SentinelNoPassword,
+		Account: r.accounts.SentinelConnections,
 	})
 	r.mesh.OfferSentinel(describe, s.Choices)
 	s.Register(registry)

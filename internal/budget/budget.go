@@ -4,6 +4,7 @@
 //	Budget.AwaitRoom  delays work that would be refused, and ignores stalled clients
 //	Shared            is a Budget in which each user has a share
 //	Window            queues large transfers, and takes the room of lost ones back
+//	Ceiling           bounds the sum of budgets, and keeps a reserve for each
 //
 // Each listener has its own budgets, so that slow clients of one protocol cannot starve another.
 // A charge is the memory that a request causes, which can be far more than its bytes on the wire.
@@ -29,25 +30,44 @@ type Budget struct {
 	Max  int64 // constant after the first use
 	used atomic.Int64
 
-	queue queue
+	account *Account // nil without a ceiling
+	queue   queue
+}
+
+// Join puts the budget under a ceiling, once Max is set and before the first use. The account may be nil.
+func (b *Budget) Join(a *Account) *Budget {
+	a.Track(&b.used, b.Max)
+	b.account = a
+	return b
 }
 
 // TryAcquire counts n bytes if they fit; zero bytes always fit. Refused bytes are
 // not counted even briefly: other callers and the metrics would see them.
-func (b *Budget) TryAcquire(n int) bool { return b.tryAcquire(n, b.Max) }
+func (b *Budget) TryAcquire(n int) bool { return b.tryAcquire(n, false) }
 
 // TryAcquireSparing is TryAcquire for what is large or lasts long. It leaves an eighth of the
 // budget to the rest.
-func (b *Budget) TryAcquireSparing(n int) bool { return b.tryAcquire(n, b.Max-b.Max/8) }
+func (b *Budget) TryAcquireSparing(n int) bool { return b.tryAcquire(n, true) }
 
 // TryAcquireAlone counts n bytes, even above the limit, if no others are counted.
 func (b *Budget) TryAcquireAlone(n int) bool { return b.used.CompareAndSwap(0, int64(n)) }
 
-func (b *Budget) tryAcquire(n int, limit int64) bool {
+func (b *Budget) tryAcquire(n int, sparing bool) bool {
 	if n == 0 {
 		return true
 	}
+	limit := b.Max
+	if sparing {
+		limit -= b.Max / sparedPart
+	}
 	for used := b.Used(); int64(n) <= limit-used; used = b.Used() {
+		room := used + int64(n)
+		if sparing {
+			room += Spare(room)
+		}
+		if !b.account.Allows(room) {
+			return false
+		}
 		if b.used.CompareAndSwap(used, used+int64(n)) {
 			return true
 		}
@@ -71,5 +91,17 @@ func (b *Budget) Release(n int) {
 // Used returns the bytes that are acquired and not yet released.
 func (b *Budget) Used() int64 { return b.used.Load() }
 
+// Limit returns Max, or less while the other budgets under its ceiling leave less.
+func (b *Budget) Limit() int64 { return b.account.Limit(b.Max) }
+
+// Explain is Account.Explain.
+func (b *Budget) Explain() string { return b.account.Explain() }
+
+// Overdrawn reports whether ForceAcquire has counted more than fits.
+func (b *Budget) Overdrawn() bool {
+	used := b.Used()
+	return used > b.Max || !b.account.Allows(used)
+}
+
 // Scarce reports whether more than half of the budget is used, so that AwaitRoom may wait.
-func (b *Budget) Scarce() bool { return b.Used() > b.Max/2 }
+func (b *Budget) Scarce() bool { return b.Used() > b.Limit()/2 }

@@ -56,5 +56,5 @@ func (b *Budget) hasRoom() bool {
 	if q.stalled = min(q.stalled, used); now.Sub(q.stalledAt) > stallMemory {
 		q.stalled = 0
 	}
-	return used-q.stalled+q.announced <= max(0, b.Max-q.stalled)/2
+	return used-q.stalled+q.announced <= max(0, b.Limit()-q.stalled)/2
 }

@@ -3,6 +3,7 @@ package budget
 import (
 	"fmt"
 	"sync"
+	"sync/atomic"
 )
 
 // Shared is a budget for what clients can hold for long, and of which no user may take all. It is
@@ -16,9 +17,18 @@ import (
 type Shared struct {
 	Max int64 // constant after the first use
 
+	account *Account // nil without a ceiling
+
 	mu   sync.Mutex
-	used int64
+	used atomic.Int64     // the ceiling reads it without mu
 	held map[string]int64 // has no zeros
+}
+
+// Join is Budget.Join.
+func (s *Shared) Join(a *Account) *Shared {
+	a.Track(&s.used, s.Max)
+	s.account = a
+	return s
 }
 
 // TryAcquire counts n units if they fit the owner's share; zero units always fit.
@@ -28,7 +38,11 @@ func (s *Shared) TryAcquire(owner string, n int) bool {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.held[owner]+int64(n) > s.share(owner) {
+	held, room := s.held[owner]+int64(n), s.Used()+int64(n)
+	if owner != "" {
+		room += Spare(held)
+	}
+	if held > s.share(owner, s.Max) || !s.account.Allows(room) {
 		return false
 	}
 	s.add(owner, n)
@@ -49,11 +63,7 @@ func (s *Shared) ForceAcquire(owner string, n int) {
 func (s *Shared) Release(owner string, n int) { s.ForceAcquire(owner, -n) }
 
 // Used returns the units of all owners.
-func (s *Shared) Used() int64 {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.used
-}
+func (s *Shared) Used() int64 { return s.used.Load() }
 
 // Largest returns the owner that holds the most.
 func (s *Shared) Largest() (owner string) {
@@ -68,22 +78,23 @@ func (s *Shared) Largest() (owner string) {
 	return owner
 }
 
-// Explain returns a remark on the owner's share for the text of a refusal. It starts with a space,
-// and is empty for the owner "".
+// Explain returns a remark on the owner's share and on the ceiling, for the text of a refusal. It starts
+// with a space, or is empty.
 func (s *Shared) Explain(owner, unit string) string {
 	if owner == "" {
-		return ""
+		return s.account.Explain()
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	held := s.held[owner]
-	return fmt.Sprintf(" (the share of user %s is %d %s, and it holds %d)", owner, max(held, s.share(owner)), unit, held)
+	share := max(held, s.share(owner, s.account.Limit(s.Max)))
+	return s.account.Explain() + fmt.Sprintf(" (the share of user %s is %d %s, and it holds %d)", owner, share, unit, held)
 }
 
 // The methods below need s.mu.
 
-func (s *Shared) share(owner string) int64 {
-	room := s.Max - (s.used - s.held[owner])
+func (s *Shared) share(owner string, limit int64) int64 {
+	room := limit - (s.Used() - s.held[owner])
 	if owner == "" {
 		return room
 	}
@@ -94,7 +105,7 @@ func (s *Shared) add(owner string, n int) {
 	if s.held == nil {
 		s.held = map[string]int64{}
 	}
-	s.used += int64(n)
+	s.used.Add(int64(n))
 	s.held[owner] += int64(n)
 	if s.held[owner] == 0 {
 		delete(s.held, owner)

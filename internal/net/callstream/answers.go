@@ -23,6 +23,7 @@ type Answers struct {
 	room   *sync.Cond // for the reader: used or bytes shrank
 	used   int
 	bytes  int
+	slots  backlog
 	ready  []answer
 	ended  bool // the caller sends no more
 	closed bool // nothing is sent any more
@@ -44,7 +45,7 @@ type Account interface {
 }
 
 func newAnswers(ctx context.Context, s *Serving) *Answers {
-	a := &Answers{ctx: ctx, server: s, wake: make(chan struct{}, 1)}
+	a := &Answers{ctx: ctx, server: s, wake: make(chan struct{}, 1), slots: backlog{budget: s.Backlog}}
 	a.room = sync.NewCond(&a.mu)
 	context.AfterFunc(ctx, func() {
 		a.mu.Lock()
@@ -61,7 +62,7 @@ func (a *Answers) reserve(calls []*kvpb.Request) (n int) {
 	defer a.mu.Unlock()
 	for n < len(calls) {
 		bytes := calls[n].SizeVT()
-		for a.ctx.Err() == nil && (a.used >= a.server.MaxInflight || a.used > 0 && a.bytes+bytes > maxStreamBytes) {
+		for a.ctx.Err() == nil && (a.used >= a.server.MaxInflight || a.used > 0 && a.bytes+bytes > maxStreamBytes || !a.slots.grow(a.used+1)) {
 			if n > 0 {
 				return n
 			}
@@ -140,6 +141,7 @@ func (a *Answers) close() {
 	a.mu.Lock()
 	dropped := a.ready
 	a.ready, a.closed = nil, true
+	a.slots.close()
 	a.mu.Unlock()
 	a.server.Budget.Release(a.cost(dropped))
 	tellAccounts(dropped)
@@ -223,6 +225,7 @@ func (a *Answers) release(sent []answer) {
 		a.used -= sent[i].slots
 		a.bytes -= sent[i].bytes
 	}
+	a.slots.shrink(a.used)
 	a.room.Signal()
 }
 

@@ -23,6 +23,9 @@ type Serving struct {
 	// response before it calls Respond; the stream releases it.
 	Budget *budget.Budget
 	Cost   func(*kvpb.Response) int
+	// Backlog, if not nil, is charged for those of MaxInflight beyond the first few. Without room the
+	// stream waits for its own answers to leave.
+	Backlog *budget.Budget
 	// Stopping is closed when the process stops.
 	Stopping <-chan struct{}
 	// Abort, if not nil, ends the stream with an error when it is closed. Its open calls are then Lost.

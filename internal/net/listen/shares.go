@@ -6,6 +6,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/miruvor/miruvor/internal/budget"
 )
 
 // Shares bounds the connections of a port, and keeps one tenant from taking them all. It is safe for
@@ -18,6 +20,8 @@ import (
 //     what they leave, so the rule needs no list of tenants, and no connection is ever taken away.
 //   - Slots that are not claimed lower no share. Instead, a full port closes the oldest such connection
 //     to admit a new one.
+//   - Under a memory ceiling, a port is also full when its account cannot grow. A tenant then leaves
+//     an eighth to the others in the same way.
 type Shares struct {
 	// Max is constant, as are the next three fields.
 	Max int
@@ -28,8 +32,10 @@ type Shares struct {
 	// OnEvict is required with MayEvict.
 	OnEvict func()
 
+	account *budget.Account // nil without a ceiling
+
 	mu        sync.Mutex
-	open      int
+	open      atomic.Int64     // the ceiling reads it without mu
 	unclaimed list.List        // of *Slot, oldest first
 	held      map[claimant]int // has no zeros
 	ofTenants int              // the sum of held over all tenants
@@ -71,17 +77,28 @@ type Slot struct {
 	released bool
 }
 
+// Join puts the connections under a memory ceiling, before the first one comes. The account may be nil.
+func (s *Shares) Join(a *budget.Account) *Shares {
+	a.Track(&s.open, int64(s.Max))
+	s.account = a
+	return s
+}
+
+// Explain is budget.Account.Explain.
+func (s *Shares) Explain() string { return s.account.Explain() }
+
 // Admit returns the slot of a new connection, or nil if the port is full. Closing conn must not block.
 func (s *Shares) Admit(conn io.Closer) *Slot {
 	s.mu.Lock()
 	var victim, slot *Slot
-	if s.open >= s.Max {
+	fits := s.Open() < s.Max && s.account.Allows(s.open.Load()+1)
+	if !fits {
 		victim = s.evict()
 	}
-	if s.open < s.Max {
+	if fits || victim != nil {
 		slot = &Slot{shares: s, conn: conn, opened: time.Now()}
 		slot.waiting = s.unclaimed.PushBack(slot)
-		s.open++
+		s.open.Add(1)
 	}
 	s.mu.Unlock()
 	if victim != nil {
@@ -92,11 +109,7 @@ func (s *Shares) Admit(conn io.Closer) *Slot {
 }
 
 // Open counts the connections.
-func (s *Shares) Open() int {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.open
-}
+func (s *Shares) Open() int { return int(s.open.Load()) }
 
 // Shares returns the port of the slot.
 func (t *Slot) Shares() *Shares { return t.shares }
@@ -128,7 +141,7 @@ func (t *Slot) Claim(tenant Tenant) (held int, ok bool) {
 		return s.held[own], false
 	case tenant.Administrator && s.held[administrators] < s.adminRoom():
 		s.claim(t, administrators)
-	case keeps || s.held[own] < s.share(tenant):
+	case keeps || s.held[own] < s.share(tenant) && s.sparesMemory(own):
 		s.claim(t, own)
 	default:
 		return s.held[own], false
@@ -172,6 +185,12 @@ func (s *Shares) share(tenant Tenant) int {
 	return room
 }
 
+// sparesMemory reports whether the ceiling has room for others if a tenant claims one more slot.
+func (s *Shares) sparesMemory(tenant claimant) bool {
+	claimed := int64(s.Open() - s.unclaimed.Len())
+	return s.account.Allows(claimed + 1 + budget.Spare(int64(s.held[tenant]+1)))
+}
+
 // evict releases the oldest unclaimed slot, if its client has had time to log in.
 func (s *Shares) evict() *Slot {
 	if s.unclaimed.Len() == 0 || s.MayEvict == nil || !s.MayEvict() {
@@ -209,7 +228,7 @@ func (s *Shares) release(t *Slot) {
 	s.unclaim(t)
 	s.unclaimed.Remove(t.waiting)
 	t.waiting, t.released = nil, true
-	s.open--
+	s.open.Add(-1)
 }
 
 func (s *Shares) count(h claimant, change int) {

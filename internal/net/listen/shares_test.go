@@ -5,6 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/net/listen"
 )
 
@@ -97,4 +98,12 @@ func TestAFullPortEvictsOnlyOldUnclaimedConnections(t *testing.T) {
 			t.Error("a connection was evicted before it could log in")
 		}
 	})
+}
+
+func TestATenantLeavesRoomUnderAMemoryCeiling(t *testing.T) {
+	s := (&listen.Shares{Max: 1024}).Join(budget.NewCeiling(80).Open("", 0, 1))
+	first, administrators := fill(s, listen.Tenant{ID: 1}), fill(s, listen.Tenant{Administrator: true})
+	if len(first) != 70 || len(administrators) != 10 || s.Admit(&fakeConn{}) != nil {
+		t.Errorf("%d and %d connections fit, and %d are open", len(first), len(administrators), s.Open())
+	}
 }

@@ -72,6 +72,12 @@ func NewGate(c Config) *Gate {
 	return g
 }
 
+// Join puts the budgets of one kind of callers under a ceiling, before the first call.
+func (g *Gate) Join(trust Trust, calls, messages *budget.Account) {
+	g.budgetsOf(trust).calls.Join(calls)
+	g.budgetsOf(trust).messages.Join(messages)
+}
+
 // Used returns the bytes that open calls and their messages are charged.
 func (g *Gate) Used() int64 {
 	return g.users.calls.Used() + g.users.messages.Used() + g.unknown.calls.Used() + g.unknown.messages.Used()

@@ -1,5 +1,6 @@
 // Package memory finds out how much memory a process may use (memory.go), and divides it
-// among the caches and buffers of each daemon (plans.go). share.go describes the result for reports.
+// among the caches and buffers of each daemon (plans.go, router.go). share.go describes the result for
+// reports, and heap.go measures what is in use.
 package memory
 
 import (

@@ -5,7 +5,6 @@ import "testing"
 func TestPlansFitTheirMemory(t *testing.T) {
 	for least, divide := range map[Size]func(Size) Plan{
 		MinStore:  func(total Size) Plan { return new(Store).Divide(total) },
-		MinRouter: func(total Size) Plan { return new(Router).Divide(total) },
 		MinDriver: GoOnly,
 	} {
 		for total := least; total < 1<<40; total += total / 37 {

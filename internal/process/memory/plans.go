@@ -15,7 +15,7 @@ type Plan struct {
 	Go Size
 	// Outside lists the memory that the Go runtime does not manage.
 	Outside []Part
-	// Within lists the budgets that count towards Go.
+	// Within lists the budgets that count towards Go. Those of a router overlap.
 	Within []Part
 }
 
@@ -91,37 +91,6 @@ func (s *Store) Divide(total Size) Plan {
 // LogFiles is the budget of a store's log files: the retained entries, as much again for
 // obsolete entries in old files, and slack.
 func LogFiles(retained Size) Size { return 2*retained + 64*MiB }
-
-// Router holds the budgets of a router.
-type Router struct{ Requests, Responses, Redis, HTTP, ScanWindow, WatchRing Size }
-
-// Divide sets the budgets that are zero.
-func (r *Router) Divide(total Size) Plan {
-	var buffers Size
-	for _, b := range []*Size{&r.Requests, &r.Responses, &r.Redis, &r.HTTP} {
-		*b = cmp.Or(*b, fraction(total, 8, 32, 256))
-		buffers += *b
-	}
-	r.ScanWindow = cmp.Or(r.ScanWindow, fraction(total, 256, 1, 8))
-	r.WatchRing = cmp.Or(r.WatchRing, fraction(total, 32, 8, 64))
-	p := GoOnly(total)
-	p.Go = max(p.Go, buffers)
-	p.Within = []Part{{"requests", r.Requests}, {"responses", r.Responses}, {"redis", r.Redis}, {"http", r.HTTP}, {"scan_window", r.ScanWindow}}
-	p.Within = append(p.Within, Part{"watch_ring", r.WatchRing})
-	return p
-}
-
-// RouterClients is how many connections of one protocol fit a quarter of the memory.
-func RouterClients(total Size) int {
-	const connection = 64 << 10 // with TLS and its buffers
-	return int(min(total/4/connection, 10_000))
-}
-
-// RouterWatches is how many watches fit a quarter of the memory, even if none of them is read.
-func RouterWatches(total Size) int {
-	const watch = 64 << 10 // its call and a full queue; an idle one takes a quarter
-	return int(min(total/4/watch, 100_000))
-}
 
 // GoOnly is the plan of a process without caches outside the Go runtime. It leaves a tenth
 // unused, because Go's limit is soft.

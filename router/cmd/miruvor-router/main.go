@@ -7,6 +7,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/net/address"
 	"github.com/miruvor/miruvor/internal/process/daemon"
+	"github.com/miruvor/miruvor/internal/process/memory"
 	"github.com/miruvor/miruvor/router"
 )
 
@@ -25,7 +26,7 @@ func main() {
 				"advertise-addr": address.Router, "advertise-peer-addr": address.GRPC, "pd": address.GRPC, "otlp-endpoint": address.Collector,
 			},
 		},
-		Memory: memoryOf(&c),
+		Memory: daemon.Memory{Min: memory.MinRouter, Divide: c.DivideMemory},
 		Check:  func(daemon.Common) error { return c.Check() },
 		Start: func(common daemon.Common) (daemon.Runner, error) {
 			c.Log, c.TLS, c.MetricsReach = common.Log, common.TLS, common.MetricsReach

@@ -17,7 +17,7 @@ func TestConnectionLimitsFollowTheMemoryUnlessSet(t *testing.T) {
 		if err := f.Parse([]string{"--http-max-clients=20000"}); err != nil {
 			t.Fatal(err)
 		}
-		divide(total, &c)
+		c.DivideMemory(total)
 		if c.MaxClients != want || c.RedisMaxClients != want || c.HTTPMaxClients != 20_000 {
 			t.Errorf("%v allow %d, %d and %d connections", total, c.MaxClients, c.RedisMaxClients, c.HTTPMaxClients)
 		}

@@ -25,6 +25,9 @@ func NewGatherLimiter(maxBytes int64, d *dispatch.Dispatcher) *GatherLimiter {
 	return &GatherLimiter{budget: budget.Budget{Max: maxBytes}, dispatcher: d}
 }
 
+// Join is budget.Budget.Join.
+func (l *GatherLimiter) Join(a *budget.Account) { l.budget.Join(a) }
+
 // Used returns the bytes that all calls hold.
 func (l *GatherLimiter) Used() int64 { return l.budget.Used() }
 
@@ -55,7 +58,7 @@ func (g *Gathering) Admit(r *kvpb.Response, n int) *kvpb.Response {
 		g.exempt = true
 	default:
 		return kvpb.ErrorResponse(l.dispatcher.Reject(dispatch.CauseUnreadResponses, dispatch.SlowRetryMS,
-			"scans and batches hold %d MiB of values, this router's maximum: run fewer at once", l.budget.Max>>20))
+			"scans and batches hold %d MiB of values, this router's maximum%s: run fewer at once", l.budget.Limit()>>20, l.budget.Explain()))
 	}
 	return r
 }

@@ -34,7 +34,7 @@ func (h *handler) body(w http.ResponseWriter, r *http.Request, limit int64, what
 		announced: r.ContentLength, until: time.Now().Add(h.config.ReadTimeout),
 	}
 	// Reject a body that cannot fit before the client sends it.
-	if int64(budget.Cost(int(r.ContentLength))) > h.budget.Max-h.budget.Used() {
+	if cost := int64(budget.Cost(int(r.ContentLength))); cost > 0 && cost > h.budget.Limit()-h.budget.Used() {
 		return nil, nil, h.full()
 	}
 	if d := b.readAll(what, limit); d != nil {
@@ -160,8 +160,8 @@ func (h *handler) reserve(bytes int64) (release func(), d *kvpb.ErrorDetail) {
 }
 
 func (h *handler) full() *kvpb.ErrorDetail {
-	d := kvpb.Detail(kvpb.Reason_REASON_BUSY, "the bodies and values of the requests in flight take %s, this router's maximum: send less at once",
-		humanize.IBytes(uint64(h.config.MaxBodyBytes)))
+	d := kvpb.Detail(kvpb.Reason_REASON_BUSY, "the bodies and values of the requests in flight take %s, this router's maximum%s: send less at once",
+		humanize.IBytes(uint64(h.budget.Limit())), h.budget.Explain())
 	d.RetryAfterMs = 100
 	return d
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/miruvor/miruvor/internal/process/memory"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/request/tracing"
 	"github.com/miruvor/miruvor/router/internal/request/watch"
@@ -32,7 +33,7 @@ type KV interface {
 
 // Config configures a Server.
 //
-// The daemon derives MaxClients and MaxBodyBytes from --memory (internal/process/memory/plans.go), so
+// The daemon derives MaxClients and MaxBodyBytes from --memory (internal/process/memory/router.go), so
 // their defaults here apply only to other callers.
 type Config struct {
 	// KV executes the requests. Required.
@@ -74,6 +75,8 @@ type Config struct {
 	// MaxBodyBytes bounds all request bodies and unsent values together: 256 MiB. Beyond it
 	// requests fail with BUSY.
 	MaxBodyBytes int64
+	// Memory puts the budgets under the router's ceiling. It may be zero.
+	Memory memory.Accounts
 	// Metrics receives request and connection metrics. It may be nil.
 	Metrics prometheus.Registerer
 	// Log receives connection errors. It may be nil.

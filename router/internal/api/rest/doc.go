@@ -17,7 +17,7 @@
 //	a route                                      routes.go and openapi.json; tests compare them
 //	a route of the original Miruvor              original.go
 //	a setting or its default                     config.go; those with a flag: router/config.go
-//	default connections, memory of all bodies    internal/process/memory/plans.go
+//	default connections, memory of all bodies    internal/process/memory/router.go
 //	the longest timeout; the largest value       query.go; shard/command/limits.go
 //	a URL parameter; If-Match, If-None-Match     query.go; conditions.go
 //	an operation of a batch or transaction       operation.go, operation_body.go

@@ -55,6 +55,8 @@ func newHandler(c Config) (*handler, error) {
 		multiplexed: &budget.Budget{Max: c.MaxBodyBytes / requestBytes},
 		origin:      http.NewCrossOriginProtection(),
 	}
+	h.budget.Join(c.Memory.HTTP)
+	h.multiplexed.Join(c.Memory.HTTPRequests)
 	for _, r := range append(h.routes(), h.originalRoutes()...) {
 		h.mux.Handle(r.method+" "+r.pattern, h.meter.count(h.authenticated(h.traced(r)), c.WriteTimeout))
 	}
@@ -85,14 +87,17 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	forbidCaching(w)
 	if isExcess(r) {
 		w.Header().Set("Connection", "close")
-		d := kvpb.Detail(kvpb.Reason_REASON_BUSY, "this router has %d HTTP connections, its maximum: close some, or ask another router", h.config.MaxClients)
+		account := h.config.Memory.HTTPConnections
+		d := kvpb.Detail(kvpb.Reason_REASON_BUSY, "this router has %d HTTP connections, its maximum%s: close some, or ask another router",
+			account.Limit(int64(h.config.MaxClients)), account.Explain())
 		d.RetryAfterMs = 1000
 		refuseRequest(w, r, d)
 		return
 	}
 	if r.ProtoMajor > 1 {
 		if !h.multiplexed.TryAcquire(1) {
-			d := kvpb.Detail(kvpb.Reason_REASON_BUSY, "this router has %d HTTP/2 requests in flight, its maximum: send less at once", h.multiplexed.Max)
+			d := kvpb.Detail(kvpb.Reason_REASON_BUSY, "this router has %d HTTP/2 requests in flight, its maximum%s: send less at once",
+				h.multiplexed.Limit(), h.multiplexed.Explain())
 			d.RetryAfterMs = 100
 			refuseRequest(w, r, d)
 			return

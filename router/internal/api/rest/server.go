@@ -30,7 +30,7 @@ func Listen(addr string, c Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	limited := listen.Limit(c.Connections.Track(l, load.HTTP), c.Guard.NewShares(c.MaxClients, "--http-max-clients"))
+	limited := listen.Limit(c.Connections.Track(l, load.HTTP), c.Guard.NewShares(c.MaxClients, "--http-max-clients").Join(c.Memory.HTTPConnections))
 	h.meter.watch(c.Metrics, limited)
 	return &Server{
 		listener: limited,

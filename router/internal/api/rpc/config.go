@@ -9,6 +9,7 @@ import (
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/net/callstream"
 	"github.com/miruvor/miruvor/internal/net/untrusted"
+	"github.com/miruvor/miruvor/internal/process/memory"
 	"github.com/miruvor/miruvor/internal/security/tlsconfig"
 	pd "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/router/internal/api/calls"
@@ -34,6 +35,8 @@ type Config struct {
 	UnreadResponses *budget.Budget
 	// Gathered is charged for the values of a BatchGet until all have arrived.
 	Gathered *calls.GatherLimiter
+	// Memory puts the budgets under the router's ceiling. It may be zero.
+	Memory memory.Accounts
 	// Tracer continues the traces of clients. It may be nil.
 	Tracer *tracing.Tracer
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 
+	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/api/calls"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
@@ -18,13 +19,15 @@ type service struct {
 	config    Config
 	calls     *calls.Runner
 	responses *responseLimiter
+	backlog   *budget.Budget // the requests of streams, until their responses are sent
 	cuts      cuts
 	mode      modeObserver
 }
 
 func newService(c Config) *service {
+	backlog := &budget.Budget{Max: 2 * c.UnreadResponses.Max}
 	return &service{
-		config: c, calls: c.Calls, cuts: newCuts(c.Metrics),
+		config: c, backlog: backlog.Join(c.Memory.GRPCBacklog), calls: c.Calls, cuts: newCuts(c.Metrics),
 		responses: &responseLimiter{budget: c.UnreadResponses, dispatcher: c.Calls.Dispatcher},
 	}
 }

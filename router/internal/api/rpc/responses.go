@@ -16,7 +16,8 @@ type responseLimiter struct {
 }
 
 func (l *responseLimiter) busy() *kvpb.ErrorDetail {
-	return l.dispatcher.Reject(dispatch.CauseUnreadResponses, dispatch.SlowRetryMS, "clients have not read %d MiB of responses, this router's maximum: read pending responses first", l.budget.Max>>20)
+	return l.dispatcher.Reject(dispatch.CauseUnreadResponses, dispatch.SlowRetryMS, "clients have not read %d MiB of responses, this router's maximum%s: read pending responses first",
+		l.budget.Limit()>>20, l.budget.Explain())
 }
 
 // admit charges a response to the budget. If it does not fit, a get fails with BUSY and a

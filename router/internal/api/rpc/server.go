@@ -51,6 +51,8 @@ func Listen(addr string, c Config) (*Server, error) {
 	}
 	s := newService(c)
 	gate := s.newGate()
+	gate.Join(untrusted.User, c.Memory.GRPCCalls, c.Memory.GRPCMessages)
+	gate.Join(untrusted.Unknown, c.Memory.AnonymousCalls, c.Memory.AnonymousMessages)
 	options := append(callstream.ServerOptions(), grpc.Creds(creds),
 		grpc.MaxConcurrentStreams(maxStreams), grpc.NumStreamWorkers(callWorkers), grpc.MaxHeaderListSize(untrusted.MaxHeaderBytes),
 		grpc.UnaryInterceptor(s.responses.intercept), grpc.InTapHandle(s.acceptCall), grpc.ConnectionTimeout(handshakeTimeout),
@@ -74,7 +76,7 @@ func Listen(addr string, c Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	limited := listen.Limit(c.Connections.Track(l, load.GRPC), c.Guard.NewShares(c.MaxClients, "--max-clients"))
+	limited := listen.Limit(c.Connections.Track(l, load.GRPC), c.Guard.NewShares(c.MaxClients, "--max-clients").Join(c.Memory.GRPCConnections))
 	f.listener = limited
 	unsent := func() float64 { return float64(s.responses.budget.Used()) }
 	c.Metrics.MustRegister(
@@ -93,7 +95,9 @@ func (s *service) acceptCall(ctx context.Context, call *tap.Info) (context.Conte
 		return ctx, nil // without a caller its requests are refused
 	}
 	if listen.Surplus(p.Addr) {
-		d := s.calls.Dispatcher.Reject(dispatch.CauseConnections, 1000, "this router has %d gRPC connections, its maximum: close some, or ask another router", s.config.MaxClients)
+		account := s.config.Memory.GRPCConnections
+		d := s.calls.Dispatcher.Reject(dispatch.CauseConnections, 1000, "this router has %d gRPC connections, its maximum%s: close some, or ask another router",
+			account.Limit(int64(s.config.MaxClients)), account.Explain())
 		return nil, kvpb.Error(d)
 	}
 	if slot := listen.SlotOf(p.Addr); slot != nil && !slot.Claimed() {

@@ -28,7 +28,7 @@ func (s *service) Stream(stream grpc.BidiStreamingServer[kvpb.Requests, kvpb.Res
 			// Every request looks up its caller, which is fastest in the outermost context.
 			s.startAll(guard.With(withQueue(ctx, waiting), caller), requests, answers)
 		},
-		Budget: s.responses.budget, Cost: calls.ResponseCost,
+		Budget: s.responses.budget, Cost: calls.ResponseCost, Backlog: s.backlog,
 	}
 	return serving.Serve(stream)
 }

@@ -13,6 +13,9 @@ import (
 // takes a copy of the entry with get, completes it, and stores it with put. If a SCRIPT FLUSH has come
 // between the two, put drops the entry, so that a flushed script cannot return.
 type scriptCache struct {
+	// maxBytes bounds each of the two lists.
+	maxBytes int
+
 	mu    sync.Mutex
 	bySHA map[string]*fairlru.Item[cachedScript]
 	// loaded orders the scripts of SCRIPT LOAD for eviction, and others orders the rest. With one list, an
@@ -74,7 +77,7 @@ func (c *scriptCache) put(s cachedScript) {
 		}
 	}
 	l := c.listOf(&s)
-	for l.Weight() > 0 && l.Weight()+s.bytes() > maxScriptBytes {
+	for l.Weight() > 0 && l.Weight()+s.bytes() > c.maxBytes {
 		c.remove(l.Victim())
 	}
 	c.bySHA[s.sha] = l.Push(s.owner, s, s.bytes())

@@ -25,8 +25,11 @@ type sharedScripts struct {
 	fetching chan struct{}
 }
 
-func newSharedScripts(mesh *pubsub.Mesh) *sharedScripts {
-	return &sharedScripts{scriptCache: scriptCache{bySHA: map[string]*fairlru.Item[cachedScript]{}}, mesh: mesh, fetching: make(chan struct{}, 1)}
+func newSharedScripts(mesh *pubsub.Mesh, maxBytes int) *sharedScripts {
+	return &sharedScripts{
+		scriptCache: scriptCache{maxBytes: maxBytes, bySHA: map[string]*fairlru.Item[cachedScript]{}},
+		mesh:        mesh, fetching: make(chan struct{}, 1),
+	}
 }
 
 // add returns the compiled form of a source, and caches it. If load is set, it also sends the source to all routers.

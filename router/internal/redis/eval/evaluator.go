@@ -13,7 +13,7 @@ import (
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
-// Config connects an Evaluator to its Redis server. All fields are required.
+// Config connects an Evaluator to its Redis server. All fields but Account are required.
 type Config struct {
 	// Mesh carries the operations by which the routers share their scripts.
 	Mesh *pubsub.Mesh
@@ -23,6 +23,10 @@ type Config struct {
 	Budget *budget.Budget
 	// Buffers is charged for the lines that jobs keep for MONITOR. A line that does not fit is skipped.
 	Buffers *budget.Budget
+	// Account puts the running scripts under the router's memory ceiling. It may be nil.
+	Account *budget.Account
+	// CacheBytes bounds the cached scripts of SCRIPT LOAD, and separately all others.
+	CacheBytes int
 	// MaxMonitorBytes bounds the lines that one job keeps for MONITOR.
 	MaxMonitorBytes int
 	// RunTime bounds one run of a script or of a composed command.
@@ -52,8 +56,8 @@ type Evaluator struct {
 func New(c Config) *Evaluator {
 	return &Evaluator{
 		config:  c,
-		engine:  script.NewEngine(script.Config{Log: c.Log, Timeout: c.RunTime, MaxBytes: script.MaxBytesWithin(c.Budget.Max)}),
-		scripts: newSharedScripts(c.Mesh),
+		engine:  script.NewEngine(script.Config{Log: c.Log, Timeout: c.RunTime, MaxBytes: script.MaxBytesWithin(c.Budget.Max), Account: c.Account}),
+		scripts: newSharedScripts(c.Mesh, c.CacheBytes),
 	}
 }
 

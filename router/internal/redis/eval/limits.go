@@ -33,8 +33,6 @@ const (
 const (
 	// shaLength is the length of a script's name, which is the SHA-1 of its source in hexadecimal.
 	shaLength = 40
-	// maxScriptBytes bounds each of the two lists of a scriptCache.
-	maxScriptBytes = 32 << 20
 	// cacheEntryBytes is roughly what a cached script takes in addition to its source and its compiled code.
 	cacheEntryBytes = 256
 	// maxFlushTime bounds how long a router fetches no scripts from other routers after a SCRIPT FLUSH has begun. It

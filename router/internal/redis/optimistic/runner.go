@@ -31,6 +31,8 @@ type Config struct {
 	Announce func(Claim)
 	// Budget is the router's memory budget. Each round charges it for the data that its Tx holds.
 	Budget *budget.Budget
+	// Account puts the jobs under the router's memory ceiling. It may be nil.
+	Account *budget.Account
 	// CacheBytes bounds the cache for speculative reads. Zero turns speculative reads off.
 	CacheBytes int
 	// RetryTime bounds how long a job is retried after conflicts. The durations of claims are fractions of it.
@@ -94,7 +96,7 @@ func New(c Config) *Runner {
 	c.WideAfterKeys = cmp.Or(c.WideAfterKeys, MaxKeys)
 	return &Runner{
 		config:    c,
-		scheduler: scheduler.New(runtime.GOMAXPROCS(0)),
+		scheduler: scheduler.New(runtime.GOMAXPROCS(0)).Join(c.Account),
 		cache:     readahead.NewCache(c.CacheBytes),
 		claims:    claims{byID: map[string]*heldClaim{}, byHash: map[partition.Hash][]*heldClaim{}},
 		idle:      make(chan queueID),

@@ -52,6 +52,12 @@ func NewHub(maxBytes int64, match func(pattern, channel []byte) bool) *Hub {
 	return h
 }
 
+// Join puts the hub under the router's memory ceiling, before its first use. The accounts may be nil.
+func (h *Hub) Join(messages, subscriptions *budget.Account) {
+	h.queued.Join(messages)
+	h.subscribed.Join(subscriptions)
+}
+
 // SubscriptionRoom returns the budget of subscriptions, to explain a refusal.
 func (h *Hub) SubscriptionRoom() *budget.Shared { return &h.subscribed }
 
@@ -128,7 +134,7 @@ func (h *Hub) eachMatch(op *relaypb.Op, visit func(Kind, *topic)) {
 	}
 }
 
-func (h *Hub) overfull() bool { return h.queued.Used() > h.queued.Max }
+func (h *Hub) overfull() bool { return h.queued.Overdrawn() }
 
 // evictSlowest drops the longest queues until the rest fits. Refusing the new message instead
 // would hit the subscribers that keep up.

@@ -20,7 +20,7 @@
 //	to change                                   edit
 //	a default, limit or timeout                 limits.go, here or in wire, commands, eval or execute
 //	a setting; a metric                         server.go (Config); metrics.go
-//	default connections and memory limit        internal/process/memory/plans.go
+//	default connections and memory limit        internal/process/memory/router.go
 //	how many SCAN cursors are kept              router/config.go
 //	the largest key or value                    shard/command/limits.go
 //	the rights that a command needs             its row (see command); conn_auth.go checks them

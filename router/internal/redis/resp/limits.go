@@ -8,7 +8,7 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 )
 
-// The defaults of Config. The daemon derives the first two from --memory (internal/process/memory/plans.go).
+// The defaults of Config. The daemon derives the first two from --memory (internal/process/memory/router.go).
 const (
 	defaultMaxHeldBytes   = 256 << 20
 	defaultMaxClients     = 10_000

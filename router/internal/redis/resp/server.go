@@ -17,6 +17,7 @@ import (
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/net/listen"
+	"github.com/miruvor/miruvor/internal/process/memory"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/proto/relaypb"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
@@ -33,7 +34,7 @@ import (
 
 // Config configures a Server.
 //
-// The daemon derives MaxClients and MaxHeldBytes from --memory (internal/process/memory/plans.go), so
+// The daemon derives MaxClients and MaxHeldBytes from --memory (internal/process/memory/router.go), so
 // their defaults here apply only to other callers.
 type Config struct {
 	// Store executes requests. Required.
@@ -66,6 +67,8 @@ type Config struct {
 	// MaxHeldBytes bounds the large commands and replies that all connections
 	// together hold. Default 256 MiB; beyond it they are refused with TRYAGAIN.
 	MaxHeldBytes int64
+	// Memory puts the budgets under the router's ceiling. It may be zero.
+	Memory memory.Accounts
 	// WriteTimeout bounds sending each 64 KiB of replies. Default 30 s.
 	WriteTimeout time.Duration
 	// CommandTimeout bounds the wait for the next 64 KiB of an incomplete command. Default 30 s.
@@ -206,14 +209,18 @@ func New(c Config) (*Server, error) {
 	if err := c.validate(); err != nil {
 		return nil, err
 	}
+	caches := memory.RedisCachesOf(c.MaxHeldBytes)
 	s := &Server{
-		config: c, table: newTable(), cursors: newCursors(c.Mesh, c.MaxCursors, int(c.MaxHeldBytes/8)), started: time.Now(),
+		config: c, table: newTable(), cursors: newCursors(c.Mesh, c.MaxCursors, caches.Cursors), started: time.Now(),
 		rejecting: make(chan struct{}, maxRejecting), conns: map[int64]*conn{},
 	}
-	s.shares = c.Guard.NewShares(c.MaxClients, "--redis-max-clients")
+	s.shares = c.Guard.NewShares(c.MaxClients, "--redis-max-clients").Join(c.Memory.RedisConnections)
 	s.budget.Max = c.MaxHeldBytes
 	s.lasting.Max = c.MaxHeldBytes
 	s.buffers.Max = c.MaxHeldBytes / 4
+	s.budget.Join(c.Memory.Redis)
+	s.buffers.Join(c.Memory.RedisBuffers)
+	c.Mesh.Hub().Join(c.Memory.Published, c.Memory.Subscriptions)
 	s.stopped = make(chan struct{})
 	s.waits.store, s.waits.keys = c.Store, map[string]*waitKey{}
 	s.waits.bytes.Max = c.MaxHeldBytes / 4
@@ -221,8 +228,8 @@ func New(c Config) (*Server, error) {
 	s.runner = optimistic.New(optimistic.Config{
 		Start: c.Store.StartInternal, StartTxn: c.Store.StartTxnInternal, ShardOf: c.ShardOf,
 		Announce: func(claim optimistic.Claim) { eval.AnnounceClaim(c.Mesh, claim) },
-		Budget:   &s.budget, CacheBytes: int(c.MaxHeldBytes / 8), RetryTime: c.RetryTime,
-		WideAfterKeys: c.WideAfterKeys,
+		Budget:   &s.budget, CacheBytes: caches.Records, RetryTime: c.RetryTime,
+		WideAfterKeys: c.WideAfterKeys, Account: c.Memory.Jobs,
 	})
 	s.executor = execute.New(execute.Config{
 		Store: c.Store, Runner: s.runner, Sample: s.sampleInJob, RetryTime: c.RetryTime,
@@ -231,9 +238,9 @@ func New(c Config) (*Server, error) {
 	s.evaluator = eval.New(eval.Config{
 		Mesh: c.Mesh, Runner: s.runner, Budget: &s.budget, Buffers: &s.buffers, MaxMonitorBytes: maxMonitorBytes,
 		RunTime: c.RunTime, RetryTime: c.RetryTime, RequestTimeout: c.Store.Timeout, Sample: s.sampleInJob,
-		LimitErrors: []string{errTooManyNames, errTooManyCommandNames}, Log: c.Log,
+		LimitErrors: []string{errTooManyNames, errTooManyCommandNames}, CacheBytes: caches.Scripts, Account: c.Memory.Scripts, Log: c.Log,
 	})
-	s.tracking = tracking.NewTable(int(c.MaxHeldBytes / 4))
+	s.tracking = tracking.NewTable(caches.Tracking)
 	s.events.value, _ = parseEventClasses(c.KeyspaceEvents) // validate has checked it
 	s.eventStore = eventStore{turn: make(chan struct{}, 1), fullAt: map[uint64]time.Time{}}
 	s.follower = follower{server: s, listeners: map[*conn]string{}, listening: map[string]int{}}

@@ -28,6 +28,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
@@ -44,6 +45,8 @@ import (
 type Scheduler struct {
 	// jobs counts the jobs between Admit and Dismiss.
 	jobs atomic.Int64
+	// account is nil without a memory ceiling.
+	account *budget.Account
 	// runSlots is a semaphore with one element for each run in progress.
 	runSlots chan struct{}
 	cpu      cpu
@@ -81,6 +84,13 @@ func New(cores int) *Scheduler {
 	}
 }
 
+// Join puts the jobs under the router's memory ceiling, before the first one comes. The account may be nil.
+func (s *Scheduler) Join(a *budget.Account) *Scheduler {
+	a.Track(&s.jobs, MaxJobs)
+	s.account = a
+	return s
+}
+
 // Admit counts a new job of the named user. It returns an error if the user or the router has too many jobs.
 // It returns the User in either case, and the caller must pass that to Dismiss.
 func (s *Scheduler) Admit(name string) (*User, error) {
@@ -98,6 +108,8 @@ func (s *Scheduler) Admit(name string) (*User, error) {
 		return u, busy("%d scripts of user %q are waiting, this router's maximum: send less at once", maxUserJobs, u.name)
 	case all > MaxJobs:
 		return u, busy("%d scripts are waiting, this router's maximum: send less at once", MaxJobs)
+	case !s.account.Allows(all + budget.Spare(int64(u.jobs))):
+		return u, busy("%d scripts are waiting, and this router has no memory for more: send less at once, or raise --memory", all-1)
 	}
 	return u, nil
 }

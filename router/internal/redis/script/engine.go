@@ -11,12 +11,14 @@ import (
 	"github.com/dustin/go-humanize"
 	lua "github.com/yuin/gopher-lua"
 	"golang.org/x/time/rate"
+
+	"github.com/miruvor/miruvor/internal/budget"
 )
 
 // MaxBytesWithin returns the Config.MaxBytes at which all large runs together fit a budget. It
 // always leaves room for a few copies of the largest value.
-func MaxBytesWithin(budget int64) int64 {
-	return min(max(budget/maxLargeRuns, 16<<20), DefaultMaxBytes)
+func MaxBytesWithin(budgetBytes int64) int64 {
+	return min(max(budgetBytes/maxLargeRuns, 16<<20), DefaultMaxBytes)
 }
 
 // Error is the whole text of an error reply.
@@ -32,6 +34,8 @@ type Config struct {
 	Timeout  time.Duration // includes the time that commands take
 	MaxBytes int64         // of reachable values, the reply included
 	Log      *slog.Logger  // for redis.log
+	// Account puts the runs under the router's memory ceiling. It may be nil.
+	Account *budget.Account
 }
 
 // Request is the input of one run.
@@ -62,6 +66,7 @@ type Engine struct {
 	globals, stringMeta                   *lua.LTable
 	states                                sync.Pool
 	largeRuns                             largeRuns
+	memory                                budget.Budget // of small and large runs
 	logRate                               *rate.Limiter
 
 	mu      sync.Mutex
@@ -83,6 +88,8 @@ func NewEngine(cfg Config) *Engine {
 		running:        map[*state]time.Time{},
 		logRate:        rate.NewLimiter(logLinesPerSecond, logLinesPerSecond),
 	}
+	e.memory.Max = maxSmallRuns*smallRunBytes + maxLargeRuns*cfg.MaxBytes
+	e.largeRuns.memory, e.largeRuns.runBytes = e.memory.Join(cfg.Account), int(cfg.MaxBytes)
 	e.stringMeta = stringMetatable(e.globals.RawGetString("string"))
 	e.states.New = func() any { return newState(e) }
 	return e
@@ -97,7 +104,7 @@ func (e *Engine) Run(ctx context.Context, script *Script, req Request, dst []byt
 	s := e.states.Get().(*state)
 	s.run = run{
 		ctx: ctx, done: ctx.Done(), script: script, req: req, reply: dst, proto: 2,
-		json: defaultJSONOptions, memory: memory{measureAt: min(smallRunBytes, e.cfg.MaxBytes)},
+		json: defaultJSONOptions, memory: memory{measureAt: min(freeRunBytes, e.cfg.MaxBytes)},
 	}
 	e.begin(s)
 	defer e.end(s)

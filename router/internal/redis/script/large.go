@@ -3,10 +3,17 @@ package script
 import (
 	"slices"
 	"sync"
+
+	"github.com/miruvor/miruvor/internal/budget"
 )
 
 // largeRuns admits the runs that hold more than smallRunBytes. One user leaves a place to the others.
+//
+// The first run is admitted even without memory. So a run only ever waits for another large run to end.
 type largeRuns struct {
+	memory   *budget.Budget
+	runBytes int
+
 	mu     sync.Mutex
 	owners []string      // of each run
 	freed  chan struct{} // closed when one ends; nil while no run waits
@@ -18,7 +25,7 @@ func (l *largeRuns) take(owner string) <-chan struct{} {
 	defer l.mu.Unlock()
 	last := len(l.owners) == maxLargeRuns-1
 	hasAll := owner != "" && !slices.ContainsFunc(l.owners, func(other string) bool { return other != owner })
-	if len(l.owners) < maxLargeRuns && (!last || !hasAll) {
+	if len(l.owners) < maxLargeRuns && (!last || !hasAll) && l.charge() {
 		l.owners = append(l.owners, owner)
 		return nil
 	}
@@ -28,11 +35,23 @@ func (l *largeRuns) take(owner string) <-chan struct{} {
 	return l.freed
 }
 
+func (l *largeRuns) charge() bool {
+	if l.memory.TryAcquire(l.runBytes) {
+		return true
+	}
+	if len(l.owners) > 0 {
+		return false
+	}
+	l.memory.ForceAcquire(l.runBytes)
+	return true
+}
+
 func (l *largeRuns) release(owner string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	i := slices.Index(l.owners, owner)
 	l.owners = slices.Delete(l.owners, i, i+1)
+	l.memory.Release(l.runBytes)
 	if l.freed != nil {
 		close(l.freed)
 		l.freed = nil

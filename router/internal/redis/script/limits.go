@@ -12,8 +12,11 @@ const (
 const wideTimeouts = 6
 
 // Only maxLargeRuns runs of an engine hold more than smallRunBytes at a time. The
-// others wait, so many connections cannot each take Config.MaxBytes.
+// others wait, so many connections cannot each take Config.MaxBytes. A run with more than
+// freeRunBytes is charged smallRunBytes. If there is no room for that, it waits like a large one.
 const (
+	freeRunBytes  = 64 << 10
+	maxSmallRuns  = 256 // as many as package scheduler starts
 	smallRunBytes = 1 << 20
 	maxLargeRuns  = 4
 )

@@ -27,6 +27,7 @@ const (
 type memory struct {
 	used, measureAt int64
 	scratch         int64 // charged by Go functions that have not returned: not reachable from Lua yet
+	small           bool  // the run holds smallRunBytes of Engine.memory
 	large           bool  // the run holds one of Engine.largeRuns
 }
 
@@ -44,16 +45,26 @@ func (s *state) account(n int) {
 	if s.used <= s.measureAt {
 		return
 	}
-	s.used = s.scratch + s.reachableBytes()
 	limit := s.engine.cfg.MaxBytes
+	if !s.small && !s.large && s.engine.memory.TryAcquire(smallRunBytes) {
+		s.small, s.measureAt = true, min(limit, smallRunBytes)
+		if s.used <= s.measureAt {
+			return
+		}
+	}
+	s.used = s.scratch + s.reachableBytes()
 	if s.used > limit {
 		s.abort(s.engine.errMemory)
 	}
-	if s.used > smallRunBytes && !s.large {
+	allowed := int64(freeRunBytes)
+	if s.small {
+		allowed = smallRunBytes
+	}
+	if s.used > allowed && !s.large {
 		s.becomeLarge()
 	}
 	if !s.large {
-		limit = min(limit, smallRunBytes)
+		limit = min(limit, allowed)
 	}
 	// The margin keeps a run near its limit from being measured at every step.
 	s.measureAt = max(limit, s.used+limit/4)

@@ -138,6 +138,9 @@ func (s *state) addThread() {
 
 // release ends a run. Only a small state that ended in order is reused.
 func (s *state) release(reusable bool) {
+	if s.small {
+		s.engine.memory.Release(smallRunBytes)
+	}
 	if s.large {
 		s.engine.largeRuns.release(s.req.Owner)
 	}

@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
@@ -26,7 +27,7 @@ const (
 	maxChannelBytes  = 128
 )
 
-// Config configures a Server. All fields but TLS and NoPassword are required.
+// Config configures a Server. All fields but TLS, NoPassword and Account are required.
 type Config struct {
 	// Self is this router.
 	Self Router
@@ -43,4 +44,6 @@ type Config struct {
 	NoPassword bool
 	// MaxClients bounds the connections. Further ones get an error and are closed.
 	MaxClients int
+	// Account puts the connections under the router's memory ceiling. It may be nil.
+	Account *budget.Account
 }

@@ -36,7 +36,7 @@ type Server struct {
 
 // New takes over a listener. Serve or Close must follow.
 func New(l net.Listener, c Config) *Server {
-	limited := listen.Limit(l, c.Guard.NewShares(c.MaxClients, "--redis-max-clients"))
+	limited := listen.Limit(l, c.Guard.NewShares(c.MaxClients, "--redis-max-clients").Join(c.Account))
 	s := &Server{config: c, listener: limited, commands: newCommands(), conns: map[*conn]struct{}{}}
 	s.view.Store(&view{})
 	s.ctx, s.cancel = context.WithCancel(context.Background())

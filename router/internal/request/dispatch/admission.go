@@ -53,9 +53,11 @@ func (a *admission) acquire(bytes int, largeWrite bool) *kvpb.ErrorDetail {
 	}
 	a.requests.Release(1)
 	if largeWrite {
-		return a.reject(causeBytes, largeRetryMS, "requests in flight on this router leave no room for a large write in %d MiB, its maximum: send less at once", a.bytes.Max>>20)
+		return a.reject(causeBytes, largeRetryMS, "requests in flight on this router leave no room for a large write in %d MiB, its maximum%s: send less at once",
+			a.bytes.Limit()>>20, a.bytes.Explain())
 	}
-	return a.reject(causeBytes, retryMS, "requests in flight on this router use %d MiB, its maximum: send less at once", a.bytes.Max>>20)
+	return a.reject(causeBytes, retryMS, "requests in flight on this router use %d MiB, its maximum%s: send less at once",
+		a.bytes.Limit()>>20, a.bytes.Explain())
 }
 
 // acquireBytes keeps large writes from taking the room of small requests. A request that exceeds

@@ -13,6 +13,7 @@ import (
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/net/callstream"
+	"github.com/miruvor/miruvor/internal/process/memory"
 	"github.com/miruvor/miruvor/internal/session"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/request/tracing"
@@ -31,6 +32,8 @@ type Config struct {
 	// MaxInflight and MaxInflightBytes bound the admitted requests.
 	MaxInflight      int
 	MaxInflightBytes int64
+	// Memory puts the budgets under the router's ceiling. It may be zero.
+	Memory memory.Accounts
 	// UnreadResponses is the budget of the responses that clients have not read. Gets of large
 	// values wait while it is scarce.
 	UnreadResponses *budget.Budget
@@ -119,6 +122,8 @@ func New(c Config) *Dispatcher {
 		slow:          newSlowLog(c.Log, max(0, c.SlowRequest)),
 		tracer:        c.Tracer,
 	}
+	d.admission.bytes.Join(c.Memory.Requests)
+	d.admission.keyWaits.Join(c.Memory.KeyWaits)
 	d.admission.register(c.Metrics)
 	return d
 }

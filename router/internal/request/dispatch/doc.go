@@ -50,7 +50,7 @@
 //	a request's validation, routing key or name    shard/request/kinds.go
 //	default timeout, queue delay, slow threshold   router/config.go
 //	how many requests may be in flight             the same two files
-//	how many bytes may be in flight                internal/process/memory/plans.go
+//	how many bytes may be in flight                internal/process/memory/router.go
 //
 // The package knows no listener and must not import one.
 package dispatch

@@ -1,6 +1,9 @@
 package scan
 
-import "github.com/miruvor/miruvor/router/internal/api/calls"
+import (
+	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/router/internal/api/calls"
+)
 
 // Config configures a Scanner. It has no defaults: router.Config holds and validates them.
 type Config struct {
@@ -9,6 +12,8 @@ type Config struct {
 	Gathered *calls.GatherLimiter
 	// MaxScans bounds the scans that run at once.
 	MaxScans int
+	// Account puts the scans under the router's memory ceiling. It may be nil.
+	Account *budget.Account
 	// WindowBytes is what one scan buffers, shared among the shards.
 	WindowBytes int
 }

@@ -4,7 +4,7 @@
 //
 //	to change                                    edit
 //	the size of messages, pages and steps        config.go
-//	scans at once; the window of one             router/config.go; internal/process/memory/plans.go
+//	scans at once; the window of one             router/config.go; internal/process/memory/router.go
 //	who may scan; what a message holds           scan.go
 //	the order of records; when pages are read    merge.go
 //	a scan of a backup's cut                     cut.go

@@ -23,7 +23,8 @@ type Scanner struct {
 
 // New returns a Scanner.
 func New(c Config) *Scanner {
-	return &Scanner{calls: c.Calls, gathered: c.Gathered, scans: &budget.Shared{Max: int64(c.MaxScans)}, windowBytes: c.WindowBytes}
+	scans := &budget.Shared{Max: int64(c.MaxScans)}
+	return &Scanner{calls: c.Calls, gathered: c.Gathered, scans: scans.Join(c.Account), windowBytes: c.WindowBytes}
 }
 
 // Send hands the records of all shards to send, in key order. A slow client holds up its own scan

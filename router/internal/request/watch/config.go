@@ -6,6 +6,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/request/dispatch"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
@@ -18,6 +19,8 @@ type Config struct {
 	// Scan passes the records of a range to send, for the caller in ctx.
 	Scan       func(ctx context.Context, r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error) error
 	MaxWatches int
+	// Account puts the watches under the router's memory ceiling. It may be nil.
+	Account *budget.Account
 	// RingBytes bounds the pages that all cursors keep, and the values that were read for them.
 	RingBytes int
 	// Timeout is how long a shard may be unavailable before its watches end with an error.

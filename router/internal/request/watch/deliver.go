@@ -97,7 +97,7 @@ func (w *watch) reserve(bytes int) (charged int, err error) {
 		}
 		if waited > maxRoomWait {
 			return 0, kvpb.Error(w.hub.config.Dispatcher.Reject(dispatch.CauseUnreadResponses, 1000,
-				"clients have not read %d MiB of responses, this router's maximum: resume the watch later", b.Max>>20))
+				"clients have not read %d MiB of responses, this router's maximum%s: resume the watch later", b.Limit()>>20, b.Explain()))
 		}
 		pause(w.ctx, wait/2+rand.N(wait))
 		waited += wait

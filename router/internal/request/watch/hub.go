@@ -45,6 +45,7 @@ type Hub struct {
 func NewHub(c Config) *Hub {
 	h := &Hub{config: c, index: newIndex(), trusted: guard.Trusted(context.Background()), cursors: map[partition.Range]*cursor{}}
 	h.slots.Max = int64(c.MaxWatches)
+	h.slots.Join(c.Account)
 	h.values = newValues(c.RingBytes / valuesShare)
 	h.running, h.stop = context.WithCancel(h.trusted)
 	h.metrics = newMetrics(c.Metrics, h)

@@ -145,7 +145,7 @@ func (w *watch) admit(r *kvpb.WatchRequest) *kvpb.ErrorDetail {
 	if !w.hub.slots.TryAcquire(w.owner, 1) {
 		w.releaseQuota()
 		return c.Dispatcher.Reject(dispatch.CauseWatches, 1000, "this router allows %d watches%s: close some, ask another router, or raise --max-watches",
-			c.MaxWatches, w.hub.slots.Explain(w.owner, "watches"))
+			c.Account.Limit(int64(c.MaxWatches)), w.hub.slots.Explain(w.owner, "watches"))
 	}
 	if !w.hub.index.add(w) {
 		w.releaseSlot()

@@ -51,8 +51,8 @@ func (c *Caller) claim(slot *listen.Slot, v *view, administers bool) *kvpb.Error
 		return kvpb.Detail(kvpb.Reason_REASON_BUSY, "the connection is closed: connect again")
 	}
 	port := slot.Shares()
-	d := kvpb.Detail(kvpb.Reason_REASON_BUSY, "%s has its share of this port, %d of %d connections, and the rest is for other namespaces and administrators: "+
-		"close some, or raise the router's %s", owner, held, port.Max, port.Flag)
+	d := kvpb.Detail(kvpb.Reason_REASON_BUSY, "%s has its share of this port, %d of %d connections%s, and the rest is for other namespaces and administrators: "+
+		"close some, or raise the router's %s", owner, held, port.Max, port.Explain(), port.Flag)
 	d.RetryAfterMs = uint32(connectionRetryAfter.Milliseconds())
 	return c.refuse(v, causeConnections, "connect", "", d)
 }

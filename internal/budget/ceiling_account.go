@@ -1,0 +1,78 @@
+package budget
+
+import "sync/atomic"
+
+// Account is the place of one budget under a Ceiling. It counts in the units of that budget. For Track, Allows,
+// Limit and Explain it may be nil, which stands for a process without a ceiling.
+type Account struct {
+	// These are constant after Track.
+	ceiling      *Ceiling
+	name         string
+	unitBytes    int64
+	reserve, max int64
+	used         *atomic.Int64 // the budget owns it
+
+	grant   atomic.Int64 // changes under Ceiling.mu
+	denials atomic.Int64
+}
+
+// Track gives the account the counter and the limit of its budget. It must precede the use of any budget under
+// the ceiling.
+func (a *Account) Track(used *atomic.Int64, limit int64) {
+	if a == nil {
+		return
+	}
+	a.used, a.max = used, limit
+	a.reserve = min(a.reserve, limit)
+	a.grant.Store(a.reserve)
+}
+
+// Allows reports whether the budget may hold so many units in all. The budget enforces its own limit.
+func (a *Account) Allows(units int64) bool {
+	return a == nil || units <= a.grant.Load() || a.raise(units)
+}
+
+func (a *Account) raise(units int64) bool {
+	if a.ceiling.raise(a, min(units, a.max)) {
+		return true
+	}
+	a.denials.Add(1)
+	return false
+}
+
+// Limit lowers the budget's own limit to what it could hold now.
+func (a *Account) Limit(own int64) int64 {
+	if a == nil {
+		return own
+	}
+	return min(own, max(a.grant.Load(), a.needed()+a.ceiling.FreeBytes()/a.unitBytes))
+}
+
+// Explain returns a remark for the text of a refusal, if the ceiling has lowered the limit. It starts with a space.
+func (a *Account) Explain() string {
+	if a == nil || a.Limit(a.max) == a.max {
+		return ""
+	}
+	return " (lowered for now, because other work fills the --memory)"
+}
+
+// Name identifies the budget in metrics and logs.
+func (a *Account) Name() string { return a.name }
+
+// UsedBytes returns what the budget holds.
+func (a *Account) UsedBytes() int64 { return a.used.Load() * a.unitBytes }
+
+// LimitBytes returns what the budget could hold now.
+func (a *Account) LimitBytes() int64 { return a.Limit(a.max) * a.unitBytes }
+
+// Denials counts how often the ceiling had no room for the budget.
+func (a *Account) Denials() int64 { return a.denials.Load() }
+
+// needed is what the ceiling cannot take back. That includes the room which large charges have spared.
+func (a *Account) needed() int64 {
+	used := a.used.Load()
+	return max(a.reserve, used, min(a.grant.Load(), used+Spare(used)))
+}
+
+// Spare returns the room beside n units at which they take seven eighths of the whole.
+func Spare(n int64) int64 { return n / (sparedPart - 1) }

@@ -1,0 +1,42 @@
+package callstream
+
+import "github.com/miruvor/miruvor/internal/budget"
+
+const (
+	// backlogStep is how many slots a stream has without a charge, and how many more it pays for at a time.
+	backlogStep = 64
+	// slotBytes covers a call and the largest response that has no Serving.Cost.
+	slotBytes = 2560
+)
+
+// backlog pays for the slots of one stream. Each holds little, but a caller that does not read fills thousands.
+// Answers.mu guards it.
+type backlog struct {
+	budget *budget.Budget // nil if slots are free
+	paid   int
+}
+
+// grow reports whether the stream may use so many slots, which is at most one more than before.
+func (b *backlog) grow(slots int) bool {
+	if b.budget == nil || slots <= backlogStep+b.paid {
+		return true
+	}
+	if !b.budget.TryAcquire(backlogStep * slotBytes) {
+		return false
+	}
+	b.paid += backlogStep
+	return true
+}
+
+// shrink releases what so many slots do not need.
+func (b *backlog) shrink(slots int) {
+	needed := min(b.paid, slots/backlogStep*backlogStep)
+	b.budget.Release((b.paid - needed) * slotBytes)
+	b.paid = needed
+}
+
+// close releases everything for good. The stream's reader may still ask for slots.
+func (b *backlog) close() {
+	b.shrink(0)
+	b.budget = nil
+}

@@ -1,0 +1,162 @@
+package memory
+
+import (
+	"cmp"
+
+	"github.com/miruvor/miruvor/internal/budget"
+)
+
+// Router holds the budgets of a router. Their limits add up to several times its memory, so that any one
+// kind of load can use much of it. A ceiling bounds their sum:
+//
+//	--memory = a tenth unused + program + Go's limit
+//	Go's limit = an eighth for the runtime and its collector + caches + ceiling
+//	ceiling = the reserves of all budgets + room that goes to the budgets that ask first
+type Router struct {
+	Requests, Responses, Redis, HTTP, ScanWindow, WatchRing Size
+	// These are counts. Scans has no default here.
+	GRPCClients, RedisClients, HTTPClients, Watches, Scans int
+
+	total, goLimit, ceiling Size
+}
+
+// What the things that budgets count take.
+const (
+	connectionBytes = 64 << 10 // with TLS and its buffers
+	watchBytes      = 64 << 10 // with a full queue; an idle one takes a quarter
+	callBytes       = 16 << 10 // a small request with its goroutine
+	jobBytes        = 2 << 10  // with a small command and its reply
+)
+
+// Divide sets the budgets that are zero.
+func (r *Router) Divide(total Size) Plan {
+	var buffers, largest Size
+	for _, b := range []*Size{&r.Requests, &r.Responses, &r.Redis, &r.HTTP} {
+		*b = cmp.Or(*b, fraction(total, 8, 32, 256))
+		buffers += *b
+		largest = max(largest, *b)
+	}
+	r.ScanWindow = cmp.Or(r.ScanWindow, fraction(total, 256, 1, 8))
+	r.WatchRing = cmp.Or(r.WatchRing, fraction(total, 32, 8, 64))
+	r.Watches = cmp.Or(r.Watches, int(min(total/4/watchBytes, 100_000)))
+	for _, clients := range []*int{&r.GRPCClients, &r.RedisClients, &r.HTTPClients} {
+		*clients = cmp.Or(*clients, int(min(total/4/connectionBytes, 10_000)))
+	}
+
+	p := GoOnly(total)
+	p.Go = max(p.Go, buffers)
+	r.total, r.goLimit = total, p.Go
+	caches := RedisCachesOf(int64(r.Redis)).total()
+	room := wholeMiB(p.Go - p.Go/8 - caches - r.WatchRing)
+	// A budget that a flag has raised must be able to fill. The plan then shows what does not fit.
+	r.ceiling = max(room, r.reserved()+largest)
+	if r.ceiling > room {
+		p.Outside = append(p.Outside, Part{"overcommitted", r.ceiling - room})
+	}
+	p.Within = []Part{
+		{"ceiling", r.ceiling},
+		{"reserved", wholeMiB(r.reserved())},
+		{"requests", r.Requests},
+		{"responses", r.Responses},
+		{"redis", r.Redis},
+		{"http", r.HTTP},
+		{"scan_window", r.ScanWindow},
+		{"watch_ring", r.WatchRing},
+		{"redis_caches", wholeMiB(caches)},
+	}
+	return p
+}
+
+// MaxLive is the size of the live heap above which the router freezes its ceiling. The rest of Go's limit is
+// for the reserves, and for what arrives before the next collection measures the heap again.
+func (r *Router) MaxLive() Size { return wholeMiB(r.goLimit / 5 * 4) }
+
+// Accounts has the account of each budget of a router. The zero value stands for a router without a ceiling.
+type Accounts struct {
+	Requests, KeyWaits, Scans, Gathered, Watches                         *budget.Account
+	GRPCConnections, GRPCCalls, GRPCMessages, GRPCResponses, GRPCBacklog *budget.Account
+	AnonymousCalls, AnonymousMessages                                    *budget.Account
+	RedisConnections, SentinelConnections, Redis, RedisBuffers           *budget.Account
+	Jobs, Scripts, Subscriptions, Published                              *budget.Account
+	HTTPConnections, HTTPRequests, HTTP                                  *budget.Account
+}
+
+// NewCeiling opens all accounts. It follows Divide.
+func (r *Router) NewCeiling() (*budget.Ceiling, Accounts) {
+	ceiling := budget.NewCeiling(int64(r.ceiling))
+	var accounts Accounts
+	for _, row := range r.table(&accounts) {
+		*row.account = ceiling.Open(row.name, int64(row.reserve), int64(row.unit))
+	}
+	return ceiling, accounts
+}
+
+type accountRow struct {
+	account       **budget.Account
+	name          string
+	reserve, unit Size
+}
+
+// table lists the budgets under the ceiling. The tests of package router fail for one that is missing.
+func (r *Router) table(a *Accounts) []accountRow {
+	// From 512 MiB on, a large reserve holds the largest batch, and a medium one the largest value.
+	large := min(r.total/32, 64*MiB)
+	medium, small, tiny := large/2, large/4, large/16
+	return []accountRow{
+		{&a.Requests, "requests", large, 1},
+		{&a.KeyWaits, "key_waits", tiny, 1},
+		{&a.Scans, "scans", small, r.unit(r.ScanWindow, r.Scans)},
+		{&a.Gathered, "gathered", small, 1},
+		{&a.Watches, "watches", small, r.unit(watchBytes, r.Watches)},
+
+		{&a.GRPCConnections, "grpc_connections", small, r.unit(connectionBytes, r.GRPCClients)},
+		{&a.GRPCCalls, "grpc_calls", small, 1},
+		{&a.GRPCMessages, "grpc_messages", large, 1},
+		{&a.GRPCResponses, "responses", large, 1},
+		{&a.GRPCBacklog, "grpc_backlog", tiny, 1},
+		{&a.AnonymousCalls, "anonymous_calls", tiny, 1},
+		{&a.AnonymousMessages, "anonymous_messages", tiny, 1},
+
+		{&a.RedisConnections, "redis_connections", small, r.unit(connectionBytes, r.RedisClients)},
+		{&a.SentinelConnections, "sentinel_connections", small, r.unit(connectionBytes, r.RedisClients)},
+		{&a.Redis, "redis", large, 1},
+		{&a.RedisBuffers, "redis_buffers", tiny, 1},
+		{&a.Jobs, "jobs", tiny, jobBytes},
+		{&a.Scripts, "scripts", medium, 1},
+		{&a.Subscriptions, "subscriptions", tiny, 1},
+		{&a.Published, "published", medium, 1},
+
+		{&a.HTTPConnections, "http_connections", small, r.unit(connectionBytes, r.HTTPClients)},
+		{&a.HTTPRequests, "http2_requests", tiny, callBytes},
+		{&a.HTTP, "http", large, 1},
+	}
+}
+
+// unit is the charge for one of count things, which take at most size each. If a flag allows more than fit a
+// quarter of the memory, the administrator expects them to be smaller, and they share that quarter.
+func (r *Router) unit(size Size, count int) Size {
+	return max(1, min(size, r.total/4/Size(max(1, count))))
+}
+
+func (r *Router) reserved() (sum Size) {
+	for _, row := range r.table(&Accounts{}) {
+		sum += row.reserve
+	}
+	return sum
+}
+
+// RedisCaches has the bytes of the caches that serve Redis clients. A cache stays full, so it has memory
+// of its own beside the ceiling.
+type RedisCaches struct {
+	Cursors, Records, Tracking int
+	// Scripts bounds those of SCRIPT LOAD, and separately all others.
+	Scripts int
+}
+
+// RedisCachesOf derives the caches from the budget for Redis commands.
+func RedisCachesOf(budgetBytes int64) RedisCaches {
+	eighth := int(budgetBytes / 8)
+	return RedisCaches{Cursors: eighth, Records: eighth, Tracking: 2 * eighth, Scripts: min(eighth, 32*MiB)}
+}
+
+func (c RedisCaches) total() Size { return Size(c.Cursors + c.Records + c.Tracking + 2*c.Scripts) }

@@ -1,0 +1,29 @@
+package memory
+
+import "testing"
+
+func TestARoutersCeilingAndCachesFitItsMemory(t *testing.T) {
+	for total := MinRouter; total < 1<<40; total += total / 37 {
+		var r Router
+		p := r.Divide(total)
+		if held := r.ceiling + r.WatchRing + RedisCachesOf(int64(r.Redis)).total(); p.Total() > total || held > p.Go-p.Go/8 {
+			t.Fatalf("%v are divided into %+v", total, p)
+		}
+		// No default takes more than a quarter of the memory.
+		if total >= 512*MiB && r.ceiling-r.reserved() < total/4 {
+			t.Fatalf("with %v some budget cannot fill even alone: %+v", total, p)
+		}
+	}
+}
+
+func TestTheFlagsOfARouterWinOverItsCeiling(t *testing.T) {
+	const total = 512 * MiB
+	r := Router{Redis: 400 * MiB}
+	if p := r.Divide(total); r.ceiling-r.reserved() < r.Redis || p.Total() <= total {
+		t.Errorf("the plan limits or hides a budget that does not fit: %+v", p)
+	}
+	r = Router{RedisClients: 10_000}
+	if r.Divide(total); 10_000*r.unit(connectionBytes, r.RedisClients) > r.ceiling-r.reserved() {
+		t.Error("the connections that a flag allows do not fit")
+	}
+}
