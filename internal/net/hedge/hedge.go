@@ -24,7 +24,7 @@ const (
 	// most seven, after 0.25, 0.5, 1, 2, 4, 6 and 8 s, and a server that is only slow gets few.
 	minPause = 250 * time.Millisecond
 	maxPause = 2 * time.Second
-	// connectWait bounds the wait of a call, which may have another address to try. The search goes on.
+	// connectWait bounds Acquire, whose caller may have another address to try. The search goes on.
 	connectWait = 3 * time.Second
 )
 
@@ -71,6 +71,11 @@ func New(target string, options ...grpc.DialOption) (*Conn, error) {
 func (c *Conn) Acquire(ctx context.Context) (*grpc.ClientConn, error) {
 	waiting, cancel := context.WithTimeout(ctx, connectWait)
 	defer cancel()
+	return c.acquire(ctx, waiting)
+}
+
+// acquire waits for a channel until waiting ends.
+func (c *Conn) acquire(ctx, waiting context.Context) (*grpc.ClientConn, error) {
 	for {
 		ch := c.use()
 		state := ch.GetState()
@@ -99,11 +104,12 @@ func (c *Conn) Report(used *grpc.ClientConn, result error) {
 	}
 }
 
-// Invoke implements grpc.ClientConnInterface, and reports the result.
+// Invoke implements grpc.ClientConnInterface, and reports the result. Like gRPC, it waits for a slow
+// connection as long as ctx allows.
 func (c *Conn) Invoke(ctx context.Context, method string, request, response any, options ...grpc.CallOption) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	conn, err := c.Acquire(ctx)
+	conn, err := c.acquire(ctx, ctx)
 	if err != nil {
 		return err
 	}
@@ -114,7 +120,7 @@ func (c *Conn) Invoke(ctx context.Context, method string, request, response any,
 
 // NewStream implements grpc.ClientConnInterface. The caller must end ctx after the stream.
 func (c *Conn) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, options ...grpc.CallOption) (grpc.ClientStream, error) {
-	conn, err := c.Acquire(ctx)
+	conn, err := c.acquire(ctx, ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -127,6 +127,18 @@ func TestCallersShareABoundedSearch(t *testing.T) {
 	})
 }
 
+func TestOnlyAcquireLeavesASlowConnectionEarly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newScene(t, 7*time.Second)
+		if _, err := s.Acquire(t.Context()); err == nil {
+			t.Error("Acquire has waited for the connection")
+		}
+		if err := call(t, s); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
 func TestARefusalIsReportedAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
