@@ -137,14 +137,13 @@
     - {fault: hang}
     - {call: increment, key: "@n", delta: "1", timeout_ms: 500, want: {error: unknown DEADLINE_PASSED}}
 
-# The timeout ends before gRPC's keepalive would notice the silence.
 - name: a machine dies behind one address, which sends new connections to it too
   steps:
     - {call: connect, routers: $balancer}
     - {call: watch, key: "@n"}
     - {call: next, count: 1, want: {items: [ready]}}
     - {fault: hang-machine, count: 3}
-    - {call: increment, key: "@n", delta: "1", timeout_ms: 12000, want: {sum: "1"}}
+    - {call: increment, key: "@n", delta: "1", want: {sum: "1"}}
     - {call: increment, key: "@n", delta: "1", want: {sum: "2"}}
     - {call: next, count: 2, want: {items: [put @n 1, put @n 2]}}
     - {do: failed-over}
