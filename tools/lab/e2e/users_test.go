@@ -107,8 +107,7 @@ func TestEndToEndAProtectedClusterIsAdministeredWithMiructl(t *testing.T) {
 
 	c.run("user grant ann readwrite")
 	c.expect("user revoke ann shop", 0, "user ann still has read,write on all keys")
-	c.expect("backup create @scanned"+asAnn, 7, "not a consistent snapshot")
-	c.expect("backup create @backup --cut=off"+asAnn, 0, "2 keys")
+	c.expect("backup create @backup"+asAnn, 0, "2 keys")
 	c.run("kv del other", "kv del shop/1", "backup restore @backup"+asAnn)
 	for target, addr := range map[string]string{"miruvor": c.router.addr, "miruvor-unary": c.router.addr, "redis": c.router.redis, "miruvor-http": c.router.http} {
 		line := fmt.Sprintf("run --target %s --endpoints %s --tls-ca %s --password-file @admin --keys 100 --warmup 0s --duration 100ms --verify", target, addr, ca)

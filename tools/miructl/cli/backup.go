@@ -47,17 +47,16 @@ needs admin on all keys. Without a cut, each record was current at some time
 during the backup, and a large collection that is written all the time fails it.
 
 A failed or interrupted backup removes its files.
-Exit code 7: the backup was made, but without a cut, or without the settings,
-namespaces or users.` + locationHelp,
+Exit code 7: the backup was made, but without the settings, namespaces or users.` + locationHelp,
 		Args: cobra.MatchAll(cobra.ExactArgs(1), noPipe),
 	}
-	flags := createFlags{shortfalls: addShortfallFlag(cmd, "the backup lacks its cut, settings, namespaces or users")}
+	flags := createFlags{shortfalls: addShortfallFlag(cmd, "the backup lacks its settings, namespaces or users")}
 	s3, recipients := addS3Flags(cmd), addRecipientFlags(cmd)
 	rate := cmd.Flags().String("rate", "", "maximum `bytes` of keys and values to read per second, such as 20MiB (default unlimited)")
 	cmd.Flags().BoolVar(&flags.users, "users", false, "also save users, roles and quotas, with the hashes of passwords and tokens; needs the role admin")
 	cmd.Flags().BoolVar(&flags.stringsOnly, "strings-only", false, "leave out the collections, so that releases 0.1 and 0.2 can restore the backup")
 	addExcludeFlag(cmd, &flags.excluded)
-	cmd.Flags().StringVar(&flags.cut, "cut", "auto", "whether the backup is of one moment: auto (if it cannot be, go on and exit with 7), require or off")
+	cmd.Flags().StringVar(&flags.cut, "cut", "auto", "whether the backup is of one moment: auto (warn if it cannot be), require or off")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		if !slices.Contains([]string{"auto", "require", "off"}, flags.cut) {
 			return misuse{fmt.Errorf("--cut %q: choose auto, require or off", flags.cut)}
@@ -122,9 +121,6 @@ func (e *env) createBackup(ctx context.Context, cmd *cobra.Command, kv *client.C
 	view := createdView{viewBackup(to, m, o.Attachments), p.Retries.Load(), p.Restarts.Load(), time.Since(begin).Seconds()}
 	if len(lacking) > 0 {
 		flags.shortfalls.addf("the backup lacks the %s", strings.Join(lacking, " and the "))
-	}
-	if flags.cut != "off" && view.Cut == nil {
-		flags.shortfalls.addf("the backup is not a consistent snapshot (--cut=off asks for none)")
 	}
 	if err := e.show(cmd, view, view.show); err != nil {
 		return err
