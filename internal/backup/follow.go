@@ -115,8 +115,12 @@ func (p *backupProcess) status(err error) Status {
 func (p *backupProcess) idle(ctx context.Context, d time.Duration) {
 	for end := time.Now().Add(d); ctx.Err() == nil && time.Now().Before(end); {
 		if time.Since(p.reported) >= idleInterval {
+			report, hadBase := p.options.Idle, p.maintenance.hasBase()
 			p.maintenance.collect()
-			p.options.Idle(ctx, p.status(nil))
+			if p.maintenance.hasBase() != hadBase { // the next delta may be an hour away
+				report = p.options.Report
+			}
+			report(ctx, p.status(nil))
 			p.reported = time.Now()
 		}
 		sleep(ctx, min(time.Until(end), idleInterval-time.Since(p.reported)))

@@ -63,7 +63,7 @@ type FollowOptions struct {
 	Attach func(context.Context) Attachments
 	// AccessRevision, if set, returns a revision of the access policy whose changes Attach has all returned.
 	AccessRevision func() uint64
-	// Report, if set, is called after each delta and each failure.
+	// Report, if set, is called after each delta and each failure, and when HasBase changes in a long interval.
 	Report func(context.Context, Status)
 	// Idle, if set, is called every 10 s while the process waits as a spare, or for the time of its next delta.
 	Idle func(context.Context, Status)

@@ -42,10 +42,12 @@ func TestDeltasOfASpareWithAnotherKeyMakeABaseDue(t *testing.T) {
 
 func TestAWaitingProcessShowsThatItRuns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		calls := 0
-		p := &backupProcess{options: FollowOptions{Idle: func(context.Context, Status) { calls++ }}}
-		if p.idle(t.Context(), time.Minute); calls != 6 {
-			t.Errorf("%d reports in a minute", calls)
+		var idle, full int
+		p := &backupProcess{options: FollowOptions{Idle: func(context.Context, Status) { idle++ }, Report: func(context.Context, Status) { full++ }}}
+		p.maintenance.job = &maintenanceJob{result: make(chan func(), 1)}
+		p.maintenance.job.result <- func() { p.maintenance.inventory = &inventory{} }
+		if p.idle(t.Context(), time.Minute); idle != 5 || full != 1 {
+			t.Errorf("%d idle and %d full reports in a minute in which a base has ended", idle, full)
 		}
 	})
 }
