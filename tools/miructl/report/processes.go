@@ -99,6 +99,7 @@ func (c *collector) findProcesses(ctx context.Context, answered []string, state 
 		switch resp := r.response.(type) {
 		case *pdpb.ClusterStatusResponse:
 			c.addListed(resp.GetPds(), resp.GetRouters())
+			c.addLostRouters(resp.GetDetails())
 		case *pdpb.ListStoresResponse:
 			listed = r.err == nil
 			for _, s := range resp.GetStores() {
@@ -187,6 +188,15 @@ func (c *collector) addListed(drivers []string, routers []*pdpb.RouterReport) {
 	}
 	for _, r := range routers {
 		c.add(process{roleRouter, cmp.Or(r.PeerAddr, r.GrpcAddr), r.MetricsAddr})
+	}
+}
+
+// addLostRouters adds those that no longer report. They are in no list, but may still run.
+func (c *collector) addLostRouters(issues []*pdpb.Finding) {
+	for _, issue := range issues {
+		if issue.Kind == pdpb.FindingRouterLost && plainAddress.MatchString(issue.Router) {
+			c.add(process{role: roleRouter, addr: issue.Router})
+		}
 	}
 }
 
