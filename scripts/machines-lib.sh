@@ -60,6 +60,10 @@ boot() {
 		cp -aT "$work/ssh" "$work/$1/root/.ssh"
 		cp "$packages"/miruvor* "$work/$1/root/"
 	fi
+	# The units mount /proc anew, which would show them the boot ID of the host.
+	systemd-id128 --uuid new >"$work/$1/etc/boot-id"
+	printf '[Service]\nBindReadOnlyPaths=/etc/boot-id:/proc/sys/kernel/random/boot_id\n' |
+		install -D -m 644 /dev/stdin "$work/$1/usr/lib/systemd/system/miruvor-.service.d/boot-id.conf"
 	ip netns add "m$1"
 	ip link add "v$1" master lan up type veth peer eth0 netns "m$1"
 	ip -n "m$1" address add "10.0.0.$1/24" dev eth0
