@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/pd/meta"
 	"github.com/miruvor/miruvor/pd/schedule"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -25,10 +26,10 @@ func (a *admin) do(ctx context.Context, what func(*coordinator) error) error {
 	}
 	err = t.runOnCoordinator(ctx, func(c *coordinator) error {
 		if c.placing.snapshot == nil {
-			return errNoSnapshot
+			return client.NotYet("ask again")
 		}
 		c.refresh()
-		return what(c)
+		return c.deferRefusal(what(c))
 	})
 	if err != nil {
 		return a.service.statusOf(t, err)

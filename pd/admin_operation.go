@@ -85,12 +85,17 @@ func (a *admin) CancelOperator(ctx context.Context, req *pdpb.CancelOperatorRequ
 		if req.Number != 0 {
 			running := c.placing.controller.Running()
 			i := slices.IndexFunc(running, func(op *operation.Operation) bool { return op.Number == req.Number })
-			if i < 0 && c.placing.controller.Cancelled(req.Number, cancelled) {
+			ended := slices.ContainsFunc(c.placing.controller.History(), func(r operation.Record) bool { return r.Operation.Number == req.Number })
+			switch {
+			case i >= 0:
+				op, shard = running[i], uint64(running[i].Shard)
+			case c.placing.controller.Cancelled(req.Number, cancelled):
 				return nil // a retry after a lost response
-			} else if i < 0 {
-				return meta.Refuse("operation %d is not running", req.Number)
+			case ended || shard == 0:
+				return meta.Refuse("operation %d is not running: miructl op ls shows those that are", req.Number)
+			case op != nil && op.By != "admin":
+				op = nil // the numbered one has ended with its term, and only a requested change is continued
 			}
-			op, shard = running[i], uint64(running[i].Shard)
 		}
 		if err := c.dropRequests(ctx, shard); err != nil || op == nil {
 			return err

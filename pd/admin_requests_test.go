@@ -229,7 +229,7 @@ func (m *moving) askAndDie(config Config, r *pdpb.ChangeShardRequest) {
 		return err
 	})
 	deadly.mu.Lock()
-	deadly.left = 1
+	deadly.left = 2 // the target, and then the request
 	deadly.mu.Unlock()
 	ctx, cancel := context.WithTimeout(m.t.Context(), 10*time.Second)
 	defer cancel()

@@ -8,8 +8,11 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/text/plural"
+	"github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/pd/meta"
 	"github.com/miruvor/miruvor/pd/operation"
@@ -21,6 +24,7 @@ import (
 // ChangeShard implements pdpb.PlacementServer.
 func (a *admin) ChangeShard(ctx context.Context, req *pdpb.ChangeShardRequest) (*pdpb.ChangeShardResponse, error) {
 	resp := &pdpb.ChangeShardResponse{}
+	req = proto.CloneOf(req) // resumeChange may change it after the call has ended
 	err := a.do(ctx, func(c *coordinator) error {
 		sh := c.placing.snapshot.Shard(ident.ShardID(req.Shard))
 		if sh == nil {
@@ -28,6 +32,15 @@ func (a *admin) ChangeShard(ctx context.Context, req *pdpb.ChangeShardRequest) (
 		}
 		if op := c.findByNonce(req); op != nil {
 			resp.Operator = c.described(op, sh)
+			return nil
+		}
+		switch done, err := c.resumeChange(ctx, sh, req); {
+		case err != nil:
+			return err
+		case done:
+			layout := operation.Of(sh).String()
+			resp.Operator = &pdpb.Operator{Shard: req.Shard, By: "admin", From: layout, To: layout}
+			resp.Statement = []string{"the change is complete"}
 			return nil
 		}
 		if other := c.placing.controller.On(sh.ID); other != nil {
@@ -50,6 +63,9 @@ func (a *admin) ChangeShard(ctx context.Context, req *pdpb.ChangeShardRequest) (
 		if len(op.Steps) == 0 {
 			resp.Statement = append(resp.Statement, "nothing to change")
 		} else if !req.DryRun {
+			if err := c.metaTerm.WriteCallTarget(ctx, req.Nonce, request.To); err != nil {
+				return err
+			}
 			if err := c.startRequest(ctx, op, request); err != nil {
 				return err
 			}
@@ -79,6 +95,23 @@ func (c *coordinator) findByNonce(req *pdpb.ChangeShardRequest) *operation.Opera
 		}
 	}
 	return c.placing.controller.ByNonce(req.Nonce)
+}
+
+// resumeChange reports whether an earlier attempt of a request has made the change. It gives the
+// request the store which that attempt has chosen, so that no second replica or leader moves.
+func (c *coordinator) resumeChange(ctx context.Context, sh *cluster.ShardInfo, req *pdpb.ChangeShardRequest) (done bool, err error) {
+	to, repeated, err := c.metaTerm.ReadCallTarget(ctx, req.Nonce)
+	if !repeated {
+		return false, err
+	}
+	req.To = to
+	if requestOf(&pdpb.AdminRequest{Action: req.Action, From: req.From, To: to}).Granted(sh) {
+		return true, nil
+	}
+	if slices.ContainsFunc(c.placing.config.GetWishes(), func(r *pdpb.AdminRequest) bool { return r.Nonce == req.Nonce }) {
+		return false, client.NotYet("the change is accepted, and waits to be scheduled")
+	}
+	return false, nil
 }
 
 // targetLayout returns the requested layout and warnings about it. If the request names no

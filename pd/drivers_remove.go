@@ -23,15 +23,21 @@ func (a *admin) RemoveDriver(ctx context.Context, req *pdpb.RemoveDriverRequest)
 		if err != nil {
 			return err
 		}
-		leaving, err := planRemoval(members, req, resp)
-		if err != nil {
-			return err
+		leaving, refusal := planRemoval(members, req, resp)
+		exists := slices.ContainsFunc(members, func(m etcd.Member) bool { return m.Name == req.Name })
+		if exists && refusal != nil {
+			return refusal
 		}
 		if leaving.Name == s.config.Name {
 			return meta.ErrDeposed // this ends the term, and the caller asks the next leader
 		}
-		if err := own.Remove(ctx, leaving); err != nil {
+		if err := c.checkRemoval(ctx, exists, refusal); err != nil {
 			return err
+		}
+		if exists {
+			if err := own.Remove(ctx, leaving); err != nil {
+				return err
+			}
 		}
 		if req.Replace || len(resp.Remaining)%2 == 0 {
 			return nil // health asks for another driver
@@ -63,7 +69,7 @@ func planRemoval(members []etcd.Member, req *pdpb.RemoveDriverRequest, resp *pdp
 	case at < 0:
 		return etcd.Member{}, meta.Refuse("there is no placement driver %.100q: the cluster has %s", req.Name, strings.Join(resp.Remaining, ", "))
 	case len(members) == 1:
-		return etcd.Member{}, meta.Refuse("%s is the only placement driver: first add another with miruvor-pd --join", req.Name)
+		return etcd.Member{}, meta.Refuse("%s is the only placement driver: first add another (docs/operations/placement-driver.md)", req.Name)
 	case 2*len(resp.Join) <= len(resp.Remaining):
 		return etcd.Member{}, meta.Refuse("without %s, only %d of %d placement drivers would run, which is no quorum: first start or remove %s",
 			req.Name, len(resp.Join), len(resp.Remaining), strings.Join(stopped, " and "))

@@ -2,7 +2,6 @@ package pd
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"time"
 
@@ -79,6 +78,9 @@ func (c *coordinator) place(ctx context.Context, now time.Time) error {
 	c.placing.looked = now
 	defer func() { c.placing.cost = time.Since(now) }()
 	c.withView(func(v *cluster.View) { c.placing.snapshot = v.Snapshot(now) })
+	if c.placing.snapshot.Obstacle != cluster.AwaitsReports {
+		c.informed.Store(true)
+	}
 	acts, ended := c.placing.controller.Advance(c.placing.snapshot)
 	for _, r := range ended {
 		c.logEnd(r)
@@ -277,6 +279,3 @@ func (c *coordinator) paused(name string) bool {
 	until, paused := c.placing.config.GetPaused()[name]
 	return paused && (until == 0 || c.placing.snapshot.At.UnixMilli() < until)
 }
-
-// errNoSnapshot means that the term has no cluster snapshot yet.
-var errNoSnapshot = errors.New("this placement driver has only just begun to lead; ask again")

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/pd/meta"
 	"github.com/miruvor/miruvor/proto/metapb"
@@ -91,6 +92,9 @@ func (s *service) RecoverShard(ctx context.Context, req *pdpb.RecoverShardReques
 	if resp.Committed { // a retry after a lost response
 		resp.Obstacle = ""
 		return resp, nil
+	}
+	if req.Commit && resp.Obstacle != "" && !t.informed.Load() {
+		return nil, s.statusOf(t, client.NotYet(resp.Obstacle))
 	}
 	if !req.Commit || resp.Obstacle != "" {
 		return resp, nil

@@ -110,10 +110,11 @@ func (t *term) awaitRouters(ctx context.Context) (unconfirmed []*pdpb.Unconfirme
 // ForgetRouter implements pdpb.PlacementServer.
 func (a *admin) ForgetRouter(ctx context.Context, req *pdpb.ForgetRouterRequest) (*pdpb.ForgetRouterResponse, error) {
 	return &pdpb.ForgetRouterResponse{}, a.do(ctx, func(c *coordinator) error {
-		forgotten := 0
-		c.withView(func(v *cluster.View) { forgotten = v.ForgetRouter(req.Addr, time.Now()) })
-		if forgotten == 0 {
-			return meta.Refuse("no router at %.300q is missing: miructl cluster health names those that are", req.Addr)
+		var missing bool
+		c.withView(func(v *cluster.View) { missing = v.ForgetRouter(req.Addr, time.Now()) > 0 })
+		unknown := meta.Refuse("no router at %.300q is missing: miructl cluster health names those that are", req.Addr)
+		if err := c.checkRemoval(ctx, missing, unknown); err != nil {
+			return err
 		}
 		return c.storeRoster(ctx)
 	})

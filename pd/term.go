@@ -30,6 +30,8 @@ type term struct {
 	registry chan struct{}
 	// policy is the access policy in etcd. It changes under registry.
 	policy atomic.Pointer[access.Policy]
+	// informed is set once the coordinator's snapshot has the reports of all stores, or the wait for them is over.
+	informed atomic.Bool
 	// work wakes the coordinator.
 	work chan struct{}
 	// timing is the view's timing, unless settings override it.

@@ -5,8 +5,10 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/pd/meta"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -17,9 +19,29 @@ func (a *admin) VerifyShards(ctx context.Context, req *pdpb.VerifyShardsRequest)
 	return askVerifier(ctx, a, (*cluster.Verifier).Request, req)
 }
 
-// RebuildReplica implements pdpb.PlacementServer.
+// RebuildReplica implements pdpb.PlacementServer. A call without a copy chooses the present one, and
+// its retry must not choose the rebuilt one.
 func (a *admin) RebuildReplica(ctx context.Context, req *pdpb.RebuildReplicaRequest) (*pdpb.RebuildReplicaResponse, error) {
+	if req.Copy == 0 {
+		req = proto.CloneOf(req) // the coordinator may outlast the call
+		if err := a.do(ctx, func(c *coordinator) error { return c.chooseCopy(ctx, req) }); err != nil {
+			return nil, err
+		}
+	}
 	return askVerifier(ctx, a, (*cluster.Verifier).Rebuild, req)
+}
+
+func (c *coordinator) chooseCopy(ctx context.Context, req *pdpb.RebuildReplicaRequest) error {
+	chosen, repeated, err := c.metaTerm.ReadCallTarget(ctx, client.CallID(ctx))
+	if repeated || err != nil {
+		req.Copy = uint32(chosen)
+		return err
+	}
+	c.withVerifier(func(x *cluster.Verifier) { req.Copy = x.CopyOf(ident.ShardID(req.Shard), ident.StoreID(req.Store)) })
+	if req.Copy == 0 {
+		return nil // the verifier says why
+	}
+	return c.metaTerm.WriteCallTarget(ctx, client.CallID(ctx), uint64(req.Copy))
 }
 
 func askVerifier[Req, Resp any](ctx context.Context, a *admin, ask func(*cluster.Verifier, Req, time.Time) (*Resp, error), req Req) (*Resp, error) {

@@ -72,6 +72,7 @@ type Client struct {
 	// connectWait is how long a round waits for one connection.
 	connectWait time.Duration
 	opened      time.Time
+	timeout     time.Duration // see SetTimeout
 
 	cluster atomic.Uint64 // zero before Bind
 	bound   chan struct{} // closed by Bind
@@ -82,6 +83,8 @@ type Client struct {
 	learned []string
 	// leader is the endpoint that last answered as leader, "" if none did.
 	leader string
+	// silent is the endpoint that last let a forwarded call run out of time. It is tried last.
+	silent string
 	// conns holds one connection per endpoint, made when first needed. Hints add
 	// to it, up to maxConns.
 	conns  map[string]*grpc.ClientConn

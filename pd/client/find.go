@@ -46,6 +46,9 @@ func Find(ctx context.Context, endpoints []string, o Options) (*Client, error) {
 	return c, nil
 }
 
+// Endpoints returns the addresses with which the client was opened.
+func (c *Client) Endpoints() []string { return slices.Clone(c.endpoints) }
+
 // ErrNoRouter means that the endpoints which answered are placement drivers and list no router.
 var ErrNoRouter = errors.New("it lists no router")
 

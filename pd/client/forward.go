@@ -57,7 +57,7 @@ func PeerOrigin(ctx context.Context) Origin {
 func (o Origin) Forwarded(ctx context.Context, by string) context.Context {
 	encoded, _ := json.Marshal(o) // cannot fail for these types
 	authorization := cmp.Or(metadata.ValueFromIncomingContext(ctx, AuthorizationKey)...)
-	return metadata.AppendToOutgoingContext(ctx, ForwardedByKey, by, OriginKey, string(encoded), AuthorizationKey, authorization)
+	return metadata.AppendToOutgoingContext(withCallID(ctx, CallID(ctx)), ForwardedByKey, by, OriginKey, string(encoded), AuthorizationKey, authorization)
 }
 
 // Forward passes the incoming call of ctx on to the leader, which authenticates and authorizes its
@@ -68,10 +68,17 @@ func (c *Client) Forward(ctx context.Context, method string, req, resp proto.Mes
 		return (&ForeignError{Driver: own, Caller: meant}).Refusal()
 	}
 	err := c.round(PeerOrigin(ctx).Forwarded(ctx, "router"), func(ctx context.Context, at endpoint) error {
-		return cmp.Or(at.conn.Invoke(ctx, method, req, resp), c.caller().checkResponse(resp))
+		err := at.conn.Invoke(ctx, method, req, resp)
+		if code := status.Code(err); code == codes.DeadlineExceeded || code == codes.Canceled {
+			// The connection to a dead machine stays open until a keepalive fails.
+			c.mu.Lock()
+			c.silent = at.addr
+			c.mu.Unlock()
+		}
+		return cmp.Or(err, c.caller().checkResponse(resp))
 	})
 	switch {
-	case err == nil, Refused(err):
+	case err == nil, Refused(err), TakingOver(err):
 		return err
 	case Answered(err):
 		return NotLeader("", "the router finds no leading placement driver ("+err.Error()+")")

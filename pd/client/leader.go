@@ -39,7 +39,7 @@ type stop struct {
 }
 
 // round tries the endpoints one after another, the last known leader first, and
-// follows hints. It returns nil, a refusal, or why every endpoint failed.
+// follows hints. It returns nil, a refusal, NotYet, or why every endpoint failed.
 func (c *Client) round(ctx context.Context, try attempt) error {
 	queue := c.candidates()
 	var failures, foreign []string
@@ -49,9 +49,9 @@ func (c *Client) round(ctx context.Context, try attempt) error {
 		addr := at.addr
 		queue = queue[1:]
 		err := c.tryAt(ctx, at, try)
-		if err == nil {
+		if err == nil || TakingOver(err) {
 			c.setLeader(addr)
-			return nil
+			return err
 		}
 		if Refused(err) || errors.Is(err, errClosed) {
 			return err
@@ -133,6 +133,9 @@ func (c *Client) candidates() []stop {
 			all = append(all, stop{addr: addr})
 		}
 	}
+	if i := slices.Index(all, stop{addr: c.silent}); i >= 0 && c.silent != c.leader {
+		all = append(slices.Delete(all, i, i+1), stop{addr: c.silent})
+	}
 	return all
 }
 
@@ -142,9 +145,8 @@ func (c *Client) setLeader(addr string) {
 	c.mu.Unlock()
 }
 
-// call makes a unary call to the leader: rounds over the endpoints until one
-// responds, one refuses, or ctx ends.
-func (c *Client) call(ctx context.Context, what string, try attempt) error {
+// repeat makes rounds over the endpoints until one responds, one refuses, or ctx ends.
+func (c *Client) repeat(ctx context.Context, what string, try attempt) error {
 	pause := c.pauses()
 	outage := c.outage(what)
 	defer outage.forget()
@@ -165,6 +167,9 @@ func (c *Client) call(ctx context.Context, what string, try attempt) error {
 		}
 		if errors.Is(err, errClosed) {
 			return err
+		}
+		if TakingOver(err) {
+			err = errors.New(plain(err))
 		}
 		if ctx.Err() != nil {
 			if last == nil {

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"math/rand/v2"
+	"slices"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -54,8 +55,19 @@ func (p Placement) ListOperators(ctx context.Context, history uint32) (*pdpb.Lis
 	return placement(ctx, p, "list operators", pdpb.PlacementClient.ListOperators, &pdpb.ListOperatorsRequest{History: history})
 }
 
-// CancelOperator ends an operation before it is done.
+// CancelOperator ends an operation before it is done. It adds the shard to a number, because a new leader
+// continues a requested change under another number.
 func (p Placement) CancelOperator(ctx context.Context, req *pdpb.CancelOperatorRequest) error {
+	if req.Number != 0 {
+		ops, err := p.ListOperators(ctx, 0)
+		if err != nil {
+			return err
+		}
+		req = &pdpb.CancelOperatorRequest{Number: req.Number}
+		if i := slices.IndexFunc(ops.Running, func(op *pdpb.Operator) bool { return op.Number == req.Number }); i >= 0 {
+			req.Shard = ops.Running[i].Shard
+		}
+	}
 	_, err := placement(ctx, p, "cancel operator", pdpb.PlacementClient.CancelOperator, req)
 	return err
 }
@@ -136,7 +148,7 @@ func placement[Req, Resp any](ctx context.Context, p Placement, what string,
 ) (resp Resp, err error) {
 	ctx, cancel := withDefaultTimeout(ctx)
 	defer cancel()
-	err = p.client.call(ctx, what, func(ctx context.Context, at endpoint) (err error) {
+	err = p.client.call(withNewCallID(ctx), what, func(ctx context.Context, at endpoint) (err error) {
 		resp, err = method(pdpb.NewPlacementClient(at.conn), ctx, req)
 		return err
 	})

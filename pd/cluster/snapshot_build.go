@@ -42,7 +42,7 @@ func (v *View) unsettled(now time.Time) string {
 	}
 	for _, s := range v.stores {
 		if !s.hasFullReport && s.record.State != metapb.StoreState_STORE_STATE_REMOVED && now.Sub(v.began) <= settleTime {
-			return "not all stores have reported to this placement driver yet"
+			return AwaitsReports
 		}
 	}
 	return ""
@@ -218,3 +218,6 @@ func (v *View) waiting(sh *shard, now time.Time) []ident.PeerID {
 	}
 	return names
 }
+
+// AwaitsReports is the obstacle of a snapshot at the beginning of a term.
+const AwaitsReports = "not all stores have reported to this placement driver yet"

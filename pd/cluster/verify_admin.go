@@ -81,6 +81,14 @@ func (x *Verifier) requestedShards(ids ...uint64) ([]*shard, error) {
 	return sortShards(named), nil
 }
 
+// CopyOf returns the copy of a shard that a store has reported, or zero.
+func (x *Verifier) CopyOf(id ident.ShardID, store ident.StoreID) uint32 {
+	if sh := x.view.shards[id]; sh != nil {
+		return x.view.stores[store].reportOf(sh).GetCopy()
+	}
+	return 0
+}
+
 // Rebuild has a replica's copy replaced, and reports whether it is. The error is a refusal.
 func (x *Verifier) Rebuild(req *pdpb.RebuildReplicaRequest, now time.Time) (*pdpb.RebuildReplicaResponse, error) {
 	shards, err := x.requestedShards(req.Shard)

@@ -56,6 +56,8 @@ const (
 	// the prefix. No release sends a key with this prefix to the stores.
 	historyKey = electionPrefix + "-history"
 	syncedKey  = electionPrefix + "-witness"
+	// the targets of the last administrative calls, which is no record either
+	callsKey = electionPrefix + "-calls"
 	// the last change of the drivers' addresses
 	relocationKey = root + "relocation"
 )

@@ -54,3 +54,9 @@ const (
 	// better ended than continued.
 	writeTimeout = 5 * time.Second
 )
+
+// For calls.go.
+const (
+	// maxCallTargets is how many other calls may come between two attempts of one.
+	maxCallTargets = 64
+)

@@ -177,7 +177,7 @@ func TestPlacementCommandsSendTheRightRequests(t *testing.T) {
 		"shard transfer-leader 7 --to 2":        "shard:7 action:SHARD_ACTION_TRANSFER_LEADER to:2",
 		"shard add-replica 7 --dry-run":         "shard:7 action:SHARD_ACTION_ADD_REPLICA dry_run:true",
 		"shard remove-replica 7 --from 1":       "shard:7 action:SHARD_ACTION_REMOVE_REPLICA from:1",
-		"op cancel 12":                          "number:12",
+		"op cancel 12":                          "number:12 shard:7",
 		"op cancel --shard 7":                   "shard:7",
 		"scheduler pause balance --for 1m":      `name:"balance" pause:true for_ms:60000`,
 		"scheduler resume balance":              `name:"balance"`,

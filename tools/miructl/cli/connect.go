@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -16,15 +17,20 @@ func (e *env) askPD(ctx context.Context, fn func(context.Context, *pdclient.Clie
 	if _, err := e.credentials(); err != nil { // a prompt must not use up the timeout
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, e.timeout)
+	ctx, cancel := context.WithTimeout(ctx, max(e.timeout, takeoverTimeouts*e.timeout)) // the product may overflow
 	defer cancel()
 	pd, err := e.findPD(ctx)
 	if err != nil {
 		return err
 	}
 	defer pd.Close()
+	pd.SetTimeout(e.timeout)
 	return fn(ctx, pd)
 }
+
+// takeoverTimeouts is how many times --timeout a command waits while a new leader of the placement drivers asks
+// for time. An election takes 5 s, and the leader then waits up to 15 s for a store that has died too.
+const takeoverTimeouts = 3
 
 // findTimeout bounds the first contact with the cluster. It is short, because often
 // no server runs at all, and grows with --timeout for slow links.
@@ -36,17 +42,22 @@ func (e *env) findPD(ctx context.Context) (*pdclient.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, e.findTimeout())
+	ctx, cancel := context.WithTimeout(ctx, min(e.findTimeout(), e.timeout))
 	defer cancel()
 	credentials, err := e.tls.Client()
 	if err != nil {
 		return nil, err
 	}
-	pd, err := pdclient.Find(ctx, e.endpoints, pdclient.Options{Cluster: e.clusterID(), Credentials: credentials, Dial: e.dial, User: user.User, Secret: user.Secret})
+	endpoints := e.endpoints
+	if known := e.drivers.Load(); known != nil && len(endpoints) == 1 {
+		endpoints = slices.Concat(endpoints, *known)
+	}
+	pd, err := pdclient.Find(ctx, endpoints, pdclient.Options{Cluster: e.clusterID(), Credentials: credentials, Dial: e.dial, User: user.User, Secret: user.Secret})
 	if err != nil {
 		return nil, e.explain(err)
 	}
 	e.found = true
+	e.drivers.Store(new(pd.Endpoints()))
 	e.cluster.CompareAndSwap(0, uint64(pd.Cluster()))
 	return pd, nil
 }
@@ -57,13 +68,20 @@ func (e *env) clusterID() ident.ClusterID { return ident.ClusterID(e.cluster.Loa
 // router is among the endpoints.
 // The ID is the one that names the cluster in backups.
 func (e *env) findRouters(ctx context.Context) (ident.ClusterID, []string, error) {
-	ctx, cancel := context.WithTimeout(ctx, min(e.findTimeout(), e.timeout))
-	defer cancel()
 	credentials, err := e.tls.Client()
 	if err != nil {
 		return 0, nil, err
 	}
-	ids, routers, err := pdclient.FindRouters(ctx, e.endpoints, pdclient.Options{Cluster: e.clusterID(), Credentials: credentials, Dial: e.dial})
+	find := func() (pdclient.ClusterIDs, []string, error) {
+		ctx, cancel := context.WithTimeout(ctx, min(e.findTimeout(), e.timeout))
+		defer cancel()
+		return pdclient.FindRouters(ctx, e.endpoints, pdclient.Options{Cluster: e.clusterID(), Credentials: credentials, Dial: e.dial})
+	}
+	began := time.Now()
+	ids, routers, err := find()
+	for ctx.Err() == nil && e.expectsRouters(ctx, err, time.Since(began)) {
+		ids, routers, err = find()
+	}
 	switch {
 	case err == nil:
 		e.cluster.CompareAndSwap(0, uint64(ids.Cluster))
@@ -76,10 +94,30 @@ func (e *env) findRouters(ctx context.Context) (ident.ClusterID, []string, error
 	return 0, nil, e.explain(err)
 }
 
+// expectsRouters reports whether a search may have failed only because the leading placement driver is changing.
+func (e *env) expectsRouters(ctx context.Context, failure error, waited time.Duration) (expected bool) {
+	if pdclient.Answered(failure) {
+		return waited < e.timeout
+	}
+	if !errors.Is(failure, pdclient.ErrNoRouter) || waited/takeoverTimeouts >= e.timeout {
+		return false
+	}
+	// Without the status, the first failure stands.
+	_ = e.askPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
+		status, err := pd.ClusterStatus(ctx)
+		expected = status.GetPhase() == takingOver || len(status.GetRouters()) > 0
+		return err
+	})
+	return expected
+}
+
 // explain adds a remedy to a connection error.
 func (e *env) explain(err error) error {
 	if pdclient.Refused(err) || errors.Is(err, context.Canceled) {
 		return err
+	}
+	if pdclient.TakingOver(err) {
+		return unreachable{fmt.Errorf("a new leader of the placement drivers waits for the stores: try again, or raise --timeout. %w", err)}
 	}
 	if pdclient.Answered(err) {
 		return unreachable{fmt.Errorf("the placement drivers have no leader: is a majority of them running? %w", err)}

@@ -35,6 +35,8 @@ type env struct {
 	selection *plainkeys.Selection
 	// found is set once the placement drivers are discovered.
 	found bool
+	// drivers are their addresses. A command that polls asks them if its only endpoint has gone.
+	drivers atomic.Pointer[[]string]
 	// cluster is the ID of the first cluster that answered. The command refuses servers of any other, such as
 	// a placement driver that has started again with an empty directory.
 	cluster atomic.Uint64

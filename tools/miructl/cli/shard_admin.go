@@ -5,13 +5,16 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/spf13/cobra"
 
+	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/text/plural"
 	pdclient "github.com/miruvor/miruvor/pd/client"
+	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
@@ -167,7 +170,37 @@ func (e *env) awaitOperator(cmd *cobra.Command, begun operatorView) error {
 			say(fmt.Sprintf("shard %d is waiting to be scheduled; miructl scheduler why shard %d shows the reason", begun.Shard, begun.Shard))
 			return false, nil
 		}
-		return true, fmt.Errorf("operation %d is not known any more: another placement driver leads, miructl shard get %d shows whether it was done", begun.Number, begun.Shard)
+		return e.checkLayout(ctx, cmd, pd, begun)
+	})
+}
+
+// checkLayout judges by the shard's replicas an operation whose outcome only a former leader knew.
+func (e *env) checkLayout(ctx context.Context, cmd *cobra.Command, pd *pdclient.Client, begun operatorView) (known bool, err error) {
+	answer, err := pd.ListShards(ctx, ident.ShardID(begun.Shard))
+	if err != nil {
+		return false, e.explain(err)
+	}
+	var route *pdpb.Route
+	if len(answer.Shards) > 0 {
+		route = answer.Shards[0].Route
+	}
+	if route != nil && route.Leader == 0 {
+		return false, nil // it has not reported to the new leader yet
+	}
+	if !hasLayout(route, begun.To) {
+		return true, fmt.Errorf("operation %d has ended under another placement driver, and the shard is not as requested: see miructl shard get %d", begun.Number, begun.Shard)
+	}
+	fmt.Fprintln(cmd.ErrOrStderr(), "done")
+	return true, nil
+}
+
+// hasLayout compares a route with the voters of an operation, such as "1 2* 4". A star marks the leader, if that matters.
+func hasLayout(route *pdpb.Route, layout string) bool {
+	voters := strings.Fields(layout)
+	return len(voters) == len(route.GetPeers()) && !slices.ContainsFunc(route.GetPeers(), func(p *metapb.Peer) bool {
+		store := fmt.Sprint(p.Store)
+		listed := slices.Contains(voters, store) || p.Id == route.Leader && slices.Contains(voters, store+"*")
+		return !listed || p.Role != metapb.PeerRole_PEER_ROLE_VOTER
 	})
 }
 

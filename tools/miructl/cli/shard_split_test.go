@@ -129,7 +129,7 @@ func TestShardsAndOperationsShowSplits(t *testing.T) {
 		{metapb.SplitState_SPLIT_STATE_VOID, "shard get 1", "store 2 lost its copy"},
 	} {
 		f := splitting(c.state)
-		f.placement.operators = []*pdpb.ListOperatorsResponse{{Running: []*pdpb.Operator{splitOperation()}}}
+		f.placement.operators = slices.Repeat([]*pdpb.ListOperatorsResponse{{Running: []*pdpb.Operator{splitOperation()}}}, 2)
 		if got := f.start(t).runTyping("", c.line); got.code != 0 || !strings.Contains(got.out, c.want) {
 			t.Errorf("%s in %v: %+v", c.line, c.state, got)
 		}

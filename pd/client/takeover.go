@@ -1,0 +1,67 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"strconv"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc/metadata"
+)
+
+// This file has what lets an administrator's call outlast a change of the leading driver (R79).
+
+// callKey is the metadata key of an ID that all attempts of one call share.
+const callKey = "miruvor-call"
+
+func withNewCallID(ctx context.Context) context.Context { return withCallID(ctx, rand.Uint64()) }
+
+func withCallID(ctx context.Context, id uint64) context.Context {
+	if id == 0 {
+		return ctx
+	}
+	return metadata.AppendToOutgoingContext(ctx, callKey, strconv.FormatUint(id, 10))
+}
+
+// CallID returns the ID of an incoming call, or zero if its sender or a forwarder gives none.
+func CallID(ctx context.Context) uint64 {
+	id, err := strconv.ParseUint(cmp.Or(metadata.ValueFromIncomingContext(ctx, callKey)...), 10, 64)
+	if err != nil {
+		return 0
+	}
+	return id
+}
+
+// takeoverText marks the error of a new leader. It is text, because routers of older releases pass
+// nothing else on.
+const takeoverText = "this placement driver has only just begun to lead"
+
+// NotYet is the error of a leader that cannot decide a call before the stores have reported to it.
+func NotYet(why string) error { return fmt.Errorf("%s: %s", takeoverText, why) }
+
+// TakingOver reports whether a call has failed with NotYet.
+func TakingOver(err error) bool {
+	return err != nil && !Refused(err) && strings.Contains(err.Error(), takeoverText)
+}
+
+// SetTimeout bounds each later call. The time begins again for a call that waits for a new leader,
+// so only its context bounds that one. No call may be running.
+func (c *Client) SetTimeout(d time.Duration) { c.timeout = d }
+
+// call makes a unary call to the leader.
+func (c *Client) call(ctx context.Context, what string, try attempt) error {
+	if c.timeout == 0 {
+		return c.repeat(ctx, what, try)
+	}
+	for {
+		bounded, cancel := context.WithTimeout(ctx, c.timeout)
+		err := c.repeat(bounded, what, try)
+		cancel()
+		if !TakingOver(err) || ctx.Err() != nil {
+			return err
+		}
+	}
+}
