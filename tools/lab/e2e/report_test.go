@@ -65,7 +65,7 @@ func TestEndToEndAReportHasEveryProcessAndNoSecret(t *testing.T) {
 		})
 	}
 
-	r := c.bugReport(c.router.addr, "--cpu-profile=1s", 0, "Nothing is missing.", "backup_failed")
+	r := c.bugReport(c.router.addr, "--profile-time=1s", 0, "Nothing is missing.", "backup_failed")
 	r.expectPages(reportPages+" cpu.pprof", c.all()...)
 	r.expectText("cluster/settings.json", "placement.replicas")
 	r.expectText(c.router.reportFile("flags.json"), `"slow-request": "1ns"`)
@@ -185,7 +185,7 @@ type bugReport struct {
 // bugReport runs the command, and expects the exit code and the texts in the summary.
 func (c console) bugReport(endpoints, flags string, code int, summary ...string) bugReport {
 	c.t.Helper()
-	got := miructl(c.t, "", endpoints, c.words("cluster report - --timeout=2m --cpu-profile=0 "+flags)...)
+	got := miructl(c.t, "", endpoints, c.words("cluster report - --timeout=2m --profile-time=0 "+flags)...)
 	if got.code != code {
 		c.t.Fatalf("exit code %d, want %d:\n%s", got.code, code, got.err)
 	}

@@ -37,14 +37,14 @@ summary.txt says what is missing.`,
 			return e.writeReport(cmd, cmp.Or(cmp.Or(args...), report.Name(time.Now())+".tar.gz"), config)
 		},
 	}
-	c.Flags().DurationVar(&config.CPUProfile, "cpu-profile", 5*time.Second, "how long to profile the CPU of each process, up to 30s; 0 skips that")
+	c.Flags().DurationVar(&config.CPUProfile, "profile-time", 5*time.Second, "how long to profile the CPU of each process, up to 30s; 0 skips that")
 	c.Flags().StringSliceVar(&config.MetricsAddrs, "metrics-addrs", nil, "`addresses` of the metrics ports of processes that a broken cluster cannot list")
 	return c
 }
 
 func (e *env) completeReport(cmd *cobra.Command, c *report.Config) (err error) {
 	if d := c.CPUProfile; d < 0 || d > diagpb.MaxProfileSeconds*time.Second || d%time.Second != 0 {
-		return misuse{fmt.Errorf("--cpu-profile %v: choose whole seconds up to %ds, or 0", d, diagpb.MaxProfileSeconds)}
+		return misuse{fmt.Errorf("--profile-time %v: choose whole seconds up to %ds, or 0", d, diagpb.MaxProfileSeconds)}
 	}
 	c.MetricsAddrs, err = address.Usable(address.Dial, "--metrics-addrs", c.MetricsAddrs, func(err error) { warnf(cmd, "ignoring %v", err) })
 	if err != nil {
