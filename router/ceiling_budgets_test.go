@@ -160,6 +160,7 @@ func TestTheReservesServeTheLargestValuesWhileTheCeilingIsFull(t *testing.T) {
 	if got := redis.Do("getset", "c", value); !strings.HasSuffix(got, value+"\r\n") {
 		t.Errorf("Redis: %.200s", got)
 	}
+	redis.Do("ping") // the memory of the last reply is now released
 	var got string
 	for range 2 { // each holds 10 MiB
 		holder := redistest.Dial(t, h.Router.RedisAddr())
