@@ -87,7 +87,7 @@ type Client struct {
 	silent string
 	// conns holds one connection per endpoint, made when first needed. Hints add
 	// to it, up to maxConns.
-	conns  map[string]*grpc.ClientConn
+	conns  map[string]connection
 	closed bool
 	// outages holds the current error of each running activity.
 	outages map[string]error
@@ -117,7 +117,7 @@ func Open(endpoints []string, o Options) (*Client, error) {
 		connectWait: o.CallTimeout,
 		opened:      time.Now(),
 		bound:       make(chan struct{}),
-		conns:       make(map[string]*grpc.ClientConn),
+		conns:       make(map[string]connection),
 		outages:     make(map[string]error),
 		reached:     make(chan struct{}),
 	}
@@ -140,7 +140,7 @@ func (c *Client) Close() error {
 }
 
 // conn returns the connection to an endpoint and makes it if there is none.
-func (c *Client) conn(addr string) (*grpc.ClientConn, error) {
+func (c *Client) conn(addr string) (connection, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed {
@@ -152,7 +152,7 @@ func (c *Client) conn(addr string) (*grpc.ClientConn, error) {
 	if len(c.conns) >= maxConns {
 		return nil, fmt.Errorf("not connecting to %s: %d placement drivers are known already", addr, maxConns)
 	}
-	conn, err := dial.GRPC("passthrough:///"+addr, c.dialOptions()...)
+	conn, err := c.newConnection(addr)
 	if err != nil {
 		return nil, fmt.Errorf("placement driver %s: %w", addr, err)
 	}
@@ -162,7 +162,7 @@ func (c *Client) conn(addr string) (*grpc.ClientConn, error) {
 
 // awaitConn waits up to connectWait for a connection to succeed or fail. A slower
 // one continues in the background while the next endpoint is tried.
-func (c *Client) awaitConn(ctx context.Context, conn *grpc.ClientConn) error {
+func (c *Client) awaitConn(ctx context.Context, conn connection) error {
 	ctx, cancel := context.WithTimeout(ctx, c.connectWait)
 	defer cancel()
 	for state := conn.GetState(); state == connectivity.Idle || state == connectivity.Connecting; state = conn.GetState() {

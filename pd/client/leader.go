@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/cenkalti/backoff/v5"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
@@ -24,7 +23,7 @@ type attempt func(ctx context.Context, at endpoint) error
 
 type endpoint struct {
 	addr string
-	conn *grpc.ClientConn
+	conn connection
 }
 
 // FollowsLeader is the metadata key by which a caller asks for a leader hint instead of having
