@@ -13,6 +13,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/miruvor/miruvor/internal/testutil/tlstest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/pd/meta/etcd"
 	"github.com/miruvor/miruvor/pd/meta/etcd/etcdtest"
@@ -124,8 +125,12 @@ func moved(t *testing.T, c etcd.Config, dir string) etcd.Config {
 	return c
 }
 
+// bootstrapThree starts a cluster with TLS.
 func bootstrapThree(t *testing.T) ([]etcd.Config, []*etcd.Server) {
-	configs := listed(t, 3)
+	configs, node := listed(t, 3), tlstest.NewAuthority(t).Node(t)
+	for i := range configs {
+		configs[i].TLS = node
+	}
 	members := startAll(t, configs...)
 	for _, s := range members {
 		putKey(t, s)
