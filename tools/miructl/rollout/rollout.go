@@ -16,7 +16,8 @@ const (
 	// stallTimeout ends a wait in which nothing changes. A shard of 8 GiB moves in about two minutes.
 	stallTimeout = 5 * time.Minute
 	// checkTimeout lets the cluster notice a failure, or elect a placement driver, before a change is refused.
-	checkTimeout = 20 * time.Second
+	// A new leader waits 15 s for a lost store.
+	checkTimeout = 40 * time.Second
 	// progressInterval is the least time between two lines of a wait.
 	progressInterval = 5 * time.Second
 )
