@@ -25,6 +25,18 @@ type host struct {
 
 // isolated runs the test again in new namespaces. Its mounts, links and processes end with them.
 func isolated(t *testing.T, test func(*host)) {
+	t.Parallel()
+	startIsolated(t, test)()
+}
+
+// isolatedAtOnce is for the longest tests, which would prolong the whole run if their turn came late.
+func isolatedAtOnce(t *testing.T, test func(*host)) {
+	wait := startIsolated(t, test)
+	t.Parallel()
+	wait()
+}
+
+func startIsolated(t *testing.T, test func(*host)) (wait func()) {
 	if dir := os.Getenv("CHART_TEST_DIR"); dir != "" {
 		syscall.Umask(0o022)
 		h := &host{t: t, dir: dir}
@@ -32,7 +44,7 @@ func isolated(t *testing.T, test func(*host)) {
 			ip link add lan address 02:00:00:00:00:01 up type bridge; ip address add 192.0.2.254/24 dev lan`)
 		defer h.showLogs()
 		test(h)
-		return
+		return func() {}
 	}
 	unshare := func(args ...string) *exec.Cmd {
 		return exec.Command("unshare", append([]string{"--mount", "--net", "--pid", "--kill-child", "--mount-proc"}, args...)...)
@@ -40,12 +52,16 @@ func isolated(t *testing.T, test func(*host)) {
 	if out, err := unshare("sh", "-ec", "ip link add type bridge; ip link add type veth").CombinedOutput(); err != nil {
 		t.Skipf("needs iproute2, and root with the right to make namespaces: %v: %s", err, out)
 	}
-	t.Parallel()
 	cmd := unshare(os.Args[0], "-test.v", "-test.timeout=9m", "-test.run=^"+t.Name()+"$")
 	cmd.Env = append(os.Environ(), "CHART_TEST_DIR="+t.TempDir())
-	out, err := cmd.CombinedOutput()
-	t.Logf("%s", out)
-	check(t, err)
+	var out strings.Builder
+	cmd.Stdout, cmd.Stderr = &out, &out
+	check(t, cmd.Start())
+	return func() {
+		err := cmd.Wait()
+		t.Log(&out)
+		check(t, err)
+	}
 }
 
 func (h *host) sh(script string, args ...string) {

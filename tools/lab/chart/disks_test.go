@@ -14,7 +14,7 @@ import (
 // allows, and goes on even if the stop hook fails.
 func TestAllDisksAreReplacedInTurnWithoutACommand(t *testing.T) {
 	const hookWaits = 5 * time.Second
-	isolated(t, func(h *host) {
+	isolatedAtOnce(t, func(h *host) {
 		k, app := install(h, fmt.Sprint("--set=pd.replicas=1,store.config.snapshot-bytes-per-second=1048576,store.stopWaitSeconds=", hookWaits.Seconds()))
 		router := k.endpoint("miruvor-router-0")
 		values := map[string]string{}

@@ -38,7 +38,7 @@ func (k *kubelet) startFollowers(name string) (pods []*pod) {
 
 // No pod is restarted here, so a follower that exits while its cluster starts fails the test.
 func TestTheFollowersOutliveANodeAndAPromotion(t *testing.T) {
-	isolated(t, func(h *host) {
+	isolatedAtOnce(t, func(h *host) {
 		const few = "--set=raft.log=disk,pd.replicas=1,router.replicas=1,shards=1,dnsCacheSeconds=0"
 		keyFile := filepath.Join(h.dir, "key")
 		recipient, err := miructl("backup", "keygen", keyFile).Output()
