@@ -64,6 +64,7 @@ func TestEndToEndHealthFindsAnUnreachableDriver(t *testing.T) {
 	for _, other := range drivers[:2] {
 		c.expect("cluster health", 6, other.addr+" cannot connect to pd-3 at "+published)
 	}
+	c.expect("cluster check --wait=0", 6, "cannot connect to pd-3 at "+published)
 
 	d.kill()
 	d.replaceFlag("--initial-cluster", strings.Replace(d.flagValue("--initial-cluster"), published, addr, 1))
