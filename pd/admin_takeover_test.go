@@ -30,7 +30,6 @@ var repeatedElsewhere = map[string]string{
 	"RebuildReplica":   "it stores the copy that it has chosen",
 	"ReadKeptCopy":     "it changes nothing",
 	"DiscardKeptCopy":  "a store ignores a copy that is gone",
-	"ForgetBackup":     "a retry changes nothing, but is refused",
 	"AcceptDrivers":    "it sets a number",
 	"RemoveDriver":     "it uses checkRemoval",
 	"SetPassword":      "it sets a password, and miructl reports an unknown outcome if the former one is refused",
@@ -72,6 +71,7 @@ func TestEveryAdministrativeCallCanBeRepeatedAtANewLeader(t *testing.T) {
 		&pdpb.SetAccessRequest{Policy: policy, Nonce: 1003},
 		&pdpb.ForgetRouterRequest{Addr: "gone:1"},
 		&pdpb.ReportBackupRequest{Backup: &pdpb.BackupStatus{Location: "s3://b/kept", IntervalMs: 10_000}},
+		&pdpb.ForgetBackupRequest{Location: "s3://b/gone"},
 		&pdpb.SetConfigRequest{Name: "limit.operators", Value: "7"},
 		&pdpb.SteerSchedulerRequest{Name: "balance", Pause: true},
 		&pdpb.CancelOperatorRequest{Number: 1 << 40, Shard: 1}, // of an earlier term

@@ -118,8 +118,9 @@ func (a *admin) ForgetBackup(ctx context.Context, req *pdpb.ForgetBackupRequest)
 	return &pdpb.ForgetBackupResponse{}, a.do(ctx, func(c *coordinator) error {
 		all := *c.backups.all.Load()
 		rest := slices.DeleteFunc(slices.Clone(all), func(b meta.Backup) bool { return b.Location == req.Location })
-		if len(rest) == len(all) {
-			return meta.Refuse("no backup to %.300q has reported: miructl cluster status names those that have", req.Location)
+		unknown := meta.Refuse("no backup to %.300q has reported: miructl cluster status names those that have", req.Location)
+		if err := c.checkRemoval(ctx, len(rest) < len(all), unknown); err != nil {
+			return err
 		}
 		return c.backups.store(c.term, rest)
 	})
