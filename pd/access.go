@@ -35,7 +35,7 @@ func (a *accessService) GetAccess(context.Context, *pdpb.GetAccessRequest) (*pdp
 	t.withView(func(v *cluster.View) { at = v.Level() })
 	return &pdpb.GetAccessResponse{
 		Policy: access.Redact(t.policy.Load().Record()), KnowsStorageQuotas: true,
-		KnowsEviction: at >= level.Eviction, KnowsKeyspaceEvents: at >= level.Settings,
+		KnowsEviction: at >= level.Eviction, KnowsKeyspaceEvents: at >= level.Settings, KnowsRedisCluster: at >= level.Repair,
 	}, nil
 }
 
@@ -211,6 +211,9 @@ func (s *Server) checkAccess(t *term, next *pdpb.AccessPolicy) error {
 	}
 	if at < level.Settings && access.HasKeyspaceEvents(next) {
 		return fmt.Errorf("a stored notify-keyspace-events needs feature level %d, and the cluster is at level %d: see miructl cluster level", level.Settings, at)
+	}
+	if at < level.Repair && access.HasRedisCluster(next) {
+		return fmt.Errorf("the Redis mode cluster needs feature level %d, and the cluster is at level %d: see miructl cluster level", level.Repair, at)
 	}
 	if next.Enabled && !t.policy.Load().Enabled() {
 		if err := s.checkProtectable(); err != nil {

@@ -77,6 +77,12 @@ func (c *Client) StoresEviction(ctx context.Context) (bool, error) {
 	return read.GetKnowsEviction(), err
 }
 
+// StoresRedisCluster reports whether the cluster's release and feature level allow a namespace to serve cluster clients.
+func (c *Client) StoresRedisCluster(ctx context.Context) (bool, error) {
+	read, err := callAccess(ctx, c, "get users", pdpb.AccessClient.GetAccess, &pdpb.GetAccessRequest{})
+	return read.GetKnowsRedisCluster(), err
+}
+
 func (c *Client) changeAccess(ctx context.Context, local bool, edit func(*pdpb.AccessPolicy) error) (*pdpb.SetAccessResponse, error) {
 	for range maxEdits {
 		read, err := callAccess(ctx, c, "get users", pdpb.AccessClient.GetAccess, &pdpb.GetAccessRequest{})
@@ -102,6 +108,9 @@ func (c *Client) changeAccess(ctx context.Context, local bool, edit func(*pdpb.A
 		if access.HasKeyspaceEvents(policy) && !read.KnowsKeyspaceEvents {
 			return nil, refusal{status.Error(codes.FailedPrecondition, noKeyspaceEvents)}
 		}
+		if access.HasRedisCluster(policy) && !read.KnowsRedisCluster {
+			return nil, refusal{status.Error(codes.FailedPrecondition, noRedisCluster)}
+		}
 		req := &pdpb.SetAccessRequest{Policy: policy, Nonce: rand.Uint64(), KnowsStorageQuotas: true, KnowsNamespaces: true, Local: local}
 		req.KnowsEviction = true
 		resp, err := callAccess(ctx, c, "change users", pdpb.AccessClient.SetAccess, req)
@@ -126,6 +135,8 @@ func hasStorageQuota(p *pdpb.AccessPolicy) bool {
 var noEviction = fmt.Sprintf("eviction needs feature level %d: upgrade all processes, then see miructl cluster level", level.Eviction)
 
 var noKeyspaceEvents = fmt.Sprintf("a stored notify-keyspace-events needs feature level %d: upgrade all processes, then see miructl cluster level", level.Settings)
+
+var noRedisCluster = fmt.Sprintf("the Redis mode cluster needs feature level %d: upgrade all processes, then see miructl cluster level", level.Repair)
 
 var noNamespaces = fmt.Sprintf("namespaces need feature level %d: upgrade all processes, then see miructl cluster level", level.Namespaces)
 

@@ -290,8 +290,10 @@ type Namespace struct {
 	// The letters of notify-keyspace-events; empty means no events. While it is unset, each router's
 	// --redis-notify-keyspace-events applies. From feature level 9.
 	KeyspaceEvents *string `protobuf:"bytes,7,opt,name=keyspace_events,json=keyspaceEvents,proto3,oneof" json:"keyspace_events,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Routers present themselves to its Redis clients as a Redis Cluster. From feature level 10.
+	RedisCluster  bool `protobuf:"varint,8,opt,name=redis_cluster,json=redisCluster,proto3" json:"redis_cluster,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Namespace) Reset() {
@@ -371,6 +373,13 @@ func (x *Namespace) GetKeyspaceEvents() string {
 		return *x.KeyspaceEvents
 	}
 	return ""
+}
+
+func (x *Namespace) GetRedisCluster() bool {
+	if x != nil {
+		return x.RedisCluster
+	}
+	return false
 }
 
 type User struct {
@@ -855,8 +864,10 @@ type GetAccessResponse struct {
 	KnowsEviction bool `protobuf:"varint,45,opt,name=knows_eviction,json=knowsEviction,proto3" json:"knows_eviction,omitempty"`
 	// Unset by a driver of a release without keyspace_events.
 	KnowsKeyspaceEvents bool `protobuf:"varint,55,opt,name=knows_keyspace_events,json=knowsKeyspaceEvents,proto3" json:"knows_keyspace_events,omitempty"`
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	// Unset by a driver that cannot store Namespace.redis_cluster.
+	KnowsRedisCluster bool `protobuf:"varint,56,opt,name=knows_redis_cluster,json=knowsRedisCluster,proto3" json:"knows_redis_cluster,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *GetAccessResponse) Reset() {
@@ -913,6 +924,13 @@ func (x *GetAccessResponse) GetKnowsEviction() bool {
 func (x *GetAccessResponse) GetKnowsKeyspaceEvents() bool {
 	if x != nil {
 		return x.KnowsKeyspaceEvents
+	}
+	return false
+}
+
+func (x *GetAccessResponse) GetKnowsRedisCluster() bool {
+	if x != nil {
+		return x.KnowsRedisCluster
 	}
 	return false
 }
@@ -1735,7 +1753,7 @@ const file_pdpb_access_proto_rawDesc = "" +
 	" \x01(\bR\rusersWithheld\x12,\n" +
 	"\x0fkeyspace_events\x187 \x01(\tH\x00R\x0ekeyspaceEvents\x88\x01\x01\x124\n" +
 	"\x16stores_keyspace_events\x188 \x01(\bR\x14storesKeyspaceEventsB\x12\n" +
-	"\x10_keyspace_events\"\xfe\x01\n" +
+	"\x10_keyspace_events\"\xa3\x02\n" +
 	"\tNamespace\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06spread\x18\x02 \x01(\bR\x06spread\x12+\n" +
@@ -1743,7 +1761,8 @@ const file_pdpb_access_proto_rawDesc = "" +
 	"\x05quota\x18\x04 \x01(\v2\x14.miruvor.pd.v1.QuotaR\x05quota\x12\x1a\n" +
 	"\bremoving\x18\x05 \x01(\bR\bremoving\x12\x0e\n" +
 	"\x02id\x18\x06 \x01(\x06R\x02id\x12,\n" +
-	"\x0fkeyspace_events\x18\a \x01(\tH\x00R\x0ekeyspaceEvents\x88\x01\x01B\x12\n" +
+	"\x0fkeyspace_events\x18\a \x01(\tH\x00R\x0ekeyspaceEvents\x88\x01\x01\x12#\n" +
+	"\rredis_cluster\x18\b \x01(\bR\fredisClusterB\x12\n" +
 	"\x10_keyspace_events\"\xea\x02\n" +
 	"\x04User\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
@@ -1784,12 +1803,13 @@ const file_pdpb_access_proto_rawDesc = "" +
 	"\awatches\x18\x04 \x01(\x04R\awatches\x12#\n" +
 	"\rstorage_bytes\x18\x05 \x01(\x04R\fstorageBytes\x123\n" +
 	"\beviction\x18\x06 \x01(\x0e2\x17.miruvor.pd.v1.EvictionR\beviction\"\x12\n" +
-	"\x10GetAccessRequest\"\xd5\x01\n" +
+	"\x10GetAccessRequest\"\x85\x02\n" +
 	"\x11GetAccessResponse\x123\n" +
 	"\x06policy\x18\x01 \x01(\v2\x1b.miruvor.pd.v1.AccessPolicyR\x06policy\x120\n" +
 	"\x14knows_storage_quotas\x18\x02 \x01(\bR\x12knowsStorageQuotas\x12%\n" +
 	"\x0eknows_eviction\x18- \x01(\bR\rknowsEviction\x122\n" +
-	"\x15knows_keyspace_events\x187 \x01(\bR\x13knowsKeyspaceEvents\"@\n" +
+	"\x15knows_keyspace_events\x187 \x01(\bR\x13knowsKeyspaceEvents\x12.\n" +
+	"\x13knows_redis_cluster\x188 \x01(\bR\x11knowsRedisCluster\"@\n" +
 	"\x13ExportAccessRequest\x12)\n" +
 	"\x10knows_namespaces\x18\x01 \x01(\bR\x0fknowsNamespaces\"K\n" +
 	"\x14ExportAccessResponse\x123\n" +

@@ -209,6 +209,16 @@ func (m *Namespace) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.RedisCluster {
+		i--
+		if m.RedisCluster {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x40
+	}
 	if m.KeyspaceEvents != nil {
 		i -= len(*m.KeyspaceEvents)
 		copy(dAtA[i:], *m.KeyspaceEvents)
@@ -741,6 +751,18 @@ func (m *GetAccessResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if m.KnowsRedisCluster {
+		i--
+		if m.KnowsRedisCluster {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x3
+		i--
+		dAtA[i] = 0xc0
 	}
 	if m.KnowsKeyspaceEvents {
 		i--
@@ -1645,6 +1667,9 @@ func (m *Namespace) SizeVT() (n int) {
 		l = len(*m.KeyspaceEvents)
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
+	if m.RedisCluster {
+		n += 2
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -1843,6 +1868,9 @@ func (m *GetAccessResponse) SizeVT() (n int) {
 		n += 3
 	}
 	if m.KnowsKeyspaceEvents {
+		n += 3
+	}
+	if m.KnowsRedisCluster {
 		n += 3
 	}
 	n += len(m.unknownFields)
@@ -2749,6 +2777,26 @@ func (m *Namespace) UnmarshalVT(dAtA []byte) error {
 			s := string(dAtA[iNdEx:postIndex])
 			m.KeyspaceEvents = &s
 			iNdEx = postIndex
+		case 8:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field RedisCluster", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.RedisCluster = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -3992,6 +4040,26 @@ func (m *GetAccessResponse) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.KnowsKeyspaceEvents = bool(v != 0)
+		case 56:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field KnowsRedisCluster", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.KnowsRedisCluster = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

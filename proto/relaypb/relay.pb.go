@@ -340,7 +340,9 @@ type Sentinel struct {
 	// The namespace of its clients whose users have none; empty for the root.
 	Namespace string `protobuf:"bytes,3,opt,name=namespace,proto3" json:"namespace,omitempty"`
 	// The Redis port that calls itself a replica; empty without one.
-	ReplicaAddr   string `protobuf:"bytes,4,opt,name=replica_addr,json=replicaAddr,proto3" json:"replica_addr,omitempty"`
+	ReplicaAddr string `protobuf:"bytes,4,opt,name=replica_addr,json=replicaAddr,proto3" json:"replica_addr,omitempty"`
+	// The Redis port that calls itself a master only while Sentinel names this router; empty without one.
+	MasterAddr    string `protobuf:"bytes,5,opt,name=master_addr,json=masterAddr,proto3" json:"master_addr,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -399,6 +401,13 @@ func (x *Sentinel) GetNamespace() string {
 func (x *Sentinel) GetReplicaAddr() string {
 	if x != nil {
 		return x.ReplicaAddr
+	}
+	return ""
+}
+
+func (x *Sentinel) GetMasterAddr() string {
+	if x != nil {
+		return x.MasterAddr
 	}
 	return ""
 }
@@ -787,13 +796,15 @@ const file_relaypb_relay_proto_rawDesc = "" +
 	"\x0fForwardResponse\x122\n" +
 	"\aresults\x18\x01 \x03(\v2\x18.miruvor.relay.v1.ResultR\aresults\x126\n" +
 	"\bsentinel\x18\x02 \x01(\v2\x1a.miruvor.relay.v1.SentinelR\bsentinel\x123\n" +
-	"\achoices\x18\x03 \x01(\v2\x19.miruvor.relay.v1.ChoicesR\achoices\"\x8f\x01\n" +
+	"\achoices\x18\x03 \x01(\v2\x19.miruvor.relay.v1.ChoicesR\achoices\"\xb0\x01\n" +
 	"\bSentinel\x12\x1d\n" +
 	"\n" +
 	"redis_addr\x18\x01 \x01(\tR\tredisAddr\x12#\n" +
 	"\rsentinel_addr\x18\x02 \x01(\tR\fsentinelAddr\x12\x1c\n" +
 	"\tnamespace\x18\x03 \x01(\tR\tnamespace\x12!\n" +
-	"\freplica_addr\x18\x04 \x01(\tR\vreplicaAddr\"\xbb\x01\n" +
+	"\freplica_addr\x18\x04 \x01(\tR\vreplicaAddr\x12\x1f\n" +
+	"\vmaster_addr\x18\x05 \x01(\tR\n" +
+	"masterAddr\"\xbb\x01\n" +
 	"\aChoices\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12@\n" +
 	"\amasters\x18\x02 \x03(\v2&.miruvor.relay.v1.Choices.MastersEntryR\amasters\x1aT\n" +

@@ -19,7 +19,7 @@ var (
 		redis-pipelines tls-client-auth wal-sync wal-sync-interval`)
 	// publicAddresses are shown if they are plainAddresses.
 	publicAddresses = strings.Fields(`addr advertise-addr advertise-peer-addr etcd-client-addr etcd-peer-addr http-addr initial-cluster
-		join metrics-addr name pd redis-addr sentinel-addr sentinel-replica-addr`)
+		join metrics-addr name pd redis-addr sentinel-addr sentinel-master-addr sentinel-replica-addr`)
 	// plainAddresses has no room for the credentials, path or query of a URL.
 	plainAddresses = regexp.MustCompile(`^[\w.:,=\[\] -]*$`)
 )

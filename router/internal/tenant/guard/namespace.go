@@ -19,13 +19,13 @@ type Namespace struct {
 	keyspace.Namespace
 	// ID tells it from an earlier namespace with its name.
 	ID uint64
-	// OrderedPipelines is the namespace's option.
-	OrderedPipelines bool
+	// OrderedPipelines and RedisCluster are the namespace's options.
+	OrderedPipelines, RedisCluster bool
 }
 
 // NamespaceOf describes a record. Nil is the root.
 func NamespaceOf(record *pdpb.Namespace) Namespace {
-	return Namespace{access.NamespaceOf(record), record.GetId(), record.GetOrderedPipelines()}
+	return Namespace{access.NamespaceOf(record), record.GetId(), record.GetOrderedPipelines(), record.GetRedisCluster()}
 }
 
 // SetDefaultNamespace names the namespace of the caller while its user and token have none. It must
