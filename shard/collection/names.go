@@ -20,9 +20,12 @@ const (
 	maxStepEntries = 1 << 14
 )
 
+// CursorOf returns the highest cursor from which a scan finds a field or member.
+func CursorOf(name []byte) uint64 { return hashOf(name) >> (64 - nameHashBits) }
+
 // nameKey returns the key of a name in the tree: the prefix, the hash of the name, and the name.
 func nameKey(prefix string, name []byte) []byte {
-	key := hashKey(prefix, hashOf(name)>>(64-nameHashBits), len(name))
+	key := hashKey(prefix, CursorOf(name), len(name))
 	return append(key, name...)
 }
 
