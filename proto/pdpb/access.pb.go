@@ -155,8 +155,10 @@ type AccessPolicy struct {
 	KeyspaceEvents *string `protobuf:"bytes,55,opt,name=keyspace_events,json=keyspaceEvents,proto3,oneof" json:"keyspace_events,omitempty"`
 	// Tells a router that the cluster's feature level allows keyspace_events. Never stored.
 	StoresKeyspaceEvents bool `protobuf:"varint,56,opt,name=stores_keyspace_events,json=storesKeyspaceEvents,proto3" json:"stores_keyspace_events,omitempty"`
-	unknownFields        protoimpl.UnknownFields
-	sizeCache            protoimpl.SizeCache
+	// Only in a RouteUpdate: what every store is certain to provide. Unset by an older driver.
+	Durability    *metapb.Durability `protobuf:"bytes,31,opt,name=durability,proto3" json:"durability,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AccessPolicy) Reset() {
@@ -271,6 +273,13 @@ func (x *AccessPolicy) GetStoresKeyspaceEvents() bool {
 		return x.StoresKeyspaceEvents
 	}
 	return false
+}
+
+func (x *AccessPolicy) GetDurability() *metapb.Durability {
+	if x != nil {
+		return x.Durability
+	}
+	return nil
 }
 
 // Namespace is a set of 16 databases and of channels, under one prefix.
@@ -1736,7 +1745,7 @@ var File_pdpb_access_proto protoreflect.FileDescriptor
 
 const file_pdpb_access_proto_rawDesc = "" +
 	"\n" +
-	"\x11pdpb/access.proto\x12\rmiruvor.pd.v1\x1a\x11metapb/meta.proto\"\x96\x04\n" +
+	"\x11pdpb/access.proto\x12\rmiruvor.pd.v1\x1a\x11metapb/meta.proto\"\xd3\x04\n" +
 	"\fAccessPolicy\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x18\n" +
 	"\aenabled\x18\x02 \x01(\bR\aenabled\x12)\n" +
@@ -1752,7 +1761,10 @@ const file_pdpb_access_proto_rawDesc = "" +
 	"\x0eusers_withheld\x18\n" +
 	" \x01(\bR\rusersWithheld\x12,\n" +
 	"\x0fkeyspace_events\x187 \x01(\tH\x00R\x0ekeyspaceEvents\x88\x01\x01\x124\n" +
-	"\x16stores_keyspace_events\x188 \x01(\bR\x14storesKeyspaceEventsB\x12\n" +
+	"\x16stores_keyspace_events\x188 \x01(\bR\x14storesKeyspaceEvents\x12;\n" +
+	"\n" +
+	"durability\x18\x1f \x01(\v2\x1b.miruvor.meta.v1.DurabilityR\n" +
+	"durabilityB\x12\n" +
 	"\x10_keyspace_events\"\xa3\x02\n" +
 	"\tNamespace\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
@@ -1920,7 +1932,8 @@ var file_pdpb_access_proto_goTypes = []any{
 	(*ListNamespacesResponse)(nil), // 21: miruvor.pd.v1.ListNamespacesResponse
 	(*NamespaceStatus)(nil),        // 22: miruvor.pd.v1.NamespaceStatus
 	(*NamespaceUsage)(nil),         // 23: miruvor.pd.v1.NamespaceUsage
-	(*metapb.HashRange)(nil),       // 24: miruvor.meta.v1.HashRange
+	(*metapb.Durability)(nil),      // 24: miruvor.meta.v1.Durability
+	(*metapb.HashRange)(nil),       // 25: miruvor.meta.v1.HashRange
 }
 var file_pdpb_access_proto_depIdxs = []int32{
 	4,  // 0: miruvor.pd.v1.AccessPolicy.users:type_name -> miruvor.pd.v1.User
@@ -1928,41 +1941,42 @@ var file_pdpb_access_proto_depIdxs = []int32{
 	8,  // 2: miruvor.pd.v1.AccessPolicy.quota:type_name -> miruvor.pd.v1.Quota
 	3,  // 3: miruvor.pd.v1.AccessPolicy.namespaces:type_name -> miruvor.pd.v1.Namespace
 	0,  // 4: miruvor.pd.v1.AccessPolicy.keyspaces:type_name -> miruvor.pd.v1.KeyspaceState
-	8,  // 5: miruvor.pd.v1.Namespace.quota:type_name -> miruvor.pd.v1.Quota
-	5,  // 6: miruvor.pd.v1.User.passwords:type_name -> miruvor.pd.v1.Secret
-	5,  // 7: miruvor.pd.v1.User.tokens:type_name -> miruvor.pd.v1.Secret
-	7,  // 8: miruvor.pd.v1.User.grants:type_name -> miruvor.pd.v1.Grant
-	8,  // 9: miruvor.pd.v1.User.quota:type_name -> miruvor.pd.v1.Quota
-	7,  // 10: miruvor.pd.v1.AccessRole.grants:type_name -> miruvor.pd.v1.Grant
-	1,  // 11: miruvor.pd.v1.Quota.eviction:type_name -> miruvor.pd.v1.Eviction
-	2,  // 12: miruvor.pd.v1.GetAccessResponse.policy:type_name -> miruvor.pd.v1.AccessPolicy
-	2,  // 13: miruvor.pd.v1.ExportAccessResponse.policy:type_name -> miruvor.pd.v1.AccessPolicy
-	2,  // 14: miruvor.pd.v1.SetAccessRequest.policy:type_name -> miruvor.pd.v1.AccessPolicy
-	15, // 15: miruvor.pd.v1.SetAccessResponse.unconfirmed:type_name -> miruvor.pd.v1.UnconfirmedRouter
-	4,  // 16: miruvor.pd.v1.WhoAmIResponse.user:type_name -> miruvor.pd.v1.User
-	5,  // 17: miruvor.pd.v1.SetPasswordRequest.password:type_name -> miruvor.pd.v1.Secret
-	15, // 18: miruvor.pd.v1.SetPasswordResponse.unconfirmed:type_name -> miruvor.pd.v1.UnconfirmedRouter
-	22, // 19: miruvor.pd.v1.ListNamespacesResponse.namespaces:type_name -> miruvor.pd.v1.NamespaceStatus
-	3,  // 20: miruvor.pd.v1.NamespaceStatus.namespace:type_name -> miruvor.pd.v1.Namespace
-	23, // 21: miruvor.pd.v1.NamespaceStatus.usage:type_name -> miruvor.pd.v1.NamespaceUsage
-	24, // 22: miruvor.pd.v1.NamespaceStatus.isolated_in:type_name -> miruvor.meta.v1.HashRange
-	9,  // 23: miruvor.pd.v1.Access.GetAccess:input_type -> miruvor.pd.v1.GetAccessRequest
-	11, // 24: miruvor.pd.v1.Access.ExportAccess:input_type -> miruvor.pd.v1.ExportAccessRequest
-	13, // 25: miruvor.pd.v1.Access.SetAccess:input_type -> miruvor.pd.v1.SetAccessRequest
-	16, // 26: miruvor.pd.v1.Access.WhoAmI:input_type -> miruvor.pd.v1.WhoAmIRequest
-	18, // 27: miruvor.pd.v1.Access.SetPassword:input_type -> miruvor.pd.v1.SetPasswordRequest
-	20, // 28: miruvor.pd.v1.Access.ListNamespaces:input_type -> miruvor.pd.v1.ListNamespacesRequest
-	10, // 29: miruvor.pd.v1.Access.GetAccess:output_type -> miruvor.pd.v1.GetAccessResponse
-	12, // 30: miruvor.pd.v1.Access.ExportAccess:output_type -> miruvor.pd.v1.ExportAccessResponse
-	14, // 31: miruvor.pd.v1.Access.SetAccess:output_type -> miruvor.pd.v1.SetAccessResponse
-	17, // 32: miruvor.pd.v1.Access.WhoAmI:output_type -> miruvor.pd.v1.WhoAmIResponse
-	19, // 33: miruvor.pd.v1.Access.SetPassword:output_type -> miruvor.pd.v1.SetPasswordResponse
-	21, // 34: miruvor.pd.v1.Access.ListNamespaces:output_type -> miruvor.pd.v1.ListNamespacesResponse
-	29, // [29:35] is the sub-list for method output_type
-	23, // [23:29] is the sub-list for method input_type
-	23, // [23:23] is the sub-list for extension type_name
-	23, // [23:23] is the sub-list for extension extendee
-	0,  // [0:23] is the sub-list for field type_name
+	24, // 5: miruvor.pd.v1.AccessPolicy.durability:type_name -> miruvor.meta.v1.Durability
+	8,  // 6: miruvor.pd.v1.Namespace.quota:type_name -> miruvor.pd.v1.Quota
+	5,  // 7: miruvor.pd.v1.User.passwords:type_name -> miruvor.pd.v1.Secret
+	5,  // 8: miruvor.pd.v1.User.tokens:type_name -> miruvor.pd.v1.Secret
+	7,  // 9: miruvor.pd.v1.User.grants:type_name -> miruvor.pd.v1.Grant
+	8,  // 10: miruvor.pd.v1.User.quota:type_name -> miruvor.pd.v1.Quota
+	7,  // 11: miruvor.pd.v1.AccessRole.grants:type_name -> miruvor.pd.v1.Grant
+	1,  // 12: miruvor.pd.v1.Quota.eviction:type_name -> miruvor.pd.v1.Eviction
+	2,  // 13: miruvor.pd.v1.GetAccessResponse.policy:type_name -> miruvor.pd.v1.AccessPolicy
+	2,  // 14: miruvor.pd.v1.ExportAccessResponse.policy:type_name -> miruvor.pd.v1.AccessPolicy
+	2,  // 15: miruvor.pd.v1.SetAccessRequest.policy:type_name -> miruvor.pd.v1.AccessPolicy
+	15, // 16: miruvor.pd.v1.SetAccessResponse.unconfirmed:type_name -> miruvor.pd.v1.UnconfirmedRouter
+	4,  // 17: miruvor.pd.v1.WhoAmIResponse.user:type_name -> miruvor.pd.v1.User
+	5,  // 18: miruvor.pd.v1.SetPasswordRequest.password:type_name -> miruvor.pd.v1.Secret
+	15, // 19: miruvor.pd.v1.SetPasswordResponse.unconfirmed:type_name -> miruvor.pd.v1.UnconfirmedRouter
+	22, // 20: miruvor.pd.v1.ListNamespacesResponse.namespaces:type_name -> miruvor.pd.v1.NamespaceStatus
+	3,  // 21: miruvor.pd.v1.NamespaceStatus.namespace:type_name -> miruvor.pd.v1.Namespace
+	23, // 22: miruvor.pd.v1.NamespaceStatus.usage:type_name -> miruvor.pd.v1.NamespaceUsage
+	25, // 23: miruvor.pd.v1.NamespaceStatus.isolated_in:type_name -> miruvor.meta.v1.HashRange
+	9,  // 24: miruvor.pd.v1.Access.GetAccess:input_type -> miruvor.pd.v1.GetAccessRequest
+	11, // 25: miruvor.pd.v1.Access.ExportAccess:input_type -> miruvor.pd.v1.ExportAccessRequest
+	13, // 26: miruvor.pd.v1.Access.SetAccess:input_type -> miruvor.pd.v1.SetAccessRequest
+	16, // 27: miruvor.pd.v1.Access.WhoAmI:input_type -> miruvor.pd.v1.WhoAmIRequest
+	18, // 28: miruvor.pd.v1.Access.SetPassword:input_type -> miruvor.pd.v1.SetPasswordRequest
+	20, // 29: miruvor.pd.v1.Access.ListNamespaces:input_type -> miruvor.pd.v1.ListNamespacesRequest
+	10, // 30: miruvor.pd.v1.Access.GetAccess:output_type -> miruvor.pd.v1.GetAccessResponse
+	12, // 31: miruvor.pd.v1.Access.ExportAccess:output_type -> miruvor.pd.v1.ExportAccessResponse
+	14, // 32: miruvor.pd.v1.Access.SetAccess:output_type -> miruvor.pd.v1.SetAccessResponse
+	17, // 33: miruvor.pd.v1.Access.WhoAmI:output_type -> miruvor.pd.v1.WhoAmIResponse
+	19, // 34: miruvor.pd.v1.Access.SetPassword:output_type -> miruvor.pd.v1.SetPasswordResponse
+	21, // 35: miruvor.pd.v1.Access.ListNamespaces:output_type -> miruvor.pd.v1.ListNamespacesResponse
+	30, // [30:36] is the sub-list for method output_type
+	24, // [24:30] is the sub-list for method input_type
+	24, // [24:24] is the sub-list for extension type_name
+	24, // [24:24] is the sub-list for extension extendee
+	0,  // [0:24] is the sub-list for field type_name
 }
 
 func init() { file_pdpb_access_proto_init() }

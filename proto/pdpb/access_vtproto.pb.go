@@ -73,6 +73,30 @@ func (m *AccessPolicy) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i--
 		dAtA[i] = 0xba
 	}
+	if m.Durability != nil {
+		if vtmsg, ok := interface{}(m.Durability).(interface {
+			MarshalToSizedBufferVT([]byte) (int, error)
+		}); ok {
+			size, err := vtmsg.MarshalToSizedBufferVT(dAtA[:i])
+			if err != nil {
+				return 0, err
+			}
+			i -= size
+			i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		} else {
+			encoded, err := proto.Marshal(m.Durability)
+			if err != nil {
+				return 0, err
+			}
+			i -= len(encoded)
+			copy(dAtA[i:], encoded)
+			i = protohelpers.EncodeVarint(dAtA, i, uint64(len(encoded)))
+		}
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xfa
+	}
 	if m.UsersWithheld {
 		i--
 		if m.UsersWithheld {
@@ -1626,6 +1650,16 @@ func (m *AccessPolicy) SizeVT() (n int) {
 	if m.UsersWithheld {
 		n += 2
 	}
+	if m.Durability != nil {
+		if size, ok := interface{}(m.Durability).(interface {
+			SizeVT() int
+		}); ok {
+			l = size.SizeVT()
+		} else {
+			l = proto.Size(m.Durability)
+		}
+		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
 	if m.KeyspaceEvents != nil {
 		l = len(*m.KeyspaceEvents)
 		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
@@ -2502,6 +2536,50 @@ func (m *AccessPolicy) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.UsersWithheld = bool(v != 0)
+		case 31:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Durability", wireType)
+			}
+			var msglen int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				msglen |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			if msglen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + msglen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			if m.Durability == nil {
+				m.Durability = &metapb.Durability{}
+			}
+			if unmarshal, ok := interface{}(m.Durability).(interface {
+				UnmarshalVT([]byte) error
+			}); ok {
+				if err := unmarshal.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
+					return err
+				}
+			} else {
+				if err := proto.Unmarshal(dAtA[iNdEx:postIndex], m.Durability); err != nil {
+					return err
+				}
+			}
+			iNdEx = postIndex
 		case 55:
 			if wireType != 2 {
 				return fmt.Errorf("proto: wrong wireType = %d for field KeyspaceEvents", wireType)
