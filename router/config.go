@@ -85,7 +85,10 @@ type Config struct {
 	// SentinelAddr serves the discovery commands of Redis Sentinel. Default Off. It needs RedisAddr, and
 	// has RedisMaxClients connections of its own.
 	SentinelAddr string
-	// SentinelReplicaAddr is a second Redis port, which Sentinel lists as a replica. Default Off. It
+	// SentinelMasterAddr is a further Redis port, which Sentinel announces in place of RedisAddr. Default Off,
+	// because a firewall must let clients reach it. It needs SentinelAddr.
+	SentinelMasterAddr string
+	// SentinelReplicaAddr is a further Redis port, which Sentinel lists as a replica. Default Off. It
 	// needs SentinelAddr.
 	SentinelReplicaAddr string
 	// SentinelNoPassword serves SentinelAddr to clients without credentials too.
@@ -192,6 +195,7 @@ func (c Config) withDefaults() Config {
 	c.RedisMultiKey = cmp.Or(c.RedisMultiKey, resp.MultiKeyAtomic)
 	c.RedisPipelines = cmp.Or(c.RedisPipelines, resp.PipelinesConcurrent)
 	c.SentinelAddr = cmp.Or(c.SentinelAddr, Off)
+	c.SentinelMasterAddr = cmp.Or(c.SentinelMasterAddr, Off)
 	c.SentinelReplicaAddr = cmp.Or(c.SentinelReplicaAddr, Off)
 	c.HTTPAddr = cmp.Or(c.HTTPAddr, "127.0.0.1:7402")
 	c.HTTPMaxClients = cmp.Or(c.HTTPMaxClients, 10_000)
@@ -283,6 +287,9 @@ func (c Config) validate() error {
 	}
 	if c.RedisAddr == Off && c.SentinelAddr != Off {
 		return errors.New("--sentinel-addr names the Redis port, but --redis-addr is off: set both or neither")
+	}
+	if c.SentinelAddr == Off && c.SentinelMasterAddr != Off {
+		return errors.New("--sentinel-master-addr gets its role from Sentinel, but --sentinel-addr is off: set both or neither")
 	}
 	if c.SentinelAddr == Off && c.SentinelReplicaAddr != Off {
 		return errors.New("clients find --sentinel-replica-addr through Sentinel, but --sentinel-addr is off: set both or neither")

@@ -26,13 +26,9 @@ func (r *Router) openSentinel(registry *prometheus.Registry) error {
 		return err
 	}
 	self := &relaypb.Sentinel{RedisAddr: r.dialable(r.RedisAddr()), SentinelAddr: r.dialable(l.Addr().String()), Namespace: r.config.RedisNamespace}
-	if r.config.SentinelReplicaAddr != Off {
-		addr, err := r.openReplicaPort()
-		if err != nil {
-			_ = l.Close()
-			return err
-		}
-		self.ReplicaAddr = r.dialable(addr)
+	if err := r.openRolePorts(self); err != nil {
+		_ = l.Close()
+		return err
 	}
 	describe := func() *relaypb.Sentinel {
 		if r.Ready() != nil || r.isCutOff() {
@@ -46,32 +42,48 @@ func (r *Router) openSentinel(registry *prometheus.Registry) error {
 		Account: r.accounts.SentinelConnections,
 	})
 	r.mesh.OfferSentinel(describe, s.Choices)
+	if self.MasterAddr != "" {
+		r.redis.protocol.FollowMasters(s, self.MasterAddr)
+	}
 	s.Register(registry)
 	r.frontends = append(r.frontends, s)
 	return nil
 }
 
-// replicaPort is a second listener of the Redis frontend, whose limits and metrics it shares.
-type replicaPort struct {
+// rolePort is a further listener of the Redis frontend, whose limits and metrics it shares.
+type rolePort struct {
 	redis
 
-	master string
+	serve func(context.Context, net.Listener) error
 }
 
-func (r *Router) openReplicaPort() (addr string, err error) {
-	l, err := listen.TCP(r.config.SentinelReplicaAddr, "sentinel-replica-addr")
+// openRolePorts opens the master port and the replica port, and adds their addresses to self.
+func (r *Router) openRolePorts(self *relaypb.Sentinel) (err error) {
+	self.MasterAddr, err = r.openRolePort(r.config.SentinelMasterAddr, "sentinel-master-addr", r.redis.protocol.ServeAsMaster)
+	if err != nil {
+		return err
+	}
+	self.ReplicaAddr, err = r.openRolePort(r.config.SentinelReplicaAddr, "sentinel-replica-addr", func(ctx context.Context, l net.Listener) error {
+		return r.redis.protocol.ServeAsReplica(ctx, l, self.RedisAddr)
+	})
+	return err
+}
+
+// openRolePort returns the address for clients, or "" if the port is off.
+func (r *Router) openRolePort(addr, flag string, serve func(context.Context, net.Listener) error) (string, error) {
+	if addr == Off {
+		return "", nil
+	}
+	l, err := listen.TCP(addr, flag)
 	if err != nil {
 		return "", err
 	}
-	port := redis{r.redis.protocol, r.connections.Track(l, load.Redis)}
-	r.frontends = append(r.frontends, &replicaPort{port, r.dialable(r.RedisAddr())})
-	return l.Addr().String(), nil
+	r.frontends = append(r.frontends, &rolePort{redis{r.redis.protocol, r.connections.Track(l, load.Redis)}, serve})
+	return r.dialable(l.Addr().String()), nil
 }
 
 // Serve serves until Drain.
-func (f *replicaPort) Serve() error {
-	return f.protocol.ServeAsReplica(context.Background(), f.listener, f.master)
-}
+func (f *rolePort) Serve() error { return f.serve(context.Background(), f.listener) }
 
 // dialable is the advertised address of a listener. If that has a wildcard, it gets the host under
 // which other routers reach this one.
@@ -95,5 +107,5 @@ func (r *Router) servingRouters() (reports []sentinel.Report, current bool) {
 }
 
 func sentinelRouter(s *relaypb.Sentinel) sentinel.Router {
-	return sentinel.Router{RedisAddr: s.RedisAddr, SentinelAddr: s.SentinelAddr, ReplicaAddr: s.ReplicaAddr, Namespace: s.Namespace}
+	return sentinel.Router{RedisAddr: s.RedisAddr, SentinelAddr: s.SentinelAddr, MasterAddr: s.MasterAddr, ReplicaAddr: s.ReplicaAddr, Namespace: s.Namespace}
 }

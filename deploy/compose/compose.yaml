@@ -95,6 +95,7 @@ services:
       miruvor-router --addr=0.0.0.0:7400 --advertise-addr=router:7400
       --redis-addr=0.0.0.0:7401 --http-addr=0.0.0.0:7402 --metrics-addr=0.0.0.0:7403 --pd=pd:7510 --memory=512MiB
       --sentinel-addr=0.0.0.0:7404
+      --sentinel-master-addr=0.0.0.0:7406
     healthcheck:
       # Judges the router alone; miructl cluster health judges the cluster. The image has no curl.
       test:
@@ -110,7 +111,7 @@ services:
       - "127.0.0.1:7400:7400"
       - "127.0.0.1:7401:7401"
       - "127.0.0.1:7402:7402"
-      # Sentinel's port 7404 names router:7401, so it serves only the services of this file.
+      # Sentinel's port 7404 names router:7406, so it serves only the services of this file.
 
 volumes:
   authority:

@@ -25,6 +25,6 @@ COPY deploy/docker/miruvor-playground deploy/docker/miruvor-health /usr/local/bi
 # Kubernetes can check runAsNonRoot only for a number.
 USER 7400:7400
 VOLUME /data
-EXPOSE 7400 7401 7402 7404 7405
+EXPOSE 7400 7401 7402 7404 7405 7406
 HEALTHCHECK --interval=5s --timeout=5s --start-period=2m CMD ["miruvor-health"]
 CMD ["miruvor-playground"]

@@ -30,6 +30,7 @@ func flags(f *pflag.FlagSet, c *router.Config) {
 	f.StringVar(&c.RedisKeyspaceEvents, "redis-notify-keyspace-events", "", "send these `classes` of keyspace events, such as KEA, in namespaces that have not set notify-keyspace-events")
 	f.BoolVar(&c.RedisAllowFlush, "redis-allow-flush", false, "allow FLUSHALL and FLUSHDB in database 0 outside namespaces, which has the keys of gRPC and HTTP clients too")
 	f.StringVar(&c.SentinelAddr, "sentinel-addr", defaults.SentinelAddr, "serve Redis Sentinel's discovery on this `address`, such as 127.0.0.1:7404, or \"off\"")
+	f.StringVar(&c.SentinelMasterAddr, "sentinel-master-addr", defaults.SentinelMasterAddr, "serve the Redis clients of Sentinel and of cluster mode on this `address`, such as 127.0.0.1:7406, or \"off\"; only one router is their master there")
 	f.StringVar(&c.SentinelReplicaAddr, "sentinel-replica-addr", defaults.SentinelReplicaAddr, "serve Redis clients that ask Sentinel for a replica on this `address`, such as 127.0.0.1:7405, or \"off\"")
 	f.BoolVar(&c.SentinelNoPassword, "sentinel-no-password", false, "answer Sentinel clients without credentials too; they learn the names of namespaces and the addresses of routers")
 	f.StringVar(&c.MetricsAddr, "metrics-addr", defaults.MetricsAddr, "serve /metrics, /healthz, /readyz and /debug/pprof on this `address`; if not set, also on the host of --addr")

@@ -17,11 +17,11 @@ func main() {
 		Name: "miruvor-router", Short: "Run the stateless proxy that directs each request to its shard's leader",
 		Flags: func(f *pflag.FlagSet) { flags(f, &c) },
 		Essential: []string{
-			"pd", "addr", "advertise-addr", "redis-addr", "http-addr", "sentinel-addr", "metrics-addr",
+			"pd", "addr", "advertise-addr", "redis-addr", "http-addr", "sentinel-addr", "sentinel-master-addr", "metrics-addr",
 			"redis-namespace", "redis-pipelines", "admin-actions",
 		},
 		Addresses: daemon.Addresses{
-			Listen: []string{"addr", "metrics-addr"}, Optional: []string{"redis-addr", "sentinel-addr", "sentinel-replica-addr", "http-addr"},
+			Listen: []string{"addr", "metrics-addr"}, Optional: []string{"redis-addr", "sentinel-addr", "sentinel-master-addr", "sentinel-replica-addr", "http-addr"},
 			Dial: map[string]address.Form{
 				"advertise-addr": address.Router, "advertise-peer-addr": address.GRPC, "pd": address.GRPC, "otlp-endpoint": address.Collector,
 			},

@@ -72,8 +72,8 @@ type Router struct {
 	Addr, MetricsAddr string
 	// AdvertiseAddr is set if clients cannot dial Addr, as when it is a wildcard.
 	AdvertiseAddr string
-	// These three listeners may be "off".
-	RedisAddr, HTTPAddr, SentinelAddr string
+	// These listeners may be "off".
+	RedisAddr, HTTPAddr, SentinelAddr, SentinelMasterAddr string
 	// PD is the address of the placement driver.
 	PD string
 }
@@ -86,6 +86,7 @@ func (r Router) Args(more ...string) []string {
 	f.add("redis-addr", r.RedisAddr)
 	f.add("http-addr", r.HTTPAddr)
 	f.add("sentinel-addr", r.SentinelAddr)
+	f.add("sentinel-master-addr", r.SentinelMasterAddr)
 	f.add("metrics-addr", r.MetricsAddr)
 	f.add("pd", r.PD)
 	return append(f, more...)

@@ -49,6 +49,9 @@ func serve(t *testing.T, r release) []string {
 	for name, secret := range r.secrets {
 		objects["/api/v1/namespaces/db/secrets/"+name] = secret
 	}
+	for name, config := range r.configs {
+		objects["/api/v1/namespaces/db/configmaps/"+name] = config
+	}
 	for name, set := range r.sets {
 		objects["/apis/apps/v1/namespaces/db/statefulsets/"+name] = set
 	}
@@ -81,6 +84,24 @@ func TestAnUpgradeKeepsSecretsAndPods(t *testing.T) {
 		if !reflect.DeepEqual(before.sets[name].Spec.Template, after.sets[name].Spec.Template) {
 			t.Errorf("scaling or pd.join restarts %s", name)
 		}
+	}
+}
+
+func TestAnUpgradeAnnouncesTheMasterPortOnlyOnRequest(t *testing.T) {
+	t.Parallel()
+	announces := func(r release) bool {
+		return strings.Contains(r.configs["miruvor-router"].Data["miruvor.yaml"], ":7406")
+	}
+	before := render(t)
+	if !announces(before) {
+		t.Error("a new release lacks it")
+	}
+	before.configs["miruvor-router"].Data["miruvor.yaml"] = "router:\n  sentinel-addr: 0.0.0.0:7404\n"
+	if announces(render(t, installed(t, before)...)) || announces(renderTemplate(t)) {
+		t.Error("an older release gets it unasked")
+	}
+	if !announces(render(t, installed(t, before, "--set=router.config.sentinel-master-addr=0.0.0.0:7406")...)) {
+		t.Error("router.config does not add it")
 	}
 }
 

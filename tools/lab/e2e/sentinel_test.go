@@ -16,12 +16,13 @@ import (
 	"github.com/miruvor/miruvor/internal/testutil/tlstest"
 )
 
-// sentinelCluster has TLS, users, and routers with Sentinel and replica ports.
+// sentinelCluster has TLS, users, and routers with Sentinel, master and replica ports.
 type sentinelCluster struct {
 	console
 	authority tlstest.Authority
 	routers   []*process
 	sentinels []string // in the order of routers
+	masters   []string // likewise
 	password  string   // of admin
 }
 
@@ -30,13 +31,15 @@ func startSentinelCluster(t *testing.T, stores, routers int, routerFlags ...stri
 	c.console, _ = planProtectedStores(t, c.authority, stores)
 	c.router.spec.Args = append(c.router.spec.Args, routerFlags...)
 	for i := range routers {
-		addrs := freeAddrs(t, 2)
+		addrs := freeAddrs(t, 3)
 		r := c.router
 		if i > 0 {
 			r = newRouter(t, filepath.Join(t.TempDir(), "router"), c.pd.addr)
 			r.spec.Args = append(r.spec.Args, c.router.spec.Args[len(r.spec.Args):]...) // TLS and routerFlags
 		}
 		r.spec.Args = append(r.spec.Args, "--sentinel-addr="+addrs[0], "--sentinel-replica-addr="+addrs[1]) // the last one counts
+		r.spec.Args = append(r.spec.Args, "--sentinel-master-addr="+addrs[2])
+		c.masters = append(c.masters, addrs[2])
 		c.routers, c.sentinels = append(c.routers, r), append(c.sentinels, addrs[0])
 	}
 	c.begin()
@@ -92,6 +95,7 @@ func (c *sentinelCluster) masterOf(name string, sentinels ...string) (index int)
 			return fmt.Errorf("they name %v", named)
 		}
 		index = slices.IndexFunc(c.routers, func(r *process) bool { return r.redis == named[0] })
+		index = max(index, slices.Index(c.masters, named[0])) // for admin's own namespace
 		return nil
 	})
 	return index
@@ -143,8 +147,8 @@ func TestEndToEndClientsFollowSentinelToAnotherRouter(t *testing.T) {
 		t.Logf("%v: +switch-master after %v, the next write after %v", signal, announced.Round(time.Millisecond), time.Since(begin).Round(time.Millisecond))
 
 		c.awaitSentinels(running...)
-		_, from, _ := net.SplitHostPort(c.routers[lost].redis)
-		_, to, _ := net.SplitHostPort(c.routers[c.masterOf("mymaster", running...)].redis)
+		_, from, _ := net.SplitHostPort(c.masters[lost])
+		_, to, _ := net.SplitHostPort(c.masters[c.masterOf("mymaster", running...)])
 		if want := fmt.Sprintf("Message<+switch-master: mymaster 127.0.0.1 %s 127.0.0.1 %s>", from, to); fmt.Sprint(event) != want {
 			t.Errorf("got %v and %v, want %s", event, err, want)
 		}

@@ -98,6 +98,7 @@ func (s *State) adopt(m *Machine, d Description) error {
 	}
 	m.Driver, m.Adopted = setup.Driver, digest(chain[0].Raw)
 	p.Creation = cmp.Or(p.Creation, setup.Creation)
+	p.MasterPort = p.MasterPort || setup.MasterPort
 	p.CertHosts = union(p.CertHosts, slices.Concat(chain[0].DNSNames, each(chain[0].IPAddresses, net.IP.String)))
 	s.Revisions = union(s.Revisions, d.Revisions)
 	for _, ca := range tlsconfig.Certificates([]byte(setup.Access.CA)) {

@@ -36,6 +36,7 @@ type Setup struct {
 	// Members is the driver's initial-cluster.
 	Members     []string `json:"members,omitempty"`
 	Creation    Creation `json:"creation"`
+	MasterPort  bool     `json:"master_port,omitempty"`
 	Certificate string   `json:"certificate"`
 	Access      Access   `json:"access"`
 	Backup      *Backup  `json:"backup,omitempty"`
@@ -67,6 +68,7 @@ func (t *Target) readSetup(ctx context.Context, r record) (*Setup, error) {
 	if s.Host, err = ParseHost(hostOf(advertised(store))); err != nil {
 		return nil, fmt.Errorf("%s is not that of a machine in a cluster: its store has the address %q", configFile, advertised(store))
 	}
+	s.MasterPort = strings.HasSuffix(config.Section("router").Text("sentinel-master-addr"), ":7406")
 	m := Machine{Host: s.Host}
 	err = errors.Join(checkLayout(config, "kvnode", m.StoreAddr()), checkLayout(config, "router", m.RouterAddr()))
 	if len(pd.Keys()) > 0 && runs(driverUnit) {

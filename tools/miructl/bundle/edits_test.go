@@ -55,6 +55,17 @@ func depart(dir bundle.Dir, kind bundle.DepartureKind, args ...string) {
 	must(dir.Depart(must(bundle.ParseDeparture(kind, args...))))
 }
 
+func TestOnlyANewClusterGetsTheMasterPort(t *testing.T) {
+	const file = "/etc/miruvor/miruvor.yaml"
+	dir := newCluster(t, threeHosts, bundle.Options{})
+	installed(t, dir, "10.0.0.1").expect(t, file, "sentinel-master-addr", ":7406")
+
+	older, m := bundleOf(dir, "10.0.0.1"), newMachine(t, "10.0.0.1")
+	older.Plan.MasterPort = false
+	must(m.install(older))
+	m.expect(t, file, "!sentinel-master-addr")
+}
+
 func TestNewKeysForS3KeepTheEditsOfTheBackup(t *testing.T) {
 	dir := newCluster(t, threeHosts, bundle.Options{Backup: s3Backup("first")})
 	m, discarded := installed(t, dir, "10.0.0.1"), must(dir.Backup()).Recipient

@@ -42,6 +42,9 @@ type Plan struct {
 	// CertHosts are in every machine's certificate, beside its own host.
 	CertHosts []string `json:"cert_hosts,omitempty"`
 	Creation  Creation `json:"creation"`
+	// MasterPort gives the routers --sentinel-master-addr. Plans of release 0.5 lack it, and their
+	// firewalls may block that port.
+	MasterPort bool `json:"master_port,omitempty"`
 	// Departures are the hosts that machines have left, the oldest first.
 	Departures []Departure `json:"departures,omitempty"`
 }
@@ -85,7 +88,7 @@ func newPlan(args []string, creation Creation) (Plan, error) {
 	if len(args) < drivers {
 		return Plan{}, badInput("give at least three hosts; a single machine runs the installed configuration as it is")
 	}
-	p := Plan{NamedZones: strings.Contains(args[0], "="), Creation: creation}
+	p := Plan{NamedZones: strings.Contains(args[0], "="), Creation: creation, MasterPort: true}
 	for _, arg := range args {
 		m, err := p.parseMachine(arg)
 		if err != nil {

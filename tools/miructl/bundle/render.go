@@ -74,6 +74,9 @@ func (b *Bundle) config(listen string, shares Shares) string {
 	line("  redis-addr: %q", net.JoinHostPort(listen, "7401"))
 	line("  http-addr: %q", net.JoinHostPort(listen, "7402"))
 	line("  sentinel-addr: %q", net.JoinHostPort(listen, "7404"))
+	if b.Plan.MasterPort {
+		line("  sentinel-master-addr: %q", net.JoinHostPort(listen, "7406"))
+	}
 	line("  pd: %s\n  memory: %v", yamlList(pds), shares.Router)
 	return text.String()
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net"
 	"path/filepath"
+	"slices"
 
 	"github.com/miruvor/miruvor/internal/process/memory"
 	"github.com/miruvor/miruvor/tools/internal/launch"
@@ -33,7 +34,7 @@ type ports struct {
 	free []string // dealt in order if there is no base
 }
 
-const routerPorts, pdPorts, storePorts = 5, 4, 2
+const routerPorts, pdPorts, storePorts = 6, 4, 2
 
 func newPorts(c Config) (*ports, error) {
 	if !c.Ephemeral {
@@ -82,13 +83,13 @@ func newPlan(c Config, dir, raftLogs string) (plan, error) {
 		made.stores = append(made.stores, store)
 	}
 
-	made.router = made.routerNode(c, []string{p.allocate(0), p.allocate(1), p.allocate(2), p.allocate(4), p.allocate(3)})
+	made.router = made.routerNode(c, []string{p.allocate(0), p.allocate(1), p.allocate(2), p.allocate(4), p.allocate(3)}, p.allocate(6))
 	return made, nil
 }
 
 // routerNode moves the four ports for clients to Config.Listen. For a wildcard, the node keeps the
 // loopback addresses, under which this machine reaches it.
-func (p plan) routerNode(c Config, addrs []string) node {
+func (p plan) routerNode(c Config, addrs []string, masterAddr string) node {
 	var bound []string
 	for i, addr := range addrs[:4] {
 		bound = append(bound, net.JoinHostPort(c.Listen.String(), port(addr)))
@@ -99,6 +100,10 @@ func (p plan) routerNode(c Config, addrs []string) node {
 	router := launch.Router{
 		Addr: bound[0], AdvertiseAddr: addrs[0], RedisAddr: bound[1], HTTPAddr: bound[2], SentinelAddr: bound[3],
 		MetricsAddr: addrs[4], PD: p.pd.addr,
+	}
+	if c.Listen.IsLoopback() { // otherwise a firewall or a container may hide the port from Sentinel's clients
+		router.SentinelMasterAddr = net.JoinHostPort(c.Listen.String(), port(masterAddr))
+		addrs = slices.Insert(addrs, 4, router.SentinelMasterAddr)
 	}
 	n := p.node(c, "router", "router", launch.RouterBinary, addrs,
 		router.Args("--redis-allow-flush", "--admin-actions", c.memoryFlag(memory.MinRouter)))

@@ -1,3 +1,17 @@
+{{/*
+Not empty for a release that is known to be new, or that has the master port already. The network
+policies of another one may block that port, and Sentinel would send all its clients there.
+*/}}
+{{- define "miruvor.addsMasterPort" -}}
+{{- if and (not (hasKey .Values.router.config "sentinel-master-addr")) (include "miruvor.seesCluster" .) }}
+  {{- if not (hasKey .Values "routerFile") }}
+    {{- $existing := lookup "v1" "ConfigMap" .Release.Namespace (print (include "miruvor.name" .) "-router") }}
+    {{- $_ := set .Values "routerFile" (dig "data" "miruvor.yaml" "" $existing) }}
+  {{- end }}
+  {{- if or .Release.IsInstall (regexMatch "sentinel-master-addr: .*:7406" .Values.routerFile) }}true{{ end }}
+{{- end }}
+{{- end }}
+
 {{/* The files of /etc/miruvor/config. Takes (list $ component). */}}
 {{- define "miruvor.files" -}}
 {{- $ := first . }}
@@ -54,6 +68,9 @@ miruvor.yaml: |
     metrics-addr: 0.0.0.0:7403
     sentinel-addr: 0.0.0.0:7404
     sentinel-replica-addr: 0.0.0.0:7405
+    {{- if include "miruvor.addsMasterPort" $ }}
+    sentinel-master-addr: 0.0.0.0:7406
+    {{- end }}
     pd: {{ toJson $drivers }}
     {{- if not (hasKey $values.config "leave-delay") }}
     leave-delay: 5s

@@ -214,7 +214,7 @@ func runHello(c *conn, w *wire.Writer, args [][]byte) {
 	w.Int(int64(proto))
 	w.Text("id")
 	w.Int(c.id)
-	for _, pair := range [][2]string{{"mode", "standalone"}, {"role", c.role()}} {
+	for _, pair := range [][2]string{{"mode", "standalone"}, {"role", c.helloRole()}} {
 		w.Text(pair[0])
 		w.Text(pair[1])
 	}

@@ -34,23 +34,23 @@ func standaloneCommands() []command {
 	}
 }
 
-// role is the word of HELLO.
-func (c *conn) role() string {
-	if c.replicaOf == "" {
+func (c *conn) helloRole() string {
+	if replicaOf(c) == "" {
 		return "master"
 	}
 	return "replica"
 }
 
 func runRole(c *conn, w *wire.Writer, _ [][]byte) {
-	if c.replicaOf == "" {
+	master := reportRole(c)
+	if master == "" {
 		w.Array(3)
 		w.Text("master")
 		w.Int(0)   // replication offset
 		w.Array(0) // replicas
 		return
 	}
-	host, port, _ := net.SplitHostPort(c.replicaOf)
+	host, port, _ := net.SplitHostPort(master)
 	number, _ := wire.ParseInt([]byte(port))
 	w.Array(5)
 	w.Text("slave")
@@ -61,10 +61,11 @@ func runRole(c *conn, w *wire.Writer, _ [][]byte) {
 }
 
 func (c *conn) infoReplication(bool) []string {
-	if c.replicaOf == "" {
+	master := reportRole(c)
+	if master == "" {
 		return []string{"role", "master", "connected_slaves", "0"}
 	}
-	host, port, _ := net.SplitHostPort(c.replicaOf)
+	host, port, _ := net.SplitHostPort(master)
 	return []string{
 		"role", "slave", "master_host", host, "master_port", port, "master_link_status", "up", "master_sync_in_progress", "0",
 		"slave_read_only", "0", "connected_slaves", "0",

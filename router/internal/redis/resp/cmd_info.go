@@ -10,6 +10,7 @@ import (
 	"os"
 	"runtime"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -158,7 +159,8 @@ func infoServer(c *conn, _ bool) []string {
 	up := int64(time.Since(s.started).Seconds())
 	return []string{
 		"redis_version", redisVersion, "redis_mode", "standalone", "server_name", "miruvor", "miruvor_version", s.config.Version,
-		"os", runtime.GOOS + " " + runtime.GOARCH, "go_version", runtime.Version(), "process_id", itoa(int64(os.Getpid())),
+		"os", runtime.GOOS + " " + runtime.GOARCH, "arch_bits", itoa(strconv.IntSize),
+		"go_version", runtime.Version(), "process_id", itoa(int64(os.Getpid())),
 		"run_id", s.runID, "tcp_port", cmp.Or(port, "0"),
 		"server_time_usec", itoa(time.Now().UnixMicro()), "uptime_in_seconds", itoa(up), "uptime_in_days", itoa(up / 86400),
 	}

@@ -69,8 +69,7 @@ type conn struct {
 	jobs *eval.Session
 	// quotaWait lets one count of a quota serve all commands of a batch.
 	quotaWait guard.Wait
-	// replicaOf is set on the port of ServeAsReplica.
-	replicaOf string
+	role      connRole
 
 	// Owned by the goroutine.
 	ctx          context.Context

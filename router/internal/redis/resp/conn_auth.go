@@ -93,6 +93,9 @@ func (c *conn) admit(cmd *command, args [][]byte) string {
 	if errText := c.followNamespace(cmd); errText != "" {
 		return errText
 	}
+	if errText := checkRole(c, cmd); errText != "" {
+		return errText
+	}
 	if cmd.runsScript { // before the script writes its other keys, or delays the scripts of this one
 		if d := c.caller.AuthorizeDeclared(cmd.Name, c.database.Keys(cmd.keysOf(args))); d != nil {
 			return commands.RefusalText(d)

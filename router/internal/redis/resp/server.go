@@ -181,6 +181,8 @@ type Server struct {
 	follower   follower
 	waits      waitQueues
 	started    time.Time
+	masters    Masters // nil without a master port
+	masterAddr string  // of this router's master port
 
 	stopping  atomic.Bool
 	stopped   chan struct{} // closed when stopping is set
@@ -263,15 +265,9 @@ func (s *Server) runRelayedOp(op *relaypb.Op) *relaypb.Result {
 
 // Serve accepts connections until the listener is closed or Stop is called.
 // Requests live as long as ctx.
-func (s *Server) Serve(ctx context.Context, l net.Listener) error { return s.accept(ctx, l, "") }
+func (s *Server) Serve(ctx context.Context, l net.Listener) error { return s.accept(ctx, l, port{}) }
 
-// ServeAsReplica is Serve for clients that ask Sentinel for a replica, and then check the role. ROLE,
-// INFO and HELLO describe a replica of the master's address. Nothing else differs.
-func (s *Server) ServeAsReplica(ctx context.Context, l net.Listener, master string) error {
-	return s.accept(ctx, l, master)
-}
-
-func (s *Server) accept(ctx context.Context, l net.Listener, replicaOf string) error {
+func (s *Server) accept(ctx context.Context, l net.Listener, p port) error {
 	if s.config.TLS != nil {
 		l = tls.NewListener(wire.InputListener{Listener: l}, s.config.TLS)
 	}
@@ -288,7 +284,7 @@ func (s *Server) accept(ctx context.Context, l net.Listener, replicaOf string) e
 			}
 			return fmt.Errorf("accept Redis clients: %w", err)
 		}
-		s.admit(ctx, nc, replicaOf)
+		s.admit(ctx, nc, p)
 	}
 }
 
@@ -312,7 +308,7 @@ func wait(ctx context.Context, d time.Duration) {
 }
 
 // admit starts to serve a connection, unless there are too many.
-func (s *Server) admit(ctx context.Context, nc net.Conn, replicaOf string) {
+func (s *Server) admit(ctx context.Context, nc net.Conn, p port) {
 	slot := s.shares.Admit(socketOf(nc))
 	s.mu.Lock()
 	full := slot == nil || s.stopping.Load()
@@ -320,7 +316,7 @@ func (s *Server) admit(ctx context.Context, nc net.Conn, replicaOf string) {
 	if !full {
 		s.nextID++
 		c = newConn(ctx, s, nc, s.nextID)
-		c.replicaOf, c.slot = replicaOf, slot
+		c.role.port, c.slot = p, slot
 		s.conns[c.id] = c
 		s.clients.Add(1)
 	}

@@ -12,7 +12,7 @@ import (
 )
 
 // redisVersion is the release whose Sentinel the replies follow.
-const redisVersion = "7.0.15"
+const redisVersion = "7.4.0"
 
 // command is a row of the table.
 type command struct {

@@ -14,6 +14,11 @@ const DefaultName = "mymaster"
 const (
 	// refreshInterval bounds the delay of +switch-master after a router is known to be down.
 	refreshInterval = 100 * time.Millisecond
+	// maxViewAge is how long the master port trusts a view. It is well below the 3 s of silence after
+	// which the other routers replace this one.
+	maxViewAge = time.Second
+	// maxHandover bounds the wait for a successor to accept its role, which takes two probes of 500 ms.
+	maxHandover = 1500 * time.Millisecond
 	// ioTimeout bounds a handshake, the wait for the rest of a command, and each write. Idle
 	// connections stay open.
 	ioTimeout = 30 * time.Second

@@ -1,7 +1,7 @@
 // Package sentinel serves the discovery part of Redis Sentinel, so that Redis clients find a router
 // that runs, and move to another when it fails.
 //
-// A master's name is a namespace, and its address is the Redis port of one router. That router
+// A master's name is a namespace, and its address is a Redis port of one router. That router
 // stays the master while it serves, because libraries repeat the commands in flight when they are
 // moved. Routers tell each other their choices, and so agree without the placement driver. Safety
 // does not depend on their agreement, because any router serves any namespace.
@@ -10,6 +10,7 @@
 //	server.go    the listener and the connections           the Server
 //	group.go     the routers that serve, and the hashing    none: a group is immutable
 //	view.go      the choice of masters                      none: a view is immutable
+//	roles.go     the role of this router's master port
 //	conn.go      reading, writing and waking                the connection's goroutine
 //	commands.go  the table of commands; login
 //	describe.go  CLIENT INFO, ACL WHOAMI and COMMAND

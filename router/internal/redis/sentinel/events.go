@@ -83,16 +83,16 @@ func (c *conn) announce() {
 	c.quit = c.quit || errors.Is(c.caller.Err(), access.ErrBadCredentials)
 	lost, joined := old.routers.without(next.routers), next.routers.without(old.routers)
 	for _, n := range c.names() {
-		from, to := old.master(n.namespace), next.master(n.namespace)
+		from, to := old.announced(n), next.announced(n)
 		if to == "" {
 			continue
 		}
 		if from != "" && from != to {
-			c.announceSwitch(n.name, from, to, !next.routers.serves(from))
+			c.announceSwitch(n.name, from, to, !next.routers.serves(old.master(n.namespace)))
 		}
 		of := n.name + " " + spaced(to)
-		c.announceRouters(lost, "+sdown", "+sdown", of)
-		c.announceRouters(joined, "+sentinel", "+slave", of)
+		c.announceRouters(lost, lost.replicas(n, old.master(n.namespace)), "+sdown", "+sdown", of)
+		c.announceRouters(joined, joined.replicas(n, next.master(n.namespace)), "+sentinel", "+slave", of)
 	}
 }
 
@@ -108,12 +108,12 @@ func (c *conn) announceSwitch(name, from, to string, down bool) {
 	c.server.switches.Add(sent)
 }
 
-// announceRouters sends an event for the Sentinel and the replica of each router.
-func (c *conn) announceRouters(routers group, sentinelChannel, replicaChannel, master string) {
+// announceRouters sends an event for the Sentinel and the replicas of each router.
+func (c *conn) announceRouters(routers group, replicas []string, sentinelChannel, replicaChannel, master string) {
 	for _, r := range routers.others(c.server.config.Self) {
 		c.publish(sentinelChannel, fmt.Sprintf("sentinel %s %s @ %s", runID(r.SentinelAddr), spaced(r.SentinelAddr), master))
 	}
-	for _, addr := range routers.replicas() {
+	for _, addr := range replicas {
 		c.publish(replicaChannel, fmt.Sprintf("slave %s %s @ %s", addr, spaced(addr), master))
 	}
 }

@@ -1,6 +1,7 @@
 package sentinel
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
 	"encoding/hex"
@@ -10,6 +11,8 @@ import (
 // Router is how clients reach a router.
 type Router struct {
 	RedisAddr, SentinelAddr string
+	// MasterAddr is the Redis port that calls itself a master only while this router is named, or "".
+	MasterAddr string
 	// ReplicaAddr is the Redis port that calls itself a replica, or "".
 	ReplicaAddr string
 	// Namespace is that of its clients whose users have none.
@@ -29,9 +32,24 @@ func (g group) serves(redisAddr string) bool {
 	return slices.ContainsFunc(g, func(r Router) bool { return r.RedisAddr == redisAddr })
 }
 
-// replicas includes the port of the master's own router, so that the last router serves all clients.
-func (g group) replicas() (addrs []string) {
+// masterPort returns the master port of the router with a Redis address, or that address if it has none.
+func (g group) masterPort(redisAddr string) string {
 	for _, r := range g {
+		if r.RedisAddr == redisAddr {
+			return cmp.Or(r.MasterAddr, redisAddr)
+		}
+	}
+	return redisAddr
+}
+
+// replicas includes the replica port of the master's own router, so that the last router serves all clients.
+// It also has the master ports of the others. StackExchange.Redis must know a successor in advance, or it
+// opens a second connection to each server, and later alternates between the two.
+func (g group) replicas(n name, masterRedisAddr string) (addrs []string) {
+	for _, r := range g {
+		if n.usesMasterPort && r.MasterAddr != "" && r.RedisAddr != masterRedisAddr {
+			addrs = append(addrs, r.MasterAddr)
+		}
 		if r.ReplicaAddr != "" {
 			addrs = append(addrs, r.ReplicaAddr)
 		}

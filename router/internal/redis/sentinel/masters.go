@@ -9,7 +9,12 @@ import (
 )
 
 // name is a master's name, and the namespace for which it stands.
-type name struct{ name, namespace string }
+type name struct {
+	name, namespace string
+	// usesMasterPort is set for the client's own namespace. A guest, or a client that asks for another one,
+	// may then log in to a namespace for which that port calls itself a replica.
+	usesMasterPort bool
+}
 
 // names returns those that the client may ask for: only one that may view the cluster, or a guest,
 // learns of other namespaces.
@@ -19,14 +24,16 @@ func (c *conn) names() []name {
 		return nil
 	}
 	seesAll := c.isGuest() || own.IsRoot() && c.caller.Monitors()
+	home := cmp.Or(own.Name, c.server.config.Self.Namespace)
+	usesMasterPort := !c.isGuest()
 	var names []name
 	for _, n := range c.server.config.Guard.Policy().Record().Namespaces {
 		if !n.Removing && (seesAll || n.Name == own.Name) {
-			names = append(names, name{n.Name, n.Name})
+			names = append(names, name{n.Name, n.Name, usesMasterPort && n.Name == home})
 		}
 	}
-	if !slices.Contains(names, name{DefaultName, DefaultName}) {
-		names = append(names, name{DefaultName, cmp.Or(own.Name, c.server.config.Self.Namespace)})
+	if !slices.ContainsFunc(names, func(n name) bool { return n.name == DefaultName }) {
+		names = append(names, name{DefaultName, home, usesMasterPort})
 	}
 	return names
 }
@@ -45,10 +52,10 @@ func (c *conn) masters(wanted ...string) (masters []master) {
 		names = slices.DeleteFunc(names, func(n name) bool { return !slices.Contains(wanted, n.name) })
 	}
 	v := c.server.awaitView(names)
-	others, replicas := v.routers.others(c.server.config.Self), v.routers.replicas()
+	others := v.routers.others(c.server.config.Self)
 	for _, n := range names {
 		if addr := v.master(n.namespace); v.routers.serves(addr) {
-			masters = append(masters, master{n.name, addr, others, replicas})
+			masters = append(masters, master{n.name, v.announced(n), others, v.routers.replicas(n, addr)})
 		}
 	}
 	return masters

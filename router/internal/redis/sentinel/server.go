@@ -29,6 +29,9 @@ type Server struct {
 	cancel     func()
 	goroutines sync.WaitGroup
 
+	refreshed, changed moment // when the view was last current, and when its choices last changed
+	changes            chan struct{}
+
 	mu    sync.Mutex
 	view  atomic.Pointer[view] // only a change needs mu
 	conns map[*conn]struct{}
@@ -38,6 +41,7 @@ type Server struct {
 func New(l net.Listener, c Config) *Server {
 	limited := listen.Limit(l, c.Guard.NewShares(c.MaxClients, "--redis-max-clients").Join(c.Account))
 	s := &Server{config: c, listener: limited, commands: newCommands(), conns: map[*conn]struct{}{}}
+	s.changes = make(chan struct{}, 1)
 	s.view.Store(&view{})
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	return s
@@ -100,16 +104,25 @@ func (s *Server) followRouters() {
 func (s *Server) refresh(wanted ...name) (current bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	now := time.Now() // first, in case the process freezes below
 	reports, current := s.config.Routers()
 	if !current {
 		return false
 	}
 	old := s.view.Load()
 	next := old.next(s.config.Self, reports, s.config.Guard.Policy(), wanted)
+	if next.choices != old.choices {
+		s.changed.set(now)
+	}
 	s.view.Store(next)
+	s.refreshed.set(now)
 	if next.choices != old.choices || !slices.Equal(next.routers, old.routers) {
 		for c := range s.conns {
 			c.wake()
+		}
+		select {
+		case s.changes <- struct{}{}:
+		default:
 		}
 	}
 	return true
@@ -122,13 +135,21 @@ func (s *Server) awaitView(names []name) *view {
 	}
 	s.config.AwaitRouters()
 	for !s.refresh(names...) {
-		select {
-		case <-time.After(refreshInterval):
-		case <-s.ctx.Done():
+		if !s.pause() {
 			return &view{}
 		}
 	}
 	return s.view.Load()
+}
+
+// pause waits for the next refresh. It returns false after Close.
+func (s *Server) pause() bool {
+	select {
+	case <-time.After(refreshInterval):
+		return true
+	case <-s.ctx.Done():
+		return false
+	}
 }
 
 // Choices returns the masters that this Sentinel names, for the other routers. It does not block.

@@ -37,6 +37,14 @@ type view struct {
 // master returns the Redis address for a namespace, or "" if none was chosen.
 func (v *view) master(namespace string) string { return v.choice(namespace).GetRedisAddr() }
 
+// announced returns the address that clients get for a name, or "".
+func (v *view) announced(n name) string {
+	if n.usesMasterPort {
+		return v.routers.masterPort(v.master(n.namespace))
+	}
+	return v.master(n.namespace)
+}
+
 func (v *view) choice(namespace string) *relaypb.Choice { return v.choices.GetMasters()[namespace] }
 
 // next returns the view after new reports, in which the wanted names have masters. It may be v.
@@ -74,7 +82,8 @@ func (v *view) next(self Router, reports []Report, policy *access.Policy, wanted
 func interchangeable(self Router, reports []Report) []Report {
 	reports = slices.DeleteFunc(slices.Clone(reports), func(r Report) bool { return r.Namespace != self.Namespace })
 	slices.SortFunc(reports, func(a, b Report) int {
-		return cmp.Or(cmp.Compare(a.RedisAddr, b.RedisAddr), cmp.Compare(a.SentinelAddr, b.SentinelAddr), cmp.Compare(a.ReplicaAddr, b.ReplicaAddr))
+		return cmp.Or(cmp.Compare(a.RedisAddr, b.RedisAddr), cmp.Compare(a.SentinelAddr, b.SentinelAddr),
+			cmp.Compare(a.MasterAddr, b.MasterAddr), cmp.Compare(a.ReplicaAddr, b.ReplicaAddr))
 	})
 	return reports
 }

@@ -19,7 +19,7 @@ func (s scene) look(self rune, sees string) string {
 		}
 		reports = append(reports, report)
 	}
-	s[self] = s[self].next(Router{RedisAddr: string(self)}, reports, nil, []name{{DefaultName, ""}})
+	s[self] = s[self].next(Router{RedisAddr: string(self)}, reports, nil, []name{{name: DefaultName}})
 	return s[self].master("")
 }
 

@@ -1,0 +1,136 @@
+package resp
+
+import (
+	"cmp"
+	"context"
+	"net"
+	"sync/atomic"
+)
+
+// Every router serves every key, but a client keeps the order of its writes only if it sends them all to
+// one router. StackExchange.Redis remembers the former masters, and alternates between all that claim the
+// role. So Sentinel announces a port that claims it on one router at a time:
+//
+//	port          calls itself a master                     for the clients that
+//	Redis port    always                                    choose their routers themselves
+//	master port   while Sentinel names it for a namespace   ask for the master
+//	replica port  never                                     ask for a replica
+//
+// Libraries read the role when they connect, so the master port closes a connection that relies on an
+// outdated one, as Redis does in a failover.
+
+const errReplaced = "READONLY another router has become the master, and the command has not run: ask Sentinel, and connect again"
+
+// Masters knows which router Sentinel names for each namespace.
+type Masters interface {
+	// Master returns its address, or "" without one, and whether it is this router. It may wait.
+	Master(namespace string) (addr string, own bool)
+	// Changes gets a value after an answer of Master may have changed.
+	Changes() <-chan struct{}
+}
+
+// port says which listener has accepted a connection. The zero value is the Redis port.
+type port struct {
+	followsSentinel bool   // set on the master port
+	replicaOf       string // set on the replica port
+}
+
+// connRole is what a connection knows of its router's role.
+type connRole struct {
+	port
+
+	// assumed is nil unless the client of a master port relies on a role.
+	assumed atomic.Pointer[assumedRole]
+}
+
+type assumedRole struct {
+	namespace string
+	master    bool
+}
+
+// FollowMasters prepares the master port, which clients reach at self. It must precede all serving.
+func (s *Server) FollowMasters(m Masters, self string) { s.masters, s.masterAddr = m, self }
+
+// ServeAsMaster is Serve for the master port.
+func (s *Server) ServeAsMaster(ctx context.Context, l net.Listener) error {
+	ended := make(chan error, 1)
+	go func() { ended <- s.accept(ctx, l, port{followsSentinel: true}) }()
+	for {
+		select {
+		case <-s.masters.Changes():
+			for _, c := range s.list() {
+				closeIfOutdated(c)
+			}
+		case err := <-ended:
+			return err
+		}
+	}
+}
+
+// ServeAsReplica is Serve for the replica port, which describes a replica of the master's address.
+func (s *Server) ServeAsReplica(ctx context.Context, l net.Listener, master string) error {
+	return s.accept(ctx, l, port{replicaOf: master})
+}
+
+// closeIfOutdated leaves the connections of a stopping server to Stop, which lets their commands end.
+func closeIfOutdated(c *conn) {
+	assumed := c.role.assumed.Load()
+	if assumed == nil {
+		return
+	}
+	if _, own := c.server.masters.Master(assumed.namespace); own != assumed.master && !c.server.stopping.Load() {
+		c.Kill()
+	}
+}
+
+// checkRole precedes each command, and returns the error reply or "". It keeps a router that was replaced
+// while frozen from running the commands in its sockets, which would undo their clients' later writes.
+func checkRole(c *conn, cmd *command) string {
+	if !c.role.followsSentinel || cmd.needs.public { // a login may change the namespace
+		return ""
+	}
+	namespace := roleNamespace(c)
+	_, own := c.server.masters.Master(namespace)
+	assumed := c.role.assumed.Load()
+	if assumed != nil && assumed.namespace != namespace {
+		assumed = nil
+		c.role.assumed.Store(nil)
+	}
+	switch {
+	case assumed == nil && own:
+		c.role.assumed.Store(&assumedRole{namespace, true})
+	case assumed != nil && assumed.master && !own:
+		c.quit = true
+		return errReplaced
+	}
+	return ""
+}
+
+// roleNamespace asks the caller, because the connection follows a login only with its next command.
+func roleNamespace(c *conn) string {
+	n, _ := c.caller.Namespace()
+	return cmp.Or(n.Name, c.server.config.Namespace)
+}
+
+// replicaOf returns the master's address if the connection's port calls itself a replica, or else "".
+func replicaOf(c *conn) string {
+	if !c.role.followsSentinel {
+		return c.role.replicaOf
+	}
+	master, own := c.server.masters.Master(roleNamespace(c))
+	if own {
+		return ""
+	}
+	return cmp.Or(master, c.server.masterAddr) // a router that knows no master must not claim the role
+}
+
+// reportRole is replicaOf for ROLE and INFO, whose answers clients remember. HELLO does not count: libraries
+// that ignore the role send it too, and may arrive just before a promotion.
+func reportRole(c *conn) (master string) {
+	master = replicaOf(c)
+	if c.role.followsSentinel {
+		c.role.assumed.Store(&assumedRole{roleNamespace(c), master == ""})
+		closeIfOutdated(c) // ServeAsMaster may just have passed this connection
+	}
+	return master
+}
