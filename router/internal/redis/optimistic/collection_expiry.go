@@ -17,11 +17,11 @@ func isCacheable(r *kvpb.GetResponse) bool {
 	return firstFieldExpiry(r) == 0
 }
 
-// usesFieldTTL reports whether a command sets or reads the TTL of a field of a hash.
+// usesFieldTTL reports whether a command sets, reads or acts on the TTL of a field of a hash.
 func usesFieldTTL(c *command.Command) bool {
 	if c.Kind == command.Collection || c.Kind == command.CollectionRead {
 		code := collection.CodeOf(c.Value)
-		return code == collection.HExpire || code == collection.HPTTL
+		return code == collection.HExpire || code == collection.HPTTL || code == collection.HReap
 	}
 	return slices.ContainsFunc(c.Writes, func(part command.Command) bool { return usesFieldTTL(&part) })
 }

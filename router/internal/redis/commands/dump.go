@@ -1,0 +1,203 @@
+package commands
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/optimistic"
+	"github.com/miruvor/miruvor/router/internal/redis/rdb"
+	"github.com/miruvor/miruvor/router/internal/redis/wire"
+	"github.com/miruvor/miruvor/shard/collection"
+	shardcmd "github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/write"
+)
+
+// dumpCommands are composed, so that all pieces of a collection are read at one version, or written in one commit.
+func dumpCommands() []Row {
+	const complexity = "O(N) where N is the size of the value"
+	row := rowsOf("generic")
+	dump := row("dump", 2, "readonly", "2.6.0", complexity, "Serialize the value of a key", planDump)
+	dump.Tips = "nondeterministic_output"
+	restore := row("restore", -4, "write denyoom", "2.6.0", complexity, "Create a key from the reply of DUMP", planRestore)
+	restore.Categories += " dangerous"
+	asking := rowsOf("server")("restore-asking", -4, "write denyoom asking", "3.0.0", complexity, "RESTORE, as MIGRATE sends it from a Redis Cluster", planRestore)
+	asking.Categories = restore.Categories
+	return []Row{dump, restore, asking}
+}
+
+var (
+	errTooLargeToDump = fmt.Sprintf("ERR the value is too large for DUMP, which reads up to %d bytes: "+
+		"read its elements in several commands, or use miructl export redis", optimistic.MaxCommitBytes)
+	errTooLargeToRestore = fmt.Sprintf("ERR the value is too large for RESTORE, which writes up to %d bytes, and less of small elements; nothing was written: "+
+		"add its elements in several commands, or use miructl import redis", optimistic.MaxCommitBytes)
+)
+
+func planDump(p *Planner, args [][]byte) Reply {
+	key := args[1]
+	return p.compose(args[1:2], nil, func(k *composer) (collection.Value, error) {
+		t, found, err := k.typeOf(key)
+		if err != nil || !found {
+			return nullValue, err
+		}
+		v := rdb.Value{Type: t}
+		if t == collection.String {
+			v.String, _, err = k.get(key)
+		} else {
+			v.Pieces, err = k.readPieces(key)
+		}
+		if err != nil {
+			return nullValue, err
+		}
+		payload, err := rdb.Encode(v, k.holdAndPace)
+		return bulkValue(payload), err
+	})
+}
+
+// readPieces reads the whole of a collection that exists.
+func (k *composer) readPieces(key []byte) (pieces [][]byte, err error) {
+	size := 0
+	for read := (collection.Extent{}); !read.Last; {
+		piece, err := k.run(key, collection.DumpOp(read.End))
+		if err != nil {
+			return nil, err
+		}
+		size += len(piece.Bytes)
+		if size > optimistic.MaxCommitBytes {
+			return nil, k.exceed(errTooLargeToDump)
+		}
+		pieces = append(pieces, piece.Bytes)
+		read = collection.ExtentOf(piece.Bytes)
+	}
+	return pieces, nil
+}
+
+// holdAndPace is hold for a long computation without requests, which must let other jobs run too.
+func (k *composer) holdAndPace(bytes int) error {
+	if err := k.job.CheckTime(k.name, k.began); err != nil {
+		return err
+	}
+	if err := k.job.Pace(0); err != nil {
+		return err
+	}
+	return k.hold(bytes)
+}
+
+// planRestore reports errors in Redis's order: the options, an existing key, the TTL, the payload.
+func planRestore(p *Planner, args [][]byte) Reply {
+	key, ttl, payload := args[1], args[2], args[3]
+	options, errText := parseRestoreOptions(args[4:])
+	if errText != "" {
+		return Fails(errText)
+	}
+	reads := args[1:2]
+	if options.replace {
+		reads = nil
+	}
+	return p.compose(reads, args[1:2], func(k *composer) (collection.Value, error) {
+		if !options.replace {
+			if _, taken, err := k.typeOf(key); err != nil {
+				return nullValue, err
+			} else if taken {
+				return nullValue, commandError("BUSYKEY Target key name already exists.")
+			}
+		}
+		expiry, errText := parseRestoreTTL(k.name, ttl, options.absolute)
+		if errText != "" {
+			return nullValue, commandError(errText)
+		}
+		return okValue, k.restore(key, payload, expiry)
+	})
+}
+
+type restoreOptions struct{ replace, absolute bool }
+
+// parseRestoreOptions only checks IDLETIME and FREQ, because a key stores neither.
+func parseRestoreOptions(args [][]byte) (o restoreOptions, errText string) {
+	hint := "" // The two exclude each other.
+	for i := 0; i < len(args); i++ {
+		switch option := wire.Lower(args[i]); {
+		case option == "replace":
+			o.replace = true
+		case option == "absttl":
+			o.absolute = true
+		case (option == "idletime" || option == "freq") && i+1 < len(args) && (hint == "" || hint == option):
+			hint = option
+			i++
+			switch n, ok := wire.ParseInt(args[i]); {
+			case !ok:
+				return o, ErrNotInteger
+			case option == "idletime" && n < 0:
+				return o, "ERR Invalid IDLETIME value, must be >= 0"
+			case option == "freq" && (n < 0 || n > math.MaxUint8):
+				return o, "ERR Invalid FREQ value, must be >= 0 and <= 255"
+			}
+		default:
+			return o, ErrSyntax
+		}
+	}
+	return o, ""
+}
+
+// parseRestoreTTL returns nil for a key that does not expire.
+func parseRestoreTTL(name string, arg []byte, absolute bool) (*kvpb.Expiry, string) {
+	switch n, ok := wire.ParseInt(arg); {
+	case ok && n < 0:
+		return nil, "ERR Invalid TTL value, must be >= 0"
+	case ok && n == 0:
+		return nil, ""
+	}
+	return parseDeadline(name, arg, 1, absolute)
+}
+
+// restore replaces whatever a key holds with the value of a payload.
+func (k *composer) restore(key, payload []byte, expiry *kvpb.Expiry) error {
+	v, err := rdb.Decode(payload, optimistic.MaxCommitBytes, k.holdAndPace)
+	switch {
+	case errors.As(err, new(rdb.Refusal)):
+		return commandError(err.Error())
+	case errors.Is(err, rdb.ErrTooLarge):
+		return k.exceed(errTooLargeToRestore)
+	case err != nil:
+		return err
+	case v.Type == collection.String:
+		err = k.put(key, v.String, false)
+	default:
+		err = k.loadCollection(key, v)
+	}
+	if err != nil || expiry == nil {
+		return err
+	}
+	_, err = k.plan(func(p *Planner) { p.write(&write.Write{Op: shardcmd.Expire, Key: key, Expiry: expiry}) })
+	return err
+}
+
+func (k *composer) loadCollection(key []byte, v rdb.Value) error {
+	tx := k.job.Tx()
+	workBefore := tx.OpWork()
+	for _, piece := range v.Pieces {
+		if _, err := k.run(key, collection.LoadOp(piece)); err != nil {
+			return err
+		}
+		if tx.OpWork()-workBefore > shardcmd.MaxOutput {
+			return k.exceed(errTooLargeToRestore)
+		}
+	}
+	if first := v.FirstFieldExpiry(); first != 0 && first <= uint64(time.Now().UnixMilli()) {
+		return k.removeExpiredFields(key)
+	}
+	return nil
+}
+
+// removeExpiredFields hides such fields from the job's later commands. The shard would remove them only
+// after the commit (C29). Its clock decides here too.
+func (k *composer) removeExpiredFields(key []byte) error {
+	for {
+		remain, err := k.run(key, collection.Op{Code: collection.HReap})
+		if err != nil || remain.Int == 0 {
+			return err
+		}
+	}
+}

@@ -1,0 +1,194 @@
+package rdb
+
+import "github.com/miruvor/miruvor/shard/collection"
+
+const (
+	// unknownRead is the entries read of a group whose position cannot be counted.
+	unknownRead = -1
+	// neverActive is the active time of a consumer that has received no entry.
+	neverActive = -1
+)
+
+// streamExtent describes the entries of a stream. last is the last ID that was ever added.
+type streamExtent struct {
+	first, last collection.StreamID
+	length      int64
+}
+
+func (s *streamExtent) count(id collection.StreamID) {
+	if s.length == 0 {
+		s.first = id
+	}
+	s.length++
+}
+
+// impliedRead returns the entries read that Redis assumes for a group of a plainStream.
+func (s *streamExtent) impliedRead(delivered collection.StreamID) int64 {
+	switch {
+	case s.length == 0, delivered.Compare(s.first) < 0:
+		return 0
+	case delivered == s.last:
+		return s.length
+	case delivered == s.first:
+		return 1
+	}
+	return unknownRead
+}
+
+// streamNode holds entries, whose IDs count from base.
+type streamNode struct {
+	base collection.StreamID
+	*packed
+}
+
+// stream reads the entries of the nodes after the counters that follow them, because pieces need that order.
+func (d *decoder) stream() {
+	var nodes []streamNode
+	for range d.counted {
+		key := d.nested()
+		d.require(len(key.rest) == streamIDBytes)
+		d.hold(recordBytes)
+		nodes = append(nodes, streamNode{key.fixedID(), d.listpack()})
+	}
+	length, extent := int64(d.length()), streamExtent{last: d.id()}
+	maxDeleted, added := collection.StreamID{}, length
+	if d.format >= streamCounters {
+		d.id() // the first ID
+		maxDeleted, added = d.id(), int64(d.length())
+	}
+	d.out.add([]byte(collection.StreamCounters), extent.last.Text(), decimal(added), maxDeleted.Text())
+	for _, node := range nodes {
+		d.entries(node, &extent)
+	}
+	d.require(extent.length == length && added >= length)
+	for range d.counted {
+		d.group(&extent)
+	}
+	if d.format >= streamProducers {
+		d.skipProducers()
+	}
+}
+
+func (r *reader) id() collection.StreamID {
+	return collection.StreamID{Ms: r.length(), Seq: r.length()}
+}
+
+func (r *reader) fixedID() collection.StreamID {
+	return collection.StreamID{Ms: r.bigEndian(8), Seq: r.bigEndian(8)}
+}
+
+func (d *decoder) entries(node streamNode, extent *streamExtent) {
+	live, deleted := node.number(), node.number()
+	shared := make([][]byte, d.fieldCount(node))
+	for i := range shared {
+		shared[i] = node.next()
+	}
+	d.require(node.number() == 0)
+	for range node.untilEnd {
+		flags := node.number()
+		id := collection.StreamID{Ms: node.base.Ms + uint64(node.number()), Seq: node.base.Seq + uint64(node.number())}
+		words := [][]byte{[]byte(collection.StreamEntry), id.Text()}
+		if flags&entrySameFields != 0 {
+			for _, field := range shared {
+				words = append(words, field, node.next())
+			}
+		} else {
+			for range d.fieldCount(node) {
+				words = append(words, node.next(), node.next())
+			}
+		}
+		node.number() // the entry's items, for walking backwards
+		if flags&entryDeleted != 0 {
+			deleted--
+			continue
+		}
+		live--
+		extent.count(id)
+		d.out.add(words...)
+	}
+	d.require(live == 0 && deleted == 0)
+}
+
+// fieldCount reads a number of fields, and charges for an entry that has them.
+func (d *decoder) fieldCount(node streamNode) int {
+	n := node.number()
+	d.require(n >= 0 && n <= int64(len(node.rest)))
+	if n > maxEntryFields {
+		d.fail(ErrTooLarge)
+	}
+	d.out.reserveWords(2 * int(n))
+	if !d.ok() {
+		return 0
+	}
+	return int(n)
+}
+
+// deliveries holds the pending entries of a group whose consumers are not yet known.
+type deliveries map[collection.StreamID]delivery
+
+type delivery struct{ timeMs, count int64 }
+
+func (d *decoder) group(extent *streamExtent) {
+	name, delivered := d.string(), d.id()
+	read := extent.impliedRead(delivered)
+	if d.format >= streamCounters {
+		read = int64(d.length())
+	}
+	d.require(read >= unknownRead)
+	d.out.add([]byte(collection.StreamGroup), name, delivered.Text(), decimal(read))
+
+	unowned := deliveries{}
+	for range d.counted {
+		id := d.fixedID()
+		_, repeated := unowned[id]
+		d.require(!repeated)
+		d.hold(recordBytes)
+		unowned[id] = delivery{d.timeMs(), int64(d.length())}
+	}
+	consumers := map[string]bool{}
+	for range d.counted {
+		consumer, seen := d.string(), d.timeMs()
+		if d.require(!consumers[string(consumer)]) && d.hold(recordBytes+len(consumer)) {
+			consumers[string(consumer)] = true
+		}
+		active := seen
+		if d.format >= streamActivity {
+			active = d.timeMs()
+		}
+		d.out.add([]byte(collection.StreamConsumer), name, consumer, decimal(seen), decimal(active))
+		d.pendingEntries(name, consumer, unowned)
+	}
+	// Each pending entry needs a consumer here. Released ones get the empty name, which Redis's XPENDING shows for them.
+	if d.format >= streamReleased {
+		if len(unowned) > 0 && !consumers[""] {
+			d.out.add([]byte(collection.StreamConsumer), name, nil, decimal(0), decimal(neverActive))
+		}
+		d.pendingEntries(name, nil, unowned)
+	}
+	d.require(len(unowned) == 0)
+}
+
+func (d *decoder) pendingEntries(group, consumer []byte, unowned deliveries) {
+	for range d.counted {
+		id := d.fixedID()
+		pending, found := unowned[id]
+		d.require(found)
+		delete(unowned, id)
+		d.out.add([]byte(collection.StreamPending), group, id.Text(), consumer, decimal(pending.timeMs), decimal(pending.count))
+	}
+}
+
+// skipProducers drops the recent IDs of idempotent producers, because XADD has no IDMP here.
+func (d *decoder) skipProducers() {
+	d.length() // how long IDs are kept
+	d.length() // how many are kept
+	for range d.counted {
+		d.string() // the producer
+		for range d.counted {
+			d.string() // its own ID for an entry
+			d.id()
+		}
+	}
+	d.length() // the IDs added
+	d.length() // the duplicates seen
+}

@@ -1,0 +1,110 @@
+package rdb
+
+import (
+	"encoding/binary"
+	"errors"
+	"hash/crc64"
+)
+
+// format is the first byte of a payload. It names a type and its encoding.
+type format byte
+
+const (
+	plainString      format = 0
+	plainList        format = 1
+	plainSet         format = 2
+	zsetOfTexts      format = 3
+	plainHash        format = 4
+	zsetOfDoubles    format = 5
+	setIntset        format = 11
+	zsetZiplist      format = 12
+	hashZiplist      format = 13
+	listOfZiplists   format = 14
+	plainStream      format = 15
+	hashListpack     format = 16
+	zsetListpack     format = 17
+	listOfListpacks  format = 18
+	streamCounters   format = 19 // adds the entries added and read, and the highest deleted ID
+	setListpack      format = 20
+	streamActivity   format = 21 // adds the active times of consumers
+	valkeyHashExpiry format = 22
+	hashExpiry       format = 24
+	hashExpiryPacked format = 25
+	streamProducers  format = 26 // adds the state of XADD IDMP
+	streamReleased   format = 27 // adds the pending entries that XNACK has released
+)
+
+// The versions in the footer of a payload, by the first release that reads them.
+const (
+	redis26 = 6 // the first with RESTORE
+	redis50 = 9
+	redis70 = 10
+	redis72 = 11
+	redis74 = 12
+	redis88 = 14
+	valkey9 = 80
+)
+
+// The lengths that stand for a score without text in zsetOfTexts.
+const (
+	scoreNaN              = 253
+	scoreInfinity         = 254
+	scoreNegativeInfinity = 255
+)
+
+// The flags of an entry in a node of a stream.
+const (
+	entryDeleted    = 1
+	entrySameFields = 2 // it has the fields of its node, and so lists only values
+)
+
+const (
+	versionBytes  = 2
+	checksumBytes = 8
+	streamIDBytes = 16
+)
+
+// Refusal is the error for a payload that cannot be read. Its text is an error reply.
+type Refusal string
+
+func (r Refusal) Error() string { return string(r) }
+
+// Redis has the same texts.
+const (
+	errChecksum  Refusal = "ERR DUMP payload version or checksum are wrong"
+	errMalformed Refusal = "ERR Bad data format"
+)
+
+// ErrTooLarge says that a payload expands beyond the limit that Decode was given.
+var ErrTooLarge = errors.New("the payload expands beyond the limit")
+
+// isAmbiguous reports whether a format may not mean what its name here says. Redis and Valkey number
+// their formats independently after streamActivity.
+//
+// The version decides nothing else. A new encoding always gets a new number, and RedisShake gives
+// every payload the oldest version.
+func (f format) isAmbiguous(version uint16) bool {
+	if version >= valkey9 {
+		return f > valkeyHashExpiry
+	}
+	return version >= redis74 && f == valkeyHashExpiry
+}
+
+func appendFooter(body []byte, version uint16) []byte {
+	b := binary.LittleEndian.AppendUint16(body, version)
+	return binary.LittleEndian.AppendUint64(b, checksum(b))
+}
+
+func cutFooter(payload []byte) (body []byte, version uint16, ok bool) {
+	end := len(payload) - checksumBytes
+	if end < versionBytes || checksum(payload[:end]) != binary.LittleEndian.Uint64(payload[end:]) {
+		return nil, 0, false
+	}
+	end -= versionBytes
+	return payload[:end], binary.LittleEndian.Uint16(payload[end:]), true
+}
+
+var jonesTable = crc64.MakeTable(0x95ac9329ac4bc9b5)
+
+// checksum undoes the two inversions of package crc64, which Redis does not make.
+func checksum(b []byte) uint64 { return ^crc64.Update(^uint64(0), jonesTable, b) }

@@ -1,0 +1,37 @@
+package rdb
+
+// lzfMaxRatio is the most that LZF can expand: three bytes repeat 264.
+const lzfMaxRatio = 88
+
+// decompress reads a string in LZF, which is a series of literals and references to earlier output. The
+// upper three bits of a control byte are zero for a literal, and otherwise begin the length of a reference.
+func (r *reader) decompress() []byte {
+	compressed, size := r.length(), r.length()
+	in := reader{r.decoding, r.bytes(compressed)}
+	if !r.require(size <= compressed*lzfMaxRatio) || !r.spend(&r.expandedBytesLeft, size) || !r.hold(int(size)) {
+		return nil
+	}
+	out := make([]byte, 0, size)
+	for in.more() {
+		control, space := in.byte(), size-uint64(len(out))
+		n, low := control>>5, control&0x1f
+		if n == 0 {
+			r.require(low+1 <= space)
+			out = append(out, in.bytes(low+1)...)
+			continue
+		}
+		if n == 7 {
+			n += in.byte()
+		}
+		n += 2
+		distance := int(low<<8|in.byte()) + 1
+		if !r.require(n <= space && distance <= len(out)) {
+			return nil
+		}
+		for range n { // A reference may overlap its own output.
+			out = append(out, out[len(out)-distance])
+		}
+	}
+	r.require(uint64(len(out)) == size)
+	return out
+}

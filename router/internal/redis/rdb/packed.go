@@ -1,0 +1,94 @@
+package rdb
+
+import "strconv"
+
+// packed reads the items of a listpack, ziplist or intset. Redis keeps small collections and the nodes
+// of large ones in these forms, and writes each as one string.
+type packed struct {
+	reader
+	item func(*reader) []byte
+	// left is the number of unread items according to the header, or negative if the header has none.
+	left int64
+}
+
+const (
+	// packedEnd is the last byte of a listpack or ziplist.
+	packedEnd = 0xff
+	// uncounted is the count in the header of a listpack or ziplist with at least so many items.
+	uncounted = 1<<16 - 1
+)
+
+// framed opens a listpack or ziplist. Both have their size, some bytes to skip, their count, their items and packedEnd.
+func (r *reader) framed(skip uint64, item func(*reader) []byte) *packed {
+	in := r.nested()
+	size := uint64(len(in.rest))
+	r.require(in.littleEndian(4) == size)
+	in.bytes(skip)
+	count := int64(in.littleEndian(2))
+	if count == uncounted {
+		count = -1
+	}
+	items := in.bytes(uint64(max(0, len(in.rest)-1)))
+	r.require(in.byte() == packedEnd)
+	return &packed{reader{r.decoding, items}, item, count}
+}
+
+// next returns an item, and a number in decimal.
+func (p *packed) next() []byte {
+	p.require(p.left != 0)
+	p.left--
+	return p.item(&p.reader)
+}
+
+func (p *packed) number() int64 {
+	text := p.next()
+	if !p.require(len(text) <= len("-9223372036854775808")) { // ParseInt would copy it into its error.
+		return 0
+	}
+	n, err := strconv.ParseInt(string(text), 10, 64)
+	p.require(err == nil)
+	return n
+}
+
+// untilEnd iterates while items remain, and then checks their count.
+func (p *packed) untilEnd(yield func() bool) {
+	for p.more() {
+		if !yield() {
+			return
+		}
+	}
+	p.require(p.left <= 0)
+}
+
+func (r *reader) intset() *packed {
+	in := r.nested()
+	width, count := in.littleEndian(4), in.littleEndian(4)
+	r.require(width == 2 || width == 4 || width == 8)
+	return &packed{in, func(r *reader) []byte { return decimal(r.signed(width)) }, int64(count)}
+}
+
+// ziplist skips the offset of the last item.
+func (r *reader) ziplist() *packed { return r.framed(4, ziplistItem) }
+
+func ziplistItem(r *reader) []byte {
+	if previousSize := r.byte(); previousSize == 0xfe { // The size follows.
+		r.bytes(4)
+	}
+	switch first := r.byte(); {
+	case first <= length32:
+		return r.bytes(r.lengthFrom(first))
+	case first == 0xfe:
+		return decimal(r.signed(1))
+	case first == 0xc0:
+		return decimal(r.signed(2))
+	case first == 0xf0:
+		return decimal(r.signed(3))
+	case first == 0xd0:
+		return decimal(r.signed(4))
+	case first == 0xe0:
+		return decimal(r.signed(8))
+	default: // a number from 0 to 12
+		r.require(first >= 0xf1 && first <= 0xfd)
+		return decimal(int64(first) - 0xf1)
+	}
+}

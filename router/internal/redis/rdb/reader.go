@@ -1,0 +1,133 @@
+package rdb
+
+import "encoding/binary"
+
+// decoding is the state that all parts of one Decode share. It keeps the first error. After that all
+// reads return zero values and all loops end, so the code of a format need not check each step.
+type decoding struct {
+	err               error
+	charge            Charge
+	valueBytesLeft    uint64
+	expandedBytesLeft uint64
+}
+
+func (d *decoding) ok() bool { return d.err == nil }
+
+func (d *decoding) fail(err error) {
+	if d.ok() {
+		d.err = err
+	}
+}
+
+// require refuses the payload unless a condition holds. Like spend and hold, it reports whether decoding goes on.
+func (d *decoding) require(condition bool) bool {
+	if !condition {
+		d.fail(errMalformed)
+	}
+	return d.ok()
+}
+
+func (d *decoding) spend(left *uint64, bytes uint64) bool {
+	if bytes > *left {
+		d.fail(ErrTooLarge)
+		return false
+	}
+	*left -= bytes
+	return d.ok()
+}
+
+func (d *decoding) hold(bytes int) bool {
+	if d.ok() {
+		d.err = d.charge(bytes)
+	}
+	return d.ok()
+}
+
+// reader consumes a payload, or a string within it.
+type reader struct {
+	*decoding
+	rest []byte
+}
+
+// The first byte of a length or a string. Lower values are lengths of 6 bits.
+const (
+	length14    = 0x40 // with the upper 6 bits
+	length32    = 0x80
+	length64    = 0x81
+	stringInt8  = 0xc0
+	stringInt16 = 0xc1
+	stringInt32 = 0xc2
+	stringLZF   = 0xc3
+)
+
+func (r *reader) more() bool { return r.ok() && len(r.rest) > 0 }
+
+func (r *reader) bytes(n uint64) []byte {
+	if !r.require(n <= uint64(len(r.rest))) {
+		return nil
+	}
+	b := r.rest[:n:n]
+	r.rest = r.rest[n:]
+	return b
+}
+
+func (r *reader) byte() uint64 { return r.littleEndian(1) }
+
+func (r *reader) littleEndian(width uint64) uint64 {
+	var b [8]byte
+	copy(b[:], r.bytes(width))
+	return binary.LittleEndian.Uint64(b[:])
+}
+
+func (r *reader) bigEndian(width uint64) uint64 {
+	var b [8]byte
+	copy(b[8-width:], r.bytes(width))
+	return binary.BigEndian.Uint64(b[:])
+}
+
+// signed reads a little-endian number.
+func (r *reader) signed(width uint64) int64 { return extendSign(r.littleEndian(width), 8*width) }
+
+func extendSign(n, bits uint64) int64 { return int64(n<<(64-bits)) >> (64 - bits) }
+
+func (r *reader) timeMs() int64 { return r.signed(8) }
+
+// length reads the variable-width number that also serves for counts and IDs.
+func (r *reader) length() uint64 { return r.lengthFrom(r.byte()) }
+
+func (r *reader) lengthFrom(first uint64) uint64 {
+	switch {
+	case first < length14:
+		return first
+	case first < length32:
+		return (first-length14)<<8 | r.byte()
+	case first == length32:
+		return r.bigEndian(4)
+	}
+	r.require(first == length64)
+	return r.bigEndian(8)
+}
+
+// counted reads a count, and iterates that often. Each iteration must read something, so that the end of
+// the input ends the loop whatever the count.
+func (r *reader) counted(yield func() bool) {
+	for n := r.length(); n > 0 && r.ok(); n-- {
+		if !yield() {
+			return
+		}
+	}
+}
+
+func (r *reader) string() []byte {
+	switch first := r.byte(); first {
+	case stringInt8, stringInt16, stringInt32:
+		return decimal(r.signed(1 << (first - stringInt8)))
+	case stringLZF:
+		return r.decompress()
+	default:
+		return r.bytes(r.lengthFrom(first))
+	}
+}
+
+// nested reads a string, and returns a reader of its bytes.
+func (r *reader) nested() reader { return reader{r.decoding, r.string()} }
