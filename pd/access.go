@@ -100,7 +100,7 @@ func (a *accessService) SetAccess(ctx context.Context, req *pdpb.SetAccessReques
 			access.KeepEviction(next, stored)
 		}
 		next.Keyspaces, next.WatchKey = stored.Keyspaces, watchKeyFor(next, stored)
-		next.UsersWithheld, next.StoresKeyspaceEvents = false, false
+		next.UsersWithheld, next.StoresKeyspaceEvents, next.Durability = false, false, nil
 		next.Nonces = append([]uint64{req.Nonce}, stored.Nonces[:min(len(stored.Nonces), maxNonces-1)]...)
 		resp.Revision++
 		return next, nil

@@ -8,6 +8,7 @@ import (
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
@@ -21,6 +22,7 @@ type accessFeed struct {
 	knowsNamespaces bool
 	sent            *access.Policy
 	sentAt          level.Level // the cluster's level then
+	sentDurability  *metapb.Durability
 }
 
 // complete returns the update to send, or nil. It fails for a watcher that would serve a
@@ -38,18 +40,18 @@ func (f *accessFeed) complete(t *term, update *pdpb.RouteUpdate) (*pdpb.RouteUpd
 		update = &pdpb.RouteUpdate{Cluster: uint64(t.cluster.ID), AccessOnly: true}
 	}
 	var at level.Level
-	t.withView(func(v *cluster.View) { at = v.Level() })
-	if policy != f.sent || at != f.sentAt {
-		f.sent, f.sentAt = policy, at
+	var durability *metapb.Durability
+	t.withView(func(v *cluster.View) { at, durability = v.Level(), v.Durability().Certain() })
+	if policy != f.sent || at != f.sentAt || !proto.Equal(durability, f.sentDurability) {
+		f.sent, f.sentAt, f.sentDurability = policy, at, durability
 		update.Access = policy.Record()
 		if !f.trusted {
 			// Without users, such a router refuses all requests once authentication is enabled.
 			update.Access = withoutUsers(update.Access)
 		}
-		if at >= level.Settings {
-			update.Access = proto.CloneOf(update.Access)
-			update.Access.StoresKeyspaceEvents = true
-		}
+		update.Access = proto.CloneOf(update.Access)
+		update.Access.StoresKeyspaceEvents = at >= level.Settings
+		update.Access.Durability = durability
 	}
 	return update, nil
 }

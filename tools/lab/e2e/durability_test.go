@@ -4,7 +4,11 @@ import (
 	"fmt"
 	"maps"
 	"path/filepath"
+	"strings"
 	"testing"
+
+	"github.com/miruvor/miruvor/internal/testutil/redistest"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 )
 
 // Writers see no error, and the stores keep their command lines and their replica IDs, even after kill -9.
@@ -18,9 +22,11 @@ func TestEndToEndDurabilityChangesUnderLoad(t *testing.T) {
 	admin.expect("config set wal.sync interval", 2, "can then lose the writes")
 	replicaIDs := c.peersOf(1)
 	stopWriters := c.startWriters()
+	c.awaitWaitAOF("*2\r\n:1\r\n:0")
 
 	admin.run("config set wal.sync interval --yes")
 	admin.expect("cluster status", 0, "wal.sync=interval")
+	c.awaitWaitAOF("-ERR WAITAOF cannot")
 	c.pd.kill()
 	c.pd.spec.Args = append(c.pd.spec.Args, "--raft-log=disk")
 	c.pd.start()
@@ -29,6 +35,7 @@ func TestEndToEndDurabilityChangesUnderLoad(t *testing.T) {
 	admin.expect("config set raft.log disk", 0, "raft.log is now disk")
 	c.moveLogs(admin)
 	admin.expect("cluster status", 0, "raft.log=disk")
+	c.awaitWaitAOF("*2\r\n:1\r\n:1")
 	admin.expect("cluster health", 0, "ignores --raft-log-dir")
 	expectSegments(t, c.stores[0].logDir, filepath.Join(c.stores[0].dataDir, "raft"))
 
@@ -68,4 +75,11 @@ func expectSegments(t *testing.T, from, to string) {
 	if len(left) > 0 || len(moved) == 0 {
 		t.Errorf("%s has %d files of the log, and %s has %d", from, len(left), to, len(moved))
 	}
+}
+
+// awaitWaitAOF waits until the router has learned of a durability, for which WAITAOF has this reply.
+func (c *cluster) awaitWaitAOF(reply string) {
+	c.t.Helper()
+	conn := redistest.Dial(c.t, c.router.redis)
+	waittest.Until(c.t, fmt.Sprintf("WAITAOF replies %q", reply), func() bool { return strings.HasPrefix(conn.Do("waitaof", "1", "0", "0"), reply) })
 }

@@ -21,11 +21,11 @@ var generators = map[string]func() generator{
 	"hashes": hashGenerator, "sets": setGenerator, "lists": listGenerator, "streams": streamGenerator,
 	"sorted sets": sortedSetGenerator, "algebra of sorted sets": sortedSetAlgebraGenerator,
 	"ranges of scores": scoreRangeGenerator, "ranges of members": memberRangeGenerator,
-	"bitmaps": bitmapGenerator, "HyperLogLog": hyperLogLogGenerator, "SORT": sortGenerator,
+	"bitmaps": bitmapGenerator, "HyperLogLog": hyperLogLogGenerator, "SORT": sortGenerator, "geo": geoGenerator, "LCS": lcsGenerator,
 }
 
 // The ACL categories of the commands that need a generator. SORT has those of its inputs.
-var collectionCategories = []string{"hash", "set", "sortedset", "list", "stream", "bitmap", "hyperloglog"}
+var collectionCategories = []string{"hash", "set", "sortedset", "list", "stream", "bitmap", "hyperloglog", "geo"}
 
 // Each sequence runs one by one, in transactions and in scripts. Every command of the table must
 // succeed in each of these ways, so a new one fails this test until a generator draws it.

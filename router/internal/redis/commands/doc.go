@@ -1,5 +1,5 @@
-// Package commands holds the Redis commands on data: strings, keys, hashes, sets, lists, sorted sets
-// and streams. It has no state, and must not import resp or know a connection.
+// Package commands holds the Redis commands on data: strings, keys, hashes, sets, lists, sorted sets,
+// geo indexes and streams. It has no state, and must not import resp or know a connection.
 //
 // A command is a Row. Its plan turns the arguments into requests on a Planner, and returns the function
 // that writes the reply. The same plan serves a pipeline, MULTI and a script. A command on one collection
@@ -15,6 +15,9 @@
 //	how a key gets the prefix of its database   database.go
 //	which commands block, and on what           blocking.go
 //	how LMOVE, ZUNION or SORT run               collection_compose.go
+//	the score of a position; distances          geo_grid.go
+//	a geo search: options; cells; reading       geo_query.go; geo_area.go; geo_search.go
+//	which numbers are cursors                   scan_cursor.go
 //	how the reply of an op is written           collection_reply.go, collection_pop.go
 //	what INCR, APPEND or EXPIRE do to a record  shard/effect
 //	what an op does to a collection             shard/collection

@@ -103,7 +103,7 @@ func parseDrawCount(arg []byte) (count int64, errText string) {
 // planMemberScan plans HSCAN, SSCAN or ZSCAN, whose elements have width values each.
 func planMemberScan(scan, length collection.Code, width int) planFunc {
 	return func(p *Planner, args [][]byte) Reply {
-		o, errText := parseScanOptions(args[2:])
+		o, errText := parseScanOptions(args[2:], scan == collection.HScan)
 		if _, validCursor := parseCursor(args[2]); !validCursor {
 			return Fails(errText)
 		}
@@ -119,16 +119,29 @@ func planMemberScan(scan, length collection.Code, width int) planFunc {
 		}
 		p.op(args[1], collection.Op{Code: scan, Ints: []int64{int64(o.Cursor), int64(o.Count)}})
 		return onOp(func(w *wire.Writer, step collection.Value) {
-			items := step.Items[1].Items
-			matching := items[:0]
-			for element := range slices.Chunk(items, width) {
-				if o.Match.All() || o.Match.Matches(element[0].Bytes) {
-					matching = append(matching, element...)
-				}
-			}
-			writeScanStep(w, uint64(step.Items[0].Int), matching)
+			next, items := o.filterStep(uint64(step.Items[0].Int), step.Items[1].Items, width)
+			writeScanStep(w, next, items)
 		})
 	}
+}
+
+// filterStep turns the cursor and the items of a store into those for the client. An element that lies
+// beyond the rounded cursor is left to the next step, so that none is returned twice.
+func (o ScanOptions) filterStep(next uint64, items []collection.Value, width int) (uint64, []collection.Value) {
+	if rounded := RoundCursor(next); rounded > o.Cursor { // or the scan would not advance
+		next = rounded
+	}
+	kept := items[:0]
+	for element := range slices.Chunk(items, width) {
+		name := element[0].Bytes
+		if o.noValues {
+			element = element[:1]
+		}
+		if (o.Match.All() || o.Match.Matches(name)) && (next == 0 || collection.CursorOf(name) < next) {
+			kept = append(kept, element...)
+		}
+	}
+	return next, kept
 }
 
 func writeScanStep(w *wire.Writer, cursor uint64, items []collection.Value) {

@@ -50,7 +50,7 @@ func planHSetEx(p *Planner, args [][]byte) Reply {
 
 func parseHSetEx(name string, args [][]byte) (h *hsetEx, errText string) {
 	h = &hsetEx{key: args[1]}
-	options, counted := cutAtFields(args[2:])
+	options, counted := cutAtFields(args[2:], 2)
 	var expiry setOptions
 	for i := 0; i < len(options); i++ {
 		switch option := wire.Lower(options[i]); {
@@ -128,7 +128,7 @@ func (h *hsetEx) restoreExpiries(k *composer, expiries []collection.Value) error
 }
 
 func planHGetEx(p *Planner, args [][]byte) Reply {
-	options, counted := cutAtFields(args[2:])
+	options, counted := cutAtFields(args[2:], 1)
 	expiry, ok := takeGetExOptions(options)
 	if !ok {
 		return Fails(ErrSyntax)
@@ -186,13 +186,31 @@ func planHGetDel(p *Planner, args [][]byte) Reply {
 	})
 }
 
-// cutAtFields returns the arguments before and after FIELDS. Both are empty if that word is missing or the last.
-func cutAtFields(args [][]byte) (options, counted [][]byte) {
+// cutAtFields separates the options from the number after FIELDS and its groups of width arguments. Both are
+// empty if that word is missing or the last.
+func cutAtFields(args [][]byte, width int) (options, counted [][]byte) {
 	at := slices.IndexFunc(args[:len(args)-1], func(arg []byte) bool { return len(arg) == len("fields") && wire.Lower(arg) == "fields" })
 	if at < 0 {
 		return nil, nil
 	}
-	return args[:at], args[at+1:]
+	counted, trailing := cutTrailingOptions(args[at+1:], width)
+	return slices.Concat(args[:at], trailing), counted
+}
+
+var fieldOptions = []string{"nx", "xx", "gt", "lt", "fnx", "fxx", "ex", "px", "exat", "pxat", "keepttl", "persist"}
+
+// cutTrailingOptions finds options after the counted fields, where Redis 8 accepts them too. Any other
+// word there means that the number is wrong.
+func cutTrailingOptions(args [][]byte, width int) (counted, options [][]byte) {
+	n, ok := wire.ParseInt(args[0])
+	if !ok || n < 1 || n > int64((len(args)-2)/width) {
+		return args, nil
+	}
+	end := 1 + int(n)*width
+	if !slices.Contains(fieldOptions, wire.Lower(args[end])) {
+		return args, nil
+	}
+	return args[:end], args[end:]
 }
 
 // parseCounted reads a number of fields, and so many groups of width arguments.

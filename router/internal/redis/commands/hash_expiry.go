@@ -45,6 +45,10 @@ func planHExpire(unit int64, flags uint32) planFunc {
 		condition, rest := fieldConditions[wire.Lower(args[3])], args[3:]
 		if condition != 0 {
 			rest = rest[1:]
+		} else if _, trailing := cutTrailingOptions(rest[1:], 1); len(trailing) == 1 {
+			if condition = fieldConditions[wire.Lower(trailing[0])]; condition != 0 {
+				rest = rest[:len(rest)-1]
+			}
 		}
 		fields, errText := parseFields(rest, "ERR Parameter `numFields` should be greater than 0")
 		if errText != "" {

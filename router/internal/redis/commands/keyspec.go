@@ -12,6 +12,8 @@ import (
 type keySpec struct {
 	First, Last, Step int  // a negative last counts from the end
 	CountAt           int  // the argument that says how many keys follow it
+	CountsPairs       bool // a value follows each of those keys
+	GeoStoreFrom      int  // what follows the last STORE or STOREDIST, from this argument on
 	AfterStreams      bool // the first half of what follows STREAMS
 	AfterStore        bool // what follows the last STORE of SORT
 }
@@ -26,6 +28,7 @@ var (
 	keyPairs       = keyRange(1, -1, 2)
 	keyAndNumKeys  = keySpec{First: 1, Last: 1, Step: 1, CountAt: 2}
 	keyAndStore    = keySpec{First: 1, Last: 1, Step: 1, AfterStore: true}
+	countedPairs   = keySpec{CountAt: 1, CountsPairs: true}
 	streamKeys     = keySpec{AfterStreams: true}
 )
 
@@ -33,7 +36,19 @@ func keyRange(first, last, step int) keySpec { return keySpec{First: first, Last
 
 func NumKeysAt(index int) keySpec { return keySpec{CountAt: index} }
 
-func (k keySpec) Movable() bool { return k.CountAt > 0 || k.AfterStreams || k.AfterStore }
+func keyAndGeoStore(from int) keySpec { return keySpec{First: 1, Last: 1, Step: 1, GeoStoreFrom: from} }
+
+// CountedStep is the distance between the keys that follow CountAt.
+func (k keySpec) CountedStep() int {
+	if k.CountsPairs {
+		return 2
+	}
+	return 1
+}
+
+func (k keySpec) Movable() bool {
+	return k.CountAt > 0 || k.GeoStoreFrom > 0 || k.AfterStreams || k.AfterStore
+}
 
 func (k keySpec) CountRange(args [][]byte) int {
 	switch {
@@ -66,15 +81,28 @@ func (k keySpec) Located(args [][]byte) [][]byte {
 		s, _ := parseSort(args, true)
 		return s.store
 	}
+	if k.GeoStoreFrom > 0 {
+		return keyAfterGeoStore(args[k.GeoStoreFrom:])
+	}
 	if k.CountAt == 0 {
 		return nil
 	}
-	rest := args[k.CountAt+1:]
+	rest, step := args[k.CountAt+1:], k.CountedStep()
 	n, ok := wire.ParseInt(args[k.CountAt])
-	if !ok || n < 0 || n > int64(len(rest)) {
+	if !ok || n < 1 || n > int64(len(rest)/step) {
 		return nil
 	}
-	return slices.Clip(rest[:n])
+	return keyRange(0, int(n-1)*step, step).InRange(rest)
+}
+
+func keyAfterGeoStore(options [][]byte) (key [][]byte) {
+	for ; len(options) > 1; options = options[1:] {
+		if isGeoStore(wire.Lower(options[0])) {
+			options = options[1:]
+			key = options[:1:1]
+		}
+	}
+	return key
 }
 
 func keysAfterStreams(args [][]byte) [][]byte {

@@ -24,6 +24,12 @@ const (
 const (
 	// sortKeysPerRead bounds the derived keys that are built at once.
 	sortKeysPerRead = 1024
+	// geoPageMembers is how many members a geo search reads at once. They must fit into the reply of one op.
+	geoPageMembers = 1024
+	// maxLCSPairs bounds the product of the lengths in LCS, as in Redis.
+	maxLCSPairs = redisValueBytes / 4
+	// lcsPairsPerPace is how many pairs of bytes LCS compares for the cost of about one request.
+	lcsPairsPerPace = 8192
 	// defaultTrimLimit bounds trimming with "~", as in Redis.
 	defaultTrimLimit = 10_000
 	// Redis's defaults for the COUNT of XAUTOCLAIM and XINFO STREAM.

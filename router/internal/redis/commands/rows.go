@@ -40,8 +40,8 @@ type Row struct {
 func Rows() []Row {
 	return slices.Concat(
 		stringCommands(), numberCommands(), conditionalCommands(), bitCommands(), hyperLogLogCommands(),
-		keyCommands(), expiryCommands(), renameCommands(), sortCommands(), []Row{memoryCommand()},
-		hashCommands(), setCommands(), listCommands(), sortedSetCommands(), streamCommands(),
+		keyCommands(), expiryCommands(), renameCommands(), sortCommands(), []Row{memoryCommand(), objectCommand()},
+		hashCommands(), setCommands(), listCommands(), sortedSetCommands(), geoCommands(), streamCommands(),
 	)
 }
 
@@ -96,8 +96,9 @@ func categoryOf(group string) string {
 
 // The commands whose reply, or whose order of elements, may differ between two calls on the same data.
 const (
-	varyingReplies = `hrandfield hscan spop srandmember sscan zrandmember zscan xadd xtrim xclaim xautoclaim xpending xinfo|consumers`
-	varyingOrders  = `hgetall hkeys hvals smembers sinter sunion sdiff`
+	varyingReplies = `hrandfield hscan spop srandmember sscan zrandmember zscan xadd xtrim xclaim xautoclaim xpending xinfo|consumers
+		object|encoding object|freq object|idletime object|refcount`
+	varyingOrders = `hgetall hkeys hvals smembers sinter sunion sdiff`
 )
 
 func tipsOf(name string) string {

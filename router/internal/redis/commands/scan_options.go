@@ -1,9 +1,6 @@
 package commands
 
 import (
-	"bytes"
-	"strconv"
-
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 )
 
@@ -13,11 +10,12 @@ type ScanOptions struct {
 	Count    int
 	Match    Glob
 	TypeName *string // of TYPE; an unknown one matches no key
+	noValues bool
 }
 
 // parseScanOptions reads the arguments of HSCAN, SSCAN or ZSCAN from the cursor on.
-func parseScanOptions(args [][]byte) (ScanOptions, string) {
-	o, errText := ParseScan(args)
+func parseScanOptions(args [][]byte, ofHash bool) (ScanOptions, string) {
+	o, errText := parseScan(args, ofHash)
 	if errText == "" && o.TypeName != nil {
 		return o, ErrSyntax
 	}
@@ -25,19 +23,28 @@ func parseScanOptions(args [][]byte) (ScanOptions, string) {
 }
 
 // ParseScan reads the arguments of SCAN from the cursor on.
-func ParseScan(args [][]byte) (ScanOptions, string) {
+func ParseScan(args [][]byte) (ScanOptions, string) { return parseScan(args, false) }
+
+func parseScan(args [][]byte, ofHash bool) (ScanOptions, string) {
 	o := ScanOptions{Count: defaultScanCount, Match: Glob("*")}
 	var ok bool
 	o.Cursor, ok = parseCursor(args[0])
 	if !ok {
 		return o, "ERR invalid cursor"
 	}
-	for i := 1; i < len(args); i += 2 {
-		if i+1 == len(args) {
+	for i := 1; i < len(args); i++ {
+		option := wire.Lower(args[i])
+		switch {
+		case option == "novalues" && ofHash:
+			o.noValues = true
+			continue
+		case option == "novalues":
+			return o, "ERR NOVALUES option can only be used in HSCAN"
+		case i+1 == len(args):
 			return o, ErrSyntax
 		}
-		arg := args[i+1]
-		switch wire.Lower(args[i]) {
+		i++
+		switch arg := args[i]; option {
 		case "count":
 			n, ok := wire.ParseInt(arg)
 			if !ok {
@@ -56,14 +63,4 @@ func ParseScan(args [][]byte) (ScanOptions, string) {
 		}
 	}
 	return o, ""
-}
-
-// parseCursor reads a number as strtoul does, but for blanks.
-func parseCursor(arg []byte) (uint64, bool) {
-	digits := bytes.TrimLeft(arg, "+-")
-	if len(arg)-len(digits) > 1 {
-		return 0, false
-	}
-	n, err := strconv.ParseUint(string(digits), 10, 64)
-	return n, err == nil
 }

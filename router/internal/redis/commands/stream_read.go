@@ -3,6 +3,7 @@ package commands
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -12,8 +13,8 @@ import (
 
 const (
 	errNewOutsideGroup = "ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option."
-	errLastInGroup     = "ERR The $ ID is meaningless in the context of XREADGROUP: you want to read the history of this consumer " +
-		"by specifying a proper ID, or use the > ID to get new messages. The $ ID would just return an empty result set."
+	errLastInGroup     = "ERR The %[1]s ID is meaningless in the context of XREADGROUP: you want to read the history of this consumer " +
+		"by specifying a proper ID, or use the > ID to get new messages. The %[1]s ID would just return an empty result set."
 )
 
 // streamReader is a parsed XREAD or XREADGROUP.
@@ -135,8 +136,10 @@ func (r *streamReader) op(nth int) (op collection.Op, errText string) {
 	}
 	var after collection.StreamID
 	switch id := string(r.ids[nth]); {
-	case id == "$" && r.grouped:
-		errText = errLastInGroup
+	case (id == "$" || id == "+") && r.grouped:
+		errText = fmt.Sprintf(errLastInGroup, id)
+	case id == "+":
+		return lastEntryOp(), ""
 	case id == ">" && !r.grouped:
 		errText = errNewOutsideGroup
 	case id == "$", id == ">":
@@ -149,6 +152,12 @@ func (r *streamReader) op(nth int) (op collection.Op, errText string) {
 	}
 	op.Ints = append(after.AppendInts(nil), r.count)
 	return op, ""
+}
+
+// lastEntryOp is XREVRANGE + - COUNT 1.
+func lastEntryOp() collection.Op {
+	first, last := collection.StreamID{}, collection.MaxStreamID()
+	return collection.Op{Code: collection.XRange, Flags: collection.XReverse, Ints: append(last.AppendInts(first.AppendInts(nil)), 1)}
 }
 
 func (r *streamReader) noGroup(nth int) string {
@@ -177,13 +186,13 @@ func (r *streamReader) readAll(k *composer) (collection.Value, error) {
 	return listValue(collection.KindArray, replies...), nil
 }
 
-// reply gets the replies of the ops, one after the other. Those that are arrays have something to show.
+// reply gets the replies of the ops, one after the other.
 func (r *streamReader) reply(w *wire.Writer, replies collection.Reply) {
 	each := make([]collection.Reply, len(r.keys))
 	found := 0
 	for nth := range each {
 		each[nth] = replies
-		if v, _ := replies.Next(); v.Kind == collection.KindArray {
+		if r.shows(replies) {
 			found++
 		}
 		replies = skipValue(replies)
@@ -199,7 +208,7 @@ func (r *streamReader) reply(w *wire.Writer, replies collection.Reply) {
 		w.Dict(found)
 	}
 	for nth, entries := range each {
-		if v, _ := entries.Next(); v.Kind != collection.KindArray {
+		if !r.shows(entries) {
 			continue
 		}
 		if w.Proto < 3 {
@@ -208,6 +217,12 @@ func (r *streamReader) reply(w *wire.Writer, replies collection.Reply) {
 		w.Bulk(r.keys[nth])
 		writeNextValue(w, entries)
 	}
+}
+
+// shows reports whether the reply of a stream's op is part of the command's. A consumer's history is, even if it is empty.
+func (r *streamReader) shows(reply collection.Reply) bool {
+	v, _ := reply.Next()
+	return v.Kind == collection.KindArray && (v.Len > 0 || r.grouped)
 }
 
 func skipValue(r collection.Reply) collection.Reply {
@@ -230,5 +245,8 @@ func (r *streamReader) prepareRetry(replies []collection.Reply) {
 	for nth, reply := range replies {
 		v, _ := reply.Next()
 		r.ids[nth] = bytes.Clone(v.Bytes)
+		if v.Kind == collection.KindArray { // "+" has found the stream empty, so every entry will be new
+			r.ids[nth] = []byte("0")
+		}
 	}
 }

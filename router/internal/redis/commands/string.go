@@ -1,6 +1,8 @@
 package commands
 
 import (
+	"math"
+
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 	shardcmd "github.com/miruvor/miruvor/shard/command"
@@ -58,6 +60,16 @@ func stringCommands() []Row {
 			Tips: "request_policy:multi_shard response_policy:agg_min", Group: "string", Since: "1.0.1",
 			Complexity: "O(N) where N is the number of keys", Solo: true,
 			Summary: "Set the values of several keys at once, if none exists", Plan: planMSetNX,
+		},
+		{
+			Name: "msetex", Arity: -4, Flags: "write denyoom movablekeys", Keys: countedPairs, Categories: "string",
+			Tips: "request_policy:multi_shard response_policy:all_succeeded", Group: "string", Since: "8.4.0",
+			Complexity: "O(N) where N is the number of keys", Solo: true,
+			Summary: "Set the values and the expiry of several keys at once", Plan: planMSetEx,
+		},
+		{
+			Name: "lcs", Arity: -3, Flags: "readonly", Keys: twoKeys, Categories: "string", Group: "string", Since: "7.0.0",
+			Complexity: "O(N*M) for values of N and M bytes", Summary: "Find the longest common subsequence of two values", Plan: planLCS,
 		},
 		{
 			Name: "strlen", Arity: 2, Flags: "readonly fast", Keys: OneKey, Categories: "string", Group: "string", Since: "2.2.0",
@@ -283,7 +295,28 @@ func planMSetNX(p *Planner, args [][]byte) Reply {
 	if !ok {
 		return Fails(ErrArity(p.Name))
 	}
-	p.putAllIfNone(pairs)
+	p.putAll(pairs, absent(), nil)
+	return replyAllApplied
+}
+
+func planMSetEx(p *Planner, args [][]byte) Reply {
+	n, ok := wire.ParseInt(args[1])
+	rest := args[2:]
+	switch {
+	case !ok || n < 1 || n > math.MaxInt32:
+		return Fails("ERR invalid numkeys value")
+	case n > int64(len(rest)/2):
+		return Fails("ERR wrong number of key-value pairs")
+	}
+	o, errText := parseSet(p.Name, rest[2*n:])
+	switch {
+	case o.get || o.test == "ifeq" || o.test == "ifne":
+		return Fails(ErrSyntax)
+	case errText != "":
+		return Fails(errText)
+	}
+	pairs, _ := lastOfEach(rest[:2*n])
+	p.putAll(pairs, o.condition, o.expiry)
 	return replyAllApplied
 }
 
@@ -291,11 +324,14 @@ var replyAllApplied = onSuccess(func(w *wire.Writer, responses []*kvpb.Response)
 	w.Truth(responses[0].GetBatchWrite().GetApplied())
 })
 
-// putAllIfNone plans one atomic batch that puts all pairs, or none if a key exists.
-func (p *Planner) putAllIfNone(pairs [][2][]byte) {
+// putAll plans one atomic batch that puts all pairs, or none if a key fails the condition.
+func (p *Planner) putAll(pairs [][2][]byte, condition *kvpb.Condition, expiry *kvpb.Expiry) {
 	b := &kvpb.BatchWriteRequest{Atomic: true}
 	for _, pair := range pairs {
-		p.write(&write.Write{Op: shardcmd.Put, Key: pair[0], Value: pair[1], Condition: absent()})
+		p.write(&write.Write{Op: shardcmd.Put, Key: pair[0], Value: pair[1], Condition: condition, Expiry: expiry})
+	}
+	if p.Refusal != "" {
+		return // Reset would forget that a limit has caused it
 	}
 	first := p.Requests[0].Key
 	anyKeys, hash := false, partition.Of(first)

@@ -84,6 +84,28 @@ func (l *Lookups) Count(r *kvpb.Response) {
 	}
 }
 
+// CountWrite counts a write that returns the previous value, as that of GETEX does.
+func (l *Lookups) CountWrite(call write.Call, r *kvpb.Response) {
+	if write.Of(call).ReturnPrevious && r.GetError() == nil {
+		l.countGet(&kvpb.GetResponse{Found: write.ResultOf(r).Previous != nil})
+	}
+}
+
+// CountWrites is CountWrite for a planned request, which may be a Txn.
+func (l *Lookups) CountWrites(req *KeyRequest, r *kvpb.Response) {
+	txn, answers := req.Request.GetTxn(), r.GetTxn().GetAnswers()
+	switch {
+	case req.ShowsPrevious:
+		l.CountWrite(req.Request, r)
+	case txn != nil && len(answers) > 0:
+		for i, op := range write.Branch(txn, r.GetTxn()) {
+			if i < len(answers) && write.Of(op.GetWrite()).ReturnPrevious {
+				l.CountWrite(op.GetWrite(), write.FromTxn(answers[i]))
+			}
+		}
+	}
+}
+
 func (l *Lookups) countGet(got *kvpb.GetResponse) {
 	switch {
 	case got == nil:

@@ -101,6 +101,7 @@ func (j *Job) do(req *commands.KeyRequest) (*kvpb.Response, error) {
 	}
 	j.noteResponse(req, response)
 	j.activity.Lookups.Count(response)
+	j.activity.Lookups.CountWrites(req, response)
 	j.config().Sample(j.Caller(), req.Key, req.Request, response)
 	if req.Write {
 		j.trafficBytes += req.Request.SizeVT()

@@ -119,15 +119,9 @@ func (m *meter) accept(c *conn, cmd *command, args [][]byte) {
 }
 
 // beginReply precedes the reply of a call. took is how long its batch has waited for the shards.
-func (m *meter) beginReply(c *call, took time.Duration, responses []*kvpb.Response) {
+func (m *meter) beginReply(c *call, took time.Duration, refs []ref, responses []*kvpb.Response) {
 	m.replying = c.cmd
-	if countsLookups(c.cmd) {
-		var found commands.Lookups
-		for _, r := range responses {
-			found.Count(r)
-		}
-		m.lookups.add(found)
-	}
+	m.lookups.add(lookupsOf(c.cmd, refs, responses))
 	if c.cmd != nil && c.refs > 0 {
 		m.addTime(c.cmd, took)
 	}

@@ -234,3 +234,14 @@ func TestMonitorShowsTheCommandsOfATransactionOnlyIfTheyRun(t *testing.T) {
 		}
 	}
 }
+
+func TestAWriteThatReturnsAValueIsAHitOrAMiss(t *testing.T) {
+	for _, place := range []func(*resp.Config){nil, resptest.InShop} {
+		c := resptest.Dial(t, resptest.NewStore(), place)
+		resptest.Exchange(t, c, "set k v; getex k ex 100; expire k 200; getex k; getex absent persist; setnx k w", "+OK v :1 v $-1 :0")
+		resptest.Run(c, "multi; getex k ex 100; getdel absent; set k w; exec; "+resptest.CallArgs+"getex k persist")
+		if got := c.Do("info", "stats"); !strings.Contains(got, "keyspace_hits:4\r") || !strings.Contains(got, "keyspace_misses:2\r") {
+			t.Error(got)
+		}
+	}
+}

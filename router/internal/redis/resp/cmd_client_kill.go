@@ -6,6 +6,7 @@ import (
 	"net"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/internal/text/plural"
@@ -19,6 +20,7 @@ import (
 // its earlier value. An unset one matches every connection.
 type killFilter struct {
 	id                    int64
+	ageSeconds            int64 // of MAXAGE: younger connections stay
 	addr, localAddr, user *string
 	ofType                func(*conn) bool
 	typeName              string
@@ -98,6 +100,14 @@ func (f *killFilter) set(s *Server, option string, value []byte) (errText string
 			return "ERR client-id should be greater than 0"
 		}
 		f.id = id
+	case "maxage":
+		var ok bool
+		if f.ageSeconds, ok = wire.ParseInt(value); !ok {
+			return "ERR maxage is not an integer or out of range"
+		}
+		if f.ageSeconds < 1 {
+			return "ERR maxage should be greater than 0"
+		}
 	case "type":
 		f.typeName = wire.Lower(value)
 		f.ofType, errText = parseClientType(value)
@@ -132,7 +142,7 @@ func (s *Server) knowsUser(name string) bool {
 
 func (f *killFilter) matches(c *conn) bool {
 	allows := func(want *string, got string) bool { return want == nil || *want == got }
-	return (f.id == 0 || f.id == c.id) && (f.ofType == nil || f.ofType(c)) &&
+	return (f.id == 0 || f.id == c.id) && (f.ofType == nil || f.ofType(c)) && int64(time.Since(c.created).Seconds()) >= f.ageSeconds &&
 		allows(f.addr, c.net.RemoteAddr().String()) && allows(f.localAddr, c.net.LocalAddr().String()) && allows(f.user, c.caller.Name())
 }
 
@@ -146,6 +156,9 @@ func (f *killFilter) describe() string {
 	}
 	if f.id != 0 {
 		options = append(options, "id "+itoa(f.id))
+	}
+	if f.ageSeconds != 0 {
+		options = append(options, "maxage "+itoa(f.ageSeconds))
 	}
 	if f.ofType != nil {
 		add("type", &f.typeName)

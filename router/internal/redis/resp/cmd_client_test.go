@@ -101,7 +101,7 @@ func TestCommandOutputMatchesRedis(t *testing.T) {
 		name := here[0].(string)
 		answer, err := theirs.Do(ctx, "command", "info", name).Slice()
 		if err != nil || answer[0] == nil {
-			afterRedis70 := append([]string{"client|setinfo", "client|no-touch", "delex", "delifeq"}, resptest.FieldExpiryCommands...)
+			afterRedis70 := append([]string{"client|setinfo", "client|no-touch", "delex", "delifeq", "msetex", "waitaof"}, resptest.FieldExpiryCommands...)
 			if !slices.Contains(afterRedis70, name) {
 				t.Errorf("redis knows no %s: %v", name, err)
 			}

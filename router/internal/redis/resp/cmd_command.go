@@ -10,7 +10,7 @@ import (
 
 // The version of Redis whose commands and replies are served. Clients choose their
 // commands by it.
-const redisVersion = "7.0.15"
+const redisVersion = "7.4.0"
 
 // commandCommand is COMMAND, which describes the table to clients.
 func commandCommand() command {
@@ -110,7 +110,7 @@ func writeInfo(w *wire.Writer, c *command) {
 	}
 }
 
-const categoryOrder = `keyspace read write set sortedset list hash string bitmap hyperloglog stream pubsub admin fast slow blocking
+const categoryOrder = `keyspace read write set sortedset list hash string bitmap hyperloglog geo stream pubsub admin fast slow blocking
 	dangerous connection transaction scripting`
 
 // aclCategories lists them in Redis's order.

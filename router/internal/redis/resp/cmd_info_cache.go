@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/miruvor/miruvor/internal/security/access"
+	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
@@ -98,6 +99,21 @@ func (t *lookupTotals) add(l commands.Lookups) {
 	}
 }
 
-// countsLookups reports whether the reads of a command are hits and misses. Those of WATCH and of a
-// command that writes are not. A chunk of a large MGET has no command.
-func countsLookups(cmd *command) bool { return cmd == nil || cmd.needs.onlyReads || cmd.runsQueue }
+// lookupsOf returns the hits and misses of a command outside a job.
+func lookupsOf(cmd *command, refs []ref, responses []*kvpb.Response) (found commands.Lookups) {
+	for i, r := range responses {
+		if countsLookups(cmd) {
+			found.Count(r)
+		}
+		if s := refs[i].slot; s.merged != nil {
+			found.CountWrite(s.merged.Writes[refs[i].nth], r)
+		} else {
+			found.CountWrites(&s.KeyRequest, r)
+		}
+	}
+	return found
+}
+
+// countsLookups reports whether the reads of a command are hits and misses. Those of WATCH
+// are not. A chunk of a large MGET has no command.
+func countsLookups(cmd *command) bool { return cmd == nil || cmd.Plan != nil || cmd.runsQueue }

@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/miruvor/miruvor/proto/relaypb"
+	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/router/internal/redis/pubsub"
 	"github.com/miruvor/miruvor/router/internal/tenant/fairlru"
 )
@@ -83,8 +84,8 @@ func (c *cursors) add(owner string, p position) uint64 {
 
 func (c *cursors) draw() uint64 {
 	for {
-		id := c.tag<<cursorRandomBits | (1 + rand.Uint64N(1<<cursorRandomBits-1))
-		if _, taken := c.byID[id]; !taken {
+		id := commands.RoundCursor(c.tag<<cursorRandomBits | rand.Uint64N(1<<cursorRandomBits))
+		if _, taken := c.byID[id]; !taken && id != 0 && c.isOwn(id) {
 			return id
 		}
 	}

@@ -22,7 +22,7 @@ func TestEveryCommandNeedsTheRightsForItsKeys(t *testing.T) {
 	refused, rows := 0, resp.RowsWithKeys()
 	for _, row := range rows {
 		for _, key := range []string{"secret", "public"} {
-			onlyReads := !row.Writes || slices.Contains([]string{"getex", "sort", "bitfield"}, row.Name) // in the shortest form
+			onlyReads := !row.Writes || slices.Contains([]string{"getex", "sort", "bitfield", "georadius", "georadiusbymember"}, row.Name) // in the shortest form
 			if key == "public" && onlyReads {
 				continue
 			}

@@ -316,7 +316,7 @@ func (b *batch) execute(w *wire.Writer) {
 			}
 		}
 		b.explainRefusals(c, b.refs[at-c.refs:at], responses)
-		b.meter.beginReply(c, took, responses)
+		b.meter.beginReply(c, took, b.refs[at-c.refs:at], responses)
 		c.reply(w, responses)
 		b.budget.Release(budget.Cost(c.held))
 		clear(responses)

@@ -39,6 +39,7 @@ var largestForms = map[string]string{
 		lastsave module|list module|help`,
 	"1":                           "select acl|genpass slowlog|get",
 	"1 1":                         "wait swapdb",
+	"0 1 1":                       "waitaof",
 	"1 error":                     "client|unblock",
 	"on":                          "client|no-evict client|no-touch client|reply",
 	"KEY":                         "get getdel strlen type incr decr persist ttl pttl expiretime pexpiretime pubsub|channels pubsub|shardchannels",
@@ -125,6 +126,7 @@ func TestPlansThatFitAreCharged(t *testing.T) {
 	for name, commands := range map[string]string{
 		"watch":         resptest.Commands("watch " + keys),
 		"msetnx":        resptest.Commands("msetnx " + keys),
+		"msetex":        resptest.Commands("msetex 10000 " + keys + " ex 100"),
 		"many keys":     resptest.Commands("multi; mget " + keys + "; exec"),
 		"atomic mget":   resptest.Commands("mget " + resptest.Numbered("k", 16_000)),
 		"atomic mset":   resptest.Commands("mset " + resptest.Numbered("k", 32_000)),

@@ -70,7 +70,7 @@ func newTable() table {
 		dataCommands(commands.Rows()),
 		keyspaceCommands(), databaseCommands(), connectionCommands(), serverCommands(), transactionCommands(), standaloneCommands(),
 		evalCommands(), channelCommands(), probeCommands(),
-		{scriptCommand(), functionCommand(), slowLogCommand(), latencyCommand(), monitorCommand()},
+		{scriptCommand(), functionCommand(), slowLogCommand(), latencyCommand(), monitorCommand(), waitAOFCommand()},
 	} {
 		for i := range group {
 			group[i].classify()

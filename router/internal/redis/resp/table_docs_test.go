@@ -3,24 +3,26 @@ package resp
 import (
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
 
-// The commands of Redis 7's string and generic groups.
-const stringsAndGeneric = `append decr decrby get getdel getex getrange getset incr incrby incrbyfloat lcs mget mset msetnx
-	psetex set setex setnx setrange strlen substr
-	copy del dump exists expire expireat expiretime keys migrate move object persist pexpire pexpireat pexpiretime pttl
-	randomkey rename renamenx restore scan sort sort_ro touch ttl type unlink wait waitaof`
-
-// The test reads docs/reference/redis.md.
-func TestDocsMatchTheCommandTable(t *testing.T) {
-	text, err := os.ReadFile("../../../../docs/reference/redis.md")
+func readText(t *testing.T, path string) string {
+	t.Helper()
+	text, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
+	return string(text)
+}
+
+const referencePage = "../../../../docs/reference/redis.md"
+
+func TestDocsMatchTheCommandTable(t *testing.T) {
+	text, _, _ := strings.Cut(readText(t, referencePage), "\n## Absent commands\n")
 	said := map[string]string{}
-	for _, m := range regexp.MustCompile("(?m)^\\| `([A-Z_]+)` \\| (\\w+) \\| (.*) ?\\|$").FindAllStringSubmatch(string(text), -1) {
+	for _, m := range regexp.MustCompile("(?m)^\\| `([A-Z_]+)` \\| (\\w+) \\| (.*) ?\\|$").FindAllStringSubmatch(text, -1) {
 		name, state, how := strings.ToLower(m[1]), m[2], strings.TrimSpace(m[3])
 		if said[name] != "" {
 			t.Errorf("%s stands there twice", name)
@@ -30,7 +32,7 @@ func TestDocsMatchTheCommandTable(t *testing.T) {
 			t.Errorf("%s is %s, but not how or why", name, state)
 		}
 	}
-	for _, paragraph := range regexp.MustCompile(`(?m)^Same: (.+\n)+`).FindAllString(string(text), -1) {
+	for _, paragraph := range regexp.MustCompile(`(?m)^Same: (.+\n)+`).FindAllString(text, -1) {
 		for _, m := range regexp.MustCompile("`([A-Z_]+)`").FindAllStringSubmatch(paragraph, -1) {
 			name := strings.ToLower(m[1])
 			if said[name] != "" {
@@ -42,15 +44,39 @@ func TestDocsMatchTheCommandTable(t *testing.T) {
 	served := newTable()
 	for name, state := range said {
 		switch _, ok := served.byName[name]; {
-		case state != "same" && state != "different" && state != "absent":
+		case state != "same" && state != "different":
 			t.Errorf("%s is said to be %q", name, state)
-		case ok != (state != "absent"):
-			t.Errorf("%s is said to be %s, served: %v", name, state, ok)
+		case !ok:
+			t.Errorf("%s is said to be %s, but is not served", name, state)
 		}
 	}
-	for _, name := range append(strings.Fields(stringsAndGeneric), served.names...) {
+	for _, name := range served.names {
 		if said[name] == "" {
 			t.Errorf("docs/reference/redis.md does not speak of %s", strings.ToUpper(name))
 		}
+	}
+}
+
+func TestDocsListEveryAbsentCommand(t *testing.T) {
+	_, known, _ := strings.Cut(readText(t, "testdata/commands.txt"), "\n")
+	served := newTable()
+	absent := slices.DeleteFunc(strings.Fields(known), func(name string) bool {
+		parent, _, isSub := strings.Cut(name, "|")
+		top := served.byName[parent]
+		return served.named([]byte(name)) != nil || isSub && (top == nil || top.subs == nil) // the parent's entry covers those
+	})
+	_, section, _ := strings.Cut(readText(t, referencePage), "\n## Absent commands\n")
+	section, _, _ = strings.Cut(section, "\n## ")
+	for _, row := range regexp.MustCompile("(?m)^\\| (?:`([A-Z]+)`: )?(`[^|]+`) \\|").FindAllStringSubmatch(section, -1) {
+		for word := range strings.SplitSeq(row[2], ", ") {
+			name := strings.ToLower(strings.TrimPrefix(row[1]+"|"+strings.Trim(word, "`"), "|"))
+			if !slices.Contains(absent, name) {
+				t.Errorf("%s is listed as absent, but is served, unknown or listed twice", name)
+			}
+			absent = slices.DeleteFunc(absent, func(other string) bool { return other == name })
+		}
+	}
+	if len(absent) > 0 {
+		t.Errorf("docs/reference/redis.md does not list these as absent: %v", absent)
 	}
 }

@@ -36,6 +36,9 @@ func writeKeySpecs(w *wire.Writer, c *command) {
 	if k.Movable() {
 		specs++
 	}
+	if k.GeoStoreFrom > 0 { // it has two keywords
+		specs++
+	}
 	w.Array(specs)
 	if k.Step > 0 {
 		last := k.Last
@@ -52,7 +55,14 @@ func writeKeySpecs(w *wire.Writer, c *command) {
 		beginKeySpec(w, c)
 		writeSpec(w, "index", "index", k.CountAt)
 		w.Text("find_keys")
-		writeSpec(w, "keynum", "keynumidx", 0, "firstkey", 1, "keystep", 1)
+		writeSpec(w, "keynum", "keynumidx", 0, "firstkey", 1, "keystep", k.CountedStep())
+	case k.GeoStoreFrom > 0:
+		for _, keyword := range []string{"STORE", "STOREDIST"} {
+			beginKeySpec(w, c)
+			writeSpec(w, "keyword", "keyword", keyword, "startfrom", k.GeoStoreFrom)
+			w.Text("find_keys")
+			writeSpec(w, "range", "lastkey", 0, "keystep", 1, "limit", 0)
+		}
 	case k.AfterStore:
 		beginKeySpec(w, c)
 		writeSpec(w, "unknown")

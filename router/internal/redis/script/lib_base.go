@@ -40,6 +40,7 @@ func baseLibrary() *lua.LTable {
 	t.RawSetString("redis", redis)
 	t.RawSetString("server", redis) // its name in Valkey
 	t.RawSetString("math", mathLibrary())
+	t.RawSetString("os", osLibrary())
 	t.RawSetString("bit", bitLibrary())
 	t.RawSetString("table", tableLibrary())
 	t.RawSetString("string", stringLibrary())

@@ -26,11 +26,11 @@ func redisLibrary() *lua.LTable {
 	for name, n := range map[string]lua.LNumber{
 		"LOG_DEBUG": 0, "LOG_VERBOSE": 1, "LOG_NOTICE": 2, "LOG_WARNING": 3,
 		"REPL_NONE": 0, "REPL_AOF": 1, "REPL_SLAVE": 2, "REPL_REPLICA": 2, "REPL_ALL": 3,
-		"REDIS_VERSION_NUM": 0x07_00_0f, "VALKEY_VERSION_NUM": 0x07_02_05,
+		"REDIS_VERSION_NUM": 0x07_04_00, "VALKEY_VERSION_NUM": 0x07_02_05,
 	} {
 		t.RawSetString(name, n)
 	}
-	t.RawSetString("REDIS_VERSION", lua.LString("7.0.15"))
+	t.RawSetString("REDIS_VERSION", lua.LString("7.4.0"))
 	// Scripts for Valkey compare these. The version is an early one, so that they expect no later command.
 	t.RawSetString("VALKEY_VERSION", lua.LString("7.2.5"))
 	t.RawSetString("SERVER_NAME", lua.LString("miruvor"))

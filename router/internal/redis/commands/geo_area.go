@@ -1,0 +1,72 @@
+package commands
+
+import (
+	"math"
+	"slices"
+)
+
+// geoArea is the circle or box of a search.
+type geoArea struct {
+	center position
+	isBox  bool
+	// halfWidth and halfHeight are in meters. For a circle both are the radius.
+	halfWidth, halfHeight float64
+}
+
+// measure returns the distance of a position from the center, and whether it lies in the area.
+func (a geoArea) measure(p position) (meters float64, inside bool) {
+	meters = a.center.metersTo(p)
+	if !a.isBox {
+		return meters, meters <= a.halfWidth
+	}
+	corner := position{a.center.longitude, p.latitude}
+	return meters, corner.metersTo(a.center) <= a.halfHeight && p.metersTo(corner) <= a.halfWidth
+}
+
+// cells returns the cell of the center, and those of its eight neighbours into which the area reaches.
+// Their size and order are those of Redis, because they decide the order of an unsorted reply.
+func (a geoArea) cells() (cells []gridCell) {
+	reach := a.bounds()
+	middle := a.center.cell(a.cellBits())
+	low, high := middle.moved(-1, -1).bounds(), middle.moved(1, 1).bounds()
+	tooSmall := reach.west < low.west || reach.south < low.south || reach.east > high.east || reach.north > high.north
+	if tooSmall && middle.bits > 1 {
+		middle = a.center.cell(middle.bits - 1)
+	}
+	own := middle.bounds()
+	for _, to := range []struct{ east, north int }{{0, 0}, {0, 1}, {0, -1}, {1, 0}, {-1, 0}, {1, 1}, {-1, 1}, {1, -1}, {-1, -1}} {
+		unreached := to.east < 0 && reach.west > own.west || to.east > 0 && reach.east < own.east ||
+			to.north < 0 && reach.south > own.south || to.north > 0 && reach.north < own.north
+		cell := middle.moved(to.east, to.north)
+		// The bounds of an area that needs the coarsest grid may pass a pole, and then mean nothing.
+		if (!unreached || middle.bits == 1) && !slices.Contains(cells, cell) {
+			cells = append(cells, cell)
+		}
+	}
+	return cells
+}
+
+// bounds takes the width at the side that is nearer to a pole, where it spans more degrees.
+func (a geoArea) bounds() geoBounds {
+	c := a.center
+	height := a.halfHeight / earthRadiusMeters / radiansPerDegree
+	width := a.halfWidth / earthRadiusMeters / math.Cos(radians(math.Abs(c.latitude)+height)) / radiansPerDegree
+	return geoBounds{c.longitude - width, c.longitude + width, c.latitude - height, c.latitude + height}
+}
+
+// cellBits chooses a grid whose cells are about as large as the area.
+func (a geoArea) cellBits() int {
+	const halfEquatorMeters = 20037726.37
+	radius := a.halfWidth
+	if a.isBox {
+		radius = math.Hypot(a.halfWidth, a.halfHeight)
+	}
+	bits := math.Ceil(math.Log2(halfEquatorMeters/math.Abs(radius))) - 1 // a client may send -0
+	switch latitude := math.Abs(a.center.latitude); {                    // cells get narrower towards the poles
+	case latitude > 80:
+		bits -= 2
+	case latitude > 66:
+		bits--
+	}
+	return int(min(max(bits, 1), gridBits))
+}

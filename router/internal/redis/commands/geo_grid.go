@@ -1,0 +1,113 @@
+package commands
+
+import "math"
+
+// A geo index is a sorted set. The map is a grid of 2^26 by 2^26 cells, and a member's score is the number
+// of its cell: the bits of the column and the row, interleaved. So a cell of any coarser grid is one range
+// of scores. The constants are those of Redis, whose scores and distances clients store and compare.
+const (
+	gridBits     = 26
+	maxLongitude = 180
+	// maxLatitude is the edge of a square Mercator map.
+	maxLatitude       = 85.05112878
+	earthRadiusMeters = 6372797.560856
+	radiansPerDegree  = math.Pi / 180
+)
+
+// position is a point on the earth, in degrees.
+type position struct{ longitude, latitude float64 }
+
+func (p position) score() float64 { return float64(p.cell(gridBits).number()) }
+
+// positionOf returns the middle of the cell that a score names. ZADD can store any score, so each has a position.
+func positionOf(score float64) position {
+	var number uint64
+	if math.Abs(score) < 1<<63 { // Go leaves the conversion of other numbers to the processor
+		number = uint64(int64(score))
+	}
+	c := gridCell{bits: gridBits}
+	for i := range 32 {
+		c.row |= uint32(number>>(2*i)&1) << i
+		c.column |= uint32(number>>(2*i+1)&1) << i
+	}
+	b := c.bounds()
+	return position{min((b.west+b.east)/2, maxLongitude), min((b.south+b.north)/2, maxLatitude)}
+}
+
+// geohash returns the standard text of a position, whose grid reaches the poles. As in Redis, the
+// eleventh character is always 0.
+func (p position) geohash() []byte {
+	const alphabet = "0123456789bcdefghjkmnpqrstuvwxyz"
+	c := p.cell(gridBits)
+	c.row = gridIndex(p.latitude, 90, gridBits)
+	number, text := c.number(), make([]byte, 0, 11)
+	for shift := 2*gridBits - 5; shift >= 0; shift -= 5 {
+		text = append(text, alphabet[number>>shift&31])
+	}
+	return append(text, '0')
+}
+
+// metersTo returns the distance on a sphere, by the haversine formula.
+func (p position) metersTo(q position) float64 {
+	from, to := radians(p.latitude), radians(q.latitude)
+	if p.longitude == q.longitude {
+		return earthRadiusMeters * math.Abs(to-from)
+	}
+	along, across := math.Sin((to-from)/2), math.Sin((radians(q.longitude)-radians(p.longitude))/2)
+	sine := min(1, math.Sqrt(along*along+math.Cos(from)*math.Cos(to)*across*across))
+	return 2 * earthRadiusMeters * math.Atan2(sine, math.Sqrt((1-sine)*(1+sine))) // math.Asin loses digits near 1
+}
+
+// The conversion forbids a fused multiply-add, with which a position would have a distance from itself.
+func radians(degrees float64) float64 { return float64(degrees * radiansPerDegree) }
+
+// gridCell is a cell of the grid that has 2^bits columns and rows. As in Redis, a position exactly on the
+// eastern or northern edge of the map lies in one further column or row.
+type gridCell struct {
+	column, row uint32
+	bits        int
+}
+
+func (p position) cell(bits int) gridCell {
+	return gridCell{gridIndex(p.longitude, maxLongitude, bits), gridIndex(p.latitude, maxLatitude, bits), bits}
+}
+
+// gridIndex returns a column or row on an axis from -limit to limit.
+func gridIndex(degrees, limit float64, bits int) uint32 {
+	return uint32(math.Ldexp((degrees+limit)/(2*limit), bits))
+}
+
+func (c gridCell) number() (n uint64) {
+	for i := range 32 {
+		n |= uint64(c.row>>i&1)<<(2*i) | uint64(c.column>>i&1)<<(2*i+1)
+	}
+	return n
+}
+
+// scores returns the range of the cell's members, whose end is open.
+func (c gridCell) scores() (from, to float64) {
+	number, finer := c.number(), 2*(gridBits-c.bits)
+	return float64(number << finer), float64((number + 1) << finer)
+}
+
+// moved returns a neighbour. The grid wraps around in both directions.
+func (c gridCell) moved(east, north int) gridCell {
+	last := uint32(1)<<c.bits - 1
+	if east != 0 {
+		c.column = (c.column + uint32(east)) & last
+	}
+	if north != 0 {
+		c.row = (c.row + uint32(north)) & last
+	}
+	return c
+}
+
+// geoBounds is a rectangle on the map, in degrees.
+type geoBounds struct{ west, east, south, north float64 }
+
+func (c gridCell) bounds() geoBounds {
+	edge := func(index uint32, limit float64) float64 {
+		return float64(math.Ldexp(float64(index), -c.bits)*2*limit) - limit // rounded twice on every processor
+	}
+	return geoBounds{edge(c.column, maxLongitude), edge(c.column+1, maxLongitude), edge(c.row, maxLatitude), edge(c.row+1, maxLatitude)}
+}

@@ -1,0 +1,181 @@
+package commands
+
+import (
+	"cmp"
+
+	"github.com/miruvor/miruvor/router/internal/redis/wire"
+)
+
+// The options of GEOSEARCH that give the center and the shape.
+const (
+	fromPosition, fromMember = "fromlonlat", "frommember"
+	byRadius, byBox          = "byradius", "bybox"
+)
+
+// geoSyntax is the form of GEOSEARCH or one of its relatives.
+type geoSyntax struct {
+	// center is fromPosition or fromMember if that and a radius follow the key. It is empty if options give them.
+	center string
+	stores bool
+}
+
+// geoQuery holds the arguments of a search.
+type geoQuery struct {
+	syntax geoSyntax
+	key    []byte
+	store  [][]byte // none, or the destination
+
+	from, by   string   // the options that have given the center and the shape
+	members    [][]byte // of each FROMMEMBER. All must exist, and the last is the center
+	area       geoArea
+	unitMeters float64
+
+	order     int   // 1 for the nearest first, -1 for the farthest, 0 for none
+	count     int64 // 0 for all
+	takesAny  bool  // the search ends at count members
+	storeDist bool
+
+	withDist, withHash, withCoord bool
+
+	// These are error replies, which Redis gives only after it has checked the key and the members. It
+	// ignores badRadius, of GEORADIUSBYMEMBER, if the key is missing.
+	badRadius, badOptions string
+}
+
+func (s geoSyntax) parse(args [][]byte) *geoQuery {
+	q, options := &geoQuery{syntax: s, key: args[1], from: s.center}, args[2:]
+	switch {
+	case s.center == fromPosition:
+		q.area.center, q.badOptions = parsePosition(args[2:])
+		q.badOptions = cmp.Or(q.badOptions, q.parseRadius(args[4:]))
+		options = args[6:]
+	case s.center == fromMember:
+		q.badRadius = q.parseRadius(args[3:])
+		q.members, options = args[2:3], args[5:]
+	case s.stores:
+		q.store, q.key, options = args[1:2], args[2], args[3:]
+	}
+	for len(options) > 0 && q.badOptions == "" {
+		options, q.badOptions = q.parseOption(wire.Lower(options[0]), options[1:])
+	}
+	q.badOptions = cmp.Or(q.badOptions, q.validate(string(args[0])))
+	if q.count > 0 && !q.takesAny {
+		q.order = cmp.Or(q.order, 1)
+	}
+	return q
+}
+
+func (q *geoQuery) parseOption(option string, args [][]byte) (rest [][]byte, errText string) {
+	switch {
+	case option == "withdist":
+		q.withDist = true
+	case option == "withhash":
+		q.withHash = true
+	case option == "withcoord":
+		q.withCoord = true
+	case option == "any":
+		q.takesAny = true
+	case option == "asc":
+		q.order = 1
+	case option == "desc":
+		q.order = -1
+	case option == "count" && len(args) > 0:
+		if _, ok := wire.ParseInt(args[0]); !ok {
+			return nil, ErrNotInteger
+		}
+		q.count, errText = parseAtLeast(args[0], 1, "ERR COUNT must be > 0")
+		return args[1:], errText
+	case q.syntax.center == "":
+		return q.parseSearchOption(option, args)
+	case isGeoStore(option) && q.syntax.stores && len(args) > 0:
+		q.store, q.storeDist = args[:1], option == "storedist"
+		return args[1:], ""
+	default:
+		return nil, ErrSyntax
+	}
+	return args, ""
+}
+
+func isGeoStore(option string) bool { return option == "store" || option == "storedist" }
+
+// parseSearchOption reads an option that only GEOSEARCH and GEOSEARCHSTORE have.
+func (q *geoQuery) parseSearchOption(option string, args [][]byte) (rest [][]byte, errText string) {
+	switch {
+	case option == "storedist" && q.syntax.stores:
+		q.storeDist = true
+		return args, ""
+	case option == fromMember && len(args) >= 1 && q.from != fromPosition:
+		q.from, q.members = option, append(q.members, args[0])
+		return args[1:], ""
+	case option == fromPosition && len(args) >= 2 && q.from != fromMember:
+		q.from = option
+		q.area.center, errText = parsePosition(args)
+		return args[2:], errText
+	case option == byRadius && len(args) >= 2 && q.by != byBox:
+		return args[2:], q.parseRadius(args)
+	case option == byBox && len(args) >= 3 && q.by != byRadius:
+		return args[3:], q.parseBox(args)
+	}
+	return nil, ErrSyntax
+}
+
+func (q *geoQuery) parseRadius(args [][]byte) (errText string) {
+	q.by = byRadius
+	radius, ok := parseFloat(args[0])
+	switch {
+	case !ok:
+		return "ERR need numeric radius"
+	case radius < 0:
+		return "ERR radius cannot be negative"
+	}
+	return q.setSize(radius, radius, args[1])
+}
+
+func (q *geoQuery) parseBox(args [][]byte) (errText string) {
+	q.by, q.area.isBox = byBox, true
+	width, hasWidth := parseFloat(args[0])
+	height, hasHeight := parseFloat(args[1])
+	switch {
+	case !hasWidth:
+		return "ERR need numeric width"
+	case !hasHeight:
+		return "ERR need numeric height"
+	case width < 0 || height < 0:
+		return "ERR height or width cannot be negative"
+	}
+	return q.setSize(width/2, height/2, args[2])
+}
+
+func (q *geoQuery) setSize(halfWidth, halfHeight float64, unit []byte) (errText string) {
+	q.unitMeters, errText = parseUnit(unit)
+	q.area.halfWidth, q.area.halfHeight = halfWidth*q.unitMeters, halfHeight*q.unitMeters
+	return errText
+}
+
+// validate checks the combination of options. name is that of the command as the client wrote it.
+func (q *geoQuery) validate(name string) (errText string) {
+	const incompatible = " is not compatible with WITHDIST, WITHHASH and WITHCOORD options"
+	switch storesDetails := q.store != nil && q.details() > 0; {
+	case storesDetails && q.syntax.center == "":
+		return "ERR GEOSEARCHSTORE" + incompatible
+	case storesDetails:
+		return "ERR STORE option in GEORADIUS" + incompatible
+	case q.from == "":
+		return "ERR exactly one of FROMMEMBER or FROMLONLAT can be specified for " + name
+	case q.by == "":
+		return "ERR exactly one of BYRADIUS and BYBOX can be specified for " + name
+	case q.takesAny && q.count == 0:
+		return "ERR the ANY argument requires COUNT argument"
+	}
+	return ""
+}
+
+// details counts the values that follow each member in the reply.
+func (q *geoQuery) details() (n int) {
+	for _, wanted := range []bool{q.withDist, q.withHash, q.withCoord} {
+		if wanted {
+			n++
+		}
+	}
+	return n
+}

@@ -1,0 +1,69 @@
+package resp
+
+import (
+	"cmp"
+
+	"github.com/miruvor/miruvor/router/internal/redis/commands"
+	"github.com/miruvor/miruvor/router/internal/redis/wire"
+)
+
+const errNotSynced = "ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled. " +
+	"It needs wal.sync=always or raft.log=disk, and placement drivers of this release: see miructl cluster status"
+
+func waitAOFCommand() command {
+	return command{
+		Row: commands.Row{
+			Name: "waitaof", Arity: 4, Categories: "connection", Tips: "request_policy:all_shards response_policy:agg_min",
+			Group: "generic", Since: "7.2.0", Complexity: "O(1)", Summary: "Get the number of disks guaranteed to hold acknowledged writes",
+		},
+		local: runWaitAOF,
+	}
+}
+
+// runWaitAOF returns at once, like WAIT. It counts the disks that sync a write before it is acknowledged:
+// the first as the local one, and the others as replicas.
+func runWaitAOF(c *conn, w *wire.Writer, args [][]byte) {
+	needsLocal, errText := parseWaitAOF(args)
+	disks := c.server.syncedDisks()
+	if errText != "" || needsLocal && disks == 0 {
+		w.Fail(cmp.Or(errText, errNotSynced))
+		return
+	}
+	w.Array(2)
+	w.Truth(disks > 0)
+	w.Int(int64(max(0, disks-1)))
+}
+
+func parseWaitAOF(args [][]byte) (needsLocal bool, errText string) {
+	local, hasLocal := wire.ParseInt(args[1])
+	replicas, hasReplicas := wire.ParseInt(args[2])
+	ms, hasTimeout := wire.ParseInt(args[3])
+	switch {
+	case !hasLocal:
+		errText = commands.ErrNotInteger
+	case local != 0 && local != 1:
+		errText = "ERR value is out of range, value must between 0 and 1"
+	case !hasReplicas || replicas < 0:
+		errText = "ERR value is out of range, must be positive"
+	case !hasTimeout:
+		errText = "ERR timeout is not an integer or out of range"
+	case ms < 0:
+		errText = "ERR timeout is negative"
+	}
+	return local == 1, errText
+}
+
+// syncedDisks follows the durability that the placement driver has last reported as certain.
+func (s *Server) syncedDisks() int {
+	policy := s.config.Guard.Policy()
+	if policy == nil {
+		return 0
+	}
+	switch durability := policy.Record().GetDurability(); {
+	case durability.LogOnDisk():
+		return s.config.Store.Status().Copies/2 + 1
+	case durability.SurvivesPowerFailure():
+		return 1
+	}
+	return 0
+}
