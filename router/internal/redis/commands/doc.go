@@ -19,6 +19,7 @@
 //	a geo search: options; cells; reading       geo_query.go; geo_area.go; geo_search.go
 //	which numbers are cursors                   scan_cursor.go
 //	how the reply of an op is written           collection_reply.go, collection_pop.go
+//	the payloads of DUMP and RESTORE            package rdb
 //	what INCR, APPEND or EXPIRE do to a record  shard/effect
 //	what an op does to a collection             shard/collection
 package commands

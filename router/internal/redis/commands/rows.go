@@ -40,7 +40,7 @@ type Row struct {
 func Rows() []Row {
 	return slices.Concat(
 		stringCommands(), numberCommands(), conditionalCommands(), bitCommands(), hyperLogLogCommands(),
-		keyCommands(), expiryCommands(), renameCommands(), sortCommands(), []Row{memoryCommand(), objectCommand()},
+		keyCommands(), expiryCommands(), renameCommands(), dumpCommands(), sortCommands(), []Row{memoryCommand(), objectCommand()},
 		hashCommands(), setCommands(), listCommands(), sortedSetCommands(), geoCommands(), streamCommands(),
 	)
 }

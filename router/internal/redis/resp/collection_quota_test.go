@@ -28,11 +28,15 @@ const (
 	quotaData = "flushall; set s 1; hset h f 1; rpush l a b; rpush l2 c; sadd e a b; sadd e2 b; zadd z 1 a 2 b; pfadd p a; " +
 		"xadd x 1 f v; xadd x 2 f v; xgroup create x g 0; xreadgroup group g c count 1 streams x >"
 
+	payloadOfAString = "\x00\x01\x76\x06\x00\x07\xe5\xa6\x32\xec\x6d\xb6\x5d"
+
 	refusedAtQuota = "append s x; bitfield s set u8 0 1; bitop not n s; copy s n; decr s; decrby s 1; getset s 2; incr s; incrby s 1; " +
 		"incrbyfloat s 1; mset n 1; msetnx n 1; psetex n 1000 1; set s 2; setbit s 0 1; setex n 1 1; setnx n 1; setrange s 0 x; pfadd p b; " +
 		"pfmerge n p; sort l alpha store n; hincrby h f 1; hincrbyfloat h f 1; hmset h g 1; hset h g 1; hsetnx h g 1; linsert l before a x; " +
 		"lpush l x; lpushx l x; lset l 0 x; rpush l x; rpushx l x; sadd e x; sdiffstore n e e2; sinterstore n e e2; sunionstore n e e2; " +
 		"zadd z 1 x; zdiffstore n 1 z; zincrby z 1 a; zinterstore n 1 z; zrangestore n z 0 -1; zunionstore n 1 z; xadd x * f v; " +
+		"restore n 0 " + payloadOfAString + "; restore-asking n 0 " + payloadOfAString + "; msetex 1 n 1 ex 9; geoadd z 1 1 x; " +
+		"georadius z -180 -85 99 km store n; georadiusbymember z a 1 km storedist n; geosearchstore n z frommember a byradius 1 km; " +
 		"xgroup create x n 0; xgroup createconsumer x g n; hsetex h fields 1 g 1; hsetex h ex 9 fields 1 g 1; hsetex h fxx keepttl fields 1 f 2"
 
 	allowedAtQuota = "del s; delex s; delifeq s 1; unlink s; getdel s; getex s ex 9; expire s 9; expireat s 9; pexpire s 9; pexpireat s 9; persist s; " +
@@ -41,7 +45,7 @@ const (
 		"bzpopmin z 0; bzpopmax z 0; zmpop 1 z min; bzmpop 0 1 z min; zrem z a; zremrangebylex z - +; zremrangebyrank z 0 0; " +
 		"zremrangebyscore z 0 1; xack x g 1; xdel x 1; xtrim x maxlen 0; xsetid x 9; xreadgroup group g n streams x >; xclaim x g n 0 1; " +
 		"xautoclaim x g n 0 0; xgroup setid x g 0; xgroup delconsumer x g c; xgroup destroy x g; hpersist h fields 1 f; " +
-		"hgetdel h fields 1 f; hgetex h ex 9 fields 1 f; hgetex h persist fields 1 f; " +
+		"hgetdel h fields 1 f; hgetex h ex 9 fields 1 f; hgetex h persist fields 1 f; georadiusbymember z a 1 km; " +
 		"hexpire h 9 fields 1 f; hpexpire h 9000 fields 1 f; hexpireat h 9000000000 fields 1 f; hpexpireat h 9000000000000 fields 1 f"
 )
 

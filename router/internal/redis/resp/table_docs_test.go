@@ -22,7 +22,7 @@ const referencePage = "../../../../docs/reference/redis.md"
 func TestDocsMatchTheCommandTable(t *testing.T) {
 	text, _, _ := strings.Cut(readText(t, referencePage), "\n## Absent commands\n")
 	said := map[string]string{}
-	for _, m := range regexp.MustCompile("(?m)^\\| `([A-Z_]+)` \\| (\\w+) \\| (.*) ?\\|$").FindAllStringSubmatch(text, -1) {
+	for _, m := range regexp.MustCompile("(?m)^\\| `([A-Z_-]+)` \\| (\\w+) \\| (.*) ?\\|$").FindAllStringSubmatch(text, -1) {
 		name, state, how := strings.ToLower(m[1]), m[2], strings.TrimSpace(m[3])
 		if said[name] != "" {
 			t.Errorf("%s stands there twice", name)
