@@ -33,6 +33,7 @@ func Decode(payload []byte, maxBytes uint64, charge Charge) (Value, error) {
 		d.out.open.Type = layout.typ
 		layout.read(d)
 		v = Value{Type: layout.typ, Pieces: d.out.finish()}
+		v.Pieces = d.inStoredOrder(v)
 	default:
 		d.fail(Refusal(fmt.Sprintf("%s: type %d of RDB version %d is not supported; copy the key with the commands of its type", errMalformed, d.format, version)))
 	}

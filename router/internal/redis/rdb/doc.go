@@ -18,5 +18,5 @@
 //	which format is written, and how         encode.go, encode_stream.go
 //	lengths and strings; their compression   reader.go; lzf.go
 //	listpacks; ziplists and intsets          packed_listpack.go; packed.go
-//	how elements become pieces               value.go
+//	how elements become pieces; their order  value.go; order.go
 package rdb

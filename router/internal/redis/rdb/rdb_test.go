@@ -94,6 +94,18 @@ func TestAnInconsistentStreamIsRefused(t *testing.T) {
 	}
 }
 
+func TestALargeHashIsLoadedInItsStoredOrder(t *testing.T) {
+	const fields = 5000
+	body := appendLength([]byte{byte(plainHash)}, fields)
+	for i := range int64(fields) {
+		body = appendString(appendString(body, decimal(i)), decimal(-i))
+	}
+	v, err := decodeBody(string(body), free)
+	if stored, _ := throughAKey(t, v); err != nil || v.count() != fields || !slices.EqualFunc(v.Pieces, stored.Pieces, bytes.Equal) {
+		t.Errorf("the pieces differ from those of Dump: %v", err)
+	}
+}
+
 func TestOnlyAWholeBodyIsRead(t *testing.T) {
 	for _, body := range recordedBodies(t) {
 		for n := range len(body) + 2 {
