@@ -200,7 +200,7 @@ func findSurplus(ctx context.Context, d mirrorDatabase, suspects suspectSet) err
 		clear(asked)
 		return nil
 	}
-	for record, err := range d.target.Cluster.Scan(ctx, client.Range{Prefix: prefix, KeysOnly: true}) {
+	for record, err := range ScanRanges(ctx, d.target.Cluster, d.keyspace.Ranges(), client.Range{KeysOnly: true}) {
 		if err != nil {
 			return err
 		}

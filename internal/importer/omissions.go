@@ -2,6 +2,7 @@ package importer
 
 import (
 	"bufio"
+	"cmp"
 	"fmt"
 	"io"
 	"slices"
@@ -19,17 +20,19 @@ type Omission struct {
 	Examples []string `json:"examples"` // escaped, and cut if they are long
 }
 
-// omissions counts by kind, and writes every name to a list.
-type omissions struct {
+// Omissions counts by kind, and writes every name to a list.
+type Omissions struct {
 	kinds []Omission
 	list  *bufio.Writer // reports its first error when it is flushed
 }
 
-func newOmissions(list io.Writer) omissions {
-	return omissions{kinds: []Omission{}, list: bufio.NewWriter(list)}
+// NewOmissions writes lines of the form "kind<TAB>name" to list.
+func NewOmissions(list io.Writer) Omissions {
+	return Omissions{kinds: []Omission{}, list: bufio.NewWriter(list)}
 }
 
-func (o *omissions) add(kind, name string) {
+// Add notes one thing that is left out.
+func (o *Omissions) Add(kind, name string) {
 	name = kvtext.Escape([]byte(name))
 	fmt.Fprintf(o.list, "%s\t%s\n", kind, name)
 	i := slices.IndexFunc(o.kinds, func(k Omission) bool { return k.Kind == kind })
@@ -46,4 +49,13 @@ func (o *omissions) add(kind, name string) {
 		name = short + "..."
 	}
 	k.Examples = append(k.Examples, name)
+}
+
+// Finish completes the list, and returns the counts in the order of their kinds.
+func (o *Omissions) Finish() ([]Omission, error) {
+	if err := o.list.Flush(); err != nil {
+		return nil, fmt.Errorf("write the list of omissions: %w", err)
+	}
+	slices.SortFunc(o.kinds, func(a, b Omission) int { return cmp.Compare(a.Kind, b.Kind) })
+	return o.kinds, nil
 }

@@ -34,19 +34,19 @@ type Redis struct {
 func NewRedis(c Connection, database Database) *Redis { return newRedis("tcp", c, database) }
 
 func newRedis(network string, c Connection, database Database) *Redis {
-	r := &Redis{connection: c, network: network, database: database}
-	r.client = r.open(database.Number)
-	return r
+	options := c.RedisOptions()
+	options.Network, options.DB = network, database.Number
+	return &Redis{connection: c, network: network, database: database, client: redis.NewClient(options)}
 }
 
-func (r *Redis) open(database int) *redis.Client {
-	c := r.connection
-	return redis.NewClient(&redis.Options{
-		Network: r.network, Addr: c.Addrs[0], DB: database, Username: c.User, Password: c.Password, TLSConfig: c.TLS,
+// RedisOptions configures a client for the first address.
+func (c Connection) RedisOptions() *redis.Options {
+	return &redis.Options{
+		Addr: c.Addrs[0], Username: c.User, Password: c.Password, TLSConfig: c.TLS,
 		DialTimeout: c.Timeout, ReadTimeout: c.Timeout, WriteTimeout: c.Timeout, DialerRetries: 1,
 		Protocol: 2, DisableIdentity: true,
 		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
-	})
+	}
 }
 
 // Close implements Source.
@@ -109,11 +109,16 @@ func (r *Redis) explain(err error) error {
 	case "MOVED", "ASK":
 		remedy = "; name a master of the Redis Cluster, at a time when no slot is moving"
 	}
-	return fmt.Errorf("Redis at %s: %w%s", r.connection.Addrs[0], r.connection.hide(err), remedy)
+	return fmt.Errorf("Redis at %s: %w%s", r.connection.Addrs[0], r.connection.Hide(err), remedy)
 }
 
 func (r *Redis) readInfo(ctx context.Context) (map[string]string, error) {
-	text, err := r.client.Info(ctx).Result()
+	return ParseInfo(r.client.Info(ctx))
+}
+
+// ParseInfo returns the fields of a reply of INFO.
+func ParseInfo(reply *redis.StringCmd) (map[string]string, error) {
+	text, err := reply.Result()
 	fields := map[string]string{}
 	for line := range strings.Lines(text) {
 		if name, value, ok := strings.Cut(strings.TrimSpace(line), ":"); ok {

@@ -1,7 +1,6 @@
 package importer
 
 import (
-	"cmp"
 	"context"
 	"encoding/gob"
 	"errors"
@@ -49,7 +48,7 @@ type Snapshot struct {
 	strings, index, pieces *bulk.Spool
 	encoder, indexEncoder  *gob.Encoder
 	probes                 bulk.Probes
-	omitted                omissions
+	omitted                Omissions
 	seen                   *atomic.Int64
 
 	// keyPrefix goes before each key that is added, and kindSuffix after the kind of each omission.
@@ -70,7 +69,7 @@ func Take(ctx context.Context, from Source, prefix string, list io.Writer, seen 
 }
 
 func newSnapshot(list io.Writer, seen *atomic.Int64, read func(*Snapshot) error) (*Snapshot, error) {
-	s := &Snapshot{omitted: newOmissions(list), seen: seen}
+	s := &Snapshot{omitted: NewOmissions(list), seen: seen}
 	if err := s.fill(read); err != nil {
 		s.Close()
 		return nil, err
@@ -78,9 +77,8 @@ func newSnapshot(list io.Writer, seen *atomic.Int64, read func(*Snapshot) error)
 	return s, nil
 }
 
-func (s *Snapshot) fill(read func(*Snapshot) error) error {
+func (s *Snapshot) fill(read func(*Snapshot) error) (err error) {
 	for _, file := range []**bulk.Spool{&s.strings, &s.index, &s.pieces} {
-		var err error
 		if *file, err = bulk.NewSpool(); err != nil {
 			return temporaryFileError(err)
 		}
@@ -89,11 +87,9 @@ func (s *Snapshot) fill(read func(*Snapshot) error) error {
 	if err := read(s); err != nil {
 		return err
 	}
-	if err := s.omitted.list.Flush(); err != nil {
-		return fmt.Errorf("write the list of omissions: %w", err)
+	if s.Omitted, err = s.omitted.Finish(); err != nil {
+		return err
 	}
-	s.Omitted = s.omitted.kinds
-	slices.SortFunc(s.Omitted, func(a, b Omission) int { return cmp.Compare(a.Kind, b.Kind) })
 	return temporaryFileError(errors.Join(s.strings.Flush(), s.index.Flush(), s.pieces.Flush()))
 }
 
@@ -130,7 +126,7 @@ func (s *Snapshot) admit(key string, valueBytes int64) bool {
 
 func (s *Snapshot) omit(kind, name string) {
 	s.seen.Add(1)
-	s.omitted.add(kind+s.kindSuffix, name)
+	s.omitted.Add(kind+s.kindSuffix, name)
 }
 
 func (s *Snapshot) add(e entry) error {

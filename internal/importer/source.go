@@ -17,7 +17,7 @@ type Source interface {
 	Close()
 }
 
-// Connection says how to reach a running source.
+// Connection says how to reach a running server.
 type Connection struct {
 	Addrs          []string
 	User, Password string
@@ -28,8 +28,8 @@ type Connection struct {
 // ErrUnreachable is the cause of an error if the source did not answer.
 var ErrUnreachable = errors.New("no answer: is it running, and are its address and the --source-tls flags right?")
 
-// hide removes the password from an error. A server that does not know a command repeats its arguments.
-func (c Connection) hide(err error) error {
+// Hide removes the password from an error. A server that does not know a command repeats its arguments.
+func (c Connection) Hide(err error) error {
 	if err == nil || c.Password == "" {
 		return err
 	}

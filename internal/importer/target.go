@@ -53,6 +53,20 @@ func (t Target) FirstKey(ctx context.Context, in keyspace.Keyspace, prefix strin
 	return nil, nil
 }
 
+// ScanRanges scans one range after the other, each with the options of like. An error ends the iteration.
+func ScanRanges(ctx context.Context, in Cluster, ranges []keyspace.Range, like client.Range) iter.Seq2[client.Record, error] {
+	return func(yield func(client.Record, error) bool) {
+		for _, r := range ranges {
+			like.Start, like.End = r.Start, r.End
+			for record, err := range in.Scan(ctx, like) {
+				if !yield(record, err) || err != nil {
+					return
+				}
+			}
+		}
+	}
+}
+
 // Write writes the snapshot, and returns how many of done.Records existed and were kept. A write
 // that took effect without an answer counts as kept, because its retry finds the key.
 func (t Target) Write(ctx context.Context, s *Snapshot, done *Progress) (kept int64, err error) {

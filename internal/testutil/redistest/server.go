@@ -13,8 +13,8 @@ import (
 )
 
 // Redis starts a redis-server with an empty memory and one database, and
-// returns its address. Without the program the test is skipped.
-func Redis(t testing.TB) string {
+// returns its address. Without the program the test is skipped. Flags override the defaults.
+func Redis(t testing.TB, flags ...string) string {
 	t.Helper()
 	path, err := exec.LookPath("redis-server")
 	if err != nil {
@@ -28,6 +28,7 @@ func Redis(t testing.TB) string {
 	var out bytes.Buffer
 	cmd := exec.Command(path, "--port", strconv.Itoa(port), "--bind", "127.0.0.1", "--save", "",
 		"--dir", t.TempDir(), "--enable-debug-command", "no", "--loglevel", "warning")
+	cmd.Args = append(cmd.Args, flags...)
 	cmd.Stdout, cmd.Stderr = &out, &out
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)

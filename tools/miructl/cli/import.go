@@ -96,7 +96,7 @@ func (r *importRun) run(source importer.Source) error {
 		refused := len(snapshot.Omitted) > 0 && !r.accept
 		if !refused && !r.dryRun {
 			if err := r.copy(ctx, snapshot, target); err != nil {
-				r.view.showSource(r.cmd.ErrOrStderr())
+				showRead(r.cmd.ErrOrStderr(), r.view.Summary)
 				return err
 			}
 			r.warnIfChanged(ctx, source)
@@ -137,26 +137,14 @@ func (r *importRun) checkEmpty(ctx context.Context, target importer.Target, in k
 		shorten(kvtext.Escape(key)))}
 }
 
-// read takes the snapshot. It leaves no incomplete list of omissions behind.
 func (r *importRun) read(ctx context.Context, source importer.Source) (snapshot *importer.Snapshot, err error) {
-	list := io.Discard
-	if r.listPath != "" {
-		file, openErr := os.OpenFile(r.listPath, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
-		if openErr != nil {
-			return nil, fmt.Errorf("--omissions-file must name a new file: %w", openErr)
-		}
-		defer func() {
-			file.Close()
-			if err != nil {
-				_ = os.Remove(r.listPath)
-			}
-		}()
-		list = file
-	}
-	var seen atomic.Int64
-	finish := r.begin("reading the source", -1, seen.Load)
-	snapshot, err = importer.Take(ctx, source, r.prefix, list, &seen)
-	finish()
+	err = withOmissionsFile(r.listPath, func(list io.Writer) error {
+		var seen atomic.Int64
+		finish := beginCopyStep(r.cmd, "reading the source", -1, seen.Load)
+		defer finish()
+		snapshot, err = importer.Take(ctx, source, r.prefix, list, &seen)
+		return err
+	})
 	if err != nil {
 		err = fmt.Errorf("nothing was imported: %w", causeOfStop(ctx, err))
 	}
@@ -166,17 +154,34 @@ func (r *importRun) read(ctx context.Context, source importer.Source) (snapshot 
 	return snapshot, err
 }
 
+// withOmissionsFile gives read a new file, unless the path is empty. It leaves no incomplete list behind.
+func withOmissionsFile(path string, read func(list io.Writer) error) error {
+	if path == "" {
+		return read(io.Discard)
+	}
+	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return fmt.Errorf("--omissions-file must name a new file: %w", err)
+	}
+	err = read(file)
+	file.Close()
+	if err != nil {
+		_ = os.Remove(path)
+	}
+	return err
+}
+
 // copy writes and compares.
 func (r *importRun) copy(ctx context.Context, snapshot *importer.Snapshot, target importer.Target) error {
 	var written, compared importer.Progress
-	finish := r.begin("writing "+plural.Of(snapshot.Keys, "key"), snapshot.Keys+snapshot.Elements, written.Done)
+	finish := beginCopyStep(r.cmd, "writing "+plural.Of(snapshot.Keys, "key"), snapshot.Keys+snapshot.Elements, written.Done)
 	kept, err := target.Write(ctx, snapshot, &written)
 	finish()
 	r.view.Written, r.view.Kept, r.view.ExpiredSince = written.Records.Load()-kept, kept, written.Expired.Load()
 	if stopped, ok := errors.AsType[*bulk.Stopped](err); ok {
 		return r.explainStop(causeOfStop(ctx, err), int64(stopped.Unknown))
 	}
-	finish = r.begin("comparing", snapshot.Keys+snapshot.Elements, compared.Done)
+	finish = beginCopyStep(r.cmd, "comparing", snapshot.Keys+snapshot.Elements, compared.Done)
 	found, err := target.Compare(ctx, snapshot, &compared)
 	finish()
 	if errors.Is(err, bulk.ErrTooManyDifferences) {
@@ -203,13 +208,13 @@ func (r *importRun) explainStop(cause error, unknown int64) error {
 	return withUnknown(fmt.Errorf("stopped after %s: %w\n%s", plural.Of(r.view.Written, "key"), cause, resumeText(cause, flag)), unknown)
 }
 
-// begin names a step, and shows its progress in keys and elements until finish is called.
-func (r *importRun) begin(step string, items int64, done func() int64) (finish func()) {
-	r.cmd.PrintErrln(step)
+// beginCopyStep names a step, and shows its progress in keys and elements until finish is called.
+func beginCopyStep(cmd *cobra.Command, step string, items int64, done func() int64) (finish func()) {
+	cmd.PrintErrln(step)
 	if items == 0 {
 		return func() {}
 	}
-	return draw(r.cmd.ErrOrStderr(), items, done, append(slices.Clone(inKeys), progressbar.OptionSetItsString("items"))...)
+	return draw(cmd.ErrOrStderr(), items, done, append(slices.Clone(inKeys), progressbar.OptionSetItsString("items"))...)
 }
 
 func (r *importRun) warnIfChanged(ctx context.Context, source importer.Source) {

@@ -34,11 +34,12 @@ type compareRun struct {
 
 func newImportCompare(e *env) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "compare HOST:PORT --namespace NAME",
+		Use:   "compare HOST:PORT [--namespace NAME]",
 		Short: "Compare a Redis server with its copy in a namespace, and repair the copy",
 		Long: `Compare all databases of a Redis server with their copy in a namespace, such as one
 that RedisShake keeps up to date: keys, values, expiries and consumer groups.
-Expiries may differ by 5 s. Redis is only read.
+Expiries may differ by 5 s. Redis is only read. This also checks an export, but
+--repair always changes the namespace.
 
 While Redis is written, keys that change often may be reported too. Save the list with
 --differences-file, stop the writers and the replication, and then give it to
@@ -47,14 +48,13 @@ While Redis is written, keys that change often may be reported too. Save the lis
 Exit code 6: keys differ, or a repair finds Redis written to, restarted or empty.`,
 		Args: cobra.ExactArgs(1),
 	}
-	r, source, flags := &compareRun{env: e, cmd: cmd}, addSourceFlags(cmd), cmd.Flags()
-	addNamespaceFlag(cmd, &r.namespace, "the `name` of the namespace that holds the copy")
+	r, source, flags := &compareRun{env: e, cmd: cmd}, addServerFlags(cmd, "source"), cmd.Flags()
+	addNamespaceFlag(cmd, &r.namespace, "the `name` of the namespace that holds the copy (default the root)")
 	flags.StringVar(&r.differencesPath, "differences-file", "", "list the keys that differ in this `file`")
 	flags.StringVar(&r.keysPath, "keys-file", "", "compare only the keys in this `file`, which --differences-file has written")
 	flags.BoolVar(&r.repair, "repair", false, "copy the keys that differ again, and delete those that Redis lacks")
 	flags.BoolVar(&r.yes, "yes", false, "do not ask before a repair")
 	flags.IntVar(&r.show, "show", 10, "differences to print")
-	cmd.MarkFlagsOneRequired("namespace")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		logging.Disable() // the client would log the errors that it also returns
 		if err := r.validate(args[0]); err != nil {
@@ -70,8 +70,11 @@ Exit code 6: keys differ, or a repair finds Redis written to, restarted or empty
 }
 
 func (r *compareRun) validate(addr string) error {
-	if !isSourceAddress(addr) {
-		return misuse{errors.New("give the server as HOST:PORT" + sourceAddressHint)}
+	if !isServerAddress(addr) {
+		return misuse{errors.New("give the server as HOST:PORT" + addressHint("source"))}
+	}
+	if r.repair && r.namespace == "" {
+		return misuse{errors.New("--repair needs --namespace, because in the root it could delete the keys of other applications")}
 	}
 	for name, path := range map[string]string{"keys-file": r.keysPath, "differences-file": r.differencesPath} {
 		if path == "" && r.cmd.Flags().Changed(name) {
@@ -92,12 +95,9 @@ func (r *compareRun) run(source *importer.Redis) error {
 		return err
 	}
 	defer list.discard()
-	status, err := r.env.namespaceStatus(r.cmd.Context(), r.namespace)
+	status, err := r.env.copiedNamespace(r.cmd.Context(), r.namespace)
 	if err != nil {
 		return err
-	}
-	if status.Namespace.Removing {
-		return negative{beingRemoved(status.Namespace)}
 	}
 	return r.env.withKV(r.cmd.Context(), func(ctx context.Context, kv *client.Client) error {
 		target := importer.Target{Cluster: kv, Options: bulk.Options{Inflight: compareInflight, Timeout: r.env.timeout}}

@@ -23,7 +23,7 @@ func TestImportRefusesAWrongCommandLineWithoutRepeatingAPassword(t *testing.T) {
 		"etcd ADDR --merge --overwrite":      "none of the others",
 		"etcd ADDR --overwrite":              "not confirmed",
 
-		"compare ADDR": "namespace",
+		"compare ADDR --repair":                                    "--repair needs --namespace",
 		"compare redis://ann:s3cret@ADDR --namespace shop":         "--source-password-file",
 		"compare ADDR --namespace shop --keys-file=":               "--keys-file is empty",
 		"compare ADDR --namespace shop --keys-file import_test.go": "line 1: give a database",

@@ -26,21 +26,15 @@ type importView struct {
 }
 
 func (v importView) show(out io.Writer) {
-	v.showSource(out)
+	showRead(out, v.Summary)
 	if v.DryRun {
 		fmt.Fprintln(out, "dry run: nothing was written")
 	}
 	if !v.Imported {
 		return
 	}
-	fmt.Fprintf(out, "wrote %s", plural.Of(v.Written, "key"))
-	if v.Kept > 0 {
-		fmt.Fprintf(out, ", kept %s", plural.Of(v.Kept, "existing key"))
-	}
-	if v.ExpiredSince > 0 {
-		fmt.Fprintf(out, ", skipped %d that expired meanwhile", v.ExpiredSince)
-	}
-	fmt.Fprintf(out, "\ncompared %s: %s\n", plural.Of(v.Compared, "key"), plural.Of(v.Differences, "difference"))
+	showWritten(out, v.Written, v.Kept, v.ExpiredSince)
+	fmt.Fprintf(out, "compared %s: %s\n", plural.Of(v.Compared, "key"), plural.Of(v.Differences, "difference"))
 	for _, d := range v.Shown {
 		switch {
 		case !d.Found:
@@ -56,7 +50,18 @@ func (v importView) show(out io.Writer) {
 	}
 }
 
-func (v importView) showSource(out io.Writer) {
+func showWritten(out io.Writer, written, kept, expired int64) {
+	fmt.Fprintf(out, "wrote %s", plural.Of(written, "key"))
+	if kept > 0 {
+		fmt.Fprintf(out, ", kept %s", plural.Of(kept, "existing key"))
+	}
+	if expired > 0 {
+		fmt.Fprintf(out, ", skipped %d that expired meanwhile", expired)
+	}
+	fmt.Fprintln(out)
+}
+
+func showRead(out io.Writer, v importer.Summary) {
 	fmt.Fprintf(out, "read %s (%s), %d with an expiry", plural.Of(v.Keys, "key"), bytesText(uint64(v.Bytes)), v.Expiring)
 	if v.Collections > 0 {
 		fmt.Fprintf(out, ", %s with %s", plural.Of(v.Collections, "collection"), plural.Of(v.Elements, "element"))
