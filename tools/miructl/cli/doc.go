@@ -30,6 +30,7 @@
 //	`backup create`; its locations and exit codes    backup.go; backup_location.go
 //	the settings and users in a backup               backup_settings.go, backup_users.go
 //	`import`; its sources; its output                import.go; import_source.go; import_view.go
+//	how `import` and `export` log in to a server     import_server.go
 //	`auth export`, `import`; their file              auth_export.go; auth_file.go
 //	a setting's name or help; an issue's text        pd/placement/settings.go; see package pd
 package cli

@@ -1,0 +1,67 @@
+package exporter
+
+import (
+	"bytes"
+	"context"
+	"iter"
+	"sync/atomic"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/importer"
+	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/router/client"
+)
+
+// Changes counts the keys that were created, written or deleted since a snapshot.
+type Changes struct {
+	Count    int64    `json:"count"`
+	Examples []string `json:"examples,omitempty"`
+}
+
+// Changes compares the versions in the snapshot with the present ones, and counts its keys in done.
+//
+// An expiry is no change, because it happens in the target too. The expiry of a field gives its hash a new
+// version, and so hides a write to that hash.
+func (s *Snapshot) Changes(ctx context.Context, done *atomic.Int64) (found Changes, _ error) {
+	in := s.source.Namespace
+	next, stop := iter.Pull2(importer.ScanRanges(ctx, s.source.Cluster, in.Ranges(), client.Range{KeysOnly: true}))
+	defer stop()
+	present, scanErr, more := next()
+	for e, err := range s.entries() {
+		if err != nil {
+			return found, err
+		}
+		var version uint64 // stays 0 if the key is gone
+		for ; more && scanErr == nil && bytes.Compare(present.Key, e.Key) <= 0; present, scanErr, more = next() {
+			if bytes.Equal(present.Key, e.Key) {
+				version = present.Version
+			} else {
+				found.add(in, present.Key)
+			}
+		}
+		if scanErr != nil {
+			return found, scanErr
+		}
+		latest := time.Now().Add(clockTolerance)
+		expired := passed(e.FieldExpiryMs, latest) || version == 0 && passed(e.ExpiryMs, latest)
+		if version != e.Version && !expired {
+			found.add(in, e.Key)
+		}
+		done.Add(1)
+	}
+	for ; more && scanErr == nil; present, scanErr, more = next() {
+		found.add(in, present.Key)
+	}
+	return found, scanErr
+}
+
+func (c *Changes) add(in keyspace.Namespace, key []byte) {
+	database, name, ok := in.Split(key)
+	if !ok {
+		return
+	}
+	c.Count++
+	if len(c.Examples) < maxExamples {
+		c.Examples = append(c.Examples, describeKey(database, name))
+	}
+}

@@ -1,0 +1,92 @@
+package exporter
+
+import (
+	"encoding/gob"
+	"errors"
+	"fmt"
+	"io"
+	"iter"
+	"math"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/bulk"
+	"github.com/miruvor/miruvor/internal/bulk/kvtext"
+	"github.com/miruvor/miruvor/internal/importer"
+	"github.com/miruvor/miruvor/router/client"
+)
+
+// Snapshot holds the keys of a namespace in temporary files.
+type Snapshot struct {
+	importer.Summary
+
+	source Source
+	// index has an entry for each key, in key order. The elements of collections are in pieces.
+	index, pieces *bulk.Spool
+}
+
+// entry is a key as it was read.
+type entry struct {
+	Key      []byte // with the prefix of its database
+	Type     client.Type
+	Version  uint64
+	ExpiryMs int64  // since 1970, or 0 for never
+	Value    []byte // of a string
+	// Omitted says why the key is left out, if it is.
+	Omitted string
+
+	// At is the position of a collection's first piece.
+	At              int64
+	Elements, Bytes int64
+	// FieldExpiryMs is the earliest expiry of a hash's fields, or 0.
+	FieldExpiryMs int64
+}
+
+// expiresBy reports whether the key or one of its fields does.
+func (e entry) expiresBy(t time.Time) bool {
+	return passed(e.ExpiryMs, t) || passed(e.FieldExpiryMs, t)
+}
+
+func passed(expiryMs int64, now time.Time) bool { return expiryMs != 0 && expiryMs <= now.UnixMilli() }
+
+func newSnapshot(source Source) (*Snapshot, error) {
+	index, err := bulk.NewSpool()
+	if err != nil {
+		return nil, spoolError(err)
+	}
+	pieces, err := bulk.NewSpool()
+	if err != nil {
+		index.Close()
+		return nil, spoolError(err)
+	}
+	return &Snapshot{source: source, index: index, pieces: pieces}, nil
+}
+
+// Close removes the files.
+func (s *Snapshot) Close() {
+	s.index.Close()
+	s.pieces.Close()
+}
+
+func (s *Snapshot) entries() iter.Seq2[entry, error] {
+	return func(yield func(entry, error) bool) {
+		decoder := gob.NewDecoder(io.NewSectionReader(s.index, 0, math.MaxInt64))
+		for {
+			var e entry
+			err := decoder.Decode(&e)
+			if errors.Is(err, io.EOF) || !yield(e, spoolError(err)) || err != nil {
+				return
+			}
+		}
+	}
+}
+
+func spoolError(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("the temporary copy of the namespace: %w; set TMPDIR to a directory with room for all keys and values", err)
+}
+
+func describeKey(database int, name []byte) string {
+	return fmt.Sprintf("%.80s in database %d", kvtext.Escape(name), database)
+}

@@ -1,0 +1,169 @@
+package exporter
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/miruvor/miruvor/internal/importer"
+	"github.com/miruvor/miruvor/internal/keyspace"
+)
+
+var (
+	// ErrUnreachable is the cause of an error if the target did not answer.
+	ErrUnreachable = errors.New("no answer: is it running, and are its address and the --target-tls flags right?")
+	// ErrNotEmpty is the cause of the refusal of CheckEmpty.
+	ErrNotEmpty = errors.New("it holds keys")
+)
+
+// Target is the server that an export writes to. Each call opens a connection of its own, because a server
+// may close one that is idle while the cluster is read.
+type Target struct {
+	connection     importer.Connection
+	databases      int
+	hasFieldExpiry bool
+}
+
+// Inspect finds out what a server can hold, and refuses one that cannot take an export. It only reads.
+func Inspect(ctx context.Context, c importer.Connection) (*Target, error) {
+	t := &Target{connection: c}
+	return t, t.withConn(func(conn *redis.Conn) error {
+		asked := time.Now()
+		info, err := readInfo(ctx, conn)
+		if err != nil {
+			return err
+		}
+		if err := cmp.Or(info.checkKind(), info.checkClock(asked, time.Now())); err != nil {
+			return err
+		}
+		err = conn.HPExpireTime(ctx, temporaryPrefix, "field").Err()
+		if err != nil && !redis.HasErrorPrefix(err, "unknown command") {
+			return classify(err)
+		}
+		t.hasFieldExpiry = err == nil
+		t.databases, err = countDatabases(ctx, conn)
+		return err
+	})
+}
+
+// countDatabases tries each one, because managed servers refuse CONFIG.
+func countDatabases(ctx context.Context, conn *redis.Conn) (int, error) {
+	for number := 1; number < keyspace.Databases; number++ {
+		err := conn.Select(ctx, number).Err()
+		if redis.HasErrorPrefix(err, "DB index") {
+			return number, nil
+		}
+		if err != nil {
+			return 0, classify(err)
+		}
+	}
+	return keyspace.Databases, nil
+}
+
+// CheckEmpty fails with ErrNotEmpty if a database that would get keys has some already.
+func (t *Target) CheckEmpty(ctx context.Context, s *Snapshot) error {
+	return t.withConn(func(conn *redis.Conn) error {
+		for _, d := range s.Databases {
+			if err := conn.Select(ctx, d.Database).Err(); err != nil {
+				return classify(err)
+			}
+			keys := conn.Scan(ctx, 0, "", scanCount).Iterator()
+			for keys.Next(ctx) {
+				if !strings.HasPrefix(keys.Val(), temporaryPrefix) {
+					return fmt.Errorf("%w, such as %s", ErrNotEmpty, describeKey(d.Database, []byte(keys.Val())))
+				}
+			}
+			if err := keys.Err(); err != nil {
+				return classify(err)
+			}
+		}
+		return nil
+	})
+}
+
+// withConn neither repeats a command nor reconnects. A repeated RPUSH would add its elements twice, and a
+// server that has restarted may lack the beginning of a collection.
+func (t *Target) withConn(do func(*redis.Conn) error) error {
+	options := t.connection.RedisOptions()
+	options.MaxRetries = -1
+	server := redis.NewClient(options)
+	defer server.Close()
+	conn := server.Conn()
+	defer conn.Close()
+	if err := do(conn); err != nil {
+		return fmt.Errorf("Redis at %s: %w", options.Addr, t.connection.Hide(err))
+	}
+	return nil
+}
+
+// classify adds the remedy to the error of a command.
+func classify(err error) error {
+	if err == nil {
+		return nil
+	}
+	reply, answered := errors.AsType[redis.Error](err)
+	if !answered {
+		return fmt.Errorf("%w (%w)", ErrUnreachable, err)
+	}
+	switch code, _, _ := strings.Cut(reply.Error(), " "); code {
+	case "NOAUTH", "WRONGPASS":
+		return fmt.Errorf("%w; check --target-user and --target-password-file", err)
+	case "NOPERM":
+		return fmt.Errorf("%w; the user needs ~* +@read +@write +info +select", err)
+	case "OOM":
+		return fmt.Errorf("it is full, so raise its maxmemory (%w)", err)
+	}
+	return err
+}
+
+// serverInfo has the fields of INFO.
+type serverInfo map[string]string
+
+func readInfo(ctx context.Context, conn *redis.Conn) (serverInfo, error) {
+	info, err := importer.ParseInfo(conn.Info(ctx))
+	return info, classify(err)
+}
+
+// number returns 0 for a field that is absent, and the major release for a version.
+func (i serverInfo) number(field string) int64 {
+	digits, _, _ := strings.Cut(i[field], ".")
+	n, _ := strconv.ParseInt(digits, 10, 64)
+	return n
+}
+
+func (i serverInfo) checkKind() error {
+	switch {
+	case i["miruvor_version"] != "": // it may be the source, whose newer writes would be overwritten
+		return errors.New("it is a router of Miruvor: name a Redis server, or copy between clusters with `miructl backup`")
+	case cmp.Or(i["redis_mode"], i["server_mode"]) == "sentinel":
+		return errors.New("it is a Sentinel, which holds no keys: name the master")
+	case i["cluster_enabled"] == "1":
+		return errors.New("it is a node of a Redis Cluster: export into a single server, and move the keys on with `redis-cli --cluster import`")
+	case i["role"] == "slave":
+		return errors.New("it is a replica: name the master")
+	case i.number("redis_version") < oldestRedis:
+		return fmt.Errorf("it has version %q: use Redis %d.0 or newer, or Valkey", i["redis_version"], oldestRedis)
+	}
+	return nil
+}
+
+// checkClock matters because expiries are written as times.
+func (i serverInfo) checkClock(asked, answered time.Time) error {
+	us := i.number("server_time_usec")
+	if off := max(asked.Sub(time.UnixMicro(us)), time.UnixMicro(us).Sub(answered)); us != 0 && off > clockTolerance {
+		return fmt.Errorf("its clock is %v off this machine's, so keys would expire at the wrong time: set the clocks", off.Round(time.Second))
+	}
+	return nil
+}
+
+// wouldEvict reports whether a batch may make the server delete other keys.
+func (i serverInfo) wouldEvict(bytes int64) bool {
+	limit := i.number("maxmemory")
+	return limit > 0 && i["maxmemory_policy"] != "noeviction" && i.number("used_memory")+memoryFactor*bytes > limit
+}

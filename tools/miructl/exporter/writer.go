@@ -1,0 +1,316 @@
+package exporter
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"strconv"
+	"sync/atomic"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/miruvor/miruvor/router/client"
+)
+
+// Outcome counts what has become of the keys of a snapshot.
+type Outcome struct {
+	Written      int64 `json:"written"`
+	Kept         int64 `json:"kept"`
+	ExpiredSince int64 `json:"expired_since"`
+}
+
+// writer sends a snapshot in batches, so that each key appears whole or not at all.
+//
+// A batch has two steps. The first builds collections under temporary names, and a large one spans many
+// batches. Only if all of that has succeeded, the second step publishes each key with one command: SET for a
+// string, and RENAME for a collection that is complete. Unless the writer may overwrite, it uses their forms
+// with NX, which also spare a key that another client has just written.
+//
+// A temporary key that vanished halfway would be created again without its first elements. That can happen
+// through an eviction, a flush, or another export, which removes the temporary keys that it finds. So between
+// the steps the writer checks that nothing was evicted, and that ownerKey still names it.
+type writer struct {
+	Outcome
+	from      *Snapshot
+	conn      *redis.Conn
+	overwrite bool
+	done      *atomic.Int64
+
+	prefix   string     // of this export's temporary keys, and the value of ownerKey
+	database int        // the one that it owns, or noDatabase
+	info     serverInfo // as of the last batch
+
+	// The batch.
+	building redis.Pipeliner
+	builtFor [][]byte // the name of the key for each command in building
+	ready    []readyKey
+	bytes    int64
+}
+
+const noDatabase = -1
+
+// readyKey waits for the second step.
+type readyKey struct {
+	entry
+	name      []byte
+	temporary string // of a collection
+}
+
+// Write writes a snapshot, and counts keys and elements in done. The outcome is valid also after an error.
+func (t *Target) Write(ctx context.Context, s *Snapshot, overwrite bool, done *atomic.Int64) (Outcome, error) {
+	w := &writer{from: s, overwrite: overwrite, done: done, prefix: temporaryPrefix + rand.Text()[:12] + ":", database: noDatabase}
+	err := t.withConn(func(conn *redis.Conn) error {
+		w.conn, w.building = conn, conn.Pipeline()
+		err := w.writeAll(ctx)
+		cleanup := context.WithoutCancel(ctx)
+		if err != nil && w.database != noDatabase {
+			_ = w.removeTemporary(cleanup, w.prefix) // otherwise the next export does
+		}
+		return cmp.Or(err, w.release(cleanup))
+	})
+	return w.Outcome, err
+}
+
+func (w *writer) writeAll(ctx context.Context) (err error) {
+	if w.info, err = readInfo(ctx, w.conn); err != nil {
+		return err
+	}
+	for e, err := range w.from.entries() {
+		if err != nil {
+			return err
+		}
+		if e.Omitted != "" {
+			continue
+		}
+		database, name, _ := w.from.source.Namespace.Split(e.Key)
+		if err := w.acquire(ctx, database); err != nil {
+			return err
+		}
+		if err := w.add(ctx, readyKey{entry: e, name: name}); err != nil {
+			return err
+		}
+		w.done.Add(1)
+	}
+	return w.flush(ctx)
+}
+
+// acquire moves on to a database, and removes what a killed export has left there.
+func (w *writer) acquire(ctx context.Context, database int) error {
+	if database == w.database {
+		return nil
+	}
+	if err := w.flush(ctx); err != nil {
+		return err
+	}
+	if err := w.release(ctx); err != nil {
+		return err
+	}
+	if err := w.checkMemory(batchBytes); err != nil {
+		return err
+	}
+	if err := w.conn.Select(ctx, database).Err(); err != nil {
+		return classify(err)
+	}
+	w.database = database
+	if err := w.conn.Set(ctx, ownerKey, w.prefix, 0).Err(); err != nil {
+		return classify(err)
+	}
+	return w.removeTemporary(ctx, temporaryPrefix)
+}
+
+func (w *writer) release(ctx context.Context) error {
+	if w.database == noDatabase {
+		return nil
+	}
+	if err := w.checkOwner(ctx); err != nil {
+		return err
+	}
+	return classify(w.conn.Unlink(ctx, ownerKey).Err())
+}
+
+func (w *writer) removeTemporary(ctx context.Context, prefix string) error {
+	keys, pipe := w.conn.Scan(ctx, 0, prefix+"*", scanCount).Iterator(), w.conn.Pipeline()
+	for keys.Next(ctx) { // an export leaves at most one batch
+		if keys.Val() != ownerKey {
+			pipe.Unlink(ctx, keys.Val())
+		}
+	}
+	_, err := pipe.Exec(ctx)
+	return classify(cmp.Or(keys.Err(), err))
+}
+
+func (w *writer) add(ctx context.Context, k readyKey) error {
+	skipped, err := w.skip(ctx, k)
+	if skipped || err != nil {
+		w.done.Add(k.Elements)
+		return err
+	}
+	if k.Type != client.TypeString {
+		k.temporary = w.prefix + strconv.FormatInt(k.At, 10)
+		if err := w.build(ctx, k); err != nil {
+			return err
+		}
+	}
+	w.ready = append(w.ready, k)
+	w.bytes += int64(len(k.name) + len(k.Value) + 2*argumentBytes)
+	return w.flushIfFull(ctx)
+}
+
+// skip counts a key that need not be sent. Only a large one is worth a round trip to ask whether it exists.
+func (w *writer) skip(ctx context.Context, k readyKey) (bool, error) {
+	if passed(k.ExpiryMs, time.Now()) {
+		w.ExpiredSince++
+		return true, nil
+	}
+	if w.overwrite || k.Bytes+k.Elements*argumentBytes < batchBytes {
+		return false, nil
+	}
+	existing, err := w.conn.Exists(ctx, string(k.name)).Result()
+	w.Kept += existing
+	return existing > 0, classify(err)
+}
+
+func (w *writer) build(ctx context.Context, k readyKey) error {
+	b := builder{key: k.temporary, send: func(args ...any) {
+		w.building.Do(ctx, args...)
+		w.builtFor = append(w.builtFor, k.name)
+		for _, arg := range args {
+			word, _ := arg.([]byte)
+			w.bytes += int64(len(word) + argumentBytes)
+		}
+	}}
+	passes, err := b.passes(k.Type)
+	if err != nil {
+		return err
+	}
+	for i, pass := range passes {
+		for p, err := range w.from.pieces.Pieces(k.At) {
+			if err != nil {
+				return spoolError(err)
+			}
+			if err := w.flushIfFull(ctx); err != nil {
+				return err
+			}
+			pass(p)
+			if i == len(passes)-1 {
+				w.done.Add(int64(len(p.Elements)))
+			}
+		}
+	}
+	if k.ExpiryMs != 0 {
+		b.send("pexpireat", b.key, k.ExpiryMs)
+	}
+	return nil
+}
+
+func (w *writer) flushIfFull(ctx context.Context) error {
+	if w.bytes < batchBytes {
+		return nil
+	}
+	return w.flush(ctx)
+}
+
+func (w *writer) flush(ctx context.Context) error {
+	if w.bytes == 0 {
+		return nil
+	}
+	if err := cmp.Or(ctx.Err(), w.checkMemory(w.bytes)); err != nil {
+		return err
+	}
+	replies, err := w.building.Exec(ctx)
+	for i, reply := range replies {
+		if reply.Err() != nil {
+			return w.keyError(w.builtFor[i], reply.Err())
+		}
+	}
+	if err != nil {
+		return classify(err)
+	}
+	if err := cmp.Or(w.checkEvictions(ctx), w.checkOwner(ctx)); err != nil {
+		return err
+	}
+	if err := w.publish(ctx); err != nil {
+		return err
+	}
+	w.builtFor, w.ready, w.bytes = nil, nil, 0
+	return w.checkEvictions(ctx)
+}
+
+func (w *writer) checkMemory(bytes int64) error {
+	if w.info.wouldEvict(bytes) {
+		return errors.New("it is almost full, and would evict keys: raise its maxmemory")
+	}
+	return nil
+}
+
+func (w *writer) checkEvictions(ctx context.Context) (err error) {
+	before := w.info.number("evicted_keys")
+	if w.info, err = readInfo(ctx, w.conn); err != nil {
+		return err
+	}
+	if w.info.number("evicted_keys") > before {
+		return errors.New("it has evicted keys: raise its maxmemory")
+	}
+	return nil
+}
+
+func (w *writer) checkOwner(ctx context.Context) error {
+	owner, err := w.conn.Get(ctx, ownerKey).Result()
+	if err != nil && !errors.Is(err, redis.Nil) {
+		return classify(err)
+	}
+	if owner != w.prefix {
+		return fmt.Errorf("its database %d was flushed, or another export writes to it: run one at a time", w.database)
+	}
+	return nil
+}
+
+func (w *writer) publish(ctx context.Context) (failed error) {
+	pipe, replies := w.conn.Pipeline(), make([]*redis.Cmd, len(w.ready))
+	for i, k := range w.ready {
+		replies[i] = pipe.Do(ctx, k.command(w.overwrite)...)
+	}
+	_, _ = pipe.Exec(ctx) // each reply has its own error
+	for i, k := range w.ready {
+		switch reply, err := replies[i].Result(); {
+		case reply == "OK" || reply == int64(1):
+			w.Written++
+		case errors.Is(err, redis.Nil):
+			w.Kept++
+		case reply == int64(0):
+			w.Kept++
+			pipe.Unlink(ctx, k.temporary)
+		case redis.HasErrorPrefix(err, "no such key") && (k.Elements == 0 || k.expiresBy(time.Now().Add(clockTolerance))):
+			w.ExpiredSince++
+		case failed == nil:
+			failed = w.keyError(k.name, cmp.Or(err, fmt.Errorf("unexpected reply %v", reply)))
+		}
+	}
+	_, err := pipe.Exec(ctx)
+	return cmp.Or(failed, classify(err))
+}
+
+func (w *writer) keyError(name []byte, err error) error {
+	return fmt.Errorf("write %s: %w", describeKey(w.database, name), classify(err))
+}
+
+// command returns the command that makes the key appear.
+func (k readyKey) command(overwrite bool) []any {
+	switch {
+	case k.Type != client.TypeString && overwrite:
+		return []any{"rename", k.temporary, k.name}
+	case k.Type != client.TypeString:
+		return []any{"renamenx", k.temporary, k.name}
+	}
+	args := []any{"set", k.name, k.Value}
+	if k.ExpiryMs != 0 {
+		args = append(args, "pxat", k.ExpiryMs)
+	}
+	if !overwrite {
+		args = append(args, "nx")
+	}
+	return args
+}
