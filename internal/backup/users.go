@@ -166,6 +166,9 @@ func (m *merge) mergeNamespaces(into, saved *pdpb.AccessPolicy) {
 		if n.OrderedPipelines && !own.OrderedPipelines && m.admit("ordered pipelines of namespace "+n.Name, false) {
 			own.OrderedPipelines = true
 		}
+		if n.RedisCluster && !own.RedisCluster && m.admit("the Redis mode of namespace "+n.Name, false) {
+			own.RedisCluster = true
+		}
 		m.mergeEvents("namespace "+n.Name, &own.KeyspaceEvents, n.KeyspaceEvents)
 	}
 }

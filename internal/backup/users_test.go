@@ -124,6 +124,21 @@ func TestKeyspaceEventsAreMergedAndMirrored(t *testing.T) {
 	}
 }
 
+func TestTheRedisModeIsMergedAndMirrored(t *testing.T) {
+	policy := func(cluster bool) *pdpb.AccessPolicy {
+		return &pdpb.AccessPolicy{Namespaces: []*pdpb.Namespace{{Name: "shop", Id: 1, RedisCluster: cluster}}}
+	}
+	into := policy(false)
+	if _, err := MergeUsers(into, policy(true), Skip, Caller{}); err != nil || !proto.Equal(into, policy(true)) {
+		t.Errorf("merged: %v, %v", into, err)
+	}
+	for _, cluster := range []bool{false, true} {
+		if MirrorPolicy(into, policy(cluster), false, Caller{}); !proto.Equal(into, policy(cluster)) {
+			t.Errorf("mirrored: %v", into)
+		}
+	}
+}
+
 func TestAMergeNeverMakesANamespaceEvictMore(t *testing.T) {
 	const all, volatile = pdpb.Eviction_EVICTION_ALLKEYS_LRU, pdpb.Eviction_EVICTION_VOLATILE_LRU
 	for name, c := range map[string]struct {

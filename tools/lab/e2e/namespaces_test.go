@@ -58,7 +58,8 @@ func TestEndToEndAnApplicationMovesFromRedisIntoANamespace(t *testing.T) {
 
 	support := c.save("support", "token create admin support --namespace shop")
 	c.expect("namespace set shop --keyspace-events KQ", 2, "give letters of")
-	c.run("namespace set shop --keyspace-events Ex")
+	c.expect("namespace set shop --redis-mode on", 2, "give standalone or cluster")
+	c.run("namespace set shop --keyspace-events Ex --redis-mode cluster")
 	c.run("quota set --namespace shop --keys 2", "backup create @backup --users")
 	expectRedis(t, in(shop, 5), "set more 1", "OOM namespace shop has reached its quota")
 	c.expect("cluster health", 0, "namespace shop has reached its quota of 2 keys")
@@ -69,6 +70,7 @@ func TestEndToEndAnApplicationMovesFromRedisIntoANamespace(t *testing.T) {
 	copied := c.save("copy", "token create admin copy --namespace copy")
 	expectRedis(t, in(copied, 3), "hget k f", "three")
 	expectRedis(t, in(copied, 0), "config get notify-keyspace-events", "xE")
+	c.expect("namespace show copy", 0, "redis mode  cluster")
 	c.expect("user ls --token-file @copy", 3, "needs the role admin")
 
 	// A killed router may still serve the namespace, as far as the placement driver knows.
@@ -84,6 +86,7 @@ func TestEndToEndAnApplicationMovesFromRedisIntoANamespace(t *testing.T) {
 	expectRedis(t, in(shop, 0), "get k", "WRONGPASS")
 
 	c.expect("backup restore @backup --namespace shop --users", 0, "applied: user shop\napplied: quota of namespace shop")
+	c.expect("namespace show shop", 0, "redis mode  cluster")
 	expectRedis(t, in(support, 0), "get k", "zero")
 	expectRedis(t, in(shop, 0), "config get notify-keyspace-events", "xE")
 	expectRedis(t, in(shop, 0), "get k", "zero")

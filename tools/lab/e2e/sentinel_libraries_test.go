@@ -72,16 +72,23 @@ func TestEndToEndLibrariesFollowSentinel(t *testing.T) {
 	awaitNewJobs(t, "the death of the second master", all)
 }
 
-// buildSentinelClients returns the command of each library's program.
-func buildSentinelClients(t *testing.T) map[string][]string {
-	dir := t.TempDir()
+// buildFailoverClients returns a directory with the programs for Node.js and Python, and the program of a Go package.
+func buildFailoverClients(t *testing.T, goPackage string) (dir, program string) {
+	dir = t.TempDir()
 	if err := os.CopyFS(dir, os.DirFS("testdata/libraries/sentinel")); err != nil {
 		t.Fatal(err)
 	}
-	node, program := filepath.Join(dir, "dist", "main.js"), filepath.Join(dir, "program")
+	program = filepath.Join(dir, "program")
 	installLibraries(t, dir, tool(t, "npm"), "ci", "--omit=dev", "--prefer-offline", "--ignore-scripts", "--no-audit", "--no-fund", "--fetch-retries=0")
 	installLibraries(t, dir, "node", "node_modules/typescript/bin/tsc", "--noCheck", "--noResolve") // make lint checks the types
-	installLibraries(t, "testdata/libraries/go", "go", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", program, "./sentinel")
+	installLibraries(t, "testdata/libraries/go", "go", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", program, goPackage)
+	return dir, program
+}
+
+// buildSentinelClients returns the command of each library's program.
+func buildSentinelClients(t *testing.T) map[string][]string {
+	dir, program := buildFailoverClients(t, "./sentinel")
+	node := filepath.Join(dir, "dist", "main.js")
 	return map[string][]string{
 		"node-redis": {"node", node, "node-redis"},
 		"ioredis":    {"node", node, "ioredis"},

@@ -123,6 +123,7 @@ func importNamespaces(p *pdpb.AccessPolicy, imported []*pdpb.Namespace) error {
 			return negative{beingRemoved(old)}
 		default:
 			old.Spread, old.OrderedPipelines, old.Quota = n.Spread, n.OrderedPipelines, n.Quota
+			old.RedisCluster = n.RedisCluster
 			old.KeyspaceEvents = cmp.Or(n.KeyspaceEvents, old.KeyspaceEvents)
 		}
 	}

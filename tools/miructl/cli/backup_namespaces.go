@@ -142,7 +142,7 @@ func (r *restoreRun) targetNamespace(saved []*pdpb.Namespace, listed *pdpb.ListN
 	}
 	target := &pdpb.Namespace{Name: s.toNamespace, Spread: source.GetSpread(), OrderedPipelines: source.GetOrderedPipelines(), Quota: source.GetQuota()}
 	if source != nil {
-		target.KeyspaceEvents = source.KeyspaceEvents
+		target.KeyspaceEvents, target.RedisCluster = source.KeyspaceEvents, source.RedisCluster
 	}
 	if existing := findNamespace(listed, target.Name); existing != nil {
 		target.Spread = existing.Namespace.Spread

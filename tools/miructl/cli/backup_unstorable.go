@@ -15,33 +15,34 @@ import (
 // dropUnstorable removes from policies what the cluster's release or feature level cannot store, and returns the
 // lines that report this. The cluster would otherwise refuse their namespaces and users too.
 func (e *env) dropUnstorable(ctx context.Context, policies ...*pdpb.AccessPolicy) (dropped []backup.Change, err error) {
-	if !slices.ContainsFunc(policies, access.HasKeyspaceEvents) && !slices.ContainsFunc(policies, access.HasCache) {
-		return nil, nil
-	}
-	var storesEvents, storesEviction bool
-	err = e.askPD(ctx, func(ctx context.Context, pd *pdclient.Client) (err error) {
-		if storesEvents, err = pd.StoresKeyspaceEvents(ctx); err != nil {
-			return err
+	for _, option := range []struct {
+		isUsed   func(*pdpb.AccessPolicy) bool
+		isStored func(*pdclient.Client, context.Context) (bool, error)
+		drop     func([]*pdpb.AccessPolicy) []backup.Change
+	}{
+		{access.HasKeyspaceEvents, (*pdclient.Client).StoresKeyspaceEvents, dropKeyspaceEvents},
+		{access.HasCache, (*pdclient.Client).StoresEviction, dropEviction},
+		{access.HasRedisCluster, (*pdclient.Client).StoresRedisCluster, dropRedisCluster},
+	} {
+		if !slices.ContainsFunc(policies, option.isUsed) {
+			continue
 		}
-		storesEviction, err = pd.StoresEviction(ctx)
-		return err
-	})
-	if err != nil {
-		return nil, err
-	}
-	if !storesEvents {
-		dropped = dropKeyspaceEvents(policies)
-	}
-	if !storesEviction {
-		dropped = append(dropped, dropEviction(policies)...)
+		var stored bool
+		err = e.askPD(ctx, func(ctx context.Context, pd *pdclient.Client) (err error) {
+			stored, err = option.isStored(pd, ctx)
+			return err
+		})
+		if err != nil {
+			return nil, err
+		}
+		if !stored {
+			dropped = append(dropped, option.drop(policies)...)
+		}
 	}
 	return dropped, nil
 }
 
 func dropKeyspaceEvents(policies []*pdpb.AccessPolicy) []backup.Change {
-	if !slices.ContainsFunc(policies, access.HasKeyspaceEvents) {
-		return nil
-	}
 	for _, p := range policies {
 		p.KeyspaceEvents = nil
 		for _, n := range p.Namespaces {
@@ -50,6 +51,16 @@ func dropKeyspaceEvents(policies []*pdpb.AccessPolicy) []backup.Change {
 	}
 	note := fmt.Sprintf("the cluster stores them from feature level %d on; until then, use the routers' --redis-notify-keyspace-events", level.Settings)
 	return []backup.Change{{What: "keyspace events", Outcome: backup.NotApplied, Note: note}}
+}
+
+func dropRedisCluster(policies []*pdpb.AccessPolicy) []backup.Change {
+	for _, p := range policies {
+		for _, n := range p.Namespaces {
+			n.RedisCluster = false
+		}
+	}
+	note := fmt.Sprintf("the cluster stores it from feature level %d on; until then, the clients of Redis Cluster cannot connect", level.Repair)
+	return []backup.Change{{What: "the Redis mode cluster", Outcome: backup.NotApplied, Note: note}}
 }
 
 // dropEviction keeps the limits of each cache. It reports a namespace once, although several policies may have it.

@@ -20,6 +20,12 @@ const (
 	pipelinesConcurrent = "concurrent"
 )
 
+// The values of --redis-mode, as in the redis_mode of INFO.
+const (
+	redisStandalone = "standalone"
+	redisCluster    = "cluster"
+)
+
 func newNamespace(e *env) *cobra.Command {
 	return group("namespace", "Manage namespaces, each of which replaces one Redis server",
 		newNamespaceCreate(e), newNamespaceLs(e), newNamespaceShow(e), newNamespaceSet(e), newNamespaceIsolate(e), newNamespaceRemove(e))
@@ -27,7 +33,7 @@ func newNamespace(e *env) *cobra.Command {
 
 func newNamespaceCreate(e *env) *cobra.Command {
 	var spread, ownShard bool
-	var pipelines string
+	var pipelines, redisMode string
 	cmd := &cobra.Command{
 		Use: "create NAME", Short: "Create a namespace with 16 databases and its own channels", Args: cobra.ExactArgs(1),
 		Long: `Create a namespace with 16 databases and its own channels. By default it lives in
@@ -41,6 +47,9 @@ outgrow a shard. The layout cannot be changed later.`,
 			}
 			n := &pdpb.Namespace{Name: args[0], Spread: spread}
 			if err := setPipelines(n, pipelines); err != nil {
+				return err
+			}
+			if err := setRedisMode(n, redisMode); err != nil {
 				return err
 			}
 			if err := e.checkNamespaceUnused(cmd.Context(), n); err != nil {
@@ -63,13 +72,14 @@ outgrow a shard. The layout cannot be changed later.`,
 	cmd.Flags().BoolVar(&ownShard, "own-shard", false, "first split a shard, so that the namespace shares none with another")
 	cmd.MarkFlagsMutuallyExclusive("spread", "own-shard")
 	addPipelinesFlag(cmd, &pipelines)
+	cmd.Flags().StringVar(&redisMode, "redis-mode", redisStandalone, redisModeUsage)
 	return cmd
 }
 
 func newNamespaceSet(e *env) *cobra.Command {
-	var pipelines, events string
+	var pipelines, events, redisMode string
 	cmd := &cobra.Command{
-		Use: "set NAME", Short: "Change a namespace's keyspace events, or how it runs pipelines", Args: cobra.ExactArgs(1),
+		Use: "set NAME", Short: "Change a namespace's keyspace events, its Redis mode, or how it runs pipelines", Args: cobra.ExactArgs(1),
 		Example: "  miructl namespace set shop --keyspace-events KEA",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			classes := &events
@@ -82,6 +92,11 @@ func newNamespaceSet(e *env) *cobra.Command {
 				if cmd.Flags().Changed("keyspace-events") {
 					n.KeyspaceEvents = classes
 				}
+				if cmd.Flags().Changed("redis-mode") {
+					if err := setRedisMode(n, redisMode); err != nil {
+						return err
+					}
+				}
 				if !cmd.Flags().Changed("pipelines") {
 					return nil
 				}
@@ -91,7 +106,8 @@ func newNamespaceSet(e *env) *cobra.Command {
 	}
 	addPipelinesFlag(cmd, &pipelines)
 	cmd.Flags().StringVar(&events, "keyspace-events", "", "the `classes` of Redis's notify-keyspace-events, such as KEA; '' sends none, and default follows the routers' flag")
-	cmd.MarkFlagsOneRequired("pipelines", "keyspace-events")
+	cmd.Flags().StringVar(&redisMode, "redis-mode", "", redisModeUsage)
+	cmd.MarkFlagsOneRequired("pipelines", "keyspace-events", "redis-mode")
 	return cmd
 }
 
@@ -107,6 +123,16 @@ func setPipelines(n *pdpb.Namespace, mode string) error {
 		return misuse{fmt.Errorf("--pipelines=%s needs a spread namespace: one shard always keeps the order", mode)}
 	}
 	n.OrderedPipelines = mode == pipelinesOrdered
+	return nil
+}
+
+const redisModeUsage = "`mode` that Redis clients see: standalone, or cluster, which needs routers with --sentinel-master-addr"
+
+func setRedisMode(n *pdpb.Namespace, mode string) error {
+	if mode != redisStandalone && mode != redisCluster {
+		return misuse{fmt.Errorf("--redis-mode is %q: give %s or %s", mode, redisStandalone, redisCluster)}
+	}
+	n.RedisCluster = mode == redisCluster
 	return nil
 }
 

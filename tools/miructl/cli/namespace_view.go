@@ -24,6 +24,7 @@ type namespaceView struct {
 	Shard     uint64 `json:"shard,omitempty"`
 	Isolated  bool   `json:"isolated"`
 	Pipelines string `json:"pipelines"`
+	RedisMode string `json:"redis_mode"`
 	Prefix    string `json:"prefix"`     // of all databases, for grants
 	KeyPrefix string `json:"key_prefix"` // of database 0
 	Users     uint32 `json:"users"`
@@ -121,6 +122,10 @@ func viewNamespace(s *pdpb.NamespaceStatus) namespaceView {
 	v.Isolated = s.IsolatedIn != nil
 	v.Events = n.KeyspaceEvents
 	v.KeyPrefix = string(access.NamespaceOf(n).Database(0).Prefix())
+	v.RedisMode = redisStandalone
+	if n.RedisCluster {
+		v.RedisMode = redisCluster
+	}
 	if n.Removing {
 		v.State = "removing"
 	}
@@ -178,6 +183,7 @@ func (v namespaceView) show(out io.Writer) {
 		{"state", v.stateText()},
 		{"layout", layout},
 		{"pipelines", v.Pipelines},
+		{"redis mode", v.RedisMode},
 		{"events", v.eventsText()},
 		{"prefix", v.KeyPrefix + " (database 0)"},
 		{"clients", plural.Of(v.Users, "user") + ", " + plural.Of(v.Tokens, "token") + " of other users"},

@@ -169,6 +169,7 @@ func runReset(c *conn, w *wire.Writer, _ [][]byte) {
 	endMonitor(c)
 	w.Proto = 2
 	c.replies = repliesOn
+	c.role.readsAnywhere = false
 	c.updateInfo(func(a *clientInfo) { a.proto, a.name = 2, "" })
 	c.caller.Logout()
 	c.use(commands.NewDatabase(c.namespace.Database(0), c.database.HasOthers()))
@@ -214,7 +215,7 @@ func runHello(c *conn, w *wire.Writer, args [][]byte) {
 	w.Int(int64(proto))
 	w.Text("id")
 	w.Int(c.id)
-	for _, pair := range [][2]string{{"mode", "standalone"}, {"role", c.helloRole()}} {
+	for _, pair := range [][2]string{{"mode", redisMode(c)}, {"role", c.helloRole()}} {
 		w.Text(pair[0])
 		w.Text(pair[1])
 	}

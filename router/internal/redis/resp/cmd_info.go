@@ -94,7 +94,7 @@ var sections = []section{
 	{name: "CPU", rows: (*Server).infoCPU},
 	{name: "Commandstats", visibleRows: infoCommandStats, notDefault: true},
 	{name: "Errorstats", visibleRows: infoErrorStats},
-	{name: "Cluster", rows: (*Server).infoCluster},
+	{name: "Cluster", visibleRows: infoCluster},
 	{name: "Miruvor", rows: (*Server).infoMiruvor},
 	{name: "Keyspace", visibleRows: infoKeyspace},
 }
@@ -158,7 +158,7 @@ func infoServer(c *conn, _ bool) []string {
 	_, port, _ := net.SplitHostPort(c.net.LocalAddr().String())
 	up := int64(time.Since(s.started).Seconds())
 	return []string{
-		"redis_version", redisVersion, "redis_mode", "standalone", "server_name", "miruvor", "miruvor_version", s.config.Version,
+		"redis_version", redisVersion, "redis_mode", redisMode(c), "server_name", "miruvor", "miruvor_version", s.config.Version,
 		"os", runtime.GOOS + " " + runtime.GOARCH, "arch_bits", itoa(strconv.IntSize),
 		"go_version", runtime.Version(), "process_id", itoa(int64(os.Getpid())),
 		"run_id", s.runID, "tcp_port", cmp.Or(port, "0"),
@@ -219,8 +219,6 @@ func (s *Server) infoCPU() []string {
 	seconds := func(t syscall.Timeval) string { return fmt.Sprintf("%.6f", float64(t.Nano())/1e9) }
 	return []string{"used_cpu_sys", seconds(u.Stime), "used_cpu_user", seconds(u.Utime)}
 }
-
-func (s *Server) infoCluster() []string { return []string{"cluster_enabled", "0"} }
 
 func (s *Server) infoMiruvor() []string {
 	st := s.config.Store.Status()

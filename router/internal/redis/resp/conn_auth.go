@@ -93,7 +93,7 @@ func (c *conn) admit(cmd *command, args [][]byte) string {
 	if errText := c.followNamespace(cmd); errText != "" {
 		return errText
 	}
-	if errText := checkRole(c, cmd); errText != "" {
+	if errText := checkRole(c, invocation{cmd, args}); errText != "" {
 		return errText
 	}
 	if cmd.runsScript { // before the script writes its other keys, or delays the scripts of this one

@@ -51,6 +51,7 @@
 //	CLIENT TRACKING: options; what is tracked   cmd_tracking.go; conn_tracking.go, package tracking
 //	the names of keyspace events; their rights  events.go
 //	which port calls itself a master            role.go
+//	what cluster clients see; MOVED             cluster.go, cmd_cluster.go
 //	a field of INFO; a setting of CONFIG GET    cmd_info.go; cmd_config.go
 //	CLIENT KILL; what miructl top samples here  cmd_client_kill.go; load.go
 //	counts of commands and errors; MONITOR      activity.go, cmd_info_activity.go; cmd_monitor.go

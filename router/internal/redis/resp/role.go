@@ -25,6 +25,8 @@ const errReplaced = "READONLY another router has become the master, and the comm
 type Masters interface {
 	// Master returns its address, or "" without one, and whether it is this router. It may wait.
 	Master(namespace string) (addr string, own bool)
+	// MasterPorts returns those of the routers that serve.
+	MasterPorts() []string
 	// Changes gets a value after an answer of Master may have changed.
 	Changes() <-chan struct{}
 }
@@ -39,6 +41,8 @@ type port struct {
 type connRole struct {
 	port
 
+	// readsAnywhere is set by READONLY.
+	readsAnywhere bool
 	// assumed is nil unless the client of a master port relies on a role.
 	assumed atomic.Pointer[assumedRole]
 }
@@ -85,9 +89,12 @@ func closeIfOutdated(c *conn) {
 
 // checkRole precedes each command, and returns the error reply or "". It keeps a router that was replaced
 // while frozen from running the commands in its sockets, which would undo their clients' later writes.
-func checkRole(c *conn, cmd *command) string {
-	if !c.role.followsSentinel || cmd.needs.public { // a login may change the namespace
+func checkRole(c *conn, in invocation) string {
+	if !c.role.followsSentinel || in.cmd.needs.public { // a login may change the namespace
 		return ""
+	}
+	if inClusterMode(c) {
+		return redirect(c, in)
 	}
 	namespace := roleNamespace(c)
 	_, own := c.server.masters.Master(namespace)
@@ -128,7 +135,7 @@ func replicaOf(c *conn) string {
 // that ignore the role send it too, and may arrive just before a promotion.
 func reportRole(c *conn) (master string) {
 	master = replicaOf(c)
-	if c.role.followsSentinel {
+	if c.role.followsSentinel && !inClusterMode(c) { // cluster clients learn of a change by MOVED
 		c.role.assumed.Store(&assumedRole{roleNamespace(c), master == ""})
 		closeIfOutdated(c) // ServeAsMaster may just have passed this connection
 	}

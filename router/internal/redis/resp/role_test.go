@@ -27,6 +27,8 @@ func (r *twoRouters) Master(string) (addr string, own bool) {
 	return "a:6", true
 }
 
+func (r *twoRouters) MasterPorts() []string { return []string{"a:6", "b:6"} }
+
 func (r *twoRouters) Changes() <-chan struct{} { return r.changes }
 
 func serveMasterPort(t *testing.T, change func(*resp.Config)) *twoRouters {

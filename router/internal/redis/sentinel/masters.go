@@ -25,7 +25,7 @@ func (c *conn) names() []name {
 	}
 	seesAll := c.isGuest() || own.IsRoot() && c.caller.Monitors()
 	home := cmp.Or(own.Name, c.server.config.Self.Namespace)
-	usesMasterPort := !c.isGuest()
+	usesMasterPort := !c.isGuest() && !own.RedisCluster // in cluster mode that port answers MOVED
 	var names []name
 	for _, n := range c.server.config.Guard.Policy().Record().Namespaces {
 		if !n.Removing && (seesAll || n.Name == own.Name) {

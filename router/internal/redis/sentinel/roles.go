@@ -30,6 +30,16 @@ func (s *Server) Master(namespace string) (addr string, own bool) {
 	}
 }
 
+// MasterPorts returns those of the routers that serve.
+func (s *Server) MasterPorts() (addrs []string) {
+	for _, r := range s.view.Load().routers {
+		if r.MasterAddr != "" {
+			addrs = append(addrs, r.MasterAddr)
+		}
+	}
+	return addrs
+}
+
 // Changes gets a value after the masters or the routers have changed. It is for one receiver.
 func (s *Server) Changes() <-chan struct{} { return s.changes }
 

@@ -32,6 +32,13 @@ func TestAClientGetsTheMasterPortForItsOwnNamespace(t *testing.T) {
 	c.expect("sentinel get-master-addr-by-name mymaster", "*2 a 1")
 }
 
+func TestInClusterModeAClientGetsThePortThatNeverRedirects(t *testing.T) {
+	a := withMasterPort("a")
+	a.Namespace = "shop"
+	g := guardOf(&pdpb.AccessPolicy{Namespaces: []*pdpb.Namespace{{Name: "shop", Id: 1, RedisCluster: true}}})
+	start(t, g, a, a).dial().expect("sentinel get-master-addr-by-name shop", "*2 a 1")
+}
+
 func TestAGuestGetsThePortThatIsAlwaysAMaster(t *testing.T) {
 	a := withMasterPort("a")
 	config := sentinel.Config{Self: a, Guard: guardOf(&pdpb.AccessPolicy{Enabled: true}), NoPassword: true}

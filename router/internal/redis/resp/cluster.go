@@ -1,0 +1,206 @@
+package resp
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/miruvor/miruvor/router/internal/redis/wire"
+)
+
+// To a namespace in cluster mode, the routers are a Redis Cluster of one shard. Its nodes are their master
+// ports, and its master is the router that Sentinel names. The others are listed as replicas, because
+// libraries forget their seeds, and reload the slots from the nodes that they know.
+//
+// The Redis port describes the same cluster, so that it can be a seed. It never redirects, so it still
+// serves the clients that know nothing of clusters.
+
+const clusterSlots = 16384
+
+const (
+	errNoMasterPort = errNoCluster + ": the namespace is in cluster mode, but this router needs --sentinel-addr and --sentinel-master-addr"
+	errNoMaster     = "CLUSTERDOWN no router reaches the stores: see miructl cluster health"
+)
+
+// clusterRefusal returns why the connection sees no cluster, or "".
+func clusterRefusal(c *conn) string {
+	switch n, _ := c.caller.Namespace(); {
+	case !n.RedisCluster, c.role.replicaOf != "":
+		return errNoCluster
+	case c.server.masters == nil:
+		return errNoMasterPort
+	}
+	return ""
+}
+
+func inClusterMode(c *conn) bool { return clusterRefusal(c) == "" }
+
+// redisMode is the word of HELLO and INFO.
+func redisMode(c *conn) string {
+	if inClusterMode(c) {
+		return "cluster"
+	}
+	return "standalone"
+}
+
+func infoCluster(c *conn, _ bool) []string {
+	if inClusterMode(c) {
+		return []string{"cluster_enabled", "1"}
+	}
+	return []string{"cluster_enabled", "0"}
+}
+
+// redirect returns the error that sends a command with keys to the master, or "". This router could run
+// it, but a client that has lost its master picks a random node for each command until it gets MOVED.
+func redirect(c *conn, in invocation) string {
+	master, own := c.server.masters.Master(roleNamespace(c))
+	if own {
+		return ""
+	}
+	runs := []invocation{in}
+	if in.cmd.runsQueue {
+		runs = c.tx.queue
+	}
+	for _, run := range runs {
+		switch keys := run.cmd.keysOf(run.args); {
+		case len(keys) == 0, c.role.readsAnywhere && run.cmd.needs.onlyReads:
+		case master == "":
+			return errNoMaster
+		default:
+			return fmt.Sprintf("MOVED %d %s", keySlot(keys[0]), nodeAt(master).endpoint())
+		}
+	}
+	return ""
+}
+
+// keySlot is the CRC-16/XMODEM of a key, or of its tag. It has nothing to do with the key's shard.
+func keySlot(key []byte) int64 {
+	_, rest, _ := bytes.Cut(key, []byte("{"))
+	if tag, _, closed := bytes.Cut(rest, []byte("}")); closed && len(tag) > 0 {
+		key = tag
+	}
+	const polynomial = 0x1021
+	var crc uint16
+	for _, b := range key {
+		crc ^= uint16(b) << 8
+		for range 8 {
+			crc = crc<<1 ^ (crc>>15)*polynomial
+		}
+	}
+	return int64(crc % clusterSlots)
+}
+
+type clusterNode struct {
+	id, host string
+	port     int64
+}
+
+func nodeAt(addr string) clusterNode {
+	host, port, _ := net.SplitHostPort(addr)
+	number, _ := strconv.ParseInt(port, 10, 64)
+	sum := sha256.Sum256([]byte(addr))
+	return clusterNode{hex.EncodeToString(sum[:20]), host, number}
+}
+
+// endpoint has no brackets around an IPv6 address, as in Redis.
+func (n clusterNode) endpoint() string { return n.host + ":" + itoa(n.port) }
+
+// topology is the cluster as one connection sees it.
+type topology struct {
+	self  clusterNode
+	nodes []clusterNode // those that serve, beginning with the master
+}
+
+// ofTopology returns a subcommand of CLUSTER that needs a master.
+func ofTopology(write func(topology, *wire.Writer)) func(*conn, *wire.Writer, [][]byte) {
+	return func(c *conn, w *wire.Writer, _ [][]byte) {
+		master, _ := c.server.masters.Master(roleNamespace(c))
+		if master == "" {
+			w.Fail(errNoMaster)
+			return
+		}
+		t := topology{nodeAt(c.server.masterAddr), []clusterNode{nodeAt(master)}}
+		for _, addr := range c.server.masters.MasterPorts() {
+			if addr != master {
+				t.nodes = append(t.nodes, nodeAt(addr))
+			}
+		}
+		write(t, w)
+	}
+}
+
+func (t topology) writeSlots(w *wire.Writer) {
+	w.Array(1)
+	w.Array(2 + len(t.nodes))
+	w.Int(0)
+	w.Int(clusterSlots - 1)
+	for _, n := range t.nodes {
+		w.Array(4)
+		w.Text(n.host)
+		w.Int(n.port)
+		w.Text(n.id)
+		w.Dict(0) // further names
+	}
+}
+
+func (t topology) writeShards(w *wire.Writer) {
+	w.Array(1)
+	w.Dict(2)
+	w.Text("slots")
+	w.Array(2)
+	w.Int(0)
+	w.Int(clusterSlots - 1)
+	w.Text("nodes")
+	w.Array(len(t.nodes))
+	role := "master"
+	for _, n := range t.nodes {
+		w.Dict(7)
+		for _, text := range []string{"id", n.id, "port"} {
+			w.Text(text)
+		}
+		w.Int(n.port)
+		for _, text := range []string{"ip", n.host, "endpoint", n.host, "role", role, "replication-offset"} {
+			w.Text(text)
+		}
+		w.Int(0)
+		w.Text("health")
+		w.Text("online")
+		role = "replica"
+	}
+}
+
+// writeNodes lists this router even while it does not serve, because libraries look for "myself".
+func (t topology) writeNodes(w *wire.Writer) {
+	var text strings.Builder
+	for _, n := range t.nodes {
+		text.WriteString(t.describe(n))
+	}
+	if !slices.Contains(t.nodes, t.self) {
+		text.WriteString(t.describe(t.self))
+	}
+	w.Verbatim(text.String())
+}
+
+// describe returns a line of CLUSTER NODES. There is no cluster bus, so its port and its times are zero.
+func (t topology) describe(n clusterNode) string {
+	flags, master, slots := "slave", t.nodes[0].id, ""
+	if n == t.nodes[0] {
+		flags, master, slots = "master", "-", " 0-"+itoa(clusterSlots-1)
+	}
+	if n == t.self {
+		flags = "myself," + flags
+	}
+	return fmt.Sprintf("%s %s@0 %s %s 0 0 1 connected%s\n", n.id, n.endpoint(), flags, master, slots)
+}
+
+func (t topology) writeInfo(w *wire.Writer) {
+	w.Verbatim(fmt.Sprintf("cluster_state:ok\r\ncluster_slots_assigned:%d\r\ncluster_slots_ok:%[1]d\r\ncluster_slots_pfail:0\r\ncluster_slots_fail:0\r\n"+
+		"cluster_known_nodes:%d\r\ncluster_size:1\r\ncluster_current_epoch:1\r\ncluster_my_epoch:1\r\n", clusterSlots, len(t.nodes)))
+}
+
+func (t topology) writeID(w *wire.Writer) { w.Text(t.self.id) }
