@@ -55,7 +55,16 @@ func (p position) metersTo(q position) float64 {
 	}
 	along, across := math.Sin((to-from)/2), math.Sin((radians(q.longitude)-radians(p.longitude))/2)
 	sine := min(1, math.Sqrt(along*along+math.Cos(from)*math.Cos(to)*across*across))
-	return 2 * earthRadiusMeters * math.Atan2(sine, math.Sqrt((1-sine)*(1+sine))) // math.Asin loses digits near 1
+	return 2 * earthRadiusMeters * arcsine(sine)
+}
+
+// arcsine is more exact than math.Asin, which loses digits near 1 and often the last one elsewhere. STOREDIST
+// shows all digits. The Taylor series serves distances up to about 120 km.
+func arcsine(x float64) float64 {
+	if square := x * x; square < 1e-4 {
+		return x + x*square*(1.0/6+square*(3.0/40+square*(15.0/336+square*105/3456)))
+	}
+	return math.Atan2(x, math.Sqrt((1-x)*(1+x)))
 }
 
 // The conversion forbids a fused multiply-add, with which a position would have a distance from itself.

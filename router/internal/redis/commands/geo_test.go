@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
+	"runtime"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -118,4 +119,13 @@ func TestGeoSearchesAndMSETEXNeedTheRightsForEachKey(t *testing.T) {
 	}
 	resptest.Exchange(t, c, "command getkeys georadiusbymember g store 1 m store a storedist store; command getkeys msetex 2 a 1 b 2 nx",
 		"*2 g store *2 a b")
+}
+
+func TestAShortStoredDistanceHasTheDigitsOfRedis(t *testing.T) {
+	if runtime.GOARCH != "amd64" {
+		t.Skip("the last digit depends on the processor")
+	}
+	c := resptest.Dial(t, resptest.NewStore(), nil)
+	resptest.Exchange(t, c, "geoadd g 2.1909389952632 41.433791470673 a; georadius g 2.191 41.433 1000 m storedist d; zscore d a",
+		":1 :1 88.05060698409301")
 }
