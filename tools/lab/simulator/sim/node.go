@@ -42,8 +42,8 @@ type node struct {
 	discarded  map[ident.ShardID]*progress        // the last state of the replicas that this process has dropped
 	rows       map[ident.ShardID]*localpb.Replica // the catalog
 	leftAt     map[ident.PeerID]Time              // when its replicas applied their removal
-	// rejoiningAtCrash counts the replicas that had a new ID already, so that the next start is not its cause.
-	rejoiningAtCrash int
+	// rejoiningAtCrash are the shards whose replica had a new ID already, so that the next start is not its cause.
+	rejoiningAtCrash []uint64
 	replicaIDs       map[ident.PeerID]bool // of its replicas since the last start
 	badBlocks        map[engine.Space]badBlocks
 	smallDisk        smallDisk
@@ -132,8 +132,9 @@ func (n *node) start() {
 	}
 	n.world.mark('S', uint64(n.id), uint64(n.incarnation))
 	n.world.tracef("store %v starts incarnation %d", n.id, n.incarnation)
-	if u := n.store.Rejoining(); len(u) > n.rejoiningAtCrash && !n.lost && !n.world.sealedEver() && !n.world.shape.splits {
-		n.world.fail("store %v kept its log and cannot resume from it: %v", n.id, u)
+	isNew := func(shard uint64) bool { return !slices.Contains(n.rejoiningAtCrash, shard) }
+	if slices.ContainsFunc(n.rejoining(), isNew) && !n.lost && !n.world.sealedEver() && !n.world.shape.splits {
+		n.world.fail("store %v kept its log and cannot resume from it: %v", n.id, n.store.Rejoining())
 	}
 	n.world.pd.register(n)
 	n.world.pd.learn(n.store.Report())
@@ -231,7 +232,7 @@ func (n *node) crash() {
 	}
 	n.world.mark('C', uint64(n.id))
 	n.world.tracef("store %v dies", n.id)
-	n.rejoiningAtCrash = len(n.store.Rejoining())
+	n.rejoiningAtCrash = n.rejoining()
 	n.stepper.Crash()
 	n.files.Close()
 	n.engine = n.engine.ProcessCrash()
@@ -243,6 +244,16 @@ func (n *node) crash() {
 	if !n.world.clientsPaused && n.world.odds(0.5) { // scenarios without clients control what wakes a group
 		n.refuseConnections()
 	}
+}
+
+// rejoining returns the shards whose replica has a new ID and has not rejoined yet.
+func (n *node) rejoining() (shards []uint64) {
+	for _, r := range n.store.Report() {
+		if r.State == pdpb.ReplicaState_REPLICA_STATE_JOINING {
+			shards = append(shards, r.Shard)
+		}
+	}
+	return shards
 }
 
 // tear appends a torn write to the newest non-empty segment.
