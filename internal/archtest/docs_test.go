@@ -31,7 +31,7 @@ func readRepository(t *testing.T, root fs.FS) repository {
 		if err != nil || name == "." {
 			return err
 		}
-		if entry.IsDir() && (name[0] == '.' || entry.Name() == "node_modules" || slices.Contains([]string{"bin", "bench", "data"}, name)) {
+		if entry.IsDir() && (name[0] == '.' || entry.Name() == "node_modules" || slices.Contains([]string{"bin", "bench", "data", "dist"}, name)) {
 			return fs.SkipDir
 		}
 		var text []byte

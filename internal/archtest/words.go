@@ -68,7 +68,7 @@ func Words(root fs.FS) ([]Violation, error) {
 		switch {
 		case err != nil:
 			return err
-		case entry.IsDir() && name != "." && (entry.Name()[0] == '.' || entry.Name() == "testdata" || entry.Name() == "node_modules"):
+		case entry.IsDir() && name != "." && (entry.Name()[0] == '.' || entry.Name() == "testdata" || entry.Name() == "node_modules" || name == "dist"):
 			return fs.SkipDir
 		case entry.IsDir(), !slices.Contains(textFiles, path.Ext(name)), strings.HasSuffix(name, ".pb.go"), strings.HasPrefix(name, "internal/archtest/words"):
 			return nil
