@@ -9176,9 +9176,13 @@ func (x *EvictRequest) GetPolicyRevision() uint64 {
 
 // EvictTarget is the most that a namespace should have in one shard. Zero means none of it.
 type EvictTarget struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Keys          uint64                 `protobuf:"varint,1,opt,name=keys,proto3" json:"keys,omitempty"`
-	Bytes         uint64                 `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Keys  uint64                 `protobuf:"varint,1,opt,name=keys,proto3" json:"keys,omitempty"`
+	Bytes uint64                 `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	// Keys that were used more recently stay, even if the shard then misses the target.
+	MinIdleMs uint64 `protobuf:"varint,3,opt,name=min_idle_ms,json=minIdleMs,proto3" json:"min_idle_ms,omitempty"`
+	// The step reads keys even if the target is met, to renew the response's cold_keys.
+	Survey        bool `protobuf:"varint,4,opt,name=survey,proto3" json:"survey,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9227,6 +9231,93 @@ func (x *EvictTarget) GetBytes() uint64 {
 	return 0
 }
 
+func (x *EvictTarget) GetMinIdleMs() uint64 {
+	if x != nil {
+		return x.MinIdleMs
+	}
+	return 0
+}
+
+func (x *EvictTarget) GetSurvey() bool {
+	if x != nil {
+		return x.Survey
+	}
+	return false
+}
+
+// ColdKeys describes the keys that a shard would evict next, as its last step found them.
+type ColdKeys struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// False until steps have read enough keys. The other fields are then unset.
+	Surveyed bool `protobuf:"varint,1,opt,name=surveyed,proto3" json:"surveyed,omitempty"`
+	// The time since their last use. It is too high if they were used after the step.
+	IdleMs uint64 `protobuf:"varint,2,opt,name=idle_ms,json=idleMs,proto3" json:"idle_ms,omitempty"`
+	// The leader remembers no use of them, and idle_ms is the time for which it has recorded uses.
+	Untracked bool `protobuf:"varint,3,opt,name=untracked,proto3" json:"untracked,omitempty"`
+	// The size of the largest one.
+	LargestBytes  uint64 `protobuf:"varint,4,opt,name=largest_bytes,json=largestBytes,proto3" json:"largest_bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ColdKeys) Reset() {
+	*x = ColdKeys{}
+	mi := &file_kvpb_kv_proto_msgTypes[117]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ColdKeys) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ColdKeys) ProtoMessage() {}
+
+func (x *ColdKeys) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[117]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ColdKeys.ProtoReflect.Descriptor instead.
+func (*ColdKeys) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{117}
+}
+
+func (x *ColdKeys) GetSurveyed() bool {
+	if x != nil {
+		return x.Surveyed
+	}
+	return false
+}
+
+func (x *ColdKeys) GetIdleMs() uint64 {
+	if x != nil {
+		return x.IdleMs
+	}
+	return 0
+}
+
+func (x *ColdKeys) GetUntracked() bool {
+	if x != nil {
+		return x.Untracked
+	}
+	return false
+}
+
+func (x *ColdKeys) GetLargestBytes() uint64 {
+	if x != nil {
+		return x.LargestBytes
+	}
+	return 0
+}
+
 type EvictResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// What the namespace has in the shard after the step. Both are too low unless counted is set.
@@ -9241,13 +9332,15 @@ type EvictResponse struct {
 	Term          uint64 `protobuf:"varint,6,opt,name=term,proto3" json:"term,omitempty"`
 	EvictedInTerm uint64 `protobuf:"varint,7,opt,name=evicted_in_term,json=evictedInTerm,proto3" json:"evicted_in_term,omitempty"`
 	ExpiredInTerm uint64 `protobuf:"varint,8,opt,name=expired_in_term,json=expiredInTerm,proto3" json:"expired_in_term,omitempty"`
+	// Absent unless is_cache was set, and from stores of release 0.5, which ignore min_idle_ms and survey.
+	ColdKeys      *ColdKeys `protobuf:"bytes,9,opt,name=cold_keys,json=coldKeys,proto3" json:"cold_keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *EvictResponse) Reset() {
 	*x = EvictResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[117]
+	mi := &file_kvpb_kv_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9259,7 +9352,7 @@ func (x *EvictResponse) String() string {
 func (*EvictResponse) ProtoMessage() {}
 
 func (x *EvictResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[117]
+	mi := &file_kvpb_kv_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9272,7 +9365,7 @@ func (x *EvictResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EvictResponse.ProtoReflect.Descriptor instead.
 func (*EvictResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{117}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *EvictResponse) GetKeys() uint64 {
@@ -9331,6 +9424,13 @@ func (x *EvictResponse) GetExpiredInTerm() uint64 {
 	return 0
 }
 
+func (x *EvictResponse) GetColdKeys() *ColdKeys {
+	if x != nil {
+		return x.ColdKeys
+	}
+	return nil
+}
+
 // Session makes a retried write take effect once. A retry must keep sequence and first_sent_ms
 // unchanged, except after CLOCK_SKEW if all attempts were refused: then it renews first_sent_ms.
 type Session struct {
@@ -9350,7 +9450,7 @@ type Session struct {
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_kvpb_kv_proto_msgTypes[118]
+	mi := &file_kvpb_kv_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9362,7 +9462,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[118]
+	mi := &file_kvpb_kv_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9375,7 +9475,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{118}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *Session) GetClient() uint64 {
@@ -9417,7 +9517,7 @@ type Target struct {
 
 func (x *Target) Reset() {
 	*x = Target{}
-	mi := &file_kvpb_kv_proto_msgTypes[119]
+	mi := &file_kvpb_kv_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9429,7 +9529,7 @@ func (x *Target) String() string {
 func (*Target) ProtoMessage() {}
 
 func (x *Target) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[119]
+	mi := &file_kvpb_kv_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9442,7 +9542,7 @@ func (x *Target) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Target.ProtoReflect.Descriptor instead.
 func (*Target) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{119}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *Target) GetShard() uint64 {
@@ -9519,7 +9619,7 @@ type Request struct {
 
 func (x *Request) Reset() {
 	*x = Request{}
-	mi := &file_kvpb_kv_proto_msgTypes[120]
+	mi := &file_kvpb_kv_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9531,7 +9631,7 @@ func (x *Request) String() string {
 func (*Request) ProtoMessage() {}
 
 func (x *Request) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[120]
+	mi := &file_kvpb_kv_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9544,7 +9644,7 @@ func (x *Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Request.ProtoReflect.Descriptor instead.
 func (*Request) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{120}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *Request) GetId() uint64 {
@@ -10110,7 +10210,7 @@ type Response struct {
 
 func (x *Response) Reset() {
 	*x = Response{}
-	mi := &file_kvpb_kv_proto_msgTypes[121]
+	mi := &file_kvpb_kv_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10122,7 +10222,7 @@ func (x *Response) String() string {
 func (*Response) ProtoMessage() {}
 
 func (x *Response) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[121]
+	mi := &file_kvpb_kv_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10135,7 +10235,7 @@ func (x *Response) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Response.ProtoReflect.Descriptor instead.
 func (*Response) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{121}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *Response) GetId() uint64 {
@@ -10651,7 +10751,7 @@ type Requests struct {
 
 func (x *Requests) Reset() {
 	*x = Requests{}
-	mi := &file_kvpb_kv_proto_msgTypes[122]
+	mi := &file_kvpb_kv_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10663,7 +10763,7 @@ func (x *Requests) String() string {
 func (*Requests) ProtoMessage() {}
 
 func (x *Requests) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[122]
+	mi := &file_kvpb_kv_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10676,7 +10776,7 @@ func (x *Requests) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Requests.ProtoReflect.Descriptor instead.
 func (*Requests) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{122}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *Requests) GetRequests() []*Request {
@@ -10695,7 +10795,7 @@ type Responses struct {
 
 func (x *Responses) Reset() {
 	*x = Responses{}
-	mi := &file_kvpb_kv_proto_msgTypes[123]
+	mi := &file_kvpb_kv_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10707,7 +10807,7 @@ func (x *Responses) String() string {
 func (*Responses) ProtoMessage() {}
 
 func (x *Responses) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[123]
+	mi := &file_kvpb_kv_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10720,7 +10820,7 @@ func (x *Responses) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Responses.ProtoReflect.Descriptor instead.
 func (*Responses) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{123}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *Responses) GetResponses() []*Response {
@@ -10744,7 +10844,7 @@ type LeaderHint struct {
 
 func (x *LeaderHint) Reset() {
 	*x = LeaderHint{}
-	mi := &file_kvpb_kv_proto_msgTypes[124]
+	mi := &file_kvpb_kv_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10756,7 +10856,7 @@ func (x *LeaderHint) String() string {
 func (*LeaderHint) ProtoMessage() {}
 
 func (x *LeaderHint) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[124]
+	mi := &file_kvpb_kv_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10769,7 +10869,7 @@ func (x *LeaderHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderHint.ProtoReflect.Descriptor instead.
 func (*LeaderHint) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{124}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *LeaderHint) GetStore() uint64 {
@@ -10831,7 +10931,7 @@ type ErrorDetail struct {
 
 func (x *ErrorDetail) Reset() {
 	*x = ErrorDetail{}
-	mi := &file_kvpb_kv_proto_msgTypes[125]
+	mi := &file_kvpb_kv_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10843,7 +10943,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[125]
+	mi := &file_kvpb_kv_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10856,7 +10956,7 @@ func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
 func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{125}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *ErrorDetail) GetKind() Kind {
@@ -10967,7 +11067,7 @@ type ErrorTrailer struct {
 
 func (x *ErrorTrailer) Reset() {
 	*x = ErrorTrailer{}
-	mi := &file_kvpb_kv_proto_msgTypes[126]
+	mi := &file_kvpb_kv_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10979,7 +11079,7 @@ func (x *ErrorTrailer) String() string {
 func (*ErrorTrailer) ProtoMessage() {}
 
 func (x *ErrorTrailer) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[126]
+	mi := &file_kvpb_kv_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10992,7 +11092,7 @@ func (x *ErrorTrailer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorTrailer.ProtoReflect.Descriptor instead.
 func (*ErrorTrailer) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{126}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *ErrorTrailer) GetDetails() []*PackedError {
@@ -11013,7 +11113,7 @@ type PackedError struct {
 
 func (x *PackedError) Reset() {
 	*x = PackedError{}
-	mi := &file_kvpb_kv_proto_msgTypes[127]
+	mi := &file_kvpb_kv_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11025,7 +11125,7 @@ func (x *PackedError) String() string {
 func (*PackedError) ProtoMessage() {}
 
 func (x *PackedError) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[127]
+	mi := &file_kvpb_kv_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11038,7 +11138,7 @@ func (x *PackedError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PackedError.ProtoReflect.Descriptor instead.
 func (*PackedError) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{127}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *PackedError) GetTypeUrl() string {
@@ -11068,7 +11168,7 @@ type Successor struct {
 
 func (x *Successor) Reset() {
 	*x = Successor{}
-	mi := &file_kvpb_kv_proto_msgTypes[128]
+	mi := &file_kvpb_kv_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11080,7 +11180,7 @@ func (x *Successor) String() string {
 func (*Successor) ProtoMessage() {}
 
 func (x *Successor) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[128]
+	mi := &file_kvpb_kv_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11093,7 +11193,7 @@ func (x *Successor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Successor.ProtoReflect.Descriptor instead.
 func (*Successor) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{128}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *Successor) GetShard() uint64 {
@@ -11751,10 +11851,17 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\bis_cache\x18\x02 \x01(\bR\aisCache\x12#\n" +
 	"\ronly_expiring\x18\x03 \x01(\bR\fonlyExpiring\x122\n" +
 	"\x06target\x18\x04 \x01(\v2\x1a.miruvor.kv.v1.EvictTargetR\x06target\x12'\n" +
-	"\x0fpolicy_revision\x18\x05 \x01(\x04R\x0epolicyRevision\"7\n" +
+	"\x0fpolicy_revision\x18\x05 \x01(\x04R\x0epolicyRevision\"o\n" +
 	"\vEvictTarget\x12\x12\n" +
 	"\x04keys\x18\x01 \x01(\x04R\x04keys\x12\x14\n" +
-	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\"\xef\x01\n" +
+	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12\x1e\n" +
+	"\vmin_idle_ms\x18\x03 \x01(\x04R\tminIdleMs\x12\x16\n" +
+	"\x06survey\x18\x04 \x01(\bR\x06survey\"\x82\x01\n" +
+	"\bColdKeys\x12\x1a\n" +
+	"\bsurveyed\x18\x01 \x01(\bR\bsurveyed\x12\x17\n" +
+	"\aidle_ms\x18\x02 \x01(\x04R\x06idleMs\x12\x1c\n" +
+	"\tuntracked\x18\x03 \x01(\bR\tuntracked\x12#\n" +
+	"\rlargest_bytes\x18\x04 \x01(\x04R\flargestBytes\"\xa5\x02\n" +
 	"\rEvictResponse\x12\x12\n" +
 	"\x04keys\x18\x01 \x01(\x04R\x04keys\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12\x18\n" +
@@ -11763,7 +11870,8 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\texhausted\x18\x05 \x01(\bR\texhausted\x12\x12\n" +
 	"\x04term\x18\x06 \x01(\x04R\x04term\x12&\n" +
 	"\x0fevicted_in_term\x18\a \x01(\x04R\revictedInTerm\x12&\n" +
-	"\x0fexpired_in_term\x18\b \x01(\x04R\rexpiredInTerm\"\x88\x01\n" +
+	"\x0fexpired_in_term\x18\b \x01(\x04R\rexpiredInTerm\x124\n" +
+	"\tcold_keys\x18\t \x01(\v2\x17.miruvor.kv.v1.ColdKeysR\bcoldKeys\"\x88\x01\n" +
 	"\aSession\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\x06R\x06client\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\x04R\bsequence\x12%\n" +
@@ -12037,7 +12145,7 @@ func file_kvpb_kv_proto_rawDescGZIP() []byte {
 }
 
 var file_kvpb_kv_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_kvpb_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 129)
+var file_kvpb_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 130)
 var file_kvpb_kv_proto_goTypes = []any{
 	(ValueType)(0),                 // 0: miruvor.kv.v1.ValueType
 	(ExpireWhen)(0),                // 1: miruvor.kv.v1.ExpireWhen
@@ -12164,21 +12272,22 @@ var file_kvpb_kv_proto_goTypes = []any{
 	(*PinGetRequest)(nil),          // 122: miruvor.kv.v1.PinGetRequest
 	(*EvictRequest)(nil),           // 123: miruvor.kv.v1.EvictRequest
 	(*EvictTarget)(nil),            // 124: miruvor.kv.v1.EvictTarget
-	(*EvictResponse)(nil),          // 125: miruvor.kv.v1.EvictResponse
-	(*Session)(nil),                // 126: miruvor.kv.v1.Session
-	(*Target)(nil),                 // 127: miruvor.kv.v1.Target
-	(*Request)(nil),                // 128: miruvor.kv.v1.Request
-	(*Response)(nil),               // 129: miruvor.kv.v1.Response
-	(*Requests)(nil),               // 130: miruvor.kv.v1.Requests
-	(*Responses)(nil),              // 131: miruvor.kv.v1.Responses
-	(*LeaderHint)(nil),             // 132: miruvor.kv.v1.LeaderHint
-	(*ErrorDetail)(nil),            // 133: miruvor.kv.v1.ErrorDetail
-	(*ErrorTrailer)(nil),           // 134: miruvor.kv.v1.ErrorTrailer
-	(*PackedError)(nil),            // 135: miruvor.kv.v1.PackedError
-	(*Successor)(nil),              // 136: miruvor.kv.v1.Successor
-	(*metapb.HashRange)(nil),       // 137: miruvor.meta.v1.HashRange
-	(*metapb.Epoch)(nil),           // 138: miruvor.meta.v1.Epoch
-	(*metapb.Peer)(nil),            // 139: miruvor.meta.v1.Peer
+	(*ColdKeys)(nil),               // 125: miruvor.kv.v1.ColdKeys
+	(*EvictResponse)(nil),          // 126: miruvor.kv.v1.EvictResponse
+	(*Session)(nil),                // 127: miruvor.kv.v1.Session
+	(*Target)(nil),                 // 128: miruvor.kv.v1.Target
+	(*Request)(nil),                // 129: miruvor.kv.v1.Request
+	(*Response)(nil),               // 130: miruvor.kv.v1.Response
+	(*Requests)(nil),               // 131: miruvor.kv.v1.Requests
+	(*Responses)(nil),              // 132: miruvor.kv.v1.Responses
+	(*LeaderHint)(nil),             // 133: miruvor.kv.v1.LeaderHint
+	(*ErrorDetail)(nil),            // 134: miruvor.kv.v1.ErrorDetail
+	(*ErrorTrailer)(nil),           // 135: miruvor.kv.v1.ErrorTrailer
+	(*PackedError)(nil),            // 136: miruvor.kv.v1.PackedError
+	(*Successor)(nil),              // 137: miruvor.kv.v1.Successor
+	(*metapb.HashRange)(nil),       // 138: miruvor.meta.v1.HashRange
+	(*metapb.Epoch)(nil),           // 139: miruvor.meta.v1.Epoch
+	(*metapb.Peer)(nil),            // 140: miruvor.meta.v1.Peer
 }
 var file_kvpb_kv_proto_depIdxs = []int32{
 	0,   // 0: miruvor.kv.v1.Record.type:type_name -> miruvor.kv.v1.ValueType
@@ -12205,7 +12314,7 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	10,  // 21: miruvor.kv.v1.BatchGetRequest.stale:type_name -> miruvor.kv.v1.Stale
 	30,  // 22: miruvor.kv.v1.BatchGetResponse.answers:type_name -> miruvor.kv.v1.BatchGetAnswer
 	13,  // 23: miruvor.kv.v1.BatchGetAnswer.value:type_name -> miruvor.kv.v1.GetResponse
-	133, // 24: miruvor.kv.v1.BatchGetAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	134, // 24: miruvor.kv.v1.BatchGetAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
 	8,   // 25: miruvor.kv.v1.GenericWrite.condition:type_name -> miruvor.kv.v1.Condition
 	9,   // 26: miruvor.kv.v1.GenericWrite.expiry:type_name -> miruvor.kv.v1.Expiry
 	11,  // 27: miruvor.kv.v1.GenericResult.previous:type_name -> miruvor.kv.v1.Record
@@ -12217,7 +12326,7 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	24,  // 33: miruvor.kv.v1.Write.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
 	26,  // 34: miruvor.kv.v1.Write.expire:type_name -> miruvor.kv.v1.ExpireRequest
 	31,  // 35: miruvor.kv.v1.Write.generic:type_name -> miruvor.kv.v1.GenericWrite
-	133, // 36: miruvor.kv.v1.WriteAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	134, // 36: miruvor.kv.v1.WriteAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
 	15,  // 37: miruvor.kv.v1.WriteAnswer.put:type_name -> miruvor.kv.v1.PutResponse
 	17,  // 38: miruvor.kv.v1.WriteAnswer.delete:type_name -> miruvor.kv.v1.DeleteResponse
 	19,  // 39: miruvor.kv.v1.WriteAnswer.increment:type_name -> miruvor.kv.v1.IncrementResponse
@@ -12234,7 +12343,7 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	37,  // 50: miruvor.kv.v1.TxnRequest.compare:type_name -> miruvor.kv.v1.Compare
 	38,  // 51: miruvor.kv.v1.TxnRequest.then_ops:type_name -> miruvor.kv.v1.TxnOp
 	38,  // 52: miruvor.kv.v1.TxnRequest.else_ops:type_name -> miruvor.kv.v1.TxnOp
-	133, // 53: miruvor.kv.v1.TxnAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	134, // 53: miruvor.kv.v1.TxnAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
 	13,  // 54: miruvor.kv.v1.TxnAnswer.get:type_name -> miruvor.kv.v1.GetResponse
 	34,  // 55: miruvor.kv.v1.TxnAnswer.write:type_name -> miruvor.kv.v1.WriteAnswer
 	40,  // 56: miruvor.kv.v1.TxnResponse.answers:type_name -> miruvor.kv.v1.TxnAnswer
@@ -12254,7 +12363,7 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	51,  // 70: miruvor.kv.v1.TxnDecideRequest.then_others:type_name -> miruvor.kv.v1.TxnOthers
 	51,  // 71: miruvor.kv.v1.TxnDecideRequest.else_others:type_name -> miruvor.kv.v1.TxnOthers
 	45,  // 72: miruvor.kv.v1.TxnAbortRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	126, // 73: miruvor.kv.v1.TxnAbortRequest.session:type_name -> miruvor.kv.v1.Session
+	127, // 73: miruvor.kv.v1.TxnAbortRequest.session:type_name -> miruvor.kv.v1.Session
 	55,  // 74: miruvor.kv.v1.TxnDecision.outcome:type_name -> miruvor.kv.v1.TxnOutcome
 	60,  // 75: miruvor.kv.v1.TxnDecision.lock:type_name -> miruvor.kv.v1.TxnLock
 	48,  // 76: miruvor.kv.v1.TxnOutcome.home:type_name -> miruvor.kv.v1.TxnBranch
@@ -12274,12 +12383,12 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	72,  // 90: miruvor.kv.v1.BatchLoadRequest.loads:type_name -> miruvor.kv.v1.LoadRequest
 	76,  // 91: miruvor.kv.v1.BatchLoadResponse.answers:type_name -> miruvor.kv.v1.BatchLoadAnswer
 	73,  // 92: miruvor.kv.v1.BatchLoadAnswer.load:type_name -> miruvor.kv.v1.LoadResponse
-	133, // 93: miruvor.kv.v1.BatchLoadAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	134, // 93: miruvor.kv.v1.BatchLoadAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
 	13,  // 94: miruvor.kv.v1.FetchNodesResponse.head:type_name -> miruvor.kv.v1.GetResponse
 	79,  // 95: miruvor.kv.v1.FetchNodesResponse.nodes:type_name -> miruvor.kv.v1.CollectionNode
 	10,  // 96: miruvor.kv.v1.ScanRequest.stale:type_name -> miruvor.kv.v1.Stale
 	11,  // 97: miruvor.kv.v1.ScanResponse.records:type_name -> miruvor.kv.v1.Record
-	126, // 98: miruvor.kv.v1.DeleteRangeRequest.session:type_name -> miruvor.kv.v1.Session
+	127, // 98: miruvor.kv.v1.DeleteRangeRequest.session:type_name -> miruvor.kv.v1.Session
 	10,  // 99: miruvor.kv.v1.ScanPageRequest.stale:type_name -> miruvor.kv.v1.Stale
 	87,  // 100: miruvor.kv.v1.ScanPageRequest.others:type_name -> miruvor.kv.v1.Targets
 	11,  // 101: miruvor.kv.v1.ScanPageResponse.records:type_name -> miruvor.kv.v1.Record
@@ -12290,15 +12399,15 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	91,  // 106: miruvor.kv.v1.WatchControl.start:type_name -> miruvor.kv.v1.WatchRequest
 	96,  // 107: miruvor.kv.v1.WatchesResponse.messages:type_name -> miruvor.kv.v1.WatchMessage
 	92,  // 108: miruvor.kv.v1.WatchMessage.response:type_name -> miruvor.kv.v1.WatchResponse
-	133, // 109: miruvor.kv.v1.WatchMessage.end:type_name -> miruvor.kv.v1.ErrorDetail
+	134, // 109: miruvor.kv.v1.WatchMessage.end:type_name -> miruvor.kv.v1.ErrorDetail
 	2,   // 110: miruvor.kv.v1.Change.kind:type_name -> miruvor.kv.v1.ChangeKind
 	3,   // 111: miruvor.kv.v1.Change.cause:type_name -> miruvor.kv.v1.ChangeCause
 	0,   // 112: miruvor.kv.v1.Change.type:type_name -> miruvor.kv.v1.ValueType
 	98,  // 113: miruvor.kv.v1.FeedPageRequest.after:type_name -> miruvor.kv.v1.FeedPosition
-	137, // 114: miruvor.kv.v1.FeedPageRequest.range:type_name -> miruvor.meta.v1.HashRange
+	138, // 114: miruvor.kv.v1.FeedPageRequest.range:type_name -> miruvor.meta.v1.HashRange
 	98,  // 115: miruvor.kv.v1.FeedPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
 	103, // 116: miruvor.kv.v1.CreateCutResponse.positions:type_name -> miruvor.kv.v1.CutPosition
-	137, // 117: miruvor.kv.v1.CutPosition.range:type_name -> miruvor.meta.v1.HashRange
+	138, // 117: miruvor.kv.v1.CutPosition.range:type_name -> miruvor.meta.v1.HashRange
 	98,  // 118: miruvor.kv.v1.CutPosition.position:type_name -> miruvor.kv.v1.FeedPosition
 	103, // 119: miruvor.kv.v1.CutChangesRequest.after:type_name -> miruvor.kv.v1.CutPosition
 	11,  // 120: miruvor.kv.v1.CutChangesResponse.records:type_name -> miruvor.kv.v1.Record
@@ -12318,147 +12427,148 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	75,  // 134: miruvor.kv.v1.StandbyWriteResponse.batch_load:type_name -> miruvor.kv.v1.BatchLoadResponse
 	115, // 135: miruvor.kv.v1.StandbyWriteResponse.edit:type_name -> miruvor.kv.v1.StandbyEditResponse
 	118, // 136: miruvor.kv.v1.CutToken.pins:type_name -> miruvor.kv.v1.CutPin
-	137, // 137: miruvor.kv.v1.CutPin.range:type_name -> miruvor.meta.v1.HashRange
+	138, // 137: miruvor.kv.v1.CutPin.range:type_name -> miruvor.meta.v1.HashRange
 	5,   // 138: miruvor.kv.v1.CutStepRequest.step:type_name -> miruvor.kv.v1.CutStep
 	98,  // 139: miruvor.kv.v1.CutStepResponse.position:type_name -> miruvor.kv.v1.FeedPosition
 	86,  // 140: miruvor.kv.v1.PinPageRequest.page:type_name -> miruvor.kv.v1.ScanPageRequest
 	103, // 141: miruvor.kv.v1.PinPageRequest.changed_after:type_name -> miruvor.kv.v1.CutPosition
 	12,  // 142: miruvor.kv.v1.PinGetRequest.get:type_name -> miruvor.kv.v1.GetRequest
 	124, // 143: miruvor.kv.v1.EvictRequest.target:type_name -> miruvor.kv.v1.EvictTarget
-	138, // 144: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
-	127, // 145: miruvor.kv.v1.Request.target:type_name -> miruvor.kv.v1.Target
-	12,  // 146: miruvor.kv.v1.Request.get:type_name -> miruvor.kv.v1.GetRequest
-	14,  // 147: miruvor.kv.v1.Request.put:type_name -> miruvor.kv.v1.PutRequest
-	16,  // 148: miruvor.kv.v1.Request.delete:type_name -> miruvor.kv.v1.DeleteRequest
-	18,  // 149: miruvor.kv.v1.Request.increment:type_name -> miruvor.kv.v1.IncrementRequest
-	86,  // 150: miruvor.kv.v1.Request.scan_page:type_name -> miruvor.kv.v1.ScanPageRequest
-	20,  // 151: miruvor.kv.v1.Request.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
-	22,  // 152: miruvor.kv.v1.Request.append:type_name -> miruvor.kv.v1.AppendRequest
-	24,  // 153: miruvor.kv.v1.Request.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
-	26,  // 154: miruvor.kv.v1.Request.expire:type_name -> miruvor.kv.v1.ExpireRequest
-	35,  // 155: miruvor.kv.v1.Request.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
-	89,  // 156: miruvor.kv.v1.Request.delete_page:type_name -> miruvor.kv.v1.DeletePageRequest
-	31,  // 157: miruvor.kv.v1.Request.generic:type_name -> miruvor.kv.v1.GenericWrite
-	39,  // 158: miruvor.kv.v1.Request.txn:type_name -> miruvor.kv.v1.TxnRequest
-	99,  // 159: miruvor.kv.v1.Request.feed_page:type_name -> miruvor.kv.v1.FeedPageRequest
-	42,  // 160: miruvor.kv.v1.Request.large_txn:type_name -> miruvor.kv.v1.LargeTxnRequest
-	49,  // 161: miruvor.kv.v1.Request.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareRequest
-	52,  // 162: miruvor.kv.v1.Request.txn_decide:type_name -> miruvor.kv.v1.TxnDecideRequest
-	56,  // 163: miruvor.kv.v1.Request.txn_finish:type_name -> miruvor.kv.v1.TxnFinishRequest
-	53,  // 164: miruvor.kv.v1.Request.txn_abort:type_name -> miruvor.kv.v1.TxnAbortRequest
-	58,  // 165: miruvor.kv.v1.Request.txn_forget:type_name -> miruvor.kv.v1.TxnForgetRequest
-	61,  // 166: miruvor.kv.v1.Request.fetch:type_name -> miruvor.kv.v1.FetchRequest
-	65,  // 167: miruvor.kv.v1.Request.open_txns:type_name -> miruvor.kv.v1.OpenTxnsRequest
-	77,  // 168: miruvor.kv.v1.Request.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesRequest
-	80,  // 169: miruvor.kv.v1.Request.wait:type_name -> miruvor.kv.v1.WaitRequest
-	63,  // 170: miruvor.kv.v1.Request.counters:type_name -> miruvor.kv.v1.CountersRequest
-	119, // 171: miruvor.kv.v1.Request.cut_step:type_name -> miruvor.kv.v1.CutStepRequest
-	121, // 172: miruvor.kv.v1.Request.pin_page:type_name -> miruvor.kv.v1.PinPageRequest
-	122, // 173: miruvor.kv.v1.Request.pin_get:type_name -> miruvor.kv.v1.PinGetRequest
-	111, // 174: miruvor.kv.v1.Request.set_mode:type_name -> miruvor.kv.v1.SetModeRequest
-	123, // 175: miruvor.kv.v1.Request.evict:type_name -> miruvor.kv.v1.EvictRequest
-	126, // 176: miruvor.kv.v1.Request.session:type_name -> miruvor.kv.v1.Session
-	133, // 177: miruvor.kv.v1.Response.error:type_name -> miruvor.kv.v1.ErrorDetail
-	13,  // 178: miruvor.kv.v1.Response.get:type_name -> miruvor.kv.v1.GetResponse
-	15,  // 179: miruvor.kv.v1.Response.put:type_name -> miruvor.kv.v1.PutResponse
-	17,  // 180: miruvor.kv.v1.Response.delete:type_name -> miruvor.kv.v1.DeleteResponse
-	19,  // 181: miruvor.kv.v1.Response.increment:type_name -> miruvor.kv.v1.IncrementResponse
-	88,  // 182: miruvor.kv.v1.Response.scan_page:type_name -> miruvor.kv.v1.ScanPageResponse
-	21,  // 183: miruvor.kv.v1.Response.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
-	23,  // 184: miruvor.kv.v1.Response.append:type_name -> miruvor.kv.v1.AppendResponse
-	25,  // 185: miruvor.kv.v1.Response.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
-	27,  // 186: miruvor.kv.v1.Response.expire:type_name -> miruvor.kv.v1.ExpireResponse
-	36,  // 187: miruvor.kv.v1.Response.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
-	90,  // 188: miruvor.kv.v1.Response.delete_page:type_name -> miruvor.kv.v1.DeletePageResponse
-	32,  // 189: miruvor.kv.v1.Response.generic:type_name -> miruvor.kv.v1.GenericResult
-	41,  // 190: miruvor.kv.v1.Response.txn:type_name -> miruvor.kv.v1.TxnResponse
-	100, // 191: miruvor.kv.v1.Response.feed_page:type_name -> miruvor.kv.v1.FeedPageResponse
-	44,  // 192: miruvor.kv.v1.Response.large_txn:type_name -> miruvor.kv.v1.LargeTxnResponse
-	50,  // 193: miruvor.kv.v1.Response.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareResponse
-	54,  // 194: miruvor.kv.v1.Response.txn_decide:type_name -> miruvor.kv.v1.TxnDecision
-	57,  // 195: miruvor.kv.v1.Response.txn_finish:type_name -> miruvor.kv.v1.TxnFinishResponse
-	54,  // 196: miruvor.kv.v1.Response.txn_abort:type_name -> miruvor.kv.v1.TxnDecision
-	59,  // 197: miruvor.kv.v1.Response.txn_forget:type_name -> miruvor.kv.v1.TxnForgetResponse
-	62,  // 198: miruvor.kv.v1.Response.fetch:type_name -> miruvor.kv.v1.FetchResponse
-	66,  // 199: miruvor.kv.v1.Response.open_txns:type_name -> miruvor.kv.v1.OpenTxnsResponse
-	78,  // 200: miruvor.kv.v1.Response.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesResponse
-	81,  // 201: miruvor.kv.v1.Response.wait:type_name -> miruvor.kv.v1.WaitResponse
-	64,  // 202: miruvor.kv.v1.Response.counters:type_name -> miruvor.kv.v1.CountersResponse
-	120, // 203: miruvor.kv.v1.Response.cut_step:type_name -> miruvor.kv.v1.CutStepResponse
-	88,  // 204: miruvor.kv.v1.Response.pin_page:type_name -> miruvor.kv.v1.ScanPageResponse
-	13,  // 205: miruvor.kv.v1.Response.pin_get:type_name -> miruvor.kv.v1.GetResponse
-	110, // 206: miruvor.kv.v1.Response.set_mode:type_name -> miruvor.kv.v1.Mode
-	125, // 207: miruvor.kv.v1.Response.evict:type_name -> miruvor.kv.v1.EvictResponse
-	128, // 208: miruvor.kv.v1.Requests.requests:type_name -> miruvor.kv.v1.Request
-	129, // 209: miruvor.kv.v1.Responses.responses:type_name -> miruvor.kv.v1.Response
-	6,   // 210: miruvor.kv.v1.ErrorDetail.kind:type_name -> miruvor.kv.v1.Kind
-	7,   // 211: miruvor.kv.v1.ErrorDetail.reason:type_name -> miruvor.kv.v1.Reason
-	132, // 212: miruvor.kv.v1.ErrorDetail.leader:type_name -> miruvor.kv.v1.LeaderHint
-	138, // 213: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
-	136, // 214: miruvor.kv.v1.ErrorDetail.successors:type_name -> miruvor.kv.v1.Successor
-	60,  // 215: miruvor.kv.v1.ErrorDetail.lock:type_name -> miruvor.kv.v1.TxnLock
-	135, // 216: miruvor.kv.v1.ErrorTrailer.details:type_name -> miruvor.kv.v1.PackedError
-	133, // 217: miruvor.kv.v1.PackedError.value:type_name -> miruvor.kv.v1.ErrorDetail
-	137, // 218: miruvor.kv.v1.Successor.range:type_name -> miruvor.meta.v1.HashRange
-	138, // 219: miruvor.kv.v1.Successor.epoch:type_name -> miruvor.meta.v1.Epoch
-	139, // 220: miruvor.kv.v1.Successor.peers:type_name -> miruvor.meta.v1.Peer
-	12,  // 221: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
-	14,  // 222: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
-	16,  // 223: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
-	18,  // 224: miruvor.kv.v1.KV.Increment:input_type -> miruvor.kv.v1.IncrementRequest
-	20,  // 225: miruvor.kv.v1.KV.IncrementFloat:input_type -> miruvor.kv.v1.IncrementFloatRequest
-	22,  // 226: miruvor.kv.v1.KV.Append:input_type -> miruvor.kv.v1.AppendRequest
-	24,  // 227: miruvor.kv.v1.KV.SetRange:input_type -> miruvor.kv.v1.SetRangeRequest
-	26,  // 228: miruvor.kv.v1.KV.Expire:input_type -> miruvor.kv.v1.ExpireRequest
-	28,  // 229: miruvor.kv.v1.KV.BatchGet:input_type -> miruvor.kv.v1.BatchGetRequest
-	35,  // 230: miruvor.kv.v1.KV.BatchWrite:input_type -> miruvor.kv.v1.BatchWriteRequest
-	39,  // 231: miruvor.kv.v1.KV.Txn:input_type -> miruvor.kv.v1.TxnRequest
-	82,  // 232: miruvor.kv.v1.KV.Scan:input_type -> miruvor.kv.v1.ScanRequest
-	84,  // 233: miruvor.kv.v1.KV.DeleteRange:input_type -> miruvor.kv.v1.DeleteRangeRequest
-	91,  // 234: miruvor.kv.v1.KV.Watch:input_type -> miruvor.kv.v1.WatchRequest
-	93,  // 235: miruvor.kv.v1.KV.Watches:input_type -> miruvor.kv.v1.WatchesRequest
-	101, // 236: miruvor.kv.v1.KV.CreateCut:input_type -> miruvor.kv.v1.CreateCutRequest
-	107, // 237: miruvor.kv.v1.KV.ScanCut:input_type -> miruvor.kv.v1.ScanCutRequest
-	104, // 238: miruvor.kv.v1.KV.CutChanges:input_type -> miruvor.kv.v1.CutChangesRequest
-	108, // 239: miruvor.kv.v1.KV.ReleaseCut:input_type -> miruvor.kv.v1.ReleaseCutRequest
-	70,  // 240: miruvor.kv.v1.KV.Dump:input_type -> miruvor.kv.v1.DumpRequest
-	72,  // 241: miruvor.kv.v1.KV.Load:input_type -> miruvor.kv.v1.LoadRequest
-	74,  // 242: miruvor.kv.v1.KV.BatchLoad:input_type -> miruvor.kv.v1.BatchLoadRequest
-	111, // 243: miruvor.kv.v1.KV.SetMode:input_type -> miruvor.kv.v1.SetModeRequest
-	113, // 244: miruvor.kv.v1.KV.StandbyWrite:input_type -> miruvor.kv.v1.StandbyWriteRequest
-	130, // 245: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
-	130, // 246: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
-	13,  // 247: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
-	15,  // 248: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
-	17,  // 249: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
-	19,  // 250: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
-	21,  // 251: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
-	23,  // 252: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
-	25,  // 253: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
-	27,  // 254: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
-	29,  // 255: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
-	36,  // 256: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
-	41,  // 257: miruvor.kv.v1.KV.Txn:output_type -> miruvor.kv.v1.TxnResponse
-	83,  // 258: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
-	85,  // 259: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
-	92,  // 260: miruvor.kv.v1.KV.Watch:output_type -> miruvor.kv.v1.WatchResponse
-	95,  // 261: miruvor.kv.v1.KV.Watches:output_type -> miruvor.kv.v1.WatchesResponse
-	102, // 262: miruvor.kv.v1.KV.CreateCut:output_type -> miruvor.kv.v1.CreateCutResponse
-	83,  // 263: miruvor.kv.v1.KV.ScanCut:output_type -> miruvor.kv.v1.ScanResponse
-	105, // 264: miruvor.kv.v1.KV.CutChanges:output_type -> miruvor.kv.v1.CutChangesResponse
-	109, // 265: miruvor.kv.v1.KV.ReleaseCut:output_type -> miruvor.kv.v1.ReleaseCutResponse
-	71,  // 266: miruvor.kv.v1.KV.Dump:output_type -> miruvor.kv.v1.DumpResponse
-	73,  // 267: miruvor.kv.v1.KV.Load:output_type -> miruvor.kv.v1.LoadResponse
-	75,  // 268: miruvor.kv.v1.KV.BatchLoad:output_type -> miruvor.kv.v1.BatchLoadResponse
-	112, // 269: miruvor.kv.v1.KV.SetMode:output_type -> miruvor.kv.v1.SetModeResponse
-	116, // 270: miruvor.kv.v1.KV.StandbyWrite:output_type -> miruvor.kv.v1.StandbyWriteResponse
-	131, // 271: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
-	131, // 272: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
-	247, // [247:273] is the sub-list for method output_type
-	221, // [221:247] is the sub-list for method input_type
-	221, // [221:221] is the sub-list for extension type_name
-	221, // [221:221] is the sub-list for extension extendee
-	0,   // [0:221] is the sub-list for field type_name
+	125, // 144: miruvor.kv.v1.EvictResponse.cold_keys:type_name -> miruvor.kv.v1.ColdKeys
+	139, // 145: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
+	128, // 146: miruvor.kv.v1.Request.target:type_name -> miruvor.kv.v1.Target
+	12,  // 147: miruvor.kv.v1.Request.get:type_name -> miruvor.kv.v1.GetRequest
+	14,  // 148: miruvor.kv.v1.Request.put:type_name -> miruvor.kv.v1.PutRequest
+	16,  // 149: miruvor.kv.v1.Request.delete:type_name -> miruvor.kv.v1.DeleteRequest
+	18,  // 150: miruvor.kv.v1.Request.increment:type_name -> miruvor.kv.v1.IncrementRequest
+	86,  // 151: miruvor.kv.v1.Request.scan_page:type_name -> miruvor.kv.v1.ScanPageRequest
+	20,  // 152: miruvor.kv.v1.Request.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
+	22,  // 153: miruvor.kv.v1.Request.append:type_name -> miruvor.kv.v1.AppendRequest
+	24,  // 154: miruvor.kv.v1.Request.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
+	26,  // 155: miruvor.kv.v1.Request.expire:type_name -> miruvor.kv.v1.ExpireRequest
+	35,  // 156: miruvor.kv.v1.Request.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
+	89,  // 157: miruvor.kv.v1.Request.delete_page:type_name -> miruvor.kv.v1.DeletePageRequest
+	31,  // 158: miruvor.kv.v1.Request.generic:type_name -> miruvor.kv.v1.GenericWrite
+	39,  // 159: miruvor.kv.v1.Request.txn:type_name -> miruvor.kv.v1.TxnRequest
+	99,  // 160: miruvor.kv.v1.Request.feed_page:type_name -> miruvor.kv.v1.FeedPageRequest
+	42,  // 161: miruvor.kv.v1.Request.large_txn:type_name -> miruvor.kv.v1.LargeTxnRequest
+	49,  // 162: miruvor.kv.v1.Request.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareRequest
+	52,  // 163: miruvor.kv.v1.Request.txn_decide:type_name -> miruvor.kv.v1.TxnDecideRequest
+	56,  // 164: miruvor.kv.v1.Request.txn_finish:type_name -> miruvor.kv.v1.TxnFinishRequest
+	53,  // 165: miruvor.kv.v1.Request.txn_abort:type_name -> miruvor.kv.v1.TxnAbortRequest
+	58,  // 166: miruvor.kv.v1.Request.txn_forget:type_name -> miruvor.kv.v1.TxnForgetRequest
+	61,  // 167: miruvor.kv.v1.Request.fetch:type_name -> miruvor.kv.v1.FetchRequest
+	65,  // 168: miruvor.kv.v1.Request.open_txns:type_name -> miruvor.kv.v1.OpenTxnsRequest
+	77,  // 169: miruvor.kv.v1.Request.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesRequest
+	80,  // 170: miruvor.kv.v1.Request.wait:type_name -> miruvor.kv.v1.WaitRequest
+	63,  // 171: miruvor.kv.v1.Request.counters:type_name -> miruvor.kv.v1.CountersRequest
+	119, // 172: miruvor.kv.v1.Request.cut_step:type_name -> miruvor.kv.v1.CutStepRequest
+	121, // 173: miruvor.kv.v1.Request.pin_page:type_name -> miruvor.kv.v1.PinPageRequest
+	122, // 174: miruvor.kv.v1.Request.pin_get:type_name -> miruvor.kv.v1.PinGetRequest
+	111, // 175: miruvor.kv.v1.Request.set_mode:type_name -> miruvor.kv.v1.SetModeRequest
+	123, // 176: miruvor.kv.v1.Request.evict:type_name -> miruvor.kv.v1.EvictRequest
+	127, // 177: miruvor.kv.v1.Request.session:type_name -> miruvor.kv.v1.Session
+	134, // 178: miruvor.kv.v1.Response.error:type_name -> miruvor.kv.v1.ErrorDetail
+	13,  // 179: miruvor.kv.v1.Response.get:type_name -> miruvor.kv.v1.GetResponse
+	15,  // 180: miruvor.kv.v1.Response.put:type_name -> miruvor.kv.v1.PutResponse
+	17,  // 181: miruvor.kv.v1.Response.delete:type_name -> miruvor.kv.v1.DeleteResponse
+	19,  // 182: miruvor.kv.v1.Response.increment:type_name -> miruvor.kv.v1.IncrementResponse
+	88,  // 183: miruvor.kv.v1.Response.scan_page:type_name -> miruvor.kv.v1.ScanPageResponse
+	21,  // 184: miruvor.kv.v1.Response.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
+	23,  // 185: miruvor.kv.v1.Response.append:type_name -> miruvor.kv.v1.AppendResponse
+	25,  // 186: miruvor.kv.v1.Response.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
+	27,  // 187: miruvor.kv.v1.Response.expire:type_name -> miruvor.kv.v1.ExpireResponse
+	36,  // 188: miruvor.kv.v1.Response.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
+	90,  // 189: miruvor.kv.v1.Response.delete_page:type_name -> miruvor.kv.v1.DeletePageResponse
+	32,  // 190: miruvor.kv.v1.Response.generic:type_name -> miruvor.kv.v1.GenericResult
+	41,  // 191: miruvor.kv.v1.Response.txn:type_name -> miruvor.kv.v1.TxnResponse
+	100, // 192: miruvor.kv.v1.Response.feed_page:type_name -> miruvor.kv.v1.FeedPageResponse
+	44,  // 193: miruvor.kv.v1.Response.large_txn:type_name -> miruvor.kv.v1.LargeTxnResponse
+	50,  // 194: miruvor.kv.v1.Response.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareResponse
+	54,  // 195: miruvor.kv.v1.Response.txn_decide:type_name -> miruvor.kv.v1.TxnDecision
+	57,  // 196: miruvor.kv.v1.Response.txn_finish:type_name -> miruvor.kv.v1.TxnFinishResponse
+	54,  // 197: miruvor.kv.v1.Response.txn_abort:type_name -> miruvor.kv.v1.TxnDecision
+	59,  // 198: miruvor.kv.v1.Response.txn_forget:type_name -> miruvor.kv.v1.TxnForgetResponse
+	62,  // 199: miruvor.kv.v1.Response.fetch:type_name -> miruvor.kv.v1.FetchResponse
+	66,  // 200: miruvor.kv.v1.Response.open_txns:type_name -> miruvor.kv.v1.OpenTxnsResponse
+	78,  // 201: miruvor.kv.v1.Response.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesResponse
+	81,  // 202: miruvor.kv.v1.Response.wait:type_name -> miruvor.kv.v1.WaitResponse
+	64,  // 203: miruvor.kv.v1.Response.counters:type_name -> miruvor.kv.v1.CountersResponse
+	120, // 204: miruvor.kv.v1.Response.cut_step:type_name -> miruvor.kv.v1.CutStepResponse
+	88,  // 205: miruvor.kv.v1.Response.pin_page:type_name -> miruvor.kv.v1.ScanPageResponse
+	13,  // 206: miruvor.kv.v1.Response.pin_get:type_name -> miruvor.kv.v1.GetResponse
+	110, // 207: miruvor.kv.v1.Response.set_mode:type_name -> miruvor.kv.v1.Mode
+	126, // 208: miruvor.kv.v1.Response.evict:type_name -> miruvor.kv.v1.EvictResponse
+	129, // 209: miruvor.kv.v1.Requests.requests:type_name -> miruvor.kv.v1.Request
+	130, // 210: miruvor.kv.v1.Responses.responses:type_name -> miruvor.kv.v1.Response
+	6,   // 211: miruvor.kv.v1.ErrorDetail.kind:type_name -> miruvor.kv.v1.Kind
+	7,   // 212: miruvor.kv.v1.ErrorDetail.reason:type_name -> miruvor.kv.v1.Reason
+	133, // 213: miruvor.kv.v1.ErrorDetail.leader:type_name -> miruvor.kv.v1.LeaderHint
+	139, // 214: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
+	137, // 215: miruvor.kv.v1.ErrorDetail.successors:type_name -> miruvor.kv.v1.Successor
+	60,  // 216: miruvor.kv.v1.ErrorDetail.lock:type_name -> miruvor.kv.v1.TxnLock
+	136, // 217: miruvor.kv.v1.ErrorTrailer.details:type_name -> miruvor.kv.v1.PackedError
+	134, // 218: miruvor.kv.v1.PackedError.value:type_name -> miruvor.kv.v1.ErrorDetail
+	138, // 219: miruvor.kv.v1.Successor.range:type_name -> miruvor.meta.v1.HashRange
+	139, // 220: miruvor.kv.v1.Successor.epoch:type_name -> miruvor.meta.v1.Epoch
+	140, // 221: miruvor.kv.v1.Successor.peers:type_name -> miruvor.meta.v1.Peer
+	12,  // 222: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
+	14,  // 223: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
+	16,  // 224: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
+	18,  // 225: miruvor.kv.v1.KV.Increment:input_type -> miruvor.kv.v1.IncrementRequest
+	20,  // 226: miruvor.kv.v1.KV.IncrementFloat:input_type -> miruvor.kv.v1.IncrementFloatRequest
+	22,  // 227: miruvor.kv.v1.KV.Append:input_type -> miruvor.kv.v1.AppendRequest
+	24,  // 228: miruvor.kv.v1.KV.SetRange:input_type -> miruvor.kv.v1.SetRangeRequest
+	26,  // 229: miruvor.kv.v1.KV.Expire:input_type -> miruvor.kv.v1.ExpireRequest
+	28,  // 230: miruvor.kv.v1.KV.BatchGet:input_type -> miruvor.kv.v1.BatchGetRequest
+	35,  // 231: miruvor.kv.v1.KV.BatchWrite:input_type -> miruvor.kv.v1.BatchWriteRequest
+	39,  // 232: miruvor.kv.v1.KV.Txn:input_type -> miruvor.kv.v1.TxnRequest
+	82,  // 233: miruvor.kv.v1.KV.Scan:input_type -> miruvor.kv.v1.ScanRequest
+	84,  // 234: miruvor.kv.v1.KV.DeleteRange:input_type -> miruvor.kv.v1.DeleteRangeRequest
+	91,  // 235: miruvor.kv.v1.KV.Watch:input_type -> miruvor.kv.v1.WatchRequest
+	93,  // 236: miruvor.kv.v1.KV.Watches:input_type -> miruvor.kv.v1.WatchesRequest
+	101, // 237: miruvor.kv.v1.KV.CreateCut:input_type -> miruvor.kv.v1.CreateCutRequest
+	107, // 238: miruvor.kv.v1.KV.ScanCut:input_type -> miruvor.kv.v1.ScanCutRequest
+	104, // 239: miruvor.kv.v1.KV.CutChanges:input_type -> miruvor.kv.v1.CutChangesRequest
+	108, // 240: miruvor.kv.v1.KV.ReleaseCut:input_type -> miruvor.kv.v1.ReleaseCutRequest
+	70,  // 241: miruvor.kv.v1.KV.Dump:input_type -> miruvor.kv.v1.DumpRequest
+	72,  // 242: miruvor.kv.v1.KV.Load:input_type -> miruvor.kv.v1.LoadRequest
+	74,  // 243: miruvor.kv.v1.KV.BatchLoad:input_type -> miruvor.kv.v1.BatchLoadRequest
+	111, // 244: miruvor.kv.v1.KV.SetMode:input_type -> miruvor.kv.v1.SetModeRequest
+	113, // 245: miruvor.kv.v1.KV.StandbyWrite:input_type -> miruvor.kv.v1.StandbyWriteRequest
+	131, // 246: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
+	131, // 247: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
+	13,  // 248: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
+	15,  // 249: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
+	17,  // 250: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
+	19,  // 251: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
+	21,  // 252: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
+	23,  // 253: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
+	25,  // 254: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
+	27,  // 255: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
+	29,  // 256: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
+	36,  // 257: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
+	41,  // 258: miruvor.kv.v1.KV.Txn:output_type -> miruvor.kv.v1.TxnResponse
+	83,  // 259: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
+	85,  // 260: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
+	92,  // 261: miruvor.kv.v1.KV.Watch:output_type -> miruvor.kv.v1.WatchResponse
+	95,  // 262: miruvor.kv.v1.KV.Watches:output_type -> miruvor.kv.v1.WatchesResponse
+	102, // 263: miruvor.kv.v1.KV.CreateCut:output_type -> miruvor.kv.v1.CreateCutResponse
+	83,  // 264: miruvor.kv.v1.KV.ScanCut:output_type -> miruvor.kv.v1.ScanResponse
+	105, // 265: miruvor.kv.v1.KV.CutChanges:output_type -> miruvor.kv.v1.CutChangesResponse
+	109, // 266: miruvor.kv.v1.KV.ReleaseCut:output_type -> miruvor.kv.v1.ReleaseCutResponse
+	71,  // 267: miruvor.kv.v1.KV.Dump:output_type -> miruvor.kv.v1.DumpResponse
+	73,  // 268: miruvor.kv.v1.KV.Load:output_type -> miruvor.kv.v1.LoadResponse
+	75,  // 269: miruvor.kv.v1.KV.BatchLoad:output_type -> miruvor.kv.v1.BatchLoadResponse
+	112, // 270: miruvor.kv.v1.KV.SetMode:output_type -> miruvor.kv.v1.SetModeResponse
+	116, // 271: miruvor.kv.v1.KV.StandbyWrite:output_type -> miruvor.kv.v1.StandbyWriteResponse
+	132, // 272: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
+	132, // 273: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
+	248, // [248:274] is the sub-list for method output_type
+	222, // [222:248] is the sub-list for method input_type
+	222, // [222:222] is the sub-list for extension type_name
+	222, // [222:222] is the sub-list for extension extendee
+	0,   // [0:222] is the sub-list for field type_name
 }
 
 func init() { file_kvpb_kv_proto_init() }
@@ -12528,7 +12638,7 @@ func file_kvpb_kv_proto_init() {
 		(*StandbyWriteResponse_BatchLoad)(nil),
 		(*StandbyWriteResponse_Edit)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[120].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[121].OneofWrappers = []any{
 		(*Request_Get)(nil),
 		(*Request_Put)(nil),
 		(*Request_Delete)(nil),
@@ -12560,7 +12670,7 @@ func file_kvpb_kv_proto_init() {
 		(*Request_SetMode)(nil),
 		(*Request_Evict)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[121].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[122].OneofWrappers = []any{
 		(*Response_Error)(nil),
 		(*Response_Get)(nil),
 		(*Response_Put)(nil),
@@ -12599,7 +12709,7 @@ func file_kvpb_kv_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kvpb_kv_proto_rawDesc), len(file_kvpb_kv_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   129,
+			NumMessages:   130,
 			NumExtensions: 0,
 			NumServices:   2,
 		},
