@@ -100,6 +100,9 @@ const (
 	// All routers together admit 1/cacheAllowancePart of a cache's quota between two counts, while the last
 	// has found it at most that far above. So it stays within twice that part.
 	cacheAllowancePart = 24
+	// The last batches of pipelined writes that the routers admit add up to 1/cacheBatchPart more, which
+	// keeps the sum below a tenth.
+	cacheBatchPart = 64
 	// maxEvictionWait bounds how long a write waits for room. It outlasts the election of a leader.
 	maxEvictionWait = 10 * time.Second
 	// evictionPause follows a step that has freed nothing, as when another router's step was under way.
