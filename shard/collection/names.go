@@ -20,6 +20,9 @@ const (
 	maxStepEntries = 1 << 14
 )
 
+// Cursors is the number of different cursors. Fields and members are spread evenly over them.
+const Cursors = 1 << nameHashBits
+
 // CursorOf returns the highest cursor from which a scan finds a field or member.
 func CursorOf(name []byte) uint64 { return hashOf(name) >> (64 - nameHashBits) }
 

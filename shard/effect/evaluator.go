@@ -13,7 +13,7 @@ import (
 // Store holds the records on which an Evaluator works. It assigns versions and knows the time.
 // An error ends the command, and the Evaluator returns it unchanged.
 type Store interface {
-	// Get returns the newest record of a key, or nil. It must stay valid after later writes.
+	// Get returns the newest record of a key, or nil. Only an Editor may change it later.
 	// Commands treat an expired record as absent.
 	Get(key []byte) (r *keys.Record, expired bool, err error)
 	// Nodes returns the nodes of the collection whose head Get has returned for a key, for the encoded
@@ -35,6 +35,14 @@ type Store interface {
 	Rollback() error
 }
 
+// Editor lets Append, SetRange and SetBit change a string in place, so that many of them share one copy of it.
+type Editor interface {
+	// Edit returns the value that Store.Get has just returned for a key, zero-padded to at least end bytes. The
+	// caller overwrites the bytes from start to end, and passes the value to Store.Write. Edit returns nil if the
+	// value is shared, and the caller then passes a copy.
+	Edit(key []byte, start, end int) []byte
+}
+
 // Change is a new record for a key, or its deletion.
 type Change struct {
 	Key     []byte
@@ -54,6 +62,8 @@ type Change struct {
 // Evaluator runs commands on a Store. It is not safe for concurrent use.
 type Evaluator struct {
 	Store Store
+	// Editor may be nil. The state machine must not set it, because it changes Work, on which outcomes depend.
+	Editor Editor
 	// RangesHold tests comparisons of ranges. Only the state machine sets it.
 	RangesHold func(ranges []command.Command) (bool, error)
 	// WantsEdits asks for OpChange.Edit.
@@ -172,11 +182,8 @@ func holds(c *command.Condition, r *keys.Record) (held, known bool) {
 // record; before is the same, or nil if it has expired.
 func (e *Evaluator) change(c *command.Command, before, stored *keys.Record, out *Outcome) (err error) {
 	now := e.Store.Now()
-	next, action := operate(c, before, now, out)
+	next, action := e.operate(c, before, now, out)
 	out.Applied = action != reject
-	if action == store && c.Kind == command.SetBit && keepsRecord(before, &next, e.Store.Level()) {
-		action = keep
-	}
 	if action == store && c.Expiry.Timed() && next.Expired(now) {
 		if stored == nil {
 			return nil
@@ -204,8 +211,12 @@ func (e *Evaluator) change(c *command.Command, before, stored *keys.Record, out 
 
 // count adds the work of a command that stores a string. before may be nil.
 func (e *Evaluator) count(c *command.Command, before, next *keys.Record) {
-	e.Work += len(next.Value)
-	e.Copied += len(next.Value)
+	copied := len(next.Value)
+	if e.Editor != nil && before != nil && len(before.Value) > 0 && copied > 0 && &before.Value[0] == &next.Value[0] {
+		copied = max(len(c.Value), copied-len(before.Value)) // The value has stayed in place.
+	}
+	e.Work += copied
+	e.Copied += copied
 	if c.Kind != command.SetRange && c.Kind != command.SetBit {
 		return
 	}

@@ -3,7 +3,6 @@ package effect
 import (
 	"errors"
 
-	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/number"
 )
 
@@ -25,17 +24,4 @@ func refusalOfSum(err error, malformed Refusal) Refusal {
 		return Overflow
 	}
 	return malformed
-}
-
-// overwrite returns a copy of value with part at the offset, zero-padded if needed. The
-// original may be shared.
-func overwrite(value []byte, at int, part []byte) ([]byte, Refusal) {
-	length := max(len(value), at+len(part))
-	if length > command.MaxValue {
-		return nil, TooLarge
-	}
-	next := make([]byte, length)
-	copy(next, value)
-	copy(next[at:], part)
-	return next, 0
 }

@@ -1,7 +1,6 @@
 package effect
 
 import (
-	"bytes"
 	"math"
 
 	"github.com/miruvor/miruvor/internal/level"
@@ -21,8 +20,8 @@ const (
 )
 
 // operate computes the record that a write makes of before, which is nil for an absent key. It
-// sets the operation's own fields of out, or its Refusal. The old value is never modified.
-func operate(c *command.Command, before *keys.Record, now uint64, out *Outcome) (keys.Record, action) {
+// sets the operation's own fields of out, or its Refusal. Without an Editor, the old value is never modified.
+func (e *Evaluator) operate(c *command.Command, before *keys.Record, now uint64, out *Outcome) (keys.Record, action) {
 	var r keys.Record
 	exists := before != nil
 	if exists {
@@ -45,17 +44,24 @@ func operate(c *command.Command, before *keys.Record, now uint64, out *Outcome) 
 		r.Value, out.Refusal = addFloat(r.Value, exists, c.Value)
 		out.FloatSum = string(r.Value)
 	case command.Append:
-		r.Value, out.Refusal = overwrite(r.Value, len(r.Value), c.Value)
+		r.Value, out.Refusal = e.overwrite(c.Key, r.Value, len(r.Value), c.Value)
 		out.Length = uint32(len(r.Value))
 	case command.SetRange:
 		if len(c.Value) == 0 {
 			out.Length = uint32(len(r.Value))
 			return r, keep
 		}
-		r.Value, out.Refusal = overwrite(r.Value, int(c.Number), c.Value)
+		r.Value, out.Refusal = e.overwrite(c.Key, r.Value, int(c.Number), c.Value)
 		out.Length = uint32(len(r.Value))
 	case command.SetBit:
-		r.Value, out.OldBit, out.Refusal = setBit(r.Value, c.Number, string(c.Value) == "1")
+		at := int(c.Number / 8)
+		var b byte
+		b, out.OldBit = withBit(r.Value, c.Number, string(c.Value) == "1")
+		// As in Redis, a SetBit that changes no byte is no change for WATCH. Below level.Split it writes a new version.
+		if at < len(r.Value) && r.Value[at] == b && e.Store.Level() >= level.Split {
+			return r, keep
+		}
+		r.Value, out.Refusal = e.overwrite(c.Key, r.Value, at, []byte{b})
 	default:
 		out.Refusal = Unsupported
 	}
@@ -118,10 +124,9 @@ func allows(w command.When, current, requested uint64) (allowed, known bool) {
 	return false, false
 }
 
-// setBit returns a copy of value with one bit set or cleared, and the old bit.
-func setBit(value []byte, offset int64, set bool) (next []byte, old uint8, refusal Refusal) {
+// withBit returns the byte of value that holds a bit, with that bit set or cleared. It also returns the old bit.
+func withBit(value []byte, offset int64, set bool) (b, old byte) {
 	at, shift := int(offset/8), 7-offset%8
-	var b byte
 	if at < len(value) {
 		b = value[at]
 	}
@@ -130,12 +135,23 @@ func setBit(value []byte, offset int64, set bool) (next []byte, old uint8, refus
 	if set {
 		b |= 1 << shift
 	}
-	next, refusal = overwrite(value, at, []byte{b})
-	return next, old, refusal
+	return b, old
 }
 
-// keepsRecord reports whether a SetBit that made next of before writes nothing. As in Redis, one
-// that changes no byte is no change for WATCH. Below level.Split it writes a new version.
-func keepsRecord(before, next *keys.Record, l level.Level) bool {
-	return l >= level.Split && before != nil && bytes.Equal(before.Value, next.Value)
+// overwrite returns the value of a key with part at the offset, zero-padded if needed.
+func (e *Evaluator) overwrite(key, value []byte, at int, part []byte) ([]byte, Refusal) {
+	length := max(len(value), at+len(part))
+	if length > command.MaxValue {
+		return nil, TooLarge
+	}
+	var next []byte
+	if e.Editor != nil {
+		next = e.Editor.Edit(key, at, at+len(part))
+	}
+	if next == nil {
+		next = make([]byte, length)
+		copy(next, value)
+	}
+	copy(next[at:], part)
+	return next, 0
 }
