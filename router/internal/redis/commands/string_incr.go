@@ -77,7 +77,7 @@ var replyFloat = onReason(kvpb.Reason_REASON_OVERFLOW, errNaN, onSuccess(func(w 
 // isFloat refuses what is surely no number, before it costs anything. The shard
 // has the last word.
 func isFloat(b []byte) bool {
-	if len(b) == 0 || len(b) > 255 || bytes.ContainsAny(b, "_ ") {
+	if len(b) == 0 || len(b) > shardcmd.MaxNumber || bytes.ContainsAny(b, "_ ") {
 		return false
 	}
 	f, err := strconv.ParseFloat(string(b), 64)
