@@ -228,6 +228,30 @@ func scriptOfOneRound(r *rand.Rand, token string) *call {
 	return c
 }
 
+// scriptOrCommand makes a pipeline switch between jobs and requests, so that it runs as a chain (X28).
+func scriptOrCommand(r *rand.Rand, token string) (c *call) {
+	switch r.IntN(6) {
+	case 0, 1:
+		c = single(randomAccesses(r, spreadKeys, token)[0])
+	case 2:
+		c = newCall(r, token)
+	default:
+		c = scriptOfOneRound(r, token)
+	}
+	c.token = token
+	return c
+}
+
+// withoutKeys are commands that share the batch of their neighbours.
+var withoutKeys = [][]string{{"SELECT", "0"}, {"PUBLISH", "news", "1"}, {"PING"}, {"UNWATCH"}}
+
+// precedeWith adds a first command, whose reply does not matter.
+func (c *call) precedeWith(command []string) {
+	results := c.results
+	c.commands = slices.Insert(c.commands, 0, command)
+	c.results = func(replies []reply) ([]reply, string) { return results(replies[1:]) }
+}
+
 // usuallyWritingScript keeps to one tag, and gets unconfirmed reads (X23).
 func usuallyWritingScript(r *rand.Rand, token string) *call {
 	keys := someKeys(r, oneTag)

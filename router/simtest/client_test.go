@@ -36,6 +36,9 @@ func (c *client) run() (calls []*call) {
 		if c.random.IntN(12) == 0 {
 			length, draw = 4, scriptOfOneRound
 		}
+		if c.random.IntN(8) == 0 {
+			length, draw = 7, scriptOrCommand
+		}
 		if c.world.seed%3 == 2 {
 			draw = func(r *rand.Rand, token string) *call { return callInNamespace(r, c.number%len(keysOfRouter), token) }
 		}
@@ -44,6 +47,9 @@ func (c *client) run() (calls []*call) {
 		}
 		for range length {
 			next := draw(c.random, fmt.Sprintf("%c%d%s", 'A'+c.number, len(calls), tokenEnd))
+			if c.random.IntN(4) == 0 {
+				next.precedeWith(withoutKeys[c.random.IntN(len(withoutKeys))])
+			}
 			for _, earlier := range calls[first:] {
 				if c.world.pipelines() == resp.PipelinesOrdered || slices.ContainsFunc(earlier.accesses, next.usesKeyOf) {
 					next.after = append(next.after, earlier)

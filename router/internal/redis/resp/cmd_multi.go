@@ -72,7 +72,7 @@ func transactionCommands() []command {
 			},
 			control: runWatch, immediate: true, metered: true,
 		},
-		{Row: commands.Row{Name: "unwatch", Arity: 1, Flags: flags, Since: "2.2.0", Summary: "Forget the watched keys"}, alone: runUnwatch},
+		{Row: commands.Row{Name: "unwatch", Arity: 1, Flags: flags, Since: "2.2.0", Summary: "Forget the watched keys"}, configure: runUnwatch},
 	}
 	for i := range rows {
 		row := &rows[i]
@@ -188,9 +188,9 @@ func showsKey(response *kvpb.Response) bool {
 	return response.GetError() != nil || response.GetGet().GetFound() || r.Existed || r.Previous != nil || r.Version != 0
 }
 
-func runUnwatch(c *conn, w *wire.Writer, _ [][]byte) {
+func runUnwatch(c *conn, _ [][]byte) (errText string) {
 	c.endTransaction()
-	w.OK()
+	return ""
 }
 
 // enqueue keeps a command for EXEC.

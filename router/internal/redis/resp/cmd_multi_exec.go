@@ -23,7 +23,7 @@ type execution struct {
 	eval.Transaction
 	database *commands.Database // of the next step
 	needJob  bool
-	local    bool // a step may change the connection
+	local    bool // a step may change how later commands are planned
 }
 
 // runExec shows monitors the commands that have run and then the EXEC, as Redis does.
@@ -64,7 +64,7 @@ func (x *execution) plan(c *conn, queue []invocation) commandPlan {
 	}
 	monitored := c.meter.monitors.Load() != nil
 	for _, in := range queue {
-		if errText := c.permit(in.cmd, in.args); errText != "" { // rights may have changed
+		if errText := c.permit(c.database, in.cmd, in.args); errText != "" { // rights may have changed
 			return commandPlan{reply: commands.Fails(eval.AbortedBecause + errText)}
 		}
 		if monitored {
@@ -72,6 +72,7 @@ func (x *execution) plan(c *conn, queue []invocation) commandPlan {
 		}
 		x.Steps = append(x.Steps, x.planStep(c, in))
 	}
+	x.local = x.local || x.database.DB != c.database.DB
 	form := c.server.executor.FormOfExec(execute.Exec{Keys: x.Keys, Watches: len(x.Watched) > 0, NeedsFunction: x.needJob, MayPartlyFail: x.MayPartlyFail()})
 	if form != execute.Function {
 		return x.asTxns(c, form == execute.TxnOverAnyKeys)
@@ -113,7 +114,7 @@ func (x *execution) planStep(c *conn, in invocation) (s eval.Step) {
 		}
 		s.Reply = func(w *wire.Writer, _ []*kvpb.Response) { in.run(c, w) }
 		s.Publishes = in.cmd.preview != nil
-		x.local = true
+		x.local = x.local || in.cmd.alone != nil
 	}
 	return s
 }
@@ -204,7 +205,7 @@ func (x *execution) asTxns(c *conn, anyKeys bool) commandPlan {
 		}
 		x.Reply(w, unchanged)
 	}
-	return commandPlan{requests: txns, reply: r}
+	return commandPlan{requests: txns, reply: r, publishes: slices.ContainsFunc(x.Steps, func(s eval.Step) bool { return s.Publishes })}
 }
 
 // mayHaveRun is false for a Txn that was refused, or whose watched keys had changed.

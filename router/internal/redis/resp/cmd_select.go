@@ -18,7 +18,7 @@ func databaseCommands() []command {
 				Name: "select", Arity: 2, Flags: "loading stale fast", Categories: "connection",
 				Group: "connection", Since: "1.0.0", Complexity: "O(1)", Summary: "Choose one of the 16 databases",
 			},
-			alone: runSelect, selects: true,
+			control: runSelect, selects: true,
 		},
 		{
 			Row: commands.Row{
@@ -30,14 +30,31 @@ func databaseCommands() []command {
 	}
 }
 
-func runSelect(c *conn, w *wire.Writer, args [][]byte) {
-	db, errText := c.database.Select(c.selectingCaller(), "select", args[1])
+// runSelect need not wait for the earlier commands, because their requests have full keys already.
+func runSelect(c *conn, q wire.Command) {
+	db, errText := c.database.Select(c.selectingCaller(), "select", q.Args[1])
 	if errText != "" {
-		w.Fail(errText)
+		c.addReply(commands.Fails(errText), q.Bytes)
 		return
 	}
-	c.use(db)
-	w.OK()
+	planIn(c, db)
+	c.addReply(func(w *wire.Writer, _ []*kvpb.Response) {
+		showDatabase(c, db)
+		w.OK()
+	}, q.Bytes)
+}
+
+// planIn sets the database of the commands that are parsed from now on.
+func planIn(c *conn, db *commands.Database) {
+	if db != c.database {
+		c.database, c.planner.Database = db, db
+		c.jobs = c.server.evaluator.NewSession(c.caller, jobConn{c, db})
+	}
+}
+
+// showDatabase sets the database that CLIENT INFO and CLIENT LIST report.
+func showDatabase(c *conn, db *commands.Database) {
+	c.updateInfo(func(a *clientInfo) { a.db = db.DB })
 }
 
 // selectingCaller is nil until the router knows whether the cluster has databases. Clients select when
@@ -55,9 +72,12 @@ func (x *execution) planSelect(c *conn, in invocation) eval.Step {
 	if errText != "" {
 		return eval.RefusedStep(errText, commands.IsDatabase(in.args[1]))
 	}
-	x.database, x.local = db, true
+	x.database = db
 	return eval.Step{Reply: func(w *wire.Writer, _ []*kvpb.Response) {
-		c.use(db)
+		if x.local { // otherwise the transaction ends in the database in which it began
+			planIn(c, db)
+		}
+		showDatabase(c, db)
 		w.OK()
 	}}
 }

@@ -32,7 +32,8 @@ import (
 //  1. drain parses every complete command in the input. dispatch finds its row, charges its
 //     memory, checks rights and quotas, and adds its requests and its reply function to the batch.
 //  2. executeBatch starts the requests, and calls the reply functions in the order of the commands.
-//     It also runs during step 1, when a command may not join the batch.
+//     It also runs during step 1, when a command may not join the batch. A pipeline that alternates
+//     between jobs and other commands goes through a chain instead.
 //  3. flush sends the replies that are still buffered.
 //  4. read waits for more input.
 //
@@ -65,7 +66,7 @@ type conn struct {
 	created time.Time
 	caller  *guard.Caller
 	slot    *listen.Slot
-	// jobs creates the scripts and other jobs of the connection.
+	// jobs creates the scripts and other jobs of the connection, in its current database.
 	jobs *eval.Session
 	// quotaWait lets one count of a quota serve all commands of a batch.
 	quotaWait guard.Wait
@@ -79,11 +80,12 @@ type conn struct {
 	writer       wire.Writer
 	socket       *wire.SocketWriter // belongs to the owner of writer
 	batch        *batch
+	chain        chain
 	meter        meter
 	planner      commands.Planner
 	namespace    namespace          // see conn_namespace.go
 	hold         guard.Hold         // on namespace, while commands are under way
-	database     *commands.Database // changes only while the batch is empty, or by the reply of its last command
+	database     *commands.Database // of the next command; those in the batch may have another
 	quit         bool               // close after the pending replies
 	tx           transaction
 	replies      replyMode
@@ -128,7 +130,7 @@ func newConn(ctx context.Context, s *Server, nc net.Conn, id int64) *conn {
 	caller.SetDefaultNamespace(s.config.Namespace)
 	ctx = guard.With(ctx, caller)
 	c := &conn{id: id, server: s, net: nc, caller: caller, created: time.Now(), ctx: ctx}
-	c.jobs = s.evaluator.NewSession(caller, jobConn{c})
+	c.chain.conn = c
 	socket, from := wire.InputOf(nc)
 	c.readAhead = readAhead{from: countingReader{from, &s.stats.bytesIn}, budget: &s.budget}
 	c.reader = wire.NewReader(&c.readAhead, &s.budget)
@@ -316,7 +318,7 @@ func (c *conn) start(cmd *command, q wire.Command) {
 	case cmd.control != nil:
 		cmd.control(c, q)
 	case cmd.local != nil:
-		c.addReply(c.local(cmd, q.Args), q.Bytes)
+		c.addPlan(commandPlan{reply: c.local(cmd, q.Args), publishes: cmd.preview != nil}, q.Bytes)
 		c.quit = cmd.ends
 	case cmd.configure != nil:
 		c.addReply(commands.OKUnless(cmd.configure(c, q.Args)), q.Bytes)
@@ -376,27 +378,6 @@ func (c *conn) plan(cmd *command, q wire.Command, group *keyGroup) {
 // local makes a reply of a command that needs no store.
 func (c *conn) local(cmd *command, args [][]byte) commands.Reply {
 	return func(w *wire.Writer, _ []*kvpb.Response) { cmd.local(c, w, args) }
-}
-
-// addReply puts a command without requests into the batch.
-func (c *conn) addReply(r commands.Reply, held int) { c.addPlan(commandPlan{reply: r}, held) }
-
-// addPlan puts a command into the batch, after what it must not overtake.
-func (c *conn) addPlan(p commandPlan, held int) {
-	next := call{cmd: c.last.Load(), reply: p.reply, refs: len(p.requests), held: held}
-	if !c.batch.add(p, next) {
-		c.executeBatch()
-		c.batch.add(p, next)
-	}
-}
-
-// executeBatch answers all commands of the batch.
-func (c *conn) executeBatch() {
-	c.quotaWait = guard.Wait{}
-	if !c.batch.empty() {
-		c.yieldToScripts()
-		c.batch.execute(&c.writer)
-	}
 }
 
 // flush sends the buffered replies. A client that does not read them blocks only itself, until

@@ -102,7 +102,7 @@ func (c *conn) admit(cmd *command, args [][]byte) string {
 		}
 	}
 	if c.tx.open || cmd.permitChannels != nil { // inside MULTI a refusal must fail the whole transaction
-		if errText := c.permit(cmd, args); errText != "" {
+		if errText := c.permit(c.database, cmd, args); errText != "" {
 			return errText
 		}
 	}
@@ -142,7 +142,7 @@ func (t *transaction) admitted() bool {
 }
 
 // permit checks a command that has not been planned. Any goroutine may call the permit methods.
-func (c *conn) permit(cmd *command, args [][]byte) string {
+func (c *conn) permit(db *commands.Database, cmd *command, args [][]byte) string {
 	if errText := c.permitCommand(cmd); errText != "" {
 		return errText
 	}
@@ -152,7 +152,7 @@ func (c *conn) permit(cmd *command, args [][]byte) string {
 	if cmd.Plan == nil {
 		return ""
 	}
-	p := commands.Planner{Name: cmd.Name, Database: c.database}
+	p := commands.Planner{Name: cmd.Name, Database: db}
 	cmd.Plan(&p, args)
 	return c.permitRequests(cmd.Name, p.Requests)
 }

@@ -63,6 +63,7 @@ type batch struct {
 	tags       tagOrder
 	owners     hashOwners
 	returning  returningWrites
+	growth     batchGrowth
 	waited     bool // since the last look at the clock
 	lastWanted int  // bytes of the last call that got noMemory
 
@@ -80,6 +81,8 @@ type call struct {
 	reply commands.Reply
 	refs  int // number of its entries in batch.refs
 	held  int // bytes of the command
+	// publishes is set if writing the reply publishes a message.
+	publishes bool
 }
 
 // ref is the response to one request: that of a slot, or the nth of a slot that
@@ -116,6 +119,9 @@ func (b *batch) empty() bool { return len(b.calls) == 0 }
 // add appends a command. It returns false, changing nothing, if the batch must be executed
 // first.
 func (b *batch) add(p commandPlan, c call) bool {
+	if !b.growth.admits(b.client.Caller, &p, b.empty()) {
+		return false
+	}
 	if b.order.on {
 		return b.addInOrder(p, c)
 	}
@@ -295,6 +301,11 @@ func (b *batch) execute(w *wire.Writer) {
 	if b.begun == b.used {
 		b.awaitAll()
 	}
+	b.writeReplies(w, began)
+}
+
+// writeReplies writes each reply when its responses have arrived, and then clears the batch.
+func (b *batch) writeReplies(w *wire.Writer, began time.Time) {
 	at, dispatched := 0, b.meter.replying
 	var took time.Duration
 	for i := range b.calls {
@@ -317,6 +328,7 @@ func (b *batch) execute(w *wire.Writer) {
 		}
 		b.explainRefusals(c, b.refs[at-c.refs:at], responses)
 		b.meter.beginReply(c, took, b.refs[at-c.refs:at], responses)
+		b.order.beginReply(c, b.refs[at-c.refs:at])
 		c.reply(w, responses)
 		b.budget.Release(budget.Cost(c.held))
 		clear(responses)
@@ -392,7 +404,7 @@ func (b *batch) await(r ref) *kvpb.Response {
 // clear resets the batch. All slots must be complete.
 func (b *batch) clear() {
 	b.returning.adapt(b.slots[:b.used])
-	b.order.end(b.slots[:b.used])
+	b.order.run, b.order.closed = run{}, false
 	for _, s := range b.slots[:b.used] {
 		s.heldIn.Release(s.held)
 		s.response.Store(nil)

@@ -24,6 +24,7 @@ import (
 type tagOrder struct {
 	active        bool         // the batch has a WholeTag request
 	unknown       bool         // and the tag of one is unknown
+	hasJobs       bool         // one of those is a job
 	user          string       // of the jobs; a new policy can change it between two commands
 	lastExclusive *eval.Job    // if set, the batch has only exclusive jobs
 	unclassified  *eval.Script // the first script that is exclusive only because it has never run
@@ -102,7 +103,7 @@ func (o *tagOrder) add(req *batchRequest) {
 	if j == nil {
 		return
 	}
-	o.user = j.User()
+	o.hasJobs, o.user = true, j.User()
 	if !j.Exclusive() {
 		return
 	}

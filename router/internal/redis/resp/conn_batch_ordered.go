@@ -29,8 +29,10 @@ const (
 //   - A run: consecutive commands for one shard. They leave as one Txn whose operations fail singly.
 //     The shard applies it at one index, and at most once however often it is sent.
 //   - Jobs that follow each other through one queue of the runner; see tagOrder.
-//   - Commands that act when their reply is written, as PUBLISH does.
 //   - Any other command, alone.
+//
+// Commands without requests join any batch. PUBLISH acts when its reply is written, and so after the earlier
+// writes have committed. Later writes may be part of that commit.
 //
 // A write with an unknown outcome may still take effect, after any later command. So the connection
 // runs no further command, and closes.
@@ -58,15 +60,14 @@ var notRun = commands.Refused(kvpb.Reason_REASON_BUSY, "the outcome of an earlie
 // addInOrder is add while the order is total. Each request gets a slot of its own.
 func (b *batch) addInOrder(p commandPlan, c call) bool {
 	o := &b.order
-	acts := len(p.requests) == 0 && c.cmd != nil && c.cmd.preview != nil
-	if o.inDoubt && (acts || len(p.requests) > 0) {
+	if o.inDoubt && len(p.requests) > 0 {
 		p, c = withoutRunning(p, c)
 	}
 	longer, shares := o.extend(&p, b.observe != nil)
 	var fits bool
 	switch {
 	case len(p.requests) == 0:
-		fits = !acts || b.used == 0
+		fits = true
 	case p.job != nil:
 		fits = b.used == 0 && !o.closed || b.used > 0 && b.followsJobs(&p)
 	default:
@@ -78,7 +79,8 @@ func (b *batch) addInOrder(p commandPlan, c call) bool {
 	if shares {
 		o.run = longer
 	}
-	o.closed = o.closed || acts || len(p.requests) > 0 && !shares
+	leads := c.publishes && b.used+len(p.requests) == 0 // such a message need not wait for any commit
+	o.closed = o.closed || leads || len(p.requests) > 0 && !shares
 	b.reserve(min(len(p.requests), maxBatchRequests)) // a first command runs even without room
 	if p.job != nil {
 		c.describeTo(p.job)
@@ -96,8 +98,9 @@ func (b *batch) addInOrder(p commandPlan, c call) bool {
 
 // withoutRunning turns a command into its refusal.
 func withoutRunning(p commandPlan, c call) (commandPlan, call) {
-	if p.job != nil || len(p.requests) == 0 {
-		c.reply, c.refs = commands.Fails(commands.TextOf(notRun.GetError())), 0
+	if p.job != nil { // its reply frees what a run in a chain may have left
+		p.job.Prepare(func(*kvpb.Response) {}).Done(kvpb.Error(notRun.GetError()))
+		c.refs = 0
 		return commandPlan{}, c
 	}
 	for i := range p.requests {
@@ -265,13 +268,15 @@ func (b *batch) executeOneByOne(w *wire.Writer) {
 	}
 }
 
-// end follows the replies of a batch.
-func (o *totalOrder) end(slots []*slot) {
+// beginReply notes a write in doubt, and keeps the later commands from publishing.
+func (o *totalOrder) beginReply(c *call, refs []ref) {
 	if !o.on {
 		return
 	}
-	o.run, o.closed = run{}, false
-	o.inDoubt = o.inDoubt || slices.ContainsFunc(slots, (*slot).inDoubt)
+	if o.inDoubt && c.publishes && len(refs) == 0 {
+		c.reply = commands.Fails(commands.TextOf(notRun.GetError()))
+	}
+	o.inDoubt = o.inDoubt || slices.ContainsFunc(refs, func(r ref) bool { return r.slot.inDoubt() })
 }
 
 func (s *slot) inDoubt() bool {

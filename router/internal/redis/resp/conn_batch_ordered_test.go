@@ -118,6 +118,9 @@ func TestNoCommandFollowsAWriteInDoubt(t *testing.T) {
 			if got := resptest.Brief(c.Answer() + c.Answer()); got != "-UNKNOWN -TRYAGAIN" {
 				t.Errorf("%s; %s: %s", first, later, got)
 			}
+			if later == "publish news 1" && resptest.Brief(c.Answer()) != "-TRYAGAIN" { // it has joined the first batch
+				t.Errorf("%s; %s: the next command is not refused", first, later)
+			}
 			expectClosed(t, c)
 			if got := m.Keys(); len(got) > 0 {
 				t.Errorf("%s; %s writes %q", first, later, got)

@@ -114,7 +114,7 @@ func (b *blockedCall) run(commandBytes int) {
 		b.expired = timer.C
 	}
 	b.policy = c.server.config.Guard.Changed()
-	if b.FirstAlone != nil && b.refuse(c.permit(b.cmd, b.args)) { // the other keys need rights too
+	if b.FirstAlone != nil && b.refuse(c.permit(c.database, b.cmd, b.args)) { // the other keys need rights too
 		return
 	}
 	release, errText := c.server.reserveWaiter(b.cmd, c.caller.Owner(), b.awaited, commandBytes)

@@ -83,7 +83,7 @@ func (b *blockedCall) mayTry() bool {
 		return false
 	}
 	c.awaitIdentity()
-	if b.refuse(c.permit(b.cmd, b.args)) {
+	if b.refuse(c.permit(c.database, b.cmd, b.args)) {
 		c.quit = c.mustReconnect()
 		return false
 	}

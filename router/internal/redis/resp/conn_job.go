@@ -65,7 +65,11 @@ func (t *table) invocationOf(in eval.Invocation) invocation {
 }
 
 // jobConn is the part of a connection that its jobs use. It implements eval.Conn, which documents the methods.
-type jobConn struct{ conn *conn }
+type jobConn struct {
+	conn *conn
+	// database was selected when the jobs were sent.
+	database *commands.Database
+}
 
 func (jc jobConn) Find(args [][]byte) (*eval.Command, string) {
 	cmd, errText := jc.conn.server.table.find(args)
@@ -78,7 +82,7 @@ func (jc jobConn) Find(args [][]byte) (*eval.Command, string) {
 func (jc jobConn) row(cmd *eval.Command) *command { return jc.conn.server.table.rows[cmd.Index] }
 
 func (jc jobConn) Permit(in eval.Invocation) string {
-	return jc.conn.permit(jc.row(in.Command), in.Args)
+	return jc.conn.permit(jc.database, jc.row(in.Command), in.Args)
 }
 
 func (jc jobConn) PermitCommand(cmd *eval.Command) string { return jc.conn.permitCommand(jc.row(cmd)) }
@@ -104,6 +108,9 @@ func (jc jobConn) List(j *eval.Job, db *commands.Database, w *wire.Writer, in ev
 
 func (jc jobConn) EnterHash(home, hash partition.Hash) error {
 	b := jc.conn.batch
+	if b.empty() { // the job is part of a chain, so nothing runs beside it
+		return nil
+	}
 	return b.owners.enter(b.slots[:b.used], home, hash)
 }
 

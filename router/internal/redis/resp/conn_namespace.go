@@ -76,8 +76,8 @@ func (c *conn) enter(n guard.Namespace) {
 }
 
 func (c *conn) use(db *commands.Database) {
-	c.database, c.planner.Database = db, db
-	c.updateInfo(func(a *clientInfo) { a.db = db.DB })
+	planIn(c, db)
+	showDatabase(c, db)
 }
 
 // recordNamespace follows a login. The former namespace must not list the connection while it is idle.

@@ -4,6 +4,7 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/router/internal/redis/eval"
 	"github.com/miruvor/miruvor/router/internal/redis/execute"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
 // commandPlan is a command that is ready to join a batch.
@@ -12,6 +13,39 @@ type commandPlan struct {
 	job      *eval.Job // if set, it runs in place of the only request
 	group    *keyGroup // if set, the requests take effect together
 	reply    commands.Reply
+	// publishes is set if reply publishes a message.
+	publishes bool
+}
+
+// addReply puts a command without requests into the batch.
+func (c *conn) addReply(r commands.Reply, held int) { c.addPlan(commandPlan{reply: r}, held) }
+
+// addPlan puts a command into the batch or the chain, after what it must not overtake.
+func (c *conn) addPlan(p commandPlan, held int) {
+	next := call{cmd: c.last.Load(), reply: p.reply, refs: len(p.requests), held: held, publishes: p.publishes}
+	if c.chain.collecting && c.chain.add(p, next) || c.batch.add(p, next) {
+		return
+	}
+	chains := c.chain.follows(&p)
+	c.executeBatch()
+	if chains {
+		c.chain.begin()
+	}
+	if !c.chain.collecting || !c.chain.add(p, next) {
+		c.batch.add(p, next)
+	}
+}
+
+// executeBatch answers all commands of the chain and the batch.
+func (c *conn) executeBatch() {
+	if c.chain.collecting {
+		c.chain.execute()
+	}
+	c.quotaWait = guard.Wait{}
+	if !c.batch.empty() {
+		c.yieldToScripts()
+		c.batch.execute(&c.writer)
+	}
 }
 
 // batchRequest is one request of a commandPlan.

@@ -29,6 +29,7 @@
 //	how a reply is encoded                      wire/writer.go
 //	which commands of a pipeline run together   conn_batch.go, conn_batch_order.go
 //	the order of all commands of a pipeline     conn_batch_ordered.go
+//	how scripts commit with other commands      conn_batch_chain.go; execute/chain.go
 //	a connection's namespace; its channels      conn_namespace.go; namespace.go
 //	how a reply is sent without a timer         wire/socket.go
 //	how pipelined reads of a collection run     conn_batch_reads.go

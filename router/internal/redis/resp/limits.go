@@ -51,6 +51,10 @@ const (
 	// coalesceDelay is how long replies wait to be sent with the rest of their batch. After that,
 	// a slow shard delays only the replies that follow its own.
 	coalesceDelay = 5 * time.Millisecond
+	// minSwitches between jobs and other commands make a chain worthwhile. It usually takes two commits itself.
+	minSwitches = 2
+	// maxRequestsPerSwitch keeps a pipeline with few jobs out of a chain, because a job takes more CPU time than a request.
+	maxRequestsPerSwitch = 32
 	// minReturningWrites of a batch may always return values; see returningWrites.
 	minReturningWrites = 4
 	// requestBytes is about what a planned request takes with its slot and a response without a value.
