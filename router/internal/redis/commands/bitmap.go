@@ -1,8 +1,8 @@
 package commands
 
 import (
-	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
+	"github.com/miruvor/miruvor/shard/collection"
 	shardcmd "github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/write"
 )
@@ -56,10 +56,7 @@ func planGetBit(p *Planner, args [][]byte) Reply {
 	if offset/8 >= MaxValueBytes {
 		return p.exceed(errBitOffset)
 	}
-	p.get(args[1])
-	return onSuccess(func(w *wire.Writer, responses []*kvpb.Response) {
-		w.Truth(bitAt(responses[0].GetGet().GetValue(), offset) == 1)
-	})
+	return p.extract(args[1], func(value []byte, _ bool) collection.Value { return intValue(int64(bitAt(value, offset))) })
 }
 
 func parseBitOffset(arg []byte) (int64, bool) {

@@ -4,30 +4,27 @@ import (
 	"encoding/binary"
 	"math/bits"
 
-	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
+	"github.com/miruvor/miruvor/shard/collection"
 )
 
 // As in Redis 7.2, these commands look at their range only if the key exists.
 
 func planBitCount(p *Planner, args [][]byte) Reply {
-	p.get(args[1])
-	return onSuccess(func(w *wire.Writer, responses []*kvpb.Response) {
-		got := responses[0].GetGet()
-		if !got.GetFound() {
-			w.Int(0)
-			return
+	return p.extract(args[1], func(value []byte, exists bool) collection.Value {
+		if !exists {
+			return intValue(0)
 		}
 		r, errText := parseBitRange(args[2:])
 		switch {
 		case len(args) == 3:
-			w.Fail(ErrSyntax)
+			return errorValue(ErrSyntax)
 		case r.hasEnd && r.end < r.start && r.start < 0:
-			w.Int(0)
+			return intValue(0)
 		case errText != "":
-			w.Fail(errText)
+			return errorValue(errText)
 		default:
-			w.Int(r.in(got.Value).count())
+			return intValue(r.in(value).count())
 		}
 	})
 }
@@ -40,24 +37,20 @@ func planBitPos(p *Planner, args [][]byte) Reply {
 	case bit != 0 && bit != 1:
 		return Fails("ERR The bit argument must be 1 or 0.")
 	}
-	p.get(args[1])
-	return onSuccess(func(w *wire.Writer, responses []*kvpb.Response) {
-		got := responses[0].GetGet()
-		if !got.GetFound() {
-			w.Int(-bit) // all bits are clear
-			return
+	return p.extract(args[1], func(value []byte, exists bool) collection.Value {
+		if !exists {
+			return intValue(-bit) // all bits are clear
 		}
 		r, errText := parseBitRange(args[3:])
 		if errText != "" {
-			w.Fail(errText)
-			return
+			return errorValue(errText)
 		}
-		span := r.in(got.Value)
+		span := r.in(value)
 		position := span.find(bit == 1)
 		if position < 0 && bit == 0 && !r.hasEnd && span.from < span.to {
 			position = span.to // an open range goes on with clear bits
 		}
-		w.Int(position)
+		return intValue(position)
 	})
 }
 

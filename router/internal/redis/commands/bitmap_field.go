@@ -5,9 +5,10 @@ import (
 	"math"
 	"slices"
 
-	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 	"github.com/miruvor/miruvor/shard/collection"
+	shardcmd "github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/write"
 )
 
 const errBitFieldType = "ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is."
@@ -21,12 +22,9 @@ func planBitField(mayWrite bool) planFunc {
 		case slices.ContainsFunc(fields, func(f bitField) bool { return f.endBytes() > MaxValueBytes }):
 			return p.exceed(errBitOffset)
 		case !slices.ContainsFunc(fields, bitField.writes):
-			p.get(args[1])
-			return onSuccess(func(w *wire.Writer, responses []*kvpb.Response) {
-				w.Array(len(fields))
-				for _, f := range fields {
-					w.Int(f.read(responses[0].GetGet().GetValue()))
-				}
+			return p.extract(args[1], func(value []byte, _ bool) collection.Value {
+				reply, _ := applyBitFields(value, fields)
+				return reply
 			})
 		case !mayWrite:
 			return Fails("ERR BITFIELD_RO only supports the GET subcommand")
@@ -35,30 +33,58 @@ func planBitField(mayWrite bool) planFunc {
 	}
 }
 
-func writeBitFields(k *composer, key []byte, fields []bitField) (collection.Value, error) {
-	old, _, err := k.get(key)
+// writeBitFields writes only the bytes that change, so a job need not copy the string for each command.
+func writeBitFields(k *composer, key []byte, fields []bitField) (reply collection.Value, err error) {
+	var edits []write.Write
+	apply := func(value []byte, _ bool) collection.Value {
+		reply, edits = applyBitFields(value, fields)
+		return nullValue
+	}
+	response, err := k.plan(func(p *Planner) { p.extract(key, apply) })
 	if err != nil {
 		return nullValue, err
 	}
-	length := int64(len(old))
-	for _, f := range fields {
-		if f.writes() { // as in Redis, even if it then overflows
-			length = max(length, f.endBytes())
+	if !response.GetGet().GetIsReply() { // An invalid key is absent without a read.
+		apply(nil, false)
+	}
+	for _, edit := range edits {
+		edit.Key = key
+		if _, err := k.plan(func(p *Planner) { p.write(&edit) }); err != nil {
+			return nullValue, err
 		}
 	}
-	value := make([]byte, length)
-	copy(value, old)
+	return reply, nil
+}
+
+// applyBitFields returns the reply of BITFIELD, and the writes without a key that have its effect. It does not modify value.
+func applyBitFields(value []byte, fields []bitField) (reply collection.Value, edits []write.Write) {
 	replies := make([]collection.Value, len(fields))
+	edited := map[int64]byte{}
 	for i, f := range fields {
+		start, end := f.offset/8, f.endBytes()
+		part := make([]byte, end-start)
+		copy(part, value[min(start, int64(len(value))):])
+		for at := range part {
+			if b, ok := edited[start+int64(at)]; ok {
+				part[at] = b
+			}
+		}
+		before := string(part)
+		f.offset %= 8
 		replies[i] = nullValue
-		if n, ok := f.apply(value); ok {
+		if n, ok := f.apply(part); ok {
 			replies[i] = intValue(n)
 		}
+		// As in Redis, a write extends the value even if it overflows.
+		if extends := f.writes() && end > int64(len(value)); !extends && string(part) == before {
+			continue
+		}
+		edits = append(edits, write.Write{Op: shardcmd.SetRange, Number: start, Value: part})
+		for at, b := range part {
+			edited[start+int64(at)] = b
+		}
 	}
-	if !bytes.Equal(value, old) {
-		err = k.put(key, value, true)
-	}
-	return listValue(collection.KindArray, replies...), err
+	return listValue(collection.KindArray, replies...), edits
 }
 
 // bitField is one GET, SET or INCRBY of BITFIELD.

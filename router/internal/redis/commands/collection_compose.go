@@ -131,7 +131,7 @@ func (k *composer) execute(f func(*composer) (collection.Value, error)) (*kvpb.R
 	})
 	if text, ok := errors.AsType[commandError](err); ok {
 		clear(k.used)
-		v = collection.Value{Kind: collection.KindError, Bytes: []byte(text)}
+		v = errorValue(string(text))
 	} else if err != nil {
 		return nil, err
 	}

@@ -49,6 +49,8 @@ type KeyRequest struct {
 	MayExceed     bool           // a store may refuse it for a limit, depending on what the key holds
 	Move          guard.Move     // see composer.moveTo
 	Known         *kvpb.Response // the response, if no store is needed to know it
+	// Extract is set for a get whose command needs only a part of the string.
+	Extract Extract
 	// Derive runs in a job in place of request, which then serves only to check rights.
 	Derive func(Job) (*kvpb.Response, error)
 }

@@ -3,6 +3,7 @@ package commands
 import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
+	"github.com/miruvor/miruvor/shard/collection"
 	shardcmd "github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/write"
 )
@@ -59,10 +60,7 @@ func planGetRange(p *Planner, args [][]byte) Reply {
 	if !ok1 || !ok2 {
 		return Fails(ErrNotInteger)
 	}
-	p.get(args[1])
-	return onSuccess(func(w *wire.Writer, responses []*kvpb.Response) {
-		w.Bulk(substring(responses[0].GetGet().GetValue(), start, end))
-	})
+	return p.extract(args[1], func(value []byte, _ bool) collection.Value { return bulkValue(substring(value, start, end)) })
 }
 
 // substring returns the bytes between two offsets, both inclusive. Negative offsets count from the end.

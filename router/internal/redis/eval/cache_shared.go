@@ -3,6 +3,7 @@ package eval
 import (
 	"bytes"
 	"encoding/binary"
+	"slices"
 	"time"
 
 	"github.com/miruvor/miruvor/proto/relaypb"
@@ -107,7 +108,7 @@ func (c *sharedScripts) flush() {
 // which keeps losing conflicts can commit.
 func AnnounceClaim(mesh *pubsub.Mesh, c optimistic.Claim) {
 	op := &relaypb.Op{Verb: relaypb.Verb_VERB_CLAIM_TURN, Name: []byte(c.ID), Hash: uint32(c.Hashes[0]), DurationUs: c.For.Microseconds()}
-	for _, hash := range c.Hashes[1:] {
+	for _, hash := range slices.Concat(c.Hashes[1:], c.Keys) {
 		op.Payload = binary.LittleEndian.AppendUint32(op.Payload, uint32(hash))
 	}
 	mesh.Do(op)

@@ -95,7 +95,7 @@ func (j *Job) prefetch(requests []commands.KeyRequest) error {
 func (j *Job) Do(req commands.KeyRequest) (*kvpb.Response, error) { return j.do(&req) }
 
 func (j *Job) do(req *commands.KeyRequest) (*kvpb.Response, error) {
-	response, err := j.tx.Do(req.Request)
+	response, err := j.evaluate(req)
 	if err != nil {
 		return nil, err
 	}
@@ -108,6 +108,24 @@ func (j *Job) do(req *commands.KeyRequest) (*kvpb.Response, error) {
 		j.storage.add(j.Caller(), req, response)
 	}
 	return response, nil
+}
+
+// evaluate runs a request. If its command needs only a part of a string, the response holds the command's reply in place
+// of the string, so that the job neither keeps nor copies all of it.
+func (j *Job) evaluate(req *commands.KeyRequest) (*kvpb.Response, error) {
+	if req.Extract == nil {
+		return j.tx.Do(req.Request)
+	}
+	response, err := j.tx.Peek(req.Request.GetGet())
+	if err != nil {
+		return nil, err
+	}
+	req.Extract.ReplaceValue(response)
+	// BITCOUNT may read megabytes, and no limit on replies bounds how often a transaction calls it.
+	if err := j.Pace(0); err != nil {
+		return nil, err
+	}
+	return response, context.Cause(j.ctx)
 }
 
 // Permit checks the permissions and quotas for one request of the named command. It returns the error reply or "".

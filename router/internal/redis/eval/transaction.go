@@ -7,6 +7,7 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/router/internal/redis/script"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
+	"github.com/miruvor/miruvor/shard/command"
 )
 
 // AbortedBecause begins the error reply of an EXEC that has had no effect. The cause follows.
@@ -92,6 +93,24 @@ func (t *Transaction) MayPartlyFail() bool {
 		}
 		effectsBefore = effectsBefore || effects
 		limitBefore = limitBefore || limit
+	}
+	return false
+}
+
+// RereadsString reports whether the steps read parts of one string so often that a store might refuse to return all of it
+// for each. A job reads the string once.
+func (t *Transaction) RereadsString() bool {
+	reads := map[string]int{}
+	for i := range t.Steps {
+		for _, req := range t.Steps[i].Requests {
+			if req.Extract == nil {
+				continue
+			}
+			reads[string(req.Key)]++
+			if reads[string(req.Key)] > command.MaxTxnReturned/command.MaxValue {
+				return true
+			}
+		}
 	}
 	return false
 }

@@ -86,6 +86,7 @@ type Command struct {
 	NeedsVersions bool
 	// KeepsEachWrite is true if Request writes one key several times for different commands, so that watches and
 	// keyspace events must see each write (X25). It must then not become a job, which would commit only the last write.
+	// Many edits of a large string are the exception (edits.go).
 	KeepsEachWrite bool
 	// SharedRead is true if Request is a Txn that joins the reads of several commands. If those are ops on one key, use
 	// NthRead to get their responses.
@@ -104,6 +105,14 @@ type Request struct {
 // Start chooses the first strategy of a command and starts it. The outcome goes to the Respond of each request, or to
 // the Done of the job.
 func (e *Executor) Start(c *Client, cmd Command) {
+	if copiedBytes, repeats := repeatedEdits(cmd.Request.Request); repeats && cmd.Known == nil {
+		e.startEdits(c, cmd, copiedBytes)
+		return
+	}
+	e.startOrdinary(c, cmd)
+}
+
+func (e *Executor) startOrdinary(c *Client, cmd Command) {
 	switch {
 	case cmd.Function != nil:
 		e.submit(c, cmd.Function)

@@ -1,5 +1,7 @@
 package execute
 
+import "github.com/miruvor/miruvor/shard/command"
+
 const (
 	// maxQueuedRuns is how often a transaction may run as a job and conflict before it falls back to locks. It is well
 	// above what a job needs against writers that respect its claim (X18).
@@ -9,4 +11,9 @@ const (
 	minTimeLeftShare = 10
 	// maxInFlight bounds the concurrent requests of a command that runs per key.
 	maxInFlight = 256
+	// maxCopiedBytes is how much a store may have to copy for the repeated edits of one request before a job is
+	// preferred. A job reads, sends and replicates the string, which costs as much as many copies.
+	maxCopiedBytes = command.MaxOutput / 4
+	// minEditsForJob is the fewest writes that can copy that much.
+	minEditsForJob = maxCopiedBytes / command.MaxValue
 )

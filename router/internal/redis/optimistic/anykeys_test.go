@@ -33,7 +33,10 @@ type cluster struct {
 	mu      sync.Mutex
 	reads   []string
 	commits []*kvpb.TxnRequest
-	claims  []Claim
+
+	// claimsMu is separate because a claim may be refreshed while a slow request holds mu.
+	claimsMu sync.Mutex
+	claims   []Claim
 }
 
 func newCluster(t *testing.T) *cluster {
@@ -45,8 +48,8 @@ func newCluster(t *testing.T) *cluster {
 		StartTxn: func(r *kvpb.Request, _ transact.Options, respond func(transact.Result)) { respond(c.do(r)) },
 		ShardOf:  func(key []byte) ident.ShardID { return ident.ShardID(key[0]) },
 		Announce: func(claim Claim) {
-			c.mu.Lock()
-			defer c.mu.Unlock()
+			c.claimsMu.Lock()
+			defer c.claimsMu.Unlock()
 			c.claims = append(c.claims, claim)
 		},
 	})

@@ -15,6 +15,8 @@ import (
 type change struct {
 	// newValue is true if the job has deleted or overwritten the key's previous value.
 	newValue bool
+	// ownsValue is true if only this entry refers to its value, so that the job may edit it in place (strings.go).
+	ownsValue bool
 	// expiry is the expiry that the job has set, or nil if it has kept the previous one.
 	expiry *kvpb.Expiry
 	// ops are the job's ops on the key's collection, since the job last deleted or overwrote the key.

@@ -3,6 +3,7 @@ package optimistic
 import (
 	"crypto/rand"
 	"fmt"
+	"hash/crc32"
 	"maps"
 	"slices"
 	"strconv"
@@ -27,19 +28,28 @@ const (
 //
 //  1. After repeated conflicts, a round announces a claim to all routers.
 //  2. Before any round commits, it waits for the earlier claims on the hashes that it writes. Plain writes wait too,
-//     but only briefly.
-//  3. The round ends its claim when it is done. If its router crashes, the claim expires.
+//     but only briefly unless the claim names their key.
+//  3. The round refreshes its claim while it runs, and then ends it. If its router crashes, the claim expires.
 //
 // Claims are ordered by their IDs, and a round waits only for lower ones, so two rounds never wait for each other. Only
 // progress depends on claims. Safety does not, because every commit still compares all that it has read.
 type Claim struct {
 	// Hashes are added to the hashes that the claim already covers. There is at least one.
 	Hashes []partition.Hash
+	// Keys are the fingerprints of keys that the round has read. Routers send and record them as further hashes. If one
+	// equals a real hash, some writes only wait needlessly.
+	Keys []partition.Hash
 	// ID identifies the claim. Of several claims on one hash, the one with the lowest ID goes first.
 	ID string
 	// For is how long the claim lasts from now on. Zero ends the claim.
 	For time.Duration
 }
+
+// fingerprint stands for one key in a claim.
+func fingerprint(key []byte) partition.Hash { return partition.Hash(crc32.ChecksumIEEE(key)) }
+
+// allKeysOf stands for all keys of a hash in a claim.
+func allKeysOf(hash partition.Hash) partition.Hash { return ^hash }
 
 // claims holds the current claims of all routers, as far as this router has heard of them. It is safe for concurrent
 // use.
@@ -73,7 +83,7 @@ func (r *Runner) Accept(c Claim) {
 	switch held := all.byID[c.ID]; {
 	case held != nil && c.For > 0:
 		held.expiry.Reset(c.For)
-		all.extend(held, c.Hashes)
+		all.extend(held, c)
 	case held != nil:
 		all.remove(held)
 	case c.For > 0 && len(all.byID) < maxClaims:
@@ -81,13 +91,13 @@ func (r *Runner) Accept(c Claim) {
 		held.expiry = time.AfterFunc(c.For, func() { r.Accept(Claim{ID: held.id}) })
 		all.byID[c.ID] = held
 		all.ticket = max(all.ticket, ticketOf(c.ID))
-		all.extend(held, c.Hashes)
+		all.extend(held, c)
 	}
 }
 
-// extend adds hashes to a claim, up to maxClaimed for all claims. The caller holds all.mu.
-func (all *claims) extend(held *heldClaim, hashes []partition.Hash) {
-	for _, hash := range hashes {
+// extend adds the hashes and keys of c to a claim, up to maxClaimed for all claims. The caller holds all.mu.
+func (all *claims) extend(held *heldClaim, c Claim) {
+	for _, hash := range slices.Concat(c.Hashes, c.Keys) {
 		if all.count.Load() < maxClaimed && !slices.Contains(all.byHash[hash], held) {
 			all.byHash[hash] = append(all.byHash[hash], held)
 			held.hashes = append(held.hashes, hash)
@@ -167,12 +177,19 @@ func ticketOf(id string) uint64 {
 // HasClaims reports whether any router holds a claim. If not, Yield returns at once. It costs one atomic load.
 func (r *Runner) HasClaims() bool { return r.claims.count.Load() > 0 }
 
-// Yield delays a plain write of the key while a round claims the key's hash, but only briefly. It reports whether there
-// was such a claim.
-func (r *Runner) Yield(key []byte) bool {
-	ahead := r.claims.earlierThan("", partition.Of(key))
-	awaitAll(ahead, time.Now().Add(r.config.RetryTime/yieldShare))
-	return len(ahead) > 0
+// Yield delays plain writes of some keys until the current claims on those keys have ended, for at most
+// Config.RetryTime. It waits only briefly for a claim on other keys of their hashes.
+func (r *Runner) Yield(keys ...[]byte) bool {
+	var hashes, fingerprints []partition.Hash
+	for _, key := range keys {
+		hash := partition.Of(key)
+		hashes = append(hashes, hash)
+		fingerprints = append(fingerprints, fingerprint(key), allKeysOf(hash))
+	}
+	began := time.Now()
+	awaitAll(r.claims.earlierThan("", hashes...), began.Add(r.config.RetryTime/yieldShare))
+	awaitAll(r.claims.earlierThan("", fingerprints...), began.Add(r.config.RetryTime))
+	return time.Since(began) >= r.config.RetryTime/yieldShare
 }
 
 // awaitAll waits until all channels are closed, and returns false if the deadline passes first.
@@ -197,6 +214,10 @@ type ownClaim struct {
 	// first is the hash that comes first in every announcement. It never changes, because routers of release 0.2 read
 	// only the first hash.
 	first partition.Hash
+	// keys is the set of fingerprints that the claim covers.
+	keys map[partition.Hash]bool
+	// stopRefreshing is nil until the first call of renew. When it returns, no refresh is in progress or will follow.
+	stopRefreshing func()
 }
 
 // waitBeforeReading makes a new round wait if another round has claimed one of its hashes, because anything that it
@@ -226,15 +247,52 @@ func (c *ownClaim) waitBeforeReading(jobs []*Job, withWaiting func([]*Job) []*Jo
 	return jobs
 }
 
-// renew claims the contested hash and the hashes of the jobs after a conflict (X18). The claim lasts for its minimum
-// duration plus the time of two attempts.
+// addKeys extends the claim to the keys that an attempt has read.
+func (c *ownClaim) addKeys(tx *Tx) {
+	if c.keys == nil {
+		c.keys = map[partition.Hash]bool{}
+	}
+	if tx.wide {
+		c.keys[allKeysOf(tx.pages.hash)] = true
+		return
+	}
+	for _, e := range tx.entries {
+		if !e.blind && len(c.keys) < MaxKeys {
+			c.keys[fingerprint(e.key)] = true
+		}
+	}
+}
+
+// renew claims the contested hash and the hashes of the jobs after a conflict, until the round ends (X18). A conflict
+// can cut an attempt short, so attemptTime is only a first estimate of how long that takes.
 func (c *ownClaim) renew(contested partition.Hash, jobs []*Job, attemptTime time.Duration) {
 	if c.id == "" {
 		c.begin(contested)
 	}
 	c.add(jobs)
 	c.hashes[contested] = true
-	c.announce(2 * attemptTime)
+	if c.stopRefreshing != nil {
+		c.stopRefreshing()
+	}
+	claim := c.announce(2 * attemptTime)
+	stop := make(chan struct{})
+	c.stopRefreshing = func() { stop <- struct{}{} }
+	go c.runner.refresh(claim, stop)
+}
+
+// refresh announces a claim again before it expires, until it receives from stop. The duration grows with the claim's
+// age, so a long run needs few announcements, and the claim of a crashed router outlives it by about that age.
+func (r *Runner) refresh(c Claim, stop <-chan struct{}) {
+	began, least := time.Now(), c.For
+	for {
+		select {
+		case <-stop:
+			return
+		case <-time.After(c.For / refreshShare):
+			c.For = max(least, time.Since(began))
+			r.config.Announce(c)
+		}
+	}
 }
 
 func (c *ownClaim) begin(first partition.Hash) {
@@ -254,11 +312,13 @@ func (c *ownClaim) add(jobs []*Job) {
 	}
 }
 
-// announce sends the claim to all routers. It lasts for the minimum duration of a claim, plus extra.
-func (c *ownClaim) announce(extra time.Duration) {
+// announce sends the claim to all routers, and returns it. It lasts for the minimum duration of a claim, plus extra.
+func (c *ownClaim) announce(extra time.Duration) Claim {
 	config := &c.runner.config
 	hashes := slices.AppendSeq([]partition.Hash{c.first}, maps.Keys(c.hashes))
-	config.Announce(Claim{Hashes: hashes, ID: c.id, For: config.RetryTime/claimShare + extra})
+	claim := Claim{Hashes: hashes, Keys: slices.Collect(maps.Keys(c.keys)), ID: c.id, For: config.RetryTime/claimShare + extra}
+	config.Announce(claim)
+	return claim
 }
 
 // awaitAll waits until the earlier claims on this claim's hashes have ended, or until the deadline.
@@ -268,25 +328,33 @@ func (c *ownClaim) awaitAll(deadline time.Time) {
 
 // end tells all routers that the claim is over, if the round has announced one.
 func (c *ownClaim) end() {
+	if c.stopRefreshing != nil {
+		c.stopRefreshing()
+	}
 	if c.id != "" {
 		c.runner.config.Announce(Claim{Hashes: []partition.Hash{c.first}, ID: c.id})
 	}
 }
 
-// awaitClaims waits for the earlier claims on all hashes that the round writes. If the round's time runs out first, it
+// awaitClaims waits for the earlier claims on all that the round writes. If the round's time runs out first, it
 // returns the hash that is still claimed, and false. The round holds no lock while it waits.
 func (r *round) awaitClaims(tx *Tx) (claimed partition.Hash, ok bool) {
 	if !r.runner.HasClaims() {
 		return 0, true
 	}
-	deadline := r.deadline
-	if tx.lastStart.Before(deadline) {
-		deadline = tx.lastStart
-	}
+	deadline := r.waitUntil(tx)
 	for _, e := range tx.entries {
-		if e.written && !awaitAll(r.runner.claims.earlierThan(r.claim.id, e.hash), deadline) {
+		if e.written && !awaitAll(r.runner.claims.earlierThan(r.claim.id, e.hash, fingerprint(e.key)), deadline) {
 			return e.hash, false
 		}
 	}
 	return 0, true
+}
+
+// waitUntil returns the time at which the round stops waiting for other claims.
+func (r *round) waitUntil(tx *Tx) time.Time {
+	if tx.lastStart.Before(r.deadline) {
+		return tx.lastStart
+	}
+	return r.deadline
 }

@@ -2,6 +2,7 @@ package optimistic
 
 import (
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/readahead"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/collection/tree"
 	"github.com/miruvor/miruvor/shard/keys"
@@ -25,6 +26,8 @@ type nodes struct {
 	changed map[nodeID][]byte
 	// undo holds the previous content of each node that the current job has changed.
 	undo nodeUndo
+	// sweeps holds a sweep for each key of which the current job has missed a node.
+	sweeps map[string]*readahead.Sweep
 	// bytes is the memory that fetched and changed take.
 	bytes int
 	// created counts the collections that the attempt has created.
@@ -141,6 +144,7 @@ func (r *nodeReader) Node(number uint64) ([]byte, error) {
 		return nil, err
 	}
 	if data := tx.nodes.find(id); data != nil {
+		tx.sweep(id, r.op)
 		return data, nil
 	}
 	return nil, kvpb.Errorf(kvpb.Reason_REASON_FAULT, "the collection %.64q lacks its node %d", r.key, number)

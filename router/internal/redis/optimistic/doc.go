@@ -32,6 +32,7 @@
 //	how long conflicts are retried                  Config.RetryTime, which package resp sets
 //	how a job runs, and when it is suspended        run.go
 //	how a command reads and writes the Tx           requests.go, records.go, tx.go, undo.go
+//	when a string is changed in place               strings.go
 //	how collections are read and committed          collection_*.go
 //	how keys are fetched, and which in advance      fetch.go, readahead_*.go
 //	what a commit holds, and how it is sent         changes.go, commit.go

@@ -1,6 +1,7 @@
 package optimistic
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -19,6 +20,8 @@ type fetch struct {
 	// needed is true if the current job cannot continue without the results. Otherwise the fetch is a prefetch: it
 	// drops the results that do not fit into memory, and load reads those keys again.
 	needed bool
+	// maxBytes is the size of the attempt's records and nodes at which a prefetch stops. The default is MaxCommitBytes.
+	maxBytes int
 }
 
 // lookup is one read: of a key's record, or of a tree node that an op on the key needs.
@@ -28,6 +31,8 @@ type lookup struct {
 	node uint64
 	// op is the encoded op that needs the node. It is nil for a read of the record.
 	op []byte
+	// maxBytes, if set, bounds the nodes that op returns.
+	maxBytes uint32
 	// job is the job that pays for the read.
 	job *Job
 }
@@ -195,7 +200,7 @@ func (tx *Tx) completeRead(f *fetch, result fetched) error {
 	if f.needed {
 		return tx.addFetched(result)
 	}
-	if tx.readBytes+tx.nodes.bytes >= MaxCommitBytes || tx.addFetched(result) != nil {
+	if tx.readBytes+tx.nodes.bytes >= cmp.Or(f.maxBytes, MaxCommitBytes) || tx.addFetched(result) != nil {
 		f.unsent = nil
 	}
 	return nil
@@ -215,7 +220,7 @@ func (tx *Tx) addFetched(result fetched) error {
 
 func (l lookup) request(unconfirmed bool) *kvpb.Request {
 	if l.op != nil {
-		return &kvpb.Request{Call: &kvpb.Request_FetchNodes{FetchNodes: &kvpb.FetchNodesRequest{Key: l.key, Number: l.node, Op: l.op}}}
+		return &kvpb.Request{Call: &kvpb.Request_FetchNodes{FetchNodes: &kvpb.FetchNodesRequest{Key: l.key, Number: l.node, Op: l.op, MaxBytes: l.maxBytes}}}
 	}
 	return &kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: l.key, WithHead: true, Unconfirmed: unconfirmed}}}
 }

@@ -116,11 +116,12 @@ const (
 	// slowAttemptShare makes a round claim at its first conflict if an attempt took more than 1/slowAttemptShare of
 	// Config.RetryTime, because it has time for only a few attempts.
 	slowAttemptShare = 5
-	// claimShare makes a claim last for 1/claimShare of Config.RetryTime, plus the time of two attempts. That is how
-	// long the claim of a crashed router delays the others.
+	// claimShare makes each announcement of a claim last for at least 1/claimShare of Config.RetryTime.
 	claimShare = 20
-	// yieldShare limits a plain write's wait for claims to 1/yieldShare of Config.RetryTime. The wait may be in vain,
-	// because the conflicting writes may come through another protocol.
+	// refreshShare makes a round announce its claim again after 1/refreshShare of the claim's duration.
+	refreshShare = 3
+	// yieldShare limits a plain write's wait for claims on its hash, but not on its key, to 1/yieldShare of
+	// Config.RetryTime. Such a write rarely causes a conflict.
 	yieldShare = 100
 	// maxClaimHashes bounds the hashes of one claim. It is enough for a full round of jobs with a few keys each.
 	maxClaimHashes = 4 * maxRoundJobs
@@ -136,6 +137,8 @@ const (
 	maxPredictions = 8
 	// maxPrefetchedReads bounds the keys that one prediction reads.
 	maxPrefetchedReads = 1024
+	// sweepShare stops sweeps when the records and nodes of an attempt take 1/sweepShare of the memory budget.
+	sweepShare = 8
 	// maxRequestedVersions bounds the versions that a commit returns for the cache, so that the shard can keep the
 	// commit's result for retries (T4).
 	maxRequestedVersions = 1024

@@ -26,6 +26,8 @@ type records struct {
 	needsTime bool
 	// usesFieldTTL is true if the command sets or reads the TTL of a field of a hash.
 	usesFieldTTL bool
+	// sharesValues is true if the job may keep a value that the command returns.
+	sharesValues bool
 }
 
 // Get returns the current record of a key, or nil if the key is absent. It never reports an expired record, because the
@@ -43,6 +45,12 @@ func (s *records) Get(key []byte) (r *keys.Record, expired bool, err error) {
 	}
 	if s.usesFieldTTL {
 		if err := s.tx.ensureShardTimeForFields(&e); err != nil {
+			return nil, false, err
+		}
+	}
+	if s.sharesValues && e.ownsValue {
+		e.ownsValue = false
+		if err := s.tx.store(e); err != nil {
 			return nil, false, err
 		}
 	}
@@ -94,6 +102,7 @@ func (s *records) changed(e entry, c *effect.Change) entry {
 	e.expiryMs = c.Record.Expiry
 	if c.Kind != command.Expire {
 		e.newValue = true
+		e.ownsValue = IsEdit(c.Kind)
 		e.typ = collection.String
 		e.ops, e.opBytes = nil, 0
 	}

@@ -20,7 +20,8 @@ import (
 //   - Only a get that omits the value is sure to count the key's TTL by the shard's time.
 func (tx *Tx) Do(r *kvpb.Request) (*kvpb.Response, error) {
 	if get := r.GetGet(); get != nil {
-		return tx.get(get)
+		c := write.ReadOf(get)
+		return tx.get(&c, showsValues(&c))
 	}
 	c, known := write.CommandOf(r)
 	if !known {
@@ -29,7 +30,7 @@ func (tx *Tx) Do(r *kvpb.Request) (*kvpb.Response, error) {
 	if fails, err := tx.failsOnExistingKey(&c); fails || err != nil {
 		return &kvpb.Response{Answer: &kvpb.Response_BatchWrite{BatchWrite: &kvpb.BatchWriteResponse{}}}, err
 	}
-	out, err := tx.evaluate(&c)
+	out, err := tx.evaluate(&c, showsValues(&c))
 	if err != nil {
 		return nil, err
 	}
@@ -52,13 +53,12 @@ func (tx *Tx) correctTTLs(txn *kvpb.TxnRequest, result *kvpb.TxnResponse) {
 	}
 }
 
-func (tx *Tx) get(r *kvpb.GetRequest) (*kvpb.Response, error) {
-	c := write.ReadOf(r)
-	out, err := tx.evaluate(&c)
+func (tx *Tx) get(c *command.Command, sharesValue bool) (*kvpb.Response, error) {
+	out, err := tx.evaluate(c, sharesValue)
 	if err != nil {
 		return nil, err
 	}
-	return write.AnswerGet(&c, &out, tx.records.Now()), nil
+	return write.AnswerGet(c, &out, tx.records.Now()), nil
 }
 
 // failsOnExistingKey reports whether c is an atomic batch that must create a key which exists, as in MSETNX. Such a
@@ -81,12 +81,12 @@ func (tx *Tx) failsOnExistingKey(c *command.Command) (bool, error) {
 }
 
 // evaluate runs a command through the shards' evaluator, and records its work for the scheduler and for the commit.
-func (tx *Tx) evaluate(c *command.Command) (effect.Outcome, error) {
-	tx.records = records{tx: tx, needsTime: needsTime(c), usesFieldTTL: usesFieldTTL(c)}
+func (tx *Tx) evaluate(c *command.Command, sharesValues bool) (effect.Outcome, error) {
+	tx.records = records{tx: tx, needsTime: needsTime(c), usesFieldTTL: usesFieldTTL(c), sharesValues: sharesValues}
 	if !tx.savepoint.open {
 		defer tx.closeSavepoint()
 	}
-	evaluator := effect.Evaluator{Store: &tx.records}
+	evaluator := effect.Evaluator{Store: &tx.records, Editor: &tx.records}
 	out, err := evaluator.Apply(c)
 	tx.opRefusal = evaluator.OpRefusal
 	tx.pacer.AddWork(evaluator.Work)

@@ -95,11 +95,23 @@ func (r *round) commit() (err error) {
 		if conflicts >= claimAfter && len(r.jobs) > 1 {
 			tx.contention.compareReads(tx)
 		}
-		tx.restart(c)
-		if conflicts >= claimAfter || r.attemptTime > r.runner.config.RetryTime/slowAttemptShare {
-			r.claim.renew(c.hash, r.jobs, r.attemptTime)
+		if conflicts < claimAfter && r.attemptTime <= r.runner.config.RetryTime/slowAttemptShare {
+			tx.restart(c)
+			continue
 		}
+		r.restartUnderClaim(tx, c)
 	}
+}
+
+// restartUnderClaim claims what the attempt has read, and prepares the next attempt. It waits for earlier claims, because
+// their commits would defeat that attempt.
+func (r *round) restartUnderClaim(tx *Tx, c *conflict) {
+	first := r.claim.stopRefreshing == nil
+	r.claim.addKeys(tx)
+	r.claim.renew(c.hash, r.jobs, r.attemptTime)
+	r.claim.awaitAll(r.waitUntil(tx))
+	tx.restart(c)
+	tx.newlyClaimed = first
 }
 
 // attempt runs the jobs and sends their commit. It returns a conflict if the jobs must run again.

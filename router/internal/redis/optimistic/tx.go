@@ -41,6 +41,9 @@ type Tx struct {
 	unconfirmed bool
 	// restarted is true after the first attempt. Later attempts make no speculative reads.
 	restarted bool
+	// newlyClaimed is true in the first attempt after a conflict has made the round claim its keys. Writes that were
+	// already in flight can defeat that attempt, so a long run keeps validating even reads that are consistent.
+	newlyClaimed bool
 	// usedCache is true if the round has used a key that the cache covers, and so must update the cache.
 	usedCache bool
 	// namespace is the namespace ID of the latest job that has run.

@@ -24,6 +24,7 @@ func (tx *Tx) begin(j *Job) {
 	tx.example.Reset()
 	clear(tx.undo)
 	clear(tx.nodes.undo)
+	clear(tx.nodes.sweeps)
 }
 
 // rollBack restores the entries and nodes to their state before the current job. The records that the job has fetched
@@ -55,6 +56,7 @@ func (tx *Tx) restart(c *conflict) {
 	tx.confined = tx.confined || c.confine
 	tx.unconfirmed = tx.unconfirmed && len(c.reused) > 0
 	tx.restarted = true
+	tx.newlyClaimed = false
 	for i, op := range c.reads {
 		_ = tx.addRead(op.GetGet().Key, read{GetResponse: c.answers[i].GetGet(), snapshot: true})
 	}
@@ -92,6 +94,8 @@ type savepoint struct {
 	open bool
 	// entries holds the state of a key before each write, oldest first.
 	entries []entry
+	// overwritten holds the bytes that each edit in place has replaced, oldest first.
+	overwritten []overwritten
 	// nodes holds the previous content of each node that the command has changed.
 	nodes nodeUndo
 	// renames is the number of renames that the job had made before the command.
@@ -124,7 +128,11 @@ func (tx *Tx) closeSavepoint() { tx.savepoint = savepoint{} }
 func (tx *Tx) returnToSavepoint() error {
 	tx.nodes.restore(tx.savepoint.nodes)
 	tx.dropRenames(tx.savepoint.renames)
+	for _, o := range slices.Backward(tx.savepoint.overwritten) {
+		copy(o.place, o.was)
+	}
 	for _, e := range slices.Backward(tx.savepoint.entries) {
+		e.ownsValue = false // The command may have shared the value since.
 		// Such an entry stands for a key that was unused before this write.
 		if e.blind && !e.written {
 			tx.forget(e.key)

@@ -86,7 +86,7 @@ func (tx *Tx) runIsLate(ctx context.Context) bool {
 func (tx *Tx) validateNewReads(ctx context.Context) error {
 	tx.mu.Lock()
 	// A wide job is skipped, because each comparison of its ranges would occupy a store's applier.
-	if ctx.Err() != nil || tx.wide || tx.consistent() {
+	if ctx.Err() != nil || tx.wide || tx.consistent() && (!tx.newlyClaimed || tx.compared == 0) {
 		tx.mu.Unlock()
 		return nil
 	}

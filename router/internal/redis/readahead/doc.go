@@ -2,13 +2,14 @@
 //
 // A script runs in the router and its keys are in the stores, so every key that the router lacks costs a
 // round trip. Package optimistic runs jobs, such as scripts, in groups called rounds, and the whole round waits
-// for that read. Four mechanisms avoid the wait:
+// for that read. Five mechanisms avoid the wait:
 //
 //	mechanism          supplies                                    applies               here
 //	declared keys      the keys in KEYS, before the round runs     everywhere            -
 //	prediction         keys that contain the IDs of waiting calls  everywhere            Example
 //	speculative read   a cached record, in place of a read         one-shard namespaces  Cache
 //	pages              the neighbours of a job's many keys         one-shard namespaces  Pages
+//	sweep              many nodes of a collection, for a loop      everywhere            Sweep
 //
 // The gain of each mechanism is stated beside its code. It is the CPU time of the router and the stores, in pairs
 // of runs with and without that one mechanism, on two virtual cores of an Intel Xeon.
@@ -19,7 +20,7 @@
 // No result of a script depends on a heuristic being right. A job sees only the keys that it asks for, and
 // its commit verifies all of them. A wrong prediction wastes a read, and a wrong speculative read an attempt.
 //
-// All rounds of a router share one Cache. An Example and Pages belong to the goroutine of one round.
+// All rounds of a router share one Cache. An Example, Pages and a Sweep belong to the goroutine of one round.
 //
 //	to change                               edit
 //	any limit                               limits.go
@@ -28,4 +29,5 @@
 //	where a prediction looks for IDs        predict.go
 //	how IDs are found in a text             predict_ids.go
 //	the size and the ranges of pages        pages.go
+//	which nodes are read for a loop         sweep.go
 package readahead

@@ -1,5 +1,7 @@
 package readahead
 
+import "github.com/miruvor/miruvor/shard/collection"
+
 // These limits apply to the cache (cache.go).
 const (
 	// MaxCachedValueBytes bounds the value of a cached record. The caller does not store larger ones.
@@ -52,4 +54,25 @@ const (
 	pageOverhead = 256
 	// pageRecordOverhead is the memory that a record of a page takes in addition to its data.
 	pageRecordOverhead = 160
+)
+
+// These limits apply to sweeps (sweep.go).
+const (
+	// argsAfterMisses is the number of misses in one collection after which a job looks up its next arguments.
+	argsAfterMisses = 4
+	// argsPerMiss is how many arguments it looks up at once.
+	argsPerMiss = 128
+	// roundTripBytes is how much of a collection costs as much to read as one round trip over loopback.
+	roundTripBytes = 12 << 10
+	// sweepAfterMisses is the fewest misses in one collection after which a job sweeps it. Scripts without a loop
+	// stay below it.
+	sweepAfterMisses = 16
+	// segmentBytes is the intended size of a segment.
+	segmentBytes = 64 << 10
+	// MaxSegmentBytes bounds the nodes of one request, because elements may be larger than estimated.
+	MaxSegmentBytes = 16 * segmentBytes
+	// maxSegmentElements is the most elements that one Dump reads.
+	maxSegmentElements = collection.MaxStretches / 2
+	// segmentsPerMiss is how many segments a job reads at once.
+	segmentsPerMiss = 4
 )

@@ -1,0 +1,36 @@
+package commands
+
+import (
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/wire"
+	"github.com/miruvor/miruvor/shard/collection"
+)
+
+// Extract computes the reply of a command such as GETBIT from a string. It must not keep the string, which a job may
+// change in place afterwards.
+type Extract func(value []byte, exists bool) collection.Value
+
+// extract plans a command that reads a string, and returns only a part or a property of it.
+func (p *Planner) extract(key []byte, f Extract) Reply {
+	p.get(key)
+	p.Requests[len(p.Requests)-1].Extract = f
+	return onSuccess(func(w *wire.Writer, responses []*kvpb.Response) {
+		got := responses[0].GetGet()
+		if got.GetIsReply() {
+			writeNextValue(w, got.Value)
+			return
+		}
+		writeValue(w, f(got.GetValue(), got.GetFound()))
+	})
+}
+
+// ReplaceValue replaces the string in the response to a get with the encoded reply. It ignores an error.
+func (f Extract) ReplaceValue(response *kvpb.Response) {
+	if got := response.GetGet(); got != nil {
+		got.Value, got.IsReply = encodeValue(f(got.Value, got.Found)), true
+	}
+}
+
+func errorValue(text string) collection.Value {
+	return collection.Value{Kind: collection.KindError, Bytes: []byte(text)}
+}

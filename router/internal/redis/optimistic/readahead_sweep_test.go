@@ -1,0 +1,54 @@
+package optimistic
+
+import (
+	"fmt"
+	"testing"
+	"testing/synctest"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/routing/transact"
+	"github.com/miruvor/miruvor/shard/collection"
+)
+
+func TestALoopOverACollectionNeedsFewFetches(t *testing.T) {
+	const elements = 20_000
+	member := func(i int) []any { return []any{fmt.Sprint("member:", i)} }
+	field := func(i int) []any { return append(member(i), "value") }
+	scored := func(i int) []any { return append(member(i), int(collection.FromFloat(float64(i)))) }
+	for name, loop := range map[string]struct {
+		fill, use       collection.Code
+		element, lookup func(int) []any
+	}{
+		"hget":      {collection.HSet, collection.HGet, field, member},
+		"hdel":      {collection.HSet, collection.HDel, field, member},
+		"sismember": {collection.SAdd, collection.SIsMember, member, member},
+		"zscore":    {collection.ZAdd, collection.ZScore, scored, member},
+		"zrank":     {collection.ZAdd, collection.ZRank, scored, member},
+		"lindex":    {collection.RPush, collection.LIndex, member, func(i int) []any { return []any{i} }},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c := newCluster(t)
+			var args []any
+			for i := range elements {
+				args = append(args, loop.element(i)...)
+			}
+			c.data.Do(opOn("a", loop.fill, args...))
+			for _, size := range []struct{ lookups, maxFetches int }{{5, 5}, {1000, 130}} {
+				fetches := 0
+				c.instead = func(r *kvpb.Request) *transact.Result {
+					if r.GetFetchNodes() != nil {
+						fetches++
+					}
+					return nil
+				}
+				var requests []*kvpb.Request
+				for i := range size.lookups {
+					requests = append(requests, opOn("a", loop.use, loop.lookup(i*7919%elements)...))
+				}
+				if err := <-c.start("a", sends(requests...)); err != nil || fetches == 0 || fetches > size.maxFetches {
+					t.Errorf("%d calls of %s took %d fetches: %v", size.lookups, name, fetches, err)
+				}
+			}
+		})
+	}
+}

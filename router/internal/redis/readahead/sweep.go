@@ -1,0 +1,92 @@
+package readahead
+
+import (
+	"bytes"
+
+	"github.com/miruvor/miruvor/shard/collection"
+	"github.com/miruvor/miruvor/shard/collection/tree"
+)
+
+// Sweep decides what a job reads ahead when it keeps missing the nodes of one collection. The zero value has seen no
+// miss.
+//
+// A loop over fields or members needs another leaf for almost each. If it takes their names from the script's
+// arguments, the job looks up the next arguments in one request. Otherwise nothing predicts the leaves. The job then
+// reads the whole collection, once its round trips have cost about as much. If that is useless, it about doubles the cost
+// of the job's reads. The collection is divided into segments, and each further miss reads the next few.
+//
+// Without it, 10,000 HGETs in a hash of 100,000 short fields take three times as long.
+type Sweep struct {
+	// misses counts the job's round trips for nodes of the collection.
+	misses uint64
+	// elements and bytes describe the leaves that those have returned.
+	elements, bytes uint64
+	// next is the rank at which the next segment begins.
+	next uint64
+	// passedArgs counts the leading arguments of the script that have been searched or looked up.
+	passedArgs int
+}
+
+// NoteNode records a node that a miss has returned, to estimate the size of the collection.
+func (s *Sweep) NoteNode(number uint64, data []byte) {
+	if tree.IsValue(number) {
+		return
+	}
+	leaf, _ := tree.Measure(data) // The job's op reports a corrupt node.
+	s.elements += leaf.Elements
+	s.bytes += leaf.Bytes
+}
+
+// AfterMiss counts a miss of an encoded op, and returns the ops whose nodes the job should now fetch, if any. t and head
+// are those of the collection as its shard stores it. args are the arguments of the script.
+func (s *Sweep) AfterMiss(t collection.Type, head, missed []byte, args [][]byte) []collection.Op {
+	s.misses++
+	if code := multiLookups[t]; code != 0 && s.misses >= argsAfterMisses {
+		if names := s.argsAfter(missed, args); len(names) > 0 {
+			return []collection.Op{{Code: code, Args: names}}
+		}
+	}
+	return s.nextSegments(t, head)
+}
+
+// argsAfter returns some arguments that follow the name which an op has missed. It visits each argument at most once.
+func (s *Sweep) argsAfter(missed []byte, args [][]byte) (names [][]byte) {
+	op, err := collection.ParseOp(missed)
+	if err != nil || len(op.Args) == 0 {
+		return nil
+	}
+	found := false
+	for ; s.passedArgs < len(args) && len(names) < argsPerMiss; s.passedArgs++ {
+		arg := args[s.passedArgs]
+		if found && len(arg) <= maxSearchedBytes {
+			names = append(names, arg)
+		}
+		found = found || bytes.Equal(arg, op.Args[0])
+	}
+	return names
+}
+
+func (s *Sweep) nextSegments(t collection.Type, head []byte) (ops []collection.Op) {
+	if s.misses < sweepAfterMisses || s.elements == 0 {
+		return nil
+	}
+	length, err := collection.Len(t, head)
+	elementBytes := 1 + s.bytes/s.elements
+	total := length * elementBytes
+	if t == collection.SortedSet {
+		total *= 2
+	}
+	if err != nil || total > s.misses*roundTripBytes {
+		return nil
+	}
+	count := min(maxSegmentElements, 1+segmentBytes/elementBytes)
+	for ; s.next < length && len(ops) < segmentsPerMiss; s.next += count {
+		ops = append(ops, collection.DumpOp(s.next, count))
+		// A sorted set also holds its members by name. Cursors only approximate ranks, so these segments overlap.
+		if t == collection.SortedSet {
+			cursor := collection.Cursors / length * s.next
+			ops = append(ops, collection.Op{Code: collection.ZScan, Ints: []int64{int64(cursor), int64(count + count/8)}})
+		}
+	}
+	return ops
+}
