@@ -73,6 +73,7 @@ func (x *execution) plan(c *conn, queue []invocation) commandPlan {
 		x.Steps = append(x.Steps, x.planStep(c, in))
 	}
 	x.local = x.local || x.database.DB != c.database.DB
+	x.needJob = x.needJob || !c.server.config.SplitMulti && x.RereadsString()
 	form := c.server.executor.FormOfExec(execute.Exec{Keys: x.Keys, Watches: len(x.Watched) > 0, NeedsFunction: x.needJob, MayPartlyFail: x.MayPartlyFail()})
 	if form != execute.Function {
 		return x.asTxns(c, form == execute.TxnOverAnyKeys)

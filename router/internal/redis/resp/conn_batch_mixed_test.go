@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
 	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
@@ -179,7 +180,7 @@ func TestAMessageFollowsTheCommitBeforeItOnce(t *testing.T) {
 		evalIncr + "a; set held 1; publish news 1; " + evalIncr + "a; get a",
 	} {
 		var attempts atomic.Int64
-		arrived, resume := make(chan struct{}), make(chan struct{})
+		resume := make(chan struct{})
 		_, addr := resptest.Serve(t, resptest.Intercept(resptest.NewStore(), func(r *kvpb.Request) *kvpb.Response {
 			if !writesKey(r, "held") {
 				return nil
@@ -188,14 +189,13 @@ func TestAMessageFollowsTheCommitBeforeItOnce(t *testing.T) {
 			case 1:
 				return resptest.Refuse(kvpb.Reason_REASON_TOO_LARGE, "")
 			case 2:
-				close(arrived)
 				<-resume
 			}
 			return nil
 		}), resptest.InShop)
 		c, subscriber := redistest.Dial(t, addr), resptest.SubscribeTo(t, addr, "news")
 		c.Send(resptest.Commands(pipeline))
-		<-arrived
+		waittest.Until(t, "the write is sent again", func() bool { return attempts.Load() >= 2 })
 		early := subscriber.Do("ping")
 		close(resume)
 		for range strings.SplitSeq(pipeline, "; ") {

@@ -1,6 +1,8 @@
 package resp
 
 import (
+	"slices"
+
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/router/internal/redis/eval"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
@@ -28,13 +30,13 @@ func (c *conn) yieldToScripts() {
 	if !c.server.runner.HasClaims() {
 		return
 	}
+	var written [][]byte
 	for _, s := range c.batch.slots[:c.batch.used] {
-		for key := range s.keys() {
-			if s.Write && c.server.runner.Yield(key) {
-				return
-			}
+		if s.Write {
+			written = slices.AppendSeq(written, s.keys())
 		}
 	}
+	c.server.runner.Yield(written...)
 }
 
 // kindInScript says how a script runs the command.
