@@ -16,7 +16,8 @@ func Issues(in Input) []cluster.Issue {
 		return nil
 	}
 	ps := open(in)
-	return slices.Concat(ps.findUnplaceable(), ps.findFull(), ps.findUnreached(), ps.findUnsplit(), ps.findHotNamespaces(), ps.findSharedNamespaces())
+	return slices.Concat(ps.findUnplaceable(), ps.findFull(), ps.findUnreached(), ps.findUnsplit(),
+		ps.findHotNamespaces(), ps.findSharedNamespaces(), ps.findIsolationCosts())
 }
 
 // findUnplaceable finds shards for which a replica is missing and no store can

@@ -10,6 +10,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
@@ -114,4 +115,40 @@ func (ps *pass) checkIsolationRoom(sh *cluster.ShardInfo, splits int) error {
 		}
 	}
 	return nil
+}
+
+// findIsolationCosts reports what isolations leave behind, because shards never merge. No record names an
+// isolation, so it is recognized by a shard that is too narrow to split, beside wider ones.
+func (ps *pass) findIsolationCosts() (all []cluster.Issue) {
+	var wide, unused []*cluster.ShardInfo
+	for i := range ps.Shards {
+		switch sh := &ps.Shards[i]; {
+		case !cluster.TooNarrow(sh.Split.Range):
+			wide = append(wide, sh)
+		case len(sh.Split.Namespaces) == 0:
+			unused = append(unused, sh)
+		}
+	}
+	if len(wide) == 0 || len(wide) == len(ps.Shards) {
+		return nil
+	}
+	if len(unused) > 0 {
+		what := fmt.Sprintf("shard %v has the narrow range of an isolated namespace, but no namespace", unused[0].ID)
+		if len(unused) > 1 {
+			what += fmt.Sprintf(" (and %s)", plural.Of(len(unused)-1, "more shard"))
+		}
+		all = append(all, cluster.Issue{
+			Kind: pdpb.NoticeIsolationUnused, Notice: true, What: what,
+			Todo: "shards never merge, so isolate only namespaces that last; a namespace with the former name uses its shard again",
+		})
+	}
+	for _, sh := range wide {
+		if v, full := ps.SplitReplicasVerdict(sh); full && ps.Rules.SplitAuto {
+			return append(all, cluster.Issue{
+				Kind: pdpb.NoticeIsolationEndedSplits, Notice: true,
+				What: fmt.Sprintf("no shard of store %v splits automatically: %s", v.Store, v.Why), Todo: "add stores, or raise that limit",
+			})
+		}
+	}
+	return all
 }

@@ -189,3 +189,23 @@ func TestAnIsolationWarnsIfItEndsAutomaticSplits(t *testing.T) {
 		}
 	}
 }
+
+func TestHealthNotesWhatIsolationsLeaveBehind(t *testing.T) {
+	m := withNamespaces(namespaceAt("shop", 0, 0, 0))
+	expect := func(when, want string) {
+		t.Helper()
+		if got := m.splitNotices(); got != want {
+			t.Errorf("%s: the notices are %q, want %q", when, got, want)
+		}
+	}
+	m.rules.SplitMaxReplicas = 12
+	expect("without an isolation", "")
+	m.shards[0].Split.Range.Last = cluster.MinShardHashes - 1
+	expect("with an isolation and room", "")
+	m.rules.SplitMaxReplicas = 11
+	expect("at the limit", pdpb.NoticeIsolationEndedSplits)
+	m.shards[0].Split.Namespaces = nil
+	expect("after the removal", pdpb.NoticeIsolationUnused+pdpb.NoticeIsolationEndedSplits)
+	m.rules.SplitAuto = false
+	expect("without automatic splits", pdpb.NoticeIsolationUnused)
+}

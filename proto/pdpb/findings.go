@@ -41,6 +41,9 @@ const (
 	NoticeNamespaceHot      = "namespace_hot"
 	NoticeNamespaceShared   = "namespace_shared"
 
+	NoticeIsolationUnused      = "isolation_unused"
+	NoticeIsolationEndedSplits = "isolation_ended_splits"
+
 	NoticeSplitOneNamespace = "split_one_namespace"
 	NoticeSplitOff          = "split_off"
 	NoticeSplitOneTag       = "split_one_tag"
