@@ -3,6 +3,7 @@ package lru
 import (
 	"bytes"
 	"cmp"
+	"math"
 	"slices"
 
 	"github.com/twmb/murmur3"
@@ -52,6 +53,21 @@ func (a Amount) covers(need Amount) bool {
 	return a.Keys >= MaxVictims || a.Keys >= need.Keys && a.Bytes >= need.Bytes
 }
 
+// Goal is what one step should evict. A step that needs nothing only renews the sweep's ColdKeys.
+type Goal struct {
+	Need Amount
+	// Keys that were used in the MinIdleMs before NowMs stay, because other shards have older ones.
+	NowMs, MinIdleMs uint64
+}
+
+// latestUse is the highest result of Table.lastUse that a victim may have.
+func (g Goal) latestUse() uint64 {
+	if g.MinIdleMs == 0 {
+		return math.MaxUint64
+	}
+	return g.NowMs - min(g.NowMs, g.MinIdleMs) + 1
+}
+
 // Sweep is a cursor that circles the keys of one cache in one shard. The zero value is ready.
 //
 // Redis samples random keys, but an engine can only read them in order, and neighbours are often equally
@@ -61,11 +77,12 @@ func (a Amount) covers(need Amount) bool {
 type Sweep struct {
 	next   []byte // where the next step begins; nil at the first key
 	lap    uint64
-	sample sample
+	sample *sample // nil before the first step, because a cache may never fill
 	// warm is set once the sample has seen a lap, or has reached maxEffort.
 	warm bool
 	// effort is that since the last victim.
 	effort int
+	cold   ColdKeys
 }
 
 // rank orders keys by their last use, and those that the table does not know by their last write.
@@ -86,7 +103,7 @@ type candidate struct {
 type step struct {
 	sweep *Sweep
 	table *Table
-	need  Amount
+	goal  Goal
 	// threshold is the rank of the newest cold key. It counts only while the sweep is warm.
 	threshold rank
 
@@ -97,10 +114,13 @@ type step struct {
 	stopped         bool // before it had seen every key
 }
 
-// Choose reads the next rows, and returns the victims among them, which free at most about need. They may
-// be fewer or none. Further calls find victims after a bounded effort, if any key is evictable.
-func (s *Sweep) Choose(table *Table, rows Rows, need Amount) ([]Row, error) {
-	st := &step{sweep: s, table: table, need: need, threshold: s.sample.threshold(table, s.lap)}
+// Choose reads the next rows, and returns the victims among them, which free at most about the need. They may
+// be fewer or none. Further calls find victims after a bounded effort, if any evictable key is idle enough.
+func (s *Sweep) Choose(table *Table, rows Rows, goal Goal) ([]Row, error) {
+	if s.sample == nil {
+		s.sample = new(sample)
+	}
+	st := &step{sweep: s, table: table, goal: goal, threshold: s.sample.threshold(table, s.lap)}
 	start := s.next
 	if err := rows(start, nil, st.visit); err != nil {
 		return nil, err
@@ -118,12 +138,16 @@ func (s *Sweep) Choose(table *Table, rows Rows, need Amount) ([]Row, error) {
 		s.warm = true
 		st.threshold = s.sample.threshold(table, s.lap)
 	}
-	return st.takeVictims(), nil
+	victims := st.takeVictims()
+	if s.warm {
+		s.cold = st.coldKeys(len(victims))
+	}
+	return victims, nil
 }
 
 func (st *step) visit(r Row) bool {
 	s := st.sweep
-	if st.rows == maxRows || st.readBytes >= maxReadBytes || st.rows >= minRows && st.cold.covers(st.need) {
+	if st.rows == maxRows || st.readBytes >= maxReadBytes || st.rows >= minRows && st.cold.Keys > 0 && st.cold.covers(st.goal.Need) {
 		s.next, st.stopped = bytes.Clone(r.Key), true
 		return false
 	}
@@ -145,14 +169,18 @@ func (st *step) visit(r Row) bool {
 	return true
 }
 
-func (st *step) isCold(c *candidate) bool { return st.sweep.warm && c.rank.compare(st.threshold) <= 0 }
+func (st *step) isCold(c *candidate) bool {
+	return st.sweep.warm && c.rank.compare(st.threshold) <= 0 && st.isIdle(c)
+}
+
+func (st *step) isIdle(c *candidate) bool { return c.rank.lastUse <= st.goal.latestUse() }
 
 // takeVictims takes the oldest candidates.
 func (st *step) takeVictims() (victims []Row) {
 	slices.SortFunc(st.candidates, func(a, b candidate) int { return a.rank.compare(b.rank) })
 	var evenIfHot int
 	switch {
-	case !st.stopped: // the cache has no older keys
+	case !st.stopped: // the shard has no older keys
 		evenIfHot = len(st.candidates)
 	case st.sweep.effort >= maxEffort:
 		evenIfHot = max(1, len(st.candidates)/fallbackPart)
@@ -160,7 +188,7 @@ func (st *step) takeVictims() (victims []Row) {
 	var freed Amount
 	for i := range st.candidates {
 		c := &st.candidates[i]
-		if freed.covers(st.need) || i >= evenIfHot && !st.isCold(c) {
+		if freed.covers(st.goal.Need) || !st.isIdle(c) || i >= evenIfHot && !st.isCold(c) {
 			break
 		}
 		freed.add(&c.Row)

@@ -73,7 +73,7 @@ func (c *cache) rows(from, to []byte, visit func(Row) bool) error {
 func (c *cache) shrinkTo(size int) {
 	c.t.Helper()
 	for idle := 0; c.size > size; idle++ {
-		victims, err := c.sweep.Choose(c.table, c.rows, Amount{Bytes: uint64((c.size - size) * c.valueSize)})
+		victims, err := c.sweep.Choose(c.table, c.rows, Goal{Need: Amount{Bytes: uint64((c.size - size) * c.valueSize)}})
 		if err != nil || idle > 100 || len(victims) > min(MaxVictims, c.size-size) {
 			c.t.Fatalf("%d victims after %d steps without any, at %d of %d keys: %v", len(victims), idle, c.size, size, err)
 		}

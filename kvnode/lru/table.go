@@ -1,8 +1,9 @@
 // Package lru chooses the keys that a cache evicts: approximately those that were used least recently (R57).
 //
 // A Table remembers when keys were last used, in a fixed amount of memory. A Sweep circles the keys of
-// one cache in one shard, and picks those that the table shows to be among the oldest. Neither is
-// replicated or stored. A wrong choice costs a miss, and never a wrong result.
+// one cache in one shard, and picks those that the table shows to be among the oldest. It also tells how
+// old its next victims are, so that a router can compare the shards. Neither is replicated or stored.
+// A wrong choice costs a miss, and never a wrong result.
 //
 // The package has no goroutine, clock or engine, and imports nothing of the project.
 package lru

@@ -20,7 +20,7 @@ import (
 //  1. The worker hands it to the applier, with the namespace's sweep unless another step has that.
 //  2. The applier reads the counters. If they are too high, it lets the sweep choose victims.
 //  3. The worker proposes their deletion, each at the version that the applier has seen.
-//  4. The worker takes the sweep back, and answers with the remaining size.
+//  4. The worker takes the sweep back, and answers with the remaining size and the age of the next victims.
 //
 // So the next step with a sweep reads counters that include the last one's victims, and evicts nothing twice.
 // A request that proposes nothing does not wake a quiesced shard.
@@ -36,11 +36,14 @@ type replicaEviction struct {
 
 type removals struct{ evicted, expired uint64 }
 
-// cacheSweep belongs to a step while it is busy.
+// cacheSweep lends its Sweep to a step while it is busy.
 type cacheSweep struct {
 	lru.Sweep
-	busy   bool
-	usedMs uint64
+	busy bool
+	// cold is the result of the last step that has ended.
+	cold lru.ColdKeys
+	// Routers have named the cache to this leader from firstMs to usedMs.
+	firstMs, usedMs uint64
 }
 
 // evictionStep is one request on its way. It is first a task of the applier, and then an event.
@@ -49,6 +52,7 @@ type evictionStep struct {
 	replica *replicaHandle
 	sweep   *cacheSweep // nil if it only reports
 	table   *lru.Table
+	nowMs   uint64
 
 	response *kvpb.EvictResponse
 	victims  []lru.Row
@@ -62,7 +66,7 @@ func (we *workerEviction) begin(h *replicaHandle, r *Request, nowMs uint64) {
 		r.refuse(d)
 		return
 	}
-	ask, step := r.Call.GetEvict(), &evictionStep{request: r, replica: h}
+	ask, step := r.Call.GetEvict(), &evictionStep{request: r, replica: h, nowMs: nowMs}
 	if ask.Target != nil && !we.store.EvictionFence.admits(ask.PolicyRevision) {
 		r.refuse(refused(kvpb.Reason_REASON_INVALID_ARGUMENT, h.shard,
 			"store %v evicts nothing for revision %d of the access policy, which the placement driver has not confirmed: see miructl cluster health",
@@ -71,9 +75,9 @@ func (we *workerEviction) begin(h *replicaHandle, r *Request, nowMs uint64) {
 	}
 	if ask.IsCache {
 		step.table = we.store.recency.track(ask.Prefix, nowMs, we.store.config.RecencyBytes)
-	}
-	if ask.IsCache && ask.Target != nil {
-		step.sweep = h.eviction.takeSweep(ask.Prefix, nowMs)
+		if sweep := h.eviction.sweepOf(ask.Prefix, nowMs); ask.Target != nil && !sweep.busy {
+			sweep.busy, step.sweep = true, sweep
+		}
 	}
 	we.worker.queueJob(job{replica: h, task: step})
 }
@@ -88,21 +92,29 @@ func checkEvict(h *replicaHandle, ask *kvpb.EvictRequest) *kvpb.ErrorDetail {
 	return h.raft.CheckLeading()
 }
 
-// takeSweep returns nil while another step has the sweep.
-func (e *replicaEviction) takeSweep(prefix []byte, nowMs uint64) *cacheSweep {
+// sweepOf keeps the state of a cache for the next cacheLeaseMs, and returns it.
+func (e *replicaEviction) sweepOf(prefix []byte, nowMs uint64) *cacheSweep {
 	if e.sweeps == nil {
 		e.sweeps = map[string]*cacheSweep{}
 	}
 	s := e.sweeps[string(prefix)]
 	if s == nil {
-		s = &cacheSweep{}
+		s = &cacheSweep{firstMs: nowMs}
 		e.sweeps[string(prefix)] = s
 	}
-	if s.busy {
-		return nil
-	}
-	s.busy, s.usedMs = true, nowMs
+	s.usedMs = nowMs
 	return s
+}
+
+func (s *cacheSweep) coldKeys(nowMs uint64) *kvpb.ColdKeys {
+	if !s.cold.Scanned {
+		return &kvpb.ColdKeys{}
+	}
+	usedMs := s.cold.UsedMs
+	if s.cold.Untracked {
+		usedMs = s.firstMs
+	}
+	return &kvpb.ColdKeys{Scanned: true, IdleMs: excess(nowMs, usedMs), Untracked: s.cold.Untracked, LargestBytes: s.cold.LargestBytes}
 }
 
 func (s *evictionStep) execute(a *applier) bool {
@@ -126,7 +138,7 @@ func (s *evictionStep) choose(m *fsm.Machine) error {
 	s.response = &kvpb.EvictResponse{Keys: size.Keys, Bytes: size.Bytes, Counted: m.IsCounted()}
 	s.response.Exhausted = m.State().Mode.Kind != command.ReadWrite || size.Keys == 0 || ask.OnlyExpiring && size.Expiring == 0
 	need := lru.Amount{Keys: excess(size.Keys, ask.Target.GetKeys()), Bytes: excess(size.Bytes, ask.Target.GetBytes())}
-	if s.sweep == nil || !m.IsCounted() || s.response.Exhausted || need == (lru.Amount{}) {
+	if s.sweep == nil || !m.IsCounted() || s.response.Exhausted || need == (lru.Amount{}) && !ask.Target.Scan {
 		return nil
 	}
 	s.victims, err = s.sweep.Choose(s.table, func(from, to []byte, visit func(lru.Row) bool) error {
@@ -136,7 +148,7 @@ func (s *evictionStep) choose(m *fsm.Machine) error {
 				Evictable: !k.Locked && (k.Record.Expiry != 0 || !ask.OnlyExpiring),
 			})
 		})
-	}, need)
+	}, lru.Goal{Need: need, NowMs: s.nowMs, MinIdleMs: ask.Target.MinIdleMs})
 	return err
 }
 
@@ -151,7 +163,7 @@ func (s *evictionStep) handle(w *worker) {
 		return
 	}
 	if s.sweep != nil {
-		s.sweep.busy = false
+		s.sweep.busy, s.sweep.cold = false, s.sweep.ColdKeys()
 	}
 	switch {
 	case w.replicas[h.shard] != h:
@@ -203,6 +215,9 @@ func (s *evictionStep) respond() {
 	}
 	total := s.replica.eviction.count(s.replica.raft.Term(), prefix, removals{evicted: got.Evicted})
 	got.Term, got.EvictedInTerm, got.ExpiredInTerm = s.replica.eviction.term, total.evicted, total.expired
+	if sweep := s.replica.eviction.sweeps[string(prefix)]; sweep != nil && s.request.Call.GetEvict().IsCache {
+		got.ColdKeys = sweep.coldKeys(s.nowMs)
+	}
 	s.request.send(&kvpb.Response{Answer: &kvpb.Response_Evict{Evict: got}})
 }
 
@@ -231,7 +246,7 @@ func (e *replicaEviction) count(term uint64, prefix []byte, more removals) remov
 	return sum
 }
 
-// tick frees what is kept for namespaces that have stopped evicting.
+// tick frees what is kept for namespaces that are no longer caches.
 func (we *workerEviction) tick() {
 	if we.worker.ticks%evictionTicks != 0 {
 		return

@@ -9182,7 +9182,7 @@ type EvictTarget struct {
 	// Keys that were used more recently stay, even if the shard then misses the target.
 	MinIdleMs uint64 `protobuf:"varint,3,opt,name=min_idle_ms,json=minIdleMs,proto3" json:"min_idle_ms,omitempty"`
 	// The step reads keys even if the target is met, to renew the response's cold_keys.
-	Survey        bool `protobuf:"varint,4,opt,name=survey,proto3" json:"survey,omitempty"`
+	Scan          bool `protobuf:"varint,4,opt,name=scan,proto3" json:"scan,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9238,9 +9238,9 @@ func (x *EvictTarget) GetMinIdleMs() uint64 {
 	return 0
 }
 
-func (x *EvictTarget) GetSurvey() bool {
+func (x *EvictTarget) GetScan() bool {
 	if x != nil {
-		return x.Survey
+		return x.Scan
 	}
 	return false
 }
@@ -9249,7 +9249,7 @@ func (x *EvictTarget) GetSurvey() bool {
 type ColdKeys struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// False until steps have read enough keys. The other fields are then unset.
-	Surveyed bool `protobuf:"varint,1,opt,name=surveyed,proto3" json:"surveyed,omitempty"`
+	Scanned bool `protobuf:"varint,1,opt,name=scanned,proto3" json:"scanned,omitempty"`
 	// The time since their last use. It is too high if they were used after the step.
 	IdleMs uint64 `protobuf:"varint,2,opt,name=idle_ms,json=idleMs,proto3" json:"idle_ms,omitempty"`
 	// The leader remembers no use of them, and idle_ms is the time for which it has recorded uses.
@@ -9290,9 +9290,9 @@ func (*ColdKeys) Descriptor() ([]byte, []int) {
 	return file_kvpb_kv_proto_rawDescGZIP(), []int{117}
 }
 
-func (x *ColdKeys) GetSurveyed() bool {
+func (x *ColdKeys) GetScanned() bool {
 	if x != nil {
-		return x.Surveyed
+		return x.Scanned
 	}
 	return false
 }
@@ -9332,7 +9332,7 @@ type EvictResponse struct {
 	Term          uint64 `protobuf:"varint,6,opt,name=term,proto3" json:"term,omitempty"`
 	EvictedInTerm uint64 `protobuf:"varint,7,opt,name=evicted_in_term,json=evictedInTerm,proto3" json:"evicted_in_term,omitempty"`
 	ExpiredInTerm uint64 `protobuf:"varint,8,opt,name=expired_in_term,json=expiredInTerm,proto3" json:"expired_in_term,omitempty"`
-	// Absent unless is_cache was set, and from stores of release 0.5, which ignore min_idle_ms and survey.
+	// Absent unless is_cache was set, and from stores of release 0.5, which ignore min_idle_ms and scan.
 	ColdKeys      *ColdKeys `protobuf:"bytes,9,opt,name=cold_keys,json=coldKeys,proto3" json:"cold_keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -11851,14 +11851,14 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\bis_cache\x18\x02 \x01(\bR\aisCache\x12#\n" +
 	"\ronly_expiring\x18\x03 \x01(\bR\fonlyExpiring\x122\n" +
 	"\x06target\x18\x04 \x01(\v2\x1a.miruvor.kv.v1.EvictTargetR\x06target\x12'\n" +
-	"\x0fpolicy_revision\x18\x05 \x01(\x04R\x0epolicyRevision\"o\n" +
+	"\x0fpolicy_revision\x18\x05 \x01(\x04R\x0epolicyRevision\"k\n" +
 	"\vEvictTarget\x12\x12\n" +
 	"\x04keys\x18\x01 \x01(\x04R\x04keys\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12\x1e\n" +
-	"\vmin_idle_ms\x18\x03 \x01(\x04R\tminIdleMs\x12\x16\n" +
-	"\x06survey\x18\x04 \x01(\bR\x06survey\"\x82\x01\n" +
-	"\bColdKeys\x12\x1a\n" +
-	"\bsurveyed\x18\x01 \x01(\bR\bsurveyed\x12\x17\n" +
+	"\vmin_idle_ms\x18\x03 \x01(\x04R\tminIdleMs\x12\x12\n" +
+	"\x04scan\x18\x04 \x01(\bR\x04scan\"\x80\x01\n" +
+	"\bColdKeys\x12\x18\n" +
+	"\ascanned\x18\x01 \x01(\bR\ascanned\x12\x17\n" +
 	"\aidle_ms\x18\x02 \x01(\x04R\x06idleMs\x12\x1c\n" +
 	"\tuntracked\x18\x03 \x01(\bR\tuntracked\x12#\n" +
 	"\rlargest_bytes\x18\x04 \x01(\x04R\flargestBytes\"\xa5\x02\n" +

@@ -8252,9 +8252,9 @@ func (m *EvictTarget) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
-	if m.Survey {
+	if m.Scan {
 		i--
-		if m.Survey {
+		if m.Scan {
 			dAtA[i] = 1
 		} else {
 			dAtA[i] = 0
@@ -8330,9 +8330,9 @@ func (m *ColdKeys) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i--
 		dAtA[i] = 0x10
 	}
-	if m.Surveyed {
+	if m.Scanned {
 		i--
-		if m.Surveyed {
+		if m.Scanned {
 			dAtA[i] = 1
 		} else {
 			dAtA[i] = 0
@@ -14018,7 +14018,7 @@ func (m *EvictTarget) SizeVT() (n int) {
 	if m.MinIdleMs != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.MinIdleMs))
 	}
-	if m.Survey {
+	if m.Scan {
 		n += 2
 	}
 	n += len(m.unknownFields)
@@ -14031,7 +14031,7 @@ func (m *ColdKeys) SizeVT() (n int) {
 	}
 	var l int
 	_ = l
-	if m.Surveyed {
+	if m.Scanned {
 		n += 2
 	}
 	if m.IdleMs != 0 {
@@ -33832,7 +33832,7 @@ func (m *EvictTarget) UnmarshalVT(dAtA []byte) error {
 			}
 		case 4:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Survey", wireType)
+				return fmt.Errorf("proto: wrong wireType = %d for field Scan", wireType)
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -33849,7 +33849,7 @@ func (m *EvictTarget) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
-			m.Survey = bool(v != 0)
+			m.Scan = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -33903,7 +33903,7 @@ func (m *ColdKeys) UnmarshalVT(dAtA []byte) error {
 		switch fieldNum {
 		case 1:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Surveyed", wireType)
+				return fmt.Errorf("proto: wrong wireType = %d for field Scanned", wireType)
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -33920,7 +33920,7 @@ func (m *ColdKeys) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
-			m.Surveyed = bool(v != 0)
+			m.Scanned = bool(v != 0)
 		case 2:
 			if wireType != 0 {
 				return fmt.Errorf("proto: wrong wireType = %d for field IdleMs", wireType)

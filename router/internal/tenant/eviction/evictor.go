@@ -1,11 +1,12 @@
 // Package eviction keeps the namespaces that are caches within their quotas (R58).
 //
-// The router only decides how much each shard may keep. The shards' leaders choose the victims, because
+// The router decides which shards evict, and how much. The shards' leaders choose the victims, because
 // they see all reads. The guard calls Shrink for each cache, regularly and whenever its writers need room.
 // An Evictor owns the last response of each shard, and the totals that INFO and the reports show.
 //
 //	to change                                    edit
 //	how far below its quota a cache is shrunk    targets.go
+//	which shards evict                           coldest.go
 //	when writers wait, and when they are refused router/internal/tenant/guard/data_cache.go
 //	which keys are evicted                       kvnode/lru
 package eviction
@@ -76,6 +77,8 @@ type part struct {
 	// got is the shard's last response. After err it is that of an earlier call, or nil.
 	got *kvpb.EvictResponse
 	err error
+	// refusing says that the shard's last step has failed.
+	refusing bool
 }
 
 // Shrink implements guard.Shrink. It measures the cache, and asks for one step of eviction if that is over its quota.
@@ -156,7 +159,7 @@ func (e *Evictor) recall(n guard.Namespace, pins []parts.Pin) (all, available []
 	t := e.tallyOf(n)
 	last, failures := map[ident.ShardID]*kvpb.EvictResponse{}, map[ident.ShardID]error{}
 	for _, pin := range pins {
-		p := &part{pin: pin, got: t.last[pin.Shard], err: t.failures[pin.Shard]}
+		p := &part{pin: pin, got: t.last[pin.Shard], err: t.failures[pin.Shard], refusing: t.refusing[pin.Shard]}
 		last[pin.Shard], failures[pin.Shard] = p.got, p.err
 		all = append(all, p)
 		if p.answered() {
@@ -164,6 +167,7 @@ func (e *Evictor) recall(n guard.Namespace, pins []parts.Pin) (all, available []
 		}
 	}
 	t.last, t.failures = last, failures
+	maps.DeleteFunc(t.refusing, func(shard ident.ShardID, _ bool) bool { return last[shard] == nil })
 	return all, available
 }
 
@@ -197,6 +201,9 @@ func (e *Evictor) ask(ctx context.Context, n guard.Namespace, request *kvpb.Evic
 	t := e.tallyOf(n)
 	if p.target == nil && !errors.Is(err, errMoved) { // an available shard may refuse a target
 		t.failures[p.pin.Shard] = err
+	}
+	if p.target != nil {
+		t.refusing[p.pin.Shard] = err != nil
 	}
 	if err != nil {
 		return

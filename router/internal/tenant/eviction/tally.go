@@ -14,12 +14,17 @@ type tally struct {
 	exhausted        bool
 	// failures has the error of each shard whose last measurement has failed, and nil for the others.
 	failures map[ident.ShardID]error
+	// refusing has the shards whose last request with a target has failed.
+	refusing map[ident.ShardID]bool
 	// probing has the failed shards to which a request is under way in the background.
 	probing map[ident.ShardID]bool
 }
 
 func newTally(name string) *tally {
-	return &tally{name: name, last: map[ident.ShardID]*kvpb.EvictResponse{}, failures: map[ident.ShardID]error{}, probing: map[ident.ShardID]bool{}}
+	return &tally{
+		name: name, last: map[ident.ShardID]*kvpb.EvictResponse{}, failures: map[ident.ShardID]error{},
+		refusing: map[ident.ShardID]bool{}, probing: map[ident.ShardID]bool{},
+	}
 }
 
 func (t *tally) add(shard ident.ShardID, got *kvpb.EvictResponse) {

@@ -21,19 +21,27 @@ func sizeOf(all []*part) guard.CacheSize {
 	return size
 }
 
-// setTargets returns the parts that should evict, with their targets. random is in [0, 1).
+// setTargets returns the parts that should take a step, with their targets. random is in [0, 1).
 func setTargets(all []*part, quota *pdpb.Quota, random float64) (evicting []*part) {
 	capUnavailable(all, quota)
 	size := sizeOf(all)
-	keys := divide(all, (*kvpb.EvictResponse).GetKeys, excess(size.Keys, quota.GetKeys()), 1, random)
-	bytes := divide(all, (*kvpb.EvictResponse).GetBytes, excess(size.Bytes, quota.GetStorageBytes()), size.Bytes/max(1, size.Keys), random)
-	for i, p := range all {
+	excessKeys, excessBytes := excess(size.Keys, quota.GetKeys()), excess(size.Bytes, quota.GetStorageBytes())
+	if excessKeys == 0 && excessBytes == 0 {
+		return nil
+	}
+	c := compareParts(all, random)
+	keys := divide(c.cold, (*kvpb.EvictResponse).GetKeys, excessKeys, 1, random)
+	bytes := divideBytes(c.cold, excessBytes, size.Bytes/max(1, size.Keys), c.largestBytes, random)
+	for i, p := range c.cold {
 		if keys[i] > 0 || bytes[i] > 0 {
-			p.target = &kvpb.EvictTarget{Keys: target(p.got.Keys, keys[i]), Bytes: target(p.got.Bytes, bytes[i])}
+			p.target = &kvpb.EvictTarget{Keys: target(p.got.Keys, keys[i]), Bytes: target(p.got.Bytes, bytes[i]), MinIdleMs: c.minIdleMs}
 			evicting = append(evicting, p)
 		}
 	}
-	return evicting
+	for _, p := range c.toScan {
+		p.target = &kvpb.EvictTarget{Keys: math.MaxUint64, Bytes: math.MaxUint64, MinIdleMs: c.minIdleMs, Scan: true}
+	}
+	return append(evicting, c.toScan...)
 }
 
 // capUnavailable lets a shard that has not answered count with at most an equal share of the quota. It cannot
@@ -69,21 +77,23 @@ func target(size, share uint64) uint64 {
 	return size - min(size, share)
 }
 
-// divide shares an excess among the parts that can evict, in proportion to their sizes. Keys then stay about
-// equally long in all shards.
+// divideBytes is divide for keys of any sizes. The last victim of each part may exceed its share by nearly a
+// large key. So up to half of the excess is left for the next round, which sees what was really freed.
+func divideBytes(all []*part, excess, meanKey, largestKey uint64, random float64) []uint64 {
+	if len(all) > 1 && excess >= 2*largestKey {
+		excess -= min(excess/2, uint64(len(all)-1)*(largestKey-min(largestKey, meanKey)))
+	}
+	return divide(all, (*kvpb.EvictResponse).GetBytes, excess, max(meanKey, largestKey), random)
+}
+
+// divide shares an excess among parts, in proportion to their sizes.
 //
 // A shard evicts at least one key for any share, which would empty a small cache on many shards. So the shares
 // are whole units of about one key, and random decides which parts round up.
 func divide(all []*part, sizeOf func(*kvpb.EvictResponse) uint64, excess, keySize uint64, random float64) []uint64 {
-	weightOf := func(p *part) uint64 {
-		if p.err != nil || p.got.Exhausted {
-			return 0
-		}
-		return sizeOf(p.got)
-	}
 	var total uint64
 	for _, p := range all {
-		total += weightOf(p)
+		total += sizeOf(p.got)
 	}
 	shares := make([]uint64, len(all))
 	if excess == 0 || total == 0 {
@@ -92,7 +102,7 @@ func divide(all []*part, sizeOf func(*kvpb.EvictResponse) uint64, excess, keySiz
 	units := float64(max(1, excess/max(1, keySize)))
 	var passed, given uint64
 	for i, p := range all {
-		passed += weightOf(p)
+		passed += sizeOf(p.got)
 		unitsSoFar := min(units, math.Floor(float64(passed)/float64(total)*units+random))
 		shares[i] = uint64(math.Round(unitsSoFar/units*float64(excess))) - given
 		given += shares[i]

@@ -28,6 +28,7 @@
 //	which of their spans have counters              data_counters.go
 //	what may be written between two counts          data_uncounted.go
 //	when the writers of a cache wait                data_cache.go
+//	how many pipelined writes share a request       data_pipeline.go
 //	the quota of watches                            watch_quota.go
 //	how routers share rates and watches             sharing.go
 //	a namespace's share of the connections          connections.go; internal/net/listen/shares.go
