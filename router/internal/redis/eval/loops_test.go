@@ -102,3 +102,12 @@ func TestManyEditsOfALargeStringSucceedInAPipelineOrTransaction(t *testing.T) {
 		resptest.Exchange(t, c, "bitcount k", ":250")
 	}
 }
+
+func TestATransactionReadsManyBitsOfALargeStringBetweenItsEdits(t *testing.T) {
+	m := resptest.NewStore()
+	m.Data.Put("k", strings.Repeat("\x00", largeStringBytes))
+	got := resptest.Run(resptest.Dial(t, m, nil), "multi; "+strings.Repeat("setbit k 7 1; getbit k 7; setbit k 7 0; getbit k 7; ", 40)+"exec")
+	if want := "*160\r\n" + strings.Repeat(":0\r\n:1\r\n:1\r\n:0\r\n", 40); got != want {
+		t.Errorf("%.200q", got)
+	}
+}

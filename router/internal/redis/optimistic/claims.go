@@ -179,7 +179,7 @@ func (r *Runner) HasClaims() bool { return r.claims.count.Load() > 0 }
 
 // Yield delays plain writes of some keys until the current claims on those keys have ended, for at most
 // Config.RetryTime. It waits only briefly for a claim on other keys of their hashes.
-func (r *Runner) Yield(keys ...[]byte) bool {
+func (r *Runner) Yield(keys ...[]byte) {
 	var hashes, fingerprints []partition.Hash
 	for _, key := range keys {
 		hash := partition.Of(key)
@@ -189,7 +189,6 @@ func (r *Runner) Yield(keys ...[]byte) bool {
 	began := time.Now()
 	awaitAll(r.claims.earlierThan("", hashes...), began.Add(r.config.RetryTime/yieldShare))
 	awaitAll(r.claims.earlierThan("", fingerprints...), began.Add(r.config.RetryTime))
-	return time.Since(began) >= r.config.RetryTime/yieldShare
 }
 
 // awaitAll waits until all channels are closed, and returns false if the deadline passes first.

@@ -83,6 +83,7 @@ func (s *records) Write(c effect.Change) (version uint64, err error) {
 	if c.Op == nil {
 		return 0, s.tx.store(s.changed(e, &c))
 	}
+	e.ownsValue = false // An op can replace a string.
 	s.changedBy = s.changedBy.with(c.Op.Encoded)
 	if e, err = s.afterOp(e, &c); err != nil {
 		return 0, err
