@@ -13,6 +13,9 @@ import (
 
 const errBitFieldType = "ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is."
 
+// bitFieldEditBytes is roughly the memory that the edit of one field takes until it is applied.
+const bitFieldEditBytes = 256
+
 func planBitField(mayWrite bool) planFunc {
 	return func(p *Planner, args [][]byte) Reply {
 		fields, errText := parseBitFields(args[2:])
@@ -35,6 +38,9 @@ func planBitField(mayWrite bool) planFunc {
 
 // writeBitFields writes only the bytes that change, so a job need not copy the string for each command.
 func writeBitFields(k *composer, key []byte, fields []bitField) (reply collection.Value, err error) {
+	if err := k.hold(len(fields) * bitFieldEditBytes); err != nil {
+		return nullValue, err
+	}
 	var edits []write.Write
 	apply := func(value []byte, _ bool) collection.Value {
 		reply, edits = applyBitFields(value, fields)

@@ -20,7 +20,12 @@ func (p *Planner) extract(key []byte, f Extract) Reply {
 			writeNextValue(w, got.Value)
 			return
 		}
-		writeValue(w, f(got.GetValue(), got.GetFound()))
+		v := f(got.GetValue(), got.GetFound())
+		if v.Kind == collection.KindBulk { // writeValue would make a copy that is not charged.
+			w.Bulk(v.Bytes)
+			return
+		}
+		writeValue(w, v)
 	})
 }
 
