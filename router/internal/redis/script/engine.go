@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/dustin/go-humanize"
@@ -141,12 +142,16 @@ func (s *state) extendIfWide() {
 }
 
 // stopAtTimeLimit runs on the goroutine of the timer.
-func (s *state) stopAtTimeLimit() {
-	if s.wide.Load() {
-		s.stop(s.engine.errWideTimeout)
-		return
-	}
-	s.stop(s.engine.errTimeout)
+// startTimeLimit returns the timer that stops a state's runs. It must not refer to the state, because the runtime can
+// keep a stopped timer until it would have fired, and a dropped state holds all the memory of its last script.
+func (e *Engine) startTimeLimit(stop context.CancelCauseFunc, wide *atomic.Bool) *time.Timer {
+	return time.AfterFunc(e.cfg.Timeout, func() {
+		if wide.Load() {
+			stop(e.errWideTimeout)
+			return
+		}
+		stop(e.errTimeout)
+	})
 }
 
 // end reuses the state, unless its timer or Kill may have stopped it.

@@ -42,7 +42,7 @@ type state struct {
 	stopped   context.Context
 	stop      context.CancelCauseFunc
 	timeLimit *time.Timer
-	wide      atomic.Bool // the run has got more time
+	wide      *atomic.Bool // the run has got more time
 	run
 }
 
@@ -104,8 +104,8 @@ func (s *state) interruption() error {
 func newState(e *Engine) *state {
 	s := &state{engine: e, globals: &lua.LTable{}, main: native("main", runMain)}
 	stopped, stop := context.WithCancelCause(context.Background())
-	s.stopped, s.stop = stopped, stop
-	s.timeLimit = time.AfterFunc(e.cfg.Timeout, s.stopAtTimeLimit)
+	s.stopped, s.stop, s.wide = stopped, stop, new(atomic.Bool)
+	s.timeLimit = e.startTimeLimit(stop, s.wide)
 	for k, v := range entries(e.globals) {
 		s.globals.RawSet(k, v)
 	}
