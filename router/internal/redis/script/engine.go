@@ -141,7 +141,6 @@ func (s *state) extendIfWide() {
 	s.timeLimit.Reset(wideTimeouts * s.engine.cfg.Timeout)
 }
 
-// stopAtTimeLimit runs on the goroutine of the timer.
 // startTimeLimit returns the timer that stops a state's runs. It must not refer to the state, because the runtime can
 // keep a stopped timer until it would have fired, and a dropped state holds all the memory of its last script.
 func (e *Engine) startTimeLimit(stop context.CancelCauseFunc, wide *atomic.Bool) *time.Timer {
