@@ -7,6 +7,7 @@ package coverage
 import (
 	"fmt"
 
+	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
@@ -50,7 +51,7 @@ func Judge(c *metapb.CopyState, others Others) Verdict {
 		return Verdict{Covered: true}
 	case c.Unreadable:
 		return keep("it has an unreadable state, and the shard was recovered without it")
-	case current == 0 && others.Shard.Parent != 0 && generationOf(c.Term) < c.Generation:
+	case current == 0 && others.Shard.Parent != 0 && ident.GenerationOf(c.Term) < c.Generation:
 		return Verdict{Covered: true} // the child of a void split, with nothing but its parent's entries (S18)
 	case c.Generation > current:
 		return keep("it is of generation %d, and the shard has reached only generation %d", c.Generation, current)
@@ -62,9 +63,6 @@ func Judge(c *metapb.CopyState, others Others) Verdict {
 	return Verdict{Covered: true}
 }
 
-// generationOf returns the generation in which an entry was written (R20).
-func generationOf(term uint64) uint32 { return uint32(term >> 32) }
-
 // beganElsewhere reports whether the copy's generation was formed twice, as after a restore of the
 // placement driver.
 func beganElsewhere(c *metapb.CopyState, f *metapb.Formation) bool {
@@ -75,13 +73,13 @@ func beganElsewhere(c *metapb.CopyState, f *metapb.Formation) bool {
 // judgeEnded decides on a copy of a generation that has ended. It follows the
 // bases back from the current one, because a forced recovery can skip generations.
 func judgeEnded(c *metapb.CopyState, f *metapb.Formation) Verdict {
-	written, base := generationOf(c.Term), f.BaseOf(f.GetGeneration())
+	written, base := ident.GenerationOf(c.Term), f.BaseOf(f.GetGeneration())
 	// The two generations differ if the copy has applied nothing since its own base.
 	continuesCopy := func(b *metapb.Base) bool {
-		return generationOf(b.Term) == c.Generation || generationOf(b.Term) == written
+		return ident.GenerationOf(b.Term) == c.Generation || ident.GenerationOf(b.Term) == written
 	}
-	for base != nil && !continuesCopy(base) && written < generationOf(base.Term) && generationOf(base.Term) < base.Generation {
-		base = f.BaseOf(generationOf(base.Term))
+	for base != nil && !continuesCopy(base) && written < ident.GenerationOf(base.Term) && ident.GenerationOf(base.Term) < base.Generation {
+		base = f.BaseOf(ident.GenerationOf(base.Term))
 	}
 	switch {
 	case base == nil:

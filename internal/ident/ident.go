@@ -1,4 +1,4 @@
-// Package ident defines the IDs of clusters, stores, shards and replicas.
+// Package ident defines the IDs of clusters, stores, shards and replicas, and the layout of terms.
 //
 // Distinct types prevent mix-ups. They are plain integers on the wire.
 package ident

@@ -95,7 +95,7 @@ func emptyState(promised *metapb.Shard) fsm.State {
 // lists the first members, so an empty replica must get a snapshot. Starting at index 1
 // ensures that no log can serve it instead.
 func firstBase(generation uint32) raftlog.Position {
-	return raftlog.Position{Index: 1, Term: termFloor(generation)}
+	return raftlog.Position{Index: 1, Term: ident.FirstTerm(generation)}
 }
 
 func (s *Store) beginForming(f *creation) {
@@ -146,7 +146,7 @@ func (f *creation) identity() shard.Identity {
 // handle publishes the replica's empty log and then requests its space.
 func (f *creation) handle(w *worker) {
 	id := f.identity()
-	f.log = raftlog.New(id.Shard, id.Generation, id.Peer, f.state.Applied, f.conf.ConfState, termFloor(id.Generation))
+	f.log = raftlog.New(id.Shard, id.Generation, id.Peer, f.state.Applied, f.conf.ConfState, ident.FirstTerm(id.Generation))
 	if err := w.logs.write([]raftlog.Frame{f.log.Image()}); err != nil {
 		w.store.log.Warn("no room in the log for a new replica; the placement driver will retry", "shard", id.Shard, "cause", err)
 		f.fail(w)
@@ -239,9 +239,6 @@ func (a *applier) commitCreation(f *creation, space engine.Space) error {
 	}
 	return a.store.config.Engine.Commit(b, true)
 }
-
-// termFloor is the lowest term of a generation, so Raft too rejects earlier ones (R20).
-func termFloor(generation uint32) uint64 { return uint64(generation) << 32 }
 
 // created reports that the space exists and is in the catalogue, or why not.
 type created struct {

@@ -159,12 +159,12 @@ func (s *Store) resumeReplica(row *localpb.Replica, recovery *segment.Recovery, 
 	switch {
 	case lost != nil && removed:
 		// It can no longer vote, and waits to be discarded.
-		log = raftlog.New(ident.ShardID(row.Shard.Id), state.Generation, ident.PeerID(row.Peer), state.Applied, conf.ConfState, termFloor(state.Generation))
+		log = raftlog.New(ident.ShardID(row.Shard.Id), state.Generation, ident.PeerID(row.Peer), state.Applied, conf.ConfState, ident.FirstTerm(state.Generation))
 	case lost != nil:
 		s.notePossibleLoss(k, ident.ShardID(row.Shard.Id))
 		former := ident.PeerID(row.Peer)
 		row.Peer = uint64(s.newReplicaID())
-		log = raftlog.New(ident.ShardID(row.Shard.Id), state.Generation, ident.PeerID(row.Peer), state.Applied, conf.ConfState, termFloor(state.Generation))
+		log = raftlog.New(ident.ShardID(row.Shard.Id), state.Generation, ident.PeerID(row.Peer), state.Applied, conf.ConfState, ident.FirstTerm(state.Generation))
 		s.log.Warn("log lost; rejoining with a new replica ID",
 			"shard", row.Shard.Id, "former", former, "replica", ident.PeerID(row.Peer), "applied", state.Applied.Index, "cause", lost)
 	}
@@ -207,7 +207,7 @@ func (s *Store) restoreLog(peer ident.PeerID, recovery *segment.Recovery, state 
 	if kept.Generation != state.Generation {
 		return nil, fmt.Errorf("its log is of generation %d, its state of generation %d", kept.Generation, state.Generation)
 	}
-	log, err := raftlog.Restore(kept, state.Applied, conf.ConfState, termFloor(state.Generation))
+	log, err := raftlog.Restore(kept, state.Applied, conf.ConfState, ident.FirstTerm(state.Generation))
 	if err != nil {
 		return nil, fmt.Errorf("its log does not fit its state: %w", err)
 	}

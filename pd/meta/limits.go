@@ -22,13 +22,6 @@ const (
 	maxHistory = 256
 )
 
-// For relocation.go.
-const (
-	// relocatedTerms lifts the terms of a new etcd above any that the former one can have reached since
-	// its files were copied.
-	relocatedTerms = 1 << 32
-)
-
 // For rebuild_image.go.
 const (
 	// skippedIDs exceeds the stores that register, and the shards that splits plan, within one heartbeat.

@@ -88,7 +88,7 @@ func (t *Term) Import(ctx context.Context, former []*mvccpb.KeyValue) error {
 	}
 	base, err := parseNumber(image[termBaseKey])
 	version := base + uint64(revision)
-	base = version + relocatedTerms
+	base = version + ident.DriverTermJump
 	image[termBaseKey] = []byte(encodeNumber(base))
 	// The added term ends the former etcd's last one, so that a store with a later copy is noticed.
 	history = append(history, PastTerm{Term: base, First: version})

@@ -16,15 +16,11 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/lineage"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
-
-// skippedTerms lies between the highest known term and the next, for those that only routers or dead
-// stores have seen. Terms are revisions of etcd, so it stands for that many writes. Routers
-// recognize a rebuild by this step (S19).
-const skippedTerms = 1 << 32
 
 // Offer is what one store knows.
 type Offer = pdpb.OfferRecordsRequest
@@ -77,7 +73,7 @@ func termBase(offers []*Offer) uint64 {
 	for _, o := range offers {
 		highest = max(highest, o.SeenTerm, o.Copy.GetTerm(), o.Copy.GetVersion())
 	}
-	return highest + skippedTerms
+	return highest + ident.DriverTermJump
 }
 
 // register records a store's current boot. A boot that the lost driver admitted does not register again.

@@ -33,9 +33,6 @@ type Excerpt struct {
 	Entries []raftpb.Entry
 }
 
-// generationOf returns the generation of a term (R20).
-func generationOf(term uint64) uint32 { return uint32(term >> 32) }
-
 // journal collects the entries that a machine has applied since its last Flush.
 type journal struct {
 	pending Excerpt
@@ -48,7 +45,7 @@ func (j *journal) add(e *raftpb.Entry, s *State, c *Configuration) {
 	x := &j.pending
 	if len(x.Entries) == 0 {
 		x.After, x.Time, x.Voters = s.Applied, s.Time, nil
-		if generationOf(s.Applied.Term) < generationOf(e.Term) {
+		if ident.GenerationOf(s.Applied.Term) < ident.GenerationOf(e.Term) {
 			x.Voters = c.Voters
 		}
 	}
@@ -93,7 +90,7 @@ func appendUvarints(b []byte, values ...uint64) []byte {
 
 // streamOf returns the stream with the entry at a position.
 func streamOf(shard ident.ShardID, at raftlog.Position) engine.JournalStream {
-	return engine.JournalStream{Shard: uint64(shard), Generation: generationOf(at.Term)}
+	return engine.JournalStream{Shard: uint64(shard), Generation: ident.GenerationOf(at.Term)}
 }
 
 func parseExcerpt(record []byte) (Excerpt, error) {
@@ -156,7 +153,7 @@ func (x *Excerpt) skipTo(index uint64) {
 // Index and term identify an entry within one history. A cluster that was restored from copies of its
 // directories uses them a second time, but at another time.
 func (x *Excerpt) Join(s State, c Configuration, goal raftlog.Position) (State, Configuration, error) {
-	end, generation := x.end(), generationOf(x.end().Term)
+	end, generation := x.end(), ident.GenerationOf(x.end().Term)
 	switch {
 	case x.After != s.Applied || x.Time != s.Time:
 		return s, c, fmt.Errorf("they follow %v at time %d, and the state is %v at time %d", x.After, x.Time, s.Applied, s.Time)

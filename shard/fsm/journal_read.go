@@ -35,13 +35,13 @@ func ReadExcerpt(j engine.Journal, shard ident.ShardID, after, goal raftlog.Posi
 // A journal may have entries that a recovery has left out. So the way is found backwards: the first
 // record of each generation says where the one before it ended.
 func nextGoal(j engine.Journal, shard ident.ShardID, after, goal raftlog.Position) (raftlog.Position, error) {
-	for generationOf(goal.Term) > generationOf(after.Term) {
+	for ident.GenerationOf(goal.Term) > ident.GenerationOf(after.Term) {
 		records, err := j.ReadJournal(streamOf(shard, goal), 0)
 		if err != nil || len(records) == 0 {
 			return raftlog.Position{}, err
 		}
 		first, err := parseExcerpt(records[0])
-		if err != nil || generationOf(first.After.Term) >= generationOf(goal.Term) {
+		if err != nil || ident.GenerationOf(first.After.Term) >= ident.GenerationOf(goal.Term) {
 			return raftlog.Position{}, err
 		}
 		if first.After == after {

@@ -2,13 +2,11 @@ package flagconfig
 
 import (
 	"fmt"
-	"io/fs"
-	"os"
 	"path/filepath"
-	"slices"
 
 	"github.com/spf13/pflag"
 
+	"github.com/miruvor/miruvor/internal/disk/diskspace"
 	"github.com/miruvor/miruvor/internal/text/input"
 )
 
@@ -34,6 +32,6 @@ func sameDir(a, b string) bool {
 }
 
 func hasData(dir string) bool {
-	entries, _ := os.ReadDir(dir) // a directory that cannot be read has nothing to start from
-	return slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() != "lost+found" })
+	used, _ := diskspace.HoldsFiles(dir) // a directory that cannot be read has nothing to start from
+	return used
 }

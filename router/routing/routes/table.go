@@ -117,7 +117,7 @@ func (t *Table) with(u *pdpb.RouteUpdate, now time.Time) (*Table, error) {
 // Such a driver skips 2^32 terms (R51). Terms are revisions of etcd, so elections hardly ever raise
 // the upper half of the number. If one does, the stores teach the router their splits again.
 func (t *Table) precedesRebuild(u *pdpb.RouteUpdate) bool {
-	return u.Full && u.Version.GetRevision()>>32 > t.Version.GetRevision()>>32
+	return u.Full && u.Version.GetRevision()/ident.DriverTermJump > t.Version.GetRevision()/ident.DriverTermJump
 }
 
 // carryOver copies what a delta does not mention.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/miruvor/miruvor/internal/disk/diskspace"
 	"github.com/miruvor/miruvor/tools/miructl/yamledit"
 )
 
@@ -89,7 +90,7 @@ func (in *installation) addDriver(config *yamledit.File) error {
 		}
 		return nil
 	}
-	if used, err := holdsFiles(in.Root + dataDir + "/pd"); used || err != nil {
+	if used, err := diskspace.HoldsFiles(in.Root + dataDir + "/pd"); used || err != nil {
 		return cmp.Or(err, fmt.Errorf("the plan puts a new placement driver here, but %s/pd has the data of a former one: move it away", dataDir))
 	}
 	shares, err := divide(in.Memory, true)

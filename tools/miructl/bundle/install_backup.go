@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"os"
 	"syscall"
+
+	"github.com/miruvor/miruvor/internal/disk/diskspace"
 )
 
 // prepareBackupDir gives the directory to the daemons' user, unless it holds something.
@@ -17,7 +19,7 @@ func (in *installation) prepareBackupDir() error {
 	if syscall.Stat(dir, &stat) == nil && int(stat.Uid) == in.UID { // root may have no rights on a network file system
 		return nil
 	}
-	used, err := holdsFiles(dir)
+	used, err := diskspace.HoldsFiles(dir)
 	if err == nil && !used {
 		err = errors.Join(os.Chmod(dir, 0o700), os.Chown(dir, in.UID, in.GID))
 	}

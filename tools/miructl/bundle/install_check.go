@@ -5,15 +5,14 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"io/fs"
 	"net"
 	"net/netip"
 	"os"
 	"regexp"
-	"slices"
 	"strings"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/disk/diskspace"
 	"github.com/miruvor/miruvor/internal/security/tlsconfig"
 )
 
@@ -94,7 +93,7 @@ func (in *installation) checkData() error {
 		return nil
 	}
 	for _, dir := range []string{dataDir + "/pd", dataDir + "/kvnode"} {
-		used, err := holdsFiles(in.Root + dir)
+		used, err := diskspace.HoldsFiles(in.Root + dir)
 		switch {
 		case err != nil:
 			return err
@@ -175,13 +174,4 @@ func (in *installation) verifies(chain []*x509.Certificate, host, authorities st
 func (t *Target) certificates(path string) []*x509.Certificate {
 	text, _ := os.ReadFile(t.Root + path)
 	return tlsconfig.Certificates(text)
-}
-
-// holdsFiles takes the root of a new file system for empty.
-func holdsFiles(dir string) (bool, error) {
-	entries, err := os.ReadDir(dir)
-	if errors.Is(err, fs.ErrNotExist) {
-		return false, nil
-	}
-	return slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() != "lost+found" }), err
 }

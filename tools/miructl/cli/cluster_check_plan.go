@@ -14,14 +14,16 @@ import (
 // then the bundle that is installed on this machine.
 func findBackupPlan(dir bundle.Dir, dirGiven bool, keys *identityFlag) (plan checklist.BackupPlan, err error) {
 	keysGiven := len(keys.files) > 0
-	switch _, err := dir.Backup(); {
+	switch b, err := dir.Backup(); {
 	case dirGiven && err != nil:
 		return plan, misuse{fmt.Errorf("--dir must name the directory that miructl cluster init wrote: %w", err)}
 	case !dirGiven && keysGiven:
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, fs.ErrPermission):
 		plan = checklist.BackupPlan{Source: "this machine's bundle", Recipient: keyID(bundle.InstalledRecipient())}
+	case b == nil || err != nil:
+		plan.Err = err
 	default:
-		plan = planOf(dir)
+		plan = planOf(dir, b)
 	}
 	if !keysGiven {
 		return plan, nil
@@ -33,12 +35,8 @@ func findBackupPlan(dir bundle.Dir, dirGiven bool, keys *identityFlag) (plan che
 	return plan, plan.Err
 }
 
-// planOf reads the plan and the secret keys in a cluster's directory.
-func planOf(dir bundle.Dir) checklist.BackupPlan {
-	b, err := dir.Backup()
-	if b == nil || err != nil {
-		return checklist.BackupPlan{Err: err}
-	}
+// planOf completes a planned backup with the secret keys in the cluster's directory.
+func planOf(dir bundle.Dir, b *bundle.Backup) checklist.BackupPlan {
 	plan := checklist.BackupPlan{Source: "the plan in " + string(dir), Location: reportedName(b.Location), Recipient: keyID(b.Recipient)}
 	plan = withSecretKeys(plan, &identityFlag{files: fileList{dir.BackupKey()}})
 	if errors.Is(plan.Err, fs.ErrNotExist) {
