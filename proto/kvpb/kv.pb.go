@@ -4588,9 +4588,11 @@ type TxnFinishRequest struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Attempt *TxnAttempt            `protobuf:"bytes,1,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	// A hash of the part, by which the request is routed.
-	Hash          uint32 `protobuf:"fixed32,2,opt,name=hash,proto3" json:"hash,omitempty"`
-	Commit        bool   `protobuf:"varint,3,opt,name=commit,proto3" json:"commit,omitempty"`
-	ElseBranch    bool   `protobuf:"varint,4,opt,name=else_branch,json=elseBranch,proto3" json:"else_branch,omitempty"`
+	Hash       uint32 `protobuf:"fixed32,2,opt,name=hash,proto3" json:"hash,omitempty"`
+	Commit     bool   `protobuf:"varint,3,opt,name=commit,proto3" json:"commit,omitempty"`
+	ElseBranch bool   `protobuf:"varint,4,opt,name=else_branch,json=elseBranch,proto3" json:"else_branch,omitempty"`
+	// No client waits for the response, so the store may hold it until it syncs for another reason.
+	Background    bool `protobuf:"varint,5,opt,name=background,proto3" json:"background,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4649,6 +4651,13 @@ func (x *TxnFinishRequest) GetCommit() bool {
 func (x *TxnFinishRequest) GetElseBranch() bool {
 	if x != nil {
 		return x.ElseBranch
+	}
+	return false
+}
+
+func (x *TxnFinishRequest) GetBackground() bool {
+	if x != nil {
+		return x.Background
 	}
 	return false
 }
@@ -11526,13 +11535,16 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\vfailed_hash\x18\x03 \x01(\aR\n" +
 	"failedHash\x12,\n" +
 	"\x04home\x18\x04 \x01(\v2\x18.miruvor.kv.v1.TxnBranchR\x04home\x12\x16\n" +
-	"\x06others\x18\x05 \x01(\fR\x06others\"\x94\x01\n" +
+	"\x06others\x18\x05 \x01(\fR\x06others\"\xb4\x01\n" +
 	"\x10TxnFinishRequest\x123\n" +
 	"\aattempt\x18\x01 \x01(\v2\x19.miruvor.kv.v1.TxnAttemptR\aattempt\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\aR\x04hash\x12\x16\n" +
 	"\x06commit\x18\x03 \x01(\bR\x06commit\x12\x1f\n" +
 	"\velse_branch\x18\x04 \x01(\bR\n" +
-	"elseBranch\"\\\n" +
+	"elseBranch\x12\x1e\n" +
+	"\n" +
+	"background\x18\x05 \x01(\bR\n" +
+	"background\"\\\n" +
 	"\x11TxnFinishResponse\x12\x1a\n" +
 	"\bversions\x18\x01 \x03(\x04R\bversions\x12+\n" +
 	"\x11previous_versions\x18\x02 \x03(\x04R\x10previousVersions\"I\n" +

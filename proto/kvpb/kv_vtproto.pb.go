@@ -3892,6 +3892,16 @@ func (m *TxnFinishRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Background {
+		i--
+		if m.Background {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x28
+	}
 	if m.ElseBranch {
 		i--
 		if m.ElseBranch {
@@ -12340,6 +12350,9 @@ func (m *TxnFinishRequest) SizeVT() (n int) {
 		n += 2
 	}
 	if m.ElseBranch {
+		n += 2
+	}
+	if m.Background {
 		n += 2
 	}
 	n += len(m.unknownFields)
@@ -23823,6 +23836,26 @@ func (m *TxnFinishRequest) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.ElseBranch = bool(v != 0)
+		case 5:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Background", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.Background = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
