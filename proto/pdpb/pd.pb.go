@@ -2057,7 +2057,9 @@ type StoreStats struct {
 	// Unset by a store that cannot change its durability.
 	Durability *DurabilityReport `protobuf:"bytes,21,opt,name=durability,proto3" json:"durability,omitempty"`
 	// The copies that wait for an administrator's decision.
-	Kept          []*KeptCopy `protobuf:"bytes,63,rep,name=kept,proto3" json:"kept,omitempty"`
+	Kept []*KeptCopy `protobuf:"bytes,63,rep,name=kept,proto3" json:"kept,omitempty"`
+	// As ProcessReport.kernel. It shows which routers share the store's machine.
+	Kernel        string `protobuf:"bytes,22,opt,name=kernel,proto3" json:"kernel,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2195,6 +2197,13 @@ func (x *StoreStats) GetKept() []*KeptCopy {
 		return x.Kept
 	}
 	return nil
+}
+
+func (x *StoreStats) GetKernel() string {
+	if x != nil {
+		return x.Kernel
+	}
+	return ""
 }
 
 // DurabilityReport confirms a DurabilityPlan.
@@ -4258,7 +4267,9 @@ type RouterState struct {
 	// The newest mode that shards have returned to a SetMode through this router.
 	Mode *ObservedMode `protobuf:"bytes,23,opt,name=mode,proto3" json:"mode,omitempty"`
 	// Why the router refuses the access policy and the routes of the placement driver.
-	Refusal       string `protobuf:"bytes,24,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	Refusal string `protobuf:"bytes,24,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	// Unset up to release 0.5.
+	Traffic       *RouterTraffic `protobuf:"bytes,25,opt,name=traffic,proto3" json:"traffic,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4356,6 +4367,86 @@ func (x *RouterState) GetRefusal() string {
 	return ""
 }
 
+func (x *RouterState) GetTraffic() *RouterTraffic {
+	if x != nil {
+		return x.Traffic
+	}
+	return nil
+}
+
+// RouterTraffic says where a router runs and which shards it uses, so that leaders can move near it.
+type RouterTraffic struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Its --label flags.
+	Labels map[string]string `protobuf:"bytes,1,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// As ProcessReport.kernel.
+	Kernel string `protobuf:"bytes,2,opt,name=kernel,proto3" json:"kernel,omitempty"`
+	// The store in whose process it runs, or zero.
+	Store uint64 `protobuf:"varint,3,opt,name=store,proto3" json:"store,omitempty"`
+	// Recent requests per second, by shard. Idle shards are left out.
+	Rates         map[uint64]float32 `protobuf:"bytes,4,rep,name=rates,proto3" json:"rates,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"fixed32,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RouterTraffic) Reset() {
+	*x = RouterTraffic{}
+	mi := &file_pdpb_pd_proto_msgTypes[50]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RouterTraffic) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RouterTraffic) ProtoMessage() {}
+
+func (x *RouterTraffic) ProtoReflect() protoreflect.Message {
+	mi := &file_pdpb_pd_proto_msgTypes[50]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RouterTraffic.ProtoReflect.Descriptor instead.
+func (*RouterTraffic) Descriptor() ([]byte, []int) {
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{50}
+}
+
+func (x *RouterTraffic) GetLabels() map[string]string {
+	if x != nil {
+		return x.Labels
+	}
+	return nil
+}
+
+func (x *RouterTraffic) GetKernel() string {
+	if x != nil {
+		return x.Kernel
+	}
+	return ""
+}
+
+func (x *RouterTraffic) GetStore() uint64 {
+	if x != nil {
+		return x.Store
+	}
+	return 0
+}
+
+func (x *RouterTraffic) GetRates() map[uint64]float32 {
+	if x != nil {
+		return x.Rates
+	}
+	return nil
+}
+
 // ObservedMode is the mode of a cluster. It is "read-write" only if all shards are.
 type ObservedMode struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -4369,7 +4460,7 @@ type ObservedMode struct {
 
 func (x *ObservedMode) Reset() {
 	*x = ObservedMode{}
-	mi := &file_pdpb_pd_proto_msgTypes[50]
+	mi := &file_pdpb_pd_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4381,7 +4472,7 @@ func (x *ObservedMode) String() string {
 func (*ObservedMode) ProtoMessage() {}
 
 func (x *ObservedMode) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[50]
+	mi := &file_pdpb_pd_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4394,7 +4485,7 @@ func (x *ObservedMode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObservedMode.ProtoReflect.Descriptor instead.
 func (*ObservedMode) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{50}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ObservedMode) GetName() string {
@@ -4421,7 +4512,7 @@ type RouterAck struct {
 
 func (x *RouterAck) Reset() {
 	*x = RouterAck{}
-	mi := &file_pdpb_pd_proto_msgTypes[51]
+	mi := &file_pdpb_pd_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4433,7 +4524,7 @@ func (x *RouterAck) String() string {
 func (*RouterAck) ProtoMessage() {}
 
 func (x *RouterAck) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[51]
+	mi := &file_pdpb_pd_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4446,7 +4537,7 @@ func (x *RouterAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RouterAck.ProtoReflect.Descriptor instead.
 func (*RouterAck) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{51}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *RouterAck) GetWantsState() bool {
@@ -4464,7 +4555,7 @@ type ClusterStatusRequest struct {
 
 func (x *ClusterStatusRequest) Reset() {
 	*x = ClusterStatusRequest{}
-	mi := &file_pdpb_pd_proto_msgTypes[52]
+	mi := &file_pdpb_pd_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4476,7 +4567,7 @@ func (x *ClusterStatusRequest) String() string {
 func (*ClusterStatusRequest) ProtoMessage() {}
 
 func (x *ClusterStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[52]
+	mi := &file_pdpb_pd_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4489,7 +4580,7 @@ func (x *ClusterStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatusRequest.ProtoReflect.Descriptor instead.
 func (*ClusterStatusRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{52}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{53}
 }
 
 type ClusterStatusResponse struct {
@@ -4538,7 +4629,7 @@ type ClusterStatusResponse struct {
 
 func (x *ClusterStatusResponse) Reset() {
 	*x = ClusterStatusResponse{}
-	mi := &file_pdpb_pd_proto_msgTypes[53]
+	mi := &file_pdpb_pd_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4550,7 +4641,7 @@ func (x *ClusterStatusResponse) String() string {
 func (*ClusterStatusResponse) ProtoMessage() {}
 
 func (x *ClusterStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[53]
+	mi := &file_pdpb_pd_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4563,7 +4654,7 @@ func (x *ClusterStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatusResponse.ProtoReflect.Descriptor instead.
 func (*ClusterStatusResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{53}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ClusterStatusResponse) GetCluster() uint64 {
@@ -4750,7 +4841,7 @@ type Finding struct {
 
 func (x *Finding) Reset() {
 	*x = Finding{}
-	mi := &file_pdpb_pd_proto_msgTypes[54]
+	mi := &file_pdpb_pd_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4762,7 +4853,7 @@ func (x *Finding) String() string {
 func (*Finding) ProtoMessage() {}
 
 func (x *Finding) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[54]
+	mi := &file_pdpb_pd_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4775,7 +4866,7 @@ func (x *Finding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Finding.ProtoReflect.Descriptor instead.
 func (*Finding) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{54}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Finding) GetWhat() string {
@@ -4842,7 +4933,7 @@ type ListStoresRequest struct {
 
 func (x *ListStoresRequest) Reset() {
 	*x = ListStoresRequest{}
-	mi := &file_pdpb_pd_proto_msgTypes[55]
+	mi := &file_pdpb_pd_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4854,7 +4945,7 @@ func (x *ListStoresRequest) String() string {
 func (*ListStoresRequest) ProtoMessage() {}
 
 func (x *ListStoresRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[55]
+	mi := &file_pdpb_pd_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4867,7 +4958,7 @@ func (x *ListStoresRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListStoresRequest.ProtoReflect.Descriptor instead.
 func (*ListStoresRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{55}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{56}
 }
 
 type ListStoresResponse struct {
@@ -4879,7 +4970,7 @@ type ListStoresResponse struct {
 
 func (x *ListStoresResponse) Reset() {
 	*x = ListStoresResponse{}
-	mi := &file_pdpb_pd_proto_msgTypes[56]
+	mi := &file_pdpb_pd_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4891,7 +4982,7 @@ func (x *ListStoresResponse) String() string {
 func (*ListStoresResponse) ProtoMessage() {}
 
 func (x *ListStoresResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[56]
+	mi := &file_pdpb_pd_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4904,7 +4995,7 @@ func (x *ListStoresResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListStoresResponse.ProtoReflect.Descriptor instead.
 func (*ListStoresResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{56}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ListStoresResponse) GetStores() []*StoreStatus {
@@ -4927,7 +5018,7 @@ type StoreStatus struct {
 
 func (x *StoreStatus) Reset() {
 	*x = StoreStatus{}
-	mi := &file_pdpb_pd_proto_msgTypes[57]
+	mi := &file_pdpb_pd_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4939,7 +5030,7 @@ func (x *StoreStatus) String() string {
 func (*StoreStatus) ProtoMessage() {}
 
 func (x *StoreStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[57]
+	mi := &file_pdpb_pd_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4952,7 +5043,7 @@ func (x *StoreStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreStatus.ProtoReflect.Descriptor instead.
 func (*StoreStatus) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{57}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *StoreStatus) GetStore() *metapb.Store {
@@ -5001,7 +5092,7 @@ type ListShardsRequest struct {
 
 func (x *ListShardsRequest) Reset() {
 	*x = ListShardsRequest{}
-	mi := &file_pdpb_pd_proto_msgTypes[58]
+	mi := &file_pdpb_pd_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5013,7 +5104,7 @@ func (x *ListShardsRequest) String() string {
 func (*ListShardsRequest) ProtoMessage() {}
 
 func (x *ListShardsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[58]
+	mi := &file_pdpb_pd_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5026,7 +5117,7 @@ func (x *ListShardsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListShardsRequest.ProtoReflect.Descriptor instead.
 func (*ListShardsRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{58}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ListShardsRequest) GetShards() []uint64 {
@@ -5045,7 +5136,7 @@ type ListShardsResponse struct {
 
 func (x *ListShardsResponse) Reset() {
 	*x = ListShardsResponse{}
-	mi := &file_pdpb_pd_proto_msgTypes[59]
+	mi := &file_pdpb_pd_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5057,7 +5148,7 @@ func (x *ListShardsResponse) String() string {
 func (*ListShardsResponse) ProtoMessage() {}
 
 func (x *ListShardsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[59]
+	mi := &file_pdpb_pd_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5070,7 +5161,7 @@ func (x *ListShardsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListShardsResponse.ProtoReflect.Descriptor instead.
 func (*ListShardsResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{59}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ListShardsResponse) GetShards() []*ShardStatus {
@@ -5096,7 +5187,7 @@ type ShardStatus struct {
 
 func (x *ShardStatus) Reset() {
 	*x = ShardStatus{}
-	mi := &file_pdpb_pd_proto_msgTypes[60]
+	mi := &file_pdpb_pd_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5108,7 +5199,7 @@ func (x *ShardStatus) String() string {
 func (*ShardStatus) ProtoMessage() {}
 
 func (x *ShardStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[60]
+	mi := &file_pdpb_pd_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5121,7 +5212,7 @@ func (x *ShardStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardStatus.ProtoReflect.Descriptor instead.
 func (*ShardStatus) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{60}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ShardStatus) GetShard() *metapb.Shard {
@@ -5176,7 +5267,7 @@ type SplitProgress struct {
 
 func (x *SplitProgress) Reset() {
 	*x = SplitProgress{}
-	mi := &file_pdpb_pd_proto_msgTypes[61]
+	mi := &file_pdpb_pd_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5188,7 +5279,7 @@ func (x *SplitProgress) String() string {
 func (*SplitProgress) ProtoMessage() {}
 
 func (x *SplitProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[61]
+	mi := &file_pdpb_pd_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5201,7 +5292,7 @@ func (x *SplitProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitProgress.ProtoReflect.Descriptor instead.
 func (*SplitProgress) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{61}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *SplitProgress) GetSteps() []string {
@@ -5264,7 +5355,7 @@ type ReplicaStatus struct {
 
 func (x *ReplicaStatus) Reset() {
 	*x = ReplicaStatus{}
-	mi := &file_pdpb_pd_proto_msgTypes[62]
+	mi := &file_pdpb_pd_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5276,7 +5367,7 @@ func (x *ReplicaStatus) String() string {
 func (*ReplicaStatus) ProtoMessage() {}
 
 func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[62]
+	mi := &file_pdpb_pd_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5289,7 +5380,7 @@ func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaStatus.ProtoReflect.Descriptor instead.
 func (*ReplicaStatus) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{62}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *ReplicaStatus) GetStore() uint64 {
@@ -5330,7 +5421,7 @@ type RecoverShardRequest struct {
 
 func (x *RecoverShardRequest) Reset() {
 	*x = RecoverShardRequest{}
-	mi := &file_pdpb_pd_proto_msgTypes[63]
+	mi := &file_pdpb_pd_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5342,7 +5433,7 @@ func (x *RecoverShardRequest) String() string {
 func (*RecoverShardRequest) ProtoMessage() {}
 
 func (x *RecoverShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[63]
+	mi := &file_pdpb_pd_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5355,7 +5446,7 @@ func (x *RecoverShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverShardRequest.ProtoReflect.Descriptor instead.
 func (*RecoverShardRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{63}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *RecoverShardRequest) GetShard() uint64 {
@@ -5412,7 +5503,7 @@ type RecoverShardResponse struct {
 
 func (x *RecoverShardResponse) Reset() {
 	*x = RecoverShardResponse{}
-	mi := &file_pdpb_pd_proto_msgTypes[64]
+	mi := &file_pdpb_pd_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5424,7 +5515,7 @@ func (x *RecoverShardResponse) String() string {
 func (*RecoverShardResponse) ProtoMessage() {}
 
 func (x *RecoverShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[64]
+	mi := &file_pdpb_pd_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5437,7 +5528,7 @@ func (x *RecoverShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverShardResponse.ProtoReflect.Descriptor instead.
 func (*RecoverShardResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{64}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *RecoverShardResponse) GetShard() uint64 {
@@ -5507,7 +5598,7 @@ type LevelStatus struct {
 
 func (x *LevelStatus) Reset() {
 	*x = LevelStatus{}
-	mi := &file_pdpb_pd_proto_msgTypes[65]
+	mi := &file_pdpb_pd_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5519,7 +5610,7 @@ func (x *LevelStatus) String() string {
 func (*LevelStatus) ProtoMessage() {}
 
 func (x *LevelStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[65]
+	mi := &file_pdpb_pd_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5532,7 +5623,7 @@ func (x *LevelStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LevelStatus.ProtoReflect.Descriptor instead.
 func (*LevelStatus) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{65}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *LevelStatus) GetLevel() uint32 {
@@ -5591,7 +5682,7 @@ type RecordsCopy struct {
 
 func (x *RecordsCopy) Reset() {
 	*x = RecordsCopy{}
-	mi := &file_pdpb_pd_proto_msgTypes[66]
+	mi := &file_pdpb_pd_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5603,7 +5694,7 @@ func (x *RecordsCopy) String() string {
 func (*RecordsCopy) ProtoMessage() {}
 
 func (x *RecordsCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[66]
+	mi := &file_pdpb_pd_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5616,7 +5707,7 @@ func (x *RecordsCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordsCopy.ProtoReflect.Descriptor instead.
 func (*RecordsCopy) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{66}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *RecordsCopy) GetTerm() uint64 {
@@ -5675,7 +5766,7 @@ type OfferRecordsRequest struct {
 
 func (x *OfferRecordsRequest) Reset() {
 	*x = OfferRecordsRequest{}
-	mi := &file_pdpb_pd_proto_msgTypes[67]
+	mi := &file_pdpb_pd_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5687,7 +5778,7 @@ func (x *OfferRecordsRequest) String() string {
 func (*OfferRecordsRequest) ProtoMessage() {}
 
 func (x *OfferRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[67]
+	mi := &file_pdpb_pd_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5700,7 +5791,7 @@ func (x *OfferRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OfferRecordsRequest.ProtoReflect.Descriptor instead.
 func (*OfferRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{67}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *OfferRecordsRequest) GetIdentity() *RegisterRequest {
@@ -5740,7 +5831,7 @@ type OfferRecordsResponse struct {
 
 func (x *OfferRecordsResponse) Reset() {
 	*x = OfferRecordsResponse{}
-	mi := &file_pdpb_pd_proto_msgTypes[68]
+	mi := &file_pdpb_pd_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5752,7 +5843,7 @@ func (x *OfferRecordsResponse) String() string {
 func (*OfferRecordsResponse) ProtoMessage() {}
 
 func (x *OfferRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[68]
+	mi := &file_pdpb_pd_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5765,7 +5856,7 @@ func (x *OfferRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OfferRecordsResponse.ProtoReflect.Descriptor instead.
 func (*OfferRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{68}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *OfferRecordsResponse) GetWantsRecords() bool {
@@ -5955,7 +6046,7 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\x04peer\x18\x01 \x01(\x04R\x04peer\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12\x1f\n" +
 	"\vtotal_bytes\x18\x03 \x01(\x04R\n" +
-	"totalBytes\"\x84\x05\n" +
+	"totalBytes\"\x9c\x05\n" +
 	"\n" +
 	"StoreStats\x12%\n" +
 	"\x0ecapacity_bytes\x18\x01 \x01(\x04R\rcapacityBytes\x12'\n" +
@@ -5974,7 +6065,8 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\n" +
 	"durability\x18\x15 \x01(\v2\x1f.miruvor.pd.v1.DurabilityReportR\n" +
 	"durability\x12+\n" +
-	"\x04kept\x18? \x03(\v2\x17.miruvor.pd.v1.KeptCopyR\x04kept\"\xa9\x01\n" +
+	"\x04kept\x18? \x03(\v2\x17.miruvor.pd.v1.KeptCopyR\x04kept\x12\x16\n" +
+	"\x06kernel\x18\x16 \x01(\tR\x06kernel\"\xa9\x01\n" +
 	"\x10DurabilityReport\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x125\n" +
 	"\arunning\x18\x02 \x01(\v2\x1b.miruvor.meta.v1.DurabilityR\arunning\x12\x1a\n" +
@@ -6126,7 +6218,7 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\tpeer_addr\x18_ \x01(\tR\bpeerAddr\x12\x17\n" +
 	"\apeer_id\x18` \x01(\tR\x06peerId\x120\n" +
 	"\x05state\x18a \x01(\v2\x1a.miruvor.pd.v1.RouterStateR\x05state\x120\n" +
-	"\x14knows_storage_quotas\x18b \x01(\bR\x12knowsStorageQuotas\"\x8f\x03\n" +
+	"\x14knows_storage_quotas\x18b \x01(\bR\x12knowsStorageQuotas\"\xc7\x03\n" +
 	"\vRouterState\x12\x1a\n" +
 	"\binstance\x18\x01 \x01(\tR\binstance\x12<\n" +
 	"\fbroken_links\x18\x02 \x03(\v2\x19.miruvor.pd.v1.BrokenLinkR\vbrokenLinks\x12'\n" +
@@ -6138,7 +6230,20 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"namespaces\x18\x16 \x03(\v2\x1d.miruvor.pd.v1.NamespaceUsageR\n" +
 	"namespaces\x12/\n" +
 	"\x04mode\x18\x17 \x01(\v2\x1b.miruvor.pd.v1.ObservedModeR\x04mode\x12\x18\n" +
-	"\arefusal\x18\x18 \x01(\tR\arefusal\"8\n" +
+	"\arefusal\x18\x18 \x01(\tR\arefusal\x126\n" +
+	"\atraffic\x18\x19 \x01(\v2\x1c.miruvor.pd.v1.RouterTrafficR\atraffic\"\xb3\x02\n" +
+	"\rRouterTraffic\x12@\n" +
+	"\x06labels\x18\x01 \x03(\v2(.miruvor.pd.v1.RouterTraffic.LabelsEntryR\x06labels\x12\x16\n" +
+	"\x06kernel\x18\x02 \x01(\tR\x06kernel\x12\x14\n" +
+	"\x05store\x18\x03 \x01(\x04R\x05store\x12=\n" +
+	"\x05rates\x18\x04 \x03(\v2'.miruvor.pd.v1.RouterTraffic.RatesEntryR\x05rates\x1a9\n" +
+	"\vLabelsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a8\n" +
+	"\n" +
+	"RatesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x02R\x05value:\x028\x01\"8\n" +
 	"\fObservedMode\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\",\n" +
@@ -6315,7 +6420,7 @@ func file_pdpb_pd_proto_rawDescGZIP() []byte {
 }
 
 var file_pdpb_pd_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_pdpb_pd_proto_msgTypes = make([]protoimpl.MessageInfo, 71)
+var file_pdpb_pd_proto_msgTypes = make([]protoimpl.MessageInfo, 74)
 var file_pdpb_pd_proto_goTypes = []any{
 	(ReplicaState)(0),               // 0: miruvor.pd.v1.ReplicaState
 	(SplitStage)(0),                 // 1: miruvor.pd.v1.SplitStage
@@ -6370,71 +6475,74 @@ var file_pdpb_pd_proto_goTypes = []any{
 	(*RouteUpdate)(nil),             // 50: miruvor.pd.v1.RouteUpdate
 	(*RouterReport)(nil),            // 51: miruvor.pd.v1.RouterReport
 	(*RouterState)(nil),             // 52: miruvor.pd.v1.RouterState
-	(*ObservedMode)(nil),            // 53: miruvor.pd.v1.ObservedMode
-	(*RouterAck)(nil),               // 54: miruvor.pd.v1.RouterAck
-	(*ClusterStatusRequest)(nil),    // 55: miruvor.pd.v1.ClusterStatusRequest
-	(*ClusterStatusResponse)(nil),   // 56: miruvor.pd.v1.ClusterStatusResponse
-	(*Finding)(nil),                 // 57: miruvor.pd.v1.Finding
-	(*ListStoresRequest)(nil),       // 58: miruvor.pd.v1.ListStoresRequest
-	(*ListStoresResponse)(nil),      // 59: miruvor.pd.v1.ListStoresResponse
-	(*StoreStatus)(nil),             // 60: miruvor.pd.v1.StoreStatus
-	(*ListShardsRequest)(nil),       // 61: miruvor.pd.v1.ListShardsRequest
-	(*ListShardsResponse)(nil),      // 62: miruvor.pd.v1.ListShardsResponse
-	(*ShardStatus)(nil),             // 63: miruvor.pd.v1.ShardStatus
-	(*SplitProgress)(nil),           // 64: miruvor.pd.v1.SplitProgress
-	(*ReplicaStatus)(nil),           // 65: miruvor.pd.v1.ReplicaStatus
-	(*RecoverShardRequest)(nil),     // 66: miruvor.pd.v1.RecoverShardRequest
-	(*RecoverShardResponse)(nil),    // 67: miruvor.pd.v1.RecoverShardResponse
-	(*LevelStatus)(nil),             // 68: miruvor.pd.v1.LevelStatus
-	(*RecordsCopy)(nil),             // 69: miruvor.pd.v1.RecordsCopy
-	(*OfferRecordsRequest)(nil),     // 70: miruvor.pd.v1.OfferRecordsRequest
-	(*OfferRecordsResponse)(nil),    // 71: miruvor.pd.v1.OfferRecordsResponse
-	nil,                             // 72: miruvor.pd.v1.RegisterRequest.LabelsEntry
-	nil,                             // 73: miruvor.pd.v1.RecordsCopy.RecordsEntry
-	(*ProcessReport)(nil),           // 74: miruvor.pd.v1.ProcessReport
-	(*metapb.Durability)(nil),       // 75: miruvor.meta.v1.Durability
-	(*metapb.Reads)(nil),            // 76: miruvor.meta.v1.Reads
-	(*metapb.BootMark)(nil),         // 77: miruvor.meta.v1.BootMark
-	(*metapb.DirectorySummary)(nil), // 78: miruvor.meta.v1.DirectorySummary
-	(*metapb.Store)(nil),            // 79: miruvor.meta.v1.Store
-	(*metapb.DurabilityPlan)(nil),   // 80: miruvor.meta.v1.DurabilityPlan
-	(*metapb.Epoch)(nil),            // 81: miruvor.meta.v1.Epoch
-	(*metapb.Peer)(nil),             // 82: miruvor.meta.v1.Peer
-	(*metapb.Fence)(nil),            // 83: miruvor.meta.v1.Fence
-	(*KeptCopy)(nil),                // 84: miruvor.pd.v1.KeptCopy
-	(*VerifyReport)(nil),            // 85: miruvor.pd.v1.VerifyReport
-	(*KeptCall)(nil),                // 86: miruvor.pd.v1.KeptCall
-	(*metapb.Shard)(nil),            // 87: miruvor.meta.v1.Shard
-	(*Verify)(nil),                  // 88: miruvor.pd.v1.Verify
-	(*metapb.HashRange)(nil),        // 89: miruvor.meta.v1.HashRange
-	(*AccessPolicy)(nil),            // 90: miruvor.pd.v1.AccessPolicy
-	(*NamespaceUsage)(nil),          // 91: miruvor.pd.v1.NamespaceUsage
-	(*BackupStatus)(nil),            // 92: miruvor.pd.v1.BackupStatus
-	(*ProcessStatus)(nil),           // 93: miruvor.pd.v1.ProcessStatus
-	(Authentication)(0),             // 94: miruvor.pd.v1.Authentication
-	(*AnswerKeptCallRequest)(nil),   // 95: miruvor.pd.v1.AnswerKeptCallRequest
-	(*AnswerKeptCallResponse)(nil),  // 96: miruvor.pd.v1.AnswerKeptCallResponse
+	(*RouterTraffic)(nil),           // 53: miruvor.pd.v1.RouterTraffic
+	(*ObservedMode)(nil),            // 54: miruvor.pd.v1.ObservedMode
+	(*RouterAck)(nil),               // 55: miruvor.pd.v1.RouterAck
+	(*ClusterStatusRequest)(nil),    // 56: miruvor.pd.v1.ClusterStatusRequest
+	(*ClusterStatusResponse)(nil),   // 57: miruvor.pd.v1.ClusterStatusResponse
+	(*Finding)(nil),                 // 58: miruvor.pd.v1.Finding
+	(*ListStoresRequest)(nil),       // 59: miruvor.pd.v1.ListStoresRequest
+	(*ListStoresResponse)(nil),      // 60: miruvor.pd.v1.ListStoresResponse
+	(*StoreStatus)(nil),             // 61: miruvor.pd.v1.StoreStatus
+	(*ListShardsRequest)(nil),       // 62: miruvor.pd.v1.ListShardsRequest
+	(*ListShardsResponse)(nil),      // 63: miruvor.pd.v1.ListShardsResponse
+	(*ShardStatus)(nil),             // 64: miruvor.pd.v1.ShardStatus
+	(*SplitProgress)(nil),           // 65: miruvor.pd.v1.SplitProgress
+	(*ReplicaStatus)(nil),           // 66: miruvor.pd.v1.ReplicaStatus
+	(*RecoverShardRequest)(nil),     // 67: miruvor.pd.v1.RecoverShardRequest
+	(*RecoverShardResponse)(nil),    // 68: miruvor.pd.v1.RecoverShardResponse
+	(*LevelStatus)(nil),             // 69: miruvor.pd.v1.LevelStatus
+	(*RecordsCopy)(nil),             // 70: miruvor.pd.v1.RecordsCopy
+	(*OfferRecordsRequest)(nil),     // 71: miruvor.pd.v1.OfferRecordsRequest
+	(*OfferRecordsResponse)(nil),    // 72: miruvor.pd.v1.OfferRecordsResponse
+	nil,                             // 73: miruvor.pd.v1.RegisterRequest.LabelsEntry
+	nil,                             // 74: miruvor.pd.v1.RouterTraffic.LabelsEntry
+	nil,                             // 75: miruvor.pd.v1.RouterTraffic.RatesEntry
+	nil,                             // 76: miruvor.pd.v1.RecordsCopy.RecordsEntry
+	(*ProcessReport)(nil),           // 77: miruvor.pd.v1.ProcessReport
+	(*metapb.Durability)(nil),       // 78: miruvor.meta.v1.Durability
+	(*metapb.Reads)(nil),            // 79: miruvor.meta.v1.Reads
+	(*metapb.BootMark)(nil),         // 80: miruvor.meta.v1.BootMark
+	(*metapb.DirectorySummary)(nil), // 81: miruvor.meta.v1.DirectorySummary
+	(*metapb.Store)(nil),            // 82: miruvor.meta.v1.Store
+	(*metapb.DurabilityPlan)(nil),   // 83: miruvor.meta.v1.DurabilityPlan
+	(*metapb.Epoch)(nil),            // 84: miruvor.meta.v1.Epoch
+	(*metapb.Peer)(nil),             // 85: miruvor.meta.v1.Peer
+	(*metapb.Fence)(nil),            // 86: miruvor.meta.v1.Fence
+	(*KeptCopy)(nil),                // 87: miruvor.pd.v1.KeptCopy
+	(*VerifyReport)(nil),            // 88: miruvor.pd.v1.VerifyReport
+	(*KeptCall)(nil),                // 89: miruvor.pd.v1.KeptCall
+	(*metapb.Shard)(nil),            // 90: miruvor.meta.v1.Shard
+	(*Verify)(nil),                  // 91: miruvor.pd.v1.Verify
+	(*metapb.HashRange)(nil),        // 92: miruvor.meta.v1.HashRange
+	(*AccessPolicy)(nil),            // 93: miruvor.pd.v1.AccessPolicy
+	(*NamespaceUsage)(nil),          // 94: miruvor.pd.v1.NamespaceUsage
+	(*BackupStatus)(nil),            // 95: miruvor.pd.v1.BackupStatus
+	(*ProcessStatus)(nil),           // 96: miruvor.pd.v1.ProcessStatus
+	(Authentication)(0),             // 97: miruvor.pd.v1.Authentication
+	(*AnswerKeptCallRequest)(nil),   // 98: miruvor.pd.v1.AnswerKeptCallRequest
+	(*AnswerKeptCallResponse)(nil),  // 99: miruvor.pd.v1.AnswerKeptCallResponse
 }
 var file_pdpb_pd_proto_depIdxs = []int32{
 	4,   // 0: miruvor.pd.v1.DiscoverRequest.foreign_drivers:type_name -> miruvor.pd.v1.ForeignDriver
-	57,  // 1: miruvor.pd.v1.DiscoverRequest.certificate_issues:type_name -> miruvor.pd.v1.Finding
-	74,  // 2: miruvor.pd.v1.DiscoverRequest.process:type_name -> miruvor.pd.v1.ProcessReport
+	58,  // 1: miruvor.pd.v1.DiscoverRequest.certificate_issues:type_name -> miruvor.pd.v1.Finding
+	77,  // 2: miruvor.pd.v1.DiscoverRequest.process:type_name -> miruvor.pd.v1.ProcessReport
 	51,  // 3: miruvor.pd.v1.DiscoverResponse.routers:type_name -> miruvor.pd.v1.RouterReport
-	75,  // 4: miruvor.pd.v1.ClusterSettings.durability:type_name -> miruvor.meta.v1.Durability
-	76,  // 5: miruvor.pd.v1.ClusterSettings.reads:type_name -> miruvor.meta.v1.Reads
-	72,  // 6: miruvor.pd.v1.RegisterRequest.labels:type_name -> miruvor.pd.v1.RegisterRequest.LabelsEntry
-	77,  // 7: miruvor.pd.v1.RegisterRequest.ancestors:type_name -> miruvor.meta.v1.BootMark
-	69,  // 8: miruvor.pd.v1.RegisterRequest.copy:type_name -> miruvor.pd.v1.RecordsCopy
-	78,  // 9: miruvor.pd.v1.CheckRebuiltRequest.summary:type_name -> miruvor.meta.v1.DirectorySummary
+	78,  // 4: miruvor.pd.v1.ClusterSettings.durability:type_name -> miruvor.meta.v1.Durability
+	79,  // 5: miruvor.pd.v1.ClusterSettings.reads:type_name -> miruvor.meta.v1.Reads
+	73,  // 6: miruvor.pd.v1.RegisterRequest.labels:type_name -> miruvor.pd.v1.RegisterRequest.LabelsEntry
+	80,  // 7: miruvor.pd.v1.RegisterRequest.ancestors:type_name -> miruvor.meta.v1.BootMark
+	70,  // 8: miruvor.pd.v1.RegisterRequest.copy:type_name -> miruvor.pd.v1.RecordsCopy
+	81,  // 9: miruvor.pd.v1.CheckRebuiltRequest.summary:type_name -> miruvor.meta.v1.DirectorySummary
 	7,   // 10: miruvor.pd.v1.RegisterResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
-	79,  // 11: miruvor.pd.v1.RegisterResponse.stores:type_name -> miruvor.meta.v1.Store
-	80,  // 12: miruvor.pd.v1.RegisterResponse.durability:type_name -> miruvor.meta.v1.DurabilityPlan
+	82,  // 11: miruvor.pd.v1.RegisterResponse.stores:type_name -> miruvor.meta.v1.Store
+	83,  // 12: miruvor.pd.v1.RegisterResponse.durability:type_name -> miruvor.meta.v1.DurabilityPlan
 	0,   // 13: miruvor.pd.v1.ReplicaReport.state:type_name -> miruvor.pd.v1.ReplicaState
-	81,  // 14: miruvor.pd.v1.ReplicaReport.epoch:type_name -> miruvor.meta.v1.Epoch
-	82,  // 15: miruvor.pd.v1.ReplicaReport.peers:type_name -> miruvor.meta.v1.Peer
+	84,  // 14: miruvor.pd.v1.ReplicaReport.epoch:type_name -> miruvor.meta.v1.Epoch
+	85,  // 15: miruvor.pd.v1.ReplicaReport.peers:type_name -> miruvor.meta.v1.Peer
 	22,  // 16: miruvor.pd.v1.ReplicaReport.sending:type_name -> miruvor.pd.v1.SnapshotProgress
 	22,  // 17: miruvor.pd.v1.ReplicaReport.receiving:type_name -> miruvor.pd.v1.SnapshotProgress
-	83,  // 18: miruvor.pd.v1.ReplicaReport.fence:type_name -> miruvor.meta.v1.Fence
+	86,  // 18: miruvor.pd.v1.ReplicaReport.fence:type_name -> miruvor.meta.v1.Fence
 	20,  // 19: miruvor.pd.v1.ReplicaReport.followers:type_name -> miruvor.pd.v1.FollowerProgress
 	21,  // 20: miruvor.pd.v1.ReplicaReport.sealed:type_name -> miruvor.pd.v1.SealReport
 	17,  // 21: miruvor.pd.v1.ReplicaReport.split:type_name -> miruvor.pd.v1.SplitReport
@@ -6445,20 +6553,20 @@ var file_pdpb_pd_proto_depIdxs = []int32{
 	26,  // 26: miruvor.pd.v1.StoreStats.problems:type_name -> miruvor.pd.v1.StoreProblem
 	25,  // 27: miruvor.pd.v1.StoreStats.broken_links:type_name -> miruvor.pd.v1.BrokenLink
 	24,  // 28: miruvor.pd.v1.StoreStats.durability:type_name -> miruvor.pd.v1.DurabilityReport
-	84,  // 29: miruvor.pd.v1.StoreStats.kept:type_name -> miruvor.pd.v1.KeptCopy
-	75,  // 30: miruvor.pd.v1.DurabilityReport.running:type_name -> miruvor.meta.v1.Durability
+	87,  // 29: miruvor.pd.v1.StoreStats.kept:type_name -> miruvor.pd.v1.KeptCopy
+	78,  // 30: miruvor.pd.v1.DurabilityReport.running:type_name -> miruvor.meta.v1.Durability
 	8,   // 31: miruvor.pd.v1.StoreReport.identity:type_name -> miruvor.pd.v1.RegisterRequest
 	15,  // 32: miruvor.pd.v1.StoreReport.replicas:type_name -> miruvor.pd.v1.ReplicaReport
 	23,  // 33: miruvor.pd.v1.StoreReport.stats:type_name -> miruvor.pd.v1.StoreStats
-	69,  // 34: miruvor.pd.v1.StoreReport.copy:type_name -> miruvor.pd.v1.RecordsCopy
-	85,  // 35: miruvor.pd.v1.StoreReport.verify:type_name -> miruvor.pd.v1.VerifyReport
+	70,  // 34: miruvor.pd.v1.StoreReport.copy:type_name -> miruvor.pd.v1.RecordsCopy
+	88,  // 35: miruvor.pd.v1.StoreReport.verify:type_name -> miruvor.pd.v1.VerifyReport
 	29,  // 36: miruvor.pd.v1.Orders.orders:type_name -> miruvor.pd.v1.Order
-	79,  // 37: miruvor.pd.v1.Orders.stores:type_name -> miruvor.meta.v1.Store
+	82,  // 37: miruvor.pd.v1.Orders.stores:type_name -> miruvor.meta.v1.Store
 	13,  // 38: miruvor.pd.v1.Orders.readiness:type_name -> miruvor.pd.v1.StoreReadiness
-	80,  // 39: miruvor.pd.v1.Orders.durability:type_name -> miruvor.meta.v1.DurabilityPlan
-	69,  // 40: miruvor.pd.v1.Orders.copy:type_name -> miruvor.pd.v1.RecordsCopy
-	86,  // 41: miruvor.pd.v1.Orders.kept_calls:type_name -> miruvor.pd.v1.KeptCall
-	87,  // 42: miruvor.pd.v1.Order.shard:type_name -> miruvor.meta.v1.Shard
+	83,  // 39: miruvor.pd.v1.Orders.durability:type_name -> miruvor.meta.v1.DurabilityPlan
+	70,  // 40: miruvor.pd.v1.Orders.copy:type_name -> miruvor.pd.v1.RecordsCopy
+	89,  // 41: miruvor.pd.v1.Orders.kept_calls:type_name -> miruvor.pd.v1.KeptCall
+	90,  // 42: miruvor.pd.v1.Order.shard:type_name -> miruvor.meta.v1.Shard
 	31,  // 43: miruvor.pd.v1.Order.reserve:type_name -> miruvor.pd.v1.Reserve
 	32,  // 44: miruvor.pd.v1.Order.form:type_name -> miruvor.pd.v1.Form
 	33,  // 45: miruvor.pd.v1.Order.create:type_name -> miruvor.pd.v1.Create
@@ -6467,7 +6575,7 @@ var file_pdpb_pd_proto_depIdxs = []int32{
 	37,  // 48: miruvor.pd.v1.Order.transfer:type_name -> miruvor.pd.v1.Transfer
 	39,  // 49: miruvor.pd.v1.Order.discard:type_name -> miruvor.pd.v1.Discard
 	38,  // 50: miruvor.pd.v1.Order.admit:type_name -> miruvor.pd.v1.Admit
-	88,  // 51: miruvor.pd.v1.Order.verify:type_name -> miruvor.pd.v1.Verify
+	91,  // 51: miruvor.pd.v1.Order.verify:type_name -> miruvor.pd.v1.Verify
 	41,  // 52: miruvor.pd.v1.Order.seal:type_name -> miruvor.pd.v1.Seal
 	42,  // 53: miruvor.pd.v1.Order.unseal:type_name -> miruvor.pd.v1.Unseal
 	43,  // 54: miruvor.pd.v1.Order.prepare_split:type_name -> miruvor.pd.v1.PrepareSplit
@@ -6476,80 +6584,83 @@ var file_pdpb_pd_proto_depIdxs = []int32{
 	46,  // 57: miruvor.pd.v1.Order.copy_parent:type_name -> miruvor.pd.v1.CopyParent
 	30,  // 58: miruvor.pd.v1.Order.suspend:type_name -> miruvor.pd.v1.Suspend
 	40,  // 59: miruvor.pd.v1.Order.make_room:type_name -> miruvor.pd.v1.MakeRoom
-	83,  // 60: miruvor.pd.v1.Change.fence:type_name -> miruvor.meta.v1.Fence
+	86,  // 60: miruvor.pd.v1.Change.fence:type_name -> miruvor.meta.v1.Fence
 	35,  // 61: miruvor.pd.v1.Change.changes:type_name -> miruvor.pd.v1.PeerChange
 	2,   // 62: miruvor.pd.v1.PeerChange.kind:type_name -> miruvor.pd.v1.PeerChangeKind
-	83,  // 63: miruvor.pd.v1.RaiseFence.fence:type_name -> miruvor.meta.v1.Fence
-	89,  // 64: miruvor.pd.v1.Route.range:type_name -> miruvor.meta.v1.HashRange
-	81,  // 65: miruvor.pd.v1.Route.epoch:type_name -> miruvor.meta.v1.Epoch
-	82,  // 66: miruvor.pd.v1.Route.peers:type_name -> miruvor.meta.v1.Peer
+	86,  // 63: miruvor.pd.v1.RaiseFence.fence:type_name -> miruvor.meta.v1.Fence
+	92,  // 64: miruvor.pd.v1.Route.range:type_name -> miruvor.meta.v1.HashRange
+	84,  // 65: miruvor.pd.v1.Route.epoch:type_name -> miruvor.meta.v1.Epoch
+	85,  // 66: miruvor.pd.v1.Route.peers:type_name -> miruvor.meta.v1.Peer
 	47,  // 67: miruvor.pd.v1.WatchRoutesRequest.from:type_name -> miruvor.pd.v1.RouteVersion
 	47,  // 68: miruvor.pd.v1.RouteUpdate.version:type_name -> miruvor.pd.v1.RouteVersion
 	48,  // 69: miruvor.pd.v1.RouteUpdate.routes:type_name -> miruvor.pd.v1.Route
-	79,  // 70: miruvor.pd.v1.RouteUpdate.stores:type_name -> miruvor.meta.v1.Store
+	82,  // 70: miruvor.pd.v1.RouteUpdate.stores:type_name -> miruvor.meta.v1.Store
 	51,  // 71: miruvor.pd.v1.RouteUpdate.routers:type_name -> miruvor.pd.v1.RouterReport
-	90,  // 72: miruvor.pd.v1.RouteUpdate.access:type_name -> miruvor.pd.v1.AccessPolicy
+	93,  // 72: miruvor.pd.v1.RouteUpdate.access:type_name -> miruvor.pd.v1.AccessPolicy
 	52,  // 73: miruvor.pd.v1.RouterReport.state:type_name -> miruvor.pd.v1.RouterState
 	25,  // 74: miruvor.pd.v1.RouterState.broken_links:type_name -> miruvor.pd.v1.BrokenLink
-	91,  // 75: miruvor.pd.v1.RouterState.namespaces:type_name -> miruvor.pd.v1.NamespaceUsage
-	53,  // 76: miruvor.pd.v1.RouterState.mode:type_name -> miruvor.pd.v1.ObservedMode
-	7,   // 77: miruvor.pd.v1.ClusterStatusResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
-	80,  // 78: miruvor.pd.v1.ClusterStatusResponse.durability:type_name -> miruvor.meta.v1.DurabilityPlan
-	51,  // 79: miruvor.pd.v1.ClusterStatusResponse.routers:type_name -> miruvor.pd.v1.RouterReport
-	57,  // 80: miruvor.pd.v1.ClusterStatusResponse.details:type_name -> miruvor.pd.v1.Finding
-	68,  // 81: miruvor.pd.v1.ClusterStatusResponse.level:type_name -> miruvor.pd.v1.LevelStatus
-	57,  // 82: miruvor.pd.v1.ClusterStatusResponse.warnings:type_name -> miruvor.pd.v1.Finding
-	57,  // 83: miruvor.pd.v1.ClusterStatusResponse.notices:type_name -> miruvor.pd.v1.Finding
-	92,  // 84: miruvor.pd.v1.ClusterStatusResponse.backups:type_name -> miruvor.pd.v1.BackupStatus
-	93,  // 85: miruvor.pd.v1.ClusterStatusResponse.processes:type_name -> miruvor.pd.v1.ProcessStatus
-	94,  // 86: miruvor.pd.v1.ClusterStatusResponse.authentication:type_name -> miruvor.pd.v1.Authentication
-	60,  // 87: miruvor.pd.v1.ListStoresResponse.stores:type_name -> miruvor.pd.v1.StoreStatus
-	79,  // 88: miruvor.pd.v1.StoreStatus.store:type_name -> miruvor.meta.v1.Store
-	23,  // 89: miruvor.pd.v1.StoreStatus.stats:type_name -> miruvor.pd.v1.StoreStats
-	63,  // 90: miruvor.pd.v1.ListShardsResponse.shards:type_name -> miruvor.pd.v1.ShardStatus
-	87,  // 91: miruvor.pd.v1.ShardStatus.shard:type_name -> miruvor.meta.v1.Shard
-	48,  // 92: miruvor.pd.v1.ShardStatus.route:type_name -> miruvor.pd.v1.Route
-	65,  // 93: miruvor.pd.v1.ShardStatus.replicas:type_name -> miruvor.pd.v1.ReplicaStatus
-	64,  // 94: miruvor.pd.v1.ShardStatus.split:type_name -> miruvor.pd.v1.SplitProgress
-	15,  // 95: miruvor.pd.v1.ReplicaStatus.report:type_name -> miruvor.pd.v1.ReplicaReport
-	57,  // 96: miruvor.pd.v1.LevelStatus.blockers:type_name -> miruvor.pd.v1.Finding
-	73,  // 97: miruvor.pd.v1.RecordsCopy.records:type_name -> miruvor.pd.v1.RecordsCopy.RecordsEntry
-	8,   // 98: miruvor.pd.v1.OfferRecordsRequest.identity:type_name -> miruvor.pd.v1.RegisterRequest
-	69,  // 99: miruvor.pd.v1.OfferRecordsRequest.copy:type_name -> miruvor.pd.v1.RecordsCopy
-	15,  // 100: miruvor.pd.v1.OfferRecordsRequest.replicas:type_name -> miruvor.pd.v1.ReplicaReport
-	3,   // 101: miruvor.pd.v1.PD.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
-	8,   // 102: miruvor.pd.v1.PD.Register:input_type -> miruvor.pd.v1.RegisterRequest
-	9,   // 103: miruvor.pd.v1.PD.ReplaceStore:input_type -> miruvor.pd.v1.ReplaceStoreRequest
-	11,  // 104: miruvor.pd.v1.PD.CheckRebuilt:input_type -> miruvor.pd.v1.CheckRebuiltRequest
-	27,  // 105: miruvor.pd.v1.PD.Heartbeat:input_type -> miruvor.pd.v1.StoreReport
-	49,  // 106: miruvor.pd.v1.PD.WatchRoutes:input_type -> miruvor.pd.v1.WatchRoutesRequest
-	51,  // 107: miruvor.pd.v1.PD.AttachRouter:input_type -> miruvor.pd.v1.RouterReport
-	70,  // 108: miruvor.pd.v1.PD.OfferRecords:input_type -> miruvor.pd.v1.OfferRecordsRequest
-	95,  // 109: miruvor.pd.v1.PD.AnswerKeptCall:input_type -> miruvor.pd.v1.AnswerKeptCallRequest
-	55,  // 110: miruvor.pd.v1.PD.ClusterStatus:input_type -> miruvor.pd.v1.ClusterStatusRequest
-	58,  // 111: miruvor.pd.v1.PD.ListStores:input_type -> miruvor.pd.v1.ListStoresRequest
-	61,  // 112: miruvor.pd.v1.PD.ListShards:input_type -> miruvor.pd.v1.ListShardsRequest
-	66,  // 113: miruvor.pd.v1.PD.RecoverShard:input_type -> miruvor.pd.v1.RecoverShardRequest
-	3,   // 114: miruvor.pd.v1.Discovery.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
-	5,   // 115: miruvor.pd.v1.PD.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
-	14,  // 116: miruvor.pd.v1.PD.Register:output_type -> miruvor.pd.v1.RegisterResponse
-	10,  // 117: miruvor.pd.v1.PD.ReplaceStore:output_type -> miruvor.pd.v1.ReplaceStoreResponse
-	12,  // 118: miruvor.pd.v1.PD.CheckRebuilt:output_type -> miruvor.pd.v1.CheckRebuiltResponse
-	28,  // 119: miruvor.pd.v1.PD.Heartbeat:output_type -> miruvor.pd.v1.Orders
-	50,  // 120: miruvor.pd.v1.PD.WatchRoutes:output_type -> miruvor.pd.v1.RouteUpdate
-	54,  // 121: miruvor.pd.v1.PD.AttachRouter:output_type -> miruvor.pd.v1.RouterAck
-	71,  // 122: miruvor.pd.v1.PD.OfferRecords:output_type -> miruvor.pd.v1.OfferRecordsResponse
-	96,  // 123: miruvor.pd.v1.PD.AnswerKeptCall:output_type -> miruvor.pd.v1.AnswerKeptCallResponse
-	56,  // 124: miruvor.pd.v1.PD.ClusterStatus:output_type -> miruvor.pd.v1.ClusterStatusResponse
-	59,  // 125: miruvor.pd.v1.PD.ListStores:output_type -> miruvor.pd.v1.ListStoresResponse
-	62,  // 126: miruvor.pd.v1.PD.ListShards:output_type -> miruvor.pd.v1.ListShardsResponse
-	67,  // 127: miruvor.pd.v1.PD.RecoverShard:output_type -> miruvor.pd.v1.RecoverShardResponse
-	5,   // 128: miruvor.pd.v1.Discovery.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
-	115, // [115:129] is the sub-list for method output_type
-	101, // [101:115] is the sub-list for method input_type
-	101, // [101:101] is the sub-list for extension type_name
-	101, // [101:101] is the sub-list for extension extendee
-	0,   // [0:101] is the sub-list for field type_name
+	94,  // 75: miruvor.pd.v1.RouterState.namespaces:type_name -> miruvor.pd.v1.NamespaceUsage
+	54,  // 76: miruvor.pd.v1.RouterState.mode:type_name -> miruvor.pd.v1.ObservedMode
+	53,  // 77: miruvor.pd.v1.RouterState.traffic:type_name -> miruvor.pd.v1.RouterTraffic
+	74,  // 78: miruvor.pd.v1.RouterTraffic.labels:type_name -> miruvor.pd.v1.RouterTraffic.LabelsEntry
+	75,  // 79: miruvor.pd.v1.RouterTraffic.rates:type_name -> miruvor.pd.v1.RouterTraffic.RatesEntry
+	7,   // 80: miruvor.pd.v1.ClusterStatusResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
+	83,  // 81: miruvor.pd.v1.ClusterStatusResponse.durability:type_name -> miruvor.meta.v1.DurabilityPlan
+	51,  // 82: miruvor.pd.v1.ClusterStatusResponse.routers:type_name -> miruvor.pd.v1.RouterReport
+	58,  // 83: miruvor.pd.v1.ClusterStatusResponse.details:type_name -> miruvor.pd.v1.Finding
+	69,  // 84: miruvor.pd.v1.ClusterStatusResponse.level:type_name -> miruvor.pd.v1.LevelStatus
+	58,  // 85: miruvor.pd.v1.ClusterStatusResponse.warnings:type_name -> miruvor.pd.v1.Finding
+	58,  // 86: miruvor.pd.v1.ClusterStatusResponse.notices:type_name -> miruvor.pd.v1.Finding
+	95,  // 87: miruvor.pd.v1.ClusterStatusResponse.backups:type_name -> miruvor.pd.v1.BackupStatus
+	96,  // 88: miruvor.pd.v1.ClusterStatusResponse.processes:type_name -> miruvor.pd.v1.ProcessStatus
+	97,  // 89: miruvor.pd.v1.ClusterStatusResponse.authentication:type_name -> miruvor.pd.v1.Authentication
+	61,  // 90: miruvor.pd.v1.ListStoresResponse.stores:type_name -> miruvor.pd.v1.StoreStatus
+	82,  // 91: miruvor.pd.v1.StoreStatus.store:type_name -> miruvor.meta.v1.Store
+	23,  // 92: miruvor.pd.v1.StoreStatus.stats:type_name -> miruvor.pd.v1.StoreStats
+	64,  // 93: miruvor.pd.v1.ListShardsResponse.shards:type_name -> miruvor.pd.v1.ShardStatus
+	90,  // 94: miruvor.pd.v1.ShardStatus.shard:type_name -> miruvor.meta.v1.Shard
+	48,  // 95: miruvor.pd.v1.ShardStatus.route:type_name -> miruvor.pd.v1.Route
+	66,  // 96: miruvor.pd.v1.ShardStatus.replicas:type_name -> miruvor.pd.v1.ReplicaStatus
+	65,  // 97: miruvor.pd.v1.ShardStatus.split:type_name -> miruvor.pd.v1.SplitProgress
+	15,  // 98: miruvor.pd.v1.ReplicaStatus.report:type_name -> miruvor.pd.v1.ReplicaReport
+	58,  // 99: miruvor.pd.v1.LevelStatus.blockers:type_name -> miruvor.pd.v1.Finding
+	76,  // 100: miruvor.pd.v1.RecordsCopy.records:type_name -> miruvor.pd.v1.RecordsCopy.RecordsEntry
+	8,   // 101: miruvor.pd.v1.OfferRecordsRequest.identity:type_name -> miruvor.pd.v1.RegisterRequest
+	70,  // 102: miruvor.pd.v1.OfferRecordsRequest.copy:type_name -> miruvor.pd.v1.RecordsCopy
+	15,  // 103: miruvor.pd.v1.OfferRecordsRequest.replicas:type_name -> miruvor.pd.v1.ReplicaReport
+	3,   // 104: miruvor.pd.v1.PD.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
+	8,   // 105: miruvor.pd.v1.PD.Register:input_type -> miruvor.pd.v1.RegisterRequest
+	9,   // 106: miruvor.pd.v1.PD.ReplaceStore:input_type -> miruvor.pd.v1.ReplaceStoreRequest
+	11,  // 107: miruvor.pd.v1.PD.CheckRebuilt:input_type -> miruvor.pd.v1.CheckRebuiltRequest
+	27,  // 108: miruvor.pd.v1.PD.Heartbeat:input_type -> miruvor.pd.v1.StoreReport
+	49,  // 109: miruvor.pd.v1.PD.WatchRoutes:input_type -> miruvor.pd.v1.WatchRoutesRequest
+	51,  // 110: miruvor.pd.v1.PD.AttachRouter:input_type -> miruvor.pd.v1.RouterReport
+	71,  // 111: miruvor.pd.v1.PD.OfferRecords:input_type -> miruvor.pd.v1.OfferRecordsRequest
+	98,  // 112: miruvor.pd.v1.PD.AnswerKeptCall:input_type -> miruvor.pd.v1.AnswerKeptCallRequest
+	56,  // 113: miruvor.pd.v1.PD.ClusterStatus:input_type -> miruvor.pd.v1.ClusterStatusRequest
+	59,  // 114: miruvor.pd.v1.PD.ListStores:input_type -> miruvor.pd.v1.ListStoresRequest
+	62,  // 115: miruvor.pd.v1.PD.ListShards:input_type -> miruvor.pd.v1.ListShardsRequest
+	67,  // 116: miruvor.pd.v1.PD.RecoverShard:input_type -> miruvor.pd.v1.RecoverShardRequest
+	3,   // 117: miruvor.pd.v1.Discovery.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
+	5,   // 118: miruvor.pd.v1.PD.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
+	14,  // 119: miruvor.pd.v1.PD.Register:output_type -> miruvor.pd.v1.RegisterResponse
+	10,  // 120: miruvor.pd.v1.PD.ReplaceStore:output_type -> miruvor.pd.v1.ReplaceStoreResponse
+	12,  // 121: miruvor.pd.v1.PD.CheckRebuilt:output_type -> miruvor.pd.v1.CheckRebuiltResponse
+	28,  // 122: miruvor.pd.v1.PD.Heartbeat:output_type -> miruvor.pd.v1.Orders
+	50,  // 123: miruvor.pd.v1.PD.WatchRoutes:output_type -> miruvor.pd.v1.RouteUpdate
+	55,  // 124: miruvor.pd.v1.PD.AttachRouter:output_type -> miruvor.pd.v1.RouterAck
+	72,  // 125: miruvor.pd.v1.PD.OfferRecords:output_type -> miruvor.pd.v1.OfferRecordsResponse
+	99,  // 126: miruvor.pd.v1.PD.AnswerKeptCall:output_type -> miruvor.pd.v1.AnswerKeptCallResponse
+	57,  // 127: miruvor.pd.v1.PD.ClusterStatus:output_type -> miruvor.pd.v1.ClusterStatusResponse
+	60,  // 128: miruvor.pd.v1.PD.ListStores:output_type -> miruvor.pd.v1.ListStoresResponse
+	63,  // 129: miruvor.pd.v1.PD.ListShards:output_type -> miruvor.pd.v1.ListShardsResponse
+	68,  // 130: miruvor.pd.v1.PD.RecoverShard:output_type -> miruvor.pd.v1.RecoverShardResponse
+	5,   // 131: miruvor.pd.v1.Discovery.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
+	118, // [118:132] is the sub-list for method output_type
+	104, // [104:118] is the sub-list for method input_type
+	104, // [104:104] is the sub-list for extension type_name
+	104, // [104:104] is the sub-list for extension extendee
+	0,   // [0:104] is the sub-list for field type_name
 }
 
 func init() { file_pdpb_pd_proto_init() }
@@ -6588,7 +6699,7 @@ func file_pdpb_pd_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pdpb_pd_proto_rawDesc), len(file_pdpb_pd_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   71,
+			NumMessages:   74,
 			NumExtensions: 0,
 			NumServices:   2,
 		},
