@@ -356,6 +356,65 @@ func (WalSync) EnumDescriptor() ([]byte, []int) {
 	return file_metapb_meta_proto_rawDescGZIP(), []int{5}
 }
 
+// LeaseStage says what stores do about read leases.
+type LeaseStage int32
+
+const (
+	// The setting has the value that the cluster was created with.
+	LeaseStage_LEASE_STAGE_UNSPECIFIED LeaseStage = 0
+	LeaseStage_LEASE_STAGE_OFF         LeaseStage = 1
+	// Voters honour leases, and leaders do not use them yet.
+	LeaseStage_LEASE_STAGE_STARTING LeaseStage = 2
+	LeaseStage_LEASE_STAGE_ON       LeaseStage = 3
+	// Leaders no longer use leases, and voters still honour them.
+	LeaseStage_LEASE_STAGE_ENDING LeaseStage = 4
+)
+
+// Enum value maps for LeaseStage.
+var (
+	LeaseStage_name = map[int32]string{
+		0: "LEASE_STAGE_UNSPECIFIED",
+		1: "LEASE_STAGE_OFF",
+		2: "LEASE_STAGE_STARTING",
+		3: "LEASE_STAGE_ON",
+		4: "LEASE_STAGE_ENDING",
+	}
+	LeaseStage_value = map[string]int32{
+		"LEASE_STAGE_UNSPECIFIED": 0,
+		"LEASE_STAGE_OFF":         1,
+		"LEASE_STAGE_STARTING":    2,
+		"LEASE_STAGE_ON":          3,
+		"LEASE_STAGE_ENDING":      4,
+	}
+)
+
+func (x LeaseStage) Enum() *LeaseStage {
+	p := new(LeaseStage)
+	*p = x
+	return p
+}
+
+func (x LeaseStage) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (LeaseStage) Descriptor() protoreflect.EnumDescriptor {
+	return file_metapb_meta_proto_enumTypes[6].Descriptor()
+}
+
+func (LeaseStage) Type() protoreflect.EnumType {
+	return &file_metapb_meta_proto_enumTypes[6]
+}
+
+func (x LeaseStage) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use LeaseStage.Descriptor instead.
+func (LeaseStage) EnumDescriptor() ([]byte, []int) {
+	return file_metapb_meta_proto_rawDescGZIP(), []int{6}
+}
+
 // The setting that is changing.
 type DurabilityChange int32
 
@@ -390,11 +449,11 @@ func (x DurabilityChange) String() string {
 }
 
 func (DurabilityChange) Descriptor() protoreflect.EnumDescriptor {
-	return file_metapb_meta_proto_enumTypes[6].Descriptor()
+	return file_metapb_meta_proto_enumTypes[7].Descriptor()
 }
 
 func (DurabilityChange) Type() protoreflect.EnumType {
-	return &file_metapb_meta_proto_enumTypes[6]
+	return &file_metapb_meta_proto_enumTypes[7]
 }
 
 func (x DurabilityChange) Number() protoreflect.EnumNumber {
@@ -403,7 +462,7 @@ func (x DurabilityChange) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use DurabilityChange.Descriptor instead.
 func (DurabilityChange) EnumDescriptor() ([]byte, []int) {
-	return file_metapb_meta_proto_rawDescGZIP(), []int{6}
+	return file_metapb_meta_proto_rawDescGZIP(), []int{7}
 }
 
 // HashRange is an inclusive interval of the 32-bit hash space.
@@ -1921,7 +1980,9 @@ type DurabilityPlan struct {
 	// What every store is certain to provide.
 	Certain *Durability `protobuf:"bytes,4,opt,name=certain,proto3" json:"certain,omitempty"`
 	// Unspecified once the change has ended.
-	Change        DurabilityChange `protobuf:"varint,5,opt,name=change,proto3,enum=miruvor.meta.v1.DurabilityChange" json:"change,omitempty"`
+	Change DurabilityChange `protobuf:"varint,5,opt,name=change,proto3,enum=miruvor.meta.v1.DurabilityChange" json:"change,omitempty"`
+	// The setting reads.lease, which changes independently of the fields above but shares their revision.
+	Leases        LeaseStage `protobuf:"varint,6,opt,name=leases,proto3,enum=miruvor.meta.v1.LeaseStage" json:"leases,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1991,7 +2052,14 @@ func (x *DurabilityPlan) GetChange() DurabilityChange {
 	return DurabilityChange_DURABILITY_CHANGE_UNSPECIFIED
 }
 
-// Reads sets how a cluster serves reads. It is fixed when the cluster is created.
+func (x *DurabilityPlan) GetLeases() LeaseStage {
+	if x != nil {
+		return x.Leases
+	}
+	return LeaseStage_LEASE_STAGE_UNSPECIFIED
+}
+
+// Reads sets how a cluster serves reads. A DurabilityPlan can change it.
 type Reads struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Leaders serve reads under leases, which rest on the stores' clocks running
@@ -2189,13 +2257,14 @@ const file_metapb_meta_proto_rawDesc = "" +
 	"Durability\x123\n" +
 	"\braft_log\x18\x01 \x01(\x0e2\x18.miruvor.meta.v1.RaftLogR\araftLog\x123\n" +
 	"\bwal_sync\x18\x02 \x01(\x0e2\x18.miruvor.meta.v1.WalSyncR\awalSync\x12/\n" +
-	"\x14wal_sync_interval_ms\x18\x03 \x01(\rR\x11walSyncIntervalMs\"\x8c\x02\n" +
+	"\x14wal_sync_interval_ms\x18\x03 \x01(\rR\x11walSyncIntervalMs\"\xc1\x02\n" +
 	"\x0eDurabilityPlan\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x123\n" +
 	"\x06target\x18\x02 \x01(\v2\x1b.miruvor.meta.v1.DurabilityR\x06target\x127\n" +
 	"\bassigned\x18\x03 \x01(\v2\x1b.miruvor.meta.v1.DurabilityR\bassigned\x125\n" +
 	"\acertain\x18\x04 \x01(\v2\x1b.miruvor.meta.v1.DurabilityR\acertain\x129\n" +
-	"\x06change\x18\x05 \x01(\x0e2!.miruvor.meta.v1.DurabilityChangeR\x06change\"\x1d\n" +
+	"\x06change\x18\x05 \x01(\x0e2!.miruvor.meta.v1.DurabilityChangeR\x06change\x123\n" +
+	"\x06leases\x18\x06 \x01(\x0e2\x1b.miruvor.meta.v1.LeaseStageR\x06leases\"\x1d\n" +
 	"\x05Reads\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\bR\x05lease*i\n" +
 	"\bPeerRole\x12\x19\n" +
@@ -2231,7 +2300,14 @@ const file_metapb_meta_proto_rawDesc = "" +
 	"\x14WAL_SYNC_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fWAL_SYNC_ALWAYS\x10\x01\x12\x15\n" +
 	"\x11WAL_SYNC_INTERVAL\x10\x02\x12\x12\n" +
-	"\x0eWAL_SYNC_NEVER\x10\x03*u\n" +
+	"\x0eWAL_SYNC_NEVER\x10\x03*\x84\x01\n" +
+	"\n" +
+	"LeaseStage\x12\x1b\n" +
+	"\x17LEASE_STAGE_UNSPECIFIED\x10\x00\x12\x13\n" +
+	"\x0fLEASE_STAGE_OFF\x10\x01\x12\x18\n" +
+	"\x14LEASE_STAGE_STARTING\x10\x02\x12\x12\n" +
+	"\x0eLEASE_STAGE_ON\x10\x03\x12\x16\n" +
+	"\x12LEASE_STAGE_ENDING\x10\x04*u\n" +
 	"\x10DurabilityChange\x12!\n" +
 	"\x1dDURABILITY_CHANGE_UNSPECIFIED\x10\x00\x12\x1e\n" +
 	"\x1aDURABILITY_CHANGE_WAL_SYNC\x10\x01\x12\x1e\n" +
@@ -2249,7 +2325,7 @@ func file_metapb_meta_proto_rawDescGZIP() []byte {
 	return file_metapb_meta_proto_rawDescData
 }
 
-var file_metapb_meta_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
+var file_metapb_meta_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
 var file_metapb_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_metapb_meta_proto_goTypes = []any{
 	(PeerRole)(0),            // 0: miruvor.meta.v1.PeerRole
@@ -2258,69 +2334,71 @@ var file_metapb_meta_proto_goTypes = []any{
 	(SplitState)(0),          // 3: miruvor.meta.v1.SplitState
 	(RaftLog)(0),             // 4: miruvor.meta.v1.RaftLog
 	(WalSync)(0),             // 5: miruvor.meta.v1.WalSync
-	(DurabilityChange)(0),    // 6: miruvor.meta.v1.DurabilityChange
-	(*HashRange)(nil),        // 7: miruvor.meta.v1.HashRange
-	(*Epoch)(nil),            // 8: miruvor.meta.v1.Epoch
-	(*Peer)(nil),             // 9: miruvor.meta.v1.Peer
-	(*Store)(nil),            // 10: miruvor.meta.v1.Store
-	(*BootMark)(nil),         // 11: miruvor.meta.v1.BootMark
-	(*DirectorySummary)(nil), // 12: miruvor.meta.v1.DirectorySummary
-	(*OldCopy)(nil),          // 13: miruvor.meta.v1.OldCopy
-	(*Fence)(nil),            // 14: miruvor.meta.v1.Fence
-	(*Formation)(nil),        // 15: miruvor.meta.v1.Formation
-	(*Base)(nil),             // 16: miruvor.meta.v1.Base
-	(*CopyState)(nil),        // 17: miruvor.meta.v1.CopyState
-	(*Seal)(nil),             // 18: miruvor.meta.v1.Seal
-	(*Recovery)(nil),         // 19: miruvor.meta.v1.Recovery
-	(*Shard)(nil),            // 20: miruvor.meta.v1.Shard
-	(*Loss)(nil),             // 21: miruvor.meta.v1.Loss
-	(*Split)(nil),            // 22: miruvor.meta.v1.Split
-	(*SplitChild)(nil),       // 23: miruvor.meta.v1.SplitChild
-	(*Durability)(nil),       // 24: miruvor.meta.v1.Durability
-	(*DurabilityPlan)(nil),   // 25: miruvor.meta.v1.DurabilityPlan
-	(*Reads)(nil),            // 26: miruvor.meta.v1.Reads
-	nil,                      // 27: miruvor.meta.v1.Store.LabelsEntry
-	nil,                      // 28: miruvor.meta.v1.Store.GivenLabelsEntry
-	nil,                      // 29: miruvor.meta.v1.DirectorySummary.WitnessedEntry
-	nil,                      // 30: miruvor.meta.v1.DirectorySummary.GenerationsEntry
+	(LeaseStage)(0),          // 6: miruvor.meta.v1.LeaseStage
+	(DurabilityChange)(0),    // 7: miruvor.meta.v1.DurabilityChange
+	(*HashRange)(nil),        // 8: miruvor.meta.v1.HashRange
+	(*Epoch)(nil),            // 9: miruvor.meta.v1.Epoch
+	(*Peer)(nil),             // 10: miruvor.meta.v1.Peer
+	(*Store)(nil),            // 11: miruvor.meta.v1.Store
+	(*BootMark)(nil),         // 12: miruvor.meta.v1.BootMark
+	(*DirectorySummary)(nil), // 13: miruvor.meta.v1.DirectorySummary
+	(*OldCopy)(nil),          // 14: miruvor.meta.v1.OldCopy
+	(*Fence)(nil),            // 15: miruvor.meta.v1.Fence
+	(*Formation)(nil),        // 16: miruvor.meta.v1.Formation
+	(*Base)(nil),             // 17: miruvor.meta.v1.Base
+	(*CopyState)(nil),        // 18: miruvor.meta.v1.CopyState
+	(*Seal)(nil),             // 19: miruvor.meta.v1.Seal
+	(*Recovery)(nil),         // 20: miruvor.meta.v1.Recovery
+	(*Shard)(nil),            // 21: miruvor.meta.v1.Shard
+	(*Loss)(nil),             // 22: miruvor.meta.v1.Loss
+	(*Split)(nil),            // 23: miruvor.meta.v1.Split
+	(*SplitChild)(nil),       // 24: miruvor.meta.v1.SplitChild
+	(*Durability)(nil),       // 25: miruvor.meta.v1.Durability
+	(*DurabilityPlan)(nil),   // 26: miruvor.meta.v1.DurabilityPlan
+	(*Reads)(nil),            // 27: miruvor.meta.v1.Reads
+	nil,                      // 28: miruvor.meta.v1.Store.LabelsEntry
+	nil,                      // 29: miruvor.meta.v1.Store.GivenLabelsEntry
+	nil,                      // 30: miruvor.meta.v1.DirectorySummary.WitnessedEntry
+	nil,                      // 31: miruvor.meta.v1.DirectorySummary.GenerationsEntry
 }
 var file_metapb_meta_proto_depIdxs = []int32{
 	0,  // 0: miruvor.meta.v1.Peer.role:type_name -> miruvor.meta.v1.PeerRole
 	1,  // 1: miruvor.meta.v1.Store.state:type_name -> miruvor.meta.v1.StoreState
-	27, // 2: miruvor.meta.v1.Store.labels:type_name -> miruvor.meta.v1.Store.LabelsEntry
-	28, // 3: miruvor.meta.v1.Store.given_labels:type_name -> miruvor.meta.v1.Store.GivenLabelsEntry
-	11, // 4: miruvor.meta.v1.Store.ancestors:type_name -> miruvor.meta.v1.BootMark
-	11, // 5: miruvor.meta.v1.DirectorySummary.boots:type_name -> miruvor.meta.v1.BootMark
-	11, // 6: miruvor.meta.v1.DirectorySummary.passive_boot:type_name -> miruvor.meta.v1.BootMark
-	29, // 7: miruvor.meta.v1.DirectorySummary.witnessed:type_name -> miruvor.meta.v1.DirectorySummary.WitnessedEntry
-	30, // 8: miruvor.meta.v1.DirectorySummary.generations:type_name -> miruvor.meta.v1.DirectorySummary.GenerationsEntry
-	9,  // 9: miruvor.meta.v1.Formation.members:type_name -> miruvor.meta.v1.Peer
-	16, // 10: miruvor.meta.v1.Formation.earlier:type_name -> miruvor.meta.v1.Base
-	16, // 11: miruvor.meta.v1.CopyState.base:type_name -> miruvor.meta.v1.Base
+	28, // 2: miruvor.meta.v1.Store.labels:type_name -> miruvor.meta.v1.Store.LabelsEntry
+	29, // 3: miruvor.meta.v1.Store.given_labels:type_name -> miruvor.meta.v1.Store.GivenLabelsEntry
+	12, // 4: miruvor.meta.v1.Store.ancestors:type_name -> miruvor.meta.v1.BootMark
+	12, // 5: miruvor.meta.v1.DirectorySummary.boots:type_name -> miruvor.meta.v1.BootMark
+	12, // 6: miruvor.meta.v1.DirectorySummary.passive_boot:type_name -> miruvor.meta.v1.BootMark
+	30, // 7: miruvor.meta.v1.DirectorySummary.witnessed:type_name -> miruvor.meta.v1.DirectorySummary.WitnessedEntry
+	31, // 8: miruvor.meta.v1.DirectorySummary.generations:type_name -> miruvor.meta.v1.DirectorySummary.GenerationsEntry
+	10, // 9: miruvor.meta.v1.Formation.members:type_name -> miruvor.meta.v1.Peer
+	17, // 10: miruvor.meta.v1.Formation.earlier:type_name -> miruvor.meta.v1.Base
+	17, // 11: miruvor.meta.v1.CopyState.base:type_name -> miruvor.meta.v1.Base
 	2,  // 12: miruvor.meta.v1.Seal.state:type_name -> miruvor.meta.v1.SealState
-	19, // 13: miruvor.meta.v1.Seal.recovery:type_name -> miruvor.meta.v1.Recovery
-	7,  // 14: miruvor.meta.v1.Shard.range:type_name -> miruvor.meta.v1.HashRange
-	15, // 15: miruvor.meta.v1.Shard.formation:type_name -> miruvor.meta.v1.Formation
-	18, // 16: miruvor.meta.v1.Shard.seal:type_name -> miruvor.meta.v1.Seal
-	22, // 17: miruvor.meta.v1.Shard.split:type_name -> miruvor.meta.v1.Split
-	21, // 18: miruvor.meta.v1.Shard.earlier_losses:type_name -> miruvor.meta.v1.Loss
+	20, // 13: miruvor.meta.v1.Seal.recovery:type_name -> miruvor.meta.v1.Recovery
+	8,  // 14: miruvor.meta.v1.Shard.range:type_name -> miruvor.meta.v1.HashRange
+	16, // 15: miruvor.meta.v1.Shard.formation:type_name -> miruvor.meta.v1.Formation
+	19, // 16: miruvor.meta.v1.Shard.seal:type_name -> miruvor.meta.v1.Seal
+	23, // 17: miruvor.meta.v1.Shard.split:type_name -> miruvor.meta.v1.Split
+	22, // 18: miruvor.meta.v1.Shard.earlier_losses:type_name -> miruvor.meta.v1.Loss
 	3,  // 19: miruvor.meta.v1.Split.state:type_name -> miruvor.meta.v1.SplitState
-	23, // 20: miruvor.meta.v1.Split.children:type_name -> miruvor.meta.v1.SplitChild
-	14, // 21: miruvor.meta.v1.Split.fence:type_name -> miruvor.meta.v1.Fence
-	7,  // 22: miruvor.meta.v1.SplitChild.range:type_name -> miruvor.meta.v1.HashRange
-	9,  // 23: miruvor.meta.v1.SplitChild.members:type_name -> miruvor.meta.v1.Peer
+	24, // 20: miruvor.meta.v1.Split.children:type_name -> miruvor.meta.v1.SplitChild
+	15, // 21: miruvor.meta.v1.Split.fence:type_name -> miruvor.meta.v1.Fence
+	8,  // 22: miruvor.meta.v1.SplitChild.range:type_name -> miruvor.meta.v1.HashRange
+	10, // 23: miruvor.meta.v1.SplitChild.members:type_name -> miruvor.meta.v1.Peer
 	4,  // 24: miruvor.meta.v1.Durability.raft_log:type_name -> miruvor.meta.v1.RaftLog
 	5,  // 25: miruvor.meta.v1.Durability.wal_sync:type_name -> miruvor.meta.v1.WalSync
-	24, // 26: miruvor.meta.v1.DurabilityPlan.target:type_name -> miruvor.meta.v1.Durability
-	24, // 27: miruvor.meta.v1.DurabilityPlan.assigned:type_name -> miruvor.meta.v1.Durability
-	24, // 28: miruvor.meta.v1.DurabilityPlan.certain:type_name -> miruvor.meta.v1.Durability
-	6,  // 29: miruvor.meta.v1.DurabilityPlan.change:type_name -> miruvor.meta.v1.DurabilityChange
-	11, // 30: miruvor.meta.v1.DirectorySummary.WitnessedEntry.value:type_name -> miruvor.meta.v1.BootMark
-	31, // [31:31] is the sub-list for method output_type
-	31, // [31:31] is the sub-list for method input_type
-	31, // [31:31] is the sub-list for extension type_name
-	31, // [31:31] is the sub-list for extension extendee
-	0,  // [0:31] is the sub-list for field type_name
+	25, // 26: miruvor.meta.v1.DurabilityPlan.target:type_name -> miruvor.meta.v1.Durability
+	25, // 27: miruvor.meta.v1.DurabilityPlan.assigned:type_name -> miruvor.meta.v1.Durability
+	25, // 28: miruvor.meta.v1.DurabilityPlan.certain:type_name -> miruvor.meta.v1.Durability
+	7,  // 29: miruvor.meta.v1.DurabilityPlan.change:type_name -> miruvor.meta.v1.DurabilityChange
+	6,  // 30: miruvor.meta.v1.DurabilityPlan.leases:type_name -> miruvor.meta.v1.LeaseStage
+	12, // 31: miruvor.meta.v1.DirectorySummary.WitnessedEntry.value:type_name -> miruvor.meta.v1.BootMark
+	32, // [32:32] is the sub-list for method output_type
+	32, // [32:32] is the sub-list for method input_type
+	32, // [32:32] is the sub-list for extension type_name
+	32, // [32:32] is the sub-list for extension extendee
+	0,  // [0:32] is the sub-list for field type_name
 }
 
 func init() { file_metapb_meta_proto_init() }
@@ -2334,7 +2412,7 @@ func file_metapb_meta_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metapb_meta_proto_rawDesc), len(file_metapb_meta_proto_rawDesc)),
-			NumEnums:      7,
+			NumEnums:      8,
 			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   0,

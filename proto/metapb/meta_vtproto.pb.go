@@ -1380,6 +1380,11 @@ func (m *DurabilityPlan) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Leases != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Leases))
+		i--
+		dAtA[i] = 0x30
+	}
 	if m.Change != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Change))
 		i--
@@ -2029,6 +2034,9 @@ func (m *DurabilityPlan) SizeVT() (n int) {
 	}
 	if m.Change != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.Change))
+	}
+	if m.Leases != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.Leases))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -5814,6 +5822,25 @@ func (m *DurabilityPlan) UnmarshalVT(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.Change |= DurabilityChange(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 6:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Leases", wireType)
+			}
+			m.Leases = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Leases |= LeaseStage(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}
