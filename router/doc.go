@@ -14,6 +14,7 @@
 //	the memory ceiling: its metrics and warning   ceiling.go
 //	the order of start and stop; readiness        router.go
 //	what each listener is given                   grpc.go; redis.go, redis_store.go; http.go
+//	a store in the same process                   local.go
 //	a gRPC call; the gRPC listener                package rpc
 //	the console in the browser                    console.go, package console
 //	the deadline of a call; what quotas charge    package calls

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"sync"
+	"time"
 
 	"github.com/miruvor/miruvor/internal/net/vtcodec"
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -28,7 +29,11 @@ type Answers struct {
 	ended  bool // the caller sends no more
 	closed bool // nothing is sent any more
 	err    error
-	sender []answer // owned by the writer
+
+	// Owned by the writer.
+	sender   []answer
+	stopping <-chan struct{}  // nil after the GoAway
+	quiet    <-chan time.Time // nil before it
 }
 
 type answer struct {
@@ -45,7 +50,7 @@ type Account interface {
 }
 
 func newAnswers(ctx context.Context, s *Serving) *Answers {
-	a := &Answers{ctx: ctx, server: s, wake: make(chan struct{}, 1), slots: backlog{budget: s.Backlog}}
+	a := &Answers{ctx: ctx, server: s, wake: make(chan struct{}, 1), slots: backlog{budget: s.Backlog}, stopping: s.Stopping}
 	a.room = sync.NewCond(&a.mu)
 	context.AfterFunc(ctx, func() {
 		a.mu.Lock()

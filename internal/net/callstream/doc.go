@@ -18,4 +18,5 @@
 //	how long a message waits for more calls         gather.go
 //	when a silent server is probed                  alive.go
 //	the server side; its queue of responses         serve.go; answers.go
+//	a server in the same process                    local.go
 package callstream

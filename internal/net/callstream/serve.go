@@ -51,36 +51,43 @@ func (s *Serving) Serve(stream grpc.BidiStreamingServer[kvpb.Requests, kvpb.Resp
 	}
 	go s.read(ctx, stream, answers) // ends with the stream, soon after this function returns
 
-	stopping := s.Stopping
-	var quiet <-chan time.Time
 	for {
-		select {
-		case <-answers.wake:
-			gather(answers.queued)
-			if err := answers.flush(stream); err != nil {
-				return err
-			}
-			if answers.drained() {
-				return answers.failure()
-			}
-		case <-stopping:
-			stopping = nil
-			answers.goAway(s.Name)
-			quiet = time.After(linger)
-		case <-quiet:
-			if answers.idle() {
-				return nil
-			}
-			quiet = time.After(linger)
-		case <-s.Abort:
-			return status.Errorf(codes.Unavailable, "the %s cannot answer its open requests; see miructl cluster health", s.Name)
-		case <-ctx.Done():
-			return ctx.Err()
+		if open, err := answers.await(); !open {
+			return err
+		}
+		gather(answers.queued)
+		if err := answers.flush(stream); err != nil {
+			return err
+		}
+		if answers.drained() {
+			return answers.failure()
 		}
 	}
 }
 
-// read starts the calls of each message together, as far as there is room.
+// await waits until the writer has work, or the stream ends. The error is nil after a graceful stop.
+func (a *Answers) await() (open bool, err error) {
+	for {
+		select {
+		case <-a.wake:
+			return true, nil
+		case <-a.stopping:
+			a.stopping = nil
+			a.goAway(a.server.Name)
+			a.quiet = time.After(linger)
+		case <-a.quiet:
+			if a.idle() {
+				return false, nil
+			}
+			a.quiet = time.After(linger)
+		case <-a.server.Abort:
+			return false, status.Errorf(codes.Unavailable, "the %s cannot answer its open requests; see miructl cluster health", a.server.Name)
+		case <-a.ctx.Done():
+			return false, a.ctx.Err()
+		}
+	}
+}
+
 func (s *Serving) read(ctx context.Context, stream grpc.BidiStreamingServer[kvpb.Requests, kvpb.Responses], answers *Answers) {
 	for {
 		message, err := stream.Recv()
@@ -88,13 +95,21 @@ func (s *Serving) read(ctx context.Context, stream grpc.BidiStreamingServer[kvpb
 			answers.end(err)
 			return
 		}
-		for calls := message.Requests; len(calls) > 0; {
-			n := answers.reserve(calls)
-			if n == 0 {
-				return
-			}
-			s.Start(ctx, calls[:n:n], answers)
-			calls = calls[n:]
+		if !s.startAll(ctx, message.Requests, answers) {
+			return
 		}
 	}
+}
+
+// startAll starts the calls of a message together, as far as there is room. It returns false if the stream has ended.
+func (s *Serving) startAll(ctx context.Context, calls []*kvpb.Request, answers *Answers) bool {
+	for len(calls) > 0 {
+		n := answers.reserve(calls)
+		if n == 0 {
+			return false
+		}
+		s.Start(ctx, calls[:n:n], answers)
+		calls = calls[n:]
+	}
+	return true
 }

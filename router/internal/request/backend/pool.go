@@ -32,6 +32,8 @@ type Config struct {
 	// Cluster returns the router's cluster when a store is first connected to. Stores of
 	// other clusters refuse the connection. Nil means no check.
 	Cluster func() ident.ClusterID
+	// Local, if not nil, is reached without a socket.
+	Local LocalStore
 	// Sent, if not nil, is called with the number of calls in each message.
 	Sent func(calls int)
 	// Notice, if not nil, receives the responses that answer no request. It must not block.

@@ -8,7 +8,6 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/net/callstream"
 	"github.com/miruvor/miruvor/internal/net/hop"
-	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
 // store is the connections to one store at one address.
@@ -28,7 +27,7 @@ func (p *Pool) newStore(id ident.StoreID, addr string) (*store, error) {
 	s := &store{id: id, addr: addr, stopWatching: cancel}
 	s.caller = hop.Caller{Address: addr, Credentials: p.config.Credentials, Cluster: p.config.Cluster()}
 	config := p.config.streamConfig()
-	config.Open = func(ctx context.Context) (callstream.Wire, error) { return kvpb.NewShardsClient(s.caller).Serve(ctx) }
+	config.Open = func(ctx context.Context) (callstream.Wire, error) { return s.open(ctx, p.config.Local) }
 	config.MaxBackoff = callstream.MaxRedial
 	config.Log = p.config.Log.With("store", id, "addr", addr)
 	for range p.config.Streams {

@@ -29,6 +29,8 @@ import (
 type Config struct {
 	Routes *routes.Cache
 	Stores Stores
+	// Local, if not nil, is the store in this process.
+	Local LocalStore
 	// MaxInflight and MaxInflightBytes bound the admitted requests.
 	MaxInflight      int
 	MaxInflightBytes int64
@@ -72,6 +74,7 @@ type Stores interface {
 type Dispatcher struct {
 	cache   *routes.Cache
 	pool    Stores
+	local   LocalStore       // may be nil
 	session *session.Session // of writes whose clients have none
 
 	retries     *retry.Config
@@ -102,6 +105,7 @@ func New(c Config) *Dispatcher {
 	d := &Dispatcher{
 		cache:       c.Routes,
 		pool:        c.Stores,
+		local:       c.Local,
 		session:     session.New(rand.Uint64()),
 		retries:     retry.Config{Routes: c.Routes, Reachable: reachable, Random: rand.Uint64}.WithDefaults(),
 		coordinator: transact.NewCoordinator(transact.Config{Random: rand.Uint64}),

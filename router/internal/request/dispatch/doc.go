@@ -31,6 +31,7 @@
 //	which errors are retried; the backoff          router/routing/retry/decide.go; router/routing/retry/config.go
 //	which replica is tried                         router/routing/retry/attempts.go
 //	what a broken connection means                 flight.go (handleUnsent, handleLost)
+//	which reads a store in this process may serve  local.go
 //	any limit or time that has no flag             limits.go
 //	the error message at the deadline              deadline.go
 //	when the router answers BUSY                   admission.go

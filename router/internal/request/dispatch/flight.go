@@ -24,6 +24,7 @@ import (
 // must take effect at most once. So a flight repeats these steps:
 //
 //  1. attempt looks up the shard, chooses a replica and queues the request on that store's stream.
+//     A store in this process may answer a read at once instead.
 //  2. The stream calls Settled: the attempt was answered, was never sent, or was lost.
 //  3. The flight finishes, or returns to step 1, at once or after a backoff. Package retry decides
 //     that, and which replica is tried.
@@ -160,6 +161,10 @@ func (f *flight) send(table *routes.Table) {
 		c.Request.StandbyEpoch = f.caller.StandbyEpoch()
 	}
 	c.Request.LongestValue = f.valueLimit()
+	if f.readLocally(c) {
+		f.Settled(c)
+		return
+	}
 	c.Deadline, c.Owner = f.deadline, f
 	c.Urgent, c.Parked = f.urgent, a.Kind == retry.KeyWait
 	d := f.dispatcher
@@ -187,7 +192,7 @@ func (f *flight) followsWriteInterval() bool {
 	return f.step == nil && (f.attempts.Writes() || f.attempts.Kind == retry.FeedPage)
 }
 
-// Settled is called by the stream that carried the attempt.
+// Settled takes the end of an attempt, usually from the stream that carried it.
 func (f *flight) Settled(c *callstream.Call) {
 	switch c.Fate {
 	case callstream.Answered:

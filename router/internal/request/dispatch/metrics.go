@@ -21,6 +21,7 @@ type metrics struct {
 
 	multiHashBatches prometheus.Counter
 	readOnlyTxns     prometheus.Counter
+	localReads       prometheus.Counter
 	txns             *txnMetrics
 }
 
@@ -47,6 +48,9 @@ func newMetrics(r prometheus.Registerer) *metrics {
 		readOnlyTxns: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "miruvor_router_read_only_txns_total", Help: "Successful requests of the call txn that have no writes.",
 		}),
+		localReads: prometheus.NewCounter(prometheus.CounterOpts{
+			Name: "miruvor_router_local_reads_total", Help: "Reads that the store in this process answered at once, under its lease.",
+		}),
 		calls: map[string]callMetrics{},
 		txns:  newTxnMetrics(r),
 	}
@@ -68,7 +72,7 @@ func newMetrics(r prometheus.Registerer) *metrics {
 		}
 		m.calls[call] = callMetrics{m.requests.WithLabelValues(call, "ok"), m.seconds.WithLabelValues(call)}
 	}
-	r.MustRegister(m.requests, m.retries, m.slow, m.multiHashBatches, m.readOnlyTxns, stages, m.seconds)
+	r.MustRegister(m.requests, m.retries, m.slow, m.multiHashBatches, m.readOnlyTxns, m.localReads, stages, m.seconds)
 	return m
 }
 
