@@ -2217,6 +2217,8 @@ type DurabilityReport struct {
 	Obstacle string `protobuf:"bytes,3,opt,name=obstacle,proto3" json:"obstacle,omitempty"`
 	// Its --raft-log-dir, if that is in memory although the log is on disk.
 	IgnoredLogDir string `protobuf:"bytes,4,opt,name=ignored_log_dir,json=ignoredLogDir,proto3" json:"ignored_log_dir,omitempty"`
+	// The stage of read leases in that plan.
+	Leases        metapb.LeaseStage `protobuf:"varint,5,opt,name=leases,proto3,enum=miruvor.meta.v1.LeaseStage" json:"leases,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2277,6 +2279,13 @@ func (x *DurabilityReport) GetIgnoredLogDir() string {
 		return x.IgnoredLogDir
 	}
 	return ""
+}
+
+func (x *DurabilityReport) GetLeases() metapb.LeaseStage {
+	if x != nil {
+		return x.Leases
+	}
+	return metapb.LeaseStage(0)
 }
 
 // BrokenLink says that the messages of the reporting store or router do not reach a store.
@@ -4384,7 +4393,9 @@ type RouterTraffic struct {
 	// The store in whose process it runs, or zero.
 	Store uint64 `protobuf:"varint,3,opt,name=store,proto3" json:"store,omitempty"`
 	// Recent requests per second, by shard. Idle shards are left out.
-	Rates         map[uint64]float32 `protobuf:"bytes,4,rep,name=rates,proto3" json:"rates,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"fixed32,2,opt,name=value"`
+	Rates map[uint64]float32 `protobuf:"bytes,4,rep,name=rates,proto3" json:"rates,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"fixed32,2,opt,name=value"`
+	// The rates are estimated from samples, each of which adds about this much.
+	RatePerSample float32 `protobuf:"fixed32,5,opt,name=rate_per_sample,json=ratePerSample,proto3" json:"rate_per_sample,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4445,6 +4456,13 @@ func (x *RouterTraffic) GetRates() map[uint64]float32 {
 		return x.Rates
 	}
 	return nil
+}
+
+func (x *RouterTraffic) GetRatePerSample() float32 {
+	if x != nil {
+		return x.RatePerSample
+	}
+	return 0
 }
 
 // ObservedMode is the mode of a cluster. It is "read-write" only if all shards are.
@@ -6066,12 +6084,13 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"durability\x18\x15 \x01(\v2\x1f.miruvor.pd.v1.DurabilityReportR\n" +
 	"durability\x12+\n" +
 	"\x04kept\x18? \x03(\v2\x17.miruvor.pd.v1.KeptCopyR\x04kept\x12\x16\n" +
-	"\x06kernel\x18\x16 \x01(\tR\x06kernel\"\xa9\x01\n" +
+	"\x06kernel\x18\x16 \x01(\tR\x06kernel\"\xde\x01\n" +
 	"\x10DurabilityReport\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x125\n" +
 	"\arunning\x18\x02 \x01(\v2\x1b.miruvor.meta.v1.DurabilityR\arunning\x12\x1a\n" +
 	"\bobstacle\x18\x03 \x01(\tR\bobstacle\x12&\n" +
-	"\x0fignored_log_dir\x18\x04 \x01(\tR\rignoredLogDir\"\x83\x01\n" +
+	"\x0fignored_log_dir\x18\x04 \x01(\tR\rignoredLogDir\x123\n" +
+	"\x06leases\x18\x05 \x01(\x0e2\x1b.miruvor.meta.v1.LeaseStageR\x06leases\"\x83\x01\n" +
 	"\n" +
 	"BrokenLink\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\x04R\x05store\x12\x15\n" +
@@ -6231,12 +6250,13 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"namespaces\x12/\n" +
 	"\x04mode\x18\x17 \x01(\v2\x1b.miruvor.pd.v1.ObservedModeR\x04mode\x12\x18\n" +
 	"\arefusal\x18\x18 \x01(\tR\arefusal\x126\n" +
-	"\atraffic\x18\x19 \x01(\v2\x1c.miruvor.pd.v1.RouterTrafficR\atraffic\"\xb3\x02\n" +
+	"\atraffic\x18\x19 \x01(\v2\x1c.miruvor.pd.v1.RouterTrafficR\atraffic\"\xdb\x02\n" +
 	"\rRouterTraffic\x12@\n" +
 	"\x06labels\x18\x01 \x03(\v2(.miruvor.pd.v1.RouterTraffic.LabelsEntryR\x06labels\x12\x16\n" +
 	"\x06kernel\x18\x02 \x01(\tR\x06kernel\x12\x14\n" +
 	"\x05store\x18\x03 \x01(\x04R\x05store\x12=\n" +
-	"\x05rates\x18\x04 \x03(\v2'.miruvor.pd.v1.RouterTraffic.RatesEntryR\x05rates\x1a9\n" +
+	"\x05rates\x18\x04 \x03(\v2'.miruvor.pd.v1.RouterTraffic.RatesEntryR\x05rates\x12&\n" +
+	"\x0frate_per_sample\x18\x05 \x01(\x02R\rratePerSample\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a8\n" +
@@ -6510,18 +6530,19 @@ var file_pdpb_pd_proto_goTypes = []any{
 	(*metapb.Peer)(nil),             // 85: miruvor.meta.v1.Peer
 	(*metapb.Fence)(nil),            // 86: miruvor.meta.v1.Fence
 	(*KeptCopy)(nil),                // 87: miruvor.pd.v1.KeptCopy
-	(*VerifyReport)(nil),            // 88: miruvor.pd.v1.VerifyReport
-	(*KeptCall)(nil),                // 89: miruvor.pd.v1.KeptCall
-	(*metapb.Shard)(nil),            // 90: miruvor.meta.v1.Shard
-	(*Verify)(nil),                  // 91: miruvor.pd.v1.Verify
-	(*metapb.HashRange)(nil),        // 92: miruvor.meta.v1.HashRange
-	(*AccessPolicy)(nil),            // 93: miruvor.pd.v1.AccessPolicy
-	(*NamespaceUsage)(nil),          // 94: miruvor.pd.v1.NamespaceUsage
-	(*BackupStatus)(nil),            // 95: miruvor.pd.v1.BackupStatus
-	(*ProcessStatus)(nil),           // 96: miruvor.pd.v1.ProcessStatus
-	(Authentication)(0),             // 97: miruvor.pd.v1.Authentication
-	(*AnswerKeptCallRequest)(nil),   // 98: miruvor.pd.v1.AnswerKeptCallRequest
-	(*AnswerKeptCallResponse)(nil),  // 99: miruvor.pd.v1.AnswerKeptCallResponse
+	(metapb.LeaseStage)(0),          // 88: miruvor.meta.v1.LeaseStage
+	(*VerifyReport)(nil),            // 89: miruvor.pd.v1.VerifyReport
+	(*KeptCall)(nil),                // 90: miruvor.pd.v1.KeptCall
+	(*metapb.Shard)(nil),            // 91: miruvor.meta.v1.Shard
+	(*Verify)(nil),                  // 92: miruvor.pd.v1.Verify
+	(*metapb.HashRange)(nil),        // 93: miruvor.meta.v1.HashRange
+	(*AccessPolicy)(nil),            // 94: miruvor.pd.v1.AccessPolicy
+	(*NamespaceUsage)(nil),          // 95: miruvor.pd.v1.NamespaceUsage
+	(*BackupStatus)(nil),            // 96: miruvor.pd.v1.BackupStatus
+	(*ProcessStatus)(nil),           // 97: miruvor.pd.v1.ProcessStatus
+	(Authentication)(0),             // 98: miruvor.pd.v1.Authentication
+	(*AnswerKeptCallRequest)(nil),   // 99: miruvor.pd.v1.AnswerKeptCallRequest
+	(*AnswerKeptCallResponse)(nil),  // 100: miruvor.pd.v1.AnswerKeptCallResponse
 }
 var file_pdpb_pd_proto_depIdxs = []int32{
 	4,   // 0: miruvor.pd.v1.DiscoverRequest.foreign_drivers:type_name -> miruvor.pd.v1.ForeignDriver
@@ -6555,112 +6576,113 @@ var file_pdpb_pd_proto_depIdxs = []int32{
 	24,  // 28: miruvor.pd.v1.StoreStats.durability:type_name -> miruvor.pd.v1.DurabilityReport
 	87,  // 29: miruvor.pd.v1.StoreStats.kept:type_name -> miruvor.pd.v1.KeptCopy
 	78,  // 30: miruvor.pd.v1.DurabilityReport.running:type_name -> miruvor.meta.v1.Durability
-	8,   // 31: miruvor.pd.v1.StoreReport.identity:type_name -> miruvor.pd.v1.RegisterRequest
-	15,  // 32: miruvor.pd.v1.StoreReport.replicas:type_name -> miruvor.pd.v1.ReplicaReport
-	23,  // 33: miruvor.pd.v1.StoreReport.stats:type_name -> miruvor.pd.v1.StoreStats
-	70,  // 34: miruvor.pd.v1.StoreReport.copy:type_name -> miruvor.pd.v1.RecordsCopy
-	88,  // 35: miruvor.pd.v1.StoreReport.verify:type_name -> miruvor.pd.v1.VerifyReport
-	29,  // 36: miruvor.pd.v1.Orders.orders:type_name -> miruvor.pd.v1.Order
-	82,  // 37: miruvor.pd.v1.Orders.stores:type_name -> miruvor.meta.v1.Store
-	13,  // 38: miruvor.pd.v1.Orders.readiness:type_name -> miruvor.pd.v1.StoreReadiness
-	83,  // 39: miruvor.pd.v1.Orders.durability:type_name -> miruvor.meta.v1.DurabilityPlan
-	70,  // 40: miruvor.pd.v1.Orders.copy:type_name -> miruvor.pd.v1.RecordsCopy
-	89,  // 41: miruvor.pd.v1.Orders.kept_calls:type_name -> miruvor.pd.v1.KeptCall
-	90,  // 42: miruvor.pd.v1.Order.shard:type_name -> miruvor.meta.v1.Shard
-	31,  // 43: miruvor.pd.v1.Order.reserve:type_name -> miruvor.pd.v1.Reserve
-	32,  // 44: miruvor.pd.v1.Order.form:type_name -> miruvor.pd.v1.Form
-	33,  // 45: miruvor.pd.v1.Order.create:type_name -> miruvor.pd.v1.Create
-	34,  // 46: miruvor.pd.v1.Order.change:type_name -> miruvor.pd.v1.Change
-	36,  // 47: miruvor.pd.v1.Order.raise_fence:type_name -> miruvor.pd.v1.RaiseFence
-	37,  // 48: miruvor.pd.v1.Order.transfer:type_name -> miruvor.pd.v1.Transfer
-	39,  // 49: miruvor.pd.v1.Order.discard:type_name -> miruvor.pd.v1.Discard
-	38,  // 50: miruvor.pd.v1.Order.admit:type_name -> miruvor.pd.v1.Admit
-	91,  // 51: miruvor.pd.v1.Order.verify:type_name -> miruvor.pd.v1.Verify
-	41,  // 52: miruvor.pd.v1.Order.seal:type_name -> miruvor.pd.v1.Seal
-	42,  // 53: miruvor.pd.v1.Order.unseal:type_name -> miruvor.pd.v1.Unseal
-	43,  // 54: miruvor.pd.v1.Order.prepare_split:type_name -> miruvor.pd.v1.PrepareSplit
-	44,  // 55: miruvor.pd.v1.Order.mark:type_name -> miruvor.pd.v1.Mark
-	45,  // 56: miruvor.pd.v1.Order.end_shard:type_name -> miruvor.pd.v1.EndShard
-	46,  // 57: miruvor.pd.v1.Order.copy_parent:type_name -> miruvor.pd.v1.CopyParent
-	30,  // 58: miruvor.pd.v1.Order.suspend:type_name -> miruvor.pd.v1.Suspend
-	40,  // 59: miruvor.pd.v1.Order.make_room:type_name -> miruvor.pd.v1.MakeRoom
-	86,  // 60: miruvor.pd.v1.Change.fence:type_name -> miruvor.meta.v1.Fence
-	35,  // 61: miruvor.pd.v1.Change.changes:type_name -> miruvor.pd.v1.PeerChange
-	2,   // 62: miruvor.pd.v1.PeerChange.kind:type_name -> miruvor.pd.v1.PeerChangeKind
-	86,  // 63: miruvor.pd.v1.RaiseFence.fence:type_name -> miruvor.meta.v1.Fence
-	92,  // 64: miruvor.pd.v1.Route.range:type_name -> miruvor.meta.v1.HashRange
-	84,  // 65: miruvor.pd.v1.Route.epoch:type_name -> miruvor.meta.v1.Epoch
-	85,  // 66: miruvor.pd.v1.Route.peers:type_name -> miruvor.meta.v1.Peer
-	47,  // 67: miruvor.pd.v1.WatchRoutesRequest.from:type_name -> miruvor.pd.v1.RouteVersion
-	47,  // 68: miruvor.pd.v1.RouteUpdate.version:type_name -> miruvor.pd.v1.RouteVersion
-	48,  // 69: miruvor.pd.v1.RouteUpdate.routes:type_name -> miruvor.pd.v1.Route
-	82,  // 70: miruvor.pd.v1.RouteUpdate.stores:type_name -> miruvor.meta.v1.Store
-	51,  // 71: miruvor.pd.v1.RouteUpdate.routers:type_name -> miruvor.pd.v1.RouterReport
-	93,  // 72: miruvor.pd.v1.RouteUpdate.access:type_name -> miruvor.pd.v1.AccessPolicy
-	52,  // 73: miruvor.pd.v1.RouterReport.state:type_name -> miruvor.pd.v1.RouterState
-	25,  // 74: miruvor.pd.v1.RouterState.broken_links:type_name -> miruvor.pd.v1.BrokenLink
-	94,  // 75: miruvor.pd.v1.RouterState.namespaces:type_name -> miruvor.pd.v1.NamespaceUsage
-	54,  // 76: miruvor.pd.v1.RouterState.mode:type_name -> miruvor.pd.v1.ObservedMode
-	53,  // 77: miruvor.pd.v1.RouterState.traffic:type_name -> miruvor.pd.v1.RouterTraffic
-	74,  // 78: miruvor.pd.v1.RouterTraffic.labels:type_name -> miruvor.pd.v1.RouterTraffic.LabelsEntry
-	75,  // 79: miruvor.pd.v1.RouterTraffic.rates:type_name -> miruvor.pd.v1.RouterTraffic.RatesEntry
-	7,   // 80: miruvor.pd.v1.ClusterStatusResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
-	83,  // 81: miruvor.pd.v1.ClusterStatusResponse.durability:type_name -> miruvor.meta.v1.DurabilityPlan
-	51,  // 82: miruvor.pd.v1.ClusterStatusResponse.routers:type_name -> miruvor.pd.v1.RouterReport
-	58,  // 83: miruvor.pd.v1.ClusterStatusResponse.details:type_name -> miruvor.pd.v1.Finding
-	69,  // 84: miruvor.pd.v1.ClusterStatusResponse.level:type_name -> miruvor.pd.v1.LevelStatus
-	58,  // 85: miruvor.pd.v1.ClusterStatusResponse.warnings:type_name -> miruvor.pd.v1.Finding
-	58,  // 86: miruvor.pd.v1.ClusterStatusResponse.notices:type_name -> miruvor.pd.v1.Finding
-	95,  // 87: miruvor.pd.v1.ClusterStatusResponse.backups:type_name -> miruvor.pd.v1.BackupStatus
-	96,  // 88: miruvor.pd.v1.ClusterStatusResponse.processes:type_name -> miruvor.pd.v1.ProcessStatus
-	97,  // 89: miruvor.pd.v1.ClusterStatusResponse.authentication:type_name -> miruvor.pd.v1.Authentication
-	61,  // 90: miruvor.pd.v1.ListStoresResponse.stores:type_name -> miruvor.pd.v1.StoreStatus
-	82,  // 91: miruvor.pd.v1.StoreStatus.store:type_name -> miruvor.meta.v1.Store
-	23,  // 92: miruvor.pd.v1.StoreStatus.stats:type_name -> miruvor.pd.v1.StoreStats
-	64,  // 93: miruvor.pd.v1.ListShardsResponse.shards:type_name -> miruvor.pd.v1.ShardStatus
-	90,  // 94: miruvor.pd.v1.ShardStatus.shard:type_name -> miruvor.meta.v1.Shard
-	48,  // 95: miruvor.pd.v1.ShardStatus.route:type_name -> miruvor.pd.v1.Route
-	66,  // 96: miruvor.pd.v1.ShardStatus.replicas:type_name -> miruvor.pd.v1.ReplicaStatus
-	65,  // 97: miruvor.pd.v1.ShardStatus.split:type_name -> miruvor.pd.v1.SplitProgress
-	15,  // 98: miruvor.pd.v1.ReplicaStatus.report:type_name -> miruvor.pd.v1.ReplicaReport
-	58,  // 99: miruvor.pd.v1.LevelStatus.blockers:type_name -> miruvor.pd.v1.Finding
-	76,  // 100: miruvor.pd.v1.RecordsCopy.records:type_name -> miruvor.pd.v1.RecordsCopy.RecordsEntry
-	8,   // 101: miruvor.pd.v1.OfferRecordsRequest.identity:type_name -> miruvor.pd.v1.RegisterRequest
-	70,  // 102: miruvor.pd.v1.OfferRecordsRequest.copy:type_name -> miruvor.pd.v1.RecordsCopy
-	15,  // 103: miruvor.pd.v1.OfferRecordsRequest.replicas:type_name -> miruvor.pd.v1.ReplicaReport
-	3,   // 104: miruvor.pd.v1.PD.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
-	8,   // 105: miruvor.pd.v1.PD.Register:input_type -> miruvor.pd.v1.RegisterRequest
-	9,   // 106: miruvor.pd.v1.PD.ReplaceStore:input_type -> miruvor.pd.v1.ReplaceStoreRequest
-	11,  // 107: miruvor.pd.v1.PD.CheckRebuilt:input_type -> miruvor.pd.v1.CheckRebuiltRequest
-	27,  // 108: miruvor.pd.v1.PD.Heartbeat:input_type -> miruvor.pd.v1.StoreReport
-	49,  // 109: miruvor.pd.v1.PD.WatchRoutes:input_type -> miruvor.pd.v1.WatchRoutesRequest
-	51,  // 110: miruvor.pd.v1.PD.AttachRouter:input_type -> miruvor.pd.v1.RouterReport
-	71,  // 111: miruvor.pd.v1.PD.OfferRecords:input_type -> miruvor.pd.v1.OfferRecordsRequest
-	98,  // 112: miruvor.pd.v1.PD.AnswerKeptCall:input_type -> miruvor.pd.v1.AnswerKeptCallRequest
-	56,  // 113: miruvor.pd.v1.PD.ClusterStatus:input_type -> miruvor.pd.v1.ClusterStatusRequest
-	59,  // 114: miruvor.pd.v1.PD.ListStores:input_type -> miruvor.pd.v1.ListStoresRequest
-	62,  // 115: miruvor.pd.v1.PD.ListShards:input_type -> miruvor.pd.v1.ListShardsRequest
-	67,  // 116: miruvor.pd.v1.PD.RecoverShard:input_type -> miruvor.pd.v1.RecoverShardRequest
-	3,   // 117: miruvor.pd.v1.Discovery.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
-	5,   // 118: miruvor.pd.v1.PD.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
-	14,  // 119: miruvor.pd.v1.PD.Register:output_type -> miruvor.pd.v1.RegisterResponse
-	10,  // 120: miruvor.pd.v1.PD.ReplaceStore:output_type -> miruvor.pd.v1.ReplaceStoreResponse
-	12,  // 121: miruvor.pd.v1.PD.CheckRebuilt:output_type -> miruvor.pd.v1.CheckRebuiltResponse
-	28,  // 122: miruvor.pd.v1.PD.Heartbeat:output_type -> miruvor.pd.v1.Orders
-	50,  // 123: miruvor.pd.v1.PD.WatchRoutes:output_type -> miruvor.pd.v1.RouteUpdate
-	55,  // 124: miruvor.pd.v1.PD.AttachRouter:output_type -> miruvor.pd.v1.RouterAck
-	72,  // 125: miruvor.pd.v1.PD.OfferRecords:output_type -> miruvor.pd.v1.OfferRecordsResponse
-	99,  // 126: miruvor.pd.v1.PD.AnswerKeptCall:output_type -> miruvor.pd.v1.AnswerKeptCallResponse
-	57,  // 127: miruvor.pd.v1.PD.ClusterStatus:output_type -> miruvor.pd.v1.ClusterStatusResponse
-	60,  // 128: miruvor.pd.v1.PD.ListStores:output_type -> miruvor.pd.v1.ListStoresResponse
-	63,  // 129: miruvor.pd.v1.PD.ListShards:output_type -> miruvor.pd.v1.ListShardsResponse
-	68,  // 130: miruvor.pd.v1.PD.RecoverShard:output_type -> miruvor.pd.v1.RecoverShardResponse
-	5,   // 131: miruvor.pd.v1.Discovery.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
-	118, // [118:132] is the sub-list for method output_type
-	104, // [104:118] is the sub-list for method input_type
-	104, // [104:104] is the sub-list for extension type_name
-	104, // [104:104] is the sub-list for extension extendee
-	0,   // [0:104] is the sub-list for field type_name
+	88,  // 31: miruvor.pd.v1.DurabilityReport.leases:type_name -> miruvor.meta.v1.LeaseStage
+	8,   // 32: miruvor.pd.v1.StoreReport.identity:type_name -> miruvor.pd.v1.RegisterRequest
+	15,  // 33: miruvor.pd.v1.StoreReport.replicas:type_name -> miruvor.pd.v1.ReplicaReport
+	23,  // 34: miruvor.pd.v1.StoreReport.stats:type_name -> miruvor.pd.v1.StoreStats
+	70,  // 35: miruvor.pd.v1.StoreReport.copy:type_name -> miruvor.pd.v1.RecordsCopy
+	89,  // 36: miruvor.pd.v1.StoreReport.verify:type_name -> miruvor.pd.v1.VerifyReport
+	29,  // 37: miruvor.pd.v1.Orders.orders:type_name -> miruvor.pd.v1.Order
+	82,  // 38: miruvor.pd.v1.Orders.stores:type_name -> miruvor.meta.v1.Store
+	13,  // 39: miruvor.pd.v1.Orders.readiness:type_name -> miruvor.pd.v1.StoreReadiness
+	83,  // 40: miruvor.pd.v1.Orders.durability:type_name -> miruvor.meta.v1.DurabilityPlan
+	70,  // 41: miruvor.pd.v1.Orders.copy:type_name -> miruvor.pd.v1.RecordsCopy
+	90,  // 42: miruvor.pd.v1.Orders.kept_calls:type_name -> miruvor.pd.v1.KeptCall
+	91,  // 43: miruvor.pd.v1.Order.shard:type_name -> miruvor.meta.v1.Shard
+	31,  // 44: miruvor.pd.v1.Order.reserve:type_name -> miruvor.pd.v1.Reserve
+	32,  // 45: miruvor.pd.v1.Order.form:type_name -> miruvor.pd.v1.Form
+	33,  // 46: miruvor.pd.v1.Order.create:type_name -> miruvor.pd.v1.Create
+	34,  // 47: miruvor.pd.v1.Order.change:type_name -> miruvor.pd.v1.Change
+	36,  // 48: miruvor.pd.v1.Order.raise_fence:type_name -> miruvor.pd.v1.RaiseFence
+	37,  // 49: miruvor.pd.v1.Order.transfer:type_name -> miruvor.pd.v1.Transfer
+	39,  // 50: miruvor.pd.v1.Order.discard:type_name -> miruvor.pd.v1.Discard
+	38,  // 51: miruvor.pd.v1.Order.admit:type_name -> miruvor.pd.v1.Admit
+	92,  // 52: miruvor.pd.v1.Order.verify:type_name -> miruvor.pd.v1.Verify
+	41,  // 53: miruvor.pd.v1.Order.seal:type_name -> miruvor.pd.v1.Seal
+	42,  // 54: miruvor.pd.v1.Order.unseal:type_name -> miruvor.pd.v1.Unseal
+	43,  // 55: miruvor.pd.v1.Order.prepare_split:type_name -> miruvor.pd.v1.PrepareSplit
+	44,  // 56: miruvor.pd.v1.Order.mark:type_name -> miruvor.pd.v1.Mark
+	45,  // 57: miruvor.pd.v1.Order.end_shard:type_name -> miruvor.pd.v1.EndShard
+	46,  // 58: miruvor.pd.v1.Order.copy_parent:type_name -> miruvor.pd.v1.CopyParent
+	30,  // 59: miruvor.pd.v1.Order.suspend:type_name -> miruvor.pd.v1.Suspend
+	40,  // 60: miruvor.pd.v1.Order.make_room:type_name -> miruvor.pd.v1.MakeRoom
+	86,  // 61: miruvor.pd.v1.Change.fence:type_name -> miruvor.meta.v1.Fence
+	35,  // 62: miruvor.pd.v1.Change.changes:type_name -> miruvor.pd.v1.PeerChange
+	2,   // 63: miruvor.pd.v1.PeerChange.kind:type_name -> miruvor.pd.v1.PeerChangeKind
+	86,  // 64: miruvor.pd.v1.RaiseFence.fence:type_name -> miruvor.meta.v1.Fence
+	93,  // 65: miruvor.pd.v1.Route.range:type_name -> miruvor.meta.v1.HashRange
+	84,  // 66: miruvor.pd.v1.Route.epoch:type_name -> miruvor.meta.v1.Epoch
+	85,  // 67: miruvor.pd.v1.Route.peers:type_name -> miruvor.meta.v1.Peer
+	47,  // 68: miruvor.pd.v1.WatchRoutesRequest.from:type_name -> miruvor.pd.v1.RouteVersion
+	47,  // 69: miruvor.pd.v1.RouteUpdate.version:type_name -> miruvor.pd.v1.RouteVersion
+	48,  // 70: miruvor.pd.v1.RouteUpdate.routes:type_name -> miruvor.pd.v1.Route
+	82,  // 71: miruvor.pd.v1.RouteUpdate.stores:type_name -> miruvor.meta.v1.Store
+	51,  // 72: miruvor.pd.v1.RouteUpdate.routers:type_name -> miruvor.pd.v1.RouterReport
+	94,  // 73: miruvor.pd.v1.RouteUpdate.access:type_name -> miruvor.pd.v1.AccessPolicy
+	52,  // 74: miruvor.pd.v1.RouterReport.state:type_name -> miruvor.pd.v1.RouterState
+	25,  // 75: miruvor.pd.v1.RouterState.broken_links:type_name -> miruvor.pd.v1.BrokenLink
+	95,  // 76: miruvor.pd.v1.RouterState.namespaces:type_name -> miruvor.pd.v1.NamespaceUsage
+	54,  // 77: miruvor.pd.v1.RouterState.mode:type_name -> miruvor.pd.v1.ObservedMode
+	53,  // 78: miruvor.pd.v1.RouterState.traffic:type_name -> miruvor.pd.v1.RouterTraffic
+	74,  // 79: miruvor.pd.v1.RouterTraffic.labels:type_name -> miruvor.pd.v1.RouterTraffic.LabelsEntry
+	75,  // 80: miruvor.pd.v1.RouterTraffic.rates:type_name -> miruvor.pd.v1.RouterTraffic.RatesEntry
+	7,   // 81: miruvor.pd.v1.ClusterStatusResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
+	83,  // 82: miruvor.pd.v1.ClusterStatusResponse.durability:type_name -> miruvor.meta.v1.DurabilityPlan
+	51,  // 83: miruvor.pd.v1.ClusterStatusResponse.routers:type_name -> miruvor.pd.v1.RouterReport
+	58,  // 84: miruvor.pd.v1.ClusterStatusResponse.details:type_name -> miruvor.pd.v1.Finding
+	69,  // 85: miruvor.pd.v1.ClusterStatusResponse.level:type_name -> miruvor.pd.v1.LevelStatus
+	58,  // 86: miruvor.pd.v1.ClusterStatusResponse.warnings:type_name -> miruvor.pd.v1.Finding
+	58,  // 87: miruvor.pd.v1.ClusterStatusResponse.notices:type_name -> miruvor.pd.v1.Finding
+	96,  // 88: miruvor.pd.v1.ClusterStatusResponse.backups:type_name -> miruvor.pd.v1.BackupStatus
+	97,  // 89: miruvor.pd.v1.ClusterStatusResponse.processes:type_name -> miruvor.pd.v1.ProcessStatus
+	98,  // 90: miruvor.pd.v1.ClusterStatusResponse.authentication:type_name -> miruvor.pd.v1.Authentication
+	61,  // 91: miruvor.pd.v1.ListStoresResponse.stores:type_name -> miruvor.pd.v1.StoreStatus
+	82,  // 92: miruvor.pd.v1.StoreStatus.store:type_name -> miruvor.meta.v1.Store
+	23,  // 93: miruvor.pd.v1.StoreStatus.stats:type_name -> miruvor.pd.v1.StoreStats
+	64,  // 94: miruvor.pd.v1.ListShardsResponse.shards:type_name -> miruvor.pd.v1.ShardStatus
+	91,  // 95: miruvor.pd.v1.ShardStatus.shard:type_name -> miruvor.meta.v1.Shard
+	48,  // 96: miruvor.pd.v1.ShardStatus.route:type_name -> miruvor.pd.v1.Route
+	66,  // 97: miruvor.pd.v1.ShardStatus.replicas:type_name -> miruvor.pd.v1.ReplicaStatus
+	65,  // 98: miruvor.pd.v1.ShardStatus.split:type_name -> miruvor.pd.v1.SplitProgress
+	15,  // 99: miruvor.pd.v1.ReplicaStatus.report:type_name -> miruvor.pd.v1.ReplicaReport
+	58,  // 100: miruvor.pd.v1.LevelStatus.blockers:type_name -> miruvor.pd.v1.Finding
+	76,  // 101: miruvor.pd.v1.RecordsCopy.records:type_name -> miruvor.pd.v1.RecordsCopy.RecordsEntry
+	8,   // 102: miruvor.pd.v1.OfferRecordsRequest.identity:type_name -> miruvor.pd.v1.RegisterRequest
+	70,  // 103: miruvor.pd.v1.OfferRecordsRequest.copy:type_name -> miruvor.pd.v1.RecordsCopy
+	15,  // 104: miruvor.pd.v1.OfferRecordsRequest.replicas:type_name -> miruvor.pd.v1.ReplicaReport
+	3,   // 105: miruvor.pd.v1.PD.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
+	8,   // 106: miruvor.pd.v1.PD.Register:input_type -> miruvor.pd.v1.RegisterRequest
+	9,   // 107: miruvor.pd.v1.PD.ReplaceStore:input_type -> miruvor.pd.v1.ReplaceStoreRequest
+	11,  // 108: miruvor.pd.v1.PD.CheckRebuilt:input_type -> miruvor.pd.v1.CheckRebuiltRequest
+	27,  // 109: miruvor.pd.v1.PD.Heartbeat:input_type -> miruvor.pd.v1.StoreReport
+	49,  // 110: miruvor.pd.v1.PD.WatchRoutes:input_type -> miruvor.pd.v1.WatchRoutesRequest
+	51,  // 111: miruvor.pd.v1.PD.AttachRouter:input_type -> miruvor.pd.v1.RouterReport
+	71,  // 112: miruvor.pd.v1.PD.OfferRecords:input_type -> miruvor.pd.v1.OfferRecordsRequest
+	99,  // 113: miruvor.pd.v1.PD.AnswerKeptCall:input_type -> miruvor.pd.v1.AnswerKeptCallRequest
+	56,  // 114: miruvor.pd.v1.PD.ClusterStatus:input_type -> miruvor.pd.v1.ClusterStatusRequest
+	59,  // 115: miruvor.pd.v1.PD.ListStores:input_type -> miruvor.pd.v1.ListStoresRequest
+	62,  // 116: miruvor.pd.v1.PD.ListShards:input_type -> miruvor.pd.v1.ListShardsRequest
+	67,  // 117: miruvor.pd.v1.PD.RecoverShard:input_type -> miruvor.pd.v1.RecoverShardRequest
+	3,   // 118: miruvor.pd.v1.Discovery.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
+	5,   // 119: miruvor.pd.v1.PD.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
+	14,  // 120: miruvor.pd.v1.PD.Register:output_type -> miruvor.pd.v1.RegisterResponse
+	10,  // 121: miruvor.pd.v1.PD.ReplaceStore:output_type -> miruvor.pd.v1.ReplaceStoreResponse
+	12,  // 122: miruvor.pd.v1.PD.CheckRebuilt:output_type -> miruvor.pd.v1.CheckRebuiltResponse
+	28,  // 123: miruvor.pd.v1.PD.Heartbeat:output_type -> miruvor.pd.v1.Orders
+	50,  // 124: miruvor.pd.v1.PD.WatchRoutes:output_type -> miruvor.pd.v1.RouteUpdate
+	55,  // 125: miruvor.pd.v1.PD.AttachRouter:output_type -> miruvor.pd.v1.RouterAck
+	72,  // 126: miruvor.pd.v1.PD.OfferRecords:output_type -> miruvor.pd.v1.OfferRecordsResponse
+	100, // 127: miruvor.pd.v1.PD.AnswerKeptCall:output_type -> miruvor.pd.v1.AnswerKeptCallResponse
+	57,  // 128: miruvor.pd.v1.PD.ClusterStatus:output_type -> miruvor.pd.v1.ClusterStatusResponse
+	60,  // 129: miruvor.pd.v1.PD.ListStores:output_type -> miruvor.pd.v1.ListStoresResponse
+	63,  // 130: miruvor.pd.v1.PD.ListShards:output_type -> miruvor.pd.v1.ListShardsResponse
+	68,  // 131: miruvor.pd.v1.PD.RecoverShard:output_type -> miruvor.pd.v1.RecoverShardResponse
+	5,   // 132: miruvor.pd.v1.Discovery.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
+	119, // [119:133] is the sub-list for method output_type
+	105, // [105:119] is the sub-list for method input_type
+	105, // [105:105] is the sub-list for extension type_name
+	105, // [105:105] is the sub-list for extension extendee
+	0,   // [0:105] is the sub-list for field type_name
 }
 
 func init() { file_pdpb_pd_proto_init() }

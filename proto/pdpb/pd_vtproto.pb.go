@@ -1943,6 +1943,11 @@ func (m *DurabilityReport) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Leases != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Leases))
+		i--
+		dAtA[i] = 0x28
+	}
 	if len(m.IgnoredLogDir) > 0 {
 		i -= len(m.IgnoredLogDir)
 		copy(dAtA[i:], m.IgnoredLogDir)
@@ -4244,6 +4249,12 @@ func (m *RouterTraffic) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.RatePerSample != 0 {
+		i -= 4
+		binary.LittleEndian.PutUint32(dAtA[i:], uint32(math.Float32bits(float32(m.RatePerSample))))
+		i--
+		dAtA[i] = 0x2d
+	}
 	if len(m.Rates) > 0 {
 		for k := range m.Rates {
 			v := m.Rates[k]
@@ -6454,6 +6465,9 @@ func (m *DurabilityReport) SizeVT() (n int) {
 	if l > 0 {
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
+	if m.Leases != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.Leases))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -7400,6 +7414,9 @@ func (m *RouterTraffic) SizeVT() (n int) {
 			mapEntrySize := 1 + protohelpers.SizeOfVarint(uint64(k)) + 1 + 4
 			n += mapEntrySize + 1 + protohelpers.SizeOfVarint(uint64(mapEntrySize))
 		}
+	}
+	if m.RatePerSample != 0 {
+		n += 5
 	}
 	n += len(m.unknownFields)
 	return n
@@ -12848,6 +12865,25 @@ func (m *DurabilityReport) UnmarshalVT(dAtA []byte) error {
 			}
 			m.IgnoredLogDir = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
+		case 5:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Leases", wireType)
+			}
+			m.Leases = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Leases |= metapb.LeaseStage(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -17795,6 +17831,17 @@ func (m *RouterTraffic) UnmarshalVT(dAtA []byte) error {
 			}
 			m.Rates[mapkey] = mapvalue
 			iNdEx = postIndex
+		case 5:
+			if wireType != 5 {
+				return fmt.Errorf("proto: wrong wireType = %d for field RatePerSample", wireType)
+			}
+			var v uint32
+			if (iNdEx + 4) > l {
+				return io.ErrUnexpectedEOF
+			}
+			v = uint32(binary.LittleEndian.Uint32(dAtA[iNdEx:]))
+			iNdEx += 4
+			m.RatePerSample = float32(math.Float32frombits(v))
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
