@@ -52,6 +52,8 @@ const (
 	Settings Level = 9
 	// Repair adds the records with which recoveries and replacements keep the data that they cannot judge.
 	Repair Level = 10
+	// Leases adds the records with which reads.lease changes in a running cluster.
+	Leases Level = 10
 
 	// Newest is the highest level that this build reads and writes.
 	Newest = Repair

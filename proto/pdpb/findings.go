@@ -16,6 +16,7 @@ const (
 	FindingQuotaIgnored      = "quota_ignored"
 
 	FindingDurabilityChanging = "durability_changing"
+	FindingLeasesChanging     = "leases_changing"
 	FindingFlagIgnored        = "flag_ignored" // a notice unless the flag promises that a power failure loses nothing
 
 	NoticeStoreAvoided = "store_avoided"
