@@ -3,6 +3,10 @@ package rocks
 import (
 	"cmp"
 	"sync"
+
+	"github.com/linxGnu/grocksdb"
+
+	"github.com/miruvor/miruvor/shard/engine"
 )
 
 // scratches matter to calls with few keys, such as those of a read over many shards.
@@ -12,9 +16,28 @@ var scratches = sync.Pool{New: func() any { return new([2 * usualBytes]byte) }}
 // MultiGetCF of grocksdb costs about the same, and if one key fails it drops the values
 // of all others without freeing them.
 func (f *family) GetMany(keys [][]byte, found func(i int, value []byte, ok bool)) error {
+	r := reading{family: f}
+	return r.getAll(keys, found)
+}
+
+// GetCached reads from the hot keys, the memtables and the block cache. It leaves out large values,
+// which take long to copy.
+func (f *family) GetCached(keys [][]byte, found func(i int, value []byte, ok bool)) error {
+	r := reading{family: f, cachedOnly: true}
+	return r.getAll(keys, found)
+}
+
+// reading holds the buffers that the keys of one call share.
+type reading struct {
+	family      *family
+	cachedOnly  bool
+	name, value []byte
+}
+
+func (r *reading) getAll(keys [][]byte, found func(i int, value []byte, ok bool)) error {
 	scratch := scratches.Get().(*[2 * usualBytes]byte)
 	defer scratches.Put(scratch)
-	r := reading{family: f, name: scratch[:0:usualBytes], value: scratch[usualBytes:]}
+	r.name, r.value = scratch[:0:usualBytes], scratch[usualBytes:]
 	var first error
 	for i, key := range keys {
 		if err := r.get(i, key, found); err != nil {
@@ -22,12 +45,6 @@ func (f *family) GetMany(keys [][]byte, found func(i int, value []byte, ok bool)
 		}
 	}
 	return first
-}
-
-// reading holds the buffers that the keys of one GetMany share.
-type reading struct {
-	family      *family
-	name, value []byte
 }
 
 func (r *reading) get(i int, key []byte, found func(i int, value []byte, ok bool)) error {
@@ -38,9 +55,9 @@ func (r *reading) get(i int, key []byte, found func(i int, value []byte, ok bool
 		found(i, cached[countBytes:], true)
 		return nil
 	}
-	pinned, err := e.db.GetPinnedCF(e.options.read, r.family.handle, key)
+	pinned, err := r.pin(key)
 	if err != nil {
-		return r.family.readFault("get", err)
+		return err
 	}
 	if !pinned.Exists() {
 		found(i, nil, false)
@@ -48,10 +65,30 @@ func (r *reading) get(i int, key []byte, found func(i int, value []byte, ok bool
 	}
 	defer pinned.Destroy()
 	value := pinned.Data()
+	// For a table that is not open, RocksDB reports that the key may exist, which looks like an empty value.
+	if r.cachedOnly && (len(value) == 0 || len(value) >= largeBytes) {
+		return engine.ErrNotCached
+	}
 	if len(value) < largeBytes {
 		r.value = appendCounted(r.value[:0], count, value)
 		e.hot.insert(r.name, r.value, count)
 	}
 	found(i, value, true)
 	return nil
+}
+
+func (r *reading) pin(key []byte) (*grocksdb.PinnableSliceHandle, error) {
+	e := r.family.engine
+	options := e.options.read
+	if r.cachedOnly {
+		options = e.options.cached
+	}
+	pinned, err := e.db.GetPinnedCF(options, r.family.handle, key)
+	switch {
+	case err == nil:
+		return pinned, nil
+	case r.cachedOnly: // if there is a fault, GetMany will meet it too
+		return nil, engine.ErrNotCached
+	}
+	return nil, r.family.readFault("get", err)
 }

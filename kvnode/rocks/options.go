@@ -15,6 +15,7 @@ type options struct {
 	tables *grocksdb.BlockBasedTableOptions
 	cache  *grocksdb.Cache
 	read   *grocksdb.ReadOptions // of point reads
+	cached *grocksdb.ReadOptions // of point reads that must not use the disk
 	write  *grocksdb.WriteOptions
 	sync   *grocksdb.WriteOptions
 }
@@ -25,9 +26,11 @@ func newOptions(c Config) *options {
 		tables: grocksdb.NewDefaultBlockBasedTableOptions(),
 		cache:  grocksdb.NewLRUCache(c.BlockCacheBytes),
 		read:   grocksdb.NewDefaultReadOptions(),
+		cached: grocksdb.NewDefaultReadOptions(),
 		write:  grocksdb.NewDefaultWriteOptions(),
 		sync:   grocksdb.NewDefaultWriteOptions(),
 	}
+	o.cached.SetReadTier(grocksdb.BlockCacheTier)
 	o.sync.SetSync(true)
 	o.durability(c)
 	o.families(c)
@@ -107,6 +110,7 @@ func (o *options) upkeep(c Config) {
 
 func (o *options) destroy() {
 	o.read.Destroy()
+	o.cached.Destroy()
 	o.write.Destroy()
 	o.sync.Destroy()
 	o.db.Destroy()

@@ -29,6 +29,9 @@ var ErrNotSorted = errors.New("engine: keys to import are not in ascending order
 // only the space that was read, which can still be dropped. A failed write never wraps it.
 var ErrDamaged = errors.New("engine: the stored data is damaged")
 
+// ErrNotCached says that View.GetCached has not read a key. It says nothing about the key.
+var ErrNotCached = errors.New("engine: the key is not cached")
+
 // ErrUnusable says that damage concerns the whole engine: it cannot be opened, or Local cannot be read.
 var ErrUnusable = errors.New("engine: the database is damaged")
 
@@ -118,6 +121,8 @@ type View interface {
 	// only during that call. The keys are not read from one snapshot. A key that cannot be read
 	// fails alone: found is not called for it, and the first such error is returned.
 	GetMany(keys [][]byte, found func(i int, value []byte, ok bool)) error
+	// GetCached is GetMany that reads nothing from the disk. It may fail for any key with ErrNotCached.
+	GetCached(keys [][]byte, found func(i int, value []byte, ok bool)) error
 	// Iterate returns an iterator over lower <= key < upper as of this moment.
 	// A nil bound is open.
 	Iterate(lower, upper []byte) (Iterator, error)

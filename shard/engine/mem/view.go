@@ -55,6 +55,11 @@ func (v *view) GetMany(keys [][]byte, found func(i int, value []byte, ok bool)) 
 	return nil
 }
 
+// GetCached finds all keys in memory.
+func (v *view) GetCached(keys [][]byte, found func(i int, value []byte, ok bool)) error {
+	return v.GetMany(keys, found)
+}
+
 type result struct {
 	value string
 	ok    bool
