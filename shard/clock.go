@@ -1,33 +1,49 @@
 package shard
 
+import "sync/atomic"
+
 // leaderClock is the time that a leader stamps on its entries (R34): the wall clock at its
 // election plus the monotonic time since. It never falls behind the shard's time.
+//
+// Only the replica's owner sets it. Any goroutine may read it, and no reading is below an earlier one.
 type leaderClock struct {
 	wall, elapsed func() uint64 // ms
 	latest        func() uint64 // upper bound from the clocks of other stores
 
-	base  uint64 // the time at since
-	since uint64 // a reading of elapsed
-	floor uint64 // the highest time returned or applied
+	// Accessed atomically.
+	offset uint64 // the time minus elapsed, modulo 2^64
+	floor  uint64 // the highest time returned or applied
 }
 
 // begin sets the clock at an election.
-func (c *leaderClock) begin() { c.base, c.since = max(c.wall(), c.floor), c.elapsed() }
+func (c *leaderClock) begin() { c.set(max(c.wall(), atomic.LoadUint64(&c.floor))) }
 
 // now is the leader's time. It is capped by the clocks of other stores, because a record that
 // expires early is lost.
-func (c *leaderClock) now() uint64 {
-	c.floor = max(c.floor, min(c.base+c.elapsed()-c.since, c.latest()))
-	return c.floor
-}
+func (c *leaderClock) now() uint64 { return c.raiseFloor(min(c.uncapped(), c.latest())) }
 
 // learn advances the clock to the shard's time if it is behind.
 func (c *leaderClock) learn(shard uint64) {
-	if shard > max(c.floor, c.base+c.elapsed()-c.since) {
-		c.base, c.since = shard, c.elapsed()
+	if shard > max(atomic.LoadUint64(&c.floor), c.uncapped()) {
+		c.set(shard)
 	}
-	c.floor = max(c.floor, shard)
+	c.raiseFloor(shard)
 }
 
-// Now is the time by which a leader decides expiry. It is valid only on the leader.
+func (c *leaderClock) set(ms uint64) { atomic.StoreUint64(&c.offset, ms-c.elapsed()) }
+
+func (c *leaderClock) uncapped() uint64 { return atomic.LoadUint64(&c.offset) + c.elapsed() }
+
+// raiseFloor returns the new floor, which is at least ms.
+func (c *leaderClock) raiseFloor(ms uint64) uint64 {
+	for {
+		floor := atomic.LoadUint64(&c.floor)
+		if ms <= floor || atomic.CompareAndSwapUint64(&c.floor, floor, ms) {
+			return max(ms, floor)
+		}
+	}
+}
+
+// Now is the time by which a leader decides expiry. It is valid only on the leader. Unlike the other
+// methods, it may be called by any goroutine.
 func (r *Replica) Now() uint64 { return r.writes.clock.now() }
