@@ -30,6 +30,7 @@ type replicaHandle struct {
 	raft         *shard.Replica
 	spill        *replicaSpill // nil without Config.SpillDir
 	repair       *repair       // nil unless it is suspended
+	leader       *leaderRecord // nil unless it is published for local reads
 	permitted    bool
 	quiescence   quiescence
 	room         replicaRoom

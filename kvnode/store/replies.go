@@ -79,11 +79,14 @@ func newReplyBudget(c *Config) *replyBudget {
 // tryGrow enlarges a reservation to so many bytes, and reports whether they were free. It uses the small pool if it
 // can.
 func (b *replyBudget) tryGrow(r *replyReservation, bytes int) bool {
+	if r.local && bytes > largeValueBytes {
+		return false
+	}
 	if r.large == 0 && bytes <= smallReplyBytes && b.small.TryAcquire(bytes-r.small) {
 		r.small = bytes
 		return true
 	}
-	return b.tryGrowLarge(r, min(bytes, b.maxLarge), b.maxLarge)
+	return !r.local && b.tryGrowLarge(r, min(bytes, b.maxLarge), b.maxLarge)
 }
 
 // tryGrowLarge enlarges a reservation to so many bytes of the large pool. It fails if the pool's usage would then

@@ -25,6 +25,8 @@ type replyReservation struct {
 	untilMs uint64
 	// measured says that a write has reserved all the memory that it needs, and may be proposed.
 	measured bool
+	// local marks a local read, which gets only a small reply, and nothing for which it needs a lock.
+	local bool
 }
 
 var (
@@ -97,6 +99,9 @@ func (m *opMeter) Allow(bytes int) error {
 		return nil
 	}
 	r := m.request
+	if r.reservation.local {
+		return errReplyBudgetFull
+	}
 	sizes, nowMs := &r.store.replies.sizes, r.store.config.Raft.Elapsed
 	needed := bytes
 	if m.peak == 0 {

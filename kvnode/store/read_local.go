@@ -1,0 +1,218 @@
+package store
+
+import (
+	"sync"
+	"sync/atomic"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/keys"
+)
+
+// LocalReads serves reads on the goroutines of a router in the store's process (R82). It is safe for
+// concurrent use.
+//
+// A leader with a lease needs no message for a read, so most of the cost is in the hand-offs to the
+// worker, to a reader and back. A local read has none. It takes three steps, and the process may pause
+// for any time between them:
+//
+//  1. Begin takes the place of the worker. It finds the shard's leaderRecord, checks that the lease holds,
+//     and only then looks at the epoch, the suspension, the shard's time and the locks. Before a lease
+//     holds, the leader may not have applied what its predecessors acknowledged.
+//  2. Run takes the place of a reader, and calls the same code.
+//  3. Finish checks that the lease still holds (R17), that the term has not changed (R12b), and that the
+//     result depends on no write that must be synced first (R14).
+//
+// A local read never waits and never fails. Where a submitted request would do either, it declines
+// without any effect, and the router submits the request. It reads only what the engine has in memory,
+// and takes no lock that a worker needs (R83).
+type LocalReads struct {
+	store *Store
+	// wanted is set by the first read. Until then the workers publish nothing.
+	wanted  atomic.Bool
+	leaders leaderRecords
+	// slots bound the reads in progress, with their memory, and show them to the watchdog.
+	slots  []LocalRead
+	served prometheus.Counter
+}
+
+// LocalRead is a slot for one read at a time.
+type LocalRead struct {
+	reads *LocalReads
+	// inUse is held from Begin to Finish, and guards the fields below.
+	inUse   sync.Mutex
+	step    watchedStep
+	leader  *leaderRecord
+	request Request
+	// These save the allocations of a get.
+	engineKey [1][]byte
+	found     func(int, []byte, bool)
+}
+
+func newLocalReads(s *Store) *LocalReads {
+	p := &LocalReads{store: s, slots: make([]LocalRead, s.config.Readers)}
+	p.leaders.byWorker = make([][]*replicaHandle, s.config.Workers)
+	for i := range p.slots {
+		l := &p.slots[i]
+		l.reads = p
+		l.found = func(_ int, value []byte, ok bool) { l.request.found = l.request.get(value, ok) }
+	}
+	p.served = promauto.With(s.config.Metrics).NewCounter(prometheus.CounterOpts{
+		Name: "miruvor_store_local_reads_total",
+		Help: "Leased reads that the router in this process has run itself, without the store's queues.",
+	})
+	return p
+}
+
+// Read serves a Get, a Fetch or a FetchNodes, or declines it with nil. It neither changes nor retains
+// the call, and the caller owns the response.
+func (p *LocalReads) Read(call *kvpb.Request) *kvpb.Response {
+	l := p.Begin(call)
+	if l == nil {
+		return nil
+	}
+	l.Run()
+	return l.Finish()
+}
+
+// Begin is the first step of Read. Unless it declines with nil, Finish must follow.
+func (p *LocalReads) Begin(call *kvpb.Request) *LocalRead {
+	if !p.wanted.Load() {
+		p.wanted.Store(true)
+	}
+	leader := p.leaders.find(ident.ShardID(call.GetTarget().GetShard()))
+	if leader == nil || call.GetGet() == nil && call.GetFetch() == nil && call.GetFetchNodes() == nil {
+		return nil
+	}
+	l := p.takeSlot()
+	if l == nil {
+		return nil
+	}
+	if !leader.tryRetain() { // with the slot, so that close waits for the release
+		l.inUse.Unlock()
+		return nil
+	}
+	l.step.begin()
+	l.leader = leader
+	r := &l.request
+	r.Call, r.store, r.replica, r.reader = call, p.store, leader.replica, &l.step
+	r.reservation.local = true
+	if !l.leaseHolds() || !l.admit() || !l.confirm() {
+		l.release()
+		return nil
+	}
+	return l
+}
+
+func (p *LocalReads) takeSlot() *LocalRead {
+	for i := range p.slots {
+		if p.slots[i].inUse.TryLock() {
+			return &p.slots[i]
+		}
+	}
+	return nil
+}
+
+func (l *LocalRead) leaseHolds() bool { return l.leader.lease.Holds(l.reads.store.config.Boottime()) }
+
+// admit accepts only reads that worker.admit accepts, apart from the bounds on queues.
+func (l *LocalRead) admit() bool {
+	r, h, s := &l.request, l.leader.replica, l.reads.store
+	switch {
+	case s.faulted.Load(), s.watchdog.verdict() == diskHung:
+		return false
+	case h.checkEpoch(r.Call.Target.Epoch) != nil:
+		return false
+	case h.status.Load().suspension != suspension{}:
+		return false
+	case r.prepare() != nil, r.isPage():
+		return false
+	case (r.txnRead != nil || r.readsCollection()) && h.level.load() < level.Collections:
+		return false // checkRead would ask Raft how to refuse it
+	}
+	return h.checkRead(r) == nil
+}
+
+// confirm fixes the moment of the read, in the order of worker.confirm. A lock on any key declines it: to
+// search the locks, it would have to hold their mutex.
+func (l *LocalRead) confirm() bool {
+	r := &l.request
+	r.read.Term, r.read.View = l.leader.term, &l.leader.view
+	r.at = r.replica.readTime(readTime{})
+	if r.txnRead != nil {
+		*r.txnRead = txnRead{version: r.replica.version.Load(), locks: l.leader.locks}
+	}
+	return !l.leader.locks.Locked()
+}
+
+// Run reads the engine. It leaves an error to the reader of the submitted request, which reports damage.
+func (l *LocalRead) Run() {
+	var err error
+	switch r := &l.request; {
+	case r.txnRead != nil:
+		r.found, err = r.fetch(r.Call.GetFetch())
+	case r.Call.GetFetchNodes() != nil:
+		r.found, err = r.fetchNodes(r.Call.GetFetchNodes())
+	case r.readsCollection():
+		r.found, err = r.getWithOp(r.Call.GetGet())
+	default:
+		l.engineKey[0] = keys.AppendData(l.engineKey[0][:0], r.Call.GetGet().Key)
+		err = r.read.View.GetMany(l.engineKey[:], l.found)
+	}
+	if err != nil {
+		l.request.found = nil
+	}
+}
+
+// Finish returns the response, or declines with nil. The read must not be used afterwards.
+func (l *LocalRead) Finish() *kvpb.Response {
+	defer l.release()
+	r, s := &l.request, l.reads.store
+	switch {
+	case r.found == nil, r.found == reservationPending, r.found.GetError() != nil:
+		return nil
+	case r.found == expiryPending, r.reaps != nil:
+		return nil
+	case !l.leaseHolds(), r.outlastedItsTerm():
+		return nil
+	case s.Durability.syncsAlways() && !r.syncPoint().reached():
+		return nil
+	}
+	l.account()
+	return r.found
+}
+
+// account counts the read wherever a submitted one counts.
+func (l *LocalRead) account() {
+	r, s := &l.request, l.reads.store
+	if !l.leader.used.Load() {
+		l.leader.used.Store(true)
+	}
+	r.bytes = int64(r.Call.SizeVT()) + requestOverhead
+	r.reportCost(r.found)
+	r.replica.served.count(true)
+	s.recency.noteUses(r, s.config.Raft.Elapsed())
+	s.metrics.leasedReads.Inc()
+	l.reads.served.Inc()
+}
+
+func (l *LocalRead) release() {
+	l.request.releaseReservation()
+	l.leader.release()
+	l.leader, l.request = nil, Request{}
+	l.step.end()
+	l.inUse.Unlock()
+}
+
+// close follows the end of the workers. It waits for the reads in progress, and later ones decline.
+func (p *LocalReads) close() {
+	p.leaders.close()
+	for i := range p.slots {
+		p.slots[i].inUse.Lock()
+		defer p.slots[i].inUse.Unlock()
+	}
+}

@@ -1,0 +1,120 @@
+package store
+
+import (
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/shard"
+	"github.com/miruvor/miruvor/shard/engine"
+	"github.com/miruvor/miruvor/shard/fsm"
+)
+
+// leaderRecord is what a local read needs of the state that a worker owns. Only its atomic fields change.
+//
+// Safety does not depend on when it is withdrawn. A replica ends its lease before it gets another
+// term, view or table of locks, and before it is retired.
+type leaderRecord struct {
+	replica *replicaHandle
+	lease   *shard.Lease
+	term    uint64
+	view    cachedView
+	locks   *fsm.Txns
+
+	// holders counts the worker and the reads in progress. The last one releases the view (R33).
+	holders atomic.Int64
+	// used says that a read was served since the last tick.
+	used atomic.Bool
+}
+
+// tryRetain fails if the view has been released.
+func (r *leaderRecord) tryRetain() bool {
+	for n := r.holders.Load(); n > 0; n = r.holders.Load() {
+		if r.holders.CompareAndSwap(n, n+1) {
+			return true
+		}
+	}
+	return false
+}
+
+func (r *leaderRecord) release() {
+	if r.holders.Add(-1) == 0 {
+		r.view.Release()
+	}
+}
+
+// cachedView keeps the code of the readers away from the disk.
+type cachedView struct{ engine.View }
+
+// GetMany implements engine.View.
+func (v *cachedView) GetMany(keys [][]byte, found func(int, []byte, bool)) error {
+	return v.GetCached(keys, found)
+}
+
+// Iterate implements engine.View.
+func (*cachedView) Iterate(_, _ []byte) (engine.Iterator, error) { return nil, engine.ErrNotCached }
+
+// leaderRecords has a record for each leader that is being read. A submitted read publishes it, local
+// reads keep its lease renewed, and it is withdrawn when the lease has ended. So an idle shard costs nothing.
+type leaderRecords struct {
+	// byShard maps an ident.ShardID to its *leaderRecord. A lookup takes no lock.
+	byShard sync.Map
+	// byWorker lists the replicas that have a record. Each worker owns its element.
+	byWorker [][]*replicaHandle
+}
+
+func (t *leaderRecords) find(id ident.ShardID) *leaderRecord {
+	found, _ := t.byShard.Load(id)
+	record, _ := found.(*leaderRecord)
+	return record
+}
+
+// publish runs on the worker, which must touch the replica afterwards. The record of an earlier lease
+// stays until the next tick.
+func (t *leaderRecords) publish(w *worker, h *replicaHandle) {
+	if h.leader != nil {
+		return
+	}
+	lease, term := shard.KeepLease(h.raft)
+	if lease == nil {
+		return
+	}
+	h.view.Retain()
+	h.leader = &leaderRecord{replica: h, lease: lease, term: term, view: cachedView{h.view}, locks: h.locks}
+	h.leader.holders.Store(1)
+	t.byShard.Store(h.shard, h.leader)
+	t.byWorker[w.index] = append(t.byWorker[w.index], h)
+}
+
+// tick renews the worker's leases that are in use, and withdraws the records of those that do not hold.
+func (t *leaderRecords) tick(w *worker) {
+	if len(t.byWorker[w.index]) == 0 {
+		return
+	}
+	now := w.store.config.Boottime()
+	t.byWorker[w.index] = slices.DeleteFunc(t.byWorker[w.index], func(h *replicaHandle) bool {
+		if w.replicas[h.shard] != h || !h.leader.lease.Holds(now) {
+			t.withdraw(h)
+			return true
+		}
+		if h.leader.used.Swap(false) {
+			shard.KeepLease(h.raft)
+			w.touch(h)
+		}
+		return false
+	})
+}
+
+func (t *leaderRecords) withdraw(h *replicaHandle) {
+	t.byShard.CompareAndDelete(h.shard, h.leader) // a successor may have published its own
+	h.leader.release()
+	h.leader = nil
+}
+
+func (t *leaderRecords) close() {
+	for _, h := range slices.Concat(t.byWorker...) {
+		t.withdraw(h)
+	}
+	clear(t.byWorker)
+}
